@@ -16,6 +16,7 @@ import (
 	"net/http"
 	"os"
 	"os/signal"
+	"reflect"
 	"regexp"
 	"runtime/debug"
 	"strings"
@@ -233,7 +234,7 @@ Without a command it serves: "gamed --listen 127.0.0.1:7300" is "gamed serve --l
 	addToGroup(root, "serve", serve, newBridge(e), newConfig(e), newInit(e), newToken(e), newCerts(e), newBackup(e), newRestore(e),
 		newStore(e), newVersion(e))
 	addToGroup(root, "play", newPlay(e))
-	addToGroup(root, "write", newNew(e), newDev(e), newTypes(e))
+	addToGroup(root, "write", newNew(e), newUpdate(e), newDev(e), newTypes(e))
 	addToGroup(root, "look", newMembers(e), newTable(e), newLocate(e), newPlayers(e), newPlayer(e), newAccount(e), newState(e),
 		newEvents(e), newSupervision(e), newDeadLetters(e), newTop(e), newCheck(e), newHealth(e), newDebug(e))
 	addToGroup(root, "act", newDrain(e), newUndrain(e), newDecommission(e), newForget(e), newRecover(e), newKick(e), newRevoke(e),
@@ -333,6 +334,21 @@ func version() string {
 		return info.Main.Version
 	}
 	return "devel"
+}
+
+// libraryVersion returns the version of gamed that a studio's go.mod requires. It is "" in the stock binary.
+func libraryVersion() string {
+	info, ok := debug.ReadBuildInfo()
+	if !ok {
+		return ""
+	}
+
+	for _, dependency := range info.Deps {
+		if dependency.Path+"/internal/cli" == reflect.TypeFor[Env]().PkgPath() {
+			return dependency.Version
+		}
+	}
+	return ""
 }
 
 // usageTemplate is cobra's template with one change: `gamed --help` lists the commands, and says where to find the flags instead of

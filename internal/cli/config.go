@@ -86,6 +86,12 @@ func newVersion(e *Env) *cobra.Command {
 	cmd.RunE = Action(func(cmd *cobra.Command, _ []string) error {
 		v := map[string]any{"version": version(), "go": runtime.Version(), "os": runtime.GOOS, "arch": runtime.GOARCH,
 			"protocol": protocol.Version, "wire_min": cluster.WireMin, "wire_max": cluster.WireMax}
+		builtOn := ""
+		if library := libraryVersion(); library != "" {
+			v["gamed"] = library
+			builtOn = "\nbuilt on gamed " + library
+		}
+
 		var nodes []admin.Member
 		if cmd.Flags().Changed("admin") {
 			if err := a.resolveURLAndToken(); err != nil {
@@ -103,7 +109,7 @@ func newVersion(e *Env) *cobra.Command {
 		}
 
 		return o.printJSONOrText(e.Stdout, v, func(out io.Writer) {
-			fmt.Fprintf(out, "%s\nspeaks player protocol %d, and with other nodes wire versions %d to %d\n", versionLine(), protocol.Version,
+			fmt.Fprintf(out, "%s\nspeaks player protocol %d, and with other nodes wire versions %d to %d\n", versionLine()+builtOn, protocol.Version,
 				cluster.WireMin, cluster.WireMax) // in a single write: a reader that needs only the first line closes the pipe after it
 			for _, m := range nodes {
 				fmt.Fprintln(out, Printable(m.Node), Printable(m.Version))

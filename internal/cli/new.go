@@ -4,10 +4,8 @@ import (
 	"embed"
 	"errors"
 	"fmt"
-	"io/fs"
 	"os"
 	"path/filepath"
-	"slices"
 	"strings"
 
 	"github.com/spf13/cobra"
@@ -47,67 +45,53 @@ func newNew(e *Env) *cobra.Command {
 		Long: `Makes the directory NAME, with a game of the same name. It never overwrites anything.
 The module also gets a Dockerfile, compose.yaml and cluster.sh, which run the game as a cluster.
 gamed has no public module address yet. So the new module gets a copy of a checkout, in third_party/gamed, and builds on any machine.
-To update gamed, replace that directory.`,
+The copy has the manual and all client libraries. Its version is in go.mod, and gamed update replaces it.`,
 		Example: `  gamed new duel --source ~/src/gamed`,
 		Args:    cobra.ExactArgs(1),
 	}
 
 	source := cmd.Flags().String("source", ".", "`DIR` with a checkout of gamed")
-	cmd.RunE = Action(func(_ *cobra.Command, args []string) error {
+	cmd.RunE = Action(func(cmd *cobra.Command, args []string) error {
 		dir := args[0]
 		name := filepath.Base(args[0])
 		if !protocol.ValidGame(name) || name == "player" || name[0] == '-' {
 			return UsageError(fmt.Errorf("name %q: want 1 to 32 of a-z, 0-9 and -, and not player", name))
 		}
 
-		files, err := starterFiles(name, *source)
+		checkout, err := readCheckout(cmd.Context(), *source)
 		if err != nil {
-			return UsageError(fmt.Errorf("%s is not a checkout of gamed (%w): name one with --source DIR", *source, err))
+			return err
 		}
+		files, err := starterFiles(name, *source, checkout)
+		if err != nil {
+			return notCheckoutError(*source, err)
+		}
+
 		if err := os.Mkdir(dir, 0o755); err != nil {
 			return UsageError(fmt.Errorf("%w: choose another name", err))
 		}
-
-		for file, text := range files {
-			file = filepath.Join(dir, file)
-			if err := errors.Join(os.MkdirAll(filepath.Dir(file), 0o755), os.WriteFile(file, []byte(text), newFileMode(file))); err != nil {
-				return ProblemError(err)
-			}
+		if err := errors.Join(files.writeTo(dir), checkout.files.writeTo(filepath.Join(dir, vendorDir))); err != nil {
+			return ProblemError(err)
 		}
 
+		tidyModule(cmd.Context(), e, dir)
 		fmt.Fprintf(e.Stdout, nextSteps, filepath.Join(dir, "game.go"), dir, name)
 		return nil
 	})
 	return cmd
 }
 
-// vendorDir is where a new module has its copy of gamed. The go command would claim a directory named vendor for itself.
-const vendorDir = "third_party/gamed"
-
-// vendored are the files and directories of gamed that a server and its tests need.
-var vendored = []string{"go.mod", "go.sum", "LICENSE", "gamed.go", "client", "sdk/js", "game", "games", "internal", "protocol",
-	"show", "loadtest"}
-
-// notVendored are the directories below those that only gamed's own programs and tests need.
-var notVendored = []string{"internal/demo", "internal/loadtest/scenario", "internal/testkit", "loadtest/bench", "loadtest/cmd"}
-
-// starterFiles returns the module's files by name. It takes over gamed's own requirements and checksums, so the module builds without
-// `go mod tidy`.
-func starterFiles(name, source string) (map[string]string, error) {
-	files := map[string]string{".gitignore": "/" + name + "\n"}
-	for _, root := range vendored {
-		if err := readSources(os.DirFS(source), root, files); err != nil {
-			return nil, err
-		}
-	}
-
-	module, requirements, _ := strings.Cut(files[vendorDir+"/go.mod"], "\n")
-	module = strings.TrimSpace(strings.TrimPrefix(module, "module"))
+// starterFiles returns the module's own files. It takes over gamed's requirements and checksums, so the module also builds if
+// `go mod tidy` cannot run.
+func starterFiles(name, source string, checkout *vendorCopy) (fileSet, error) {
+	module := checkout.module
+	files := fileSet{".gitignore": "/" + name + "\n", ".gitattributes": vendorAttributes, "go.sum": checkout.files["go.sum"]}
 
 	// With the prefix, a game may be called like a package of the standard library, for example maps.
-	files["go.mod"] = fmt.Sprintf("module example/%s\n%s\nrequire %s v0.0.0\n\nreplace %[3]s => ./%s\n", name, requirements, module, vendorDir)
-	files["go.sum"] = files[vendorDir+"/go.sum"]
-	for _, file := range []string{"game.go", "game_test.go", "load.go", "main.go", "page/index.html", "page/app.js", "page/style.css"} {
+	files["go.mod"] = fmt.Sprintf("module example/%s\n%s\nrequire %s %s\n\nreplace %[3]s => ./%[5]s\n",
+		name, checkout.requirements, module, checkout.Version, vendorDir)
+	for _, file := range []string{"README.md", "deps.go", "game.go", "game_test.go", "load.go", "main.go",
+		"page/index.html", "page/app.js", "page/style.css"} {
 		b, err := starterFS.ReadFile("starter/" + file + ".txt")
 		if err != nil {
 			return nil, err
@@ -115,24 +99,4 @@ func starterFiles(name, source string) (map[string]string, error) {
 		files[file] = strings.NewReplacer("NAME", name, "MODULE", module).Replace(string(b))
 	}
 	return files, addDeployFiles(os.DirFS(source), name, module, files)
-}
-
-// readSources adds the files below root to those of the new module, without tests and hidden files.
-func readSources(checkout fs.FS, root string, files map[string]string) error {
-	return fs.WalkDir(checkout, root, func(file string, entry fs.DirEntry, err error) error {
-		if err != nil {
-			return err
-		}
-		isLeftOut := entry.Name() == "testdata" || entry.Name()[0] == '.' || strings.HasSuffix(file, "_test.go") ||
-			slices.Contains(notVendored, file)
-		switch {
-		case isLeftOut && entry.IsDir():
-			return fs.SkipDir
-		case isLeftOut || entry.IsDir():
-			return nil
-		}
-		b, err := fs.ReadFile(checkout, file)
-		files[vendorDir+"/"+file] = string(b)
-		return err
-	})
 }

@@ -33,7 +33,7 @@ const (
 		diff <(echo "$with") <(echo "$without")
 		tree=$(go list -m -f '{{.Dir}}' ` + module + `)
 		cd third_party/gamed
-		find . -type f | while read -r file; do cmp "$file" "$tree/$file"; done`
+		find . -type f ! -name VERSION.json | while read -r file; do cmp "$file" "$tree/$file"; done`
 )
 
 var block = regexp.MustCompile("(?ms)^```(sh[^\n]*)\n(.*?)^```$")

@@ -1,0 +1,120 @@
+package cli
+
+import (
+	"cmp"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"regexp"
+	"strings"
+
+	"github.com/spf13/cobra"
+)
+
+func newUpdate(e *Env) *cobra.Command {
+	cmd := &cobra.Command{
+		Use:   "update [DIR]",
+		Short: "Update the copy of gamed in a module that gamed new has written",
+		Long: `Replaces third_party/gamed in the module DIR, by default the current directory, with a checkout. It records the version in go.mod,
+and runs go mod tidy. Your game, Dockerfile, compose.yaml and cluster.sh do not change. It stops if the copy was edited.
+
+Run the program of the new checkout, as in the example, because it knows which files that version needs.`,
+		Example: `  go -C ~/src/gamed run ./cmd/gamed update "$PWD"`,
+		Args:    cobra.MaximumNArgs(1),
+	}
+
+	source := cmd.Flags().String("source", ".", "`DIR` with a checkout of gamed")
+	isForced := cmd.Flags().Bool("force", false, "discard edits in third_party/gamed")
+	cmd.RunE = Action(func(cmd *cobra.Command, args []string) error {
+		dir := cmp.Or(strings.Join(args, ""), ".")
+		next, err := readCheckout(cmd.Context(), *source)
+		if err != nil {
+			return err
+		}
+		edits, err := moduleEdits(dir, next)
+		if err != nil {
+			return UsageError(fmt.Errorf("%s is not a module of gamed new: %w", dir, err))
+		}
+
+		target := filepath.Join(dir, vendorDir)
+		old, err := verifyCopy(target)
+		if err != nil && !*isForced {
+			return ProblemError(fmt.Errorf("%s: %w: save your changes as a patch, and repeat with --force", target, err))
+		}
+		if err := replaceDir(target, next.files); err != nil {
+			return ProblemError(err)
+		}
+		if err := edits.writeTo(dir); err != nil {
+			return ProblemError(err)
+		}
+
+		tidyModule(cmd.Context(), e, dir)
+		fmt.Fprintf(e.Stdout, "Updated gamed from %s to %s. Read %s, and run go test.\n",
+			cmp.Or(old.Version, "an unknown version"), next.Version, filepath.Join(target, "CHANGELOG.md"))
+		return nil
+	})
+	return cmd
+}
+
+// moduleEdits returns the module's own files that an update changes.
+func moduleEdits(dir string, next *vendorCopy) (fileSet, error) {
+	goMod, err := os.ReadFile(filepath.Join(dir, "go.mod"))
+	if err != nil {
+		return nil, err
+	}
+	requirement := regexp.MustCompile(`(?m)^((?:require)?\s+` + regexp.QuoteMeta(next.module) + ` )v\S+`)
+	if !requirement.Match(goMod) || !strings.Contains(string(goMod), "./"+vendorDir) {
+		return nil, fmt.Errorf("its go.mod does not take %s from ./%s", next.module, vendorDir)
+	}
+	edits := fileSet{"go.mod": requirement.ReplaceAllString(string(goMod), "${1}"+next.Version)}
+
+	attributes, err := os.ReadFile(filepath.Join(dir, ".gitattributes"))
+	if err != nil && !errors.Is(err, fs.ErrNotExist) {
+		return nil, err
+	}
+	if !strings.Contains(string(attributes), vendorDir) {
+		edits[".gitattributes"] = strings.TrimLeft(strings.TrimRight(string(attributes), "\n")+"\n", "\n") + vendorAttributes
+	}
+	return edits, nil
+}
+
+// verifyCopy returns the stamp of a copy, and an error if its files differ from it. A copy of 0.1.0 has no stamp, and passes.
+func verifyCopy(dir string) (stamp vendorStamp, _ error) {
+	text, err := os.ReadFile(filepath.Join(dir, stampFile))
+	if errors.Is(err, fs.ErrNotExist) {
+		return stamp, nil
+	}
+
+	files := fileSet{}
+	if err := cmp.Or(err, json.Unmarshal(text, &stamp), files.readFrom(os.DirFS(dir), ".")); err != nil {
+		return stamp, err
+	}
+	if files.checksum() != stamp.SHA256 {
+		return stamp, errors.New("its files were edited")
+	}
+	return stamp, nil
+}
+
+// replaceDir writes the new files first, so that a full disk leaves the old ones intact.
+func replaceDir(dir string, files fileSet) error {
+	parent := filepath.Dir(dir)
+	if err := os.MkdirAll(parent, 0o755); err != nil {
+		return err
+	}
+	scratch, err := os.MkdirTemp(parent, ".update-")
+	if err != nil {
+		return err
+	}
+	defer os.RemoveAll(scratch)
+
+	if err := files.writeTo(filepath.Join(scratch, "new")); err != nil {
+		return err
+	}
+	if err := os.Rename(dir, filepath.Join(scratch, "old")); err != nil && !errors.Is(err, fs.ErrNotExist) {
+		return err
+	}
+	return os.Rename(filepath.Join(scratch, "new"), dir)
+}
