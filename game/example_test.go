@@ -2,7 +2,6 @@ package game_test
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"testing"
 	"time"
@@ -51,7 +50,7 @@ func ExampleTask() {
 	}
 	verify := &game.Task[purchase, int]{Name: "verify", MaxAttempts: 3, Run: func(_ context.Context, p purchase) (gems int, err error) {
 		if p.Receipt != "good" { // a real task would call the app store here
-			return 0, errors.New("unknown receipt")
+			return 0, game.Refuse(protocol.CodeForbidden, "unknown receipt")
 		}
 		return 100, nil
 	}}

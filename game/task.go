@@ -2,6 +2,7 @@ package game
 
 import (
 	"context"
+	"errors"
 	"time"
 
 	"gamed/internal/codec"
@@ -9,8 +10,8 @@ import (
 	"gamed/protocol"
 )
 
-// Task is slow work, such as an HTTP call, that runs outside the handlers. A node runs 64 at a time and queues 1,024.
-// One player or room gets at most half of each.
+// Task is slow work, such as an HTTP call, that runs outside the handlers. A node runs 64 of each Task at a time, and queues 1,024,
+// so a service that hangs delays no other. One player or room gets at most half of each.
 type Task[In, Out any] struct {
 	// Name tells the tasks of one part apart.
 	Name string
@@ -57,7 +58,8 @@ func (t *Task[In, Out]) Stop(c AnyContext, in In) {
 
 // OnResult gets the result of a task. err is nil or a [*Refusal]: internal if Run failed, unavailable after a timeout or a crash.
 //
-// Only the text of Run's error is kept, not its type or code. Put outcomes that the handler must tell apart into Out.
+// Run's error is logged. err has its text only if it came from [Refuse], so it is safe to pass err on to a client.
+// Put outcomes that the handler must tell apart into Out.
 func OnResult[S any, C AnyContext, In, Out any](t *Task[In, Out], f func(s *S, c C, in In, out Out, err error)) Handler[S, C] {
 	decode := mustDecoder[In](t.Name)
 	out := mustCodec[Out](t.Name, codec.Own)
@@ -70,6 +72,9 @@ func OnResult[S any, C AnyContext, In, Out any](t *Task[In, Out], f func(s *S, c
 	}
 	raw.Run = func(ctx context.Context, arg part.Payload) (part.Payload, error) {
 		result, err := t.Run(ctx, decode(Payload(arg)))
+		if refusal, ok := errors.AsType[*Refusal](err); ok {
+			return nil, part.TaskRefusal(refusal.Text)
+		}
 		if err != nil {
 			return nil, err
 		}

@@ -446,7 +446,7 @@ func (r *reader) ask(c *game.PlayerContext, _ game.None) (game.None, error) {
 }
 
 func (r *reader) fetched(c *game.PlayerContext, in lookup, text string, err error) {
-	if err != nil { // its text has the URL, which is not for clients
+	if err != nil { // the node's log has the cause
 		c.Reply(in.Caller, nil, game.Refuse(protocol.CodeAborted, "there is no forecast now"))
 		return
 	}

@@ -31,12 +31,16 @@ func (w *World) runTaskAttempt(id answerID) {
 		return
 	}
 
-	a, mayRetry := tasks.Try(context.Background(), running.task, running.arg.Clone(), func(cause, stack string) {
+	a, err := tasks.Try(context.Background(), running.task, running.arg.Clone(), func(cause, stack string) {
 		w.panics++
 		w.tb.Logf("gametest: a task panicked: %s\n%s", cause, stack)
 	})
+	if err != nil {
+		w.tb.Logf("gametest: a task failed: %v", err)
+	}
+
 	running.tries++
-	if pause, hasTriesLeft := tasks.ShouldRetry(running.task, running.tries); mayRetry && hasTriesLeft {
+	if pause, hasTriesLeft := tasks.ShouldRetry(running.task, running.tries); err != nil && hasTriesLeft {
 		w.scheduleAfter(pause, func() { w.runTaskAttempt(id) })
 		return
 	}

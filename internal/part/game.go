@@ -59,10 +59,10 @@ func TaskOf(g *Game, id, name string) *Task {
 	return cmp.Or(g.RoomCapabilities(id).Tasks[name], g.PlayerCapabilities(id).Tasks[name])
 }
 
-// Task is a kind of slow work that runs outside the handlers: I/O, waiting, long computations. A node runs 64 tasks at a time and queues
-// at most 1,024 more.
+// Task is a kind of slow work that runs outside the handlers: I/O, waiting, long computations. A node runs 64 of each kind at a time,
+// and queues at most 1,024 more.
 type Task struct {
-	// Run does the work. Its result comes to the part as the answer to a call. An error becomes CodeInternal with the error's text.
+	// Run does the work. Its result comes to the part as the answer to a call. An error becomes CodeInternal, and is logged.
 	//
 	// Run must return when ctx ends. ctx ends after Timeout, when the node stops, when the entity leaves the node, and by
 	// Context.StopTask. Run must not touch the part: the part's handlers run at the same time.
@@ -83,6 +83,11 @@ type Task struct {
 	// RestartOnFailover the part gets CodeUnavailable instead, and does not know whether the work was done.
 	RestartOnFailover bool
 }
+
+// TaskRefusal is an error of Task.Run whose text the part, and so a client, may see.
+type TaskRefusal string
+
+func (r TaskRefusal) Error() string { return string(r) }
 
 // Scope says which members are sure to have the same view as the one for whom it was made.
 type Scope uint8

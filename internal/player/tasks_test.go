@@ -137,7 +137,7 @@ func TestTasksAreBoundedAndKeepTheirRate(t *testing.T) {
 
 		busy := r.begin(1, "long", tasks.MaxWaiting/2+100) // one entity gets half of the places
 		most = len(running)
-		if re := r.call(1, 2, "worker:", "once", nil); re.Status != protocol.CodeBusy || most != 32 {
+		if re := r.call(1, 2, "worker:", "long", nil); re.Status != protocol.CodeBusy || most != 32 {
 			t.Errorf("with a full queue: %s; %d run", re.Status, most)
 		}
 		if len(busy) != 100-32 {

@@ -80,8 +80,17 @@ func TestAGreedyPlayerLeavesPlacesToOthers(t *testing.T) {
 		if err := a.Room(ann, "slow"); !errors.Is(err, part.ErrTasks) {
 			t.Errorf("ann may start one more: %v", err)
 		}
-		if code := a.answer(a.beginFor("bob", "quick")); code != protocol.CodeOK {
-			t.Errorf("bob's task is answered %q", code)
+		before := a.stats().running
+		a.beginFor("bob", "slow")
+		if a.stats().running != before+1 {
+			t.Error("bob's task does not run")
+		}
+
+		for range 2 * MaxWaiting {
+			a.begin("slow")
+		}
+		if code := a.answer(a.beginFor("ann", "quick")); code != protocol.CodeOK {
+			t.Errorf("beside a full queue, a task of another kind is answered %q", code)
 		}
 	})
 }
@@ -141,15 +150,20 @@ func TestARateLimitedQueueIsBoundedInTime(t *testing.T) {
 // If tasks never return, their own part gets an error after their timeout. Other tasks are not affected, because they get the slots.
 func TestTasksThatNeverReturn(t *testing.T) {
 	end := make(chan struct{})
-	deaf := func(context.Context, part.Payload) (part.Payload, error) { <-end; return nil, nil }
-	quick := func(context.Context, part.Payload) (part.Payload, error) { return nil, nil }
-	pool(t, map[string]*part.Task{"deaf": {Run: deaf, Timeout: time.Second, MaxAttempts: 3}, "quick": {Run: quick}}, func(a *asker) {
+	var started atomic.Int64
+	deaf := func(context.Context, part.Payload) (part.Payload, error) {
+		if started.Add(1) <= maxRunning {
+			<-end
+		}
+		return nil, nil
+	}
+	pool(t, map[string]*part.Task{"deaf": {Run: deaf, Timeout: time.Second, MaxAttempts: 3}}, func(a *asker) {
 		end = make(chan struct{}) // a channel that belongs to the bubble
 		for range maxRunning {
 			a.begin("deaf")
 		}
 
-		late := a.begin("quick")
+		late := a.begin("deaf")
 		if a.answer(late) != "" {
 			t.Fatal("more run than may")
 		}

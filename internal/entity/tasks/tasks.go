@@ -4,8 +4,9 @@
 //	pool:  the task waits for a free slot and for its own rate limit, then runs. If it fails, it is retried; see Task.MaxAttempts
 //	room:  the result comes back as the answer to a call
 //
-// A [Pool] limits how many tasks wait, and how many run at a time. An entity gets a further place only while it has fewer than are free, so
-// a greedy one leaves half of them to the others (Choudhury and Hahne, "Dynamic queue length thresholds", 1998).
+// A [Pool] limits how many tasks of each kind wait, and how many run at a time. So a service that hangs stops only the tasks that call it.
+// An entity gets a further place only while it has fewer than are free, so a greedy one leaves half of them to the others (Choudhury and
+// Hahne, "Dynamic queue length thresholds", 1998).
 package tasks
 
 import (
@@ -25,6 +26,7 @@ import (
 
 	"gamed/internal/entity/handlers"
 	"gamed/internal/envelope"
+	"gamed/internal/logging"
 	"gamed/internal/logging/metric"
 	"gamed/internal/part"
 	"gamed/internal/poison"
@@ -35,7 +37,7 @@ import (
 	"gamed/protocol"
 )
 
-// Bounds of one node.
+// Bounds of one kind of task on one node.
 const (
 	MaxWaiting   = 1024 // tasks that wait for their turn or their next try; further ones are refused
 	maxRunning   = 64
@@ -65,18 +67,27 @@ type Pool struct {
 	opt Options
 	wg  sched.WaitGroup
 
-	mu        sync.Mutex               // guards what follows
-	waiting   []*job                   // the earliest first
-	running   []*job                   // without those that are abandoned
+	errorLog logging.Throttle
+
+	mu        sync.Mutex               // guards what follows, and the queues
+	queues    []*queue                 // in the order of their first use
 	nextStart map[*part.Task]time.Time // for tasks with a rate limit: the earliest time of the next start
-	abandoned int                      // the number of tasks that are abandoned: they still run, and nobody waits for them
 	ended     uint64
-	timer     *time.Timer // runs startDueJobs when the next job is due; nil: not needed yet
 	isClosed  bool
+}
+
+// queue is the bulkhead of one kind of task.
+type queue struct {
+	handler   *handlers.Info
+	waiting   []*job      // the earliest first
+	running   []*job      // without those that are abandoned
+	abandoned int         // the number of tasks that are abandoned: they still run, and nobody waits for them
+	timer     *time.Timer // runs startDueJobs when the next job is due; nil: not needed yet
 }
 
 type job struct {
 	*Start
+	queue       *queue
 	task        *part.Task
 	tries       int       // tries so far
 	deadline    time.Time // after this time nobody waits for the result
@@ -89,7 +100,7 @@ type job struct {
 // New makes a pool.
 func New(opt Options) *Pool {
 	opt.Handlers = cmp.Or(opt.Handlers, new(handlers.Registry))
-	p := &Pool{opt: opt, nextStart: map[*part.Task]time.Time{}}
+	p := &Pool{opt: opt, errorLog: logging.Throttle{To: opt.Log}, nextStart: map[*part.Task]time.Time{}}
 	group := metric.Of(opt.Registerer, "task")
 	group.GaugeFunc("waiting", "Tasks of games that wait for their turn or their next try.", func() float64 { return p.stats().waiting })
 	group.GaugeFunc("running", "Tasks of games that are running now.", func() float64 { return p.stats().running })
@@ -107,11 +118,20 @@ func (p *Pool) findTask(topic, name string) *part.Task {
 	return nil
 }
 
-// handlerOf describes a task that exists. Package game puts "room/" or "player/" in front of its name.
-func (p *Pool) handlerOf(topic, name string) *handlers.Info {
+// queueOf returns the queue of a task that exists. Package game puts "room/" or "player/" in front of its name. mu is held.
+func (p *Pool) queueOf(topic, name string) *queue {
 	game, _, _ := strings.Cut(topic, ":")
 	name, isRoom := strings.CutPrefix(strings.TrimPrefix(name, "player/"), "room/")
-	return p.opt.Handlers.Get(handlers.ID{Handler: part.Handler{Kind: part.OnTask, Name: name}, Game: p.opt.Games[game].Name, IsRoom: isRoom})
+	id := handlers.ID{Handler: part.Handler{Kind: part.OnTask, Name: name}, Game: p.opt.Games[game].Name, IsRoom: isRoom}
+	for _, q := range p.queues {
+		if q.handler.ID == id {
+			return q
+		}
+	}
+
+	q := &queue{handler: p.opt.Handlers.Get(id)}
+	p.queues = append(p.queues, q)
+	return q
 }
 
 // Room implements part.Tasks. It returns nil if the pool would accept the task now, otherwise the reason why not.
@@ -122,15 +142,15 @@ func (p *Pool) Room(owner part.Address, name string) error {
 	}
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	if p.isFullFor(envelope.KeyOf(owner), t) {
+	if p.isFullFor(p.queueOf(owner.Topic, name), envelope.KeyOf(owner), t) {
 		return part.ErrTasks
 	}
 	return nil
 }
 
 // isFullFor reports whether the pool refuses a task of an entity now. mu is held.
-func (p *Pool) isFullFor(key string, task *part.Task) bool {
-	return p.isClosed || hasItsShare(key, p.waiting, MaxWaiting) || time.Until(p.nextStart[task]) > maxWait
+func (p *Pool) isFullFor(q *queue, key string, task *part.Task) bool {
+	return p.isClosed || hasItsShare(key, q.waiting, MaxWaiting) || time.Until(p.nextStart[task]) > maxWait
 }
 
 // hasItsShare reports whether an entity has as many of the jobs as there are free places beside them.
@@ -189,33 +209,36 @@ func (p *Pool) Start(m *Start) {
 func (p *Pool) enqueueUnlessFull(j *job) (isQueued bool) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	if p.isFullFor(j.Key, j.task) {
+
+	q := p.queueOf(j.Topic, j.Name)
+	j.queue = q
+	if p.isFullFor(q, j.Key, j.task) {
 		return false
 	}
 	j.ctx, j.cancel = context.WithCancel(context.Background())
-	p.enqueueAt(j, time.Now())
-	p.startDueJobs()
+	q.enqueueAt(j, time.Now())
+	p.startDueJobs(q)
 	return true
 }
 
 // enqueueAt makes a job wait until this time, behind the others of that time. mu is held.
-func (p *Pool) enqueueAt(j *job, at time.Time) {
+func (q *queue) enqueueAt(j *job, at time.Time) {
 	j.startAt = at
-	p.waiting = slices.Insert(p.waiting, sort.Search(len(p.waiting), func(i int) bool { return p.waiting[i].startAt.After(at) }), j)
+	q.waiting = slices.Insert(q.waiting, sort.Search(len(q.waiting), func(i int) bool { return q.waiting[i].startAt.After(at) }), j)
 }
 
 // startDueJobs starts the jobs that are due, and sets the timer for the next one. mu is held.
-func (p *Pool) startDueJobs() {
+func (p *Pool) startDueJobs(q *queue) {
 	now := time.Now()
 	next := 0 // the jobs before it wait until one that runs has ended
-	for next < len(p.waiting) && len(p.running) < maxRunning && !p.waiting[next].startAt.After(now) {
-		j := p.waiting[next]
-		if hasItsShare(j.Key, p.running, maxRunning) {
+	for next < len(q.waiting) && len(q.running) < maxRunning && !q.waiting[next].startAt.After(now) {
+		j := q.waiting[next]
+		if hasItsShare(j.Key, q.running, maxRunning) {
 			next++
 			continue
 		}
 
-		p.waiting = slices.Delete(p.waiting, next, next+1)
+		q.waiting = slices.Delete(q.waiting, next, next+1)
 		switch {
 		case now.After(j.deadline):
 			j.cancel()
@@ -225,28 +248,28 @@ func (p *Pool) startDueJobs() {
 			p.nextStart[j.task] = at.Add(time.Duration(float64(time.Second) / j.task.PerSecond))
 			j.hasRateSlot = true
 			if at.After(now) {
-				p.enqueueAt(j, at)
+				q.enqueueAt(j, at)
 				continue
 			}
 			fallthrough
 		default:
-			p.running = append(p.running, j)
+			q.running = append(q.running, j)
 			p.wg.Go(func() { p.runOneTry(j) })
 		}
 	}
 
-	if next == len(p.waiting) || len(p.running) >= maxRunning {
+	if next == len(q.waiting) || len(q.running) >= maxRunning {
 		return
 	}
 
-	if in := p.waiting[next].startAt.Sub(now); p.timer == nil {
-		p.timer = sched.AfterFunc(in, func() {
+	if in := q.waiting[next].startAt.Sub(now); q.timer == nil {
+		q.timer = sched.AfterFunc(in, func() {
 			p.mu.Lock()
 			defer p.mu.Unlock()
-			p.startDueJobs()
+			p.startDueJobs(q)
 		})
 	} else {
-		p.timer.Reset(in)
+		q.timer.Reset(in)
 	}
 }
 
@@ -256,9 +279,9 @@ func (p *Pool) runOneTry(j *job) {
 		p.opt.OnDeadLetter(actor.DeadLetter{At: time.Now(), Key: j.Key, What: "task " + j.Topic + " " + j.Name, Size: len(j.Arg), Cause: cause,
 			Stack: stack})
 	}
-	handler := p.handlerOf(j.Topic, j.Name)
+	handler := j.queue.handler
 	a := taskFailed
-	mayRetry := false
+	var failure error
 	returned := make(chan struct{})
 	ctx, cancel := context.WithTimeout(j.ctx, tryTimeout(j.task))
 	defer cancel()
@@ -268,13 +291,16 @@ func (p *Pool) runOneTry(j *job) {
 		pass, admission := p.opt.Guard.Enter(&poison.Thread{IsTask: true}, poison.Site{Handler: handler.Name, Entity: j.Key})
 		defer pass.Leave()
 		if admission == poison.Admitted {
-			a, mayRetry = Try(ctx, j.task, j.Arg, reportDeadLetter)
+			a, failure = Try(ctx, j.task, j.Arg, reportDeadLetter)
+		}
+		if failure != nil && j.ctx.Err() == nil {
+			p.errorLog.Warn(handler.Name, "a task failed", "handler", handler.Name, "key", j.Key, "err", failure)
 		}
 	})
 	// The grace period has its own timer, so that a task still gets it when the whole process was paused beyond the timeout.
 	hasReturned := wait.ForClose(returned, tryTimeout(j.task)) || wait.ForClose(returned, abandonGrace)
-	if !hasReturned && p.tryAdjustAbandonedTaskCount(1) {
-		defer p.tryAdjustAbandonedTaskCount(-1)
+	if !hasReturned && p.tryAdjustAbandonedTaskCount(j.queue, 1) {
+		defer p.tryAdjustAbandonedTaskCount(j.queue, -1)
 		reportDeadLetter("it does not return, and is left behind", "")
 		p.retryOrCompleteJob(j, taskTimedOut, false)
 		sched.Await(returned, nil, nil)
@@ -282,24 +308,25 @@ func (p *Pool) runOneTry(j *job) {
 	}
 
 	sched.Await(returned, nil, nil)
-	p.retryOrCompleteJob(j, a, mayRetry)
+	p.retryOrCompleteJob(j, a, failure != nil)
 }
 
 // tryAdjustAbandonedTaskCount changes the number of tasks that are abandoned, unless it would pass maxAbandoned.
-func (p *Pool) tryAdjustAbandonedTaskCount(delta int) (isWithinLimit bool) {
+func (p *Pool) tryAdjustAbandonedTaskCount(q *queue, delta int) (isWithinLimit bool) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	if p.abandoned+delta > maxAbandoned {
+	if q.abandoned+delta > maxAbandoned {
 		return false
 	}
-	p.abandoned += delta
+	q.abandoned += delta
 	return true
 }
 
 // retryOrCompleteJob ends a try. It retries the job or sends its result, unless nobody wants that any more.
 func (p *Pool) retryOrCompleteJob(j *job, a part.Answer, mayRetry bool) {
 	p.mu.Lock()
-	p.running = slices.DeleteFunc(p.running, func(other *job) bool { return other == j })
+	q := j.queue
+	q.running = slices.DeleteFunc(q.running, func(other *job) bool { return other == j })
 	j.tries++
 	j.hasRateSlot = false
 	after, willRetry := ShouldRetry(j.task, j.tries)
@@ -307,13 +334,13 @@ func (p *Pool) retryOrCompleteJob(j *job, a part.Answer, mayRetry bool) {
 
 	willRetry = willRetry && mayRetry && isWanted
 	if willRetry {
-		p.enqueueAt(j, time.Now().Add(after))
+		q.enqueueAt(j, time.Now().Add(after))
 	} else {
 		j.cancel()
 		p.ended++
 	}
 
-	p.startDueJobs()
+	p.startDueJobs(q)
 	p.mu.Unlock()
 	if isWanted && !willRetry {
 		p.sendResult(j.Start, a, sendTries)
@@ -325,8 +352,9 @@ var (
 	taskTimedOut = part.Failed(protocol.CodeUnavailable, -1, "the task took too long")
 )
 
-// Try calls the game's function once. If the function panics, Try calls reportDeadLetter, and the task must not be retried.
-func Try(ctx context.Context, t *part.Task, arg part.Payload, reportDeadLetter func(cause, stack string)) (a part.Answer, mayRetry bool) {
+// Try calls the game's function once. It returns the function's error, after which the task may be retried. After a panic it calls
+// reportDeadLetter instead. The answer has the text of a part.TaskRefusal only: other errors often contain a URL with a key.
+func Try(ctx context.Context, t *part.Task, arg part.Payload, reportDeadLetter func(cause, stack string)) (a part.Answer, _ error) {
 	defer func() {
 		if !a.Set {
 			a = taskFailed
@@ -337,11 +365,14 @@ func Try(ctx context.Context, t *part.Task, arg part.Payload, reportDeadLetter f
 	out, err := t.Run(ctx, arg)
 	switch {
 	case err == nil:
-		return part.Answer{Set: true, Code: protocol.CodeOK, Payload: out}, false
+		return part.Answer{Set: true, Code: protocol.CodeOK, Payload: out}, nil
 	case ctx.Err() != nil && errors.Is(err, ctx.Err()):
-		return taskTimedOut, true
+		return taskTimedOut, err
 	}
-	return part.Failed(protocol.CodeInternal, -1, err.Error()), true
+	if refusal, ok := errors.AsType[part.TaskRefusal](err); ok {
+		return part.Failed(protocol.CodeInternal, -1, string(refusal)), err
+	}
+	return taskFailed, err
 }
 
 // sendResult delivers the result to the entity. If all tries fail, the deadline of the entity's call ends the wait.
@@ -366,14 +397,16 @@ func (p *Pool) Cancel(key string) { p.cancelJobs(func(j *job) bool { return j.Ke
 func (p *Pool) cancelJobs(matches func(j *job) bool) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	for _, j := range slices.Concat(p.waiting, p.running) {
-		if matches(j) {
-			j.cancel()
+	for _, q := range p.queues {
+		for _, j := range slices.Concat(q.waiting, q.running) {
+			if matches(j) {
+				j.cancel()
+			}
 		}
+		before := len(q.waiting)
+		q.waiting = slices.DeleteFunc(q.waiting, matches)
+		p.ended += uint64(before - len(q.waiting))
 	}
-	before := len(p.waiting)
-	p.waiting = slices.DeleteFunc(p.waiting, matches)
-	p.ended += uint64(before - len(p.waiting))
 }
 
 // poolStats is the state of a pool at one moment.
@@ -386,21 +419,24 @@ type poolStats struct {
 func (p *Pool) stats() poolStats {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	return poolStats{
-		waiting:   float64(len(p.waiting)),
-		running:   float64(len(p.running)),
-		abandoned: float64(p.abandoned),
-		ended:     p.ended,
-		isClosed:  p.isClosed,
+
+	sum := poolStats{ended: p.ended, isClosed: p.isClosed}
+	for _, q := range p.queues {
+		sum.waiting += float64(len(q.waiting))
+		sum.running += float64(len(q.running))
+		sum.abandoned += float64(q.abandoned)
 	}
+	return sum
 }
 
 // Close ends all tasks. It waits for them for 5 s at most.
 func (p *Pool) Close() {
 	p.mu.Lock()
 	p.isClosed = true
-	if p.timer != nil {
-		p.timer.Stop()
+	for _, q := range p.queues {
+		if q.timer != nil {
+			q.timer.Stop()
+		}
 	}
 	p.mu.Unlock()
 

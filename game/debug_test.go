@@ -1,0 +1,42 @@
+package game_test
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"strings"
+	"testing"
+
+	"gamed/game"
+	"gamed/game/gametest"
+	"gamed/protocol"
+)
+
+// loggingTest collects what gametest logs.
+type loggingTest struct {
+	testing.TB
+	log strings.Builder
+}
+
+func (l *loggingTest) Logf(format string, args ...any) { fmt.Fprintf(&l.log, format+"\n", args...) }
+
+func TestTask_PassesOnOnlyTheTextOfARefusal(t *testing.T) {
+	for want, failure := range map[string]error{
+		"the task failed": errors.New("GET /verify?key=SECRET"),
+		"unknown receipt": fmt.Errorf("key=SECRET: %w", game.Refuse(protocol.CodeForbidden, "unknown receipt")),
+	} {
+		var got error
+		verify := &game.Task[int, int]{Name: "verify", Run: func(context.Context, int) (int, error) { return 0, failure }}
+		buy := func(_ *int, c *game.PlayerContext, _ game.None) (game.None, error) {
+			return game.None{}, verify.Start(c, 1)
+		}
+		verified := func(_ *int, _ *game.PlayerContext, _, _ int, err error) { got = err }
+
+		logged := &loggingTest{TB: t}
+		w := gametest.New(logged, game.Game{Name: "shop", Player: game.PlayerOf(game.On("buy", buy), game.OnResult(verify, verified))})
+		w.Player("ann").OK("shop:", "buy", nil)
+		if fmt.Sprint(got) != want || !strings.Contains(logged.log.String(), "a task failed") {
+			t.Errorf("OnResult got %q, want %q; the log has %q", got, want, logged.log.String())
+		}
+	}
+}
