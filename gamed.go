@@ -83,7 +83,7 @@ type Command struct {
 }
 
 // Main runs the command line of a server with these games, and ends the process with the command's exit code.
-// It handles SIGINT, SIGTERM and SIGHUP.
+// It handles SIGINT, SIGTERM and SIGHUP. A node's log becomes [slog.Default], unless main has set another.
 //
 // On Linux a node starts its own executable once more, as a crash reporter. That process may run the init functions of imported packages,
 // but not main. The node calls [runtime/debug.SetCrashOutput], and limits stacks to 32 MiB unless main has set another limit.

@@ -3,6 +3,7 @@ package game
 import (
 	"fmt"
 	"iter"
+	"log/slog"
 	"math/rand/v2"
 	"strings"
 	"time"
@@ -97,6 +98,15 @@ func (c *Context) Now() time.Time { return c.raw.At }
 
 // Age is how long ago the client's call reached a node. Judge deadlines by Now minus Age.
 func (c *Context) Age() time.Duration { return c.raw.Age }
+
+// Log returns a logger whose lines have the attributes game, topic, player and event. It follows the node's --log-format and --log-level,
+// and gametest writes it to the test's log. A line is written at once, also if the handler is undone afterwards. Each call allocates.
+func (c *Context) Log() *slog.Logger {
+	if c.raw.Supervisor == nil {
+		return slog.Default()
+	}
+	return c.raw.Supervisor.Logger(c.player)
+}
 
 // Rand returns a generator that players cannot predict. In gametest it has a fixed seed.
 func (c *Context) Rand() *rand.Rand { return c.raw.Rand }

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"strings"
 	"testing"
+	"time"
 
 	"gamed/game"
 	"gamed/game/gametest"
@@ -38,5 +39,24 @@ func TestTask_PassesOnOnlyTheTextOfARefusal(t *testing.T) {
 		if fmt.Sprint(got) != want || !strings.Contains(logged.log.String(), "a task failed") {
 			t.Errorf("OnResult got %q, want %q; the log has %q", got, want, logged.log.String())
 		}
+	}
+}
+
+func TestLog_NamesTheHandler(t *testing.T) {
+	logged := &loggingTest{TB: t}
+	w := gametest.New(logged, game.Game{Name: "paint", Room: game.RoomOf(
+		game.On("dot", func(_ *int, c *game.RoomContext, _ game.None) (game.None, error) {
+			c.Log().Debug("painted", "dots", 1)
+			c.After("dry", time.Second)
+			return game.None{}, nil
+		}, game.Anyone),
+		game.OnTimer("dry", func(_ *int, c *game.RoomContext) { c.Log().Info("dried") }))})
+	w.Player("ann").OK("paint:cat", "dot", nil)
+	w.Advance(time.Second)
+
+	want := "level=DEBUG msg=painted game=paint topic=paint:cat player=ann event=dot dots=1\n" +
+		"level=INFO msg=dried game=paint topic=paint:cat event=dry\n"
+	if got := logged.log.String(); got != want {
+		t.Errorf("the log has\n%swant\n%s", got, want)
 	}
 }

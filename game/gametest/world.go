@@ -4,6 +4,7 @@ import (
 	"log/slog"
 	"math/rand/v2"
 	"slices"
+	"strings"
 	"testing"
 	"time"
 
@@ -81,6 +82,7 @@ func New(t testing.TB, games ...game.Game) *World {
 	pool := tasks.New(tasks.Options{Games: w.games}) // it only knows the tasks' limits: the World runs them, on its own clock
 	common := entity.Deps{Replica: policy, Games: w.games, Tasks: pool, Cluster: fakeNode{w}, OnDeadLetter: w.reportDeadLetter,
 		OnSymptom:     w.recordSymptom,
+		GameLog:       slog.New(slog.NewTextHandler(testLog{tb: t}, &slog.HandlerOptions{Level: slog.LevelDebug})),
 		TimeTick:      w.timeTick,
 		OnQuarantined: func(string, time.Time) {},
 		Link:          func(envelope.NodeID) uint64 { return 0 },
@@ -106,6 +108,15 @@ func New(t testing.TB, games ...game.Game) *World {
 		},
 	}, time.Date(2026, 1, 1, 12, 0, 0, 0, time.UTC))
 	return w
+}
+
+// testLog writes each line to the test's log.
+type testLog struct{ tb testing.TB }
+
+func (l testLog) Write(line []byte) (int, error) {
+	_, withoutTime, _ := strings.Cut(strings.TrimSpace(string(line)), " ") // the real time says nothing about the World's
+	l.tb.Logf("%s", withoutTime)
+	return len(line), nil
 }
 
 func (w *World) setGames(games []game.Game) {

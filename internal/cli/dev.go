@@ -30,7 +30,8 @@ func newDev(e *Env) *cobra.Command {
 the new program join the old one, and drains the old one. Players resume at the same address and keep their state. If the build fails, or
 the new program does not start, the old one goes on.
 
-It takes the flags of serve. The first line on standard output tells the addresses. The state is kept in memory and ends with dev.`,
+It takes the flags of serve. The first line on standard output tells the addresses. The state is kept in memory and ends with dev.
+--log-level applies to your game's lines. Of the node's own, dev shows only warnings and errors.`,
 		Example: `  gamed dev
   gamed dev --listen 127.0.0.1:7400 --admin 127.0.0.1:7403`,
 		Args: cobra.NoArgs,

@@ -22,7 +22,7 @@ const devNodeTimeout = 30 * time.Second
 func (d *devServer) startNode(ctx context.Context, executable string) (*subprocess.Process, error) {
 	d.version++
 	cmd := exec.Command(executable, d.nodeArgs()...)
-	cmd.Env = append([]string{"GAMED_LOG_LEVEL=warn"}, d.env.Environ...)
+	cmd.Env = d.env.Environ
 	cmd.Stdout = d.env.Stderr
 	cmd.Stderr = d.env.Stderr
 
@@ -63,7 +63,7 @@ func (d *devServer) nodeArgs() []string {
 		flags["config"] = []string{d.settings.File}
 	}
 
-	args := []string{"serve"}
+	args := []string{"serve", "--" + devLogFlag}
 	for name, values := range flags {
 		for _, value := range values {
 			args = append(args, "--"+name+"="+value)

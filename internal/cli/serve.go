@@ -61,19 +61,21 @@ Each flag is also an environment variable (--log-level: GAMED_LOG_LEVEL) and a Y
 	}
 
 	addConfigFlags(cmd)
+	isDev := cmd.Flags().Bool(devLogFlag, false, "log for the author of a game")
+	cmd.Flags().Lookup(devLogFlag).Hidden = true
 	cmd.RunE = Action(func(cmd *cobra.Command, _ []string) error {
 		in, l, err := loadConfig(cmd, e)
 		if err != nil {
 			return err
 		}
-		return serve(e, in, l)
+		return serve(e, in, l, *isDev)
 	})
 	return cmd
 }
 
 // serve runs a node until a signal drains and stops it. A second signal stops it at once. SIGHUP makes it read its settings and secrets
 // again.
-func serve(e *Env, in config.Input, l *config.Loaded) error {
+func serve(e *Env, in config.Input, l *config.Loaded, isDev bool) error {
 	// The program that reads our output may stop reading or end at any time. That must neither stop nor block the node.
 	signal.Ignore(syscall.SIGPIPE)
 	errs := logging.NewWriter(e.Stderr)
@@ -84,13 +86,21 @@ func serve(e *Env, in config.Input, l *config.Loaded) error {
 	cfg.Node = cfg.NodeName()
 	level := new(slog.LevelVar)
 	level.Set(ParseLogLevel(cfg.LogLevel))
-	log := NewLogger(e.Stderr, cfg.LogFormat, level)
+	gameLog := NewLogger(e.Stderr, cfg.LogFormat, level)
+	if e.ownsProcess {
+		setDefaultLogger(gameLog)
+	}
+	log := gameLog
+	if isDev {
+		log = NewLogger(stackExpander{to: e.Stderr}, cfg.LogFormat, max(level.Level(), slog.LevelWarn))
+	}
 
 	if e.newServer == nil {
 		e.newServer = func(o node.Options) (Server, error) { return node.New(o) }
 	}
 
 	options := e.NodeOptions(cfg, log)
+	options.GameLog = gameLog
 	options.OwnsProcess = e.ownsProcess
 	options.LogDropped = errs.Dropped
 	n, err := e.newServer(options)

@@ -76,6 +76,7 @@ type Options struct {
 	AfterInput func(done func())
 	Banned     func(key string, until time.Time)
 	Log        *slog.Logger
+	GameLog    *slog.Logger   // nil: Log
 	AuditLog   *logging.Audit // may be nil
 	Registerer prometheus.Registerer
 
@@ -147,7 +148,7 @@ func New(opt Options) *Core {
 	c.Symptoms = entity.NewSymptomRegistry(opt.Log, reg)
 	common := entity.Deps{Replica: policy, Clock: opt.Clock, Games: opt.Games, Tasks: c.tasks, Cluster: clusterInfo{c.Router, &c.opt},
 		OnDeadLetter: reportPanic, OnQuarantined: opt.Banned, Log: opt.Log, Problems: &c.Problems, AuditLog: opt.AuditLog,
-		Handlers: &c.Handlers, Guard: opt.Guard,
+		Handlers: &c.Handlers, Guard: opt.Guard, GameLog: opt.GameLog,
 		Link: opt.Cluster.Link, Memory: opt.Memory, Guests: opt.Guests, OnSymptom: func(s entity.Symptom) { c.Symptoms.Record(time.Now(), s) }}
 	c.Players = &player.Deps{Deps: common, Metrics: player.NewMetrics(reg),
 		SessionTTL: opt.SessionTTL, HeartbeatMS: opt.Heartbeat.Milliseconds(), Limits: opt.Limits, Degraded: c.IsDegraded,

@@ -45,6 +45,7 @@ type Deps struct {
 	OnQuarantined func(key string, until time.Time) // reports a restored entity that is in quarantine
 	OnSymptom     func(Symptom)                     // may be nil. The texts are valid only during the call
 	Log           *slog.Logger
+	GameLog       *slog.Logger // for the games' own lines; nil: Log
 	Problems      *ProblemRegistry
 	// Link returns the number of the link to a node. If it has changed, messages that were sent before may be lost.
 	Link     func(envelope.NodeID) uint64

@@ -1,6 +1,9 @@
 package entity
 
 import (
+	"cmp"
+	"log/slog"
+	"strings"
 	"time"
 
 	"gamed/internal/entity/handlers"
@@ -64,6 +67,16 @@ func (s *supervisor) EnterShared(kind part.HandlerKind) {
 func (s *supervisor) LeaveShared() {
 	s.sharedPass.Leave()
 	s.sharedPass = poison.Pass{}
+}
+
+// Logger implements part.Supervisor. It copies the names, because a game may keep the logger beyond the message.
+func (s *supervisor) Logger(player string) *slog.Logger {
+	attributes := []any{"game", s.part.game.Name, "topic", s.part.Topic}
+	if player != "" {
+		attributes = append(attributes, "player", strings.Clone(player))
+	}
+	attributes = append(attributes, "event", cmp.Or(strings.Clone(s.handler.Name), s.handler.Kind.String()))
+	return cmp.Or(s.runtime.deps.GameLog, s.runtime.deps.Log).With(attributes...)
 }
 
 // describe returns nil outside a node.

@@ -56,6 +56,7 @@ type Options struct {
 	Games    []part.Game
 	Version  string
 	Log      *slog.Logger
+	GameLog  *slog.Logger // for the games' own lines; nil: Log
 	AuditLog *slog.Logger // for the calls that need a role; nil: Log
 
 	Routes     map[string]http.Handler // more routes of the player port, by the patterns of http.ServeMux; see listener.Options.Routes
@@ -220,7 +221,7 @@ func (n *Node) createCore(games map[string]*part.Game, reg prometheus.Registerer
 		Limits: protocol.Limits{Frame: protocol.MaxFrameIn, Rate: int64(cfg.RateLimit), Burst: int64(2 * cfg.RateLimit),
 			Outstanding: player.MaxOpenCalls},
 		AfterInput: func(done func()) { n.listener.AfterInput(done) }, // the listener is made later
-		Banned:     n.ops.RecordQuarantine, Log: n.log, AuditLog: n.audit, Registerer: reg,
+		Banned:     n.ops.RecordQuarantine, Log: n.log, GameLog: n.opt.GameLog, AuditLog: n.audit, Registerer: reg,
 		Memory: n.memory.Budget(), CountSockets: n.listener.CountAndLimitBuffers, Guests: n.guestRules(), Guard: n.guard,
 		Workers: shard.Options{Dispatch: shard.Dispatch(cfg.Dispatch), Workers: cmp.Or(cfg.Workers, shard.DefaultOptions().Workers),
 			IdleTimeout: cfg.Idle, HasLease: n.cluster.Lease().HeldAt, Panicked: n.ops.RecordPanic, Delayed: n.ops.HandleDelay,

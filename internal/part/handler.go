@@ -1,5 +1,7 @@
 package part
 
+import "log/slog"
+
 // Handler names a piece of a game's code in quarantines, logs, metrics and traces.
 type Handler struct {
 	Kind HandlerKind
@@ -61,6 +63,8 @@ func (c *Capabilities) Declares(name string) bool {
 type Supervisor interface {
 	EnterShared(kind HandlerKind)
 	LeaveShared()
+	// Logger returns a logger that names the handler. player may be "".
+	Logger(player string) *slog.Logger
 }
 
 // EnterShared precedes a function that many handlers run, such as a migration. If that is fatal, it is quarantined by itself. Otherwise

@@ -1,0 +1,54 @@
+package cli
+
+import (
+	"bytes"
+	"io"
+	"log"
+	"log/slog"
+	"slices"
+	"strconv"
+	"strings"
+)
+
+// devLogFlag is how gamed dev asks its nodes for a quiet log with readable stacks.
+const devLogFlag = "dev-log"
+
+var builtinLogger = slog.Default()
+
+// setDefaultLogger makes slog.Info write to the node's log, unless the program has chosen a logger. Package log keeps writing directly:
+// the node's log is buffered, and would lose the last words of log.Fatal.
+func setDefaultLogger(logger *slog.Logger) {
+	if slog.Default() != builtinLogger {
+		return
+	}
+
+	output := log.Writer()
+	flags := log.Flags()
+	slog.SetDefault(logger)
+	log.SetOutput(output)
+	log.SetFlags(flags)
+}
+
+// stackExpander moves the attribute stack of a log line in the text format to lines of its own. Each Write must be one line.
+type stackExpander struct{ to io.Writer }
+
+func (s stackExpander) Write(line []byte) (int, error) {
+	before, after, _ := bytes.Cut(line, []byte(" stack="))
+	quoted, err := strconv.QuotedPrefix(string(after))
+	if err != nil {
+		return s.to.Write(line)
+	}
+
+	stack, _ := strconv.Unquote(quoted) // QuotedPrefix has checked it
+	frames := strings.Split(strings.TrimSpace(stack), "\n")
+	if i := slices.IndexFunc(frames, func(frame string) bool { return strings.HasPrefix(frame, "panic(") }); i >= 0 {
+		frames = frames[min(i+2, len(frames)):] // what is above has only caught the panic
+	}
+
+	text := slices.Concat(before, after[len(quoted):])
+	for _, frame := range frames {
+		text = append(text, "    "+Printable(strings.ReplaceAll(frame, "\t", "    "))+"\n"...)
+	}
+	_, err = s.to.Write(text)
+	return len(line), err
+}
