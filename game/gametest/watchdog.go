@@ -89,7 +89,7 @@ func (d *watchdog) checkForBlockedHandler() {
 var (
 	runtimePackage     = reflect.TypeFor[entity.Runtime]().PkgPath()
 	module             = strings.TrimSuffix(runtimePackage, "internal/entity")
-	runnerFrame        = runtimePackage + ".(*Runtime).Run(" // the function that calls all handlers
+	runnerFrame        = runtimePackage + ".(*Runtime).runGuarded(" // the function that calls all handlers
 	serverFramePattern = regexp.MustCompile(`^(panic\(|runtime[./]|` + regexp.QuoteMeta(module) + `(internal/|game\.))`)
 )
 

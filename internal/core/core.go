@@ -98,7 +98,7 @@ type Core struct {
 	Problems    entity.ProblemRegistry
 	Symptoms    *entity.SymptomRegistry
 	Watchlist   room.Watchlist
-	Handlers    handlers.Registry
+	Handlers    *handlers.Registry
 
 	opt             Options
 	rooms           *room.Deps
@@ -138,17 +138,18 @@ func New(opt Options) *Core {
 	reg := opt.Registerer
 	reportPanic := opt.Workers.Panicked
 	c.registerMetrics(reg)
+	c.Handlers = handlers.NewRegistry(reg)
 	c.Router = shard.NewRouter(opt.Cluster.Self(), localNode{c}, localNode{c})
 	c.Gateway = gateway.New(c.Router, opt.Clock, opt.Cluster.Link)
 	c.Gateway.AfterWelcome = c.correctDegradedStatus
 	c.Partitions = replica.NewPartitions(c.partitionsOptions())
 	policy := &replica.Policy{Router: c.Router, Partitions: c.Partitions}
 	c.tasks = tasks.New(tasks.Options{Games: opt.Games, Answer: c.Router.Route, OnDeadLetter: reportPanic, Log: opt.Log, Registerer: reg,
-		Handlers: &c.Handlers, Guard: opt.Guard})
+		Handlers: c.Handlers, Guard: opt.Guard})
 	c.Symptoms = entity.NewSymptomRegistry(opt.Log, reg)
 	common := entity.Deps{Replica: policy, Clock: opt.Clock, Games: opt.Games, Tasks: c.tasks, Cluster: clusterInfo{c.Router, &c.opt},
 		OnDeadLetter: reportPanic, OnQuarantined: opt.Banned, Log: opt.Log, Problems: &c.Problems, AuditLog: opt.AuditLog,
-		Handlers: &c.Handlers, Guard: opt.Guard, GameLog: opt.GameLog,
+		Handlers: c.Handlers, Guard: opt.Guard, GameLog: opt.GameLog,
 		Link: opt.Cluster.Link, Memory: opt.Memory, Guests: opt.Guests, OnSymptom: func(s entity.Symptom) { c.Symptoms.Record(time.Now(), s) }}
 	c.Players = &player.Deps{Deps: common, Metrics: player.NewMetrics(reg),
 		SessionTTL: opt.SessionTTL, HeartbeatMS: opt.Heartbeat.Milliseconds(), Limits: opt.Limits, Degraded: c.IsDegraded,
@@ -263,6 +264,7 @@ func (c *Core) Run(ctx context.Context) {
 		case sched.TimedOut:
 			tick.Reset(wait.AlignToGrid(tickInterval))
 			c.probePeers()
+			c.Handlers.Traces.Expire()
 			c.runPeriodicChecks(time.Now())
 		default:
 			return

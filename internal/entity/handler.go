@@ -6,6 +6,7 @@ import (
 	"runtime/debug"
 	"time"
 
+	"gamed/internal/entity/handlers"
 	"gamed/internal/envelope"
 	"gamed/internal/part"
 	"gamed/internal/shard"
@@ -71,7 +72,10 @@ func (r *Runtime) nextHandlerRetryTime(w *shard.Worker) time.Time {
 // Call lets a part handle the message of the frame, and commits what it changed. The caller sends the answer and calls Execute. If the
 // handler was undone, the outcome has only an answer. The outcome is valid until the next handler.
 func (r *Runtime) Call(w *shard.Worker, p *Part) *part.Outcome {
+	r.local.supervisor.begin(r, p, handlerOf(r.local.Context.Message))
 	out := r.runAndCommitCall(w, p)
+	r.local.supervisor.end(resultOf(out), out.Answer.Text)
+
 	if audit := &r.local.Context.Audit; audit.IsWanted && audit.IsOn {
 		r.auditCall(out)
 	}
@@ -90,7 +94,7 @@ func (r *Runtime) runAndCommitCall(w *shard.Worker, p *Part) *part.Outcome {
 	}
 
 	bytesBefore := r.stateBytes(p.Snapshot)
-	if failure := r.Run(w, p, handlerOf(r.local.Context.Message), func(c *part.Context) { p.Impl().Call(c, c.Message) }); failure != nil {
+	if failure := r.runGuarded(w, p, func(c *part.Context) { p.Impl().Call(c, c.Message) }); failure != nil {
 		return r.failureOutcome(failure)
 	}
 
@@ -113,6 +117,16 @@ func (r *Runtime) runAndCommitCall(w *shard.Worker, p *Part) *part.Outcome {
 		out.Answer.Code = protocol.CodeOK
 	}
 	return out
+}
+
+func resultOf(out *part.Outcome) protocol.Code {
+	switch {
+	case out.Forward:
+		return handlers.Forwarded
+	case out.Deferred:
+		return handlers.Deferred
+	}
+	return out.Answer.Code
 }
 
 func handlerOf(m *part.Message) part.Handler {
@@ -229,11 +243,21 @@ func (r *Runtime) PartOf(topic string) *Part {
 // Run calls a handler after Begin, and commits nothing. If the handler panics or passes a limit, Run undoes it and returns the answer for
 // its caller.
 func (r *Runtime) Run(w *shard.Worker, p *Part, h part.Handler, handle func(c *part.Context)) (failure *part.Answer) {
+	r.local.supervisor.begin(r, p, h)
+	if failure = r.runGuarded(w, p, handle); failure != nil {
+		r.local.supervisor.end(failure.Code, failure.Text)
+	} else {
+		r.local.supervisor.end(protocol.CodeOK, "")
+	}
+	return failure
+}
+
+func (r *Runtime) runGuarded(w *shard.Worker, p *Part, handle func(c *part.Context)) (failure *part.Answer) {
 	c := &r.local.Context
 	if p.isUnreadable {
 		return &cannotRead
 	}
-	if refusal := r.local.supervisor.enter(r, p, h); refusal != nil {
+	if refusal := r.local.supervisor.enter(); refusal != nil {
 		return refusal
 	}
 	defer r.local.supervisor.leave()

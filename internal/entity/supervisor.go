@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"gamed/internal/entity/handlers"
+	"gamed/internal/envelope"
 	"gamed/internal/part"
 	"gamed/internal/poison"
 	"gamed/protocol"
@@ -26,29 +27,56 @@ type supervisor struct {
 	runtime *Runtime // nil between two handlers
 	part    *Part
 	handler part.Handler
+	info    *handlers.Info // nil outside a node
+
+	stopwatch handlers.Stopwatch
+	isTraced  bool
 
 	pass, sharedPass poison.Pass
 }
 
-// enter returns the reply if the handler must not run. Otherwise call leave after it.
-func (s *supervisor) enter(r *Runtime, p *Part, h part.Handler) (refusal *part.Answer) {
-	if s.pass, refusal = r.admit(r.describe(p, h)); refusal != nil {
-		return refusal
-	}
-
+// begin and end surround each attempt to run a handler, even if that is rejected.
+func (s *supervisor) begin(r *Runtime, p *Part, h part.Handler) {
 	s.runtime = r
 	s.part = p
 	s.handler = h
+	s.info = r.describe(p, h)
 	r.local.Context.Supervisor = s
-	return nil
+	if s.info != nil {
+		s.isTraced = r.deps.Handlers.Traces.IsOn() && r.deps.Handlers.Traces.Wants(s.subject())
+		s.stopwatch.Start(s.info, s.isTraced)
+	}
+}
+
+func (s *supervisor) end(code protocol.Code, text string) {
+	if s.info != nil {
+		took := s.stopwatch.Stop(s.info, code)
+		if s.isTraced {
+			record := handlers.Record{Handler: s.info.Name, Topic: s.part.Topic, Took: took, Code: code, Text: text}
+			s.runtime.deps.Handlers.Traces.Add(s.subject(), record)
+		}
+	}
+	s.runtime.local.Context.Supervisor = nil
+	s.runtime = nil
+	s.part = nil
+}
+
+func (s *supervisor) subject() handlers.Subject {
+	if player, ok := envelope.PlayerOf(s.runtime.Key); ok {
+		return handlers.Subject{Player: player}
+	}
+	return handlers.Subject{Room: s.part.Topic, Player: s.runtime.sendingPlayer()}
+}
+
+// enter returns the reply if the handler must not run. Otherwise call leave after it, also after a panic.
+func (s *supervisor) enter() (refusal *part.Answer) {
+	s.pass, refusal = s.runtime.admit(s.info)
+	return refusal
 }
 
 func (s *supervisor) leave() {
 	s.LeaveShared()
 	s.pass.Leave()
-	s.runtime.local.Context.Supervisor = nil
-	s.runtime = nil
-	s.part = nil
 }
 
 // EnterShared implements part.Supervisor.

@@ -7,6 +7,9 @@ import (
 	"sync"
 	"sync/atomic"
 
+	"github.com/prometheus/client_golang/prometheus"
+
+	"gamed/internal/logging/metric"
 	"gamed/internal/part"
 	"gamed/internal/poison"
 )
@@ -21,7 +24,8 @@ type ID struct {
 	IsRoom bool
 }
 
-func (id ID) partName() string {
+// PartName returns "room" or "player".
+func (id ID) PartName() string {
 	if id.IsRoom {
 		return "room"
 	}
@@ -32,12 +36,29 @@ func (id ID) partName() string {
 type Info struct {
 	ID   ID
 	Name string // for people, and for poison.Site
+
+	meter
 }
 
-// Registry has the handlers that have run on a node. The zero value is ready. It is safe for concurrent use.
+// Registry has the handlers that have run on a node. It is safe for concurrent use.
 type Registry struct {
+	Traces Traces
+
+	runs, seconds *prometheus.CounterVec
+
 	mu   sync.Mutex                   // held to replace byID
 	byID atomic.Pointer[map[ID]*Info] // the map is immutable
+}
+
+// NewRegistry registers the metrics, unless reg is nil.
+func NewRegistry(reg prometheus.Registerer) *Registry {
+	group := metric.Of(reg, "game")
+	return &Registry{
+		runs: group.Counters("handler_runs_total", "Runs of handlers and attempts of tasks, by result. Undeclared events count as (other).",
+			"game", "part", "kind", "event", "code"),
+		seconds: group.Counters("handler_seconds_total", "Seconds spent in handlers and tasks. Handlers below 20 µs are sampled.",
+			"game", "part", "kind", "event"),
+	}
 }
 
 func (r *Registry) all() map[ID]*Info {
@@ -57,9 +78,14 @@ func (r *Registry) Get(id ID) *Info {
 	defer r.mu.Unlock()
 
 	id.Name = strings.Clone(id.Name)
-	name := strings.TrimSpace(strings.Join([]string{id.Game, id.partName(), id.Kind.String(), id.Name}, " "))
+	name := strings.TrimSpace(strings.Join([]string{id.Game, id.PartName(), id.Kind.String(), id.Name}, " "))
 	name = strings.ToValidUTF8(name[:min(len(name), poison.MaxHandlerBytes)], "")
-	next := map[ID]*Info{id: {ID: id, Name: name}}
+	info := &Info{ID: id, Name: name}
+	labels := prometheus.Labels{"game": id.Game, "part": id.PartName(), "kind": id.Kind.String(), "event": strings.ToValidUTF8(id.Name, "?")}
+	info.byCode = r.runs.MustCurryWith(labels)
+	info.seconds = r.seconds.With(labels)
+
+	next := map[ID]*Info{id: info}
 	maps.Copy(next, r.all()) // another worker may have been faster
 	r.byID.Store(&next)
 	return next[id]

@@ -87,6 +87,7 @@ type queue struct {
 
 type job struct {
 	*Start
+	stopwatch   handlers.Stopwatch
 	queue       *queue
 	task        *part.Task
 	tries       int       // tries so far
@@ -99,7 +100,7 @@ type job struct {
 
 // New makes a pool.
 func New(opt Options) *Pool {
-	opt.Handlers = cmp.Or(opt.Handlers, new(handlers.Registry))
+	opt.Handlers = cmp.Or(opt.Handlers, handlers.NewRegistry(nil))
 	p := &Pool{opt: opt, errorLog: logging.Throttle{To: opt.Log}, nextStart: map[*part.Task]time.Time{}}
 	group := metric.Of(opt.Registerer, "task")
 	group.GaugeFunc("waiting", "Tasks of games that wait for their turn or their next try.", func() float64 { return p.stats().waiting })
@@ -107,7 +108,30 @@ func New(opt Options) *Pool {
 	group.GaugeFunc("left_behind", "Tasks of games that ignored their timeout and still run. Nobody waits for their result.",
 		func() float64 { return p.stats().abandoned })
 	group.CounterFunc("ended_total", "Tasks of games that ended, with or without an error.", func() uint64 { return p.stats().ended })
+	if opt.Registerer != nil {
+		opt.Registerer.MustRegister(metric.Collector(p.collectQueues, tasksByKind))
+	}
 	return p
+}
+
+var tasksByKind = prometheus.NewDesc("gamed_game_tasks", "Tasks of one kind that are waiting, running or abandoned.",
+	[]string{"game", "part", "task", "state"}, nil)
+
+func (p *Pool) collectQueues(to chan<- prometheus.Metric) {
+	var gauges []prometheus.Metric
+	p.mu.Lock()
+	for _, q := range p.queues {
+		gauge := func(state string, count int) prometheus.Metric {
+			id := q.handler.ID
+			return prometheus.MustNewConstMetric(tasksByKind, prometheus.GaugeValue, float64(count), id.Game, id.PartName(), id.Name, state)
+		}
+		gauges = append(gauges, gauge("waiting", len(q.waiting)), gauge("running", len(q.running)), gauge("abandoned", q.abandoned))
+	}
+	p.mu.Unlock()
+
+	for _, gauge := range gauges {
+		sched.Block(func() { to <- gauge })
+	}
 }
 
 // findTask returns the task of this name in the topic's game, or nil.
@@ -286,6 +310,7 @@ func (p *Pool) runOneTry(j *job) {
 	ctx, cancel := context.WithTimeout(j.ctx, tryTimeout(j.task))
 	defer cancel()
 
+	j.stopwatch.Start(handler, true)
 	sched.Go(func() {
 		defer close(returned)
 		pass, admission := p.opt.Guard.Enter(&poison.Thread{IsTask: true}, poison.Site{Handler: handler.Name, Entity: j.Key})
@@ -322,8 +347,18 @@ func (p *Pool) tryAdjustAbandonedTaskCount(q *queue, delta int) (isWithinLimit b
 	return true
 }
 
+func (p *Pool) recordTry(j *job, a part.Answer) {
+	took := j.stopwatch.Stop(j.queue.handler, a.Code)
+	subject := handlers.Subject{Room: j.Topic}
+	if player, ok := envelope.PlayerOf(j.Key); ok {
+		subject = handlers.Subject{Player: player}
+	}
+	p.opt.Handlers.Traces.Add(subject, handlers.Record{Handler: j.queue.handler.Name, Topic: j.Topic, Took: took, Code: a.Code, Text: a.Text})
+}
+
 // retryOrCompleteJob ends a try. It retries the job or sends its result, unless nobody wants that any more.
 func (p *Pool) retryOrCompleteJob(j *job, a part.Answer, mayRetry bool) {
+	p.recordTry(j, a)
 	p.mu.Lock()
 	q := j.queue
 	q.running = slices.DeleteFunc(q.running, func(other *job) bool { return other == j })
