@@ -57,11 +57,32 @@ paths:
       responses:
         "200": {description: OK, content: {application/json: {schema: {$ref: "#/components/schemas/Location"}}}}
         default: {$ref: "#/components/responses/Failure"}
+  /api/v1/rooms:
+    get:
+      operationId: Rooms
+      summary: "A page of the list of live rooms."
+      parameters:
+        - {name: filter, in: query, schema: {type: string}, description: "Only names that contain this text."}
+        - {name: cursor, in: query, schema: {type: string}, description: "From the page before."}
+        - {name: limit, in: query, schema: {type: integer, maximum: 1000, default: 100}, description: "The most rows."}
+      responses:
+        "200": {description: OK, content: {application/json: {schema: {$ref: "#/components/schemas/RoomsPage"}}}}
+        default: {$ref: "#/components/responses/Failure"}
+  /api/v1/entities/{id}/trace:
+    get:
+      operationId: Trace
+      summary: "The handlers that run for a room or player. Each data line is a TraceLine. It needs the role operator, and is logged."
+      parameters:
+        - {name: id, in: path, required: true, schema: {type: string}, description: "A topic, or a player's name."}
+      responses:
+        "200": {description: OK, content: {text/event-stream: {}}}
+        default: {$ref: "#/components/responses/Failure"}
   /api/v1/players:
     get:
       operationId: Players
       summary: "A page of the list of players."
       parameters:
+        - {name: filter, in: query, schema: {type: string}, description: "Only names that contain this text."}
         - {name: cursor, in: query, schema: {type: string}, description: "From the page before."}
         - {name: limit, in: query, schema: {type: integer, maximum: 1000, default: 100}, description: "The most rows."}
       responses:
@@ -490,6 +511,31 @@ components:
         owner: {type: string}
         copies: {type: array, items: {type: string}}
         term: {type: integer}
+    TraceLine:
+      type: object
+      properties:
+        time: {type: string, format: date-time}
+        node: {type: string}
+        topic: {type: string}
+        player: {type: string}
+        handler: {type: string, description: "missing in a remark about the trace itself"}
+        duration_ms: {type: number}
+        result: {type: string, description: "a code, forwarded or deferred"}
+        text: {type: string, description: "of a refusal or a remark"}
+        lost: {type: integer, description: "so many lines are missing here"}
+    RoomRow:
+      type: object
+      properties:
+        topic: {type: string}
+        owner: {type: string}
+        members: {type: integer}
+        state_bytes: {type: integer}
+    RoomsPage:
+      type: object
+      properties:
+        rooms: {type: array, items: {$ref: "#/components/schemas/RoomRow"}}
+        cursor: {type: string, description: "for the next page; empty on the last one"}
+        errors: {type: array, items: {type: string}, description: "nodes that did not answer; their rooms are missing"}
     PlayersPage:
       type: object
       properties:

@@ -85,6 +85,7 @@ func (s *Server) authorize(r *http.Request) (who Bearer, status int, hint string
 // requiredRole returns the role that a request needs.
 func requiredRole(r *http.Request) Role {
 	deletes := strings.HasSuffix(r.URL.Path, "/erase") || strings.HasSuffix(r.URL.Path, "/drop")
+	showsPlayerData := strings.HasSuffix(r.URL.Path, "/state") || strings.HasPrefix(r.URL.Path, "/api/v1/entities/")
 	switch path := r.URL.Path; {
 	case strings.HasPrefix(path, "/debug/"), !isReadOnly(r) && deletes:
 		return Admin
@@ -92,7 +93,7 @@ func requiredRole(r *http.Request) Role {
 		return Backup
 	case path == deliverPath:
 		return Backend
-	case isReadOnly(r) && !strings.HasSuffix(path, "/state") && !isAccountRequest(r):
+	case isReadOnly(r) && !showsPlayerData && !isAccountRequest(r):
 		return Viewer
 	}
 	return Operator

@@ -54,11 +54,11 @@ func (f *fake) Locate(key string) (Location, error) {
 	}
 	return Location{Partition: 12, Owner: "a", Copies: []string{"b"}, Term: 7}, nil
 }
-func (f *fake) Players(_ context.Context, cursor string, limit int) (PlayersPage, error) {
-	if cursor == "end" {
+func (f *fake) Players(_ context.Context, query ListQuery) (PlayersPage, error) {
+	if query.Cursor == "end" {
 		return PlayersPage{}, nil
 	}
-	return PlayersPage{Players: []PlayerRow{{Player: "ann", Owner: "a", Topics: limit}}, Cursor: "end"}, nil
+	return PlayersPage{Players: []PlayerRow{{Player: "ann", Owner: "a", Topics: query.Limit}}, Cursor: "end"}, nil
 }
 func (f *fake) Player(_ context.Context, id string) (Player, error) {
 	if id != "ann" {

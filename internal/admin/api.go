@@ -36,6 +36,8 @@ func (s *Server) newHandler() http.Handler {
 	}))
 	mux.HandleFunc("GET /api/v1/table", s.jsonHandler(func(context.Context, *http.Request) (any, error) { return s.opt.Source.Table(), nil }))
 	mux.HandleFunc("GET /api/v1/locate", s.jsonHandler(s.locateEntityByKey))
+	mux.HandleFunc("GET /api/v1/rooms", s.jsonHandler(s.listRooms))
+	mux.HandleFunc("GET /api/v1/entities/{id}/trace", s.streamTrace)
 	mux.HandleFunc("GET /api/v1/players", s.jsonHandler(s.listPlayers))
 	mux.HandleFunc("GET /api/v1/players/{id}", s.jsonHandler(func(ctx context.Context, r *http.Request) (any, error) {
 		return s.opt.Source.Player(ctx, r.PathValue("id"))
@@ -87,7 +89,7 @@ func (s *Server) newHandler() http.Handler {
 	mux.HandleFunc("POST /api/v1/entities/{id}/release", s.auditedActionHandler("release", http.StatusOK, s.opt.Source.Release))
 	mux.HandleFunc("/api/", func(w http.ResponseWriter, r *http.Request) {
 		writeFailure(w, http.StatusNotFound, "no such resource, or not with "+r.Method+": "+r.URL.Path, "resources are under /api/v1: "+
-			"members, table, locate, players, supervision, deadletters, events, stats, limits, verdict, history, recovery")
+			"members, table, locate, players, rooms, supervision, deadletters, events, stats, limits, verdict, history, recovery")
 	})
 	return s.withAccessControl(mux)
 }
@@ -131,17 +133,6 @@ func (s *Server) locateEntityByKey(_ context.Context, r *http.Request) (any, err
 		return nil, hintedError{ErrInvalid, "the key is missing: locate?key=player/ann"}
 	}
 	return s.opt.Source.Locate(key)
-}
-
-// listPlayers returns one page of the list of players: ?cursor= and ?limit= choose it.
-func (s *Server) listPlayers(ctx context.Context, r *http.Request) (any, error) {
-	limit, err := uintParam(r, "limit", 100, 1000)
-	if err != nil {
-		return nil, err
-	}
-	page, err := s.opt.Source.Players(ctx, r.URL.Query().Get("cursor"), int(max(limit, 1)))
-	page.Players = emptyIfNil(page.Players)
-	return page, err
 }
 
 func (s *Server) serveLiveness(w http.ResponseWriter, _ *http.Request) {

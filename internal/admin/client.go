@@ -69,8 +69,18 @@ func (c *Client) Locate(ctx context.Context, key string) (Location, error) {
 }
 
 // Players returns a page of the list of players. The first has the cursor "".
-func (c *Client) Players(ctx context.Context, cursor string, limit int) (PlayersPage, error) {
-	return getJSON[PlayersPage](ctx, c, fmt.Sprintf("/api/v1/players?limit=%d&cursor=%s", limit, url.QueryEscape(cursor)))
+func (c *Client) Players(ctx context.Context, query ListQuery) (PlayersPage, error) {
+	return getJSON[PlayersPage](ctx, c, "/api/v1/players?"+query.encode())
+}
+
+// Rooms returns a page of the list of rooms.
+func (c *Client) Rooms(ctx context.Context, query ListQuery) (RoomsPage, error) {
+	return getJSON[RoomsPage](ctx, c, "/api/v1/rooms?"+query.encode())
+}
+
+// Trace gives each run of a room's or player's handlers to each. The first line says that the trace is on. It ends like WatchEvents.
+func (c *Client) Trace(ctx context.Context, topicOrPlayer string, each func(TraceLine) (more bool, err error)) error {
+	return watchStream(ctx, c, "/api/v1/entities/"+url.PathEscape(topicOrPlayer)+"/trace", each)
 }
 
 // Player describes one player.

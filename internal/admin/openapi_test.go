@@ -122,6 +122,7 @@ func TestClientFollowsOpenAPI(t *testing.T) {
 		}
 	}
 
+	doc.compare(t, "TraceLine", doc.Components.Schemas["TraceLine"], reflect.TypeFor[TraceLine]())
 	doc.compare(t, "Message", doc.Components.Schemas["Message"], reflect.TypeFor[Message]())
 	doc.compare(t, "Failure", doc.Components.Schemas["Failure"], reflect.TypeFor[Failure]())
 }

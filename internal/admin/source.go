@@ -23,8 +23,11 @@ type Source interface {
 	Table() Table
 	// Locate returns where a key belongs. The entity need not exist.
 	Locate(key string) (Location, error)
-	// Players returns at most limit rows after cursor. "" starts at the first player.
-	Players(ctx context.Context, cursor string, limit int) (PlayersPage, error)
+	// Players lists the players with a session, by name. Rooms lists the rooms in memory, by topic.
+	Players(ctx context.Context, query ListQuery) (PlayersPage, error)
+	Rooms(ctx context.Context, query ListQuery) (RoomsPage, error)
+	// Trace records the handlers of a room or player on all nodes, until ctx ends. take returns the lines since its last call.
+	Trace(ctx context.Context, topicOrPlayer string) (take func() []TraceLine, err error)
 	Player(ctx context.Context, id string) (Player, error)
 	// Supervision asks all nodes. If a node does not answer, its Error is set.
 	Supervision(ctx context.Context) Supervision

@@ -12,8 +12,8 @@ import (
 )
 
 // serveEventStream answers with server-sent events. It calls writeEvents at once and then after every interval, and sends what that has
-// written. It ends when the client is gone or too slow.
-func (s *Server) serveEventStream(w http.ResponseWriter, r *http.Request, interval time.Duration, writeEvents func(*bytes.Buffer)) {
+// written. It ends when the client is gone or a write takes longer than timeout.
+func (s *Server) serveEventStream(w http.ResponseWriter, r *http.Request, interval, timeout time.Duration, writeEvents func(*bytes.Buffer)) {
 	if !wait.TrySignal(s.streams) {
 		writeFailure(w, http.StatusServiceUnavailable, "too many streams are open",
 			fmt.Sprintf("at most %d: close some, or ask another node", maxStreams))
@@ -40,7 +40,7 @@ func (s *Server) serveEventStream(w http.ResponseWriter, r *http.Request, interv
 		}
 
 		sent = time.Now()
-		_ = control.SetWriteDeadline(sent.Add(responseTimeout))
+		_ = control.SetWriteDeadline(sent.Add(timeout))
 		if _, err := text.WriteTo(w); err != nil || control.Flush() != nil {
 			return
 		}
@@ -63,7 +63,7 @@ func (s *Server) streamEvents(w http.ResponseWriter, r *http.Request) {
 		after = id
 	}
 
-	s.serveEventStream(w, r, s.opt.EventPoll, func(to *bytes.Buffer) {
+	s.serveEventStream(w, r, s.opt.EventPoll, responseTimeout, func(to *bytes.Buffer) {
 		for _, e := range s.opt.Source.Events(after) {
 			fmt.Fprintf(to, "id: %d\n", e.Seq)
 			writeEventData(to, e)
@@ -74,5 +74,5 @@ func (s *Server) streamEvents(w http.ResponseWriter, r *http.Request) {
 
 // streamStats sends the present numbers, at once and then every second.
 func (s *Server) streamStats(w http.ResponseWriter, r *http.Request) {
-	s.serveEventStream(w, r, s.opt.StatsEvery, func(to *bytes.Buffer) { writeEventData(to, s.opt.Source.Stats()) })
+	s.serveEventStream(w, r, s.opt.StatsEvery, responseTimeout, func(to *bytes.Buffer) { writeEventData(to, s.opt.Source.Stats()) })
 }

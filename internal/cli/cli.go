@@ -235,8 +235,8 @@ Without a command it serves: "gamed --listen 127.0.0.1:7300" is "gamed serve --l
 		newStore(e), newVersion(e))
 	addToGroup(root, "play", newPlay(e))
 	addToGroup(root, "write", newNew(e), newUpdate(e), newDev(e), newTypes(e))
-	addToGroup(root, "look", newMembers(e), newTable(e), newLocate(e), newPlayers(e), newPlayer(e), newAccount(e), newState(e),
-		newEvents(e), newSupervision(e), newDeadLetters(e), newTop(e), newCheck(e), newHealth(e), newDebug(e))
+	addToGroup(root, "look", newMembers(e), newTable(e), newLocate(e), newRooms(e), newPlayers(e), newPlayer(e), newAccount(e), newState(e),
+		newTrace(e), newEvents(e), newSupervision(e), newDeadLetters(e), newTop(e), newCheck(e), newHealth(e), newDebug(e))
 	addToGroup(root, "act", newDrain(e), newUndrain(e), newDecommission(e), newForget(e), newRecover(e), newKick(e), newRevoke(e),
 		newBan(e), newLink(e), newErase(e), newClose(e), newRelease(e))
 

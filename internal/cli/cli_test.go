@@ -269,8 +269,8 @@ func (s *source) Table() admin.Table {
 func (s *source) Locate(key string) (admin.Location, error) {
 	return admin.Location{Partition: 9, Owner: "a", Copies: []string{"b"}, Term: 4}, nil
 }
-func (s *source) Players(_ context.Context, cursor string, _ int) (admin.PlayersPage, error) {
-	if cursor == "" {
+func (s *source) Players(_ context.Context, query admin.ListQuery) (admin.PlayersPage, error) {
+	if query.Cursor == "" {
 		return admin.PlayersPage{Players: []admin.PlayerRow{{Player: "ann", Owner: "a", Gateway: "b"}}, Cursor: "ann"}, nil
 	}
 	return admin.PlayersPage{Players: []admin.PlayerRow{{Player: "bob", Owner: "b"}}}, nil

@@ -1,10 +1,8 @@
 package cli
 
 import (
-	"cmp"
 	"context"
 	"encoding/json"
-	"fmt"
 	"io"
 	"strconv"
 	"strings"
@@ -13,51 +11,6 @@ import (
 
 	"gamed/internal/admin"
 )
-
-func newPlayers(e *Env) *cobra.Command {
-	cmd := &cobra.Command{
-		Use:   "players",
-		Short: "The players of the cluster",
-		Long:  "Lists players of all nodes, a page at a time; --cursor continues where the last page ended, --all takes all pages.",
-		Args:  cobra.NoArgs,
-	}
-
-	cursor := cmd.Flags().String("cursor", "", "begin after this `CURSOR`, as the last page gave it")
-	limit := cmd.Flags().Int("limit", 100, "rows a page, at most 1000")
-	all := cmd.Flags().Bool("all", false, "all pages")
-	ask := func(a *adminClient, ctx context.Context, _ string) (admin.PlayersPage, error) {
-		sum := admin.PlayersPage{Players: []admin.PlayerRow{}, Cursor: *cursor}
-		if *limit < 1 || *limit > 1000 {
-			return sum, UsageError(fmt.Errorf("--limit %d: want 1 to 1000", *limit))
-		}
-		for more := true; more; more = *all && sum.Cursor != "" {
-			page, err := a.Players(ctx, sum.Cursor, *limit)
-			if err != nil {
-				return sum, err
-			}
-			sum.Players = append(sum.Players, page.Players...)
-			sum.Cursor = page.Cursor
-			sum.Errors = append(sum.Errors, page.Errors...)
-		}
-		return sum, nil
-	}
-	return queryCommand(e, cmd, ask, printPlayers)
-}
-
-func printPlayers(out io.Writer, page admin.PlayersPage) {
-	rows := make([]string, 0, len(page.Players))
-	for _, p := range page.Players {
-		rows = append(rows, FormatRow("%s\t%s\t%s\t%d", p.Player, p.Owner, cmp.Or(p.Gateway, "(away)"), p.Topics))
-	}
-
-	PrintColumns(out, "PLAYER\tOWNER\tGATEWAY\tTOPICS", rows)
-	for _, e := range page.Errors {
-		fmt.Fprintln(out, "incomplete:", Printable(e))
-	}
-	if page.Cursor != "" {
-		fmt.Fprintf(out, "more: gamed players --cursor %s\n", Printable(page.Cursor))
-	}
-}
 
 func newPlayer(e *Env) *cobra.Command {
 	cmd := &cobra.Command{

@@ -298,6 +298,14 @@ func (r *Entity) OnQuarantined(w *shard.Worker) {
 	r.finishMessage(w)
 }
 
+// Summary returns what the list of rooms shows. A room that is not live has no members, state or timers.
+func (r *Entity) Summary() (topic string, members, stateBytes int, isLive bool) {
+	if r.game == nil {
+		return r.topic, 0, 0, false
+	}
+	return r.topic, r.members.Len(), host{r}.StateBytes(), r.isAliveForMonitors()
+}
+
 // Members returns the members in the order in which they joined.
 func (r *Entity) Members() []string { return slices.Collect(r.members.Each) }
 

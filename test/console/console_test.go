@@ -142,6 +142,33 @@ func look(ctx context.Context, t *testing.T, name string) {
 	}
 }
 
+// checkLists searches, pages and follows links in the lists of 40 players and their room.
+func checkLists(ctx context.Context, t *testing.T) {
+	t.Helper()
+	// expect repeats an action until the list has these names. A busy node may leave a list incomplete.
+	expect := func(kind, action, want string) {
+		t.Helper()
+		await(ctx, t, 10*time.Second, kind+" "+want, fmt.Sprintf(`(() => {
+			const list = $("live-%s"), part = (s) => list.querySelector(s);
+			const names = [...list.querySelectorAll("a")].map((a) => a.text.replace("player-", "")).join();
+			const search = (text) => { part("input").value = text; part("form").requestSubmit(); };
+			if (names === %q) return !(window.actedAt = 0);
+			if (Date.now() - (window.actedAt ?? 0) > 5000) { window.actedAt = Date.now(); %s; }
+		})()`, kind, want, action))
+	}
+
+	const firstPage = "2,20,21,22,23,24,25,26,27,28"
+	expect("players", `search("er-2")`, firstPage)
+	expect("players", `part(".next").disabled ? search("er-2") : part(".next").click()`, "29")
+	expect("players", `part(".previous").disabled ? search("er-2") : part(".previous").click()`, firstPage)
+	expect("rooms", `search("chat:")`, "chat:lobby")
+
+	for kind, want := range map[string]string{"rooms": "chat", "players": "balance"} { // the room has stored nothing, and the page says so
+		await(ctx, t, 5*time.Second, "a link", "($('found').replaceChildren(), document.querySelector('#live-"+kind+" a').click(), true)")
+		await(ctx, t, 10*time.Second, "the state behind the link", "document.querySelector('#found pre')?.textContent.includes('"+want+"')")
+	}
+}
+
 // The page must show the state of the whole cluster: when all is well, after a kill, and in a split.
 func TestConsoleShowsTheCluster(t *testing.T) {
 	first := start(t, "gamed-1")
@@ -172,6 +199,7 @@ func TestConsoleShowsTheCluster(t *testing.T) {
 	await(ctx, t, 5*time.Second, "one player's life", "document.getElementById('found').textContent.includes('chat:lobby')")
 	await(ctx, t, 5*time.Second, "the button for the state", "(document.querySelector('#found pre').previousSibling.click(), true)")
 	await(ctx, t, 5*time.Second, "the player's account", "document.querySelector('#found pre').textContent.includes('balance')")
+	checkLists(ctx, t)
 	look(ctx, t, "well")
 
 	await(ctx, t, 5*time.Second, "the button for a ban", "(window.prompt = () => '2', document.getElementById('player-ban').click(), true)")

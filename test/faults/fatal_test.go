@@ -8,6 +8,7 @@ import (
 	"debug/elf"
 	"errors"
 	"fmt"
+	"log/slog"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -63,6 +64,8 @@ var mineTask = &game.Task[mine, int]{Name: "dig", RestartOnFailover: true, Run: 
 var mineGame = game.Game{Name: "mine", Room: game.RoomOf(
 	game.On("plant", func(m *mine, c *game.RoomContext, in struct{ Bug, Place string }) (game.None, error) {
 		*m = mine{Bug: in.Bug, Place: in.Place, Coins: 5}
+		c.Log().Info("planted")
+		slog.Info("plain")
 		c.Durable()
 		return game.None{}, nil
 	}, game.Anyone),

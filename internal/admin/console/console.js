@@ -295,8 +295,10 @@ function accountButtons(name, output) {
   ];
 }
 
-$("find").onsubmit = async (e) => {
-  e.preventDefault();
+$("find").onsubmit = (e) => { e.preventDefault(); showEntity(); };
+
+// showEntity describes the player or room in the search field.
+async function showEntity({ withState = false } = {}) {
   const key = $("key").value.trim().replace(/^([^/:]*):/, "$1/"), room = key.includes("/") && !key.startsWith("player/"), name = key.replace(/^player\//, "");
   const list = (rows) => el("dl", {}, ...rows.flatMap(([k, v]) => [el("dt", {}, k), el("dd", {}, v)]));
   const tags = (all) => all.length ? el("span", {}, ...all.map((t) => el("span", { className: "tag" }, String(t)))) : "none";
@@ -320,8 +322,33 @@ $("find").onsubmit = async (e) => {
       el("button", { onclick: async () => { await post("api/v1/players/" + encodeURIComponent(name) + "/kick", `End the session of ${name}?`); $("find").requestSubmit(); } }, "Kick"));
   } catch (err) { $("found").replaceChildren(el("p", {}, err.message)); } finally {
     $("found").append(...(room ? [] : accountButtons(name, stored)), el("button", { onclick: showState }, "Stored state"), stored);
+    if (withState) showState();
   }
-};
+}
+
+// liveList runs the list of rooms or players. It loads only on request, because each page makes the workers visit all their entities.
+function liveList(kind, cellsOf) {
+  const part = (selector) => $("live-" + kind).querySelector(selector);
+  const link = (name) => el("a", { href: "#find", title: "show the state", onclick: () => { $("key").value = name; showEntity({ withState: true }); } }, name);
+  let newest = 0;
+
+  // cursors has the cursor of each page up to the wanted one.
+  async function load(filter, cursors) {
+    const request = ++newest;
+    const page = await get(`api/v1/${kind}?` + new URLSearchParams({ filter, cursor: cursors.at(-1), limit: 10 }))
+      .catch((err) => ({ [kind]: [], errors: [err.message] }));
+    if (request !== newest) return;
+
+    const rows = page[kind].map(cellsOf).map(([name, ...rest]) => el("tr", {}, ...[link(name), ...rest].map((cell) => el("td", {}, cell))));
+    part("tbody").replaceChildren(...rows);
+    part("p").textContent = page.errors ? "Incomplete: " + page.errors.join("; ") : rows.length ? "" : `No ${kind} found. Search again to refresh.`;
+    Object.assign(part(".previous"), { disabled: cursors.length < 2, onclick: () => load(filter, cursors.slice(0, -1)) });
+    Object.assign(part(".next"), { disabled: !page.cursor, onclick: () => load(filter, [...cursors, page.cursor]) });
+  }
+
+  part("form").onsubmit = (e) => { e.preventDefault(); load(part("input").value.trim(), [""]); };
+  load("", [""]);
+}
 
 const root = document.documentElement;
 function theme(to) { root.dataset.theme = to; charts(); }
@@ -348,6 +375,8 @@ every(5000, looks);
     const h = await get("api/v1/history");
     points.push(...h.map((p) => ({ t: Date.parse(p.time) / 1000, nodes: Object.fromEntries(p.nodes.map((n) => [n.node, n])) })));
   } catch { /* an hour of history is nice to have */ }
+  liveList("rooms", (r) => [r.topic, r.owner, short(r.members), short(r.state_bytes)]);
+  liveList("players", (p) => [p.player, p.owner, p.gateway || "away"]);
   setSpan(span);
   stream("api/v1/stats/stream", stats);
   stream("api/v1/events/stream", event);

@@ -8,7 +8,7 @@ import (
 
 func TestFormats(t *testing.T) {
 	envelopetest.Golden(t, &queryMessage{}, &answerMessage{}, &idempotencyEntry{},
-		&marksRequest{},
-		&statsRequest{}, &playersRequest{}, &deadLettersRequest{}, &playerRequest{}, &roomRequest{}, &roomStateRequest{}, &letterRequest{},
+		&marksRequest{}, &traceRequest{},
+		&statsRequest{}, &listRequest{}, &deadLettersRequest{}, &playerRequest{}, &roomRequest{}, &roomStateRequest{}, &letterRequest{},
 		&revokeRequest{}, &revocationsRequest{}, &backupRequest{}, &backendRequest{}, &extendRequest{})
 }

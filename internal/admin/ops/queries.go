@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"strings"
 
+	"gamed/internal/admin"
 	"gamed/internal/envelope"
 	"gamed/protocol"
 )
@@ -22,6 +23,8 @@ var (
 	undrainQuery     = newQuery("undrain", (*Service).handleUndrain)
 	marksQuery       = newQuery("marks", (*Service).handleMarks)
 
+	traceQuery       = newQuery("trace", (*Service).handleTrace)
+	roomsQuery       = newQuery("rooms", (*Service).handleListRooms)
 	playersQuery     = newQuery("players", (*Service).handleListPlayers)
 	playerQuery      = newQuery("player", (*Service).handlePlayerSessionQuery)
 	playerStateQuery = newQuery("state", (*Service).handlePlayerState)
@@ -59,15 +62,15 @@ type statsRequest struct {
 
 func (statsRequest) validate() error { return nil }
 
-// playersRequest asks for a page of a node's players.
-type playersRequest struct {
-	Limit  int
-	Cursor string // the name of the last player of the page before; "": the first page
-}
+// listRequest asks for a page of a node's players or rooms.
+type listRequest admin.ListQuery
 
-func (r playersRequest) validate() error {
-	if r.Cursor != "" && !protocol.ValidPlayer(r.Cursor) {
-		return fmt.Errorf("cursor %.80q is not a player's name", r.Cursor)
+func (r listRequest) validate() error {
+	if _, err := entityKeyOf(r.Cursor); err != nil && r.Cursor != "" {
+		return fmt.Errorf("cursor %.80q is neither a player's name nor a topic", r.Cursor)
+	}
+	if len(r.Filter) > maxFilterBytes {
+		return fmt.Errorf("the filter has %d bytes, the limit is %d", len(r.Filter), maxFilterBytes)
 	}
 	return validateLimit(r.Limit)
 }

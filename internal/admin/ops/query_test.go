@@ -39,9 +39,9 @@ func TestAWrongValueDoesNotReachTheHandler(t *testing.T) {
 		request any
 		want    string
 	}{
-		{name: playersQuery.name, request: playersRequest{}, want: `limit 0`},
-		{name: playersQuery.name, request: playersRequest{Limit: 2_000_000_000}, want: `want 1 to`},
-		{name: playersQuery.name, request: playersRequest{Limit: 1, Cursor: "a b"}, want: `cursor "a b"`},
+		{name: playersQuery.name, request: listRequest{}, want: `limit 0`},
+		{name: playersQuery.name, request: listRequest{Limit: 2_000_000_000}, want: `want 1 to`},
+		{name: playersQuery.name, request: listRequest{Limit: 1, Cursor: "a b"}, want: `cursor "a b"`},
 		{name: deadLettersQuery.name, request: deadLettersRequest{Limit: -1}, want: `limit -1`},
 		{name: kickQuery.name, request: playerRequest{}, want: `key "player/"`},
 		{name: kickQuery.name, request: playerRequest{Player: "a b"}, want: `key "player/a b"`},

@@ -7,7 +7,6 @@ import (
 	"slices"
 	"strconv"
 	"strings"
-	"sync"
 	"time"
 
 	"gamed/internal/admin"
@@ -16,7 +15,6 @@ import (
 	"gamed/internal/room"
 	"gamed/internal/shard"
 	"gamed/internal/store"
-	"gamed/protocol"
 )
 
 // Live implements admin.Source.
@@ -158,31 +156,6 @@ func (s *Service) Locate(key string) (admin.Location, error) {
 	return admin.Location{Partition: int(p), Owner: owner.Name, Copies: copies, Term: t.Assignments[p].Term}, nil
 }
 
-// Players implements admin.Source. The cursor is the name of the last player shown.
-func (s *Service) Players(ctx context.Context, cursor string, limit int) (admin.PlayersPage, error) {
-	if cursor != "" && !protocol.ValidPlayer(cursor) {
-		return admin.PlayersPage{}, fmt.Errorf("%w: cursor", admin.ErrInvalid)
-	}
-
-	nodes := s.router.Table().Nodes
-	pages, errs := playersQuery.askEach(ctx, s, nodes, playersRequest{Limit: limit, Cursor: cursor})
-	out := admin.PlayersPage{Players: []admin.PlayerRow{}}
-	for i, p := range pages {
-		if errs[i] != nil {
-			out.Errors = append(out.Errors, nodes[i].Name+": "+errs[i].Error())
-		}
-		out.Players = append(out.Players, p.Players...)
-		out.Errors = append(out.Errors, p.Errors...)
-	}
-
-	slices.SortFunc(out.Players, func(a, b admin.PlayerRow) int { return strings.Compare(a.Player, b.Player) })
-	if len(out.Players) > limit {
-		out.Players = out.Players[:limit]
-		out.Cursor = out.Players[limit-1].Player
-	}
-	return out, nil
-}
-
 // Player implements admin.Source.
 func (s *Service) Player(ctx context.Context, id string) (admin.Player, error) {
 	request := playerRequest{Player: id}
@@ -307,52 +280,6 @@ func (s *Service) localStats() nodeStats {
 		Calls: s.core.Players.Metrics.Count(), Failed: s.core.Players.Metrics.Failures(), Pushes: s.core.Relays.PushCount(),
 		Memory:    s.opt.Memory.Used(),
 		LatencyMS: float64(s.probes.workerLatencyP99().Microseconds()) / 1000, Links: links, Detours: detours}
-}
-
-// handleListPlayers returns one player more than the limit, which tells the node that asks that there is another page. A blocked worker
-// does not answer, so its players are missing in the list.
-func (s *Service) handleListPlayers(_ context.Context, r playersRequest) (admin.PlayersPage, error) {
-	var mu sync.Mutex // guards rows
-	rows := []admin.PlayerRow{}
-	blocked := make(chan int, 1)
-	s.workers.EachUnlessStuck(func(w *shard.Worker) {
-		var mine []admin.PlayerRow
-		w.EachEntity(func(_ string, e shard.Entity) bool {
-			p, ok := e.(*player.Entity)
-			if !ok || p.Name() <= r.Cursor {
-				return true
-			}
-			if st := p.Status(); st.Live {
-				mine = append(mine, admin.PlayerRow{Player: p.Name(), Owner: s.router.Self().Name, Gateway: st.Gateway, Topics: len(st.Topics)})
-			}
-			return true
-		})
-		mu.Lock()
-		rows = append(rows, mine...)
-		mu.Unlock()
-	}, func(workers []*shard.Worker) {
-		select {
-		case blocked <- len(workers):
-		default: // it is called again for each worker that goes on
-		}
-	})
-
-	var missing []string
-	select {
-	case n := <-blocked:
-		if n > 0 {
-			missing = []string{fmt.Sprintf("%s: the players of %d blocked workers are not shown", s.router.Self().Name, n)}
-		}
-	case <-time.After(queryTimeout):
-		return admin.PlayersPage{}, fmt.Errorf("%w: a worker does not answer", admin.ErrUnavailable)
-	}
-
-	mu.Lock() // a worker that was blocked may continue and write rows at any moment
-	defer mu.Unlock()
-
-	rows = slices.Clone(rows)
-	slices.SortFunc(rows, func(a, b admin.PlayerRow) int { return strings.Compare(a.Player, b.Player) })
-	return admin.PlayersPage{Players: rows[:min(len(rows), r.Limit+1)], Errors: missing}, nil
 }
 
 func (s *Service) handlePlayerSessionQuery(_ context.Context, r playerRequest) (admin.Player, error) {
