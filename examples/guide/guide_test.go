@@ -582,3 +582,17 @@ func TestPrivateRoom(t *testing.T) {
 	w.Player("bob").OK("charades:"+room.Text("code"), "join", nil)
 	w.Player("eve").Refused(protocol.CodeNotFound, "charades:TYPO", "join", nil)
 }
+
+type canvas struct{ Ink int }
+
+func (s *canvas) dot(c *game.RoomContext, in struct{ Size int }) (canvas, error) {
+	c.Log().Debug("dot", "size", in.Size, "ink", s.Ink)
+	s.Ink += in.Size
+	return *s, nil
+}
+
+func TestCanvas_HasTheWrongSumOfTheDebuggingGuide(t *testing.T) {
+	w := gametest.New(t, game.Game{Name: "paint", Room: game.RoomOf(game.On("dot", (*canvas).dot, game.Anyone))})
+	w.Player("ann").OK("paint:cat", "dot", map[string]int{"size": 3})
+	want(t, w.Player("bob").OK("paint:cat", "dot", map[string]int{"size": -50}), `{"ink":-47}`)
+}
