@@ -12,6 +12,8 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"slices"
+	"strconv"
 	"strings"
 	"testing"
 	"time"
@@ -78,6 +80,7 @@ var mineGame = game.Game{Name: "mine", Room: game.RoomOf(
 	}, game.Anyone),
 	game.Read("read", func(m mine, _ *game.RoomContext, _ game.None) (mine, error) { return m, nil }, game.Anyone),
 	game.OnTimer("fuse", func(m *mine, _ *game.RoomContext) { m.step("timer") }),
+	game.OnLeave(func(m *mine, _ *game.RoomContext) { m.step("leave") }),
 	game.OnTick(func(m *mine, _ *game.RoomContext) { m.step("tick") }),
 	game.OnDeliver("parcel", func(m *mine, _ *game.RoomContext, _ game.None) error {
 		m.step("deliver")
@@ -116,7 +119,7 @@ func TestFatalBug_StaysInItsRoom(t *testing.T) {
 	t.Parallel()
 	for _, name := range []string{"loop call", "loop tick", "loop timer",
 		"overflow call", "overflow tick", "overflow timer", "overflow deliver", "overflow task", "overflow call container",
-		"exit call", "exit tick", "exit timer", "exit task", "exit timer container"} {
+		"overflow leave", "exit call", "exit tick", "exit timer", "exit task", "exit timer container"} {
 		t.Run(name, func(t *testing.T) {
 			alwaysOnly(t, name, "loop call", "overflow call container", "overflow tick", "exit timer")
 			queue(t)
@@ -135,7 +138,10 @@ func testFatalBug(t *testing.T, bug, place string, isInContainer bool) {
 	topic := "mine:" + w.named("shaft", "b", "", func(id string) string { return "mine/" + id })
 	ann := w.watcher(w.named("ann", "a", "", playerKey), "a", "b", "c")
 	ann.call(topic, "plant", part.NewMap().Text("bug", bug).Text("place", place))
-	go func() { _, _ = ann.Call(t.Context(), topic, "step", part.EmptyMap) }() // it may fail, or time out
+	if !isInContainer {
+		w.replaceReporter("b")
+	}
+	go stepOnMine(ann, topic)
 
 	deaths, finding := w.restartUntilQuarantine()
 	w.note("%d deaths; %s", deaths, finding)
@@ -171,10 +177,40 @@ func testFatalBug(t *testing.T, bug, place string, isInContainer bool) {
 	cat := w.watcher("cat", "a", "b", "c")
 	w.must(w.await(func() error {
 		if place != "timer" && place != "tick" { // those have waited
-			_, _ = cat.Call(t.Context(), topic, "step", part.EmptyMap) // checkMine sees whether it worked
+			stepOnMine(cat, topic)
 		}
 		return checkMine(cat, topic, true)
 	}))
+}
+
+func stepOnMine(p *watcher, topic string) {
+	for _, event := range []string{"join", "leave", "step"} {
+		_, _ = p.Call(p.t.Context(), topic, event, part.EmptyMap) // it may be fatal, or quarantined
+	}
+}
+
+// replaceReporter kills a node's crash reporter, and waits until the next one has mapped the breadcrumbs.
+func (w *world) replaceReporter(node string) {
+	find := func() (pid int) {
+		lists, _ := filepath.Glob(fmt.Sprintf("/proc/%d/task/*/children", w.nodes.Process(node).Pid())) // the pattern is valid
+		for _, list := range lists {
+			children, _ := os.ReadFile(list) // threads and children may vanish
+			pid, _ = strconv.Atoi(strings.TrimSpace(string(children)))
+			name, _ := os.ReadFile(fmt.Sprintf("/proc/%d/cmdline", pid))
+			maps, _ := os.ReadFile(fmt.Sprintf("/proc/%d/maps", pid))
+			if bytes.HasPrefix(name, []byte("gamed-crash-reporter")) && bytes.Contains(maps, []byte("breadcrumbs")) {
+				return pid
+			}
+		}
+		return 0
+	}
+
+	testkit.Await(w.t, "a crash reporter", func() bool { return find() != 0 })
+	first := find()
+	process, err := os.FindProcess(first)
+	w.must(err)
+	w.must(process.Kill())
+	testkit.Await(w.t, "another crash reporter", func() bool { return !slices.Contains([]int{0, first}, find()) })
 }
 
 // restartUntilQuarantine returns when a node has died, a handler is quarantined, and the cluster is complete again.
