@@ -157,6 +157,14 @@ groups:
           players: 'Single actions fail with `internal`. Everything else goes on.'
           runbook: docs/guides/runbook.md#handlersfail
 
+      - alert: HandlerQuarantined
+        expr: max(gamed_actor_fatal_handlers) > 0
+        labels: {severity: page}
+        annotations:
+          summary: 'A bug in a game has taken down a node, and its handler is quarantined'
+          players: 'One action or timer does not work, in one room or in all.'
+          runbook: docs/guides/runbook.md#handlerquarantined
+
       - alert: StoreDown
         expr: (gamed_store_breaker > 0 or gamed_store_oldest_unsaved_seconds > 30)
           * on (instance) group_left (node) gamed_build_info

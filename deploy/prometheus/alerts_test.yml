@@ -388,6 +388,17 @@ tests:
         eval_time: 11m
         exp_samples:
           - {labels: '{alertname="HandlersFail"}', value: 1}
+  - name: "HandlerQuarantined"
+    interval: 5s
+    input_series:
+      - {series: 'up{job="gamed",instance="a"}', values: '1x150'}
+      - {series: 'gamed_build_info{instance="a",node="gamed-a"}', values: '1x150'}
+      - {series: 'gamed_actor_fatal_handlers{instance="a"}', values: '1x150'}
+    promql_expr_test:
+      - expr: group by (alertname) (ALERTS{alertstate="firing"})
+        eval_time: 11m
+        exp_samples:
+          - {labels: '{alertname="HandlerQuarantined"}', value: 1}
   - name: "StoreDown"
     interval: 5s
     input_series:
