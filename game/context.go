@@ -243,6 +243,9 @@ func (c *RoomContext) Group(player string) string { return c.raw.Roster.Group(pl
 // GroupLen is the number of members in a group.
 func (c *RoomContext) GroupLen(group string) int { return c.raw.Roster.GroupLen(group) }
 
+// IsErased reports whether the player is being erased. In [OnClose], it tells an erasure from Close and from an expiry.
+func (c *PlayerContext) IsErased() bool { return c.raw.IsErased }
+
 // HasSession reports whether the player is logged in.
 func (c *PlayerContext) HasSession() bool { return c.raw.HasSession }
 

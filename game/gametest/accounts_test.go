@@ -1,6 +1,7 @@
 package gametest_test
 
 import (
+	"slices"
 	"testing"
 	"time"
 
@@ -244,4 +245,35 @@ func TestAccount_ChangesNeedTheStore(t *testing.T) {
 	wantCode(t, w.Ban("ann", "spam", 0), protocol.CodeUnavailable)
 	wantCode(t, w.Erase("ann"), protocol.CodeUnavailable)
 	wantCoins(t, w, "ann", 100)
+}
+
+// The reply to what OnClose has asked must not create the part again: its next OnClose would pay a second time.
+func TestErase_RunsOnCloseOnce(t *testing.T) {
+	var closes []bool
+	isBroken := false
+	w := gametest.New(t, estateGame(), game.Game{Name: "will", Player: game.PlayerOf(
+		game.On("write", func(e *estate, _ *game.PlayerContext, _ game.None) (game.None, error) {
+			e.Coins++
+			return game.None{}, nil
+		}),
+		game.OnReply("worth", func(e *estate, _ *game.PlayerContext, _ bequest, _ estate, _ error) { e.Coins++ }),
+		game.OnClose(func(_ *estate, c *game.PlayerContext) {
+			if isBroken {
+				panic("a bug")
+			}
+			closes = append(closes, c.IsErased())
+			if len(closes) < 3 {
+				c.Ask(estateOf("bob"), "worth", bequest{})
+			}
+		}),
+	)})
+	w.Player("ann").OK("will:", "write", nil)
+
+	isBroken = true
+	wantCode(t, w.Erase("ann"), protocol.CodeUnavailable)
+	isBroken = false
+	w.Advance(time.Hour)
+	if w.Panics() == 0 || !slices.Equal(closes, []bool{true}) || w.State(game.Address{Player: "ann", Topic: "will:"}) != nil {
+		t.Errorf("%d panics, then OnClose ran with IsErased = %v; want [true], and no state", w.Panics(), closes)
+	}
 }

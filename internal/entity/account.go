@@ -17,6 +17,8 @@ type AccountHost interface {
 	InterceptDelivery(w *shard.Worker, m *deliver.Incoming) *part.Answer
 	// AccountDelivered gets the outcome of DeliverToAccount, once.
 	AccountDelivered(m *deliver.Sent)
+	// IsDrained reports whether an erasure has stopped waiting for replies and tasks. A late result must not create its part again.
+	IsDrained() bool
 }
 
 // DeliverToAccount sends a durable message that the AccountHost of another player executes exactly once.

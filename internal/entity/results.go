@@ -99,6 +99,9 @@ func (r *Runtime) completeTask(w *shard.Worker, ref uint64, a part.Answer) {
 // reportAnswerToPart gives an answer to the part that waits for it. If the entity is in quarantine, the part is told later, and then only
 // that there was none.
 func (r *Runtime) reportAnswerToPart(w *shard.Worker, awaited *awaitedAnswer, a part.Answer) {
+	if !r.isRoom && r.host.(AccountHost).IsDrained() {
+		return
+	}
 	if left := r.Quarantine.Remaining(w.Now()); left > 0 {
 		r.scheduleFailure(w.Now().Add(left), awaited)
 		return

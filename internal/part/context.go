@@ -37,6 +37,7 @@ type Frame struct {
 	Identity   *Identity  // player parts; nil: the player has no session
 	Rand       *rand.Rand
 	HasSession bool // player parts: the player is logged in
+	IsErased   bool // player parts: the player is being erased
 	HasState   bool // the part has a committed state
 	IsTick     bool // the handler is Room.Tick
 	IsInput    bool // the message is a client's cast to a room that ticks. The part's state may be ahead of its snapshot

@@ -211,3 +211,6 @@ func (h host) AccountDelivered(m *deliver.Sent) {
 		h.player.ensureAccount().finishLink(m)
 	}
 }
+
+// IsDrained implements entity.AccountHost.
+func (h host) IsDrained() bool { return h.player.Account().Erasure > Draining }

@@ -40,6 +40,7 @@ func (h host) Prepare(w *shard.Worker, f *part.Frame) {
 	f.Tallies = &p.local.partServices
 	f.Membership = &p.local.partServices
 	f.HasSession = p.session != nil
+	f.IsErased = p.account != nil && p.account.Erasure != NotErased
 	f.Identity = p.sessionIdentity()
 	p.setTallyUndoPoint()
 }
