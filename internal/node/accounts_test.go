@@ -21,9 +21,10 @@ import (
 func postAccount(t *testing.T, n *running, action string, fields map[string]string, want string) {
 	t.Helper()
 	body, _ := json.Marshal(fields)
+	url := "http://" + n.Addrs().Players + "/account/" + action
 	var got []byte
 	testkit.Await(t, "a final response", func() bool {
-		request, _ := http.NewRequestWithContext(t.Context(), http.MethodPost, "http://"+n.Addrs().Players+"/account/"+action, bytes.NewReader(body))
+		request, _ := http.NewRequestWithContext(t.Context(), http.MethodPost, url, bytes.NewReader(body))
 		response, err := http.DefaultClient.Do(request)
 		testkit.Must(t, err)
 		defer response.Body.Close()

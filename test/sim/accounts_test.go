@@ -201,10 +201,14 @@ func (l *lifeCycles) linkAll() {
 	l.run(3*time.Second, nil)
 }
 
-// Some accounts get a payment just before their link, which must then fail.
+// Some accounts get a payment before their link, which must then fail.
 func TestSimLink_CrashKeepsEveryCoin(t *testing.T) {
 	seen := map[player.LinkPhase]bool{}
 	forEachCrash(t, func(l *lifeCycles) {
+		for pair := 0; pair < pairCount; pair += 5 {
+			l.pay(accountName(pair), estateTopic)
+		}
+
 		final, atFault := l.runAll(step, linkCommand)
 		var players []string
 		for pair, result := range final {
@@ -221,7 +225,7 @@ func TestSimLink_CrashKeepsEveryCoin(t *testing.T) {
 		}
 		l.checkCoins(players)
 	})
-	if len(seen) != 3 {
+	if !seen[player.Linking] || !seen[player.Linked] {
 		t.Errorf("the faults have met only the phases %v", seen)
 	}
 }

@@ -41,7 +41,7 @@ type message struct {
 	Terms
 
 	RedirectedTo string `msgpack:"redirected,omitempty"` // the player who gets the message, because Player is an alias
-	IsRecalled   bool   `msgpack:"recalled,omitempty"`   // an operator has canceled it: the receiver refuses it, unless it was executed already
+	IsRecalled   bool   `msgpack:"recalled,omitempty"`   // an operator has canceled it: the receiver refuses it, unless it has executed it
 }
 
 // Terms say what the version of the game that sent a message expected of it. Another version may have to handle the message or its outcome.
