@@ -85,6 +85,7 @@ func New(opt Options) game.Game {
 		game.OnQueryResult(namesQuery, (*room).handleNames),
 		game.OnQueryResult(progressQuery, (*room).handleProgress),
 		game.Read("stage", room.readStage, game.Anyone),
+		game.OnDeliver(forgetMessage, (*room).forgetSender),
 		game.OnJoin((*room).handleJoin),
 		game.OnLeave((*room).updateExpiry),
 		game.View(room.buildJoinView),
@@ -128,6 +129,7 @@ func New(opt Options) game.Game {
 			game.OnView(func(p *contestant, c *game.PlayerContext, v view) welcome {
 				return p.enterAndBuildWelcome(c, v, opt.Prizes)
 			}),
+			game.OnClose((*contestant).withdrawNameIfErased),
 			game.OnLeave((*contestant).handleLeave),
 			game.OnStanding(func(p *contestant, c *game.PlayerContext, s *standing) { p.applyStanding(c, s, opt.Prizes) }),
 			game.DerivedPushes(contestant.pushNews),

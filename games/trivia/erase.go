@@ -1,0 +1,54 @@
+package trivia
+
+import (
+	"slices"
+	"strings"
+
+	"gamed/game"
+)
+
+const (
+	forgetMessage game.Event[game.None] = "forget"
+
+	erasedName = "(erased)" // no player can have this name
+)
+
+// withdrawNameIfErased sends nothing at an expiry, because all parts of a show expire at about the same time.
+func (*contestant) withdrawNameIfErased(c *game.PlayerContext) {
+	if c.IsErased() {
+		c.Deliver(game.Address{Topic: c.Topic()}, forgetMessage, game.None{})
+	}
+}
+
+// forgetSender takes an erased player's names off the lists. The score stays, so that nobody's rank or share changes after a count.
+func (r *room) forgetSender(c *game.RoomContext, _ game.None) error {
+	player := c.From().Player
+	isPlayer := func(n namedPlayer) bool { return n.Player == player }
+	r.Renames = r.Renames.without(player)
+	r.Newest = slices.DeleteFunc(r.Newest, isPlayer)
+	if names, _ := newestNames(c).Get(""); slices.ContainsFunc(names, isPlayer) {
+		newestNames(c).Put("", slices.DeleteFunc(names, isPlayer))
+	}
+	if i := slices.Index(r.Winners.Names, player); i >= 0 {
+		r.Winners.Names[i] = erasedName
+	}
+
+	b, _ := boards(c).Get("")
+	if i := slices.IndexFunc(b.Best, func(s game.Scored) bool { return s.Player == player }); i >= 0 {
+		b.Best[i].Label = ""
+		if !r.Banned.contains(player) { // a ban hides the line by this name
+			b.Best[i].Player = erasedName
+		}
+		r.saveLeaderboard(c, b)
+	}
+	return nil
+}
+
+func (list renameList) without(player string) (rest renameList) {
+	for line := range strings.Lines(string(list)) {
+		if !strings.HasPrefix(line, player+" ") {
+			rest += renameList(line)
+		}
+	}
+	return rest
+}
