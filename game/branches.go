@@ -22,6 +22,7 @@ func Branched(g Game) Game {
 	player := g.Player
 	if player == nil {
 		player = PlayerOf[None]()
+		g.PlayerParts = OutliveRoom // they have no state
 	}
 
 	g.Room = func(id string) Room {

@@ -34,6 +34,7 @@ func (l *handlers[S, C]) capabilities() part.Capabilities {
 		OpenedByLobby:      l.isOpenedByLobby(),
 		WatchesConnections: l.onConnection != nil,
 		WatchesStoppages:   l.onStoppage != nil,
+		HasView:            l.declared[handlerID{kind: "View"}],
 		HasStanding:        l.encodeStanding != nil,
 		SyncInterval:       l.syncInterval,
 		TallyTimeout:       l.tallyTimeout,

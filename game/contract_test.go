@@ -272,7 +272,7 @@ func (s *scene) isBranched() bool {
 }
 
 func (s *scene) gameOf(c hookCase) game.Game {
-	g := game.Game{Name: "x", Room: game.RoomOf(c.room...), Player: game.PlayerOf(c.player...)}
+	g := game.Game{Name: "x", Room: game.RoomOf(c.room...), PlayerParts: game.OutliveRoom, Player: game.PlayerOf(c.player...)}
 	if s.isBranched() {
 		return game.Branched(g)
 	}
@@ -380,7 +380,8 @@ func TestValidate_RejectsHooksThatCannotRun(t *testing.T) {
 
 	wantInvalid(t, game.Game{HasTopic: needsID, Room: game.RoomOf(cases["Lobby/room"].room...)}, "runs in the topic without an id")
 	wantInvalid(t, game.Game{HasTopic: needsID, Player: playerWith("OnSession")}, "OnSession runs only")
-	wantInvalid(t, game.Game{HasTopic: needsID, Player: playerWith("Sync"), Room: game.RoomOf[counter]()}, "Sync runs only")
+	wantInvalid(t, game.Game{HasTopic: needsID, PlayerParts: game.OutliveRoom,
+		Player: playerWith("Sync"), Room: game.RoomOf[counter]()}, "Sync runs only")
 	for _, hook := range []string{"OnView", "OnStanding", "OnQuery"} {
 		wantInvalid(t, game.Game{Player: playerWith(hook)}, "need a room part")
 	}
@@ -390,10 +391,11 @@ func TestValidate_RejectsHooksThatCannotRun(t *testing.T) {
 func TestBranched_InventedLobbyRoomRunsNoHandler(t *testing.T) {
 	const invented = "x:match..1.0"
 	w := gametest.New(t, game.Branched(game.Game{
-		Name:     "x",
-		HasTopic: func(id string) bool { return id != "1..1" },
-		Room:     game.RoomOf(game.Lobby(func(*counter, *game.RoomContext, game.Labels) error { return nil })),
-		Player:   game.PlayerOf(act("bonus", func(*game.PlayerContext) { t.Error("the bonus was paid in a room that nobody has opened") })),
+		Name:        "x",
+		HasTopic:    func(id string) bool { return id != "1..1" },
+		Room:        game.RoomOf(game.Lobby(func(*counter, *game.RoomContext, game.Labels) error { return nil })),
+		PlayerParts: game.OutliveRoom,
+		Player:      game.PlayerOf(act("bonus", func(*game.PlayerContext) { t.Error("the bonus was paid in a room that nobody has opened") })),
 	}))
 
 	if code := w.Deliver(game.Address{Topic: "x:"}, game.Address{Topic: invented}, "gift", nil); code != protocol.CodeNotFound {

@@ -13,8 +13,9 @@ func TestEvent_WrongPayloadFailsHandler(t *testing.T) {
 	self := game.Address{Topic: "x:"}
 	var event, payload any
 	ann := gametest.New(t, game.Game{
-		Name:   "x",
-		Player: game.PlayerOf(act("push", func(c *game.PlayerContext) { c.Push(event, payload) })),
+		Name:        "x",
+		PlayerParts: game.OutliveRoom,
+		Player:      game.PlayerOf(act("push", func(c *game.PlayerContext) { c.Push(event, payload) })),
 		Room: game.RoomOf(
 			act("broadcast", func(c *game.RoomContext) { c.Broadcast(event, payload) }),
 			act("send", func(c *game.RoomContext) { c.Send("ann", event, payload) }),

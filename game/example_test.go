@@ -95,9 +95,10 @@ func ExampleRound_Collect() {
 	announce := func(_ *game.None, c *game.RoomContext, sum game.Tally) { c.Broadcast("result", sum.Slots[:2]) }
 
 	w := gametest.New(t, game.Game{
-		Name:   "poll",
-		Player: game.PlayerOf(game.On("vote", vote)),
-		Room:   game.RoomOf(game.On("end", end, game.Role("host")), game.OnTally(announce)),
+		Name:        "poll",
+		PlayerParts: game.EndWithRoom,
+		Player:      game.PlayerOf(game.On("vote", vote)),
+		Room:        game.RoomOf(game.On("end", end, game.Role("host")), game.OnTally(announce)),
 	})
 
 	host := w.Player("host")
@@ -155,9 +156,10 @@ func ExampleOnClose() {
 	}
 
 	w := gametest.New(t, game.Game{
-		Name:   "pot",
-		Room:   game.RoomOf(game.OnCreate(create), game.On("play", play, game.Anyone), game.OnClose(payOut)),
-		Player: game.PlayerOf(game.OnDeliver(prize, paid)),
+		Name:        "pot",
+		Room:        game.RoomOf(game.OnCreate(create), game.On("play", play, game.Anyone), game.OnClose(payOut)),
+		PlayerParts: game.OutliveRoom,
+		Player:      game.PlayerOf(game.OnDeliver(prize, paid)),
 	})
 
 	w.Player("ann").OK("pot:one", "play", nil)

@@ -30,6 +30,10 @@ type Game struct {
 	// Room selects the part that all players of a topic share. Make it with [RoomOf]. nil: the game has no rooms.
 	Room func(id string) Room
 
+	// PlayerParts says what happens to the player parts of a room that has closed: [EndWithRoom] or [OutliveRoom]. A game with both parts
+	// does not start without it. The part of the topic without an id always persists: keep results and once-only rewards there.
+	PlayerParts PartLifetime
+
 	// Guests are the events that guests may send, such as {"join", "press"}. Other events are answered forbidden, so by default guests
 	// cannot play the game. "join" includes "leave", and "*" is every event. The [Rule] of an event holds too. Anybody can be a
 	// thousand guests: list nothing that gives away something of value. A server without authentication has no such limit.
@@ -53,6 +57,20 @@ type Game struct {
 	// Pushes are the events that the game pushes to clients. Only the command types reads them, to generate typed clients.
 	Pushes Pushes
 }
+
+// PartLifetime is the type of [Game.PlayerParts].
+type PartLifetime uint8
+
+const (
+	// EndWithRoom runs a player part's [OnClose] and deletes it, after its room has closed or expired. For members that happens at once.
+	// For others it happens before their next call to the topic, at their next login, or within a day. Leaving does not end a part, and
+	// neither does a room that cannot be reached. A room without state or timers counts as closed 10 s after its last member has left.
+	EndWithRoom = PartLifetime(part.EndWithRoom)
+
+	// OutliveRoom keeps a player part until it calls [Context.Close], or [Context.ExpireAfter] deletes it. Use one of those: a player who
+	// has 256 parts with state cannot use further topics. If the room's id is used again, the new room meets the old part.
+	OutliveRoom = PartLifetime(part.OutliveRoom)
+)
 
 // AnyTopic is the [Game.HasTopic] that lets clients choose any id. A player gets a new part for each one, so it must give nothing away.
 func AnyTopic(string) bool { return true }

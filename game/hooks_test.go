@@ -82,6 +82,7 @@ func TestAPartStaysUntilOnCloseSucceeds(t *testing.T) {
 		g := game.Game{Name: "x", Room: game.RoomOf(
 			act("close", (*game.RoomContext).Close), game.OnClose(func(s *counter, _ *game.RoomContext) { onClose(s) }))}
 		if who.Player != "" {
+			g.PlayerParts = game.OutliveRoom
 			g.Player = game.PlayerOf(
 				act("close", (*game.PlayerContext).Close), game.OnClose(func(s *counter, _ *game.PlayerContext) { onClose(s) }))
 		}
@@ -128,8 +129,9 @@ func TestOnSession(t *testing.T) {
 func TestAPlayerPartLearnsEveryEndOfItsMembership(t *testing.T) {
 	left := 0
 	w := gametest.New(t, game.Game{
-		Name: "x",
-		Room: game.RoomOf(act("expel", func(c *game.RoomContext) { c.Remove("ann") })),
+		Name:        "x",
+		Room:        game.RoomOf(act("expel", func(c *game.RoomContext) { c.Remove("ann") })),
+		PlayerParts: game.OutliveRoom,
 		Player: game.PlayerOf(game.OnLeave(func(_ *counter, c *game.PlayerContext) {
 			left++
 			if c.IsMember() {
@@ -194,6 +196,7 @@ func TestCatchUpCostsTheRoomOneCallPerSecond(t *testing.T) {
 			requests++
 			return s
 		})),
+		PlayerParts: game.OutliveRoom,
 		Player: game.PlayerOf(
 			game.On("get", func(_ *counter, c *game.PlayerContext, _ game.None) (counter, error) {
 				if c.CatchUp() {
@@ -220,8 +223,9 @@ func TestCatchUpCostsTheRoomOneCallPerSecond(t *testing.T) {
 
 func TestPeekLeavesARoundOpen(t *testing.T) {
 	w := gametest.New(t, game.Game{
-		Name:   "x",
-		Player: game.PlayerOf(act("vote", func(c *game.PlayerContext) { c.Push("counts", c.Round("r").Add(3, 2)) })),
+		Name:        "x",
+		PlayerParts: game.OutliveRoom,
+		Player:      game.PlayerOf(act("vote", func(c *game.PlayerContext) { c.Push("counts", c.Round("r").Add(3, 2)) })),
 		Room: game.RoomOf(
 			act("peek", func(c *game.RoomContext) { c.Round("r").Peek() }),
 			act("collect", func(c *game.RoomContext) { c.Round("r").Collect() }),

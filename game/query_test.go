@@ -35,6 +35,7 @@ func TestScan_HasEachPlayerOnce(t *testing.T) {
 					}
 				}),
 			),
+			PlayerParts: game.OutliveRoom,
 			Player: game.PlayerOf(game.OnQuery("rows", func(_ counter, c *game.PlayerContext, size int, sum game.Accumulator) {
 				sum.AddRow(fmt.Sprintf("%*s", size, c.Player()))
 				if c.Player() == "p7" {

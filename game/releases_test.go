@@ -481,6 +481,7 @@ func TestMembersSeeAnUpgradedState(t *testing.T) {
 func TestARoomWorksForPlayersWhosePartTheVersionLacks(t *testing.T) {
 	v1 := hall[coins]()
 	v2 := hall[coins]()
+	v2.PlayerParts = game.OutliveRoom
 	v2.Player = game.PlayerOf(doing("earn", func(s *coins, _ player) { s.Coins++ }))
 	w := gametest.New(t, v2)
 	ann := w.Player("ann")

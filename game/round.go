@@ -76,7 +76,8 @@ func (c *PlayerContext) Round(name string) PlayerRound {
 	return PlayerRound{ctx: &c.Context, name: checkRound(name)}
 }
 
-// Add adds n to one of the round's counters; see [Tally.Slots]. It returns false if the round is closed, and panics unless slot is 0 to 31.
+// Add adds n to one of the round's counters; see [Tally.Slots]. It returns false if the round is closed, or the room does not exist. It
+// panics unless slot is 0 to 31. The call of a player who is no member first waits for the room.
 func (r PlayerRound) Add(slot int, n int64) bool { return r.ctx.raw.Tally(r.name, checkSlot(slot), n) }
 
 // SetScore replaces the player's score in the round; a negative score removes it. It returns false if the round is closed, and panics if

@@ -27,8 +27,9 @@ func memberEvents[C game.AnyContext](prefix string) []game.Handler[counter, C] {
 // withPoll runs a test in a plain room and in a branch.
 func withPoll(t *testing.T, test func(w *gametest.World, topic string)) {
 	poll := game.Branched(game.Game{
-		Name:   "poll",
-		Player: game.PlayerOf(memberEvents[*game.PlayerContext]("player_")...),
+		Name:        "poll",
+		PlayerParts: game.OutliveRoom,
+		Player:      game.PlayerOf(memberEvents[*game.PlayerContext]("player_")...),
 		Room: game.RoomOf(append(memberEvents[*game.RoomContext]("room_"),
 			openToSpectators,
 			game.OnSpectate(func(_ *counter, _ *game.RoomContext, in entry) error {

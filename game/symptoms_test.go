@@ -15,10 +15,11 @@ func refuseSteering[C game.AnyContext](*game.None, C, struct{ Angle int }) (game
 }
 
 func tickingKart(tick func()) game.Game {
-	return game.Game{Name: "kart", Player: game.PlayerOf(game.On("look", refuseSteering[*game.PlayerContext])), Room: game.RoomOf(
-		game.OnCreate(func(_ *game.None, c *game.RoomContext) { c.SetTickInterval(5 * time.Millisecond) }),
-		game.OnTick(func(*game.None, *game.RoomContext) { tick() }),
-		game.On("steer", refuseSteering[*game.RoomContext]))}
+	return game.Game{Name: "kart", PlayerParts: game.OutliveRoom,
+		Player: game.PlayerOf(game.On("look", refuseSteering[*game.PlayerContext])), Room: game.RoomOf(
+			game.OnCreate(func(_ *game.None, c *game.RoomContext) { c.SetTickInterval(5 * time.Millisecond) }),
+			game.OnTick(func(*game.None, *game.RoomContext) { tick() }),
+			game.On("steer", refuseSteering[*game.RoomContext]))}
 }
 
 func TestSymptomsFailATestThatIgnoresThem(t *testing.T) {

@@ -199,7 +199,7 @@ func TestAMemberWhoMayHaveMissedAPushGetsTheState(t *testing.T) {
 	const dealt = `board:a dealt {}`
 	for want, g := range map[string]game.Game{
 		dealt + ` board:a state {"cards":1,"offset":1}`: {Name: "board", Room: room},
-		`board:a state {"cards":-1,"offset":1}`:         {Name: "board", Room: room, Player: filter},
+		`board:a state {"cards":-1,"offset":1}`:         {Name: "board", Room: room, Player: filter, PlayerParts: game.OutliveRoom},
 	} {
 		w := gametest.New(t, g)
 		players := atBoard(w, "ann", "bob", "cat")

@@ -20,11 +20,12 @@ func TestAGameWithoutRoomsHasOneTopic(t *testing.T) {
 }
 
 func TestARoomOfALobbyBeginsWaitsAndEnds(t *testing.T) {
-	w := gametest.New(t, game.Game{Name: "pub", Player: game.PlayerOf(doing("claim", func(*coins, player) {})), Room: game.RoomOf(
-		game.Lobby(func(*coins, room, game.Labels) error { return nil }),
-		game.View(func(s coins, _ room) coins { return s }),
-		doing("pay", func(s *coins, _ room) { s.Coins++ }),
-	)})
+	w := gametest.New(t, game.Game{Name: "pub", PlayerParts: game.OutliveRoom,
+		Player: game.PlayerOf(doing("claim", func(*coins, player) {})), Room: game.RoomOf(
+			game.Lobby(func(*coins, room, game.Labels) error { return nil }),
+			game.View(func(s coins, _ room) coins { return s }),
+			doing("pay", func(s *coins, _ room) { s.Coins++ }),
+		)})
 	ann := w.Player("ann")
 	ann.Refused(protocol.CodeNotFound, "pub:mine", "join", nil)
 	ann.Refused(protocol.CodeNotFound, "pub:mine", "claim", nil)

@@ -146,9 +146,10 @@ func (g *guesser) guess(c *game.PlayerContext, in word) (bool, error) {
 }
 
 var riddles = game.Game{
-	Name:   "riddle",
-	Room:   game.RoomOf(game.On("hide", hide, game.Role("host"))),
-	Player: game.PlayerOf(game.On("guess", (*guesser).guess)),
+	Name:        "riddle",
+	Room:        game.RoomOf(game.On("hide", hide, game.Role("host"))),
+	PlayerParts: game.EndWithRoom,
+	Player:      game.PlayerOf(game.On("guess", (*guesser).guess)),
 }
 
 type account struct{ Balance int }
@@ -415,7 +416,8 @@ var votes = game.Game{
 		game.OnTally((*motion).counted),
 		game.Standing(func(m motion, _ *game.RoomContext) motion { return m }),
 	),
-	Player: game.PlayerOf(game.On("vote", (*voter).vote, game.Members)),
+	PlayerParts: game.EndWithRoom,
+	Player:      game.PlayerOf(game.On("vote", (*voter).vote, game.Members)),
 }
 
 var weatherURL string

@@ -13,8 +13,9 @@ import (
 // gifts is a game in which players and rooms give each other coins. Each part counts its own coins.
 func gifts() game.Game {
 	return game.Game{Name: "gifts",
-		Player: playerKind(part.Capabilities{CheckOutcome: part.AllOutcomes}, func() part.Player { return &purse{} }),
-		Room:   roomKind(part.Capabilities{CheckOutcome: part.AllOutcomes}, func() part.Room { return &purse{} })}
+		PlayerParts: game.OutliveRoom,
+		Player:      playerKind(part.Capabilities{CheckOutcome: part.AllOutcomes}, func() part.Player { return &purse{} }),
+		Room:        roomKind(part.Capabilities{CheckOutcome: part.AllOutcomes}, func() part.Room { return &purse{} })}
 }
 
 type purse struct {

@@ -137,7 +137,6 @@ func TestAPanicCostsOneMessage(t *testing.T) {
 	w := New(t, players(func(p *probe, c *part.Context, m *part.Message) {
 		p.n++
 		c.Changed()
-		c.Tally("r", 0, 1)
 		c.Push("counted", nil)
 		c.Reply(part.NewMap().Int("n", p.n))
 		if m.Event == "break" {
@@ -154,9 +153,7 @@ func TestAPanicCostsOneMessage(t *testing.T) {
 	if got := len(ann.Pushes()); got != 2 {
 		t.Errorf("%d pushes, want 2", got)
 	}
-	if got := w.local.Tallies.Sum(w.Now(), "probe:x", "r").Slots[0]; got != 2 {
-		t.Errorf("tally %d, want 2", got)
-	}
+
 }
 
 func TestAPanicUndoesMembership(t *testing.T) {
@@ -186,6 +183,7 @@ func TestAPanicUndoesMembership(t *testing.T) {
 func TestCallsEndByTheirDeadline(t *testing.T) {
 	var heard []string
 	g := players(nil)
+	g.PlayerParts = game.OutliveRoom
 	g.Player = playerKind(part.Capabilities{}, func() part.Player {
 		return hearing{&probe{call: func(_ *probe, c *part.Context, m *part.Message) {
 			switch m.Event {
@@ -226,6 +224,7 @@ func TestCallsEndByTheirDeadline(t *testing.T) {
 func TestTimersFireInOrder(t *testing.T) {
 	var heard []string
 	g := players(nil)
+	g.PlayerParts = game.OutliveRoom
 	g.Player = playerKind(part.Capabilities{}, func() part.Player {
 		return hearing{&probe{call: func(_ *probe, c *part.Context, _ *part.Message) {
 			c.After("b", 2*time.Second)
@@ -302,6 +301,7 @@ func TestTasks(t *testing.T) {
 	tries := 0
 	var heard []string
 	g := players(nil)
+	g.PlayerParts = game.OutliveRoom
 	g.Player = playerKind(part.Capabilities{}, func() part.Player {
 		return hearing{&probe{call: func(_ *probe, c *part.Context, m *part.Message) {
 			if m.Event == "stop" {
@@ -325,6 +325,7 @@ func TestTasks(t *testing.T) {
 		"broken": {Run: func(context.Context, part.Payload) (part.Payload, error) { panic("on purpose") }},
 	}
 
+	g.PlayerParts = game.OutliveRoom
 	g.Room = roomKind(part.Capabilities{Tasks: tasks}, func() part.Room { return part.Stateless{} })
 	w := New(t, g)
 	ann := w.Player("ann")

@@ -116,7 +116,7 @@ func (w *World) handleNodeMessage(to envelope.NodeID, e *envelope.Envelope) {
 	case envelope.Closed:
 		envelope.Open(e, func(m *tally.Closed) { w.gate.Finish(w.Now(), m) })
 	case envelope.Reopen:
-		envelope.Open(e, func(m *tally.Reopen) { w.gate.Begin(w.Now(), m.Topic, m.Round, m.Number) })
+		envelope.Open(e, func(m *tally.Reopen) { w.gate.Begin(w.Now(), m.Topic, tally.Attempt(*m).Key(), m.Number) })
 	case envelope.Collect:
 		envelope.Open(e, func(m *tally.Collect) { w.handleCollect(to, m) })
 	case envelope.StartTask:

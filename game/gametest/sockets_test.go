@@ -42,6 +42,7 @@ func TestSockets(t *testing.T) {
 func TestFind(t *testing.T) {
 	var heard []string
 	g := players(nil)
+	g.PlayerParts = game.OutliveRoom
 	g.Player = playerKind(part.Capabilities{}, func() part.Player {
 		return hearing{&probe{call: func(_ *probe, c *part.Context, m *part.Message) { c.Find(m.Event, m.Event) }},
 			func(_ *part.Context, what string) { heard = append(heard, what) }}

@@ -17,7 +17,7 @@ func (w *World) deliverNotice(m *membership.Notice) {
 	standing := w.playerDeps.Standings.Intern(w.Now(), m)
 	members := w.Members(m.Topic)
 	listeners := map[string]bool{}
-	for _, key := range w.local.MembersMissingNotice(m.Topic, 0) {
+	for _, key := range w.local.MembersMissingNotice(m.Topic, m.Room, 0) {
 		name, _ := envelope.PlayerOf(key)
 		listeners[name] = true
 	}
@@ -40,13 +40,13 @@ func (w *World) handleCollect(to envelope.NodeID, m *tally.Collect) {
 	a := m.Attempt
 	answer := tally.Tallied{Attempt: a, OwnerTerm: w.table.OwnerTerm}
 	if to == localNode {
-		w.gate.SetCutOff(w.Now(), a.Topic, a.Round, a.Number, m.CutOff)
+		w.gate.SetCutOff(w.Now(), a.Topic, a.Key(), a.Number, m.CutOff)
 		moving, attemptFails := w.injectCollectFault(a.Round)
-		isNoticeMissing := m.Notice > 0 && len(slices.DeleteFunc(w.local.MembersMissingNotice(a.Topic, m.Notice), w.isSilenced)) > 0
+		isNoticeMissing := m.Notice > 0 && len(slices.DeleteFunc(w.local.MembersMissingNotice(a.Topic, a.Room, m.Notice), w.isSilenced)) > 0
 		if !attemptFails && isNoticeMissing { // the room sends its notices again, and asks again
 			return
 		}
-		w.gate.Close(w.Now(), a.Topic, a.Round, a.Number, w.table.OwnerTerm, moving)
+		w.gate.Close(w.Now(), a.Topic, a.Key(), a.Number, w.table.OwnerTerm, moving)
 		answer.Sum = w.sumWithoutSilencedPlayers(a)
 		for partition := uint16(0); partition < shard.Partitions && !attemptFails; partition++ {
 			if _, hasOwner := w.table.OwnerOf(partition); hasOwner {
@@ -88,7 +88,7 @@ func (w *World) isSilenced(entityKey string) bool {
 
 func (w *World) sumWithoutSilencedPlayers(a tally.Attempt) part.Tally {
 	if query := part.ParseQuery(a.Round); query != nil {
-		run := w.local.StartQuery(a.Topic, query)
+		run := w.local.StartQuery(a, 0, query)
 		run.Skip(w.isSilenced)
 		for isDone := false; !isDone; {
 			isDone = run.Step(w.worker.Worker)
@@ -96,7 +96,7 @@ func (w *World) sumWithoutSilencedPlayers(a tally.Attempt) part.Tally {
 		return run.Tally()
 	}
 
-	round, _ := part.Peeked(a.Round)
+	round, _ := part.Peeked(a.Key())
 	for _, p := range w.players {
 		if w.isSilenced(p.entityKey()) {
 			var c tally.Contribution

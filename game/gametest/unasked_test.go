@@ -19,6 +19,7 @@ var longNote = object{"to": "ann", "text": strings.Repeat("x", 1000)}
 // notes is a game in which anybody can make the server push to anybody.
 func notes(name string) game.Game {
 	return game.Game{Name: name,
+		PlayerParts: game.OutliveRoom,
 		Player: game.PlayerOf(
 			game.On("send", func(_ *game.None, c *game.PlayerContext, in note) (game.None, error) {
 				c.Deliver(game.Address{Player: in.To, Topic: name + ":"}, noteEvent, in)

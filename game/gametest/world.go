@@ -23,6 +23,7 @@ import (
 	"gamed/internal/room"
 	"gamed/internal/shard"
 	"gamed/internal/shard/actor"
+	"gamed/internal/state"
 )
 
 // World is a node without a network. It has games, players, rooms and a fake clock. The clock moves with [World.Advance], and while a call
@@ -230,4 +231,21 @@ func (w *World) partStateAndTimers(address game.Address) (state []byte, timers [
 	}
 	w.worker.WithEntity(envelope.KeyOf(part.Address(address)), func(e shard.Entity) { state, timers = e.(inspector).Inspect(address.Topic) })
 	return state, timers
+}
+
+// Footprint returns how many players and rooms a server would have to keep, and the bytes of their states. To find a leak, play many
+// matches, advance the clock beyond all expiries, and compare.
+func (w *World) Footprint() (entities, bytes int) {
+	w.runUntilIdle()
+	w.worker.EachEntity(func(key string, _ shard.Entity) bool {
+		w.worker.WithEntity(key, func(e shard.Entity) {
+			var snapshot state.Change
+			if !e.CanEvict(w.worker.Worker) && e.SnapshotCommitted(&snapshot) {
+				entities++
+				bytes += len(key) + snapshot.Len()
+			}
+		})
+		return true
+	})
+	return entities, bytes
 }

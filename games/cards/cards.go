@@ -39,7 +39,7 @@ var page embed.FS
 // Game returns the game cards for the server.
 func Game() game.Game {
 	watching := []string{"join"} // each new wallet has coins, so guests get none
-	return game.Game{Name: "cards", Page: page, Guests: watching, Player: game.PlayerOf(
+	return game.Game{Name: "cards", Page: page, Guests: watching, PlayerParts: game.EndWithRoom, Player: game.PlayerOf(
 		game.OnCreate(func(w *Wallet, _ *game.PlayerContext) {
 			w.Coins = 1000
 			w.Rating = 1500

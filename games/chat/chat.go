@@ -34,11 +34,12 @@ const (
 // Game returns the game chat for the server.
 func Game() game.Game {
 	return game.Game{
-		Name:     "chat",
-		HasTopic: func(id string) bool { return id != "" },
-		Guests:   []string{"join", "say", "who", "react"},
-		Pushes:   game.Pushes{saidPush, joinedPush, leftPush, countPush, reactionsPush},
-		Player:   game.PlayerOf(game.On("react", react, game.Members)),
+		Name:        "chat",
+		HasTopic:    func(id string) bool { return id != "" },
+		Guests:      []string{"join", "say", "who", "react"},
+		Pushes:      game.Pushes{saidPush, joinedPush, leftPush, countPush, reactionsPush},
+		PlayerParts: game.OutliveRoom,
+		Player:      game.PlayerOf(game.On("react", react, game.Members)),
 		Room: game.RoomOf(
 			game.OnJoin((*room).handleJoin),
 			game.OnLeave((*room).handleLeave),

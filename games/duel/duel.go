@@ -72,11 +72,12 @@ func Game() game.Game {
 		game.Read("top", readLeaderboard, game.Anyone),
 	)
 	return game.Game{
-		Name:   "duel",
-		Page:   page,
-		Guests: []string{"list", "find", "join", "move", "strike", "invite", "top"},
-		Pushes: game.Pushes{tickEvent, hitEvent, wonEvent},
-		Player: game.PlayerOf(game.OnDeliver(rankedEvent, (*career).markRanked), game.OnClose((*career).leaveLeaderboard)),
+		Name:        "duel",
+		Page:        page,
+		Guests:      []string{"list", "find", "join", "move", "strike", "invite", "top"},
+		Pushes:      game.Pushes{tickEvent, hitEvent, wonEvent},
+		PlayerParts: game.EndWithRoom,
+		Player:      game.PlayerOf(game.OnDeliver(rankedEvent, (*career).markRanked), game.OnClose((*career).leaveLeaderboard)),
 		Room: func(id string) game.Room {
 			if Lobby+id == Ranks {
 				return ranks(id)

@@ -34,9 +34,10 @@ var page embed.FS
 // Game returns the game odds for the server.
 func Game() game.Game {
 	return game.Game{
-		Name:   "odds",
-		Page:   page,
-		Guests: []string{"join"}, // they may watch the odds, but not bet
+		Name:        "odds",
+		Page:        page,
+		Guests:      []string{"join"}, // they may watch the odds, but not bet
+		PlayerParts: game.OutliveRoom,
 		Player: game.PlayerOf(
 			game.On("bet", (*slip).placeBet),
 			game.Read("slip", slip.readSummary),

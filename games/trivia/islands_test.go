@@ -725,6 +725,7 @@ func TestLettersReachTheLeadOnce(t *testing.T) {
 				c.Share(struct{ Text string }{strings.Repeat(text, 4)}) // three chunks
 				return nil
 			})),
+		PlayerParts: game.OutliveRoom,
 		Player: game.PlayerOf(
 			game.On("post", func(_ *game.None, c *game.PlayerContext, in struct{ Text string }) (game.None, error) {
 				c.Deliver(game.Address{Topic: c.Topic()}, posted, in.Text+strings.Repeat(".", 30_000))
@@ -893,6 +894,7 @@ func TestADurableLetterSurvivesARestartOfItsFeed(t *testing.T) {
 		Room: game.RoomOf(
 			game.OnDeliver(paid, func(s *till, _ *game.RoomContext, _ game.None) error { s.N++; return nil }),
 			game.Read("read", func(s till, _ *game.RoomContext, _ game.None) (till, error) { return s, nil }, game.Anyone)),
+		PlayerParts: game.OutliveRoom,
 		Player: game.PlayerOf(game.On("pay", func(_ *game.None, c *game.PlayerContext, _ game.None) (game.None, error) {
 			c.Durable()
 			c.Deliver(game.Address{Topic: c.Topic()}, paid, game.None{})

@@ -53,8 +53,10 @@ func TestSimIslands(t *testing.T) {
 // withStands returns trivia with the event roar.
 func withStands() game.Game {
 	g := Game()
-	stands := game.Branched(game.Game{Name: g.Name, Room: g.Room, Player: game.PlayerOf(game.On("roar", (*stand).roar))})
+	stands := game.Branched(game.Game{Name: g.Name, Room: g.Room, PlayerParts: game.OutliveRoom,
+		Player: game.PlayerOf(game.On("roar", (*stand).roar))})
 	contestants := g.Player
+	g.PlayerParts = game.OutliveRoom
 	g.Player = func(id string) game.Player {
 		return part.NewKind(*contestants(id).Capabilities(), func() part.Player {
 			return &either{Player: contestants(id).New(), stand: stands.Player(id).New()}

@@ -121,6 +121,7 @@ func New(opt Options) game.Game {
 			}
 			return show(id)
 		},
+		PlayerParts: game.OutliveRoom,
 		Player: game.PlayerOf(
 			game.On("answer", (*contestant).handleAnswer, game.Members),
 			game.On("nick", (*contestant).setNickname, game.Members),

@@ -172,6 +172,9 @@ func (r *Room) forwardEntryToBranches(c *part.Context, entry logEntry) {
 		return s.Call != nil || s.Count != nil && !r.handleSumRequest(c, cluster, s.Count)
 	})
 
+	if entry.IsLast {
+		c.Close()
+	}
 	if hadSteps && len(entry.Steps)+len(entry.State) == 0 { // such as a page of an export
 		return
 	}

@@ -20,6 +20,7 @@ type logEntry struct {
 	State      []byte `msgpack:",omitempty"` // the game's; empty: as before
 	Steps      []step `msgpack:",omitempty"`
 	IsSnapshot bool   `msgpack:"is_keyframe,omitempty"` // it has all that a follower needs after a gap. The others skip it
+	IsLast     bool   `msgpack:",omitempty"`            // the lead has closed
 }
 
 // step is one thing that the lead's handler asked for. One of its fields is set.

@@ -26,7 +26,7 @@ func (k RoomKind) Capabilities() *part.Capabilities {
 		if inner.CheckOutcome != nil {
 			ignored, ok = inner.CheckOutcome(event, sent)
 		}
-		return ignored, ok || event == answerEvent
+		return ignored, ok || event == answerEvent || event == closedEvent
 	}
 	return &caps
 }
@@ -101,6 +101,7 @@ const (
 	batchEvent     = ".take"
 	forwardEvent   = ".letter"
 	answerEvent    = ".answer"
+	closedEvent    = ".closed"
 	islandCallTag  = ".question"
 	beatTimer      = ".beat"
 	retryTimer     = ".retry"
@@ -147,6 +148,9 @@ func (r *Room) Call(c *part.Context, m *part.Message) {
 		err = r.handleBatchFromPeer(c, m)
 	case m.Client && !r.location.isBranch() && strings.HasPrefix(m.Event, bridgePrefix):
 		err = r.handleBridgeCall(c, m)
+	case m.Event == closedEvent && fromRoom && m.From.Topic == r.location.Lead:
+		c.Close()
+		return
 	case m.Once && !r.isLeadOfRoomTree():
 		err = r.forwardToLead(c, &forwardedMessage{From: m.From, Event: m.Event, Payload: m.Payload, IsDurable: c.Outcome().Durable})
 	case m.Once && m.Event == forwardEvent && fromRoom:
@@ -307,6 +311,9 @@ func (r *Room) Tick(c *part.Context) { r.runGameHandlerAndFlush(c, func() { r.in
 
 // Delivered implements part.Room.
 func (r *Room) Delivered(c *part.Context, d *part.Delivery) {
+	if d.Event == closedEvent { // the lead has waited for it, so that it cannot close a branch of the next room
+		return
+	}
 	if d.Event != answerEvent {
 		r.runGameHandlerAndFlush(c, func() { r.inner.Delivered(c, d) })
 	} else if a, err := decode[islandReply](d.Payload); err == nil { // the call ends, also if the game's handler has failed
@@ -330,10 +337,24 @@ func (r *Room) Connected(c *part.Context, player string, isConnected bool) {
 	r.runGameHandlerAndFlush(c, func() { r.inner.Connected(c, player, isConnected) })
 }
 
-// Expiring implements part.Room. Only the lead may pay out what the room owes.
+// Expiring implements part.Room. Only the lead may pay out what the room owes. Its followers close with it, or the next room of
+// this topic would meet their members and rounds.
 func (r *Room) Expiring(c *part.Context) {
 	if r.isLeadOfRoomTree() {
-		r.runGameHandlerAndFlush(c, func() { r.inner.Expiring(c) })
+		r.runGameHandler(c, func() { r.inner.Expiring(c) })
+	}
+	if r.location.isBranch() || r.EntryLog.endPosition() == 0 {
+		return
+	}
+
+	if r.isLeadOfRoomTree() {
+		r.appendLogEntry(c, logEntry{IsLast: true})
+	}
+	r.answerLongPollingBridges(c, false)
+	for i := range r.location.Branches {
+		topic := r.location.branchTopic(i)
+		r.sendBatchToPeer(c, topic, r.ensureFollower(topic))
+		c.Deliver(part.Address{Topic: topic}, closedEvent, nil)
 	}
 }
 

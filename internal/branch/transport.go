@@ -47,6 +47,9 @@ func (r *Room) nextBatchFor(c *part.Context, peerName string, at logPosition) ch
 func (r *Room) Answered(c *part.Context, tag string, status protocol.Code, p part.Payload) {
 	switch kind, name, _ := strings.Cut(tag, " "); kind {
 	case batchEvent:
+		if !c.HasState { // the room has closed meanwhile
+			return
+		}
 		r.handleBatchReply(c, name, status, p)
 	case islandCallTag:
 		id, _ := strconv.ParseInt(name, 10, 64) // this room has written it

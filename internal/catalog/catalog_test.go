@@ -14,7 +14,7 @@ func TestEveryFieldIsConverted(t *testing.T) {
 	parse := func(string, game.TextHistory) (game.Payload, error) { return nil, nil }
 	word := game.TextCommand{Name: "n", Usage: "u", Help: "h", Topic: "t", Event: "e", Parse: parse}
 	g := game.Game{Guests: []string{"join"}, Needs: []string{"bank"}, PagePolicy: "default-src *",
-		Name: "g", HasTopic: func(string) bool { return true }, Player: game.PlayerOf[game.None](),
+		Name: "g", HasTopic: func(string) bool { return true }, PlayerParts: game.OutliveRoom, Player: game.PlayerOf[game.None](),
 		Room: game.RoomOf[game.None](), TextCommands: []game.TextCommand{word}, Page: fstest.MapFS{}, Pushes: game.Pushes{game.Event[int]("e")}}
 	converted := Of(g)[0]
 

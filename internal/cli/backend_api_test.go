@@ -30,8 +30,9 @@ func (p *purse) grant(in grant) error {
 }
 
 var shop = game.Game{Name: "shop",
-	Player: game.PlayerOf(game.OnDeliver("grant", func(p *purse, _ *game.PlayerContext, in grant) error { return p.grant(in) })),
-	Room:   game.RoomOf(game.OnDeliver("grant", func(p *purse, _ *game.RoomContext, in grant) error { return p.grant(in) })),
+	PlayerParts: game.OutliveRoom,
+	Player:      game.PlayerOf(game.OnDeliver("grant", func(p *purse, _ *game.PlayerContext, in grant) error { return p.grant(in) })),
+	Room:        game.RoomOf(game.OnDeliver("grant", func(p *purse, _ *game.RoomContext, in grant) error { return p.grant(in) })),
 }
 
 func gems(player string, n int) admin.Message {

@@ -20,7 +20,7 @@ import (
 func (l localNode) startTallyCollection(m *tally.Collect) {
 	c := &tallyCollection{Core: l.Core, Attempt: m.Attempt, lastNotice: m.Notice, deadline: time.Now().Add(max(collectTimeout, m.Wait))}
 	if c.query = part.ParseQuery(c.Round); c.query == nil {
-		l.gate.SetCutOff(time.Now(), c.Topic, c.Round, c.Number, m.CutOff)
+		l.gate.SetCutOff(time.Now(), c.Topic, c.Key(), c.Number, m.CutOff)
 	}
 	sched.AfterFunc(0, c.closeRoundOnceMembersNotified) // on another goroutine: this one may hold a partition's lock
 }
@@ -64,10 +64,15 @@ func (c *tallyCollection) closeRoundOnceMembersNotified() {
 		return
 	}
 
+	if c.query.IsScan() { // it checks only the parts that it reads, or an export would walk all of them twice for each page
+		(&nodeQuery{tallyCollection: c}).start()
+		return
+	}
+
 	var lacksNotice atomic.Bool
 	var once sync.Once
 	c.Workers.EachUnlessStuck(func(w *shard.Worker) {
-		if !w.Local.(*workerState).player.HaveMembersReceivedNotice(c.Topic, c.lastNotice) {
+		if !w.Local.(*workerState).player.HaveMembersReceivedNotice(c.Topic, c.Room, c.lastNotice) {
 			lacksNotice.Store(true)
 		}
 	}, func(blocked []*shard.Worker) {
@@ -81,7 +86,7 @@ func (c *tallyCollection) closeRoundOnceMembersNotified() {
 				sched.AfterFunc(collectInterval, c.closeRoundOnceMembersNotified)
 			case c.query != nil:
 				sched.AfterFunc(0, (&nodeQuery{tallyCollection: c}).start)
-			case c.gate.Close(time.Now(), c.Topic, c.Round, c.Number, c.table.OwnerTerm, c.unbuilt):
+			case c.gate.Close(time.Now(), c.Topic, c.Key(), c.Number, c.table.OwnerTerm, c.unbuilt):
 				sched.AfterFunc(0, c.sumWorkerTalliesAndSend) // on another goroutine: this one may hold a worker's lock
 			}
 		})
@@ -92,7 +97,7 @@ func (c *tallyCollection) closeRoundOnceMembersNotified() {
 func (c *tallyCollection) anyHasTallyOrMembers(stuck []*shard.Worker) bool {
 	return slices.ContainsFunc(stuck, func(w *shard.Worker) bool {
 		l := w.Local.(*workerState)
-		return l.player.HasMemberOf(c.Topic) || l.tallies.Has(c.Topic, c.Round)
+		return l.player.HasMemberOf(c.Topic) || l.tallies.Has(c.Topic, c.Key())
 	})
 }
 
@@ -108,7 +113,7 @@ func (c *tallyCollection) sumWorkerTalliesAndSend() {
 	var once sync.Once
 	c.Workers.EachUnlessStuck(func(w *shard.Worker) {
 		l := w.Local.(*workerState)
-		t := l.tallies.Sum(w.Now(), c.Topic, c.Round)
+		t := l.tallies.Sum(w.Now(), c.Topic, c.Key())
 		mu.Lock()
 		defer mu.Unlock()
 		sum.Merge(t)

@@ -242,8 +242,8 @@ func (c *Core) Run(ctx context.Context) {
 
 	wg.Go(func() { c.watchForStalls(ctx) })
 	wg.Go(func() { c.broadcastDegradedStatusLoop(ctx) })
-	if c.opt.Store != nil && c.opt.Guests.TokenTTL > 0 {
-		wg.Go(func() { c.endStoredGuests(ctx) })
+	if c.opt.Store != nil && c.needsSweep() {
+		wg.Go(func() { c.sweepStore(ctx) })
 	}
 	if c.opt.Memory != nil {
 		wg.Go(func() { c.keepMemoryBudget(ctx) })

@@ -133,7 +133,7 @@ func (l localNode) HandleForNode(from envelope.NodeID, e *envelope.Envelope) {
 	case envelope.Closed:
 		envelope.Open(e, func(m *tally.Closed) { l.gate.Finish(time.Now(), m) })
 	case envelope.Reopen:
-		envelope.Open(e, func(m *tally.Reopen) { l.gate.Begin(time.Now(), m.Topic, m.Round, m.Number) })
+		envelope.Open(e, func(m *tally.Reopen) { l.gate.Begin(time.Now(), m.Topic, tally.Attempt(*m).Key(), m.Number) })
 	case envelope.Collect:
 		envelope.Open(e, l.startTallyCollection)
 	case envelope.StartTask:

@@ -31,7 +31,7 @@ func (q *nodeQuery) start() {
 		q.mu.Lock()
 		q.running++
 		q.mu.Unlock()
-		q.step(w, players.StartQuery(q.Topic, q.query))
+		q.step(w, players.StartQuery(q.Attempt, q.lastNotice, q.query))
 	}, func(blocked []*shard.Worker) {
 		if !q.anyHasTallyOrMembers(blocked) {
 			once.Do(func() { q.finish(part.Tally{}) })
@@ -42,13 +42,13 @@ func (q *nodeQuery) start() {
 func (q *nodeQuery) step(w *shard.Worker, run *player.QueryRun) {
 	switch {
 	case q.isExpiredOrTableChanged(): // the room asks again
-	case run.Step(w):
+	case !run.Step(w):
+		w.Later(func(w *shard.Worker) { q.step(w, run) })
+	case !run.IsStale():
 		q.mu.Lock()
 		q.pending = append(q.pending, w.Local.(*workerState).player.UncommittedTallies(q.Topic)...)
 		q.mu.Unlock()
 		q.finish(run.Tally())
-	default:
-		w.Later(func(w *shard.Worker) { q.step(w, run) })
 	}
 }
 

@@ -276,3 +276,6 @@ func (r *Runtime) RetryOrDropMessage(w *shard.Worker, id uint64, isRetry bool) e
 	r.Timers.Release(actor.Closing)
 	return nil
 }
+
+// IsDeliveringTo reports whether a message of Deliver to an entity has no outcome yet.
+func (r *Runtime) IsDeliveringTo(key string) bool { return r.deliveries.IsSendingTo(key) }

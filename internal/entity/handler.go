@@ -156,7 +156,7 @@ var (
 func (r *Runtime) errorReplyIfRollbackNeeded(out *part.Outcome) *part.Answer {
 	m := r.local.Context.Message
 	switch {
-	case out.IsAfterCutOff:
+	case out.IsParked:
 		return &afterCutOff
 	case out.Durable && (r.local.Context.IsUnsaved || r.deps.Replica.CheckStorable(r.Key) != nil):
 		return &noStore

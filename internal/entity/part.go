@@ -20,21 +20,25 @@ type Part struct {
 	Snapshot    []byte // the committed state, if HasSnapshot
 	HasSnapshot bool
 
-	isRoom       bool
-	HasExpired   bool // it is being deleted because it was idle
-	HasStanding  bool // only players: the topic's room has a standing
-	isUnreadable bool // this version of the game cannot read the snapshot, or lacks the part. No handler runs, and nothing is deleted
-	game         *part.Game
+	isRoom          bool
+	HasExpired      bool // it is being deleted because it was idle
+	HasStanding     bool // only players: the topic's room has a standing
+	EndsWithRoom    bool // only players
+	IsBindingStored bool // only players: the state has Incarnation
+	isUnreadable    bool // this version of the game cannot read the snapshot, or lacks the part. No handler runs, and nothing is deleted
+	game            *part.Game
 
 	// Only players use these.
-	Standing       *Standing // nil until the room has sent one. It is never persisted
-	PushedStanding *Standing // the client has the derived pushes up to this one; nil if it may have missed some
-	CaughtUpAt     int64     // when the part last asked for the standing, in Unix nanoseconds
+	Incarnation    part.Incarnation // of the room that the part belongs to; 0 if it has met none
+	Standing       *Standing        // nil until the room has sent one. It is never persisted
+	PushedStanding *Standing        // the client has the derived pushes up to this one; nil if it may have missed some
+	CaughtUpAt     int64            // when the part last asked for the standing, in Unix nanoseconds
 }
 
 // Standing is one version of what a room has published for its player parts. All parts on a node share it, and it is immutable.
 type Standing struct {
 	part.SharedValue
+	Room   part.Incarnation
 	Number uint64 // see membership.Notice
 }
 
@@ -49,6 +53,7 @@ func (s *Standing) Value() *part.SharedValue {
 // NewPlayerPart makes a player part without state.
 func NewPlayerPart(g *part.Game, topic string) *Part {
 	p := &Part{Topic: topic, game: g}
+	p.EndsWithRoom = g.EndsWithRoom(p.id())
 	p.HasStanding = p.RoomCaps().HasStanding
 	p.Reset()
 	return p

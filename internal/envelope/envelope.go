@@ -59,7 +59,7 @@ const (
 	FlagNotInPlay                    // Out: the player is not. An Out with neither flag changes nothing
 	FlagUrgent                       // Frames, Call, Cast, Reply: it is never shed
 	FlagHeavy                        // Call, Cast: it refuses it first, because the client sends much
-	FlagGuests                       // Call, Cast: the sender is a guest, or a room that only guests have changed
+	FlagGuests                       // Hello, Call, Cast: the sender is a guest, or a room that only guests have changed
 	FlagSpectator                    // Reply with FlagJoined: the member has no seat
 	FlagStanding                     // Reply: the payload is a membership.JoinReply
 	FlagRedirect                     // Out: the player is an alias, and the payload is the name that it stands for
@@ -80,14 +80,14 @@ type Envelope struct {
 	Key       string // the entity that the message is for or about. It aliases the decoded bytes
 	Payload   []byte // aliases the decoded bytes
 
-	Ref      uint64        // the number of a call or question. Its answer repeats it
-	Attempt  uint64        // tells the attempts to send one request apart. The Reply repeats it
-	FromTerm uint64        // of a request or Ack: the term of the sender's partition; 0: it has none
-	TTL      time.Duration // the time left for a Resume. It is relative, so clocks need not agree. Encoded in milliseconds, rounded up
-	Age      time.Duration // of a client's call, or of the socket in Hello and Seen. Encoded in milliseconds, rounded down
-	Received uint64        // when the gateway read Frames, Hello or a client's call, in milliseconds of the cluster's clock
-	Offset   uint64        // a position in the stream of Topic; for Topic "" in the player's own stream
-	Notice   uint64        // the number of the room's last notice, in its Reply
+	Ref      uint64           // the number of a call or question. Its answer repeats it
+	Attempt  uint64           // tells the attempts to send one request apart. The Reply repeats it
+	FromTerm uint64           // of a request or Ack: the term of the sender's partition; 0: it has none
+	TTL      time.Duration    // the time left for a Resume. It is relative, so clocks need not agree. Encoded in milliseconds, rounded up
+	Age      time.Duration    // of a client's call, or of the socket in Hello and Seen. Encoded in milliseconds, rounded down
+	Received uint64           // when the gateway read Frames, Hello or a client's call, in milliseconds of the cluster's clock
+	Offset   uint64           // a position in the stream of Topic; for Topic "" in the player's own stream
+	Room     part.Incarnation // of a room, in its Reply
 
 	Topic     string // the topic that is called, or whose stream is meant
 	Event     string // of a call. Reply and Push keep other texts here, which only their methods read
@@ -118,7 +118,7 @@ const MaxSize = 4 << 20
 // Append appends the encoded envelope to dst. Decode accepts every result of up to MaxSize bytes.
 func (e *Envelope) Append(dst []byte) []byte {
 	numbers := [numberFields]uint64{uint64(e.Flags), e.Received, e.Offset, uint64(e.Hops), e.Ref, wireTTL(e.TTL),
-		min(uint64(max(e.Age.Milliseconds(), 0)), maxTTL), e.Attempt, e.Notice, uint64(e.Class), e.Node.Boot, e.FromTerm}
+		min(uint64(max(e.Age.Milliseconds(), 0)), maxTTL), e.Attempt, uint64(e.Room), uint64(e.Class), e.Node.Boot, e.FromTerm}
 	texts := [textFields]string{e.Topic, e.Event, e.From, e.FromTopic, e.Session, e.Node.Name, e.Role}
 	usedNumbers := numbers[:]
 	usedTexts := trimZeros(texts[:])
@@ -218,7 +218,7 @@ func (e *Envelope) Decode(b []byte) error {
 		e.TTL = time.Duration(d.readUint(maxTTL)) * time.Millisecond
 		e.Age = time.Duration(d.readUint(maxTTL)) * time.Millisecond
 		e.Attempt = d.readUint(math.MaxUint64)
-		e.Notice = d.readUint(math.MaxUint64)
+		e.Room = part.Incarnation(d.readUint(math.MaxUint64))
 		e.Class = part.Class(d.readUint(math.MaxUint8))
 		e.Node.Boot = d.readUint(math.MaxUint64)
 		e.FromTerm = d.readUint(math.MaxUint64)

@@ -42,7 +42,8 @@ func drawn() *rapid.Generator[Envelope] {
 			Key: text("key"), Flags: Flags(number("flags", 1<<32-1)), Hops: uint8(number("hops", 255)), Ref: number("ref", 1<<64-1),
 			TTL: time.Duration(number("ttl", 1<<40)) * time.Millisecond, Offset: number("offset", 1<<64-1),
 			Age: time.Duration(number("age", 1<<40)) * time.Millisecond, Received: number("received", 1<<64-1),
-			Notice: number("notice", 1<<64-1), Attempt: number("attempt", 1<<64-1), Class: part.Class(number("class", 255)),
+			Room:    part.Incarnation(number("room", 1<<64-1)),
+			Attempt: number("attempt", 1<<64-1), Class: part.Class(number("class", 255)),
 			Topic: text("topic"), Event: text("event"), From: text("from"), FromTopic: text("fromTopic"), Role: text("role"),
 			Node: NodeID{text("node"), number("boot", 1<<64-1)}, Session: text("session"), FromTerm: number("fromTerm", 1<<64-1),
 		}

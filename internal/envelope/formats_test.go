@@ -18,7 +18,7 @@ func TestFormats(t *testing.T) {
 	frames := []byte("frames")
 	call := envelope.NewCall(envelope.Call, ann, "shop:", part.Address{Topic: "chat:a"}, "say", frames)
 	full := envelope.Envelope{Kind: envelope.Cast, Hops: 1, Attempt: 2, Class: 3, Flags: envelope.FlagHold, Partition: 4, Term: 5, Key: "key",
-		Payload: frames, Ref: 6, TTL: 7 * time.Millisecond, Age: 8 * time.Millisecond, Received: 10, Offset: 11, Notice: 12, FromTerm: 14,
+		Payload: frames, Ref: 6, TTL: 7 * time.Millisecond, Age: 8 * time.Millisecond, Received: 10, Offset: 11, Room: 12, FromTerm: 14,
 		Topic: "topic", Event: "event", From: "from", FromTopic: "fromTopic", Role: "role", Node: node, Conn: 13, Session: "session"}
 
 	var kinds, flags []byte

@@ -13,14 +13,14 @@ func (e *Envelope) SetIdentity(i part.Identity) {
 	e.Offset = uint64(max(i.ExpiresAt, 0))
 	e.Attempt = uint64(max(i.IssuedAt, 0))
 	if i.IsGuest {
-		e.Notice = 1
+		e.Flags |= FlagGuests
 	}
 }
 
 // Identity returns the identity in a Hello.
 func (e *Envelope) Identity() part.Identity {
 	network, _ := netip.AddrFromSlice([]byte(e.Event))
-	return part.Identity{IsGuest: e.Notice == 1, ExpiresAt: int64(e.Offset), IssuedAt: int64(e.Attempt), Topics: e.Topic, Network: network}
+	return part.Identity{IsGuest: e.Flags.Has(FlagGuests), ExpiresAt: int64(e.Offset), IssuedAt: int64(e.Attempt), Topics: e.Topic, Network: network}
 }
 
 // SetAlias records in a Hello which account has redirected it.

@@ -22,8 +22,9 @@ import (
 // gifts is a game in which every player and every room has coins and gives them to others.
 func gifts() part.Game {
 	return part.Game{Name: "gifts",
-		Player: part.SingleKind(part.Capabilities{CheckOutcome: part.AllOutcomes}, func() part.Player { return &purse{} }),
-		Room:   part.SingleKind(part.Capabilities{CheckOutcome: part.AllOutcomes}, func() part.Room { return &purse{} })}
+		PlayerParts: part.OutliveRoom,
+		Player:      part.SingleKind(part.Capabilities{CheckOutcome: part.AllOutcomes}, func() part.Player { return &purse{} }),
+		Room:        part.SingleKind(part.Capabilities{CheckOutcome: part.AllOutcomes}, func() part.Room { return &purse{} })}
 }
 
 type purse struct {

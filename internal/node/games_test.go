@@ -134,6 +134,7 @@ func TestTheMistakesOfAGameDoNotReachItsClients(t *testing.T) {
 func TestPushesAndSharedValuesReachOnlyTheirReceivers(t *testing.T) {
 	type team struct{ Team string }
 	teams := game.Game{Name: "teams",
+		PlayerParts: game.OutliveRoom,
 		Player: game.PlayerOf(game.Read("shared", func(_ game.None, c *game.PlayerContext, _ game.None) (team, error) {
 			v, _ := game.Shared[team](c)
 			return v, nil

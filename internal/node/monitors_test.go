@@ -20,8 +20,9 @@ import (
 // tower is a game whose players and rooms monitor others and report what they hear.
 func tower() part.Game {
 	return part.Game{Name: "tower",
-		Player: part.SingleKind(part.Capabilities{Tasks: towerTasks}, func() part.Player { return &lookout{} }),
-		Room:   part.SingleKind(part.Capabilities{Tasks: towerTasks}, func() part.Room { return &lookout{} })}
+		PlayerParts: part.OutliveRoom,
+		Player:      part.SingleKind(part.Capabilities{Tasks: towerTasks}, func() part.Player { return &lookout{} }),
+		Room:        part.SingleKind(part.Capabilities{Tasks: towerTasks}, func() part.Room { return &lookout{} })}
 }
 
 type lookout struct {

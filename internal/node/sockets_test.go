@@ -14,8 +14,9 @@ import (
 // vigil is a game that reports what its rooms hear about their members' sockets.
 func vigil() part.Game {
 	return part.Game{Name: "vigil",
-		Player: part.SingleKind(part.Capabilities{}, func() part.Player { return sentry{} }),
-		Room:   part.SingleKind(part.Capabilities{WatchesConnections: true}, func() part.Room { return sentry{} })}
+		PlayerParts: part.OutliveRoom,
+		Player:      part.SingleKind(part.Capabilities{}, func() part.Player { return sentry{} }),
+		Room:        part.SingleKind(part.Capabilities{WatchesConnections: true}, func() part.Room { return sentry{} })}
 }
 
 type sentry struct{ part.Stateless }

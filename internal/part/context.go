@@ -220,7 +220,7 @@ func (c *Context) Again() *Frame {
 	o.Deferred = false
 	o.Forward = false
 	o.CatchUp = false
-	o.IsAfterCutOff = false
+	o.IsParked = false
 	o.Changed = false
 	o.Durable = false
 	o.Undo = false

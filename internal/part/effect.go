@@ -78,22 +78,22 @@ type Effect struct {
 
 // Outcome is everything that a handler asked for.
 type Outcome struct {
-	Answer        Answer
-	Deferred      bool
-	Forward       bool
-	IsAfterCutOff bool     // the handler has met a closed round that may reopen, so it is rolled back and runs again later
-	CatchUp       bool     // with Forward: the room gets StandingEvent instead of the call
-	Rewritten     *Message // with Forward: the room gets this event and payload; nil: those of the call
-	Changed       bool
-	MayChange     bool // the handler could have changed something, so it must not run again for this call
-	Durable       bool
-	FlushFirst    bool // the store gets the change before anything leaves, as long as the store works
-	Undo          bool // the answer refuses the message, and everything that the handler did has to be undone
-	IsUnknown     bool // this version of the game has no handler for the message, timer or answer
-	IsDeadLetter  bool // the refused message of this handler stays for an operator
-	HasDelivered  bool // an effect is EffectDeliver
-	Effects       []Effect
-	Recovered     *Panic // the handler has caught it and gone on. It is reported, but leads to no quarantine
+	Answer       Answer
+	Deferred     bool
+	Forward      bool
+	IsParked     bool     // a round needs a word from the room, so it is rolled back and runs again later
+	CatchUp      bool     // with Forward: the room gets StandingEvent instead of the call
+	Rewritten    *Message // with Forward: the room gets this event and payload; nil: those of the call
+	Changed      bool
+	MayChange    bool // the handler could have changed something, so it must not run again for this call
+	Durable      bool
+	FlushFirst   bool // the store gets the change before anything leaves, as long as the store works
+	Undo         bool // the answer refuses the message, and everything that the handler did has to be undone
+	IsUnknown    bool // this version of the game has no handler for the message, timer or answer
+	IsDeadLetter bool // the refused message of this handler stays for an operator
+	HasDelivered bool // an effect is EffectDeliver
+	Effects      []Effect
+	Recovered    *Panic // the handler has caught it and gone on. It is reported, but leads to no quarantine
 }
 
 // Panic describes a panic of a game's code.

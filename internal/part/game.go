@@ -21,6 +21,8 @@ type Game struct {
 	Player func(id string) PlayerKind
 	// Room returns the kind of part that all players of one topic share.
 	Room func(id string) RoomKind
+	// PlayerParts is required if the game has both parts.
+	PlayerParts PartLifetime
 	// Guests are the events that a client with GuestRole may send; "*": all.
 	Guests []string
 	// Needs are the names of the games that this one sends messages to.

@@ -48,6 +48,8 @@ type Capabilities struct {
 	WatchesConnections bool
 	// WatchesStoppages enables Room.Stoppage. The room then also probes its nodes between two countdowns.
 	WatchesStoppages bool
+	// HasView means that Room.View has more than the offset.
+	HasView bool
 	// HasStanding enables Room.Standing.
 	HasStanding bool
 	// SyncInterval is the shortest time between two ticks whose views are sent.

@@ -25,6 +25,15 @@ func (g *Game) Validate() error {
 			return fmt.Errorf("game %q: %w", g.Name, err)
 		}
 	}
+
+	hasBothParts := g.Player != nil && g.Room != nil
+	switch {
+	case hasBothParts && g.PlayerParts != EndWithRoom && g.PlayerParts != OutliveRoom:
+		return fmt.Errorf("game %q has rooms and player parts, so set Game.PlayerParts: game.EndWithRoom deletes a player's part after its "+
+			"room has closed, and game.OutliveRoom keeps it until it closes or expires itself", g.Name)
+	case g.Room == nil && g.PlayerParts == EndWithRoom:
+		return fmt.Errorf("game %q has no rooms with which its player parts could end: remove Game.PlayerParts", g.Name)
+	}
 	return nil
 }
 

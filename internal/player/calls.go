@@ -8,7 +8,6 @@ import (
 
 	"gamed/internal/entity"
 	"gamed/internal/entity/outcome"
-	"gamed/internal/entity/tally"
 	"gamed/internal/envelope"
 	"gamed/internal/part"
 	"gamed/internal/replica"
@@ -224,7 +223,7 @@ func (p *Entity) callPart(w *shard.Worker, c *protocol.Call, pt *entity.Part, ev
 	f.Wants = ref != 0
 	f.To.Ref = ref
 	f.Age = p.local.callAge
-	p.local.partServices.closedRound = ""
+	p.local.partServices.awaitedEvent = ""
 
 	out := p.Call(w, pt)
 	p.pauseIfVetoed(w.Now(), pt, &out.Answer)
@@ -233,8 +232,8 @@ func (p *Entity) callPart(w *shard.Worker, c *protocol.Call, pt *entity.Part, ev
 		p.completeClientCall(ref, &noEvent, false)
 	case out.CatchUp:
 		p.parkCall(w, c, part.StandingEvent)
-	case p.local.partServices.closedRound != "":
-		p.parkCall(w, c, tally.PollEvent(p.local.partServices.closedRound))
+	case p.local.partServices.awaitedEvent != "":
+		p.parkCall(w, c, p.local.partServices.awaitedEvent)
 	case out.Rewritten != nil:
 		p.forwardRewrittenCall(w, c, out.Rewritten.Event, out.Rewritten.Payload)
 	case out.Forward && ref == 0 && event == joinEvent && pt.Caps.AmendsView:
@@ -318,6 +317,7 @@ func (p *Entity) findOrCreatePart(topic []byte) (pt *entity.Part, g *part.Game, 
 	}
 
 	pt = entity.NewPlayerPart(g, string(topic))
+	p.roomChecks = p.roomChecks.withNewPart(p, pt)
 	if !p.addPart(pt) {
 		return nil, nil, &tooManyParts
 	}
@@ -336,6 +336,7 @@ func (p *Entity) addPart(pt *entity.Part) bool {
 	for i, old := range p.parts {
 		isBlank := !old.HasSnapshot && !isFixed(old) && !p.Timers.InScope(old.Topic)
 		if isBlank && !p.session.isMemberOf(old.Topic) && !p.IsAwaitingAnswer(old.Topic) {
+			p.storeBinding(old)
 			p.parts[i] = pt
 			return true
 		}

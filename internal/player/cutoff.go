@@ -16,7 +16,7 @@ import (
 // isRoundReopened reports whether a request polls for a round that now accepts its call.
 func (p *Entity) isRoundReopened(q *entity.Request) bool {
 	round, isPoll := tally.ParsePollEvent(q.Event)
-	return isPoll && p.local.Tallies.Gate().Accepts(q.Topic, round, p.tallyOrigin(q.Received))
+	return isPoll && p.local.Tallies.Gate().Accepts(q.Topic, p.incarnationOf(q.Topic).Qualify(round), p.tallyOrigin(q.Received))
 }
 
 // runCallsParkedWith runs all calls that wait for the same round as poll, in their order.

@@ -151,6 +151,9 @@ func (p *Entity) deleteHistory(w *shard.Worker) {
 		change.Delete(total.sectionName())
 	}
 
+	for _, pt := range p.parts {
+		p.setBindingStored(pt, false)
+	}
 	p.unsubscribeFromAllNotices()
 	p.contributions = nil
 	p.parts = nil

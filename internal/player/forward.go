@@ -123,6 +123,9 @@ func (p *Entity) eventToAwait(pt *entity.Part, event string) string {
 	if lacksStanding && event != joinEvent {
 		return part.StandingEvent
 	}
+	if pt.EndsWithRoom && !p.local.hasCaughtUp && p.mayHaveOutlivedRoom(pt) {
+		return part.StandingEvent
+	}
 
 	isNew := !p.local.hasCaughtUp && p.local.stateTopic == ""
 	for i := len(p.session.openCalls) - 1; i >= 0 && isNew; i-- {
@@ -154,7 +157,7 @@ func (p *Entity) handleRoomAnswer(w *shard.Worker, o openCall, a part.Answer, is
 		return
 	case isPoll && o.forwarded.blockedCall != nil:
 		if a.Code == protocol.CodeOK {
-			p.local.Tallies.Gate().MarkFinal(w.Now(), o.forwarded.Topic, round)
+			p.local.Tallies.Gate().MarkFinal(w.Now(), o.forwarded.Topic, p.incarnationOf(o.forwarded.Topic).Qualify(round))
 		} else if !p.isRoundReopened(&o.forwarded.Request) {
 			break
 		}
@@ -168,7 +171,13 @@ func (p *Entity) handleRoomAnswer(w *shard.Worker, o openCall, a part.Answer, is
 				a = entity.HandlerFailed
 				break
 			}
-			p.adoptStanding(w, pt, p.deps.Standings.Intern(w.Now(), &notice))
+			if !p.bindToRoom(w, pt, notice.Room) {
+				a = stillEnding
+				break
+			}
+			if pt.HasStanding {
+				p.adoptStanding(w, pt, p.deps.Standings.Intern(w.Now(), &notice))
+			}
 			p.runParkedCall(w, o)
 			return
 		}

@@ -95,11 +95,13 @@ func (p *probe) Call(c *part.Context, m *part.Message) {
 		c.Push("pushed", m.Payload.Clone())
 		c.Reply(part.NewMap().Int("n", p.n))
 	case "boom":
+		skipRoomCheck(c)
 		p.done(c)
 		c.Push("pushed", nil)
 		c.Tally("r", 1, 1)
 		panic("boom")
 	case "exit":
+		skipRoomCheck(c)
 		p.done(c)
 		c.Tally("r", 1, 1)
 		runtime.Goexit()
@@ -132,6 +134,7 @@ func (p *probe) Call(c *part.Context, m *part.Message) {
 	case "after":
 		c.After("alarm", time.Duration(f.Int("ms"))*time.Millisecond)
 	case "tally":
+		skipRoomCheck(c)
 		c.Reply(part.NewMap().Bool("ok", c.Tally(f.Text("round"), int(f.Int("slot")), 1) && c.Tally(f.Text("round"), 0, 1) &&
 			c.Tallies.Score(c.Me.Topic, f.Text("round"), part.Scored{Player: c.Me.Player, Label: "nick", Score: 7})))
 		c.Changed()
@@ -199,4 +202,11 @@ func (p *probe) Restore(b []byte) error {
 		p.waiting = append(p.waiting, part.ReplyTo{Key: string(key), Session: string(session), Ref: uint64(ref), Client: isClient})
 	}
 	return nil
+}
+
+// skipRoomCheck lets a player who is no member add to a round, as if the room had just named its incarnation. These tests run no rooms.
+func skipRoomCheck(c *part.Context) {
+	p := c.Tallies.(*partServices).player
+	p.local.hasCaughtUp = true
+	p.findPart(c.Me.Topic).Incarnation = part.LegacyIncarnation
 }

@@ -24,7 +24,7 @@ type pendingNotice struct {
 // Notify gives a room's standing to this worker's members of the topic, a batch at a time. In one piece, a notice to 80,000 members would
 // keep all other players of the worker waiting for most of a second. Notify runs on the worker.
 func (l *Local) Notify(w *shard.Worker, topic string, standing *entity.Standing) {
-	recipients := l.findRecipients(topic, standing.Number)
+	recipients := l.findRecipients(topic, standing)
 	if len(recipients) == 0 {
 		return
 	}
@@ -42,9 +42,9 @@ func (l *Local) Notify(w *shard.Worker, topic string, standing *entity.Standing)
 	l.scheduleNoticeBatch(w)
 }
 
-func (l *Local) findRecipients(topic string, number uint64) map[*Entity]struct{} {
+func (l *Local) findRecipients(topic string, standing *entity.Standing) map[*Entity]struct{} {
 	recipients := maps.Clone(l.topics[topic])
-	maps.DeleteFunc(recipients, func(p *Entity, _ struct{}) bool { return !p.isMissingNotice(topic, number) })
+	maps.DeleteFunc(recipients, func(p *Entity, _ struct{}) bool { return !p.isMissingNotice(topic, standing.Room, standing.Number) })
 	return recipients
 }
 

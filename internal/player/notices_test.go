@@ -55,7 +55,7 @@ func TestANoticeToALargeRoomComesInSlices(t *testing.T) {
 	run(t, func(t *testing.T, r *rig) {
 		id := r.hello(1, "").Session
 		r.call(1, 1, "quiz:a", "add", nil)
-		r.Post(envelope.Envelope{Kind: envelope.Reply, Session: id, FromTopic: "quiz:a", Flags: envelope.FlagJoined, Event: "ok"})
+		r.Post(envelope.Envelope{Kind: envelope.Reply, Session: id, FromTopic: "quiz:a", Flags: envelope.FlagJoined, Room: 7, Event: "ok"})
 		var member state.Change
 		r.entity(func(_ *shard.Worker, p *Entity) { p.Snapshot(&member) })
 
@@ -68,14 +68,14 @@ func TestANoticeToALargeRoomComesInSlices(t *testing.T) {
 
 		synctest.Wait()
 		want := func(number uint64, deaf int) {
-			if got := len(r.local.MembersMissingNotice("quiz:a", number)); got != deaf {
+			if got := len(r.local.MembersMissingNotice("quiz:a", 7, number)); got != deaf {
 				t.Errorf("%d members have not heard notice %d, want %d", got, number, deaf)
 			}
 		}
 
 		r.entity(func(w *shard.Worker, p *Entity) {
-			r.local.Notify(w, "quiz:a", &entity.Standing{Number: 4})
-			r.local.Notify(w, "quiz:a", &entity.Standing{Number: 5})
+			r.local.Notify(w, "quiz:a", &entity.Standing{Room: 7, Number: 4})
+			r.local.Notify(w, "quiz:a", &entity.Standing{Room: 7, Number: 5})
 			p.Handle(w, &envelope.Envelope{Kind: envelope.Gone, Conn: 99})
 			want(5, others)
 			w.Later(func(*shard.Worker) { want(4, others-noticeBatchSize) })

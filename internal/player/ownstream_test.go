@@ -210,7 +210,7 @@ func TestWhoHasNotHeardANoticeIsKnown(t *testing.T) {
 	run(t, func(t *testing.T, r *rig) {
 		id := r.hello(1, "").Session
 		heard := func(number uint64) (all bool) {
-			r.entity(func(*shard.Worker, *Entity) { all = r.local.HaveMembersReceivedNotice("probe:a", number) })
+			r.entity(func(*shard.Worker, *Entity) { all = r.local.HaveMembersReceivedNotice("probe:a", 0, number) })
 			return all
 		}
 		if !heard(5) {
@@ -225,7 +225,7 @@ func TestWhoHasNotHeardANoticeIsKnown(t *testing.T) {
 		}
 
 		deaf := func(number uint64) (keys []string) {
-			r.entity(func(*shard.Worker, *Entity) { keys = r.local.MembersMissingNotice("probe:a", number) })
+			r.entity(func(*shard.Worker, *Entity) { keys = r.local.MembersMissingNotice("probe:a", 0, number) })
 			return keys
 		}
 		if len(deaf(3)) != 0 || len(deaf(4)) != 1 || len(deaf(0)) != 1 {

@@ -64,6 +64,9 @@ func (h host) Commit(w *shard.Worker, pt *entity.Part, out *part.Outcome, snapsh
 	if out.Changed {
 		pt.Commit(&p.local.Change, snapshot)
 	}
+	if isUsed := out.Changed || len(out.Effects) > 0; isUsed && !pt.IsBindingStored {
+		p.setBindingStored(pt, true)
+	}
 	if out.Changed || out.MayChange || len(out.Effects) > 0 {
 		p.dirty |= dirtyState
 	}
@@ -102,6 +105,7 @@ func (h host) Reply(e *envelope.Envelope) { h.player.Outbox.Route(e) }
 // Deleted implements entity.Host. A membership belongs to the session, and stays.
 func (h host) Deleted(_ *shard.Worker, pt *entity.Part) {
 	h.player.session.markViewDirty(pt.Topic)
+	h.player.setBindingStored(pt, h.player.session.isMemberOf(pt.Topic))
 	if p := h.player; !p.session.isMemberOf(pt.Topic) && p.local.topics[pt.Topic] != nil {
 		p.unsubscribeFromNotices(pt.Topic)
 	}

@@ -109,6 +109,7 @@ type Entity struct {
 	pendingHellos []pendingHello // connections whose HELLO waits for their gateway's confirmation, in the order of arrival
 	dirty         dirtyFlags
 	isRestored    bool
+	roomChecks    *roomChecks // nil if no part ends with its room
 	footprint     *footprint
 	account       *account             // nil: the player is neither linked, erased nor banned
 	addedTopic    string               // the topic whose tallies this player added to since the last trackUnreplicatedTallies
@@ -165,6 +166,7 @@ func (p *Entity) Handle(w *shard.Worker, e *envelope.Envelope) {
 		envelope.Open(e, p.passBarrier)
 	case envelope.Lifetime:
 		p.handleLifetime(e)
+		p.roomChecks.requestPass(sweepPass)
 	case envelope.Backlog:
 		p.pauseUnaskedPushes(w.Now(), e)
 	case envelope.AskMember:
@@ -222,6 +224,9 @@ func (p *Entity) finishMessage(w *shard.Worker) {
 		p.account.continueErasure(w)
 	}
 	p.closePartsIfEnded(w)
+	if p.roomChecks != nil {
+		p.roomChecks.run(w)
+	}
 	p.sendDueViews(w)
 	p.sendDerivedPushes(w)
 	if p.dirty != 0 {

@@ -3,6 +3,7 @@ package player
 import (
 	"slices"
 
+	"gamed/internal/entity/tally"
 	"gamed/internal/part"
 	"gamed/internal/sched"
 	"gamed/internal/shard"
@@ -13,16 +14,18 @@ const queryBatchSize = 512
 
 // QueryRun reads one worker's parts of a topic for a query, a batch at a time. It belongs to that worker.
 type QueryRun struct {
-	topic   string
-	query   *part.Query
-	pending []string // the keys of the players
-	result  part.QueryResult
+	attempt  tally.Attempt
+	standing uint64 // the number that the parts must have
+	isStale  bool
+	query    *part.Query
+	pending  []string // the keys of the players
+	result   part.QueryResult
 }
 
 // StartQuery selects the members and former members that a query reads.
-func (l *Local) StartQuery(topic string, query *part.Query) *QueryRun {
-	run := &QueryRun{topic: topic, query: query}
-	for p := range sched.Range(l.topics[topic]) {
+func (l *Local) StartQuery(attempt tally.Attempt, standing uint64, query *part.Query) *QueryRun {
+	run := &QueryRun{attempt: attempt, standing: standing, query: query}
+	for p := range sched.Range(l.topics[attempt.Topic]) {
 		if query.Selects(p.Name()) {
 			run.pending = append(run.pending, p.Key)
 		}
@@ -46,10 +49,12 @@ func (r *QueryRun) Step(w *shard.Worker) (isDone bool) {
 }
 
 func (r *QueryRun) read(w *shard.Worker, p *Entity) {
-	pt := p.findPart(r.topic)
-	if pt == nil || !p.getsNotices(pt) {
+	p.local.deliverPendingNotices(w, p)
+	pt := p.findPart(r.attempt.Topic)
+	if pt == nil || !p.getsNotices(pt) || pt.Incarnation != r.attempt.Room {
 		return
 	}
+	r.isStale = r.isStale || p.isMissingNotice(pt.Topic, pt.Incarnation, r.standing)
 
 	before := r.result
 	p.beginMessage()
@@ -59,6 +64,9 @@ func (r *QueryRun) read(w *shard.Worker, p *Entity) {
 		p.finishMessage(w) // a panic may have started a quarantine
 	}
 }
+
+// IsStale reports whether a part has missed the standing. Then the sum must not be sent: the room repeats both.
+func (r *QueryRun) IsStale() bool { return r.isStale }
 
 // Tally returns the sum of the parts that have been read.
 func (r *QueryRun) Tally() part.Tally { return r.result.Tally() }

@@ -56,6 +56,8 @@ func (h host) Answered(w *shard.Worker, q *entity.Request, a part.Answer, flags 
 		p.handleResumeAnswer(w, q.Topic, a, flags.Has(envelope.FlagMissed))
 	} else if o := p.session.openCallOf(q); o != nil {
 		p.handleRoomAnswer(w, *o, a, flags.Has(envelope.FlagNoted))
+	} else if isRoomCheck(q) {
+		p.roomChecks.handleReply(w, q.Topic, a)
 	}
 }
 
@@ -88,6 +90,10 @@ func (p *Entity) endResume(s *session) {
 // handleReply handles the answer to a call, of the client or of the entity's own.
 func (p *Entity) handleReply(w *shard.Worker, e *envelope.Envelope) {
 	a := e.Answer()
+	isJoined := e.Flags.Has(envelope.FlagJoined) && p.session != nil && p.session.id == e.Session
+	if pt := p.findPart(e.FromTopic); pt != nil && isJoined {
+		p.joinRoom(w, pt, e.Room)
+	}
 	if e.Flags.Has(envelope.FlagStanding) {
 		a.Payload = p.unwrapJoinReply(w, e.FromTopic, a.Payload)
 	}

@@ -25,6 +25,7 @@ func (p *Entity) Restore(w *shard.Worker, sections state.Sections) {
 	p.restoreAccount(sections[state.AccountSection])
 	p.restoreSession(now, sections)
 	p.restoreParts(sections)
+	p.loadBindings(sections)
 
 	for name, b := range sched.Range(sections) {
 		if key, ok := strings.CutPrefix(name, state.TallyPrefix); ok {
@@ -40,6 +41,9 @@ func (p *Entity) Restore(w *shard.Worker, sections state.Sections) {
 		p.askGatewayForPushOffset(now)
 	}
 
+	for _, pt := range p.parts {
+		p.storeBinding(pt) // its last timer may have fired
+	}
 	p.restoreStandings(w)
 	p.forceResumeIfSetBack()
 	p.finishMessage(w)
@@ -78,6 +82,7 @@ func (p *Entity) restoreSession(now time.Time, sections state.Sections) {
 
 	p.session = s
 	s.views = parseViews(sections[state.ViewsSection])
+	s.farewells = loadFarewells(sections)
 	s.helloAt = now
 	s.internalRefs = uint64(now.UnixMilli()) // rooms may remember those of the last owner
 	p.deps.Metrics.sessions.Add(1)

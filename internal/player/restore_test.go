@@ -114,7 +114,8 @@ func (l *life) do(o op) {
 		l.call(o.ref, o.kind, part.NewMap().Text("round", fmt.Sprint("r", o.n)).Int("slot", 1).Payload())
 	case "join", "leave":
 		topic := []string{"probe:a", "rooms:a", "rooms:b"}[o.n%3]
-		e := envelope.Envelope{Kind: envelope.Reply, Ref: o.ref, Session: l.session, FromTopic: topic, Event: "ok", Flags: envelope.FlagJoined}
+		e := envelope.Envelope{Kind: envelope.Reply, Room: part.LegacyIncarnation,
+			Ref: o.ref, Session: l.session, FromTopic: topic, Event: "ok", Flags: envelope.FlagJoined}
 		if o.kind == "leave" {
 			e.Flags = envelope.FlagLeft
 		}

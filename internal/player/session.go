@@ -43,6 +43,7 @@ type session struct {
 	unasked          *unaskedPushes
 	topics           []string
 	spectating       []string // the topics in which the player is a spectator
+	farewells        farewells
 	views            []ownView
 	internalRefs     uint64         // counts the calls that the entity makes in its client's name, see stateRefBase and castRefBase
 	callBucket       limit.Bucket   // counts all calls against shard.HandRate
@@ -161,6 +162,7 @@ func (p *Entity) handleHello(w *shard.Worker, e *envelope.Envelope) {
 		p.sendWelcome(w, false)
 		if !isRepeat {
 			p.notifyPartsOfSession(w, true)
+			p.roomChecks.requestPass(loginPass)
 		}
 		return
 	}
@@ -289,6 +291,7 @@ func (p *Entity) sendWelcome(w *shard.Worker, isResumed bool) {
 	f := protocol.AppendWelcome(nil, protocol.Welcome{Player: p.Name(), Session: s.id, Node: s.node.Name, Resumed: isResumed,
 		Missed: missedByTopic, Degraded: p.deps.Degraded(), HeartbeatMS: p.deps.HeartbeatMS, Limits: p.deps.Limits,
 		Ref: s.replies.highestRef, SessionMS: p.deps.SessionTTL.Milliseconds(), Ended: endedTopicsIn(frames)})
+	lastPushes := s.farewells.replay(&p.local.Change, endedTopicsIn(frames), s.resume.seen)
 	s.resume = nil
 	s.isGatewayInPlay = false
 	e := envelope.NewOut(s.conn, envelope.FlagWelcome, f)
@@ -300,6 +303,7 @@ func (p *Entity) sendWelcome(w *shard.Worker, isResumed bool) {
 	}
 
 	p.Outbox.ToNode(s.node, &e)
+	p.local.out = append(p.local.out, lastPushes...)
 	p.bufferOwnPushesForClient(frames)
 	for _, m := range missedByTopic {
 		if m.Missed && m.Topic != "" {
@@ -382,6 +386,7 @@ func (p *Entity) endSession(w *shard.Worker, reason part.DownReason) {
 		p.dirty |= dirtyViews
 	}
 	p.deleteReplySections(s)
+	s.farewells.deleteIf(&p.local.Change, func(farewell) bool { return true })
 	p.deps.Metrics.sessions.Add(-1)
 	p.notifyPartsOfSession(w, false)
 }

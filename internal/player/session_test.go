@@ -635,7 +635,7 @@ func TestTheRoomEndsTheMembership(t *testing.T) {
 		}
 
 		r.entity(func(_ *shard.Worker, p *Entity) {
-			if len(p.session.topics) != 0 || len(r.local.MembersMissingNotice("probe:a", 0)) != 0 {
+			if len(p.session.topics) != 0 || len(r.local.MembersMissingNotice("probe:a", 0, 0)) != 0 {
 				t.Error("still a member")
 			}
 		})

@@ -19,6 +19,7 @@ type SharedValueCache struct {
 type cachedSharedValue struct {
 	part.SharedValue
 	term      uint64 // of the room's owner
+	room      part.Incarnation
 	expiresAt time.Time
 }
 
@@ -34,7 +35,7 @@ func (s *SharedValueCache) Put(now time.Time, m *membership.Share) {
 		return
 	}
 
-	s.values.Store(m.Topic, &cachedSharedValue{SharedValue: part.SharedValue{Payload: m.Value}, term: m.Term,
+	s.values.Store(m.Topic, &cachedSharedValue{SharedValue: part.SharedValue{Payload: m.Value}, term: m.Term, room: m.Room,
 		expiresAt: now.Add(sharedValueTTL)})
 	if now.Sub(s.sweptAt) < sharedValueTTL {
 		return
@@ -79,7 +80,8 @@ func (ps *partServices) MayCatchUp(topic string) bool {
 // Shared implements part.Membership. Only members get the value. Otherwise it would depend on whether some member happens to live on the
 // same node.
 func (ps *partServices) Shared(topic string) *part.SharedValue {
-	if v := ps.player.deps.Shares.unexpiredValue(ps.now, topic); v != nil && ps.player.session.isMemberOf(topic) {
+	v := ps.player.deps.Shares.unexpiredValue(ps.now, topic)
+	if v != nil && ps.IsMember(topic) && v.room == ps.player.incarnationOf(topic) {
 		return &v.SharedValue
 	}
 	return nil

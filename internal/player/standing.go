@@ -46,8 +46,8 @@ func (c *StandingCache) Intern(now time.Time, m *membership.Notice) *entity.Stan
 
 	old, isCached := c.byTopic[m.Topic]
 	standing := old.Standing
-	if !isCached || old.Number != m.Number || !bytes.Equal(old.Payload, m.Payload) {
-		standing = &entity.Standing{SharedValue: part.SharedValue{Payload: bytes.Clone(m.Payload)}, Number: m.Number}
+	if isSameVersion := isCached && old.Number == m.Number && old.Room == m.Room; !isSameVersion || !bytes.Equal(old.Payload, m.Payload) {
+		standing = &entity.Standing{SharedValue: part.SharedValue{Payload: bytes.Clone(m.Payload)}, Room: m.Room, Number: m.Number}
 	}
 	isLatest := !isCached || m.Number >= old.Number
 	if isLatest && m.Number != 0 { // clients can join any number of rooms that have published nothing
@@ -69,7 +69,7 @@ func (c *StandingCache) confirmed(topic string, ownerTerm uint64) *entity.Standi
 
 // HandleNotice gives the player's part a standing that its room has published.
 func (p *Entity) HandleNotice(w *shard.Worker, topic string, standing *entity.Standing) {
-	if !p.isMissingNotice(topic, standing.Number) {
+	if !p.isMissingNotice(topic, standing.Room, standing.Number) {
 		return
 	}
 
@@ -90,7 +90,10 @@ func (p *Entity) adoptStanding(w *shard.Worker, pt *entity.Part, standing *entit
 }
 
 func setStandingUnlessOlder(pt *entity.Part, standing *entity.Standing) bool {
-	if standing == nil || pt.Standing != nil && standing.Number < pt.Standing.Number {
+	if standing == nil || standing.Room != pt.Incarnation {
+		return false
+	}
+	if pt.Standing != nil && standing.Number < pt.Standing.Number {
 		return false
 	}
 	pt.Standing = standing

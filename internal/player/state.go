@@ -127,6 +127,7 @@ func (p *Entity) putAllSections(c *state.Change) {
 		p.putViewsSection(c)
 	}
 	if p.session != nil {
+		p.session.farewells.record(c)
 		p.putRefWatermarksSection(c)
 		c.Grow(int(p.session.replies.usedBytes()))
 		for _, a := range p.session.replies.all() {
@@ -136,6 +137,7 @@ func (p *Entity) putAllSections(c *state.Change) {
 
 	for _, pt := range p.parts {
 		pt.Record(c)
+		recordBinding(c, pt)
 	}
 
 	p.ownStream.Record(c)

@@ -42,29 +42,55 @@ const (
 
 // partServices implements part.Tallies and part.Membership for the player whose message the worker handles.
 type partServices struct {
-	player      *Entity
-	now         time.Time
-	closedRound string // the round for which the client's call has to be parked, or ""
+	player       *Entity
+	now          time.Time
+	awaitedEvent string // see park
 }
 
 // Add implements part.Tallies.
 func (ps *partServices) Add(topic, round string, slot int, n int64) bool {
-	if !ps.player.local.Tallies.Add(ps.now, ps.tallyOrigin(), topic, round, slot, n) {
+	key, ok := ps.resolveRound(topic, round)
+	if !ok {
+		return false
+	}
+	if !ps.player.local.Tallies.Add(ps.now, ps.tallyOrigin(), topic, key.round, slot, n) {
 		ps.parkUnlessFinal(topic, round)
 		return false
 	}
-	ps.player.local.additions = append(ps.player.local.additions, addition{tallyRoundKey: tallyRoundKey{topic, round}, slot: slot, amount: n})
+	ps.player.local.additions = append(ps.player.local.additions, addition{tallyRoundKey: key, slot: slot, amount: n})
 	return true
 }
 
 // Score implements part.Tallies.
 func (ps *partServices) Score(topic, round string, s part.Scored) bool {
-	if !ps.player.local.Tallies.Score(ps.now, ps.tallyOrigin(), topic, round, s) {
+	key, ok := ps.resolveRound(topic, round)
+	if !ok {
+		return false
+	}
+	if !ps.player.local.Tallies.Score(ps.now, ps.tallyOrigin(), topic, key.round, s) {
 		ps.parkUnlessFinal(topic, round)
 		return false
 	}
-	ps.player.local.additions = append(ps.player.local.additions, addition{tallyRoundKey: tallyRoundKey{topic, round}, score: &s})
+	ps.player.local.additions = append(ps.player.local.additions, addition{tallyRoundKey: key, score: &s})
 	return true
+}
+
+// resolveRound qualifies a round with the room's incarnation. It returns false if there is no room, or the call has to wait for it: only a
+// member is told when the room closes.
+func (ps *partServices) resolveRound(topic, round string) (key tallyRoundKey, ok bool) {
+	isCurrent := ps.IsMember(topic) || ps.player.local.hasCaughtUp
+	if !isCurrent && ps.isInClientCall() && ps.player.findPart(topic).Game().Room != nil {
+		ps.park(part.StandingEvent)
+		return key, false
+	}
+	room := ps.player.incarnationOf(topic)
+	return tallyRoundKey{topic: topic, round: room.Qualify(round)}, room != 0
+}
+
+// park rolls the client's call back, to run it again when the room has replied to an event.
+func (ps *partServices) park(event string) {
+	ps.awaitedEvent = event
+	ps.player.local.Context.Outcome().IsParked = true
 }
 
 // WasLeftOut implements part.Tallies.
@@ -80,9 +106,8 @@ func (ps *partServices) isInClientCall() bool {
 
 // parkUnlessFinal is called when a round has rejected an addition, see cutoff.go.
 func (ps *partServices) parkUnlessFinal(topic, round string) {
-	if local := ps.player.local; ps.isInClientCall() && local.Tallies.Gate().MayReopen(topic, round) {
-		ps.closedRound = round
-		local.Context.Outcome().IsAfterCutOff = true
+	if local := ps.player.local; ps.isInClientCall() && local.Tallies.Gate().MayReopen(topic, ps.player.incarnationOf(topic).Qualify(round)) {
+		ps.park(tally.PollEvent(round))
 	}
 }
 
@@ -166,9 +191,9 @@ func (l *Local) UncommittedTallies(topic string) (pending []replica.Checkpoint) 
 }
 
 // HaveMembersReceivedNotice reports whether this worker's members of a topic have heard the room's notices up to this number.
-func (l *Local) HaveMembersReceivedNotice(topic string, number uint64) bool {
+func (l *Local) HaveMembersReceivedNotice(topic string, room part.Incarnation, number uint64) bool {
 	for p := range sched.Range(l.topics[topic]) {
-		if p.isMissingNotice(topic, number) {
+		if p.isMissingNotice(topic, room, number) {
 			return false
 		}
 	}
@@ -184,18 +209,18 @@ func (l *Local) HasMemberOf(topic string) bool {
 
 // MembersMissingNotice returns the keys of this worker's members of a topic that have a player part and have not heard the notice of this
 // number. If the number is 0, it returns all members with a player part.
-func (l *Local) MembersMissingNotice(topic string, number uint64) (keys []string) {
+func (l *Local) MembersMissingNotice(topic string, room part.Incarnation, number uint64) (keys []string) {
 	for p := range sched.Range(l.topics[topic]) {
-		if number == 0 || p.isMissingNotice(topic, number) {
+		if number == 0 || p.isMissingNotice(topic, room, number) {
 			keys = append(keys, p.Key)
 		}
 	}
 	return keys
 }
 
-func (p *Entity) isMissingNotice(topic string, number uint64) bool {
+func (p *Entity) isMissingNotice(topic string, room part.Incarnation, number uint64) bool {
 	pt := p.findPart(topic)
-	isExpected := pt != nil && number != 0
+	isExpected := pt != nil && number != 0 && pt.Incarnation == room
 	return isExpected && (pt.Standing == nil || pt.Standing.Number < number)
 }
 
@@ -218,13 +243,9 @@ func (p *Entity) findOrAddTallyContribution(now time.Time, key tallyRoundKey) *t
 // pruneContributions deletes the contributions that no sum needs any more, and makes room for another one.
 func (p *Entity) pruneContributions(now time.Time) {
 	tallies := p.local.Tallies
-	p.contributions = slices.DeleteFunc(p.contributions, func(total *tallyContribution) bool {
+	p.deleteContributions(func(total *tallyContribution) bool {
 		isOld := now.Sub(time.Unix(int64(total.usedAt), 0)) > contributionTTL
-		isObsolete := isOld || !tallies.Has(total.topic, total.round) || tallies.Gate().IsFinal(total.topic, total.round)
-		if isObsolete {
-			p.local.Change.Delete(total.sectionName())
-		}
-		return isObsolete
+		return isOld || !tallies.Has(total.topic, total.round) || tallies.Gate().IsFinal(total.topic, total.round)
 	})
 
 	if len(p.contributions) >= maxContributions {
@@ -232,9 +253,18 @@ func (p *Entity) pruneContributions(now time.Time) {
 		p.deps.OnDeadLetter(actor.DeadLetter{At: now, Key: p.Key, What: oldest.topic, Cause: fmt.Sprintf(
 			"the player has added to more than %d open rounds, so a failover would lose the additions to %q: close rounds with Collect",
 			maxContributions, oldest.round)})
-		p.local.Change.Delete(oldest.sectionName())
-		p.contributions = slices.Delete(p.contributions, 0, 1)
+		p.deleteContributions(func(total *tallyContribution) bool { return total == oldest })
 	}
+}
+
+func (p *Entity) deleteContributions(matches func(*tallyContribution) bool) {
+	p.contributions = slices.DeleteFunc(p.contributions, func(total *tallyContribution) bool {
+		isDeleted := matches(total)
+		if isDeleted {
+			p.local.Change.Delete(total.sectionName())
+		}
+		return isDeleted
+	})
 }
 
 // internRoundKey returns a copy of a round's name that must not be changed. The players of a crowd come one after the other, and get the

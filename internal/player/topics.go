@@ -63,6 +63,7 @@ func (p *Entity) addMembership(w *shard.Worker, topic string) {
 	p.session.topics = append(p.session.topics, topic)
 	p.dirty |= dirtySession | dirtyState
 	p.subscribeToNotices(topic)
+	p.storeBinding(p.findPart(topic))
 }
 
 // setSpectator records whether the player is a spectator in a room. It does nothing unless the player is a member.
@@ -119,7 +120,7 @@ func (p *Entity) unsubscribeFromNotices(topic string) {
 // handleRemovedFromRoom handles the room's message that the membership ended or changed without the client having asked for it.
 func (p *Entity) handleRemovedFromRoom(w *shard.Worker, m *membership.Removed, wasRerouted bool) {
 	isOfSession := p.session != nil && p.session.id == m.Session
-	p.Outbox.Route(envelope.Pack(envelope.RoomKey(m.Topic), &membership.RemovalSeen{Player: p.Name(), Removed: *m}))
+	p.Outbox.Route(envelope.Pack(envelope.RoomKey(m.Topic), &membership.RemovalSeen{Player: p.Name(), Removed: m.WithoutFarewell()}))
 	if !isOfSession || !p.session.isMemberOf(m.Topic) {
 		return
 	}
@@ -132,7 +133,9 @@ func (p *Entity) handleRemovedFromRoom(w *shard.Worker, m *membership.Removed, w
 	p.cancelStateRequests(m.Topic)
 	p.notifyPartOfLeave(w, m.Topic)
 	if m.Reason != "" {
+		p.session.farewells.add(&p.local.Change, m.Topic, m.Farewell)
 		p.pushMembershipEnd(m.Topic, m.Reason)
+		p.roomChecks.enqueue(m.Topic)
 	}
 	if wasRerouted { // the player may have joined again meanwhile. Telling the room makes both agree
 		p.sendLeaveToRoom(w, m.Topic, m.Session)
@@ -156,6 +159,7 @@ func (p *Entity) cancelStateRequests(topic string) {
 func (p *Entity) notifyPartOfLeave(w *shard.Worker, topic string) {
 	pt := p.findPart(topic)
 	p.Invoke(w, pt, part.Handler{Kind: part.OnLeave}, func(c *part.Context) { pt.Player.Left(c, p.Name()) })
+	p.storeBinding(pt)
 	if pt != nil && p.getsNotices(pt) {
 		p.subscribeToNotices(topic)
 	}

@@ -33,8 +33,8 @@ func (r *Entity) handleCall(w *shard.Worker, e *envelope.Envelope) {
 		r.replyToPoll(e, round)
 		return
 	}
-	if r.standing.isEnabled() && membership.IsStandingRequest(e) {
-		r.sendReply(e, r.standing.reply(w), 0)
+	if membership.IsStandingRequest(e) {
+		r.sendReply(e, r.standing.reply(w, e.From), 0)
 		return
 	}
 	if r.clock.isLate(e) {
@@ -266,6 +266,7 @@ func (r *Entity) sendReply(call *envelope.Envelope, a part.Answer, flags envelop
 // socket by now. It returns the member, or nil.
 func (r *Entity) completeAndSendReply(reply *envelope.Envelope) *member {
 	reply.FromTopic = r.topic
+	reply.Room = r.incarnation.current
 	m := r.findMember(reply.Key, reply.Session)
 	if m != nil {
 		reply.Flags = reply.Flags&^envelope.FlagLeft | envelope.FlagJoined

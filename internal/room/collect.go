@@ -53,6 +53,10 @@ const attemptGap = 1 << 32
 
 func (co *collector) isEmpty() bool { return len(co.byRound) == 0 }
 
+func (co *collector) attempt(round string, number uint64) tally.Attempt {
+	return tally.Attempt{Topic: co.room.topic, Room: co.room.incarnation.current, Round: round, Number: number}
+}
+
 // add registers a round for which no node has been asked yet.
 func (co *collector) add(round string, dueAt time.Time) {
 	if co.byRound == nil {
@@ -116,7 +120,7 @@ func (co *collector) request(w *shard.Worker, round string, timeout time.Duratio
 	c.timer.Set(w.Now().Add(timeout))
 
 	for _, n := range t.Nodes {
-		m := tally.Collect{Attempt: tally.Attempt{Topic: r.topic, Round: round, Number: c.attempt}, Wait: timeout - timeout/10}
+		m := tally.Collect{Attempt: co.attempt(round, c.attempt), Wait: timeout - timeout/10}
 		if cd := r.findRound(round); cd != nil {
 			m.CutOff = cd.CutOffMS()
 		}
@@ -144,7 +148,7 @@ func (co *collector) retry(w *shard.Worker, includeNotDue bool) {
 			c.waitsFor = describeMissingPartitions(&c.covered, r.deps.Replica.Router.Table())
 		}
 		for _, n := range r.deps.Replica.Router.Table().Nodes {
-			r.Outbox.ToNode(n, envelope.Pack("", &tally.Reopen{Topic: r.topic, Round: round, Number: r.lastAttempt + 1}))
+			r.Outbox.ToNode(n, envelope.Pack("", new(tally.Reopen(co.attempt(round, r.lastAttempt+1)))))
 		}
 
 		if _, isPeek := part.Peeked(round); isPeek {
@@ -172,7 +176,7 @@ func (co *collector) merge(w *shard.Worker, m *tally.Tallied) {
 	r := co.room
 	round := m.Attempt.Round
 	c := co.byRound[round]
-	if c == nil || c.attempt != m.Attempt.Number || r.Quarantine.Remaining(w.Now()) > 0 {
+	if c == nil || m.Attempt != co.attempt(round, c.attempt) || r.Quarantine.Remaining(w.Now()) > 0 {
 		return
 	}
 	if cd := r.findRound(round); cd != nil && !cd.IsExpired() { // an outage has canceled the cut-off
@@ -224,7 +228,7 @@ func (co *collector) finish(w *shard.Worker, round string, c *tallyCollection) {
 
 	if r.Invoke(w, r.game, part.Handler{Kind: part.OnTally}, func(ctx *part.Context) { r.game.Room.Collected(ctx, round, c.sum, missing) }) {
 		if cd != nil {
-			co.closed.add(r.clusterTime(w), tally.Attempt{Topic: r.topic, Round: round, Number: c.attempt})
+			co.closed.add(r.clusterTime(w), co.attempt(round, c.attempt))
 			co.closed[len(co.closed)-1:].announce(r.clusterTime(w), r)
 		}
 		return

@@ -21,6 +21,9 @@ func (h host) Commit(w *shard.Worker, game *entity.Part, out *part.Outcome, snap
 	r := h.room
 	c := &r.local.Context
 	r.updateEndBeforeCommit(w, out)
+	if hasEffect := out.Changed || len(out.Effects) > 0; r.incarnation.current == 0 && hasEffect && game.Game().Player != nil {
+		r.incarnation.begin(r.clusterTime(w), &r.local.Change)
+	}
 	if c.IsPendingInput() {
 		r.addPendingInput(out)
 		return

@@ -120,9 +120,14 @@ func (h host) Deleted(w *shard.Worker, game *entity.Part) {
 	r.inputs = nil
 	r.views.hasChanged = r.views.isSynced
 	r.sendDueViews(w) // the members see how it ended
+	r.removeAllMembers(w, reason)
 	r.entries.Reset(&r.local.Change)
 	r.RemoveEnd()
-	r.removeAllMembers(w.Now(), reason)
+	r.incarnation.end(&r.local.Change)
+	r.standing.reset()
+	if game.Game().PlayerParts == part.EndWithRoom { // a power cut must not bring back a room whose player parts are gone
+		r.Outbox.FlushFirst()
+	}
 	r.commitAt = time.Time{}
 	r.collector.clear()
 	r.dirty |= dirtyRounds
@@ -158,7 +163,7 @@ func (r *Entity) completeMemberRemoval(now time.Time, player string, reason part
 	r.noteJoinOfLeaver(now, m, reason)
 	r.cleanUpLeftMember(m)
 	if reason != "" || r.members.callerName() != player { // otherwise the answer says all
-		r.removals.announce(now, r.topic, m, reason)
+		r.removals.announce(now, r.topic, m, reason, "")
 	}
 	r.local.callChanges.left = player
 }
@@ -241,22 +246,29 @@ func (r *Entity) handleSocketClosed(w *shard.Worker, closed *membership.Dropped)
 func (r *Entity) CloseRoom(w *shard.Worker) {
 	r.beginMessage()
 	defer r.finishMessage(w)
-	for _, m := range r.removeAllMembers(w.Now(), part.EndClosed) {
+	for _, m := range r.removeAllMembers(w, part.EndClosed) {
 		r.notifyGameOfLeave(w, m)
 	}
 	r.ReportEnd(part.DownClosed)
 }
 
 // removeAllMembers ends every membership and returns the former members.
-func (r *Entity) removeAllMembers(now time.Time, reason part.EndReason) []*member {
+func (r *Entity) removeAllMembers(w *shard.Worker, reason part.EndReason) []*member {
 	r.members.resetPerMessageState(nil)
 	r.members.compactMemberList()
 	all := slices.Clone(r.members.order)
-	for _, m := range all {
+	writer := newFarewellWriter(r)
+	farewells := make([]string, len(all))
+	for i, m := range all {
+		farewells[i] = writer.framesFor(w, m)
+	}
+
+	now := w.Now()
+	for i, m := range all {
 		r.members.deleteMember(m)
 		r.noteJoinOfLeaver(now, m, reason)
 		r.cleanUpLeftMember(m)
-		r.removals.announce(now, r.topic, m, reason)
+		r.removals.announce(now, r.topic, m, reason, farewells[i])
 	}
 	return all
 }

@@ -230,7 +230,8 @@ func (r *Entity) beginProbe(w *shard.Worker) {
 
 	r.lastAttempt++
 	clock.probe = openProbe{
-		Probe:    stoppage.Probe{Topic: r.topic, Number: r.lastAttempt, Offset: r.stream.Offset(), WantsCalls: clock.BeginProbe(now)},
+		Probe: stoppage.Probe{Topic: r.topic, Room: r.incarnation.current, Number: r.lastAttempt, Offset: r.stream.Offset(),
+			WantsCalls: clock.BeginProbe(now)},
 		pending:  r.nodesOwningMembers(table),
 		findings: stoppage.Findings{Ownerless: ownerless},
 	}

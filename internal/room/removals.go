@@ -36,8 +36,8 @@ type removals struct {
 func (rs *removals) isEmpty() bool { return len(rs.byPlayer) == 0 }
 
 // announce persists and sends the removal of a member.
-func (rs *removals) announce(now time.Time, topic string, m *member, reason part.EndReason) {
-	rs.persistAndSend(now, m, &membership.Removed{Topic: topic, Session: m.session, Reason: reason, JoinRef: m.joinRef})
+func (rs *removals) announce(now time.Time, topic string, m *member, reason part.EndReason, farewell string) {
+	rs.persistAndSend(now, m, &membership.Removed{Topic: topic, Session: m.session, Reason: reason, JoinRef: m.joinRef, Farewell: farewell})
 }
 
 // announceMove persists and sends whether a member is a spectator now. It replaces an unconfirmed move.
@@ -51,8 +51,15 @@ func (rs *removals) announceMove(now time.Time, topic string, m *member) {
 
 func (rs *removals) persistAndSend(now time.Time, m *member, removal *membership.Removed) {
 	rs.add(m.name, removal, now.Add(removalRetryDelay))
-	rs.change.Put(state.RemovalPrefix+m.name, envelope.Marshal(removal))
+	rs.change.Put(state.RemovalPrefix+m.name, rs.encode(*removal))
 	rs.send(m.name)
+}
+
+func (rs *removals) encode(removal membership.Removed) []byte {
+	if len(rs.byPlayer) > maxFarewellViewers {
+		removal = removal.WithoutFarewell()
+	}
+	return envelope.Marshal(&removal)
 }
 
 func (rs *removals) add(player string, removal *membership.Removed, retryAt time.Time) {
@@ -83,7 +90,7 @@ func (rs *removals) remind(playerKey, session string) (wasRemoved bool) {
 }
 
 func (rs *removals) confirm(m *membership.RemovalSeen) {
-	if removal := rs.byPlayer[m.Player]; removal != nil && *removal == m.Removed {
+	if removal := rs.byPlayer[m.Player]; removal != nil && removal.WithoutFarewell() == m.Removed {
 		rs.forget(m.Player)
 	}
 }
@@ -126,7 +133,7 @@ func (rs *removals) schedule(w retry.Waker) { rs.timer.Schedule(w) }
 // record adds all removals to a snapshot of the room.
 func (rs *removals) record(c *state.Change) {
 	for player, removal := range sched.Range(rs.byPlayer) {
-		c.Put(state.RemovalPrefix+player, envelope.Marshal(removal))
+		c.Put(state.RemovalPrefix+player, rs.encode(*removal))
 	}
 }
 

@@ -25,6 +25,7 @@ func (r *Entity) Restore(w *shard.Worker, sections state.Sections) {
 		r.RestorePart(r.game, snap)
 	}
 
+	r.incarnation.load(sections)
 	r.stream.Load(sections)
 	r.changedAt = w.Now()
 	if n := r.entries.Load(sections); n > 0 {

@@ -76,6 +76,7 @@ type Entity struct {
 	clock            *playClock // nil: the room has not needed one
 	ownerless        ownerlessPartitions
 	lastAttempt      uint64 // the number of the last probe or attempt to collect
+	incarnation      incarnation
 	standing         standingPublisher
 	relayRetries     []relayRetry
 	relayRetryTimer  retry.Timer

@@ -50,5 +50,6 @@ func (r *Entity) sendSharedValueToPartitionOwner(now time.Time, partition uint16
 		r.sharedWith.resend.Set(now.Add(membership.ShareEvery))
 	}
 	r.sharedWith.nodes[node] = true
-	r.Outbox.ToNode(node, envelope.Pack("", &membership.Share{Topic: r.topic, Term: r.ownerTerm(), Value: value.Value}))
+	share := membership.Share{Topic: r.topic, Room: r.incarnation.current, Term: r.ownerTerm(), Value: value.Value}
+	r.Outbox.ToNode(node, envelope.Pack("", &share))
 }

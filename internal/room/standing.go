@@ -2,6 +2,7 @@ package room
 
 import (
 	"strings"
+	"time"
 
 	"gamed/internal/entity"
 	"gamed/internal/entity/membership"
@@ -36,6 +37,14 @@ func (s *standingPublisher) advance(w *shard.Worker) {
 	s.room.dirty |= dirtyStanding
 }
 
+// reset is called when the room closes.
+func (s *standingPublisher) reset() {
+	if s.number != 0 {
+		s.number = 0
+		s.room.dirty |= dirtyStanding
+	}
+}
+
 // resend repeats the current version. Only the parts that have missed it run a handler.
 func (s *standingPublisher) resend(w *shard.Worker) {
 	if s.number == 0 {
@@ -63,7 +72,8 @@ func (s *standingPublisher) current(w *shard.Worker) (notice membership.Notice, 
 
 func (s *standingPublisher) notice(payload part.Payload) membership.Notice {
 	r := s.room
-	return membership.Notice{Topic: r.topic, Number: s.number, OwnerTerm: r.deps.Replica.Router.Table().OwnerTerm, Payload: payload}
+	term := r.deps.Replica.Router.Table().OwnerTerm
+	return membership.Notice{Topic: r.topic, Room: r.incarnation.current, Number: s.number, OwnerTerm: term, Payload: payload}
 }
 
 // sendToAllNodes includes the nodes without members, because the room does not know where its former members are.
@@ -74,9 +84,18 @@ func (s *standingPublisher) sendToAllNodes(notice membership.Notice) {
 	}
 }
 
-// reply returns the reply to part.StandingEvent.
-func (s *standingPublisher) reply(w *shard.Worker) part.Answer {
-	notice, ok := s.current(w)
+var stillClosing = part.Failed(protocol.CodeBusy, time.Second, "the room has closed, and its last messages are on their way")
+
+// reply returns the reply to part.StandingEvent. A room without a standing only names its incarnation.
+func (s *standingPublisher) reply(w *shard.Worker, playerKey string) part.Answer {
+	if s.room.incarnation.current == 0 && s.room.IsDeliveringTo(playerKey) { // the part must not end before it has the room's last message
+		return stillClosing
+	}
+
+	notice, ok := s.notice(nil), true
+	if s.isEnabled() {
+		notice, ok = s.current(w)
+	}
 	if !ok {
 		return entity.HandlerFailed
 	}

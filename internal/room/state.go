@@ -201,6 +201,7 @@ func (r *Entity) putAllSections(c *state.Change) {
 		}
 	}
 
+	r.incarnation.record(c)
 	r.removals.record(c)
 	r.stream.Record(c)
 	r.entries.Record(c)

@@ -32,20 +32,23 @@ const (
 	SeenNoticePrefix     = "n/" // written by 0.1, and deleted on restore
 	TallyPrefix          = "y/" // + topic, NUL, round: the player's contribution
 	AccountSection       = "ac" // the link, the erasure and the ban
+	RoomOfPartPrefix     = "i/" // + topic: the incarnation of the room that a player part belongs to
+	FarewellPrefix       = "f/" // + topic: the last pushes of a room that has closed
 	ViewsSection         = "v"  // the topics whose player part is synchronized, separated by spaces
 )
 
 // Sections of rooms.
 const (
-	RoomPartSection   = "g"   // the snapshot of the room part
-	EntryPrefix       = "k/"  // + table, NUL, key: an entry of a table or board
-	MemberPrefix      = "m/"  // + player: a member
-	GatewaysSection   = "n"   // the nodes of members' sockets; a member stores an index into this list
-	RemovalPrefix     = "rm/" // + player: an unconfirmed removal
-	NoticePrefix      = "x/"  // written by 0.1, and deleted on restore
-	LastNoticeSection = "x"   // the number of the last standing
-	RoundsSection     = "c"   // the rounds that are being collected
-	ClockSection      = "ck"  // the play clock
+	RoomPartSection        = "g"   // the snapshot of the room part
+	EntryPrefix            = "k/"  // + table, NUL, key: an entry of a table or board
+	MemberPrefix           = "m/"  // + player: a member
+	GatewaysSection        = "n"   // the nodes of members' sockets; a member stores an index into this list
+	RemovalPrefix          = "rm/" // + player: an unconfirmed removal
+	NoticePrefix           = "x/"  // written by 0.1, and deleted on restore
+	LastNoticeSection      = "x"   // the number of the last standing
+	RoomIncarnationSection = "i"   // see part.Incarnation
+	RoundsSection          = "c"   // the rounds that are being collected
+	ClockSection           = "ck"  // the play clock
 )
 
 // Sections that exist only while an entity is replaced on its worker after a panic. The copies do not get them.

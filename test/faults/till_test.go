@@ -79,5 +79,6 @@ var tillGame = game.Game{Name: "till",
 		}, game.Anyone),
 		game.OnReply("audit", (*till).answerWithReceipt),
 		game.OnResult(printReceipt, (*till).answerWithReceipt)),
-	Player: game.PlayerOf(game.OnAsk("audit", func(game.None, *game.PlayerContext, tillReceipt) (bool, error) { return true, nil })),
+	PlayerParts: game.OutliveRoom,
+	Player:      game.PlayerOf(game.OnAsk("audit", func(game.None, *game.PlayerContext, tillReceipt) (bool, error) { return true, nil })),
 }

@@ -31,8 +31,9 @@ import (
 func serveTower() {
 	if len(os.Args) > 1 && !strings.HasPrefix(os.Args[1], "-") {
 		all := append(catalog.Of(append(games.All(), tillGame, arenaGame, seasonGame, mineGame)...), part.Game{Name: "tower",
-			Player: part.SingleKind(part.Capabilities{}, func() part.Player { return &lookout{} }),
-			Room:   part.SingleKind(part.Capabilities{}, func() part.Room { return &lookout{} })})
+			PlayerParts: part.OutliveRoom,
+			Player:      part.SingleKind(part.Capabilities{}, func() part.Player { return &lookout{} }),
+			Room:        part.SingleKind(part.Capabilities{}, func() part.Room { return &lookout{} })})
 		os.Exit(cli.Program{Games: all}.Main(os.Args[1:]))
 	}
 }

@@ -49,6 +49,7 @@ func randomBytes(n int) []byte {
 // hoardGame lets a client, also a guest, grow players and rooms as it likes, and push to any player.
 func hoardGame() game.Game {
 	return game.Game{Name: "hoard", Guests: []string{"*"},
+		PlayerParts: game.OutliveRoom,
 		Player: game.PlayerOf(
 			game.On("grow", func(h *hoard, _ *game.PlayerContext, in growth) (int, error) {
 				h.Bytes = append(h.Bytes, randomBytes(in.Bytes)...)

@@ -52,6 +52,7 @@ var auctionGame = game.Game{
 				c.Reply(caller, game.None{}, nil)
 			}
 		})),
+	PlayerParts: game.OutliveRoom,
 	Player: game.PlayerOf(
 		game.InPlay(func(int) bool { return true }),
 		onBidder("bid", func(c *game.PlayerContext) bool { return c.Round("r").Add(0, 1) }),

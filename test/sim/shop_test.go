@@ -88,6 +88,7 @@ func (w *world) shop() game.Game {
 				return game.None{}, nil
 			}, game.Anyone),
 			game.Read("list", func(e effects, _ *game.RoomContext, _ game.None) (effects, error) { return e, nil }, game.Anyone)),
+		PlayerParts: game.OutliveRoom,
 		Player: game.PlayerOf(
 			game.On("buy", func(e *effects, c *game.PlayerContext, in named) (game.None, error) {
 				e.record(&c.Context, in.Name)

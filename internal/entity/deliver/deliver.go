@@ -112,6 +112,9 @@ func (p *Endpoint) IsEmpty() bool {
 	return p == nil || len(p.queues)+len(p.histories)+len(p.parked) == 0
 }
 
+// IsSendingTo is IsSending for one receiver.
+func (p *Endpoint) IsSendingTo(key string) bool { return p != nil && p.queues[key] != nil }
+
 // IsSending reports whether a message has no outcome yet.
 func (p *Endpoint) IsSending() bool { return p != nil && len(p.queues) > 0 }
 

@@ -59,6 +59,16 @@ type Removed struct {
 	// Move is 0 if the membership has ended. Otherwise it is unique, so that a late RemovalSeen cannot confirm a newer move.
 	Move        int64 `msgpack:"move,omitempty"`
 	IsSpectator bool  `msgpack:"is_spectator,omitempty"` // after the move
+
+	// Farewell has the PUSH frames that tell a client how a room ended, in case it was disconnected then. RemovalSeen omits it.
+	Farewell string `msgpack:"farewell,omitempty"`
+}
+
+// WithoutFarewell returns the fields that identify the removal.
+func (m *Removed) WithoutFarewell() Removed {
+	short := *m
+	short.Farewell = ""
+	return short
 }
 
 // IsMove reports whether the player is still a member.
@@ -84,7 +94,8 @@ func IsStateRequest(call *envelope.Envelope) bool {
 	return call.Event == part.JoinEvent && call.Ref>>48 == StateRefBase>>48
 }
 
-// IsStandingRequest reports whether a player's entity asks for the standing. A client cannot, because the ref is reserved.
+// IsStandingRequest reports whether a player's entity asks for the standing and the incarnation. A client cannot, because the
+// ref is reserved.
 func IsStandingRequest(call *envelope.Envelope) bool {
 	return call.Event == part.StandingEvent && call.Ref>>48 == StateRefBase>>48
 }
@@ -109,10 +120,11 @@ func (*NoMember) Kind() envelope.Kind { return envelope.NoMember }
 
 // Notice carries a room's standing: to all nodes, or to one player in a reply.
 type Notice struct {
-	Topic     string `msgpack:"topic"`
-	Number    uint64 `msgpack:"number"`     // grows each time the game publishes; 0 if it never has
-	OwnerTerm uint64 `msgpack:"owner_term"` // of the room's table when it computed the standing
-	Payload   []byte `msgpack:"payload"`
+	Topic     string           `msgpack:"topic"`
+	Number    uint64           `msgpack:"number"` // grows each time the game publishes; 0 if it never has
+	Room      part.Incarnation `msgpack:"room"`
+	OwnerTerm uint64           `msgpack:"owner_term"` // of the room's table when it computed the standing
+	Payload   []byte           `msgpack:"payload"`
 }
 
 // JoinReply is the payload of a successful reply to a client's join, if the Reply has FlagStanding.
@@ -126,9 +138,10 @@ func (*Notice) Kind() envelope.Kind { return envelope.Notice }
 
 // Share goes to each node that owns members, with the value of part.Context.Share.
 type Share struct {
-	Topic string `msgpack:"topic"`
-	Term  uint64 `msgpack:"term"` // of the room's owner
-	Value []byte `msgpack:"value"`
+	Topic string           `msgpack:"topic"`
+	Term  uint64           `msgpack:"term"` // of the room's owner
+	Value []byte           `msgpack:"value"`
+	Room  part.Incarnation `msgpack:"room"`
 }
 
 // Kind implements envelope.Message.

@@ -4,17 +4,19 @@ import (
 	"time"
 
 	"gamed/internal/envelope"
+	"gamed/internal/part"
 )
 
 // Probe asks a node to answer Probed when it has nothing left for a room: it has read its sockets, its workers have handled what was
 // waiting, and it has written the room's pushes up to Offset. The room repeats a Probe until it has the answer.
 type Probe struct {
-	Topic      string `msgpack:"topic"`
-	Number     uint64 `msgpack:"number"`
-	Offset     uint64 `msgpack:"offset"`
-	WantsCalls bool   `msgpack:"wants_calls"` // see Probed.OldestOpenCall
-	EndedAfter uint64 `msgpack:"ended_after"` // the room has the node's ended sockets up to this number
-	CutOffs    []byte `msgpack:"cut_offs"`    // see envelope.Items and CutOff
+	Topic      string           `msgpack:"topic"`
+	Number     uint64           `msgpack:"number"`
+	Offset     uint64           `msgpack:"offset"`
+	WantsCalls bool             `msgpack:"wants_calls"` // see Probed.OldestOpenCall
+	EndedAfter uint64           `msgpack:"ended_after"` // the room has the node's ended sockets up to this number
+	CutOffs    []byte           `msgpack:"cut_offs"`    // see envelope.Items and CutOff
+	Room       part.Incarnation `msgpack:"room"`
 }
 
 // CutOff tells a node which calls may still add to a round. Every probe repeats it, so a lost one needs no repair.
@@ -35,7 +37,7 @@ type Gate interface {
 func (p *Probe) ApplyCutOffs(now time.Time, gate Gate) {
 	cutOffs, _ := envelope.Items[CutOff](p.CutOffs) // the next probe repeats a damaged list
 	for _, cutOff := range cutOffs {
-		gate.SetCutOff(now, p.Topic, cutOff.Round, p.Number, cutOff.At)
+		gate.SetCutOff(now, p.Topic, p.Room.Qualify(cutOff.Round), p.Number, cutOff.At)
 	}
 }
 

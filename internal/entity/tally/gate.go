@@ -100,7 +100,7 @@ func (g *Gate) Accepts(topic, name string, from Origin) bool {
 func (g *Gate) Finish(now time.Time, m *Closed) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	if c := g.ensureRound(now, m.Topic, m.Round); m.Number >= c.attempt {
+	if c := g.ensureRound(now, m.Topic, Attempt(*m).Key()); m.Number >= c.attempt {
 		*c = roundStatus{attempt: m.Number, isClosed: true, isFinal: true, usedAt: now}
 	}
 }

@@ -14,10 +14,14 @@ import (
 
 // Attempt identifies one attempt of a room to collect a round.
 type Attempt struct {
-	Topic  string `msgpack:"topic"`
-	Round  string `msgpack:"round"`
-	Number uint64 `msgpack:"number"`
+	Topic  string           `msgpack:"topic"`
+	Round  string           `msgpack:"round"`
+	Number uint64           `msgpack:"number"`
+	Room   part.Incarnation `msgpack:"room"`
 }
+
+// Key returns the round's name for a Gate or a Set.
+func (a Attempt) Key() string { return a.Room.Qualify(a.Round) }
 
 // Reopen announces another attempt. Players that have moved to the node since the last one may add to the round again.
 type Reopen Attempt

@@ -2,27 +2,39 @@ package core
 
 import (
 	"context"
+	"slices"
 	"time"
 
 	"gamed/internal/entity"
 	"gamed/internal/envelope"
+	"gamed/internal/part"
+	"gamed/internal/player"
+	"gamed/internal/sched"
 	"gamed/internal/shard"
 	"gamed/internal/store"
 	"gamed/internal/wait"
 )
 
 // An entity of guests that is in memory ends by itself. Those in the store have to be looked for, so each owner reads its partitions in
-// turn: once a day for tokens of 30 days.
+// turn: once a day for tokens of 30 days. The same sweep wakes the players who have parts that end with their rooms.
 
 const (
-	minGuestScanPeriod = 5 * time.Second
-	maxGuestScanPeriod = 24 * time.Hour
-	guestScanPause     = time.Millisecond // after each entity that is woken
+	minSweepPeriod = 5 * time.Second
+	maxSweepPeriod = 24 * time.Hour
+	sweepPause     = time.Millisecond // after each entity that is woken
 )
 
-// endStoredGuests wakes the stored entities whose end has come, until ctx ends.
-func (c *Core) endStoredGuests(ctx context.Context) {
-	period := min(max(c.opt.Guests.TokenTTL/30, minGuestScanPeriod), maxGuestScanPeriod)
+func (c *Core) needsSweep() bool {
+	hasPartsThatEnd := func(g *part.Game) bool { return g.PlayerParts == part.EndWithRoom }
+	return c.opt.Guests.TokenTTL > 0 || slices.ContainsFunc(slices.Collect(sched.Values(c.Players.Games)), hasPartsThatEnd)
+}
+
+// sweepStore wakes the stored entities whose end has come, until ctx ends.
+func (c *Core) sweepStore(ctx context.Context) {
+	period := min(max(c.opt.Guests.TokenTTL/30, minSweepPeriod), maxSweepPeriod)
+	if c.opt.Guests.TokenTTL == 0 {
+		period = maxSweepPeriod
+	}
 	turnLength := period / shard.Partitions
 	turnAt := func(now time.Time) int64 { return now.UnixNano() / int64(turnLength) } // so a node that restarts daily misses few
 
@@ -45,13 +57,15 @@ func (c *Core) wakeEndedEntities(ctx context.Context, partition uint16) {
 	var ended []string
 	now := c.opt.Clock.Of(time.Now())
 	_ = c.opt.Store.Scan(ctx, partition, func(r store.Record, damage error) error { // what is missed comes in the next period
-		if end := entity.EndOf(r.Sections); damage == nil && !end.IsZero() && end.Before(now) {
+		end := entity.EndOf(r.Sections)
+		hasExpired := !end.IsZero() && end.Before(now)
+		if damage == nil && (hasExpired || player.HasPartThatEnds(r.Sections, c.Players.Games)) {
 			ended = append(ended, r.Key)
 		}
 		return nil
 	})
 
-	for i := 0; i < len(ended) && wait.Sleep(ctx, guestScanPause); i++ {
+	for i := 0; i < len(ended) && wait.Sleep(ctx, sweepPause); i++ {
 		_ = c.Router.Route(new(envelope.NewLifetime(ended[i], time.Time{})))
 	}
 }

@@ -1,0 +1,31 @@
+package part
+
+import "strconv"
+
+// Incarnation tells apart the rooms that have had one topic. A room gets it from the clock with its first state or member, and loses it
+// when it closes. 0 means that there is no room. Only games with player parts have incarnations.
+type Incarnation uint64
+
+// LegacyIncarnation is that of rooms and player parts that were stored without one.
+const LegacyIncarnation Incarnation = 1
+
+// Qualify returns the name under which nodes and players know a round of this incarnation.
+func (i Incarnation) Qualify(round string) string {
+	if i <= LegacyIncarnation {
+		return round
+	}
+	var digits [13]byte
+	return round + "@" + string(strconv.AppendUint(digits[:0], uint64(i), 36))
+}
+
+// PartLifetime says what happens to a game's player parts when their room closes.
+type PartLifetime uint8
+
+// The lifetimes. Package game documents them.
+const (
+	EndWithRoom PartLifetime = iota + 1
+	OutliveRoom
+)
+
+// EndsWithRoom reports whether the player parts of a topic are closed after its room.
+func (g *Game) EndsWithRoom(id string) bool { return g.PlayerParts == EndWithRoom && id != "" }

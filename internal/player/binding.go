@@ -1,0 +1,112 @@
+package player
+
+import (
+	"strings"
+	"time"
+
+	"gamed/internal/entity"
+	"gamed/internal/part"
+	"gamed/internal/sched"
+	"gamed/internal/shard"
+	"gamed/internal/state"
+	"gamed/protocol"
+)
+
+// A player part is bound to one incarnation of its room. It gets only that room's standings and queries, and adds only to its rounds.
+
+var stillEnding = part.Failed(protocol.CodeBusy, time.Second, "your part of an earlier room with this id is still closing")
+
+func (p *Entity) incarnationOf(topic string) part.Incarnation {
+	if pt := p.findPart(topic); pt != nil {
+		return pt.Incarnation
+	}
+	return 0
+}
+
+// bindToRoom handles the room's word on its incarnation, which is 0 if it is closed. A part that ends with an earlier room is closed
+// first. bindToRoom returns false while that is not finished.
+func (p *Entity) bindToRoom(w *shard.Worker, pt *entity.Part, room part.Incarnation) bool {
+	if pt.Incarnation == room {
+		return true
+	}
+	if pt.EndsWithRoom && pt.Incarnation != 0 && !p.endPart(w, pt) {
+		return false
+	}
+	p.setBinding(pt, room)
+	return true
+}
+
+// joinRoom is bindToRoom for a room that has made the player a member, which cannot wait.
+func (p *Entity) joinRoom(w *shard.Worker, pt *entity.Part, room part.Incarnation) {
+	isLateReply := room < pt.Incarnation && p.session.isMemberOf(pt.Topic)
+	if !isLateReply && !p.bindToRoom(w, pt, room) {
+		p.setBinding(pt, room)
+	}
+}
+
+// endPart closes a part whose room is gone, and reports whether it is deleted. A node that is cut off cannot know that a room is gone.
+func (p *Entity) endPart(w *shard.Worker, pt *entity.Part) (isDeleted bool) {
+	if p.isPartInUse(pt) && !p.deps.Replica.Router.Table().IsCutOff {
+		p.ClosePart(w, pt)
+	}
+	return !p.isPartInUse(pt)
+}
+
+func (p *Entity) setBinding(pt *entity.Part, room part.Incarnation) {
+	p.deleteContributions(func(total *tallyContribution) bool {
+		isOfThisRoom := room != 0 && strings.HasSuffix(total.round, room.Qualify(""))
+		return total.topic == pt.Topic && !isOfThisRoom
+	})
+	p.setBindingStored(pt, false)
+	pt.Incarnation = room
+	pt.Standing = nil
+	pt.PushedStanding = nil
+	p.storeBinding(pt)
+}
+
+// mayHaveOutlivedRoom reports whether a part would not have been told that its room has closed.
+func (p *Entity) mayHaveOutlivedRoom(pt *entity.Part) bool {
+	return pt.EndsWithRoom && p.isPartInUse(pt) && !p.session.isMemberOf(pt.Topic)
+}
+
+// storeBinding persists the binding of a part that is in use, and deletes that of any other. pt may be nil.
+func (p *Entity) storeBinding(pt *entity.Part) {
+	if pt != nil {
+		p.setBindingStored(pt, p.isPartInUse(pt) || p.session.isMemberOf(pt.Topic))
+	}
+}
+
+// setBindingStored stores no section where its absence says the same, such as for a wallet that joins no room.
+func (p *Entity) setBindingStored(pt *entity.Part, isStored bool) {
+	needsSection := pt.Incarnation > part.LegacyIncarnation || pt.Incarnation == 0 && pt.EndsWithRoom
+	switch {
+	case isStored && needsSection && !pt.IsBindingStored:
+		pt.IsBindingStored = true
+		recordBinding(&p.local.Change, pt)
+	case !isStored && pt.IsBindingStored:
+		pt.IsBindingStored = false
+		p.local.Change.Delete(state.RoomOfPartPrefix + pt.Topic)
+	}
+}
+
+func recordBinding(c *state.Change, pt *entity.Part) {
+	if pt.IsBindingStored {
+		c.Put(state.RoomOfPartPrefix+pt.Topic, protocol.AppendUint(nil, uint64(pt.Incarnation)))
+	}
+}
+
+func (p *Entity) loadBindings(sections state.Sections) {
+	for name := range sched.Range(sections) {
+		if topic, ok := strings.CutPrefix(name, state.RoomOfPartPrefix); ok {
+			p.PartOf(topic) // it may have timers, and no state
+		}
+	}
+
+	for _, pt := range p.parts {
+		pt.Incarnation = part.LegacyIncarnation
+		if section := sections[state.RoomOfPartPrefix+pt.Topic]; section != nil {
+			pt.Incarnation = part.Incarnation(parseUint(section))
+			pt.IsBindingStored = true
+		}
+	}
+}

@@ -1,0 +1,70 @@
+package player
+
+import (
+	"slices"
+	"strings"
+
+	"gamed/internal/envelope"
+	"gamed/internal/sched"
+	"gamed/internal/state"
+	"gamed/protocol"
+)
+
+// farewells has the last pushes of the rooms that have closed during a session, oldest first; see membership.Removed.
+type farewells []farewell
+
+type farewell struct{ topic, frames string }
+
+const maxFarewells = 4
+
+func (list *farewells) add(c *state.Change, topic, frames string) {
+	list.deleteIf(c, func(f farewell) bool { return f.topic == topic })
+	if frames == "" {
+		return
+	}
+	if len(*list) >= maxFarewells {
+		oldest := (*list)[0]
+		list.deleteIf(c, func(f farewell) bool { return f.topic == oldest.topic })
+	}
+	*list = append(*list, farewell{topic: topic, frames: frames})
+	c.Put(state.FarewellPrefix+topic, []byte(frames))
+}
+
+func (list *farewells) deleteIf(c *state.Change, matches func(farewell) bool) {
+	*list = slices.DeleteFunc(*list, func(f farewell) bool {
+		if matches(f) {
+			c.Delete(state.FarewellPrefix + f.topic)
+		}
+		return matches(f)
+	})
+}
+
+// replay returns what a resuming client has missed of the rooms whose end it is about to learn. It deletes the other farewells.
+func (list *farewells) replay(c *state.Change, ended []string, seen []protocol.Seen) (frames []byte) {
+	list.deleteIf(c, func(f farewell) bool { return !slices.Contains(ended, f.topic) })
+	for _, f := range *list {
+		offset, _ := seenOffset(seen, f.topic)
+		for frame, rest := envelope.CutFrame([]byte(f.frames)); frame != nil; frame, rest = envelope.CutFrame(rest) {
+			push, _ := protocol.ParsePush(frame[protocol.LengthSize:])
+			if push.Offset > offset || push.Offset == 0 || string(push.Event) == stateEvent {
+				frames = append(frames, frame...)
+			}
+		}
+	}
+	return frames
+}
+
+func (list farewells) record(c *state.Change) {
+	for _, f := range list {
+		c.Put(state.FarewellPrefix+f.topic, []byte(f.frames))
+	}
+}
+
+func loadFarewells(sections state.Sections) (list farewells) {
+	for name, frames := range sched.Range(sections) {
+		if topic, ok := strings.CutPrefix(name, state.FarewellPrefix); ok {
+			list = append(list, farewell{topic: topic, frames: string(frames)})
+		}
+	}
+	return list
+}

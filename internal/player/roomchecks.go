@@ -1,0 +1,159 @@
+package player
+
+import (
+	"slices"
+	"strings"
+	"time"
+
+	"gamed/internal/entity"
+	"gamed/internal/entity/membership"
+	"gamed/internal/envelope"
+	"gamed/internal/part"
+	"gamed/internal/sched"
+	"gamed/internal/shard"
+	"gamed/internal/state"
+	"gamed/protocol"
+)
+
+// roomChecks asks rooms in the background whether they still exist, and closes the player parts of those that do not. A room that does
+// not reply closes nothing. All methods but run and handleReply accept a nil receiver.
+type roomChecks struct {
+	player *Entity
+	queue  []string // topics
+	open   int      // requests without a reply
+
+	wanted, running checkPass
+	lastPassAt      time.Time
+	sweepAt         time.Time
+}
+
+// checkPass is the reason for checking all parts. A later one includes the earlier ones.
+type checkPass uint8
+
+const (
+	noPass    checkPass = iota
+	loginPass           // also when the player nears maxParts
+	sweepPass           // without a session it also closes parts whose room has never existed
+	limitPass           // it always closes those
+)
+
+const (
+	maxOpenRoomChecks = 4           // so that a login causes only a few calls at a time
+	minPassInterval   = time.Second // clients can cause passes
+	sweepInterval     = 24 * time.Hour
+)
+
+// withNewPart is called before a player gets another part. It returns the player's roomChecks.
+func (c *roomChecks) withNewPart(p *Entity, pt *entity.Part) *roomChecks {
+	if c == nil && pt.EndsWithRoom {
+		c = &roomChecks{player: p}
+	}
+	if c == nil || len(p.parts) < maxParts/2 {
+		return c
+	}
+
+	isUnused := func(pt *entity.Part) bool { return !p.isPartInUse(pt) && !p.session.isMemberOf(pt.Topic) }
+	if used := len(slices.DeleteFunc(slices.Clone(p.parts), isUnused)); used >= maxParts {
+		c.requestPass(limitPass)
+	} else if used >= maxParts/2 { // early, so that no call is rejected
+		c.requestPass(loginPass)
+	}
+	return c
+}
+
+func (c *roomChecks) requestPass(pass checkPass) {
+	if c != nil {
+		c.wanted = max(c.wanted, pass)
+	}
+}
+
+func (c *roomChecks) enqueue(topic string) {
+	if c != nil && !slices.Contains(c.queue, topic) {
+		c.queue = append(c.queue, topic)
+	}
+}
+
+// run is called at the end of each message.
+func (c *roomChecks) run(w *shard.Worker) {
+	if !c.sweepAt.After(w.Now()) {
+		if !c.sweepAt.IsZero() {
+			c.requestPass(sweepPass)
+		}
+		c.sweepAt = w.Now().Add(sweepInterval)
+	}
+	w.WakeAt(c.sweepAt)
+
+	c.sendQueued(w)
+	if c.open == 0 {
+		c.running = noPass
+		c.startWantedPass(w)
+	}
+}
+
+func (c *roomChecks) startWantedPass(w *shard.Worker) {
+	if c.wanted == noPass {
+		return
+	}
+	if earliest := c.lastPassAt.Add(minPassInterval); earliest.After(w.Now()) {
+		w.WakeAt(earliest)
+		return
+	}
+
+	c.running = c.wanted
+	c.wanted = noPass
+	c.lastPassAt = w.Now()
+	c.queue = nil
+	for _, pt := range c.player.parts {
+		c.queue = append(c.queue, pt.Topic)
+	}
+	c.sendQueued(w)
+}
+
+func (c *roomChecks) sendQueued(w *shard.Worker) {
+	p := c.player
+	for ; len(c.queue) > 0 && c.open < maxOpenRoomChecks; c.queue = c.queue[1:] {
+		pt := p.findPart(c.queue[0])
+		if pt == nil || !p.mayHaveOutlivedRoom(pt) {
+			continue
+		}
+
+		q := &entity.Request{GiveUpAt: w.Now().Add(unreachableRoomTimeout), IsRead: true}
+		q.Envelope = envelope.NewCall(envelope.Call, p.Key, pt.Topic, part.Address{Topic: pt.Topic}, part.StandingEvent, nil)
+		q.Flags = envelope.FlagClient | envelope.FlagHeavy // an overloaded room sheds it first
+		q.Ref = stateRefBase
+		c.open++
+		p.Send(w, q)
+	}
+}
+
+func isRoomCheck(q *entity.Request) bool { return q.Event == part.StandingEvent && q.Session == "" }
+
+func (c *roomChecks) handleReply(w *shard.Worker, topic string, a part.Answer) {
+	c.open--
+	p := c.player
+	var notice membership.Notice
+	if a.Code != protocol.CodeOK || envelope.Unmarshal(a.Payload, &notice) != nil {
+		return
+	}
+
+	closesUnbound := c.running == limitPass || c.running == sweepPass && p.session == nil
+	switch pt := p.findPart(topic); {
+	case pt == nil || !p.mayHaveOutlivedRoom(pt):
+	case notice.Room == 0 && closesUnbound:
+		p.endPart(w, pt)
+	default:
+		p.bindToRoom(w, pt, notice.Room)
+	}
+}
+
+// HasPartThatEnds reports whether a stored player has a part that ends with its room.
+func HasPartThatEnds(s state.Sections, games map[string]*part.Game) bool {
+	for section := range sched.Range(s) {
+		topic, isPart := strings.CutPrefix(section, state.PlayerPartPrefix)
+		name, id, _ := protocol.SplitTopic(topic)
+		if g := games[name]; isPart && g != nil && g.EndsWithRoom(id) {
+			return true
+		}
+	}
+	return false
+}

@@ -1,0 +1,78 @@
+package room
+
+import (
+	"slices"
+
+	"gamed/internal/part"
+	"gamed/internal/shard"
+	"gamed/protocol"
+	"gamed/protocol/delta"
+)
+
+// A member whose connection is broken when the room closes cannot resume its stream. The room does not know who that is, because a dead
+// socket looks open for a while. So each member's entity gets a farewell, and replays it if its client resumes.
+const (
+	farewellPushBytes  = 4 << 10  // of the last pushes; the very last one may have farewellViewBytes
+	farewellViewBytes  = 32 << 10 // of a member's final state, and of the synchronized view
+	maxFarewellViewers = 256      // a larger room sends only pushes, and does not persist them for each member
+)
+
+// farewellWriter builds the farewells of a room that is closing. The game's state must still exist.
+type farewellWriter struct {
+	room   *Entity
+	pushes string // the end of the stream
+	starts []int  // of each frame in pushes
+}
+
+func newFarewellWriter(r *Entity) *farewellWriter {
+	frames := r.stream.Frames()
+	for size := totalBytes(frames); size > farewellViewBytes || size > farewellPushBytes && len(frames) > 1; frames = frames[1:] {
+		size -= len(frames[0])
+	}
+
+	f := &farewellWriter{room: r, pushes: string(slices.Concat(frames...)), starts: []int{0}}
+	for i, frame := range frames {
+		f.starts = append(f.starts, f.starts[i]+len(frame))
+	}
+	return f
+}
+
+// framesFor returns the last pushes since a member's join, the push "state" if the room has a view, and the synchronized view.
+func (f *farewellWriter) framesFor(w *shard.Worker, m *member) string {
+	r := f.room
+	count := uint64(len(f.starts) - 1)
+	pushes := f.pushes[f.starts[count-min(r.stream.Offset()-m.joinOffset, count)]:]
+	if r.members.Len() > maxFarewellViewers {
+		return pushes
+	}
+	return pushes + string(f.state(w, m)) + string(f.synchronizedView(w, m))
+}
+
+func (f *farewellWriter) state(w *shard.Worker, m *member) []byte {
+	r := f.room
+	if !r.game.Caps.HasView || r.mayPlayerPartAmendJoinAnswer() {
+		return nil
+	}
+
+	var view part.Payload
+	ok := r.RunReadOnly(w, r.game, part.OnView, func(c *part.Context) { view = r.game.Room.View(c, m.name) })
+	if !ok || len(view) > farewellViewBytes || protocol.CheckPayload(view, 0) != nil {
+		return nil
+	}
+	return protocol.AppendPush(nil, r.topic, r.stream.Offset(), "state", view)
+}
+
+func (f *farewellWriter) synchronizedView(w *shard.Worker, m *member) (frames []byte) {
+	r := f.room
+	var view []byte
+	encode := func(c *part.Context) { view, _ = r.game.Room.AppendSync(nil, c, m.name) }
+	if !r.views.isSynced || !r.RunReadOnly(w, r.game, part.OnView, encode) || len(view) > farewellViewBytes {
+		return nil
+	}
+
+	chunks, _ := r.local.differ.Diff(nil, &delta.View{Bytes: view, Version: delta.VersionOf(view)}) // sendDueViews has reported an error
+	for _, chunk := range chunks {
+		frames = protocol.AppendPush(frames, r.topic, 0, delta.Event, chunk)
+	}
+	return frames
+}

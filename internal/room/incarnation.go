@@ -1,0 +1,44 @@
+package room
+
+import (
+	"time"
+
+	"gamed/internal/part"
+	"gamed/internal/state"
+	"gamed/protocol"
+)
+
+// incarnation is the part.Incarnation of a room's entity, which may outlive several rooms of its topic.
+type incarnation struct {
+	current part.Incarnation // 0 if no room exists
+	last    part.Incarnation
+}
+
+func (i *incarnation) begin(now time.Time, c *state.Change) {
+	i.last = max(i.last+1, part.Incarnation(now.UnixMicro()))
+	i.current = i.last
+	i.record(c)
+}
+
+func (i *incarnation) end(c *state.Change) {
+	if i.current != 0 {
+		i.current = 0
+		c.Delete(state.RoomIncarnationSection)
+	}
+}
+
+func (i *incarnation) record(c *state.Change) {
+	if i.current > part.LegacyIncarnation {
+		c.Put(state.RoomIncarnationSection, protocol.AppendUint(nil, uint64(i.current)))
+	}
+}
+
+func (i *incarnation) load(sections state.Sections) {
+	cursor := protocol.NewCursor(sections[state.RoomIncarnationSection])
+	stored, isStored := cursor.Uint()
+	i.current = part.Incarnation(stored)
+	if exists := sections[state.RoomPartSection] != nil || sections.HasPrefix(state.MemberPrefix); exists && !isStored {
+		i.current = part.LegacyIncarnation
+	}
+	i.last = i.current
+}
