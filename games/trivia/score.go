@@ -78,7 +78,7 @@ const (
 
 // score is where a player stands after a question. It is derived, and never stored.
 type score struct {
-	q              int
+	question       int
 	mark           mark
 	gained, points int32
 	lives          int // negative: eliminated
@@ -87,20 +87,20 @@ type score struct {
 
 // next returns the score after the following question. It is the one place where answers are judged.
 func (sc score) next(c *game.PlayerContext, s *standing, sheet answerSheet, key byte) score {
-	sc.q++
+	sc.question++
 	sc.gained = 0
-	a, hasAnswered := sheet.get(sc.q)
+	a, hasAnswered := sheet.get(sc.question)
 	isWrong := hasAnswered && key&(1<<a.choice) == 0 // an accepted answer stands, also if the count has missed it
 
 	switch {
 	case key == 0 || sc.lives < 0:
 		sc.mark = markNone
-	case !isWrong && len(s.Gaps) > 0 && s.Gaps.ofQuestion(sc.q).Includes(c):
+	case !isWrong && len(s.Gaps) > 0 && s.Gaps.ofQuestion(sc.question).Includes(c):
 		sc.mark = markExcused
 		sc.excused++
 	case hasAnswered && !isWrong:
 		sc.mark = markCorrect
-		sc.gained = s.pointsForAnswer(s.countedTime(sc.q, a), s.Spans.ofQuestion(sc.q))
+		sc.gained = s.pointsForAnswer(s.countedTime(sc.question, a), s.Spans.ofQuestion(sc.question))
 		sc.points += sc.gained
 	default:
 		sc.mark = markWrong

@@ -126,9 +126,9 @@ func (p *contestant) pushVerdicts(c *game.PlayerContext, since, now *standing) {
 	sc := score{lives: now.Lives}
 	for _, key := range keys {
 		sc = sc.next(c, now, p.Answers, key)
-		isNew := sc.q > max(told, p.Missed) && sc.mark != markNone
-		isCorrected := isSameRun && sc.q == told && (sc.lives < 0) != (p.scoreBy(c, now, since.ShownKeys).lives < 0)
-		mayBeRevived := since == nil && sc.q == now.CorrectedQ && sc.lives >= 0
+		isNew := sc.question > max(told, p.Missed) && sc.mark != markNone
+		isCorrected := isSameRun && sc.question == told && (sc.lives < 0) != (p.scoreBy(c, now, since.ShownKeys).lives < 0)
+		mayBeRevived := since == nil && sc.question == now.CorrectedQ && sc.lives >= 0
 		if isNew || isCorrected || mayBeRevived {
 			c.Push(verdictPush, sc.verdict(c.Topic()))
 		}
@@ -136,5 +136,5 @@ func (p *contestant) pushVerdicts(c *game.PlayerContext, since, now *standing) {
 }
 
 func (sc score) verdict(topic string) verdict {
-	return verdict{Topic: topic, Q: sc.q, Correct: sc.mark == markCorrect, Alive: sc.lives >= 0, IsUncounted: sc.mark == markExcused}
+	return verdict{Topic: topic, Q: sc.question, Correct: sc.mark == markCorrect, Alive: sc.lives >= 0, IsUncounted: sc.mark == markExcused}
 }
