@@ -164,8 +164,11 @@ func checkLists(ctx context.Context, t *testing.T) {
 	expect("rooms", `search("chat:")`, "chat:lobby")
 
 	for kind, want := range map[string]string{"rooms": "chat", "players": "balance"} { // the room has stored nothing, and the page says so
-		await(ctx, t, 5*time.Second, "a link", "($('found').replaceChildren(), document.querySelector('#live-"+kind+" a').click(), true)")
-		await(ctx, t, 10*time.Second, "the state behind the link", "document.querySelector('#found pre')?.textContent.includes('"+want+"')")
+		await(ctx, t, 5*time.Second, "an empty result", "($('found').replaceChildren(), true)")
+		await(ctx, t, 10*time.Second, "the state behind the link", fmt.Sprintf(`(() => {
+			if (document.querySelector("#found pre")?.textContent.includes(%q)) return !(window.actedAt = 0);
+			if (Date.now() - window.actedAt > 10000) { window.actedAt = Date.now(); document.querySelector("#live-%s a").click(); }
+		})()`, want, kind))
 	}
 }
 

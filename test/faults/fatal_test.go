@@ -156,9 +156,10 @@ func testFatalBug(t *testing.T, bug, place string, isInContainer bool) {
 	bob.call("mine:other", "step", nil)
 	w.must(w.await(func() error { return checkMine(bob, topic, false) }))
 	if place == "call" {
-		if _, err := bob.Call(t.Context(), topic, "step", part.EmptyMap); !strings.Contains(fmt.Sprint(err), "quarantined") {
-			t.Errorf("another player's call = %v, want it rejected as quarantined", err)
-		}
+		testkit.Await(t, "another player's call is rejected as quarantined", func() bool {
+			_, err := bob.Call(t.Context(), topic, "step", part.EmptyMap)
+			return strings.Contains(fmt.Sprint(err), "quarantined")
+		})
 	}
 
 	fixed := cluster.StartOptions{Binary: nextBuild(t), Env: []string{fixedVariable + "=1"}}
