@@ -11,9 +11,9 @@ import (
 	"gamed/internal/wait"
 )
 
-// serveEventStream answers with server-sent events. It calls writeEvents at once and then after every interval, and sends what that has
+// serveEventStream answers with server-sent events. It calls write at once and then after every interval, and sends what that has
 // written. It ends when the client is gone or a write takes longer than timeout.
-func (s *Server) serveEventStream(w http.ResponseWriter, r *http.Request, interval, timeout time.Duration, writeEvents func(*bytes.Buffer)) {
+func (s *Server) serveEventStream(w http.ResponseWriter, r *http.Request, interval, timeout time.Duration, write func(*bytes.Buffer)) {
 	if !wait.TrySignal(s.streams) {
 		writeFailure(w, http.StatusServiceUnavailable, "too many streams are open",
 			fmt.Sprintf("at most %d: close some, or ask another node", maxStreams))
@@ -31,7 +31,7 @@ func (s *Server) serveEventStream(w http.ResponseWriter, r *http.Request, interv
 		}
 
 		var text bytes.Buffer
-		writeEvents(&text)
+		write(&text)
 		if text.Len() == 0 {
 			if time.Since(sent) <= 10*time.Second {
 				continue

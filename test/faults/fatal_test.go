@@ -48,7 +48,7 @@ func (m *mine) step(place string) {
 	for os.Getenv(fixedVariable) == "" {
 		switch m.Bug {
 		case "overflow":
-			recurse(0)
+			m.Coins = recurse(0)
 		case "exit":
 			os.Exit(3)
 		default:
