@@ -39,6 +39,8 @@ func (p *party) game(lifetime game.PartLifetime) game.Game {
 		Name: "x",
 		Room: game.RoomOf(
 			act("open", func(c *game.RoomContext) { c.Round("1").Open(time.Second) }),
+			act("poll", func(c *game.RoomContext) { c.Round("1").Open(30 * time.Second) }),
+			act("sms", func(c *game.RoomContext) { c.Deliver(game.Address{Player: "ann", Topic: c.Topic()}, "sms", nil) }),
 			act("end", func(c *game.RoomContext) {
 				c.Broadcast("over", nil)
 				c.Close()
@@ -53,6 +55,10 @@ func (p *party) game(lifetime game.PartLifetime) game.Game {
 		PlayerParts: lifetime,
 		Player: game.PlayerOf(
 			game.On("vote", vote),
+			game.OnDeliver("sms", func(s *counter, c *game.PlayerContext, in game.None) error {
+				_, err := vote(s, c, in)
+				return err
+			}),
 			act("note", func(*game.PlayerContext) {}),
 			game.OnDeliver(news, func(s *counter, _ *game.PlayerContext, in counter) error {
 				s.Count += in.Count
@@ -203,4 +209,33 @@ func TestRoomLifetime_AbsentClientLearnsOutcome(t *testing.T) {
 		}
 		ann.Drop()
 	}
+}
+
+func TestPlayerParts_BlankPartForgetsOldRoom(t *testing.T) {
+	p := newParty(t, game.EndWithRoom)
+	p.calls("ann", "x:a", "join", "leave")
+	p.calls("host", "x:a", "end", "pay")
+	p.calls("ann", "x:a", "join")
+	p.wantClosed(t, "in the second room", 0)
+}
+
+func TestRoomLifetime_DeliveredVoteCounts(t *testing.T) {
+	p := newParty(t, game.OutliveRoom)
+	p.calls("host", "x:a", "poll", "sms")
+	p.Advance(time.Minute)
+	if p.result != 1 {
+		t.Errorf("result = %d, want 1", p.result)
+	}
+}
+
+func TestRoomLifetime_BranchGetsLastPush(t *testing.T) {
+	p := newParty(t, game.EndWithRoom)
+	p.calls("ann", "x:a..1.0", "join")
+	p.Faults(func(gametest.Delivery) gametest.Fate { return gametest.Lose })
+	p.calls("host", "x:a..1", "poll")
+	p.Faults(nil)
+	p.calls("host", "x:a..1", "end")
+	p.Advance(10 * time.Second)
+	p.Player("ann").Push("over")
+	p.Player("ann").Push("ended")
 }

@@ -77,7 +77,8 @@ func (c *PlayerContext) Round(name string) PlayerRound {
 }
 
 // Add adds n to one of the round's counters; see [Tally.Slots]. It returns false if the round is closed, or the room does not exist. It
-// panics unless slot is 0 to 31. The call of a player who is no member first waits for the room.
+// panics unless slot is 0 to 31. If the player is no member, a call or a message of Deliver first waits for the room. Other
+// handlers then add to the room that the part has met last.
 func (r PlayerRound) Add(slot int, n int64) bool { return r.ctx.raw.Tally(r.name, checkSlot(slot), n) }
 
 // SetScore replaces the player's score in the round; a negative score removes it. It returns false if the round is closed, and panics if

@@ -331,6 +331,9 @@ func (r *Room) deliverFinishedSum(c *part.Context, n *pendingSum) {
 	r.WaitingSince = time.Time{} // the next beat finds the other sums
 	r.WaitsFor = ""
 	c.Outcome().FlushFirst = c.Outcome().FlushFirst || !n.Request.IsPeek // as in a room without branches
+	if r.isClosing() {
+		return
+	}
 	if r.isLeadOfRoomTree() {
 		r.TotalMembers = r.countSubtreeMembers(c)
 		r.runGameHandler(c, func() { r.inner.Collected(c, n.Request.pendingSumKey(), n.Tally, n.Missing) })

@@ -1,6 +1,7 @@
 package branch
 
 import (
+	"cmp"
 	"fmt"
 	"slices"
 	"strconv"
@@ -21,7 +22,7 @@ func (r *Room) replicateHandlerEffects(c *part.Context, firstEffect int) {
 
 	own := slices.DeleteFunc(out.Effects[firstEffect:], func(e part.Effect) bool { return r.addEffectToEntry(c, &entry, &e) })
 	out.Effects = out.Effects[:firstEffect+len(own)]
-	if out.Changed || len(entry.Steps) > 0 {
+	if out.Changed || len(entry.Steps) > 0 || entry.IsLast {
 		r.appendLogEntry(c, entry)
 	}
 }
@@ -39,6 +40,10 @@ func (r *Room) addEffectToEntry(c *part.Context, entry *logEntry, e *part.Effect
 	case e.Kind == part.EffectStanding:
 		s.IsStanding = true
 		r.NoticeAt = c.At.UnixNano()
+	case e.Kind == part.EffectClose:
+		r.ClosingSince = cmp.Or(r.ClosingSince, c.At.UnixNano())
+		entry.IsLast = true
+		return true
 	case e.Kind == part.EffectShare:
 		mustFitInFrame(r.location, e)
 		s.Share = e.Payload
@@ -173,7 +178,7 @@ func (r *Room) forwardEntryToBranches(c *part.Context, entry logEntry) {
 	})
 
 	if entry.IsLast {
-		c.Close()
+		r.ClosingSince = c.At.UnixNano()
 	}
 	if hadSteps && len(entry.Steps)+len(entry.State) == 0 { // such as a page of an export
 		return

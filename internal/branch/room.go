@@ -1,6 +1,7 @@
 package branch
 
 import (
+	"slices"
 	"strings"
 	"time"
 
@@ -74,6 +75,7 @@ type state struct {
 	PendingCalls    map[int64]pendingIslandCall `msgpack:"questions"`
 	WaitingSince    time.Time                   // when the oldest sum began that had to be repeated
 	WaitsFor        string
+	ClosingSince    int64  `msgpack:",omitempty"` // leads and heads, in Unix nanoseconds; see closeWhenDrained
 	OpenRound       string // branches: the round of the last peek
 	IsStopped       bool   `msgpack:",omitempty"` // followers: the play clock stands still
 	IsHeld          bool   `msgpack:",omitempty"` // see HoldsClock
@@ -151,6 +153,8 @@ func (r *Room) Call(c *part.Context, m *part.Message) {
 	case m.Event == closedEvent && fromRoom && m.From.Topic == r.location.Lead:
 		c.Close()
 		return
+	case r.isClosing() && m.Event != answerEvent:
+		err = codedError{code: protocol.CodeBusy, text: "the room is closing"}
 	case m.Once && !r.isLeadOfRoomTree():
 		err = r.forwardToLead(c, &forwardedMessage{From: m.From, Event: m.Event, Payload: m.Payload, IsDurable: c.Outcome().Durable})
 	case m.Once && m.Event == forwardEvent && fromRoom:
@@ -236,7 +240,9 @@ func (r *Room) Timer(c *part.Context, name string) {
 		r.beginTallySum(c, sumRequest{Round: r.OpenRound, IsPeek: true})
 	case retryTimer:
 	default:
-		r.runGameHandler(c, func() { r.inner.Timer(c, name) })
+		if !r.isClosing() {
+			r.runGameHandler(c, func() { r.inner.Timer(c, name) })
+		}
 	}
 	r.flushToPeers(c)
 }
@@ -269,6 +275,7 @@ func (r *Room) flushToPeers(c *part.Context) {
 	}
 
 	r.answerLongPollingBridges(c, false)
+	r.closeWhenDrained(c)
 	waiting := c.Entries.Len(pendingSumsTable) + len(r.PendingCalls) + len(r.Bridges)
 	// Clients may name any topic, and that must cost nothing. So a branch reports its members only after its first log entry.
 	hasNewMemberCount := r.countSubtreeMembers(c) != r.SentMembers && (!r.location.isBranch() || r.Parent.Received != 0)
@@ -280,6 +287,25 @@ func (r *Room) flushToPeers(c *part.Context) {
 		c.After(beatTimer, beatInterval)
 		c.Changed()
 	}
+}
+
+// maxDrainTime is how long a closed lead waits for its followers to read the last log entry.
+const maxDrainTime = 5 * time.Second
+
+func (r *Room) isClosing() bool { return r.ClosingSince != 0 }
+
+// closeWhenDrained executes the game's Close once the branches have the whole log. Bridges acknowledge nothing, so islands get all the time.
+func (r *Room) closeWhenDrained(c *part.Context) {
+	if !r.isClosing() {
+		return
+	}
+
+	isBehind := func(p *peer) bool { return p.Origin != 0 || p.Acked != r.EntryLog.endPosition() }
+	if slices.ContainsFunc(slices.Collect(sched.Values(r.Followers)), isBehind) && c.At.UnixNano()-r.ClosingSince < int64(maxDrainTime) {
+		c.After(retryTimer, retryAfter)
+		return
+	}
+	c.Close()
 }
 
 func (r *Room) ensureFollower(name string) *peer {
@@ -307,7 +333,11 @@ func (p *peer) liveMemberCount(now time.Time) int {
 }
 
 // Tick implements part.Room.
-func (r *Room) Tick(c *part.Context) { r.runGameHandlerAndFlush(c, func() { r.inner.Tick(c) }) }
+func (r *Room) Tick(c *part.Context) {
+	if !r.isClosing() {
+		r.runGameHandlerAndFlush(c, func() { r.inner.Tick(c) })
+	}
+}
 
 // Delivered implements part.Room.
 func (r *Room) Delivered(c *part.Context, d *part.Delivery) {
@@ -347,7 +377,7 @@ func (r *Room) Expiring(c *part.Context) {
 		return
 	}
 
-	if r.isLeadOfRoomTree() {
+	if r.isLeadOfRoomTree() && !r.isClosing() { // it has expired
 		r.appendLogEntry(c, logEntry{IsLast: true})
 	}
 	r.answerLongPollingBridges(c, false)

@@ -42,14 +42,15 @@ func (c *Core) sweepStore(ctx context.Context) {
 	for range wait.Ticks(ctx, max(turnLength, tickInterval)) {
 		current := turnAt(time.Now())
 		for turn := max(last, current-shard.Partitions) + 1; turn <= current; turn++ {
-			c.wakeEndedEntities(ctx, uint16(turn%shard.Partitions))
+			isDaily := turn/shard.Partitions%int64(maxSweepPeriod/period) == 0
+			c.wakeEndedEntities(ctx, uint16(turn%shard.Partitions), isDaily)
 		}
 		last = current
 	}
 }
 
 // wakeEndedEntities only sends a message. The entity decides, because the store may lack a renewal that it has.
-func (c *Core) wakeEndedEntities(ctx context.Context, partition uint16) {
+func (c *Core) wakeEndedEntities(ctx context.Context, partition uint16, checksRooms bool) {
 	if !c.Partitions.Owns(partition) {
 		return
 	}
@@ -59,7 +60,8 @@ func (c *Core) wakeEndedEntities(ctx context.Context, partition uint16) {
 	_ = c.opt.Store.Scan(ctx, partition, func(r store.Record, damage error) error { // what is missed comes in the next period
 		end := entity.EndOf(r.Sections)
 		hasExpired := !end.IsZero() && end.Before(now)
-		if damage == nil && (hasExpired || player.HasPartThatEnds(r.Sections, c.Players.Games)) {
+		needsCheck := checksRooms && player.HasPartThatEnds(r.Sections, c.Players.Games)
+		if damage == nil && (hasExpired || needsCheck) {
 			ended = append(ended, r.Key)
 		}
 		return nil

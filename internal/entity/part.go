@@ -32,6 +32,7 @@ type Part struct {
 	Incarnation    part.Incarnation // of the room that the part belongs to; 0 if it has met none
 	Standing       *Standing        // nil until the room has sent one. It is never persisted
 	PushedStanding *Standing        // the client has the derived pushes up to this one; nil if it may have missed some
+	CheckedAt      int64            // when the room last replied to a background check, in Unix nanoseconds
 	CaughtUpAt     int64            // when the part last asked for the standing, in Unix nanoseconds
 }
 

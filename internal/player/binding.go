@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"gamed/internal/entity"
+	"gamed/internal/entity/membership"
 	"gamed/internal/part"
 	"gamed/internal/sched"
 	"gamed/internal/shard"
@@ -36,6 +37,12 @@ func (p *Entity) bindToRoom(w *shard.Worker, pt *entity.Part, room part.Incarnat
 	return true
 }
 
+// awaitsLastMessage reports whether a part would end while its room may still be delivering to it.
+func (p *Entity) awaitsLastMessage(pt *entity.Part, reply *membership.Notice) bool {
+	isRoomGone := reply.Room == 0 || pt.Incarnation != 0 && pt.Incarnation != reply.Room
+	return reply.IsDelivering && isRoomGone && p.mayHaveOutlivedRoom(pt)
+}
+
 // joinRoom is bindToRoom for a room that has made the player a member, which cannot wait.
 func (p *Entity) joinRoom(w *shard.Worker, pt *entity.Part, room part.Incarnation) {
 	isLateReply := room < pt.Incarnation && p.session.isMemberOf(pt.Topic)
@@ -64,6 +71,17 @@ func (p *Entity) setBinding(pt *entity.Part, room part.Incarnation) {
 	p.storeBinding(pt)
 }
 
+// bindAtFirstUse is called before a part without a stored binding commits. A blank part may still remember a room that is long gone, whose
+// end must not delete the new state.
+func (p *Entity) bindAtFirstUse(pt *entity.Part) {
+	isCurrent := p.local.hasCaughtUp || p.session.isMemberOf(pt.Topic)
+	if pt.EndsWithRoom && !isCurrent && !p.isPartInUse(pt) {
+		pt.Incarnation = 0
+		p.roomChecks.enqueue(pt.Topic)
+	}
+	p.setBindingStored(pt, true)
+}
+
 // mayHaveOutlivedRoom reports whether a part would not have been told that its room has closed.
 func (p *Entity) mayHaveOutlivedRoom(pt *entity.Part) bool {
 	return pt.EndsWithRoom && p.isPartInUse(pt) && !p.session.isMemberOf(pt.Topic)
@@ -76,9 +94,9 @@ func (p *Entity) storeBinding(pt *entity.Part) {
 	}
 }
 
-// setBindingStored stores no section where its absence says the same, such as for a wallet that joins no room.
+// setBindingStored stores no section where its absence says the same.
 func (p *Entity) setBindingStored(pt *entity.Part, isStored bool) {
-	needsSection := pt.Incarnation > part.LegacyIncarnation || pt.Incarnation == 0 && pt.EndsWithRoom
+	needsSection := pt.Incarnation > part.LegacyIncarnation || pt.Incarnation == 0 && pt.Game().Room != nil
 	switch {
 	case isStored && needsSection && !pt.IsBindingStored:
 		pt.IsBindingStored = true

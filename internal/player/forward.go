@@ -171,7 +171,7 @@ func (p *Entity) handleRoomAnswer(w *shard.Worker, o openCall, a part.Answer, is
 				a = entity.HandlerFailed
 				break
 			}
-			if !p.bindToRoom(w, pt, notice.Room) {
+			if p.awaitsLastMessage(pt, &notice) || !p.bindToRoom(w, pt, notice.Room) {
 				a = stillEnding
 				break
 			}

@@ -208,5 +208,5 @@ func (p *probe) Restore(b []byte) error {
 func skipRoomCheck(c *part.Context) {
 	p := c.Tallies.(*partServices).player
 	p.local.hasCaughtUp = true
-	p.findPart(c.Me.Topic).Incarnation = part.LegacyIncarnation
+	p.setBinding(p.findPart(c.Me.Topic), part.LegacyIncarnation)
 }

@@ -61,11 +61,11 @@ func (h host) Commit(w *shard.Worker, pt *entity.Part, out *part.Outcome, snapsh
 		p.session.markViewDirty(pt.Topic)
 	}
 
+	if isUsed := out.Changed || len(out.Effects) > 0; isUsed && !pt.IsBindingStored {
+		p.bindAtFirstUse(pt)
+	}
 	if out.Changed {
 		pt.Commit(&p.local.Change, snapshot)
-	}
-	if isUsed := out.Changed || len(out.Effects) > 0; isUsed && !pt.IsBindingStored {
-		p.setBindingStored(pt, true)
 	}
 	if out.Changed || out.MayChange || len(out.Effects) > 0 {
 		p.dirty |= dirtyState

@@ -9,6 +9,7 @@ import (
 	"gamed/internal/entity/membership"
 	"gamed/internal/envelope"
 	"gamed/internal/part"
+	"gamed/internal/retry"
 	"gamed/internal/sched"
 	"gamed/internal/shard"
 	"gamed/internal/state"
@@ -25,6 +26,8 @@ type roomChecks struct {
 	wanted, running checkPass
 	lastPassAt      time.Time
 	sweepAt         time.Time
+	retry           retry.Timer // for parts that await a last message
+	retryDelay      time.Duration
 }
 
 // checkPass is the reason for checking all parts. A later one includes the earlier ones.
@@ -42,6 +45,8 @@ const (
 	minPassInterval   = time.Second // clients can cause passes
 	sweepInterval     = 24 * time.Hour
 )
+
+var retryBackoff = retry.Backoff{Min: 250 * time.Millisecond, Max: time.Hour}
 
 // withNewPart is called before a player gets another part. It returns the player's roomChecks.
 func (c *roomChecks) withNewPart(p *Entity, pt *entity.Part) *roomChecks {
@@ -70,6 +75,7 @@ func (c *roomChecks) requestPass(pass checkPass) {
 func (c *roomChecks) enqueue(topic string) {
 	if c != nil && !slices.Contains(c.queue, topic) {
 		c.queue = append(c.queue, topic)
+		c.retryDelay = 0
 	}
 }
 
@@ -82,6 +88,11 @@ func (c *roomChecks) run(w *shard.Worker) {
 		c.sweepAt = w.Now().Add(sweepInterval)
 	}
 	w.WakeAt(c.sweepAt)
+	if c.retry.IsDue(w.Now()) {
+		c.retry.Stop()
+		c.requestPass(loginPass)
+	}
+	c.retry.Schedule(w)
 
 	c.sendQueued(w)
 	if c.open == 0 {
@@ -104,7 +115,9 @@ func (c *roomChecks) startWantedPass(w *shard.Worker) {
 	c.lastPassAt = w.Now()
 	c.queue = nil
 	for _, pt := range c.player.parts {
-		c.queue = append(c.queue, pt.Topic)
+		if c.player.mayHaveOutlivedRoom(pt) {
+			c.queue = append(c.queue, pt.Topic)
+		}
 	}
 	c.sendQueued(w)
 }
@@ -113,7 +126,7 @@ func (c *roomChecks) sendQueued(w *shard.Worker) {
 	p := c.player
 	for ; len(c.queue) > 0 && c.open < maxOpenRoomChecks; c.queue = c.queue[1:] {
 		pt := p.findPart(c.queue[0])
-		if pt == nil || !p.mayHaveOutlivedRoom(pt) {
+		if pt == nil || p.session.isMemberOf(pt.Topic) {
 			continue
 		}
 
@@ -131,19 +144,28 @@ func isRoomCheck(q *entity.Request) bool { return q.Event == part.StandingEvent 
 func (c *roomChecks) handleReply(w *shard.Worker, topic string, a part.Answer) {
 	c.open--
 	p := c.player
+	pt := p.findPart(topic)
+	if pt == nil || p.session.isMemberOf(topic) {
+		return
+	}
+
 	var notice membership.Notice
 	if a.Code != protocol.CodeOK || envelope.Unmarshal(a.Payload, &notice) != nil {
 		return
 	}
 
-	closesUnbound := c.running == limitPass || c.running == sweepPass && p.session == nil
-	switch pt := p.findPart(topic); {
-	case pt == nil || !p.mayHaveOutlivedRoom(pt):
-	case notice.Room == 0 && closesUnbound:
-		p.endPart(w, pt)
-	default:
-		p.bindToRoom(w, pt, notice.Room)
+	pt.CheckedAt = w.Now().UnixNano()
+	if p.awaitsLastMessage(pt, &notice) {
+		c.retryDelay = retryBackoff.Next(c.retryDelay)
+		c.retry.SetIfEarlier(w.Now().Add(c.retryDelay))
+		return
 	}
+
+	closesUnbound := c.running == limitPass || c.running == sweepPass && p.session == nil
+	if notice.Room == 0 && closesUnbound && pt.EndsWithRoom {
+		p.endPart(w, pt)
+	}
+	p.bindToRoom(w, pt, notice.Room)
 }
 
 // HasPartThatEnds reports whether a stored player has a part that ends with its room.

@@ -1,6 +1,7 @@
 package player
 
 import (
+	"cmp"
 	"fmt"
 	"slices"
 	"strings"
@@ -75,16 +76,27 @@ func (ps *partServices) Score(topic, round string, s part.Scored) bool {
 	return true
 }
 
-// resolveRound qualifies a round with the room's incarnation. It returns false if there is no room, or the call has to wait for it: only a
-// member is told when the room closes.
+// roomCheckTTL is how long a message of Deliver relies on the last roomChecks reply. It exceeds the sender's retry delay.
+const roomCheckTTL = 10 * time.Second
+
+// resolveRound qualifies a round with the room's incarnation. It returns false if there is no room, or the message has to wait for it: only
+// a member is told when the room closes.
 func (ps *partServices) resolveRound(topic, round string) (key tallyRoundKey, ok bool) {
-	isCurrent := ps.IsMember(topic) || ps.player.local.hasCaughtUp
-	if !isCurrent && ps.isInClientCall() && ps.player.findPart(topic).Game().Room != nil {
+	p := ps.player
+	pt := p.findPart(topic)
+	isCurrent := ps.IsMember(topic) || p.local.hasCaughtUp || pt.Game().Room == nil
+	switch m := p.local.Context.Message; {
+	case isCurrent || m == nil:
+	case m.Client:
 		ps.park(part.StandingEvent)
 		return key, false
+	case m.Once && ps.now.UnixNano()-pt.CheckedAt > int64(roomCheckTTL):
+		p.local.Context.Outcome().IsParked = true // the sender retries
+		p.roomChecks = cmp.Or(p.roomChecks, &roomChecks{player: p})
+		p.roomChecks.enqueue(topic)
+		return key, false
 	}
-	room := ps.player.incarnationOf(topic)
-	return tallyRoundKey{topic: topic, round: room.Qualify(round)}, room != 0
+	return tallyRoundKey{topic: topic, round: pt.Incarnation.Qualify(round)}, pt.Incarnation != 0
 }
 
 // park rolls the client's call back, to run it again when the room has replied to an event.

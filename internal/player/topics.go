@@ -135,6 +135,8 @@ func (p *Entity) handleRemovedFromRoom(w *shard.Worker, m *membership.Removed, w
 	if m.Reason != "" {
 		p.session.farewells.add(&p.local.Change, m.Topic, m.Farewell)
 		p.pushMembershipEnd(m.Topic, m.Reason)
+	}
+	if pt := p.findPart(m.Topic); pt != nil && p.mayHaveOutlivedRoom(pt) {
 		p.roomChecks.enqueue(m.Topic)
 	}
 	if wasRerouted { // the player may have joined again meanwhile. Telling the room makes both agree

@@ -34,7 +34,7 @@ func (r *Entity) handleCall(w *shard.Worker, e *envelope.Envelope) {
 		return
 	}
 	if membership.IsStandingRequest(e) {
-		r.sendReply(e, r.standing.reply(w, e.From), 0)
+		r.sendReply(e, r.standing.reply(w, e), 0)
 		return
 	}
 	if r.clock.isLate(e) {

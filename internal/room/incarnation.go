@@ -37,7 +37,8 @@ func (i *incarnation) load(sections state.Sections) {
 	cursor := protocol.NewCursor(sections[state.RoomIncarnationSection])
 	stored, isStored := cursor.Uint()
 	i.current = part.Incarnation(stored)
-	if exists := sections[state.RoomPartSection] != nil || sections.HasPrefix(state.MemberPrefix); exists && !isStored {
+	hasTimers := len(sections[state.TimersSection]) > 0 || hasStoredCountdowns(sections[state.ClockSection])
+	if exists := sections[state.RoomPartSection] != nil || sections.HasPrefix(state.MemberPrefix) || hasTimers; exists && !isStored {
 		i.current = part.LegacyIncarnation
 	}
 	i.last = i.current

@@ -2,7 +2,6 @@ package room
 
 import (
 	"strings"
-	"time"
 
 	"gamed/internal/entity"
 	"gamed/internal/entity/membership"
@@ -84,14 +83,8 @@ func (s *standingPublisher) sendToAllNodes(notice membership.Notice) {
 	}
 }
 
-var stillClosing = part.Failed(protocol.CodeBusy, time.Second, "the room has closed, and its last messages are on their way")
-
 // reply returns the reply to part.StandingEvent. A room without a standing only names its incarnation.
-func (s *standingPublisher) reply(w *shard.Worker, playerKey string) part.Answer {
-	if s.room.incarnation.current == 0 && s.room.IsDeliveringTo(playerKey) { // the part must not end before it has the room's last message
-		return stillClosing
-	}
-
+func (s *standingPublisher) reply(w *shard.Worker, request *envelope.Envelope) part.Answer {
 	notice, ok := s.notice(nil), true
 	if s.isEnabled() {
 		notice, ok = s.current(w)
@@ -99,6 +92,7 @@ func (s *standingPublisher) reply(w *shard.Worker, playerKey string) part.Answer
 	if !ok {
 		return entity.HandlerFailed
 	}
+	notice.IsDelivering = s.room.IsDeliveringTo(request.From)
 	return part.Answer{Set: true, Code: protocol.CodeOK, Payload: envelope.Marshal(&notice)}
 }
 

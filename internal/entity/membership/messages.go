@@ -125,6 +125,9 @@ type Notice struct {
 	Room      part.Incarnation `msgpack:"room"`
 	OwnerTerm uint64           `msgpack:"owner_term"` // of the room's table when it computed the standing
 	Payload   []byte           `msgpack:"payload"`
+
+	// IsDelivering is set in a reply if a message of Deliver to that player has no outcome yet. Its part must not end before then.
+	IsDelivering bool `msgpack:"is_delivering,omitempty"`
 }
 
 // JoinReply is the payload of a successful reply to a client's join, if the Reply has FlagStanding.
