@@ -93,7 +93,7 @@ func (p *typedPart[S, C]) appendState(dst []byte) []byte {
 	}
 
 	if p.version > 1 {
-		dst = append(dst[:start], codec.WithVersion(dst[start:], p.version)...)
+		dst = codec.InsertVersion(dst, start, p.version)
 	}
 	return dst
 }

@@ -180,20 +180,24 @@ func mayBeSameItem(before, after []byte) bool {
 // versionKey begins the saved state of a struct from its second version on. No field can have this name by accident.
 const versionKey = ".version"
 
-// WithVersion adds the number of its version to a saved struct.
-func WithVersion(b []byte, version int) []byte {
-	return appendPairs(nil, slices.Insert(pairsOf(b), 0, pair{versionKey, protocol.AppendInt(nil, int64(version))}))
+// InsertVersion adds the number of its version to the saved struct at b[start:], in place.
+func InsertVersion(b []byte, start, version int) []byte {
+	cursor := protocol.NewCursor(b[start:])
+	fields, _ := cursor.Map()
+	var buffer [32]byte
+	header := protocol.AppendInt(protocol.AppendStr(protocol.AppendMap(buffer[:0], fields+1), versionKey), int64(version))
+	return slices.Replace(b, start, len(b)-len(cursor.Rest()), header...)
 }
 
-// CutVersion undoes WithVersion. A value without a number has the version 1.
+// CutVersion undoes InsertVersion. A value without a number has the version 1.
 func (c *Codec) CutVersion(b []byte) (rest []byte, version int) {
 	cur := protocol.NewCursor(b)
-	_, isMap := cur.Map()
+	fields, isMap := cur.Map()
 	if key, _ := cur.Text(); !isMap || string(key) != versionKey || c.typ.Kind() != reflect.Struct {
 		return b, 1
 	}
 	n, _ := cur.Int()
-	return appendPairs(nil, pairsOf(b)[1:]), int(n)
+	return append(protocol.AppendMap(nil, fields-1), cur.Rest()...), int(n)
 }
 
 // WithoutChanged removes the keys of those fields of old from a saved struct that c lacks, or has with another type.
