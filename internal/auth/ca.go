@@ -30,7 +30,7 @@ type CA struct {
 // Pair is a certificate and its private key, both in PEM form.
 type Pair struct{ Cert, Key []byte }
 
-// clockSlack is how long before its creation a certificate becomes valid. Otherwise a machine whose clock is behind would refuse it.
+// clockSlack is how long before its creation a certificate becomes valid. Otherwise a machine whose clock is behind would reject it.
 const clockSlack = time.Hour
 
 // NewCA creates a CA for a cluster. It expires after validFor.
@@ -74,8 +74,8 @@ func (a *CA) IssueNode(name string, validFor time.Duration) (Pair, error) {
 // revocationList is the type of a PEM block with a revocation list (RFC 5280, section 5).
 const revocationList = "X509 CRL"
 
-// Revoke adds certificates to the revocation list in file and signs the list again. The file also contains the CA's certificate. Nodes
-// that read it refuse the revoked certificates. The list is valid as long as the CA, and certificates are never removed from it.
+// Revoke adds certificates to the revocation list in file and signs the list again. The file also contains the CA's certificate. Nodes that
+// read it reject the revoked certificates. The list is valid as long as the CA, and certificates are never removed from it.
 func (a *CA) Revoke(file string, serials ...*big.Int) error {
 	text, err := textfile.Read(file, maxBundleBytes)
 	if err != nil {
@@ -115,7 +115,7 @@ func (a *CA) Revoke(file string, serials ...*big.Int) error {
 	return writePublicFile(file, append(otherBlocks, pem.EncodeToMemory(&pem.Block{Type: revocationList, Bytes: der})...))
 }
 
-// writePublicFile replaces a file that everybody may read. It does so in one step, because a node may read the file at any moment.
+// writePublicFile replaces a world-readable file. It does so atomically, because a node may read the file at any moment.
 func writePublicFile(file string, text []byte) error {
 	err := textfile.Replace(file, func(f *os.File) error {
 		_, err := f.Write(text)
@@ -163,7 +163,7 @@ func (a *CA) IssueServer(validFor time.Duration, hosts ...string) (Pair, error) 
 	return a.issueAndVerify(hosts[0], tmpl, validFor)
 }
 
-// issueAndVerify creates a host's certificate, and checks it in the way in which the other side will.
+// issueAndVerify creates a host's certificate, and verifies it as a peer will.
 func (a *CA) issueAndVerify(host string, tmpl *x509.Certificate, validFor time.Duration) (Pair, error) {
 	p, err := a.issueCertificate(tmpl, validFor)
 	if err != nil {
@@ -181,7 +181,7 @@ func (a *CA) issueAndVerify(host string, tmpl *x509.Certificate, validFor time.D
 	return p, err
 }
 
-// issueCertificate creates a key and signs a certificate for it. If the CA has no certificate yet, the new one signs itself.
+// issueCertificate creates a key and signs a certificate for it. If the CA has no certificate yet, the new one is self-signed.
 func (a *CA) issueCertificate(tmpl *x509.Certificate, validFor time.Duration) (Pair, error) {
 	key, err := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)
 	if err != nil {

@@ -15,7 +15,7 @@ import (
 // purposes.
 const AnyNode = "*.node.gamed.internal"
 
-// IsForNode reports whether a certificate has a node's name, with the same upper and lower case, or the name AnyNode.
+// IsForNode reports whether a certificate has a node's name (case-sensitive) or the name AnyNode.
 func IsForNode(cert *x509.Certificate, name string) bool {
 	return slices.Contains(cert.DNSNames, name) || slices.Contains(cert.DNSNames, AnyNode)
 }
@@ -81,8 +81,8 @@ func (c *Certificate) ServerConfig() *tls.Config {
 	return &tls.Config{MinVersion: tls.VersionTLS13, GetCertificate: c.currentServerCertificate}
 }
 
-// MutualConfig returns a configuration for both sides of a mesh connection, where each node checks the other one's certificate. It uses the
-// CAs of this moment. VerifyConnection refuses revoked certificates. Call it again after the CAs have changed, to check connections that
+// MutualConfig returns a mutual TLS configuration for both sides of a mesh connection, where each node verifies its peer's certificate. It
+// uses the current CAs. VerifyConnection rejects revoked certificates. Call it again after the CAs have changed, to check connections that
 // are still open.
 func (c *Certificate) MutualConfig(r *Roots) *tls.Config {
 	set := r.current.Load()

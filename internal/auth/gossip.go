@@ -11,11 +11,11 @@ import (
 	"gamed/internal/config/textfile"
 )
 
-// GossipKeys are the keys that encrypt gossip. A node encrypts with the first one and can decrypt with each of them. There are at most
-// two, so that a key can be replaced step by step.
+// GossipKeys are the keys that encrypt gossip. A node encrypts with the first one and can decrypt with each of them. There are at most two,
+// so that a key can be rotated gradually.
 type GossipKeys [][]byte
 
-// maxGossipKeys is 2: the old and the new key, while they are being replaced.
+// maxGossipKeys is 2: the old and the new key, during a rotation.
 const maxGossipKeys = 2
 
 // NewGossipKey returns a random AES-256 key.

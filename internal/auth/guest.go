@@ -17,13 +17,13 @@ import (
 const (
 	guestPrefix    = "guest-"
 	guestRole      = "guest"
-	guestKeyPrefix = "guest." // before the kid of a guests' key, so that it differs from that of every other key
+	guestKeyPrefix = "guest." // prefixes the kid of a guest key, so that it cannot collide with another kid
 )
 
-// GuestTokenTTL is how long a guest's token lasts by default, from when it was made or renewed.
+// GuestTokenTTL is the default lifetime of a guest token, from when it is issued or renewed.
 const GuestTokenTTL = 30 * 24 * time.Hour
 
-// IsGuestName reports whether a name is of the kind that [Keyring.NewGuest] makes.
+// IsGuestName reports whether a name is of the kind that [Keyring.NewGuest] creates.
 func IsGuestName(player string) bool { return strings.HasPrefix(player, guestPrefix) }
 
 // NewGuest returns a random name and a token for it, which has the role guest.
@@ -35,7 +35,7 @@ func (r *Keyring) NewGuest() (player, token string, err error) {
 
 var errNoGuest = errors.New("only the token of a guest can be renewed")
 
-// RenewGuest returns a new token for the holder of a guest's token that is still good. It refuses like [Keyring.Check].
+// RenewGuest exchanges a valid guest token for a new one. It rejects tokens as [Keyring.Check] does.
 func (r *Keyring) RenewGuest(old string) (player, token string, code protocol.Code, err error) {
 	c, code, err := r.Check(old)
 	if err != nil {
@@ -63,7 +63,7 @@ func (r *Keyring) mintGuestToken(player string) (string, error) {
 }
 
 // guestKeysOf returns the keys for guests: those of their own file, and then one that is derived from each of the cluster's keys that can
-// sign. Whoever learns a derived key does not learn its origin.
+// sign. A derived key does not reveal the key that it was derived from.
 func guestKeysOf(ofGuests, ofCluster []*Key) (keys []*Key) {
 	for _, k := range ofGuests {
 		keys = append(keys, &Key{ID: guestKeyPrefix + k.ID, Alg: k.Alg, signer: k.signer, verifier: k.verifier, isForGuests: true})
@@ -86,8 +86,8 @@ func guestKeysOf(ofGuests, ofCluster []*Key) (keys []*Key) {
 	return keys
 }
 
-// OpenKeyring returns the keyring for the guests of a cluster without authentication. All nodes compute its key from the cluster's name.
-// So it is no secret, and need not be one: in such a cluster anybody may use any name.
+// OpenKeyring returns the keyring for the guests of a cluster without authentication. All nodes derive its key from the cluster's name. So
+// it is not secret, and need not be: in such a cluster anybody may use any name.
 func OpenKeyring(cluster string) *Keyring {
 	secret := sha256.Sum256([]byte("guests of " + cluster))
 	r := &Keyring{trust: Trust{Cluster: cluster}, now: time.Now}

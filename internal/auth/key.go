@@ -34,17 +34,17 @@ const (
 	minSecret    = 32 // shortest HS256 key, in bytes: the length of the hash
 	maxSecret    = 512
 	minRSABits   = 2048
-	maxRSABits   = 4096 // a poll loop checks the signatures
+	maxRSABits   = 4096 // bounded because signatures are verified on a poll loop
 )
 
 // Key is one key of a key file. Printing it never shows the secret.
 type Key struct {
 	ID       string
 	Alg      string
-	signer   any // a []byte or an ed25519.PrivateKey; nil: the key can only check tokens
+	signer   any // a []byte or an ed25519.PrivateKey; nil: the key can only verify tokens
 	verifier any // the same []byte, or a public key
 
-	isForGuests bool // it is good for no other token
+	isForGuests bool // the key is valid only for guest tokens
 }
 
 // CanSign reports whether the key can sign tokens.
@@ -59,7 +59,7 @@ func (k *Key) String() string { return fmt.Sprintf("%s (%s)", k.ID, k.Alg) }
 // GoString hides the secret when the key is printed with %#v.
 func (k *Key) GoString() string { return k.String() }
 
-// Public returns the half of the key that can only check tokens. For HS256 it is nil, because the same secret signs and checks.
+// Public returns the public key, which can only verify tokens. It returns nil for HS256, whose keys are symmetric.
 func (k *Key) Public() *Key {
 	if k.Alg != EdDSA {
 		return nil
@@ -98,14 +98,14 @@ func isValidKeyID(id string) bool {
 
 // ParseKeys reads the text of a key file: 1 to 16 keys with different kids. Errors give the number of a key, never its content.
 //
-// The key set of an identity provider often contains keys for other programs, such as keys for encryption. They are left out,
-// as RFC 7517, section 5, demands. It is an error if no key remains.
+// The key set of an identity provider often contains keys for other programs, such as keys for encryption. They are ignored, as RFC 7517,
+// section 5, requires. It is an error if no key remains.
 func ParseKeys(text []byte) ([]*Key, error) {
 	keys, _, err := parseKeySet(text)
 	return keys, err
 }
 
-// parseKeySet also returns the number of each key that was left out, with the reason.
+// parseKeySet also returns the number of each key that was ignored, with the reason.
 func parseKeySet(text []byte) (keys []*Key, ignored []error, err error) {
 	if len(text) > maxFileBytes {
 		return nil, nil, fmt.Errorf("a key file has at most %d bytes", maxFileBytes)
@@ -125,7 +125,7 @@ func parseKeySet(text []byte) (keys []*Key, ignored []error, err error) {
 			ignored = append(ignored, fmt.Errorf("key %d: %w", i+1, err))
 			continue
 		}
-		if seen[k.ID] { // it is not known which of the two a token means
+		if seen[k.ID] { // a token with this kid would be ambiguous
 			return nil, nil, fmt.Errorf("key %d: the kid stands there twice", i+1)
 		}
 		seen[k.ID] = true
@@ -157,7 +157,7 @@ func parseKey(raw []byte) (*Key, error) {
 	}
 
 	var parsed jose.JSONWebKey
-	_ = parsed.UnmarshalJSON(raw) // it sets Key if that is sound. A fault in another member, such as x5t, does not matter
+	_ = parsed.UnmarshalJSON(raw) // it sets Key if that is valid. An error in another member, such as x5t, does not matter
 	switch {
 	case !isValidKeyID(head.Kid):
 		return nil, errBadKeyID
@@ -178,7 +178,7 @@ func parseKey(raw []byte) (*Key, error) {
 	return k, err
 }
 
-// keyFromMaterial makes a key. The type of the material decides the algorithm.
+// keyFromMaterial creates a key. The type of the material decides the algorithm.
 func keyFromMaterial(id string, material any) (*Key, error) {
 	switch m := material.(type) {
 	case []byte:
@@ -211,14 +211,14 @@ func (k *Key) toJWK() jose.JSONWebKey {
 	return j
 }
 
-// ReadKeys reads a key file. Keys that gamed does not use are left out.
+// ReadKeys reads a key file. Keys that gamed does not use are ignored.
 func ReadKeys(file string) ([]*Key, error) {
 	keys, _, err := readKeySet(file)
 	return keys, err
 }
 
-// ReadOwnKeys reads a key file that will be written again. It refuses a file with keys that gamed cannot write, because writing would
-// delete them.
+// ReadOwnKeys reads a key file that will be rewritten. It rejects a file with keys that gamed cannot write, because writing would delete
+// them.
 func ReadOwnKeys(file string) ([]*Key, error) {
 	keys, ignored, err := readKeySet(file)
 	if i := slices.IndexFunc(keys, (*Key).hasLoginServiceAlgorithm); i >= 0 {
@@ -243,7 +243,7 @@ func readKeySet(file string) (keys []*Key, ignored []error, err error) {
 	return keys, ignored, nil
 }
 
-// WriteKeys writes a key file that only its owner may read. After a crash the file is either the old or the new one.
+// WriteKeys atomically writes a key file that only its owner may read.
 func WriteKeys(file string, keys []*Key) error {
 	text, err := EncodeKeys(keys)
 	if err != nil {
@@ -269,7 +269,7 @@ func EncodeKeys(keys []*Key) ([]byte, error) {
 	return append(text, '\n'), nil
 }
 
-// WriteFile writes a file of keys or tokens that only its owner may read. After a crash the file is either the old or the new one.
+// WriteFile atomically writes a file of keys or tokens that only its owner may read.
 func WriteFile(file string, b []byte) error {
 	err := textfile.Replace(file, func(f *os.File) error {
 		_, err := f.Write(b)

@@ -19,13 +19,13 @@ import (
 	"gamed/protocol"
 )
 
-// Skew is how much the clock of the machine that signed a token may differ from this node's.
+// Skew is the tolerated clock skew between a token's issuer and this node.
 const Skew = 30 * time.Second
 
 // maxTokenBytes is the limit for a token, in bytes. A longer one does not fit into HELLO.
 const maxTokenBytes = protocol.MaxFrameHello
 
-// Claims is what a token says about its player.
+// Claims describes the player of a token.
 type Claims struct {
 	Player   string
 	Role     string // "" if the token has no role
@@ -33,16 +33,16 @@ type Claims struct {
 	MaxPrize *int64 // the largest prize that the holder may give; nil: any
 
 	// [Keyring.Check] sets these, and [Mint] ignores them.
-	IsGuest             bool  // the cluster has made the token for a guest
-	IssuedAt, ExpiresAt int64 // in Unix seconds; 0: the token does not say
+	IsGuest             bool  // the cluster issued the token for a guest
+	IssuedAt, ExpiresAt int64 // in Unix seconds; 0: the claim is absent
 }
 
 // Trust says whose tokens a Keyring accepts. At least one of KeyFile, GuestKeyFile and KeysURL is set.
 type Trust struct {
 	Cluster      string // the aud of gamed's own tokens
 	KeyFile      string
-	GuestKeyFile string        // keys that are good only for the tokens of guests
-	GuestTTL     time.Duration // how long the token of a guest lasts; 0: GuestTokenTTL
+	GuestKeyFile string        // keys that are valid only for guest tokens
+	GuestTTL     time.Duration // the lifetime of a guest token; 0: GuestTokenTTL
 	KeysURL      string        // where a login service publishes its JSON Web Key Set
 	Issuer       string        // the iss of a login service's tokens; "": no login service is trusted
 	Audience     string        // their aud; "": Cluster
@@ -52,7 +52,7 @@ type Trust struct {
 	Ignored func(why error)
 }
 
-// Keyring checks players' tokens.
+// Keyring verifies players' tokens.
 type Keyring struct {
 	trust   Trust
 	now     func() time.Time
@@ -60,14 +60,14 @@ type Keyring struct {
 	service loginServiceKeyCache
 }
 
-// fileKeys are the keys from files. They never change; Reload makes new ones.
+// fileKeys are the keys from files. They never change; Reload creates new ones.
 type fileKeys struct {
 	cluster    []*Key // of Trust.KeyFile
 	guestsFile []*Key // of Trust.GuestKeyFile
 	guests     []*Key // see guestKeysOf
 }
 
-// LoadKeyring reads the key files. The keys of a login service come with [Keyring.PollServiceKeys].
+// LoadKeyring reads the key files. The keys of a login service are fetched by [Keyring.PollServiceKeys].
 func LoadKeyring(trust Trust) (*Keyring, error) {
 	r := &Keyring{trust: trust, now: time.Now, service: loginServiceKeyCache{fetchRequests: make(chan struct{}, 1)}}
 	r.setFileKeys(nil)
@@ -136,8 +136,8 @@ type claims struct {
 // claimNames are the names of the claims that gamed reads.
 var claimNames = []string{"role", "gamed_topics", "gamed_max_prize", "iss", "sub", "aud", "exp", "nbf", "iat", "jti"}
 
-// UnmarshalJSON refuses a token that has a claim twice. It also refuses a claim such as "SUB", whose name differs from one that gamed reads
-// only in upper and lower case.
+// UnmarshalJSON rejects a token that has a duplicate claim. It also rejects a claim such as "SUB", whose name differs from one that gamed
+// reads only in case.
 //
 // Example of the attack: the service that signs tokens copies some claims that its users choose. A user adds "SUB" with the name of
 // another player. encoding/json treats "SUB" like "sub" and uses the last one, so the user would be logged in as the other player.
@@ -169,7 +169,7 @@ func (c *claims) UnmarshalJSON(b []byte) error {
 	return json.Unmarshal(b, (*plain)(c))
 }
 
-// The reasons to refuse a token. Their texts go to clients.
+// The reasons to reject a token. Their texts go to clients.
 var (
 	errBadToken = errors.New("the token is not accepted")
 	errExpired  = errors.New("the token is over its time")
@@ -182,12 +182,12 @@ var (
 	errAudience = errors.New("the token's aud is neither the one of --auth-audience nor the cluster's name")
 )
 
-// Check checks a token. If err is not nil, code is one of these:
-//   - CodeExpiredToken: everything else about the token is correct.
+// Check verifies a token. If err is not nil, code is one of these:
+//   - CodeExpiredToken: the token has expired, but is otherwise valid.
 //   - CodeUnavailable: the login service's keys cannot be fetched, and the token may be signed by one that is not known.
 //   - CodeBadToken: anything else.
 //
-// If newer keys of the login service could change the answer, err is a *UnknownKeyError.
+// If newer keys of the login service could change the result, err is a *UnknownKeyError.
 func (r *Keyring) Check(token string) (c Claims, code protocol.Code, err error) {
 	// base64 decoders ignore line breaks, so one token would have many spellings.
 	if len(token) > maxTokenBytes || strings.ContainsAny(token, "\r\n") {
@@ -224,7 +224,7 @@ func (r *Keyring) Check(token string) (c Claims, code protocol.Code, err error) 
 	return c, "", nil
 }
 
-// validateClaims checks the claims of a token whose signature is good.
+// validateClaims checks the claims of a token whose signature is valid.
 func (r *Keyring) validateClaims(body *claims, signer *Key) (Claims, error) {
 	if body.Subject == "" {
 		return Claims{}, errSubject
@@ -272,7 +272,7 @@ func (r *Keyring) validateServiceClaims(body *claims, c Claims, role string) (Cl
 
 	c.Player = PlayerOf(body.Subject)
 	isListed := slices.Contains(r.trust.Roles, role) && isValidRole(role)
-	if isListed || role == guestRole { // to drop the role guest would give its holder more
+	if isListed || role == guestRole { // dropping the guest role would escalate privileges
 		c.Role = role
 	}
 	return c, nil
@@ -286,15 +286,15 @@ func isValidScope(topics []string, maxPrize *int64) bool {
 		return !protocol.ValidTopic(strings.TrimSuffix(topic, "*")) || !strings.Contains(topic, ":")
 	}
 	hasValidPrize := maxPrize == nil || *maxPrize >= 0
-	isEmptyList := topics != nil && len(topics) == 0 // its maker means no topic, and must not get all
+	isEmptyList := topics != nil && len(topics) == 0 // the issuer meant no topics, which must not grant all
 	hasValidTopics := !isEmptyList && len(topics) <= maxTopics && !slices.ContainsFunc(topics, isMalformed)
 	return hasValidPrize && hasValidTopics
 }
 
-// PlayerOf returns the name of the player with this subject at a login service: "id." and the subject. If that is no valid name, as for
+// PlayerOf returns the name of the player with this subject at a login service: "id." and the subject. If that is not a valid name, as for
 // auth0|123, it is "id-" and the first 32 hex digits of the subject's SHA-256.
 //
-// So a user who can choose a subject cannot be a guest, a host of gamed token, or another user.
+// So a user who can choose a subject cannot impersonate a guest, a host of gamed token, or another user.
 func PlayerOf(subject string) string {
 	if name := "id." + subject; protocol.ValidPlayer(name) {
 		return name
@@ -312,12 +312,12 @@ func (r *Keyring) shouldRefetchKeys(t *jwt.Token, err error) bool {
 	return isUnverified && slices.Contains([]string{RS256, ES256, EdDSA}, t.Method.Alg())
 }
 
-// nonExpiryErrors are the faults that a token can have besides its expiry time.
+// nonExpiryErrors are the validation errors other than expiry.
 var nonExpiryErrors = []error{jwt.ErrTokenMalformed, jwt.ErrTokenUnverifiable, jwt.ErrTokenSignatureInvalid,
 	jwt.ErrTokenRequiredClaimMissing, jwt.ErrTokenNotValidYet, jwt.ErrTokenUsedBeforeIssued}
 
-// findVerificationKey returns the key to check the signature with, or nil. The key decides the algorithm, not the token. Otherwise an
-// attacker could take the public half of a key, which is no secret, and use it as the shared secret of an HS256 token.
+// findVerificationKey returns the key to verify the signature with, or nil. The key decides the algorithm, not the token. Otherwise an
+// attacker could take the public key and use it as the shared secret of an HS256 token.
 func (r *Keyring) findVerificationKey(t *jwt.Token) *Key {
 	if _, critical := t.Header["crit"]; critical { // these are extensions that must be understood, and gamed knows none
 		return nil

@@ -15,15 +15,15 @@ import (
 	"gamed/protocol"
 )
 
-// When the keys of a login service are fetched. A pause and a fetch together must fit into the 5 s of a HELLO.
+// Timing of the requests for a login service's keys. One delay plus one fetch must fit into the HELLO timeout of 5 s.
 const (
 	fetchInterval    = time.Minute     // so that a key which the service has withdrawn stops working
 	fetchRetryDelay  = 5 * time.Second // after a failure
-	minFetchInterval = time.Second     // between two fetches, because anybody can send tokens with unknown keys
+	minFetchInterval = time.Second     // a rate limit, because anybody can send tokens with unknown keys
 	fetchTimeout     = 3 * time.Second
 )
 
-// loginServiceKeyCache has the keys of a login service.
+// loginServiceKeyCache caches the keys of a login service.
 type loginServiceKeyCache struct {
 	lastFetch     atomic.Pointer[fetchResult] // nil before the first fetch has ended
 	fetchRequests chan struct{}               // asks for a fetch
@@ -32,7 +32,7 @@ type loginServiceKeyCache struct {
 	waiting []func()
 }
 
-// fetchResult is the outcome of a fetch. After an error it has the keys from before.
+// fetchResult is the outcome of a fetch. After an error it holds the previous keys.
 type fetchResult struct {
 	keys []*Key
 	err  error
@@ -63,7 +63,7 @@ func (e *UnknownKeyError) Error() string {
 	return errBadToken.Error()
 }
 
-// Await asks for the newest keys and returns at once. It calls onFetched when a fetch has ended that began after this call.
+// Await requests a key refresh and returns immediately. It calls onFetched when a fetch that started after this call has finished.
 func (e *UnknownKeyError) Await(onFetched func()) {
 	s := e.service
 	s.mu.Lock()
@@ -72,8 +72,8 @@ func (e *UnknownKeyError) Await(onFetched func()) {
 	wait.TrySignal(s.fetchRequests) // a fetch has been asked for already
 }
 
-// PollServiceKeys fetches the keys of the login service until ctx ends: at once, every minute, and for tokens with an unknown key. It calls
-// report with the result of each fetch. After an error the old keys stay in use.
+// PollServiceKeys fetches the keys of the login service until ctx is done: at once, every minute, and for tokens with an unknown key. It
+// calls report with the result of each fetch. After an error the old keys stay in use.
 func (r *Keyring) PollServiceKeys(ctx context.Context, report func(error)) {
 	s := &r.service
 	client := &http.Client{Timeout: fetchTimeout, CheckRedirect: checkRedirect}
@@ -127,7 +127,7 @@ func checkRedirect(next *http.Request, before []*http.Request) error {
 	return nil
 }
 
-// fetchKeys fetches a JSON Web Key Set. It leaves out keys with a secret, because everybody can read them there.
+// fetchKeys fetches a JSON Web Key Set. It skips keys that include a secret, because the set is public.
 func fetchKeys(ctx context.Context, client *http.Client, url string) ([]*Key, error) {
 	request, err := http.NewRequestWithContext(ctx, http.MethodGet, url, nil)
 	if err != nil {

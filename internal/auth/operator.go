@@ -15,7 +15,7 @@ import (
 // sends messages to games, and backup only takes backups. An admin may do everything.
 var OperatorRoles = []string{"viewer", "operator", "admin", "backend", "backup"}
 
-// Operator is the holder of an admin token. Only the hash of the token is kept.
+// Operator is the holder of an admin token. Only the hash of the token is stored.
 type Operator struct {
 	Name string
 	Role string
@@ -84,7 +84,7 @@ func ParseOperators(text string) ([]Operator, error) {
 	return out, nil
 }
 
-// FindOperator returns the holder of a token. It compares hashes, so the time that it takes reveals nothing about a token.
+// FindOperator returns the holder of a token. It compares hashes, so its timing reveals nothing about a token.
 func FindOperator(all []Operator, token string) (Operator, bool) {
 	sum := sha256.Sum256([]byte(token))
 	for _, o := range all {

@@ -20,9 +20,10 @@ func (a *CA) Renew(old *x509.Certificate, validFor time.Duration) (Pair, error) 
 		KeyUsage: old.KeyUsage, ExtKeyUsage: old.ExtKeyUsage}, validFor)
 }
 
-// Extend signs the CA's own certificate again with a later end, and replaces it in file. The rest of the file stays.
+// Extend re-signs the CA's own certificate with a later expiry, and replaces it in file. The rest of the file is unchanged.
 //
-// The CA keeps its name and key. So both of its certificates vouch for all that it has signed, and nodes may get the file in any order.
+// The CA keeps its name and key. So both of its certificates validate everything that it has signed, and nodes may get the file in any
+// order.
 func (a *CA) Extend(file string, validFor time.Duration) error {
 	if err := a.cert.CheckSignatureFrom(a.cert); err != nil {
 		return fmt.Errorf("the CA in %s is signed by another one, which must renew it: %w", file, err)

@@ -36,7 +36,7 @@ type rootSet struct {
 }
 
 // LoadRoots reads a file with the certificates of CAs and their revocation lists, in PEM form. own is this node's certificate, or nil. If
-// it is set, Reload refuses a file whose CAs did not sign it: the other nodes would refuse this node too.
+// it is set, Reload rejects a file whose CAs did not sign it: the other nodes would reject this node too.
 func LoadRoots(file string, own *Certificate) (*Roots, error) {
 	r := &Roots{file: file}
 	err := r.Reload()
@@ -75,7 +75,7 @@ func (s *rootSet) verifyOwn(own *Certificate) error {
 	return cmp.Or(VerifyNodeChain(chain, s.pool), s.checkNotRevoked(chain))
 }
 
-// parseRoots reads the certificates and revocation lists of a file. It refuses a list that no CA of the file has signed.
+// parseRoots reads the certificates and revocation lists of a file. It rejects a list that no CA of the file has signed.
 func parseRoots(text []byte) (*rootSet, error) {
 	set := &rootSet{pool: x509.NewCertPool(), revoked: map[string]bool{}}
 	var lists []*x509.RevocationList
@@ -128,8 +128,8 @@ func (s *rootSet) checkNotRevoked(chain []*x509.Certificate) error {
 }
 
 // VerifyNodeChain checks that one of the CAs has signed a node's certificate and that it is valid now. chain also contains the intermediate
-// certificates. The certificate must be for servers and for clients, because a node is both. So a certificate of the player
-// port, which is only for servers, is refused, whatever names it contains.
+// certificates. The certificate must be for servers and for clients, because a node is both. So a certificate of the player port, which is
+// only for servers, is rejected, whatever names it contains.
 func VerifyNodeChain(chain []*x509.Certificate, roots *x509.CertPool) error {
 	intermediates := x509.NewCertPool()
 	for _, c := range chain[1:] {
@@ -147,7 +147,8 @@ func VerifyNodeChain(chain []*x509.Certificate, roots *x509.CertPool) error {
 // Pool returns the CAs in use.
 func (r *Roots) Pool() *x509.CertPool { return r.current.Load().pool }
 
-// NotAfter returns when the CA expires that has signed this node's certificate. If none has, or several, it is the last of them.
+// NotAfter returns the expiry of the CA that signed this node's certificate. If several CAs did, or none, it returns the latest expiry
+// among the candidates.
 func (r *Roots) NotAfter() time.Time {
 	cas := r.current.Load().cas
 	if r.own != nil {
@@ -162,7 +163,7 @@ func (r *Roots) NotAfter() time.Time {
 	return slices.MaxFunc(cas, func(a, b *x509.Certificate) int { return a.NotAfter.Compare(b.NotAfter) }).NotAfter
 }
 
-// Fingerprint returns a short hash of the CAs' keys and of what they have revoked. Their order in the file does not count.
+// Fingerprint returns a short hash of the CAs' keys and of what they have revoked. Their order in the file does not matter.
 func (r *Roots) Fingerprint() string {
 	set := r.current.Load()
 	parts := slices.Collect(maps.Keys(set.revoked))
@@ -172,7 +173,8 @@ func (r *Roots) Fingerprint() string {
 	return fingerprintOf(parts)
 }
 
-// fingerprintOf returns 8 hexadecimal digits for a set of texts. That is enough to show a mistake, and is no proof against an attacker.
+// fingerprintOf returns 8 hexadecimal digits for a set of texts. That is enough to reveal a misconfiguration, but is not secure against an
+// attacker.
 func fingerprintOf(parts []string) string {
 	slices.Sort(parts)
 	sum := sha256.Sum256(fmt.Appendf(nil, "%q", slices.Compact(parts)))
