@@ -61,10 +61,10 @@ func checkAddr(addr string, allowZeroPort bool) error {
 	return checkHost(host)
 }
 
-// Off is the value of AdvertisePlayers with which a node tells players no address.
+// Off is the value of AdvertisePlayers that stops a node from advertising an address to players.
 const Off = "off"
 
-// maxPlayersURL bounds the URL of AdvertisePlayers, in bytes. Gossip has 512 bytes for everything that it says about a node.
+// maxPlayersURL bounds the URL of AdvertisePlayers, in bytes. Gossip has 512 bytes for all of a node's metadata.
 const maxPlayersURL = 128
 
 // checkAdvertised checks the value of AdvertisePlayers.
@@ -100,9 +100,9 @@ func checkHost(host string) error {
 
 const maxName = 64
 
-// NodeName returns Node. If that is empty, it makes a name from the host's name. If the player port is not the usual one, the port is
-// added. So several nodes on one machine have different names, and a node keeps its name after a restart. With port 0 a random number is
-// added instead, so call it only once.
+// NodeName returns Node. If that is empty, it derives a name from the hostname. If the player port is not the default, the port is added.
+// So several nodes on one machine have different names, and a node keeps its name after a restart. With port 0 a random number is added
+// instead, so call it only once.
 func (c *Config) NodeName() string {
 	if c.Node != "" {
 		return c.Node

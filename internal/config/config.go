@@ -4,8 +4,8 @@
 //	fmt.Println(l.Listen, l.Origin("listen")) // the value, and where it came from
 //
 // The struct [Config] describes every setting once. Its tags give the flag, the environment variable, the YAML key, the default and the
-// help text. If a setting is given more than once, the strongest source wins: first the flag, then the environment, the YAML file, the
-// default. An unknown key is an error that suggests the nearest known one.
+// help text. If a setting is given more than once, the order of precedence is flag, environment, YAML file, default. An unknown key is an
+// error that suggests the nearest known one.
 //
 // The package opens no sockets and reads no keys. A Config is a plain value and may be copied. The package imports almost nothing of gamed,
 // so every package of gamed can use it.
@@ -80,7 +80,7 @@ type Config struct {
 	LogLevel         string        `key:"log-level" arg:"LEVEL" default:"info" doc:"debug, info, warn or error; SIGHUP reads it again"`
 	LogFormat        string        `key:"log-format" arg:"text|json" default:"text" doc:"form of the log on stderr"`
 
-	HasTokenCheck bool // no setting: the program checks players' tokens itself
+	HasTokenCheck bool // not a setting: the program verifies player tokens itself
 }
 
 // Default returns the default configuration. Node is empty; [Config.NodeName] chooses a name.

@@ -12,12 +12,12 @@ import (
 	"time"
 )
 
-// Field describes one setting. It is made from the tags of a field of Config.
+// Field describes one setting. It is created from the tags of a field of Config.
 type Field struct {
 	Key      string // flag --key and YAML key
 	Env      string // GAMED_KEY
 	EnvFile  string // GAMED_KEY_FILE for secrets, otherwise ""
-	Arg      string // placeholder in the help text; "" for switches
+	Arg      string // placeholder in the help text; "" for boolean flags
 	Default  string
 	Doc      string
 	List     bool // may be given more than once
@@ -63,8 +63,8 @@ func Lookup(key string) (Field, bool) {
 	return Field{}, false
 }
 
-// SharedSettings returns the settings that all nodes of a cluster should have alike, as text by key. The order of a list does not count.
-// Settings by which nodes refuse each other, such as the policy, are not among them.
+// SharedSettings returns the settings that should match on all nodes of a cluster, as text by key. The order of a list does not matter.
+// Settings whose mismatch makes nodes reject each other, such as the policy, are not among them.
 func (c *Config) SharedSettings() map[string]string {
 	settings := map[string]string{"tls-cert": "none"}
 	if c.HasTLS() { // each node may have a file and a certificate of its own

@@ -22,13 +22,13 @@ type Input struct {
 // Loaded is a configuration that remembers where each value came from.
 type Loaded struct {
 	Config
-	origin map[string]string // of the settings that were given
+	origin map[string]string // the source of each setting that was given
 }
 
 // Origin returns where the value of a setting came from: "default", "FILE:LINE", "env NAME" or "flag --KEY".
 func (l *Loaded) Origin(key string) string { return cmp.Or(l.origin[key], "default") }
 
-// Load reads all sources and checks the result. Its errors have the type *Error or are about a file that cannot be read.
+// Load reads all sources and validates the result. Its errors have the type *Error or are about a file that cannot be read.
 //
 // An unknown variable GAMED_X is an error if it looks like a misspelt setting. Example: if a node ignored GAMED_JION, it would start a
 // second cluster. Variables that a container platform derives from a service's name are always ignored.
@@ -53,7 +53,7 @@ func Load(in Input) (*Loaded, error) {
 		}
 	}
 
-	if l.Store == "bolt" { // its earlier name
+	if l.Store == "bolt" { // the store's former name
 		l.Store = "files"
 	}
 	if l.DataDir != "" && l.origin["store"] == "" {
@@ -144,7 +144,7 @@ func (l *Loaded) applyEnv(env []string) error {
 			continue
 		}
 		for _, name := range known {
-			// In a short name two letters make another word: GAMED_HOME is no misspelt GAMED_NODE.
+			// In a short name, two edits make a different word: GAMED_HOME is not a typo for GAMED_NODE.
 			if d := editDistance(k, name); d <= 1 || d == 2 && len(name) >= len("GAMED_")+7 {
 				return &Error{Reason: fmt.Sprintf("environment variable %s is not known: did you mean %s?", k, name)}
 			}

@@ -89,7 +89,7 @@ func (c *Config) HasTLS() bool { return c.TLSCert != "" || c.Domain != "" }
 // checkAuth checks the settings for players' tokens.
 func checkAuth(c *Config) error {
 	if c.Auth == "none" {
-		if c.Guests && c.HasTokenCheck { // anybody can forge the tokens of guests without a key
+		if c.Guests && c.HasTokenCheck { // without a key, anybody could forge guest tokens
 			return settingErrorf("guests", "needs a key in a program that checks tokens: add --auth jwt and --auth-key-file FILE")
 		}
 		for _, s := range []struct{ key, value string }{
@@ -131,7 +131,7 @@ func checkAuth(c *Config) error {
 	return nil
 }
 
-// HasAuthentication reports whether players must prove who they are.
+// HasAuthentication reports whether players must authenticate.
 func (c *Config) HasAuthentication() bool { return c.Auth != "none" || c.HasTokenCheck }
 
 // isWildcardDomain checks what follows the * of an origin. Without the dot, anybody could register a name that matches.

@@ -123,7 +123,7 @@ func checkEnums(c *Config) error {
 	return nil
 }
 
-// checkStore checks --store and --data-dir, which must fit together.
+// checkStore checks --store and --data-dir, which must be consistent.
 func checkStore(c *Config) error {
 	switch {
 	case c.Store == "mem" && c.DataDir != "":

@@ -2,9 +2,8 @@
 //
 //	text, err := textfile.Read("/etc/gamed/admin.tokens", 64<<10)
 //
-// Editors and shells on Windows put a byte order mark in front of the text, and PowerShell's ">" writes UTF-16. Neither can be seen
-// in an editor, so a parser that complains about the first character sends people the wrong way. Read returns plain UTF-8 for all of
-// them.
+// Editors and shells on Windows put a byte order mark in front of the text, and PowerShell's ">" writes UTF-16. Neither can be seen in an
+// editor, so a parser that complains about the first character misleads people. Read returns plain UTF-8 for all of them.
 package textfile
 
 import (
@@ -36,8 +35,8 @@ func Read(path string, limit int) ([]byte, error) {
 	return Decode(b), nil
 }
 
-// Replace makes a file that only its owner may read. It gets its name only when write has succeeded. So after a failure or a crash, the
-// file is either the old or the new one.
+// Replace atomically writes a file that only its owner may read. The file is renamed into place only after write succeeds, so a failure or
+// a crash leaves either the old or the new file.
 func Replace(path string, write func(*os.File) error) error {
 	f, err := os.CreateTemp(filepath.Dir(path), filepath.Base(path)+".incomplete-")
 	if err != nil {
