@@ -11,8 +11,7 @@ type backlogReporter interface{ UnsentBytes() int }
 // maxQuietBacklog is how many bytes may wait for a client before its player stops taking pushes from strangers.
 const maxQuietBacklog = 4 << 10
 
-// WatchBacklog handles AskBacklog. If the socket is behind, it tells the player's entity so, again and again until the client has caught
-// up.
+// WatchBacklog handles AskBacklog. If the socket is behind, it notifies the player's entity repeatedly until the client has caught up.
 func (g *Gateway) WatchBacklog(connID uint64) {
 	if sock := g.findSocket(connID); sock != nil && sock.isBacklogWatched.CompareAndSwap(false, true) {
 		g.reportBacklog(sock)

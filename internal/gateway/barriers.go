@@ -10,7 +10,7 @@ import (
 	"gamed/protocol"
 )
 
-// barrierDelay is the age from which an open call gets a barrier. Most calls have their reply sooner. Barriers can be lost, so it gets
+// barrierDelay is the age at which an open call gets a barrier. Most calls have their reply sooner. Barriers can be lost, so it gets
 // another one in each barrierInterval.
 const (
 	barrierDelay    = 200 * time.Millisecond
@@ -18,7 +18,7 @@ const (
 )
 
 // OldestOpenCalls returns, for each chosen topic, when the oldest call was received that may not have reached its handler. It sends
-// barriers behind such calls, so repeated use makes progress whatever the clients do. It leaves out players without an owner.
+// barriers behind such calls, so repeated use makes progress whatever the clients do. It skips players without an owner.
 func (g *Gateway) OldestOpenCalls(isChosen func(topic string) bool) map[string]time.Time {
 	oldest := map[string]time.Time{}
 	include := func(topic string, received time.Time) {

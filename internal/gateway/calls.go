@@ -12,30 +12,30 @@ import (
 	"gamed/protocol"
 )
 
-// openCalls has the open calls of one connection. The zero value has none.
+// openCalls tracks the open (in-flight) calls of one connection. The zero value is empty.
 type openCalls struct {
 	open         []openCall  // a subslice of buf.list
 	hasResent    bool        // an open call may have been sent twice
 	hasPostponed bool        // an open call may have a client that was told unavailable
 	hasUnsent    bool        // an open call may be unsent
 	hasAgedRetry bool        // the last read had a retry, which has kept the age of its first attempt
-	hasRejoined  bool        // the last read repeated a postponed call
+	hasRejoined  bool        // the last read retried a postponed call
 	buf          *callBuffer // nil if no call is open
 	bytes        int
-	closed       []closedCall // calls that were sent twice or have expired, oldest first. A further answer is not for the client
+	closed       []closedCall // calls that were sent twice or have expired, oldest first. A further reply is not for the client
 }
 
-// closedCall is a call that took long, and is not open any more. If its client was told unavailable, it sends the call again, which
-// keeps its age. Example: Ann answers a question in time, and her owner stands still until it has closed.
+// closedCall is a slow call that is no longer open. If its client got unavailable, it retries the call, and the retry inherits the call's
+// age. Example: Ann answers a question in time, but her owner stalls until the question has closed.
 type closedCall struct {
 	ref, hash          uint64 // hash of the frame, so that a different call with the same ref does not inherit the age
 	received           time.Time
-	topic              string    // of a call that has expired
+	topic              string    // set if the call has expired
 	retryExpectedUntil time.Time // until then it still counts as open for that topic
 }
 
-// ageForRetry returns 0 unless the call expired for want of an owner. A client can provoke any other rejection. It could then prepare an
-// early answer for each choice, and retry the right one later.
+// ageForRetry returns 0 unless the call expired because there was no owner. A client can provoke any other rejection. It could then prepare
+// an early answer for each choice, and retry the right one later.
 func (call *closedCall) ageForRetry(now time.Time) time.Duration {
 	if call.retryExpectedUntil.IsZero() {
 		return 0
@@ -56,28 +56,27 @@ type openCall struct {
 	phase          callPhase
 }
 
-// callPhase says who waits for an open call. No clock ends a call that was sent on: unavailable only tells the client "not yet". The call
-// keeps its place, and the client's repeat joins it.
+// callPhase says who waits for an open call. A forwarded call never expires: unavailable only means "not yet". The call keeps its place,
+// and the client's retry is merged with it.
 type callPhase uint8
 
 const (
-	awaited   callPhase = iota // it was sent on, and the client waits
-	unsent                     // the client waits, and there has been no way to the owner. So it may be given up
-	postponed                  // the client was told unavailable a moment ago, and is expected to send it again
-	abandoned                  // the client has not sent it again
+	awaited   callPhase = iota // the call was forwarded, and the client is waiting
+	unsent                     // the client is waiting, and the owner has been unreachable, so the call may be dropped
+	postponed                  // the client just got unavailable, and is expected to retry
+	abandoned                  // the client has not retried
 )
 
 func (call *openCall) isAwaited() bool { return call.phase <= unsent }
 
-// restartClock lets a call wait anew. It keeps its age.
+// restartClock restarts a call's timeout. The call keeps its age.
 func (call *openCall) restartClock(sinceEpoch time.Duration) {
 	call.inheritedAge += sinceEpoch - call.arrivedAt
 	call.arrivedAt = sinceEpoch
 	call.isOverdue = false
 }
 
-// callBuffer has the frames of a connection's open calls. When the last one is answered, the buffer goes to another connection. So quiet
-// connections hold none.
+// callBuffer holds the frames of a connection's open calls. After the last reply it returns to a pool, so idle connections hold none.
 type callBuffer struct {
 	epoch      time.Time
 	highestRef uint64 // no open call has a higher ref, so a new call needs no search
@@ -87,7 +86,7 @@ type callBuffer struct {
 
 var callBuffers = sync.Pool{New: func() any { return new(callBuffer) }}
 
-// maxPooled is the largest buffer of frames, in bytes, that another connection gets. It is also the most that answered frames may occupy
+// maxPooled is the largest buffer of frames, in bytes, that is returned to the pool. It is also the most that answered frames may occupy
 // among open ones.
 const maxPooled = 16 << 10
 
@@ -151,16 +150,16 @@ const (
 	maxOpenCalls   = 256
 	maxOpenBytes   = 256 << 10
 	noOwnerTimeout = 4 * time.Second  // without an owner, a client is told unavailable after this time
-	callTimeout    = 10 * time.Second // and with an owner that does not answer, after this time
-	retryWindow    = 2 * time.Second  // how long a call that has expired is expected again
-	resendAfter    = 3 * time.Second  // a call without an answer for so long is sent again, because it may have met a full queue
+	callTimeout    = 10 * time.Second // the same timeout for an owner that does not reply
+	retryWindow    = 2 * time.Second  // how long a retry of an expired call is expected
+	resendAfter    = 3 * time.Second  // a call without a reply is resent after this time, because a full queue may have dropped it
 )
 
-// admitCalls records the calls of a batch as open and refuses those over the bounds. It returns the frames that may be sent.
+// admitCalls records the calls of a batch as open and rejects those over the limits. It returns the frames that may be sent.
 func (c *openCalls) admitCalls(now time.Time, batch []byte, refuse func([]byte)) (admitted []byte) {
 	var refused []uint64
 	stored := -1
-	if len(c.closed) > 0 && now.Sub(c.closed[len(c.closed)-1].received) > 2*callTimeout { // by now no second answer can be on its way
+	if len(c.closed) > 0 && now.Sub(c.closed[len(c.closed)-1].received) > 2*callTimeout { // by now no second reply can be on its way
 		c.closed = nil
 	}
 
@@ -222,7 +221,7 @@ func (c *openCalls) isOpen(ref uint64) bool {
 	return ref <= c.buf.highestRef && slices.ContainsFunc(c.open, func(call openCall) bool { return call.ref == ref })
 }
 
-// joinPostponedCall reports whether a frame repeats an open call whose client was told unavailable. That call is awaited again then.
+// joinPostponedCall reports whether a frame retries an open call whose client was told unavailable. If so, the call becomes awaited again.
 func (c *openCalls) joinPostponedCall(sinceEpoch time.Duration, ref uint64, frame []byte) bool {
 	i := slices.IndexFunc(c.open, func(call openCall) bool { return call.ref == ref && !call.isAwaited() })
 	if i < 0 || !bytes.Equal(c.frameOf(&c.open[i]), frame) {
@@ -242,7 +241,7 @@ func (c *openCalls) resetAges(now time.Time) {
 	}
 }
 
-// markUnsent records that there is no way to the owner for the calls from an index on.
+// markUnsent records that there is no route to the owner for the calls from an index on.
 func (c *openCalls) markUnsent(from int) {
 	for i := from; i < len(c.open); i++ {
 		c.open[i].phase = unsent
@@ -250,7 +249,7 @@ func (c *openCalls) markUnsent(from int) {
 	}
 }
 
-// markAllSent records that all open calls have been sent on.
+// markAllSent records that all open calls have been forwarded.
 func (c *openCalls) markAllSent() {
 	for i := 0; c.hasUnsent && i < len(c.open); i++ {
 		if c.open[i].phase == unsent {
@@ -281,7 +280,7 @@ type callBatch struct {
 	received time.Time
 }
 
-// collectForResend returns a copy of all open calls, in order, to be sent once more.
+// collectForResend returns a copy of all open calls, in order, to be resent.
 func (c *openCalls) collectForResend() (all []callBatch) {
 	c.hasResent = len(c.open) > 0
 	for i := range c.open {
@@ -315,7 +314,7 @@ func appendToBatches(all []callBatch, frame []byte, received time.Time) []callBa
 	return all
 }
 
-// hasWaitedFor reports whether a client has waited for an answer for longer than d.
+// hasWaitedFor reports whether a client has waited for a reply for longer than d.
 func (c *openCalls) hasWaitedFor(now time.Time, d time.Duration) bool {
 	for i := range c.open {
 		if c.open[i].isAwaited() && c.ageOf(now, i) > d {
@@ -326,8 +325,8 @@ func (c *openCalls) hasWaitedFor(now time.Time, d time.Duration) bool {
 }
 
 // expireOldCalls calls onExpired for the calls whose client has waited for longer than maxAge, and drops the unsent ones among them. It
-// reports whether a call has had no answer for resendAfter, once for each wait. That includes a call that has followed its player to a new
-// owner, because it may have been lost on that way too.
+// reports whether a call has had no reply for resendAfter, once for each wait. That includes a call that has followed its player to a new
+// owner, because it may have been lost on that route too.
 func (c *openCalls) expireOldCalls(now time.Time, maxAge time.Duration, onExpired func(ref uint64)) (needsResend bool) {
 	for i := 0; i < len(c.open); i++ {
 		call := &c.open[i]
@@ -339,7 +338,7 @@ func (c *openCalls) expireOldCalls(now time.Time, maxAge time.Duration, onExpire
 		case call.phase == awaited && age > maxAge:
 			onExpired(call.ref)
 			call.phase = postponed
-			call.wasResent = true // so that a further answer is not for the client
+			call.wasResent = true // so that a further reply is not for the client
 			call.restartClock(now.Sub(c.buf.epoch))
 			c.hasPostponed = true
 		case call.phase == postponed && age > retryWindow:
@@ -374,7 +373,7 @@ func (c *openCalls) ageOf(now time.Time, index int) time.Duration {
 	return now.Sub(c.buf.epoch) - c.open[index].arrivedAt
 }
 
-// closeAnsweredCalls closes the calls that frames answer. It returns the frames that are for the client.
+// closeAnsweredCalls closes the calls whose replies are in frames. It returns the frames that are for the client.
 func (c *openCalls) closeAnsweredCalls(frames []byte) (forClient []byte) {
 	if len(c.open)+len(c.closed) == 0 {
 		return frames
@@ -413,8 +412,8 @@ func (c *openCalls) closeAnsweredCalls(frames []byte) (forClient []byte) {
 	return out
 }
 
-// isBusyReplyForResentCall reports whether a reply says busy to a call that was sent twice. The first one may be running in a slow handler,
-// so the client must not conclude that the call was turned away.
+// isBusyReplyForResentCall reports whether a reply is busy for a call that was sent twice. The first one may be running in a slow handler,
+// so the client must not conclude that the call was rejected.
 func (c *openCalls) isBusyReplyForResentCall(ref uint64, frame []byte) bool {
 	if i := slices.IndexFunc(c.open, func(call openCall) bool { return call.ref == ref && call.isAwaited() }); i < 0 ||
 		!c.open[i].wasResent {
@@ -424,7 +423,7 @@ func (c *openCalls) isBusyReplyForResentCall(ref uint64, frame []byte) bool {
 	return ok && r.Status == protocol.CodeBusy
 }
 
-// closeCall closes the call ref. It returns true if the client has an answer already.
+// closeCall closes the call ref. It returns true if the client has a reply already.
 func (c *openCalls) closeCall(ref uint64) (isDuplicateReply bool) {
 	i := slices.IndexFunc(c.open, func(call openCall) bool { return call.ref == ref })
 	if i < 0 {
@@ -446,7 +445,7 @@ func (c *openCalls) removeCall(i int) {
 	}
 
 	c.bytes -= int(c.open[i].size)
-	if i == 0 { // the usual case: answers come in order
+	if i == 0 { // the usual case: replies come in order
 		c.open = c.open[1:]
 	} else {
 		c.open = slices.Delete(c.open, i, i+1)
@@ -483,7 +482,7 @@ func (c *openCalls) indexOfClosed(ref uint64) int {
 	return slices.IndexFunc(c.closed, func(call closedCall) bool { return call.ref == ref })
 }
 
-// isIdle reports whether no call is open or expected again.
+// isIdle reports whether no call is open or expected to be retried.
 func (c *openCalls) isIdle(now time.Time) bool {
 	return len(c.open) == 0 && !slices.ContainsFunc(c.closed, func(call closedCall) bool { return now.Before(call.retryExpectedUntil) })
 }

@@ -1,8 +1,8 @@
 // Package gateway connects the players' sockets on this node with the players' entities, which may be on any node.
 //
-// It keeps every HELLO and call until it is answered (rule 5 of docs/how-it-works/architecture.md). When the table names another term, or
-// the link to the owner was replaced, it sends them again in their old order. The entity recognizes refs that it has executed, so the
-// client notices nothing but a pause.
+// It buffers every HELLO and call until the reply arrives (rule 5 of docs/how-it-works/architecture.md). When the owner's term changes in
+// the partition table, or the link to the owner is replaced, it resends them in their original order. The entity deduplicates calls by ref,
+// so the client notices only a pause.
 //
 //	g.Hello(conn, hello)   // a client has connected
 //	g.Frames(conn, calls)  // the calls go to the player's owner
@@ -47,9 +47,9 @@ type Conn interface {
 	Close()
 }
 
-// Gateway has the sockets of one node. Its methods do not block, and any goroutine may call them.
+// Gateway manages the sockets of one node. Its methods do not block and are safe for concurrent use.
 type Gateway struct {
-	// AfterWelcome, if not nil, is called when a connection has got its WELCOME. It must not block. Set it before the first Hello.
+	// AfterWelcome, if not nil, is called when a connection has received its WELCOME. It must not block. Set it before the first Hello.
 	AfterWelcome func(c Conn, w protocol.Welcome)
 
 	router      *shard.Router
@@ -64,7 +64,7 @@ type Gateway struct {
 	lastTable   *shard.Table // the newest table that had this node in it; used by TableChanged alone
 }
 
-// socket is one connection, and what it has sent that is not answered yet.
+// socket is one connection and its pending requests.
 type socket struct {
 	conn Conn
 	id   uint64
@@ -76,7 +76,7 @@ type socket struct {
 	partition       uint16
 	isBusy          bool // it is in Gateway.busy
 	hasEnded        bool
-	wasSentAway     bool          // by GoawayAll
+	wasSentAway     bool          // GoawayAll has disconnected it
 	isInterleaved   bool          // see Conn.Interleave
 	isInPlay        bool          // see Conn.SetInPlay
 	hello           *pendingHello // nil once HELLO has been answered
@@ -85,10 +85,10 @@ type socket struct {
 	sentRoute       route  // the route by which hello and calls were sent; zero: they have to be sent
 	refusals        []byte // to send before the next calls, see refuseCalls
 	own             playerPushStream
-	topicsWithState []string // the topics whose state the client has got
+	topicsWithState []string // the topics whose state the client has received
 }
 
-// pendingHello is a HELLO without an answer.
+// pendingHello is a HELLO without a reply.
 type pendingHello struct {
 	envelope.Envelope
 	receivedAt, resendAt time.Time
@@ -105,8 +105,8 @@ func New(router *shard.Router, clock *clock.Clock, links func(envelope.NodeID) u
 
 const (
 	helloTimeout     = 5 * time.Second       // how long HELLO waits for an owner
-	helloResendAfter = time.Second           // without an answer HELLO is sent again after this time, because it may have met a full queue
-	retryInterval    = 50 * time.Millisecond // pause between two attempts to tell an owner about a socket
+	helloResendAfter = time.Second           // HELLO is resent after this time without a reply, because a full queue may have dropped it
+	retryInterval    = 50 * time.Millisecond // delay between attempts to notify an owner about a socket
 )
 
 // lastReceivedAt returns when the client's last bytes came. A stall between reading the clock and asking the kernel would make that too
@@ -125,7 +125,7 @@ func (g *Gateway) clusterMillis(local time.Time) uint64 {
 	return uint64(max(g.clock.Of(local).UnixMilli(), 0))
 }
 
-// Hello begins a connection.
+// Hello registers a new connection and forwards its HELLO to the player's owner.
 func (g *Gateway) Hello(c Conn, h protocol.Hello) {
 	key := envelope.PlayerPrefix + c.Player()
 	now := time.Now()
@@ -162,16 +162,16 @@ func (g *Gateway) Hello(c Conn, h protocol.Hello) {
 	g.resendIfRouteChanged(sock)
 }
 
-// HasResumedWithin reports whether a client has come to resume its session within the last d.
+// HasResumedWithin reports whether a client has connected to resume its session within the last d.
 func (g *Gateway) HasResumedWithin(d time.Duration) bool {
 	at := time.Duration(g.resumedAt.Load())
 	return at != 0 && time.Since(g.createdAt)-at < d
 }
 
-// Bye reports that the player leaves for good.
+// Bye reports that the player is ending the session.
 func (g *Gateway) Bye(c Conn) { g.notifyOwnerOfSocketEnd(g.findSocket(c.ID()), envelope.FlagBye) }
 
-// Closed is the last call for a connection. It reports whether this node has sent the client away, with all its others.
+// Closed is the last call for a connection. It reports whether this node has disconnected the client together with all other clients.
 func (g *Gateway) Closed(c Conn) (wasSentAway bool) {
 	sock := g.findSocket(c.ID())
 	g.notifyOwnerOfSocketEnd(sock, 0)
@@ -182,7 +182,7 @@ func (g *Gateway) Closed(c Conn) (wasSentAway bool) {
 	return sock.wasSentAway || g.isLeaving.Load()
 }
 
-// MarkLeaving records that the node is about to send all clients away for good.
+// MarkLeaving records that the node is about to disconnect all clients and leave.
 func (g *Gateway) MarkLeaving() { g.isLeaving.Store(true) }
 
 // MarkStaying undoes MarkLeaving.
@@ -196,11 +196,11 @@ func (g *Gateway) notifyOwnerOfSocketEnd(sock *socket, flags envelope.Flags) {
 		return
 	}
 	sock.hasEnded = true
-	g.sendToOwner(sock, nil, time.Now()) // the last refusals
+	g.sendToOwner(sock, nil, time.Now()) // the last rejections
 	g.sendSocketEndedWithRetry(envelope.NewGone(sock.key, sock.id, flags), time.Now().Add(notifyTimeout))
 }
 
-// TableChanged sends what is not answered to the new owners. One goroutine calls it, after each new table.
+// TableChanged resends pending requests to the new owners. One goroutine calls it, after each new table.
 //
 // It also asks some owners to check this node's sockets. Example: an owner's table did not contain this node for a while, so the owner
 // believes that its sockets are gone. Only the owner knows whether these sockets still belong to their sessions.
@@ -222,7 +222,7 @@ func (g *Gateway) TableChanged() {
 	}
 }
 
-// Linked repairs what the old link to a node may have lost, when there is a new one.
+// Linked is called when the link to a node is replaced. It recovers the messages that the old link may have lost.
 func (g *Gateway) Linked(name string) {
 	g.Sweep(time.Now())
 	g.reportStreamOffsetsToOwners(func(owner envelope.NodeID) bool { return owner.Name == name })
@@ -246,7 +246,7 @@ func (g *Gateway) reportStreamOffsetsToOwners(matches func(owner envelope.NodeID
 // either.
 const notifyTimeout = time.Minute
 
-// sendSocketEndedWithRetry tells the player's owner that the socket has ended. It tries again until the owner can be reached.
+// sendSocketEndedWithRetry tells the player's owner that the socket has closed. It retries until the owner can be reached.
 func (g *Gateway) sendSocketEndedWithRetry(e envelope.Envelope, deadline time.Time) {
 	if err := g.router.Route(&e); err != nil && time.Now().Before(deadline) {
 		sched.AfterFunc(retryInterval, func() { g.sendSocketEndedWithRetry(e, deadline) })
@@ -297,7 +297,7 @@ func (g *Gateway) Write(e *envelope.Envelope) {
 		}
 	case e.Flags.Has(envelope.FlagClose):
 		sock.mu.Lock()
-		sock.hello = nil // this answers HELLO too: a client that was sent away must not take over the session again
+		sock.hello = nil // this also settles HELLO: a client that got GOAWAY must not take over the session again
 		sock.mu.Unlock()
 		if len(e.Payload) > 4 {
 			if f, ok := protocol.ParseGoaway(e.Payload[4:]); ok {
@@ -358,7 +358,7 @@ func (g *Gateway) redirect(sock *socket, alias, player string) {
 	}
 }
 
-// setInPlay tells the connection of a change. The caller holds the socket's mutex.
+// setInPlay notifies the connection of a change. The caller holds the socket's mutex.
 func (sock *socket) setInPlay(isInPlay bool) {
 	if isInPlay != sock.isInPlay {
 		sock.isInPlay = isInPlay
@@ -366,7 +366,7 @@ func (sock *socket) setInPlay(isInPlay bool) {
 	}
 }
 
-// sendRepliesTaggedWithTopic names the topic of each answer, so that it waits behind the pushes of this topic and of no other. It returns
+// sendRepliesTaggedWithTopic tags each reply with its topic, so that it waits behind the pushes of this topic and of no other. It returns
 // the frames that were sent. The caller holds the socket's mutex.
 func (sock *socket) sendRepliesTaggedWithTopic(frames []byte) (sent []byte) {
 	topics := map[uint64]string{}
@@ -407,8 +407,8 @@ func (g *Gateway) AcceptStateOnce(conn uint64, topic string) (isFirst bool) {
 	return true
 }
 
-// resendHelloIfStillOpen answers an owner that asks whether a socket is still open: it sends HELLO again. If the client has closed the
-// socket, it does not, even when the end has not been read yet. The client may have connected to another node.
+// resendHelloIfStillOpen replies to an owner that asks whether a socket is still open: it resends HELLO. If the client has closed the
+// socket, it does not, even when the EOF has not been read yet. The client may have connected to another node.
 func (g *Gateway) resendHelloIfStillOpen(sock *socket, ref uint64) {
 	if sock.conn.HungUp() {
 		return
@@ -418,8 +418,8 @@ func (g *Gateway) resendHelloIfStillOpen(sock *socket, ref uint64) {
 	g.sendPendingHello(sock, envelope.FlagConfirm, ref)
 }
 
-// reportStreamOffsetWithRetry asks the player's owner to check whether a socket still belongs to the session. It tries again until the
-// owner can be reached.
+// reportStreamOffsetWithRetry asks the player's owner to check whether a socket still belongs to the session. It retries until the owner
+// can be reached.
 func (g *Gateway) reportStreamOffsetWithRetry(sock *socket, deadline time.Time) {
 	sock.mu.Lock()
 	defer sock.mu.Unlock()
@@ -428,8 +428,8 @@ func (g *Gateway) reportStreamOffsetWithRetry(sock *socket, deadline time.Time) 
 	}
 }
 
-// reportStreamOffsetToOwner tells the player's owner how far the client has received the own stream. If the message is lost, the owner asks
-// again. The caller holds the socket's mutex.
+// reportStreamOffsetToOwner tells the player's owner how far the client has received the player's own stream. If the message is lost, the
+// owner asks again. The caller holds the socket's mutex.
 func (g *Gateway) reportStreamOffsetToOwner(sock *socket) error {
 	if !sock.own.isStarted || sock.hasEnded {
 		return nil

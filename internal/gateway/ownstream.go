@@ -2,9 +2,8 @@ package gateway
 
 import "gamed/protocol"
 
-// playerPushStream is how far a connection has received the player's own stream, the numbered pushes for this player alone. When the
-// player's owner changes, the old and the new owner may send the same push. playerPushStream lets it through once, and notices when one is
-// missing.
+// playerPushStream tracks how far a connection has received the player's own stream, the numbered pushes for this player alone. When the
+// player's owner changes, the old and the new owner may send the same push. playerPushStream deduplicates them and detects gaps.
 //
 // It belongs to a socket and is guarded by the socket's mutex. The zero value lets no push through.
 type playerPushStream struct {
@@ -20,8 +19,8 @@ func (o *playerPushStream) setStartOffsetOnce(offset uint64) {
 	}
 }
 
-// dropDuplicateAndEarlyPushes returns the frames that go to the client: everything except pushes of the own stream that are repeated or out
-// of order. hasGap is true if a push was left out because one before it is missing.
+// dropDuplicateAndEarlyPushes returns the frames that go to the client: everything except pushes of the player's own stream that are
+// duplicates or out of order. hasGap is true if a push was dropped because one before it is missing.
 func (o *playerPushStream) dropDuplicateAndEarlyPushes(frames []byte) (out []byte, hasGap bool) {
 	out = filterFrames(frames, func(body []byte) bool {
 		p, isPush := protocol.ParsePush(body)

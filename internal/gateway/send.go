@@ -11,14 +11,14 @@ import (
 	"gamed/protocol"
 )
 
-// route is a way to a player's entity. What is sent along one route arrives in order, and if something is lost, so is all that follows.
-// So a call never overtakes an earlier one, provided that all open calls are sent again whenever the route changes.
+// route is a path to a player's entity. Messages on one route arrive in order, and if one is lost, so are all later ones. So a call never
+// overtakes an earlier one, provided that all open calls are resent whenever the route changes.
 type route struct {
-	term uint64 // of the partition's owner; 0: there is no way
+	term uint64 // the term of the partition's owner; 0: no route
 	link uint64 // number of the mesh link to it
 }
 
-// resendIfRouteChanged sends everything again that is not answered, if the route has changed. The caller holds the socket's mutex.
+// resendIfRouteChanged resends all pending requests if the route has changed. The caller holds the socket's mutex.
 func (g *Gateway) resendIfRouteChanged(sock *socket) {
 	t := g.router.Table()
 	current := route{}
@@ -47,8 +47,7 @@ func (g *Gateway) resendIfRouteChanged(sock *socket) {
 	}
 }
 
-// sendPendingHello sends HELLO if it has not been answered. The owner recognizes one that it has seen before. The caller holds the socket's
-// mutex.
+// sendPendingHello sends HELLO if it has not been answered. The owner deduplicates it. The caller holds the socket's mutex.
 func (g *Gateway) sendPendingHello(sock *socket, flags envelope.Flags, ref uint64) {
 	if sock.hello == nil || sock.hasEnded {
 		return
@@ -62,7 +61,7 @@ func (g *Gateway) sendPendingHello(sock *socket, flags envelope.Flags, ref uint6
 	}
 }
 
-// Frames takes the frames of one read. It keeps the calls among them; casts are sent at most once.
+// Frames handles the frames of one read. It buffers the calls for resending; casts are sent at most once.
 func (g *Gateway) Frames(c Conn, frames []byte) {
 	sock := g.findSocket(c.ID())
 	now := time.Now()
@@ -80,7 +79,7 @@ func (g *Gateway) Frames(c Conn, frames []byte) {
 		sock.queueRefusalsForOwner(shard.Refusals(frames))
 		g.resendIfRouteChanged(sock)
 	case sock.calls.hasAgedRetry:
-		// The other open calls must not be sent again. In an overload they would be refused, and their retries would do the same.
+		// The other open calls must not be sent again. In an overload they would be rejected, and their retries would do the same.
 		for _, b := range sock.calls.splitByAge(now, frames, earlier) {
 			g.sendToOwner(sock, b.frames, b.received)
 		}
@@ -129,14 +128,14 @@ func (g *Gateway) sendToOwner(sock *socket, frames []byte, received time.Time) {
 	}
 
 	sock.queueRefusalsForOwner(shard.Refusals(frames))
-	if errors.Is(err, actor.ErrFull) { // the owner is this node; another owner would send the refusals itself
+	if errors.Is(err, actor.ErrFull) { // the owner is this node; another owner would send the rejections itself
 		sock.sendRefusalsToClient(sock.calls.closeAnsweredCalls(shard.RefuseFrames(nil, frames, err)))
 	} else {
 		sock.sentRoute = route{}
 	}
 }
 
-// Sweep sends again what could not be sent, and gives up what has waited for too long. Call it about ten times a second.
+// Sweep retries failed sends and expires requests that have timed out. Call it about ten times a second.
 func (g *Gateway) Sweep(now time.Time) {
 	for _, sock := range g.busy.list() {
 		g.resendOrExpireOpenCalls(sock, now)
@@ -177,8 +176,8 @@ func (g *Gateway) resendOrExpireOpenCalls(sock *socket, now time.Time) {
 	}
 }
 
-// refuseCalls tells the client that its calls were not executed. The player's entity must know that too, because the client may use their
-// refs again. It gets the refusals with the next calls. The caller holds the socket's mutex.
+// refuseCalls tells the client that its calls were not executed. The player's entity must know that too, because the client may reuse their
+// refs. It gets the rejections with the next calls. The caller holds the socket's mutex.
 func (sock *socket) refuseCalls(frames []byte, cause error) {
 	sock.queueRefusalsForOwner(shard.Refusals(frames))
 	sock.sendRefusalsToClient(shard.RefuseFrames(nil, frames, cause))
@@ -189,16 +188,16 @@ func (sock *socket) sendRefusalsToClient(refusals []byte) {
 	sock.queueRefusalsForOwner(refusals)
 }
 
-// queueRefusalsForOwner keeps refusals until the next calls go to the player's entity. The caller holds the socket's mutex.
+// queueRefusalsForOwner buffers rejections until the next calls go to the player's entity. The caller holds the socket's mutex.
 func (sock *socket) queueRefusalsForOwner(replies []byte) {
 	if len(sock.refusals)+len(replies) <= maxRefusalBytes {
 		sock.refusals = append(sock.refusals, replies...)
 	}
 }
 
-// maxRefusalBytes bounds the refusals that are kept for one connection, in bytes. That is enough for more refs than a session remembers as
-// open.
+// maxRefusalBytes bounds the rejections that are kept for one connection, in bytes. That is enough for more refs than a session remembers
+// as open.
 const maxRefusalBytes = 32 << 10
 
-// envelopes recycles envelopes: each read needs one. It can be used again as soon as it has been sent, because the receiver copies it.
+// envelopes recycles envelopes: each read needs one. It can be reused as soon as it has been sent, because the receiver copies it.
 var envelopes = sync.Pool{New: func() any { return new(envelope.Envelope) }}

@@ -2,7 +2,7 @@ package gateway
 
 import "gamed/protocol"
 
-// SendAwayForGood closes the connections that match with a GOAWAY after which their clients must not come back.
+// SendAwayForGood closes the matching connections with a GOAWAY that tells their clients not to reconnect.
 func (g *Gateway) SendAwayForGood(code protocol.Code, reason string, matches func(Conn) bool) {
 	for sock := range g.allSockets {
 		if matches(sock.conn) {

@@ -11,7 +11,7 @@ import (
 	"gamed/protocol"
 )
 
-// socketMap contains some of the connections. There are several, so that goroutines rarely wait for the same lock.
+// socketMap is one shard of the connections. Sharding reduces lock contention.
 type socketMap struct {
 	mu    sync.RWMutex // guards conns
 	conns map[uint64]*socket
@@ -56,7 +56,7 @@ func (m *socketMap) list() []*socket {
 	return slices.Collect(sched.Values(m.conns))
 }
 
-// socketsWithOpenCalls are the connections with open calls. Only these are checked regularly: of 100,000 players, most are silent at any
+// socketsWithOpenCalls are the connections with open calls. Only these are checked regularly: of 100,000 players, most are idle at any
 // moment.
 type socketsWithOpenCalls struct {
 	mu  sync.Mutex // guards all; locked after a socket's mutex, never before it
@@ -107,8 +107,8 @@ func (g *Gateway) Conn(id uint64) Conn {
 	return nil
 }
 
-// SendAll sends frames that are not urgent to every client, until ctx ends. Unlike the other methods it blocks: it writes for a fifth
-// of the time, so that a node which is taking over players has time for them. giveWay is called in each pause, and may extend it.
+// SendAll sends frames that are not urgent to every client, until ctx is done. Unlike the other methods it blocks: it writes for a fifth of
+// the time, so that a node which is taking over players has time for them. giveWay is called in each pause, and may extend it.
 func (g *Gateway) SendAll(ctx context.Context, frames []byte, giveWay func()) {
 	sent := 0
 	began := time.Now()
@@ -125,7 +125,7 @@ func (g *Gateway) SendAll(ctx context.Context, frames []byte, giveWay func()) {
 	}
 }
 
-// GoawayAll closes all connections with GOAWAY. The clients come back after minRetryMS, spread over another 1.5 s.
+// GoawayAll closes all connections with GOAWAY. The clients reconnect after minRetryMS, plus up to 1.5 s of jitter.
 func (g *Gateway) GoawayAll(code protocol.Code, reason string, minRetryMS int64) {
 	for sock := range g.allSockets {
 		sock.mu.Lock()
@@ -134,7 +134,7 @@ func (g *Gateway) GoawayAll(code protocol.Code, reason string, minRetryMS int64)
 
 		sock.conn.Goaway(code, reason, minRetryMS+sched.Rand().Int64N(1500))
 		sock.mu.Lock()
-		// the client sends them again
+		// The client retries its pending requests.
 		sock.hello = nil
 		sock.calls = openCalls{}
 		sock.mu.Unlock()

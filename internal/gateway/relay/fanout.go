@@ -11,8 +11,8 @@ import (
 )
 
 const (
-	socketsPerWriter = 256 // a further core is worth waking for so many sockets: two milliseconds of work or so
-	socketsPerYield  = 32  // sockets that a goroutine writes to before it lets others run. An answer waits for one chunk at each of its hops
+	socketsPerWriter = 256 // waking another core pays off for this many sockets: about 2 ms of work
+	socketsPerYield  = 32  // sockets that a goroutine writes to before it yields. A reply waits for one chunk at each of its hops
 )
 
 // flushBatch sends a batch to every member. All get the same bytes, except those who must not get some push.

@@ -11,11 +11,11 @@ import (
 	"gamed/protocol"
 )
 
-// A client that joins learns from the answer to join where the stream stands. A client that missed too much learns it from the push
-// "state". Both come from the player's owner, while the stream comes directly from the room and may be faster. Therefore the relay holds
-// the stream back until the answer or the state has passed. Clients need not sort the two.
+// A client that joins learns from the reply to join the stream's offset. A client that missed too much learns it from the push "state".
+// Both come from the player's owner, while the stream comes directly from the room and may be faster. Therefore the relay holds the stream
+// back until the reply or the state has passed. Clients need not reorder the two.
 
-// heldPushes has the pushes of a stream that is held back for one client.
+// heldPushes buffers the pushes of a stream that is held back for one client.
 type heldPushes struct {
 	topic  string
 	frames []byte
@@ -23,7 +23,7 @@ type heldPushes struct {
 }
 
 const (
-	// after this time the answer was probably lost with a node. The client will ask again, and the stream continues
+	// After this timeout the reply was probably lost in a node failure. The client will retry, and the stream resumes.
 	holdTimeout  = 3 * time.Second
 	maxHeldBytes = 192 << 10 // bytes of one stream, for one client: the first 150 ms of a large view, and less than a socket's queue
 )
@@ -31,7 +31,7 @@ const (
 // String identifies a subscriber whose stream is held back.
 func (sub *subscriber) String() string { return fmt.Sprint(sub.held.topic, " ", sub.conn) }
 
-// sendOrHold sends frames to the member's socket, or keeps them while the stream is held back.
+// sendOrHold sends frames to the member's socket, or buffers them while the stream is held back.
 func (sub *subscriber) sendOrHold(frames []byte, marks []envelope.Mark) {
 	h := sub.held
 	switch {
@@ -44,7 +44,7 @@ func (sub *subscriber) sendOrHold(frames []byte, marks []envelope.Mark) {
 	}
 }
 
-// holdPushesUntilJoinReply begins to hold a stream back if the room says so. If the answer has already passed, the stream continues behind
+// holdPushesUntilJoinReply begins to hold a stream back if the room says so. If the reply has already passed, the stream continues behind
 // it at once.
 func (r *relayWorker) holdPushesUntilJoinReply(sub *subscriber, e *envelope.Envelope) {
 	offset, wasReleased := r.earlyReleases[e.Conn][e.Topic]
@@ -67,8 +67,8 @@ func (r *relayWorker) holdPushesUntilJoinReply(sub *subscriber, e *envelope.Enve
 	}
 }
 
-// releaseHoldOrRememberOffset ends the holding back of a stream: the client knows everything up to offset. If the Attach has not come yet,
-// it remembers the offset.
+// releaseHoldOrRememberOffset releases a held stream: the client knows everything up to offset. If the Attach has not arrived yet, it
+// remembers the offset.
 func (r *relayWorker) releaseHoldOrRememberOffset(conn uint64, topic string, offset uint64) {
 	i := slices.IndexFunc(r.conns[conn], func(s subscription) bool { return s.topic == topic })
 	if i < 0 {
@@ -101,8 +101,8 @@ func (r *relayWorker) releaseHeldPushes(sub *subscriber, afterOffset uint64) {
 	}
 }
 
-// releaseOverdueHeldPushes continues the streams that were held back for holdTimeout. A client that waited for a topic's state has to
-// resume to get it.
+// releaseOverdueHeldPushes releases the streams that were held back for holdTimeout. A client that waited for a topic's state has to resume
+// to get it.
 func (r *relayWorker) releaseOverdueHeldPushes() {
 	if len(r.holds) == 0 {
 		return

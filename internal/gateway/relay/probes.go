@@ -10,13 +10,13 @@ import (
 	"gamed/internal/envelope"
 )
 
-// pendingProbe is a probe with its answer, as far as the node has made it.
+// pendingProbe is a probe with its partial reply.
 type pendingProbe struct {
 	*stoppage.Probe
 	answer *stoppage.Probed
 }
 
-// endedSockets are the sockets of one topic's members that have ended lately. They stay when the room has heard of them, for its next
+// endedSockets are the recently closed sockets of one topic's members. They are retained after the room has been notified, for its next
 // owner.
 type endedSockets struct {
 	list       []endedSocket // oldest first
@@ -37,7 +37,7 @@ const (
 	maxEndedSockets = 1 << 20
 )
 
-// AnswerProbe completes the answer to a probe and sends it, when the relay has written the room's pushes up to the probe's offset.
+// AnswerProbe completes the reply to a probe and sends it, when the relay has written the room's pushes up to the probe's offset.
 func (rs *Relays) AnswerProbe(probe *stoppage.Probe, answer *stoppage.Probed) {
 	hash := xxhash.Sum64String(probe.Topic)
 	_ = rs.mailboxes[hash%uint64(len(rs.mailboxes))].PutAlways(relayItem{probe: &pendingProbe{probe, answer}}) // fails only after Close

@@ -1,10 +1,10 @@
-// Package relay writes the pushes of rooms to the sockets of this node. A room sends each push once to each node with members' sockets:
+// Package relay fans out the pushes of rooms to the sockets of this node. A room sends each push once to each node with members' sockets:
 //
 //	Attach  the socket gets the room's stream from here on, after a replay of what it missed
 //	Push    the relay writes the push to each member's socket
 //	Detach  the socket gets no more
 //
-// Pushes are numbered. A relay that misses one asks the room for it.
+// Pushes are numbered. A relay that misses one asks the room to resend it.
 package relay
 
 import (
@@ -33,7 +33,7 @@ type Router interface {
 }
 
 // Sink is a member's connection. Push sends frames; those in marks may be dropped or replaced when the client does not read. Push must not
-// block, and must not keep frames or marks.
+// block, and must not retain frames or marks.
 type Sink interface {
 	Push(frames []byte, marks []envelope.Mark)
 	Goaway(code protocol.Code, reason string, retryMS int64)
@@ -42,7 +42,7 @@ type Sink interface {
 // Relays send the rooms' streams to the sockets of this node. They have their own goroutines, so that a room with many members does not
 // delay the players of a worker. A topic always belongs to the same goroutine, which keeps its pushes in order.
 type Relays struct {
-	// MailboxBytes is the memory for the pushes that wait; 0: no limit. Set it before the first Handle.
+	// MailboxBytes limits the memory for queued pushes; 0: no limit. Set it before the first Handle.
 	MailboxBytes int
 
 	lookup    func(conn uint64) Sink // returns nil if the connection has ended
@@ -61,12 +61,12 @@ type relayItem struct {
 	env          envelope.Envelope
 	closedConn   uint64                  // not 0: the connection that ended
 	wasSentAway  bool                    // with closedConn, see stoppage.EndedSocket
-	probe        *pendingProbe           // not nil: it is to be answered
+	probe        *pendingProbe           // not nil: a probe to reply to
 	releasedConn uint64                  // not 0: the connection for which the stream of env.Topic continues after env.Offset
 	resendFilter func(topic string) bool // not nil: selects the topics whose rooms are asked for missing pushes
 }
 
-// New starts n relay goroutines. Close ends them. countLost counts the messages that could not be queued or sent.
+// New starts n relay goroutines. Close stops them. countLost counts the messages that could not be queued or sent.
 func New(n int, lookup func(conn uint64) Sink, router Router, countLost func()) *Relays {
 	rs := &Relays{lookup: lookup, router: router, countLost: countLost, cores: runtime.GOMAXPROCS(0), gaps: map[string]bool{}}
 	for range max(n, 1) {
@@ -81,7 +81,7 @@ func New(n int, lookup func(conn uint64) Sink, router Router, countLost func()) 
 	return rs
 }
 
-// Close ends the relays.
+// Close stops the relays.
 func (rs *Relays) Close() {
 	for _, b := range rs.mailboxes {
 		b.Close()
@@ -111,7 +111,7 @@ func (rs *Relays) Handle(e *envelope.Envelope) {
 	}
 }
 
-// ReleaseStream continues the stream of a topic for a connection that was held back. The client knows the topic's state up to offset.
+// ReleaseStream resumes a topic's stream that was held back for a connection. The client knows the topic's state up to offset.
 func (rs *Relays) ReleaseStream(conn uint64, topic string, offset uint64) {
 	box := rs.mailboxes[xxhash.Sum64String(topic)%uint64(len(rs.mailboxes))]
 	it := relayItem{releasedConn: conn}
@@ -144,7 +144,7 @@ func (r *relayWorker) notifyRoomOfLostTargetedPushes(topic string) {
 	}
 }
 
-// sendToRoom sends a request to a room. The relay repeats it until the answer has come.
+// sendToRoom sends a request to a room. The relay retries until the reply arrives.
 func (rs *Relays) sendToRoom(topic string, m envelope.Message) {
 	if err := rs.router.Route(envelope.Pack(envelope.RoomKey(topic), m)); err != nil {
 		rs.countLost()
@@ -161,7 +161,7 @@ func (rs *Relays) Linked(matches func(topic string) bool) {
 	}
 }
 
-// RemoveConn removes a connection that ended. For wasSentAway see stoppage.EndedSocket.
+// RemoveConn removes a closed connection. For wasSentAway see stoppage.EndedSocket.
 func (rs *Relays) RemoveConn(conn uint64, wasSentAway bool) {
 	for _, b := range rs.mailboxes {
 		_ = b.PutAlways(relayItem{closedConn: conn, wasSentAway: wasSentAway}) // if the mailbox is closed, there is nothing to forget

@@ -11,7 +11,7 @@ import (
 
 // A room sends a roll call, the list of its members' sockets, when it and its relays may disagree on who is a member.
 
-// absentMember is a socket that is a member's according to the room, and that the relay does not have.
+// absentMember is a member's socket that the room lists but the relay does not have.
 type absentMember struct {
 	topic, name string
 	conn        uint64
@@ -52,7 +52,7 @@ func (r *relayWorker) reconcileMembers(source stream.Source, page *stream.RollCa
 	r.attachRequestedAt = time.Time{}
 }
 
-// requestAttachOfMissingMembers asks the rooms for absent members until they are attached, or the room says that they are no members.
+// requestAttachOfMissingMembers asks the rooms for absent members until they are attached, or the room says that they are not members.
 func (r *relayWorker) requestAttachOfMissingMembers() {
 	if len(r.absent) == 0 || time.Since(r.attachRequestedAt) < requestInterval {
 		return

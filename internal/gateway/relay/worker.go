@@ -20,8 +20,8 @@ type relayWorker struct {
 	conns           map[uint64][]subscription    // by connection. A map for each would take 300 bytes
 	detachedOffsets map[uint64]map[string]uint64 // by connection and topic: the offset that the connection had when it was detached
 	holds           map[*subscriber]bool         // members whose stream is held back, see heldPushes
-	earlyReleases   map[uint64]map[string]uint64 // by connection and topic: the offset in an answer that passed before the Attach came
-	behind          map[*topicRelay]bool         // topics that miss pushes
+	earlyReleases   map[uint64]map[string]uint64 // by connection and topic: the offset in a reply that passed before the Attach came
+	behind          map[*topicRelay]bool         // topics that are missing pushes
 	absent          map[absentMember]bool
 	endedByTopic    map[string]*endedSockets // of the topics whose rooms probe this node
 	endedSweptAt    time.Time
@@ -31,7 +31,7 @@ type relayWorker struct {
 	attachRequestedAt time.Time        // when the rooms were last asked for absent members
 }
 
-// topicRelay has one topic's members on this node.
+// topicRelay holds one topic's members on this node.
 type topicRelay struct {
 	topic             string
 	deliveredOffset   uint64 // the offset up to which the relay has all pushes
@@ -39,7 +39,7 @@ type topicRelay struct {
 	term              uint64 // the term of the room's newest owner. Messages of an older owner are ignored
 	resendRequestedAt time.Time
 	members           map[string]*subscriber // by player
-	// the same, roughly as they came. So their sockets lie in memory, and writing in this order is faster
+	// The same members, roughly in order of arrival. That matches their sockets' layout in memory, so writing in this order is faster.
 	order []*subscriber
 }
 
@@ -52,7 +52,7 @@ type subscriber struct {
 	sink            Sink
 	hasUpTo         uint64      // the client has the pushes up to this offset
 	held            *heldPushes // nil: the stream is not held back
-	startsWithState bool        // the stream begins with the topic's state, not with the answer to join or a replay
+	startsWithState bool        // the stream begins with the topic's state, not with the reply to join or a replay
 }
 
 func (r *relayWorker) run(box *actor.Mailbox[relayItem]) {
@@ -69,7 +69,7 @@ func (r *relayWorker) run(box *actor.Mailbox[relayItem]) {
 		for i := 0; i < len(batch); {
 			i += r.handleNextItems(batch[i:])
 		}
-		for rl := range sched.Range(r.behind) { // asked again and again, because a request or its answer may be lost
+		for rl := range sched.Range(r.behind) { // keep retrying, because a request or its reply may be lost
 			r.requestResendFromRoom(rl)
 		}
 
@@ -86,7 +86,7 @@ func (r *relayWorker) run(box *actor.Mailbox[relayItem]) {
 // late costs another write to every socket, and writing to so many takes 50 ms or more.
 const (
 	largeRoomMembers = 4096                  // members on this node
-	coalesceDelay    = 10 * time.Millisecond // without a push: the burst is over
+	coalesceDelay    = 10 * time.Millisecond // a burst is over after this time without a push
 	maxCoalesceWaits = 4                     // so a push waits for less time than a second write would take
 )
 
@@ -165,8 +165,8 @@ func (r *relayWorker) handleNextItems(items []relayItem) (handled int) {
 	return n
 }
 
-// checkAndUpdateTerm records the term of a message, and reports whether it comes from an old owner of the room. The old owner may be paused
-// and not know it. Its messages can be ignored: the new owner has announced the stream's position and the members.
+// checkAndUpdateTerm records the term of a message, and reports whether it comes from a stale owner of the room. The old owner may be
+// paused and not know it. Its messages can be ignored: the new owner has announced the stream's position and the members.
 func (r *relayWorker) checkAndUpdateTerm(e *envelope.Envelope) (isStale bool) {
 	rl := r.topics[e.Topic]
 	if rl == nil {
@@ -229,8 +229,8 @@ func (r *relayWorker) attachMember(e *envelope.Envelope) {
 	r.requestMissingUpTo(rl, e.Offset)
 }
 
-// disconnectAllAfterStreamReset closes the connections that know the stream which was there before. The room's owner and all copies were
-// lost, so the room's stream began again.
+// disconnectAllAfterStreamReset closes the connections that know the previous stream. The room's owner and all copies were lost, so the
+// room's stream restarted.
 func (rl *topicRelay) disconnectAllAfterStreamReset() {
 	for _, sub := range sched.Range(rl.members) {
 		sub.sink.Goaway(protocol.CodeUnavailable, rl.topic+" began anew: resume to be told so", 0)
@@ -251,7 +251,7 @@ func (r *relayWorker) offsetAlreadySent(rl *topicRelay, member string, attach *e
 }
 
 // framesAfter returns the frames after an offset, of frames of one stream. Pushes without an offset stay if they follow the last push that
-// is cut off. The room may have sent them after its answer to join.
+// is cut off. The room may have sent them after its reply to join.
 func framesAfter(frames []byte, offset uint64) []byte {
 	for frame, rest := envelope.CutFrame(frames); offset > 0 && frame != nil; frame, rest = envelope.CutFrame(rest) {
 		f, ok := protocol.ParsePush(frame[protocol.LengthSize:])
@@ -446,7 +446,7 @@ func (batch *pushBatch) framesForMember(topic, member string, afterOffset uint64
 }
 
 // skipGapAndDisconnectMembers continues the stream at upTo, although this node has lost pushes before it. It closes the connections that
-// miss these pushes: their clients resume, and learn that they missed something.
+// are missing these pushes: their clients resume, and learn that they missed something.
 func (r *relayWorker) skipGapAndDisconnectMembers(rl *topicRelay, upTo uint64) {
 	if upTo <= rl.deliveredOffset {
 		return
@@ -460,7 +460,7 @@ func (r *relayWorker) skipGapAndDisconnectMembers(rl *topicRelay, upTo uint64) {
 	}
 }
 
-// requestInterval is the time between two requests of a relay to the room about missing pushes. A relay asks until it has them.
+// requestInterval is the retry interval of a relay's requests for missing pushes. A relay retries until it has them.
 const requestInterval = 100 * time.Millisecond
 
 func (r *relayWorker) requestResendFromRoom(rl *topicRelay) {
