@@ -16,12 +16,12 @@ import (
 const (
 	acceptPauseMin     = 5 * time.Millisecond
 	acceptPauseMax     = time.Second
-	acceptBurstDivisor = 100 // AcceptRate is a number per second; at most a hundredth of it may come at the same moment
-	acceptsPerYield    = 8   // after so many connections in a row, other goroutines get their turn
+	acceptBurstDivisor = 100 // AcceptRate is per second; the burst is a hundredth of it
+	acceptsPerYield    = 8   // acceptLoop yields after this many connections in a row
 )
 
-// acceptLoop takes new connections until the port is closed. When it fails, for example because no file descriptor is free, it waits up to
-// a second and tries again.
+// acceptLoop accepts connections until the port is closed. After an error, such as running out of file descriptors, it retries with a
+// backoff of up to a second.
 func (s *Server) acceptLoop(ctx context.Context) error {
 	var yielder fairYielder
 	pause := time.Duration(0)
@@ -65,9 +65,9 @@ func (s *Server) waitForPollLoopCatchUp(roundRobinIndex uint64) {
 	}
 }
 
-// fairYielder lets a goroutine yield often, and still get its share of a busy node. Others run for 10 ms at a time. A loop that yielded to
-// them after each 32 sockets would read a crowd's answers seconds late, and clients without a PONG would take the node for dead. So after a
-// long yield it makes none for several times as long, and the runtime preempts it like the others.
+// fairYielder lets a goroutine yield often, and still get its share of a busy node. Other goroutines run for 10 ms at a time. A loop that
+// yielded to them after every 32 sockets would read a crowd's answers seconds late, and clients without a PONG would consider the node
+// dead. So after a long yield it stops yielding for several times as long, and the runtime preempts it like the others.
 type fairYielder struct{ skipUntil time.Duration } // it does not yield before this time since started
 
 var processStart = time.Now()
@@ -95,7 +95,7 @@ func (s *Server) admitSocket(a acceptedSocket) {
 		return
 	}
 
-	// a load balancer's address says nothing: the limiter counts the client's address, which comes in the PROXY header
+	// Do not limit a load balancer's address. The limiter counts the client's address, which arrives in the PROXY header.
 	isProxied := s.isProxyAddr(a.remote.Addr())
 	if !isProxied {
 		if reason, ok := s.connLimiter.tryAddConn(a.remote.Addr(), s.clock.now()); !ok {
@@ -155,7 +155,7 @@ func (s *Server) startConn(a acceptedSocket, isProxied bool) error {
 	return nil
 }
 
-// removeFromPreHelloList removes c from the list of connections that have not said HELLO: it has now, or it has ended.
+// removeFromPreHelloList removes c from the list of connections that have not sent HELLO, after its HELLO or when it closes.
 func (s *Server) removeFromPreHelloList(c *Conn) {
 	s.mu.Lock()
 	if s.preHello.contains(c) {
@@ -180,8 +180,8 @@ func (s *Server) refuseSocket(a acceptedSocket, reason refusalReason) {
 	a.close()
 }
 
-// countAndLogRefusal counts and logs a connection that a limit has turned away. The client only sees a closed socket, so the log must name
-// the setting.
+// countAndLogRefusal counts and logs a connection that a limit has rejected. The client only sees a closed socket, so the log must name the
+// setting.
 func (s *Server) countAndLogRefusal(from netip.Addr, reason refusalReason) {
 	s.countRefusalAndSaveAdvice(reason, refusalAdvice[reason])
 	limits := [numRefusalReasons]int{refuseFull: s.opt.MaxConns, refuseAddr: s.opt.PerAddrConns, refuseAddrRate: s.opt.PerAddrRate,
@@ -190,7 +190,7 @@ func (s *Server) countAndLogRefusal(from netip.Addr, reason refusalReason) {
 		"reason", reason.String(), "limit", limits[reason], "addr", from.String())
 }
 
-// lastRefusal is what Limits reports of a refusal, and until when on the clock.
+// lastRefusal holds a recent rejection for Limits to report, and its expiry time.
 type lastRefusal struct {
 	advice string
 	until  int64

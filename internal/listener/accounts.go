@@ -11,8 +11,8 @@ import (
 	"gamed/protocol"
 )
 
-// Accounts executes what players do to their own accounts. Both methods verify the tokens, are idempotent, and block until the change is
-// durable. Only the text of a [*Rejection] reaches the client.
+// Accounts handles players' requests to link or erase their own accounts. Both methods verify the tokens, are idempotent, and block until
+// the change is durable. Only the text of a [*Rejection] reaches the client.
 type Accounts interface {
 	LinkGuest(ctx context.Context, guestToken, accountToken string) (player string, err error)
 	EraseSelf(ctx context.Context, token string) (player string, err error)
@@ -49,10 +49,10 @@ const (
 	linkPath  = "/account/link"
 	erasePath = "/account/erase"
 
-	accountTimeout = 5 * time.Second // after it the client gets unavailable, and repeats its request
+	accountTimeout = 5 * time.Second // after this timeout the client gets unavailable and retries
 )
 
-// serveAccountRequest answers linkPath and erasePath.
+// serveAccountRequest handles linkPath and erasePath.
 func (s *Server) serveAccountRequest(w http.ResponseWriter, r *http.Request) {
 	if r.Method == http.MethodOptions {
 		servePreflight(w, r, "POST, OPTIONS")
@@ -95,7 +95,7 @@ func (s *Server) runAccountRequest(r *http.Request) (player string, err error) {
 	return s.opt.Accounts.EraseSelf(ctx, in.Token)
 }
 
-// VerifyToken checks a token as a login does. Unlike Options.Authenticate it waits for an undecided token, until ctx ends.
+// VerifyToken checks a token as a login does. Unlike Options.Authenticate it waits for an undecided token, until ctx is done.
 func (s *Server) VerifyToken(ctx context.Context, token string) (Identity, protocol.Code, error) {
 	switch {
 	case token == "":

@@ -19,7 +19,7 @@ type addrLimiter struct {
 	sweptAt int64
 }
 
-// addrUsage is what the limiter knows of one address.
+// addrUsage is the limiter's state for one address.
 type addrUsage struct {
 	conns  int
 	bucket limit.Bucket
@@ -52,7 +52,7 @@ func (l *addrLimiter) tryAddConn(a netip.Addr, now int64) (reason refusalReason,
 	return 0, true
 }
 
-// allowRequest counts an event that opens no connection against the rate. Loopback is limited too.
+// allowRequest applies the rate limit to an event that opens no connection. Loopback is limited too.
 func (l *addrLimiter) allowRequest(a netip.Addr, now int64) bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -68,7 +68,7 @@ func (l *addrLimiter) hasRoomForIdleConn(a netip.Addr) bool {
 	return usage == nil || usage.conns <= l.maxConns/2
 }
 
-// getOrCreateUsage returns the entry of an address, and makes it if there is none. l.mu is held.
+// getOrCreateUsage returns the entry of an address, and creates it if needed. l.mu is held.
 func (l *addrLimiter) getOrCreateUsage(a netip.Addr, now int64) *addrUsage {
 	l.evictIdle(now)
 	a = limit.AddrKey(a)
@@ -106,7 +106,7 @@ func (l *addrLimiter) busiestAddr() (addr string, conns int64) {
 	return addr, conns
 }
 
-// evictIdle removes addresses that have no open connection and a full allowance. It does so at most once a second. l.mu is held.
+// evictIdle removes addresses that have no open connection and a full token bucket. It does so at most once a second. l.mu is held.
 func (l *addrLimiter) evictIdle(now int64) {
 	if now-l.sweptAt < ratePause {
 		return

@@ -12,7 +12,7 @@ import (
 //
 // A marked push is an entry of its own, so that it can be removed again. Everything else is joined into entries of about chunkSize bytes.
 type sendBacklog struct {
-	// bytes without a topic. They leave first, because an answer to join among them must precede the topic's pushes
+	// bytes without a topic. They leave first, because a reply to join among them must precede the topic's pushes
 	common    topicQueue
 	topics    []*topicQueue // one for each topic, in the order of their turns; only after Conn.Interleave
 	size      int           // number of bytes, plus markCost for each marked entry
@@ -39,7 +39,7 @@ type queueEntry struct {
 	class         part.Class
 }
 
-// latestID identifies the pushes of which only the newest waits.
+// latestID identifies pushes that replace each other: only the newest stays queued.
 type latestID struct{ topic, key string }
 
 const (
@@ -128,8 +128,8 @@ func (q *sendBacklog) linkAtTail(tq *topicQueue, entry *queueEntry) {
 	q.size += entry.accountedBytes()
 }
 
-// removeEntry removes an entry and joins its neighbours if possible. dueBytes is its size if it was waiting when the current deadline was
-// set, otherwise 0.
+// removeEntry removes an entry and joins its neighbours if possible. bytesUnderDeadline is its size if it was waiting when the current
+// deadline was set, otherwise 0.
 func (q *sendBacklog) removeEntry(entry *queueEntry) (bytesUnderDeadline int) {
 	tq := entry.queue
 	tq.size -= entry.accountedBytes()
@@ -201,8 +201,8 @@ func (q *sendBacklog) discardQueuesOverOneChunk() {
 	}
 }
 
-// popChunk moves about chunkSize bytes from the front of the next topic queue to dst, or one longer entry. dueOverhead is the sum of
-// markCost for the marked entries among them that were waiting when the current deadline was set.
+// popChunk moves about chunkSize bytes from the front of the next topic queue to dst, or one longer entry. overheadUnderDeadline is the sum
+// of markCost for the marked entries among them that were waiting when the current deadline was set.
 func (q *sendBacklog) popChunk(dst []byte) (chunk []byte, overheadUnderDeadline int) {
 	tq := q.rotateToNextQueue()
 	for entry := tq.head; entry != nil && (len(dst) == 0 || len(dst)+len(entry.bytes) <= chunkSize); entry = tq.head {

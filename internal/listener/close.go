@@ -11,7 +11,7 @@ import (
 
 const (
 	retryNever = -1
-	retrySoon  = 1000 // in milliseconds; a random part of up to the same length is added, so that clients do not all come back at once
+	retrySoon  = 1000 // in milliseconds; jitter of up to the same length is added, so that clients do not all reconnect at once
 )
 
 // closeInfo says why and how a connection ends.
@@ -31,7 +31,7 @@ func (c *Conn) requestClose(e closeInfo) {
 	c.mu.Unlock()
 }
 
-// requestCloseLocked makes the reader end the connection. If the connection is ending already, the first reason stays. c.mu is held.
+// requestCloseLocked makes the reader close the connection. If the connection is ending already, the first reason stays. c.mu is held.
 func (c *Conn) requestCloseLocked(e closeInfo) {
 	if !c.isClosing() {
 		c.markClosing(e)
@@ -80,11 +80,11 @@ func (c *Conn) buildGoaway(e closeInfo) protocol.Goaway {
 	return protocol.Goaway{Code: e.code, Reason: e.text, RetryMS: e.retryMS, Addrs: c.sampleOtherNodeAddrs()}
 }
 
-// maxAddrs is how many other nodes a client is told.
+// maxAddrs is the maximum number of node addresses sent to a client.
 const maxAddrs = 8
 
 // sampleOtherNodeAddrs returns the addresses of other nodes in the form in which this client connects. In a large cluster each client gets
-// another sample, in the same order, so that the players of a node that dies spread over all others.
+// a different sample, in the same order, so that the players of a node that dies spread over all others.
 func (c *Conn) sampleOtherNodeAddrs() []string {
 	all := c.srv.opt.Addrs()
 	n := min(len(all), maxAddrs)
@@ -109,12 +109,12 @@ func (c *Conn) writeFinalFrame(frame []byte) {
 	}
 }
 
-// closeWithGoaway ends the connection because the client broke a rule that this package checks.
+// closeWithGoaway closes the connection because the client broke a rule that this package checks.
 func (c *Conn) closeWithGoaway(code protocol.Code, text string) {
 	c.requestClose(newGoawayClose(code, text))
 }
 
-// newGoawayClose returns a closeInfo with a GOAWAY. A client that may come back is told when.
+// newGoawayClose returns a closeInfo with a GOAWAY. It includes a retry delay if the client may reconnect.
 func newGoawayClose(code protocol.Code, text string) closeInfo {
 	e := closeInfo{reason: reasonOf(code), code: code, text: text, retryMS: retryNever}
 	if code.Class() == protocol.ClassRetry {

@@ -11,11 +11,11 @@ import (
 	"gamed/protocol"
 )
 
-// dialect is the language that a client speaks. The first byte of the connection decides it.
+// dialect is the encoding that a client uses. The first byte of the connection determines it.
 type dialect uint8
 
 const (
-	dialectNone      dialect = iota // nothing has come yet
+	dialectNone      dialect = iota // nothing has been received yet
 	dialectBinary                   // length and msgpack
 	dialectJSON                     // JSON, one frame per line
 	dialectWords                    // commands that people type
@@ -24,7 +24,7 @@ const (
 	dialectWebBinary                // WebSocket, binary messages
 )
 
-// phase is how far a connection has come. It only increases, except that each further HTTP request begins at phaseHello again.
+// phase is a connection's position in its life cycle. It only increases, except that each further HTTP request begins at phaseHello again.
 type phase uint32
 
 const (
@@ -33,7 +33,7 @@ const (
 	phaseLive                  // WELCOME has been sent
 	phaseHTTP                  // instead of the two above: the HTTP server has a request that starts no WebSocket
 	phaseHTTPIdle              // the request has been answered; the header of the next one is not complete yet
-	phaseClosing               // the connection ends: input is ignored, and no output is accepted
+	phaseClosing               // the connection is closing: input is ignored, and no output is accepted
 	phaseClosed                // the socket is closed
 )
 
@@ -55,20 +55,20 @@ type Conn struct {
 	// The fields down to partial belong to the reader, the goroutine that reads this connection.
 	stage         closeStage
 	dialect       dialect    // does not change after Handler.Hello
-	hasHello      bool       // HELLO has come; the handler has it, unless the login is deferred
-	gotBye        bool       // the client said BYE: reading has stopped, but earlier calls have no answer yet
+	hasHello      bool       // HELLO has arrived; the handler has it, unless the login is deferred
+	gotBye        bool       // the client said BYE: reading has stopped, but earlier calls have no reply yet
 	isByeReported bool       // the handler knows of BYE and will close the connection
 	proxy         proxyState // whether the connection came through a load balancer; does not change after its first bytes were read
-	wastedFrames  uint16     // how many wasted frames the last read had: dropped, refused, or free of charge; see maxWastedFrames
+	wastedFrames  uint16     // how many wasted frames the last read had: dropped, rejected, or free of charge; see maxWastedFrames
 	pollState
 	attachment any    // nil, a *pendingLogin or an *httpExchange
-	partial    []byte // the beginning of a frame whose rest has not come yet
+	partial    []byte // the start of an incomplete frame
 
 	lastFrameAt atomic.Int64 // when the last complete frame came
 	acceptedAt  int64        // never changes
 
 	limiter            frameLimiter
-	inheritedRateUsage atomic.Int64 // allowance that the player's earlier connections used; the reader adds it to limiter
+	inheritedRateUsage atomic.Int64 // rate limit usage of the player's earlier connections; the reader adds it to limiter
 
 	pingedFor uint32      // used by the clock alone: the low half of lastFrameAt at the time of the last PING
 	remote    compactAddr // does not change after the first bytes were read
@@ -78,7 +78,7 @@ type Conn struct {
 
 	// Written by the reader, read by the clock.
 	partialSince   atomic.Int64 // when the first bytes of the frame in partial came; 0: partial is empty
-	readerWakeupAt atomic.Int64 // until when the reader waits, for the client at the end or before it reads on; 0: it does not wait
+	readerWakeupAt atomic.Int64 // when the reader's wait expires (for a closing client, or a read pause); 0: it is not waiting
 
 	links [numListKinds]links // for each list that the connection is in; guarded by the owner of that list
 
@@ -89,7 +89,7 @@ type Conn struct {
 	words     *textCommandSession // nil in other dialects
 	web       *webSocket          // nil unless this is a WebSocket; written by the reader with mu held
 	sendQueue *sendQueue          // nil when nothing waits
-	closeInfo *closeInfo          // nil until the connection ends
+	closeInfo *closeInfo          // nil until the connection closes
 }
 
 // compactAddr is a netip.AddrPort without a zone. It needs only 18 bytes.
@@ -116,7 +116,7 @@ func (c *Conn) Role() string {
 	return c.token.Role
 }
 
-// Token returns what the client's token says, or nil without authentication. The caller must not change it.
+// Token returns the claims of the client's token, or nil without authentication. The caller must not change it.
 func (c *Conn) Token() *Identity { return c.token }
 
 // Identity returns what the player's entity needs to know about the login.
@@ -147,22 +147,22 @@ func (c *Conn) RemoteAddr() netip.AddrPort {
 // Age returns the time since the connection was accepted.
 func (c *Conn) Age() time.Duration { return time.Duration(c.srv.clock.now() - c.acceptedAt) }
 
-// backlogFactor says how much may wait for WELCOME, or in all topic queues together, as a multiple of SendQueueBytes. When a client
+// backlogFactor limits the bytes queued before WELCOME, or in all topic queues together, as a multiple of SendQueueBytes. When a client
 // resumes, all its topics replay what it missed. If that did not fit, every new attempt to resume would fail too.
 const backlogFactor = 3
 
-// Send sends complete binary frames. It copies what it cannot write at once, so the caller may reuse frames. Frames sent before WELCOME
-// wait and follow it. If more than SendQueueBytes wait for the client, the connection is closed (slow_consumer). If the connection has
-// ended, the frames are dropped.
+// Send sends complete binary frames. It copies what it cannot write at once, so the caller may reuse frames. Frames sent before WELCOME are
+// queued and sent after it. If more than SendQueueBytes are queued for the client, the connection is closed (slow_consumer). If the
+// connection has ended, the frames are dropped.
 func (c *Conn) Send(frames []byte) { c.Push(frames, nil) }
 
-// Push is Send for frames of which some are marked. marks must be in the order of the frames. Marks matter only while bytes wait for the
+// Push is Send for frames that may have marks. marks must be in the order of the frames. Marks matter only while bytes are queued for the
 // client:
-//   - part.ClassLatest: a newer push of the same topic and key replaces the one that waits. It goes to the end of the queue.
-//   - part.ClassDroppable: these pushes are dropped when more than half of SendQueueBytes would wait.
+//   - part.ClassLatest: a newer push of the same topic and key replaces the queued one. It goes to the end of the queue.
+//   - part.ClassDroppable: these pushes are dropped when more than half of SendQueueBytes would be queued.
 //
-// Bytes that are already on their way cannot be replaced or dropped. These are the rest of an earlier Send or Push, and up to 8 KiB
-// after it. A mark of part.ClassKept only names the topic of an answer, see Interleave.
+// Bytes that are already being written cannot be replaced or dropped. These are the rest of an earlier Send or Push, and up to 8 KiB after
+// it. A mark of part.ClassKept only names the topic of a reply, see Interleave.
 func (c *Conn) Push(frames []byte, marks []envelope.Mark) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -201,7 +201,7 @@ func (c *Conn) Interleave() {
 	}
 }
 
-// IsBlocked reports whether bytes wait for the client.
+// IsBlocked reports whether bytes are queued for the client.
 func (c *Conn) IsBlocked() bool { return c.blocked.Load() }
 
 // Welcome sends the WELCOME frame, with the addresses of other nodes, and then everything that waited for it. Only the first call has an
@@ -230,8 +230,8 @@ func (c *Conn) Welcome(frame []byte) {
 	c.srv.clock.scheduleCheck(c, c.lastFrameAt.Load()+min(int64(c.srv.opt.Heartbeat), int64(c.srv.opt.FrameTimeout)))
 }
 
-// HungUp reports whether the client has closed the connection, even if earlier input of the client has not been read yet. A client in
-// word mode may close only its sending side and still wait for answers; it has not hung up.
+// HungUp reports whether the client has closed the connection, even if earlier input of the client has not been read yet. A client in word
+// mode may close only its sending side and still wait for replies; it has not hung up.
 func (c *Conn) HungUp() bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -253,12 +253,12 @@ func (c *Conn) Silence() time.Duration {
 	return c.transport.queryTCPState().silence
 }
 
-// Goaway ends the connection. The send queue and then a GOAWAY are written, for at most WriteTimeout. The client gets a moment to read
-// them, then the socket closes. retryMS is after how many milliseconds the client may come back, -1 for never. Only the first call that
-// ends the connection counts.
+// Goaway closes the connection. The send queue and then a GOAWAY are written, for at most WriteTimeout. The client gets a moment to read
+// them, then the socket closes. retryMS is the delay in milliseconds before the client may reconnect, or -1 for never. Only the first call
+// that closes the connection counts.
 func (c *Conn) Goaway(code protocol.Code, reason string, retryMS int64) {
 	c.requestClose(closeInfo{reason: reasonOf(code), code: code, text: reason, retryMS: retryMS})
 }
 
-// Close ends the connection without a GOAWAY. The send queue is still written, for at most WriteTimeout.
+// Close closes the connection without a GOAWAY. The send queue is still written, for at most WriteTimeout.
 func (c *Conn) Close() { c.requestClose(closeInfo{reason: ReasonClosed}) }

@@ -14,7 +14,7 @@ const (
 // links connect a connection with its neighbours in one list.
 type links struct{ prev, next *Conn }
 
-// connList is a linked list of connections, first in, first out. Its owner locks it.
+// connList is a FIFO linked list of connections. Its owner must synchronize access.
 type connList struct {
 	kind       listKind
 	head, tail *Conn

@@ -20,15 +20,16 @@ import (
 
 const (
 	deflateMin = 1 << 10 // shorter messages, in bytes, are sent as they are: compressing costs more than it saves
-	// A hostile message grows a thousandfold, so the size of a read does not bound a connection's turn. The turn ends with the message that
-	// brings it to so many inflated bytes, and the rest of the read is postponed. A read is no longer either, so that little has to be kept.
+	// A malicious message can inflate a thousandfold, so the read size does not bound a connection's turn. The turn ends with the message
+	// that reaches this many inflated bytes, and the rest of the read is postponed. Reads have the same limit, so little input has to be
+	// buffered.
 	inflatedBytesPerTurn = 4 << 10
-	minInflatedBytes     = 128 // what a shorter message counts: to begin one takes as long
+	minInflatedBytes     = 128 // the minimum charge for a message, which covers the inflater's setup cost
 )
 
-// inflation is what a WebSocket knows about the compressed input of its client. The reader alone uses it.
+// inflation is a WebSocket's decompression state. Only the reader uses it.
 type inflation struct {
-	bytesInTurn int    // inflated in the turn that runs, or in the last one
+	bytesInTurn int    // bytes inflated in the current or most recent turn
 	postponed   []byte // input that has been read, and waits for the next turn
 	behindSince int64  // since when each read has left postponed input, on the server's clock; 0: the last one has not
 }
@@ -37,8 +38,8 @@ func (c *Conn) allowsCompression() bool { return c.web != nil && c.web.allowsCom
 
 func (c *Conn) hasPostponedInput() bool { return c.web != nil && len(c.web.inflation.postponed) > 0 }
 
-// postponeInput keeps input for the next turn. A client that stays behind is disconnected: what it has put into the kernel's buffer in a
-// moment would be the work of an hour.
+// postponeInput buffers input for the next turn. A client that stays behind is disconnected: in a moment it can fill the kernel's buffer
+// with an hour's work.
 func (c *Conn) postponeInput(in *readState, input []byte) {
 	state := &c.web.inflation
 	state.behindSince = cmp.Or(state.behindSince, in.now)
@@ -49,7 +50,7 @@ func (c *Conn) postponeInput(in *readState, input []byte) {
 	state.postponed = append(state.postponed, input...)
 }
 
-// handlePostponedInput goes on where the last turn has stopped. After an error, nothing more is read.
+// handlePostponedInput resumes where the last turn stopped. After an error, nothing more is read.
 func (c *Conn) handlePostponedInput() error {
 	input := c.web.inflation.postponed
 	c.web.inflation.postponed = nil

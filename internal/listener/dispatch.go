@@ -46,8 +46,8 @@ func (c *Conn) dispatchFrameByKind(in *readState, body []byte) (isCallForHandler
 	return false
 }
 
-// chargeRateLimit counts a frame against the client's rate and reports whether it may pass. A call over the rate gets an answer. Other
-// frames over the rate are dropped and counted.
+// chargeRateLimit applies the client's rate limit to a frame and reports whether it is allowed. A call over the limit gets an error reply.
+// Other frames over the limit are dropped and counted.
 func (c *Conn) chargeRateLimit(in *readState, kind protocol.Kind, ref uint64) (isAllowed bool) {
 	c.chargeInheritedRateUsage(in.now)
 	ok, wait, sustained := c.limiter.tryTake(in.now, c.srv.rate)
@@ -79,11 +79,11 @@ func (c *Conn) chargeRateLimit(in *readState, kind protocol.Kind, ref uint64) (i
 	return false
 }
 
-// maxRefusedBytes bounds the refusals that are kept, in bytes. That is enough for more than the 256 refs that a session remembers as open.
+// maxRefusedBytes bounds the buffered rejections, in bytes. That is enough for more than the 256 refs that a session remembers as open.
 const maxRefusedBytes = 16 << 10
 
-// notifyHandlerOfRateLimitedCalls tells the handler which calls were refused because of the rate. It does so only together with the next
-// calls that pass, or at the end. So a flood of calls costs the handler nothing.
+// notifyHandlerOfRateLimitedCalls tells the handler which calls were rejected by the rate limiter. It does so only together with the next
+// calls that pass, or when the connection closes. So a flood of calls costs the handler nothing.
 func (c *Conn) notifyHandlerOfRateLimitedCalls() {
 	if o := c.limiter.overrun; o != nil && len(o.refusedReplies) > 0 {
 		batch := o.refusedReplies

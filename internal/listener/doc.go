@@ -1,4 +1,4 @@
-// Package listener is the player port: it accepts players' connections, checks everything that clients send, and writes the answers. No
+// Package listener implements the player port: it accepts players' connections, validates all client input, and writes the replies. No
 // other package touches a player's socket. The usual sequence of calls:
 //
 //	o := listener.DefaultOptions()
@@ -11,21 +11,22 @@
 //
 // # Promises
 //
-// Input: the [Handler] gets the frames of one connection in the order in which they were sent, from one goroutine at a time. Each frame
-// is complete and checked (protocol.CheckFrame). All complete frames of one read come as one batch.
+// Input: the [Handler] gets the frames of one connection in the order in which they were sent, from one goroutine at a time. Each frame is
+// complete and validated (protocol.CheckFrame). All complete frames of one read arrive as one batch.
 //
-// Output: frames leave in the order of the Send calls. Frames that are sent before WELCOME wait and follow it. [Conn.Send] never blocks.
-// It writes what the kernel takes and puts the rest into the connection's send queue. The send queue is bounded in bytes and time; a client
-// that exceeds a bound is closed (slow_consumer). Only marked pushes ([Conn.Push]) may be dropped from the send queue, or replaced by a
-// newer push. After [Conn.Interleave] only the frames of one topic keep their order.
+// Output: frames are written in the order of the Send calls. Frames that are sent before WELCOME are queued and sent after it. [Conn.Send]
+// never blocks. It writes what the kernel accepts and puts the rest into the connection's send queue. The send queue is bounded in bytes
+// and time; a client that exceeds a bound is closed (slow_consumer). Only marked pushes ([Conn.Push]) may be dropped from the send queue,
+// or replaced by a newer push. After [Conn.Interleave] only the frames of one topic keep their order.
 //
 // A slow or hostile client hurts only itself. Every length is checked before memory is allocated for it. Every phase has a deadline: the
-// whole HELLO, one frame, silence, blocked writes. Every count has a limit. A connection ends once, with a [Reason]. If the client can
-// still read, it gets GOAWAY first, and a moment to read it before the socket closes.
+// whole HELLO, one frame, idle time, blocked writes. Every count has a limit. A connection closes exactly once, with a [Reason]. If the
+// client can still read, it gets GOAWAY first, and a moment to read it before the socket closes.
 //
 // # Goroutines
 //
-// One goroutine accepts. One is the clock: it keeps the time for all connections and checks their deadlines, which are in a timer wheel.
+// One goroutine accepts connections. One is the clock: it keeps the time for all connections and checks their deadlines, which are in a
+// timer wheel.
 //
 // Every connection has one reader, the goroutine that runs [Conn.serveOnce]. On Linux (amd64, arm64) the reader is a poll loop that serves
 // thousands of connections. On other systems each connection has its own goroutine, and a second one while the socket is blocked. A TLS
@@ -41,6 +42,6 @@
 // # Files
 //
 // [Conn] handles bytes; the sockets are behind the transport interface. The dialects (binary, JSON, words, WebSocket) differ only in how
-// bytes become binary frames and back: input.go, words.go, websocket.go. lifecycle.go is the life of a connection as its reader runs it. It
-// is the same for both transports, and all tests run with both.
+// bytes become binary frames and back: input.go, words.go, websocket.go. lifecycle.go implements a connection's life cycle, which its
+// reader drives. It is the same for both transports, and all tests run with both.
 package listener

@@ -7,24 +7,24 @@ import (
 )
 
 const (
-	ratePause     = int64(time.Second)      // a client without a refusal for this long is not over the rate any more
+	ratePause     = int64(time.Second)      // a client without a rejection for this long is not over the rate any more
 	rateSustained = int64(10 * time.Second) // a client that is over the rate for this long is disconnected
 )
 
-// frameLimiter limits a client's frames, and detects a client that stays over its rate. The zero value has a full bucket.
+// frameLimiter rate-limits a client's frames, and detects a client that stays over the limit. The zero value has a full bucket.
 type frameLimiter struct {
 	bucket  limit.Bucket
-	overrun *overrun // nil until the first refusal
+	overrun *overrun // nil until the first rejection
 }
 
-// overrun is the state of a client that has been over its rate.
+// overrun is the state of a client that has exceeded its rate limit.
 type overrun struct {
 	since, last    int64
-	refusedReplies []byte // REPLY frames of refused calls that the handler does not know yet, see [Conn.notifyHandlerOfRateLimitedCalls]
+	refusedReplies []byte // REPLY frames of rejected calls that the handler does not know yet, see [Conn.notifyHandlerOfRateLimitedCalls]
 }
 
-// tryTake asks for one frame. If it is refused, retryAfter is the time until the next frame may pass, in nanoseconds and above 0.
-// isSustained means that the client has been over its rate for ten seconds.
+// tryTake takes a token for one frame. If it is rejected, retryAfter is the time until the next frame may pass, in nanoseconds and above 0.
+// isSustained means that the client has been over its rate limit for ten seconds.
 func (l *frameLimiter) tryTake(now int64, rate limit.Rate) (ok bool, retryAfter int64, isSustained bool) {
 	if l.bucket.Take(now, rate) {
 		return true, 0, false

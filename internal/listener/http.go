@@ -14,18 +14,18 @@ import (
 	"gamed/internal/wait"
 )
 
-// This file serves HTTP requests that do not start a WebSocket. The socket stays with its reader, so all bounds of the port hold for it.
-// net/http sees a connection in memory, which carries one request. The socket may carry more, one after the other. Between them it has no
+// This file serves HTTP requests that do not start a WebSocket. The socket stays with its reader, so all limits of the port apply to it.
+// net/http sees an in-memory connection, which carries one request. The socket may carry more, one after the other. Between them it has no
 // goroutine and no buffer, and the listener reads each header itself.
 
 const (
-	maxExchanges    = 512              // requests in progress; one more ends the oldest one of the address that has most
+	maxExchanges    = 512              // concurrent requests; one more evicts the oldest request of the address that has the most
 	maxBody         = 64 << 10         // longest body of a request, in bytes
-	exchangeTimeout = 30 * time.Second // from the end of a request's header to the end of its answer
-	maxKeepAliveAge = 30 * time.Second // a connection of this age is closed after its next answer
+	exchangeTimeout = 30 * time.Second // from the end of a request's header to the end of its response
+	maxKeepAliveAge = 30 * time.Second // a connection of this age is closed after its next response
 )
 
-// The requests in progress may hold one exchangeShare-th of the node's memory. One holds up to exchangeBytes.
+// Concurrent requests may use 1/exchangeShare of the node's memory. Each uses up to exchangeBytes.
 const (
 	exchangeShare = 16
 	exchangeBytes = 128 << 10
@@ -37,7 +37,7 @@ func (s *Server) exchangeLimit() int {
 	return min(max(s.opt.Memory.Share(exchangeShare)/exchangeBytes, minExchanges), maxExchanges)
 }
 
-// httpExchange is one HTTP request and its answer. It is the net.Conn of net/http.
+// httpExchange is one HTTP request and its response. It is the net.Conn of net/http.
 type httpExchange struct {
 	net.Conn            // reads what pumpInputToPipe writes to pipeWriter; it provides the read deadlines
 	pipeWriter net.Conn // the other end of the pipe
@@ -48,7 +48,7 @@ type httpExchange struct {
 	ended      chan struct{} // closed when the connection ends, or goes on to the next request
 
 	keepsAlive  bool        // the request has no body, and another one may follow it
-	isAnswered  atomic.Bool // with keepsAlive: the answer has been written, and the connection stays open
+	isAnswered  atomic.Bool // with keepsAlive: the response has been written, and the connection stays open
 	nextRequest []byte      // with keepsAlive: the input since the request; used by the reader alone
 
 	mu            sync.Mutex // guards the fields below
@@ -117,7 +117,7 @@ func (e *httpExchange) markAnswered() {
 	e.conn.wakeReader()
 }
 
-// hasAnsweredHTTPRequest reports whether the connection's request has its answer, and another one may follow.
+// hasAnsweredHTTPRequest reports whether the connection's request has its response, and another one may follow.
 func (c *Conn) hasAnsweredHTTPRequest() bool {
 	e, ok := c.attachment.(*httpExchange)
 	return ok && e.isAnswered.Load()
@@ -166,7 +166,7 @@ func (e *httpExchange) bufferInput(b []byte) {
 	case len(b) == 0:
 	case !e.keepsAlive:
 		e.queueForPipe(b)
-	case len(e.nextRequest)+len(b) > maxRequest: // browsers wait for the answer before they send the next request
+	case len(e.nextRequest)+len(b) > maxRequest: // browsers wait for the response before they send the next request
 		e.conn.abort(ReasonHTTP)
 	default:
 		e.nextRequest = append(e.nextRequest, b...)
@@ -211,7 +211,7 @@ func (e *httpExchange) releaseResources() {
 	e.slot.Release()
 }
 
-// Write sends a piece of the response. It waits while the client does not read, so a long answer needs little memory.
+// Write sends a piece of the response. It waits while the client does not read, so a long response needs little memory.
 func (e *httpExchange) Write(b []byte) (n int, err error) {
 	for piece := range slices.Chunk(b, chunkSize) {
 		drained, ok := e.conn.writeHTTPChunk(piece)
@@ -247,7 +247,7 @@ func (c *Conn) writeHTTPChunk(b []byte) (drained <-chan struct{}, ok bool) {
 	return c.sendQueue.drained, true
 }
 
-// Close ends the connection after the answer, unless it stays open for the next request.
+// Close closes the connection after the response, unless it stays open for the next request.
 func (e *httpExchange) Close() error {
 	if !e.isAnswered.Load() {
 		e.conn.requestClose(closeInfo{reason: ReasonHTTP})
@@ -261,7 +261,7 @@ func (e *httpExchange) RemoteAddr() net.Addr { return net.TCPAddrFromAddrPort(e.
 // evictableExchange is an httpExchange whose Close makes room for another one.
 type evictableExchange struct{ *httpExchange }
 
-// Close ends the connection without waiting for the client.
+// Close closes the connection without waiting for the client.
 func (e evictableExchange) Close() error {
 	e.conn.abort(ReasonCrowded)
 	return nil

@@ -10,13 +10,13 @@ import (
 	"gamed/protocol"
 )
 
-// Guest is the answer to POST /guest.
+// Guest is the response to POST /guest.
 type Guest struct {
 	Player string `json:"player"`
 	Token  string `json:"token"`
 }
 
-// guestBurst says how many guests an address gets at once, as a multiple of Options.GuestRate.
+// guestBurst is the burst size of an address's guest rate limit, as a multiple of Options.GuestRate.
 const guestBurst = 10
 
 // newHTTPHandler returns the handler for all plain HTTP requests.
@@ -51,7 +51,7 @@ func isPublicName(hostAndPort string) bool {
 	return strings.Contains(host, ".") && !strings.HasSuffix(host, ".localhost")
 }
 
-// serveCustomRoute serves a request with Options.Routes. Requests without a route get answers that satisfy the default checks of load
+// serveCustomRoute serves a request with Options.Routes. Requests without a route get responses that satisfy the default checks of load
 // balancers.
 func (s *Server) serveCustomRoute(w http.ResponseWriter, r *http.Request) {
 	_, pattern := s.opt.Routes.Handler(r)
@@ -71,7 +71,7 @@ func (s *Server) serveCustomRoute(w http.ResponseWriter, r *http.Request) {
 	}
 }
 
-// servePreflight answers OPTIONS. Browsers ask that way before a page of another origin may send JSON.
+// servePreflight handles CORS preflight requests (OPTIONS), which browsers send before a cross-origin request with JSON.
 func servePreflight(w http.ResponseWriter, r *http.Request, methods string) {
 	w.Header().Set("Allow", methods)
 	w.Header().Set("Access-Control-Allow-Methods", methods)
@@ -81,7 +81,7 @@ func servePreflight(w http.ResponseWriter, r *http.Request, methods string) {
 	w.WriteHeader(http.StatusNoContent)
 }
 
-// serveHealth answers with text if the node takes players. It does not say why not: anybody can ask here.
+// serveHealth responds with okText if the node accepts players. A failure gives no reason, because the endpoint is public.
 func (s *Server) serveHealth(w http.ResponseWriter, okText string) {
 	w.Header().Set("Cache-Control", "no-store")
 	if s.shutdownClose.Load() != nil || s.opt.Ready != nil && !s.opt.Ready() {
@@ -102,7 +102,7 @@ func servePageConfig(w http.ResponseWriter, r *http.Request) {
 	writeJSON(w, map[string]any{"is_node": true, "nodes": []string{scheme + r.Host}})
 }
 
-// serveGuestTokenRequest answers /guest.
+// serveGuestTokenRequest handles /guest.
 func (s *Server) serveGuestTokenRequest(w http.ResponseWriter, r *http.Request) {
 	const methods = "POST, OPTIONS"
 	origin := r.Header.Get("Origin")
@@ -126,7 +126,7 @@ func (s *Server) serveGuestTokenRequest(w http.ResponseWriter, r *http.Request) 
 
 const bearerPrefix = "Bearer "
 
-// renewGuestToken gives a guest a new token for the same name. That makes no new player, so it does not count against GuestRate.
+// renewGuestToken gives a guest a new token for the same name. That creates no new player, so it does not count against GuestRate.
 func (s *Server) renewGuestToken(w http.ResponseWriter, r *http.Request) {
 	guest, code, err := s.opt.RenewGuest(strings.TrimPrefix(r.Header.Get("Authorization"), bearerPrefix))
 	switch {

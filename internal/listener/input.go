@@ -12,21 +12,21 @@ import (
 type readState struct {
 	now          int64
 	frames       int     // number of complete frames
-	wastedFrames int     // number of wasted frames: dropped, refused, or free of charge
-	replies      *buffer // answers that the listener gives itself
-	pongs        []byte  // answers to the pings of a WebSocket
+	wastedFrames int     // number of wasted frames: dropped, rejected, or free of charge
+	replies      *buffer // replies that the listener gives itself
+	pongs        []byte  // replies to the pings of a WebSocket
 	mustStop     bool    // read no more; gotBye or closeInfo say why
 	gotBye       bool
 	closeInfo    closeInfo
 }
 
-// stopWithGoaway stops the input and ends the connection with a GOAWAY. The handler still gets the calls that came before.
+// stopWithGoaway stops the input and closes the connection with a GOAWAY. The handler still gets the calls that came before.
 func (in *readState) stopWithGoaway(code protocol.Code, text string) {
 	in.mustStop = true
 	in.closeInfo = newGoawayClose(code, text)
 }
 
-// replyBuffer returns the buffer for the listener's own answers.
+// replyBuffer returns the buffer for the listener's own replies.
 func (in *readState) replyBuffer() *buffer {
 	if in.replies == nil {
 		in.replies = getBuffer()
@@ -73,7 +73,7 @@ func (c *Conn) dispatchInputByDialect(plaintext []byte) (keepReading bool) {
 		if plaintext, ok = c.handleHTTPHeaderBytes(plaintext); !ok || c.web == nil {
 			return ok
 		}
-		if !c.enforceTLSOnly() { // only here, because a browser's script can read a GOAWAY, but not the answer to a refused HTTP request
+		if !c.enforceTLSOnly() { // only here, because a browser's script can read a GOAWAY, but not the response to a rejected HTTP request
 			return false
 		}
 	}
@@ -95,7 +95,7 @@ func (c *Conn) dispatchInputByDialect(plaintext []byte) (keepReading bool) {
 	return c.flushRepliesAfterRead(in)
 }
 
-// enforceTLSOnly refuses a client that should use TLS and does not.
+// enforceTLSOnly rejects a client that should use TLS and does not.
 func (c *Conn) enforceTLSOnly() (isAllowed bool) {
 	if c.dialect == dialectNone || c.allowsPlaintext() {
 		return true
@@ -105,7 +105,7 @@ func (c *Conn) enforceTLSOnly() (isAllowed bool) {
 	return false
 }
 
-// flushRepliesAfterRead finishes a read: it sends the listener's answers, updates the counters, and ends the connection if necessary.
+// flushRepliesAfterRead finishes a read: it sends the listener's replies, updates the counters, and closes the connection if necessary.
 func (c *Conn) flushRepliesAfterRead(in *readState) (keepReading bool) {
 	if in.wastedFrames > 0 {
 		c.countFramesTowardReadThrottle(in.wastedFrames)
@@ -135,8 +135,8 @@ func (c *Conn) flushRepliesAfterRead(in *readState) (keepReading bool) {
 
 var byteOrderMark = []byte("\xef\xbb\xbf")
 
-// skipByteOrderMark skips a byte order mark; some editors and engines put one in front of every text. If b is too short to tell, it is kept
-// until more comes.
+// skipByteOrderMark skips a byte order mark; some editors and engines put one in front of every text. If b is too short to tell, it is
+// buffered until more arrives.
 func (c *Conn) skipByteOrderMark(b []byte) (unread []byte) {
 	if rest, marked := bytes.CutPrefix(b, byteOrderMark); marked && len(rest) > 0 && rest[0] >= ' ' && rest[0] <= '~' {
 		return rest
@@ -148,7 +148,7 @@ func (c *Conn) skipByteOrderMark(b []byte) (unread []byte) {
 	return b
 }
 
-// detectDialect recognises the dialect by the first bytes, or starts TLS. False: read no more.
+// detectDialect recognises the dialect by the first bytes, or starts TLS. It returns false if reading must stop.
 func (c *Conn) detectDialect(firstBytes []byte) (keepReading bool) {
 	c.warnOfUnexpectedProxyOrTLS(firstBytes)
 	isRequest, mayBeRequest := beginsRequest(firstBytes)
@@ -229,7 +229,7 @@ func (c *Conn) takeBufferedFrame() []byte {
 
 // fillPartialFrame moves input to the stored frame, until that has frameSize bytes. It returns the rest of the input.
 func (c *Conn) fillPartialFrame(frameSize int, input []byte) (unread []byte) {
-	if len(c.partial) >= frameSize/4 { // not before a quarter has come: a client that only announces a long frame gets no memory for it
+	if len(c.partial) >= frameSize/4 { // allocate only after a quarter has arrived, so that announcing a long frame costs no memory
 		c.partial = slices.Grow(c.partial, frameSize-len(c.partial))
 	}
 	n := min(frameSize-len(c.partial), len(input))
@@ -328,8 +328,8 @@ var payloadErrorTexts = map[error]string{
 	protocol.ErrNumber: "the payload has a number beyond 64 bits: send it as a text, or as a float with an exponent such as 2e19",
 }
 
-// rejectMalformedFrame answers a frame that failed the check. A payload that a call may not have is a mistake in a game's client and fails
-// this call alone. Anything else ends the connection: the program at the other end does not speak the protocol.
+// rejectMalformedFrame handles a frame that failed validation. An invalid payload is a bug in a game's client and fails this call alone.
+// Anything else closes the connection: the program at the other close does not speak the protocol.
 func (c *Conn) rejectMalformedFrame(in *readState, err error, ref uint64, isCall bool) {
 	fault, isPayload := payloadErrorTexts[err]
 	if !c.hasHello || !isCall || !isPayload {

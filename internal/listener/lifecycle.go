@@ -85,7 +85,7 @@ func (c *Conn) serveOnce(buf []byte, readUntilEmpty bool) serveResult {
 	return serveWait
 }
 
-// Wasted frames (dropped, refused, or free of charge) cost time although the client stays within its rate, or is not over it long enough
+// Wasted frames (dropped, rejected, or free of charge) cost time although the client stays within its rate, or is not over it long enough
 // to be closed. If one read has maxWastedFrames of them, the reader does not read from this client for one tick of the clock. After that,
 // one read takes at most throttledReadSize bytes.
 const (
@@ -145,11 +145,11 @@ func (c *Conn) scheduleReaderWakeup(afterNanos int64) {
 
 func (c *Conn) isReaderWakeupDue() bool { return c.srv.clock.now() >= c.readerWakeupAt.Load() }
 
-// awaitRepliesBeforeClose is called when the client has sent its last frame. It reports whether the client still waits for answers, for at
+// awaitRepliesBeforeClose is called when the client has sent its last frame. It reports whether the client still waits for replies, for at
 // most WriteTimeout:
-//   - A script in word mode closes its sending side and reads the answers to its commands.
+//   - A script in word mode closes its sending side and reads the replies to its commands.
 //   - The same holds for a script that sends an HTTP request.
-//   - After BYE, the handler first answers the earlier calls and then closes.
+//   - After BYE, the handler first replies to the earlier calls and then closes.
 func (c *Conn) awaitRepliesBeforeClose() (isAwaiting bool) {
 	if c.isAwaitingTokenCheck() {
 		return false
@@ -184,8 +184,8 @@ func (c *Conn) canCloseAfterLastReplies() bool {
 	return c.isClosing() || c.isReaderWakeupDue() || wordsAreAnswered || c.hasAnsweredHTTPRequest()
 }
 
-// beginClose starts to end the connection: it tells the handler and sends GOAWAY. readErr says why reading stopped, if the end was not
-// requested.
+// beginClose starts closing the connection: it notifies the handler and sends GOAWAY. readErr says why reading stopped, if the close was
+// not requested.
 func (c *Conn) beginClose(readErr error, buf []byte) serveResult {
 	switch attachment := c.attachment.(type) {
 	case *pendingLogin: // the handler has not heard of this connection
@@ -273,9 +273,9 @@ func (c *Conn) beginClose(readErr error, buf []byte) serveResult {
 	return c.flushAndLinger(buf)
 }
 
-// flushAndLinger continues to end the connection until the socket is closed. If a socket is closed with unread input, the kernel resets the
-// connection, and the client loses what it has not read yet. So the server closes only its sending side first. Then it reads and ignores
-// the client's input until the client closes too, for a moment.
+// flushAndLinger continues closing the connection until the socket is closed. If a socket is closed with unread input, the kernel resets
+// the connection, and the client loses what it has not read yet. So the server closes only its sending side first. Then it reads and
+// discards the client's input until the client closes too, for a moment.
 func (c *Conn) flushAndLinger(buf []byte) serveResult {
 	for c.stage == stageFlushing {
 		c.mu.Lock()

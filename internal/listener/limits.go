@@ -8,7 +8,7 @@ import (
 	"gamed/internal/logging/metric"
 )
 
-// Limits returns the limits in force. A limit of 0 means none. Of the connections, only those count as used that are logged in.
+// Limits returns the limits in force. A limit of 0 means none. Only logged-in connections count as used.
 func (s *Server) Limits() []limit.Limit {
 	s.mu.Lock()
 	preHello := int64(s.preHello.count)
@@ -50,7 +50,7 @@ func (s *Server) Limits() []limit.Limit {
 	return limits
 }
 
-// recentRefusalAdvice returns the advice for a limit that has refused a connection in the last minute, or "".
+// recentRefusalAdvice returns the advice for a limit that has rejected a connection in the last minute, or "".
 func (s *Server) recentRefusalAdvice(reason refusalReason) string {
 	if last := s.lastRefusals[reason].Load(); last != nil && s.clock.now() < last.until {
 		return last.advice

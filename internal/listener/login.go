@@ -9,11 +9,11 @@ import (
 	"gamed/protocol"
 )
 
-// Undecided is an error of Options.Authenticate for a token that may be good after all. Example: a login service has a new key, which
-// this node must fetch first.
+// Undecided is an error of Options.Authenticate for a token that may still turn out to be valid. Example: a login service has a new key,
+// which this node must fetch first.
 type Undecided interface {
 	error
-	// Await calls decided once, on any goroutine, when Authenticate should be asked again. The second answer is final.
+	// Await calls decided once, on any goroutine, when Authenticate should be retried. The second result is final.
 	Await(decided func())
 }
 
@@ -46,14 +46,14 @@ func (c *Conn) handleHello(in *readState, body []byte) {
 	}
 }
 
-// The reasons to refuse a HELLO without asking Options.Authenticate. Their texts go to clients.
+// The reasons to reject a HELLO without asking Options.Authenticate. Their texts go to clients.
 var (
 	errName    = errors.New("a name is 1 to 64 of A-Z a-z 0-9 _ . -")
 	errNoToken = errors.New("a token is needed")
 	errSubject = errors.New("the token's subject is no player's name")
 )
 
-// authenticate sets the connection's player and token, or returns why HELLO is refused.
+// authenticate sets the connection's player and token, or returns why HELLO is rejected.
 func (c *Conn) authenticate(h protocol.Hello) (protocol.Code, error) {
 	o := &c.srv.opt
 	hasOnlyToken := h.HasToken && !h.HasName
@@ -126,7 +126,7 @@ func (c *Conn) deliverCallsToHandler(batch []byte) {
 	}
 }
 
-// acceptOrRefuseLogin refuses a HELLO, or moves the connection to the phase in which it waits for WELCOME. code and authErr are the results
+// acceptOrRefuseLogin rejects a HELLO, or moves the connection to the phase in which it waits for WELCOME. code and authErr are the results
 // of authenticate.
 func (c *Conn) acceptOrRefuseLogin(in *readState, h protocol.Hello, code protocol.Code, authErr error) {
 	if authErr != nil {
@@ -167,8 +167,8 @@ func (c *Conn) changePhase(current, next phase) (ok bool) {
 	return c.phase.CompareAndSwap(uint32(current), uint32(next))
 }
 
-// shouldRefuseLogin reports whether a correct HELLO is refused because of the node: it is draining, or short of memory. When memory is
-// short, it refuses new sessions first, then all logins.
+// shouldRefuseLogin reports whether a valid HELLO is rejected because of the node: it is draining, or under memory pressure. Under memory
+// pressure, it rejects new sessions first, then all logins.
 func (s *Server) shouldRefuseLogin(h protocol.Hello) (refusal closeInfo, mustRefuse bool) {
 	if newClose := s.shutdownClose.Load(); newClose != nil {
 		return (*newClose)(), true

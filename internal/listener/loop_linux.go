@@ -38,11 +38,11 @@ type pollLoop struct {
 	yielder   fairYielder
 	readAgain []*Conn       // connections that filled the buffer in this batch, so there may be more to read
 	bulk      []*Conn       // players over their allowance, waiting for a turn; their events are in pollState.deferredEvents
-	usedUntil []int64       // by slot: when the connection has its whole allowance again, on the server's clock
+	usedUntil []int64       // by slot: when the connection's allowance is fully refilled, on the server's clock
 	now       int64         // when the batch began, on the server's clock
-	bytesRead int           // by the turn that runs; compressed messages count with their inflated size
-	barrier   *inputBarrier // the one that is on its way through epoll's list; nil: none
-	passed    *inputBarrier // the one that came out in this batch
+	bytesRead int           // bytes read in the current turn; compressed messages count with their inflated size
+	barrier   *inputBarrier // the barrier that is queued in epoll's ready list; nil: none
+	passed    *inputBarrier // the barrier that epoll reported in this batch
 
 	mu          sync.Mutex // guards the fields below
 	slots       []*Conn    // indexed by pollState.slot
@@ -63,7 +63,7 @@ type readyConn struct {
 	events uint32
 }
 
-// pollState is what a poll loop keeps for one connection. Its transport is (*epollTransport)(c).
+// pollState is a poll loop's state for one connection. Its transport is (*epollTransport)(c).
 type pollState struct {
 	fd   int32
 	slot int32
@@ -81,7 +81,7 @@ type pollState struct {
 const (
 	readEvents          = syscall.EPOLLIN | syscall.EPOLLRDHUP | 1<<31 // 1<<31 is EPOLLET, which package syscall declares as a negative number
 	hangupEvents        = syscall.EPOLLRDHUP | syscall.EPOLLHUP | syscall.EPOLLERR
-	batchSize           = 32                  // small enough that the sockets are still in the CPU's cache when the answers are written
+	batchSize           = 32                  // small enough that the sockets are still in the CPU's cache when the replies are written
 	lowPriorityPerBatch = 4                   // turns per batch for connections that are not players: closing a socket takes 0.1 ms
 	maxAwaited          = 4 * acceptsPerYield // a connection needs up to three turns with low priority
 	wakeSlot            = -1
@@ -90,13 +90,13 @@ const (
 	eventfdOpt          = syscall.O_NONBLOCK | syscall.O_CLOEXEC
 )
 
-// The allowance of a player that is not bulk: 8 KiB or 20 reads a second, and two seconds' worth at once.
+// The allowance of a player that is not bulk: 8 KiB or 20 reads a second, with a burst of two seconds' worth.
 const (
 	costPerByte       = int64(time.Second) / (8 << 10)
 	minCostPerRead    = int64(time.Second) / 20
 	maxUsedAhead      = int64(2 * time.Second)
-	promptReadSize    = 4 << 10  // the most that one turn reads ahead of the bulk
-	bulkBytesPerBatch = 64 << 10 // the turn that passes it is the last
+	promptReadSize    = 4 << 10  // the read limit for a turn that runs before the bulk connections
+	bulkBytesPerBatch = 64 << 10 // the turn that exceeds this limit is the batch's last
 )
 
 // defaultLoopCount returns a little more than half of the processors. A saturated node gives each busy goroutine the same time, and one
@@ -168,7 +168,7 @@ func (l *pollLoop) run() {
 	}
 }
 
-// serveUntilIdle serves batches until there is nothing to do. It returns true when the loop has ended for good.
+// serveUntilIdle serves batches until there is nothing to do. It returns true when the loop has stopped.
 func (l *pollLoop) serveUntilIdle() (isStopped bool) {
 	turns := 0
 	for batches := 0; ; batches++ {
@@ -210,7 +210,7 @@ func (l *pollLoop) serveBulk() (turns int) {
 	}
 	l.bulk = slices.Delete(l.bulk, 0, turns)
 
-	// Loops that are busy with bulk would keep all processors, and each other goroutine would wait 10 ms for its turn.
+	// Loops that are busy with bulk would occupy all processors, and each other goroutine would wait 10 ms for its turn.
 	if isCrowdWaiting := len(l.batch) >= batchSize; bytes >= bulkBytesPerBatch && !isCrowdWaiting {
 		runtime.Gosched()
 	}
@@ -230,8 +230,8 @@ func (l *pollLoop) isBulk(c *Conn) bool {
 	return int(c.slot) < len(l.usedUntil) && l.usedUntil[c.slot] > l.now+maxUsedAhead
 }
 
-// inputBarrier has those who wait until the loop has read what its sockets hold. Epoll reports descriptors in the order in which they
-// became ready. So the loop writes to markFD, and when that event comes out, all earlier input has had its turn.
+// inputBarrier holds callbacks that wait until the loop has read its sockets' pending input. Epoll reports descriptors in the order in
+// which they became ready. So the loop writes to markFD, and when that event is reported, all earlier input has had its turn.
 type inputBarrier struct{ waiters []func() }
 
 func (b *inputBarrier) finish() {
@@ -252,7 +252,7 @@ func (l *pollLoop) afterInput(done func()) {
 	l.wakeIfParked()
 }
 
-// sendNextBarrier puts the next barrier at the end of epoll's list, unless one is on its way. l.mu is held.
+// sendNextBarrier puts the next barrier at the end of epoll's list, unless one is pending. l.mu is held.
 func (l *pollLoop) sendNextBarrier() {
 	if l.barrier == nil && l.nextBarrier != nil {
 		l.barrier = l.nextBarrier

@@ -11,7 +11,7 @@ import (
 // pollLoop is the epoll transport, which does not exist on this system.
 type pollLoop struct{}
 
-// pollState is what a poll loop keeps for one connection.
+// pollState is a poll loop's state for one connection.
 type pollState struct{ isInterleaved bool }
 
 var errNoEpoll = errors.New("listener: there is no epoll on this system")

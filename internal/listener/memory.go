@@ -9,12 +9,12 @@ import (
 	"gamed/protocol"
 )
 
-// A send queue is bounded, but a thousand of them are not small. So all of them together have a budget, and the address that holds most of
-// it loses its sockets first. The sessions stay, and their clients may resume.
+// Each send queue is bounded, but a thousand of them add up. So they share a memory budget, and the address that uses most of it is
+// disconnected first. The sessions survive, and their clients may resume.
 
 const (
-	queueShare       = 16      // all send queues get this part of the node's memory, and twice as much if no address stands out
-	addrQueueShare   = 4       // an address stands out if it has this part of that
+	queueShare       = 16      // all send queues share 1/16 of the node's memory, or twice that if no address dominates
+	addrQueueShare   = 4       // an address dominates if it uses 1/4 of that budget
 	smallBufferBytes = 8 << 10 // a socket that holds no more is never closed to save memory
 	tlsStateBytes    = 4 << 10 // about what an established TLS connection holds
 )
@@ -41,7 +41,7 @@ func (c *Conn) setChargedBytes(bytes int) (total, ofAddr int64) {
 	return memory.total.Add(change), memory.byAddr[slot].Add(change)
 }
 
-// chargeSendQueue is called after a write. It closes the connection if its send queue has passed the budget. c.mu is held.
+// chargeSendQueue is called after a write. It closes the connection if its send queue has exceeded the budget. c.mu is held.
 func (c *Conn) chargeSendQueue() {
 	if !c.blocked.Load() {
 		return
@@ -63,15 +63,15 @@ func (c *Conn) abortToSaveMemory() {
 	c.abortLocked(ReasonSlowConsumer)
 }
 
-// freeKernelBufferIfTight is called before the socket is closed. The kernel would keep the unsent bytes for minutes, and a control group
-// counts them. c.mu is held.
+// freeKernelBufferIfTight is called before the socket is closed. The kernel would keep the unsent bytes for minutes, and a cgroup counts
+// them. c.mu is held.
 func (c *Conn) freeKernelBufferIfTight() {
 	if c.srv.opt.Memory.OwnLevel() >= budget.Tight && c.transport.queryTCPState().unsentBytes > smallBufferBytes {
 		c.transport.discardUnsentOnClose()
 	}
 }
 
-// UnsentBytes returns how many bytes wait for the client, in the send queue and in the kernel.
+// UnsentBytes returns how many bytes are queued for the client, in the send queue and in the kernel.
 func (c *Conn) UnsentBytes() int {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -81,8 +81,8 @@ func (c *Conn) UnsentBytes() int {
 	return c.queuedBytes() + c.transport.queryTCPState().unsentBytes
 }
 
-// CountAndLimitBuffers adds what each socket holds to a census. If this node is short of memory, it closes the sockets whose buffers the
-// budget refuses. It makes one system call for each socket.
+// CountAndLimitBuffers adds each socket's memory usage to a census. Under memory pressure, it closes the sockets whose buffers the budget
+// rejects. It makes one system call for each socket.
 func (s *Server) CountAndLimitBuffers(census *budget.Census) {
 	for _, c := range s.listConns() {
 		c.countAndLimitBuffers(census)

@@ -20,11 +20,11 @@ import (
 	"gamed/protocol"
 )
 
-// Identity is what a token says.
+// Identity holds the claims of a token.
 type Identity struct {
 	Player    string
 	Role      string // "" if the token has none; see part.LimitRole
-	Topics    string // see part.Identity, also for the next two
+	Topics    string // Topics and the next two fields are described at part.Identity
 	IsGuest   bool
 	ExpiresAt int64
 	IssuedAt  int64 // in Unix seconds; 0: not known
@@ -42,11 +42,11 @@ type Options struct {
 
 	TLS *tls.Config // nil: no TLS, and a client that tries it is disconnected; versions and ciphers are set here, see playerCiphers
 
-	// TLSOnly refuses clients without TLS. Clients on this machine and behind ProxyNetworks may still connect without it.
+	// TLSOnly rejects clients without TLS. Clients on this machine and behind ProxyNetworks may still connect without it.
 	TLSOnly bool
 
 	// ProxyNetworks are the networks of load balancers. A connection from there must begin with a PROXY protocol header (version 1 or 2),
-	// or be HTTP with X-Forwarded-For. The client's address is taken from there. From other addresses the first is refused, the second
+	// or be HTTP with X-Forwarded-For. The client's address is taken from there. From other addresses the first is rejected, the second
 	// ignored.
 	ProxyNetworks []netip.Prefix
 
@@ -55,24 +55,25 @@ type Options struct {
 	// origin and may always connect.
 	WebOrigins []string
 
-	// Memory decides about logins and send queues when memory is short. nil: it never is.
+	// Memory decides which logins and send queues to shed under memory pressure. nil: no memory limit.
 	Memory *budget.Budget
 
-	// Authenticate checks a token. nil: players may choose any name, and everybody has part.AnyRole. If it refuses a token, the client
+	// Authenticate verifies a token. nil: players may choose any name, and everybody has part.AnyRole. If it rejects a token, the client
 	// gets the code (bad_token, expired_token or unavailable) and the error's text, so the text must contain no secret. It runs on the
-	// goroutine that reads, which may serve many connections, so it must not wait for the network: see [Undecided].
+	// reader goroutine, which may serve many connections, so it must not block on the network: see [Undecided].
 	Authenticate func(token string) (Identity, protocol.Code, error)
 	AnyName      bool // with Authenticate: players may still choose any name, and only a HELLO without a name needs a token
 
 	// Routes serves the HTTP requests that start no WebSocket, except /healthz, /guest and /config.json; nil: there are no routes. Each
-	// request has a goroutine, a body of at most 64 KiB, and 30 s for its answer. Request.RemoteAddr is the client's, also behind a proxy.
+	// request has a goroutine, a body of at most 64 KiB, and 30 s for its response. Request.RemoteAddr is the client's, also behind a
+	// proxy.
 	Routes *http.ServeMux
 
-	Ready     func() bool           // the answer of /healthz; nil: always ready
-	NewGuest  func() (Guest, error) // the answer of POST /guest; nil: there are no guests
-	GuestRate int                   // guests per second for one address, and ten times as many at once; NoLimit: no limit
+	Ready     func() bool           // decides the result of /healthz; nil: always ready
+	NewGuest  func() (Guest, error) // serves POST /guest; nil: guests are disabled
+	GuestRate int                   // guests per second for one address, with a burst of ten times as many; NoLimit: no limit
 
-	// RenewGuest is the answer of POST /guest with a token. It refuses like Authenticate. NewGuest needs it.
+	// RenewGuest serves POST /guest with a token. It rejects tokens as Authenticate does. It is required if NewGuest is set.
 	RenewGuest func(token string) (Guest, protocol.Code, error)
 
 	// Accounts serves POST /account/link and /account/erase, which count against GuestRate. nil: both are forbidden.
@@ -80,21 +81,21 @@ type Options struct {
 
 	HelloTimeout   time.Duration // from accept to the end of HELLO, TLS handshake included
 	WelcomeTimeout time.Duration // from HELLO to WELCOME; after that the client gets GOAWAY unavailable
-	Heartbeat      time.Duration // after this silence the server sends PING; after twice as long it closes the connection
+	Heartbeat      time.Duration // after this idle time the server sends PING; after twice as long it closes the connection
 	WriteTimeout   time.Duration // how long bytes may wait in the send queue
-	IdleWord       time.Duration // how long a client in word mode may be silent
+	IdleWord       time.Duration // idle timeout in word mode
 	FrameTimeout   time.Duration // from the first byte of a frame to its last
 
 	SendQueueBytes int // limit of a connection's send queue, or of one topic queue in it; a marked push counts 256 bytes more than its length
 	SendBuffer     int // size of the kernel's send buffer for each socket, in bytes; negative: the kernel decides
 
-	Rate, Burst int // frames per second and at once for each player, over all connections; 0: no limit
+	Rate, Burst int // rate limit (frames per second) and burst for each player, across all connections; 0: no limit
 
 	MaxConns     int // open connections; the default is what the limit of open files allows
 	MaxPreHello  int // connections that have not completed HELLO, at most half of MaxConns; one more closes the oldest of them
 	PerAddrConns int // open connections from one address (IPv6: one /64), not for loopback; NoLimit: no limit
 	PerAddrRate  int // new connections per second from one address, not for loopback; NoLimit: no limit
-	AcceptRate   int // new connections per second in total; the others wait in the kernel's queue
+	AcceptRate   int // new connections per second in total; the others wait in the kernel's accept queue
 
 	// Loops is the number of epoll loops that serve the connections on Linux (amd64, arm64). The default is GOMAXPROCS/2 + 1. If it is
 	// negative, on other systems, and if Listener is not a *net.TCPListener, each connection has a goroutine instead.
@@ -108,7 +109,7 @@ type Options struct {
 	Registerer prometheus.Registerer // nil: metrics are counted but not registered
 }
 
-// NoLimit switches off a limit for each address.
+// NoLimit disables a per-address limit.
 const NoLimit = math.MaxInt32
 
 // maxDroppableBytes is how many bytes may wait before droppable pushes are dropped.
@@ -137,7 +138,7 @@ func defaultMaxConns() int {
 	return max(n-min(n/3, reservedFiles), 1)
 }
 
-// validate returns an error that names the first wrong field.
+// validate returns an error that names the first invalid field.
 func (o *Options) validate() error {
 	if o.Addr == "" && o.Listener == nil {
 		return errors.New("listener: Addr is empty and Listener is nil: set one of them")

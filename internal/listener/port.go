@@ -88,7 +88,7 @@ func openPort(o Options) (port, error) {
 	return stdPort{ln}, nil
 }
 
-// openLoops makes the epoll loops, if this port needs them. Run starts them.
+// openLoops creates the epoll loops, if this port needs them. Run starts them.
 func (s *Server) openLoops() error {
 	if _, std := s.port.(stdPort); std {
 		return nil

@@ -19,7 +19,7 @@ const (
 	proxyNone    proxyState = iota
 	proxyAwaited            // through a load balancer: the PROXY header has not come yet
 	proxyRead               // the header has been read; remote is the client's address
-	proxyHTTP               // there was no header, so an HTTP request must follow; its X-Forwarded headers are believed
+	proxyHTTP               // there was no header, so an HTTP request must follow; its X-Forwarded headers are trusted
 )
 
 // proxySignature begins a header of version 2.
@@ -40,7 +40,8 @@ var addressSizes = map[byte]int{0x11: 4, 0x21: 16}
 var errProxy = errors.New("no PROXY protocol header")
 
 // parseProxyHeader reads a PROXY protocol header, version 1 or 2, at the beginning of b. n is its length, or 0 if more bytes are needed.
-// from is the client's address. It is not valid if the load balancer speaks for itself, as in a health check, or does not say.
+// from is the client's address. It is not valid if the load balancer connects on its own behalf, as in a health check, or omits the
+// address.
 func parseProxyHeader(b []byte) (n int, from netip.AddrPort, err error) {
 	if k := min(len(b), len(proxyText)); k > 0 && bytes.Equal(b[:k], proxyText[:k]) {
 		return parseProxyLine(b)
@@ -109,7 +110,7 @@ func (s *Server) isProxyAddr(a netip.Addr) bool {
 }
 
 // consumeProxyHeader removes the PROXY header from the first bytes. From then on the limits for each address count the client's address. If
-// ok is false, the connection ends. If rest is empty, wait for more input.
+// ok is false, the connection closes. If rest is empty, wait for more input.
 func (c *Conn) consumeProxyHeader(b []byte) (rest []byte, ok bool) {
 	n, from, err := parseProxyHeader(b)
 	switch {
@@ -133,7 +134,7 @@ func (c *Conn) consumeProxyHeader(b []byte) (rest []byte, ok bool) {
 	return b[n:], true
 }
 
-// enforceProxyHeader refuses a load balancer's connection that has no way to name its client. The dialect is known only inside TLS.
+// enforceProxyHeader rejects a load balancer's connection that has no way to name its client. The dialect is known only inside TLS.
 func (c *Conn) enforceProxyHeader() (isAllowed bool) {
 	if c.proxy != proxyHTTP || c.dialect == dialectNone || c.dialect == dialectHTTP {
 		return true
@@ -162,8 +163,8 @@ func (c *Conn) adoptClientAddrIfAllowed(client netip.AddrPort) (isAllowed bool) 
 // adoptForwardedAddrIfAllowed takes the client's address from X-Forwarded-For, if the request comes from a proxy. It returns false if that
 // address is over a limit.
 //
-// Each proxy appends the address that it sees, and the client can write anything in front. So the last address that is no proxy counts.
-// After a PROXY header nothing counts: such a balancer passes the client's bytes on unchanged.
+// Each proxy appends the address that it sees, and the client can write anything in front. So the last address that is not a proxy is used.
+// After a PROXY header X-Forwarded-For is ignored: such a balancer passes the client's bytes on unchanged.
 func (c *Conn) adoptForwardedAddrIfAllowed(r *http.Request) (isAllowed bool) {
 	if c.proxy != proxyHTTP {
 		return true
@@ -206,8 +207,8 @@ func (c *Conn) requestedHost(r *http.Request) string {
 	return cmp.Or(c.trustedForwardedHeader(r, "X-Forwarded-Host"), r.Host)
 }
 
-// clientUsedTLS reports whether the client used TLS, which may have ended at a proxy. If the proxy does not say so, the page's origin does:
-// browsers do not allow ws:// on an https page.
+// clientUsedTLS reports whether the client used TLS, which may have been terminated at a proxy. If the proxy does not say so, the page's
+// origin does: browsers do not allow ws:// on an https page.
 func (c *Conn) clientUsedTLS(r *http.Request) bool {
 	if proto := strings.ToLower(c.trustedForwardedHeader(r, "X-Forwarded-Proto")); proto == "https" || proto == "wss" {
 		return true

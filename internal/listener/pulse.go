@@ -6,18 +6,18 @@ import (
 	"gamed/protocol"
 )
 
-// A machine that loses its power closes no connection, so a client can only tell by its silence. The node therefore promises the client of
-// a player who is in play a frame every pulseInterval. Any frame keeps the promise. PULSE is written only when nothing else was, and it
-// gets no answer. See docs/adr/0092.
+// A machine that loses power does not close its connections, so a client can detect the failure only by a timeout. The node therefore
+// promises a frame every pulseInterval to each player who is in play. Any frame counts. PULSE is the heartbeat that is sent when there is
+// no other traffic, and it gets no reply. See docs/adr/0092.
 const (
 	pulseInterval = 4 * time.Second
-	// After a push to all members their pulses would all be due in the same tick. So each connection is early by fewer than so many ticks.
+	// After a broadcast, all members' heartbeats would be due in the same tick. Jitter makes each one early by fewer than this many ticks.
 	pulseSpreadTicks = 8
 	// If WELCOME takes longer, PULSE tells the client that this node is alive, and that another one would not be faster.
 	loginPulseDelay = 500 * time.Millisecond
 
-	// An overloaded node promises less, and writes early: clients that took it for silent would all log in again, and so overload the
-	// next node too. The promise must still end within the 15 s for which a room waits for its members.
+	// An overloaded node promises a longer interval, and writes early: clients that timed out would all log in again, and so overload the
+	// next node too. The promise must still expire within the 15 s for which a room waits for its members.
 	overloadedPulsePromise  = 14 * time.Second
 	overloadedPulseInterval = 9 * time.Second
 )
@@ -28,7 +28,7 @@ var (
 	overloadedPulseFrame = protocol.AppendPulse(nil, overloadedPulsePromise.Milliseconds())
 )
 
-// pulseMode says what a client has been promised.
+// pulseMode is the heartbeat promise that a client currently has.
 type pulseMode uint8
 
 const (
@@ -36,7 +36,7 @@ const (
 	pulseLogin                     // no promise, and the client has got no frame yet
 	pulseOff                       // no promise
 	pulseOn
-	pulseEnding // the player is not in play any more. The next PULSE takes the promise back
+	pulseEnding // the player is not in play any more. The next PULSE withdraws the promise
 )
 
 // pulseState is guarded by Conn.mu.
@@ -48,8 +48,8 @@ type pulseState struct {
 
 func (p pulseState) isPromised() bool { return p.mode >= pulseOn }
 
-// SetInPlay says whether the client must notice within seconds that this node has fallen silent. It has no effect before WELCOME, or if
-// the client's HELLO did not ask for PULSE.
+// SetInPlay sets whether the client must detect within seconds that this node has stopped responding. It has no effect before WELCOME, or
+// if the client's HELLO did not ask for PULSE.
 func (c *Conn) SetInPlay(isInPlay bool) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -62,7 +62,7 @@ func (c *Conn) SetInPlay(isInPlay bool) {
 		c.srv.clock.scheduleCheck(c, c.nextPulseAt(c.srv.clock.now()))
 	case isInPlay:
 		c.pulse.mode = pulseOn
-	case c.pulse.isPromised(): // no write now: a question can put out a million players at once
+	case c.pulse.isPromised(): // no write now: a question can eliminate a million players at once
 		c.pulse.mode = pulseEnding
 	}
 }

@@ -8,12 +8,12 @@ import (
 	"gamed/internal/limit"
 )
 
-// playerRateUsage remembers how much of the rate a player has used, from one connection to the next. Otherwise a client could reconnect to
-// get a new allowance. Each node counts for itself.
+// playerRateUsage carries a player's rate limit usage from one connection to the next. Otherwise a client could reconnect to refill its
+// bucket. Each node counts separately.
 type playerRateUsage struct {
 	mu      sync.Mutex              // guards the fields below
 	conns   map[string]*Conn        // the newest connection of each player
-	buckets map[string]limit.Bucket // of the players without a connection
+	buckets map[string]limit.Bucket // the buckets of disconnected players
 	sweptAt int64
 }
 
@@ -58,7 +58,7 @@ func (d *playerRateUsage) saveUsageOnClose(c *Conn, now int64) {
 	}
 }
 
-// evictExpired removes players whose whole allowance is available again. It does so at most once a second. d.mu is held.
+// evictExpired removes players whose token bucket is full again. It does so at most once a second. d.mu is held.
 func (d *playerRateUsage) evictExpired(now int64) {
 	if now-d.sweptAt < ratePause {
 		return

@@ -13,17 +13,17 @@ type Reason string
 const (
 	ReasonPeer         Reason = "peer"          // the client closed the connection
 	ReasonReset        Reason = "reset"         // reading or writing failed
-	ReasonBye          Reason = "bye"           // the client said BYE
+	ReasonBye          Reason = "bye"           // the client sent BYE
 	ReasonClosed       Reason = "closed"        // Conn.Close was called
 	ReasonStopped      Reason = "stopped"       // the server stopped without waiting
 	ReasonGarbage      Reason = "garbage"       // the first byte belongs to no dialect
-	ReasonUpgrade      Reason = "upgrade"       // an HTTP request was refused, for example because of its origin
+	ReasonUpgrade      Reason = "upgrade"       // an HTTP request was rejected, for example because of its origin
 	ReasonHTTP         Reason = "http"          // a plain HTTP request was answered, or took too long
 	ReasonTLS          Reason = "tls"           // the TLS handshake or stream failed
 	ReasonProxy        Reason = "proxy"         // a load balancer did not send a PROXY header
 	ReasonPlain        Reason = "plain"         // the client must use TLS and does not; it gets GOAWAY forbidden
-	ReasonShed         Reason = "shed"          // refused because memory is short; the client gets GOAWAY unavailable
-	ReasonCrowded      Reason = "crowded"       // too many connections had not said HELLO, and this was the oldest
+	ReasonShed         Reason = "shed"          // rejected under memory pressure; the client gets GOAWAY unavailable
+	ReasonCrowded      Reason = "crowded"       // too many connections had not sent HELLO, and this was the oldest
 	ReasonSlowConsumer Reason = "slow_consumer" // the client did not read; it gets a GOAWAY with this code
 	ReasonOther        Reason = "other"         // a GOAWAY whose code is not among the reasons
 )
@@ -52,18 +52,18 @@ func reasonOf(code protocol.Code) Reason {
 type dropReason uint8
 
 const (
-	dropCast         dropReason = iota // a cast over the rate
-	dropPing                           // a PING over the rate
+	dropCast         dropReason = iota // a cast over the rate limit
+	dropPing                           // a PING over the rate limit
 	dropNotInDialect                   // a frame that the client's dialect cannot express
 	dropConflated                      // a push (ClassLatest) that was replaced by a newer one while it waited
-	dropDroppable                      // a push (ClassDroppable) that was dropped because much waited
+	dropDroppable                      // a push (ClassDroppable) that was dropped because the queue was too long
 	numDropReasons
 )
 
 var dropNames = [numDropReasons]string{dropCast: "cast_over_rate", dropPing: "ping_over_rate", dropNotInDialect: "not_in_dialect",
 	dropConflated: "conflated", dropDroppable: "droppable"}
 
-// refusalReason says why a socket was closed directly after accept, or its request was refused.
+// refusalReason says why a socket was closed directly after accept, or its request was rejected.
 type refusalReason uint8
 
 const (

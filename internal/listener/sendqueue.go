@@ -216,7 +216,7 @@ func (c *Conn) writeRaw(wireBytes []byte) {
 	}
 }
 
-// sendQueue contains what waits for the client. A connection has one only while something waits, so most have none.
+// sendQueue buffers output for the client. A connection has one only while output is pending, so most have none.
 type sendQueue struct {
 	beforeWelcome    []byte      // binary frames that wait for WELCOME
 	writing          []byte      // bytes that are being written, encrypted if there is TLS; the kernel has taken the first of them
@@ -224,7 +224,7 @@ type sendQueue struct {
 	backlog          sendBacklog // what is written after them
 	final            []byte      // GOAWAY and the Close frame, which are written after all topic queues
 	needsCloseNotify bool        // end the TLS stream after everything else
-	dueBytes         int         // so many of the waiting bytes must have left at the deadline; otherwise the client is too slow
+	dueBytes         int         // this many queued bytes must be written by the deadline; otherwise the client is too slow
 	deadline         int64       // a time on the clock
 	chargedBytes     int         // what the queue counts for in Server.queueMemory
 
@@ -252,7 +252,7 @@ func (c *Conn) queueUnsentUntilWritable(unsent []byte) {
 	c.transport.flushWhenWritable()
 }
 
-// resetWriteDeadline sets a new deadline: everything that waits now must leave within WriteTimeout. c.mu is held.
+// resetWriteDeadline sets a new deadline: everything that is queued now must be written within WriteTimeout. c.mu is held.
 func (c *Conn) resetWriteDeadline() {
 	c.sendQueue.backlog.deadlineEpoch++
 	c.sendQueue.dueBytes = c.queuedBytes()

@@ -18,19 +18,19 @@ import (
 )
 
 // Handler receives the events of all connections. For one connection the calls come in order, from one goroutine at a time. They must not
-// block: that goroutine may read for thousands of other connections as well. The handler never hears of connections that did not send a
-// correct HELLO.
+// block: that goroutine may read for thousands of other connections as well. The handler is not called for connections that did not send a
+// valid HELLO.
 type Handler interface {
-	// Hello starts a connection. Version, name and token have been checked. h may be kept. Answer with c.Welcome or c.Goaway, now or
+	// Hello starts a connection. Version, name and token have been validated. h may be retained. Reply with c.Welcome or c.Goaway, now or
 	// later.
 	Hello(c *Conn, h protocol.Hello)
-	// Frames delivers one or more complete, checked CALL frames, each with its length in front. They may come before WELCOME. batch is
+	// Frames delivers one or more complete, validated CALL frames, each with a length prefix. They may arrive before WELCOME. batch is
 	// valid only during the call.
 	//
-	// Calls over the client's rate are not delivered. Later the handler gets the REPLY frames that refused them, because the client may
-	// use their refs again.
+	// Calls over the client's rate limit are not delivered. Later the handler gets the REPLY frames that rejected them, because the client
+	// may reuse their refs.
 	Frames(c *Conn, batch []byte)
-	// Bye says that the player leaves for good. Call Close when all answers have been sent; otherwise the connection ends after
+	// Bye reports that the player is ending the session. Call Close when all replies have been sent; otherwise the connection closes after
 	// WriteTimeout. Closed follows.
 	Bye(c *Conn)
 	// Closed is the last call, once for each Hello. Nothing is read or accepted for sending any more. The send queue may still be written.
@@ -45,7 +45,7 @@ type Server struct {
 	loops   []*pollLoop // set by New; empty: each connection has a goroutine
 	metrics *metrics
 	log     *slog.Logger
-	rareLog logging.Throttle // limits log lines that any client can cause
+	rareLog logging.Throttle // throttles log lines that any client can cause
 
 	loggedIn     atomic.Int64 // connections between Handler.Hello and Handler.Closed
 	lastRefusals [numRefusalReasons]atomic.Pointer[lastRefusal]
@@ -66,7 +66,7 @@ type Server struct {
 	exchanges     *limit.Slots
 	guestLimiter  *addrLimiter
 
-	shutdownClose atomic.Pointer[func() closeInfo] // set by Shutdown: how HELLO is refused since then
+	shutdownClose atomic.Pointer[func() closeInfo] // set by Shutdown: how HELLO is rejected since then
 
 	open    sync.WaitGroup // counts open connections
 	running sync.WaitGroup // counts the goroutines of Run, and those that write blocked send queues
@@ -129,17 +129,18 @@ func (s *Server) Count() int {
 	return s.all.count
 }
 
-// IsFull reports whether players who are logged in have all connections. Others do not count, because any stranger can open those.
+// IsFull reports whether logged-in players use all connection slots. Unauthenticated connections do not count, because anybody can open
+// them.
 func (s *Server) IsFull() bool { return s.loggedIn.Load() >= int64(s.opt.MaxConns) }
 
-// Run serves until ctx ends and returns nil, or the error that stopped accepting. When it returns, the port and all connections are
+// Run serves until ctx is done and returns nil, or the error that stopped accepting. When it returns, the port and all connections are
 // closed. Clients get no GOAWAY; call Shutdown before for that. Run may be called once.
 func (s *Server) Run(ctx context.Context) error {
 	for _, l := range s.loops {
 		s.running.Go(l.run)
 	}
 
-	ticking, stop := context.WithCancel(context.Background()) // connections need the clock to end, after ctx has
+	ticking, stop := context.WithCancel(context.Background()) // the clock must outlive ctx: connections need it to close
 	s.running.Go(func() { s.clock.run(ticking, s.enforceDeadlines) })
 	release := context.AfterFunc(ctx, func() { _ = s.port.Close() })
 	err := s.acceptLoop(ctx)
@@ -163,17 +164,17 @@ func (s *Server) Run(ctx context.Context) error {
 	return err
 }
 
-// Shutdown sends GOAWAY to all connections and waits until they are closed. If ctx ends earlier, it returns ctx's error.
+// Shutdown sends GOAWAY to all connections and waits until they are closed. If ctx is done first, it returns ctx's error.
 //
-// retry returns after how many milliseconds a client may come back. It is called once for each connection, from any goroutine. So it can
-// spread the clients over some time. The port stays open until Run ends: a client that connects meanwhile gets the same GOAWAY after its
-// HELLO, with the addresses of other nodes.
+// retry returns a client's reconnect delay in milliseconds. It is called once for each connection, from any goroutine, so it can add
+// jitter. The port stays open until Run returns: a client that connects meanwhile gets the same GOAWAY after its HELLO, with the addresses
+// of other nodes.
 func (s *Server) Shutdown(ctx context.Context, code protocol.Code, reason string, retry func() int64) error {
 	newClose := func() closeInfo { return closeInfo{reason: reasonOf(code), code: code, text: reason, retryMS: retry()} }
 	s.shutdownClose.Store(&newClose)
 	conns := s.listConns()
 	for _, c := range conns {
-		if !phase(c.phase.Load()).isHTTP() { // a request gets its answer
+		if !phase(c.phase.Load()).isHTTP() { // a request gets its response
 			c.requestClose(newClose())
 		}
 	}
@@ -193,9 +194,10 @@ func (s *Server) Shutdown(ctx context.Context, code protocol.Code, reason string
 // Reopen lets clients log in again after Shutdown has returned.
 func (s *Server) Reopen() { s.shutdownClose.Store(nil) }
 
-// AfterInput calls done when the server has read what the players' sockets hold now, and has given it to the handler. Sockets with a
-// goroutine of their own are not waited for: nothing queues in front of them. Neither are those that send more than 8 KiB or 20 writes a
-// second, or a client could make it take long. done runs on any goroutine and must not block. It may never run if the server stops.
+// AfterInput calls done when the server has read the input that is now pending on the players' sockets, and has given it to the handler.
+// Sockets with a goroutine of their own are not waited for: nothing queues in front of them. Neither are those that send more than 8 KiB or
+// 20 writes a second, or a client could make it take long. done runs on any goroutine and must not block. It may never run if the server
+// stops.
 func (s *Server) AfterInput(done func()) {
 	var left atomic.Int64
 	left.Store(int64(len(s.loops)) + 1)
@@ -274,7 +276,7 @@ func (s *Server) enforcePhaseDeadline(c *Conn, now int64) (nextCheck int64) {
 	return 0
 }
 
-// closeIfOverdue returns a deadline that has not passed yet. Otherwise it ends the connection and returns 0.
+// closeIfOverdue returns a deadline that has not passed yet. Otherwise it closes the connection and returns 0.
 func (c *Conn) closeIfOverdue(deadline, now int64, code protocol.Code, text string) (nextCheck int64) {
 	if now < deadline {
 		return deadline
@@ -283,8 +285,8 @@ func (c *Conn) closeIfOverdue(deadline, now int64, code protocol.Code, text stri
 	return 0
 }
 
-// pingOrCloseIfIdle enforces the deadlines of a logged-in connection. It sends PING after a time of silence, and closes the connection
-// after twice that time.
+// pingOrCloseIfIdle enforces the deadlines of a logged-in connection. It sends PING after an idle interval, and closes the connection after
+// twice that time.
 func (s *Server) pingOrCloseIfIdle(c *Conn, now, lastFrameAt int64) (nextCheck int64) {
 	next := lastFrameAt + int64(s.opt.IdleWord)
 	if c.dialect != dialectWords {

@@ -9,25 +9,25 @@ import (
 
 const (
 	emptyTopic            = "-"       // how people write the topic "" in word mode
-	maxPendingCommands    = 128       // commands that may wait for their answers
-	maxCachedPayloads     = 64        // number of pushes and answers that are remembered
+	maxPendingCommands    = 128       // commands that may wait for their replies
+	maxCachedPayloads     = 64        // number of pushes and replies in the cache
 	maxCacheBytes         = 128 << 10 // their size in total, in bytes
-	maxWaitingAnswerBytes = 128 << 10 // size of all answers that wait for their turn, in bytes
+	maxWaitingAnswerBytes = 128 << 10 // size of all replies that wait for their turn, in bytes
 )
 
-// textCommandSession is what a connection in word mode remembers. Conn.mu guards it.
+// textCommandSession is the state of a connection in word mode. Conn.mu guards it.
 type textCommandSession struct {
 	topic              string           // the topic that was joined last
 	ref                uint64           // the ref of the last command
-	pending            []pendingCommand // commands without an answer, oldest first
+	pending            []pendingCommand // commands without a reply, oldest first
 	cache              []cachedPayload  // newest last
 	cacheBytes         int              // size of cache
-	waitingAnswerBytes int              // size of the answers in pending
+	waitingAnswerBytes int              // size of the replies in pending
 	onAllAnswered      func()           // if set, called once when no command waits any more
 }
 
-// pendingCommand is a command that waits for its answer. People expect the answers in the order of their commands. So an answer that comes
-// too early is kept here as text.
+// pendingCommand is a command that awaits its reply. People expect replies in the order of their commands, so an early reply is buffered
+// here as text.
 type pendingCommand struct {
 	ref           uint64
 	topic, event  string
@@ -37,14 +37,14 @@ type pendingCommand struct {
 	answer        string
 }
 
-// cachedPayload is the last push, or the last ok answer, of one event in one topic.
+// cachedPayload is the last push, or the last ok reply, of one event in one topic.
 type cachedPayload struct {
 	isPush       bool
 	topic, event string
 	payload      part.Payload
 }
 
-// writeAfterPendingAnswers answers a command that makes no call, after the answers to earlier commands.
+// writeAfterPendingAnswers replies to a command that makes no call, after the replies to earlier commands.
 func (c *Conn) writeAfterPendingAnswers(text string) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -63,7 +63,7 @@ func (c *Conn) writeAfterPendingAnswers(text string) {
 	}
 }
 
-// appendAnswersInCommandOrder stores the answer to a command and appends all answers whose turn has come.
+// appendAnswersInCommandOrder stores the reply to a command and appends all replies whose turn has come.
 func (w *textCommandSession) appendAnswersInCommandOrder(dst []byte, index int, answer string) []byte {
 	if index > 0 && w.waitingAnswerBytes+len(answer) > maxWaitingAnswerBytes {
 		answer = formatFailure(protocol.CodeInternal, "the answer is too long to wait for its turn")
@@ -89,7 +89,7 @@ func (w *textCommandSession) appendAnswersInCommandOrder(dst []byte, index int, 
 	return dst
 }
 
-// hasUnansweredTextCommands reports whether commands wait for their answers.
+// hasUnansweredTextCommands reports whether commands are awaiting replies.
 func (c *Conn) hasUnansweredTextCommands() bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -117,7 +117,7 @@ func (w *textCommandSession) appendFrameAsText(dst, body []byte) ([]byte, error)
 	return dst, nil // PING and PONG do not exist in word mode
 }
 
-// appendReplyAsText appends the answer to a command when its turn has come.
+// appendReplyAsText appends the reply to a command when its turn has come.
 func (w *textCommandSession) appendReplyAsText(dst []byte, r protocol.Reply) ([]byte, error) {
 	i := slices.IndexFunc(w.pending, func(q pendingCommand) bool { return q.ref == r.Ref && q.ref != 0 && q.answer == "" })
 	if i < 0 {
@@ -142,7 +142,7 @@ func (w *textCommandSession) appendReplyAsText(dst []byte, r protocol.Reply) ([]
 	return w.appendAnswersInCommandOrder(dst, i, formatFailure(r.Status, f.Message)), nil
 }
 
-// cachePayload stores a copy of m. If that is too much, the oldest payloads are dropped.
+// cachePayload stores a copy of m. If the cache is full, the oldest payloads are evicted.
 func (w *textCommandSession) cachePayload(m cachedPayload) {
 	if len(m.payload) > maxCacheBytes {
 		return

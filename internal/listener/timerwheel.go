@@ -16,10 +16,10 @@ const (
 	wheelSlots = 512 // 25.6 s; for a later deadline the connection is checked once on the way and put into the wheel again
 )
 
-// The node is overloaded when the clock is more than maxLateness late for a crowd of connections, and for overloadMemory after that.
+// The node is overloaded when the clock is more than maxLateness late for many connections, and for overloadMemory after that.
 const (
 	maxLateness    = 400 * time.Millisecond // clients send a PING then
-	minLateCrowd   = 1000                   // so many reconnects would add to the load
+	minLateCrowd   = 1000                   // this many reconnects would add to the load
 	overloadMemory = 30 * time.Second
 )
 
@@ -36,13 +36,13 @@ func (s *systemTime) elapsed() time.Duration { return time.Since(s.start) }
 
 func (*systemTime) ticks(ctx context.Context) iter.Seq[time.Time] { return wait.Ticks(ctx, tick) }
 
-// timerWheel is the only source of time for all connections. It is called the clock in this package. It says when to check which
-// connection, so a connection needs no timer of its own.
+// timerWheel is the only source of time for all connections. It is called the clock in this package. It schedules the deadline checks, so a
+// connection needs no timer of its own.
 type timerWheel struct {
 	source timeSource
 
 	overloadedUntil atomic.Int64
-	caughtUp        atomic.Pointer[chan struct{}] // set while the clock is late for a crowd; it is closed afterwards
+	caughtUp        atomic.Pointer[chan struct{}] // set while the clock is late for many connections; it is closed afterwards
 
 	mu       sync.Mutex // guards the fields below and the wheel fields of every Conn
 	slots    [wheelSlots]connList
@@ -87,7 +87,7 @@ func (w *timerWheel) cancelCheck(c *Conn) {
 	w.mu.Unlock()
 }
 
-// collectDue turns the wheel and appends the connections whose time has come to due.
+// collectDue advances the wheel and appends the expired connections to due.
 func (w *timerWheel) collectDue(now time.Duration, due []*Conn) []*Conn {
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -108,8 +108,8 @@ func (w *timerWheel) collectDue(now time.Duration, due []*Conn) []*Conn {
 	return due
 }
 
-// run ticks until ctx ends. For each connection whose time has come it calls checkDeadlines, which returns the time of the next check, or 0
-// for never.
+// run ticks until ctx is done. For each connection that is due it calls checkDeadlines, which returns the time of the next check, or 0 for
+// never.
 func (w *timerWheel) run(ctx context.Context, checkDeadlines func(*Conn, int64) int64) {
 	var due []*Conn
 	for range w.source.ticks(ctx) {
@@ -145,7 +145,7 @@ func (w *timerWheel) checkConns(due []*Conn, dueSince int64, checkDeadlines func
 
 func (w *timerWheel) isOverloaded(now int64) bool { return now < w.overloadedUntil.Load() }
 
-// waitWhileLate lets a clock that is late for a crowd go first. Otherwise input would take the time that the promised pulses need.
+// waitWhileLate gives the clock priority while it is late for many connections. Otherwise input would starve the promised heartbeats.
 func (w *timerWheel) waitWhileLate() {
 	if caughtUp := w.caughtUp.Load(); caughtUp != nil {
 		<-*caughtUp

@@ -17,8 +17,8 @@ import (
 	"gamed/internal/wait"
 )
 
-// tlsLayer encrypts and decrypts the bytes of a connection. crypto/tls expects a connection that blocks, but the reader must never block.
-// So crypto/tls gets a connection in memory: the reader puts in what it has read and takes out what must be written. Only the handshake
+// tlsLayer encrypts and decrypts the bytes of a connection. crypto/tls expects a blocking connection, but the reader must never block. So
+// crypto/tls gets an in-memory connection: the reader puts in what it has read and takes out what must be written. Only the handshake
 // blocks. It has a goroutine of its own, from the client's first complete message until it ends.
 type tlsLayer struct {
 	conn            *tls.Conn // nil during the handshake
@@ -35,7 +35,7 @@ type tlsLayer struct {
 	isCanceled bool          // the handshake must end
 
 	// crypto/tls gets the input record by record, so that records without data can be counted. Guarded like in.
-	recordBytesLeft int  // bytes that are missing of the current record
+	recordBytesLeft int  // bytes remaining in the current record
 	hasWholeRecord  bool // crypto/tls has a whole record; it gets no more until decryptAndHandle continues
 	emptyRecords    int  // number of records without data
 }
@@ -50,7 +50,7 @@ var playerCiphers = []uint16{
 // Limits for handshakes.
 const (
 	maxClientHello = 6 << 10 // longest first message, in bytes; those of browsers have about 2,000
-	maxHandshakes  = 512     // handshakes that wait for the client's answer; one more ends the oldest
+	maxHandshakes  = 512     // handshakes that wait for the client's response; one more evicts the oldest
 )
 
 const (
@@ -64,8 +64,8 @@ const (
 // processors may compute handshakes.
 type handshakeLimiter struct {
 	cpuSlots chan struct{}
-	// By a hash of the address. A handshake takes one of these before it waits for cpuSlots, so addresses take turns. Otherwise a thousand
-	// clients of one address who reconnect all the time would keep everybody else waiting.
+	// Semaphores, indexed by a hash of the address. A handshake takes one of these before it waits for cpuSlots, so addresses take turns.
+	// Otherwise a thousand clients of one address who reconnect all the time would starve everybody else.
 	addrSlots [64]chan struct{}
 
 	mu      sync.Mutex // guards running
@@ -79,7 +79,7 @@ func (h *handshakeLimiter) init() {
 	}
 }
 
-// add records a handshake. If there are too many then, it returns the oldest one, which must be ended.
+// add records a handshake. If there are too many then, it returns the oldest one, which must be canceled.
 func (h *handshakeLimiter) add(c *Conn) (oldest *Conn) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
@@ -136,7 +136,7 @@ func (c *Conn) runTLSHandshake(l *tlsLayer) {
 	c.wakeReader()
 }
 
-// hasWholeRecord reports whether b begins with a complete TLS record. It is also true for bytes that are no TLS: crypto/tls then sends the
+// hasWholeRecord reports whether b begins with a complete TLS record. It is also true for bytes that are not TLS: crypto/tls then sends the
 // client an alert.
 func hasWholeRecord(b []byte) bool {
 	if len(b) < recordHeaderLen {
@@ -219,7 +219,7 @@ func (c *Conn) tlsHandshakeState() (isBusy, hasJustFinished bool) {
 	return l.isBusy, l.isDone
 }
 
-// cancelHandshake ends a handshake that may still be running.
+// cancelHandshake aborts a handshake that may still be running.
 func (l *tlsLayer) cancelHandshake() {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -297,7 +297,7 @@ func (l *tlsLayer) takeOutput() []byte {
 	return b
 }
 
-// errNoInput tells crypto/tls that there is nothing to read now. It is a temporary error, so crypto/tls may try again.
+// errNoInput tells crypto/tls that there is nothing to read now. It is a temporary error, so crypto/tls may retry.
 var errNoInput = os.ErrDeadlineExceeded
 
 // tlsAdapter is the connection that crypto/tls sees. During the handshake, Read waits for the reader and Write writes to the socket. Later
@@ -353,7 +353,7 @@ func (w *tlsAdapter) Read(b []byte) (int, error) {
 		case n > 0:
 			return n, nil
 		}
-		w.releaseCPUSlot() // do not hold the CPU slot while waiting for the client; little is left to compute after its answer
+		w.releaseCPUSlot() // do not hold the CPU slot while waiting for the client; little is left to compute after its response
 		w.client.wakeReader()
 		<-w.inputReady
 	}

@@ -13,7 +13,8 @@ type transport interface {
 	read(b []byte) (int, error)
 	// write writes as much of b as the kernel takes now. To write less than everything is not an error.
 	write(b []byte) (int, error)
-	// flushWhenWritable makes somebody call Conn.flushSendQueue soon, and again each time the kernel can take more, until it returns true.
+	// flushWhenWritable arranges for Conn.flushSendQueue to be called soon, and again each time the kernel can take more, until it returns
+	// true.
 	flushWhenWritable()
 	// limitUnsentBytes makes the kernel refuse writes while it has a chunk that it could not send yet. Only Linux does that.
 	limitUnsentBytes()
@@ -32,8 +33,8 @@ type transport interface {
 type tcpState struct {
 	hasPeerClosed bool          // the client has closed its sending side
 	isGone        bool          // the connection is gone altogether
-	silence       time.Duration // since the client's last bytes arrived
-	unsentBytes   int           // that the kernel has taken, and could not send yet
+	silence       time.Duration // time since the client's last bytes arrived
+	unsentBytes   int           // bytes that the kernel has accepted but not sent yet
 }
 
 var (
@@ -53,12 +54,12 @@ const (
 	serveClosed                    // the connection is closed
 )
 
-// closeStage is how far the end of a connection has come. Only the reader uses it.
+// closeStage tracks the progress of closing a connection. Only the reader uses it.
 type closeStage uint8
 
 const (
 	stageOpen            closeStage = iota
-	stageAwaitingReplies            // the client sends no more but waits for answers
+	stageAwaitingReplies            // the client sends no more but waits for replies
 	stageFlushing                   // the handler has been told; the send queue and GOAWAY are being written
 	stageLingering                  // everything is written; the client has a moment to read it
 	stageClosed

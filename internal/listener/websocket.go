@@ -20,7 +20,7 @@ type webSocket struct {
 	window   int  // see negotiateDeflate; 0: messages are not compressed
 	isSecure bool // the client connected with wss://
 
-	// State of a message whose first frame has come and whose last frame has not. Used by the reader alone.
+	// State of an incomplete fragmented message. Used by the reader alone.
 	isFragmented bool
 	op           ws.OpCode
 	isCompressed bool // the message is compressed
@@ -54,7 +54,7 @@ func beginsRequest(b []byte) (isRequest, mayBeRequest bool) {
 }
 
 // handleHTTPHeaderBytes collects the header of an HTTP request. When it is complete, the connection becomes a WebSocket, and rest is the
-// input after the request. Or the request goes to the HTTP server. If ok is false, the connection ends.
+// input after the request. Or the request goes to the HTTP server. If ok is false, the connection closes.
 func (c *Conn) handleHTTPHeaderBytes(b []byte) (rest []byte, ok bool) {
 	// Search only the new bytes. Otherwise a client that sends one byte at a time would cost much CPU time.
 	seen := max(len(c.partial)-len(requestEnd)+1, 0)
@@ -97,7 +97,7 @@ func (c *Conn) handleHTTPHeaderBytes(b []byte) (rest []byte, ok bool) {
 	return nil, !c.isClosing()
 }
 
-// upgradeToWebSocket answers the request for a WebSocket. rawHeader is the text of r. If it returns false, the connection ends.
+// upgradeToWebSocket responds to a WebSocket upgrade request. rawHeader is the text of r. If it returns false, the connection closes.
 func (c *Conn) upgradeToWebSocket(r *http.Request, rawHeader []byte) (ok bool) {
 	if origin, host := r.Header.Get("Origin"), c.requestedHost(r); !c.srv.acceptsOrigin(origin, host) {
 		return c.closeWithHTTPError(http.StatusForbidden, c.srv.reportRefusedOrigin(origin, host))
@@ -132,7 +132,7 @@ func (c *Conn) upgradeToWebSocket(r *http.Request, rawHeader []byte) (ok bool) {
 	return true
 }
 
-// webHandshake is the request for a WebSocket and its answer, in memory.
+// webHandshake is the request for a WebSocket and its response, in memory.
 type webHandshake struct {
 	*bytes.Reader
 	response bytes.Buffer
@@ -140,14 +140,14 @@ type webHandshake struct {
 
 func (h *webHandshake) Write(b []byte) (int, error) { return h.response.Write(b) }
 
-// closeWithHTTPError answers an HTTP request with an error. text is for a person.
+// closeWithHTTPError responds to an HTTP request with an error. text is human-readable.
 func (c *Conn) closeWithHTTPError(status int, text string) (keepReading bool) {
 	const form = "HTTP/1.1 %d %s\r\nConnection: close\r\nContent-Type: text/plain; charset=utf-8\r\nContent-Length: %d\r\n\r\n%s\n"
 	response := fmt.Appendf(nil, form, status, http.StatusText(status), len(text)+1, text)
 	return c.respondAndClose(response, closeInfo{reason: ReasonUpgrade, text: text})
 }
 
-// respondAndClose writes an HTTP answer and then ends the connection.
+// respondAndClose writes an HTTP response and then closes the connection.
 func (c *Conn) respondAndClose(httpResponse []byte, e closeInfo) (keepReading bool) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -190,7 +190,7 @@ func matchesOrigin(pattern, origin string) bool {
 	return hasPrefix && hasSuffix && isName
 }
 
-// reportRefusedOrigin reports that a page was refused, and returns the remedy. A browser does not tell the page why, so the operator must
+// reportRefusedOrigin reports that a page was rejected, and returns the remedy. A browser does not tell the page why, so the operator must
 // see it.
 func (s *Server) reportRefusedOrigin(origin, host string) (remedy string) {
 	advice := fmt.Sprintf("pages of %.100q may not connect: add the origin to --web-origins", origin)

@@ -46,8 +46,8 @@ func parseWebSocketHeader(b []byte) (h ws.Header, headerLen int) {
 	return h, headerLen
 }
 
-// validateWebSocketHeader reads the header at the beginning of b. It refuses a frame that is wrong or too long before any of its payload is
-// kept. frameLen is the length of the whole frame, or the length of the header if that is not complete.
+// validateWebSocketHeader reads the header at the beginning of b. It rejects a frame that is invalid or too long before any of its payload
+// is buffered. frameLen is the length of the whole frame, or the length of the header if that is not complete.
 func (c *Conn) validateWebSocketHeader(in *readState, b []byte) (h ws.Header, headerLen, frameLen int) {
 	h, headerLen = parseWebSocketHeader(b)
 	if len(b) < headerLen {
@@ -75,7 +75,7 @@ func (c *Conn) validateWebSocketHeader(in *readState, b []byte) (h ws.Header, he
 	return h, headerLen, headerLen + int(h.Length)
 }
 
-// stopWithWebSocketError ends the connection because the client broke a rule of the WebSocket protocol.
+// stopWithWebSocketError closes the connection because the client broke a rule of the WebSocket protocol.
 func (in *readState) stopWithWebSocketError(text string) {
 	in.stopWithGoaway(protocol.CodeBadFrame, "WebSocket: "+text)
 	in.closeInfo.status = ws.StatusProtocolError
@@ -216,8 +216,8 @@ func (c *Conn) handleWebSocketMessage(in *readState, calls, message []byte) (upd
 	return append(calls, message...)
 }
 
-// joinLines replaces the line breaks between the values of a JSON text by blanks, because clients that read lines would see two frames.
-// A line break inside a string is no JSON. It stays, so that the frame is refused.
+// joinLines replaces the line breaks between the values of a JSON text with spaces, because clients that read lines would see two frames. A
+// line break inside a string is invalid JSON. It stays, so that the frame is rejected.
 func joinLines(json []byte) {
 	if bytes.IndexByte(json, '\n') < 0 {
 		return

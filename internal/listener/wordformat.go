@@ -10,7 +10,7 @@ import (
 	"gamed/protocol"
 )
 
-// formatOK returns the line for an ok answer.
+// formatOK returns the line for an ok reply.
 func formatOK(payload []byte) (string, error) {
 	b, err := protocol.AppendJSON([]byte("+ok "), payload)
 	if err != nil {
@@ -22,7 +22,7 @@ func formatOK(payload []byte) (string, error) {
 	return oneLine(string(b)), nil
 }
 
-// formatWelcome returns the answer to hello: the parts of WELCOME that interest a person.
+// formatWelcome returns the reply to hello: the parts of WELCOME that interest a person.
 func formatWelcome(w protocol.Welcome) (string, error) {
 	m := part.NewMap().Text("player", w.Player).Text("node", w.Node)
 	if w.Degraded {
@@ -41,7 +41,7 @@ func appendPushAsText(dst []byte, p protocol.Push) ([]byte, error) {
 	return append(append(dst, oneLine(string(text))...), '\n'), nil
 }
 
-// formatFailure returns the line for a refusal.
+// formatFailure returns the line for a rejection.
 func formatFailure(code protocol.Code, text string) string {
 	return oneLine(strings.TrimSpace("-" + string(code) + " " + text))
 }

@@ -75,7 +75,8 @@ func (c *Conn) runHelpCommand(in *readState, _ string) *commandCall {
 	return c.replyUnlessRateLimited(in, c.srv.helpText)
 }
 
-// formatHelp is called once. Five bytes from a client must not cost the server a hundred times as much as others.
+// formatHelp is called once and its result is cached. Otherwise five bytes from a client would cost the server a hundred times as much as
+// other input.
 func formatHelp(commands []textCommand) string {
 	var text strings.Builder
 	for _, w := range commands {
@@ -165,7 +166,7 @@ func (c *Conn) parseGameCommand(w part.Word, args, topic string) (p part.Payload
 	return w.Parse(args, topicPayloadCache{conn: c, topic: topic})
 }
 
-// appendCommandCall appends the CALL frame of a command and remembers that an answer is expected.
+// appendCommandCall appends the CALL frame of a command and remembers that a reply is expected.
 func (c *Conn) appendCommandCall(in *readState, dst []byte, q pendingCommand, payload part.Payload) []byte {
 	c.mu.Lock()
 	w := c.words
@@ -207,7 +208,7 @@ func (c *Conn) runByeCommand(in *readState, _ string) *commandCall {
 	return nil
 }
 
-// replyUnlessRateLimited answers a command that makes no call, unless the client is over its rate.
+// replyUnlessRateLimited replies to a command that makes no call, unless the client is over its rate limit.
 func (c *Conn) replyUnlessRateLimited(in *readState, text string) *commandCall {
 	if c.chargeRateLimit(in, protocol.KindPing, 0) {
 		c.writeAfterPendingAnswers(text)
@@ -215,7 +216,7 @@ func (c *Conn) replyUnlessRateLimited(in *readState, text string) *commandCall {
 	return nil
 }
 
-// replyUsageError answers a command that is used wrongly.
+// replyUsageError replies to a command with a usage error.
 func (c *Conn) replyUsageError(in *readState, text string) *commandCall {
 	return c.replyUnlessRateLimited(in, fmt.Sprintf("-%s %s", protocol.CodeInvalid, text))
 }
