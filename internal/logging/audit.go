@@ -20,15 +20,15 @@ func (h unfilteredHandler) WithAttrs(attrs []slog.Attr) slog.Handler {
 	return unfilteredHandler{h.Handler.WithAttrs(attrs)}
 }
 
-// RoleCall is a client's call that needs a role. It has no payload, because that may be a secret, such as the solutions of a show.
+// RoleCall is a client's call that needs a role. It has no payload, because that may be a secret, such as the correct answers of a show.
 type RoleCall struct {
 	Player, Role string
 	Topic, Event string
-	Outcome      string // ok, deferred, or the code of the refusal
+	Outcome      string // ok, deferred, or the code of the rejection
 	Note         string // what the game has added
 }
 
-// Audit writes the calls that need a role to a log. Its methods may be called from any goroutine.
+// Audit writes the calls that need a role to a log. It is safe for concurrent use.
 type Audit struct {
 	log       *slog.Logger
 	strangers Throttle
@@ -39,7 +39,7 @@ type Audit struct {
 
 const (
 	routineInterval = time.Minute
-	maxRoutineCalls = 4096 // that are remembered
+	maxRoutineCalls = 4096 // the most routine calls that are tracked for deduplication
 	maxNoteBytes    = 200
 	auditMessage    = "call with a role"
 )
@@ -58,14 +58,14 @@ func (a *Audit) RecordLogin(player, role, remote string) {
 // Record writes a line for a call.
 func (a *Audit) Record(c RoleCall) { a.log.Info(auditMessage, c.logArgs()...) }
 
-// RecordRoutine is Record for a call that programs repeat all the time. Equal calls get one line a minute.
+// RecordRoutine is Record for a call that programs repeat all the time. Identical calls get one line a minute.
 func (a *Audit) RecordRoutine(c RoleCall) {
 	if a.markLogged(c) {
 		a.Record(c)
 	}
 }
 
-// RecordStranger is Record for a player without a role. Anybody can be a thousand of those, so their lines are throttled.
+// RecordStranger is Record for a player without a role. Anybody can create thousands of such players, so their lines are throttled.
 func (a *Audit) RecordStranger(c RoleCall) {
 	a.strangers.Log(slog.LevelInfo, c.Player+" "+c.Event, auditMessage, c.logArgs()...)
 }

@@ -9,7 +9,7 @@ import (
 )
 
 // Throttle limits the rate of warnings about things that may happen with every packet or connection. The first of a kind is logged at once,
-// then one every ten seconds, with the number of those that were left out. Its methods may be called from any goroutine.
+// then one every ten seconds, with the number of suppressed lines. It is safe for concurrent use.
 type Throttle struct {
 	To *slog.Logger
 
@@ -19,11 +19,11 @@ type Throttle struct {
 
 type throttleState struct {
 	loggedAt time.Time // when the last one was logged
-	skipped  int       // since then
+	skipped  int       // lines suppressed since loggedAt
 }
 
 const (
-	// ThrottleInterval is the least time between two lines of one kind.
+	// ThrottleInterval is the minimum time between two lines of one kind.
 	ThrottleInterval = 10 * time.Second
 	maxThrottleKinds = 256
 	overflowKind     = "" // shared by all kinds above maxThrottleKinds, so that a hostile peer cannot fill the memory with kinds
@@ -42,8 +42,8 @@ func (t *Throttle) Log(level slog.Level, kind, text string, args ...any) {
 	}
 }
 
-// allowLine reports whether a line of this kind may be logged now, and how many were left out since the last one.
-// It counts the line as logged or as left out.
+// allowLine reports whether a line of this kind may be logged now, and how many were suppressed since the last one. It counts the line as
+// logged or as suppressed.
 func (t *Throttle) allowLine(kind string) (skipped int, isAllowed bool) {
 	t.mu.Lock()
 	defer t.mu.Unlock()

@@ -21,9 +21,8 @@ import (
 // more than a minute before lines are lost.
 const maxQueueBytes = 1 << 20
 
-// Writer is an io.Writer that never blocks and never fails. One goroutine writes to the real destination. When that does not keep up,
-// whole lines are dropped and counted; a line that says how many follows once the destination accepts text again. Its methods may be
-// called from any goroutine.
+// Writer is an io.Writer that never blocks and never fails. One goroutine writes to the real destination. When that does not keep up, whole
+// lines are dropped and counted; a line that says how many follows once the destination accepts text again. It is safe for concurrent use.
 type Writer struct {
 	dest    io.Writer
 	wake    chan struct{} // capacity 1
@@ -46,7 +45,7 @@ func NewWriter(w io.Writer) *Writer {
 // Write queues a copy of p, one line or more. It always reports success: there is nobody to tell, and slog ignores the error.
 func (w *Writer) Write(p []byte) (int, error) {
 	w.mu.Lock()
-	defer w.mu.Unlock() // also covers the wake-up, which must not meet the channel that Close has closed
+	defer w.mu.Unlock() // also covers the wake-up, which must not send on the channel that Close has closed
 
 	if w.isClosed || len(w.queue)+len(p) > maxQueueBytes {
 		w.unreportedDrops++
@@ -71,8 +70,8 @@ func (w *Writer) Dropped() uint64 {
 	return w.dropped
 }
 
-// Close waits until all lines are written, for at most the timeout: a stuck reader must not keep a node from ending. Lines that come
-// later are dropped.
+// Close waits until all lines are written, for at most the timeout: a stuck reader must not keep a node from exiting. Lines that come later
+// are dropped.
 func (w *Writer) Close(timeout time.Duration) {
 	w.mu.Lock()
 	first := !w.isClosed
@@ -100,7 +99,7 @@ func (w *Writer) run() {
 		if len(batch) == 0 {
 			continue
 		}
-		// An error means that this text is lost (the reader is gone, the disk is full). The next lines may fare better.
+		// An error means that this text is lost (the reader is gone, the disk is full). The next lines may succeed.
 		if _, err := w.dest.Write(batch); err != nil {
 			w.mu.Lock()
 			w.dropped++
