@@ -1,8 +1,8 @@
-// Package gamed is a live-game server that is a cluster out of the box. A server with your own games is a main of one line:
+// Package gamed is a live-game server with built-in clustering. A server with your own games needs a one-line main:
 //
 //	func main() { gamed.Main(buttons) }
 //
-// It has the flags and the operators' commands of the stock binary, and links none of its games. [MainWith] adds to it. [New] starts a node
+// That server has the flags and admin commands of the stock binary, but none of its games. [MainWith] extends it. [New] starts a node
 // inside a program or a test. Package game explains how to write a game.
 package gamed
 
@@ -30,39 +30,41 @@ import (
 	"gamed/protocol"
 )
 
-// Options describe a server. Only Games is needed.
+// Options configure a server. Only Games is required.
 type Options struct {
-	// Games are the games that the server can run, each with a name of its own. The flag --games chooses among them.
+	// Games are the games that the server can run, each with a unique name. The --games flag selects among them.
 	Games []game.Game
 
-	// Name is the program's name in its help and errors; "": gamed. A node's name is the flag --node.
+	// Name is the program's name in help and error messages. The default is "gamed". The node's name is set separately, with --node.
 	Name string
 
 	// Extensions add games together with their routes and commands. Package show is one.
 	Extensions []Extension
 
-	// Scenarios are load tests of the games. With any, [MainWith] has the command load. Package loadtest explains how to write one.
+	// Scenarios are load tests of the games. If there are any, [MainWith] adds the load command. Package loadtest explains how to write
+	// one.
 	Scenarios []loadtest.Scenario
 
-	// Commands are further commands of [MainWith].
+	// Commands are additional subcommands for [MainWith].
 	Commands []Command
 
-	// Routes are served on the player port, by the patterns of [http.ServeMux]. Nobody is authenticated there. A request may have
-	// 64 KiB, and 30 s for its answer.
+	// Routes are served on the player port, without authentication. The keys are [http.ServeMux] patterns. A request is limited to 64 KiB,
+	// and its response times out after 30 s.
 	Routes map[string]http.Handler
 
-	// Metrics are added to /metrics of the admin port.
+	// Metrics are added to /metrics on the admin port.
 	Metrics []prometheus.Collector
 
-	// CheckToken decides who a player is. With it every client needs a token; with --auth jwt it gets those that gamed does not accept.
+	// CheckToken authenticates players. If it is set, every client needs a token. With --auth jwt, it is called for the tokens that gamed
+	// does not accept itself.
 	//
-	// It may ask another service, and must return when ctx ends after 3 s. Up to 256 checks run at a time, and a result counts for 2 s.
-	// An error refuses the client for good, with bad_token. Return a [game.Refuse] to choose the code and the text: after unavailable
-	// the client tries again, as it does after a timeout or a panic.
+	// It may call another service, and must return when ctx times out after 3 s. Up to 256 checks run concurrently, and results are cached
+	// for 2 s. An error rejects the client permanently, with bad_token. Use [game.Refuse] to choose the code and message. The client
+	// retries after unavailable, a timeout or a panic.
 	CheckToken func(ctx context.Context, token string) (Identity, error)
 }
 
-// Extension is a ready-made part of a server, such as the result of show.New. Only the server calls its methods.
+// Extension is a ready-made server component, such as the result of show.New. Only the server calls its methods.
 type Extension interface{ cli.Extension }
 
 // Identity is the holder of a token.
@@ -70,26 +72,27 @@ type Identity struct {
 	Player string // 1 to 64 of A-Z a-z 0-9 _ . -
 	Role   string // for game.Role; "": none; "*": all; "guest": only the events in game.Game.Guests
 
-	// IssuedAt is when the token was made. After "gamed revoke" only later tokens are good; with the zero value none is.
+	// IssuedAt is when the token was issued. After "gamed revoke", only tokens issued later are valid, and the zero value is rejected.
 	IssuedAt time.Time
 }
 
-// Command is a further command of a server, such as "mygame import FILE".
+// Command is an additional subcommand of a server, such as "mygame import FILE".
 type Command struct {
 	Name string
 	Help string // one line
-	// Run gets all arguments after the name, also flags. ctx ends with SIGINT or SIGTERM. An error is printed, and the exit code is 1.
+	// Run receives all arguments after the name, including flags. ctx is cancelled on SIGINT or SIGTERM. If Run returns an error, the
+	// program prints it and exits with code 1.
 	Run func(ctx context.Context, args []string) error
 }
 
-// Main runs the command line of a server with these games, and ends the process with the command's exit code.
-// It handles SIGINT, SIGTERM and SIGHUP. A node's log becomes [slog.Default], unless main has set another.
+// Main runs the command line of a server with these games, and exits with the command's exit code. It handles SIGINT, SIGTERM and SIGHUP.
+// The node's logger becomes [slog.Default], unless main has set another.
 //
-// On Linux a node starts its own executable once more, as a crash reporter. That process may run the init functions of imported packages,
-// but not main. The node calls [runtime/debug.SetCrashOutput], and limits stacks to 32 MiB unless main has set another limit.
+// On Linux a node starts a second instance of its executable as a crash reporter. That process may run the init functions of imported
+// packages, but not main. The node calls [runtime/debug.SetCrashOutput], and limits stacks to 32 MiB unless main has set another limit.
 func Main(games ...game.Game) { MainWith(Options{Games: games}) }
 
-// MainWith is [Main] with options. It panics if one of the Commands has a name that is taken.
+// MainWith is [Main] with options. It panics if the name of one of the Commands is already in use.
 func MainWith(opt Options) { os.Exit(opt.toCLIProgram().Main(os.Args[1:])) }
 
 func (o Options) toCLIProgram() cli.Program {
@@ -116,7 +119,7 @@ func (o Options) addCommands(root *cobra.Command, e *cli.Env) {
 	}
 }
 
-// newLoadCommand returns the command load. It has flags, signals and exit codes of its own, which it shares with gamed-load.
+// newLoadCommand returns the load command. It has flags, signals and exit codes of its own, which it shares with gamed-load.
 func newLoadCommand(name string, scenarios []loadtest.Scenario) *cobra.Command {
 	program := command.Program{Name: name, IsServer: true,
 		Example: `  PROGRAM --players 2000 --fault '5s:kill n2; 10s:start n2'   # three nodes of this program; one dies and comes back
@@ -157,7 +160,7 @@ type Addrs struct{ Node, Players, Mesh, Gossip, Admin string }
 // "--listen=127.0.0.1:0" for a free port. New reads no settings from the environment, and handles no signals. The node logs to
 // [slog.Default]. It has no crash reporter, so a stack overflow in a game can take down several nodes; prefer [Main] for servers.
 //
-// The error names a wrong flag, a port that is in use, or a mistake in the options. Nothing is left open then.
+// New fails if a flag or option is invalid, or a port is in use. It leaves nothing open in that case.
 func New(opt Options, flags ...string) (*Node, error) {
 	program := opt.toCLIProgram()
 	settings, err := program.ParseFlags(flags)
@@ -171,14 +174,14 @@ func New(opt Options, flags ...string) (*Node, error) {
 	return &Node{server}, nil
 }
 
-// Run serves until ctx ends. Then it moves the players to other nodes, within --drain-timeout. The error says why the node failed, or
-// what it could not move. Call Run once.
+// Run serves until ctx is cancelled, then drains the node: it moves the players to other nodes within --drain-timeout. The error reports
+// why the node failed, or what it could not move. Call Run only once.
 func (n *Node) Run(ctx context.Context) error { return n.server.Run(ctx) }
 
 // Addrs returns the addresses, with the ports that were chosen.
 func (n *Node) Addrs() Addrs { return Addrs(n.server.Addrs()) }
 
-// WaitReady blocks until the running node takes players. If ctx ends first, the error says what is missing.
+// WaitReady blocks until the running node accepts players. If ctx is done first, the error reports why the node is not ready.
 func (n *Node) WaitReady(ctx context.Context) error {
 	for {
 		isReady, reasons := n.server.Ready()
