@@ -11,8 +11,8 @@ import (
 // IsGuest reports whether the caller's token has the role guest. Without authentication nobody is a guest.
 func (c *Context) IsGuest() bool { return c.raw.Message != nil && c.raw.Message.Role == part.GuestRole }
 
-// CheckPrize returns a [*Refusal] if the amount is more than the largest prize that the caller's token names, and otherwise nil. Call it
-// wherever a role creates money.
+// CheckPrize returns a [*Refusal] if the amount exceeds the prize limit of the caller's token, and nil otherwise. Call it wherever a role
+// creates money.
 func (c *Context) CheckPrize(amount int64) error {
 	if m := c.raw.Message; m != nil && amount > m.MaxPrize() {
 		return Refuse(protocol.CodeForbidden, "%d is more than the largest prize of your token, which is %d", amount, m.MaxPrize())
@@ -20,8 +20,8 @@ func (c *Context) CheckPrize(amount int64) error {
 	return nil
 }
 
-// Audit puts the client's call into the audit log, with a note such as "prize 1000". The calls of an event with a [Role] are there
-// anyway, without their payloads. The note must contain no secret, and is cut after 200 bytes.
+// Audit records the client's call in the audit log, with a note such as "prize 1000". Calls to an event that requires a [Role] are logged
+// automatically, without their payloads. The note must not contain secrets, and is truncated to 200 bytes.
 func (c *Context) Audit(format string, args ...any) {
 	if c.raw.Audit.IsOn {
 		c.raw.Audit.IsWanted = true
@@ -29,7 +29,7 @@ func (c *Context) Audit(format string, args ...any) {
 	}
 }
 
-// Network returns the client's IPv4 address, or the first 64 bits of its IPv6 address. Without a session it is not valid. It is
+// Network returns the client's IPv4 address, or the first 64 bits of its IPv6 address. The address is invalid if there is no session. It is
 // personal data, and many honest players may share it.
 func (c *PlayerContext) Network() netip.Addr {
 	if c.raw.Identity == nil {

@@ -8,10 +8,10 @@ import (
 )
 
 // Branched lets a game's rooms have millions of members. An id such as "friday..8" then spreads the room over 8 branches (1 to 64) in each
-// cluster. A client calls "branch" there for the topic that it joins. Only calls to "friday..8" itself may change the room, and its state
-// should stay below 32 KiB. docs/guides/islands.md has the rules.
+// cluster. A client calls "branch" on that topic to find out which topic to join. Only calls to "friday..8" itself may change the room, and
+// its state should stay below 32 KiB. docs/guides/islands.md has the rules.
 //
-// Branched panics if the game has no room part. A [Lobby] or [Matchmaker] opens no rooms with branches, and a server does not start with
+// Branched panics if the game has no room part. A [Lobby] or [Matchmaker] cannot open rooms with branches, and a server does not start with
 // that combination.
 func Branched(g Game) Game {
 	if g.Room == nil {
@@ -43,14 +43,14 @@ func Branched(g Game) Game {
 
 // Island is a cluster that plays in a room with branches. docs/guides/islands.md explains islands and their bridges.
 type Island struct {
-	Name      string        // of the cluster
-	Players   int           // the room's members there
-	Delay     time.Duration // from the last request for a sum until its answer
-	Seen      time.Time     // when a bridge last came from there
+	Name      string        // the cluster's name
+	Players   int           // number of room members on the island
+	Delay     time.Duration // round-trip time of the last request for a sum
+	Seen      time.Time     // time of the last contact from the island's bridge
 	IsCounted bool          // tallies include it; see [Islands.SetCounted]
 }
 
-// IsConnected reports whether a bridge has come within the 3 s before now. One that works comes every second.
+// IsConnected reports whether the island's bridge has made contact in the 3 s before now. A healthy bridge does so every second.
 func (i Island) IsConnected(now time.Time) bool { return part.Island(i).IsConnected(now) }
 
 // Islands is a handle for the clusters that play in a room with branches. It is valid only during the handler.
@@ -74,8 +74,8 @@ func (s Islands) All() []Island {
 }
 
 // SetCounted excludes an island from tallies, or includes it again in those that begin later. It returns false if there is no such island.
-// An island that has merely timed out is included again automatically when it is back. One that can be reached never times out.
-// The name of the room's own cluster stands for those of its branches whose sums are overdue.
+// An island that has merely timed out is included again automatically when it recovers. A reachable island never times out. The name of the
+// room's own cluster stands for those of its branches whose sums are overdue.
 func (s Islands) SetCounted(island string, isCounted bool) bool {
 	if s.audience == nil || !s.audience.SetIslandCounted(island, isCounted) {
 		return false
@@ -99,8 +99,8 @@ func (s Islands) Lag() time.Duration {
 	return s.audience.Lag()
 }
 
-// Prize says how much money a room with branches promises, at most, for a given state. An island believes the states that its bridge
-// brings. So it refuses one whose prize is more than the largest in the bridge's token.
+// Prize declares the maximum payout of a room with branches in a given state. An island cannot verify the states that its bridge delivers,
+// so it rejects any state whose prize exceeds the limit in the bridge's token.
 func Prize[S any](f func(S) int64) Handler[S, *RoomContext] {
 	return Handler[S, *RoomContext]{handlerID{kind: "Prize"}, func(l *handlers[S, *RoomContext]) { l.prize = f }}
 }

@@ -48,7 +48,7 @@ func (l *handlers[S, C]) checkDelivery(event string, payload part.Payload, origi
 	switch read := l.payloadCheckers[handlerID{"OnDeliver", event}]; {
 	case read != nil:
 		return read(Payload(payload), modeOfOrigin[origin])
-	case strings.HasPrefix(event, "."): // the server's own
+	case strings.HasPrefix(event, "."): // reserved for the server
 		return 0, nil
 	}
 	return 0, part.ErrNoEvent

@@ -5,7 +5,7 @@ import (
 	"gamed/internal/part"
 )
 
-// Cluster is a handle for questions about the cluster that runs a part. It is valid only during the handler.
+// Cluster is a handle for querying the cluster that runs a part. It is valid only during the handler.
 type Cluster struct{ ctx *Context }
 
 // Cluster returns the handle for the part's cluster.

@@ -17,7 +17,8 @@ type AnyContext interface {
 	baseContext() *Context
 }
 
-// Context is what all handlers can do. It is valid only until the handler returns, and only in the handler's goroutine.
+// Context provides the operations available to all handlers. It is valid only until the handler returns, and only in the handler's
+// goroutine.
 type Context struct {
 	raw      *part.Context
 	declared map[handlerID]bool // the handlers of this part
@@ -25,16 +26,16 @@ type Context struct {
 	scope    part.Scope // how much the function of Sync has read about its member: nothing, the group or the name
 }
 
-// RoomContext is what the handlers of a room can do.
+// RoomContext is the context passed to a room's handlers.
 type RoomContext struct {
 	Context
 	room anyRoom
 }
 
-// PlayerContext is what the handlers of a player part can do.
+// PlayerContext is the context passed to a player part's handlers.
 type PlayerContext struct{ Context }
 
-// workerContexts belongs to a worker, so that a call allocates nothing for its context.
+// workerContexts holds the contexts that a worker reuses, so that calls do not allocate them.
 type workerContexts struct {
 	room    RoomContext
 	player  PlayerContext
@@ -52,20 +53,20 @@ func contextsOf(c *part.Context) *workerContexts {
 
 func (c *Context) baseContext() *Context { return c }
 
-// requireHandler panics if the part lacks the handler that would get the result of an action.
+// requireHandler panics if the part has no handler for the result of an action.
 func (c *Context) requireHandler(kind, name string) {
 	if h := (handlerID{kind, name}); !c.declared[h] {
 		panic(fmt.Sprintf("game: no function gets the result: add %v to the part", h))
 	}
 }
 
-// Player is who sent the event or left; "" in a room's timer. In a player part it is that player.
+// Player returns the player who sent the event or left, or "" in a room's timer. In a player part it returns the part's player.
 func (c *Context) Player() string {
 	c.scope = part.ScopeMember
 	return c.player
 }
 
-// From is the part that sent the message. Without a message, as in a timer, it is the zero Address.
+// From returns the part that sent the message. Without a message, as in a timer, it is the zero Address.
 func (c *Context) From() Address {
 	if c.raw.Message == nil {
 		return Address{}
@@ -73,8 +74,8 @@ func (c *Context) From() Address {
 	return Address(c.raw.Message.From)
 }
 
-// HasRole checks the caller's token. Without authentication everybody has every role. If the caller has the role, the call goes to the
-// audit log.
+// HasRole reports whether the caller's token has the role. Without authentication everybody has every role. If the caller has the role, the
+// call is recorded in the audit log.
 func (c *Context) HasRole(role string) bool {
 	hasRole := c.raw.Message != nil && c.raw.Message.HasRole(role)
 	if hasRole && role != part.GuestRole {
@@ -83,24 +84,25 @@ func (c *Context) HasRole(role string) bool {
 	return hasRole
 }
 
-// Topic is the part's topic, such as "button:red".
+// Topic returns the part's topic, such as "button:red".
 func (c *Context) Topic() string { return c.raw.Me.Topic }
 
-// ID is the topic's id, such as "red".
+// ID returns the topic's id, such as "red".
 func (c *Context) ID() string {
 	_, id, _ := protocol.SplitTopic(c.raw.Me.Topic)
 	return id
 }
 
-// Now is the time on the cluster's clock. Use it instead of time.Now. The clocks of two machines may differ by seconds, so a deadline
-// taken from time.Now would be wrong after a move to another node. In gametest the clock is a fake one.
+// Now returns the time on the cluster's clock. Use it instead of time.Now. The clocks of two machines may differ by seconds, so a deadline
+// taken from time.Now would be wrong after a move to another node. In gametest the clock is simulated.
 func (c *Context) Now() time.Time { return c.raw.At }
 
-// Age is how long ago the client's call reached a node. Judge deadlines by Now minus Age.
+// Age returns how long ago the client's call reached a node. Check deadlines against Now minus Age.
 func (c *Context) Age() time.Duration { return c.raw.Age }
 
 // Log returns a logger whose lines have the attributes game, topic, player and event. It follows the node's --log-format and --log-level,
-// and gametest writes it to the test's log. A line is written at once, also if the handler is undone afterwards. Each call allocates.
+// and gametest writes it to the test's log. A line is written immediately, even if the handler is rolled back afterwards. Each call
+// allocates.
 func (c *Context) Log() *slog.Logger {
 	if c.raw.Supervisor == nil {
 		return slog.Default()
@@ -108,7 +110,7 @@ func (c *Context) Log() *slog.Logger {
 	return c.raw.Supervisor.Logger(c.player)
 }
 
-// Rand returns a generator that players cannot predict. In gametest it has a fixed seed.
+// Rand returns a random number generator that players cannot predict. In gametest it has a fixed seed.
 func (c *Context) Rand() *rand.Rand { return c.raw.Rand }
 
 // After runs the [OnTimer] of this name once, after d. If the timer is set already, the new time replaces the old one. Timers survive
@@ -121,32 +123,32 @@ func (c *Context) After(name string, d time.Duration) {
 // Cancel stops the timer of this name, if it is set.
 func (c *Context) Cancel(name string) { c.raw.Cancel(name) }
 
-// Durable makes the answer wait until the change is in the store, if there is one. What this handler Delivers is durable too.
-// While the store is down, the call is answered unavailable, and the client sends it again.
+// Durable delays the reply until the change is persisted in the store, if there is one. Messages that this handler sends with Deliver are
+// durable too. While the store is down, the call fails with unavailable, and the client retries.
 func (c *Context) Durable() { c.raw.Durable() }
 
-// Close deletes the part after this handler, with its timers, tables and memberships. It first waits for each [OnDelivered] that is due.
-// A room's members get the push "ended" with the reason "closed".
+// Close deletes the part after this handler, with its timers, tables and memberships. It first waits for all pending [OnDelivered] calls. A
+// room's members get the push "ended" with the reason "closed".
 func (c *Context) Close() { c.raw.Close() }
 
-// ExpireAfter closes the part when it has been idle for d; see [Context.Close]. Each call, cast or delivered message starts the time anew,
-// and may add a sixteenth to it. Timers and ticks do not. With 0, the default, the part stays for ever.
+// ExpireAfter closes the part when it has been idle for d; see [Context.Close]. Each call, cast or delivered message resets the idle timer,
+// and may extend it by up to d/16. Timers and ticks do not. With 0, the default, the part never expires.
 func (c *Context) ExpireAfter(d time.Duration) { c.raw.ExpireAfter(d) }
 
-// Caller is a call that waits for [Context.Reply]. Keep it in the state, or in the argument of a task.
+// Caller identifies a call that is waiting for [Context.Reply]. Store it in the state, or in the argument of a task.
 type Caller string
 
-// Defer drops the result of this handler. The call stays open until [Context.Reply], and is never executed again. Without an answer it
-// ends with the code aborted: after 30 s, or after up to 15 minutes while tasks, questions or messages are under way.
+// Defer discards the result of this handler. The call stays pending until [Context.Reply], and is never executed again. Without a reply it
+// fails with the code aborted: after 30 s, or after up to 15 minutes while tasks, Ask requests or messages are in flight.
 func (c *Context) Defer() Caller {
 	to := c.raw.Defer()
 	return Caller(fmt.Sprintf("%d %t %s", to.Ref, to.Client, to.Session+"/"+to.Key))
 }
 
-// Reply completes a deferred call with v, or rejects it if err is not nil. The answer is final: an error that would make the
-// client try again, such as that of a failed task, becomes aborted. Only the first answer counts.
+// Reply completes a deferred call with v, or rejects it if err is not nil. The reply is final: an error that would make the client retry,
+// such as that of a failed task, becomes aborted. Only the first reply counts.
 //
-// The client gets the text of err, so it must contain no secret. Reply panics if caller is not a result of [Context.Defer].
+// The client gets the text of err, so it must not contain secrets. Reply panics if caller is not a result of [Context.Defer].
 func (c *Context) Reply(caller Caller, v any, err error) {
 	var to part.ReplyTo
 	var sessionAndKey string
@@ -163,21 +165,21 @@ func (c *Context) Reply(caller Caller, v any, err error) {
 	c.raw.ReplyTo(to, v)
 }
 
-// Option changes who gets a push, or what happens to it when a client reads slowly. [Latest], [Droppable], [To] and [Except] make one.
-// A push with an option is outside the room's stream and has the offset 0: a member whose connection is broken misses it.
+// Option changes who gets a push, or what happens to it when a client reads slowly. [Latest], [Droppable], [To] and [Except] return
+// options. A push with an option is outside the room's stream and has the offset 0: a disconnected member misses it.
 type Option struct{ raw part.Option }
 
-// Latest is for values of which only the newest matters, such as a position. While a client does not read, only the newest push of each
-// key in the topic waits for it. With a key of more than 64 bytes, all pushes wait.
+// Latest is for values of which only the newest matters, such as a position. If a client falls behind, only the newest push for each key in
+// the topic stays queued. Pushes whose key is longer than 64 bytes are not coalesced.
 func Latest(key string) Option { return Option{raw: part.Latest(key)} }
 
-// Droppable is for events that are worthless later, such as a countdown. The server drops them when a client's queue is half full.
+// Droppable is for events that go stale quickly, such as a countdown. The server drops them when a client's queue is half full.
 func Droppable() Option { return Option{raw: part.Droppable()} }
 
 // To sends only to the members who are in a group when the handler returns; see [RoomContext.SetGroup]. To("") sends to nobody.
 func To(group string) Option { return Option{raw: part.To(group)} }
 
-// Except leaves one member out, usually the one who caused the push.
+// Except excludes one member, usually the one who caused the push.
 func Except(player string) Option { return Option{raw: part.Except(player)} }
 
 // optionBuffer has room for one option of each kind. It stays on the stack, so that a push allocates nothing for its options.
@@ -193,7 +195,8 @@ func (b *optionBuffer) toRuntime(options []Option) []part.Option {
 
 // Broadcast pushes an event to all members, in order. Members who reconnect get what they missed, unless the push has an [Option].
 //
-// A push or an answer may have 128 KiB, 4,090 values and 15 levels. A handler that sends more is undone, and its caller gets invalid.
+// A push or reply is limited to 128 KiB, 4,090 values and 15 levels of nesting. A handler that exceeds a limit is rolled back, and its
+// caller gets invalid.
 func (c *RoomContext) Broadcast(event AnyName, v any, options ...Option) {
 	var buffer optionBuffer
 	c.raw.Broadcast(eventName(event, v), v, buffer.toRuntime(options)...)
@@ -206,44 +209,44 @@ func (c *RoomContext) Send(player string, event AnyName, v any, options ...Optio
 	c.raw.Send(player, eventName(event, v), v, buffer.toRuntime(options)...)
 }
 
-// Offset is the number of the last push in the stream.
+// Offset returns the number of the last push in the stream.
 func (c *RoomContext) Offset() uint64 { return c.raw.StreamOffset() }
 
 // SetTickInterval makes the room run [OnTick] every d, at most every 5 ms. 0 stops the ticks. They continue after a crash or a move. It
 // panics if the room has no OnTick.
 //
-// While a room ticks, a client's cast costs only its handler: its change is saved with the next tick, and its pushes leave then. That
-// holds for casts that only change the state and push. If one fails, the others since the last tick run again. If a tick panics, they
-// are undone with it. A crash or a move takes back nothing that a client has seen.
+// While a room ticks, a client's cast costs only its handler: its change is saved with the next tick, and its pushes are sent then. This
+// applies to casts that only change the state and push. If one fails, the others since the last tick run again. If a tick panics, they are
+// rolled back with it. A crash or a move never reverts anything that a client has seen.
 func (c *RoomContext) SetTickInterval(d time.Duration) {
 	c.requireHandler("OnTick", "")
 	c.raw.Every(d)
 }
 
-// Members returns the members in the order of joining.
+// Members returns the members in the order in which they joined.
 func (c *RoomContext) Members() iter.Seq[string] { return c.raw.Roster.Each }
 
 // MemberCount returns the number of members, including spectators.
 func (c *RoomContext) MemberCount() int { return c.raw.Roster.Len() }
 
-// HasMember reports whether a player has joined, also as a spectator.
+// HasMember reports whether a player has joined, as a participant or a spectator.
 func (c *RoomContext) HasMember(player string) bool { return c.raw.Roster.Has(player) }
 
-// Remove ends a membership. The player gets the push "ended" with the reason "removed", and the client libraries do not join again. To
-// keep the player out, refuse in [OnJoin]. Remove returns false if the player was not a member. The room's OnLeave does not run.
+// Remove ends a membership. The player gets the push "ended" with the reason "removed", and the client libraries do not rejoin. To keep the
+// player out, return an error from [OnJoin]. Remove returns false if the player was not a member. The room's OnLeave does not run.
 func (c *RoomContext) Remove(player string) bool { return c.raw.Remove(player, part.EndRemoved) }
 
 // SetGroup puts a member into a group, such as a team. A member is in one group at most; "" is none. For a player who is not a member
 // it does nothing.
 func (c *RoomContext) SetGroup(player, group string) { c.raw.SetGroup(player, group) }
 
-// Group returns a member's group, also in OnLeave.
+// Group returns a member's group. It also works in OnLeave.
 func (c *RoomContext) Group(player string) string { return c.raw.Roster.Group(player) }
 
-// GroupLen is the number of members in a group.
+// GroupLen returns the number of members in a group.
 func (c *RoomContext) GroupLen(group string) int { return c.raw.Roster.GroupLen(group) }
 
-// IsErased reports whether the player is being erased. In [OnClose], it tells an erasure from Close and from an expiry.
+// IsErased reports whether the player is being erased. In [OnClose], it distinguishes an erasure from Close and from an expiry.
 func (c *PlayerContext) IsErased() bool { return c.raw.IsErased }
 
 // HasSession reports whether the player is logged in.
@@ -253,10 +256,10 @@ func (c *PlayerContext) HasSession() bool { return c.raw.HasSession }
 // connected, and if there is no session.
 func (c *PlayerContext) OfflineSince() time.Time { return c.raw.Membership.OfflineSince() }
 
-// IsMember reports whether the player has joined the topic's room, also as a spectator.
+// IsMember reports whether the player has joined the topic's room, as a participant or a spectator.
 func (c *PlayerContext) IsMember() bool { return c.raw.Membership.IsMember(c.Topic()) }
 
-// Push pushes to the player's client on the topic "". It survives a reconnect.
-// It has the limits of [RoomContext.Broadcast]. Pushes that other players cause may have 4 KiB a second in each game, and 32 KiB at once.
-// Beyond that the handler is undone, and a message of Deliver waits.
+// Push sends an event to the player's client on the topic "". It survives a reconnect. It has the limits of [RoomContext.Broadcast]. Pushes
+// that other players cause are rate-limited to 4 KiB/s per game, with a burst of 32 KiB. Beyond that, the handler is rolled back, and a
+// Deliver message is delayed.
 func (c *PlayerContext) Push(event AnyName, v any) { c.raw.Push(eventName(event, v), v) }

@@ -7,7 +7,7 @@ import (
 	"gamed/internal/part"
 )
 
-// Pushes lists the events that a game pushes to clients, such as Pushes{pressed, won}. The command types generates typed clients from it.
+// Pushes lists the events that a game pushes to clients, such as Pushes{pressed, won}. The "types" command generates typed clients from it.
 type Pushes []AnyEvent
 
 // AnyEvent is an [Event] with any type of payload.

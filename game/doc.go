@@ -1,4 +1,5 @@
-// Package game is all that you write a game with. This is a whole game. Everybody in a room presses one button, and sees how often:
+// Package game is the API for writing games. Here is a complete game, in which everybody in a room presses one button
+// and sees the count:
 //
 //	type button struct{ Presses int }
 //
@@ -23,14 +24,14 @@
 //   - Handle a client's call: [On], or [Read] if it changes nothing. [Context.Player] is the caller, and [Refuse] rejects the call.
 //   - Admit players: [Seats], [OnJoin], [OnLeave], [RoomContext.Members].
 //   - Show state to clients: [Sync]. Push an event: [RoomContext.Broadcast], [RoomContext.Send].
-//   - Use time and chance: [Context.After] with [OnTimer], [Context.Now], [Context.Rand].
+//   - Use time and randomness: [Context.After] with [OnTimer], [Context.Now], [Context.Rand].
 //   - End a room: [Context.Close], [Context.ExpireAfter].
 //
 // # Hooks by purpose
 //
 // A hook turns one of your functions into a [Handler], for RoomOf or PlayerOf.
 //
-//   - Calls of clients: [On], [Read], [OnOther].
+//   - Client calls: [On], [Read], [OnOther].
 //   - Life cycle: [OnCreate], [OnClose], [OnSession], [Upgrade].
 //   - Members: [Seats], [OnJoin], [OnSpectate], [OnLeave], [OnConnection].
 //   - What clients see: [Sync], [SyncEvery], [View], [OnView], [OnReplay].
@@ -54,35 +55,40 @@
 //
 // # Parts
 //
-// The room part ([RoomOf]) exists once for each topic, and handles one message at a time. The player part ([PlayerOf]) exists once for each
-// player and topic. Player parts run on all nodes at once, so put there whatever belongs to one player.
+// The room part ([RoomOf]) exists once for each topic, and handles one message at a time. The player part ([PlayerOf])
+// exists once for each player and topic. Player parts run on all nodes in parallel, so use them for everything that
+// belongs to one player.
 //
 // # Handlers
 //
-// A handler gets the part's state and a context. Afterwards the server saves the state, and then carries out what the handler asked for.
-// If the handler returns an error or panics, nothing of it happens. A handler must not block: slow work is a [Task]. It must not keep
-// its context.
+// A handler receives the part's state and a context. When it returns, the server saves the state and then applies the
+// handler's effects, such as pushes and timers. If the handler returns an error or panics, everything is rolled back. A
+// handler must not block or retain its context. Use a [Task] for slow work.
 //
-// Five panics in ten seconds put the player or room into quarantine, where its calls are answered unavailable. That lasts 1 s, and
-// doubles up to 5 min if the panics go on. If a player's messages cause a room's panics, the room refuses only that player.
+// Five panics in ten seconds put the player or room into quarantine, where its calls fail with unavailable. The
+// quarantine lasts 1 s, and doubles up to 5 min if the panics continue. If a player's messages cause a room's panics,
+// the room rejects only that player.
 //
-// A stack overflow or an endless loop takes down one node. That handler is then quarantined in that player or room until a new build runs.
+// A stack overflow or an infinite loop takes down one node. That handler is then quarantined in that player or room
+// until a new build runs.
 //
 // # Payloads
 //
-// A struct is a map with its fields in snake case: RetryMS becomes retry_ms. Times and durations are milliseconds. A client's payload that
-// lacks a key or breaks a limit is answered invalid. Other tags than these are errors, as are unexported fields that a client would get:
+// A struct is encoded as a map with its fields in snake case: RetryMS becomes retry_ms. Times and durations are
+// milliseconds. A client's payload that is missing a key or exceeds a limit is rejected as invalid. Unexported fields
+// that a client would receive are an error, as is any tag other than these:
 //
-//	Bid  int    `limit:"1..100"`          // a number; the bytes of a text; the length of a list
-//	Seat int    `msgpack:"place,optional"` // another key; it may be missing, like that of a pointer
+//	Bid  int    `limit:"1..100"`          // a number's value, a string's bytes or a list's length
+//	Seat int    `msgpack:"place,optional"` // custom key; may be missing, as for a pointer field
 //	Gift *item  `msgpack:",omitempty"`    // not sent when nil, zero or empty
 //	Hand []card `json:"-"`                // hidden from clients; saved, and sent to other parts
-//	Gold int    `was:"coins"`             // renamed; the tag stays for ever
+//	Gold int    `was:"coins"`             // renamed; never remove the tag
 //
 // # State
 //
-// The server saves every field of a state, also the unexported ones. A type that implements [encoding.BinaryMarshaler] or
-// [encoding.TextMarshaler], and the matching unmarshaler, is saved with those methods, also as a map key. So a state, a table or a message
-// to another part can hold a library's types, such as netip.Addr or big.Int. Equal values must marshal to equal bytes, and an error undoes
-// the handler. Numbers, strings and bytes are saved as they are, and payloads for clients never use marshalers.
+// The server saves every field of a state, including unexported ones. A type that implements [encoding.BinaryMarshaler]
+// or [encoding.TextMarshaler], and the matching unmarshaler, is saved with those methods, even as a map key. So a state,
+// a table or a message to another part can hold a library's types, such as netip.Addr or big.Int. Equal values must
+// marshal to equal bytes, and an error rolls back the handler. Numbers, strings and bytes are saved as they are, and
+// payloads for clients never use marshalers.
 package game

@@ -13,7 +13,8 @@ import (
 //
 //	c.Broadcast(pressed, *b)
 //
-// A misspelled event, or a handler for another type, does not compile. Sending a value that is not a T panics, which undoes the handler.
+// A misspelled event, or a handler for another type, does not compile. Sending a value that is not a T panics, which rolls back the
+// handler.
 type Event[T any] string
 
 // Name is an [Event] or a plain string, in the declaration of a handler.
@@ -54,7 +55,7 @@ func (e Event[T]) encodeForPart(v T) Payload {
 	return encodePayload(mustEncoder[T](string(e), codec.Own), &v)
 }
 
-// OnReplay updates a broadcast that a reconnecting member gets late, such as the seconds left. It must change nothing.
+// OnReplay updates a broadcast that a reconnecting member gets late, such as the seconds left. It must be read-only.
 func OnReplay[S, T any](event Event[T], f func(s S, c *RoomContext, old T, isNewest bool) T) Handler[S, *RoomContext] {
 	decode := mustDecoder[T](string(event))
 	replay := func(s *S, c *RoomContext, old Payload, isNewest bool) Payload {

@@ -10,51 +10,51 @@ import (
 	"gamed/protocol"
 )
 
-// Game describes a game to the server. It needs a name and at least one of the two parts. Give it to gamed.Main, or to gametest.New.
+// Game describes a game to the server. It needs a name and at least one of the two parts. Pass it to gamed.Main, or to gametest.New.
 //
-// Each part handles one message at a time, but different players and rooms run at the same time. So handlers must not change variables
+// Each part handles one message at a time, but different players and rooms run concurrently. Handlers must therefore not change variables
 // outside their part's state.
 type Game struct {
 	// Name is the part of a topic before the colon: "button" in "button:red". It has 1 to 32 of a-z, 0-9 and "-", and is not "player".
 	// No two games of a server may have the same name.
 	Name string
 
-	// HasTopic reports whether a topic with this id exists. The id is what follows the colon. Calls to other topics are answered
-	// not_found. nil: a game without rooms has one topic, whose id is empty, such as "bank:". In a game with rooms clients may choose
-	// any well-formed id, unless a [Lobby] or [Matchmaker] opens them.
+	// HasTopic reports whether a topic with this id exists. The id is what follows the colon. Calls to other topics fail with not_found. If
+	// HasTopic is nil, a game without rooms has one topic, whose id is empty, such as "bank:". In a game with rooms clients may choose any
+	// well-formed id, unless a [Lobby] or [Matchmaker] opens them.
 	HasTopic func(id string) bool
 
-	// Player selects the part that each player has for a topic. Make it with [PlayerOf]. nil: the game has no player part.
+	// Player selects the part that each player has for a topic. Create it with [PlayerOf], or leave it nil if the game has no player part.
 	Player func(id string) Player
 
-	// Room selects the part that all players of a topic share. Make it with [RoomOf]. nil: the game has no rooms.
+	// Room selects the part that all players of a topic share. Create it with [RoomOf], or leave it nil if the game has no rooms.
 	Room func(id string) Room
 
-	// PlayerParts says what happens to the player parts of a room that has closed: [EndWithRoom] or [OutliveRoom]. A game with both parts
-	// does not start without it. The part of the topic without an id always persists: keep results and once-only rewards there.
+	// PlayerParts determines what happens to the player parts of a room that has closed: [EndWithRoom] or [OutliveRoom]. It is required in
+	// a game with both parts. The part of the topic without an id always persists: keep results and once-only rewards there.
 	PlayerParts PartLifetime
 
-	// Guests are the events that guests may send, such as {"join", "press"}. Other events are answered forbidden, so by default guests
-	// cannot play the game. "join" includes "leave", and "*" is every event. The [Rule] of an event holds too. Anybody can be a
-	// thousand guests: list nothing that gives away something of value. A server without authentication has no such limit.
+	// Guests are the events that guests may send, such as {"join", "press"}. Other events fail with forbidden, so by default guests cannot
+	// play the game. "join" includes "leave", and "*" is every event. The [Rule] of an event still applies. Anybody can create a thousand
+	// guests, so do not list an event that gives away something of value. A server without authentication has no such limit.
 	Guests []string
 
-	// Needs are the games that this one sends messages to, such as "bank". The flag --games cannot leave them out.
+	// Needs are the games that this one sends messages to, such as "bank". The --games flag cannot exclude them.
 	Needs []string
 
 	// TextCommands are the commands that the game adds to word mode, in which people play with nc and plain text.
 	TextCommands []TextCommand
 
-	// Page has the files of a web page that plays the game, with index.html in a directory named page. The player port serves it
-	// under /NAME/. nil: the game has no page.
+	// Page holds the files of a web page that plays the game, with index.html in a directory named page. The player port serves it under
+	// /NAME/. If Page is nil, the game has no page.
 	Page fs.FS
 
-	// PagePolicy replaces the Content-Security-Policy of the page. The default allows only the page's own files, pictures from
-	// anywhere, and sockets: no inline script or style, and no library from another site. Without authentication the browser's console
-	// only reports what would be blocked. Other sites may embed only index.html.
+	// PagePolicy replaces the Content-Security-Policy of the page. The default allows only the page's own files, images from anywhere, and
+	// sockets: no inline script or style, and no library from another site. Without authentication the browser's console only reports what
+	// would be blocked. Other sites may embed only index.html.
 	PagePolicy string
 
-	// Pushes are the events that the game pushes to clients. Only the command types reads them, to generate typed clients.
+	// Pushes are the events that the game pushes to clients. Only the "types" command reads them, to generate typed clients.
 	Pushes Pushes
 }
 
@@ -68,19 +68,19 @@ const (
 	EndWithRoom = PartLifetime(part.EndWithRoom)
 
 	// OutliveRoom keeps a player part until it calls [Context.Close], or [Context.ExpireAfter] deletes it. Use one of those: a player who
-	// has 256 parts with state cannot use further topics. If the room's id is used again, the new room meets the old part.
+	// has 256 parts with state cannot use further topics. If the room's id is used again, the new room inherits the old part.
 	OutliveRoom = PartLifetime(part.OutliveRoom)
 )
 
 // AnyTopic is the [Game.HasTopic] that lets clients choose any id. A player gets a new part for each one, so it must give nothing away.
 func AnyTopic(string) bool { return true }
 
-// Room is a kind of room, as the function from [RoomOf] returns it. Only the server calls its methods. To have rooms of several kinds,
+// Room is a kind of room, as returned by the function from [RoomOf]. Only the server calls its methods. To have rooms of several kinds,
 // choose among several such functions by the id.
 type Room interface{ part.RoomKind }
 
-// Player is a kind of player part, as the function from [PlayerOf] returns it. Only the server calls its methods. To have parts of
-// several kinds, choose among several such functions by the id.
+// Player is a kind of player part, as returned by the function from [PlayerOf]. Only the server calls its methods. To have parts of several
+// kinds, choose among several such functions by the id.
 type Player interface{ part.PlayerKind }
 
 // Address names a part: Address{Topic: t} is a room, and Address{Player: p, Topic: t} is a player part.
@@ -93,12 +93,12 @@ type Address struct {
 type TextCommand struct {
 	Name  string // the first word of the line, such as "deposit"
 	Usage string // its arguments, for the help, such as "<amount>"
-	Help  string // one line that says what it does
+	Help  string // one-line description
 	Topic string // the topic to call; "": the topic that was joined last
 	Event string // the event to call
 
-	// Parse builds the call's payload from the rest of the line, usually with [Encode]. The person sees the text of its error.
-	// nil: the command takes no arguments, and its payload is empty.
+	// Parse builds the call's payload from the rest of the line, usually with [Encode]. Its error message is shown to the user. If Parse is
+	// nil, the command takes no arguments, and its payload is empty.
 	Parse func(args string, history TextHistory) (Payload, error)
 }
 
@@ -106,20 +106,21 @@ type TextCommand struct {
 type TextHistory interface {
 	// Pushed returns the payload of the topic's last push with this event, or nil if there was none.
 	Pushed(event string) Payload
-	// Replied returns the payload of the topic's last ok answer to this event, or nil if there was none.
+	// Replied returns the payload of the topic's last successful reply to this event, or nil if there was none.
 	Replied(event string) Payload
 }
 
-// None is the payload of an event that needs none, and an empty answer.
+// None is the payload of an event that needs none, and an empty reply.
 type None = struct{}
 
 // Refusal is an error with a code for the client.
 type Refusal struct {
-	Code protocol.Code // for programs, such as protocol.CodeForbidden
-	Text string        // for people; the client gets it, so it must contain no secret
+	Code protocol.Code // machine-readable, such as protocol.CodeForbidden
+	Text string        // human-readable; sent to the client, so it must not contain secrets
 }
 
-// Refuse makes a [*Refusal]. After busy or unavailable the client sends the same call again. Other errors of a handler count as invalid.
+// Refuse returns a [*Refusal], which rejects a call with the given code. The client retries after busy or unavailable. Any other error that
+// a handler returns has the code invalid.
 func Refuse(code protocol.Code, format string, args ...any) error {
 	return &Refusal{code, fmt.Sprintf(format, args...)}
 }
@@ -138,7 +139,7 @@ var (
 	errSpectator = Refuse(protocol.CodeForbidden, "spectators only watch")
 )
 
-// errorAnswer returns the answer for an error.
+// errorAnswer returns the reply for an error.
 func errorAnswer(err error) part.Answer {
 	a := part.Answer{Set: true, Code: protocol.CodeInvalid, Text: err.Error(), Retry: -1}
 	if r, ok := errors.AsType[*Refusal](err); ok && r.Code != protocol.CodeOK { // the code ok would look like success

@@ -12,7 +12,7 @@ import (
 	"gamed/protocol/delta"
 )
 
-// Handler is one function of a part whose state is S. Give it to [RoomOf] or [PlayerOf].
+// Handler is one function of a part whose state is S. Pass it to [RoomOf] or [PlayerOf].
 type Handler[S any, C AnyContext] struct {
 	id       handlerID
 	register func(*handlers[S, C])
@@ -23,11 +23,11 @@ type handlerID struct{ kind, name string }
 
 func (h handlerID) String() string { return strings.TrimSpace("game." + h.kind + " " + h.name) }
 
-// Rule says who may send an event. The default is Members in a room, and Anyone in a player part.
+// Rule determines who may send an event. The default is Members in a room, and Anyone in a player part.
 type Rule string
 
-// Anyone admits players who have not joined too. Members admits only those who have joined the topic's room, and [Spectators] only to the
-// handlers of [Read]. Both mean the same in a room and in a player part.
+// Anyone admits all players, even if they have not joined. Members admits only those who have joined the topic's room, and [Spectators]
+// only to the handlers of [Read]. Both mean the same in a room and in a player part.
 const (
 	Anyone  Rule = "*"
 	Members Rule = "members"
@@ -38,17 +38,17 @@ const rolePrefix = "role "
 // Role admits players whose token has this role. They need not have joined.
 func Role(name string) Rule { return Rule(rolePrefix + name) }
 
-// On handles an event of clients. The result is the answer.
-// A payload that does not fit In is answered invalid, and f does not run. If f returns an error, its changes are undone, and the client
-// gets invalid or the code of [Refuse]. After a panic it gets internal. The answer has the limits of [RoomContext.Broadcast]. See [Rule]
-// for who may call.
+// On handles a client event. The result of f is the reply. A payload that does not match In is rejected as invalid, and f does not run. If
+// f returns an error, its changes are rolled back, and the client gets invalid or the code passed to [Refuse]. If f panics, the client gets
+// internal. The reply has the limits of [RoomContext.Broadcast]. See [Rule] for who may call.
 //
 // On panics if the event is "join" or "leave" or begins with a dot, if there are several rules, or if In or Out cannot be encoded.
 func On[S any, C AnyContext, In, Out any, E Name[In]](event E, f func(*S, C, In) (Out, error), who ...Rule) Handler[S, C] {
 	return clientHandler(newEventHandler(string(event), fromClients, f), who)
 }
 
-// Read is On for a function that changes nothing, not even in the state's maps and slices. It is faster, and spectators may use it.
+// Read is like On, for a read-only function. f must not modify the state, including its maps and slices. Read is faster than On, and
+// spectators may call the event.
 func Read[S any, C AnyContext, In, Out any, E Name[In]](event E, f func(S, C, In) (Out, error), who ...Rule) Handler[S, C] {
 	return clientHandler(newReadOnlyHandler(string(event), fromClients, f), who)
 }
@@ -67,20 +67,21 @@ func clientHandler[S any, C AnyContext](h *eventHandler[S, C], rules []Rule) Han
 	return Handler[S, C]{handlerID{"On", h.event}, func(l *handlers[S, C]) { l.events[h.event] = h }}
 }
 
-// OnOther handles the client's events that have no handler, instead of the room. The payload is valid only during the call.
+// OnOther handles client events that have no handler, which would otherwise go to the room. The payload is valid only during the call.
 func OnOther[S any](f func(s *S, c *PlayerContext, event string, in Payload) (Payload, error)) Handler[S, *PlayerContext] {
 	return Handler[S, *PlayerContext]{handlerID{kind: "OnOther"}, func(l *handlers[S, *PlayerContext]) { l.onOther = f }}
 }
 
-// OnCreate runs before the first other function of a new part. If that one fails, the part is not created.
+// OnCreate runs before the first handler of a new part. If that handler fails, the part is not created.
 func OnCreate[S any, C AnyContext](f func(*S, C)) Handler[S, C] {
 	return Handler[S, C]{handlerID{kind: "OnCreate"}, func(l *handlers[S, C]) { l.onCreate = f }}
 }
 
-// OnClose runs before Close or ExpireAfter deletes the part. It may Deliver what the part still owes. If it panics, the deletion waits.
-// Each [OnDelivered] of an earlier message runs before it.
+// OnClose runs before Close or ExpireAfter deletes the part. It may Deliver what the part still owes. If it panics, the deletion is
+// postponed. Each [OnDelivered] of an earlier message runs before it.
 //
-// In a player part that has state, it also runs when the player is erased, or expires as a guest. Take the name off your boards there.
+// In a player part that has state, it also runs when the player is erased, or expires as a guest. Use it to remove the name from your
+// boards.
 func OnClose[S any, C AnyContext](f func(*S, C)) Handler[S, C] {
 	return Handler[S, C]{handlerID{kind: "OnClose"}, func(l *handlers[S, C]) { l.onClose = f }}
 }
@@ -90,7 +91,7 @@ func OnSession[S any](f func(s *S, c *PlayerContext, isOnline bool)) Handler[S, 
 	return Handler[S, *PlayerContext]{handlerID{kind: "OnSession"}, func(l *handlers[S, *PlayerContext]) { l.onSession = f }}
 }
 
-// OnJoin runs when a player has taken a seat. An error keeps the player out. Spectators go through [OnSpectate] instead. Every room has the
+// OnJoin runs when a player has taken a seat. An error rejects the join. Spectators go through [OnSpectate] instead. Every room has the
 // events "join" and "leave".
 func OnJoin[S, In any](f func(*S, *RoomContext, In) error) Handler[S, *RoomContext] {
 	h := newJoinHandler(f)
@@ -101,16 +102,16 @@ func newJoinHandler[S, In any](f func(*S, *RoomContext, In) error) *eventHandler
 	return newEventHandler(joinEvent, fromClients, func(s *S, c *RoomContext, in In) (None, error) { return None{}, f(s, c, in) })
 }
 
-// View makes the answer to "join", and the push "state" for a client that missed too much. The server adds the key offset.
+// View builds the reply to "join", and the push "state" for a client that missed too much. The server adds the key offset.
 //
-// f must change nothing. View panics unless Out is a struct or a map.
+// f must be read-only. View panics unless Out is a struct or a map.
 func View[S, Out any](f func(S, *RoomContext) Out) Handler[S, *RoomContext] {
 	mustBeMap[Out]("View")
 	h := newReadOnlyHandler("View", fromClients, func(s S, c *RoomContext, _ None) (Out, error) { return f(s, c), nil })
 	return Handler[S, *RoomContext]{handlerID{kind: "View"}, func(l *handlers[S, *RoomContext]) { l.view = h }}
 }
 
-// OnView lets the player part see the room's [View] first. The client gets the result instead.
+// OnView lets the player part transform the room's [View] before the client receives it.
 func OnView[S, In, Out any](f func(*S, *PlayerContext, In) Out) Handler[S, *PlayerContext] {
 	mustBeMap[Out]("OnView")
 	h := newEventHandler("OnView", fromView, func(s *S, c *PlayerContext, in In) (Out, error) { return f(s, c, in), nil })
@@ -130,7 +131,8 @@ func OnLeave[S any, C AnyContext](f func(*S, C)) Handler[S, C] {
 	return Handler[S, C]{handlerID{kind: "OnLeave"}, func(l *handlers[S, C]) { l.onLeave = f }}
 }
 
-// OnConnection runs when a member's connection breaks, and when it is back. A crash may lose the event: use it only for what others see.
+// OnConnection runs when a member's connection drops, and when the member reconnects. A crash may lose the event: use it only for what
+// others see.
 func OnConnection[S any](f func(s *S, c *RoomContext, isConnected bool)) Handler[S, *RoomContext] {
 	return Handler[S, *RoomContext]{handlerID{kind: "OnConnection"}, func(l *handlers[S, *RoomContext]) { l.onConnection = f }}
 }
@@ -140,8 +142,8 @@ func OnTimer[S any, C AnyContext](name string, f func(*S, C)) Handler[S, C] {
 	return Handler[S, C]{handlerID{"OnTimer", name}, func(l *handlers[S, C]) { l.timers[name] = f }}
 }
 
-// OnTick runs at each tick of [RoomContext.SetTickInterval].
-// If f panics, the tick is undone together with the casts since the state was last saved.
+// OnTick runs at each tick of [RoomContext.SetTickInterval]. If f panics, the tick is rolled back together with the casts since the state
+// was last saved.
 func OnTick[S any](f func(*S, *RoomContext)) Handler[S, *RoomContext] {
 	return Handler[S, *RoomContext]{handlerID{kind: "OnTick"}, func(l *handlers[S, *RoomContext]) { l.onTick = f }}
 }
@@ -152,16 +154,16 @@ const (
 	leaveEvent = "leave"
 )
 
-// handlers are the functions of one kind of part. They do not change after the start.
+// handlers are the functions of one kind of part. They are immutable after startup.
 type handlers[S any, C AnyContext] struct {
 	declared      map[handlerID]bool
 	stateCodec    *codec.Codec
 	zeroStateHash uint64 // the hash of a new part's state, see typedPart.stateHash
 	isStateless   bool
-	version       int                       // of the state
+	version       int                       // the state's schema version
 	upgrades      map[int]upgradeFunc[S, C] // by the version that they read
 
-	events          map[string]*eventHandler[S, C] // of clients
+	events          map[string]*eventHandler[S, C] // client events
 	receivers       map[string]*eventHandler[S, C]
 	askHandlers     map[string]*eventHandler[S, C]
 	outcomes        map[handlerID]func(s *S, c C, sent, answer Payload, err error) // of Deliver, Ask and tasks
@@ -179,7 +181,7 @@ type handlers[S any, C AnyContext] struct {
 	onOther                            func(*S, C, string, Payload) (Payload, error)
 	onMonitorDown                      func(*S, C, Down)
 	onTally                            func(*S, C, Tally)
-	tallyTimeout                       time.Duration // of OnPartialTally
+	tallyTimeout                       time.Duration // set by OnPartialTally
 	encodeStanding                     func(*S, C) Payload
 	onStanding                         func(*S, C)
 	derivePushes                       func(s *S, c C, since *part.SharedValue)
@@ -237,7 +239,7 @@ func newHandlers[S any, C AnyContext](list []Handler[S, C]) *handlers[S, C] {
 	return l
 }
 
-// eventHandler wraps a function that answers an event: it decodes the payload and encodes the result.
+// eventHandler wraps a function that handles an event: it decodes the payload and encodes the result.
 type eventHandler[S any, C AnyContext] struct {
 	event      string
 	call       func(s *S, c C, p Payload) (answer Payload, decodeErr, handlerErr error)
@@ -324,7 +326,7 @@ func mustDecoder[T any](event string) func(Payload) T {
 	}
 }
 
-// mustEncoder panics when a type cannot be encoded. So the mistake shows at the start of the server, not at the first message.
+// mustEncoder panics when a type cannot be encoded, so that the mistake surfaces at startup and not on the first message.
 func mustEncoder[T any](event string, use codec.Use) *codec.Codec {
 	c, err := codec.For(reflect.TypeFor[T](), use)
 	if err != nil {

@@ -1,12 +1,12 @@
 package game
 
-// InPlay says when seconds count for the player: in a show, or at a table with a turn timer. The client then notices within 6 s that its
-// node has fallen silent, and resumes on another one. Otherwise an idle client needs 30 s. It costs one small write for each 4 s in which
-// the player gets nothing else, so leave out those who only watch.
+// InPlay declares when a player needs fast failure detection, such as in a show or at a table with a turn timer. The client then detects an
+// unresponsive node within 6 s, and resumes on another one. Otherwise an idle client takes 30 s. The cost is one small heartbeat for every
+// 4 s without other traffic, so exclude players who only watch.
 //
-// f is asked after each message of the player's entity. It must be fast and change nothing, and it sees the zero state before [OnCreate].
-// Its answer counts while the player is a member of the topic. In the topic without an id, such as "cards:", it also counts whenever the
-// part has state.
+// f is called after each message to the player's entity. It must be fast and read-only, and it sees the zero state before [OnCreate]. Its
+// result applies while the player is a member of the topic. In the topic without an id, such as "cards:", it also applies whenever the part
+// has state.
 func InPlay[S any](f func(S) bool) Handler[S, *PlayerContext] {
 	return Handler[S, *PlayerContext]{handlerID{kind: "InPlay"}, func(l *handlers[S, *PlayerContext]) { l.isInPlay = f }}
 }

@@ -11,7 +11,7 @@ import (
 
 // This file has a room's side of the lobby. The lobby's side is in lobby.go.
 
-// Labels describe a room in the lobby: at most 8, with names and values of 64 bytes.
+// Labels describe a room in the lobby. A room can have up to 8, with names and values of up to 64 bytes.
 type Labels map[string]string
 
 func (l Labels) validate() error {
@@ -37,9 +37,9 @@ func (l Labels) containsAll(wanted Labels) bool {
 //	list {labels?} → {rooms: [{topic, labels, players, free}]} // at most 50; few free seats first, full rooms last
 //	find {labels?} → {topic}                                   // reserves a seat for 10 s; once in 2 s
 //
-// If no room has a seat, find opens one and runs open there, which may refuse. Rooms of this kind exist only so: other ids
-// are not_found. When its last player has left, a room waits 30 s for somebody to come back, and then closes. One that has had an
-// OnDeliver, has awaited an OnDelivered or was Durable may hold money, and closes only if it has [OnClose].
+// If no room has a free seat, find opens one and runs open in it, which may reject the request. Rooms of this kind can only be created this
+// way, and other ids are not_found. After its last player leaves, a room waits 30 s for somebody to return, and then closes. A room that
+// has run an OnDeliver, awaited an OnDelivered or called Durable may hold money, so it closes only if it has [OnClose].
 func Lobby[S any](open func(*S, *RoomContext, Labels) error) Handler[S, *RoomContext] {
 	return Handler[S, *RoomContext]{handlerID{kind: "Lobby"}, func(l *handlers[S, *RoomContext]) { l.onLobbyOpen = open }}
 }
@@ -89,7 +89,7 @@ func opensRoom(m *part.Message) bool {
 type listing struct {
 	Labels        Labels
 	Players, Free int
-	Ticket        int // of the last reservation that Free includes
+	Ticket        int // the ticket of the last reservation that Free includes
 	IsListed      bool
 }
 
@@ -102,7 +102,7 @@ type reservation struct {
 	Caller part.ReplyTo
 }
 
-// ownListing is what a room remembers of its listing.
+// ownListing is a room's own record of its listing.
 type ownListing struct {
 	listing
 	ByLobby    bool // the lobby has opened the room
@@ -135,7 +135,7 @@ func (c *RoomContext) List(labels Labels) {
 	c.listingTable().Put("", own)
 }
 
-// Unlist takes the room out of the lobby.
+// Unlist removes the room from the lobby.
 func (c *RoomContext) Unlist() {
 	if own, _ := c.listingTable().Get(""); own.IsListed {
 		own.IsListed = false
@@ -229,7 +229,7 @@ func (c *RoomContext) syncListingToLobby() {
 // vacantScore is the score of an empty room's listing.
 const vacantScore = -1
 
-// endListedRoom forgets the listing of an empty room, and closes the room if the lobby has opened it.
+// endListedRoom removes the listing of an empty room, and closes the room if the lobby has opened it.
 func (c *RoomContext) endListedRoom() {
 	own, _ := c.listingTable().Get("")
 	c.listingTable().Delete("")

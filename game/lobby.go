@@ -12,12 +12,12 @@ import (
 	"gamed/protocol"
 )
 
-// lobby is the room that lists the other rooms of a game; see [Lobby]. It only proposes a room. The room itself gives the seat, because
-// players may also join without the lobby. The lobby also has the tickets of a [Matchmaker].
+// lobby is the room that lists the other rooms of a game; see [Lobby]. It only proposes a room. The room itself grants the seat, because
+// players may also join without the lobby. The lobby also holds the tickets of a [Matchmaker].
 type lobby struct {
 	part.NoHooks
 
-	seatsPerRoom int   // of a new room
+	seatsPerRoom int   // seats in a new room
 	lastRoomID   int64 // the id of the room that was opened last
 
 	hasListings     bool // the game has Lobby
@@ -43,12 +43,12 @@ type lobbyEntry struct {
 	Sent int // the ticket of the last reservation
 }
 
-// freeSeatCount also counts the reservations that are on their way. Otherwise a thousand players who come at once would all be sent to the
+// freeSeatCount also counts the reservations that are in flight. Otherwise a thousand players who arrive at once would all be sent to the
 // same room.
 func (l *lobbyEntry) freeSeatCount() int { return max(l.Free-(l.Sent-l.Ticket), 0) }
 
 const (
-	maxListedRooms = 50        // rooms in an answer; with all their labels they fit into a frame
+	maxListedRooms = 50        // rooms in an reply; with all their labels they fit into a frame
 	findersTable   = "finders" // the table of the players who called find or create lately, and the timer that empties it
 )
 
@@ -126,12 +126,12 @@ func (l *lobby) updateListing(c *part.Context, m *part.Message) error {
 	}
 
 	old, _ := listedRooms(c).Get(m.From.Topic)
-	in.Ticket = max(in.Ticket, old.Ticket) // the room does not count the reservations that it refused
+	in.Ticket = max(in.Ticket, old.Ticket) // the room does not count the reservations that it rejected
 	putLobbyEntry(c, m.From.Topic, lobbyEntry{in, max(old.Sent, in.Ticket)})
 	return nil
 }
 
-// listedRoom is a room in the answer to list.
+// listedRoom is a room in the reply to list.
 type listedRoom struct {
 	Topic         string
 	Labels        Labels
@@ -151,7 +151,7 @@ func (l *lobby) replyWithRooms(c *part.Context, wanted Labels) {
 	c.Reply(out)
 }
 
-// limitRoomRequests limits how often a player calls find or create, because each call may open a room.
+// limitRoomRequests rate-limits a player's find and create calls, because each call may open a room.
 func limitRoomRequests(c *part.Context, player string) error {
 	if _, ok := c.Entries.Get(findersTable, player); ok {
 		return Refuse(protocol.CodeBusy, "you can ask for a room once in 2 s")
@@ -203,7 +203,7 @@ func (l *lobby) allocateRoomTopic(c *part.Context) string {
 	return c.Me.Topic + strconv.FormatInt(l.lastRoomID, 36)
 }
 
-// Delivered implements part.Room: a room has given seats, or has refused them.
+// Delivered implements part.Room: a room has given seats, or has rejected them.
 func (l *lobby) Delivered(c *part.Context, d *part.Delivery) {
 	switch d.Event {
 	case matchEvent:
@@ -230,7 +230,7 @@ func (l *lobby) finishReservation(c *part.Context, d *part.Delivery) {
 		listedRooms(c).Delete(d.To.Topic)
 	}
 
-	if r.IsNew { // another new room would refuse the labels too
+	if r.IsNew { // another new room would reject the labels too
 		c.FailTo(r.Caller, d.Code, d.Text)
 		return
 	}

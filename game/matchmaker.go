@@ -18,21 +18,22 @@ type Ticket[T any] struct {
 	Waited  time.Duration
 }
 
-// Matchmaker lets clients call queue {party?, …} and cancel on the topic without an id. The other keys are the wish, a T. A party waits
-// when all its players have named each other. Twice a second rule gets the tickets, oldest first, and returns matches. The server opens
-// a room for each and runs begin there, which may refuse or be nil. It reserves the seats for 30 s and pushes "matched" {topic}.
-// The room closes like one of a [Lobby]. A ticket ends with the session of any of its players.
+// Matchmaker lets clients call queue {party?, …} and cancel on the topic without an id. The other keys are the player's preferences (the
+// wish), decoded as a T. A party enters the queue once all its players have named each other. Twice a second, rule gets the tickets, oldest
+// first, and returns matches. The server opens a room for each and runs begin in it. begin may reject the match, and may be nil. The server
+// then reserves the seats for 30 s and pushes "matched" {topic}. The room closes like a room opened by a [Lobby]. A ticket is cancelled
+// when the session of any of its players ends.
 //
-// If begin refuses or panics, the tickets return to their places in the queue within 2 s. After its third such match, a ticket ends with
-// the push "unmatched" {topic, reason}.
+// If begin returns an error or panics, the tickets return to their places in the queue within 2 s. After its third such match, a ticket is
+// cancelled with the push "unmatched" {topic, reason}.
 //
-// A ticket rests while one of its players has no socket. If rule panics, it runs again with fewer tickets. A ticket on which it panics
-// alone ends with "unmatched".
+// A ticket is skipped while one of its players is disconnected. If rule panics, it runs again with fewer tickets. A ticket that causes a
+// panic on its own is cancelled with "unmatched".
 //
 // rule must have no side effects. It must return each ticket at most once, with its Players unchanged. One run makes up to 500 matches.
 //
-// queue is answered invalid for a party of more than 16 players or a wish of more than 256 bytes, and busy while 10,000 players wait.
-// cancel is answered too_late without a ticket. Matchmaker panics unless T is a struct without a field Party.
+// queue fails with invalid for a party of more than 16 players or a wish of more than 256 bytes, and busy while 10,000 players wait. cancel
+// fails with too_late without a ticket. Matchmaker panics unless T is a struct without a field Party.
 func Matchmaker[S, T any](
 	rule func(waiting []Ticket[T]) [][]Ticket[T], begin func(*S, *RoomContext, []Ticket[T]) error,
 ) Handler[S, *RoomContext] {
@@ -49,7 +50,8 @@ func Matchmaker[S, T any](
 	}}
 }
 
-// OnQueue lets the player part turn a client's call of queue into the wish. Add there what a client must not choose, such as its rating.
+// OnQueue lets the player part turn a client's call of queue into the wish. Use it to add values that a client must not choose, such as its
+// rating.
 func OnQueue[S, In, T any](f func(S, *PlayerContext, In) (T, error)) Handler[S, *PlayerContext] {
 	mustBeWish[T]()
 	wish := mustEncoder[T](queueEvent, codec.Own)
@@ -86,23 +88,23 @@ const (
 const (
 	matchInterval    = 500 * time.Millisecond
 	matchSeatTimeout = 30 * time.Second // long enough for a player whose node dies just now
-	maxMatchAttempts = 3                // of one ticket
+	maxMatchAttempts = 3                // per ticket
 	maxRetryDelay    = 2 * time.Second  // after a rejected match
 	maxSeekers       = 10_000
 	maxPartySize     = 16
 	maxWishBytes     = 256 // bytes
-	maxMatches       = 500 // at a time; the others come with the next run of the rule
+	maxMatches       = 500 // per run of the rule; the rest wait for the next run
 )
 
-// seeker is a player who waits. The player is a member of the lobby meanwhile, so the lobby learns when the session ends.
+// seeker is a player in the matchmaking queue. The player is a member of the lobby meanwhile, so the lobby learns when the session ends.
 type seeker struct {
 	Party  []string // sorted, with the player
 	Wish   Payload
 	Since  time.Time
-	IsAway bool // the player has no socket
+	IsAway bool // the player is disconnected
 
 	Match      string    // the topic of the room that is being opened for the player; "": none
-	Rejections int       // of the player's matches
+	Rejections int       // how many of the player's matches were rejected
 	RetryAt    time.Time // until then the rule does not get the ticket
 }
 
@@ -215,10 +217,10 @@ func (l *lobby) enqueuePlayer(c *part.Context, m *part.Message) error {
 	return nil
 }
 
-// cancelTicket ends a player's ticket, and tells the others of the party. It returns false if there is none, or it is matched.
+// cancelTicket cancels a player's ticket, and notifies the rest of the party. It returns false if there is none, or it is matched.
 func (l *lobby) cancelTicket(c *part.Context, player string) bool {
 	own, isWaiting := seekers(c).Get(player)
-	if own.Match != "" { // the match stands, but gets no second try
+	if own.Match != "" { // the match stands, but is not retried
 		removeSeeker(c, player)
 		return false
 	}
@@ -296,7 +298,7 @@ func (l *lobby) makeMatches(c *part.Context) {
 
 var decodeMatch = mustDecoder[match](matchEvent)
 
-// finishMatch ends the tickets of a match, unless its room has rejected it and they get another try.
+// finishMatch removes the tickets of a match, unless its room has rejected it and they are requeued.
 func finishMatch(c *part.Context, d *part.Delivery) {
 	isRejected := d.Code != protocol.CodeOK
 	for _, t := range decodeMatch(Payload(d.Payload)).Tickets {
@@ -316,8 +318,8 @@ func finishMatch(c *part.Context, d *part.Delivery) {
 	}
 }
 
-// requeueTicket returns a ticket to the queue, and reports whether it could. Nobody knows which ticket was to blame. So each returns
-// after a random delay, and the rule can match it with others than before.
+// requeueTicket returns a ticket to the queue, and reports whether it could. It is unknown which ticket caused the rejection, so each is
+// requeued with jitter, which lets the rule match it differently.
 func requeueTicket(c *part.Context, players []string, topic string) bool {
 	party := make([]seeker, len(players))
 	for i, player := range players {

@@ -8,7 +8,7 @@ import (
 	"gamed/internal/part"
 )
 
-// matchRule runs a game's rule, and catches its panic. A wish that this version cannot decode is a panic too.
+// matchRule runs a game's rule, and recovers from panics. A wish that this version cannot decode is a panic too.
 type matchRule func(waiting []encodedTicket) ([]match, *part.Panic)
 
 // These bound the work after a panic, each time that the lobby makes matches.
@@ -47,7 +47,7 @@ func (rule matchRule) findMatches(c *part.Context, waiting []encodedTicket) []ma
 	return search.matches
 }
 
-// endBadTickets ends the tickets on which the rule panics alone. It returns those that it has found good.
+// endBadTickets cancels the tickets that make the rule panic on their own. It returns those that passed the check.
 func (rule matchRule) endBadTickets(c *part.Context, waiting []encodedTicket) (good []encodedTicket) {
 	for i, t := range waiting {
 		if i-len(good) == maxEndedTickets {

@@ -8,19 +8,20 @@ import (
 	"gamed/protocol"
 )
 
-// Deliver sends a message that an [OnDeliver] executes exactly once, even if nodes crash, parts move or the network is cut. Use it for
-// money.
+// Deliver sends a message that an [OnDeliver] executes exactly once, even if nodes crash, parts move or the network is partitioned. Use it
+// for money.
 //
-// The message belongs to this part's state as soon as the handler returns. The server sends it again until the receiver has executed or
-// refused it. One receiver executes this part's messages in the order in which they were sent. [OnDelivered] gets the outcome.
+// The message is saved with this part's state as soon as the handler returns. The server retries until the receiver has executed or
+// rejected it. Each receiver executes this part's messages in the order in which they were sent. [OnDelivered] gets the outcome.
 //
-// Deliver panics if the payload has more than 64 KiB. While 256 messages wait for one receiver, a call that would add one is answered
-// busy, and all its changes are undone.
+// Deliver panics if the payload exceeds 64 KiB. While 256 messages are pending for one receiver, a call that would add one fails with busy,
+// and all its changes are rolled back.
 func (c *Context) Deliver(to Address, event AnyName, v any) {
 	c.raw.Deliver(part.Address(to), eventName(event, v), v)
 }
 
-// OnDeliver handles a message of Deliver, which clients cannot send. An error refuses it; after busy or unavailable it comes again.
+// OnDeliver handles a message sent with [Context.Deliver]. Clients cannot send such messages. An error rejects the message, except that
+// busy and unavailable cause a retry.
 func OnDeliver[S any, C AnyContext, In any, E Name[In]](event E, f func(*S, C, In) error) Handler[S, C] {
 	h := newEventHandler(string(event), fromParts, func(s *S, c C, in In) (None, error) { return None{}, f(s, c, in) })
 	key := handlerID{"OnDeliver", h.event}
@@ -37,7 +38,8 @@ func newPayloadChecker[T any](event string) payloadChecker {
 	return func(p Payload, mode codec.Mode) (int, error) { return decodePayload(c, p, new(T), mode) }
 }
 
-// OnDelivered tells the sender the outcome of Deliver, once. After a refusal, take the money back. Without it a refusal is a dead letter.
+// OnDelivered reports the outcome of Deliver to the sender, exactly once. Use it to compensate for a rejection, for example with a refund.
+// Without this hook, a rejected message becomes a dead letter.
 func OnDelivered[S any, C AnyContext, In any, E Name[In]](event E, f func(s *S, c C, sent In, refused error)) Handler[S, C] {
 	key := handlerID{"OnDelivered", string(event)}
 	decode := mustDecoder[In](string(event))
@@ -47,12 +49,13 @@ func OnDelivered[S any, C AnyContext, In any, E Name[In]](event E, f func(s *S, 
 	}}
 }
 
-// KeepDeadLetter is for an [OnDelivered] that cannot repair a refusal. The message stays as a dead letter, until an operator sends it again
-// or drops it. OnDelivered does not run for it a second time. In other handlers, and without a refusal, KeepDeadLetter does nothing.
+// KeepDeadLetter is for an [OnDelivered] that cannot compensate for a rejection. The message stays as a dead letter, until an operator
+// resends or drops it. OnDelivered does not run for it a second time. In other handlers, and without a rejection, KeepDeadLetter does
+// nothing.
 func (c *Context) KeepDeadLetter() { c.raw.KeepDeadLetter() }
 
-// Ask sends a question to an [OnAsk] of another part. [OnReply] gets the answer, also if either part moves or its node
-// dies meanwhile. It gets unavailable if the other part cannot be reached for a minute.
+// Ask sends a request to an [OnAsk] of another part. [OnReply] gets the reply, even if either part moves or its node dies meanwhile. It
+// gets unavailable if the other part cannot be reached for a minute.
 //
 // Ask panics if this part has no OnReply for the event.
 func (c *Context) Ask(to Address, event AnyName, v any) {
@@ -62,18 +65,18 @@ func (c *Context) Ask(to Address, event AnyName, v any) {
 	c.raw.Call(part.Address(to), name, p, encodeTag(handlerID{replyKind, name}, Payload(p)))
 }
 
-// OnAsk answers a question of Ask, which clients cannot send. It must change nothing.
+// OnAsk handles a request sent with [Context.Ask]. Clients cannot send such requests. f must be read-only.
 func OnAsk[S any, C AnyContext, In, Out any, E Name[In]](event E, f func(S, C, In) (Out, error)) Handler[S, C] {
 	h := newReadOnlyHandler(string(event), fromParts, f)
 	return Handler[S, C]{handlerID{"OnAsk", h.event}, func(l *handlers[S, C]) { l.askHandlers[h.event] = h }}
 }
 
-// OnReply gets the answer to Ask. err is nil or a [*Refusal].
+// OnReply receives the reply to Ask. err is nil or a [*Refusal].
 func OnReply[S any, C AnyContext, In, Out any, E Name[In]](event E, f func(s *S, c C, asked In, answer Out, err error)) Handler[S, C] {
 	return answerHandler(handlerID{replyKind, string(event)}, codec.Lenient, f)
 }
 
-// answerHandler makes the handler for the answer to a question, or for the result of a task.
+// answerHandler makes the handler for the reply to Ask, or for the result of a task.
 func answerHandler[S any, C AnyContext, In, Out any](key handlerID, mode codec.Mode, f func(*S, C, In, Out, error)) Handler[S, C] {
 	decode := mustDecoder[In](key.name)
 	out := mustCodec[Out](key.name, codec.Own)

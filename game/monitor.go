@@ -15,7 +15,7 @@ type Down struct {
 	//
 	//   - "ended": the session ended, the room has no members and no state any more, or the node was drained.
 	//   - "closed": an operator ended it.
-	//   - "quarantined": it panicked too often, and the server refuses its messages for a while.
+	//   - "quarantined": it panicked too often, and the server rejects its messages for a while.
 	//   - "noproc": it did not exist when the monitor was set.
 	//   - "noconnection": the nodes that had its state are dead or unreachable, or the monitored node is.
 	//   - "busy": it has too many monitors already.
@@ -35,15 +35,16 @@ type Monitors struct{ ctx *Context }
 // Monitors returns the handle for the part's monitors.
 func (c *Context) Monitors() Monitors { return Monitors{ctx: c} }
 
-// Watch calls [OnDown] when a player's session ends, or a room has no members and state left. A move or a failover is no end. It returns
-// the number for [Monitors.Unwatch] and [Down.Monitor]. It fails beyond 1,024 monitors, and panics if the part has no OnDown.
+// Watch calls [OnDown] when a player's session ends, or a room has neither members nor state left. A move or a failover does not trigger
+// it. It returns the monitor's id, for [Monitors.Unwatch] and [Down.Monitor]. It fails beyond 1,024 monitors, and panics if the part has no
+// OnDown.
 func (m Monitors) Watch(a Address) (monitor uint64, err error) {
 	m.ctx.requireHandler("OnDown", "")
 	return m.ctx.raw.Monitor(part.Address(a))
 }
 
-// WatchNode is Watch for a node. The node is down when the cluster continues without it: it was killed, fell silent or was drained. A
-// restarted node with the same name counts as another node.
+// WatchNode is Watch for a node. The node is down when the cluster continues without it: it was killed, stopped responding or was drained.
+// A restarted node with the same name counts as a different node.
 func (m Monitors) WatchNode(name string) (monitor uint64, err error) {
 	m.ctx.requireHandler("OnDown", "")
 	return m.ctx.raw.MonitorNode(name)

@@ -26,7 +26,7 @@ func newPart[S any, C AnyContext](l *handlers[S, C]) typedPart[S, C] {
 	return typedPart[S, C]{handlers: l, state: l.initialState(), stateHash: l.zeroStateHash}
 }
 
-// initialState returns the zero state, with its maps made.
+// initialState returns the zero state, with its maps allocated.
 func (l *handlers[S, C]) initialState() (state S) {
 	codec.Init(l.stateCodec, &state)
 	return state
@@ -61,7 +61,7 @@ func (p *typedPart[S, C]) Restore(b []byte) error {
 // createOrUpgradeState runs OnCreate if the part is new, and Upgrade if its state is old. It comes before each of the author's functions.
 func (p *typedPart[S, C]) createOrUpgradeState(ctx C) {
 	if p.onCreate != nil && !p.isCreated {
-		// not each caller commits, and the next handler may return to the zero state
+		// Not every caller commits, and the next handler may return to the zero state.
 		p.isCreated = true
 		p.stateHash = 0
 		p.runShared(ctx, part.OnCreate, p.onCreate)
@@ -103,7 +103,7 @@ func (p *typedPart[S, C]) saveStateIfChanged(c *part.Context) {
 	}
 }
 
-// runHandlerAndSave calls a function that has no answer. f is nil if the part has no such handler.
+// runHandlerAndSave calls a function that has no reply. f is nil if the part has no such handler.
 func (p *typedPart[S, C]) runHandlerAndSave(ctx C, f func(*S, C)) {
 	if f != nil {
 		p.createOrUpgradeState(ctx)
@@ -112,7 +112,7 @@ func (p *typedPart[S, C]) runHandlerAndSave(ctx C, f func(*S, C)) {
 	}
 }
 
-// runHandlerAndReply runs the handler of an event and answers. It returns false if the event was refused.
+// runHandlerAndReply runs the handler of an event and replies. It returns false if the event was rejected.
 func (p *typedPart[S, C]) runHandlerAndReply(ctx C, payload part.Payload, h *eventHandler[S, C]) bool {
 	c := ctx.baseContext().raw
 	if role, ok := strings.CutPrefix(string(h.rule), rolePrefix); ok && !c.RequireRole(role, h.isReadOnly) {
@@ -135,15 +135,15 @@ func (p *typedPart[S, C]) runHandlerAndReply(ctx C, payload part.Payload, h *eve
 	return true
 }
 
-// answerWithError answers with an error. handlerHasRun says that a function of the author may have changed the state. Otherwise the runtime
-// need not restore the state, unless the part was created or the player has joined.
+// answerWithError replies with an error. handlerHasRun means that game code may have changed the state. Otherwise the runtime need not
+// restore the state, unless the part was created or the player has joined.
 func answerWithError(c *part.Context, err error, handlerHasRun bool) {
 	out := c.Outcome()
 	out.Answer = errorAnswer(err)
 	out.Undo = handlerHasRun || out.Changed || len(out.Effects) > 0
 }
 
-// handleDurableMessage handles a message of Deliver.
+// handleDurableMessage handles a Deliver message.
 func (p *typedPart[S, C]) handleDurableMessage(ctx C, m *part.Message) {
 	if h := p.receivers[m.Event]; h != nil {
 		p.runHandlerAndReply(ctx, m.Payload, h)
@@ -154,8 +154,8 @@ func (p *typedPart[S, C]) handleDurableMessage(ctx C, m *part.Message) {
 	c.raw.Fail(protocol.CodeNotFound, "%s has no event %q that other parts may send", c.Topic(), m.Event)
 }
 
-// runHandlerOrMarkUnknown is runHandlerAndSave for something that a handler has asked for. If this version lacks the function, the runtime
-// keeps it for another one.
+// runHandlerOrMarkUnknown is runHandlerAndSave for something that a handler has asked for. If this version has no such function, the
+// runtime keeps it for another version.
 func (p *typedPart[S, C]) runHandlerOrMarkUnknown(ctx C, f func(*S, C)) {
 	ctx.baseContext().raw.Outcome().IsUnknown = f == nil
 	p.runHandlerAndSave(ctx, f)

@@ -8,7 +8,8 @@ import (
 	"gamed/protocol/delta"
 )
 
-// PlayerOf makes the player part, whose state is S. A client's events that it has no handler for go to the room. It panics like [RoomOf].
+// PlayerOf declares the player part, whose state is S. Client events that it does not handle are forwarded to the room. It panics like
+// [RoomOf].
 func PlayerOf[S any](list ...Handler[S, *PlayerContext]) func(id string) Player {
 	l := newHandlers(list)
 	var player Player = part.NewKind(l.capabilities(), func() part.Player { return &typedPlayer[S]{typedPart: newPart(l)} })
@@ -46,7 +47,7 @@ func (p *typedPlayer[S]) Call(c *part.Context, m *part.Message) {
 		}
 		c.ReplyPayload(part.Payload(answer))
 		p.saveStateIfChanged(c)
-	case strings.HasPrefix(m.Event, "."): // the server's own events
+	case strings.HasPrefix(m.Event, "."): // reserved for the server
 		c.Fail(protocol.CodeNotFound, "%s has no event %q", c.Me.Topic, m.Event)
 	default:
 		c.Forward()

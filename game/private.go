@@ -10,8 +10,8 @@ import (
 //	create {labels?} → {topic, code} // such as "chess:K7WQ4M" and "K7WQ4M"; reserves a seat for 30 s; once in 2 s
 //
 // open runs in the new room, and may reject the labels. It may be nil. Friends join the topic whose id is the code, in upper case. Any
-// other id is not_found. A [Lobby] of the same game neither lists the room nor seats anybody there, also after [RoomContext.List]. The
-// room closes like one of a Lobby, and its code is then free again.
+// other id is not_found. A [Lobby] of the same game neither lists the room nor seats anybody there, even after [RoomContext.List]. The room
+// closes like a room opened by a Lobby, and its code is then free again.
 func PrivateRooms[S any](open func(*S, *RoomContext, Labels) error) Handler[S, *RoomContext] {
 	if open == nil {
 		open = func(*S, *RoomContext, Labels) error { return nil }
@@ -65,7 +65,7 @@ func finishPrivateRoom(c *part.Context, d *part.Delivery) {
 	case d.Code == protocol.CodeOK:
 		_, code, _ := protocol.SplitTopic(d.To.Topic)
 		c.ReplyTo(r.Caller, privateRoom{Topic: d.To.Topic, Code: code})
-	case d.Text == errCodeTaken.Error(): // the game's own refusal may be a conflict too
+	case d.Text == errCodeTaken.Error(): // the game's own rejection may be a conflict too
 		proposeCode(c, r)
 	default:
 		c.FailTo(r.Caller, d.Code, d.Text)

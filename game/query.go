@@ -11,14 +11,14 @@ import (
 // Query runs the [OnQuery] of all player parts of the room, on all nodes in parallel, and passes the sum to [OnQueryResult]. Unlike a
 // [Round] it stores nothing per player, so use it for what the parts can derive, such as a leaderboard.
 //
-// The sum has each part exactly once, also if nodes crash, and each has the last [Standing] that was published. For nodes that are down it
-// waits as [OnTally] or [OnPartialTally] does. A query that equals one in progress joins it. Query panics if the room has no OnQueryResult
-// for the event, or if the encoded argument has more than 512 bytes.
+// The sum includes each part exactly once, even if nodes crash, and each part has seen the last [Standing] that was published. For nodes
+// that are down it waits as [OnTally] or [OnPartialTally] does. Identical concurrent queries are coalesced. Query panics if the room has no
+// OnQueryResult for the event, or if the encoded argument exceeds 512 bytes.
 func (c *RoomContext) Query(event AnyName, arg any) { c.startQuery(&part.Query{}, event, arg) }
 
-// Scan is [RoomContext.Query] for one page of the players, who add rows with [Accumulator.AddRow]. Begin with the zero Cursor, and
-// continue with [QueryResult.Next]. The pages have each player once, in no useful order, and are not a snapshot of one moment.
-// A scan does not wait for islands without a bridge, and reads those that were given up.
+// Scan is [RoomContext.Query] for one page of the players, who add rows with [Accumulator.AddRow]. Begin with the zero Cursor, and continue
+// with [QueryResult.Next]. The pages contain each player once, in no particular order, and are not a snapshot of one moment. A scan does
+// not wait for islands without a bridge, and reads those that were given up.
 func (c *RoomContext) Scan(event AnyName, arg any, at Cursor) {
 	from := min(at.From, part.ScanEnd-1)
 	width := min(cmp.Or(at.Width, firstScanWidth), part.ScanEnd-from)
@@ -49,8 +49,8 @@ type Cursor struct {
 // QueryResult is the sum of what the player parts added to their [Accumulator]. Parts whose handler panicked are in Uncounted.Players.
 type QueryResult struct {
 	Tally
-	Rows []string // of a scan: up to 2,000, with 96 KiB together
-	Next *Cursor  // of a scan: the next page, or nil after the last one
+	Rows []string // scans only: up to 2,000 rows, 96 KiB in total
+	Next *Cursor  // scans only: the next page, or nil after the last one
 }
 
 func newQueryResult(q *part.Query, sum *part.Tally, missing part.Uncounted) QueryResult {
@@ -76,7 +76,7 @@ func OnQueryResult[S, In any, E Name[In]](event E, f func(*S, *RoomContext, In, 
 	}}
 }
 
-// OnQuery adds a player to the result of [RoomContext.Query] or [RoomContext.Scan]. f must change and send nothing. It runs for all
+// OnQuery adds a player to the result of [RoomContext.Query] or [RoomContext.Scan]. f must be read-only and send nothing. It runs for all
 // members, and for a player who has left while the part has a timer, usually that of [Context.ExpireAfter].
 func OnQuery[S, In any, E Name[In]](event E, f func(S, *PlayerContext, In, Accumulator)) Handler[S, *PlayerContext] {
 	mustCodec[In](string(event), codec.Own)
@@ -101,7 +101,7 @@ func (p *typedPlayer[S]) Query(c *part.Context, q *part.Query, result *part.Quer
 	}
 }
 
-// Accumulator takes what one player adds to a query. It is valid only during the handler.
+// Accumulator collects what one player adds to a query. It is valid only during the handler.
 type Accumulator struct {
 	result *part.QueryResult
 	player string
@@ -111,14 +111,14 @@ type Accumulator struct {
 func (a Accumulator) Add(slot int, n int64) { a.result.Slots[checkSlot(slot)] += n }
 
 // AddScore ranks the player in [Tally.Best] and [Tally.Ranking], unless score is negative. Call it at most once. It panics if the label
-// has more than 128 bytes.
+// exceeds 128 bytes.
 func (a Accumulator) AddScore(score int32, label string) {
 	if score >= 0 {
 		a.result.Scores = append(a.result.Scores, part.Scored{Player: a.player, Label: checkLabel(label), Score: score})
 	}
 }
 
-// AddRow adds the player's row to a scan. Call it at most once. It panics if the row has more than 64 KiB.
+// AddRow adds the player's row to a scan. Call it at most once. It panics if the row exceeds 64 KiB.
 func (a Accumulator) AddRow(text string) {
 	if len(text) > part.MaxRowBytes {
 		panic(fmt.Sprintf("game: the row has %d bytes: want at most %d", len(text), part.MaxRowBytes))

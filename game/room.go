@@ -5,8 +5,8 @@ import (
 	"gamed/protocol"
 )
 
-// RoomOf makes the room part. Its state S begins as the zero value, with its maps made. It panics if two handlers have the same event, or
-// a type cannot be encoded.
+// RoomOf declares the room part. Its state S begins as the zero value, with its maps allocated. It panics if two handlers have the same
+// event, or a type cannot be encoded.
 func RoomOf[S any](list ...Handler[S, *RoomContext]) func(id string) Room {
 	l := newHandlers(list)
 	caps := l.capabilities()
@@ -99,7 +99,7 @@ func (r *typedRoom[S]) handlePlayerCall(ctx *RoomContext, m *part.Message) {
 	r.runHandlerAndReply(ctx, m.Payload, h)
 }
 
-// handleJoin adds the player to the room and answers with the room's view. A player who is a member already only gets the view: the client
+// handleJoin adds the player to the room and replies with the room's view. A player who is a member already only gets the view: the client
 // has missed something and needs it.
 func (r *typedRoom[S]) handleJoin(ctx *RoomContext, payload part.Payload) {
 	c, fields := ctx.raw, payload.Fields()

@@ -21,9 +21,9 @@ func (c *RoomContext) Round(name string) Round { return Round{ctx: &c.Context, n
 // Open starts the round's countdown, and collects it after d of play time plus the [NetworkAllowance]. Call it before the pushes and
 // the standing that announce the round. [PlayerRound.Add] succeeds until the round closes, so a player part needs no deadline of its own.
 //
-// Every call that a node has received in that time is executed before the round closes. With a healthy store, the opening is stored
-// before the pushes leave, and all additions are stored before those of [OnTally] do. Each branch counts the time from when it got the
-// round. Open does nothing if the round is open, and panics if the room has no OnTally.
+// Every call that a node has received in that time is executed before the round closes. With a healthy store, the opening is persisted
+// before the pushes are sent, and all additions are persisted before the pushes of [OnTally] are sent. Each branch counts the time from
+// when it got the round. Open does nothing if the round is open, and panics if the room has no OnTally.
 func (r Round) Open(d time.Duration) {
 	r.ctx.requireHandler("OnTally", "")
 	r.ctx.raw.OpenRound(r.name, max(d, 0)+NetworkAllowance)
@@ -50,10 +50,11 @@ type RoundStatus struct {
 	IsOpen   bool
 	OpenedAt time.Time     // on the clock of the members' player parts
 	Left     time.Duration // play time, without the NetworkAllowance; negative when the players' time is up
-	Stoppage time.Duration // how long the play clock has stood still since the opening
+	Stoppage time.Duration // how long the play clock has been stopped since the opening
 }
 
-// Status returns the round's countdown. A player who gets the round late has Left for it: put that into [View] and [OnReplay].
+// Status returns the round's countdown. A player who receives the round late has only Left to answer, so include it in [View] and
+// [OnReplay].
 func (r Round) Status() RoundStatus {
 	countdown, isOpen := r.ctx.raw.Round(r.name)
 	if !isOpen {
@@ -64,8 +65,8 @@ func (r Round) Status() RoundStatus {
 
 // PlayerRound is a player part's handle for a [Round] of its room. It is valid only during the handler.
 //
-// A round expires 10 min after its last use. A player's additions survive failovers until the round is closed, for at most a week.
-// A player can add to 256 open rounds, of all topics together; more are reported as dead letters.
+// A round expires 10 min after its last use. A player's additions survive failovers until the round is closed, for at most a week. A player
+// can add to 256 open rounds across all topics; more are reported as dead letters.
 type PlayerRound struct {
 	ctx  *Context
 	name string
@@ -77,12 +78,12 @@ func (c *PlayerContext) Round(name string) PlayerRound {
 }
 
 // Add adds n to one of the round's counters; see [Tally.Slots]. It returns false if the round is closed, or the room does not exist. It
-// panics unless slot is 0 to 31. If the player is no member, a call or a message of Deliver first waits for the room. Other
-// handlers then add to the room that the part has met last.
+// panics unless slot is 0 to 31. If the player is not a member, a call or a Deliver message first waits for the room. Other handlers then
+// add to the room that the part last saw.
 func (r PlayerRound) Add(slot int, n int64) bool { return r.ctx.raw.Tally(r.name, checkSlot(slot), n) }
 
 // SetScore replaces the player's score in the round; a negative score removes it. It returns false if the round is closed, and panics if
-// the label has more than 128 bytes.
+// the label exceeds 128 bytes.
 func (r PlayerRound) SetScore(score int32, label string) bool {
 	return r.ctx.raw.Tallies.Score(r.ctx.Topic(), r.name, part.Scored{Player: r.ctx.Player(), Label: checkLabel(label), Score: score})
 }

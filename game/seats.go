@@ -16,8 +16,8 @@ import (
 // Of the handlers for [Members], in either part, spectators can call only those of [Read]. Handlers for [Anyone] or a [Role] admit them.
 const Spectators = part.SpectatorGroup
 
-// OnSpectate is [OnJoin] for [Spectators]: it gets the payload of "join", and an error keeps the spectator out. Without it, anybody may
-// watch while [Seating] has room, also a player whom OnJoin would reject. [RoomOf] panics if the room has OnSpectate but no [Seats].
+// OnSpectate is [OnJoin] for [Spectators]: it gets the payload of "join", and an error rejects the spectator. Without it, anybody may watch
+// while [Seating] has room, even a player whom OnJoin would reject. [RoomOf] panics if the room has OnSpectate but no [Seats].
 func OnSpectate[S, In any](f func(*S, *RoomContext, In) error) Handler[S, *RoomContext] {
 	h := newJoinHandler(f)
 	return Handler[S, *RoomContext]{handlerID{kind: "OnSpectate"}, func(l *handlers[S, *RoomContext]) { l.onSpectate = h }}
@@ -26,14 +26,14 @@ func OnSpectate[S, In any](f func(*S, *RoomContext, In) error) Handler[S, *RoomC
 // IsSpectator reports whether the player is one of the [Spectators] of the topic's room.
 func (c *PlayerContext) IsSpectator() bool { return c.raw.Membership.IsSpectator(c.Topic()) }
 
-// Seating says who may join a room. Others are answered forbidden.
+// Seating determines who may join a room. Other joins fail with forbidden.
 type Seating struct {
 	Players    int  // the number of seats; 0: no limit
 	Spectators int  // how many may watch; 0: nobody
 	InviteOnly bool // only invited players get a seat
 }
 
-// Seats says who may join now. Without it a room takes any number of players and no spectators.
+// Seats declares who may join in the current state. Without it a room accepts any number of players and no spectators.
 func Seats[S any](f func(S) Seating) Handler[S, *RoomContext] {
 	return Handler[S, *RoomContext]{handlerID{kind: "Seats"}, func(l *handlers[S, *RoomContext]) { l.seating = f }}
 }
@@ -45,15 +45,15 @@ func (l *handlers[S, C]) seatingOf(state S) Seating {
 	return l.seating(state)
 }
 
-// invitationsTable names the table of the reserved seats, and the timer that frees them. An entry's score is the negative time of its end
-// in milliseconds, so the first entry ends next.
+// invitationsTable names the table of the reserved seats, and the timer that frees them. An entry's score is the negated expiry time in
+// milliseconds, so the first entry expires next.
 const invitationsTable = ".invitations"
 
 // maxInvitations limits the open invitations of one room.
 const maxInvitations = 256
 
-// Invite reserves a seat for the time within, and pushes "invited" {topic, by} to the player, if online. The error is a [*Refusal]:
-// invalid for a malformed name, and forbidden without a free seat or with 256 open invitations.
+// Invite reserves a seat for the given duration, and pushes "invited" {topic, by} to the player, if online. The error is a [*Refusal]:
+// invalid for a malformed name, and forbidden without a free seat or with 256 pending invitations.
 func (c *RoomContext) Invite(player string, within time.Duration) error {
 	if !protocol.ValidPlayer(player) {
 		return Refuse(protocol.CodeInvalid, "%.80q is not a player's name", player)
@@ -85,7 +85,7 @@ func (c *RoomContext) reserveSeat(player string, within time.Duration) error {
 	return nil
 }
 
-// expireInvitations frees the seats whose time is over, and sets the timer for the next one.
+// expireInvitations frees the seats of expired invitations, and sets the timer for the next one.
 func (c *RoomContext) expireInvitations() {
 	c.raw.Entries.Each(invitationsTable, func(e part.Entry) bool {
 		left := time.UnixMilli(-e.Score).Sub(c.Now())
@@ -119,7 +119,7 @@ func (c *RoomContext) assignSeatOrRefuse(isSpectator bool) error {
 	}
 
 	_, isInvited := c.raw.Entries.Get(invitationsTable, c.Player())
-	_, isMatched := c.raw.Entries.Get(matchedTable, c.Player()) // such a player may come back, also in another session
+	_, isMatched := c.raw.Entries.Get(matchedTable, c.Player()) // such a player may rejoin, even in another session
 	switch isClosed := seats.InviteOnly || c.raw.Entries.Len(matchedTable) > 0; {
 	case isInvited:
 		c.raw.Entries.Delete(invitationsTable, c.Player())

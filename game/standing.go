@@ -10,8 +10,8 @@ import (
 // Standing declares what a room's player parts must know about it, such as the open question. They read it with [ReadStanding], and need
 // not store it: each node holds and decodes it once. Clients do not get it.
 //
-// Call [RoomContext.PublishStanding] after each change. The server also calls f for a player who joins, and after a fault. f must change
-// nothing, and its result is the same for all members. Keep it to a few KiB.
+// Call [RoomContext.PublishStanding] after each change. The server also calls f for a player who joins, and after a fault. f must be
+// read-only, and its result is the same for all members. Keep it to a few KiB.
 func Standing[S, T any](f func(S, *RoomContext) T) Handler[S, *RoomContext] {
 	out := mustCodec[T]("Standing", codec.Own)
 	return Handler[S, *RoomContext]{handlerID{kind: "Standing"}, func(l *handlers[S, *RoomContext]) {
@@ -38,7 +38,7 @@ func (r *typedRoom[S]) Standing(c *part.Context) part.Payload {
 // ReadStanding returns the room's [Standing]. All players of a node share it, so do not change it.
 //
 // A member's call always has one: after a failover it waits until the room has confirmed the standing. Other handlers, such as timers and
-// OnLeave, get the zero value in that moment, and so do players who have never joined. ReadStanding panics if the standing is not a T.
+// OnLeave, get the zero value during that wait, and so do players who have never joined. ReadStanding panics if the standing is not a T.
 func ReadStanding[T any](c *PlayerContext) *T {
 	if s := c.raw.Membership.Standing(c.Topic()); s != nil {
 		return decodeShared[T](s)
@@ -47,8 +47,8 @@ func ReadStanding[T any](c *PlayerContext) *T {
 }
 
 // CatchUp is for a client's call that is ahead of the standing, because a broadcast has overtaken it. If it returns true, return from the
-// handler at once: the server drops the reply, asks the room, and runs the call again. It works once a second, and only in a client's call.
-// It panics if the room has no [Standing].
+// handler at once: the server discards the reply, asks the room, and runs the call again. It works at most once per second, and only in a
+// client's call. It panics if the room has no [Standing].
 func (c *PlayerContext) CatchUp() bool { return c.raw.CatchUp() }
 
 // OnStanding runs when a player part gets a [Standing]. Use it for the few steps that must be persisted, such as paying a winner, and

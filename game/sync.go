@@ -9,16 +9,18 @@ import (
 	"gamed/protocol/delta"
 )
 
-// Sync keeps room.state in clients equal to the result of f, a struct or map. After each handler the server sends what has changed, and
-// after a gap the whole. f must change nothing.
+// Sync keeps room.state in clients equal to the result of f, a struct or map. After each handler the server sends a delta, and after a gap
+// the full state. f must be read-only.
 //
 // In a room each member gets a view of at most 4 MiB. f runs once for each member if it calls Player, once for each group if it calls only
 // OwnGroup, and otherwise once.
 //
-// In a player part only the own client gets it, when it has joined the topic. A session can join 16 such topics, with 128 KiB together. If
-// the game has rooms too, this holds for the topic without an id, whose room then gets no join.
+// In a player part, only the player's own client receives the view, once it has joined the topic. A session can join 16 such topics, with
+// 128 KiB in total. If the game also has rooms, this applies to the topic without an id, and the join is not forwarded to that topic's
+// room.
 //
-// A view may have 12 levels, and texts of 120 KiB. A view that breaks a limit is not sent. Sync panics unless Out is a struct or a map.
+// A view is limited to 12 levels of nesting, and strings of 120 KiB. A view that exceeds a limit is not sent. Sync panics unless Out is a
+// struct or a map.
 func Sync[S any, C AnyContext, Out any](f func(S, C) Out) Handler[S, C] {
 	if k := reflect.TypeFor[Out]().Kind(); k != reflect.Struct && k != reflect.Map {
 		panic("game: Sync must return a struct or a map, because room.state is one in the client libraries")
@@ -30,8 +32,8 @@ func Sync[S any, C AnyContext, Out any](f func(S, C) Out) Handler[S, C] {
 	}}
 }
 
-// SyncEvery is [Sync] for a room that ticks more often than its clients need to hear. What ticks and casts change is sent once in each
-// interval, which is rounded to whole ticks. Other changes are sent at once.
+// SyncEvery is [Sync] for a room that ticks more often than its clients need updates. Changes from ticks and casts are batched and sent
+// once per interval, which is rounded to whole ticks. Other changes are sent at once.
 func SyncEvery[S, Out any](interval time.Duration, f func(S, *RoomContext) Out) Handler[S, *RoomContext] {
 	sync := Sync(f)
 	return Handler[S, *RoomContext]{sync.id, func(l *handlers[S, *RoomContext]) {
@@ -40,7 +42,7 @@ func SyncEvery[S, Out any](interval time.Duration, f func(S, *RoomContext) Out) 
 	}}
 }
 
-// OwnGroup is the group of Player.
+// OwnGroup returns the group of [Context.Player].
 func (c *RoomContext) OwnGroup() string {
 	c.scope = max(c.scope, part.ScopeGroup)
 	return c.Group(c.player)
@@ -74,7 +76,7 @@ func (r *typedRoom[S]) View(c *part.Context, player string) part.Payload {
 	return completeView(part.Payload(view), c.StreamOffset(), r.appendSyncView != nil)
 }
 
-// completeView adds the server's keys to the answer to join.
+// completeView adds the server's keys to the reply to join.
 func completeView(view part.Payload, offset uint64, isSynced bool) part.Payload {
 	if isSynced {
 		view = view.With(delta.Marker, part.PayloadOf(true))

@@ -17,15 +17,15 @@ func checkTableName(name string) string {
 	return name
 }
 
-// Table is a room's map whose entries are saved one by one. Use it beyond some hundred entries. It is valid only during the handler.
-// A room's tables and boards may have 128 MiB.
+// Table is a room's map whose entries are saved individually. Use it for more than a few hundred entries. It is valid only during the
+// handler. A room's tables and boards are limited to 128 MiB in total.
 type Table[V any] struct {
 	entries part.Entries
 	name    string
 	codec   *codec.Codec
 }
 
-// TableOf returns the room's table of this name, which is empty at first. Always use the same V with a name. TableOf panics if the name
+// TableOf returns the room's table of this name, which is initially empty. Always use the same V with a name. TableOf panics if the name
 // begins with a dot or contains NUL, or if V cannot be encoded.
 func TableOf[V any](c *RoomContext, name string) Table[V] {
 	return tableOf[V](c.raw, checkTableName(name))
@@ -35,8 +35,7 @@ func tableOf[V any](c *part.Context, name string) Table[V] {
 	return Table[V]{entries: c.Entries, name: name, codec: mustCodec[V](name, codec.State)}
 }
 
-// Get returns a copy of a value. Put it after a change.
-// The second result is false if the table lacks the key.
+// Get returns a copy of a value. Call Put to save changes to it. The second result is false if the key does not exist.
 func (t Table[V]) Get(key string) (V, bool) {
 	e, ok := t.entries.Get(t.name, key)
 	return t.decodeValue(e), ok
@@ -57,8 +56,8 @@ func (t Table[V]) decodeEntry(e part.Entry) (v V, hasUnknownFields bool) {
 	return v, unknown > 0
 }
 
-// Put sets the value of a key.
-// If the room's tables and boards would pass 128 MiB, the handler is undone, and its caller gets invalid.
+// Put sets the value of a key. If the room's tables and boards would exceed 128 MiB, the handler is rolled back, and its caller gets
+// invalid.
 func (t Table[V]) Put(key string, v V) { t.putWithScore(key, 0, v) }
 
 func (t Table[V]) putWithScore(key string, score int64, v V) {
@@ -71,21 +70,21 @@ func (t Table[V]) putWithScore(key string, score int64, v V) {
 	t.entries.Put(t.name, part.Entry{Key: key, Score: score, Value: value})
 }
 
-// Delete removes a key, if the table has it.
+// Delete removes a key if it exists.
 func (t Table[V]) Delete(key string) { t.entries.Delete(t.name, key) }
 
-// Len is the number of keys.
+// Len returns the number of keys.
 func (t Table[V]) Len() int { return t.entries.Len(t.name) }
 
-// All returns the entries by key. The loop may put and delete.
+// All returns the entries in key order. It is safe to call Put and Delete during the iteration.
 func (t Table[V]) All() iter.Seq2[string, V] {
 	return func(yield func(string, V) bool) {
 		t.entries.Each(t.name, func(e part.Entry) bool { return yield(e.Key, t.decodeValue(e)) })
 	}
 }
 
-// Board is a table of scores: the highest first. Equal scores are ordered by name, and have different ranks. A Board is valid only during
-// the handler, and counts towards the limit of [Table].
+// Board is a leaderboard: a table of scores, highest first. Equal scores are ordered by name, and have different ranks. A Board is valid
+// only during the handler, and counts towards the limit of [Table].
 type Board struct {
 	entries part.Entries
 	name    string
@@ -98,11 +97,11 @@ type Place struct {
 	Score int64
 }
 
-// Board returns the room's leaderboard of this name, which is empty at first. No table may have the same name. Board panics if the name
+// Board returns the room's leaderboard of this name, which is initially empty. No table may have the same name. Board panics if the name
 // begins with a dot or contains NUL.
 func (c *RoomContext) Board(name string) Board { return Board{c.raw.Entries, checkTableName(name)} }
 
-// Add adds points, up to the limits of int64, and returns the score.
+// Add adds points, saturating at the limits of int64, and returns the new score.
 func (b Board) Add(name string, points int64) int64 {
 	e, _ := b.entries.Get(b.name, name)
 	score := e.Score + points
@@ -120,10 +119,10 @@ func (b Board) Set(name string, score int64) {
 	b.entries.Put(b.name, part.Entry{Key: name, Score: score})
 }
 
-// Delete removes a name, if the board has it.
+// Delete removes a name if it exists.
 func (b Board) Delete(name string) { b.entries.Delete(b.name, name) }
 
-// Len is the number of names.
+// Len returns the number of names.
 func (b Board) Len() int { return b.entries.Len(b.name) }
 
 // Place returns the rank and the score of a name.
@@ -136,7 +135,7 @@ func (b Board) Place(name string) Place {
 // Top returns the first n places, or all if there are fewer.
 func (b Board) Top(n int) []Place { return b.Range(1, n) }
 
-// Range returns n places from a rank on, or fewer at the end of the board.
+// Range returns n places starting at rank, or fewer at the end of the board.
 func (b Board) Range(rank, n int) []Place {
 	places := []Place{}
 	rank = max(rank, 1)

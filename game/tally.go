@@ -12,8 +12,8 @@ import (
 // decides whether a call counts belongs in the [Standing].
 func (c *RoomContext) Share(v any) { c.raw.Share(v) }
 
-// Shared returns the value of Share; do not change it. It is a cache: a millisecond old, up to 10 s after a fault. ok is false for
-// non-members, and until it has arrived.
+// Shared returns the value set by [RoomContext.Share]. Do not modify it. The value is cached: it is typically a millisecond old, and can be
+// stale for up to 10 s after a fault. ok is false for non-members, and until the value has arrived.
 //
 // Shared panics if the value cannot be read as a T.
 func Shared[T any](c *PlayerContext) (v T, ok bool) {
@@ -43,11 +43,11 @@ type Tally struct {
 	Round     string    // the name of the round
 	Slots     [32]int64 // the sums of [PlayerRound.Add], by slot
 	Best      []Scored  // the highest 100 of [PlayerRound.SetScore], the highest first; equal scores by player
-	Ranking   Ranking   // of all scores
-	Uncounted Uncounted // the members that the sum lacks; see [OnPartialTally]
+	Ranking   Ranking   // the distribution of all scores
+	Uncounted Uncounted // the members missing from the sum; see [OnPartialTally]
 	IsFinal   bool      // the round is closed; false after [Round.Peek]
 
-	Stoppage time.Duration // for which the play clock stood still while the round was open; with branches the longest
+	Stoppage time.Duration // how long the play clock was stopped during the round; with branches, the maximum
 }
 
 func newTally(name string, sum *part.Tally, missing part.Uncounted) Tally {
@@ -66,15 +66,15 @@ type Scored struct {
 	Score  int32  // 0 or more
 }
 
-// Ranking says how many players have which score in a round. It is a field of [Tally]. It takes 8 bytes for each different score, and
-// at most 96,000 bytes, so it fits into the value of [RoomContext.Share]. The zero value has no players.
+// Ranking is a histogram of the scores in a round. It is a field of [Tally]. It takes 8 bytes for each distinct score, and at most 96,000
+// bytes, so it fits into the value of [RoomContext.Share]. The zero value has no players.
 type Ranking []byte
 
 // Len returns the number of players with a score.
 func (r Ranking) Len() int { return part.Ranking(r).Len() }
 
 // Above returns the number of players with a higher score, so a player's rank is Above(score)+1. It is exact for the highest 12,000
-// different scores. All lower scores share the last rank.
+// distinct scores. All lower scores share the last rank.
 func (r Ranking) Above(score int32) int { return part.Ranking(r).Above(score) }
 
 // Uncounted describes the members who are missing from a [Tally], because their nodes or their island did not reply in time. In the zero
@@ -109,8 +109,8 @@ func OnTally[S any](f func(*S, *RoomContext, Tally)) Handler[S, *RoomContext] {
 	return OnPartialTally(0, f)
 }
 
-// OnPartialTally is OnTally that waits only so long for players whose owner and copies are all down. So does the play clock. They are then
-// in [Tally.Uncounted], also if they are back before the round closes.
+// OnPartialTally is OnTally with a timeout for players whose owner and copies are all down. The timeout also applies to the play clock.
+// After it, those players are reported in [Tally.Uncounted], even if they return before the round closes.
 func OnPartialTally[S any](wait time.Duration, f func(*S, *RoomContext, Tally)) Handler[S, *RoomContext] {
 	return Handler[S, *RoomContext]{handlerID{kind: "OnTally"}, func(l *handlers[S, *RoomContext]) {
 		l.onTally = f

@@ -10,32 +10,32 @@ import (
 	"gamed/protocol"
 )
 
-// Task is slow work, such as an HTTP call, that runs outside the handlers. A node runs 64 of each Task at a time, and queues 1,024,
-// so a service that hangs delays no other. One player or room gets at most half of each.
+// Task is slow work, such as an HTTP call, that runs outside the handlers. A node runs up to 64 instances of each Task concurrently and
+// queues 1,024 more, so one hung service does not delay other tasks. One player or room gets at most half of each limit.
 type Task[In, Out any] struct {
-	// Name tells the tasks of one part apart.
+	// Name identifies the task within its part.
 	Name string
-	// Run does the work. It must return when ctx ends: after Timeout, when the node stops, when the part leaves the node, and by Stop.
-	// It must not touch the part's state, because the part's handlers run at the same time. [OnResult] gets its result.
+	// Run does the work. It must return when ctx is cancelled: after Timeout, when the node stops, when the part leaves the node, or by
+	// Stop. It must not touch the part's state, because the part's handlers run concurrently. [OnResult] gets its result.
 	Run func(ctx context.Context, in In) (Out, error)
 	// Timeout limits one attempt: default 10 s, at most 1 min. An attempt that takes longer fails with unavailable.
 	Timeout time.Duration
-	// MaxAttempts is how often the server runs the task until it returns no error: default 1, at most 10.
+	// MaxAttempts limits the attempts for a task that keeps failing: default 1, at most 10.
 	MaxAttempts int
-	// Backoff is the time between the first two attempts: default 200 ms. It doubles with each further attempt, up to 10 s.
+	// Backoff is the delay before the first retry: default 200 ms. It doubles with each retry, up to 10 s.
 	Backoff time.Duration
 	// PerSecond limits how many attempts a node starts per second for one kind of part; 0: no limit. When more than 30 seconds' worth of
-	// attempts wait, Start fails with busy.
+	// attempts are queued, Start fails with busy.
 	PerSecond float64
 	// RestartOnFailover restarts the task when the part moves or its node dies. The task may then run twice. Without it, OnResult gets
 	// unavailable instead, and does not know whether the work was done.
 	RestartOnFailover bool
 }
 
-// Start queues the task. It runs when the store has the handler's change, or, while the store is down, when the copies have it.
+// Start queues the task. It runs once the handler's change is persisted or, while the store is down, replicated to the copies.
 //
-// The error is a [*Refusal]: busy if the queue is full, and invalid if in has more than 16 KiB when encoded. Start panics if the part has
-// no [OnResult] for the task.
+// The error is a [*Refusal]: busy if the queue is full, and invalid if in exceeds 16 KiB when encoded. Start panics if the part has no
+// [OnResult] for the task.
 func (t *Task[In, Out]) Start(c AnyContext, in In) error {
 	ctx := c.baseContext()
 	arg := Event[In](t.Name).encodeForPart(in)
@@ -51,7 +51,7 @@ func (t *Task[In, Out]) Start(c AnyContext, in In) error {
 	}
 }
 
-// Stop ends this part's tasks with this argument, without a result.
+// Stop cancels this part's tasks with this argument. OnResult does not run for them.
 func (t *Task[In, Out]) Stop(c AnyContext, in In) {
 	c.baseContext().raw.StopTask(encodeTag(handlerID{"OnResult", t.Name}, Event[In](t.Name).encodeForPart(in)))
 }

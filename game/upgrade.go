@@ -10,8 +10,9 @@ import (
 	"gamed/internal/part"
 )
 
-// Upgrade converts a state of an older version before its next handler. The first version is 1, and the present one is that after the
-// highest Upgrade. Old has the fields that are gone or had another type; s has the others already. Older code cannot read the result.
+// Upgrade migrates state from an older schema version, before the part's next handler runs. Versions start at 1, and the current version is
+// one above the highest Upgrade. Old holds the fields that were removed or changed type; the others are already in s. Older code cannot
+// read the result.
 func Upgrade[S any, C AnyContext, Old any](version int, f func(s *S, c C, old Old)) Handler[S, C] {
 	if version < 1 || reflect.TypeFor[S]().Kind() != reflect.Struct || reflect.TypeFor[Old]().Kind() != reflect.Struct {
 		panic("game: Upgrade needs a version from 1 on, and converts a struct into a struct")
@@ -41,7 +42,7 @@ func (r *typedRoom[S]) Upgrade(c *part.Context) {
 	}
 }
 
-// upgradeFunc reads an old state. rest is what the present version can read of it, and convert adds the other fields.
+// upgradeFunc reads an old state. rest is what the current version can read of it, and convert adds the other fields.
 type upgradeFunc[S any, C AnyContext] func(saved []byte) (rest []byte, convert func(*S, C), err error)
 
 // foreignState is what a part has to remember of a state that another version of the game has saved.
@@ -74,7 +75,7 @@ func (l *handlers[S, C]) decodeState(b []byte) (s S, h *foreignState[S, C], err 
 	return s, h, err
 }
 
-// appendState encodes the state, with all that this version does not know of it.
+// appendState encodes the state, preserving the fields that this version does not know.
 func (p *typedPart[S, C]) appendState(dst []byte) []byte {
 	h := p.foreign
 	start := len(dst)

@@ -13,8 +13,8 @@ import (
 // Link links a guest to an account, as a client does with both tokens. The player keeps the guest's name and state. Afterwards
 // w.Player(account) logs in as that player, and a login with the role guest is rejected. Any name can be the guest.
 //
-// Link returns CodeOK, CodeConflict if the account has state or either is linked otherwise, CodeBanned for a banned account, or
-// CodeBadToken for an erased guest. Like [World.Erase], it may move the clock.
+// Link returns CodeOK, CodeConflict if the account has state or either already has another link, CodeBanned for a banned account, or
+// CodeBadToken for an erased guest. Like [World.Erase], it may advance the clock.
 func (w *World) Link(guest, account string) protocol.Code {
 	w.tb.Helper()
 	return w.runCommand(player.Command{Action: player.ActionLink, Player: guest, Account: account})
@@ -23,15 +23,15 @@ func (w *World) Link(guest, account string) protocol.Code {
 // Erase erases a player as "gamed erase" does: the session ends, and [game.OnClose] runs in each part that has state. Messages to the
 // player then get not_found. The player's next call logs in as with a new token, and starts from nothing.
 //
-// Erase returns CodeOK. While it waits for outcomes, it moves the clock. After a minute it returns CodeUnavailable, and an erasure that
+// Erase returns CodeOK. While it waits for outcomes, it advances the clock. After a minute it returns CodeUnavailable, and an erasure that
 // has begun continues.
 func (w *World) Erase(name string) protocol.Code {
 	w.tb.Helper()
 	return w.runCommand(player.Command{Action: player.ActionErase, Player: name})
 }
 
-// Ban ends a player's session, and rejects logins for the time d; 0: until [World.Unban]. The player's calls return CodeBanned
-// meanwhile. The reason must have 1 to 200 bytes. Ban returns CodeOK, or CodeUnavailable after a minute without the store.
+// Ban ends a player's session, and rejects logins for the duration d, or until [World.Unban] if d is 0. The player's calls return
+// CodeBanned meanwhile. The reason must have 1 to 200 bytes. Ban returns CodeOK, or CodeUnavailable after a minute without the store.
 func (w *World) Ban(name, reason string, d time.Duration) protocol.Code {
 	w.tb.Helper()
 	if reason == "" || len(reason) > player.MaxBanReason {

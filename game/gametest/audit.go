@@ -7,7 +7,7 @@ import (
 	"gamed/internal/part"
 )
 
-// auditAndRebuildPart runs after each handler. It reports a change that the server would not save. Then it builds the part anew from its
+// auditAndRebuildPart runs after each handler. It reports a change that the server would not save. Then it rebuilds the part from its
 // state, as if the node had crashed.
 func (w *World) auditAndRebuildPart(p *entity.Part, c *part.Context) {
 	out := c.Outcome()
@@ -24,7 +24,7 @@ func (w *World) auditAndRebuildPart(p *entity.Part, c *part.Context) {
 	state := p.Impl().Snapshot(nil)
 	p.Reset()
 	if p.HasSnapshot && !out.Changed {
-		_ = p.Impl().Restore(p.Snapshot) // it was read p.Impl(). Another version may have written it, with other bytes
+		_ = p.Impl().Restore(p.Snapshot) // it was decoded before; another version may have encoded it differently
 	}
 
 	committed := p.Impl().Snapshot(nil)

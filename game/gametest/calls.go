@@ -15,15 +15,15 @@ import (
 type Pending struct {
 	world    *World
 	deadline time.Time
-	code     protocol.Code // "": there is no answer yet
+	code     protocol.Code // "": there is no reply yet
 	payload  game.Payload
 }
 
-// Done reports whether the answer is there.
+// Done reports whether the reply has arrived.
 func (p *Pending) Done() bool { return p.code != "" }
 
-// Wait returns the answer: CodeOK and the payload, or another code and its failure (protocol.ParseFailure). If needed, it moves the clock
-// forward. It waits for a minute at most, and then returns unavailable; the call stays open.
+// Wait returns the reply: CodeOK and the payload, or another code and its failure (protocol.ParseFailure). If needed, it advances the
+// clock. It waits for a minute at most, and then returns unavailable; the call stays pending.
 func (p *Pending) Wait() (protocol.Code, game.Payload) {
 	p.world.tb.Helper()
 	p.world.runUntil(p.deadline, p.Done)
@@ -33,13 +33,13 @@ func (p *Pending) Wait() (protocol.Code, game.Payload) {
 	return p.code, p.payload
 }
 
-// Call calls an event of a part as another part would, not as a client, and waits for the answer as [Player.Call] does.
+// Call calls an event of a part as another part would, not as a client, and waits for the reply as [Player.Call] does.
 func (w *World) Call(from, to game.Address, event string, payload any) (protocol.Code, game.Payload) {
 	w.tb.Helper()
 	return w.Start(from, to, event, payload).Wait()
 }
 
-// Start is Call without waiting for the answer.
+// Start is Call without waiting for the reply.
 func (w *World) Start(from, to game.Address, event string, payload any) *Pending {
 	w.lastID++
 	p := &Pending{world: w, deadline: w.Now().Add(part.CallTimeout)}
@@ -55,7 +55,7 @@ func (w *World) Start(from, to game.Address, event string, payload any) *Pending
 }
 
 // Deliver sends a message as another part would with [game.Context.Deliver]. It returns CodeOK if the message was executed, or the code of
-// the refusal. If the receiver asks for another try, the code is CodeUnavailable, and the message is not sent again.
+// the rejection. If the receiver asks for a retry, the code is CodeUnavailable, and the message is not resent.
 func (w *World) Deliver(from, to game.Address, event string, payload any) protocol.Code {
 	w.runUntilIdle()
 	var endpoint deliver.Endpoint

@@ -1,5 +1,5 @@
-// Package gametest tests games without sockets, nodes or waiting. A test plays as several players in one [World], whose clock moves only
-// when the test advances it or waits for an answer:
+// Package gametest tests games without sockets, nodes or real delays. A test acts as several players in one [World],
+// whose clock moves only when the test advances it or waits for a reply:
 //
 //	func TestGreet(t *testing.T) {
 //		w := gametest.New(t, greet.Game())
@@ -13,22 +13,23 @@
 //		w.Advance(time.Minute) // timers fire in their order
 //	}
 //
-// The World runs the server's own players and rooms. So sessions, limits, quarantine and undoing are the real ones. Only sockets, the store
-// and the clock are replaced.
+// The World runs the server's own player and room code, so sessions, limits, quarantine and rollback behave as in
+// production. Only sockets, the store and the clock are faked.
 //
-// # Mistakes that it finds
+// # Bugs that it detects
 //
-// A real server moves parts between nodes and restores them after crashes. So after every message the World drops the part and creates it
-// again from its last committed state. The first test that looks then finds data that is kept outside the state.
+// A real server moves parts between nodes and restores them after crashes. To simulate that, the World rebuilds the part
+// from its last committed state after every message. Data kept outside the state is lost, so any test that relies on it
+// fails.
 //
-// The test fails at once when a function that must not change the state does, and when a push or answer is too large for clients. It
-// also fails when a handler blocks, when nobody receives the event of a Deliver, and when no handler takes a refusal.
-// The World overwrites a payload when its handler returns, so a test also finds bytes that were kept too long. When a handler panics, the
-// caller gets "internal", and all its changes are undone.
+// The test fails immediately if a read-only function modifies the state, or a push or reply is too large for clients. It
+// also fails if a handler blocks, a Deliver event has no receiver, or a rejection is not handled. The World overwrites
+// each payload when its handler returns, which exposes handlers that retain the bytes. If a handler panics, the caller
+// gets "internal", and all changes are rolled back.
 //
-// # Promises
+// # Guarantees
 //
-// Messages are handled one at a time, in the order of sending. A World belongs to one test goroutine.
-// Faults happen only when the test asks for them: [World.Faults], [World.StoreDown], [World.LoseStandings], [World.Crash],
-// [World.Restart], [World.Stall], [World.LoseSockets].
+// Messages are handled one at a time, in the order sent. A World is not safe for concurrent use. Faults happen only when
+// the test injects them: [World.Faults], [World.StoreDown], [World.LoseStandings], [World.Crash], [World.Restart],
+// [World.Stall], [World.LoseSockets].
 package gametest

@@ -13,7 +13,7 @@ import (
 	"gamed/internal/shard"
 )
 
-// Delivery is a call, a cast or a message of Deliver from one part to another.
+// Delivery is a call, a cast or a Deliver message from one part to another.
 type Delivery struct {
 	From, To game.Address
 	Event    string
@@ -22,29 +22,29 @@ type Delivery struct {
 // Fate is what happens to a delivery.
 type Fate int
 
-// The fates. They apply to one attempt: the server sends a call or a message of Deliver again until it has the outcome. If all attempts
-// of a call fail, its part gets unavailable after a minute.
+// A fate applies to one attempt: the server retries a call or Deliver message until it has the outcome. If all attempts of a call fail, its
+// part gets unavailable after a minute.
 const (
 	Deliver    Fate = iota
 	Lose            // it never arrives
-	LoseAnswer      // it arrives, but its answer is lost
+	LoseAnswer      // it arrives, but its reply is lost
 	Twice           // it arrives twice
-	Late            // it arrives after 5 s, when the sender has tried again
+	Late            // it arrives after 5 s, when the sender has retried
 )
 
 const lateDelay = 5*time.Second + time.Millisecond
 
-// Faults sets a function that decides the fate of each call and cast between parts. nil: all arrive. It does not apply to clients' calls,
-// notices and tallies.
+// Faults sets a function that decides the fate of each call and cast between parts. If it is nil, all arrive. It does not apply to clients'
+// calls, notices and tallies.
 func (w *World) Faults(fate func(Delivery) Fate) { w.fate = fate }
 
-// LoseStandings sets a function that decides which players' parts miss a standing that their room publishes. nil: none. In a real cluster
-// this can happen when a link breaks. A room that collects a round or a query repeats its standing until all parts have it.
+// LoseStandings sets a function that decides which players' parts miss a standing that their room publishes. Pass nil to disable it. In a
+// real cluster this can happen when a link breaks. A room that collects a round or a query repeats its standing until all parts have it.
 func (w *World) LoseStandings(lose func(player string) bool) { w.loseNotice = lose }
 
-// InVain sets a function that decides which attempts to collect a round fail, as when a node dies during the collection. nil: none. The
-// World then collects the round again. Before that, the players for which moved returns true may add to the round again: they stand for
-// the players of the dead node.
+// InVain sets a function that decides which attempts to collect a round fail, as when a node dies during the collection. Pass nil to
+// disable it. The World then collects the round again. Before that, the players for which moved returns true may add to the round again:
+// they stand for the players of the dead node.
 func (w *World) InVain(fails func(round string) (moved func(player string) bool, yes bool)) {
 	w.failCollect = fails
 }
@@ -58,9 +58,8 @@ func (w *World) StoreDown(down bool) {
 	w.partitions.SetStoreFailure(err)
 }
 
-// Crash does to a part's player or room what the death of its node does. The entity is built anew from its state, with its timers and
-// memberships. Its open calls are sent again, and its tasks fail unless they have RestartOnFailover.
-// The casts since a room's last tick are lost.
+// Crash simulates a node crash for a part's player or room. The entity is rebuilt from its state, with its timers and memberships. Its
+// pending calls are resent, and its tasks fail unless they have RestartOnFailover. Casts since a room's last tick are lost.
 func (w *World) Crash(who game.Address) {
 	w.runUntilIdle()
 	key := envelope.KeyOf(part.Address(who))
@@ -90,13 +89,13 @@ func (w *World) Restart(games ...game.Game) {
 	w.runUntilIdle()
 }
 
-// answerID identifies the answer that an entity waits for: to a call by its ref, to messages of Deliver by their receiver.
+// answerID identifies the reply that an entity waits for: to a call by its ref, to Deliver messages by their receiver.
 type answerID struct {
 	key, receiver string
 	ref           uint64
 }
 
-// answerIDOf returns the answer that a call or a batch asks for, or that a message is.
+// answerIDOf returns the id of the reply that a call or batch expects, or of the message itself if it is a reply.
 func answerIDOf(e *envelope.Envelope) (id answerID, isAnswer bool) {
 	switch e.Kind {
 	case envelope.Deliver:
@@ -112,7 +111,7 @@ func answerIDOf(e *envelope.Envelope) (id answerID, isAnswer bool) {
 	}
 }
 
-// deliverWithFaults brings a message to its entity, with the fate that Faults decides.
+// deliverWithFaults delivers a message to its entity, with the fate that Faults decides.
 func (w *World) deliverWithFaults(e envelope.Envelope) {
 	id, isAnswer := answerIDOf(&e)
 	if isAnswer {

@@ -67,7 +67,7 @@ func (w *World) deliverToEntity(e envelope.Envelope) {
 	overwriteWithGarbage(e.Payload)
 }
 
-// overwriteWithGarbage fills b with a byte that is no msgpack value.
+// overwriteWithGarbage fills b with a byte that is invalid in msgpack.
 func overwriteWithGarbage(b []byte) {
 	for i := range b {
 		b[i] = 0xc1

@@ -29,14 +29,14 @@ type Player struct {
 	unreadPushes []Push
 	mirrors      map[string]*delta.Mirror // by topic
 	lastPushes   map[string]game.Payload  // the last push, by topic and event
-	lastReplies  map[string]game.Payload  // the last ok answer, by topic and event
+	lastReplies  map[string]game.Payload  // the last ok reply, by topic and event
 	lastJoined   string                   // the topic joined last
 	lag          time.Duration
-	lastRef      uint64 // of the last call
+	lastRef      uint64 // the ref of the last call
 	isInPlay     bool   // as the gateway of conn knows it
 }
 
-// Player returns the player with that name and logs it in at the first call. A new player may do everything, as on a server without
+// Player returns the player with that name and logs it in on first use. A new player may do everything, as on a server without
 // authentication. [Player.SetRole] changes that.
 func (w *World) Player(name string) *Player {
 	if p := w.players[name]; p != nil {
@@ -77,8 +77,8 @@ func (p *Player) SetNetwork(address netip.Addr) {
 	p.SetRole(p.role)
 }
 
-// Call sends a call of the player's client and waits for its answer; see [Pending.Wait]. payload is nil (no payload), a struct, a map
-// or a game.Payload. Use [JSON] for the payload of a JSON client.
+// Call sends a call of the player's client and waits for its reply; see [Pending.Wait]. payload is nil (no payload), a struct, a map or a
+// game.Payload. Use [JSON] for the payload of a JSON client.
 func (p *Player) Call(topic, event string, payload any) (protocol.Code, game.Payload) {
 	p.world.tb.Helper()
 	code, answer := p.Start(topic, event, payload).Wait()
@@ -91,8 +91,8 @@ func (p *Player) Call(topic, event string, payload any) (protocol.Code, game.Pay
 	return code, answer
 }
 
-// Start sends a call and does not wait for the answer. A client without a connection connects first. If that login is rejected,
-// the call gets its code and reason.
+// Start sends a call and does not wait for the reply. A client without a connection connects first. If that login is rejected, the call
+// gets its code and reason.
 func (p *Player) Start(topic, event string, payload any) *Pending {
 	p.world.tb.Helper()
 	p.Resume()
@@ -111,8 +111,7 @@ func (p *Player) Start(topic, event string, payload any) *Pending {
 	return call
 }
 
-// Cast sends an event that gets no answer.
-// The payload is as for [Player.Call]. [World.RefusedCasts] reports a refusal.
+// Cast sends an event that gets no reply. The payload is as for [Player.Call]. [World.RefusedCasts] reports rejected casts.
 func (p *Player) Cast(topic, event string, payload any) {
 	p.world.tb.Helper()
 	p.Resume()
@@ -125,7 +124,7 @@ func (p *Player) Cast(topic, event string, payload any) {
 // SetLag makes the player's next calls look as if a node had received them d ago; see [game.Context.Age].
 func (p *Player) SetLag(d time.Duration) { p.lag = d }
 
-// enqueueCall queues a call, unless the listener would refuse it.
+// enqueueCall queues a call, unless the listener would reject it.
 func (p *Player) enqueueCall(ref uint64, topic, event string, payload any) error {
 	body := p.world.encodePayload(payload)
 	frame := protocol.AppendCall(nil, ref, topic, event, body)
@@ -153,7 +152,7 @@ func (p *Player) sendToEntity(e envelope.Envelope) {
 	p.world.enqueueForEntity(&e)
 }
 
-// OK is Call, and stops the test when the answer is not ok.
+// OK is Call, and stops the test when the reply is not ok.
 func (p *Player) OK(topic, event string, payload any) Value {
 	p.world.tb.Helper()
 	code, answer := p.Call(topic, event, payload)
@@ -164,7 +163,7 @@ func (p *Player) OK(topic, event string, payload any) Value {
 	return v
 }
 
-// Refused is Call, and fails the test when the answer does not have this code.
+// Refused is Call, and fails the test when the reply does not have this code.
 func (p *Player) Refused(code protocol.Code, topic, event string, payload any) {
 	p.world.tb.Helper()
 	if got, answer := p.Call(topic, event, payload); got != code {
@@ -230,7 +229,7 @@ func (p *Player) sendHello() {
 	p.world.runUntilIdle()
 }
 
-// End ends the player's session and memberships, as when the client says BYE. A client without a connection connects first.
+// End ends the player's session and memberships, as when the client sends BYE. A client without a connection connects first.
 func (p *Player) End() {
 	p.Resume()
 	p.world.runUntilIdle()
@@ -262,14 +261,14 @@ func (p *Player) handleEntityOutput(e *envelope.Envelope) {
 	}
 }
 
-// IsInPlay reports whether the player's client would notice a silent node within seconds; see [game.InPlay]. It is false without a
+// IsInPlay reports whether the player's client would detect an unresponsive node within seconds; see [game.InPlay]. It is false without a
 // connection.
 func (p *Player) IsInPlay() bool {
 	p.world.runUntilIdle()
 	return p.isInPlay
 }
 
-// handleServerFrames takes frames from the server.
+// handleServerFrames processes frames from the server.
 func (p *Player) handleServerFrames(frames []byte) {
 	for frame, rest := envelope.CutFrame(frames); frame != nil; frame, rest = envelope.CutFrame(rest) {
 		body := frame[protocol.LengthSize:]
@@ -285,8 +284,7 @@ func (p *Player) handleServerFrames(frames []byte) {
 	}
 }
 
-// Push is an event that the server sent to a player's client without being asked. Offset 0 means that it is not part of the topic's
-// stream.
+// Push is an event sent by the server that is not a reply to a call. Offset 0 means that it is not part of the topic's stream.
 type Push struct {
 	Topic  string
 	Offset uint64
@@ -314,8 +312,8 @@ func (p *Player) recordPush(topic string, offset uint64, event string, payload g
 	}
 }
 
-// State returns what the client has of a room with [game.Sync]: room.state in the client libraries. A view of more than 32 KiB comes in
-// steps, so advance the clock first.
+// State returns the client's copy of the state of a room with [game.Sync]: room.state in the client libraries. A view of more than 32 KiB
+// arrives in chunks, so advance the clock first.
 func (p *Player) State(topic string) Value {
 	p.world.tb.Helper()
 	p.world.runUntilIdle()
@@ -333,7 +331,7 @@ func (p *Player) Pushes() []Push {
 	return all
 }
 
-// Push returns the oldest push of that event that the test has not taken yet. If there is none, it stops the test.
+// Push returns the oldest push of that event that the test has not consumed yet. If there is none, it stops the test.
 func (p *Player) Push(event string) Push {
 	p.world.tb.Helper()
 	p.world.runUntilIdle()

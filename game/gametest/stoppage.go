@@ -7,9 +7,10 @@ import (
 	"gamed/internal/envelope"
 )
 
-// Stall makes the rooms believe, from now on and for d, that their members' node stands still. Below 3 s that is lag, of which a countdown
-// adds only the longest. From 3 s on it is an outage: play clocks stop, until 2 s after its end. Both count from up to one probe earlier:
-// 0.1 s while a round is open, and at most 2 s otherwise. Stall does not move the clock, and calls go on.
+// Stall simulates a stall of the members' node, as seen by the rooms, starting now and lasting d. Below 3 s it counts as lag, and a
+// countdown is extended only by the longest lag. From 3 s on it is an outage: play clocks stop, until 2 s after its end. Both count from up
+// to one probe earlier: 0.1 s while a round is open, and at most 2 s otherwise. Stall does not advance the clock, and calls are still
+// served.
 func (w *World) Stall(d time.Duration) {
 	w.silentUntil = w.Now().Add(min(d, stoppage.LongStall))
 	if d >= stoppage.LongStall {
@@ -17,9 +18,9 @@ func (w *World) Stall(d time.Duration) {
 	}
 }
 
-// LoseSockets ends the connections of these players through a fault of the servers, as a drain or a crash of their node does. The play
-// clocks of their rooms stand still until all of them have called [Player.Resume] or anything else, or for 15 s. After [Player.Drop], which
-// is the client's own fault, the clocks go on.
+// LoseSockets disconnects these players through a server fault, as a drain or a crash of their node does. The play clocks of their rooms
+// stop until all of them have called [Player.Resume] or anything else, or for 15 s. After [Player.Drop], which is the client's own fault,
+// the clocks keep running.
 func (w *World) LoseSockets(players ...string) {
 	for _, name := range players {
 		p := w.Player(name)

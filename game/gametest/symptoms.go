@@ -9,7 +9,7 @@ import (
 	"gamed/internal/entity"
 )
 
-// symptoms has what a server would tell its operator about the games.
+// symptoms records the problems with games that a server would report to its operator.
 type symptoms struct {
 	refusedCasts           []string
 	droppedTicks           int
@@ -19,14 +19,14 @@ type symptoms struct {
 
 const maxLoggedCasts = 10
 
-// RefusedCasts returns the casts that were refused so far, each as "topic event: code: message". A cast that fits no handler, by its topic,
-// event or payload, fails the test at its end, unless the test calls RefusedCasts afterwards.
+// RefusedCasts returns the casts that were rejected so far, each as "topic event: code: message". A cast that matches no handler, by its
+// topic, event or payload, fails the test at its end, unless the test calls RefusedCasts afterwards.
 func (w *World) RefusedCasts() []string {
 	w.symptoms.unseenCast = ""
 	return slices.Clone(w.symptoms.refusedCasts)
 }
 
-// DroppedTicks is the number of ticks that a server would have left out, above all because a tick took longer than its period. That is
+// DroppedTicks returns the number of ticks that a server would have skipped, mainly because a tick took longer than its period. That is
 // measured in real time and includes gametest's checks. So it depends on the machine, and never fails a test by itself.
 func (w *World) DroppedTicks() int { return w.symptoms.droppedTicks }
 

@@ -35,7 +35,7 @@ func (w *World) deliverNotice(m *membership.Notice) {
 	}
 }
 
-// handleCollect answers a room that collects a round.
+// handleCollect replies to a room that collects a round.
 func (w *World) handleCollect(to envelope.NodeID, m *tally.Collect) {
 	a := m.Attempt
 	answer := tally.Tallied{Attempt: a, OwnerTerm: w.table.OwnerTerm}
@@ -73,8 +73,8 @@ func (w *World) injectCollectFault(round string) (moving map[uint16]bool, attemp
 	return moving, attemptFails
 }
 
-// Silence lets these players stand for those whose owner and copies are all down, until its next call. They get no notices, and a count
-// lacks them.
+// Silence simulates that the owner and all copies of these players are down, until Silence is called again. The players get no notices, and
+// are missing from tallies.
 func (w *World) Silence(players ...string) {
 	clear(w.table.Owner[:])
 	for _, name := range players {

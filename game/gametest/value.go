@@ -36,10 +36,10 @@ func readField[T any](v Value, key string, get func(*payload.Fields, string) T) 
 // Has reports whether the key exists and is not nil.
 func (v Value) Has(key string) bool { return readField(v, key, (*payload.Fields).Has) }
 
-// Int reads a whole number.
+// Int reads an integer.
 func (v Value) Int(key string) int64 { v.tb.Helper(); return readField(v, key, (*payload.Fields).Int) }
 
-// Text reads a text.
+// Text reads a string.
 func (v Value) Text(key string) string {
 	v.tb.Helper()
 	return readField(v, key, (*payload.Fields).Text)
@@ -53,13 +53,13 @@ func (v Value) Value(key string) Value {
 	return Value{v.tb, game.Payload(readField(v, key, (*payload.Fields).Raw))}
 }
 
-// Ints reads a list of whole numbers.
+// Ints reads a list of integers.
 func (v Value) Ints(key string) []int64 {
 	v.tb.Helper()
 	return readList(v, key, "whole numbers", (*protocol.Cursor).Int)
 }
 
-// Texts reads a list of texts.
+// Texts reads a list of strings.
 func (v Value) Texts(key string) []string {
 	v.tb.Helper()
 	return readList(v, key, "texts", func(c *protocol.Cursor) (string, bool) { s, ok := c.Text(); return string(s), ok })

@@ -12,15 +12,15 @@ import (
 	"gamed/internal/entity"
 )
 
-// watchdog fails the test when a handler blocks. It decides by what the handler's goroutine is waiting for, and not by the time that it
-// takes. So a busy machine fails no test.
+// watchdog fails the test when a handler blocks. It inspects what the handler's goroutine is waiting for, not the elapsed time, so a busy
+// machine does not make tests flaky.
 type watchdog struct {
 	tb        testing.TB
 	goroutine string // the number of the test's goroutine
 	timer     *time.Timer
 
 	mu            sync.Mutex // guards what follows
-	checks        int        // of the running handler; -1: none runs
+	checks        int        // how often the running handler was checked; -1 if none is running
 	blockedReport string     // where it was seen to block; "": it was not
 }
 

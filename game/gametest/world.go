@@ -27,7 +27,7 @@ import (
 )
 
 // World is a node without a network. It has games, players, rooms and a fake clock. The clock moves with [World.Advance], and while a call
-// waits for its answer; see [Pending.Wait]. A World belongs to the goroutine of its test.
+// waits for its reply; see [Pending.Wait]. A World must be used only from its test's goroutine.
 type World struct {
 	tb             testing.TB
 	cluster        string
@@ -39,7 +39,7 @@ type World struct {
 	local          *player.Local
 	gate           *tally.Gate
 	sendCommitted  func(*envelope.Envelope, envelope.NodeID) // gets what leaves the entities
-	queue          []func()                                  // messages on their way
+	queue          []func()                                  // messages in flight
 	events         []scheduledEvent                          // in the order of their times
 	players        map[string]*Player
 	lastLogins     map[string]*Player            // by the name of the entity
@@ -67,7 +67,7 @@ type scheduledEvent struct {
 	action func()
 }
 
-// maxSteps stops a test in which messages cause each other for ever.
+// maxSteps stops a test in which messages cause each other endlessly.
 const maxSteps = 5_000_000
 
 // New creates a world with these games. The test fails if a server would not start with them, for example because two have the same name.
@@ -134,8 +134,8 @@ func (w *World) setGames(games []game.Game) {
 	}
 }
 
-// reportDeadLetter gets the handlers that the server has undone. One that passed a limit fails the test, because in a timer or tick nobody
-// else would notice.
+// reportDeadLetter gets the handlers that the server has rolled back. One that exceeded a limit fails the test, because in a timer or tick
+// nobody else would notice.
 func (w *World) reportDeadLetter(l actor.DeadLetter) {
 	if l.Stack == "" {
 		w.tb.Errorf("gametest: %s: %s", l.What, l.Cause)
@@ -148,10 +148,10 @@ func (w *World) reportDeadLetter(l actor.DeadLetter) {
 // Now is the time on the world's clock.
 func (w *World) Now() time.Time { return w.worker.Now() }
 
-// Seed starts [game.Context.Rand] anew. The same seed gives the same numbers; a new World has the seed 1.
+// Seed reseeds [game.Context.Rand]. The same seed gives the same numbers; a new World has the seed 1.
 func (w *World) Seed(seed uint64) { w.random.Seed(seed, seed) }
 
-// SetCluster is the server's --cluster, and with any name but "gamed" also --island. Islands need different names.
+// SetCluster sets the server's --cluster, and with any name but "gamed" also --island. Islands need different names.
 func (w *World) SetCluster(name string) { w.cluster = name }
 
 // Panics is the number of handlers that have panicked. A tick or timer that panics until it is in quarantine fails the test at its end,
@@ -169,7 +169,7 @@ func (w *World) Advance(d time.Duration) {
 	w.worker.SetNow(end)
 }
 
-// runUntil lets everything happen that is due until end. It stops earlier when isDone returns true.
+// runUntil runs all events that are due by end. It stops earlier when isDone returns true.
 func (w *World) runUntil(end time.Time, isDone func() bool) {
 	w.tb.Helper()
 	for w.runUntilIdle(); !isDone(); w.runUntilIdle() {
@@ -201,7 +201,7 @@ func (w *World) runUntilIdle() {
 	}
 }
 
-// scheduleAfter runs do after d. Events with the same time run in the order in which they were added.
+// scheduleAfter runs action after d. Events with the same time run in the order in which they were added.
 func (w *World) scheduleAfter(d time.Duration, action func()) {
 	w.events = append(w.events, scheduledEvent{w.Now().Add(d), action})
 	slices.SortStableFunc(w.events, func(a, b scheduledEvent) int { return a.at.Compare(b.at) })
