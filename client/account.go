@@ -20,8 +20,8 @@ type tokenSource = func(ctx context.Context) (string, error)
 // Link links this guest to an account, which must have no state yet. The player keeps its name, state and session. The client then
 // reconnects, and uses accountTokens as Options.Tokens. On a server without authentication, accountTokens returns the account's name.
 //
-// If the account has a player already, [CodeOf] the error is conflict, and nothing has changed. Link retries until ctx or CallTimeout
-// ends. The outcome is unknown then, and it is safe to call Link again.
+// If the account has a player already, [CodeOf] returns conflict, and nothing has changed. Link retries until ctx is done or CallTimeout
+// expires. The outcome is unknown then, and it is safe to call Link again.
 func (c *Client) Link(ctx context.Context, accountTokens func(ctx context.Context) (string, error)) error {
 	c.openLinks.Add(1)
 	defer c.openLinks.Add(-1)
@@ -46,8 +46,8 @@ func (c *Client) Link(ctx context.Context, accountTokens func(ctx context.Contex
 	return nil
 }
 
-// Erase deletes the player in all games, and ends the client. It also works after the client has ended, for example by a ban.
-// Unless the server runs with --self-erase, [CodeOf] the error is forbidden. Erase retries like [Client.Link].
+// Erase deletes the player in all games, and closes the client. It also works after the client was closed, for example by a ban. Unless the
+// server runs with --self-erase, [CodeOf] returns forbidden. Erase retries like [Client.Link].
 func (c *Client) Erase(ctx context.Context) error {
 	if _, err := c.postAccount(ctx, "erase", "token", map[string]string{}); err != nil {
 		return err
@@ -65,7 +65,7 @@ func (c *Client) tokens() tokenSource {
 
 var errLinked = errors.New("the guest was linked during the login")
 
-// dialAndLoginUnlessLinked is dialAndLogin, but a guest token that Link has made invalid meanwhile does not end the client.
+// dialAndLoginUnlessLinked is dialAndLogin, but a guest token that Link has invalidated meanwhile does not close the client.
 func (c *Client) dialAndLoginUnlessLinked(addr string) (*link, error) {
 	before := c.linkedTokens.Load()
 	l, err := c.dialAndLogin(addr)
@@ -86,7 +86,7 @@ type accountResponse struct {
 	KeepLogin       bool `json:"keep_login"`
 }
 
-// postAccount adds the player's own token to the fields, and repeats a request until its response is final.
+// postAccount adds the player's own token to the fields, and retries a request until its response is final.
 func (c *Client) postAccount(ctx context.Context, action, ownField string, fields map[string]string) (r accountResponse, err error) {
 	ctx, stop := context.WithTimeout(ctx, c.opts.CallTimeout)
 	defer stop()
@@ -126,7 +126,7 @@ func (c *Client) postAccountOnce(ctx context.Context, addr, action string, reque
 	return r, nil
 }
 
-// addrForRequest returns the address of the connection. Without one, the attempts take turns at the addresses that the app gave.
+// addrForRequest returns the address of the connection. Without one, the attempts rotate through the seed addresses.
 func (c *Client) addrForRequest(attempt int) string {
 	c.mu.Lock()
 	defer c.mu.Unlock()

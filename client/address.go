@@ -21,8 +21,8 @@ import (
 // maxLearned is how many addresses the client takes from one WELCOME or GOAWAY.
 const maxLearned = 64
 
-// addressBook decides where to connect. Each pass has the seeds (the addresses given to Dial), and then one that the server named. Behind a
-// proxy only the seeds work, and each attempt at another one costs seconds. Only the client's run goroutine uses the book.
+// addressBook decides where to connect. Each pass tries the seeds (the addresses given to Dial), and then one that the server advertised.
+// Behind a proxy only the seeds work, and each attempt at another one costs seconds. Only the client's run goroutine uses the book.
 type addressBook struct {
 	seeds   []string
 	learned []string
@@ -30,15 +30,16 @@ type addressBook struct {
 	last    string   // the address of the last connection; "" before the first one
 }
 
-// learnAddrs stores the addresses that the node at sourceAddr has named. The player's owner comes first: a call through it saves two hops.
+// learnAddrs stores the addresses that the node at sourceAddr has advertised. The player's owner comes first: a call through it saves two
+// hops.
 func (b *addressBook) learnAddrs(addrs []string, ownerAddr, sourceAddr string) {
 	named := usableAddrs(addrs[:min(len(addrs), maxLearned)], sourceAddr)
-	if half := (len(named) + 1) / 2; half > 0 { // when all nodes are restarted one after the other, the first half was restarted already
+	if half := (len(named) + 1) / 2; half > 0 { // in a rolling restart, the first half has already restarted
 		b.learned = slices.Concat(usableAddrs(strings.Fields(ownerAddr), sourceAddr), shuffled(named[:half]), shuffled(named[half:]))
 	}
 }
 
-// usableAddrs returns the addresses for a client that came by from. One that came by TLS wants TLS there, too.
+// usableAddrs returns the addresses for a client that connected to from. If it used TLS there, they use TLS too.
 func usableAddrs(addrs []string, from string) (named []string) {
 	for _, addr := range addrs {
 		if strings.HasPrefix(from, "tls://") && !strings.Contains(addr, "://") {
@@ -56,8 +57,8 @@ func (b *addressBook) recordConnected(addr string) {
 	b.tried = []string{addr}
 }
 
-// seedsInDialOrder returns the seeds in the order in which to try them. After a connection it is random, so that the players of a node
-// that died spread over all others. That node comes last. With skipLast it is left out: a silent node would only cost another timeout.
+// seedsInDialOrder returns the seeds in the order in which to try them. After a connection it is random, so that the players of a node that
+// died spread over all others. That node comes last. With skipLast it is left out: an unresponsive node would only cost another timeout.
 func (b *addressBook) seedsInDialOrder(skipLast bool) []string {
 	if b.last == "" {
 		return slices.Clone(b.seeds)
@@ -76,8 +77,8 @@ func (b *addressBook) seedsInDialOrder(skipLast bool) []string {
 	return ordered
 }
 
-// dialCandidates yields the addresses of one pass. The learned one is chosen at the end, because a node that refuses the login may name
-// others.
+// dialCandidates yields the addresses of one pass. The learned one is chosen at the end, because a node that rejects the login may
+// advertise others.
 func (b *addressBook) dialCandidates(skipLast bool) func(yield func(addr string) bool) {
 	return func(yield func(string) bool) {
 		for _, addr := range b.seedsInDialOrder(skipLast) {
@@ -162,7 +163,7 @@ func (c *Client) dialTransport(addr string) (net.Conn, error) {
 	return wsclient.Upgrade(ctx, conn, u)
 }
 
-// fetchGuestToken asks the node at addr for the token of a new guest, or with an old token for a new one of the same guest.
+// fetchGuestToken asks the node at addr for the token of a new guest, or renews the token old for the same guest.
 func (c *Client) fetchGuestToken(ctx context.Context, addr, old string) (string, error) {
 	status, body, err := c.post(ctx, addr, "/guest", old, nil)
 	if err != nil {
@@ -200,6 +201,6 @@ func (c *Client) post(ctx context.Context, addr, path, bearer string, content []
 	}
 	defer answer.Body.Close()
 
-	body, _ = io.ReadAll(io.LimitReader(answer.Body, 16<<10)) // after an error the body is no JSON
+	body, _ = io.ReadAll(io.LimitReader(answer.Body, 16<<10)) // after an error the body is not valid JSON
 	return answer.StatusCode, bytes.TrimSpace(body), nil
 }

@@ -14,8 +14,8 @@ import (
 )
 
 const (
-	maxOpenBytes   = 192 << 10 // of all open calls; the server refuses calls beyond 256 KiB
-	maxQueuedCalls = 1024      // with so many calls in the queue, casts fail with ErrOverflow
+	maxOpenBytes   = 192 << 10 // total of all pending calls; the server rejects calls beyond 256 KiB
+	maxQueuedCalls = 1024      // with this many calls in the queue, casts fail with ErrOverflow
 	maxQueuedCasts = 64        // beyond that the oldest one is dropped, so that a call waits for about a second at most
 )
 
@@ -24,7 +24,7 @@ type callOrigin uint8
 
 const (
 	byApp    callOrigin = iota
-	byCast              // it has no ref and gets no answer
+	byCast              // it has no ref and gets no reply
 	byRejoin            // the client joins a topic again by itself
 )
 
@@ -38,19 +38,19 @@ type Pending struct {
 	topic, event      string
 	payload           []byte
 	origin            callOrigin
-	room              *room  // of a join or leave
+	room              *room  // set for a join or leave
 	ref               uint64 // 0: never sent
 	offsetAtSend      uint64 // the topic's last seen offset when the call was sent
-	isSent            bool   // the present connection has carried it, and no answer has come
+	isSent            bool   // sent on the current connection, and awaiting its reply
 	isDone            bool   // the caller has a result. If the call is still in the queue, the server has it open
 	isInBatch         bool   // a cast that a newer one does not replace, see beginCastBatch
-	refusal           *Error // the last answer that may be retried
+	refusal           *Error // the last retryable error
 	retryAt           time.Time
 	deadline          time.Time
 	stopDeadlineTimer func() // frees the timer of the deadline
 }
 
-// Wait waits for the end of the call and returns what [Client.Call] would return.
+// Wait blocks until the call completes, and returns what [Client.Call] would return.
 func (p *Pending) Wait() (Payload, error) {
 	<-p.done
 	if p.err != nil {
@@ -59,18 +59,17 @@ func (p *Pending) Wait() (Payload, error) {
 	return p.answer, nil
 }
 
-// Call sends an event to a topic and waits for the answer. payload is a Payload, nil (an empty map), or a value for [payload.Encode]:
-// the fields of a struct become keys in snake case. Read the answer with [payload.Payload.Decode].
-// The server limits the number of open calls and their rate. Further calls wait in the client, in their order.
+// Call sends an event to a topic and waits for the reply. payload is a Payload, nil (an empty map), or a value for [payload.Encode]: the
+// fields of a struct become keys in snake case. Read the reply with [payload.Payload.Decode]. The server limits the number of pending calls
+// and their rate. Further calls are queued in the client, in order.
 //
-// When the server refused the call, the error is an [*Error] with its code. With any other error the outcome is unknown, unless the text
-// says that the call was never sent.
-// By default a server takes frames of 64 KiB, 60 of them a second, and 64 open calls.
+// If the server rejected the call, the error is an [*Error] with its code. With any other error the outcome is unknown, unless the message
+// says that the call was never sent. By default a server accepts frames of up to 64 KiB, 60 frames per second, and 64 pending calls.
 func (c *Client) Call(ctx context.Context, topic, event string, payload any) (Payload, error) {
 	return c.Start(ctx, topic, event, payload).Wait()
 }
 
-// Start begins a call and returns at once. Use it for many calls that must keep their order: goroutines that use Call have none.
+// Start begins a call without blocking. Use it to pipeline calls in order: concurrent uses of Call have no defined order.
 func (c *Client) Start(ctx context.Context, topic, event string, payload any) *Pending {
 	call := &Pending{topic: topic, event: event, done: make(chan struct{})}
 	call.payload, call.err = encodePayload(topic, event, payload)
@@ -96,8 +95,9 @@ func (c *Client) Start(ctx context.Context, topic, event string, payload any) *P
 	return call
 }
 
-// Join calls the event join. From the answer's offset on, the client gets the topic's pushes. To join with a payload, use Call with that
-// event. If the session is lost later, the client repeats the join with its payload, and OnPush gets the new answer as the event "state".
+// Join calls the event join. The client then receives the topic's pushes, starting from the offset in the reply. To join with a payload,
+// use Call with that event. If the session is lost later, the client repeats the join with its payload, and OnPush gets the new reply as
+// the event "state".
 //
 // If the game synchronizes its state, Join also waits until [Client.State] has it.
 func (c *Client) Join(ctx context.Context, topic string) (Payload, error) {
@@ -108,7 +108,8 @@ func (c *Client) Join(ctx context.Context, topic string) (Payload, error) {
 	return answer, err
 }
 
-// Branch asks for the topic that this player joins in a room with branches, such as "trivia:friday..8". Other topics stay as they are.
+// Branch asks for the topic that this player joins in a room with branches, such as "trivia:friday..8". Other topics are returned
+// unchanged.
 func (c *Client) Branch(ctx context.Context, topic string) (string, error) {
 	if room, _, _, ok := protocol.SplitBranch(topic); !ok || room != topic {
 		return topic, nil
@@ -118,10 +119,10 @@ func (c *Client) Branch(ctx context.Context, topic string) (string, error) {
 	return fields.Text("topic"), cmp.Or(err, fields.Err())
 }
 
-// Cast sends an event that gets no answer. It keeps its position among the calls, and is lost if the connection breaks. The server executes
-// it at most once. If it has to wait, a newer cast of the same topic and event replaces it; see [Stats.StaleCasts].
-// The payload is as for [Client.Call]. After an error nothing was sent: the payload cannot be encoded, or the error wraps [ErrClosed],
-// [ErrNotConnected], or [ErrOverflow] when 1,024 calls or more than 1 MiB wait.
+// Cast sends an event that gets no reply. It keeps its position among the calls, and is lost if the connection breaks. The server executes
+// it at most once. While it is queued, a newer cast of the same topic and event replaces it; see [Stats.StaleCasts]. The payload is as for
+// [Client.Call]. After an error nothing was sent: the payload cannot be encoded, or the error wraps [ErrClosed], [ErrNotConnected], or
+// [ErrOverflow] when 1,024 calls or more than 1 MiB are queued.
 func (c *Client) Cast(topic, event string, payload any) error {
 	body, err := encodePayload(topic, event, payload)
 	c.mu.Lock()
@@ -144,7 +145,7 @@ func (c *Client) Cast(topic, event string, payload any) error {
 	return fmt.Errorf("cast %s %s: %w", topic, event, err)
 }
 
-// dropStaleCast makes way for a new cast. The caller holds the mutex.
+// dropStaleCast evicts a queued cast, if needed, for a new one. The caller holds the mutex.
 func (c *Client) dropStaleCast(topic, event string) {
 	stale := -1
 	casts := 0
@@ -190,7 +191,7 @@ func (c *Client) enqueueCall(ctx context.Context, call *Pending, index int) {
 	c.callbacks.adjustOpenCalls(1)
 }
 
-// abandonCall ends the caller's wait. A call that the server has open stays in the queue until the late answer comes, because it still
+// abandonCall ends the caller's wait. A call that the server has open stays in the queue until the late reply arrives, because it still
 // counts towards the server's limit.
 func (c *Client) abandonCall(call *Pending, cause error) {
 	c.mu.Lock()
@@ -219,8 +220,8 @@ func (c *Client) abandonCall(call *Pending, cause error) {
 	c.sendQueuedCalls()
 }
 
-// sendQueuedCalls sends what waits, in the app's order and as fast as the server's limits allow. Nothing passes a refused call until that
-// is answered. The caller holds the mutex.
+// sendQueuedCalls sends the queued calls, in the app's order and as fast as the server's limits allow. No call overtakes one that is being
+// retried. The caller holds the mutex.
 func (c *Client) sendQueuedCalls() {
 	l := c.link
 	if l == nil || c.isClosing {
@@ -258,8 +259,8 @@ func (c *Client) sendQueuedCalls() {
 	}
 }
 
-// blocksAllCalls reports whether all later calls wait after this refusal. Any other one holds back only the calls of its topic: the bank
-// may be down while the chat goes on.
+// blocksAllCalls reports whether all later calls wait after this rejection. Any other one holds back only the calls of its topic: the bank
+// may be down while the chat still works.
 func blocksAllCalls(code protocol.Code) bool {
 	return code == protocol.CodeRateLimited || code == protocol.CodeBusy || code == protocol.CodeMoved
 }
@@ -305,12 +306,12 @@ func (c *Client) sendCall(call *Pending, now time.Time) {
 	call.isSent = true
 	l.openCalls++
 	l.openBytes += len(call.payload)
-	if l.openCalls == 1 { // let the reader expect an answer soon, not only the next heartbeat
+	if l.openCalls == 1 { // let the reader expect an reply soon, not only the next heartbeat
 		l.setReadTimeout(now)
 	}
 }
 
-// handleReply passes an answer to its call. payload aliases the reader's buffer.
+// handleReply passes a reply to its call. payload aliases the reader's buffer.
 func (c *Client) handleReply(l *link, ref uint64, status protocol.Code, payload []byte) {
 	payload = slices.Clone(payload)
 	c.mu.Lock()
@@ -342,7 +343,7 @@ func (c *Client) handleReply(l *link, ref uint64, status protocol.Code, payload 
 	}
 }
 
-// retryOrFailCall ends a call or plans its retry. The server asks for a retry by sending a time, which also works for codes that this
+// retryOrFailCall fails a call or schedules its retry. The server asks for a retry by sending a delay, which also works for codes that this
 // client does not know yet. After internal the same call would very likely fail again. The caller holds the mutex.
 func (c *Client) retryOrFailCall(call *Pending, refusal *Error) {
 	now := time.Now()
@@ -367,7 +368,7 @@ func parseRefusal(status protocol.Code, payload []byte) *Error {
 	return e
 }
 
-// dequeueAndCompleteCall takes a call out of the queue and ends it. The caller holds the mutex.
+// dequeueAndCompleteCall removes a call from the queue and completes it. The caller holds the mutex.
 func (c *Client) dequeueAndCompleteCall(call *Pending, answer []byte, err error) {
 	if i := slices.Index(c.calls, call); i >= 0 {
 		c.calls = slices.Delete(c.calls, i, i+1)

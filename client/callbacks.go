@@ -14,8 +14,8 @@ const (
 	// maxQueuedStatusCallbacks limits how many connects, disconnects, errors and gaps wait for a slow callback. Further ones are dropped
 	// and counted in Stats.Dropped.
 	maxQueuedStatusCallbacks = 256
-	// pushQueueFactor multiplies Options.PushQueue while calls are open. The callback itself may be waiting for the answer to a call. If the
-	// client stopped reading because of a full queue, that answer would never come.
+	// pushQueueFactor multiplies Options.PushQueue while calls are pending. The callback itself may be waiting for the reply to a call. If
+	// the client stopped reading because of a full queue, that reply would never come.
 	pushQueueFactor = 64
 )
 
@@ -40,7 +40,7 @@ type queuedCallback struct {
 	isError bool // the callback is OnError
 }
 
-// bindCallback returns the note that gives v to a callback, which may be nil.
+// bindCallback returns a queue entry that passes v to a callback, which may be nil.
 func bindCallback[T any](callback func(T), v T) queuedCallback {
 	return queuedCallback{deliver: func() {
 		if callback != nil {

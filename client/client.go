@@ -15,7 +15,7 @@ import (
 // byeTimeout is how long Close waits until the server has received the BYE.
 const byeTimeout = time.Second
 
-// Client is the connection of one player to the cluster. It survives broken connections. The package comment lists its promises.
+// Client is the connection of one player to the cluster. It survives broken connections. The package comment lists its guarantees.
 type Client struct {
 	renewalTriedAt atomic.Int64                // in Unix seconds
 	openLinks      atomic.Int32                // calls of Link that have not returned
@@ -24,7 +24,7 @@ type Client struct {
 	opts       Options
 	givenAddrs []string
 	callbacks  callbackQueue
-	ctx        context.Context // ends when the client must stop at once
+	ctx        context.Context // cancelled when the client must stop at once
 	cancel     context.CancelFunc
 	ready      chan struct{}  // closed by the first WELCOME
 	done       chan struct{}  // closed when the client has ended
@@ -33,8 +33,8 @@ type Client struct {
 	// Only the run goroutine uses these.
 	book              addressBook
 	expiredTokenError *GoawayError // set from an expired_token until Options.Tokens returns another token
-	wasInPlay         bool         // the last connection had the promise of a PULSE
-	silentAttempts    int          // attempts to connect in a row that ran into firstFrameDeadline
+	wasInPlay         bool         // the last connection had PULSE heartbeats
+	silentAttempts    int          // consecutive connection attempts that hit firstFrameDeadline
 
 	mu            sync.Mutex // guards the fields below; nothing blocks while holding it
 	link          *link      // the connection; nil between connections
@@ -43,7 +43,7 @@ type Client struct {
 	ref           uint64     // the highest ref that was sent
 	helloCount    uint64     // number of HELLOs sent
 	token         string     // the token in the last HELLO
-	calls         []*Pending // calls without a final answer and casts that wait, in the app's order
+	calls         []*Pending // calls without a final reply and casts that wait, in the app's order
 	rooms         map[string]*room
 	endedRooms    []*room // the oldest first, see maxEndedRooms
 	limiter       rateLimiter
@@ -56,13 +56,13 @@ type Client struct {
 	err           error // why the client ended
 }
 
-// Dial logs in at the first address that accepts the player. If none does, it tries all of them again after a growing pause, until ctx or
-// DialTimeout ends. ctx limits only Dial: the client lives until Close or a final GOAWAY.
+// Dial logs in at the first address that accepts the player. If none does, it retries all of them with exponential backoff, until ctx is
+// done or DialTimeout expires. ctx limits only Dial: the client lives until Close or a final GOAWAY.
 //
 // An address is HOST:PORT, tls://HOST:PORT, or a URL such as wss://play.example.com/game for a WebSocket.
 //
-// If the server refuses the login for good, [CodeOf] finds its code in the error. After a timeout the error wraps the context's error, and
-// that of the last attempt.
+// If the server rejects the login permanently, [CodeOf] finds its code in the error. After a timeout the error wraps the context's error,
+// and that of the last attempt.
 func Dial(ctx context.Context, addrs []string, o Options) (*Client, error) {
 	o, err := o.withDefaults()
 	if err != nil {
@@ -104,9 +104,9 @@ func Dial(ctx context.Context, addrs []string, o Options) (*Client, error) {
 	}
 }
 
-// Close ends the session: it sends BYE and waits until the server has received it. This takes at most about a second longer than one
-// write. Open calls fail with ErrClosed. No callback starts after Close has returned. Close does not wait for a callback that is running,
-// so a callback may call Close.
+// Close ends the session: it sends BYE and waits until the server has received it. This takes at most about a second longer than one write.
+// Pending calls fail with ErrClosed. No callback starts after Close has returned. Close does not wait for a callback that is running, so a
+// callback may call Close.
 func (c *Client) Close() error {
 	c.callbacks.close()
 	c.mu.Lock()
@@ -125,34 +125,34 @@ func (c *Client) Close() error {
 	return nil
 }
 
-// Abort drops the connection without BYE and ends the client. To the server this looks like a crash of the client's process.
+// Abort drops the connection without BYE and closes the client. To the server this looks like a crash of the client's process.
 func (c *Client) Abort() {
 	c.callbacks.close()
 	c.cancel()
 	<-c.done
 }
 
-// Done is closed when the client has ended: by Close, or because the server told it not to come back.
+// Done returns a channel that is closed when the client shuts down: after Close, or because the server told it not to reconnect.
 func (c *Client) Done() <-chan struct{} { return c.done }
 
-// Err says why the client ended. It is nil while the client lives, and a *GoawayError when the server ended it.
+// Err returns why the client shut down. It is nil while the client is running, and a *GoawayError if the server terminated it.
 func (c *Client) Err() error {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	return c.err
 }
 
-// Player is the player's name, as the server sent it in WELCOME.
+// Player returns the player's name, as the server sent it in WELCOME.
 func (c *Client) Player() string { return c.lastWelcome().Player }
 
-// Node is the name of the node that accepted the last connection.
+// Node returns the name of the node that accepted the last connection.
 func (c *Client) Node() string { return c.lastWelcome().Node }
 
-// Session is the id of the session. Keep it secret: it lets others resume the session.
+// Session returns the id of the session. Keep it secret: it lets others resume the session.
 func (c *Client) Session() string { return c.lastWelcome().Session }
 
-// Token is the token of the last login. A guest's app keeps it, and passes it as Options.Token to be the same guest again.
-// A login renews a guest's token that is older than a day, so save it after each one.
+// Token returns the token of the last login. A guest's app stores it, and passes it as Options.Token to be the same guest again. A login
+// renews a guest's token that is older than a day, so save it after each one.
 func (c *Client) Token() string {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -172,7 +172,7 @@ func (c *Client) Connected() bool {
 	return c.link != nil
 }
 
-// Seen is the offset of the last push that the client got in a topic, 0 when there was none.
+// Seen returns the offset of the last push that the client got in a topic, 0 when there was none.
 func (c *Client) Seen(topic string) uint64 {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -183,10 +183,10 @@ func (c *Client) Seen(topic string) uint64 {
 type Stats struct {
 	Connects   uint64 // WELCOMEs received
 	Sessions   uint64 // sessions begun; more than 1 means that a session was lost
-	Retries    uint64 // calls sent again after a code of class retry
-	Resent     uint64 // calls sent again after a reconnect
+	Retries    uint64 // calls retried after a retryable code
+	Resent     uint64 // calls resent after a reconnect
 	Duplicates uint64 // pushes dropped because the client had seen them already
-	StaleCasts uint64 // casts that had to wait, and were dropped for newer ones
+	StaleCasts uint64 // queued casts that were dropped for newer ones
 	Gaps       uint64 // gaps reported to OnGap
 	Dropped    uint64 // connects, disconnects, errors and gaps that were not reported, because a callback was too slow
 }

@@ -6,10 +6,11 @@ import (
 	"gamed/protocol"
 )
 
-// serverClock compares the server's clock with this machine's. Each PING carries the time at which it was sent, and its PONG returns that.
+// serverClock estimates the offset between the server's clock and the local one. Each PING carries the time at which it was sent, and its
+// PONG echoes it.
 type serverClock struct {
 	start   time.Time     // PINGs count from here
-	latency time.Duration // of the last PING
+	latency time.Duration // round-trip time of the last PING
 	ahead   time.Duration // the server's clock minus ours
 
 	isKnown        bool // ahead has been measured
@@ -17,10 +18,10 @@ type serverClock struct {
 }
 
 // slowPong is the round trip above which a PONG may have waited for a slow callback, not for the network. It is measured a second time.
-// It moves a known clock no further than its PING and its arrival demand.
+// Such a sample adjusts a known offset only as far as its send and receive times require.
 const slowPong = 300 * time.Millisecond
 
-// sendPing queues a PING that carries the present time. The caller holds the mutex.
+// sendPing queues a PING that carries the current time. The caller holds the mutex.
 func (c *Client) sendPing(l *link) {
 	if c.clock.start.IsZero() {
 		c.clock.start = time.Now()
@@ -30,15 +31,15 @@ func (c *Client) sendPing(l *link) {
 	c.queueFrame(l, func(dst []byte) []byte { return protocol.AppendPing(dst, t) })
 }
 
-// updateFromPong takes the answer to a PING: the time at which it was sent, and the server's time in ms since 1970 (0: unknown). The server
-// read its clock between the two.
+// updateFromPong processes the reply to a PING: the time at which it was sent, and the server's time in ms since 1970 (0: unknown). The
+// server read its clock between the two.
 func (c *serverClock) updateFromPong(pingPayload []byte, serverMS int64) {
 	cursor := protocol.NewCursor(pingPayload)
 	n, ok := cursor.Uint()
 	since := time.Since(c.start)
 	if !ok || n > uint64(since) {
 		c.needsRemeasure = false
-		return // not the answer to one of our PINGs
+		return // not the reply to one of our PINGs
 	}
 
 	roundTrip := since - time.Duration(n)
@@ -60,14 +61,14 @@ func (c *serverClock) updateFromPong(pingPayload []byte, serverMS int64) {
 	c.isKnown = true
 }
 
-// ServerTime is the time on the server's clock, as estimated from the last PING. Before the first answer it is the local time.
+// ServerTime returns the time on the server's clock, as estimated from the last PING. Before the first reply it is the local time.
 func (c *Client) ServerTime() time.Time {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	return time.Now().Add(c.clock.ahead)
 }
 
-// Latency is the duration of the last PING's round trip. It is 0 until the first answer.
+// Latency returns the round-trip time of the last PING. It is 0 until the first reply.
 func (c *Client) Latency() time.Duration {
 	c.mu.Lock()
 	defer c.mu.Unlock()

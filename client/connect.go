@@ -28,7 +28,7 @@ type reconnectDelay struct {
 	last    time.Duration
 }
 
-// next returns the next delay. Its upper half is random, so that clients do not all reconnect at the same moment.
+// next returns the next delay. Its upper half is jitter, so that clients do not all reconnect at the same moment.
 func (d *reconnectDelay) next() time.Duration {
 	d.last = d.backoff.Next(d.last)
 	return d.last/2 + sched.Jitter(d.last/2+1)
@@ -36,7 +36,7 @@ func (d *reconnectDelay) next() time.Duration {
 
 func (d *reconnectDelay) reset() { d.last = 0 }
 
-// run is the client's main loop: connect, serve until the connection ends, pause, repeat. It returns why the client ends.
+// run is the client's main loop: connect, serve until the connection ends, back off, repeat. It returns why the client shut down.
 func (c *Client) run() error {
 	pause := &reconnectDelay{backoff: retry.Backoff{Min: c.opts.BackoffMin, Max: c.opts.BackoffMax}}
 	wasSilent := false
@@ -53,7 +53,7 @@ func (c *Client) run() error {
 			return final
 		}
 
-		// One busy topic can end a slow connection every few seconds. Growing pauses would delay all other topics.
+		// One busy topic can end a slow connection every few seconds. A growing backoff would delay all other topics.
 		if code, _ := CodeOf(err); code == protocol.CodeSlowConsumer || time.Since(l.connectedAt) > c.opts.BackoffMax {
 			pause.reset()
 		}
@@ -63,8 +63,8 @@ func (c *Client) run() error {
 	}
 }
 
-// connectWithRetry tries the addresses of one pass, then pauses and tries again, until a node accepts the player. It returns an error only
-// when trying again is useless. wasSilent says that the last connection ended because its node did not answer.
+// connectWithRetry tries the addresses of one pass, then backs off and retries, until a node accepts the player. It returns only permanent
+// errors. wasSilent means that the last connection ended because its node did not respond.
 func (c *Client) connectWithRetry(pause *reconnectDelay, wasSilent bool) (*link, error) {
 	for ; ; wasSilent = false {
 		var requestedDelay time.Duration
@@ -95,7 +95,7 @@ func (c *Client) connectWithRetry(pause *reconnectDelay, wasSilent bool) (*link,
 	}
 }
 
-// goawayRetryDelay is the pause that a GOAWAY asks for, plus a small random part.
+// goawayRetryDelay returns the delay that a GOAWAY requests, plus jitter.
 func goawayRetryDelay(err error) time.Duration {
 	g, ok := errors.AsType[*GoawayError](err)
 	if !ok || g.Retry <= 0 {
@@ -314,8 +314,8 @@ func (c *Client) handleGoaway(l *link, f protocol.Goaway) error {
 	return &GoawayError{Code: f.Code, Reason: f.Reason, Retry: retry, Addrs: f.Addrs}
 }
 
-// closeOnceConn is a connection that knows when it is really closed: Close returns only then, also if another goroutine called it first.
-// The client opens the next connection after that. If both were open for a moment, the server could take the old one for the newer.
+// closeOnceConn is a connection whose Close blocks until it is really closed, even if another goroutine called it first. The client opens
+// the next connection after that. If both were open for a moment, the server could mistake the old one for the newer.
 type closeOnceConn struct {
 	net.Conn
 	close func() error

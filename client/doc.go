@@ -9,47 +9,48 @@
 //	}
 //	defer c.Close()
 //	_, err = c.Join(ctx, "button:red")                      // from now on the room's pushes come to OnPush
-//	answer, err := c.Call(ctx, "button:red", "press", nil) // sends an event and waits for the answer
+//	reply, err := c.Call(ctx, "button:red", "press", nil)  // sends an event and waits for the reply
 //
-// [Client.Cast] sends an event that gets no answer. [Client.Start] begins a call without waiting. If a game synchronizes its state,
-// [Client.State] returns it, and [Options.OnSync] reports its changes.
+// [Client.Cast] sends an event that gets no reply. [Client.Start] begins a call without waiting. If a game synchronizes
+// its state, [Client.State] returns it, and [Options.OnSync] reports its changes.
 //
-// The client reconnects by itself. When the connection breaks or the node dies, it tries the addresses given to Dial, then those
-// that the server named, and resumes the session. Then it sends the open calls again with the same numbers (refs), so the server
-// executes each of them once.
+// The client reconnects automatically. When the connection breaks or the node dies, it tries the addresses given to
+// Dial, then those that the server advertised, and resumes the session. It then resends pending calls with the same
+// request ids (refs). The server deduplicates them, so each is executed once.
 //
-// # Promises
+// # Guarantees
 //
-//   - The client sends calls in the order in which they were started, as fast as the server's limits allow. The answers may come in
+//   - The client sends calls in the order in which they were started, as fast as the server's limits allow. Replies may arrive in
 //     another order.
-//   - Every call returns. It returns the answer, an [*Error] with the server's code, or an error that says why there is no answer. It
+//   - Every call returns. It returns the reply, an [*Error] with the server's code, or an error that says why there is no reply. It
 //     never waits longer than its context and [Options.CallTimeout].
-//   - When the server answers with a code of class retry, the client sends the call again with the same ref (docs/adr/0006). The
-//     exception is "internal". Later calls wait until it is answered: all of them after rate_limited, busy and moved, else those of
+//   - When the server replies with a code of class retry, the client retries the call with the same ref (docs/adr/0006). The
+//     exception is "internal". Later calls wait until it completes: all of them after rate_limited, busy and moved, else those of
 //     its topic.
-//   - When the session is lost, calls that were sent fail with [ErrSessionLost]: nobody knows whether the server executed them. The
+//   - When the session is lost, calls that were sent fail with [ErrSessionLost]: it is unknown whether the server executed them. The
 //     client repeats the app's joins, and then sends the calls that were not sent yet.
-//   - When the server ends a membership, [Options.OnTopicLost] gets the reason, and the client does not join again.
-//   - The pushes of one topic come in the order of their offsets, each once. If pushes are missing, the client says so: after a resume in
+//   - When the server ends a membership, [Options.OnTopicLost] gets the reason, and the client does not rejoin.
+//   - The pushes of one topic arrive in offset order, without duplicates. If pushes are missing, the client reports it: after a resume in
 //     [Connected.Missed], otherwise through [Options.OnGap].
-//   - While a call is open, or the game says that the player is in play, the client leaves a silent node within 6 s (docs/adr/0092).
-//   - A GOAWAY of class end, or with retry_ms -1, ends the client. Then [Client.Done] is closed, and [Client.Err] says why.
+//   - While a call is pending, or the game marks the player as in play, the client leaves an unresponsive node within 6 s (docs/adr/0092).
+//   - A GOAWAY of class end, or with retry_ms -1, shuts down the client. Then [Client.Done] is closed, and [Client.Err] returns the cause.
 //
 // # Concurrency
 //
-// All methods may be called from any goroutine. Callbacks run one at a time, in order. A callback may call any method, also Call and
-// Close. If it panics, [Options.OnError] or the default logger gets the panic, and the client goes on.
+// All methods are safe for concurrent use. Callbacks run one at a time, in order. A callback may call any method,
+// including Call and Close. If it panics, [Options.OnError] or the default logger gets the panic, and the client keeps
+// running.
 //
-// One goroutine reads. A second one writes and exists only while there is something to write. Frames that are sent during a write go out
-// together in the next one.
+// One goroutine reads. A second one writes and exists only while there is something to write. Frames that are sent
+// during a write are batched into the next one.
 //
-// At most [Options.PushQueue] pushes wait for a slow callback, more while calls are open. After that the client stops reading, and in the
-// end the server closes the connection as slow_consumer.
+// At most [Options.PushQueue] pushes are queued for a slow callback, more while calls are pending. After that the client
+// stops reading, and eventually the server closes the connection as slow_consumer.
 //
 // # Time
 //
-// [Client.ServerTime] is the server's clock, for countdowns that must end at the same moment everywhere. [Client.Latency] is the duration
-// of the last round trip. The client measures both when it logs in, and after each silence.
+// [Client.ServerTime] is the server's clock, for countdowns that must end at the same moment everywhere.
+// [Client.Latency] is the last round-trip time. The client measures both when it logs in, and after each idle period.
 //
 // # Debugging
 //

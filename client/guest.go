@@ -26,10 +26,10 @@ func (claims tokenClaims) renewalInterval() time.Duration {
 	return min(maxRenewalInterval, time.Unix(claims.Exp, 0).Sub(time.Unix(claims.Iat, 0))/2)
 }
 
-// readClaims returns the zero value for a token that is no JWT.
+// readClaims returns the zero value for a token that is not a JWT.
 func readClaims(token string) (claims tokenClaims) {
 	if parts := strings.Split(token, "."); len(parts) == 3 {
-		body, _ := base64.RawURLEncoding.DecodeString(parts[1]) // after an error it is no JSON
+		body, _ := base64.RawURLEncoding.DecodeString(parts[1]) // after an error it is not valid JSON
 		_ = json.Unmarshal(body, &claims)
 	}
 	return claims
@@ -48,7 +48,7 @@ func (c *Client) renewIfOldGuestToken(ctx context.Context, addr, token string) s
 	ctx, stop := context.WithTimeout(ctx, renewTimeout)
 	defer stop()
 
-	fresh, _ := c.fetchGuestToken(ctx, addr, token) // the login tells whether the old one is still good
+	fresh, _ := c.fetchGuestToken(ctx, addr, token) // the login tells whether the old one is still valid
 	if readClaims(fresh).Sub != claims.Sub {        // also when an older server has answered with another guest
 		return token
 	}

@@ -29,13 +29,13 @@ type link struct {
 	heartbeat   time.Duration
 
 	in    bytes.Buffer  // has been read but not handled yet
-	pulse time.Duration // the longest silence that the last PULSE has promised; 0: no promise
+	pulse time.Duration // the heartbeat interval announced by the last PULSE; 0: none
 
 	out       []byte // bytes to be written
 	isWriting bool
 
-	openCalls, maxOpenCalls int  // calls that wait for the server's answer, and how many it allows
-	openBytes               int  // of their payloads
+	openCalls, maxOpenCalls int  // pending calls, and the server's limit on them
+	openBytes               int  // total payload size of the pending calls
 	isSlow                  bool // an open call has caused a PING, and no call was answered since
 
 	readDeadline  time.Time
@@ -51,7 +51,7 @@ func (c *Client) queueFrame(l *link, appendTo func([]byte) []byte) {
 	}
 }
 
-// writeLoop writes until nothing is left. Frames that are added during a write go out together in the next one. If a write fails, it closes
+// writeLoop writes until nothing is left. Frames that are added during a write are batched into the next one. If a write fails, it closes
 // the connection, and the reader notices that.
 func (c *Client) writeLoop(l *link) {
 	var spare []byte
@@ -157,7 +157,7 @@ func (c *Client) extendSilenceIfLate(l *link) (isExtended bool) {
 	return !c.isClosing && l.extendDeadlineIfLate(l.readDeadline)
 }
 
-// handleReadTimeout answers a silence of the server with a PING, unless the connection has to end.
+// handleReadTimeout sends a PING when the server is silent, unless the connection must be closed.
 func (c *Client) handleReadTimeout(l *link, hasPinged bool) error {
 	c.mu.Lock()
 	defer c.mu.Unlock()

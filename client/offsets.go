@@ -39,8 +39,8 @@ func (o topicOffsets) recordPushOffset(topic []byte, offset uint64) (name string
 	return st.topic, true, firstMissing
 }
 
-// recordJoinOffset takes the stream's position from the answer to a join. offsetAtSend is the last offset seen when the join was sent. If
-// the position is lower, the room's stream has started again. Pushes may have arrived before the answer.
+// recordJoinOffset takes the stream's position from the reply to a join. offsetAtSend is the last offset seen when the join was sent. If
+// the position is lower, the room's stream has restarted. Pushes may have arrived before the reply.
 func (o topicOffsets) recordJoinOffset(topic string, offset, offsetAtSend uint64) {
 	st := o[topic]
 	if st == nil {
@@ -64,7 +64,7 @@ func (o topicOffsets) lastOffset(topic string) uint64 {
 	return 0
 }
 
-// pruneAfterResume forgets topics that the resumed session does not have any more, and topics whose history was too short.
+// pruneAfterResume removes topics that the resumed session does not have any more, and topics whose history was too short.
 func (o topicOffsets) pruneAfterResume(missed map[string]bool) {
 	for topic := range o {
 		if lost, named := missed[topic]; lost || !named {

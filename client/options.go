@@ -12,14 +12,14 @@ import (
 	"gamed/protocol"
 )
 
-// Options name the player and say what happens with the server's messages. One of Name, Token, Tokens and Guest is required.
-// For every other field the zero value means its default.
+// Options configure the player's identity, the callbacks and the timeouts. One of Name, Token, Tokens and Guest is required. For every
+// other field the zero value means its default.
 type Options struct {
 	Name  string // the player's name, for a server without authentication
 	Token string // the token, for a server with authentication; its subject is the player's name
 	// Tokens returns a token for each login and replaces Token. Use it for long sessions: a token may expire after an hour, a session can
-	// last for days. After expired_token the client calls Tokens again. If it gets the same token again, the client ends.
-	// Link and Erase call it too, on their caller's goroutine.
+	// last for days. After expired_token the client calls Tokens again. If it gets the same token again, the client shuts down. Link and
+	// Erase call it too, on their caller's goroutine.
 	Tokens func(ctx context.Context) (string, error)
 
 	// Guest asks a server with --guests for a random name and a token. See [Client.Token].
@@ -34,18 +34,18 @@ type Options struct {
 	OnConnect    func(Connected) // after each WELCOME, before the pushes of that connection
 	OnDisconnect func(error)     // after the connection ended; the client reconnects, unless the error is a final *GoawayError
 	OnGap        func(Gap)       // pushes are missing and will not come any more; called before the next push of the topic
-	OnTopicLost  func(TopicLost) // the player is no member of a topic any more, and the client does not join it again
-	OnError      func(error)     // an attempt to connect failed and will be repeated, or a callback panicked (ErrPanic)
+	OnTopicLost  func(TopicLost) // the membership in a topic has ended, and the client does not rejoin
+	OnError      func(error)     // a connection attempt failed and will be retried, or a callback panicked (ErrPanic)
 
 	NoRetry bool // return codes of class retry to the caller instead of retrying
 
 	DialTimeout    time.Duration // for Dial as a whole, default 15 s
 	ConnectTimeout time.Duration // for one address: connecting, TLS and WebSocket, default 3 s
-	HelloTimeout   time.Duration // from HELLO to WELCOME, default 10 s (during a fail-over a server may take 5 s)
+	HelloTimeout   time.Duration // from HELLO to WELCOME, default 10 s (during a failover a server may take 5 s)
 	CallTimeout    time.Duration // for a call with all its retries and reconnects, default 30 s
 	WriteTimeout   time.Duration // for one write to the socket, default 5 s
-	BackoffMin     time.Duration // first pause between reconnects, default 50 ms
-	BackoffMax     time.Duration // longest pause between reconnects, default 5 s
+	BackoffMin     time.Duration // initial reconnect backoff, default 50 ms
+	BackoffMax     time.Duration // maximum reconnect backoff, default 5 s
 	PushQueue      int           // pushes that may wait for a callback, default 1,024; up to 64 times as many while calls are open
 
 	TLS    *tls.Config                                              // nil: HOST:PORT is plain TCP; tls:// and wss:// trust the system's CAs
@@ -53,7 +53,7 @@ type Options struct {
 	Logger *slog.Logger                                             // nil: silent. Its handler must not call the client
 }
 
-// Push is an event that the server sent without being asked.
+// Push is an event sent by the server that is not a reply to a call.
 type Push struct {
 	Topic   string // "" is the player's own stream
 	Offset  uint64 // position in the topic's stream; 0: not part of the stream
@@ -66,14 +66,14 @@ type Connected struct {
 	Node     string // name of the node that accepted the connection
 	Addr     string // the address that the client connected to
 	Resumed  bool   // false: the session is new; the client joins its topics again, and a push "state" follows for each
-	Degraded bool   // the cluster says that it is degraded
-	// Missed has an entry for every topic of a resumed session. true means that some pushes are lost, because the server's history was
-	// too short. A push "state" then follows with the present state.
+	Degraded bool   // the cluster reports that it is degraded
+	// Missed has an entry for every topic of a resumed session. true means that some pushes are lost, because the server's history was too
+	// short. A push "state" then follows with the current state.
 	Missed map[string]bool
 }
 
-// TopicLost says that the server has ended a membership, or that the client could not join a topic again after a lost session.
-// The room's last pushes may still follow.
+// TopicLost reports that the server has ended a membership, or that the client could not join a topic again after a lost session. The
+// room's last pushes may still follow.
 type TopicLost struct {
 	Topic  string
 	Reason string // "removed", "closed", "expired", or "ended" if it is unknown; later servers may add some. "" after a failed join

@@ -17,7 +17,7 @@ type room struct {
 	topic       string
 	ending      error  // why the server has ended the membership
 	isWanted    bool   // the app's last request was join, not leave
-	isMember    bool   // as far as the server has answered
+	isMember    bool   // as confirmed by the server
 	joinPayload []byte // the payload of the join that the server accepted, to be repeated in a new session
 
 	mirror      delta.Mirror
@@ -25,8 +25,8 @@ type room struct {
 	viewReady   chan struct{} // closed when the mirror has a view, or ending is set
 }
 
-// recordJoinOrLeaveIntent records a join or leave when the app asks for it. So the app's newest request counts, whichever answers are still
-// on their way.
+// recordJoinOrLeaveIntent records a join or leave when the app asks for it. So the app's newest request wins, whichever replies are still
+// in flight.
 func (c *Client) recordJoinOrLeaveIntent(call *Pending, hasPayload bool) {
 	isJoin := call.event == "join"
 	if !isJoin && call.event != "leave" {
@@ -108,7 +108,7 @@ func (c *Client) handleEndedPush(payload Payload) {
 	}
 }
 
-// endMembership forgets a room whose membership the server has ended, and tells the app. If a join or leave is open, its answer decides.
+// endMembership removes a room whose membership the server has ended, and tells the app. If a join or leave is open, its reply decides.
 func (c *Client) endMembership(r *room, reason string) {
 	r.isMember = false
 	delete(c.seen, r.topic)
@@ -156,8 +156,8 @@ func (c *Client) dropConnectionBoundCalls() {
 	}
 }
 
-// endCallsOfLostSession ends the calls that were sent in a lost session, because nobody knows whether they were executed. Joins and leaves
-// are different: a new session has left every room, and a join can be repeated as a new call.
+// endCallsOfLostSession fails the calls that were sent in a lost session, because it is unknown whether they were executed. Joins and
+// leaves are different: a new session has left every room, and a join can be repeated as a new call.
 func (c *Client) endCallsOfLostSession() {
 	for _, call := range slices.Clone(c.calls) {
 		switch {
@@ -172,8 +172,8 @@ func (c *Client) endCallsOfLostSession() {
 	}
 }
 
-// rejoinRooms makes the session of a new connection agree with the joins and leaves that the app has requested. missed and ended are
-// those of WELCOME.
+// rejoinRooms reconciles the session of a new connection with the joins and leaves that the app has requested. missed and ended are those
+// of WELCOME.
 func (c *Client) rejoinRooms(isResumed bool, missed map[string]bool, ended []string) {
 	for topic, r := range c.rooms {
 		_, isMember := missed[topic]

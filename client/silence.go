@@ -9,13 +9,13 @@ import (
 
 var errSilent = errors.New("server is silent, and does not answer a ping")
 
-// replyTimeout is how long the server may be silent while a call is open. Then the client sends a PING. This finds dead machines fast: a
-// machine that lost its power closes no connection, but within seconds another node serves its players.
+// replyTimeout is how long the server may be silent while a call is pending. Then the client sends a PING. This detects dead machines fast:
+// a machine that lost its power closes no connection, but within seconds another node serves its players.
 //
-// From that PING until the next answer, slowReplyTimeout applies instead. The PINGs and reconnects of a crowd make a slow node slower.
+// From that PING until the next reply, slowReplyTimeout applies instead. The PINGs and reconnects of a crowd make a slow node slower.
 const replyTimeout, slowReplyTimeout = 1500 * time.Millisecond, 2500 * time.Millisecond
 
-// When the frame that PULSE has promised is overdue by pulsePingAfter, the client sends a PING, and gives up pulsePongTimeout later.
+// When the heartbeat announced by PULSE is overdue by pulsePingAfter, the client sends a PING, and gives up pulsePongTimeout later.
 const pulsePingAfter, pulsePongTimeout = 400 * time.Millisecond, 1200 * time.Millisecond
 
 // firstFrameTimeout is how long a player who is in play waits for any frame after HELLO: the next node may be silent too. It doubles
@@ -28,7 +28,7 @@ const maxPunctualDelay, minGrace, maxGrace = 10 * time.Millisecond, 100 * time.M
 // readTimeout is how long the server may be silent before the client sends a PING, or gives up. The caller holds the client's mutex.
 func (l *link) readTimeout() time.Duration {
 	switch {
-	case l.openCalls == 0 || l.pulse > 0: // the promise of a PULSE decides: the node knows how slow it is
+	case l.openCalls == 0 || l.pulse > 0: // the PULSE interval applies: the node knows how slow it is
 		return l.heartbeat
 	case l.isSlow:
 		return min(slowReplyTimeout, l.heartbeat)
@@ -49,14 +49,14 @@ func (l *link) restartSilence(now time.Time, hasPinged bool) {
 	l.setReadTimeout(now)
 }
 
-// setReadTimeout lets readTimeout count from now. That does not postpone what PULSE has promised. The caller holds the client's mutex.
+// setReadTimeout restarts readTimeout. That does not postpone the heartbeat deadline. The caller holds the client's mutex.
 func (l *link) setReadTimeout(now time.Time) {
 	l.readDeadline = earlierDeadline(now.Add(l.readTimeout()), l.pulseDeadline)
 	_ = l.conn.SetReadDeadline(l.readDeadline)
 }
 
-// extendDeadlineIfLate gives a reader that was late itself as much time again. A read after its deadline fails even if frames wait in the
-// socket. Without this, a process that was suspended or saturated would ping and drop all its healthy connections.
+// extendDeadlineIfLate extends the deadline by the reader's own delay. A read after its deadline fails even if frames wait in the socket.
+// Without this, a process that was suspended or saturated would ping and drop all its healthy connections.
 func (l *link) extendDeadlineIfLate(deadline time.Time) (isExtended bool) {
 	late := time.Since(deadline)
 	if late <= maxPunctualDelay {
@@ -66,7 +66,7 @@ func (l *link) extendDeadlineIfLate(deadline time.Time) (isExtended bool) {
 	return true
 }
 
-// firstFrameDeadline returns until when a HELLO that is sent now may bring no frame. Zero: HelloTimeout applies alone.
+// firstFrameDeadline returns the deadline for the first frame after a HELLO sent now, or zero if only HelloTimeout applies.
 func (c *Client) firstFrameDeadline() time.Time {
 	if !c.wasInPlay {
 		return time.Time{}

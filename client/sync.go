@@ -9,7 +9,7 @@ import (
 	"gamed/protocol/delta"
 )
 
-// Sync says that the synchronized state of a room has changed.
+// Sync reports that the synchronized state of a room has changed.
 type Sync struct {
 	Topic   string
 	State   Payload      // the whole state after the change; the callback may keep it
