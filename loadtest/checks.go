@@ -17,14 +17,14 @@ import (
 	"gamed/protocol"
 )
 
-// Verify repeats its call so often and for so long, because a message of Deliver may still be on its way.
+// Verify retries at this interval until this timeout, because a Deliver message may still be in flight.
 const (
 	verifyEvery   = 500 * time.Millisecond
 	verifyTimeout = 10 * time.Second
 )
 
-// Check counts a check of your own, and returns hasPassed. A failure fails the run, and the report has the texts of the first five. The
-// player goes on. Use few names, such as "bids rise", and put the values into the text.
+// Check records the result of a custom assertion, and returns hasPassed. A failure fails the run, and the report shows the first five
+// messages. The player continues. Use few names, such as "bids rise", and put the values into the message.
 func (p *Player) Check(name string, hasPassed bool, format string, args ...any) bool {
 	name = p.run.countCheck(name, hasPassed)
 	if !hasPassed {
@@ -33,13 +33,13 @@ func (p *Player) Check(name string, hasPassed bool, format string, args ...any) 
 	return hasPassed
 }
 
-// Fail fails the run like a Check, for a failure that has no passes to count. The player goes on.
+// Fail fails the run like a Check, for a failure that has no passes to count. The player continues.
 func (p *Player) Fail(name, format string, args ...any) {
 	p.run.addViolation(check.Kind(name), "%s: %s", p.Name, fmt.Sprintf(format, args...))
 }
 
-// Verify checks what the cluster has kept: it makes a call that changes nothing, and compares the answer with want. want is encoded like a
-// payload. Keys of the answer that it lacks do not matter. Verify tries for 10 s, and returns an error if the check has failed.
+// Verify checks the cluster's state: it makes a read-only call, and compares the reply with want. want is encoded like a payload. Extra
+// keys in the reply are ignored. Verify retries for 10 s, and returns an error if the check has failed.
 //
 // --save-checks FILE writes the calls of Verify to a file, and "load verify FILE" repeats them later, for example after a restore. The
 // player is in no room then.

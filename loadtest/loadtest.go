@@ -1,4 +1,4 @@
-// Package loadtest is all that you write a load test with. A scenario is one function, which says what one player does:
+// Package loadtest is the API for writing load tests. A scenario is one function that describes what one player does:
 //
 //	func play(ctx context.Context, p *loadtest.Player) error {
 //		if err := p.Login(ctx, client.Options{}); err != nil {
@@ -14,20 +14,20 @@
 //		return p.Verify(ctx, "bank:", "balance", nil, want)
 //	}
 //
-// Give it to gamed.Options.Scenarios, and your server has the command load. That starts nodes or finds a running cluster, runs the function
-// once for each player, does the faults, and writes the report. docs/guides/load-test.md teaches it.
+// Add it to gamed.Options.Scenarios, and your server gets a load command. The command starts nodes or finds a running cluster, runs the
+// function once for each player, injects the faults, and writes the report. See docs/guides/load-test.md.
 //
 // # Three phases
 //
-// What stands before the loop is the setup. The stages and the faults begin when all players have reached their loops. The loop ends for
-// all players together: when the stages are over, the cluster has recovered from the faults, and everybody has finished the last turn. So
-// the checks after the loop see a quiet cluster.
+// The code before the loop is the setup. The stages and the faults begin when all players have reached their loops. The loop ends for all
+// players together: when the stages are over, the cluster has recovered from the faults, and everybody has finished the last turn. So the
+// checks after the loop see an idle cluster.
 //
 // # What fails a run
 //
-// A scenario cannot overlook a failure by dropping an error. Each of these gives the exit code 1:
+// A scenario cannot hide a failure by ignoring an error. Each of these results in exit code 1:
 //
-//   - A call or cast is refused with a code that the scenario has not allowed for it.
+//   - A call or cast is rejected with a code that the scenario has not allowed for it.
 //   - A login, call or cast fails because of the cluster, after the client's own retries. --max-errors tolerates a share of these.
 //   - [Player.Check] or [Player.Verify] fails, or the function returns an error or panics.
 //   - At the end a player is no longer served, or has lost its session.
@@ -38,7 +38,7 @@ import (
 	"flag"
 )
 
-// Scenario is one load test of a game. Only Name and Play are needed.
+// Scenario is one load test of a game. Only Name and Play are required.
 type Scenario struct {
 	// Name chooses the scenario, as in "mygame load NAME". Without a name the command plays the first one.
 	Name string
@@ -49,7 +49,7 @@ type Scenario struct {
 	//
 	// A large test runs in several processes. Other variables are then shared only by the players of one process.
 	//
-	// The setup may take two minutes, the last turn one minute, and the checks after it another one. Then ctx ends.
+	// The setup may take two minutes, the last turn one minute, and the checks after it another one. After that, ctx is cancelled.
 	Play func(ctx context.Context, p *Player) error
 
 	// Players is the default of --players; 0: 200.
@@ -57,13 +57,13 @@ type Scenario struct {
 	// Stages is the default of --stages: turns per second of all players together, such as "30s:0-5000, 2m:5000".
 	// "": 20 s, in which each player has one turn a second.
 	Stages string
-	// Flags adds flags of your own to the command; nil: none. They are parsed in each process before Play runs.
+	// Flags adds custom flags to the command, if it is not nil. They are parsed in each process before Play runs.
 	Flags func(*flag.FlagSet)
 
 	// MeasuresArrivals makes the stages count players who arrive, not turns. Each Play begins when its player is due, its login counts as
 	// a call, and its loop has no turns.
 	MeasuresArrivals bool
-	// MayLoseSessions lets a player end in another session than its last Login began. That happens when a fault lasts longer than a
-	// session waits, or takes all nodes that hold it.
+	// MayLoseSessions lets a player finish in a different session from the one that its last Login began. That happens when a fault
+	// outlasts the session timeout, or takes down all nodes that hold the session.
 	MayLoseSessions bool
 }

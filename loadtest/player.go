@@ -26,11 +26,11 @@ import (
 // maxOpenCasts is how many casts of a player may wait for their outcome.
 const maxOpenCasts = 256
 
-// Player is one player of a load test. Its methods may be called from any goroutine until Play returns.
+// Player is one player of a load test. Its methods are safe for concurrent use until Play returns.
 type Player struct {
 	Name   string     // new in each run, unless --token-file decides it
 	Number int        // from 0, over all processes
-	Random *rand.Rand // --seed repeats its numbers. Only one goroutine at a time may use it
+	Random *rand.Rand // seeded by --seed; not safe for concurrent use
 
 	run                    *run
 	virtual                *crowd.VirtualPlayer
@@ -42,7 +42,7 @@ type Player struct {
 	client  atomic.Pointer[client.Client]
 
 	castsMu   sync.Mutex    // held by awaitCasts
-	castSlots chan struct{} // has a value for each cast that waits for its outcome
+	castSlots chan struct{} // semaphore for the casts that await their outcome
 }
 
 // reportedError is an error that is in the report as a violation already.
@@ -55,8 +55,8 @@ type loginError struct{ error }
 
 func (e loginError) Unwrap() error { return e.error }
 
-// Login begins a session on a random node. Call it first. A second Login abandons the session before it, as a crashed app does. The run
-// ends the last session.
+// Login begins a session on a random node. Call it first. A second Login abandons the previous session, as a crashed app does. The run ends
+// the last session.
 //
 // Set the callbacks that you need in the options, such as OnPush or OnSync. The run sets the identity. By default a login may take 30 s,
 // and a call 15 s with all its retries.
@@ -137,11 +137,11 @@ func chainCallbacks[T any](first, second func(T)) func(T) {
 	}
 }
 
-// Call is [client.Client.Call], measured and judged. A refusal fails the run, unless its code is one of allowed: name there what your
-// rules may answer, such as [protocol.CodeTooLate]. Call returns an allowed refusal as an error too.
+// Call is [client.Client.Call], with its latency measured and its result checked. A rejection fails the run, unless its code is in allowed.
+// List the codes that your game's rules may return, such as [protocol.CodeTooLate]. An allowed rejection is still returned as an error.
 //
-// With the context of a turn, the first call counts from the moment when the turn was due, and so do its repeats after a failure of the
-// cluster. All other calls count from their start. A call to a game that the server does not have ends the run with the exit code 2.
+// With the context of a turn, the first call is timed from when the turn was due, and so are its retries after a cluster failure. All other
+// calls are timed from their start. A call to a game that the server does not have ends the run with the exit code 2.
 func (p *Player) Call(ctx context.Context, topic, event string, payload any, allowed ...protocol.Code) (client.Payload, error) {
 	return p.startCall(ctx, measure.Call, topic, event, payload, allowed)()
 }
@@ -153,8 +153,8 @@ func (p *Player) Join(ctx context.Context, topic string, allowed ...protocol.Cod
 
 // Cast is Call without waiting. Casts and calls keep their order. Cast blocks only while 256 casts of the player have no outcome.
 //
-// A server never tells a client that it has refused a real cast. So this one asks for an answer, and costs the server as much as a call.
-// To measure the cost of real casts, use the Cast of [Player.Client], which is neither counted nor judged, and verify their effect.
+// A server never tells a client that it has rejected a real cast. So this one asks for a reply, and costs the server as much as a call. To
+// measure the cost of real casts, use the Cast of [Player.Client], which is neither counted nor checked, and verify their effect.
 func (p *Player) Cast(ctx context.Context, topic, event string, payload any, allowed ...protocol.Code) {
 	if payload != nil {
 		payload = part.PayloadOf(payload) // it may panic, which must not leave a slot taken
@@ -249,10 +249,10 @@ func (p *Player) Observe(name string, d time.Duration) {
 	p.run.crowd.Meter.RecordEvent(measure.Sample{Kind: measure.Timing, Event: name, Code: "ok", Took: d})
 }
 
-// Client returns the client of the last Login, or nil before it. Calls that you make with it are neither counted nor judged.
+// Client returns the client of the last Login, or nil before it. Calls that you make with it are neither counted nor checked.
 func (p *Player) Client() *client.Client { return p.client.Load() }
 
-// Dial opens a connection as the flags of the run say. Call it in a [client.Options.Dialer] that slows down or breaks connections.
+// Dial opens a connection as configured by the run's flags. Call it in a [client.Options.Dialer] that slows down or breaks connections.
 func (p *Player) Dial(ctx context.Context, addr string) (net.Conn, error) {
 	return p.virtual.Dial(ctx, addr)
 }

@@ -30,11 +30,11 @@ const (
 type run struct {
 	scenario Scenario
 	crowd    *crowd.Crowd
-	ctx      context.Context         // of all players
-	abort    context.CancelCauseFunc // ends ctx
-	logins   chan struct{}           // has a value for each login outside the turns that is running
+	ctx      context.Context         // shared by all players
+	abort    context.CancelCauseFunc // cancels ctx
+	logins   chan struct{}           // semaphore for the logins outside the turns
 
-	inSetup, inTurns, running sync.WaitGroup // players
+	inSetup, inTurns, running sync.WaitGroup // count the players in each phase
 	failed                    atomic.Int64   // players whose Play has returned an error
 
 	started   chan struct{}   // closed when the stages begin; the two fields below are set before
@@ -48,11 +48,11 @@ type run struct {
 	expectations []report.Expectation
 }
 
-// errNoGame ends a run at once: it says nothing about the cluster.
+// errNoGame aborts a run: it says nothing about the cluster.
 var errNoGame = errors.New("the server has no game")
 
-// Run plays the scenario in this process. It is exported for the command load, and is not for other modules. The site decides
-// the number of players and the stages. The error says why nothing could be played. What went wrong in the test is in the report.
+// Run plays the scenario in this process. It is exported for the load command, and is not for other modules. The site decides the number of
+// players and the stages. An error means that the test could not run. Test failures are in the report.
 func (s Scenario) Run(ctx context.Context, site crowd.Site) (*report.Report, error) {
 	c, err := crowd.New(ctx, site, "player")
 	if err != nil {
@@ -101,7 +101,7 @@ func (r *run) playPhases(players []*Player) error {
 	if !awaitGroup(r.ctx, &r.inSetup, limit) {
 		return cmp.Or(r.ctx.Err(), fmt.Errorf("after %v not all players have reached their loop: does one wait for the turn of another?", limit))
 	}
-	if r.failed.Load() == int64(len(players)) && !r.crowd.IsGenerator() { // nobody is left to feel the stages and the faults
+	if r.failed.Load() == int64(len(players)) && !r.crowd.IsGenerator() { // no player is left for the stages and the faults
 		r.crowd.Duration = 0
 		r.crowd.InjectFaults = nil
 	}

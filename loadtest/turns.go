@@ -12,8 +12,8 @@ import (
 	"gamed/internal/loadtest/report/measure"
 )
 
-// Turns is the player's loop. It yields each time when the player is due to act; give the context to the calls of that turn. The pauses
-// are random, and all players together have the rate of --stages. A turn that is late begins at once, and its delay counts as latency.
+// Turns is the player's loop. It yields whenever the player is due to act; pass the context to the calls of that turn. The pauses are
+// random, and all players together have the rate of --stages. A turn that is late begins at once, and its delay counts as latency.
 //
 // The loop ends for all players together, see the package comment. A break ends it at once. A player has one loop: a second one panics.
 func (p *Player) Turns(ctx context.Context) iter.Seq[context.Context] {
@@ -113,7 +113,7 @@ func turnOf(ctx context.Context) *turn {
 	return t
 }
 
-// takeDueTime returns the moment from which a call counts that begins now.
+// takeDueTime returns the start time for measuring the latency of a call that begins now.
 func (t *turn) takeDueTime() time.Time {
 	if t == nil || t.isDueTaken.Swap(true) {
 		return time.Now()

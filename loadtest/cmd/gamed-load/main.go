@@ -1,5 +1,6 @@
-// Command gamed-load loads a cluster with players of the built-in games, and judges what they saw. `gamed-load --help` lists the scenarios.
-// Exit codes: 0 all is well, 1 a promise was broken or a limit was exceeded, 2 wrong usage, 3 no node could be reached, 130 interrupted.
+// Command gamed-load load-tests a cluster with players of the built-in games, and checks what they saw. `gamed-load --help` lists the
+// scenarios. Exit codes: 0 success, 1 a guarantee was violated or a limit was exceeded, 2 usage error, 3 no node could be reached, 130
+// interrupted.
 package main
 
 import (
