@@ -5,7 +5,7 @@ import (
 	"math"
 )
 
-// AppendArray appends the head of an array. The caller then appends its n values.
+// AppendArray appends the header of an array. The caller then appends its n values.
 func AppendArray(dst []byte, n int) []byte {
 	switch {
 	case n < 16:
@@ -16,7 +16,7 @@ func AppendArray(dst []byte, n int) []byte {
 	return binary.BigEndian.AppendUint32(append(dst, 0xdd), uint32(n))
 }
 
-// AppendMap appends the head of a map. The caller then appends its n pairs: key, value, key, value, …
+// AppendMap appends the header of a map. The caller then appends its n pairs: key, value, key, value, …
 func AppendMap(dst []byte, n int) []byte {
 	switch {
 	case n < 16:
@@ -64,7 +64,7 @@ func AppendFloat(dst []byte, v float64) []byte {
 	return binary.BigEndian.AppendUint64(append(dst, 0xcb), math.Float64bits(v))
 }
 
-// AppendFloat32 appends a 32-bit float. In JSON it gets only the digits that tell it from other 32-bit floats.
+// AppendFloat32 appends a 32-bit float. In JSON it gets only the digits that distinguish it from other 32-bit floats.
 func AppendFloat32(dst []byte, v float32) []byte {
 	return binary.BigEndian.AppendUint32(append(dst, 0xca), math.Float32bits(v))
 }

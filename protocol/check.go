@@ -5,7 +5,7 @@ import (
 	"errors"
 )
 
-// Errors of Check. In a call's payload, the server answers ErrDepth, ErrValues and ErrExt with invalid. Everything else is bad_frame.
+// Errors of Check. In a call's payload, the server rejects ErrDepth, ErrValues and ErrExt as invalid. Everything else is bad_frame.
 var (
 	ErrTruncated = errors.New("protocol: a value is longer than the bytes there are")
 	ErrTrailing  = errors.New("protocol: bytes after the value")
@@ -17,9 +17,9 @@ var (
 	ErrFrame     = errors.New("protocol: a frame is an array that begins with an integer")
 )
 
-// Check checks the structure of bytes from outside, before any other code reads them. The bytes must be exactly one msgpack value, with
+// Check validates the structure of untrusted bytes, before any other code reads them. The bytes must be exactly one msgpack value, with
 //
-//   - at most MaxDepth arrays and maps inside each other,
+//   - at most MaxDepth levels of nested arrays and maps,
 //   - at most MaxValues values,
 //   - no length that is longer than the remaining bytes,
 //   - no ext type.
@@ -31,7 +31,7 @@ func Check(b []byte) error { return checkValue(b, 0, 1, MaxDepth) }
 // CheckPayload checks that a client can read a REPLY or PUSH with this payload. names is the length of the push's topic and event, in
 // bytes. The error is ErrLength or one of Check.
 func CheckPayload(p []byte, names int) error {
-	const headBytes, headValues = 20, 6 // of a frame, at most
+	const headBytes, headValues = 20, 6 // upper bounds for a frame's header
 	p, err := Normalize(p)
 	switch {
 	case err != nil:
@@ -150,8 +150,8 @@ func CheckFrame(b []byte) error {
 	return nil
 }
 
-// Check is CheckFrame and Parse in one pass, for bytes from outside. When it returns false, call CheckFrame to get the reason. If that
-// finds nothing, the frame is well-formed but not a valid CALL.
+// Check is CheckFrame and Parse in one pass, for untrusted bytes. When it returns false, call CheckFrame to get the reason. If that finds
+// nothing, the frame is well-formed but not a valid CALL.
 func (f *Call) Check(body []byte) bool {
 	if len(body) < 2 || body[0] != 0x94 && body[0] != 0x95 || body[1] != byte(KindCall) {
 		return false

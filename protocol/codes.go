@@ -6,7 +6,7 @@ type Code string
 // CodeOK is the status of a call that succeeded.
 const CodeOK Code = "ok"
 
-// Codes of class retry: the client may try again later, with the same call or on a new connection.
+// Codes of class retry: the client may retry later, with the same call or on a new connection.
 const (
 	CodeBusy         Code = "busy"
 	CodeUnavailable  Code = "unavailable"
@@ -21,7 +21,7 @@ const (
 	CodeInternal     Code = "internal"
 )
 
-// Codes of class fix: the client must change something before it tries again.
+// Codes of class fix: the client must change something before it retries.
 const (
 	CodeNotFound    Code = "not_found"
 	CodeForbidden   Code = "forbidden"
@@ -54,7 +54,7 @@ type Class uint8
 // The classes.
 const (
 	ClassOK    Class = iota // nothing: the call succeeded
-	ClassRetry              // send the same call again later: nothing was changed, or the change may not be stored yet
+	ClassRetry              // retry the same call later: nothing was changed, or the change may not be persisted yet
 	ClassFix                // change the request before trying again
 	ClassEnd                // do not reconnect
 )
@@ -130,7 +130,7 @@ func (c Code) Class() Class {
 	return ClassFix
 }
 
-// Advice is one line that tells people what to do. It is "" for CodeOK and for codes of a later version.
+// Advice returns a one-line hint on what to do. It is "" for CodeOK and for codes of a later version.
 func (c Code) Advice() string {
 	if i, known := codeIndex[c]; known {
 		return codeTable[i].advice

@@ -12,8 +12,8 @@ import (
 //	key, ok := c.Text()
 //	times, ok := c.Int()
 //
-// Each read returns a value and moves on to the next one. If the next value has another type or is cut off, the read returns false and
-// the cursor does not move. This is safe for all bytes, also for unchecked ones. Returned slices alias the bytes.
+// Each read returns a value and moves on to the next one. If the next value has another type or is truncated, the read returns false and
+// the cursor does not move. This is safe for any input, even if it is not validated. Returned slices alias the bytes.
 type Cursor struct {
 	data []byte
 	pos  int

@@ -8,7 +8,7 @@
 //
 //	body := frame[protocol.LengthSize:]
 //	if err := protocol.CheckFrame(body); err != nil {
-//		return err // bytes from outside may be anything
+//		return err // untrusted bytes may be anything
 //	}
 //	call, ok := protocol.ParseCall(body) // its fields alias body
 //
@@ -27,5 +27,6 @@
 // client's CALL stays JSON inside the cluster (see [AppendTaggedJSON]). Before it goes to a client of the binary protocol,
 // [Normalize] must convert it.
 //
-// All functions are safe for concurrent use. A Cursor is not. Append functions grow dst like the built-in append and do not keep it.
+// All functions are safe for concurrent use. A Cursor is not. Append functions grow dst like the built-in append and do
+// not retain it.
 package protocol

@@ -35,7 +35,7 @@ func AppendReply(dst []byte, ref uint64, payload []byte) []byte {
 	return finishFrame(appendPayload(dst, payload), at)
 }
 
-// defaultRetryMS is the retry_ms when the caller does not name one, in milliseconds.
+// defaultRetryMS is the retry_ms when the caller does not specify one, in milliseconds.
 const defaultRetryMS = 250
 
 // AppendReplyError appends a REPLY frame that says why a call failed. The frame contains retry_ms only when the code is of class retry.
@@ -93,8 +93,8 @@ func appendHeartbeat(dst []byte, kind Kind, t []byte) []byte {
 	return finishFrame(appendPayload(dst, t), at)
 }
 
-// AppendPulse appends a PULSE frame. It promises that from now on no more than withinMS milliseconds pass between two frames; 0: no
-// promise.
+// AppendPulse appends a PULSE frame. It announces a heartbeat: from now on, at most withinMS milliseconds pass between two frames. 0 turns
+// the heartbeat off.
 func AppendPulse(dst []byte, withinMS int64) []byte {
 	dst, at := beginFrame(dst)
 	return finishFrame(AppendInt(append(dst, 0x92, byte(KindPulse)), withinMS), at)

@@ -51,7 +51,7 @@ func CallRefFromJSON(line []byte) (ref uint64, ok bool) {
 	head := AppendArray(nil, 5)
 	for range 4 {
 		var element json.RawMessage
-		_ = tokens.Decode(&element)             // after an error it is empty, which is no JSON
+		_ = tokens.Decode(&element)             // after an error it is empty, which is not valid JSON
 		head, _ = AppendFromJSON(head, element) // after an error an element is missing, which CallRef notices
 	}
 	return CallRef(head)

@@ -11,7 +11,7 @@ import (
 	"unicode/utf8"
 )
 
-// Errors of JSON text, besides ErrDepth and ErrValues. The server answers ErrNumber in a call's payload with invalid, and the others with
+// Errors of JSON text, besides ErrDepth and ErrValues. The server rejects ErrNumber in a call's payload with invalid, and the others with
 // bad_frame.
 var (
 	ErrJSON   = errors.New("protocol: not JSON")
@@ -23,7 +23,7 @@ var (
 //
 //   - A number without fraction and exponent becomes an integer and must fit into 64 bits. Other numbers become floats.
 //   - A string becomes a str. A lone surrogate in it becomes U+FFFD.
-//   - A key that comes twice stays twice.
+//   - Duplicate keys are preserved.
 //
 // MaxDepth and MaxValues apply. On an error dst is returned unchanged. The errors are sentinels of this package.
 func AppendFromJSON(dst, text []byte) ([]byte, error) {
@@ -71,7 +71,7 @@ func (r *jsonReader) consumeBytes(n int) (taken []byte) {
 	return taken
 }
 
-// appendValue converts the next value, which is inside so many arrays and objects.
+// appendValue converts the next value, which is nested in depth arrays and objects.
 func (r *jsonReader) appendValue(dst []byte, depth int) ([]byte, error) {
 	r.values++
 	if r.values > MaxValues {
@@ -96,7 +96,7 @@ func (r *jsonReader) appendValue(dst []byte, depth int) ([]byte, error) {
 	return r.appendNumber(dst)
 }
 
-// appendArrayOrObject converts an array or object. Its head comes first, but is known last. Most heads have one byte.
+// appendArrayOrObject converts an array or object. Its header comes first, but is known last. Most headers have one byte.
 func (r *jsonReader) appendArrayOrObject(dst []byte, depth int) (_ []byte, err error) {
 	if depth == MaxDepth {
 		return nil, ErrDepth

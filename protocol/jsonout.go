@@ -9,7 +9,7 @@ import (
 	"unicode/utf8"
 )
 
-// ErrKey says that a map's key is an array, a map or an ext. JSON allows only strings.
+// ErrKey means that a map's key is an array, a map or an ext. JSON allows only strings.
 var ErrKey = errors.New("protocol: a map key that JSON cannot have")
 
 // AppendJSON converts one msgpack value to JSON text and appends it:
@@ -21,8 +21,8 @@ var ErrKey = errors.New("protocol: a map key that JSON cannot have")
 //   - Keys that are numbers, booleans or nil become strings.
 //   - Tagged JSON is copied as it is.
 //
-// AppendJSON accepts any bytes, also unchecked ones, up to MaxDepth deep. On an error dst is returned unchanged. The errors are ErrKey,
-// ErrDepth, ErrExt, ErrTruncated, ErrTrailing and ErrCode.
+// AppendJSON accepts any input, even if it is not validated, up to MaxDepth deep. On an error dst is returned unchanged. The errors are
+// ErrKey, ErrDepth, ErrExt, ErrTruncated, ErrTrailing and ErrCode.
 func AppendJSON(dst, msgpack []byte) ([]byte, error) {
 	c := NewCursor(msgpack)
 	out, err := appendJSON(dst, &c, 0, false)
@@ -35,7 +35,7 @@ func AppendJSON(dst, msgpack []byte) ([]byte, error) {
 	return out, nil
 }
 
-// appendJSON writes the next value of c, which is inside so many arrays and maps.
+// appendJSON writes the next value of c, which is nested in depth arrays and maps.
 func appendJSON(dst []byte, c *Cursor, depth int, isKey bool) (_ []byte, err error) {
 	brackets := "[]"
 	n, isArray := c.Array()

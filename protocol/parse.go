@@ -5,11 +5,12 @@ import (
 	"math"
 )
 
-// The Parse functions read the body of a frame that passed CheckFrame. They return false when the frame is of another kind, when an
-// element is missing, or when a field has the wrong type. Each of these means bad_frame. Unknown elements and keys are ignored. If a key
-// comes twice, the last one counts. A key with the value nil counts as missing.
+// The Parse functions read the body of a frame that passed CheckFrame. They return false when the frame is of another kind, when an element
+// is missing, or when a field has the wrong type. Each of these means bad_frame. Unknown elements and keys are ignored. If a key is
+// duplicated, the last one wins. A key with the value nil counts as missing.
 
-// openFrame returns a cursor behind the kind. ok is false when the frame is of another kind or has fewer than minElements elements.
+// openFrame returns a cursor positioned after the kind. ok is false when the frame is of another kind or has fewer than minElements
+// elements.
 func openFrame(body []byte, kind Kind, minElements int) (c Cursor, elements int, ok bool) {
 	c = NewCursor(body)
 	elements, ok = c.Array()
@@ -59,7 +60,7 @@ func (f *Call) readRefTopicEvent(c *Cursor) (ok bool) {
 	return isUint && isTopic && isEvent
 }
 
-// readOptionalValue reads the last element of a frame as it is encoded. If the frame lacks it, it is nil.
+// readOptionalValue reads the last element of a frame as it is encoded. A missing element is nil.
 func (c *Cursor) readOptionalValue(isPresent bool) (encoded []byte, ok bool) {
 	if !isPresent {
 		return nilValue, true
@@ -195,7 +196,7 @@ func PongTime(body []byte) (ms int64, ok bool) {
 	return c.Int()
 }
 
-// ParsePulse reads the promise of a PULSE, in milliseconds. See [AppendPulse].
+// ParsePulse reads the heartbeat interval of a PULSE, in milliseconds. See [AppendPulse].
 func ParsePulse(body []byte) (withinMS int64, ok bool) {
 	c, _, ok := openFrame(body, KindPulse, 2)
 	if !ok {
@@ -286,7 +287,7 @@ func ParseFailure(payload []byte) (f Failure, ok bool) {
 	return f, true
 }
 
-// readMap calls read for each key of a map whose value is not nil; read must move the cursor past the value. A key that is no text is
+// readMap calls read for each key of a map whose value is not nil; read must move the cursor past the value. A key that is not a string is
 // empty. readMap returns false when there is no map, or when read does.
 func readMap(c *Cursor, read func(key []byte) bool) bool {
 	n, ok := c.Map()

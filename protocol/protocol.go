@@ -9,7 +9,7 @@ const (
 	MaxFrameIn    = 64 << 10  // bytes, from clients after WELCOME
 	MaxFrameHello = 16 << 10  // bytes, from clients before WELCOME
 	MaxFrameOut   = 128 << 10 // bytes, from servers
-	MaxDepth      = 16        // arrays and maps inside each other, counting the frame's own array
+	MaxDepth      = 16        // nesting depth of arrays and maps, counting the frame's own array
 	MaxValues     = 4096      // values in a frame, counting the frame's own array; a pair of a map counts as two
 )
 

@@ -9,8 +9,8 @@ import (
 const ExtJSON = 74
 
 // AppendTaggedJSON appends JSON text as a payload that stays text: a msgpack ext value of type ExtJSON. So a message between two JSON
-// clients is never converted. Such values do not leave the cluster in a binary frame. Clients cannot forge them, because Check refuses
-// ext types. The text must have passed AppendFromJSON.
+// clients is never converted. Such values do not leave the cluster in a binary frame. Clients cannot forge them, because Check rejects ext
+// types. The text must have passed AppendFromJSON.
 func AppendTaggedJSON(dst, json []byte) []byte {
 	switch n := len(json); {
 	case n <= math.MaxUint8:
@@ -37,8 +37,8 @@ func TaggedJSON(payload []byte) (json []byte, ok bool) {
 	return payload[start:], true
 }
 
-// Normalize returns a payload as plain msgpack. Tagged JSON is converted into a new slice; any other payload is returned as it is. It
-// fails for text that AppendFromJSON refuses.
+// Normalize returns a payload as plain msgpack. Tagged JSON is converted into a new slice; any other payload is returned as it is. It fails
+// for text that AppendFromJSON rejects.
 func Normalize(payload []byte) ([]byte, error) {
 	json, ok := TaggedJSON(payload)
 	if !ok {

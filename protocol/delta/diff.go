@@ -1,4 +1,4 @@
-// Package delta makes and reads the payloads of the push "sync", which keep a client's copy of a room's view up to date.
+// Package delta encodes and applies the payloads of the push "sync", which keep a client's copy of a room's view up to date.
 // docs/reference/protocol.md describes them.
 //
 //	chunks, err := differ.Diff(old, view) // in the room; old is nil for a client that has nothing
@@ -17,8 +17,8 @@ import (
 	"gamed/protocol"
 )
 
-// Event is the event of the push, and of the call with which a client asks for the whole view. Marker is the key by which the answer to
-// join says that such pushes follow.
+// Event is the event of the push, and of the call with which a client asks for the whole view. Marker is the key by which the reply to join
+// signals that such pushes follow.
 const (
 	Event  = "sync"
 	Marker = ".sync"
@@ -45,7 +45,7 @@ type View struct {
 // VersionOf returns the version of a view with these bytes.
 func VersionOf(b []byte) uint32 { return crc32.ChecksumIEEE(b) }
 
-// Differ compares views. It keeps its memory for the next comparison. The zero value is ready.
+// Differ compares views. It reuses its buffers. The zero value is ready to use.
 type Differ struct {
 	path    path
 	changes []byte
@@ -144,7 +144,7 @@ func payloadHeader(old, now *View, chunkIndex int, hasMore bool) []byte {
 	return protocol.AppendStr(b, "changes")
 }
 
-// beginChange starts a change with so many elements, of which the first is the present path. finishChange finishes it.
+// beginChange starts a change with the given number of elements, of which the first is the current path. finishChange finishes it.
 func (d *Differ) beginChange(elements int) {
 	d.changes = d.path.appendEncoded(protocol.AppendArray(d.changes, elements))
 }
@@ -154,7 +154,7 @@ func (d *Differ) finishChange(valueCount int) {
 }
 
 // pushContainerEntries pushes the entries of a list or map on the stack. ok is false for other values, and for a map whose keys are not all
-// texts.
+// strings.
 func (d *Differ) pushContainerEntries(value []byte) (entries []entry, isMap, ok bool) {
 	c := protocol.NewCursor(value)
 	first := len(d.entries)
@@ -251,7 +251,7 @@ func isShortFloat(f float64) bool {
 	return f == math.Trunc(f) && math.Abs(f) <= 1<<24
 }
 
-// skipHeaderOrScalar moves behind the head of a list or map, or behind any other value.
+// skipHeaderOrScalar moves past the header of a list or map, or past any other value.
 func skipHeaderOrScalar(c *protocol.Cursor) bool {
 	if _, ok := c.Map(); ok {
 		return true
@@ -260,7 +260,7 @@ func skipHeaderOrScalar(c *protocol.Cursor) bool {
 	return ok || c.Skip()
 }
 
-// diffValues adds the changes between two values at the present path.
+// diffValues adds the changes between two values at the current path.
 func (d *Differ) diffValues(old, now []byte) {
 	if bytes.Equal(old, now) {
 		return
@@ -295,7 +295,7 @@ func (d *Differ) alignAndEmitDeletions(before, after []entry, isMap bool) []entr
 		d.path = at
 	}
 
-	if removed := len(before) - len(after); removed > 0 && !isMap { // an equal end moves up, so that it need not be sent
+	if removed := len(before) - len(after); removed > 0 && !isMap { // a common suffix shifts, so it is not sent
 		end := len(after)
 		for end > 0 && bytes.Equal(before[end-1+removed].value, after[end-1].value) {
 			end--
@@ -328,7 +328,7 @@ func (d *Differ) alignAndEmitDeletions(before, after []entry, isMap bool) []entr
 // diffAlignedEntries compares aligned entries. The row groups come last, because their rows count the new entries too.
 func (d *Differ) diffAlignedEntries(before, after []entry) {
 	at := d.path
-	// Languages sort other characters than ASCII in different ways.
+	// Languages differ in how they sort non-ASCII characters.
 	hasRows := areRowsShorter(before, after) && !slices.ContainsFunc(after, func(e entry) bool {
 		return slices.ContainsFunc(e.key, func(c byte) bool { return c >= utf8.RuneSelf })
 	})

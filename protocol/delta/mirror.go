@@ -9,7 +9,7 @@ import (
 	"gamed/protocol"
 )
 
-// ErrGap says that a push does not fit to those before it. The client has to ask for the whole view.
+// ErrGap means that a push does not follow from the previous ones. The client must request the full view.
 var ErrGap = errors.New("sync: a push is missing")
 
 // Path leads from the view to a value: a string is a key, an int is an index. An empty path is the whole view.
@@ -23,14 +23,14 @@ type Mirror struct {
 	pendingVersions string  // the versions that they lead from and to
 }
 
-// HasView reports whether the whole view has come once.
+// HasView reports whether a full view has been received.
 func (m *Mirror) HasView() bool { return m.root != nil }
 
 // View returns the view as msgpack, or nil if there is none yet.
 func (m *Mirror) View() []byte { return encode(nil, m.root) }
 
-// Take reads the payload of a push, which must have passed protocol.Check. It returns the paths of the values that have changed. They are
-// nil if more chunks have to come, and if the payload is that of a game's own event with the name "sync".
+// Take applies the payload of a push, which must have passed protocol.Check. It returns the paths of the values that have changed. They are
+// nil if more chunks are expected, or if the payload is that of a game's own event with the name "sync".
 func (m *Mirror) Take(payload []byte) (changed []Path, err error) {
 	p, _ := decode(new(protocol.NewCursor(bytes.Clone(payload)))).(map[string]any)
 	changes, isSync := p["changes"].([]any)

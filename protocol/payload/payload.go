@@ -15,19 +15,19 @@ import (
 	"gamed/protocol"
 )
 
-// Payload is one value that is still encoded: msgpack, or JSON as it came from a client. Use it as a handler's argument or as a field
-// for a value that the game only passes on, or whose type depends on another field. [Encode] makes one.
+// Payload is an encoded value: msgpack, or JSON as it came from a client. Use it as a handler's argument or as a field for a value that the
+// game only forwards, or whose type depends on another field. [Encode] creates one.
 type Payload []byte
 
-// Encode makes a payload of a value, as a client would get it. nil becomes an empty map, and a Payload stays as it is. Encode panics if
-// clients cannot get the value, such as a channel.
+// Encode encodes a value as a client would receive it. nil becomes an empty map, and a Payload is returned unchanged. Encode panics if the
+// value cannot be sent to clients, such as a channel.
 func Encode(v any) Payload { return codec.Encode(v, codec.Message) }
 
-// Clone returns a copy. Use it to keep a payload after the handler has returned.
+// Clone returns a copy. Use it to retain a payload after the handler has returned.
 func (p Payload) Clone() Payload { return append(Payload(nil), p...) }
 
-// Decode reads the payload into what v points to. The keys of a map are the names of a struct's fields in snake case, as package game
-// describes. A field without a key keeps its value. Decode fails if the payload is malformed, or a value has the wrong type.
+// Decode reads the payload into the value that v points to. The keys of a map are the names of a struct's fields in snake case, as package
+// game describes. A field without a key keeps its value. Decode fails if the payload is malformed, or a value has the wrong type.
 func (p Payload) Decode(v any) error {
 	b, err := protocol.Normalize(p)
 	if err != nil {
@@ -58,8 +58,8 @@ func (p Payload) Decode(v any) error {
 	return nil
 }
 
-// Fields reads the payload as a map, key by key. An empty or nil payload counts as an empty map. If a key comes twice, the last value
-// counts. If the payload is no map, [Fields.Err] says so.
+// Fields reads the payload as a map, key by key. An empty or nil payload counts as an empty map. If a key is duplicated, the last value
+// wins. If the payload is not a map, [Fields.Err] reports it.
 func (p Payload) Fields() Fields {
 	b, err := protocol.Normalize(p)
 	if err != nil {
@@ -76,8 +76,8 @@ func (p Payload) Fields() Fields {
 	return Fields{encoded: b}
 }
 
-// With returns a copy of a map with one more key. It returns p itself if p has the key already, or is no map. Both p and value must be
-// msgpack, as [Encode] makes it.
+// With returns a copy of a map with one more key. It returns p itself if p has the key already, or is not a map. Both p and value must be
+// msgpack, as produced by [Encode].
 func (p Payload) With(key string, value Payload) Payload {
 	cur := protocol.NewCursor(p)
 	n, isMap := cur.Map()
@@ -111,7 +111,7 @@ func (f *Fields) Has(key string) bool {
 	return len(v) > 0 && v[0] != 0xc0
 }
 
-// Raw returns a value as it is encoded, or nil if the key is missing, which is no error. The result may share the payload's bytes.
+// Raw returns a value as it is encoded, or nil if the key is missing, which is not an error. The result may share the payload's bytes.
 func (f *Fields) Raw(key string) (value Payload) {
 	cur := protocol.NewCursor(f.encoded)
 	for n, _ := cur.Map(); n > 0; n-- {
@@ -126,7 +126,7 @@ func (f *Fields) Raw(key string) (value Payload) {
 	return value
 }
 
-// Int reads a whole number. It also accepts a float without a fraction, up to 2⁵³, because some engines write all numbers as floats.
+// Int reads an integer. It also accepts a float without a fraction, up to 2⁵³, because some engines write all numbers as floats.
 func (f *Fields) Int(key string) int64 {
 	return readField(f, key, "a whole number", (*protocol.Cursor).Int)
 }
