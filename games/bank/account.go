@@ -10,7 +10,7 @@ import (
 // account is the state of a player's part, and the rules of money. It uses no context, clock or messages, so it is easy to test.
 type account struct {
 	Balance int64
-	Sent    int64   // sum of the transfers without an outcome yet: the receiver may refuse them, and the money comes back
+	Sent    int64   // sum of the pending transfers, which are refunded if the receiver rejects them
 	IDs     usedIDs `msgpack:"ids"`
 	IsOpen  bool    `msgpack:"o"` // the account has had money
 	Opened  int     `msgpack:"n"` // accounts that transfers from this one have opened for players who were not logged in
@@ -29,8 +29,8 @@ var (
 	errLimit    = fmt.Errorf("amount: an account holds at most %d", int64(Max))
 )
 
-// applyOnce executes an operation. If an operation with the same id was executed before, it returns the first balance and changes nothing.
-// A refused operation changes nothing either.
+// applyOnce executes an operation idempotently. If an operation with the same id was executed before, it returns the first balance and
+// changes nothing. A rejected operation changes nothing either.
 func (a *account) applyOnce(op operation) (balance int64, repeated bool, err error) {
 	if balance, repeated, err = a.IDs.findAnswer(op); repeated || err != nil {
 		return balance, repeated, err
@@ -56,7 +56,7 @@ func (a *account) applyOnce(op operation) (balance int64, repeated bool, err err
 	return a.Balance, false, nil
 }
 
-// addToBalance adds an amount to the account. It keeps room for transfers that may come back.
+// addToBalance adds an amount to the account. It leaves headroom for transfers that may be refunded.
 func (a *account) addToBalance(amount int64) error {
 	if amount > Max-a.Balance-a.Sent {
 		return errLimit
@@ -66,7 +66,7 @@ func (a *account) addToBalance(amount int64) error {
 	return nil
 }
 
-// finishTransfer ends a transfer: the receiver has accepted or refused it.
+// finishTransfer ends a transfer: the receiver has accepted or rejected it.
 func (a *account) finishTransfer(amount int64, wasRefused bool) {
 	a.Sent -= amount
 	if wasRefused {

@@ -1,5 +1,5 @@
-// Package bank is the game that keeps the players' money: one account for each player, topic "bank:". A balance is a whole number from 0
-// to 2⁵³, and every operation changes it exactly once.
+// Package bank is the game that holds the players' money: one account for each player, topic "bank:". A balance is an integer from 0 to
+// 2⁵³, and every operation changes it exactly once.
 //
 // A client can use
 //
@@ -8,15 +8,15 @@
 //	transfer {to, amount, id?}  → {balance}
 //	balance                     → {balance}
 //
-// A deposit creates money, so it needs the role banker, and its amount must be within the token's largest prize. Guests cannot transfer:
-// one person may be a thousand of them.
+// A deposit creates money, so it needs the role banker, and its amount must be within the token's prize limit. Guests cannot transfer: one
+// person can create a thousand of them.
 //
-// With an id an operation happens only once, even if the client repeats it in another session: the repeat gets the first answer. A
-// refused operation does not use up its id. An account remembers its last 128 ids. An older id counts as a new operation.
+// The id is an idempotency key: the operation is executed only once, even if the client retries it in another session, and a retry gets the
+// original reply. A rejected operation does not consume its id. An account stores its last 128 ids. An older id counts as a new operation.
 //
 // Games pay prizes with credit {amount}. Only other parts may send it, with [game.Context.Deliver]. A transfer uses it, too: the sender's
-// part takes the amount off the account and delivers a credit in the same change. If the receiver's balance would pass its limit, the
-// receiver refuses, and the sender's part puts the amount back.
+// part debits the account and delivers a credit in the same change. If the receiver's balance would exceed its limit, the receiver rejects
+// the credit, and the sender's part refunds the amount.
 //
 // The game has no room part, so a million accounts work in parallel.
 package bank
@@ -39,10 +39,10 @@ const Role = "banker"
 // Max is the highest balance.
 const Max = 1 << 53
 
-// maxRememberedOperations is the number of operations that an account remembers.
+// maxRememberedOperations is the number of operations that an account stores for deduplication.
 const maxRememberedOperations = 128
 
-// Game returns the game bank for the server.
+// Game returns the bank game for the server.
 func Game() game.Game {
 	return game.Game{
 		Name:   "bank",
@@ -115,7 +115,7 @@ type transfer struct {
 	amount
 }
 
-// answer is what the bank answers to everything.
+// answer is the reply to every bank call.
 type answer struct{ Balance int64 }
 
 func (a *account) deposit(c *game.PlayerContext, in amount) (answer, error) {
@@ -136,7 +136,7 @@ func (a *account) transfer(c *game.PlayerContext, in transfer) (answer, error) {
 	}
 	op := operation{Kind: "transfer", Amount: in.Amount, To: in.To, ID: in.ID}
 	if c.Cluster().IsIsland() && !a.IDs.hasID(op.ID) {
-		c.Durable() // so that it is refused at once while the store is down
+		c.Durable() // so that it is rejected at once while the store is down
 		c.Ask(payment{To: in.To}.receiverAddress(), isLocalRequest, pendingTransfer{Transfer: op, Caller: c.Defer()})
 		return answer{}, nil
 	}
@@ -153,7 +153,7 @@ func (a *account) executeOperation(c *game.PlayerContext, op operation) (answer,
 	if err != nil {
 		return answer{balance}, err
 	}
-	c.Durable() // also when it is repeated: the store may not have the first attempt yet
+	c.Durable() // even for a retry: the first attempt may not be persisted yet
 	if op.Kind == "transfer" && !repeated {
 		a.sendPayment(c, payment{op.To, op.Amount})
 	}
@@ -169,7 +169,7 @@ func (a *account) receiveCredit(c *game.PlayerContext, in amount) error {
 	return a.addToBalance(in.Amount)
 }
 
-// onCreditDelivered handles the outcome of a transfer: the receiver accepted it, or refused it and the money comes back.
+// onCreditDelivered handles the outcome of a transfer, and refunds it if the receiver rejected it.
 func (a *account) onCreditDelivered(c *game.PlayerContext, sent amount, refused error) {
 	c.Durable()
 	a.finishTransfer(sent.Amount, refused != nil)

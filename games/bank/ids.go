@@ -6,14 +6,15 @@ import (
 	"strconv"
 )
 
-// usedIDs has the last maxRememberedOperations operations that had an id. The whole state of an account is encoded and saved at each
-// change. So an operation is a few bytes that are only copied, and a new one overwrites the oldest in its place.
+// usedIDs deduplicates operations. It is a ring buffer of the last maxRememberedOperations operations that had an id. The whole state of an
+// account is encoded and saved at each change. So an operation is a few bytes that are only copied, and a new one overwrites the oldest in
+// its place.
 type usedIDs struct {
-	Records []byte `msgpack:"r"` // for each: a hash of the id, a hash of the operation, and the balance that was the answer
+	Records []byte `msgpack:"r"` // for each: a hash of the id, a hash of the operation, and the balance in the reply
 	Oldest  int    `msgpack:"o"` // where in Records the oldest begins
 }
 
-// Where the fields of a record end, in bytes. Two ids of one account have the same hash once in 10¹⁷ operations.
+// Where the fields of a record end, in bytes. Two ids of one account have a hash collision once in 10¹⁷ operations.
 const (
 	idEnd        = 8
 	operationEnd = idEnd + 4
@@ -47,7 +48,7 @@ func (u *usedIDs) findRecord(id string) []byte {
 
 func (u *usedIDs) hasID(id string) bool { return u.findRecord(id) != nil }
 
-// findAnswer returns the first answer to an operation. The error says that its id was used for another one.
+// findAnswer returns the cached reply to an operation. It fails if the id was used for a different operation.
 func (u *usedIDs) findAnswer(op operation) (balance int64, isFound bool, err error) {
 	switch record := u.findRecord(op.ID); {
 	case record == nil:
@@ -59,7 +60,7 @@ func (u *usedIDs) findAnswer(op operation) (balance int64, isFound bool, err err
 	}
 }
 
-// addOperation remembers an operation with its answer.
+// addOperation records an operation and its reply.
 func (u *usedIDs) addOperation(op operation, balance int64) {
 	record := binary.LittleEndian.AppendUint64(make([]byte, 0, recordBytes), hashID(op.ID))
 	record = binary.LittleEndian.AppendUint32(record, op.hashContent())

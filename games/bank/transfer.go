@@ -5,8 +5,8 @@ import (
 	"gamed/protocol"
 )
 
-// MaxOpened is how many accounts one player's transfers may open for players who are not logged in. An account stays for ever. Without the
-// limit, a client that sends one coin to each name it can invent would occupy 6 GB a day. Further transfers to such names come back.
+// MaxOpened is how many accounts one player's transfers may open for players who are not logged in. Accounts never expire. Without the
+// limit, a client that sends one coin to each name it can invent would occupy 6 GB a day. Further transfers to such names are refunded.
 const MaxOpened = 128
 
 // payment is a transfer whose amount has left the sender's balance.
@@ -21,7 +21,7 @@ func (p payment) deliverCredit(c *game.PlayerContext) {
 	c.Deliver(p.receiverAddress(), creditMessage, amount{Amount: p.Amount})
 }
 
-// sendPayment sends a payment. An account at the limit asks first, because a receiver would remember even a refused credit for minutes.
+// sendPayment sends a payment. An account at the limit asks first, because a receiver would remember even a rejected credit for minutes.
 func (a *account) sendPayment(c *game.PlayerContext, p payment) {
 	if a.Opened < MaxOpened {
 		p.deliverCredit(c)
@@ -36,7 +36,7 @@ func (a account) reportExistence(c *game.PlayerContext, _ payment) (exists bool,
 	return a.hasHadMoneyOrIsOnline(c), nil
 }
 
-// sendOrRefundPayment continues sendPayment. If the receiver's node did not answer, the payment is sent: a crash must not cancel an honest
+// sendOrRefundPayment continues sendPayment. If the receiver's node did not reply, the payment is sent: a crash must not cancel an honest
 // transfer.
 func (a *account) sendOrRefundPayment(c *game.PlayerContext, p payment, receiverExists bool, err error) {
 	c.Durable()

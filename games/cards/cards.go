@@ -1,5 +1,5 @@
-// Package cards is a card game for two. It shows synchronized state with hidden hands, a turn timer, stakes, spectators and matching by
-// rating. Each player gets five cards. Follow suit if you can; the highest card of the first suit takes the trick. Most tricks win.
+// Package cards is a card game for two. It demonstrates synchronized state with hidden hands, a turn timer, stakes, spectators and matching
+// by rating. Each player gets five cards. Follow suit if you can; the highest card of the first suit takes the trick. Most tricks win.
 //
 //	on "cards:"   wallet → {coins, rating, table}; queue {stake, party?}; cancel. The push "matched" {topic} names the table
 //	on the table  join, also with {spectator: true}; play {card, move}. All else is in room.state, a [Sight]
@@ -36,7 +36,7 @@ type payment struct {
 //go:embed page
 var page embed.FS
 
-// Game returns the game cards for the server.
+// Game returns the cards game for the server.
 func Game() game.Game {
 	watching := []string{"join"} // each new wallet has coins, so guests get none
 	return game.Game{Name: "cards", Page: page, Guests: watching, PlayerParts: game.EndWithRoom, Player: game.PlayerOf(
@@ -87,7 +87,7 @@ func (w Wallet) checkCanAfford(stake int) error {
 }
 
 func (w *Wallet) deductStake(c *game.PlayerContext, p payment) error {
-	err := w.checkCanAfford(p.Coins) // an error undoes the change
+	err := w.checkCanAfford(p.Coins) // an error rolls back the change
 	w.Coins = w.Coins - p.Coins
 	w.Table = c.From().Topic
 	return err
@@ -129,7 +129,7 @@ type Table struct {
 	Seats      []Seat
 	Turn, Move int       // the seat that has to play; how many cards were played
 	Until      time.Time // the end of the turn
-	Stopped    bool      // the turn's time stands still, because the servers are in a player's way
+	Stopped    bool      // the turn timer is stopped because of a server fault
 	Trick      []int     // the card that was led, or both cards of the last trick
 }
 
@@ -140,7 +140,7 @@ type Seat struct {
 	Hand                     []int `json:"-"`
 }
 
-// Sight is what a member sees: the table, and only the own hand.
+// Sight is what a member sees: the table, and only the member's own hand.
 type Sight struct {
 	Table
 	Hand, Playable []int
@@ -207,7 +207,7 @@ func (t *Table) onStakeDelivered(c *game.RoomContext, p payment, refused error) 
 	}
 }
 
-// onPayoutDelivered lets an erased player's coins go with the rest of the wallet. Any other refusal needs an operator.
+// onPayoutDelivered discards an erased player's coins, like the rest of the wallet. Any other rejection needs an operator.
 func (*Table) onPayoutDelivered(c *game.RoomContext, _ payment, refused error) {
 	if !game.IsNotFound(refused) {
 		c.KeepDeadLetter()
@@ -281,7 +281,7 @@ func (t *Table) finishAndPayWinner(c *game.RoomContext) {
 	c.Cancel("turn")
 }
 
-// cancelAndRefundStakes gives the stakes back: a player cannot pay, or both have left before the end.
+// cancelAndRefundStakes refunds the stakes when a player cannot pay, or both have left before the end.
 func (t *Table) cancelAndRefundStakes(c *game.RoomContext) {
 	for i, seat := range t.Seats {
 		if seat.Pot > 0 {

@@ -1,4 +1,4 @@
-// Package chat is the game of chat rooms: players join a room, topic "chat:<room>", and everybody in it sees what is said.
+// Package chat implements chat rooms: players join a room, topic "chat:<room>", and everybody in it sees what is said.
 //
 //	join          → {members, count, offset}
 //	say {text}    → {offset}, and every member gets the push said {from, text}; above the room's budget {offset: 0, dropped: true}
@@ -7,9 +7,9 @@
 //	leave         → {}
 //	rules, mute   → {}; only for the role host, see README.md
 //
-// Members also learn who comes and goes, by announcements outside the stream. In rooms of up to 1,000 members these are joined and left
-// with the player's name. In larger rooms it is count {count}, at most once per second: thousands of players who come at the same moment
-// would otherwise cause millions of messages.
+// Members also get presence updates, outside the stream. In rooms of up to 1,000 members these are joined and left with the player's name.
+// In larger rooms it is count {count}, at most once per second: thousands of players who join at the same moment would otherwise cause
+// millions of messages.
 package chat
 
 import (
@@ -22,7 +22,7 @@ import (
 
 // Limits of a room.
 const (
-	MaxListed = 1000 // members listed in an answer; in larger rooms, comings and goings have no names
+	MaxListed = 1000 // members listed in a reply; in larger rooms, presence updates have no names
 )
 
 const (
@@ -31,7 +31,7 @@ const (
 	hostedRoomExpiry = 24 * time.Hour // the same for a room with a host
 )
 
-// Game returns the game chat for the server.
+// Game returns the chat game for the server.
 func Game() game.Game {
 	return game.Game{
 		Name:        "chat",
@@ -91,7 +91,7 @@ type presence struct{ Player string }
 
 type count struct{ Count int }
 
-// listing is the answer to join and who.
+// listing is the reply to join and who.
 type listing struct {
 	Members []string
 	Count   int

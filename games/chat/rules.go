@@ -67,10 +67,11 @@ func (r *room) mutePlayer(c *game.RoomContext, in muting) (game.None, error) {
 	return game.None{}, nil
 }
 
-// muteDeadlines has the end of each mute and of each wait in slow mode, in Unix milliseconds. To leave and join again does not end them.
+// muteDeadlines holds the expiry of each mute and of each wait in slow mode, in Unix milliseconds. Leaving and rejoining does not reset
+// them.
 func muteDeadlines(c *game.RoomContext) game.Board { return c.Board("silenced") }
 
-// muteFor also deletes up to two entries that are over, so that the board does not grow with everybody who has ever written.
+// muteFor also deletes up to two expired entries, so that the board does not grow with everybody who has ever written.
 func muteFor(c *game.RoomContext, player string, seconds int) {
 	board := muteDeadlines(c)
 	now := c.Now()
@@ -82,7 +83,7 @@ func muteFor(c *game.RoomContext, player string, seconds int) {
 	board.Set(player, now.Add(time.Duration(seconds)*time.Second).UnixMilli())
 }
 
-// checkMessageAllowed refuses a line that breaks a rule. It avoids the code rate_limited: a client would hold back all later calls, also
+// checkMessageAllowed rejects a line that breaks a rule. It avoids the code rate_limited: a client would hold back all later calls, also
 // those of a show.
 func (r *rules) checkMessageAllowed(c *game.RoomContext, text string) error {
 	if waitMS := muteDeadlines(c).Place(c.Player()).Score - c.Now().UnixMilli(); waitMS > 0 {
@@ -126,7 +127,7 @@ func (r *room) budgetPerWindow(members int) (lines, bytes int) {
 func windowMS(members int) int64 { return int64(min(max(members/8, 1000), 5000)) }
 
 // trySpendBudget reports whether a line fits into the budget, and counts it if so. The sample is the first lines of each window. So they
-// reach a socket in one or two writes, and a dropped line changes nothing that the copy must get.
+// reach a socket in one or two writes, and a dropped line changes nothing that must be replicated.
 func (r *room) trySpendBudget(c *game.RoomContext, bytes int) (fits bool) {
 	maxLines, maxBytes := r.budgetPerWindow(c.MemberCount())
 	if min(maxLines, maxBytes) == math.MaxInt {
@@ -145,8 +146,8 @@ func (r *room) trySpendBudget(c *game.RoomContext, bytes int) (fits bool) {
 	return true
 }
 
-// Reactions do not pass the room. Each player's part adds them to a tally, and the room peeks at the sum once a second. All go into one
-// round: a player remembers only its last 16 rounds, and a new one each second would push out those of a show.
+// Reactions bypass the room. Each player's part adds them to a tally, and the room peeks at the sum once a second. All go into one round: a
+// player remembers only its last 16 rounds, and a new one each second would evict those of a show.
 
 type reaction struct {
 	Kind int `limit:"0..7"`

@@ -1,4 +1,5 @@
-// Package duel is an action game: two teams of five hunt each other in the dark. It shows matchmaking, ticks, teams and a leaderboard.
+// Package duel is an action game: two teams of five hunt each other in the dark. It demonstrates matchmaking, ticks, teams and a
+// leaderboard.
 //
 // A client calls find on "duel:", and joins the topic that it gets. Then it can use
 //
@@ -6,8 +7,8 @@
 //	strike           → {hit}    hits the nearest enemy within reach, twice a second at most
 //	invite {player}             reserves a seat for a friend
 //
-// room.state has the score and the own team; the push "tick" has the team too. Enemies' positions never leave the server: a fighter only
-// senses how near the closest one is. Everybody gets "hit" and "won". top on "duel:ranks" lists the best players.
+// room.state has the score and the player's own team; the push "tick" has the team too. Enemies' positions never leave the server: a
+// fighter only senses how near the closest one is. Everybody gets "hit" and "won". top on "duel:ranks" lists the best players.
 package duel
 
 import (
@@ -31,7 +32,7 @@ const (
 const (
 	seats       = 10
 	tickEvery   = 50 * time.Millisecond
-	arenaSize   = 1000 // of the square arena
+	arenaSize   = 1000 // side length of the square arena
 	speed       = 10   // per tick
 	reach       = 80
 	reloadTicks = 10 // between two strikes
@@ -50,7 +51,7 @@ var teams = [2]string{"red", "blue"}
 //go:embed page
 var page embed.FS
 
-// Game returns the game duel for the server.
+// Game returns the duel game for the server.
 func Game() game.Game {
 	matches := game.RoomOf(
 		game.Lobby((*match).handleOpen),

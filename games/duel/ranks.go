@@ -33,7 +33,7 @@ func addWin(_ *game.None, c *game.RoomContext, v victory) error {
 	return nil
 }
 
-// removeWinnerIfErased covers a player who was erased while the victory was on its way.
+// removeWinnerIfErased covers a player who was erased while the victory was in flight.
 func removeWinnerIfErased(_ *game.None, c *game.RoomContext, w winner, refused error) {
 	if game.IsNotFound(refused) {
 		c.Board("wins").Delete(w.Name)

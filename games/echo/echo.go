@@ -1,5 +1,5 @@
-// Package echo is the smallest game: it answers every event with the payload that came with it, on topic "echo:" and every "echo:<id>".
-// It measures the way through the server, so it allocates nothing and has no state.
+// Package echo is the smallest game: it replies to every event with its payload, on topic "echo:" and every "echo:<id>". It measures the
+// server's own overhead, so it allocates nothing and has no state.
 package echo
 
 import "gamed/game"
@@ -7,7 +7,7 @@ import "gamed/game"
 // Topic is the shortest topic of the game. All others behave the same.
 const Topic = "echo:"
 
-// Game returns the game echo for the server.
+// Game returns the echo game for the server.
 func Game() game.Game {
 	return game.Game{Name: "echo", HasTopic: game.AnyTopic, Guests: []string{"*"}, Player: game.PlayerOf(game.OnOther(echoPayload))}
 }

@@ -11,7 +11,7 @@ import (
 
 // Event is one message of the feed.
 type Event struct {
-	Seq    int    `limit:"1.."` // grows within a match. An event with an old number is ignored, so the feed may repeat itself
+	Seq    int    `limit:"1.."` // increases within a match. Events are deduplicated by it, so the feed may resend them
 	Kind   string // "clock", "goal" or "end"
 	Team   int    `limit:"0..1" msgpack:",optional"` // of a goal: 0 home, 1 away
 	Minute int    `limit:"0..130" msgpack:",optional"`
@@ -20,7 +20,7 @@ type Event struct {
 // Quote is the state of a match with its odds.
 type Quote struct {
 	Version int
-	SinceMS int64 // when it came into force
+	SinceMS int64 // when it took effect
 	Minute  int
 	Goals   [2]int
 	Odds    [3]int64 // what 100 chips return on home, draw and away
@@ -36,7 +36,7 @@ type match struct {
 
 const (
 	publishEvery    = 100 * time.Millisecond
-	keptQuotes      = 1000 // a bet on an older one is refused
+	keptQuotes      = 1000 // a bet on an older one is rejected
 	payoutBatchSize = 500  // players paid in one step, so that the worker's other rooms need not wait for a million payments
 )
 
@@ -140,7 +140,7 @@ func (m *match) payPlayer(c *game.RoomContext, player string, returnsByOutcome [
 	}
 }
 
-// onPayoutDelivered lets an erased player's winnings go with the rest of the slip. Any other refusal needs an operator.
+// onPayoutDelivered discards an erased player's winnings, like the rest of the slip. Any other rejection needs an operator.
 func (*match) onPayoutDelivered(c *game.RoomContext, _ int64, refused error) {
 	if !game.IsNotFound(refused) {
 		c.KeepDeadLetter()

@@ -1,4 +1,4 @@
-// Package odds is live betting on football, with play money. It shows a pipeline in which each stage goes at its own speed:
+// Package odds is live betting on football, with play money. It demonstrates a pipeline in which each stage goes at its own speed:
 //
 //	feed → [Ingest] → the match's room → the model → subscribers, ten times a second at most
 //
@@ -7,10 +7,10 @@
 //	bet  {outcome, stake, version}  → {bet, chips}  outcome: 0 home, 1 draw, 2 away; version: of the odds that the player saw
 //	slip                            → {chips, bets}
 //
-// The push "verdict" on the topic "" says whether a bet stands. It stands if its version was in force when a node received it, however long
-// the bet then took to reach the match. After the match, winners get the push "paid".
+// The push "verdict" on the topic "" says whether a bet was accepted. It is accepted if its version was current when a node received it,
+// however long the bet then took to reach the match. After the match, winners get the push "paid".
 //
-// Only paying waits for the store. While it is down, odds and bets go on. Payments, and bets that come after the end, follow later.
+// Only payouts wait for the store. While it is down, odds and bets continue. Payments, and bets that come after the end, follow later.
 package odds
 
 import (
@@ -31,7 +31,7 @@ const retention = 24 * time.Hour
 //go:embed page
 var page embed.FS
 
-// Game returns the game odds for the server.
+// Game returns the odds game for the server.
 func Game() game.Game {
 	return game.Game{
 		Name:        "odds",
@@ -80,18 +80,18 @@ type Bet struct {
 	Version int   `limit:"1.."`
 }
 
-// placedBet is a bet on its way to the match.
+// placedBet is a bet in flight to the match.
 type placedBet struct {
 	Bet
 	Number int
 	AtMS   int64 // when a node received it
 }
 
-// Verdict is the push that says whether a bet stands.
+// Verdict is the push that says whether a bet was accepted.
 type Verdict struct {
 	Topic   string
 	Bet     int
-	Refused string // why the bet was refused; "" if it was accepted. The stake has been refunded
+	Refused string // why the bet was rejected; "" if it was accepted. The stake has been refunded
 	Chips   int64
 }
 
@@ -104,7 +104,7 @@ var errChanged = game.Refuse(protocol.CodeTooLate, "the odds have changed")
 
 func (s *slip) placeBet(c *game.PlayerContext, in Bet) (receipt, error) {
 	at := c.Now().Add(-c.Age()).UnixMilli()
-	// After a goal, thousands bet on the old odds. Their own nodes refuse them, so they do not queue up at the match.
+	// After a goal, thousands bet on the stale odds. Their own nodes reject them, so they do not queue up at the match.
 	switch q, ok := game.Shared[Quote](c); {
 	case !ok:
 		return receipt{}, game.Refuse(protocol.CodeUnavailable, "this node has no odds for you yet: have you joined %s?", c.Topic())

@@ -1,4 +1,4 @@
-// Package quizzes reads shows for the game trivia from files, and has some shows to try it with.
+// Package quizzes parses trivia shows from files, and includes some sample shows.
 package quizzes
 
 import (
