@@ -10,11 +10,11 @@ import (
 	"time"
 )
 
-// A node that listens on every address (0.0.0.0 or [::]) must still tell the others one at which they can reach it. A machine has many:
-// loopback, Docker's bridges, a private and a public network. The node begins with the best guess, see GuessOutboundAddr. As soon as a link
-// to another node works, the local address of that link replaces the guess, see advertisedAddrs.correctGuessedHost.
+// A node that listens on every address (0.0.0.0 or [::]) must still advertise one that its peers can reach. A machine has many: loopback,
+// Docker's bridges, a private and a public network. The node begins with the best guess, see GuessOutboundAddr. As soon as a link to
+// another node works, the local address of that link replaces the guess, see advertisedAddrs.correctGuessedHost.
 
-// guessLookupTimeout is how long the guess may wait for the name of a node to join. The start of a node must not hang on a slow resolver.
+// guessLookupTimeout limits the DNS lookup of the join addresses. Startup must not hang on a slow resolver.
 const guessLookupTimeout = 500 * time.Millisecond
 
 // GuessOutboundAddr guesses the address of this machine that other machines can reach. It tries in this order:
@@ -37,7 +37,7 @@ func GuessOutboundAddr(join []string, needsIPv4 bool) netip.Addr {
 		if err != nil {
 			continue
 		}
-		ips, _ := net.DefaultResolver.LookupHost(ctx, host) // an IP address is its own answer
+		ips, _ := net.DefaultResolver.LookupHost(ctx, host) // an IP address resolves to itself
 		for _, ip := range ips {
 			targets = append(targets, net.JoinHostPort(ip, port))
 		}
@@ -85,7 +85,7 @@ func addrOf(a net.Addr) netip.Addr {
 	return ap.Addr().Unmap()
 }
 
-// bridgePrefixes are the beginnings of the names of interfaces that only containers and virtual machines on this host can reach.
+// bridgePrefixes are the name prefixes of interfaces that only containers and virtual machines on this host can reach.
 var bridgePrefixes = []string{"docker", "br-", "veth", "virbr", "cni", "flannel", "cali", "lxc", "podman", "kube"}
 
 // interfaceAddrs are the addresses of this machine, those of bridges last.
@@ -116,7 +116,7 @@ func interfaceAddrs() []netip.Addr {
 	return append(first, last...)
 }
 
-// advertisedAddrs are the addresses that this node tells others. The loop owns them once the node runs.
+// advertisedAddrs are the addresses that this node advertises to its peers. The loop owns them once the node runs.
 type advertisedAddrs struct {
 	host         string     // for the mesh and gossip
 	isGuess      bool       // host is a guess, which a link may correct
@@ -157,8 +157,8 @@ func (p *advertisedAddrs) writeToMeta(m *nodeMeta) {
 	}
 }
 
-// hostAdvertisedToPlayers is the host for players of a node that listens for them everywhere. Players come from outside: a public address
-// is better for them than the one that nodes use among themselves, and anything is better than loopback.
+// hostAdvertisedToPlayers returns the host to advertise when the player port listens on a wildcard address. Players come from outside: a
+// public address is better for them than the one that nodes use among themselves, and anything is better than loopback.
 func (p *advertisedAddrs) hostAdvertisedToPlayers() string {
 	host, err := netip.ParseAddr(p.host)
 	internal := err == nil && host.IsLoopback()
@@ -205,7 +205,7 @@ func (p *advertisedAddrs) correctGuessedHost(localAddrs []netip.Addr) (isChanged
 	return true
 }
 
-// updateAdvertisedHost tells the others a better address of this node, when a link has shown one.
+// updateAdvertisedHost advertises a better address for this node, if a link has revealed one.
 func (l *eventLoop) updateAdvertisedHost() {
 	var locals []netip.Addr
 	for _, p := range l.cluster.mesh.Peers() {
@@ -231,8 +231,8 @@ func (l *eventLoop) updateAdvertisedHost() {
 	l.cluster.log.Info("address changed: others reach this node at the one that a link uses", "mesh", m.Mesh, "players", m.Players)
 }
 
-// learnPlayersAddr takes a member's address for players from its link. Clients take their tokens to that address, so it must come from
-// the holder of the member's certificate. Whoever has the gossip key can say anything about any node.
+// learnPlayersAddr takes a member's address for players from its link. Clients send their tokens to that address, so it must come from the
+// holder of the member's certificate. Whoever has the gossip key can claim anything about any node.
 func (l *eventLoop) learnPlayersAddr(m *member) {
 	for _, p := range l.cluster.mesh.Peers() {
 		if p.Up && p.ID == m.id {

@@ -24,9 +24,9 @@ import (
 
 const (
 	heartbeatInterval  = 500 * time.Millisecond
-	gossipLeaveTimeout = 500 * time.Millisecond // time for gossip to spread a goodbye
+	gossipLeaveTimeout = 500 * time.Millisecond // time for gossip to spread the leave message
 	handoverTimeout    = 3 * time.Second        // time for the other nodes to take over what this node owned
-	// gossip goes on spreading an update after that. A longer wait would hold up the end of the process
+	// Gossip keeps spreading an update after this timeout. A longer wait would delay shutdown.
 	announceTimeout  = 10 * time.Millisecond
 	announceInterval = 500 * time.Millisecond
 	pollInterval     = 20 * time.Millisecond
@@ -49,7 +49,7 @@ type Cluster struct {
 	machine     *consensus.Machine // only the loop uses it
 
 	metaChanged chan struct{} // capacity 1: the metadata has changed
-	left        chan struct{} // closed when this node has said goodbye
+	left        chan struct{} // closed when this node has left the cluster
 	tasks       sync.WaitGroup
 
 	table        atomic.Pointer[shard.Table]
@@ -185,9 +185,9 @@ func (c *Cluster) initMeshAndSeeds() error {
 	return nil
 }
 
-// Run keeps this node in the cluster until ctx ends. Then it closes all sockets. It says goodbye only if Leave was called before. It
-// returns an error if this node must not continue: ErrDuplicate, ErrReplaced, consensus.ErrOtherCluster, or a port that
-// failed. Call it once.
+// Run keeps this node in the cluster until ctx is done. Then it closes all sockets. It announces its departure only if Leave was called
+// before. It returns an error if this node must not continue: ErrDuplicate, ErrReplaced, consensus.ErrOtherCluster, or a port that failed.
+// Call it once.
 func (c *Cluster) Run(ctx context.Context) error {
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
@@ -217,7 +217,7 @@ func (c *Cluster) Run(ctx context.Context) error {
 	return err
 }
 
-// runTasks runs all goroutines and waits until they have ended.
+// runTasks runs all goroutines and waits for them to exit.
 func (c *Cluster) runTasks(ctx context.Context, cancel context.CancelCauseFunc) {
 	l := newEventLoop(ctx, c)
 	c.tasks.Go(func() {
@@ -299,7 +299,7 @@ func strandOf(e *envelope.Envelope) (strand uint64, ok bool) {
 	return 0, false
 }
 
-// reportMalformed counts and logs data of another node that could not be decoded. The data was ignored.
+// reportMalformed counts and logs undecodable data from a peer. The data was ignored.
 func (c *Cluster) reportMalformed(from mesh.NodeID, problem string, err error) {
 	c.metrics.malformed.Inc()
 	c.LogPeerProblem(from, problem, "err", err)
@@ -324,8 +324,7 @@ func listsDirectLink(state []byte, to mesh.NodeID) bool {
 	return envelope.Unmarshal(state, &r) == nil && slices.Contains(r.Links, consensus.ShortID(to))
 }
 
-// handleHeartbeatAck handles the state that a peer sends with its answer to a heartbeat. sentAt is the time when this node sent the
-// heartbeat.
+// handleHeartbeatAck handles the state that a peer sends with a heartbeat ack. sentAt is the time when this node sent the heartbeat.
 func (c *Cluster) handleHeartbeatAck(from mesh.NodeID, state []byte, sentAt time.Time) {
 	peerTime, state := splitTime(state)
 	c.clockSync.recordPeerTime(from, peerTime, sentAt, time.Now())

@@ -10,19 +10,19 @@ import (
 
 // Two nodes may have the same name. Either somebody has copied a configuration, or gossip still lists an earlier process of this node that
 // was killed a moment ago. A node finds out while it starts, before it takes part. If the other node (the duplicate) is really there, the
-// starting node ends with ErrDuplicate.
+// starting node exits with ErrDuplicate.
 //
-// Gossip only tells where to ask. Any process with the gossip key can announce any node. So a duplicate counts only if it answers over the
-// mesh, where it needs a certificate for the name.
+// Gossip only provides the address to probe. Any process with the gossip key can announce any node. So a duplicate counts only if it
+// responds over the mesh, where it needs a certificate for the name.
 //
-// A node that has served never ends because of a duplicate: the newcomer does. But if it was away, and the cluster has taken the
-// newcomer meanwhile, all nodes refuse it. Then it ends with ErrReplaced.
+// A node that has served never exits because of a duplicate: the newcomer does. But if it was away, and the cluster has admitted the
+// newcomer meanwhile, all nodes reject it. Then it exits with ErrReplaced.
 const (
 	duplicateProbeInterval = time.Second
 	duplicateProbeTimeout  = 2 * time.Second
 	maxDuplicateProbes     = 8                     // number of duplicates that are probed at the same time
 	firstGossipWait        = 50 * time.Millisecond // this long after its first node, gossip has reported all nodes it knows
-	maxDialDelay           = 10 * time.Second      // invented duplicates can delay a start by at most this
+	maxDialDelay           = 10 * time.Second      // the longest that forged duplicates can delay startup
 	nameTakenGrace         = 4 * time.Second       // how long others may say that the name is taken; by then a dead node's link is down
 	nameTakenResetAfter    = 3 * time.Second
 )
@@ -35,7 +35,7 @@ func (l *eventLoop) mustDelayDialing(now time.Time) bool {
 		return false
 	case l.firstGossipAt.IsZero() || now.Sub(l.firstGossipAt) < firstGossipWait:
 		return true
-	case now.Sub(l.firstGossipAt) > maxDialDelay: // a real duplicate has been found by now, and otherwise the other nodes refuse this one
+	case now.Sub(l.firstGossipAt) > maxDialDelay: // a real duplicate has been found by now, and otherwise the other nodes reject this one
 		return false
 	}
 
@@ -78,8 +78,7 @@ func (l *eventLoop) probeNodesWithSameName(now time.Time) {
 	}
 }
 
-// handleDuplicateProbeResult handles the answer of a duplicate, or its silence. If both nodes are starting, the one that started first
-// stays.
+// handleDuplicateProbeResult handles the result of probing a duplicate. If both nodes are starting, the one that started first stays.
 func (l *eventLoop) handleDuplicateProbeResult(id shard.NodeID, isAlive bool) {
 	l.activeProbes--
 	m := l.members[id]
@@ -104,8 +103,8 @@ func (l *eventLoop) shouldYieldName(other *nodeMeta) bool {
 	return other.Node.Boot < mine.Node.Boot
 }
 
-// handleNameTakenRefusal handles a refusal by another node that already has a link to a node of this name. If the name stays taken while
-// this node starts or has no link, this node ends.
+// handleNameTakenRefusal handles a rejection by another node that already has a link to a node of this name. If the name stays taken while
+// this node starts or has no link, this node exits.
 func (l *eventLoop) handleNameTakenRefusal(by shard.NodeID, now time.Time) {
 	if l.nameTakenSince.IsZero() || now.Sub(l.nameTakenLastAt) > nameTakenResetAfter {
 		l.nameTakenSince = now

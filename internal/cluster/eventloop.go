@@ -110,7 +110,7 @@ func (l *eventLoop) handleInboxBatch(in inboxBatch) {
 		l.handleDuplicateProbeResult(id, alive)
 	}
 
-	// A tick looks at all members. One for each heartbeat would cost an idle node the square of the cluster's size.
+	// A tick visits all members. Ticking on every heartbeat would make an idle node's work quadratic in the cluster size.
 	if hasNews || !now.Before(l.nextTickAt()) {
 		l.tickedAt = now
 		l.stepWithSuspendCheck(consensus.Tick{})
@@ -171,8 +171,8 @@ func (l *eventLoop) handleConsensusEvent(ev consensus.Event, now time.Time) {
 	}
 }
 
-// publishInterval is the least time between two calls of publishStatus while only heartbeats arrive. In a cluster of 100 nodes about a
-// thousand arrive each second, and hardly any of them says something new.
+// publishInterval is the minimum time between two calls of publishStatus while only heartbeats arrive. In a cluster of 100 nodes about a
+// thousand arrive each second, and hardly any of them carries a change.
 const publishInterval = 50 * time.Millisecond
 
 // stepWithSuspendCheck gives an event to the machine. If the host was suspended, the machine learns that first.
@@ -213,7 +213,7 @@ func (l *eventLoop) stepMachineAndRunActions(ev consensus.Event) {
 	}
 }
 
-// saveRaftLogWithRetry writes the Raft log, and tries again until that works. Meanwhile the node serves by its last table.
+// saveRaftLogWithRetry persists the Raft log, and retries until it succeeds. Meanwhile the node serves with its last table.
 func (c *Cluster) saveRaftLogWithRetry(ctx context.Context, log []byte) {
 	for ctx.Err() == nil {
 		err := c.opt.Dir.Write(log)
@@ -236,7 +236,7 @@ func (l *eventLoop) installTable(t *shard.Table) {
 	l.emitEvent(EventTable, shard.NodeID{Name: l.status.Leader}, fmt.Sprintf("term %d with %d nodes", t.Term, len(t.Nodes)))
 }
 
-// logAndEmitNotice tells operators of a founding or a loss. Only the node that made the table does.
+// logAndEmitNotice notifies operators of a cluster bootstrap or of data loss. Only the node that created the table does so.
 func (l *eventLoop) logAndEmitNotice(n consensus.Notice) {
 	level := slog.LevelWarn
 	switch n.Kind {
@@ -320,7 +320,7 @@ func (l *eventLoop) handleLinkEvent(id shard.NodeID, event linkEvent, now time.T
 	if event.downReason != "" {
 		m.isLinked = false
 		m.changedAt = now
-		if event.lastReport.Report != nil { // the mesh has answered it, and so may have renewed a lease
+		if event.lastReport.Report != nil { // the mesh has acknowledged it, and so may have renewed a lease
 			l.stepWithSuspendCheck(event.lastReport)
 		}
 		ev := consensus.LinkDown{ID: id}
@@ -377,8 +377,8 @@ func (l *eventLoop) publishStatus(now time.Time) {
 	}
 }
 
-// refreshMembership computes everything that depends on the list of members. It sorts, so a heartbeat that says nothing new must not cause
-// it. It runs twice a second even then, because members change with time alone.
+// refreshMembership computes everything that depends on the list of members. It sorts, so a heartbeat without changes must not trigger it.
+// It runs twice a second even then, because members change with time alone.
 func (l *eventLoop) refreshMembership(now time.Time) {
 	l.refreshedAt = now
 	l.pruneDeadMembers(now)
@@ -442,7 +442,7 @@ func (l *eventLoop) reportStateChange(m *member, previous memberState) {
 	case m.state == stateSuspect && previous == stateCount:
 		return // it was reported by gossip but is not linked yet
 	case m.state == stateDead && (m.hasLeft || previous == stateCount):
-		return // its goodbye was already reported, or it was never seen alive
+		return // its departure was already reported, or it was never seen alive
 	case m.state == stateAlive:
 		kind = EventJoined
 	case m.state == stateSuspect:

@@ -24,9 +24,9 @@ var (
 
 const forgetTimeout = 8 * time.Second
 
-// Forget gives up a node that is missing or dead, on all nodes:
+// Forget forcibly removes a missing or dead node from the whole cluster:
 //
-//   - Partitions that only this node had go on from an older state, or begin empty.
+//   - Partitions that only this node had resume from an older state, or start empty.
 //   - The cluster is no longer degraded because of it.
 //   - The node is no longer listed.
 //
@@ -55,7 +55,7 @@ func (c *Cluster) Forget(ctx context.Context, name string) error {
 
 	now := state()
 	dead := now == stateDead.String()
-	if now != "" && !dead && !c.isListedAsMissing(name) { // a live node may wait until its old data directory is given up
+	if now != "" && !dead && !c.isListedAsMissing(name) { // a live node may wait until its old data directory is forgotten
 		return fmt.Errorf("forget %s: %w, as %s sees it %s; gamed decommission removes it without a loss", name, ErrLive, c.self.Name, now)
 	}
 	if !dead && !c.isListedAsMissing(name) {
@@ -73,11 +73,11 @@ func (c *Cluster) Forget(ctx context.Context, name string) error {
 	return nil
 }
 
-// Decommission makes a member give away its partitions and its vote for good. It leaves the table when it has neither, and is not running.
-// Unlike Forget, it loses nothing: a member that is down stays until other nodes hold all its partitions.
+// Decommission gracefully removes a member, which hands off its partitions and its vote permanently. It leaves the table when it has
+// neither, and is not running. Unlike Forget, it loses nothing: a member that is down stays until other nodes hold all its partitions.
 //
-// Any node can be asked. Decommission waits up to 8 s for the table that has the order, not for the partitions. ErrUnknown: the table does
-// not list this name. ErrLastMember: no other member would be left.
+// Any node can be asked. Decommission waits up to 8 s for the table that records the request, not for the partitions to move. ErrUnknown:
+// the table does not list this name. ErrLastMember: no other member would be left.
 func (c *Cluster) Decommission(ctx context.Context, name string) error {
 	t := c.agreed.Load()
 	stays := func(m shard.Member) bool { return m.Node.Name != name && !m.IsLeaving() }
@@ -107,15 +107,15 @@ func (c *Cluster) isListedAsMissing(name string) bool {
 	return slices.ContainsFunc(c.agreed.Load().Missing, func(m shard.Missing) bool { return m.ID.Name == name })
 }
 
-// forgetDeadMember removes a dead node that an operator has given up from the members.
+// forgetDeadMember removes a dead node from the member list after an operator has forgotten it.
 func (l *eventLoop) forgetDeadMember(name string) {
 	maps.DeleteFunc(l.members, func(id shard.NodeID, m *member) bool { return id.Name == name && m.state == stateDead })
 }
 
-// ErrMajority refuses a recovery.
+// ErrMajority means that a recovery was rejected because the cluster still has a majority.
 var ErrMajority = errors.New("the cluster has a majority of its voters, so there is nothing to recover")
 
-// Recovery says what a recovery at this node would do.
+// Recovery describes what a recovery at this node would do.
 type Recovery struct {
 	Staying, GivenUp []string // names of nodes
 	Orphans          int      // partitions that none of the staying nodes holds
@@ -151,7 +151,7 @@ func (c *Cluster) Recovery() (Recovery, error) {
 	return r, nil
 }
 
-// Recover makes the nodes in reach go on as a new cluster, and gives all others up. It does not wait for that.
+// Recover makes the reachable nodes continue as a new cluster, and forgets all others. It does not wait for completion.
 func (c *Cluster) Recover() error {
 	_, err := c.Recovery()
 	if err == nil {

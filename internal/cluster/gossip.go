@@ -117,7 +117,7 @@ func (g *gossip) start() error {
 	return nil
 }
 
-// stop ends gossip without telling the other nodes, and waits until the sockets are closed.
+// stop shuts gossip down without notifying the other nodes, and waits until the sockets are closed.
 func (g *gossip) stop() {
 	if g.list != nil {
 		_ = g.list.Shutdown() // closes the transport; its errors are logged
@@ -156,10 +156,10 @@ func (g *gossip) NotifyJoin(n *memberlist.Node) { g.enqueueNodeEvent(n, true) }
 // NotifyUpdate implements memberlist.EventDelegate.
 func (g *gossip) NotifyUpdate(n *memberlist.Node) { g.enqueueNodeEvent(n, true) }
 
-// NotifyLeave implements memberlist.EventDelegate. It is called after a crash as well as after a goodbye.
+// NotifyLeave implements memberlist.EventDelegate. It is called after a crash as well as after a graceful leave.
 func (g *gossip) NotifyLeave(n *memberlist.Node) { g.enqueueNodeEvent(n, false) }
 
-// Bounds of NotifyAlive. A table has at most consensus.MaxMembers nodes. The rest is for processes that have just ended.
+// Bounds of NotifyAlive. A table has at most consensus.MaxMembers nodes. The rest is for processes that have just exited.
 const (
 	maxGossipNodes = 4 * consensus.MaxMembers
 	// longer than memberlist remembers dead nodes, and far longer than it takes until live ones are reported again
@@ -169,8 +169,8 @@ const (
 var errTooManyNodes = errors.New("too many nodes are known")
 
 // NotifyAlive implements memberlist.AliveDelegate. An error keeps a node out of memberlist's list. Without the limit, any process with the
-// gossip key could fill the memory with invented nodes. A node that was let in before it became a stranger stays, so that its metadata says
-// so to all who hear of it.
+// gossip key could fill the memory with forged nodes. A node that was admitted before it joined another cluster stays listed, so that its
+// new metadata reaches everyone.
 func (g *gossip) NotifyAlive(n *memberlist.Node) error {
 	_, isKnown := g.lastAlive[n.Name]
 	if !isKnown && g.refuseIfStranger(n) != nil {

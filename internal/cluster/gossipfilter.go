@@ -52,7 +52,7 @@ var (
 	errUnexpectedMessage = errors.New("a message that no node of ours sends")
 )
 
-// decrypt decrypts a message with the key that fits.
+// decrypt decrypts a message with the matching key.
 func (i *gossipFilter) decrypt(msg, additionalData []byte) ([]byte, error) {
 	if len(msg) < 1+gossipNonce || msg[0] > 1 {
 		return nil, errNoKey
@@ -74,7 +74,7 @@ func (i *gossipFilter) decrypt(msg, additionalData []byte) ([]byte, error) {
 	return nil, errNoKey
 }
 
-// allowsPacket reports whether memberlist may see a packet. Packets from senders without the key may pass: memberlist refuses them at no
+// allowsPacket reports whether memberlist may see a packet. Packets from senders without the key may pass: memberlist rejects them at no
 // cost, and counts them.
 func (i *gossipFilter) allowsPacket(packet []byte) bool {
 	if len(packet) > 2 && packet[0] == gossipLabel && len(packet) >= 2+int(packet[1]) {
@@ -139,7 +139,7 @@ func (i *gossipFilter) readAndValidateStream(r io.Reader, hasLabel bool) ([]byte
 
 	if hasLabel {
 		b, err := read(2)
-		if err != nil || b[0] != gossipLabel { // memberlist refuses and counts streams with a wrong label or none
+		if err != nil || b[0] != gossipLabel { // memberlist rejects and counts streams with a wrong label or none
 			return head, err
 		}
 		if b, err = read(int(b[1])); err != nil || string(b) != i.label {
@@ -148,7 +148,7 @@ func (i *gossipFilter) readAndValidateStream(r io.Reader, hasLabel bool) ([]byte
 	}
 
 	b, err := read(5)
-	if err != nil || b[0] != gossipEncrypted { // memberlist refuses this, too
+	if err != nil || b[0] != gossipEncrypted { // memberlist rejects this, too
 		return head, err
 	}
 

@@ -19,7 +19,7 @@ func newKeyring(keys [][]byte) (*memberlist.Keyring, error) {
 	return memberlist.NewKeyring(keys, keys[0])
 }
 
-// SetGossipKeys replaces the keys while gossip continues. From the next packet on, the first key encrypts, and every key decrypts. A
+// SetGossipKeys rotates the keys without interrupting gossip. From the next packet on, the first key encrypts, and every key decrypts. A
 // cluster that was started without keys cannot get any, and a cluster with keys cannot lose its last one.
 func (c *Cluster) SetGossipKeys(keys [][]byte) error {
 	ring := c.gossip.conf.Keyring
@@ -35,7 +35,7 @@ func (c *Cluster) SetGossipKeys(keys [][]byte) error {
 	return replaceKeys(ring, keys)
 }
 
-// RecheckCertificates closes the links whose certificates would be refused on a new connection. Call it when the trusted CAs have changed.
+// RecheckCertificates closes the links whose certificates would be rejected on a new connection. Call it when the trusted CAs have changed.
 func (c *Cluster) RecheckCertificates() { c.mesh.RecheckCertificates() }
 
 // replaceKeys puts one or two keys into the ring, in their order. memberlist can remove a key without a race only if it is the last one in

@@ -10,8 +10,8 @@ import (
 	"gamed/internal/logging"
 )
 
-// logWriter passes memberlist's log lines to slog, with suitable levels. Of each kind of line it writes one in ten seconds, and the number
-// of those left out. A misconfigured neighbour or an outsider makes memberlist complain about every packet.
+// logWriter passes memberlist's log lines to slog, with suitable levels. It throttles each kind of line to one per ten seconds, and reports
+// how many were suppressed. A misconfigured neighbour or an outsider makes memberlist complain about every packet.
 type logWriter struct {
 	log      logging.Throttle
 	refusals *gossipRefusalCounters

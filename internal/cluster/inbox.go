@@ -27,7 +27,7 @@ type inboxBatch struct {
 	messages        int               // how many of them came from other nodes
 	strangers       map[shard.NodeID]nodeMeta
 	refusals        map[refusal]bool
-	duplicateProbes map[shard.NodeID]bool // nodes with this node's name; true: it answered
+	duplicateProbes map[shard.NodeID]bool // nodes with this node's name; true: it responded
 	overflow        int                   // number of reports that were dropped because there were too many nodes
 }
 
@@ -47,7 +47,7 @@ type linkEvent struct {
 	lastReport consensus.ReportReceived // the report that was waiting when it went down; zero: none
 }
 
-// refusal is a hello that was refused.
+// refusal describes a rejected handshake.
 type refusal struct {
 	peer   shard.NodeID
 	byPeer bool
@@ -97,14 +97,14 @@ func (i *inbox) putLinkEvent(id shard.NodeID, isUp bool, viaOrReason string) {
 			if in.reports[id].Report != nil {
 				l.lastReport = in.reports[id]
 			}
-			delete(in.reports, id) // the report came over the link that has ended
+			delete(in.reports, id) // the report came over the link that has closed
 		}
 		putBounded(in, &in.links, id, l)
 	})
 }
 
-// putReport keeps a node's latest report. If that is not an answer to a heartbeat but the one before was, it inherits the time when that
-// heartbeat was sent. That is safe, because the later report was also made after that heartbeat.
+// putReport stores a node's latest report. If that is not a heartbeat ack but the one before was, it inherits the time when that heartbeat
+// was sent. That is safe, because the later report was also made after that heartbeat.
 func (i *inbox) putReport(from shard.NodeID, r consensus.ReportReceived) {
 	i.updateAndWake(func(in *inboxBatch) {
 		r.HeartbeatSentAt = cmp.Or(r.HeartbeatSentAt, in.reports[from].HeartbeatSentAt)
@@ -112,7 +112,7 @@ func (i *inbox) putReport(from shard.NodeID, r consensus.ReportReceived) {
 	})
 }
 
-// maxMessages bounds the messages of other machines that wait. Raft repeats those that are dropped.
+// maxMessages limits the queue of consensus messages from peers. Raft retransmits those that are dropped.
 const maxMessages = 512
 
 func (i *inbox) putMessage(m consensus.MessageReceived) {

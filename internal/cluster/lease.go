@@ -7,11 +7,11 @@ import (
 	"gamed/internal/cluster/consensus"
 )
 
-// Lease is this node's right to act as an owner: to handle messages of entities, and to let their effects leave. It expires by itself when
-// the node was paused, or does not hear from most voters. Its methods may be called from any goroutine.
+// Lease is this node's right to act as an owner: to handle messages of entities, and to release their output. It expires by itself when the
+// node was paused, or does not hear from most voters. Its methods may be called from any goroutine.
 type Lease struct {
 	start time.Time
-	until atomic.Int64 // end of the lease, as nanoseconds since start
+	until atomic.Int64 // expiry time, as nanoseconds since start
 	skew  atomic.Int64 // wallClockSkewAt of the consensus machine's last step
 }
 
@@ -20,9 +20,8 @@ func (l *Lease) HeldAt(now time.Time) bool {
 	return int64(now.Sub(l.start)) < l.until.Load() && !l.wasSuspended(now)
 }
 
-// wasSuspended reports whether the wall clock has jumped ahead since the consensus machine's last step. The monotonic clock stands still
-// while a machine is suspended, so only the wall clock shows that. If an operator has set the clock, the node needlessly asks its peers
-// once.
+// wasSuspended reports whether the wall clock has jumped ahead since the consensus machine's last step. The monotonic clock stops while a
+// machine is suspended, so only the wall clock shows that. If an operator has set the clock, the node needlessly asks its peers once.
 func (l *Lease) wasSuspended(now time.Time) bool {
 	return l.wallClockSkewAt(now)-l.skew.Load() > int64(consensus.MaxGap)
 }

@@ -17,10 +17,10 @@ type Member struct {
 	State   string // alive, suspect, draining or dead
 	Role    string // leader, voter or learner; "": the table does not list it
 	Zone    string
-	Addr    string // address for players; "" unless the node has told it over a link
+	Addr    string // address for players; "" unless the node has advertised it over a link
 	Gossip  string
 	Version string
-	Via     string        // name of the third node, while the link to it takes a detour
+	Via     string        // name of the relaying node, if the link takes a detour
 	RTT     time.Duration // round trip over the mesh; 0: unknown
 }
 
@@ -30,7 +30,7 @@ type memberState uint8
 const (
 	stateAlive    memberState = iota // its link works
 	stateSuspect                     // gossip says that it is alive, but its link does not work
-	stateDraining                    // its link works, and it gives away its partitions
+	stateDraining                    // its link works, and it is handing off its partitions
 	stateDead
 	stateCount
 )
@@ -52,7 +52,7 @@ type member struct {
 	isDraining      bool
 	incompatibility string    // why it can never be a member; "" if it can
 	isVerified      bool      // it had a link to this node, so its certificate vouches for it. From then on gossip can no longer replace meta
-	failedProbe     bool      // for a node with this node's name: it does not answer, see probeNodesWithSameName
+	failedProbe     bool      // for a node with this node's name: it does not respond, see probeNodesWithSameName
 	isProbing       bool      // it is being probed right now
 	probedAt        time.Time // when it was last probed
 	changedAt       time.Time // when its link, or gossip's report about it, last changed
@@ -84,7 +84,7 @@ func (l *eventLoop) computeMemberState(m *member) memberState {
 	return stateDead
 }
 
-// splitDrainWait is how long a node that drains alone waits for nodes that have fallen silent.
+// splitDrainWait is how long a node that drains alone waits for nodes that have stopped responding.
 const splitDrainWait = 20 * time.Second
 
 // isWorthDialing reports whether a node is worth dialling: gossip lists it, or did so a short time ago.
@@ -137,7 +137,7 @@ func (l *eventLoop) selectMeshPeers(now time.Time) []mesh.Peer {
 }
 
 // updateAllowedPeers tells the mesh which nodes may connect to this one: those that are alive according to gossip, or were a moment ago. So
-// a certificate without the gossip key opens nothing. Without certificates the mesh does not check this, because there a name proves
+// a certificate without the gossip key grants no access. Without certificates the mesh does not check this, because there a name proves
 // nothing.
 func (l *eventLoop) updateAllowedPeers(now time.Time) {
 	if now.Sub(l.allowedUpdatedAt) < time.Second {
@@ -154,8 +154,8 @@ func (l *eventLoop) updateAllowedPeers(now time.Time) {
 	l.cluster.allowedPeers.Store(&set)
 }
 
-// pickProcessToDial chooses one process of a name. The mesh never returns to a process that it has given up. So the choice stays the same
-// while the chosen process may still come up. A process that had a link goes before one that only gossip knows: otherwise an invented
+// pickProcessToDial chooses one process of a name. The mesh never returns to a process that it has abandoned. So the choice stays the same
+// while the chosen process may still come up. A process that had a link takes priority over one that only gossip knows: otherwise a forged
 // duplicate would keep a broken link down. A node that was really restarted dials this one by itself.
 func (l *eventLoop) pickProcessToDial(name string, processes []*member, now time.Time) *member {
 	slices.SortFunc(processes, func(a, b *member) int {

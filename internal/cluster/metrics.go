@@ -7,7 +7,7 @@ import (
 	"gamed/internal/shard"
 )
 
-// metrics of the cluster as this node sees it. The mesh has its own metrics for the links.
+// metrics describes the cluster as this node sees it. The mesh has its own metrics for the links.
 type metrics struct {
 	members        [stateCount]prometheus.Gauge
 	term           prometheus.Gauge

@@ -14,7 +14,7 @@ import (
 type network interface {
 	// listen opens the port of the mesh.
 	listen(addr string) (net.Listener, error)
-	// dial opens a TCP connection for the mesh or for gossip. It gives up when ctx ends.
+	// dial opens a TCP connection for the mesh or for gossip. It aborts when ctx is done.
 	dial(ctx context.Context, addr string) (net.Conn, error)
 	// listenGossip binds the port for gossip, TCP and UDP. Port 0 picks a free one.
 	listenGossip(ip string, port int, logger *log.Logger) (gossipPort, error)
@@ -40,7 +40,8 @@ func (systemNetwork) listenGossip(ip string, port int, logger *log.Logger) (goss
 	return memberlist.NewNetTransport(&memberlist.NetTransportConfig{BindAddrs: []string{ip}, BindPort: port, Logger: logger})
 }
 
-// pluggedNetwork is the real network for a node whose plug can be pulled. Gossip needs no plug: to it a closed port is as good as silence.
+// pluggedNetwork is the real network for a node whose traffic can be blackholed. Gossip needs no plug, because it treats a closed port like
+// a timeout.
 type pluggedNetwork struct {
 	systemNetwork
 	plug *blackhole.Plug

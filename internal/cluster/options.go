@@ -29,18 +29,18 @@ const (
 	WireMax = 4
 )
 
-// The policies for a split network.
+// Policies for network partitions.
 const (
-	Available = "available" // a node without a majority plays on in memory
-	Quorum    = "quorum"    // it serves nothing
+	Available = "available" // a node without a majority keeps serving from memory
+	Quorum    = "quorum"    // a node without a majority stops serving
 )
 
 // Options configures a Cluster. Name, Cluster, MeshAddr, GossipAddr and Receive are required.
 type Options struct {
-	Name    string // of this node: 1 to 64 of A-Z a-z 0-9 _ . -
-	Cluster string // name of the cluster; nodes of other clusters are refused
+	Name    string // node name: 1 to 64 of A-Z a-z 0-9 _ . -
+	Cluster string // name of the cluster; nodes of other clusters are rejected
 	Boot    uint64 // id of this process of the node; 0: a random one
-	Version string // of this build, for people
+	Version string // human-readable build version
 
 	MeshAddr      string // host:port to listen on (TCP); port 0 picks one
 	GossipAddr    string // host:port to listen on (TCP and UDP); port 0 picks one
@@ -51,13 +51,13 @@ type Options struct {
 	PublicMeshPort, PublicGossipPort int // the ports at AdvertiseHost that lead to MeshAddr and GossipAddr; 0: the port listened on
 
 	Join   []string // gossip addresses of other nodes: host:port, or dns+name:port for all addresses of a name
-	Expect int      // a cluster is founded when this many blank nodes have met; 0: no number is expected
+	Expect int      // number of blank nodes needed to bootstrap a cluster; 0: no fixed number
 	Policy string   // Quorum (default) or Available
 	Zone   string
 	Copies int // number of copies of each partition beside its owner; 0: one, or two for three members with files
 
-	Store        store.Kind     // all nodes must have the same
-	Database     store.Database // the store, if it is one. The cluster keeps its claim
+	Store        store.Kind     // must be the same on all nodes
+	Database     store.Database // set if the store is a database; the cluster maintains a claim on it
 	Dir          Dir            // nil: the node has no data directory
 	Imported     uint64         // see consensus.Config
 	ImportedTerm uint64
@@ -69,12 +69,12 @@ type Options struct {
 	Log        *slog.Logger          // nil: no log
 	Registerer prometheus.Registerer // nil: the metrics are not registered
 
-	// gets all envelopes, in order for each peer and lane; e is valid only during the call
+	// Receive gets all envelopes, in order for each peer and lane; e is valid only during the call.
 	Receive func(from shard.NodeID, e *envelope.Envelope)
 	OnTable func(*shard.Table) // gets every new table, in order, on one goroutine; may be nil
 	OnEvent func(Event)        // is called on the same goroutine as OnTable; may be nil
 
-	Plug *blackhole.Plug // lets the demo silence the node's links; may be nil
+	Plug *blackhole.Plug // lets the demo blackhole the node's links; may be nil
 
 	network network // nil: the real network of this machine
 }
@@ -107,13 +107,13 @@ const (
 	EventTable    = "table_installed"
 )
 
-// Errors of Run after which this node must not continue.
+// Fatal errors returned by Run.
 var (
 	ErrDuplicate = errors.New("another live node of this name is in the cluster: give each node its own --node name")
 	ErrReplaced  = errors.New("the cluster has a newer life of this node: this one was away too long")
 )
 
-// ConfigHash returns a hash of the settings that all nodes of a cluster must share. Nodes with different hashes refuse each other.
+// ConfigHash returns a hash of the settings that all nodes of a cluster must share. Nodes with different hashes reject each other.
 func ConfigHash(cluster, policy string, kind store.Kind) uint64 {
 	return xxhash.Sum64String(fmt.Sprintf("partitions=%d hasher=%s cluster=%q policy=%s store=%s", shard.Partitions, placement.Hasher, cluster,
 		policy, kind))
@@ -121,11 +121,11 @@ func ConfigHash(cluster, policy string, kind store.Kind) uint64 {
 
 // Limits of the options.
 const (
-	maxLabelBytes = 64 // of Cluster, Zone and Version
+	maxLabelBytes = 64 // applies to Cluster, Zone and Version
 	maxGossipKeys = 2  // memberlist can remove a key without a race only if it is the last one in its ring
 )
 
-// validate returns an error that names the first wrong field. Call it after defaults.
+// validate returns an error that names the first invalid field. Call it after defaults.
 func (o *Options) validate() error {
 	switch {
 	case !protocol.ValidPlayer(o.Name):

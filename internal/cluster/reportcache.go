@@ -7,8 +7,8 @@ import (
 	"gamed/internal/envelope"
 )
 
-// reportCache has the last report of each peer. A report comes with every heartbeat, lists all links, and seldom changes. Decoding each
-// one would cost an idle node the square of the cluster's size. The zero value is empty. It may be used from many goroutines.
+// reportCache caches the last report of each peer. A report comes with every heartbeat, lists all links, and seldom changes. Decoding each
+// one would make an idle node's work quadratic in the cluster size. The zero value is empty. It is safe for concurrent use.
 type reportCache struct {
 	mu     sync.Mutex // guards byName
 	byName map[string]cachedReport

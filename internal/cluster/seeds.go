@@ -17,11 +17,11 @@ import (
 	"gamed/internal/wait"
 )
 
-// seedJoiner is the loop that always looks for other nodes. memberlist never contacts a node again that it considers dead. Without this
-// loop, a split that lasts longer than half a minute would never heal.
+// seedJoiner is the loop that keeps looking for other nodes. memberlist never contacts a node again that it considers dead. Without this
+// loop, a network partition that lasts longer than half a minute would never heal.
 type seedJoiner struct {
 	join    []string                // as configured
-	contact func(addr string) error // exchanges everything that both sides know about nodes
+	contact func(addr string) error // exchanges the full membership state with addr
 	lookup  func(context.Context, string) ([]string, error)
 	self    []string // this node's own gossip addresses
 	links   func() []mesh.PeerState
@@ -50,13 +50,13 @@ const (
 	dnsPrefix           = "dns+"
 	fastRetryPeriod     = 5 * time.Second // time after the start in which a node that is alone retries faster
 	fastRetryInterval   = 250 * time.Millisecond
-	rejoinInterval      = time.Second // least time between two passes; the real time is up to twice as long, at random
+	rejoinInterval      = time.Second // minimum time between passes; jitter makes it up to twice as long
 	lookupTimeout       = 2 * time.Second
-	maxParallelContacts = 8 // number of contacts at the same time
+	maxParallelContacts = 8 // maximum number of concurrent contacts
 	maxTargets          = 128
 )
 
-// run repeats the search until ctx ends. It returns when the contacts in progress have finished.
+// run repeats the search until ctx is done. It returns when the contacts in progress have finished.
 func (s *seedJoiner) run(ctx context.Context) {
 	begun := time.Now()
 	s.loggedAt = begun.Add(firstJoinLogDelay - joinLogInterval)
@@ -113,7 +113,7 @@ func (s *seedJoiner) contactUnlinkedNodes(ctx context.Context) {
 }
 
 // recordAndLogContactFailure logs a contact that failed. If the other side accepted the connection and closed it again, a warning is logged
-// once for its address, because nodes of other clusters answer in this way.
+// once for its address, because nodes of other clusters behave in this way.
 func (s *seedJoiner) recordAndLogContactFailure(addr string, err error) {
 	s.recordUnreachable(addr, err)
 	s.mu.Lock()
@@ -125,14 +125,14 @@ func (s *seedJoiner) recordAndLogContactFailure(addr string, err error) {
 	}
 }
 
-// resolveJoinAddrs returns the configured addresses as ip:port. Names that cannot be resolved now are tried again in the next pass.
+// resolveJoinAddrs returns the configured addresses as ip:port. Names that cannot be resolved now are retried in the next pass.
 func (s *seedJoiner) resolveJoinAddrs(ctx context.Context) []string {
 	var out []string
 	for _, j := range s.join {
 		name, all := strings.CutPrefix(j, dnsPrefix)
 		host, port, err := net.SplitHostPort(name)
 		if err != nil {
-			continue // impossible, because package config has refused such an address
+			continue // impossible, because package config has rejected such an address
 		}
 		if net.ParseIP(host) != nil {
 			out = append(out, net.JoinHostPort(host, port))

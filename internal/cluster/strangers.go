@@ -13,10 +13,10 @@ import (
 // Two clusters that were made from one file have the same name, node names and keys. They meet when a node of one gets an address that the
 // other one remembers. If gossip took them for one, they would mistake each other's nodes for their own from then on.
 //
-// So gossip goes by the cluster's id (rule 7). A node of another cluster, a stranger, does not get into memberlist's list, and is never
-// dialled. The machine only hears that it was seen, and decides whether this node is the one that is in the wrong place.
+// So gossip checks the cluster's id (rule 7). A node of another cluster, a stranger, does not get into memberlist's list, and is never
+// dialled. The machine only learns that it was seen, and decides whether this node is the one that is in the wrong place.
 
-// clusterMeta is what a node publishes in gossip about its cluster. It is zero while the node is blank, or would give way to any cluster.
+// clusterMeta is what a node publishes in gossip about its cluster. It is zero while the node is blank, or would yield to any cluster.
 type clusterMeta struct {
 	ID          shard.ClusterID `msgpack:"i"`
 	Parent      shard.ClusterID `msgpack:"p"`
@@ -33,7 +33,7 @@ func clusterMetaOf(r *consensus.Report, kind store.Kind) clusterMeta {
 	return clusterMeta{ID: r.Cluster, Parent: r.Parent, Stage: r.Stage, Members: r.Members, HasMajority: r.HasMajority}
 }
 
-// isStrangerTo reports whether two nodes are in clusters of their own. A recovered cluster is no stranger to the one that it came from.
+// isStrangerTo reports whether two nodes are in unrelated clusters. A recovered cluster is no stranger to the one that it came from.
 func (c clusterMeta) isStrangerTo(other clusterMeta) bool {
 	areFormed := c.ID != 0 && other.ID != 0
 	areRelated := c.ID == other.ID || c.ID == other.Parent || c.Parent == other.ID
@@ -53,7 +53,7 @@ func (g *gossip) refuseIfStranger(n *memberlist.Node) error {
 	return errStranger
 }
 
-// NotifyMerge implements memberlist.MergeDelegate. It refuses a contact whose other side knows strangers, and nobody of this cluster. The
+// NotifyMerge implements memberlist.MergeDelegate. It rejects a peer that knows nodes of another cluster, and none of this cluster. The
 // error reaches the seedJoiner, if that has made the contact.
 func (g *gossip) NotifyMerge(nodes []*memberlist.Node) (refusal error) {
 	own := g.cluster.Load().ID
@@ -71,7 +71,7 @@ func (g *gossip) NotifyMerge(nodes []*memberlist.Node) (refusal error) {
 	return refusal
 }
 
-// handleStranger tells the machine and the operators about a node that gossip has refused.
+// handleStranger tells the machine and the operators about a node that gossip has rejected.
 func (l *eventLoop) handleStranger(m nodeMeta) {
 	c := m.Cluster
 	report := &consensus.Report{Cluster: c.ID, Parent: c.Parent, Stage: c.Stage, Members: c.Members, HasMajority: c.HasMajority,

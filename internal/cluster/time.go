@@ -9,9 +9,9 @@ import (
 	"gamed/internal/shard"
 )
 
-// clockSync makes this node's clock follow the clock of the table's first node, the longest-standing member. If that node goes, the next
-// one in the list takes over. It has followed the first one until then, so the time continues without a jump. Heartbeats and their
-// answers start with the sender's time.
+// clockSync makes this node's clock follow the clock of the table's first node, the longest-standing member. If that node leaves, the next
+// one in the list takes over. It has followed the first one until then, so the time continues without a jump. Heartbeats and their acks
+// start with the sender's time.
 type clockSync struct {
 	clock *clock.Clock
 
@@ -21,7 +21,7 @@ type clockSync struct {
 	readings  map[shard.NodeID]clockReading // the last reading of each peer, in case the next table puts it first
 }
 
-// clockReading is the time of a peer's clock, taken when the peer answered a heartbeat.
+// clockReading is the time of a peer's clock, taken when the peer acknowledged a heartbeat.
 type clockReading struct {
 	peerTime           time.Time
 	sentAt, receivedAt time.Time
@@ -29,7 +29,7 @@ type clockReading struct {
 
 const timeSize = 8
 
-// prependTime returns the present time, followed by state.
+// prependTime returns the current time, followed by state.
 func (s *clockSync) prependTime(state []byte) []byte {
 	b := make([]byte, timeSize, timeSize+len(state))
 	binary.BigEndian.PutUint64(b, uint64(s.clock.Of(time.Now()).UnixNano())) //nolint:gosec // until 2262
@@ -44,8 +44,8 @@ func splitTime(b []byte) (at time.Time, state []byte) {
 	return time.Unix(0, int64(binary.BigEndian.Uint64(b))), b[timeSize:] //nolint:gosec // any value is possible
 }
 
-// recordPeerTime handles the time of a peer, which came with its answer to a heartbeat. The heartbeat was sent at sentAt, and the answer
-// arrived at receivedAt.
+// recordPeerTime handles the time of a peer, which came with a heartbeat ack. The heartbeat was sent at sentAt, and the ack arrived at
+// receivedAt.
 func (s *clockSync) recordPeerTime(from shard.NodeID, peerTime, sentAt, receivedAt time.Time) {
 	if peerTime.IsZero() {
 		return

@@ -23,7 +23,7 @@ import (
 //
 //   - The streams that other nodes open are limited in number and size. memberlist itself reads up to 20 MB of each before it knows whether
 //     the sender has the key.
-//   - The traffic with some nodes can be cut off, to simulate a split.
+//   - The traffic with some nodes can be cut off, to simulate a network partition.
 //   - Shutdown closes the open streams, so that nothing waits for their timeouts.
 type transport struct {
 	gossipPort
@@ -32,10 +32,10 @@ type transport struct {
 	streams     chan net.Conn
 	streamSlots *limit.Slots // limits the streams that other nodes opened
 	filter      gossipFilter
-	ctx         context.Context // ends with Shutdown
+	ctx         context.Context // canceled by Shutdown
 	stop        context.CancelFunc
-	once        sync.Once     // of Shutdown
-	ended       chan struct{} // closed when the wrapped transport has ended
+	once        sync.Once     // makes Shutdown idempotent
+	ended       chan struct{} // closed when the wrapped transport has shut down
 	done        sync.WaitGroup
 
 	intercept     atomic.Pointer[func(packet []byte) bool] // see Cluster.InterceptPackets
@@ -79,7 +79,7 @@ func newTransport(n network, ip string, port int, filter gossipFilter, logger *l
 }
 
 // filterPacketsLoop passes packets on to memberlist, except those of nodes that are cut off. During Shutdown it discards what the wrapped
-// transport still delivers, because that could not end otherwise.
+// transport still delivers, because it could not shut down otherwise.
 func (t *transport) filterPacketsLoop() {
 	in := t.gossipPort.PacketCh()
 	for t.ctx.Err() == nil {
@@ -199,7 +199,7 @@ func (t *transport) applyAddrOverride(a memberlist.Address) memberlist.Address {
 	return a
 }
 
-// WriteToAddress implements memberlist.NodeAwareTransport. Packets to nodes that are cut off are lost, as in a real split.
+// WriteToAddress implements memberlist.NodeAwareTransport. Packets to nodes that are cut off are lost, as in a real network partition.
 func (t *transport) WriteToAddress(b []byte, a memberlist.Address) (time.Time, error) {
 	a = t.applyAddrOverride(a)
 	if t.isBlocked(a) {
@@ -242,7 +242,7 @@ func (t *transport) wrapStream(c net.Conn, slot *limit.Slot) net.Conn {
 	return &stream{Conn: c, transport: t, slot: slot, in: io.LimitReader(c, maxStreamBytes+maxStreamHead), untrack: untrack}
 }
 
-// Shutdown implements memberlist.Transport. It may be called more than once.
+// Shutdown implements memberlist.Transport. It is idempotent.
 func (t *transport) Shutdown() error {
 	var err error
 	t.once.Do(func() {

@@ -30,7 +30,7 @@ func (l *eventLoop) buildMemberList() []Member {
 		Gossip: cmp.Or(l.meta.Gossip, l.cluster.addrs.gossip.String())}
 	latest := make(map[string]*member, len(l.members)) // a restarted node is listed once, without its former processes
 	for _, m := range l.members {
-		isUnverified := m.state == stateDead && !m.isVerified && !m.hasLeft // it never had a link, so gossip may have invented it
+		isUnverified := m.state == stateDead && !m.isVerified && !m.hasLeft // it never had a link, so it may be forged
 		isPeer := m.incompatibility == "" && m.id.Name != l.self.Name && !slices.Contains(l.status.Foreign, m.id)
 		if !isPeer || m.state == stateCount || isUnverified {
 			continue
@@ -44,7 +44,7 @@ func (l *eventLoop) buildMemberList() []Member {
 
 	out := append(make([]Member, 0, len(latest)+1), own)
 	for _, m := range latest {
-		if m.state != stateDead || !m.hasLeft { // a node that said goodbye is not a failure
+		if m.state != stateDead || !m.hasLeft { // a node that left gracefully is not a failure
 			out = append(out, Member{Node: m.id, State: m.state.String(), Addr: m.playersAddr, Gossip: m.addr, Version: m.meta.Version})
 		}
 	}
@@ -99,7 +99,7 @@ func (c *Cluster) Self() shard.NodeID { return c.self }
 // Table returns the current table, or the empty one before the first. Do not change it.
 func (c *Cluster) Table() *shard.Table { return c.table.Load() }
 
-// Status returns how this node stands in its cluster.
+// Status returns this node's status in its cluster.
 func (c *Cluster) Status() consensus.Status { return c.view.Load().status }
 
 // Members returns all known nodes by name: this one, those that are alive, and those that died within the last day.
@@ -137,7 +137,7 @@ func (c *Cluster) PlayersAddrs() []string {
 			}
 		}
 
-		if len(v.addrs) == 0 { // an address that may not answer is better for the client than none
+		if len(v.addrs) == 0 { // an address that may not respond is better for the client than none
 			v.addrs = others
 		}
 	})
@@ -175,7 +175,7 @@ func (c *Cluster) Send(to shard.NodeID, e *envelope.Envelope) error {
 // envelope may be lost.
 func (c *Cluster) Link(to shard.NodeID) uint64 { return c.mesh.Link(to) }
 
-// Backlog returns how many bytes for a node wait in this process. It returns false when there is no link.
+// Backlog returns how many bytes for a node are queued in this process. It returns false when there is no link.
 func (c *Cluster) Backlog(to shard.NodeID) (bytes int, up bool) { return c.mesh.Backlog(to) }
 
 // InterceptPackets shows each UDP packet of the gossip port to take. Gossip does not get those for which it returns true. Anybody may have
@@ -192,13 +192,13 @@ func (c *Cluster) GossipAddr() net.Addr {
 	return &net.TCPAddr{IP: net.ParseIP(c.gossip.conf.BindAddr), Port: c.gossip.conf.BindPort}
 }
 
-// SetDraining says whether this node should give away all its partitions. The other nodes learn it within a heartbeat, and the next tables
+// SetDraining sets whether this node should hand off all its partitions. The other nodes learn it within a heartbeat, and the next tables
 // move its partitions to them.
 func (c *Cluster) SetDraining(on bool) {
 	c.Submit(consensus.Drain{On: on})
 }
 
-// BeginStop is SetDraining for a node whose process is about to end. With a data directory it is expected back (rule 9).
+// BeginStop is SetDraining for a node whose process is about to exit. With a data directory it is expected back (rule 9).
 func (c *Cluster) BeginStop() { c.Submit(consensus.Drain{On: true, IsStop: true}) }
 
 // Submit gives an event to the consensus machine. It does not block.
@@ -206,9 +206,9 @@ func (c *Cluster) Submit(ev consensus.Event) {
 	c.inbox.updateAndWake(func(in *inboxBatch) { in.events = append(in.events, ev) })
 }
 
-// Leave moves this node's partitions to other nodes, which may take up to 3 s, and says goodbye. Then the other nodes need not find out
-// that this one is gone. Afterwards this node takes no further part, and the caller should end Run. Leave returns an error if the
-// goodbye may not have been sent.
+// Leave moves this node's partitions to other nodes, which may take up to 3 s, and announces its departure, so that peers need not wait for
+// failure detection. Afterwards this node takes no further part, and the caller should cancel Run. Leave returns an error if the
+// announcement may not have been sent.
 func (c *Cluster) Leave(ctx context.Context) error {
 	c.mu.Lock()
 	running := c.isRunning && !c.isKilled
@@ -237,8 +237,8 @@ func (c *Cluster) Leave(ctx context.Context) error {
 
 	select {
 	case <-c.left:
-		// Gossip is done at once if it knows no live node, as just after a split. The goodbye may then still be in the mesh's queue, and
-		// the others would report a crash. A node that has read the goodbye closes the link.
+		// Gossip is done at once if it knows no live node, as just after a network partition. The goodbye may then still be in the mesh's
+		// queue, and the others would report a crash. A node that has read the goodbye closes the link.
 		for !c.Status().HasLeft && goodbyeCtx.Err() == nil {
 			wait.Sleep(goodbyeCtx, pollInterval)
 		}
@@ -262,8 +262,8 @@ func (c *Cluster) IsDrainComplete() bool {
 // HasOtherMembers reports whether there are other nodes that will stay. A node whose link has just broken still counts for a moment.
 func (c *Cluster) HasOtherMembers() bool { return c.hasOthers.Load() }
 
-// Cut simulates a network split. With on it drops the link and the gossip to all nodes of a name, until it is called with on = false. Call
-// it on both sides: otherwise gossip that the other side sends by TCP still gets through.
+// Cut simulates a network partition. With on it drops the link and the gossip to all nodes of a name, until it is called with on = false.
+// Call it on both sides: otherwise gossip that the other side sends by TCP still gets through.
 func (c *Cluster) Cut(name string, on bool) {
 	c.mu.Lock()
 	if on {
@@ -287,7 +287,7 @@ func (c *Cluster) updateGossipBlocklist(members []Member) {
 	c.gossip.transport.cut.Store(set)
 }
 
-// Kill ends this node as a crash would: it closes all sockets and tells no other node. Run returns nil soon after.
+// Kill simulates a crash: it closes all sockets and notifies no other node. Run returns nil soon after.
 func (c *Cluster) Kill() {
 	c.mu.Lock()
 	running := c.isRunning

@@ -1,5 +1,5 @@
-// Package clock gives all nodes of a cluster the same time, although the clocks of their machines differ. Entities read this time, and they
-// write it into their states.
+// Package clock synchronizes time across the nodes of a cluster, despite clock skew between their machines. Entities read this time, and
+// they write it into their states.
 //
 // The clocks of machines differ by seconds or by hours, and people set them while the machine runs. Suppose that a question is open until
 // "12:00:10". A machine whose clock is ten seconds ahead would close it at once. So the nodes agree on a time. Each node counts from its
@@ -7,7 +7,7 @@
 // cluster).
 //
 //	c := clock.New()
-//	c.Follow(reference, rtt, now, true) // a node that has just joined takes over the cluster's time
+//	c.Follow(reference, rtt, now, true) // a node that has just joined adopts the cluster's time
 //	at := c.Of(time.Now())           // this moment in cluster time; the nodes agree to a few milliseconds
 package clock
 
@@ -29,7 +29,7 @@ type Clock struct {
 }
 
 // New returns a clock that shows the machine's time until Follow is called. The environment variable GAMED_FAULT=clock:DURATION sets it
-// ahead by DURATION. Tests use that to imitate a machine whose clock is wrong.
+// ahead by DURATION. Tests use that to simulate clock skew.
 func New() *Clock {
 	c := &Clock{startedAt: time.Now()}
 	c.lastFollowedAt = c.startedAt

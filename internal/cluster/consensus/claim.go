@@ -15,14 +15,14 @@ const (
 	claimReadInterval     = time.Second
 	claimFastReadInterval = 100 * time.Millisecond // while a node waits for the claim to become its cluster's
 	claimRenewInterval    = 5 * time.Second
-	claimMismatchGrace    = 3 * time.Second // a read may be older than a founding, and a database that went back is repaired within this time
+	claimMismatchGrace    = 3 * time.Second // a read may be older than a bootstrap, and a rolled-back database is repaired within this time
 )
 
 // claimState is what a node knows about its database's claim.
 type claimState struct {
 	last           store.Claim
 	isKnown        bool  // last is the result of the last query
-	err            error // of the last query
+	err            error // error of the last query
 	unchangedSince time.Duration
 
 	isQuerying          bool
@@ -33,7 +33,7 @@ type claimState struct {
 	previousCluster     uint64          // the cluster that had it before
 
 	isRenewalDue        bool          // a node has linked, and must see a renewal
-	hasSeenRenewal      bool          // so this node's database is the one of its cluster
+	hasSeenRenewal      bool          // proves that this node uses its cluster's database
 	missingRenewalSince time.Duration // see isMissingClaimRenewals; 0: none is missing
 
 	highestCounter uint64        // the highest counter that this node has seen in its own cluster's claim; 0: it has never seen that claim
@@ -108,7 +108,7 @@ func (m *Machine) isMissingClaimRenewals() bool {
 	return c.isKnown && !c.hasSeenRenewal && slices.ContainsFunc(m.linkedPeers(), isAhead)
 }
 
-// stopIfClaimRenewalsMissing ends a node whose database does not show the renewals of its cluster.
+// stopIfClaimRenewalsMissing stops a node whose database does not show the renewals of its cluster.
 func (m *Machine) stopIfClaimRenewalsMissing() {
 	switch c := &m.claim; {
 	case m.isLeaving || !m.isMissingClaimRenewals():
@@ -121,7 +121,7 @@ func (m *Machine) stopIfClaimRenewalsMissing() {
 	}
 }
 
-// isDatabaseRolledBack reports whether the database has an older claim than this node has seen, as after a failover to a standby that lags.
+// isDatabaseRolledBack reports whether the database has an older claim than this node has seen, as after a failover to a lagging standby.
 //
 // A database that was restored from a backup has a low counter too, but the claim of a cluster that came after this one.
 func (m *Machine) isDatabaseRolledBack() bool {
@@ -130,7 +130,7 @@ func (m *Machine) isDatabaseRolledBack() bool {
 	return c.last.Counter < c.highestCounter && slices.Contains(earlier, c.last.Cluster)
 }
 
-// areAllMembersLeaving reports whether all members stop.
+// areAllMembersLeaving reports whether all members are stopping.
 func (m *Machine) areAllMembersLeaving() bool {
 	return m.isDraining && !slices.ContainsFunc(m.table.Members, func(member shard.Member) bool {
 		p := m.peers[member.Node]
@@ -189,8 +189,8 @@ func (m *Machine) tryTakeDatabaseClaim() {
 	m.requestClaimCompareAndSwap(c.newCluster, m.table.Cluster, false)
 }
 
-// databaseAllowsJoining reports whether a blank node may join a cluster. While the database is down it may: its writes are refused later if
-// it was the wrong one. A node that the database refuses would take partitions that it cannot serve.
+// databaseAllowsJoining reports whether a blank node may join a cluster. While the database is down it may: its writes are rejected later
+// if it was the wrong one. A node that the database rejects would take partitions that it cannot serve.
 func (m *Machine) databaseAllowsJoining(cluster shard.ClusterID) bool {
 	c := &m.claim
 	if m.cfg.Store != store.InDatabase || c.err != nil {
@@ -199,7 +199,7 @@ func (m *Machine) databaseAllowsJoining(cluster shard.ClusterID) bool {
 	return c.isKnown && m.verifyClaimHolderOrStop(cluster) && !m.isMissingClaimRenewals()
 }
 
-// verifyClaimHolderOrStop reports whether the claim is that of a cluster. If it stays another one's, this node ends.
+// verifyClaimHolderOrStop reports whether the given cluster holds the claim. If another cluster keeps holding it, this node exits.
 func (m *Machine) verifyClaimHolderOrStop(cluster shard.ClusterID) (isHolder bool) {
 	c := &m.claim
 	switch {

@@ -9,28 +9,28 @@ import (
 	"gamed/internal/store"
 )
 
-// Report is what a node says about itself. It travels with the hello of a link, with each heartbeat, and with each answer to one.
+// Report is the status that a node publishes. It is sent with a link's handshake, and with each heartbeat and heartbeat ack.
 type Report struct {
 	Member        shard.MemberID  `msgpack:"member"`
 	Cluster       shard.ClusterID `msgpack:"cluster"` // 0: the node is blank
 	Parent        shard.ClusterID `msgpack:"parent"`
 	WantedCluster shard.ClusterID `msgpack:"wants"` // the cluster that a blank node asks to join
-	Table         uint64          `msgpack:"table"` // the number of its table, which is on its disk
+	Table         uint64          `msgpack:"table"` // the number of its last persisted table
 	Applied       uint64          `msgpack:"applied"`
 	Stage         shard.Stage     `msgpack:"stage"`
-	Members       int             `msgpack:"members"`  // how many its table lists
+	Members       int             `msgpack:"members"`  // number of members in its table
 	Imported      uint64          `msgpack:"imported"` // see shard.Table.Imported; of a blank node: that of its data directory
 	HasMajority   bool            `msgpack:"majority"` // it is linked with most voters of its cluster
 	Zone          string          `msgpack:"zone"`
 	Draining      bool            `msgpack:"draining"`
 	Absence       shard.Absence   `msgpack:"absence"`
 	Started       int64           `msgpack:"started"` // see Config.Started
-	ClaimCounter  uint64          `msgpack:"counter"` // of the claim in its database; 0: it does not know
+	ClaimCounter  uint64          `msgpack:"counter"` // counter of the claim in its database; 0: unknown
 
 	Links      []uint32 `msgpack:"links"`    // the processes to which it has direct links, see ShortID
-	Lapsed     []uint32 `msgpack:"lapsed"`   // members that it has not heard for as long as a lease lasts
+	Lapsed     []uint32 `msgpack:"lapsed"`   // members that it has not heard from for a full lease duration
 	Refusing   []uint32 `msgpack:"refusing"` // members that have closed their link to it, and refuse connections
-	Filled     []byte   `msgpack:"filled"`   // a shard.PartitionSet: its partitions whose filling node has everything
+	Filled     []byte   `msgpack:"filled"`   // a shard.PartitionSet: its partitions whose filling node has caught up
 	FilledTerm uint64   `msgpack:"filled_by"`
 
 	StoreBehind int                  `msgpack:"store_behind"` // see health.Report
@@ -44,13 +44,13 @@ func ShortID(id shard.NodeID) uint32 { return uint32(id.Boot >> 32) }
 // Message goes from one machine to another. It may be lost.
 type Message struct {
 	Raft    []byte          `msgpack:"raft"`    // a raftpb.Message
-	Cluster shard.ClusterID `msgpack:"cluster"` // whose log that belongs to
+	Cluster shard.ClusterID `msgpack:"cluster"` // the cluster that the Raft message belongs to
 	Parent  shard.ClusterID `msgpack:"parent"`
 
-	Forget       string `msgpack:"forget"`       // an operator has given up the member with this name
-	Decommission string `msgpack:"decommission"` // an operator wants the member with this name to leave for good
+	Forget       string `msgpack:"forget"`       // name of a member to remove forcibly
+	Decommission string `msgpack:"decommission"` // name of a member to remove gracefully
 	Recover      bool   `msgpack:"recover"`      // an operator wants a recovery, and the receiver has the newest table
-	Goodbye      bool   `msgpack:"goodbye"`      // the sender's process ends
+	Goodbye      bool   `msgpack:"goodbye"`      // the sender is exiting
 }
 
 // Kind implements envelope.Message.
@@ -62,7 +62,7 @@ type Event interface{ apply(m *Machine) }
 type (
 	// Tick reports that time has passed.
 	Tick struct{}
-	// Suspended reports that the process may have stood still for longer than MaxGap, although the monotonic clock shows no gap.
+	// Suspended reports that the process may have been paused for longer than MaxGap, although the monotonic clock shows no gap.
 	Suspended struct{}
 
 	// GossipUpdate reports what gossip says of a node. This alone does not change the table.
@@ -70,7 +70,7 @@ type (
 		ID      shard.NodeID
 		IsAlive bool
 	}
-	// StrangerSeen reports that gossip has refused a node of another cluster. Report has only what gossip knows of that cluster.
+	// StrangerSeen reports that gossip has rejected a node of another cluster. Report has only what gossip knows of that cluster.
 	StrangerSeen struct {
 		ID     shard.NodeID
 		Report *Report
@@ -87,17 +87,17 @@ type (
 	// LinkDown reports that the link to a node no longer works.
 	LinkDown struct {
 		ID     shard.NodeID
-		Closed bool // the connection was closed or reset; false: the other side fell silent
+		Closed bool // the connection was closed or reset; false: it timed out
 	}
 	// ConnRefused reports that a node's mesh port refused a connection, so no process listens there.
 	ConnRefused struct{ ID shard.NodeID }
-	// ReportReceived brings the report of a linked node.
+	// ReportReceived carries the report of a linked node.
 	ReportReceived struct {
 		From            shard.NodeID
 		Report          *Report
-		HeartbeatSentAt time.Duration // when we sent the heartbeat that it answers, on the clock of Step; 0: it is not an answer
+		HeartbeatSentAt time.Duration // when we sent the heartbeat that it acks, on the clock of Step; 0: it is not an ack
 	}
-	// MessageReceived brings a message of another machine.
+	// MessageReceived carries a message from another machine.
 	MessageReceived struct {
 		From shard.NodeID
 		Message
@@ -105,14 +105,14 @@ type (
 
 	// Saved reports that the last Save is on disk.
 	Saved struct{}
-	// ClaimResult answers QueryClaim.
+	// ClaimResult is the result of QueryClaim.
 	ClaimResult struct {
 		Claim store.Claim
 		Terms []uint64 // of the partitions, if they were asked for
 		Err   error
 	}
 
-	// Filled names all partitions of this node whose filling node has everything, by the table with this number.
+	// Filled lists this node's partitions whose filling node has caught up, as of the table with this number.
 	Filled struct {
 		Table      uint64
 		Partitions shard.PartitionSet
@@ -120,20 +120,20 @@ type (
 	// Load is the average number of entities in this node's partitions. It decides how many owners one table changes.
 	Load struct{ Entities int }
 
-	// StoreHealth reports the condition of this node's store. It holds until the next one.
+	// StoreHealth reports the condition of this node's store. It is valid until the next one.
 	StoreHealth struct{ Condition store.Condition }
-	// PeerHealth has the observations of this node's health.Prober. It holds until the next one.
+	// PeerHealth carries the observations of this node's health.Prober. It is valid until the next one.
 	PeerHealth struct{ SlowPeers []health.Observation }
 
-	// Drain says whether this node should give away its partitions, and whether that is because its process is about to end.
+	// Drain sets whether this node should hand off its partitions, and whether that is because its process is about to exit.
 	Drain struct{ On, IsStop bool }
-	// Decommission reports that an operator wants a member to give away its partitions and its vote for good. It may be down.
+	// Decommission reports that an operator wants a member to hand off its partitions and its vote permanently. It may be down.
 	Decommission struct{ Name string }
-	// Leave makes this node say goodbye. It takes no further part.
+	// Leave makes this node announce its departure. It takes no further part.
 	Leave struct{}
-	// Forget reports that an operator has given up a missing member, so state that only this member had is lost.
+	// Forget reports that an operator has forcibly removed a missing member, so state that only this member had is lost.
 	Forget struct{ Name string }
-	// Recover reports that an operator wants the nodes in reach to go on as a new cluster.
+	// Recover reports that an operator wants the reachable nodes to continue as a new cluster.
 	Recover struct{}
 )
 
@@ -143,7 +143,7 @@ type Action interface{ action() }
 type (
 	// Install replaces the table by which this node serves.
 	Install struct{ Table *shard.Table }
-	// Lease says until when, on the clock of Step, this node may act as an owner. It may end earlier than the lease before.
+	// Lease sets until when, on the clock of Step, this node may act as an owner. It may expire earlier than the previous lease.
 	Lease struct{ Until time.Duration }
 	// Send sends a message to a linked node.
 	Send struct {
@@ -152,20 +152,20 @@ type (
 	}
 	// Probe asks for an immediate heartbeat to all linked nodes, with the Report as it is after this step.
 	Probe struct{}
-	// Save asks to replace the log in the data directory. The shell tries until it works, and answers with Saved.
+	// Save asks to replace the log in the data directory. The shell retries until it succeeds, and then reports Saved.
 	Save struct{ Log []byte }
-	// QueryClaim asks to read the database's claim, or to swap it if Next is set. The shell answers with ClaimResult.
+	// QueryClaim asks to read the database's claim, or to swap it if Next is set. The shell replies with ClaimResult.
 	QueryClaim struct {
 		Old, Next store.Claim
 		WithTerms bool
 	}
-	// Notice is news for operators.
+	// Notice is a notification for operators.
 	Notice struct {
 		Kind       NoticeKind
 		Text       string
-		Partitions int // how many it concerns
+		Partitions int // number of affected partitions
 	}
-	// Stop says that this process must end.
+	// Stop tells this process to exit.
 	Stop struct{ Err error }
 )
 
@@ -177,12 +177,12 @@ const (
 	Founded   NoticeKind = "founded"
 	Recovered NoticeKind = "recovered"
 	Yielded   NoticeKind = "gave_way"   // this node has dropped its state, to join another cluster
-	Forgotten NoticeKind = "forgotten"  // a member was given up
+	Forgotten NoticeKind = "forgotten"  // a member was forcibly removed
 	FromStore NoticeKind = "from_store" // partitions start from the store
-	Partial   NoticeKind = "partial"    // partitions go on from an older state, because all their holders were given up
+	Partial   NoticeKind = "partial"    // partitions resume from an older state, because all their holders were forgotten
 	Lost      NoticeKind = "lost"       // partitions begin empty
 	Ailing    NoticeKind = "ailing"     // a member is slow and loses its partitions, or gets them back
-	Malformed NoticeKind = "malformed"  // another node has sent something impossible, which was ignored
+	Malformed NoticeKind = "malformed"  // another node has sent invalid data, which was ignored
 )
 
 func (Install) action()    {}

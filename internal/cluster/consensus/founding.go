@@ -13,32 +13,32 @@ import (
 	"gamed/internal/store"
 )
 
-// Every cluster begins with one voter, its founder. The other nodes join it as they would join later. Until --expect of them have, the
-// cluster is forming: no partition has an owner. A blank node joins one cluster only, so two clusters cannot both get more than half of
+// Every cluster is bootstrapped with one voter, its founder. The other nodes join it as they would join later. Until --expect of them have,
+// the cluster is forming: no partition has an owner. A blank node joins one cluster only, so two clusters cannot both get more than half of
 // all nodes.
 //
-// A recovery is a founding too. It begins with the newest table of the nodes in reach, instead of an empty one.
+// A recovery is a bootstrap too. It begins with the newest table of the reachable nodes, instead of an empty one.
 
 const (
-	foundingQuietTime = 250 * time.Millisecond // quiet time before a founding, if no number of nodes is expected
-	clusterSearchTime = 3 * time.Second        // how long a node looks for its cluster before it goes on alone
-	wrongClusterGrace = 3 * time.Second        // how long a node must have seen a larger cluster before it ends
-	recoverRequestTTL = time.Minute            // how long an operator's order to recover is valid
+	foundingQuietTime = 250 * time.Millisecond // quiet time before bootstrapping, if no number of nodes is expected
+	clusterSearchTime = 3 * time.Second        // how long a node looks for its cluster before it continues alone
+	wrongClusterGrace = 3 * time.Second        // how long a node must have seen a larger cluster before it exits
+	recoverRequestTTL = time.Minute            // how long an operator's recovery request is valid
 )
 
 // joinState is what a node needs on its way into a cluster.
 type joinState struct {
 	peersChangedAt    time.Duration   // when a link or a known node last changed
 	wantedCluster     shard.ClusterID // see Report.WantedCluster
-	hasYielded        bool            // so it never founds a cluster alone again
+	hasYielded        bool            // once it has yielded, it never bootstraps a cluster alone
 	wrongClusterSince time.Duration   // since when it seems to be in the wrong cluster; 0: it does not
-	recoverUntil      time.Duration   // an operator has ordered a recovery
+	recoverUntil      time.Duration   // when the operator's recovery request expires
 
-	strangers           []stranger    // those that gossip has refused
-	seedIsStrangerUntil time.Duration // until then it counts that --join has led to one of them
+	strangers           []stranger    // nodes of other clusters that gossip has rejected
+	seedIsStrangerUntil time.Duration // --join has led to another cluster; this finding expires then
 }
 
-// reconcileClusterMembership joins, founds, recovers or leaves a cluster.
+// reconcileClusterMembership joins, bootstraps, recovers or leaves a cluster.
 func (m *Machine) reconcileClusterMembership() {
 	if m.saving != nil {
 		return
@@ -55,7 +55,7 @@ func (m *Machine) reconcileClusterMembership() {
 	}
 }
 
-// joinOrFoundCluster lets a blank node ask to join the best cluster in sight, or found one.
+// joinOrFoundCluster lets a blank node ask to join the best known cluster, or bootstrap one.
 func (m *Machine) joinOrFoundCluster() {
 	var best *Report
 	for _, p := range m.linkedPeers() {
@@ -117,7 +117,7 @@ func (m *Machine) findOrCreateRaftLog(message *Message) *raftLog {
 	return log
 }
 
-// shouldFoundCluster reports whether this blank node, which sees no cluster, should found one.
+// shouldFoundCluster reports whether this blank node, which sees no cluster, should bootstrap one.
 func (m *Machine) shouldFoundCluster() bool {
 	met := len(m.linkedPeers()) + 1
 	hasSearched := m.now-m.startedAt >= clusterSearchTime
@@ -133,7 +133,7 @@ func (m *Machine) shouldFoundCluster() bool {
 	case !m.isPreferredFounder():
 		return false
 	case m.cfg.Expect > 0:
-		// With --expect 1 the node first looks for its cluster. Otherwise it would found a second one at each restart.
+		// With --expect 1 the node first looks for its cluster. Otherwise it would bootstrap a second one at each restart.
 		isAgreed := met > 1 && m.haveAllKnownPeersReported()
 		return met >= m.cfg.Expect && (isAgreed || hasSearched)
 	}
@@ -186,7 +186,7 @@ func (m *Machine) whyNotInCluster() string {
 	return "forming: no node named by --join was found yet, and this one founds no cluster alone"
 }
 
-// foundOrRecoverCluster founds a cluster, or recovers this node's own. With a database, it takes the claim first.
+// foundOrRecoverCluster bootstraps a cluster, or recovers this node's own. With a database, it takes the claim first.
 func (m *Machine) foundOrRecoverCluster() {
 	if m.cfg.Store == store.InDatabase {
 		m.tryTakeDatabaseClaim()
@@ -229,7 +229,7 @@ func (d *tableDraft) initFoundingTable() {
 	}
 }
 
-// initRecoveryTable gives up all members that are not linked. The next table finds owners for their partitions (rule 3).
+// initRecoveryTable forgets all members that are not linked. The next table finds owners for their partitions (rule 3).
 func (d *tableDraft) initRecoveryTable(databaseTerms []uint64) {
 	m := d.machine
 	for _, member := range slices.Clone(d.Members) {
@@ -259,7 +259,7 @@ func (d *tableDraft) initRecoveryTable(databaseTerms []uint64) {
 	}
 }
 
-// apply passes an operator's order to the node that has to recover.
+// apply forwards an operator's request to the node that has to recover.
 func (Recover) apply(m *Machine) {
 	if p := m.peerWithNewestTable(); p != nil && m.log != nil {
 		m.actions = append(m.actions, Send{p.id, Message{Recover: true}})
@@ -282,8 +282,8 @@ func (m *Machine) peerWithNewestTable() (best *peer) {
 	return best
 }
 
-// hasQuorumByNewestTable reports whether the cluster has a majority, by the newest table in reach. A node that is behind may be linked with
-// most voters of its old table, but they will never elect it.
+// hasQuorumByNewestTable reports whether the cluster has a majority, according to the newest table of any reachable node. A node that is
+// behind may be linked with most voters of its old table, but they will never elect it.
 func (m *Machine) hasQuorumByNewestTable() bool {
 	if p := m.peerWithNewestTable(); p != nil && p.report.Table > m.table.Term {
 		return p.report.HasMajority
@@ -291,8 +291,8 @@ func (m *Machine) hasQuorumByNewestTable() bool {
 	return m.isLinkedToQuorum()
 }
 
-// shouldRecoverCluster reports whether this node should found a cluster in place of its own. Without data directories that happens by
-// itself, when the majority is gone for good: every member is linked, or has been replaced by a blank process.
+// shouldRecoverCluster reports whether this node should bootstrap a cluster in place of its own. Without data directories that happens
+// automatically, when the majority is permanently lost: every member is linked, or has been replaced by a blank process.
 func (m *Machine) shouldRecoverCluster() bool {
 	isInWorkingCluster := func(p *peer) bool {
 		return m.peerHasTable(p, m.table.Term) && p.report.HasMajority || p.report.Parent == m.table.Cluster
@@ -324,7 +324,7 @@ func (m *Machine) isPeerInOtherCluster(r *Report) bool {
 }
 
 // resolveClusterConflict decides what happens when two clusters with one name meet. They never merge (rule 7). A node that has nothing to
-// lose becomes blank. One with a store ends if it is clearly in the wrong cluster. Otherwise both go on, and report each other.
+// lose becomes blank. One with a store exits if it is clearly in the wrong cluster. Otherwise both keep running, and report each other.
 func (m *Machine) resolveClusterConflict() {
 	isMisplaced := false
 	for _, s := range m.listStrangers() {
@@ -354,9 +354,9 @@ func (m *Machine) isSelfInWrongCluster(own, other *Report) bool {
 	switch {
 	case other.Cluster == own.Parent || !other.HasMajority:
 		return false
-	case other.Parent == own.Cluster: // a recovery has given this node up, even if it is the only voter of its old table
+	case other.Parent == own.Cluster: // a recovery has removed this node, even if it is the only voter of its old table
 		return !own.HasMajority || !m.lease.hasServed || !m.hasLinkedClusterPeer()
-	case own.HasMajority && (own.Members > 1 || own.Started < other.Started): // a disk that turns up must not end a node that was serving
+	case own.HasMajority && (own.Members > 1 || own.Started < other.Started): // a disk that reappears must not stop a node that was serving
 		return false
 	}
 
@@ -365,7 +365,7 @@ func (m *Machine) isSelfInWrongCluster(own, other *Report) bool {
 	return isLarger || isNewcomer
 }
 
-// stopIfDataDirCloned ends a starting node whose data directory is a copy of a running node's, as after cloning a machine. Both would be
+// stopIfDataDirCloned stops a starting node whose data directory is a copy of a running node's, as after cloning a machine. Both would be
 // the same member, with the same vote.
 func (m *Machine) stopIfDataDirCloned() {
 	for _, p := range m.linkedPeers() {
@@ -390,7 +390,7 @@ func (m *Machine) shouldYieldToOtherCluster(own, other *Report) bool {
 		return other.Stage == shard.Formed || cmp.Or(cmp.Compare(own.Started, other.Started), cmp.Compare(own.Cluster, other.Cluster)) > 0
 	}
 
-	// After a recovery this node may be one of those that go on, and get the first message of their log in a moment.
+	// After a recovery this node may be one of the survivors, and get the first message of their log in a moment.
 	mayBeAdopted := other.Parent == own.Cluster && m.now-m.join.peersChangedAt < wrongClusterGrace
 	isOtherServing := other.HasMajority && other.Stage == shard.Formed
 	return !own.HasMajority && isOtherServing && !mayBeAdopted

@@ -9,7 +9,7 @@ import (
 	"gamed/internal/store"
 )
 
-// This file connects rule 10 to the table. Package health decides which member is ailing.
+// This file connects rule 10 to the table. Package health decides which member is ailing (running, but much too slow).
 
 // transferInterval is the least time between two attempts to transfer leadership. Raft drops proposals during an attempt.
 const transferInterval = 5 * time.Second
@@ -111,8 +111,8 @@ func (d *tableDraft) hasFailingDisk(id shard.MemberID) bool {
 	return d.machine.cfg.Store == store.InFiles && !d.health.Reports[id].HasHealthyStore()
 }
 
-// isTooSlowForTables reports whether a silent member has to stay out. The table that takes it in would reach its disk too late, the next
-// one would take it out again, and each time its players would lose their rooms.
+// isTooSlowForTables reports whether a silent member has to stay out. The table that admits it would reach its disk too late, the next one
+// would remove it again, and each time its players would lose their rooms.
 func (d *tableDraft) isTooSlowForTables(p *peer) bool {
 	member := d.MemberOf(p.id)
 	isOut := member != nil && member.IsAiling && member.Presence != shard.Up

@@ -10,27 +10,27 @@ import (
 	"gamed/internal/store"
 )
 
-// A lease keeps a replaced owner from answering reads. Changes do not need it: the copies refuse them (rule 2).
+// A lease prevents a replaced owner from serving stale reads. Writes do not need it: the copies reject them (rule 2).
 //
-// A node may act for leaseDuration after it sent a heartbeat that most voters have answered. The leader takes a silent member out only when
-// most voters have not heard it for as long. The two majorities share a voter, so the lease has ended by then.
+// A node may act for leaseDuration after it sent a heartbeat that a majority of voters acknowledged. The leader removes an unresponsive
+// member only when a majority has not heard from it for as long. The two majorities share a voter, so the lease has expired by then.
 const (
 	leaseDuration     = 3 * time.Second
 	minLeaseExtension = 100 * time.Millisecond // the shell is told of a longer lease only if it is longer by at least this
-	// minLinkAgeForLease is how old a link must be before its answers begin a lease. A table that takes this node out may be on its way.
+	// minLinkAgeForLease is how old a link must be before its acks grant a lease. A table that removes this node may be in flight.
 	minLinkAgeForLease = 300 * time.Millisecond
 	cutOffAfter        = 500 * time.Millisecond // without a majority; a link that was reset is back sooner
 )
 
 type leaseState struct {
-	publishedUntil time.Duration // the end of the lease that the shell knows
+	publishedUntil time.Duration // the lease expiry last reported to the shell
 	resumedAt      time.Duration // when the last pause ended; 0: there was none
 	noQuorumSince  time.Duration // since when no majority is linked; 0: one is
 	probedAt       time.Duration
 	hasServed      bool
 }
 
-// heartbeatAck is an answer to a heartbeat from a voter that had a newer table. It counts when this node has that table too.
+// heartbeatAck is an ack from a voter that had a newer table. It counts when this node has that table too.
 type heartbeatAck struct {
 	sentAt time.Duration
 	table  uint64
@@ -53,7 +53,7 @@ func (m *Machine) clearHeartbeatAcks() {
 	}
 }
 
-// quorumLeaseExpiry returns the end of the lease that the voters have given.
+// quorumLeaseExpiry returns the expiry of the lease that the voters have granted.
 func (m *Machine) quorumLeaseExpiry() time.Duration {
 	until := m.now + leaseDuration
 	for _, voters := range m.log.voterSets() {
@@ -90,7 +90,7 @@ func (m *Machine) leaseExpiryFromVoter(id shard.MemberID) (until time.Duration) 
 	return p.ackedSentAt + leaseDuration
 }
 
-// isActiveMember reports whether the table lists this process, and has given out the partitions.
+// isActiveMember reports whether the table lists this process, and has assigned the partitions.
 func (m *Machine) isActiveMember() bool {
 	return m.log != nil && m.table.Has(m.cfg.Self) && m.table.Stage != shard.Forming
 }
@@ -116,7 +116,7 @@ func (m *Machine) publishLease() {
 	}
 
 	switch {
-	case until < l.publishedUntil: // must come before the Install of the table that ends the lease
+	case until < l.publishedUntil: // must come before the Install of the table that revokes the lease
 		m.actions = slices.Insert(m.actions, 0, Action(Lease{until}))
 	case until >= l.publishedUntil+minLeaseExtension:
 		m.actions = append(m.actions, Lease{until})
@@ -171,14 +171,14 @@ func (m *Machine) shouldServeWithoutQuorum() bool {
 	return m.serving.IsCutOff || isAwake && m.quorumLeaseExpiry() <= m.now
 }
 
-// Status says how this node stands in its cluster.
+// Status describes this node's state in its cluster.
 type Status struct {
 	WhyNotServing   string // why it does not serve; "": it does
 	Leader          string // the name of Raft's leader; "": there is none, as far as this node knows
 	HasServed       bool
-	HasQuorum       bool // by the newest table in reach a majority is linked: there is nothing to recover
-	IsMinority      bool // it was in a cluster, and serves nothing because no majority is in reach
-	IsDrainComplete bool // it drains, and may stop now
+	HasQuorum       bool // a majority of the newest known table is linked: there is nothing to recover
+	IsMinority      bool // it was in a cluster, and serves nothing because no majority is reachable
+	IsDrainComplete bool // it is draining, and may stop now
 	HasLeft         bool // it has done everything that Leave asks for
 
 	Peers    []shard.NodeID // the linked nodes of its cluster
@@ -188,7 +188,7 @@ type Status struct {
 	Slow map[string]string // the evidence for each member that is slow now, by name. Do not modify it
 }
 
-// Status returns how this node stands in its cluster.
+// Status returns this node's status in its cluster.
 func (m *Machine) Status() Status {
 	s := Status{WhyNotServing: m.whyNotServing(), HasServed: m.lease.hasServed, IsDrainComplete: m.isDrainComplete(),
 		HasQuorum: m.hasQuorumByNewestTable(), HasLeft: m.isLeaving && !m.mustReleaseDatabaseClaim(), Slow: m.describeSlowMembers()}
@@ -253,8 +253,8 @@ func (m *Machine) whyNoQuorum() string {
 		len(m.table.Voters()), missing)
 }
 
-// isDrainComplete reports whether this node, which drains, may stop. It must have handed over what others can take, and they must know
-// that. Without a majority nothing can move, so there is no use in waiting if a store keeps the state.
+// isDrainComplete reports whether this draining node may stop. It must have handed over what others can take, and they must know that.
+// Without a majority nothing can move, so there is no use in waiting if a store persists the state.
 func (m *Machine) isDrainComplete() bool {
 	self := m.table.Member(m.member)
 	switch {
@@ -273,7 +273,7 @@ func (m *Machine) isDrainComplete() bool {
 	})
 }
 
-// mustHandOverVote reports whether this node has a vote that it is going to lose. Unless it leaves for good, only a learner can take it.
+// mustHandOverVote reports whether this node has a vote that it is going to lose. Unless it leaves permanently, only a learner can take it.
 func (m *Machine) mustHandOverVote(self *shard.Member) bool {
 	isLearner := func(other shard.Member) bool { return other.Presence == shard.Up && !other.Draining && !other.Voter }
 	willLose := self.IsLeaving() || !self.Voter || slices.ContainsFunc(m.table.Members, isLearner)

@@ -19,19 +19,19 @@ import (
 // Config configures a Machine.
 type Config struct {
 	Self             shard.NodeID
-	Started          int64  // when the process started, by the wall clock. It only decides which of two lone nodes gives way
-	Name             string // of the cluster
+	Started          int64  // when the process started, by the wall clock. It only decides which of two lone nodes yields
+	Name             string // cluster name
 	Zone             string
-	Copies           int  // of each partition, beside its owner; 0: see shard.Table.WantCopies
-	Expect           int  // a cluster is founded when this many blank nodes have met; 0: no number is expected
-	HasSeeds         bool // there are other nodes to join: never found a cluster alone, unless Expect is 1
+	Copies           int  // copies per partition, besides its owner; 0: see shard.Table.WantCopies
+	Expect           int  // number of blank nodes needed to bootstrap a cluster; 0: no fixed number
+	HasSeeds         bool // there are other nodes to join: never bootstrap a cluster alone, unless Expect is 1
 	ServesWhenCutOff bool // without a majority the node is cut off, instead of serving nothing
 
 	Store        store.Kind
-	HasDir       bool   // the log is kept in a data directory
-	Log          []byte // that of the last Save; empty: the node is blank
+	HasDir       bool   // the log is persisted in a data directory
+	Log          []byte // the log from the last Save; empty: the node is blank
 	Imported     uint64 // identifies what was imported into the data directory; 0: nothing
-	ImportedTerm uint64 // the highest term in that
+	ImportedTerm uint64 // the highest term in the imported data
 
 	// Place computes where partitions should be. nil means placement.Compute. It may return nil for "not computed yet".
 	Place func(nodes []placement.Node, copies int) *placement.Assignment
@@ -42,13 +42,13 @@ type Config struct {
 const (
 	raftTickInterval = 100 * time.Millisecond // Raft's unit of time
 	fastTickInterval = 20 * time.Millisecond
-	saveStuckAfter   = time.Second // while a save takes longer, Raft gets nothing new, because its answers would pile up
+	saveStuckAfter   = time.Second // while a save takes longer, Raft gets nothing new, because its responses would pile up
 
-	// MaxGap is the longest time for which a node may stand still and then trust what it knows of its peers.
+	// MaxGap is the longest pause after which a node may still trust what it knows about its peers.
 	MaxGap = 1200 * time.Millisecond
 )
 
-// Machine is one node's share of the consensus. See the package comment.
+// Machine is one node's consensus state machine. See the package comment.
 type Machine struct {
 	cfg     Config
 	actions []Action
@@ -65,7 +65,7 @@ type Machine struct {
 	saving      *pendingSave  // nil: the log is on disk
 	table       *shard.Table  // the last table that is on disk
 	applied     uint64        // the index of the log that is on disk
-	installedAt time.Duration // when table came
+	installedAt time.Duration // when table was installed
 	serving     *shard.Table  // the last table given to the shell
 
 	peers       map[shard.NodeID]*peer
@@ -87,7 +87,7 @@ type Machine struct {
 	claim    claimState
 }
 
-// pendingSave is what waits until the log is on disk (rule 6).
+// pendingSave holds output back until the log is persisted (rule 6).
 type pendingSave struct {
 	since    time.Duration
 	log      *raftLog
@@ -129,7 +129,7 @@ func New(cfg Config) (*Machine, error) {
 	return m, nil
 }
 
-// ErrOtherCluster is why a data directory or a database is refused (rule 7).
+// ErrOtherCluster means that a data directory or a database belongs to another cluster (rule 7).
 var ErrOtherCluster = errors.New("it belongs to another cluster")
 
 // randomID returns a number that Raft does not reserve.
@@ -144,7 +144,7 @@ func (m *Machine) Step(now time.Duration, ev Event) []Action {
 	m.actions = m.actions[:0]
 	m.advanceClock(now)
 	_, isTick := ev.(Tick)
-	if _, isReport := ev.(ReportReceived); !isReport { // most reports say nothing new
+	if _, isReport := ev.(ReportReceived); !isReport { // most reports are unchanged
 		m.needsReconcile = !isTick
 	}
 
@@ -293,7 +293,8 @@ func (m *Machine) isLogSaveStuck() bool {
 	return m.saving != nil && m.now-m.saving.since > saveStuckAfter
 }
 
-// reconcileClusterState does what the present state requires: it joins or founds a cluster, runs Raft, and proposes and installs tables.
+// reconcileClusterState does what the current state requires: it joins or bootstraps a cluster, runs Raft, and proposes and installs
+// tables.
 func (m *Machine) reconcileClusterState() {
 	m.updatePeerLiveness()
 	m.sampleStoreHealth()
@@ -399,13 +400,13 @@ const (
 )
 
 // campaignIfLeaderless starts an election as soon as the link to the leader is gone. Raft alone would wait two seconds, and players with
-// it. If the leader lives, the other voters refuse, and nothing happens (PreVote).
+// it. If the leader is alive, the other voters reject the request, and nothing happens (PreVote).
 func (m *Machine) campaignIfLeaderless() {
 	status := m.log.node.BasicStatus()
 	e := &m.election
 	lead := shard.MemberID(status.Lead)
 	if follows := lead != 0 && lead != m.member; follows && (!m.isMemberReachable(lead) || !m.log.isVoter(lead)) {
-		_ = m.log.node.ForgetLeader() // it has no error
+		_ = m.log.node.ForgetLeader() // never fails
 		*e = electionState{since: m.now, term: status.GetTerm()}
 	} else if lead != 0 {
 		*e = electionState{since: m.now, term: status.GetTerm()}
@@ -430,11 +431,11 @@ func (m *Machine) campaignIfLeaderless() {
 	}
 
 	if status.RaftState == raft.StatePreCandidate && e.attempts == 1 {
-		wait = min(wait, fastTickInterval) // the others may not have noticed the leader's end yet
+		wait = min(wait, fastTickInterval) // the others may not have noticed the leader's failure yet
 	}
 
 	if m.now-e.since >= wait {
-		_ = m.log.node.Campaign() // it has no error
+		_ = m.log.node.Campaign() // never fails
 		e.since = m.now
 		e.attempts++
 	}
@@ -448,7 +449,7 @@ func (m *Machine) leaderID() shard.MemberID {
 	return shard.MemberID(m.log.node.BasicStatus().Lead)
 }
 
-// NextTickIn returns after what time the next Tick is due at the latest.
+// NextTickIn returns the maximum delay until the next Tick.
 func (m *Machine) NextTickIn() time.Duration {
 	isUnsettled := m.leaderID() == m.member && !m.planner.isIdle
 	if m.needsReconcile || isUnsettled || m.leaderID() == 0 {

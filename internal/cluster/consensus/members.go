@@ -11,7 +11,7 @@ import (
 
 // This file plans the members and voters of the next table.
 
-// planMembers admits the nodes that are linked, marks those that are gone, and removes those that are given up.
+// planMembers admits the nodes that are linked, marks those that are gone, and removes those that are not expected back.
 func (d *tableDraft) planMembers() {
 	m := d.machine
 	present := []*peer{{id: m.cfg.Self, report: m.Report()}}
@@ -58,7 +58,7 @@ func (d *tableDraft) planMembers() {
 	}
 }
 
-// planCopies sets the number of copies. With files, members leave only by an operator's order, so only that lowers it.
+// planCopies sets the number of copies. With files, members leave only at an operator's request, so only that lowers it.
 func (d *tableDraft) planCopies() {
 	staying := 0
 	for i := range d.Members {
@@ -98,8 +98,8 @@ func (d *tableDraft) applySwappedNodeNames(present []*peer) {
 
 // admitMember makes a linked process a member that is up. A blank process replaces the member with its name.
 //
-// With files, it waits until that member is no holder any more, which needs an owner for each of its partitions. Until then the member's
-// directory may be the last one that is left, and may only not be mounted. Only an operator gives that up (rule 3).
+// With files, it waits until that member is no longer a holder, which needs an owner for each of its partitions. Until then the member's
+// directory may be the last one that is left, and may just be unmounted. Only an operator may abandon it (rule 3).
 func (d *tableDraft) admitMember(node shard.NodeID, r *Report) {
 	if old := d.MemberByName(node.Name); old != nil && old.ID != r.Member {
 		if old.ID == d.machine.member || d.machine.cfg.Store == store.InFiles && holdsAnyPartition(d.Table, old.ID) {
@@ -186,7 +186,7 @@ func (d *tableDraft) shouldRemoveMember(member *shard.Member, p *peer) bool {
 	return m.silenceDuration(p) > removeSilentAfter && !slices.ContainsFunc(d.Assignments[:], hasReplica)
 }
 
-// markReplicasMemoryLost marks the replicas of a member whose process has ended.
+// markReplicasMemoryLost marks the replicas of a member whose process has exited.
 func (d *tableDraft) markReplicasMemoryLost(id shard.MemberID) {
 	for p := range d.Assignments {
 		assignment := &d.Assignments[p]
@@ -203,7 +203,7 @@ func (d *tableDraft) markReplicasMemoryLost(id shard.MemberID) {
 	}
 }
 
-// removeMember gives a member up, with its replicas.
+// removeMember removes a member and its replicas.
 func (d *tableDraft) removeMember(id shard.MemberID) {
 	d.Members = slices.DeleteFunc(d.Members, func(m shard.Member) bool { return m.ID == id })
 	for p := range d.Assignments {
@@ -215,8 +215,8 @@ func (d *tableDraft) removeMember(id shard.MemberID) {
 
 const maxVoters = 5
 
-// planVoters keeps 1, 3 or 5 voters. An even number would survive no more than the odd one below it. Silent and stopping members count, so
-// the number falls only when a member leaves for good.
+// planVoters keeps 1, 3 or 5 voters. An even number would survive no more failures than the odd one below it. Silent and stopping members
+// count, so the number falls only when a member leaves permanently.
 func (d *tableDraft) planVoters() {
 	staying := slices.DeleteFunc(slices.Clone(d.Members), func(m shard.Member) bool { return m.IsLeaving() })
 	pool := slices.DeleteFunc(staying, func(m shard.Member) bool { return !m.Voter && d.reached[m.ID] == nil })
@@ -248,7 +248,7 @@ func (d *tableDraft) planVoters() {
 	}
 }
 
-// memberHasTable reports whether a member is reached, and has a table of this cluster or a later one.
+// memberHasTable reports whether a member is reachable, and has a table of this cluster or a later one.
 func (d *tableDraft) memberHasTable(id shard.MemberID, minTerm uint64) bool {
 	r := d.reached[id]
 	return r != nil && r.Cluster == d.Cluster && r.Table >= minTerm
@@ -258,7 +258,7 @@ func (d *tableDraft) memberHasTable(id shard.MemberID, minTerm uint64) bool {
 type plannerState struct {
 	forgetRequests, decommissionRequests operatorRequests
 	rejoinedAt                           map[shard.NodeID]time.Duration
-	noRebalanceUntil                     time.Duration // until then no partition is moved for balance
+	noRebalanceUntil                     time.Duration // no rebalancing before this time
 	linkLostAt                           time.Duration // when a link last went down
 	plannedAt                            time.Duration
 	isIdle                               bool // the last plan changed nothing, and the table is settled
@@ -267,11 +267,11 @@ type plannerState struct {
 
 const (
 	operatorRequestTTL = 10 * time.Second // how long a Forget or Decommission stays valid while it has not taken effect
-	flapWindow         = time.Minute      // a process that comes back twice within this time flaps
-	flapCooldown       = 10 * time.Second // how long it must have stayed then, before partitions move to it
+	flapWindow         = time.Minute      // a process that rejoins twice within this time is flapping
+	flapCooldown       = 10 * time.Second // how long a flapping process must stay up before partitions move to it
 )
 
-// operatorRequests has the names of the members that an operator has given an order about, and when.
+// operatorRequests maps a member's name to the time of an operator's request about it.
 type operatorRequests map[string]time.Duration
 
 func (r *operatorRequests) record(nodeName string, now time.Duration) {
@@ -286,14 +286,14 @@ func (r *operatorRequests) has(nodeName string, now time.Duration) bool {
 	return ok && now-at < operatorRequestTTL
 }
 
-// trackRejoinsAndRemovals looks for processes that a table brings back, and for members that it has given up.
+// trackRejoinsAndRemovals looks for processes that a table brings back, and for members that it has removed.
 func (s *plannerState) trackRejoinsAndRemovals(old, next *shard.Table, now time.Duration) {
 	if s.rejoinedAt == nil || len(s.rejoinedAt) > MaxMembers {
 		s.rejoinedAt = map[shard.NodeID]time.Duration{}
 	}
 
 	for i := range old.Members {
-		if member := &old.Members[i]; next.Member(member.ID) == nil { // an order is not meant for the next member of that name
+		if member := &old.Members[i]; next.Member(member.ID) == nil { // a request is not meant for the next member of that name
 			delete(s.forgetRequests, member.Node.Name)
 			delete(s.decommissionRequests, member.Node.Name)
 		}

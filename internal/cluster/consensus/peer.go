@@ -17,13 +17,13 @@ type peer struct {
 	isAliveInGossip bool // gossip says that it is alive
 	isDetour        bool
 	linkedAt        time.Duration // while it is linked: since when
-	lastContact     time.Duration // when it was last heard
-	report          *Report       // nil: none has come over the present link
+	lastContact     time.Duration // when it was last heard from
+	report          *Report       // nil: none received over the current link
 
 	expectedTable uint64 // a table that it did not have at expectedSince
 	expectedSince time.Duration
 
-	ackedSentAt time.Duration // when this node sent the last heartbeat whose answer backs its lease; 0: none
+	ackedSentAt time.Duration // when this node sent the last heartbeat whose ack backs its lease; 0: none
 	pendingAck  heartbeatAck
 }
 
@@ -33,12 +33,12 @@ const (
 	peerSilent   peerState = iota
 	peerLinked             // its link works
 	peerClosed             // the other side has closed its link
-	peerRefusing           // and its port refuses connections since. A firewall can do both, so this is only a good guess that it has ended
-	peerLeft               // it has said goodbye
+	peerRefusing           // closed, and its port refuses connections. It has probably exited, but a firewall looks the same
+	peerLeft               // it has left gracefully
 )
 
 const (
-	maxTableLag       = 5 * time.Second  // a linked member that does not get a table onto its disk in this time counts as silent
+	maxTableLag       = 5 * time.Second  // a linked member that does not persist a table in this time counts as silent
 	removeSilentAfter = 10 * time.Minute // a silent member without data directory, vote or partition leaves the table after this time
 )
 
@@ -79,7 +79,7 @@ func (ev LinkDown) apply(m *Machine) {
 
 	p.state = peerSilent
 	p.report = nil
-	if ev.Closed { // the other side may guess that this process has ended, and not wait for its lease
+	if ev.Closed { // the other side may guess that this process has exited, and not wait for its lease
 		p.state = peerClosed
 		p.ackedSentAt = 0
 		p.pendingAck = heartbeatAck{}
@@ -112,14 +112,14 @@ func (ev ReportReceived) apply(m *Machine) {
 	m.recordHeartbeatAck(p, ev.HeartbeatSentAt)
 }
 
-// hasUrgentChange reports whether a later report says something that cannot wait for the next tick.
+// hasUrgentChange reports whether a later report has a change that cannot wait for the next tick.
 func (r *Report) hasUrgentChange(later *Report) bool {
 	hasMoved := r.Cluster != later.Cluster || r.WantedCluster != later.WantedCluster || r.Draining != later.Draining
 	hasLost := len(r.Links) > len(later.Links) || len(r.Lapsed) != len(later.Lapsed) || len(r.Refusing) != len(later.Refusing)
 	return hasMoved || hasLost || r.ClaimCounter != later.ClaimCounter
 }
 
-// resetTimersAfterPause runs after this process was paused. The silence of other nodes means nothing then, and they may have gone on
+// resetTimersAfterPause runs after this process was paused. The silence of other nodes means nothing then, and they may have continued
 // without this one.
 func (m *Machine) resetTimersAfterPause() {
 	for _, p := range sched.Range(m.peers) {
@@ -137,7 +137,7 @@ func (m *Machine) resetTimersAfterPause() {
 	m.needsReconcile = true
 }
 
-// linkedPeers returns the peers that have a link and have reported, sorted by name, so that a simulation can be repeated.
+// linkedPeers returns the peers that have a link and have reported, sorted by name, so that simulations are deterministic.
 func (m *Machine) linkedPeers() []*peer {
 	if m.linkedCache == nil {
 		m.linkedCache = []*peer{}
@@ -190,12 +190,12 @@ func (m *Machine) hasLinkedClusterPeer() bool {
 	return slices.ContainsFunc(m.linkedPeers(), func(p *peer) bool { return m.isInOrJoiningOurCluster(p.report) })
 }
 
-// isLinkedToQuorum reports whether this node is linked with most voters.
+// isLinkedToQuorum reports whether this node is linked with a majority of the voters.
 func (m *Machine) isLinkedToQuorum() bool {
 	return m.log != nil && m.log.hasQuorum(m.isMemberReachable)
 }
 
-// isLaggingBehindTable reports whether a linked peer has not got a table in time.
+// isLaggingBehindTable reports whether a linked peer has not persisted a table in time.
 func (m *Machine) isLaggingBehindTable(p *peer) bool {
 	return !m.peerHasTable(p, p.expectedTable) && m.now-p.expectedSince > maxTableLag
 }

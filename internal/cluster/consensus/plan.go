@@ -18,14 +18,14 @@ import (
 //
 //	owner a · copies b
 //	owner a · copies b · filling c     c receives the state
-//	owner a · copies b c               a has reported that c has everything
+//	owner a · copies b c               a has reported that c has caught up
 //	owner c · copies a b               for all others this looks like a crash in which nothing was lost
 //	owner c · copies b                 c and b have that table, so a may go
 //
 // After a crash the next table only turns copies into owners, so that players wait as briefly as possible.
 
 const (
-	minTableInterval = 150 * time.Millisecond // the least time between two tables, unless a member has gone
+	minTableInterval = 150 * time.Millisecond // minimum time between two tables, unless a member has gone
 	crashDelay       = 10 * time.Millisecond  // nodes that die together should leave in one table
 	joinDelay        = 100 * time.Millisecond // and those that start together should join in one
 	formingWait      = time.Second            // how long a cluster that is forming waits for more than the expected nodes
@@ -37,7 +37,7 @@ const (
 	minMovesPerTable      = 16
 )
 
-// tableDraft is the next table in the making.
+// tableDraft is the next table while it is being planned.
 type tableDraft struct {
 	*shard.Table
 	machine   *Machine
@@ -161,7 +161,7 @@ func (d *tableDraft) computeTargetPlacement() {
 }
 
 // chooseStandby returns a drained or ailing member that has to hold copies, because a fault has left only one member available. A lone
-// holder would refuse durable calls (rule 8), or lose its memory in the next crash.
+// holder would reject durable calls (rule 8), or lose its memory in the next crash.
 func (d *tableDraft) chooseStandby() shard.MemberID {
 	hasFailed := func(m shard.Member) bool { return m.Presence != shard.Up || m.IsAiling }
 	needsTwoDisks := d.machine.cfg.Store == store.InFiles && d.WantCopies >= 2
@@ -230,7 +230,7 @@ func (d *tableDraft) targetHolders(partition int) (ids []shard.MemberID) {
 	return ids
 }
 
-// assignInitialPartitions gives out the partitions of a new cluster, when the expected nodes have joined and the voters are chosen.
+// assignInitialPartitions assigns the partitions of a new cluster, when the expected nodes have joined and the voters are chosen.
 func (d *tableDraft) assignInitialPartitions(haveMembersChanged bool) {
 	m := d.machine
 	joined := 0
@@ -338,7 +338,7 @@ func (a *assignmentDraft) replicaOf(id shard.MemberID) *shard.Replica {
 	return nil
 }
 
-// assignRole gives the present process of a member a role.
+// assignRole assigns a role to a member's current process.
 func (a *assignmentDraft) assignRole(id shard.MemberID, role shard.Role) {
 	if a.replicaOf(id) == nil {
 		a.replicas = append(a.replicas, shard.Replica{Member: id})
@@ -351,8 +351,7 @@ func (a *assignmentDraft) assignRole(id shard.MemberID, role shard.Role) {
 	}
 }
 
-// demoteOrRemoveReplicas takes the matching replicas out. Unless there is a database they stay as spares, and so keep what they have (rule
-// 6).
+// demoteOrRemoveReplicas removes the matching replicas. Unless there is a database they stay as spares, and so keep their data (rule 6).
 func (a *assignmentDraft) demoteOrRemoveReplicas(matches func(shard.Replica) bool) {
 	if a.machine.cfg.Store == store.InDatabase {
 		a.replicas = slices.DeleteFunc(a.replicas, matches)
@@ -374,7 +373,7 @@ func (a *assignmentDraft) hasLostMemoryOrIsDown(s shard.Replica) bool {
 	return s.Cold || a.members[s.Member].Presence != shard.Up
 }
 
-// repairAfterFailures keeps rule 3: the next owner is a warm holder, and a copy is taken out only while the owner is reached.
+// repairAfterFailures enforces rule 3: the next owner is a warm holder, and a copy is removed only while the owner is reachable.
 func (a *assignmentDraft) repairAfterFailures() {
 	if s := a.replicaOf(ownerOf(a.replicas)); s != nil && a.hasLostMemoryOrIsDown(*s) {
 		s.Role = shard.Copy
@@ -454,7 +453,7 @@ func (a *assignmentDraft) mayReturnWithMemoryIntact(s shard.Replica) bool {
 	return member.Presence == shard.Up || silence < warmHolderWait
 }
 
-// bestOwnerCandidate returns the reached member that should become the owner, of the matching replicas. 0: there is none.
+// bestOwnerCandidate returns the best new owner among the reachable members with a matching replica, or 0 if there is none.
 func (a *assignmentDraft) bestOwnerCandidate(matches func(shard.Replica) bool) shard.MemberID {
 	rank := func(id shard.MemberID) int {
 		at := slices.Index(a.targetIDs, id)
@@ -546,7 +545,7 @@ func (a *assignmentDraft) preferCurrentHoldersAsTargets() {
 	a.targetIDs = targets
 }
 
-// ownerReportsReplicaCaughtUp reports whether the owner has reported the filling node in the present term.
+// ownerReportsReplicaCaughtUp reports whether the owner has reported in the current term that the filling node has caught up.
 func (a *assignmentDraft) ownerReportsReplicaCaughtUp(owner shard.MemberID) bool {
 	r := a.reached[owner]
 	var filled shard.PartitionSet
@@ -554,8 +553,9 @@ func (a *assignmentDraft) ownerReportsReplicaCaughtUp(owner shard.MemberID) bool
 	return r.Cluster == a.Cluster && r.FilledTerm >= a.old.Term && filled.Has(uint16(a.partition))
 }
 
-// tryHandOverOwnership lets the owner and a copy swap roles, if they should. An owner that drains does not wait for the best successor: its
-// worker may be blocked, and could then fill no node. isDue is true even if the handover has to wait for a later table.
+// tryHandOverOwnership lets the owner and a copy swap roles, if they should. A draining owner does not wait for the best successor: its
+// worker may be blocked, and no node could then catch up from it. isHandoverWanted is true even if the handover has to wait for a later
+// table.
 func (a *assignmentDraft) tryHandOverOwnership(owner shard.MemberID) (isHandoverWanted bool) {
 	mustHandOver := a.members[owner].IsGivingAway() && !slices.Contains(a.targetIDs, owner)
 	successor := a.bestOwnerCandidate(func(s shard.Replica) bool {
@@ -574,8 +574,8 @@ func (a *assignmentDraft) tryHandOverOwnership(owner shard.MemberID) (isHandover
 	return true
 }
 
-// dropSurplusCopies takes out the copies that are not wanted, as soon as others can do without them. Those must know that they are holders:
-// if the cluster is recovered from their table, a node that takes itself for a filling one would not count.
+// dropSurplusCopies removes surplus copies, as soon as others can do without them. Those must know that they are holders: if the cluster is
+// recovered from their table, a node that believes it is still catching up would not count.
 func (a *assignmentDraft) dropSurplusCopies() {
 	isUnaware := func(s shard.Replica) bool {
 		return s.IsHolder() && a.keepsCopies(s.Member) && !a.memberHasTable(s.Member, a.old.Term)
@@ -592,7 +592,7 @@ func (a *assignmentDraft) dropSurplusCopies() {
 		case s.Role != shard.Copy || slices.Contains(a.targetIDs, s.Member):
 			return false
 		case !a.memberHasTable(s.Member, a.old.OwnerTerm):
-			// It may be the former owner, and still answer reads. As a copy it keeps the new one from acknowledging changes (rule 3).
+			// It may be the former owner, and still serve reads. As a copy it keeps the new one from acknowledging changes (rule 3).
 			return false
 		case member.IsAiling && hasTwoHolders:
 			return true
@@ -612,7 +612,7 @@ func (a *assignmentDraft) dropSurplusCopies() {
 	})
 }
 
-// chooseNextReplicaToFill names the next target as the filling node. One that is not wanted any more stops.
+// chooseNextReplicaToFill names the next target as the filling node. A transfer to a node that is no longer a target stops.
 func (a *assignmentDraft) chooseNextReplicaToFill() {
 	a.demoteOrRemoveReplicas(func(s shard.Replica) bool { return s.Role == shard.Filling && !slices.Contains(a.targetIDs, s.Member) })
 	next := slices.IndexFunc(a.targetIDs, func(id shard.MemberID) bool { return !a.isHolder(id) && a.reached[id] != nil })

@@ -28,7 +28,7 @@ type raftLog struct {
 	storage         *raft.MemoryStorage
 
 	table   *shard.Table // the last one applied; the empty table before the first snapshot
-	encoded []byte       // the same
+	encoded []byte       // table, encoded
 	conf    *raftpb.ConfState
 	applied uint64
 }
@@ -77,7 +77,7 @@ func bootstrapLog(t *shard.Table, self shard.MemberID) *raftLog {
 	return l
 }
 
-// must panics for an error that only a mistake in this package can cause.
+// must panics on an error that only a bug in this package can cause.
 func must(err error) {
 	if err != nil {
 		panic(fmt.Sprintf("consensus: %v", err))
@@ -103,7 +103,7 @@ func (l *raftLog) restoreSnapshot(s *raftpb.Snapshot) error {
 
 // savedLog is the log in a data directory. Its byte fields are Raft's own types.
 type savedLog struct {
-	Name      string         `msgpack:"name"` // of the cluster
+	Name      string         `msgpack:"name"` // cluster name
 	Store     store.Kind     `msgpack:"store"`
 	Member    shard.MemberID `msgpack:"member"`
 	HardState []byte         `msgpack:"hard_state"`
@@ -202,7 +202,7 @@ func (l *raftLog) isVoter(id shard.MemberID) bool {
 	return slices.Contains(l.conf.GetVoters(), uint64(id)) || slices.Contains(l.conf.GetVotersOutgoing(), uint64(id))
 }
 
-// hasQuorum reports whether most voters match.
+// hasQuorum reports whether a majority of the voters matches.
 func (l *raftLog) hasQuorum(matches func(shard.MemberID) bool) bool {
 	for _, voters := range l.voterSets() {
 		count := 0
@@ -247,7 +247,7 @@ func (l *raftLog) proposeTable(t *shard.Table) {
 	}
 }
 
-// ErrRolledBack says that a node's log is shorter than it has told the leader.
+// ErrRolledBack means that a node's log is missing entries that it has acknowledged to the leader.
 var ErrRolledBack = errors.New("the data directory is older than what this node has confirmed: was it put back from a copy of the disk? " +
 	"Empty it, and the node is filled again")
 
@@ -274,11 +274,11 @@ func (l *raftLog) stepMessage(from shard.MemberID, encoded []byte) error {
 		}
 	}
 
-	_ = l.node.Step(m) // it refuses answers of nodes that are no members any more
+	_ = l.node.Step(m) // Raft rejects responses from former members
 	return nil
 }
 
-// drainReady does all work that Raft has. mustSave says whether the log has to be saved again.
+// drainReady processes all of Raft's pending work. mustSave reports whether the log has to be persisted again.
 func (l *raftLog) drainReady() (messages []*raftpb.Message, mustSave bool) {
 	for l.node.HasReady() {
 		ready := l.node.Ready()

@@ -8,7 +8,7 @@ import (
 )
 
 const (
-	strangerTTL  = 6 * time.Second // the search for nodes meets a stranger again within this time, if it still leads there
+	strangerTTL  = 6 * time.Second // discovery sees a stranger again within this time, if an address still leads to it
 	maxStrangers = 16
 )
 
@@ -18,7 +18,8 @@ type stranger struct {
 	report *Report
 	seenAt time.Duration
 
-	// isAccidental: nothing says that this node should be in the stranger's cluster. It may only have got an address that was used there.
+	// isAccidental means that nothing suggests that this node should be in the stranger's cluster. It may only have inherited an address
+	// that was used there.
 	isAccidental bool
 }
 

@@ -46,7 +46,7 @@ type storedMember struct {
 	AilingCount uint8 `msgpack:"ailing_count"`
 }
 
-// encodeTable returns about 12 KB.
+// encodeTable encodes a table into about 12 KB.
 func encodeTable(t *shard.Table) []byte {
 	s := storedTable{Cluster: t.Cluster, Parent: t.Parent, Imported: t.Imported, Term: t.Term, Stage: t.Stage, Copies: t.WantCopies,
 		Settled: t.Settled}
@@ -91,7 +91,7 @@ func boolToInt(on bool) int {
 
 var errMalformedTable = errors.New("malformed table")
 
-// decodeTable decodes any bytes. The table that it returns keeps the invariants of shard.Table.
+// decodeTable is safe for arbitrary input. The table that it returns satisfies the invariants of shard.Table.
 func decodeTable(b []byte) (*shard.Table, error) {
 	var s storedTable
 	if err := envelope.Unmarshal(b, &s); err != nil {
@@ -168,7 +168,7 @@ func (r *varintReader) readAssignment(t *shard.Table, assignment *shard.Assignme
 	return !r.isBad && assignment.Count(shard.Owner) <= 1 && assignment.Count(shard.Filling) <= 1
 }
 
-// isReplicaOf returns a test for the replica of a member.
+// isReplicaOf returns a predicate that matches the replica of a member.
 func isReplicaOf(id shard.MemberID) func(shard.Replica) bool {
 	return func(s shard.Replica) bool { return s.Member == id }
 }

@@ -90,7 +90,7 @@ func (v View) witnesses(m *shard.Member, percent int) (accounts []string) {
 	return accounts
 }
 
-// failsAlone tells one failed store from a database that is down for all.
+// failsAlone distinguishes the failure of one member's store from a database outage that affects all members.
 func (v View) failsAlone(m *shard.Member) bool {
 	return v.Reports[m.ID].StoreFailed > slowPercent && v.holdsForMostOthers(m, Report.hasWorkingStore)
 }

@@ -1,5 +1,5 @@
-// Package health finds a node that is much slower than the others (rule 10 of docs/how-it-works/architecture.md). Every change waits for
-// all holders, so such a node is worse than a dead one.
+// Package health detects gray failures: a node that is much slower than the others (rule 10 of docs/how-it-works/architecture.md). Every
+// change waits for all holders, so such a node is worse than a dead one.
 //
 // Each node runs a [Prober], which times probes to a few peers. Its observations travel with the heartbeats. Raft's leader gives them to a
 // [Detector], which marks members as ailing in the next table.

@@ -14,7 +14,7 @@ import (
 )
 
 // acceptLoop accepts connections until the mesh stops. It returns an error only if something else has closed the listener. After other
-// errors, such as too many open files, it pauses and tries again.
+// errors, such as too many open files, it waits and retries.
 func (m *Mesh) acceptLoop() error {
 	pause := 5 * time.Millisecond
 	for {
@@ -50,7 +50,7 @@ func (m *Mesh) acceptLoop() error {
 	}
 }
 
-// handleInboundConn reads the hello of an accepted connection. It then makes the connection a lane of a link, or refuses it.
+// handleInboundConn reads the hello of an accepted connection. It then makes the connection a lane of a link, or rejects it.
 func (m *Mesh) handleInboundConn(raw net.Conn, slot *limit.Slot) {
 	release := context.AfterFunc(m.ctx, func() { _ = raw.Close() })
 	defer release()
@@ -164,7 +164,7 @@ func (m *Mesh) sendWelcome(c net.Conn, wireVersion uint16) error {
 	return c.SetDeadline(time.Time{})
 }
 
-// refuseAndClose sends a refusal with its reason, makes sure that the peer can read it, and closes the connection.
+// refuseAndClose sends a rejection with its reason, makes sure that the peer can read it, and closes the connection.
 func (m *Mesh) refuseAndClose(h *hello, c, raw net.Conn, reason Refusal, text string) {
 	m.recordRefusal(h, raw, reason, text)
 	defer func() { _ = raw.Close() }()
@@ -178,11 +178,11 @@ func (m *Mesh) refuseAndClose(h *hello, c, raw net.Conn, reason Refusal, text st
 		return
 	}
 	if half, ok := c.(interface{ CloseWrite() error }); ok && half.CloseWrite() == nil {
-		_, _ = io.CopyN(io.Discard, raw, 64<<10) // unread bytes would turn the close into a reset, and the peer would lose the answer
+		_, _ = io.CopyN(io.Discard, raw, 64<<10) // unread bytes would turn the close into a reset, and the peer would lose the reply
 	}
 }
 
-// recordRefusal logs, counts and reports a refusal by this node.
+// recordRefusal logs, counts and reports a handshake that this node rejected.
 func (m *Mesh) recordRefusal(h *hello, raw net.Conn, reason Refusal, text string) {
 	m.metrics.refused[refusedByUs][reason].Inc()
 	if m.ctx.Err() != nil {

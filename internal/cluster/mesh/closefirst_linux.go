@@ -25,7 +25,7 @@ func closeFirst(socket any, rank uint64) (release func()) {
 		return func() {}
 	}
 
-	duplicate := -1 // after an error the peers notice a crash later, at the latest by its silence
+	duplicate := -1 // after an error the peers notice a crash later, at the latest by a timeout
 	if raw, err := system.SyscallConn(); err == nil {
 		_ = raw.Control(func(fd uintptr) {
 			n, _, _ := syscall.Syscall(syscall.SYS_FCNTL, fd, syscall.F_DUPFD_CLOEXEC, uintptr(min(files.Cur, maxDescriptor)-rank))

@@ -2,5 +2,5 @@
 
 package mesh
 
-// closeFirst does nothing here.
+// closeFirst is a no-op on this platform.
 func closeFirst(any, uint64) (release func()) { return func() {} }

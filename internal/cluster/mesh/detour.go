@@ -15,7 +15,7 @@ import (
 const (
 	maxTunnels = 512 // connections that this node forwards for other nodes; a detour takes two
 
-	detourProbeTimeout = 50 * time.Millisecond // the longest time by which a slow third node can delay the news of a killed peer
+	detourProbeTimeout = 50 * time.Millisecond // the longest time by which a slow third node can delay the detection of a killed peer
 
 	// A detour ends after minDirectChecks successful checks of the direct route in a row. Each further detour to the same peer doubles that
 	// number, up to maxDirectChecks, until a direct link has lived for stableLinkAge. So a link that flaps stays on its detour.
@@ -25,7 +25,7 @@ const (
 	stableLinkAge       = time.Minute
 )
 
-// route is a way to a peer's mesh port.
+// route is a path to a peer's mesh port.
 type route struct {
 	addr    string        // the mesh port to connect to: the peer's, or that of via
 	via     NodeID        // the third node of a detour; zero: the route is direct
@@ -163,8 +163,8 @@ func (m *Mesh) closeDetourWhenDirectWorks(ctx context.Context, l *link, required
 		m.mu.Lock()
 		addr := l.peer.addr
 		m.mu.Unlock()
-		// An open port is no proof: a proxy may accept connections and pass nothing on. So the peer must answer a hello, which asks
-		// for a tunnel to the peer itself.
+		// An open port is no proof: a proxy may accept connections and forward nothing. So the peer must reply to a hello, which asks for a
+		// tunnel to the peer itself.
 		if m.canConnect(ctx, l.id, route{addr: addr, via: l.id, timeout: m.opt.Handshake}, 2*m.opt.Handshake) {
 			successes++
 		} else {

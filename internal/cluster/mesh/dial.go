@@ -33,7 +33,7 @@ func (m *Mesh) startDialLoop(p *peer) {
 	p.stopDial = cancel
 }
 
-// dialLoop keeps a wanted peer linked until ctx ends.
+// dialLoop keeps a wanted peer linked until ctx is done.
 func (m *Mesh) dialLoop(ctx context.Context, p *peer) {
 	backoff := backoffMin
 	checks := minDirectChecks
@@ -107,7 +107,7 @@ func (m *Mesh) dialDirectOrDetour(ctx context.Context, p *peer, id NodeID, addr 
 	}
 
 	// A firewall can reset a link and refuse connections, just as the host of a killed peer does. So a refusal counts only if the third
-	// node does not get through either.
+	// node does not reach the peer either.
 	if !hasDetour || !errors.Is(err, syscall.ECONNREFUSED) || !m.canConnect(ctx, id, detour, detourProbeTimeout) {
 		m.recordDialFailure(ctx, p, id, err)
 	}
@@ -191,10 +191,10 @@ func (m *Mesh) handshakeBothLanes(ctx context.Context, l *link, control net.Conn
 	return nil
 }
 
-// ProbeDuplicate reports whether another live node with this node's name answers at addr. With TLS that node must show a certificate for
-// the name. So a process that only has the gossip key cannot pretend to be one.
+// ProbeDuplicate reports whether another live node with this node's name responds at addr. With TLS that node must present a certificate
+// for the name. So a process that has only the gossip key cannot impersonate one.
 //
-// A node that has stopped does not count. Neither does this node itself, which may answer at the address of an earlier process that was
+// A node that has stopped does not count. Neither does this node itself, which may respond at the address of an earlier process that was
 // killed.
 func (m *Mesh) ProbeDuplicate(ctx context.Context, id NodeID, addr string) bool {
 	c, err := m.openConn(ctx, id, route{addr: addr, timeout: m.opt.Handshake})

@@ -1,4 +1,4 @@
-// Package mesh keeps a link from this node to every other node of the cluster, and sends messages over these links.
+// Package mesh maintains a link from this node to every other node of the cluster, and sends messages over these links.
 //
 //	m, err := mesh.New(mesh.Options{Self: self, Cluster: "prod", Listen: listener, Receive: receive})
 //	go m.Run(ctx)
@@ -7,10 +7,10 @@
 //
 // A link to a peer is a pair of TCP connections, called lanes. The control lane carries tables and acknowledgements, which are small and
 // urgent. The data lane carries everything else. Both carry frames: a 4-byte big-endian length and a body. The body is one envelope (a
-// msgpack array) or one of the few frames of the link itself (frame.go). The first frame of a connection is a hello. The answer is a
-// welcome, or a refusal with its reason.
+// msgpack array) or one of the few frames of the link itself (frame.go). The first frame of a connection is a hello. The reply is a
+// welcome, or a rejection with its reason.
 //
-// # Promises
+// # Guarantees
 //
 //   - Order: what one goroutine sends to one peer on one lane arrives in that order while the link lives. The two lanes can overtake each
 //     other, and so can envelopes of different strands ([Options.Strand]).
@@ -18,9 +18,9 @@
 //   - No late messages: after OnLink has reported the end of a link, nothing of that link is delivered. So old messages never follow the
 //     first one of the next link.
 //   - Send never blocks. It encodes into the lane's bounded buffer, or returns [ErrBusy].
-//   - Silent peers: a link whose peer does not answer is closed after three and a half to five heartbeats (default 500 ms). Each side
-//     detects that by itself. A connection that is closed or reset ends the link at once.
-//   - A frame that is not a valid envelope ends the link that it came on, never the process.
+//   - Timeouts: a link whose peer does not respond is closed after three and a half to five heartbeats (default 500 ms). Each side
+//     detects that by itself. A connection that is closed or reset closes the link at once.
+//   - A frame that is not a valid envelope closes the link that it came on, but never crashes the process.
 //
 // # Two dials at the same time
 //
@@ -37,17 +37,17 @@
 //
 // If a cannot connect to b, it asks a node c that has direct links to both for a tunnel. c connects to b's mesh port and copies bytes. a
 // and b then run their usual TLS, hellos and heartbeats through the tunnel. Meanwhile both check the direct route. When that has worked for
-// some seconds, they close the link and dial again. So a change of route is a new link, and all promises above hold.
+// some seconds, they close the link and dial again. So a change of route is a new link, and all guarantees above hold.
 //
 // # Goroutines
 //
-// Run starts and ends all goroutines: the accept loop, one dial loop for each wanted peer and, for each link, one goroutine for its
-// heartbeats and its lifecycle. Each lane also has a reader and a writer. Callbacks run on these goroutines and must not block. Receive
-// and OnPeerState (control lane) run on the reader of their lane, OnLink runs on the link's goroutine. A reader shares a large read with
-// short-lived goroutines, and waits for them. While a reader is inside a callback, the silence of its peer does not count.
+// Run starts and stops all goroutines: the accept loop, one dial loop for each wanted peer and, for each link, one goroutine for its
+// heartbeats and its lifecycle. Each lane also has a reader and a writer. Callbacks run on these goroutines and must not block. Receive and
+// OnPeerState (control lane) run on the reader of their lane, OnLink runs on the link's goroutine. A reader shares a large read with
+// short-lived goroutines, and waits for them. While a reader is inside a callback, its peer cannot time out.
 //
 // # Debugging
 //
-// The gamed_mesh_* metrics show what each lane carries and why links end. [Mesh.Peers] lists the links of this moment. [Mesh.Cut] simulates
-// a network split.
+// The gamed_mesh_* metrics show what each lane carries and why links close. [Mesh.Peers] lists the current links. [Mesh.Cut] simulates a
+// network partition.
 package mesh

@@ -20,7 +20,7 @@ const (
 	frameRefuse  = 3 // acceptor → dialer: [reason, text], then it closes
 	framePing    = 4 // either way: [seq, state]
 	framePong    = 5 // either way: [seq of the ping, state]
-	frameUnknown = 6 // this type and higher ones are left to newer versions. They are skipped
+	frameUnknown = 6 // this type and higher ones are reserved for newer versions. They are skipped
 	frameLink    = 0x10
 )
 
@@ -37,11 +37,11 @@ const paddingSize = 9 << 10
 
 var errFrame = errors.New("malformed frame")
 
-// appendFrame appends a frame of the link. Its elements are texts, unsigned numbers and bytes.
+// appendFrame appends a frame of the link. Its elements are strings, unsigned numbers and bytes.
 func appendFrame(dst []byte, kind byte, elements ...any) []byte {
 	for i, e := range elements {
 		if b, isBytes := e.([]byte); isBytes && b == nil {
-			elements[i] = []byte{} // a reader refuses nil
+			elements[i] = []byte{} // a reader rejects nil
 		}
 	}
 	return finishFrame(append(append(dst, 0, 0, 0, 0, kind), envelope.Marshal(elements)...), len(dst))
@@ -62,7 +62,7 @@ func frameLen(h []byte, limit int) (int, error) {
 	return int(n), nil
 }
 
-// readFrame reads exactly one frame during the hello. It must not read further, because the next bytes belong to the lane's reader.
+// readFrame reads exactly one frame during the handshake. It must not read further, because the next bytes belong to the lane's reader.
 func readFrame(r io.Reader) ([]byte, error) {
 	var h [headerSize]byte
 	if _, err := io.ReadFull(r, h[:]); err != nil {

@@ -9,14 +9,14 @@ import (
 	"gamed/internal/wait"
 )
 
-// maxMissedHeartbeats is the number of heartbeats that may stay without an answer.
+// maxMissedHeartbeats is the number of heartbeats that may go unacknowledged.
 const maxMissedHeartbeats = 3
 
 // liveness contains what one lane knows about whether its peer is alive.
 type liveness struct {
 	lastReadAt   atomic.Int64 // when the last bytes were read, on the clock of Mesh.sinceStart
 	isInCallback atomic.Bool  // the reader is inside a callback, so silence means nothing
-	rtt          atomic.Int64 // round trip of the last ping that was answered, in nanoseconds
+	rtt          atomic.Int64 // round trip of the last acknowledged ping, in nanoseconds
 
 	resumedAt time.Duration // when the reader was last known not to read; only the goroutine of heartbeatLoop uses it
 
@@ -35,8 +35,7 @@ func (l *liveness) recordPing(now time.Duration) (seq uint64) {
 	return l.lastPingSeq
 }
 
-// recordPong records an answer and returns when its ping was sent. It returns false when the answer belongs to no open ping, or to one from
-// long ago.
+// recordPong records a pong and returns when its ping was sent. It returns false when the pong matches no outstanding ping, or is too old.
 func (l *liveness) recordPong(seq uint64, now time.Duration) (pingSentAt time.Duration, ok bool) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -64,7 +63,7 @@ func (l *liveness) isSilentFor(now, limit time.Duration) bool {
 	return now-max(time.Duration(l.lastReadAt.Load()), l.resumedAt) >= limit
 }
 
-// hasOverduePing reports whether a ping has had no answer for at least limit.
+// hasOverduePing reports whether a ping has had no pong for at least limit.
 func (l *liveness) hasOverduePing(now, timeout time.Duration) bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -78,13 +77,13 @@ func (l *liveness) hasOverduePing(now, timeout time.Duration) bool {
 	return now-max(l.pingTimes[oldest%uint64(len(l.pingTimes))], l.resumedAt) >= timeout
 }
 
-// hasTimedOut reports whether a lane must be considered dead. On the data lane an answer may have to wait behind megabytes of data, so only
+// hasTimedOut reports whether a lane must be considered dead. On the data lane a pong may have to wait behind megabytes of data, so only
 // complete silence counts there. That is enough: in whatever direction a connection is cut, one side reads nothing and closes it.
 func (l *lane) hasTimedOut(now, timeout time.Duration) bool {
 	return l.isSilentFor(now, timeout) || l.kind == Control && l.hasOverduePing(now, timeout)
 }
 
-// heartbeatLoop sends the heartbeats of a link and watches those of the peer, until the link ends.
+// heartbeatLoop sends the heartbeats of a link and watches those of the peer, until the link closes.
 func (l *link) heartbeatLoop() {
 	period := l.mesh.opt.Heartbeat
 	limit := maxMissedHeartbeats*period + period/2

@@ -66,9 +66,9 @@ func parseHello(body []byte) (*hello, error) {
 	return h, nil
 }
 
-// welcome is the answer to a hello that was accepted.
+// welcome is the reply to an accepted hello.
 type welcome struct {
-	Node        NodeID // the node that answers
+	Node        NodeID // the accepting node
 	Wire        uint16 // the wire version that both sides use
 	State       []byte
 	PlayersAddr string
@@ -79,7 +79,7 @@ func (w *welcome) appendTo(dst []byte) []byte {
 	return appendFrame(dst, frameWelcome, w.Node.Name, w.Node.Boot, w.Wire, w.State, w.PlayersAddr, make([]byte, w.Padding))
 }
 
-// RefusedError is a refusal by the peer.
+// RefusedError means that the peer rejected the handshake.
 type RefusedError struct {
 	Reason Refusal
 	Text   string // the peer's explanation
@@ -87,7 +87,7 @@ type RefusedError struct {
 
 func (e *RefusedError) Error() string { return fmt.Sprintf("refused (%s): %s", e.Reason, e.Text) }
 
-// parseHelloReply decodes the answer to a hello: a welcome, or a *RefusedError.
+// parseHelloReply decodes the reply to a hello: a welcome, or a *RefusedError.
 func parseHelloReply(body []byte) (*welcome, error) {
 	f := newFieldReader(body)
 	switch body[0] {

@@ -31,11 +31,11 @@ type lane struct {
 	hasWork             sync.Cond  // the writer waits for it while there is nothing to write
 	isIdle              bool       // the writer is waiting, and no sender writes inline
 	hasUnsentTail       bool       // the kernel has not taken all that a sender wrote
-	isClosed            bool       // the link has ended
-	buf                 []byte     // frames that wait
+	isClosed            bool       // the link has closed
+	buf                 []byte     // queued frames
 	frames              int        // number of envelopes in buf
 	spare               []byte     // the second buffer, while it is not being written
-	heartbeats          []byte     // pings and pongs that wait; they are written first
+	heartbeats          []byte     // queued pings and pongs; they are written first
 	spareHeartbeats     []byte     // their second buffer
 	inFlight            []byte     // the buffer that is being written
 	inFlightFrames      int        // number of envelopes in inFlight
@@ -43,25 +43,25 @@ type lane struct {
 	smallBatches        int        // number of batches in a row that did not need a large buffer
 }
 
-// nonblockingConn is a connection that can be written and read without waiting.
+// nonblockingConn is a connection that can be written and read without blocking.
 type nonblockingConn interface {
-	// readOnReadiness calls read each time that bytes have come. From then on Read returns syscall.EAGAIN instead of waiting. After a short
-	// read it does so without asking the kernel, unless the reader expects more. So an end that came with the last bytes may only show
-	// after the next Write. Close waits until read has returned.
+	// readOnReadiness calls read whenever bytes arrive. From then on Read returns syscall.EAGAIN instead of blocking. After a short read it
+	// does so without asking the kernel, unless the reader expects more. So an EOF that arrived with the last bytes may only show after the
+	// next Write. Close waits until read has returned.
 	readOnReadiness(read func() (isOver bool), expectsMore func() bool) error
 	// writeNonblocking writes through this connection, or through TLS on top of it. Its next Write sends what the kernel did not take.
 	writeNonblocking(through net.Conn, b []byte) (isWhole bool, err error)
 	io.Writer
 }
 
-// loadMeter tells whether a node is quiet. A busy one leaves all writing to the lanes' writers: a write for each frame would cost it five
-// to fifteen times as much. Each frame counts as frameTime of work, and the load is the time when that work ends.
+// loadMeter estimates whether a node is lightly loaded. A busy one leaves all writing to the lanes' writers: a write for each frame would
+// cost it five to fifteen times as much. Each frame counts as frameTime of work, and the load is the time when that work ends.
 type loadMeter struct{ busyUntil atomic.Int64 }
 
 const (
 	frameTime  = 100 * time.Microsecond // so a node is quiet below 10,000 frames a second
 	quietBurst = 4 * frameTime
-	maxLoad    = 5 * time.Millisecond // so soon after a burst the node is quiet again
+	maxLoad    = 5 * time.Millisecond // a node counts as quiet again this long after a burst
 )
 
 // addFrames counts frames. Two calls at the same moment may count as one, which does no harm.
@@ -165,7 +165,7 @@ func (l *lane) unlockAndCountDrop(why DropReason, err error) error {
 	return err
 }
 
-// writeLoop is the lane's writing goroutine. It ends the link when the connection fails. It returns after closeSendQueue.
+// writeLoop is the lane's writing goroutine. It closes the link when the connection fails. It returns after closeSendQueue.
 func (l *lane) writeLoop() {
 	for {
 		to, out := l.waitForNextWrite()
@@ -187,7 +187,7 @@ func (l *lane) countWriteAndCloseOnError(err error) {
 	}
 }
 
-// waitForNextWrite recycles the buffer that was written and waits for the next write. It returns nil when the link has ended.
+// waitForNextWrite recycles the buffer that was written and waits for the next write. It returns nil when the link has closed.
 func (l *lane) waitForNextWrite() (to io.Writer, out []byte) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -254,7 +254,7 @@ func (l *lane) recycleWrittenBuffer() {
 	l.inFlightFrames = 0
 }
 
-// closeSendQueue ends the sending side. Frames that wait are lost. The connection must already be closed, because the writer may still be
+// closeSendQueue closes the sending side. Queued frames are lost. The connection must already be closed, because the writer may still be
 // writing.
 func (l *lane) closeSendQueue() {
 	l.mu.Lock()

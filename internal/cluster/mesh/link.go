@@ -26,7 +26,7 @@ type link struct {
 	lanes       [laneCount]*lane // both are set once paired is closed
 	upSince     time.Time        // valid once the link is established
 	helloState  []byte           // the peer's state, from its hello or welcome
-	playersAddr string           // also from there
+	playersAddr string           // from the peer's hello or welcome
 
 	mu          sync.Mutex // guards what follows
 	latestState []byte     // the peer's state, from its last heartbeat
@@ -74,7 +74,7 @@ func (l *link) trackConnForClose(c net.Conn) (isTracked bool) {
 	return false
 }
 
-// close ends the link. Only the reason of the first call counts.
+// close closes the link. It is idempotent: only the reason of the first call counts.
 func (l *link) close(why CloseReason, cause error) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -138,7 +138,7 @@ func (l *link) run() {
 	case <-l.paired:
 	case <-l.closing:
 		return
-	case <-time.After(2 * l.mesh.opt.Handshake): // enough for connecting and for the hellos
+	case <-time.After(2 * l.mesh.opt.Handshake): // enough for connecting and for the handshakes
 		l.close(ClosedHello, nil)
 		return
 	}
@@ -204,7 +204,7 @@ func (m *Mesh) reportLinkUp(l *link) {
 	m.opt.OnPeerState(l.id, l.helloState)
 }
 
-// reportLinkDown reports that the link has ended.
+// reportLinkDown reports that the link is down.
 func (m *Mesh) reportLinkDown(l *link) {
 	l.mu.Lock()
 	why := l.closeReason

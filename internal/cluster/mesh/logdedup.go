@@ -5,7 +5,7 @@ import (
 	"sync"
 )
 
-// logDeduper remembers what was logged, so that a peer that retries for ever is logged only once. When it is full it forgets everything.
+// logDeduper deduplicates log lines, so that a peer that retries forever is logged only once. When it is full it is cleared.
 type logDeduper struct {
 	mu     sync.Mutex         // guards what follows
 	logged map[[2]string]bool // by peer and subject

@@ -23,13 +23,13 @@ type Mesh struct {
 	log            *slog.Logger
 	metrics        *metrics
 	started        time.Time
-	ctx            context.Context // ends with Run's context, or when Run returns
+	ctx            context.Context // canceled with Run's context, or when Run returns
 	stop           context.CancelFunc
-	handshakeSlots *limit.Slots                     // bounds the connections that are still in their hello
+	handshakeSlots *limit.Slots                     // limits concurrent handshakes
 	links          atomic.Pointer[map[NodeID]*link] // the links that are up; the map is replaced, never changed
 	logOnce        logDeduper
 	load           loadMeter
-	// cores that one reader may use. Half of all: where there are only two, sharing a read costs a tenth and gains nothing
+	// cores is the number of cores that one reader may use: half of the total. With only two, sharing a read costs 10% and gains nothing.
 	cores     int
 	dialSeq   atomic.Uint64 // counts the dials
 	linkCount atomic.Uint64 // counts the links
@@ -49,7 +49,7 @@ type peer struct {
 	id            NodeID // the process to dial, if wanted
 	addr          string
 	isWanted      bool
-	stopDial      context.CancelFunc // ends the dial loop; nil: there is none
+	stopDial      context.CancelFunc // stops the dial loop; nil: there is none
 	wakeDial      chan struct{}      // wakes the dial loop
 	current       *link              // the link that is being dialed or is up; nil: none
 	lastLinkEnded <-chan struct{}    // closed when the newest link has ended completely
@@ -74,7 +74,7 @@ type PeerState struct {
 	DialError string        // error of the last attempt, while the link is down
 	Via       string        // name of the third node, while the link takes a detour
 
-	PlayersAddr string // as the peer itself said in the handshake, while the link is up
+	PlayersAddr string // as advertised by the peer in the handshake, while the link is up
 }
 
 // New returns a mesh. It accepts no connections before Run.
@@ -98,8 +98,8 @@ const (
 	linkRank = 512 // room for a link to each member
 )
 
-// Run keeps the mesh running until ctx ends, and then returns nil. It returns an error if the listener fails for good. Before it returns,
-// it closes the listener and all links, and waits until all callbacks have returned. Call it once.
+// Run runs the mesh until ctx is done, and then returns nil. It returns an error if the listener fails permanently. Before it returns, it
+// closes the listener and all links, and waits until all callbacks have returned. Call it once.
 func (m *Mesh) Run(ctx context.Context) error {
 	release := context.AfterFunc(ctx, m.stop)
 	defer release()
@@ -229,7 +229,7 @@ func (m *Mesh) Link(to NodeID) uint64 {
 	return 0
 }
 
-// Backlog returns how many bytes wait on the data lane to a peer. It returns false when there is no link.
+// Backlog returns how many bytes are queued on the data lane to a peer. It returns false when there is no link.
 func (m *Mesh) Backlog(to NodeID) (bytes int, up bool) {
 	l := (*m.links.Load())[to]
 	if l == nil {
@@ -262,8 +262,8 @@ func (m *Mesh) Peers() []PeerState {
 	return out
 }
 
-// Cut simulates a network split, for tests and demonstrations. With on it closes the link to a name and allows no new one, not even over
-// a detour, until it is called with on = false.
+// Cut simulates a network partition, for tests and demonstrations. With on it closes the link to a name and allows no new one, not even
+// over a detour, until it is called with on = false.
 func (m *Mesh) Cut(name string, on bool) {
 	m.mu.Lock()
 	var l *link
@@ -300,7 +300,7 @@ func (m *Mesh) deletePeerIfUnused(p *peer) {
 		return
 	}
 	if p.lastLinkEnded != nil && !wait.IsClosed(p.lastLinkEnded) {
-		return // its last link is still ending, and calls deletePeerIfUnused again then
+		return // its last link is still closing, and calls deletePeerIfUnused again then
 	}
 	delete(m.peers, p.name)
 	m.metrics.deletePeerMetrics(p.name)

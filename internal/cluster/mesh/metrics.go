@@ -19,7 +19,7 @@ const (
 
 var dialNames = [dialResults]string{dialLinked: "linked", dialRefused: "refused", dialFailed: "failed"}
 
-// The sides that can refuse a hello.
+// The sides that can reject a hello.
 const (
 	refusedByUs = iota
 	refusedByPeer
@@ -28,7 +28,8 @@ const (
 
 var refuserNames = [refusers]string{refusedByUs: "us", refusedByPeer: "peer"}
 
-// metrics of a mesh. The counters are looked up once, not for each event. Those of a peer exist while it is wanted or linked.
+// metrics holds the metrics of a mesh. The counters are looked up once, not for each event. Those of a peer exist while it is wanted or
+// linked.
 type metrics struct {
 	opened  prometheus.Counter
 	tunnels prometheus.Gauge

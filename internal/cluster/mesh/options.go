@@ -29,17 +29,17 @@ type Options struct {
 	WireMax    uint16
 
 	Listen net.Listener                                             // closed by Run
-	Dial   func(ctx context.Context, addr string) (net.Conn, error) // plain TCP; ends with ctx; default: net.Dialer
-	// TLS returns the configuration for each new connection. nil: no connection uses TLS. Both sides must show a certificate that
+	Dial   func(ctx context.Context, addr string) (net.Conn, error) // plain TCP; honors ctx; default: net.Dialer
+	// TLS returns the configuration for each new connection. nil: no connection uses TLS. Both sides must present a certificate that
 	// RootCAs has issued and that names the node.
 	TLS func() *tls.Config
 
-	Heartbeat    time.Duration // 500 ms
-	Handshake    time.Duration // 2 s for connecting, and 2 s for TLS and the hello of each connection
-	QueueBytes   int           // 8 MiB; bytes that may wait on a peer's data lane
-	QueueCount   int           // 65,536; envelopes that may wait there
-	ControlBytes int           // 1 MiB; bytes that may wait on a peer's control lane
-	ControlCount int           // 8,192; envelopes that may wait there
+	Heartbeat    time.Duration // default: 500 ms
+	Handshake    time.Duration // default: 2 s to connect, and 2 s for each connection's TLS handshake and hello
+	QueueBytes   int           // size limit of a peer's data lane queue; default: 8 MiB
+	QueueCount   int           // envelope limit of the data lane queue; default: 65,536
+	ControlBytes int           // size limit of a peer's control lane queue; default: 1 MiB
+	ControlCount int           // envelope limit of the control lane queue; default: 8,192
 
 	Log        *slog.Logger          // default: no log
 	Registerer prometheus.Registerer // default: a private registry that nobody reads
@@ -53,7 +53,7 @@ type Options struct {
 	// Strand relaxes that order: envelopes of different strands may be received at the same time, and overtake each other. An envelope
 	// without a strand (ok is false) neither overtakes nor is overtaken. Default: none has a strand.
 	Strand func(e *envelope.Envelope) (strand uint64, ok bool)
-	// OnLink reports that a link came up or ended. why is the name of a CloseReason, if it ended. If it came up, why is the name of
+	// OnLink reports that a link came up or went down. why is the name of a CloseReason, if it went down. If it came up, why is the name of
 	// the third node of its detour, or "". For each name, up and down alternate.
 	OnLink func(peer NodeID, up bool, why string)
 	// PlayersAddr returns this node's address for players, which each handshake carries. nil: it has none.
@@ -64,14 +64,14 @@ type Options struct {
 	// OnPeerState gets the peer's state: once when the link is up, and then with each heartbeat of the peer. The bytes are valid only
 	// during the call.
 	OnPeerState func(peer NodeID, state []byte)
-	// OnHeartbeatAck gets the peer's state with its answer to one of our control heartbeats. sent is the time when we sent that heartbeat.
-	// The bytes are valid only during the call.
+	// OnHeartbeatAck gets the peer's state with its ack of one of our control heartbeats. sent is the time when we sent that heartbeat. The
+	// bytes are valid only during the call.
 	OnHeartbeatAck func(peer NodeID, state []byte, sent time.Time)
 	// HasDirectLink reports whether a peer with this state has a direct link to a node. Only such peers are asked for detours. It must not
 	// call the mesh. Default: no peer has.
 	HasDirectLink func(state []byte, to NodeID) bool
-	// OnRefused reports that a hello was refused, by the peer or by this node. In the second case peer is what the other side claimed
-	// to be, or zero.
+	// OnRefused reports that a hello was rejected, by the peer or by this node. In the second case peer is what the other side claimed to
+	// be, or zero.
 	OnRefused func(peer NodeID, byPeer bool, reason Refusal)
 	// OnDialError reports each direct attempt that failed. refused means that the peer's host is alive, but no process listens
 	// there.
@@ -85,13 +85,13 @@ const (
 	backoffMin = 100 * time.Millisecond
 	backoffMax = 2 * time.Second
 
-	// Bounds for accepted connections that have not finished their hello. If one address opens many connections and sends nothing, it
-	// displaces its own connections first.
+	// Bounds for accepted connections that have not finished their handshake. If one address opens many connections and sends nothing, it
+	// evicts its own connections first.
 	maxHandshakes        = 128
 	maxHandshakesPerAddr = 64
 )
 
-// validate returns an error that names the first wrong field. Call it after defaults.
+// validate returns an error that names the first invalid field. Call it after defaults.
 func (o *Options) validate() error {
 	switch {
 	case !protocol.ValidPlayer(o.Self.Name):

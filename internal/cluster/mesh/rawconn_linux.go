@@ -100,7 +100,7 @@ func (r *rawConn) readOnReadiness(read func() (isOver bool), expectsMore func() 
 	isDrained := false
 	r.poll = func(step func(uintptr) bool) error {
 		if isDrained && !expectsMore() || !step(socket) {
-			return syscall.EAGAIN // TLS goes on after this error
+			return syscall.EAGAIN // TLS stays usable after this error
 		}
 		isDrained = r.in.done < len(r.in.bytes)
 		return nil

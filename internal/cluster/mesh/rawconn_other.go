@@ -4,5 +4,5 @@ package mesh
 
 import "net"
 
-// WithRawCalls does nothing here. The race detector learns the order of two nodes in one process only from ordinary system calls.
+// WithRawCalls is a no-op in this build. The race detector learns the order of two nodes in one process only from ordinary system calls.
 func WithRawCalls(c net.Conn) net.Conn { return c }

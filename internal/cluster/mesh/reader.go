@@ -36,7 +36,7 @@ const (
 	maxBatch                 = 512
 )
 
-// readLoop is the lane's reading goroutine. It ends the link when the connection ends or when a frame is malformed.
+// readLoop is the lane's reading goroutine. It closes the link when the connection closes or when a frame is malformed.
 func (l *lane) readLoop() {
 	pooled := readBuffers.Get().(*[]byte)
 	defer readBuffers.Put(pooled)
@@ -50,7 +50,7 @@ func (l *lane) readLoop() {
 
 func (r *frameReader) hasPartialFrame() bool { return r.from < r.to }
 
-// readAvailable reads until the link ends, or the connection has nothing more at the moment.
+// readAvailable reads until the link closes, or the connection has nothing more at the moment.
 func (r *frameReader) readAvailable() (isLinkClosed bool) {
 	for a := r.lane; !a.link.isClosing(); {
 		n, err := a.conn.Read(r.buf[r.to:])

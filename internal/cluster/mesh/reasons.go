@@ -30,10 +30,10 @@ func (l Lane) String() string { return laneNames[l] }
 
 var laneNames = [laneCount]string{Data: "data", Control: "control"}
 
-// Refusal says why a connection was refused.
+// Refusal is the reason why a connection was rejected.
 type Refusal uint8
 
-// The refusals. They are sent by name, not by number.
+// Rejection reasons. They are sent by name, not by number.
 const (
 	RefusedOther       Refusal = iota // a reason that this version does not know
 	RefusedBadHello                   // no hello, or a malformed one
@@ -47,7 +47,7 @@ const (
 	RefusedSettled                    // both nodes dialed at the same time, and the other dial is kept
 	RefusedNoLink                     // the control lane that this data lane belongs to is gone
 	RefusedCut                        // the nodes were separated with Cut
-	RefusedCrowded                    // too many connections are in their hello
+	RefusedCrowded                    // too many handshakes are in progress
 	RefusedStopping                   // this node is stopping
 	RefusedNotMember                  // the node is not a member, or gossip has not reported it yet
 	RefusedNoRoute                    // this node cannot forward the connection to its target
@@ -75,22 +75,22 @@ func parseRefusal(s string) Refusal {
 	return Refusal(max(slices.Index(refusalNames[:], s), int(RefusedOther)))
 }
 
-// CloseReason says why a link ended.
+// CloseReason is the reason why a link closed.
 type CloseReason uint8
 
-// The reasons why a link ends.
+// The reasons why a link closes.
 const (
 	ClosedByPeer      CloseReason = iota // the peer closed the connection in the normal way
 	ClosedReset                          // the peer's process is gone, or it closed the connection while data was in flight
 	ClosedError                          // another error of the connection
-	ClosedSilent                         // the peer did not answer heartbeats
-	ClosedStalled                        // only the data lane did not answer heartbeats
+	ClosedSilent                         // heartbeats timed out
+	ClosedStalled                        // heartbeats timed out on the data lane only
 	ClosedBadFrame                       // the peer sent a malformed frame
 	ClosedReplaced                       // a newer link, or a newer process of the peer, replaced it
 	ClosedUnwanted                       // SetPeers no longer contains the peer
 	ClosedCut                            // the nodes were separated with Cut
 	ClosedStopped                        // this node is stopping
-	ClosedHello                          // the link never came up: the hello failed or timed out
+	ClosedHello                          // the link never came up: the handshake failed or timed out
 	ClosedCertificate                    // RecheckCertificates: the CA of the peer's certificate is no longer trusted
 	ClosedDetour                         // a detour broke; the cause may be the third node, so this says nothing about the peer's process
 	closeReasonCount
@@ -103,7 +103,7 @@ var closeNames = [closeReasonCount]string{ClosedByPeer: "closed", ClosedReset: "
 
 func (c CloseReason) String() string { return closeNames[c] }
 
-// DropReason says why an envelope was not delivered.
+// DropReason is the reason why an envelope was not delivered.
 type DropReason uint8
 
 // The reasons why envelopes are dropped.
@@ -119,7 +119,7 @@ var dropNames = [dropReasonCount]string{DropBusy: "busy", DropNoLink: "no_link",
 
 func (d DropReason) String() string { return dropNames[d] }
 
-// closeReasonOf returns the reason that belongs to an error of a connection.
+// closeReasonOf maps a connection error to a CloseReason.
 func closeReasonOf(err error) CloseReason {
 	switch {
 	case errors.Is(err, errFrame):

@@ -20,7 +20,7 @@ func checkTLS(c *tls.Config) error {
 	return nil
 }
 
-// serverTLS returns the configuration for accepted connections. The peer must show a certificate from the mesh's own CA.
+// serverTLS returns the configuration for accepted connections. The peer must present a certificate from the mesh's own CA.
 func serverTLS(base *tls.Config) *tls.Config {
 	c := base.Clone()
 	c.MinVersion = tls.VersionTLS13
@@ -40,7 +40,7 @@ func clientTLS(base *tls.Config, name string) *tls.Config {
 	c.NextProtos = nil
 	c.DynamicRecordSizingDisabled = true // small first records would hide a wrong MTU, see paddingSize
 
-	// The check of package tls would refuse a certificate that all nodes share. verifyNodeCertificate takes its place in the handshake.
+	// The check of package tls would reject a certificate that all nodes share. verifyNodeCertificate takes its place in the handshake.
 	c.InsecureSkipVerify = true
 	c.VerifyConnection = func(state tls.ConnectionState) error {
 		if err := verifyNodeCertificate(state, name, base.RootCAs); err != nil || base.VerifyConnection == nil {
@@ -76,7 +76,7 @@ func peerCertSerial(c net.Conn) string {
 	return t.ConnectionState().PeerCertificates[0].SerialNumber.Text(16)
 }
 
-// RecheckCertificates closes the links to peers whose certificates would be refused on a new connection. Call it when the trusted CAs have
+// RecheckCertificates closes the links to peers whose certificates would be rejected on a new connection. Call it when the trusted CAs have
 // changed.
 func (m *Mesh) RecheckCertificates() {
 	for _, l := range *m.links.Load() {
@@ -99,7 +99,7 @@ func (l *link) closeIfCertUntrusted() {
 	}
 }
 
-// verifyStillTrusted checks a peer's certificate against the present CAs and their revocations.
+// verifyStillTrusted checks a peer's certificate against the current CAs and their revocations.
 func verifyStillTrusted(c net.Conn, current *tls.Config) error {
 	state := c.(*tls.Conn).ConnectionState() // with Options.TLS every lane has passed verifyNodeCertificate
 	if current.VerifyConnection != nil {

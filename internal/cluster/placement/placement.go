@@ -1,5 +1,5 @@
 // Package placement computes which node should own each partition and which nodes should hold its copies. The result depends only on the
-// names and zones of the nodes. So every node computes the same answer, without state, clock or network.
+// names and zones of the nodes. So every node computes the same placement, without state, clock or network.
 //
 //	a := placement.Compute([]placement.Node{{Name: "gamed-1"}, {Name: "gamed-2"}, {Name: "gamed-3"}}, 1)
 //	owner := a.Nodes[a.Holders[17][0]] // the node that should own partition 17
@@ -42,8 +42,8 @@ type Assignment struct {
 	Holders [shard.Partitions][]uint16 // indexes into Nodes: the owner, then the copies
 }
 
-// Compute places the partitions on nodes with different names, in any order. Each partition gets so many copies, or as many as there are
-// other nodes. It takes about 1 ms for 3 nodes, 10 ms for 12 and 0.3 s for 100.
+// Compute places the partitions on nodes with different names, in any order. Each partition gets the given number of copies, or as many as
+// there are other nodes. It takes about 1 ms for 3 nodes, 10 ms for 12 and 0.3 s for 100.
 func Compute(nodes []Node, copies int) *Assignment {
 	a := &Assignment{Nodes: slices.SortedFunc(slices.Values(nodes), func(x, y Node) int { return cmp.Compare(x.Name, y.Name) })}
 	if len(nodes) == 0 {
