@@ -10,7 +10,7 @@ import (
 	"gamed/internal/store"
 )
 
-// heldMessage is a message that leaves when the copies have one version of its entity, and the store has another.
+// heldMessage is a message that is held until one version of its entity is replicated, and another is persisted.
 type heldMessage struct {
 	outgoingMessage
 	version, durable store.Version
@@ -58,8 +58,8 @@ func (p *partition) commitChange(r *Record, c *state.Change, a action, isDurable
 	p.holdMessagesIfUncommitted(r)
 }
 
-// requireStoreWriteBeforeSending records that nothing may leave an entity before the store has its current state. Without a store, the
-// copies are the store.
+// requireStoreWriteBeforeSending records that an entity may send nothing until its current state is persisted. Without a store, the copies
+// are the store.
 func (p *partition) requireStoreWriteBeforeSending(r *Record) {
 	r.durable = r.version
 	if r.version.IsZero() {
@@ -77,12 +77,12 @@ func (p *partition) holdMessagesIfUncommitted(r *Record) {
 	}
 }
 
-// isAwaitingCopiesOrStore reports whether the copies lack one version, or the store another.
+// isAwaitingCopiesOrStore reports whether toReplicate is not replicated yet, or toStore is not persisted yet.
 func (p *partition) isAwaitingCopiesOrStore(toReplicate, toStore store.Version) bool {
 	return p.owner.confirmed.Before(toReplicate) || p.stored.Before(toStore)
 }
 
-// startHoldingMessages makes the messages of an entity wait, until releaseCommittedMessages finds that they need not.
+// startHoldingMessages holds back an entity's messages until releaseCommittedMessages releases them.
 func (p *partition) startHoldingMessages(r *Record) {
 	if !r.isWaiting {
 		r.isWaiting = true
@@ -107,7 +107,7 @@ func (p *partition) sendOrHoldMessage(r *Record, s *outgoingMessage) {
 	}
 }
 
-// advanceCommitPositions updates how far the copies and the store are.
+// advanceCommitPositions updates the replicated and the persisted position.
 func (p *partition) advanceCommitPositions() {
 	o := p.owner
 	if o.isCutOff {
@@ -154,7 +154,7 @@ func (p *partition) releaseCommittedMessages() {
 	}
 }
 
-// sendReadyHeldMessages sends those messages of an entity whose time has come.
+// sendReadyHeldMessages sends an entity's held messages whose changes are committed.
 func (p *partition) sendReadyHeldMessages(r *Record) {
 	if r.awaitsFlush && p.isFlushing() {
 		return
@@ -197,14 +197,14 @@ func (p *partition) releaseRecord(r *Record) (isDoneWaiting bool) {
 	return true
 }
 
-// evictRecord takes a record out of memory, here and on the followers. The store keeps what it has.
+// evictRecord evicts a record from memory, here and on the followers. The store is unchanged.
 func (p *partition) evictRecord(r *Record) {
 	p.removeRecord(r)
 	p.sendToFollowers(&update{action: evict, key: r.key})
 }
 
-// evictCrashedEntity evicts the record of an entity that has ended without giving its state back. The next entity begins with what the
-// store has.
+// evictCrashedEntity evicts the record of an entity that has stopped without releasing its state. The next entity starts from the persisted
+// state.
 func (p *partition) evictCrashedEntity(r *Record) {
 	if p.owner == nil {
 		p.removeRecord(r)
@@ -214,7 +214,7 @@ func (p *partition) evictCrashedEntity(r *Record) {
 	p.blockReadsUntilWritten()
 }
 
-// deleteEntityState deletes the state of an entity. Its record stays until the store has followed, or a load would bring the state back.
+// deleteEntityState deletes the state of an entity. Its record stays until the deletion is persisted, or a load would bring the state back.
 func (p *partition) deleteEntityState(r *Record, isDurable bool) {
 	r.phase = inactive
 	r.sections = state.Packed{}
@@ -226,7 +226,7 @@ func (p *partition) deleteEntityState(r *Record, isDurable bool) {
 func (p *partition) evictDeletedRecords() {
 	p.owner.deleted = slices.DeleteFunc(p.owner.deleted, func(r *Record) bool {
 		if r.phase != inactive || !r.isEmpty() {
-			return true // it has begun again
+			return true // the entity has been recreated
 		}
 		if p.parent.opt.Store != store.InMemory && !p.isStoredAndEvictable(r) {
 			return false

@@ -16,19 +16,19 @@ import (
 
 // copyState is what a follower knows, in addition to the records.
 type copyState struct {
-	stream           streamID            // zero: no check has come
+	stream           streamID            // zero: no version check received yet
 	applied          uint64              // the number of the last update of the stream that was applied
 	position         uint64              // this node has everything up to here
-	urgent           uint64              // the owner waits until the disk has everything up to here
+	urgent           uint64              // the owner waits until this position is persisted
 	awaitingSnapshot map[string]struct{} // entities that differ from the owner's: their changes are ignored until the snapshot has come
 	partial          *partialSnapshot
 	gapReportedIn    streamID // the last stream of which the owner was told that an update is missing
 
-	hasReportedDiskFailure bool      // the last confirmation said that the disk fails
+	hasReportedDiskFailure bool      // the last confirmation reported a disk failure
 	releasingSince         time.Time // since when the workers should release the entities of this partition; zero: they have
 }
 
-// partialSnapshot is a large state of which only some pieces have come.
+// partialSnapshot is a large state of which only some pieces have arrived.
 type partialSnapshot struct {
 	key      string
 	sections state.Packed
@@ -100,22 +100,22 @@ func (p *partition) applyTableAsNonOwner(old *shard.Assignment) {
 	p.askToRepeatVersionCheck()
 }
 
-// acceptsUpdatesFrom reports whether this node takes the state of the partition from another node (rule 2). Suppose that an owner was
+// acceptsUpdatesFrom reports whether this node accepts the state of the partition from another node (rule 2). Suppose that an owner was
 // paused, and another node has replaced it. However late it wakes up, no copy confirms its changes, so it cannot acknowledge anything.
 func (p *partition) acceptsUpdatesFrom(from envelope.NodeID, id streamID) bool {
 	isFollower := p.role == shard.Copy || p.role == shard.Filling
 	return isFollower && from == p.ownerNode && id.OwnerTerm == p.assignment.OwnerTerm
 }
 
-// canAnswerVersionCheck reports whether a check can be answered now. It has to wait for its table: an older one that is still on its way
-// may take this node's replica away. The node would then delete the states that it has just confirmed.
+// canAnswerVersionCheck reports whether a check can be handled now. It has to wait for its table: an older one that is still in flight may
+// take this node's replica away. The node would then delete the states that it has just confirmed.
 func (p *partition) canAnswerVersionCheck(c *pendingVersionCheck) bool {
 	hasAllRecords := p.copy.releasingSince.IsZero() && !p.isPreloading
 	return p.acceptsUpdatesFrom(c.from, c.stream) && p.assignment.Term >= c.term && hasAllRecords
 }
 
-// askToRepeatVersionCheck tells the owner when an early check can be answered. Otherwise players would wait for the owner's timeout in
-// every move.
+// askToRepeatVersionCheck tells the owner when an early check can be handled. Otherwise players would wait for the owner's timeout in every
+// move.
 func (p *partition) askToRepeatVersionCheck() {
 	if c := p.earlyCheck; c != nil && p.canAnswerVersionCheck(c) {
 		p.earlyCheck = nil
@@ -231,7 +231,7 @@ func (p *partition) sendConfirmation() {
 	_ = p.sendPooledEnvelope(p.ownerNode, e) // if it is lost, the owner asks again
 }
 
-// applyUpdate applies an update to the records. It returns false when the update is damaged, or does not fit what this node has.
+// applyUpdate applies an update to the records. It returns false when the update is corrupt, or does not fit what this node has.
 func (p *partition) applyUpdate(u *update) bool {
 	if u.action == progressOnly {
 		return true

@@ -10,16 +10,16 @@ import (
 	"gamed/internal/store"
 )
 
-// This file has what happens to an entity that the store cannot read. With files, it is taken from another replica. If none has it, it is
-// refused, and reported until an operator replaces or erases it.
+// This file handles an entity that the store cannot read. With files, it is restored from another replica. If none has it, it is rejected,
+// and reported until an operator replaces or erases it.
 
-// unrepairableError says that no other replica has a damaged entity either.
+// unrepairableError means that no other replica has an intact version of a damaged entity.
 type unrepairableError struct{ *store.DamagedError }
 
 func (e unrepairableError) Unwrap() error { return e.DamagedError }
 
-// repairEntity gets an entity that the own files cannot read from another replica, and writes it. done is called once, under the
-// partition's lock. The error is damage, or an unrepairableError if all replicas have answered.
+// repairEntity fetches an entity that the local files cannot read from another replica, and writes it. done is called once, under the
+// partition's lock. The error is damage, or an unrepairableError if all replicas have replied.
 //
 // isWanted must turn false when the entity comes into memory by another way: that state is newer.
 func (p *partition) repairEntity(damage *store.DamagedError, isWanted func() bool, done func(store.Record, error)) {
@@ -54,7 +54,7 @@ func (p *partition) repairEntity(damage *store.DamagedError, isWanted func() boo
 	askNext(p.otherReplicas())
 }
 
-// repairInBackground repairs an entity that nobody is waiting for. A node that is no holder gets it when it is filled.
+// repairInBackground repairs an entity that nobody is waiting for. A node that is not a holder gets it when it catches up.
 func (ps *Partitions) repairInBackground(damage *store.DamagedError) {
 	p := ps.lockPartition(shard.PartitionOf(damage.Key))
 	defer p.mu.Unlock()
@@ -87,7 +87,7 @@ func (p *partition) sendDamagedPlaceholder(f *follower, damage *store.DamagedErr
 	p.sendUpdate(f, &update{action: evict, key: damage.Key})
 }
 
-// isDamaged reports whether a record is only the mark of a damaged entity.
+// isDamaged reports whether a record is only the placeholder for a damaged entity.
 func (r *Record) isDamaged() bool { return r.sections.Get(state.DamagedSection) != nil }
 
 // maxDamaged bounds the damaged entities that a StoreWriter remembers. It learns of the others again when somebody asks for them.
@@ -108,8 +108,8 @@ func (sw *StoreWriter) ReportDamage(err error) {
 	}
 }
 
-// reportWrittenDamagedEntities reports the marks that this node has written: the node that met the damage may be gone soon. An entity that
-// was written whole is not damaged any more.
+// reportWrittenDamagedEntities reports the placeholders that this node has written: the node that found the damage may be gone soon. An
+// entity that was written whole is not damaged any more.
 func (sw *StoreWriter) reportWrittenDamagedEntities(batches []store.Batch) {
 	sw.mu.Lock()
 	hasDamaged := len(sw.damaged) > 0

@@ -8,14 +8,14 @@ import (
 	"gamed/internal/store"
 )
 
-// This file has what the store writer does only for a database: it notices when the database goes back or refuses the node, and it keeps a
-// locked row from stopping the other partitions.
+// This file has the database-specific parts of the store writer. They detect that the database has rolled back or rejects the node, and
+// prevent a locked row from blocking other partitions.
 
 const lostWritesInterval = time.Second
 
 var errWentBack = errors.New("the database went back")
 
-// recordWriteResult records the store's answer to a batch. refusal is nil if it has the batch now.
+// recordWriteResult records the result of writing a batch. refusal is nil if the batch was persisted.
 func (sw *StoreWriter) recordWriteResult(b *sealedBatch, refusal *store.Refusal) {
 	sw.mu.Lock()
 	defer sw.mu.Unlock()
@@ -35,7 +35,7 @@ func (sw *StoreWriter) recordWriteResult(b *sealedBatch, refusal *store.Refusal)
 	}
 }
 
-// retryBatchesBlockedByLocks writes the batches again that have met a locked row. They keep their serials, because the lock may have been
+// retryBatchesBlockedByLocks retries the batches that were blocked by a locked row. They keep their serials, because the lock may have been
 // that of an earlier attempt which has succeeded meanwhile.
 func (sw *StoreWriter) retryBatchesBlockedByLocks(ctx context.Context) {
 	sw.mu.Lock()
@@ -49,14 +49,14 @@ func (sw *StoreWriter) retryBatchesBlockedByLocks(ctx context.Context) {
 	}
 }
 
-// checkDatabaseForLostWrites compares the database with what it had before. After a failover to a standby that lags, a partition that
-// writes nothing would never be refused, and its lost changes would end with this process.
+// checkDatabaseForLostWrites compares the database with what it had before. After a failover to a lagging standby, a partition that writes
+// nothing would never be rejected, and its lost changes would disappear with this process.
 func (sw *StoreWriter) checkDatabaseForLostWrites(outer context.Context) error {
 	sw.watching.Lock()
 	defer sw.watching.Unlock()
 
 	sw.mu.Lock()
-	before := sw.lastBatches // copied first: a write that ends during the question may be missing in the answer
+	before := sw.lastBatches // copied first: a write that completes during the query may be missing from the result
 	sw.mu.Unlock()
 
 	ctx, cancel := context.WithTimeout(outer, readTimeout)
@@ -82,7 +82,7 @@ func (sw *StoreWriter) checkDatabaseForLostWrites(outer context.Context) error {
 	return errWentBack
 }
 
-// detectLostBatches takes the database's answer, and reports whether it lacks something that it had before.
+// detectLostBatches compares two query results, and reports whether the database is missing batches that it had before.
 func (sw *StoreWriter) detectLostBatches(before, now []store.Version) bool {
 	sw.mu.Lock()
 	defer sw.mu.Unlock()
@@ -103,9 +103,9 @@ func (sw *StoreWriter) detectLostBatches(before, now []store.Version) bool {
 	return isBehind
 }
 
-// Refusal returns why the database has refused this process ever since it started, or nil. Such a node must not count as ready, or a
-// rollout would give all nodes the wrong password. A node that is refused later stays ready: all nodes are then, and games go on without a
-// store.
+// Refusal returns why the database has rejected this process ever since it started, or nil. Such a node must not count as ready, or a
+// rollout would give all nodes the wrong password. A node that is rejected later stays ready: all nodes are affected then, and games
+// continue without a store.
 func (sw *StoreWriter) Refusal() error {
 	if sw == nil {
 		return nil

@@ -1,12 +1,12 @@
-// Package replica keeps the state of every entity on several nodes and in the store, so that no crash loses what was acknowledged. It keeps
-// rules 1, 2, 4, 6 and 8 of docs/how-it-works/architecture.md.
+// Package replica replicates the state of every entity to several nodes and persists it, so that no crash loses an acknowledged change. It
+// enforces rules 1, 2, 4, 6 and 8 of docs/how-it-works/architecture.md.
 //
-// [Partitions] is a node's share of all state. It is a step machine without a goroutine: tables, messages and ticks go in, messages and
-// batches for the store come out. [StoreWriter] does the reads and writes. Each running entity has an [Outbox], which is its way into
+// [Partitions] is a node's share of all state. It is a state machine without a goroutine: tables, messages and ticks go in, messages and
+// batches for the store come out. [StoreWriter] does the reads and writes. Each running entity has an [Outbox], which is its interface to
 // Partitions:
 //
-//	o.ToNode(gateway, &reply)  // while the entity handles a message: nothing leaves yet
-//	o.Finish(p, key, &change)  // the change goes to the copies and the store; the reply leaves when it is safe
+//	o.ToNode(gateway, &reply)  // while the entity handles a message: nothing is sent yet
+//	o.Finish(p, key, &change)  // the change goes to the copies and the store; the reply is sent after the commit
 //
 // # Streams
 //
@@ -14,12 +14,12 @@
 //
 //	owner     versionCheck     the entities in my memory, with their versions
 //	follower  snapshotRequest  those that differ here
-//	owner     listing          with files, to a filling node: the entities on my disk, page by page. The answer is a snapshotRequest
+//	owner     listing          with files, to a filling node: the entities on my disk, page by page. The reply is a snapshotRequest
 //	owner     update           a snapshot (the whole state) of each requested entity, then every change as it is committed
-//	follower  confirmation     how far my memory is, and how far my disk is
+//	follower  confirmation     the positions that I have applied and persisted
 //
-// The updates of a stream are numbered. A follower that misses one says so, and the owner starts another stream. So a broken link, a full
-// queue and a new owner are all handled in the same way.
+// The updates of a stream are numbered. A follower that misses one reports the gap, and the owner starts another stream. So a broken link,
+// a full queue and a new owner are all handled in the same way.
 //
 // # Positions
 //
@@ -28,9 +28,9 @@
 //
 // # The store
 //
-// With files, each holder writes the changes that it has, and a change is stored when all holders have it on disk. With a database only the
-// owner writes, and only what all copies have. So a new owner never finds a newer state there than its own.
+// With files, each holder writes the changes that it has, and a change counts as persisted when all holders have it on disk. With a
+// database only the owner writes, and only what all copies have. So a new owner never finds a newer state there than its own.
 //
-// With files no single disk is believed. A partition that starts from files first takes the highest version of each entity from all
-// replicas (start.go), and an entity that cannot be read is taken from another replica (damage.go).
+// With files no single disk is trusted. A partition that starts from files first takes the highest version of each entity from all replicas
+// (start.go), and an entity that cannot be read is restored from another replica (damage.go).
 package replica

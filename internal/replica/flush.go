@@ -7,7 +7,7 @@ import (
 )
 
 // A flush writes a partition's changes to the store now instead of within a second. It protects against a power cut while the store works,
-// and is given up when the store fails. So unlike a durable change, it never makes a game wait for a store that is down.
+// and is abandoned when the store fails. So unlike a durable change, it never makes a game wait for a store that is down.
 
 // beginFlush asks the store, and with files the copies, to write everything so far. It reports whether there is anything to wait for.
 func (p *partition) beginFlush() bool {

@@ -22,23 +22,23 @@ type readJob struct {
 	partition *partition
 	since     time.Time
 	run       func(ctx context.Context, s store.Store) error // called without a lock
-	done      func(err error)                                // called once under the partition's lock, also if run was not
+	done      func(err error)                                // called once under the partition's lock, even if run was not called
 }
 
 // readState is what a partition knows about its reads.
 type readState struct {
-	isAllowed bool   // no write is on its way that a read could miss
+	isAllowed bool   // no write is in flight that a read could miss
 	drops     uint64 // how often blockReadsUntilWritten was called
 	blocked   []readJob
 	loads     map[string]*pendingLoad
 	repairs   map[string]*store.DamagedError // see repairInBackground
 }
 
-// pendingLoad is an entity that is being read. There is one at a time for each key, so an old result never meets a newer state.
+// pendingLoad is an entity that is being read. There is one at a time for each key, so a stale result never overwrites a newer state.
 type pendingLoad struct{ waiters []func(error) }
 
 const (
-	maxReads    = 1 << 15         // that wait for the store writer
+	maxReads    = 1 << 15         // reads that may be queued for the store writer
 	readTimeout = 2 * time.Second // how long a read waits until it is allowed, and how long it may take
 	pageSize    = 4096            // entities in one listing
 )
@@ -58,7 +58,8 @@ var (
 	errBadKey    = errors.New("a store cannot keep this key")
 )
 
-// blockReadsUntilWritten holds reads back until the writes have arrived that are on their way. The records that they came from are gone.
+// blockReadsUntilWritten blocks reads until the writes in flight have completed, because the records behind those writes are no longer in
+// memory.
 func (p *partition) blockReadsUntilWritten() {
 	p.reads.isAllowed = false
 	p.reads.drops++
@@ -94,7 +95,7 @@ func (p *partition) queueStoreRead(run func(context.Context, store.Store) error,
 	}
 }
 
-// expireBlockedReads gives up the reads that wait for a store that does not work, or have waited for too long.
+// expireBlockedReads fails the blocked reads if the store is failing, or if they have timed out.
 func (p *partition) expireBlockedReads(now time.Time) {
 	for len(p.reads.blocked) > 0 {
 		r := p.reads.blocked[0]
@@ -106,7 +107,7 @@ func (p *partition) expireBlockedReads(now time.Time) {
 	}
 }
 
-// blockedReadTimeout is longer than a new owner may have to wait for a silent copy.
+// blockedReadTimeout is longer than a new owner may have to wait for an unresponsive copy.
 const blockedReadTimeout = 5 * time.Second
 
 // Load implements shard.Options.Load.
@@ -126,7 +127,7 @@ func (ps *Partitions) Load(partitionID uint16, key string, done func(error)) (is
 		return true
 	}
 
-	if r := p.records[key]; r != nil && r.phase == running { // its entity ended in a panic
+	if r := p.records[key]; r != nil && r.phase == running { // its entity panicked
 		p.evictCrashedEntity(r)
 	}
 	if r := p.records[key]; r != nil && r.isDamaged() {
@@ -151,8 +152,8 @@ func (p *partition) loadForWorker(key string, done func(error)) {
 	})
 }
 
-// dropLoadedRecordIfNoMemory refuses a large state that has just been read. The store can hold much more than the memory, and clients
-// decide when all of it is needed at once.
+// dropLoadedRecordIfNoMemory rejects a large state that has just been read, if memory is short. The store can hold much more than the
+// memory, and clients decide when all of it is needed at once.
 func (p *partition) dropLoadedRecordIfNoMemory(key string) error {
 	r := p.records[key]
 	if r == nil || r.base != storedOnly || r.phase != inactive {
@@ -176,7 +177,7 @@ func (p *partition) reserveRecordForWorker(key string) bool {
 }
 
 // loadFromStore reads an entity into a record, which is empty if the store does not have it. done is called under the partition's lock.
-// Without an error the record may still be missing, if the partition has changed hands meanwhile.
+// Without an error the record may still be missing, if the partition has changed owners meanwhile.
 func (p *partition) loadFromStore(key string, done func(error)) {
 	if !store.ValidKey(key) {
 		done(errBadKey)
@@ -315,7 +316,7 @@ func (p *partition) sendListingPage(f *follower, withEntries bool) {
 		f.page = pageSent
 		f.sentBeforePage = f.sent
 		f.waitingSince = p.parent.opt.Now()
-		if err == nil { // otherwise the stream ends by its timeout
+		if err == nil { // otherwise the stream times out
 			_ = p.sendSyncMessage(f.node, &syncMessage{Round: id, Listing: &l})
 		}
 	})
@@ -348,8 +349,8 @@ func lastKeyOfPage(page []store.Entry) string {
 	return page[len(page)-1].Key
 }
 
-// requestKeysDifferingFromListing answers a listing: it asks for the entities that differ in this node's files, or that the owner does not
-// have. It leaves out those in memory, because the updates of the stream take care of them.
+// requestKeysDifferingFromListing replies to a listing: it asks for the entities that differ in this node's files, or that the owner does
+// not have. It leaves out those in memory, because the updates of the stream take care of them.
 func (p *partition) requestKeysDifferingFromListing(id streamID, l *keyListing) {
 	differing, ok := parseEntries(l.Entries)
 	if !ok || p.parent.opt.Store != store.InFiles {
@@ -391,7 +392,7 @@ func (p *partition) requestKeysDifferingFromListing(id streamID, l *keyListing) 
 	})
 }
 
-// preloadFromFiles reads the entities that the owner has in memory from the own files, where they have the same version. So a node that
+// preloadFromFiles reads the entities that the owner has in memory from the local files, where they have the same version. So a node that
 // returns receives only what differs. It reports whether it has begun to; the check is repeated then.
 func (p *partition) preloadFromFiles(ownerVersions map[string]store.Version) (isBegun bool) {
 	isReturning := p.role == shard.Filling && p.parent.opt.Store == store.InFiles && len(p.records) == 0

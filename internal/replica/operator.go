@@ -12,11 +12,11 @@ import (
 	"gamed/internal/wait"
 )
 
-// This file has what operators do with the state of a running node: look at an entity, erase one, and take a snapshot of all.
+// This file implements operator actions on a running node: inspecting an entity, erasing one, and taking a snapshot of all.
 
 var errNotOwner = errors.New("the partition has another owner now")
 
-// pollWhileOwner asks isDone under a partition's lock until it returns true. It fails if this node is not the owner, or is cut off.
+// pollWhileOwner polls isDone under a partition's lock until it returns true. It fails if this node is not the owner, or is cut off.
 func (ps *Partitions) pollWhileOwner(ctx context.Context, partitionID uint16, isDone func(*partition) bool) error {
 	for {
 		p := ps.lockPartition(partitionID)
@@ -35,7 +35,7 @@ func (ps *Partitions) pollWhileOwner(ctx context.Context, partitionID uint16, is
 	}
 }
 
-// Read returns what the store has of an entity that this node owns, and that is not in memory.
+// Read returns the persisted state of an entity that this node owns, and that is not in memory.
 func (sw *StoreWriter) Read(ctx context.Context, key string) (state.Sections, error) {
 	partitionID := shard.PartitionOf(key)
 	isReadable := func(p *partition) bool { return p.reads.isAllowed && p.start == nil }
@@ -68,7 +68,7 @@ func (ps *Partitions) Erase(key string) error {
 		r = p.addRecord(key)
 	}
 
-	delete(p.reads.loads, key) // a read that is on its way must not bring the state back
+	delete(p.reads.loads, key) // a read in flight must not bring the state back
 	p.deleteEntityState(r, true)
 	return nil
 }
@@ -101,7 +101,7 @@ func (sw *StoreWriter) Snapshot(ctx context.Context, chosen shard.PartitionSet) 
 		return snapshot, err
 	}
 
-	// The snapshot may be that of a standby which has just been promoted, and lacks acknowledged changes.
+	// The snapshot may be that of a standby which has just been promoted, and is missing acknowledged changes.
 	err = sw.checkDatabaseForLostWrites(ctx)
 	sw.mu.Lock()
 	if sw.wentBack.After(began) {

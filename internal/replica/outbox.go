@@ -12,7 +12,7 @@ import (
 	"gamed/internal/store"
 )
 
-// Router is how an outbox sends.
+// Router delivers the messages of an outbox.
 type Router interface {
 	Self() envelope.NodeID
 	Table() *shard.Table
@@ -20,16 +20,16 @@ type Router interface {
 	ToNode(n envelope.NodeID, e *envelope.Envelope) error
 }
 
-// Policy is what all outboxes of a node share. Its fields do not change.
+// Policy holds the dependencies that all outboxes of a node share. Its fields do not change.
 type Policy struct {
 	Router     Router
 	Partitions *Partitions
 }
 
-// Outbox holds back what an entity sends until every copy has the state behind it, and the store has every durable change in that state. It
-// belongs to one entity, and so to one goroutine. The zero value is ready.
+// Outbox holds back an entity's outgoing messages until the state behind them is replicated to every copy, and its durable changes are
+// persisted. It belongs to one entity, and so to one goroutine. The zero value is ready to use.
 type Outbox struct {
-	// Barrier is what the messages wait for that are sent from now on.
+	// Barrier applies to all messages that are sent from now on.
 	Barrier Barrier
 
 	partition    *partition    // nil until the entity has handled something
@@ -40,24 +40,25 @@ type Outbox struct {
 	needsFlush   bool          // the message being handled has sent something with AfterStore
 }
 
-// Barrier says what a message waits for, besides the copies. Messages with the same barrier leave in order. Others may overtake them.
+// Barrier specifies what a message waits for, besides replication. Messages with the same barrier are sent in order. Others may overtake
+// them.
 type Barrier uint8
 
 // The barriers.
 const (
-	AfterDurable Barrier = iota // the store has the entity's durable changes
-	AfterCopies                 // nothing else: the message does not follow from a durable change that the store lacks
-	AfterStore                  // the store has the entity's whole state. It is written at once
+	AfterDurable Barrier = iota // the entity's durable changes are persisted
+	AfterCopies                 // replication only: the message depends on no unpersisted durable change
+	AfterStore                  // the entity's whole state is persisted; it is written at once
 )
 
 const (
-	// MaxHeld is how many messages of one entity may wait. Beyond it, calls are refused.
+	// MaxHeld is how many messages of one entity may wait. Beyond it, calls are rejected.
 	MaxHeld = 1024
 	// maxHeldEver also bounds the messages that no call has caused. A count of a show sends a few to each node.
 	maxHeldEver = 64 * MaxHeld
 	// MaxState is the largest state that one entity should have, in bytes.
 	MaxState = 64 << 20
-	// maxWhole is the largest state that a copy accepts. It is far above MaxState, because a refused state holds up its whole partition.
+	// maxWhole is the largest state that a copy accepts. It is far above MaxState, because a rejected state blocks its whole partition.
 	maxWhole = 16 * MaxState
 )
 
@@ -67,16 +68,15 @@ type outgoingMessage struct {
 	barrier Barrier
 }
 
-// messageBatch has the messages that an entity sends while it handles one message. Its memory goes from one outbox to the next, so that an
-// idle entity holds none.
+// messageBatch holds the messages that an entity sends while it handles one message. Batches are pooled, so that an idle entity holds none.
 type messageBatch struct{ list []outgoingMessage }
 
 var batches = sync.Pool{New: func() any { return new(messageBatch) }}
 
-// maxPooledBatch is the longest batch whose memory is kept.
+// maxPooledBatch is the longest batch that is returned to the pool.
 const maxPooledBatch = 256
 
-// Route sends by key when the message is done.
+// Route queues e to be routed by its key after the current message is handled.
 func (o *Outbox) Route(e *envelope.Envelope) { o.queueMessage(e, envelope.NodeID{}, o.Barrier) }
 
 // RouteBehind is Route with a barrier for this message alone.
@@ -84,7 +84,7 @@ func (o *Outbox) RouteBehind(b Barrier, e *envelope.Envelope) {
 	o.queueMessage(e, envelope.NodeID{}, b)
 }
 
-// ToNode sends to a node when the message is done.
+// ToNode queues e to be sent to a node after the current message is handled.
 func (o *Outbox) ToNode(n envelope.NodeID, e *envelope.Envelope) { o.queueMessage(e, n, o.Barrier) }
 
 // ToNodeBehind is ToNode with a barrier for this message alone.
@@ -103,7 +103,7 @@ func (o *Outbox) queueMessage(e *envelope.Envelope, node envelope.NodeID, b Barr
 // HasMessages reports whether the message being handled has sent anything.
 func (o *Outbox) HasMessages() bool { return o.batch != nil }
 
-// returnToPool gives the batch's memory to the next one.
+// returnToPool releases the batch for reuse.
 func (b *messageBatch) returnToPool() {
 	if b == nil {
 		return
@@ -118,12 +118,12 @@ func (b *messageBatch) returnToPool() {
 // MarkDurable marks the change of the message being handled as durable, see AfterDurable.
 func (o *Outbox) MarkDurable() { o.isDurable = true }
 
-// FlushFirst makes what the entity sends from now on wait until the store has the change of the message being handled. Unlike a durable
-// change, it waits only as long as the store works: a show goes on without its database.
+// FlushFirst holds the entity's further messages until the current message's change is persisted. Unlike a durable change, it waits only as
+// long as the store works: a show continues without its database.
 func (o *Outbox) FlushFirst() { o.flushesFirst = true }
 
-// MustHold reports whether messages of the entity wait, or would: a copy lacks a change, the store lacks one that is waited for, or this
-// node is no longer the owner.
+// MustHold reports whether the entity's messages must be held: a change is not replicated yet, an awaited change is not persisted yet, or
+// this node is no longer the owner.
 func (o *Outbox) MustHold() bool {
 	if o.record == nil {
 		return o.partition != nil && !o.partition.isOwned.Load()
@@ -147,7 +147,7 @@ func (o *Outbox) WouldHold(b Barrier) bool {
 	return r.awaitsFlush || p.isAwaitingCopiesOrStore(r.version, r.versionToStore(b))
 }
 
-// MayLackDurableChange reports whether the store lacks a durable change of the entity, or the outbox cannot know yet.
+// MayLackDurableChange reports whether the entity has an unpersisted durable change, or the outbox cannot know yet.
 func (o *Outbox) MayLackDurableChange() bool {
 	if o.record == nil || !o.MustHold() {
 		return o.partition == nil
@@ -157,14 +157,14 @@ func (o *Outbox) MayLackDurableChange() bool {
 	return o.partition.stored.Before(o.record.durable)
 }
 
-// Reasons for which an entity refuses calls.
+// Errors with which an entity rejects calls.
 var (
 	ErrCopyBehind = errors.New("the copy is behind")
 	ErrUnstored   = errors.New("an earlier change must be in the store, which is not available")
 )
 
-// Refusal returns why the entity should refuse calls at once, because their answers would wait for too long at the present
-// barrier. Usually it is nil.
+// Refusal returns why the entity should reject calls at once, because their replies would wait for too long at the current barrier. Usually
+// it is nil.
 func (o *Outbox) Refusal() error {
 	if o.record == nil || !o.MustHold() {
 		return nil
@@ -217,7 +217,7 @@ func (o *Outbox) mayCommit(key string) bool {
 	return p.owner != nil && o.record.phase == running
 }
 
-// Finish ends the handling of a message. The change goes to the copies and the store. The messages that the entity sent leave, or wait.
+// Finish completes the handling of a message. The change goes to the copies and the store. The entity's outgoing messages are sent or held.
 func (o *Outbox) Finish(policy *Policy, key string, change *state.Change) {
 	if o.partition == nil {
 		o.attachToPartition(policy.Partitions, key)
@@ -234,7 +234,7 @@ func (o *Outbox) Finish(policy *Policy, key string, change *state.Change) {
 	o.flushesFirst = false
 
 	needsStore := isDurable || needsFlush
-	if change.Empty() && !needsStore && !o.MustHold() { // the usual read
+	if change.Empty() && !needsStore && !o.MustHold() { // fast path for reads
 		for i := 0; b != nil && i < len(b.list); i++ {
 			p.parent.opt.SendCommitted(&b.list[i].env, b.list[i].node)
 		}
@@ -246,7 +246,7 @@ func (o *Outbox) Finish(policy *Policy, key string, change *state.Change) {
 	defer p.mu.Unlock()
 	defer b.returnToPool()
 
-	if !o.mayCommit(key) { // the node was replaced as owner: nobody may hear of this change. The worker drops the entity next
+	if !o.mayCommit(key) { // the node was replaced as owner: nobody may observe this change. The worker drops the entity next
 		o.markChangeAsUnreplicated(change, isDurable)
 		return
 	}
@@ -348,7 +348,7 @@ func (o *Outbox) Restored(policy *Policy, key string, s state.Sections, whole fu
 	}
 }
 
-// IsStored reports whether the store has the whole state and can return it. Then the entity may leave memory with its state.
+// IsStored reports whether the whole state is persisted and can be loaded again. If so, the entity may be evicted.
 func (o *Outbox) IsStored() bool {
 	if o.record == nil {
 		return false
@@ -358,7 +358,7 @@ func (o *Outbox) IsStored() bool {
 	return o.mayCommit(o.record.key) && !o.partition.owner.isCutOff && o.partition.isStoredAndEvictable(o.record)
 }
 
-// Drop tells the copies that the entity has left memory. If hasState is false, the store forgets it too.
+// Drop tells the copies that the entity has left memory. If hasState is false, the store deletes it too.
 func (o *Outbox) Drop(policy *Policy, key string, hasState bool) {
 	if o.partition == nil {
 		o.attachToPartition(policy.Partitions, key)
@@ -390,7 +390,7 @@ var (
 	errLoneHolder      = errors.New("this node is the only holder, and a durable change needs two disks")
 )
 
-// loneGrace is how long durable changes of a lone holder wait for a second one, before they are refused. After a restart of all nodes that
+// loneGrace is how long durable changes of a lone holder wait for a second one, before they are rejected. After a restart of all nodes that
 // is usually enough.
 const loneGrace = 3 * time.Second
 
@@ -404,7 +404,7 @@ func (policy *Policy) CheckStorable(key string) error {
 
 func (p *partition) checkDurableChangesPossible() error {
 	switch o := p.owner; {
-	case o == nil: // the answer does not leave anyway
+	case o == nil: // the reply will not be sent anyway
 	case o.isCutOff:
 		return errCutOff
 	case !o.loneSince.IsZero() && p.parent.opt.Now().Sub(o.loneSince) > loneGrace:

@@ -21,27 +21,27 @@ type ownerState struct {
 	confirmed        store.Version // all copies have every change up to this one
 	durable          store.Version // the last durable change
 	flushUpTo        store.Version // see beginFlush
-	evictionWaitsFor store.Version // the last change of an entity that waits for the store before it leaves memory
+	evictionWaitsFor store.Version // the last change of an entity that must be persisted before eviction
 	followers        []*follower
 	renewed          map[string]store.Version // the versions that entities had before renewVersion
 	loneSince        time.Time                // since when the partition needs two disks, and has one; zero: it has enough
 
-	waiting     []*Record // whose messages wait for the copies or the store
-	deleted     []*Record // without state; they stay until the store has deleted them too
+	waiting     []*Record // records whose messages wait for the copies or the store
+	deleted     []*Record // records without state; they stay until the store has deleted them too
 	commitTimer commitLatencyTimer
 }
 
-// streamPhase says how far a follower has come in its stream. The values are in the order in which it passes through them.
+// streamPhase is a follower's progress in its stream. A follower passes through the values in order.
 type streamPhase uint8
 
 const (
 	streamBroken     streamPhase = iota // the owner must start another stream
 	streamChecking                      // a check was sent
-	streamCatchingUp                    // it needs whole states
+	streamCatchingUp                    // it needs snapshots
 	streamLive                          // it gets every change
 )
 
-// followerStatus says how much a follower counts. A filling node passes through the values in order (rule 4).
+// followerStatus determines whether commits wait for a follower. A filling node passes through the values in order (rule 4).
 type followerStatus uint8
 
 const (
@@ -56,7 +56,7 @@ type follower struct {
 	node      envelope.NodeID
 	status    followerStatus
 	promoteAt uint64
-	retries   uint8        // timeouts since it last had everything
+	retries   uint8        // timeouts since it was last caught up
 	confirmed confirmation // the highest values that it has confirmed, in any stream
 
 	stream
@@ -66,7 +66,7 @@ type follower struct {
 type stream struct {
 	id           streamID
 	phase        streamPhase
-	waitingSince time.Time // since when an answer is owed, or when the last one came
+	waitingSince time.Time // since when a reply is outstanding, or when the last one arrived
 	sent         uint64    // the number of the last update
 	acked        uint64
 	lastProgress update // the last update that had a position; only its position, stored and isRestored are set
@@ -81,7 +81,7 @@ type stream struct {
 	sentBeforePage uint64 // the number of the last update before the listing that was sent
 }
 
-// pageState says where the next listing is.
+// pageState is the state of the next listing page.
 type pageState uint8
 
 const (
@@ -91,14 +91,14 @@ const (
 )
 
 const (
-	answerTimeout = time.Second // a follower that is silent for so long is probed
-	maxRetries    = 3           // how often that time doubles. An overloaded node should get few probes
+	answerTimeout = time.Second // a follower that does not reply within this time is probed
+	maxRetries    = 3           // limits the exponential backoff, which spares an overloaded node
 )
 
 // applyTableAsOwner applies a table that names this node as the owner. old is the partition's assignment in the table before.
 //
-// A new term with the same owner is no failover: the copies that stay go on in their streams. A filling node starts again, because a
-// report counts only in its term.
+// A new term with the same owner is not a failover: the copies that stay keep their streams. A filling node starts again, because a report
+// counts only in its term.
 func (p *partition) applyTableAsOwner(t *shard.Table, old *shard.Assignment) {
 	if p.owner == nil || p.owner.term != p.assignment.OwnerTerm || p.owner.isCutOff != t.IsCutOff {
 		p.becomeOwner(t.IsCutOff)
@@ -131,8 +131,8 @@ func (p *partition) applyTableAsOwner(t *shard.Table, old *shard.Assignment) {
 	p.releaseCommittedMessages()
 }
 
-// updateLoneState notes whether this node is a lone holder, which acknowledges nothing durable (rule 8). A partition that has never had a
-// second holder is not lone: a single node goes on taking money while others join it.
+// updateLoneState records whether this node is a lone holder, which acknowledges nothing durable (rule 8). A partition that has never had a
+// second holder is not lone: a single node keeps accepting durable calls while others join it.
 func (p *partition) updateLoneState() (isChanged bool) {
 	hasLostHolder := slices.ContainsFunc(p.assignment.Replicas, func(r shard.Replica) bool { return r.HeldUntil > 0 })
 	isLone := p.needsTwoDisks() && hasLostHolder && p.assignment.Count(shard.Copy) == 0
@@ -153,8 +153,8 @@ func (p *partition) addFollower(node envelope.NodeID, s followerStatus) {
 	p.restartReplicationStream(f)
 }
 
-// becomeOwner makes this node the owner, or lets it go on in another term or after it was cut off. It has all acknowledged state, but
-// counts nothing as confirmed, and as stored only what it knows to be (rule 1).
+// becomeOwner makes this node the owner, or lets it continue in another term or after it was cut off. It has all acknowledged state, but
+// counts nothing as confirmed, and as persisted only what it knows to be (rule 1).
 func (p *partition) becomeOwner(isCutOff bool) {
 	if p.owner == nil {
 		p.owner = &ownerState{}
@@ -213,7 +213,7 @@ func (p *partition) renewVersion(r *Record, version store.Version) {
 
 var noChange = new(state.Change).Append(nil)
 
-// moveWaitersToNewVersion lets everything wait for a record's new version that has waited for a change without one.
+// moveWaitersToNewVersion makes everything that waited for an unversioned change wait for the record's new version.
 func (p *partition) moveWaitersToNewVersion(r *Record) {
 	if r.durable == maxVersion {
 		r.durable = r.version
@@ -235,7 +235,7 @@ func (p *partition) currentVersion() store.Version {
 	return store.Version{Term: p.owner.term, Count: p.lastPosition}
 }
 
-// giveUpOwnership ends the ownership. Messages that wait are dropped: their callers ask the next owner.
+// giveUpOwnership steps down as the owner. Held messages are dropped, and their callers retry with the next owner.
 func (p *partition) giveUpOwnership() {
 	for _, r := range p.owner.waiting {
 		r.held = nil
@@ -269,7 +269,7 @@ func (p *partition) restartReplicationStream(f *follower) {
 
 	check := versionCheck{Term: p.assignment.Term, Entries: make([]byte, 0, 32*len(p.records))}
 	inherited := store.Version{Term: p.owner.term, Count: p.owner.firstPosition}
-	for _, key := range slices.Sorted(maps.Keys(p.records)) { // sorted, so that a simulation can be repeated
+	for _, key := range slices.Sorted(maps.Keys(p.records)) { // sorted, so that simulations are deterministic
 		version := p.records[key].version
 		check.Entries = appendEntry(check.Entries, key, version)
 		if before, isRenewed := p.owner.renewed[key]; isRenewed && version == inherited {
@@ -285,7 +285,7 @@ func (f *follower) owesAnswer() bool {
 	return f.phase == streamChecking || f.acked < f.sent || f.page == pageSent
 }
 
-// retryOrUpdateFollowers restarts broken streams, probes the followers that are silent, and tells the others what is new.
+// retryOrUpdateFollowers restarts broken streams, probes unresponsive followers, and sends progress updates to the others.
 func (p *partition) retryOrUpdateFollowers(now time.Time) {
 	if p.stored.Term == p.owner.term { // all copies have the new versions
 		p.owner.renewed = nil
@@ -336,8 +336,8 @@ func (p *partition) needsProgressUpdate(f *follower, silence time.Duration) bool
 	return f.confirmed.disk < f.lastProgress.position && p.isWaitingForDiskOf(f)
 }
 
-// isWaitingForDiskOf reports whether it matters how far a follower's disk is. Otherwise the owner learns that with the next change. In a
-// show, asking would take a third more messages.
+// isWaitingForDiskOf reports whether the owner needs a follower's persisted position now. Otherwise the owner learns that with the next
+// change. In a show, asking would take a third more messages.
 func (p *partition) isWaitingForDiskOf(f *follower) bool {
 	holdsBack := p.stored.Before(p.owner.durable) || p.stored.Before(p.owner.evictionWaitsFor) || p.isFlushing()
 	return holdsBack || f.status == awaited || f.confirmed.isDiskFailing
@@ -353,7 +353,7 @@ func (p *partition) findFollower(from envelope.NodeID, id streamID) *follower {
 	return nil
 }
 
-// handleSnapshotRequest handles the answer to a check or a listing.
+// handleSnapshotRequest handles the reply to a version check or a listing.
 func (p *partition) handleSnapshotRequest(f *follower, request *snapshotRequest) {
 	switch {
 	case f.phase == streamChecking && request.Until == "":
@@ -406,7 +406,8 @@ func (p *partition) handleConfirmation(f *follower, c *confirmation) {
 		return
 	}
 	if c.number > f.acked {
-		// Updates that were sent after a listing must not extend its timeout. If the listing is lost, a busy partition would never be filled.
+		// Updates that were sent after a listing must not extend its timeout. If the listing is lost, a busy partition would never catch
+		// up.
 		if f.page != pageSent || f.acked < f.sentBeforePage {
 			f.waitingSince = p.parent.opt.Now()
 		}
@@ -426,7 +427,7 @@ func (p *partition) handleConfirmation(f *follower, c *confirmation) {
 	p.releaseCommittedMessages()
 }
 
-// promoteFillingFollower moves a filling node on, which has just confirmed that it gets every change.
+// promoteFillingFollower advances the status of a filling node that has just confirmed that it gets every change.
 func (p *partition) promoteFillingFollower(f *follower) {
 	if f.status == filling {
 		f.status = awaited
@@ -445,7 +446,7 @@ func (p *partition) sendUpdate(f *follower, u *update) {
 		return
 	}
 	if !f.owesAnswer() {
-		f.waitingSince = p.parent.opt.Now() // the time to answer starts now
+		f.waitingSince = p.parent.opt.Now() // the reply timeout starts now
 	}
 
 	f.sent++
@@ -472,7 +473,7 @@ func (p *partition) sendUpdate(f *follower, u *update) {
 	}
 }
 
-// setNewReplicaCaughtUp records whether the partition's filling node has everything.
+// setNewReplicaCaughtUp records whether the partition's filling node has caught up.
 func (p *partition) setNewReplicaCaughtUp(isCaughtUp bool) {
 	ps := p.parent
 	ps.mu.Lock()

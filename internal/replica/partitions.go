@@ -15,32 +15,32 @@ import (
 	"gamed/internal/store"
 )
 
-// Partitions keeps the committed state of every partition that this node has a replica of.
+// Partitions holds the committed state of every partition that this node has a replica of.
 //
 // Every partition has its own lock. Workers, the readers of mesh links, the sender of snapshots and the store writer hold it for
-// microseconds. Nothing that is called under it may wait. Methods may be called from any goroutine.
+// microseconds. Nothing that is called under it may block. Methods may be called from any goroutine.
 type Partitions struct {
 	opt        PartitionsOptions
 	table      atomic.Pointer[shard.Table]
 	partitions [shard.Partitions]partition
 
-	lastProcess envelope.NodeID // that ran on this data directory; zero: none. Only Install uses it
+	lastProcess envelope.NodeID // the last process that ran on this data directory; zero: none. Only Install uses it
 
 	epoch time.Time
 	now   atomic.Int64 // nanoseconds from epoch to the last Tick: cheaper than the clock, and exact enough for idle times
 
 	snapshotBudget  int          // bytes that SendSnapshots may still send to filling nodes
 	budgetRenewedAt time.Time    // when the budget was last renewed
-	fetchedSize     atomic.Int64 // the usual bytes of the states that came from workers or the store lately
+	fetchedSize     atomic.Int64 // the typical size of the states that came from workers or the store recently
 	unpaidBytes     atomic.Int64 // by how much those states were larger than expected; SendSnapshots takes that off its budget
 
 	storeQueues storeQueues
 
 	mu            sync.Mutex         // guards what follows; locked after a partition's lock, never before it
-	needSnapshots shard.PartitionSet // partitions with followers that need whole states
-	filled        shard.PartitionSet // partitions whose filling node has everything
+	needSnapshots shard.PartitionSet // partitions with followers that need snapshots
+	filled        shard.PartitionSet // partitions whose filling node has caught up
 	filledTerm    uint64             // the table for which filled is true; 0: one is being installed
-	isReported    bool               // opt.Filled knows both
+	isReported    bool               // opt.Filled was called with filled and filledTerm
 }
 
 // PartitionsOptions configures Partitions. The functions must not block. They must not call back into Partitions unless their comment says
@@ -50,7 +50,7 @@ type PartitionsOptions struct {
 	Store store.Kind // a store needs a StoreWriter
 	// Send queues a copy of e for another node, in order. An error means that e was not sent.
 	Send func(to envelope.NodeID, e *envelope.Envelope) error
-	// SendCommitted sends a message whose state is safe. It goes to node, or to the entity of its key if node is zero.
+	// SendCommitted sends a message whose state is committed. It goes to node, or to the entity of its key if node is zero.
 	SendCommitted func(e *envelope.Envelope, node envelope.NodeID)
 	// ReadWholeState calls f on the worker of an entity, with the entity's whole state, or with nil if it is not in memory. f calls back into
 	// Partitions.
@@ -61,19 +61,19 @@ type PartitionsOptions struct {
 	HasIncompleteFiles func() bool
 	// IsBusy reports whether filling nodes have to wait for more urgent work. It may be nil.
 	IsBusy func() bool
-	// Memory slows filling down while either node is short of memory, and bounds what waits for the store. It may be nil.
+	// Memory throttles catch-up while either node is under memory pressure, and bounds the unpersisted changes. It may be nil.
 	Memory *budget.Budget
-	// Committed gets the time until all copies had a change, for a sample of the changes. It may be nil.
+	// Committed receives the replication latency for a sample of the changes. It may be nil.
 	Committed func(seconds float64)
 	// Wake asks for a call of SendSnapshots.
 	Wake func()
 	// Now returns the time; nil: time.Now.
 	Now func() time.Time
-	// Filled gets all partitions of this node whose filling node has everything, by the table with this number.
+	// Filled gets all partitions of this node whose filling node has caught up, as of the table with this number.
 	Filled func(table uint64, partitions shard.PartitionSet)
 }
 
-// partition is what this node has of one partition.
+// partition is this node's replica of one partition.
 type partition struct {
 	parent  *Partitions
 	number  uint16
@@ -84,12 +84,12 @@ type partition struct {
 	assignment shard.Assignment
 	ownerNode  envelope.NodeID // the owner by this node's table; zero: there is none
 	records    map[string]*Record
-	stored     store.Version // the store has every change up to this one, as far as this node knows
+	stored     store.Version // every change up to this one is persisted, as far as this node knows
 
-	// isRestored says that all entities with unfinished work are in memory. After a start from the store the owner has to look for them.
+	// isRestored means that all entities with unfinished work are in memory. After a start from the store the owner has to look for them.
 	isRestored bool
 
-	lastPosition uint64 // the position of the last change that this node has made as an owner; it never falls
+	lastPosition uint64 // the position of the last change that this node has made as an owner; it never decreases
 	streamCount  uint64 // how many streams and queries this node has started
 
 	start          *fileStart // nil: the partition is not starting from files on this node
@@ -154,7 +154,7 @@ func (ps *Partitions) Owns(partitionID uint16) bool {
 	return int(partitionID) < shard.Partitions && ps.partitions[partitionID].isOwned.Load()
 }
 
-// TableChange says what a new table means for this node. A partition that starts from the store on its current owner is in both lists.
+// TableChange describes what a new table means for this node. A partition that starts from the store on its current owner is in both lists.
 type TableChange struct {
 	Lost   []uint16 // the entities of these partitions must stop: give each one's state to Put, then call Released
 	Gained []uint16 // this node runs the entities of these partitions from now on: see Keys and Take
@@ -209,7 +209,7 @@ func (ps *Partitions) Install(t *shard.Table) (c TableChange) {
 	return c
 }
 
-// dropAllRecords forgets all entities. With erase, the files lose them too.
+// dropAllRecords removes all entities from memory. With alsoFromFiles, it also deletes them from the files.
 func (p *partition) dropAllRecords(alsoFromFiles bool) {
 	for _, r := range sched.Range(p.records) {
 		p.removeRecord(r)
@@ -245,7 +245,7 @@ func (ps *Partitions) Take(key string, partitionID uint16) (s state.Sections, id
 	if r == nil || p.owner == nil || r.isDamaged() {
 		return nil, 0
 	}
-	if r.phase == running { // its entity ended in a panic
+	if r.phase == running { // its entity panicked
 		p.evictCrashedEntity(r)
 		return nil, 0
 	}
@@ -273,7 +273,7 @@ func (ps *Partitions) Released(partitionIDs []uint16) {
 	for _, partitionID := range partitionIDs {
 		p := ps.lockPartition(partitionID)
 		for _, r := range sched.Range(p.records) {
-			if r.phase == running && p.owner == nil { // its entity had ended in a panic
+			if r.phase == running && p.owner == nil { // its entity had panicked
 				p.removeRecord(r)
 			}
 		}
@@ -294,7 +294,7 @@ func (ps *Partitions) Peek(key string) (s state.Sections, ok bool) {
 	return r.wholeState().Sections(), true
 }
 
-// Count returns how many entities this node owns whose key begins with prefix, in the chosen partitions. It looks at all of them.
+// Count returns how many entities this node owns whose key begins with prefix, in the chosen partitions. It scans all of them.
 func (ps *Partitions) Count(prefix string, chosen func(partitionID uint16) bool) (n int) {
 	for p := range ps.allLocked {
 		if p.owner == nil || !chosen(p.number) {
@@ -309,8 +309,8 @@ func (ps *Partitions) Count(prefix string, chosen func(partitionID uint16) bool)
 	return n
 }
 
-// Tick repeats the questions that were not answered in time. Call it about ten times a second. It returns the average number of entities in
-// the partitions that have any.
+// Tick retries the requests that have timed out. Call it about ten times a second. It returns the average number of entities in the
+// partitions that have any.
 func (ps *Partitions) Tick(now time.Time) (entities int) {
 	ps.now.Store(int64(now.Sub(ps.epoch)))
 	used := 0
@@ -335,7 +335,7 @@ func (ps *Partitions) Tick(now time.Time) (entities int) {
 	return entities / max(used, 1)
 }
 
-// LinkOpened reports a new connection to a node. Whatever the node has not answered may have been lost with the old one.
+// LinkOpened reports a new connection to a node. Any unacknowledged message may have been lost with the old one.
 func (ps *Partitions) LinkOpened(name string) {
 	for p := range ps.allLocked {
 		p.failQueries(func(q pendingQuery) bool { return q.to.Name == name })

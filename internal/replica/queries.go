@@ -20,14 +20,14 @@ const (
 	queryPieceSize = 256 << 10 // bytes
 )
 
-// pendingQuery is a fileQuery without an answer.
+// pendingQuery is a fileQuery that awaits its reply.
 type pendingQuery struct {
 	to     envelope.NodeID
 	sentAt time.Time
 	done   func(*fileAnswer)
 }
 
-// queryFiles asks another replica. done is called once, under the partition's lock; with nil if the node cannot answer now.
+// queryFiles queries another replica. done is called once, under the partition's lock; with nil if the node cannot serve the query now.
 func (p *partition) queryFiles(to envelope.NodeID, query *fileQuery, done func(*fileAnswer)) {
 	p.streamCount++
 	if p.sendSyncMessage(to, &syncMessage{Round: streamID{p.assignment.OwnerTerm, p.streamCount}, Query: query}) != nil {
@@ -53,7 +53,7 @@ func (p *partition) handleFileAnswer(from envelope.NodeID, id streamID, answer *
 	query.done(answer)
 }
 
-// failQueries gives up the chosen queries.
+// failQueries fails the chosen queries.
 func (p *partition) failQueries(isChosen func(pendingQuery) bool) {
 	if len(p.queries) == 0 {
 		return
@@ -66,7 +66,7 @@ func (p *partition) failQueries(isChosen func(pendingQuery) bool) {
 	}
 }
 
-// answerFileQuery answers only in the term of the one who asks. From then on no earlier owner can add anything to these files (rule 8).
+// answerFileQuery serves a query only in the requester's term. From then on no earlier owner can add anything to these files (rule 8).
 func (p *partition) answerFileQuery(from envelope.NodeID, id streamID, query *fileQuery) {
 	answer := &fileAnswer{}
 	send := func(err error) {
@@ -118,12 +118,12 @@ func (a *fileAnswer) readPiece(ctx context.Context, s store.Store, partitionID u
 	return nil
 }
 
-// fetchResult says what another replica's files have of an entity.
+// fetchResult is the outcome of fetching an entity from another replica's files.
 type fetchResult uint8
 
 const (
-	fetchFailed   fetchResult = iota // the node has not answered
-	fetchNothing                     // it lacks the entity, or cannot read it
+	fetchFailed   fetchResult = iota // the node has not replied
+	fetchNothing                     // it does not have the entity, or cannot read it
 	fetchComplete                    // it has a state, or a tombstone
 )
 
@@ -156,13 +156,13 @@ func (p *partition) fetchFromFiles(from envelope.NodeID, key string, done func(s
 	p.queryFiles(from, &fileQuery{Key: key}, takePiece)
 }
 
-// continues reports whether the answer has the next piece of a state, of which so many bytes have come.
+// continues reports whether the reply has the next piece of a state, of which offset bytes have arrived.
 func (a *fileAnswer) continues(version store.Version, offset int) bool {
 	isSameState := offset == 0 || version == store.Version{Term: a.Term, Count: a.Count}
 	return isSameState && len(a.Piece) > 0 && a.Size <= maxWhole
 }
 
-// writeToOwnFiles saves a state that has come from other files. It does not bring the entity into memory.
+// writeToOwnFiles persists a state fetched from another replica. It does not bring the entity into memory.
 func (p *partition) writeToOwnFiles(found *store.Record, isRepair bool) {
 	p.queueWholeStateForWrite(&Record{key: found.Key, version: found.Version, sections: state.Pack(found.Sections)})
 	p.scheduleStoreWrite(atOnce)
@@ -175,11 +175,12 @@ func (p *partition) writeToOwnFiles(found *store.Record, isRepair bool) {
 type otherReplica struct {
 	shard.Replica
 	node envelope.NodeID // zero: its member is not up
-	// No change has been acknowledged without it: it is a holder, or one of those that were holders last beside the only one.
+	// wasLastHolder means that no change was acknowledged without this replica. It is a holder or, if only one holder is left, one of the
+	// most recent former holders.
 	wasLastHolder bool
 }
 
-// otherReplicas returns the other replicas of the partition, those first that were holders last.
+// otherReplicas returns the other replicas of the partition, the most recent holders first.
 func (p *partition) otherReplicas() (others []otherReplica) {
 	table := p.parent.Table()
 	lastHeldUntil := uint64(0)

@@ -13,18 +13,18 @@ import (
 type Record struct {
 	key       string
 	version   store.Version // zero: no other node knows this state, because it was made while cut off, or after this node was replaced
-	durable   store.Version // that of its last durable change
+	durable   store.Version // version of its last durable change
 	changedAt int64         // when it last changed, see Partitions.now
 	sections  state.Packed  // the state, unless the phase is running
 	phase     phase
 	base      followerBase
 
-	mustHold atomic.Bool   // messages of the entity must not leave at once. Its worker reads this without the lock
+	mustHold atomic.Bool   // messages of the entity must be held. Its worker reads this without the lock
 	held     []heldMessage // on the owner: the messages that wait, in order
 
-	unsaved        *unsavedChanges // what the store lacks; nil: nothing
-	isBeingWritten bool            // a batch with a change of it is on its way to the store
-	isEvicted      bool            // on a follower: it leaves memory as soon as the files have it
+	unsaved        *unsavedChanges // changes that are not persisted yet; nil: none
+	isBeingWritten bool            // a batch with one of its changes is in flight
+	isEvicted      bool            // on a follower: evict it as soon as it is persisted
 	needsVersion   bool            // it was read from files with a version from before the last start, or without one
 	awaitsFlush    bool            // its messages wait until the partition is flushed, see Outbox.FlushFirst
 	isWaiting      bool            // it is in ownerState.waiting
@@ -37,10 +37,10 @@ const (
 	inactive phase = iota // in the record
 	building              // in the record, and a worker is building the entity from it
 	running               // in the entity
-	removed               // the record is not in its partition any more. If a worker still has the entity, nothing of it may leave
+	removed               // the record is not in its partition any more. If a worker still has the entity, it may send nothing
 )
 
-// followerBase says what the followers have of an entity, to apply its next change to.
+// followerBase describes the base state to which followers apply an entity's next change.
 type followerBase uint8
 
 const (
@@ -52,7 +52,7 @@ const (
 // maxVersion comes after all versions.
 var maxVersion = store.Version{Term: math.MaxUint64}
 
-// versionToStore returns the version that the store must have before a message with this barrier leaves now.
+// versionToStore returns the version that must be persisted before a new message with this barrier is sent.
 func (r *Record) versionToStore(b Barrier) store.Version {
 	switch {
 	case b == AfterCopies:
@@ -82,7 +82,7 @@ func (p *partition) addRecord(key string) *Record {
 	return r
 }
 
-// removeRecord removes a record, with whatever the store lacks of it.
+// removeRecord removes a record, with its unpersisted changes.
 func (p *partition) removeRecord(r *Record) {
 	delete(p.records, r.key)
 	r.phase = removed
@@ -93,9 +93,8 @@ func (p *partition) removeRecord(r *Record) {
 // hasNoPendingWrites reports whether this node has nothing of a record left to write.
 func (r *Record) hasNoPendingWrites() bool { return r.unsaved == nil && !r.isBeingWritten }
 
-// isStoredAndEvictable reports whether the store can give the state of a record back, to this node and to every later owner. Until the
-// partition is restored nothing counts as stored, because the scan may hold an older state. The owner asks this of a record that is to
-// leave memory.
+// isStoredAndEvictable reports whether this node and every later owner can reload a record's state from the store. Until the partition is
+// restored nothing counts as stored, because the scan may hold an older state. The owner checks this before it evicts a record.
 func (p *partition) isStoredAndEvictable(r *Record) bool {
 	if !p.isRestored || r.version.IsZero() {
 		return false

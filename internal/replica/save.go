@@ -13,7 +13,7 @@ import (
 	"gamed/internal/wait"
 )
 
-// This file decides what is written to the store. Changes collect in their records. The store writer seals them into one batch for each
+// This file decides what is written to the store. Changes accumulate in their records. The store writer seals them into one batch for each
 // partition, and writes it as soon as that is allowed. A partition has one batch at a time, so its batches arrive in order.
 
 // storeQueues is what the partitions of a node share with its store writer.
@@ -21,9 +21,9 @@ type storeQueues struct {
 	wake  chan struct{} // capacity 1: a partition is urgent
 	reads chan readJob
 
-	records    atomic.Int64 // that are not saved
-	bytes      atomic.Int64 // of their collected changes
-	askedWhole atomic.Int64 // whole states that workers were asked for, and have not given yet
+	records    atomic.Int64 // number of records with unpersisted changes
+	bytes      atomic.Int64 // size of those changes
+	askedWhole atomic.Int64 // outstanding requests to workers for whole states
 	recovered  atomic.Int64 // entities that this node has taken from the files of others
 	failure    atomic.Pointer[error]
 	isStopping atomic.Bool // every change is urgent
@@ -33,18 +33,18 @@ type storeQueues struct {
 	postponed   shard.PartitionSet // partitions that wait until mayAskForWholeState
 }
 
-// maxUnsaved bounds the changes that a node collects, in bytes. Beyond it, a record only records that it has to be written whole. So an
-// outage of the store costs no further memory, however long it lasts.
+// maxUnsaved bounds the changes that a node buffers, in bytes. Beyond it, a record is only marked for a full write. So an outage of the
+// store costs no further memory, however long it lasts.
 const (
 	maxUnsaved   = 128 << 20
-	unsavedShare = 16 // and at most this part of the node's memory
+	unsavedShare = 16 // and at most this fraction of the node's memory
 )
 
 func (ps *Partitions) unsavedLimit() int64 {
 	return int64(min(maxUnsaved, ps.opt.Memory.Share(unsavedShare)))
 }
 
-// askedShare says which part of the node's memory the whole states may have that are requested at one time.
+// askedShare limits the whole states that are requested at one time, as a fraction of the node's memory.
 const askedShare = 128
 
 // mayAskForWholeState reports whether there is memory for another whole state. A store that has fallen behind needs many of them. If all
@@ -58,12 +58,12 @@ func (ps *Partitions) mayAskForWholeState() bool {
 	return hasRoom && asked*ps.fetchedSize.Load() <= int64(ps.opt.Memory.Share(askedShare))
 }
 
-// unsavedChanges is what the store lacks of a record.
+// unsavedChanges holds a record's changes that are not persisted yet.
 type unsavedChanges struct {
 	kind    unsavedKind
 	changes state.Change
-	follows store.Version // that they begin with, if they are someChanges
-	version store.Version // that they lead to
+	follows store.Version // the base version, for someChanges
+	version store.Version // the resulting version
 }
 
 type unsavedKind uint8
@@ -99,13 +99,13 @@ type writeState struct {
 	erase           bool
 	position        uint64 // this node has written everything up to here
 	epoch           uint64 // changes whenever positions get another meaning
-	serial          uint64 // database: that of the last batch which it took in this epoch; 0: none
+	serial          uint64 // database: serial of the last accepted batch in this epoch; 0: none
 	isFenced        bool   // database: it knows a higher term. The owner keeps what it has, and waits for a table (rule 2)
 	isLocked        bool   // database: the sealed batch has waited for a locked row for too long
 	mustRewriteTerm bool   // database: it may have lost the term, so the next batch is written even without records
 }
 
-// sealedBatch is a batch that takes no further changes.
+// sealedBatch is a batch that accepts no further changes.
 type sealedBatch struct {
 	partitionID uint16
 	erase       bool
@@ -151,8 +151,8 @@ func (ps *Partitions) wakeStoreWriter(partitionID uint16, u urgency) {
 	}
 }
 
-// resetWriteProgress is called when positions get another meaning: for a new owner, and in a new stream. Files still get what was
-// collected. A database does not, because a new owner writes everything whole that it does not know to be stored.
+// resetWriteProgress is called when positions get another meaning: for a new owner, and in a new stream. Files still get what was buffered.
+// A database does not, because a new owner rewrites every state that it does not know to be persisted.
 func (p *partition) resetWriteProgress() {
 	s := &p.writes
 	s.epoch++
@@ -176,7 +176,7 @@ func (p *partition) resetWriteProgress() {
 	}
 }
 
-// queueChangeForWrite collects an encoded change of a record, which had the version follows before it.
+// queueChangeForWrite buffers an encoded change of a record. follows is the record's version before the change.
 func (p *partition) queueChangeForWrite(r *Record, follows store.Version, change []byte, isWhole bool) {
 	if !p.isPersistedByThisNode() {
 		return
@@ -248,7 +248,7 @@ func (p *partition) discardUnsavedChanges(r *Record) {
 	}
 }
 
-// sealChangesIntoWriteBatch moves what was collected into a batch. A running entity that has to be written whole comes in a later one.
+// sealChangesIntoWriteBatch moves the buffered changes into a batch. A running entity that has to be written whole comes in a later one.
 func (p *partition) sealChangesIntoWriteBatch() {
 	s := &p.writes
 	b := &sealedBatch{partitionID: p.number, erase: s.erase, position: p.copy.position, epoch: s.epoch, drops: p.reads.drops}
@@ -318,7 +318,7 @@ func (p *partition) clearSealedBatch() {
 }
 
 // mayWriteBatch reports whether a batch may go to the store. A database gets only what all copies have (rule 1), and only in a term in
-// which they have answered (rule 2). A copy that survives alone can then tell by the database's term whether it has missed something.
+// which they have replied (rule 2). A copy that survives alone can then tell by the database's term whether it has missed something.
 func (p *partition) mayWriteBatch(b *sealedBatch) bool {
 	if p.parent.opt.Store == store.InFiles {
 		return true
@@ -339,15 +339,15 @@ func (p *partition) batchNeedsWrite(b *sealedBatch) bool {
 	return len(b.records) > 0 || b.erase || needsTerm
 }
 
-// One call of Store.Save gets whole partitions, until one of these is reached.
+// One call of Store.Save gets whole partitions, until one of these limits is reached.
 const (
 	saveRecords = 4096
 	saveBytes   = 8 << 20
-	saveShare   = 128 // or this part of the node's memory: a batch is in memory several times while it is written
+	saveShare   = 128 // or this fraction of the node's memory: a batch is in memory several times while it is written
 )
 
-// takeBatchesToWrite returns the batches to write next: those of the urgent partitions, or of all that have changed. It begins behind a
-// partition.
+// takeBatchesToWrite returns the batches to write next: those of the urgent partitions, or of all that have changed. It starts after
+// afterPartition.
 func (ps *Partitions) takeBatchesToWrite(includeNonUrgent bool, afterPartition uint16) (batches []*sealedBatch) {
 	s := &ps.storeQueues
 	s.mu.Lock()
@@ -431,7 +431,7 @@ func (b *sealedBatch) toStoreBatch() store.Batch {
 	return out
 }
 
-// handleWriteResult takes the store's answer to a batch. refusal is nil if it has the batch now.
+// handleWriteResult handles the result of writing a batch. refusal is nil if the batch was persisted.
 func (ps *Partitions) handleWriteResult(b *sealedBatch, refusal *store.Refusal) {
 	p := ps.lockPartition(b.partitionID)
 	defer p.mu.Unlock()
@@ -453,7 +453,7 @@ func (ps *Partitions) handleWriteResult(b *sealedBatch, refusal *store.Refusal) 
 	p.completeStoreWriteBatch()
 }
 
-// queueAllRecordsForWrite writes all entities in memory again. A database that went back may lack any of them.
+// queueAllRecordsForWrite writes all entities in memory again. A database that was rolled back may be missing any of them.
 func (p *partition) queueAllRecordsForWrite() {
 	for _, r := range sched.Range(p.records) {
 		p.queueWholeStateForWrite(r)
@@ -462,7 +462,7 @@ func (p *partition) queueAllRecordsForWrite() {
 	p.scheduleStoreWrite(atOnce)
 }
 
-// completeStoreWriteBatch ends the current batch, which the store has or does not need.
+// completeStoreWriteBatch completes the current batch, which is persisted or needs no write.
 func (p *partition) completeStoreWriteBatch() {
 	s := &p.writes
 	b := p.writes.sealed
@@ -493,7 +493,7 @@ func (p *partition) completeStoreWriteBatch() {
 	}
 }
 
-// StoreFailure returns why this node's store does not work, or nil.
+// StoreFailure returns why this node's store is failing, or nil.
 func (ps *Partitions) StoreFailure() error {
 	if err := ps.storeQueues.failure.Load(); err != nil {
 		return *err
@@ -501,5 +501,5 @@ func (ps *Partitions) StoreFailure() error {
 	return nil
 }
 
-// SetStoreFailure says why the store does not work, or that it works again. Durable changes are refused meanwhile.
+// SetStoreFailure records why the store is failing, or nil when it has recovered. Durable changes are rejected while it fails.
 func (ps *Partitions) SetStoreFailure(err error) { ps.storeQueues.failure.Store(&err) }

@@ -11,7 +11,7 @@ import (
 	"gamed/internal/wait"
 )
 
-// A bad block in an idle account would stay unnoticed until the other disks have one too. So a node reads all its files once a day.
+// A bad block in an idle account would stay unnoticed until the other disks have one too. So a node scrubs all its files once a day.
 
 const (
 	scrubPeriod      = 24 * time.Hour
@@ -25,7 +25,7 @@ type repairableFiles interface {
 	Repair(ctx context.Context) (marked int, err error)
 }
 
-// maintainFiles reads one partition after the other, and repairs what it or anybody else has found, until ctx ends.
+// maintainFiles scrubs the partitions in turn, and repairs the damage that it or any other read has found, until ctx is done.
 func (sw *StoreWriter) maintainFiles(ctx context.Context) {
 	files := sw.opt.Store.(store.Files)
 	scrubbedTurn := scrubTurnAt(time.Now())
@@ -35,12 +35,12 @@ func (sw *StoreWriter) maintainFiles(ctx context.Context) {
 			scrubbedTurn = turn
 			partitionID := uint16(turn % shard.Partitions)
 			sw.scrubPartition(ctx, partitionID)
-			_ = files.ExpireTombstones(ctx, partitionID, now.Add(-store.TombstoneTTL)) // otherwise they go tomorrow
+			_ = files.ExpireTombstones(ctx, partitionID, now.Add(-store.TombstoneTTL)) // on error, tomorrow's scrub retries
 		}
 
 		sw.rewriteDamagedFiles(ctx)
 		if files.IsIncomplete() && sw.partitions.hasComparedAllFiles() {
-			_ = files.MarkComplete() // otherwise it is tried again
+			_ = files.MarkComplete() // retried on error
 		}
 		if recovered := sw.partitions.storeQueues.recovered.Load(); recovered > logged {
 			sw.opt.Log.Warn("entities were missing, older or damaged in this node's files, and are taken from other nodes. "+
@@ -50,7 +50,7 @@ func (sw *StoreWriter) maintainFiles(ctx context.Context) {
 	}
 }
 
-// scrubTurnAt goes by the time of day, so that a node which restarts daily still reads all partitions.
+// scrubTurnAt derives the turn from the time of day, so that a node which restarts daily still reads all partitions.
 func scrubTurnAt(now time.Time) int64 { return now.UnixNano() / int64(scrubPeriod/shard.Partitions) }
 
 func (sw *StoreWriter) scrubPartition(ctx context.Context, partitionID uint16) {
@@ -80,7 +80,7 @@ func (sw *StoreWriter) rewriteDamagedFiles(ctx context.Context) {
 	}
 }
 
-// hasComparedAllFiles reports whether this process is a holder of all its partitions. It has then been filled, or has started them.
+// hasComparedAllFiles reports whether this process is a holder of all its partitions. It has then caught up on them, or has started them.
 func (ps *Partitions) hasComparedAllFiles() bool {
 	table := ps.Table()
 	if !table.Has(ps.opt.Self) || table.IsCutOff {

@@ -27,7 +27,7 @@ type transfer struct {
 	next   update // the next piece, without its body
 	cutter state.Cutter
 	queued []update
-	bytes  int // of their bodies
+	bytes  int // total body size of the queued updates
 }
 
 // sendToFollowers sends an update of an entity to all followers. One that still waits for the entity's whole state gets the update as part
@@ -95,8 +95,8 @@ func (p *partition) scheduleSnapshots() {
 	p.parent.opt.Wake()
 }
 
-// SendSnapshots sends whole states to the nodes that need them, and reports the nodes that have received everything. It sends only as much
-// as the links can carry without delaying players' messages, and returns true if more is left. One goroutine at a time may call it.
+// SendSnapshots sends whole states to the nodes that need them, and reports the nodes that have caught up. It sends only as much as the
+// links can carry without delaying players' messages, and returns true if more is left. One goroutine at a time may call it.
 func (ps *Partitions) SendSnapshots() (more bool) {
 	ps.mu.Lock()
 	pending := ps.needSnapshots
@@ -164,8 +164,8 @@ func (p *partition) sendPendingSnapshots(f *follower) (hasMore bool) {
 	return f.phase == streamCatchingUp
 }
 
-// slowFillingWeight is how many times slower filling is while memory is short. The filling node keeps each state in memory until its files
-// have it, and owners need time to evict what is idle.
+// slowFillingWeight is the factor by which catch-up is throttled under memory pressure. The filling node keeps each state in memory until
+// it is persisted, and owners need time to evict what is idle.
 const slowFillingWeight = 8
 
 // fillingCost returns the factor by which a follower's bytes count against snapshotBudget, and whether it must get nothing now. The factor
@@ -246,7 +246,7 @@ func (p *partition) beginSnapshotFetch(f *follower, key string) (onFetched func(
 		case err == nil || isHopeless:
 			f.unrequested = append(f.unrequested, key)
 		default:
-			f.phase = streamBroken // the store does not work, so the next stream can wait for a tick
+			f.phase = streamBroken // the store is failing, so the next stream can wait for a tick
 		}
 		p.scheduleSnapshots()
 	}
@@ -261,7 +261,7 @@ func (p *partition) requestStateFromWorker(r *Record, onState func(all *state.Ch
 		switch {
 		case r.phase != running:
 			all = nil
-		case all == nil: // the entity ended in a panic
+		case all == nil: // the entity panicked
 			p.evictCrashedEntity(r)
 		}
 		onState(all)

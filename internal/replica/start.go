@@ -13,16 +13,16 @@ import (
 	"gamed/internal/store"
 )
 
-// This file has the start from files (rule 8). No node has the partition in memory, and the new owner's disk may silently lack entities, or
-// have old ones. So the owner first compares its files with those of all other replicas, one after the other:
+// This file implements a partition's start from files (rule 8). No node has the partition in memory, and the new owner's disk may silently
+// be missing entities, or have stale ones. So the owner first compares its files with those of all other replicas, one after the other:
 //
 //	owner    the next page of your files?
 //	other    the entities with their versions
 //	owner    fetches those that are higher there, or damaged here, and writes them
 //
-// Until then it runs nothing and fills nobody, because filling would overwrite the good disks.
+// Until then it runs nothing and lets no follower catch up, because that would overwrite the good disks.
 
-// StartWait is how long a start from files waits for all other replicas. After that, one of those that were holders last is enough.
+// StartWait is how long a start from files waits for all other replicas. After that, one of the most recent holders is enough.
 const StartWait = 30 * time.Second
 
 // fileStart is a start from files that is not finished.
@@ -32,7 +32,7 @@ type fileStart struct {
 	absentSince time.Time
 	sources     map[shard.MemberID]*startSource
 	isBusy      bool      // a page is being compared, or the last writes are awaited
-	turn        int       // counts the attempts, so that a source that does not answer does not hold up the others
+	turn        int       // counts the attempts, so that an unresponsive source does not block the others
 	waiters     []readJob // loads; only since and done are set
 }
 
@@ -45,14 +45,15 @@ type startSource struct {
 // betterEntry is an entity that is taken from another replica's files.
 type betterEntry struct {
 	store.Entry
-	isRepair bool // the own files should have had it
+	isRepair bool // the local files should have had it
 }
 
 // stopTerms are a partition's terms when the last process of this node ended while nodes stopped, and another node was the owner.
 type stopTerms struct{ start, owner uint64 }
 
-// trackLastProcess reports whether a table still lists this node's last process, while nodes stop in order. It learns that process from the
-// first table, which comes from the data directory. So a directory that was put back from an earlier time is not excused by a later stop.
+// trackLastProcess reports whether a table still lists this node's last process, while nodes shut down gracefully. It learns that process
+// from the first table, which comes from the data directory. So a directory that was restored from an earlier time is not excused by a
+// later stop.
 func (ps *Partitions) trackLastProcess(t, before *shard.Table) (isStopping bool) {
 	member := t.MemberByName(ps.opt.Self.Name)
 	if member == nil || member.Node == ps.opt.Self {
@@ -71,8 +72,8 @@ func (p *partition) rememberTermsAtStop() {
 	}
 }
 
-// wasMissedByStop reports whether an orderly stop explains that the own version is older. When all nodes stop, the first one still hands
-// its partitions over. The new owners give the entities new versions, and copies end before they have those. Their disks are good.
+// wasMissedByStop reports whether a graceful shutdown explains why the local version is older. When all nodes stop, the first one still
+// hands its partitions over. The new owners give the entities new versions, and copies exit before they have those. Their disks are intact.
 func (p *partition) wasMissedByStop(own, their store.Version) bool {
 	terms := p.termsAtStop
 	return terms.owner != 0 && their.Term == terms.owner && own.Term >= terms.start
@@ -80,7 +81,7 @@ func (p *partition) wasMissedByStop(own, their store.Version) bool {
 
 var errStarting = errors.New("the partition starts from files, and waits for the disks of other nodes")
 
-// beginStartIfAlone is called when the partition starts from the store. At the founding of a cluster there are several holders, and no
+// beginStartIfAlone is called when the partition starts from the store. When a cluster is bootstrapped there are several holders, and no
 // files.
 func (p *partition) beginStartIfAlone() {
 	p.failStartWaiters(func(readJob) bool { return true })
@@ -161,7 +162,7 @@ func (p *partition) hasHeardEnoughDisks(others []otherReplica) bool {
 	return isWaitOver && hasIntactDisk && hasEnoughDisks
 }
 
-// needsTwoDisks reports whether no single disk is believed.
+// needsTwoDisks reports whether no single disk is trusted.
 func (p *partition) needsTwoDisks() bool {
 	return p.parent.opt.Store == store.InFiles && p.parent.Table().WantCopies >= 2
 }
@@ -171,7 +172,7 @@ func (p *partition) compareNextPage(other otherReplica) {
 	start := p.start
 	source := start.sources[other.Member]
 	start.isBusy = true
-	giveUp := func() { // the next tick tries again
+	giveUp := func() { // the next tick retries
 		start.isBusy = false
 		start.turn++
 	}
@@ -209,8 +210,8 @@ func (p *partition) compareNextPage(other otherReplica) {
 	})
 }
 
-// selectBetterEntries returns those of theirs up to a key that must replace the own ones. hasAllAcknowledged says that their disk vouches
-// for its states: a higher version that cannot be read here was then never acknowledged.
+// selectBetterEntries returns the remote entries, up to a key, that must replace the local ones. hasAllAcknowledged means that the remote
+// disk has every acknowledged state: a higher version that cannot be read here was then never acknowledged.
 func (p *partition) selectBetterEntries(own, theirs []store.Entry, until string, hasAllAcknowledged bool) (better []betterEntry) {
 	ownByKey := make(map[string]store.Entry, len(own))
 	for _, e := range own {
@@ -221,7 +222,7 @@ func (p *partition) selectBetterEntries(own, theirs []store.Entry, until string,
 		switch mine, isKnown := ownByKey[their.Key]; {
 		case their.Key > until || shard.PartitionOf(their.Key) != p.number || !store.ValidKey(their.Key):
 			return false
-		case their.IsDamaged: // these files may have lost it, so at least refuse it
+		case their.IsDamaged: // these files may have lost it, so at least reject it
 			return !isKnown && p.parent.opt.HasIncompleteFiles()
 		case mine.IsDamaged:
 			return hasAllAcknowledged || !mine.Version.IsZero() && !their.Version.Before(mine.Version)
@@ -244,7 +245,7 @@ func (p *partition) selectBetterEntries(own, theirs []store.Entry, until string,
 	return better
 }
 
-// takeEntries copies entities from another node's files into the own ones. Later reads wait for these writes.
+// takeEntries copies entities from another node's files into the local ones. Later reads wait for these writes.
 func (p *partition) takeEntries(start *fileStart, from envelope.NodeID, entries []betterEntry, done func(isComplete bool)) {
 	for i, e := range entries {
 		switch {
@@ -271,7 +272,7 @@ func (p *partition) takeEntries(start *fileStart, from envelope.NodeID, entries 
 	done(true)
 }
 
-// finishStartOnceWritten ends the start when the own disk has all that was taken. A read waits for that.
+// finishStartOnceWritten completes the start when all fetched entities are persisted locally. A read waits for that.
 func (p *partition) finishStartOnceWritten() {
 	start := p.start
 	start.isBusy = true
@@ -291,7 +292,7 @@ func (p *partition) finishStartOnceWritten() {
 	})
 }
 
-// CountLonePartitions returns how many partitions of this node refuse durable calls, because they have no second disk (rule 8).
+// CountLonePartitions returns how many partitions of this node reject durable calls, because they have no second disk (rule 8).
 func (ps *Partitions) CountLonePartitions() (count int) {
 	for p := range ps.allLocked {
 		if p.owner != nil && !p.owner.loneSince.IsZero() && p.start == nil {
@@ -301,7 +302,7 @@ func (ps *Partitions) CountLonePartitions() (count int) {
 	return count
 }
 
-// StartingPartitions returns how many partitions of this node start from files and wait for other disks, and for how long the first has.
+// StartingPartitions returns how many partitions of this node start from files and wait for other disks, and the longest wait so far.
 func (ps *Partitions) StartingPartitions() (count int, longest time.Duration) {
 	for p := range ps.allLocked {
 		if p.start != nil {

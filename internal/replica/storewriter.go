@@ -23,7 +23,7 @@ import (
 )
 
 // StoreWriter does the reads and writes that Partitions asks for, so that a slow store never slows a game down. While the store fails,
-// loads and durable commands are refused at once. Everything else waits in memory. Any goroutine may call its methods.
+// loads and durable commands are rejected at once. Everything else waits in memory. Any goroutine may call its methods.
 type StoreWriter struct {
 	partitions *Partitions
 	opt        StoreWriterOptions
@@ -40,11 +40,11 @@ type StoreWriter struct {
 	readError   error
 	rightsError error
 	hasWorked   bool                            // the database has accepted this process once
-	isBehind    bool                            // it has refused a batch because it lacks the one before
-	locked      []*sealedBatch                  // that wait for a locked row
+	isBehind    bool                            // it rejected a batch because the previous one is missing
+	locked      []*sealedBatch                  // batches blocked by a locked row
 	lastBatches [shard.Partitions]store.Version // the newest that the database is known to have had
 	damaged     []string                        // the keys of entities that could not be read, at most maxDamaged
-	wentBack    time.Time                       // when the database was last found to lack a write that it had taken
+	wentBack    time.Time                       // when the database was last found to have lost an acknowledged write
 }
 
 // StoreWriterOptions configures a StoreWriter.
@@ -65,7 +65,7 @@ const (
 	slowWrite        = time.Second     // a write is slow after this time and its allowance
 	latencyInterval  = time.Second     // files get a test write when their latency is older
 	smallWriteBytes  = 64 << 10        // the time of a larger write depends on the load
-	writeTimeout     = 5 * time.Second // an attempt has failed after this time and its allowance
+	writeTimeout     = 5 * time.Second // an attempt times out after this time and its allowance
 	scanTimeout      = 5 * time.Minute // for one partition
 	largeReadTimeout = time.Minute     // for one entity that has taken longer than readTimeout
 	readers          = 8
@@ -75,7 +75,7 @@ const (
 
 // pendingWrite is a write that the store has not completed yet.
 type pendingWrite struct {
-	began     time.Time     // of the first attempt
+	began     time.Time     // start of the first attempt
 	allowance time.Duration // see allowanceFor
 }
 
@@ -99,7 +99,7 @@ func NewStoreWriter(partitions *Partitions, opt StoreWriterOptions) *StoreWriter
 	return sw
 }
 
-// Run reads and writes until ctx ends. It may return later, because a disk that hangs cannot be interrupted.
+// Run reads and writes until ctx is done. It may return later, because a disk that hangs cannot be interrupted.
 //
 // A sync costs as much CPU as dozens of changes. So under load, writes begin up to maxGather apart, and more changes share one. A lone
 // client never waits for that.
@@ -226,7 +226,7 @@ func runEvery(ctx context.Context, d time.Duration, f func(context.Context)) {
 	}
 }
 
-// writeWithRetries tries the same batches until the store answers.
+// writeWithRetries retries the same batches until the store accepts or rejects them.
 func (sw *StoreWriter) writeWithRetries(ctx context.Context, sealed []*sealedBatch) {
 	bytes := 0
 	for _, b := range sealed {
@@ -257,7 +257,7 @@ func (sw *StoreWriter) writeWithRetries(ctx context.Context, sealed []*sealedBat
 	sw.setErrorAndUpdateHealth(&sw.writeError, nil)
 }
 
-// writeOnce gives batches to the store once. Unless it returns an error, it passes the answers on to the partitions.
+// writeOnce gives batches to the store once. Unless it returns an error, it passes the results on to the partitions.
 func (sw *StoreWriter) writeOnce(ctx context.Context, sealed []*sealedBatch) error {
 	batches := make([]store.Batch, len(sealed))
 	for i, b := range sealed {
@@ -363,7 +363,7 @@ func (sw *StoreWriter) setErrorAndUpdateHealth(field *error, err error) {
 	sw.updateStoreHealth()
 }
 
-// updateStoreHealth decides whether the store works, and logs when that changes.
+// updateStoreHealth decides whether the store is healthy, and logs when that changes.
 func (sw *StoreWriter) updateStoreHealth() {
 	sw.mu.Lock()
 	defer sw.mu.Unlock()
@@ -388,7 +388,7 @@ func (sw *StoreWriter) updateStoreHealth() {
 }
 
 // stallLimit returns the time after which a small write counts as a failure. Files report their errors, and a sync on a busy disk can take
-// seconds. A database that is unreachable only stays silent.
+// seconds. A database that is unreachable just never responds.
 func (sw *StoreWriter) stallLimit() time.Duration {
 	if sw.partitions.opt.Store == store.InFiles {
 		return writeTimeout
@@ -505,7 +505,7 @@ func (sw *StoreWriter) WriteWithoutDelay() {
 	}
 }
 
-// Flush waits until the store has everything. Run must still be running. The error says how much was left when ctx ended.
+// Flush waits until all changes are persisted. Run must still be running. The error reports how much was left when ctx was done.
 func (sw *StoreWriter) Flush(ctx context.Context) error {
 	sw.WriteWithoutDelay()
 	for sw.partitions.storeQueues.records.Load() > 0 {

@@ -9,8 +9,8 @@ import (
 	"gamed/protocol"
 )
 
-// This file has the messages between an owner and its followers. Each is the payload of an envelope that names the partition. Updates and
-// confirmations are on the path of every command, so they are encoded by hand. A later version may add fields at their ends.
+// This file defines the messages between an owner and its followers. Each is the payload of an envelope that names the partition. Updates
+// and confirmations are on the path of every command, so they are encoded by hand. A later version may add fields at their ends.
 
 // streamID identifies a stream.
 type streamID struct {
@@ -25,7 +25,7 @@ const (
 	edit         action = iota // body is a change of the entity
 	whole                      // body is its whole state, or the first piece of it
 	piece                      // body is the next piece
-	evict                      // the entity has left the owner's memory
+	evict                      // the owner has evicted the entity
 	progressOnly               // nothing happens to an entity; only position, stored and isRestored count
 	actions
 )
@@ -38,13 +38,13 @@ type update struct {
 
 	key       string
 	version   store.Version
-	isDurable bool          // nothing may leave the entity before the store has this version
+	isDurable bool          // the entity may send nothing until this version is persisted
 	hasMore   bool          // further pieces follow
 	idle      time.Duration // since the entity's last change
 	body      []byte
 
-	position   uint64        // with this update the follower has everything up to here; 0: it lacks something, and the next two say nothing
-	stored     store.Version // the store has every change up to this one
+	position   uint64        // with this update the follower has everything up to here; 0: it is behind; ignore the next two fields
+	stored     store.Version // every change up to this one is persisted
 	isRestored bool          // see partition.isRestored
 }
 
@@ -80,8 +80,8 @@ const maxIdle = 24 * time.Hour
 // confirmation is a message of kind Confirm.
 type confirmation struct {
 	stream        streamID
-	number        uint64 // of the last update that was applied
-	memory, disk  uint64 // positions
+	number        uint64 // sequence number of the last applied update
+	memory, disk  uint64 // the applied and the persisted position
 	term          uint64 // of the partition's assignment in the follower's table
 	isDiskFailing bool
 }
@@ -126,7 +126,7 @@ type fileQuery struct {
 	After  string `msgpack:"after"`  // the key before the page
 }
 
-// fileAnswer answers a fileQuery.
+// fileAnswer is the reply to a fileQuery.
 type fileAnswer struct {
 	IsReady      bool `msgpack:"ready"`      // false: the node does not have the term yet, or cannot read now. Nothing else is set then
 	IsIncomplete bool `msgpack:"incomplete"` // see store.Files
@@ -145,7 +145,7 @@ type fileAnswer struct {
 type versionCheck struct {
 	Term    uint64 `msgpack:"term"`    // of the partition's assignment. The follower waits until it has that table
 	Entries []byte `msgpack:"entries"` // the entities in the owner's memory, see appendEntry
-	// Those of them to which the owner has only given a version of its term, with their versions before. See renewVersion.
+	// Renewed lists the entries to which the owner has only given a version of its term, with their previous versions. See renewVersion.
 	Renewed []byte `msgpack:"renewed"`
 }
 
@@ -154,13 +154,13 @@ type keyListing struct {
 	After   string `msgpack:"after"`
 	Until   string `msgpack:"until"` // the last key of the range; lastKey: it is the last range
 	Entries []byte `msgpack:"entries"`
-	Digest  uint64 `msgpack:"digest"` // not 0: it stands for the entries. After a restart, most ranges do not differ
+	Digest  uint64 `msgpack:"digest"` // if not 0, it replaces the entries. After a restart, most ranges do not differ
 }
 
 // lastKey sorts after all keys.
 const lastKey = "\x7f"
 
-// snapshotRequest answers a check or a listing.
+// snapshotRequest is the reply to a version check or a listing.
 type snapshotRequest struct {
 	Keys         []byte `msgpack:"keys"`          // msgpack strings, one after the other
 	Until        string `msgpack:"until"`         // for a listing: the last key that was compared
@@ -169,7 +169,7 @@ type snapshotRequest struct {
 
 // restartRequest asks for a new stream.
 type restartRequest struct {
-	IsReady bool `msgpack:"ready"` // a check came too early, and can be answered now. Otherwise an update is missing
+	IsReady bool `msgpack:"ready"` // a check came too early, and can be handled now. Otherwise an update is missing
 }
 
 func appendEntry(b []byte, key string, v store.Version) []byte {
@@ -232,10 +232,10 @@ func (p *partition) sendSyncMessage(to envelope.NodeID, m *syncMessage) error {
 	return p.parent.opt.Send(to, &envelope.Envelope{Kind: envelope.Sync, Partition: p.number, Payload: envelope.Marshal(m)})
 }
 
-// envelopePool has the envelopes of updates and confirmations, with the memory for their payloads.
+// envelopePool recycles the envelopes of updates and confirmations, with their payload buffers.
 var envelopePool = sync.Pool{New: func() any { return new(envelope.Envelope) }}
 
-// sendPooledEnvelope sends an envelope of outgoing, and gives it back.
+// sendPooledEnvelope sends an envelope from envelopePool, and returns it to the pool.
 func (p *partition) sendPooledEnvelope(to envelope.NodeID, e *envelope.Envelope) error {
 	defer envelopePool.Put(e)
 	e.Partition = p.number

@@ -2,7 +2,7 @@
 //
 //	pair := replicatest.NewPair(key, store.InMemory, leave, workers.Committed)
 //	policy := &replica.Policy{Router: router, Partitions: pair.Owner}
-//	pair.Mute(true) // the copy confirms nothing, so the entity's answers wait
+//	pair.Mute(true) // the copy confirms nothing, so the entity's replies are held
 package replicatest
 
 import (
@@ -15,7 +15,7 @@ import (
 	"gamed/internal/store"
 )
 
-// Pair is the owner of all partitions, and a node with the copy of one key. It works on goroutines that end when nothing is left to do.
+// Pair is the owner of all partitions, and a node with the copy of one key. It works on goroutines that exit when nothing is left to do.
 type Pair struct {
 	Owner, Copy *replica.Partitions
 
@@ -60,7 +60,7 @@ func NewPair(key string, kind store.Kind, leave func(*envelope.Envelope, shard.N
 	return p
 }
 
-// Bytes is how much the two have sent each other.
+// Bytes returns the number of bytes that the two nodes have exchanged.
 func (p *Pair) Bytes() int {
 	p.mu.Lock()
 	defer p.mu.Unlock()
