@@ -1,13 +1,13 @@
-// Package store is the interface to the storage that keeps entities outside memory: a node's own files (package files), or a database
-// that all nodes share (package postgres). Package replica decides what is written, and when.
+// Package store defines the interface to persistent storage for entities: a node's own files (package files), or a database that all nodes
+// share (package postgres). Package replica decides what is written, and when.
 //
-// A store gets only the sections of an entity that have changed, so a change costs what it changed:
+// A store gets only the sections of an entity that have changed, so the cost of a write is proportional to the change:
 //
 //	write := store.Write{Key: "player/ann", Version: v, Edits: change.Edits()}
 //	refused, err := s.Save(ctx, cluster, []store.Batch{{Partition: 17, Term: 812, Serial: 1, Writes: []store.Write{write}}})
 //	r, err := s.Load(ctx, 17, "player/ann", 812)
 //
-// Files belong to one node, and take whatever it writes. A database has to defend itself: see [Database].
+// Files belong to one node, and accept whatever it writes. A database is shared, so it must fence off stale writers: see [Database].
 package store
 
 import (
@@ -20,7 +20,7 @@ import (
 	"gamed/internal/state"
 )
 
-// Kind says where a cluster keeps its entities.
+// Kind specifies where a cluster persists its entities.
 type Kind string
 
 // The kinds of store.
@@ -30,7 +30,7 @@ const (
 	InDatabase Kind = "a database"
 )
 
-// Condition says how well a node's store works.
+// Condition is the health of a node's store.
 type Condition uint8
 
 // The conditions, from the best to the worst.
@@ -70,8 +70,8 @@ type Entry struct {
 	IsDamaged bool    // the files have state.DamagedSection in place of the state
 }
 
-// TombstoneTTL is how long files remember the version of a deletion. Without it, a disk that has missed the deletion would bring the entity
-// back at a start from files.
+// TombstoneTTL is how long files retain the version of a deletion. Without it, a disk that has missed the deletion would resurrect the
+// entity at a start from files.
 const TombstoneTTL = 14 * 24 * time.Hour
 
 // Write changes one entity.
@@ -91,36 +91,36 @@ type Batch struct {
 	Erase bool // files: delete the whole partition first
 
 	Term   uint64 // database: the partition's term. A batch without writes only raises it
-	Serial uint64 // database: larger than that of the owner's batches before
+	Serial uint64 // database: larger than that of the owner's earlier batches
 	After  uint64 // database: the Serial of the owner's last batch; 0: there was none
 }
 
-// Refusal names a batch that a database did not take.
+// Refusal identifies a batch that a database rejected.
 type Refusal struct {
 	Partition uint16
 	Reason    Reason
 }
 
-// Reason says why a database did not take a batch.
+// Reason explains why a database rejected a batch.
 type Reason uint8
 
 // The reasons.
 const (
-	Fenced   Reason = iota // it knows a higher term
-	WentBack               // it lacks the batch before this one
-	Locked                 // another transaction has locked a row. Save the same batch again later
+	Fenced   Reason = iota // the database has a higher term
+	WentBack               // the previous batch is missing, so the database was rolled back
+	Locked                 // another transaction has locked a row. Retry the same batch later
 )
 
-// Store keeps entities. Its methods are safe for concurrent use. Unless they say otherwise, an error means that the store cannot be used at
-// the moment.
+// Store persists entities. Its methods are safe for concurrent use. Unless documented otherwise, an error means that the store is currently
+// unavailable.
 type Store interface {
-	// Save writes batches of different partitions, each whole or not at all, and returns when they are on disk. After an error a write
-	// may have happened, or may still happen. Call Save again with the same batches: none is applied twice.
+	// Save writes batches of different partitions, each atomically, and returns when they are on disk. After an error a write may have
+	// happened, or may still happen. Retry with the same batches: Save is idempotent.
 	Save(ctx context.Context, cluster uint64, batches []Batch) ([]Refusal, error)
 	// Load returns an entity, without sections if there is none; files give it the version of its deletion, if they know one. A database
 	// returns ErrEarly while its term of the partition is below term. A *DamagedError concerns only this entity.
 	Load(ctx context.Context, partition uint16, key string, term uint64) (Record, error)
-	// Snapshot returns the present state of all entities. Later writes do not change it.
+	// Snapshot returns a point-in-time view of all entities. Later writes do not change it.
 	Snapshot(ctx context.Context) (Scanner, error)
 	Scanner
 }
@@ -137,16 +137,16 @@ type Files interface {
 	Store
 	// List returns the first entities of a partition whose keys sort after a key, at most limit, in order.
 	List(ctx context.Context, partition uint16, after string, limit int) ([]Entry, error)
-	// ExpireTombstones forgets the deletions of a partition that were written before a time.
+	// ExpireTombstones removes the tombstones of a partition that were written before a time.
 	ExpireTombstones(ctx context.Context, partition uint16, before time.Time) error
-	// IsIncomplete reports whether the files are known to have lost something that they cannot name. Such a disk does not vouch for a
+	// IsIncomplete reports whether the files are known to have lost data that they cannot identify. Such a disk is not authoritative for a
 	// start from files. It must not block.
 	IsIncomplete() bool
-	// MarkComplete ends IsIncomplete, when every partition has been compared with other nodes.
+	// MarkComplete clears IsIncomplete, when every partition has been compared with other nodes.
 	MarkComplete() error
 }
 
-// Database is a store that all nodes share. It takes a batch only if all of this is true:
+// Database is a store that all nodes share. It accepts a batch only if all of this is true:
 //
 //   - The cluster has the claim. Otherwise Save returns ErrClaim.
 //   - The batch's term is at least the partition's. So a paused owner that wakes up cannot overwrite its successor.
@@ -154,26 +154,26 @@ type Files interface {
 //   - The batch named by After was the last one. So an edit is never applied to an older state than it was made for.
 type Database interface {
 	Store
-	// Claim returns the present claim; zero if no cluster has ever had it.
+	// Claim returns the current claim; zero if no cluster has ever held it.
 	Claim(ctx context.Context) (Claim, error)
-	// SwapClaim replaces the claim if it is still old, and returns the claim that holds afterwards.
+	// SwapClaim is a compare-and-swap: it replaces the claim if it still equals old, and returns the claim that holds afterwards.
 	SwapClaim(ctx context.Context, old, next Claim) (Claim, error)
-	// LastBatches returns for each partition the term of its last batch, and its serial as the count. They never fall, unless the
-	// database has gone back. It returns ErrRefused if the database would not take a write.
+	// LastBatches returns for each partition the term of its last batch, and its serial as the count. They never decrease, unless the
+	// database was rolled back. It returns ErrRefused if the database would reject a write.
 	LastBatches(ctx context.Context) ([]Version, error)
 }
 
-// Claim says which cluster a database belongs to.
+// Claim is a cluster's exclusive lease on a database.
 type Claim struct {
-	Name       string // of the cluster; "": any cluster may take the claim
+	Name       string // cluster name; "": any cluster may take the claim
 	Cluster    uint64
 	Parent     uint64 // the cluster from which that one was recovered
-	Counter    uint64 // raised by every swap, and so by the leader every 5 s
-	IsReleased bool   // the cluster has stopped in order
+	Counter    uint64 // incremented by every swap, and so by the leader every 5 s
+	IsReleased bool   // the cluster has shut down gracefully
 	HasDirs    bool   // its nodes have data directories, so it can come back
 }
 
-// ClaimTimeout is how long the counter of a claim must stand still before its cluster counts as gone.
+// ClaimTimeout is how long the counter of a claim must stay unchanged before its cluster counts as gone.
 const ClaimTimeout = 15 * time.Second
 
 // Errors of stores.
@@ -182,14 +182,15 @@ var (
 	ErrEarly  = errors.New("the partition's owner has not taken over in the database yet")
 	ErrFormat = errors.New("another version of gamed has written the store")
 
-	// ErrRefused says that the database answers, but waiting will not help. Examples: a wrong password, a missing right.
+	// ErrRefused means that the database is reachable, but retrying will not help. Examples: a wrong password, a missing privilege.
 	ErrRefused = errors.New("access is refused")
 )
 
-// DamagedError says that the checksum of an entity does not match, or that one of its changes is missing. Its bytes stay where they are.
+// DamagedError means that the checksum of an entity does not match, or that one of its changes is missing. The corrupt data is left in
+// place.
 type DamagedError struct {
 	Key      string
-	Version  Version // that the entity should have; zero: it is not known
+	Version  Version // the expected version; zero: unknown
 	IsMarked bool    // these files are intact: they have state.DamagedSection instead of the entity
 }
 
@@ -213,7 +214,8 @@ func (w *Write) IsDeletion() bool { return w.IsWhole && len(w.Edits) == 0 }
 // MaxKey is the longest key, in bytes.
 const MaxKey = 255
 
-// ValidKey reports whether a store can keep an entity with this key. One other key would make a database refuse a whole transaction.
+// ValidKey reports whether a store can persist an entity with this key. A single invalid key would make a database reject a whole
+// transaction.
 func ValidKey(key string) bool {
 	return key != "" && len(key) <= MaxKey && !strings.ContainsFunc(key, func(r rune) bool { return r < ' ' || r > '~' })
 }

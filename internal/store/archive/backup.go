@@ -17,12 +17,12 @@ type Header struct {
 	Format  int       `json:"gamed_backup"`
 	Cluster string    `json:"cluster"`
 	Time    time.Time `json:"time"`
-	Version string    `json:"version"` // of the gamed that wrote it
+	Version string    `json:"version"` // version of the gamed that wrote it
 }
 
 const format = 1
 
-// Note is a line of a backup that is no entity. One of its fields is set.
+// Note is a line of a backup that is not an entity. One of its fields is set.
 type Note struct {
 	Damaged string `json:"damaged,omitempty"` // the key of an entity that could not be read
 	Error   string `json:"error,omitempty"`   // why the backup ends here
@@ -55,7 +55,7 @@ func (w *Writer) Finish(failure error) error {
 
 func lastLine(sum hash.Hash) []byte { return fmt.Appendf(nil, "{\"sha256\":\"%x\"}\n", sum.Sum(nil)) }
 
-// Summary says what is in a backup.
+// Summary describes the contents of a backup.
 type Summary struct {
 	Header
 	Entities map[string]int // by the first part of their keys: "player", or the game of a room
@@ -63,7 +63,7 @@ type Summary struct {
 	SHA256   string
 }
 
-// Read reads a backup, and calls each for the line of every entity. Only an end without an error shows that the lines were right.
+// Read reads a backup, and calls each for the line of every entity. The lines are verified only once Read returns without an error.
 func Read(from io.Reader, each func(line []byte) error) (Summary, error) {
 	s := Summary{Entities: map[string]int{}}
 	sum := sha256.New()

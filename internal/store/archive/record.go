@@ -1,5 +1,5 @@
-// Package archive is the form in which entities leave a cluster: lines of JSON. An export has one line for each entity. A backup has the
-// same lines between a header and a checksum:
+// Package archive defines the format of exports and backups: JSON Lines. An export has one line for each entity. A backup has the same
+// lines between a header and a checksum:
 //
 //	{"gamed_backup":1,"cluster":"live","time":"2026-03-01T04:00:00Z","version":"1.4.0"}
 //	{"key":"player/ann","partition":17,"term":812,"count":5,"state":"AAGj…"}
@@ -27,7 +27,7 @@ type Line struct {
 	Count     uint64 `json:"count"`
 	State     []byte `json:"state"` // stateFormat, then a state.Change
 
-	Parts map[string]json.RawMessage `json:"parts,omitempty"` // for people, see Readable; ParseLine ignores it
+	Parts map[string]json.RawMessage `json:"parts,omitempty"` // for humans, see Readable; ParseLine ignores it
 }
 
 const stateFormat = 0

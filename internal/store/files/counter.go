@@ -13,11 +13,11 @@ import (
 	"gamed/internal/store"
 )
 
-// commitCounter notices lost commits. Pebble takes damage near the end of its log or MANIFEST for a write that a crash has torn, and
-// silently goes on without what follows.
+// commitCounter detects lost commits. Pebble mistakes corruption near the end of its log or MANIFEST for a torn write, and silently
+// discards what follows.
 //
-//   - Each commit adds its number to a key, as a change that follows the number before. So a commit that is missing in the middle shows.
-//   - Afterwards the number is also written to a file of its own, which may be behind, but never ahead. So a missing end shows.
+//   - Each commit adds its number to a key, as a change that follows the number before. So a gap in the middle is detected.
+//   - Afterwards the number is also written to a file of its own, which may be behind, but never ahead. So a lost tail is detected.
 type commitCounter struct {
 	file  vfs.File
 	count uint64

@@ -1,4 +1,4 @@
-// Package files is a node's data directory. It has two things:
+// Package files manages a node's data directory, which contains:
 //
 //	entities/  the partitions that the node holds, in Pebble: see [Store]
 //	raft.db    the node's Raft log, in bbolt: see [Log]. It is a file of its own, so that a table never waits behind entities
@@ -37,14 +37,14 @@ import (
 //	'v' partition key  → its version, see appendIndexEntry. A list reads only these, and they can name the entities of a damaged block
 //	'z'                → the number of commits, see commitCounter
 type Store struct {
-	dir  string // of the entities
+	dir  string // directory of the entities
 	opt  Options
 	disk *retryingFS
 
 	lastCheck    atomic.Pointer[directoryCheck]
 	counterFile  atomic.Pointer[os.FileInfo] // as it was opened; nil: it is not watched
 	isIncomplete atomic.Bool
-	unusable     atomic.Pointer[error] // why Repair has given up
+	unusable     atomic.Pointer[error] // why Repair failed permanently
 
 	saving  sync.Mutex   // held by writers, and guards commits
 	reading sync.RWMutex // held by readers. Repair holds both locks when it replaces db
@@ -69,15 +69,15 @@ var errFormat = fmt.Errorf("%w. Export it with that gamed, and import it into an
 type Options struct {
 	ReadOnly  bool // nothing is created or changed
 	MustExist bool // a directory that has lost its entities must not pass for a holder
-	// HasPeers says that other nodes have the same entities. Open then reads everything, and repairs damaged files as Repair does.
+	// HasPeers means that other nodes have the same entities. Open then reads everything, and repairs damaged files as Repair does.
 	HasPeers bool
-	// MayLose says that no single disk is believed (rule 8 of docs/how-it-works/architecture.md). With HasPeers, Open then also accepts
-	// files that have lost something which it cannot name. See IsIncomplete.
+	// MayLose means that no single disk is trusted (rule 8 of docs/how-it-works/architecture.md). With HasPeers, Open then also accepts
+	// files that have lost data which it cannot identify. See IsIncomplete.
 	MayLose bool
-	// CacheBytes bounds the memory for recent writes and for blocks that were read. It is kept between 4 and 64 MiB; 0 means 64 MiB.
+	// CacheBytes bounds the memory for recent writes and for blocks that were read. It is clamped to between 4 and 64 MiB; 0 means 64 MiB.
 	CacheBytes int
 	Log        *slog.Logger // nil: no log
-	FS         vfs.FS       // nil: that of the machine
+	FS         vfs.FS       // nil: the real file system
 }
 
 // Open opens the entities in a data directory, and creates it if needed.
@@ -117,7 +117,7 @@ func (s *Store) openEngine(dir string, opt Options) (*pebble.DB, error) {
 	options.Levels[0].IndexBlockSize = 16 << 10
 	options.Levels[0].BlockSizeThreshold = 1 // percent. So a large room does not share its block with the entities before it
 
-	// A show writes the same keys at every question. Most of these writes should meet in memory, and never reach a table.
+	// A show writes the same keys at every question. Most of these writes should be merged in memory, and never reach an SSTable.
 	options.CacheSize = int64(min(max(cmp.Or(s.opt.CacheBytes, maxCacheBytes), minCacheBytes), maxCacheBytes))
 	options.MemTableSize = uint64(options.CacheSize / 4) //nolint:gosec // up to three memtables count against the cache
 	switch db, err := pebble.Open(dir, options); {
@@ -137,7 +137,7 @@ func (s *Store) openEngine(dir string, opt Options) (*pebble.DB, error) {
 // otherFormat matches Pebble's error about the files of another gamed; it has no type. Any other name of a merger is damage.
 var otherFormat = regexp.MustCompile(`merger name from file "(gamed\.changes\.\d+|pebble\.concatenate)"`)
 
-// isEnvironmentError reports whether files cannot be opened for a reason outside them, such as missing rights or a lock.
+// isEnvironmentError reports whether files cannot be opened for a reason outside them, such as missing permissions or a lock.
 func isEnvironmentError(err error) bool {
 	errno, isErrno := errors.AsType[syscall.Errno](err)
 	return isErrno && !errno.Is(os.ErrNotExist) || strings.Contains(err.Error(), "lock held")
@@ -195,7 +195,7 @@ func (s *Store) closeEngine() (err error) {
 	return err
 }
 
-// Close implements store.Store. No other call may be running. If the disk fails, the files stay open until the process ends.
+// Close implements store.Store. No other call may be running. If the disk fails, the files stay open until the process exits.
 func (s *Store) Close() error {
 	if err := s.disk.currentFailure(); err != nil {
 		return err
@@ -231,7 +231,7 @@ type directoryCheck struct {
 	err error
 }
 
-// checkFilesExist notices that the files were deleted. Writes to them still succeed, and end with the process.
+// checkFilesExist detects that the files were deleted. Writes to them still succeed, but are lost when the process exits.
 func (s *Store) checkFilesExist() (failure error) {
 	opened := s.counterFile.Load()
 	if opened == nil {
@@ -248,7 +248,7 @@ func (s *Store) checkFilesExist() (failure error) {
 	return failure
 }
 
-// checkFilesExistCached is checkFilesExist, but its answer may be a second old. On a quiet node each system call makes Go's monitor thread
+// checkFilesExistCached is checkFilesExist, but caches the result for a second. On a quiet node each system call makes Go's monitor thread
 // poll fifty times.
 func (s *Store) checkFilesExistCached() error {
 	if last := s.lastCheck.Load(); last != nil && time.Since(last.at) < time.Second {
@@ -286,8 +286,8 @@ func forEachKey(from pebble.Reader, kind byte, partition uint16, after string, f
 	return it.Close()
 }
 
-// Save implements store.Store. Without batches it only syncs, to try the disk. While the disk is full or fails, it waits, whatever ctx
-// says: see Failure.
+// Save implements store.Store. Without batches it only syncs, to test the disk. While the disk is full or fails, it blocks and ignores ctx:
+// see Failure.
 func (s *Store) Save(_ context.Context, _ uint64, batches []store.Batch) ([]store.Refusal, error) {
 	s.saving.Lock()
 	defer s.saving.Unlock()
@@ -543,7 +543,7 @@ func (s snapshot) Scan(ctx context.Context, partition uint16, f func(store.Recor
 	return errors.Join(err, listErr)
 }
 
-// forEachEntity calls f for the entities behind a key, until it returns false. It finds them by their versions. Where those are damaged, it
+// forEachEntity calls f for the entities after a key, until it returns false. It finds them by their versions. Where those are damaged, it
 // finds them by their states.
 func forEachEntity(from pebble.Reader, partition uint16, after string, f func(store.Entry) bool) error {
 	wantsMore := true

@@ -12,16 +12,17 @@ import (
 	"gamed/internal/store"
 )
 
-// changeMerger is the merge operator for the states of entities. A write adds a change to its key, and reads nothing. Pebble joins the
+// changeMerger is the merge operator for the states of entities. A write adds a change to its key, and reads nothing. Pebble merges the
 // changes of a key when it reads or compacts them.
 //
-// Pebble notes the name in the directory, and refuses one with another name. So a new name keeps old and new formats apart.
+// Pebble records the name in the directory, and rejects one with another name. So a new name keeps old and new formats apart.
 var changeMerger = &pebble.Merger{Name: "gamed.changes.2", Merge: func(_, change []byte) (pebble.ValueMerger, error) {
 	return &merger{bytes.Clone(change)}, nil
 }}
 
-// storedChange is a value under a state's key. It names the version that it follows. Pebble takes a bad record in its MANIFEST for a torn
-// end, and opens without the tables behind it. A later change would then meet an older state, and make one that never existed.
+// storedChange is a value under a state's key. It names the version that it follows. Pebble mistakes a bad record in its MANIFEST for a
+// torn write, and opens without the tables behind it. A later change would then be applied to an older state, and produce one that never
+// existed.
 type storedChange struct {
 	isWhole          bool
 	follows, version store.Version
@@ -91,8 +92,8 @@ func (m *merger) MergeNewer(change []byte) error {
 	return nil
 }
 
-// Finish implements pebble.ValueMerger. An error would stop all flushes. So if the changes do not fit together, their bytes stay behind a
-// mark, and only this entity is damaged.
+// Finish implements pebble.ValueMerger. An error would stop all flushes. So if the changes do not fit together, their bytes are kept after
+// a damage marker, and only this entity is damaged.
 func (m *merger) Finish(bool) ([]byte, io.Closer, error) {
 	if len(*m) == 1 {
 		return (*m)[0], nil, nil
@@ -105,7 +106,7 @@ func (m *merger) Finish(bool) ([]byte, io.Closer, error) {
 	return append([]byte{malformed}, slices.Concat(*m...)...), nil, nil
 }
 
-// joinChanges makes one storedChange of several, the oldest first. It keeps the deletions of sections unless the result is whole.
+// joinChanges merges several storedChanges into one, the oldest first. It keeps the deletions of sections unless the result is whole.
 func joinChanges(values [][]byte) (joined []byte, ok bool) {
 	first, ok := parseChange(values[0])
 	version := first.version
@@ -113,7 +114,7 @@ func joinChanges(values [][]byte) (joined []byte, ok bool) {
 	for _, value := range values[1:] {
 		next, isParsed := parseChange(value)
 		switch {
-		case isParsed && next.version == version: // Save was called twice with it
+		case isParsed && next.version == version: // a duplicate from a retried Save
 		case isParsed && next.follows == version:
 			version = next.version
 			bodies = append(bodies, next.edits)

@@ -15,7 +15,8 @@ import (
 	bolterrors "go.etcd.io/bbolt/errors"
 )
 
-// Log is the file that keeps a node's Raft log, or says that the directory was imported. The log is a few tables long, so it is one value.
+// Log is the file that persists a node's Raft log, or records that the directory was imported. The log is a few tables long, so it is one
+// value.
 type Log struct{ db *bolt.DB }
 
 // Import describes the entities that gamed store import has put into a directory. A new cluster begins with them.
@@ -31,14 +32,14 @@ var (
 	reserveKey = []byte("reserve")
 )
 
-// reservedBytes is the space that a new file takes at once, in bytes. bbolt never gives space back, so a full disk does not stop the
+// reservedBytes is the space that a new file preallocates, in bytes. bbolt never gives space back, so a full disk does not block new
 // tables.
 const reservedBytes = 1 << 20
 
 // OpenLog opens the log of a data directory, and creates both if needed.
 func OpenLog(dir string, readOnly bool) (l *Log, err error) {
 	defer debug.SetPanicOnFault(debug.SetPanicOnFault(true))
-	defer func() { // bbolt panics when it meets a damaged page
+	defer func() { // bbolt panics on a corrupt page
 		if r := recover(); r != nil {
 			l = nil
 			err = newDamagedLogError(dir, r)
@@ -78,7 +79,7 @@ func newDamagedLogError(dir string, cause any) error {
 		"Otherwise move raft.db away, and save the entities with gamed store export", dir, cause)
 }
 
-// verifyMetaPages checks both of bbolt's first pages. If one is damaged, bbolt silently opens the state before the last write, and the node
+// verifyMetaPages checks both of bbolt's meta pages. If one is damaged, bbolt silently opens the state before the last write, and the node
 // would forget a vote or a table. A power cut cannot tear such a page, because its content lies in one sector.
 func verifyMetaPages(db *bolt.DB) error {
 	const begin, checksumAt, end = 16, 72, 80 // offsets in a page
@@ -95,7 +96,7 @@ func verifyMetaPages(db *bolt.DB) error {
 		}
 
 		hash := fnv.New64a()
-		_, _ = hash.Write(meta[begin:checksumAt]) // it has no error
+		_, _ = hash.Write(meta[begin:checksumAt]) // never fails
 		if hash.Sum64() != binary.NativeEndian.Uint64(meta[checksumAt:]) {
 			return fmt.Errorf("page %d has a wrong checksum", page)
 		}
@@ -108,7 +109,7 @@ func syncDir(dir string) error {
 	if err != nil {
 		return err
 	}
-	_ = d.Sync() // Windows cannot, and need not
+	_ = d.Sync() // unsupported and unnecessary on Windows
 	return d.Close()
 }
 

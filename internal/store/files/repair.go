@@ -45,7 +45,7 @@ func (s *Store) IsIncomplete() bool { return s.isIncomplete.Load() }
 func (s *Store) MarkComplete() error {
 	s.saving.Lock()
 	defer s.saving.Unlock()
-	err := s.opt.FS.Remove(filepath.Join(s.dir, incompleteMarker)) // if a power cut brings it back, the disk is doubted once more
+	err := s.opt.FS.Remove(filepath.Join(s.dir, incompleteMarker)) // if a power cut brings it back, the disk is distrusted once more
 	if err != nil && !errors.Is(err, os.ErrNotExist) {
 		return err
 	}
@@ -108,8 +108,8 @@ func isSameEntity(states, index *pebble.Iterator) bool {
 	return isReadable && change.version == version && bytes.Equal(states.Key()[1:], index.Key()[1:])
 }
 
-// Repair rewrites damaged files, and returns how many entities it could not read. Writes wait meanwhile. It changes nothing if it would
-// lose entities that it cannot name: this node may be a holder, and would serve them as empty. Failure then says so.
+// Repair rewrites damaged files, and returns how many entities it could not read. Writes block meanwhile. It changes nothing if it would
+// lose entities that it cannot identify: this node may be a holder, and would serve them as empty. Failure then reports that.
 func (s *Store) Repair(ctx context.Context) (marked int, err error) {
 	s.saving.Lock()
 	defer s.saving.Unlock()
@@ -173,7 +173,7 @@ func (s *Store) writeNewFiles(ctx context.Context, isIncomplete, mayLose bool) (
 	return marked, nil
 }
 
-// copyPartition returns errUnlisted if some of the partition's entities could not even be named.
+// copyPartition returns errUnlisted if some of the partition's entities could not even be identified.
 func (s *Store) copyPartition(to *pebble.DB, partition uint16) (marked int, err error) {
 	out := to.NewBatch()
 	defer out.Close()

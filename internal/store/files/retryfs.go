@@ -12,12 +12,12 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 )
 
-// retryingFS is a file system whose writes do not fail: they wait until the disk works again. Pebble ends the process when a write to its
-// log fails, but a game must go on from memory while the disk is full. To the rest of gamed such a disk looks like a slow one.
+// retryingFS is a file system whose writes do not fail: they retry until the disk works again. Pebble exits the process when a write to its
+// log fails, but a game must keep running from memory while the disk is full. To the rest of gamed such a disk looks like a slow one.
 type retryingFS struct {
 	vfs.FS
 	shouldRetry atomic.Bool  // false while the store is being opened: then errors are returned
-	waiting     atomic.Int64 // operations that wait
+	waiting     atomic.Int64 // number of blocked operations
 	lastError   atomic.Pointer[error]
 	isDamaged   atomic.Bool // a block could not be read, or its checksum was wrong
 }
@@ -25,8 +25,8 @@ type retryingFS struct {
 func newRetryingFS(fs vfs.FS) *retryingFS { return &retryingFS{FS: fs} }
 
 const (
-	retryInterval = 200 * time.Millisecond // the pause between two attempts to write
-	hangTimeout   = 5 * time.Second        // an operation that takes so long counts as a failure of the disk
+	retryInterval = 200 * time.Millisecond // delay between retries of a write
+	hangTimeout   = 5 * time.Second        // an operation that takes this long counts as a failure of the disk
 )
 
 var errHangs = fmt.Errorf("the disk has not answered for %v", hangTimeout)
@@ -38,7 +38,7 @@ func (fs *retryingFS) currentFailure() error {
 	return *fs.lastError.Load()
 }
 
-// diskErrors say that the disk is full, read-only, broken or gone. An operator can repair that while the node runs.
+// diskErrors mean that the disk is full, read-only, broken or gone. An operator can repair that while the node runs.
 var diskErrors = []error{syscall.ENOSPC, syscall.EDQUOT, syscall.EFBIG, syscall.EMFILE, syscall.EROFS, syscall.EACCES, syscall.EPERM,
 	syscall.EIO, syscall.ENOENT}
 
@@ -129,7 +129,7 @@ func (f retryingFile) Write(b []byte) (written int, err error) {
 	return written, err
 }
 
-// ReadAt notices a bad sector. The error stays what it is: the next read may work, so no entity is marked as lost for it.
+// ReadAt detects a bad sector. The error is returned unchanged: the next read may work, so no entity is marked as lost for it.
 func (f retryingFile) ReadAt(b []byte, offset int64) (int, error) {
 	n, err := f.File.ReadAt(b, offset)
 	if errors.Is(err, syscall.EIO) {

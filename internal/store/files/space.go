@@ -9,10 +9,10 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 )
 
-// Space is the size of a disk, and what this process can still use of it, in bytes.
+// Space is a disk's total size and the space available to this process, in bytes.
 type Space struct{ Free, Total uint64 }
 
-// MeasureSpace returns the space of the disk that has a directory, or the zero value if the system does not tell it.
+// MeasureSpace returns the space of the disk that contains a directory, or the zero value if the system does not report it.
 func MeasureSpace(dir string) Space {
 	usage, err := vfs.Default.GetDiskUsage(dir)
 	if err != nil {
@@ -21,7 +21,7 @@ func MeasureSpace(dir string) Space {
 	return Space{Free: usage.AvailBytes, Total: usage.TotalBytes}
 }
 
-// CheckSpaceToOpen returns an error if the disk is too full for Open. Pebble first writes its logs into a table, and retries that for ever.
+// CheckSpaceToOpen returns an error if the disk is too full for Open. Pebble first writes its logs into a table, and retries that forever.
 func CheckSpaceToOpen(dir string) error { return checkSpaceToOpen(dir, MeasureSpace(dir)) }
 
 func checkSpaceToOpen(dir string, space Space) error {

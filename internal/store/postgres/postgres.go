@@ -1,11 +1,13 @@
-// Package postgres is the store in a database that all nodes share: PostgreSQL, or one that speaks its protocol. It has three tables:
+// Package postgres implements the store in a database that all nodes share: PostgreSQL, or one that speaks its protocol. It has three
+// tables:
 //
 //	gamed_claim       one row: the cluster that the database belongs to
 //	gamed_partitions  for each partition: the cluster, term and serial of the last batch
 //	gamed_sections    for each section of each entity: its bytes and their checksum
 //
 // A write is one call of the function gamed_save. The server has all its arguments before it locks a row. So it holds no lock while it
-// waits for the rest from a node that has lost power. Nothing outlives a transaction, so a pooler may change the connection between two.
+// waits for the rest from a node that has lost power. Nothing outlives a transaction, so a pooler may switch connections between
+// transactions.
 package postgres
 
 import (
@@ -35,14 +37,14 @@ type Store struct {
 	hasSchema atomic.Bool // the schema was found or created
 }
 
-// How many connections a node opens, and how long it tries to open one to each host.
+// Connection limits: the pool size of a node, and the connect timeout for each host.
 const (
 	connections    = 10
 	connectTimeout = 3 * time.Second
 )
 
 // Open prepares to use a database. It does not connect yet, so a node can start while the database is down. The first use connects to the
-// host that takes writes, and creates the tables. The URL may contain a password; errors do not show it.
+// host that accepts writes, and creates the tables. The URL may contain a password; errors do not show it.
 func Open(url string) (*Store, error) { return open(url, false) }
 
 // OpenReadOnly is Open for a standby, or a role that may only read. A database without gamed's tables is an error.
@@ -63,11 +65,11 @@ func open(url string, readOnly bool) (*Store, error) {
 	}
 
 	conn.ConnectTimeout = cmp.Or(conn.ConnectTimeout, connectTimeout)
-	if !readOnly { // a standby may have old accounts, so a node must not even read from it
+	if !readOnly { // a standby may have stale data, so a node must not even read from it
 		conn.ValidateConnect = pgconn.ValidateConnectTargetSessionAttrsReadWrite
 	}
 
-	cfg.BeforeConnect = func(_ context.Context, next *pgx.ConnConfig) error { // password files and certificates may have been replaced
+	cfg.BeforeConnect = func(_ context.Context, next *pgx.ConnConfig) error { // password files and certificates may have been rotated
 		now, err := parseURL(url)
 		if err == nil {
 			next.Password = now.ConnConfig.Password
@@ -105,14 +107,14 @@ func (s *Store) execTransaction(ctx context.Context, statements *pgx.Batch) erro
 		if err == nil {
 			err = conn.SendBatch(ctx, statements).Close()
 		}
-		if isReadOnly(err) || pgconn.Timeout(err) { // the other connections lead to the same server, which was demoted or is silent
+		if isReadOnly(err) || pgconn.Timeout(err) { // the other connections lead to the same server, which was demoted or hangs
 			s.pool.Reset()
 		}
 		return err
 	}))
 }
 
-// wrapError names the database in an error, and marks the errors that only an operator can end.
+// wrapError names the database in an error, and marks the errors that only an operator can fix.
 func (s *Store) wrapError(err error) error {
 	switch {
 	case err == nil:
@@ -149,7 +151,7 @@ func (r *sectionRows) add(partition uint16, key string, edit state.Edit) {
 	r.sums = append(r.sums, checksum(key, edit.Name, edit.Value))
 }
 
-// Save implements store.Store. If a section is locked, it saves each half of the batches by itself, until it has found the partition.
+// Save implements store.Store. If a section is locked, it bisects the batches until it has found the affected partition.
 func (s *Store) Save(ctx context.Context, cluster uint64, batches []store.Batch) ([]store.Refusal, error) {
 	refused, err := s.saveInOneTransaction(ctx, cluster, batches)
 	switch {
@@ -273,7 +275,7 @@ func scanQuery(partition uint16, each func(store.Record, error) error) *pgx.Batc
 	return &statements
 }
 
-// snapshot is a transaction that only reads. It locks no row.
+// snapshot is a read-only transaction. It locks no row.
 type snapshot struct {
 	from *Store
 	tx   pgx.Tx
@@ -284,7 +286,7 @@ func (s *Store) Snapshot(ctx context.Context) (store.Scanner, error) {
 	if _, err := s.Claim(ctx); err != nil { // it checks the schema
 		return nil, err
 	}
-	// The first query fixes the moment. The timeout ends the transaction of a node that has fallen silent, so that vacuum can go on.
+	// The first query pins the snapshot. The timeout ends the transaction of an unresponsive node, so that vacuum can proceed.
 	tx, err := s.pool.BeginTx(ctx, pgx.TxOptions{BeginQuery: `BEGIN ISOLATION LEVEL REPEATABLE READ READ ONLY;
 		SELECT set_config('idle_in_transaction_session_timeout', '10min', true)`})
 	if err != nil {
@@ -304,7 +306,7 @@ func (s snapshot) Close() error {
 	return nil
 }
 
-// forEachRecord puts rows together into records. The rows of one entity must follow each other.
+// forEachRecord assembles rows into records. The rows of one entity must be consecutive.
 func forEachRecord(rows pgx.Rows, each func(store.Record, error) error) error {
 	var r store.Record
 	var damage error

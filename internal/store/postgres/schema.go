@@ -21,7 +21,7 @@ const schemaVersion = 3
 //go:embed schema.sql
 var schema string
 
-// Codes of PostgreSQL's errors.
+// PostgreSQL error codes.
 const (
 	noSuchTable = "42P01"
 	noRight     = "42501"
@@ -60,7 +60,7 @@ func (s *Store) ensureSchema(ctx context.Context, conn *pgxpool.Conn) error {
 	return nil
 }
 
-// Migrate creates the tables if there are none, and gives roles the rights that a node needs.
+// Migrate creates the tables if there are none, and grants roles the privileges that a node needs.
 func (s *Store) Migrate(ctx context.Context, roles []string) error {
 	if _, err := s.Claim(ctx); err != nil {
 		return err

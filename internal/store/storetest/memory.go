@@ -16,7 +16,7 @@ import (
 )
 
 // Memory is a store for simulations: files or a database that outlive the processes which use them. It passes the same tests as the real
-// stores. A write takes Delay, and is lost if its context ends before, as in a power cut before a sync.
+// stores. A write takes Delay, and is lost if its context is canceled first, as in a power cut before a sync.
 type Memory struct {
 	isDatabase bool
 	Delay      time.Duration // set it before the first use
@@ -54,7 +54,7 @@ func (m *Memory) SetDown(isDown bool) {
 	m.lateWrites = nil
 }
 
-// Backup returns a function that takes the store back to its present state.
+// Backup returns a function that rolls the store back to its current state.
 func (m *Memory) Backup() (restore func()) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -140,7 +140,7 @@ func (p *partition) applyBatch(b *store.Batch, isDatabase bool) {
 			old, exists := p.records[w.Key]
 			maps.Copy(r.Sections, old.Sections)
 			if isNext := exists && (old.Version == w.Follows || old.Version == w.Version); !isNext && !isDatabase {
-				// Faults of the simulated disk happen while its process is down. So this is a fault of the writer.
+				// Faults of the simulated disk happen while its process is down. So this is a bug in the writer.
 				panic(fmt.Sprintf("storetest: the change %v of %s follows %v, but the files have %v", w.Version, w.Key, w.Follows, old.Version))
 			}
 		}
@@ -225,7 +225,7 @@ func (m *Memory) MarkComplete() error {
 	return nil
 }
 
-// SetSlow makes each write take so much longer than Delay.
+// SetSlow adds extra latency to each write, on top of Delay.
 func (m *Memory) SetSlow(extra time.Duration) {
 	m.mu.Lock()
 	defer m.mu.Unlock()

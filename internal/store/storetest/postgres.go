@@ -24,20 +24,20 @@ import (
 	"gamed/internal/wait"
 )
 
-// Postgres is a server of its own, in a temporary directory, on a loopback port.
+// Postgres is a dedicated test server, in a temporary directory, on a loopback port.
 type Postgres struct {
 	dir  string
 	port int
 	cred *account // nil: this process's own user
 	cmd  *exec.Cmd
-	done chan struct{} // closed when cmd has ended
+	done chan struct{} // closed when cmd has exited
 	dbs  atomic.Int32
 }
 
 // account is a user of the operating system.
 type account struct{ uid, gid uint32 }
 
-// StartPostgres starts a server that ends with the test. It fails the test if PostgreSQL is not installed.
+// StartPostgres starts a server that stops when the test ends. It fails the test if PostgreSQL is not installed.
 func StartPostgres(t testing.TB) *Postgres {
 	t.Helper()
 	if !isSupported {
@@ -158,7 +158,7 @@ func (p *Postgres) newCommand(t testing.TB, program string, args ...string) *exe
 	t.Helper()
 	path, err := exec.LookPath(program)
 	if err != nil {
-		found, _ := filepath.Glob("/usr/lib/postgresql/*/bin/" + program) // the pattern is good
+		found, _ := filepath.Glob("/usr/lib/postgresql/*/bin/" + program) // the pattern is valid
 		if _, err := os.Stat("/usr/sbin/" + program); err == nil {
 			found = append(found, "/usr/sbin/"+program)
 		}
@@ -174,7 +174,7 @@ func (p *Postgres) newCommand(t testing.TB, program string, args ...string) *exe
 	return cmd
 }
 
-// Start starts the server again after Stop or Kill, and returns when it takes connections.
+// Start starts the server again after Stop or Kill, and returns when it accepts connections.
 func (p *Postgres) Start(t testing.TB) {
 	t.Helper()
 	cmd := p.newCommand(t, "postgres", "-D", p.dataDir(), "-p", strconv.Itoa(p.port), "-k", p.dir, "-h", "127.0.0.1", "-N", "200")
@@ -202,7 +202,7 @@ func (p *Postgres) startAndAwaitReady(t testing.TB, cmd *exec.Cmd) {
 	}
 }
 
-// URL makes an empty database and gives its URL.
+// URL creates an empty database and returns its URL.
 func (p *Postgres) URL(t testing.TB) string {
 	t.Helper()
 	name := fmt.Sprintf("test%d", p.dbs.Add(1))
@@ -219,7 +219,7 @@ func (p *Postgres) MoveTo(t testing.TB, database, dir string) {
 	p.SQL(t, "postgres", fmt.Sprintf("ALTER DATABASE %s SET TABLESPACE %[1]s", name))
 }
 
-// SQL runs a statement in a database and gives what psql prints.
+// SQL runs a statement in a database and returns psql's output.
 func (p *Postgres) SQL(t testing.TB, database, statement string) string {
 	t.Helper()
 	database = database[strings.LastIndexByte(database, '/')+1:]
@@ -240,33 +240,33 @@ func (p *Postgres) signalAllProcesses(t testing.TB, s syscall.Signal) {
 	}
 
 	pid := p.cmd.Process.Pid
-	children, _ := os.ReadFile(fmt.Sprintf("/proc/%d/task/%d/children", pid, pid)) // none when it has ended
+	children, _ := os.ReadFile(fmt.Sprintf("/proc/%d/task/%d/children", pid, pid)) // none when it has exited
 	if err := kill(pid, s); err != nil && !errors.Is(err, syscall.ESRCH) {
 		t.Error(err)
 	}
 
 	for _, child := range strings.Fields(string(children)) {
 		if n, err := strconv.Atoi(child); err == nil {
-			_ = kill(n, s) // it may have ended
+			_ = kill(n, s) // it may have exited
 		}
 	}
 }
 
-// Pause stops the server as if its machine hung: connections stay open and nothing answers.
+// Pause stops the server as if its machine hung: connections stay open and nothing responds.
 func (p *Postgres) Pause(t testing.TB) { p.signalAllProcesses(t, pauseSignal) }
 
-// Resume lets a paused server go on.
+// Resume lets a paused server continue.
 func (p *Postgres) Resume(t testing.TB) { p.signalAllProcesses(t, resumeSignal) }
 
-// Stop ends the server in order.
+// Stop shuts the server down gracefully.
 func (p *Postgres) Stop(t testing.TB) {
 	if p.cmd != nil {
-		_ = p.cmd.Process.Signal(syscall.SIGINT) // it may have ended
+		_ = p.cmd.Process.Signal(syscall.SIGINT) // it may have exited
 		<-p.done
 	}
 }
 
-// Kill ends the server and all its processes as a power cut would.
+// Kill kills the server and all its processes as a power cut would.
 func (p *Postgres) Kill(t testing.TB) {
 	p.signalAllProcesses(t, syscall.SIGKILL)
 	if p.done != nil {
