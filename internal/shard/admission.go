@@ -6,24 +6,24 @@ import (
 	"gamed/internal/limit"
 )
 
-// Admission by delay. A worker takes all that waits as one batch, and a batch has a budget of time. When that is used up, the rest of the
-// batch's ordinary work is refused, which takes almost no time. So no message waits for much more than two budgets, however much comes,
-// and the worker never stands idle. Urgent work is always done. docs/adr/0102 has the reasons.
+// This file implements admission control based on queueing delay. A worker takes all queued messages as one batch, and each batch has a
+// time budget. When that is used up, the rest of the batch's ordinary work is shed, which takes almost no time. So no message waits much
+// longer than two budgets under any load, and the worker is never idle. Urgent work is never shed. See docs/adr/0102 for the reasons.
 
 const (
-	// BatchBudget is the budget of a batch.
+	// BatchBudget is the time budget of a batch.
 	BatchBudget = 400 * time.Millisecond
-	// PromptBudget replaces it for heavy senders while a play clock probes the worker, which takes a longer delay for a stoppage. A burst
-	// may use up the difference once. A tenth of the worker's idle time goes back into that reserve.
+	// PromptBudget replaces BatchBudget for heavy senders while a play clock probes the worker, because the clock counts a longer delay as
+	// a stoppage. A burst may use up the difference once. A tenth of the worker's idle time goes back into that reserve.
 	PromptBudget = 10 * time.Millisecond
 
-	// After burstBatches in a row have used up their budgets, the queue stands: it absorbs no burst any more, and only delays. Then
-	// standingBudget holds until a batch fits into it. The distinction is from CoDel (Nichols and Jacobson, 2012).
+	// After burstBatches in a row have used up their budgets, there is a standing queue: it no longer absorbs a burst, and only adds
+	// latency. Then standingBudget applies until a batch fits into it. The distinction is from CoDel (Nichols and Jacobson, 2012).
 	burstBatches   = 2
 	standingBudget = BatchBudget / 2
 
-	promptWindow   = 2 * time.Second // after a probe
-	callsPerSample = 8               // so many calls share one look at the clock
+	promptWindow   = 2 * time.Second // how long PromptBudget applies after a probe
+	callsPerSample = 8               // this many calls share one clock read
 )
 
 // HandBurst is the number of calls that a person may make at once.
@@ -32,16 +32,16 @@ const HandBurst = 8
 // HandRate is the rate of calls that a person makes by hand. Within it, the calls of a player in play are never shed.
 var HandRate = limit.PerSecond(2, HandBurst)
 
-// admission is a step machine for one worker.
+// admission is the admission control state of one worker.
 type admission struct {
 	promptUntil time.Time
 	debt        time.Duration // how much of the reserve is used
 	overruns    int           // batches in a row that have used up their budgets, up to burstBatches
-	calls       uint32        // of this batch
-	elapsed     time.Duration // of this batch, at the last look at the clock
+	calls       uint32        // calls in the current batch
+	elapsed     time.Duration // duration of the current batch at the last clock read
 }
 
-// finishBatch books a batch, and the idle time before it.
+// finishBatch accounts for a batch, and the idle time before it.
 func (a *admission) finishBatch(now time.Time, slept, worked time.Duration) {
 	if a.elapsed > a.batchBudget(false) {
 		a.overruns = min(a.overruns+1, burstBatches)
@@ -69,7 +69,7 @@ func (a *admission) batchBudget(isHeavy bool) time.Duration {
 	return budget
 }
 
-// IsOverloaded reports whether a client's call or login that is not urgent has to be refused. Ask once for each. isHeavy says that the
+// IsOverloaded reports whether a client's call or login that is not urgent has to be shed. Call it once for each. isHeavy means that the
 // client sends more than a person does by hand.
 func (w *Worker) IsOverloaded(isHeavy bool) bool {
 	a := &w.admission

@@ -5,13 +5,13 @@ import (
 	"sync/atomic"
 )
 
-// batchCursor records how far a worker has come in its batch, and lets the watchdog stop it between two items.
+// batchCursor records a worker's progress through its batch, and lets the watchdog stop it between two items.
 //
 // The worker advances it with one atomic addition before it handles an item. While the worker is stopped, its next advance waits for mu. So
 // the holder of mu may read the item that is being handled: its memory is not reused before the next advance. The holder may also change
-// the items behind it.
+// the items after it.
 type batchCursor struct {
-	// stoppedBit, idleBit, the number of the batch, and how many of its items were begun; no two steps have the same value
+	// state packs stoppedBit, idleBit, the number of the batch, and how many of its items were begun. No two steps have the same value.
 	state       atomic.Uint64
 	mu          sync.Mutex
 	batch       []mailboxItem // belongs to the worker, and to the holder of mu while the worker is stopped

@@ -7,7 +7,7 @@ import (
 	"gamed/internal/envelope"
 )
 
-// ErrLate refuses a call whose deadline passed before its execution began. The caller does not wait any more, so executing it would be of
+// ErrLate rejects a call whose deadline expired before its execution began. The caller does not wait any more, so executing it would be of
 // no use.
 var ErrLate = errors.New("its deadline had passed before it was begun")
 

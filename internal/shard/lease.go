@@ -85,7 +85,7 @@ func (w *Worker) parkUntilLease(it *mailboxItem) {
 	it.buf = nil
 }
 
-// removeFinishedMessages forgets the parked messages that have left: they were handled, refused or routed.
+// removeFinishedMessages removes the parked messages that have left: they were handled, rejected or routed.
 func (p *leaseWaitQueue) removeFinishedMessages() {
 	before := len(p.items)
 	p.items = slices.DeleteFunc(p.items, func(it parkedMessage) bool { return it.buf == nil })
@@ -111,10 +111,10 @@ func (w *Worker) rerouteParkedOfLostPartitions(isOwned func(partition uint16) bo
 	w.parked.removeFinishedMessages()
 }
 
-// refuseExpiredLeaseWaiters refuses the messages that have been parked for longer than parkTimeout. A client's later calls are refused with
-// them. Otherwise they would be executed before the client has sent the first one again.
+// refuseExpiredLeaseWaiters rejects the messages that have been parked for longer than parkTimeout. A client's later calls are rejected
+// with them. Otherwise they would be executed before the client has retried the first one.
 //
-// A request of an entity stays for longer: its sender sends later ones until it learns of the refusal.
+// A request of an entity stays for longer: its sender sends later ones until it learns of the rejection.
 func (w *Worker) refuseExpiredLeaseWaiters() {
 	items := w.parked.items
 	if len(items) == 0 || w.now.Sub(items[0].parkedAt) <= parkTimeout {
@@ -147,7 +147,7 @@ func (w *Worker) refuseAndFree(it *mailboxItem, reason error) {
 	it.freeBuffer()
 }
 
-// timeUntilNextWork returns after what time the worker has to run again if no message arrives.
+// timeUntilNextWork returns how long the worker may sleep if no message arrives.
 func (w *Worker) timeUntilNextWork() time.Duration {
 	next := w.idleSweepInterval()
 	if len(w.wakes) > 0 {

@@ -8,7 +8,7 @@ import (
 	"gamed/internal/shard/actor"
 )
 
-// ErrStore refuses messages for an entity whose state is in the store but cannot be read now. The entity is not created empty instead: a
+// ErrStore rejects messages for an entity whose state is in the store but cannot be read now. The entity is not created empty instead: a
 // player would find an empty account.
 var ErrStore = errors.New("its state cannot be read now")
 
@@ -30,7 +30,7 @@ func (w *Worker) queueUntilEntityLoaded(it *mailboxItem) (isTaken bool) {
 		partition := it.env.Partition
 		waiting = new([]mailboxItem)
 		done := func(err error) {
-			_ = w.pool.enqueueTaskForKey(key, func(w *Worker) { w.handleMessagesAfterLoad(key, waiting, err) }) // the error means that the node ends
+			_ = w.pool.enqueueTaskForKey(key, func(w *Worker) { w.handleMessagesAfterLoad(key, waiting, err) }) // fails only on shutdown
 		}
 		if !load(partition, key, done) {
 			return false
@@ -68,7 +68,7 @@ func (w *Worker) handleMessagesAfterLoad(key string, waiting *[]mailboxItem, loa
 	}
 }
 
-// cancelLoadsOfLostPartitions forgets the loads for partitions that this node no longer owns, and routes their messages. The new owner
+// cancelLoadsOfLostPartitions cancels the loads for partitions that this node no longer owns, and routes their messages. The new owner
 // reads the entity itself.
 func (w *Worker) cancelLoadsOfLostPartitions(isOwned func(partition uint16) bool) {
 	for key, waiting := range sched.Range(w.loads) {

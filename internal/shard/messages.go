@@ -7,7 +7,7 @@ func newMoved(e *envelope.Envelope) *envelope.Envelope {
 	return &envelope.Envelope{Kind: envelope.Moved, Payload: e.Append(nil)}
 }
 
-// Returned tells an entity that nobody got one attempt of its request, because the receiver's owner could not be reached.
+// Returned tells an entity that one attempt of its request was not delivered, because the receiver's owner could not be reached.
 type Returned struct {
 	Attempt uint64 `msgpack:"attempt"`
 }

@@ -14,7 +14,7 @@ func (s *PartitionSet) Add(partition uint16) { s[partition/8] |= 1 << (partition
 // Remove removes a partition.
 func (s *PartitionSet) Remove(partition uint16) { s[partition/8] &^= 1 << (partition % 8) }
 
-// Has reports whether the set contains a partition. It returns false for numbers that are no partition.
+// Has reports whether the set contains a partition. It returns false for an out-of-range number.
 func (s *PartitionSet) Has(partition uint16) bool {
 	return partition < Partitions && s[partition/8]&(1<<(partition%8)) != 0
 }

@@ -7,7 +7,7 @@ import (
 	"gamed/internal/state"
 )
 
-// ErrQuarantined refuses a message for an entity that panicked too often. See actor.Quarantine.
+// ErrQuarantined rejects a message for an entity that panicked too often. See actor.Quarantine.
 var ErrQuarantined = errors.New("quarantined after repeated failures")
 
 // recordPanic records a panic of an entity, and reports it as a dead letter.

@@ -10,7 +10,7 @@ import (
 	"gamed/protocol"
 )
 
-// refusalFor returns the answer to a call that the router could not deliver because of err.
+// refusalFor returns the reply to a call that the router could not deliver because of err.
 func refusalFor(err error) part.Answer {
 	switch {
 	case errors.Is(err, actor.ErrFull) || errors.Is(err, ErrBusy):
@@ -27,8 +27,8 @@ func refusalFor(err error) part.Answer {
 	return part.Failed(protocol.CodeUnavailable, 500*time.Millisecond, "its owner cannot be reached")
 }
 
-// Refuse makes the envelope that tells the sender that e could not be delivered. It is to be sent with ToNode if toNode is set, otherwise
-// with Route. ok is false when nobody waits for an answer.
+// Refuse builds the envelope that tells the sender that e could not be delivered. It is to be sent with ToNode if toNode is set, otherwise
+// with Route. ok is false when nobody waits for a reply.
 func Refuse(e *envelope.Envelope, reason error) (refusal envelope.Envelope, toNode, ok bool) {
 	a := refusalFor(reason)
 	isUnreached := errors.Is(reason, ErrNoOwner) || errors.Is(reason, ErrNoLink)
@@ -47,7 +47,7 @@ func Refuse(e *envelope.Envelope, reason error) (refusal envelope.Envelope, toNo
 	return envelope.Envelope{}, false, false
 }
 
-// RefuseFrames appends a REPLY frame for each call in frames, which refuses it.
+// RefuseFrames appends a REPLY frame for each call in frames, which rejects it.
 func RefuseFrames(dst, frames []byte, reason error) []byte {
 	a := refusalFor(reason)
 	for frame, rest := envelope.CutFrame(frames); len(frame) > protocol.LengthSize; frame, rest = envelope.CutFrame(rest) {
@@ -58,7 +58,7 @@ func RefuseFrames(dst, frames []byte, reason error) []byte {
 	return dst
 }
 
-// Refusals returns the REPLY frames among the frames of a read. The gateway puts them there for calls that it refused itself.
+// Refusals returns the REPLY frames among the frames of a read. The gateway puts them there for calls that it rejected itself.
 func Refusals(frames []byte) (replies []byte) {
 	for frame, rest := envelope.CutFrame(frames); frame != nil; frame, rest = envelope.CutFrame(rest) {
 		if kind, _ := protocol.FrameKind(frame[protocol.LengthSize:]); kind == protocol.KindReply {

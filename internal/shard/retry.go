@@ -8,8 +8,8 @@ import (
 	"gamed/internal/sched"
 )
 
-// retryQueue has the messages that this node sent to another one, and that came back because that node does not own their key. Each is sent
-// again after a delay, in the order in which they came back. During the delay the newer table usually arrives. The queue is bounded, and
+// retryQueue holds the messages that this node sent to another one, and that came back because that node does not own their key. Each is
+// retried after a delay, in the order in which they came back. During the delay the newer table usually arrives. The queue is bounded, and
 // one timer serves all messages.
 type retryQueue struct {
 	router *Router
@@ -35,7 +35,7 @@ const (
 	retryJitter   = 10 * time.Millisecond
 )
 
-// add queues an encoded envelope. When the queue is full the message is refused immediately. An envelope that is not for an entity is
+// add queues an encoded envelope. When the queue is full the message is rejected immediately. An envelope that is not for an entity is
 // dropped.
 func (q *retryQueue) add(encoded []byte) {
 	var e envelope.Envelope
@@ -91,7 +91,7 @@ func (q *retryQueue) sendDue() {
 	}
 }
 
-// close refuses the messages that wait. A message that sendDue is just sending still leaves.
+// close rejects the queued messages. A message that sendDue is already sending is still sent.
 func (q *retryQueue) close() {
 	q.mu.Lock()
 	q.closed = true

@@ -26,7 +26,7 @@ type Local interface {
 	Post(e *envelope.Envelope) error
 	// HandleForNode handles an envelope for the node itself, for example for a connection or a relay. from is the node that sent it.
 	HandleForNode(from NodeID, e *envelope.Envelope)
-	// HandleRefused answers an envelope for an entity that could not be delivered. from is the node that it came from.
+	// HandleRefused replies to an envelope for an entity that could not be delivered. from is the node that it came from.
 	HandleRefused(from NodeID, e *envelope.Envelope, reason error)
 }
 
@@ -34,8 +34,8 @@ type Local interface {
 // and do not block.
 //
 // Messages that one goroutine sends to one key arrive in order. A call or cast that reaches a node which no longer owns the key is dropped:
-// on a second route it could fall behind later ones. Callers send their calls again when they get the new table (rule 5). Messages whose
-// order does not matter, such as answers, come back to their sender's node and are routed again.
+// on a second route it could fall behind later ones. Callers retry their calls when they get the new table (rule 5). Messages whose order
+// does not matter, such as replies, come back to their sender's node and are routed again.
 type Router struct {
 	self    NodeID
 	table   atomic.Pointer[Table]
@@ -80,7 +80,7 @@ func (r *Router) notifySenderOfRefusal(e *envelope.Envelope, reason error) {
 func (r *Router) RouteToPartition(e *envelope.Envelope, partition uint16) error {
 	t := r.table.Load()
 	if e.Term != 0 && e.Term != t.PartitionTerm[partition] && isResentBySender(e) {
-		return nil // the sender's earlier calls went to the old owner. It sends all of them again, in order
+		return nil // the sender's earlier calls went to the old owner. It retries all of them, in order
 	}
 
 	e.Partition = partition
@@ -104,7 +104,7 @@ func (r *Router) ToNode(n NodeID, e *envelope.Envelope) error {
 	return r.mesh.Send(n, e)
 }
 
-// maxHops is how often a message can be sent again before it is refused.
+// maxHops is how often a message can be rerouted before it is rejected.
 const maxHops = 3
 
 // Receive handles an envelope that came over the mesh. This node decides by its own table whether it owns the key.
@@ -139,7 +139,7 @@ func (r *Router) Receive(from NodeID, e *envelope.Envelope) {
 		r.local.HandleRefused(from, e, ErrNoOwner)
 	default:
 		e.Hops++
-		_ = r.mesh.Send(from, newMoved(e)) // if the link is gone the message is lost, and the caller sends its call again
+		_ = r.mesh.Send(from, newMoved(e)) // if the link is gone the message is lost, and the caller retries
 	}
 }
 
@@ -149,7 +149,7 @@ func (r *Router) Owns(partition uint16) bool {
 	return ok && owner == r.self
 }
 
-// Reroute routes a message again that a worker found in its mailbox after another node had become the owner. This counts as a hop.
+// Reroute reroutes a message that a worker found in its mailbox after another node had become the owner. This counts as a hop.
 func (r *Router) Reroute(e *envelope.Envelope) {
 	switch {
 	case !canReroute(e):
@@ -161,8 +161,8 @@ func (r *Router) Reroute(e *envelope.Envelope) {
 	}
 }
 
-// RetryLater sends a message once more after a delay, because its owner could not be reached. The owner may have died, and the table with
-// the next owner may arrive during the delay. This counts as a hop.
+// RetryLater retries a message after a delay, because its owner could not be reached. The owner may have died, and the table with the next
+// owner may arrive during the delay. This counts as a hop.
 func (r *Router) RetryLater(e *envelope.Envelope) {
 	if e.Hops < maxHops {
 		retry := *e
@@ -171,15 +171,15 @@ func (r *Router) RetryLater(e *envelope.Envelope) {
 	}
 }
 
-// Close refuses the messages that wait to be sent again. Nothing is sent again afterwards.
+// Close rejects the messages that are queued for a retry. Nothing is retried afterwards.
 func (r *Router) Close() { r.retries.close() }
 
-// isResentBySender reports whether e belongs to calls. Their sender names the term, and sends them again when it changes.
+// isResentBySender reports whether e belongs to calls. Their sender names the term, and retries them when it changes.
 func isResentBySender(e *envelope.Envelope) bool {
 	return e.Kind == envelope.Frames || e.Kind == envelope.Barrier || e.Kind == envelope.Ack || e.Kind.IsCall()
 }
 
-// canReroute reports whether a message that missed its owner may be sent on to the new one.
+// canReroute reports whether a message that missed its owner may be forwarded to the new one.
 func canReroute(e *envelope.Envelope) bool {
 	return !isResentBySender(e) && e.Kind != envelope.Hello && e.Kind != envelope.Cast
 }

@@ -6,7 +6,7 @@ import (
 	"gamed/internal/envelope"
 )
 
-// Stepper is a worker without a goroutine, a mailbox or a clock. Its caller says what happens and when, so a test of a game needs no
+// Stepper is a worker without a goroutine, a mailbox or a clock. Its caller controls what happens and when, so a test of a game needs no
 // waiting.
 type Stepper struct{ *Worker }
 

@@ -18,8 +18,8 @@ import (
 // workerLabel is the goroutine label of workers. It tells them apart in profiles, and the watchdog finds their stacks by it.
 const workerLabel = "worker"
 
-// supervise runs a worker until it ends. A worker that dies continues immediately with its entities, behind the message that killed it. A
-// worker that dies repeatedly pauses for a time that doubles. During the pause its callers get "busy".
+// supervise runs a worker until it exits. A worker that dies continues immediately with its entities, after the message that killed it. A
+// worker that dies repeatedly pauses with exponential backoff. During the pause its callers get "busy".
 func (ws *Workers) supervise(w *Worker) {
 	pprof.SetGoroutineLabels(pprof.WithLabels(context.Background(), pprof.Labels(workerLabel, w.profileLabel())))
 	w.Thread = poison.Thread{}
@@ -85,12 +85,12 @@ func (w *Worker) pauseAndRefuseCalls(d time.Duration) {
 	}
 }
 
-// refuseInterval is how often a worker that refuses messages clears its mailbox. A message may have entered the mailbox just before the
-// worker began to refuse.
+// refuseInterval is how often a worker that rejects messages clears its mailbox. A message may have entered the mailbox just before the
+// worker began to reject them.
 const refuseInterval = time.Second
 
-// refuseQueuedCalls removes the messages from the mailbox whose callers wait for an answer, and tells the callers that the worker is busy.
-// It may be called from any goroutine.
+// refuseQueuedCalls removes the messages from the mailbox whose callers wait for a reply, and tells the callers that the worker is busy. It
+// may be called from any goroutine.
 func (w *Worker) refuseQueuedCalls() {
 	refused := w.mailbox.Remove(func(it *mailboxItem) bool { return it.buf != nil && isSheddable(&it.env) })
 	for i := range refused {
@@ -104,7 +104,7 @@ func isSheddable(e *envelope.Envelope) bool {
 	return expectsReply && !isUrgent(e)
 }
 
-// notifySenderOfRefusal calls Options.Refuse, so that a caller that waits for an answer learns that there will be none. It may run on any
+// notifySenderOfRefusal calls Options.Refuse, so that a caller that waits for a reply learns that there will be none. It may run on any
 // goroutine.
 func (ws *Workers) notifySenderOfRefusal(e *envelope.Envelope, reason error) {
 	if ws.opt.Refuse == nil {
@@ -120,7 +120,7 @@ func (ws *Workers) notifySenderOfRefusal(e *envelope.Envelope, reason error) {
 
 func (w *Worker) profileLabel() string { return strconv.FormatUint(w.id, 10) }
 
-// displayName returns the name of a worker for people: its number, or the key of its only entity.
+// displayName returns the human-readable name of a worker: its number, or the key of its only entity.
 func (ws *Workers) displayName(w *Worker) string {
 	if w.dedicatedKey != "" {
 		return w.dedicatedKey

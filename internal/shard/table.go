@@ -32,7 +32,7 @@ type NodeID = envelope.NodeID
 // None is the index that stands for "no node".
 const None = ^uint16(0)
 
-// ClusterID is the random number that a cluster gets when it is founded. 0 means no cluster.
+// ClusterID is the random number that a cluster gets when it is bootstrapped. 0 means no cluster.
 type ClusterID uint64
 
 func (id ClusterID) String() string { return fmt.Sprintf("%016x", uint64(id)) }
@@ -40,10 +40,10 @@ func (id ClusterID) String() string { return fmt.Sprintf("%016x", uint64(id)) }
 // MemberID is a node's id in Raft. It belongs to the node's data directory, or to its process if it has none.
 type MemberID uint64
 
-// Table lists the members of a cluster and says which of them have each partition. It is immutable once published.
+// Table lists the members of a cluster and assigns each partition to its holders. It is immutable once published.
 type Table struct {
 	Cluster     ClusterID
-	Parent      ClusterID // the cluster from which this one was recovered; 0: it was founded
+	Parent      ClusterID // the cluster from which this one was recovered; 0: it was bootstrapped
 	Imported    uint64    // identifies the import with which the cluster began; 0: there was none
 	Term        uint64    // the number of the table in the cluster's history; 0 only in the empty table
 	Stage       Stage
@@ -54,22 +54,22 @@ type Table struct {
 
 	// Seal derives the fields below. They are all that the routing of messages needs.
 	Nodes         []NodeID           // the processes of the members that are up
-	Missing       []Missing          // those of the other members
+	Missing       []Missing          // the processes of the other members
 	Owner         [Partitions]uint16 // index into Nodes, or None: the partition is unavailable
-	PartitionTerm [Partitions]uint64 // Assignment.OwnerTerm. Callers send their open calls again when it changes
+	PartitionTerm [Partitions]uint64 // Assignment.OwnerTerm. Callers retry their pending calls when it changes
 	OwnerTerm     uint64             // the last Term in which an owner changed. A running tally of a show survives all other tables
 
 	IsCutOff bool // the table is not agreed: see CutOff
 }
 
-// Stage says how far a cluster has come since it was founded.
+// Stage is how far a cluster has progressed since its bootstrap.
 type Stage uint8
 
 // The stages.
 const (
 	Formed  Stage = iota
 	Forming       // it waits until --expect nodes have joined. No partition has an owner yet
-	Alone         // one node founded it, and no other has ever joined
+	Alone         // one node bootstrapped it, and no other has ever joined
 )
 
 // Member is a node that the table lists.
@@ -79,22 +79,22 @@ type Member struct {
 	Zone     string
 	Presence Presence
 	Voter    bool
-	Draining bool    // it has asked to give its partitions away, or an operator has decommissioned it
+	Draining bool    // it has asked to hand off its partitions, or an operator has decommissioned it
 	Absence  Absence // while it is Draining: for how long
 	IsAiling bool    // it is slow, so the leader prefers other members for partitions (rule 10)
 
 	AilingCount uint8 // how often it has become ailing since its last healthy hour, at most 5
 }
 
-// Absence says for how long a member gives its partitions away (rule 9).
+// Absence specifies for how long a draining member gives up its partitions (rule 9).
 type Absence uint8
 
-// The values of Absence. A member without a data directory always leaves for good.
+// The values of Absence. A member without a data directory always leaves permanently.
 const (
 	Drained        Absence = iota // until an operator ends the drain, or it restarts. It keeps its vote, unless a learner takes it
 	Stopping                      // like Drained, but with files its partitions keep its place for a while
-	Leaving                       // for good: it also gives its vote up, and leaves the table when it ends
-	Decommissioned                // like Leaving, by an operator's order, which outlasts its process
+	Leaving                       // permanently: it also gives its vote up, and leaves the table when it exits
+	Decommissioned                // like Leaving, but requested by an operator; it survives a restart
 )
 
 // IsGivingAway reports whether the member should have no partitions.
@@ -106,14 +106,14 @@ func (m *Member) IsAvailable() bool { return m.Presence == Up && !m.IsGivingAway
 // IsLeaving reports whether the member will not come back.
 func (m *Member) IsLeaving() bool { return m.Draining && m.Absence >= Leaving }
 
-// Presence says whether the leader reaches a member.
+// Presence describes whether the leader can reach a member.
 type Presence uint8
 
 // The values of Presence.
 const (
 	Up     Presence = iota
-	Silent          // it may be paused, or on the other side of a split
-	Ended           // it said goodbye, or its port refuses connections
+	Silent          // unresponsive: it may be paused, or behind a network partition
+	Ended           // it left gracefully, or its port refuses connections
 )
 
 // Missing is a member that is not up.
@@ -122,10 +122,10 @@ type Missing struct {
 	Dead bool // its presence is Ended
 }
 
-// Assignment says which members have one partition. Tables share the replicas of assignments that did not change.
+// Assignment lists the replicas of one partition. Tables share the replicas of assignments that did not change.
 type Assignment struct {
 	Term      uint64    // the table that last changed this assignment: the fencing token
-	OwnerTerm uint64    // the table that named the present owner
+	OwnerTerm uint64    // the table that named the current owner
 	StartTerm uint64    // the table that last started the partition from the store. Older memory of it must be dropped
 	Replicas  []Replica // at most one owner and one filling node. Both are up and warm
 }
@@ -135,17 +135,17 @@ type Replica struct {
 	Member    MemberID
 	Role      Role
 	Cold      bool   // the member has restarted since it got the replica, so only its files are left
-	HeldUntil uint64 // the table that took it out as a holder; 0: it is a holder, or never was one
+	HeldUntil uint64 // the table that removed it as a holder; 0: it is a holder, or never was one
 }
 
-// Role says what a node has to do with a partition.
+// Role is a node's responsibility for a partition.
 type Role uint8
 
 // The roles. Owner and copies are the holders.
 const (
 	Nothing Role = iota
 	Spare        // a filling node that receives nothing at the moment. It keeps what it has, in case all holders are lost
-	Filling      // it receives the state, but does not count as a copy yet
+	Filling      // it is catching up, and does not count as a copy yet
 	Copy         // it has all acknowledged state
 	Owner        // it runs the entities
 )
@@ -272,11 +272,11 @@ func (t *Table) UnderReplicated() (short PartitionSet) {
 	return short
 }
 
-// IsFullyReplicated reports whether no partition is short of copies.
+// IsFullyReplicated reports whether no partition is under-replicated.
 func (t *Table) IsFullyReplicated() bool { return t.UnderReplicated() == PartitionSet{} }
 
-// IsDegraded reports whether a member is missing or ailing, the cluster has too few nodes for its copies, or a holder that was taken out is
-// not replaced yet. A single node is no cluster yet, and a join alone degrades nothing.
+// IsDegraded reports whether a member is missing or ailing, the cluster has too few nodes for its copies, or a holder that was removed is
+// not replaced yet. A single node is not a cluster yet, and a join alone degrades nothing.
 func (t *Table) IsDegraded() bool {
 	hasTooFewNodes := len(t.Nodes) > 1 && len(t.Nodes) <= t.WantCopies
 	hasAiling := slices.ContainsFunc(t.Members, func(m Member) bool { return m.IsAiling })
@@ -350,8 +350,8 @@ func (t *Table) Seal() *Table {
 	return t
 }
 
-// CutOff returns the table by which nodes without a majority play on in memory. Each partition runs on its first warm holder among the
-// nodes that are reached. All other replicas become spares, so nothing is copied and nothing is dropped.
+// CutOff returns the table by which nodes without a majority keep serving from memory. Each partition runs on its first warm holder among
+// the reachable nodes. All other replicas become spares, so nothing is replicated and nothing is dropped.
 func (t *Table) CutOff(reached []NodeID) *Table {
 	cut := *t
 	cut.IsCutOff = true
@@ -380,7 +380,7 @@ func (t *Table) CutOff(reached []NodeID) *Table {
 	for p := range uint16(Partitions) {
 		agreed, _ := t.OwnerOf(p)
 		if owner, _ := cut.OwnerOf(p); owner != agreed {
-			// so that callers send their open calls again
+			// A new term makes callers retry their pending calls.
 			cut.PartitionTerm[p] = t.Term
 			cut.OwnerTerm = t.Term
 		}

@@ -13,7 +13,7 @@ import (
 )
 
 // Each runs f once on every worker, after everything that this goroutine posted to that worker before. If done is not nil, the worker that
-// runs the last f calls it, so it must not block. Workers that have ended are skipped. After Close that is all of them.
+// runs the last f calls it, so it must not block. Workers that have exited are skipped. After Close that is all of them.
 func (ws *Workers) Each(f func(w *Worker), done func()) {
 	targets := ws.allWorkers()
 	finish := countDown(len(targets), done)
@@ -52,7 +52,7 @@ func countDown(n int, done func()) func() {
 	}
 }
 
-// enqueueTask runs task on the worker, and then done. If the worker has ended, with all its entities, it only calls done.
+// enqueueTask runs task on the worker, and then done. If the worker has exited, with all its entities, it only calls done.
 func (w *Worker) enqueueTask(task func(w *Worker), done func()) {
 	err := w.mailbox.PutAlways(mailboxItem{fn: func(w *Worker) {
 		defer done()
@@ -151,7 +151,8 @@ func (b *allWorkersTask) callDoneIfOnlyStuckRemain() {
 	b.done(stuck)
 }
 
-// Later runs f on this worker after the messages that wait now. Use it to do long work in slices. A worker that is closed does not run f.
+// Later runs f on this worker after the messages that are already queued. Use it to do long work in slices. A worker that is closed does
+// not run f.
 func (w *Worker) Later(f func(w *Worker)) { _ = w.mailbox.PutAlways(mailboxItem{fn: f}) }
 
 // WithEntity runs f on the worker of a key, after everything that was posted before. e is the entity, or nil when it is not in memory. The

@@ -20,7 +20,7 @@ func (h *wakeHeap) schedule(s *entitySlot, at time.Time) {
 	}
 }
 
-// popDue removes and returns the earliest slot if its time has come. Otherwise it returns nil.
+// popDue removes and returns the earliest slot if it is due. Otherwise it returns nil.
 func (h *wakeHeap) popDue(now time.Time) *entitySlot {
 	if len(*h) == 0 || (*h)[0].wakeAt.After(now) {
 		return nil

@@ -15,7 +15,7 @@ import (
 	"gamed/internal/wait"
 )
 
-// Delay reports a message that occupies its worker for long.
+// Delay reports a message that occupies its worker for a long time.
 type Delay struct {
 	Worker string
 	Level  actor.Level   // the level reached; actor.Fine: the message has ended
@@ -34,12 +34,12 @@ type WorkerStatus struct {
 	Restarts  uint64
 	Refusing  bool // callers are told that the worker is busy
 	Level     actor.Level
-	Key, What string        // of the message that occupies it for long
+	Key, What string        // the entity and the description of the slow message
 	For       time.Duration // how long so far
 }
 
 // watchInterval is the time between two checks of a worker, with up to workersPerInterval workers. With more workers the time is longer.
-// minStackInterval is the least time between two stacks, because taking one costs some milliseconds.
+// minStackInterval is the minimum time between two stack traces, because taking one costs some milliseconds.
 const (
 	watchInterval      = actor.CheckInterval
 	workersPerInterval = 256
@@ -157,11 +157,11 @@ func (d *watchdog) diagnoseSlowWorkerAndShedCalls(now time.Time, w *Worker, posi
 type inspection struct {
 	key, activity string
 	timedOut      *envelope.Envelope // a copy of the running message, when its caller has waited for too long
-	removedCalls  []mailboxItem      // items taken out of the worker's batch whose callers wait for an answer
+	removedCalls  []mailboxItem      // items taken out of the worker's batch whose callers wait for a reply
 }
 
 // inspectAndRemoveBlockedCalls finds out what the worker is doing. From actor.Stuck on, it also takes the messages behind the running one
-// out of the batch, if their callers wait. At actor.Blocked the caller of the running message is to be told, too, so that it can ask again.
+// out of the batch, if their callers wait. At actor.Blocked the caller of the running message is to be told, too, so that it can retry.
 func (w *Worker) inspectAndRemoveBlockedCalls(cursorPosition uint64, level actor.Level) (found inspection) {
 	w.cursor.pauseWorkerAndRun(cursorPosition, func(running *mailboxItem, rest []mailboxItem) {
 		switch s := w.waking.Load(); {
@@ -216,7 +216,7 @@ func stackOf(label string) string {
 const maxDedicatedListed = 100
 
 // Status describes the workers without waiting for any of them. Of workers with a single entity it lists only those that are slow, have
-// died or refuse messages.
+// died or reject messages.
 func (ws *Workers) Status() (list []WorkerStatus) {
 	dedicated := 0
 	for i, w := range ws.allWorkers() {

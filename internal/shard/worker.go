@@ -60,7 +60,7 @@ type entitySlot struct {
 	partition  uint16
 	isRemoved  bool
 
-	isAtRest bool // OnTableChanged has said so, and the entity has not run since
+	isAtRest bool // OnTableChanged returned true, and the entity has not run since
 }
 
 // String returns the worker's name for operators.
@@ -69,7 +69,7 @@ func (w *Worker) String() string { return w.pool.displayName(w) }
 // Now returns the time at which the worker took its current batch.
 func (w *Worker) Now() time.Time { return w.now }
 
-// ReadClock returns the present time, which is later than Now in a long batch. The time of a Stepper stands still.
+// ReadClock returns the current time, which is later than Now in a long batch. The time of a Stepper stands still.
 func (w *Worker) ReadClock() time.Time {
 	if w.mailbox == nil {
 		return w.now
@@ -80,8 +80,8 @@ func (w *Worker) ReadClock() time.Time {
 // AdvanceNow makes Now return a result of ReadClock for the rest of the batch.
 func (w *Worker) AdvanceNow(now time.Time) { w.now = now }
 
-// minWakeDelay is the shortest time until a wake-up. Without it, an entity that asks for a time in the past would keep the worker busy for
-// ever.
+// minWakeDelay is the shortest time until a wake-up. Without it, an entity that asks for a time in the past would keep the worker busy
+// forever.
 const minWakeDelay = time.Millisecond
 
 // WakeAt asks the worker to call Wake on the running entity at this time, but not earlier than a millisecond from now. Of several times
@@ -157,7 +157,7 @@ func isQuiet(messages int, slept, worked time.Duration) bool {
 	return messages <= 1 && slept > 2*worked && worked < 300*time.Microsecond
 }
 
-// handleBatchAndTimers handles everything that is due now. It returns true when the worker served a single entity and has ended with it.
+// handleBatchAndTimers handles everything that is due now. It returns true when the worker served a single entity and has exited with it.
 func (w *Worker) handleBatchAndTimers() (hasEnded bool) {
 	w.checkLeaseAndHandleParked()
 	w.cursor.beginBatch(w.batch[w.begun:])
@@ -184,7 +184,7 @@ func (w *Worker) handleItem(it *mailboxItem, indexInBatch int) {
 	switch {
 	case it.fn != nil:
 		w.runTaskCatchingPanic(it.fn)
-	case it.buf == nil: // the watchdog has refused it meanwhile
+	case it.buf == nil: // the watchdog has rejected it meanwhile
 	case w.stillHasLease(indexInBatch):
 		if !w.queueUntilEntityLoaded(it) {
 			w.dispatchToEntity(it)
@@ -229,7 +229,7 @@ func (w *Worker) ownsPartition(partition uint16) bool {
 	return w.pool.opt.Owns == nil || w.pool.opt.Owns(partition)
 }
 
-// rerouteToOwner sends a message on to the new owner of a partition that this node has lost.
+// rerouteToOwner forwards a message to the new owner of a partition that this node has lost.
 func (w *Worker) rerouteToOwner(it *mailboxItem) {
 	if w.pool.opt.Reroute != nil {
 		DeadlineToTTL(&it.env)
@@ -260,16 +260,16 @@ func (w *Worker) restoreSavedEntity(key string, partition uint16) *entitySlot {
 
 	s := w.restoreEntity(key, sections)
 	if s != nil {
-		s.lastUsedAt = w.now.Add(-idle) // otherwise no entity would leave memory on a day with many restarts
+		s.lastUsedAt = w.now.Add(-idle) // otherwise no entity would be evicted on a day with many restarts
 		// Nodes may have left since the state was saved.
 		w.notifyTableChanged(s, w.pool.opt.IsAlive)
 	}
 	return s
 }
 
-// Release drops the entities of partitions that this node no longer owns, and gives the committed state of each to put. The
-// remaining entities get OnTableChanged. Those at rest only get it if it has other nodes: a drain makes a dozen
-// tables or more, and to notify all entities of each would stall the worker for seconds.
+// Release drops the entities of partitions that this node no longer owns, and gives the committed state of each to put. The remaining
+// entities get OnTableChanged. Those at rest only get it if the set of nodes has changed: a drain makes a dozen tables or more, and to
+// notify all entities of each would stall the worker for seconds.
 func (w *Worker) Release(isOwned func(partition uint16) bool, alive func(NodeID) bool, nodesChanged bool,
 	put func(key string, partition uint16, committed *state.Change)) {
 	for key, s := range sched.Range(w.slots) {
@@ -318,8 +318,8 @@ func (w *Worker) restoreEntity(key string, sections state.Sections) *entitySlot 
 	return s
 }
 
-// WithEntity runs f for an entity in memory. This does not count as a message: the entity still leaves memory when it has been idle for
-// long enough, even if nodes come and go all day.
+// WithEntity runs f for an entity in memory. This does not count as a message: the entity is still evicted when it has been idle for long
+// enough, even if nodes come and go all day.
 func (w *Worker) WithEntity(key string, f func(e Entity)) {
 	if s := w.slots[key]; s != nil {
 		w.runAndRestartOnPanic(s, "notice", func() { f(s.entity) })
@@ -365,7 +365,7 @@ func (w *Worker) Evict() {
 // IdleFor returns the time since the running entity's last message.
 func (w *Worker) IdleFor() time.Duration { return w.now.Sub(w.running.lastUsedAt) }
 
-// evictIdle removes idle entities from memory. It returns true when the worker served a single entity and has ended with it.
+// evictIdle removes idle entities from memory. It returns true when the worker served a single entity and has exited with it.
 func (w *Worker) evictIdle() (workerHasEnded bool) {
 	if w.now.Sub(w.lastSweepAt) < w.idleSweepInterval() {
 		return false
@@ -387,19 +387,19 @@ func (w *Worker) evictIfPossible(s *entitySlot, canEvict func(*Worker) bool) {
 	w.runCatchingPanic(s, "idle", func() {
 		s.isAtRest = wasAtRest
 		if canEvict(w) {
-			defer w.removeEntity(s) // also if OnEvicted panics
+			defer w.removeEntity(s) // even if OnEvicted panics
 			s.entity.OnEvicted(w)
 		}
 	})
 }
 
-// EarlyEvicter is an Entity that may leave memory before Options.IdleTimeout, when memory is short.
+// EarlyEvicter is an Entity that may be evicted before Options.IdleTimeout, under memory pressure.
 type EarlyEvicter interface {
 	// CanEvictEarly is CanEvict for an entity that may have had a message a second ago.
 	CanEvictEarly(w *Worker) bool
 }
 
-// EvictEarly removes the entities from memory that have been idle for so long, and can leave. It returns their number.
+// EvictEarly evicts the entities that have been idle for the given time and allow it. It returns their number.
 func (w *Worker) EvictEarly(idle time.Duration) (evicted int) {
 	if !w.stillHasLease(0) {
 		return 0

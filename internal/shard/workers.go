@@ -22,7 +22,7 @@ import (
 	"gamed/internal/wait"
 )
 
-// Dispatch says how entities are spread over workers.
+// Dispatch selects how entities are spread over workers.
 type Dispatch string
 
 // The three values of Dispatch.
@@ -38,9 +38,9 @@ type Entity interface {
 	Handle(w *Worker, e *envelope.Envelope)
 	// Wake is called at the time that the entity asked for with Worker.WakeAt, or a little later.
 	Wake(w *Worker)
-	// CanEvict reports whether the entity could leave memory now without losing anything.
+	// CanEvict reports whether the entity could be evicted now without losing anything.
 	CanEvict(w *Worker) bool
-	// OnEvicted is called when the entity leaves memory because it was idle. It is not called when the node stops.
+	// OnEvicted is called when the entity is evicted because it was idle. It is not called when the node stops.
 	OnEvicted(w *Worker)
 
 	// Snapshot writes the entity's whole state to c. It returns false when the entity has no state.
@@ -60,7 +60,7 @@ type Entity interface {
 	OnMoved(w *Worker)
 }
 
-// Options of Workers. New is required. A zero Dispatch, Workers or IdleTimeout means the value in DefaultOptions.
+// Options configures Workers. New is required. A zero Dispatch, Workers or IdleTimeout means the value in DefaultOptions.
 type Options struct {
 	Dispatch      Dispatch
 	Workers       int  // for Sharded
@@ -78,8 +78,8 @@ type Options struct {
 	Died func(worker int)
 	// Exhausted reports that a worker of many entities died repeatedly and now pauses until the given time. It must not block.
 	Exhausted   func(worker string, until time.Time)
-	IdleTimeout time.Duration // an entity that is idle for longer leaves memory; default 10 minutes
-	// MailboxBytes is the memory for the messages that wait for all workers. Beyond it, calls and casts are refused; 0: no limit.
+	IdleTimeout time.Duration // an entity that is idle for longer is evicted; default 10 minutes
+	// MailboxBytes limits the memory of queued messages across all workers. Beyond it, calls and casts are rejected; 0: no limit.
 	MailboxBytes int
 	// Owns reports whether this node owns a partition. Messages for other partitions go to Reroute, and no entity is created for them.
 	// Reroute must copy what it keeps. If Owns is nil, this node owns all partitions.
@@ -88,17 +88,17 @@ type Options struct {
 	// Load starts to read an entity from the store, if it is not in memory. It returns false when there is nothing to read. Then done
 	// is not called, and the entity is created immediately. A nil Load means that there is no store.
 	//
-	// done may be called on any goroutine. After it, TakeSaved has the entity's state. Until then the entity's messages wait, so there is only
-	// one load, however many messages arrive. After an error they are refused with ErrStore.
+	// done may be called on any goroutine. After it, TakeSaved has the entity's state. Until then the entity's messages wait, so there is
+	// only one load, however many messages arrive. After an error they are rejected with ErrStore.
 	Load func(partition uint16, key string, done func(err error)) bool
 	// TakeSaved returns the committed state of an entity that is not in memory, or nil. From then on only the worker's entity has that
 	// state.
 	TakeSaved func(key string, partition uint16) (s state.Sections, idle time.Duration)
 	// IsAlive reports whether a node is in the table. It is passed to OnTableChanged of entities that TakeSaved restored.
 	IsAlive func(NodeID) bool
-	// HasLease reports whether entities may act now: handle messages and timers, and let effects leave. While it returns false, messages
-	// are parked in order, at most as many as fit into a mailbox. After some seconds they go to Refuse, which must copy what it keeps.
-	// If HasLease is nil, entities may always act.
+	// HasLease reports whether entities may act now: handle messages and timers, and release their output. While it returns false, messages
+	// are parked in order, at most as many as fit into a mailbox. After some seconds they go to Refuse, which must copy what it keeps. If
+	// HasLease is nil, entities may always act.
 	HasLease func(now time.Time) bool
 	Refuse   func(e *envelope.Envelope, reason error)
 }
@@ -106,12 +106,12 @@ type Options struct {
 // Workers run this node's entities. Methods may be called from any goroutine. Only WithEntitySync and Close block. Messages that one
 // goroutine posts to one key are handled in that order.
 //
-// A panic costs only the message:
+// A panic loses only the message that caused it:
 //
 //   - An entity that panics is replaced by a new one, which continues from its whole state on the same worker. It is dropped instead if it
-//     has no state, or panics again while it gives or takes the state.
-//   - An entity that panics actor.MaxPanics times within actor.PanicWindow goes into quarantine, for a time that doubles. Its messages are
-//     refused, and it is not woken.
+//     has no state, or panics again while it saves or restores the state.
+//   - An entity that panics actor.MaxPanics times within actor.PanicWindow is quarantined, with exponential backoff. Its messages are
+//     rejected, and it is not woken.
 //   - A worker that dies continues with its entities and with the rest of its batch.
 type Workers struct {
 	opt     Options
@@ -141,7 +141,7 @@ func (o *Options) applyDefaults() {
 	o.IdleTimeout = cmp.Or(o.IdleTimeout, d.IdleTimeout)
 }
 
-// validate returns an error that names the first wrong field. Call it after applyDefaults.
+// validate returns an error that names the first invalid field. Call it after applyDefaults.
 func (o *Options) validate() error {
 	switch {
 	case o.Dispatch != Sharded && o.Dispatch != Single && o.Dispatch != PerPlayer:
@@ -156,8 +156,8 @@ func (o *Options) validate() error {
 	return nil
 }
 
-// NewWorkers starts the workers. Close stops them. It panics if an option is wrong: that is a bug in the caller, because package config
-// refuses an operator's wrong settings.
+// NewWorkers starts the workers. Close stops them. It panics if an option is invalid: that is a bug in the caller, because package config
+// rejects invalid settings.
 func NewWorkers(opt Options) *Workers {
 	opt.applyDefaults()
 	if err := opt.validate(); err != nil {
@@ -193,8 +193,8 @@ func (ws *Workers) newWorker(mailbox *actor.Mailbox[mailboxItem]) *Worker {
 	return w
 }
 
-// Close lets the workers handle the messages that wait, and then stops them. Entities are not told: whatever must not be lost is already on
-// another node or in the store.
+// Close lets the workers handle their queued messages, and then stops them. Entities are not notified: whatever must not be lost is already
+// on another node or in the store.
 func (ws *Workers) Close() {
 	ws.mu.Lock()
 	if !wait.IsClosed(ws.stop) {
@@ -256,11 +256,11 @@ func isUrgent(e *envelope.Envelope) bool {
 	return e.Flags.Has(envelope.FlagUrgent) && (!isClientCall || len(e.Payload) <= MaxUrgentBytes)
 }
 
-// longReplyBytes is the size from which the answer to a request can be refused like the request itself, which is then sent again. Short
-// calls can ask for answers that are a hundred times as long.
+// longReplyBytes is the size from which the reply to a request can be rejected like the request itself, which is then retried. Short calls
+// can ask for replies that are a hundred times as long.
 const longReplyBytes = 2 << 10
 
-// mailboxBytesFor returns how full a mailbox may be for a message. Only what clients can cause in any amount is refused. The rest finishes
+// mailboxBytesFor returns how full a mailbox may be for a message. Only what clients can cause in any amount is rejected. The rest finishes
 // work that has begun.
 func (ws *Workers) mailboxBytesFor(e *envelope.Envelope) int {
 	isNewWork := e.Kind == envelope.Frames || e.Kind == envelope.Call || e.Kind == envelope.Cast
@@ -271,7 +271,7 @@ func (ws *Workers) mailboxBytesFor(e *envelope.Envelope) int {
 	return ws.mailboxShare()
 }
 
-// mailboxShare returns one worker's part of Options.MailboxBytes.
+// mailboxShare returns one worker's share of Options.MailboxBytes.
 func (ws *Workers) mailboxShare() int {
 	if ws.opt.MailboxBytes == 0 {
 		return math.MaxInt
@@ -282,7 +282,7 @@ func (ws *Workers) mailboxShare() int {
 	return ws.opt.MailboxBytes / len(ws.workers)
 }
 
-// dedicatedMailboxShare says which part of Options.MailboxBytes the worker of a single entity gets.
+// dedicatedMailboxShare sets the fraction of Options.MailboxBytes that the worker of a single entity gets.
 const dedicatedMailboxShare = 64
 
 // withWorkerForKey calls enqueue with the worker of a key. A PerPlayer worker may just have stopped because its entity was idle; then a new
@@ -326,7 +326,7 @@ func (ws *Workers) getOrStartDedicatedWorker(key string) *Worker {
 	return w
 }
 
-// stopDedicatedIfIdle stops a PerPlayer worker whose entity has left memory. It returns false when a message arrived in the meantime.
+// stopDedicatedIfIdle stops a PerPlayer worker whose entity was evicted. It returns false when a message arrived in the meantime.
 func (ws *Workers) stopDedicatedIfIdle(w *Worker) (isStopped bool) {
 	ws.mu.Lock()
 	defer ws.mu.Unlock()
@@ -381,7 +381,7 @@ func bufferPoolFor(bytes int) *sync.Pool {
 	return &largeBuffers
 }
 
-// maxPooledBytes is the largest buffer that returns to the pool, in bytes. A single large message must not stay in memory for ever.
+// maxPooledBytes is the largest buffer that returns to the pool, in bytes. A single large message must not stay in memory forever.
 const maxPooledBytes = 64 << 10
 
 func recycleBuffer(b *pooledBuffer) {

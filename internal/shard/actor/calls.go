@@ -7,14 +7,14 @@ import (
 	"gamed/internal/sched"
 )
 
-// Calls has the calls whose answers an entity waits for. The zero value is empty. It belongs to one goroutine.
+// Calls tracks an entity's pending calls. The zero value is empty. It belongs to one goroutine.
 //
-// References begin at a random number. The entity may have made calls before it was restored, perhaps on another node. Their late answers
-// must not be taken for answers to new calls.
+// References begin at a random number. The entity may have made calls before it was restored, perhaps on another node. Their late replies
+// must not be mistaken for replies to new calls.
 type Calls[T any] struct {
 	lastRef          uint64 // the last reference that Add returned; 0: none
 	open             map[uint64]pendingCall[T]
-	earliestDeadline time.Time // the earliest deadline of the open calls, or a time before it; zero: no call is open
+	earliestDeadline time.Time // the earliest deadline of the pending calls, or a time before it; zero: none is pending
 }
 
 type pendingCall[T any] struct {
@@ -25,7 +25,7 @@ type pendingCall[T any] struct {
 // MaxCalls is the largest number of calls that one entity may wait for at a time.
 const MaxCalls = 4096
 
-// Add registers a call and returns its reference, which is never 0. ok is false if too many calls are open.
+// Add registers a call and returns its reference, which is never 0. ok is false if too many calls are pending.
 func (c *Calls[T]) Add(value T, deadline time.Time) (ref uint64, ok bool) {
 	if len(c.open) >= MaxCalls {
 		return 0, false
@@ -40,7 +40,7 @@ func (c *Calls[T]) Add(value T, deadline time.Time) (ref uint64, ok bool) {
 	return c.lastRef, true
 }
 
-// Take ends a call and returns it. ok is false if the call is not open, for example because its deadline has passed.
+// Take removes a call and returns it. ok is false if the call is not pending, for example because its deadline has passed.
 func (c *Calls[T]) Take(ref uint64) (value T, ok bool) {
 	o, ok := c.open[ref]
 	delete(c.open, ref)
@@ -56,8 +56,8 @@ func (c *Calls[T]) updateEarliestDeadline(deadline time.Time) {
 	}
 }
 
-// Expired returns the references of the calls whose deadline has passed, in the order in which they were made. The calls stay open until
-// Take ends them.
+// Expired returns the references of the calls whose deadline has passed, in the order in which they were made. The calls stay pending until
+// Take removes them.
 func (c *Calls[T]) Expired(now time.Time) []uint64 {
 	if len(c.open) == 0 || c.earliestDeadline.After(now) {
 		return nil
@@ -77,15 +77,15 @@ func (c *Calls[T]) Expired(now time.Time) []uint64 {
 }
 
 // Next returns when to call Expired: at the earliest deadline, or before it if that call was taken meanwhile. Expired then makes the time
-// exact. ok is false if no call is open. Next takes the same time for any number of calls.
+// exact. ok is false if no call is pending. Next runs in constant time.
 func (c *Calls[T]) Next() (at time.Time, ok bool) { return c.earliestDeadline, len(c.open) > 0 }
 
-// Each calls f with every open call, in no order.
+// Each calls f with every pending call, in no particular order.
 func (c *Calls[T]) Each(f func(value T)) {
 	for _, o := range sched.Range(c.open) {
 		f(o.value)
 	}
 }
 
-// Len returns the number of open calls.
+// Len returns the number of pending calls.
 func (c *Calls[T]) Len() int { return len(c.open) }

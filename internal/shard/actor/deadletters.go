@@ -8,8 +8,8 @@ import (
 	"time"
 )
 
-// DeadLetter describes a message that its receiver could not handle. Long texts are cut. It has only the size of the payload, because the
-// payload may contain secrets.
+// DeadLetter describes a message that its receiver could not handle. Long texts are truncated. It has only the size of the payload, because
+// the payload may contain secrets.
 type DeadLetter struct {
 	At               time.Time
 	Key              string // the entity's key; "": none
@@ -23,14 +23,14 @@ type DeadLetter struct {
 // maxDeadLetters is how many dead letters are kept for operators. All are counted.
 const maxDeadLetters = 1000
 
-// The longest texts of a dead letter, in bytes. They are cut because events and panic values may come from outside.
+// The longest texts of a dead letter, in bytes. They are truncated because events and panic values may come from outside.
 const (
 	maxWhatBytes  = 256
 	maxCauseBytes = 1 << 10
 	maxStackBytes = 8 << 10
 )
 
-// DeadLetters keeps the last dead letters, and the entities in quarantine. The zero value is empty. It may be used from many goroutines.
+// DeadLetters records the most recent dead letters, and the entities in quarantine. The zero value is empty. It is safe for concurrent use.
 type DeadLetters struct {
 	mu               sync.Mutex   // guards what follows
 	recent           []DeadLetter // oldest first
@@ -39,7 +39,7 @@ type DeadLetters struct {
 	totalQuarantines uint64
 }
 
-// Add records a dead letter, and returns it with its texts cut.
+// Add records a dead letter, and returns it with its texts truncated.
 func (d *DeadLetters) Add(l DeadLetter) DeadLetter {
 	l.What = truncate(l.What, maxWhatBytes)
 	l.Cause = truncate(l.Cause, maxCauseBytes)
@@ -76,7 +76,7 @@ func (d *DeadLetters) addQuarantinedLocked(key string, now, until time.Time) {
 	}
 }
 
-// pruneEndedQuarantines removes the entities whose quarantine is over. The lock is held.
+// pruneEndedQuarantines removes the entities whose quarantine has expired. The lock is held.
 func (d *DeadLetters) pruneEndedQuarantines(now time.Time) {
 	maps.DeleteFunc(d.quarantined, func(_ string, until time.Time) bool { return !until.After(now) })
 }
@@ -99,7 +99,7 @@ func (d *DeadLetters) Quarantined(now time.Time) (list []Quarantined, total uint
 	return list, d.totalQuarantines
 }
 
-// truncate returns a copy of the first maxBytes bytes of a long text, without half a character at its end.
+// truncate returns a copy of the first maxBytes bytes of a long text, without splitting a character.
 func truncate(s string, maxBytes int) string {
 	if len(s) <= maxBytes {
 		return s
@@ -107,14 +107,14 @@ func truncate(s string, maxBytes int) string {
 	return strings.ToValidUTF8(strings.Clone(s[:maxBytes]), "")
 }
 
-// Total returns how many dead letters there were in all.
+// Total returns the total number of dead letters.
 func (d *DeadLetters) Total() uint64 {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	return d.total
 }
 
-// List returns the dead letters that were kept, oldest first, and how many there were in all.
+// List returns the retained dead letters, oldest first, and the total count.
 func (d *DeadLetters) List() (recent []DeadLetter, total uint64) {
 	d.mu.Lock()
 	defer d.mu.Unlock()

@@ -11,8 +11,8 @@ import (
 // Fingerprint returns a hash of a client's call. It compares values: the order of keys, the width of numbers, and JSON or msgpack do not
 // matter. It is the same on every node, and never 0.
 //
-// Why: if a call comes again with its ref, the client gets the first answer. But a restarted client may use the ref for another call. Then
-// the first answer would be wrong, and only the fingerprint shows it.
+// Calls are deduplicated by ref: a retry gets the cached reply. But a restarted client may reuse a ref for a different call. The cached
+// reply would then be wrong, and only the fingerprint detects that.
 func Fingerprint[T, E ~string | ~[]byte](topic T, event E, payload []byte) uint64 {
 	var scratch [256]byte
 	if json, tagged := protocol.TaggedJSON(payload); tagged {
@@ -78,7 +78,7 @@ func hashValue(c *protocol.Cursor, depthLeft int) uint64 {
 
 	n, ok := c.Map()
 	if !ok {
-		return 0 // damaged
+		return 0 // malformed
 	}
 
 	h := mix(kindMap, uint64(n))

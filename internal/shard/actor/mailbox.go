@@ -1,14 +1,14 @@
-// Package actor has the building blocks of an entity: a bounded mailbox, calls with deadlines, timers, and quarantine after repeated
-// panics. It knows no games and no network.
+// Package actor provides the building blocks of an entity: a bounded mailbox, calls with deadlines, timers, and quarantine after repeated
+// panics. It is independent of games and of the network.
 //
 //	box.Put(message, hash)                 // a sender; ErrFull at once when 1,024 messages wait for this receiver
-//	batch, ok := box.Take(batch, alarm)    // the worker: what waits, in order
-//	ref, ok := calls.Add(value, deadline)  // the entity calls another one; the answer carries ref
-//	value, ok := calls.Take(ref)           // the answer came
+//	batch, ok := box.Take(batch, alarm)    // the worker: all queued items, in order
+//	ref, ok := calls.Add(value, deadline)  // the entity calls another one; the reply carries ref
+//	value, ok := calls.Take(ref)           // the reply arrived
 //	if quarantine.RecordPanic(now) { ... } // the fifth panic within 10 s: the entity pauses
 //
-// A [Mailbox] and [DeadLetters] may be used from many goroutines. [Calls], [Timers] and a [Quarantine] belong to one entity, and thereby to
-// one goroutine. They have no clock; the caller gives them the time. Only Mailbox.Take blocks.
+// A [Mailbox] and [DeadLetters] are safe for concurrent use. [Calls], [Timers] and a [Quarantine] belong to one entity, and thereby to one
+// goroutine. They have no clock; the caller gives them the time. Only Mailbox.Take blocks.
 package actor
 
 import (
@@ -40,8 +40,8 @@ const sharedCounters = 4096
 // uncounted marks an item of PutAlways, which does not count for any receiver.
 const uncounted = ^uint16(0)
 
-// Mailbox is a queue from many goroutines to one. It keeps the order of each sender, and hands out a batch at a time. Use NewMailbox; the
-// zero value does not work.
+// Mailbox is a bounded multi-producer, single-consumer queue. It preserves the order of each sender, and hands out a batch at a time. Use
+// NewMailbox; the zero value does not work.
 type Mailbox[T any] struct {
 	ready       chan struct{}             // has one token while items wait
 	waker       atomic.Pointer[PollWaker] // set during WaitOnPoller
@@ -73,13 +73,13 @@ func (m *Mailbox[T]) Put(item T, hash uint64) error {
 	return m.PutSized(item, hash, 0, math.MaxInt)
 }
 
-// A mailbox that is over its bytes takes only small items, and only for receivers with few.
+// A mailbox over its byte limit accepts only small items, and only for receivers with few queued items.
 const (
 	smallItemBytes = 2 << 10
 	fewItems       = 4
 )
 
-// PutSized is Put for an item that holds so many bytes. If the items hold more than maxBytes together, the mailbox is full for those who
+// PutSized is Put for an item of the given size. If the items hold more than maxBytes together, the mailbox is full for the receivers that
 // fill it. The others still get their few small items in.
 func (m *Mailbox[T]) PutSized(item T, hash uint64, bytes, maxBytes int) error {
 	return m.enqueue(&item, uint16(hash%uint64(len(m.waiting))), bytes, maxBytes)
@@ -151,14 +151,14 @@ func (m *Mailbox[T]) WaitOnPoller(waker *PollWaker) {
 }
 
 const (
-	maxSpare        = 8192 // the longest batch, in items, whose memory is used again
+	maxSpare        = 8192 // the longest batch, in items, whose memory is reused
 	smallBatch      = 64   // after maxSmallBatches batches that were no longer, the memory of a burst is freed
 	maxSmallBatches = 1024
 )
 
-// Take waits until there are items, alarm fires, or the mailbox is closed. It returns all items that wait, which may be none. spare is the
-// batch before this one: its memory is used again, and its items no longer count for their receivers. ok is false if the mailbox is closed
-// and empty. Only one goroutine may call Take.
+// Take waits until there are items, alarm fires, or the mailbox is closed. It returns all queued items, which may be none. spare is the
+// previous batch: its memory is reused, and its items no longer count for their receivers. ok is false if the mailbox is closed and empty.
+// Only one goroutine may call Take.
 func (m *Mailbox[T]) Take(spare []T, alarm <-chan time.Time) (batch []T, ok bool) {
 	m.mu.Lock()
 	m.releaseQuotaOfLastBatch()
@@ -235,7 +235,7 @@ func (m *Mailbox[T]) Len() int {
 	return len(m.items)
 }
 
-// Close makes Put refuse further items. Take still hands out what waits.
+// Close makes Put reject further items. Take still returns the queued ones.
 func (m *Mailbox[T]) Close() {
 	m.mu.Lock()
 	m.closed = true

@@ -10,8 +10,8 @@ import (
 	"gamed/protocol"
 )
 
-// An entity that panics MaxPanics times within PanicWindow goes into quarantine. The first quarantine lasts firstQuarantine, and each one
-// is twice as long as the one before, up to longestQuarantine.
+// An entity that panics MaxPanics times within PanicWindow goes into quarantine. Quarantines use exponential backoff, from firstQuarantine
+// to longestQuarantine.
 const (
 	MaxPanics         = 5
 	PanicWindow       = 10 * time.Second
@@ -19,8 +19,8 @@ const (
 	longestQuarantine = 5 * time.Minute
 )
 
-// Quarantine decides whether an entity that panics may go on. The zero value is a healthy entity. After five minutes without quarantine
-// the next one is as short as the first. It is a pure step machine.
+// Quarantine is a circuit breaker for an entity that keeps panicking. The zero value is a healthy entity. After five minutes without
+// quarantine the backoff resets. It is a pure state machine.
 type Quarantine struct {
 	panics   []time.Time // the last MaxPanics since the last quarantine, oldest first
 	duration time.Duration
@@ -46,8 +46,7 @@ func (q *Quarantine) RecordPanic(now time.Time) bool {
 // Until returns when the last quarantine ends or ended; zero if there was none.
 func (q *Quarantine) Until() time.Time { return q.until }
 
-// CanForget reports whether the Quarantine can be forgotten: no panic counts any more, and the next quarantine would be as short as the
-// first.
+// CanForget reports whether the Quarantine can be discarded: no panic counts any more, and the backoff has reset.
 func (q *Quarantine) CanForget(now time.Time) bool {
 	counts := func(at time.Time) bool { return now.Sub(at) <= PanicWindow }
 	return !slices.ContainsFunc(q.panics, counts) && now.Sub(q.until) > longestQuarantine
@@ -76,7 +75,7 @@ func (q *Quarantine) Append(b []byte, now time.Time) []byte {
 	return b
 }
 
-// ParseQuarantine reads what Append wrote, up to the first damage.
+// ParseQuarantine reads what Append wrote, up to the first malformed value.
 func ParseQuarantine(b []byte, now time.Time) (q Quarantine) {
 	c := protocol.NewCursor(b)
 	next := func() (d time.Duration, ok bool) {
@@ -132,7 +131,7 @@ func (qs *Quarantines) addUnlessFull(name string, q *Quarantine) {
 	}
 }
 
-// Prune forgets the names whose last panic was long ago.
+// Prune removes the names whose last panic was long ago.
 func (qs Quarantines) Prune(now time.Time) {
 	maps.DeleteFunc(qs, func(_ string, q *Quarantine) bool { return q.CanForget(now) })
 }
@@ -159,7 +158,7 @@ func (qs Quarantines) Append(b []byte, now time.Time) []byte {
 	return b
 }
 
-// ParseQuarantines reads what Quarantines.Append wrote, and returns the bytes behind it.
+// ParseQuarantines reads what Quarantines.Append wrote, and returns the remaining bytes.
 func ParseQuarantines(b []byte, now time.Time) (qs Quarantines, rest []byte) {
 	for {
 		c := protocol.NewCursor(b)

@@ -9,7 +9,7 @@ import (
 	"gamed/protocol"
 )
 
-// Timers has an entity's named timers. The zero value is empty. It belongs to one goroutine. An entity has only a few timers, so a plain
+// Timers holds an entity's named timers. The zero value is empty. It belongs to one goroutine. An entity has only a few timers, so a plain
 // list is enough.
 type Timers struct{ list []Timer }
 
@@ -24,7 +24,7 @@ type Timer struct {
 
 // The names of the runtime's own timers. Games cannot use them, because their names are valid text.
 const (
-	Expiry       = "\xff" // ends a part's state when the part has been idle for its period
+	Expiry       = "\xff" // expires a part's state when the part has been idle for its period
 	Tick         = "\xfe" // fires once in each period
 	Closing      = "\xfd" // the part has been closed, and is deleted when it has the outcomes of its messages
 	NeedsOnClose = "\xfc" // never fires. It records that only a version of the game with OnClose may let the part expire
@@ -46,7 +46,7 @@ func (t *Timers) Period(scope, name string) time.Duration {
 	return 0
 }
 
-// IsDue reports whether a timer is set, and its time has come.
+// IsDue reports whether a timer is set and due.
 func (t *Timers) IsDue(scope, name string, now time.Time) bool {
 	i := t.indexOf(scope, name)
 	return i >= 0 && !t.list[i].isHeld && !t.list[i].At.After(now)
@@ -63,7 +63,7 @@ func (t *Timers) indexOf(scope, name string) int {
 	return slices.IndexFunc(t.list, func(e Timer) bool { return e.Scope == scope && e.Name == name })
 }
 
-// Repeat sets a timer that PopDue returned to its next time after now. The timer keeps its rhythm, however late it was handled.
+// Repeat sets a timer that PopDue returned to its next time after now. The timer does not drift, however late it was handled.
 func (t *Timers) Repeat(due Timer, now time.Time) {
 	if due.Period > 0 {
 		due.At = now.Add(due.Period - now.Sub(due.At)%due.Period)
@@ -71,8 +71,8 @@ func (t *Timers) Repeat(due Timer, now time.Time) {
 	}
 }
 
-// Touch postpones the expiry of a scope, because a message has come. It reports whether the timers have to be saved. It adds a sixteenth of
-// the period, so that most messages need no saving.
+// Touch postpones the expiry of a scope, because a message has arrived. It reports whether the timers have to be persisted. It adds a
+// sixteenth of the period, so that most messages need no write.
 func (t *Timers) Touch(scope string, now time.Time) bool {
 	for i := range t.list {
 		e := &t.list[i]
@@ -179,8 +179,8 @@ func (t *Timers) Append(dst []byte, c *clock.Clock) []byte {
 	return dst
 }
 
-// ParseTimers reads what Append wrote. now is the present time on this machine; clusterClock converts it to the cluster's time. If the
-// bytes are damaged, it returns the timers before the damage.
+// ParseTimers reads what Append wrote. now is the current time on this machine; clusterClock converts it to the cluster's time. If the
+// bytes are corrupt, it returns the timers decoded so far.
 func ParseTimers(b []byte, now time.Time, clusterClock *clock.Clock) (t Timers) {
 	c := protocol.NewCursor(b)
 	for len(c.Rest()) > 0 {

@@ -2,7 +2,7 @@ package actor
 
 import "time"
 
-// Level says how long a worker has been busy with one message.
+// Level classifies how long a worker has been busy with one message.
 type Level uint8
 
 // The levels, each reached after a longer time.
@@ -39,7 +39,7 @@ func levelAfter(d time.Duration) Level {
 	return Fine
 }
 
-// Watch finds out from outside how long a worker has been busy with one message. It is a pure step machine. The zero value has seen
+// Watch finds out from outside how long a worker has been busy with one message. It is a pure state machine. The zero value has seen
 // nothing. The time counts from the first check that sees the message, so the true time may be longer.
 type Watch struct {
 	step  uint64
@@ -47,9 +47,8 @@ type Watch struct {
 	level Level
 }
 
-// Observe checks the worker once. step changes whenever the worker begins something new; isIdle is set if it runs nothing. before and
-// after are the levels before and after this check. lasted is how long the present message has been seen, or the one that has just ended
-// was.
+// Observe checks the worker once. step changes whenever the worker begins something new; isIdle is set if it runs nothing. before and after
+// are the levels before and after this check. lasted is how long the current message has been seen, or the one that has just ended was.
 func (w *Watch) Observe(now time.Time, step uint64, isIdle bool) (lasted time.Duration, before, after Level) {
 	before = w.level
 	if !w.since.IsZero() {
