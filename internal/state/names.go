@@ -62,7 +62,7 @@ const (
 	// RetiredPoisonSection is ignored. Version 0.1.0 listed commands in it whose handlers never returned.
 	RetiredPoisonSection = "!"
 
-	// DamagedSection is the only section of an entity that could not be read when its files were rewritten, or when a node got
-	// its partition. Without it, that node would take the entity for a new one, and serve an empty account.
+	// DamagedSection is the only section of an entity that could not be read when its files were rewritten, or when a node got its
+	// partition. Without it, that node would mistake the entity for a new one, and serve an empty account.
 	DamagedSection = "!damaged"
 )

@@ -8,19 +8,19 @@ import (
 	"gamed/protocol"
 )
 
-// Packed is a whole state that is kept for long, and seldom read: a copy. The zero value is empty.
+// Packed is a compact form of a whole state that is long-lived and rarely read, as on a copy. The zero value is empty.
 //
-// A small state is one run of bytes, because a map would take three times the memory of a player's sections. A large state is a map,
-// so that a change costs only what it changes. Example: a room has a section for each member.
+// A small state is a single byte slice, because a map would take three times the memory of a player's sections. A large state is a map, so
+// that the cost of a change is proportional to its size. Example: a room has a section for each member.
 type Packed struct {
 	pairs []byte   // as in a Change that only sets sections, each at most once
 	large Sections // nil: the state is in pairs
 }
 
-// maxPacked is the longest state that is kept as one run of bytes. Each edit searches through it.
+// maxPacked is the longest state that is kept as a single byte slice. Each edit searches through it.
 const maxPacked = 4 << 10
 
-// Pack takes over sections. The caller must not change them any more.
+// Pack takes ownership of sections. The caller must not change them any more.
 func Pack(s Sections) (p Packed) {
 	for name, value := range sched.Range(s) {
 		if len(p.pairs)+len(name)+len(value) > maxPacked {
@@ -34,7 +34,7 @@ func Pack(s Sections) (p Packed) {
 // IsEmpty reports whether there is no section.
 func (p *Packed) IsEmpty() bool { return len(p.pairs)+len(p.large) == 0 }
 
-// Size returns about how many bytes the state has.
+// Size returns the approximate size of the state in bytes.
 func (p *Packed) Size() int {
 	size := len(p.pairs)
 	for name, value := range p.large {

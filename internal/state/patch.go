@@ -9,8 +9,8 @@ import (
 	"gamed/protocol"
 )
 
-// A patch makes a section's new value from its old one. It is the checksum of the new value, and then a list of steps. Each step is some
-// new bytes, and then the offset and the length of a range of the old value.
+// A patch is a delta that derives a section's new value from its old one. It is the checksum of the new value, and then a list of steps.
+// Each step is some new bytes, and then the offset and the length of a range of the old value.
 
 const (
 	minPatched = 192 // a shorter value is sent whole
@@ -106,10 +106,10 @@ func commonPrefix(a, b []byte) (n int) {
 	return n
 }
 
-// ErrPatches says that a change cannot be applied before [Packed.Resolve] has replaced its patches.
+// ErrPatches means that a change cannot be applied before [Packed.Resolve] has replaced its patches.
 var ErrPatches = errors.New("state: the change has patches")
 
-// maxResolved limits the bytes that the patches of one change make. A few bytes of a hostile patch could ask for terabytes.
+// maxResolved limits the bytes that the patches of one change expand to. A few bytes of a hostile patch could ask for terabytes.
 const maxResolved = 1 << 30
 
 // Resolve returns an encoded change with whole values instead of its patches. It fails if a patch was made for another old value.

@@ -6,7 +6,7 @@
 //	b := c.Append(nil)
 //	err := packed.Apply(b)                // on the node with the copy
 //
-// All that one message changed is one [Change]. A copy applies it whole or not at all, so it never has half of a message.
+// Everything that one message changed is one [Change]. A copy applies it atomically, so it never has half of a message.
 package state
 
 import (
@@ -32,7 +32,7 @@ func (s Sections) HasPrefix(prefix string) bool {
 	return false
 }
 
-// Change is a list of sections to set, extend or delete. The zero value is empty. It can be used again after Reset.
+// Change is a list of sections to set, extend or delete. The zero value is empty. It can be reused after Reset.
 type Change struct {
 	count int
 	pairs []byte // pairs of name and value; nil: delete, an array of one: extend
@@ -77,7 +77,7 @@ func (c *Change) Delete(name string) {
 	c.pairs = protocol.AppendNil(protocol.AppendStr(c.pairs, name))
 }
 
-// Len returns the length of the encoded change in bytes, without its first few.
+// Len returns the length of the encoded change in bytes, without its header.
 func (c *Change) Len() int { return len(c.pairs) }
 
 // AddEncoded adds the edits of an encoded change, which must be well formed.
@@ -88,7 +88,7 @@ func (c *Change) AddEncoded(b []byte) {
 	c.pairs = append(c.pairs, cur.Rest()...)
 }
 
-// Compact drops the edits that a later one overwrites, without taking new memory for the values. The change must have no patches, and
+// Compact drops the edits that a later one overwrites, without allocating new memory for the values. The change must have no patches, and
 // extend nothing.
 func (c *Change) Compact() {
 	lastIndex := map[string]int{}
@@ -201,7 +201,7 @@ func (s Sections) Change() *Change {
 	return c
 }
 
-// maxHeaderBytes is the longest head of an encoded name or value, in bytes.
+// maxHeaderBytes is the longest header of an encoded name or value, in bytes.
 const maxHeaderBytes = 5
 
 // Sections returns the sections that a change sets. They alias the change, so it must not be reset while they are in use.
