@@ -16,10 +16,10 @@ type backupHold struct {
 	bytes   int
 }
 
-// maxHeldBytes bounds the messages that wait. The rest are dropped, and their senders retry.
+// maxHeldBytes bounds the held messages. The rest are dropped, and their senders retry.
 const maxHeldBytes = 16 << 20
 
-// holdIfDurableMessage keeps a durable message or its outcome while a backup runs. Then the caller must not post it to its entity.
+// holdIfDurableMessage holds back a durable message or its outcome while a backup runs. Then the caller must not post it to its entity.
 func (h *backupHold) holdIfDurableMessage(e *envelope.Envelope) (isHeld bool) {
 	if e.Kind != envelope.Deliver && e.Kind != envelope.Delivered {
 		return false

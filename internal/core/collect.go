@@ -14,9 +14,9 @@ import (
 	"gamed/internal/shard"
 )
 
-// startTallyCollection answers a room that collects the tallies of a round. It closes the round for all partitions of this node and sends
-// the sum to the room. It first waits until all members here have received the room's earlier notices, and until the copies have everything
-// that is in the sum.
+// startTallyCollection replies to a room that collects the tallies of a round. It closes the round for all partitions of this node and
+// sends the sum to the room. It first waits until all members here have received the room's earlier notices, and until everything in the
+// sum is replicated.
 func (l localNode) startTallyCollection(m *tally.Collect) {
 	c := &tallyCollection{Core: l.Core, Attempt: m.Attempt, lastNotice: m.Notice, deadline: time.Now().Add(max(collectTimeout, m.Wait))}
 	if c.query = part.ParseQuery(c.Round); c.query == nil {
@@ -26,7 +26,7 @@ func (l localNode) startTallyCollection(m *tally.Collect) {
 }
 
 // tallyCollection is the work on one Collect. The sum must count each partition once, so it is made with one table. If the table changes
-// meanwhile, the node does not answer, and the room asks again.
+// meanwhile, the node does not reply, and the room retries.
 type tallyCollection struct {
 	*Core
 	tally.Attempt
@@ -39,8 +39,8 @@ type tallyCollection struct {
 	unbuilt     map[uint16]bool      // partitions that were still being built at the beginning; the sum does not contain them
 }
 
-// collectTimeout is how long a node waits for its members and copies, unless the room allows more. After that it does not answer, and the
-// room asks again. collectInterval is the time between two checks.
+// collectTimeout is how long a node waits for its members and copies, unless the room allows more. After that it does not reply, and the
+// room retries. collectInterval is the time between two checks.
 const (
 	collectTimeout  = 900 * time.Millisecond
 	collectInterval = 2 * time.Millisecond
@@ -93,7 +93,8 @@ func (c *tallyCollection) closeRoundOnceMembersNotified() {
 	})
 }
 
-// anyHasTallyOrMembers reports whether one of these blocked workers may have something for the sum. Only then the sum has to wait for it.
+// anyHasTallyOrMembers reports whether one of these blocked workers may have something for the sum. Only then does the sum have to wait for
+// it.
 func (c *tallyCollection) anyHasTallyOrMembers(stuck []*shard.Worker) bool {
 	return slices.ContainsFunc(stuck, func(w *shard.Worker) bool {
 		l := w.Local.(*workerState)
@@ -101,7 +102,7 @@ func (c *tallyCollection) anyHasTallyOrMembers(stuck []*shard.Worker) bool {
 	})
 }
 
-// sumWorkerTalliesAndSend adds the tallies of all workers and answers.
+// sumWorkerTalliesAndSend adds the tallies of all workers and sends the sum.
 func (c *tallyCollection) sumWorkerTalliesAndSend() {
 	if c.isExpiredOrTableChanged() {
 		return
@@ -131,8 +132,8 @@ func (c *tallyCollection) sumWorkerTalliesAndSend() {
 	})
 }
 
-// sendSumOnceFlushed answers when the store has all that is in the sum of a closed round. Otherwise a power cut could undo an answer after
-// the solution has left, and its player could not give it again.
+// sendSumOnceFlushed replies once everything in the sum of a closed round is persisted. Otherwise a power cut could undo a player's answer
+// after the correct answer was revealed, when the player can no longer resubmit it.
 func (c *tallyCollection) sendSumOnceFlushed(sum *part.Tally) {
 	_, isPeek := part.Peeked(c.Round)
 	if c.flush == nil && !isPeek {
@@ -161,5 +162,5 @@ func (c *tallyCollection) sendSumToRoom(sum *part.Tally) {
 		}
 	}
 	e := envelope.Pack(envelope.RoomKey(c.Topic), &tally.Tallied{Attempt: c.Attempt, OwnerTerm: c.table.OwnerTerm, Covers: covered, Sum: *sum})
-	_ = c.Router.Route(e) // if this is lost, the room asks again
+	_ = c.Router.Route(e) // if this is lost, the room retries
 }

@@ -1,5 +1,5 @@
-// Package core runs the players and rooms of one node: it is the shell around the step machines for copies and calls. It has no socket, so
-// the same code runs in a real node (package node) and in the simulator (test/sim).
+// Package core runs the players and rooms of one node. It drives the state machines for replication and calls. It has no socket, so the
+// same code runs in a real node (package node) and in the simulator (test/sim).
 //
 //	c := core.New(core.Options{Cluster: cluster, Games: games, …})
 //	go c.Run(ctx)
@@ -9,7 +9,7 @@
 //	c.Close()                     // after Run has returned
 //
 // A change of owner always works in the same way, whether the old owner crashed or was drained. The new owner builds the entities from its
-// copy, and every caller that waits for an answer sends its call again. docs/how-it-works/architecture.md has the ten rules.
+// copy, and every caller retries its pending calls. docs/how-it-works/architecture.md has the ten rules.
 package core
 
 import (
@@ -56,9 +56,9 @@ type Cluster interface {
 	Submit(ev consensus.Event)
 }
 
-// Options are what New needs. Only Store may be nil, if StoreKind is store.InMemory.
+// Options configures a Core. Only Store may be nil, if StoreKind is store.InMemory.
 type Options struct {
-	Name        string // of the cluster
+	Name        string // cluster name
 	Cluster     Cluster
 	Store       store.Store
 	StoreKind   store.Kind
@@ -67,12 +67,12 @@ type Options struct {
 	IsIsland    bool // see part.Cluster
 	Games       map[string]*part.Game
 	Clock       *clock.Clock
-	Workers     shard.Options // New sets the functions that create, find and refuse entities
+	Workers     shard.Options // New sets the functions that create and find entities, and reject messages
 	SessionTTL  time.Duration
 	Heartbeat   time.Duration
 	Limits      protocol.Limits
-	// AfterInput calls done, on any goroutine, when the sockets have been read of all that they hold now. It must not block. nil: nothing
-	// waits between the sockets and the gateway.
+	// AfterInput calls done, on any goroutine, when all input that is now buffered in the sockets has been read. It must not block. nil:
+	// nothing is buffered between the sockets and the gateway.
 	AfterInput func(done func())
 	Banned     func(key string, until time.Time)
 	Log        *slog.Logger
@@ -82,11 +82,11 @@ type Options struct {
 
 	Guard        *poison.Guard // may be nil
 	Guests       entity.Guests
-	Memory       *budget.Budget              // nil: memory is never short
+	Memory       *budget.Budget              // nil: no memory budget
 	CountSockets func(census *budget.Census) // adds the sockets' buffers to a census; may be nil
 }
 
-// Core is the running shell. Any goroutine may call its methods, unless their comments say otherwise.
+// Core runs the entities of one node. Any goroutine may call its methods, unless their comments say otherwise.
 type Core struct {
 	Router      *shard.Router
 	Workers     *shard.Workers
@@ -200,7 +200,8 @@ func (c *Core) registerMetrics(reg prometheus.Registerer) {
 	c.evictedEarly = metric.Of(reg, "node").Counter("memory_evictions_total", "Idle players and rooms evicted early to free memory.")
 }
 
-// fillWindow is how many bytes may wait for a node before the next states are sent to it. Players' messages queue up behind these states.
+// fillWindow is how many bytes may be queued for a node before the next snapshots are sent to it. Players' messages queue up behind these
+// snapshots.
 const fillWindow = 256 << 10
 
 func (c *Core) partitionsOptions() replica.PartitionsOptions {
@@ -232,10 +233,10 @@ func (c *Core) partitionsOptions() replica.PartitionsOptions {
 	}
 }
 
-// tickInterval is how often the core looks for answers that are late.
+// tickInterval is how often the core checks for timeouts.
 const tickInterval = 100 * time.Millisecond
 
-// Run does the regular work until ctx ends.
+// Run does the periodic work until ctx is done.
 func (c *Core) Run(ctx context.Context) {
 	var wg sched.WaitGroup
 	defer wg.Wait()
@@ -281,7 +282,7 @@ func (c *Core) Close() {
 	c.Relays.Close()
 }
 
-// ConnClosed reports the end of a player's connection.
+// ConnClosed reports that a player's connection has closed.
 func (c *Core) ConnClosed(conn gateway.Conn) {
 	wasSentAway := c.Gateway.Closed(conn) || c.observeStall()
 	c.Relays.RemoveConn(conn.ID(), wasSentAway)

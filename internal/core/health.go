@@ -11,7 +11,7 @@ import (
 	"gamed/internal/shard"
 )
 
-// peerHealth is the shell around this node's health.Prober (rule 10).
+// peerHealth drives this node's health.Prober (rule 10).
 type peerHealth struct {
 	epoch time.Time // the zero of the prober's clock
 

@@ -80,7 +80,7 @@ func (l localNode) Send(to shard.NodeID, e *envelope.Envelope) error {
 func (c *Core) sendToNodeOrEntity(e *envelope.Envelope, node shard.NodeID) {
 	var err error
 	switch {
-	case e.Kind == envelope.Out && e.Topic == "" && node == c.Router.Self(): // the hot path: an answer for a socket of this node
+	case e.Kind == envelope.Out && e.Topic == "" && node == c.Router.Self(): // the hot path: a reply for a socket of this node
 		c.Gateway.Write(e)
 	case node.IsZero():
 		err = c.Router.Route(e)
@@ -107,7 +107,7 @@ func (l localNode) HandleForNode(from envelope.NodeID, e *envelope.Envelope) {
 		if e.Topic == "" || len(e.Payload) > 0 || e.Flags.Has(envelope.FlagInPlay|envelope.FlagNotInPlay) {
 			l.Gateway.Write(e)
 		}
-		if e.Topic != "" { // the room's stream was waiting for this answer
+		if e.Topic != "" { // the room's stream was waiting for this reply
 			l.Relays.ReleaseStream(e.Conn, e.Topic, e.Offset)
 		}
 	case envelope.AskSeen, envelope.AskOpen:
@@ -188,14 +188,14 @@ func (l localNode) notifyRoomOfFailedRelaySend(e envelope.Envelope) {
 	})
 }
 
-// sendRefusalToCaller answers a message that could not be delivered, if its sender waits for an answer.
+// sendRefusalToCaller rejects a message that could not be delivered, if its sender waits for a reply.
 func (l localNode) sendRefusalToCaller(from envelope.NodeID, e *envelope.Envelope, reason error) {
 	refusal, toNode, ok := shard.Refuse(e, reason)
 	if !ok {
 		return
 	}
 	if !toNode {
-		_ = l.Router.Route(&refusal) // if this fails, the caller sends its call again
+		_ = l.Router.Route(&refusal) // if this fails, the caller retries
 		return
 	}
 	if !e.Node.IsZero() {

@@ -13,11 +13,11 @@ import (
 	"gamed/internal/wait"
 )
 
-// This file carries out the memory budget: while any node is short, it frees what is idle, counts who holds the rest, and tells the other
-// nodes. Package budget decides who is refused.
+// This file enforces the memory budget. While any node is under memory pressure, it evicts idle entities, attributes the remaining memory
+// to its consumers, and reports to the other nodes. Package budget decides which load to shed.
 
 const (
-	// The other nodes get this node's usage so often, and at once when it has changed by one usageStep-th of the limit.
+	// The other nodes get this node's usage at this interval, and at once when it has changed by one usageStep-th of the limit.
 	usageInterval = time.Second
 	usageStep     = 50
 	// A sweep looks at all entities. The next one comes after minSweepPause, or so that sweeps take one sweepShare-th of a worker's time.
@@ -29,9 +29,9 @@ const (
 	// The first sweep evicts what has been idle for firstIdleLimit. Each further one halves that, so the oldest entities go first.
 	firstIdleLimit = 2 * time.Minute
 	lastIdleLimit  = time.Second
-	// refusalHold is how long the largest consumers stay refused after memory was short.
+	// refusalHold is how long the largest consumers are still rejected after memory pressure ends.
 	refusalHold = 30 * time.Second
-	// mailboxShare says which part of the node's memory the workers' mailboxes may hold, and again those of the relays.
+	// mailboxShare sets the fraction of the node's memory that the workers' mailboxes may hold. The relays' mailboxes get the same amount.
 	mailboxShare = 32
 )
 
@@ -40,7 +40,7 @@ type memoryKeeper struct {
 	shortAt      time.Time // when memory was last short
 	idleLimit    time.Duration
 	sweptAt      time.Time
-	lowestUsed   uint64        // since the last sweep began, in bytes
+	lowestUsed   uint64        // minimum usage since the last sweep began, in bytes
 	sweepCost    time.Duration // of the last sweep, for the slowest worker
 	reportedAt   time.Time
 	reportedUsed uint64
@@ -53,10 +53,10 @@ type memorySweep struct {
 
 	mu      sync.Mutex // guards what follows
 	census  budget.Census
-	longest time.Duration // that a worker took
+	longest time.Duration // the longest time that a worker took
 }
 
-// keepMemoryBudget does what the budget asks for, until ctx ends.
+// keepMemoryBudget enforces the memory budget until ctx is done.
 func (c *Core) keepMemoryBudget(ctx context.Context) {
 	keeper := memoryKeeper{idleLimit: firstIdleLimit}
 	for wait.Sleep(ctx, wait.AlignToGrid(tickInterval)) {
@@ -165,7 +165,7 @@ func (c *Core) finishMemorySweep(keeper *memoryKeeper) {
 	keeper.sweepCost = max(longest, time.Since(began))
 }
 
-// isSweepDue also asks for a census while the memory is still filling. Nobody is refused without one, and a flooded worker needs seconds
+// isSweepDue also asks for a census while the memory is still filling. Nobody is rejected without one, and a flooded worker needs seconds
 // for it. If the first one began when memory is tight, the flood could take the other half meanwhile.
 func (k *memoryKeeper) isSweepDue(now time.Time, level budget.Level, usage budget.Usage) bool {
 	if level == budget.Ample {

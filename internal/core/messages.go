@@ -35,7 +35,7 @@ type memoryUsage struct {
 // Kind implements envelope.Message.
 func (*memoryUsage) Kind() envelope.Kind { return envelope.Memory }
 
-// memoryReport is a budget.Report. A node sends it to all others, while any node is short of memory.
+// memoryReport is a budget.Report. A node sends it to all others, while any node is under memory pressure.
 type memoryReport struct {
 	Players   int64  `msgpack:"players"`
 	Total     int64  `msgpack:"total"`
@@ -64,7 +64,7 @@ func encodeConsumers(list []budget.Consumer) (b []byte) {
 	return b
 }
 
-// decodeConsumers reads pairs up to the first damage.
+// decodeConsumers reads pairs up to the first malformed one.
 func decodeConsumers(b []byte) (list []budget.Consumer) {
 	for c := protocol.NewCursor(b); ; {
 		name, hasName := c.Text()

@@ -43,7 +43,7 @@ func (c *Core) notifyMonitorsOfCrash(workerNumber int) {
 	w.incarnation++
 }
 
-// handleWatchWorker answers a monitor that wants to watch, or still watches, a worker of this node.
+// handleWatchWorker replies to a monitor that wants to watch, or still watches, a worker of this node.
 func (c *Core) handleWatchWorker(m *monitor.WatchWorker) {
 	s := &c.workerMonitors
 	s.mu.Lock()
@@ -61,5 +61,5 @@ func (c *Core) handleWatchWorker(m *monitor.WatchWorker) {
 	if a.Reason == part.DownEnded {
 		a.Reason = part.DownCrashed
 	}
-	_ = c.Router.Route(envelope.Pack(m.Watch.Watcher, &a)) // if this is lost, the monitor asks again
+	_ = c.Router.Route(envelope.Pack(m.Watch.Watcher, &a)) // if this is lost, the monitor retries
 }

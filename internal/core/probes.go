@@ -11,18 +11,19 @@ import (
 	"gamed/internal/wait"
 )
 
-// A probe asks whether this node is behind with a room's input or pushes. It goes the way that they go, and is answered at the end:
+// A probe asks whether this node is behind with a room's input or pushes. It takes the same path as they do, and the reply is sent at the
+// end:
 //
 //	the loops that read the sockets → all workers → the room's relay
 //
 // The first two steps are the same for all rooms. So probes share a pass, and ten thousand rooms cost them no more than one.
 
-// probeQueue has the probes that wait for the next pass.
+// probeQueue holds the probes that wait for the next pass.
 type probeQueue struct {
 	mu        sync.Mutex                 // guards what follows
 	byTopic   map[string]*stoppage.Probe // a room's newer probe replaces its older one
 	isPassing bool                       // a pass runs, or is scheduled
-	beganAt   time.Time                  // of the last pass
+	beganAt   time.Time                  // start of the last pass
 }
 
 // minPassInterval is the shortest time from one pass to the next. Each wakes all workers.

@@ -41,7 +41,7 @@ func (q *nodeQuery) start() {
 
 func (q *nodeQuery) step(w *shard.Worker, run *player.QueryRun) {
 	switch {
-	case q.isExpiredOrTableChanged(): // the room asks again
+	case q.isExpiredOrTableChanged(): // the room retries
 	case !run.Step(w):
 		w.Later(func(w *shard.Worker) { q.step(w, run) })
 	case !run.IsStale():

@@ -24,8 +24,8 @@ func (c *Core) Receive(from shard.NodeID, e *envelope.Envelope) {
 	}
 }
 
-// earlyMessages keeps messages whose sender has a newer table than this node, until that table arrives. Later messages of the sender for
-// the same partition wait behind them, so that the order is kept.
+// earlyMessages buffers messages whose sender has a newer table than this node, until that table arrives. Later messages of the sender for
+// the same partition wait behind them, so that the order is preserved.
 type earlyMessages struct {
 	bytes atomic.Int64 // memory of all queues; changed only under mu
 
@@ -51,7 +51,7 @@ const (
 	maxEarlyBytes = 32 << 20
 )
 
-// deliverOrQueueUntilTable queues a message, delivers it if the table has come meanwhile, or refuses it if too many wait.
+// deliverOrQueueUntilTable queues a message, delivers it if the table has arrived meanwhile, or rejects it if too many are queued.
 func (early *earlyMessages) deliverOrQueueUntilTable(c *Core, from shard.NodeID, e *envelope.Envelope) {
 	k := earlyKey{from, shard.PartitionOf(e.Key)}
 	early.mu.Lock()
@@ -74,7 +74,7 @@ func (early *earlyMessages) deliverOrQueueUntilTable(c *Core, from shard.NodeID,
 	}
 }
 
-// deliverReadyOrExpire delivers the messages whose table has come. If one has waited for too long, it refuses the whole queue.
+// deliverReadyOrExpire delivers the messages whose table has arrived. If one has waited for too long, it rejects the whole queue.
 func (early *earlyMessages) deliverReadyOrExpire(c *Core, now time.Time) {
 	early.mu.Lock()
 	defer early.mu.Unlock()

@@ -15,8 +15,8 @@ import (
 	"gamed/internal/wait"
 )
 
-// An entity of guests that is in memory ends by itself. Those in the store have to be looked for, so each owner reads its partitions in
-// turn: once a day for tokens of 30 days. The same sweep wakes the players who have parts that end with their rooms.
+// A guest entity in memory expires by itself. Those in the store need a scan, so each owner reads its partitions in turn: once a day for
+// 30-day tokens. The same sweep wakes the players who have parts that expire with their rooms.
 
 const (
 	minSweepPeriod = 5 * time.Second
@@ -29,7 +29,7 @@ func (c *Core) needsSweep() bool {
 	return c.opt.Guests.TokenTTL > 0 || slices.ContainsFunc(slices.Collect(sched.Values(c.Players.Games)), hasPartsThatEnd)
 }
 
-// sweepStore wakes the stored entities whose end has come, until ctx ends.
+// sweepStore wakes the stored entities that have expired, until ctx is done.
 func (c *Core) sweepStore(ctx context.Context) {
 	period := min(max(c.opt.Guests.TokenTTL/30, minSweepPeriod), maxSweepPeriod)
 	if c.opt.Guests.TokenTTL == 0 {
@@ -49,7 +49,7 @@ func (c *Core) sweepStore(ctx context.Context) {
 	}
 }
 
-// wakeEndedEntities only sends a message. The entity decides, because the store may lack a renewal that it has.
+// wakeEndedEntities only sends a message. The entity decides, because it may have a renewal that is not persisted yet.
 func (c *Core) wakeEndedEntities(ctx context.Context, partition uint16, checksRooms bool) {
 	if !c.Partitions.Owns(partition) {
 		return

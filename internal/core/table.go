@@ -21,13 +21,13 @@ import (
 	"gamed/protocol"
 )
 
-// Install makes a table take effect. One goroutine calls it for all tables, in order. It does not wait for any worker.
+// Install applies a table. One goroutine calls it for all tables, in order. It does not wait for any worker.
 func (c *Core) Install(t *shard.Table) {
 	c.installing.Lock()
 	defer c.installing.Unlock()
 
 	old := c.Router.Table()
-	hasDiverged := old.IsCutOff && !t.IsCutOff || !t.Follows(old) // the clients here have seen states that do not count any more
+	hasDiverged := old.IsCutOff && !t.IsCutOff || !t.Follows(old) // the clients here have seen states that were discarded
 	nodesChanged := !slices.Equal(old.Nodes, t.Nodes) || old.IsCutOff != t.IsCutOff
 	moved := old.OwnerTerm != t.OwnerTerm || nodesChanged || hasDiverged
 	c.isCutOff.Store(old.IsCutOff || t.IsCutOff)
@@ -75,8 +75,8 @@ func (c *Core) releaseLostPartitions(t *shard.Table, lost []uint16, nodesChanged
 	}, func() { c.Partitions.Released(lost) })
 }
 
-// activateGainedPartitions builds the entities of partitions that this node has just got. Their timers have to run, and a tally needs all
-// players. It goes through the partitions of each worker one after the other. An entity that gets a message meanwhile is built at once.
+// activateGainedPartitions builds the entities of partitions that this node has just gained. Their timers have to run, and a tally needs
+// all players. It goes through the partitions of each worker one after the other. An entity that gets a message meanwhile is built at once.
 // Rooms come first: all members wait for a room, and only one person for a player.
 func (c *Core) activateGainedPartitions(t *shard.Table, change replica.TableChange, nodesChanged bool) {
 	c.partitionsGained.Add(float64(len(change.Gained)))
@@ -118,7 +118,8 @@ func (c *Core) beginFailoverGracePeriod(workerCount int) (workerDone func()) {
 	}
 }
 
-// After a failover, the players of the lost node's sockets come back for a while. They go first too, for at most maxResumeWave.
+// After a failover, the players of the lost node's sockets keep reconnecting for a while. They have priority too, for at most
+// maxResumeWave.
 const (
 	maxResumeWave = 10 * time.Second
 	resumeWaveGap = 200 * time.Millisecond // without a resume: the wave is over
@@ -242,7 +243,7 @@ func (c *Core) correctDegradedStatus(conn gateway.Conn, welcome protocol.Welcome
 }
 
 // Linked is called when there is a new link to a node. It repairs what the old link may have lost:
-//   - Changes, HELLOs and calls without an answer are sent again.
+//   - Changes, HELLOs and calls without a reply are retried.
 //   - Players' own streams and rooms' streams that come from that node continue where they stopped.
 //   - Rooms and players on this node check their sockets on that node.
 func (c *Core) Linked(nodeName string) {
