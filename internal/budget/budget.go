@@ -1,5 +1,5 @@
-// Package budget decides who gives way when a node's memory is short. It only decides: the node measures, and the components that hold
-// memory ask it.
+// Package budget decides which load to shed under memory pressure. It only decides: the node measures its usage, and the components that
+// hold memory consult the budget.
 //
 //	b := budget.New(limit)
 //	b.SetUsed(bytes)                       // ten times a second
@@ -19,34 +19,34 @@ import (
 	"gamed/internal/sched"
 )
 
-// Level says how short of memory a node is. Each level includes the measures of those below it.
+// Level is a node's degree of memory pressure. Each level includes the measures of those below it.
 type Level uint8
 
 // The levels. The numbers are on the wire.
 const (
 	Ample    Level = iota
-	Tight          // idle entities leave memory
-	Short          // caches are trimmed, filling slows down, and the largest consumers may not grow
+	Tight          // idle entities are evicted
+	Short          // caches are trimmed, replica catch-up is throttled, and the largest consumers may not grow
 	Critical       // nobody who holds more than the average may grow, and the largest addresses get no new sessions
-	Shedding       // nobody gets a new session, and filling pauses
+	Shedding       // nobody gets a new session, and replica catch-up pauses
 	Full           // nobody can log in, and nobody may grow
 )
 
-// levelPercents says at how many percent of the limit each level begins. Half of the memory stays free if it can, because the garbage
+// levelPercents holds the percentage of the limit at which each level begins. Half of the memory stays free if it can, because the garbage
 // collector needs room, and a failover adds up to half of what a node has.
 var levelPercents = [...]uint64{Ample: 0, Tight: 50, Short: 65, Critical: 75, Shedding: 85, Full: 95}
 
 // growthPercent is how far large changes may fill the memory. The rest is for small ones, and for what the store needs to write them.
 const growthPercent = 70
 
-// Budget is the memory budget of one node. Any goroutine may call its methods, and none of them blocks. The methods that only read accept
-// a nil Budget, which is never short.
+// Budget is the memory budget of one node. Any goroutine may call its methods, and none of them blocks. The methods that only read accept a
+// nil Budget, which never reports pressure.
 type Budget struct {
 	limit         uint64
 	ownLevel      atomic.Uint32
 	level         atomic.Uint32
-	headroom      atomic.Int64  // bytes that TryGrow may still give out before the next measurement
-	peerHeadroom  atomic.Int64  // the same for the other node that has least
+	headroom      atomic.Int64  // bytes that TryGrow may still grant before the next measurement
+	peerHeadroom  atomic.Int64  // the same for the peer with the least headroom
 	smallestLimit atomic.Uint64 // of any node; 0: none has one
 	ranking       atomic.Pointer[ranking]
 	wasShort      atomic.Bool // see SetWasShort
@@ -66,7 +66,7 @@ func New(limit uint64) *Budget {
 	return b
 }
 
-// SetUsed takes a new measurement of the process, in bytes.
+// SetUsed records the process's memory usage, in bytes.
 func (b *Budget) SetUsed(used uint64) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
@@ -85,7 +85,7 @@ func (b *Budget) Usage() Usage {
 	return b.own
 }
 
-// updateClusterLevel finds the node that is shortest of memory. The caller holds the lock.
+// updateClusterLevel finds the node under the highest memory pressure. The caller holds the lock.
 func (b *Budget) updateClusterLevel() {
 	level := b.own.level()
 	smallest := b.limit
@@ -115,8 +115,8 @@ func (b *Budget) Level() Level {
 	return Level(b.level.Load())
 }
 
-// SetWasShort says whether memory was short a moment ago. The largest consumers stay refused for so long. Otherwise they would load again
-// at once what was evicted while they were refused, and the node would do little else.
+// SetWasShort records whether memory was short recently. While it is set, the largest consumers are still rejected. Otherwise they would
+// immediately reload what was evicted, and the node would thrash.
 func (b *Budget) SetWasShort(wasShort bool) { b.wasShort.Store(wasShort) }
 
 // IsRefusing reports whether Refuses may return true for anybody.
@@ -152,15 +152,15 @@ const (
 	copiesOfAChange = 4
 )
 
-// TryGrow reports whether so many bytes of state may be added or loaded, whoever has asked for it. A census takes a moment, and some games
-// can fill the memory faster than that.
+// TryGrow reports whether this many bytes of state may be added or loaded, whoever has asked for it. A census takes a moment, and some
+// games can fill the memory faster than that.
 func (b *Budget) TryGrow(bytes int) bool {
 	if b == nil || bytes <= SmallGrowth {
 		return true
 	}
 
 	cost := copiesOfAChange * int64(bytes)
-	if min(b.headroom.Load(), b.peerHeadroom.Load()) <= 0 { // one may overdraw it, or the largest states would never have their turn
+	if min(b.headroom.Load(), b.peerHeadroom.Load()) <= 0 { // one may overdraw it, or the largest states would starve
 		b.CountRefusal()
 		return false
 	}
@@ -170,8 +170,8 @@ func (b *Budget) TryGrow(bytes int) bool {
 	return true
 }
 
-// Which part of the smallest node's limit the state of one entity may have. To copy or to save a whole state takes about eight times its
-// size for a moment.
+// Size limits for one entity's state, as fractions of the smallest node's memory limit. Replicating or persisting a whole state takes about
+// eight times its size for a moment.
 const (
 	playerShare = 128
 	roomShare   = 32
@@ -188,7 +188,7 @@ func (b *Budget) MaxStateBytes(isRoom bool) int {
 	return int(min(b.smallestLimit.Load()/playerShare, math.MaxInt32))
 }
 
-// CountRefusal records that a call, a session or a socket was refused because of the budget.
+// CountRefusal records that a call, a session or a socket was rejected because of the budget.
 func (b *Budget) CountRefusal() { b.refusals.Add(1) }
 
 // Refusals returns how often CountRefusal was called.

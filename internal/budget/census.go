@@ -11,7 +11,8 @@ import (
 	"gamed/internal/sched"
 )
 
-// Census adds up for whom one node holds memory. All sizes are estimates in bytes. The zero value is empty. It belongs to one goroutine.
+// Census attributes one node's memory to players and addresses. All sizes are estimates in bytes. The zero value is empty. It belongs to
+// one goroutine.
 type Census struct {
 	players   int64
 	total     int64
@@ -58,7 +59,7 @@ func addTo[K comparable](sums map[K]int64, key K, bytes int64) map[K]int64 {
 	return sums
 }
 
-// Usage is how much memory a node may use and does use, in bytes. A Limit of 0 says that there is none.
+// Usage is how much memory a node may use and does use, in bytes. A Limit of 0 means unlimited.
 type Usage struct{ Limit, Used uint64 }
 
 // Report is what a node tells the others about its last census.
@@ -106,7 +107,7 @@ func largestConsumers[K comparable](sums map[K]int64, n int, nameOf func(K) stri
 	return list
 }
 
-// SetCensus takes the newest census of this node, and ranks the consumers of the cluster anew. It returns the report for the other nodes.
+// SetCensus records the newest census of this node, and ranks the consumers of the cluster anew. It returns the report for the other nodes.
 func (b *Budget) SetCensus(c *Census) Report {
 	own := Report{Players: c.players, Total: c.total, Addresses: largestConsumers(c.byAddress, maxReportedAddresses, netip.Addr.String),
 		InRooms: largestConsumers(c.inRooms, maxReportedPlayers, func(player string) string { return player })}
@@ -119,20 +120,21 @@ func (b *Budget) SetCensus(c *Census) Report {
 	return own
 }
 
-// nodeState is what a node has said last. It counts until the node leaves: one that is too busy to speak is probably still short.
+// nodeState is a node's latest report. It stays valid until the node leaves: a node that is too busy to report is probably still under
+// pressure.
 type nodeState struct {
 	Usage
 	Report
 }
 
-// SetPeerReport takes the report of another node, and keeps its lists.
+// SetPeerReport records the report of another node, and retains its lists.
 func (b *Budget) SetPeerReport(node string, r Report) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	b.peers[node] = nodeState{Usage: b.peers[node].Usage, Report: r}
 }
 
-// SetPeerUsage takes a measurement of another node.
+// SetPeerUsage records the memory usage of another node.
 func (b *Budget) SetPeerUsage(node string, u Usage) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
@@ -144,7 +146,7 @@ func (b *Budget) SetPeerUsage(node string, u Usage) {
 	}
 }
 
-// leastPeerHeadroom returns the headroom of the other node that has least. The caller holds the lock.
+// leastPeerHeadroom returns the smallest headroom of any peer. The caller holds the lock.
 func (b *Budget) leastPeerHeadroom() int64 {
 	least := int64(math.MaxInt64)
 	for _, peer := range sched.Range(b.peers) {
@@ -166,15 +168,15 @@ func (b *Budget) ForgetPeers(isGone func(node string) bool) {
 	}
 }
 
-// ranking is the sum of the reports of all nodes. It does not change.
+// ranking is the sum of the reports of all nodes. It is immutable.
 type ranking struct {
-	average        int64                // bytes of a player
-	largeAddresses map[netip.Addr]int64 // those that may be refused
+	average        int64                // bytes per player
+	largeAddresses map[netip.Addr]int64 // those that may be rejected
 	inRooms        map[string]int64
 }
 
-// An address is large if it holds an eighth of what all hold, and a 32nd of the smallest limit. Without the second condition, a school
-// class would be refused on a node whose memory has gone elsewhere.
+// An address is large if it holds an eighth of the total, and a 32nd of the smallest limit. Without the second condition, a school class
+// would be rejected on a node whose memory has gone elsewhere.
 const (
 	largeAddressOfTotal = 8
 	largeAddressOfLimit = 32
@@ -225,7 +227,7 @@ func (b *Budget) RefusesAddress(address netip.Addr) bool {
 	return b.Level() >= Critical && b.IsLargeAddress(address)
 }
 
-// Refuses reports whether a player from this address, who holds so many bytes, may not grow.
+// Refuses reports whether a player from this address, who holds this many bytes, may not grow.
 func (b *Budget) Refuses(address netip.Addr, bytes int) bool {
 	if !b.IsRefusing() {
 		return false
