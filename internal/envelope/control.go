@@ -23,12 +23,12 @@ func Marshal(v any) []byte {
 	return b.Bytes()
 }
 
-// Unmarshal decodes what Marshal has encoded. b may be any bytes, and v does not alias them. Fields that v does not have are skipped and
-// counted, so a later version may add some.
+// Unmarshal decodes what Marshal has encoded. b may be untrusted input, and v does not alias it. Fields that v does not have are skipped
+// and counted, so a later version may add some.
 //
 // A message has at most protocol.MaxValues values: pack longer lists into bytes.
 func Unmarshal(b []byte, v any) error {
-	if err := protocol.Check(b); err != nil { // the library believes every length that it reads
+	if err := protocol.Check(b); err != nil { // the library trusts every length that it reads
 		return fmt.Errorf("%w: %w", ErrFormat, err)
 	}
 
@@ -56,7 +56,7 @@ func Pack(key string, m Message) *Envelope {
 	return &Envelope{Kind: m.Kind(), Key: key, Payload: Marshal(m)}
 }
 
-// Open gives the control message in e to handle, which may keep it. If the payload is no such message, Open counts it instead.
+// Open passes the control message in e to handle, which may retain it. If the payload cannot be decoded, Open counts it instead.
 func Open[M any](e *Envelope, handle func(m *M)) {
 	m := new(M)
 	if Unmarshal(e.Payload, m) != nil {
@@ -70,11 +70,11 @@ func Open[M any](e *Envelope, handle func(m *M)) {
 // one has no bytes.
 func AppendItem(list []byte, item any) []byte { return protocol.AppendBin(list, Marshal(item)) }
 
-// Items decodes what AppendItem has made. After an error it returns the items before the damage.
+// Items decodes what AppendItem has made. After an error it returns the items decoded so far.
 func Items[T any](list []byte) (items []T, err error) {
 	for c := protocol.NewCursor(list); len(c.Rest()) > 0; {
 		var item T
-		b, _ := c.Text() // Unmarshal refuses nil
+		b, _ := c.Text() // Unmarshal rejects nil
 		if err := Unmarshal(b, &item); err != nil {
 			return items, err
 		}

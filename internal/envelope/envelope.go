@@ -32,33 +32,33 @@ func (n NodeID) IsZero() bool { return n.Boot == 0 && n.Name == "" }
 
 func (n NodeID) String() string { return fmt.Sprintf("%s/%08x", n.Name, n.Boot>>32) }
 
-// Flags are the yes-or-no fields of an envelope. Each has a bit of its own. The bits are on the wire: add new flags at the end.
+// Flags are the boolean fields of an envelope. Each has a bit of its own. The bits are on the wire: add new flags at the end.
 type Flags uint32
 
 // The flags, and the kinds that have them.
 const (
 	FlagText       Flags = 1 << iota // Hello: the client speaks JSON or plain words
-	FlagConfirm                      // Hello: it answers the AskOpen with this Ref
-	FlagBye                          // Gone: the client said BYE
-	FlagUnsaved                      // Deliver: the sender's store does not work, and may lack the change that sent the messages
+	FlagConfirm                      // Hello: it replies to the AskOpen with this Ref
+	FlagBye                          // Gone: the client sent BYE
+	FlagUnsaved                      // Deliver: the sender's store is failing, and may be missing the change that sent the messages
 	FlagWelcome                      // Out: the payload is the WELCOME frame. The player's own stream continues after Offset
 	FlagClose                        // Out: close the connection after the payload, which is GOAWAY or empty
 	FlagOwnPushes                    // Out: the payload has pushes of the player's own stream
-	FlagRefused                      // Out: the frames refuse calls that did not reach the player's entity
+	FlagRefused                      // Out: the frames reject calls that did not reach the player's entity
 	FlagState                        // Out: the payload is the push with the state of Topic
 	FlagClient                       // Call, Cast, Reply: the call comes from the player's client, not from a game part
 	FlagManyTopics                   // Call, Cast: the session is in many rooms, and must not fill the histories of all of them
 	FlagJoined                       // Reply: the player is a member
 	FlagLeft                         // Reply: the membership ended
-	FlagNoted                        // Reply: the receiver has noted the call, and repeats this answer until it is acknowledged
-	FlagAttached                     // Reply: the call attached the socket to the room's stream, which waits until this answer has passed
+	FlagNoted                        // Reply: the receiver has cached this reply, and repeats it until it is acknowledged
+	FlagAttached                     // Reply: the call attached the socket to the room's stream, which waits until this reply has passed
 	FlagMissed                       // Reply to Resume, Attach: the client missed more than the room's history has, and gets the state
 	FlagHold                         // Attach: hold the stream back until an Out opens the topic
 	FlagInterleave                   // Out: the session is in several rooms, which must not delay each other on a slow socket
 	FlagInPlay                       // Out: the player is in play, see game.InPlay
 	FlagNotInPlay                    // Out: the player is not. An Out with neither flag changes nothing
 	FlagUrgent                       // Frames, Call, Cast, Reply: it is never shed
-	FlagHeavy                        // Call, Cast: it refuses it first, because the client sends much
+	FlagHeavy                        // Call, Cast: it is shed first, because the client sends at a high rate
 	FlagGuests                       // Hello, Call, Cast: the sender is a guest, or a room that only guests have changed
 	FlagSpectator                    // Reply with FlagJoined: the member has no seat
 	FlagStanding                     // Reply: the payload is a membership.JoinReply
@@ -71,7 +71,7 @@ func (f Flags) Has(flags Flags) bool { return f&flags != 0 }
 // Envelope is one message. A zero field is absent.
 type Envelope struct {
 	Kind      Kind
-	Hops      uint8      // how often the message was sent again after it had missed its owner
+	Hops      uint8      // how often the message was rerouted after it had missed its owner
 	Class     part.Class // see SetClass
 	Flags     Flags
 	Partition uint16 // the partition of Key
@@ -80,8 +80,8 @@ type Envelope struct {
 	Key       string // the entity that the message is for or about. It aliases the decoded bytes
 	Payload   []byte // aliases the decoded bytes
 
-	Ref      uint64           // the number of a call or question. Its answer repeats it
-	Attempt  uint64           // tells the attempts to send one request apart. The Reply repeats it
+	Ref      uint64           // the id of a call or request. Its reply echoes it
+	Attempt  uint64           // distinguishes the retries of one request. The Reply echoes it
 	FromTerm uint64           // of a request or Ack: the term of the sender's partition; 0: it has none
 	TTL      time.Duration    // the time left for a Resume. It is relative, so clocks need not agree. Encoded in milliseconds, rounded up
 	Age      time.Duration    // of a client's call, or of the socket in Hello and Seen. Encoded in milliseconds, rounded down
@@ -100,11 +100,11 @@ type Envelope struct {
 	Session string // the client's session
 }
 
-// NewestTerm returns the number of the table that a node needs to judge the message.
+// NewestTerm returns the number of the table that a node needs to validate the message.
 func (e *Envelope) NewestTerm() uint64 { return max(e.Term, e.FromTerm) }
 
-// An encoded envelope is an array: the elements that each envelope has, then numbers, then texts, each in the order of their use on the hot
-// path. Zero values at the end are left out. A new field goes behind all others.
+// An encoded envelope is an array: the elements that each envelope has, then numbers, then strings, each in the order of their use on the
+// hot path. Trailing zero values are omitted. A new field goes after all others.
 const (
 	headFields   = 6
 	numberFields = 12
@@ -142,7 +142,7 @@ func (e *Envelope) Append(dst []byte) []byte {
 	return dst
 }
 
-// trimZeros returns a list without the zero values at its end.
+// trimZeros returns a list without its trailing zero values.
 func trimZeros[T comparable](list []T) []T {
 	var zero T
 	for len(list) > 0 && list[len(list)-1] == zero {
@@ -175,8 +175,8 @@ var (
 	UnknownPayloads atomic.Uint64 // control messages that were skipped because they could not be decoded
 )
 
-// Decode reads the envelope that fills b. b may be any bytes. Key and Payload alias b. If Decode returns an error, e must not be used. The
-// error is ErrFormat, ErrKind, or one of protocol.Check. ErrKind is no damage: the caller skips the message.
+// Decode reads the envelope that fills b. b may be untrusted input. Key and Payload alias b. If Decode returns an error, e must not be
+// used. The error is ErrFormat, ErrKind, or one of protocol.Check. ErrKind does not indicate corruption: the caller skips the message.
 func (e *Envelope) Decode(b []byte) error {
 	if len(b) > MaxSize {
 		return ErrFormat
@@ -237,7 +237,7 @@ func (e *Envelope) Decode(b []byte) error {
 	return nil
 }
 
-// decoder reads the elements of an array. Behind its end it returns zero values.
+// decoder reads the elements of an array. Past its end it returns zero values.
 type decoder struct {
 	protocol.Cursor
 	remaining   int

@@ -2,7 +2,7 @@ package envelope
 
 import "fmt"
 
-// Kind says what a message is. The numbers are on the wire: add a new kind at the end, and never use a number again.
+// Kind is the type of a message. The numbers are on the wire: add a new kind at the end, and never reuse a number.
 type Kind uint8
 
 // The kinds, by conversation. The comments say where the messages are declared.
@@ -93,7 +93,7 @@ const (
 	AskBacklog
 	Backlog
 
-	// About the end of an entity of guests: messages.go of this package.
+	// Expiry of guest entities: messages.go of this package.
 	Lifetime
 
 	// Package membership.
@@ -154,5 +154,5 @@ func (k Kind) String() string {
 // ToEntity reports whether envelopes of this kind are routed by Key.
 func (k Kind) ToEntity() bool { return k < kindCount && kinds[k].isToEntity }
 
-// IsCall reports whether the entity From sends such a message again and again, until it has a Reply.
+// IsCall reports whether the entity From retries such a message until it has a Reply.
 func (k Kind) IsCall() bool { return k == Call || k == Resume || k == Leave }

@@ -16,19 +16,19 @@ func NewFrames(player string, conn uint64, frames []byte) Envelope {
 	return Envelope{Kind: Frames, Key: player, Conn: conn, Payload: frames}
 }
 
-// NewHello says that a client has said HELLO. Payload has those fields of the frame that the envelope has not.
-// The gateway sets Received and Age.
+// NewHello reports that a client has sent HELLO. Payload has those fields of the frame that the envelope does not have. The gateway sets
+// Received and Age.
 func NewHello(player string, node NodeID, conn uint64, role string, h protocol.Hello) Envelope {
 	rest := protocol.AppendHello(nil, protocol.Hello{Seen: h.Seen, Ref: h.Ref, Attempt: h.Attempt})[protocol.LengthSize:]
 	return Envelope{Kind: Hello, Key: player, Node: node, Conn: conn, Role: role, Session: h.Session, Payload: rest}
 }
 
-// NewGone says that a socket has ended. flags is 0 or FlagBye.
+// NewGone reports that a socket has closed. flags is 0 or FlagBye.
 func NewGone(player string, conn uint64, flags Flags) Envelope {
 	return Envelope{Kind: Gone, Key: player, Conn: conn, Flags: flags}
 }
 
-// NewSeen says that a socket of this age has the player's own stream up to offset, and wants the rest.
+// NewSeen reports that a socket of this age has the player's own stream up to offset, and wants the rest.
 func NewSeen(player string, conn, offset uint64, age time.Duration) Envelope {
 	return Envelope{Kind: Seen, Key: player, Conn: conn, Offset: offset, Age: age}
 }
@@ -36,19 +36,19 @@ func NewSeen(player string, conn, offset uint64, age time.Duration) Envelope {
 // BacklogInterval is how often a gateway repeats Backlog.
 const BacklogInterval = 500 * time.Millisecond
 
-// NewBacklog says that bytes wait for a socket's client.
+// NewBacklog reports that bytes are queued for a socket's client.
 func NewBacklog(player string, conn uint64) Envelope {
 	return Envelope{Kind: Backlog, Key: player, Conn: conn}
 }
 
-// From the entity of a player to a gateway. If Key names the player and the socket has ended, the gateway answers Gone.
+// From the entity of a player to a gateway. If Key names the player and the socket has closed, the gateway replies with Gone.
 
 // NewOut carries frames for the client.
 func NewOut(conn uint64, flags Flags, frames []byte) Envelope {
 	return Envelope{Kind: Out, Conn: conn, Flags: flags, Payload: frames}
 }
 
-// NewRedirect says that a socket has logged in with an alias, and belongs to another player.
+// NewRedirect reports that a socket has logged in with an alias, and belongs to another player.
 func NewRedirect(conn uint64, alias, player string) Envelope {
 	return Envelope{Kind: Out, Conn: conn, Flags: FlagRedirect, FromTopic: alias, Payload: []byte(player)}
 }
@@ -59,12 +59,12 @@ func (e *Envelope) OpenTopic(topic string, offset uint64) {
 	e.Offset = offset
 }
 
-// NewAskSeen asks what a socket has of the player's own stream. The answer is Seen.
+// NewAskSeen asks what a socket has of the player's own stream. The reply is Seen.
 func NewAskSeen(player string, conn uint64) Envelope {
 	return Envelope{Kind: AskSeen, Key: player, Conn: conn}
 }
 
-// NewAskBacklog asks whether bytes wait for a socket's client. If so, the gateway sends Backlog until they have left.
+// NewAskBacklog asks whether bytes are queued for a socket's client. If so, the gateway sends Backlog until they are sent.
 func NewAskBacklog(conn uint64) Envelope { return Envelope{Kind: AskBacklog, Conn: conn} }
 
 // NewAskOpen asks whether a socket is still open after a time. If it is, the gateway sends its Hello again, with FlagConfirm and ref.
@@ -74,7 +74,7 @@ func NewAskOpen(player string, conn, ref uint64, after time.Duration) Envelope {
 
 // From a node to an entity.
 
-// NewLifetime brings an entity of guests into memory, so that it ends if its time has come. A guest lasts at least until a time then.
+// NewLifetime loads a guest entity, so that it expires if it is due. It also extends a guest's lifetime to at least until.
 func NewLifetime(key string, until time.Time) Envelope {
 	return Envelope{Kind: Lifetime, Key: key, Offset: uint64(max(until.Unix(), 0))}
 }
@@ -90,12 +90,12 @@ func NewCall(kind Kind, from, fromTopic string, to part.Address, event string, p
 	return Envelope{Kind: kind, Key: KeyOf(to), Topic: to.Topic, Event: event, From: from, FromTopic: fromTopic, Payload: payload}
 }
 
-// NewReply answers the call ref of an entity.
+// NewReply builds the reply to the call ref of an entity.
 func NewReply(caller string, ref uint64, a part.Answer) Envelope {
 	return Envelope{Kind: Reply, Key: caller, Ref: ref, Event: string(a.Code), Payload: AnswerPayload(a)}
 }
 
-// Reply answers the call e. It repeats the fields by which the caller recognizes the call.
+// Reply builds the reply to the call e. It echoes the fields by which the caller recognizes the call.
 func (e *Envelope) Reply(a part.Answer) Envelope {
 	r := NewReply(e.From, e.Ref, a)
 	r.Flags = e.Flags & FlagClient

@@ -5,7 +5,7 @@ import (
 )
 
 // Mark marks some bytes among frames as one push outside a stream. If the client does not read, its gateway may drop or replace such a
-// push, according to its class. A mark of part.ClassKept names the topic of an answer.
+// push, according to its class. A mark of part.ClassKept names the topic of a reply.
 type Mark struct {
 	Start, End int // the bytes
 	Class      part.Class

@@ -34,7 +34,7 @@ type Bytes struct {
 }
 
 // Golden compares the formats of a package with its file testdata/formats.golden. A format is Bytes, an Envelope, or a pointer to an empty
-// tagged struct. Golden fills all fields of such a struct, and also checks that they survive the way there and back.
+// tagged struct. Golden fills all fields of such a struct, and also checks that they survive a round trip.
 func Golden(t *testing.T, formats ...any) {
 	t.Helper()
 	var got strings.Builder
