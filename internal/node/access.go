@@ -16,7 +16,7 @@ type authenticator = func(token string) (listener.Identity, protocol.Code, error
 // revocationsWait is how long a login waits for the revoked tokens. A node has them some milliseconds after its first table.
 const revocationsWait = 2 * time.Second
 
-// pendingRevocations is the error for a good token on a node that has just started. It implements listener.Undecided.
+// pendingRevocations is the error for a valid token on a node that has just started. It implements listener.Undecided.
 type pendingRevocations struct{ node *Node }
 
 func (pendingRevocations) Error() string {
@@ -33,7 +33,7 @@ func (p pendingRevocations) Await(decided func()) {
 	}()
 }
 
-// withRevocations also refuses the tokens that an operator has revoked.
+// withRevocations also rejects the tokens that an operator has revoked.
 func (n *Node) withRevocations(check authenticator) authenticator {
 	return func(token string) (listener.Identity, protocol.Code, error) {
 		identity, code, err := check(token)
@@ -49,7 +49,8 @@ func (n *Node) withRevocations(check authenticator) authenticator {
 	}
 }
 
-// reviewLogin follows each HELLO that the gateway has got. A revocation may have come since the token was checked, and missed this socket.
+// reviewLogin runs after each HELLO that the gateway has received. A revocation may have come since the token was checked, and missed this
+// socket.
 func (n *Node) reviewLogin(c *listener.Conn) {
 	token := c.Token()
 	if token == nil || n.audit == nil {

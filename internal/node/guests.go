@@ -10,7 +10,8 @@ import (
 	"gamed/protocol"
 )
 
-// guestRules says for how long guests are kept. Without authentication anybody can log in under a guest's name, so it never ends.
+// guestRules returns the retention rules for guests. Without authentication anybody can log in under a guest's name, so guests never
+// expire.
 func (n *Node) guestRules() entity.Guests {
 	if cfg := &n.opt.Config; cfg.Guests && cfg.Auth != "none" {
 		return entity.Guests{TokenTTL: cfg.GuestTTL, IsName: auth.IsGuestName}
@@ -18,7 +19,7 @@ func (n *Node) guestRules() entity.Guests {
 	return entity.Guests{}
 }
 
-// renewGuestAndState gives out a new token only when the guest's state will last as long.
+// renewGuestAndState issues a new token only when the guest's state will last as long.
 func (n *Node) renewGuestAndState(old string) (listener.Guest, protocol.Code, error) {
 	guest, code, err := n.secrets.RenewGuest(old)
 	rules := n.guestRules()

@@ -9,18 +9,19 @@ import (
 	"gamed/protocol"
 )
 
-// minorityDetector notices, with --policy quorum, that this node is on the smaller side of a split and may not serve players. The players
-// are then sent away, perhaps to the other side. It is used by one goroutine.
+// minorityDetector detects, with --policy quorum, that this node is on the minority side of a network partition and may not serve players.
+// The players are then disconnected, and may reconnect to the other side. It is used by one goroutine.
 type minorityDetector struct {
-	since      time.Time // when the majority was first found to be out of reach; zero: it is in reach
+	since      time.Time // when the majority became unreachable; zero: it is reachable
 	hasFired   bool
 	extraDelay time.Duration // beyond minorityAfter
 }
 
-// minorityAfter is how long the majority must be out of reach before players are sent away. A short pause of the network is no reason.
+// minorityAfter is how long the majority must be unreachable before players are disconnected. A brief network outage must not disconnect
+// them.
 const minorityAfter = time.Second
 
-// shouldDisconnectPlayers reports whether the players must be sent away now. It does so once for each time that the majority is lost.
+// shouldDisconnectPlayers reports whether the players must be disconnected now. It does so once for each time that the majority is lost.
 func (m *minorityDetector) shouldDisconnectPlayers(now time.Time, hasMajority bool) bool {
 	switch {
 	case hasMajority:
@@ -34,12 +35,12 @@ func (m *minorityDetector) shouldDisconnectPlayers(now time.Time, hasMajority bo
 	return false
 }
 
-// withoutLeaseAfter is how long a node must be without its lease before it sends its players away. One that was only paused has it again
+// withoutLeaseAfter is how long a node must be without its lease before it disconnects its players. One that was only paused regains it
 // sooner.
 const withoutLeaseAfter = 5 * time.Second
 
-// disconnectPlayersWhenNotServing sends the players away whenever this node can no longer reach the majority, or has no lease for another
-// reason. The node may not know that the others have left it out: if its disk hangs, it cannot install the table that says so.
+// disconnectPlayersWhenNotServing disconnects the players whenever this node can no longer reach the majority, or has no lease for another
+// reason. The node may not know that the others have excluded it: if its disk hangs, it cannot install the table that says so.
 func (n *Node) disconnectPlayersWhenNotServing(ctx context.Context) {
 	minority := minorityDetector{}
 	withoutLease := minorityDetector{extraDelay: withoutLeaseAfter - minorityAfter}

@@ -50,7 +50,7 @@ import (
 	"gamed/protocol"
 )
 
-// Options are what New needs.
+// Options configures a Node.
 type Options struct {
 	Config   config.Config
 	Games    []part.Game
@@ -61,9 +61,9 @@ type Options struct {
 
 	Routes     map[string]http.Handler // more routes of the player port, by the patterns of http.ServeMux; see listener.Options.Routes
 	Metrics    []prometheus.Collector  // more metrics
-	Registry   *prometheus.Registry    // gets all metrics; nil: one of its own
+	Registry   *prometheus.Registry    // gets all metrics; nil: a private registry
 	CheckToken TokenCheck              // for tokens that are not the cluster's own; may be nil
-	Plug       *blackhole.Plug         // lets the demo silence the links to other nodes; may be nil
+	Plug       *blackhole.Plug         // lets the demo blackhole the links to other nodes; may be nil
 
 	// NodeRoutes returns more Routes, which need the node. It runs during New, when only HasGame works. May be nil.
 	NodeRoutes func(*Node) map[string]http.Handler
@@ -260,7 +260,7 @@ func (n *Node) handleMeshMessage(from shard.NodeID, e *envelope.Envelope) {
 	}
 }
 
-// installTable makes a table take effect. One goroutine calls it for all tables in order.
+// installTable applies a table. One goroutine calls it for all tables in order.
 func (n *Node) installTable(t *shard.Table) {
 	old := n.router.Table()
 	if len(t.Nodes) < len(old.Nodes) {
@@ -270,8 +270,8 @@ func (n *Node) installTable(t *shard.Table) {
 	triggerFaultPoints(old, t, n.router.Self())
 }
 
-// Run serves until ctx ends. Then it drains the node: its partitions move to other nodes, the players get GOAWAY, and the node leaves the
-// cluster. All of that takes at most the drain timeout. The error says why the node stopped, or what the drain could not finish.
+// Run serves until ctx is done. Then it drains the node: its partitions move to other nodes, the players get GOAWAY, and the node leaves
+// the cluster. All of that takes at most the drain timeout. The error says why the node stopped, or what the drain could not finish.
 func (n *Node) Run(ctx context.Context) error {
 	defer n.cancel()
 
@@ -330,7 +330,7 @@ const (
 	maxCloseWait = 6 * time.Second // tasks may take 5 s
 )
 
-// waitForShutdown waits until all goroutines of the node have ended, but not for a handler that blocks its worker.
+// waitForShutdown waits until all goroutines of the node have exited, but not for a handler that blocks its worker.
 func (n *Node) waitForShutdown(timeout time.Duration) {
 	closed := make(chan struct{})
 	go func() {
@@ -352,10 +352,10 @@ func (n *Node) waitForShutdown(timeout time.Duration) {
 	}
 }
 
-// drainAndLeaveCluster stops a node in order: drain it, then tell the cluster that it leaves on purpose, so that the others do not wait for
+// drainAndLeaveCluster shuts the node down gracefully. It drains the node and announces its departure, so that the others do not wait for
 // it to come back.
 func (n *Node) drainAndLeaveCluster(timeout time.Duration) error {
-	// the rest is for closing, and for the end of the process
+	// The remaining time is for closing and for the process to exit.
 	ctx, cancel := context.WithTimeout(n.ctx, max(timeout-2*minCloseWait, timeout/2))
 	defer cancel()
 
@@ -377,8 +377,8 @@ func (n *Node) drainAndLeaveCluster(timeout time.Duration) error {
 	return err
 }
 
-// warnIfLastCopyUnstored logs how much state ends with this node: it is the last one, or its drain has timed out before all partitions had
-// a copy.
+// warnIfLastCopyUnstored logs how much state is lost with this node: it is the last one, or its drain has timed out before all partitions
+// had a copy.
 func (n *Node) warnIfLastCopyUnstored() {
 	if n.storage.store != nil {
 		return
@@ -491,7 +491,7 @@ func (n *Node) Ready() (bool, []string) {
 	return ok, reasons
 }
 
-// whyNobodyCanLogIn returns the reasons why the player port would refuse every player, although the cluster serves.
+// whyNobodyCanLogIn returns the reasons why the player port would reject every player, although the cluster serves.
 func (n *Node) whyNobodyCanLogIn() []string {
 	reasons := n.secrets.WhyNobodyCanLogIn()
 	if !n.ops.HasRevocations() {
@@ -506,7 +506,7 @@ func (n *Node) whyNobodyCanLogIn() []string {
 	return reasons
 }
 
-// sharedSettings returns what all nodes of a cluster should have alike; see admin.Member.Settings.
+// sharedSettings returns the settings that should be identical on all nodes; see admin.Member.Settings.
 func (n *Node) sharedSettings() map[string]string {
 	var games []string
 	for i := range n.opt.Games {
@@ -553,7 +553,7 @@ func (n *Node) ReadRoom(ctx context.Context, topic, rowKey string) (admin.RoomSt
 // Cluster returns the node's cluster component, for tools and tests that cut links.
 func (n *Node) Cluster() *cluster.Cluster { return n.cluster }
 
-// handleClusterEvent handles an event of the cluster. Over a new link, lost messages are sent again.
+// handleClusterEvent handles an event of the cluster. Over a new link, lost messages are retried.
 func (n *Node) handleClusterEvent(e cluster.Event) {
 	if e.Kind == cluster.EventLinkUp {
 		n.core.Linked(e.Node)
@@ -562,5 +562,5 @@ func (n *Node) handleClusterEvent(e cluster.Event) {
 	n.ops.RecordEvent(e.Kind, e.Node, e.Text)
 }
 
-// Reload reads keys, certificates and tokens again. If a file is broken, the old secret stays in use, and the error names it.
+// Reload reads keys, certificates and tokens again. If a file is invalid, the old secret stays in use, and the error names it.
 func (n *Node) Reload() error { return n.secrets.Reload() }

@@ -9,8 +9,8 @@ import (
 	"gamed/sdk/js"
 )
 
-// defaultPagePolicy lets a page run only its own files. So a nickname that a page shows carelessly cannot run as a script and read the
-// token. Sockets may go to other nodes, and a show's pictures may be anywhere.
+// defaultPagePolicy is a Content Security Policy that lets a page run only its own files. So a nickname that a page fails to escape cannot
+// run as a script and read the token. Sockets may go to other nodes, and a show's pictures may be anywhere.
 const defaultPagePolicy = "default-src 'self'; connect-src 'self' ws: wss:; img-src 'self' data: blob: https: http:; " +
 	"object-src 'none'; base-uri 'none'; form-action 'self'"
 
@@ -34,7 +34,7 @@ func MountPages(mux *http.ServeMux, games []part.Game, hasAuthentication bool) (
 	return paths
 }
 
-// newPageHandler lets other sites embed only index.html, the players' page. They could make a host press buttons that they hide.
+// newPageHandler lets other sites embed only index.html, the players' page. Embedding the others would allow clickjacking of a host.
 func newPageHandler(g *part.Game, isEnforced bool) http.Handler {
 	files, _ := fs.Sub(g.Page, "page") // fails only for a malformed name
 	server := newFileServer(files)

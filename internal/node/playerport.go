@@ -78,7 +78,7 @@ func (n *Node) openPlayerPort(words []part.Word, reg prometheus.Registerer) (*li
 	return listener.New(o, socketHandler{n})
 }
 
-// mountRoutes adds the routes of a server's author. http.ServeMux reports a wrong or conflicting pattern only by a panic.
+// mountRoutes adds the routes of a server's author. http.ServeMux reports a malformed or conflicting pattern only by a panic.
 func mountRoutes(mux *http.ServeMux, routes map[string]http.Handler) (err error) {
 	defer func() {
 		if cause := recover(); cause != nil {
@@ -105,7 +105,7 @@ func (n *Node) ownerAddrForPlayer(player string) string {
 	return n.cluster.PlayersAddr(owner)
 }
 
-// advertisedPlayerPortAddr returns the address that other nodes tell their players; "": none.
+// advertisedPlayerPortAddr returns the address that other nodes advertise to their players; "": none.
 func (n *Node) advertisedPlayerPortAddr() string {
 	if n.opt.Config.AdvertisePlayers == config.Off {
 		return ""

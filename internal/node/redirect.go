@@ -14,7 +14,7 @@ const (
 	redirectTimeout  = 5 * time.Second
 )
 
-// redirectPlainHTTP leads browsers from port 80 to https until ctx ends. Many try that port when a player types only the domain.
+// redirectPlainHTTP redirects browsers from port 80 to https until ctx is done. Many try that port when a player types only the domain.
 func (n *Node) redirectPlainHTTP(ctx context.Context) {
 	domain := n.opt.Config.Domain
 	host, port, _ := net.SplitHostPort(n.opt.Config.Listen)
@@ -37,5 +37,5 @@ func (n *Node) redirectPlainHTTP(ctx context.Context) {
 	})
 	server.SetKeepAlivesEnabled(false)
 	context.AfterFunc(ctx, func() { _ = server.Close() })
-	_ = server.Serve(netutil.LimitListener(l, maxRedirectConns)) // it ends with Close
+	_ = server.Serve(netutil.LimitListener(l, maxRedirectConns)) // returns on Close
 }

@@ -16,10 +16,10 @@ import (
 	"time"
 )
 
-// maxStaticFile is the size of the largest file that is kept in memory with a compressed copy, in bytes.
+// maxStaticFile is the size of the largest file that is cached in memory with a compressed copy, in bytes.
 const maxStaticFile = 1 << 20
 
-// staticFile is a file that never changes while the node runs. It is compressed once, so a request costs no more than without that.
+// staticFile is a file that never changes while the node runs. It is compressed once, so compression adds no cost to a request.
 type staticFile struct {
 	contentType string
 	hash        string
@@ -51,13 +51,13 @@ func newFileServer(files fs.FS) http.Handler {
 	})
 }
 
-// isStatic reports whether a file is small and embedded. Only files on a disk have a time, and those may change.
+// isStatic reports whether a file is small and embedded. Only files on a disk have a modification time, and those may change.
 func isStatic(entry fs.DirEntry) bool {
 	info, err := entry.Info()
 	return err == nil && info.Mode().IsRegular() && info.ModTime().IsZero() && info.Size() <= maxStaticFile
 }
 
-// newStaticHandler serves one file. It reads and compresses the file at the first request, so that a node starts no later.
+// newStaticHandler serves one file. It reads and compresses the file at the first request, so that startup is not delayed.
 func newStaticHandler(name string, read func() ([]byte, error)) http.Handler {
 	load := sync.OnceValues(func() (*staticFile, error) {
 		content, err := read()
@@ -81,7 +81,7 @@ func newStaticFile(name string, content []byte) *staticFile {
 
 	var gzipped bytes.Buffer
 	zipper := gzip.NewWriter(&gzipped)
-	_, _ = zipper.Write(content) // a bytes.Buffer takes everything
+	_, _ = zipper.Write(content) // writes to a bytes.Buffer never fail
 	_ = zipper.Close()
 	if gzipped.Len() < len(content)*9/10 {
 		file.gzipped = gzipped.Bytes()
@@ -92,7 +92,7 @@ func newStaticFile(name string, content []byte) *staticFile {
 func (f *staticFile) serveRequest(w http.ResponseWriter, r *http.Request) {
 	h := w.Header()
 	h.Set("Content-Type", f.contentType)
-	h.Set("Cache-Control", "no-cache") // the browser asks each time, so it never mixes the files of two versions
+	h.Set("Cache-Control", "no-cache") // the browser revalidates each time, so it never mixes the files of two versions
 	h.Add("Vary", "Accept-Encoding")
 
 	content := f.plain

@@ -17,7 +17,7 @@ import (
 	"gamed/internal/store/postgres"
 )
 
-// storage is what a node keeps outside memory. The zero value keeps nothing.
+// storage is a node's persistent storage. The zero value persists nothing.
 type storage struct {
 	kind    store.Kind
 	store   store.Store
@@ -54,10 +54,10 @@ func (s *storage) openDatabase(url string) error {
 	return err
 }
 
-// cacheShare says which part of the node's memory the files may use: a 16th.
+// cacheShare is the fraction of the node's memory that the files' cache may use: a 16th.
 const cacheShare = 16
 
-// openFiles refuses entities that nothing accounts for. A blank node would erase them when it joins a cluster.
+// openFiles rejects entities that nothing accounts for. A blank node would erase them when it joins a cluster.
 func (s *storage) openFiles(dir string, memory *budget.Budget, log *slog.Logger) error {
 	opt := files.Options{Log: log, CacheBytes: memory.Share(cacheShare), MustExist: len(s.raftLog.Read()) > 0}
 	if table, _, err := consensus.ReadLog(s.raftLog.Read()); opt.MustExist && err == nil { // the cluster reports a damaged log
@@ -112,7 +112,7 @@ func (s *storage) close() (err error) {
 	return err
 }
 
-// storeTimeout is the least time that a node which stops waits for its store.
+// storeTimeout is the minimum time that a stopping node waits for its store.
 const storeTimeout = 5 * time.Second
 
 // startWriter runs the store writer, if there is one. The function that it returns stops the writer and closes the storage.
@@ -138,7 +138,7 @@ func (s *storage) startWriter(writer *replica.StoreWriter) (stop func() error) {
 	}
 }
 
-// flushStore waits until the store has all changes.
+// flushStore waits until all changes are persisted.
 func (n *Node) flushStore() error {
 	if n.core.StoreWriter == nil {
 		return nil

@@ -12,13 +12,13 @@ import (
 	"gamed/protocol"
 )
 
-// TokenCheck is a program's own check of a player's token. It may block until ctx ends. With an error it returns the code for the client.
+// TokenCheck is a custom validator for a player's token. It may block until ctx is done. With an error it returns the code for the client.
 type TokenCheck func(ctx context.Context, token string) (listener.Identity, protocol.Code, error)
 
 const (
-	maxChecks      = 256             // that run at a time; further logins are told to try again
-	checkTimeout   = 3 * time.Second // below the listener's time for a HELLO
-	checkResultTTL = 2 * time.Second // how long a result waits for the listener, and serves other logins with the same token
+	maxChecks      = 256             // concurrent checks; further logins are told to retry
+	checkTimeout   = 3 * time.Second // below the listener's HELLO timeout
+	checkResultTTL = 2 * time.Second // how long a result is cached for the listener, and for other logins with the same token
 )
 
 // tokenChecker runs a TokenCheck beside the listener's loops, which must not block.
@@ -41,7 +41,7 @@ func newTokenChecker(n *Node, builtIn func(string) (listener.Identity, protocol.
 	return &tokenChecker{node: n, builtIn: builtIn, running: make(chan struct{}, maxChecks)}
 }
 
-// authenticate is listener.Options.Authenticate. The cluster's own tokens come first, so that `gamed token` still makes hosts.
+// authenticate is listener.Options.Authenticate. The cluster's own tokens come first, so that `gamed token` still issues tokens for hosts.
 func (c *tokenChecker) authenticate(token string) (listener.Identity, protocol.Code, error) {
 	if c.builtIn != nil {
 		identity, code, err := c.builtIn(token)

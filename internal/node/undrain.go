@@ -9,10 +9,10 @@ import (
 	"gamed/internal/admin"
 )
 
-// errDrainUndone ends the context of a drain that an operator has taken back.
+// errDrainUndone cancels the context of a drain that an operator has undone.
 var errDrainUndone = errors.New("the drain was undone")
 
-// drainControl orders the beginning of a drain, its undoing, and the stop of the process.
+// drainControl serializes starting a drain, undoing it, and stopping the process.
 type drainControl struct {
 	mu         sync.Mutex // guards the fields below, and changes of Node.draining
 	cancel     context.CancelCauseFunc
@@ -39,7 +39,7 @@ func (n *Node) beginDrain(cancel context.CancelCauseFunc) (done chan struct{}, i
 	return n.drains.done, isNew
 }
 
-// undoDrain makes the node take partitions and players again. It does nothing if the node does not drain.
+// undoDrain makes the node accept partitions and players again. It does nothing if the node is not draining.
 func (n *Node) undoDrain() error {
 	n.drains.mu.Lock()
 	defer n.drains.mu.Unlock()

@@ -9,7 +9,7 @@ import (
 	"strings"
 )
 
-// controlGroup is the directory of a control group that has the memory controller.
+// controlGroup is the directory of a control group (cgroup) that has the memory controller.
 type controlGroup struct {
 	dir        string
 	isVersion1 bool
@@ -32,16 +32,16 @@ func findMemoryLimit(root string) (limit uint64, limiting controlGroup) {
 	return limit, limiting
 }
 
-// noLimit is below the huge number that version 1 writes instead of "max".
+// noLimit is below the huge number that cgroup v1 writes instead of "max".
 const noLimit = 1 << 60
 
-// mount says where a hierarchy of control groups is mounted, and which of its groups is seen there.
+// mount describes where a hierarchy of control groups is mounted, and which of its groups is visible there.
 type mount struct {
 	controlGroup
 	topGroup string
 }
 
-// listControlGroups returns the process's groups, each followed by the groups above it as far as they can be seen.
+// listControlGroups returns the process's groups, each followed by its visible ancestors.
 func listControlGroups(root string) (groups []controlGroup) {
 	for _, m := range listMounts(root) {
 		own := path.Clean("/" + readOwnGroup(root, m.isVersion1))
@@ -106,7 +106,7 @@ func readOwnGroup(root string, isVersion1 bool) string {
 }
 
 // readLimit returns the group's limit in bytes, or math.MaxUint64. memory.high counts too: above it the kernel all but stops a process
-// without swap. Version 1 also names the limits of groups above it that a container cannot see.
+// without swap. Cgroup v1 also reports the limits of groups above it that a container cannot see.
 func (g controlGroup) readLimit() uint64 {
 	limits := []uint64{g.readNumber("memory.max", ""), g.readNumber("memory.high", "")}
 	if g.isVersion1 {
@@ -115,8 +115,8 @@ func (g controlGroup) readLimit() uint64 {
 	return slices.Min(append(slices.DeleteFunc(limits, func(n uint64) bool { return n == 0 }), math.MaxUint64))
 }
 
-// readSocketMemory returns the bytes that the kernel uses for the group's sockets. In version 2 they count towards the limit, and they
-// grow when players do not read.
+// readSocketMemory returns the bytes that the kernel uses for the group's sockets. In cgroup v2 they count towards the limit, and they grow
+// when players do not read.
 func (g controlGroup) readSocketMemory() uint64 {
 	if g.dir == "" || g.isVersion1 {
 		return 0

@@ -38,7 +38,7 @@ type Watcher struct {
 }
 
 // applyLimit returns the smaller of GOMEMLIMIT and the control group's limit, in bytes; 0: there is none. It keeps Go's own limit below
-// that of the group, which Go does not read by itself. A second node in the process must not take that for GOMEMLIMIT, so it runs only
+// that of the group, which Go does not read by itself. A second node in the process must not mistake that for GOMEMLIMIT, so it runs only
 // once.
 var applyLimit = sync.OnceValues(func() (uint64, controlGroup) {
 	ofGo := uint64(debug.SetMemoryLimit(-1)) //nolint:gosec // never negative
@@ -89,7 +89,7 @@ func (w *Watcher) Capacity() uint64 { return w.capacity }
 // Used measures how many bytes the process uses.
 func (w *Watcher) Used() uint64 { return memoryUsed() + w.group.readSocketMemory() }
 
-// Watch measures every 100 ms until ctx ends.
+// Watch measures every 100 ms until ctx is done.
 func (w *Watcher) Watch(ctx context.Context) {
 	if w.limit == 0 {
 		return
@@ -113,7 +113,8 @@ func (w *Watcher) Watch(ctx context.Context) {
 	}
 }
 
-// roundSocketReserve returns how much of Go's limit is left to sockets. It goes in steps of 2 %, because each change stops all goroutines.
+// roundSocketReserve returns how much of Go's limit is left to sockets. It changes in steps of 2 %, because each change stops all
+// goroutines.
 func roundSocketReserve(ofSockets, goLimit int64) int64 {
 	step := max(goLimit/50, 1)
 	return min(ofSockets, goLimit/2) / step * step
@@ -126,7 +127,7 @@ const (
 )
 
 // collectGarbageWhileTight makes sure that the measurement sees memory that was freed. A quiet node collects only every two minutes, and
-// would go on evicting and refusing for so long.
+// would keep evicting and shedding load until then.
 func (w *Watcher) collectGarbageWhileTight(ctx context.Context) {
 	cycles := []metrics.Sample{{Name: "/gc/cycles/total:gc-cycles"}}
 	var lastCycle uint64
@@ -143,9 +144,8 @@ func (w *Watcher) collectGarbageWhileTight(ctx context.Context) {
 	}
 }
 
-// memoryUsed returns the bytes that the process needs: live objects at the last garbage collection, stacks, and the runtime's own data.
-// It does not count garbage: with a limit set, the runtime lets garbage grow until the limit is near, and that is no reason to refuse
-// players.
+// memoryUsed returns the bytes that the process needs: live objects at the last garbage collection, stacks, and the runtime's own data. It
+// does not count garbage: with a limit set, the runtime lets garbage grow until the limit is near, and that is no reason to reject players.
 func memoryUsed() uint64 {
 	s := []metrics.Sample{{Name: "/memory/classes/total:bytes"}, {Name: "/gc/heap/live:bytes"}, {Name: "/memory/classes/heap/released:bytes"},
 		{Name: "/memory/classes/heap/free:bytes"}, {Name: "/memory/classes/heap/unused:bytes"}, {Name: "/memory/classes/heap/objects:bytes"}}

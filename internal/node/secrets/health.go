@@ -11,7 +11,7 @@ import (
 	"gamed/internal/node/secrets/acme"
 )
 
-// This file says whether the secrets are good now, and will be good after a restart and in a month.
+// This file checks whether the secrets are valid now, and will still be valid after a restart and in a month.
 
 // certificate is a certificate in use, which may be replaced at any time.
 type certificate struct {
@@ -19,10 +19,10 @@ type certificate struct {
 	notAfter func() time.Time
 }
 
-// renewalPeriod is how long before its end a certificate becomes a finding. The alert CertificateEnds has the same.
+// renewalPeriod is how long before it expires a certificate becomes a finding. The alert CertificateEnds uses the same period.
 const renewalPeriod = 30 * 24 * time.Hour
 
-// Findings returns what gamed check has to say about the secrets.
+// Findings returns the problems with the secrets that gamed check reports.
 func (s *Set) Findings() []admin.Finding {
 	findings := s.diagnoseCertificates(time.Now())
 	if err := s.verifyMeshCertificate(); err != nil {
@@ -50,7 +50,8 @@ func (s *Set) Findings() []admin.Finding {
 	return findings
 }
 
-// diagnoseCertificates names those that end soon. Open connections outlive a certificate, so nothing else shows that it has ended.
+// diagnoseCertificates reports certificates that expire soon. Open connections outlive a certificate, so nothing else shows that it has
+// expired.
 func (s *Set) diagnoseCertificates(now time.Time) (findings []admin.Finding) {
 	for _, c := range s.certificates {
 		name := strings.ReplaceAll(c.name, "_", " ")
@@ -70,7 +71,7 @@ func (s *Set) diagnoseCertificates(now time.Time) (findings []admin.Finding) {
 
 func formatDate(t time.Time) string { return t.UTC().Format("2006-01-02 15:04 MST") }
 
-// verifyMeshCertificate checks the node's certificate as other nodes will. It leaves one that has ended to diagnoseCertificates.
+// verifyMeshCertificate checks the node's certificate as other nodes will. It leaves an expired one to diagnoseCertificates.
 func (s *Set) verifyMeshCertificate() error {
 	if s.meshRoots == nil {
 		return nil

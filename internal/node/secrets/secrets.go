@@ -1,4 +1,4 @@
-// Package secrets reads the keys, certificates and tokens of a node from their files, and follows changes of these files.
+// Package secrets loads the keys, certificates and tokens of a node from their files, and reloads them when the files change.
 package secrets
 
 import (
@@ -28,18 +28,18 @@ import (
 	"gamed/protocol"
 )
 
-// Set holds the keys, certificates and tokens of a node. They are read from files, and read again when a file changes or the operator
-// asks for it. They never leave this process: no setting, log line, metric or answer contains them.
+// Set holds the keys, certificates and tokens of a node. They are read from files, and reloaded when a file changes or the operator asks
+// for it. They never leave this process: no setting, log line, metric or response contains them.
 type Set struct {
 	Authenticate  func(token string) (listener.Identity, protocol.Code, error) // checks a player's token; nil: no authentication
 	IdentifyAdmin func(token string) (admin.Bearer, bool)                      // finds the holder of an admin token; nil: there are none
 	PlayersTLS    *tls.Config                                                  // nil: no TLS for players
-	Mesh          func() *tls.Config                                           // gives the present settings; nil: no TLS in the mesh
+	Mesh          func() *tls.Config                                           // returns the current settings; nil: no TLS in the mesh
 	GossipKeys    auth.GossipKeys                                              // those that were read at the start
 
 	// Set both before Watch or Reload is called.
 	OnGossipKeys func(keys [][]byte) error // gives new gossip keys to the cluster
-	OnRoots      func()                    // ends mesh links that the new CAs do not accept
+	OnRoots      func()                    // closes mesh links that the new CAs do not accept
 
 	log              *slog.Logger
 	tokens           *auth.Keyring // nil with --auth none, unless there are guests
@@ -55,17 +55,17 @@ type Set struct {
 	reads        *prometheus.CounterVec
 	certificates []certificate // only Load adds to it, and to files
 
-	mu    sync.Mutex // held during a reading, so that there is one at a time; guards the stamps in files
+	mu    sync.Mutex // serializes reloads; guards the stamps in files
 	files []*secretFile
 }
 
-// secretFile is a secret in one or more files that can be read again.
+// secretFile is a secret in one or more files that can be reloaded.
 type secretFile struct {
 	name       string
 	paths      []string
 	read       func() error // after an error the old secret stays in use
-	stamp      string       // size and time of the files at the last reading
-	isRejected atomic.Bool  // the last reading has failed
+	stamp      string       // size and modification time of the files at the last reload
+	isRejected atomic.Bool  // the last reload failed
 }
 
 const meshCertificateName = "mesh_certificate"
@@ -73,7 +73,7 @@ const meshCertificateName = "mesh_certificate"
 // pollInterval is how often the node checks whether a file has changed.
 const pollInterval = 5 * time.Second
 
-// Load reads the files that the configuration names. It refuses a mesh certificate that is not for this node's name.
+// Load reads the files that the configuration names. It rejects a mesh certificate that is not for this node's name.
 func Load(cfg *config.Config, log *slog.Logger, reg prometheus.Registerer) (*Set, error) {
 	s := &Set{log: log}
 	group := metric.Of(reg, "node")
@@ -116,7 +116,7 @@ func (s *Set) registerReloadOnChange(name string, reload func() error, paths ...
 	s.files = append(s.files, &secretFile{name: name, paths: paths, read: reload, stamp: stampOf(paths)})
 }
 
-// registerCertificateReload is registerReloadOnChange for a certificate, whose end is watched too.
+// registerCertificateReload is registerReloadOnChange for a certificate, whose expiry is monitored too.
 func (s *Set) registerCertificateReload(name string, reload func() error, notAfter func() time.Time, paths ...string) {
 	s.certificates = append(s.certificates, certificate{name: name, notAfter: notAfter})
 	s.registerReloadOnChange(name, reload, paths...)
@@ -139,7 +139,7 @@ func (s *Set) loadAuthKeys(cfg *config.Config) (err error) {
 	return err
 }
 
-// prepareGuestTokens makes sure that the node can make tokens for guests.
+// prepareGuestTokens makes sure that the node can issue tokens for guests.
 func (s *Set) prepareGuestTokens(cfg *config.Config) error {
 	if s.tokens == nil {
 		s.tokens = auth.OpenKeyring(cfg.Cluster)
@@ -155,13 +155,13 @@ func (s *Set) NewGuest() (listener.Guest, error) {
 	return listener.Guest{Player: player, Token: token}, err
 }
 
-// RenewGuest returns a new token for a guest whose token is still good. It needs --guests.
+// RenewGuest returns a new token for a guest whose token is still valid. It needs --guests.
 func (s *Set) RenewGuest(old string) (listener.Guest, protocol.Code, error) {
 	player, token, code, err := s.tokens.RenewGuest(old)
 	return listener.Guest{Player: player, Token: token}, code, err
 }
 
-// pollLoginServiceKeys fetches the keys of the login service until ctx ends.
+// pollLoginServiceKeys fetches the keys of the login service until ctx is done.
 func (s *Set) pollLoginServiceKeys(ctx context.Context) {
 	good := s.reads.WithLabelValues("auth_jwks", "good")
 	bad := s.reads.WithLabelValues("auth_jwks", "bad")
@@ -257,9 +257,9 @@ func (s *Set) loadAdminTokens(cfg *config.Config) error {
 	return read()
 }
 
-// reloadFiles reads secrets again: all of them, or only those whose files have changed. A broken file changes nothing; the error names it.
+// reloadFiles reloads secrets: all of them, or only those whose files have changed. An invalid file changes nothing; the error names it.
 //
-// A rejected file is tried again each time, because another file may have been the cause: a new CA needs the node's new certificate.
+// A rejected file is retried each time, because another file may have been the cause: a new CA needs the node's new certificate.
 func (s *Set) reloadFiles(includeUnchanged bool) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -290,7 +290,7 @@ func (s *Set) reloadFiles(includeUnchanged bool) error {
 	return errors.Join(errs...)
 }
 
-// Watch reads changed files and the keys of the login service, and renews the certificate of --domain, until ctx ends.
+// Watch reloads changed files and the keys of the login service, and renews the certificate of --domain, until ctx is done.
 func (s *Set) Watch(ctx context.Context) {
 	var following sync.WaitGroup
 	defer following.Wait()
@@ -336,5 +336,5 @@ func (s *Set) checkPlayerToken(token string) (listener.Identity, protocol.Code, 
 		ExpiresAt: c.ExpiresAt}, code, err
 }
 
-// Reload reads keys, certificates and tokens again. If a file is broken, the old secret stays in use, and the error names it.
+// Reload reads keys, certificates and tokens again. If a file is invalid, the old secret stays in use, and the error names it.
 func (s *Set) Reload() error { return s.reloadFiles(true) }

@@ -1,7 +1,7 @@
-// Package acme gets the certificate of a domain from an authority such as Let's Encrypt, and renews it (RFC 8555).
+// Package acme obtains the certificate of a domain from a certificate authority (CA) such as Let's Encrypt, and renews it (RFC 8555).
 //
-// The authority checks the domain by a TLS handshake with the player port (TLS-ALPN-01). No handshake ever waits for the authority: it
-// would hold one of the listener's few slots, which the authority's own handshake needs.
+// The CA validates the domain by a TLS handshake with the player port (TLS-ALPN-01). No handshake ever waits for the CA: it would hold one
+// of the listener's few slots, which the CA's own handshake needs.
 package acme
 
 import (
@@ -35,7 +35,7 @@ import (
 const (
 	orderTimeout = 3 * time.Minute
 
-	// The pause after a failure grows fourfold. Let's Encrypt allows five failures in an hour.
+	// Retries use exponential backoff with a factor of four. Let's Encrypt allows five failures in an hour.
 	firstRetryPause = 15 * time.Second
 	maxRetryPause   = time.Hour
 )
@@ -43,15 +43,15 @@ const (
 // Advice says what to check when there is no certificate.
 const Advice = "The name in --domain must lead to this machine, and its port 443 to --listen, without a proxy that ends TLS."
 
-// Options are what New needs.
+// Options configures a Manager.
 type Options struct {
 	Domain       string
-	DirectoryURL string // of the authority
-	Dir          string // keeps the account's key and the certificate
+	DirectoryURL string // the CA's ACME directory
+	Dir          string // stores the account's key and the certificate
 	Log          *slog.Logger
 }
 
-// Manager has the certificate of one domain. Its methods may be called from any goroutine.
+// Manager obtains and renews the certificate of one domain. Its methods may be called from any goroutine.
 type Manager struct {
 	opt         Options
 	certificate atomic.Pointer[tls.Certificate] // nil until there is one
@@ -59,7 +59,7 @@ type Manager struct {
 	solver      alpnSolver
 }
 
-// New reads the certificate of an earlier start, if there is one. It fails if the folder cannot be made.
+// New loads the certificate cached by an earlier run, if there is one. It fails if the directory cannot be created.
 func New(opt Options) (*Manager, error) {
 	authority := sha256.Sum256([]byte(opt.DirectoryURL))
 	opt.Dir = filepath.Join(opt.Dir, fmt.Sprintf("%x", authority[:6])) // the certificate of a rehearsal must not serve the real show
@@ -76,7 +76,7 @@ func New(opt Options) (*Manager, error) {
 
 func (m *Manager) certificatePath() string { return filepath.Join(m.opt.Dir, m.opt.Domain+".pem") }
 
-// HasCertificate reports whether there is a certificate that has not ended.
+// HasCertificate reports whether there is a certificate that has not expired.
 func (m *Manager) HasCertificate() bool {
 	c := m.certificate.Load()
 	return c != nil && time.Now().Before(c.Leaf.NotAfter)
@@ -99,7 +99,7 @@ func (m *Manager) ServerConfig() *tls.Config {
 	}
 }
 
-// Run orders a certificate whenever one is due, until ctx ends. After a failure the old one stays in use.
+// Run orders a certificate whenever one is due, until ctx is done. After a failure the old one stays in use.
 func (m *Manager) Run(ctx context.Context) {
 	retryPause := firstRetryPause
 	for ctx.Err() == nil {
@@ -123,7 +123,7 @@ func (m *Manager) Run(ctx context.Context) {
 	}
 }
 
-// timeUntilRenewal leaves a third of the certificate's life for failures.
+// timeUntilRenewal leaves a third of the certificate's lifetime for retries.
 func (m *Manager) timeUntilRenewal() time.Duration {
 	c := m.certificate.Load()
 	if c == nil {
@@ -165,7 +165,8 @@ func (m *Manager) orderCertificate(ctx context.Context) error {
 	return m.installCertificate(slices.Concat(keyPEM, chains[0].ChainPEM))
 }
 
-// installCertificate keeps the key and the chain in one file, so that a crash cannot part them. It serves them also if the disk is full.
+// installCertificate stores the key and the chain in one file, so that a crash cannot separate them. It serves them even if the disk is
+// full.
 func (m *Manager) installCertificate(keyAndChain []byte) error {
 	c, err := tls.X509KeyPair(keyAndChain, keyAndChain)
 	if err != nil {
@@ -211,7 +212,7 @@ func writeSecret(path string, content []byte) error {
 	})
 }
 
-// alpnSolver answers the authority's handshake.
+// alpnSolver responds to the CA's TLS-ALPN-01 challenge.
 type alpnSolver struct {
 	config atomic.Pointer[tls.Config] // nil between challenges
 }
