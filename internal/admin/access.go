@@ -13,7 +13,7 @@ import (
 	"gamed/internal/limit"
 )
 
-// withAccessControl is in front of all handlers. It checks access, sets the deadline of the response and counts the request.
+// withAccessControl is middleware for all handlers. It checks access, sets the deadline of the response and counts the request.
 func (s *Server) withAccessControl(next http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		rec := &statusRecorder{ResponseWriter: w}
@@ -70,7 +70,7 @@ func (s *Server) authorize(r *http.Request) (who Bearer, status int, hint string
 	need := requiredRole(r)
 	switch {
 	case isKnown && who.Role.includes(need), isPublic(r), s.opt.Who == nil, s.isLoopback && need == Viewer && !hasToken:
-		// a withdrawn token is refused everywhere
+		// a revoked token is rejected everywhere
 		return who, 0, ""
 	case isKnown && who.Role == Backend && isAccountRequest(r):
 		return who, 0, ""
@@ -126,10 +126,11 @@ func isPublic(r *http.Request) bool {
 }
 
 // isPlainHost reports whether a Host header is an IP address or a name without dots, such as localhost or the name of a container.
-// Strangers cannot own such a name.
+// Attackers cannot own such a name.
 //
-// They can own evil.example. If an operator opens a page there, its owner can change the DNS so that evil.example leads to this port (DNS
-// rebinding). The browser then takes the page and this port for one site. Only the Host header tells such a request from an operator's.
+// They can own evil.example. If an operator opens a page there, its owner can change the DNS so that evil.example points to this port (DNS
+// rebinding). The browser then treats the page and this port as the same site. Only the Host header distinguishes such a request from an
+// operator's.
 func isPlainHost(host string) bool {
 	host = (&url.URL{Host: host}).Hostname()
 	return net.ParseIP(host) != nil || !strings.Contains(host, ".")

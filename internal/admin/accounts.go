@@ -8,7 +8,7 @@ import (
 	"time"
 )
 
-// Account is the life cycle of a player.
+// Account describes the status of a player's account.
 type Account struct {
 	Player   string    `json:"player"`            // the name that games see. For a linked account it is the guest's
 	Account  string    `json:"account,omitempty"` // the account that is linked to Player
@@ -60,7 +60,7 @@ func (s *Server) readAccount(ctx context.Context, r *http.Request) (any, error) 
 	return account, err
 }
 
-// readBody rejects unknown fields. With a misspelt "until", a ban would last for ever.
+// readBody rejects unknown fields. With a misspelt "until", a ban would last forever.
 func readBody[T any](r *http.Request, hint string) (body T, err error) {
 	in := json.NewDecoder(r.Body)
 	in.DisallowUnknownFields()

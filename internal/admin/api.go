@@ -13,8 +13,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus/promhttp"
 )
 
-// newHandler connects the paths with their handlers. withAccessControl is in front of all of them.
-// docs/reference/openapi.yaml describes them.
+// newHandler routes the paths to their handlers. withAccessControl wraps all of them. docs/reference/openapi.yaml describes them.
 func (s *Server) newHandler() http.Handler {
 	mux := http.NewServeMux()
 	mux.HandleFunc("GET /livez", s.serveLiveness)
@@ -112,13 +111,13 @@ func jsonHandlerWithStatus(status int, getResponse func(context.Context, *http.R
 	}
 }
 
-// Done is the answer to a request that changes something.
+// Done is the response to a request that changes something.
 type Done struct {
 	Action string `json:"action"`
 	Target string `json:"target"` // the node, player or topic
 }
 
-// auditedActionHandler returns the handler for a POST request that changes something. The log then says who did it.
+// auditedActionHandler returns the handler for a POST request that changes something. The audit log records who did it.
 func (s *Server) auditedActionHandler(action string, status int, apply func(context.Context, string) error) http.HandlerFunc {
 	return jsonHandlerWithStatus(status, func(ctx context.Context, r *http.Request) (any, error) {
 		err := apply(ctx, r.PathValue("id"))
@@ -150,7 +149,7 @@ type Readiness struct {
 	Degraded []string `json:"degraded"` // what is wrong although the node is ready
 }
 
-// serveReadiness answers /readyz. Kubernetes and load balancers use its status; the body says why.
+// serveReadiness handles /readyz. Kubernetes and load balancers use its status; the body says why.
 func (s *Server) serveReadiness(w http.ResponseWriter, r *http.Request) {
 	ok, reasons, degraded := s.opt.Source.Ready()
 	status := http.StatusOK
@@ -204,7 +203,7 @@ func uintParam(r *http.Request, name string, fallback, maximum uint64) (uint64, 
 	return n, nil
 }
 
-// hintedError is an error with a hint what to do about it.
+// hintedError is an error with a hint on how to fix it.
 type hintedError struct {
 	error
 	hint string
@@ -212,7 +211,7 @@ type hintedError struct {
 
 func (h hintedError) Unwrap() error { return h.error }
 
-// writeError answers with an error. Package errors such as ErrNotFound decide the HTTP status.
+// writeError writes an error response. Package errors such as ErrNotFound decide the HTTP status.
 func writeError(w http.ResponseWriter, err error) {
 	status := http.StatusInternalServerError
 	hint := "see the log of the node"
@@ -237,7 +236,7 @@ func writeError(w http.ResponseWriter, err error) {
 	writeFailure(w, status, err.Error(), hint)
 }
 
-// Failure is the body of every response that is an error.
+// Failure is the body of every error response.
 type Failure struct {
 	Error string `json:"error"`
 	Hint  string `json:"hint"`

@@ -14,8 +14,8 @@ import (
 	"time"
 )
 
-// Client asks the admin port of one node. Its methods are named after the operations in docs/reference/openapi.yaml, and may be called
-// from any goroutine. An error is a *StatusError if the node has refused. Otherwise it wraps ErrUnreachable.
+// Client is a client for the admin port of one node. Its methods are named after the operations in docs/reference/openapi.yaml, and are
+// safe for concurrent use. An error is a *StatusError if the node rejected the request. Otherwise it wraps ErrUnreachable.
 type Client struct {
 	URL   string       // such as http://127.0.0.1:7303
 	Token string       // "": send none
@@ -27,10 +27,10 @@ const (
 	maxResponseBytes = 64 << 20         // bytes
 )
 
-// ErrUnreachable means that no whole answer has come.
+// ErrUnreachable means that no complete response was received.
 var ErrUnreachable = errors.New("cannot reach the admin port")
 
-// StatusError is an answer with an HTTP status of 400 or more.
+// StatusError is a response with an HTTP status of 400 or more.
 type StatusError struct {
 	Status int
 	Body   []byte // usually a Failure
@@ -44,7 +44,7 @@ func (e *StatusError) Error() string {
 	return fmt.Sprintf("%s (%s)", f.Error, f.Hint)
 }
 
-// Ready says whether the node accepts players. It is no error if it does not.
+// Ready reports whether the node accepts players. A node that is not ready is not an error.
 func (c *Client) Ready(ctx context.Context) (Readiness, error) {
 	r, err := getJSON[Readiness](ctx, c, "/readyz")
 	if refusal, ok := errors.AsType[*StatusError](err); ok && refusal.Status == http.StatusServiceUnavailable {
@@ -63,7 +63,7 @@ func (c *Client) Table(ctx context.Context) (Table, error) {
 	return getJSON[Table](ctx, c, "/api/v1/table")
 }
 
-// Locate returns where a key belongs.
+// Locate returns the nodes that hold a key.
 func (c *Client) Locate(ctx context.Context, key string) (Location, error) {
 	return getJSON[Location](ctx, c, "/api/v1/locate?key="+url.QueryEscape(key))
 }
@@ -78,7 +78,8 @@ func (c *Client) Rooms(ctx context.Context, query ListQuery) (RoomsPage, error) 
 	return getJSON[RoomsPage](ctx, c, "/api/v1/rooms?"+query.encode())
 }
 
-// Trace gives each run of a room's or player's handlers to each. The first line says that the trace is on. It ends like WatchEvents.
+// Trace calls each for every run of a room's or player's handlers. The first line confirms that tracing has started. It returns as
+// WatchEvents does.
 func (c *Client) Trace(ctx context.Context, topicOrPlayer string, each func(TraceLine) (more bool, err error)) error {
 	return watchStream(ctx, c, "/api/v1/entities/"+url.PathEscape(topicOrPlayer)+"/trace", each)
 }
@@ -103,17 +104,17 @@ func (c *Client) Events(ctx context.Context, after uint64) ([]Event, error) {
 	return getJSON[[]Event](ctx, c, fmt.Sprintf("/api/v1/events?after=%d", after))
 }
 
-// Stats returns the present numbers.
+// Stats returns the current statistics.
 func (c *Client) Stats(ctx context.Context) (Stats, error) {
 	return getJSON[Stats](ctx, c, "/api/v1/stats")
 }
 
-// History returns the numbers of the last hour.
+// History returns the statistics of the last hour.
 func (c *Client) History(ctx context.Context) ([]Sample, error) {
 	return getJSON[[]Sample](ctx, c, "/api/v1/history")
 }
 
-// Verdict says whether everything is well.
+// Verdict reports the cluster's health.
 func (c *Client) Verdict(ctx context.Context) (Verdict, error) {
 	return getJSON[Verdict](ctx, c, "/api/v1/verdict")
 }
@@ -123,7 +124,7 @@ func (c *Client) Limits(ctx context.Context) ([]Limit, error) {
 	return getJSON[[]Limit](ctx, c, "/api/v1/limits")
 }
 
-// Recovery says what Recover would do.
+// Recovery reports what Recover would do.
 func (c *Client) Recovery(ctx context.Context) (Recovery, error) {
 	return getJSON[Recovery](ctx, c, "/api/v1/recovery")
 }
@@ -143,12 +144,12 @@ func (c *Client) RoomState(ctx context.Context, topic, key string) (RoomState, e
 	return getJSON[RoomState](ctx, c, "/api/v1/rooms/"+url.PathEscape(topic)+"/state?key="+url.QueryEscape(key))
 }
 
-// Erase deletes a player for good.
+// Erase permanently deletes a player.
 func (c *Client) Erase(ctx context.Context, player string) error {
 	return c.Do(ctx, http.MethodPost, "/api/v1/players/"+url.PathEscape(player)+"/erase", nil)
 }
 
-// Account says whether a player is linked, erased or banned.
+// Account reports whether a player is linked, erased or banned.
 func (c *Client) Account(ctx context.Context, player string) (Account, error) {
 	return getJSON[Account](ctx, c, "/api/v1/players/"+url.PathEscape(player)+"/account")
 }
@@ -169,8 +170,8 @@ func (c *Client) Unban(ctx context.Context, player string) error {
 	return c.Do(ctx, http.MethodPost, "/api/v1/players/"+url.PathEscape(player)+"/unban", nil)
 }
 
-// Deliver runs a handler of game.OnDeliver once for each key, and returns its outcome, which may be a refusal. After ErrUnreachable or
-// the status 503, call it again with the same key.
+// Deliver runs a handler of game.OnDeliver once for each idempotency key, and returns its outcome, which may be a rejection. After
+// ErrUnreachable or the status 503, retry with the same key.
 func (c *Client) Deliver(ctx context.Context, key string, m Message) (out Outcome, err error) {
 	body, err := json.Marshal(m)
 	if err != nil {
@@ -183,12 +184,12 @@ func (c *Client) Deliver(ctx context.Context, key string, m Message) (out Outcom
 	return out, err
 }
 
-// Recover makes the nodes in reach go on as a new cluster.
+// Recover forms a new cluster from the reachable nodes.
 func (c *Client) Recover(ctx context.Context) error {
 	return c.Do(ctx, http.MethodPost, "/api/v1/recovery", nil)
 }
 
-// Drain starts to empty a node.
+// Drain starts draining a node.
 func (c *Client) Drain(ctx context.Context, node string) error {
 	return c.Do(ctx, http.MethodPost, "/api/v1/nodes/"+url.PathEscape(node)+"/drain", nil)
 }
@@ -198,17 +199,17 @@ func (c *Client) Undrain(ctx context.Context, node string) error {
 	return c.Do(ctx, http.MethodPost, "/api/v1/nodes/"+url.PathEscape(node)+"/undrain", nil)
 }
 
-// Decommission starts to remove a node for good.
+// Decommission starts the permanent removal of a node.
 func (c *Client) Decommission(ctx context.Context, node string) error {
 	return c.Do(ctx, http.MethodPost, "/api/v1/nodes/"+url.PathEscape(node)+"/decommission", nil)
 }
 
-// Loss says what Forget would lose.
+// Loss reports what Forget would lose.
 func (c *Client) Loss(ctx context.Context, node string) (Loss, error) {
 	return getJSON[Loss](ctx, c, "/api/v1/nodes/"+url.PathEscape(node)+"/loss")
 }
 
-// Forget gives up a missing node.
+// Forget removes a missing node. State that only it had is lost.
 func (c *Client) Forget(ctx context.Context, node string) error {
 	return c.Do(ctx, http.MethodPost, "/api/v1/nodes/"+url.PathEscape(node)+"/forget", nil)
 }
@@ -218,12 +219,12 @@ func (c *Client) Kick(ctx context.Context, player string) error {
 	return c.Do(ctx, http.MethodPost, "/api/v1/players/"+url.PathEscape(player)+"/kick", nil)
 }
 
-// Revoke ends all tokens that a player has now.
+// Revoke revokes all tokens issued to a player so far.
 func (c *Client) Revoke(ctx context.Context, player string) error {
 	return c.Do(ctx, http.MethodPost, "/api/v1/players/"+url.PathEscape(player)+"/revoke", nil)
 }
 
-// Unrevoke takes Revoke back.
+// Unrevoke undoes Revoke.
 func (c *Client) Unrevoke(ctx context.Context, player string) error {
 	return c.Do(ctx, http.MethodPost, "/api/v1/players/"+url.PathEscape(player)+"/unrevoke", nil)
 }
@@ -233,7 +234,7 @@ func (c *Client) Revocations(ctx context.Context) ([]Revocation, error) {
 	return getJSON[[]Revocation](ctx, c, "/api/v1/revocations")
 }
 
-// RetryLetter sends a dead letter again.
+// RetryLetter resends a dead letter.
 func (c *Client) RetryLetter(ctx context.Context, id string) error {
 	return c.Do(ctx, http.MethodPost, "/api/v1/deadletters/"+url.PathEscape(id)+"/retry", nil)
 }
@@ -258,17 +259,17 @@ func (c *Client) Backup(ctx context.Context) (io.ReadCloser, error) {
 	return c.sendAndOpenBody(ctx, request{method: http.MethodGet, path: "/api/v1/backup"})
 }
 
-// WatchEvents is Events, and goes on with new ones. It returns nil when ctx ends or each returns false, or the error of each.
+// WatchEvents is like Events, and then streams new events. It returns nil when ctx is done or each returns false, or the error of each.
 func (c *Client) WatchEvents(ctx context.Context, after uint64, each func(Event) (more bool, err error)) error {
 	return watchStream(ctx, c, fmt.Sprintf("/api/v1/events/stream?after=%d", after), each)
 }
 
-// WatchStats gives the numbers to each once a second. It ends like WatchEvents.
+// WatchStats calls each with the statistics once a second. It returns as WatchEvents does.
 func (c *Client) WatchStats(ctx context.Context, each func(Stats) (more bool, err error)) error {
 	return watchStream(ctx, c, "/api/v1/stats/stream", each)
 }
 
-// Do sends any request. A *string gets the text of the answer, nil gets nothing, and other values get its JSON.
+// Do sends any request. A *string gets the text of the response, nil gets nothing, and other values get its JSON.
 func (c *Client) Do(ctx context.Context, method, path string, into any) error {
 	return c.sendAndDecode(ctx, request{method: method, path: path}, into)
 }

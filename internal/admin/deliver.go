@@ -24,8 +24,8 @@ type Message struct {
 
 // Outcome is what the handler did with a Message.
 type Outcome struct {
-	Status string `json:"status"`           // "ok", or the code with which it was refused
-	Reason string `json:"reason,omitempty"` // of a refusal, for people
+	Status string `json:"status"`           // "ok", or the code with which it was rejected
+	Reason string `json:"reason,omitempty"` // the human-readable reason for a rejection
 }
 
 const (
@@ -34,7 +34,8 @@ const (
 	maxNameBytes = 255 // bytes of an idempotency key, and of an event
 )
 
-// serveBackendMessage answers a refusal with 422, so that a backend which only looks at the status does not take it for a success.
+// serveBackendMessage responds with 422 if the handler rejects the message, so that a backend which only looks at the status does not
+// mistake it for a success.
 func (s *Server) serveBackendMessage(w http.ResponseWriter, r *http.Request) {
 	key := strings.Trim(r.Header.Get(keyHeader), `"`)
 	m, err := readMessage(r, key)
@@ -78,7 +79,7 @@ func readMessage(r *http.Request, key string) (m Message, err error) {
 		return m, fmt.Errorf("player %.80q is not a player's name", m.Player)
 	case m.Topic == "" || !protocol.ValidTopic(m.Topic):
 		return m, fmt.Errorf("topic %.80q: want GAME:ID, such as shop:main", m.Topic)
-	case m.Event == "" || len(m.Event) > maxNameBytes || m.Event[0] == '.': // those with a dot are the server's own
+	case m.Event == "" || len(m.Event) > maxNameBytes || m.Event[0] == '.': // events with a dot are reserved for the server
 		return m, fmt.Errorf("event %.80q: want the name of a game.OnDeliver", m.Event)
 	case len(m.Payload) > 0:
 		m.Payload, err = sortKeys(m.Payload)
@@ -86,7 +87,8 @@ func readMessage(r *http.Request, key string) (m Message, err error) {
 	return m, err
 }
 
-// sortKeys makes equal values equal texts. Many backends write the keys of a map in another order each time.
+// sortKeys canonicalizes JSON, so that equal values have the same encoding. Many backends write the keys of a map in a different order each
+// time.
 func sortKeys(text []byte) ([]byte, error) {
 	var value any
 	in := json.NewDecoder(bytes.NewReader(text))

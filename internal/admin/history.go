@@ -7,20 +7,20 @@ import (
 	"gamed/internal/wait"
 )
 
-// An operator often opens the console after something has happened. So each node keeps a few numbers of all nodes for the last hour. 720
+// An operator often opens the console after something has happened. So each node keeps a few statistics of all nodes for the last hour. 720
 // samples of 20 nodes take 1 MiB.
 const (
 	historyEvery = 5 * time.Second
 	maxSamples   = 720
 )
 
-// Sample contains the numbers of all nodes at one moment.
+// Sample contains the statistics of all nodes at one moment.
 type Sample struct {
 	Time  time.Time    `json:"time"`
 	Nodes []SampleNode `json:"nodes"`
 }
 
-// SampleNode contains the numbers of one node in a Sample. Rates are per second, since the sample before.
+// SampleNode contains the statistics of one node in a Sample. Rates are per second, since the previous sample.
 type SampleNode struct {
 	Node     string  `json:"node"`
 	Messages float64 `json:"messages"`
@@ -29,7 +29,7 @@ type SampleNode struct {
 	Latency  float64 `json:"latency_ms"`
 }
 
-// sampleStatsPeriodically stores one sample after the other until ctx ends.
+// sampleStatsPeriodically records samples until ctx is done.
 func (s *Server) sampleStatsPeriodically(ctx context.Context) {
 	before := s.opt.Source.Stats()
 	for range wait.Ticks(ctx, historyEvery) {

@@ -12,7 +12,7 @@ import (
 // ListQuery chooses a page of the list of players or rooms.
 type ListQuery struct {
 	Filter string // only names or topics that contain this text
-	Cursor string // from the page before; "": the first page
+	Cursor string // from the previous page; "": the first page
 	Limit  int
 }
 
@@ -25,11 +25,11 @@ func parseListQuery(r *http.Request) (ListQuery, error) {
 	return ListQuery{Filter: r.URL.Query().Get("filter"), Cursor: r.URL.Query().Get("cursor"), Limit: int(max(limit, 1))}, err
 }
 
-// RoomsPage is a part of the list of rooms.
+// RoomsPage is one page of the list of rooms.
 type RoomsPage struct {
 	Rooms  []RoomRow `json:"rooms"`
 	Cursor string    `json:"cursor"`           // for the next page; "" on the last one
-	Errors []string  `json:"errors,omitempty"` // nodes that did not answer; their rooms are missing
+	Errors []string  `json:"errors,omitempty"` // nodes that did not respond; their rooms are missing
 }
 
 // RoomRow is a room in the list.
@@ -70,7 +70,7 @@ type TraceLine struct {
 	DurationMS float64   `json:"duration_ms,omitempty"`
 	Result     string    `json:"result,omitempty"` // a code, forwarded or deferred
 	Text       string    `json:"text,omitempty"`
-	Lost       uint64    `json:"lost,omitempty"` // so many lines are missing here
+	Lost       uint64    `json:"lost,omitempty"` // the number of lines dropped at this point
 }
 
 const (

@@ -7,7 +7,7 @@ import (
 	"strings"
 )
 
-// This file has the findings that compare nodes. They are about trouble that has not begun yet.
+// This file has the findings that compare nodes. They warn of problems before they occur.
 
 // FindingKind names the warnings that an operator may know of already, for example while a rolling restart changes a setting.
 type FindingKind string
@@ -41,8 +41,8 @@ func (v *Verdict) IgnoreWarnings(kinds []FindingKind) {
 	}
 }
 
-// diagnoseFailoverMemory names the nodes that would refuse players, or be killed, if another node stopped. It assumes that the fullest node
-// goes, and that the others share its memory evenly. The alert NoMemoryForFailover computes the same.
+// diagnoseFailoverMemory names the nodes that would reject players, or be killed, if another node stopped. It assumes that the node that
+// uses the most memory fails, and that the others share its memory evenly. The alert NoMemoryForFailover computes the same.
 func diagnoseFailoverMemory(members []Member) (findings []Finding) {
 	takers := slices.DeleteFunc(slices.Clone(members), func(m Member) bool { return m.State != "alive" || m.Memory == 0 })
 	if len(takers) < 2 {

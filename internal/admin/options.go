@@ -15,8 +15,8 @@ import (
 type Options struct {
 	Addr     string       // HOST:PORT to listen on; port 0 picks a free one
 	Listener net.Listener // used instead of Addr if set
-	// Who returns the holder of a token; nil: there are no tokens. It must take the same time for all tokens. Otherwise an attacker could
-	// guess a token letter by letter.
+	// Who returns the holder of a token; nil: there are no tokens. It must run in constant time. Otherwise an attacker could guess a token
+	// letter by letter.
 	Who        func(token string) (Bearer, bool)
 	Insecure   bool // allow an address beyond loopback although there are no tokens
 	Source     Source
@@ -33,7 +33,7 @@ func (o *Options) applyDefaults() {
 	o.StatsEvery = cmp.Or(o.StatsEvery, time.Second)
 }
 
-// validate returns an error that names the first wrong field.
+// validate returns an error that names the first invalid field.
 func (o *Options) validate() error {
 	switch {
 	case o.Addr == "" && o.Listener == nil:

@@ -2,7 +2,7 @@ package admin
 
 import "cmp"
 
-// Role says what the holder of a token may do. It is the word in the file of tokens.
+// Role says what the holder of a token may do. It is the role's name in the token file.
 type Role string
 
 // The roles.
@@ -25,7 +25,7 @@ func (r Role) includes(other Role) bool {
 
 // Bearer is the holder of a token. The zero value stands for a request without a known token.
 type Bearer struct {
-	Name string // for the log of changes
+	Name string // for the audit log
 	Role Role
 }
 

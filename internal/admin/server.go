@@ -23,10 +23,10 @@ import (
 const (
 	maxConns        = 128 // open connections; one more closes an idle one
 	maxConnsPerAddr = 96  // open connections from one address
-	// connections that are never closed for others while their request is served; the rest is left for health checks
+	// connections that are never evicted while their request is served; the rest is left for health checks
 	maxProtectedConns = 80
 	maxStreams        = 64               // open event streams
-	responseTimeout   = 10 * time.Second // for the Source to answer and for writing the response
+	responseTimeout   = 10 * time.Second // for the Source to respond and for writing the response
 	pprofTimeout      = 2 * time.Minute
 	stopTimeout       = 2 * time.Second
 	maxBody           = 64 << 10
@@ -41,12 +41,12 @@ type Server struct {
 	requests        *prometheus.CounterVec
 	streams         chan struct{} // contains one element for each open stream
 	connSlots       *limit.Slots  // limits the connections
-	serving         atomic.Int32  // requests in progress, without those that are open to everybody
+	serving         atomic.Int32  // requests in progress, excluding public endpoints
 	conns           sync.Map      // *limit.Slot by net.Conn
 	crossOrigin     *http.CrossOriginProtection
 	history         atomic.Pointer[[]Sample]
 	audit           *slog.Logger
-	refusalLogLimit *limit.Limiter // so that nobody can fill the disk with log lines about refused changes; the metric counts all
+	refusalLogLimit *limit.Limiter // so that nobody can fill the disk with log lines about rejected changes; the metric counts all
 
 	stop context.CancelFunc
 	base context.Context
@@ -98,8 +98,8 @@ func New(opt Options) (*Server, error) {
 
 type connSlotKey struct{}
 
-// acquireConnSlot gives a new connection a slot. If there is none left, that closes an idle connection. So many silent connections cannot
-// use up the file descriptors, which players need too, and they cannot keep out a health check.
+// acquireConnSlot gives a new connection a slot. If there is none left, it evicts an idle connection. That way idle connections cannot use
+// up the file descriptors, which players need too, and they cannot keep out a health check.
 func (s *Server) acquireConnSlot(ctx context.Context, c net.Conn) context.Context {
 	slot := s.connSlots.Take(c)
 	s.conns.Store(c, slot)
@@ -119,7 +119,7 @@ func (s *Server) releaseConnSlot(c net.Conn, state http.ConnState) {
 // Addr returns the address that the server listens on.
 func (s *Server) Addr() net.Addr { return s.ln.Addr() }
 
-// Run serves until ctx ends. Then it ends the streams, waits up to two seconds for other requests and returns nil. An error means that
+// Run serves until ctx is done. Then it closes the streams, waits up to two seconds for other requests and returns nil. An error means that
 // the port has failed. Run may be called once.
 func (s *Server) Run(ctx context.Context) error {
 	var background sync.WaitGroup
@@ -141,7 +141,7 @@ func (s *Server) Run(ctx context.Context) error {
 
 // Close stops a Server, whether Run was called or not. It may be called several times.
 func (s *Server) Close() {
-	s.stop() // ends the streams and cancels requests that are still being answered
+	s.stop() // ends the streams and cancels requests that are still being served
 	ctx, cancel := context.WithTimeout(context.Background(), stopTimeout)
 	defer cancel()
 	if s.http.Shutdown(ctx) != nil {

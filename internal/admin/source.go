@@ -10,30 +10,30 @@ import (
 	"gamed/internal/limit"
 )
 
-// Source gives the admin port its data and executes its commands. All methods must be safe for concurrent use. Methods with a context
-// must answer before its deadline. The others must answer at once, from memory.
+// Source gives the admin port its data and executes its commands. All methods must be safe for concurrent use. Methods with a context must
+// return before its deadline. The others must return immediately, from memory.
 type Source interface {
 	// Live returns false if only a restart can help this process.
 	Live() bool
 	// Ready reports whether this node accepts players, and the reasons if not. degraded lists what is wrong although players are
 	// accepted.
 	Ready() (ok bool, reasons []string, degraded []string)
-	// Members returns all known nodes. If a node does not answer, its Error is set.
+	// Members returns all known nodes. If a node does not respond, its Error is set.
 	Members(ctx context.Context) []Member
 	Table() Table
-	// Locate returns where a key belongs. The entity need not exist.
+	// Locate returns the nodes that hold a key. The entity need not exist.
 	Locate(key string) (Location, error)
 	// Players lists the players with a session, by name. Rooms lists the rooms in memory, by topic.
 	Players(ctx context.Context, query ListQuery) (PlayersPage, error)
 	Rooms(ctx context.Context, query ListQuery) (RoomsPage, error)
-	// Trace records the handlers of a room or player on all nodes, until ctx ends. take returns the lines since its last call.
+	// Trace records the handlers of a room or player on all nodes, until ctx is done. take returns the lines since its last call.
 	Trace(ctx context.Context, topicOrPlayer string) (take func() []TraceLine, err error)
 	Player(ctx context.Context, id string) (Player, error)
-	// Supervision asks all nodes. If a node does not answer, its Error is set.
+	// Supervision queries all nodes. If a node does not respond, its Error is set.
 	Supervision(ctx context.Context) Supervision
 	// DeadLetters returns at most limit letters of a node, or of all nodes if node is "".
 	DeadLetters(ctx context.Context, node string, limit int) (DeadLettersPage, error)
-	// RetryLetter sends a dead letter again. DropLetter deletes one; a message that waits for another version is refused instead.
+	// RetryLetter resends a dead letter. DropLetter deletes one; a message that waits for another version is rejected instead.
 	RetryLetter(ctx context.Context, id string) error
 	DropLetter(ctx context.Context, id string) error
 	// Events returns the stored events whose Seq is larger than after, oldest first.
@@ -41,26 +41,27 @@ type Source interface {
 	Stats() Stats
 	// Limits returns the limits of this node, and how much of each is used.
 	Limits() []Limit
-	// Debug returns what a bug report needs to know of one node: texts without secrets, by file name.
+	// Debug returns one node's diagnostics for a bug report: text files without secrets, by file name.
 	Debug(ctx context.Context, node string) (map[string][]byte, error)
-	// Drain starts to empty a node and returns at once. The process keeps running.
+	// Drain starts draining a node and returns at once. The process keeps running.
 	Drain(ctx context.Context, node string) error
 	// Undrain makes a drained node take partitions and players again.
 	Undrain(ctx context.Context, node string) error
-	// Decommission starts to remove a node for good, whether it runs or not. Nothing is lost.
+	// Decommission starts the permanent removal of a node, whether it is running or not. Nothing is lost.
 	Decommission(ctx context.Context, node string) error
-	// Loss says what Forget would lose now.
+	// Loss reports what Forget would lose now.
 	Loss(node string) (Loss, error)
-	// Forget gives up a missing node. Nobody waits for it any more, and state that only it had is lost.
+	// Forget removes a missing node. The cluster stops waiting for it, and state that only it had is lost.
 	Forget(ctx context.Context, node string) error
-	// Recovery says what Recover would do. Both return ErrConflict while the cluster has a majority.
+	// Recovery reports what Recover would do. Both return ErrConflict while the cluster has a majority.
 	Recovery() (Recovery, error)
-	// Recover makes the nodes in reach go on as a new cluster. It returns at once; its second argument is not used.
+	// Recover forms a new cluster from the reachable nodes. It returns at once; its second argument is not used.
 	Recover(ctx context.Context, _ string) error
 	Kick(ctx context.Context, player string) error
-	// Revoke ends all tokens that a player has now, and their sockets. It returns when the store and all nodes in reach have followed.
+	// Revoke revokes all tokens issued to a player so far, and closes their sockets. It returns when the change is persisted and all
+	// reachable nodes have applied it.
 	Revoke(ctx context.Context, player string) error
-	// Unrevoke makes the player's tokens good again, as far as they have not expired.
+	// Unrevoke makes the player's tokens valid again, unless they have expired.
 	Unrevoke(ctx context.Context, player string) error
 	Revocations() []Revocation
 	CloseRoom(ctx context.Context, topic string) error
@@ -74,16 +75,17 @@ type Source interface {
 	RoomState(ctx context.Context, topic, key string) (RoomState, error)
 	// Account describes the life cycle of a player. Like Erase, Ban and Unban, it takes either name of a linked player.
 	Account(ctx context.Context, player string) (Account, error)
-	// Link, Ban, Unban and Erase are idempotent, and return when the copies and the store have the change.
+	// Link, Ban, Unban and Erase are idempotent, and return when the change is replicated and persisted.
 	Link(ctx context.Context, tokens Link) (Account, error)
 	Ban(ctx context.Context, player string, ban Ban) error
 	Unban(ctx context.Context, player string) error
 	Erase(ctx context.Context, player string) error
-	// Deliver executes a message once for each key, and returns its outcome. It returns ErrConflict if the key had another message.
+	// Deliver executes a message once for each idempotency key, and returns its outcome. It returns ErrConflict if the key was used for a
+	// different message.
 	Deliver(ctx context.Context, key string, m Message) (Outcome, error)
 }
 
-// Revocation says that a player's tokens are refused if they were issued up to a time.
+// Revocation invalidates the tokens that were issued to a player up to a given time.
 type Revocation struct {
 	Player string    `json:"player"`
 	Time   time.Time `json:"time"`
@@ -92,12 +94,12 @@ type Revocation struct {
 // RoomState is what a game has stored for a room.
 type RoomState struct {
 	State  json.RawMessage        `json:"state,omitempty"`
-	Tables map[string]StoredTable `json:"tables"` // and boards, by name. A name with a dot in front is the server's own
+	Tables map[string]StoredTable `json:"tables"` // tables and boards by name. Names that start with a dot belong to the server
 }
 
 // StoredTable is a part of a room's table or board.
 type StoredTable struct {
-	Len  int   `json:"len"` // the number of all its rows
+	Len  int   `json:"len"` // the total number of rows
 	Rows []Row `json:"rows"`
 }
 
@@ -129,29 +131,30 @@ type Member struct {
 	Partitions int      `json:"partitions"` // number of partitions that it owns
 	Players    int      `json:"players"`    // number of sessions that it owns
 	Version    string   `json:"version,omitempty"`
-	Detours    []string `json:"detours,omitempty"` // its links that take a detour, each as "PEER via NODE"
-	Error      string   `json:"error,omitempty"`   // the node did not answer, so its numbers are not known
+	Detours    []string `json:"detours,omitempty"` // its indirect links, each as "PEER via NODE"
+	Error      string   `json:"error,omitempty"`   // the node did not respond, so its stats are unknown
 
 	Holds    int     `json:"holds,omitempty"` // number of partitions of which it is the owner or a copy
 	Absence  Absence `json:"absence,omitempty"`
-	IsEmpty  bool    `json:"empty,omitempty"`  // it drains, has handed everything over, and has no connections
-	IsAiling bool    `json:"ailing,omitempty"` // it gives its partitions away, because it is or was slow
+	IsEmpty  bool    `json:"empty,omitempty"`  // it is draining, has handed everything over, and has no connections
+	IsAiling bool    `json:"ailing,omitempty"` // it hands off its partitions, because it is or was slow
 	Slow     string  `json:"slow,omitempty"`   // the evidence, while it is much slower than the other nodes
-	IsAsked  bool    `json:"asked,omitempty"`  // it is the node that gives this answer
+	IsAsked  bool    `json:"asked,omitempty"`  // it is the node that served this request
 
-	// IsLeftOut says that the table lists the node as silent. Its process may still answer, for example when its disk hangs.
+	// IsLeftOut says that the table lists the node as unresponsive. Its process may still respond, for example when its disk hangs.
 	IsLeftOut bool `json:"left_out,omitempty"`
 
 	Memory         uint64 `json:"memory,omitempty"`          // bytes that the process needs
 	MemoryCapacity uint64 `json:"memory_capacity,omitempty"` // its limit in bytes, or else the machine's memory; 0: not known
-	// Settings has what all nodes should have alike, as text: settings by their keys, SettingVersion and SettingGames.
+	// Settings holds the values that should match on all nodes, as text: settings by their keys, SettingVersion and SettingGames.
 	Settings map[string]string `json:"settings,omitempty"`
 
 	Findings []Finding `json:"findings,omitempty"` // problems that only this node can see; see NodeFindings
 	Rooms    []Room    `json:"rooms,omitempty"`    // those that it owns, as NotableRooms chooses them
 }
 
-// Absence says why the table keeps partitions away from a node. It stays when the node's process has ended. "": there is no such reason.
+// Absence says why the table keeps partitions away from a node. It persists after the node's process has exited. "": there is no such
+// reason.
 type Absence string
 
 // The values of Absence.
@@ -159,16 +162,16 @@ const (
 	Drained        Absence = "drained"        // until the drain is undone, or the node restarts
 	Stopping       Absence = "stopping"       // it was told to stop, and is expected back
 	Leaving        Absence = "leaving"        // it drains or stops, and has no data directory to come back with
-	Decommissioned Absence = "decommissioned" // an operator removes it for good
+	Decommissioned Absence = "decommissioned" // an operator is removing it permanently
 )
 
 // Loss says what is lost if a node is forgotten.
 type Loss struct {
 	Node    string `json:"node"`
 	Empty   int    `json:"empty"`   // partitions that would begin empty
-	Older   int    `json:"older"`   // partitions that would go back to an older state
+	Older   int    `json:"older"`   // partitions that would roll back to an older state
 	Waiting int    `json:"waiting"` // partitions whose other holders are all missing too
-	Text    string `json:"text"`    // for people
+	Text    string `json:"text"`    // a human-readable summary
 }
 
 // Room is a room with 100 members or more or with islands, or one whose count has to be repeated.
@@ -185,7 +188,7 @@ type Room struct {
 type Island struct {
 	Name        string `json:"name"`
 	Players     int    `json:"players"`
-	DelayMS     int64  `json:"delay_ms"` // of its last sum
+	DelayMS     int64  `json:"delay_ms"` // the delay of its last sum
 	IsConnected bool   `json:"connected"`
 	IsCounted   bool   `json:"counted"`
 }
@@ -195,7 +198,7 @@ type Recovery struct {
 	Staying []string `json:"staying"`
 	GivenUp []string `json:"given_up"`
 	Orphans int      `json:"orphans"` // partitions that none of the staying nodes holds
-	Loss    string   `json:"loss"`    // what can be lost, for people
+	Loss    string   `json:"loss"`    // a human-readable description of what can be lost
 }
 
 // Table says which node owns each partition.
@@ -210,8 +213,8 @@ type Table struct {
 // Partition is one entry of the table. Its index is the number of the partition.
 type Partition struct {
 	Owner   string   `json:"owner"`   // "" if no node owns it
-	Copies  []string `json:"copies"`  // nodes beside the owner that have every acknowledged change
-	Filling []string `json:"filling"` // nodes that are receiving the state
+	Copies  []string `json:"copies"`  // nodes other than the owner that have every acknowledged change
+	Filling []string `json:"filling"` // nodes that are catching up
 	Term    uint64   `json:"term"`    // fencing token
 }
 
@@ -223,11 +226,11 @@ type Location struct {
 	Term      uint64   `json:"term"`
 }
 
-// PlayersPage is a part of the list of players.
+// PlayersPage is one page of the list of players.
 type PlayersPage struct {
 	Players []PlayerRow `json:"players"`
 	Cursor  string      `json:"cursor"`           // for the next page; "" on the last one
-	Errors  []string    `json:"errors,omitempty"` // nodes that did not answer; their players are missing
+	Errors  []string    `json:"errors,omitempty"` // nodes that did not respond; their players are missing
 }
 
 // PlayerRow is a player in the list.
@@ -245,7 +248,7 @@ type Player struct {
 	Copies  []string `json:"copies"`
 	Gateway string   `json:"gateway"`
 	Session string   `json:"session"` // the first 6 characters of its ID
-	Mailbox int      `json:"mailbox"` // number of messages that wait for the player's worker
+	Mailbox int      `json:"mailbox"` // number of messages queued for the player's worker
 	Refs    []uint64 `json:"refs"`    // refs of the calls that were answered last
 	// the last calls on this owner that changed something or went to a room, as "#7 bank: deposit"
 	Commands []string `json:"commands,omitempty"`
@@ -261,7 +264,7 @@ type Event struct {
 	Text string    `json:"text"`
 }
 
-// Stats are the present numbers. Counters start at 0 with the process.
+// Stats are the current statistics. Counters start at 0 with the process.
 type Stats struct {
 	Time        time.Time   `json:"time"`
 	Node        string      `json:"node"`
@@ -274,13 +277,13 @@ type Stats struct {
 	Pushes      uint64      `json:"pushes"`      // counter: pushes written to players' connections
 	Forwarded   uint64      `json:"forwarded"`   // counter: messages sent to other nodes
 	Failed      uint64      `json:"failed"`      // counter: calls answered with a code other than ok
-	Nodes       []NodeStats `json:"nodes"`       // all known nodes, with the numbers that they reported last
+	Nodes       []NodeStats `json:"nodes"`       // all known nodes, with the statistics that they reported last
 }
 
 // Limit is a limit of the node, and how much of it is used.
 type Limit = limit.Limit
 
-// NodeStats are the numbers of one node in Stats. Counters start at 0 with that node's process.
+// NodeStats are the statistics of one node in Stats. Counters start at 0 with that node's process.
 type NodeStats struct {
 	Node        string   `json:"node"`
 	State       string   `json:"state"`
@@ -295,5 +298,5 @@ type NodeStats struct {
 	Memory      uint64   `json:"memory"`          // bytes of memory that the process needs
 	LatencyMS   float64  `json:"latency_ms"`      // 99th percentile of the time until a worker handled a message, over the last minute
 	Links       []string `json:"links"`           // nodes that it is connected to
-	Error       string   `json:"error,omitempty"` // the node did not answer, so its numbers are not known
+	Error       string   `json:"error,omitempty"` // the node did not respond, so its stats are unknown
 }

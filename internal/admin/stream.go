@@ -11,8 +11,8 @@ import (
 	"gamed/internal/wait"
 )
 
-// serveEventStream answers with server-sent events. It calls write at once and then after every interval, and sends what that has
-// written. It ends when the client is gone or a write takes longer than timeout.
+// serveEventStream responds with server-sent events. It calls write at once and then after every interval, and sends what that has written.
+// It returns when the client is gone or a write takes longer than timeout.
 func (s *Server) serveEventStream(w http.ResponseWriter, r *http.Request, interval, timeout time.Duration, write func(*bytes.Buffer)) {
 	if !wait.TrySignal(s.streams) {
 		writeFailure(w, http.StatusServiceUnavailable, "too many streams are open",
@@ -72,7 +72,7 @@ func (s *Server) streamEvents(w http.ResponseWriter, r *http.Request) {
 	})
 }
 
-// streamStats sends the present numbers, at once and then every second.
+// streamStats sends the current statistics, at once and then every second.
 func (s *Server) streamStats(w http.ResponseWriter, r *http.Request) {
 	s.serveEventStream(w, r, s.opt.StatsEvery, responseTimeout, func(to *bytes.Buffer) { writeEventData(to, s.opt.Source.Stats()) })
 }

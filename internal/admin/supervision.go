@@ -18,9 +18,9 @@ type SupervisedNode struct {
 	Entities    int                 `json:"entities"`
 	DeadLetters uint64              `json:"dead_letters"` // since the process started
 	Quarantines uint64              `json:"quarantines"`  // since the process started
-	Workers     []SupervisedWorker  `json:"workers"`      // with --dispatch per-player, only the workers that are not fine
+	Workers     []SupervisedWorker  `json:"workers"`      // with --dispatch per-player, only the unhealthy workers
 	Quarantined []QuarantinedEntity `json:"quarantined"`
-	Error       string              `json:"error,omitempty"` // the node did not answer
+	Error       string              `json:"error,omitempty"` // the node did not respond
 }
 
 // SupervisedWorker is the state of a worker, as its watchdog sees it.
@@ -29,7 +29,7 @@ type SupervisedWorker struct {
 	// fine, slow (one message takes 100 ms or more), stuck (1 s), blocked (10 s), or resting (it has died too often)
 	State     string `json:"state"`
 	Entities  int    `json:"entities"`
-	Mailbox   int    `json:"mailbox"` // number of messages that wait
+	Mailbox   int    `json:"mailbox"` // number of queued messages
 	Restarts  uint64 `json:"restarts"`
 	Key       string `json:"key,omitempty"`  // the entity whose message takes so long
 	What      string `json:"what,omitempty"` // kind, topic and event of that message
@@ -45,15 +45,15 @@ type QuarantinedEntity struct {
 // DeadLettersPage contains the undelivered durable messages and then the panics, newest first.
 type DeadLettersPage struct {
 	DeadLetters []DeadLetter `json:"dead_letters"`
-	Total       uint64       `json:"total"` // of all nodes that answered, since their processes started
+	Total       uint64       `json:"total"` // across all nodes that responded, since their processes started
 	Errors      []string     `json:"errors,omitempty"`
 }
 
-// DeadLetter is a message whose handler panicked, or a message of Deliver that does not get on by itself. Only the latter has an id, and is
-// kept with its payload in the state of its sender.
+// DeadLetter is a message whose handler panicked, or a message of Deliver that is stuck. Only the latter has an id, and is stored with its
+// payload in the state of its sender.
 type DeadLetter struct {
 	ID          string     `json:"id,omitempty"`
-	IsWaiting   bool       `json:"waiting,omitempty"` // for another version of a game. Otherwise a message with an id was refused
+	IsWaiting   bool       `json:"waiting,omitempty"` // it waits for another game version. Otherwise, with an id, it was rejected
 	Time        time.Time  `json:"time"`
 	Node        string     `json:"node"`
 	Key         string     `json:"key"`

@@ -10,7 +10,7 @@ import (
 	"strings"
 )
 
-// Level says how bad something is. An operator's first question is: is everything well?
+// Level is the severity of a finding or a verdict.
 type Level string
 
 // The levels, from good to bad.
@@ -21,18 +21,18 @@ const (
 	Critical Level = "critical" // players are affected now, or changes may be lost
 )
 
-// Verdict answers the question whether everything is well, as one node sees the cluster. The console and `gamed check` show it.
+// Verdict is the cluster's health as one node sees it. The console and `gamed check` show it.
 type Verdict struct {
 	Level    Level     `json:"level"`
 	Title    string    `json:"title"`
 	Nodes    int       `json:"nodes"`           // number of nodes that can be reached
-	Survives string    `json:"survives"`        // which node leads, and what the cluster survives from here on
+	Survives string    `json:"survives"`        // which node leads, and which further failures the cluster tolerates
 	Findings []Finding `json:"findings"`        // the worst first
 	Notes    []Finding `json:"notes,omitempty"` // they do not change Level
 	Rooms    []Room    `json:"rooms,omitempty"`
 }
 
-// Finding is one thing that is wrong, and what to do about it.
+// Finding is one problem, and what to do about it.
 type Finding struct {
 	Level Level       `json:"level"`
 	Kind  FindingKind `json:"kind,omitempty"`
@@ -42,11 +42,11 @@ type Finding struct {
 
 const titleWell = "All is well"
 
-// nearlyFullPercent is the part of a limit, in percent, that may be used before it becomes a finding. At this level of memory the node
-// starts to refuse new sessions.
+// nearlyFullPercent is the percentage of a limit that may be used before it becomes a finding. At this level of memory the node starts to
+// reject new sessions.
 const nearlyFullPercent = 85
 
-// stuckSeconds is how many seconds a room may wait before it becomes a finding. A silent node is replaced sooner.
+// stuckSeconds is how many seconds a room may wait before it becomes a finding. An unresponsive node is replaced sooner.
 const stuckSeconds = 10
 
 // NotableRooms sorts rooms, and returns the five that have waited longest or are largest.
@@ -193,7 +193,7 @@ func describeFaultTolerance(members []Member, table Table) string {
 	return head + "it survives the loss of any " + Plural(min(spare, copies), "node") + roles
 }
 
-// NodeFindings returns the problems that other nodes cannot see from outside: why the node takes no players, why its store fails, and
+// NodeFindings returns the problems that other nodes cannot see from outside: why the node accepts no players, why its store fails, and
 // limits that are nearly reached. A node sends them to the node that an operator asks, so that every console gives the same verdict.
 func NodeFindings(notReady, storeFailures []string, limits []Limit) []Finding {
 	findings := limitFindings(limits)
@@ -211,8 +211,8 @@ func NodeFindings(notReady, storeFailures []string, limits []Limit) []Finding {
 	return findings
 }
 
-// limitFindings warns only of what players who are logged in can use up. Any stranger can run into the other limits, or be refused, and
-// upgrades wait for a good verdict.
+// limitFindings warns only of limits that logged-in players can exhaust. Any anonymous client can hit the other limits, or be rejected, and
+// upgrades wait for a healthy verdict.
 func limitFindings(limits []Limit) (findings []Finding) {
 	for _, l := range limits {
 		if l.Limit > 0 && l.By == "" && l.Used*100 >= l.Limit*nearlyFullPercent {
@@ -246,8 +246,8 @@ func describeNearlyFullLimit(l Limit) Finding {
 	return f
 }
 
-// dropUnlinkedNewcomers leaves out the nodes that only gossip knows, and adds a note about them. They are no members, and whoever can send
-// gossip can invent them.
+// dropUnlinkedNewcomers omits the nodes that only gossip knows, and adds a note about them. They are not members, and whoever can send
+// gossip can forge them.
 func dropUnlinkedNewcomers(members []Member, addFinding func(Level, string, string, ...any)) []Member {
 	isNewcomer := func(m Member) bool { return m.State == "suspect" && m.Role == "" }
 	first := slices.IndexFunc(members, isNewcomer)
@@ -264,7 +264,7 @@ func dropUnlinkedNewcomers(members []Member, addFinding func(Level, string, stri
 
 func (m *Member) isUp() bool { return m.State == "alive" || m.State == "draining" }
 
-// isRelieved reports whether the other nodes do this node's work on purpose, so that its troubles reach no player.
+// isRelieved reports whether the other nodes do this node's work on purpose, so that its problems affect no player.
 func (m *Member) isRelieved() bool { return m.Partitions == 0 && (m.IsAiling || m.Absence != "") }
 
 const adviceForSlowNode = "Check its disk, its CPU, its database connection and its network."
@@ -310,7 +310,7 @@ func adviceForMissingNode(node string) string {
 	return "Start it again; it joins by itself. If it will never come back: gamed decommission " + node
 }
 
-// addDeadNodesFinding adds one finding for all dead nodes, because after a split there may be many.
+// addDeadNodesFinding adds one finding for all dead nodes, because after a network partition there may be many.
 func addDeadNodesFinding(dead []string, addFinding func(Level, string, string, ...any)) {
 	switch len(dead) {
 	case 0:
@@ -322,7 +322,7 @@ func addDeadNodesFinding(dead []string, addFinding func(Level, string, string, .
 	}
 }
 
-// addTableFindings looks for partitions without an owner, with an owner that is not alive, and without a living copy.
+// addTableFindings looks for partitions without an owner, with an owner that is not alive, and without a live copy.
 func addTableFindings(members []Member, table Table, alive int, addFinding func(Level, string, string, ...any)) {
 	living := map[string]bool{}
 	for _, m := range members {

@@ -87,7 +87,7 @@ func (s *Service) EraseSelf(ctx context.Context, token string) (name string, err
 
 func (s *Service) erase(ctx context.Context, name string, token player.Token) error {
 	account, err := s.runCommand(ctx, player.Command{Action: player.ActionErase, Player: name, Token: token})
-	if err == nil && s.opt.Config.HasAuthentication() { // tokens tell their time in seconds, and the player's next one must be valid
+	if err == nil && s.opt.Config.HasAuthentication() { // token times are in whole seconds, and the player's next one must be valid
 		wait.Sleep(ctx, min(time.Until(account.ErasedAt.Add(time.Second)), time.Second))
 	}
 	return err
@@ -143,7 +143,7 @@ func newRejection(code protocol.Code, reason string) error {
 	return fmt.Errorf("%w: %w", status, &listener.Rejection{Code: code, Message: reason})
 }
 
-// runCommand repeats a command until its result is final, or ctx ends.
+// runCommand retries a command until its result is final, or ctx is done.
 func (s *Service) runCommand(ctx context.Context, c player.Command) (admin.Account, error) {
 	c.ID = max(rand.Uint64(), 1)
 	askOwner := func(c player.Command) (player.Result, error) {

@@ -27,10 +27,10 @@ import (
 //	the room    records the outcome under the key
 //	its owner   answers with what the room has recorded, when the store has that
 //
-// If this version of the game would ignore keys of the payload, the room records and sends nothing. The backend is told to try again, and
+// If this version of the game would ignore keys of the payload, the room records and sends nothing. The backend is told to retry, and
 // succeeds under the same key when a version runs that knows them.
 //
-// The keys are not with the receivers, because a receiver may be deleted, and would then execute a message again.
+// The idempotency keys are not stored with the receivers, because a receiver may be deleted, and would then execute a message again.
 
 // BackendAPIGame is the built-in game behind the backend API. Clients and other games cannot call it.
 // It also has the room RevocationsTopic.
@@ -48,13 +48,13 @@ var (
 
 const (
 	backendRoomCount = 256                 // it must never change, or a key would be looked for in another room
-	keyRetention     = 14 * 24 * time.Hour // payment services repeat a webhook for up to a week
-	outcomeTimeout   = 5 * time.Second     // for an outcome
+	keyRetention     = 14 * 24 * time.Hour // payment services retry a webhook for up to a week
+	outcomeTimeout   = 5 * time.Second     // how long a request waits for an outcome
 )
 
 // The tables of a backendRoom. An entry's score is its negative time in microseconds, so the oldest comes first.
 const (
-	pendingKeysTable = "open" // of messages without an outcome
+	pendingKeysTable = "open" // the keys of messages without an outcome
 	doneKeysTable    = "done"
 )
 
@@ -68,9 +68,9 @@ type backendRequest struct {
 	IsLookup bool `json:",omitempty"` // the room only has to be in memory
 }
 
-// idempotencyEntry is what a room knows of a key.
+// idempotencyEntry is a room's record of an idempotency key.
 type idempotencyEntry struct {
-	Digest uint64        `msgpack:"digest"` // of the message
+	Digest uint64        `msgpack:"digest"` // the digest of the message
 	Status protocol.Code `msgpack:"status"` // "": there is no outcome yet
 	Reason string        `msgpack:"reason"`
 }
@@ -100,7 +100,7 @@ func (r backendRequest) idempotencyRoomTopic() string {
 func findIdempotencyEntry(tables part.Entries, key string) (entry idempotencyEntry, isKnown bool) {
 	for _, table := range [...]string{doneKeysTable, pendingKeysTable} {
 		if e, ok := tables.Get(table, key); ok {
-			_ = envelope.Unmarshal(e.Value, &entry) // a damaged entry matches no message, so its key is refused
+			_ = envelope.Unmarshal(e.Value, &entry) // a corrupt entry matches no message, so its key is rejected
 			return entry, true
 		}
 	}
@@ -203,7 +203,7 @@ func (s *Service) deliverAndAwaitOutcome(ctx context.Context, r backendRequest) 
 	return out, fmt.Errorf("%w: %w", admin.ErrUnavailable, errors.Join(unknown, err, s.core.Partitions.StoreFailure()))
 }
 
-// storedIdempotencyEntry returns what a backendRoom knows of a key. It knows nothing while the store lacks one of its changes.
+// storedIdempotencyEntry returns a backendRoom's entry for a key. It finds nothing while the room has changes that are not persisted.
 func (s *Service) storedIdempotencyEntry(roomKey, idempotencyKey string) (idempotencyEntry, bool, error) {
 	var entry idempotencyEntry
 	var isKnown bool

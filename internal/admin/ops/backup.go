@@ -33,7 +33,7 @@ import (
 
 const (
 	maxHoldTime       = 5 * time.Second  // the longest time for which an owner holds messages back
-	backupIdleTimeout = 30 * time.Second // a local backup that nobody reads for so long is cancelled
+	backupIdleTimeout = 30 * time.Second // a local backup that nobody reads for this long is cancelled
 	maxLocalBackups   = 3                // each may use one connection to the database
 	backupPageBytes   = 128 << 10        // bytes; players' messages wait behind a page
 )
@@ -66,7 +66,7 @@ func (s *Service) Backup(ctx context.Context, to io.Writer) error {
 	}
 
 	out, err := archive.NewWriter(to, archive.Header{Cluster: s.opt.Config.Cluster, Time: time.Now().UTC(), Version: s.opt.Version})
-	for queue := slices.Clone(owners); err == nil && len(queue) > 0; queue = queue[1:] { // in turns, so that no local backup is idle
+	for queue := slices.Clone(owners); err == nil && len(queue) > 0; queue = queue[1:] { // round-robin, so that no local backup is idle
 		var isDone bool
 		if isDone, err = s.copyBackupLines(ctx, queue[0], id, out); !isDone {
 			queue = append(queue, queue[0])
@@ -75,12 +75,12 @@ func (s *Service) Backup(ctx context.Context, to io.Writer) error {
 	return out.Finish(err)
 }
 
-// ownershipVersion changes whenever a partition gets another owner. All local backups of one backup must agree in it.
+// ownershipVersion changes whenever a partition gets another owner. All local backups of one backup must agree on it.
 func ownershipVersion(t *shard.Table) string {
 	return fmt.Sprint(t.Cluster, "/", t.OwnerTerm, "/", t.IsCutOff)
 }
 
-// backupPage is the answer to backup-read. It is empty if no line is ready yet.
+// backupPage is the response to backup-read. It is empty if no line is ready yet.
 type backupPage struct {
 	Lines  []byte
 	IsLast bool

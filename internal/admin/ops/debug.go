@@ -17,8 +17,8 @@ func (s *Service) Debug(ctx context.Context, node string) (files map[string][]by
 	return debugQuery.askByName(ctx, s, node, none{})
 }
 
-// handleDebugFilesQuery collects what a bug report needs to know of this node, by file name. Only the settings hide their secrets; the
-// other files contain none.
+// handleDebugFilesQuery collects what a bug report needs to know of this node, by file name. Only the settings are redacted; the other
+// files contain none.
 func (s *Service) handleDebugFilesQuery(context.Context, none) (map[string][]byte, error) {
 	var settings, stacks, metrics bytes.Buffer
 	for _, f := range config.Fields() {

@@ -18,7 +18,7 @@ type eventLog struct {
 // maxEvents is how many events a node keeps.
 const maxEvents = 1000
 
-// RecordEvent adds an event about a node to the time line that operators see. If there are too many, the oldest one is dropped.
+// RecordEvent adds an event about a node to the timeline that operators see. If there are too many, the oldest one is dropped.
 func (s *Service) RecordEvent(kind, node, text string) {
 	ev := &s.events
 	ev.mu.Lock()

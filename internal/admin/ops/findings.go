@@ -15,7 +15,7 @@ func (s *Service) Limits() []admin.Limit {
 	return append([]admin.Limit{memory}, s.listener.Limits()...)
 }
 
-// describeMemoryRefusals says whom the memory budget refuses; "": nobody.
+// describeMemoryRefusals describes whom the memory budget rejects, or returns "" for nobody.
 func describeMemoryRefusals(memory *budget.Budget) string {
 	if !memory.IsRefusing() {
 		return ""

@@ -17,7 +17,7 @@ import (
 	"gamed/protocol"
 )
 
-// extendRequest says until when a guest's newest token is good.
+// extendRequest carries the expiry time of a guest's newest token.
 type extendRequest struct {
 	Guest playerRequest
 	Until int64 // in Unix seconds
@@ -28,8 +28,8 @@ func (r extendRequest) validate() error { return r.Guest.validate() }
 // extendResponse says why a guest's tokens are no longer valid. It is empty if the state was extended.
 type extendResponse struct{ Rejection string }
 
-// ExtendGuest makes sure that a guest's state lasts until a time. It returns when the store has that. After an error the guest must not
-// get a token for so long. For a guest who was linked or erased, the error is a [*listener.Rejection].
+// ExtendGuest makes sure that a guest's state is retained until the given time. It returns when that is persisted. After an error the guest
+// must not get a token that lasts so long. For a guest who was linked or erased, the error is a [*listener.Rejection].
 func (s *Service) ExtendGuest(ctx context.Context, name string, until time.Time) error {
 	request := extendRequest{Guest: playerRequest{Player: name}, Until: until.Unix()}
 	response, err := extendQuery.askOwner(ctx, s, request.Guest.entityKey(), request)

@@ -14,7 +14,7 @@ import (
 	"gamed/internal/wait"
 )
 
-// This file has the nodes that a cluster should have, and the operators' orders that change them (rule 9).
+// This file handles cluster membership, and the operator commands that change it (rule 9).
 
 // listMembers returns the members of the table, and the nodes that are about to join. Gossip alone would omit a node that was stopped, and
 // would list one that was removed.
@@ -108,7 +108,7 @@ func (s *Service) isDecommissioned() bool {
 	return self != nil && self.Absence == shard.Decommissioned
 }
 
-// drainWhenDecommissioned sends the players away when the table has that order. The leader moves only the partitions.
+// drainWhenDecommissioned disconnects the players when the table marks this node as decommissioned. The leader moves only the partitions.
 func (s *Service) drainWhenDecommissioned(ctx context.Context) {
 	for range wait.Ticks(ctx, 250*time.Millisecond) {
 		if s.isDecommissioned() && !s.opt.Draining() {
@@ -146,7 +146,7 @@ func (s *Service) Loss(node string) (admin.Loss, error) {
 	return computeLoss(table, member), nil
 }
 
-// computeLoss follows rule 3: a partition without holders goes on from the node that was a holder last, or else begins empty.
+// computeLoss follows rule 3: a partition without holders is restored from its most recent holder, or else begins empty.
 func computeLoss(table *shard.Table, member *shard.Member) admin.Loss {
 	loss := admin.Loss{Node: member.Node.Name}
 	isOwn := func(r shard.Replica) bool { return r.Member == member.ID }

@@ -11,7 +11,7 @@ type queryMessage struct {
 
 func (*queryMessage) Kind() envelope.Kind { return envelope.Query }
 
-// answerMessage answers the queryMessage with the same Ref.
+// answerMessage replies to the queryMessage with the same Ref.
 type answerMessage struct {
 	Ref   uint64 `msgpack:"ref"`
 	Body  []byte `msgpack:"body"` // the response, as JSON

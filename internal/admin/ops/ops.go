@@ -1,5 +1,5 @@
-// Package ops does what a node does for its operators. It watches the workers, measures latency, keeps events and dead letters,
-// and answers the requests of the admin port. For that it also asks the other nodes.
+// Package ops implements a node's operator features. It monitors the workers, measures latency, records events and dead letters, and serves
+// the requests of the admin port, querying other nodes as needed.
 package ops
 
 import (
@@ -21,7 +21,7 @@ import (
 	"gamed/internal/shard/actor"
 )
 
-// Options are what New needs. All are required.
+// Options are the dependencies of a Service. All are required.
 type Options struct {
 	Config   *config.Config
 	Version  string
@@ -33,7 +33,7 @@ type Options struct {
 	Findings func() []admin.Finding             // problems that only the node knows
 	Settings func() map[string]string           // see admin.Member.Settings
 	Draining func() bool
-	Drain    func(context.Context) error // empties the node, and returns when that is done
+	Drain    func(context.Context) error // drains the node, and returns when that is done
 	Undrain  func() error
 	Go       func(func()) // starts a goroutine for which the node waits when it stops
 }
@@ -62,7 +62,7 @@ type Service struct {
 	poisoned    chan error    // capacity 1
 }
 
-// New creates the service and registers its metrics. ctx ends when the node stops.
+// New creates the service and registers its metrics. ctx is done when the node stops.
 func New(ctx context.Context, opt Options) *Service {
 	reg := opt.Registry
 	s := &Service{opt: opt, ctx: ctx, poisoned: make(chan error, 1), linked: make(chan struct{}, 1)}
@@ -93,10 +93,10 @@ func (s *Service) Receive(from shard.NodeID, e *envelope.Envelope) {
 	}
 }
 
-// Poisoned yields an error when a handler has blocked its worker for good. The node must then end.
+// Poisoned yields an error when a handler has blocked its worker permanently. The node must then exit.
 func (s *Service) Poisoned() <-chan error { return s.poisoned }
 
-// startDrain empties the node in the background, and then calls onDone.
+// startDrain drains the node in the background, and then calls onDone.
 func (s *Service) startDrain(onDone func()) {
 	s.opt.Go(func() {
 		ctx, cancel := context.WithTimeout(s.ctx, s.opt.Config.DrainTimeout)

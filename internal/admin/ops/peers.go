@@ -15,7 +15,7 @@ import (
 	"gamed/internal/wait"
 )
 
-// peers carries encoded queries to other nodes, and answers theirs. It is not on any hot path.
+// peers carries encoded queries to other nodes, and handles theirs. It is not on any hot path.
 type peers struct {
 	service                      *Service
 	outgoingSlots, incomingSlots chan struct{} // one element for each open query of this node, and of other nodes
@@ -23,7 +23,7 @@ type peers struct {
 	pending                      sync.Map // chan *answerMessage by ref
 }
 
-// maxQueries is how many queries of other nodes this node works on at a time. It is also how many of its own queries may be open.
+// maxQueries limits this node's concurrent queries. It applies separately to incoming and outgoing ones.
 const maxQueries = 256
 
 func newPeers(s *Service) *peers {
@@ -58,7 +58,7 @@ func (p *peers) roundTrip(ctx context.Context, to shard.NodeID, name string, req
 	}
 }
 
-// errorClasses are the errors that keep their meaning on the way between nodes.
+// errorClasses are the errors whose identity is preserved between nodes.
 var errorClasses = []error{admin.ErrNotFound, admin.ErrInvalid, admin.ErrConflict, admin.ErrUnavailable}
 
 func newErrorAnswer(ref uint64, err error) *answerMessage {
@@ -71,7 +71,7 @@ func newErrorAnswer(ref uint64, err error) *answerMessage {
 	return a
 }
 
-// unpack returns the encoded response in an answer, or the error in it.
+// unpack returns the encoded response in a response, or the error in it.
 func (a *answerMessage) unpack() (response []byte, err error) {
 	if a.Error == "" {
 		return a.Body, nil
@@ -85,7 +85,7 @@ func (a *answerMessage) unpack() (response []byte, err error) {
 	return nil, errors.New(a.Error)
 }
 
-// runHandler answers a query about this node.
+// runHandler handles a query about this node.
 func (p *peers) runHandler(ctx context.Context, q *queryMessage) *answerMessage {
 	handle := queryHandlers[q.Name]
 	if handle == nil {
@@ -105,8 +105,8 @@ func (p *peers) runHandler(ctx context.Context, q *queryMessage) *answerMessage 
 	return &answerMessage{Ref: q.Ref, Body: body}
 }
 
-// decodeQuery returns nil if not even the ref can be read, because no answer could reach the one who waits. If only the rest is
-// malformed, the query has no name, and gets an error as its answer.
+// decodeQuery returns nil if not even the ref can be read, because no response could reach the caller. If only the rest is malformed, the
+// query has no name, and gets an error as its response.
 func decodeQuery(payload []byte) *queryMessage {
 	var q queryMessage
 	if envelope.Unmarshal(payload, &q) == nil {
@@ -123,11 +123,11 @@ func decodeQuery(payload []byte) *queryMessage {
 	return &queryMessage{Ref: header.Ref}
 }
 
-// serveQuery answers a query of another node. It is called on the link's goroutine, so it does the work on another one.
+// serveQuery handles a query of another node. It is called on the link's goroutine, so it does the work on another one.
 func (p *peers) serveQuery(from envelope.NodeID, payload []byte) {
 	q := decodeQuery(payload)
 	if q == nil || !wait.TrySignal(p.incomingSlots) {
-		return // the node that asks runs into its timeout
+		return // the caller times out
 	}
 
 	p.service.opt.Go(func() {
@@ -136,11 +136,11 @@ func (p *peers) serveQuery(from envelope.NodeID, payload []byte) {
 		defer cancel()
 
 		answer := p.runHandler(ctx, q)
-		_ = p.service.router.ToNode(from, envelope.Pack("", answer)) // if this fails, the node that asks runs into its timeout
+		_ = p.service.router.ToNode(from, envelope.Pack("", answer)) // if this fails, the caller times out
 	})
 }
 
-// dispatchAnswer gives an answer to the goroutine that waits for it. If it came too late, nobody waits, and it is dropped.
+// dispatchAnswer passes a response to the goroutine that waits for it. A late response is dropped.
 func (p *peers) dispatchAnswer(a *answerMessage) {
 	if answered, ok := p.pending.LoadAndDelete(a.Ref); ok {
 		answered.(chan *answerMessage) <- a

@@ -51,8 +51,8 @@ func newProbes(reg prometheus.Registerer) *probes {
 	return p
 }
 
-// Run does the periodic work until ctx ends. At most one probe of each kind is under way, so that a blocked worker does not collect a queue
-// of them.
+// Run does the periodic work until ctx is done. At most one probe of each kind is in flight, so that a blocked worker does not collect a
+// queue of them.
 func (s *Service) Run(ctx context.Context) {
 	var background sync.WaitGroup
 	defer background.Wait()
@@ -145,7 +145,7 @@ func newMetricDesc(name, help string, labels ...string) *prometheus.Desc {
 	return prometheus.NewDesc("gamed_"+name, help, labels, nil)
 }
 
-// collectMetrics computes them when Prometheus asks.
+// collectMetrics computes the cluster metrics on each scrape.
 func (s *Service) collectMetrics(ch chan<- prometheus.Metric) {
 	gauge := func(d *prometheus.Desc, v float64, labels ...string) {
 		ch <- prometheus.MustNewConstMetric(d, prometheus.GaugeValue, v, labels...)
@@ -194,8 +194,8 @@ func (s *Service) collectMetrics(ch chan<- prometheus.Metric) {
 	}
 }
 
-// countUnderReplicated counts the partitions that lack a copy. shard.Table.UnderReplicated asks what can be filled now. This asks what
-// there should be, so a member that is down or drained does not lower the number of copies.
+// countUnderReplicated counts the partitions that are missing a copy. shard.Table.UnderReplicated compares with the copies that can be
+// placed now. This compares with the intended number, so a member that is down or drained does not lower the number of copies.
 func countUnderReplicated(t *shard.Table, partitions shard.PartitionSet) (count int) {
 	staying := 0
 	for i := range t.Members {

@@ -37,7 +37,7 @@ func (s *Service) handleMarks(_ context.Context, r marksRequest) (marksResponse,
 func (s *Service) Linked() { wait.TrySignal(s.linked) }
 
 const (
-	marksInterval   = time.Second           // of retries, and of the steps of a release
+	marksInterval   = time.Second           // the interval between retries, and between the steps of a release
 	memberListDelay = 20 * time.Millisecond // the list of members follows the event of a link
 )
 
@@ -140,7 +140,7 @@ func (x *markExchange) mayRelease(t *shard.Table) bool {
 	})
 }
 
-// HandleLoop ends the node, because Go cannot stop a handler. A node without peers stays: its state may be only in memory.
+// HandleLoop stops the node, because Go cannot stop a handler. A node without peers keeps running: its state may be only in memory.
 func (s *Service) HandleLoop(m poison.Mark) {
 	if !s.cluster.HasOtherMembers() {
 		return

@@ -55,7 +55,7 @@ type none struct{}
 
 func (none) validate() error { return nil }
 
-// statsRequest asks for a node's numbers.
+// statsRequest asks for a node's statistics.
 type statsRequest struct {
 	WithHealth bool // also for its findings and its notable rooms
 }
@@ -115,7 +115,7 @@ type letterRequest struct {
 
 func (r letterRequest) validate() error { return validateKey(r.SenderKey) }
 
-// revokeRequest revokes a player's tokens, or takes that back.
+// revokeRequest revokes a player's tokens, or undoes a revocation.
 type revokeRequest struct {
 	Player string
 	IsUndo bool

@@ -14,13 +14,13 @@ import (
 	"gamed/internal/wait"
 )
 
-// queryTimeout is how long a node may take to answer a query.
+// queryTimeout is how long a node may take to respond to a query.
 const queryTimeout = 2 * time.Second
 
 // query is something that one node can ask another one, or itself. queries.go declares all of them.
 type query[Request validator, Response any] struct{ name string }
 
-// validator is the request of a query. The node that answers decodes and validates it, so a handler never sees a wrong one.
+// validator is the request of a query. The receiving node decodes and validates it, so a handler never sees an invalid one.
 type validator interface{ validate() error }
 
 // queryHandlers has the handler of each query, by the query's name. Only newQuery writes it, when the program starts.
@@ -51,7 +51,7 @@ func decodeRequest[Request validator](encoded []byte) (request Request, err erro
 	return request, request.validate()
 }
 
-// ask sends the query to a node, which may be this one, and waits for the response until ctx ends.
+// ask sends the query to a node, which may be this one, and waits for the response until ctx is done.
 func (q query[Request, Response]) ask(ctx context.Context, s *Service, node shard.NodeID, request Request) (Response, error) {
 	var response, zero Response
 	body, err := s.peers.roundTrip(ctx, node, q.name, envelope.Marshal(&request))
@@ -65,7 +65,7 @@ func (q query[Request, Response]) ask(ctx context.Context, s *Service, node shar
 	return response, nil
 }
 
-// askEach asks the nodes at the same time. It returns their responses and errors in the order of the nodes. A node without a name is not
+// askEach queries the nodes concurrently. It returns their responses and errors in the order of the nodes. A node without a name is not
 // asked, and has neither.
 func (q query[Request, Response]) askEach(ctx context.Context, s *Service, nodes []shard.NodeID, request Request) ([]Response, []error) {
 	ctx, cancel := context.WithTimeout(ctx, queryTimeout)
@@ -93,8 +93,8 @@ func (q query[Request, Response]) askByName(ctx context.Context, s *Service, nod
 	return q.ask(ctx, s, nodes[0], request)
 }
 
-// askOwner asks the node that owns key. While the answer is "unavailable", it retries until ctx ends, because the partition may be
-// getting a new owner. So it must do no harm to send the request twice.
+// askOwner asks the node that owns key. While the response is "unavailable", it retries until ctx is done, because the partition may be
+// getting a new owner. The request must therefore be idempotent.
 func (q query[Request, Response]) askOwner(ctx context.Context, s *Service, key string, request Request) (response Response, err error) {
 	if err := validateKey(key); err != nil {
 		return response, fmt.Errorf("%w: %w", admin.ErrInvalid, err)

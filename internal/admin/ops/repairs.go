@@ -10,12 +10,12 @@ import (
 	"gamed/internal/wait"
 )
 
-// repairLog remembers when entities of this node's files were last taken from other nodes (rule 8).
+// repairLog records when entities of this node's files were last repaired from other nodes (rule 8).
 type repairLog struct{ lastAt atomic.Pointer[time.Time] }
 
 const repairsShownFor = 24 * time.Hour
 
-// recordRepairs makes an event of new repairs, at most one in two seconds.
+// recordRepairs records an event for new repairs, at most one every two seconds.
 func (s *Service) recordRepairs(ctx context.Context) {
 	recorded := int64(0)
 	for now := range wait.Ticks(ctx, 2*time.Second) {

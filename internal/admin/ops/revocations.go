@@ -26,8 +26,8 @@ import (
 	"gamed/protocol"
 )
 
-// The list of revoked tokens is the durable state of one room, so it is copied, stored and backed up like any other. Each node has the
-// list in memory, because a login must not wait for the network:
+// The list of revoked tokens is the durable state of one room, so it is replicated, persisted and backed up like any other. Each node
+// caches the list in memory, because a login must not wait for the network:
 //
 //	the room's owner   reads the room after each change, and after a new term
 //	any node           asks that owner for a newer list every second, or another node if the owner does not answer
@@ -42,19 +42,19 @@ const (
 	revocationsPollInterval = time.Second
 	revocationsRetryDelay   = 20 * time.Millisecond // while the node has no list
 
-	guestRevocationMargin = 24 * time.Hour // beyond --guest-ttl: for a renewal just after the revocation, and for wrong clocks
+	guestRevocationMargin = 24 * time.Hour // beyond --guest-ttl: for a renewal just after the revocation, and for clock skew
 )
 
-// ErrRevoked is what the holder of a revoked token is told.
+// ErrRevoked is returned to the holder of a revoked token.
 var ErrRevoked = errors.New("the token was revoked")
 
-// revocationList never changes; a change makes a new one.
+// revocationList is immutable. A change creates a new list.
 type revocationList struct {
 	Version int64            // grows with each change; 0: there was none
 	Players map[string]int64 // the player's tokens that were issued up to this Unix second are revoked
 }
 
-// withChange returns the next list. It leaves out the guests whose tokens have all expired.
+// withChange returns the next list. It omits the guests whose tokens have all expired.
 func (l *revocationList) withChange(r revokeRequest, now time.Time, guestTTL time.Duration) (*revocationList, error) {
 	next := &revocationList{Version: max(l.Version+1, now.UnixMilli()), Players: map[string]int64{}}
 	for player, at := range l.Players {
@@ -110,12 +110,12 @@ func (r *revocationsRoom) Snapshot(dst []byte) []byte {
 // Restore implements part.Room.
 func (r *revocationsRoom) Restore(b []byte) error {
 	c := protocol.NewCursor(b)
-	text, _ := c.Text() // no text is no JSON
+	text, _ := c.Text() // empty text fails to parse as JSON
 	r.list = revocationList{}
 	return json.Unmarshal(text, &r.list)
 }
 
-// revocations is what a node knows of the revoked tokens.
+// revocations is a node's cache of the revoked tokens.
 type revocations struct {
 	list        atomic.Pointer[revocationList] // nil: it has not been read yet
 	loaded      chan struct{}                  // closed when list is set for the first time
@@ -124,12 +124,12 @@ type revocations struct {
 	changing    sync.Mutex                     // held by the owner during a change
 }
 
-// HasRevocations reports whether IsRevoked can answer.
+// HasRevocations reports whether IsRevoked is ready for use.
 func (s *Service) HasRevocations() bool {
 	return !s.opt.Config.HasAuthentication() || s.revocations.list.Load() != nil
 }
 
-// AwaitRevocations returns when the node has read the revoked tokens, or ctx ends.
+// AwaitRevocations returns when the node has read the revoked tokens, or ctx is done.
 func (s *Service) AwaitRevocations(ctx context.Context) {
 	select {
 	case <-s.revocations.loaded:
@@ -169,13 +169,13 @@ func (s *Service) adoptRevocations(list *revocationList) {
 	})
 }
 
-// followRevocations keeps this node's list up to date until ctx ends.
+// followRevocations keeps this node's list up to date until ctx is done.
 func (s *Service) followRevocations(ctx context.Context) {
 	for {
 		owner, _ := s.router.Table().OwnerOf(revocationsPartition())
 		err := s.pullRevocations(ctx, owner)
 		if nodes := s.router.Table().Nodes; len(nodes) > 1 && (err != nil || owner == s.router.Self()) {
-			_ = s.pullRevocations(ctx, nodes[rand.IntN(len(nodes))]) // the next round tries again
+			_ = s.pullRevocations(ctx, nodes[rand.IntN(len(nodes))]) // the next round retries
 		}
 
 		pause := revocationsPollInterval
@@ -211,7 +211,7 @@ func (s *Service) pullRevocations(ctx context.Context, from shard.NodeID) error 
 	return err
 }
 
-// handleRevocations answers with this node's list, or with nil if that is not newer than the asker's.
+// handleRevocations returns this node's list, or nil if that is not newer than the caller's.
 func (s *Service) handleRevocations(ctx context.Context, r revocationsRequest) (*revocationList, error) {
 	var err error
 	if s.mayRevocationsRoomHaveNews() {
@@ -236,7 +236,7 @@ func (s *Service) mayRevocationsRoomHaveNews() bool {
 	return s.revocations.readTerm.Load() != s.router.Table().PartitionTerm[partition]
 }
 
-// readRevocationsRoom returns and adopts the room's list. It fails while the store lacks a change, and unless this node is the owner.
+// readRevocationsRoom returns and adopts the room's list. It fails while a change is not persisted yet, or if this node is not the owner.
 func (s *Service) readRevocationsRoom(ctx context.Context) (*revocationList, error) {
 	term := s.router.Table().PartitionTerm[revocationsPartition()]
 	if err := s.core.Partitions.AwaitRestored(ctx, revocationsPartition()); err != nil {
@@ -275,7 +275,7 @@ func (s *Service) readRevocationsRoom(ctx context.Context) (*revocationList, err
 	return &state.list, nil
 }
 
-// handleRevoke changes the list on the room's owner, and waits until the store has that.
+// handleRevoke changes the list on the room's owner, and waits until the change is persisted.
 func (s *Service) handleRevoke(ctx context.Context, r revokeRequest) (none, error) {
 	s.revocations.changing.Lock()
 	defer s.revocations.changing.Unlock()
@@ -316,7 +316,7 @@ func (s *Service) handleRefreshRevocations(ctx context.Context, _ none) (none, e
 // Revoke implements admin.Source.
 func (s *Service) Revoke(ctx context.Context, player string) error {
 	err := s.changeRevocations(ctx, revokeRequest{Player: player})
-	if err == nil { // tokens tell their time in seconds, and the operator's next token for this player must be good
+	if err == nil { // token times are in whole seconds, and the operator's next token for this player must be valid
 		wait.Sleep(ctx, time.Until(time.Now().Truncate(time.Second).Add(time.Second)))
 	}
 	return err

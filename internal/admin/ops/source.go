@@ -26,21 +26,21 @@ func (s *Service) Ready() (ok bool, reasons, degraded []string) {
 	return ok, reasons, s.degradedReasons()
 }
 
-// nodeStats are the numbers that a node reports about itself.
+// nodeStats are the statistics that a node reports about itself.
 type nodeStats struct {
 	Connections, Sessions, Entities int
 	Calls, Failed, Pushes, Memory   uint64
 	LatencyMS                       float64
 	Links, Detours                  []string
 	Findings                        []admin.Finding   // only if statsRequest.WithHealth is set
-	Rooms                           []admin.Room      // the same
-	Settings                        map[string]string // the same
-	MemoryCapacity                  uint64            // the same
+	Rooms                           []admin.Room      // only with WithHealth
+	Settings                        map[string]string // only with WithHealth
+	MemoryCapacity                  uint64            // only with WithHealth
 	IsEmpty                         bool              // the same; it drains, has handed everything over, and has no connections
-	failure                         string            // why the node did not answer
+	failure                         string            // why the node did not respond
 }
 
-// collectMemberStats asks all nodes that are not dead for their numbers, at the same time.
+// collectMemberStats asks all nodes that are not dead for their statistics, concurrently.
 func (s *Service) collectMemberStats(ctx context.Context, members []cluster.Member, request statsRequest) []nodeStats {
 	nodes := make([]shard.NodeID, len(members))
 	for i, m := range members {
@@ -130,7 +130,7 @@ func (s *Service) Table() admin.Table {
 	return out
 }
 
-// copiesOf returns the nodes beside the owner that have a partition's state, and those that are receiving it. Neither slice is nil.
+// copiesOf returns the nodes other than the owner that have a partition's state, and those that are catching up. Neither slice is nil.
 func copiesOf(t *shard.Table, p uint16) (copies, filling []string) {
 	copies = []string{}
 	filling = []string{}
@@ -260,7 +260,7 @@ func (s *Service) handleStats(_ context.Context, r statsRequest) (nodeStats, err
 	return stats, nil
 }
 
-// listMeshPeers returns the names of the nodes that this node has a link to, and describes the links that take a detour.
+// listMeshPeers returns the names of the nodes that this node has a link to, and describes the links that are routed through another node.
 func (s *Service) listMeshPeers() (peerNames, indirectRoutes []string) {
 	for _, m := range s.cluster.Members() {
 		if m.Node != s.router.Self() && (m.State == "alive" || m.State == "draining") {

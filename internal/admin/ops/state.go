@@ -30,8 +30,8 @@ func (s *Service) RoomState(ctx context.Context, topic, row string) (out admin.R
 	return roomStateQuery.askOwner(ctx, s, request.Room.entityKey(), request)
 }
 
-// visitEntityOrReadState calls ifRunning on the worker of an entity that runs. For another one it returns the state. It does not build the
-// entity, because that would run its timers.
+// visitEntityOrReadState calls ifRunning on the worker of a running entity. For any other entity it returns the state. It does not build
+// the entity, because that would run its timers.
 func (s *Service) visitEntityOrReadState(ctx context.Context, key string, ifRunning func(shard.Entity)) (state.Sections, error) {
 	var sections state.Sections
 	isInMemory := true
@@ -107,8 +107,8 @@ func (s *Service) handleRoomState(ctx context.Context, r roomStateRequest) (admi
 
 // The rows that are shown of a room must fit into one message between nodes.
 const (
-	maxShownRows  = 100     // of each table
-	maxShownBytes = 1 << 18 // of all rows
+	maxShownRows  = 100     // for each table
+	maxShownBytes = 1 << 18 // for all rows together
 )
 
 // buildRoomState shows the first rows of each table. If key is not "", it shows the rows with that key instead.

@@ -13,7 +13,7 @@ import (
 	"gamed/internal/shard/actor"
 )
 
-// handleWorkerStatusQuery does not ask the workers: it has to show those that are blocked and would not answer.
+// handleWorkerStatusQuery does not ask the workers: it has to show those that are blocked and would not respond.
 func (s *Service) handleWorkerStatusQuery(context.Context, none) (admin.SupervisedNode, error) {
 	now := time.Now()
 	out := admin.SupervisedNode{Node: s.router.Self().Name, Dispatch: s.opt.Config.Dispatch, DeadLetters: s.deadLetters.Total(),
@@ -54,11 +54,11 @@ func (s *Service) RecordQuarantine(key string, until time.Time) {
 	s.deadLetters.AddQuarantined(key, time.Now(), until)
 }
 
-// maxLetterBytes bounds one node's answer, in bytes. If the dead letters need more, first the stacks of older letters are left out, then
+// maxLetterBytes bounds one node's response, in bytes. If the dead letters need more, first the stacks of older letters are left out, then
 // these letters.
 const maxLetterBytes = 256 << 10
 
-// maxUndeliveredListed bounds the undelivered durable messages in one node's answer. Each has at most 900 bytes.
+// maxUndeliveredListed bounds the undelivered durable messages in one node's response. Each has at most 900 bytes.
 const maxUndeliveredListed = 250
 
 // compareByUrgency sorts the undelivered durable messages before the panics, and the newest first.

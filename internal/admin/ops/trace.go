@@ -16,7 +16,7 @@ import (
 
 const (
 	tracePollInterval = 100 * time.Millisecond
-	maxTraceLines     = 4096 // that wait for the reader
+	maxTraceLines     = 4096 // lines buffered for the reader
 )
 
 // traceRequest opens or renews a trace on a node, and takes its records.

@@ -74,13 +74,14 @@ func (s *Service) RecordPanic(l actor.DeadLetter) {
 	l = s.deadLetters.Add(l)
 	args := []any{"key", l.Key, "what", l.What, "bytes", l.Size, "cause", l.Cause, "stack", l.Stack}
 	kind := "panic "
-	if !l.QuarantinedUntil.IsZero() { // it follows other panics, whose limit would hide it
+	if !l.QuarantinedUntil.IsZero() { // it follows other panics, whose log throttle would hide it
 		kind, args = "quarantine ", append(args, "quarantined", l.QuarantinedUntil.Sub(l.At).Round(time.Second))
 	}
 	s.health.rare.Log(slog.LevelError, kind+l.What, "a handler panicked", args...)
 }
 
-// HandleDelay handles a report of the watchdog: a message occupies its worker for long. While one blocks its worker, the node is not ready.
+// HandleDelay handles a report of the watchdog: a message has occupied its worker for too long. While one blocks its worker, the node is
+// not ready.
 func (s *Service) HandleDelay(d shard.Delay) {
 	health := &s.health
 	if d.Level == actor.Slow || d.Was == actor.Fine {
