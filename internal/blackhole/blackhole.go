@@ -1,7 +1,7 @@
-// Package blackhole makes the sockets of a node fall silent, as those of a machine that has lost its power.
+// Package blackhole makes a node's sockets silently drop all traffic, as if its machine had lost power.
 //
-// A node that is killed closes its sockets, so its peers and players learn of its end at once. The demo's nodes share one process, and
-// cannot be stopped by a signal. Their sockets pass through a [Plug] instead.
+// A node that is killed closes its sockets, so its peers and players detect the failure immediately. The demo's nodes share one process,
+// and cannot be stopped by a signal. Their sockets pass through a [Plug] instead.
 package blackhole
 
 import (
