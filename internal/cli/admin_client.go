@@ -21,14 +21,14 @@ type adminClient struct {
 	env             *Env
 }
 
-// addAdminClient adds the flags that say which node to ask. The client is ready when the command runs.
+// addAdminClient adds the flags that select the node to query. The client is ready when the command runs.
 func addAdminClient(cmd *cobra.Command, e *Env) *adminClient {
 	a := addLazyAdminClient(cmd, e)
 	addPreRunCheck(cmd, a.resolveURLAndToken)
 	return a
 }
 
-// addLazyAdminClient is addAdminClient for a command that does not always ask a node. The command calls resolveURLAndToken itself.
+// addLazyAdminClient is addAdminClient for a command that does not always query a node. The command calls resolveURLAndToken itself.
 func addLazyAdminClient(cmd *cobra.Command, e *Env) *adminClient {
 	a := &adminClient{env: e}
 	cmd.Flags().StringVar(&a.addr, "admin", "", "admin `HOST:PORT` of any node (environment GAMED_SERVER; default 127.0.0.1:7303)")
@@ -36,7 +36,7 @@ func addLazyAdminClient(cmd *cobra.Command, e *Env) *adminClient {
 	return a
 }
 
-// resolveURLAndToken decides which node to ask, and reads the token.
+// resolveURLAndToken decides which node to query, and reads the token.
 func (a *adminClient) resolveURLAndToken() error {
 	a.tokenFile = cmp.Or(a.tokenFile, a.env.getenv("GAMED_ADMIN_TOKEN_FILE"))
 	base, err := adminURL(cmp.Or(a.addr, a.env.getenv("GAMED_SERVER")))
@@ -102,7 +102,7 @@ func withExitCode(err error) error {
 	if _, hasCode := errors.AsType[*exitError](err); hasCode || err == nil {
 		return err
 	}
-	if errors.Is(err, ErrInterrupted) { // the client reports every request without an answer as unreachable
+	if errors.Is(err, ErrInterrupted) { // the client reports every request without a response as unreachable
 		return ProblemError(ErrInterrupted)
 	}
 	if errors.Is(err, admin.ErrUnreachable) {

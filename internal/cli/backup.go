@@ -21,7 +21,7 @@ import (
 	"gamed/internal/wait"
 )
 
-// A backup that fails, because a node has died or partitions have moved, begins again after a pause.
+// A backup that fails, because a node has died or partitions have moved, is retried after a delay.
 const (
 	maxBackupAttempts = 20
 	backupRetryDelay  = time.Second
@@ -114,7 +114,7 @@ func listDatedBackups(dir string) (paths []string, err error) {
 	return paths, err
 }
 
-// saveBackupInDirectory deletes old backups only after a new one that lacks nothing. If keep is 0, it deletes none.
+// saveBackupInDirectory deletes old backups only after a complete new one. If keep is 0, it deletes none.
 func (a *adminClient) saveBackupInDirectory(ctx context.Context, dir string, keep int) error {
 	path := filepath.Join(dir, time.Now().UTC().Format(datedBackupName))
 	if err := a.saveBackup(ctx, path); err != nil {
@@ -127,7 +127,7 @@ func (a *adminClient) saveBackupInDirectory(ctx context.Context, dir string, kee
 		return err
 	}
 
-	others = slices.DeleteFunc(others, func(other string) bool { return other == path }) // after a wrong clock it may not be the last
+	others = slices.DeleteFunc(others, func(other string) bool { return other == path }) // if the clock was wrong, it may not sort last
 	for _, old := range others[:max(len(others)-(keep-1), 0)] {
 		if err := os.Remove(old); err != nil {
 			return err
@@ -180,7 +180,7 @@ func (a *adminClient) streamBackup(ctx context.Context) error {
 // backupSink receives a backup while it is downloaded.
 type backupSink interface {
 	io.Writer
-	// rewind discards what was written, so that the backup can begin again.
+	// rewind discards what was written, so that the backup can be retried.
 	rewind() error
 }
 
@@ -191,7 +191,7 @@ func (f backupFile) rewind() error {
 	return errors.Join(err, f.Truncate(0))
 }
 
-// pipeBufferBytes is how much of a backup waits in memory before it goes into a pipe. A temporary file would hold all of it, but a
+// pipeBufferBytes is how much of a backup is buffered in memory before it goes into a pipe. A temporary file would hold all of it, but a
 // container often has no place for one.
 const pipeBufferBytes = 16 << 20
 

@@ -97,7 +97,7 @@ type Endpoint struct {
 	Options client.Options
 }
 
-// endpointFromLogin reads a token's file for each login, because a bridge may run for longer than its token lasts.
+// endpointFromLogin reads the token file for each login, because a bridge may outlive its token.
 func endpointFromLogin(l *Login) (Endpoint, error) {
 	opt, err := l.Options()
 	if l.tokenFile != "" {
@@ -118,7 +118,7 @@ func (b *Bridge) RegisterMetrics() (bytes, errs *prometheus.CounterVec) {
 		group.Counters("errors_total", "Exchanges between the hub and the island that failed.", "direction")
 }
 
-// Run works until ctx ends, or a cluster ends the bridge's session for good. It waits for a cluster that cannot be reached.
+// Run relays until ctx is done, or a cluster permanently ends the bridge's session. It waits for a cluster that cannot be reached.
 func (b *Bridge) Run(ctx context.Context) error {
 	bytes, errs := b.RegisterMetrics()
 	hub, err := b.dialWithRetry(ctx, b.Hub)
@@ -169,7 +169,7 @@ func (b *Bridge) Run(ctx context.Context) error {
 	return both.Wait()
 }
 
-// dialWithRetry logs in, and tries again until that succeeds or is refused for good. It returns nil if ctx ends first.
+// dialWithRetry logs in, and retries until that succeeds or is permanently rejected. It returns nil if ctx is done first.
 func (b *Bridge) dialWithRetry(ctx context.Context, endpoint Endpoint) (*client.Client, error) {
 	endpoint.Options.BackoffMax = 250 * time.Millisecond
 	endpoint.Options.CallTimeout = 4 * time.Second

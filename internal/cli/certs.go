@@ -23,7 +23,7 @@ import (
 
 const day = 24 * time.Hour
 
-// caDays is how long a CA lasts by default.
+// caDays is the default lifetime of a CA.
 const caDays = 3650
 
 func newCerts(e *Env) *cobra.Command {
@@ -218,7 +218,7 @@ func renewCertificates(e *Env, ca *auth.CA, dir string, validFor time.Duration) 
 	return pairs, nil
 }
 
-// findRenewableCertificates returns the certificates by their paths without .pem. It says which ones it leaves out.
+// findRenewableCertificates returns the certificates by their paths without .pem. It prints which ones it skips.
 func findRenewableCertificates(e *Env, ca *auth.CA, dir string) (map[string]*x509.Certificate, error) {
 	roots, err := auth.LoadRoots(filepath.Join(dir, "ca.pem"), nil)
 	if err != nil {
@@ -339,7 +339,7 @@ have read it (gamed_node_secret_reads_total): --add puts a new key behind the on
 	return cmd
 }
 
-// rotateGossipKeys returns the gossip keys of a file after one step of a key change.
+// rotateGossipKeys returns the gossip keys of a file after one step of a key rotation.
 func rotateGossipKeys(file string, add, use, drop bool) (auth.GossipKeys, error) {
 	if !add && !use && !drop {
 		if _, err := os.Stat(file); err == nil {

@@ -62,7 +62,7 @@ Lines with a dot are notes, such as repaired entities or refused strangers. They
 	return checkCommand(e, cmd, ask, printResult, func(c checkResult) bool { return c.Level != admin.Well })
 }
 
-// checkResult is the answer of gamed check. Scripts may search its JSON as text, so the keys keep their order.
+// checkResult is the output of gamed check. Scripts may search its JSON as text, so the keys keep their order.
 type checkResult struct {
 	admin.Verdict
 	limits []admin.Limit

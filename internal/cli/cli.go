@@ -1,9 +1,9 @@
 // Package cli is the command line of gamed: it parses the arguments and runs the command.
 //
-// Answers go to standard output, everything else to standard error. The exit codes are:
+// Results go to standard output, everything else to standard error. The exit codes are:
 //   - 0: success.
 //   - 1: the command found a problem, or did not find what it looked for.
-//   - 2: wrong usage, such as an unknown option or a port that is in use. One line on standard error says what to do.
+//   - 2: a usage error, such as an unknown option or a port that is in use. One line on standard error says what to do.
 //   - 3: the node cannot be reached.
 package cli
 
@@ -33,7 +33,7 @@ import (
 	"gamed/protocol/payload"
 )
 
-// Version is the version that `gamed version` shows and that nodes tell each other. Set it before Main. If it is empty, the version of
+// Version is the version that `gamed version` shows and that nodes report to each other. Set it before Main. If it is empty, the version of
 // the main module is used.
 var Version string
 
@@ -47,7 +47,7 @@ const (
 
 // Program is one server: its games, and what its author adds to gamed. Package gamed explains the fields.
 type Program struct {
-	PublicGames []string // the games that gamed init turns on beyond loopback; nil: all
+	PublicGames []string // the games that gamed init enables beyond loopback; nil: all
 
 	Name       string // "": gamed
 	Games      []part.Game
@@ -75,7 +75,7 @@ func (p Program) Main(args []string) int {
 		ownsProcess: true})
 }
 
-// Env contains everything that a command uses of its surroundings. Tests replace it.
+// Env is a command's process environment. Tests replace it.
 type Env struct {
 	Program
 	Stdin          io.Reader
@@ -100,10 +100,10 @@ func (e *Env) getenv(key string) string {
 	return ""
 }
 
-// ErrInterrupted is the cause of a context that a signal has ended.
+// ErrInterrupted is the cause of a context that a signal has canceled.
 var ErrInterrupted = errors.New("interrupted")
 
-// awaitInterrupt returns with the first SIGINT or SIGTERM, or when ctx ends.
+// awaitInterrupt returns with the first SIGINT or SIGTERM, or when ctx is done.
 func (e *Env) awaitInterrupt(ctx context.Context) {
 	for {
 		select {
@@ -122,7 +122,7 @@ func (e *Env) Interruptible(f func(ctx context.Context, args []string) error) fu
 	return Action(func(cmd *cobra.Command, args []string) error { return f(cmd.Context(), args) })
 }
 
-// exitError is an error with an exit code. If err is nil, nothing is printed, because the command has already said what is wrong.
+// exitError is an error with an exit code. If err is nil, nothing is printed, because the command has already reported the problem.
 type exitError struct {
 	code int
 	err  error
@@ -146,7 +146,7 @@ func UnreachableError(err error) error { return &exitError{exitUnreachable, err}
 // ProblemError gives an error the exit code 1.
 func ProblemError(err error) error { return &exitError{exitProblem, err} }
 
-// ExitWith ends a command that has already said what is wrong, with this exit code. For 0 it returns nil.
+// ExitWith sets the exit code of a command that has already reported its problem. For 0 it returns nil.
 func ExitWith(code int) error {
 	if code == exitOK {
 		return nil
@@ -154,8 +154,8 @@ func ExitWith(code int) error {
 	return &exitError{code: code}
 }
 
-// Run executes a command and returns its exit code. Tests call it with their own env.
-// The first SIGINT or SIGTERM ends the context of every command but serve, with the cause ErrInterrupted.
+// Run executes a command and returns its exit code. Tests call it with their own env. The first SIGINT or SIGTERM cancels the context of
+// every command but serve, with the cause ErrInterrupted.
 func Run(args []string, e *Env) int {
 	e.atExit = func() {}
 	defer func() { e.atExit() }()
@@ -177,7 +177,7 @@ func Run(args []string, e *Env) int {
 	}
 
 	ex, ok := errors.AsType[*exitError](err)
-	if !ok { // an error of cobra: it does not understand the arguments
+	if !ok { // cobra could not parse the arguments
 		ex = &exitError{exitUsage, fmt.Errorf("%w; see %s --help", err, cmd.CommandPath())}
 	}
 	if ex.err != nil {
@@ -265,7 +265,7 @@ func addToGroup(root *cobra.Command, id string, cmds ...*cobra.Command) {
 	}
 }
 
-// RejectUnknownCommand refuses an argument where a command is expected.
+// RejectUnknownCommand rejects an argument where a command is expected.
 func RejectUnknownCommand(cmd *cobra.Command, args []string) error {
 	if len(args) == 0 {
 		return nil

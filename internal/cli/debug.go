@@ -59,7 +59,7 @@ Keys, tokens and passwords are not in it. Names of players and rooms are: look b
 	return cmd
 }
 
-// collectDebugFiles asks all nodes for their files. If a node does not answer, its files are missing, and the others are still collected.
+// collectDebugFiles asks all nodes for their files. If a node does not respond, its files are missing, and the others are still collected.
 func (a *adminClient) collectDebugFiles(ctx context.Context) (files map[string][]byte, missing []string, err error) {
 	files = map[string][]byte{}
 	members, err := a.Members(ctx)
@@ -105,7 +105,7 @@ func writeArchive(file string, files map[string][]byte) error {
 	for _, name := range slices.Sorted(maps.Keys(files)) {
 		head := &tar.Header{Name: "gamed-debug/" + name, Mode: 0o600, Size: int64(len(files[name])), ModTime: time.Now()}
 		err = cmp.Or(err, out.WriteHeader(head))
-		_, _ = out.Write(files[name]) // an error comes again from Close
+		_, _ = out.Write(files[name]) // Close reports the error again
 	}
 
 	if err = errors.Join(err, out.Close(), zip.Close(), f.Close()); err != nil {

@@ -58,7 +58,7 @@ It takes the flags of serve. The first line on standard output tells the address
 	return cmd
 }
 
-// devServer owns the addresses that players and operators know, and passes their connections on to the newest node.
+// devServer owns the addresses that players and operators know, and proxies their connections to the newest node.
 type devServer struct {
 	env         *Env
 	settings    config.Input
@@ -146,7 +146,7 @@ func (d *devServer) rebuildOnChange(ctx context.Context, builtFingerprint string
 		case <-time.After(100 * time.Millisecond):
 		}
 		current, _ := sourceFingerprint()
-		// An editor saves in several steps, so the files must have been quiet for a moment.
+		// Debounce: an editor saves in several steps, so wait until the files stop changing.
 		if current != builtFingerprint && current == previous {
 			builtFingerprint = current
 			if err := d.rebuildAndReplaceNode(ctx); err != nil && ctx.Err() == nil {

@@ -18,7 +18,7 @@ import (
 // devNodeTimeout is how long a version may take to become ready, and to drain.
 const devNodeTimeout = 30 * time.Second
 
-// startNode runs a program as a node beside the present one, and waits until it is ready.
+// startNode runs a program as a node beside the current one, and waits until it is ready.
 func (d *devServer) startNode(ctx context.Context, executable string) (*subprocess.Process, error) {
 	d.version++
 	cmd := exec.Command(executable, d.nodeArgs()...)
@@ -35,7 +35,7 @@ func (d *devServer) startNode(ctx context.Context, executable string) (*subproce
 
 	var state admin.Readiness
 	wait.Within(ctx, devNodeTimeout, func() bool {
-		state, _ = p.Client("").Ready(ctx) // without an answer it is not ready
+		state, _ = p.Client("").Ready(ctx) // without a response it is not ready
 		return state.Ready || !p.IsAlive()
 	})
 	if !state.Ready {
@@ -72,14 +72,14 @@ func (d *devServer) nodeArgs() []string {
 	return args
 }
 
-// stopNode drains a node and waits for its end.
+// stopNode drains a node and waits for it to exit.
 func stopNode(p *subprocess.Process) {
 	if p.Terminate(devNodeTimeout) != nil {
 		_ = p.Kill() // nothing else can be done
 	}
 }
 
-// proxyConnections passes each connection on to an address, until l is closed. The node behind it limits and ends the connections.
+// proxyConnections forwards each connection to an address, until l is closed. The node behind it limits and closes the connections.
 func proxyConnections(l net.Listener, targetAddr func() string) {
 	for {
 		front, err := l.Accept()
@@ -99,7 +99,7 @@ func proxyConnections(l net.Listener, targetAddr func() string) {
 			defer back.Close()
 			go func() {
 				_, _ = io.Copy(back, front)
-				_ = back.(*net.TCPConn).CloseWrite() // nc still wants its answers
+				_ = back.(*net.TCPConn).CloseWrite() // nc still wants its replies
 			}()
 			_, _ = io.Copy(front, back)
 		}()

@@ -92,7 +92,7 @@ After you change a key or a token in DIR, run the command again. Nodes read the 
 	return cmd
 }
 
-// certificateHosts returns all hosts that the players' certificate must be good for.
+// certificateHosts returns all hosts that the players' certificate must be valid for.
 func certificateHosts(named []string, bind netip.Addr) []string {
 	var hosts []string
 	for _, host := range named {
@@ -110,7 +110,7 @@ func certificateHosts(named []string, bind netip.Addr) []string {
 // secretsDir is the directory of gamed init.
 type secretsDir struct {
 	path string
-	out  io.Writer // gets a line for each secret that is made
+	out  io.Writer // gets a line for each secret that is created
 }
 
 func (d secretsDir) file(name string) string { return filepath.Join(d.path, name) }
@@ -134,7 +134,7 @@ func (d secretsDir) createMissing(hosts []string) error {
 		d.issueIfNeeded(ca, "players", hosts, func() (auth.Pair, error) { return ca.IssueServer(initCertificateValidity, hosts...) }),
 		d.createIfMissing("gossip.key", createGossipKey),
 		d.createIfMissing("auth.json", createSigningKey(auth.EdDSA)),
-		d.createIfMissing("guest.json", createSigningKey(auth.HS256)), // only nodes sign and check, and this is faster
+		d.createIfMissing("guest.json", createSigningKey(auth.HS256)), // only nodes sign and verify, and this is faster
 	)
 	for _, role := range []string{"admin", "operator", "viewer", "backup"} {
 		err = errors.Join(err, d.createIfMissing(role+".token", func(file string) error { return d.createToken(file, role) }))
@@ -180,7 +180,7 @@ func createSigningKey(algorithm string) func(file string) error {
 	}
 }
 
-// createToken makes the token of a role. It withdraws the role's earlier one, so deleting a token's file replaces the token.
+// createToken creates the token of a role. It revokes the role's earlier one, so deleting a token's file rotates the token.
 func (d secretsDir) createToken(file, role string) error {
 	text, err := auth.ReadFile(d.file("admin.tokens"))
 	if err != nil && !errors.Is(err, os.ErrNotExist) {
@@ -197,7 +197,7 @@ func (d secretsDir) createToken(file, role string) error {
 	return auth.WriteFile(file, []byte(token+"\n"))
 }
 
-// issueIfNeeded makes a certificate that is missing, or lacks one of the hosts. It never replaces one of another CA.
+// issueIfNeeded creates a certificate that is missing, or does not cover one of the hosts. It never replaces one issued by another CA.
 func (d secretsDir) issueIfNeeded(ca *auth.CA, name string, hosts []string, issue func() (auth.Pair, error)) error {
 	file := d.file(name + ".pem")
 	if _, err := os.Stat(file); err == nil {
@@ -223,7 +223,8 @@ func hasAllHosts(certificate *x509.Certificate, hosts []string) bool {
 	return !slices.ContainsFunc(hosts, func(host string) bool { return certificate.VerifyHostname(host) != nil })
 }
 
-// importPlayersCertificate replaces the players' certificate by that of a file, if the file has its key and it has not ended.
+// importPlayersCertificate replaces the players' certificate with the one in a file, if the file has its key and the certificate has not
+// expired.
 func (d secretsDir) importPlayersCertificate(file string, in io.Reader) error {
 	if file != "-" {
 		opened, err := os.Open(file)
@@ -318,7 +319,8 @@ func (d secretsDir) copyInto(subdir, name string, mode os.FileMode) error {
 	return replaceIfChanged(d.file(subdir+"/"+name), content, mode)
 }
 
-// readCheckingKeys returns a key file without the halves that sign, so that a broken node cannot make hosts. An HS256 key has no halves.
+// readCheckingKeys returns a key file without its private keys, so that a compromised node cannot issue host tokens. HS256 keys are
+// symmetric and have no public key.
 func readCheckingKeys(file string) ([]byte, error) {
 	keys, err := auth.ReadKeys(file)
 	if err != nil {
@@ -330,7 +332,7 @@ func readCheckingKeys(file string) ([]byte, error) {
 	return auth.EncodeKeys(keys)
 }
 
-// replaceIfChanged replaces a file in one step, so that a node never reads half of it.
+// replaceIfChanged replaces a file atomically, so that a node never reads half of it.
 func replaceIfChanged(file string, content []byte, mode os.FileMode) error {
 	old, err := os.ReadFile(file)
 	if err != nil || !bytes.Equal(old, content) {

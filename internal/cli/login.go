@@ -23,7 +23,7 @@ type Login struct {
 	token, tokenFile string
 	useTLS           bool
 	caFile           string
-	prefix           string // of the flags
+	prefix           string // the prefix of the flag names
 }
 
 // AddLogin adds the flags. flag is the one for the player's name, and name is its default.
@@ -93,7 +93,7 @@ func (l *Login) Options() (client.Options, error) {
 	return opt, nil
 }
 
-// LoginError adds to a failed login what to do about it. If a node refused it for good, the user has to change something.
+// LoginError adds advice to a login error. If a node rejected the login permanently, the user has to change something.
 func LoginError(addrs []string, err error) error {
 	if g, ok := errors.AsType[*client.GoawayError](err); ok && g.Final() {
 		hint := ""

@@ -81,13 +81,13 @@ The copy has the manual and all client libraries. Its version is in go.mod, and 
 	return cmd
 }
 
-// starterFiles returns the module's own files. It takes over gamed's requirements and checksums, so the module also builds if
-// `go mod tidy` cannot run.
+// starterFiles returns the module's own files. It copies gamed's requirements and checksums, so the module also builds if `go mod tidy`
+// cannot run.
 func starterFiles(name, source string, checkout *vendorCopy) (fileSet, error) {
 	module := checkout.module
 	files := fileSet{".gitignore": "/" + name + "\n", ".gitattributes": vendorAttributes, "go.sum": checkout.files["go.sum"]}
 
-	// With the prefix, a game may be called like a package of the standard library, for example maps.
+	// With the prefix, a game may have the name of a package of the standard library, for example maps.
 	files["go.mod"] = fmt.Sprintf("module example/%s\n%s\nrequire %s %s\n\nreplace %[3]s => ./%[5]s\n",
 		name, checkout.requirements, module, checkout.Version, vendorDir)
 	for _, file := range []string{"README.md", "deps.go", "game.go", "game_test.go", "load.go", "main.go",

@@ -42,7 +42,7 @@ func AddOutput(cmd *cobra.Command, extraFormats ...string) *Output {
 	return o
 }
 
-// printJSONOrText writes v as JSON, or calls writeText to write it for people.
+// printJSONOrText writes v as JSON, or calls writeText to write it as text.
 func (o *Output) printJSONOrText(w io.Writer, v any, writeText func(io.Writer)) error {
 	if o.Format == "json" {
 		return PrintJSON(w, v)
@@ -68,9 +68,9 @@ func PrintJSON(w io.Writer, v any) error {
 	return nil
 }
 
-// Operators see texts in their terminals that strangers have chosen. Players choose topics and events; whoever has the gossip key chooses
-// addresses and versions. Control characters in them could move the cursor, change the window's title, and on some terminals even type
-// commands. So they are removed.
+// Operators see untrusted text in their terminals. Players choose topics and events; whoever has the gossip key chooses addresses and
+// versions. Control characters in them could move the cursor, change the window's title, and on some terminals even type commands. So they
+// are removed.
 
 // isTerminalControl reports whether a terminal may act on a character instead of showing it. That includes characters that change the
 // direction of writing, because they make one text look like another.
@@ -114,7 +114,7 @@ func (w PlainWriter) Write(b []byte) (int, error) {
 	return len(b), nil
 }
 
-// escapeJSON escapes the control characters that JSON allows in texts. For a program the JSON stays the same, and for a terminal it is
+// escapeJSON escapes the control characters that JSON allows in strings. For a program the JSON stays the same, and for a terminal it is
 // harmless.
 func escapeJSON(b []byte) []byte {
 	if !bytes.ContainsFunc(b, func(r rune) bool { return r != '\n' && isTerminalControl(r) }) {
@@ -170,15 +170,15 @@ func runOrWatch(ctx context.Context, e *Env, o *Output, interval time.Duration, 
 	}
 }
 
-// queryFunc asks a node. arg is the argument of the command, if it has one.
+// queryFunc queries a node. arg is the argument of the command, if it has one.
 type queryFunc[T any] func(a *adminClient, ctx context.Context, arg string) (T, error)
 
-// queryCommand makes cmd a command that asks a node and shows the answer, with the flags --admin, --output and --watch.
+// queryCommand makes cmd a command that queries a node and shows the response, with the flags --admin, --output and --watch.
 func queryCommand[T any](e *Env, cmd *cobra.Command, query queryFunc[T], writeText func(io.Writer, T)) *cobra.Command {
 	return checkCommand(e, cmd, query, writeText, func(T) bool { return false })
 }
 
-// checkCommand is like queryCommand, but the exit code is 1 if the last answer was bad.
+// checkCommand is like queryCommand, but the exit code is 1 if the last response was bad.
 func checkCommand[T any](e *Env, cmd *cobra.Command, query queryFunc[T], writeText func(io.Writer, T), isBad func(T) bool) *cobra.Command {
 	a := addAdminClient(cmd, e)
 	o := AddOutput(cmd)
@@ -205,7 +205,7 @@ func checkCommand[T any](e *Env, cmd *cobra.Command, query queryFunc[T], writeTe
 
 const clearScreen = "\x1b[H\x1b[2J"
 
-// isClosedTerminal reports whether w is a terminal that has been closed. A program that was started in it should then end too.
+// isClosedTerminal reports whether w is a terminal that has been closed. A program that was started in it should then exit too.
 func isClosedTerminal(w any) bool {
 	if !logging.IsTerminal(w) {
 		return false

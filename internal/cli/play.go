@@ -262,7 +262,7 @@ func (p *terminalPlayer) printHelp() {
 	p.printLine("%-32s %s", "bye", "leave")
 }
 
-// maxLastPayloads limits how many events are remembered, over all topics.
+// maxLastPayloads limits how many events are cached, across all topics.
 const maxLastPayloads = 1024
 
 func (p *terminalPlayer) rememberLastPayload(kind, topic, event string, payload part.Payload) {

@@ -13,7 +13,7 @@ import (
 	"gamed/internal/wait"
 )
 
-// recoverTimeout is how long gamed recover waits for the new cluster. A database's claim must have stood still for 15 s first.
+// recoverTimeout is how long gamed recover waits for the new cluster. A database's claim must have been unchanged for 15 s first.
 const recoverTimeout = 45 * time.Second
 
 func newRecover(e *Env) *cobra.Command {
@@ -63,7 +63,7 @@ func askForYes(ctx context.Context, e *Env, question string) bool {
 func awaitRecovery(ctx context.Context, e *Env, a *adminClient) error {
 	fmt.Fprintln(e.Stderr, "waiting for the new cluster")
 	hasRecovered := func() bool {
-		_, refusal := a.Recovery(ctx) // it is refused when there is a majority
+		_, refusal := a.Recovery(ctx) // it is rejected when there is a majority
 		r, err := a.Ready(ctx)
 		return refusal != nil && err == nil && r.Ready
 	}

@@ -116,7 +116,8 @@ func (b *backupSource) forEachRecord(visit func(w store.Write, sizeBytes int) er
 	return summary, nil
 }
 
-// verify reads the whole backup. If ctx ends first, the read goes on until the process ends: a read from a pipe cannot be interrupted.
+// verify reads the whole backup. If ctx is done first, the read continues until the process exits: a read from a pipe cannot be
+// interrupted.
 func (b *backupSource) verify(ctx context.Context) (archive.Summary, error) {
 	var summary archive.Summary
 	done := make(chan error, 1)

@@ -72,7 +72,7 @@ The revocation is stored like a game's durable state. It lasts until --undo; tha
 	return cmd
 }
 
-// playerNamedBy reads a name, a token, or a link with a token behind its #. Its error does not repeat the text, which may be a secret.
+// playerNamedBy reads a name, a token, or a link with a token in its fragment. Its error does not repeat the text, which may be a secret.
 func playerNamedBy(text string) (string, error) {
 	if protocol.ValidPlayer(text) { // every token is longer than a name can be
 		return text, nil

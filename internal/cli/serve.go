@@ -21,7 +21,7 @@ import (
 	"gamed/internal/node"
 )
 
-// Server is what serve needs of a node.Node. Tests have their own.
+// Server is the subset of node.Node that serve uses. Tests use a fake.
 type Server interface {
 	Run(ctx context.Context) error
 	Reload() error
@@ -73,10 +73,9 @@ Each flag is also an environment variable (--log-level: GAMED_LOG_LEVEL) and a Y
 	return cmd
 }
 
-// serve runs a node until a signal drains and stops it. A second signal stops it at once. SIGHUP makes it read its settings and secrets
-// again.
+// serve runs a node until a signal drains and stops it. A second signal stops it at once. SIGHUP makes it reload its settings and secrets.
 func serve(e *Env, in config.Input, l *config.Loaded, isDev bool) error {
-	// The program that reads our output may stop reading or end at any time. That must neither stop nor block the node.
+	// The program that reads our output may stop reading or exit at any time. That must neither stop nor block the node.
 	signal.Ignore(syscall.SIGPIPE)
 	errs := logging.NewWriter(e.Stderr)
 	out := logging.NewWriter(e.Stdout)
@@ -176,7 +175,7 @@ func ParseLogLevel(name string) (l slog.Level) {
 	return l
 }
 
-// NewLogger makes a logger for the value of --log-format.
+// NewLogger creates a logger for the value of --log-format.
 func NewLogger(w io.Writer, format string, level slog.Leveler) *slog.Logger {
 	opts := &slog.HandlerOptions{Level: level}
 	if format == "json" {

@@ -15,8 +15,8 @@ const devLogFlag = "dev-log"
 
 var builtinLogger = slog.Default()
 
-// setDefaultLogger makes slog.Info write to the node's log, unless the program has chosen a logger. Package log keeps writing directly:
-// the node's log is buffered, and would lose the last words of log.Fatal.
+// setDefaultLogger makes slog.Info write to the node's log, unless the program has chosen a logger. Package log keeps writing directly: the
+// node's log is buffered, and would lose the message of log.Fatal.
 func setDefaultLogger(logger *slog.Logger) {
 	if slog.Default() != builtinLogger {
 		return

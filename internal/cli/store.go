@@ -116,7 +116,7 @@ func (c *storeCommand) withOpenStore(ctx context.Context, run func(context.Conte
 	case access == accessWriteDatabase:
 		return UsageError(errors.New("which database? give --store postgres://…"))
 	default:
-		err = c.openFileStore(access == accessRead) // a command that only reads creates nothing, so a typing error gives no empty backup
+		err = c.openFileStore(access == accessRead) // a command that only reads creates nothing, so a typo produces no empty backup
 	}
 
 	if c.raftLog != nil {
@@ -166,7 +166,7 @@ func (c *storeCommand) migrateDatabase(ctx context.Context) error {
 	return err
 }
 
-// forEachRecord calls visit for all entities of the partitions that the store holds, as they are at one moment.
+// forEachRecord calls visit for all entities of the partitions that the store holds, from a consistent snapshot.
 func (c *storeCommand) forEachRecord(ctx context.Context, visit func(r store.Record, damage error) error) error {
 	snapshot, err := c.store.Snapshot(ctx)
 	if err != nil {
@@ -198,7 +198,7 @@ func (c *progressCounter) incrementAndReport() {
 	}
 }
 
-// reportDamagedRecords reads all records and reports the damaged ones.
+// reportDamagedRecords reads all records and reports the corrupt ones.
 func (c *storeCommand) reportDamagedRecords(ctx context.Context) error {
 	seen := progressCounter{out: c.env.Stderr, label: "records read"}
 	damaged := 0

@@ -33,8 +33,8 @@ type importer struct {
 	term, serial uint64
 
 	preexisting  map[string]bool          // the entities that the store had before
-	imported     map[string]store.Version // those that the input has brought so far
-	skipped      map[string]bool          // those of the input that stay as they are in the store
+	imported     map[string]store.Version // the entities imported so far
+	skipped      map[string]bool          // entities in the input that are left unchanged in the store
 	pending      map[string]store.Write
 	pendingBytes int
 	progress     progressCounter
@@ -130,7 +130,7 @@ func (im *importer) claimDatabaseForImport(ctx context.Context, db store.Databas
 	return nil
 }
 
-// readRecordsFromStdin queues each line of the input. badLine is a fault of the input, err one of the store.
+// readRecordsFromStdin queues each line of the input. badLine is an input error, and err a store error.
 func (im *importer) readRecordsFromStdin(ctx context.Context) (badLine, err error) {
 	in := bufio.NewReaderSize(im.env.Stdin, 1<<16)
 	for number := 1; ; number++ {

@@ -43,7 +43,7 @@ With --dispatch per-player only workers that are something to look at are shown.
 		func(s admin.Supervision) bool { return needsAttention(s) && !cmd.Flags().Changed("watch") })
 }
 
-// needsAttention reports whether a worker is stuck, an entity is in quarantine, or a node does not answer.
+// needsAttention reports whether a worker is stuck, an entity is in quarantine, or a node does not respond.
 func needsAttention(s admin.Supervision) bool {
 	isStuck := func(w admin.SupervisedWorker) bool { return w.State != "fine" && w.State != "slow" }
 	return slices.ContainsFunc(s.Nodes, func(n admin.SupervisedNode) bool {

@@ -64,7 +64,7 @@ type typeGenerator struct {
 type topicType struct {
 	part.API
 	name, topic string
-	hasAnyID    bool // topic is only the beginning
+	hasAnyID    bool // topic is only a prefix
 	pushes      map[string]reflect.Type
 }
 

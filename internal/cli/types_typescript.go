@@ -93,7 +93,7 @@ func (gen *typeGenerator) writeTypeScriptTopic(t *topicType) {
 	}
 
 	gen.emitLine("  };\n  join: { spectator?: boolean }%s;", gen.typeScriptIntersectionSuffix(t.Join, t.name+"-join"))
-	if t.Sync != nil { // the library gives the handler "state" the synchronized state, not the answer to join
+	if t.Sync != nil { // the library gives the handler "state" the synchronized state, not the reply to join
 		gen.emitLine("  view: %s;", gen.typeScriptType(t.Sync, t.name+"-state"))
 	} else {
 		gen.emitLine("  view: { offset: number }%s;", gen.typeScriptIntersectionSuffix(t.View, t.name+"-view"))
@@ -101,7 +101,7 @@ func (gen *typeGenerator) writeTypeScriptTopic(t *topicType) {
 	gen.emitLine("  state: %s;\n}\n", gen.typeScriptType(cmp.Or(t.Sync, t.View), t.name+"-state"))
 }
 
-// narrowLobbyAnswer gives the topics in a lobby's answers the type of its game's rooms, so that join knows their calls and state.
+// narrowLobbyAnswer gives the topics in a lobby's replies the type of its game's rooms, so that join knows their calls and state.
 func (t *topicType) narrowLobbyAnswer(event, answer string) string {
 	room := "{ topic: `" + t.topic + "${string}` }"
 	switch {

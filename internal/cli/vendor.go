@@ -35,7 +35,7 @@ var vendored = []string{"go.mod", "go.sum", "LICENSE", "README.md", "CHANGELOG.m
 var notVendored = []string{"docs/adr", "internal/demo", "internal/loadtest/scenario", "internal/testkit", "loadtest/bench", "loadtest/cmd",
 	"sdk/csharp/bin", "sdk/csharp/obj", "sdk/js/node_modules", "sdk/python/__pycache__", "sdk/python/build", "sdk/python/gamed.egg-info"}
 
-// fileSet has the contents of files, by their paths with slashes.
+// fileSet maps slash-separated paths to file contents.
 type fileSet map[string]string
 
 // readFrom adds the files below root, without tests, hidden files and the stamp.
@@ -82,7 +82,7 @@ func (files fileSet) checksum() string {
 type vendorStamp struct {
 	Version string `json:"version"`
 	Commit  string `json:"commit,omitempty"` // as git describe names it
-	SHA256  string `json:"sha256"`           // of all other files of the copy
+	SHA256  string `json:"sha256"`           // checksum of all other files of the copy
 }
 
 // vendorCopy is a checkout of gamed as a module gets it.
