@@ -1,5 +1,5 @@
-// Package demo is the program gamed: the built-in games, and the commands that belong to them (demo, show, ingest). A server with other
-// games does not link it.
+// Package demo assembles the stock gamed binary: the built-in games, and the commands that belong to them (demo, show, ingest). A server
+// with other games does not link it.
 package demo
 
 import (
