@@ -1,4 +1,4 @@
-// Package limit has the rate limiter of the server and the Go client, and bounds the connections of unauthenticated clients.
+// Package limit provides the rate limiter of the server and the Go client, and limits the connections of unauthenticated clients.
 //
 //   - [Bucket] is a token bucket of eight bytes, for hot paths and for code that has its own clock. Many buckets share one [Rate].
 //   - [Limiter] is a Bucket with a lock and the system clock.
