@@ -1,4 +1,4 @@
-// Package retry decides when to try again. [Backoff] computes the delays, and [Timer] holds the deadline of an entity's next attempt.
+// Package retry schedules retries with backoff. [Backoff] computes the delays, and [Timer] holds the deadline of an entity's next attempt.
 //
 // The package reads no clock and never blocks. A goroutine passes a delay to wait.Sleep. Where many callers could retry at the same
 // moment, add sched.Jitter.
