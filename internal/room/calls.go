@@ -16,7 +16,7 @@ import (
 )
 
 // soleMemberHistoryBytes limits the history, in bytes, of a room whose only member is also in many other rooms. If that client misses more,
-// it gets the state.
+// it gets the full state.
 const soleMemberHistoryBytes = 1 << 10
 
 // handleCall handles a call or cast of a player, or of another room.
@@ -82,7 +82,7 @@ func (r *Entity) admit(w *shard.Worker, e *envelope.Envelope, wasRemoved bool) b
 func (r *Entity) executeAndAnswerCall(w *shard.Worker, e *envelope.Envelope) {
 	r.local.message = entity.MessageOf(e)
 	answer, flags, deferred := r.executeCall(w, e, &r.local.message)
-	if !flags.Has(envelope.FlagJoined) { // so that the caller usually has the change before the answer
+	if !flags.Has(envelope.FlagJoined) { // so that the caller usually has the change before the reply
 		r.sendDueViews(w)
 	}
 	if r.standing.isEnabled() && isAcceptedJoin(e, answer) {
@@ -97,7 +97,7 @@ func isAcceptedJoin(call *envelope.Envelope, answer part.Answer) bool {
 	return call.Flags.Has(envelope.FlagClient) && call.Event == part.JoinEvent && answer.Code == protocol.CodeOK
 }
 
-// answerIfNoted handles a call that was executed before. It returns false if the call has to be executed.
+// answerIfNoted deduplicates a call that was already executed. It returns false if the call has to be executed.
 func (r *Entity) answerIfNoted(e *envelope.Envelope) (isHandled bool) {
 	switch note, isConflict := r.FindNote(e); {
 	case note == nil:
@@ -106,7 +106,7 @@ func (r *Entity) answerIfNoted(e *envelope.Envelope) (isHandled bool) {
 		r.sendReply(e, entity.UsedRef, 0)
 	case note.Phase == outcome.Running:
 	case note.Phase == outcome.Joined && e.Event == part.JoinEvent && r.findMember(e.From, e.Session) != nil:
-		return false // for a member it changes nothing, and tells the state
+		return false // a member's join is idempotent, and returns the state
 	default:
 		r.sendReply(e, note.Answer, envelope.FlagNoted|envelope.FlagLeft) // it may have been a leave; sendReply removes that flag for a member
 	}
@@ -121,7 +121,7 @@ func (r *Entity) executeCall(w *shard.Worker, e *envelope.Envelope,
 	out := r.Call(w, r.game)
 	hasEffect := out.Changed || len(out.Effects) > 0
 	note, isNoted := entity.NoteFor(e, out)
-	if isNoted && out.Deferred { // the effects may answer it
+	if isNoted && out.Deferred { // the effects may reply to it
 		r.AddNote(w.Now(), e.From, note)
 	}
 
@@ -176,8 +176,8 @@ func (r *Entity) executeCall(w *shard.Worker, e *envelope.Envelope,
 	return answer, flags, out.Deferred
 }
 
-// noteJoin notes a join that has succeeded. The one that began the membership is in the member's record, so a crowd needs no other notes.
-// Its ref goes to the ledger when the membership ends, see noteJoinOfLeaver.
+// noteJoin records a successful join for deduplication. The join that began the membership is stored in the member's record, so a large
+// audience needs no ledger entries. Its ref moves to the ledger when the membership ends, see noteJoinOfLeaver.
 func (r *Entity) noteJoin(now time.Time, call *envelope.Envelope, isDurable bool) {
 	m := r.findMember(call.From, call.Session)
 	if m != nil && (m.joinRef != call.Ref || isDurable) {
@@ -185,10 +185,10 @@ func (r *Entity) noteJoin(now time.Time, call *envelope.Envelope, isDurable bool
 	}
 }
 
-// noteJoinOfLeaver is called for a member who is removed while the session goes on. Example: a client sends join and leave at once, and a
-// node dies with both answers. If the join were executed again, the player would stay a member.
+// noteJoinOfLeaver is called for a member who is removed while the session continues. Example: a client sends join and leave at once, and a
+// node dies before it sends either reply. If the join were executed again, the player would stay a member.
 //
-// If the server has ended the membership, a client that never got the answer must not believe that it is a member.
+// If the server has ended the membership, a client that never got the reply must not believe that it is a member.
 func (r *Entity) noteJoinOfLeaver(now time.Time, m *member, reason part.EndReason) {
 	if m.joinRef == 0 {
 		return
@@ -229,8 +229,8 @@ func (r *Entity) trimPushHistoryIfSoleMember(playerKey, session string) {
 	}
 }
 
-// withStreamOffset completes the answer to join. Without an offset the client cannot say where to resume, and loses the pushes of that
-// time.
+// withStreamOffset completes the reply to join. Without an offset the client cannot say where to resume, and loses the pushes sent in
+// between.
 func (r *Entity) withStreamOffset(joinAnswer part.Payload, player string, isNewMember bool) part.Payload {
 	if f := joinAnswer.Fields(); f.Has("offset") {
 		return joinAnswer
@@ -246,8 +246,8 @@ func (r *Entity) withStreamOffset(joinAnswer part.Payload, player string, isNewM
 	return joinAnswer
 }
 
-// sendReply answers a call. The answer goes to the player's entity, which knows the client. It also tells the entity whether the player is
-// a member. A cast is answered only if it changed that.
+// sendReply replies to a call. The reply goes to the player's entity, which knows the client, and reports whether the player is a member. A
+// cast gets a reply only if it changed the membership.
 func (r *Entity) sendReply(call *envelope.Envelope, a part.Answer, flags envelope.Flags) {
 	r.reportIfRefusedCast(call, &a)
 	if call.Kind != envelope.Call && flags == 0 || call.From == "" {
@@ -257,13 +257,13 @@ func (r *Entity) sendReply(call *envelope.Envelope, a part.Answer, flags envelop
 	reply := call.Reply(a)
 	reply.Flags |= flags
 	m := r.completeAndSendReply(&reply)
-	if m != nil && m.conn == 0 && call.Conn != 0 { // a client that sends calls has a socket, so the room's information is old
+	if m != nil && m.conn == 0 && call.Conn != 0 { // a client that sends calls has a socket, so the room's information is stale
 		r.rollCall.query(m)
 	}
 }
 
-// completeAndSendReply adds to an answer whether the player is a member, and which socket gets the stream: the player may have another
-// socket by now. It returns the member, or nil.
+// completeAndSendReply adds to a reply whether the player is a member, and which socket gets the stream: the player may have another socket
+// by now. It returns the member, or nil.
 func (r *Entity) completeAndSendReply(reply *envelope.Envelope) *member {
 	reply.FromTopic = r.topic
 	reply.Room = r.incarnation.current
@@ -280,7 +280,7 @@ func (r *Entity) completeAndSendReply(reply *envelope.Envelope) *member {
 	return m
 }
 
-// refuseAsBusy refuses a call because the copy is far behind. The answer bypasses the outbox, which waits for the copy, and says nothing of
+// refuseAsBusy rejects a call because the copy is far behind. The reply bypasses the outbox, which waits for the copy, and says nothing of
 // the membership.
 func (r *Entity) refuseAsBusy(call *envelope.Envelope) {
 	a := part.Failed(protocol.CodeBusy, 200*time.Millisecond, "the copy is behind")
@@ -289,7 +289,7 @@ func (r *Entity) refuseAsBusy(call *envelope.Envelope) {
 		r.deps.Metrics.Lost.Inc()
 		return
 	}
-	_ = r.deps.Replica.Router.Route(new(call.Reply(a))) // if this is lost, the caller sends its call again
+	_ = r.deps.Replica.Router.Route(new(call.Reply(a))) // if this is lost, the caller retries
 }
 
 func (r *Entity) reportIfRefusedCast(e *envelope.Envelope, a *part.Answer) {

@@ -8,7 +8,7 @@ import (
 	"gamed/internal/envelope"
 )
 
-// closedRounds lists the rounds that a room has closed lately, for nodes that have started since. Such a node would accept answers that
+// closedRounds lists the rounds that a room has closed recently, for nodes that have started since. Such a node would accept answers that
 // no sum includes, for example while a branch waits for the result from its lead.
 type closedRounds []closedRound
 

@@ -30,25 +30,25 @@ type tallyCollection struct {
 	term      uint64 // the OwnerTerm of the table by which all nodes were asked
 	covered   shard.PartitionSet
 	sum       part.Tally
-	leftOut   shard.PartitionSet // the partitions whose players the game must not judge by this sum
+	leftOut   shard.PartitionSet // the partitions whose players the game must not evaluate with this sum
 	replies   int
 	startedAt time.Time
-	timeout   time.Duration // the time that the nodes have for their answers
-	timer     retry.Timer   // when to ask all nodes again, unless the sum is complete
+	timeout   time.Duration // the time that the nodes have for their replies
+	timer     retry.Timer   // when to retry with all nodes, unless the sum is complete
 
 	failedAt time.Time // see Status; both fields outlive an attempt
 	waitsFor string
 }
 
-// How long a room waits for the nodes' sums before it asks again.
+// How long a room waits for the nodes' sums before it retries.
 const (
-	collectTimeout    = time.Second // for the first attempt; if an attempt took its whole time, the next one may take twice as long
+	collectTimeout    = time.Second // for the first attempt; doubles after an attempt times out
 	maxCollectTimeout = 32 * time.Second
-	collectRetryDelay = 100 * time.Millisecond // when a node has another table, or a partition is being moved
+	collectRetryDelay = 100 * time.Millisecond // when a node has a different table, or a partition is being moved
 )
 
 // attemptGap is the distance between the attempt numbers of a room's owner and those of its successor. The successor may not know the last
-// number of the old owner, so it goes on far behind it.
+// number of the old owner, so it skips far ahead.
 const attemptGap = 1 << 32
 
 func (co *collector) isEmpty() bool { return len(co.byRound) == 0 }
@@ -75,7 +75,7 @@ func (co *collector) schedule(w retry.Waker) {
 	}
 }
 
-// reportWaits passes on since when each collection has been overdue, and what it waits for. The time is zero if it is not overdue.
+// reportWaits reports since when each collection has been overdue, and what it waits for. The time is zero if it is not overdue.
 func (co *collector) reportWaits(report func(since time.Time, waitsFor string)) {
 	for _, c := range sched.Range(co.byRound) {
 		report(c.failedAt, c.waitsFor)
@@ -102,14 +102,14 @@ func (co *collector) start(w *shard.Worker, round string) {
 	}
 }
 
-// restart is start for a new cut-off. It discards the sums from before one that was canceled.
+// restart is start for a new cut-off. It discards the sums from before a canceled cut-off.
 func (co *collector) restart(w *shard.Worker, round string) {
 	delete(co.byRound, round)
 	co.start(w, round)
 }
 
-// request begins a new attempt: it asks every node for its sum. A node closes the round when it is asked for the first
-// time. If an attempt is not complete in time, its sums are thrown away and all nodes are asked again.
+// request begins a new attempt: it asks every node for its sum. A node closes the round when it is asked for the first time. If an attempt
+// times out, its sums are discarded and all nodes are asked again.
 func (co *collector) request(w *shard.Worker, round string, timeout time.Duration) {
 	r := co.room
 	r.lastAttempt++
@@ -129,11 +129,11 @@ func (co *collector) request(w *shard.Worker, round string, timeout time.Duratio
 	}
 }
 
-// retry begins another attempt for the rounds that are due, or for all rounds. First it sends the room's standing again. The
-// reason: a player's owner may have died or moved with a notice on its way, or with additions that had no copy. The player part can then
-// make up for it before the round closes.
+// retry begins another attempt for the rounds that are due, or for all rounds. First it resends the room's standing, because a player's
+// owner may have died or moved with a notice in flight, or with additions that were not replicated. The player part can then repair the
+// loss before the round closes.
 func (co *collector) retry(w *shard.Worker, includeNotDue bool) {
-	if co.isEmpty() { // sorting allocates, and each tick comes here
+	if co.isEmpty() { // sorting allocates, and this runs on every tick
 		return
 	}
 
@@ -157,7 +157,7 @@ func (co *collector) retry(w *shard.Worker, includeNotDue bool) {
 			r.standing.republish(w)
 		}
 
-		// A new owner has not confirmed the round's end yet. And players who come back may have to send their answers again.
+		// A new owner has not confirmed the round's end yet. And players who reconnect may have to resend their answers.
 		if cd := r.findRound(round); cd != nil && !cd.IsExpired() {
 			delete(co.byRound, round)
 			continue
@@ -171,7 +171,7 @@ func (co *collector) retry(w *shard.Worker, includeNotDue bool) {
 	}
 }
 
-// merge handles a node's sum. Only sums by the room's own table count each player exactly once, so others are not used.
+// merge handles a node's sum. Only sums based on the room's own table count each player exactly once, so others are not used.
 func (co *collector) merge(w *shard.Worker, m *tally.Tallied) {
 	r := co.room
 	round := m.Attempt.Round
@@ -204,8 +204,8 @@ func (co *collector) merge(w *shard.Worker, m *tally.Tallied) {
 	co.finish(w, round, c)
 }
 
-// finish ends a collection. The game's answer to a closed round, such as a solution, leaves only when a power cut cannot open the
-// round again.
+// finish ends a collection. The game's output for a closed round, such as the correct answer, is sent only once a power failure cannot
+// reopen the round.
 func (co *collector) finish(w *shard.Worker, round string, c *tallyCollection) {
 	r := co.room
 	delete(co.byRound, round)
@@ -234,16 +234,15 @@ func (co *collector) finish(w *shard.Worker, round string, c *tallyCollection) {
 		return
 	}
 
-	// The game has not heard the sum, so another attempt may replace it.
+	// The game has not received the sum, so another attempt may replace it.
 	co.add(round, w.Now().Add(entity.RetryEvery))
 	if cd != nil {
 		r.clock.PutBack(cd)
 	}
 }
 
-// isComplete reports whether the game gets the sum now. It does if the sum has all partitions. A game with a
-// TallyTimeout also gets a sum that lacks only partitions without an owner, and learns who was not counted. A node that is merely slow is
-// always waited for.
+// isComplete reports whether the game gets the sum now. It does if the sum has all partitions. A game with a TallyTimeout also gets a sum
+// that is missing only partitions without an owner, and learns who was not counted. A node that is merely slow is always waited for.
 func (co *collector) isComplete(now time.Time, c *tallyCollection) bool {
 	r := co.room
 	ownerless := r.ownerless.update(now, r.deps.Replica.Router.Table(), &r.members)
@@ -293,8 +292,8 @@ func (co *collector) load(w *shard.Worker, section []byte) {
 }
 
 type storedRounds struct {
-	Attempt uint64 `msgpack:"attempt"` // the number of the last one
-	Rounds  []byte `msgpack:"rounds"`  // the names of those that are being collected, see envelope.Items
+	Attempt uint64 `msgpack:"attempt"` // the number of the last attempt
+	Rounds  []byte `msgpack:"rounds"`  // the names of the rounds being collected, see envelope.Items
 	Closed  []byte `msgpack:"closed"`  // a list of closedRound
 }
 

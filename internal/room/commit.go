@@ -10,10 +10,10 @@ import (
 	"gamed/internal/state"
 )
 
-// A room may tick 60 times a second, and show its members every third tick. The copies need a state only when something leaves the room
-// (rule 1). Until then the result of a tick stays in the room's snapshot, to which a failed handler returns.
+// A room may tick 60 times a second, and update its members on every third tick. The copies need a state only when something leaves the
+// room (rule 1). Until then the result of a tick stays in the room's snapshot, to which a failed handler rolls back.
 
-// lazyCommitDelay is how long the copies may lack ticks of which nobody has seen anything.
+// lazyCommitDelay is how long replication may be delayed for ticks that have produced no output.
 const lazyCommitDelay = time.Second
 
 // Commit implements entity.Host.
@@ -48,7 +48,7 @@ func (h host) Commit(w *shard.Worker, game *entity.Part, out *part.Outcome, snap
 	r.entries.Commit(&r.local.Change)
 }
 
-// deferCommit keeps the state that the handler left behind, without sending it to the copies.
+// deferCommit saves the handler's resulting state locally, without replicating it.
 func (r *Entity) deferCommit(now time.Time, snapshot []byte) {
 	if r.game.HasSnapshot && bytes.Equal(r.game.Snapshot, snapshot) {
 		return
@@ -60,8 +60,8 @@ func (r *Entity) deferCommit(now time.Time, snapshot []byte) {
 	r.game.SetSnapshot(snapshot)
 }
 
-// commitDeferredSnapshotIfNeeded runs at the end of each message. Whatever the room sends or records may follow from the snapshot. Example:
-// a tick pays the winner. If the copies had the payment without the state, the next owner would pay again.
+// commitDeferredSnapshotIfNeeded runs at the end of each message. Whatever the room sends or records may depend on the snapshot. Example: a
+// tick pays the winner. If the copies had the payment without the state, the next owner would pay again.
 func (r *Entity) commitDeferredSnapshotIfNeeded(now time.Time) {
 	if r.commitAt.IsZero() {
 		return

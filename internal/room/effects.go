@@ -162,7 +162,7 @@ func (r *Entity) completeMemberRemoval(now time.Time, player string, reason part
 
 	r.noteJoinOfLeaver(now, m, reason)
 	r.cleanUpLeftMember(m)
-	if reason != "" || r.members.callerName() != player { // otherwise the answer says all
+	if reason != "" || r.members.callerName() != player { // otherwise the reply is enough
 		r.removals.announce(now, r.topic, m, reason, "")
 	}
 	r.local.callChanges.left = player
@@ -224,7 +224,7 @@ func (r *Entity) notifyGameOfLeave(w *shard.Worker, m *member) {
 	})
 }
 
-// handleSocketClosed tells the game that a member's socket ended, unless the member has another one by now.
+// handleSocketClosed tells the game that a member's socket closed, unless the member has another one by now.
 func (r *Entity) handleSocketClosed(w *shard.Worker, closed *membership.Dropped) {
 	m := r.findMember(closed.Player, closed.Session)
 	if m == nil || m.isAway {
@@ -242,7 +242,7 @@ func (r *Entity) handleSocketClosed(w *shard.Worker, closed *membership.Dropped)
 	}
 }
 
-// CloseRoom ends every membership. Operators ask for it.
+// CloseRoom ends every membership at an operator's request.
 func (r *Entity) CloseRoom(w *shard.Worker) {
 	r.beginMessage()
 	defer r.finishMessage(w)

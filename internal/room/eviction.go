@@ -9,8 +9,8 @@ import (
 // vacantRoomTTL is how long a room without members and state stays in memory. A player who comes back finds its stream where it was.
 const vacantRoomTTL = 10 * time.Second
 
-// evictIfVacant lets a room leave memory early if it has no members and no state. A client can name 60 rooms a second. If each stayed for
-// the usual ten minutes, one client would occupy 47 MiB.
+// evictIfVacant evicts a room early if it has no members and no state. A client can name 60 rooms a second. If each stayed for the usual
+// ten minutes, one client would occupy 47 MiB.
 func (r *Entity) evictIfVacant(w *shard.Worker) {
 	switch {
 	case r.members.Len() > 0 || r.hasCommittedState():

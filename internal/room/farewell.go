@@ -12,8 +12,8 @@ import (
 // A member whose connection is broken when the room closes cannot resume its stream. The room does not know who that is, because a dead
 // socket looks open for a while. So each member's entity gets a farewell, and replays it if its client resumes.
 const (
-	farewellPushBytes  = 4 << 10  // of the last pushes; the very last one may have farewellViewBytes
-	farewellViewBytes  = 32 << 10 // of a member's final state, and of the synchronized view
+	farewellPushBytes  = 4 << 10  // limit for the last pushes; the very last one may use farewellViewBytes
+	farewellViewBytes  = 32 << 10 // limit for a member's final state, and for the synchronized view
 	maxFarewellViewers = 256      // a larger room sends only pushes, and does not persist them for each member
 )
 
@@ -21,7 +21,7 @@ const (
 type farewellWriter struct {
 	room   *Entity
 	pushes string // the end of the stream
-	starts []int  // of each frame in pushes
+	starts []int  // the start of each frame in pushes
 }
 
 func newFarewellWriter(r *Entity) *farewellWriter {

@@ -11,26 +11,26 @@ import (
 	"gamed/internal/shard/actor"
 )
 
-// An input is a client's cast to a room that ticks. It usually changes one number, and must not pay for the encoding of the whole state.
-// So it is pending until the next tick: the game's state has its change, the snapshot lacks it, and its pushes wait. Nobody sees a pending
+// An input is a client's cast to a room that ticks. It usually changes one number, and must not pay for the encoding of the whole state. So
+// it is pending until the next tick: the game's state has its change, the snapshot does not, and its pushes wait. Nobody sees a pending
 // input, because all other handlers and all views first settle them: they encode the state and release the pushes.
 //
-// When a later input fails, the game returns to the snapshot, and the pending inputs are executed again. See docs/adr/0118.
+// When a later input fails, the game rolls back to the snapshot, and the pending inputs are replayed. See docs/adr/0118.
 
 // Beyond these bounds the pending inputs are settled before the tick.
 const (
 	maxPendingInputs     = 1024
-	maxPendingInputBytes = 64 << 10 // of their payloads and pushes
+	maxPendingInputBytes = 64 << 10 // total size of their payloads and pushes
 )
 
 // maxInputDelay is the longest time for which an input is not shown. A room that ticks more slowly settles its inputs between the ticks.
 const maxInputDelay = 100 * time.Millisecond
 
-// inputLog has the pending inputs of a room.
+// inputLog holds the pending inputs of a room.
 type inputLog struct {
 	casts     []envelope.Envelope
 	castBytes []byte              // their payloads
-	undone    []envelope.Envelope // casts that have to be executed again
+	undone    []envelope.Envelope // casts that have to be replayed
 
 	pushes       []part.Effect
 	pushBytes    []byte // their payloads
@@ -44,8 +44,8 @@ func (r *Entity) tickPeriod() time.Duration { return r.Timers.Period("", actor.T
 
 func (r *Entity) hasPendingInputs() bool { return r.inputs != nil && len(r.inputs.casts) > 0 }
 
-// isInput reports whether a message may become a pending input. Only an encoded state has a size. So near a limit of memory each cast is
-// encoded, and refused if it takes too much.
+// isInput reports whether a message may become a pending input. Only an encoded state has a size. So near a memory limit each cast is
+// encoded, and rejected if it takes too much.
 func (r *Entity) isInput(e *envelope.Envelope) bool {
 	isClientCast := e.Kind == envelope.Cast && e.Flags.Has(envelope.FlagClient)
 	if !isClientCast || r.tickPeriod() == 0 || !r.game.HasSnapshot {
@@ -102,7 +102,7 @@ func (r *Entity) settlePendingInputs(w *shard.Worker) {
 	}
 }
 
-// releasePendingInputs sends their pushes. The caller has encoded the state.
+// releasePendingInputs sends the pushes of the pending inputs. The caller has encoded the state.
 func (r *Entity) releasePendingInputs(w *shard.Worker) {
 	if !r.hasPendingInputs() {
 		return
@@ -125,7 +125,7 @@ func (l *inputLog) clearPending() {
 	}
 }
 
-// undoPendingInputs is called when the game returns to the snapshot. After a failed tick the inputs stay undone: one of them may be the
+// undoPendingInputs is called when the game rolls back to the snapshot. After a failed tick the inputs stay undone: one of them may be the
 // cause, and would make every later tick fail too.
 func (r *Entity) undoPendingInputs() {
 	if !r.hasPendingInputs() {
@@ -137,7 +137,7 @@ func (r *Entity) undoPendingInputs() {
 	r.inputs.clearPending()
 }
 
-// finishInputs runs at the end of each message. It executes the undone inputs again, and settles the pending ones if they are due.
+// finishInputs runs at the end of each message. It replays the undone inputs, and settles the pending ones if they are due.
 func (r *Entity) finishInputs(w *shard.Worker) {
 	log := r.inputs
 	if log == nil {
@@ -145,7 +145,7 @@ func (r *Entity) finishInputs(w *shard.Worker) {
 	}
 
 	log.isReplaying = true
-	for len(log.undone) > 0 && r.inputs == log { // one that fails now is not undone again, so this ends
+	for len(log.undone) > 0 && r.inputs == log { // one that fails now is not undone again, so the loop terminates
 		cast := &log.undone[0]
 		log.undone = log.undone[1:]
 		r.executeAndAnswerCall(w, cast)

@@ -11,12 +11,12 @@ import (
 	"gamed/internal/shard"
 )
 
-// joinBatch collects the joins of a crowd, so that they are one change for the copies and their answers share writes. A join that waits
-// here is as safe as one in the mailbox: the player's entity keeps it until it is answered.
+// joinBatch batches a burst of joins, so that they replicate as one change and their replies share writes. A join that waits here is as
+// safe as one in the mailbox: the player's entity retains it until the reply arrives.
 type joinBatch struct {
 	joins         []envelope.Envelope
-	firstAt       time.Time // when the first of them came
-	disabledUntil time.Time // until then no join waits
+	firstAt       time.Time // when the first join arrived
+	disabledUntil time.Time // joins are not batched before this time
 
 	// While the joins are executed: the new members whose relays do not know of them yet, and the offset at which all of them joined.
 	unattached map[envelope.NodeID]map[string]uint64
@@ -24,13 +24,14 @@ type joinBatch struct {
 }
 
 const (
-	minMembersForBatching = 128 // a smaller room lets no join wait
-	joinBatchSize         = 32  // so many are executed together
-	// If fewer came in Deps.JoinBatchWait, there is no crowd, or the next players wait for these answers. Then no join waits for so long.
+	minMembersForBatching = 128 // a smaller room does not batch joins
+	joinBatchSize         = 32  // the number of joins that are executed together
+	// If fewer joins arrive within Deps.JoinBatchWait, there is no burst, or the next players are waiting for these replies. Batching is
+	// then disabled for this long.
 	batchingPause = time.Second
 )
 
-// tryQueueJoinForBatch takes a client's join that is to wait for others.
+// tryQueueJoinForBatch adds a client's join to the batch, if batching applies.
 func (r *Entity) tryQueueJoinForBatch(w *shard.Worker, e *envelope.Envelope) bool {
 	isJoin := e.Kind == envelope.Call && e.Event == part.JoinEvent && e.Flags.Has(envelope.FlagClient)
 	isCrowd := r.deps.JoinBatchWait > 0 && r.members.Len() >= minMembersForBatching
@@ -54,7 +55,7 @@ func (r *Entity) tryQueueJoinForBatch(w *shard.Worker, e *envelope.Envelope) boo
 	return true
 }
 
-// executeBatchedJoins executes the joins that wait. It runs before anything else, so that no later call of a player overtakes its join.
+// executeBatchedJoins executes the queued joins. It runs before anything else, so that no later call of a player overtakes its join.
 func (r *Entity) executeBatchedJoins(w *shard.Worker) {
 	joins := r.joinBatch.joins
 	if len(joins) == 0 {

@@ -5,8 +5,8 @@ import (
 	"gamed/internal/shard"
 )
 
-// updateEndBeforeCommit gives an end to a room whose state only guests have made. Each of their changes postpones it. The room lasts as
-// soon as anybody else does something in it.
+// updateEndBeforeCommit sets an expiry time on a room whose state only guests have written. Each of their changes extends it. The room
+// becomes permanent as soon as anybody else acts in it.
 func (r *Entity) updateEndBeforeCommit(w *shard.Worker, out *part.Outcome) {
 	switch m := r.local.Context.Message; {
 	case m == nil || !out.Changed && len(out.Effects) == 0:
@@ -17,7 +17,7 @@ func (r *Entity) updateEndBeforeCommit(w *shard.Worker, out *part.Outcome) {
 	}
 }
 
-// closeIfEnded deletes a room of guests whose end has come, unless somebody is still in it.
+// closeIfEnded deletes an expired guest room, unless somebody is still in it.
 func (r *Entity) closeIfEnded(w *shard.Worker) {
 	if r.HasEnded(w) && r.members.Len() == 0 && r.hasCommittedState() {
 		r.ClosePart(w, r.game)

@@ -10,20 +10,20 @@ import (
 	"gamed/internal/shard"
 )
 
-// A room's memory counts for the players who have written to it, in proportion to their bytes. So an attacker's rooms count for the
-// attacker, and a show with a large audience counts for nobody in particular.
+// A room's memory is charged to the players who have written to it, in proportion to their bytes. So an attacker's rooms are charged to the
+// attacker, and a show with a large audience to nobody in particular.
 
 const (
 	roomBytes  = 2 << 10 // about what an empty room holds
 	maxWriters = 1024    // further players write too little of the whole to matter
 
-	// While memory is short, a room that has been quiet for quietAfter keeps only shortHistoryBytes of its pushes. A client that has
-	// missed more gets the state.
+	// Under memory pressure, a room that has been idle for quietAfter keeps only shortHistoryBytes of its pushes. A client that has missed
+	// more gets the state.
 	quietAfter        = 2 * time.Second
 	shortHistoryBytes = 2 << 10
 )
 
-// writers says how many bytes each player has written to the room. It is not saved: a new owner counts anew.
+// writers tracks how many bytes each player has written to the room. It is not persisted: a new owner starts from zero.
 type writers struct {
 	byPlayer map[string]int
 	total    int
@@ -53,7 +53,7 @@ func (r *Entity) CountMemory(_ *shard.Worker, census *budget.Census) {
 	}
 
 	held := roomBytes + r.game.HeldBytes() + 2*r.entries.Bytes() + r.stream.Bytes() + r.DeliveryBytes()
-	heldPerByte := min(float64(held)/float64(r.writers.total), 2) // what the room had before is not their doing
+	heldPerByte := min(float64(held)/float64(r.writers.total), 2) // do not charge them for the room's earlier state
 	for player, written := range sched.Range(r.writers.byPlayer) {
 		census.AddRoomShare(player, int(heldPerByte*float64(written)))
 	}
@@ -71,14 +71,14 @@ func (r *Entity) TrimHistory(w *shard.Worker) {
 	r.finishMessage(w)
 }
 
-// CanEvictEarly implements shard.EarlyEvicter. A room without state leaves by itself, as soon as nobody needs its last answers.
+// CanEvictEarly implements shard.EarlyEvicter. A room without state evicts itself as soon as nobody needs its last replies.
 func (r *Entity) CanEvictEarly(w *shard.Worker) bool { return r.hasCommittedState() && r.CanEvict(w) }
 
 // StateBytes implements entity.Host.
 func (h host) StateBytes() int { return len(h.room.game.Snapshot) + h.room.entries.Bytes() }
 
 // isFurtherRoomOfSender reports whether a client that is in many rooms brings this one into memory. The player has asked the budget, but
-// the call may have waited for seconds since then. A mailbox full of such calls makes rooms of many times its own size.
+// the call may have waited for seconds since then. A mailbox full of such calls creates rooms of many times its own size.
 func (r *Entity) isFurtherRoomOfSender(e *envelope.Envelope) bool {
 	isVacant := r.members.Len() == 0 && !r.hasCommittedState()
 	return isVacant && e.Flags.Has(envelope.FlagManyTopics) && !entity.IsPrivileged(e.Role)

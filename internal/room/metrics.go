@@ -11,7 +11,7 @@ type Metrics struct {
 	Broadcasts, Lost, Overloads prometheus.Counter
 }
 
-// NewMetrics makes the metrics and registers them.
+// NewMetrics creates the metrics and registers them.
 func NewMetrics(r prometheus.Registerer) *Metrics {
 	group := metric.Of(r, "room")
 	return &Metrics{

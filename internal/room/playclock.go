@@ -16,15 +16,15 @@ import (
 	"gamed/internal/shard"
 )
 
-// This file is the shell around a room's stoppage.Clock. It sends the probes, knows which members the room waits for, and tells the game.
+// This file drives a room's stoppage.Clock. It sends the probes, tracks which members the room waits for, and notifies the game.
 
-// playClock is what a room keeps for its clock. Only rooms that use the clock have one.
+// playClock is the state of a room's play clock. Only rooms that use the clock have one.
 type playClock struct {
 	stoppage.Clock
 
 	probe      openProbe
 	endedUpTo  map[envelope.NodeID]uint64 // see stoppage.Probe.EndedAfter
-	sinceSaved int                        // probes since the copies got the clock
+	sinceSaved int                        // probes since the clock was last replicated
 	late       lateCalls
 	tableTerm  uint64 // of the last table that was searched for partitions that start from the store
 
@@ -49,9 +49,9 @@ const (
 
 	// idleWatchTime is how long the nodes are watched after the room's last change, for a game that watches stoppages.
 	idleWatchTime = 10 * time.Minute
-	// minNoticeDelay is how long an outage must last before the game hears of it, unless the clock waits for something.
+	// minNoticeDelay is how long an outage must last before the game is notified, unless the clock waits for something.
 	minNoticeDelay = time.Second
-	// ownerlessTimeout is how long the clock waits for partitions without an owner, unless the game has a time for its tallies.
+	// ownerlessTimeout is how long the clock waits for partitions without an owner, unless the game has a timeout for its tallies.
 	ownerlessTimeout = time.Minute
 )
 
@@ -94,8 +94,8 @@ func (r *Entity) startCountdown(w *shard.Worker, key stoppage.Key, length time.D
 	r.dirty |= dirtyClock
 }
 
-// openRound begins the countdown of a round, unless it runs. The players must not see a round that a power cut could undo: their answers
-// would meet a room that has not asked.
+// openRound begins the countdown of a round, unless it is already running. The players must not see a round that a power cut could undo:
+// their answers would reach a room that has not asked the question.
 func (r *Entity) openRound(w *shard.Worker, round string, length time.Duration) {
 	key := stoppage.Key{Name: round, IsRound: true}
 	if r.ensureClock().Find(key) != nil {
@@ -157,7 +157,8 @@ func (r *Entity) Inspect(topic string) (snapshot []byte, timers []string) {
 	return snapshot, timers
 }
 
-// runClock does what the clock needs after a message. A probe leaves behind the message's pushes, so its answer says that they are out.
+// runClock does what the clock needs after a message. A probe is sent after the message's pushes, so its reply confirms that they were
+// written.
 func (r *Entity) runClock(w *shard.Worker) {
 	isWatched := r.isWatchedWhileIdle(w.Now())
 	if r.clock == nil && !isWatched && !r.isClockHeldByGame() {
@@ -206,11 +207,11 @@ func (r *Entity) isClockHeldByGame() bool {
 	return r.game != nil && r.game.Room.HoldsClock()
 }
 
-// describeClockBlock says what stops the clock although all nodes may answer; "": nothing does.
+// describeClockBlock returns what stops the clock although all nodes may reply; "": nothing does.
 func (r *Entity) describeClockBlock(now time.Time) string {
 	ownerlessWait := cmp.Or(r.collector.ownerlessTimeout(), ownerlessTimeout)
 	switch {
-	case r.deps.Replica.Router.Table().IsCutOff: // the majority plays on, and this side must not give a solution away
+	case r.deps.Replica.Router.Table().IsCutOff: // the majority plays on, and this side must not reveal a correct answer
 		return "a majority"
 	case r.ownerless.hasMembers && now.Sub(r.ownerless.since) < ownerlessWait:
 		return "partitions without an owner"
@@ -236,7 +237,7 @@ func (r *Entity) beginProbe(w *shard.Worker) {
 		findings: stoppage.Findings{Ownerless: ownerless},
 	}
 
-	if !table.IsCutOff { // the majority may have published the solution
+	if !table.IsCutOff { // the majority may have published the correct answer
 		clock.probe.CutOffs = clock.CutOffs()
 	}
 
@@ -266,7 +267,7 @@ func (r *Entity) resendProbe(w *shard.Worker) {
 
 func (r *Entity) sendProbeToPendingNodes(now time.Time) {
 	r.clock.probe.resend.Set(now.Add(probeResendDelay))
-	for _, node := range r.deps.Replica.Router.Table().Nodes { // in this order, so that a simulation can be repeated
+	for _, node := range r.deps.Replica.Router.Table().Nodes { // in this order, so that a simulation is deterministic
 		if r.clock.probe.pending[node] {
 			r.sendProbe(node)
 		}
@@ -279,7 +280,7 @@ func (r *Entity) sendProbe(node envelope.NodeID) {
 	r.Outbox.ToNode(node, envelope.Pack("", &probe))
 }
 
-// handleProbeAnswer takes one node's answer. The last one confirms the time since the probe before.
+// handleProbeAnswer handles one node's reply. The last one confirms the time since the previous probe.
 func (r *Entity) handleProbeAnswer(w *shard.Worker, m *stoppage.Probed) {
 	if r.clock == nil || r.clock.probe.Number != m.Number || !r.clock.probe.pending[m.Node] {
 		return
@@ -354,8 +355,8 @@ func (r *Entity) probeInterval() time.Duration {
 	return min(max(interval, stoppage.FineInterval), maxProbeInterval)
 }
 
-// handleEndedSockets makes the clock wait for the members who have lost their sockets through the servers. It notes the others as absent,
-// so that the clock does not wait for them if their node dies later. isNews is false if the answer came twice.
+// handleEndedSockets makes the clock wait for the members who were disconnected by the servers. It marks the others as absent, so that the
+// clock does not wait for them if their node dies later. isNews is false if the reply is a duplicate.
 func (r *Entity) handleEndedSockets(w *shard.Worker, answer *stoppage.Probed) (isNews bool) {
 	clock := r.clock
 	if answer.EndedUpTo <= clock.endedUpTo[answer.Node] {
@@ -366,7 +367,7 @@ func (r *Entity) handleEndedSockets(w *shard.Worker, answer *stoppage.Probed) (i
 	}
 	clock.endedUpTo[answer.Node] = answer.EndedUpTo
 
-	sockets, _ := envelope.Items[stoppage.EndedSocket](answer.Ended) // if the list is damaged, those before the damage count
+	sockets, _ := envelope.Items[stoppage.EndedSocket](answer.Ended) // if the list is corrupt, use the entries before the error
 	for _, socket := range sockets {
 		m := r.members.byName[socket.Member]
 		isCurrent := m != nil && m.node == answer.Node && m.conn == socket.Conn
@@ -391,7 +392,7 @@ func (r *Entity) awaitMember(w *shard.Worker, m *member) {
 }
 
 // applyTableToClock waits for the members whose players start from the store: they may have lost an answer, and resume to learn that. An
-// open probe begins again, because its nodes may be gone.
+// open probe is restarted, because its nodes may be gone.
 func (r *Entity) applyTableToClock(w *shard.Worker) {
 	clock := r.clock
 	if clock == nil {
@@ -451,7 +452,7 @@ func (r *Entity) announceStoppage(w *shard.Worker) {
 	r.dirty |= dirtyClock
 }
 
-// describeStoppage says since when a countdown has been held up, and by what; zero if none is.
+// describeStoppage returns since when a countdown has been held up, and by what; zero if none is.
 func (r *Entity) describeStoppage(w *shard.Worker) (since time.Time, waitsFor string) {
 	if !r.hasCountdowns() {
 		return since, ""

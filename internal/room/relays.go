@@ -74,7 +74,7 @@ func (r *Entity) markAttached(m *member) {
 	}
 }
 
-// HandleUnsent handles an envelope that could not be sent. An Attach or Detach is sent again soon. A relay that did not get a push is soon
+// HandleUnsent handles an envelope that could not be sent. An Attach or Detach is retried soon. A relay that did not get a push is soon
 // told the stream's position, and asks for the push.
 func (r *Entity) HandleUnsent(w *shard.Worker, e *envelope.Envelope) {
 	r.deps.Metrics.Lost.Inc()
@@ -102,14 +102,14 @@ func (r *Entity) HandleUnsent(w *shard.Worker, e *envelope.Envelope) {
 	r.scheduleWakeUps(w)
 }
 
-// relayRetry is a message to a relay that could not be sent, and has to be sent again. Either a member's socket gets the stream from an
-// offset on, or it gets the stream no more.
+// relayRetry is a message to a relay that could not be sent, and has to be retried. It either attaches a member's socket to the stream at
+// an offset, or detaches it.
 type relayRetry struct {
 	name         string
 	conn         uint64
 	fromOffset   uint64
-	detachNode   envelope.NodeID // the gateway of a socket that gets the stream no more; zero: the socket is to get it
-	rollCallNode envelope.NodeID // not zero: no member, but a gateway whose roll call met a full queue
+	detachNode   envelope.NodeID // the gateway of a socket to detach; zero: attach the socket
+	rollCallNode envelope.NodeID // not zero: retry the roll call of this gateway, whose queue was full
 }
 
 // relayRetryDelay is the pause between two runs of resendFailedRelayMessages.
@@ -162,7 +162,7 @@ func (r *Entity) sendDetach(gateway envelope.NodeID, player string, conn uint64)
 
 var noMember = part.Failed(protocol.CodeNotFound, -1, "no member")
 
-// handleResume continues a member's stream at another connection.
+// handleResume continues a member's stream on another connection.
 func (r *Entity) handleResume(w *shard.Worker, e *envelope.Envelope, request *membership.Resume) {
 	m := r.findMember(e.From, request.Session)
 	if m == nil {
@@ -176,8 +176,8 @@ func (r *Entity) handleResume(w *shard.Worker, e *envelope.Envelope, request *me
 	reply.Conn = request.Conn
 	reply.Node = request.Node
 
-	// A gateway repeats HELLO until WELCOME comes. The socket keeps its stream then, and the answer stays the same. Otherwise a state
-	// could overtake pushes that are on their way. If the first Attach was lost, the roll call repairs that.
+	// A gateway resends HELLO until WELCOME comes. The socket keeps its stream then, and the reply stays the same. Otherwise a state could
+	// overtake pushes that are in flight. If the first Attach was lost, the roll call repairs that.
 	if m.isAttached && m.conn == request.Conn && m.node == request.Node {
 		if m.hasMissed {
 			reply.Flags = envelope.FlagMissed
@@ -223,7 +223,7 @@ func (r *Entity) handleResume(w *shard.Worker, e *envelope.Envelope, request *me
 	}
 }
 
-// mayPlayerPartAmendJoinAnswer reports whether the game's player part may change the answer to join. Then the room cannot push "state" by
+// mayPlayerPartAmendJoinAnswer reports whether the game's player part may change the reply to join. Then the room cannot push "state" by
 // itself.
 func (r *Entity) mayPlayerPartAmendJoinAnswer() bool { return r.game.PlayerCaps().AmendsView }
 
@@ -257,8 +257,8 @@ func (r *Entity) resendPushesToRelay(w *shard.Worker, node envelope.NodeID, afte
 	}
 }
 
-// HandleLinkUp is called when there is a link to a node again. It sends that node its requests and its standing again,
-// and a roll call.
+// HandleLinkUp is called when the link to a node is restored. It resends the room's requests and standing to that node, and sends a roll
+// call.
 func (r *Entity) HandleLinkUp(w *shard.Worker, nodeName string) {
 	if r.HasRequestsTo(nodeName) {
 		r.beginMessage()
@@ -290,7 +290,7 @@ func (r *Entity) ownerTerm() uint64 {
 	return r.deps.Replica.Router.Table().PartitionTerm[shard.PartitionOf(r.Key)]
 }
 
-// relayMessageBuilderAfterFlush returns the maker of the next message to a relay. The queued attaches must leave before that message.
+// relayMessageBuilderAfterFlush returns the builder of the next message to a relay. The queued attaches must leave before that message.
 func (r *Entity) relayMessageBuilderAfterFlush() stream.Source {
 	r.flushQueuedAttaches()
 	return stream.Source{Topic: r.topic, Term: r.ownerTerm()}

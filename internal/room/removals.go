@@ -77,8 +77,8 @@ func (rs *removals) send(player string) {
 	}
 }
 
-// remind sends a session's removal again, and reports whether there is one. Call it before replying to a player's entity, so that the
-// entity knows why the player is no member.
+// remind resends a session's removal, and reports whether there is one. Call it before replying to a player's entity, so that the entity
+// knows why the player is not a member.
 func (rs *removals) remind(playerKey, session string) (wasRemoved bool) {
 	player, _ := envelope.PlayerOf(playerKey)
 	removal := rs.byPlayer[player]

@@ -7,8 +7,8 @@ import (
 	"gamed/protocol"
 )
 
-// rewritePushesForReplay lets the game rewrite pushes that are sent again. frames are those after afterOffset. Example: a quiz sends an old
-// question again with the time that is left now. The history keeps the pushes as they were.
+// rewritePushesForReplay lets the game rewrite pushes that are replayed. frames are those after afterOffset. Example: a quiz replays an old
+// question with the time that is left now. The history keeps the pushes as they were.
 //
 // The caller must have settled the pending inputs before it read the frames. Their pushes would move the stream now.
 func (r *Entity) rewritePushesForReplay(w *shard.Worker, frames [][]byte, afterOffset uint64) [][]byte {

@@ -73,8 +73,8 @@ const busyAfterRestoreWindow = 2 * time.Second
 
 // resendPushesIfBusyAfterRestore sends the history to all relays, once, if the room is busy right after it was restored.
 //
-// The last pushes of the old owner may never have left it. A relay notices that and asks. But if a hundred speakers send their open calls
-// again, the history has moved on before the question arrives, and all members on that node would have to reconnect.
+// The last pushes of the old owner may never have left it. A relay notices that and requests them. But if a hundred speakers retry their
+// open calls, the history has moved on before the request arrives, and all members on that node would have to reconnect.
 func (r *Entity) resendPushesIfBusyAfterRestore(w *shard.Worker) {
 	if r.restorePoint.offset == 0 || w.Now().Sub(r.restorePoint.at) > busyAfterRestoreWindow {
 		r.restorePoint = restorePoint{}
@@ -122,7 +122,7 @@ func (r *Entity) restoreMembers(sections state.Sections) {
 }
 
 // OnTableChanged implements shard.Entity: the table has changed. Sockets on nodes that are not alive are gone; their members stay, and get
-// the stream again when they resume. Messages that were on their way to the old owners of partitions are sent again.
+// the stream again when they resume. Messages that were in flight to the old owners of partitions are resent.
 func (r *Entity) OnTableChanged(w *shard.Worker, alive func(envelope.NodeID) bool) (isAtRest bool) {
 	r.beginMessage()
 	for n := range sched.Range(r.socketsByGateway) {

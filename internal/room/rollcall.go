@@ -15,10 +15,10 @@ import (
 
 // rollCall makes a room and its relays agree on who is a member. They can disagree in two cases:
 //   - The old owner died. Its copy had a join of which the gateway had not heard yet.
-//   - The link to a gateway's node broke with an Attach or Detach on its way.
+//   - The link to a gateway's node broke with an Attach or Detach in flight.
 //
-// So the room tells each node with members' sockets who they are. The relay asks for members that it lacks, and removes those that are not
-// named. About a member without a socket, the room queries the player's entity instead.
+// So the room tells each node with members' sockets who they are. The relay asks for members that it is missing, and removes those that are
+// not listed. For a member without a socket, the room queries the player's entity instead.
 type rollCall struct {
 	room       *Entity
 	socketless retry.Timer // the next query about members without a socket whose gateway is alive
@@ -57,7 +57,7 @@ func (rc *rollCall) send(includesNode func(envelope.NodeID) bool) {
 	}
 }
 
-// handleUnsent records a page that has met a full queue.
+// handleUnsent records a page that was dropped by a full queue.
 func (rc *rollCall) handleUnsent(node envelope.NodeID, unsentPage *stream.RollCall) {
 	r := rc.room
 	if unsentPage.AreNew {
@@ -69,7 +69,8 @@ func (rc *rollCall) handleUnsent(node envelope.NodeID, unsentPage *stream.RollCa
 	}
 }
 
-// handleAttachRequest answers a relay that lacks a member: it attaches the socket again, or says that it is no member's.
+// handleAttachRequest replies to a relay that is missing a member: it reattaches the socket, or reports that it does not belong to a
+// member.
 func (rc *rollCall) handleAttachRequest(w *shard.Worker, request *stream.AskAttach) {
 	r := rc.room
 	if m := r.members.byName[request.Member]; m == nil || m.conn != request.Conn || m.node != request.Node {
@@ -133,8 +134,8 @@ func (rc *rollCall) awaitAbsent(now time.Time) {
 	}
 }
 
-// queryAbsent asks the entities of the members that have neither resumed nor left in that time. Example: before a power cut,
-// the room's disk got Ann's join, and the disk of her entity did not. She has no session that could end, and would keep her seat for ever.
+// queryAbsent asks the entities of the members that have neither resumed nor left in that time. Example: before a power cut, the room's
+// disk got Ann's join, and the disk of her entity did not. She has no session that could end, and would keep her seat forever.
 func (rc *rollCall) queryAbsent(now time.Time) {
 	rc.absent.Stop()
 	for _, m := range rc.room.members.order {

@@ -1,14 +1,14 @@
-// Package room runs the rooms of games: who is a member, what the room's game does, and how its pushes reach the members' sockets.
+// Package room runs game rooms. It tracks their members, runs their handlers, and delivers their pushes to the members' sockets.
 //
-// A room's [Entity] is an entity on the node that owns the room's key; it has the members and the game's state. On every node with
-// members' sockets, a relay (package gateway/relay) gives the room's stream to these sockets. A typical sequence:
+// A room's [Entity] runs on the node that owns the room's key; it holds the members and the game's state. On every node with members'
+// sockets, a relay (package gateway/relay) fans out the room's stream to these sockets. A typical sequence:
 //
 //	room:  Handle(Call)    Ann calls join. The game takes her in, so the room sends Attach to the node of her socket
 //	relay: Handle(Attach)  her socket gets the room's stream from here on
 //	room:  Handle(Call)    Bob says something, and the game broadcasts it. The room encodes the push once, and sends it to each node once
 //	relay: Handle(Push)    the relay writes the push to each member's socket
 //
-// Pushes are numbered. A relay that misses one asks the room for it.
+// Pushes are numbered. A relay that misses one asks the room to resend it.
 package room
 
 import (
@@ -42,8 +42,8 @@ type Deps struct {
 type Local struct {
 	entity.Local
 	frames      []byte            // the pushes outside the stream that the current message sends
-	message     part.Message      // that is being handled
-	callChanges membershipChanges // of that message
+	message     part.Message      // the message being handled
+	callChanges membershipChanges // the membership changes of that message
 	view        []byte            // the view that was computed last
 	differ      delta.Differ
 	clock       clockReader
@@ -59,7 +59,7 @@ type Entity struct {
 	game       *entity.Part // nil: there is no such game, or the game does not have this topic
 	entries    keyed.Set
 	sharedWith sharedValueRecipients
-	commitAt   time.Time // when the copies get the snapshot; zero: they have it
+	commitAt   time.Time // when to replicate the snapshot; zero: it is replicated
 	changedAt  time.Time // when the room last changed or was restored; zero: never
 
 	replicatedSnapshot []byte // while commitAt is set: the snapshot that the copies have; nil: it is not known
@@ -87,13 +87,13 @@ type Entity struct {
 	writers          *writers        // nil: no player has changed the room, or memory has no limit
 	listedStatus     *Status         // what Deps.Watchlist has; nil: nothing
 	dirty            dirtyFlags
-	// the client's call that is being handled gets its answer at once. If the player joins with it, the stream waits for the answer (FlagHold)
+	// The current client call gets its reply immediately. If the player joins with it, the stream waits for the reply (FlagHold).
 	repliesAtOnce    bool
 	beginsInput      bool // the handler that is being prepared is that of an input
 	watchesStoppages bool // see part.Capabilities.WatchesStoppages
 }
 
-// New makes the entity of a room's key.
+// New creates the entity of a room's key.
 func New(d *Deps, l *Local, key string) *Entity {
 	r := &Entity{deps: d, local: l, topic: envelope.TopicOf(key)}
 	r.Init(&d.Deps, &l.Local, key, host{r})
@@ -166,7 +166,7 @@ func (r *Entity) Handle(w *shard.Worker, e *envelope.Envelope) {
 	r.evictIfVacant(w)
 }
 
-// beginMessage prepares for one message. finishMessage records what the message changed, sends what it produced, and asks for the next
+// beginMessage prepares for one message. finishMessage records what the message changed, sends what it produced, and schedules the next
 // wake-up.
 func (r *Entity) beginMessage() {
 	r.Start()
@@ -208,7 +208,7 @@ func (r *Entity) finishMessage(w *shard.Worker) {
 	r.members.currentCall = nil // otherwise an idle room keeps its last payload in memory
 }
 
-// Wake implements shard.Entity: it does everything whose time has come.
+// Wake implements shard.Entity: it runs all work that is due.
 func (r *Entity) Wake(w *shard.Worker) {
 	r.executeBatchedJoins(w)
 	r.beginMessage()
@@ -255,7 +255,7 @@ func (r *Entity) scheduleWakeUps(w *shard.Worker) {
 	}
 }
 
-// CanEvict implements shard.Entity: it reports whether the room can leave memory without losing anything.
+// CanEvict implements shard.Entity: it reports whether the room can be evicted without losing anything.
 func (r *Entity) CanEvict(w *shard.Worker) bool {
 	if r.hasCommittedState() {
 		return !r.hasMembersOrWork() && r.Outbox.IsStored()
@@ -270,7 +270,7 @@ func (r *Entity) hasMembersOrWork() bool {
 	return hasMemberships || hasRounds || r.HasWork()
 }
 
-// hasNothingToReplicate reports whether the room has no state that the copy should have.
+// hasNothingToReplicate reports whether the room has no state to replicate.
 func (r *Entity) hasNothingToReplicate() bool { return !r.hasMembersOrWork() && !r.hasCommittedState() }
 
 // OnEvicted implements shard.Entity.

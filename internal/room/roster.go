@@ -28,7 +28,7 @@ type member struct {
 	index           int    // in roster.order
 	seq             uint64 // counts up; the order in which members joined
 	isAttached      bool   // the relay of node gives it the stream
-	isAway          bool   // the game was told that the member's socket ended
+	isAway          bool   // the game was told that the member's socket closed
 	hasMissed       bool   // conn resumed too late for the history, so its stream begins with the topic's state
 	attendance      attendance
 	size            int         // bytes of the member's state
@@ -38,14 +38,14 @@ type member struct {
 	joinRef         uint64 // of the client's join that began the membership; 0: there was none
 }
 
-// attendance says whether a member's client is there, as far as the play clock knows. It is not saved: the room's next owner takes
-// everybody as present, and so rather waits for too long.
+// attendance says whether a member's client is present, as far as the play clock knows. It is not persisted: the room's next owner assumes
+// that everybody is present, and so errs on the side of waiting.
 type attendance uint8
 
 const (
 	present attendance = iota
-	awaited            // the servers have lost its socket or its state, and the clock stands until it has resumed
-	absent             // it has gone by itself, or did not come back in time
+	awaited            // the servers have lost its socket or its state, and the clock is stopped until it has resumed
+	absent             // the client disconnected by itself, or did not reconnect in time
 )
 
 // roster is the list of a room's members, in the order in which they joined. It implements part.Roster for the message that is being
@@ -60,7 +60,7 @@ type roster struct {
 	nodes []envelope.NodeID
 	size  int // bytes of the members' states
 
-	groups map[string]*memberGroup // those that have members
+	groups map[string]*memberGroup // the non-empty groups
 
 	currentCall *envelope.Envelope // the call being handled
 	undoLog     []func()           // functions that undo what this message changed; the last one runs first
@@ -94,7 +94,7 @@ func (r *roster) undoChanges() {
 	r.undoLog = r.undoLog[:0]
 }
 
-// callerName returns the player whose call is being handled; "": it is no player's call.
+// callerName returns the player whose call is being handled; "": it is not a player's call.
 func (r *roster) callerName() string {
 	if r.currentCall == nil {
 		return ""
@@ -198,7 +198,7 @@ func (r *roster) setAttendance(m *member, a attendance) {
 	m.attendance = a
 }
 
-// stopAwaitingAll takes the members who have not come back as absent.
+// stopAwaitingAll marks the members who have not reconnected as absent.
 func (r *roster) stopAwaitingAll() {
 	for i := 0; r.awaited > 0 && i < len(r.order); i++ {
 		if m := r.order[i]; m != nil && m.attendance == awaited {

@@ -10,7 +10,7 @@ import (
 	"gamed/protocol"
 )
 
-// dirtyFlags tells which sections a message changed, as far as they are not recorded at once.
+// dirtyFlags records which sections a message changed, except those that are written immediately.
 type dirtyFlags uint8
 
 const (
@@ -57,7 +57,7 @@ func (r *roster) appendEncodedNodes(b []byte) []byte {
 	return b
 }
 
-// parseNodes reads what appendEncodedNodes wrote, up to the first damage.
+// parseNodes reads what appendEncodedNodes wrote, up to the first corrupt entry.
 func parseNodes(b []byte) (nodes []envelope.NodeID) {
 	for c := protocol.NewCursor(b); len(c.Rest()) > 0; {
 		name, ok1 := c.Text()
@@ -187,7 +187,7 @@ func (r *Entity) putDirtySections(c *state.Change, d dirtyFlags) {
 func (r *Entity) putAllSections(c *state.Change) {
 	if r.game != nil {
 		r.game.Record(c)
-		r.replicatedSnapshot = nil // a node that is being filled gets a later snapshot than the copies have
+		r.replicatedSnapshot = nil // a node that is catching up gets a later snapshot than the copies have
 	}
 	if len(r.members.nodes) > 0 {
 		r.local.Scratch = r.members.appendEncodedNodes(r.local.Scratch[:0])

@@ -15,10 +15,10 @@ import (
 	"gamed/protocol/delta"
 )
 
-// A room with synchronized state remembers the view that it has sent to each member, and sends the difference after each change. None of
-// that is saved. Whenever a push may have been lost, the room forgets what the member has, and so sends the whole view.
+// A room with synchronized state remembers the view that it has sent to each member, and sends the delta after each change. None of that is
+// persisted. Whenever a push may have been lost, the room forgets what the member has, and so sends the full view.
 
-// viewSync says which members have to be sent something.
+// viewSync tracks which members need a view update.
 type viewSync struct {
 	isSynced     bool          // the game has game.Sync
 	hasChanged   bool          // the view of any member may have changed
@@ -32,11 +32,12 @@ type viewSync struct {
 // viewTransfer is the pushes that bring some members from one view to the next. The members get no other sync until it is over.
 type viewTransfer struct {
 	members []*member
-	chunks  [][]byte  // those that were not sent yet
+	chunks  [][]byte  // the unsent chunks
 	nextAt  time.Time // when to send more
 }
 
-// A large view is sent in steps. At once it would overflow the queue of the socket, and the client would be closed as too slow.
+// A large view is sent in chunks. In one piece it would overflow the socket's send queue, and the client would be closed as a slow
+// consumer.
 const (
 	transferStepBytes    = 32 << 10
 	transferStepInterval = 25 * time.Millisecond
@@ -65,8 +66,8 @@ func (r *Entity) isCastBeforeFastTick(out *part.Outcome) bool {
 
 // markViewsDirtyAtSendRate records a change that a later tick can send as well.
 //
-// For each view that is sent, the copies build the whole snapshot anew. So that this garbage fits into their memory, a state of the
-// largest size is shown twice a second, and smaller ones more often in proportion.
+// For each view that is sent, the copies rebuild the whole snapshot. So that this garbage fits into their memory, a state of the largest
+// size is shown twice a second, and smaller ones more often in proportion.
 func (r *Entity) markViewsDirtyAtSendRate(now time.Time) {
 	v := &r.views
 	intervalBySize := time.Second / 2 * time.Duration(len(r.game.Snapshot)) / time.Duration(max(r.deps.Memory.MaxStateBytes(true), 1))
@@ -123,7 +124,7 @@ func (r *Entity) handleFullViewRequest(e *envelope.Envelope) part.Answer {
 	return part.Answer{Set: true, Code: protocol.CodeOK, Payload: part.EmptyMap}
 }
 
-// sendDueViews sends everything that is due. If the game fails to make a view, the members keep the old one until the next change.
+// sendDueViews sends everything that is due. If the game fails to compute a view, the members keep the old one until the next change.
 func (r *Entity) sendDueViews(w *shard.Worker) {
 	v := &r.views
 	v.transfers = slices.DeleteFunc(v.transfers, func(t *viewTransfer) bool {
@@ -156,7 +157,7 @@ func (r *Entity) sendDueViews(w *shard.Worker) {
 	}
 
 	r.Run(w, r.game, part.Handler{Kind: part.OnView}, func(c *part.Context) {
-		defer r.entries.Undo() // views change nothing
+		defer r.entries.Undo() // views are read-only
 		for _, m := range resumed {
 			if view := r.game.Room.View(c, m.name); view != nil {
 				r.sendStatePush(w, m, view)
@@ -167,11 +168,11 @@ func (r *Entity) sendDueViews(w *shard.Worker) {
 			r.local.view, scope = r.game.Room.AppendSync(r.local.view[:0], c, m.name)
 			return scope
 		})
-		c.Again() // drops what the game has asked for
+		c.Again() // discards the effects that the game has requested
 	})
 }
 
-// sendStatePush pushes the answer to join to a member who has resumed, behind the replay of the stream.
+// sendStatePush pushes the reply to join to a member who has resumed, behind the replay of the stream.
 func (r *Entity) sendStatePush(w *shard.Worker, m *member, state part.Payload) {
 	if err := protocol.CheckPayload(state, len(r.topic)+len("state")); err != nil {
 		r.reportViewError(w, err)

@@ -18,8 +18,8 @@ type Status = part.Status
 // largeRoomMembers is the number of members from which a room is on the Watchlist.
 const largeRoomMembers = 100
 
-// Watchlist has the Status of a node's rooms, so that `gamed check` need not ask all of them. The zero value is empty. Any goroutine may
-// use it.
+// Watchlist caches the Status of a node's rooms, so that `gamed check` need not ask all of them. The zero value is empty. It is safe for
+// concurrent use.
 type Watchlist struct{ byTopic sync.Map }
 
 // All yields the topics with their status.

@@ -11,8 +11,8 @@ import (
 	"gamed/protocol"
 )
 
-// A whisper is a push that one client's call sends to one other member, and to nobody else. The receiver has asked for the room, but not
-// for all that a crowd may aim at one member. So each member takes only so many. See docs/adr/0108.
+// A whisper is a push that one client's call sends to one other member, and to nobody else. A crowd could flood one member with them, so
+// whispers are rate-limited for each receiver. See docs/adr/0108.
 
 const (
 	whisperPruneInterval = 4 * time.Second
@@ -24,14 +24,14 @@ var whisperRate = limit.PerSecond(8<<10, 32<<10)
 
 var tooManyWhispers = part.Failed(protocol.CodeBusy, time.Second, "the player gets too many pushes from others")
 
-// whisperLimiter has a token bucket for each member who has got whispers lately.
+// whisperLimiter has a token bucket for each member who has received whispers recently.
 type whisperLimiter struct {
 	buckets  map[string]limit.Bucket // by player
 	epoch    time.Time               // the zero of the buckets' clock
 	prunedAt time.Time
 }
 
-// Veto implements entity.Host. The memory budget is asked by the callers' own entities.
+// Veto implements entity.Host. The callers' own entities check the memory budget.
 func (h host) Veto(_ *entity.Part, out *part.Outcome, _ int) *part.Answer {
 	r := h.room
 	c := &r.local.Context

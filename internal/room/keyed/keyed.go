@@ -1,4 +1,4 @@
-// Package keyed holds the keyed tables and leaderboards of a room: entries that are saved one by one.
+// Package keyed holds the keyed tables and leaderboards of a room: entries that are persisted individually.
 //
 //	s.Put("wins", part.Entry{Key: "ann", Score: 7}) // by the room's handler
 //	s.Commit(change)                                // after the handler; or s.Undo() if it failed
@@ -17,10 +17,10 @@ import (
 	"gamed/protocol"
 )
 
-// Set has the tables of one room. It implements part.Entries. The zero value is empty. It belongs to one goroutine.
+// Set holds the tables of one room. It implements part.Entries. The zero value is empty. It is not safe for concurrent use.
 type Set struct {
 	tables map[string]*table
-	edits  []edit // of the running handler, oldest first
+	edits  []edit // the running handler's edits, oldest first
 	bytes  int
 }
 
@@ -98,7 +98,7 @@ func (s *Set) Rank(name, key string) int {
 	return rank + 1
 }
 
-// Each implements part.Entries. It searches for each next entry anew, so that f may change the table.
+// Each implements part.Entries. It looks up the next entry at each step, so that f may change the table.
 func (s *Set) Each(name string, f func(part.Entry) bool) {
 	e := s.tables[name].entryAfter(nil)
 	for e != nil && f(*e) {
@@ -144,7 +144,7 @@ func entryBytes(name string, e *part.Entry) int { return len(name) + len(e.Key) 
 // HasEdits reports whether there is something to commit or undo.
 func (s *Set) HasEdits() bool { return len(s.edits) > 0 }
 
-// Undo returns to the entries of the last Commit.
+// Undo rolls back to the entries of the last Commit.
 func (s *Set) Undo() {
 	for _, e := range slices.Backward(s.edits) {
 		if e.cleared != nil { // the later edits are undone, so the table is empty again
@@ -201,7 +201,7 @@ func recordEntry(c *state.Change, name string, e *part.Entry) {
 	c.Put(sectionName(name, e.Key), append(protocol.AppendInt(buf[:0], e.Score), e.Value...))
 }
 
-// Load reads the entries in a saved state, and keeps their bytes. It returns how many were damaged.
+// Load reads the entries in a saved state, and retains their bytes. It returns how many were corrupt.
 func (s *Set) Load(sections state.Sections) (damaged int) {
 	for id, b := range sched.Range(sections) {
 		id, isEntry := strings.CutPrefix(id, state.EntryPrefix)
