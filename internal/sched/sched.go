@@ -1,7 +1,7 @@
-// Package sched wraps the choices that the Go runtime makes at random: which goroutine runs next, which case of a select wins, the
-// iteration order of a map, and the global random numbers.
+// Package sched wraps the Go runtime's sources of nondeterminism: which goroutine runs next, which case of a select wins, the iteration
+// order of a map, and the global random numbers.
 //
-// In a server each function does what the construct that it replaces does. The simulator in test/sim installs a [Scheduler], which derives
+// In a server each function behaves like the construct that it replaces. The simulator in test/sim installs a [Scheduler], which derives
 // all these choices from a seed, so that a failure can be replayed. Code that the simulator runs must use this package:
 //
 //	instead of               write
