@@ -1,5 +1,5 @@
-// Package testkit is what the tests of the whole have in common: the binary under test, nodes that end with the test, and one way to wait.
-// It is built on package cluster of the load tool.
+// Package testkit provides shared helpers for end-to-end tests: the binary under test, nodes that stop with the test, and one way to wait
+// for a condition. It is built on package cluster of the load tool.
 //
 //	func TestMain(m *testing.M) { testkit.Main(m, 4) }
 //

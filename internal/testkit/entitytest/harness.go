@@ -1,5 +1,5 @@
 // Package entitytest runs one player or room for a test, without sockets. The entity has a real worker, a real task pool and a real copy.
-// The test plays all other entities and nodes: it posts their messages, and inspects what the entity sent to them.
+// The test stands in for all other entities and nodes: it posts their messages, and inspects what the entity sent to them.
 //
 // Use a Harness only in fake time (tier.InFakeTime), because its methods wait until all goroutines are idle.
 package entitytest

@@ -1,4 +1,4 @@
-// Package port finds ports for the programs that tests start, if those cannot listen on port 0.
+// Package port finds free ports for the programs that tests start, if those cannot listen on port 0.
 package port
 
 import (

@@ -1,16 +1,16 @@
-// Package tier tells a test how much to do. It imports only the standard library, so the tests of every package can use it.
+// Package tier scales tests to the selected test tier. It imports only the standard library, so the tests of every package can use it.
 //
 // The build tag "integration" selects which tests are compiled. A test needs the tag if it runs a node in real time, starts a process or
 // calls the compiler. GAMED_TIER selects the sizes:
 //
 //   - quick, the default, has the smallest sizes.
 //   - ci has more seeds and cases. With the tag, it runs every test that a promise names.
-//   - full has the large sizes. It is the only tier that judges real time, so it needs an idle machine.
+//   - full has the large sizes. It is the only tier that asserts on wall-clock timing, so it needs an idle machine.
 //
-// GAMED_SEED is the seed of all random choices; the default is 1. GAMED_MINUTES makes the soak and the simulations run for so long.
+// GAMED_SEED is the seed of all random choices; the default is 1. GAMED_MINUTES sets the duration of the soak test and the simulations.
 //
-// Call the functions from within a test, not for the value of a package variable. Otherwise go test does not see that the result depends
-// on the environment, and takes it from its cache.
+// Call the functions from within a test, not to initialize a package variable. Otherwise go test does not see that the result depends on
+// the environment, and reuses a cached result.
 package tier
 
 import (
