@@ -1,4 +1,4 @@
-// Package wsclient is the client's side of a WebSocket, for package client and the load tool.
+// Package wsclient is a WebSocket client for package client and the load tool.
 package wsclient
 
 import (
