@@ -36,7 +36,7 @@ type nodeStats struct {
 	Rooms                           []admin.Room      // only with WithHealth
 	Settings                        map[string]string // only with WithHealth
 	MemoryCapacity                  uint64            // only with WithHealth
-	IsEmpty                         bool              // the same; it drains, has handed everything over, and has no connections
+	IsEmpty                         bool              // only with WithHealth; the node has finished draining and has no connections
 	failure                         string            // why the node did not respond
 }
 
