@@ -48,7 +48,7 @@ type lobbyEntry struct {
 func (l *lobbyEntry) freeSeatCount() int { return max(l.Free-(l.Sent-l.Ticket), 0) }
 
 const (
-	maxListedRooms = 50        // rooms in an reply; with all their labels they fit into a frame
+	maxListedRooms = 50        // rooms in a reply; with all their labels they fit into a frame
 	findersTable   = "finders" // the table of the players who called find or create lately, and the timer that empties it
 )
 
