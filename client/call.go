@@ -306,7 +306,7 @@ func (c *Client) sendCall(call *Pending, now time.Time) {
 	call.isSent = true
 	l.openCalls++
 	l.openBytes += len(call.payload)
-	if l.openCalls == 1 { // let the reader expect an reply soon, not only the next heartbeat
+	if l.openCalls == 1 { // let the reader expect a reply soon, not only the next heartbeat
 		l.setReadTimeout(now)
 	}
 }
