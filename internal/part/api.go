@@ -9,13 +9,13 @@ import (
 // API describes what clients can do in a topic, for generated types. A nil type stands for an empty map.
 type API struct {
 	Calls      map[string]Signature
-	Join, View reflect.Type // the payload of join, and its answer
+	Join, View reflect.Type // the payload of join, and its reply
 	Sync       reflect.Type // nil: the room has no synchronized state
-	IsLobby    bool         // find, create and list answer topics of the same game
-	IsOpen     bool         // it also takes events that Calls does not list
+	IsLobby    bool         // find, create and list return topics of the same game
+	IsOpen     bool         // it also accepts events that Calls does not list
 }
 
-// Signature has the types of a call's payload and answer.
+// Signature has the types of a call's payload and reply.
 type Signature struct{ In, Out reflect.Type }
 
 // Push is a push with the type of its payload. game.Event is one.

@@ -5,17 +5,18 @@ import (
 	"time"
 )
 
-// NetworkAllowance is how much longer a round is open than its players are told: the way of the push to a device, and of the answer back.
+// NetworkAllowance is how long a round stays open beyond the time shown to its players. It covers the network round trip: the push to the
+// device, and the answer back.
 const NetworkAllowance = 300 * time.Millisecond
 
-// Countdown is where a timer or a round stands on the room's play clock.
+// Countdown is the state of a timer or round on the room's play clock.
 type Countdown struct {
 	StartedAt time.Time     // on the cluster's clock
-	Left      time.Duration // of play time; negative when it is overdue
-	Stoppage  time.Duration // for which the clock has stood still since StartedAt
+	Left      time.Duration // remaining play time; negative when it is overdue
+	Stoppage  time.Duration // how long the clock has been stopped since StartedAt
 }
 
-// PlayClock is a room's clock that stands still while the servers are in the players' way.
+// PlayClock is a room's clock that stops while a server fault affects the players.
 type PlayClock interface {
 	// Now returns the time on the cluster's clock, which in a branch is not Frame.At.
 	Now() time.Time
@@ -23,13 +24,14 @@ type PlayClock interface {
 	Read(name string, isRound bool) (_ Countdown, ok bool)
 }
 
-// Stoppage says that the play clock stands still, or runs again.
+// Stoppage reports that the play clock has stopped or resumed.
 type Stoppage struct {
 	IsOver   bool
 	Duration time.Duration // so far
 }
 
-// AfterPlay (room part) is After on the play clock. The timer fires when d has been played, and the calls of that time are answered.
+// AfterPlay (room part) is After on the play clock. The timer fires after d of play time, once the calls received in that time have their
+// replies.
 func (c *Context) AfterPlay(name string, d time.Duration) {
 	c.addEffect(Effect{Kind: EffectPlayTimer, Name: name, After: d})
 }
@@ -44,7 +46,7 @@ func (c *Context) ShortenRound(round string, d time.Duration) {
 	c.addEffect(Effect{Kind: EffectShortenRound, Name: round, After: d})
 }
 
-// PlayTimer (room part) returns a timer of AfterPlay, as this handler has left it so far. ok is false if it is not set.
+// PlayTimer (room part) returns a timer of AfterPlay, including this handler's changes. ok is false if it is not set.
 func (c *Context) PlayTimer(name string) (_ Countdown, ok bool) {
 	for _, e := range slices.Backward(c.out.Effects) {
 		switch {
@@ -58,7 +60,7 @@ func (c *Context) PlayTimer(name string) (_ Countdown, ok bool) {
 	return c.Clock.Read(name, false)
 }
 
-// Round (room part) returns a round of OpenRound, as this handler has left it so far. ok is false if it is not open.
+// Round (room part) returns a round of OpenRound, including this handler's changes. ok is false if it is not open.
 func (c *Context) Round(round string) (cd Countdown, ok bool) {
 	cd, ok = c.Clock.Read(round, true)
 	for i := range c.out.Effects {

@@ -9,9 +9,8 @@ import (
 	"gamed/protocol"
 )
 
-// Context is how a handler acts: it answers, sends messages, sets timers. It is valid only while the handler runs, and only in the
-// handler's goroutine. The server carries out the requested actions in order, after the handler has returned. If the handler panics, none
-// of them happens.
+// Context lets a handler reply, send messages and set timers. It is valid only while the handler runs, and only in the handler's goroutine.
+// The server applies the requested actions in order, after the handler has returned. If the handler panics, none of them happens.
 type Context struct {
 	Frame
 	out          Outcome
@@ -26,8 +25,8 @@ type Frame struct {
 	Age        time.Duration // since a node first received the client's call
 	Me         Address
 	Message    *Message   // nil when the handler is not Call
-	To         ReplyTo    // the caller that gets the answer
-	Wants      bool       // the sender waits for an answer
+	To         ReplyTo    // the caller that gets the reply
+	Wants      bool       // the sender waits for a reply
 	Offset     uint64     // rooms: the stream's position before the message
 	Roster     Roster     // rooms: the members
 	Entries    Entries    // rooms
@@ -41,15 +40,15 @@ type Frame struct {
 	HasState   bool // the part has a committed state
 	IsTick     bool // the handler is Room.Tick
 	IsInput    bool // the message is a client's cast to a room that ticks. The part's state may be ahead of its snapshot
-	IsUnsaved  bool // the store may lack the change that sent the message of Deliver
+	IsUnsaved  bool // the change that sent the Deliver message may not be persisted yet
 	Cluster    Cluster
 	Watches    int // monitors that the entity has already
 	Tasks      Tasks
 	Audit      Audit
-	Delivery   uint64 // the id of the message of Deliver that is handled
+	Delivery   uint64 // the id of the Deliver message being handled
 }
 
-// Roster is the list of a room's members. If the handler panics, the runtime undoes its changes.
+// Roster is the list of a room's members. If the handler panics, the runtime rolls back its changes.
 type Roster interface {
 	Len() int
 	Has(player string) bool
@@ -66,10 +65,10 @@ type Roster interface {
 	SetGroup(player, group string) bool
 }
 
-// Tallies adds up what player parts count. If the handler panics, the runtime undoes what it added.
+// Tallies adds up what player parts count. If the handler panics, the runtime rolls back what it added.
 type Tallies interface {
 	Add(topic, round string, slot int, n int64) bool
-	Score(topic, round string, s Scored) bool // a negative score removes the player's
+	Score(topic, round string, s Scored) bool // a negative score removes the player's score
 	WasLeftOut(u Uncounted) bool
 }
 
@@ -79,7 +78,7 @@ type Cluster interface {
 	Where(a Address) (node string, here bool)
 	// Island returns the cluster's name, and whether its policy is quorum.
 	Island() (name string, hasQuorum bool)
-	// IsIsland reports whether the operator has said that other clusters have the rest of the players.
+	// IsIsland reports whether the operator has configured this cluster as an island, so that other clusters have the rest of the players.
 	IsIsland() bool
 }
 
@@ -89,7 +88,7 @@ type Tasks interface {
 	Room(owner Address, task string) error
 }
 
-// ReplyTo identifies a caller that still waits for an answer. It is a plain value, so a part may keep it in its state and answer later.
+// ReplyTo identifies a caller that is still waiting for a reply. It is a plain value, so a part may store it in its state and reply later.
 type ReplyTo struct {
 	Key     string // the entity that waits
 	Ref     uint64 // the call's number; the client's own number when Client is set
@@ -102,21 +101,21 @@ type Answer struct {
 	Set     bool
 	Code    protocol.Code // CodeOK, or why the message failed
 	Payload Payload       // with CodeOK
-	Text    string        // with any other code: an explanation for people
-	Retry   time.Duration // with any other code: when to try again; below 0: no hint
+	Text    string        // with any other code: a human-readable explanation
+	Retry   time.Duration // with any other code: the retry delay; below 0: no hint
 }
 
 // Now is the time on the cluster's clock. Use it instead of time.Now. The clocks of two machines may differ by seconds, so a deadline
 // taken from time.Now would be wrong after a move to another node. In tests the clock is a fake one.
 func (c *Context) Now() time.Time { return c.At }
 
-// Reply answers the message. v is a [Payload], a [*Map], or anything msgpack can encode (by reflection: not for hot paths).
-// Only the first answer counts.
+// Reply replies to the message. v is a [Payload], a [*Map], or anything msgpack can encode (by reflection: not for hot paths). Only the
+// first reply counts.
 func (c *Context) Reply(v any) {
 	c.ReplyPayload(PayloadOf(v))
 }
 
-// ReplyPayload answers with p as it is, without allocating. p may be the message's own payload.
+// ReplyPayload replies with p as it is, without allocating. p may be the message's own payload.
 func (c *Context) ReplyPayload(p Payload) {
 	if a := c.answerSlotIfUnanswered(); a != nil {
 		a.Set = true
@@ -125,8 +124,8 @@ func (c *Context) ReplyPayload(p Payload) {
 	}
 }
 
-// Fail refuses the message with a code and a text for people. A code of class retry (busy, unavailable) promises that nothing was
-// changed, so the client may send the same call again.
+// Fail rejects the message with a code and a human-readable message. A code of class retry (busy, unavailable) guarantees that nothing was
+// changed, so the client may retry.
 func (c *Context) Fail(code protocol.Code, format string, args ...any) {
 	text := format
 	if len(args) > 0 {
@@ -137,7 +136,7 @@ func (c *Context) Fail(code protocol.Code, format string, args ...any) {
 	}
 }
 
-// answerSlotIfUnanswered returns where to store the answer. It returns nil when the message is answered already, or when the answer was
+// answerSlotIfUnanswered returns where to store the reply. It returns nil when the message has a reply already, or when the reply was
 // deferred or forwarded.
 func (c *Context) answerSlotIfUnanswered() *Answer {
 	if c.out.Answer.Set || c.out.Deferred || c.out.Forward {
@@ -146,14 +145,14 @@ func (c *Context) answerSlotIfUnanswered() *Answer {
 	return &c.out.Answer
 }
 
-// Defer lets the part answer later, with ReplyTo or FailTo. Keep the returned value until then. The call is never executed again:
-// if the answer is of class retry, or does not come in time (see DeferTimeout), the caller gets aborted.
+// Defer lets the part reply later, with ReplyTo or FailTo. Keep the returned value until then. The call is never executed again: if the
+// reply is of class retry, or does not come in time (see DeferTimeout), the caller gets aborted.
 func (c *Context) Defer() ReplyTo {
 	c.out.Deferred = true
 	return c.To
 }
 
-// ReplyTo answers a deferred message.
+// ReplyTo replies to a deferred message.
 func (c *Context) ReplyTo(to ReplyTo, v any) {
 	c.addEffect(Effect{Kind: EffectAnswer, To: to, Answer: Answer{Set: true, Code: protocol.CodeOK, Payload: PayloadOf(v)}})
 }
@@ -163,8 +162,8 @@ func (c *Context) FailTo(to ReplyTo, code protocol.Code, text string) {
 	c.addEffect(Effect{Kind: EffectAnswer, To: to, Answer: Answer{Set: true, Code: code, Text: text, Retry: -1}})
 }
 
-// Forward (player part) passes the message on to the topic's room. The room then answers the client. The room executes
-// the call once, but this handler may run again if a node fails before the answer. So do not take a fee here: use Deliver for that.
+// Forward (player part) passes the message on to the topic's room. The room then replies to the client. The room executes the call once,
+// but this handler may run again if a node fails before the reply. So do not charge a fee here: use Deliver for that.
 func (c *Context) Forward() { c.out.Forward = true }
 
 // ForwardAs is Forward with another event and payload.
@@ -187,10 +186,10 @@ func (c *Context) CatchUp() bool {
 	return true
 }
 
-// Changed says that the handler changed the state that Snapshot returns. Without it the change is lost.
+// Changed records that the handler changed the state that Snapshot returns. Without it the change is lost.
 func (c *Context) Changed() { c.out.Changed = true }
 
-// Durable makes the answer wait until the change is in the database, if the server has one. It implies Changed.
+// Durable delays the reply until the change is persisted in the store, if the server has one. It implies Changed.
 func (c *Context) Durable() {
 	c.out.Changed = true
 	c.out.Durable = true
@@ -203,7 +202,7 @@ func (c *Context) Begin() *Frame {
 	return &c.Frame
 }
 
-// Again resets the context but keeps its frame, of which the runtime changes only what is new.
+// Again resets the context but keeps its frame, so that the runtime only updates the fields that change.
 func (c *Context) Again() *Frame {
 	o := &c.out
 	if len(o.Effects) > 0 {
@@ -241,7 +240,7 @@ func NewRand() *rand.Rand {
 	return rand.New(rand.NewChaCha8(seed)) // ChaCha8 is a strong generator
 }
 
-// Failed makes an answer with an error code. With a negative retry it gives no hint when to try again.
+// Failed returns an Answer with an error code. A negative retry means no retry hint.
 func Failed(code protocol.Code, retry time.Duration, text string) Answer {
 	return Answer{Set: true, Code: code, Text: text, Retry: retry}
 }

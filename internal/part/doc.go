@@ -1,11 +1,12 @@
-// Package part is the contract between the runtime and a game's code. The runtime gives a part a [Context] and a [Message]. The part
-// records what it wants in the context's [Outcome], and the runtime carries that out after the handler has returned.
+// Package part is the contract between the runtime and a game's code. The runtime gives a part a [Context] and a
+// [Message]. The part records its effects in the context's [Outcome], and the runtime applies them after the handler has
+// returned.
 //
 // The contract is two interfaces, [Player] and [Room], and the struct [Capabilities]. Every method is required, so a wrapper that omits
 // a hook does not compile. What the runtime must know without running a hook is declared in the Capabilities of the part's [Kind].
 //
-// Authors do not see this package. Package game builds parts from their typed functions. Tests of the runtime implement [Player] and
-// [Room] by hand.
+// Game authors do not see this package. Package game builds parts from their typed functions. Tests of the runtime
+// implement [Player] and [Room] by hand.
 //
 // Nothing here blocks, and nothing is safe for concurrent use: a worker owns its Context.
 package part

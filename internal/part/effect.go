@@ -15,7 +15,7 @@ type EffectKind uint8
 
 // The kinds of effects. Each comment lists the fields of Effect that the kind uses.
 const (
-	EffectAnswer        EffectKind = iota + 1 // To, Answer: answer a deferred message
+	EffectAnswer        EffectKind = iota + 1 // To, Answer: reply to a deferred message
 	EffectPush                                // Event, Payload: push to the player's own stream
 	EffectCall                                // Address, Event, Payload, Name (tag), Island
 	EffectCast                                // Address, Event, Payload
@@ -45,12 +45,12 @@ const (
 	EffectSeat                                // Name: the member has entered or left SpectatorGroup
 )
 
-// Class says what may happen to a push outside the stream while its client does not read.
+// Class is the backpressure policy of a push outside the stream. It applies while the client is not reading.
 type Class uint8
 
 // The classes. Pushes of a stream, replies and pushes to a single player are always ClassKept.
 const (
-	ClassKept      Class = iota // it waits; if too much waits, the server closes the connection (slow_consumer), and the client may resume
+	ClassKept      Class = iota // it is queued; on overflow, the server closes the connection (slow_consumer), and the client may resume
 	ClassDroppable              // the server drops it first
 	ClassLatest                 // a newer push with the same key replaces it
 )
@@ -81,30 +81,30 @@ type Outcome struct {
 	Answer       Answer
 	Deferred     bool
 	Forward      bool
-	IsParked     bool     // a round needs a word from the room, so it is rolled back and runs again later
+	IsParked     bool     // a round must hear from the room first, so the handler is rolled back and runs again later
 	CatchUp      bool     // with Forward: the room gets StandingEvent instead of the call
 	Rewritten    *Message // with Forward: the room gets this event and payload; nil: those of the call
 	Changed      bool
 	MayChange    bool // the handler could have changed something, so it must not run again for this call
 	Durable      bool
-	FlushFirst   bool // the store gets the change before anything leaves, as long as the store works
-	Undo         bool // the answer refuses the message, and everything that the handler did has to be undone
-	IsUnknown    bool // this version of the game has no handler for the message, timer or answer
-	IsDeadLetter bool // the refused message of this handler stays for an operator
+	FlushFirst   bool // persist the change before sending any output, as long as the store is healthy
+	Undo         bool // the message is rejected, and the handler must be rolled back
+	IsUnknown    bool // this version of the game has no handler for the message, timer or reply
+	IsDeadLetter bool // keep this handler's rejected message for an operator
 	HasDelivered bool // an effect is EffectDeliver
 	Effects      []Effect
-	Recovered    *Panic // the handler has caught it and gone on. It is reported, but leads to no quarantine
+	Recovered    *Panic // a panic that the handler recovered from. It is reported, but causes no quarantine
 }
 
 // Panic describes a panic of a game's code.
 type Panic struct{ Cause, Stack string }
 
-// Undone reports whether the runtime has to undo everything that the handler did, and only send its answer. m is the message; nil: there is
-// none. The reasons are:
+// Undone reports whether the runtime must roll the handler back, and only send its reply. m is the message, or nil if there is none. The
+// reasons are:
 //
 //   - The handler of a typed game returned an error.
-//   - The message was sent with Deliver and is refused. Its sender takes back what it sent, or sends the message again.
-//   - The code is of class retry, which promises the client that nothing was changed. The client sends the same call again. If the change
+//   - The message was sent with Deliver and is rejected. Its sender compensates or retries.
+//   - The code is of class retry, which guarantees the client that nothing was changed. The client then retries. If the change
 //     stayed, it would happen again each time.
 func (o *Outcome) Undone(m *Message) bool {
 	a := &o.Answer
@@ -120,18 +120,18 @@ func (c *Context) Push(event string, v any) {
 	c.addEffect(Effect{Kind: EffectPush, Event: event, Payload: PayloadOf(v)})
 }
 
-// Find asks whether a player is online, on any node. The result comes to Answered with the tag, like the answer to a call. It is
-// {socket}, which says whether the player's client is connected now, or CodeNotFound when the player has no session. Find works for
-// players only. To learn about a room, call it with an event of its game.
+// Find asks whether a player is online, on any node. The result comes to Answered with the tag, like the reply to a call. It is {socket},
+// which says whether the player's client is connected now, or CodeNotFound when the player has no session. Find works for players only. To
+// learn about a room, call it with an event of its game.
 func (c *Context) Find(player, tag string) { c.Call(Address{Player: player}, "find", nil, tag) }
 
-// Call calls another part, at most once. The server sends the call again after a crash or a move of either side. The answer comes to
-// Answered with the tag, within CallTimeout.
+// Call calls another part, at most once. The server retries the call after a crash or a move of either side. The reply goes to Answered
+// with the tag, within CallTimeout.
 func (c *Context) Call(to Address, event string, v any, tag string) {
 	c.addEffect(Effect{Kind: EffectCall, Address: to, Event: event, Payload: PayloadOf(v), Name: tag})
 }
 
-// Cast sends a message to another part, at most once, without an answer.
+// Cast sends a message to another part, at most once, without a reply.
 func (c *Context) Cast(to Address, event string, v any) {
 	c.addEffect(Effect{Kind: EffectCast, Address: to, Event: event, Payload: PayloadOf(v)})
 }
@@ -139,34 +139,34 @@ func (c *Context) Cast(to Address, event string, v any) {
 // Limits of Deliver.
 const (
 	MaxDelivery   = 64 << 10 // bytes of a payload
-	MaxDeliveries = 256      // messages that may wait for one receiver; beyond it, commands that send it more are answered busy
+	MaxDeliveries = 256      // pending messages per receiver; calls that would add more fail with busy
 )
 
-// KeepDeadLetter makes the refused message whose outcome is being handled a dead letter.
+// KeepDeadLetter makes the rejected message whose outcome is being handled a dead letter.
 func (c *Context) KeepDeadLetter() { c.out.IsDeadLetter = true }
 
-// Deliver sends a message that another part executes exactly once, even if nodes crash, entities move or the network is cut. Use it for
-// money:
+// Deliver sends a message that another part executes exactly once, even if nodes crash, entities move or the network is partitioned. Use it
+// for money:
 //
 //	p.balance -= amount
 //	c.Changed()
 //	c.Deliver(Address{Player: "bob", Topic: "bank:"}, "credit", NewMap().Int("amount", amount))
 //
-// The message belongs to this part's state as soon as the handler returns. The server sends it again until the receiver has executed it.
-// This takes as long as the receiver is unreachable. One receiver executes the messages in the order in which they were sent.
+// The message is saved with this part's state as soon as the handler returns. The server retries until the receiver has executed it, for as
+// long as the receiver is unreachable. Each receiver executes the messages in the order in which they were sent.
 //
-// The receiver's Call gets the message with [Message.Once] set. If the receiver fails the message, all its changes are undone. What
+// The receiver's Call gets the message with [Message.Once] set. If the receiver rejects the message, all its changes are rolled back. What
 // happens next depends on the code:
 //
 //   - busy or unavailable (class retry): the server delivers the message again a little later.
 //   - The receiver's version of the game does not know the message, but the sender's does: the message waits for an upgrade.
-//   - Any other code is a refusal. A panic counts as a refusal with [protocol.CodeInternal].
+//   - Any other code is a rejection. A panic counts as a rejection with [protocol.CodeInternal].
 //
-// A sender with [Capabilities.CheckOutcome] learns whether the message was executed or refused. After a refusal it can take the money
-// back. For other senders a refusal becomes a dead letter.
+// A sender with [Capabilities.CheckOutcome] learns whether the message was executed or rejected. After a rejection it can refund the money.
+// For other senders a rejection becomes a dead letter.
 //
-// Messages to an unreachable receiver are limited, so that they do not fill the memory. When MaxDeliveries messages wait for it, a
-// command that would add one is answered busy, and all its changes are undone. Deliver panics when the payload is longer than
+// Messages to an unreachable receiver are limited, so that they do not exhaust memory. When MaxDeliveries messages are pending for it, a
+// command that would add one fails with busy, and all its changes are rolled back. Deliver panics when the payload is longer than
 // MaxDelivery.
 func (c *Context) Deliver(to Address, event string, v any) {
 	p := OwnPayloadOf(v)
@@ -189,7 +189,7 @@ func (c *Context) Tally(round string, slot int, n int64) bool {
 	return c.Tallies.Add(c.Me.Topic, round, slot, n)
 }
 
-// Collect (room part) closes a round on every partition, adds up the counters and brings the sum to Collected. It first waits for the end
+// Collect (room part) closes a round on every partition, adds up the counters and passes the sum to Collected. It first waits for the end
 // of a stoppage, and for the calls that the nodes have received.
 func (c *Context) Collect(round string) {
 	c.addEffect(Effect{Kind: EffectCollect, Name: round})
@@ -209,9 +209,9 @@ func (c *Context) After(name string, d time.Duration) {
 // Cancel stops a timer.
 func (c *Context) Cancel(name string) { c.addEffect(Effect{Kind: EffectCancel, Name: name}) }
 
-// ExpireAfter makes the server delete the part when it has been idle for d. Each call, cast or delivered message starts the time anew, and
-// may add a sixteenth to it; timers and ticks do not. With 0 the part stays for ever, which is the default. Its state, tables, timers and
-// monitors are deleted on all nodes, and a room loses its members. The next message meets a new part.
+// ExpireAfter makes the server delete the part when it has been idle for d. Each call, cast or delivered message resets the idle timer, and
+// may extend it by up to d/16; timers and ticks do not. With 0 the part never expires, which is the default. Its state, tables, timers and
+// monitors are deleted on all nodes, and a room loses its members. The next message creates a new part.
 func (c *Context) ExpireAfter(d time.Duration) { c.addEffect(Effect{Kind: EffectExpire, After: d}) }
 
 // Errors of Go.
@@ -224,8 +224,8 @@ var (
 // MaxTaskArg is the longest argument of a task, in bytes.
 const MaxTaskArg = 16 << 10
 
-// Go starts a task of the part's game, as soon as the handler's changes are safe. The result comes to Answered with the tag, like the
-// answer to a call. Its status is CodeBusy when too many tasks came at once. When the entity leaves the node, its tasks end: see
+// Go starts a task of the part's game, as soon as the handler's changes are safe. The result comes to Answered with the tag, like the reply
+// to a call. Its status is CodeBusy when too many tasks came at once. When the entity leaves the node, its tasks are cancelled: see
 // Task.RestartOnFailover.
 //
 // Go returns ErrNoTask, ErrTasks or ErrTaskArg when it does not start the task.
@@ -241,13 +241,13 @@ func (c *Context) Go(task string, arg any, tag string) error {
 	return nil
 }
 
-// StopTask ends all tasks that this part started with the tag, both waiting and running ones. Answered is not called for them.
+// StopTask cancels all tasks that this part started with the tag, both queued and running ones. Answered is not called for them.
 func (c *Context) StopTask(tag string) { c.addEffect(Effect{Kind: EffectStop, Name: tag}) }
 
 // MaxMonitors is how many monitors one entity may have at a time. A player's entity shares this limit among all its parts.
 const MaxMonitors = 1024
 
-// ErrMonitors says that the entity has MaxMonitors monitors already.
+// ErrMonitors means that the entity has MaxMonitors monitors already.
 var ErrMonitors = errors.New("too many monitors")
 
 // Monitor tells the part once, through Part.Down, when another entity is down. A player is down when the session ends, whatever the topic
@@ -260,8 +260,8 @@ func (c *Context) Monitor(a Address) (ref uint64, err error) {
 	return c.addMonitorEffect(Effect{Kind: EffectMonitor, Address: a})
 }
 
-// MonitorNode is Monitor for a node. The node is down when the cluster continues without it: it was killed, fell silent or was drained. A
-// restarted node with the same name counts as another node.
+// MonitorNode is Monitor for a node. The node is down when the cluster continues without it: it was killed, stopped responding or was
+// drained. A restarted node with the same name counts as another node.
 func (c *Context) MonitorNode(name string) (ref uint64, err error) {
 	return c.addMonitorEffect(Effect{Kind: EffectMonitor, Name: name})
 }

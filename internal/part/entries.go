@@ -1,7 +1,7 @@
 package part
 
 // MaxEntryBytes limits all tables and boards of one room together. An entry counts with its key, its value, the table's name and 16 bytes.
-// A handler that passes the limit is undone, and its caller gets invalid.
+// A handler that exceeds the limit is rolled back, and its caller gets invalid.
 //
 // That is enough for a board of a million players with the longest names.
 const MaxEntryBytes = 128 << 20
@@ -10,11 +10,11 @@ const MaxEntryBytes = 128 << 20
 type Entry struct {
 	Key   string
 	Score int64
-	Value []byte // nobody may change these bytes
+	Value []byte // read-only
 }
 
-// Entries is the keyed state of a room, on which game.Table and game.Board are built. The server saves each entry by itself, and undoes the
-// changes of a handler that fails. The name of a table must not contain NUL, nor begin with a dot.
+// Entries is the keyed state of a room, on which game.Table and game.Board are built. The server saves each entry individually, and rolls
+// back the changes of a handler that fails. The name of a table must not contain NUL, nor begin with a dot.
 type Entries interface {
 	Get(table, key string) (Entry, bool)
 	Put(table string, e Entry)

@@ -15,7 +15,7 @@ type Game struct {
 	// Name is the part of a topic before the colon: 1–32 characters of a-z, 0-9 and "-".
 	Name string
 	// HasTopic reports whether a topic with this id exists; the id is what follows the colon. nil: every well-formed id exists. Calls to
-	// other topics are answered not_found.
+	// other topics fail with not_found.
 	HasTopic func(id string) bool
 	// Player returns the kind of part that runs in a player's entity for one topic.
 	Player func(id string) PlayerKind
@@ -33,7 +33,7 @@ type Game struct {
 	Page fs.FS
 	// PagePolicy is the page's Content-Security-Policy; "": a strict one.
 	PagePolicy string
-	// Pushes are the events that the room pushes to clients. Only the command types reads them.
+	// Pushes are the events that the room pushes to clients. Only the "types" command reads them.
 	Pushes []Push
 }
 
@@ -64,22 +64,22 @@ func TaskOf(g *Game, id, name string) *Task {
 // Task is a kind of slow work that runs outside the handlers: I/O, waiting, long computations. A node runs 64 of each kind at a time,
 // and queues at most 1,024 more.
 type Task struct {
-	// Run does the work. Its result comes to the part as the answer to a call. An error becomes CodeInternal, and is logged.
+	// Run does the work. Its result comes to the part as the reply to a call. An error becomes CodeInternal, and is logged.
 	//
-	// Run must return when ctx ends. ctx ends after Timeout, when the node stops, when the entity leaves the node, and by
-	// Context.StopTask. Run must not touch the part: the part's handlers run at the same time.
+	// Run must return when ctx is cancelled: after Timeout, when the node stops, when the entity leaves the node, or by Context.StopTask.
+	// Run must not touch the part: the part's handlers run concurrently.
 	//
 	// A task that panics becomes a dead letter and CodeInternal. One that has not returned a second after Timeout becomes a dead letter
 	// and CodeUnavailable.
 	Run func(ctx context.Context, arg Payload) (Payload, error)
-	// Timeout limits one try: default 10 s, at most 1 min. A try that takes longer gives CodeUnavailable.
+	// Timeout limits one attempt: default 10 s, at most 1 min. An attempt that takes longer fails with CodeUnavailable.
 	Timeout time.Duration
-	// MaxAttempts is how often the server runs the task until it returns no error: default 1, at most 10.
+	// MaxAttempts limits the attempts for a task that keeps failing: default 1, at most 10.
 	MaxAttempts int
-	// Backoff is the time between the first two tries: default 200 ms. It doubles with each further try, up to 10 s.
+	// Backoff is the delay before the first retry: default 200 ms. It doubles with each retry, up to 10 s.
 	Backoff time.Duration
-	// PerSecond limits how many tries a node starts per second; 0: no limit. When more than 30 seconds' worth of tries wait, Context.Go
-	// returns ErrTasks.
+	// PerSecond limits how many attempts a node starts per second; 0: no limit. When more than 30 seconds' worth of attempts are queued,
+	// Context.Go returns ErrTasks.
 	PerSecond float64
 	// RestartOnFailover makes the next owner restart the task when the entity moves or its node dies. The task may then run twice. Without
 	// RestartOnFailover the part gets CodeUnavailable instead, and does not know whether the work was done.
@@ -91,7 +91,7 @@ type TaskRefusal string
 
 func (r TaskRefusal) Error() string { return string(r) }
 
-// Scope says which members are sure to have the same view as the one for whom it was made.
+// Scope says which members are guaranteed to have the same view as the one for whom it was made.
 type Scope uint8
 
 // The scopes, from wide to narrow.
@@ -121,7 +121,7 @@ type Message struct {
 	// forwarded the call to the room.
 	From Address
 	// Client reports whether the message comes from the player's client, not from another entity. A handler of events that only entities
-	// may send must refuse clients, or a client could give itself money.
+	// may send must reject clients, or a client could give itself money.
 	Client bool
 	// Role is the role in the client's token, or "". With --auth none it is AnyRole: every client may do everything. It may have a
 	// limit, see LimitRole.
@@ -137,8 +137,8 @@ type Delivery struct {
 	To      Address
 	Event   string
 	Payload Payload       // as it was sent; valid only during the handler
-	Code    protocol.Code // CodeOK: the receiver executed it; any other code: why it refused
-	Text    string        // of a refusal: an explanation for people
+	Code    protocol.Code // CodeOK: the receiver executed it; any other code: why it rejected
+	Text    string        // after a rejection: a human-readable explanation
 }
 
 // AnyRole is the role of every client when the server runs without authentication.
@@ -149,7 +149,7 @@ type Origin uint8
 
 // The origins.
 const (
-	AnyVersion  Origin = iota // of the game. An older one may leave out keys
+	AnyVersion  Origin = iota // any version of the game; an older one may omit keys
 	ThisVersion               // it writes all keys, also those whose values are zero
 	Backend                   // it writes only the keys that it means, so their zeros are values
 )
@@ -176,9 +176,9 @@ type DownReason string
 //
 //   - DownEnded: the session ended; the room has no members and no state any more; the node was drained.
 //   - DownClosed: an operator ended it.
-//   - DownQuarantined: it panicked too often, and the server refuses its messages for a while.
+//   - DownQuarantined: it panicked too often, and the server rejects its messages for a while.
 //   - DownNoProc: it did not exist when the monitor was set.
-//   - DownNoConnection: the nodes that had its state are dead or unreachable; a monitored node was killed or fell silent.
+//   - DownNoConnection: the nodes that had its state are dead or unreachable; a monitored node was killed or stopped responding.
 //   - DownBusy: it has too many monitors already.
 //   - DownCrashed: the worker died and was restarted.
 const (
@@ -198,7 +198,7 @@ type Word struct {
 	Help  string // one line
 	Topic string // the topic to call; "" is the topic joined last
 	Event string
-	// Parse builds the payload from the rest of the line. The person sees the text of its error. nil: the command takes no arguments and
+	// Parse builds the payload from the rest of the line. Its error message is shown to the user. nil: the command takes no arguments and
 	// has an empty payload.
 	Parse func(args string, mem Memory) (Payload, error)
 }
@@ -207,16 +207,16 @@ type Word struct {
 type Memory interface {
 	// Pushed returns the payload of the topic's last push with this event, nil if there was none.
 	Pushed(event string) Payload
-	// Replied returns the payload of the topic's last ok answer to this event, nil if there was none.
+	// Replied returns the payload of the topic's last ok reply to this event, nil if there was none.
 	Replied(event string) Payload
 }
 
 // Limits of calls.
 const (
-	// CallTimeout is how long a part waits for the answer to its call. It is longer than any change of owner.
+	// CallTimeout is how long a part waits for the reply to its call. It is longer than any change of owner.
 	CallTimeout = time.Minute
-	// DeferTimeout is how long a deferred call waits for its answer. It begins again while the entity waits for a task, a call or a
-	// message of Deliver, up to MaxDeferTime in all.
+	// DeferTimeout is how long a deferred call waits for its reply. It restarts while the entity waits for a task, a call or a Deliver
+	// message, up to MaxDeferTime in total.
 	DeferTimeout = 30 * time.Second
 	MaxDeferTime = 15 * time.Minute
 )

@@ -13,10 +13,10 @@ type HandlerKind uint8
 
 // The kinds of handlers.
 const (
-	OnCall HandlerKind = iota // or cast
+	OnCall HandlerKind = iota // a call or cast
 	OnDeliver
 	OnDelivered
-	OnResult // of a task or a call
+	OnResult // the result of a task or call
 	OnTimer
 	OnTick
 	OnNotice
@@ -32,13 +32,13 @@ const (
 	OnView
 	OnReplay
 	OnStanding
-	OnPushes // that follow from a standing
+	OnPushes // the pushes derived from a standing
 	OnQuery
 	OnRestore // the decoding of a saved state
 	OnStatus  // see Capabilities.HasStatus
 	OnTask
 
-	HandlerKinds = iota // their number
+	HandlerKinds = iota // the number of kinds
 )
 
 var handlerKindNames = [HandlerKinds]string{
@@ -50,7 +50,7 @@ var handlerKindNames = [HandlerKinds]string{
 
 func (k HandlerKind) String() string { return handlerKindNames[k] }
 
-// Declares reports whether the part's code has the name of an event, timer or task. Any other name may be a client's invention.
+// Declares reports whether the part's code declares an event, timer or task with this name. Any other name may be arbitrary client input.
 func (c *Capabilities) Declares(name string) bool {
 	if c.Names[name] || name == JoinEvent || name == "leave" {
 		return true
@@ -67,15 +67,16 @@ type Supervisor interface {
 	Logger(player string) *slog.Logger
 }
 
-// EnterShared precedes a function that many handlers run, such as a migration. If that is fatal, it is quarantined by itself. Otherwise
-// it would kill one node for each of those handlers. EnterShared aborts the handler if the function is quarantined. Calls must not nest.
+// EnterShared must be called before a function that many handlers run, such as a migration. If the function crashes the node, it is
+// quarantined on its own. Otherwise it would kill one node for each of those handlers. EnterShared aborts the handler if the function is
+// quarantined. Calls must not nest.
 func (c *Context) EnterShared(kind HandlerKind) {
 	if c.Supervisor != nil {
 		c.Supervisor.EnterShared(kind)
 	}
 }
 
-// LeaveShared follows that function, unless it panics.
+// LeaveShared must be called after the function announced by EnterShared, unless that panics.
 func (c *Context) LeaveShared() {
 	if c.Supervisor != nil {
 		c.Supervisor.LeaveShared()

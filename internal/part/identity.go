@@ -11,10 +11,10 @@ import (
 
 // Identity is what a login says about a client, besides its name and role. The zero value is that of a server without authentication.
 type Identity struct {
-	// IsGuest says that the cluster itself has made the name and the token, for anybody who asked. When the last token of this name has
+	// IsGuest means that the cluster itself has issued the name and the token, for anybody who asked. When the last token of this name has
 	// expired, nobody can log in under it again.
 	IsGuest bool
-	// ExpiresAt is the end of the token in Unix seconds; 0: not known. A guest may hold a renewed token that no login has shown yet.
+	// ExpiresAt is the token's expiry in Unix seconds; 0: not known. A guest may hold a renewed token that no login has presented yet.
 	ExpiresAt int64
 	// IssuedAt is when the token was issued, in Unix seconds. It is 1 if the token does not say, and 0 without a token. It is not stored.
 	IssuedAt int64
@@ -24,7 +24,7 @@ type Identity struct {
 	Network netip.Addr
 }
 
-// AllowsTopic reports whether the token is good for a topic. A token for a room with branches is also good for the branches.
+// AllowsTopic reports whether the token is valid for a topic. A token for a room with branches is also valid for the branches.
 func (i *Identity) AllowsTopic(topic string) bool {
 	if i.Topics == "" {
 		return true
@@ -45,10 +45,10 @@ func (i *Identity) AllowsTopic(topic string) bool {
 // GuestRole is the role of guests. A client with it may send only the events in [Game.Guests].
 const GuestRole = "guest"
 
-// NoPrizeLimit is the largest prize of a token that names none.
+// NoPrizeLimit is the prize limit of a token that sets none.
 const NoPrizeLimit = math.MaxInt64
 
-// LimitRole returns a role together with the largest prize that its holder may give, such as "host 1000". The two travel as one text, so
+// LimitRole returns a role together with the largest prize that its holder may give, such as "host 1000". The two travel as one string, so
 // that no message can have the role without its limit.
 func LimitRole(role string, maxPrize int64) string {
 	if role == "" || maxPrize == NoPrizeLimit {
@@ -81,7 +81,7 @@ type Audit struct {
 	Note      string
 }
 
-// RequireRole reports whether the sender of the message has a role, and puts the call into the audit log.
+// RequireRole reports whether the sender of the message has a role, and records the call in the audit log.
 func (c *Context) RequireRole(role string, isRoutine bool) bool {
 	c.Audit.IsWanted = true
 	c.Audit.IsRoutine = isRoutine

@@ -2,8 +2,8 @@ package part
 
 import "strconv"
 
-// Incarnation tells apart the rooms that have had one topic. A room gets it from the clock with its first state or member, and loses it
-// when it closes. 0 means that there is no room. Only games with player parts have incarnations.
+// Incarnation is a generation number that distinguishes successive rooms with the same topic. A room gets it from the clock with its first
+// state or member, and loses it when it closes. 0 means that there is no room. Only games with player parts have incarnations.
 type Incarnation uint64
 
 // LegacyIncarnation is that of rooms and player parts that were stored without one.

@@ -6,10 +6,11 @@ import (
 	"gamed/protocol"
 )
 
-// Judge returns an error if the handler sends something that clients cannot read, or passes a limit. The runtime then undoes the handler.
+// Judge returns an error if the handler sends something that clients cannot read, or exceeds a limit. The runtime then rolls back the
+// handler.
 //
-// A client closes its connection when a frame breaks the protocol's limits. It resumes, gets the same frame again, and never gets further.
-// So such a frame must not enter a stream or the reply cache.
+// A client closes its connection when a frame breaks the protocol's limits. It resumes, gets the same frame again, and never makes
+// progress. So such a frame must not enter a stream or the reply cache.
 func (c *Context) Judge() error {
 	if p := c.out.Answer.Payload; c.To.Client && len(p) > 0 && !c.isRequestPayload(p) {
 		if err := protocol.CheckPayload(p, 0); err != nil {

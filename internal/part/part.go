@@ -54,7 +54,7 @@ type Player interface {
 	DerivePushes(c *Context, since *SharedValue)
 	// Query adds the player to the result of a query. Its effects are dropped.
 	Query(c *Context, q *Query, result *QueryResult)
-	// IsInPlay reports whether the client must detect a silent node within seconds.
+	// IsInPlay reports whether the client must detect an unresponsive node within seconds.
 	IsInPlay() bool
 }
 
@@ -84,6 +84,6 @@ type Room interface {
 	HoldsClock() bool
 	// Status returns what the part adds to the status that operators see.
 	Status() Status
-	// Prize returns the most money that the state promises.
+	// Prize returns the maximum payout for the current state.
 	Prize() int64
 }

@@ -25,7 +25,7 @@ type Map struct {
 func NewMap() *Map { return &Map{encoded: make([]byte, 3, 64)} }
 
 func (m *Map) appendKey(k string) {
-	if m.isSent { // the number of keys stands in the first bytes, and must not change in the payload
+	if m.isSent { // the number of keys is in the first bytes, and must not change in the payload
 		m.encoded = Payload(m.encoded).Clone()
 		m.isSent = false
 	}
@@ -33,7 +33,7 @@ func (m *Map) appendKey(k string) {
 	m.encoded = protocol.AppendStr(m.encoded, k)
 }
 
-// Int adds a whole number.
+// Int adds an integer.
 func (m *Map) Int(k string, v int64) *Map {
 	m.appendKey(k)
 	m.encoded = protocol.AppendInt(m.encoded, v)
@@ -77,7 +77,7 @@ func (m *Map) Payload() Payload {
 // Build implements codec.Builder.
 func (m *Map) Build() codec.Encoded { return codec.Encoded(m.Payload()) }
 
-// WithOffset adds the key offset to a map that lacks it. From the offset in the answer to join, a client knows where to resume.
+// WithOffset adds the key offset to a map that lacks it. From the offset in the reply to join, a client knows where to resume.
 func WithOffset(p Payload, offset uint64) Payload {
 	return p.With("offset", protocol.AppendUint(make([]byte, 0, 9), offset))
 }
@@ -85,9 +85,9 @@ func WithOffset(p Payload, offset uint64) Payload {
 // EmptyMap is the payload {}.
 var EmptyMap = Payload{0x80}
 
-// PayloadOf makes a payload for a client. It takes a Payload or a *Map as it is, and makes an empty map of nil. A struct
-// becomes a map with the names of its fields in snake case. PayloadOf panics on values that cannot be encoded, such as a channel or a
-// function. That is a bug in the game, and the message that is being handled fails.
+// PayloadOf encodes a payload for a client. It uses a Payload or *Map as it is, and turns nil into an empty map. A struct becomes a map
+// with the names of its fields in snake case. PayloadOf panics on values that cannot be encoded, such as a channel or a function. That is a
+// bug in the game, and the message that is being handled fails.
 func PayloadOf(v any) Payload { return payloadOf(v, codec.Message) }
 
 // OwnPayloadOf is PayloadOf for another part, which also gets the fields that are hidden from clients.

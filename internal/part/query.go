@@ -21,7 +21,7 @@ type Query struct {
 // Limits of a scan.
 const (
 	ScanEnd      = 1 << 48  // above all positions. Clients whose numbers are floats can hold it
-	MaxPageBytes = 96 << 10 // of all rows of a page
+	MaxPageBytes = 96 << 10 // total size of the rows in a page
 	MaxRowBytes  = 64 << 10
 	maxPageRows  = 2000
 )

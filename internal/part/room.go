@@ -47,8 +47,8 @@ type Option struct {
 	key, group, except string
 }
 
-// Latest is for values of which only the newest matters, such as a position. While a client does not read, only the newest push of each key
-// in the topic waits for it, behind all earlier pushes. With a key longer than MaxLatestKey bytes all pushes wait.
+// Latest is for values of which only the newest matters, such as a position. If a client falls behind, only the newest push for each key in
+// the topic stays queued, after all earlier pushes. Pushes whose key exceeds MaxLatestKey bytes are not coalesced.
 func Latest(key string) Option {
 	if len(key) > MaxLatestKey {
 		return Option{}
@@ -56,7 +56,7 @@ func Latest(key string) Option {
 	return Option{class: ClassLatest, key: key}
 }
 
-// Droppable is for events that are worthless later, such as a countdown. The server drops them when a client's queue is half full.
+// Droppable is for events that go stale quickly, such as a countdown. The server drops them when a client's queue is half full.
 func Droppable() Option { return Option{class: ClassDroppable} }
 
 // To sends only to the members who are in a group when the handler returns. To("") sends to nobody.
@@ -68,7 +68,8 @@ func Except(player string) Option { return Option{except: player} }
 // Broadcast (room part) pushes an event to every member and returns its offset in the stream. Members who reconnect get what they missed,
 // unless the push has an [Option].
 //
-// A push or an answer may have 128 KiB, 4,090 values and 15 levels. A handler that sends more is undone, and its caller gets invalid.
+// A push or reply is limited to 128 KiB, 4,090 values and 15 levels of nesting. A handler that exceeds a limit is rolled back, and its
+// caller gets invalid.
 func (c *Context) Broadcast(event string, v any, options ...Option) uint64 {
 	if len(options) > 0 {
 		c.pushOutsideStream("", event, v, options)
@@ -165,18 +166,18 @@ func (c *Context) SkipPushes() {
 type Island struct {
 	Name      string
 	Players   int
-	Delay     time.Duration // from the last request for a sum until its answer
-	Seen      time.Time     // when a bridge last came from there
+	Delay     time.Duration // round-trip time of the last request for a sum
+	Seen      time.Time     // time of the last contact from the island's bridge
 	IsCounted bool
 }
 
-// IsConnected reports whether a bridge has come lately. One that works comes every second.
+// IsConnected reports whether the island's bridge has made contact recently. A healthy bridge does so every second.
 func (i Island) IsConnected(now time.Time) bool { return now.Sub(i.Seen) < 3*time.Second }
 
 // Status is what operators see of a room that is large, has islands, or waits.
 type Status struct {
 	Members      int
-	WaitingSince time.Time // since when the room has not got on; zero: it waits for nothing
-	WaitsFor     string    // for people
+	WaitingSince time.Time // when the room stopped making progress; zero if it is not waiting
+	WaitsFor     string    // human-readable
 	Islands      []Island
 }

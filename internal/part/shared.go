@@ -22,11 +22,11 @@ type Membership interface {
 
 // SharedValue is a value that many player parts read, such as that of [Context.Share]. It is safe for concurrent use.
 type SharedValue struct {
-	Payload Payload             // nobody may change these bytes
+	Payload Payload             // read-only
 	Decoded atomic.Pointer[any] // the value as the last reader decoded it
 }
 
-// Share (room part) sends a value to each node that runs a member's player part, once per node. It replaces the value before, and has the
+// Share (room part) sends a value to each node that runs a member's player part, once per node. It replaces the previous value, and has the
 // limits of a push. A show with a million players shares its question this way, instead of sending a million messages.
 func (c *Context) Share(v any) {
 	c.Changed() // the value is part of the room's state

@@ -13,7 +13,7 @@ const (
 	TallySlots    = 32
 	TallyBest     = 100
 	MaxTallyLabel = 128    // bytes
-	MaxRanked     = 12_000 // different scores. A Ranking and the best then fit into one shared value
+	MaxRanked     = 12_000 // distinct scores. A Ranking and the best then fit into one shared value
 )
 
 // Tally is the sum of everything that player parts counted in one round.
@@ -42,7 +42,7 @@ func CompareScored(a, b Scored) int {
 	return cmp.Compare(a.Player, b.Player)
 }
 
-// Uncounted are the members that a sum lacks.
+// Uncounted describes the members who are missing from a sum.
 type Uncounted struct {
 	Players    int
 	Partitions []byte // in a room without branches: a bit for each partition that had no owner; nil: none
@@ -53,14 +53,14 @@ type Uncounted struct {
 	Holes   []Hole `msgpack:",omitempty"`
 }
 
-// Hole is what a sum over branches lacks of one cluster.
+// Hole describes the part of one cluster that is missing from a sum over branches.
 type Hole struct {
 	Island     string
 	Branches   []int
 	Partitions []byte
 }
 
-// Ranking says how many players have which score. It is a list of entries, the highest score first. An entry is a score and the number of
+// Ranking is a cumulative histogram of scores. It is a list of entries, the highest score first. An entry is a score and the number of
 // players who have at least that score, 4 bytes each, big-endian. Beyond MaxRanked entries, the last one has all the lower scores.
 type Ranking []byte
 
@@ -96,7 +96,7 @@ func (r Ranking) Above(score int32) int {
 	return r.playersWithTopScores(sort.Search(r.distinctScoreCount(), func(i int) bool { return r.distinctScoreAt(i) <= score }))
 }
 
-// SetScores fills Best and Ranking. It sorts the list, and does not keep it.
+// SetScores fills Best and Ranking. It sorts the list, and does not retain it.
 func (t *Tally) SetScores(all []Scored) {
 	slices.SortFunc(all, CompareScored)
 	t.Best = slices.Clone(all[:min(len(all), TallyBest)])
