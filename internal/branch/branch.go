@@ -1,4 +1,4 @@
-// Package branch spreads one room over many, so that no entity's work or state grows with the audience. docs/adr/0077 has the reasons.
+// Package branch shards one room into many, so that no entity's work or state grows with the audience. docs/adr/0077 explains the design.
 //
 //	hub       lead      quiz:friday..8    runs the game's room part, once. It has no members
 //	           ↕ bridge                   a client of both clusters, without state
@@ -7,9 +7,9 @@
 //
 // The lead is also the head of its own cluster's branches, so one cluster needs no bridge. Heads and branches are followers.
 //
-// A log entry has the effects of one of the lead's handlers, and the state afterwards. A branch executes the effects for its own members,
-// and answers them from that state. Reports go the other way: sums, the number of members, messages for the lead. Both travel through
-// a chunk log, whose reader accepts a chunk only after the one before. So any call may be lost, doubled or delayed.
+// A log entry holds the effects of one of the lead's handlers, and the state afterwards. A branch executes the effects for its own members,
+// and serves their calls from that state. Reports go the other way: sums, the number of members, messages for the lead. Both travel through
+// a chunk log, whose reader accepts chunks only in order. So any call can safely be lost, duplicated or delayed.
 //
 // [Room] and [Player] wrap a game's parts. Like those they only handle messages, on the worker of their entity.
 package branch

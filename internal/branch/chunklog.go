@@ -11,12 +11,12 @@ import (
 
 const (
 	chunkBytes      = 48 << 10 // a client's frame may have 64 KiB
-	maxChunks       = 128      // of entries: a follower that is further behind gets a snapshot. Of reports: durable messages wait
+	maxChunks       = 128      // beyond this, a lagging follower gets a snapshot (entry log), or durable messages wait (report log)
 	maxMessageBytes = 1 << 20
 )
 
-// chunkLog is a log of messages, cut into chunks. A reader's position is the id of the last chunk that it has received. Ids are random.
-// With numbers, a writer that a power cut has set back would use the same ones again for other messages, and nobody would notice.
+// chunkLog is a log of messages, split into chunks. A reader's position is the id of the last chunk that it has received. Ids are random.
+// With sequence numbers, a writer rolled back by a power cut would reuse ids for different messages, undetected.
 type chunkLog struct {
 	Start int64   // the position before the oldest chunk
 	IDs   []int64 `msgpack:",omitempty"`
@@ -24,10 +24,10 @@ type chunkLog struct {
 
 type chunk struct {
 	Bytes  []byte
-	IsLast bool // of its message
+	IsLast bool // the last chunk of its message
 }
 
-// logPosition is where a reader is. A bridge does not look into it.
+// logPosition is a reader's position in a chunk log. It is opaque to bridges.
 type logPosition struct {
 	After int64
 	// These name the island, in all that a bridge carries.
@@ -69,7 +69,7 @@ func (f *chunkLog) appendMessage(c *part.Context, message []byte) {
 	}
 }
 
-// dropOldestChunks forgets the n oldest chunks.
+// dropOldestChunks discards the n oldest chunks.
 func (f *chunkLog) dropOldestChunks(c *part.Context, n int) {
 	for ; n > 0; n-- {
 		f.Start = f.IDs[0]
@@ -78,7 +78,7 @@ func (f *chunkLog) dropOldestChunks(c *part.Context, n int) {
 	}
 }
 
-// dropAckedChunks forgets what the only reader has received, but never half a message: a restart begins at the oldest chunk.
+// dropAckedChunks discards what the only reader has received, but never half a message: a restart begins at the oldest chunk.
 func (f *chunkLog) dropAckedChunks(c *part.Context, ackedPosition int64) {
 	if last, _ := loadFromTable[chunk](c, chunksTable, chunkKey(ackedPosition)); last.IsLast {
 		n, _ := f.countChunksUpTo(ackedPosition)
@@ -109,7 +109,7 @@ func (f *chunkLog) readBatch(c *part.Context, at logPosition, restartPosition fu
 	return b
 }
 
-// receiveChunks reads a batch of a peer's log, and calls handle for each message that is whole.
+// receiveChunks reads a batch of a peer's log, and calls handle for each complete message.
 func receiveChunks[T any](c *part.Context, peerName string, p *peer, b *chunkBatch, handle func(T) error) error {
 	if b.After != p.Received {
 		return nil

@@ -22,8 +22,8 @@ type pendingSum struct {
 	IsStale bool     // branches: the runtime is still collecting for an earlier request
 }
 
-// repeatEveryBeats is the number of beats after which a request is repeated. A follower may have missed it in a gap, or a power cut may
-// have taken its sum back.
+// repeatEveryBeats is the number of beats after which a request is retried. A follower may have missed it in a gap, or a power cut may have
+// rolled back its sum.
 const repeatEveryBeats = 3
 
 func (q sumRequest) pendingSumKey() string {
@@ -81,7 +81,7 @@ func (r *Room) chooseFollowersForSum(c *part.Context, request sumRequest) (names
 	return names
 }
 
-// readmitConnectedIslands counts the islands again that were excluded and are back.
+// readmitConnectedIslands readmits the excluded islands that have reconnected.
 func (r *Room) readmitConnectedIslands(c *part.Context) {
 	for name, p := range sched.Range(r.Followers) {
 		if p.Origin != 0 && describeIsland(name, p).IsConnected(c.At) {
@@ -115,7 +115,7 @@ func (r *Room) handleSumRequest(c *part.Context, followerName string, request *s
 
 	request.Except = nil
 
-	// To collect again could open the round once more.
+	// Collecting again could reopen the round.
 	if last, ok := loadFromTable[roundSum](c, lastTable, "sum"); ok && last.Request.pendingSumKey() == request.pendingSumKey() {
 		last.Request = *request
 		r.queueReportToParent(c, report{Sum: &last})
@@ -184,7 +184,7 @@ func eachPendingSum(c *part.Context, f func(*pendingSum)) {
 	}
 }
 
-// ensureUncountedEntryForCluster returns what the sum lacks of this cluster.
+// ensureUncountedEntryForCluster returns the entry for this cluster's members who are missing from the sum.
 func (n *pendingSum) ensureUncountedEntryForCluster(c *part.Context) *part.Hole {
 	cluster, _ := c.Cluster.Island()
 	i := slices.IndexFunc(n.Missing.Holes, func(h part.Hole) bool { return h.Island == cluster })
@@ -227,8 +227,8 @@ func (r *Room) hasMajorityReported(c *part.Context, n *pendingSum) bool {
 	return 2*reported[kind] > all[kind]
 }
 
-// retryOrTimeOutSums repeats requests, and excludes the followers for which a sum has waited long enough. It counts beats, not time: if
-// the hub stands still, the sums that wait outside must still count.
+// retryOrTimeOutSums retries requests, and excludes the followers that have timed out. It counts beats, not time: if the hub stalls, the
+// sums still in flight must still count.
 func (r *Room) retryOrTimeOutSums(c *part.Context) {
 	r.WaitingSince = time.Time{}
 	r.WaitsFor = ""
@@ -259,7 +259,7 @@ func (r *Room) retryOrTimeOutSums(c *part.Context) {
 // maxScanBeats is how long a page waits for a follower that is reachable but stuck. A deferred call is aborted after 30 s.
 const maxScanBeats = 25
 
-// handleSilentFollowers makes an outage of the followers that a sum cannot reach. A scan leaves them out instead, and includes those that
+// handleSilentFollowers treats the followers that a sum cannot reach as an outage. A scan leaves them out instead, and includes those that
 // were given up: an export must neither change a show nor depend on it.
 func (r *Room) handleSilentFollowers(c *part.Context, n *pendingSum) {
 	if n.Request.isScan() {
@@ -298,7 +298,7 @@ func (r *Room) excludeTimedOutFollowers(c *part.Context, n *pendingSum) {
 	}
 }
 
-// finishSumIfComplete finishes a sum that waits for nobody, and names the followers that it lacks. Otherwise it saves the sum.
+// finishSumIfComplete finishes a sum that waits for nobody, and records which followers are missing. Otherwise it saves the sum.
 func (r *Room) finishSumIfComplete(c *part.Context, n *pendingSum) (isFinished bool) {
 	if len(r.awaitedFollowers(n)) > 0 {
 		saveToTable(c, pendingSumsTable, n.Request.pendingSumKey(), *n)
@@ -345,7 +345,7 @@ func (r *Room) deliverFinishedSum(c *part.Context, n *pendingSum) {
 	}
 }
 
-// IsLeftOutOfSum reports whether a sum over branches lacks the player of this context.
+// IsLeftOutOfSum reports whether this context's player is missing from a sum over branches.
 func IsLeftOutOfSum(c *part.Context, u part.Uncounted) bool {
 	cluster, _ := c.Cluster.Island()
 	if u.Islands != "" && !strings.Contains(" "+u.Islands+" ", " "+cluster+" ") {

@@ -196,7 +196,7 @@ func (r *Room) forwardEntryToBranches(c *part.Context, entry logEntry) {
 	}
 }
 
-// executeLogEntryEffects does for a branch's members what the lead's handler asked for.
+// executeLogEntryEffects applies the effects of the lead's handler to a branch's members.
 func (r *Room) executeLogEntryEffects(c *part.Context, entry logEntry) {
 	c.ExpireAfter(followerExpiry)
 	for _, s := range entry.Steps {
@@ -226,7 +226,7 @@ func (r *Room) executeLogEntryEffects(c *part.Context, entry logEntry) {
 	}
 }
 
-// rejectRoomWideChangesOnFollower undoes a follower's handler that did more than concern its own members. The next log entry would
+// rejectRoomWideChangesOnFollower rolls back a follower's handler that affected more than its own members. The next log entry would
 // overwrite what it changed.
 func (r *Room) rejectRoomWideChangesOnFollower(c *part.Context, firstEffect int) {
 	out := c.Outcome()
@@ -249,5 +249,5 @@ func affectsWholeRoom(e part.Effect) bool {
 	return !isMembers && (e.Kind != part.EffectAnnounce || e.Address.Player == "")
 }
 
-// islandCallTimeout is how long a question to another island waits for its answer. Bridges may be away for good.
+// islandCallTimeout is the timeout of a request to another island, whose bridge may never return.
 const islandCallTimeout = 5 * time.Second

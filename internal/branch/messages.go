@@ -16,8 +16,8 @@ import (
 // logEntry goes from the lead to all branches.
 type logEntry struct {
 	NoticeAt   int64  // the lead's time of its last notice, in Unix nanoseconds
-	Members    int    // of the whole room
-	State      []byte `msgpack:",omitempty"` // the game's; empty: as before
+	Members    int    // total across all branches
+	State      []byte `msgpack:",omitempty"` // the game's state; empty if unchanged
 	Steps      []step `msgpack:",omitempty"`
 	IsSnapshot bool   `msgpack:"is_keyframe,omitempty"` // it has all that a follower needs after a gap. The others skip it
 	IsLast     bool   `msgpack:",omitempty"`            // the lead has closed
@@ -74,34 +74,34 @@ type islandCall struct {
 
 // report goes from a follower to its parent. At most one of its pointers is set.
 type report struct {
-	Members   int               // of the follower
-	IsStopped bool              `msgpack:",omitempty"` // its play clock stands still
+	Members   int               // the follower's member count
+	IsStopped bool              `msgpack:",omitempty"` // its play clock is stopped
 	Sum       *roundSum         `msgpack:",omitempty"`
 	Answer    *islandReply      `msgpack:",omitempty"`
 	Message   *forwardedMessage `msgpack:"letter,omitempty"`
 }
 
-// roundSum answers a sumRequest.
+// roundSum is the reply to a sumRequest.
 type roundSum struct {
 	Request sumRequest
 	Tally   part.Tally
 	Missing part.Uncounted
 }
 
-// islandReply answers an islandCall.
+// islandReply is the reply to an islandCall.
 type islandReply struct {
 	ID      int64
 	Code    protocol.Code
 	Payload []byte
 }
 
-// forwardedMessage is a message of Deliver on its way to the lead.
+// forwardedMessage is a Deliver message on its way to the lead.
 type forwardedMessage struct {
 	From      part.Address
 	Event     string
 	Payload   []byte
 	IsDurable bool
-	Number    int64 `msgpack:",omitempty"` // the durable messages of a follower have rising numbers
+	Number    int64 `msgpack:",omitempty"` // sequence number of a follower's durable message, for deduplication
 }
 
 func codecOf[T any]() *codec.Codec {

@@ -30,7 +30,7 @@ func (r *Room) handleFollowerReport(c *part.Context, followerName string, m repo
 		r.mergeFollowerSum(c, followerName, m.Sum)
 	case m.Answer != nil:
 		r.queueIslandReplyForGame(c, m.Answer)
-	case m.Message != nil && m.Message.Number != 0 && m.Message.Number <= p.LastDurable: // a power cut has set the follower's log back
+	case m.Message != nil && m.Message.Number != 0 && m.Message.Number <= p.LastDurable: // a power cut has rolled the follower's log back
 	case m.Message != nil:
 		p.LastDurable = max(p.LastDurable, m.Message.Number)
 		return r.forwardToLead(c, m.Message)
@@ -38,7 +38,7 @@ func (r *Room) handleFollowerReport(c *part.Context, followerName string, m repo
 	return nil
 }
 
-// forwardToLead sends a message of Deliver on to the lead. For its sender it is delivered from now on.
+// forwardToLead sends a Deliver message on to the lead. For its sender it is delivered from now on.
 func (r *Room) forwardToLead(c *part.Context, m *forwardedMessage) error {
 	if m.IsDurable { // only then does the number survive a power cut
 		m.Number = max(r.LastDurable+1, c.At.UnixNano()) // so the numbers also rise after this room has expired
@@ -47,7 +47,7 @@ func (r *Room) forwardToLead(c *part.Context, m *forwardedMessage) error {
 	}
 
 	switch {
-	case r.isLeadOfRoomTree(): // as a message of its own, so that a refusal or a panic makes a dead letter and does not stop the log
+	case r.isLeadOfRoomTree(): // as a message of its own, so that a rejection or a panic makes a dead letter and does not stop the log
 		c.Deliver(c.Me, forwardEvent, encode(m))
 	case len(m.Payload) > part.MaxDelivery/2:
 		return codedError{protocol.CodeInvalid, "a message to a room with branches may have 32 KiB"}
@@ -59,7 +59,7 @@ func (r *Room) forwardToLead(c *part.Context, m *forwardedMessage) error {
 	return nil
 }
 
-// passForwardedMessageToGame gives the game a message of Deliver that was sent to a follower.
+// passForwardedMessageToGame gives the game a Deliver message that was sent to a follower.
 func (r *Room) passForwardedMessageToGame(c *part.Context, m *part.Message) error {
 	forwarded, err := decode[forwardedMessage](m.Payload)
 	if err == nil {
@@ -80,14 +80,14 @@ type pendingIslandCall struct {
 func (r *Room) queueIslandReplyForGame(c *part.Context, a *islandReply) {
 	if call, isOpen := r.PendingCalls[a.ID]; isOpen && call.Answer == nil {
 		r.PendingCalls[a.ID] = pendingIslandCall{Tag: call.Tag, Until: call.Until, Answer: a}
-		c.Deliver(c.Me, answerEvent, encode(&islandReply{ID: a.ID})) // a whole answer may be too long for Deliver
+		c.Deliver(c.Me, answerEvent, encode(&islandReply{ID: a.ID})) // a whole reply may be too long for Deliver
 	}
 }
 
 func (r *Room) passIslandReplyToGame(c *part.Context, m *part.Message) error {
 	a, err := decode[islandReply](m.Payload)
 	if call := r.PendingCalls[a.ID]; call.Answer != nil {
-		c.Message = nil // an answer has none
+		c.Message = nil // a reply has none
 		r.runGameHandler(c, func() { r.inner.Answered(c, string(call.Tag), call.Answer.Code, call.Answer.Payload) })
 		c.Message = m
 		c.Outcome().IsUnknown = false

@@ -46,7 +46,7 @@ func (k RoomKind) New() part.Room {
 	}
 }
 
-// Room is a lead, a head or a branch. The topic says whether it is a branch. A bridge makes a head of a lead that has not begun.
+// Room is a lead, a head or a branch. The topic says whether it is a branch. A bridge turns a lead that has not started into a head.
 type Room struct {
 	inner     part.Room // not embedded, so that a new hook does not compile until Room handles it
 	innerCaps *part.Capabilities
@@ -54,11 +54,11 @@ type Room struct {
 	state
 }
 
-// state is what a Room saves. Its keys are stored, so a renamed field keeps its old key in a tag.
+// state is the persistent state of a Room. Its keys are stored, so a renamed field keeps its old key in a tag.
 type state struct {
 	Game         []byte        // the game's state; empty: it has none yet
 	NoticeAt     int64         // see logEntry
-	Lag          time.Duration // followers: their clock less the lead's, when the last notice came
+	Lag          time.Duration // followers: their clock minus the lead's, when the last notice came
 	TotalMembers int           `msgpack:"audience"` // followers: the members of the whole room
 	SentMembers  int           `msgpack:"told"`     // the number of members that the last log entry or report had; -1: it may be lost
 
@@ -68,16 +68,16 @@ type state struct {
 	Parent        peer             `msgpack:"above"`    // of a branch: its head. Of a head: the lead
 	Followers     map[string]*peer // branches by topic, and islands by name
 	Bridges       []waitingBridge
-	Origin        int64   // heads: tells this island from others that have or had its name
+	Origin        int64   // heads: distinguishes this island from others that have or had its name
 	LastDurable   int64   `msgpack:"letter"` // the number of this room's last durable message
 	Retired       []int64 // the origins of the islands that were replaced
 
 	PendingCalls    map[int64]pendingIslandCall `msgpack:"questions"`
-	WaitingSince    time.Time                   // when the oldest sum began that had to be repeated
+	WaitingSince    time.Time                   // start of the oldest sum that needed a retry
 	WaitsFor        string
 	ClosingSince    int64  `msgpack:",omitempty"` // leads and heads, in Unix nanoseconds; see closeWhenDrained
 	OpenRound       string // branches: the round of the last peek
-	IsStopped       bool   `msgpack:",omitempty"` // followers: the play clock stands still
+	IsStopped       bool   `msgpack:",omitempty"` // followers: the play clock is stopped
 	IsHeld          bool   `msgpack:",omitempty"` // see HoldsClock
 	IsBeatScheduled bool   `msgpack:"is_beating"` // beatTimer is set
 	HasGap          bool   // a restart has begun, and its snapshot is not whole yet
@@ -89,10 +89,10 @@ type peer struct {
 	Acked        int64         `msgpack:"sent,omitempty"`  // in a cluster: the peer's position in this room's log
 	NextCall     time.Time     // in a cluster: until then a call is open, or the last one has failed
 	Members      int           `msgpack:",omitempty"`
-	IsExcluded   bool          `msgpack:"is_out,omitempty"` // it has not answered in time, and sums do not wait for it until it is back
+	IsExcluded   bool          `msgpack:"is_out,omitempty"` // it has timed out, and sums do not wait for it until it is back
 	IsGivenUp    bool          `msgpack:",omitempty"`       // sums do not wait for it until the game says so
 	StoppedUntil time.Time     `msgpack:",omitempty"`       // its clock counts as stopped until then, unless it reports again
-	Delay        time.Duration `msgpack:",omitempty"`       // of its last sum
+	Delay        time.Duration `msgpack:",omitempty"`       // the latency of its last sum
 	LastDurable  int64         `msgpack:"letter,omitempty"` // the number of its last durable message
 	Origin       int64         `msgpack:",omitempty"`       // islands only
 	Seen         time.Time     // when it last replied, or its bridge came
@@ -114,7 +114,7 @@ const (
 const (
 	beatInterval      = time.Second
 	retryAfter        = 100 * time.Millisecond
-	keepAliveInterval = 3 * time.Minute    // nodes forget a round that nobody has used for 10 minutes, and a show may pause for longer
+	keepAliveInterval = 3 * time.Minute    // nodes expire a round that nobody has used for 10 minutes, and a show may pause for longer
 	followerExpiry    = 7 * 24 * time.Hour // a follower that gets no log entry for so long is deleted
 )
 
@@ -130,7 +130,7 @@ func (r *Room) Restore(b []byte) (err error) {
 }
 
 // restoreGameState restores the state twice. Another version may have written other bytes for it. A follower's next handler would then seem
-// to have changed it, and be refused.
+// to have changed it, and be rejected.
 func (r *Room) restoreGameState(snapshot []byte) error {
 	if err := r.inner.Restore(snapshot); err != nil {
 		return err
@@ -247,7 +247,7 @@ func (r *Room) Timer(c *part.Context, name string) {
 	r.flushToPeers(c)
 }
 
-// runPeriodicUpkeep runs once a beat, which is a second. It retries, expires, and sends a changed number of members.
+// runPeriodicUpkeep runs once per beat (1 s). It retries, expires, and sends a changed number of members.
 func (r *Room) runPeriodicUpkeep(c *part.Context) {
 	r.IsBeatScheduled = false
 	c.Changed()
@@ -264,7 +264,7 @@ func (r *Room) runPeriodicUpkeep(c *part.Context) {
 	r.answerLongPollingBridges(c, true)
 }
 
-// flushToPeers sends what the peers lack, and sets beatTimer if something waits for it. It ends each handler.
+// flushToPeers sends pending log chunks to the peers, and sets beatTimer if something waits for it. It runs at the end of each handler.
 func (r *Room) flushToPeers(c *part.Context) {
 	if r.location.isBranch() {
 		r.sendBatchToPeer(c, r.location.Lead, &r.Parent)
@@ -294,7 +294,8 @@ const maxDrainTime = 5 * time.Second
 
 func (r *Room) isClosing() bool { return r.ClosingSince != 0 }
 
-// closeWhenDrained executes the game's Close once the branches have the whole log. Bridges acknowledge nothing, so islands get all the time.
+// closeWhenDrained executes the game's Close once the branches have the whole log. Bridges acknowledge nothing, so islands get the full
+// maxDrainTime.
 func (r *Room) closeWhenDrained(c *part.Context) {
 	if !r.isClosing() {
 		return
@@ -367,8 +368,8 @@ func (r *Room) Connected(c *part.Context, player string, isConnected bool) {
 	r.runGameHandlerAndFlush(c, func() { r.inner.Connected(c, player, isConnected) })
 }
 
-// Expiring implements part.Room. Only the lead may pay out what the room owes. Its followers close with it, or the next room of
-// this topic would meet their members and rounds.
+// Expiring implements part.Room. Only the lead may pay out what the room owes. Its followers close with it, or the next room of this topic
+// would inherit their members and rounds.
 func (r *Room) Expiring(c *part.Context) {
 	if r.isLeadOfRoomTree() {
 		r.runGameHandler(c, func() { r.inner.Expiring(c) })
@@ -388,7 +389,7 @@ func (r *Room) Expiring(c *part.Context) {
 	}
 }
 
-// Upgrade implements part.Room. A follower converts its copy of the state, and leaves all else to the lead.
+// Upgrade implements part.Room. A follower migrates its copy of the state, and leaves all else to the lead.
 func (r *Room) Upgrade(c *part.Context) {
 	if r.isLeadOfRoomTree() {
 		r.runGameHandlerAndFlush(c, func() { r.inner.Upgrade(c) })

@@ -7,10 +7,10 @@ import (
 	"gamed/internal/sched"
 )
 
-// Each branch has its own play clock, and closes a round by it. So an island that gets a question late has its whole time. A follower whose
-// clock stands reports that once a beat. Its parent's clock then stands too, and on the lead the game learns of it.
+// Each branch has its own play clock, and closes a round by it. So an island that gets a question late has the full time. A follower whose
+// clock is stopped reports that once per beat. Its parent's clock then stops too, and on the lead the game learns of it.
 
-// reportTTL is how long a parent believes that a follower is stopped. The follower may be lost meanwhile.
+// reportTTL is how long a parent considers a follower stopped. The follower may be lost meanwhile.
 const reportTTL = 3 * beatInterval
 
 // Stoppage implements part.Room.
@@ -27,7 +27,7 @@ func (r *Room) Stoppage(c *part.Context, s part.Stoppage) {
 	r.flushToPeers(c)
 }
 
-// HoldsClock implements part.Room: a follower's clock stands, or a sum waits for one that is silent.
+// HoldsClock implements part.Room: a follower's clock is stopped, or a sum waits for one that is unresponsive.
 func (r *Room) HoldsClock() bool { return r.IsHeld || r.inner.HoldsClock() }
 
 func (r *Room) updateClockHold(c *part.Context) {

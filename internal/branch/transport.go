@@ -14,7 +14,7 @@ import (
 // This file transports the chunk logs. In a cluster the writer calls the reader. Between clusters a bridge asks the writer, and calls the
 // reader.
 
-// sendBatchToPeer calls a room of this cluster with what it lacks. One call is open at a time.
+// sendBatchToPeer sends a room of this cluster the chunks that it is missing. Only one call is in flight at a time.
 func (r *Room) sendBatchToPeer(c *part.Context, topic string, p *peer) {
 	if p.Acked == r.outgoingLogForPeer(topic).endPosition() || p.NextCall.After(c.At) {
 		return
@@ -101,7 +101,7 @@ func (r *Room) handleBatchFromPeer(c *part.Context, m *part.Message) error {
 	return r.applyAndAckBatch(c, m.From.Topic, &b, logPosition{})
 }
 
-// applyAndAckBatch applies a batch, and answers with this room's position.
+// applyAndAckBatch applies a batch, and replies with this room's position.
 func (r *Room) applyAndAckBatch(c *part.Context, peerName string, b *chunkBatch, at logPosition) (err error) {
 	c.Changed()
 	p := &r.Parent
@@ -121,7 +121,7 @@ func (r *Room) applyAndAckBatch(c *part.Context, peerName string, b *chunkBatch,
 // Role is the role that a bridge's tokens must have.
 const Role = "bridge"
 
-// The events of a bridge. It passes each answer on as the payload of the next call: a position to the writer, a batch to the reader. It
+// The events of a bridge. It passes each reply on as the payload of the next call: a position to the writer, a batch to the reader. It
 // begins at the island, with an empty map.
 const (
 	bridgePrefix = "bridge_"
@@ -131,7 +131,7 @@ const (
 	TakeReports  = bridgePrefix + "take_reports" // hub
 )
 
-// waitingBridge has asked for a batch when there was nothing new.
+// waitingBridge is a bridge that is long-polling for the next batch.
 type waitingBridge struct {
 	To part.ReplyTo
 	At logPosition
@@ -150,7 +150,7 @@ func (r *Room) handleBridgeCall(c *part.Context, m *part.Message) error {
 	}
 
 	cluster, hasQuorum := c.Cluster.Island()
-	if !hasQuorum { // each side of a split would report a sum
+	if !hasQuorum { // each side of a network partition would report a sum
 		return codedError{protocol.CodeConflict, "cluster " + cluster + " needs --policy quorum for a room with islands"}
 	}
 
@@ -182,7 +182,7 @@ func (r *Room) handleBridgeCall(c *part.Context, m *part.Message) error {
 	return nil
 }
 
-// checkPrizeOfBridge refuses a bridge whose token does not cover the room's prize. Messages of other rooms have no limit.
+// checkPrizeOfBridge rejects a bridge whose token does not cover the room's prize. Messages of other rooms have no limit.
 func (r *Room) checkPrizeOfBridge(c *part.Context) error {
 	if prize := r.Prize(); c.Message != nil && prize > c.Message.MaxPrize() {
 		return codedError{protocol.CodeForbidden, fmt.Sprintf("the room's prize of %d is more than the %d that the bridge's token allows: "+
@@ -192,7 +192,7 @@ func (r *Room) checkPrizeOfBridge(c *part.Context) error {
 }
 
 func (r *Room) becomeIslandHead(c *part.Context) error {
-	// Log entries prove nothing: a head that has lost its state takes itself for a lead.
+	// Log entries prove nothing: a head that has lost its state mistakes itself for a lead.
 	if r.isLeadOfRoomTree() && len(r.Game)+len(r.listIslands()) > 0 {
 		return codedError{protocol.CodeConflict, "the island has a room of its own under this topic: take another, or swap hub and island"}
 	}
@@ -228,13 +228,13 @@ func (r *Room) registerIslandCluster(c *part.Context, from logPosition, hubName 
 		r.Retired = append(r.Retired, known.Origin)
 	}
 
-	// The players of a replacement would take themselves for counted in the sums of the old island.
+	// The players of a replacement would assume that they were counted in the sums of the old island.
 	r.Followers[from.Island] = &peer{Origin: from.Origin, Seen: c.At, IsGivenUp: known != nil}
 	return nil
 }
 
-// answerLongPollingBridges answers those that can get a batch. Once in a beat it answers all, so that the lead sees which islands are
-// connected.
+// answerLongPollingBridges replies to the bridges for which a batch is ready. Once per beat it replies to all, so that the lead sees which
+// islands are connected.
 func (r *Room) answerLongPollingBridges(c *part.Context, evenWithoutNews bool) {
 	r.Bridges = slices.DeleteFunc(r.Bridges, func(b waitingBridge) bool {
 		reader := r.location.Lead
