@@ -16,7 +16,7 @@ type Use uint8
 const (
 	// State is what the server saves. It has all fields: a forgotten one would be lost at the next crash.
 	State Use = iota
-	// Message is what clients get and send. It lacks the fields with the tag `json:"-"`, and has no text that is not UTF-8.
+	// Message is what clients get and send. It omits the fields with the tag `json:"-"`, and its strings are valid UTF-8.
 	Message
 	// Own is what the parts of games send each other. It has all fields.
 	Own
@@ -27,11 +27,11 @@ type Codec struct {
 	typ         reflect.Type
 	write       func(b []byte, p unsafe.Pointer, depth int) []byte
 	read        func(c *reader, p unsafe.Pointer) error
-	init        func(p unsafe.Pointer)       // makes the maps inside a zero value; nil: there are none
-	check       func(p unsafe.Pointer) error // compares a value with the limits inside it; nil: there are none
+	init        func(p unsafe.Pointer)       // allocates the maps inside a zero value; nil: there are none
+	check       func(p unsafe.Pointer) error // validates a value against the limits inside it; nil: there are none
 	isWriteOnly bool                         // there is an interface inside, which can be written but not read
 
-	fields []field // of a struct
+	fields []field // structs only
 	legacy *Codec  // of a marshaled type: reads values that were written without the marshaler
 }
 
@@ -40,7 +40,7 @@ type cacheKey struct {
 	use Use
 }
 
-// compiled has the codecs of all types seen so far. mu makes sure that a type is compiled once: two halves of a recursive type would
+// compiled caches the codecs of all types seen so far. mu makes sure that a type is compiled once: two halves of a recursive type would
 // otherwise wait for each other.
 var (
 	compiled sync.Map // key → *Codec
@@ -67,7 +67,7 @@ func For(t reflect.Type, use Use) (*Codec, error) {
 	return c, nil
 }
 
-// Append encodes *v behind b. v must have the type that the codec was made for.
+// Append appends the encoding of *v to b. v must have the type that the codec was made for.
 func Append[T any](c *Codec, b []byte, v *T) []byte { return c.write(b, unsafe.Pointer(v), 0) }
 
 // AppendAny is Append for a value whose type is known only at run time.
@@ -82,8 +82,8 @@ func (c *Codec) appendReflectValue(b []byte, v reflect.Value, depth int) []byte 
 // maxDepth limits how many pointers, lists and maps may lead to a value.
 const maxDepth = 1000
 
-// incrementDepthOrPanic counts one more pointer, list or map. A value that contains itself would overflow the stack, which ends the whole
-// node. A panic costs one message.
+// incrementDepthOrPanic counts one more pointer, list or map. A cyclic value would overflow the stack, which crashes the whole node. A
+// panic costs one message.
 func (c *Codec) incrementDepthOrPanic(depth int) int {
 	if depth == maxDepth {
 		panic("game: a " + c.typ.String() + " contains itself, or has more than 1000 levels: refer to values by name or index")
@@ -94,18 +94,18 @@ func (c *Codec) incrementDepthOrPanic(depth int) int {
 // CanRead reports whether the codec can also read. It cannot when there is an interface inside.
 func (c *Codec) CanRead() bool { return !c.isWriteOnly }
 
-// Mode says what Read demands of a value.
+// Mode determines how strictly Read validates a value.
 type Mode uint8
 
 const (
-	// Unchecked demands only the right types. It is for what the game itself has written: a payment that its receiver refuses for a limit
-	// must still come back to its sender.
+	// Unchecked checks only the types. It is for what the game itself has written: a payment that its receiver rejects for a limit must
+	// still come back to its sender.
 	Unchecked Mode = iota
-	// Lenient checks the limits, and that the keys are there whose fields have the option required. The sender may be an older version.
+	// Lenient checks the limits, and that fields with the required option are present. The sender may be an older version.
 	Lenient
 	// Public is Lenient for a value that may come from a client. It does not read hidden and unexported fields.
 	Public
-	// Strict is Lenient that demands all keys, except those of pointers and of fields with the option optional.
+	// Strict is Lenient that requires all keys, except those of pointers and of fields with the option optional.
 	Strict
 	// Explicit is Strict for a value whose writer has chosen each key. So a key without a field counts as unknown unless its value is nil.
 	Explicit
@@ -150,7 +150,7 @@ func (c *Codec) decodeAndValidate(b []byte, p unsafe.Pointer, mode Mode) (unknow
 	return cur.unknown, err
 }
 
-// Init makes the maps inside a zero value, so that a handler can write to them at once.
+// Init allocates the maps inside a zero value, so that a handler can write to them at once.
 func Init[T any](c *Codec, v *T) {
 	if c.init != nil {
 		c.init(unsafe.Pointer(v))
@@ -191,7 +191,7 @@ type compiler struct {
 }
 
 func (m *compiler) compile(t reflect.Type) (*Codec, error) {
-	if c := m.codecs[t]; c != nil { // a type that contains itself finds its codec here, which is complete before the first use
+	if c := m.codecs[t]; c != nil { // a recursive type finds its codec here, which is complete before the first use
 		return c, nil
 	}
 

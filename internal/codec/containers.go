@@ -97,7 +97,7 @@ func (c *Codec) compileArray(t reflect.Type, elem *Codec) {
 	}
 }
 
-// readElements reads n values that stand one behind the other.
+// readElements reads n consecutive values.
 func (c *Codec) readElements(cur *reader, p unsafe.Pointer, n int, elemSize uintptr) error {
 	for i := range n {
 		if err := c.readElement(cur, unsafe.Add(p, uintptr(i)*elemSize)); err != nil {
@@ -186,7 +186,7 @@ func (m *compiler) compileInterface(c *Codec, t reflect.Type) error {
 	return nil
 }
 
-// compileMap compiles a map. Its keys are always texts on the wire: JSON has no others.
+// compileMap compiles a map. Its keys are always strings on the wire: JSON has no others.
 func (c *Codec) compileMap(t reflect.Type, keys keyCodec, elem *Codec, use Use) {
 	c.init = func(p unsafe.Pointer) { reflect.NewAt(t, p).Elem().Set(reflect.MakeMap(t)) }
 	c.write = func(b []byte, p unsafe.Pointer, depth int) []byte {
@@ -281,7 +281,7 @@ func appendKey(b []byte, key reflect.Value) []byte {
 	return protocol.AppendStr(b, strconv.FormatUint(key.Uint(), 10))
 }
 
-// appendMap writes the pairs in the order in which Go has them, and then sorts their bytes. That needs no list of keys.
+// appendMap writes the pairs in iteration order, and then sorts their bytes. That needs no list of keys.
 func appendMap(b []byte, v reflect.Value, keys keyCodec, elem *Codec, depth int) []byte {
 	b = protocol.AppendMap(b, v.Len())
 	if v.Len() == 0 {

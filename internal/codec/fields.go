@@ -22,9 +22,9 @@ type field struct {
 	offset uintptr
 	limit  limitCheck
 
-	requiredFrom Mode                      // a value without the key is refused in this mode and in stricter ones
+	requiredFrom Mode                      // a value without the key is rejected in this mode and in stricter ones
 	isEmpty      func(unsafe.Pointer) bool // of a field with omitempty; else nil
-	isHidden     bool                      // from clients
+	isHidden     bool                      // hidden from clients
 }
 
 // Field describes a key that clients see.
@@ -117,7 +117,7 @@ func (m *compiler) compileStruct(c *Codec, t reflect.Type) error {
 		}
 	}
 
-	// Functions that have nothing to do must cost nothing. In a type that contains itself, a field without write is not compiled yet.
+	// Functions that have nothing to do must cost nothing. In a recursive type, a field without write is not compiled yet.
 	if !slices.ContainsFunc(list, func(f field) bool { return f.limit != nil || f.check != nil || f.write == nil }) {
 		c.check = nil
 	}
@@ -188,7 +188,7 @@ func (m *compiler) compileField(f reflect.StructField, tag fieldTags) (next fiel
 
 	isPointer := f.Type.Kind() == reflect.Pointer
 	next.key = protocol.AppendStr(nil, next.name)
-	if tag.option == "omitempty" && (isPointer || m.use != State) { // Merge would take a saved 0 for the field of another version
+	if tag.option == "omitempty" && (isPointer || m.use != State) { // Merge would mistake a saved 0 for the field of another version
 		next.isEmpty = isEmptyFunc(f.Type)
 	}
 
@@ -310,7 +310,7 @@ func (c *Codec) mayBeNil() bool {
 	return c.typ.Kind() == reflect.Slice || c.typ.Kind() == reflect.Map || c.typ == timeType
 }
 
-// checkRequiredFields returns the error for the first field that the mode demands and that was not read. isRead is nil if none was.
+// checkRequiredFields returns the error for the first field that the mode requires and that was not read. isRead is nil if none was.
 func (c *Codec) checkRequiredFields(mode Mode, isRead []bool) error {
 	for i := range c.fields {
 		if f := &c.fields[i]; mode >= f.requiredFrom && (isRead == nil || !isRead[i]) {

@@ -10,8 +10,8 @@ import (
 	"unsafe"
 )
 
-// limitCheck compares a field with its tag `limit:"1..100"`. The tag limits a number, the bytes of a text, or the length of a list or map.
-// Either end may be missing. A field without a key is zero and is checked too.
+// limitCheck validates a field against its tag `limit:"1..100"`. The tag limits a number, the bytes of a string, or the length of a list or
+// map. Either bound may be omitted. A field without a key is zero and is checked too.
 type limitCheck func(p unsafe.Pointer) error
 
 func parseLimit(tag string, t reflect.Type) (limitCheck, error) {
@@ -51,7 +51,7 @@ func parseLimit(tag string, t reflect.Type) (limitCheck, error) {
 
 func parseInt(s string) (int64, error) { return strconv.ParseInt(s, 10, 64) }
 
-// newRangeCheck makes the limit of a tag. lowest and highest count where the tag names no end.
+// newRangeCheck builds the check for a limit tag. lowest and highest are the default bounds.
 func newRangeCheck[T int64 | uint64 | float64](tag, unit string, lowest, highest T, parse func(string) (T, error),
 	get func(unsafe.Pointer) T) (limitCheck, error) {
 	low, high, ok := strings.Cut(tag, "..")

@@ -11,7 +11,7 @@ import (
 	"gamed/protocol"
 )
 
-// A type needs both halves of a marshaler to be stored with it.
+// A type needs both a marshaler and its unmarshaler to be stored with them.
 type (
 	binaryMarshaler interface {
 		encoding.BinaryMarshaler
@@ -124,7 +124,7 @@ func (m *compiler) compileLegacy(t reflect.Type) *Codec {
 	return legacy
 }
 
-// marshalBinary marshals what v points to. It panics on an error, which undoes the handler that made the value.
+// marshalBinary marshals what v points to. It panics on an error, which rolls back the handler that made the value.
 func (m marshaler) marshalBinary(v reflect.Value) []byte {
 	data, err := v.Interface().(binaryMarshaler).MarshalBinary()
 	m.panicOnError(err)

@@ -9,13 +9,13 @@ import (
 	"gamed/protocol"
 )
 
-// Merge carries the keys that this version of a game does not know from a saved value over to the next one.
+// Merge preserves unknown fields. It copies the keys that this version of a game does not know from a saved value to the next one.
 //
 //	saved  as another version wrote it
 //	known  what this version writes for saved
 //	next   what it writes after its handler
 //
-// A key that saved has and known lacks is unknown. It stays in its struct for as long as the struct is there, however deep that lies.
+// A key that is in saved but not in known is unknown. It stays in its struct for as long as the struct exists, at any depth.
 func Merge(dst, saved, known, next []byte) []byte {
 	switch {
 	case bytes.Equal(known, next):
@@ -136,7 +136,7 @@ func matchItems(before, after [][]byte) []int {
 			}
 		}
 
-		for _, isMoved := range []bool{false, true} { // of two equal items, one that has kept its index is itself
+		for _, isMoved := range []bool{false, true} { // among equal items, prefer the one at the same index
 			for i, item := range after {
 				id := string(identity(item))
 				at, isThere := slices.BinarySearch(free[id], i)

@@ -12,7 +12,7 @@ import (
 // fieldTags has the tags of a struct's field.
 type fieldTags struct {
 	name     string // on the wire
-	option   string // behind the comma of the tag msgpack
+	option   string // the part of the msgpack tag after the comma
 	was      string // the name before the field was renamed; "": it never was
 	isHidden bool
 }

@@ -236,7 +236,7 @@ func (c *Codec) compileDuration(use Use) {
 }
 
 // appendMillis writes milliseconds. A state also keeps the nanoseconds that exact has beyond them. Otherwise a step of 1/60 s would be 16
-// ms after the first refused call.
+// ms after the first rejected call.
 func appendMillis(b []byte, use Use, ms int64, exact time.Duration) []byte {
 	if rest := exact % time.Millisecond; use == State && rest != 0 {
 		b = protocol.AppendInt(protocol.AppendArray(b, 2), int64(rest))
