@@ -11,12 +11,12 @@ type BankRecord struct {
 	Calm   bool // the test abandoned no session, and no node was cut off
 }
 
-// SaverRecord is what one player deposited, and the answers.
+// SaverRecord is what one player deposited, and the replys.
 type SaverRecord struct {
 	Name     string
 	Deposits []Deposit // acknowledged deposits, in order; each was sent after the one before was acknowledged
 	InDoubt  *Deposit  // the last deposit, if it was never acknowledged
-	Refused  string    // why a deposit was refused for good
+	Refused  string    // why a deposit was rejected permanently
 	Balance  int64     // balance at the end
 	Problem  string    // why the balance is unknown
 
@@ -27,13 +27,13 @@ type SaverRecord struct {
 type Deposit struct {
 	ID      string
 	Amount  int64
-	Balance int64 // the balance in the answer
+	Balance int64 // the balance in the reply
 	Sent    time.Time
 	Done    time.Time
-	Node    string // the node of the player's connection when the answer came
+	Node    string // the node of the player's connection when the reply came
 }
 
-// describeLastCorrectBalance helps to find an error. It names the last answer with the right balance, and the next answer.
+// describeLastCorrectBalance helps to find an error. It names the last reply with the right balance, and the next reply.
 func (s *SaverRecord) describeLastCorrectBalance() string {
 	var expected int64
 	text := "it never was exact"
@@ -51,7 +51,7 @@ func (s *SaverRecord) describeLastCorrectBalance() string {
 	return text
 }
 
-// JudgeBank lists every promise that was broken in a bank scenario. It uses nothing but the record.
+// JudgeBank lists every guarantee that was violated in a bank scenario. It uses nothing but the record.
 func JudgeBank(r *BankRecord) []Violation {
 	var f Findings
 	for _, s := range r.Savers {

@@ -28,7 +28,7 @@ type TalkerRecord struct {
 	Connections []Connection
 
 	Sessions   uint64   // sessions begun
-	Duplicates uint64   // pushes that came twice
+	Duplicates uint64   // duplicate pushes
 	Ended      []string // why the server ended sessions
 }
 
@@ -36,7 +36,7 @@ type TalkerRecord struct {
 type Saying struct {
 	N            int
 	Acknowledged bool
-	Offset       uint64 // the offset in the answer
+	Offset       uint64 // the offset in the reply
 	Repeated     bool   // an earlier attempt had an unknown outcome, so the message may be in the stream twice
 	Sent, Done   time.Time
 }
@@ -57,8 +57,8 @@ type messageID struct {
 	number int
 }
 
-// JudgeChat lists every promise that was broken in a chat scenario. It uses nothing but the record. Messages that were said in a lossy time
-// may be missing, together with their offsets. Nothing else may be missing.
+// JudgeChat lists every guarantee that was violated in a chat scenario. It uses nothing but the record. Messages that were said in a lossy
+// time may be missing, together with their offsets. Nothing else may be missing.
 func JudgeChat(r *ChatRecord) []Violation {
 	j := &chatJudge{ChatRecord: r}
 	rooms := map[string][]*TalkerRecord{}

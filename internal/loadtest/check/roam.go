@@ -9,17 +9,17 @@ import (
 type RoamRecord struct {
 	Bank     *BankRecord
 	Chat     *ChatRecord
-	Troubled bool // the test did something to the nodes
+	Troubled bool // the test injected faults
 }
 
-// resumeP99 limits the 99th percentile of resumes when all nodes work. resumeWorst limits every single resume when the test does
-// something to the nodes.
+// resumeP99 limits the 99th percentile of resumes when all nodes are healthy. resumeWorst limits every single resume when the test injects
+// faults.
 const (
 	resumeP99   = 250 * time.Millisecond
 	resumeWorst = 5 * time.Second
 )
 
-// JudgeRoam lists every promise that was broken in a roam scenario. It uses nothing but the record.
+// JudgeRoam lists every guarantee that was violated in a roam scenario. It uses nothing but the record.
 func JudgeRoam(r *RoamRecord) []Violation {
 	var f Findings
 	f.Merge(slices.Concat(JudgeBank(r.Bank), JudgeChat(r.Chat))...)

@@ -25,14 +25,14 @@ const (
 	checkRecovery = "recovery"
 )
 
-// ShowVerdict is what the judge says about a show.
+// ShowVerdict is the result of checking a show.
 type ShowVerdict struct {
 	Violations []Violation
 	Excused    int64            // players that the server excused from a question
 	NotJudged  map[string]int64 // by check: the cases that were skipped because the generator was late
 }
 
-// JudgeShow lists every promise that was broken in a show. It uses nothing but the record.
+// JudgeShow lists every guarantee that was violated in a show. It uses nothing but the record.
 func JudgeShow(r *ShowRecord) ShowVerdict {
 	j := &showJudge{ShowRecord: r, closeTimes: map[int]time.Time{}, notJudged: map[string]int64{}}
 	if !r.Ended {
@@ -77,7 +77,7 @@ func JudgeShow(r *ShowRecord) ShowVerdict {
 	return ShowVerdict{Violations: j.List(), Excused: j.excused, NotJudged: j.notJudged}
 }
 
-// showJudge contains what the judge has found out so far.
+// showJudge contains what the checker has found out so far.
 type showJudge struct {
 	*ShowRecord
 	Findings
@@ -90,14 +90,14 @@ type showJudge struct {
 	notJudged   map[string]int64
 }
 
-// playerState is a bot's record with what the judge has found out about it.
+// playerState is a bot's record with what the checker has found out about it.
 type playerState struct {
 	*BotRecord
 	accepted  []int64   // by question: the choice that counts, or none
 	inDoubt   [][]int64 // by question: choices of attempts whose outcome is unknown
 	verdicts  [][]bool  // by question: what the verdicts said
 	isExcused []bool    // by question: the server said that it does not count for this player
-	isAlive   bool      // the player was still in before the question that is judged now; after the last one: must win
+	isAlive   bool      // the player was still in before the question that is checked now; after the last one: must win
 }
 
 // lastVerdict returns what the player was told last about a question.
@@ -200,7 +200,7 @@ func wasChoiceSent(answers []Answer, question int, choice int64) bool {
 	return slices.ContainsFunc(answers, func(a Answer) bool { return a.Q == question && a.Choice == choice })
 }
 
-// checkQuestion judges one question: its counts, and each player's verdict and refusals.
+// checkQuestion checks one question: its counts, and each player's verdict and rejections.
 func (j *showJudge) checkQuestion(question int) {
 	asked := j.Show.Questions[question-1]
 	result := j.results[question-1]
@@ -315,7 +315,7 @@ func (j *showJudge) checkVerdict(p *playerState, q int, isCorrect bool, doubtful
 	}
 }
 
-// checkRefusedAnswers checks the codes of a player's refused answers to a question. survives says that the player is still in after the
+// checkRefusedAnswers checks the codes of a player's rejected answers to a question. survives says that the player is still in after the
 // question.
 func (j *showJudge) checkRefusedAnswers(p *playerState, q int, survives bool) {
 	asked := j.Show.Questions[q-1]
@@ -362,7 +362,7 @@ func (j *showJudge) recordQuestionCloseTimes(b *BotRecord) {
 	}
 }
 
-// keepBestPlayers leaves those in who must win a show with points.
+// keepBestPlayers keeps only the players who must win a show with points.
 func (j *showJudge) keepBestPlayers(contenders []*playerState) {
 	var points []int64
 	for _, p := range contenders {
@@ -399,7 +399,7 @@ func (j *showJudge) checkWinnersAndBalances(contenders []*playerState) {
 	j.checkBalances(contenders, share)
 }
 
-// maxExcused is from how many questions the winner of an elimination may have been excused.
+// maxExcused is the number of questions from which the winner of an elimination may have been excused.
 const maxExcused = 2
 
 func (j *showJudge) checkWinnersPush(names map[string]bool, share int64) {

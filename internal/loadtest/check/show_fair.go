@@ -6,7 +6,7 @@ import (
 	"time"
 )
 
-// This file judges what the players did, whatever the server has acknowledged. See docs/adr/0091.
+// This file checks what the players did, whatever the server has acknowledged. See docs/adr/0091.
 
 // pressTolerance is how far the server's time for an answer may differ from the player's own. It is the server's allowance for the network.
 const pressTolerance = 300 * time.Millisecond
@@ -34,7 +34,7 @@ func (r *ShowRecord) pointsAt(q int, took time.Duration) float64 {
 	return 1000 - 500*min(max(took.Seconds()/r.questionTime(q).Seconds(), 0), 1)
 }
 
-// mayBeLate reports whether a fair server may take an answer for late, because of the player or because of the generator.
+// mayBeLate reports whether a fair server may treat an answer as late, because of the player or because of the generator.
 func (j *showJudge) mayBeLate(p *playerState, q int) bool {
 	turn := p.Turns[q-1]
 	return turn.pressTime()+turn.GeneratorLag > j.questionTime(q)-pressTolerance

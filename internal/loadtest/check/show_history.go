@@ -19,7 +19,7 @@ type Connection struct {
 	Took    time.Duration // from the first attempt to connect until the WELCOME; 0: unknown
 }
 
-// WriteHistory writes everything that happened to each player, one line for each event, in the order of time. Use it to find the cause of
+// WriteHistory writes everything that happened to each player, one line for each event, in chronological order. Use it to find the cause of
 // a violation. The lines have the form
 //
 //	PLAYER TIME EVENT

@@ -15,8 +15,8 @@ type ShowRecord struct {
 	Bots  []*BotRecord
 	Ended bool    // every bot got the winners
 	Kill  *Killed // nil: no node was killed
-	// HasPowerCut says that all holders of some partitions died, and started from the store. That may undo the last second, so pushes may be
-	// missing or come again, and young sessions may be lost. It excuses nothing else.
+	// HasPowerCut means that all holders of some partitions died, and started from the store. That may roll back the last second, so pushes
+	// may be missing or come again, and new sessions may be lost. It excuses nothing else.
 	HasPowerCut bool
 	Resumes     int // how often the host resumed the show after a long stoppage
 	// Stopped contains the nodes that were paused for a while.
@@ -52,7 +52,7 @@ type BotRecord struct {
 	Connections []Connection
 
 	Sessions   uint64 // sessions begun; more than one means that one was lost
-	Duplicates uint64 // pushes that came twice
+	Duplicates uint64 // duplicate pushes
 	Ended      string // why the server ended the session; "": it did not
 
 	Balance    int64
@@ -132,7 +132,7 @@ type Answer struct {
 	Err    string
 }
 
-// isInDoubt reports whether the answer may or may not count. A gateway says unavailable after 10 s, also when a slow owner has the answer.
+// isInDoubt reports whether the answer may or may not count. A gateway returns unavailable after 10 s, even if a slow owner has the answer.
 func (a *Answer) isInDoubt() bool {
 	return a.Code == Unknown || a.Code == string(protocol.CodeUnavailable)
 }
@@ -255,20 +255,20 @@ func (r *ShowRecord) Finale() (took time.Duration) {
 	return took
 }
 
-// Show is what the judge knows of a show. It is not the game's own type, so that a server with a load test does not link the game.
+// Show is what the checker knows of a show. It is not the game's own type, so that a server with a load test does not link the game.
 type Show struct {
 	Questions   []Question
 	Prize       int64
 	Grace       time.Duration
 	HasPages    bool // the room pushes stages
 	IsForPoints bool // otherwise it is an elimination
-	Places      int  // with points: the best so many share the prize
+	Places      int  // with points: how many top players share the prize
 }
 
 // Question is one question of a show.
 type Question struct {
 	Text    string
 	Choices []string
-	Answer  int     // index of the right choice, from 0
+	Answer  int     // index of the correct choice, from 0
 	Seconds float64 // how long it is open
 }

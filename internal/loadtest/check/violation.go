@@ -6,20 +6,20 @@ import (
 	"slices"
 )
 
-// Kind is a kind of broken promise, by its name in reports.
+// Kind is a kind of violated guarantee, by its name in reports.
 type Kind string
 
 // The kinds.
 const (
 	LoginFailed     Kind = "login_failed"     // a player could not log in or join
-	NodeDied        Kind = "node_died"        // a node ended although the test did not kill it
+	NodeDied        Kind = "node_died"        // a node exited although the test did not kill it
 	ScenarioFailed  Kind = "scenario_failed"  // the function of a player returned an error, or panicked
 	Stalled         Kind = "stalled"          // the scenario did not reach its end
 	SessionLost     Kind = "session_lost"     // a session was lost
 	CallUnanswered  Kind = "call_unanswered"  // the outcome of a call is unknown
-	CallRefused     Kind = "call_refused"     // a call or cast was refused with a code that the scenario does not allow
+	CallRefused     Kind = "call_refused"     // a call or cast was rejected with a code that the scenario does not allow
 	RefusedEarly    Kind = "refused_early"    // an answer got too_late before the question closed
-	WrongAccept     Kind = "wrong_accept"     // an answer was accepted that must be refused
+	WrongAccept     Kind = "wrong_accept"     // an answer was accepted that must be rejected
 	AnswerChanged   Kind = "answer_changed"   // two ok replies to the same player and question contain different choices
 	CountLost       Kind = "count_lost"       // a result counts fewer answers than were accepted
 	CountExtra      Kind = "count_extra"      // a result counts more answers than were accepted
@@ -33,7 +33,7 @@ const (
 	ExportWrong     Kind = "export_wrong"     // a row of the export is missing, repeated, or differs from what its player saw
 	MoneyLost       Kind = "money_lost"       // an account has less than was acknowledged
 	MoneyExtra      Kind = "money_extra"      // … has more
-	ReplyWrong      Kind = "reply_wrong"      // the answer to a deposit contains a wrong balance
+	ReplyWrong      Kind = "reply_wrong"      // the reply to a deposit contains a wrong balance
 	StreamGap       Kind = "stream_gap"       // a push of a stream is missing
 	StreamDoubled   Kind = "stream_doubled"   // … came twice
 	StreamDiffers   Kind = "stream_differs"   // two players got different pushes with the same offset
@@ -42,8 +42,8 @@ const (
 	SayReordered    Kind = "say_reordered"    // … it is in the stream before an earlier message of the same speaker
 	SlowRecovery    Kind = "slow_recovery"    // a player had to wait too long after a kill
 	SlowResume      Kind = "slow_resume"      // a session took too long to resume on another connection
-	NotLinearizable Kind = "not_linearizable" // no order of the operations on an account fits their answers
-	WrongedLife     Kind = "wronged_life"     // a player is out who knew the answer, and pressed in time or had no chance to
+	NotLinearizable Kind = "not_linearizable" // no order of the operations on an account fits their replies
+	WrongedLife     Kind = "wronged_life"     // a player was eliminated despite a correct press in time, or no chance to press
 	WrongedPoints   Kind = "wronged_points"   // … has fewer points than the player's own times give
 	WrongedPrize    Kind = "wronged_prize"    // … has earned a share of the prize, and got none
 	Unearned        Kind = "unearned"         // a wrong, late or missing answer kept a player in, or gave points
@@ -54,7 +54,7 @@ const (
 	CheaterGained       Kind = "cheater_gained"        // a cheater got a life, points or a prize beyond the documented limits
 )
 
-// Class groups the kinds by their effect: something was lost, doubled or wrong, a player was wronged, or the scenario failed.
+// Class groups the kinds by their effect: something was lost, duplicated or wrong, a player was treated unfairly, or the scenario failed.
 type Class uint8
 
 // The classes.
@@ -85,14 +85,14 @@ func (k Kind) Class() Class {
 // maxExamples is how many cases of a kind are described in full.
 const maxExamples = 5
 
-// Violation is a kind of broken promise, with the number of cases and the first examples.
+// Violation is a kind of violated guarantee, with the number of cases and the first examples.
 type Violation struct {
 	Kind     Kind     `json:"kind"`
 	Count    int64    `json:"count"`
 	Examples []string `json:"examples"`
 }
 
-// Findings collects violations. Only one goroutine may use it.
+// Findings collects violations. It is not safe for concurrent use.
 type Findings struct{ violations []Violation }
 
 // Add adds one case.
@@ -103,7 +103,7 @@ func (f *Findings) addCases(k Kind, count int64, format string, args ...any) {
 	f.Merge(Violation{Kind: k, Count: count, Examples: []string{fmt.Sprintf(format, args...)}})
 }
 
-// Merge adds the findings of another judge.
+// Merge adds the findings of another checker.
 func (f *Findings) Merge(list ...Violation) {
 	for _, found := range list {
 		i := slices.IndexFunc(f.violations, func(v Violation) bool { return v.Kind == found.Kind })

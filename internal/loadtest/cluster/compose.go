@@ -14,11 +14,11 @@ import (
 	"gamed/internal/wait"
 )
 
-// ErrConnect says that no node could be reached.
+// ErrConnect means that no node could be reached.
 var ErrConnect = errors.New("cannot connect")
 
 // Compose is a cluster in the containers of a docker-compose project on this machine, such as that of compose.yaml. It is a [Target]. A
-// split needs root, nsenter and nft; everything else needs only the docker command. One goroutine at a time may use it.
+// network partition needs root, nsenter and nft; everything else needs only the docker command. It is not safe for concurrent use.
 type Compose struct {
 	Addrs []string // players' addresses
 
@@ -69,7 +69,7 @@ func commandOutput(ctx context.Context, name string, args ...string) (string, er
 // Names returns the services, sorted.
 func (c *Compose) Names() []string { return slices.Sorted(maps.Keys(c.ids)) }
 
-// dockerCommands has for each fault the command that does it, and the one that undoes it.
+// dockerCommands maps each fault to the command that injects it, and the one that reverts it.
 var dockerCommands = map[string][2]string{
 	"kill": {"kill", "start"}, "drain": {"stop", "start"}, "stop": {"pause", "unpause"}, "start": {"start"}, "continue": {"unpause"},
 }
@@ -143,7 +143,7 @@ func (c *Compose) AwaitHealthy(ctx context.Context, limit time.Duration) error {
 	})
 }
 
-// Close undoes the faults that are still in force, so that an interrupted test leaves a working cluster.
+// Close reverts the faults that are still active, so that an interrupted test leaves a working cluster.
 func (c *Compose) Close() (err error) {
 	if c.isSplit {
 		err = c.splitNetwork(context.Background(), nil)

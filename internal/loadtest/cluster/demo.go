@@ -15,18 +15,18 @@ import (
 	"gamed/internal/wait"
 )
 
-// Demo is a running `gamed demo`. It is a [Target]. Its nodes share one process, so none can be stopped for a while, and start adds a new
-// node in place of the old one. The demo finishes one command before it takes the next. One goroutine at a time may use it.
+// Demo is a running `gamed demo`. It is a [Target]. Its nodes share one process, so none can be paused, and start adds a new node in place
+// of the old one. The demo finishes one command before it takes the next. It is not safe for concurrent use.
 type Demo struct {
 	Addrs []string // players' addresses
 
 	url     string
 	names   []string
-	numbers map[string]string // by name: the node's present number at the demo's prompt
+	numbers map[string]string // by name: the node's current number at the demo's prompt
 	isSplit bool
 }
 
-// demoState is the demo's answer to a command: how it was before the command.
+// demoState is the demo's response to a command: its state before the command.
 type demoState struct {
 	Names, Addrs []string
 	Whole        bool
@@ -114,7 +114,7 @@ func (d *Demo) AwaitHealthy(ctx context.Context, limit time.Duration) error {
 	})
 }
 
-// Close heals a split that is still in force.
+// Close heals any network partition that is still active.
 func (d *Demo) Close() error {
 	if !d.isSplit {
 		return nil

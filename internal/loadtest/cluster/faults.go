@@ -12,7 +12,7 @@ import (
 	"gamed/internal/wait"
 )
 
-// Target is a cluster that faults can be done to: [Nodes], [Compose] or [Demo].
+// Target is a cluster that faults can be injected into: [Nodes], [Compose] or [Demo].
 type Target interface {
 	Names() []string
 	// AwaitHealthy waits until the running nodes are one cluster again.
@@ -22,16 +22,16 @@ type Target interface {
 }
 
 const (
-	// MaxFaults is the greatest length of a time line.
+	// MaxFaults is the maximum number of faults in a schedule.
 	MaxFaults       = 1000
 	drainTimeout    = 2 * time.Minute
-	recoveryTimeout = time.Minute // from the last fault until the cluster is whole again
+	recoveryTimeout = time.Minute // from the last fault until the cluster has recovered
 )
 
 // errDrain is a finding about the cluster, so it does not end the test.
 var errDrain = errors.New("a drain failed")
 
-// Faults are things that are done to the nodes at given times, while players play.
+// Faults is a schedule of faults to inject while the players play.
 type Faults struct {
 	Nodes         Target
 	OnFault       func(text string) // called for each fault when it happens
@@ -39,8 +39,8 @@ type Faults struct {
 
 	// Run sets the fields below.
 	Stuck       string    // why the nodes did not recover; "": they did
-	SplitAt     time.Time // when the first split began; zero: there was none
-	RecoveredAt time.Time // when the nodes were one whole cluster again
+	SplitAt     time.Time // when the first network partition began; zero: there was none
+	RecoveredAt time.Time // when the cluster was healthy again
 
 	steps []faultStep
 }
@@ -50,15 +50,15 @@ type faultStep struct {
 	at     time.Duration
 	action string
 	node   string
-	length time.Duration // of stop; 0: for good
-	groups [][]string    // of split
+	length time.Duration // duration of a stop; 0: indefinite
+	groups [][]string    // the sides of a split
 }
 
 // faultHelp says how faults are written.
 const faultHelp = "want a list such as '10s:kill n2; 20s:start n2; 30s:split n1|n2,n3; 40s:heal; 50s:stop n3 8s; 60s:drain n1'"
 
 // ParseFaults reads a list of TIME:ACTION, separated by semicolons. The actions are: kill NODE, start NODE, drain NODE (SIGTERM), stop NODE
-// TIME (the process stands still for so long; without TIME it stays silent, like a machine without power), split NODE,…|NODE,… and heal.
+// TIME (the process is paused for that long; without TIME it stays silent, like a machine without power), split NODE,…|NODE,… and heal.
 func ParseFaults(text string) (*Faults, error) {
 	f := &Faults{OnFault: func(string) {}, OnNodeStarted: func() {}}
 	for item := range strings.SplitSeq(text, ";") {
@@ -114,7 +114,7 @@ func parseFaultStep(text string) (s faultStep, err error) {
 	return s, nil
 }
 
-// describe returns the fault for people.
+// describe returns a human-readable description of the fault.
 func (s faultStep) describe() string {
 	switch {
 	case s.length > 0:
@@ -165,8 +165,8 @@ func (f *Faults) HasPowerCut(nodes int) bool {
 	return false
 }
 
-// ResolveNodeNames replaces positions by the nodes' names: n2 or b is the second node in the list. So one time line fits every cluster.
-// It returns an error when a fault names a node that does not exist.
+// ResolveNodeNames replaces positions by the nodes' names: n2 or b is the second node in the list. So one schedule fits every cluster. It
+// returns an error when a fault names a node that does not exist.
 func (f *Faults) ResolveNodeNames(nodes []string) error {
 	names := map[string]string{"": ""}
 	for i, letter := range HostNames(len(nodes)) {
@@ -195,8 +195,8 @@ func (f *Faults) ResolveNodeNames(nodes []string) error {
 	return nil
 }
 
-// Run does everything at its time. Then it waits until the running nodes are one whole cluster again. onKill is called for each killed
-// node.
+// Run injects each fault on schedule. Then it waits until the running nodes form one healthy cluster again. onKill is called for each
+// killed node.
 func (f *Faults) Run(ctx context.Context, onKill func(node string, at time.Time)) error {
 	began := time.Now()
 	for _, s := range f.steps {

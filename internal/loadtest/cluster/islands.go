@@ -11,10 +11,10 @@ import (
 	"gamed/internal/subprocess"
 )
 
-// IslandName returns the name of an island, counted from 1. Its nodes have the names of the hub's, with this before them.
+// IslandName returns the name of an island, counted from 1. Its nodes have the names of the hub's, with this as a prefix.
 func IslandName(n int) string { return fmt.Sprint("i", n) }
 
-// AddIsland starts one more cluster like this one, without a bridge. Dial and Ports know its nodes, and Close ends them.
+// AddIsland starts one more cluster like this one, without a bridge. Dial and Ports know its nodes, and Close stops them.
 func (n *Nodes) AddIsland(ctx context.Context) (*Nodes, error) {
 	if n.opt.Lab != nil {
 		return nil, errors.New("islands run on loopback, where no fault can split them")
@@ -35,7 +35,7 @@ func (n *Nodes) AddIsland(ctx context.Context) (*Nodes, error) {
 	return island, err
 }
 
-// Bridge starts gamed bridge between these nodes and an island. It ends with ctx.
+// Bridge starts gamed bridge between these nodes and an island. It exits when ctx is cancelled.
 func (n *Nodes) Bridge(ctx context.Context, island *Nodes, topic string, flags ...string) (*exec.Cmd, error) {
 	cmd := exec.CommandContext(ctx, n.opt.Binary, append([]string{"bridge", topic, "--hub-addr", strings.Join(n.playerPortAddrs(), ","),
 		"--addr", strings.Join(island.playerPortAddrs(), ",")}, flags...)...)
@@ -43,6 +43,6 @@ func (n *Nodes) Bridge(ctx context.Context, island *Nodes, topic string, flags .
 	if err := cmd.Start(); err != nil {
 		return nil, fmt.Errorf("start a bridge: %w", err)
 	}
-	go func() { _ = cmd.Wait() }() // a bridge that has ended shows in the results
+	go func() { _ = cmd.Wait() }() // a bridge that has exited shows in the results
 	return cmd, nil
 }

@@ -50,14 +50,14 @@ type StartOptions struct {
 	Binary string
 }
 
-// Nodes is a cluster of real processes, on loopback or in a network of its own. Its methods may be called from any goroutine.
+// Nodes is a cluster of real processes, on loopback or in a network of its own. It is safe for concurrent use.
 type Nodes struct {
 	opt NodesOptions
 
 	islands []*Nodes // see AddIsland
 
 	mu    sync.Mutex // guards procs
-	procs []*process // by number; a process that has ended stays here until it is started again
+	procs []*process // by number; a process that has exited stays here until it is started again
 }
 
 // process is one run of a node, with what the test has done to it.
@@ -75,8 +75,8 @@ func Dial(ctx context.Context, addr string) (net.Conn, error) {
 	return (&net.Dialer{KeepAlive: -1}).DialContext(ctx, "tcp", addr) // no TCP keep-alive: the protocol has its own heartbeat
 }
 
-// Build compiles gamed into dir and returns the path of the binary. It needs the Go tool and must run inside the module's tree.
-// Unlike go build, go run keeps the binary in the build cache. So it is linked once for all packages that test it.
+// Build compiles gamed into dir and returns the path of the binary. It needs the Go tool and must run inside the module's tree. Unlike go
+// build, go run keeps the binary in the build cache. So it is linked once for all packages that test it.
 func Build(ctx context.Context, dir string, flags ...string) (string, error) {
 	cmd := exec.CommandContext(ctx, "go", slices.Concat([]string{"run", "-exec", "cp"}, flags, []string{"gamed/cmd/gamed", dir})...)
 	if out, err := cmd.CombinedOutput(); err != nil {
@@ -141,7 +141,7 @@ func (n *Nodes) StartAll(ctx context.Context, names ...string) error {
 	return errors.Join(errs...)
 }
 
-// Start starts a node that has never run or that has ended. It returns when the node's ports are bound.
+// Start starts a node that has never run or that has exited. It returns when the node's ports are bound.
 func (n *Nodes) Start(ctx context.Context, name string, extra StartOptions) error {
 	if p := n.Process(name); p != nil && p.IsAlive() {
 		return fmt.Errorf("start %s: it runs", name)
@@ -247,7 +247,7 @@ func (n *Nodes) processes() []*process {
 	return slices.Clone(n.procs)
 }
 
-// Process returns the last process of a node, also when it has ended. It returns nil if the node has never run.
+// Process returns the last process of a node, also when it has exited. It returns nil if the node has never run.
 func (n *Nodes) Process(name string) *subprocess.Process {
 	for _, p := range n.processes() {
 		if p.Node == name {
@@ -330,7 +330,7 @@ func (n *Nodes) Kill(name string) (time.Time, error) {
 	return at, nil
 }
 
-// ExpectExit says that the node will end by itself, and that this is not a failure. The channel is closed when it has ended.
+// ExpectExit declares that the node will exit by itself, and that this is not a failure. The channel is closed when it has exited.
 func (n *Nodes) ExpectExit(name string) (<-chan struct{}, error) {
 	p, err := n.markExitExpected(name)
 	if err != nil {
@@ -339,7 +339,7 @@ func (n *Nodes) ExpectExit(name string) (<-chan struct{}, error) {
 	return p.Done(), nil
 }
 
-// Terminate sends SIGTERM and waits until the node has ended. It returns the exit code.
+// Terminate sends SIGTERM and waits until the node has exited. It returns the exit code.
 func (n *Nodes) Terminate(name string, limit time.Duration) (code int, took time.Duration, err error) {
 	p, err := n.markExitExpected(name)
 	if err != nil {
@@ -362,7 +362,7 @@ func (n *Nodes) findRunningProcess(name string) (*process, error) {
 	return nil, fmt.Errorf("%s: no such node runs", name)
 }
 
-// markExitExpected returns a running node and records that its end is intended.
+// markExitExpected returns a running node and records that its exit is intended.
 func (n *Nodes) markExitExpected(name string) (*process, error) {
 	p, err := n.findRunningProcess(name)
 	if err == nil {
@@ -388,7 +388,7 @@ func (n *Nodes) sendStopOrContinue(name string, signal syscall.Signal) error {
 	return p.Signal(signal)
 }
 
-// UnexpectedExits returns the nodes that ended although the test did not end them, with the last lines of their logs.
+// UnexpectedExits returns the nodes that exited unexpectedly, with the last lines of their logs.
 func (n *Nodes) UnexpectedExits() []string {
 	var died []string
 	for _, p := range n.processes() {

@@ -4,7 +4,7 @@ package cluster
 
 import "syscall"
 
-// This system cannot pause a process. It refuses these signals, which have the numbers of Linux.
+// This system cannot pause a process. It rejects these signals, which have the numbers of Linux.
 const (
 	freezeSignal = syscall.Signal(19)
 	thawSignal   = syscall.Signal(18)

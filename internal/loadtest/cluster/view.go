@@ -21,13 +21,13 @@ type NodeView struct {
 	Degraded bool
 	Linked   []string // members whose links work, including the node itself
 	Leader   string   // Raft's leader; "": the node knows none
-	Voters   []string // with the leader
+	Voters   []string // including the leader
 	Term     uint64
 	Hash     string   // hash of the node's table
 	Owner    []string // owner of each partition; "": none
 	Copy     []string
 	Full     bool  // every partition is on the nodes that should have it
-	Err      error // why the node did not answer
+	Err      error // why the node did not respond
 }
 
 // FetchViews asks these nodes how they see the cluster, all at the same time.
@@ -176,7 +176,7 @@ func (n *Nodes) Await(
 	return time.Since(began), nil
 }
 
-// AwaitHealthy waits until the cluster is complete: all running nodes accept players, know each other and have the same table, and every
+// AwaitHealthy waits until the cluster is healthy: all running nodes accept players, know each other and have the same table, and every
 // partition has an owner and a copy among them.
 func (n *Nodes) AwaitHealthy(ctx context.Context, limit time.Duration) error {
 	if _, err := n.Await(ctx, limit, CheckHealthy, n.Alive()...); err != nil {

@@ -18,7 +18,7 @@ import (
 // tokenLifetime is how long the players' tokens are valid: longer than any test.
 const tokenLifetime = 7 * 24 * time.Hour
 
-// accessOptions say how players get into a secured cluster.
+// accessOptions configure how players authenticate to a secured cluster.
 type accessOptions struct {
 	keyFile, cluster, tokenFile string
 	tls, webSocket              bool

@@ -131,7 +131,7 @@ func (p Program) serveLeader(ctx context.Context, conn *net.TCPConn, key []byte)
 	if err != nil {
 		return err
 	}
-	defer context.AfterFunc(ctx, func() { _ = child.Process.Kill() })() // can fail only when the process has ended
+	defer context.AfterFunc(ctx, func() { _ = child.Process.Kill() })() // can fail only when the process has exited
 	return child.Wait()
 }
 

@@ -18,7 +18,7 @@ import (
 	"gamed/internal/loadtest/report"
 )
 
-// generatorFleet starts the processes that play a load which is too large for one.
+// generatorFleet starts the processes that share a load that is too large for one process.
 type generatorFleet struct {
 	count   int
 	agents  []string
@@ -119,7 +119,7 @@ func (f *generatorFleet) close() {
 		conn.Close()
 	}
 	for _, child := range f.children {
-		_ = child.Process.Kill() // can fail only when the process has ended
+		_ = child.Process.Kill() // can fail only when the process has exited
 		_ = child.Wait()         // the leader has reported what went wrong
 	}
 }

@@ -271,7 +271,7 @@ func (o *nodeOptions) findOrStartNodes(ctx context.Context, site *crowd.Site) er
 	return site.Faults.ResolveNodeNames(o.target.Names())
 }
 
-// maxNodes protects the machine from a typing error.
+// maxNodes protects the machine from a typo.
 const maxNodes = 26
 
 // startLocalNodes starts nodes of its own. When a fault splits the network, the nodes run in a network of their own.
@@ -315,7 +315,7 @@ func (o *nodeOptions) startLocalNodes(ctx context.Context, log *slog.Logger, fau
 	return cluster.StartNodes(ctx, nodesOptions)
 }
 
-// close ends the nodes that the tool started, and undoes the faults of others.
+// close stops the nodes that the tool started, and reverts the faults on other nodes.
 func (o *nodeOptions) close() (err error) {
 	if o.target != nil {
 		err = o.target.Close()

@@ -1,7 +1,7 @@
-// Package command is the command line of a load test: of gamed-load, and of the command load in a server with scenarios. It starts or finds
+// Package command is the command line of a load test: of gamed-load, and of the load command in a server with scenarios. It starts or finds
 // the nodes, spreads the players over processes, and writes the reports.
 //
-// Exit codes: 0 all is well, 1 a promise was broken or a limit was exceeded, 2 wrong usage, 3 no node could be reached, 130 interrupted.
+// Exit codes: 0 success, 1 a guarantee was violated or a limit was exceeded, 2 usage error, 3 no node could be reached, 130 interrupted.
 package command
 
 import (
@@ -43,15 +43,15 @@ type Program struct {
 	Example   string // for the help; PROGRAM stands for Name
 	Scenarios []Scenario
 
-	// IsServer says that the executable is a server, and this its command load. The nodes are then started from it, and the first scenario
-	// is the default.
+	// IsServer means that the executable is a server, and this is its load command. The nodes are then started from it, and the first
+	// scenario is the default.
 	IsServer bool
 	// Commands returns further commands; it may be nil. They must end when stop is closed.
 	Commands func(stop <-chan struct{}) []*cobra.Command
 }
 
 // Main runs the command line, and returns the exit code. The first SIGINT or SIGTERM ends the load, so that the results so far can be
-// judged. The second one ends the process.
+// checked. The second one ends the process.
 func (p Program) Main(args []string) int {
 	signals := make(chan os.Signal, 2)
 	signal.Notify(signals, os.Interrupt, syscall.SIGTERM)

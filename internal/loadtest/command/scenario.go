@@ -12,7 +12,7 @@ import (
 	"gamed/loadtest"
 )
 
-// Scenario is one command of a [Program]. [ScenarioOf] makes it of a loadtest.Scenario. Fill it yourself to add to the report, or to
+// Scenario is one command of a [Program]. [ScenarioOf] builds one from a loadtest.Scenario. Fill it in yourself to add to the report, or to
 // change the site before the players come.
 type Scenario struct {
 	Name    string
@@ -21,7 +21,7 @@ type Scenario struct {
 	Stages  string // default of --stages; "": each player has one turn a second
 
 	HasOwnSchedule  bool // there is no --stages: the scenario decides when players act
-	ToleratesErrors bool // --max-errors has no default, because the scenario repeats failed calls and judges the outcome
+	ToleratesErrors bool // --max-errors has no default, because the scenario retries failed calls and checks the outcome
 
 	Flags func(*pflag.FlagSet)                                      // adds the scenario's own flags; nil: it has none
 	Play  func(context.Context, crowd.Site) (*report.Report, error) // with several generators, each calls it for its share of the players

@@ -38,7 +38,7 @@ type leaderMessage struct {
 	Stop  bool              `json:",omitempty"`
 }
 
-// faultUpdate tells a generator what the leader does to the nodes. Its times are on the generator's clock.
+// faultUpdate tells a generator which faults the leader injects. Its times are on the generator's clock.
 type faultUpdate struct {
 	Text   string        // a fault begins now, or
 	Killed *check.Killed // a node is dead, or
@@ -48,9 +48,9 @@ type faultUpdate struct {
 
 // generatorMessage is a message from a generator to the leader. An empty one is a heartbeat.
 type generatorMessage struct {
-	Clock   time.Time        `json:",omitzero"`  // the answer to the job
+	Clock   time.Time        `json:",omitzero"`  // the reply to the job
 	Waiting bool             `json:",omitempty"` // at a barrier
-	Disturb bool             `json:",omitempty"` // the players play, so the time line of faults may begin
+	Disturb bool             `json:",omitempty"` // the players play, so the schedule of faults may begin
 	Second  *measure.Second  `json:",omitempty"`
 	Result  *generatorResult `json:",omitempty"`
 }
@@ -106,7 +106,7 @@ func (c *controlConn) receive(message any) error {
 	return c.in.Decode(message)
 }
 
-// packedShow is a ShowRecord that has each distinct push once. Written out for 100,000 players, the pushes would be 300 MB.
+// packedShow is a ShowRecord with deduplicated pushes. Written out for 100,000 players, the pushes would be 300 MB.
 type packedShow struct {
 	Record *check.ShowRecord // without pushes
 	Pushes []client.Push

@@ -1,8 +1,8 @@
 // Package crowd runs the players of a load test: their connections, the stages, the faults, and the report. Scenarios are written with
 // package loadtest, which is built on this one.
 //
-// Each player needs a socket, and a process may open only so many. [Lead] and [Follow] spread a scenario over processes. Every wait has a
-// deadline. A scenario that gets stuck ends at that deadline and reports it as a violation.
+// Each player needs a socket, and a process has a file descriptor limit. [Lead] and [Follow] spread a scenario over processes. Every wait
+// has a deadline. A scenario that gets stuck ends at that deadline and reports it as a violation.
 package crowd
 
 import (
@@ -38,19 +38,19 @@ type Site struct {
 	NodeCount int            // how many nodes are behind Addrs; 0: one behind each
 	At        []string       // nodes that the players try first; default any
 	Players   int
-	Names     []string // of the players of all generators; nil: new names, so that two runs do not meet
+	Names     []string // of the players of all generators; nil: new names, so that two runs do not collide
 	Load      Load
 	Seed      uint64       // seed of the players' random choices; 0: random
 	Logger    *slog.Logger // nil: silent
 
-	// Without stages in Load the players act for Duration (default 15 s), and each pauses after an answer. Pause is the mean (default 1 s).
+	// Without stages in Load the players act for Duration (default 15 s), and each pauses after a reply. Pause is the mean (default 1 s).
 	Duration, Pause time.Duration
 
-	// Faults is what is done to the nodes while the players play; nil: nothing.
+	// Faults are injected while the players play. It may be nil.
 	Faults *cluster.Faults
 	// InjectFaults replaces Faults by a function. Players act until it returns. If it returns an error, the scenario ends.
 	InjectFaults func(context.Context) error
-	// Lossy returns the times in which the faults may cost changes that are not durable: a node was cut off, or all holders died. It is
+	// Lossy returns the periods in which the faults may lose changes that are not durable: a node was cut off, or all holders died. It is
 	// called at the end. nil: there were none.
 	Lossy func() []check.Span
 
@@ -70,7 +70,7 @@ func (s *Site) FirstPlayer() int {
 type Crowd struct {
 	Site
 	All       []*VirtualPlayer
-	RunID     string // part of all names in this process, so that two runs do not meet
+	RunID     string // part of all names in this process, so that two runs do not collide
 	Meter     *measure.Meter
 	PlayStart time.Time // when the stages began
 
@@ -78,7 +78,7 @@ type Crowd struct {
 	splits []check.Span // of Faults
 }
 
-// newCrowd checks a site, and replaces what is missing by the defaults.
+// newCrowd validates a site and fills in the defaults.
 func newCrowd(s Site) (*Crowd, error) {
 	switch {
 	case s.Players < 1:
@@ -126,7 +126,7 @@ func New(ctx context.Context, s Site, namePrefix string) (*Crowd, error) {
 	o := first.ClientOptions()
 	o.OnConnect = nil // this login is not measured
 	if c.Nodes == nil {
-		o.DialTimeout = 3 * time.Second // the user must not wait long to learn of a typing error
+		o.DialTimeout = 3 * time.Second // the user must not wait long to learn of a typo
 	}
 	if err := first.Login(ctx, o); err != nil {
 		return nil, fmt.Errorf("%w to %s: %w", cluster.ErrConnect, strings.Join(c.Addrs, ", "), err)

@@ -27,11 +27,11 @@ type Generator struct {
 	barrierOpened chan struct{} // gets a value for each barrier that is open
 	faults        chan *faultUpdate
 	stop          chan struct{}
-	dials         chan struct{} // has a value for each connect to this machine that is running
+	dials         chan struct{} // semaphore for the dials to this machine
 }
 
 // maxConcurrentDials bounds the connects to this machine, which wait for nothing but the CPU. Real players have a CPU each. A generator
-// that began thousands at once would finish none in time, and its players would all try again.
+// that began thousands at once would finish none in time, and its players would all retry.
 const maxConcurrentDials = 256
 
 // Follow takes one job from the leader at the other end of conn, and sends it what play returns. play calls [Generator.Share] and plays

@@ -17,7 +17,7 @@ import (
 	"gamed/internal/wait"
 )
 
-// leader coordinates generators. It has no players, so it is on time with the faults when the generators are overloaded.
+// leader coordinates generators. It has no players, so it injects the faults on time even when the generators are overloaded.
 type leader struct {
 	*Crowd
 	onSecond    func(measure.Second)
@@ -39,7 +39,7 @@ type remoteGenerator struct {
 }
 
 // Lead lets generators play a scenario together, runs the site's faults, and merges the results. [Follow] runs at the other end of each
-// connection, and finds args in its job. onSecond gets the sum of each second. If one generator fails, all end and Lead returns an error.
+// connection, and finds args in its job. onSecond gets the sum of each second. If one generator fails, all stop and Lead returns an error.
 // Lead closes the connections.
 func Lead(ctx context.Context, site Site, conns []net.Conn, args []string, onSecond func(measure.Second)) (*report.Report, error) {
 	l := &leader{onSecond: onSecond}
@@ -106,7 +106,7 @@ func (l *leader) assignJobs(players int, args []string) error {
 			}
 		}
 		if g.conn.RemoteAddr().Network() != "unix" { // a process on this machine has the same clock
-			g.clockOffset = time.Until(s.Clock) // too small by the time of one way, which is far below the judge's tolerance
+			g.clockOffset = time.Until(s.Clock) // too small by the time of one way, which is far below the checker's tolerance
 		}
 	}
 	return nil
@@ -200,8 +200,8 @@ func (l *leader) runAndBroadcastFaults(ctx context.Context) error {
 	return err
 }
 
-// mergeResults makes one report of all results. Each generator has judged its own accounts and rooms. A show has one room for all players,
-// so it is judged here.
+// mergeResults makes one report of all results. Each generator has checked its own accounts and rooms. A show has one room for all players,
+// so it is checked here.
 func (l *leader) mergeResults() *report.Report {
 	r := l.BuildReport(l.generators[0].result.Report.Scenario)
 	r.Generators = len(l.generators)

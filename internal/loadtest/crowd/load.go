@@ -15,10 +15,10 @@ import (
 	"gamed/internal/wsclient"
 )
 
-// Load says when players act, how they connect and what measures them. The zero value means: they pause after each answer, use plain TCP
-// and log in with their names, and the scenario measures alone.
+// Load says when players act, how they connect and what measures them. The zero value means: they pause after each reply, use plain TCP and
+// log in with their names, and the scenario measures alone.
 type Load struct {
-	Stages  measure.Stages  // calls per second of all players together; empty: each player pauses after an answer
+	Stages  measure.Stages  // calls per second of all players together; empty: each player pauses after a reply
 	Payload int             // bytes to add to each call, where the game allows it
 	Meter   *measure.Meter  // gets all calls; nil: a new one
 	Stop    <-chan struct{} // closed: players begin nothing new, and the report contains the results so far
@@ -75,7 +75,7 @@ func (c *Crowd) dialNode(ctx context.Context, addr string) (net.Conn, error) {
 	return conn, nil
 }
 
-// meteredConn counts itself and its bytes.
+// meteredConn is a connection that reports itself and its traffic to the meter.
 type meteredConn struct {
 	net.Conn
 	meter   *measure.Meter

@@ -113,7 +113,7 @@ func (v *VirtualPlayer) Logout() {
 	}
 }
 
-// Probe returns nil if the cluster serves a client's player. It works whichever games the server has: the refusal of a server without the
+// Probe returns nil if the cluster serves a client's player. It works whichever games the server has: the rejection of a server without the
 // game echo comes from the player's entity too.
 func Probe(ctx context.Context, c *client.Client) error {
 	_, err := c.Call(ctx, "echo:", "probe", nil)

@@ -10,9 +10,9 @@ import (
 	"gamed/internal/loadtest/report/measure"
 )
 
-// Limits decide whether a load test passes, besides the promises.
+// Limits are the thresholds that a load test must meet, in addition to the guarantees.
 type Limits struct {
-	P99    time.Duration // of the calls; 0: any
+	P99    time.Duration // call latency; 0: no limit
 	Errors float64       // in percent of the calls; below 0: any
 	Lost   int64         // how many things may be lost
 
@@ -22,7 +22,7 @@ type Limits struct {
 // The values of Report.TooSlow.
 const (
 	GeneratorTooSlow = "generator" // it woke up late for its calls, so its machine was busy
-	ClusterTooSlow   = "cluster"   // the generator was on time, and waited for answers
+	ClusterTooSlow   = "cluster"   // the generator was on time, and waited for replies
 )
 
 // SetErrors reads the limit for errors, such as 0.1%.
@@ -34,10 +34,10 @@ func (l *Limits) SetErrors(text string) (err error) {
 	return nil
 }
 
-// CheckLimits compares the report with the limits. What is exceeded makes the report not OK.
+// CheckLimits compares the report with the limits. If one is exceeded, the report is not OK.
 //
 // Turns that were never sent count as failed calls. If the generator itself was late, they say nothing about the cluster, and the verdict
-// says that the speed is not judged. But a limit that the user has set is only held by a run that had the whole load.
+// says that the speed is not judged. But a limit that the user has set can only be met by a run at full load.
 func (r *Report) CheckLimits(l Limits) {
 	r.Exceeded = nil
 	r.TooSlow = r.findWhoWasTooSlow()

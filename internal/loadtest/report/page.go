@@ -21,7 +21,7 @@ var (
 	page = template.Must(template.New("report").Parse(pageText))
 )
 
-// WritePageFile writes the report as one HTML file with charts. The file needs nothing else: no server and no network.
+// WritePageFile writes the report as a self-contained HTML file with charts.
 func (r *Report) WritePageFile(name string) error {
 	var b bytes.Buffer
 	uplot, uplotStyle, licence := admin.Charts()

@@ -1,4 +1,4 @@
-// Package report has the result of a scenario, and writes it as text, as JSON, or as one HTML file with charts. Package measure below it
+// Package report holds the result of a scenario, and writes it as text, as JSON, or as one HTML file with charts. Package measure below it
 // collects the figures.
 package report
 
@@ -17,7 +17,7 @@ import (
 // Version is the version of the report in JSON. It changes when a field gets another meaning or disappears.
 const Version = 2
 
-// Report is the result of a scenario. OK means that no promise was broken and no limit was exceeded.
+// Report is the result of a scenario. OK means that no guarantee was violated and no limit was exceeded.
 type Report struct {
 	Version     int     `json:"version"`
 	Scenario    string  `json:"scenario"`
@@ -79,10 +79,10 @@ type Report struct {
 	Wrong      int64             `json:"wrong"`
 	Wronged    int64             `json:"wronged"` // players of a show who lost a life, points or a prize that they had earned
 	Violations []check.Violation `json:"violations"`
-	Exceeded   []string          `json:"exceeded,omitempty"` // limits that were not held, see [Limits]
+	Exceeded   []string          `json:"exceeded,omitempty"` // limits that were exceeded, see [Limits]
 	LogErrors  int               `json:"log_errors"`         // lines of level error in the logs of the nodes that the test started
 
-	Percentiles []measure.Percentile `json:"percentiles,omitempty"` // of the calls
+	Percentiles []measure.Percentile `json:"percentiles,omitempty"` // call latency
 	Timeline    []Row                `json:"timeline,omitempty"`
 }
 
@@ -99,7 +99,7 @@ type Check struct {
 	Failed int64  `json:"failed"`
 }
 
-// Expectation is a call and the answer that it must get. Payload and Want are JSON.
+// Expectation is a call and the reply that it must get. Payload and Want are JSON.
 type Expectation struct {
 	Player  string          `json:"player"`
 	Topic   string          `json:"topic"`
@@ -133,7 +133,7 @@ func (r *Report) AddChecks(checks ...Check) {
 // Deposits is the summary of a bank scenario.
 type Deposits struct {
 	Acknowledged int64 `json:"acknowledged"`
-	Repeated     int64 `json:"repeated"` // deposits sent again with the same id, because the outcome was unknown
+	Repeated     int64 `json:"repeated"` // deposits retried with the same id, because the outcome was unknown
 	Broken       int64 `json:"broken"`   // connections broken by the test
 	Left         int64 `json:"left"`     // sessions that the test abandoned without BYE
 	Connects     int64 `json:"connects"` // WELCOMEs, including the first ones
@@ -152,18 +152,18 @@ type Roamed struct {
 	Closed    int64 `json:"closed"`          // connections that the test closed normally
 	Reset     int64 `json:"reset"`           // … closed with a reset
 	InCall    int64 `json:"cut_in_call"`     // … closed in the middle of a frame from the client
-	InAnswer  int64 `json:"cut_in_answer"`   // … reset in the middle of an answer
+	InAnswer  int64 `json:"cut_in_answer"`   // … reset in the middle of a reply
 	Elsewhere int64 `json:"on_another_node"` // resumes on another node than before
-	Resent    int64 `json:"calls_resent"`    // calls that the client sent again after a resume, with the same ref
+	Resent    int64 `json:"calls_resent"`    // calls that the client resent after a resume, with the same ref
 	// words that the server acknowledged before the listener's connection began, so they were replayed
 	Replayed int64 `json:"words_replayed"`
 }
 
-// Outage says how players felt a fault.
+// Outage describes a fault's impact on the players.
 type Outage struct {
-	At      int             `json:"t"` // seconds since the begin
+	At      int             `json:"t"` // seconds since the start
 	Fault   string          `json:"fault"`
-	Players int64           `json:"players"`  // players who waited for an answer or a push longer than noticeable
+	Players int64           `json:"players"`  // players who waited for a reply or a push longer than noticeable
 	Waited  measure.Latency `json:"unserved"` // the longest wait of each of them
 }
 
@@ -186,7 +186,8 @@ type Row struct {
 	Heat     []measure.Bin    `json:"heat,omitempty"` // calls by latency; see measure.Bins.Heat
 }
 
-// IsError reports whether a call with this code failed because of the cluster. A refusal by the rules of a game, such as too_late, is none.
+// IsError reports whether a call with this code failed because of the cluster. A rejection by the rules of a game, such as too_late, does
+// not count.
 func IsError(code string) bool {
 	switch code {
 	case check.Unknown, measure.Unsent, string(protocol.CodeSessionLost):
@@ -271,7 +272,7 @@ func (r *Report) AddViolations(list ...check.Violation) {
 	r.Wronged = check.Sum(r.Violations, check.Wronged)
 }
 
-// JudgeShow judges the record of a show and computes the summary.
+// JudgeShow checks the record of a show and computes the summary.
 func (r *Report) JudgeShow() {
 	r.Show.Late = r.Late
 	verdict := check.JudgeShow(r.Show)

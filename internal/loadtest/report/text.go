@@ -14,7 +14,7 @@ import (
 // maxLatenessMS is how late the generator may begin calls. Above it, the latencies say more about the generator than about the cluster.
 const maxLatenessMS = 10 // ms, 99th percentile
 
-// WriteText writes the report for people.
+// WriteText writes the report as human-readable text.
 func (r *Report) WriteText(w io.Writer) error {
 	var b strings.Builder
 	line := func(name, format string, args ...any) {

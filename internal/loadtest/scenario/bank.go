@@ -41,9 +41,9 @@ func Bank() command.Scenario {
 // depositPause is the default mean pause between two deposits of a player.
 const depositPause = 40 * time.Millisecond
 
-// PlayBank lets players deposit money. A player sends each deposit with the same id until it is acknowledged. If breaks is above 0, it is
+// PlayBank lets players deposit money. A player retries each deposit with the same id until it is acknowledged. If breaks is above 0, it is
 // the mean time between two breaks of a player's connection, and players also abandon sessions. PlayBank returns an error when the scenario
-// could not be played. Broken promises are in the report.
+// could not be played. Violations are in the report.
 func PlayBank(ctx context.Context, site Site, breaks time.Duration) (*report.Report, error) {
 	site.Pause = cmp.Or(site.Pause, depositPause)
 	site.Role = bank.Role
@@ -68,7 +68,7 @@ func PlayBank(ctx context.Context, site Site, breaks time.Duration) (*report.Rep
 	return r, nil
 }
 
-// summarizeDeposits adds the summary to the report, and returns the record for the judge.
+// summarizeDeposits adds the summary to the report, and returns the record for the checker.
 func summarizeDeposits(r *report.Report, depositors []depositor) *check.BankRecord {
 	sum := &report.Deposits{}
 	for i := range depositors {
@@ -103,7 +103,7 @@ type depositor struct {
 const abandonSessionOneIn = 50
 
 func (d *depositor) run(ctx context.Context) {
-	_ = d.login(ctx) // after an error the player tries again with its first deposit
+	_ = d.login(ctx) // after an error the player retries with its first deposit
 
 	breaking, stopBreaking := context.WithCancel(ctx)
 	if d.meanBreakInterval > 0 {
@@ -152,7 +152,8 @@ func (d *depositor) recordClientStats() {
 	}
 }
 
-// depositUntilAcknowledged sends one deposit until it is acknowledged. It returns false when it was refused for good, or when ctx ended.
+// depositUntilAcknowledged retries one deposit until it is acknowledged. It returns false when it was rejected permanently, or when ctx
+// ended.
 func (d *depositor) depositUntilAcknowledged(ctx context.Context, deposit *check.Deposit) (isAcknowledged bool) {
 	deposit.Sent = time.Now()
 	for ; ctx.Err() == nil; d.repeated++ {
@@ -160,7 +161,7 @@ func (d *depositor) depositUntilAcknowledged(ctx context.Context, deposit *check
 			continue // no extra pause: Dial has waited
 		}
 
-		// if the answer is lost with the session, only the id can prevent a second execution
+		// if the reply is lost with the session, only the id can prevent a second execution
 		if d.meanBreakInterval > 0 && d.Random.IntN(abandonSessionOneIn) == 0 {
 			d.abandonedSessions++
 			c := d.session

@@ -42,8 +42,8 @@ func Chat() command.Scenario {
 // resume.
 const messagePause = 1500 * time.Millisecond
 
-// PlayChat lets players say numbered messages in rooms with so many members. Players that do not fill a room stay away. Each room has slow
-// further members who stop reading. PlayChat returns an error when the scenario could not be played. Broken promises are in the report.
+// PlayChat lets players say numbered messages in rooms of the given size. Players that do not fill a room stay away. slow is the number of
+// extra members per room who stop reading. PlayChat returns an error when the scenario could not be played. Violations are in the report.
 func PlayChat(ctx context.Context, site Site, members, slow int) (*report.Report, error) {
 	members = max(min(members, site.Players), 1)
 	rooms := site.Players / members
@@ -85,7 +85,7 @@ type chatScenario struct {
 	slowClosed atomic.Int64
 }
 
-// newChatScenario spreads players over rooms. Their messages are filled up to payloadBytes.
+// newChatScenario spreads players over rooms. Their messages are padded to payloadBytes.
 func newChatScenario(players, rooms, payloadBytes int) *chatScenario {
 	s := &chatScenario{}
 	prefix := "chat:party-" + strconv.FormatUint(rand.Uint64(), 36) + "-"
@@ -107,8 +107,8 @@ func newChatScenario(players, rooms, payloadBytes int) *chatScenario {
 // hearingTimeout is how long the last messages may take. It leaves a player the time to leave before the run gives it up.
 const hearingTimeout = crowd.FinishTimeout - 5*time.Second
 
-// finish lets a player say a last message, which shows that the room works again after everything that was done to the nodes. The player
-// leaves when it has heard the last message of every other member.
+// finish lets a player say a last message, which shows that the room works again after all faults. The player leaves when it has heard the
+// last message of every other member.
 func (s *chatScenario) finish(ctx context.Context, t *talker) {
 	ctx, stop := context.WithTimeout(ctx, hearingTimeout)
 	defer stop()
@@ -116,11 +116,11 @@ func (s *chatScenario) finish(ctx context.Context, t *talker) {
 	t.sendUntilAcknowledged(ctx)
 	s.talking.Done()
 	s.talking.Wait()
-	wait.Within(ctx, hearingTimeout, t.hasHeardAllLastMessages) // the judge reports what is missing
+	wait.Within(ctx, hearingTimeout, t.hasHeardAllLastMessages) // the checker reports what is missing
 	t.logoutAndRecordStats()
 }
 
-// summarizeWords adds the summary to the report, and returns the record for the judge.
+// summarizeWords adds the summary to the report, and returns the record for the checker.
 func (s *chatScenario) summarizeWords(r *report.Report) *check.ChatRecord {
 	rec := &check.ChatRecord{Lossy: r.Lossy}
 	r.Words = &report.Words{Slow: s.slowClosed.Load()}
@@ -145,14 +145,14 @@ type talker struct {
 	dialer       *playerDialer
 	roomMembers  []*talker // all members
 	payloadBytes int
-	minBackoff   time.Duration // the shortest pause before the client reconnects; 0: the client's default
+	minBackoff   time.Duration // the minimum reconnect backoff; 0: the client's default
 	mustRejoin   chan struct{} // signalled when there is a new session, which is not in the room yet
 
 	mu  sync.Mutex // guards rec
 	rec check.TalkerRecord
 }
 
-// enter lets the player log in and join its room. If that fails, the player tries again with its first message.
+// enter lets the player log in and join its room. If that fails, the player retries with its first message.
 func (t *talker) enter(ctx context.Context, p *loadtest.Player, dialer *playerDialer) {
 	t.Player = p
 	t.dialer = dialer
@@ -193,7 +193,7 @@ func (t *talker) joinRoom(ctx context.Context) (ok bool) {
 	return true
 }
 
-// recordStreamStart records that the player's stream starts again at an offset. Pushes may have arrived before the answer that names the
+// recordStreamStart records that the player's stream starts again at an offset. Pushes may have arrived before the reply that names the
 // offset. The caller holds the mutex.
 func (t *talker) recordStreamStart(start check.Heard) {
 	i := len(t.rec.Heard)
@@ -221,7 +221,7 @@ func (t *talker) recordPush(p client.Push) {
 	number, _, _ := strings.Cut(f.Text("text"), " ")
 	n, err := strconv.Atoi(number)
 	if err != nil {
-		n = -1 // the judge will report it
+		n = -1 // the checker will report it
 	}
 	t.rec.Heard = append(t.rec.Heard, check.Heard{Offset: p.Offset, From: from, N: n, At: time.Now()})
 }

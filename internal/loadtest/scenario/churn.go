@@ -19,7 +19,7 @@ import (
 	"gamed/loadtest"
 )
 
-// Churn breaks every connection after a while, whatever happens on it. The player goes on at another node, and nothing may be lost.
+// Churn breaks every connection after a while, whatever happens on it. The player resumes on another node, and nothing may be lost.
 func Churn() command.Scenario {
 	var every time.Duration
 	var inAnswer bool
@@ -41,9 +41,9 @@ func Churn() command.Scenario {
 const maxReconnectPause = 200 * time.Millisecond
 
 // PlayRoam lets players move from node to node while they deposit and talk in rooms of ten. It breaks each connection after the time every,
-// and the next one goes to another node. With inAnswer it breaks them in the middle of an answer; otherwise half are closed normally, and
+// and the next one goes to another node. With inAnswer it breaks them in the middle of a reply; otherwise half are closed normally, and
 // half are cut. The deposits have no id, so only the calls' refs prevent a second execution. PlayRoam returns an error when the scenario
-// could not be played. Broken promises are in the report.
+// could not be played. Violations are in the report.
 func PlayRoam(ctx context.Context, site Site, every time.Duration, inAnswer bool) (*report.Report, error) {
 	if every <= 0 || site.Nodes == nil && max(len(site.Addrs), site.NodeCount) < 2 {
 		return nil, errors.New("roam: want a time for connections, and at least two nodes")

@@ -17,7 +17,7 @@ const (
 	disconnectClose    disconnectMode = 1 + iota // closed normally, as if the client had done it
 	disconnectReset                              // closed with a reset
 	disconnectInCall                             // closed in the middle of the next frame that the client sends
-	disconnectInAnswer                           // reset in the middle of the next answer that the client gets
+	disconnectInAnswer                           // reset in the middle of the next reply that the client gets
 	disconnectModeCount
 )
 
@@ -102,7 +102,7 @@ func (b *breakableConn) Write(p []byte) (int, error) {
 	return n, err
 }
 
-// Read returns only a part of an answer when the connection must end in an answer.
+// Read returns only a part of a reply when the connection must end in a reply.
 func (b *breakableConn) Read(p []byte) (int, error) {
 	n, err := b.Conn.Read(p)
 	for i := 0; i < n; {

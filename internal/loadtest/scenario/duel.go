@@ -28,7 +28,7 @@ func Duel() command.Scenario {
 	}
 }
 
-// finalCheckTimeout is how long the end of a scenario waits for what is still on its way.
+// finalCheckTimeout is how long the end of a scenario waits for what is still in flight.
 const finalCheckTimeout = 20 * time.Second
 
 type duelScenario struct {
@@ -48,7 +48,7 @@ func (s *duelScenario) play(ctx context.Context, p *loadtest.Player) error {
 		return err
 	}
 
-	var moves, unanswered int64 // acknowledged, and without an answer since then
+	var moves, unanswered int64 // acknowledged, and without a reply since then
 	for turn := range p.Turns(ctx) {
 		s.isPlaying.Store(true)
 		var got struct{ Moves int64 }

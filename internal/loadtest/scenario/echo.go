@@ -12,7 +12,7 @@ import (
 	"gamed/protocol/payload"
 )
 
-// Echo sends calls of the size --payload. The game echo answers with the same bytes.
+// Echo sends calls of the size --payload. The game echo replies with the same bytes.
 func Echo() command.Scenario {
 	return command.Scenario{
 		Name: "echo", Short: "Calls of a chosen size: the pure way through the cluster", Players: 200, Stages: "15s:2000",

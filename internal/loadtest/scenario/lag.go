@@ -20,7 +20,7 @@ const (
 )
 
 // lagProbe measures how late this process is at each moment. It sends itself messages over a socket, so that they wait in the same queues
-// as the bots' pushes and presses. A timer alone would pass those queues. Its methods may be called from any goroutine.
+// as the bots' pushes and presses. A timer alone would pass those queues. It is safe for concurrent use.
 type lagProbe struct {
 	began time.Time
 

@@ -42,7 +42,7 @@ type bettor struct {
 	quote            odds.Quote
 	gains            map[int]int64 // by bet: what it changes if it stands. Home always wins
 	stands           map[int]bool  // by bet: the verdict
-	hasUnansweredBet bool          // a bet got no answer
+	hasUnansweredBet bool          // a bet got no reply
 }
 
 func playOdds(ctx context.Context, p *loadtest.Player, feed *matchFeed) error {

@@ -60,7 +60,7 @@ func Replay() command.Scenario {
 	}
 }
 
-// replaySession makes the recorded calls, each at its time. A refusal fails the run, unless the recording expects it.
+// replaySession makes the recorded calls, each at its time. A rejection fails the run, unless the recording expects it.
 func replaySession(ctx context.Context, p *loadtest.Player, calls recording.Session, times []time.Duration) error {
 	if err := p.Login(ctx, client.Options{}); err != nil {
 		return err

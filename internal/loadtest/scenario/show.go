@@ -23,7 +23,7 @@ import (
 	"gamed/internal/wait"
 )
 
-// Show is a quiz show. The judge counts every answer again.
+// Show is a quiz show. The checker recounts every answer.
 func Show() command.Scenario {
 	var o ShowOptions
 	var history string
@@ -156,8 +156,8 @@ func (o ShowOptions) buildShow() (trivia.Show, error) {
 	return show, nil
 }
 
-// PlayShow plays a quiz show and judges it. The questions decide when players answer, so the site's stages do not matter. PlayShow returns
-// an error when the show could not be played. Broken promises are in the report.
+// PlayShow plays a quiz show and checks it. The questions decide when players answer, so the site's stages do not matter. PlayShow returns
+// an error when the show could not be played. Violations are in the report.
 func PlayShow(ctx context.Context, site Site, o ShowOptions) (*report.Report, error) {
 	show, err := o.buildShow()
 	if err != nil {
@@ -215,7 +215,7 @@ type showEvent struct {
 	question int
 }
 
-// showScenario is a running show: the host, the players of this process, and what is done to the nodes.
+// showScenario is a running show: the host, the players of this process, and the faults.
 type showScenario struct {
 	*crowd.Crowd
 	injectFaults func(context.Context, *showScenario) error
@@ -420,8 +420,8 @@ func (s *showScenario) openShow(ctx context.Context) error {
 	return nil
 }
 
-// keepShowGoing does what a host does who watches the show, until ctx ends. It resumes the show after a long stoppage, approves the prize,
-// and starts again if a power cut has undone the start. After a failed call it tries again a second later.
+// keepShowGoing acts as an attentive host, until ctx ends. It resumes the show after a long stoppage, approves the prize, and starts again
+// if a power cut has undone the start. After a failed call it retries a second later.
 func (s *showScenario) keepShowGoing(ctx context.Context) {
 	approvalDue := s.approvalDue
 	for {
@@ -455,14 +455,14 @@ func (s *showScenario) signalFirstPush(event showEvent) {
 	defer s.firstPushMu.Unlock()
 	c, known := s.firstPush[event]
 	if !known || wait.IsClosed(c) {
-		return // nobody waits for it. If its number is wrong, the judge will report that
+		return // nobody waits for it. If its number is wrong, the checker will report that
 	}
 	close(c)
 	wait.TrySignal(s.progress)
 	s.Logger.Info("heard", "event", event.event, "q", event.question)
 }
 
-// buildRecord collects everything that the judge may see.
+// buildRecord collects everything that the checker may see.
 func (s *showScenario) buildRecord() *check.ShowRecord {
 	r := &check.ShowRecord{Topic: s.topic, Show: describeShow(s.show), Ended: s.hasEnded, Kill: s.kill, Stopped: s.stopped,
 		HasPowerCut: s.hasPowerCut, Resumes: s.resumes, Faults: s.faults, LagSamples: s.lagSamples, Export: s.export}
@@ -488,7 +488,7 @@ func (s *showScenario) buildRecord() *check.ShowRecord {
 	return r
 }
 
-// describeShow returns what the judge needs to know of a show.
+// describeShow returns what the checker needs to know of a show.
 func describeShow(show trivia.Show) check.Show {
 	described := check.Show{Prize: show.Prize, IsForPoints: show.Kind == trivia.Points, Places: show.Places, HasPages: show.HasPages}
 	for _, q := range show.Questions {
@@ -501,7 +501,7 @@ func describeShow(show trivia.Show) check.Show {
 func (s *showScenario) buildShowReport() *report.Report {
 	r := s.BuildReport("show")
 	if r.Interrupted {
-		return r // half a show has no winners, so there is nothing to judge
+		return r // half a show has no winners, so there is nothing to check
 	}
 	r.Show = s.buildRecord()
 	r.LoginsPerSecond = s.loginRate()
@@ -551,7 +551,7 @@ func (s *showScenario) isRecoveryProber(b *bot) bool {
 	return s.NewRandom(1<<42|b.plan.bot).IntN(s.TotalPlayers()) < maxProbes
 }
 
-// startRecoveryProbes lets players measure how soon they are served after a kill. Of several kills the judge looks at the last one.
+// startRecoveryProbes lets players measure how soon they are served after a kill. Of several kills the checker looks at the last one.
 func (s *showScenario) startRecoveryProbes(ctx context.Context, k check.Killed) {
 	s.kill = &k
 	for _, b := range s.joined {
@@ -599,7 +599,7 @@ func (s *showScenario) recordOutcomes(ctx context.Context) {
 
 	end := time.Now().Add(5 * time.Second)
 	crowd.ForEachParallel(s.joined, func(b *bot) {
-		wait.Within(ctx, time.Until(end), b.hasAllVerdicts) // the judge reports what is missing
+		wait.Within(ctx, time.Until(end), b.hasAllVerdicts) // the checker reports what is missing
 		b.recordFinalStatus(ctx)
 		b.recordFinalBalance(ctx)
 	})

@@ -42,7 +42,7 @@ type bot struct {
 	rec          check.BotRecord
 	timers       []*time.Timer    // one for each question that the bot answers
 	screens      []questionScreen // by question, from 0
-	nextPushDue  time.Time        // when the room's next push comes if nothing is in the way; zero: unknown
+	nextPushDue  time.Time        // when the room's next push is expected without faults; zero: unknown
 	isEliminated bool
 	isFinished   bool
 }
@@ -163,7 +163,7 @@ func (b *bot) handlePush(ctx context.Context, p client.Push) {
 	}
 }
 
-// screenOf returns nil for a question that the show does not have. The judge reports that. The caller holds the mutex.
+// screenOf returns nil for a question that the show does not have. The checker reports that. The caller holds the mutex.
 func (b *bot) screenOf(q int) *questionScreen {
 	if q < 1 || q > len(b.screens) {
 		return nil
@@ -222,8 +222,7 @@ func (b *bot) showResult(q int, at time.Time) {
 	b.recordPushWait(next)
 }
 
-// showState takes over the state that replaces missed pushes, and sends an answer again that a power cut has undone. The caller holds the
-// mutex.
+// showState applies the state that replaces missed pushes, and resends an answer that a power cut has undone. The caller holds the mutex.
 func (b *bot) showState(ctx context.Context, state client.Payload, at time.Time) {
 	f := state.Fields()
 	b.isEliminated = !f.Bool("alive")
@@ -344,8 +343,8 @@ func (b *bot) measureRecovery(ctx context.Context, killedAt time.Time) {
 	}
 }
 
-// recordFinalBalance reads the bot's account. When it returns, the bot also has all verdicts that were sent before the answer, because both
-// take the same way.
+// recordFinalBalance reads the bot's account. When it returns, the bot also has all verdicts that were sent before the reply, because both
+// take the same path.
 func (b *bot) recordFinalBalance(ctx context.Context) {
 	balance, err := parseBalance(b.Call(ctx, "bank:", "balance", nil))
 	b.mu.Lock()

@@ -74,7 +74,7 @@ func (s *chatScenario) playSlowReader(ctx context.Context, p *loadtest.Player, r
 		return err
 	}
 
-	_ = p.Client().Cast(room, "join", nil) // an answer would take minutes at its speed
+	_ = p.Client().Cast(room, "join", nil) // a reply would take minutes at its speed
 	for range p.Turns(ctx) {               // it says nothing
 	}
 

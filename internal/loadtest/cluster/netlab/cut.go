@@ -49,7 +49,7 @@ func Between(kind Kind, groups ...[]string) (cuts []Cut) {
 	return cuts
 }
 
-// Cut replaces all earlier cuts by these, in one step. Without arguments the network is whole again.
+// Cut atomically replaces all earlier cuts with these. Without arguments it heals the network.
 func (l *Lab) Cut(cuts ...Cut) error {
 	script, err := l.dropRulesScript(cuts)
 	if err != nil {

@@ -28,7 +28,7 @@ const (
 
 var labCount atomic.Int64
 
-// Lab is a private network with its hosts. Its methods may be called from any goroutine.
+// Lab is a private network with its hosts. It is safe for concurrent use.
 type Lab struct {
 	prefix string
 	addrs  map[string]string // by host
@@ -39,7 +39,7 @@ type Lab struct {
 	resetRules map[string]string // by host: its rules that reset connections
 }
 
-// Check returns an error that says what this machine lacks for a lab, or nil.
+// Check returns an error that says which prerequisite for a lab is missing, or nil.
 func Check() error {
 	if runtime.GOOS != "linux" {
 		return errors.New("network namespaces need Linux")
@@ -146,7 +146,7 @@ func (l *Lab) Close() error {
 	return removeNamespaces(ctx, func(name string) bool { return strings.HasPrefix(name, l.prefix) })
 }
 
-// removeOrphanedLabs removes the labs of processes that are gone. If that fails, the next lab tries again.
+// removeOrphanedLabs removes the labs of processes that are gone. If that fails, the next lab retries.
 func removeOrphanedLabs(ctx context.Context) {
 	_ = removeNamespaces(ctx, func(name string) bool {
 		rest, ours := strings.CutPrefix(name, prefix+"-")
@@ -174,7 +174,7 @@ func removeNamespaces(ctx context.Context, shouldRemove func(name string) bool) 
 	return errors.Join(errs...)
 }
 
-// runTool runs a tool and waits for its end.
+// runTool runs a tool and waits for it to exit.
 func runTool(ctx context.Context, stdin, tool string, args ...string) error {
 	ctx, stop := context.WithTimeout(ctx, toolTimeout)
 	defer stop()

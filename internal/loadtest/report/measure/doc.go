@@ -1,4 +1,4 @@
-// Package measure decides when the calls of a load test are due, and collects how long each call took.
+// Package measure schedules the calls of a load test, and records their latencies.
 //
 //	stages, err := measure.ParseStages("30s:0-5000, 2m:5000") // calls per second of all players together
 //	meter := measure.NewMeter(nil)
@@ -12,10 +12,10 @@
 //
 // # Why a call has a due time
 //
-// A generator that sends the next call when the last one is answered slows down together with the server. A server that stands still for
-// a second then spoils one call, although a thousand real players would have waited. So each player here has a schedule that does not
-// depend on the answers. When a call cannot begin in time because the player still waits for the previous answer, the time from the due
-// moment counts as latency.
+// Due times avoid coordinated omission. A closed-loop generator, which sends the next call after the last reply, slows
+// down with the server. A one-second stall then affects one call, although a thousand real players would have waited. So
+// each player has a schedule that does not depend on the replies. If a call starts late because the player is still
+// waiting for the previous reply, its latency is measured from its due time.
 //
 // # Merging
 //

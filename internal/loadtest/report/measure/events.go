@@ -20,7 +20,7 @@ const (
 	Timing EventKind = "timing" // a duration that the scenario has measured itself
 )
 
-// maxEvents bounds the rows of a report, in case that a scenario puts an id into the names of its events. Further names count as "others".
+// maxEvents bounds the rows of a report, in case a scenario puts an id into the names of its events. Further names count as "others".
 const maxEvents = 200
 
 // Sample is one occurrence of an event.

@@ -13,7 +13,7 @@ import (
 // maxDuration is the longest duration that a histogram distinguishes from longer ones.
 const maxDuration = 10 * time.Minute
 
-// Histogram counts durations from 1 µs to 10 min, with an error of at most 1 %. It may be used from any goroutine.
+// Histogram counts durations from 1 µs to 10 min, with an error of at most 1 %. It is safe for concurrent use.
 type Histogram struct {
 	mu     sync.Mutex // guards h
 	values *hdrhistogram.Histogram
@@ -37,7 +37,7 @@ func (h *Histogram) addBins(bins ...Bin) {
 	}
 }
 
-// Take returns the counts and begins anew.
+// Take returns the counts and resets the histogram.
 func (h *Histogram) Take() Bins {
 	h.mu.Lock()
 	defer h.mu.Unlock()
@@ -123,7 +123,7 @@ func (h *Histogram) Percentiles() (out []Percentile) {
 	return out
 }
 
-// String formats the distribution for people.
+// String formats the distribution for display.
 func (l Latency) String() string {
 	if l.Count == 0 {
 		return "none"
@@ -131,7 +131,7 @@ func (l Latency) String() string {
 	return fmt.Sprintf("p50 %s, p99 %s, max %s", FormatMillis(l.P50), FormatMillis(l.P99), FormatMillis(l.Max))
 }
 
-// FormatMillis formats milliseconds for people, with the precision that matters: 0.85 ms, 12 ms, 3.4 s.
+// FormatMillis formats milliseconds for display, with the precision that matters: 0.85 ms, 12 ms, 3.4 s.
 func FormatMillis(ms float64) string {
 	switch {
 	case ms >= 10_000:

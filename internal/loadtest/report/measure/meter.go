@@ -9,24 +9,24 @@ import (
 	"gamed/internal/wait"
 )
 
-// Unsent is the code of a call that was due but never sent, because the player was still waiting for earlier answers at the end.
+// Unsent is the code of a call that was due but never sent, because the player was still waiting for earlier replies at the end.
 const Unsent = "unsent"
 
 // unsentAfter is how late a call must be to count as unsent. The last calls of a test are often a little late.
 const unsentAfter = time.Second
 
-// Meter collects the calls of one process. Its methods may be called from any goroutine.
+// Meter collects the calls of one process. It is safe for concurrent use.
 type Meter struct {
 	onSecond func(Second) // gets each second when it is over
-	// Histograms of the present second.
+	// Histograms of the current second.
 	took, late, logins, resumes *Histogram
-	sent, received              atomic.Int64 // bytes of the present second
+	sent, received              atomic.Int64 // bytes of the current second
 
 	eventsMu sync.Mutex // guards events and their fields
 	events   map[eventKey]*eventMeter
 
 	mu       sync.Mutex // guards the fields below
-	current  Second     // the present second, without its histograms
+	current  Second     // the current second, without its histograms
 	timeline Timeline
 	players  []*Player
 	faults   []time.Time
@@ -67,7 +67,7 @@ func (m *Meter) Start() (stop func()) {
 	return sync.OnceFunc(func() { tick.Stop(); close(quit); <-done })
 }
 
-// finishSecond ends the present second, which was due to end at end.
+// finishSecond ends the current second, which was due to end at end.
 func (m *Meter) finishSecond(end time.Time) {
 	m.mu.Lock()
 	s := m.current
@@ -130,7 +130,7 @@ func (m *Meter) RecordWelcome(took time.Duration, resumed bool) {
 	}
 }
 
-// RecordFault records that something is done to the cluster now. From then on the meter measures how long each player is not served.
+// RecordFault records that a fault is injected now. From then on the meter measures how long each player is not served.
 func (m *Meter) RecordFault(text string) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -138,7 +138,7 @@ func (m *Meter) RecordFault(text string) {
 	m.faults = append(m.faults, time.Now())
 }
 
-// FaultWaits returns for each fault how long players waited for an answer or a push after it: for each player the longest time.
+// FaultWaits returns for each fault how long players waited for a reply or a push after it: for each player the longest time.
 func (m *Meter) FaultWaits() []Bins {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -208,7 +208,7 @@ func (p *Player) Wait(ctx context.Context, stop <-chan struct{}, due time.Time) 
 	return !wait.IsClosed(stop) && ctx.Err() == nil
 }
 
-// countUnsentCalls counts the calls that were due long ago, but the player was still waiting for earlier answers.
+// countUnsentCalls counts the calls that were due long ago, but the player was still waiting for earlier replies.
 func (p *Player) countUnsentCalls(due time.Time) {
 	p.meter.mu.Lock()
 	defer p.meter.mu.Unlock()
@@ -217,8 +217,8 @@ func (p *Player) countUnsentCalls(due time.Time) {
 	}
 }
 
-// Done counts a call that was due at a time and is answered now, with its code and the node that the player is connected to. Only calls
-// with the code "ok" have a latency: a refusal says nothing about how long players wait.
+// Done counts a call that was due at a time and has just completed, with its code and the node that the player is connected to. Only calls
+// with the code "ok" have a latency: a rejection says nothing about how long players wait.
 func (p *Player) Done(due time.Time, code, node string) {
 	now := time.Now()
 	m := p.meter

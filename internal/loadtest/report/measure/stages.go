@@ -10,7 +10,7 @@ import (
 	"time"
 )
 
-// Stage is a phase of a load test. The rate changes evenly from From to To.
+// Stage is a phase of a load test. The rate changes linearly from From to To.
 type Stage struct {
 	For      time.Duration
 	From, To float64 // calls per second
@@ -19,7 +19,7 @@ type Stage struct {
 // Stages are the phases of a load test, one after the other.
 type Stages []Stage
 
-// maxRate protects the generator's memory from a typing error.
+// maxRate protects the generator's memory from a typo.
 const maxRate = 10_000_000
 
 // ParseStages reads a list of DURATION:RATE or DURATION:FROM-TO, for example "30s:0-5000, 2m:5000, 10s:20000".
@@ -59,7 +59,7 @@ func (s Stages) Scale(by float64) Stages {
 	return out
 }
 
-// timeToReachCalls returns when callCount calls are due, counted from the begin. It returns false when the stages have fewer calls.
+// timeToReachCalls returns when callCount calls are due, counted from the start. It returns false when the stages have fewer calls.
 func (s Stages) timeToReachCalls(callCount float64) (sinceStart time.Duration, ok bool) {
 	var begin time.Duration
 	for _, g := range s {
@@ -82,15 +82,15 @@ func (s Stages) timeToReachCalls(callCount float64) (sinceStart time.Duration, o
 type Schedule struct {
 	stages  Stages
 	begin   time.Time
-	players float64 // one of so many players
+	players float64 // total number of players
 	random  *rand.Rand
 	calls   float64 // calls of all players that are due before this player's next one
 
-	pause time.Duration // mean pause after an answer; above 0, there are no stages
+	pause time.Duration // mean pause after a reply; above 0, there are no stages
 }
 
-// PauseSchedule returns the schedule of a player who pauses after each answer. Such a player slows down together with the cluster. Use it
-// to test correctness, not speed.
+// PauseSchedule returns the schedule of a player who pauses after each reply. Such a player slows down together with the cluster. Use it to
+// test correctness, not speed.
 func PauseSchedule(mean time.Duration, random *rand.Rand) *Schedule {
 	return &Schedule{pause: max(mean, 1), random: random}
 }

@@ -2,9 +2,9 @@ package measure
 
 import "slices"
 
-// Second has the calls that were answered in one second.
+// Second has the calls that completed in one second.
 type Second struct {
-	At      int              `json:"t"` // seconds since the begin
+	At      int              `json:"t"` // seconds since the start
 	Players int              `json:"players"`
 	Codes   map[string]int64 `json:"codes,omitempty"` // calls by outcome
 	Nodes   map[string]int64 `json:"nodes,omitempty"` // calls by the node that the player was connected to

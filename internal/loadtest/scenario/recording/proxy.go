@@ -26,7 +26,7 @@ type recorder struct {
 	began time.Time // of the first call
 }
 
-// Record passes the listener's connections on to a node and writes their calls to out. Each connection is one session. It understands JSON
+// Record proxies the listener's connections to a node and writes their calls to out. Each connection is one session. It understands JSON
 // lines and binary frames over plain TCP, and closes other connections. HELLO is not written, so the file has no tokens.
 //
 // Record returns nil when ctx ends. It returns an error when the node cannot be reached or out fails. It closes the listener.

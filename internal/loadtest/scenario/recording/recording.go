@@ -30,11 +30,11 @@ type Call struct {
 	Topic   string          `json:"topic"`
 	Event   string          `json:"event"`
 	Payload json.RawMessage `json:"payload,omitempty"` // default {}
-	Cast    bool            `json:"cast,omitempty"`    // the client wanted no answer
-	Expect  string          `json:"expect,omitempty"`  // the status that the answer must have; "": ok
+	Cast    bool            `json:"cast,omitempty"`    // the client wanted no reply
+	Expect  string          `json:"expect,omitempty"`  // the status that the reply must have; "": ok
 }
 
-// Session has the calls of one client in the order of time, at least one.
+// Session has the calls of one client in chronological order, at least one.
 type Session []Call
 
 // ReadFile returns the sessions of a file, at least one. An error names the line that is wrong.
