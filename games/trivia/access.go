@@ -13,7 +13,7 @@ import (
 	"gamed/protocol"
 )
 
-// This file says who may lead a show, who may enter it, and which winners may be one person.
+// This file implements access control for hosts and players, and detects winners who may be the same person.
 
 // Who may enter a show.
 const (
@@ -25,11 +25,11 @@ const (
 // MinCodeLen is the length of the shortest code, in bytes. Guests can try thousands of codes a second.
 const MinCodeLen = 6
 
-// Access says who may lead a show and who may enter it. Players are told none of it but Entry.
+// Access controls who may host a show and who may enter it. Only Entry is visible to players.
 type Access struct {
-	Hosts []string `msgpack:",omitempty" limit:"..16"` // who may lead it besides the host who opens it
+	Hosts []string `msgpack:",omitempty" limit:"..16"` // co-hosts, in addition to the host who opens the show
 	Entry string   `msgpack:",omitempty"`              // "": WithCode if there is a Code, otherwise Anybody
-	Code  string   `msgpack:",omitempty" limit:"..64"` // upper and lower case are the same
+	Code  string   `msgpack:",omitempty" limit:"..64"` // case-insensitive
 }
 
 func (a *Access) validate() error {
@@ -50,7 +50,7 @@ func (a *Access) validate() error {
 	return nil
 }
 
-// checkHost refuses a host to whom the show does not belong. Without authentication everybody has the role *, and may lead every show.
+// checkHost rejects a host to whom the show does not belong. Without authentication everybody has the role *, and may host every show.
 func (r *room) checkHost(c *game.RoomContext) error {
 	if r.Owner == "" || r.isLedBy(c.Player()) || c.HasRole("*") {
 		return nil
@@ -86,14 +86,14 @@ type entryRequest struct {
 	Code string `msgpack:",optional" limit:"..64"`
 }
 
-// ticket is what a player has shown with join. A player may join before the show is opened, and stay for the next one. So the player's
-// part keeps the ticket, and compares it with each standing.
+// ticket holds the credentials that a player presented with join. A player may join before the show is opened, and stay for the next one.
+// So the player's part stores the ticket, and compares it with each standing.
 type ticket struct {
 	CodeHash string `msgpack:",omitempty"`
 	IsGuest  bool   `msgpack:",omitempty"`
 }
 
-// gate is what a show asks of a ticket. The zero value admits all.
+// gate holds a show's requirements for a ticket. The zero value admits all.
 type gate struct {
 	CodeHash     string `msgpack:",omitempty"`
 	NeedsAccount bool   `msgpack:",omitempty"`
@@ -142,10 +142,11 @@ func splitMemberGroup(c *game.RoomContext) (lateRound, codeHash string) {
 	return lateRound, codeHash
 }
 
-// networkTagLen fits into a tally's label behind the longest nickname.
+// networkTagLen fits into a tally's label after the longest nickname.
 const networkTagLen = 7
 
-// networkTag stands for a player's address in one run, so that no room and no host gets the address itself. It is "" if that is not known.
+// networkTag is a pseudonym for a player's address in one run, so that no room and no host gets the address itself. It is "" if that is not
+// known.
 func networkTag(run int64, network netip.Addr) string {
 	if !network.IsValid() {
 		return ""
@@ -153,7 +154,7 @@ func networkTag(run int64, network netip.Addr) string {
 	return shortHash(fmt.Sprint(run, network), networkTagLen)
 }
 
-// labelSeparator stands between the nickname and the networkTag in the label of a finalist. No nickname has a control character.
+// labelSeparator separates the nickname and the networkTag in the label of a finalist. No nickname has a control character.
 const labelSeparator = "\n"
 
 func (p *contestant) finalistLabel() string {
@@ -169,7 +170,7 @@ type sharedAddress struct {
 	Others  int      // finalists who have not won
 }
 
-// findSharedAddresses returns the groups that have a winner and somebody else. It knows the best 100 finalists.
+// findSharedAddresses returns the groups that have a winner and somebody else. It considers only the top 100 finalists.
 func (b board) findSharedAddresses(cutoff int32) (groups []sharedAddress) {
 	indexByTag := map[string]int{}
 	for _, s := range b.Best {

@@ -62,7 +62,7 @@ func (r role) isStillInShow() bool { return r == playing || r >= finalist }
 type choice struct {
 	Q, Choice int
 	TookMS    *float64      `msgpack:"took_ms,omitempty"`  // on the player's device, from the question to the press
-	Delay     time.Duration `msgpack:"delay_ms,omitempty"` // by which the client held the question back; it matters only without TookMS
+	Delay     time.Duration `msgpack:"delay_ms,omitempty"` // how long the client held the question back; it matters only without TookMS
 }
 
 // isLockedOut reports whether the show is locked for this player, or the player joined before this run with a ticket that it rejects.
@@ -113,7 +113,7 @@ func (p *contestant) handleAnswer(c *game.PlayerContext, in choice) (choice, err
 	return choice{Q: in.Q, Choice: in.Choice}, nil
 }
 
-// claimedTime returns how long the player needed, by the client's word. A client that does not say is judged by the arrival.
+// claimedTime returns the response time that the client reports. If it reports none, the arrival time is used.
 func (in choice) claimedTime(s *standing, arrival time.Duration) time.Duration {
 	if in.TookMS == nil || math.IsNaN(*in.TookMS) {
 		return arrival - min(max(in.Delay, 0), seconds(s.Delay))
@@ -121,14 +121,14 @@ func (in choice) claimedTime(s *standing, arrival time.Duration) time.Duration {
 	return seconds(min(max(*in.TookMS/1000, 0), s.Spans.ofQuestion(s.Q).Seconds()))
 }
 
-// isLateByOwnWord reports whether the player has needed more than the question's time. A stoppage keeps the question open for answers that
-// were held up, but gives nobody more time to think.
+// isLateByOwnWord reports whether the client's reported time exceeds the question's time limit. A stoppage keeps the question open for
+// answers that were held up, but gives nobody more time to think.
 func (in choice) isLateByOwnWord(s *standing) bool {
 	limit := s.Spans.ofQuestion(s.Q) + game.NetworkAllowance + seconds(s.Delay)
 	return in.TookMS != nil && *in.TookMS >= float64(limit.Milliseconds()) // clients round down
 }
 
-// applyStanding takes the steps that have to be stored. It is idempotent, and for most standings it changes nothing.
+// applyStanding takes the steps that must be persisted. It is idempotent, and for most standings it changes nothing.
 func (p *contestant) applyStanding(c *game.PlayerContext, s *standing, prizesTopic string) {
 	retention := p.retention()
 	wasJudged := p.IsJudged

@@ -18,7 +18,7 @@ const (
 	MaxWarningBytes = 400
 )
 
-const questionsPerPage = 50 // an answer may have 4,090 values
+const questionsPerPage = 50 // a reply is limited to 4,090 values
 
 // Preparation is the payload of prepare. It tells the host's page how to open the next show.
 type Preparation struct {
@@ -44,7 +44,7 @@ func ReadSettings(p game.Payload) (Show, error) {
 	return show, err
 }
 
-// prepareShow also takes a name that nobody has used yet, for the caller and the hosts in the settings.
+// prepareShow also claims an unused show name for the caller and the hosts in the settings.
 func (r *room) prepareShow(c *game.RoomContext, in Preparation) (none game.None, _ error) {
 	if slices.ContainsFunc(in.Warnings, func(text string) bool { return len(text) > MaxWarningBytes }) {
 		return none, fmt.Errorf("warnings: want at most %d bytes in each", MaxWarningBytes)
@@ -97,7 +97,7 @@ func (r room) listQuestions(c *game.RoomContext) []Question {
 }
 
 type questionsRequest struct {
-	After int `msgpack:",optional" limit:"0.."` // so many questions are left out
+	After int `msgpack:",optional" limit:"0.."` // number of questions to skip
 }
 
 type questionsPage struct {
@@ -121,8 +121,8 @@ func (r room) readQuestions(c *game.RoomContext, in questionsRequest) (questions
 }
 
 type questionEdit struct {
-	Version  string       // of the list that the host sees. So a second press cannot remove a second question
-	Q        int          `limit:"1.."`          // one more than there are adds a question
+	Version  string       // the version that the host sees, so that a double click cannot remove two questions
+	Q        int          `limit:"1.."`          // one past the last question appends a new one
 	Question game.Payload `msgpack:",omitempty"` // none: question Q is removed
 }
 

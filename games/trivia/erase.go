@@ -20,7 +20,7 @@ func (*contestant) withdrawNameIfErased(c *game.PlayerContext) {
 	}
 }
 
-// forgetSender takes an erased player's names off the lists. The score stays, so that nobody's rank or share changes after a count.
+// forgetSender removes an erased player's names from the lists. The score stays, so that nobody's rank or share changes after a count.
 func (r *room) forgetSender(c *game.RoomContext, _ game.None) error {
 	player := c.From().Player
 	isPlayer := func(n namedPlayer) bool { return n.Player == player }

@@ -13,8 +13,8 @@ import (
 	"gamed/protocol"
 )
 
-// This file has the export. Nothing is stored for it: when the host asks for a page, the room scans the player parts, and each derives
-// its row of CSV.
+// This file implements the export. Nothing is stored for it: when the host asks for a page, the room scans the player parts, and each
+// derives its row of CSV.
 
 // cursor is a position in the export. The zero value is the beginning.
 type cursor struct {
@@ -115,7 +115,7 @@ func (p contestant) addRow(c *game.PlayerContext, asked pageRequest, sum game.Ac
 		switch {
 		case !hasAnswered || q == s.Q && s.Phase == asking:
 			cells = append(cells, "", "", "", "")
-		case key == 0: // the show was aborted before the result, or no choice is right, as in a poll
+		case key == 0: // the show was aborted before the result, or no choice is correct, as in a poll
 			cells = append(cells, letter, "", took, "")
 		case sc.mark == markCorrect:
 			cells = append(cells, letter, "1", took, fmt.Sprint(sc.gained))
@@ -148,8 +148,8 @@ func csvLine(cells []string) string {
 	return b.String()
 }
 
-// formula matches where a spreadsheet would begin one. In some countries it also begins a cell at each semicolon.
+// formula matches the positions where a spreadsheet would start a formula. In some locales, each semicolon also starts a new cell.
 var formula = regexp.MustCompile(`(^|;)([ "]*[=+@-])`)
 
-// escapeFormula keeps a spreadsheet from running a player's name as a formula.
+// escapeFormula prevents CSV injection: a spreadsheet must not run a player's name as a formula.
 func escapeFormula(cell string) string { return formula.ReplaceAllString(cell, "$1'$2") }

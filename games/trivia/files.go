@@ -14,15 +14,15 @@ import (
 	"gamed/protocol"
 )
 
-// This file has what hosts upload: pictures, and files of questions. Each file is a room of its own, so it has copies like all state, and
-// the show's room stays small. The show's room checks the host and the quota. Package show serves the files by HTTP.
+// This file implements the hosts' uploads: pictures, and files of questions. Each file is a room of its own, so it is replicated like all
+// state, and the show's room stays small. The show's room checks the host and the quota. Package show serves the files over HTTP.
 
 // Limits of uploads, in bytes.
 const (
-	ChunkBytes      = 32 << 10 // of all chunks of a file but the last
+	ChunkBytes      = 32 << 10 // size of every chunk except the last
 	MaxPictureBytes = 512 << 10
 
-	maxUploadedBytes = 96 << 20 // of one show's files
+	maxUploadedBytes = 96 << 20 // quota per show
 )
 
 // ChunksTable is the table in the room of a file. It has each [Chunk] under its index.
@@ -31,7 +31,7 @@ const ChunksTable = "chunks"
 const (
 	filePrefix    = "file..x"
 	pictureExpiry = 30 * 24 * time.Hour // after the last show that was opened with it
-	draftExpiry   = 12 * time.Hour      // for so long a file may wait for its show
+	draftExpiry   = 12 * time.Hour      // how long a file may wait for its show
 
 	chunkMessage  game.Event[forwardedChunk] = "chunk"
 	keepMessage   game.Event[game.None]      = "keep"
@@ -42,7 +42,7 @@ const (
 type Chunk struct {
 	File      string // 32 random hexadecimal digits, in lower case. Whoever knows them can read the file
 	Index     int    `limit:"0..511"`
-	Count     int    `limit:"1..512"`              // of the file's chunks
+	Count     int    `limit:"1..512"`              // number of chunks in the file
 	Data      string `limit:"..43692"`             // ChunkBytes in base64
 	IsPicture bool   `msgpack:"picture,omitempty"` // otherwise it has questions, and replaces the last such file
 }
@@ -99,7 +99,7 @@ type upload struct {
 
 func uploads(c *game.RoomContext) game.Table[upload] { return game.TableOf[upload](c, "uploads") }
 
-// uploadChunk answers when the file's room has the chunk.
+// uploadChunk replies once the file's room has the chunk.
 func (r *room) uploadChunk(c *game.RoomContext, in Chunk) (none game.None, _ error) {
 	known, isKnown := uploads(c).Get(in.File)
 	switch {
@@ -120,7 +120,7 @@ func (r *room) uploadChunk(c *game.RoomContext, in Chunk) (none game.None, _ err
 	return none, nil
 }
 
-// reserveSpace enters a new file. If there is no space, it deletes the old files that no question has.
+// reserveSpace registers a new file. If there is no space, it evicts the old files that no question uses.
 func (r *room) reserveSpace(c *game.RoomContext, in Chunk) error {
 	isUsed := map[string]bool{}
 	for _, q := range r.listQuestions(c) {

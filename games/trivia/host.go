@@ -11,10 +11,10 @@ import (
 	"gamed/protocol"
 )
 
-// This file has the host's events. They need a token with the role host and the name of one of the show's hosts. Everything that they
-// change is in the room, so a host can go on from any device.
+// This file implements the host's events. They need a token with the role host and the name of one of the show's hosts. Everything that
+// they change is in the room, so a host can continue from any device.
 
-// step is the payload of an event that depends on where the show is. With Q, a second press on a slow line cannot skip a question.
+// step is the payload of an event that depends on where the show is. With Q, a second press on a slow connection cannot skip a question.
 type step struct{ Q *int }
 
 func (r room) requireQuestionAndPhase(in step, p phase, refusal string) error {
@@ -82,7 +82,7 @@ func includeConnectedIslands(c *game.RoomContext) {
 	}
 }
 
-// excludeIsland lets the show go on without an island. If half of them cannot be reached, the show waits for that.
+// excludeIsland lets the show continue without an island. If half of them cannot be reached, the show waits for that.
 func (*room) excludeIsland(c *game.RoomContext, in struct{ Island string }) (none game.None, _ error) {
 	if !c.Islands().SetCounted(in.Island, false) {
 		return none, game.Refuse(protocol.CodeNotFound, "the show has no island %.70q that it could give up", in.Island)
@@ -121,7 +121,7 @@ func (r *room) closeQuestionEarly(c *game.RoomContext, in step) (none game.None,
 	return none, nil
 }
 
-// skipQuestion voids and closes question Q if it is open, and leaves it out if it comes next.
+// skipQuestion voids and closes question Q if it is open, and skips it if it comes next.
 func (r *room) skipQuestion(c *game.RoomContext, in struct{ Q int }) (none game.None, err error) {
 	if r.IsOverdue && in.Q == r.Q {
 		r.voidWithoutCount(c)
@@ -146,8 +146,8 @@ type correction struct {
 	Answers []int // none: the question is void
 }
 
-// correctAnswerKey replaces the right choices of a question, and all players are scored again. An elimination can only correct its last
-// result: the players that an earlier one put out have not answered since.
+// correctAnswerKey replaces the correct choices of a question, and all players are scored again. An elimination can only correct its last
+// result: the players that an earlier one eliminated have not answered since.
 func (r *room) correctAnswerKey(c *game.RoomContext, in correction) (none game.None, err error) {
 	c.Audit("question %d", in.Q)
 	if err = r.requireQuestionAndPhase(step{}, showing, "correct follows a result"); err != nil {
@@ -167,7 +167,7 @@ func (r *room) correctAnswerKey(c *game.RoomContext, in correction) (none game.N
 	return none, err
 }
 
-// banPlayer takes a player out of this run.
+// banPlayer removes a player from this run.
 func (r *room) banPlayer(c *game.RoomContext, in struct{ Player string }) (none game.None, _ error) {
 	c.Audit("player %.64s", in.Player)
 	switch err := cmp.Or(checkPlayerName(in.Player), r.requireChangeablePlayers()); {

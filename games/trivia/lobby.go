@@ -14,14 +14,14 @@ import (
 	"gamed/protocol"
 )
 
-// This file has the list of names, what the host can do about them, and the winners' claim codes. Like an answer, a name never travels to
-// the room. It is the label of a score in the query "names". The score is the time, so the best are the newest.
+// This file implements the list of names, what the host can do about them, and the winners' claim codes. Like an answer, a name never
+// travels to the room. It is the label of a score in the query "names". The score is the time, so the best are the newest.
 
 const (
 	namesOnStage = 40
 	maxRenames   = 50
 
-	// Each query sorts all names on the nodes, so a crowd is asked less often.
+	// Each query sorts all names on the nodes, so a large audience is polled less often.
 	namesPollPerMember = 100 * time.Microsecond
 	namesPollMax       = 10 * time.Second
 )
@@ -108,7 +108,7 @@ func (r *room) saveNames(c *game.RoomContext, newest []game.Scored) {
 	}
 }
 
-// editNames gives a board the host's new names, which its count may lack, and marks the namesakes.
+// editNames gives a board the host's new names, which may be newer than its count, and marks duplicate names.
 func (l *lobbyState) editNames(b *board, marksNamesakes bool) {
 	b.Best = slices.Clone(b.Best)
 	for i, s := range b.Best {

@@ -28,7 +28,7 @@ const (
 	playerTagLen    = 4
 )
 
-// setNickname sets what others see of this player. Namesakes are different players.
+// setNickname sets what others see of this player. Nicknames need not be unique.
 func (p *contestant) setNickname(c *game.PlayerContext, in nickname) (nickname, error) {
 	nick, err := cleanNickname(in.Nick)
 	s := game.ReadStanding[standing](c)
@@ -51,7 +51,7 @@ func (p *contestant) setNickname(c *game.PlayerContext, in nickname) (nickname, 
 	return nickname{nick}, nil
 }
 
-// cleanNickname returns a name with single spaces, or says why nobody could read it.
+// cleanNickname normalizes the white space in a name. It returns an error if the name would be unreadable.
 func cleanNickname(nick string) (string, error) {
 	nick = strings.Join(strings.FieldsFunc(nick, isBlank), " ")
 	isHarmful := func(r rune) bool { return unicode.In(r, unicode.Cc, unicode.Bidi_Control) || r == utf8.RuneError }
@@ -88,13 +88,13 @@ func countStackedMarks(text string) (most int) {
 	return most
 }
 
-// Cyrillic and Greek letters, digits and signs, and the Latin letters that people read in them.
+// Homoglyphs: Cyrillic and Greek letters, digits and symbols, and the Latin letters that they resemble.
 var (
 	lookalikes = []rune("авеікмнорстухѕјαβεικμνορτυχ013457@$")
 	latinTwins = []rune("abeikmhopctyxsjabeikmnoptyxoieastas")
 )
 
-// foldName returns only the letters that people read in a text: without case, accents, punctuation and lookalikes.
+// foldName normalizes a name for comparison. It folds case and homoglyphs, and removes accents and punctuation.
 func foldName(text string) string {
 	return strings.Map(func(r rune) rune {
 		if i := slices.Index(lookalikes, r); i >= 0 {
@@ -111,10 +111,10 @@ var blockedWordsFile string
 
 var builtInFilter = parseWordFilter(strings.Fields(blockedWordsFile))
 
-// wordFilter has folded words. Most must match a whole word of a name: Anushka and Yamashita are no insults.
+// wordFilter has folded words. Most must match a whole word of a name: Anushka and Yamashita are not insults.
 type wordFilter struct{ words, fragments []string }
 
-// parseWordFilter takes an entry with a * for a fragment, which also matches inside a word.
+// parseWordFilter treats an entry with a * as a fragment, which also matches inside a word.
 func parseWordFilter(entries []string) (filter wordFilter) {
 	for _, entry := range entries {
 		switch folded := foldName(entry); {
@@ -179,7 +179,8 @@ func (r Rules) blocksNickname(nick string) bool {
 // readableBase32 is Crockford's alphabet, which has no letters that look like digits.
 var readableBase32 = base32.NewEncoding("0123456789ABCDEFGHJKMNPQRSTVWXYZ")
 
-// playerTag tells namesakes apart, such as "#7KQ2". It follows from the player, so no room has to know all names.
+// playerTag distinguishes players with the same nickname, such as "#7KQ2". It is derived from the player's name, so no room has to know all
+// names.
 func playerTag(player string) string {
 	sum := sha256.Sum256([]byte(player))
 	return "#" + readableBase32.EncodeToString(sum[:])[:playerTagLen]

@@ -11,25 +11,26 @@ import (
 	"gamed/protocol"
 )
 
-// This file has the pace of a show: the time to read, closing when all have answered, an early end, and the order of the questions.
+// This file implements the pace of a show: the time to read, closing when all have answered, an early end, and the order of the questions.
 
 const (
 	readingPerCharacter = 60 * time.Millisecond // about 170 words a minute
-	maxReadingFactor    = 3                     // a long question gets at most so many times Pace.Reading
+	maxReadingFactor    = 3                     // a long question gets at most this many times Pace.Reading
 
 	// maxAwaited is the largest audience for which the room checks whether all have answered. In a larger one somebody never does.
 	maxAwaited = 10_000
 )
 
-// Pace are the options of a show that only its room needs. With the zero value each question opens at once, for its whole time.
+// Pace holds the options of a show that only its room needs. With the zero value each question opens at once, for its full time.
 type Pace struct {
-	// Reading is the seconds for which the stage has a question without its choices. A long one gets up to three times as much.
+	// Reading is how many seconds the stage shows a question before its choices. A long question gets up to three times as long.
 	Reading         float64 `msgpack:"read,omitempty" limit:"0..60"`
 	ClosesWhenDone  bool    `msgpack:"auto_close,omitempty"`      // a question closes when all of at most 10,000 players have answered
 	Shuffles        bool    `msgpack:"shuffle,omitempty"`         // open puts the questions into a random order
-	ShufflesChoices bool    `msgpack:"shuffle_choices,omitempty"` // and the choices, except those of polls
+	ShufflesChoices bool    `msgpack:"shuffle_choices,omitempty"` // open shuffles the choices, except those of polls
 
-	// Grace is the seconds for which answers are still accepted after a question's time, for slow networks: 0.3 to 2. If absent, DefaultGrace.
+	// Grace is how many seconds answers are still accepted after a question's time, for slow networks: 0.3 to 2. The default is
+	// DefaultGrace.
 	Grace float64 `msgpack:",omitempty"`
 }
 
@@ -63,7 +64,8 @@ func (r *room) startReading(c *game.RoomContext) {
 	r.updateExpiry(c)
 }
 
-// hideReading makes a standing that of before the question. A part then still catches up if an answer overtakes the opening's standing.
+// hideReading reverts a standing to its value before the question. A part then still catches up if an answer overtakes the opening's
+// standing.
 func (s *standing) hideReading() {
 	if s.Phase != reading {
 		return
@@ -76,7 +78,7 @@ func (s *standing) hideReading() {
 	}
 }
 
-// addProgress counts a player who may still answer the open question. To compare the answers with the number of members would not do:
+// addProgress counts a player who may still answer the open question. Comparing the answers with the number of members would be unsafe:
 // guests who answer and leave could close the question for all others.
 func (p contestant) addProgress(c *game.PlayerContext, _ string, sum game.Accumulator) {
 	s := game.ReadStanding[standing](c)
@@ -105,8 +107,8 @@ func (p *contestant) hasLeftBeforeOpening(c *game.PlayerContext, s *standing) bo
 	return p.LeftAt <= s.OpenedAt && !isReloading
 }
 
-// checkProgress handles a peek at the open question. It asks the parts who is still to answer, which costs a little for each player. So
-// it does not while that could change nothing yet.
+// checkProgress handles a peek at the open question. It asks the parts who is still to answer, which costs a little for each player, so it
+// skips that query while the result could not matter.
 func (r *room) checkProgress(c *game.RoomContext, answered int64) {
 	r.Answered = answered
 	c.After("poll", peekEvery)
@@ -116,8 +118,8 @@ func (r *room) checkProgress(c *game.RoomContext, answered int64) {
 	}
 }
 
-// handleProgress closes a question that all have answered. It believes only a sum that lacks nobody, and does not wait for the video delay,
-// because no answer is left to come. Without auto_close the question keeps its time, and only skips the grace period.
+// handleProgress closes a question that all have answered. It trusts only a complete sum, and does not wait for the video delay, because no
+// answer is left to come. Without auto_close the question keeps its time, and only skips the grace period.
 func (r *room) handleProgress(c *game.RoomContext, round string, t game.QueryResult) {
 	isCurrent := r.Phase == asking && round == r.questionRoundName()
 	isComplete := !r.IsStopped && t.Uncounted.Players == 0 && !t.Uncounted.HasPartialCluster()
@@ -132,7 +134,7 @@ func (r *room) handleProgress(c *game.RoomContext, round string, t game.QueryRes
 	}
 }
 
-// finishEarly leaves out the questions that were not asked yet. The winners are found as after the last one.
+// finishEarly skips the questions that were not asked yet. The winners are found as after the last one.
 func (r *room) finishEarly(c *game.RoomContext, _ game.None) (none game.None, _ error) {
 	if r.Phase == lobby || r.Phase >= judging {
 		return none, game.Refuse(protocol.CodeConflict, "no question is being played")

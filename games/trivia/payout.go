@@ -8,12 +8,12 @@ import (
 	"gamed/game"
 )
 
-// This file has the finale: the parts enter the round "win", the room publishes a payout, and each winner's part pays itself.
+// This file implements the finale: the parts enter the round "win", the room publishes a payout, and each winner's part pays itself.
 
 // Credit is the payload of the message that pays a prize. It is executed exactly once.
 type Credit struct {
 	Amount int64 // 1 to 2⁵³
-	Run    int64 // tells the shows of one topic apart
+	Run    int64 // distinguishes the shows of one topic
 }
 
 // payout says which finalists of a run have won.
@@ -33,7 +33,7 @@ const maxUnpaid = 8
 type settlement struct {
 	Payouts   []payout      // of this run, and of earlier ones with winners that could not be reached
 	HasUnpaid bool          // some winners of this run may not have their prize yet
-	OwedSince time.Time     // since when the room has been polling for those prizes; zero: it does not
+	OwedSince time.Time     // when the room began polling for those prizes; zero if it is not polling
 	Poll      time.Duration // the current interval
 }
 
@@ -114,11 +114,11 @@ func (r *room) startPayout(c *game.RoomContext, p payout) {
 	}
 }
 
-// roundKeepAlive is how often the room peeks at the round "owed" during the approval. Nodes forget a round that nobody uses.
+// roundKeepAlive is how often the room peeks at the round "owed" during the approval. Nodes expire unused rounds.
 const roundKeepAlive = time.Minute
 
-// handleOwedPrizesTally announces the winners when their accounts have the prize. If partitions are silent, it waits only for the prizes of
-// the others, and in any case only for payoutTimeout. It goes on checking then, for the operators.
+// handleOwedPrizesTally announces the winners when their accounts have the prize. If partitions are unresponsive, it waits only for the
+// prizes of the others, and in any case only for payoutTimeout. After that it keeps checking, for the operators.
 func (r *room) handleOwedPrizesTally(c *game.RoomContext, t game.Tally) {
 	if r.Phase == approving {
 		c.After("poll", roundKeepAlive)
@@ -149,7 +149,7 @@ func (r *room) announceWinnersAndEnd(c *game.RoomContext) {
 	r.enterPhase(c, over)
 }
 
-// storeOutcome freezes the player's points and role, and makes a player who is still in a finalist.
+// storeOutcome freezes the player's points and role, and promotes a surviving player to finalist.
 func (p *contestant) storeOutcome(c *game.PlayerContext, s *standing) {
 	sc := p.scoreBy(c, s, s.Keys)
 	isIdle := len(p.Answers) == 0 && (!s.requiresFullAttendance() || p.isLockedOut(s)) // with enough lives a forgotten window would win
@@ -201,7 +201,7 @@ func (p *contestant) applyPayout(c *game.PlayerContext, payouts []payout, prizes
 	c.Round(roundName(p.Run, "owed")).Add(prizeSlot, -1)
 }
 
-// onPrizeCredited is called when the account has the prize. A refused prize is left to an operator, so that the show can end.
+// onPrizeCredited is called when the account has the prize. A rejected prize is left to an operator, so that the show can end.
 func (p *contestant) onPrizeCredited(c *game.PlayerContext, sent Credit, refused error) {
 	if refused != nil {
 		c.KeepDeadLetter()

@@ -9,8 +9,8 @@ import (
 	"gamed/protocol"
 )
 
-// This file has a show's PIN: six digits that lead to it from a server's bare address. It is no secret, unlike Access.Code.
-// Each PIN is a room, so two shows cannot take the same one.
+// This file implements a show's PIN: six digits that lead to it from a server's bare address. It is not secret, unlike Access.Code. Each
+// PIN is a room, so two shows cannot take the same one.
 
 // PINTable is the table in the room of a PIN. Its only row has the show's name.
 const PINTable = "show"
@@ -46,7 +46,7 @@ func (opt Options) openShow(r *room, c *game.RoomContext, in game.Payload) (stru
 	return out, err
 }
 
-// requestPIN renews the show's PIN, or draws one. A show on islands has none, because the other clusters could not look it up.
+// requestPIN renews the show's PIN, or picks a random one. A show on islands has none, because the other clusters could not look it up.
 func (r *room) requestPIN(c *game.RoomContext, try int) {
 	if c.Cluster().IsIsland() || try > maxPINTries {
 		return

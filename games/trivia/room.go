@@ -29,7 +29,7 @@ type room struct {
 	Title string
 	Owner string // the host who opened the first run
 	PIN   string `msgpack:",omitempty"`
-	Edits int    `msgpack:",omitempty"` // of this run's questions
+	Edits int    `msgpack:",omitempty"` // number of edits to this run's questions
 	Rules
 	Pace
 	Access
@@ -37,7 +37,7 @@ type room struct {
 	Pause time.Duration
 
 	Phase     phase
-	IsStopped bool // the play clock stands still
+	IsStopped bool // the play clock is stopped
 	Q, Of     int  // the question asked or skipped last, from 1, and the number of questions
 
 	Asked    asked // the question asked last
@@ -54,7 +54,7 @@ type room struct {
 	Spans     durations `msgpack:",omitempty"` // the time limits of the questions that were asked
 	Stoppages durations
 	Gaps      gaps
-	Islands   string // those that the last count had
+	Islands   string // the islands included in the last count
 	Result    result
 	Top       []entry // the best ten
 	Banned    banList
@@ -95,8 +95,8 @@ func (r room) tallyRoundName(suffix string) string { return roundName(r.Run, suf
 
 func (r room) questionRoundName() string { return r.tallyRoundName(strconv.Itoa(r.Asked.Q)) }
 
-// enterPhase begins a phase, and notifies the player parts and the pages. What decides about a prize is durable: the parts cannot take it
-// back, so after a power cut the room must not decide again.
+// enterPhase begins a phase, and notifies the player parts and the pages. Decisions about a prize are durable: the parts cannot undo them,
+// so after a power cut the room must not decide again.
 func (r *room) enterPhase(c *game.RoomContext, p phase) {
 	r.Phase = p
 	if p >= judging && r.JudgedAt.IsZero() {
@@ -178,7 +178,7 @@ func (r *room) pollTally(c *game.RoomContext) {
 	}
 }
 
-// handleTally ignores a sum that comes in another phase than its own: the host has aborted the show, or a peek was slow.
+// handleTally ignores a sum that arrives in the wrong phase: the host has aborted the show, or a peek was slow.
 func (r *room) handleTally(c *game.RoomContext, t game.Tally) {
 	is := func(p phase, round string) bool { return r.Phase == p && t.Round == round }
 	switch {
@@ -218,7 +218,7 @@ func (r *room) handleFinalAnswerCount(c *game.RoomContext, t game.Tally) {
 		r.startRanking(c)
 		return
 	}
-	for _, right := range rightChoicesOfKey(r.Key) { // exactly those with a right answer are in, which saves a round
+	for _, right := range rightChoicesOfKey(r.Key) { // exactly those with a correct answer are in, which saves a round
 		r.Result.Alive += t.Slots[right]
 	}
 

@@ -10,7 +10,7 @@ import (
 // answer is all that a player stores for a question.
 type answer struct {
 	choice  int
-	took    time.Duration // by the client's word
+	took    time.Duration // as reported by the client
 	arrival time.Duration // after the question opened
 }
 
@@ -38,7 +38,7 @@ func (s answerSheet) get(q int) (a answer, ok bool) {
 	return a, a.choice >= 0
 }
 
-// set records the answer to question q of a show with so many questions.
+// set records the answer to question q of a show with the given number of questions.
 func (s *answerSheet) set(q, questions int, a answer) {
 	if q*answerBytes > len(*s) {
 		size := max(q, min(q-1+sheetGrowth, questions)) * answerBytes
@@ -85,12 +85,12 @@ type score struct {
 	excused        int // questions so far
 }
 
-// next returns the score after the following question. It is the one place where answers are judged.
+// next returns the score after the following question. It is the one place where answers are scored.
 func (sc score) next(c *game.PlayerContext, s *standing, sheet answerSheet, key byte) score {
 	sc.question++
 	sc.gained = 0
 	a, hasAnswered := sheet.get(sc.question)
-	isWrong := hasAnswered && key&(1<<a.choice) == 0 // an accepted answer stands, also if the count has missed it
+	isWrong := hasAnswered && key&(1<<a.choice) == 0 // an accepted answer stands, even if the count has missed it
 
 	switch {
 	case key == 0 || sc.lives < 0:

@@ -73,7 +73,7 @@ func (p contestant) sharedLeaderboard(c *game.PlayerContext) board {
 	return board{}
 }
 
-// readLeaderboard answers with the best 100 of a show with points.
+// readLeaderboard returns the top 100 of a show with points.
 func (p contestant) readLeaderboard(c *game.PlayerContext, _ game.None) (out struct{ Best []entry }, _ error) {
 	out.Best = p.sharedLeaderboard(c).rankedEntries()
 	return out, nil

@@ -18,18 +18,18 @@ const (
 // The kinds of show.
 const (
 	Elimination = "elimination" // a wrong or missing answer costs a life, and the last players share the prize
-	Points      = "points"      // a right answer gives 1,000 points at once, and 500 in the last moment
+	Points      = "points"      // a correct answer earns from 1,000 points (instant) down to 500 (at the deadline)
 )
 
 // Question is one question of a show.
 type Question struct {
 	Text    string   `msgpack:",required"`
 	Choices []string `limit:"2..8"`
-	Answer  int      `msgpack:",optional"` // index of the right choice, from 0
+	Answer  int      `msgpack:",optional"` // index of the correct choice, from 0
 	Seconds float64  `limit:"0.5..120"`    // how long it is open
 
-	Answers     []int  `msgpack:",omitempty"`                // instead of Answer: each of these choices is right
-	IsPoll      bool   `msgpack:"poll,omitempty"`            // no choice is right or wrong
+	Answers     []int  `msgpack:",omitempty"`                // instead of Answer: each of these choices is correct
+	IsPoll      bool   `msgpack:"poll,omitempty"`            // no choice is correct or wrong
 	Picture     string `msgpack:",omitempty" limit:"..2000"` // a URL
 	Alt         string `msgpack:",omitempty" limit:"..500"`  // describes the picture to players who cannot see it
 	Explanation string `msgpack:",omitempty" limit:"..2000"` // shown with the result
@@ -49,20 +49,20 @@ type Show struct {
 // Rules are the options of a show. The zero value is an elimination without extra lives.
 type Rules struct {
 	Kind   string  `msgpack:",omitempty"`               // "" is Elimination
-	Lives  int     `msgpack:",omitempty" limit:"0..99"` // in an elimination: so many mistakes are forgiven
-	Places int     `msgpack:",omitempty" limit:"0..50"` // with points: the best so many share the prize; 0 is 1
+	Lives  int     `msgpack:",omitempty" limit:"0..99"` // in an elimination: the number of extra lives
+	Places int     `msgpack:",omitempty" limit:"0..50"` // with points: how many top players share the prize; 0 means 1
 	Delay  float64 `msgpack:",omitempty" limit:"0..60"` // seconds by which a player's video may be late
 
-	RewardsSpeed  bool `msgpack:"speed,omitempty"`    // points depend on the time although there is a Delay, which a liar gains
+	RewardsSpeed  bool `msgpack:"speed,omitempty"`    // score by speed despite a Delay, which a cheater can exploit
 	IsManual      bool `msgpack:"manual,omitempty"`   // the host calls next after each result
 	NeedsApproval bool `msgpack:"approval,omitempty"` // the prize is paid when the host has called approve
 	HasPages      bool `msgpack:"pages,omitempty"`    // the room pushes stage, which the web pages need
 	HasExport     bool `msgpack:"export,omitempty"`   // the players' answers are kept for export
-	IsFlat        bool `msgpack:"flat,omitempty"`     // every right answer gives 1,000 points
+	IsFlat        bool `msgpack:"flat,omitempty"`     // every correct answer gives 1,000 points
 	HasLobby      bool `msgpack:"lobby,omitempty"`    // the room lists the newest names, namesakes get tags, and winners get claim codes
-	HasFilter     bool `msgpack:"filter,omitempty"`   // nicknames with common insults are refused
+	HasFilter     bool `msgpack:"filter,omitempty"`   // nicknames with common insults are rejected
 
-	BlockedWords string `msgpack:",omitempty" limit:"..500"` // are refused in nicknames too; with commas. "*word*" also matches inside a word
+	BlockedWords string `msgpack:",omitempty" limit:"..500"` // comma-separated words to reject too; "*word*" also matches inside a word
 }
 
 // requiresFullAttendance reports whether the show is "strict": a player who comes after the start only watches. Otherwise only the missed
@@ -73,7 +73,7 @@ func (r Rules) hasFlatPoints() bool {
 	return r.Kind == Points && (r.IsFlat || r.Delay > 0 && !r.RewardsSpeed)
 }
 
-// pointsForAnswer returns what a right answer is worth that took this much of the question's span.
+// pointsForAnswer returns the points for a correct answer, given the time it took and the question's time limit.
 func (r Rules) pointsForAnswer(took, span time.Duration) int32 {
 	switch {
 	case r.Kind != Points:
@@ -124,7 +124,7 @@ func ReadShow(p game.Payload) (Show, error) {
 	return s, err
 }
 
-// CheckQuestion says what is wrong with an encoded question.
+// CheckQuestion validates an encoded question.
 func CheckQuestion(raw game.Payload) error {
 	var q Question
 	var explicit struct{ Answer *int }
@@ -138,7 +138,7 @@ func CheckQuestion(raw game.Payload) error {
 	return err
 }
 
-// Right returns the right choices.
+// Right returns the correct choices.
 func (q Question) Right() []int {
 	switch {
 	case q.IsPoll:
@@ -149,7 +149,7 @@ func (q Question) Right() []int {
 	return []int{q.Answer}
 }
 
-// answerKeyOf returns an answer key: a bit for each right choice. A question with the key 0 counts for nobody.
+// answerKeyOf returns an answer key: a bit for each correct choice. A question with the key 0 counts for nobody.
 func answerKeyOf(right []int, choices int) (key byte, err error) {
 	for _, choice := range right {
 		if choice < 0 || choice >= choices {

@@ -1,11 +1,10 @@
-// Package trivia is a live quiz show: a host asks, and everybody answers at the same time. The last players, or those with the most points,
-// share the prize. docs/guides/shows.md explains it to hosts, and README.md has the events of the topic "trivia:<show>".
+// Package trivia is a live quiz show: a host asks, and everybody answers at the same time. The last players standing, or those with the
+// most points, share the prize. docs/guides/shows.md explains it to hosts, and README.md lists the events of the topic "trivia:<show>".
 //
 // An answer never travels to the room. The player's own part (contestant.go) checks it and adds it to a tally. The room (room.go) asks the
-// questions, sends the parts its standing, and collects the tallies. So a million answers are a million small messages on all nodes.
-// The server closes a question, by a clock that stands still while the servers are in the way (game.Round.Open).
-// A part stores only its choices and times. Points and lives follow from those and the standing (score.go), and the room reads ranks,
-// names and the export with queries.
+// questions, sends the parts its standing, and collects the tallies. So a million answers are a million small messages on all nodes. The
+// server closes a question, by a clock that stops during server faults (game.Round.Open). A part stores only its choices and times. Points
+// and lives are derived from those and the standing (score.go), and the room reads ranks, names and the export with queries.
 package trivia
 
 import (
@@ -25,9 +24,9 @@ const (
 	longStoppage  = time.Minute            // after it the show pauses, and the host decides
 	tallyTimeout  = 12 * time.Second       // how long a count waits for an island, or for players whose owner and copies are all down
 	peekEvery     = 500 * time.Millisecond // for the number of answers on the pages
-	payoutPollMin = 200 * time.Millisecond // until the room checks whether the winners have their prize; it doubles up to payoutPollMax
+	payoutPollMin = 200 * time.Millisecond // initial interval for polling the payouts; it backs off exponentially to payoutPollMax
 	payoutPollMax = 2 * time.Second
-	payoutTimeout = time.Minute   // then the winners are announced, although some accounts lack their prize yet
+	payoutTimeout = time.Minute   // after this, the winners are announced even if some prizes are still unpaid
 	partExpiry    = 3 * time.Hour // after a player has left who cannot win any more
 	roomExpiry    = 7 * 24 * time.Hour
 )
@@ -35,10 +34,10 @@ const (
 //go:embed page
 var page embed.FS
 
-// Options are the choices of a server's author. Package show adds the game together with its routes and commands.
+// Options configure the game. Package show adds the game together with its routes and commands.
 type Options struct {
-	// Prizes is the topic whose player part gets a winner's [Credit], in the message "credit"; "": "bank:". A prize that is refused, or
-	// whose game the server lacks, becomes a dead letter.
+	// Prizes is the topic whose player part gets a winner's [Credit], in the message "credit". The default is "bank:". A prize that is
+	// rejected, or whose game is not on the server, becomes a dead letter.
 	Prizes string
 
 	// HasPINs gives each show with pages a PIN. The server needs the routes of package show for that.
@@ -48,7 +47,7 @@ type Options struct {
 // Game is [New] without options.
 func Game() game.Game { return New(Options{}) }
 
-// New returns the game trivia. It panics if Prizes is no topic.
+// New returns the trivia game. It panics if Prizes is not a valid topic.
 func New(opt Options) game.Game {
 	opt.Prizes = cmp.Or(opt.Prizes, "bank:")
 	if !protocol.ValidTopic(opt.Prizes) {
@@ -201,10 +200,10 @@ func (d durations) ofQuestion(q int) time.Duration {
 	return d[q-1]
 }
 
-// gaps name the players that the counts of questions lack. They are excused from these questions.
+// gaps lists the players who are missing from the questions' counts. They are excused from these questions.
 type gaps []gap
 
-// gap is what the count of question Q lacks. Its islands also hold for the later questions, up to the next gap.
+// gap describes who is missing from the count of question Q. Its islands also apply to the later questions, up to the next gap.
 type gap struct {
 	Q         int
 	Uncounted game.Uncounted

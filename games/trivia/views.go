@@ -23,10 +23,10 @@ type asked struct {
 }
 
 type result struct {
-	Q, Answer   int // the first right choice; -1: there is none
+	Q, Answer   int // the first correct choice; -1: there is none
 	Counts      []int64
 	Alive       int64
-	Answers     []int         `msgpack:",omitempty"` // if several are right
+	Answers     []int         `msgpack:",omitempty"` // if several are correct
 	Explanation string        `msgpack:",omitempty"`
 	Uncounted   int           `msgpack:",omitempty"` // members
 	Stoppage    time.Duration `msgpack:"stoppage_ms,omitempty"`
@@ -39,7 +39,7 @@ type winners struct {
 	Names        []string
 	Uncounted    int      `msgpack:",omitempty"`
 	Islands      []string `msgpack:",omitempty"`
-	Unpaid       int64    `msgpack:",omitempty"` // prizes that were refused, or still on their way after payoutTimeout
+	Unpaid       int64    `msgpack:",omitempty"` // prizes that were rejected, or still in flight after payoutTimeout
 	IsAborted    bool     `msgpack:"aborted,omitempty"`
 	At           int64    `msgpack:",omitempty"`
 }
@@ -61,7 +61,7 @@ type stage struct {
 	Delay              time.Duration `msgpack:"delay_ms"`
 	Lag                time.Duration `msgpack:"lag_ms,omitempty"` // on an island: add it to all times
 	IsPaused           bool          `msgpack:"paused"`
-	IsStopped          bool          `msgpack:"stopped,omitempty"` // the show waits, because servers are in the way
+	IsStopped          bool          `msgpack:"stopped,omitempty"` // the show is waiting because of a server fault
 	IsPausedByStoppage bool          `msgpack:"paused_by_stoppage,omitempty"`
 	Stoppage           time.Duration `msgpack:"stoppage_ms,omitempty"` // of the question asked last
 	IsManual           bool          `msgpack:"manual"`
@@ -69,7 +69,7 @@ type stage struct {
 	IsLocked           bool          `msgpack:"locked,omitempty"`
 	IsFinishing        bool          `msgpack:"finishing,omitempty"`
 	Reading            time.Duration `msgpack:"reading_ms,omitempty"` // the whole time of that phase
-	Names              []namedPlayer `msgpack:",omitempty"`           // only in the answer to stage: a push to all players would be large
+	Names              []namedPlayer `msgpack:",omitempty"`           // only in the reply to stage: a push to all players would be large
 	PIN                string        `msgpack:"pin,omitempty"`
 	Preload            string        `msgpack:",omitempty"`
 	Entry              string        `msgpack:",omitempty"`
@@ -80,7 +80,7 @@ type stage struct {
 	Winners            *winners      `msgpack:",omitempty"`
 }
 
-// The phases as the answer to join names them, and as a stage does.
+// The phases as the reply to join names them, and as a stage does.
 var (
 	phaseNames = [...]string{"lobby", "question", "question", "question", "result", "result", "result", "result", "over"}
 	stageNames = [...]string{"lobby", "question", "reading", "counting", "result", "judging", "approval", "paying", "over"}
@@ -204,8 +204,8 @@ func (r room) buildStage(c *game.RoomContext) stage {
 	return s
 }
 
-// readStage answers the event stage, with which the big screen follows a show without being a member. It needs the show's code, if
-// there is one.
+// readStage handles the stage event, with which the big screen follows a show without being a member. It needs the show's code, if there is
+// one.
 func (r room) readStage(c *game.RoomContext, in entryRequest) (stage, error) {
 	_, shownAtJoin := splitMemberGroup(c)
 	wanted := hashCode(r.Code)
