@@ -119,7 +119,7 @@ func readQuestions(ctx context.Context, c *client.Client, topic string) (all []t
 	}
 }
 
-// maxExportTries is how often a page is asked for. A call is aborted if its island's bridge does not answer in time.
+// maxExportTries limits the attempts to fetch a page. A call is aborted if its island's bridge does not respond in time.
 const maxExportTries = 5
 
 func readExportPage(ctx context.Context, c *client.Client, topic string, cursor client.Payload) (client.Payload, error) {
@@ -132,7 +132,7 @@ func readExportPage(ctx context.Context, c *client.Client, topic string, cursor 
 	}
 }
 
-// exportResultsToFile gives the file its name only when all pages have been read.
+// exportResultsToFile creates the file under its final name only when all pages have been read.
 func exportResultsToFile(ctx context.Context, c *client.Client, topic, name string) error {
 	var results bytes.Buffer
 	exportErr := exportResults(ctx, c, topic, &results)

@@ -19,10 +19,10 @@ import (
 )
 
 const (
-	readTimeout    = 10 * time.Second // of one row. It outlasts a failover
-	maxReads       = 8                // that a node makes at once. Anybody can cause one
+	readTimeout    = 10 * time.Second // per row; long enough for a failover
+	maxReads       = 8                // concurrent reads per node; anybody can trigger one
 	maxCachedBytes = 16 << 20
-	cacheOverhead  = 256 // bytes that an entry counts beside its picture
+	cacheOverhead  = 256 // bytes charged per cache entry, in addition to its picture
 )
 
 // servingNode is what the routes need of their node.
@@ -114,7 +114,7 @@ func (s *site) readPicture(ctx context.Context, id string) ([]byte, error) {
 	return picture, err
 }
 
-// serveCached serves a picture from the cache, which read fills.
+// serveCached serves a picture from the cache, and calls read on a miss.
 func (s *site) serveCached(w http.ResponseWriter, r *http.Request, key string, read func() ([]byte, error)) {
 	load := func() (any, error) { return s.loadPicture(r.Context(), key, read) }
 	loaded, err, _ := s.loads.Do(key, load)

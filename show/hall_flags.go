@@ -12,7 +12,7 @@ import (
 	"gamed/internal/show/showfile"
 )
 
-// hallFlags are the flags for a show's pace and names. One that is given replaces what the file says.
+// hallFlags are the flags for a show's pace and names. A flag that is set overrides the file.
 type hallFlags struct {
 	cmd      *cobra.Command
 	defaults showfile.Defaults
@@ -42,7 +42,7 @@ func addHallFlags(cmd *cobra.Command, isHostLed bool) *hallFlags {
 	return h
 }
 
-// buildDefaults returns what a file gets where it says nothing.
+// buildDefaults returns the defaults for the options that a file omits.
 func (h *hallFlags) buildDefaults() (showfile.Defaults, error) {
 	defaults := h.defaults
 	defaults.Seconds = h.timeLimit.Seconds()

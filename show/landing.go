@@ -13,7 +13,7 @@ import (
 //go:embed landing.html
 var landingPage string
 
-// landingTexts are put into the page as they are, so they must be HTML.
+// landingTexts are inserted into the page unescaped, so they must be HTML.
 var landingTexts = map[string]struct{ heading, label, button, unknown, unavailable string }{
 	"en": {heading: "Join the show", label: "The PIN code on the big screen", button: "Play",
 		unknown: "No show has this PIN.", unavailable: "The server cannot answer now. Try again."},
@@ -25,7 +25,8 @@ var landingTexts = map[string]struct{ heading, label, button, unknown, unavailab
 		unknown: "Aucun quiz n’a ce code PIN.", unavailable: "Le serveur ne peut pas répondre. Réessayez."},
 }
 
-// serveLandingPage asks for a show's PIN at the bare address. Load balancers check that address, so its status says if the node is ready.
+// serveLandingPage asks for a show's PIN at the bare address. Load balancers check that address, so its status reports whether the node is
+// ready.
 func (s *site) serveLandingPage(w http.ResponseWriter, r *http.Request) {
 	language := chooseLanguage(r)
 	texts := landingTexts[language]

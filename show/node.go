@@ -74,7 +74,7 @@ func (t *showTarget) dialOwnNode(ctx context.Context, addr string) (net.Conn, er
 	return conn, nil
 }
 
-// buildLocalProgram returns a server whose bare address leads to its one show, which so needs no PIN.
+// buildLocalProgram returns a server whose bare address redirects to its only show, which therefore needs no PIN.
 func (t *showTarget) buildLocalProgram(program cli.Program, opt Options) cli.Program {
 	redirect := http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) { redirectToShow(w, r, t.name) })
 	program.Routes = maps.Clone(program.Routes)
@@ -100,7 +100,7 @@ func schemeOf(settings config.Config) string {
 	return "http://"
 }
 
-// originOf returns the origin of a web address as browsers send it, or "" if it is no address under which pages can be.
+// originOf returns the origin of a web address as browsers send it, or "" if it is not a valid base URL.
 func originOf(siteURL string) string {
 	u, err := url.Parse(siteURL)
 	if err != nil {

@@ -9,7 +9,7 @@ import (
 	"gamed/protocol/payload"
 )
 
-// pushTexts make sentences of a show's pushes, for the commands play and show run.
+// pushTexts format a show's pushes as sentences, for the commands play and show run.
 var pushTexts = map[string]func(*payload.Fields) string{
 	"question": describeQuestion,
 	"result":   describeResult,

@@ -35,7 +35,7 @@ func printQRCode(out io.Writer, text string) error {
 // qrCodeTurn lets one request draw at a time. Drawing takes milliseconds, so a flood would otherwise occupy all processors.
 var qrCodeTurn = make(chan struct{}, 1)
 
-// serveQRCode draws the QR code for the big screen. Anybody may ask, so the text is short.
+// serveQRCode draws the QR code for the big screen. The route is unauthenticated, so the text's length is limited.
 func serveQRCode(w http.ResponseWriter, r *http.Request) {
 	text := r.URL.Query().Get("text")
 	if len(text) > 300 {

@@ -16,7 +16,7 @@ import (
 // This file makes the file of results from the rows of the event export. No room has all rows, so the reader sorts them.
 // The host's page does the same in results.js, and a test compares the two files.
 
-// The cells of a row after the nickname. Each question then has its answer, whether that was right, its time and its points.
+// The cells of a row after the nickname. Each question then has its answer, whether that was correct, its time and its points.
 const (
 	roleCell = iota
 	pointsCell
@@ -80,7 +80,7 @@ func splitCells(line string, questions int) []string {
 	return cells[len(cells)-count:]
 }
 
-// scoreOf puts those first who were in to the end. Then points decide, or in an elimination the number of right answers.
+// scoreOf ranks finalists first. Then points decide, or in an elimination the number of correct answers.
 func scoreOf(cells []string, questions int) int {
 	right := 0
 	for q := range questions {
@@ -116,7 +116,7 @@ var (
 	formulaStart = regexp.MustCompile(`(^|;)([ "]*[=+@-])`)
 )
 
-// quoteCell keeps a text on one line, and keeps a spreadsheet from running it: the questions may be a stranger's.
+// quoteCell keeps a text on one line, and prevents CSV injection, because the questions may be untrusted.
 func quoteCell(text string) string {
 	text = formulaStart.ReplaceAllString(lineBreaks.ReplaceAllString(text, " "), "$1'$2")
 	return `"` + strings.ReplaceAll(text, `"`, `""`) + `"`

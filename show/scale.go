@@ -24,8 +24,8 @@ const (
 	jpegQuality    = 80
 )
 
-// scalePicture returns a picture of at most maxPictureSide and trivia.MaxPictureBytes. change says what the host must know of that.
-// A small drawing stays as it is. A JPEG never does, because its metadata may say what it shows and where it was taken.
+// scalePicture returns a picture of at most maxPictureSide and trivia.MaxPictureBytes. change describes the conversion for the host. A
+// small drawing stays as it is. A JPEG never does, because its metadata may reveal what it shows and where it was taken.
 func scalePicture(content []byte) (picture []byte, change string, err error) {
 	if !isPicture(content) {
 		return nil, "", errors.New("want PNG, JPEG, GIF or WebP")

@@ -1,4 +1,4 @@
-// Package show adds live quiz shows to a server: the game trivia with its pages, their routes, and the command show. It takes one line:
+// Package show adds live quiz shows to a server: the trivia game with its pages, their routes, and the show command. It takes one line:
 //
 //	gamed.MainWith(gamed.Options{
 //		Games:      []game.Game{yours},
@@ -26,18 +26,18 @@ import (
 
 const gameName = "trivia"
 
-// Options are the choices of a server's author.
+// Options configure the extension.
 type Options struct {
 	// Prizes is the topic that pays the winners, such as "wallet:". Its player part needs a game.OnDeliver for "credit" with a
-	// [trivia.Credit]. A prize that it refuses becomes a dead letter. "": the game bank, which is added if the server has none.
+	// [trivia.Credit]. A prize that it rejects becomes a dead letter. The default is the bank game, which is added if the server has none.
 	Prizes string
 }
 
 // Extension is a value for gamed.Options.Extensions. Only the server calls its methods.
 type Extension interface{ cli.Extension }
 
-// New returns all that a server needs to host shows. The server's own routes come first, also for "/". The server panics at its start if
-// Prizes is no topic of one of its games.
+// New returns the extension that a server needs to host shows. The server's own routes take precedence, even for "/". The server panics at
+// startup if Prizes is not a topic of one of its games.
 func New(opt Options) Extension { return extension{opt} }
 
 type extension struct{ Options }
