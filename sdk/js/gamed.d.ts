@@ -34,7 +34,8 @@ export interface Events {
 /** Connects a player. Addresses: "ws://HOST:PORT" or "wss://…"; in Node also "HOST:PORT" or "tls://HOST:PORT". */
 export function connect(addresses: string | string[], options: Options): Client;
 
-/** For a page that gamed serves: loads "../config.json". `nodes` are the addresses for {@link connect}, even behind a proxy or under a path. */
+/** For a page that gamed serves: loads "../config.json". `nodes` are the addresses for {@link connect},
+ * even behind a proxy or under a path. */
 export function fetchConfig(url: string): Promise<{ nodes: string[] }>;
 
 export class Client {
