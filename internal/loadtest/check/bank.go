@@ -11,7 +11,7 @@ type BankRecord struct {
 	Calm   bool // the test abandoned no session, and no node was cut off
 }
 
-// SaverRecord is what one player deposited, and the replys.
+// SaverRecord is what one player deposited, and the replies.
 type SaverRecord struct {
 	Name     string
 	Deposits []Deposit // acknowledged deposits, in order; each was sent after the one before was acknowledged

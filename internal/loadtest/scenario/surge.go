@@ -11,8 +11,8 @@ import (
 	"gamed/loadtest"
 )
 
-// Surge is an open-loop scenario: it sends deposits at the rate of the stages, however slowly the cluster replys. In other scenarios a
-// player waits for each answer, so a slow cluster gets less load.
+// Surge is an open-loop scenario: it sends deposits at the rate of the stages, however slowly the cluster responds. In other scenarios a
+// player waits for each reply, so a slow cluster gets less load.
 func Surge() command.Scenario {
 	return command.Scenario{
 		Name: "surge", Short: "Deposits that do not wait for answers: what an overload does, and how soon it is over", Players: 1000,
