@@ -14,7 +14,7 @@ import (
 	"gamed/games/trivia"
 )
 
-// All returns the games that every server has.
+// All returns the games that every server has. Package show adds trivia's pages.
 func All() []game.Game {
 	return []game.Game{bank.Game(), cards.Game(), chat.Game(), duel.Game(), echo.Game(), odds.Game(), trivia.Game()}
 }

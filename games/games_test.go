@@ -43,3 +43,12 @@ func TestNamesAndWordsAreUnique(t *testing.T) {
 		}
 	}
 }
+
+// Only package show has the routes for the pages' QR codes, pictures and imports.
+func TestAll_HasNoTriviaPages(t *testing.T) {
+	for _, g := range All() {
+		if g.Name == "trivia" && g.Page != nil {
+			t.Error("trivia has pages without package show")
+		}
+	}
+}

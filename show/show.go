@@ -77,6 +77,7 @@ func findGame(games []part.Game, name string) *part.Game {
 }
 
 func replaceTrivia(games []part.Game, opt trivia.Options) []part.Game {
+	opt.HasPages = true
 	others := slices.DeleteFunc(slices.Clone(games), func(g part.Game) bool { return g.Name == gameName })
 	return append(others, catalog.Of(trivia.New(opt))...)
 }

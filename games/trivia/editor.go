@@ -25,6 +25,7 @@ type Preparation struct {
 	Settings game.Payload `msgpack:",omitempty"`                // a Show, whose questions are ignored; none: those of the last open
 	Seconds  float64      `msgpack:",omitempty" limit:"0..120"` // for questions without a time limit; 0: the default
 	Warnings []string     `msgpack:",omitempty" limit:"..100"`  // about the import of the open show's questions
+	Source   string       `msgpack:",omitempty" limit:"..64"`   // a hash of the last command's file and flags; "": unchanged
 }
 
 func preparations(c *game.RoomContext) game.Table[Preparation] {
@@ -51,6 +52,7 @@ func (r *room) prepareShow(c *game.RoomContext, in Preparation) (none game.None,
 	}
 
 	old, _ := preparations(c).Get("")
+	in.Source = cmp.Or(in.Source, old.Source)
 	if len(in.Settings) == 0 {
 		in.Settings = old.Settings
 	} else {
@@ -85,7 +87,7 @@ func (r *room) expireIfUnopened(c *game.RoomContext) {
 func rememberSettings(c *game.RoomContext, show Show) {
 	show.Questions = nil
 	old, _ := preparations(c).Get("")
-	preparations(c).Put("", Preparation{Settings: show.Payload(), Seconds: old.Seconds})
+	preparations(c).Put("", Preparation{Settings: show.Payload(), Seconds: old.Seconds, Source: old.Source})
 }
 
 func (r room) listQuestions(c *game.RoomContext) []Question {
@@ -146,6 +148,9 @@ func (r *room) editQuestion(c *game.RoomContext, in questionEdit) (none game.Non
 		questions(c).Put(strconv.Itoa(q), list[q-1])
 	}
 
+	if r.Phase == lobby { // a running show must not wait for the store
+		c.Durable()
+	}
 	r.Edits++
 	r.Of = len(list)
 	r.Asked.Of = r.Of

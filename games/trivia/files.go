@@ -122,7 +122,7 @@ func (r *room) uploadChunk(c *game.RoomContext, in Chunk) (none game.None, _ err
 
 // reserveSpace registers a new file. If there is no space, it evicts the old files that no question uses.
 func (r *room) reserveSpace(c *game.RoomContext, in Chunk) error {
-	isUsed := map[string]bool{}
+	isUsed := map[string]bool{path.Base(r.Logo): true}
 	for _, q := range r.listQuestions(c) {
 		isUsed[path.Base(q.Picture)] = true
 	}
@@ -153,11 +153,20 @@ func (*room) acknowledgeChunk(c *game.RoomContext, sent forwardedChunk, refused 
 	c.Reply(sent.Caller, game.None{}, refused)
 }
 
-// keepPictures renews the expiry of the pictures that these questions have.
-func keepPictures(c *game.RoomContext, list []Question) {
+// Pictures returns pointers to the addresses of the logo and of each question's picture, in that order. An address may be empty.
+func (s *Show) Pictures() []*string {
+	addresses := []*string{&s.Logo}
+	for i := range s.Questions {
+		addresses = append(addresses, &s.Questions[i].Picture)
+	}
+	return addresses
+}
+
+// keepPictures renews the expiry of a show's pictures.
+func keepPictures(c *game.RoomContext, show Show) {
 	isKept := map[string]bool{}
-	for _, q := range list {
-		id := path.Base(q.Picture)
+	for _, address := range show.Pictures() {
+		id := path.Base(*address)
 		if fileID.MatchString(id) && !isKept[id] {
 			isKept[id] = true
 			c.Deliver(fileAddress(id), keepMessage, game.None{})

@@ -45,7 +45,7 @@ func (r *room) openShow(c *game.RoomContext, in game.Payload) (out struct{ Quest
 	*r = room{
 		Run: max(r.Run+1, c.Now().UnixNano()), Title: show.Title, Rules: show.Rules, Of: len(show.Questions),
 		Prize: show.Prize, Pause: seconds(show.Pause), settlement: r.carryOver(r.Run),
-		IsStopped: r.IsStopped, Owner: cmp.Or(r.Owner, c.Player()), Access: show.Access, Pace: show.Pace,
+		IsStopped: r.IsStopped, Owner: cmp.Or(r.Owner, c.Player()), Access: show.Access, Pace: show.Pace, Style: show.Style,
 	}
 	c.ExpireAfter(0) // see expireIfUnopened
 	c.Cancel("next") // a start that waits for the end of a stoppage
@@ -55,7 +55,7 @@ func (r *room) openShow(c *game.RoomContext, in game.Payload) (out struct{ Quest
 	}
 
 	rememberSettings(c, show)
-	keepPictures(c, show.Questions)
+	keepPictures(c, show)
 	boards(c).Delete("")
 	r.openLobby(c)
 	includeConnectedIslands(c)

@@ -33,6 +33,7 @@ type room struct {
 	Rules
 	Pace
 	Access
+	Style
 	Prize int64
 	Pause time.Duration
 
@@ -358,6 +359,7 @@ func (r room) buildStanding(c *game.RoomContext) standing {
 		Run: r.Run, At: r.Result.At, Phase: r.Phase, Q: r.Q, Of: r.Of, Choices: len(r.Asked.Choices), Spans: r.Spans,
 		Keys: r.Keys, Gaps: r.Gaps, Banned: r.Banned, Payouts: r.Payouts, IsAtStake: r.isPrizeAtStake(),
 		Gate: r.buildGate(), Renames: r.Renames, IsLocked: r.IsLocked, announced: r.announced, Rules: r.Rules,
+		HidesRanks: r.HidesLeaderboard && r.Phase < paying,
 	}
 	s.hideReading()
 

@@ -67,7 +67,7 @@ func (p *contestant) describe(c *game.PlayerContext, s *standing) self {
 }
 
 func (p contestant) sharedLeaderboard(c *game.PlayerContext) board {
-	if b, _ := game.Shared[board](c); b.Run == p.Run {
+	if b, _ := game.Shared[board](c); b.Run == p.Run && !game.ReadStanding[standing](c).HidesRanks {
 		return b
 	}
 	return board{}

@@ -1,6 +1,7 @@
 package trivia
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"math"
@@ -44,6 +45,7 @@ type Show struct {
 	Rules
 	Pace
 	Access
+	Style
 }
 
 // Rules are the options of a show. The zero value is an elimination without extra lives.
@@ -120,7 +122,7 @@ func ReadShow(p game.Payload) (Show, error) {
 		return s, errors.New("places: only a show with points has them")
 	}
 
-	err := s.validate()
+	err := cmp.Or(s.validate(), s.checkColor())
 	return s, err
 }
 

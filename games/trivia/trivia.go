@@ -11,6 +11,7 @@ import (
 	"cmp"
 	"embed"
 	"errors"
+	"io/fs"
 	"strconv"
 	"strings"
 	"time"
@@ -40,11 +41,14 @@ type Options struct {
 	// rejected, or whose game is not on the server, becomes a dead letter.
 	Prizes string
 
+	// HasPages serves the pages. They need the routes of package show for QR codes, pictures and imports, so that package sets it.
+	HasPages bool
+
 	// HasPINs gives each show with pages a PIN. The server needs the routes of package show for that.
 	HasPINs bool
 }
 
-// Game is [New] without options.
+// Game is [New] without options, and so without pages.
 func Game() game.Game { return New(Options{}) }
 
 // New returns the trivia game. It panics if Prizes is not a valid topic.
@@ -54,6 +58,11 @@ func New(opt Options) game.Game {
 		panic("trivia: Prizes is " + strconv.Quote(opt.Prizes) + `: want a topic such as "wallet:"`)
 	}
 	prizesGame, _, _ := strings.Cut(opt.Prizes, ":")
+
+	var pages fs.FS
+	if opt.HasPages {
+		pages = page
+	}
 
 	show := game.RoomOf(
 		onHost("open", opt.openShow),
@@ -73,6 +82,9 @@ func New(opt Options) game.Game {
 		onHost("ban", (*room).banPlayer),
 		onHost("rename", (*room).renamePlayer),
 		onHost("lock", (*room).lockShow),
+		onHost("style", (*room).setStyle),
+		onHost("search", (*room).searchPlayers),
+		game.OnQueryResult(searchQuery, (*room).replyWithMatches),
 		onHost("finish", (*room).finishEarly),
 		onHost("approve", (*room).approveWinners),
 		onHost("abort", (*room).abortShow),
@@ -105,7 +117,7 @@ func New(opt Options) game.Game {
 	return game.Branched(game.Game{
 		Name:     "trivia",
 		HasTopic: func(id string) bool { return id != "" },
-		Page:     page,
+		Page:     pages,
 		Guests:   []string{"join", "answer", "nick", "me", "best", "stage"},
 		Needs:    []string{prizesGame},
 		Pushes:   game.Pushes{questionPush, resultPush, winnersPush, stagePush},
@@ -137,6 +149,7 @@ func New(opt Options) game.Game {
 			game.OnQuery(namesQuery, contestant.addName),
 			game.OnQuery(progressQuery, contestant.addProgress),
 			game.OnQuery(rowsQuery, contestant.addRow),
+			game.OnQuery(searchQuery, contestant.addMatch),
 			game.InPlay(func(p contestant) bool { return !p.IsJudged }), // also who is out: the clock waits for all members
 			game.OnDelivered(creditMessage, (*contestant).onPrizeCredited),
 			game.Upgrade(1, (*contestant).upgradeFromV1),
@@ -159,6 +172,7 @@ const (
 	namesQuery    game.Event[int64]       = "names"    // the argument is the run
 	progressQuery game.Event[string]      = "progress" // the argument is the question's round
 	rowsQuery     game.Event[pageRequest] = "rows"
+	searchQuery   game.Event[search]      = "matches"
 )
 
 // standing is what the player parts must know about the room.
@@ -178,6 +192,7 @@ type standing struct {
 	Gate           gate
 	Renames        renameList `msgpack:",omitempty"`
 	IsLocked       bool       `msgpack:",omitempty"`
+	HidesRanks     bool       `msgpack:",omitempty"`
 	announced
 	Rules
 }

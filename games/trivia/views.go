@@ -78,6 +78,7 @@ type stage struct {
 	Result             *result       `msgpack:",omitempty"`
 	Best               []entry       `msgpack:",omitempty"`
 	Winners            *winners      `msgpack:",omitempty"`
+	Style
 }
 
 // The phases as the reply to join names them, and as a stage does.
@@ -178,6 +179,7 @@ func (r room) buildStage(c *game.RoomContext) stage {
 		Delay: seconds(r.Delay), Lag: c.Islands().Lag(), IsPaused: r.IsPaused, IsManual: r.IsManual, Entry: r.Entry,
 		IsStopped: r.IsStopped && r.Phase < judging, IsPausedByStoppage: r.IsPausedByStoppage, Stoppage: r.Stoppages.ofQuestion(r.Asked.Q),
 		IsLocked: r.IsLocked, IsFinishing: r.IsFinishing, PIN: r.PIN, IsFlat: r.hasFlatPoints(), Preload: r.preloadAddress(c),
+		Style: r.Style,
 	}
 
 	switch r.Phase {
@@ -195,7 +197,9 @@ func (r room) buildStage(c *game.RoomContext) stage {
 	case showing:
 		s.Question = new(r.questionWithTimeLeft(c))
 		s.Result = new(r.lastQuestionResult())
-		s.Best = r.Top
+		if !r.HidesLeaderboard {
+			s.Best = r.Top
+		}
 	case over:
 		s.Winners = &r.Winners
 		s.Best = r.Top

@@ -282,7 +282,7 @@ func TestANodeServesOnlyTheGamesThatItIsTold(t *testing.T) {
 
 func TestOnlyThePlayersPageMayBeEmbedded(t *testing.T) {
 	n := startCluster(t, 1, newIssuer(t).secure)[0]
-	for path, mayBeEmbedded := range map[string]bool{"/trivia/": true, "/trivia/host.html": false, "/trivia/screen.html": false} {
+	for path, mayBeEmbedded := range map[string]bool{"/duel/": true, "/duel/app.js": false, "/duel/host.html": false} {
 		request, _ := http.NewRequestWithContext(t.Context(), http.MethodGet, "http://"+n.Addrs().Players+path, nil)
 		answer, err := http.DefaultClient.Do(request)
 		testkit.Must(t, err)
