@@ -4,6 +4,8 @@ import (
 	"cmp"
 	"context"
 	"crypto/rand"
+	"crypto/sha256"
+	"encoding/hex"
 	"encoding/json"
 	"fmt"
 	"path/filepath"
@@ -38,19 +40,47 @@ type loadedShow struct {
 	trivia.Show
 	seconds  float64 // see showfile.Defaults
 	warnings []showfile.Warning
-	pictures map[string][]byte // by the name in Question.Picture
+	pictures map[string][]byte // by the name in Question.Picture or Logo
+
+	content       []byte // of the file
+	source        string // see hashSource
+	hasRandomCode bool
+}
+
+// hashSource identifies the file, its pictures and the flags. It omits the parsed questions, because an import may draw or mix them.
+func (s *loadedShow) hashSource(defaults showfile.Defaults) string {
+	settings := s.Show
+	settings.Questions = nil
+	hash := sha256.New()
+	fmt.Fprintf(hash, "%x %x %v %d %s", s.content, []byte(settings.Payload()), defaults.Seconds, defaults.Draw, defaults.Reading)
+	if defaults.Draw == 0 { // otherwise each start loads other pictures
+		for _, name := range s.Pictures() {
+			hash.Write(s.pictures[*name])
+		}
+	}
+	return hex.EncodeToString(hash.Sum(nil))
 }
 
 // loadShow reads a file, and prints its warnings. A show for a hall needs none: its path may be "".
 func loadShow(e *cli.Env, path string, defaults showfile.Defaults) (s loadedShow, err error) {
-	s = loadedShow{Show: defaults.NewShow(), seconds: defaults.Seconds}
+	s = loadedShow{Show: defaults.NewShow(), seconds: defaults.Seconds, pictures: map[string][]byte{}}
 	if path == "" && defaults.IsForHall {
 		return s, nil
 	}
 
-	s.Show, s.warnings, err = defaults.Read(path, e.Stdin)
-	if err == nil && defaults.IsForHall {
-		s.loadPictures(filepath.Dir(path))
+	file, err := showfile.Load(path, e.Stdin)
+	if err != nil {
+		return s, err
+	}
+
+	defaults.OnTemplate = func(*showfile.ReadingError) {
+		fmt.Fprintln(e.Stderr, "Correct answers count from 1, as the headings do. If the file counts from 0, add --answers from-0.")
+	}
+	s.content = file.Content
+	if s.Show, s.warnings, err = defaults.Parse(file.Content, file.Ext); err != nil {
+		err = fmt.Errorf("%s: %w", file.Name, err)
+	} else if defaults.IsForHall {
+		s.loadPictures(filepath.Dir(path), file.Pictures)
 	}
 	for _, warning := range s.warnings {
 		fmt.Fprintln(e.Stderr, warning)
@@ -100,6 +130,10 @@ func addShowFlags(cmd *cobra.Command, e *cli.Env, isHostLed bool) func(path stri
 			return s, cli.UsageError(err)
 		}
 
+		if err := s.loadLogo(hall.style.Logo); err != nil {
+			return s, cli.UsageError(err)
+		}
+
 		hall.overrideOptions(&s.Show)
 		s.Title = cmp.Or(*title, s.Title)
 		s.Kind = cmp.Or(*kind, s.Kind)
@@ -110,9 +144,6 @@ func addShowFlags(cmd *cobra.Command, e *cli.Env, isHostLed bool) func(path stri
 		s.Hosts = append(s.Hosts, *hosts...)
 		s.Entry = cmp.Or(*entry, s.Entry)
 		s.Code = cmp.Or(*code, s.Code)
-		if s.Entry == trivia.WithCode && s.Code == "" {
-			s.Code = rand.Text()[:8] // without 0, 1 and 8, which look like letters
-		}
 
 		if f.Changed("prize") {
 			s.Prize = *prize
@@ -129,6 +160,10 @@ func addShowFlags(cmd *cobra.Command, e *cli.Env, isHostLed bool) func(path stri
 			s.Kind = cmp.Or(s.Kind, map[bool]string{false: trivia.Points, true: trivia.Elimination}[s.Lives > 0])
 		}
 
+		s.source = s.hashSource(defaults)
+		if s.hasRandomCode = s.Entry == trivia.WithCode && s.Code == ""; s.hasRandomCode {
+			s.Code = rand.Text()[:8] // without 0, 1 and 8, which look like letters
+		}
 		if err := s.checkOptions(); err != nil {
 			return s, cli.UsageError(fmt.Errorf("--%w", err)) // the file was right, so it is a flag
 		}

@@ -20,6 +20,7 @@ type hallFlags struct {
 	timeLimit, reading time.Duration
 	pace               trivia.Pace
 	rules              trivia.Rules
+	style              trivia.Style
 	grace              time.Duration
 }
 
@@ -29,8 +30,14 @@ func addHallFlags(cmd *cobra.Command, isHostLed bool) *hallFlags {
 	if isHostLed {
 		f.DurationVar(&h.reading, "read", showfile.HallReading*time.Second,
 			"time to read a question before its choices come, up to three times as much for a long one; 0: none")
+		f.StringVar(&h.style.Logo, "logo", "", "picture `FILE` or URL to show at the top of the pages")
+		f.StringVar(&h.style.Color, "color", "", "`COLOR` of the pages, such as '#0a7d55'")
+		f.BoolVar(&h.style.HidesLeaderboard, "hide-leaderboard", false, "show ranks only to the host until the podium")
 	}
 
+	f.IntVar(&h.defaults.Draw, "draw", 0, "play `N` random questions of the file (default: all)")
+	f.StringVar((*string)(&h.defaults.Reading), "answers", "",
+		"`READING` of a table's correct answers: from-1, from-0 or text (default: the only one that fits all rows)")
 	f.DurationVar(&h.timeLimit, "time", 0, "time limit of the questions that have none in the file (default 20s; in gamed's JSON 10s)")
 	f.DurationVar(&h.grace, "grace", trivia.DefaultGrace*time.Second, "how late an answer may arrive over a slow network, 0.3s to 2s")
 	f.BoolVar(&h.pace.ClosesWhenDone, "auto-close", isHostLed, "close a question when all have answered")
@@ -52,6 +59,12 @@ func (h *hallFlags) buildDefaults() (showfile.Defaults, error) {
 	if h.grace < game.NetworkAllowance || h.grace > trivia.DefaultGrace*time.Second {
 		return defaults, fmt.Errorf("--grace %v: want 0.3s to 2s", h.grace)
 	}
+	if defaults.Reading != "" && !defaults.Reading.IsValid() {
+		return defaults, fmt.Errorf("--answers %q: want from-1, from-0 or text", defaults.Reading)
+	}
+	if defaults.Draw < 0 {
+		return defaults, fmt.Errorf("--draw %d: want at least 1", defaults.Draw)
+	}
 	return defaults, nil
 }
 
@@ -68,6 +81,8 @@ func (h *hallFlags) overrideOptions(s *trivia.Show) {
 	override("shuffle-choices", &s.ShufflesChoices, h.pace.ShufflesChoices)
 	override("flat", &s.IsFlat, h.rules.IsFlat)
 	override("filter", &s.HasFilter, h.rules.HasFilter)
+	override("hide-leaderboard", &s.HidesLeaderboard, h.style.HidesLeaderboard)
+	s.Color = cmp.Or(h.style.Color, s.Color)
 	s.BlockedWords = cmp.Or(h.rules.BlockedWords, s.BlockedWords)
 	if isGiven("grace") {
 		s.Grace = h.grace.Seconds()

@@ -19,6 +19,8 @@ type importResult struct {
 	Warnings []string        `json:"warnings,omitempty"`
 	Error    string          `json:"error,omitempty"`
 	Table    [][]string      `json:"table,omitempty"` // its first rows, if the host has to choose the columns
+
+	Doubt *showfile.ReadingError `json:"doubt,omitempty"` // if the host has to choose how to read the correct answers
 }
 
 // serveImport reads the questions of an uploaded file. It needs no token: only the host who uploaded the file knows its id.
@@ -43,6 +45,10 @@ func (s *site) serveImport(w http.ResponseWriter, r *http.Request) {
 	query := r.URL.Query()
 	defaults := showfile.Defaults{IsForHall: true, Columns: query["column"], HasHeadings: query.Has("headings")}
 	defaults.Seconds, _ = strconv.ParseFloat(query.Get("seconds"), 64) // 0 without one
+	defaults.Draw, _ = strconv.Atoi(query.Get("draw"))
+	if reading := showfile.Reading(query.Get("answers")); reading.IsValid() {
+		defaults.Reading = reading
+	}
 	show, warnings, err := defaults.Parse(content, strings.ToLower(path.Ext(query.Get("name"))))
 	result := importResult{Show: cli.JSONOf(show.Payload()), Defaults: cli.JSONOf(defaults.NewShow().Payload())}
 	for _, warning := range warnings {
@@ -51,6 +57,7 @@ func (s *site) serveImport(w http.ResponseWriter, r *http.Request) {
 	if err != nil {
 		result.Error = err.Error()
 	}
+	result.Doubt, _ = errors.AsType[*showfile.ReadingError](err)
 	if unknown, ok := errors.AsType[*showfile.UnknownTableError](err); ok {
 		result.Table = unknown.Rows
 	}

@@ -1,6 +1,7 @@
 package show
 
 import (
+	"cmp"
 	"context"
 	"crypto/rand"
 	"encoding/base64"
@@ -9,6 +10,7 @@ import (
 	"fmt"
 	"io"
 	"os"
+	"path/filepath"
 	"slices"
 	"strings"
 
@@ -20,28 +22,65 @@ import (
 
 const maxPictureFileBytes = 64 << 20 // before scaling
 
-// loadPictures reads and scales the pictures that are files in dir. A question whose picture cannot be read gets a warning instead.
-func (s *loadedShow) loadPictures(dir string) {
-	s.pictures = map[string][]byte{}
-	for i, q := range s.Questions {
-		isAddress := strings.Contains(q.Picture, "://") || strings.HasPrefix(q.Picture, "data:")
-		if q.Picture == "" || isAddress || s.pictures[q.Picture] != nil {
+func isURL(picture string) bool {
+	return strings.Contains(picture, "://") || strings.HasPrefix(picture, "data:")
+}
+
+// loadPictures reads and scales the pictures that are embedded or files in dir. One that cannot be read gets a warning instead.
+func (s *loadedShow) loadPictures(dir string, embedded map[string][]byte) {
+	for q, address := range s.Pictures() {
+		name := *address
+		if name == "" || isURL(name) || s.pictures[name] != nil {
 			continue
 		}
 
-		picture, change, err := readPicture(dir, q.Picture)
-		if err == nil {
-			s.pictures[q.Picture] = picture
-		} else {
+		change, err := s.loadPicture(dir, name, embedded[name])
+		if err != nil {
 			change = "is left out: " + err.Error()
-			s.Questions[i].Picture = ""
+			*address = ""
 		}
 
+		location := "logo"
+		if q > 0 {
+			location = fmt.Sprintf("question %d (%.40q)", q, s.Questions[q-1].Text)
+		}
 		if change != "" {
-			location := fmt.Sprintf("question %d (%.40q)", i+1, q.Text)
-			s.warnings = append(s.warnings, showfile.Warning{Location: location, Message: fmt.Sprintf("the picture %.80q %s", q.Picture, change)})
+			s.warnings = append(s.warnings, showfile.Warning{Location: location, Message: fmt.Sprintf("the picture %.80q %s", name, change)})
 		}
 	}
+}
+
+func (s *loadedShow) loadPicture(dir, name string, embedded []byte) (change string, err error) {
+	var picture []byte
+	switch _, isUploaded := trivia.FileTopic(strings.TrimPrefix(name, "../pictures/")); {
+	case embedded != nil:
+		picture, change, err = scalePicture(embedded)
+	case isUploaded:
+		return "is only on the server that it was uploaded to, for 30 days: check it on the host's page", nil
+	default:
+		picture, change, err = readPicture(dir, name)
+	}
+	if err == nil {
+		s.pictures[name] = picture
+	}
+	return change, err
+}
+
+// loadLogo applies --logo. The host has typed this path, so it may be in any folder.
+func (s *loadedShow) loadLogo(path string) (err error) {
+	if path == "" || isURL(path) {
+		s.Logo = cmp.Or(path, s.Logo)
+		return nil
+	}
+
+	s.Logo = "--logo" // the path could equal that of a question's picture, which is relative to another folder
+	if _, err = os.Stat(path); err == nil {
+		s.pictures[s.Logo], _, err = readPicture(filepath.Dir(path), filepath.Base(path))
+	}
+	if err != nil {
+		return fmt.Errorf("--logo %s: %w", path, err)
+	}
+	return nil
 }
 
 // readPicture refuses a path that leaves the folder: a quiz from somebody else must not publish the host's other files.
@@ -64,7 +103,7 @@ func readPicture(dir, path string) (picture []byte, change string, err error) {
 }
 
 // uploadPictures puts the pictures' addresses in the place of their names. An address is random: a name or a hash could tell the answer.
-func (t *showTarget) uploadPictures(ctx context.Context, c *client.Client, show loadedShow) error {
+func (t *showTarget) uploadPictures(ctx context.Context, c *client.Client, show *loadedShow) error {
 	base := ".."
 	if _, _, _, hasBranches := protocol.SplitBranch(t.showTopic()); hasBranches { // the nodes of an island do not have the hub's files
 		base = strings.TrimSuffix(t.siteURL, "/")
@@ -79,9 +118,9 @@ func (t *showTarget) uploadPictures(ctx context.Context, c *client.Client, show 
 		addresses[name] = base + "/pictures/" + id
 	}
 
-	for i, q := range show.Questions {
-		if address, ok := addresses[q.Picture]; ok {
-			show.Questions[i].Picture = address
+	for _, name := range show.Pictures() {
+		if address, ok := addresses[*name]; ok {
+			*name = address
 		}
 	}
 	return nil

@@ -16,13 +16,10 @@ import (
 	"github.com/spf13/cobra"
 
 	"gamed/client"
-	"gamed/games/trivia"
-	"gamed/internal/admin"
 	"gamed/internal/auth"
 	"gamed/internal/cli"
 	"gamed/internal/logging"
 	"gamed/internal/node"
-	"gamed/internal/show/showfile"
 	"gamed/internal/wait"
 	"gamed/protocol"
 )
@@ -36,6 +33,9 @@ type showTarget struct {
 	code          string   // of the show that is open; openShow sets it
 	siteURL       string   // under which players reach the pages
 	proxyNetworks []string // of the node that this command runs
+
+	mayReplace bool                                            // --replace
+	confirm    func(ctx context.Context, question string) bool // false without a terminal
 }
 
 const (
@@ -106,11 +106,15 @@ Questions that had to be skipped or changed are listed on standard error, with t
 Without --addr this starts a node for your local network, without TLS, and runs until Ctrl-C. After a crash the same command continues the
 show. With --addr it opens the show on that cluster, whose nodes serve the pages, and ends. The cluster needs --guests.
 
+A show in its lobby continues too, with its code and your edits. If FILE or the flags have changed, the command asks before it replaces
+the show. It saves the questions and results of a replaced show in the current directory.
+
 With --domain the node serves the internet on port 443. It gets a certificate from Let's Encrypt, whose terms you accept by that.
 
 Flags after -- go to the node on this machine: see "gamed serve --help".`,
 		Example: `  gamed show start
   gamed show start questions.csv
+  gamed show start bank.csv --draw 15 --logo logo.png --color '#0a7d55'
   gamed show start --domain quiz.example.com
   gamed show start questions.xlsx --kind elimination --lives 1 --prize 1000 --pause 5s
   gamed show start questions.csv --entry code   # only for those who get the link or its code from you
@@ -124,6 +128,11 @@ Flags after -- go to the node on this machine: see "gamed serve --help".`,
 	listen := cmd.Flags().String("listen", "0.0.0.0:7300", "`HOST:PORT` of the node on this machine")
 	site := cmd.Flags().String("url", "", "`URL` under which players reach the node, such as https://play.example.com (default: its address)")
 	domain := cmd.Flags().String("domain", "", "this machine's `NAME` on the internet: serves port 443, and gets a certificate by itself")
+	cmd.Flags().BoolVar(&target.mayReplace, "replace", false,
+		"do not ask before replacing a show that is in its lobby, or whose results are incomplete")
+	target.confirm = func(ctx context.Context, question string) bool {
+		return logging.IsTerminal(e.Stdin) && cli.AskForYes(ctx, e, question)
+	}
 	cmd.MarkFlagsMutuallyExclusive("addr", "domain")
 	cmd.MarkFlagsMutuallyExclusive("addr", "listen")
 
@@ -252,7 +261,9 @@ func (t *showTarget) openShowOnLocalNode(ctx context.Context, out io.Writer, sho
 		return err
 	}
 	defer c.Close()
-	if err := t.openShow(ctx, c, out, show); err != nil {
+	if err := t.openShow(ctx, c, out, show); errors.Is(err, errNotReplaced) { // its players need the node
+		fmt.Fprintf(out, "Warning: %v.\n", err)
+	} else if err != nil {
 		return err
 	}
 
@@ -262,84 +273,6 @@ func (t *showTarget) openShowOnLocalNode(ctx context.Context, out io.Writer, sho
 		fmt.Fprintf(out, "If the host's link gets out: gamed revoke %s --admin %s, and start this command again.\n", pageHost, addrs.Admin)
 	}
 	return err
-}
-
-// openShow opens the show, unless one is running. A new show replaces the results of the last one, so those are saved first.
-func (t *showTarget) openShow(ctx context.Context, c *client.Client, out io.Writer, show loadedShow) error {
-	var old struct {
-		Export bool
-		Code   string
-		Stage  struct {
-			Phase    string
-			Of       int
-			OpenedAt time.Time
-		}
-	}
-
-	status, err := c.Call(ctx, t.showTopic(), "status", nil)
-	if err = errors.Join(err, status.Decode(&old)); err != nil {
-		return fmt.Errorf("%w; the token needs the role host (gamed token --role host), and --name a show of your own", err)
-	}
-	if old.Stage.Phase != "lobby" && old.Stage.Phase != "over" {
-		t.code = old.Code
-		fmt.Fprintln(out, "A show is under way, and goes on with its own questions. To begin another one, abort it on the host's page.")
-		return nil
-	}
-
-	t.code = show.Code
-	if t.isOwnNode {
-		show.Hosts = append(show.Hosts, pageHost)
-	}
-
-	switch {
-	case len(show.Questions) > 0:
-	case old.Stage.Phase == "lobby" && old.Stage.Of > 0:
-		t.code = old.Code
-		fmt.Fprintln(out, "A show is open, and keeps its questions and options. To replace them, give a file.")
-		return nil
-	default:
-		fmt.Fprintln(out, "Open the host's link, and upload or write the questions there.")
-		return t.prepareEditor(ctx, c, trivia.Preparation{Settings: show.Payload(), Seconds: show.seconds})
-	}
-
-	if old.Stage.Phase == "over" && old.Export {
-		file := t.name + old.Stage.OpenedAt.Local().Format("-2006-01-02-150405") + ".csv"
-		if err := exportResultsToFile(ctx, c, t.showTopic(), file); errors.Is(err, errIncomplete) {
-			fmt.Fprintln(out, "Warning: some players are missing from the results of the last show. The last rows say which.")
-		} else if err != nil {
-			return fmt.Errorf("save the results of the last show: %w", err)
-		}
-		fmt.Fprintf(out, "The results of the last show are in %s.\n", file)
-	}
-
-	if err := t.uploadPictures(ctx, c, show); err != nil {
-		return err
-	}
-	if _, err := c.Call(ctx, t.showTopic(), "open", show.Payload()); err != nil {
-		return fmt.Errorf("open %s: %w", t.showTopic(), err)
-	}
-
-	fmt.Fprintf(out, "The show is open: %s, %s.\n", admin.Plural(len(show.Questions), "question"), show.Kind)
-	return t.prepareEditor(ctx, c, trivia.Preparation{Seconds: show.seconds, Warnings: shortenWarnings(show.warnings)})
-}
-
-func (t *showTarget) prepareEditor(ctx context.Context, c *client.Client, preparation trivia.Preparation) error {
-	if _, err := c.Call(ctx, t.showTopic(), "prepare", preparation); err != nil {
-		return fmt.Errorf("prepare the host's page of %s: %w", t.showTopic(), err)
-	}
-	return nil
-}
-
-// shortenWarnings returns what the room can keep of them.
-func shortenWarnings(warnings []showfile.Warning) (texts []string) {
-	for i, warning := range warnings {
-		if i == trivia.MaxWarnings-1 && len(warnings) > trivia.MaxWarnings {
-			return append(texts, fmt.Sprintf("… +%d", len(warnings)-i))
-		}
-		text := warning.String()
-		texts = append(texts, strings.ToValidUTF8(text[:min(len(text), trivia.MaxWarningBytes)], ""))
-	}
-	return texts
 }
 
 // printPageLinks prints the addresses of the three pages.

@@ -142,5 +142,5 @@ func confirmLoss(ctx context.Context, e *Env, loss admin.Loss) bool {
 	if !logging.IsTerminal(e.Stdin) {
 		return loss.Empty+loss.Older == 0
 	}
-	return askForYes(ctx, e, "Is its disk lost for good? Type yes to give it up: ")
+	return AskForYes(ctx, e, "Is its disk lost for good? Type yes to give it up: ")
 }

@@ -39,7 +39,7 @@ with an empty data directory.`,
 		}
 		fmt.Fprintf(e.Stdout, "These nodes go on:      %s\nThese are given up:     %s\nWhat can be lost:       %s\n",
 			Printable(formatNodes(plan.Staying...)), Printable(formatNodes(plan.GivenUp...)), Printable(plan.Loss))
-		if !*isSure && !askForYes(ctx, e, "Are the other nodes switched off for good? Type yes to recover: ") {
+		if !*isSure && !AskForYes(ctx, e, "Are the other nodes switched off for good? Type yes to recover: ") {
 			return ProblemError(errors.New("nothing was changed: answer yes, or add --yes"))
 		}
 		if err := a.Recover(ctx); err != nil {
@@ -50,7 +50,8 @@ with an empty data directory.`,
 	return cmd
 }
 
-func askForYes(ctx context.Context, e *Env, question string) bool {
+// AskForYes prints a question on standard error, and reports whether the next line of input is "yes".
+func AskForYes(ctx context.Context, e *Env, question string) bool {
 	fmt.Fprint(e.Stderr, question)
 	select {
 	case line := <-ReadLines(ctx, e.Stdin): // without input, the answer is no

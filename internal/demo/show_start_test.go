@@ -23,13 +23,14 @@ type evening struct {
 	stop            func()
 }
 
-func startShow(t *testing.T) evening {
+func startShow(t *testing.T, flags ...string) evening {
 	t.Helper()
 	tm := newTerminal()
 	signals := make(chan os.Signal, 1)
 	code := make(chan int, 1)
 	tm.Signals = signals
-	go func() { code <- tm.run("show", "start", "quiz.csv", "--listen", "127.0.0.1:0", "--prize", "10") }()
+	args := append([]string{"show", "start", "quiz.csv", "--listen", "127.0.0.1:0", "--prize", "10"}, flags...)
+	go func() { code <- tm.run(args...) }()
 	testkit.Await(t, "the links", func() bool { return tm.has("Ctrl-C")() || len(code) > 0 })
 
 	link := regexp.MustCompile(`Host +http://(\S+)/trivia/host.html#(\S+)`).FindStringSubmatch(tm.out.String())
@@ -117,6 +118,41 @@ func TestShowStart(t *testing.T) {
 	saved, _ := filepath.Glob("show-*.csv")
 	if text, err := os.ReadFile(strings.Join(saved, "")); err != nil || !row.Match(text) {
 		t.Errorf("the results were not saved before the next show: %v, %v", saved, err)
+	}
+}
+
+func TestShowStart_ContinuesLobby(t *testing.T) {
+	t.Chdir(t.TempDir())
+	codes := map[string]bool{}
+	for i, step := range []struct{ file, flag, output, want string }{
+		{file: "First", flag: "--replace=false", output: "The show is open", want: "First"},
+		{file: "First", flag: "--replace=false", output: "keeps its questions", want: "Edited"},
+		{file: "First", flag: "--flat", output: "the old show stays", want: "Edited"},
+		{file: "Second", flag: "--replace=false", output: "the old show stays", want: "Edited"},
+		{file: "Second", flag: "--replace", output: "with your edits", want: "Second"},
+	} {
+		testkit.Must(t, os.WriteFile("quiz.csv", []byte("Question,A,B,Correct\n"+step.file+",yes,no,A"), 0o600))
+		run := startShow(t, "--entry=code", step.flag)
+		c, host := run.join(t, client.Options{Token: run.hostToken})
+		questions := host("questions", nil)
+		if !strings.Contains(questions, step.want) || !run.has(step.output)() {
+			t.Errorf("%+v: got %s after\n%s", step, questions, run.out.String())
+		}
+		if i == 0 {
+			host("edit", map[string]any{"version": regexp.MustCompile(`"version":"(.*?)"`).FindStringSubmatch(questions)[1], "q": 1,
+				"question": map[string]any{"text": "Edited", "choices": []string{"a", "b"}, "answer": 1, "seconds": 9}})
+		}
+		codes[regexp.MustCompile(`Code +(\w+)`).FindStringSubmatch(run.out.String())[1]] = true
+		c.Close()
+		run.stop()
+	}
+
+	if len(codes) != 1 {
+		t.Errorf("the codes were %v, want one", codes)
+	}
+	saved, _ := filepath.Glob("show-*.json")
+	if text, err := os.ReadFile(strings.Join(saved, "")); !strings.Contains(string(text), "Edited") {
+		t.Errorf("the edits were not saved: %v, %v", saved, err)
 	}
 }
 

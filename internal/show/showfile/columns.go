@@ -49,11 +49,11 @@ func (im *importer) readUnknownTable(location string, rows []sheetRow) error {
 	first := slices.IndexFunc(rows, mayBeQuestion)
 	if first < 0 {
 		return fmt.Errorf("%s: %w", location, &UnknownTableError{})
-	} else if len(im.columns) == 0 {
+	} else if len(im.Columns) == 0 {
 		return fmt.Errorf("%s: %w", location, &UnknownTableError{Rows: buildPreview(rows[first:])})
 	}
 
-	header, err := buildHeader(im.columns)
+	header, err := buildHeader(im.Columns)
 	if err != nil {
 		return err
 	}
@@ -62,16 +62,15 @@ func (im *importer) readUnknownTable(location string, rows []sheetRow) error {
 	}
 
 	header.width = rows[first].width
-	if im.hasHeadings {
+	if im.HasHeadings {
 		first++
 	}
-	if right := slices.Index(im.columns, "right"); right >= 0 {
+	if right := slices.Index(im.Columns, "right"); right >= 0 {
 		for i := first; i < len(rows); i++ {
 			header.moveRightChoice(&rows[i], right)
 		}
 	}
-	im.readRows(header, rows[first:])
-	return nil
+	return im.readRows(header, rows[first:])
 }
 
 func buildPreview(rows []sheetRow) (preview [][]string) {

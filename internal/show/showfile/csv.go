@@ -18,8 +18,7 @@ func (im *importer) readCSV(text string) error {
 			return err
 		}
 		if slices.ContainsFunc(rows, isHeader) {
-			im.readSheet(rows)
-			return nil
+			return im.readSheet(rows)
 		}
 		if rateTable(rows) >= rateTable(likeliest) { // texts have more commas than semicolons or tabs
 			likeliest = rows

@@ -8,8 +8,8 @@ import (
 
 func TestDefaultTimeAndDescriptions(t *testing.T) {
 	for text, seconds := range map[string]float64{
-		"Question,A,B,Correct,Time,Picture,Picture description\nx?,y,z,1,,x.png,A bird\n": 45,
-		"Question,A,B,Correct,Time,Picture,Alt text\nx?,y,z,1,20,x.png,A bird\n":          20,
+		"Question,A,B,Correct,Time,Picture,Picture description\nx?,y,z,A,,x.png,A bird\n": 45,
+		"Question,A,B,Correct,Time,Picture,Alt text\nx?,y,z,A,20,x.png,A bird\n":          20,
 		`[html]x?<img src\="x.png" alt\="A bird">{T}`:                                     45,
 		`[{"text":"x?","choices":["a","b"],"answer":1,"picture":"x.png","alt":"A bird"}]`: 45,
 	} {

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"errors"
 	"fmt"
+	"math/rand/v2"
 	"regexp"
 	"slices"
 	"strings"
@@ -139,10 +140,9 @@ func setCorrectChoices(q *trivia.Question, correct []int) error {
 
 // importer collects the questions and the warnings of one file.
 type importer struct {
+	Defaults
 	show            trivia.Show
-	seconds         float64 // see Defaults, also for the next two
-	columns         []string
-	hasHeadings     bool
+	bank            []bankEntry // with Draw: all playable questions
 	warnings        []Warning
 	questionsBytes  int
 	questionsValues int
@@ -155,7 +155,7 @@ func (im *importer) addQuestion(location string, d *draft) {
 		return
 	}
 
-	d.Seconds = cmp.Or(d.Seconds, im.seconds, defaultSeconds)
+	d.Seconds = cmp.Or(d.Seconds, im.Seconds, defaultSeconds)
 	d.checkQuestion()
 	size := len(game.Encode(d.Question))
 	if d.Picture != "" {
@@ -169,16 +169,40 @@ func (im *importer) addQuestion(location string, d *draft) {
 	switch {
 	case d.skipReason != "":
 		im.warnSkipped(location, "%s", d.skipReason)
+	case im.Draw > 0:
+		im.bank = append(im.bank, bankEntry{location: location, draft: d})
 	case im.questionsBytes+size > maxQuestionsBytes || im.questionsValues+values > maxQuestionsValues:
 		im.stopImport(location, fmt.Sprintf("the show is full with %d questions: put the rest into another file", len(im.show.Questions)))
 	default:
-		im.show.Questions = append(im.show.Questions, d.Question)
+		im.accept(location, d)
 		im.questionsBytes += size
 		im.questionsValues += values
-		for _, change := range d.changes {
-			im.warnings = append(im.warnings, Warning{Location: location, Message: change})
-		}
 	}
+}
+
+func (im *importer) accept(location string, d *draft) {
+	im.show.Questions = append(im.show.Questions, d.Question)
+	for _, change := range d.changes {
+		im.warnings = append(im.warnings, Warning{Location: location, Message: change})
+	}
+}
+
+type bankEntry struct {
+	location string
+	draft    *draft
+}
+
+// drawFromBank accepts Draw random questions, in the order of the file.
+func (im *importer) drawFromBank() error {
+	if im.Draw < 0 || im.Draw > len(im.bank) {
+		return fmt.Errorf("cannot draw %d questions: want 1 to the number of playable questions, which is %d", im.Draw, len(im.bank))
+	}
+	drawn := rand.Perm(len(im.bank))[:im.Draw]
+	slices.Sort(drawn)
+	for _, i := range drawn {
+		im.accept(im.bank[i].location, im.bank[i].draft)
+	}
+	return nil
 }
 
 // countValues counts the values of an encoded question, as protocol.Check does: the map, its keys and values, and the items of its lists.

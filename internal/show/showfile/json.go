@@ -30,16 +30,48 @@ type jsonShow struct {
 	AutoClose                bool   `json:"auto_close"`
 	BlockedWords             string `json:"blocked_words"`
 	ResponseCode             int    `json:"response_code"`
+	Logo, Color              string
+	HideLeaderboard          bool      `json:"hide_leaderboard"`
+	Files                    *struct{} // Load has removed its content
 }
 
 type jsonQuestion struct {
-	Text, Picture, Explanation string
-	Alt                        string
-	Choices                    []string
-	Answer                     *int
-	Answers                    []int
-	Seconds                    float64
-	Poll                       bool
+	Text        string   `json:"text"`
+	Choices     []string `json:"choices"`
+	Answer      *int     `json:"answer,omitempty"`
+	Answers     []int    `json:"answers,omitempty"`
+	Poll        bool     `json:"poll,omitempty"`
+	Seconds     float64  `json:"seconds"`
+	Picture     string   `json:"picture,omitempty"`
+	Alt         string   `json:"alt,omitempty"`
+	Explanation string   `json:"explanation,omitempty"`
+}
+
+// WriteQuestions writes gamed's own JSON, which Parse reads back unchanged.
+func WriteQuestions(w io.Writer, questions []trivia.Question) error {
+	list := make([]jsonQuestion, len(questions))
+	for i, q := range questions {
+		list[i] = jsonQuestion{Text: q.Text, Choices: q.Choices, Answers: q.Right(), Poll: q.IsPoll, Seconds: q.Seconds,
+			Picture: q.Picture, Alt: q.Alt, Explanation: q.Explanation}
+	}
+	encoder := json.NewEncoder(w)
+	encoder.SetIndent("", "  ")
+	return encoder.Encode(list)
+}
+
+// splitPictures removes the pictures from a file that the host's page has downloaded. It leaves any other file as it is.
+func splitPictures(content []byte) (rest []byte, pictures map[string][]byte, err error) {
+	var outer struct{ Files json.RawMessage }
+	if hasFiles := json.Unmarshal(content, &outer) == nil && outer.Files != nil; !hasFiles {
+		return content, nil, nil
+	}
+	if err := json.Unmarshal(outer.Files, &pictures); err != nil {
+		return nil, nil, fmt.Errorf("files: want pictures in base64, by name: %w", err)
+	}
+	if len(pictures) == 0 {
+		return content, nil, nil
+	}
+	return bytes.Replace(content, outer.Files, []byte("{}"), 1), pictures, nil
 }
 
 // readJSON reads our own format and that of Open Trivia DB. Ours is written for gamed, so nothing in it is skipped or changed: a mistake
@@ -62,7 +94,8 @@ func (im *importer) readJSON(text string) error {
 	}}
 	im.show.Pace = trivia.Pace{Reading: f.Read, ClosesWhenDone: f.AutoClose, Shuffles: f.Shuffle, ShufflesChoices: f.ShuffleChoices,
 		Grace: f.Grace}
-	im.seconds = cmp.Or(im.seconds, f.Seconds)
+	im.show.Style = trivia.Style{Logo: f.Logo, Color: f.Color, HidesLeaderboard: f.HideLeaderboard}
+	im.Seconds = cmp.Or(im.Seconds, f.Seconds)
 	if len(f.Questions) > 0 && len(f.Results) > 0 {
 		return errors.New(`the file has both "questions" and "results": put all questions into one list`)
 	}
@@ -82,11 +115,15 @@ func (im *importer) readJSON(text string) error {
 			continue
 		}
 
-		q, err := parseOwnQuestion(raw, cmp.Or(im.seconds, 10))
+		q, err := parseOwnQuestion(raw, cmp.Or(im.Seconds, 10))
 		if err != nil {
 			return fmt.Errorf("%s: %w", location, err)
 		}
-		im.show.Questions = append(im.show.Questions, q)
+		if im.Draw > 0 {
+			im.bank = append(im.bank, bankEntry{location: location, draft: &draft{Question: q}})
+		} else {
+			im.show.Questions = append(im.show.Questions, q)
+		}
 	}
 	return nil
 }

@@ -38,6 +38,12 @@ type Defaults struct {
 	// that is the right one), "correct" (it names the right choice), "time", "explanation", "picture", "alt", or "" to leave one out.
 	Columns     []string
 	HasHeadings bool // the first row of such a table is no question
+
+	Draw    int     // take so many random questions from the file, which may then have more than a show holds; 0: all
+	Reading Reading // of a table's correct answers; "": the only one that fits all rows, or else a *ReadingError
+
+	// OnTemplate, if set, gets a ReadingError with IsTemplate and must tell the host. The table is then counted from 1.
+	OnTemplate func(*ReadingError)
 }
 
 // NewShow returns a show with these options, and without questions.
@@ -53,38 +59,39 @@ func (d Defaults) NewShow() trivia.Show {
 // HallReading is the default time to read a question in a hall, in seconds.
 const HallReading = 3
 
-// Read reads and checks a file; "-" is stdin. Unless its name ends in .csv, .tsv, .gift or .json, the content decides the format.
-// Show the warnings to the host, also if there is an error: they say why no question was left.
-func Read(path string, stdin io.Reader) (trivia.Show, []Warning, error) {
-	return Defaults{}.Read(path, stdin)
+// File is a file of questions that is not parsed yet.
+type File struct {
+	Name     string // for errors
+	Ext      string // in lower case, such as ".csv"
+	Content  []byte
+	Pictures map[string][]byte // that were embedded in the file, by name
 }
 
-// Read is [Read] with these defaults.
-func (d Defaults) Read(path string, stdin io.Reader) (trivia.Show, []Warning, error) {
-	name := "standard input"
+// Load reads a file of at most 16 MiB; "-" is stdin.
+func Load(path string, stdin io.Reader) (File, error) {
+	file := File{Name: "standard input", Ext: strings.ToLower(filepath.Ext(path))}
 	in := stdin
 	if path != "-" {
 		f, err := os.Open(path)
 		if err != nil {
-			return trivia.Show{}, nil, fmt.Errorf("read show: %w", err)
+			return file, fmt.Errorf("read show: %w", err)
 		}
 		defer f.Close()
-		name = path
+		file.Name = path
 		in = f
 	}
 
 	b, err := io.ReadAll(io.LimitReader(in, maxFileBytes+1))
 	if err != nil {
-		return trivia.Show{}, nil, fmt.Errorf("read show: %w", err)
+		return file, fmt.Errorf("read show: %w", err)
 	} else if len(b) > maxFileBytes {
-		return trivia.Show{}, nil, fmt.Errorf("%s is larger than 16 MiB: take its pictures out", name)
+		return file, fmt.Errorf("%s is larger than 16 MiB: take its pictures out", file.Name)
 	}
 
-	s, warnings, err := d.Parse(b, strings.ToLower(filepath.Ext(path)))
-	if err != nil {
-		return s, warnings, fmt.Errorf("%s: %w", name, err)
+	if file.Content, file.Pictures, err = splitPictures(b); err != nil {
+		return file, fmt.Errorf("%s: %w", file.Name, err)
 	}
-	return s, warnings, nil
+	return file, nil
 }
 
 var (
@@ -94,13 +101,14 @@ var (
 	lineEnds = strings.NewReplacer("\r\n", "\n", "\r", "\n")
 )
 
-// Parse is Read for the content of a file. ext, such as ".csv", may be empty.
-func Parse(b []byte, ext string) (trivia.Show, []Warning, error) { return Defaults{}.Parse(b, ext) }
-
-// Parse is [Parse] with these defaults.
+// Parse reads and checks the content of a file. Unless ext is .csv, .tsv, .gift or .json, the content decides the format.
+// Show the warnings to the host, also if there is an error: they say why no question was left.
 func (d Defaults) Parse(b []byte, ext string) (trivia.Show, []Warning, error) {
-	im := &importer{show: d.NewShow(), seconds: d.Seconds, columns: d.Columns, hasHeadings: d.HasHeadings}
+	im := &importer{Defaults: d, show: d.NewShow()}
 	if err := im.readFile(b, ext); err != nil {
+		return trivia.Show{}, im.warnings, err
+	}
+	if err := im.drawFromBank(); err != nil {
 		return trivia.Show{}, im.warnings, err
 	}
 

@@ -12,6 +12,9 @@ import (
 	"gamed/internal/testkit"
 )
 
+// parse counts a template from 1, as the commands do.
+var parse = Defaults{OnTemplate: func(*ReadingError) {}}.Parse
+
 func summary(s trivia.Show) string {
 	var lines []string
 	for _, q := range s.Questions {
@@ -82,7 +85,7 @@ func openTrivia(question string) string {
 
 func TestFormats(t *testing.T) {
 	for text, want := range formats {
-		if s, warnings, err := Parse([]byte(text), ""); err != nil || summary(s) != want || len(warnings) > 0 {
+		if s, warnings, err := parse([]byte(text), ""); err != nil || summary(s) != want || len(warnings) > 0 {
 			t.Errorf("%s\ngot %s, %v, %v\nwant %s", text, summary(s), warnings, err, want)
 		}
 	}
@@ -91,7 +94,7 @@ func TestFormats(t *testing.T) {
 // checkImport wants these questions, and one warning that begins with each of the prefixes.
 func checkImport(t *testing.T, file []byte, want string, prefixes ...string) {
 	t.Helper()
-	s, warnings, err := Parse(file, "")
+	s, warnings, err := parse(file, "")
 	begins := func(w Warning, prefix string) bool { return strings.HasPrefix(w.String(), prefix) }
 	if err != nil || summary(s) != want || !slices.EqualFunc(warnings, prefixes, begins) {
 		t.Errorf("%.200q\ngot %s, %q, %v\nwant %s, %q", file, summary(s), warnings, err, want, prefixes)
@@ -108,11 +111,9 @@ func TestChangesAreListed(t *testing.T) {
 		{header + "$$x^2$$?,a,b,,,,1", "$$x^2$$?" + ab, `line 2: changed: players see "$$x^2$$" as it is written`},
 		{header + "caf\ufffd?,a,b,,,,1", "caf\ufffd?" + ab, "line 2: changed: \"caf\ufffd?\" has a damaged character"},
 		{header + "x?,a,a,,,,1", `x? ["a" "a"] [0] 20`, `line 2: changed: players see the choice "a" twice`},
-		{header + "1+1?,2,1,,,,2", `1+1? ["2" "1"] [1] 20`, `line 2: changed: correct answer "2" may be a position or a text`},
-		{header + "1+1?,2,1,,,,2\nx?,no,yes,,,,yes", "1+1? [\"2\" \"1\"] [0] 20\nx? [\"no\" \"yes\"] [1] 20", "line 2: changed: correct"},
-		{"Question,A,B,Correct,Time (min)\nx?,a,b,1,2", "x?" + ab, `line 1: skipped: the column "Time (min)"`},
-		{"Question,Question,A,B,Correct\nx?,y?,a,b,1", "x?" + ab, `line 1: skipped: the column "Question"`},
-		{"Question,A,B,,Correct\nx?,a,b,c,1", "x?" + ab, `line 2: changed: "c" is left out`},
+		{"Question,A,B,Correct,Time (min)\nx?,a,b,A,2", "x?" + ab, `line 1: skipped: the column "Time (min)"`},
+		{"Question,Question,A,B,Correct\nx?,y?,a,b,A", "x?" + ab, `line 1: skipped: the column "Question"`},
+		{"Question,A,B,,Correct\nx?,a,b,c,A", "x?" + ab, `line 2: changed: "c" is left out`},
 		{"y?,a,b,,,,1\n" + header + "x?,a,b,,,,1", "x?" + ab, "line 1: skipped: this row is above the header"},
 		{quizizzHeader + `x?,Checkbox,a,b,c,"1,2"`, `x? ["a" "b" "c"] [0 1] 20`, "line 2: changed: players pick one"},
 		{quizizzHeader + "x?,Riddle,a,b,,1", "x?" + ab, `line 2: changed: the type "Riddle" is unknown`},
@@ -153,7 +154,7 @@ func TestTheRestIsPlayed(t *testing.T) {
 
 		quizizzHeader + "x?,Fill-in-the-Blank,a,b,,1\nok?,,a,b,,1": "line 2: skipped: players can only choose",
 
-		"Question,Correct,A,B,C,D,E,F,G,H,Answer 9\nx?,1,a,b,c,d,e,f,g,h,i\nok?,1,a,b": "line 2: skipped: choices: want 2 to 8",
+		"Question,Correct,A,B,C,D,E,F,G,H,Answer 9\nx?,A,a,b,c,d,e,f,g,h,i\nok?,A,a,b": "line 2: skipped: choices: want 2 to 8",
 
 		"\nWho? {=Grant =Ulysses}" + gift:                  "line 2: skipped: players can only choose",
 		"How many? {#3:2 ~#no}" + gift:                     "line 1: skipped: players can only choose",
@@ -180,7 +181,7 @@ func TestTheRestIsPlayed(t *testing.T) {
 
 func TestOpenTriviaKeepsTheRightChoice(t *testing.T) {
 	const question = `{"question":"Which%3F","correct_answer":"A%20wren","incorrect_answers":["Newt","Toad"]}`
-	s, _, err := Parse([]byte("["+strings.Repeat(question+",", 50)+question+"]"), "")
+	s, _, err := parse([]byte("["+strings.Repeat(question+",", 50)+question+"]"), "")
 	testkit.Must(t, err)
 	for _, q := range s.Questions {
 		if len(q.Choices) != 3 || q.Choices[q.Answer] != "A wren" {
@@ -192,7 +193,7 @@ func TestOpenTriviaKeepsTheRightChoice(t *testing.T) {
 // Short questions reach the limit of values first, and long ones that of bytes.
 func TestALongFileFillsTheShow(t *testing.T) {
 	for _, text := range []string{"x?", strings.Repeat("x", 500)} {
-		s, warnings, err := Parse([]byte(header+strings.Repeat(text+",a,b,c,d,,\"1,2\"\n", 1000)), "")
+		s, warnings, err := parse([]byte(header+strings.Repeat(text+",a,b,c,d,,\"1,2\"\n", 1000)), "")
 		want := fmt.Sprintf("line %d: skipped: everything from here on, because the show is full", len(s.Questions)+2)
 		if err != nil || len(s.Questions) < 100 || len(warnings) != 1 || !strings.HasPrefix(warnings[0].String(), want) {
 			t.Errorf("%d questions, %v, %v", len(s.Questions), warnings, err)
@@ -205,7 +206,7 @@ func TestALongFileFillsTheShow(t *testing.T) {
 }
 
 func TestWarningsSayWhyNothingIsLeft(t *testing.T) {
-	_, warnings, err := Parse([]byte(strings.Repeat("Write. {}\n\n", 2*maxWarnings)), ".gift")
+	_, warnings, err := parse([]byte(strings.Repeat("Write. {}\n\n", 2*maxWarnings)), ".gift")
 	if !errors.Is(err, errNoQuestions) || len(warnings) != maxWarnings+1 {
 		t.Errorf("%d warnings, %v", len(warnings), err)
 	}
@@ -241,18 +242,20 @@ func TestErrorsNameTheLine(t *testing.T) {
 		strings.Repeat(",", maxTextBytes+1): "the limit is 2 MiB",
 		strings.Repeat("a,", maxCells+1):    "more than 100000 cells",
 	} {
-		if s, _, err := Parse([]byte(text), ""); err == nil || !strings.Contains(err.Error(), want) || strings.Contains(err.Error(), "\n") {
+		if s, _, err := parse([]byte(text), ""); err == nil || !strings.Contains(err.Error(), want) || strings.Contains(err.Error(), "\n") {
 			t.Errorf("%.80q: %.80v, %v, want %q", text, s, err, want)
 		}
 	}
 
-	if _, _, err := Read("missing.csv", nil); !os.IsNotExist(err) && !strings.Contains(fmt.Sprint(err), "missing.csv") {
+	if _, err := Load("missing.csv", nil); !os.IsNotExist(err) && !strings.Contains(fmt.Sprint(err), "missing.csv") {
 		t.Errorf("the error does not name the file: %v", err)
 	}
 }
 
 func TestTheExampleOfTheREADME(t *testing.T) {
-	if s, warnings, err := Read("../../../examples/questions.csv", nil); err != nil || len(warnings) > 0 || len(s.Questions) != 5 {
+	file, err := Load("../../../examples/questions.csv", nil)
+	testkit.Must(t, err)
+	if s, warnings, err := (Defaults{}).Parse(file.Content, file.Ext); err != nil || len(warnings) > 0 || len(s.Questions) != 5 {
 		t.Errorf("%s, %v", summary(s), err)
 	}
 }
@@ -262,7 +265,7 @@ func FuzzParse(f *testing.F) {
 		f.Add([]byte(text))
 	}
 	f.Fuzz(func(t *testing.T, b []byte) {
-		if s, _, err := Parse(b, ""); err == nil && len(s.Questions) == 0 {
+		if s, _, err := parse(b, ""); err == nil && len(s.Questions) == 0 {
 			t.Error("a show without questions")
 		}
 	})

@@ -2,6 +2,7 @@ package showfile
 
 import (
 	"cmp"
+	"errors"
 	"fmt"
 	"regexp"
 	"slices"
@@ -37,6 +38,9 @@ var (
 	headingAdvice = regexp.MustCompile(`(?s)(\n|[(\[:*]|\s[-–—]|\bmax\b).*`)
 	otherTimeUnit = regexp.MustCompile(`\(min\)|minute|\bms\b|milli`)
 	choiceHeading = regexp.MustCompile(`^(?:(?:answer|option|choice)+([1-9]\d?)|(?:answer|option|choice)*([a-z]))$`)
+
+	templateHeading = regexp.MustCompile(`^(Answer|Option) 1\b`)
+	zerothHeading   = regexp.MustCompile(`(?i)^(answer|option|choice)[ _.]*0$`)
 
 	// columnsByHeading has the headings in lower case and without spaces.
 	columnsByHeading = map[string]string{
@@ -81,6 +85,8 @@ type sheetHeader struct {
 	first  int            // the first column with a heading. Kahoot's template has the questions' numbers left of it
 	width  int
 	unread []string // headings that are unknown, or that repeat another one
+
+	isTemplate bool // the first choice has the heading of Kahoot, Quizizz or Blooket, which all count from 1
 }
 
 // parseHeader returns false if the row is no header.
@@ -92,6 +98,10 @@ func parseHeader(row sheetRow) (sheetHeader, bool) {
 	h := sheetHeader{names: map[int]string{}, first: row.cells[0].column, width: row.width}
 	isTaken := map[string]bool{}
 	for _, cell := range row.cells {
+		if zerothHeading.MatchString(cell.text) { // skipping it would drop a choice and shift the others, so the host maps the columns
+			return sheetHeader{}, false
+		}
+		h.isTemplate = h.isTemplate || templateHeading.MatchString(cell.text)
 		name := columnName(cell.text)
 		if name == "" || isTaken[name] {
 			name = ""
@@ -109,7 +119,7 @@ func isHeader(row sheetRow) bool {
 }
 
 // readSheet reads the rows below each header.
-func (im *importer) readSheet(rows []sheetRow) {
+func (im *importer) readSheet(rows []sheetRow) error {
 	header := slices.IndexFunc(rows, isHeader)
 	for _, row := range rows[:header] {
 		if len(row.cells) >= 4 { // less is a title, or the instructions of a template
@@ -119,28 +129,44 @@ func (im *importer) readSheet(rows []sheetRow) {
 
 	for i := header + 1; i <= len(rows); i++ {
 		if i == len(rows) || isHeader(rows[i]) {
-			im.readTable(rows[header], rows[header+1:i])
+			if err := im.readTable(rows[header], rows[header+1:i]); err != nil {
+				return err
+			}
 			header = i
 		}
 	}
+	return nil
 }
 
-func (im *importer) readTable(headerRow sheetRow, rows []sheetRow) {
+func (im *importer) readTable(headerRow sheetRow, rows []sheetRow) error {
 	header, _ := parseHeader(headerRow)
 	for _, heading := range header.unread {
 		im.warnSkipped(headerRow.location, "the column %.40q: its heading is unknown, or another column has the same meaning", heading)
 	}
-	im.readRows(header, rows)
+	return im.readRows(header, rows)
 }
 
-func (im *importer) readRows(header sheetHeader, rows []sheetRow) {
-	// "2" may be the second choice, or the choice with the text "2". The rows that allow only one reading say what the author does.
-	var style answerStyle
-	for _, row := range rows {
-		_, cells := header.parseRow(row)
-		byPosition, byText := cells.findCorrectChoices()
-		style.usesPositions = style.usesPositions || byPosition != nil && byText == nil
-		style.usesTexts = style.usesTexts || byText != nil && byPosition == nil
+func (im *importer) chooseReading(header sheetHeader, rows []sheetRow) (Reading, error) {
+	if im.Reading != "" {
+		return im.Reading, nil
+	}
+
+	reading, err := detectReading(header, rows)
+	if doubt, ok := errors.AsType[*ReadingError](err); ok && doubt.IsTemplate && im.OnTemplate != nil {
+		im.OnTemplate(doubt)
+		return FromOne, nil
+	}
+	if reading == FromZero {
+		im.warnings = append(im.warnings, Warning{Location: "from " + rows[0].location,
+			Message: "correct answers are counted from 0, the only reading that fits all rows: 1 is the second choice"})
+	}
+	return reading, err
+}
+
+func (im *importer) readRows(header sheetHeader, rows []sheetRow) error {
+	reading, err := im.chooseReading(header, rows)
+	if err != nil {
+		return err
 	}
 
 	for _, row := range rows {
@@ -155,11 +181,12 @@ func (im *importer) readRows(header sheetHeader, rows []sheetRow) {
 		d.Alt = cells["alt"]
 		d.Explanation = cells["explanation"]
 		d.setKind(cells["type"])
-		d.setSeconds(cells["time"], im.seconds)
-		d.setCorrectCell(cells, style)
+		d.setSeconds(cells["time"], im.Seconds)
+		d.setCorrectCell(cells, reading)
 		d.convertAllScriptTags()
 		im.addQuestion(row.location, d)
 	}
+	return nil
 }
 
 // parseRow returns the texts of a row, and a draft that has only the findings so far.
@@ -208,64 +235,6 @@ func (c namedCells) listChoices() (choices []string, numbers []int) {
 		}
 	}
 	return choices, numbers
-}
-
-var positionFillers = regexp.MustCompile(`answer|option|choice|\.0+\b`)
-
-func isListSeparator(r rune) bool { return strings.ContainsRune(" \t\n,;.", r) }
-
-// findCorrectChoices reads the cell "correct" as numbers or letters of columns, and as the text of a choice. A reading that fails is nil.
-func (c namedCells) findCorrectChoices() (byPosition, byText []int) {
-	choices, numbers := c.listChoices()
-	i := slices.Index(choices, c["correct"])
-	if i < 0 {
-		i = slices.IndexFunc(choices, func(choice string) bool { return strings.EqualFold(choice, c["correct"]) })
-	}
-	if i >= 0 {
-		byText = []int{i}
-	}
-
-	positions := positionFillers.ReplaceAllString(strings.ToLower(c["correct"]), " ")
-	for position := range strings.FieldsFuncSeq(positions, isListSeparator) {
-		number, err := strconv.Atoi(position)
-		if err != nil && len(position) == 1 {
-			number = int(position[0]) - 'a' + 1
-		}
-
-		index := slices.Index(numbers, number)
-		if index < 0 {
-			return nil, byText
-		} else if !slices.Contains(byPosition, index) {
-			byPosition = append(byPosition, index)
-		}
-	}
-	return byPosition, byText
-}
-
-// answerStyle says how the rows of a table name their right choices.
-type answerStyle struct{ usesPositions, usesTexts bool }
-
-func (d *draft) setCorrectCell(cells namedCells, style answerStyle) {
-	cell := cells["correct"]
-	byPosition, byText := cells.findCorrectChoices()
-	isAmbiguous := byPosition != nil && byText != nil && !slices.Equal(byPosition, byText)
-	switch {
-	case cell == "":
-	case strings.EqualFold(cell, "poll") && byText == nil:
-		d.IsPoll = true
-	case d.IsPoll:
-		d.noteChange("correct answer %.40q is left out: a poll has none", cell)
-	case byPosition == nil && byText == nil:
-		d.markUnplayable("correct answer %.40q: want the numbers of answers, such as 2 or 1,3, or the word poll", cell)
-	case byPosition == nil || isAmbiguous && style.usesTexts && !style.usesPositions:
-		d.correct = byText
-	default:
-		d.correct = byPosition
-	}
-
-	if isAmbiguous && len(d.correct) > 0 && (style.usesTexts || !style.usesPositions) {
-		d.noteChange("correct answer %.40q may be a position or a text: %.40q counts as right", cell, d.Choices[d.correct[0]])
-	}
 }
 
 var (

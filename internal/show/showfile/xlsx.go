@@ -83,9 +83,11 @@ func (im *importer) readXLSX(b []byte) error {
 		case err != nil:
 			return fmt.Errorf("%s: %w", location, err)
 		case isVisible && !hasTable && slices.ContainsFunc(rows, isHeader):
-			im.readSheet(rows)
+			if err := im.readSheet(rows); err != nil {
+				return err
+			}
 			hasTable = true
-		case isVisible && !hasTable && len(im.columns) > 0 && rateTable(rows) > 0:
+		case isVisible && !hasTable && len(im.Columns) > 0 && rateTable(rows) > 0:
 			if err := im.readUnknownTable(location, rows); err != nil {
 				return err
 			}

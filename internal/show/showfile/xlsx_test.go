@@ -116,7 +116,7 @@ func TestCellsWithoutAValueSkipTheirQuestion(t *testing.T) {
 	row := func(last string, texts ...string) string {
 		return `<row><c t="inlineStr"><is><t>` + strings.Join(texts, `</t></is></c><c t="inlineStr"><is><t>`) + "</t></is></c>" + last + "</row>"
 	}
-	rows := row("", "Question", "Correct", "A", "B", "C") + row(`<c s="9"><v>5</v></c>`, "o_x006B_?", "1", "a", "b")
+	rows := row("", "Question", "Correct", "A", "B", "C") + row(`<c s="9"><v>5</v></c>`, "o_x006B_?", "A", "a", "b")
 	for _, cell := range []string{`<c t="e"><v>#REF!</v></c>`, "<c><f>1+1</f></c>", `<c t="s"><v>7</v></c>`} {
 		rows += row(cell, "x?", "1", "a", "b")
 	}
@@ -135,7 +135,7 @@ func TestBombsTakeLittleMemory(t *testing.T) {
 		file := zipWorkbook(t, c.rows, c.sharedStrings)
 		var before, after runtime.MemStats
 		runtime.ReadMemStats(&before)
-		_, _, err := Parse(file, "")
+		_, _, err := parse(file, "")
 		runtime.ReadMemStats(&after)
 
 		allocated := (after.TotalAlloc - before.TotalAlloc) >> 20
