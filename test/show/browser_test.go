@@ -75,9 +75,17 @@ func (d *device) text(expression string) string {
 	return text
 }
 
+// press waits until an element is visible and nothing covers it, and clicks it. It first opens a menu that holds the element. Finding and
+// clicking are one step, because the host's buttons move when the phase changes.
 func (d *device) press(selector string) {
 	d.t.Helper()
-	d.do(chromedp.Click(selector, chromedp.NodeVisible))
+	d.awaitTrue(fmt.Sprintf(`((e) => {
+		if (e.hidden || e.matches(":disabled")) return false;
+		for (const menu of document.querySelectorAll("details")) if (menu.open !== menu.contains(e)) menu.firstElementChild.click();
+		e.scrollIntoView({ block: "nearest" });
+		const { x, y, width, height } = e.getBoundingClientRect();
+		return e.contains(document.elementFromPoint(x + width / 2, y + height / 2)) && !e.click();
+	})(document.querySelector(%q))`, selector))
 }
 
 // confirm presses a button that asks first, and agrees.
@@ -397,7 +405,7 @@ func TestCodesAndLinksInBrowsers(t *testing.T) {
 	host.shows("2 of 2")
 	host.press("#close")
 	for _, next := range []string{"Arctic tern", "Do you like"} {
-		host.shows(next, "Skip the next")
+		host.shows(next, "Next question")
 		host.confirm("#skip")
 	}
 	testkit.Await(t, "the last question to be skipped", func() bool { return host.text(`document.getElementById("skip").hidden`) == "true" })

@@ -168,7 +168,7 @@ func TestTwoShowsFromTheBrowserAlone(t *testing.T) {
 	results := gamed(t, dir, "show", "export", "--addr", strings.TrimPrefix(site, "http://"), "--data-dir", "gamed-show")
 	checkRankedResults(t, results)
 
-	host.text(`URL.createObjectURL = (blob) => { blob.text().then((text) => window.saved = text); return "#" }`)
+	host.catchDownloads()
 	host.press("#edit")
 	host.upload("#files", dir, "second.csv")
 	host.shows("What is in each column?", "Zugspitze")
@@ -180,7 +180,8 @@ func TestTwoShowsFromTheBrowserAlone(t *testing.T) {
 	host.shows("✓  Everest")
 	host.fill("#showTitle, #showKind", "Second round", "elimination")
 	host.openLobby()
-	testkit.Await(t, "the results of the first show", func() bool { return host.text("window.saved") == results })
+	testkit.Await(t, "the results of the first show", func() bool { return host.text("saved.csv") == results })
+	host.awaitTrue(`saved.json.includes("Largest ocean?")`)
 
 	ann.shows("Second round", "You are in")
 	host.press("#start")
@@ -309,6 +310,7 @@ func TestAShowOnAServerOfYourOwn(t *testing.T) {
 	host.press("#next")
 	host.confirm("#approve")
 	host.shows("Prizes not paid yet: 1")
+	ann.shows("You won!", "Your prize could not be paid")
 
 	operate := func(args ...string) string { return gamed(t, "", append(args, "--admin", node.Addrs().Admin)...) }
 	var letter []string

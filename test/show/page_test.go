@@ -32,8 +32,9 @@ const game = {
 	on: (event, listener) => ((listeners[event] = listener), game),
 	join: async (_, handlers) => (window.room = handlers).state({ stage: { opened_at: 1, phase: "lobby" } }),
 	async call(_, event, payload, timeout) {
+		if (event === "open") window.opened = payload;
 		if (event === "answer") answers.push({ ...payload, timeout });
-		return { me: { ...me }, answer: payload, status: hostStatus, stage: hostStatus.stage }[event];
+		return { me: { ...me }, answer: payload, status: hostStatus, stage: hostStatus.stage, ...window.replies }[event];
 	},
 };
 export const fetchConfig = async () => ({ nodes: [] });
@@ -42,7 +43,7 @@ export const connect = () => game;`
 func serveScriptedPages(t *testing.T) (url string) {
 	t.Helper()
 	routes := http.NewServeMux()
-	routes.Handle("/page/", http.FileServerFS(trivia.Game().Page))
+	routes.Handle("/page/", http.FileServerFS(trivia.New(trivia.Options{HasPages: true}).Page))
 	routes.HandleFunc("/gamed.js", func(w http.ResponseWriter, _ *http.Request) {
 		w.Header().Set("Content-Type", "text/javascript")
 		fmt.Fprint(w, scriptedLibrary)
@@ -55,7 +56,9 @@ func serveScriptedPages(t *testing.T) (url string) {
 
 func (d *device) awaitTrue(expression string) {
 	d.t.Helper()
-	testkit.Await(d.t, d.name+": "+expression, func() bool { return d.text(expression) == "true" })
+	if !testkit.Within(testkit.Timeout, func() bool { return d.text(expression) == "true" }) {
+		d.t.Fatalf("%s: timed out waiting for %s; it shows:\n%s", d.name, expression, d.text("document.body.innerText"))
+	}
 }
 
 // The question reaches the player long after its closes_at. Then the servers lose the answer, stand still, and excuse the player.
@@ -93,7 +96,7 @@ func TestPagesDuringAStoppage(t *testing.T) {
 
 	const paused = `stageOf({phase: "result", closes_at: 0, paused: true, paused_by_stoppage: true, stoppage_ms: 61500,
 		result: {q: 1, answer: 0, counts: [1, 0], alive: 1}})`
-	ann.text("Object.assign(me, {uncounted: true, excused: 3}), room.stage(" + paused + ")")
+	ann.text("room.me({...me, uncounted: true, excused: 3}), room.stage(" + paused + ")")
 	ann.shows("You are excused", "from 3 questions", "The host decides")
 	look("excused", ann)
 

@@ -108,7 +108,7 @@ func TestTheLobbyInBrowsers(t *testing.T) {
 	late.shows("has locked this show")
 	ann.do(chromedp.Reload())
 	ann.shows("You are in")
-	host.shows("Let players in")
+	host.awaitTrue(`lock.textContent === "Let players in"`)
 	host.press("#lock")
 	screen.shows("Scan to play")
 	late.press("#back")
@@ -127,8 +127,8 @@ func TestPaceAndStageInBrowsers(t *testing.T) {
 	write(t, dir, "right.png", drawSunset(t, 600))
 	arcticTern, _, _ := strings.Cut(strings.Split(questions, "\n")[3], ",120,")
 	write(t, dir, "questions.csv", "Question,A,B,C,D,Correct,Explanation,Picture,Picture description\n"+
-		"Where is the sun?,Left,Right,Above,Below,1,It is setting in the west.,left.png,A sun in the sky\n"+
-		arcticTern+",1,,right.png,\nNever asked?,Yes,No,,,1,,,\n")
+		"Where is the sun?,Left,Right,Above,Below,A,It is setting in the west.,left.png,A sun in the sky\n"+
+		arcticTern+",A,,right.png,\nNever asked?,Yes,No,,,A,,,\n")
 	links := startLocalShowIn(t, dir, "questions.csv", "--time", "2m", "--read", "2s", "--prize", "100", "--title", "The Friday night quiz")
 	browser := startBrowser(t)
 	host := visit(browser, t, "host", links["Host"], 390, 664)
@@ -185,7 +185,7 @@ func TestPaceAndStageInBrowsers(t *testing.T) {
 	host.confirm("#approve")
 	ann.shows("You won 100 coins", "claim your prize")
 	host.shows(ann.text(`claim.textContent.match(/\w{4}-\w{4}/)`))
-	screen.awaitTrue("podium.children.length === 3")
+	screen.awaitTrue("podium.children.length > 0 && podium.children.length + names.children.length === 6")
 	lookAtAllSizes("7-end", host, screen, ann)
 }
 

@@ -86,6 +86,14 @@ export function pageOf(file, code) {
   return url.href;
 }
 
+/** Returns what players type. With a PIN that is only the bare address. A show's code is in the long one. */
+export function describeAddress(pin, code) {
+  const address = pin && !code ? new URL("..", location.href).href : pageOf("", code);
+  return dotted(address.replace(/^https?:\/\/|\/$/g, ""), pin && `PIN\u00a0${pin}`);
+}
+
+export const qrCodeOf = (code) => `../qr.png?text=${encodeURIComponent(pageOf("", code))}`;
+
 /**
  * Connects with the token that the store has from earlier, with the one behind the # of the address, or as a new guest. The token leaves
  * the address bar, because the address may be projected.
@@ -264,8 +272,25 @@ export function prizeOf({ count, share }) {
   return count ? dotted(t("winners", { n: count }), share && t("share", { n: share })) : "";
 }
 
-export function drawTitle(stage) {
-  write("title", (document.title = stage?.title || t("title")));
+/** Draws the show's title, logo and colour. */
+export function drawBrand(stage) {
+  const { title, logo, color } = stage || {};
+  write("title", (document.title = title || t("title")));
+  if (!isNew("brand", logo, color)) return;
+  Object.assign($("logo"), { hidden: !logo, onerror: () => ($("logo").hidden = true) }, logo && { src: logo });
+  body.classList.toggle("branded", Boolean(color));
+  for (const [shade, luminance] of Object.entries(SHADES)) body.style.setProperty(`--${shade}`, color ? shadeOf(color, luminance) : "");
+}
+
+// The range of relative luminance for each shade of the host's colour. So text has a contrast of at least 4.5 with any colour.
+const SHADES = { ground: [.005, .007], card: [.011, .013], raised: [.02, .022], hill: [.02, .03], control: [.035, .04], sky: [.03, .17],
+  accent: [.35, 1], soft: [.55, .6] };
+
+function shadeOf(color, [least, most]) {
+  const linear = color.match(/\w\w/g).map((hex) => (parseInt(hex, 16) / 255) ** 2.2);
+  const luminance = .2126 * linear[0] + .7152 * linear[1] + .0722 * linear[2];
+  const adjust = (c) => (luminance < least ? c + ((1 - c) * (least - luminance)) / (1 - luminance) : c * Math.min(1, most / luminance));
+  return `rgb(${linear.map((c) => Math.round(255 * adjust(c) ** (1 / 2.2)))})`;
 }
 
 function drawPicture({ picture, alt }) {
@@ -323,7 +348,6 @@ export function drawChoices({ opened_at, phase, question, result, reading_ms, pa
       ...question.choices.map((text, i) => {
         const button = element("button", "");
         button.dir = "ltr";
-        button.style.setProperty("--i", i);
         button.append(element("b", letters[i]), element("span", text), element("small", ""));
         return button;
       })
@@ -350,10 +374,10 @@ export function drawChoices({ opened_at, phase, question, result, reading_ms, pa
 export function drawBoard(id, entries, { hasPoints, me }) {
   if (!isNew(id, entries, me)) return false;
   $(id).replaceChildren(
-    ...entries.map(({ rank, player, nick, points }, i) => {
+    ...entries.map(({ rank, player, nick, points }) => {
       const line = element("li", "", player === me ? "me" : "");
       line.dir = "ltr";
-      line.style.setProperty("--i", i);
+      line.dataset.rank = rank;
       line.append(element("b", hasPoints ? rank : ""), buildName(nick), element("small", hasPoints ? points.toLocaleString(language) : ""));
       return line;
     })

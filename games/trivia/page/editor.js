@@ -2,6 +2,7 @@
 // next show. The draft stays in this browser until the host opens its lobby.
 import { $, addTexts, dotted, element, isNew, letters, name, openStore, sleep, t, topic, write } from "./common.js";
 import { editorLanguages } from "./editor-texts.js";
+import { buildSample, downloadQuiz, downloadTemplate, rightChoicesOf, unpackQuiz } from "./quizfile.js";
 import { downloadResults, fetchQuestions } from "./results.js";
 import { importQuestions, uploadFile, uploadPicture } from "./upload.js";
 
@@ -21,13 +22,13 @@ let game;
 let status;
 let live = null; // the answer to "questions"
 let draft = JSON.parse(store.get(draftKey)); // {settings, questions, warnings}, or null
-let table = null; // {id, name, pictures}: an uploaded table whose columns the host chooses
+let source = null; // {id, name, pictures, columns?, hasHeadings?, answers?, draw?}: the uploaded file, and how to read it
+let openChoice = ""; // the card in which the host says more about that file: "mapping", "doubt" or "bank"
 let edited = null; // {index, version, picture}: the question in the form
 
 const isRunning = () => !["lobby", "over"].includes(status.stage.phase);
 const isDrafting = () => Boolean(draft) && !isRunning();
 const shownList = () => (isDrafting() ? draft : live);
-const rightChoicesOf = (question) => (question.poll ? [] : question.answers || [question.answer]);
 const lacksPicture = ({ picture }) => Boolean(picture) && !/:\/\/|^data:|^\.\.\/pictures\/[0-9a-f]{32}$/.test(picture);
 
 addTexts(editorLanguages);
@@ -39,7 +40,6 @@ export function drawEditor(connection, now) {
   status = now;
   const { phase, of, q, opened_at, finishing } = status.stage;
   write("edit", t(phase === "over" ? "nextShow" : "allQuestions"));
-  $("edit").classList.toggle("go", phase === "over" || !of);
   if (!isNew("editor", phase, of, q, opened_at, finishing)) return;
 
   if (!of) $("edit").click();
@@ -56,6 +56,7 @@ async function perform(action, noteID = "editorNote") {
   const fieldsets = [$("editorBody"), $("questionBody")];
   if (fieldsets[0].disabled) return;
 
+  const focused = document.activeElement;
   for (const fieldset of fieldsets) fieldset.disabled = true;
   write(noteID, t("working"));
   try {
@@ -68,6 +69,8 @@ async function perform(action, noteID = "editorNote") {
   for (const fieldset of fieldsets) fieldset.disabled = false;
   saveDraft();
   if (live) drawList();
+  if (openChoice === "doubt") $("doubtHeading").focus();
+  else if (document.activeElement === document.body) focused.focus({ preventScroll: true });
 }
 
 function saveDraft() {
@@ -96,7 +99,12 @@ function drawList() {
   const firstEditable = isDrafting() ? 0 : isEnding ? Infinity : status.stage.q;
   const offered = {
     source: !isRunning(),
-    mapping: table,
+    sample: isDrafting() && !questions.length && !live.of && !openChoice,
+    template: isDrafting() && !questions.length,
+    saveQuiz: questions.length || live.of,
+    mapping: openChoice === "mapping",
+    doubt: openChoice === "doubt",
+    bank: openChoice === "bank" && !isRunning(),
     settings: isDrafting() && questions.length,
     findings: warnings.length,
     addQuestion: firstEditable <= questions.length,
@@ -105,7 +113,8 @@ function drawList() {
   };
   for (const [id, isOffered] of Object.entries(offered)) $(id).hidden = !isOffered;
 
-  write("editorHeading", dotted(isDrafting() && t(live.of ? "nextShow" : "newShow"), t("questions", { n: questions.length })));
+  $("source").classList.toggle("large", !questions.length && !openChoice);
+  write("editorHeading", dotted(isDrafting() && t(live.of ? "nextShow" : "newShow"), questions.length && t("questions", { n: questions.length })));
   $("warnings").replaceChildren(...warnings.map((text) => element("li", text)));
   if (isNew("questionList", questions, firstEditable)) {
     $("questionList").replaceChildren(...questions.map((question, index) => buildLine(question, index, index >= firstEditable)));
@@ -152,6 +161,7 @@ async function saveQuestion({ index, version }, question) {
   if (!version) {
     draft.questions.splice(index, 1, ...(question ? [question] : []));
     draft.isChanged = true;
+    openChoice = ""; // reading the file again would undo this edit
   } else {
     await game.call(topic, "edit", { version, q: index + 1, question }).finally(reloadQuestions);
   }
@@ -161,10 +171,16 @@ $("addQuestion").onclick = () => openForm(shownList().questions.length);
 $("reuse").onclick = () => perform(() => {
   draft = newDraft([...live.questions]);
 });
+$("sample").onclick = () => perform(() => {
+  draft = { ...newDraft(buildSample(live.seconds || DEFAULT_SECONDS)), isChanged: true };
+  draft.settings.title ||= t("sampleTitle");
+});
+$("template").onclick = () => downloadTemplate(DEFAULT_SECONDS);
+$("saveQuiz").onclick = () => perform(() => downloadQuiz(isDrafting() && draft.questions.length ? finishDraft() : live));
 $("discard").onclick = () => {
   if (!confirm(t("confirmDiscard"))) return;
   draft = null;
-  table = null;
+  openChoice = "";
   $("edit").click();
 };
 
@@ -180,17 +196,20 @@ $("files").onchange = () => {
   perform(async () => {
     if (others.length) throw new Error(t("oneFile"));
     if (!file) return attachPictures(pictures);
-    table = null;
-    return readFile({ id: await uploadFile(game, file), name: file.name, pictures });
+    openChoice = "";
+    const { content, embedded } = await unpackQuiz(file);
+    return readFile({ id: await uploadFile(game, content), name: file.name, pictures: pictures.concat(embedded) });
   });
 };
 
 async function readFile(file) {
-  const { show, defaults, warnings = [], error, table: rows } = await importQuestions(file, live.seconds);
-  if (rows) {
-    table = file;
-    return drawColumns(rows);
+  const { show, defaults, warnings = [], error, table, doubt } = await importQuestions(file, live.seconds);
+  source = file;
+  if (table || doubt) {
+    openChoice = table ? "mapping" : "doubt";
+    return table ? drawColumns(table) : drawDoubt(doubt);
   }
+  if (show.questions?.length) openChoice = "bank"; // also with the error that there are too many
   if (error) throw new Error([`${file.name}: ${error}`, ...warnings].join("\n"));
 
   const { questions, ...options } = show;
@@ -199,15 +218,39 @@ async function readFile(file) {
     if (options[key] !== defaults[key]) draft.settings[key] = options[key];
   }
   if (options.lives) draft.settings.kind = "elimination";
-  return attachPictures(file.pictures);
+  if (options.flat || options.speed) Object.assign(draft.settings, { flat: Boolean(options.flat), speed: Boolean(options.speed) });
+
+  const logo = file.pictures.find((picture) => isNamed(options.logo, picture));
+  if (logo) draft.settings.logo = (await uploadPicture(game, logo)).address;
+  const isNeeded = (picture) => questions.some((question) => isNamed(question.picture, picture));
+  return attachPictures(file.pictures.filter((picture) => isNeeded(picture) || (!file.draw && picture !== logo)));
 }
+
+const baseName = (path) => path.split(/[\\/]/).pop().normalize().toLowerCase();
+const isNamed = (path, file) => Boolean(path) && baseName(path) === baseName(file.name);
+
+function drawDoubt({ question, cell, candidates }) {
+  write("doubtQuestion", question);
+  write("doubtHint", t("readingHint", { cell }));
+  $("readings").replaceChildren(...candidates.map(({ reading, answer, misfits }) => {
+    const button = Object.assign(element("button", ""), { value: reading });
+    const rule = dotted(t(`reading_${reading.replace("-", "")}`), misfits && t("misfits", { n: misfits }));
+    button.append(element("strong", answer || "—"), element("span", rule));
+    button.onclick = () => perform(() => readFile({ ...source, answers: reading }));
+    return button;
+  }));
+}
+
+$("bank").onsubmit = (event) => {
+  event.preventDefault();
+  perform(() => readFile({ ...source, draw: $("drawCount").valueAsNumber }));
+};
 
 // Gives each picture to the questions that name its file. Returns what the host must know.
 async function attachPictures(files) {
-  const baseName = (path) => path.split(/[\\/]/).pop().normalize().toLowerCase();
   const notes = [];
   for (const file of files) {
-    const waiting = (draft?.questions || []).filter((q) => lacksPicture(q) && baseName(q.picture) === baseName(file.name));
+    const waiting = (draft?.questions || []).filter((q) => lacksPicture(q) && isNamed(q.picture, file));
     try {
       // A browser does not tell a file's folder, so a/1.png and b/1.png would get the same picture.
       if (new Set(waiting.map((q) => q.picture)).size !== 1) throw new Error(t("unusedPicture", { name: file.name }));
@@ -231,11 +274,9 @@ function drawColumns(rows) {
   }));
 }
 
-$("readColumns").onclick = () => perform(async () => {
+$("readColumns").onclick = () => perform(() => {
   const columns = [...$("columns").querySelectorAll("select")].map((select) => select.value);
-  const notes = await readFile({ ...table, columns, hasHeadings: $("hasHeadings").checked });
-  table = null;
-  return notes;
+  return readFile({ ...source, columns, hasHeadings: $("hasHeadings").checked });
 });
 
 // ---- opening the draft ----
@@ -261,18 +302,35 @@ $("settings").oninput = () => {
 $("settings").onsubmit = (event) => {
   event.preventDefault();
   perform(async () => {
-    if (status.stage.phase === "over" && status.export) await downloadResults(game); // the next show replaces them
+    if (!(await saveOldShow())) return;
 
     const warnings = shortenWarnings(listWarnings());
     const questions = draft.questions.map((question) => (lacksPicture(question) ? { ...question, picture: "" } : question));
-    const otherKindsOptions = draft.settings.kind === "points" ? { lives: 0 } : { places: 0, speed: false };
-    await game.call(topic, "open", { ...draft.settings, ...otherKindsOptions, questions });
+    await game.call(topic, "open", { ...finishDraft().settings, questions });
     draft = null;
+    openChoice = "";
     await game.call(topic, "prepare", { warnings, seconds: live.seconds });
     await sleep(DOUBLE_TAP_MS); // a second tap would land on the desk, and could start the show
     $("editor").close();
   });
 };
+
+// Returns the draft without the options of the other kind of show, which the server would reject.
+function finishDraft() {
+  const cleared = draft.settings.kind === "points" ? { lives: 0 } : { places: 0, speed: false };
+  return { ...draft, settings: { ...draft.settings, ...cleared } };
+}
+
+// Downloads what the next show replaces. Returns false if the host keeps the old show.
+async function saveOldShow() {
+  await reloadQuestions();
+  if (!live.of) return true;
+  if (status.stage.phase === "lobby" && !confirm(t("confirmReplace"))) return false;
+  if (JSON.stringify(live.questions) !== JSON.stringify(draft.questions)) await downloadQuiz(live);
+  if (status.stage.phase !== "over" || !status.export) return true;
+  const { isIncomplete } = await downloadResults(game);
+  return !isIncomplete || confirm(`${t("exportIncomplete")} ${t("confirmIncomplete")}`);
+}
 
 function shortenWarnings(warnings) {
   const kept = warnings.slice(0, MAX_WARNINGS);

@@ -1,14 +1,22 @@
 // The host's desk. The room has the whole state, so the same link continues the show on any device.
 import {
-  $, dotted, drawBoard, drawChoices, drawNames, drawTitle, element, explainWaiting, follow, isNew, keepAwake, letters, openStore,
-  pageOf, params, prizeOf, rightOf, show, stepOf, t, write,
+  $, body, describeAddress, dotted, drawBrand, drawChoices, drawNames, element, explainWaiting, follow, isNew, keepAwake, letters,
+  openStore, pageOf, params, prizeOf, qrCodeOf, rightOf, show, stepOf, t, write,
 } from "./common.js";
 import { drawEditor } from "./editor.js";
-import { buildNameButtons, callShow, drawLock, drawSteps, hasNextQuestion, loginAsHost } from "./lead.js";
+import { callShow, drawLock, drawSteps, hasNextQuestion, loginAsHost } from "./lead.js";
 import { downloadResults } from "./results.js";
+import { openRoster } from "./roster.js";
+import { uploadPicture } from "./upload.js";
+
+const DEFAULT_COLOR = "#5b3fa8";
+const MAX_LOGO_SIDE = 480; // pixels
 
 const game = await loginAsHost();
 const store = openStore("localStorage");
+const drawRoster = openRoster(game, order);
+const buttons = [...$("controls").children];
+let lastFocused = null;
 let status;
 let marked = new Set(); // the choices that the host wants to be right
 
@@ -21,10 +29,12 @@ follow(game, "status", draw);
 function draw(now) {
   status = now;
   const { stage, next, best } = status;
-  drawTitle(stage);
+  drawBrand(stage);
   $("screen").href = pageOf("screen.html", status.code);
   $("players").href = pageOf("", status.code);
   drawSharedAddresses(status.shared_addresses || [], best);
+  drawInvitation(status);
+  $("advice").hidden = !stage.result;
   $("bar").hidden = stage.phase !== "question";
   $("choices").hidden = !stage.question;
   if (stage.question) drawQuestion(stage);
@@ -38,22 +48,21 @@ function draw(now) {
   if (next) {
     const right = next.poll ? [] : next.answers || [next.answer];
     write("upcoming", next.text);
-    write("solution", next.choices.map((text, i) => `${right.includes(i) ? "✓" : letters[i]} ${text}`).join("\n"));
+    write("solution", next.choices.map((text, i) => `${right.includes(i) ? "✓" : letters[i]} ${text}`).join("  ·  "));
   }
-  $("standing").hidden = !best.length;
-  if (drawBoard("best", best, { hasPoints: stage.kind === "points" })) {
-    best.forEach((entry, i) => $("best").children[i].append(buildNameButtons(entry, order)));
-  }
-  drawArrivalsAndClaims(status);
-  $("best").classList.toggle("final", ["paying", "over"].includes(stage.phase));
+  drawRoster(status);
+  drawClaims(status);
   drawEditor(game, status);
   show("desk", "dawn");
 }
 
-function drawArrivalsAndClaims({ names = [], claims = [], best }) {
-  const unranked = names.filter(({ player }) => !best.some((entry) => entry.player === player));
-  $("guests").hidden = !unranked.length;
-  drawNames("arrivals", unranked, (line, entry) => line.append(buildNameButtons(entry, order)));
+function drawInvitation({ stage, code }) {
+  $("invite").hidden = stage.phase !== "lobby" || !stage.of;
+  write("joinAddress", describeAddress(stage.pin, code));
+  if (!$("invite").hidden && isNew("joinCode", code)) $("joinCode").src = qrCodeOf(code);
+}
+
+function drawClaims({ claims = [] }) {
   $("vouchers").hidden = !claims.length;
   drawNames("claims", claims, (line, { claim }) => line.append(element("code", claim)));
   $("claims").classList.toggle("covered", !$("reveal").checked);
@@ -81,18 +90,19 @@ function drawQuestion(stage) {
   else if (!result) write("progress", dotted(answered, stage.phase === "question" ? t("secondsLeft", { n: seconds }) : t("counting")));
   else {
     write("progress", `${answered}.`, stage.kind !== "points" && t("stillIn", { n: result.alive }),
-      result.uncounted && t("uncounted", { n: result.uncounted }), t("howToCorrect"));
+      result.uncounted && t("uncounted", { n: result.uncounted }));
   }
   Object.assign($("bar"), { max: Math.max(stage.players, 1), value: stage.answered });
 }
 
 function drawSummary({ phase, of, players, prize }) {
   const { winners } = status;
+  const crowd = t("crowd", { n: players });
   const heading = { lobby: of ? "lobby" : "noShow", judging: "finding" }[phase] || phase;
-  write("step", of && t("questions", { n: of }));
+  write("step", dotted(of && t("questions", { n: of }), winners.count && crowd));
   write("question", t(winners.aborted ? "aborted" : heading));
   const isTooSmall = phase === "approval" && !winners.share;
-  write("progress", dotted(t("crowd", { n: players }), prizeOf(winners), winners.uncounted && t("uncounted", { n: winners.uncounted }),
+  write("progress", dotted(prizeOf(winners) || crowd, winners.uncounted && t("uncounted", { n: winners.uncounted }),
     winners.unpaid && t("unpaid", { n: winners.unpaid }), isTooSmall && t("zeroShare")));
   if (isNew("amount", prize)) $("amount").value = prize;
 }
@@ -111,13 +121,41 @@ function drawControls(stage) {
     resume: isPlaying && paused,
     skip: ["reading", "question"].includes(phase) || (phase === "result" && hasNextQuestion(stage)),
     void: result?.answer >= 0,
-    banByName: phase === "approval",
+    brand: of > 0,
+    suspense: stage.kind === "points" && phase !== "over",
     abort: isPlaying || phase === "approval",
   };
   for (const [id, isOffered] of Object.entries(offered)) $(id).hidden = !isOffered;
   write("skip", t(result ? "skipNext" : "skipThis"));
   drawSteps(stage, order);
   drawLock(stage, order);
+  placeButtons(chooseMainButton(stage), chooseSuggestedButtons(stage));
+  if (isNew("hideRanks", stage.hide_leaderboard)) $("hideRanks").checked = Boolean(stage.hide_leaderboard);
+}
+
+function chooseMainButton({ phase, of }) {
+  if (!of || phase === "over") return "edit";
+  return ["start", "next", "resume", "approve", "busy"].find((id) => !$(id).hidden);
+}
+
+function chooseSuggestedButtons({ phase, paused_by_stoppage, manual }) {
+  if (paused_by_stoppage) return ["correct", "resume", "skip", "void", "abort"];
+  if (phase === "result") return ["correct", "resume", !manual && "pause"];
+  return { lobby: ["edit", "brand", "present"], reading: ["pause"], question: ["close"], over: ["export"] }[phase] || [];
+}
+
+// The main button is always in the same place, the suggested ones are below what they act on, and all others are in the menu.
+function placeButtons(main, suggested) {
+  $("busy").hidden = main !== "busy";
+  if (!isNew("buttons", main, suggested)) return;
+  const wasOnMain = $("steps").contains(lastFocused);
+  const focused = document.activeElement;
+  for (const button of buttons) {
+    button.classList.toggle("go", button.id === main);
+    $(button.id === main ? "steps" : suggested.includes(button.id) ? "suggested" : "controls").append(button);
+  }
+  if (wasOnMain) lastFocused = $(main); // a disabled button takes no focus, so it is passed on to the next one
+  (wasOnMain ? $(main) : focused).focus({ preventScroll: true });
 }
 
 function secondsOf(ms) {
@@ -161,12 +199,23 @@ function islandLine({ name }) {
 
 // ---- what the host does ----
 
-async function attempt(action) {
-  write("note");
+addEventListener("focusin", ({ target }) => (lastFocused = target));
+body.addEventListener("click", ({ target }) => {
+  if (!target.closest("#more") || target.matches("button")) closeMenu();
+});
+addEventListener("keydown", ({ key }) => key === "Escape" && closeMenu());
+
+function closeMenu() {
+  if ($("menu").contains(document.activeElement)) $("more").firstElementChild.focus();
+  $("more").open = false;
+}
+
+async function attempt(action, noteID = "note") {
+  write(noteID);
   try {
     await action();
   } catch (error) {
-    write("note", t("refused", { reason: error.message }));
+    write(noteID, error.code ? t("refused", { reason: error.message }) : error.message);
   }
 }
 
@@ -189,13 +238,40 @@ $("present").onclick = () => {
   url.hash = game.token || ""; // a browser without storage has it only in this page
   location.assign(url);
 };
-$("banByName").onclick = () => {
-  const player = prompt(t("banByName"))?.trim();
-  if (player) order("ban", { player });
-};
 $("correct").onclick = () => order("correct", { q: status.stage.result.q, answers: [...marked] });
 $("void").onclick = () => confirm(t("confirmVoid")) && order("correct", { q: status.stage.result.q, answers: [] });
 $("approve").onclick = () => confirm(t("confirmApprove")) && order("approve", { prize: $("amount").valueAsNumber || 0 });
 $("abort").onclick = () => confirm(t("confirmAbort")) && order("abort");
 
-$("export").onclick = () => attempt(() => downloadResults(game));
+$("export").onclick = () => attempt(async () => {
+  const { isIncomplete } = await downloadResults(game);
+  write("note", isIncomplete && t("exportIncomplete"));
+});
+
+// ---- the show's style ----
+
+async function changeStyle(change) {
+  const { logo, color, hide_leaderboard } = status.stage;
+  await callShow(game, "style", { logo: logo || "", color: color || "", hide_leaderboard: Boolean(hide_leaderboard), ...change });
+  Object.assign(status.stage, change);
+}
+
+$("hideRanks").onchange = async () => {
+  await attempt(() => changeStyle({ hide_leaderboard: $("hideRanks").checked }));
+  $("hideRanks").checked = Boolean(status.stage.hide_leaderboard);
+};
+$("brand").onclick = () => {
+  $("brandColor").value = status.stage.color || DEFAULT_COLOR;
+  $("brandDialog").showModal();
+};
+$("brandColor").onchange = () => attempt(() => changeStyle({ color: $("brandColor").value }), "brandNote");
+$("logoFile").onchange = () => attempt(async () => {
+  const [file] = $("logoFile").files;
+  $("logoFile").value = "";
+  if (file) await changeStyle({ logo: (await uploadPicture(game, file, MAX_LOGO_SIDE)).address });
+}, "brandNote");
+$("resetBrand").onclick = () => {
+  $("brandColor").value = DEFAULT_COLOR;
+  attempt(() => changeStyle({ logo: "", color: "" }), "brandNote");
+};
+$("closeBrand").onclick = () => $("brandDialog").close();

@@ -2,7 +2,7 @@
 //
 // No tap may do by accident what cannot be undone. So the large button only ever starts a step, and does nothing while a question is on:
 // a second tap lands there. Everything else that is final asks first.
-import { $, element, login, name, openStore, t, topic, write } from "./common.js";
+import { $, login, name, openStore, t, topic, write } from "./common.js";
 
 export const loginAsHost = () => login(openStore("localStorage"), name === "show" ? "host" : `host ${name}`, { mayBeGuest: false });
 
@@ -41,18 +41,4 @@ export function drawLock({ phase, of, locked }, order) {
 
 export function askToBan({ player, nick }, order) {
   if (confirm(t("confirmBan", { nick }))) order("ban", { player });
-}
-
-function askToRename({ player, nick }, order) {
-  const wanted = prompt(t("askNewName", { nick }))?.trim();
-  if (wanted) order("rename", { player, nick: wanted });
-}
-
-/** Returns the buttons behind a name. */
-export function buildNameButtons(entry, order) {
-  const build = (key, className, ask) =>
-    Object.assign(element("button", t(key), className), { ariaLabel: `${t(key)} ${entry.nick}`, onclick: () => ask(entry, order) });
-  const buttons = element("div", "", "actions");
-  buttons.append(build("rename", "", askToRename), build("ban", "danger", askToBan));
-  return buttons;
 }

@@ -1,7 +1,7 @@
 // The players' page. It draws the stage that the room pushes, and what the player's own part pushes as "me".
 // No push causes a call: a million pages would make it at the same moment.
 import {
-  $, body, clock, config, confetti, dotted, drawBoard, drawChoices, drawTitle, element, explainWaiting, fit, isNew, keepAwake, lagOf,
+  $, body, clock, config, confetti, dotted, drawBoard, drawChoices, drawBrand, element, explainWaiting, fit, isNew, keepAwake, lagOf,
   letters, login, openStore, params, prizeOf, rightOf, show, sleep, stepOf, stop, t, topic as room, write,
 } from "./common.js";
 import { preloadPicture } from "./preload.js";
@@ -12,6 +12,7 @@ const MAX_EXCUSED = 2; // a player who was excused from more questions cannot wi
 const store = openStore("localStorage");
 let stage = null; // the one that is shown
 let me = null;
+let isRenaming = false;
 let pick = null; // {opened_at, q, choice, took_ms, note, isAcknowledged}: what this player has pressed
 let timing = null; // {opened_at, q, closes_at, appeared, deadline, latest}: the question on this device, in times of performance.now()
 let pushed = null; // the last push "question", with the time at which it was received
@@ -93,8 +94,9 @@ function hold(next, at) {
 
 // The points would give the result away, so they wait for the video too. They must not hold up a stage that is due earlier.
 function holdOwnStatus(own) {
+  const earlierStages = shown;
   ownShown = ownShown.then(async () => {
-    await shown;
+    await earlierStages;
     if (delayOf(stage)) await sleep(Math.min((own.at || 0) + lagOf(stage) + delayOf(stage) - game.serverTime(), delayOf(stage)));
     me = { ...own, nick: own.nick || (own.at && me?.nick) || "" }; // a latecomer may have chosen a name meanwhile
     draw();
@@ -130,21 +132,23 @@ function extendDeadline(closesIn, received) {
 // ---- drawing ----
 
 const isIn = () => !["eliminated", "watching", "banned"].includes(me.role);
+const isInLobby = () => !stage || stage.phase === "lobby";
 const isPicked = () => pick?.opened_at === stage.opened_at && pick.q === stage.question.q;
 const myChoice = () => (me.q === stage.question.q ? me.answer : isPicked() ? pick.choice : undefined);
 const timeLeft = () => timing.deadline - performance.now();
 
 function draw() {
   if (game.state === "lost" || !me) return;
-  drawTitle(stage);
+  drawBrand(stage);
   const hasPoints = stage?.kind === "points";
   const score = dotted(hasPoints && t("points", { n: me.points }), me.lives > 0 && t("lives", { n: me.lives }));
   if (isNew("score", me.nick, score)) $("score").replaceChildren(element("bdi", me.nick), element("span", me.nick && dotted(me.tag, score)));
   if (isNew("clock", stage?.closes_at && Math.round(timing.deadline / 100))) clock(stage?.closes_at ? timeLeft() : null, draw);
   explainWaiting(stage);
   keepAwake(Boolean(me.nick && stage) && stage.phase !== "over");
+  isRenaming &&= isInLobby();
   if (me.locked_out && stage) drawGate(me.after_lock ? "locked" : stage.entry);
-  else if (!me.nick) drawJoin();
+  else if (!me.nick || isRenaming) drawJoin();
   else if (stage?.question) drawQuestion();
   else if (stage?.winners && !["playing", "finalist"].includes(me.role)) drawEnd(hasPoints);
   else drawWait();
@@ -164,6 +168,7 @@ function drawWait() {
   write("soon", me.role !== "banned" && text && t(text));
   write("tag", me.role !== "banned" && text && me.tag && t("yourTag", me));
   write("lastClaim", text && me.claim && t("lastClaim", me));
+  $("changeName").hidden = !isInLobby() || me.role === "banned";
   $("late").hidden = !stage?.delay_ms;
   Object.assign($("delay"), { max: Math.ceil((stage?.delay_ms || 0) / 1000), value: delayOf(stage) / 1000 });
   write("lateness", t("lateness", { n: delayOf(stage) / 1000 }));
@@ -185,7 +190,8 @@ function drawQuestion() {
   write("step", dotted(stepOf(question), !isIn() && !result && t("watching"), stage.paused && t("paused")));
   write("explanation", result?.explanation);
   if (result) return drawResult(choice);
-  write("note", isPicked() ? pick.note : choice !== undefined ? t("sent") : !isOpen && t(stage.phase === "reading" ? "getReady" : "timeIsUp"));
+  write("verdict");
+  write("detail", isPicked() ? pick.note : choice !== undefined ? t("sent") : !isOpen && t(stage.phase === "reading" ? "getReady" : "timeIsUp"));
   $("note").className = "";
   show("ask", "noon");
 }
@@ -195,12 +201,14 @@ function drawResult(choice) {
   const right = rightOf(result);
   const isRight = right.includes(choice) && !me.uncounted;
   const solution = t("wrong", { answer: right.map((i) => letters[i]).join(", ") });
-  const verdict = isRight ? t("right") : choice === undefined ? t("noAnswer") : solution;
-  if (me.role === "banned" || me.uncounted) write("note", t(!me.uncounted ? "banned" : isIn() ? "notCounted" : "cutOff"), excuseNote());
-  else if (!right.length) write("note", !question.poll && t("voided"));
+  const isJudged = right.length > 0 && me.role !== "banned" && !me.uncounted;
+  write("verdict", isJudged && t(isRight ? "right" : choice === undefined ? "noAnswer" : "notRight"));
+  if (me.role === "banned" || me.uncounted) write("detail", t(!me.uncounted ? "banned" : isIn() ? "notCounted" : "cutOff"), excuseNote());
+  else if (!right.length) write("detail", !question.poll && t("voided"));
   else if (kind === "points") {
-    write("note", verdict, me.q === question.q && me.gained && t("gained", { n: me.gained }), me.rank && t("rank", { rank: me.rank, of: me.ranked }));
-  } else write("note", verdict, me.role === "eliminated" && t("out"), t("stillIn", { n: result.alive }));
+    const rank = me.rank && !stage.hide_leaderboard && t("rank", { rank: me.rank, of: me.ranked });
+    write("detail", !isRight && solution, me.q === question.q && me.gained && t("gained", { n: me.gained }), rank);
+  } else write("detail", !isRight && solution, me.role === "eliminated" && t("out"), t("stillIn", { n: result.alive }));
   $("note").className = isRight ? "good" : right.length && !me.uncounted ? "bad" : "";
   show("ask", isRight || !right.length ? "morning" : "night");
 }
@@ -214,7 +222,9 @@ function drawEnd(hasPoints) {
   const hasWon = me.role === "winner";
   const other = winners.aborted ? t("aborted") : me.uncounted && winners.islands ? t("cutOff") : me.rank ? t("rank", { rank: me.rank, of: me.ranked }) : t(winners.count ? "lost" : "noWinner");
   write("prize", prizeOf(winners));
-  write("outcome", !hasWon ? (!winners.aborted && excuseNote()) || other : me.prize ? t("wonCoins", { n: me.prize }) : t("won"));
+  const victory = me.prize && !me.prize_rejected ? t("wonCoins", { n: me.prize }) : t("won");
+  write("rejected", me.prize_rejected && t("prizeRejected"));
+  write("outcome", !hasWon ? (!winners.aborted && excuseNote()) || other : victory);
   $("voucher").hidden = !hasWon || !me.claim;
   write("claim", me.claim);
   drawBoard("best", best.slice(0, 5), { hasPoints, me: game.player });
@@ -231,10 +241,20 @@ $("enter").onsubmit = async (event) => {
   try {
     const { nick } = await game.call(topic, "nick", { nick: $("name").value });
     me.nick = nick;
+    isRenaming = false;
+    write("refused");
     draw();
   } catch (error) {
     write("refused", t({ invalid: "badName", forbidden: "blockedName" }[error.code] || "refused", { reason: error.message }));
   }
+};
+
+$("changeName").onclick = () => {
+  isRenaming = true;
+  draw();
+  $("name").value = me.nick;
+  $("name").focus();
+  $("name").select();
 };
 
 function choose(choice) {

@@ -19,12 +19,20 @@ export async function downloadResults(game) {
   const { questions } = await fetchQuestions(game);
   const { claims = [] } = await game.call(topic, "status");
   const pages = [];
-  for (let page = { next: {} }; page.next; pages.push(page.csv)) page = await fetchExportPage(game, page.next);
+  for (let page = { next: {} }; page.next; pages.push(page)) page = await fetchExportPage(game, page.next);
 
-  const lines = pages.flatMap((csv) => csv.split("\n")).filter(Boolean);
-  const parts = ["\ufeff"].concat(rankResults(lines, questions, claims)); // the mark tells Excel that the file is UTF-8
-  const href = URL.createObjectURL(new Blob(parts, { type: "text/csv" }));
-  Object.assign(document.createElement("a"), { href, download: `${name}.csv` }).click();
+  const lines = pages.flatMap(({ csv }) => csv.split("\n")).filter(Boolean);
+  saveCSV(`${name}.csv`, rankResults(lines, questions, claims));
+  return { isIncomplete: pages.some((page) => page.incomplete) };
+}
+
+export function saveCSV(fileName, lines) {
+  saveFile(fileName, ["\ufeff"].concat(lines), "text/csv"); // the mark tells Excel that the file is UTF-8
+}
+
+export function saveFile(download, parts, type) {
+  const href = URL.createObjectURL(new Blob(parts, { type }));
+  Object.assign(document.createElement("a"), { href, download }).click();
 }
 
 // A call is aborted if its island's bridge does not answer in time. A page may be asked for again.

@@ -1,24 +1,25 @@
 // The big screen of a hall or a stream. It knows nothing that the players do not know.
 // With ?lead it also has the host's main buttons, for a laptop whose display is mirrored.
 import {
-  $, body, clock, confetti, dotted, drawBoard, drawChoices, drawNames, drawTitle, explainWaiting, fit, follow, isNew, keepAwake, login,
-  openStore, pageOf, params, prizeOf, show, stepOf, t, write,
+  $, body, clock, confetti, describeAddress, dotted, drawBoard, drawBrand, drawChoices, drawNames, explainWaiting, fit, follow, isNew,
+  keepAwake, login, openStore, pageOf, params, prizeOf, qrCodeOf, show, stepOf, t, write,
 } from "./common.js";
 import { preloadPicture } from "./preload.js";
 import { askToBan, callShow, drawLock, drawSteps, loginAsHost } from "./lead.js";
 
+const MAX_PODIUM_STEPS = 4;
+
 const isLeading = params.has("lead");
 const game = await (isLeading ? loginAsHost() : login(openStore("sessionStorage"), "screen"));
 const code = params.get("code") || "";
-const address = pageOf("", code);
 
-$("code").onerror = () => ($("code").hidden = true); // only a server with package show draws codes
-$("code").src = `../qr.png?text=${encodeURIComponent(address)}`;
+$("code").onerror = () => ($("code").hidden = true); // the address is too long for a code
+$("code").src = qrCodeOf(code);
 
 follow(game, "stage", (stage) => {
   if (!isNew("stage", { ...stage, at: 0, question: stage.question?.q, result: { ...stage.result, at: 0 } })) return;
-  drawTitle(stage);
-  drawAddress(stage);
+  drawBrand(stage);
+  write("address", describeAddress(stage.pin, code));
   write("crowd", dotted(stage.phase === "question" && t("answered", { n: stage.answered }), stage.q && t("crowd", { n: stage.players })));
   drawClock(stage);
   explainWaiting(stage);
@@ -31,12 +32,6 @@ follow(game, "stage", (stage) => {
   preloadPicture(stage.preload);
   fit();
 }, { payload: { code }, refusal: "screenNeedsCode" });
-
-// With a PIN, players need to type only the bare address. A show's code is in the long one.
-function drawAddress({ pin }) {
-  const shown = pin && !code ? new URL("..", location.href).href : address;
-  write("address", dotted(shown.replace(/^https?:\/\/|\/$/g, ""), pin && `PIN\u00a0${pin}`));
-}
 
 // Latecomers find the lobby's code in a corner.
 function drawInvitation({ question, locked }) {
@@ -95,12 +90,19 @@ function drawQuestion(stage) {
   show("ask", result ? "morning" : "noon");
 }
 
+// Players who tie stand on the podium together, or not at all.
+function countPodiumSteps(best) {
+  const firstRankOff = Math.min(4, best[MAX_PODIUM_STEPS]?.rank ?? Infinity);
+  return best.filter(({ rank }) => rank < firstRankOff).length;
+}
+
 function drawEnd({ opened_at, kind, winners, best = [] }) {
   const hasPoints = kind === "points";
   write("outcome", t(!winners ? "finding" : winners.aborted ? "aborted" : winners.count ? "congratulations" : "noWinner"));
   write("prize", winners && prizeOf(winners));
-  drawBoard("podium", hasPoints ? best.slice(0, 3) : [], { hasPoints });
-  drawBoard("names", hasPoints ? best.slice(3) : best, { hasPoints });
+  const steps = hasPoints ? countPodiumSteps(best) : 0;
+  drawBoard("podium", best.slice(0, steps), { hasPoints });
+  drawBoard("names", best.slice(steps), { hasPoints });
   show("end", winners?.count ? "morning" : "night");
   if (winners?.count && isNew("confetti", opened_at)) confetti();
 }

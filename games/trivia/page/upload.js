@@ -21,21 +21,23 @@ export async function uploadFile(game, blob, picture = false) {
 }
 
 /** Returns the picture's address, and a warning if an animation was lost. */
-export async function uploadPicture(game, file) {
-  const scaled = await scalePicture(file);
+export async function uploadPicture(game, file, maxSide = MAX_SIDE) {
+  const scaled = await scalePicture(file, maxSide);
   const path = `../pictures/${await uploadFile(game, scaled, true)}`;
   const address = name.includes("..") ? new URL(path, location.href).href : path; // the nodes of an island do not have the hub's files
   return { address, warning: file.type === "image/gif" && scaled !== file ? t("firstFrameOnly", { name: file.name }) : "" };
 }
 
 // A small drawing stays as it is. A photo never does, because its metadata may say what it shows and where it was taken.
-async function scalePicture(file) {
+// A picture from a downloaded quiz has been through this already.
+async function scalePicture(file, maxSide) {
   const image = await decodePicture(file);
   const side = Math.max(image.width, image.height, 1);
-  if (/^image\/(png|gif|webp)$/.test(file.type) && side <= MAX_SIDE && file.size <= MAX_PICTURE_BYTES) return file;
+  const isPlain = file.isScaled || /^image\/(png|gif|webp)$/.test(file.type);
+  if (isPlain && side <= maxSide && file.size <= MAX_PICTURE_BYTES) return file;
 
   const largest = file.type === "image/svg+xml" ? Infinity : 1;
-  for (let factor = Math.min(largest, MAX_SIDE / side); ; factor *= 0.75) {
+  for (let factor = Math.min(largest, maxSide / side); ; factor *= 0.75) {
     const [width, height] = [image.width, image.height].map((length) => Math.max(1, Math.round(length * factor)));
     const canvas = Object.assign(document.createElement("canvas"), { width, height });
     const context = Object.assign(canvas.getContext("2d"), { fillStyle: "#fff", imageSmoothingQuality: "high" });
@@ -55,9 +57,10 @@ function decodePicture(file) {
   }).finally(() => URL.revokeObjectURL(image.src));
 }
 
-/** Lets the server read an uploaded file. Returns {show, defaults, warnings?, error?, table?}, see show/import.go. */
-export async function importQuestions({ id, name, columns = [], hasHeadings }, seconds = 0) {
-  const query = new URLSearchParams([["name", name], ["seconds", seconds], ...columns.map((column) => ["column", column])]);
+/** Lets the server read an uploaded file. Returns {show, defaults, warnings?, error?, table?, doubt?}, see show/import.go. */
+export async function importQuestions({ id, name, columns = [], hasHeadings, answers = "", draw = 0 }, seconds = 0) {
+  const query = new URLSearchParams({ name, seconds, answers, draw });
+  for (const column of columns) query.append("column", column);
   if (hasHeadings) query.set("headings", "");
   const answer = await fetch(`import/${id}?${query}`);
   if (!answer.ok) throw new Error(t("cannotImport", { reason: (await answer.text()).slice(0, 200) }));
