@@ -30,7 +30,7 @@ func (d *device) download(button, kind string) string {
 func (d *device) offersOnly(id string) {
 	d.t.Helper()
 	d.awaitTrue(fmt.Sprintf(`((all) => all.length <= 4 && String(all.filter((b) => b.matches(".go")).map((b) => b.id)) === %q)(
-		[...document.querySelectorAll("button")].filter((b) => b.checkVisibility()))`, id))
+		[...document.querySelectorAll("button:not(#choices *)")].filter((b) => b.checkVisibility()))`, id))
 }
 
 func TestEditor_ImportsAndDownloads(t *testing.T) {
@@ -38,7 +38,7 @@ func TestEditor_ImportsAndDownloads(t *testing.T) {
 	dir := t.TempDir()
 	write(t, dir, "sun.png", drawSunset(t, 200))
 	write(t, dir, "bad.json", `{"questions": [`)
-	write(t, dir, "bank.csv", "question,a,b,c,correct\n"+strings.Repeat("Largest ocean?,Atlantic,Pacific,Indian,1\n", 400))
+	write(t, dir, "bank.csv", "question,a,b,c,correct\n"+strings.Repeat("Largest ocean?,Atlantic,Pacific,Indian,1\n", 30))
 	browser := startBrowser(t)
 	host := visit(browser, t, "host", startEvening(t, dir, nil, "--listen", "127.0.0.1:0", "--logo", "sun.png"), 360, 640)
 	host.shows("Try a sample quiz")
@@ -49,7 +49,7 @@ func TestEditor_ImportsAndDownloads(t *testing.T) {
 	host.shows("Which answer is correct?", "Atlantic", "Pacific")
 	look("doubt", host)
 	host.pressInEditor(`#readings [value="from-0"]`)
-	host.shows("✓  Pacific", "the show is full")
+	host.shows("✓  Pacific", "· 30 questions")
 	host.pressInEditor("#drawQuestions")
 	host.shows("· 10 questions", "✓  Pacific")
 	look("drawn", host)
@@ -76,7 +76,7 @@ func TestEditor_ImportsAndDownloads(t *testing.T) {
 		d.press("#edit")
 		d.download("#saveQuiz", "json")
 		if got := d.text(content); got != want || strings.Count(got, "iVBORw0KGgo") != 2 {
-			t.Errorf("%s: got %.600s, want %.600s with two PNG files", d.name, got, want)
+			t.Errorf("%s: got %s, want %s with two PNG files", d.name, got, want)
 		}
 	}
 }

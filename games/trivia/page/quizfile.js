@@ -22,7 +22,8 @@ export async function downloadQuiz({ settings = {}, questions }) {
   const options = Object.fromEntries(OPTIONS.map((key) => [key, settings[key]]));
   const quiz = { ...options, read, filter, auto_close, logo: await embed(settings.logo), questions: [], files };
   for (const question of questions) {
-    quiz.questions.push({ ...question, answer: undefined, answers: rightChoicesOf(question), picture: await embed(question.picture) });
+    const { text, choices, poll, seconds, picture, alt, explanation } = question;
+    quiz.questions.push({ text, choices, answers: rightChoicesOf(question), poll, seconds, picture: await embed(picture), alt, explanation });
   }
   saveFile(`${settings.title || name}.json`, [JSON.stringify(quiz, null, 2)], "application/json");
 }
