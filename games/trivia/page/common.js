@@ -284,11 +284,14 @@ export function drawBrand(stage) {
 
 // The range of relative luminance for each shade of the host's colour. So text has a contrast of at least 4.5 with any colour.
 const SHADES = { ground: [.005, .007], card: [.011, .013], raised: [.02, .022], hill: [.02, .03], control: [.035, .04], sky: [.03, .17],
-  accent: [.35, 1], soft: [.55, .6] };
+  accent: [.45, 1], soft: [.65, .7] };
 
 function shadeOf(color, [least, most]) {
-  const linear = color.match(/\w\w/g).map((hex) => (parseInt(hex, 16) / 255) ** 2.2);
-  const luminance = .2126 * linear[0] + .7152 * linear[1] + .0722 * linear[2];
+  const luminanceOf = ([r, g, b]) => .2126 * r + .7152 * g + .0722 * b;
+  const original = color.match(/\w\w/g).map((hex) => (parseInt(hex, 16) / 255) ** 2.2);
+  const gain = Math.max(1, Math.min(2.5, least / luminanceOf(original), 1 / Math.max(...original))); // white alone would make it grey
+  const linear = original.map((c) => c * gain);
+  const luminance = luminanceOf(linear);
   const adjust = (c) => (luminance < least ? c + ((1 - c) * (least - luminance)) / (1 - luminance) : c * Math.min(1, most / luminance));
   return `rgb(${linear.map((c) => Math.round(255 * adjust(c) ** (1 / 2.2)))})`;
 }
