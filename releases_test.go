@@ -101,7 +101,7 @@ func shop[S any](handlers ...game.Handler[S, *game.PlayerContext]) game.Game {
 
 var getPurse = game.On("get", func(s *purse, c *game.PlayerContext, _ game.None) (purse, error) { c.Durable(); return *s, nil })
 
-func TestAnOperatorSeesLettersAndSendsThemAgain(t *testing.T) {
+func TestOperator_ListsAndRetriesMessages(t *testing.T) {
 	t.Parallel()
 	var isOpen atomic.Bool
 	p := startPair(t, shop(getPurse,
@@ -157,7 +157,7 @@ func TestUnreadableStateTurnsCheckRed(t *testing.T) {
 	testkit.Await(t, "a finding", func() bool { return strings.Contains(p.findings(), "critical node b: saved states that this version") })
 }
 
-func TestOneFieldOfALargeStateCostsTheCopyLittle(t *testing.T) {
+func TestReplication_OneFieldOfLargeStateIsCheap(t *testing.T) {
 	type hoard struct {
 		Coins int
 		Items []string

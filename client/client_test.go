@@ -170,7 +170,7 @@ func TestOutstandingLimitHolds(t *testing.T) {
 	})
 }
 
-func TestManyCallersOneConnection(t *testing.T) {
+func TestClient_ConcurrentCallers(t *testing.T) {
 	tier.InFakeTime(t, func(t *testing.T) {
 		s, dialer := servePipe(t)
 		got := dial(t, Options{Dialer: dialer}, s.addr)

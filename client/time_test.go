@@ -154,7 +154,7 @@ func TestServerTimeAndLatency(t *testing.T) {
 }
 
 // A PONG that waited for a slow callback shifts the clock only a little, and is measured again.
-func TestALatePong(t *testing.T) {
+func TestClock_LatePong(t *testing.T) {
 	bubble(t, Options{}, func(t *testing.T, c *Client, _ *fakeServer, p *peer) {
 		sent, _ := protocol.ParsePing(<-p.greeting)
 		pong := protocol.AppendServerPong(nil, sent, time.Now().UnixMilli())
@@ -331,7 +331,7 @@ func TestCloseWaitsNoLongerThanItSays(t *testing.T) {
 	})
 }
 
-func TestASlowNodeIsNotPestered(t *testing.T) {
+func TestPing_SparesSlowNode(t *testing.T) {
 	bubble(t, Options{}, func(t *testing.T, c *Client, _ *fakeServer, p *peer) {
 		pingAfter := func(want time.Duration) []byte {
 			t.Helper()

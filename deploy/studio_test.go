@@ -27,9 +27,9 @@ type studio struct {
 	brokenImage    string           // the id of the image whose upgrade has failed
 }
 
-// TestAStudiosWholeWay goes from gamed new to a restore. Players earn points between the steps, and every account must stay exact.
+// TestStudio_EndToEnd goes from gamed new to a restore. Players earn points between the steps, and every account must stay exact.
 // In the full tier the images are built by the real compiler.
-func TestAStudiosWholeWay(t *testing.T) {
+func TestStudio_EndToEnd(t *testing.T) {
 	t.Parallel()
 	s := newStudio(t)
 	s.runSteps([]step{

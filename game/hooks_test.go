@@ -68,7 +68,7 @@ func TestOnCreateRunsOncePerLife(t *testing.T) {
 }
 
 // The state that OnClose would have paid out must not vanish because of a bug in OnClose.
-func TestAPartStaysUntilOnCloseSucceeds(t *testing.T) {
+func TestPart_StaysUntilOnCloseSucceeds(t *testing.T) {
 	for _, who := range []game.Address{{Topic: "x:"}, {Player: "ann", Topic: "x:"}} {
 		isBroken := true
 		closed := 0
@@ -126,7 +126,7 @@ func TestOnSession(t *testing.T) {
 	}
 }
 
-func TestAPlayerPartLearnsEveryEndOfItsMembership(t *testing.T) {
+func TestPlayerPart_NotifiedOfEveryMembershipEnd(t *testing.T) {
 	left := 0
 	w := gametest.New(t, game.Game{
 		Name:        "x",
@@ -271,7 +271,7 @@ func TestTasksAfterACrash(t *testing.T) {
 }
 
 // Otherwise the result would be dropped, and nobody would notice.
-func TestAnActionWithoutItsHandlerFails(t *testing.T) {
+func TestAction_FailsWithoutHandler(t *testing.T) {
 	task := &game.Task[int, int]{Name: "t"}
 	for name, action := range map[string]func(c *game.RoomContext){
 		"Collect": func(c *game.RoomContext) { c.Round("r").Collect() },

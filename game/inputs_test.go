@@ -99,7 +99,7 @@ func TestInputsAreSavedAndShownWithTheNextTick(t *testing.T) {
 	checkKeys(t, ann, "abc", "abc")
 }
 
-func TestAFailedInputUndoesOnlyItself(t *testing.T) {
+func TestInput_FailureRollsBackOnlyItself(t *testing.T) {
 	w, ann := joinTrack(tolerant{t}, 50*time.Millisecond, 0)
 	castKeys(ann, "a?b??c+d?e")
 	ann.Refused(protocol.CodeInvalid, trackTopic, "steer", steering{Key: "?"})
@@ -107,7 +107,7 @@ func TestAFailedInputUndoesOnlyItself(t *testing.T) {
 	checkKeys(t, ann, "abc+de", "abc+de")
 }
 
-func TestAFailedTickUndoesItsInputs(t *testing.T) {
+func TestTick_FailureRollsBackInputs(t *testing.T) {
 	w, ann := joinTrack(tolerant{t}, 50*time.Millisecond, 0)
 	for _, keys := range []string{"a", "b!", "c"} {
 		castKeys(ann, keys)
@@ -116,7 +116,7 @@ func TestAFailedTickUndoesItsInputs(t *testing.T) {
 	checkKeys(t, ann, "ac", "ac")
 }
 
-func TestAnInputThatWasSeenSurvivesACrash(t *testing.T) {
+func TestInput_SurvivesCrashOnceSeen(t *testing.T) {
 	w, ann := joinTrack(t, 50*time.Millisecond, 0)
 	castKeys(ann, "a")
 	if got := ann.OK(trackTopic, "look", nil).Text("inputs"); got != "a" {
@@ -126,7 +126,7 @@ func TestAnInputThatWasSeenSurvivesACrash(t *testing.T) {
 	checkKeys(t, ann, "a", "a")
 }
 
-func TestAResumeBetweenInputsAndTheirTickMissesNothing(t *testing.T) {
+func TestResume_BetweenInputAndTickMissesNothing(t *testing.T) {
 	w, ann := joinTrack(t, 50*time.Millisecond, 0)
 	bob := w.Player("bob")
 	bob.OK(trackTopic, "join", nil)

@@ -108,7 +108,7 @@ func TestTicketsBecomeAMatchThroughCrashes(t *testing.T) {
 	}
 }
 
-func TestATicketEndsWithASessionOrByCancel(t *testing.T) {
+func TestTicket_EndsWithSessionOrCancel(t *testing.T) {
 	for name, end := range map[string]func(*gametest.World, *gametest.Player){
 		"bye":     func(_ *gametest.World, p *gametest.Player) { p.End() },
 		"silence": func(w *gametest.World, p *gametest.Player) { p.Drop(); w.Advance(2 * time.Minute) },
@@ -138,7 +138,7 @@ func TestPlayersHearOfAMatchThatItsRoomRefuses(t *testing.T) {
 	}
 }
 
-func TestARuleCannotMatchATicketTwice(t *testing.T) {
+func TestTicket_CannotMatchTwice(t *testing.T) {
 	w := gametest.New(t, races(func(waiting []game.Ticket[mode]) [][]game.Ticket[mode] {
 		return slices.Repeat([][]game.Ticket[mode]{waiting}, 2)
 	}))
@@ -149,7 +149,7 @@ func TestARuleCannotMatchATicketTwice(t *testing.T) {
 	}
 }
 
-func TestATicketRestsWhileAPlayerHasNoSocket(t *testing.T) {
+func TestTicket_PausedWhileDisconnected(t *testing.T) {
 	w := gametest.New(t, races(threes))
 	queue(w, partyWish{"a", []string{"ann", "bob"}}, "ann", "bob")
 	w.Player("ann").Drop()
@@ -168,7 +168,7 @@ func TestATicketRestsWhileAPlayerHasNoSocket(t *testing.T) {
 	}
 }
 
-func TestOneBadTicketCostsOnlyItself(t *testing.T) {
+func TestTicket_FailureIsIsolated(t *testing.T) {
 	for _, panicsFrom := range []int{1, 2, 3} { // tickets
 		w := gametest.New(t, races(func(waiting []game.Ticket[mode]) [][]game.Ticket[mode] {
 			if len(waiting) >= panicsFrom && waiting[0].Wishes[0].Mode == "bad" {
@@ -193,7 +193,7 @@ func TestOneBadTicketCostsOnlyItself(t *testing.T) {
 	}
 }
 
-func TestATicketThatANewVersionCannotReadEnds(t *testing.T) {
+func TestTicket_DroppedIfNewVersionCannotDecode(t *testing.T) {
 	type oldWish struct{ Mode int }
 	never := func([]game.Ticket[oldWish]) [][]game.Ticket[oldWish] { return nil }
 	w := gametest.New(t, game.Game{Name: "race", Room: game.RoomOf(game.Matchmaker[race](never, nil))})

@@ -11,7 +11,7 @@ import (
 	"gamed/protocol"
 )
 
-func TestAHiddenFieldIsSavedAndReachesOtherPartsButNoClient(t *testing.T) {
+func TestHiddenField_PersistedAndHiddenOnlyFromClients(t *testing.T) {
 	type hand struct {
 		Count int
 		Cards []int `json:"-"`
@@ -72,7 +72,7 @@ func TestIgnoredTagsAndFieldsThatCannotBeSentAreErrors(t *testing.T) {
 	}
 }
 
-func TestAMissingKeyIsInvalid(t *testing.T) {
+func TestPayload_MissingKeyIsInvalid(t *testing.T) {
 	type move struct {
 		Card int
 		To   []struct{ Seat int }

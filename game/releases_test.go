@@ -58,7 +58,7 @@ var bobsShop = game.Address{Player: "bob", Topic: "shop:"}
 
 func loseAll(gametest.Delivery) gametest.Fate { return gametest.Lose }
 
-func TestARollbackKeepsFieldsAtAnyDepth(t *testing.T) {
+func TestRollback_PreservesNestedFields(t *testing.T) {
 	type item struct {
 		Name string
 		Wear int
@@ -104,7 +104,7 @@ func TestARollbackKeepsFieldsAtAnyDepth(t *testing.T) {
 		`{"name":"bow","wear":9,"magic":2}],"worn":{"head":{"name":"hat","wear":1,"magic":4}}}`)
 }
 
-func TestARenamedFieldIsSharedByBothVersions(t *testing.T) {
+func TestRenamedField_SharedByBothVersions(t *testing.T) {
 	type two struct {
 		Gold int `was:"coins"`
 	}
@@ -220,7 +220,7 @@ var gifts = shop(game.OnDeliver("gift", func(s *coins, _ player, in coins) error
 	return nil
 }))
 
-func TestAMessageWaitsForAVersionThatKnowsItAndItsKeys(t *testing.T) {
+func TestMessage_WaitsForCompatibleVersion(t *testing.T) {
 	take := game.OnDeliver("gift", func(s *coinsAndGems, _ player, in coinsAndGems) error { *s = in; return nil })
 	type prize struct{ Coins, Gems, Round int } // no version reads Round, and its zero must not excuse the loss of Gems
 	v2 := shop(take, doing("give", func(_ *coinsAndGems, c player) { c.Deliver(bobsShop, "gift", prize{Coins: 1, Gems: 2}) }))
@@ -239,7 +239,7 @@ func TestAMessageWaitsForAVersionThatKnowsItAndItsKeys(t *testing.T) {
 	expect(t, w.Player("bob"), "shop:", "get", `{"coins":1,"gems":2}`)
 }
 
-func TestAMessageMayHaveKeysForItsSenderAndLackNewOnes(t *testing.T) {
+func TestMessage_AllowsSenderKeysAndMissingNewKeys(t *testing.T) {
 	type prize struct{ Coins, Round int }
 	giver := hall(doing("give", func(_ *game.None, c room) { c.Deliver(bobsShop, "gift", prize{5, 1}) }))
 	w := gametest.New(t, giver, gifts)
@@ -251,7 +251,7 @@ func TestAMessageMayHaveKeysForItsSenderAndLackNewOnes(t *testing.T) {
 	expect(t, w.Player("bob"), "shop:", "get", `{"coins":10}`)
 }
 
-func TestAnOutcomeWaitsForTheVersionThatHandlesIt(t *testing.T) {
+func TestOutcome_WaitsForVersionWithHandler(t *testing.T) {
 	v2 := hall(doing("give", func(s *coins, c room) { s.Coins -= 600; c.Deliver(bobsShop, "gift", coins{600}) }),
 		game.OnDelivered("gift", func(s *coins, _ room, sent coins, _ error) { s.Coins += sent.Coins }))
 	w := gametest.New(t, v2, gifts)
@@ -267,7 +267,7 @@ func TestAnOutcomeWaitsForTheVersionThatHandlesIt(t *testing.T) {
 	}
 }
 
-func TestARoomThatIsPlayedAgainPaysEachPrize(t *testing.T) {
+func TestRoom_PaysEachPrizeWhenReused(t *testing.T) {
 	heard := 0
 	w := gametest.New(t, gifts, hall(doing("win", func(_ *game.None, c room) { c.Deliver(bobsShop, "gift", coins{100}); c.Close() }),
 		game.OnDelivered("gift", func(*game.None, room, coins, error) { heard++ })))
@@ -282,7 +282,7 @@ func TestARoomThatIsPlayedAgainPaysEachPrize(t *testing.T) {
 	}
 }
 
-func TestAClosedRoomWaitsForWhatItOwes(t *testing.T) {
+func TestRoom_CloseWaitsForDeliveries(t *testing.T) {
 	type pot struct {
 		Coins  int
 		Second string
@@ -328,7 +328,7 @@ func TestRoomsThatPayEachOtherWhenTheyCloseAreDeleted(t *testing.T) {
 	expect(t, w.Player("ann"), "hall:b", "get", `{"coins":0}`)
 }
 
-func TestALobbysRoomIsNotDeletedWithItsPot(t *testing.T) {
+func TestLobbyRoom_NotDeletedWithPot(t *testing.T) {
 	w := gametest.New(t, hall(game.Lobby(func(*coins, room, game.Labels) error { return nil }),
 		game.OnDeliver("stake", func(s *coins, _ room, in coins) error { s.Coins += in.Coins; return nil })))
 	ann := w.Player("ann")
@@ -404,7 +404,7 @@ func TestOnCloseWaitsForEarlierOutcomes(t *testing.T) {
 	expect(t, w.Player("ann"), "hall:", "get", `{"coins":0}`)
 }
 
-func TestAnExpiryWaitsForTheVersionThatPaysOut(t *testing.T) {
+func TestExpiry_WaitsForVersionThatPaysOut(t *testing.T) {
 	v1, v2 := hall[coins](), hall(doing("begin", func(s *coins, c room) { s.Coins = 500; c.ExpireAfter(time.Hour) }),
 		doing("stay", func(_ *coins, c room) { c.ExpireAfter(0) }),
 		game.OnClose(func(s *coins, c room) { c.Deliver(bobsShop, "gift", *s) }))
@@ -432,7 +432,7 @@ func TestAnExpiryWaitsForTheVersionThatPaysOut(t *testing.T) {
 	expect(t, ann, "hall:kept", "get", `{"coins":0}`)
 }
 
-func TestALobbysRoomIsNotDeletedWithTheStakesThatItFetched(t *testing.T) {
+func TestLobbyRoom_NotDeletedWithFetchedStakes(t *testing.T) {
 	w := gametest.New(t, gifts, hall(game.Lobby(func(*coins, room, game.Labels) error { return nil }),
 		game.OnJoin(func(_ *coins, c room, _ game.None) error { c.Deliver(bobsShop, "gift", coins{-50}); return nil }),
 		game.OnDelivered("gift", func(s *coins, _ room, sent coins, _ error) { s.Coins -= sent.Coins })))
@@ -444,7 +444,7 @@ func TestALobbysRoomIsNotDeletedWithTheStakesThatItFetched(t *testing.T) {
 	expect(t, ann, topic, "get", `{"coins":50}`)
 }
 
-func TestAnOutcomeWaitsForAVersionThatCanReadWhatWasSent(t *testing.T) {
+func TestOutcome_WaitsForVersionThatDecodesRequest(t *testing.T) {
 	v2 := hall(doing("give", func(s *coins, c room) { s.Coins -= 600; c.Deliver(bobsShop, "gift", coins{600}) }),
 		game.OnDelivered("gift", func(s *coins, _ room, sent coins, _ error) { s.Coins += sent.Coins }))
 	w := gametest.New(t, v2, gifts)
@@ -478,7 +478,7 @@ func TestMembersSeeAnUpgradedState(t *testing.T) {
 	}
 }
 
-func TestARoomWorksForPlayersWhosePartTheVersionLacks(t *testing.T) {
+func TestRoom_WorksIfVersionHasNoPlayerPart(t *testing.T) {
 	v1 := hall[coins]()
 	v2 := hall[coins]()
 	v2.PlayerParts = game.OutliveRoom
@@ -506,7 +506,7 @@ func TestTicketsWaitForAVersionWithAMatchmaker(t *testing.T) {
 	w.Player("ann").Push("matched")
 }
 
-func TestADownWaitsForTheVersionThatHandlesIt(t *testing.T) {
+func TestDown_WaitsForVersionWithHandler(t *testing.T) {
 	v2 := hall(doing("watch", func(_ *coins, c room) { _, _ = c.Monitors().Watch(bobsShop) }),
 		game.OnDown(func(s *coins, _ room, _ game.Down) { s.Coins++ }))
 	w := gametest.New(t, v2)
@@ -519,7 +519,7 @@ func TestADownWaitsForTheVersionThatHandlesIt(t *testing.T) {
 	expect(t, w.Player("ann"), "hall:", "get", `{"coins":1}`)
 }
 
-func TestAnItemWithAnIDKeepsOnlyItsOwnFields(t *testing.T) {
+func TestItemWithID_PreservesOnlyOwnFields(t *testing.T) {
 	type quest struct {
 		Phase string
 		ID    int
@@ -555,7 +555,7 @@ func TestAnItemWithAnIDKeepsOnlyItsOwnFields(t *testing.T) {
 }
 
 // Otherwise messages to such a player would wait for ever, and fill the lobby or the show that sends them.
-func TestAPlayerWhoHasUsedUpAllTopicsStillGetsGifts(t *testing.T) {
+func TestPlayer_ReceivesGiftsAtTopicLimit(t *testing.T) {
 	w := gametest.New(t, gifts, game.Game{Name: "note", HasTopic: game.AnyTopic,
 		Player: game.PlayerOf(doing("add", func(s *coins, _ player) { s.Coins++ }))})
 	bob := w.Player("bob")

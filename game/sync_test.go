@@ -107,7 +107,7 @@ func TestSyncShowsEachMemberTheOwnViewThroughCrashesAndResumes(t *testing.T) {
 }
 
 // The last push of the old owner may have died with it.
-func TestTheWholeViewComesAfterATakeOver(t *testing.T) {
+func TestView_SentInFullAfterTakeover(t *testing.T) {
 	w := gametest.New(t, boards((*game.RoomContext).Player))
 	ann := atBoard(w, "ann")[0]
 	ann.Pushes()
@@ -144,7 +144,7 @@ func TestSyncComputesAViewOnceForThoseWhoShareIt(t *testing.T) {
 	}
 }
 
-func TestALargeViewComesInStepsAndCatchesUp(t *testing.T) {
+func TestView_LargeIsChunkedAndCatchesUp(t *testing.T) {
 	w := gametest.New(t, boards((*game.RoomContext).OwnGroup))
 	ann := atBoard(w, "ann")[0]
 	ann.OK(boardTopic, "fill", 10_000)
@@ -167,7 +167,7 @@ func TestALargeViewComesInStepsAndCatchesUp(t *testing.T) {
 	}
 }
 
-func TestTheChangesOfCastsWaitForAFastTick(t *testing.T) {
+func TestSync_CastChangesWaitForFastTick(t *testing.T) {
 	for period, want := range map[time.Duration]int64{50 * time.Millisecond: 0, time.Second: 1} {
 		w := gametest.New(t, boards((*game.RoomContext).Player, game.OnTick(func(*board, *game.RoomContext) {}),
 			game.OnCreate(func(_ *board, c *game.RoomContext) { c.SetTickInterval(period) })))
@@ -181,7 +181,7 @@ func TestTheChangesOfCastsWaitForAFastTick(t *testing.T) {
 	}
 }
 
-func TestAMemberWhoMayHaveMissedAPushGetsTheState(t *testing.T) {
+func TestSync_SendsStateAfterPossiblePushLoss(t *testing.T) {
 	type hand struct{ Cards int }
 	room := game.RoomOf(
 		game.View(func(h hand, _ *game.RoomContext) hand { return h }),

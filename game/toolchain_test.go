@@ -10,7 +10,7 @@ import (
 	"testing"
 )
 
-func TestAWrongPayloadDoesNotCompile(t *testing.T) {
+func TestPayload_WrongTypeDoesNotCompile(t *testing.T) {
 	const source = `package main
 import "gamed/game"
 const paid game.Event[int] = "paid"
@@ -29,7 +29,7 @@ func main() {}`
 	}
 }
 
-func TestTheDocumentationBeginsWithAGame(t *testing.T) {
+func TestPackageDoc_BeginsWithGame(t *testing.T) {
 	t.Setenv("GOPROXY", "off") // go doc asks for all modules, and would wait for a network that is silent
 	out, err := exec.CommandContext(t.Context(), "go", "doc", "-all", ".").Output()
 	if err != nil {

@@ -10,7 +10,7 @@ import (
 	"gamed/protocol"
 )
 
-func TestAGameWithoutRoomsHasOneTopic(t *testing.T) {
+func TestTopics_OneForGameWithoutRooms(t *testing.T) {
 	reward := game.PlayerOf(doing("claim", func(s *coins, _ player) { s.Coins += 500 }))
 	w := gametest.New(t, game.Game{Name: "daily", Player: reward}, game.Game{Name: "slot", Player: reward, HasTopic: game.AnyTopic})
 	ann := w.Player("ann")
@@ -19,7 +19,7 @@ func TestAGameWithoutRoomsHasOneTopic(t *testing.T) {
 	ann.OK("slot:1", "claim", nil)
 }
 
-func TestARoomOfALobbyBeginsWaitsAndEnds(t *testing.T) {
+func TestLobbyRoom_Lifecycle(t *testing.T) {
 	w := gametest.New(t, game.Game{Name: "pub", PlayerParts: game.OutliveRoom,
 		Player: game.PlayerOf(doing("claim", func(*coins, player) {})), Room: game.RoomOf(
 			game.Lobby(func(*coins, room, game.Labels) error { return nil }),
@@ -52,7 +52,7 @@ func TestARoomOfALobbyBeginsWaitsAndEnds(t *testing.T) {
 	ann.Refused(protocol.CodeNotFound, topic, "join", nil)
 }
 
-func TestAMembershipEndsWithOnePush(t *testing.T) {
+func TestMembership_EndsWithOnePush(t *testing.T) {
 	pub := game.Game{Name: "pub", Room: game.RoomOf(
 		doing("removed", func(_ *coins, c room) { c.Remove("bob") }),
 		doing("closed", func(_ *coins, c room) { c.Close() }),
@@ -87,7 +87,7 @@ func TestAMembershipEndsWithOnePush(t *testing.T) {
 	}
 }
 
-func TestAPlayersOwnStateIsSynchronized(t *testing.T) {
+func TestPlayerState_IsSynchronized(t *testing.T) {
 	w := gametest.New(t, game.Game{Name: "wallet", Player: game.PlayerOf(
 		game.OnCreate(func(s *coins, _ player) { s.Coins = 100 }),
 		game.Sync(func(s coins, _ player) coins { return s }),

@@ -7,7 +7,7 @@ import (
 	"gamed/protocol"
 )
 
-func TestAllGamesLiveTogether(t *testing.T) {
+func TestGames_Coexist(t *testing.T) {
 	w := gametest.New(t, All()...)
 	ann := w.Player("ann")
 	ann.OK("echo:", "x", nil)

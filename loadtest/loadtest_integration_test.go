@@ -48,8 +48,8 @@ func startServer(t *testing.T) string {
 	return n.Addrs().Players
 }
 
-// TestNoFailurePassesForSuccess: each scenario drops its errors, and the exit code must be right all the same.
-func TestNoFailurePassesForSuccess(t *testing.T) {
+// TestScenario_FailureNeverPasses: each scenario drops its errors, and the exit code must be right all the same.
+func TestScenario_FailureNeverPasses(t *testing.T) {
 	addr := startServer(t)
 	up := map[string]int{"by": 1}
 	down := map[string]int{"by": -1}

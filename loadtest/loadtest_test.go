@@ -11,7 +11,7 @@ import (
 	"gamed/loadtest"
 )
 
-func TestAScenarioCannotHideACommand(t *testing.T) {
+func TestScenario_CannotShadowCommand(t *testing.T) {
 	defer func() {
 		if said := fmt.Sprint(recover()); !strings.Contains(said, "verify already") {
 			t.Errorf("panic: %s", said)

@@ -214,7 +214,7 @@ func TestValuesSurviveBothDialects(t *testing.T) {
 	})
 }
 
-func TestAnyMsgpackBecomesJSONOrAnError(t *testing.T) {
+func TestJSON_ConvertsAnyMsgpackOrFails(t *testing.T) {
 	tier.SeedRapid(t)
 	rapid.Check(t, func(t *rapid.T) {
 		b := encode(nil, genValue(t, 0, false))

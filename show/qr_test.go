@@ -6,7 +6,7 @@ import (
 	"testing"
 )
 
-func TestOneQRCodeIsDrawnAtATime(t *testing.T) {
+func TestQRCode_RenderedOneAtATime(t *testing.T) {
 	qrCodeTurn <- struct{}{}
 	defer func() { <-qrCodeTurn }()
 

@@ -12,7 +12,7 @@ import (
 	"gamed/internal/testkit"
 )
 
-func TestAPhotoIsScaledUprightAndLosesItsMetadata(t *testing.T) {
+func TestPhoto_ScaledUprightWithoutMetadata(t *testing.T) {
 	photo := image.NewGray(image.Rect(0, 0, 3200, 200))
 	draw.Draw(photo, image.Rect(0, 0, 400, 100), image.White, image.Point{}, draw.Src)
 	var file bytes.Buffer

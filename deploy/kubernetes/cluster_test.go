@@ -83,7 +83,7 @@ func TestSecretsGoOnlyWhereTheyAreNeeded(t *testing.T) {
 	}
 }
 
-func TestTheClusterIsRestoredFromItsBackup(t *testing.T) {
+func TestCluster_RestoresFromBackup(t *testing.T) {
 	t.Parallel()
 	const accounts = 20
 	k := newKubelet(t)
@@ -125,7 +125,7 @@ func TestTheClusterIsRestoredFromItsBackup(t *testing.T) {
 	}
 }
 
-func TestAPlayerStaysThroughScalingAndRenewal(t *testing.T) {
+func TestPlayer_SurvivesScalingAndRenewal(t *testing.T) {
 	t.Parallel()
 	k := newKubelet(t)
 	k.startNodes()

@@ -90,7 +90,7 @@ func TestSelectorsTakeTheNodesAndNoJob(t *testing.T) {
 	}
 }
 
-func TestTheRestoredVolumeIsLikeTheOthers(t *testing.T) {
+func TestManifests_RestoredVolumeMatches(t *testing.T) {
 	all := readManifests(t)
 	set := find[appsv1.StatefulSet](t, all, "gamed")
 	restored := find[corev1.PersistentVolumeClaim](t, all, "data-gamed-0")
@@ -101,7 +101,7 @@ func TestTheRestoredVolumeIsLikeTheOthers(t *testing.T) {
 }
 
 // Kubernetes takes a pod out of its services when preStop begins, and counts preStop as a part of the grace period.
-func TestAPodHasTimeToLeave(t *testing.T) {
+func TestPod_HasTimeToDrain(t *testing.T) {
 	pod := find[appsv1.StatefulSet](t, readManifests(t), "gamed").Spec.Template.Spec
 	container := pod.Containers[0]
 	setting := slices.IndexFunc(container.Env, func(e corev1.EnvVar) bool { return e.Name == "GAMED_DRAIN_TIMEOUT" })

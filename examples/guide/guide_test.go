@@ -278,7 +278,7 @@ func TestBank(t *testing.T) {
 // goExample matches a page's block of Go. Its group leaves out the package clause and the imports.
 var goExample = regexp.MustCompile("(?s)```go\n(?:package main\n\nimport \\(.*?\\)\n\n)?(.*?)```")
 
-func TestThePagesShowTheseExamples(t *testing.T) {
+func TestGuide_PagesMatchExamples(t *testing.T) {
 	source, _ := os.ReadFile("guide_test.go")
 	guides, err := filepath.Glob("../../docs/guides/game-*.md")
 	if len(guides) == 0 {
@@ -492,7 +492,7 @@ func TestVotes(t *testing.T) {
 	want(t, ann.Push("result").Value, "[0,2]")
 }
 
-func TestAVoteWaitsForItsVoters(t *testing.T) {
+func TestVote_WaitsForVoters(t *testing.T) {
 	w := gametest.New(t, votes)
 	ann := w.Player("ann")
 	ann.OK("vote:", "join", nil)

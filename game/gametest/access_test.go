@@ -38,7 +38,7 @@ func TestGuestsGetOnlyTheEventsThatAllowThem(t *testing.T) {
 	guest.Refused(protocol.CodeNotFound, "other:a", "knock", nil)
 }
 
-func TestATokenIsGoodOnlyWithinItsScope(t *testing.T) {
+func TestToken_ValidOnlyInScope(t *testing.T) {
 	w := gametest.New(t, doorGame("door"), doorGame("gate"))
 	host := w.Player("ann")
 	host.SetRole("host")
@@ -53,7 +53,7 @@ func TestATokenIsGoodOnlyWithinItsScope(t *testing.T) {
 	}
 }
 
-func TestATokenWithAScopeDoesNotResumeAWiderSession(t *testing.T) {
+func TestToken_ScopedCannotResumeWiderSession(t *testing.T) {
 	w := gametest.New(t, doorGame("door"))
 	ann := w.Player("ann")
 	ann.OK("door:private", "join", nil)

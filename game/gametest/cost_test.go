@@ -37,7 +37,7 @@ func (a *arena) Tick(c *part.Context) {
 }
 
 // The measure ends where the pushes leave the room's outbox.
-func TestATickAllocatesNothing(t *testing.T) {
+func TestTick_DoesNotAllocate(t *testing.T) {
 	w := lenient(t, game.Game{Name: "arena", Room: roomKind(part.Capabilities{}, func() part.Room { return &arena{} })})
 	for i := range 10 {
 		w.Player("p"+strconv.Itoa(i)).OK("arena:", []string{"red", "blue"}[i%2], nil)

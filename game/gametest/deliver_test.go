@@ -70,7 +70,7 @@ func (w *World) coins(player string) (n int64) {
 	return n
 }
 
-func TestADeliveryIsExecutedOnceOrComesBack(t *testing.T) {
+func TestDelivery_ExecutesOnceOrBounces(t *testing.T) {
 	for _, fate := range []Fate{Deliver, Lose, LoseAnswer, Twice, Late} {
 		w := New(t, gifts())
 		ann := w.Player("ann")
@@ -131,7 +131,7 @@ func ExampleWorld_Deliver() {
 	// invalid
 }
 
-func TestADeliveryIsAsDurableAsItsSender(t *testing.T) {
+func TestDelivery_AsDurableAsSender(t *testing.T) {
 	w := New(t, gifts())
 	w.Player("ann").OK("gifts:x", "later", nil)
 	w.StoreDown(true)

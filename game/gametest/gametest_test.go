@@ -76,7 +76,7 @@ func (t *tb) has(real *testing.T, text string) {
 	}
 }
 
-func TestAForgottenChangedFails(t *testing.T) {
+func TestChanged_OmissionFailsTest(t *testing.T) {
 	f := &tb{TB: t}
 	ann := New(f, players(func(p *probe, c *part.Context, m *part.Message) {
 		p.n++
@@ -100,7 +100,7 @@ func TestAForgottenChangedFails(t *testing.T) {
 	}
 }
 
-func TestWhatIsNotInTheSnapshotIsLost(t *testing.T) {
+func TestSnapshot_OmittedStateIsLost(t *testing.T) {
 	ann := New(t, players(func(p *probe, c *part.Context, m *part.Message) {
 		p.secret++
 		if p.secret > 1 {
@@ -133,7 +133,7 @@ func TestPayloadsAreSpoiltAfterTheHandler(t *testing.T) {
 	}
 }
 
-func TestAPanicCostsOneMessage(t *testing.T) {
+func TestPanic_FailsOneMessage(t *testing.T) {
 	w := New(t, players(func(p *probe, c *part.Context, m *part.Message) {
 		p.n++
 		c.Changed()
@@ -156,7 +156,7 @@ func TestAPanicCostsOneMessage(t *testing.T) {
 
 }
 
-func TestAPanicUndoesMembership(t *testing.T) {
+func TestPanic_RollsBackMembership(t *testing.T) {
 	g := game.Game{Name: "probe", Room: roomKind(part.Capabilities{}, func() part.Room {
 		return &probe{call: func(_ *probe, c *part.Context, m *part.Message) {
 			c.Roster.Each(func(name string) bool { return c.Leave(name) })

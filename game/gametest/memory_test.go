@@ -23,7 +23,7 @@ func heap() int {
 }
 
 // One client sends the 60 calls a second that it may. In the full tier it does so for ten minutes of fake time.
-func TestOneClientOccupiesLittleMemory(t *testing.T) {
+func TestClient_OccupiesLittleMemory(t *testing.T) {
 	abuseFor := tier.Pick(15*time.Second, 15*time.Second, 10*time.Minute)
 	type caller func(topic, event string, payload any) (foundTopic string)
 	text := object{"text": strings.Repeat("x", 2000)}
@@ -143,7 +143,7 @@ func TestOneClientOccupiesLittleMemory(t *testing.T) {
 	}
 }
 
-func TestATopicCountsForTenSecondsAfterItWasLeft(t *testing.T) {
+func TestTopic_CountsTenSecondsAfterLeave(t *testing.T) {
 	w := New(t, games.All()...)
 	ann := w.Player("ann")
 	for i := range 128 {

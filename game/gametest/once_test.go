@@ -34,7 +34,7 @@ func (p *Player) unanswered(topic string, events ...string) {
 	}
 }
 
-func TestARoomKeepsOnlyTheOldAnswersThatTheClientLacks(t *testing.T) {
+func TestRoom_CachesOnlyUnreceivedReplies(t *testing.T) {
 	for _, wait := range []time.Duration{0, 11 * time.Second} { // the call is still open, or was answered unavailable
 		w := New(t, chat.Game())
 		ann := w.Player("ann")
@@ -62,7 +62,7 @@ func TestARoomKeepsOnlyTheOldAnswersThatTheClientLacks(t *testing.T) {
 	}
 }
 
-func TestAWholeVisitThatIsSentAgainHappensOnce(t *testing.T) {
+func TestVisit_RetryIsDeduplicated(t *testing.T) {
 	w := New(t, chat.Game())
 	ann := w.Player("ann")
 	bob := w.Player("bob")

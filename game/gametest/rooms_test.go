@@ -171,7 +171,7 @@ func TestPagesOfABoard(t *testing.T) {
 	}
 }
 
-func TestWhatPassesALimitFailsTheTest(t *testing.T) {
+func TestLimits_ExceedingFailsTest(t *testing.T) {
 	for what, want := range map[string]string{"flood": "more than 4096 values", "hoard": "delete entries"} {
 		f := &tb{TB: t}
 		ann := New(f, dens).Player("ann")
@@ -182,7 +182,7 @@ func TestWhatPassesALimitFailsTheTest(t *testing.T) {
 	}
 }
 
-func TestACrowdFillsRoomsExactlyAndLeavesNothing(t *testing.T) {
+func TestLobby_FillsRoomsExactlyAndCleansUp(t *testing.T) {
 	w := New(t, dens)
 	w.Faults(func(Delivery) Fate { return Lose }) // so all players ask before any room has answered
 	var calls []*Pending
@@ -220,7 +220,7 @@ func TestACrowdFillsRoomsExactlyAndLeavesNothing(t *testing.T) {
 	}
 }
 
-func TestTheLobbyFollowsItsRooms(t *testing.T) {
+func TestLobby_TracksRooms(t *testing.T) {
 	w := New(t, dens)
 	ann := w.Player("ann")
 	bob := w.Player("bob")

@@ -28,7 +28,7 @@ type coins struct {
 	N int `limit:"1..10"`
 }
 
-func TestEveryStateThatWasSavedCanBeRestored(t *testing.T) {
+func TestState_RestorableOnceSaved(t *testing.T) {
 	type state struct {
 		Last    coins // zero, which a client may not send
 		Average float64
@@ -53,7 +53,7 @@ func TestEveryStateThatWasSavedCanBeRestored(t *testing.T) {
 	ann.OK("r:", "check", nil)
 }
 
-func TestAMessageBeyondItsLimitComesBack(t *testing.T) {
+func TestMessage_OverLimitBounces(t *testing.T) {
 	back := 0
 	refund := func(sent coins, err error) {
 		if r, ok := errors.AsType[*game.Refusal](err); ok && r.Code == protocol.CodeInvalid {
@@ -77,14 +77,14 @@ func TestAMessageBeyondItsLimitComesBack(t *testing.T) {
 	}
 }
 
-func TestAStateThatContainsItselfCostsOneMessage(t *testing.T) {
+func TestState_CycleFailsOneMessage(t *testing.T) {
 	type fighter struct{ Enemy *fighter }
 	ann := joined(t, doing("pair", func(f *fighter, _ *game.RoomContext) { f.Enemy = &fighter{f} }))
 	ann.Refused(protocol.CodeInternal, "r:", "pair", nil)
 	ann.OK("r:", "leave", nil)
 }
 
-func TestALoopOverMembersMayRemoveThem(t *testing.T) {
+func TestMembers_RemovableWhileIterating(t *testing.T) {
 	ann := joined(t, doing("clear", func(_ *game.None, c *game.RoomContext) {
 		for name := range c.Members() {
 			c.Remove(name)
@@ -101,7 +101,7 @@ func TestALoopOverMembersMayRemoveThem(t *testing.T) {
 	}
 }
 
-func TestNothingHappensInAClosedRoom(t *testing.T) {
+func TestRoom_InactiveOnceClosed(t *testing.T) {
 	for _, by := range []string{"call", "timers", "deliveries"} {
 		sell := func(isSold *bool, c *game.RoomContext) {
 			if *isSold {

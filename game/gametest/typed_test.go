@@ -95,7 +95,7 @@ func wantJSON(t *testing.T, got gametest.Value, want string) {
 	}
 }
 
-func TestATypedRoom(t *testing.T) {
+func TestTypedRoom(t *testing.T) {
 	w := gametest.New(t, tables())
 	ann := w.Player("ann")
 	bob := w.Player("bob")
@@ -123,7 +123,7 @@ func TestATypedRoom(t *testing.T) {
 }
 
 // A refused or crashed call leaves nothing behind: no change, no push, no membership.
-func TestWhatFailsIsUndone(t *testing.T) {
+func TestTyped_FailureRollsBack(t *testing.T) {
 	w := gametest.New(t, tables())
 	ann := w.Player("ann")
 	bob := w.Player("bob")
@@ -204,7 +204,7 @@ func purses() game.Game {
 	)}
 }
 
-func TestATypedPlayerPartPays(t *testing.T) {
+func TestTyped_PlayerPartPays(t *testing.T) {
 	w := gametest.New(t, purses())
 	ann := w.Player("ann")
 	bob := w.Player("bob")

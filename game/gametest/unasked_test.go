@@ -79,7 +79,7 @@ func TestInvitationsLeaveRoomInTheHistoryOfAPlayerWhoIsAway(t *testing.T) {
 	}
 }
 
-func TestACrowdCannotAimItsPushesAtOneMember(t *testing.T) {
+func TestPush_CrowdCannotFloodOneMember(t *testing.T) {
 	w := New(t, notes("a"))
 	for _, name := range []string{"ann", "bob", "eve"} {
 		w.Player(name).OK("a:x", "join", nil)

@@ -7,7 +7,7 @@ import (
 	"gamed/protocol"
 )
 
-func TestOnlyABankerCreatesMoney(t *testing.T) {
+func TestBank_OnlyBankerCreatesMoney(t *testing.T) {
 	ann := gametest.New(t, Game()).Player("ann")
 	for _, role := range []string{"", "guest", "host"} {
 		ann.SetRole(role)

@@ -43,7 +43,7 @@ func TestDepositAndWithdraw(t *testing.T) {
 	wantBalance(t, ann, 0)
 }
 
-func TestWhatIsInvalid(t *testing.T) {
+func TestBank_InvalidCalls(t *testing.T) {
 	w := gametest.New(t, Game())
 	ann := w.Player("ann")
 	ann.OK(Topic, "deposit", amountOf(10))
@@ -70,7 +70,7 @@ func TestWhatIsInvalid(t *testing.T) {
 	wantBalance(t, ann, 11)
 }
 
-func TestTheLimit(t *testing.T) {
+func TestBank_Limit(t *testing.T) {
 	ann := gametest.New(t, Game()).Player("ann")
 	ann.OK(Topic, "deposit", amountOf(Max))
 	wantBalance(t, ann, 1<<53)
@@ -78,7 +78,7 @@ func TestTheLimit(t *testing.T) {
 	wantBalance(t, ann, 1<<53)
 }
 
-func TestAnIDIsAppliedOnce(t *testing.T) {
+func TestID_IsIdempotent(t *testing.T) {
 	w := gametest.New(t, Game())
 	ann := w.Player("ann")
 	id := func(m *part.Map) *part.Map { return m.Text("id", "k") }
@@ -106,14 +106,14 @@ func TestAnIDIsAppliedOnce(t *testing.T) {
 	wantBalance(t, w.Player("bob"), 1)
 }
 
-func TestARefusalUsesUpNoID(t *testing.T) {
+func TestID_NotConsumedByRejection(t *testing.T) {
 	ann := gametest.New(t, Game()).Player("ann")
 	ann.Refused(protocol.CodeInvalid, Topic, "withdraw", amountOf(5).Text("id", "k"))
 	ann.OK(Topic, "deposit", amountOf(6).Text("id", "k"))
 	wantBalance(t, ann, 6)
 }
 
-func TestTheLast128IDsAreKept(t *testing.T) {
+func TestID_Last128AreRetained(t *testing.T) {
 	ann := gametest.New(t, Game()).Player("ann")
 	for i := range 129 {
 		ann.OK(Topic, "deposit", amountOf(1).Text("id", fmt.Sprint(i)))
@@ -135,7 +135,7 @@ func TestTransfer(t *testing.T) {
 	wantBalance(t, bob, 4)
 }
 
-func TestATransferIsAnsweredBeforeTheOtherHasIt(t *testing.T) {
+func TestTransfer_RepliesBeforeDelivery(t *testing.T) {
 	w := gametest.New(t, Game())
 	ann := w.Player("ann")
 	bob := w.Player("bob")

@@ -9,7 +9,7 @@ import (
 )
 
 // The whole state is encoded, compared and saved at each deposit, so its size is what an old account costs.
-func TestAnOldAccountStaysSmall(t *testing.T) {
+func TestAccount_StaysSmall(t *testing.T) {
 	w := gametest.New(t, Game())
 	ann := w.Player("ann")
 	for i := range 3 * maxRememberedOperations {

@@ -9,7 +9,7 @@ import (
 	"gamed/protocol"
 )
 
-func TestAnAccountAtItsLimitPaysOnlyPlayersWhoExist(t *testing.T) {
+func TestAccount_AtLimitPaysOnlyExistingPlayers(t *testing.T) {
 	w := gametest.New(t, Game())
 	ann := w.Player("ann")
 	ann.OK(Topic, "deposit", amountOf(1000))
@@ -59,7 +59,7 @@ func TestMoneyCannotLeaveAnIsland(t *testing.T) {
 }
 
 // A transfer on an island waits for its receiver's answer. Whatever happens meanwhile, the money moves only if the sender is told so.
-func TestAnInterruptedTransferOnAnIsland(t *testing.T) {
+func TestTransfer_InterruptedOnIsland(t *testing.T) {
 	for name, fault := range map[string]struct {
 		fate                 gametest.Fate
 		stopsStore, hasCrash bool

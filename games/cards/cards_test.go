@@ -39,7 +39,7 @@ func sit(w *gametest.World, stake int, players ...*gametest.Player) (topic strin
 
 type move struct{ Card, Move int }
 
-func TestAGameThroughCrashes(t *testing.T) {
+func TestGame_SurvivesCrashes(t *testing.T) {
 	w := gametest.New(t, Game())
 	players := []*gametest.Player{w.Player("ann"), w.Player("bob")}
 	eve := w.Player("eve")
@@ -90,7 +90,7 @@ func TestAGameThroughCrashes(t *testing.T) {
 	}
 }
 
-func TestOnlyTheOwnHandLeavesTheServer(t *testing.T) {
+func TestHand_SentOnlyToItsPlayer(t *testing.T) {
 	w := gametest.New(t, Game())
 	ann := w.Player("ann")
 	topic := sit(w, 10, ann, w.Player("bob"))
@@ -99,7 +99,7 @@ func TestOnlyTheOwnHandLeavesTheServer(t *testing.T) {
 	}
 }
 
-func TestTheTimerPlaysForThoseWhoDoNot(t *testing.T) {
+func TestTimer_PlaysForIdlePlayers(t *testing.T) {
 	w := gametest.New(t, Game())
 	ann := w.Player("ann")
 	bob := w.Player("bob")

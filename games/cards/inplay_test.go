@@ -6,7 +6,7 @@ import (
 	"gamed/game/gametest"
 )
 
-func TestOnlySeatedPlayersAreInPlay(t *testing.T) {
+func TestInPlay_OnlySeatedPlayers(t *testing.T) {
 	w := gametest.New(t, Game())
 	ann := w.Player("ann")
 	eve := w.Player("eve")

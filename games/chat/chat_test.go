@@ -100,7 +100,7 @@ func TestTextsAreJudged(t *testing.T) {
 	}
 }
 
-func TestOnlyMembers(t *testing.T) {
+func TestChat_MembersOnly(t *testing.T) {
 	w := gametest.New(t, Game())
 	ann := w.Player("ann")
 	for _, event := range []string{"say", "who", "leave"} {
@@ -169,7 +169,7 @@ func TestBigRoomsOnlyCount(t *testing.T) {
 }
 
 // A room that was large has a state. The server must delete it when all members have left, but not when somebody has come back.
-func TestABigRoomIsForgotten(t *testing.T) {
+func TestLargeRoom_IsDeleted(t *testing.T) {
 	w := gametest.New(t, Game())
 	for i := range MaxListed + 1 {
 		w.Player(fmt.Sprint("p", i)).OK(lobby, "join", nil)

@@ -52,7 +52,7 @@ func TestLinesAboveTheBudgetAreDropped(t *testing.T) {
 	want(t, says(bob, "d"), []string{`{"offset":5}`})
 }
 
-func TestOnlyAHugeRoomHasABudgetByDefault(t *testing.T) {
+func TestBudget_DefaultOnlyInHugeRooms(t *testing.T) {
 	for _, c := range []struct {
 		rules                 *rules
 		members, lines, bytes int
@@ -68,7 +68,7 @@ func TestOnlyAHugeRoomHasABudgetByDefault(t *testing.T) {
 	}
 }
 
-func TestOnlyAHostSetsRules(t *testing.T) {
+func TestRules_SetOnlyByHost(t *testing.T) {
 	_, host, ann, _ := hosted(t, `{}`)
 	ann.SetRole("")
 	ann.Refused(protocol.CodeForbidden, lobby, "rules", nil)

@@ -68,7 +68,7 @@ func TestTenPlayAndEachSeesOnlyTheOwnTeam(t *testing.T) {
 	}
 }
 
-func TestTheWinnerEntersTheRanks(t *testing.T) {
+func TestWinner_EntersRanking(t *testing.T) {
 	w := gametest.New(t, Game())
 	ann := w.Player("ann")
 	bob := w.Player("bob")

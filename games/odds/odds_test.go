@@ -39,7 +39,7 @@ func wantChips(t *testing.T, p *gametest.Player, want int64) {
 	}
 }
 
-func TestABetCountsAtTheOddsOfItsMoment(t *testing.T) {
+func TestBet_UsesOddsWhenPlaced(t *testing.T) {
 	w, ann, feed := kickOff(t)
 	bet := Bet{Stake: 100, Version: 1}
 	feed("goal")
@@ -64,7 +64,7 @@ func TestABetCountsAtTheOddsOfItsMoment(t *testing.T) {
 	wantChips(t, ann, Chips-200+2*computeOdds([2]int{}, 0)[0])
 }
 
-func TestOnlyPaymentsWaitForTheStore(t *testing.T) {
+func TestOdds_OnlyPaymentsWaitForStore(t *testing.T) {
 	w, ann, feed := kickOff(t)
 	w.StoreDown(true)
 	ann.OK(final, "bet", Bet{Outcome: 1, Stake: 100, Version: 1})
@@ -78,7 +78,7 @@ func TestOnlyPaymentsWaitForTheStore(t *testing.T) {
 	wantChips(t, ann, Chips-100+computeOdds([2]int{}, 0)[1])
 }
 
-func TestABurstOfEventsIsOnePush(t *testing.T) {
+func TestEvents_BurstIsOnePush(t *testing.T) {
 	w, ann, _ := kickOff(t)
 	for minute := range 81 {
 		w.Player("feed").OK(final, "event", Event{Seq: 2 + minute, Kind: "clock", Minute: minute})

@@ -8,7 +8,7 @@ import (
 	"gamed/games/trivia"
 )
 
-func TestTheSetsInTheBox(t *testing.T) {
+func TestBuiltInSets(t *testing.T) {
 	if n := len(General()); n < 24 {
 		t.Errorf("%d questions of general knowledge, want 24", n)
 	}

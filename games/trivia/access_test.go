@@ -20,7 +20,7 @@ func (h hall) withRole(name, role string) *gametest.Player {
 	return h.Player(name)
 }
 
-func TestAShowBelongsToItsHosts(t *testing.T) {
+func TestShow_BelongsToItsHosts(t *testing.T) {
 	h := open(t, oneQuestion(Access{Hosts: []string{"aide"}}), "ann")
 	other := h.withRole("other", "host")
 	other.Refused(protocol.CodeForbidden, friday, "open", oneQuestion(Access{}).Payload())
@@ -41,7 +41,7 @@ func TestAShowBelongsToItsHosts(t *testing.T) {
 	h.Player("without-authentication").OK(friday, "status", nil)
 }
 
-func TestABranchKeepsTheSolutionsFromOtherHosts(t *testing.T) {
+func TestBranch_HidesCorrectAnswersFromOtherHosts(t *testing.T) {
 	a := newArchipelago(t, 1, 0)
 	a.host.SetRole("host")
 	a.host.OK(a.topic, "open", oneQuestion(Access{}).Payload())
@@ -52,7 +52,7 @@ func TestABranchKeepsTheSolutionsFromOtherHosts(t *testing.T) {
 	other.Refused(protocol.CodeForbidden, a.topic+".0", "status", nil)
 }
 
-func TestAHostGivesNoMoreThanTheTokenAllows(t *testing.T) {
+func TestHost_PrizeLimitedByToken(t *testing.T) {
 	h := open(t, oneQuestion(Access{}), "ann")
 	h.host.SetScope(99)
 	h.host.Refused(protocol.CodeForbidden, friday, "open", oneQuestion(Access{}).Payload())
@@ -68,7 +68,7 @@ func TestAHostGivesNoMoreThanTheTokenAllows(t *testing.T) {
 	h.holds("ann", 99)
 }
 
-func TestABridgeCarriesNoMoreThanItsTokenAllows(t *testing.T) {
+func TestBridge_LimitedByToken(t *testing.T) {
 	for side, name := range []string{"island", "hub"} {
 		t.Run(name, func(t *testing.T) {
 			a := newArchipelago(t, 1, 1)
@@ -93,7 +93,7 @@ func TestABridgeCarriesNoMoreThanItsTokenAllows(t *testing.T) {
 	}
 }
 
-func TestAShowSaysWhoMayEnter(t *testing.T) {
+func TestShow_RestrictsEntry(t *testing.T) {
 	h := open(t, oneQuestion(Access{Code: "Secret7"}))
 	guest := h.withRole("guest-1", "guest")
 	for _, event := range []string{"stage", "join"} {
@@ -113,7 +113,7 @@ func TestAShowSaysWhoMayEnter(t *testing.T) {
 	}
 }
 
-func TestWhoJoinedBeforeTheShowWasOpenedMeetsItsGate(t *testing.T) {
+func TestShow_GateAppliesToEarlyJoiners(t *testing.T) {
 	for _, access := range []Access{{Code: "Secret7"}, {Entry: Accounts}} {
 		h := open(t, oneQuestion(Access{}))
 		h.withRole("guest-early", "guest").OK(friday, "join", nil)
@@ -131,7 +131,7 @@ func TestWhoJoinedBeforeTheShowWasOpenedMeetsItsGate(t *testing.T) {
 	}
 }
 
-func TestTheApprovalShowsWinnersWhoShareAnAddress(t *testing.T) {
+func TestApproval_ListsWinnersSharingAddress(t *testing.T) {
 	show := oneQuestion(Access{})
 	show.Kind = Points
 	h := open(t, show, "ann", "eve-1", "eve-2", "eve-3", "yan", "zoe")

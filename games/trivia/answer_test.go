@@ -48,7 +48,7 @@ func TestRefusalsInTheirOrder(t *testing.T) {
 	h.answer("ann", 2, 1)
 }
 
-func TestTooLateWhenTheQuestionHasClosed(t *testing.T) {
+func TestAnswer_RejectedAfterClose(t *testing.T) {
 	h := open(t, three, "ann", "bob", "cat")
 	h.start()
 	h.Advance(10*time.Second + game.NetworkAllowance - time.Millisecond)
@@ -93,7 +93,7 @@ func TestLateJoinersOnlyWatch(t *testing.T) {
 	h.sees("late", `trivia:friday question {"q":2,"of":3,"text":"two?","choices":["a","b"],"closes_in_ms":10000}`)
 }
 
-func TestALeaverForfeitsNothing(t *testing.T) {
+func TestLeave_ForfeitsNothing(t *testing.T) {
 	h := open(t, three, "ann", "bob", "cat")
 	h.Player("cat").OK(friday, "leave", nil)
 	h.join("cat") // in the lobby players may come and go
@@ -141,7 +141,7 @@ func TestMalformedPayloads(t *testing.T) {
 }
 
 // A part that has not heard of the new show must not answer for the last one.
-func TestAnAnswerAheadOfTheNextShow(t *testing.T) {
+func TestAnswer_AheadOfNextShow(t *testing.T) {
 	h := open(t, Show{Questions: three.Questions[:1]}, "ann", "bob")
 	h.start()
 	h.answer("ann", 1, 0)
@@ -197,7 +197,7 @@ func TestClientsAndStrangersAreKeptOut(t *testing.T) {
 }
 
 // A client may get the push of a question before its player part gets the notice.
-func TestAnAnswerAheadOfTheNotice(t *testing.T) {
+func TestAnswer_AheadOfNotice(t *testing.T) {
 	h := open(t, three, "ann", "bob")
 	deaf := func(player string) bool { return player == "ann" }
 	h.LoseStandings(deaf)
@@ -229,7 +229,7 @@ func TestAnAnswerAheadOfTheNotice(t *testing.T) {
 
 // A part saves the opening of a question only with the answer. After a crash it learns of the question again, from the room's repeated
 // notice or from its brief. That neither refuses a timely answer, nor gives more points.
-func TestAForgottenQuestionKeepsItsClock(t *testing.T) {
+func TestQuestion_UnsavedKeepsItsClock(t *testing.T) {
 	for _, isRepeated := range []bool{true, false} {
 		h := open(t, with(Rules{Kind: Points}), "ann", "bob", "cat", "dan")
 		h.LoseStandings(func(string) bool { return true }) // as a crash undoes it
@@ -253,7 +253,7 @@ func TestAForgottenQuestionKeepsItsClock(t *testing.T) {
 }
 
 // A client repeats join when the answer was lost. That neither makes a player late, nor lets a latecomer in.
-func TestASecondJoinChangesNothing(t *testing.T) {
+func TestJoin_IsIdempotent(t *testing.T) {
 	h := open(t, three, "ann", "bob", "cat")
 	h.Player("cat").OK(friday, "leave", nil)
 	h.start()

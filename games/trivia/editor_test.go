@@ -11,7 +11,7 @@ import (
 	"gamed/protocol"
 )
 
-func TestOnlyComingQuestionsAreEdited(t *testing.T) {
+func TestEditor_OnlyUpcomingQuestions(t *testing.T) {
 	h := open(t, with(Rules{Kind: Points, HasExport: true}), "ann")
 	added := game.Encode(Question{Text: "four?", Choices: []string{"a", "b"}, Seconds: 10})
 	edit := func(q int, question game.Payload) questionEdit {
@@ -70,7 +70,7 @@ func TestUploadsHaveAnOwnerAndAQuota(t *testing.T) {
 	}
 }
 
-func TestEachShowKeepsAPINOfItsOwn(t *testing.T) {
+func TestPIN_IsPerShow(t *testing.T) {
 	w := gametest.New(t, New(Options{HasPINs: true}))
 	host := w.Player("host")
 	host.SetRole("host")

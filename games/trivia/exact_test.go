@@ -135,7 +135,7 @@ func checkWinners(rt *rapid.T, h hall, prize int64, alive map[string]bool, count
 }
 
 // A thousand players answer at the same time.
-func TestAThousandAnswers(t *testing.T) {
+func TestAnswer_ThousandAtOnce(t *testing.T) {
 	h := open(t, three, "eye")
 	want := make([]int64, 3)
 	var calls []*gametest.Pending

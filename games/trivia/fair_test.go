@@ -236,7 +236,7 @@ func (s *sweptShow) findUnfairness(kind string) (findings []string) {
 
 // Each fault begins at each half second, from before the last question until the prize is paid. Every player must end as without a fault:
 // those who pressed in time keep lives, points and prize. A wrong or missing answer, or one after the solution, gains nothing.
-func TestNoFaultWrongsAPlayer(t *testing.T) {
+func TestFairness_HoldsUnderFaults(t *testing.T) {
 	const (
 		step  = 500 * time.Millisecond
 		first = sweptOpening - time.Second
@@ -259,7 +259,7 @@ func TestNoFaultWrongsAPlayer(t *testing.T) {
 	}
 }
 
-func TestNoClientStopsTheClock(t *testing.T) {
+func TestClock_ClientCannotStopIt(t *testing.T) {
 	h := open(t, with(Rules{Kind: Points, HasPages: true}), "ann", "dropper", "quitter", "flapper", "liar")
 	h.start()
 	h.Player("dropper").Drop()
@@ -283,7 +283,7 @@ func TestNoClientStopsTheClock(t *testing.T) {
 }
 
 // A player who has lost the socket through the servers, and never comes back, makes the others wait once.
-func TestTheShowWaitsOnlySoLongForAPlayer(t *testing.T) {
+func TestStoppage_WaitForPlayerIsBounded(t *testing.T) {
 	h := open(t, three, "ann", "gone")
 	h.start()
 	h.answer("ann", 1, 1)
@@ -300,7 +300,7 @@ func TestTheShowWaitsOnlySoLongForAPlayer(t *testing.T) {
 	}
 }
 
-func TestALateQuestionHasTheTimeOfTheStoppedClock(t *testing.T) {
+func TestStoppage_LateQuestionUsesStoppedClock(t *testing.T) {
 	h := open(t, with(Rules{HasPages: true, HasExport: true}), "ann", "bob")
 	h.start()
 	h.Advance(2 * time.Second)
@@ -324,7 +324,7 @@ func TestALateQuestionHasTheTimeOfTheStoppedClock(t *testing.T) {
 	}
 }
 
-func TestNoQuestionOpensDuringAStoppage(t *testing.T) {
+func TestStoppage_NoQuestionOpens(t *testing.T) {
 	h := open(t, with(Rules{IsManual: true}), "ann")
 	isQuestion := func(p gametest.Push) bool { return p.Event == "question" }
 	for q, event := range []string{"start", "next"} {
@@ -343,7 +343,7 @@ func TestNoQuestionOpensDuringAStoppage(t *testing.T) {
 	}
 }
 
-func TestTheHostDecidesAfterALongStoppage(t *testing.T) {
+func TestStoppage_HostDecidesWhenLong(t *testing.T) {
 	h := open(t, three, "ann")
 	h.start()
 	h.answer("ann", 1, 1)
@@ -356,7 +356,7 @@ func TestTheHostDecidesAfterALongStoppage(t *testing.T) {
 	h.answer("ann", 2, 0)
 }
 
-func TestAStoppageGivesNobodyMoreTimeToThink(t *testing.T) {
+func TestStoppage_GivesNoExtraTime(t *testing.T) {
 	h := open(t, three, "quick", "slow")
 	h.start()
 	h.Advance(2 * time.Second)

@@ -20,7 +20,7 @@ func (h hall) stateless(parts ...game.Address) {
 
 // There are new shows every day, so memory must not grow. The part of a player who left is deleted, and so is a show that everybody has
 // left.
-func TestWhatIsOverIsForgotten(t *testing.T) {
+func TestExpiry_DeletesFinishedShow(t *testing.T) {
 	h := open(t, three, "ann", "bob", "cat")
 	h.start()
 	h.answer("ann", 1, 1)
@@ -52,7 +52,7 @@ func TestWhatIsOverIsForgotten(t *testing.T) {
 }
 
 // The part of a winner who left is deleted after the prize was paid, not before.
-func TestAPrizeIsNotForgotten(t *testing.T) {
+func TestExpiry_WaitsForPrize(t *testing.T) {
 	h := toWinners(t, 100, "ann", "bob")
 	h.StoreDown(true)
 	h.pause()
@@ -67,7 +67,7 @@ func TestAPrizeIsNotForgotten(t *testing.T) {
 }
 
 // A show without players is deleted. So is the part of a player whose join failed.
-func TestWhatNobodyCameToIsForgotten(t *testing.T) {
+func TestExpiry_DeletesUnattendedShow(t *testing.T) {
 	h := open(t, three)
 	h.Advance(roomExpiry)
 	h.stateless(room0)

@@ -12,7 +12,7 @@ import (
 // A head that has lost its state takes itself for a lead when its branches report. A bridge must still get through.
 //
 // The test has the build tag because it simulates a week of reports, which takes about 30 s of CPU time.
-func TestAHeadWithoutStateTakesABridge(t *testing.T) {
+func TestHead_AcceptsBridgeWithoutState(t *testing.T) {
 	a := newArchipelago(t, 1, 1)
 	a.host.OK(a.topic, "open", three.Payload())
 	a.pass(time.Second)

@@ -233,7 +233,7 @@ func (a *archipelago) playOn(fans ...[]fan) {
 	}
 }
 
-func TestAnExportOfTheMostBranches(t *testing.T) {
+func TestExport_MaximumBranches(t *testing.T) {
 	a := newArchipelago(t, protocol.MaxBranches, 1)
 	a.begin(Rules{HasExport: true})
 	for i := range 300 {
@@ -267,7 +267,7 @@ func (a *archipelago) exported() string {
 	return text.String()
 }
 
-func TestOneShowOnIslands(t *testing.T) {
+func TestIsland_FullShow(t *testing.T) {
 	a := newArchipelago(t, 2, 2)
 	a.addBridge(a.islands[0])
 	fans := a.begin(Rules{Kind: Points, Places: 2, HasPages: true, HasExport: true, NeedsApproval: true})
@@ -300,7 +300,7 @@ func TestOneShowOnIslands(t *testing.T) {
 	}
 }
 
-func TestAPlayerHasOneBranch(t *testing.T) {
+func TestBranch_OnePerPlayer(t *testing.T) {
 	a := newArchipelago(t, 2, 0)
 	a.host.OK(a.topic, "open", three.Payload())
 	ann := a.join(a.hub, "ann")
@@ -321,7 +321,7 @@ func TestAPlayerHasOneBranch(t *testing.T) {
 	a.has(ann.Push("result"), `"counts":[0,1,0],"alive":1}`)
 }
 
-func TestAnIslandThatIsLateGetsItsWholeTime(t *testing.T) {
+func TestIsland_LateGetsFullTime(t *testing.T) {
 	a := newArchipelago(t, 2, 3)
 	fans := a.begin(Rules{HasPages: true})
 	answerAll(1, 1, fans...)
@@ -347,7 +347,7 @@ func TestAnIslandThatIsLateGetsItsWholeTime(t *testing.T) {
 	a.has(a.stage(), `"counts":[12,0],"alive":12`)
 }
 
-func TestTheShowGoesOnWithoutAnIsland(t *testing.T) {
+func TestShow_ContinuesWithoutOneIsland(t *testing.T) {
 	for _, hasPages := range []bool{false, true} { // pages need so many cues that the island comes back after a gap
 		a := newArchipelago(t, 2, 3)
 		fans := a.begin(Rules{HasPages: hasPages, HasExport: true})
@@ -428,7 +428,7 @@ func TestWinnersOfALostIslandArePaidOnce(t *testing.T) {
 	}
 }
 
-func TestTheShowPausesWithoutHalfOfItsIslands(t *testing.T) {
+func TestShow_PausesWithoutHalfOfIslands(t *testing.T) {
 	for _, isHubs := range []bool{false, true} {
 		a := newArchipelago(t, 1, 4)
 		fans := a.begin(Rules{})
@@ -460,7 +460,7 @@ func TestTheShowPausesWithoutHalfOfItsIslands(t *testing.T) {
 	}
 }
 
-func TestAShowEndsWithItsHub(t *testing.T) {
+func TestShow_EndsWithHub(t *testing.T) {
 	a := newArchipelago(t, 2, 1)
 	fans := a.begin(Rules{HasPages: true})[0]
 	answerAll(1, 1, fans)
@@ -503,7 +503,7 @@ func TestIslandsOfOneName(t *testing.T) {
 	}
 }
 
-func TestABranchWithoutAnOwnerIsVoid(t *testing.T) {
+func TestBranch_VoidWithoutOwner(t *testing.T) {
 	a := newArchipelago(t, 3, 0)
 	a.host.OK(a.topic, "open", with(Rules{IsManual: true}).Payload())
 	var fans []fan
@@ -537,7 +537,7 @@ func TestABranchWithoutAnOwnerIsVoid(t *testing.T) {
 }
 
 // A branch that is back before the count gets the question's whole time.
-func TestABranchThatComesBackLate(t *testing.T) {
+func TestBranch_ReturnsLate(t *testing.T) {
 	a := newArchipelago(t, 3, 1)
 	fans := a.begin(Rules{})[0]
 	answerAll(1, 1, fans)
@@ -556,7 +556,7 @@ func TestABranchThatComesBackLate(t *testing.T) {
 }
 
 // A player who is away during the count is a finalist. The return of the player, after the nodes have forgotten the round, adds no share.
-func TestAPlayerWhoWasAwayIsCountedOnce(t *testing.T) {
+func TestCount_IncludesAbsentPlayerOnce(t *testing.T) {
 	a := newArchipelago(t, 1, 3)
 	fans := a.begin(Rules{HasPages: true})
 	answerAll(1, 1, fans...)
@@ -600,7 +600,7 @@ func TestAnswersOutliveALongPause(t *testing.T) {
 }
 
 // While an island's reports are held up, the lead asks again, and the island reports its sum again.
-func TestASumCountsOnce(t *testing.T) {
+func TestSum_CountsOnce(t *testing.T) {
 	a := newArchipelago(t, 1, 2)
 	answerAll(1, 1, a.begin(Rules{})...)
 	slow := a.islands[0]
@@ -616,7 +616,7 @@ func TestASumCountsOnce(t *testing.T) {
 }
 
 // An island that has been slow is not given up for a short cut.
-func TestASlowIslandHasTheWholeWait(t *testing.T) {
+func TestIsland_SlowGetsFullTimeout(t *testing.T) {
 	a := newArchipelago(t, 1, 3)
 	answerAll(1, 1, a.begin(Rules{})...)
 	slow := a.islands[0]
@@ -631,7 +631,7 @@ func TestASlowIslandHasTheWholeWait(t *testing.T) {
 	a.has(a.stage(), `"alive":12`)
 }
 
-func TestALateIslandIsExcusedAndPlaysOn(t *testing.T) {
+func TestIsland_LateIsExcusedAndContinues(t *testing.T) {
 	a := newArchipelago(t, 1, 1)
 	answerAll(1, 1, a.begin(Rules{})...)
 	late := a.addIsland("z")
@@ -647,7 +647,7 @@ func TestALateIslandIsExcusedAndPlaysOn(t *testing.T) {
 }
 
 // The hub's store is down when the prize is divided. That must not look like an island that does not report.
-func TestAnIslandIsNotBlamedForTheHubsStore(t *testing.T) {
+func TestIsland_NotBlamedForHubStoreOutage(t *testing.T) {
 	a := newArchipelago(t, 1, 3)
 	fans := a.begin(Rules{})
 	answerAll(1, 1, fans...)
@@ -661,7 +661,7 @@ func TestAnIslandIsNotBlamedForTheHubsStore(t *testing.T) {
 	a.has(a.stage(), `"count":12`)
 }
 
-func TestABranchReadsTheStateOfAnotherVersion(t *testing.T) {
+func TestBranch_ReadsStateOfOtherVersion(t *testing.T) {
 	type older struct{ N int }
 	type newer struct{ N, M int }
 	a := newArchipelago(t, 1, 1, game.Branched(game.Game{Name: "wall", Room: game.RoomOf(
@@ -675,7 +675,7 @@ func TestABranchReadsTheStateOfAnotherVersion(t *testing.T) {
 	a.has(ann.OK(ann.topic, "join", nil), `"n":1,"m":0`)
 }
 
-func TestTheLeadDoesNothingForAPlayer(t *testing.T) {
+func TestLead_DoesNoPerPlayerWork(t *testing.T) {
 	messages := func(players int) (n int) {
 		a := newArchipelago(t, 4, 0)
 		a.hub.Faults(func(d gametest.Delivery) gametest.Fate {
@@ -762,7 +762,7 @@ func TestLettersReachTheLeadOnce(t *testing.T) {
 }
 
 // The question goes to one island only, and its refusal or its silence comes back like that of a part on the hub.
-func TestAQuestionToAnIsland(t *testing.T) {
+func TestIsland_Request(t *testing.T) {
 	type place struct{ Island string }
 	type answers struct{ All []string }
 	asked := 0
@@ -805,7 +805,7 @@ func TestAQuestionToAnIsland(t *testing.T) {
 	}
 }
 
-func TestAPushToOnePlayerOnAnIsland(t *testing.T) {
+func TestIsland_PushToOnePlayer(t *testing.T) {
 	a := newArchipelago(t, 1, 1, game.Branched(game.Game{Name: "wall", Room: game.RoomOf(
 		game.On("wave", func(_ *game.None, c *game.RoomContext, _ game.None) (game.None, error) {
 			c.Send("ann", "only", nil)
@@ -849,7 +849,7 @@ func TestGarbageOfABridge(t *testing.T) {
 	}
 }
 
-func TestABranchDoesNotRunOnCreate(t *testing.T) {
+func TestBranch_SkipsOnCreate(t *testing.T) {
 	type deck struct{ Cards int }
 	a := newArchipelago(t, 1, 0, game.Branched(game.Game{Name: "wall", Room: game.RoomOf(
 		game.OnCreate(func(s *deck, _ *game.RoomContext) { s.Cards += 52 }),
@@ -861,7 +861,7 @@ func TestABranchDoesNotRunOnCreate(t *testing.T) {
 }
 
 // A handler that fails at every answer must hold up neither the island's other reports nor the lead's beat.
-func TestAnAnswerThatPanicsBlocksNothing(t *testing.T) {
+func TestAnswer_PanicBlocksNothing(t *testing.T) {
 	a := newArchipelago(t, 1, 1, game.Branched(game.Game{Name: "wall", Room: game.RoomOf(
 		game.On("ask", func(_ *game.None, c *game.RoomContext, _ game.None) (game.None, error) {
 			c.Broadcast("asking", nil) // a branch reports its members after its first cue
@@ -887,7 +887,7 @@ func TestAnAnswerThatPanicsBlocksNothing(t *testing.T) {
 }
 
 // After a power cut a follower's feed may lack the reader's position. It begins again then, with letters that the reader has taken.
-func TestADurableLetterSurvivesARestartOfItsFeed(t *testing.T) {
+func TestFeed_DurableMessageSurvivesRestart(t *testing.T) {
 	const paid game.Event[game.None] = "paid"
 	type till struct{ N int }
 	a := newArchipelago(t, 1, 1, game.Branched(game.Game{Name: "wall",
@@ -925,7 +925,7 @@ func TestADurableLetterSurvivesARestartOfItsFeed(t *testing.T) {
 	a.has(a.does("read", "{}"), `"n":2`)
 }
 
-func TestADestroyedIslandIsForgotten(t *testing.T) {
+func TestIsland_RemovedWhenDestroyed(t *testing.T) {
 	a := newArchipelago(t, 1, 1)
 	a.begin(Rules{})
 	a.islands[0].isCut = true
@@ -941,7 +941,7 @@ func TestADestroyedIslandIsForgotten(t *testing.T) {
 }
 
 // Only what decides about the prize needs the store. Until then the show goes on without it.
-func TestOnlyThePrizeNeedsTheStore(t *testing.T) {
+func TestStore_NeededOnlyForPrize(t *testing.T) {
 	a := newArchipelago(t, 1, 1)
 	fans := a.begin(Rules{NeedsApproval: true})[0]
 	a.hub.StoreDown(true)
@@ -963,7 +963,7 @@ func TestOnlyThePrizeNeedsTheStore(t *testing.T) {
 	a.host.Refused(protocol.CodeUnavailable, a.topic, "approve", nil)
 }
 
-func TestASwappedBridgeDoesNotTakeTheHub(t *testing.T) {
+func TestBridge_SwappedCannotTakeOverHub(t *testing.T) {
 	a := newArchipelago(t, 1, 1, game.Branched(game.Game{Name: "wall", Room: game.RoomOf[game.None]()}))
 	a.pass(time.Second)
 	a.hub.Player("swapped").Refused(protocol.CodeConflict, a.topic, "bridge_take_cues", nil)

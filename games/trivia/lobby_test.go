@@ -26,7 +26,7 @@ func (h hall) lacks(v fmt.Stringer, part string) {
 	}
 }
 
-func TestTheLobbyListsTheNewestNames(t *testing.T) {
+func TestLobby_ListsNewestNames(t *testing.T) {
 	h := open(t, with(hallRules))
 	h.Advance(time.Hour)
 	for i := range 110 {
@@ -85,7 +85,7 @@ func TestInvisibleNamesAreRefused(t *testing.T) {
 	}
 }
 
-func TestTheWordFilter(t *testing.T) {
+func TestLobby_WordFilter(t *testing.T) {
 	h := open(t, three)
 	h.arrive("ann", "Troll")
 	rules := hallRules
@@ -103,7 +103,7 @@ func TestTheWordFilter(t *testing.T) {
 	}
 }
 
-func TestALockKeepsOnlyNewPlayersOut(t *testing.T) {
+func TestLobby_LockRejectsOnlyNewPlayers(t *testing.T) {
 	h := open(t, with(hallRules), "ann")
 	h.does("lock", `{"locked":true}`)
 	h.Player("ann").End()
@@ -121,7 +121,7 @@ func TestALockKeepsOnlyNewPlayersOut(t *testing.T) {
 	h.answer("eve", 1, 1)
 }
 
-func TestOnlyWinnerAndHostKnowTheClaimCode(t *testing.T) {
+func TestClaimCode_VisibleOnlyToWinnerAndHost(t *testing.T) {
 	h := open(t, with(hallRules), "ann", "bob")
 	win := func() string {
 		h.start()

@@ -57,7 +57,7 @@ func TestClosingDuringTheReadingPutsNobodyOut(t *testing.T) {
 	h.me("ann", `"role":"playing"`)
 }
 
-func TestAQuestionClosesWhenAllHaveAnswered(t *testing.T) {
+func TestQuestion_ClosesWhenAllAnswered(t *testing.T) {
 	show := paced(Pace{ClosesWhenDone: true})
 	show.Kind = Elimination
 	show.Delay = 20
@@ -90,7 +90,7 @@ func TestAQuestionClosesWhenAllHaveAnswered(t *testing.T) {
 	h.isInPhaseAfter(time.Second, "result")
 }
 
-func TestAPhoneAtTheNameFormIsAwaitedOnce(t *testing.T) {
+func TestQuestion_WaitsOnceForUnnamedPlayer(t *testing.T) {
 	h := open(t, paced(Pace{ClosesWhenDone: true}), "ann", "idle")
 	h.start()
 	h.answer("ann", 1, 1)
@@ -107,7 +107,7 @@ func TestAPhoneAtTheNameFormIsAwaitedOnce(t *testing.T) {
 	h.isInPhaseAfter(2*time.Second, "question")
 }
 
-func TestAQuestionDoesNotCloseOnUncountedPlayers(t *testing.T) {
+func TestQuestion_StaysOpenForUncountedPlayers(t *testing.T) {
 	h := open(t, paced(Pace{ClosesWhenDone: true}), "ann", "bob")
 	h.start()
 	h.Silence("bob")
@@ -115,7 +115,7 @@ func TestAQuestionDoesNotCloseOnUncountedPlayers(t *testing.T) {
 	h.isInPhaseAfter(tallyTimeout+4*time.Second, "question")
 }
 
-func TestAnEarlyEndHasWinners(t *testing.T) {
+func TestShow_EarlyEndHasWinners(t *testing.T) {
 	show := paced(Pace{})
 	show.IsFlat = true
 	show.IsManual = false

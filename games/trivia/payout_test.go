@@ -43,7 +43,7 @@ func (h hall) noWinnersYet() {
 	}
 }
 
-func TestTheShareIsRoundedDown(t *testing.T) {
+func TestPayout_RoundsDown(t *testing.T) {
 	h := toWinners(t, 100, "ann", "bob", "cat")
 	h.pause()
 	h.Advance(payoutPollMin)
@@ -60,7 +60,7 @@ func TestTheShareIsRoundedDown(t *testing.T) {
 	h.holds("watcher", 0)
 }
 
-func TestNothingToShare(t *testing.T) {
+func TestPayout_NothingToShare(t *testing.T) {
 	for _, prize := range []int64{0, 1} {
 		h := toWinners(t, prize, "ann", "bob")
 		h.pause()
@@ -75,7 +75,7 @@ func TestNothingToShare(t *testing.T) {
 	}
 }
 
-func TestTheFirstTwentyNames(t *testing.T) {
+func TestPayout_FirstTwentyNames(t *testing.T) {
 	var all []string
 	for i := range 30 {
 		all = append(all, fmt.Sprint("p", i))
@@ -158,7 +158,7 @@ func TestPrizesAreCreditedOnce(t *testing.T) {
 	}
 }
 
-func TestAWinnerWhoLeavesWhileBeingPaidIsPaid(t *testing.T) {
+func TestPayout_WinnerLeavesDuringPayment(t *testing.T) {
 	for _, leave := range []func(p *gametest.Player){
 		func(p *gametest.Player) { p.End() },
 		func(p *gametest.Player) { p.OK(friday, "leave", nil) },
@@ -184,7 +184,7 @@ func TestAWinnerWhoLeavesWhileBeingPaidIsPaid(t *testing.T) {
 	}
 }
 
-func TestWhoLeavesBeforeThePrizesWinsAndIsPaid(t *testing.T) {
+func TestPayout_WinnerLeavesBeforePayment(t *testing.T) {
 	h := toWinners(t, 100, "ann", "bob")
 	h.Player("bob").End()
 	h.pause()
@@ -197,7 +197,7 @@ func TestWhoLeavesBeforeThePrizesWinsAndIsPaid(t *testing.T) {
 }
 
 // A client that wants no answer to its join must not keep the show from ending.
-func TestAJoinWithoutAnAnswerHoldsNobodyUp(t *testing.T) {
+func TestPayout_NotBlockedByCastJoin(t *testing.T) {
 	h := toWinners(t, 100, "ann")
 	h.Player("quiet").Cast(friday, "join", nil)
 	h.pause()
@@ -210,7 +210,7 @@ func TestAJoinWithoutAnAnswerHoldsNobodyUp(t *testing.T) {
 	h.me("quiet", `"role":"watching"`)
 }
 
-func TestAFullAccountHoldsNobodyUp(t *testing.T) {
+func TestPayout_NotBlockedByFullAccount(t *testing.T) {
 	h := toWinners(t, 100, "ann", "bob")
 	h.Player("bob").SetRole(bank.Role)
 	h.Player("bob").OK("bank:", "deposit", part.NewMap().Int("amount", bank.Max))
@@ -235,7 +235,7 @@ func TestPrizesOfTwoShowsAddUp(t *testing.T) {
 	h.holds("ann", 107)
 }
 
-func TestTheStoreIsDownDuringThePrizes(t *testing.T) {
+func TestPayout_DuringStoreOutage(t *testing.T) {
 	h := toWinners(t, 100, "ann")
 	h.StoreDown(true)
 	h.pause()
@@ -301,7 +301,7 @@ func TestWinnersOfADeadNodeAreCountedInTheNextAttempt(t *testing.T) {
 }
 
 // From the last question on, a part saves durably what decides about its share.
-func TestThePrizeIsAtStakeFromTheLastQuestion(t *testing.T) {
+func TestPrize_DurableFromLastQuestion(t *testing.T) {
 	show := with(Rules{})
 	show.Questions = show.Questions[:2]
 	h := open(t, show, "ann")
@@ -319,7 +319,7 @@ func TestThePrizeIsAtStakeFromTheLastQuestion(t *testing.T) {
 	}
 }
 
-func TestAShowThatEndsEarlyDecidesItsPrizeDurably(t *testing.T) {
+func TestPrize_DurableWhenShowEndsEarly(t *testing.T) {
 	h := open(t, with(Rules{IsManual: true}), "ann")
 	h.start()
 	h.result()

@@ -127,7 +127,7 @@ func TestPointsRanksAndExport(t *testing.T) {
 	h.Player("ann").Refused(protocol.CodeForbidden, friday, "export", nil)
 }
 
-func TestAnExportOfManyPages(t *testing.T) {
+func TestExport_ManyPages(t *testing.T) {
 	show := with(Rules{HasExport: true})
 	show.Questions = slices.Repeat(show.Questions[:1], 250)
 	h := open(t, show)
@@ -176,7 +176,7 @@ func TestLivesPollsAndSeveralRightChoices(t *testing.T) {
 	}
 }
 
-func TestTheHostLeads(t *testing.T) {
+func TestHost_LeadsShow(t *testing.T) {
 	h := open(t, with(Rules{HasPages: true, IsManual: true}), "ann", "bob")
 	for _, event := range []string{"next", "pause", "resume", "close", "skip", "correct", "ban", "approve", "abort", "status"} {
 		h.Player("ann").Refused(protocol.CodeForbidden, friday, event, nil)
@@ -233,7 +233,7 @@ func TestPauseAndAbort(t *testing.T) {
 	h.holds("ann", 0)
 }
 
-func TestAPrizeWaitsForTheHost(t *testing.T) {
+func TestPrize_WaitsForHost(t *testing.T) {
 	show := with(Rules{Kind: Points, NeedsApproval: true})
 	show.Questions = show.Questions[:1]
 	h := open(t, show, "cheat", "ann", "bob", "troll")
@@ -261,7 +261,7 @@ func TestAPrizeWaitsForTheHost(t *testing.T) {
 	h.holds("bob", 0)
 }
 
-func TestAVideoDelay(t *testing.T) {
+func TestVideoDelay(t *testing.T) {
 	h := open(t, with(Rules{Kind: Points, Delay: 20, RewardsSpeed: true}), "hall", "far", "liar")
 	h.start()
 	h.has(h.last("far", "question"), fmt.Sprintf(`"closes_in_ms":10000,"at":%d`, h.Now().UnixMilli()))
@@ -279,7 +279,7 @@ func TestAVideoDelay(t *testing.T) {
 	}
 }
 
-func TestWithAVideoDelaySpeedGivesNoPoints(t *testing.T) {
+func TestVideoDelay_DisablesSpeedPoints(t *testing.T) {
 	h := open(t, with(Rules{Kind: Points, Delay: 20}), "slow")
 	h.start()
 	h.Advance(29 * time.Second)
@@ -325,7 +325,7 @@ func TestPlayersWhoCannotBeCounted(t *testing.T) {
 	h.holds("bob", 0)
 }
 
-func TestAWinnerWhoCannotBeReachedIsPaidAfterTheNextShow(t *testing.T) {
+func TestPayout_UnreachableWinnerPaidAfterNextShow(t *testing.T) {
 	h := open(t, Show{Questions: three.Questions[:1], Prize: 100, Rules: Rules{NeedsApproval: true}}, "ann", "gone")
 	h.start()
 	h.answer("ann", 1, 1)
@@ -362,7 +362,7 @@ func TestExport_SaysThatItIsIncomplete(t *testing.T) {
 	}
 }
 
-func TestAHostWhoJoinsLateMakesNobodyElseLate(t *testing.T) {
+func TestHost_LateJoinMakesNobodyElseLate(t *testing.T) {
 	h := open(t, three, "ann")
 	h.start()
 	h.host.OK(friday, "join", nil)
@@ -370,7 +370,7 @@ func TestAHostWhoJoinsLateMakesNobodyElseLate(t *testing.T) {
 	h.answer("ann", 1, 1)
 }
 
-func TestALeaderWhoSleepsThroughTheEndWins(t *testing.T) {
+func TestLeader_WinsWhileAbsentAtEnd(t *testing.T) {
 	h := open(t, Show{Questions: three.Questions[:1], Prize: 100, Pause: 3, Rules: Rules{Kind: Points}}, "ann", "idle")
 	h.start()
 	h.answer("ann", 1, 1)
@@ -396,7 +396,7 @@ func TestNicknames(t *testing.T) {
 }
 
 // Most members of a large elimination only watch. Their parts send nothing to the copies for a question, and lose nothing by that.
-func TestAWatcherIsSavedLater(t *testing.T) {
+func TestSpectator_PersistedLazily(t *testing.T) {
 	h := open(t, three, "ann", "out")
 	h.start()
 	h.answer("ann", 1, 1)

@@ -10,7 +10,7 @@ import (
 	"gamed/protocol"
 )
 
-func TestAWholeShow(t *testing.T) {
+func TestShow_EndToEnd(t *testing.T) {
 	h := open(t, three, "ann", "bob", "cat")
 	h.start()
 	q1 := `trivia:friday question {"q":1,"of":3,"text":"one?","choices":["a","b","c"],"closes_in_ms":10000}`
@@ -42,7 +42,7 @@ func TestAWholeShow(t *testing.T) {
 	h.sees("host") // the host has not joined, so it gets nothing
 }
 
-func TestTheStreamHasNoGaps(t *testing.T) {
+func TestShow_StreamHasNoGaps(t *testing.T) {
 	h := open(t, three, "ann")
 	h.start()
 	for range 4 {
@@ -63,7 +63,7 @@ func TestTheStreamHasNoGaps(t *testing.T) {
 	}
 }
 
-func TestTheShowEndsWhenNobodyIsAlive(t *testing.T) {
+func TestShow_EndsWhenAllEliminated(t *testing.T) {
 	h := open(t, three, "ann")
 	h.start()
 	h.answer("ann", 1, 0)
@@ -74,7 +74,7 @@ func TestTheShowEndsWhenNobodyIsAlive(t *testing.T) {
 	h.joinSees("ann", `{"phase":"over","players":1,"alive":false,"offset":3}`)
 }
 
-func TestNobodyPlays(t *testing.T) {
+func TestShow_NoPlayers(t *testing.T) {
 	h := open(t, three)
 	h.start()
 	h.result()
@@ -82,7 +82,7 @@ func TestNobodyPlays(t *testing.T) {
 	h.joinSees("ann", `{"phase":"over","players":1,"alive":false,"offset":3}`)
 }
 
-func TestOnlyTheHost(t *testing.T) {
+func TestShow_HostOnlyCalls(t *testing.T) {
 	h := open(t, three, "ann")
 	for _, role := range []string{"", "viewer"} {
 		h.Player("ann").SetRole(role)
@@ -99,7 +99,7 @@ func TestOnlyTheHost(t *testing.T) {
 	}
 }
 
-func TestTheHostPlaysOnlyIfItJoins(t *testing.T) {
+func TestHost_PlaysOnlyAfterJoin(t *testing.T) {
 	h := open(t, three, "ann")
 	h.start()
 	h.refused(protocol.CodeForbidden, "host", 1, 1)
@@ -144,7 +144,7 @@ func TestOpenAndStartInTheirPlace(t *testing.T) {
 	h.start()
 }
 
-func TestAfterTheEndEverybodyIsAliveAgain(t *testing.T) {
+func TestShow_EndResetsEliminations(t *testing.T) {
 	h := open(t, Show{Pace: three.Pace, Questions: three.Questions[:1], Pause: 3}, "ann", "bob")
 	h.start()
 	h.answer("ann", 1, 0)
@@ -172,7 +172,7 @@ func TestAfterTheEndEverybodyIsAliveAgain(t *testing.T) {
 	}
 }
 
-func TestWhatOpenRefuses(t *testing.T) {
+func TestOpen_Rejections(t *testing.T) {
 	h := open(t, three)
 	for _, bad := range []string{
 		``, `[]`, `{}`, `{"questions":[],"prize":1}`, `{"questions":[Q]}`, `{"questions":[Q],"prize":-1}`, `{"questions":[Q],"prize":1.5}`,

@@ -34,7 +34,7 @@ func TestMemoryMustHoldAFailover(t *testing.T) {
 	}
 }
 
-func TestADrainedNodeTakesNoShareOfAFailover(t *testing.T) {
+func TestFailover_ExcludesDrainedNode(t *testing.T) {
 	half := Member{Node: "a", State: "alive", Memory: 500 << 20, MemoryCapacity: 1000 << 20}
 	drained := Member{Node: "c", State: "draining", Memory: 20 << 20, MemoryCapacity: 1000 << 20}
 	if got := diagnoseFailoverMemory([]Member{half, half, drained}); len(got) != 2 || !strings.Contains(got[0].Todo, "1177 MiB") {
@@ -42,7 +42,7 @@ func TestADrainedNodeTakesNoShareOfAFailover(t *testing.T) {
 	}
 }
 
-func TestAnUpgradeIsOnlyANote(t *testing.T) {
+func TestUpgrade_IsInformational(t *testing.T) {
 	v := verdictOf(Member{Node: "a", State: "alive", Settings: map[string]string{SettingVersion: "1", SettingGames: "chat"}},
 		Member{Node: "b", State: "alive", Settings: map[string]string{SettingVersion: "2", SettingGames: "bank,chat", "new": "on"}})
 	if v.Level != Well || len(v.Notes) != 2 {
@@ -50,7 +50,7 @@ func TestAnUpgradeIsOnlyANote(t *testing.T) {
 	}
 }
 
-func TestOnlyWarningsCanBeIgnored(t *testing.T) {
+func TestIgnore_AppliesOnlyToWarnings(t *testing.T) {
 	for level, want := range map[Level]Level{Warning: Well, Critical: Critical} {
 		v := verdictOf(Member{Node: "a", State: "alive", Findings: []Finding{{Level: level, Kind: KindCertificates}}})
 		v.IgnoreWarnings([]FindingKind{KindDisk})

@@ -91,7 +91,7 @@ func TestVerdictNamesAnAilingNode(t *testing.T) {
 	}
 }
 
-func TestAStrangerDoesNotChangeTheVerdict(t *testing.T) {
+func TestVerdict_IgnoresForeignNode(t *testing.T) {
 	members := []Member{{Node: "a", State: "alive"}}
 	table := Table{Partitions: []Partition{{Owner: "a"}}}
 	limits := []Limit{{Name: "web_origins", Refusing: "name it"}, {Name: "guests_per_address_per_second", Limit: 10, Refusing: "raise it"},

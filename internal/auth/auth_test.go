@@ -176,8 +176,8 @@ func TestTokensThatAreRefused(t *testing.T) {
 	}
 }
 
-// TestNoByteOfATokenMayChange: if any bit of a token is changed, the token is refused.
-func TestNoByteOfATokenMayChange(t *testing.T) {
+// TestToken_RejectsTampering: if any bit of a token is changed, the token is refused.
+func TestToken_RejectsTampering(t *testing.T) {
 	k := mustKey(t, HS256, "k")
 	r := ring(k)
 	token := mustMint(t, k, "show", Claims{Player: "ann", Role: "host"}, time.Hour)

@@ -156,7 +156,7 @@ func TestNamesThatNoCertificateCanHave(t *testing.T) {
 	}
 }
 
-func TestABrokenCertificateChangesNothing(t *testing.T) {
+func TestCertificate_InvalidIsIgnored(t *testing.T) {
 	dir, ca, _ := office(t)
 	c := node(t, dir, ca, "a")
 	before := c.current.Load()

@@ -40,7 +40,7 @@ func TestGuestTokens(t *testing.T) {
 	}
 }
 
-func TestTheKeyOfGuestsMakesNobodyElse(t *testing.T) {
+func TestGuestKey_SignsOnlyGuests(t *testing.T) {
 	r := guestRing(mustKey(t, HS256, "g"), mustKey(t, EdDSA, "k"))
 	for _, stolen := range r.keys.Load().guests {
 		for _, c := range []Claims{{Player: "guest-a", Role: "host"}, {Player: "guest-a"}, {Player: "ann", Role: "guest"}} {
@@ -51,7 +51,7 @@ func TestTheKeyOfGuestsMakesNobodyElse(t *testing.T) {
 	}
 }
 
-func TestAGuestRenewsItsToken(t *testing.T) {
+func TestGuest_RenewsToken(t *testing.T) {
 	key := mustKey(t, EdDSA, "k")
 	r := ring(key)
 	player, first, _ := r.NewGuest()

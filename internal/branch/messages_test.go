@@ -13,7 +13,7 @@ import (
 var formats []byte
 
 // A hub and its islands run different versions for a while. A key that is renamed here breaks that.
-func TestTheFormatsStay(t *testing.T) {
+func TestFormats_AreStable(t *testing.T) {
 	b := []byte("b")
 	for _, got := range []part.Payload{
 		encode(&logEntry{1, 2, b, []step{{&push{"e", b, &pushOptions{"p", "g", "x", 1, "k"}}, true, b,

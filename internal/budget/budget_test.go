@@ -24,7 +24,7 @@ func crowdedCensus() *Census {
 	return c
 }
 
-func TestTheLargestConsumersAreRefusedFirst(t *testing.T) {
+func TestBudget_ShedsLargestConsumersFirst(t *testing.T) {
 	b := New(200 * mib)
 	b.SetCensus(crowdedCensus())
 	for _, tc := range []struct {
@@ -48,7 +48,7 @@ func TestTheLargestConsumersAreRefusedFirst(t *testing.T) {
 	}
 }
 
-func TestASmallAddressIsNotRefusedForBeingTheOnlyOne(t *testing.T) {
+func TestBudget_AdmitsSoleSmallAddress(t *testing.T) {
 	b := New(200 * mib)
 	c := new(Census)
 	c.AddPlayer(honest, mib)
@@ -95,7 +95,7 @@ func TestLargeChangesStopBeforeTheNextMeasurement(t *testing.T) {
 	}
 }
 
-func TestTheLargestConsumersStayRefusedWhenMemoryWasShort(t *testing.T) {
+func TestBudget_KeepsSheddingLargestAfterPressure(t *testing.T) {
 	b := New(200 * mib)
 	b.SetCensus(crowdedCensus())
 	b.SetWasShort(true)

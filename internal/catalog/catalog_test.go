@@ -10,7 +10,7 @@ import (
 )
 
 // A field that is added to one of two twin types must not be forgotten in the other, or in the conversion.
-func TestEveryFieldIsConverted(t *testing.T) {
+func TestConvert_CoversEveryField(t *testing.T) {
 	parse := func(string, game.TextHistory) (game.Payload, error) { return nil, nil }
 	word := game.TextCommand{Name: "n", Usage: "u", Help: "h", Topic: "t", Event: "e", Parse: parse}
 	g := game.Game{Guests: []string{"join"}, Needs: []string{"bank"}, PagePolicy: "default-src *",
@@ -33,14 +33,14 @@ func TestEveryFieldIsConverted(t *testing.T) {
 	}
 }
 
-func TestWhatIsNilStaysNil(t *testing.T) {
+func TestConvert_PreservesNil(t *testing.T) {
 	g := Of(game.Game{TextCommands: []game.TextCommand{{}}})[0]
 	if g.Player != nil || g.Room != nil || g.Words[0].Parse != nil {
 		t.Errorf("converted to %+v", g)
 	}
 }
 
-func TestTheRuntimeTakesAnAuthorsPayloadWithoutACopy(t *testing.T) {
+func TestPayload_PassedWithoutCopy(t *testing.T) {
 	payload := game.Encode(struct{ Count int }{Count: 1})
 	var boxed any = payload
 	var got part.Payload

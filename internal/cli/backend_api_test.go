@@ -62,7 +62,7 @@ func (n *testNode) wantGems(t *testing.T, who string, want int) {
 	}
 }
 
-func TestTheDoorAnswersWithTheOutcome(t *testing.T) {
+func TestBackendAPI_ReturnsOutcome(t *testing.T) {
 	n := runCluster(t, 1, t.TempDir(), "")[0]
 	with := func(change func(*admin.Message)) admin.Message {
 		m := gems("ann", 5)
@@ -104,7 +104,7 @@ func TestTheDoorAnswersWithTheOutcome(t *testing.T) {
 }
 
 // The backend knows a newer version of the game, as during a rollback.
-func TestTheDoorKeepsTheKeyOfAMessageWithUnknownKeys(t *testing.T) {
+func TestBackendAPI_RetainsKeyOnUnknownFields(t *testing.T) {
 	t.Parallel()
 	n := runCluster(t, 1, t.TempDir(), "")[0]
 	api := admin.Client{URL: "http://" + n.Addrs().Admin, HTTP: &http.Client{Transport: &http.Transport{DisableKeepAlives: true}}}
@@ -123,7 +123,7 @@ func TestTheDoorKeepsTheKeyOfAMessageWithUnknownKeys(t *testing.T) {
 }
 
 // Each purchase goes to two nodes at once while the third dies, and once more after a power cut.
-func TestTheDoorExecutesAMessageOnce(t *testing.T) {
+func TestBackendAPI_IsIdempotent(t *testing.T) {
 	t.Parallel()
 	const purchases = 20
 	nodes := runCluster(t, 3, t.TempDir(), "")

@@ -116,7 +116,7 @@ const (
 func trader(i int) string { return fmt.Sprint("p", i%traders) }
 
 // Players pay each other in a ring, while a backup is taken and a node is killed. Each backup is restored into the other kind of store.
-func TestABackupCountsMoneyOnce(t *testing.T) {
+func TestBackup_CountsMoneyOnce(t *testing.T) {
 	t.Parallel()
 	db := storetest.StartPostgres(t)
 	for kind, url := range map[string]string{"files": "", "database": db.URL(t)} {
@@ -185,7 +185,7 @@ func wantAllMoney(t *testing.T, n *testNode) {
 	}
 }
 
-func TestOnlyAWholeBackupIsRestored(t *testing.T) {
+func TestRestore_RejectsPartialBackup(t *testing.T) {
 	n, file := runCluster(t, 1, t.TempDir(), "")[0], filepath.Join(t.TempDir(), "backup")
 	n.login(t, "ann").bank("deposit", "", 5)
 	n.ask(t, exitOK, "backup", file)
@@ -222,7 +222,7 @@ func TestOnlyAWholeBackupIsRestored(t *testing.T) {
 }
 
 // The directory has been that of a node before, which had no players. The restore ends after its first batch.
-func TestNoNodeStartsFromHalfARestore(t *testing.T) {
+func TestRestore_IncompleteBlocksStart(t *testing.T) {
 	n := runCluster(t, 1, t.TempDir(), "")[0]
 	n.kill()
 	c := &storeCommand{env: &newTerminal().Env, dataDir: n.cfg.DataDir}
@@ -296,7 +296,7 @@ func TestOperatorsFollowAPartitionThatMoves(t *testing.T) {
 	}
 }
 
-func TestAnExportOnlyReadsItsDatabase(t *testing.T) {
+func TestExport_IsReadOnly(t *testing.T) {
 	t.Parallel()
 	db := storetest.StartPostgres(t)
 	url := db.URL(t)
@@ -311,7 +311,7 @@ func TestAnExportOnlyReadsItsDatabase(t *testing.T) {
 }
 
 // A room's disk has got a join that the player's disk has not. No session can end, so the room must ask.
-func TestAMemberWithoutASessionLosesTheSeat(t *testing.T) {
+func TestMember_RemovedWithoutSession(t *testing.T) {
 	t.Parallel()
 	old, file := runCluster(t, 1, t.TempDir(), "")[0], filepath.Join(t.TempDir(), "backup")
 	if _, err := old.login(t, "ann").Call(t.Context(), "duel:", "find", nil); err != nil {

@@ -33,7 +33,7 @@ var league = game.Game{Name: "league", Room: game.RoomOf(
 )}
 
 // A score writes one row, however large the board is. The board comes back from the store, and can be cleared.
-func TestABoardInTheStore(t *testing.T) {
+func TestBoard_IsPersisted(t *testing.T) {
 	t.Parallel()
 	db := storetest.StartPostgres(t)
 	for kind, url := range map[string]string{"files": "", "database": db.URL(t)} {

@@ -11,7 +11,7 @@ import (
 )
 
 // An alert on the silence must also fire for a bridge that has never logged in.
-func TestABridgeIsSilentBeforeItsLogin(t *testing.T) {
+func TestBridge_ReportsSilenceBeforeLogin(t *testing.T) {
 	ctx, cancel := context.WithCancel(t.Context())
 	cancel()
 	b, page := &Bridge{Metrics: prometheus.NewRegistry()}, httptest.NewRecorder()

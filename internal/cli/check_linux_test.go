@@ -77,7 +77,7 @@ func awaitCommand(t *testing.T, code int, text string, args ...string) {
 }
 
 // The node has 100 connections. Players have 50, and a stranger takes the rest.
-func TestOnlyPlayersMakeANodeFull(t *testing.T) {
+func TestCheck_OnlyPlayersFillNode(t *testing.T) {
 	t.Parallel()
 	players, addr, _ := serveInShell(t, "ulimit -n 150")
 	awaitCommand(t, exitOK, "all is well", "check", "--admin", addr)
@@ -111,7 +111,7 @@ func TestOnlyPlayersMakeANodeFull(t *testing.T) {
 	awaitCommand(t, exitProblem, "! connections: 99 of 100", "check", "--admin", addr)
 }
 
-func TestANodeWithFullMemoryIsNotReady(t *testing.T) {
+func TestCheck_NotReadyWhenMemoryIsFull(t *testing.T) {
 	t.Parallel()
 	_, _, gossip := serveInShell(t, "true", "--node", "large")
 	_, small, _ := serveInShell(t, "export GOMEMLIMIT=4MiB", "--node", "small", "--join", gossip)

@@ -39,9 +39,9 @@ func openTerminal(t *testing.T) (window, inside *os.File) {
 	return window, inside
 }
 
-// TestAClosedTerminal: after SIGHUP a node reads its settings again. But if SIGHUP came because its terminal was closed, the node stops.
+// TestTerminal_Closed: after SIGHUP a node reads its settings again. But if SIGHUP came because its terminal was closed, the node stops.
 // Otherwise nobody would know of it, and its ports would stay in use.
-func TestAClosedTerminal(t *testing.T) {
+func TestTerminal_Closed(t *testing.T) {
 	window, inside := openTerminal(t)
 	if isClosedTerminal(inside) || isClosedTerminal(nil) {
 		t.Error("closed before it is")
@@ -54,7 +54,7 @@ func TestAClosedTerminal(t *testing.T) {
 }
 
 // /dev/null is not a terminal, whatever the file is called: the name of os.Stdout is always /dev/stdout.
-func TestNothingIsNoTerminal(t *testing.T) {
+func TestTerminal_ExcludesDevNull(t *testing.T) {
 	null, err := os.OpenFile("/dev/../dev/null", os.O_WRONLY, 0)
 	if err != nil {
 		t.Fatal(err)

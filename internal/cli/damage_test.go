@@ -37,7 +37,7 @@ func (n *testNode) says(text string) bool {
 }
 
 // FAULTS row 37.
-func TestADeletedDirectoryStopsNoDeposit(t *testing.T) {
+func TestDamage_DepositsSurviveDeletedDirectory(t *testing.T) {
 	t.Parallel()
 	nodes := runCluster(t, 2, t.TempDir(), "")
 	if err := os.RemoveAll(nodes[0].cfg.DataDir); err != nil {
@@ -80,7 +80,7 @@ func (n *testNode) hasSavedAll(t *testing.T) bool {
 }
 
 // All nodes restart, and one has lost the first block of its table, with accounts that it owns. Nobody helps.
-func TestADamagedNodeIsFilledAgain(t *testing.T) {
+func TestDamage_NodeCatchesUp(t *testing.T) {
 	t.Parallel()
 	nodes := runCluster(t, 2, t.TempDir(), "")
 	eachTrader(t, nodes[0], func(a account) { a.bank("deposit", "", 5) })
@@ -162,7 +162,7 @@ func (n *testNode) hasCriticalFinding(text string) bool {
 }
 
 // A node that is alone loses a block, and then gets company. All partitions move, and the lost accounts are refused there too.
-func TestADamagedEntityDoesNotHoldItsPartitionBack(t *testing.T) {
+func TestDamage_EntityDoesNotBlockPartition(t *testing.T) {
 	t.Parallel()
 	first := runCluster(t, 1, t.TempDir(), "")[0]
 	eachTrader(t, first, func(a account) { a.bank("deposit", "", 5) })

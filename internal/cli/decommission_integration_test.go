@@ -18,7 +18,7 @@ func (n *testNode) members(t *testing.T) (members []admin.Member) {
 	return members
 }
 
-func TestADrainIsUndone(t *testing.T) {
+func TestDrain_Undo(t *testing.T) {
 	t.Parallel()
 	nodes := runCluster(t, 2, t.TempDir(), "")
 	for range 2 { // the second drain must begin anew

@@ -18,7 +18,7 @@ import (
 )
 
 // Whatever happens to the programs that read its output, a node continues, accepts players and ends with exit code 0.
-func TestANodeNeedsNoReaders(t *testing.T) {
+func TestNode_SurvivesClosedOutput(t *testing.T) {
 	tier.SkipUnderRace(t, "it starts processes")
 	gone := func() *os.File { // a pipe whose reader has ended
 		r, w, err := os.Pipe()

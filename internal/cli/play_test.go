@@ -19,7 +19,7 @@ func TestPlayCannotConnect(t *testing.T) {
 	}
 }
 
-func TestABridgeReadsItsTokenForEachLogin(t *testing.T) {
+func TestBridge_ReloadsTokenOnLogin(t *testing.T) {
 	file := filepath.Join(t.TempDir(), "token")
 	testkit.Must(t, os.WriteFile(file, []byte("old"), 0o600))
 	shore, err := endpointFromLogin(&Login{tokenFile: file})

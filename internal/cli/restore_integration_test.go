@@ -14,7 +14,7 @@ import (
 	"gamed/internal/testkit"
 )
 
-func TestABackupGoesThroughAPipe(t *testing.T) {
+func TestBackup_ThroughPipe(t *testing.T) {
 	t.Parallel()
 	old := runCluster(t, 1, t.TempDir(), "")[0]
 	old.login(t, "ann").bank("deposit", "", 4711)
@@ -34,7 +34,7 @@ func TestABackupGoesThroughAPipe(t *testing.T) {
 	}
 }
 
-func TestADirectoryKeepsTheNewestBackups(t *testing.T) {
+func TestBackup_DirectoryRetainsNewest(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()
 	expect(t, exitUsage, "restore", dir, "--data-dir", t.TempDir())

@@ -31,7 +31,7 @@ func (s *flakyBackupSource) Backup(_ context.Context, to io.Writer) error {
 	return out.Finish(err)
 }
 
-func TestABackupIntoAPipeIsWholeOrFails(t *testing.T) {
+func TestBackup_ToPipeCompletesOrFails(t *testing.T) {
 	t.Parallel()
 	for sizeBytes, code := range map[int]int{1: exitOK, pipeBufferBytes + 1<<20: exitProblem} {
 		written := expect(t, code, "backup", "-", "--admin", adminPort(t, &flakyBackupSource{sizeBytes: sizeBytes}))

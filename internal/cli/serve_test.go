@@ -89,7 +89,7 @@ func TestGamedIsGamedServe(t *testing.T) {
 	}
 }
 
-func TestHowServeEnds(t *testing.T) {
+func TestServe_Exit(t *testing.T) {
 	for _, tc := range []struct {
 		name string
 		do   func(p *puppet, tm *terminal)

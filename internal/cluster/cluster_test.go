@@ -14,7 +14,7 @@ import (
 	"gamed/internal/testkit"
 )
 
-func TestThreeStartTogether(t *testing.T) {
+func TestStart_ThreeNodesAtOnce(t *testing.T) {
 	nodes := startN(t, 3, nil)
 	testkit.Await(t, "one table of 3", func() bool { return agreed(nodes...) })
 	checkPlaced(t, nodes...)

@@ -10,7 +10,7 @@ import (
 	"gamed/internal/testkit"
 )
 
-func TestNoFirstKeyWhileRunning(t *testing.T) {
+func TestGossipKeys_NoFirstKeyAtRuntime(t *testing.T) {
 	a := start(t, "gamed-1", nil)
 	if err := a.SetGossipKeys([][]byte{key(1)}); err == nil {
 		t.Error("a cluster without a key got one")

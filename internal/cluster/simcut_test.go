@@ -155,7 +155,7 @@ func (f firewall) dial(ctx context.Context, addr string) (net.Conn, error) {
 
 // A firewall resets and refuses the connections between two nodes. Then the third nodes of their detours are killed. Each time the two see
 // a closed link and a closed port, as after a crash. They must not take each other for dead.
-func TestSimABrokenDetourIsNoDeath(t *testing.T) {
+func TestSimDetour_FailureIsNotDeath(t *testing.T) {
 	simulate(t, func(w *world) {
 		var on atomic.Bool
 		w.form(4, func(o *Options) {

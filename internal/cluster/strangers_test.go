@@ -63,7 +63,7 @@ func (t *twins) areWhole() bool {
 }
 
 // A node of the second cluster gets an address that the first one remembers, as pods do.
-func TestAReusedAddressEndsNoNode(t *testing.T) {
+func TestReusedAddress_StopsNoNode(t *testing.T) {
 	simulate(t, func(w *world) {
 		both := formTwins(w)
 		w.kill(2)
@@ -91,7 +91,7 @@ func TestAReusedAddressEndsNoNode(t *testing.T) {
 	})
 }
 
-func TestANodeWhoseJoinLeadsToAnotherClusterEnds(t *testing.T) {
+func TestJoin_ExitsOnForeignCluster(t *testing.T) {
 	simulate(t, func(w *world) {
 		both := formTwins(w)
 		for i := 3; i < 6; i++ {

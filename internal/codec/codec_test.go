@@ -125,7 +125,7 @@ func TestNamesOnTheWire(t *testing.T) {
 	}
 }
 
-func TestWhatIsWrongIsNamed(t *testing.T) {
+func TestErrors_NameTheCause(t *testing.T) {
 	type in struct {
 		Amount    int64   `limit:"1..9007199254740992"`
 		Speed     float32 `limit:"..1.5"`
@@ -187,7 +187,7 @@ func TestWhatIsWrongIsNamed(t *testing.T) {
 }
 
 // A state outlives the code that wrote it: fields come and go.
-func TestAStateMayGetNewFields(t *testing.T) {
+func TestState_AllowsNewFields(t *testing.T) {
 	type before struct{ Gone, Stays int }
 	type after struct {
 		Stays int
@@ -208,7 +208,7 @@ func TestAStateMayGetNewFields(t *testing.T) {
 	}
 }
 
-func TestWhatCannotBeEncodedIsRefusedAtTheStart(t *testing.T) {
+func TestUnsupportedType_RejectedAtStartup(t *testing.T) {
 	type deep struct{ Inner struct{ C chan int } }
 	for want, err := range map[string]error{
 		"Inner":    of[deep](State),

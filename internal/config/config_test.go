@@ -38,7 +38,7 @@ func TestDefaultsAreValidAndAsDocumented(t *testing.T) {
 	}
 }
 
-func TestEveryFieldIsDescribed(t *testing.T) {
+func TestFields_AllDocumented(t *testing.T) {
 	seen := map[string]bool{}
 	for _, f := range Fields() {
 		if f.Key == "" || f.Doc == "" || seen[f.Key] || (f.Arg == "") != f.Switch {
@@ -177,7 +177,7 @@ func TestVariablesOfServicesAreNoSettings(t *testing.T) {
 	}
 }
 
-func TestAPublishedPortIsNoVariableOfAService(t *testing.T) {
+func TestPublishedPort_IsNotServiceVariable(t *testing.T) {
 	l, err := Load(Input{Env: []string{"GAMED_ADVERTISE=10.0.0.1", "GAMED_ADVERTISE_MESH_PORT=17301"}})
 	if err != nil || l.PublicMeshPort != 17301 {
 		t.Errorf("%+v %v", l, err)
@@ -200,8 +200,8 @@ func TestInsecureAllowsAllAddresses(t *testing.T) {
 	}
 }
 
-// TestEverythingOnAllowsAllAddresses: if all security settings are on, any address is allowed without --insecure.
-func TestEverythingOnAllowsAllAddresses(t *testing.T) {
+// TestFullSecurity_AllowsAllAddresses: if all security settings are on, any address is allowed without --insecure.
+func TestFullSecurity_AllowsAllAddresses(t *testing.T) {
 	on := []string{"listen=0.0.0.0", "mesh=0.0.0.0", "gossip=0.0.0.0", "admin=0.0.0.0", "auth=jwt", "auth-key-file=a", "tls-cert=c",
 		"tls-key=k",
 		"mesh-ca=c", "mesh-cert=c", "mesh-key=k", "gossip-key-file=g", "admin-token-file=t"}

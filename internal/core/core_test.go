@@ -84,7 +84,7 @@ func newGateway(t *testing.T, cluster *fakeCluster) (*Core, slowConn, *shard.Tab
 
 // Rule 5: the link is replaced just after the gateway has looked at it. Call 1 may be lost, so call 2 must not be the first on the new
 // link.
-func TestACallDoesNotOvertakeOnANewLink(t *testing.T) {
+func TestCall_StaysOrderedOnNewLink(t *testing.T) {
 	tier.InFakeTime(t, func(t *testing.T) {
 		cluster := &fakeCluster{link: 1, nextLink: 1}
 		c, conn, table := newGateway(t, cluster)
@@ -126,7 +126,7 @@ func TestInstallDoesNotWaitForSockets(t *testing.T) {
 }
 
 // The push "degraded" waits for a failover, but not for a worker that never finishes.
-func TestATakeOverGoesFirst(t *testing.T) {
+func TestTakeover_HasPriority(t *testing.T) {
 	for built, want := range map[time.Duration]time.Duration{100 * time.Millisecond: 200 * time.Millisecond, time.Hour: maxFailover} {
 		tier.InFakeTime(t, func(t *testing.T) {
 			c, conn, _ := newGateway(t, &fakeCluster{})
@@ -145,7 +145,7 @@ func TestATakeOverGoesFirst(t *testing.T) {
 }
 
 // A call names a term that this node does not know, and that table never comes. The first tick after 4 s refuses the call.
-func TestAMessageAheadOfTheTableIsKeptForFourSeconds(t *testing.T) {
+func TestMessage_AheadOfTableHeldFourSeconds(t *testing.T) {
 	tier.InFakeTime(t, func(t *testing.T) {
 		cluster := &fakeCluster{replies: make(chan protocol.Code, 1)}
 		c, _, table := newGateway(t, cluster)

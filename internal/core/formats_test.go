@@ -13,7 +13,7 @@ func TestFormats(t *testing.T) {
 	envelopetest.Golden(t, &memoryUsage{}, &memoryReport{}, &healthProbe{}, &healthReply{})
 }
 
-func TestALongMemoryReportArrives(t *testing.T) {
+func TestMemoryReport_LargeArrives(t *testing.T) {
 	sent := budget.Report{Players: 3, Total: 4, Addresses: []budget.Consumer{{Name: "192.0.2.1", Bytes: 5}}}
 	for i := range int64(5000) {
 		sent.InRooms = append(sent.InRooms, budget.Consumer{Name: "eve", Bytes: i})

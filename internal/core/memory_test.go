@@ -7,7 +7,7 @@ import (
 	"gamed/internal/budget"
 )
 
-func TestACensusIsTakenBeforeMemoryIsTight(t *testing.T) {
+func TestCensus_RunsBeforeMemoryPressure(t *testing.T) {
 	keeper := memoryKeeper{lowestUsed: 200}
 	for usage, want := range map[budget.Usage]bool{
 		{Limit: 800, Used: 299}: false,

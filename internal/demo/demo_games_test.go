@@ -12,7 +12,7 @@ import (
 	"github.com/chromedp/chromedp"
 )
 
-func TestThePagesOfDuelAndOdds(t *testing.T) {
+func TestPages_DuelAndOdds(t *testing.T) {
 	t.Parallel()
 	out := background(t, t.TempDir(), "gamed", "dev", "--listen", "127.0.0.1:0", "--admin", "127.0.0.1:0")
 	pages := printed(t, out, `(http\S+/)duel/`)
@@ -64,7 +64,7 @@ func TestThePagesOfDuelAndOdds(t *testing.T) {
 	shows("Minute ")
 }
 
-func TestThePageOfCards(t *testing.T) {
+func TestPages_Cards(t *testing.T) {
 	t.Parallel()
 	out := background(t, t.TempDir(), "gamed", "dev", "--listen", "127.0.0.1:0", "--admin", "127.0.0.1:0")
 	pages := printed(t, out, `(http\S+/)cards/`)

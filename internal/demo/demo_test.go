@@ -175,7 +175,7 @@ func TestDemoWithIslands(t *testing.T) {
 	}
 }
 
-func TestTheFirstShowOfADemoHasAllIslands(t *testing.T) {
+func TestDemo_FirstShowHasAllIslands(t *testing.T) {
 	t.Parallel()
 	tm, in, code := demoing(t, "--islands", "3", "--bots", "2", "--questions", "1", "--seconds", "2s", "--pause", "100ms")
 	_ = in.Close() // so there is only one show

@@ -86,7 +86,7 @@ func testPageOfANewGame(t *testing.T, url string) {
 	v.until(hasTwoPoints)
 }
 
-func TestANewGameKeepsItsStateWhileItsCodeChanges(t *testing.T) {
+func TestDev_PreservesStateAcrossCodeChanges(t *testing.T) {
 	t.Parallel()
 	tier.SkipUnderRace(t, "it only watches other processes")
 

@@ -7,7 +7,7 @@ import (
 	"gamed/internal/shard/actor"
 )
 
-func TestALateTickReportsThoseThatItLeavesOut(t *testing.T) {
+func TestTick_LateReportsSkippedTicks(t *testing.T) {
 	dropped := 0
 	r := Runtime{deps: &Deps{OnSymptom: func(s Symptom) { dropped += s.Count }}}
 	tick := actor.Timer{At: time.Now(), Period: 50 * time.Millisecond}

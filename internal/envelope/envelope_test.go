@@ -63,7 +63,7 @@ func same(a, b Envelope) bool {
 	return reflect.DeepEqual(a, b)
 }
 
-func TestWhatIsAppendedIsDecoded(t *testing.T) {
+func TestEnvelope_RoundTrip(t *testing.T) {
 	tier.SeedRapid(t)
 	rapid.Check(t, func(t *rapid.T) {
 		e := drawn().Draw(t, "envelope")
@@ -82,7 +82,7 @@ func TestWhatIsAppendedIsDecoded(t *testing.T) {
 	})
 }
 
-func TestEveryCutIsRefused(t *testing.T) {
+func TestDecode_RejectsTruncation(t *testing.T) {
 	tier.SeedRapid(t)
 	rapid.Check(t, func(t *rapid.T) {
 		e := drawn().Draw(t, "envelope")
@@ -148,7 +148,7 @@ func TestFieldsOfLaterVersionsAreIgnored(t *testing.T) {
 	}
 }
 
-func TestWhatIsNoEnvelopeIsRefused(t *testing.T) {
+func TestDecode_RejectsMalformed(t *testing.T) {
 	base := func(kind, part any) []byte {
 		b := protocol.AppendArray(nil, 6)
 		for _, v := range []any{kind, part} {
@@ -195,7 +195,7 @@ func TestWhatIsNoEnvelopeIsRefused(t *testing.T) {
 	}
 }
 
-func TestEveryKindHasAName(t *testing.T) {
+func TestKind_AllHaveNames(t *testing.T) {
 	seen := map[string]Kind{}
 	for k := Kind(1); k < kindCount; k++ {
 		name := k.String()

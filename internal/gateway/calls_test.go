@@ -136,7 +136,7 @@ func TestMemoryIsBoundedByWhatIsOpen(t *testing.T) {
 	}
 }
 
-func TestACallThatComesAgainKeepsItsAge(t *testing.T) {
+func TestCall_RetryKeepsAge(t *testing.T) {
 	var c openCalls
 	first := time.Now()
 	now := first.Add(noOwnerTimeout + time.Second)

@@ -130,7 +130,7 @@ func TestOpenCallsFollowTheRoute(t *testing.T) {
 }
 
 // Unavailable says "not yet". Call 1 keeps its place before call 2, and the client's repeat joins it.
-func TestARepeatJoinsItsCall(t *testing.T) {
+func TestCall_RetryIsCoalesced(t *testing.T) {
 	r := &rig{t: t, link: 1}
 	g := New(shard.NewRouter(shard.NodeID{Name: "gateway", Boot: 9}, r, rigMesh{r}), clock.New(), func(shard.NodeID) uint64 { return r.link })
 	r.g = g
@@ -175,7 +175,7 @@ func TestYoungerCallsFailWithTheOldest(t *testing.T) {
 }
 
 // A client gave up on a paused gateway, and logged in elsewhere. Its first HELLO must not pass for the later login.
-func TestALoginCountsFromItsArrival(t *testing.T) {
+func TestLogin_TimedFromArrival(t *testing.T) {
 	r := &rig{t: t, link: 1, paused: time.Hour}
 	r.g = New(shard.NewRouter(shard.NodeID{Name: "gateway", Boot: 9}, r, rigMesh{r}), clock.New(), func(shard.NodeID) uint64 { return r.link })
 	r.owner(ownerA)

@@ -11,7 +11,7 @@ import (
 )
 
 // Pushes come twice, late or not at all. The client gets the stream without gaps, and each gap is reported.
-func TestTheOwnStreamIsWrittenOnceAndInOrder(t *testing.T) {
+func TestOwnStream_WrittenOnceInOrder(t *testing.T) {
 	tier.SeedRapid(t)
 	rapid.Check(t, func(t *rapid.T) {
 		var o playerPushStream
@@ -68,7 +68,7 @@ func TestTheOwnStreamIsWrittenOnceAndInOrder(t *testing.T) {
 	})
 }
 
-func TestAStreamThatIsWholeIsNotCopied(t *testing.T) {
+func TestOwnStream_NotCopiedWithoutGaps(t *testing.T) {
 	o := playerPushStream{isStarted: true}
 	in := protocol.AppendReply(protocol.AppendPush(nil, "", 1, "e", part.EmptyMap), 1, part.EmptyMap)
 	if n := testing.AllocsPerRun(100, func() {

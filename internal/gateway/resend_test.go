@@ -7,7 +7,7 @@ import (
 	"gamed/protocol"
 )
 
-func TestACallThatFollowedAMoveIsStillRetried(t *testing.T) {
+func TestCall_RetriedAfterMove(t *testing.T) {
 	var c openCalls
 	now := time.Now()
 	c.admitCalls(now, protocol.AppendCall(nil, 1, "bank:", "deposit", nil), nil)

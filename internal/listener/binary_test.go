@@ -170,7 +170,7 @@ func TestRefusals(t *testing.T) {
 	}
 }
 
-func TestNoDialect(t *testing.T) {
+func TestDialect_Missing(t *testing.T) {
 	for _, first := range []string{"\x01", "\x80abc", "\x16\x03\x01\x00\x05hello", "\n", "\xff"} {
 		t.Run(fmt.Sprintf("%q", first), func(t *testing.T) {
 			s := start(t, newEcho(), nil)
@@ -258,7 +258,7 @@ func TestHeldBeforeWelcome(t *testing.T) {
 	}
 }
 
-func TestTooMuchHeld(t *testing.T) {
+func TestHeldInput_OverLimit(t *testing.T) {
 	h := newEcho()
 	h.mute = func(*Conn) bool { return true }
 	s := start(t, h, func(o *Options) { o.SendQueueBytes = 1000 })

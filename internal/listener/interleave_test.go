@@ -30,7 +30,7 @@ func bodies(b []byte) (all [][]byte) {
 
 // A chat sends twice as much as the client reads. Each question must overtake all but one turn of the chat. When the chat's topic queue is
 // full, the client must get the last question and GOAWAY just as soon, and the chat's lines up to there without a gap.
-func TestAFloodDoesNotDelayAnotherTopic(t *testing.T) {
+func TestFlood_DoesNotDelayOtherTopic(t *testing.T) {
 	c, v := stuck(t, 256<<10)
 	c.Interleave()
 	const perLine = 1000 // bytes that the client reads while a line of 2,000 is said

@@ -33,7 +33,7 @@ func (p *peer) expectKeptAlive(path string) {
 	}
 }
 
-func TestOneConnectionCarriesRequestsAndThenAWebSocket(t *testing.T) {
+func TestKeepAlive_RequestsThenWebSocket(t *testing.T) {
 	s := startPathEcho(t, nil)
 	p := dial(t, s)
 	for i := range 50 {
@@ -82,7 +82,7 @@ func TestRequestsThatEndTheirConnection(t *testing.T) {
 	}
 }
 
-func TestAClientThatSendsNoMoreGetsItsAnswerAndTheEnd(t *testing.T) {
+func TestKeepAlive_HalfCloseGetsResponseAndEOF(t *testing.T) {
 	p := dial(t, startPathEcho(t, nil))
 	p.send(getRequest("/a"))
 	testkit.Must(t, p.Conn.(interface{ CloseWrite() error }).CloseWrite())

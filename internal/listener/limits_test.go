@@ -60,7 +60,7 @@ func (p *peer) frameOrEnd() []byte {
 	}
 }
 
-func TestNoWelcome(t *testing.T) {
+func TestWelcome_Missing(t *testing.T) {
 	h := newEcho()
 	h.mute = func(*Conn) bool { return true }
 	s := start(t, h, nil)

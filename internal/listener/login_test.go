@@ -17,7 +17,7 @@ type undecided struct {
 
 func (u undecided) Await(decided func()) { u.waiting <- decided }
 
-func TestAHelloWaitsForNewKeys(t *testing.T) {
+func TestHello_WaitsForNewKeys(t *testing.T) {
 	var hasKey atomic.Bool
 	h := newEcho()
 	waiting := make(chan func(), 1)
@@ -65,7 +65,7 @@ func TestAHelloWaitsForNewKeys(t *testing.T) {
 }
 
 // A well-formed payload that the server does not take fails its call, and the connection goes on.
-func TestAValueEndsNoConnection(t *testing.T) {
+func TestBadValue_KeepsConnectionOpen(t *testing.T) {
 	s := start(t, newEcho(), nil)
 	binary := dial(t, s)
 	binary.hello("ann")

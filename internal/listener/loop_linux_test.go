@@ -204,7 +204,7 @@ func TestPlayersGoBeforeOthers(t *testing.T) {
 }
 
 // When no file descriptor is free, accept pauses. It continues when there is one.
-func TestNoFreeDescriptor(t *testing.T) {
+func TestAccept_OutOfDescriptors(t *testing.T) {
 	needLoops(t)
 	s := start(t, newEcho(), nil)
 	dial(t, s).hello("ann")
@@ -343,7 +343,7 @@ func TestAfterInputWaitsForAllThatTheSocketsHold(t *testing.T) {
 }
 
 // Players who have sent much hold a large input. A player who sends little, and AfterInput, do not wait for it.
-func TestThoseWhoSendMuchAreReadLast(t *testing.T) {
+func TestLoop_ReadsHeavySendersLast(t *testing.T) {
 	plainOnly(t)
 	needLoops(t)
 	h := &gated{echo: echo{conns: map[uint64]*Conn{}, closed: map[uint64]Reason{}}, at: make(chan struct{}), open: make(chan struct{})}

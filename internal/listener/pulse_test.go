@@ -91,7 +91,7 @@ func BenchmarkPulse(b *testing.B) {
 	}
 }
 
-func TestAnOverloadedNodePromisesLess(t *testing.T) {
+func TestHeartbeat_SlowsUnderOverload(t *testing.T) {
 	firstTransportOnly(t)
 	plainOnly(t)
 	t.Parallel()
@@ -120,7 +120,7 @@ func TestAnOverloadedNodePromisesLess(t *testing.T) {
 	p.expectPulse(4000)
 }
 
-func TestOnlyALateCrowdIsOverload(t *testing.T) {
+func TestOverload_NeedsManyLateClients(t *testing.T) {
 	t.Parallel()
 	for _, c := range []struct {
 		due          int

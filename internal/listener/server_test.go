@@ -156,7 +156,7 @@ func TestShutdownIsBounded(t *testing.T) {
 }
 
 // Everything happens at the same time, for the race detector: sends, ends and reads. Every Hello still has its Closed.
-func TestEverythingAtOnce(t *testing.T) {
+func TestServer_ConcurrentUse(t *testing.T) {
 	h := newEcho()
 	s := start(t, h, func(o *Options) {
 		o.Heartbeat = 100 * time.Millisecond

@@ -148,7 +148,7 @@ func TestTLS(t *testing.T) {
 }
 
 // A client that distrusts the certificate may close the socket without a word. The operator must still see it.
-func TestAFailedHandshakeIsLogged(t *testing.T) {
+func TestTLS_LogsFailedHandshake(t *testing.T) {
 	plainOnly(t)
 	log := make(logLines, 16)
 	s, _ := startTLS(t, newEcho(), func(o *Options) { o.Logger = slog.New(slog.NewTextHandler(log, nil)) })

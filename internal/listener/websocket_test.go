@@ -188,7 +188,7 @@ func TestPostponedInputIsComplete(t *testing.T) {
 	p.expectClose(ws.StatusNormalClosure, "")
 }
 
-func TestAnInflaterIsUsedAgain(t *testing.T) {
+func TestInflater_IsReused(t *testing.T) {
 	var r any = reusableInflater{flate.NewReader(strings.NewReader("no deflate stream"))}
 	inflater, ok := r.(wsflate.ReadResetter)
 	if !ok {
@@ -203,7 +203,7 @@ func TestAnInflaterIsUsedAgain(t *testing.T) {
 	}
 }
 
-func TestAClientThatStaysBehindIsDisconnected(t *testing.T) {
+func TestSlowClient_IsDisconnected(t *testing.T) {
 	c := &Conn{web: &webSocket{}}
 	for now, mustStop := range []bool{false, false, true} {
 		in := &readState{now: 1 + int64(now)*rateSustained/2}
@@ -215,7 +215,7 @@ func TestAClientThatStaysBehindIsDisconnected(t *testing.T) {
 }
 
 // A client with little memory limits how far a compressed message may refer back.
-func TestASmallWindow(t *testing.T) {
+func TestDeflate_SmallWindow(t *testing.T) {
 	p := browse(t, start(t, newEcho(), nil), deflateOffer+"; server_max_window_bits=9")
 	p.webHello()
 	var far strings.Builder // repeats itself only after more than 512 bytes

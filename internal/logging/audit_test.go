@@ -10,7 +10,7 @@ import (
 	"gamed/internal/testkit/tier"
 )
 
-func TestTheAuditLogIsBoundedAndHidesNoHolderOfARole(t *testing.T) {
+func TestAuditLog_BoundedButKeepsRoleHolders(t *testing.T) {
 	tier.InFakeTime(t, func(t *testing.T) {
 		var text strings.Builder
 		audit := NewAudit(slog.New(slog.NewTextHandler(&text, &slog.HandlerOptions{Level: slog.LevelError})))

@@ -42,7 +42,7 @@ func (r *reader) String() string {
 	return r.text.String()
 }
 
-func TestAStuckReaderBlocksNobody(t *testing.T) {
+func TestLog_StuckReaderDoesNotBlock(t *testing.T) {
 	tier.InFakeTime(t, func(t *testing.T) {
 		r := &reader{stuck: make(chan struct{})}
 		w := NewWriter(r)
@@ -73,7 +73,7 @@ func TestAStuckReaderBlocksNobody(t *testing.T) {
 	})
 }
 
-func TestAGoneReaderIsCounted(t *testing.T) {
+func TestLog_CountsClosedReader(t *testing.T) {
 	r := &reader{gone: errors.New("broken pipe")}
 	w := NewWriter(r)
 	fmt.Fprintln(w, "lost")

@@ -116,7 +116,7 @@ func postGuest(t *testing.T, n *running, oldToken string) (guest listener.Guest,
 	return guest, answer.StatusCode
 }
 
-func TestARevocationReachesAllNodesAndOutlastsThem(t *testing.T) {
+func TestRevocation_PropagatesAndPersists(t *testing.T) {
 	keys := newIssuer(t)
 	dir := t.TempDir()
 	configure := func(c *config.Config) {
@@ -179,7 +179,7 @@ func TestARevocationReachesAllNodesAndOutlastsThem(t *testing.T) {
 	openSocket(t, nodes[1], stolen[3])
 }
 
-func TestAGuestRenewsItsTokenUntilItIsRevoked(t *testing.T) {
+func TestGuest_RenewsTokenUntilRevoked(t *testing.T) {
 	keys := newIssuer(t)
 	n := startCluster(t, 1, keys.secure)[0]
 	awaitReady(t, n)
@@ -198,7 +198,7 @@ func TestAGuestRenewsItsTokenUntilItIsRevoked(t *testing.T) {
 	}
 }
 
-func TestWithoutAuthenticationAGuestMayDoEverything(t *testing.T) {
+func TestGuest_UnrestrictedWithoutAuth(t *testing.T) {
 	n := startCluster(t, 1, func(c *config.Config) { c.Guests = true })[0]
 	guest, _ := postGuest(t, n, "")
 	openSocket(t, n, guest.Token).expect(t, "bank:", "deposit", `{"amount":1}`, `"ok"`)
@@ -259,7 +259,7 @@ func TestCallsThatNeedARoleGoToTheAuditLog(t *testing.T) {
 	}
 }
 
-func TestANodeServesOnlyTheGamesThatItIsTold(t *testing.T) {
+func TestNode_ServesOnlyConfiguredGames(t *testing.T) {
 	keys := newIssuer(t)
 	n := startCluster(t, 1, func(c *config.Config) {
 		keys.secure(c)
@@ -280,7 +280,7 @@ func TestANodeServesOnlyTheGamesThatItIsTold(t *testing.T) {
 	}
 }
 
-func TestOnlyThePlayersPageMayBeEmbedded(t *testing.T) {
+func TestEmbedding_OnlyPlayerPage(t *testing.T) {
 	n := startCluster(t, 1, newIssuer(t).secure)[0]
 	for path, mayBeEmbedded := range map[string]bool{"/duel/": true, "/duel/app.js": false, "/duel/host.html": false} {
 		request, _ := http.NewRequestWithContext(t.Context(), http.MethodGet, "http://"+n.Addrs().Players+path, nil)

@@ -159,7 +159,7 @@ func named(t *testing.T, key func(name string) string, owner, copyNode *running)
 func playerKey(name string) string { return envelope.PlayerPrefix + name }
 func chatKey(name string) string   { return "chat/" + name }
 
-func TestALoginAtAnotherNodeReplacesTheFirst(t *testing.T) {
+func TestLogin_OnOtherNodeReplacesFirst(t *testing.T) {
 	nodes := startCluster(t, 2, nil)
 	one := rawDial(t, nodes[0], protocol.Hello{Name: "ann"})
 	two := rawDial(t, nodes[1], protocol.Hello{Name: "ann", Session: one.welcome.Session})

@@ -46,7 +46,7 @@ func (r *running) reports(text string) bool {
 
 // The primary is demoted while the node's connections are open. The standby that takes over lacks Ann's deposit, and Ann does
 // nothing more.
-func TestAFailoverToAStandbyThatLags(t *testing.T) {
+func TestDatabase_FailoverToLaggingStandby(t *testing.T) {
 	t.Parallel()
 	primary := storetest.StartPostgres(t)
 	url := primary.URL(t)
@@ -75,7 +75,7 @@ func TestAFailoverToAStandbyThatLags(t *testing.T) {
 	dial(t, "cyd", n).deposit(1) // its partition has lost its term, and has no entity in memory
 }
 
-func TestALockedRowStopsOnlyItsPartition(t *testing.T) {
+func TestDatabase_RowLockBlocksOnePartition(t *testing.T) {
 	t.Parallel()
 	db := storetest.StartPostgres(t)
 
@@ -101,7 +101,7 @@ func TestALockedRowStopsOnlyItsPartition(t *testing.T) {
 }
 
 // A node with an old password is not ready, and takes no partition. It joins when its password file is replaced.
-func TestTheLeastRightsAndANewPassword(t *testing.T) {
+func TestDatabase_LeastPrivilegeAndNewPassword(t *testing.T) {
 	t.Parallel()
 	db := storetest.StartPostgres(t)
 	owner := db.URL(t)

@@ -6,7 +6,7 @@ import (
 	"gamed/internal/store/files"
 )
 
-func TestANearlyFullDiskIsAFinding(t *testing.T) {
+func TestDisk_NearlyFullIsReported(t *testing.T) {
 	for space, want := range map[files.Space]int{
 		{Free: 1 << 20, Total: 200 << 20}:  1,
 		{Free: 50 << 20, Total: 200 << 20}: 0,

@@ -4,7 +4,7 @@ import (
 	"testing"
 )
 
-func TestAFaultComesOnceAtItsPoint(t *testing.T) {
+func TestFault_FiresOnceAtItsPoint(t *testing.T) {
 	for _, c := range []struct {
 		setting string
 		at      int // how many calls with the point "give" it takes; 0: it never comes

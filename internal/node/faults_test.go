@@ -121,7 +121,7 @@ func (r *running) owns() (n int) {
 	return n
 }
 
-func TestAGatewayLeavesUnderLoad(t *testing.T) {
+func TestGateway_LeavesUnderLoad(t *testing.T) {
 	nodes := startCluster(t, 3, nil)
 	l := startLoad(t, 30, nodes...)
 	l.more(20)

@@ -108,7 +108,7 @@ func (n *naive) Call(c *part.Context, m *part.Message) {
 func (n *naive) Snapshot(dst []byte) []byte { return protocol.AppendInt(dst, n.calls) }
 func (n *naive) Restore(b []byte) error     { return part.Payload(b).Decode(&n.calls) }
 
-func TestTheMistakesOfAGameDoNotReachItsClients(t *testing.T) {
+func TestGameErrors_HiddenFromClients(t *testing.T) {
 	n := startWith(t, part.Game{Name: "room",
 		Room: part.SingleKind(part.Capabilities{}, func() part.Room { return &naive{} })},
 		part.Game{Name: "part",

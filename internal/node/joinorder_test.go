@@ -12,10 +12,10 @@ import (
 	"gamed/protocol"
 )
 
-// TestAClientNeverSortsAStream: somebody talks in a room all the time while others join. A client gets the answer to join before the
+// TestStream_ArrivesInOrder: somebody talks in a room all the time while others join. A client gets the answer to join before the
 // room's first push. A client that has missed too much gets the room's state first. From there on no offset is missing, although answers
 // and pushes come through different nodes.
-func TestAClientNeverSortsAStream(t *testing.T) {
+func TestStream_ArrivesInOrder(t *testing.T) {
 	nodes := startCluster(t, 2, nil)
 	const topic = "chat:busy"
 	var names []string // names of players who are connected to the other node

@@ -51,7 +51,7 @@ func membersOf(n *running, room string) (count int) {
 
 // A room with 100,000 members (8 MB) is copied in pieces. A player who joins meanwhile gets an answer only when the copy has all
 // members. The room survives the death of its owner, and it can move. All that needs memory for only a few copies of the room.
-func TestARoomOfAHundredThousand(t *testing.T) {
+func TestRoom_HundredThousandMembers(t *testing.T) {
 	const members = 100_000
 	nodes := startCluster(t, 3, nil)
 	id := named(t, chatKey, nodes[1], nil)

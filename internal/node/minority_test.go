@@ -9,9 +9,9 @@ import (
 	"gamed/protocol"
 )
 
-// TestUnderQuorumTheMinorityStops: the smaller side acknowledges nothing, is not ready and sends its players away. After the split has
+// TestQuorum_MinorityStops: the smaller side acknowledges nothing, is not ready and sends its players away. After the split has
 // healed, it serves again.
-func TestUnderQuorumTheMinorityStops(t *testing.T) {
+func TestQuorum_MinorityStops(t *testing.T) {
 	t.Parallel()
 	nodes := startCluster(t, 3, func(c *config.Config) { c.Policy = "quorum" })
 	one := nodes[:1]

@@ -216,7 +216,7 @@ func TestMonitorsOfWorkers(t *testing.T) {
 // renewed is a little less than the time after which a monitor asks again.
 const renewed = 25 * time.Second
 
-func TestWhatDiesWithItsCopyIsDown(t *testing.T) {
+func TestMonitor_DownWhenCopyDiesToo(t *testing.T) {
 	nodes := startCluster(t, 5, nil) // all five vote, so any three are a majority
 	filled(t, nodes)
 	ann := dial(t, named(t, playerKey, nodes[2], nodes[3]), nodes[0])
@@ -227,7 +227,7 @@ func TestWhatDiesWithItsCopyIsDown(t *testing.T) {
 	zoe.told(ann.Player() + " noconnection")
 }
 
-func TestAnEntityInQuarantineIsDownElsewhere(t *testing.T) {
+func TestMonitor_RemoteQuarantineIsDown(t *testing.T) {
 	nodes := startCluster(t, 2, nil)
 	ann := dial(t, named(t, playerKey, nodes[0], nil), nodes[0])
 	zoe := dial(t, named(t, playerKey, nodes[1], nil), nodes[1])
@@ -256,7 +256,7 @@ func TestFind(t *testing.T) {
 	}
 }
 
-func TestWhereAnEntityIs(t *testing.T) {
+func TestEntity_Location(t *testing.T) {
 	nodes := startCluster(t, 2, nil)
 	ann := dial(t, named(t, playerKey, nodes[0], nil), nodes[1])
 	for _, n := range nodes {

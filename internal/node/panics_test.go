@@ -59,9 +59,9 @@ func oneWorker(t testing.TB) *running {
 	return n
 }
 
-// TestAPanicCostsOthersLittle: a handler panics. The next message waits less than a millisecond for it, although a dead letter is stored
+// TestPanic_BarelyDelaysOthers: a handler panics. The next message waits less than a millisecond for it, although a dead letter is stored
 // and logged.
-func TestAPanicCostsOthersLittle(t *testing.T) {
+func TestPanic_BarelyDelaysOthers(t *testing.T) {
 	tier.Require(t, tier.Full)
 	n := oneWorker(t)
 	median := time.Hour
@@ -86,7 +86,7 @@ func BenchmarkPanic(b *testing.B) {
 }
 
 // Many panics at once must not fill the disk with stacks. The log counts those that it leaves out, and all of them become dead letters.
-func TestAStormOfPanicsIsToldInShort(t *testing.T) {
+func TestPanic_StormIsSummarizedInLog(t *testing.T) {
 	var log bytes.Buffer // slog's handler locks it
 	n := startTelling(t, "a", slog.NewTextHandler(&log, &slog.HandlerOptions{Level: slog.LevelError}), nil)
 	var wg sync.WaitGroup

@@ -70,7 +70,7 @@ func serviceKey(t *testing.T, kid string) (keySet, token string) {
 	return fmt.Sprintf(`{"keys":[{"kty":"RSA","kid":%q,"e":"AQAB","n":%q}]}`, kid, encode(key.N.Bytes())), signed + "." + encode(signature)
 }
 
-func TestALoginServiceRotatesItsKey(t *testing.T) {
+func TestLoginService_KeyRotation(t *testing.T) {
 	t.Parallel()
 	var published atomic.Value
 	var fetches atomic.Int64
@@ -109,7 +109,7 @@ func TestALoginServiceRotatesItsKey(t *testing.T) {
 	}
 }
 
-func TestWithoutTheKeysOfItsLoginServiceANodeIsNotReady(t *testing.T) {
+func TestLoginService_NodeNotReadyWithoutKeys(t *testing.T) {
 	t.Parallel()
 	var published atomic.Value
 	published.Store("the service is down")
@@ -150,7 +150,7 @@ func fetch(t *testing.T, n *running, method, path string) (status int, body []by
 	return answer.StatusCode, body
 }
 
-func TestEveryNodeAcceptsAGuest(t *testing.T) {
+func TestGuest_AcceptedByEveryNode(t *testing.T) {
 	file := filepath.Join(t.TempDir(), "keys.json")
 	key, _ := auth.NewKey(auth.EdDSA, "")
 	if err := auth.WriteKeys(file, []*auth.Key{key}); err != nil {

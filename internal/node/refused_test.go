@@ -19,9 +19,9 @@ func (r *raw) deposit(ref uint64) protocol.Reply {
 	return got
 }
 
-// TestACallRefusedAtTheGatewayIsNeverStale: the gateway refuses a call, and the client sends it again much later. It must still be
+// TestCall_RejectedAtGatewayIsNeverStale: the gateway refuses a call, and the client sends it again much later. It must still be
 // executed.
-func TestACallRefusedAtTheGatewayIsNeverStale(t *testing.T) {
+func TestCall_RejectedAtGatewayIsNeverStale(t *testing.T) {
 	t.Parallel()
 	for story, refuse := range map[string]func(t *testing.T, n *running, r *raw){
 		"its player's worker is busy": func(t *testing.T, n *running, r *raw) {

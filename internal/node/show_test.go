@@ -15,9 +15,9 @@ import (
 	"gamed/protocol"
 )
 
-// TestAShowAcrossASplit: a quiz show runs when the network splits. Both sides may continue it, or none if partitions are out of reach.
+// TestShow_NetworkPartition: a quiz show runs when the network splits. Both sides may continue it, or none if partitions are out of reach.
 // Soon after the split has healed, the show ends, and the announced winners have their prizes.
-func TestAShowAcrossASplit(t *testing.T) {
+func TestShow_NetworkPartition(t *testing.T) {
 	t.Parallel()
 	for _, n := range []int{2, 3} {
 		for _, split := range []time.Duration{0, 6 * time.Second} { // a single question, or the whole show

@@ -41,9 +41,9 @@ func (s sentry) Connected(c *part.Context, player string, isConnected bool) {
 
 func (s sentry) Left(c *part.Context, player string) { s.tell(c, "left", player) }
 
-// TestTheEndOfASocketIsTold: a socket ends. Then the room's owner dies, and then the player's owner. The client comes back through another
+// TestSocket_CloseIsReported: a socket ends. Then the room's owner dies, and then the player's owner. The client comes back through another
 // node and says goodbye. The room hears of each event once, and in this order.
-func TestTheEndOfASocketIsTold(t *testing.T) {
+func TestSocket_CloseIsReported(t *testing.T) {
 	t.Parallel()
 	nodes := startCluster(t, 4, nil)
 	filled(t, nodes)

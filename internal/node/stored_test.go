@@ -34,7 +34,7 @@ func (r *running) end(t *testing.T) {
 
 // The database hangs and later answers again. Durable commands are refused, or their outcome is unknown at first; in the end each counts
 // once. Everything else continues.
-func TestTheGameGoesOnWithoutItsDatabase(t *testing.T) {
+func TestStore_GameContinuesDuringOutage(t *testing.T) {
 	t.Parallel()
 	db := storetest.StartPostgres(t)
 	url := db.URL(t)
@@ -127,7 +127,7 @@ func TestTheGameGoesOnWithoutItsDatabase(t *testing.T) {
 }
 
 // The owner dies while the database hangs. The next owner has the deposit and its answer, and must not give that answer yet.
-func TestTheNextOwnerWaitsForTheStore(t *testing.T) {
+func TestNextOwner_WaitsForStore(t *testing.T) {
 	t.Parallel()
 	db := storetest.StartPostgres(t)
 	url := db.URL(t)
@@ -154,7 +154,7 @@ func TestTheNextOwnerWaitsForTheStore(t *testing.T) {
 }
 
 // The warning counts players who are away, too, and no rooms.
-func TestTheLastNodeWarnsOfWhatIsLost(t *testing.T) {
+func TestLastNode_WarnsOfDataLoss(t *testing.T) {
 	var log bytes.Buffer // slog's handler locks it
 	n := startTelling(t, "a", slog.NewTextHandler(&log, &slog.HandlerOptions{Level: slog.LevelWarn}), nil)
 	testkit.Await(t, "a table", func() bool { return n.ownedPartitionCount() == shard.Partitions })
@@ -183,7 +183,7 @@ func (w *logWatch) Write(line []byte) (int, error) {
 }
 
 // The other node is cut off, so the drain waits for it in vain.
-func TestADrainThatTimesOutWarnsOfWhatIsLost(t *testing.T) {
+func TestDrain_TimeoutWarnsOfDataLoss(t *testing.T) {
 	t.Parallel()
 	log := &logWatch{text: `(--data-dir keeps it)" node=a players=1 `}
 	a := startTelling(t, "a", slog.NewTextHandler(log, nil), func(c *config.Config) {
@@ -203,7 +203,7 @@ func TestADrainThatTimesOutWarnsOfWhatIsLost(t *testing.T) {
 	}
 }
 
-func TestANodeWithAnotherStoreIsRefused(t *testing.T) {
+func TestStore_MismatchRejectsNode(t *testing.T) {
 	first := startCluster(t, 1, func(c *config.Config) { c.Store, c.DataDir = "files", t.TempDir() })[0]
 	for name, kind := range map[string]string{"none": "mem", "database": "postgres://127.0.0.1:1/down"} {
 		log := &logWatch{text: "the same kind of store"}

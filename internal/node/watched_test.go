@@ -15,9 +15,9 @@ import (
 	"gamed/internal/testkit"
 )
 
-// TestAWorkerThatDiesTooOftenDrainsTheNode: the other nodes take over what it had, nothing acknowledged is lost, and only a restart makes
+// TestWorker_CrashLoopDrainsNode: the other nodes take over what it had, nothing acknowledged is lost, and only a restart makes
 // the node ready again.
-func TestAWorkerThatDiesTooOftenDrainsTheNode(t *testing.T) {
+func TestWorker_CrashLoopDrainsNode(t *testing.T) {
 	nodes := startCluster(t, 2, nil)
 	name := named(t, playerKey, nodes[0], nodes[1])
 	d := depositor(t, name, nodes[1])
@@ -81,7 +81,7 @@ func TestBlockedWorkersTakeTheNodeOutOfReadiness(t *testing.T) {
 }
 
 // If a node does not answer, the tree of supervision shows it with an error.
-func TestASilentNodeIsInTheTreeOfSupervision(t *testing.T) {
+func TestSupervision_ListsUnresponsiveNode(t *testing.T) {
 	nodes := startCluster(t, 2, nil)
 	cut(true, nodes[:1], nodes[1:])
 	ctx, cancel := context.WithTimeout(t.Context(), 300*time.Millisecond)

@@ -10,7 +10,7 @@ import (
 )
 
 // Another owner must restrict the client as the first one did.
-func TestTheIdentityReachesTheNextOwner(t *testing.T) {
+func TestIdentity_ReachesNextOwner(t *testing.T) {
 	for _, want := range []part.Identity{
 		{},
 		{IsGuest: true, ExpiresAt: 2_000_000_000, Network: netip.MustParseAddr("192.0.2.1")},

@@ -22,7 +22,7 @@ func (h heard) refs() (refs []uint64) {
 	return refs
 }
 
-func TestOnlyThePartWithADurableChangeWaitsForTheStore(t *testing.T) {
+func TestBarrier_BlocksOnlyPartWithDurableChange(t *testing.T) {
 	runStored(t, nil, func(t *testing.T, r *rig, db store.Database) {
 		r.hello(1, "")
 		db.(*storetest.Memory).SetDown(true)
@@ -54,7 +54,7 @@ func TestOnlyThePartWithADurableChangeWaitsForTheStore(t *testing.T) {
 }
 
 // The gateway asks for missing pushes. That must not show one that follows from a durable change.
-func TestAPushBehindADurableChangeIsNotSentEarly(t *testing.T) {
+func TestBarrier_HoldsPushAfterDurableChange(t *testing.T) {
 	runStored(t, nil, func(t *testing.T, r *rig, db store.Database) {
 		r.hello(1, "")
 		db.(*storetest.Memory).SetDown(true)
@@ -66,7 +66,7 @@ func TestAPushBehindADurableChangeIsNotSentEarly(t *testing.T) {
 	})
 }
 
-func TestADurableOutcomeIsAcknowledgedWhenTheStoreHasIt(t *testing.T) {
+func TestDurableOutcome_AcknowledgedOncePersisted(t *testing.T) {
 	runStored(t, nil, func(t *testing.T, r *rig, db store.Database) {
 		session := r.hello(1, "").Session
 		r.send(1, frames{}.call(1, "rooms:a", "say", nil))
@@ -86,7 +86,7 @@ func TestADurableOutcomeIsAcknowledgedWhenTheStoreHasIt(t *testing.T) {
 }
 
 // The sender's store was down, so a power cut could undo the cause of the message.
-func TestAnUnsavedMessageCausesNoDurableChange(t *testing.T) {
+func TestUnsavedMessage_CausesNoDurableChange(t *testing.T) {
 	run(t, func(t *testing.T, r *rig) {
 		r.hello(1, "")
 		send := func(sender, event string, flags envelope.Flags) {

@@ -39,7 +39,7 @@ func wantCode(t *testing.T, r protocol.Reply, code protocol.Code) {
 	}
 }
 
-func TestACallIsProcessedOnce(t *testing.T) {
+func TestCall_ProcessedOnce(t *testing.T) {
 	run(t, func(t *testing.T, r *rig) {
 		r.hello(1, "")
 		first := r.send(1, frames{}.call(7, "solo:", "add", nil))
@@ -52,7 +52,7 @@ func TestACallIsProcessedOnce(t *testing.T) {
 	})
 }
 
-func TestACastIsNotAnswered(t *testing.T) {
+func TestCast_GetsNoReply(t *testing.T) {
 	run(t, func(t *testing.T, r *rig) {
 		r.hello(1, "")
 		h := r.send(1, frames{}.call(0, "solo:", "add", nil).call(0, "solo:", "nothing", nil).call(0, "no:", "add", nil).call(1, "solo:", "get",
@@ -64,7 +64,7 @@ func TestACastIsNotAnswered(t *testing.T) {
 	})
 }
 
-func TestWhatIsNotThere(t *testing.T) {
+func TestCall_UnknownTarget(t *testing.T) {
 	run(t, func(t *testing.T, r *rig) {
 		r.hello(1, "")
 		for i, topic := range []string{"none:", "solo", "", "solo:other", "SOLO:", "solo:a:b"} {
@@ -112,7 +112,7 @@ func TestStaleRefs(t *testing.T) {
 	})
 }
 
-func TestAnOpenCallIsNeverStale(t *testing.T) {
+func TestCall_PendingIsNeverStale(t *testing.T) {
 	run(t, func(t *testing.T, r *rig) {
 		r.hello(1, "")
 		r.send(1, frames{}.call(1, "solo:", "wait", nil))
@@ -129,7 +129,7 @@ func TestAnOpenCallIsNeverStale(t *testing.T) {
 
 // Calls that the gateway refused because of the rate limit were not executed, and may come again at any time. Calls that were answered
 // before stay answered.
-func TestACallRefusedOverTheRateIsNeverStale(t *testing.T) {
+func TestCall_RateLimitedIsNeverStale(t *testing.T) {
 	run(t, func(t *testing.T, r *rig) {
 		r.hello(1, "")
 		wantN(t, r.call(1, 1, "solo:", "add", nil), 1)
@@ -170,7 +170,7 @@ func TestSixtyFourCallsMayBeOpen(t *testing.T) {
 	})
 }
 
-func TestAForwardedCallIsAnsweredByTheRoom(t *testing.T) {
+func TestCall_ForwardedGetsRoomReply(t *testing.T) {
 	run(t, func(t *testing.T, r *rig) {
 		w := r.hello(1, "")
 		r.Drain()
@@ -211,7 +211,7 @@ func TestAForwardedCallIsAnsweredByTheRoom(t *testing.T) {
 }
 
 // Calls to a room that cannot be reached wait, and are sent in order later. After 4 s they fail with unavailable.
-func TestTheRoomCannotBeReached(t *testing.T) {
+func TestCall_RoomUnreachable(t *testing.T) {
 	run(t, func(t *testing.T, r *rig) {
 		r.hello(1, "")
 		r.Drain()
@@ -275,7 +275,7 @@ func TestRoomsGetSoMuchOfOneClient(t *testing.T) {
 	})
 }
 
-func TestAHandlerPanics(t *testing.T) {
+func TestHandler_Panic(t *testing.T) {
 	run(t, func(t *testing.T, r *rig) {
 		r.hello(1, "")
 		r.call(1, 1, "probe:a", "add", nil)
@@ -324,8 +324,8 @@ func TestAHandlerPanics(t *testing.T) {
 	})
 }
 
-// TestAHandlerEndsItsGoroutine: a handler that ends its goroutine changes nothing, whatever it had begun.
-func TestAHandlerEndsItsGoroutine(t *testing.T) {
+// TestHandler_Goexit: a handler that ends its goroutine changes nothing, whatever it had begun.
+func TestHandler_Goexit(t *testing.T) {
 	run(t, func(t *testing.T, r *rig) {
 		r.hello(1, "")
 		r.call(1, 1, "probe:a", "add", nil)
@@ -337,7 +337,7 @@ func TestAHandlerEndsItsGoroutine(t *testing.T) {
 	})
 }
 
-func TestAnAnswerTooLongUndoesTheCall(t *testing.T) {
+func TestCall_OversizedReplyRollsBack(t *testing.T) {
 	run(t, func(t *testing.T, r *rig) {
 		r.hello(1, "")
 		wantCode(t, r.call(1, 1, "solo:", "long", nil), protocol.CodeInvalid)
@@ -366,7 +366,7 @@ func TestTopicsDoNotFillMemory(t *testing.T) {
 	})
 }
 
-func TestARefusedPlayerGetsNoFurtherParts(t *testing.T) {
+func TestPlayer_RejectedGetsNoNewParts(t *testing.T) {
 	run(t, func(t *testing.T, r *rig) {
 		const limit = 100 << 20
 		memory := budget.New(limit)
@@ -465,7 +465,7 @@ func TestOperatorsSeeTheLastCommands(t *testing.T) {
 
 // After a split a room asks players whether they are members. The client of a member resumes. If a player is not a member, the room is
 // told so.
-func TestARoomAsks(t *testing.T) {
+func TestMembership_Query(t *testing.T) {
 	run(t, func(t *testing.T, r *rig) {
 		id := r.hello(1, "").Session
 		r.Post(envelope.Envelope{Kind: envelope.Reply, Ref: 90, Session: id, FromTopic: "rooms:a", Event: "ok", Flags: envelope.FlagJoined})

@@ -11,7 +11,7 @@ import (
 	"gamed/internal/state"
 )
 
-func TestAPartIsForgottenWhenItSaidSo(t *testing.T) {
+func TestPart_ExpiresOnSchedule(t *testing.T) {
 	run(t, func(t *testing.T, r *rig) {
 		r.hello(1, "")
 		ms := func(n int64) part.Payload { return part.NewMap().Int("ms", n).Payload() }
@@ -53,7 +53,7 @@ func TestAPartIsForgottenWhenItSaidSo(t *testing.T) {
 }
 
 // A player without state leaves memory, here and on the copy, even after a push.
-func TestAPlayerWithoutStateLeavesMemory(t *testing.T) {
+func TestPlayer_EvictedWithoutState(t *testing.T) {
 	run(t, func(t *testing.T, r *rig) {
 		r.hello(1, "")
 		r.call(1, 1, "probe:a", "push", nil)

@@ -9,7 +9,7 @@ import (
 	"gamed/protocol"
 )
 
-func TestAPlayerIsFoundWhileHeHasASession(t *testing.T) {
+func TestFind_PlayerWithSession(t *testing.T) {
 	run(t, func(t *testing.T, r *rig) {
 		want := func(code protocol.Code, socket bool) {
 			t.Helper()

@@ -23,7 +23,7 @@ func (r *rig) helloWith(conn uint64, session string, h protocol.Hello) heard {
 
 // An app that follows our example sends its open deposit again after a reconnect. If its session is gone, no node knows whether the
 // deposit was made, so it must not be executed again.
-func TestALostSessionExecutesNothingAgain(t *testing.T) {
+func TestSession_LossReexecutesNothing(t *testing.T) {
 	run(t, func(t *testing.T, r *rig) {
 		h := r.helloWith(1, "a-session-that-is-gone", protocol.Hello{Ref: 41})
 		if h.welcome.Resumed || h.welcome.Ref != 41 || h.welcome.SessionMS != 60_000 {
@@ -43,7 +43,7 @@ func TestALostSessionExecutesNothingAgain(t *testing.T) {
 }
 
 // A restarted app knows neither its session nor its refs.
-func TestTheLastSession(t *testing.T) {
+func TestHello_LastSession(t *testing.T) {
 	run(t, func(t *testing.T, r *rig) {
 		h := r.helloWith(1, protocol.LastSession, protocol.Hello{Ref: 1}) // there is none
 		if h.welcome.Resumed {
@@ -62,7 +62,7 @@ func TestTheLastSession(t *testing.T) {
 }
 
 // One client has two connections. The HELLO of the older one took longer.
-func TestALateHelloReplacesNothing(t *testing.T) {
+func TestHello_LateReplacesNothing(t *testing.T) {
 	run(t, func(t *testing.T, r *rig) {
 		s := r.helloWith(1, "", protocol.Hello{Attempt: 9}).welcome.Session
 		time.Sleep(time.Minute) // the connection is not young
@@ -90,7 +90,7 @@ func TestALateHelloReplacesNothing(t *testing.T) {
 }
 
 // Ann's laptop sleeps, and she logs in on her phone. The laptop's resume must not end the phone's session.
-func TestAResumeIsNoLogin(t *testing.T) {
+func TestResume_IsNotLogin(t *testing.T) {
 	run(t, func(t *testing.T, r *rig) {
 		laptop := r.helloWith(1, "", protocol.Hello{}).welcome.Session
 		tablet := r.helloWith(2, "", protocol.Hello{}).welcome.Session
@@ -143,7 +143,7 @@ func TestSessionsThatWereNotReplaced(t *testing.T) {
 }
 
 // A HELLO waits in the link to a paused owner. Its client gives up, logs in again, and later has to resume.
-func TestADelayedHelloIsNoLaterLogin(t *testing.T) {
+func TestHello_DelayedIsNotNewerLogin(t *testing.T) {
 	run(t, func(t *testing.T, r *rig) {
 		delayed := envelope.NewHello(ann, far, 1, "", protocol.Hello{})
 		delayed.Received = uint64(time.Now().UnixMilli())

@@ -120,7 +120,7 @@ func (r *rig) soon() heard {
 	return r.conn(1)
 }
 
-func TestTheEndOfWhatIsMonitoredIsToldOnce(t *testing.T) {
+func TestMonitor_ReportsDownOnce(t *testing.T) {
 	run(t, func(t *testing.T, r *rig) {
 		r.hello(1, "")
 		bob := r.watches(1, part.NewMap().Text("player", "bob"))
@@ -150,7 +150,7 @@ func TestTheEndOfWhatIsMonitoredIsToldOnce(t *testing.T) {
 	})
 }
 
-func TestAMonitorIsAskedAgainWhenNobodyAnswers(t *testing.T) {
+func TestMonitor_RetriesWithoutReply(t *testing.T) {
 	run(t, func(t *testing.T, r *rig) {
 		r.hello(1, "")
 		r.watches(1, part.NewMap().Text("topic", "chat:a"))
@@ -161,7 +161,7 @@ func TestAMonitorIsAskedAgainWhenNobodyAnswers(t *testing.T) {
 	})
 }
 
-func TestADemonitoredEntityIsNotHeardOf(t *testing.T) {
+func TestDemonitor_StopsNotifications(t *testing.T) {
 	run(t, func(t *testing.T, r *rig) {
 		r.hello(1, "")
 		bob := r.watches(1, part.NewMap().Text("player", "bob"))
@@ -222,7 +222,7 @@ func (r *rig) session() (id string) {
 	return id
 }
 
-func TestWhatNobodyOwnsIsDown(t *testing.T) {
+func TestMonitor_UnownedIsDown(t *testing.T) {
 	run(t, func(t *testing.T, r *rig) {
 		r.hello(1, "")
 		bob := r.watches(1, part.NewMap().Text("player", "bob"))
@@ -268,7 +268,7 @@ func TestMonitorsAreBoundedAndGoWithAPanic(t *testing.T) {
 	})
 }
 
-func TestAnEndWhoseHandlerFailsIsToldAgain(t *testing.T) {
+func TestMonitor_RetriesFailedDownHandler(t *testing.T) {
 	run(t, func(t *testing.T, r *rig) {
 		r.hello(1, "")
 		bob := r.watches(1, part.NewMap().Text("player", "bob"))
@@ -310,7 +310,7 @@ func (r *rig) wantTold(want ...part.DownReason) monitor.Down {
 	return last
 }
 
-func TestAPlayerIsThereWhileHeHasASession(t *testing.T) {
+func TestMonitor_PlayerWithSessionIsUp(t *testing.T) {
 	run(t, func(t *testing.T, r *rig) {
 		watch := watchBy("chat/a", 5, 0)
 		r.Post(watch)
@@ -344,7 +344,7 @@ func TestAPlayerIsThereWhileHeHasASession(t *testing.T) {
 	})
 }
 
-func TestAPlayerInQuarantineIsDown(t *testing.T) {
+func TestMonitor_QuarantinedPlayerIsDown(t *testing.T) {
 	run(t, func(t *testing.T, r *rig) {
 		r.hello(1, "")
 		r.Post(watchBy("chat/a", 5, 0))

@@ -51,7 +51,7 @@ func TestStanding_NoCallOvertakesParkedCall(t *testing.T) {
 }
 
 // A notice to a large room lets other work pass, but no message to a member overtakes it.
-func TestANoticeToALargeRoomComesInSlices(t *testing.T) {
+func TestNotice_BatchedInLargeRoom(t *testing.T) {
 	run(t, func(t *testing.T, r *rig) {
 		id := r.hello(1, "").Session
 		r.call(1, 1, "quiz:a", "add", nil)

@@ -11,7 +11,7 @@ import (
 )
 
 // The room may have forgotten the call, or have left memory. It would execute the call a second time.
-func TestTheNextOwnerSendsNoAnsweredCallToARoom(t *testing.T) {
+func TestNextOwner_DoesNotResendCompletedCall(t *testing.T) {
 	run(t, func(t *testing.T, r *rig) {
 		session := r.hello(1, "").Session
 		talk := func(r *rig, conn, first uint64) {
@@ -37,7 +37,7 @@ func TestTheNextOwnerSendsNoAnsweredCallToARoom(t *testing.T) {
 	})
 }
 
-func TestALongAnswerToJoinIsNotKept(t *testing.T) {
+func TestJoin_LongReplyIsNotCached(t *testing.T) {
 	run(t, func(t *testing.T, r *rig) {
 		session, join := r.hello(1, "").Session, frames{}.call(1, "rooms:a", "join", nil)
 		long := part.NewMap().Text("members", strings.Repeat("ann ", 1000)).Int("offset", 7).Payload()

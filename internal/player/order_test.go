@@ -25,8 +25,8 @@ func (r *rig) refs(topic string) (refs []uint64) {
 	return refs
 }
 
-// TestACastDoesNotOvertake: while calls wait for the room, a cast does not reach it before them.
-func TestACastDoesNotOvertake(t *testing.T) {
+// TestCast_StaysOrdered: while calls wait for the room, a cast does not reach it before them.
+func TestCast_StaysOrdered(t *testing.T) {
 	run(t, func(t *testing.T, r *rig) {
 		r.hello(1, "")
 		r.Drain()
@@ -115,9 +115,9 @@ func TestByeBehindCalls(t *testing.T) {
 	})
 }
 
-// TestNobodyWaitsForWhatDidNotMove: the player moves to another node with calls that were not begun. The client is told to send them
+// TestMove_DoesNotDelayOtherCalls: the player moves to another node with calls that were not begun. The client is told to send them
 // again.
-func TestNobodyWaitsForWhatDidNotMove(t *testing.T) {
+func TestMove_DoesNotDelayOtherCalls(t *testing.T) {
 	run(t, func(t *testing.T, r *rig) {
 		session := r.hello(1, "").Session
 		r.SetReachable("rooms/a", false)
@@ -144,9 +144,9 @@ func TestNobodyWaitsForWhatDidNotMove(t *testing.T) {
 	})
 }
 
-// TestAnOwnerKnowsNotHowNewASocketIs: a new owner has to treat every socket as new, because the old owner may have seen it come a moment
+// TestNewOwner_SocketAgeIsUnknown: a new owner has to treat every socket as new, because the old owner may have seen it come a moment
 // ago.
-func TestAnOwnerKnowsNotHowNewASocketIs(t *testing.T) {
+func TestNewOwner_SocketAgeIsUnknown(t *testing.T) {
 	run(t, func(t *testing.T, r *rig) {
 		r.hello(1, "")
 		next := r.successor(r.Copy())
@@ -161,7 +161,7 @@ func TestAnOwnerKnowsNotHowNewASocketIs(t *testing.T) {
 
 // A withdrawal that was refused must not succeed when it comes again, however that happens: the refusal may still reach the client. Here
 // the gateway repeats it, then gives it up and passes on the client's retry. Another call may take the ref.
-func TestARefusedCallStaysRefused(t *testing.T) {
+func TestRejection_IsFinal(t *testing.T) {
 	run(t, func(t *testing.T, r *rig) {
 		g := bank.Game()
 		r.hello(1, "")
@@ -190,7 +190,7 @@ func TestARefusedCallStaysRefused(t *testing.T) {
 }
 
 // A refusal may quote the client. If it were kept whole, a session could occupy megabytes.
-func TestALongRefusalIsKeptWithoutItsText(t *testing.T) {
+func TestRejection_LongIsCachedWithoutText(t *testing.T) {
 	run(t, func(t *testing.T, r *rig) {
 		g := bank.Game()
 		r.hello(1, "")
@@ -205,7 +205,7 @@ func TestALongRefusalIsKeptWithoutItsText(t *testing.T) {
 }
 
 // A room refuses a call, and executes the second attempt. The client must get the second answer.
-func TestTheLastAttemptAtARoomCounts(t *testing.T) {
+func TestRoomCall_LastAttemptWins(t *testing.T) {
 	run(t, func(t *testing.T, r *rig) {
 		r.hello(1, "")
 		r.send(1, frames{}.call(1, "rooms:a", "say", nil))
@@ -220,7 +220,7 @@ func TestTheLastAttemptAtARoomCounts(t *testing.T) {
 }
 
 // A call is refused as busy, and the client sends it again. A late refusal of the first attempt must not answer the second.
-func TestARoomsLateRefusalDoesNotAnswerARetry(t *testing.T) {
+func TestRoomCall_RetryIgnoresLateRejection(t *testing.T) {
 	run(t, func(t *testing.T, r *rig) {
 		session, call := r.hello(1, "").Session, frames{}.call(1, "rooms:a", "say", nil)
 		r.send(1, call)
@@ -249,7 +249,7 @@ func TestARoomsLateRefusalDoesNotAnswerARetry(t *testing.T) {
 }
 
 // The worker tells a player at rest nothing of a room's new owner. So a player whose call is at a room must not say that it is at rest.
-func TestAPlayerThatWaitsIsNotAtRest(t *testing.T) {
+func TestPlayer_NotIdleWhileWaiting(t *testing.T) {
 	run(t, func(t *testing.T, r *rig) {
 		expect := func(when string, want bool) {
 			r.entity(func(w *shard.Worker, p *Entity) {
@@ -271,7 +271,7 @@ func TestAPlayerThatWaitsIsNotAtRest(t *testing.T) {
 	})
 }
 
-func TestACallIsGivenUpOnlyWhenAllAttemptsHaveComeBack(t *testing.T) {
+func TestCall_FailsOnlyAfterAllAttemptsReturn(t *testing.T) {
 	run(t, func(t *testing.T, r *rig) {
 		r.hello(1, "")
 		r.send(1, frames{}.call(1, "rooms:a", "say", nil))
@@ -287,7 +287,7 @@ func TestACallIsGivenUpOnlyWhenAllAttemptsHaveComeBack(t *testing.T) {
 	})
 }
 
-func TestALateResumeOfAnOldSocketIsNoticed(t *testing.T) {
+func TestResume_LateOnOldSocketIsDetected(t *testing.T) {
 	run(t, func(t *testing.T, r *rig) {
 		r.hello(2, "")
 		for _, conn := range []uint64{2, 1} {
@@ -307,7 +307,7 @@ func TestALateResumeOfAnOldSocketIsNoticed(t *testing.T) {
 	})
 }
 
-func TestARepeatedHelloAsksTheRoomsOnlyOverANewLink(t *testing.T) {
+func TestHello_RetryQueriesRoomsOnlyOnNewLink(t *testing.T) {
 	run(t, func(t *testing.T, r *rig) {
 		r.hello(1, "")
 		r.entity(func(_ *shard.Worker, p *Entity) { p.session.topics = []string{"rooms:a"} })
@@ -341,7 +341,7 @@ func TestCallsThatWaitForARoomFailTogether(t *testing.T) {
 	})
 }
 
-func TestAStateForAnOldSocketIsDropped(t *testing.T) {
+func TestState_DroppedForOldSocket(t *testing.T) {
 	run(t, func(t *testing.T, r *rig) {
 		session := r.hello(1, "").Session
 		r.entity(func(w *shard.Worker, p *Entity) { p.requestTopicState(w, "rooms:a") })

@@ -49,7 +49,7 @@ func pushed(t *testing.T, r *rig, n uint64) (session string) {
 	return session
 }
 
-func TestANewOwnerSendsWhatTheSocketDoesNotHave(t *testing.T) {
+func TestNewOwner_SendsMissingPushes(t *testing.T) {
 	run(t, func(t *testing.T, r *rig) {
 		pushed(t, r, 3)
 		next := r.successor(r.Copy())
@@ -65,7 +65,7 @@ func TestANewOwnerSendsWhatTheSocketDoesNotHave(t *testing.T) {
 	})
 }
 
-func TestASocketWhoseNodeWasTakenForGoneMustResume(t *testing.T) {
+func TestSocket_MustResumeIfNodePresumedDead(t *testing.T) {
 	run(t, func(t *testing.T, r *rig) {
 		session := r.hello(1, "").Session
 		r.entity(func(w *shard.Worker, p *Entity) { p.OnTableChanged(w, func(envelope.NodeID) bool { return false }) })
@@ -84,7 +84,7 @@ func TestASocketWhoseNodeWasTakenForGoneMustResume(t *testing.T) {
 	})
 }
 
-func TestTheGatewayIsAskedUntilItAnswers(t *testing.T) {
+func TestGateway_RetriedUntilReply(t *testing.T) {
 	run(t, func(t *testing.T, r *rig) {
 		pushed(t, r, 1)
 		next := r.successor(r.Copy())
@@ -101,7 +101,7 @@ func TestTheGatewayIsAskedUntilItAnswers(t *testing.T) {
 	})
 }
 
-func TestASocketThatCannotBeServedOnMustResume(t *testing.T) {
+func TestSocket_MustResumeIfUnservable(t *testing.T) {
 	run(t, func(t *testing.T, r *rig) {
 		session := pushed(t, r, 70)
 		h := r.says(1, 2) // the history has 64
@@ -146,7 +146,7 @@ func TestPushesFollowWelcome(t *testing.T) {
 	})
 }
 
-func TestTheSameHelloTwiceIsOneSession(t *testing.T) {
+func TestHello_DuplicateIsOneSession(t *testing.T) {
 	run(t, func(t *testing.T, r *rig) {
 		session := pushed(t, r, 2)
 		next := r.successor(r.Copy())
@@ -178,7 +178,7 @@ func TestPushesThatCannotBeSentAreAskedFor(t *testing.T) {
 }
 
 // If the copy is far behind, the client is told so at once. When the copy has caught up, the calls succeed.
-func TestACopyThatIsFarBehindMakesThePlayerBusy(t *testing.T) {
+func TestReplicationLag_MakesPlayerBusy(t *testing.T) {
 	run(t, func(t *testing.T, r *rig) {
 		r.hello(1, "")
 		r.hush()
@@ -206,7 +206,7 @@ func TestACopyThatIsFarBehindMakesThePlayerBusy(t *testing.T) {
 }
 
 // A sum waits for members that have not heard the notices before it.
-func TestWhoHasNotHeardANoticeIsKnown(t *testing.T) {
+func TestNotice_TracksPendingMembers(t *testing.T) {
 	run(t, func(t *testing.T, r *rig) {
 		id := r.hello(1, "").Session
 		heard := func(number uint64) (all bool) {
@@ -240,7 +240,7 @@ func TestWhoHasNotHeardANoticeIsKnown(t *testing.T) {
 }
 
 // The message that a socket ended can be lost with the link to its gateway. When there is a new link, the gateway is asked.
-func TestTheEndOfASocketWhoseLinkBroke(t *testing.T) {
+func TestSocket_CloseAfterLinkFailure(t *testing.T) {
 	run(t, func(t *testing.T, r *rig) {
 		r.hello(1, "")
 		r.entity(func(w *shard.Worker, p *Entity) {
@@ -275,7 +275,7 @@ func TestTheEndOfASocketWhoseLinkBroke(t *testing.T) {
 
 // The client logged in on the other side of a split. This side still knows an older socket, which has not replaced the newer one. By
 // the time the gateway asks, the split has healed, and this node need not be degraded any more.
-func TestAnOlderSocketReplacesNobody(t *testing.T) {
+func TestSocket_OlderDoesNotReplace(t *testing.T) {
 	run(t, func(t *testing.T, r *rig) {
 		r.hello(1, "")
 		time.Sleep(5 * time.Second)

@@ -44,7 +44,7 @@ func (r *rig) acks() (refs []uint64) {
 }
 
 // The next owner sends a part's call again under its name, and the part gets the answer.
-func TestACallOfAPartSurvivesACrash(t *testing.T) {
+func TestPartCall_SurvivesCrash(t *testing.T) {
 	for story, give := range map[string]func(*rig) state.Sections{"a replacement": (*rig).wholeState, "a crash": (*rig).Copy} {
 		run(t, func(t *testing.T, r *rig) {
 			r.hello(1, "")
@@ -69,7 +69,7 @@ func TestACallOfAPartSurvivesACrash(t *testing.T) {
 	}
 }
 
-func TestNoClockEndsACallAtARoom(t *testing.T) {
+func TestRoomCall_NeverTimesOut(t *testing.T) {
 	run(t, func(t *testing.T, r *rig) {
 		r.hello(1, "")
 		call := frames{}.call(1, "rooms:a", "say", nil)
@@ -91,7 +91,7 @@ func TestNoClockEndsACallAtARoom(t *testing.T) {
 	})
 }
 
-func TestADeferredCallEndsWithAFinalAnswer(t *testing.T) {
+func TestDeferredCall_EndsWithFinalReply(t *testing.T) {
 	run(t, func(t *testing.T, r *rig) {
 		r.hello(1, "")
 		call := frames{}.call(1, "solo:", "defer", nil)
@@ -111,7 +111,7 @@ func TestADeferredCallEndsWithAFinalAnswer(t *testing.T) {
 	})
 }
 
-func TestOnlyOutcomesThatTheCopyHasAreAcknowledged(t *testing.T) {
+func TestOutcome_AcknowledgedOnceReplicated(t *testing.T) {
 	run(t, func(t *testing.T, r *rig) {
 		session := r.hello(1, "").Session
 		r.send(1, frames{}.call(1, "rooms:a", "say", nil).call(2, "rooms:a", "say", nil))
@@ -141,7 +141,7 @@ func TestOnlyOutcomesThatTheCopyHasAreAcknowledged(t *testing.T) {
 	})
 }
 
-func TestALeaveIsSentUntilItArrives(t *testing.T) {
+func TestLeave_RetriedUntilDelivered(t *testing.T) {
 	run(t, func(t *testing.T, r *rig) {
 		r.hello(1, "")
 		r.entity(func(_ *shard.Worker, p *Entity) { p.session.topics = []string{"rooms:a"} })
@@ -156,7 +156,7 @@ func TestALeaveIsSentUntilItArrives(t *testing.T) {
 	})
 }
 
-func TestACallOfAnotherEntityIsDoneOnce(t *testing.T) {
+func TestEntityCall_IsDeduplicated(t *testing.T) {
 	run(t, func(t *testing.T, r *rig) {
 		r.hello(1, "")
 		add := envelope.Envelope{Kind: envelope.Call, From: "rooms/a", Ref: 9, Topic: "solo:", Event: "add"}
@@ -169,7 +169,7 @@ func TestACallOfAnotherEntityIsDoneOnce(t *testing.T) {
 }
 
 // A worker's batch takes too long. Ordinary calls are refused from then on, and those of a player in play go on, but not without limit.
-func TestAnOverloadedWorkerServesOnlyWhatIsUrgent(t *testing.T) {
+func TestOverload_ServesOnlyUrgentCalls(t *testing.T) {
 	run(t, func(t *testing.T, r *rig) {
 		r.hello(1, "")
 		r.call(1, 1, "solo:", "play", nil)

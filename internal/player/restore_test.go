@@ -278,7 +278,7 @@ func TestStateGoesRound(t *testing.T) {
 	})
 }
 
-func TestADeferredChangeIsNotMadeAgain(t *testing.T) {
+func TestRestore_DoesNotRepeatDeferredChange(t *testing.T) {
 	run(t, func(t *testing.T, r *rig) {
 		r.hello(1, "")
 		r.send(1, frames{}.call(1, "solo:", "defer", nil))
@@ -298,7 +298,7 @@ func TestADeferredChangeIsNotMadeAgain(t *testing.T) {
 	})
 }
 
-func TestARestoredSessionAsksForItsSocket(t *testing.T) {
+func TestRestore_SessionQueriesSocket(t *testing.T) {
 	run(t, func(t *testing.T, r *rig) {
 		w := r.hello(1, "")
 		next := r.successor(r.Copy())
@@ -346,7 +346,7 @@ func TestThatAnswersWaitForTheCopy(t *testing.T) {
 }
 
 // A version of a game that cannot read a state must not replace it by an empty one.
-func TestAnUnreadableStateIsKept(t *testing.T) {
+func TestRestore_KeepsUnreadableState(t *testing.T) {
 	for _, snapshot := range []string{"\xc1", "\xc1panic"} {
 		run(t, func(t *testing.T, r *rig) {
 			r.hello(1, "")

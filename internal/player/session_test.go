@@ -61,7 +61,7 @@ func (r *rig) resume(conn uint64, session string, rooms map[string]bool, seen ..
 }
 
 // A power cut takes back push 1, which the client has. Other pushes get the numbers 1 and 2 before the client is back.
-func TestAResumeBehindLostPushesHasMissed(t *testing.T) {
+func TestResume_DetectsLostPushes(t *testing.T) {
 	run(t, func(t *testing.T, r *rig) {
 		session := r.hello(1, "").Session
 		r.entity(func(w *shard.Worker, p *Entity) {
@@ -88,7 +88,7 @@ func missedOf(w protocol.Welcome) map[string]bool {
 
 func push(n int) frames { return frames{}.call(uint64(1000+n), "solo:", "push", nil) }
 
-func TestANewSession(t *testing.T) {
+func TestSession_New(t *testing.T) {
 	run(t, func(t *testing.T, r *rig) {
 		w := r.hello(1, "")
 		if w.Player != "ann" || len(w.Session) != 32 || w.Resumed || len(w.Missed) != 0 || w.Node != far.Name ||
@@ -108,7 +108,7 @@ func TestANewSession(t *testing.T) {
 	})
 }
 
-func TestASocketThatEndedTakesNothingOver(t *testing.T) {
+func TestSocket_ClosedCannotTakeOver(t *testing.T) {
 	run(t, func(t *testing.T, r *rig) {
 		r.hello(1, "")
 		r.Post(envelope.Envelope{Kind: envelope.Hello, Conn: 2, Node: far})
@@ -219,7 +219,7 @@ func TestResumeAsksTheRooms(t *testing.T) {
 	})
 }
 
-func TestAResumeAsksOnlyAFewRoomsAtATime(t *testing.T) {
+func TestResume_LimitsConcurrentRooms(t *testing.T) {
 	run(t, func(t *testing.T, r *rig) {
 		const topics = 3*maxOpenResumes + 1
 		w := r.hello(1, "")
@@ -247,7 +247,7 @@ func TestAResumeAsksOnlyAFewRoomsAtATime(t *testing.T) {
 	})
 }
 
-func TestAHoardOfMembershipsGivesWay(t *testing.T) {
+func TestMemberships_ExcessIsShed(t *testing.T) {
 	run(t, func(t *testing.T, r *rig) {
 		const limit = 100 << 20
 		memory := budget.New(limit)
@@ -285,7 +285,7 @@ func TestAHoardOfMembershipsGivesWay(t *testing.T) {
 	})
 }
 
-func TestAResumeWaitsForARoomThatFailsOver(t *testing.T) {
+func TestResume_WaitsForRoomFailover(t *testing.T) {
 	run(t, func(t *testing.T, r *rig) {
 		w := r.hello(1, "")
 		r.joinRoom(1, 1, w.Session, "rooms:a")
@@ -321,7 +321,7 @@ func TestAResumeWaitsForARoomThatFailsOver(t *testing.T) {
 	})
 }
 
-func TestAResumeSparesABusyRoom(t *testing.T) {
+func TestResume_SparesBusyRoom(t *testing.T) {
 	run(t, func(t *testing.T, r *rig) {
 		w := r.hello(1, "")
 		r.joinRoom(1, 1, w.Session, "rooms:a")
@@ -345,7 +345,7 @@ func TestAResumeSparesABusyRoom(t *testing.T) {
 	})
 }
 
-func TestASessionOutlivesItsSocketByTheTTL(t *testing.T) {
+func TestSession_OutlivesSocketByTTL(t *testing.T) {
 	run(t, func(t *testing.T, r *rig) {
 		w := r.hello(1, "")
 		r.joinRoom(1, 1, w.Session, "probe:a")
@@ -479,7 +479,7 @@ func TestPartsHearOfEveryEnd(t *testing.T) {
 }
 
 // The client may be connected on the other side of a split. So a silent gateway does not mean that the session can end.
-func TestASessionOfASilentGatewayOutlivesASplit(t *testing.T) {
+func TestSession_SurvivesNetworkPartition(t *testing.T) {
 	run(t, func(t *testing.T, r *rig) {
 		w := r.hello(1, "")
 		r.joinRoom(1, 1, w.Session, "probe:a")
@@ -508,7 +508,7 @@ func TestASessionOfASilentGatewayOutlivesASplit(t *testing.T) {
 }
 
 // A rolling restart moves a player several times. That must not keep the seat of a client that is gone.
-func TestAMoveDoesNotStartTheTimeOfASessionAgain(t *testing.T) {
+func TestSession_MoveDoesNotResetTTL(t *testing.T) {
 	for away, left := range map[time.Duration]time.Duration{20 * time.Second: 40 * time.Second, time.Hour: 15 * time.Second} {
 		run(t, func(t *testing.T, r *rig) {
 			r.hello(1, "")
@@ -528,7 +528,7 @@ func TestAMoveDoesNotStartTheTimeOfASessionAgain(t *testing.T) {
 }
 
 // With the policy quorum a silent gateway has sent its clients away. It may be a machine that never comes back.
-func TestASessionOfASilentGatewayEndsUnderQuorum(t *testing.T) {
+func TestSession_SilentGatewayExpiresUnderQuorum(t *testing.T) {
 	run(t, func(t *testing.T, r *rig) {
 		r.hello(1, "")
 		next := entitytest.NewTable(1, here, copyNode)
@@ -573,7 +573,7 @@ func TestByeEndsTheSession(t *testing.T) {
 	})
 }
 
-func TestARoomHearsThatASessionEnded(t *testing.T) {
+func TestSession_EndNotifiesRoom(t *testing.T) {
 	run(t, func(t *testing.T, r *rig) {
 		w := r.hello(1, "")
 		r.joinRoom(1, 1, w.Session, "rooms:a")
@@ -597,7 +597,7 @@ func TestARoomHearsThatASessionEnded(t *testing.T) {
 	})
 }
 
-func TestAJoinThatOutlivesItsSession(t *testing.T) {
+func TestJoin_OutlivesSession(t *testing.T) {
 	run(t, func(t *testing.T, r *rig) {
 		w := r.hello(1, "")
 		r.send(1, frames{}.call(1, "rooms:a", "join", nil))
@@ -617,7 +617,7 @@ func TestAJoinThatOutlivesItsSession(t *testing.T) {
 	})
 }
 
-func TestTheRoomEndsTheMembership(t *testing.T) {
+func TestMembership_EndedByRoom(t *testing.T) {
 	run(t, func(t *testing.T, r *rig) {
 		w := r.hello(1, "")
 		r.joinRoom(1, 1, w.Session, "probe:a")
@@ -680,7 +680,7 @@ func TestTimersOutliveAHandlerThatFails(t *testing.T) {
 	})
 }
 
-func TestEveryCallOfAPartIsAnswered(t *testing.T) {
+func TestPartCall_AlwaysGetsReply(t *testing.T) {
 	run(t, func(t *testing.T, r *rig) {
 		r.hello(1, "")
 		const many = 5000
@@ -695,7 +695,7 @@ func TestEveryCallOfAPartIsAnswered(t *testing.T) {
 	})
 }
 
-func TestAnAnswerToAPart(t *testing.T) {
+func TestPartCall_Reply(t *testing.T) {
 	run(t, func(t *testing.T, r *rig) {
 		r.hello(1, "")
 		r.send(1, frames{}.call(1, "solo:", "ask", nil))
@@ -742,9 +742,9 @@ func TestNoticesComeOnce(t *testing.T) {
 	})
 }
 
-// TestAHelloThatIsSaidAgain: the gateway repeats a HELLO if the link broke, because the question or its answer may be lost. Calls that
+// TestHello_Retry: the gateway repeats a HELLO if the link broke, because the question or its answer may be lost. Calls that
 // came after the first HELLO are not lost.
-func TestAHelloThatIsSaidAgain(t *testing.T) {
+func TestHello_Retry(t *testing.T) {
 	run(t, func(t *testing.T, r *rig) {
 		w := r.hello(1, "")
 		hello := envelope.Envelope{Kind: envelope.Hello, Conn: 2, Node: far, Session: w.Session, Role: part.AnyRole,
@@ -769,10 +769,10 @@ func TestAHelloThatIsSaidAgain(t *testing.T) {
 	})
 }
 
-// TestTwoHellosAtOnce: a HELLO waits for its gateway's confirmation, and meanwhile another connection gets the session. The late
+// TestHello_Concurrent: a HELLO waits for its gateway's confirmation, and meanwhile another connection gets the session. The late
 // confirmation was sent while the old socket was still open, so it must not take the session from the new connection. The client of the
 // closed connection may say hello again.
-func TestTwoHellosAtOnce(t *testing.T) {
+func TestHello_Concurrent(t *testing.T) {
 	hello := func(conn uint64, flags envelope.Flags) envelope.Envelope {
 		return envelope.Envelope{Kind: envelope.Hello, Conn: conn, Node: far, Flags: flags, Ref: uint64(time.Now().UnixMicro()),
 			Role:    part.AnyRole,
@@ -836,9 +836,9 @@ func TestByeRightBehindHello(t *testing.T) {
 	})
 }
 
-// TestManyRoomsShareWhatIsReplayed: the histories of ten rooms are replayed whole. If there are more rooms, each has its share, because
+// TestReplay_LimitSharedByRooms: the histories of ten rooms are replayed whole. If there are more rooms, each has its share, because
 // the connection keeps all of it until WELCOME.
-func TestManyRoomsShareWhatIsReplayed(t *testing.T) {
+func TestReplay_LimitSharedByRooms(t *testing.T) {
 	run(t, func(t *testing.T, r *rig) {
 		session := r.hello(1, "").Session
 		rooms := map[string]bool{}
@@ -859,10 +859,10 @@ func TestManyRoomsShareWhatIsReplayed(t *testing.T) {
 	})
 }
 
-// TestAnEndMayBeBehindItsHello: another connection wants to take over from a new one. Its gateway is asked whether it will still be open a
+// TestHello_OvertakesClose: another connection wants to take over from a new one. Its gateway is asked whether it will still be open a
 // little later. If its socket is really the older one, the message of its end arrives in this time. If the current connection is not new,
 // the question is for now.
-func TestAnEndMayBeBehindItsHello(t *testing.T) {
+func TestHello_OvertakesClose(t *testing.T) {
 	run(t, func(t *testing.T, r *rig) {
 		question := func(conn uint64, want time.Duration) {
 			t.Helper()
@@ -888,9 +888,9 @@ func TestAnEndMayBeBehindItsHello(t *testing.T) {
 	})
 }
 
-// TestASocketThatIsNotKnownAnyMore: the owner believed that the socket had ended, and the gateway's correction was lost with a link. At
+// TestSocket_NoLongerKnown: the owner believed that the socket had ended, and the gateway's correction was lost with a link. At
 // the next call the client is told to say hello again. Otherwise its calls would be refused until the session ends.
-func TestASocketThatIsNotKnownAnyMore(t *testing.T) {
+func TestSocket_NoLongerKnown(t *testing.T) {
 	run(t, func(t *testing.T, r *rig) {
 		r.hello(1, "")
 		r.Post(envelope.Envelope{Kind: envelope.Gone, Conn: 1, Node: far})
@@ -905,7 +905,7 @@ func TestASocketThatIsNotKnownAnyMore(t *testing.T) {
 
 // The client joined, its socket ended, and it resumed before the join was answered. So the room gives its stream to a socket that has
 // ended.
-func TestAJoinOverASocketThatHasEnded(t *testing.T) {
+func TestJoin_OverClosedSocket(t *testing.T) {
 	for _, c := range []struct {
 		conn        uint64 // the connection that the room knows
 		other, away bool   // other: ann is also in a room that has not answered yet. away: her client has to resume

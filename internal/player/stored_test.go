@@ -102,7 +102,7 @@ type outbox func(*envelope.Envelope)
 func (o outbox) Route(e *envelope.Envelope) { o(e) }
 
 // The receiver forgets an outcome that the sender confirms. If a power cut then brought the message back, it would be executed again.
-func TestTheEndOfADurableMessageIsStoredBeforeItIsConfirmed(t *testing.T) {
+func TestDurableMessage_OutcomePersistedBeforeAck(t *testing.T) {
 	runStored(t, state.Sections{}, func(t *testing.T, r *rig, db store.Database) {
 		r.deps.Games["gift"] = &catalog.Of(game.Game{Name: "gift", Player: game.PlayerOf(
 			game.On("give", func(_ *game.None, c *game.PlayerContext, _ game.None) (game.None, error) {

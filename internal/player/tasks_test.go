@@ -69,7 +69,7 @@ func (r *rig) begin(ref uint64, task string, times int64) []string {
 	return r.send(1, frames{}.call(ref, "worker:", task, part.NewMap().Int("times", times).Payload())).done()
 }
 
-func TestWhatATaskGivesComesBack(t *testing.T) {
+func TestTask_ReturnsResult(t *testing.T) {
 	run(t, func(t *testing.T, r *rig) {
 		r.hello(1, "")
 		var fail error
@@ -107,7 +107,7 @@ func TestWhatATaskGivesComesBack(t *testing.T) {
 	})
 }
 
-func TestATaskThatPanicsOrStaysIsNoHarm(t *testing.T) {
+func TestTask_PanicOrHangIsIsolated(t *testing.T) {
 	run(t, func(t *testing.T, r *rig) {
 		r.hello(1, "")
 		r.work = func(context.Context, part.Payload) (part.Payload, error) { panic("boom") }
@@ -164,7 +164,7 @@ func TestTasksAreBoundedAndKeepTheirRate(t *testing.T) {
 }
 
 // A part ends the tasks that it began with a tag. Neither the part nor its next owner is told anything of them.
-func TestAPartStopsItsTasks(t *testing.T) {
+func TestTask_CanceledByPart(t *testing.T) {
 	run(t, func(t *testing.T, r *rig) {
 		r.hello(1, "")
 		var ended atomic.Int64

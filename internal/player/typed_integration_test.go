@@ -9,9 +9,9 @@ import (
 	"gamed/internal/testkit/tier"
 )
 
-// TestATypedCallCostsLittle: a call of the typed API takes at most 30 % longer than one of the raw API. Other programs disturb the clock,
+// TestTypedCall_CostsLittle: a call of the typed API takes at most 30 % longer than one of the raw API. Other programs disturb the clock,
 // so the fastest of many short rounds count, and the test ends as soon as they are close enough.
-func TestATypedCallCostsLittle(t *testing.T) {
+func TestTypedCall_CostsLittle(t *testing.T) {
 	tier.Require(t, tier.Full)
 	raw := depositor(t, rawGame)
 	typed := depositor(t, typedGame)

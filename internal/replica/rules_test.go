@@ -40,7 +40,7 @@ func (w *partWorld) send(n *partNode, ref uint64) {
 }
 
 // Rule 1. The second command is a repeated one, which changes nothing.
-func TestNothingLeavesBeforeTheCopyHasIt(t *testing.T) {
+func TestOutput_WaitsForReplication(t *testing.T) {
 	w, owner, copy := copied()
 	w.send(owner, 1)
 	w.send(owner, 1)
@@ -57,7 +57,7 @@ func TestNothingLeavesBeforeTheCopyHasIt(t *testing.T) {
 }
 
 // Rule 2: the old owner has not heard of the new table. Its copy is now the copy of another node, or the owner.
-func TestAFenceHoldsFromItsMoment(t *testing.T) {
+func TestFence_AppliesImmediately(t *testing.T) {
 	for _, promoted := range []bool{false, true} {
 		w, owner, copy := copied()
 		w.write(func(s *seats) {
@@ -77,7 +77,7 @@ func TestAFenceHoldsFromItsMoment(t *testing.T) {
 	}
 }
 
-func TestAnOwnerThatWasReplacedSaysNothing(t *testing.T) {
+func TestOwner_SilentOnceReplaced(t *testing.T) {
 	w, owner, copy := copied()
 	w.send(owner, 1)
 	w.pass(owner, copy)
@@ -96,7 +96,7 @@ func TestAnOwnerThatWasReplacedSaysNothing(t *testing.T) {
 }
 
 // The copy waits for the state of an entity, which leaves memory before it is sent. The next entity of that key must reach the copy.
-func TestAnEntityEndsWhileItsStateIsAwaited(t *testing.T) {
+func TestEntity_EvictedWhileStateIsAwaited(t *testing.T) {
 	w, owner, copy := copied()
 	w.send(owner, 1)
 	clear(w.links)
@@ -114,7 +114,7 @@ func TestAnEntityEndsWhileItsStateIsAwaited(t *testing.T) {
 	}
 }
 
-func TestTheIdleTimeSurvivesAFillAndAPromotion(t *testing.T) {
+func TestIdleTime_SurvivesCatchUpAndPromotion(t *testing.T) {
 	w, owner, copy := copied()
 	w.send(owner, 1)
 	changed := w.now
@@ -137,7 +137,7 @@ func (w *partWorld) fill(n *partNode) int {
 }
 
 // Rule 4: a filling is cancelled and begun again. The filling node is two tables behind, and deletes its state when it gets the first.
-func TestAFillingWaitsForItsOwnTable(t *testing.T) {
+func TestCatchUp_WaitsForOwnTable(t *testing.T) {
 	w, owner, copy := copied()
 	w.send(owner, 1)
 	w.steps()
@@ -155,7 +155,7 @@ func TestAFillingWaitsForItsOwnTable(t *testing.T) {
 	}
 }
 
-func TestAFillingWaitsForUrgentWork(t *testing.T) {
+func TestCatchUp_YieldsToUrgentWork(t *testing.T) {
 	w, owner, copy := copied()
 	w.send(owner, 1)
 	w.steps()
@@ -174,7 +174,7 @@ func TestAFillingWaitsForUrgentWork(t *testing.T) {
 	}
 }
 
-func TestAFillingWaitsForANodeWithoutMemory(t *testing.T) {
+func TestCatchUp_WaitsUnderMemoryPressure(t *testing.T) {
 	w, owner, copy := copied()
 	w.send(owner, 1)
 	w.steps()
@@ -208,7 +208,7 @@ func (w *partWorld) feed(owner, n *partNode) {
 	}
 }
 
-func TestALostAnswerToACheckEndsTheRoundOfABusyPartition(t *testing.T) {
+func TestBusyPartition_LostCheckReplyEndsRound(t *testing.T) {
 	w, owner, copy := copied()
 	w.send(owner, 1)
 	clear(w.links)
@@ -229,7 +229,7 @@ func TestALostAnswerToACheckEndsTheRoundOfABusyPartition(t *testing.T) {
 	}
 }
 
-func TestALostListingEndsTheRoundOfABusyPartition(t *testing.T) {
+func TestBusyPartition_LostListingEndsRound(t *testing.T) {
 	w, owner, copy := copied()
 	f := owner.ps.partitions[simPart].owner.followers[0]
 	f.page = pageSent

@@ -20,7 +20,7 @@ func handoverTable(term, boot uint64, absence shard.Absence) *shard.Table {
 }
 
 // A node restarts, and finds a version of the term 9 in the files of another. It is always taken, but is the own disk to blame?
-func TestWhatAnOrderlyStopHasMissedIsNoRepair(t *testing.T) {
+func TestGracefulStop_CatchUpIsNotRepair(t *testing.T) {
 	stop := []*shard.Table{handoverTable(9, 1, shard.Stopping)}
 	older := store.Entry{Key: simKeys[0], Version: store.Version{Term: 7, Count: 3}}
 	for name, c := range map[string]struct {

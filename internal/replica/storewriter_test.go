@@ -64,7 +64,7 @@ func hasDeposit(t *testing.T, s store.Scanner) (isFound bool) {
 	return isFound
 }
 
-func TestNoSnapshotLacksWhatTheDatabaseHasLost(t *testing.T) {
+func TestSnapshot_IncludesLostDatabaseWrites(t *testing.T) {
 	tier.InFakeTime(t, func(t *testing.T) {
 		db := claimedDatabase(t)
 		sw := runKeeper(t, db, firstOwner, shard.TableOf(1, firstOwner))
@@ -85,7 +85,7 @@ func TestNoSnapshotLacksWhatTheDatabaseHasLost(t *testing.T) {
 }
 
 // The database and an owner fail together. The standby is there before the copy takes over.
-func TestAnHeirWritesWhatTheDatabaseHasLost(t *testing.T) {
+func TestSuccessor_RewritesLostDatabaseWrites(t *testing.T) {
 	tier.InFakeTime(t, func(t *testing.T) {
 		db := claimedDatabase(t)
 		version := store.Version{Term: 1, Count: 2}
@@ -129,7 +129,7 @@ func TestAwaitRestored(t *testing.T) {
 	})
 }
 
-func TestACopyReportsItsDiskOnlyWhenThatMatters(t *testing.T) {
+func TestCopy_ReportsDiskOnlyWhenNeeded(t *testing.T) {
 	tier.InFakeTime(t, func(t *testing.T) {
 		keepers := map[envelope.NodeID]*StoreWriter{}
 		sent := make(chan func(), 1<<16)

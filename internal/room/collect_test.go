@@ -134,7 +134,7 @@ func TestCollect(t *testing.T) {
 }
 
 // If the room's handler fails when it is told a sum, it is told later.
-func TestASumOutlivesAHandlerThatFails(t *testing.T) {
+func TestCollect_SumSurvivesHandlerFailure(t *testing.T) {
 	run(t, func(t *testing.T, r *rig) {
 		all := func(asked []sent) {
 			for i, n := range []int64{1, 2, 10} {
@@ -162,7 +162,7 @@ func TestASumOutlivesAHandlerThatFails(t *testing.T) {
 	})
 }
 
-func TestALostAnswerIsAskedForAgain(t *testing.T) {
+func TestCollect_RetriesLostReply(t *testing.T) {
 	run(t, func(t *testing.T, r *rig) {
 		first := r.collects()
 		r.Post(tallied(first[0], 1, third(0), 1, "a"))
@@ -215,7 +215,7 @@ func TestSumsOfDifferentTablesAreNotMixed(t *testing.T) {
 	})
 }
 
-func TestADamagedSumIsNotCounted(t *testing.T) {
+func TestCollect_IgnoresCorruptSum(t *testing.T) {
 	run(t, func(t *testing.T, r *rig) {
 		asked := r.collects()
 		e := tallied(asked[0], 1, third(0), 1, "a")
@@ -233,7 +233,7 @@ func TestADamagedSumIsNotCounted(t *testing.T) {
 	})
 }
 
-func TestASuccessorAsksAgain(t *testing.T) {
+func TestCollect_SuccessorRetries(t *testing.T) {
 	run(t, func(t *testing.T, r *rig) {
 		first := r.collects()
 		next := r.successor(r.Copy())
@@ -263,7 +263,7 @@ func TestASuccessorAsksAgain(t *testing.T) {
 }
 
 // The successor waits for its clock before it collects again. If it dies meanwhile, the next one still has to reopen the round.
-func TestEverySuccessorReopensAClosedRound(t *testing.T) {
+func TestCollect_SuccessorReopensClosedRound(t *testing.T) {
 	run(t, func(t *testing.T, r *rig) {
 		r.collects()
 		next := r.successor(r.Copy())
@@ -323,7 +323,7 @@ func TestStanding_ResentAfterFaults(t *testing.T) {
 	})
 }
 
-func TestWhatIsOnItsWayIsAskedForSoon(t *testing.T) {
+func TestCollect_RetriesInFlightSoon(t *testing.T) {
 	run(t, func(t *testing.T, r *rig) {
 		asked := r.collects()
 		r.Post(tallied(asked[0], 1, third(0), 1, "a"))
@@ -337,7 +337,7 @@ func TestWhatIsOnItsWayIsAskedForSoon(t *testing.T) {
 }
 
 // Nodes that take long get more time with each attempt. Otherwise a room with many members would tell its notices again for ever.
-func TestWhoTakesLongIsGivenLonger(t *testing.T) {
+func TestCollect_ExtendsTimeout(t *testing.T) {
 	run(t, func(t *testing.T, r *rig) {
 		asked := r.collects()
 		for want := collectTimeout; want <= maxCollectTimeout; want *= 2 {

@@ -20,7 +20,7 @@ func (r *club) Tick(c *part.Context) {
 	}
 }
 
-func TestTheCopyHasEachTickThatAnybodyHasSeen(t *testing.T) {
+func TestTick_ReplicatedBeforeVisible(t *testing.T) {
 	run(t, func(t *testing.T, r *rig) {
 		want := func(copied int64, why string) {
 			t.Helper()

@@ -11,7 +11,7 @@ import (
 	"gamed/internal/state"
 )
 
-func TestARoomIsForgottenWhenItSaidSo(t *testing.T) {
+func TestRoom_ExpiresOnSchedule(t *testing.T) {
 	run(t, func(t *testing.T, r *rig) {
 		r.ok("ann", "join", nil)
 		r.Post(call("ann", 50, "after", part.NewMap().Int("ms", 500_000).Payload()))

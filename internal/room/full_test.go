@@ -10,7 +10,7 @@ import (
 )
 
 // If a room's copy is far behind, the room refuses calls at once and changes nothing. It continues when the copy has caught up.
-func TestACopyThatIsFarBehindMakesTheRoomBusy(t *testing.T) {
+func TestReplicationLag_MakesRoomBusy(t *testing.T) {
 	run(t, func(t *testing.T, r *rig) {
 		r.ok("ann", "join", nil)
 		r.Pair.Mute(true)

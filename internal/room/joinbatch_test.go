@@ -52,7 +52,7 @@ func TestJoinsOfACrowdWaitForEachOther(t *testing.T) {
 }
 
 // In this game each join is announced to the others. So each new member must be attached before the next push.
-func TestNoPushOvertakesTheMembersOfARush(t *testing.T) {
+func TestJoinBatch_NotOvertakenByPush(t *testing.T) {
 	run(t, func(t *testing.T, r *rig) {
 		for i := range minMembersForBatching + joinBatchSize {
 			if i == minMembersForBatching {

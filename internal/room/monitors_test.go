@@ -32,7 +32,7 @@ func (r *rig) wantTold(why ...part.DownReason) (last monitor.Down) {
 	return last
 }
 
-func TestARoomIsThereWhileItHasMembersOrState(t *testing.T) {
+func TestMonitor_RoomWithMembersOrStateIsUp(t *testing.T) {
 	run(t, func(t *testing.T, r *rig) {
 		watch := watchBy("player/zoe", 5, 0)
 		r.Post(watch)
@@ -50,7 +50,7 @@ func TestARoomIsThereWhileItHasMembersOrState(t *testing.T) {
 	})
 }
 
-func TestTheEndOfARoomIsTold(t *testing.T) {
+func TestMonitor_ReportsRoomDown(t *testing.T) {
 	run(t, func(t *testing.T, r *rig) {
 		r.ok("ann", "join", nil)
 		r.Post(watchBy("player/zoe", 5, 0))
@@ -76,7 +76,7 @@ func TestTheEndOfARoomIsTold(t *testing.T) {
 	})
 }
 
-func TestARoomInQuarantineIsDown(t *testing.T) {
+func TestMonitor_QuarantinedRoomIsDown(t *testing.T) {
 	run(t, func(t *testing.T, r *rig) {
 		r.ok("ann", "join", nil)
 		r.Post(watchBy("player/zoe", 5, 0))
@@ -86,7 +86,7 @@ func TestARoomInQuarantineIsDown(t *testing.T) {
 	})
 }
 
-func TestARoomIsToldOfEnds(t *testing.T) {
+func TestMonitor_NotifiesRoom(t *testing.T) {
 	run(t, func(t *testing.T, r *rig) {
 		r.ok("ann", "join", nil)
 		r.Post(call("ann", 50, "watch", part.NewMap().Text("text", "zoe").Payload()))

@@ -14,7 +14,7 @@ import (
 )
 
 // The next owner sends a room's call again under its name, and the game gets the answer.
-func TestACallOfARoomSurvivesACrash(t *testing.T) {
+func TestRoomCall_SurvivesCrash(t *testing.T) {
 	for story, give := range map[string]func(*rig) state.Sections{"a replacement": (*rig).wholeState, "a crash": (*rig).Copy} {
 		run(t, func(t *testing.T, r *rig) {
 			r.ok("ann", "join", nil)

@@ -41,7 +41,7 @@ func (r *rig) wantExecutions(want int64) {
 }
 
 // A deferred call comes again, also through another owner of the room. It waits with the first one, and gets the same final answer.
-func TestADeferredCallIsDoneOnce(t *testing.T) {
+func TestDeferredCall_ExecutesOnce(t *testing.T) {
 	for answer, want := range map[protocol.Code]protocol.Code{"": protocol.CodeOK, protocol.CodeUnavailable: protocol.CodeAborted} {
 		run(t, func(t *testing.T, r *rig) {
 			owe := call("ann", 70, "owe", nil)
@@ -70,7 +70,7 @@ func TestADeferredCallIsDoneOnce(t *testing.T) {
 	}
 }
 
-func TestADeferredCallThatIsNeverAnsweredIsAborted(t *testing.T) {
+func TestDeferredCall_AbortedWithoutReply(t *testing.T) {
 	run(t, func(t *testing.T, r *rig) {
 		owe := call("ann", 70, "owe", nil)
 		r.Post(owe)
@@ -92,7 +92,7 @@ func TestADeferredCallThatIsNeverAnsweredIsAborted(t *testing.T) {
 	})
 }
 
-func TestAnOutcomeStaysUntilItIsAcknowledged(t *testing.T) {
+func TestOutcome_CachedUntilAcknowledged(t *testing.T) {
 	run(t, func(t *testing.T, r *rig) {
 		r.Post(call("ann", 1, "step", nil))
 		r.Post(call("ann", 2, "save", nil))
@@ -121,7 +121,7 @@ func TestAnOutcomeStaysUntilItIsAcknowledged(t *testing.T) {
 }
 
 // The refusal may be on its way to the client, so a second attempt must not succeed.
-func TestARefusalIsNoted(t *testing.T) {
+func TestRejection_IsCached(t *testing.T) {
 	run(t, func(t *testing.T, r *rig) {
 		try := call("ann", 70, "try", nil)
 		r.Post(try)
@@ -132,7 +132,7 @@ func TestARefusalIsNoted(t *testing.T) {
 	})
 }
 
-func TestAFullLedgerSaysBusy(t *testing.T) {
+func TestLedger_FullReturnsBusy(t *testing.T) {
 	run(t, func(t *testing.T, r *rig) {
 		for ref := range uint64(outcome.MaxPerCaller) {
 			r.Post(call("ann", 1001+ref, "step", nil))
@@ -153,7 +153,7 @@ func TestAFullLedgerSaysBusy(t *testing.T) {
 }
 
 // The player's old owner was paused with a call. The new one has sent it too, and has acknowledged its outcome.
-func TestACallOfAFormerOwnerIsDropped(t *testing.T) {
+func TestCall_FromFormerOwnerIsDropped(t *testing.T) {
 	run(t, func(t *testing.T, r *rig) {
 		r.SetTable(entitytest.NewTable(2, here, copyNode, far))
 		step := call("ann", 70, "step", nil)
@@ -167,7 +167,7 @@ func TestACallOfAFormerOwnerIsDropped(t *testing.T) {
 }
 
 // The join is noted in the member's record. It must be known after a change of owner, and after the membership.
-func TestAJoinThatComesAgainAfterAKickIsNotExecuted(t *testing.T) {
+func TestJoin_RetryAfterKickIsDeduplicated(t *testing.T) {
 	run(t, func(t *testing.T, r *rig) {
 		join := call("ann", 70, "join", nil)
 		r.Post(join)

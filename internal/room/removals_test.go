@@ -9,7 +9,7 @@ import (
 	"gamed/internal/part"
 )
 
-func TestARemovalIsRepeatedUntilItIsConfirmed(t *testing.T) {
+func TestRemoval_RetriedUntilAcknowledged(t *testing.T) {
 	run(t, func(t *testing.T, r *rig) {
 		r.ok("bob", "join", nil)
 		r.ok("ann", "kick", text("bob")) // the node dies before the message leaves

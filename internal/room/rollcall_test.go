@@ -16,7 +16,7 @@ import (
 
 func pageOf(s sent) stream.RollCall { return envelopetest.As[stream.RollCall](&s.Envelope) }
 
-func TestASuccessorCallsTheRoll(t *testing.T) {
+func TestRollCall_AfterTakeover(t *testing.T) {
 	run(t, func(t *testing.T, r *rig) {
 		r.ok("bob", "join", nil)
 		r.ok("ann", "join", nil)
@@ -59,7 +59,7 @@ func TestASuccessorCallsTheRoll(t *testing.T) {
 }
 
 // Attach and Detach may be lost with a link. When there is a new link, the node at its end is told who its members are.
-func TestTheRollIsCalledWhenALinkIsBack(t *testing.T) {
+func TestRollCall_AfterReconnect(t *testing.T) {
 	run(t, func(t *testing.T, r *rig) {
 		r.ok("bob", "join", nil)
 		linked := func(name string) (rolls []sent) {
@@ -84,7 +84,7 @@ func TestTheRollIsCalledWhenALinkIsBack(t *testing.T) {
 	})
 }
 
-func TestTheRollComesInPages(t *testing.T) {
+func TestRollCall_IsPaginated(t *testing.T) {
 	run(t, func(t *testing.T, r *rig) {
 		const n = rollCallPageSize + 5
 		for i := range n {
@@ -104,7 +104,7 @@ func TestTheRollComesInPages(t *testing.T) {
 
 // If a gateway cannot be told that a member has left, it is told later. If it missed all of that, it removes its members when it asks for
 // pushes.
-func TestWhoHasLeftHearsNothingMore(t *testing.T) {
+func TestLeave_StopsPushes(t *testing.T) {
 	run(t, func(t *testing.T, r *rig) {
 		_, _ = r.ok("ann", "join", nil)
 		_, _ = r.ok("bob", "join", nil)
@@ -134,7 +134,7 @@ func TestWhoHasLeftHearsNothingMore(t *testing.T) {
 }
 
 // The old owner's last push may be lost. A busy new owner must send it before it leaves the history, even if no relay has asked yet.
-func TestABusyNewHomeSendsTheOldPushesAgain(t *testing.T) {
+func TestNewOwner_ResendsPushesWhenBusy(t *testing.T) {
 	run(t, func(t *testing.T, r *rig) {
 		r.ok("ann", "join", nil)
 		r.ok("ann", "say", text("last"))
@@ -209,7 +209,7 @@ func TestSocketsOfANodeThatIsBackAreAskedFor(t *testing.T) {
 }
 
 // The first Attach is lost, and the relay asks for the member. The state may still be on its way.
-func TestALateAttachWaitsForTheState(t *testing.T) {
+func TestAttach_LateWaitsForState(t *testing.T) {
 	run(t, func(t *testing.T, r *rig) {
 		r.ok("bob", "join", nil)
 		r.resume("bob", 50, -1)
@@ -225,7 +225,7 @@ func TestALateAttachWaitsForTheState(t *testing.T) {
 	})
 }
 
-func TestARollCallThatMetAFullQueueIsRepeated(t *testing.T) {
+func TestRollCall_RetriedAfterFullQueue(t *testing.T) {
 	run(t, func(t *testing.T, r *rig) {
 		r.ok("bob", "join", nil)
 		r.home(func(w *shard.Worker, h *Entity) { h.HandleLinkUp(w, far.Name) })

@@ -101,7 +101,7 @@ func TestAnnouncementsAreMarked(t *testing.T) {
 
 // A room is told in order that a member's socket ended, and that the member has another one, even if the room has moved meanwhile. It is
 // not told the end of a socket that was replaced, or that belongs to another session.
-func TestARoomHearsOfMembersSockets(t *testing.T) {
+func TestRoom_NotifiedOfMemberSockets(t *testing.T) {
 	run(t, func(t *testing.T, r *rig) {
 		r.ok("ann", "join", nil)
 		r.ok("bob", "join", nil)
@@ -183,7 +183,7 @@ func TestLeave(t *testing.T) {
 	})
 }
 
-func TestInAndOutWithinOneMessage(t *testing.T) {
+func TestMember_JoinAndLeaveInOneMessage(t *testing.T) {
 	run(t, func(t *testing.T, r *rig) {
 		_, a := r.as("ann", "turn", nil)
 		if a.Flags&envelope.FlagJoined != 0 {
@@ -201,7 +201,7 @@ func TestInAndOutWithinOneMessage(t *testing.T) {
 	})
 }
 
-func TestANewSessionReplacesAMember(t *testing.T) {
+func TestSession_NewReplacesMember(t *testing.T) {
 	run(t, func(t *testing.T, r *rig) {
 		r.ok("ann", "join", nil)
 		e := call("ann", 7, "join", nil)
@@ -225,7 +225,7 @@ func TestANewSessionReplacesAMember(t *testing.T) {
 	})
 }
 
-func TestASessionEnds(t *testing.T) {
+func TestSession_End(t *testing.T) {
 	run(t, func(t *testing.T, r *rig) {
 		r.ok("ann", "join", nil)
 		r.ok("bob", "join", nil)
@@ -250,7 +250,7 @@ func TestASessionEnds(t *testing.T) {
 	})
 }
 
-func TestAHandlerThatFailsChangesNothing(t *testing.T) {
+func TestHandler_FailureRollsBack(t *testing.T) {
 	run(t, func(t *testing.T, r *rig) {
 		for _, name := range []string{"ann", "bob", "cyn", "dan"} {
 			r.ok(name, "join", nil)
@@ -306,7 +306,7 @@ func (r *rig) panicUntilQuarantined() {
 	}
 }
 
-func TestAPlayersPanicsDoNotStopTheRoom(t *testing.T) {
+func TestRoom_SurvivesOnePlayersPanics(t *testing.T) {
 	run(t, func(t *testing.T, r *rig) {
 		r.ok("ann", "join", nil)
 		for range 2 * actor.MaxPanics {
@@ -333,7 +333,7 @@ func TestAPlayersPanicsDoNotStopTheRoom(t *testing.T) {
 	})
 }
 
-func TestACallThatComesAgainIsDoneOnce(t *testing.T) {
+func TestCall_RetryIsDeduplicated(t *testing.T) {
 	run(t, func(t *testing.T, r *rig) {
 		r.ok("ann", "join", nil)
 		_, first := r.as("ann", "say", text("1"))
@@ -396,7 +396,7 @@ func TestTimersOutliveAHandlerThatFails(t *testing.T) {
 	})
 }
 
-func TestEveryCallOfARoomIsAnswered(t *testing.T) {
+func TestRoomCall_AlwaysGetsReply(t *testing.T) {
 	run(t, func(t *testing.T, r *rig) {
 		r.ok("ann", "join", nil)
 		r.ok("ann", "ask", part.NewMap().Int("times", 4100).Payload())
@@ -417,7 +417,7 @@ func (r *rig) position() (n uint64) {
 	return n
 }
 
-func TestADeferredJoin(t *testing.T) {
+func TestJoin_Deferred(t *testing.T) {
 	run(t, func(t *testing.T, r *rig) {
 		_, a := r.as("ann", "defer", nil)
 		if a.Flags&envelope.FlagJoined == 0 || a.Flags&envelope.FlagClient == 0 {
@@ -440,7 +440,7 @@ func TestCloseRoom(t *testing.T) {
 	})
 }
 
-func TestNoSuchRoom(t *testing.T) {
+func TestRoom_NotFound(t *testing.T) {
 	run(t, func(t *testing.T, r *rig) {
 		e := call("ann", 1, "join", nil)
 		e.Key = "nogame/x"
@@ -454,7 +454,7 @@ func TestNoSuchRoom(t *testing.T) {
 	})
 }
 
-func TestAWaitingJoinMakesNoRoomWhenMemoryIsShort(t *testing.T) {
+func TestJoin_QueuedCreatesNoRoomUnderMemoryPressure(t *testing.T) {
 	run(t, func(t *testing.T, r *rig) {
 		memory := budget.New(100 << 20)
 		memory.SetUsed(71 << 20)

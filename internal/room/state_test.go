@@ -26,7 +26,7 @@ func (r *Entity) crowd(n int) {
 }
 
 // A room has a million members. Its state must fit into what a copy accepts.
-func TestAMillionMembersFitIntoACopy(t *testing.T) {
+func TestState_MillionMembersFitInCopy(t *testing.T) {
 	run(t, func(t *testing.T, r *rig) {
 		const n = 20_000
 		r.ok("ann", "join", nil)
@@ -53,7 +53,7 @@ func TestAMillionMembersFitIntoACopy(t *testing.T) {
 }
 
 // If the room is full, the next player is told so, and the room continues.
-func TestAFullRoom(t *testing.T) {
+func TestRoom_Full(t *testing.T) {
 	run(t, func(t *testing.T, r *rig) {
 		r.ok("ann", "join", nil)
 		size := 0

@@ -90,7 +90,7 @@ func TestResume(t *testing.T) {
 }
 
 // A power cut takes back push 2, which Bob has. Other pushes get the numbers 2 and 3 before he is back.
-func TestAResumeBehindLostPushesHasMissed(t *testing.T) {
+func TestResume_DetectsLostPushes(t *testing.T) {
 	for seen, want := range map[int64]bool{1: false, 2: true} {
 		run(t, func(t *testing.T, r *rig) {
 			r.ok("bob", "join", nil)
@@ -112,7 +112,7 @@ func TestAResumeBehindLostPushesHasMissed(t *testing.T) {
 	}
 }
 
-func TestALateGatewayGetsWhatItMissed(t *testing.T) {
+func TestLateGateway_CatchesUp(t *testing.T) {
 	run(t, func(t *testing.T, r *rig) {
 		r.ok("ann", "say", text("1"))
 		r.SetReachable(far.Name, false)
@@ -136,7 +136,7 @@ func TestALateGatewayGetsWhatItMissed(t *testing.T) {
 	})
 }
 
-func TestALateGatewayThatMissedTooMuchIsSentAway(t *testing.T) {
+func TestLateGateway_DroppedWhenTooFarBehind(t *testing.T) {
 	run(t, func(t *testing.T, r *rig) {
 		r.SetReachable(far.Name, false)
 		r.as("bob", "join", nil)
@@ -213,7 +213,7 @@ func (r *rig) wholeState() state.Sections {
 	return s
 }
 
-func TestARoomGoesOnElsewhere(t *testing.T) {
+func TestRoom_ContinuesOnNewOwner(t *testing.T) {
 	for _, how := range []string{"crash", "replacement"} {
 		t.Run(how, func(t *testing.T) {
 			run(t, func(t *testing.T, r *rig) {
@@ -263,7 +263,7 @@ func TestARoomGoesOnElsewhere(t *testing.T) {
 	}
 }
 
-func TestAnEmptyRoomIsNotKept(t *testing.T) {
+func TestEmptyRoom_IsEvicted(t *testing.T) {
 	run(t, func(t *testing.T, r *rig) {
 		for _, step := range []struct {
 			event string
@@ -280,8 +280,8 @@ func TestAnEmptyRoomIsNotKept(t *testing.T) {
 	})
 }
 
-// TestAPlayerInManyRoomsMayLimitAReplay: if the pushes exceed the limit, none of them is replayed.
-func TestAPlayerInManyRoomsMayLimitAReplay(t *testing.T) {
+// TestReplay_HonorsPlayerLimit: if the pushes exceed the limit, none of them is replayed.
+func TestReplay_HonorsPlayerLimit(t *testing.T) {
 	run(t, func(t *testing.T, r *rig) {
 		r.ok("bob", "join", nil)
 		for range 4 {
@@ -312,8 +312,8 @@ func TestAPlayerInManyRoomsMayLimitAReplay(t *testing.T) {
 	})
 }
 
-// TestAnEmptyRoomKeepsNoHistory: no client can resume in an empty room.
-func TestAnEmptyRoomKeepsNoHistory(t *testing.T) {
+// TestEmptyRoom_HasNoHistory: no client can resume in an empty room.
+func TestEmptyRoom_HasNoHistory(t *testing.T) {
 	run(t, func(t *testing.T, r *rig) {
 		r.ok("ann", "join", nil)
 		for range 4 {
@@ -334,7 +334,7 @@ func TestAnEmptyRoomKeepsNoHistory(t *testing.T) {
 }
 
 // The player's owner has died during a resume, and the next one repeats it much later.
-func TestARepeatedResumeMissesNothing(t *testing.T) {
+func TestResume_RetryMissesNothing(t *testing.T) {
 	run(t, func(t *testing.T, r *rig) {
 		r.ok("bob", "join", nil)
 		r.resume("bob", 50, 0)

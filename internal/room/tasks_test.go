@@ -8,7 +8,7 @@ import (
 	"gamed/internal/part"
 )
 
-func TestARoomHearsOfItsTasks(t *testing.T) {
+func TestTask_NotifiesRoom(t *testing.T) {
 	run(t, func(t *testing.T, r *rig) {
 		r.ok("ann", "join", nil)
 		statuses := func(r *rig) (out []string) {

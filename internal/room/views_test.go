@@ -91,7 +91,7 @@ func tickCosts(t *testing.T, count int, isMap bool) (client, gateway, copied int
 	return client, gateway / ticks, copied / ticks
 }
 
-func TestATickCostsWhatHasMoved(t *testing.T) {
+func TestTick_CostScalesWithChanges(t *testing.T) {
 	for _, isMap := range []bool{false, true} {
 		client, gateway, copied := tickCosts(t, 500, isMap)
 		_, moreGateway, moreCopied := tickCosts(t, 2000, isMap)
@@ -107,7 +107,7 @@ func TestATickCostsWhatHasMoved(t *testing.T) {
 	}
 }
 
-func TestAfterALossTheWholeViewComes(t *testing.T) {
+func TestView_SentInFullAfterLoss(t *testing.T) {
 	step := func(r *rig) { r.ok("ann", "step", nil) }
 	for name, lose := range map[string]func(r *rig){
 		"the link is full": func(r *rig) {
@@ -144,7 +144,7 @@ func TestAfterALossTheWholeViewComes(t *testing.T) {
 }
 
 // gametest cannot show this, because it builds a part anew after each handler.
-func TestAChangeBackToTheZeroStateIsSaved(t *testing.T) {
+func TestState_ResetToZeroIsPersisted(t *testing.T) {
 	run(t, func(t *testing.T, r *rig) {
 		r.games["club"].Room = forRuntime(game.RoomOf(
 			game.OnCreate(func(lives *int, _ *game.RoomContext) { *lives = 1 }),

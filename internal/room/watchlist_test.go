@@ -15,7 +15,7 @@ func (r *rig) watched() map[string]Status {
 	return maps.Collect(r.watchlist.All)
 }
 
-func TestALargeRoomIsListedUntilItMoves(t *testing.T) {
+func TestWatchlist_ListsLargeRoomUntilMove(t *testing.T) {
 	run(t, func(t *testing.T, r *rig) {
 		for i := range largeRoomMembers {
 			if all := r.watched(); len(all) > 0 {
@@ -33,7 +33,7 @@ func TestALargeRoomIsListedUntilItMoves(t *testing.T) {
 	})
 }
 
-func TestACountThatWaitsSaysForWhat(t *testing.T) {
+func TestWatchlist_ExplainsPendingCount(t *testing.T) {
 	run(t, func(t *testing.T, r *rig) {
 		asked := r.collects()
 		began := time.Now()

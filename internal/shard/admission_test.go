@@ -9,7 +9,7 @@ import (
 	"gamed/internal/shard/actor"
 )
 
-func TestAFullMailboxRefusesOnlyRepliesThatAreLongAndCanComeAgain(t *testing.T) {
+func TestFullMailbox_RejectsOnlyLongRetryableReplies(t *testing.T) {
 	ws := &Workers{opt: Options{Dispatch: Single, MailboxBytes: 100 << 10}, workers: []*Worker{{mailbox: actor.NewMailbox[mailboxItem]()}}}
 	post := func(attempt uint64, bytes int) error {
 		return ws.Post(&envelope.Envelope{Kind: envelope.Reply, Key: "player/ann", Attempt: attempt, Payload: make([]byte, bytes)})
@@ -26,7 +26,7 @@ func TestAFullMailboxRefusesOnlyRepliesThatAreLongAndCanComeAgain(t *testing.T) 
 	}
 }
 
-func TestAProbedWorkerHasAReserveForOneBurst(t *testing.T) {
+func TestAdmission_ProbedWorkerReservesOneBurst(t *testing.T) {
 	now := time.Unix(1000, 0)
 	a := admission{promptUntil: now.Add(time.Minute)}
 	steps := []struct {
@@ -49,7 +49,7 @@ func TestAProbedWorkerHasAReserveForOneBurst(t *testing.T) {
 	}
 }
 
-func TestAStandingQueueIsKeptShorterThanABurst(t *testing.T) {
+func TestAdmission_StandingQueueShorterThanBurst(t *testing.T) {
 	var a admission
 	steps := []struct {
 		what           string

@@ -11,7 +11,7 @@ import (
 )
 
 // A call is not executed if its caller no longer waits. The remaining time travels with the call.
-func TestALateCallIsNotBegun(t *testing.T) {
+func TestDeadline_SkipsExpiredCall(t *testing.T) {
 	tier.InFakeTime(t, func(t *testing.T) {
 		refused := map[uint64]error{}
 		begun := map[uint64]time.Duration{}

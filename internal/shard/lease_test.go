@@ -92,7 +92,7 @@ func (l *leased) want(what string, refs ...uint64) {
 	}
 }
 
-func TestWithoutALeaseMessagesWaitInOrder(t *testing.T) {
+func TestLease_MessagesQueueInOrderWithoutIt(t *testing.T) {
 	tier.InFakeTime(t, func(t *testing.T) {
 		l := startLeased(t)
 		defer l.Close()
@@ -136,7 +136,7 @@ func TestWithoutALeaseMessagesWaitInOrder(t *testing.T) {
 	})
 }
 
-func TestALeaseThatEndsAmidABatchStopsIt(t *testing.T) {
+func TestLease_ExpiryStopsBatch(t *testing.T) {
 	tier.InFakeTime(t, func(t *testing.T) {
 		l := startLeased(t)
 		defer l.Close()

@@ -73,7 +73,7 @@ func TestQuarantineDoublesAndRefuses(t *testing.T) {
 }
 
 // A constructor that panics puts its key into quarantine, too.
-func TestAConstructorThatPanicsIsInQuarantineToo(t *testing.T) {
+func TestQuarantine_CoversConstructorPanic(t *testing.T) {
 	tier.InFakeTime(t, func(t *testing.T) {
 		tr := newTrace()
 		tr.make = func(string) { panic("no") }
@@ -117,7 +117,7 @@ func TestQuarantineHoldsTimers(t *testing.T) {
 }
 
 // If many entities panic, the memory that a worker needs for them stays bounded.
-func TestWhatIsRememberedOfPanicsIsBounded(t *testing.T) {
+func TestQuarantine_PanicHistoryIsBounded(t *testing.T) {
 	tier.InFakeTime(t, func(t *testing.T) {
 		tr := newTrace()
 		tr.handle = panicAt

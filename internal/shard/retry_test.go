@@ -11,7 +11,7 @@ import (
 	"gamed/internal/testkit/tier"
 )
 
-func TestTheWrongNodeSendsBackAndTheOriginRoutesAnew(t *testing.T) {
+func TestRetry_WrongNodeBouncesAndOriginReroutes(t *testing.T) {
 	tier.InFakeTime(t, func(t *testing.T) {
 		n, d := newNet("a", "b", "c")
 		d[0].router.Install(tableOf(1, d[0].id, d[1].id))
@@ -42,7 +42,7 @@ func TestTheWrongNodeSendsBackAndTheOriginRoutesAnew(t *testing.T) {
 	})
 }
 
-func TestNothingGoesInCirclesForEver(t *testing.T) {
+func TestRetry_NeverLoopsForever(t *testing.T) {
 	tier.InFakeTime(t, func(t *testing.T) {
 		n, d := newNet("a", "b")
 		onlyB := tableOf(1, d[1].id)
@@ -74,7 +74,7 @@ func TestNothingGoesInCirclesForEver(t *testing.T) {
 	})
 }
 
-func TestWhatWaitsToBeSentAgainIsBounded(t *testing.T) {
+func TestRetry_QueueIsBounded(t *testing.T) {
 	tier.InFakeTime(t, func(t *testing.T) {
 		_, d := newNet("a", "b")
 		e := cast("player/ann", 1)
@@ -154,7 +154,7 @@ func TestBackOffGrowsWithHopsWhateverTheWireSays(t *testing.T) {
 	})
 }
 
-func TestWhatCameBackLeavesInOrder(t *testing.T) {
+func TestRetry_PreservesOrder(t *testing.T) {
 	tier.InFakeTime(t, func(t *testing.T) {
 		_, d := newNet("a", "b")
 		d[0].router.Install(tableOf(1, d[0].id))

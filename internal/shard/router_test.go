@@ -204,7 +204,7 @@ func TestRouteSaysWhatIsInTheWay(t *testing.T) {
 	}
 }
 
-func TestAReceiverThatIsFullRefuses(t *testing.T) {
+func TestRouter_FullReceiverRejects(t *testing.T) {
 	n, d := newNet("a", "b")
 	tab := tableOf(1, d[0].id, d[1].id)
 	d[0].router.Install(tab)

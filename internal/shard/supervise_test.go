@@ -27,7 +27,7 @@ func mortal(o *Options) *atomic.Int64 {
 }
 
 // A worker that dies continues with its entities, with its batch and with its mailbox. No message is lost, and none is handled twice.
-func TestAWorkerThatDiesGoesOnWithItsEntities(t *testing.T) {
+func TestWorker_RestartKeepsEntities(t *testing.T) {
 	everyDispatch(t, func(t *testing.T, d Dispatch) {
 		tier.InFakeTime(t, func(t *testing.T) {
 			tr := newTrace()
@@ -68,7 +68,7 @@ func TestAWorkerThatDiesGoesOnWithItsEntities(t *testing.T) {
 }
 
 // A message that kills the worker in the middle of a batch is not tried again. The messages behind it are handled.
-func TestTheMessageThatKillsAWorkerIsNotTriedAgain(t *testing.T) {
+func TestWorker_FatalMessageIsNotRetried(t *testing.T) {
 	tier.InFakeTime(t, func(t *testing.T) {
 		tr := newTrace()
 		o := tr.options(Single)
@@ -94,7 +94,7 @@ func TestTheMessageThatKillsAWorkerIsNotTriedAgain(t *testing.T) {
 }
 
 // A worker that dies repeatedly reports that, and pauses for longer each time. Its callers are refused during the pause. Then it continues.
-func TestAWorkerPastItsIntensityRests(t *testing.T) {
+func TestWorker_CrashLoopBacksOff(t *testing.T) {
 	tier.InFakeTime(t, func(t *testing.T) {
 		tr := newTrace()
 		o := tr.options(Single)
@@ -136,7 +136,7 @@ func TestAWorkerPastItsIntensityRests(t *testing.T) {
 
 // A handler that ends its goroutine (runtime.Goexit) counts as failed. Its caller is told, and a new goroutine continues, however often
 // that happens.
-func TestAHandlerThatEndsItsGoroutine(t *testing.T) {
+func TestHandler_Goexit(t *testing.T) {
 	everyDispatch(t, func(t *testing.T, d Dispatch) {
 		tier.InFakeTime(t, func(t *testing.T) {
 			tr := newTrace()
@@ -169,7 +169,7 @@ func TestAHandlerThatEndsItsGoroutine(t *testing.T) {
 }
 
 // The same happens when an entity is woken. The entity is replaced, and this does not count as a death of the worker.
-func TestATimerThatEndsItsGoroutine(t *testing.T) {
+func TestTimer_Goexit(t *testing.T) {
 	everyDispatch(t, func(t *testing.T, d Dispatch) {
 		tier.InFakeTime(t, func(t *testing.T) {
 			tr := newTrace()

@@ -4,7 +4,7 @@ import (
 	"testing"
 )
 
-func TestNobodyOwnsWhatIsNotThere(t *testing.T) {
+func TestTable_MissingHasNoOwner(t *testing.T) {
 	full := tableOf(1, id("a", 1))
 	for _, partition := range []uint16{Partitions, Partitions + 1, None} {
 		if _, ok := full.OwnerOf(partition); ok {

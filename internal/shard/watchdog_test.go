@@ -28,7 +28,7 @@ func sleepy(_ *Worker, _ *probe, e *envelope.Envelope) {
 // A handler that blocks is reported once at each level. Every report has the key of its entity, and the first one also has the stack.
 // Callers that wait for the worker are refused, even if their messages are already in its batch. Casts and tasks are kept. Other workers
 // continue.
-func TestABlockedHandlerIsToldOfAndItsCallersAreRefused(t *testing.T) {
+func TestWatchdog_ReportsBlockedHandlerAndRejectsCalls(t *testing.T) {
 	everyDispatch(t, func(t *testing.T, d Dispatch) {
 		tier.InFakeTime(t, func(t *testing.T) {
 			tr := newTrace()
@@ -128,7 +128,7 @@ func stuck(ws *Workers) *WorkerStatus {
 
 // A handler that takes 100 ms is always reported, whatever its position between two checks. A handler that is one interval shorter is never
 // reported.
-func TestNoSlowHandlerIsMissed(t *testing.T) {
+func TestWatchdog_MissesNoSlowHandler(t *testing.T) {
 	tier.InFakeTime(t, func(t *testing.T) {
 		tr := newTrace()
 		tr.handle = sleepy
@@ -157,7 +157,7 @@ func TestNoSlowHandlerIsMissed(t *testing.T) {
 }
 
 // A long batch of short messages is not a slow handler.
-func TestALongBatchIsNotSlow(t *testing.T) {
+func TestWatchdog_IgnoresLongBatch(t *testing.T) {
 	tier.InFakeTime(t, func(t *testing.T) {
 		tr := newTrace()
 		tr.handle = sleepy
@@ -193,7 +193,7 @@ func TestBlockedTimersAndTasks(t *testing.T) {
 }
 
 // The process is stopped for eight seconds while a handler runs. The handler must not be reported as slow.
-func TestAStoppedProcessIsNoSlowHandler(t *testing.T) {
+func TestWatchdog_IgnoresPausedProcess(t *testing.T) {
 	tier.InFakeTime(t, func(t *testing.T) {
 		tr := newTrace()
 		tr.handle = sleepy

@@ -20,7 +20,7 @@ func panicAt(_ *Worker, p *probe, e *envelope.Envelope) {
 	}
 }
 
-func TestAPanicCostsOneMessage(t *testing.T) {
+func TestPanic_FailsOneMessage(t *testing.T) {
 	everyDispatch(t, func(t *testing.T, d Dispatch) {
 		tr := newTrace()
 		tr.handle = panicAt
@@ -56,7 +56,7 @@ func TestAPanicCostsOneMessage(t *testing.T) {
 	})
 }
 
-func TestAnEntityThatCannotBeMadeAnewIsDropped(t *testing.T) {
+func TestEntity_DroppedIfRebuildFails(t *testing.T) {
 	for name, change := range map[string]func(tr *trace){
 		"restore panics": func(tr *trace) { tr.restore = func(*probe, state.Sections) { panic("restore") } },
 		"no state":       func(tr *trace) { tr.whole = func(p *probe) { p.quiet = true } },
@@ -213,7 +213,7 @@ func TestWakeIsAskedForAgainEachTime(t *testing.T) {
 }
 
 // An entity that always asks for a time in the past does not keep its worker from other work.
-func TestAPastWakeDoesNotSpin(t *testing.T) {
+func TestWake_InPastDoesNotSpin(t *testing.T) {
 	tier.InFakeTime(t, func(t *testing.T) {
 		tr := newTrace()
 		var n atomic.Int64
@@ -236,7 +236,7 @@ func TestAPastWakeDoesNotSpin(t *testing.T) {
 	})
 }
 
-func TestAPanicInWakeEnds(t *testing.T) {
+func TestWake_PanicDoesNotLoop(t *testing.T) {
 	tier.InFakeTime(t, func(t *testing.T) {
 		tr := newTrace()
 		tr.handle = func(w *Worker, p *probe, _ *envelope.Envelope) { w.WakeAt(w.Now()) }
@@ -280,7 +280,7 @@ func TestTellWakesTheRightEntity(t *testing.T) {
 	})
 }
 
-func TestWhoHasLeftIsNotWoken(t *testing.T) {
+func TestWake_SkipsRemovedEntity(t *testing.T) {
 	tier.InFakeTime(t, func(t *testing.T) {
 		tr := newTrace()
 		list := wakes(tr, time.Now())

@@ -57,7 +57,7 @@ func TestOrderPerSenderAndKey(t *testing.T) {
 }
 
 // The queue of a blocked receiver is bounded at 1,024 messages. Further senders are refused immediately, and other receivers continue.
-func TestAFullReceiverNeverBlocksTheSender(t *testing.T) {
+func TestFullReceiver_NeverBlocksSender(t *testing.T) {
 	everyDispatch(t, func(t *testing.T, d Dispatch) {
 		tr := newTrace()
 		entered := make(chan struct{})
@@ -327,7 +327,7 @@ func TestRebaseGivesAwayWhatMoved(t *testing.T) {
 }
 
 // A message was on its way into the mailbox while its partition moved. It must not create the entity a second time here.
-func TestNoEntityIsMadeForWhatIsNotMine(t *testing.T) {
+func TestEntity_NotCreatedOnNonOwner(t *testing.T) {
 	everyDispatch(t, func(t *testing.T, d Dispatch) {
 		tr := newTrace()
 		o := tr.options(d)

@@ -47,7 +47,7 @@ func TestPiecesMakeTheState(t *testing.T) {
 }
 
 // A later piece does not overwrite the memory of an earlier state.
-func TestAPieceLeavesEarlierBytesAlone(t *testing.T) {
+func TestPiece_PreservesEarlierBytes(t *testing.T) {
 	var c Change
 	c.Put("a", bytes.Repeat([]byte("x"), 50))
 	cut := c.Cut(20)

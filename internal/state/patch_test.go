@@ -57,7 +57,7 @@ func things(moved int) (b []byte) {
 	return b
 }
 
-func TestAPatchCostsWhatChanged(t *testing.T) {
+func TestPatch_SizeScalesWithChange(t *testing.T) {
 	for moved, limit := range map[int]int{1: 50, 50: 800} {
 		var c Change
 		c.Replace("g", things(0), things(moved))
@@ -67,7 +67,7 @@ func TestAPatchCostsWhatChanged(t *testing.T) {
 	}
 }
 
-func TestAPatchForAnotherValueIsRefused(t *testing.T) {
+func TestPatch_RejectsWrongBase(t *testing.T) {
 	var c Change
 	c.Replace("g", things(0), things(1))
 	for _, other := range [][]byte{nil, things(2)} {

@@ -68,7 +68,7 @@ func TestChangesModel(t *testing.T) {
 	})
 }
 
-func TestACopyChangesInPlace(t *testing.T) {
+func TestCopy_UpdatedInPlace(t *testing.T) {
 	var c Change
 	c.Put("p/trivia:friday", make([]byte, 60))
 	c.Delete("a/1")
@@ -80,7 +80,7 @@ func TestACopyChangesInPlace(t *testing.T) {
 	}
 }
 
-func TestAChangeIsReused(t *testing.T) {
+func TestChange_IsReused(t *testing.T) {
 	var c Change
 	if !c.Empty() {
 		t.Fatal("a new change is not empty")
@@ -110,7 +110,7 @@ func TestAChangeIsReused(t *testing.T) {
 	}
 }
 
-func TestWhatIsNoChangeIsRefused(t *testing.T) {
+func TestChange_RejectsMalformed(t *testing.T) {
 	for name, b := range map[string][]byte{
 		"nothing": nil, "a bomb": {0xdd, 0xff, 0xff, 0xff, 0xff}, "a count and no more": protocol.AppendUint(nil, 1<<63),
 		"a negative count": protocol.AppendInt(nil, -1), "a number for a name": {1, 1, 0xc0}, "a number for a value": {1, 0xa0, 1},

@@ -138,7 +138,7 @@ func mutate(r *rand.Rand, v any, depth int) any {
 	return v
 }
 
-func TestAMirrorFollowsRandomChanges(t *testing.T) {
+func TestMirror_FollowsRandomChanges(t *testing.T) {
 	var d Differ
 	inParts := 0
 	for seed := range uint64(40) {
@@ -159,7 +159,7 @@ func TestAMirrorFollowsRandomChanges(t *testing.T) {
 	}
 }
 
-func TestAMissingPushIsAGapAndLeavesTheViewAlone(t *testing.T) {
+func TestMirror_GapLeavesViewUnchanged(t *testing.T) {
 	var d Differ
 	var m Mirror
 	first := viewOf(parse(t, `{"a":1}`))

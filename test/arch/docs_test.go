@@ -185,9 +185,9 @@ func TestDecisionsAreComplete(t *testing.T) {
 		"wrong date", "is not in")
 }
 
-// TestAGameIsShort: a game, its test and a server that plays it take less than 40 lines. README.md shows them as they are in
+// TestExampleGame_IsShort: a game, its test and a server that plays it take less than 40 lines. README.md shows them as they are in
 // examples/button, where they are tested, and its commands make a module of them.
-func TestAGameIsShort(t *testing.T) {
+func TestExampleGame_IsShort(t *testing.T) {
 	readme := read(t, "README.md")
 	lines := 0
 	for _, file := range []string{"button.go", "button_test.go"} {

@@ -127,7 +127,7 @@ func TestLinksResolve(t *testing.T) {
 	report(t, judgeLinks(os.DirFS(root), readPages(t)))
 }
 
-func TestTheIndexHasEveryPage(t *testing.T) {
+func TestIndex_ListsEveryPage(t *testing.T) {
 	report(t, judgeIndex(readPages(t)))
 }
 

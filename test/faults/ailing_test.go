@@ -35,15 +35,15 @@ const (
 	healthWindow = 10 * time.Second // that a report of a node covers
 )
 
-// TestASlowDiskStopsNoDeposit makes each sync of one node of three take 2 s. FAULTS row 45, as the next ones.
-func TestASlowDiskStopsNoDeposit(t *testing.T) {
+// TestSlowDisk_DepositsContinue makes each sync of one node of three take 2 s. FAULTS row 45, as the next ones.
+func TestSlowDisk_DepositsContinue(t *testing.T) {
 	s := withStore(t, "files", 3, 0)
 	s.checkOthersTakeOver("c", func() (func(), error) { return s.slowDownSyncs("c", 2*time.Second) })
 }
 
-// TestANodeWhoseDiskHangsSendsItsPlayersAway lets no sync of one node of three return. That node cannot install the table that leaves it
+// TestHungDisk_DisconnectsPlayers lets no sync of one node of three return. That node cannot install the table that leaves it
 // out. A player who is connected to it must still be served again, by another node.
-func TestANodeWhoseDiskHangsSendsItsPlayersAway(t *testing.T) {
+func TestHungDisk_DisconnectsPlayers(t *testing.T) {
 	s := withStore(t, "files", 3, 0)
 	player, err := client.Dial(t.Context(), []string{"c", "a", "b"}, client.Options{Name: "ann", Dialer: s.nodes.Dial})
 	s.must(err)
@@ -132,8 +132,8 @@ func (w *world) sendLongTexts(ctx context.Context, name string, nodes ...string)
 	}
 }
 
-// TestANodeWithoutItsDatabaseStopsNoDeposit lets the way from one node of three to the database fall silent.
-func TestANodeWithoutItsDatabaseStopsNoDeposit(t *testing.T) {
+// TestDatabaseOutage_DepositsContinue lets the way from one node of three to the database fall silent.
+func TestDatabaseOutage_DepositsContinue(t *testing.T) {
 	queue(t)
 	s := &stored{db: storetest.StartPostgres(t)}
 	address, err := url.Parse(s.db.URL(t))

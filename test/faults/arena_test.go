@@ -136,7 +136,7 @@ func playArena(t testing.TB, nodes *cluster.Nodes, number int, o client.Options)
 }
 
 // Each node is replaced in order, and then each is killed. No client sees an earlier tick after a later one, or two versions of one tick.
-func TestNoTickIsTakenBack(t *testing.T) {
+func TestTick_NeverRolledBack(t *testing.T) {
 	timed(t)
 	w := run(t, 3, cluster.NodesOptions{Binary: itself(t), Args: []string{"--data-dir", filepath.Join(t.TempDir(), "{node}")}})
 	var ownerOfTick, owners sync.Map

@@ -62,9 +62,9 @@ func TestOldEntitiesOnOneDiskUndoNothing(t *testing.T) {
 	s.must(s.checkBalances())
 }
 
-// TestACrashDuringAnOrderlyRestart stops one of three nodes, and then kills another. When the first is back, these two serve everybody
+// TestGracefulRestart_WithCrash stops one of three nodes, and then kills another. When the first is back, these two serve everybody
 // without an operator. That needs the vote of the stopped node, and its files. FAULTS row 44.
-func TestACrashDuringAnOrderlyRestart(t *testing.T) {
+func TestGracefulRestart_WithCrash(t *testing.T) {
 	s := withStore(t, "files", 3, 0)
 	s.must(s.wake())
 	s.must(s.terminate("a"))

@@ -3,15 +3,15 @@
 // namespace of its own (see netlab).
 //
 //   - Crashes: TestKill, TestTwoCopiesSurviveTwoKills, TestOwnerAndCopyDieTogether, TestKillAtEachStepOfAMove
-//   - Restarts: TestOneNodeRestarts, TestPowerCut, TestOnlyAMajorityComesBack, TestANodeThatIsBehind, TestRecover
-//   - Planned stops: TestDrain, TestRollingRestart, TestMovesStallNobody, TestACrashDuringAnOrderlyRestart
+//   - Restarts: TestRestart_OneNode, TestPowerCut, TestRestart_MajorityOnly, TestRestart_StaleNode, TestRecover
+//   - Planned stops: TestDrain, TestRollingRestart, TestMovesStallNobody, TestGracefulRestart_WithCrash
 //   - Bad disks: TestDamagedFiles, TestFlippedBitsLoseNoBalance, TestOldEntitiesOnOneDiskUndoNothing, TestStoreOutage
-//   - Ailing nodes: TestASlowDiskStopsNoDeposit, TestLostLargePacketsStopNoDeposit, TestANodeWithoutItsDatabaseStopsNoDeposit,
+//   - Ailing nodes: TestSlowDisk_DepositsContinue, TestLostLargePacketsStopNoDeposit, TestDatabaseOutage_DepositsContinue,
 //     TestSlowNode_LatencyRecovers
-//   - Paused processes: TestPause, TestASilentMachine, TestAZoneFallsSilent
+//   - Paused processes: TestPause, TestSilentMachine, TestZone_FallsSilent
 //   - Broken networks: TestSplit, TestCutOff, TestCuts, TestFlap
-//   - Strangers: TestADiskOfAnotherCluster, TestADiskFromBeforeARestore, TestADatabaseHasOneCluster
-//   - Double names: TestTwoNodesOfOneName, TestARestartElsewhere, TestDoubleLogin
+//   - Strangers: TestDisk_FromOtherCluster, TestDisk_FromBeforeRestore, TestDatabase_HasOneCluster
+//   - Double names: TestNodeName_Duplicate, TestRestart_Elsewhere, TestDoubleLogin
 //   - A game with stakes through kills, a power cut, an upgrade and a rollback: TestCards
 //   - Everything at random: TestSoak
 //

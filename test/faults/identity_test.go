@@ -29,9 +29,9 @@ func (s *stored) grow(names ...string) {
 	}
 }
 
-// TestADiskOfAnotherCluster gives a node of the live cluster the disk of a test cluster, whose accounts have the same names and more money.
+// TestDisk_FromOtherCluster gives a node of the live cluster the disk of a test cluster, whose accounts have the same names and more money.
 // The node must end and say why. It does not matter whether the two clusters have the same name.
-func TestADiskOfAnotherCluster(t *testing.T) {
+func TestDisk_FromOtherCluster(t *testing.T) {
 	t.Parallel()
 	for _, name := range []string{"live", "test"} {
 		t.Run("named "+name, func(t *testing.T) {
@@ -51,8 +51,8 @@ func TestADiskOfAnotherCluster(t *testing.T) {
 	}
 }
 
-// TestADiskFromBeforeARestore restores a cluster from an export. That makes a new cluster, so the old disk must be refused.
-func TestADiskFromBeforeARestore(t *testing.T) {
+// TestDisk_FromBeforeRestore restores a cluster from an export. That makes a new cluster, so the old disk must be refused.
+func TestDisk_FromBeforeRestore(t *testing.T) {
 	queue(t)
 	dir := t.TempDir()
 	s := onLoopback(t, "--data-dir", filepath.Join(dir, "{node}"))
@@ -72,9 +72,9 @@ func TestADiskFromBeforeARestore(t *testing.T) {
 	s.must(s.wake())
 }
 
-// TestADatabaseHasOneCluster: a second cluster must not use the database of a running one, and a node must not bring another database into
+// TestDatabase_HasOneCluster: a second cluster must not use the database of a running one, and a node must not bring another database into
 // a cluster.
-func TestADatabaseHasOneCluster(t *testing.T) {
+func TestDatabase_HasOneCluster(t *testing.T) {
 	queue(t)
 	db := storetest.StartPostgres(t)
 	ours := db.URL(t)

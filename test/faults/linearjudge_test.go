@@ -57,8 +57,8 @@ func TestJudgeAccount(t *testing.T) {
 	judged(t, "too many doubts", JudgeAccount("ann", slices.Repeat([]Operation{lostAnswer}, MaxInDoubt+1)), []check.Kind{check.CallUnanswered})
 }
 
-// TestADoctoredHistoryIsFound takes a long history with overlapping calls and lost answers, and leaves out one acknowledged deposit.
-func TestADoctoredHistoryIsFound(t *testing.T) {
+// TestChecker_DetectsTamperedHistory takes a long history with overlapping calls and lost answers, and leaves out one acknowledged deposit.
+func TestChecker_DetectsTamperedHistory(t *testing.T) {
 	random := rand.New(rand.NewPCG(1, 2))
 	var history []Operation
 	var balance int64

@@ -22,7 +22,7 @@ func TestMain(m *testing.M) {
 var places = make(chan struct{}, 6)
 
 // waiters are the cases that wait 20 or 30 s for a timeout, with little load. If one began last, the whole package would wait for it.
-var waiters = []string{"TestDamagedFiles", "TestADatabaseHasOneCluster", "TestOnlyAMajorityComesBack/files",
+var waiters = []string{"TestDamagedFiles", "TestDatabase_HasOneCluster", "TestRestart_MajorityOnly/files",
 	"TestStoreOutage/full_database", "TestFatalBug_StaysInItsRoom/loop_call"}
 
 // queue is t.Parallel for a test that starts a cluster. It waits for a place. In a short run the waiters begin at once.

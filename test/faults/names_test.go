@@ -15,9 +15,9 @@ import (
 	"gamed/internal/testkit/tier"
 )
 
-// TestTwoNodesOfOneName starts a second node with the name of a running one. The new node must end with a clear message, and the cluster
+// TestNodeName_Duplicate starts a second node with the name of a running one. The new node must end with a clear message, and the cluster
 // must not notice it.
-func TestTwoNodesOfOneName(t *testing.T) {
+func TestNodeName_Duplicate(t *testing.T) {
 	w := build(t, 3, 1, cluster.NodesOptions{})
 	before := w.nodes.FetchViews(t.Context(), "a")[0]
 	twin := testkit.StartNodes(t, cluster.NodesOptions{Count: -1, Lab: w.lab})
@@ -28,8 +28,8 @@ func TestTwoNodesOfOneName(t *testing.T) {
 	}
 }
 
-// TestARestartElsewhere kills a node and starts it under the same name on another machine. It must be in the cluster within 5 s.
-func TestARestartElsewhere(t *testing.T) {
+// TestRestart_Elsewhere kills a node and starts it under the same name on another machine. It must be in the cluster within 5 s.
+func TestRestart_Elsewhere(t *testing.T) {
 	tier.Require(t, tier.Full)
 	w := build(t, 3, 1, cluster.NodesOptions{})
 	w.under(workload{savers: 40}, func(ctx context.Context) error {

@@ -18,9 +18,9 @@ import (
 	"gamed/protocol"
 )
 
-// TestOneNodeRestarts kills one node of a cluster of 1, 2, 3 or 5 and starts it again: Raft's leader or another, with or without its disk,
+// TestRestart_OneNode kills one node of a cluster of 1, 2, 3 or 5 and starts it again: Raft's leader or another, with or without its disk,
 // with or without --join. Nothing may be lost, as long as another node, a disk or the database has it.
-func TestOneNodeRestarts(t *testing.T) {
+func TestRestart_OneNode(t *testing.T) {
 	t.Parallel()
 	for _, count := range []int{1, 2, 3, 5} {
 		for _, kind := range []string{"memory", "files", "lost files", "postgres", "both"} {
@@ -185,9 +185,9 @@ func TestPlayersDoNotComeBack(t *testing.T) {
 	})
 }
 
-// TestOnlyAMajorityComesBack cuts the power of three nodes. One alone serves nobody. Two serve everybody, without an operator. The third
+// TestRestart_MajorityOnly cuts the power of three nodes. One alone serves nobody. Two serve everybody, without an operator. The third
 // comes much later, and its files undo nothing.
-func TestOnlyAMajorityComesBack(t *testing.T) {
+func TestRestart_MajorityOnly(t *testing.T) {
 	t.Parallel()
 	for _, kind := range []string{"files", "both"} {
 		t.Run(kind, func(t *testing.T) {
@@ -206,9 +206,9 @@ func TestOnlyAMajorityComesBack(t *testing.T) {
 	}
 }
 
-// TestANodeThatIsBehind leaves Raft's leader behind: it is paused, cut off, or switched off. The other two go on, and then lose their
+// TestRestart_StaleNode leaves Raft's leader behind: it is paused, cut off, or switched off. The other two go on, and then lose their
 // power. The old leader is back first. Neither its memory nor its files may undo anything.
-func TestANodeThatIsBehind(t *testing.T) {
+func TestRestart_StaleNode(t *testing.T) {
 	t.Parallel()
 	for _, kind := range []string{"files", "postgres", "both"} {
 		for _, how := range []string{"paused", "cut off", "off"} {

@@ -15,9 +15,9 @@ import (
 	"gamed/internal/testkit/tier"
 )
 
-// TestASilentMachine pauses a node without closing its connections, as when a machine loses its power. All its players must be served
+// TestSilentMachine pauses a node without closing its connections, as when a machine loses its power. All its players must be served
 // elsewhere within 5 s, also those who were connected to it.
-func TestASilentMachine(t *testing.T) {
+func TestSilentMachine(t *testing.T) {
 	timed(t)
 	w := run(t, 3, cluster.NodesOptions{})
 	var players []*client.Client

@@ -277,9 +277,9 @@ func TestStoreNumbers(t *testing.T) {
 	}
 }
 
-// TestADayOfPlayers lets waves of new players deposit, and kills a node after each wave. No player may stay in memory, and the
+// TestStore_DayOfPlayers lets waves of new players deposit, and kills a node after each wave. No player may stay in memory, and the
 // heap of a node that runs all the time must not grow with the number of players that it has seen.
-func TestADayOfPlayers(t *testing.T) {
+func TestStore_DayOfPlayers(t *testing.T) {
 	tier.Require(t, tier.Full)
 	s := withStore(t, "files", 3, 0)
 	ctx, stop := context.WithTimeout(t.Context(), 10*time.Minute)

@@ -14,9 +14,9 @@ import (
 	"gamed/internal/testkit/tier"
 )
 
-// TestAZoneFallsSilent runs six nodes in three zones. No zone may have all holders of a partition, or a majority of the voters. So when the
+// TestZone_FallsSilent runs six nodes in three zones. No zone may have all holders of a partition, or a majority of the voters. So when the
 // leader's zone falls silent, every player is served within 5 s.
-func TestAZoneFallsSilent(t *testing.T) {
+func TestZone_FallsSilent(t *testing.T) {
 	queue(t)
 	s := &stored{world: run(t, -1, cluster.NodesOptions{})}
 	zoneOf := map[string]string{}

@@ -154,13 +154,13 @@ func (n *node) live() (bytes int) {
 // attacker has a machine of its own.
 const sharing = 250 * time.Microsecond
 
-// TestOneBadClient checks what one player can do to a server, whatever it sends. It must not occupy more than 1 MiB of memory, and the
+// TestBadClient checks what one player can do to a server, whatever it sends. It must not occupy more than 1 MiB of memory, and the
 // other players' p99 must not grow by more than a tenth.
 //
 // Memory is measured after a garbage collection, while the attack continues. Garbage does not count, because the server collects it in
 // time. The p99 is compared between windows with and without the attack. Windows without the attack also differ among themselves. This
 // difference is allowed in addition, or the constant sharing if that is larger: on shared processors the test cannot see smaller effects.
-func TestOneBadClient(t *testing.T) {
+func TestBadClient(t *testing.T) {
 	rounds := 4
 	length := 500 * time.Millisecond
 	list := nuisances

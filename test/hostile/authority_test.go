@@ -15,10 +15,10 @@ import (
 	"gamed/internal/testkit"
 )
 
-// TestTheCAIsReplaced replaces the mesh's certificate authority step by step, while the nodes run and a player deposits. A node that
+// TestCA_Rotation replaces the mesh's certificate authority step by step, while the nodes run and a player deposits. A node that
 // missed the steps loses its links at the last step, however long it has been linked. It can join again when it has the new files. So can
 // a new node.
-func TestTheCAIsReplaced(t *testing.T) {
+func TestCA_Rotation(t *testing.T) {
 	t.Parallel()
 	v := newVault(t, "a", "b", "late")
 	next := filepath.Join(v.dir, "next")

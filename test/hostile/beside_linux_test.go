@@ -46,9 +46,9 @@ func dialThrottled(ctx context.Context, addr string) (net.Conn, error) {
 	return &throttled{Conn: conn}, err
 }
 
-// TestAFloodedChatBesideAShow: one member says as much as the limits allow, which is twice what a player with 512 kbit/s can read. That
+// TestChatFlood_BesideShow: one member says as much as the limits allow, which is twice what a player with 512 kbit/s can read. That
 // player must get each question at most a second after a fast one, and must win.
-func TestAFloodedChatBesideAShow(t *testing.T) {
+func TestChatFlood_BesideShow(t *testing.T) {
 	const chat, show = "chat:hall", "trivia:hall"
 	questions := tier.Pick(6, 6, 15)
 	n := start(t)

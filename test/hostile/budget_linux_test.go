@@ -149,9 +149,9 @@ func logMemory(t *testing.T, nodes []*node) {
 	}
 }
 
-// TestAThousandHostilePlayersKillNoNode: they come from one address, have valid tokens, and fill the memory in all ways at once. The kernel
+// TestHostilePlayers_CrashNoNode: they come from one address, have valid tokens, and fill the memory in all ways at once. The kernel
 // must kill no node, and others must log in and play a fair show meanwhile. The full tier also tries each way alone. FAULTS row 48.
-func TestAThousandHostilePlayersKillNoNode(t *testing.T) {
+func TestHostilePlayers_CrashNoNode(t *testing.T) {
 	run := func(t *testing.T, kinds []abuse, mibs ...int) {
 		v := newVault(t, "unused")
 		nodes := startSmallCluster(t, v, mibs...)

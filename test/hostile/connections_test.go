@@ -89,9 +89,9 @@ func TestConnectionFlood(t *testing.T) {
 	n.calm(t)
 }
 
-// TestNoFilesLeft takes all open files from the server. It must accept connections again as soon as it can. Connected players must play
+// TestFileLimit takes all open files from the server. It must accept connections again as soon as it can. Connected players must play
 // on meanwhile.
-func TestNoFilesLeft(t *testing.T) {
+func TestFileLimit(t *testing.T) {
 	t.Parallel()
 	n := start(t)
 	playing, _ := mustLogin(t, n.Players, "playing", "")

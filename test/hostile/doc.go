@@ -4,19 +4,19 @@
 //
 //   - Slow clients: TestSlowClientCostsOnlyItself, TestSlowClientIsClosedByTime
 //   - Pushes that the server may drop for slow clients: TestDeafMembersGetTheLatest
-//   - A slow client in a flooded room and in a show: TestAFloodedChatBesideAShow
-//   - Memory and delay that one hostile client can cause: TestOneBadClient
-//   - What one client can create: TestOneClientCreatesLittle
-//   - Small nodes in control groups: TestAThousandHostilePlayersKillNoNode, TestIdlePlayersMakeRoomForAFailover
-//   - Strangers and guests: TestStrangersDoNotCloseASlowSocket, TestWhatAGuestLeftEndsWithTheLastToken
+//   - A slow client in a flooded room and in a show: TestChatFlood_BesideShow
+//   - Memory and delay that one hostile client can cause: TestBadClient
+//   - What one client can create: TestClient_CreationIsLimited
+//   - Small nodes in control groups: TestHostilePlayers_CrashNoNode, TestIdlePlayersMakeRoomForAFailover
+//   - Strangers and guests: TestStrangersDoNotCloseASlowSocket, TestGuestData_ExpiresWithLastToken
 //   - A long absence from busy rooms: TestResumeIntoBusyRooms
 //   - Half-open connections: TestHalfOpenClient
 //   - Silent clients, and clients that send a byte per second: TestSilenceAndDrips, TestSilentCrowd
 //   - Garbage, truncated and oversize frames in all dialects: TestGarbage
 //   - Msgpack bombs in frames and in calls of every game: TestBombs, TestNastyPayloads
 //   - The same between nodes: TestMeshGarbage, TestMeshIntruder
-//   - Handlers that panic or block: TestAPanicCostsOneMessage, TestPanicLoop, TestBlockedHandler
-//   - Floods of frames and of connections: TestFlood, TestConnectionFlood, TestNoFilesLeft, TestStorm
+//   - Handlers that panic or block: TestPanic_FailsOneMessage, TestPanicLoop, TestBlockedHandler
+//   - Floods of frames and of connections: TestFlood, TestConnectionFlood, TestFileLimit, TestStorm
 //
 // # Judging latency
 //
@@ -25,8 +25,8 @@
 // comparison fails, the test repeats it, up to three times in all: other work on the machine ends, a real effect of the attack stays.
 // What the honest players receive is checked in every window.
 //
-// TestStorm and TestOneBadClient produce much load themselves. So the server's process has priority there, and the kernel measures the
-// times of the answers (see probe). TestOneBadClient allows a tenth more and the noise that it measures.
+// TestStorm and TestBadClient produce much load themselves. So the server's process has priority there, and the kernel measures the
+// times of the answers (see probe). TestBadClient allows a tenth more and the noise that it measures.
 //
 // # Running
 //

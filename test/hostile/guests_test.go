@@ -63,9 +63,9 @@ func (n *node) hasState(name string) bool {
 	return true
 }
 
-// TestWhatAGuestLeftEndsWithTheLastToken: that holds in memory, and for state that only the store has. A guest who renews the token
+// TestGuestData_ExpiresWithLastToken: that holds in memory, and for state that only the store has. A guest who renews the token
 // without logging in keeps everything, and so does a room that an account has changed.
-func TestWhatAGuestLeftEndsWithTheLastToken(t *testing.T) {
+func TestGuestData_ExpiresWithLastToken(t *testing.T) {
 	t.Parallel()
 	for where, idle := range map[string]string{"in memory": "1h", "in the store": "1s"} {
 		t.Run(where, func(t *testing.T) {

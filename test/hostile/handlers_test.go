@@ -50,10 +50,10 @@ func page[T any](t testing.TB, n *node, path string) (v T) {
 	return v
 }
 
-// TestAPanicCostsOneMessage: a handler panics. The message must fail with internal, and the entity must continue from its last committed
+// TestPanic_FailsOneMessage: a handler panics. The message must fail with internal, and the entity must continue from its last committed
 // state. The server must keep a dead letter without the bytes of the payload. The player whose message comes next must not wait a
 // millisecond longer than usual.
-func TestAPanicCostsOneMessage(t *testing.T) {
+func TestPanic_FailsOneMessage(t *testing.T) {
 	n := startFaulty(t, "--workers", "1")
 	bad, _ := mustLogin(t, n.Players, "bad", "")
 	if got := bad.count(t, 1); got != 1 {

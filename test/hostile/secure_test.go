@@ -339,9 +339,9 @@ func TestSecretsAreNeverShown(t *testing.T) {
 	}
 }
 
-// TestEverythingOn tests a cluster with all security features. The nodes are linked by TLS. A player moves from one node to the other and
+// TestFullSecurity tests a cluster with all security features. The nodes are linked by TLS. A player moves from one node to the other and
 // back. The gossip key is replaced, and no node may lose the others.
-func TestEverythingOn(t *testing.T) {
+func TestFullSecurity(t *testing.T) {
 	t.Parallel()
 	v := newVault(t, "a", "b")
 	a := start(t, append(v.cluster("a"), v.players()...)...)

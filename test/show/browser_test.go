@@ -158,7 +158,7 @@ var questions = "Question,Answer 1,Answer 2,Answer 3,Answer 4,Time limit,Correct
 
 // A host, a screen and three phones play a show on a secured cluster. The host's node is killed during the first question, and a player's
 // node during the second. The host goes on from another device.
-func TestAShowInBrowsers(t *testing.T) {
+func TestShow_InBrowsers(t *testing.T) {
 	long(t)
 	dir := t.TempDir()
 	nodes := secured(t, dir)

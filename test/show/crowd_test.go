@@ -46,7 +46,7 @@ type card struct {
 
 // A crowd on four nodes plays for points, and everybody writes in a chat once a minute. Counts, ranks and the export must be what the
 // players have seen. The players are in four processes, because one may not have so many sockets.
-func TestACrowd(t *testing.T) {
+func TestCrowd_PlaysShow(t *testing.T) {
 	long(t)
 	crowdSize := tier.Pick(1000, 1000, 40_000)
 	nodes := testkit.StartNodes(t, cluster.NodesOptions{Count: 4,
@@ -58,7 +58,7 @@ func TestACrowd(t *testing.T) {
 
 	var blocks []*bufio.Scanner
 	for i, node := range nodes.Names() {
-		cmd := exec.CommandContext(t.Context(), os.Args[0], "-test.run=^TestABlockOfTheCrowd$")
+		cmd := exec.CommandContext(t.Context(), os.Args[0], "-test.run=^TestCrowd_Subprocess$")
 		cmd.Stderr = os.Stderr
 		cmd.Env = append(os.Environ(), fmt.Sprint("GAMED_BLOCK=", i, " ", nodes.Process(node).Players),
 			fmt.Sprint("GAMED_BLOCK_SIZE=", crowdSize/4))
@@ -165,8 +165,8 @@ func judge(t *testing.T, cards map[string]card, results []result, end status, fi
 	}
 }
 
-// TestABlockOfTheCrowd is a process of TestACrowd. It prints "joined", and a card for each player at the end.
-func TestABlockOfTheCrowd(t *testing.T) {
+// TestCrowd_Subprocess is a process of TestCrowd_PlaysShow. It prints "joined", and a card for each player at the end.
+func TestCrowd_Subprocess(t *testing.T) {
 	block, addr, isChild := strings.Cut(os.Getenv("GAMED_BLOCK"), " ")
 	if !isChild {
 		return

@@ -82,7 +82,7 @@ func (a authority) awaitCertificate(t *testing.T) (leaf *x509.Certificate) {
 	return leaf
 }
 
-func TestAShowWithADomain(t *testing.T) {
+func TestShow_WithDomain(t *testing.T) {
 	long(t)
 	a := startAuthority(t, 86400)
 	link := startEvening(t, t.TempDir(), a.env, "--domain", domain, "--listen", a.playersAddr, "--", "--acme-directory", a.directory)
@@ -99,7 +99,7 @@ func TestAShowWithADomain(t *testing.T) {
 	visit(browser, t, "ann", site, 390, 664).enterName("Ann")
 }
 
-func TestACertificateIsRenewed(t *testing.T) {
+func TestCertificate_IsRenewed(t *testing.T) {
 	long(t)
 	a := startAuthority(t, 8)
 	a.startNode(t, t.TempDir())
@@ -107,7 +107,7 @@ func TestACertificateIsRenewed(t *testing.T) {
 	testkit.Await(t, "another certificate", func() bool { return a.awaitCertificate(t).NotAfter.After(first.NotAfter) })
 }
 
-func TestACertificateOutlivesARestart(t *testing.T) {
+func TestCertificate_SurvivesRestart(t *testing.T) {
 	long(t)
 	a := startAuthority(t, 86400)
 	dir := t.TempDir()

@@ -121,7 +121,7 @@ func lookAtEditor(phase string, d *device) {
 	}
 }
 
-func TestTwoShowsFromTheBrowserAlone(t *testing.T) {
+func TestShow_TwiceFromBrowserOnly(t *testing.T) {
 	long(t)
 	dir := t.TempDir()
 	writeWidePicture(t, dir, "paris.png")
@@ -278,7 +278,7 @@ func TestPINAndPicturesOnACluster(t *testing.T) {
 type wallet struct{ Gems int64 }
 
 // A studio's server has no bank, and no command prepares the show. Its wallet refuses the prize until an operator sends that again.
-func TestAShowOnAServerOfYourOwn(t *testing.T) {
+func TestShow_OnCustomServer(t *testing.T) {
 	long(t)
 	repaired := make(chan struct{}, 1)
 	wallets := game.Game{Name: "wallet", Player: game.PlayerOf(

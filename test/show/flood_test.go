@@ -96,7 +96,7 @@ func dialPlayer(t *testing.T, addr, name string) (m member, wasAsked func() bool
 }
 
 // Members of a show flood its node during a question. That must neither cost an honest player her answer, nor buy a cheater time.
-func TestAFloodDoesNotStopTheClock(t *testing.T) {
+func TestFlood_DoesNotStopClock(t *testing.T) {
 	for _, f := range floods {
 		t.Run(f.name, func(t *testing.T) {
 			f.sockets = tier.Pick(f.sockets/10, f.sockets/10, f.sockets)

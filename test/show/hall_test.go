@@ -84,7 +84,7 @@ func scanAndJoin(t *testing.T, addr string) error {
 }
 
 // A hundred phones a second scan the code. A browser does not ask again for a file that it did not get.
-func TestAHallBehindOneAddress(t *testing.T) {
+func TestHall_BehindOneAddress(t *testing.T) {
 	players, err := url.Parse(startLocalShow(t, "--", "--proxy-networks", "127.0.0.0/8")["Players"])
 	testkit.Must(t, err)
 

@@ -229,7 +229,7 @@ func startIslanders(t *testing.T, islands []*cluster.Nodes, each, niceness int) 
 	var blocks []*bufio.Scanner
 	var orders []io.Closer
 	for i, island := range islands {
-		cmd := exec.CommandContext(t.Context(), "nice", "-n", fmt.Sprint(niceness), os.Args[0], "-test.run=^TestThePlayersOfAnIsland$")
+		cmd := exec.CommandContext(t.Context(), "nice", "-n", fmt.Sprint(niceness), os.Args[0], "-test.run=^TestIslandPlayers_Subprocess$")
 		cmd.Stderr, cmd.Env = os.Stderr, append(os.Environ(), "GAMED_ISLAND_ADDRS="+strings.Join(players(island), ","),
 			fmt.Sprint("GAMED_BLOCK=", i), fmt.Sprint("GAMED_BLOCK_SIZE=", each))
 		in, err := cmd.StdinPipe()
@@ -266,8 +266,8 @@ func startIslanders(t *testing.T, islands []*cluster.Nodes, each, niceness int) 
 	}
 }
 
-// TestThePlayersOfAnIsland is a process of TestIslands. It prints "joined", and the tickets when its input ends.
-func TestThePlayersOfAnIsland(t *testing.T) {
+// TestIslandPlayers_Subprocess is a process of TestIslands. It prints "joined", and the tickets when its input ends.
+func TestIslandPlayers_Subprocess(t *testing.T) {
 	addrs := strings.Split(os.Getenv("GAMED_ISLAND_ADDRS"), ",")
 	if addrs[0] == "" {
 		return
@@ -347,7 +347,7 @@ func TestThePlayersOfAnIsland(t *testing.T) {
 
 // 100,000 players are in the branches of one cluster. The node of the lead is killed, and then that of a branch. Each room must be served
 // again within a second, while the killed node's players come back.
-func TestEveryRoomIsServedAgain(t *testing.T) {
+func TestFailover_RecoversEveryRoom(t *testing.T) {
 	tier.Require(t, tier.Full)
 	nodes := testkit.StartNodes(t, cluster.NodesOptions{Count: 8,
 		Args: []string{"--connections-per-address=off", "--new-connections-per-address=off", "--heartbeat=60s"}})
@@ -455,7 +455,7 @@ func TestWinnersOutliveAPowerCutOfTheirIsland(t *testing.T) {
 }
 
 // FAULTS row 41. An island is destroyed during the first question, and the hub during the second.
-func TestAnIslandAndThenTheHubAreDestroyed(t *testing.T) {
+func TestShow_IslandThenHubDestroyed(t *testing.T) {
 	tier.Require(t, tier.Full)
 	const lead = "trivia:show..1"
 	hub := testkit.StartNodes(t, cluster.NodesOptions{Count: 1})
@@ -520,7 +520,7 @@ func TestAnIslandAndThenTheHubAreDestroyed(t *testing.T) {
 }
 
 // A node starts from its store while the count of the winners is due. The count must wait until all players are read.
-func TestACountWaitsForTheStore(t *testing.T) {
+func TestCount_WaitsForStore(t *testing.T) {
 	t.Parallel()
 	const fans = 1000
 	nodes := testkit.StartNodes(t, cluster.NodesOptions{Count: 1, Args: []string{"--data-dir=" + t.TempDir()}})
@@ -548,7 +548,7 @@ func TestACountWaitsForTheStore(t *testing.T) {
 }
 
 // A bridge between two clusters with tokens and TLS: only the right role gets through, and operators see the island.
-func TestASecuredBridge(t *testing.T) {
+func TestBridge_Secured(t *testing.T) {
 	dir := t.TempDir()
 	for _, line := range []string{"certs ca .", "certs server . players 127.0.0.1", "token --new-key EdDSA --auth-key-file keys.json"} {
 		gamed(t, dir, strings.Fields(line)...)

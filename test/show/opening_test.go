@@ -68,7 +68,7 @@ func (d *device) enterName(nick string) {
 }
 
 // Browsers take a timer's delay modulo 2³² ms. So "minus the time since 1970" is days ahead on 25 of 50 days. Here it is on all days.
-func TestTheLobbyOfAShowWithADelay(t *testing.T) {
+func TestLobby_WithDelay(t *testing.T) {
 	long(t)
 	links := startLocalShow(t, "--delay", "10s")
 	ann := visit(startBrowser(t), t, "ann", "about:blank", 390, 664)
@@ -80,7 +80,7 @@ func TestTheLobbyOfAShowWithADelay(t *testing.T) {
 }
 
 // The tunnel ends TLS, has another name than the node, serves it under a path, and tells it nothing of that.
-func TestAShowBehindATunnel(t *testing.T) {
+func TestShow_BehindTunnel(t *testing.T) {
 	long(t)
 	node := &url.URL{Scheme: "http", Host: fmt.Sprintf("127.0.0.1:%d", port.Free(t))}
 	proxy := &httputil.ReverseProxy{Rewrite: func(r *httputil.ProxyRequest) { r.SetURL(node) }}
@@ -124,7 +124,7 @@ func TestPagesWithoutStorage(t *testing.T) {
 }
 
 // Each obstacle goes away after the page has named it. The page then opens, and needs a reload only for a lost script.
-func TestAPageSaysWhyItDoesNotOpen(t *testing.T) {
+func TestPage_ExplainsFailureToOpen(t *testing.T) {
 	long(t)
 	node, err := url.Parse(startLocalShow(t)["Players"])
 	testkit.Must(t, err)
@@ -156,7 +156,7 @@ func TestAPageSaysWhyItDoesNotOpen(t *testing.T) {
 	ann.enterName("Ann")
 }
 
-func TestAShowWithTheFlagsOfANode(t *testing.T) {
+func TestShow_WithNodeFlags(t *testing.T) {
 	long(t)
 	dir := t.TempDir()
 	gamed(t, dir, "certs", "ca", ".")
@@ -168,7 +168,7 @@ func TestAShowWithTheFlagsOfANode(t *testing.T) {
 	visit(startBrowser(t), t, "ann", links["Players"], 390, 664).enterName("Ann")
 }
 
-func TestTheBareAddressLeadsToTheShow(t *testing.T) {
+func TestRootURL_LeadsToShow(t *testing.T) {
 	long(t)
 	node, err := url.Parse(startLocalShow(t, "--name", "friday", "--code", "SESAME")["Players"])
 	testkit.Must(t, err)

@@ -73,7 +73,7 @@ func drawSunset(t *testing.T, sunX int) string {
 	return file.String()
 }
 
-func TestTheLobbyInBrowsers(t *testing.T) {
+func TestLobby_InBrowsers(t *testing.T) {
 	long(t)
 	links := startLocalShow(t, "--blocked-words", "troll", "--title", "The long Friday night quiz")
 	browser := startBrowser(t)
@@ -199,7 +199,7 @@ func checkPictureIsLoadedAhead(d *device) {
 	d.awaitTrue("window.isSecret")
 }
 
-func TestOneMirroredLaptop(t *testing.T) {
+func TestStage_MirroredLaptop(t *testing.T) {
 	long(t)
 	links := startLocalShow(t, "--flat", "--read", "0")
 	browser := startBrowser(t)
@@ -249,7 +249,7 @@ func TestOneMirroredLaptop(t *testing.T) {
 }
 
 // The file is GIFT with an item that cannot be played. The elimination goes on by itself, and forgives one mistake.
-func TestAnImportedEliminationInBrowsers(t *testing.T) {
+func TestImport_EliminationInBrowsers(t *testing.T) {
 	long(t)
 	dir := t.TempDir()
 	write(t, dir, "quiz.gift", "Write an essay.{}\n\n"+strings.Repeat("[html]What is 2<sup>3</sup>?{=8 ~6}\n\n", 2))
@@ -271,7 +271,7 @@ func TestAnImportedEliminationInBrowsers(t *testing.T) {
 	ann.shows("1 winner", "Thank you for playing", "Bob")
 }
 
-func TestAPageWaitsForItsVideo(t *testing.T) {
+func TestPage_WaitsForVideo(t *testing.T) {
 	long(t)
 	links := startLocalShow(t, "--delay", "60s", "--read", "0")
 	browser := startBrowser(t)

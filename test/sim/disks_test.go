@@ -48,7 +48,7 @@ func TestSimOneBadDisk(t *testing.T) {
 }
 
 // After a power cut no memory is left that could hide what a disk lacks. FAULTS row 43.
-func TestSimABadDiskAfterAPowerCut(t *testing.T) {
+func TestSimBadDisk_AfterPowerCut(t *testing.T) {
 	for _, how := range spoilings {
 		t.Run(how, func(t *testing.T) {
 			seeds(t, 1, 20, func(w *world) { w.play("nodes 3 quorum files default\n2s cut-power\n2s spoil 2 " + how) })
@@ -57,7 +57,7 @@ func TestSimABadDiskAfterAPowerCut(t *testing.T) {
 }
 
 // Two nodes die, and the deposits that follow are on few disks. Then one of those is lost.
-func TestSimNoDepositIsOnOneDisk(t *testing.T) {
+func TestSimDeposit_NeverOnOneDisk(t *testing.T) {
 	for _, bad := range []string{"1", "2"} {
 		seeds(t, 1, 20, func(w *world) {
 			w.play("nodes 3 quorum files default\n0s kill 3\n400ms cut-power\n400ms spoil " + bad + " empties\n1s start 1\n1s start 2\n" +
@@ -77,7 +77,7 @@ func TestSimOneDiskIsNotBelieved(t *testing.T) {
 }
 
 // A node that is away for a short time keeps its place, so no other node is filled for it.
-func TestSimARestartMovesNothing(t *testing.T) {
+func TestSimRestart_MovesNothing(t *testing.T) {
 	for _, fault := range []string{"stop 3", "kill 3"} {
 		seeds(t, 1, 20, func(w *world) {
 			w.play("nodes 4 quorum files default")
@@ -98,7 +98,7 @@ func TestSimARestartMovesNothing(t *testing.T) {
 }
 
 // One of three nodes is drained, and another one dies. The drained one has to lend its disk.
-func TestSimADrainedNodeIsTheSecondDisk(t *testing.T) {
+func TestSimDrainedNode_IsSecondDisk(t *testing.T) {
 	seeds(t, 1, 20, func(w *world) {
 		w.play("nodes 3 quorum files default")
 		w.slots[2].step(consensus.Drain{On: true})
@@ -110,7 +110,7 @@ func TestSimADrainedNodeIsTheSecondDisk(t *testing.T) {
 }
 
 // A machine dies while another one is restarted in order. The two that are left must serve without an operator. FAULTS row 44.
-func TestSimACrashDuringARestart(t *testing.T) {
+func TestSimRestart_WithCrash(t *testing.T) {
 	for _, dead := range []string{"1", "2"} {
 		seeds(t, 1, 20, func(w *world) {
 			w.play("nodes 3 quorum files default\n0s stop 3\n8s kill " + dead + " dark\n10s start 3")
@@ -120,7 +120,7 @@ func TestSimACrashDuringARestart(t *testing.T) {
 }
 
 // FAULTS row 45.
-func TestSimASlowDiskStopsNoDeposits(t *testing.T) {
+func TestSimSlowDisk_DepositsContinue(t *testing.T) {
 	seeds(t, 1, 20, func(w *world) {
 		w.play("nodes 3 quorum files default\n0s slow-disk 2")
 		isOut := func() bool {

@@ -463,12 +463,12 @@ func (w *world) play(story string) {
 }
 
 // The room's owner has parked calls when it is paused. It must not refuse the old ones, and then execute later ones of the same speakers.
-func TestSimARoomWaitsForItsLease(t *testing.T) {
+func TestSimRoom_WaitsForLease(t *testing.T) {
 	seeds(t, 3, 100, func(w *world) { w.play("nodes 3 quorum\n0s split 1,2|3\n2100ms pause 1 4750ms\n3100ms mend") })
 }
 
 // Half of all answers to a node that drains are lost for 2 s, and its link to node 1 breaks. The drain must still end soon.
-func TestSimADrainLosesAnswers(t *testing.T) {
+func TestSimDrain_LosesReplies(t *testing.T) {
 	seeds(t, 3, 100, func(w *world) {
 		w.play("nodes 3\n0s clog 1\n0s clog 2\n0s drain 3\nmoved+0ms lose 1 3")
 		if !w.run(6*time.Second, func() bool { return w.slots[2].dead }) {

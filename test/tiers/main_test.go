@@ -58,7 +58,7 @@ const (
 	fullCase    = `t.Run("large", func(t *testing.T) { t.Attr("needs-tier", "full"); t.Skip() });`
 )
 
-func TestAPromisedTestMustRun(t *testing.T) {
+func TestPromisedTest_MustRun(t *testing.T) {
 	for name, c := range map[string]struct {
 		body   string
 		wantOK bool
@@ -81,7 +81,7 @@ func TestAPromisedTestMustRun(t *testing.T) {
 	}
 }
 
-func TestAPromisedTestMustExistAndStart(t *testing.T) {
+func TestPromisedTest_MustExistAndStart(t *testing.T) {
 	root := writeModule(t, map[string]string{"a": define("TestOther", "")})
 	check(t.Context(), t, root, []string{"ci"}, false, "no package has that test")
 
@@ -89,7 +89,7 @@ func TestAPromisedTestMustExistAndStart(t *testing.T) {
 	check(t.Context(), t, root, []string{"ci"}, false, "| a | NOT RUN |")
 }
 
-func TestTheFullTierGoesOn(t *testing.T) {
+func TestFullTier_RunsPastFailures(t *testing.T) {
 	const measures = `t.Attr("time", "1s 2s a kill"); t.Attr("time", "1.5s 2s a kill")`
 	root := writeModule(t, map[string]string{
 		"a":   define("TestPanics", `panic("boom")`) + define("TestPromised", measures),
@@ -115,7 +115,7 @@ func (i *interrupter) Write(b []byte) (int, error) {
 	return i.Builder.Write(b)
 }
 
-func TestAnInterruptedRunHasATable(t *testing.T) {
+func TestInterrupt_StillPrintsTable(t *testing.T) {
 	root := writeModule(t, map[string]string{"a": define("TestPromised", ""), "b": define("TestOther", "")})
 	ctx, cancel := context.WithCancel(t.Context())
 	defer cancel()

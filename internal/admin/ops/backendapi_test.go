@@ -11,7 +11,7 @@ import (
 )
 
 // If a power cut took back the key but not the purchase, the backend's next request would grant the item again.
-func TestTheDoorNotesAKeyAndItsOutcomeDurably(t *testing.T) {
+func TestBackendAPI_PersistsIdempotencyKey(t *testing.T) {
 	r := backendRequest{Key: "order-1", To: part.Address{Player: "ann", Topic: "shop:"}, Event: "grant", Payload: part.EmptyMap}
 	request, _ := json.Marshal(&r)
 	var c part.Context

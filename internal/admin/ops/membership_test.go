@@ -24,7 +24,7 @@ func TestLossOfANode(t *testing.T) {
 	}
 }
 
-func TestAMissingCopyIsCountedWhileItsNodeIsExpected(t *testing.T) {
+func TestMissingCopy_CountedWhileNodeIsExpected(t *testing.T) {
 	table := shard.TableOf(9, shard.NodeID{Name: "a"}, shard.NodeID{Name: "b"}, shard.NodeID{Name: "c"})
 	table.WantCopies = 2
 	owned := table.OwnedBy(table.Nodes[0])

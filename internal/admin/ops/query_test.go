@@ -24,7 +24,7 @@ func answerTo(t *testing.T, message any) (response []byte, err error) {
 	return answer.unpack()
 }
 
-func TestEveryQueryRefusesAMalformedRequest(t *testing.T) {
+func TestQuery_RejectsMalformedRequest(t *testing.T) {
 	for name := range queryHandlers {
 		_, err := answerTo(t, &queryMessage{Ref: 7, Name: name, Request: []byte("{?")})
 		if !errors.Is(err, admin.ErrInvalid) {
@@ -33,7 +33,7 @@ func TestEveryQueryRefusesAMalformedRequest(t *testing.T) {
 	}
 }
 
-func TestAWrongValueDoesNotReachTheHandler(t *testing.T) {
+func TestQuery_InvalidValueSkipsHandler(t *testing.T) {
 	for _, c := range []struct {
 		name    string
 		request any
@@ -58,7 +58,7 @@ func TestAWrongValueDoesNotReachTheHandler(t *testing.T) {
 	}
 }
 
-func TestAQueryOfAnotherVersionGetsAnError(t *testing.T) {
+func TestQuery_RejectsOtherVersion(t *testing.T) {
 	for _, message := range []any{
 		&queryMessage{Ref: 7, Name: "unknown"},
 		&map[string]any{"ref": 7, "what": "drain", "arg": []int{1}},

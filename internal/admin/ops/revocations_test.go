@@ -11,7 +11,7 @@ import (
 	"gamed/internal/part"
 )
 
-func TestTheListOfRevocationsIsBounded(t *testing.T) {
+func TestRevocations_AreBounded(t *testing.T) {
 	now := time.Unix(2_000_000_000, 0)
 	list := &revocationList{Players: map[string]int64{"guest-a": now.Unix()}}
 	for i := range maxRevocations - 1 {
@@ -33,7 +33,7 @@ func TestTheListOfRevocationsIsBounded(t *testing.T) {
 	}
 }
 
-func TestAnUpdateOfTheRevocationsIsDurableAndUndoesNoNewerOne(t *testing.T) {
+func TestRevocations_UpdateIsDurableAndPreservesNewer(t *testing.T) {
 	var room revocationsRoom
 	isTaken := func(m part.Message, follows, version int64) bool {
 		var c part.Context

@@ -15,7 +15,7 @@ import (
 	"gamed/protocol"
 )
 
-func TestOnlyALoopInAGameWithoutGuestsWarns(t *testing.T) {
+func TestSymptoms_OnlyLoopWithoutGuestsWarns(t *testing.T) {
 	var log strings.Builder
 	metrics := prometheus.NewRegistry()
 	symptoms := entity.NewSymptomRegistry(slog.New(slog.NewTextHandler(&log, nil)), metrics)

@@ -41,7 +41,7 @@ func TestVoters(t *testing.T) {
 	w.within(time.Second, "the cluster to survive its largest zone", w.serves)
 }
 
-func TestADeadNodeWithADirectoryStaysAMember(t *testing.T) {
+func TestDeadNode_WithDirectoryStaysMember(t *testing.T) {
 	for _, cfg := range []Config{withFiles, {}} {
 		w := newWorld(t, cfg)
 		nodes := w.form("", "", "", "")
@@ -56,7 +56,7 @@ func TestADeadNodeWithADirectoryStaysAMember(t *testing.T) {
 	}
 }
 
-func TestADeadLeaderIsReplacedAtOnce(t *testing.T) {
+func TestDeadLeader_ReplacedImmediately(t *testing.T) {
 	w := newWorld(t, withFiles)
 	nodes := w.form("", "", "")
 	w.kill(nodes[slices.IndexFunc(nodes, func(n *node) bool { return n.leaderID() == n.member })])
@@ -87,7 +87,7 @@ func TestRecovery(t *testing.T) {
 }
 
 // One node is away while the others go on. After a restart of all, it must not serve by its old table.
-func TestANodeThatIsBehindWaitsForAMajority(t *testing.T) {
+func TestStaleNode_WaitsForMajority(t *testing.T) {
 	w := newWorld(t, withFiles)
 	nodes := w.form("", "", "")
 	w.kill(nodes[0])
@@ -124,7 +124,7 @@ func TestClaim(t *testing.T) {
 }
 
 // Of two nodes the voter is lost, and the other one is recovered. The voter's old disk is its own majority, and lists more members.
-func TestAnOldDiskDoesNotEndItsSuccessor(t *testing.T) {
+func TestStaleDisk_DoesNotStopSuccessor(t *testing.T) {
 	for _, recoveries := range []int{1, 2} {
 		w := newWorld(t, withFiles)
 		nodes := w.form("", "")
@@ -150,7 +150,7 @@ func TestAnOldDiskDoesNotEndItsSuccessor(t *testing.T) {
 }
 
 // A node that was away is linked with most voters of its old table. But the vote has moved on, and the new voters are lost.
-func TestANodeThatIsBehindDoesNotBlockARecovery(t *testing.T) {
+func TestStaleNode_DoesNotBlockRecovery(t *testing.T) {
 	w := newWorld(t, withFiles)
 	nodes := w.form("", "", "", "")
 	w.within(10*time.Second, "the voters", w.isSettled)
@@ -173,7 +173,7 @@ func TestANodeThatIsBehindDoesNotBlockARecovery(t *testing.T) {
 }
 
 // Two nodes die together, and one of them starts once without its volume. The other one's disk is lost.
-func TestABlankProcessGivesNoFilesUp(t *testing.T) {
+func TestBlankNode_DoesNotAbandonFiles(t *testing.T) {
 	w := newWorld(t, withFiles)
 	w.cfg.Copies = 1 // so some partitions are on these two alone
 	nodes := w.form("", "", "", "", "")
@@ -198,7 +198,7 @@ func TestVolumesThatAreMixedUp(t *testing.T) {
 	}
 }
 
-func TestAClonedDirectoryIsRefused(t *testing.T) {
+func TestDirectory_CloneIsRejected(t *testing.T) {
 	for count := 1; count <= 3; count++ {
 		w := newWorld(t, withFiles)
 		for _, original := range w.form(make([]string, count)...) {
@@ -211,7 +211,7 @@ func TestAClonedDirectoryIsRefused(t *testing.T) {
 	}
 }
 
-func TestADamagedLogIsRefused(t *testing.T) {
+func TestLog_CorruptIsRejected(t *testing.T) {
 	log := newWorld(t, withFiles).form("")[0].log
 	clear(log[len(log)/2:][:512])
 	if _, _, err := ReadLog(log); err == nil {
@@ -228,7 +228,7 @@ func databaseWith(t *testing.T, claim store.Claim) store.Database {
 	return db
 }
 
-func TestACopyOfTheDatabaseIsRefused(t *testing.T) {
+func TestDatabase_CloneIsRejected(t *testing.T) {
 	for _, hasDir := range []bool{false, true} {
 		w := newWorld(t, Config{Store: store.InDatabase, HasDir: hasDir})
 		w.database = storetest.NewDatabase()
@@ -249,7 +249,7 @@ func TestACopyOfTheDatabaseIsRefused(t *testing.T) {
 }
 
 // A restored database has a lower counter, like one that went back. Only the second is the cluster's own.
-func TestADatabaseWithALowerCounter(t *testing.T) {
+func TestDatabase_LowerCounter(t *testing.T) {
 	for _, isRestored := range []bool{false, true} {
 		w := newWorld(t, Config{Store: store.InDatabase})
 		w.database = storetest.NewDatabase()
@@ -296,7 +296,7 @@ func FuzzTable(f *testing.F) {
 }
 
 // A restarted node has no majority yet. Another cluster may end it only if its own --join leads there.
-func TestAStrangerEndsOnlyANodeThatAsksToJoinIt(t *testing.T) {
+func TestForeignCluster_StopsOnlyJoiningNode(t *testing.T) {
 	for _, isSeed := range []bool{false, true} {
 		w := newWorld(t, withFiles)
 		nodes := w.form("", "", "")
@@ -319,7 +319,7 @@ func TestAStrangerEndsOnlyANodeThatAsksToJoinIt(t *testing.T) {
 }
 
 // Rule 9: a stop keeps the vote, and moves nothing to a fourth node.
-func TestAStopIsNoDeparture(t *testing.T) {
+func TestStop_KeepsMembership(t *testing.T) {
 	w := newWorld(t, withFiles)
 	nodes := w.form("", "", "")
 	for i, n := range nodes {
@@ -351,7 +351,7 @@ func TestDecommissionLowersTheNumberOfVoters(t *testing.T) {
 }
 
 // Rule 10: a node whose store is behind holds nothing, keeps its vote, and is filled again after a good minute.
-func TestASlowStoreCostsItsPartitions(t *testing.T) {
+func TestSlowStore_LosesPartitions(t *testing.T) {
 	w := newWorld(t, withFiles)
 	nodes := w.form("", "", "")
 	slow := nodes[1]

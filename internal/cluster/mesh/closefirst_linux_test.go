@@ -12,7 +12,7 @@ import (
 )
 
 // A child process has a link and, with higher descriptors, some players. Epoll lists the sockets in the order in which they ended.
-func TestTheLinkOfAKilledNodeEndsFirst(t *testing.T) {
+func TestLink_ClosesFirstOnKill(t *testing.T) {
 	if os.Getenv("GAMED_TEST_VICTIM") != "" {
 		link := os.NewFile(3, "link")
 		defer link.Close()

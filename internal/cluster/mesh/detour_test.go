@@ -94,7 +94,7 @@ func TestDetour_LastsWhileLargePacketsAreLost(t *testing.T) {
 	}
 }
 
-func TestALinkThatFlapsStaysOnItsDetour(t *testing.T) {
+func TestDetour_KeptWhileLinkFlaps(t *testing.T) {
 	triangle(t, func(t *testing.T, s *simnet.Network, a, b, _ *node) {
 		for i := range 30 {
 			s.Cut(hostOf("a"), hostOf("b"), []simnet.Traffic{simnet.All, 0}[i%2])

@@ -123,7 +123,7 @@ func TestShortSilenceIsNot(t *testing.T) {
 	})
 }
 
-func TestAnHourOfQuiet(t *testing.T) {
+func TestLink_IdleForAnHour(t *testing.T) {
 	bubble(t, nil, func(t *testing.T, _ *simnet.Network, a, z *node) {
 		time.Sleep(time.Hour)
 		if h := slices.Concat(a.history(), z.history()); len(h) != 2 {

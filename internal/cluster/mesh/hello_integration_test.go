@@ -8,8 +8,8 @@ import (
 	"github.com/prometheus/client_golang/prometheus/testutil/promlint"
 )
 
-// TestEveryReasonHasItsSeries: the metrics of all reasons exist with the value zero before the reasons first occur.
-func TestEveryReasonHasItsSeries(t *testing.T) {
+// TestMetrics_SeriesForEveryReason: the metrics of all reasons exist with the value zero before the reasons first occur.
+func TestMetrics_SeriesForEveryReason(t *testing.T) {
 	n := start(t, id("a", 1), nil)
 	for c := CloseReason(0); c < closeReasonCount; c++ {
 		if _, ok := n.metric("links_closed_total", c.String()); !ok {

@@ -254,7 +254,7 @@ func TestTruncated(t *testing.T) {
 }
 
 // The end of the data lane comes while the reader is busy, so the poller reports it together with the last frame.
-func TestAnEndBehindWholeFramesShowsAtTheNextPing(t *testing.T) {
+func TestLink_EOFAfterFramesDetectedAtNextPing(t *testing.T) {
 	got := make(chan struct{}, 2)
 	goOn := make(chan struct{})
 	z := start(t, id("z", 2), func(o *Options) {

@@ -72,7 +72,7 @@ func TestTwo(t *testing.T) {
 	}
 }
 
-func TestThreeAndLeaving(t *testing.T) {
+func TestMesh_ThreeNodesAndLeave(t *testing.T) {
 	a := start(t, id("a", 1), nil)
 	b := start(t, id("b", 2), nil)
 	c := start(t, id("c", 3), nil)

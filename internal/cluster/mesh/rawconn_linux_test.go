@@ -12,7 +12,7 @@ import (
 )
 
 // The sender on a quiet node writes by itself. It must not wait for a peer that does not read, and the rest must follow in order.
-func TestASenderThatWritesDoesNotWait(t *testing.T) {
+func TestSend_DirectWriteDoesNotBlock(t *testing.T) {
 	for _, ca := range []*authority{nil, newAuthority(t)} {
 		reads := make(chan struct{})
 		got := make(chan int, 8)

@@ -74,7 +74,7 @@ func (a *authority) configFor(name string, uses ...x509.ExtKeyUsage) func() *tls
 func fixed(c *tls.Config) func() *tls.Config { return func() *tls.Config { return c } }
 
 // The dialer checks the other side itself, so each reason for a refusal is tried against a server that accepts everybody.
-func TestADialerChecksTheCertificate(t *testing.T) {
+func TestDialer_VerifiesCertificate(t *testing.T) {
 	ca := newAuthority(t)
 	revoking := ca.config("a")()
 	revoking.VerifyConnection = func(tls.ConnectionState) error { return errors.New("revoked") }

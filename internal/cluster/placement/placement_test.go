@@ -106,7 +106,7 @@ func TestCopyIsTheOwnerWithoutTheOwner(t *testing.T) {
 	}
 }
 
-func TestNobodyOwnsTooMuch(t *testing.T) {
+func TestPlacement_BoundsOwnership(t *testing.T) {
 	for n := 1; n <= 12; n++ {
 		a := compute(names(n))
 		count := make([]int, n)

@@ -29,7 +29,7 @@ func TestReadDropsByteOrderMarks(t *testing.T) {
 	}
 }
 
-func TestAFailedReplaceKeepsTheOldFile(t *testing.T) {
+func TestReplace_FailureKeepsOldFile(t *testing.T) {
 	dir := t.TempDir()
 	file := filepath.Join(dir, "keys")
 	for _, step := range []struct {

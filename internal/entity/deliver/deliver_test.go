@@ -199,7 +199,7 @@ func TestMessagesAreExecutedOnceAndInOrder(t *testing.T) {
 }
 
 // A copy of a message that was executed long ago arrives. The receiver has forgotten the sender, and its node's clock is an hour behind.
-func TestALateCopyIsNotExecuted(t *testing.T) {
+func TestLateDuplicate_IsIgnored(t *testing.T) {
 	w := &world{t: t, r: rand.New(rand.NewPCG(1, 1)), now: time.Unix(1_700_000_000, 0), calm: true, entities: map[string]*entity{},
 		sent: map[string][]string{}, executed: map[string][]string{}, told: map[string][]string{}}
 	for _, name := range []string{"ann", "bob"} {
@@ -246,7 +246,7 @@ func TestALateCopyIsNotExecuted(t *testing.T) {
 
 // The sender gives a message a new number, and the receiver executes it under the old one. The copy with the new number arrives when
 // the receiver has forgotten the sender.
-func TestALateCopyWithANewNumberIsNotExecuted(t *testing.T) {
+func TestLateDuplicate_RenumberedIsIgnored(t *testing.T) {
 	w := &world{t: t, r: rand.New(rand.NewPCG(1, 1)), now: time.Unix(1_700_000_000, 0), calm: true, entities: map[string]*entity{},
 		sent: map[string][]string{}, executed: map[string][]string{}, told: map[string][]string{}}
 	for _, name := range []string{"ann", "bob"} {

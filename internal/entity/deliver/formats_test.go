@@ -13,7 +13,7 @@ func TestFormats(t *testing.T) {
 }
 
 // The largest batch, and the answer to it, must pass the receiver's check of their size.
-func TestAFullBatchCanBeRead(t *testing.T) {
+func TestBatch_LargestDecodes(t *testing.T) {
 	m := message{1, 2, "from:", "ann", "to:", "event", []byte{1}, Terms{true, true, true, true, 1, 1}, "guest-a", true}
 	o := outcome{1, 2, "code", "text"}
 	envelopetest.As[Batch](envelope.Pack("", &Batch{"sender", slices.Repeat([]message{m}, batchMessages), 1, true}))

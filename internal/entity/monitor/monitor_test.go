@@ -81,7 +81,7 @@ type only struct{ t *shard.Table }
 func (o only) Table() *shard.Table { return o.t }
 
 // A watch of a worker continues from a copy. The new owner asks the worker for the life that was watched, until the part was told the end.
-func TestAWatchedWorker(t *testing.T) {
+func TestMonitor_Worker(t *testing.T) {
 	now := time.Now()
 	node := envelope.NodeID{Name: "n1", Boot: 3}
 	table := shard.Empty()

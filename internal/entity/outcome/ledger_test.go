@@ -25,7 +25,7 @@ func TestFormats(t *testing.T) {
 	envelopetest.Golden(t, &AskAck{}, &Ack{}, envelopetest.Bytes{Name: "notes", Encoded: c.Append(nil)})
 }
 
-func TestALedgerIsLoadedAsItWasRecorded(t *testing.T) {
+func TestLedger_RoundTrip(t *testing.T) {
 	var l Ledger
 	var c state.Change
 	l.Add(new(state.Change), start, "player/ann", done)
@@ -39,7 +39,7 @@ func TestALedgerIsLoadedAsItWasRecorded(t *testing.T) {
 	}
 }
 
-func TestALedgerIsBoundedInNotesAndBytes(t *testing.T) {
+func TestLedger_BoundsEntriesAndBytes(t *testing.T) {
 	for size, want := range map[int]int{0: MaxNotes, 128 << 10: maxBytes / (128 << 10)} {
 		var l Ledger
 		var c state.Change
@@ -59,7 +59,7 @@ func TestALedgerIsBoundedInNotesAndBytes(t *testing.T) {
 	}
 }
 
-func TestARunningCallWaitsWhileThereIsWork(t *testing.T) {
+func TestRunningCall_WaitsWhileWorkRemains(t *testing.T) {
 	for isWorking, want := range map[bool]time.Duration{false: part.DeferTimeout, true: part.MaxDeferTime} {
 		var l Ledger
 		l.Add(new(state.Change), start, "player/ann", Note{Name: done.Name, Phase: Running})

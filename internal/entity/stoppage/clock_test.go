@@ -63,7 +63,7 @@ func (r *rig) expectExpiry(delay, earliest, latest time.Duration) {
 	}
 }
 
-func TestWithoutAFaultNoTimeIsAdded(t *testing.T) {
+func TestClock_AddsNoTimeWithoutFault(t *testing.T) {
 	for _, delay := range []time.Duration{0, time.Millisecond, Tolerance} {
 		const length = 10*time.Second + 30*time.Millisecond
 		r := newRig(t, length)
@@ -74,7 +74,7 @@ func TestWithoutAFaultNoTimeIsAdded(t *testing.T) {
 	}
 }
 
-func TestTheClockWaitsForPlayers(t *testing.T) {
+func TestClock_WaitsForPlayers(t *testing.T) {
 	t.Run("until they are back", func(t *testing.T) {
 		r := newRig(t, time.Second)
 		r.AwaitPlayers(r.now)
@@ -99,7 +99,7 @@ func TestTheClockWaitsForPlayers(t *testing.T) {
 	})
 }
 
-func TestABlockedClockStands(t *testing.T) {
+func TestClock_StopsWhenBlocked(t *testing.T) {
 	r := newRig(t, time.Second)
 	r.SetBlocked(r.now, true)
 	r.playFor(time.Minute)
@@ -108,7 +108,7 @@ func TestABlockedClockStands(t *testing.T) {
 	r.expectExpiry(0, want-FineInterval, want)
 }
 
-func TestACountdownWaitsForTheCallsOfItsTime(t *testing.T) {
+func TestCountdown_WaitsForTimelyCalls(t *testing.T) {
 	t.Run("but not for later ones", func(t *testing.T) {
 		r := newRig(t, time.Second)
 		r.found.OldestOpenCall = r.began
@@ -125,7 +125,7 @@ func TestACountdownWaitsForTheCallsOfItsTime(t *testing.T) {
 }
 
 // The nodes may have answered such a probe before they had the countdown's calls.
-func TestAProbeThatLeftEarlierEndsNoCountdown(t *testing.T) {
+func TestCountdown_IgnoresEarlierProbe(t *testing.T) {
 	r := newRig(t, 0)
 	r.BeginProbe(r.now)
 	r.now = r.now.Add(time.Millisecond)
@@ -162,7 +162,7 @@ func TestPartitionsAreExcusedOnlyFromPlayedTime(t *testing.T) {
 	}
 }
 
-func TestTheTimeSinceTheLastSaveIsStoppage(t *testing.T) {
+func TestClock_TimeSinceSaveIsStoppage(t *testing.T) {
 	r := newRig(t, 10*time.Second)
 	r.found.Ownerless.Add(7)
 	r.playFor(4 * time.Second)
@@ -181,7 +181,7 @@ func TestTheTimeSinceTheLastSaveIsStoppage(t *testing.T) {
 }
 
 // After a restart of all nodes the cluster's clock may be behind the saved one.
-func TestARestoredClockNeverWaitsForTheFuture(t *testing.T) {
+func TestClock_RestoredNeverWaitsForFuture(t *testing.T) {
 	r := newRig(t, 10*time.Second)
 	r.playFor(4 * time.Second)
 	saved := r.Record()
@@ -194,7 +194,7 @@ func TestARestoredClockNeverWaitsForTheFuture(t *testing.T) {
 	r.expectExpiry(0, 6*time.Second, 6*time.Second)
 }
 
-func TestAnIdleClockSendsNoProbes(t *testing.T) {
+func TestClock_IdleSendsNoProbes(t *testing.T) {
 	r := newRig(t, 0)
 	r.probe(0)
 	r.StopWatching()

@@ -16,7 +16,7 @@ func (s sections) Put(name string, value []byte) { s[name] = bytes.Clone(value) 
 func (s sections) Delete(name string)            { delete(s, name) }
 
 // After any pushes a copy equals the stream, whether it got them one by one or as a whole. It has no more than the stream's history.
-func TestACopyOfAStreamIsTheStream(t *testing.T) {
+func TestStream_CopyEqualsOriginal(t *testing.T) {
 	tier.SeedRapid(t)
 	rapid.Check(t, func(t *rapid.T) {
 		var s Stream
@@ -48,7 +48,7 @@ func TestACopyOfAStreamIsTheStream(t *testing.T) {
 	})
 }
 
-func TestAHistoryWithAGapBeginsAfterIt(t *testing.T) {
+func TestHistory_StartsAfterGap(t *testing.T) {
 	var s, again Stream
 	c := sections{}
 	for i := range 10 {

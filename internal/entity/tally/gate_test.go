@@ -12,7 +12,7 @@ import (
 	"gamed/internal/testkit/tier"
 )
 
-func TestWhatCameSinceIsOpenForTheNextAttemptOnly(t *testing.T) {
+func TestGate_LaterInputOpenOnlyForNextAttempt(t *testing.T) {
 	g := NewGate()
 	old := Origin{Partition: 1, Term: 3}
 	moved := Origin{Partition: 2, Term: 6}
@@ -53,7 +53,7 @@ func TestWhatCameSinceIsOpenForTheNextAttemptOnly(t *testing.T) {
 }
 
 // An attempt reaches a node after the next one has begun there. It does not close the round.
-func TestALateAttemptDoesNotCloseTheNext(t *testing.T) {
+func TestGate_LateAttemptDoesNotCloseNext(t *testing.T) {
 	g := NewGate()
 	g.Begin(start, "t", "1", 2)
 	if g.Close(start, "t", "1", 1, 5, nil) || !g.Accepts("t", "1", here) {
@@ -96,7 +96,7 @@ type clusterNode struct {
 
 // A round is collected while partitions move and nodes crash. All players add once when they are told before each attempt; others also add
 // at any time. The sum of the complete attempt is what was accepted. Nothing is accepted after it, and all players were asked.
-func TestARoundIsCollectedOnce(t *testing.T) {
+func TestRound_CollectedOnce(t *testing.T) {
 	tier.SeedRapid(t)
 	rapid.Check(t, func(t *rapid.T) {
 		var nodes []*clusterNode

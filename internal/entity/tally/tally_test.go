@@ -87,7 +87,7 @@ func TestOldRoundsAreForgotten(t *testing.T) {
 	}
 }
 
-func TestARoundInUseIsKept(t *testing.T) {
+func TestRound_RetainedWhileInUse(t *testing.T) {
 	s := newSet()
 	now := start
 	for range 100 {

@@ -66,7 +66,7 @@ func (a *asker) answer(ref uint64) protocol.Code {
 	return a.answers[ref]
 }
 
-func TestAGreedyPlayerLeavesPlacesToOthers(t *testing.T) {
+func TestPool_GreedyPlayerCannotStarveOthers(t *testing.T) {
 	slow := func(ctx context.Context, _ part.Payload) (part.Payload, error) {
 		<-ctx.Done()
 		return nil, ctx.Err()
@@ -96,7 +96,7 @@ func TestAGreedyPlayerLeavesPlacesToOthers(t *testing.T) {
 }
 
 // A task that failed and waits for its next try does not delay other tasks.
-func TestARetryHoldsNobodyUp(t *testing.T) {
+func TestPool_RetryDoesNotBlock(t *testing.T) {
 	fail := atomic.Bool{}
 	run := func(context.Context, part.Payload) (part.Payload, error) {
 		if fail.Load() {
@@ -122,7 +122,7 @@ func TestARetryHoldsNobodyUp(t *testing.T) {
 }
 
 // A task is refused if its turn would come only when nobody waits for it any more.
-func TestARateLimitedQueueIsBoundedInTime(t *testing.T) {
+func TestPool_RateLimitedWaitIsBounded(t *testing.T) {
 	var begun atomic.Int64
 	run := func(context.Context, part.Payload) (part.Payload, error) { begun.Add(1); return nil, nil }
 	pool(t, map[string]*part.Task{"slow": {Run: run, PerSecond: 1}}, func(a *asker) {
@@ -211,7 +211,7 @@ func TestTasksLeftBehindAreBounded(t *testing.T) {
 }
 
 // A task envelope without a name ends the task with this ref, whether it runs or waits.
-func TestATaskIsEnded(t *testing.T) {
+func TestPool_CancelsTask(t *testing.T) {
 	var begun, ended atomic.Int64
 	run := func(ctx context.Context, _ part.Payload) (part.Payload, error) {
 		begun.Add(1)

@@ -10,7 +10,7 @@ import (
 	"gamed/protocol"
 )
 
-func TestACrowdGetsOneWrite(t *testing.T) {
+func TestFanout_OneWriteForCrowd(t *testing.T) {
 	relayed(t, func(t *testing.T, batch *gate) {
 		var all []*socket
 		for i := range uint64(largeRoomMembers) {
@@ -39,7 +39,7 @@ func TestACrowdGetsOneWrite(t *testing.T) {
 }
 
 // While one socket's write takes long, other cores serve the rest of a large room. No push overtakes another.
-func TestALargeRoomIsWrittenBySeveralCores(t *testing.T) {
+func TestFanout_LargeRoomUsesSeveralCores(t *testing.T) {
 	relayed(t, func(t *testing.T, batch *gate) {
 		batch.relays.cores = 3
 		var all []*socket

@@ -33,7 +33,7 @@ func TestHeldNewsIsNotLost(t *testing.T) {
 }
 
 // A roll call removes a member whose replay is still held back. The next Attach replays the same pushes.
-func TestAHeldReplayDoesNotCountAsSent(t *testing.T) {
+func TestReplay_HeldDoesNotCountAsSent(t *testing.T) {
 	relayed(t, func(t *testing.T, batch *gate) {
 		ann, replay := &socket{t: t}, protocol.AppendPush(nil, topic, 5, "said", nil)
 		batch.hold(ann, 5, replay)
@@ -46,7 +46,7 @@ func TestAHeldReplayDoesNotCountAsSent(t *testing.T) {
 }
 
 // The room has forgotten a socket that got the stream, and the repeated resume comes too late for the history.
-func TestASecondResumeOfASocketHoldsOnlyForItsFirstState(t *testing.T) {
+func TestResume_RepeatHoldsOnlyForFirstState(t *testing.T) {
 	relayed(t, func(t *testing.T, batch *gate) {
 		ann := &socket{t: t}
 		batch.mu.Lock()
@@ -62,7 +62,7 @@ func TestASecondResumeOfASocketHoldsOnlyForItsFirstState(t *testing.T) {
 	})
 }
 
-func TestAStateThatEndsBeforeTheStreamMakesTheClientResume(t *testing.T) {
+func TestState_BehindStreamForcesResume(t *testing.T) {
 	relayed(t, func(t *testing.T, batch *gate) {
 		ann := &socket{t: t}
 		batch.mu.Lock()

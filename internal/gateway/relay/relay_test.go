@@ -228,7 +228,7 @@ func TestMembersGetTheStreamFromWhereTheyAre(t *testing.T) {
 	})
 }
 
-func TestAReplayThatComesTwiceIsWrittenOnce(t *testing.T) {
+func TestReplay_IsDeduplicated(t *testing.T) {
 	relayed(t, func(t *testing.T, batch *gate) {
 		batch.attach("bob", 2, 4)
 		first := batch.attach("ann", 1, 6, 4, 5, 6)
@@ -244,7 +244,7 @@ func TestAReplayThatComesTwiceIsWrittenOnce(t *testing.T) {
 	})
 }
 
-func TestADetachOfAnOlderConnection(t *testing.T) {
+func TestDetach_StaleConnection(t *testing.T) {
 	relayed(t, func(t *testing.T, batch *gate) {
 		old := batch.attach("ann", 1, 0)
 		now := batch.attach("ann", 2, 0)
@@ -333,7 +333,7 @@ func TestPushesThatComeTogetherAreOneWrite(t *testing.T) {
 	})
 }
 
-func TestAGapIsFilled(t *testing.T) {
+func TestRelay_FillsGap(t *testing.T) {
 	relayed(t, func(t *testing.T, batch *gate) {
 		ann := batch.attach("ann", 1, 0)
 		batch.push(1, 3, 4)
@@ -358,7 +358,7 @@ func TestAGapIsFilled(t *testing.T) {
 	})
 }
 
-func TestALastPushThatWasLost(t *testing.T) {
+func TestRelay_LastPushLost(t *testing.T) {
 	relayed(t, func(t *testing.T, batch *gate) {
 		ann := batch.attach("ann", 1, 0)
 		batch.push(1)
@@ -377,7 +377,7 @@ func TestALastPushThatWasLost(t *testing.T) {
 	})
 }
 
-func TestWhoMissedWhatIsGoneIsSentAway(t *testing.T) {
+func TestRelay_DisconnectsOnUnrecoverableGap(t *testing.T) {
 	relayed(t, func(t *testing.T, batch *gate) {
 		ann := batch.attach("ann", 1, 0)
 		batch.push(1, 90)
@@ -394,7 +394,7 @@ func TestWhoMissedWhatIsGoneIsSentAway(t *testing.T) {
 	})
 }
 
-func TestAStreamThatBeganAnew(t *testing.T) {
+func TestRelay_StreamRestart(t *testing.T) {
 	relayed(t, func(t *testing.T, batch *gate) {
 		ann := batch.attach("ann", 1, 0)
 		batch.push(1, 2, 3)
@@ -407,7 +407,7 @@ func TestAStreamThatBeganAnew(t *testing.T) {
 	})
 }
 
-func TestARelayThatIsFull(t *testing.T) {
+func TestRelay_Full(t *testing.T) {
 	relayed(t, func(t *testing.T, batch *gate) {
 		ann := batch.attach("ann", 1, 0)
 		resume := batch.stall()
@@ -427,7 +427,7 @@ func TestARelayThatIsFull(t *testing.T) {
 	})
 }
 
-func TestAFullRelayReportsALostPushThatHasNoOffset(t *testing.T) {
+func TestRelay_FullReportsLostPushWithoutOffset(t *testing.T) {
 	relayed(t, func(t *testing.T, batch *gate) {
 		batch.attach("ann", 1, 0)
 		e := stream.Source{Topic: topic}.Announce(protocol.AppendPush(nil, topic, 0, "sync", nil), "")
@@ -443,7 +443,7 @@ func TestAFullRelayReportsALostPushThatHasNoOffset(t *testing.T) {
 	})
 }
 
-func TestAWriteToNobody(t *testing.T) {
+func TestRelay_NoRecipients(t *testing.T) {
 	relayed(t, func(t *testing.T, batch *gate) {
 		batch.push(1, 2)
 		batch.tell(envelope.Position, 9)
@@ -457,7 +457,7 @@ func TestAWriteToNobody(t *testing.T) {
 
 // A connection joins and leaves room after room. The number of rooms that are remembered for it is bounded, and the last one is among
 // them.
-func TestWhatAConnectionHadIsBounded(t *testing.T) {
+func TestRelay_BoundsConnectionHistory(t *testing.T) {
 	rs := &Relays{lookup: func(uint64) Sink { return &socket{t: t} }}
 	r := &relayWorker{relays: rs, topics: map[string]*topicRelay{}, conns: map[uint64][]subscription{},
 		detachedOffsets: map[uint64]map[string]uint64{}}

@@ -26,7 +26,7 @@ func (batch *gate) askedFor() []string {
 	return slices.Compact(out)
 }
 
-func TestARelayAsksForMembersItDoesNotHave(t *testing.T) {
+func TestRelay_RequestsMissingMembers(t *testing.T) {
 	relayed(t, func(t *testing.T, batch *gate) {
 		ann := batch.attach("ann", 1, 4)
 		bob, zoe := &socket{t: t}, batch.attach("zoe", 9, 4)
@@ -63,7 +63,7 @@ func TestARelayAsksForMembersItDoesNotHave(t *testing.T) {
 	})
 }
 
-func TestARelayStopsAskingForWhoIsNoMember(t *testing.T) {
+func TestRelay_StopsRequestingNonMembers(t *testing.T) {
 	relayed(t, func(t *testing.T, batch *gate) {
 		batch.mu.Lock()
 		batch.sockets[2] = &socket{t: t}
@@ -79,7 +79,7 @@ func TestARelayStopsAskingForWhoIsNoMember(t *testing.T) {
 }
 
 // Messages of a room's owner that another has replaced are ignored, in whatever order they arrive.
-func TestARelayHeedsTheNewestHome(t *testing.T) {
+func TestRelay_FollowsNewestOwner(t *testing.T) {
 	relayed(t, func(t *testing.T, batch *gate) {
 		ann := batch.attach("ann", 1, 4)
 		push := func(term, offset uint64) {
@@ -99,7 +99,7 @@ func TestARelayHeedsTheNewestHome(t *testing.T) {
 	})
 }
 
-func TestARelayAsksWhenALinkIsBack(t *testing.T) {
+func TestRelay_RequestsAfterReconnect(t *testing.T) {
 	relayed(t, func(t *testing.T, batch *gate) {
 		ann := batch.attach("ann", 1, 4)
 		batch.push(5)
@@ -137,7 +137,7 @@ func TestMembersOfARoomThatBeganAnew(t *testing.T) {
 }
 
 // One owner of the room believes that the gateway is gone. The next one has the member's socket still in its state.
-func TestAMemberThatARollCallRemovedGetsNothingTwice(t *testing.T) {
+func TestRollCall_RemovedMemberGetsNoDuplicates(t *testing.T) {
 	relayed(t, func(_ *testing.T, batch *gate) {
 		ann := batch.attach("ann", 1, 0)
 		batch.push(1, 2)
@@ -147,7 +147,7 @@ func TestAMemberThatARollCallRemovedGetsNothingTwice(t *testing.T) {
 	})
 }
 
-func TestTheNewMembersOfARushAreAttachedTogether(t *testing.T) {
+func TestRelay_BatchesAttachesInJoinBurst(t *testing.T) {
 	relayed(t, func(t *testing.T, batch *gate) {
 		ann := batch.attach("ann", 1, 4)
 		bob := &socket{t: t}

@@ -158,7 +158,7 @@ func TestJudgeAcrossAPowerCut(t *testing.T) {
 	}), []Kind{StreamDiffers})
 }
 
-func TestAQuestionMayComeAgain(t *testing.T) {
+func TestQuestion_MayRepeat(t *testing.T) {
 	r := showOfOne("", 0, fate{turn: pressed(0, time.Second), isAccepted: true, isCounted: true})
 	ann := r.Bots[0]
 	ann.Pushes = slices.Insert(ann.Pushes, 0, ann.Pushes[0])

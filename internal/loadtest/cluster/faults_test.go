@@ -35,7 +35,7 @@ func TestParseFaults(t *testing.T) {
 	}
 }
 
-func TestWhichFaultsAreAPowerCut(t *testing.T) {
+func TestFaults_PowerCutClassification(t *testing.T) {
 	for _, c := range []struct {
 		plan  string
 		nodes int

@@ -52,7 +52,7 @@ func TestReport(t *testing.T) {
 	}
 }
 
-func TestAWrongedPlayerFailsTheShow(t *testing.T) {
+func TestReport_UnfairnessFailsShow(t *testing.T) {
 	r := &Report{Scenario: "show", Excused: 3, NotJudged: map[string]int64{"lives": 4, "points": 1},
 		Stoppages: []check.Stoppage{{Question: 1, Longer: 300}, {Question: 2, Stopped: 6200, Longer: 6500}}}
 	r.AddViolations(check.Violation{Kind: check.WrongedLife, Count: 2})

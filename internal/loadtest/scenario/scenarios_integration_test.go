@@ -221,8 +221,8 @@ func TestAccountsAreExactThroughKills(t *testing.T) {
 	}
 }
 
-// TestANodeThatEndsByItselfIsReported: the players may notice nothing, but the scenario must fail.
-func TestANodeThatEndsByItselfIsReported(t *testing.T) {
+// TestScenario_ReportsNodeExit: the players may notice nothing, but the scenario must fail.
+func TestScenario_ReportsNodeExit(t *testing.T) {
 	t.Parallel()
 	nodes := startNodes(t, 2)
 	site := Site{Nodes: nodes, At: []string{"a"}, Players: 1, Duration: time.Millisecond}

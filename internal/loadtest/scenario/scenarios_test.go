@@ -12,8 +12,8 @@ import (
 
 func TestMain(m *testing.M) { testkit.Main(m, 6) } // scenarios mostly wait, and those that share a fault must run at the same time
 
-// TestWhatCannotBePlayed: wrong options must be refused before anything is played.
-func TestWhatCannotBePlayed(t *testing.T) {
+// TestScenario_InvalidOptions: wrong options must be refused before anything is played.
+func TestScenario_InvalidOptions(t *testing.T) {
 	one := Site{Addrs: []string{"127.0.0.1:1"}, Players: 10}
 	two := Site{Addrs: []string{"127.0.0.1:1", "127.0.0.1:2"}, Players: 10}
 	ctx := t.Context()

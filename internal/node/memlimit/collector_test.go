@@ -8,7 +8,7 @@ import (
 	"time"
 )
 
-func TestOnlyOneCollectionIsPostponed(t *testing.T) {
+func TestCollector_PostponesOnlyOnce(t *testing.T) {
 	t.Setenv("GOGC", "")
 	defer debug.SetGCPercent(debug.SetGCPercent(gcPercent))
 	readPercent := func() uint64 {

@@ -9,7 +9,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 )
 
-func TestTheLimitOfAnyControlGroupIsFound(t *testing.T) {
+func TestLimit_FoundInAnyCgroup(t *testing.T) {
 	const (
 		mounts   = "proc/self/mountinfo"
 		own      = "proc/self/cgroup"
@@ -59,13 +59,13 @@ func TestTheLimitOfAnyControlGroupIsFound(t *testing.T) {
 	}
 }
 
-func TestTheProcessIsMeasured(t *testing.T) {
+func TestProcess_IsMeasured(t *testing.T) {
 	if used := New(prometheus.NewRegistry()).Used(); used < 1<<20 {
 		t.Errorf("the process uses %d bytes", used)
 	}
 }
 
-func TestWithoutALimitTheMachineIsTheCapacity(t *testing.T) {
+func TestCapacity_DefaultsToMachineMemory(t *testing.T) {
 	meminfo := t.TempDir() + "/meminfo"
 	if got := machineMemory(meminfo); got != 0 {
 		t.Errorf("without the file: %d", got)

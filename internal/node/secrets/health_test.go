@@ -21,7 +21,7 @@ import (
 	"gamed/internal/testkit"
 )
 
-func TestACertificateThatEndsIsAFinding(t *testing.T) {
+func TestHealth_ReportsExpiringCertificate(t *testing.T) {
 	end := time.Date(2030, 1, 31, 0, 0, 0, 0, time.UTC)
 	s := &Set{certificates: []certificate{{name: "mesh_certificate", notAfter: func() time.Time { return end }}}}
 	if got := s.diagnoseCertificates(end.AddDate(0, 0, -31)); len(got) != 0 {
@@ -115,7 +115,7 @@ func (l loaded) wouldAlert(t *testing.T) (fires bool) {
 	return fires
 }
 
-func TestEveryCertificateInUseIsWatched(t *testing.T) {
+func TestHealth_MonitorsAllCertificates(t *testing.T) {
 	ca := issue(t, nil, 400)
 	good := []*issued{issue(t, ca, 300)}
 	endingCA := issue(t, nil, 10)
@@ -143,7 +143,7 @@ func TestEveryCertificateInUseIsWatched(t *testing.T) {
 	}
 }
 
-func TestNobodyCanLogInWithoutAValidCertificate(t *testing.T) {
+func TestHealth_NoLoginWithoutValidCertificate(t *testing.T) {
 	ca := []*issued{issue(t, nil, 400)}
 	for lastDay, reasons := range map[int]int{-1: 1, 1: 0, 501: 1} {
 		if got := load(t, ca, ca, []*issued{issue(t, ca[0], lastDay)}).WhyNobodyCanLogIn(); len(got) != reasons {
@@ -153,7 +153,7 @@ func TestNobodyCanLogInWithoutAValidCertificate(t *testing.T) {
 }
 
 // The new CA comes first, and is rejected. It does not change again when the node's certificate follows.
-func TestARejectedFileIsAFindingUntilItCanBeUsed(t *testing.T) {
+func TestHealth_ReportsRejectedFileUntilUsable(t *testing.T) {
 	old := []*issued{issue(t, nil, 400)}
 	s := load(t, old, old, old)
 	before := s.Fingerprints()["mesh-ca"]

@@ -11,7 +11,7 @@ import (
 	"gamed/internal/state"
 )
 
-func TestASetAndItsCopyEqualASortedMap(t *testing.T) {
+func TestSet_MatchesSortedMapWithCopy(t *testing.T) {
 	var s Set
 	random := rand.New(rand.NewPCG(1, 2))
 	model := map[string]*part.Entry{}

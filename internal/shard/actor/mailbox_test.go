@@ -12,7 +12,7 @@ import (
 	"gamed/internal/testkit/tier"
 )
 
-func TestOneReceiverMayHave1024Waiting(t *testing.T) {
+func TestMailbox_Holds1024PerReceiver(t *testing.T) {
 	m := NewMailbox[int]()
 	for i := range PerReceiver {
 		if err := m.Put(i, 7); err != nil {
@@ -42,7 +42,7 @@ func TestOneReceiverMayHave1024Waiting(t *testing.T) {
 	}
 }
 
-func TestAMailboxIsBoundedOverAllReceivers(t *testing.T) {
+func TestMailbox_BoundedAcrossReceivers(t *testing.T) {
 	m := NewMailbox[struct{}]()
 	taken := 0
 	for h := uint64(0); ; h++ {
@@ -64,7 +64,7 @@ func TestAMailboxIsBoundedOverAllReceivers(t *testing.T) {
 }
 
 // The counters are 16 bits wide. Items that the node sends to itself must neither overflow them nor use up a receiver's allowance.
-func TestWhatTheNodeSendsItselfTakesNobodysAllowance(t *testing.T) {
+func TestMailbox_InternalItemsUseNoQuota(t *testing.T) {
 	m := NewMailbox[int]()
 	for range 1<<16 + 5 {
 		if err := m.PutAlways(1); err != nil {
@@ -88,7 +88,7 @@ func TestWhatTheNodeSendsItselfTakesNobodysAllowance(t *testing.T) {
 	}
 }
 
-func TestAPrivateMailboxHasOneAllowance(t *testing.T) {
+func TestMailbox_PrivateHasOneQuota(t *testing.T) {
 	m := NewPrivateMailbox[int]()
 	for i := range PerReceiver {
 		if err := m.Put(i, uint64(i)); err != nil {
@@ -331,7 +331,7 @@ func TestMailboxDoesNotAllocate(t *testing.T) {
 	}
 }
 
-func TestAMailboxOverItsBytesRefusesThoseWhoFillIt(t *testing.T) {
+func TestMailbox_ByteLimitRejectsHeavyUsers(t *testing.T) {
 	const large, small, maxBytes = 10_000, 100, 25_000
 	box := NewMailbox[int]()
 	count := func(receiver uint64, bytes int) (n int) {

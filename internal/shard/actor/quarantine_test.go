@@ -20,7 +20,7 @@ func panics(q *Quarantine, from time.Time, n int, every time.Duration) (last tim
 	return last, banned
 }
 
-func TestTheFifthPanicInTenSecondsQuarantines(t *testing.T) {
+func TestQuarantine_AfterFivePanicsInTenSeconds(t *testing.T) {
 	start := time.Unix(1000, 0)
 	for _, tt := range []struct {
 		name   string
@@ -99,7 +99,7 @@ func TestDeadLettersKeepTheLastThousand(t *testing.T) {
 }
 
 // Panics on one node count on the next one.
-func TestAQuarantineTravels(t *testing.T) {
+func TestQuarantine_FollowsEntity(t *testing.T) {
 	now := time.Unix(1000, 0)
 	moved := func(q Quarantine) Quarantine { return ParseQuarantine(q.Append(nil, now), now) }
 	var q Quarantine

@@ -11,7 +11,7 @@ import (
 	"gamed/internal/testkit"
 )
 
-func TestTheHostChoosesTheColumns(t *testing.T) {
+func TestColumns_ChosenByHost(t *testing.T) {
 	const rows = 50
 	book := excelize.NewFile()
 	defer book.Close()

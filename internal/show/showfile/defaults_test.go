@@ -23,7 +23,7 @@ func TestDefaultTimeAndDescriptions(t *testing.T) {
 	}
 }
 
-func TestAFileOverridesTheDefaults(t *testing.T) {
+func TestDefaults_OverriddenByFile(t *testing.T) {
 	const text = `{"read":0,"auto_close":false,"filter":false,"shuffle":true,"shuffle_choices":true,"flat":true,"blocked_words":"troll",
 		"seconds":7,"questions":[{"text":"x?","choices":["a","b"],"answer":1}]}`
 	s, _, err := Defaults{IsForHall: true}.Parse([]byte(text), "")

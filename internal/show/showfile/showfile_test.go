@@ -142,7 +142,7 @@ func TestChangesAreListed(t *testing.T) {
 	}
 }
 
-func TestTheRestIsPlayed(t *testing.T) {
+func TestImport_KeepsPlayableRest(t *testing.T) {
 	const row, gift, aiken = "\nok?,a,b,,,,1", "\n\nok?{=a ~b}", "\nok?\nA. a\nB. b\nANSWER: A"
 	for text, want := range map[string]string{
 		header + "\"two\nlines\",a,b,,,5," + row:                "line 2: skipped: no answer is marked",
@@ -191,7 +191,7 @@ func TestOpenTriviaKeepsTheRightChoice(t *testing.T) {
 }
 
 // Short questions reach the limit of values first, and long ones that of bytes.
-func TestALongFileFillsTheShow(t *testing.T) {
+func TestImport_LongFileFillsShow(t *testing.T) {
 	for _, text := range []string{"x?", strings.Repeat("x", 500)} {
 		s, warnings, err := parse([]byte(header+strings.Repeat(text+",a,b,c,d,,\"1,2\"\n", 1000)), "")
 		want := fmt.Sprintf("line %d: skipped: everything from here on, because the show is full", len(s.Questions)+2)
@@ -252,7 +252,7 @@ func TestErrorsNameTheLine(t *testing.T) {
 	}
 }
 
-func TestTheExampleOfTheREADME(t *testing.T) {
+func TestImport_READMEExample(t *testing.T) {
 	file, err := Load("../../../examples/questions.csv", nil)
 	testkit.Must(t, err)
 	if s, warnings, err := (Defaults{}).Parse(file.Content, file.Ext); err != nil || len(warnings) > 0 || len(s.Questions) != 5 {

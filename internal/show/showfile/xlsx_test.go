@@ -65,7 +65,7 @@ func TestCellsAreReadAsTheyAreShown(t *testing.T) {
 	checkImport(t, saveWorkbook(t, f), "2³\nH₂"+` ["25%" "3/4" "007" "2.50 km" "TRUE" "0.3" "3"] [0] 20`)
 }
 
-func TestWhatASheetLosesIsListed(t *testing.T) {
+func TestXLSX_ListsDroppedContent(t *testing.T) {
 	rows := map[int][]any{1: {"Question", "A", "B", "C", "Correct"}}
 	for row := 2; row <= 9; row++ {
 		rows[row] = []any{"x?", "a", 45293, nil, "A"}

@@ -11,7 +11,7 @@ import (
 	"gamed/internal/testkit"
 )
 
-func TestAWriteWaitsWhileTheDiskIsFull(t *testing.T) {
+func TestWrite_WaitsWhileDiskIsFull(t *testing.T) {
 	dir := t.TempDir()
 	mountSmall(t, dir)
 	log, err := OpenLog(dir, false)

@@ -42,7 +42,7 @@ func save(t *testing.T, s *Store, key string, value []byte) {
 }
 
 // A killed process loses nothing that the kernel has, so only a simulated disk can show a missing sync.
-func TestAPowerCutKeepsWhatWasSaved(t *testing.T) {
+func TestPowerCut_PreservesSavedData(t *testing.T) {
 	disk := vfs.NewCrashableMem()
 	s := open(t, "/data", Options{FS: disk})
 	for i := range 20 {
@@ -55,7 +55,7 @@ func TestAPowerCutKeepsWhatWasSaved(t *testing.T) {
 	}
 }
 
-func TestAPowerCutKeepsAllSharesOfALargeWrite(t *testing.T) {
+func TestPowerCut_PreservesWholeLargeWrite(t *testing.T) {
 	disk := vfs.NewCrashableMem()
 	batches := make([]store.Batch, 8)
 	for partition := range uint16(len(batches)) {
@@ -129,7 +129,7 @@ func TestDamageAtTheEndOfTheLogIsNoTornWrite(t *testing.T) {
 	}
 }
 
-func TestAnErasedPartitionFreesItsSpace(t *testing.T) {
+func TestErase_FreesPartitionSpace(t *testing.T) {
 	s := open(t, t.TempDir(), Options{})
 	value := make([]byte, 1<<20)
 	_, _ = rand.Read(value) // it has no error
@@ -151,7 +151,7 @@ func TestAnErasedPartitionFreesItsSpace(t *testing.T) {
 }
 
 // Whichever of the first pages is lost, a scan gives most entities, and names all others.
-func TestABadPageCostsFewEntities(t *testing.T) {
+func TestBadPage_LosesFewEntities(t *testing.T) {
 	const entities, page = 2000, 4096
 	dir := t.TempDir()
 	batch := store.Batch{}
@@ -217,7 +217,7 @@ func flushed(t *testing.T, entities int) (dir, table string) {
 }
 
 // An owner lists its entities for a filling node. If that failed, the partition would never leave the damaged disk.
-func TestAListGoesOnBehindDamagedVersions(t *testing.T) {
+func TestList_ContinuesPastCorruptVersions(t *testing.T) {
 	const entities = 2000
 	dir, table := flushed(t, entities)
 	b, err := os.ReadFile(table)
@@ -246,7 +246,7 @@ func TestAListGoesOnBehindDamagedVersions(t *testing.T) {
 	}
 }
 
-func TestABadSectorIsDamageAndStopsNoWrite(t *testing.T) {
+func TestBadSector_ReportedAndWritesContinue(t *testing.T) {
 	dir, _ := flushed(t, 2000)
 	var isBad atomic.Bool
 	s := open(t, dir, Options{FS: badSectors(&isBad)})
@@ -259,7 +259,7 @@ func TestABadSectorIsDamageAndStopsNoWrite(t *testing.T) {
 	}
 }
 
-func TestADiskThatHangsFails(t *testing.T) {
+func TestDisk_HangIsFailure(t *testing.T) {
 	tier.InFakeTime(t, func(t *testing.T) {
 		answer := make(chan struct{})
 		disk := newRetryingFS(errorfs.Wrap(vfs.NewMem(), errorfs.InjectorFunc(func(op errorfs.Op) error {

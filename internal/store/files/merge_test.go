@@ -119,7 +119,7 @@ func TestChangesAddUpHoweverTheyAreJoined(t *testing.T) {
 	})
 }
 
-func TestAMergerCopiesItsChangesAndTakesThemInAnyOrder(t *testing.T) {
+func TestMerger_CopiesChangesInAnyOrder(t *testing.T) {
 	buffer := make([]byte, 0, 64)
 	change := func(count uint64, name, value string) []byte {
 		header := appendChangeHeader(buffer, count == 1, store.Version{Count: count - 1}, store.Version{Count: count})
@@ -138,7 +138,7 @@ func TestAMergerCopiesItsChangesAndTakesThemInAnyOrder(t *testing.T) {
 }
 
 // A snapshot makes Pebble keep an old state in a block for values. It then reports a failed read of that only when the value is closed.
-func TestABadSectorNeverMakesAnEntityLost(t *testing.T) {
+func TestBadSector_NeverMarksEntityLost(t *testing.T) {
 	var isBad atomic.Bool
 	s := open(t, t.TempDir(), Options{FS: badSectors(&isBad)})
 	write := store.Write{Key: "player/ann", Version: store.Version{Term: 1}, IsWhole: true, Edits: []state.Edit{{Name: "a"}}}
@@ -158,7 +158,7 @@ func TestABadSectorNeverMakesAnEntityLost(t *testing.T) {
 	}
 }
 
-func TestADeletedSectionLeavesNothingBehind(t *testing.T) {
+func TestMerge_DeletedSectionLeavesNothing(t *testing.T) {
 	s := open(t, t.TempDir(), Options{})
 	saveOne(t, s, store.Write{Key: "chat/lobby", IsWhole: true, Edits: []state.Edit{{Name: "g"}, {Name: "m/ann"}}})
 	leave := []state.Edit{{Name: "m/ann", Action: state.Deletes}}
@@ -173,7 +173,7 @@ func TestADeletedSectionLeavesNothingBehind(t *testing.T) {
 }
 
 // An account must not pass for one that has only its newest sections.
-func TestAChangeDoesNotHideWhatCannotBeReadBelowIt(t *testing.T) {
+func TestMerge_ChangeDoesNotMaskUnreadableBase(t *testing.T) {
 	dir := t.TempDir()
 	value := make([]byte, 64<<10) // so it has a block of its own
 	_, _ = rand.Read(value)       // it has no error
@@ -215,7 +215,7 @@ func badSectors(isBad *atomic.Bool) vfs.FS {
 	}))
 }
 
-func TestAStateThatIsMissingOrMalformedIsDamage(t *testing.T) {
+func TestMerge_MissingOrMalformedStateIsCorrupt(t *testing.T) {
 	key := keyOf(stateKeys, 0, "player/ann")
 	for name, spoil := range map[string]func(*pebble.DB) error{
 		"missing":            func(db *pebble.DB) error { return db.Delete(key, nil) },
@@ -236,7 +236,7 @@ func TestAStateThatIsMissingOrMalformedIsDamage(t *testing.T) {
 }
 
 // A disk that has lost a table must not join later changes to an older state. That state never existed.
-func TestAChangeBehindAGapIsDamage(t *testing.T) {
+func TestMerge_ChangeAfterGapIsCorrupt(t *testing.T) {
 	s := open(t, t.TempDir(), Options{})
 	edits := []state.Edit{{Name: "a"}}
 	third := store.Version{Term: 1, Count: 3}
@@ -251,7 +251,7 @@ func TestAChangeBehindAGapIsDamage(t *testing.T) {
 	}
 }
 
-func TestOnlyOldTombstonesExpire(t *testing.T) {
+func TestTombstones_OnlyOldExpire(t *testing.T) {
 	s := open(t, t.TempDir(), Options{})
 	save(t, s, "player/ann", nil)
 	saveOne(t, s, store.Write{Key: "player/bob", Version: store.Version{Term: 1}, IsWhole: true})
@@ -267,7 +267,7 @@ func TestOnlyOldTombstonesExpire(t *testing.T) {
 }
 
 // That format had the same keys for versions. All its accounts would seem to be damaged.
-func TestADirectoryWithAKeyForEachSectionIsRefused(t *testing.T) {
+func TestOpen_RejectsKeyPerSectionFormat(t *testing.T) {
 	dir := t.TempDir()
 	db, err := pebble.Open(filepath.Join(dir, "entities"), &pebble.Options{Logger: logger{slog.New(slog.DiscardHandler)}})
 	testkit.Must(t, err)

@@ -13,7 +13,7 @@ import (
 )
 
 // A node that forgets its last write can vote twice, or lose a table that it has confirmed.
-func TestAFlippedBitDoesNotSetTheLogBack(t *testing.T) {
+func TestRaftLog_BitFlipDoesNotRollBack(t *testing.T) {
 	dir := t.TempDir()
 	file := filepath.Join(dir, "raft.db")
 	l, err := OpenLog(dir, false)
@@ -44,7 +44,7 @@ func TestAFlippedBitDoesNotSetTheLogBack(t *testing.T) {
 	}
 }
 
-func TestNoDamagedPageOfTheLogPanics(t *testing.T) {
+func TestRaftLog_CorruptPageDoesNotPanic(t *testing.T) {
 	const page = 4096
 	dir := t.TempDir()
 	l, err := OpenLog(dir, false)

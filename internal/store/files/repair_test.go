@@ -130,7 +130,7 @@ func forFlippedBits(t *testing.T, test func(t *testing.T, dir, file string)) {
 	}
 }
 
-func TestWithPeersAFlippedBitIsRepairedOrHarmless(t *testing.T) {
+func TestRepair_BitFlipIsFixedByPeersOrHarmless(t *testing.T) {
 	repairs := 0
 	forFlippedBits(t, func(t *testing.T, dir, file string) {
 		before := readFiles(t, filepath.Join(dir, "entities"))
@@ -245,7 +245,7 @@ func TestRepairMarksWhatItCannotRead(t *testing.T) {
 	}
 }
 
-func TestAPowerCutBetweenTheRenamesOfARepairLosesNothing(t *testing.T) {
+func TestRepair_SurvivesPowerCutBetweenRenames(t *testing.T) {
 	dir, _ := flushed(t, 10)
 	testkit.Must(t, os.Rename(filepath.Join(dir, "entities"), filepath.Join(dir, "entities"+newSuffix)))
 	if entries, err := open(t, dir, withPeers).List(t.Context(), 0, "", 99); err != nil || len(entries) != 10 {

@@ -6,7 +6,7 @@ import (
 	"testing"
 )
 
-func TestAStartNeedsSpaceForTheLogs(t *testing.T) {
+func TestOpen_NeedsSpaceForLogs(t *testing.T) {
 	dir := t.TempDir()
 	if err := os.Mkdir(filepath.Join(dir, "entities"), 0o700); err != nil {
 		t.Fatal(err)

@@ -17,7 +17,7 @@ func (r *recorder) Errorf(string, ...any) { r.hasFailed = true }
 func (r *recorder) Fatalf(string, ...any) { r.hasFailed = true }
 func (r *recorder) Skipf(string, ...any)  { r.isSkipped = true }
 
-func TestOnlyTheFullTierJudgesTime(t *testing.T) {
+func TestTiming_CheckedOnlyInFullTier(t *testing.T) {
 	for name, wantFailure := range map[string]bool{"": false, "quick": false, "ci": false, "full": true} {
 		t.Setenv("GAMED_TIER", name)
 		r := &recorder{TB: t}
@@ -60,7 +60,7 @@ func TestSeedsBeginWithThatOfTheRun(t *testing.T) {
 	}
 }
 
-func TestASkipInFakeTimeReachesTheTest(t *testing.T) {
+func TestInFakeTime_PropagatesSkip(t *testing.T) {
 	wentOn := false
 	t.Run("skips", func(t *testing.T) {
 		InFakeTime(t, func(t *testing.T) { t.SkipNow() })

@@ -10,9 +10,9 @@ import (
 	"gamed/internal/testkit/tier"
 )
 
-// TestAStallCountsForEveryCall is the reason for due times: a server stands still for two seconds. Each call that was due meanwhile must
+// TestMeter_StallCountsPerCall is the reason for due times: a server stands still for two seconds. Each call that was due meanwhile must
 // have the latency that a player would have felt, not only the one that was on its way.
-func TestAStallCountsForEveryCall(t *testing.T) {
+func TestMeter_StallCountsPerCall(t *testing.T) {
 	tier.InFakeTime(t, func(t *testing.T) {
 		m := NewMeter(nil)
 		stop := m.Start()
@@ -83,8 +83,8 @@ func TestWaitsAfterFaults(t *testing.T) {
 	})
 }
 
-// TestAFaultIsInItsOwnSecond: the meter is busy with second 0 until 2.5 s, so the fault comes before the end of second 1.
-func TestAFaultIsInItsOwnSecond(t *testing.T) {
+// TestMeter_FaultInCorrectSecond: the meter is busy with second 0 until 2.5 s, so the fault comes before the end of second 1.
+func TestMeter_FaultInCorrectSecond(t *testing.T) {
 	tier.InFakeTime(t, func(t *testing.T) {
 		m := NewMeter(func(s Second) {
 			if s.At == 0 {
