@@ -44,8 +44,14 @@ Run the program of the new checkout, as in the example, because it knows which f
 		if err != nil && !*isForced {
 			return ProblemError(fmt.Errorf("%s: %w: save your changes as a patch, and repeat with --force", target, err))
 		}
-		if err := replaceDir(target, next.files); err != nil {
+
+		mayHaveEdits := !*isForced && hasUnverifiedFiles(target, old)
+		switch backup, err := replaceDir(target, next.files); {
+		case err != nil:
 			return ProblemError(err)
+		case backup == "":
+		case mayHaveEdits || os.RemoveAll(backup) != nil:
+			fmt.Fprintf(e.Stdout, "The old copy is kept in %s. Take over any files or edits of yours, and delete it.\n", backup)
 		}
 		if err := edits.writeTo(dir); err != nil {
 			return ProblemError(err)
@@ -98,23 +104,50 @@ func verifyCopy(dir string) (stamp vendorStamp, _ error) {
 	return stamp, nil
 }
 
-// replaceDir writes the new files first, so that a full disk leaves the old ones intact.
-func replaceDir(dir string, files fileSet) error {
+// hasUnverifiedFiles reports whether a copy has files that no checksum covers: all if it has no stamp, or else added tests and the like.
+func hasUnverifiedFiles(dir string, stamp vendorStamp) bool {
+	verified := fileSet{stampFile: ""}
+	if stamp.SHA256 == "" || verified.readFrom(os.DirFS(dir), ".") != nil {
+		return true
+	}
+
+	count := 0
+	err := filepath.WalkDir(dir, func(_ string, entry fs.DirEntry, err error) error {
+		if err == nil && !entry.IsDir() {
+			count++
+		}
+		return err
+	})
+	return err != nil || count != len(verified)
+}
+
+// replaceDir writes the new files first, so that a full disk leaves the old ones intact. It returns the directory to which it has moved
+// those, or "" if there were none.
+func replaceDir(dir string, files fileSet) (backup string, _ error) {
 	parent := filepath.Dir(dir)
 	if err := os.MkdirAll(parent, 0o755); err != nil {
-		return err
+		return "", err
 	}
-	scratch, err := os.MkdirTemp(parent, ".update-")
+	scratch, err := os.MkdirTemp(parent, filepath.Base(dir)+"-")
 	if err != nil {
-		return err
+		return "", err
 	}
 	defer os.RemoveAll(scratch)
 
-	if err := files.writeTo(filepath.Join(scratch, "new")); err != nil {
-		return err
+	next := filepath.Join(scratch, "new")
+	if err := files.writeTo(next); err != nil {
+		return "", err
 	}
-	if err := os.Rename(dir, filepath.Join(scratch, "old")); err != nil && !errors.Is(err, fs.ErrNotExist) {
-		return err
+
+	backup = scratch + ".old"
+	switch err := os.Rename(dir, backup); {
+	case errors.Is(err, fs.ErrNotExist):
+		return "", os.Rename(next, dir)
+	case err != nil:
+		return "", err
 	}
-	return os.Rename(filepath.Join(scratch, "new"), dir)
+	if err := os.Rename(next, dir); err != nil {
+		return "", errors.Join(err, os.Rename(backup, dir))
+	}
+	return backup, nil
 }

@@ -50,6 +50,31 @@ func TestUpdate_ReplacesOnlyAnUneditedCopy(t *testing.T) {
 	}
 }
 
+func TestUpdate_KeepsWhatNoChecksumCovers(t *testing.T) {
+	t.Parallel()
+	dir := t.TempDir()
+	const ownTest = vendorDir + "/game/own_test.go"
+	goMod := "module duel\n\nrequire gamed v0.0.0\n\nreplace gamed => ./" + vendorDir + "\n"
+	for _, step := range []struct {
+		name       string
+		hasOwnTest bool
+		backups    int
+	}{{"no stamp", true, 1}, {"unchanged", false, 1}, {"added test", true, 2}} {
+		files := fileSet{"go.mod": goMod}
+		if step.hasOwnTest {
+			files[ownTest] = "package game\n"
+		}
+		testkit.Must(t, files.writeTo(dir))
+		expect(t, exitOK, "update", dir, "--source", "../..")
+
+		backups, _ := filepath.Glob(filepath.Join(dir, vendorDir+"-*"))
+		tests, _ := filepath.Glob(filepath.Join(dir, vendorDir+"-*.old/game/own_test.go"))
+		if len(backups) != step.backups || len(tests) != step.backups {
+			t.Errorf("%s: the backups %v have %v, want %d of each", step.name, backups, tests, step.backups)
+		}
+	}
+}
+
 func TestVersionInChangelog_MarksUnreleasedChanges(t *testing.T) {
 	for changelog, want := range map[string]string{
 		"\n## 0.2.0\n## 0.1.0\n":      "v0.2.0",
