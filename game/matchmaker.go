@@ -186,7 +186,7 @@ func validateMatches[T any](result [][]Ticket[T], waiting []encodedTicket) []mat
 	return slices.DeleteFunc(matches, func(m match) bool { return len(m.Tickets) == 0 })
 }
 
-// enqueuePlayer gives a player a ticket. A player who has one changes it, and keeps the position in the queue.
+// enqueuePlayer gives a player a ticket. A player who has one changes it, and keeps its position and its rejections.
 func (l *lobby) enqueuePlayer(c *part.Context, m *part.Message) error {
 	var in struct{ Party []string }
 	wish, err := l.matchmaker.readWish[m.Event](Payload(m.Payload))
@@ -206,14 +206,14 @@ func (l *lobby) enqueuePlayer(c *part.Context, m *part.Message) error {
 	case !isWaiting && seekers(c).Len() >= maxSeekers:
 		return Refuse(protocol.CodeBusy, "%d players wait already", maxSeekers)
 	case c.Join() || !isWaiting || old.Match != "":
-		old.Since = c.Now()
+		old = seeker{Since: c.Now()}
 	}
 
 	if seekers(c).Len() == 0 {
 		c.After(seekersTable, matchInterval)
 	}
 
-	putSeeker(c, m.From.Player, seeker{Party: party, Wish: wish, Since: old.Since})
+	putSeeker(c, m.From.Player, seeker{Party: party, Wish: wish, Since: old.Since, Rejections: old.Rejections, RetryAt: old.RetryAt})
 	return nil
 }
 

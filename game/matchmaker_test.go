@@ -250,3 +250,13 @@ func TestMatchmaker_DoesNotRetryCanceledTicket(t *testing.T) {
 		t.Errorf("%s wait, want bob and cat", got)
 	}
 }
+
+func TestMatchmaker_ChangedTicketKeepsItsRejections(t *testing.T) {
+	begin := func(*race, *game.RoomContext, []game.Ticket[mode]) error { return errors.New("no track is free") }
+	alone := func(waiting []game.Ticket[mode]) [][]game.Ticket[mode] { return [][]game.Ticket[mode]{waiting} }
+	w := gametest.New(t, game.Game{Name: "race", Room: game.RoomOf(game.Matchmaker(alone, begin))})
+	for range 100 {
+		queue(w, partyWish{Mode: "a"}, "ann")
+	}
+	w.Player("ann").Push("unmatched")
+}
