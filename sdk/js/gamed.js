@@ -184,7 +184,7 @@ export class Client {
   async _ownToken() {
     const { name, token, guest } = this._options;
     if (typeof token !== "function") return name || this.token || token;
-    return (guest && this.token) || token();
+    return guest && claimsOf(this.token).role === "guest" ? this.token : token();
   }
 
   // Repeats a request, which is idempotent, until its response is final.
@@ -237,7 +237,8 @@ export class Client {
     const { name, guest } = this._options;
     if (name) return { name };
     const text = await this._ownToken();
-    if (guest && (!text || text === this._expired)) return { token: await fetchGuest(address) };
+    const isExpiredGuest = text === this._expired && claimsOf(text).role === "guest";
+    if (guest && this.state === "connecting" && (!text || isExpiredGuest)) return { token: await fetchGuest(address) };
     if (!text || typeof text !== "string") throw new Error("the token function returned no text");
     return { token: await this._renewed(text, address) };
   }
@@ -403,7 +404,7 @@ export class Client {
     const error = new GamedError(code, reason);
     const { guest, token } = this._options;
     // A guest whose stored token has expired is gone, so the page starts as a new one. A client that has played never changes its player.
-    const hasNextToken = guest ? this.state === "connecting" && claimsOf(this.token).role === "guest" : typeof token === "function";
+    const hasNextToken = guest && claimsOf(this.token).role === "guest" ? this.state === "connecting" : typeof token === "function";
     const mayBeLinked = code === "bad_token" && this._openLinks > 0;
     if (code === "expired_token" && hasNextToken) this._expired = this.token;
     else if (wait < 0 && !mayBeLinked) return this._end("lost", error);

@@ -86,7 +86,7 @@ func TestJavaScript_GuestSurvivesReload(t *testing.T) {
 	const script = `
 		import assert from "node:assert";
 		import { connect } from "../../sdk/js/gamed.js";
-		const [address, expiredGuest, expiredAccount] = process.argv.slice(1);
+		const [address, expiredGuest, expiredAccount, account] = process.argv.slice(1);
 		async function load(token) {
 			const game = connect(address, { guest: true, token });
 			await game.call("bank:", "balance");
@@ -96,10 +96,14 @@ func TestJavaScript_GuestSurvivesReload(t *testing.T) {
 		const first = await load(null);
 		assert.equal((await load(first.token)).player, first.player);
 		assert.notEqual((await load(expiredGuest)).player, "guest-old");
+		const tokens = [expiredAccount, account];
+		assert.equal((await load(() => tokens.shift())).player, "ann");
+		await assert.rejects(load(() => expiredAccount), { code: "expired_token" });
 		await assert.rejects(load(expiredAccount), { code: "expired_token" });`
 	addr, mint := startSecureNode(t)
 	out, err := exec.CommandContext(t.Context(), tier.RequireProgram(t, "node", "nodejs"), "--input-type=module", "-e", script, addr,
-		mint(auth.Claims{Player: "guest-old", Role: "guest"}, -time.Hour), mint(auth.Claims{Player: "ann"}, -time.Hour)).CombinedOutput()
+		mint(auth.Claims{Player: "guest-old", Role: "guest"}, -time.Hour), mint(auth.Claims{Player: "ann"}, -time.Hour),
+		mint(auth.Claims{Player: "ann"}, time.Hour)).CombinedOutput()
 	if err != nil {
 		t.Errorf("%v\n%s", err, out)
 	}
