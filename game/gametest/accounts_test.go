@@ -238,6 +238,27 @@ func TestBan_SurvivesLinkAndErase(t *testing.T) {
 	wantCoins(t, w, "ann", 0)
 }
 
+func TestBan_FollowsErasedPlayerToItsAccount(t *testing.T) {
+	w := newEstateWorld(t, "guest-a")
+	wantCode(t, w.Link("guest-a", "ann"), protocol.CodeOK)
+	wantCode(t, w.Erase("ann"), protocol.CodeOK)
+	wantCode(t, w.Link("guest-b", "ann"), protocol.CodeOK)
+	w.Restart()
+	wantCode(t, w.Ban("guest-a", "spam", 0), protocol.CodeOK)
+	w.Player("ann").Refused(protocol.CodeBanned, estateTopic, "coins", nil)
+	wantCode(t, w.Unban("guest-a"), protocol.CodeOK)
+	wantCoins(t, w, "ann", 0)
+}
+
+func TestLink_StrangerCannotBlockErasedAccount(t *testing.T) {
+	w := newEstateWorld(t, "guest-a", "bob")
+	w.Player("bob").OK(estateTopic, "pay", bequest{To: "ann", Coins: 1})
+	wantCode(t, w.Link("guest-a", "ann"), protocol.CodeConflict)
+	wantCode(t, w.Erase("ann"), protocol.CodeOK)
+	w.Player("bob").OK(estateTopic, "pay", bequest{To: "ann", Coins: 1})
+	wantCode(t, w.Link("guest-a", "ann"), protocol.CodeOK)
+}
+
 func TestAccount_ChangesNeedTheStore(t *testing.T) {
 	w := newEstateWorld(t, "ann")
 	w.StoreDown(true)

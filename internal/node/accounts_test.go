@@ -102,7 +102,7 @@ func TestAccounts_CheckEveryToken(t *testing.T) {
 	postAccount(t, n, "link", map[string]string{"guest": other.Token, "account": ann}, "bad_token")
 
 	socket = openSocket(t, n, later)
-	postAccount(t, n, "erase", map[string]string{"token": ann}, `"player"`) // a late retry leaves the new player alone
+	postAccount(t, n, "erase", map[string]string{"token": ann}, "bad_token") // a late retry leaves the new player alone
 	socket.expect(t, "bank:", "balance", "{}", `"balance":0`)
 }
 

@@ -34,6 +34,8 @@ type Account struct {
 	Erasure   ErasurePhase `msgpack:"erasure"`
 	ErasedAt  int64        `msgpack:"erased_at"`  // when the last erasure began, in Unix seconds. Tokens up to then stay invalid
 	ErasureID uint64       `msgpack:"erasure_id"` // the command that began it
+	// FormerAccount is the account that was linked to an erased player. Bans follow it, because reports name the player.
+	FormerAccount string `msgpack:"former_account"`
 
 	Ban Ban `msgpack:"ban"`
 }
@@ -70,8 +72,9 @@ func TokenOf(role string, identity part.Identity) Token {
 }
 
 var (
-	tokenErased = part.Failed(protocol.CodeBadToken, -1, "the player of this token was erased")
-	tokenLinked = part.Failed(protocol.CodeBadToken, -1, "this guest is linked to an account: sign in with the account")
+	tokenErased  = part.Failed(protocol.CodeBadToken, -1, "the player of this token was erased")
+	tokenLinked  = part.Failed(protocol.CodeBadToken, -1, "this guest is linked to an account: sign in with the account")
+	tokenClaimed = part.Failed(protocol.CodeBadToken, -1, "this guest has become an account: use the account's token")
 )
 
 // CheckToken returns why a token is no longer valid for the player, or nil.
@@ -160,9 +163,8 @@ func (a *account) interceptLogin(w *shard.Worker, hello *envelope.Envelope) bool
 	p := a.player
 	a.dropExpiredBan(w)
 	token := TokenOf(hello.Role, hello.Identity())
-	// Without authentication there is no token to tell a new login from a library that reconnects by itself.
-	_, isResume := loginTimeOf(p.Key, hello.Session)
-	isReconnect := isResume && token.IssuedAt == 0
+	// A library that reconnects by itself may have fetched a new token. At a former alias, it names a session of the guest.
+	isReconnect := hello.Session != "" && hello.Session != protocol.LastSession
 
 	var goaway protocol.Goaway
 	switch invalid := a.CheckToken(token); {
@@ -179,6 +181,7 @@ func (a *account) interceptLogin(w *shard.Worker, hello *envelope.Envelope) bool
 		return true
 	case a.Erasure == Erased:
 		a.Erasure = NotErased
+		a.FormerAccount = ""
 		a.record(&p.local.Change)
 		return false
 	default:

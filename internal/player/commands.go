@@ -42,7 +42,19 @@ type Result struct {
 func (r *Result) IsFinal() bool { return r.Code != protocol.CodeUnavailable }
 
 // Attempt runs the command once, and follows an alias. apply calls Entity.Apply on the owner of its argument's Player.
+// The ban of an erased player also goes to its former account.
 func (c Command) Attempt(apply func(Command) (Result, error)) (Result, error) {
+	result, err := c.applyThroughAlias(apply)
+	isBanStored := err == nil && c.Action == ActionBan && result.Code == protocol.CodeOK
+	if !isBanStored || result.Account.FormerAccount == "" {
+		return result, err
+	}
+
+	c.Player = result.Account.FormerAccount
+	return c.applyThroughAlias(apply)
+}
+
+func (c Command) applyThroughAlias(apply func(Command) (Result, error)) (Result, error) {
 	result, err := apply(c)
 	if err != nil || result.Code != protocol.CodeMoved {
 		return result, err
@@ -79,12 +91,16 @@ func (a *account) apply(w *shard.Worker, c *Command) *part.Answer {
 		return &beingErased
 	case c.Action == ActionLink:
 		return a.link(w, c)
-	case c.Action == ActionErase && (invalid == &tokenErased || c.ID == a.ErasureID): // a repetition must not erase the player's next life
+	case c.Action == ActionErase && c.ID == a.ErasureID: // a repetition must not erase the player's next life
+		return a.erasureProgress()
+	case c.Action == ActionErase && invalid == &tokenErased && a.Erasure != NotErased: // the client has repeated its request
 		return a.erasureProgress()
 	case invalid != nil:
 		return invalid
 	case a.Link == Alias:
 		return &isAlias
+	case c.Token.IsRenewable && a.isClaimed():
+		return &tokenClaimed
 	case c.Action == ActionErase:
 		return a.erase(w, c.ID)
 	case c.Action == ActionBan:

@@ -38,6 +38,7 @@ var (
 
 func (a *account) erase(w *shard.Worker, commandID uint64) *part.Answer {
 	if a.Erasure == NotErased {
+		a.IsClaimed = a.isClaimed() // before the state that shows it is deleted
 		a.Erasure = Draining
 		a.ErasedAt = a.now(w)
 		a.ErasureID = commandID
@@ -95,6 +96,7 @@ func (a *account) runErasurePhase(w *shard.Worker) bool {
 		if p.IsDelivering() {
 			return false
 		}
+		a.FormerAccount = a.Peer
 		a.Link = NotLinked
 		a.Peer = ""
 		p.updateEndOfAbsentGuest(w)

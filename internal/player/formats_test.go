@@ -26,5 +26,5 @@ func TestFormats(t *testing.T) {
 	envelopetest.Golden(t, envelopetest.Bytes{Name: "session", Encoded: s.appendEncoded(nil)},
 		envelopetest.Bytes{Name: "answers and tallies", Encoded: sections.Append(nil)},
 		envelopetest.Bytes{Name: "account", Encoded: envelope.Marshal(&Account{Link: Alias, Peer: "guest-a", IsClaimed: true, Erasure: Erased,
-			ErasedAt: 1, ErasureID: 2, Ban: Ban{Reason: "spam", Until: 3}})})
+			ErasedAt: 1, ErasureID: 2, FormerAccount: "bob", Ban: Ban{Reason: "spam", Until: 3}})})
 }

@@ -46,10 +46,19 @@ func (p *Entity) CheckRenewal() *part.Answer {
 
 // isGuest reports whether only a guest can log in as this player. The name alone does not say so.
 func (p *Entity) isGuest() bool {
-	if a := p.Account(); a.IsClaimed || a.Link == Linked || a.Link == Alias {
+	a := p.Account()
+	wasLinked := a.Link == Linked || a.Link == Alias || a.FormerAccount != ""
+	if a.IsClaimed || wasLinked {
 		return false
 	}
 	return p.deps.Guests.TokenTTL > 0 && p.deps.Guests.IsName(p.Name())
+}
+
+// isClaimed is IsClaimed, also for a claim under version 0.1.0. That has only left state without an end.
+func (a *account) isClaimed() bool {
+	p := a.player
+	hasStateWithoutEnd := p.hasCommittedGameState() && !p.HasEnd()
+	return a.IsClaimed || p.isGuest() && hasStateWithoutEnd
 }
 
 // updateEndBeforeCommit gives an end to the state that others create for an absent guest. Nobody knows whether its token is still good.

@@ -9,6 +9,7 @@ import (
 	"gamed/internal/part"
 	"gamed/internal/shard"
 	"gamed/internal/state"
+	"gamed/protocol"
 )
 
 const guestTTL = time.Hour
@@ -36,10 +37,11 @@ func (r *rig) visit(conn uint64, isGuest bool) bool {
 	return true
 }
 
-func (r *rig) apply(c Command) {
-	c.ID = 1
+func (r *rig) apply(c Command) (result Result) {
+	c.ID = max(c.ID, 1)
 	c.Player = "ann"
-	r.entity(func(w *shard.Worker, p *Entity) { p.Apply(w, c) })
+	r.entity(func(w *shard.Worker, p *Entity) { result = p.Apply(w, c) })
+	return result
 }
 
 func TestGuest_ExpiresUnlessSignedIn(t *testing.T) {
@@ -78,6 +80,82 @@ func TestGuest_TombstoneExpiresWithLastToken(t *testing.T) {
 		time.Sleep(guestTTL)
 		if left := r.Copy(); len(left) > 0 {
 			t.Errorf("the copy still has %q", left)
+		}
+	})
+}
+
+func TestGuest_ClaimedNameIsAnAccount(t *testing.T) {
+	for _, isRecorded := range []bool{true, false} { // version 0.1.0 did not record a claim
+		runAsGuest(t, func(t *testing.T, r *rig) {
+			r.visit(2, false)
+			if !isRecorded {
+				r.entity(func(_ *shard.Worker, p *Entity) { p.account = nil })
+			}
+			for _, action := range []Action{ActionLink, ActionErase} {
+				got := r.apply(Command{Action: action, Account: "thief", Token: Token{IsGuest: true, IsRenewable: true}})
+				if got.Code != protocol.CodeBadToken {
+					t.Errorf("action %d with the guest token: %+v, want bad_token", action, got)
+				}
+			}
+
+			r.apply(Command{Action: ActionErase})
+			time.Sleep(3 * guestTTL)
+			if r.Copy()[state.AccountSection] == nil {
+				t.Error("the tombstone has expired")
+			}
+		})
+	}
+}
+
+func TestGuest_TombstoneStaysAfterLink(t *testing.T) {
+	runAsGuest(t, func(t *testing.T, r *rig) {
+		r.entity(func(_ *shard.Worker, p *Entity) { // the alias has just confirmed its tombstone
+			p.ensureAccount().Account = Account{Link: Linked, Peer: "bob", Erasure: Unlinking, ErasedAt: 1}
+			p.RemoveEnd()
+			p.parts = nil
+		})
+		r.apply(Command{Action: ActionErase})
+		time.Sleep(3 * guestTTL)
+		if r.Copy()[state.AccountSection] == nil {
+			t.Error("the tombstone has expired")
+		}
+	})
+}
+
+func TestErase_SeparatesTwoLives(t *testing.T) {
+	run(t, func(t *testing.T, r *rig) {
+		old := Token{IssuedAt: time.Now().Unix()}
+		session := r.hello(1, "").Session
+		r.apply(Command{Action: ActionErase, Token: old})
+		time.Sleep(time.Second)
+
+		for i, id := range []string{session, newSessionID(envelope.PlayerPrefix+"guest-a", 1)} {
+			hello := envelope.Envelope{Kind: envelope.Hello, Conn: uint64(2 + i), Node: far, Session: id}
+			hello.SetIdentity(part.Identity{IssuedAt: time.Now().Unix()})
+			r.sayHello(hello)
+			if got := r.conn(hello.Conn).goaway; got == nil || got.Code != protocol.CodeKicked {
+				t.Errorf("resume %d with a new token: %v, want kicked", i, got)
+			}
+		}
+
+		r.hello(4, "")
+		if got := r.apply(Command{ID: 2, Action: ActionErase, Token: old}); got.Code != protocol.CodeBadToken {
+			t.Errorf("an erasure with a token of the first life: %+v, want bad_token", got)
+		}
+	})
+}
+
+func TestLink_ClosesGuestSocketAndKeepsSession(t *testing.T) {
+	run(t, func(t *testing.T, r *rig) {
+		r.sayHello(envelope.Envelope{Kind: envelope.Hello, Conn: 1, Node: far, Role: part.GuestRole})
+		session := r.conn(1).welcome.Session
+		r.apply(Command{Action: ActionLink, Account: "ann"})
+		time.Sleep(time.Second)
+		if r.conn(1).goaway == nil {
+			t.Error("the guest's socket is still open")
+		}
+		if !r.hello(2, session).Resumed {
+			t.Error("the account cannot resume the session")
 		}
 	})
 }

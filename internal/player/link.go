@@ -65,6 +65,8 @@ func (a *account) link(w *shard.Worker, c *Command) *part.Answer {
 		a.IsClaimed = true
 		a.markLinked(c.Account)
 		return &succeeded
+	case c.Token.IsRenewable && a.isClaimed():
+		return &tokenClaimed
 	}
 
 	a.linkID = c.ID
@@ -114,6 +116,7 @@ func (a *account) acceptLink(w *shard.Worker, guest string, token Token) *part.A
 	a.Link = Alias
 	a.Peer = guest
 	a.Erasure = NotErased
+	a.FormerAccount = ""
 	a.persist()
 	p.RemoveEnd()
 	return &succeeded
@@ -145,6 +148,17 @@ func (a *account) markLinked(accountName string) {
 	a.player.pendingHellos = nil // their gateways repeat them, so their tokens are checked again
 	a.persist()
 	a.player.RemoveEnd()
+}
+
+// closeGuestSocket closes a socket whose guest token a link has made invalid. The session stays, so the account can resume it.
+func (a *account) closeGuestSocket(w *shard.Worker) {
+	p := a.player
+	isGuestConnected := p.session != nil && p.session.conn != 0 && p.session.role == part.GuestRole
+	if a.Link == Linked && isGuestConnected {
+		goaway := protocol.Goaway{Code: protocol.CodeUnavailable, Reason: tokenLinked.Text, RetryMS: 100}
+		p.sendToClient(envelope.FlagClose, protocol.AppendGoaway(nil, goaway))
+		p.markDisconnected(w)
+	}
 }
 
 // confirmAlias reports whether a login or command that an alias has redirected belongs to this player. alias is "" without a redirect.

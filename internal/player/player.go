@@ -221,6 +221,7 @@ func (p *Entity) beginMessage() {
 func (p *Entity) finishMessage(w *shard.Worker) {
 	p.CloseIfAsked(w)
 	if p.account != nil {
+		p.account.closeGuestSocket(w)
 		p.account.continueErasure(w)
 	}
 	p.closePartsIfEnded(w)

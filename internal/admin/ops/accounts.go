@@ -170,6 +170,7 @@ func describeAccount(result *player.Result) admin.Account {
 	switch {
 	case stored.Erasure == player.Erased:
 		out.Status = "erased"
+		out.Account = stored.FormerAccount
 	case stored.Erasure.IsRunning():
 		out.Status = "erasing"
 	case stored.Link == player.Linking:
