@@ -131,6 +131,12 @@ func IsNotFound(err error) bool {
 	return ok && r.Code == protocol.CodeNotFound
 }
 
+// IsReceiverErased is [IsNotFound] for an erased player alone. A message of guests also gets not_found from an absent player without state.
+func IsReceiverErased(err error) bool {
+	r, ok := errors.AsType[*Refusal](err)
+	return ok && r.Code == protocol.CodeNotFound && r.Text == part.ErasedText
+}
+
 // Error returns Text.
 func (r *Refusal) Error() string { return r.Text }
 

@@ -70,6 +70,7 @@ func Game() game.Game {
 		game.OnDeliver(wonEvent, addWin),
 		game.OnDelivered(rankedEvent, removeWinnerIfErased),
 		game.OnDeliver(forgetEvent, removeSender),
+		game.OnTimer(backfillTimer, (*leaderboard).backfill),
 		game.Read("top", readLeaderboard, game.Anyone),
 	)
 	return game.Game{

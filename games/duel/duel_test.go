@@ -100,3 +100,37 @@ func TestRanks_ForgetErasedPlayers(t *testing.T) {
 		t.Error(got)
 	}
 }
+
+func TestRanks_ForgetErasedWinnersOfOlderVersion(t *testing.T) {
+	const winners = backfillBatch + 2
+	fill := func(_ *game.None, c *game.RoomContext, _ game.None) error {
+		for i := range winners {
+			c.Board("wins").Set(fmt.Sprint("p", i), int64(1000-i))
+		}
+		return nil
+	}
+	from, ranks := game.Address{Topic: "duel:match"}, game.Address{Topic: Ranks}
+	w := gametest.New(t, game.Game{Name: "duel", Room: game.RoomOf(game.OnDeliver("fill", fill))})
+	w.Deliver(from, ranks, "fill", nil)
+	w.Restart(Game())
+
+	w.Erase("p0")
+	w.Deliver(from, ranks, "won", victory{Players: []string{"cat"}})
+	w.Advance(time.Minute)
+	w.Erase(fmt.Sprint("p", backfillBatch))
+	if got := w.Player("cat").OK(Ranks, "top", nil).Value("you").Int("rank"); got != winners-1 {
+		t.Errorf("the last rank is %d, want %d", got, winners-1)
+	}
+}
+
+func TestRanks_KeepWinnerWhoIsOnlyUnknown(t *testing.T) {
+	g := Game()
+	g.Player = game.PlayerOf(game.OnDeliver(rankedEvent, func(*career, *game.PlayerContext, winner) error {
+		return game.Refuse(protocol.CodeNotFound, "there is no such player")
+	}))
+	w := gametest.New(t, g)
+	w.Deliver(game.Address{Topic: "duel:match"}, game.Address{Topic: Ranks}, "won", victory{Players: []string{"ann"}})
+	if got := w.Player("ann").OK(Ranks, "top", nil).Value("you").Int("rank"); got != 1 {
+		t.Errorf("the rank is %d, want 1", got)
+	}
+}

@@ -1,6 +1,10 @@
 package duel
 
-import "gamed/game"
+import (
+	"time"
+
+	"gamed/game"
+)
 
 // The leaderboard tells each winner's player part that it has the name. When the player is erased, or a guest expires, the part's OnClose
 // takes the name off the board.
@@ -25,7 +29,40 @@ func (p *career) leaveLeaderboard(c *game.PlayerContext) {
 	}
 }
 
-func addWin(_ *game.None, c *game.RoomContext, v victory) error {
+// leaderboard is the state of the ranks. Version 0.1.0 did not tell its winners, so the first win starts a backfill of the whole board.
+type leaderboard struct {
+	HasBackfillBegun bool
+	Backfilled       int // how many places from the top it has passed
+}
+
+const (
+	backfillTimer = "backfill"
+	backfillBatch = 100 // names a second
+)
+
+func (l *leaderboard) backfill(c *game.RoomContext) {
+	places := c.Board("wins").Range(l.Backfilled+1, backfillBatch)
+	for _, place := range places {
+		c.Deliver(game.Address{Player: place.Name, Topic: Lobby}, rankedEvent, winner{place.Name})
+	}
+
+	l.Backfilled += len(places)
+	if len(places) == backfillBatch {
+		c.After(backfillTimer, time.Second)
+	}
+}
+
+func (l *leaderboard) remove(c *game.RoomContext, name string) {
+	c.Board("wins").Delete(name)
+	l.Backfilled = max(l.Backfilled-1, 0) // the names below move up
+}
+
+func addWin(l *leaderboard, c *game.RoomContext, v victory) error {
+	if !l.HasBackfillBegun {
+		l.HasBackfillBegun = true
+		c.After(backfillTimer, time.Second)
+	}
+
 	for _, name := range v.Players {
 		c.Board("wins").Add(name, 1)
 		c.Deliver(game.Address{Player: name, Topic: Lobby}, rankedEvent, winner{name})
@@ -34,14 +71,14 @@ func addWin(_ *game.None, c *game.RoomContext, v victory) error {
 }
 
 // removeWinnerIfErased covers a player who was erased while the victory was in flight.
-func removeWinnerIfErased(_ *game.None, c *game.RoomContext, w winner, refused error) {
-	if game.IsNotFound(refused) {
-		c.Board("wins").Delete(w.Name)
+func removeWinnerIfErased(l *leaderboard, c *game.RoomContext, w winner, refused error) {
+	if game.IsReceiverErased(refused) {
+		l.remove(c, w.Name)
 	}
 }
 
-func removeSender(_ *game.None, c *game.RoomContext, _ game.None) error {
-	c.Board("wins").Delete(c.From().Player)
+func removeSender(l *leaderboard, c *game.RoomContext, _ game.None) error {
+	l.remove(c, c.From().Player)
 	return nil
 }
 
@@ -50,6 +87,6 @@ type ranking struct {
 	You game.Place
 }
 
-func readLeaderboard(_ game.None, c *game.RoomContext, _ game.None) (ranking, error) {
+func readLeaderboard(_ leaderboard, c *game.RoomContext, _ game.None) (ranking, error) {
 	return ranking{c.Board("wins").Top(10), c.Board("wins").Place(c.Player())}, nil
 }

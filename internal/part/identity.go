@@ -87,3 +87,6 @@ func (c *Context) RequireRole(role string, isRoutine bool) bool {
 	c.Audit.IsRoutine = isRoutine
 	return c.Message.HasRole(role)
 }
+
+// ErasedText is the text of the not_found with which an erased player rejects messages.
+const ErasedText = "the player was erased"

@@ -30,7 +30,7 @@ const (
 func (e ErasurePhase) IsRunning() bool { return e != NotErased && e != Erased }
 
 var (
-	playerErased = part.Failed(protocol.CodeNotFound, -1, "the player was erased")
+	playerErased = part.Failed(protocol.CodeNotFound, -1, part.ErasedText)
 	beingErased  = part.Failed(protocol.CodeUnavailable, -1,
 		"the erasure has begun, and continues by itself: it waits for a game's message, task or OnClose")
 	erasedGoaway = protocol.Goaway{Code: protocol.CodeKicked, Reason: "the account was erased", RetryMS: -1}
