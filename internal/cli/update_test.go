@@ -51,7 +51,7 @@ func TestUpdate_ReplacesOnlyAnUneditedCopy(t *testing.T) {
 }
 
 func TestUpdate_KeepsWhatNoChecksumCovers(t *testing.T) {
-	t.Parallel()
+	t.Setenv("GOPROXY", "off") // go mod tidy must not wait for the network
 	dir := t.TempDir()
 	const ownTest = vendorDir + "/game/own_test.go"
 	goMod := "module duel\n\nrequire gamed v0.0.0\n\nreplace gamed => ./" + vendorDir + "\n"
