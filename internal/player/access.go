@@ -11,7 +11,7 @@ import (
 )
 
 // isWithinScope reports whether a login may resume the session. With a token for other topics it would get the session's pushes and
-// answers.
+// replies.
 func (s *session) isWithinScope(hello *envelope.Envelope) bool {
 	topics := hello.Identity().Topics
 	return topics == "" || topics == s.identity.Topics

@@ -12,13 +12,13 @@ import (
 	"gamed/protocol"
 )
 
-// account is the life cycle of a player: its link, its erasure and its ban. Most players have none. See docs/adr/0137.
+// account holds a player's account state: its link, its erasure and its ban. Most players have none. See docs/adr/0137.
 type account struct {
 	Account
 
 	player *Entity
 	// linkID is the command that began the last link, and linkRejection is why the other side has rejected it. A new owner knows neither,
-	// so it tries the link again.
+	// so it retries the link.
 	linkID        uint64
 	linkRejection *part.Answer
 	drainUntil    time.Time // see isDraining
@@ -46,7 +46,7 @@ type Ban struct {
 	Until  int64  `msgpack:"until"` // in Unix seconds; 0: the ban does not expire
 }
 
-// MaxBanReason is the longest reason of a ban, in bytes.
+// MaxBanReason is the maximum length of a ban's reason, in bytes.
 const MaxBanReason = 200
 
 func (b Ban) isSet() bool { return b.Reason != "" }

@@ -110,7 +110,7 @@ func (a *admission) checkOverload() bool {
 	return a.reject(entity.Overloaded)
 }
 
-// markIfUrgent gives the call being handled envelope.FlagUrgent, if it has earned it.
+// markIfUrgent gives the call being handled envelope.FlagUrgent, if it qualifies.
 func (p *Entity) markIfUrgent(w *shard.Worker, topic string) {
 	if p.local.priority.Has(envelope.FlagUrgent) {
 		return
@@ -231,7 +231,7 @@ func (a *admission) checkJoinLimit() bool {
 	if occupied >= maxTopics {
 		return a.reject(part.Failed(protocol.CodeBusy, wait, "you were in 128 topics within 10 s: wait before you join another"))
 	}
-	if a.call.Ref == 0 { // a cast is no open call, so nothing else would count its room
+	if a.call.Ref == 0 { // a cast is not an open call, so nothing else would count its room
 		p.rememberLeftTopic(now, topic)
 	}
 	return true
@@ -265,7 +265,7 @@ func (a *admission) checkRoomMemory() bool {
 func (p *Entity) admitLogin(w *shard.Worker, hello *envelope.Envelope) (rejection protocol.Goaway, ok bool) {
 	if p.session == nil && hello.Session == "" && w.IsOverloaded(false) {
 		p.deps.Metrics.Overloads.Inc()
-		delay := entity.Overloaded.Retry + sched.Jitter(time.Second) // so that a crowd does not come back at once
+		delay := entity.Overloaded.Retry + sched.Jitter(time.Second) // jitter keeps the clients from all retrying at once
 		return protocol.Goaway{Code: protocol.CodeBusy, Reason: entity.Overloaded.Text, RetryMS: delay.Milliseconds()}, false
 	}
 

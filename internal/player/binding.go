@@ -24,7 +24,7 @@ func (p *Entity) incarnationOf(topic string) part.Incarnation {
 	return 0
 }
 
-// bindToRoom handles the room's word on its incarnation, which is 0 if it is closed. A part that ends with an earlier room is closed
+// bindToRoom handles the room's report of its incarnation, which is 0 if it is closed. A part that ends with an earlier room is closed
 // first. bindToRoom returns false while that is not finished.
 func (p *Entity) bindToRoom(w *shard.Worker, pt *entity.Part, room part.Incarnation) bool {
 	if pt.Incarnation == room {
@@ -94,7 +94,7 @@ func (p *Entity) storeBinding(pt *entity.Part) {
 	}
 }
 
-// setBindingStored stores no section where its absence says the same.
+// setBindingStored stores no section where its absence means the same.
 func (p *Entity) setBindingStored(pt *entity.Part, isStored bool) {
 	needsSection := pt.Incarnation > part.LegacyIncarnation || pt.Incarnation == 0 && pt.Game().Room != nil
 	switch {

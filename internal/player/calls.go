@@ -16,17 +16,17 @@ import (
 	"gamed/protocol"
 )
 
-// openCall is a call of the client that was begun and has no answer yet.
+// openCall is a call of the client that has started and has no reply yet.
 type openCall struct {
 	ref         uint64
 	fingerprint uint64           // see actor.Fingerprint; 0: not known, because another owner began the call
-	forwarded   *forwardedCall   // set when a room has to answer; nil: the player's game part has deferred its answer
+	forwarded   *forwardedCall   // set when a room has to reply; nil: the player's game part has deferred its reply
 	deferral    outcome.Deferral // unless it is forwarded
 	stateTopic  string           // a topic: the call was not made by the client but by requestTopicState
 }
 
-// isReplicated reports whether the copies know the call. The next owner must not execute a deferred call again. A forwarded one is noted by
-// its room.
+// isReplicated reports whether the copies know the call. The next owner must not execute a deferred call again. A forwarded one is
+// deduplicated by its room.
 func (o *openCall) isReplicated() bool { return o.forwarded == nil && o.stateTopic == "" }
 
 func (o *openCall) isParkedIn(topic string) bool {
@@ -48,8 +48,8 @@ func (p *Entity) handleClientFrames(w *shard.Worker, e *envelope.Envelope) {
 		if b := shard.RefuseFrames(nil, e.Payload, errNotHere); len(b) > 0 {
 			p.sendToConn(p.gatewayOf(e), e.Conn, 0, b)
 		}
-		// asks the gateway about the connection. If its client has got WELCOME, the gateway answers, and resendPushesAfterGatewayOffset closes
-		// the connection
+		// Query the gateway about the connection. If its client has received WELCOME, the gateway replies, and
+		// resendPushesAfterGatewayOffset closes the connection.
 		p.Outbox.ToNode(p.gatewayOf(e), new(envelope.NewAskSeen(p.Key, e.Conn)))
 		return
 	}
@@ -74,7 +74,7 @@ func (p *Entity) handleClientFrames(w *shard.Worker, e *envelope.Envelope) {
 			p.handleClientCall(w, &p.local.call)
 			calls++
 		} else if r, ok := protocol.ParseReply(body); ok && r.Ref > 0 {
-			// the gateway refused the call; the client may send it again under this ref
+			// the gateway rejected the call; the client may retry it with this ref
 			if status, _ := p.session.replies.lookup(r.Ref); status == refNew { // otherwise the call was answered before
 				p.session.replies.raiseHighestRef(r.Ref)
 				p.session.replies.allowRetry(r.Ref)
@@ -106,7 +106,7 @@ func (p *Entity) sendSessionUnknown(e *envelope.Envelope) {
 	p.sendToConn(p.gatewayOf(e), e.Conn, envelope.FlagClose, f)
 }
 
-// handleClientCall begins one call of the client. If the client sent the call before, it gets the first answer; nothing is executed twice.
+// handleClientCall begins one call of the client. A duplicate gets the original reply and is not executed again.
 func (p *Entity) handleClientCall(w *shard.Worker, c *protocol.Call) {
 	s := p.session
 	ref := c.Ref
@@ -138,7 +138,7 @@ func (p *Entity) chooseBarrier(topic string) {
 	p.DependOn(topic)
 }
 
-// refuseBypassingOutbox refuses a call at once, ahead of everything that waits in the outbox.
+// refuseBypassingOutbox rejects a call at once, ahead of everything that waits in the outbox.
 func (p *Entity) refuseBypassingOutbox(ref uint64, a *part.Answer) {
 	f := protocol.AppendReplyError(nil, ref, a.Code, a.Text, a.Retry.Milliseconds())
 	// an error means that the gateway is gone, and the socket with it
@@ -157,7 +157,7 @@ func (p *Entity) handleIfDuplicateCall(c *protocol.Call) (isHandled bool) {
 		} else if o.fingerprint == 0 {
 			o.fingerprint = fingerprintOf(c)
 		}
-		return true // the same call is being executed; its answer will come
+		return true // the same call is being executed; its reply will come
 	}
 
 	switch status, cached := s.replies.lookup(ref); {
@@ -176,7 +176,7 @@ func (p *Entity) handleIfDuplicateCall(c *protocol.Call) (isHandled bool) {
 	case s.canReexecuteJoin(c, cached):
 		return false
 	default:
-		if a := p.Refusal(); a != nil && a.Code == protocol.CodeUnavailable { // its answer waits for a store that does not work
+		if a := p.Refusal(); a != nil && a.Code == protocol.CodeUnavailable { // its reply waits for an unavailable store
 			p.refuseBypassingOutbox(ref, a)
 			break
 		}
@@ -257,29 +257,28 @@ func (p *Entity) callPart(w *shard.Worker, c *protocol.Call, pt *entity.Part, ev
 	p.Execute(w, pt, out)
 }
 
-// fingerprintOf hashes a call, to recognize it when it comes again.
+// fingerprintOf hashes a call for deduplication.
 func fingerprintOf(c *protocol.Call) uint64 { return actor.Fingerprint(c.Topic, c.Event, c.Payload) }
 
-// isDifferentCall reports whether c is another call than the one with this fingerprint. A fingerprint of 0 is not known and matches every
-// call.
+// isDifferentCall reports whether c differs from the call with this fingerprint. A fingerprint of 0 is not known and matches every call.
 func isDifferentCall(fingerprint uint64, c *protocol.Call) bool {
 	return fingerprint != 0 && fingerprint != fingerprintOf(c)
 }
 
-// Answers to calls that are not executed because their ref was used before, or is reserved.
+// Replies to calls that are not executed because their ref was used before, or is reserved.
 var (
 	staleRef    = part.Failed(protocol.CodeStaleRef, -1, "this ref is older than the answers kept")
 	reservedRef = part.Failed(protocol.CodeInvalid, -1, "this ref is reserved for the server: count refs from 1")
 	lostRef     = part.Failed(protocol.CodeSessionLost, -1, "this ref was used in a session that is gone")
 )
 
-// refuseWithoutCaching answers a call that is not executed. It leaves the reply that is cached under the ref unchanged.
+// refuseWithoutCaching replies to a call that is not executed. It leaves the reply that is cached under the ref unchanged.
 func (p *Entity) refuseWithoutCaching(ref uint64, a part.Answer) {
 	p.local.out = protocol.AppendReplyError(p.local.out, ref, a.Code, a.Text, -1)
 	p.deps.Metrics.countFailure(a.Code)
 }
 
-// Answers to calls whose topic has nobody to handle them.
+// Replies to calls whose topic has no handler.
 var (
 	noTopic      = part.Failed(protocol.CodeNotFound, -1, "no such topic")
 	noGame       = part.Failed(protocol.CodeNotFound, -1, "no such game")
@@ -288,8 +287,8 @@ var (
 	tooManyParts = part.Failed(protocol.CodeBusy, time.Second, "you are in too many topics")
 )
 
-// findOrCreatePart finds the game part that handles a topic's calls, and makes it if there is none. pt is nil if the game has only a room.
-// refusal is nil, or the answer that refuses the call.
+// findOrCreatePart finds the game part that handles a topic's calls, and creates it if there is none. pt is nil if the game has only a
+// room. rejection is nil, or the reply that rejects the call.
 func (p *Entity) findOrCreatePart(topic []byte) (pt *entity.Part, g *part.Game, refusal *part.Answer) {
 	for _, pt := range p.parts {
 		if pt.Topic == string(topic) && pt.Game().Player != nil { // see findPart
@@ -324,8 +323,8 @@ func (p *Entity) findOrCreatePart(topic []byte) (pt *entity.Part, g *part.Game, 
 	return pt, g, nil
 }
 
-// addPart adds a part. If there are maxParts, it replaces one that has no state and waits for nothing. So a client cannot fill the memory
-// by naming topics. Topics without an id do not count: each game has only one, and a Deliver to "bank:" must not wait for ever.
+// addPart adds a part. If there are maxParts, it evicts one that has no state and waits for nothing. So a client cannot fill the memory by
+// naming topics. Topics without an id do not count: each game has only one, and a Deliver to "bank:" must not wait forever.
 func (p *Entity) addPart(pt *entity.Part) bool {
 	isFixed := func(pt *entity.Part) bool { return !hasID(pt.Topic) }
 	if len(p.parts) < maxParts || isFixed(pt) || len(slices.DeleteFunc(slices.Clone(p.parts), isFixed)) < maxParts {
@@ -347,7 +346,8 @@ func (p *Entity) addPart(pt *entity.Part) bool {
 // hasID reports whether anything follows the colon of a topic.
 func hasID(topic string) bool { return strings.IndexByte(topic, ':') != len(topic)-1 }
 
-// findPart returns the part of a topic, or nil. It skips a stand-in, which only keeps a state and must not hide the room from the player.
+// findPart returns the part of a topic, or nil. It skips a placeholder, which only keeps a state and must not hide the room from the
+// player.
 func (p *Entity) findPart(topic string) *entity.Part {
 	for _, pt := range p.parts {
 		if pt.Topic == topic && pt.Game().Player != nil {
@@ -370,18 +370,18 @@ func (p *Entity) addOpenCall(ref uint64, o openCall) {
 	}
 }
 
-// failClientCall answers the client's call with an error.
+// failClientCall replies to the client's call with an error.
 func (p *Entity) failClientCall(ref uint64, code protocol.Code, retryAfter time.Duration, text string) {
 	a := part.Failed(code, retryAfter, text)
 	p.completeClientCall(ref, &a, false)
 }
 
-// completeClientCall answers the client's call. If the call may have changed something, here or in a room, it also caches the reply: the
-// client may have lost it and send the call again. It caches a final refusal too. Otherwise a second attempt could succeed while "not
-// enough money" is still on its way to the client.
+// completeClientCall replies to the client's call. If the call may have changed something, here or in a room, it also caches the reply: the
+// client may have lost it and retry. It caches a final rejection too. Otherwise a second attempt could succeed while "not enough money" is
+// still on its way to the client.
 func (p *Entity) completeClientCall(ref uint64, a *part.Answer, isNotedByRoom bool) {
 	s := p.session
-	if ref == 0 && a.Code != protocol.CodeOK { // a cast is refused at once, so it is still in p.local.call
+	if ref == 0 && a.Code != protocol.CodeOK { // a cast is rejected at once, so it is still in p.local.call
 		p.ReportCastAnswer(string(p.local.call.Topic), p.internEventName(p.local.call.Event), a)
 	}
 	if ref == 0 || s == nil {
@@ -438,7 +438,7 @@ func (p *Entity) completeClientCall(ref uint64, a *part.Answer, isNotedByRoom bo
 
 	changed := wasDeferred || p.dirty&dirtyState != 0
 	if !changed && !isNotedByRoom && code == protocol.CodeOK {
-		// a read. It may be executed again, and the client may use the ref for something else
+		// A read is safe to execute again, and the client may reuse the ref.
 		s.replies.removeRetryRef(ref)
 		return
 	}
@@ -446,7 +446,7 @@ func (p *Entity) completeClientCall(ref uint64, a *part.Answer, isNotedByRoom bo
 		o.fingerprint = fingerprintOf(&p.local.call) // the call is answered at once, so it is still in p.local.call
 	}
 
-	// The copies get a room's answer too. The room forgets it as soon as they have it.
+	// A room's reply is replicated too. The room drops it from its cache once the player's copies have it.
 	frame := p.local.out[from:]
 	if isJoin := o.forwarded != nil && o.forwarded.Event == joinEvent; isJoin && code == protocol.CodeOK {
 		if status, _ := s.replies.lookup(ref); status == refCached { // see canReexecuteJoin
@@ -460,7 +460,7 @@ func (p *Entity) completeClientCall(ref uint64, a *part.Answer, isNotedByRoom bo
 	p.putReplyAndWatermarkSections(s.replies.add(ref, o.fingerprint, frame))
 }
 
-// tryFastReadReply is the hot path of completeClientCall: it answers a call that changed nothing, in a session with nothing open. It
+// tryFastReadReply is the hot path of completeClientCall: it replies to a call that changed nothing, in a session with nothing open. It
 // returns false for all other cases.
 func (p *Entity) tryFastReadReply(ref uint64, payload part.Payload) bool {
 	if len(p.session.openCalls)+len(p.session.replies.retryRefs)+len(p.local.stateTopic) > 0 || p.dirty&dirtyState != 0 || len(payload) == 0 ||

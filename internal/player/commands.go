@@ -17,9 +17,9 @@ const (
 	ActionBan
 )
 
-// Command changes a player's life cycle. It is idempotent: its sender repeats it until the Result is final.
+// Command changes a player's life cycle. It is idempotent: its sender retries it until the Result is final.
 type Command struct {
-	ID     uint64 `msgpack:"id"` // not 0, and the same in each repetition
+	ID     uint64 `msgpack:"id"` // not 0, and the same in each retry
 	Action Action `msgpack:"action"`
 	Player string `msgpack:"player"`
 	Token  Token  `msgpack:"token"`
@@ -32,13 +32,13 @@ type Command struct {
 
 // Result is the reply to one attempt of a Command.
 type Result struct {
-	Code    protocol.Code // CodeUnavailable: the command is not finished, and must be repeated
+	Code    protocol.Code // CodeUnavailable: the command is not finished, and must be retried
 	Reason  string
 	Player  string // who has replied
 	Account Account
 }
 
-// IsFinal reports whether the command has succeeded or failed for good.
+// IsFinal reports whether the command has succeeded or failed permanently.
 func (r *Result) IsFinal() bool { return r.Code != protocol.CodeUnavailable }
 
 // Attempt runs the command once, and follows an alias. apply calls Entity.Apply on the owner of its argument's Player.
@@ -71,7 +71,7 @@ var (
 	notStored = part.Failed(protocol.CodeUnavailable, -1, "the change waits for the store or a copy")
 )
 
-// Apply executes one attempt of a command, as a message of its own. A change is reported only when the copies and the store have it.
+// Apply executes one attempt of a command, as a message of its own. A change is reported only when it is replicated and persisted.
 func (p *Entity) Apply(w *shard.Worker, c Command) Result {
 	p.beginMessage()
 	reply := p.ensureAccount().apply(w, &c)

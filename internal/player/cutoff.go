@@ -29,7 +29,7 @@ func (p *Entity) runCallsParkedWith(w *shard.Worker, poll *forwardedCall) {
 	}
 }
 
-// passBarrier sends a barrier on, behind the calls that it covers. It stops covering at the first call that still waits in this entity.
+// passBarrier forwards a barrier, behind the calls that it covers. It stops covering at the first call that still waits in this entity.
 // Calls beyond a person's rate are not waited for: a client could queue seconds of them.
 func (p *Entity) passBarrier(barrier *stoppage.Barrier) {
 	p.DependOn(barrier.Topic)

@@ -11,7 +11,7 @@ import (
 	"gamed/protocol"
 )
 
-// ErasurePhase is how far the erasure of a player has come. The numbers are stored.
+// ErasurePhase is the progress of a player's erasure. The numbers are persisted.
 //
 // A phase lasts only while a message, a task or a timer is pending. That keeps the entity in memory, and brings it back after a restart.
 type ErasurePhase uint8

@@ -14,13 +14,13 @@ import (
 	"gamed/protocol"
 )
 
-// forwardedCall is a client's call that the player's entity forwarded to a room. The copies do not get it: if the entity gets another
-// owner, the gateway or the client sends the call again. The room recognizes it by session and ref, and repeats its outcome.
+// forwardedCall is a client's call that the player's entity forwarded to a room. It is not replicated: if the entity gets another owner,
+// the gateway or the client retries the call. The room deduplicates it by session and ref, and returns the cached outcome.
 type forwardedCall struct {
 	entity.Request
 	beganAt     time.Time      // when the player's entity began it
-	firstAge    time.Duration  // of the call at that time
-	blockedCall *protocol.Call // of parkCall: the client's call that is executed again after the answer
+	firstAge    time.Duration  // the call's age at beganAt
+	blockedCall *protocol.Call // set by parkCall: the client's call to run again after the reply
 }
 
 func (f *forwardedCall) ageAt(now time.Time) time.Duration {
@@ -28,7 +28,7 @@ func (f *forwardedCall) ageAt(now time.Time) time.Duration {
 }
 
 const (
-	unreachableRoomTimeout = 4 * time.Second        // a call that could not be sent for so long fails with unavailable
+	unreachableRoomTimeout = 4 * time.Second        // a call that could not be sent for this long fails with unavailable
 	roomRetryDelay         = 250 * time.Millisecond // the pause before a busy room is asked for its snapshot again
 	maxForwardedBytes      = 256 << 10              // bytes of payload that a session may have at rooms
 )
@@ -99,7 +99,7 @@ func (p *Entity) forwardRewrittenCall(w *shard.Worker, original *protocol.Call, 
 	if i < 0 {
 		return nil
 	}
-	p.session.openCalls[i].fingerprint = fingerprintOf(original) // by which the client's call is recognized when it comes again
+	p.session.openCalls[i].fingerprint = fingerprintOf(original) // identifies a retry of the client's call
 	return &p.session.openCalls[i]
 }
 
@@ -145,13 +145,13 @@ func (p *Entity) runParkedCall(w *shard.Worker, o openCall) {
 	p.dispatchCall(w, &p.local.call, false)
 }
 
-// handleRoomAnswer handles the room's answer to an open call of the client. The player part may act on it, or change it, before the client
+// handleRoomAnswer handles the room's reply to an open call of the client. The player part may act on it, or change it, before the client
 // gets it.
 func (p *Entity) handleRoomAnswer(w *shard.Worker, o openCall, a part.Answer, isNoted bool) {
 	p.DependOn(o.forwarded.Topic)
 	round, isPoll := tally.ParsePollEvent(o.forwarded.Event)
 	switch pt := p.findPart(o.forwarded.Topic); {
-	case a.Code == protocol.CodeConflict && !isNoted && o.ref < stateRefBase: // the other call with this ref may still come again
+	case a.Code == protocol.CodeConflict && !isNoted && o.ref < stateRefBase: // the other call with this ref may still be retried
 		p.session.removeOpenCall(o.ref)
 		p.refuseWithoutCaching(o.ref, a)
 		return
@@ -190,11 +190,11 @@ func (p *Entity) handleRoomAnswer(w *shard.Worker, o openCall, a part.Answer, is
 	p.completeClientCall(o.ref, &a, isNoted)
 }
 
-// letPartAmendJoinAnswer returns the answer to join as the player part wants it, see part.Player.Joined.
+// letPartAmendJoinAnswer returns the reply to join as the player part wants it, see part.Player.Joined.
 func (p *Entity) letPartAmendJoinAnswer(w *shard.Worker, pt *entity.Part, roomAnswer part.Answer) part.Answer {
 	var partAnswer part.Answer
 	isDone := p.Invoke(w, pt, part.Handler{Kind: part.OnView}, func(c *part.Context) {
-		c.To.Client = true // so that the answer is checked against the limits of a frame
+		c.To.Client = true // so that the reply is checked against the limits of a frame
 		pt.Player.Joined(c, roomAnswer.Payload)
 		partAnswer = c.Outcome().Answer
 	})
@@ -236,8 +236,8 @@ func (p *Entity) HandleNewLink(w *shard.Worker) {
 	p.finishMessage(w)
 }
 
-// returnOpenCallsToClients is called when the entity is replaced on its worker. It tells the clients to send those calls again that wait
-// for a room or for a gateway's confirmation.
+// returnOpenCallsToClients is called when the entity is replaced on its worker. It tells the clients to retry the calls that wait for a
+// room or for a gateway's confirmation.
 func (p *Entity) returnOpenCallsToClients() {
 	sendReplies := func(node envelope.NodeID, conn uint64, replies []byte) {
 		if len(replies) > 0 {
@@ -268,8 +268,8 @@ func (p *Entity) returnOpenCallsToClients() {
 // reconnectDelay is the pause after which a client should reconnect if its socket does not get a topic's stream.
 const reconnectDelay = 50 * time.Millisecond
 
-// handleMembershipQuery answers a room that does not know whether the player is a member, or where the player's socket is. If the player is
-// a member, the client has to resume. Otherwise the room is told that the player has left.
+// handleMembershipQuery replies to a room that does not know whether the player is a member, or where the player's socket is. If the player
+// is a member, the client has to resume. Otherwise the room is told that the player has left.
 func (p *Entity) handleMembershipQuery(m *membership.AskMember) {
 	if !p.session.isMemberOf(m.Topic) {
 		p.Outbox.Route(envelope.Pack(envelope.RoomKey(m.Topic), &membership.NoMember{Player: p.Key, Session: m.Session}))
@@ -279,7 +279,7 @@ func (p *Entity) handleMembershipQuery(m *membership.AskMember) {
 }
 
 // forceClientResume makes the client resume, because a room's stream does not reach its socket. The session keeps the socket until the
-// gateway says that the socket has ended: this message may be lost, and is sent again then.
+// gateway reports that it has closed: this message may be lost, and is then resent.
 func (p *Entity) forceClientResume(topic string) {
 	if p.session.conn != 0 && p.session.resume == nil { // otherwise it is resuming already, or will
 		e := envelope.NewOut(p.session.conn, envelope.FlagClose, protocol.AppendGoaway(nil, protocol.Goaway{

@@ -6,7 +6,7 @@ import (
 	"unique"
 )
 
-// commandHistory has a session's last commands, for operators. It is not part of the state, so it begins anew on each owner. It has no
+// commandHistory holds a session's last commands, for operators. It is not part of the state, so it starts empty on each owner. It has no
 // payloads, because they may be private.
 type commandHistory []historyEntry
 

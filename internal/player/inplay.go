@@ -10,8 +10,8 @@ import (
 	"gamed/internal/shard/actor"
 )
 
-// Whether a player is in play follows from the states of the parts, so it is not saved, and a new owner comes to the same result. Each Out
-// at the end of a message has it as a flag. That repairs a lost one, and most changes need no message of their own.
+// Whether a player is in play is derived from the states of the parts, so it is not persisted, and a new owner comes to the same result.
+// Each Out at the end of a message has it as a flag. That repairs a lost one, and most changes need no message of their own.
 
 // inPlayFlag returns the flag for the Out at the end of a message. isNews says that the gateway does not know it yet, so the Out has to be
 // sent even without frames.
@@ -30,8 +30,8 @@ func (p *Entity) inPlayFlag(w *shard.Worker) (flag envelope.Flags, isNews bool) 
 	return envelope.FlagNotInPlay, isNews
 }
 
-// isInPlay reports whether the part of a topic, or with "" any part, says that the player is in play. A part that panics says so too: a
-// pulse too many harms nobody.
+// isInPlay reports whether the part of a topic, or with "" any part, says that the player is in play. A part that panics counts as in play,
+// because an extra heartbeat is harmless.
 func (p *Entity) isInPlay(w *shard.Worker, topic string) (isInPlay bool) {
 	var pt *entity.Part
 	defer func() {

@@ -11,8 +11,8 @@ import (
 	"gamed/protocol"
 )
 
-// updateEndAtLogin gives a guest an end, and takes it from anybody else. The first login does not go by its own token, because that may
-// have been renewed while the guest had no state that could record it.
+// updateEndAtLogin sets a guest's expiry time, and clears it for anybody else. The first login does not rely on its own token, because that
+// may have been renewed while the guest had no state that could record it.
 func (p *Entity) updateEndAtLogin(w *shard.Worker, alias string) {
 	switch identity := &p.session.identity; {
 	case !identity.IsGuest:
@@ -23,7 +23,7 @@ func (p *Entity) updateEndAtLogin(w *shard.Worker, alias string) {
 		}
 	case p.HasEnd():
 		p.ExtendLife(time.Unix(identity.ExpiresAt, 0))
-	case p.isGuest() && !p.hasCommittedGameState(): // state without an end belongs to a player who has had a regular token
+	case p.isGuest() && !p.hasCommittedGameState(): // state without an expiry belongs to a player who has had a regular token
 		p.ExtendLifeForGuests(w)
 		p.ExtendLife(time.Unix(identity.ExpiresAt, 0))
 	}
@@ -61,7 +61,8 @@ func (a *account) isClaimed() bool {
 	return a.IsClaimed || p.isGuest() && hasStateWithoutEnd
 }
 
-// updateEndBeforeCommit gives an end to the state that others create for an absent guest. Nobody knows whether its token is still good.
+// updateEndBeforeCommit sets an expiry time on the state that others create for an absent guest. Nobody knows whether its token is still
+// valid.
 func (p *Entity) updateEndBeforeCommit(w *shard.Worker, out *part.Outcome) {
 	if p.session != nil || !out.Changed || p.local.Context.Message == nil {
 		return
@@ -87,7 +88,7 @@ func (p *Entity) wouldGuestsCreatePlayer(m *part.Message, out *part.Outcome) boo
 	return !isClosed && !p.HasEnd() && !p.hasLastingState()
 }
 
-// closePartsIfEnded deletes what a guest has left, when the last token has expired and the last session has ended.
+// closePartsIfEnded deletes a guest's state when the last token has expired and the last session has ended.
 func (p *Entity) closePartsIfEnded(w *shard.Worker) {
 	if p.session != nil || !p.HasEnded(w) {
 		return

@@ -145,7 +145,7 @@ func (a *account) finishLink(outcome *deliver.Sent) {
 func (a *account) markLinked(accountName string) {
 	a.Link = Linked
 	a.Peer = accountName
-	a.player.pendingHellos = nil // their gateways repeat them, so their tokens are checked again
+	a.player.pendingHellos = nil // their gateways resend them, so their tokens are checked again
 	a.persist()
 	a.player.RemoveEnd()
 }
@@ -195,7 +195,7 @@ func (a *account) forward(e *envelope.Envelope) {
 	a.player.Outbox.Route(&forwarded)
 }
 
-// AliasTarget returns the former guest for which a stored player stands, or "" if it is no alias.
+// AliasTarget returns the former guest for which a stored player stands, or "" if it is not an alias.
 func AliasTarget(s state.Sections) string {
 	var a Account
 	if envelope.Unmarshal(s[state.AccountSection], &a) != nil || a.Link != Alias {

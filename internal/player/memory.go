@@ -10,8 +10,8 @@ import (
 	"gamed/internal/shard"
 )
 
-// This file says how much memory a player holds, and what the player may not do while the budget refuses it. A refused player can still
-// read, leave, and answer in a show.
+// This file estimates a player's memory usage, and restricts a player who is over the memory budget. Such a player can still read, leave,
+// and answer in a show.
 
 // Estimates of memory, in bytes.
 const (
@@ -24,7 +24,8 @@ const (
 // manyTopics is the number of memberships that fill the allowance of a player.
 const manyTopics = budget.Allowance / membershipBytes
 
-// touchHalfLife is how fast the entities that a player has touched stop counting. The receiver of a Deliver stays for two minutes.
+// touchHalfLife is the decay rate of the charge for the entities that a player has touched. The receiver of a Deliver stays for two
+// minutes.
 const touchHalfLife = time.Minute
 
 // footprint is what a player holds outside its own state. Most players have none.
@@ -43,7 +44,7 @@ func (p *Entity) ensureFootprint() *footprint {
 	return p.footprint
 }
 
-// currentTouchedBytes returns how much the entities count that the player has brought into memory.
+// currentTouchedBytes returns the current charge for the entities that the player has brought into memory.
 func (f *footprint) currentTouchedBytes(now time.Time) int {
 	if f == nil {
 		return 0
@@ -63,7 +64,7 @@ func (p *Entity) chargeTouch(now time.Time, payloadBytes int) {
 	}
 }
 
-// rememberAddress is called before the session ends. Without a store, the state stays in memory, and must go on counting for its address.
+// rememberAddress is called before the session ends. Without a store, the state stays in memory, and must still be charged to its address.
 func (p *Entity) rememberAddress() {
 	if p.deps.Memory.IsCounting() && p.hasCommittedGameState() {
 		p.ensureFootprint().lastAddress = p.session.identity.Network
@@ -79,7 +80,7 @@ func (p *Entity) bytesInOtherEntities(now time.Time) int {
 	return bytes
 }
 
-// heldBytes returns about how much memory the cluster's owners hold for the player.
+// heldBytes returns approximately how much memory the cluster's owners hold for the player.
 func (p *Entity) heldBytes(now time.Time) int {
 	bytes := playerBytes + p.bytesInOtherEntities(now) + p.ownStream.Bytes() + p.DeliveryBytes()
 	for _, pt := range p.parts {
@@ -109,7 +110,7 @@ func (p *Entity) CanEvictEarly(w *shard.Worker) bool {
 	return len(p.pendingHellos) == 0 && keepsItsContributions && p.CanEvict(w)
 }
 
-// isRefusedByBudget reports whether the client may not grow now.
+// isRefusedByBudget reports whether the memory budget denies the client more memory.
 func (p *Entity) isRefusedByBudget(now time.Time) bool {
 	if !p.deps.Memory.IsRefusing() || p.local.stateTopic != "" || entity.IsPrivileged(p.session.role) {
 		return false
@@ -117,9 +118,9 @@ func (p *Entity) isRefusedByBudget(now time.Time) bool {
 	return p.deps.Memory.Refuses(p.session.identity.Network, p.heldBytes(now))
 }
 
-// hoardsMemberships reports whether the player is in many rooms, and its address is among the largest consumers of a memory that is tight.
-// A membership takes more memory for a moment whenever the session resumes, drops or ends, and the clients of one address can do that all
-// at once.
+// hoardsMemberships reports whether the player is in many rooms, and its address is among the largest consumers under memory pressure. A
+// membership takes more memory for a moment whenever the session resumes, drops or ends, and the clients of one address can do that all at
+// once.
 func (p *Entity) hoardsMemberships() bool {
 	s := p.session
 	if s == nil || len(s.topics) < manyTopics || entity.IsPrivileged(s.role) {
@@ -128,8 +129,8 @@ func (p *Entity) hoardsMemberships() bool {
 	return p.deps.Memory.Level() >= budget.Tight && p.deps.Memory.IsLargeAddress(s.identity.Network)
 }
 
-// vetoCallToRoom returns the answer if the client may not call a room now, and otherwise nil. The room does not know who is refused, so
-// the player decides. A refused player plays on in its rooms as long as it holds little there.
+// vetoCallToRoom returns the reply if the client may not call a room now, and otherwise nil. The room does not know who is over budget, so
+// the player decides. Such a player keeps playing in its rooms as long as it holds little there.
 func (p *Entity) vetoCallToRoom(now time.Time, topic, event string) *part.Answer {
 	if !p.deps.Memory.IsCounting() || event == "leave" {
 		return nil
@@ -185,7 +186,7 @@ func (h host) Veto(pt *entity.Part, out *part.Outcome, growth int) *part.Answer 
 	return nil
 }
 
-// pauseIfVetoed is called after the handler of a client's call. A refused call to a room has cost little, and needs no pause.
+// pauseIfVetoed is called after the handler of a client's call. A rejected call to a room has cost little, and needs no pause.
 func (p *Entity) pauseIfVetoed(now time.Time, pt *entity.Part, answer *part.Answer) {
 	if entity.IsMemoryRefusal(answer) && !p.local.Context.Outcome().Forward {
 		f := p.ensureFootprint()

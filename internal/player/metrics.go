@@ -22,13 +22,13 @@ type Metrics struct {
 // Count returns how many calls and casts were begun.
 func (m *Metrics) Count() uint64 { return m.calls.Load() }
 
-// Failures returns how many answers had a code other than ok.
+// Failures returns how many replies had a code other than ok.
 func (m *Metrics) Failures() uint64 { return m.failed.Load() }
 
 // Live returns the number of sessions, with or without a socket.
 func (m *Metrics) Live() int64 { return m.sessions.Load() }
 
-// countFailure counts an answer with a code other than ok.
+// countFailure counts a reply with a code other than ok.
 func (m *Metrics) countFailure(code protocol.Code) {
 	m.failed.Add(1)
 	c := m.failures[code]
@@ -38,7 +38,7 @@ func (m *Metrics) countFailure(code protocol.Code) {
 	c.Inc()
 }
 
-// NewMetrics makes the metrics and registers them.
+// NewMetrics creates the metrics and registers them.
 func NewMetrics(r prometheus.Registerer) *Metrics {
 	group := metric.Of(r, "player")
 	m := &Metrics{

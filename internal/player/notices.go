@@ -10,11 +10,11 @@ import (
 )
 
 const (
-	noticeBatchSize   = 128 // members who hear a notice before the worker turns to its mailbox again: about a millisecond
+	noticeBatchSize   = 128 // members notified before the worker returns to its mailbox: about a millisecond
 	maxPendingNotices = 64  // notices that wait in a worker; beyond that it finishes the oldest one without a pause
 )
 
-// pendingNotice is a room's notice that some members on this worker have not heard yet.
+// pendingNotice is a room's notice that some members on this worker have not received yet.
 type pendingNotice struct {
 	topic    string
 	standing *entity.Standing
@@ -82,7 +82,7 @@ func (l *Local) deliverPendingNotices(w *shard.Worker, p *Entity) {
 			continue
 		}
 		delete(n.members, p)
-		w.WithEntity(p.Key, func(e shard.Entity) { // by key: the entity may have left, or was replaced after a panic
+		w.WithEntity(p.Key, func(e shard.Entity) { // by key: the entity may have been evicted, or replaced after a panic
 			e.(*Entity).HandleNotice(w, n.topic, n.standing)
 		})
 	}

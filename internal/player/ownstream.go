@@ -14,29 +14,29 @@ import (
 // The player's own stream carries the pushes of the game's player parts. The gateway knows by the offsets which pushes its socket has. It
 // drops duplicates and asks for missing ones.
 //
-// A new owner first asks the gateway which pushes the socket has. The old owner may have died with pushes on their way, and nothing else
-// would show that they are missing.
+// A new owner first asks the gateway which pushes the socket has. The old owner may have died with pushes in flight, and nothing else would
+// show that they are missing.
 
-// offsetQueryInterval is the time between two questions to a gateway about what its socket has of the own stream.
+// offsetQueryInterval is the retry interval for querying a gateway about its socket's offset in the player's own stream.
 const offsetQueryInterval = 500 * time.Millisecond
 
 // pushToOwnStream appends a push to the player's own stream.
 func (p *Entity) pushToOwnStream(event string, payload part.Payload) {
 	p.MarkDependent(entity.OwnStream)
 	p.local.Scratch = protocol.AppendPush(p.local.Scratch[:0], "", p.ownStream.Offset()+1, event, entity.ToMsgpack(payload))
-	frame := bytes.Clone(p.local.Scratch) // the history keeps it, so it must have no spare room
+	frame := bytes.Clone(p.local.Scratch) // the history retains it, so it must have no spare capacity
 	p.ownStream.Push(&p.local.Change, frame)
 	if s := p.session; s != nil && s.canTakePushes() {
 		p.bufferOwnPushesForClient([][]byte{frame})
 	}
 }
 
-// canTakePushes reports whether the session has a socket that has got WELCOME, and whose position in the own stream is known.
+// canTakePushes reports whether the session has a socket that has received WELCOME, and whose position in the player's own stream is known.
 func (s *session) canTakePushes() bool {
 	return s.conn != 0 && s.resume == nil && !s.offsetQuery.IsSet()
 }
 
-// bufferOwnPushesForClient sends the newest pushes of the own stream to the connection.
+// bufferOwnPushesForClient sends the newest pushes of the player's own stream to the connection.
 func (p *Entity) bufferOwnPushesForClient(frames [][]byte) {
 	for _, f := range frames {
 		p.local.out = append(p.local.out, f...)
@@ -44,8 +44,8 @@ func (p *Entity) bufferOwnPushesForClient(frames [][]byte) {
 	}
 }
 
-// endedTopicsIn returns the topics whose membership these pushes end. WELCOME names them. Otherwise the client would take their joins for
-// lost, and repeat them before it has read the pushes.
+// endedTopicsIn returns the topics whose membership these pushes end. WELCOME names them. Otherwise the client would assume that their
+// joins were lost, and retry them before it has read the pushes.
 func endedTopicsIn(frames [][]byte) (topics []string) {
 	for _, frame := range frames {
 		push, _ := protocol.ParsePush(frame[protocol.LengthSize:])
@@ -59,7 +59,7 @@ func endedTopicsIn(frames [][]byte) (topics []string) {
 	return topics
 }
 
-// sessionEndings has the pushes "ended" of a session that is over. It is not saved.
+// sessionEndings has the pushes "ended" of a session that is over. It is not persisted.
 type sessionEndings struct {
 	session string
 	pushes  []protocol.Push
@@ -78,8 +78,8 @@ func (p *Entity) rememberEndings(s *session) {
 	}
 }
 
-// repeatUnseenEndings is for a client that has tried to resume a session that is over. It would join all its rooms again, also one that has
-// put it out meanwhile.
+// repeatUnseenEndings is for a client that has tried to resume a session that is over. It would otherwise rejoin all its rooms, including
+// one that has removed it meanwhile.
 func (p *Entity) repeatUnseenEndings(lostSession string, seen []protocol.Seen) {
 	endings := p.lastEndings
 	p.lastEndings = nil
@@ -95,16 +95,16 @@ func (p *Entity) repeatUnseenEndings(lostSession string, seen []protocol.Seen) {
 	}
 }
 
-// askGatewayForPushOffset asks the gateway whether the socket is still open, and what it has of the own stream. New pushes wait for the
-// answer.
+// askGatewayForPushOffset asks the gateway whether the socket is still open, and for its offset in the player's own stream. New pushes wait
+// for the reply.
 func (p *Entity) askGatewayForPushOffset(now time.Time) {
 	s := p.session
 	s.offsetQuery.Set(now.Add(offsetQueryInterval))
 	p.Outbox.ToNode(s.node, new(envelope.NewAskSeen(p.Key, s.conn)))
 }
 
-// resendPushesAfterGatewayOffset handles the gateway's report of how far the socket has received the own stream, and sends the rest. If the
-// history does not have the rest, the client has to resume, and learns from WELCOME that it missed something.
+// resendPushesAfterGatewayOffset handles the gateway's report of how far the socket has received the player's own stream, and sends the
+// rest. If the history does not have the rest, the client has to resume, and learns from WELCOME that it missed something.
 func (p *Entity) resendPushesAfterGatewayOffset(w *shard.Worker, e *envelope.Envelope) {
 	s := p.session
 	switch {
@@ -152,10 +152,10 @@ func (p *Entity) IsConnectedVia(nodeName string) bool {
 	return p.session != nil && p.session.conn != 0 && p.session.node.Name == nodeName
 }
 
-// HandleLinkUp is called when there is a link again to the node of the socket's gateway. It asks whether the socket is still open, because
-// the message that it ended may have been lost with the old link.
+// HandleLinkUp is called when the link to the socket's gateway is restored. It asks whether the socket is still open, because the close
+// notification may have been lost with the old link.
 func (p *Entity) HandleLinkUp(w *shard.Worker) {
-	if p.session == nil || p.session.conn == 0 || p.session.resume != nil { // the gateway repeats HELLO until it gets the answer
+	if p.session == nil || p.session.conn == 0 || p.session.resume != nil { // the gateway repeats HELLO until it gets the reply
 		return
 	}
 	p.beginMessage()

@@ -15,7 +15,7 @@ import (
 	"gamed/protocol"
 )
 
-// errNotHere is the reason for refusing calls of a connection that is not the session's.
+// errNotHere is the reason for rejecting calls of a connection that is not the session's.
 var errNotHere = errors.New("the session is not at this connection")
 
 // host is the player as its entity.Runtime sees it.
@@ -52,8 +52,8 @@ func (h host) Undo() {
 	p.local.additions = p.local.additions[:0]
 }
 
-// Commit implements entity.Host. If the handler did anything that others can notice, or might have, its answer must be recorded too, so
-// that a repeated call is not executed again.
+// Commit implements entity.Host. If the handler did anything that others can notice, or might have, its reply must be recorded too, so that
+// a retried call is not executed again.
 func (h host) Commit(w *shard.Worker, pt *entity.Part, out *part.Outcome, snapshot []byte) {
 	p := h.player
 	p.updateEndBeforeCommit(w, out)
@@ -137,7 +137,7 @@ func (p *Entity) prepareHandlerContext(w *shard.Worker, pt *entity.Part) *part.F
 	return f
 }
 
-// answerDeferredCall sends an answer to the client or entity that waits for it.
+// answerDeferredCall sends a reply to the client or entity that waits for it.
 func (p *Entity) answerDeferredCall(now time.Time, to part.ReplyTo, a part.Answer) {
 	if !to.Client {
 		p.AnswerDeferredCall(now, to, a, p.local.Context.Outcome().Durable)
@@ -205,7 +205,7 @@ func (p *Entity) executeEntityCall(w *shard.Worker, pt *entity.Part, e *envelope
 	p.Execute(w, pt, out)
 }
 
-// replyToEntity answers a call. It ignores a cast.
+// replyToEntity replies to a call. It ignores a cast.
 func (p *Entity) replyToEntity(call *envelope.Envelope, a part.Answer, flags envelope.Flags) {
 	if call.Kind == envelope.Call {
 		reply := call.Reply(a)
@@ -214,7 +214,7 @@ func (p *Entity) replyToEntity(call *envelope.Envelope, a part.Answer, flags env
 	}
 }
 
-// presenceAnswer returns the answer to part.Context.Find: whether the player has a session, and whether it has a socket.
+// presenceAnswer returns the reply to part.Context.Find: whether the player has a session, and whether it has a socket.
 func (p *Entity) presenceAnswer() part.Answer {
 	if p.session == nil {
 		return part.Failed(protocol.CodeNotFound, -1, "the player is not here")

@@ -13,7 +13,7 @@ import (
 // open.
 //
 // Example: a phone changes from wifi to mobile data. The HELLO of the wifi socket was delayed on its way, and comes after that of the new
-// socket. Without the probe, the dead socket would push out the live one.
+// socket. Without the probe, the dead socket would replace the live one.
 type pendingHello struct {
 	node       envelope.NodeID
 	conn       uint64
@@ -28,12 +28,12 @@ const (
 	youngConnAge          = 10 * time.Second
 	probeDelay            = 100 * time.Millisecond // in that time a gateway has to confirm that the new socket is still open after this delay
 	olderSocketProbeDelay = 2 * time.Second        // the same, if the socket of the HELLO was opened before that of the session
-	maxPendingHellos      = 8                      // HELLOs of one player that wait; gateways repeat the HELLOs of those that are dropped
-	maxPendingFrameBytes  = 64 << 10               // bytes of calls that are kept for each
+	maxPendingHellos      = 8                      // pending HELLOs per player; gateways resend those that are dropped
+	maxPendingFrameBytes  = 64 << 10               // bytes of calls that are buffered for each pending HELLO
 )
 
-// rejectIfOutdatedHello refuses a HELLO that was overtaken by a later HELLO of the same client. Both name the session, and the client
-// counts its attempts, so their order is known. The client may try again: a restarted app counts from 1.
+// rejectIfOutdatedHello rejects a HELLO that was overtaken by a later HELLO of the same client. Both name the session, and the client
+// counts its attempts, so their order is known. The client may retry: a restarted app counts from 1.
 func (p *Entity) rejectIfOutdatedHello(e *envelope.Envelope, h *protocol.Hello) bool {
 	s := p.session
 	if s == nil || s.conn == 0 || p.isFromSessionConn(e) || e.Session != s.id || h.Attempt == 0 || h.Attempt >= s.attempt {
@@ -44,8 +44,8 @@ func (p *Entity) rejectIfOutdatedHello(e *envelope.Envelope, h *protocol.Hello) 
 	return true
 }
 
-// deferHelloIfUnconfirmed reports whether a HELLO has to wait until its gateway confirms its socket, and sends the gateway a probe. Only an
-// answer to such a probe counts: what a gateway said before may be outdated.
+// deferHelloIfUnconfirmed reports whether a HELLO has to wait until its gateway confirms its socket, and sends the gateway a probe. Only a
+// reply to such a probe counts: what a gateway said before may be outdated.
 func (p *Entity) deferHelloIfUnconfirmed(w *shard.Worker, e *envelope.Envelope, h *protocol.Hello) (isDeferred bool) {
 	s := p.session
 	if s == nil || s.conn == 0 || p.isFromSessionConn(e) || e.Session == s.id && s.attempt > 0 && h.Attempt > s.attempt {
@@ -55,7 +55,7 @@ func (p *Entity) deferHelloIfUnconfirmed(w *shard.Worker, e *envelope.Envelope, 
 	switch i := p.pendingHelloIndex(e); {
 	case i >= 0 && e.Flags.Has(envelope.FlagConfirm) && e.Ref >= p.pendingHellos[i].firstProbe:
 		return false
-	case i < 0: // otherwise the HELLO waits already, and is a repeat: the probe or its answer may be lost, so it is sent again below
+	case i < 0: // otherwise the HELLO is a duplicate of a pending one: the probe or its reply may be lost, so it is resent below
 		if len(p.pendingHellos) == maxPendingHellos {
 			p.pendingHellos = slices.Delete(p.pendingHellos, 0, 1)
 		}
@@ -112,9 +112,9 @@ func (p *Entity) bufferCallsBehindHello(pending *pendingHello, e *envelope.Envel
 	pending.frames = append(pending.frames, e.Payload...)
 }
 
-// closeEarlierHellosAndRunCalls runs after a HELLO has got the session. It closes the connections whose HELLO came earlier and still waits,
-// and runs the calls that were kept for the new connection. HELLOs may arrive in another order than their sockets were opened. So the
-// closed connections are told to say hello again: the client does so on the socket that is still open.
+// closeEarlierHellosAndRunCalls runs after a HELLO has taken over the session. It closes the connections whose HELLO came earlier and still
+// waits, and runs the calls that were buffered for the new connection. HELLOs may arrive in a different order than their sockets were
+// opened. So the closed connections are told to resend HELLO: the client does so on the socket that is still open.
 func (p *Entity) closeEarlierHellosAndRunCalls(w *shard.Worker, acceptedHello *envelope.Envelope) {
 	index := p.pendingHelloIndex(acceptedHello)
 	earlier := p.pendingHellos

@@ -1,4 +1,4 @@
-// Package player runs one player on the server: the session, the player's own push stream, and the player's part of each game.
+// Package player implements the player entity: the session, the player's own push stream, and the player's part of each game.
 //
 // The worker gives the player's [Entity] one message at a time. A typical session:
 //
@@ -7,7 +7,7 @@
 //	Frames  the client lost an answer and sends the call again. It gets the cached reply; the call is not executed a second time
 //	Gone    the socket ended. The session waits for the client for SessionTTL, then it ends
 //
-// Everything that the entity sends to its client while it handles one message leaves in one write, at the end of the message.
+// All output to the client from one message is sent in a single write, at the end of the message.
 package player
 
 import (
@@ -56,8 +56,8 @@ type Local struct {
 	differ        delta.Differ
 	partServices  partServices
 	lastRound     *tallyRoundKey // see internRoundKey
-	additions     []addition     // to tallies, while the current message is handled
-	// players that added to tallies of a topic, while the copy does not have these additions yet
+	additions     []addition     // the current message's additions to tallies
+	// Players whose additions to a topic's tallies are not replicated yet.
 	unreplicated  map[*Entity]string
 	topicsMu      sync.Mutex                      // held while a topic is added to topics or removed, for HasMemberOf
 	topics        map[string]map[*Entity]struct{} // members with a player part, and followers, by topic
@@ -75,13 +75,13 @@ type Local struct {
 	stateTopic  string // the topic whose state the player's entity asks for, see requestTopicState
 }
 
-// NewLocal makes the shared state of one worker's players.
+// NewLocal creates the shared state of one worker's players.
 func NewLocal(tallies *tally.Set) *Local {
 	return &Local{Tallies: tallies, topics: map[string]map[*Entity]struct{}{}, eventNames: map[string]string{},
 		unreplicated: map[*Entity]string{}}
 }
 
-// GamesChanged forgets what the worker knows of Deps.Games. Only gametest changes them.
+// GamesChanged invalidates the worker's cached view of Deps.Games. Only gametest changes them.
 func (l *Local) GamesChanged() {
 	l.sessionTopics = nil
 }
@@ -89,10 +89,10 @@ func (l *Local) GamesChanged() {
 // Bounds of one player.
 const (
 	maxParts = 256 // game parts in memory, each for one topic
-	// beyond so many topics, a room in which the player is alone keeps a short history; see envelope.FlagManyTopics
+	// beyond this many topics, a room in which the player is alone keeps a short history; see envelope.FlagManyTopics
 	fewTopics     = 4
 	maxTopics     = 128             // topics whose room has the session as a member; see also admission.checkJoinLimit
-	resumeTimeout = 5 * time.Second // how long a resume tries rooms that are busy or cannot be reached
+	resumeTimeout = 5 * time.Second // how long a resume retries rooms that are busy or cannot be reached
 )
 
 // Entity is one player.
@@ -116,7 +116,7 @@ type Entity struct {
 	contributions []*tallyContribution // what this player added to tallies, ordered by last use
 }
 
-// New makes the entity of a player's key.
+// New creates the entity of a player's key.
 func New(d *Deps, l *Local, key string) *Entity {
 	p := &Entity{deps: d, local: l}
 	p.Init(&d.Deps, &l.Local, key, host{p})
@@ -180,7 +180,7 @@ func (p *Entity) Handle(w *shard.Worker, e *envelope.Envelope) {
 	isFromEntity := e.Kind == envelope.Call || e.Kind == envelope.Cast || isFromRoom
 	isFromGateway := e.Kind == envelope.Hello || e.Kind == envelope.Barrier
 
-	// clients choose the names that games ask about, and a login may have been refused
+	// clients choose the names that games ask about, and a login may have been rejected
 	if (isFromEntity || isFromGateway) && p.isPristine() {
 		w.Evict()
 	}
@@ -192,7 +192,7 @@ func (p *Entity) isPristine() bool {
 	return !p.isRestored && !isUsed && !p.hasStateToReplicate()
 }
 
-// Wake implements shard.Entity: it does everything whose time has come.
+// Wake implements shard.Entity: it runs all work that is due.
 func (p *Entity) Wake(w *shard.Worker) {
 	p.beginMessage()
 	now := w.Now()
@@ -204,7 +204,7 @@ func (p *Entity) Wake(w *shard.Worker) {
 	p.finishMessage(w)
 }
 
-// beginMessage prepares for one message. finishMessage records what the message changed, sends what it produced, and asks for the next
+// beginMessage prepares for one message. finishMessage records what the message changed, sends what it produced, and schedules the next
 // wake-up.
 func (p *Entity) beginMessage() {
 	p.local.out = p.local.out[:0]
@@ -303,7 +303,7 @@ func (p *Entity) sendToConn(gateway envelope.NodeID, conn uint64, flags envelope
 	p.Outbox.ToNode(gateway, new(envelope.NewOut(conn, flags, frames)))
 }
 
-// CanEvict implements shard.Entity: it reports whether the player can leave memory without losing anything.
+// CanEvict implements shard.Entity: it reports whether the player can be evicted without losing anything.
 func (p *Entity) CanEvict(w *shard.Worker) bool {
 	isStillCounted := func(total *tallyContribution) bool {
 		return !p.local.Tallies.IsOver(w.Now(), total.topic, total.round, w.IdleFor())
@@ -322,7 +322,7 @@ func (p *Entity) hasCommittedGameState() bool {
 	return slices.ContainsFunc(p.parts, func(pt *entity.Part) bool { return pt.HasSnapshot })
 }
 
-// hasLastingState reports whether the store must keep the player when it leaves memory.
+// hasLastingState reports whether the store must keep the player when it is evicted.
 func (p *Entity) hasLastingState() bool { return p.hasCommittedGameState() || p.account.hasState() }
 
 // OnEvicted implements shard.Entity.

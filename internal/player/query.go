@@ -33,7 +33,7 @@ func (l *Local) StartQuery(attempt tally.Attempt, standing uint64, query *part.Q
 	return run
 }
 
-// Skip leaves out the players whose key matches.
+// Skip excludes the players whose key matches.
 func (r *QueryRun) Skip(matches func(key string) bool) {
 	r.pending = slices.DeleteFunc(r.pending, matches)
 }

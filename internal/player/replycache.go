@@ -14,15 +14,15 @@ const MaxOpenCalls = 64
 
 const (
 	maxCachedReplies      = 128 // the most replies that a session caches
-	maxCachedRefusalBytes = 256 // bytes of a refusal that is cached with its text
+	maxCachedRefusalBytes = 256 // bytes of a rejection that is cached with its text
 	maxRetryRefs          = 256 // the most refs in replyCache.retryRefs
 )
 
-// replyCache keeps a session's last replies to calls that changed something or were refused, by ref. If the client sends such a call again,
-// it gets the cached reply. A read is simply executed again, so most sessions keep little.
+// replyCache deduplicates a session's calls by ref. It caches the latest replies to calls that changed something or were rejected, and a
+// retry of such a call gets the cached reply. A read is simply executed again, so most sessions cache little.
 //
-// The replies lie one after the other in one ring of bytes, oldest first. A new one is copied to where the last one ended. A
-// session without calls has no ring.
+// The replies are stored contiguously in a ring buffer, oldest first. A new one is copied to where the last one ended. A session without
+// calls has no ring.
 type replyCache struct {
 	ring  []byte // records, see recordHeaderSize; none is split at the end of the ring
 	first uint32 // where the oldest record begins
@@ -34,7 +34,7 @@ type replyCache struct {
 	lastSeq        uint64 // the number of the reply cached last; counts up
 	highestRef     uint64 // the highest ref that the client has used
 	highestEvicted uint64 // the highest ref whose reply was evicted from the ring
-	// refs that were answered with a retry code, are in doubt, or were refused. The client may use them again, however old they are
+	// refs that were answered with a retry code, are in doubt, or were rejected. The client may reuse them, however old they are
 	retryRefs      []uint64
 	pendingDeletes []uint64 // refs of evicted replies that the copy still has
 }
@@ -56,7 +56,7 @@ func (cr cachedReply) isRefusal() bool {
 const (
 	recordHeaderSize = 28
 	smallRingBytes   = 512  // bytes; a smaller ring has no spare room, because most sessions cache few replies
-	minShrinkBytes   = 4096 // bytes; a ring up to this size is never made smaller
+	minShrinkBytes   = 4096 // bytes; a ring up to this size never shrinks
 )
 
 // refStatus says what is known of a ref: not used yet or free to use again, answered with a cached reply, or too old to tell.
@@ -68,7 +68,7 @@ const (
 	refStale
 )
 
-// lookup returns the status of a ref that is not open. With refCached it also returns the first answer.
+// lookup returns the status of a ref that is not open. With refCached it also returns the first reply.
 func (rc *replyCache) lookup(ref uint64) (refStatus, cachedReply) {
 	if ref > rc.highestRef {
 		return refNew, cachedReply{}
@@ -102,7 +102,7 @@ func (rc *replyCache) add(ref, fingerprint uint64, frame []byte) (offset uint32)
 
 // prefetchRingIntoCPUCache reads the part of the ring that the replies to a socket read of readBytes will overwrite. With thousands of
 // players this memory is in no CPU cache any more. Reading it here loads all cache lines at once, instead of one after the other as the
-// answers are written. The sum has no meaning; it only keeps the compiler from removing the reads.
+// replies are written. The sum has no meaning; it only keeps the compiler from removing the reads.
 func (rc *replyCache) prefetchRingIntoCPUCache(readBytes int) (sum byte) {
 	if !rc.isFull {
 		return 0
@@ -214,7 +214,7 @@ func (rc *replyCache) replyAtOffset(offset uint32) cachedReply {
 		fingerprint: binary.LittleEndian.Uint64(b[20:]), frame: b[recordHeaderSize:end:end]}
 }
 
-// nextRecordOffset returns where the record behind this one begins.
+// nextRecordOffset returns where the record after this one begins.
 func (rc *replyCache) nextRecordOffset(offset uint32) uint32 {
 	next := offset + recordHeaderSize + binary.LittleEndian.Uint32(rc.ring[offset:])
 	if next == rc.end && rc.next <= offset {
@@ -236,8 +236,8 @@ func (rc *replyCache) all() iter.Seq2[uint32, cachedReply] {
 	}
 }
 
-// allowRetry records that ref was answered, but that the reply is not cached. The client may send the call again at any time, and it is
-// executed then.
+// allowRetry records that ref was answered, but that the reply is not cached. The client may retry the call at any time, and it is executed
+// then.
 func (rc *replyCache) allowRetry(ref uint64) {
 	rc.removeRetryRef(ref)
 	if len(rc.retryRefs) == maxRetryRefs {
@@ -246,7 +246,7 @@ func (rc *replyCache) allowRetry(ref uint64) {
 	rc.retryRefs = append(rc.retryRefs, ref)
 }
 
-// remove drops the answer to ref, so that another call can have the ref.
+// remove drops the reply to ref, so that another call can have the ref.
 func (rc *replyCache) remove(ref uint64) {
 	var others []cachedReply
 	for _, reply := range rc.all() {
@@ -297,7 +297,7 @@ func (rc *replyCache) replaceAll(replies []cachedReply) {
 	}
 }
 
-// convertJSONToMsgpack turns cached replies from JSON into msgpack. It is called when a client that spoke JSON comes back as a binary
+// convertJSONToMsgpack turns cached replies from JSON into msgpack. It is called when a client that spoke JSON reconnects as a binary
 // client.
 func (rc *replyCache) convertJSONToMsgpack() {
 	list := make([]cachedReply, 0, rc.count)

@@ -18,7 +18,7 @@ import (
 
 var _ entity.Requester = host{}
 
-// resumeRetryDelay is the shortest pause before a resume is sent again that a room has refused.
+// resumeRetryDelay is the minimum delay before retrying a resume that a room has rejected.
 const resumeRetryDelay = 100 * time.Millisecond
 
 // Refresh implements entity.Requester.
@@ -41,7 +41,7 @@ func (h host) RetryDelay(w *shard.Worker, q *entity.Request, a part.Answer) time
 	case q.Kind == envelope.Leave:
 		return entity.RetryEvery
 	case q.Kind == envelope.Resume && remaining > resumeRetryDelay:
-		pause := resumeTimeout - remaining // it doubles each time, because each refusal makes a busy room slower
+		pause := resumeTimeout - remaining // exponential backoff, because each rejection makes a busy room slower
 		return min(max(resumeRetryDelay, pause), remaining)
 	case q.Event == part.StandingEvent && a.Code == protocol.CodeBusy && remaining > 0:
 		return roomRetryDelay // if the client had to call again, its call would be that much later, and perhaps too late
@@ -61,7 +61,7 @@ func (h host) Answered(w *shard.Worker, q *entity.Request, a part.Answer, flags 
 	}
 }
 
-// MayRepeat implements entity.Requester. That holds until the session has the call's outcome, or would refuse its ref.
+// MayRepeat implements entity.Requester. That holds until the session has the call's outcome, or would reject its ref.
 func (h host) MayRepeat(session string, ref uint64) bool {
 	s := h.player.session
 	if s == nil || s.id != session || ref >= stateRefBase {
@@ -87,7 +87,7 @@ func (p *Entity) endResume(s *session) {
 	p.CancelRequests(func(q *entity.Request) bool { return q.Kind == envelope.Resume })
 }
 
-// handleReply handles the answer to a call, of the client or of the entity's own.
+// handleReply handles the reply to a call, of the client or of the entity's own.
 func (p *Entity) handleReply(w *shard.Worker, e *envelope.Envelope) {
 	a := e.Answer()
 	isJoined := e.Flags.Has(envelope.FlagJoined) && p.session != nil && p.session.id == e.Session
@@ -108,7 +108,7 @@ func (p *Entity) handleReply(w *shard.Worker, e *envelope.Envelope) {
 		}
 	case e.Flags.Has(envelope.FlagJoined):
 		isOnOldSocket = e.Conn != 0 && !p.session.isMemberOf(e.FromTopic) && !p.isFromSessionConn(e)
-		// a room can take a player in by any event, which admission.checkJoinLimit cannot foresee
+		// a room can admit a player on any event, which admission.checkJoinLimit cannot foresee
 		p.addMembership(w, e.FromTopic)
 		p.setSpectator(e.FromTopic, e.Flags.Has(envelope.FlagSpectator))
 		if !p.session.isMemberOf(e.FromTopic) {
@@ -147,7 +147,7 @@ func (p *Entity) handleReply(w *shard.Worker, e *envelope.Envelope) {
 }
 
 // isResumeReplyForOldSocket reports whether a room has given its stream to an old socket, after it had given it to the current one.
-// Example: the old socket's resume waited on a paused node. The client would stay connected and hear nothing of the room.
+// Example: the old socket's resume waited on a paused node. The client would stay connected and receive nothing from the room.
 func (p *Entity) isResumeReplyForOldSocket(e *envelope.Envelope) bool {
 	s := p.session
 	if e.Conn == 0 || e.Answer().Code != protocol.CodeOK || s == nil || s.conn == 0 || p.isFromSessionConn(e) || !s.isMemberOf(e.FromTopic) {

@@ -56,7 +56,7 @@ func parseUint(b []byte) uint64 {
 	return n
 }
 
-// parseUintList reads a section that is a list of numbers, up to the first damage.
+// parseUintList reads a section that is a list of numbers, up to the first corrupt entry.
 func parseUintList(b []byte) (list []uint64) {
 	for c := protocol.NewCursor(b); len(c.Rest()) > 0; {
 		n, ok := c.Uint()
@@ -127,8 +127,8 @@ func (p *Entity) restoreSession(now time.Time, sections state.Sections) {
 	}
 }
 
-// remainingSessionTTL returns how long a restored session without a socket still waits. A move does not start its time again. But the
-// client could not resume while the player had no owner, so it gets at least a quarter of the time.
+// remainingSessionTTL returns how long a restored session without a socket still waits. A move does not restart the TTL. But the client
+// could not resume while the player had no owner, so it gets at least a quarter of the TTL.
 func (p *Entity) remainingSessionTTL(now time.Time, s *session) time.Duration {
 	ttl := p.deps.SessionTTL
 	if s.disconnectedAtMS == 0 {

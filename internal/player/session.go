@@ -18,7 +18,7 @@ import (
 	"gamed/protocol"
 )
 
-// session is a player's conversation with the cluster. It outlives sockets: without a socket it stays for SessionTTL.
+// session is a player's conversation with the cluster. It outlives sockets: without a socket it expires after SessionTTL.
 type session struct {
 	id              string // see newSessionID
 	node            envelope.NodeID
@@ -29,7 +29,7 @@ type session struct {
 	identity        part.Identity      // of the newest login
 	startOffset     uint64             // the position of the player's own stream when the session began
 	detachPoint     stream.DetachPoint // where the last socket was detached from the own stream
-	// the highest ref that the client used in an earlier, lost session. Calls up to it are refused: they may have been executed
+	// the highest ref that the client used in an earlier, lost session. Calls up to it are rejected: they may have been executed
 	highestLostRef uint64
 	// how many connections the client has tried, by its own count; 0: it does not count, or did not name this session
 	attempt          uint64
@@ -53,11 +53,11 @@ type session struct {
 	offsetQuery      retry.Timer    // set while the gateway has not said which pushes of the own stream the socket has: when to ask again
 }
 
-// pendingResume collects the answers of the rooms. WELCOME is sent when all have answered.
+// pendingResume collects the replies of the rooms. WELCOME is sent when all have replied.
 type pendingResume struct {
 	ownOffset    uint64   // the client has the own stream up to this offset
-	pendingRooms int      // that have not answered
-	unaskedRooms []string // the topics of those among them that wait for a place, see maxOpenResumes
+	pendingRooms int      // rooms that have not replied
+	unaskedRooms []string // the topics of those among them that wait for a slot, see maxOpenResumes
 	seen         []protocol.Seen
 	missed       []protocol.Missed
 }
@@ -88,7 +88,7 @@ func (s *session) isSpectatorOf(topic string) bool {
 
 // handleHello begins a session, or resumes the one that the client names.
 func (p *Entity) handleHello(w *shard.Worker, e *envelope.Envelope) {
-	h, _ := protocol.ParseHello(e.Payload) // the gateway made it. If it is damaged, the client simply named nothing
+	h, _ := protocol.ParseHello(e.Payload) // the gateway encoded it. If it is corrupt, the client simply named nothing
 	if rejection, ok := p.admitLogin(w, e); !ok {
 		p.sendToConn(p.gatewayOf(e), e.Conn, envelope.FlagClose, protocol.AppendGoaway(nil, rejection))
 		return
@@ -98,9 +98,9 @@ func (p *Entity) handleHello(w *shard.Worker, e *envelope.Envelope) {
 	}
 	s := p.session
 
-	// the gateway sent the same HELLO again, because the player has a new owner or the answer is late
+	// the gateway sent the same HELLO again, because the player has a new owner or the reply is late
 	isRepeat := s != nil && s.conn != 0 && p.isFromSessionConn(e)
-	if isRepeat && s.resume != nil { // to ask the rooms again would discard their answers, and in a crowd no resume would ever end
+	if isRepeat && s.resume != nil { // asking again would discard the rooms' replies, and under load no resume would ever finish
 		return
 	}
 	if !isRepeat {
@@ -120,7 +120,7 @@ func (p *Entity) handleHello(w *shard.Worker, e *envelope.Envelope) {
 			p.endSession(w, part.DownEnded)
 		}
 		s = &session{id: id, startOffset: p.ownStream.Offset(), startTerm: p.startTerm()}
-		if e.Session != protocol.LastSession { // the client asks for the last session when it was restarted. Then it sends no old calls again
+		if e.Session != protocol.LastSession { // the client asks for the last session when it was restarted. Then it retries no old calls
 			s.highestLostRef = h.Ref
 			s.replies.raiseHighestRef(h.Ref)
 		}
@@ -181,7 +181,7 @@ func (p *Entity) handleHello(w *shard.Worker, e *envelope.Envelope) {
 	}
 }
 
-// maxOpenResumes is how many rooms a session asks at a time. No mailbox refuses a resume, so one HELLO must cause only a few.
+// maxOpenResumes is how many rooms a session asks at a time. No mailbox rejects a resume, so one HELLO must cause only a few.
 const maxOpenResumes = 4
 
 // maxReplayBytes bounds what the rooms of a session may replay, because the connection keeps it in memory until WELCOME. It is enough for
@@ -204,7 +204,7 @@ func (p *Entity) sendResumeToRoom(w *shard.Worker, topic string) {
 	p.Send(w, q)
 }
 
-// handleResumeAnswer handles a room's answer to a resume.
+// handleResumeAnswer handles a room's reply to a resume.
 func (p *Entity) handleResumeAnswer(w *shard.Worker, topic string, a part.Answer, hasMissed bool) {
 	r := p.session.resume
 	switch a.Code {
@@ -256,15 +256,15 @@ func (p *Entity) tellRoomOfDroppedSocket(topic string, node envelope.NodeID, con
 	}
 }
 
-// roomWantsConnEvents reports whether the room of a topic wants to know when members' sockets end or come back.
+// roomWantsConnEvents reports whether the room of a topic wants to know when members' clients disconnect or reconnect.
 func (p *Entity) roomWantsConnEvents(topic string) bool {
 	name, id, _ := protocol.SplitTopic(topic)
 	g := p.deps.Games[name]
 	return g != nil && g.RoomCapabilities(id).WatchesConnections
 }
 
-// sendWelcome sends WELCOME to the session's connection, and then the pushes of the own stream that the client missed. If the client missed
-// more of a topic than the room's history has, it also gets the topic's state.
+// sendWelcome sends WELCOME to the session's connection, and then the pushes of the player's own stream that the client missed. If the
+// client missed more of a topic than the room's history has, it also gets the topic's state.
 func (p *Entity) sendWelcome(w *shard.Worker, isResumed bool) {
 	s := p.session
 	from := s.resume.ownOffset
@@ -325,10 +325,10 @@ func (p *Entity) handleSocketClosed(w *shard.Worker, e *envelope.Envelope) {
 		a.hello.Ref = a.firstProbe
 		a.hello.Flags = a.hello.Flags | envelope.FlagConfirm
 		p.handleHello(w, a.hello)
-		p.flushToClient() // the answers to the calls before BYE
+		p.flushToClient() // the replies to the calls before BYE
 	}
 
-	if bye { // closes the connection after the answers that are on their way
+	if bye { // closes the connection after the replies that are in flight
 		p.Outbox.Barrier = replica.AfterDurable
 		p.sendToConn(p.gatewayOf(e), e.Conn, envelope.FlagClose, nil)
 	}
@@ -465,7 +465,8 @@ func (p *Entity) closeSession(w *shard.Worker, goaway protocol.Goaway) {
 	p.endSession(w, part.DownClosed)
 }
 
-// handleSessionTimeouts ends the deferred calls that got no answer, and ends a session whose client stayed away for SessionTTL.
+// handleSessionTimeouts times out the deferred calls that got no reply, and expires a session whose client has been disconnected for
+// SessionTTL.
 func (p *Entity) handleSessionTimeouts(w *shard.Worker) {
 	s := p.session
 	now := w.Now()
@@ -490,8 +491,8 @@ func (p *Entity) handleSessionTimeouts(w *shard.Worker) {
 	}
 }
 
-// mayBeAcrossNetworkSplit reports whether a gateway cannot be reached but may be playing on, on the other side of a split. The client's
-// socket may still be open there, so the session must not expire until the gateway is back, or known to be dead.
+// mayBeAcrossNetworkSplit reports whether a gateway cannot be reached but may still be serving on the other side of a network partition.
+// The client's socket may still be open there, so the session must not expire until the gateway is back, or known to be dead.
 func (p *Entity) mayBeAcrossNetworkSplit(gateway envelope.NodeID) bool {
 	return p.deps.PlaysCutOff && slices.Contains(p.deps.Replica.Router.Table().Missing, shard.Missing{ID: gateway})
 }

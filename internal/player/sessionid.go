@@ -16,8 +16,8 @@ import (
 // A session's id is 16 bytes in hex: 8 random bytes, the time of the login (6 bytes, in milliseconds), and a checksum with the player's
 // key.
 //
-// The time tells which of two sessions is the later one, although the player remembers only its current session. The checksum tells an
-// id of this player from any other text.
+// The time tells which of two sessions is the later one, although the player remembers only its current session. The checksum distinguishes
+// an id of this player from any other text.
 const (
 	loginShift    = 16
 	sessionIDSize = 16
@@ -39,7 +39,7 @@ func loginWithChecksum(key string, random []byte, loginMS uint64) uint64 {
 	return loginMS<<loginShift | sum>>(64-loginShift)
 }
 
-// loginTimeOf returns the time of the login that a session goes back to. ok is false if id is no session of this player.
+// loginTimeOf returns the time of the login that a session goes back to. ok is false if id is not a session of this player.
 func loginTimeOf(key, id string) (loginMS uint64, ok bool) {
 	b, err := hex.DecodeString(id)
 	if err != nil || len(b) != sessionIDSize {
@@ -52,7 +52,7 @@ func loginTimeOf(key, id string) (loginMS uint64, ok bool) {
 
 // nextSessionID returns the id of the session that a HELLO begins.
 //
-// A resume that comes too late is no new login, so the new session keeps the old time. If its WELCOME is lost, the client names the old
+// A resume that comes too late is not a new login, so the new session keeps the old time. If its WELCOME is lost, the client names the old
 // session again, and must not be told that it was replaced.
 func (p *Entity) nextSessionID(w *shard.Worker, hello *envelope.Envelope) string {
 	if login, ok := loginTimeOf(p.Key, hello.Session); ok {
@@ -66,10 +66,10 @@ func (p *Entity) nextSessionID(w *shard.Worker, hello *envelope.Envelope) string
 	return newSessionID(p.Key, login)
 }
 
-// rejectIfSupersededLogin refuses a HELLO that names a session which a later login has replaced. Example: Ann's laptop sleeps, and she logs
+// rejectIfSupersededLogin rejects a HELLO that names a session which a later login has replaced. Example: Ann's laptop sleeps, and she logs
 // in on her phone. When the laptop wakes up, its library reconnects by itself. That must not end the session of the phone.
 //
-// It also refuses a login that its gateway got before the current one. Example: a HELLO waits in the link to a paused owner, and the client
+// It also rejects a login that its gateway got before the current one. Example: a HELLO waits in the link to a paused owner, and the client
 // gives up and logs in again. When the first HELLO arrives at last, it must not end that session.
 func (p *Entity) rejectIfSupersededLogin(hello *envelope.Envelope) bool {
 	if p.session == nil {

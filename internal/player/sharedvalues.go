@@ -8,7 +8,8 @@ import (
 	"gamed/internal/part"
 )
 
-// SharedValueCache has the values that rooms share with the players of this node. The zero value is empty. Any goroutine may use it.
+// SharedValueCache caches the values that rooms share with the players of this node. The zero value is empty. It is safe for concurrent
+// use.
 type SharedValueCache struct {
 	values sync.Map // topic → *cachedSharedValue
 
@@ -23,10 +24,10 @@ type cachedSharedValue struct {
 	expiresAt time.Time
 }
 
-// sharedValueTTL is how long a value is kept. A room with members on this node sends it again before then.
+// sharedValueTTL is how long a value is cached. A room with members on this node refreshes it before then.
 const sharedValueTTL = 3 * membership.ShareEvery
 
-// Put takes a room's value, and keeps it.
+// Put caches a room's value.
 func (s *SharedValueCache) Put(now time.Time, m *membership.Share) {
 	s.mu.Lock()
 	defer s.mu.Unlock()

@@ -15,7 +15,7 @@ import (
 	"gamed/protocol"
 )
 
-// StandingCache has the latest standings that rooms have sent to this node, so that each is stored and decoded once. The zero value is
+// StandingCache caches the latest standings that rooms have sent to this node, so that each is stored and decoded once. The zero value is
 // empty. It is safe for concurrent use.
 type StandingCache struct {
 	mu      sync.Mutex
@@ -100,8 +100,8 @@ func setStandingUnlessOlder(pt *entity.Part, standing *entity.Standing) bool {
 	return true
 }
 
-// getsNotices reports whether a part belongs to its room's audience. That of a former member needs a timer, such as its expiry: only then
-// does it stay in memory, and is it restored after a restart.
+// getsNotices reports whether a part belongs to its room's audience. A former member's part needs a timer, such as its expiry: only then
+// does it stay in memory, and get restored after a restart.
 func (p *Entity) getsNotices(pt *entity.Part) bool {
 	return p.session.isMemberOf(pt.Topic) || pt.Caps.FollowsRoom && p.Timers.InScope(pt.Scope())
 }
@@ -122,7 +122,7 @@ func (p *Entity) unwrapJoinReply(w *shard.Worker, topic string, payload part.Pay
 	pt := p.findPart(topic)
 	if envelope.Unmarshal(payload, &reply) == nil && pt != nil {
 		setStandingUnlessOlder(pt, p.deps.Standings.Intern(w.Now(), &reply.Notice))
-		if !p.session.isMemberOf(topic) { // the view says all
+		if !p.session.isMemberOf(topic) { // the view is enough
 			pt.PushedStanding = pt.Standing
 		}
 	}

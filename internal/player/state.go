@@ -9,12 +9,12 @@ import (
 	"gamed/protocol"
 )
 
-// dirtyFlags tells which sections a message changed, as far as they are not recorded at once.
+// dirtyFlags records which sections a message changed, except those that are written immediately.
 type dirtyFlags uint8
 
 const (
 	dirtySession dirtyFlags = 1 << iota
-	dirtyState              // the message did something that must not be done twice, so its answer must be recorded too
+	dirtyState              // the message did something that must not be done twice, so its reply must be recorded too
 	dirtyOpenCalls
 	dirtyViews
 )
@@ -55,8 +55,8 @@ func (p *Entity) putRefWatermarksSection(c *state.Change) {
 	c.Put(state.RefsSection, p.local.Scratch)
 }
 
-// appendOldRefsStillRetryable appends the refs up to replyCache.highestEvicted that are not stale, because the client has no final answer
-// to them.
+// appendOldRefsStillRetryable appends the refs up to replyCache.highestEvicted that are not stale, because the client has no final reply to
+// them.
 func (p *Entity) appendOldRefsStillRetryable(b []byte) []byte {
 	cache := &p.session.replies
 	for _, ref := range cache.retryRefs {
@@ -84,7 +84,7 @@ func (p *Entity) putOpenCallsSection(c *state.Change) {
 	c.Put(state.DeferredCallsSection, b)
 }
 
-// deleteReplySections deletes the answers of a session that ended from the copy.
+// deleteReplySections deletes the replies of a session that ended from the copy.
 func (p *Entity) deleteReplySections(ended *session) {
 	c := &p.local.Change
 	for _, a := range ended.replies.all() {
@@ -167,7 +167,7 @@ func (p *Entity) SnapshotCommitted(c *state.Change) bool {
 	return true
 }
 
-// appendEncoded encodes the session without its answers.
+// appendEncoded encodes the session without its replies.
 func (s *session) appendEncoded(b []byte) []byte {
 	b = protocol.AppendStr(b, s.id)
 	b = protocol.AppendStr(b, s.node.Name)
@@ -252,5 +252,5 @@ func parseSession(b []byte) (*session, bool) {
 	return s, good && len(s.id) >= 6 && !slices.Contains(s.topics, "")
 }
 
-// HasSession reports whether a player's state has a session. It must end in time, also if its client never comes back.
+// HasSession reports whether a player's state has a session. It must expire on time, even if its client never reconnects.
 func HasSession(s state.Sections) bool { return s[state.SessionSection] != nil }

@@ -37,7 +37,7 @@ type tallyContribution struct {
 
 // A player's additions to a round are persisted until the room has its sum. These limits are for rounds that a game never closes.
 const (
-	maxContributions = 256 // of all topics
+	maxContributions = 256 // across all topics
 	contributionTTL  = 7 * 24 * time.Hour
 )
 
@@ -140,7 +140,7 @@ func (p *Entity) callReceived(now time.Time) uint64 {
 	return uint64(max(p.deps.Clock.Of(now).Add(-p.local.callAge).UnixMilli(), 0))
 }
 
-// setTallyUndoPoint marks the point that a failed handler returns to.
+// setTallyUndoPoint marks the point that a failed handler rolls back to.
 func (p *Entity) setTallyUndoPoint() {
 	p.local.Tallies.Begin()
 	p.local.additions = p.local.additions[:0]
@@ -171,8 +171,8 @@ func (p *Entity) commitTallyAdditions(now time.Time) {
 // allTopics stands for several topics. No topic has this name.
 const allTopics = "*"
 
-// trackUnreplicatedTallies remembers which players have additions that the copy does not have yet. A sum that includes them waits:
-// a crash could take them back.
+// trackUnreplicatedTallies records which players have additions that are not replicated yet. A sum that includes them waits: a crash could
+// lose them.
 func (p *Entity) trackUnreplicatedTallies() {
 	switch {
 	case !p.Outbox.MustHold():
@@ -186,7 +186,7 @@ func (p *Entity) trackUnreplicatedTallies() {
 	p.addedTopic = ""
 }
 
-// UncommittedTallies returns the states that have to be committed before this worker's present sums of a topic are safe from a crash.
+// UncommittedTallies returns the states that have to be committed before this worker's current sums of a topic are safe from a crash.
 func (l *Local) UncommittedTallies(topic string) (pending []replica.Checkpoint) {
 	for p, t := range sched.Range(l.unreplicated) {
 		if !p.Outbox.MustHold() {
@@ -202,7 +202,7 @@ func (l *Local) UncommittedTallies(topic string) (pending []replica.Checkpoint) 
 	return pending
 }
 
-// HaveMembersReceivedNotice reports whether this worker's members of a topic have heard the room's notices up to this number.
+// HaveMembersReceivedNotice reports whether this worker's members of a topic have received the room's notices up to this number.
 func (l *Local) HaveMembersReceivedNotice(topic string, room part.Incarnation, number uint64) bool {
 	for p := range sched.Range(l.topics[topic]) {
 		if p.isMissingNotice(topic, room, number) {
@@ -219,8 +219,8 @@ func (l *Local) HasMemberOf(topic string) bool {
 	return l.topics[topic] != nil
 }
 
-// MembersMissingNotice returns the keys of this worker's members of a topic that have a player part and have not heard the notice of this
-// number. If the number is 0, it returns all members with a player part.
+// MembersMissingNotice returns the keys of this worker's members of a topic that have a player part and have not received the notice of
+// this number. If the number is 0, it returns all members with a player part.
 func (l *Local) MembersMissingNotice(topic string, room part.Incarnation, number uint64) (keys []string) {
 	for p := range sched.Range(l.topics[topic]) {
 		if number == 0 || p.isMissingNotice(topic, room, number) {

@@ -22,7 +22,7 @@ type leftTopic struct {
 	expiresAt time.Time
 }
 
-// tooManyTopics answers a join beyond maxTopics.
+// tooManyTopics is the reply to a join beyond maxTopics.
 var tooManyTopics = part.Failed(protocol.CodeForbidden, -1, "you are in 128 topics: leave one first")
 
 // pendingJoinsAndLeaves returns the topics that the session enters with its open calls, and those that it has left after them.
@@ -48,7 +48,7 @@ func (p *Entity) rememberLeftTopic(now time.Time, topic string) {
 	p.recentlyLeft = append(p.recentlyLeft, leftTopic{strings.Clone(topic), now.Add(leftTopicTTL)})
 }
 
-// addMembership records that the room of topic has taken the player in as a member.
+// addMembership records that the room of topic has admitted the player as a member.
 func (p *Entity) addMembership(w *shard.Worker, topic string) {
 	if p.session.isMemberOf(topic) {
 		return
@@ -81,7 +81,7 @@ func (p *Entity) setSpectator(topic string, isSpectator bool) {
 	p.dirty |= dirtySession | dirtyState
 }
 
-// subscribeToNotices adds the player to the worker's list of members of a topic, so that the player part hears the room's notices.
+// subscribeToNotices adds the player to the worker's list of members of a topic, so that the player part receives the room's notices.
 func (p *Entity) subscribeToNotices(topic string) {
 	if p.findPart(topic) == nil {
 		return

@@ -11,9 +11,8 @@ import (
 	"gamed/protocol"
 )
 
-// A client that missed more of a topic than the room's history has gets the topic's state as a push. The state is the game's answer to
-// join: if a member joins again, that changes nothing. So clients need not join a second time, and a game describes its state in one
-// place.
+// A client that missed more of a topic than the room's history has gets the topic's state as a push. The state is the game's reply to join:
+// for a member, join is idempotent. So clients need not join a second time, and a game describes its state in one place.
 
 // stateEvent is the event of this push. joinEvent is the event that games answer with their state.
 const (
@@ -23,7 +22,7 @@ const (
 )
 
 // These are added to the refs of the calls that the entity makes in its client's name: for requestTopicState, and for a cast that needs the
-// room's answer. A client's call with such a ref is rejected.
+// room's reply. A client's call with such a ref is rejected.
 const (
 	stateRefBase = membership.StateRefBase
 	castRefBase  = 0xf1a8 << 48
@@ -31,8 +30,8 @@ const (
 
 func isCastRef(ref uint64) bool { return ref>>48 == castRefBase>>48 }
 
-// giveRefToCast makes a call of a cast, whose answer the client does not get. So a game's hooks run the same whether or not the client
-// wants an answer. It returns false if too many calls are open; the cast is lost then.
+// giveRefToCast turns a cast into a call whose reply the client does not get. So a game's hooks run the same whether or not the client
+// wants a reply. It returns false if too many calls are open; the cast is lost then.
 func (p *Entity) giveRefToCast(c *protocol.Call) bool {
 	if c.Ref != 0 {
 		return true
@@ -42,8 +41,8 @@ func (p *Entity) giveRefToCast(c *protocol.Call) bool {
 	return len(p.session.openCalls) < MaxOpenCalls
 }
 
-// A partition that starts from the store may lack the last second before a power cut. The session is then "set back": its player parts may
-// have lost calls that were acknowledged. So the client gets the state of these topics.
+// A partition that starts from the store may be missing the last second before a power cut. The session is then "set back": its player
+// parts may have lost calls that were acknowledged. So the client gets the state of these topics.
 
 func (p *Entity) startTerm() uint64 {
 	return p.deps.Replica.Router.Table().Assignments[shard.PartitionOf(p.Key)].StartTerm
@@ -76,7 +75,7 @@ func (p *Entity) endSetBackIfStatesAreSent() {
 	}
 }
 
-// requestTopicState requests the topic's state from the game. The answer goes to the client, see sendTopicState.
+// requestTopicState requests the topic's state from the game. The reply goes to the client, see sendTopicState.
 func (p *Entity) requestTopicState(w *shard.Worker, topic string) {
 	p.session.internalRefs++
 	p.local.stateTopic = topic
@@ -85,7 +84,7 @@ func (p *Entity) requestTopicState(w *shard.Worker, topic string) {
 	p.local.stateTopic = ""
 }
 
-// sendTopicState sends a topic's state to the client. If the game cannot answer now, the client has to resume: without the state it would
+// sendTopicState sends a topic's state to the client. If the game cannot reply now, the client has to resume: without the state it would
 // not know what it missed.
 func (p *Entity) sendTopicState(topic string, a *part.Answer) {
 	switch {
@@ -100,7 +99,7 @@ func (p *Entity) sendTopicState(topic string, a *part.Answer) {
 		p.flushToClient()
 		p.sendToClient(envelope.FlagClose, protocol.AppendGoaway(nil,
 			protocol.Goaway{Code: protocol.CodeUnavailable, Reason: "the state of " + topic + " cannot be told: resume", RetryMS: 1000}))
-	default: // a game without join has no state to tell
+	default: // a game without join has no state to send
 		p.releaseHeldPushesAfterReply(topic, nil)
 		if !p.session.isMemberOf(topic) { // the room has lost the member, and does not take it back
 			p.pushMembershipEnd(topic, part.EndClosed)
@@ -110,10 +109,10 @@ func (p *Entity) sendTopicState(topic string, a *part.Answer) {
 
 const (
 	maxCachedJoinBytes = 1 << 10  // bytes
-	shortenedKey       = ".short" // marks an answer to join of which only the offset was cached
+	shortenedKey       = ".short" // marks a reply to join of which only the offset was cached
 )
 
-// shortenJoinReply returns the frame to cache for an answer to join. Of a long answer that is only the offset. Otherwise each member of a
+// shortenJoinReply returns the frame to cache for a reply to join. Of a long reply that is only the offset. Otherwise each member of a
 // large chat would keep a thousand names, here, on the copies and in the store.
 func shortenJoinReply(frame []byte, ref uint64, answer part.Payload) []byte {
 	if len(frame) <= maxCachedJoinBytes {
@@ -123,8 +122,8 @@ func shortenJoinReply(frame []byte, ref uint64, answer part.Payload) []byte {
 	return protocol.AppendReply(nil, ref, shortened)
 }
 
-// canReexecuteJoin reports whether a call that came again is a join whose answer was shortened, and the game can tell its state again. That
-// changes nothing only for a member. A player who has left would be a member again.
+// canReexecuteJoin reports whether a retried call is a join whose reply was shortened, and the game can return its state again. That is
+// idempotent only for a member. A player who has left would be a member again.
 func (s *session) canReexecuteJoin(c *protocol.Call, cached cachedReply) bool {
 	if string(c.Event) != joinEvent || !s.isMemberOf(string(c.Topic)) {
 		return false
@@ -135,10 +134,10 @@ func (s *session) canReexecuteJoin(c *protocol.Call, cached cachedReply) bool {
 	return fields.Has(shortenedKey) && !slices.Contains(leaving, string(c.Topic))
 }
 
-// releaseHeldPushesAfterReply lets the gateway continue a topic's stream after it has sent this message's frames. joinAnswer is the answer
+// releaseHeldPushesAfterReply lets the gateway continue a topic's stream after it has sent this message's frames. joinAnswer is the reply
 // to join; its field offset says from where the stream continues.
 func (p *Entity) releaseHeldPushesAfterReply(topic string, joinAnswer part.Payload) {
-	if p.local.topicToOpen != "" && p.local.topicToOpen != topic { // the answers for several topics came at once
+	if p.local.topicToOpen != "" && p.local.topicToOpen != topic { // the replies for several topics came at once
 		p.flushAndReleaseHeldPushes()
 	}
 	p.local.topicToOpen = topic

@@ -11,15 +11,16 @@ import (
 	"gamed/protocol"
 )
 
-// A push is unasked if another player has caused it, or a room that the player has nothing to do with. Each sender keeps its own rate, but
-// guests cost nothing. So the receiver limits such pushes, and takes none while its socket is behind. See docs/adr/0108.
+// A push is unasked (unsolicited) if another player has caused it, or a room that the player has nothing to do with. Each sender has its
+// own rate limit, but guests are free to create. So the receiver limits such pushes, and accepts none while its socket is behind. See
+// docs/adr/0108.
 
 const (
 	unaskedBurstBytes = 32 << 10
 	unaskedPerSecond  = 4 << 10 // bytes
 	pushOverheadBytes = 64      // so that empty pushes are not free
 	awayPushBytes     = 2 << 10 // what a push costs while there is no socket. So unasked ones take a quarter of the history at most
-	backlogQueryBytes = 2 << 10 // after so many, the gateway is asked whether the socket is behind
+	backlogQueryBytes = 2 << 10 // after this many bytes, the gateway is asked whether the socket is behind
 	backlogPause      = 3 * envelope.BacklogInterval
 )
 
@@ -31,7 +32,7 @@ var tooManyPushes = part.Failed(protocol.CodeBusy, time.Second, "the player gets
 type unaskedPushes struct {
 	buckets     []pushBucket // one for each game, so that a flood in one does not hold back the messages of another
 	pausedUntil time.Time    // the socket is behind
-	sinceQuery  int          // bytes
+	sinceQuery  int          // bytes pushed since the last backlog query
 }
 
 // pushBucket is a token bucket of bytes. One push may overdraw it.
@@ -51,7 +52,7 @@ func (u *unaskedPushes) bucketOf(game string, now time.Time) *pushBucket {
 	return &u.buckets[i]
 }
 
-// admitUnaskedPush reports whether a part of senderTopic may cause a push of so many bytes now. The player must have a session.
+// admitUnaskedPush reports whether a part of senderTopic may cause a push of this size now. The player must have a session.
 func (p *Entity) admitUnaskedPush(now time.Time, senderTopic string, bytes int) bool {
 	s := p.session
 	if s.unasked == nil {
@@ -95,7 +96,7 @@ func (p *Entity) pushInvitation(now time.Time, e *envelope.Envelope) {
 	}
 }
 
-// vetoUnaskedPushes returns the answer if the handler of another entity's message pushes more than the player takes. The handler is undone
+// vetoUnaskedPushes returns the reply if the handler of another entity's message pushes more than the player accepts. The handler is undone
 // then: a Deliver waits in its sender, a call gets busy, and a cast is lost.
 func (p *Entity) vetoUnaskedPushes(now time.Time, m *part.Message, out *part.Outcome) *part.Answer {
 	bytes := 0

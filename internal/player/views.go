@@ -16,12 +16,12 @@ import (
 )
 
 // A player part with synchronized state looks like a room to its client: the client joins the topic, and gets the pushes "sync". The
-// session keeps the topics. What the client has is not saved: whenever a push may have been lost, it gets the whole view.
+// session keeps the topics. What the client has is not persisted: whenever a push may have been lost, it gets the full view.
 
-// After a resume all views leave at once. Together they must fit into the queue of the socket.
+// After a resume all views are sent at once. Together they must fit into the socket's send queue.
 const (
 	maxOwnViews     = 16
-	maxOwnViewBytes = 128 << 10 // of all
+	maxOwnViewBytes = 128 << 10 // for all views together
 )
 
 var (
@@ -46,7 +46,7 @@ func hasOwnView(pt *entity.Part) bool {
 	return pt.Caps.IsSynced && (pt.Game().Room == nil || !hasID(pt.Topic))
 }
 
-// handleViewCall answers join, leave or sync for a part with a view.
+// handleViewCall handles join, leave or sync for a part with a view.
 func (p *Entity) handleViewCall(ref uint64, topic, event string) {
 	s := p.session
 	answer := part.Answer{Set: true, Code: protocol.CodeOK}
@@ -88,7 +88,7 @@ func (s *session) scheduleFullViews() {
 	}
 }
 
-// sendDueViews runs at the end of each message. If the game fails to make a view, the client keeps the old one until the next change.
+// sendDueViews runs at the end of each message. If the game fails to compute a view, the client keeps the old one until the next change.
 func (p *Entity) sendDueViews(w *shard.Worker) {
 	s := p.session
 	if s == nil || len(s.views) == 0 || !s.canTakePushes() {
@@ -122,7 +122,7 @@ func (p *Entity) sendView(w *shard.Worker, view *ownView) {
 	var encoded []byte
 	p.Begin(w, pt)
 	failure := p.Run(w, pt, part.Handler{Kind: part.OnView}, func(c *part.Context) {
-		defer host{p}.Undo() // views change nothing
+		defer host{p}.Undo() // views are read-only
 		encoded, _ = pt.Player.AppendSync(nil, c, p.Name())
 		c.Again()
 	})
