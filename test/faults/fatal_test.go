@@ -219,10 +219,10 @@ func (w *world) restartUntilQuarantine() (deaths int, finding string) {
 	ctx := w.t.Context()
 	w.must(wait.Poll(ctx, 4*testkit.Timeout, func() error {
 		for _, node := range without(w.nodes.Names(), w.nodes.Alive()...) {
-			deaths++
 			if err := w.nodes.Start(ctx, node, cluster.StartOptions{}); err != nil {
-				return err
+				return err // a container's node may still lock its directory
 			}
+			deaths++
 		}
 
 		verdict, err := w.nodes.Admin("a").Verdict(ctx)
@@ -250,15 +250,19 @@ func checkMine(p *watcher, topic string, hasSurvived bool) error {
 func TestKill_InAHandlerQuarantinesNothing(t *testing.T) {
 	queue(t)
 	w := towerOnLoopback(t, 3, "--log-level", "debug")
+	w.replaceReporter("b")
 	ann := w.watcher(w.named("ann", "b", "", playerKey), "a")
 	logs := func(node, text string) func() bool {
 		return func() bool { return strings.Contains(w.nodes.Process(node).Log(), text) }
 	}
 
-	go func() { _, _ = ann.Call(t.Context(), "tower:", "block", part.NewMap().Int("ms", 6000)) }() // the log shows its retry
-	testkit.Await(t, "b runs the handler", func() bool { return logs("b", "lookout")() || logs("b", "a worker is stuck")() })
+	gate := filepath.Join(t.TempDir(), "gate")
+	w.must(os.WriteFile(gate, nil, 0o600))
+	go func() { _, _ = ann.Call(t.Context(), "tower:", "block", part.NewMap().Text("while", gate)) }() // the log shows its retry
+	testkit.Await(t, "b runs the handler", logs("b", "blocked by a file"))
 	_, err := w.nodes.Kill("b")
 	w.must(err)
+	w.must(os.Remove(gate))
 
 	testkit.Await(t, "a has the crash report", logs("a", "is on probation"))
 	testkit.Await(t, "the handler is cleared", func() bool {

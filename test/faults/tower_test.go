@@ -5,6 +5,7 @@ package faults
 import (
 	"bytes"
 	"encoding/json"
+	"log/slog"
 	"os"
 	"os/exec"
 	"slices"
@@ -65,6 +66,10 @@ func (l *lookout) Call(c *part.Context, m *part.Message) {
 		panic("meant")
 	case "block":
 		time.Sleep(time.Duration(f.Int("ms")) * time.Millisecond)
+		for _, err := os.Stat(f.Text("while")); err == nil; _, err = os.Stat(f.Text("while")) {
+			slog.Info("blocked by a file")
+			time.Sleep(100 * time.Millisecond)
+		}
 	}
 
 	if err != nil {
