@@ -164,6 +164,7 @@ func New(opt Options) *Core {
 	o.Local = c.newWorkerState
 	o.Owns = c.Partitions.Owns
 	o.TakeSaved = c.Partitions.Take
+	o.IsHeld = opt.Guard.IsHeld
 	o.Reroute = c.Router.Reroute
 	o.Refuse = c.handleUndeliverable
 	o.Died = c.notifyMonitorsOfCrash

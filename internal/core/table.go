@@ -172,6 +172,11 @@ func (c *Core) Building() map[uint16]bool {
 	for partition := range c.building {
 		partitions[partition] = true
 	}
+	for partition := range uint16(shard.Partitions) {
+		if c.Workers.HasHeld(partition) {
+			partitions[partition] = true
+		}
+	}
 	return partitions
 }
 

@@ -128,14 +128,11 @@ func (r *Runtime) admit(handler *handlers.Info) (_ poison.Pass, refusal *part.An
 		return poison.Pass{}, nil
 	}
 
-	switch pass, admission := r.deps.Guard.Enter(r.local.Thread, poison.Site{Handler: handler.Name, Entity: r.Key}); admission {
-	case poison.Denied:
+	pass, isAdmitted := r.deps.Guard.Enter(r.local.Thread, poison.Site{Handler: handler.Name, Entity: r.Key})
+	if !isAdmitted {
 		return pass, &handlerQuarantined
-	case poison.Postponed:
-		return pass, &handlerStuck
-	default:
-		return pass, nil
 	}
+	return pass, nil
 }
 
 // ReadStatus calls read, which asks a part about its state outside a handler. It does nothing if that is quarantined.

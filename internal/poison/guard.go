@@ -61,16 +61,6 @@ func New(opt Options) *Guard {
 	return g
 }
 
-// Admission is the result of Enter.
-type Admission uint8
-
-// The admissions.
-const (
-	Admitted  Admission = iota
-	Denied              // the site is quarantined, or its handler is disabled
-	Postponed           // the entity's former owner is still in this handler, which may be a loop
-)
-
 // Pass is one run of a handler.
 type Pass struct {
 	slot, journalSlot *slot
@@ -79,13 +69,9 @@ type Pass struct {
 
 // Enter must precede game code. If that is admitted, call Pass.Leave after it, also after a panic. Calls may nest. A nil Guard admits
 // everything. Enter blocks only before a suspect's first run, for at most maxTurnWait.
-func (g *Guard) Enter(thread *Thread, site Site) (pass Pass, _ Admission) {
+func (g *Guard) Enter(thread *Thread, site Site) (pass Pass, isAdmitted bool) {
 	if g == nil {
-		return pass, Admitted
-	}
-
-	if g.holds.has(site, g.opt.Node) {
-		return pass, Postponed
+		return pass, true
 	}
 
 	var past history
@@ -94,7 +80,7 @@ func (g *Guard) Enter(thread *Thread, site Site) (pass Pass, _ Admission) {
 		m := marks.get(site)
 		switch {
 		case m.Phase == Quarantined, killedIn >= disablingEntities && m.Phase != Released:
-			return pass, Denied
+			return pass, false
 		case m.isOnProbation():
 			pass.endTrial = g.beginTrial(thread, site)
 		}
@@ -109,7 +95,7 @@ func (g *Guard) Enter(thread *Thread, site Site) (pass Pass, _ Admission) {
 	if journal := g.journal.Load(); journal != nil {
 		pass.journalSlot = journal.claim(thread, site, past)
 	}
-	return pass, Admitted
+	return pass, true
 }
 
 // Leave records that the handler has ended.
@@ -153,6 +139,9 @@ func (g *Guard) beginTrial(thread *Thread, site Site) (end func()) {
 		g.survivedAt[site] = time.Now()
 	}
 }
+
+// IsHeld reports whether another node is still in a handler of an entity, which may be a loop. The entity must not start here meanwhile.
+func (g *Guard) IsHeld(entity string) bool { return g != nil && g.holds.has(entity, g.opt.Node) }
 
 // Marks returns all marks, the quarantines first. The caller must not change them.
 func (g *Guard) Marks() []Mark { return g.marks.Load().list }
@@ -234,7 +223,7 @@ const releaseInterval = 5 * time.Second
 func (g *Guard) AdvanceRelease() {
 	marks := g.Marks()
 	isUndecided := func(m Mark) bool {
-		return m.Phase == Released && (m.age() < releaseInterval || g.holds.has(m.Site, ""))
+		return m.Phase == Released && (m.age() < releaseInterval || g.holds.has(m.Site.Entity, ""))
 	}
 	if slices.ContainsFunc(marks, isUndecided) {
 		return

@@ -20,6 +20,8 @@ var (
 	other = Site{Handler: "paint room call dot", Entity: cat.Entity}
 )
 
+const admitted, denied = true, false
+
 func newGuard(dir string) *Guard {
 	return New(Options{Node: "a", Dir: dir, Log: slog.New(slog.DiscardHandler), OnLoop: func(Mark) {}})
 }
@@ -33,13 +35,13 @@ func withRunningGuard(t *testing.T, f func(t *testing.T, g *Guard)) {
 }
 
 // expect runs each site once, if it is admitted.
-func expect(t *testing.T, g *Guard, want Admission, sites ...Site) {
+func expect(t *testing.T, g *Guard, want bool, sites ...Site) {
 	t.Helper()
 	for _, site := range sites {
 		pass, got := g.Enter(new(Thread), site)
 		pass.Leave()
 		if got != want {
-			t.Fatalf("Enter(%v) = %d, want %d; marks: %+v", site, got, want, g.Marks())
+			t.Fatalf("Enter(%v) = %t, want %t; marks: %+v", site, got, want, g.Marks())
 		}
 	}
 }
@@ -65,12 +67,12 @@ func overflowIn(build string) death {
 func TestOverflow_QuarantinesOneSiteAndThenTheHandler(t *testing.T) {
 	g := newGuard("")
 	dieIn(g, overflowIn(""), cat, dog)
-	expect(t, g, Denied, cat)
-	expect(t, g, Admitted, dog, other)
+	expect(t, g, denied, cat)
+	expect(t, g, admitted, dog, other)
 
 	dieIn(g, overflowIn(""), dog)
-	expect(t, g, Denied, fox)
-	expect(t, g, Admitted, other)
+	expect(t, g, denied, fox)
+	expect(t, g, admitted, other)
 }
 
 func TestOverflow_BlamesTheInnermostHandler(t *testing.T) {
@@ -79,15 +81,15 @@ func TestOverflow_BlamesTheInnermostHandler(t *testing.T) {
 	g.Enter(thread, other)
 	g.Enter(thread, cat)
 	g.Merge(overflowIn("").blame(g.crumbs.activities())...)
-	expect(t, g, Denied, cat)
-	expect(t, g, Admitted, other)
+	expect(t, g, denied, cat)
+	expect(t, g, admitted, other)
 }
 
 func TestCrash_WithoutProofQuarantinesNothing(t *testing.T) {
 	for _, trace := range []traceback{{}, {goroutine: 1}, {goroutine: 9, isOverflow: true}} {
 		g := newGuard("")
 		dieIn(g, death{traceback: trace}, cat)
-		expect(t, g, Admitted, cat)
+		expect(t, g, admitted, cat)
 	}
 }
 
@@ -95,7 +97,7 @@ func TestSuspect_IsClearedByItsProbation(t *testing.T) {
 	withRunningGuard(t, func(t *testing.T, g *Guard) {
 		for range 3 * maxStrikes {
 			dieIn(g, death{}, cat)
-			expect(t, g, Admitted, cat)
+			expect(t, g, admitted, cat)
 			time.Sleep(probation + time.Second)
 		}
 	})
@@ -106,18 +108,18 @@ func TestSuspect_IsQuarantinedByADeathInItsOwnTrial(t *testing.T) {
 		dieIn(g, death{}, cat, other)
 		dieIn(g, death{}, cat, other) // the first was too slow to be waited for
 		dieIn(g, death{}, cat, dog)
-		expect(t, g, Denied, cat)
-		expect(t, g, Admitted, other, dog)
+		expect(t, g, denied, cat)
+		expect(t, g, admitted, other, dog)
 	})
 }
 
 func TestSuspect_CannotHideBehindHealthyCalls(t *testing.T) {
 	g := newGuard("")
 	for range maxStrikes {
-		expect(t, g, Admitted, cat)
+		expect(t, g, admitted, cat)
 		dieIn(g, death{}, cat)
 	}
-	expect(t, g, Denied, cat)
+	expect(t, g, denied, cat)
 }
 
 func TestLoop_IsHeldAndThenQuarantined(t *testing.T) {
@@ -126,21 +128,21 @@ func TestLoop_IsHeldAndThenQuarantined(t *testing.T) {
 		for range 3 { // slow handlers do not add up
 			pass, _ := g.Enter(thread, cat)
 			time.Sleep(LoopTimeout - time.Second)
-			if !g.holds.has(cat, "") {
+			if !g.holds.has(cat.Entity, "") {
 				t.Error("a slow handler is not held")
 			}
 			pass.Leave()
 		}
 		time.Sleep(time.Second)
-		if g.holds.has(cat, "") {
+		if g.holds.has(cat.Entity, "") {
 			t.Error("the hold has outlived the handler")
 		}
 
 		g.Enter(thread, cat)
 		g.Enter(&Thread{IsTask: true, goroutine: 1 << 40}, other)
 		time.Sleep(LoopTimeout + time.Second)
-		expect(t, g, Denied, cat)
-		expect(t, g, Admitted, other)
+		expect(t, g, denied, cat)
+		expect(t, g, admitted, other)
 		if source := g.Marks()[0].Source; !strings.Contains(source, "guard_test.go:") {
 			t.Errorf("Source = %q, want a line of this file", source)
 		}
@@ -158,11 +160,11 @@ func TestRelease_GoesOneEntityAtATime(t *testing.T) {
 			g.AdvanceRelease()
 			g.AdvanceRelease()
 			g.Merge(stale...)
-			expect(t, g, Denied, dog, fox)
-			want := Admitted
+			expect(t, g, denied, dog, fox)
+			want := admitted
 			if !isFixed {
 				dieIn(g, death{build: g.build}, cat)
-				want = Denied
+				want = denied
 			}
 
 			for range 3 {
@@ -173,7 +175,7 @@ func TestRelease_GoesOneEntityAtATime(t *testing.T) {
 			if got := g.Release(dog.Entity); got == isFixed {
 				t.Errorf("Release = %t with isFixed = %t", got, isFixed)
 			}
-			expect(t, g, Admitted, dog)
+			expect(t, g, admitted, dog)
 		})
 	}
 }
@@ -190,7 +192,7 @@ func TestMarks_AreBoundedAndExpire(t *testing.T) {
 		if left := len(g.Marks()); full != maxMarks || left != 1 {
 			t.Errorf("%d marks, and %d later; want %d and 1", full, left, maxMarks)
 		}
-		expect(t, g, Denied, cat)
+		expect(t, g, denied, cat)
 	})
 }
 
@@ -203,10 +205,10 @@ func TestReport_NeedsTheReceiversKey(t *testing.T) {
 	for n := range genuine {
 		g.HandlePacket(genuine[:n])
 	}
-	expect(t, g, Admitted, cat)
+	expect(t, g, admitted, cat)
 
 	g.HandlePacket(genuine)
-	expect(t, g, Denied, cat)
+	expect(t, g, denied, cat)
 }
 
 func TestJournal_EndsACrashLoopWithoutAReporter(t *testing.T) {
@@ -216,7 +218,7 @@ func TestJournal_EndsACrashLoopWithoutAReporter(t *testing.T) {
 
 	dir := t.TempDir()
 	for range 3 { // unseen, suspect, quarantined
-		if _, admission := newGuard(dir).Enter(new(Thread), cat); admission != Admitted {
+		if _, isAdmitted := newGuard(dir).Enter(new(Thread), cat); !isAdmitted {
 			t.Fatal("quarantined too early")
 		}
 	}
@@ -227,7 +229,7 @@ func TestJournal_EndsACrashLoopWithoutAReporter(t *testing.T) {
 	if files, _ := os.ReadDir(dir); len(files) != 1 {
 		t.Errorf("a clean stop has left %v, want only %s", files, marksFile)
 	}
-	expect(t, newGuard(dir), Denied, cat)
+	expect(t, newGuard(dir), denied, cat)
 }
 
 func TestGuard_DoesNotAllocate(t *testing.T) {
@@ -246,11 +248,15 @@ func TestHold_ExpiresAndCannotBeReplayed(t *testing.T) {
 	withRunningGuard(t, func(t *testing.T, g *Guard) {
 		packet, _ := newReport("b", []Site{cat}).seal(g.Key())
 		g.HandlePacket(packet)
-		expect(t, g, Postponed, cat)
-		expect(t, g, Admitted, dog, other)
+		if !g.IsHeld(cat.Entity) || g.IsHeld(dog.Entity) {
+			t.Error("want a hold on the stuck entity alone")
+		}
+		expect(t, g, admitted, cat) // an entity that has started loses no hook
 
 		time.Sleep(holdTTL + time.Second)
 		g.HandlePacket(packet)
-		expect(t, g, Admitted, cat)
+		if g.IsHeld(cat.Entity) {
+			t.Error("the hold has not expired")
+		}
 	})
 }

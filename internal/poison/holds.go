@@ -9,7 +9,7 @@ import (
 )
 
 // A handler that has been running for stuckAfter may be about to kill its node. If its entity moves meanwhile, the new owner must not
-// start the same handler. So the node keeps renewing a hold with its peers.
+// start it. So the node keeps renewing a hold with its peers.
 const (
 	stuckAfter = 300 * time.Millisecond // far below the silence that causes a failover
 	holdTTL    = 3 * time.Second
@@ -61,9 +61,9 @@ func (h *holds) refresh() {
 	}
 }
 
-func (h *holds) has(site Site, exceptNode string) bool {
+func (h *holds) has(entity, exceptNode string) bool {
 	active := h.active.Load()
 	return active != nil && slices.ContainsFunc(*active, func(one hold) bool {
-		return one.Node != exceptNode && slices.Contains(one.Stuck, site)
+		return one.Node != exceptNode && slices.ContainsFunc(one.Stuck, func(s Site) bool { return s.Entity == entity })
 	})
 }

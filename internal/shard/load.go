@@ -15,15 +15,16 @@ var ErrStore = errors.New("its state cannot be read now")
 // queueUntilEntityLoaded queues a message if its entity is being read from the store, or must be read first. It returns false when the
 // entity can handle the message now.
 func (w *Worker) queueUntilEntityLoaded(it *mailboxItem) (isTaken bool) {
+	w.holdIfNeeded(it.env.Key, it.env.Partition)
 	load := w.pool.opt.Load
-	if load == nil {
+	if load == nil && len(w.loads) == 0 {
 		return false
 	}
 
 	key := it.env.Key
 	waiting := w.loads[key]
 	if waiting == nil {
-		if w.slots[key] != nil || !w.ownsPartition(it.env.Partition) {
+		if load == nil || w.slots[key] != nil || !w.ownsPartition(it.env.Partition) {
 			return false // the entity is in memory, or dispatchToEntity has to reroute the message
 		}
 		key := strings.Clone(key)

@@ -218,7 +218,7 @@ func (ws *Workers) Activate(keys []string, done func()) {
 	for _, key := range keys {
 		err := ws.enqueueTaskForKey(key, func(w *Worker) {
 			defer finish()
-			if partition := PartitionOf(key); w.slots[key] == nil && w.ownsPartition(partition) {
+			if partition := PartitionOf(key); w.slots[key] == nil && w.ownsPartition(partition) && !w.holdIfNeeded(key, partition) {
 				w.restoreSavedEntity(key, partition)
 			}
 		})

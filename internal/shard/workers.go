@@ -91,6 +91,8 @@ type Options struct {
 	// done may be called on any goroutine. After it, TakeSaved has the entity's state. Until then the entity's messages wait, so there is
 	// only one load, however many messages arrive. After an error they are rejected with ErrStore.
 	Load func(partition uint16, key string, done func(err error)) bool
+	// IsHeld reports whether an entity must not be created yet. Its messages wait as they do for Load. It may be nil.
+	IsHeld func(key string) bool
 	// TakeSaved returns the committed state of an entity that is not in memory, or nil. From then on only the worker's entity has that
 	// state.
 	TakeSaved func(key string, partition uint16) (s state.Sections, idle time.Duration)
@@ -121,6 +123,7 @@ type Workers struct {
 	stop chan struct{}   // closed by Close
 
 	allWorkersTasks runningTasks
+	held            [Partitions]atomic.Int32 // the number of entities that wait for Options.IsHeld
 
 	mu        sync.RWMutex       // guards dedicated, and is held to close stop
 	dedicated map[string]*Worker // PerPlayer: the worker of each entity, by key

@@ -313,9 +313,9 @@ func (p *Pool) runOneTry(j *job) {
 	j.stopwatch.Start(handler, true)
 	sched.Go(func() {
 		defer close(returned)
-		pass, admission := p.opt.Guard.Enter(&poison.Thread{IsTask: true}, poison.Site{Handler: handler.Name, Entity: j.Key})
+		pass, isAdmitted := p.opt.Guard.Enter(&poison.Thread{IsTask: true}, poison.Site{Handler: handler.Name, Entity: j.Key})
 		defer pass.Leave()
-		if admission == poison.Admitted {
+		if isAdmitted {
 			a, failure = Try(ctx, j.task, j.Arg, reportDeadLetter)
 		}
 		if failure != nil && j.ctx.Err() == nil {

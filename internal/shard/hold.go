@@ -1,0 +1,56 @@
+package shard
+
+import (
+	"strings"
+	"time"
+
+	"gamed/internal/sched"
+)
+
+const holdPollInterval = 100 * time.Millisecond
+
+// holdIfNeeded postpones the creation of an entity while Options.IsHeld says so. To the entity that is only a slow failover.
+func (w *Worker) holdIfNeeded(key string, partition uint16) (isHeld bool) {
+	if w.pool.opt.IsHeld == nil || !w.pool.opt.IsHeld(key) {
+		return false
+	}
+	if w.slots[key] != nil || !w.ownsPartition(partition) {
+		return false
+	}
+
+	if w.loads[key] == nil { // otherwise it is held already, or its messages come here again after their load
+		h := &hold{key: strings.Clone(key), partition: partition}
+		w.loads[h.key] = &h.waiting
+		w.pool.held[partition].Add(1)
+		h.pollLater(w.pool)
+	}
+	return true
+}
+
+// hold is an entity that waits for Options.IsHeld.
+type hold struct {
+	key       string
+	partition uint16
+	waiting   []mailboxItem
+}
+
+func (h *hold) pollLater(ws *Workers) {
+	sched.AfterFunc(holdPollInterval, func() { _ = ws.enqueueTaskForKey(h.key, h.poll) }) // the error means that the node ends
+}
+
+func (h *hold) poll(w *Worker) {
+	isCurrent := w.loads[h.key] == &h.waiting // otherwise the partition has moved on
+	if isCurrent && w.pool.opt.IsHeld(h.key) {
+		h.pollLater(w.pool)
+		return
+	}
+
+	defer w.pool.held[h.partition].Add(-1)
+	if isCurrent && w.slots[h.key] == nil && w.ownsPartition(h.partition) {
+		w.restoreSavedEntity(h.key, h.partition)
+	}
+	w.handleMessagesAfterLoad(h.key, &h.waiting, nil)
+}
+
+// HasHeld reports whether an entity of a partition waits for Options.IsHeld. Activate does not wait for those.
+func (ws *Workers) HasHeld(partition uint16) bool { return ws.held[partition].Load() > 0 }
