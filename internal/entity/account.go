@@ -36,6 +36,9 @@ func (r *Runtime) IsDelivering() bool { return r.deliveries.IsSending() }
 // ErasePart is ClosePart for a part that must not come back, so it cancels the part's calls and tasks first. A part that this version
 // cannot read is deleted without its OnClose. Otherwise nobody could erase a player who has played a game that was retired.
 func (r *Runtime) ErasePart(w *shard.Worker, p *Part) {
+	if p.awaitsRelease {
+		return
+	}
 	if !r.isClosing(p) {
 		r.cancelAwaitedAnswers(p.Topic)
 	}

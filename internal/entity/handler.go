@@ -218,7 +218,7 @@ func (r *Runtime) invokeEvenIfClosing(w *shard.Worker, p *Part, h part.Handler, 
 	r.Begin(w, p)
 	switch r.Run(w, p, h, handle) {
 	case nil:
-	case &handlerQuarantined, &handlerStuck:
+	case &handlerQuarantined, &handlerPaused:
 		return resultHeld
 	default:
 		return resultFailed

@@ -26,6 +26,7 @@ type Part struct {
 	EndsWithRoom    bool // only players
 	IsBindingStored bool // only players: the state has Incarnation
 	isUnreadable    bool // this version of the game cannot read the snapshot, or lacks the part. No handler runs, and nothing is deleted
+	awaitsRelease   bool // it is unreadable only because its decoding is quarantined
 	game            *part.Game
 
 	// Only players use these.
@@ -164,10 +165,13 @@ func (p *Part) Record(c *state.Change) {
 // RestorePart gives a blank part its saved state, and keeps snapshot. If the game cannot read it, the part refuses all calls, and the
 // state stays as it is.
 func (r *Runtime) RestorePart(p *Part, snapshot []byte) {
-	pass, refusal := r.admit(r.describe(p, part.Handler{Kind: part.OnRestore}))
+	handler := r.describe(p, part.Handler{Kind: part.OnRestore})
+	pass, refusal := r.admit(handler)
 	defer pass.Leave()
 
-	if refusal == &handlerQuarantined { // a state that is only slow to decode must stay readable
+	if refusal != nil {
+		r.deniedRestore = handler
+		p.awaitsRelease = true
 		p.markUnreadable()
 	}
 	r.decodePart(p, snapshot)

@@ -1,6 +1,8 @@
 package entity
 
 import (
+	"bytes"
+	"cmp"
 	"strings"
 	"time"
 
@@ -16,12 +18,13 @@ import (
 type awaitedAnswer struct {
 	topic string // of the part
 	tag   string
-	task  string // the name of the task; "": it is a call
-	arg   []byte // the argument of a task that the next owner starts again
-	ref   uint64 // of a task that runs
+	task  string       // the name of the task; "": it is a call
+	arg   []byte       // the argument of a task that the next owner starts again
+	held  *part.Answer // it has arrived, but its handler is quarantined. It is not saved
+	ref   uint64       // of a task that runs
 }
 
-// scheduledFailure is reported to its part as unavailable at a time.
+// scheduledFailure is reported to its part at a time: as unavailable, unless it has a held answer.
 type scheduledFailure struct {
 	at      time.Time
 	awaited *awaitedAnswer
@@ -115,6 +118,12 @@ func (r *Runtime) reportAnswerToPart(w *shard.Worker, awaited *awaitedAnswer, a 
 	case resultUnknown:
 		r.scheduleFailure(w.Now().Add(upgradeRetryDelay), awaited)
 	case resultHeld:
+		if awaited.held == nil {
+			awaited.held = new(a)
+			awaited.held.Code = protocol.Code(strings.Clone(string(a.Code)))
+			awaited.held.Text = strings.Clone(a.Text)
+			awaited.held.Payload = bytes.Clone(a.Payload)
+		}
 		r.scheduleFailure(r.nextHandlerRetryTime(w), awaited)
 	case resultDone, resultFailed:
 	}
@@ -141,6 +150,6 @@ func (r *Runtime) reportDueFailures(w *shard.Worker) {
 			continue
 		}
 		r.dirty |= next.awaited.sectionFlag()
-		r.reportAnswerToPart(w, next.awaited, timedOut)
+		r.reportAnswerToPart(w, next.awaited, *cmp.Or(next.awaited.held, &timedOut))
 	}
 }

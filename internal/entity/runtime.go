@@ -122,6 +122,7 @@ type Runtime struct {
 	failures          []scheduledFailure
 	deliveries        *deliver.Endpoint // nil: the entity has neither sent nor received a message of Deliver
 	closing           *Part             // see CloseIfAsked
+	deniedRestore     *handlers.Info    // the quarantined decoding of a part; usually nil
 	unstored          []string          // the topics of a player's parts with a durable change that the store may lack
 	endsAt            int64             // in Unix seconds; 0: the entity lasts. See lifetime.go
 	senderQuarantines actor.Quarantines // of a room, by player; see sendingPlayer
@@ -179,6 +180,7 @@ func (r *Runtime) HandleCommon(w *shard.Worker, e *envelope.Envelope) {
 
 // RunDue does everything whose time has come.
 func (r *Runtime) RunDue(w *shard.Worker) {
+	r.restartIfReleased(w)
 	r.runDueTimers(w)
 	r.retryPostponedOutcomes(w)
 	r.reportDueFailures(w)
@@ -213,6 +215,9 @@ func (r *Runtime) Finish(w *shard.Worker) {
 	}
 	if at, ok := r.tasks.Next(); ok {
 		w.WakeAt(at)
+	}
+	if r.deniedRestore != nil {
+		w.WakeAt(w.Now().Add(RetryEvery))
 	}
 	for i := range r.failures {
 		w.WakeAt(r.failures[i].at)

@@ -3,6 +3,7 @@ package entity
 import (
 	"cmp"
 	"log/slog"
+	"slices"
 	"strings"
 	"time"
 
@@ -10,13 +11,14 @@ import (
 	"gamed/internal/envelope"
 	"gamed/internal/part"
 	"gamed/internal/poison"
+	"gamed/internal/shard"
 	"gamed/protocol"
 )
 
 // Replies for a handler that poison.Guard does not admit.
 var (
 	handlerQuarantined = part.Failed(protocol.CodeInternal, HandlerFailed.Retry, "the handler is quarantined; nothing was changed")
-	handlerStuck       = part.Failed(protocol.CodeBusy, time.Second, "the handler is still running on the former owner")
+	handlerPaused      = part.Failed(protocol.CodeBusy, time.Second, "the handler is paused until the cluster is complete")
 )
 
 // notAdmitted is the panic that aborts a handler from inside.
@@ -70,6 +72,9 @@ func (s *supervisor) subject() handlers.Subject {
 
 // enter returns the reply if the handler must not run. Otherwise call leave after it, also after a panic.
 func (s *supervisor) enter() (refusal *part.Answer) {
+	if s.runtime.isPaused(s.handler.Kind) {
+		return &handlerPaused
+	}
 	s.pass, refusal = s.runtime.admit(s.info)
 	return refusal
 }
@@ -133,6 +138,32 @@ func (r *Runtime) admit(handler *handlers.Info) (_ poison.Pass, refusal *part.An
 		return pass, &handlerQuarantined
 	}
 	return pass, nil
+}
+
+// IsHeld reports whether a failure of Run means that the handler was not admitted, and may be later.
+func IsHeld(failure *part.Answer) bool {
+	return failure == &handlerQuarantined || failure == &handlerPaused
+}
+
+// isPaused reports whether a handler that runs without a message must wait for a missing node. If another one of those was fatal, the
+// cause is in the entity's state. A tick, a timer and a view that share a helper would kill one node each.
+func (r *Runtime) isPaused(kind part.HandlerKind) bool {
+	isRoomView := kind == part.OnView && r.isRoom
+	if kind != part.OnTick && kind != part.OnTimer && !isRoomView {
+		return false
+	}
+
+	hasFatalState := slices.ContainsFunc(r.deps.Guard.QuarantinedIn(r.Key), func(name string) bool {
+		return handlers.HasKind(name, part.OnTick) || handlers.HasKind(name, part.OnTimer) || handlers.HasKind(name, part.OnView)
+	})
+	return hasFatalState && !r.deps.Replica.Router.Table().IsComplete()
+}
+
+// restartIfReleased builds the entity again when the quarantine of its decoding has ended.
+func (r *Runtime) restartIfReleased(w *shard.Worker) {
+	if r.deniedRestore != nil && !r.deps.Guard.Denies(poison.Site{Handler: r.deniedRestore.Name, Entity: r.Key}) {
+		w.RestartLater()
+	}
 }
 
 // ReadStatus calls read, which asks a part about its state outside a handler. It does nothing if that is quarantined.

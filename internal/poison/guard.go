@@ -76,10 +76,10 @@ func (g *Guard) Enter(thread *Thread, site Site) (pass Pass, isAdmitted bool) {
 
 	var past history
 	marks := g.marks.Load()
-	if killedIn, hasMarks := marks.killedIn[site.Handler]; hasMarks {
+	if _, hasMarks := marks.killedIn[site.Handler]; hasMarks {
 		m := marks.get(site)
 		switch {
-		case m.Phase == Quarantined, killedIn >= disablingEntities && m.Phase != Released:
+		case marks.denies(m):
 			return pass, false
 		case m.isOnProbation():
 			pass.endTrial = g.beginTrial(thread, site)
@@ -142,6 +142,20 @@ func (g *Guard) beginTrial(thread *Thread, site Site) (end func()) {
 
 // IsHeld reports whether another node is still in a handler of an entity, which may be a loop. The entity must not start here meanwhile.
 func (g *Guard) IsHeld(entity string) bool { return g != nil && g.holds.has(entity, g.opt.Node) }
+
+// Denies reports whether Enter would reject a site.
+func (g *Guard) Denies(site Site) bool {
+	marks := g.marks.Load()
+	return marks.denies(marks.get(site))
+}
+
+// QuarantinedIn returns the quarantined handlers of an entity. The caller must not change them.
+func (g *Guard) QuarantinedIn(entity string) []string {
+	if g == nil {
+		return nil
+	}
+	return g.marks.Load().quarantinedIn[entity]
+}
 
 // Marks returns all marks, the quarantines first. The caller must not change them.
 func (g *Guard) Marks() []Mark { return g.marks.Load().list }

@@ -84,15 +84,17 @@ func (m Mark) isValid() bool {
 
 // markSet is immutable, so that workers read it without a lock.
 type markSet struct {
-	list     []Mark // the most important first
-	bySite   map[Site]*Mark
-	killedIn map[string]int // for each handler with a mark: the number of entities in which it is quarantined or just released
+	list          []Mark              // the most important first
+	quarantinedIn map[string][]string // handlers, by entity
+	bySite        map[Site]*Mark
+	killedIn      map[string]int // for each handler with a mark: the number of entities in which it is quarantined or just released
 }
 
 func newMarkSet(list []Mark) *markSet {
 	list = slices.DeleteFunc(list, Mark.isExpired)
 	slices.SortStableFunc(list, func(a, b Mark) int { return compareImportance(b, a) })
-	s := &markSet{list: list[:min(len(list), maxMarks)], bySite: map[Site]*Mark{}, killedIn: map[string]int{}}
+	s := &markSet{list: list[:min(len(list), maxMarks)], bySite: map[Site]*Mark{}, killedIn: map[string]int{},
+		quarantinedIn: map[string][]string{}}
 	for i, m := range s.list {
 		s.bySite[m.Site] = &s.list[i]
 		count := s.killedIn[m.Site.Handler]
@@ -100,6 +102,9 @@ func newMarkSet(list []Mark) *markSet {
 			count++
 		}
 		s.killedIn[m.Site.Handler] = count
+		if m.Phase == Quarantined {
+			s.quarantinedIn[m.Site.Entity] = append(s.quarantinedIn[m.Site.Entity], m.Site.Handler)
+		}
 	}
 	return s
 }
@@ -110,6 +115,10 @@ func (s *markSet) get(site Site) Mark {
 		return *m
 	}
 	return Mark{Site: site}
+}
+
+func (s *markSet) denies(m Mark) bool {
+	return m.Phase == Quarantined || s.killedIn[m.Site.Handler] >= disablingEntities && m.Phase != Released
 }
 
 // with returns the set in which m replaces its site's mark.

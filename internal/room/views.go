@@ -156,7 +156,7 @@ func (r *Entity) sendDueViews(w *shard.Worker) {
 		return
 	}
 
-	r.Run(w, r.game, part.Handler{Kind: part.OnView}, func(c *part.Context) {
+	failure := r.Run(w, r.game, part.Handler{Kind: part.OnView}, func(c *part.Context) {
 		defer r.entries.Undo() // views are read-only
 		for _, m := range resumed {
 			if view := r.game.Room.View(c, m.name); view != nil {
@@ -170,6 +170,17 @@ func (r *Entity) sendDueViews(w *shard.Worker) {
 		})
 		c.Again() // discards the effects that the game has requested
 	})
+	if entity.IsHeld(failure) {
+		v.hasChanged = v.isSynced
+		isKept := map[*member]bool{}
+		for _, m := range resumed {
+			if !isKept[m] && r.members.byName[m.name] == m {
+				isKept[m] = true
+				v.resumed = append(v.resumed, m)
+			}
+		}
+		w.WakeAt(w.Now().Add(entity.RetryEvery))
+	}
 }
 
 // sendStatePush pushes the reply to join to a member who has resumed, behind the replay of the stream.

@@ -56,6 +56,16 @@ func (w *Worker) restartAfterPanic(s *entitySlot) {
 	}
 }
 
+// RestartLater replaces the running entity by a new one with the same state, after the messages that wait now.
+func (w *Worker) RestartLater() {
+	s := w.running
+	w.Later(func(w *Worker) {
+		if !s.isRemoved {
+			w.recreateEntity(s, s.entity.Snapshot)
+		}
+	})
+}
+
 // recreateEntity drops an entity, and restores a new one from the state that snapshot writes. It returns nil if there is no state. If
 // snapshot panics, the old entity stays.
 func (w *Worker) recreateEntity(s *entitySlot, snapshot func(*state.Change) bool) *entitySlot {

@@ -411,3 +411,8 @@ func Initial() *Table { return empty }
 func Empty() *Table { return new(Table).Seal() }
 
 var empty = Empty()
+
+// IsComplete reports whether the table is settled and has all members, so that the cluster can afford to lose a node.
+func (t *Table) IsComplete() bool {
+	return t.Settled && len(t.Missing) == 0 && len(t.Nodes) == len(t.Members)
+}

@@ -128,8 +128,7 @@ func (x *markExchange) send(ctx context.Context, node shard.NodeID, peer *markPe
 // it cannot: the message that has just killed an old node would be released on a new one.
 func (x *markExchange) mayRelease(t *shard.Table) bool {
 	self := x.service.router.Self()
-	isComplete := t.Settled && len(t.Missing) == 0 && len(t.Nodes) == len(t.Members)
-	if !isComplete || slices.Index(t.Nodes, self) != 0 {
+	if !t.IsComplete() || slices.Index(t.Nodes, self) != 0 {
 		return false
 	}
 

@@ -90,3 +90,11 @@ func (r *Registry) Get(id ID) *Info {
 	r.byID.Store(&next)
 	return next[id]
 }
+
+// HasKind reports whether an Info.Name belongs to a handler of this kind.
+func HasKind(name string, kind part.HandlerKind) bool {
+	_, name, _ = strings.Cut(name, " ") // the game
+	_, name, _ = strings.Cut(name, " ") // the part
+	name, _, _ = strings.Cut(name, " ")
+	return name == kind.String()
+}
