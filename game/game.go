@@ -150,6 +150,7 @@ func errorAnswer(err error) part.Answer {
 	a := part.Answer{Set: true, Code: protocol.CodeInvalid, Text: err.Error(), Retry: -1}
 	if r, ok := errors.AsType[*Refusal](err); ok && r.Code != protocol.CodeOK { // the code ok would look like success
 		a.Code = r.Code
+		a.Text = r.Text // what is wrapped around it may be secret
 	}
 	if a.Code.Class() == protocol.ClassRetry {
 		a.Retry = time.Second
