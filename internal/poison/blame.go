@@ -14,9 +14,15 @@ import (
 const (
 	maxStrikes          = 5 // so many quarantine a site
 	handlerTrialStrikes = 4 // for a death during a suspect's first run, while no other suspect ran
-	taskTrialStrikes    = 2 // the same for a task. It may wait for seconds, so a second kill can hit it by chance
+	weakTrialStrikes    = 2 // the same for a slow handler or a young task, which a second kill can hit by chance
 
 	maxSuspects = 64 // of one death
+)
+
+const (
+	causeExits = "repeated exits while it ran (os.Exit, log.Fatal, a fatal error or out of memory)"
+	// Every kill hits all tasks that wait for a hanging service. So this cause never disables a task in other entities.
+	causeExitsInLongTask = "repeated exits or kills during a long attempt"
 )
 
 // death describes the end of a node.
@@ -40,24 +46,27 @@ func (d death) blame(running map[uint64]activity) (marks []Mark) {
 
 	var suspects, suspectHandlers int
 	for _, a := range running {
-		if a.strikes > 0 {
+		isSuspect := a.strikes > 0 || a.isReleased
+		if isSuspect {
 			suspects++
 		}
-		if a.strikes > 0 && !a.isTask {
+		if isSuspect && !a.isTask {
 			suspectHandlers++
 		}
 	}
 
-	const cause = "repeated exits while it ran (os.Exit, log.Fatal, a fatal error or out of memory)"
 	for _, a := range running {
-		strikes := uint8(1)
+		strikes, cause := uint8(1), causeExits
+		isHandlerTrial := a.isFirstRun && !a.isTask && suspectHandlers == 1
 		switch {
-		case a.isFirstRun && !a.isTask && suspectHandlers == 1:
-			strikes = handlerTrialStrikes
-		case a.isFirstRun && suspects == 1:
-			strikes = taskTrialStrikes
 		case a.isTask && suspectHandlers > 0:
 			continue
+		case a.isTask && a.isSlow:
+			cause = causeExitsInLongTask
+		case isHandlerTrial && !a.isSlow:
+			strikes = handlerTrialStrikes
+		case isHandlerTrial, a.isFirstRun && suspects == 1:
+			strikes = weakTrialStrikes
 		}
 
 		if m := d.mark(&a, a.strikes+strikes, cause); a.isTask {
@@ -75,6 +84,8 @@ func (d death) mark(a *activity, strikes uint8, cause string) Mark {
 		Node: d.node, Build: d.build, Cause: cause}
 	if strikes >= maxStrikes {
 		m.Phase = Quarantined
+	} else if a.isReleased {
+		m.Phase = Released
 	}
 	if a.goroutine == d.goroutine {
 		m.Source = d.source

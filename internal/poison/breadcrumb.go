@@ -13,6 +13,7 @@ type Thread struct {
 
 	goroutine uint64 // its id in tracebacks
 	runs      uint64
+	depth     int // of nested handlers
 }
 
 func currentGoroutine() uint64 {
@@ -47,6 +48,7 @@ type history struct {
 	version    int64
 	releases   uint32
 	strikes    uint8
+	isReleased bool
 	isFirstRun bool // of a suspect
 }
 
@@ -101,6 +103,7 @@ type activity struct {
 	innerRun   uint64 // identifies that handler's run
 	outerRun   uint64
 	isTask     bool
+	isSlow     bool // it has been running for stuckAfter; see stopwatch.markSlow
 }
 
 // read copies a slot without stopping its writer. A breadcrumb that is being written may be torn. That names a site which does not exist,

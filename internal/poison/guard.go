@@ -63,6 +63,7 @@ func New(opt Options) *Guard {
 
 // Pass is one run of a handler.
 type Pass struct {
+	thread            *Thread // nil: nothing was entered
 	slot, journalSlot *slot
 	endTrial          func()
 }
@@ -84,22 +85,31 @@ func (g *Guard) Enter(thread *Thread, site Site) (pass Pass, isAdmitted bool) {
 		case m.isOnProbation():
 			pass.endTrial = g.beginTrial(thread, site)
 		}
-		past = history{version: m.Version, releases: m.Releases, strikes: m.Strikes, isFirstRun: pass.endTrial != nil}
+		past = history{version: m.Version, releases: m.Releases, strikes: m.Strikes, isFirstRun: pass.endTrial != nil,
+			isReleased: m.Phase == Released}
 	}
 
 	if thread.goroutine == 0 {
 		thread.goroutine = currentGoroutine()
 	}
 	thread.runs++
-	pass.slot = g.crumbs.claim(thread, site, past)
-	if journal := g.journal.Load(); journal != nil {
+	// A write to the journal can block on the disk. That must not happen under a breadcrumb, or it would look like a loop.
+	if journal := g.journal.Load(); journal != nil && thread.depth == 0 {
 		pass.journalSlot = journal.claim(thread, site, past)
 	}
+	thread.depth++
+	pass.thread = thread
+	pass.slot = g.crumbs.claim(thread, site, past)
 	return pass, true
 }
 
 // Leave records that the handler has ended.
 func (p Pass) Leave() {
+	if p.thread == nil {
+		return
+	}
+
+	p.thread.depth--
 	p.slot.free()
 	p.journalSlot.free()
 	if p.endTrial != nil {
@@ -225,7 +235,7 @@ func (g *Guard) Release(entity string) (isFound bool) {
 
 func (g *Guard) release(m Mark) {
 	m.Releases++
-	m.Strikes = 1
+	m.Strikes = 0
 	g.Merge(m.withPhase(Released))
 }
 
@@ -245,7 +255,7 @@ func (g *Guard) AdvanceRelease() {
 
 	isStillFatal := map[string]bool{}
 	for _, m := range marks {
-		if m.Phase == Quarantined && m.Build == g.build {
+		if m.Phase >= Released && m.Strikes > 0 && m.Build == g.build {
 			isStillFatal[m.Site.Handler] = true
 		}
 	}

@@ -164,6 +164,13 @@ func TestRelease_GoesOneEntityAtATime(t *testing.T) {
 			want := admitted
 			if !isFixed {
 				dieIn(g, death{build: g.build}, cat)
+				if g.Denies(cat) {
+					t.Error("a single kill has quarantined a released handler")
+				}
+				time.Sleep(2 * releaseInterval)
+				g.AdvanceRelease()
+				expect(t, g, denied, dog)
+				dieIn(g, death{build: g.build}, cat)
 				want = denied
 			}
 
@@ -259,4 +266,48 @@ func TestHold_ExpiresAndCannotBeReplayed(t *testing.T) {
 			t.Error("the hold has not expired")
 		}
 	})
+}
+
+func TestKills_CountLessInSlowRuns(t *testing.T) {
+	for _, tt := range []struct {
+		isTask bool
+		sites  []Site
+		kills  int
+	}{{false, []Site{cat}, 3}, {true, []Site{cat}, maxStrikes}, {true, []Site{cat, dog}, maxStrikes}} {
+		tier.InFakeTime(t, func(t *testing.T) {
+			g := newGuard("")
+			for kills := range tt.kills {
+				g.crumbs = new(table)
+				for i, site := range tt.sites {
+					if _, isAdmitted := g.Enter(&Thread{IsTask: tt.isTask, goroutine: uint64(i + 1)}, site); !isAdmitted {
+						t.Fatalf("%+v: quarantined after %d kills", tt, kills)
+					}
+				}
+
+				var watch stopwatch
+				for range 3 {
+					time.Sleep(watchInterval)
+					watch.observe(g.crumbs.activities())
+				}
+				g.Merge(death{}.blame(watch.markSlow(g.crumbs.activities()))...)
+			}
+			expect(t, g, denied, cat)
+			expect(t, g, admitted, fox)
+		})
+	}
+}
+
+func TestJournal_IsNotWrittenInsideAHandler(t *testing.T) {
+	g := newGuard("")
+	g.journal.Store(new(table))
+	thread := new(Thread)
+	for range 2 {
+		outer, _ := g.Enter(thread, cat)
+		inner, _ := g.Enter(thread, other)
+		if outer.journalSlot == nil || inner.journalSlot != nil {
+			t.Error("want only the outer handler in the journal")
+		}
+		inner.Leave()
+		outer.Leave()
+	}
 }

@@ -98,7 +98,7 @@ func newMarkSet(list []Mark) *markSet {
 	for i, m := range s.list {
 		s.bySite[m.Site] = &s.list[i]
 		count := s.killedIn[m.Site.Handler]
-		if m.Phase >= Released {
+		if m.Phase >= Released && m.Cause != causeExitsInLongTask {
 			count++
 		}
 		s.killedIn[m.Site.Handler] = count

@@ -137,9 +137,9 @@ func awaitDeathAndReport(crashOutput io.Reader, shared *os.File) {
 		return
 	}
 
-	trace := awaitDeath(crashOutput, crumbs, shared)
+	trace, running := awaitDeath(crashOutput, crumbs, shared)
 	config := readConfig(shared)
-	marks := death{node: config.Node, build: config.Build, traceback: trace}.blame(crumbs.activities())
+	marks := death{node: config.Node, build: config.Build, traceback: trace}.blame(running)
 	var reports []report
 	for i := range marks {
 		reports = append(reports, report{Marks: marks[i : i+1]})
@@ -171,7 +171,7 @@ func awaitDeathAndReport(crashOutput io.Reader, shared *os.File) {
 
 // awaitDeath renews the node's holds meanwhile. The node may be unable to: while Go copies a huge stack, a garbage collection stops all
 // other goroutines.
-func awaitDeath(crashOutput io.Reader, crumbs *table, shared *os.File) (trace traceback) {
+func awaitDeath(crashOutput io.Reader, crumbs *table, shared *os.File) (trace traceback, suspects map[uint64]activity) {
 	alive, stop := context.WithCancel(context.Background())
 	go func() {
 		defer stop()
@@ -179,9 +179,10 @@ func awaitDeath(crashOutput io.Reader, crumbs *table, shared *os.File) (trace tr
 	}()
 
 	var watch stopwatch
+	var isStopped bool
 	for range wait.Ticks(alive, watchInterval) {
 		running := crumbs.activities()
-		if len(running) > 0 && isParentStopped() { // its entities must continue elsewhere
+		if isStopped = len(running) > 0 && isParentStopped(); isStopped { // its entities must continue elsewhere
 			running = nil
 		}
 		watch.observe(running)
@@ -190,7 +191,10 @@ func awaitDeath(crashOutput io.Reader, crumbs *table, shared *os.File) (trace tr
 			send(config.Peers, newReport(config.Node, watch.stuck))
 		}
 	}
-	return trace
+	if isStopped && trace == (traceback{}) { // a stopped process cannot end itself
+		return trace, nil
+	}
+	return trace, watch.markSlow(crumbs.activities())
 }
 
 // isParentStopped reports whether SIGSTOP or a debugger has paused the node.

@@ -92,12 +92,15 @@ func (s *stopwatch) observe(running map[uint64]activity) (loops []activity) {
 	for goroutine, a := range running {
 		id := runID{goroutine: goroutine, run: a.outerRun}
 		before, isKnown := s.lasted[id]
-		if !isKnown || a.isTask {
+		if !isKnown {
 			next.lasted[id] = 0
 			continue
 		}
 
 		next.lasted[id] = before + elapsed
+		if a.isTask {
+			continue
+		}
 		if next.lasted[id] >= stuckAfter && len(next.stuck) < maxHeld {
 			next.stuck = append(next.stuck, a.site())
 		}
@@ -109,6 +112,15 @@ func (s *stopwatch) observe(running map[uint64]activity) (loops []activity) {
 	next.hasNews = len(s.stuck)+len(next.stuck) > 0
 	*s = next
 	return loops
+}
+
+// markSlow sets activity.isSlow, and returns running.
+func (s *stopwatch) markSlow(running map[uint64]activity) map[uint64]activity {
+	for goroutine, a := range running {
+		a.isSlow = s.lasted[runID{goroutine: goroutine, run: a.outerRun}] >= stuckAfter
+		running[goroutine] = a
+	}
+	return running
 }
 
 func tracebackOf(goroutine uint64) traceback {
