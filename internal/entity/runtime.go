@@ -71,7 +71,7 @@ type Local struct {
 	Thread  *poison.Thread // the worker's; required with Deps.Guard
 
 	supervisor     supervisor
-	recentHandlers [part.HandlerKinds]*handlers.Info // spares most look-ups in Deps.Handlers
+	recentHandlers [part.HandlerKinds]recentHandler // spares most look-ups in Deps.Handlers
 
 	snapshot []byte       // the state that a handler left behind, before it is committed
 	failure  part.Outcome // of a handler that did not run, or was undone

@@ -80,7 +80,9 @@ func (s *supervisor) enter() (refusal *part.Answer) {
 }
 
 func (s *supervisor) leave() {
-	s.LeaveShared()
+	if s.sharedPass.IsEntered() {
+		s.LeaveShared()
+	}
 	s.pass.Leave()
 }
 
@@ -117,15 +119,32 @@ func (r *Runtime) describe(p *Part, h part.Handler) *handlers.Info {
 	if r.deps.Handlers == nil {
 		return nil
 	}
+
+	recent := &r.local.recentHandlers[h.Kind]
+	if recent.kind == (partKind{game: p.game, caps: p.Caps, isRoom: p.isRoom}) && recent.info.ID.Name == h.Name {
+		return recent.info
+	}
+
 	if h.Name != "" && !p.Caps.Declares(h.Name) {
 		h.Name = handlers.Undeclared
 	}
-
-	recent := &r.local.recentHandlers[h.Kind]
-	if id := (handlers.ID{Handler: h, Game: p.game.Name, IsRoom: p.isRoom}); *recent == nil || (*recent).ID != id {
-		*recent = r.deps.Handlers.Get(id)
+	if id := (handlers.ID{Handler: h, Game: p.game.Name, IsRoom: p.isRoom}); recent.info == nil || recent.info.ID != id {
+		recent.info = r.deps.Handlers.Get(id)
 	}
-	return *recent
+	recent.kind = partKind{game: p.game, caps: p.Caps, isRoom: p.isRoom}
+	return recent.info
+}
+
+// recentHandler caches a result of describe.
+type recentHandler struct {
+	kind partKind
+	info *handlers.Info
+}
+
+type partKind struct {
+	game   *part.Game
+	caps   *part.Capabilities
+	isRoom bool
 }
 
 func (r *Runtime) admit(handler *handlers.Info) (_ poison.Pass, refusal *part.Answer) {

@@ -72,7 +72,7 @@ const slotsPerClass = 512
 type table [2 * slotsPerClass]slot
 
 // claim writes a breadcrumb. It returns nil if no slot is free.
-func (t *table) claim(thread *Thread, site Site, past history) *slot {
+func (t *table) claim(thread *Thread, site Site, past *history) *slot {
 	slots := t[:slotsPerClass]
 	if thread.IsTask {
 		slots = t[slotsPerClass:]
@@ -82,7 +82,7 @@ func (t *table) claim(thread *Thread, site Site, past history) *slot {
 		s := &slots[(2*thread.goroutine+i)%slotsPerClass] // the gap is for a nested handler
 		if s.run.CompareAndSwap(0, thread.runs) {
 			s.goroutine = thread.goroutine
-			s.history = past
+			s.history = *past
 			s.handlerLen = uint8(copy(s.handler[:], site.Handler))
 			s.entityLen = uint8(copy(s.entity[:], site.Entity))
 			return s

@@ -76,8 +76,7 @@ func (g *Guard) Enter(thread *Thread, site Site) (pass Pass, isAdmitted bool) {
 	}
 
 	var past history
-	marks := g.marks.Load()
-	if _, hasMarks := marks.killedIn[site.Handler]; hasMarks {
+	if marks := g.marks.Load(); marks.hasHandler(site.Handler) {
 		m := marks.get(site)
 		switch {
 		case marks.denies(m):
@@ -95,17 +94,20 @@ func (g *Guard) Enter(thread *Thread, site Site) (pass Pass, isAdmitted bool) {
 	thread.runs++
 	// A write to the journal can block on the disk. That must not happen under a breadcrumb, or it would look like a loop.
 	if journal := g.journal.Load(); journal != nil && thread.depth == 0 {
-		pass.journalSlot = journal.claim(thread, site, past)
+		pass.journalSlot = journal.claim(thread, site, &past)
 	}
 	thread.depth++
 	pass.thread = thread
-	pass.slot = g.crumbs.claim(thread, site, past)
+	pass.slot = g.crumbs.claim(thread, site, &past)
 	return pass, true
 }
 
+// IsEntered is false for the zero Pass, which needs no Leave.
+func (p Pass) IsEntered() bool { return p.thread != nil }
+
 // Leave records that the handler has ended.
 func (p Pass) Leave() {
-	if p.thread == nil {
+	if !p.IsEntered() {
 		return
 	}
 

@@ -117,6 +117,13 @@ func (s *markSet) get(site Site) Mark {
 	return Mark{Site: site}
 }
 
+func (s *markSet) hasHandler(handler string) (isFound bool) {
+	if len(s.list) > 0 { // spares each handler a call
+		_, isFound = s.killedIn[handler]
+	}
+	return isFound
+}
+
 func (s *markSet) denies(m Mark) bool {
 	return m.Phase == Quarantined || s.killedIn[m.Site.Handler] >= disablingEntities && m.Phase != Released
 }
