@@ -31,7 +31,10 @@ type mine struct {
 	Coins, Survived int
 }
 
-const fixedVariable = "MINE_IS_FIXED"
+const (
+	fixedVariable   = "MINE_IS_FIXED"
+	upgradeVariable = "MINE_UPGRADE_FILE" // if this file exists when a node starts, the state has its second version
+)
 
 func recurse(depth int) int {
 	if depth < 0 {
@@ -63,7 +66,14 @@ var mineTask = &game.Task[mine, int]{Name: "dig", RestartOnFailover: true, Run: 
 	return m.Survived, nil
 }}
 
-var mineGame = game.Game{Name: "mine", Room: game.RoomOf(
+func mineUpgrades() []game.Handler[mine, *game.RoomContext] {
+	if _, err := os.Stat(os.Getenv(upgradeVariable)); err != nil {
+		return nil
+	}
+	return []game.Handler[mine, *game.RoomContext]{game.Upgrade(1, func(m *mine, _ *game.RoomContext, _ struct{}) { m.step("upgrade") })}
+}
+
+var mineGame = game.Game{Name: "mine", Room: game.RoomOf(append(mineUpgrades(),
 	game.On("plant", func(m *mine, c *game.RoomContext, in struct{ Bug, Place string }) (game.None, error) {
 		*m = mine{Bug: in.Bug, Place: in.Place, Coins: 5}
 		c.Log().Info("planted")
@@ -80,14 +90,23 @@ var mineGame = game.Game{Name: "mine", Room: game.RoomOf(
 	}, game.Anyone),
 	game.Read("read", func(m mine, _ *game.RoomContext, _ game.None) (mine, error) { return m, nil }, game.Anyone),
 	game.OnTimer("fuse", func(m *mine, _ *game.RoomContext) { m.step("timer") }),
-	game.OnLeave(func(m *mine, _ *game.RoomContext) { m.step("leave") }),
+	game.View(func(m mine, _ *game.RoomContext) mine {
+		m.step("view")
+		return m
+	}),
+	game.OnLeave(func(m *mine, _ *game.RoomContext) {
+		m.step("leave")
+		if m.Place == "view" { // a view cannot count, but the join has needed it
+			m.Survived++
+		}
+	}),
 	game.OnTick(func(m *mine, _ *game.RoomContext) { m.step("tick") }),
 	game.OnDeliver("parcel", func(m *mine, _ *game.RoomContext, _ game.None) error {
 		m.step("deliver")
 		return nil
 	}),
 	game.OnResult(mineTask, func(m *mine, _ *game.RoomContext, _ mine, survived int, _ error) { m.Survived += survived }),
-)}
+)...)}
 
 // writeProgram lets another process write the executable. A file that this one has open for writing is inherited by the children of
 // parallel tests, and cannot be executed meanwhile.
@@ -119,7 +138,7 @@ func TestFatalBug_StaysInItsRoom(t *testing.T) {
 	t.Parallel()
 	for _, name := range []string{"loop call", "loop tick", "loop timer",
 		"overflow call", "overflow tick", "overflow timer", "overflow deliver", "overflow task", "overflow call container",
-		"overflow leave", "exit call", "exit tick", "exit timer", "exit task", "exit timer container"} {
+		"overflow leave", "overflow view", "overflow upgrade", "exit call", "exit tick", "exit timer", "exit task", "exit timer container"} {
 		t.Run(name, func(t *testing.T) {
 			alwaysOnly(t, name, "loop call", "overflow call container", "overflow tick", "exit timer")
 			queue(t)
@@ -131,6 +150,11 @@ func TestFatalBug_StaysInItsRoom(t *testing.T) {
 
 func testFatalBug(t *testing.T, bug, place string, isInContainer bool) {
 	binary := itself(t)
+	upgradeFile := filepath.Join(t.TempDir(), "upgrade")
+	upgradeEnv := upgradeVariable + "=" + upgradeFile
+	if place == "upgrade" {
+		binary = writeProgram(t, fmt.Appendf(nil, "#!/bin/sh\nexec env %q %q \"$@\"\n", upgradeEnv, binary))
+	}
 	if isInContainer {
 		binary = asFirstProcess(t, binary)
 	}
@@ -138,6 +162,13 @@ func testFatalBug(t *testing.T, bug, place string, isInContainer bool) {
 	topic := "mine:" + w.named("shaft", "b", "", func(id string) string { return "mine/" + id })
 	ann := w.watcher(w.named("ann", "a", "", playerKey), "a", "b", "c")
 	ann.call(topic, "plant", part.NewMap().Text("bug", bug).Text("place", place))
+	if place == "upgrade" {
+		w.must(os.WriteFile(upgradeFile, nil, 0o600))
+		for _, node := range w.nodes.Names() {
+			w.killAndStart(node, cluster.StartOptions{})
+		}
+		ann = w.watcher("amy", "a", "b", "c")
+	}
 	if !isInContainer {
 		w.replaceReporter("b")
 	}
@@ -154,7 +185,9 @@ func testFatalBug(t *testing.T, bug, place string, isInContainer bool) {
 
 	bob := w.watcher("bob", "a", "b", "c")
 	bob.call("mine:other", "step", nil)
-	w.must(w.await(func() error { return checkMine(bob, topic, false) }))
+	if place != "upgrade" { // every handler needs that
+		w.must(w.await(func() error { return checkMine(bob, topic, false) }))
+	}
 	if place == "call" {
 		testkit.Await(t, "another player's call is rejected as quarantined", func() bool {
 			_, err := bob.Call(t.Context(), topic, "step", part.EmptyMap)
@@ -162,16 +195,13 @@ func testFatalBug(t *testing.T, bug, place string, isInContainer bool) {
 		})
 	}
 
-	fixed := cluster.StartOptions{Binary: nextBuild(t), Env: []string{fixedVariable + "=1"}}
+	fixed := cluster.StartOptions{Binary: nextBuild(t), Env: []string{fixedVariable + "=1", upgradeEnv}}
 	for _, node := range w.nodes.Names() {
 		if alive := w.nodes.Alive(); len(alive) != 3 {
 			t.Fatalf("only %v are alive after the quarantine", alive)
 		}
 		w.must(w.says("quarantined", true))
-		_, err := w.nodes.Kill(node)
-		w.must(err)
-		w.must(w.await(func() error { return w.nodes.Start(t.Context(), node, fixed) })) // a container's node may still lock its directory
-		w.must(w.whole(t.Context(), time.Now()))
+		w.killAndStart(node, fixed)
 	}
 
 	w.must(w.says("quarantined", false))
@@ -182,6 +212,13 @@ func testFatalBug(t *testing.T, bug, place string, isInContainer bool) {
 		}
 		return checkMine(cat, topic, true)
 	}))
+}
+
+func (w *world) killAndStart(node string, opt cluster.StartOptions) {
+	_, err := w.nodes.Kill(node)
+	w.must(err)
+	w.must(w.await(func() error { return w.nodes.Start(w.t.Context(), node, opt) })) // a container's node may still lock its directory
+	w.must(w.whole(w.t.Context(), time.Now()))
 }
 
 func stepOnMine(p *watcher, topic string) {
