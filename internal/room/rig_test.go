@@ -15,6 +15,7 @@ import (
 	"gamed/internal/entity/membership"
 	"gamed/internal/envelope"
 	"gamed/internal/part"
+	"gamed/internal/poison"
 	"gamed/internal/shard"
 	"gamed/internal/state"
 	"gamed/internal/store"
@@ -64,6 +65,7 @@ func newRig(t *testing.T) *rig {
 			func() part.Room { return &club{} })}
 	r := &rig{t: t, watchlist: &Watchlist{}, games: map[string]*part.Game{g.Name: &g}}
 	local := &Local{}
+	local.Thread = new(poison.Thread)
 
 	r.Harness = entitytest.New(t, entitytest.Options{
 		Key:       key,
