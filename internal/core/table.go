@@ -173,7 +173,7 @@ func (c *Core) Building() map[uint16]bool {
 		partitions[partition] = true
 	}
 	for partition := range uint16(shard.Partitions) {
-		if c.Workers.HasHeld(partition) {
+		if c.Workers.HasHeldPlayer(partition) {
 			partitions[partition] = true
 		}
 	}

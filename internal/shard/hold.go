@@ -4,6 +4,7 @@ import (
 	"strings"
 	"time"
 
+	"gamed/internal/envelope"
 	"gamed/internal/sched"
 )
 
@@ -21,7 +22,7 @@ func (w *Worker) holdIfNeeded(key string, partition uint16) (isHeld bool) {
 	if w.loads[key] == nil { // otherwise it is held already, or its messages come here again after their load
 		h := &hold{key: strings.Clone(key), partition: partition}
 		w.loads[h.key] = &h.waiting
-		w.pool.held[partition].Add(1)
+		h.count(w.pool, 1)
 		h.pollLater(w.pool)
 	}
 	return true
@@ -32,6 +33,12 @@ type hold struct {
 	key       string
 	partition uint16
 	waiting   []mailboxItem
+}
+
+func (h *hold) count(ws *Workers, delta int32) {
+	if _, isPlayer := envelope.PlayerOf(h.key); isPlayer {
+		ws.heldPlayers[h.partition].Add(delta)
+	}
 }
 
 func (h *hold) pollLater(ws *Workers) {
@@ -45,12 +52,12 @@ func (h *hold) poll(w *Worker) {
 		return
 	}
 
-	defer w.pool.held[h.partition].Add(-1)
+	defer h.count(w.pool, -1)
 	if isCurrent && w.slots[h.key] == nil && w.ownsPartition(h.partition) {
 		w.restoreSavedEntity(h.key, h.partition)
 	}
 	w.handleMessagesAfterLoad(h.key, &h.waiting, nil)
 }
 
-// HasHeld reports whether an entity of a partition waits for Options.IsHeld. Activate does not wait for those.
-func (ws *Workers) HasHeld(partition uint16) bool { return ws.held[partition].Load() > 0 }
+// HasHeldPlayer reports whether a player of a partition waits for Options.IsHeld. Activate does not wait for those.
+func (ws *Workers) HasHeldPlayer(partition uint16) bool { return ws.heldPlayers[partition].Load() > 0 }

@@ -32,8 +32,8 @@ func TestHold_DelaysAnEntityAndLosesNoMessage(t *testing.T) {
 				if got := [3]int{count(t, ws, busy), count(t, ws, silent), count(t, ws, free)}; got != want {
 					t.Errorf("counts = %v, want %v", got, want)
 				}
-				if got := ws.HasHeld(PartitionOf(silent)); got == isOver.Load() {
-					t.Errorf("HasHeld = %t, want %t", got, !got)
+				if got := ws.HasHeldPlayer(PartitionOf(silent)); got == isOver.Load() {
+					t.Errorf("HasHeldPlayer = %t, want %t", got, !got)
 				}
 				isOver.Store(true)
 			}

@@ -123,7 +123,7 @@ type Workers struct {
 	stop chan struct{}   // closed by Close
 
 	allWorkersTasks runningTasks
-	held            [Partitions]atomic.Int32 // the number of entities that wait for Options.IsHeld
+	heldPlayers     [Partitions]atomic.Int32 // see HasHeldPlayer
 
 	mu        sync.RWMutex       // guards dedicated, and is held to close stop
 	dedicated map[string]*Worker // PerPlayer: the worker of each entity, by key
