@@ -30,7 +30,7 @@ func (r *Runtime) DeliverToAccount(w *shard.Worker, player, event string, payloa
 // MarkAllDurable makes the change of the current message durable. Whatever any part sends waits until the store has it.
 func (r *Runtime) MarkAllDurable() { r.markDurable(anyPart) }
 
-// IsDelivering reports whether a message of Deliver has no outcome yet.
+// IsDelivering reports whether a Deliver message has no outcome yet.
 func (r *Runtime) IsDelivering() bool { return r.deliveries.IsSending() }
 
 // ErasePart is ClosePart for a part that must not come back, so it cancels the part's calls and tasks first. A part that this version

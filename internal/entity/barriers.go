@@ -7,11 +7,11 @@ import (
 	"gamed/internal/replica"
 )
 
-// After a durable change, only what follows from it waits for the store (rule 1 of docs/how-it-works/architecture.md). Example: Ann's
-// deposit waits for a database that hangs, and she goes on chatting. So a player remembers which parts have such a change. A room has one
+// After a durable change, only output that depends on it waits for the store (rule 1 of docs/how-it-works/architecture.md). Example: Ann's
+// deposit waits for a database that hangs, and she keeps chatting. So a player remembers which parts have such a change. A room has one
 // part, and always waits.
 
-// Entries of Runtime.unstored that are no topics.
+// Entries of Runtime.unstored that are not topics.
 const (
 	anyPart = "*" // the entity has found a durable change that it did not make itself
 	// OwnStream stands for the player's own stream. Its pushes are ordered, so those behind a durable one wait too.
@@ -48,7 +48,7 @@ func (r *Runtime) barrierOf(topic string) replica.Barrier {
 	return replica.AfterCopies
 }
 
-// DependOn says that what the entity sends from now on, until the end of the message, may show the state of a part.
+// DependOn declares that what the entity sends from now on, until the end of the message, may reveal the state of a part.
 func (r *Runtime) DependOn(topic string) {
 	if r.IsUnstored(topic) {
 		r.Outbox.Barrier = replica.AfterDurable
@@ -75,8 +75,9 @@ func (r *Runtime) Checkpoint(topic string) replica.Checkpoint {
 	return r.Outbox.Checkpoint(r.barrierOf(topic))
 }
 
-// deliveryOutbox sends the envelopes of Deliver. They leave when the store has the entity's state: the other side may make a durable
-// change because of them, which must not outlive its cause. While the store does not work they leave without that, and say so.
+// deliveryOutbox sends the envelopes of Deliver. They are sent once the entity's state is persisted: the other side may make a durable
+// change because of them, which must not outlive its cause. While the store is unavailable they are sent without waiting, and are flagged
+// accordingly.
 type deliveryOutbox struct {
 	*Runtime
 	isAnswer bool // the outcomes that it sends belong to the message being handled

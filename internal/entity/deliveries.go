@@ -12,7 +12,7 @@ import (
 	"gamed/protocol"
 )
 
-// ensureDeliveryEndpoint returns the entity's deliver.Endpoint, and makes it at the first use. Most entities never need one.
+// ensureDeliveryEndpoint returns the entity's deliver.Endpoint, and creates it at the first use. Most entities never need one.
 func (r *Runtime) ensureDeliveryEndpoint() *deliver.Endpoint {
 	if r.deliveries == nil {
 		r.deliveries = &deliver.Endpoint{}
@@ -57,7 +57,7 @@ func (d *Deps) capabilitiesAt(a part.Address) *part.Capabilities {
 // CountIgnoredKeys returns how many keys in the payload of a message of Deliver would be lost if this version of the game executed it.
 func (d *Deps) CountIgnoredKeys(to part.Address, event string, payload part.Payload) int {
 	ignored, err := checkReceivable(d.capabilitiesAt(to), event, payload, part.Backend)
-	if err != nil { // it would be refused
+	if err != nil { // it would be rejected
 		return 0
 	}
 	return ignored
@@ -92,14 +92,14 @@ func (r *Runtime) flushDurableMessages(w *shard.Worker) {
 	}
 }
 
-// receiveDurableMessages lets the parts execute messages that other entities sent with Deliver.
-// isUnsaved says that the sender's store may lack their cause.
+// receiveDurableMessages lets the parts execute messages that other entities sent with Deliver. isUnsaved says that the change that caused
+// them may not be persisted.
 func (r *Runtime) receiveDurableMessages(w *shard.Worker, batch *deliver.Batch, isUnsaved bool) {
 	for i := range batch.Messages {
 		r.DependOn(batch.Messages[i].Topic)
 	}
 	if r.IsBusy() {
-		return // the senders send them again
+		return // the senders retry
 	}
 
 	out := deliveryOutbox{Runtime: r, isAnswer: true}
@@ -112,7 +112,7 @@ func (r *Runtime) receiveDurableMessages(w *shard.Worker, batch *deliver.Batch, 
 	})
 }
 
-// executeIncomingMessage executes one message. isUnknown says that another version of the game might not refuse it.
+// executeIncomingMessage executes one message. isUnknown says that another version of the game might not reject it.
 func (r *Runtime) executeIncomingMessage(w *shard.Worker, m *deliver.Incoming, isUnsaved bool) (a part.Answer, isUnknown bool) {
 	if !r.isRoom {
 		if outcome := r.host.(AccountHost).InterceptDelivery(w, m); outcome != nil {
@@ -250,8 +250,8 @@ var (
 	ErrNotDeadLetter  = errors.New("there is no such dead letter; a message that waits is sent again by itself")
 )
 
-// RetryOrDropMessage does what an operator asks for: it sends a dead letter again, or drops a stuck message. The host calls Start before
-// and Finish after.
+// RetryOrDropMessage executes an operator's request: it resends a dead letter, or drops a stuck message. The host calls Start before and
+// Finish after.
 func (r *Runtime) RetryOrDropMessage(w *shard.Worker, id uint64, isRetry bool) error {
 	if err := r.deps.Replica.CheckStorable(r.Key); err != nil {
 		return err
@@ -260,7 +260,7 @@ func (r *Runtime) RetryOrDropMessage(w *shard.Worker, id uint64, isRetry bool) e
 	deliveries := r.ensureDeliveryEndpoint()
 	change := &r.local.Change
 	switch m := deliveries.TakeDeadLetter(change, id); {
-	case m != nil && isRetry: // under a new id, because the receiver remembers that it has refused the old one
+	case m != nil && isRetry: // under a new id, because the receiver remembers that it has rejected the old one
 		e := &part.Effect{Address: m.To, Event: m.Event, Payload: m.Payload}
 		terms := r.receiverCompatibilityTerms(e)
 		terms.IsDurable = true
@@ -277,5 +277,5 @@ func (r *Runtime) RetryOrDropMessage(w *shard.Worker, id uint64, isRetry bool) e
 	return nil
 }
 
-// IsDeliveringTo reports whether a message of Deliver to an entity has no outcome yet.
+// IsDeliveringTo reports whether a Deliver message to an entity has no outcome yet.
 func (r *Runtime) IsDeliveringTo(key string) bool { return r.deliveries.IsSendingTo(key) }

@@ -9,7 +9,7 @@ import (
 	"gamed/internal/shard/actor"
 )
 
-// Execute carries out what a handler asked for, in order.
+// Execute applies a handler's effects, in order.
 func (r *Runtime) Execute(w *shard.Worker, p *Part, out *part.Outcome) {
 	for i := range out.Effects {
 		switch e := &out.Effects[i]; e.Kind { // the host executes the others
@@ -25,7 +25,7 @@ func (r *Runtime) Execute(w *shard.Worker, p *Part, out *part.Outcome) {
 			r.Timers.SetPeriod(p.Scope(), actor.Expiry, w.Now(), e.After)
 			r.dirty |= dirtyTimers
 		case part.EffectEvery:
-			if r.Timers.Period(p.Scope(), actor.Tick) != e.After { // otherwise the ticks keep their rhythm
+			if r.Timers.Period(p.Scope(), actor.Tick) != e.After { // otherwise the ticks keep their schedule
 				r.Timers.SetPeriod(p.Scope(), actor.Tick, w.Now(), e.After)
 				r.dirty |= dirtyTimers
 			}
@@ -111,7 +111,7 @@ func (r *Runtime) runDueTimers(w *shard.Worker) {
 	}
 }
 
-// runAndRescheduleTick runs the part's tick and sets the next one. Ticks that a busy node has missed are left out.
+// runAndRescheduleTick runs the part's tick and sets the next one. Ticks that a busy node has missed are skipped.
 func (r *Runtime) runAndRescheduleTick(w *shard.Worker, p *Part, t actor.Timer) {
 	r.reportDroppedTicks(w.Now(), p, t)
 	if r.deps.TimeTick != nil && p != nil {

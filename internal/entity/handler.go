@@ -14,7 +14,7 @@ import (
 	"gamed/protocol"
 )
 
-// HandlerFailed is the answer to a call whose handler panicked.
+// HandlerFailed is the reply to a call whose handler panicked.
 var HandlerFailed = part.Failed(protocol.CodeInternal, 100*time.Millisecond, "the handler failed; nothing was changed")
 
 // Begin resets the context for one handler of a part, and returns its frame. The caller adds the message.
@@ -39,7 +39,7 @@ func (r *Runtime) Begin(w *shard.Worker, p *Part) *part.Frame {
 	return f
 }
 
-// QuarantineRefusal returns the answer for callers while the entity is in quarantine, and otherwise nil.
+// QuarantineRefusal returns the reply for callers while the entity is in quarantine, and otherwise nil.
 func (r *Runtime) QuarantineRefusal(w *shard.Worker) *part.Answer {
 	if left := r.Quarantine.Remaining(w.Now()); left > 0 {
 		return new(part.Failed(protocol.CodeUnavailable, left, "quarantined after repeated failures"))
@@ -56,7 +56,7 @@ func (r *Runtime) sendingPlayer() string {
 	return ""
 }
 
-// senderQuarantineRefusal returns the answer for a player whom this room has put into quarantine, and otherwise nil.
+// senderQuarantineRefusal returns the reply for a player whom this room has put into quarantine, and otherwise nil.
 func (r *Runtime) senderQuarantineRefusal(w *shard.Worker) *part.Answer {
 	if until := r.senderQuarantines.Until(r.sendingPlayer()); until.After(w.Now()) {
 		return new(part.Failed(protocol.CodeUnavailable, until.Sub(w.Now()), "quarantined after repeated failures of your messages"))
@@ -69,8 +69,8 @@ func (r *Runtime) nextHandlerRetryTime(w *shard.Worker) time.Time {
 	return w.Now().Add(max(RetryEvery, r.Quarantine.Remaining(w.Now())))
 }
 
-// Call lets a part handle the message of the frame, and commits what it changed. The caller sends the answer and calls Execute. If the
-// handler was undone, the outcome has only an answer. The outcome is valid until the next handler.
+// Call lets a part handle the message of the frame, and commits what it changed. The caller sends the reply and calls Execute. If the
+// handler was rolled back, the outcome has only a reply. The outcome is valid until the next handler.
 func (r *Runtime) Call(w *shard.Worker, p *Part) *part.Outcome {
 	r.local.supervisor.begin(r, p, handlerOf(r.local.Context.Message))
 	out := r.runAndCommitCall(w, p)
@@ -142,7 +142,7 @@ func (r *Runtime) failureOutcome(a *part.Answer) *part.Outcome {
 	return &r.local.failure
 }
 
-// Answers to calls whose handler is undone although it returned.
+// Replies to calls whose handler returned but is rolled back.
 var (
 	noStore = part.Failed(protocol.CodeUnavailable, time.Second,
 		"the store is not available, and this change must be in it; nothing was changed")
@@ -152,7 +152,7 @@ var (
 	beingDeleted = part.Failed(protocol.CodeBusy, 100*time.Millisecond, "it was closed, and waits until its last messages have arrived")
 )
 
-// errorReplyIfRollbackNeeded returns the answer if the handler of a call has to be undone, and otherwise nil.
+// errorReplyIfRollbackNeeded returns the reply if the handler of a call has to be rolled back, and otherwise nil.
 func (r *Runtime) errorReplyIfRollbackNeeded(out *part.Outcome) *part.Answer {
 	m := r.local.Context.Message
 	switch {
@@ -170,8 +170,8 @@ func (r *Runtime) errorReplyIfRollbackNeeded(out *part.Outcome) *part.Answer {
 	return nil
 }
 
-// isRefusalInDoubt reports whether a handler has refused a call that the majority may have executed for good. Example: Ann sends a deposit
-// and a transfer, and the majority executes both. She repeats them on a node that is cut off, which finds too few coins for the transfer.
+// isRefusalInDoubt reports whether a handler has rejected a call that the majority may have committed. Example: Ann sends a deposit and a
+// transfer, and the majority executes both. She retries them on a node that is cut off, which finds too few coins for the transfer.
 func (r *Runtime) isRefusalInDoubt(out *part.Outcome) bool {
 	isRefusal := out.MayChange && out.Answer.Set && out.Answer.Code != protocol.CodeOK
 	usesStore := r.hasDurableState || r.wasDeniedStore
@@ -234,14 +234,14 @@ func (r *Runtime) invokeEvenIfClosing(w *shard.Worker, p *Part, h part.Handler, 
 	return resultDone
 }
 
-// PartOf returns the part of a topic or scope, and makes it if it is not in memory; nil: there can be none.
+// PartOf returns the part of a topic or scope, and creates it if it is not in memory; nil: there can be none.
 func (r *Runtime) PartOf(topic string) *Part {
 	p, _ := r.host.Part(topic)
 	return p
 }
 
-// Run calls a handler after Begin, and commits nothing. If the handler panics or passes a limit, Run undoes it and returns the answer for
-// its caller.
+// Run calls a handler after Begin, and commits nothing. If the handler panics or exceeds a limit, Run rolls it back and returns the reply
+// for its caller.
 func (r *Runtime) Run(w *shard.Worker, p *Part, h part.Handler, handle func(c *part.Context)) (failure *part.Answer) {
 	r.local.supervisor.begin(r, p, h)
 	if failure = r.runGuarded(w, p, handle); failure != nil {
@@ -345,7 +345,7 @@ func (r *Runtime) commitHandlerChanges(w *shard.Worker, p *Part, out *part.Outco
 	r.host.Commit(w, p, out, r.local.snapshot)
 }
 
-// MessageOf makes the message that a part gets for a call or cast of another entity.
+// MessageOf creates the message that a part gets for a call or cast of another entity.
 func MessageOf(e *envelope.Envelope) part.Message {
 	m := part.Message{Event: e.Event, Payload: e.Payload, Role: e.Role, Client: e.Flags.Has(envelope.FlagClient)}
 	m.From.Topic = e.FromTopic

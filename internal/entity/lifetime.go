@@ -10,23 +10,23 @@ import (
 	"gamed/protocol"
 )
 
-// Guests cost nothing, so nothing of theirs may last for ever. A guest's player has an end, and so has a room that only guests have
-// changed. The end is no timer, because a timer keeps its entity in memory. See docs/adr/0109.
+// Guests are free to create, so all their state must expire. A guest's player has an expiry time (its "end"), and so does a room that only
+// guests have changed. The expiry is not a timer, because a timer keeps its entity in memory. See docs/adr/0109.
 
-// Guests says how a cluster treats guests. The zero value says that it has none.
+// Guests configures how a cluster treats guests. The zero value means that it has none.
 type Guests struct {
 	TokenTTL time.Duration
 	IsName   func(player string) bool
 }
 
-// LatestExpiry returns a time by which every token has expired that exists now. It is rounded up, by an hour for tokens of 30 days, so
-// that an end changes seldom.
+// LatestExpiry returns a time by which every existing token will have expired. It is rounded up, by an hour for tokens of 30 days, so that
+// expiry times rarely change.
 func (g *Guests) LatestExpiry(now time.Time) time.Time {
 	step := max(g.TokenTTL/720, time.Second)
 	return now.Add(g.TokenTTL + step).Truncate(step)
 }
 
-// EndOf returns the end of a stored entity. It is zero if the entity lasts.
+// EndOf returns the expiry time of a stored entity, or zero if it never expires.
 func EndOf(s state.Sections) time.Time {
 	c := protocol.NewCursor(s[state.ExpirySection])
 	if seconds, _ := c.Int(); seconds != 0 {
@@ -35,13 +35,13 @@ func EndOf(s state.Sections) time.Time {
 	return time.Time{}
 }
 
-// HasEnd reports whether the entity belongs to guests.
+// HasEnd reports whether the entity has an expiry time, which means that it belongs to guests.
 func (r *Runtime) HasEnd() bool { return r.endsAt != 0 }
 
-// LastsUntil reports whether the entity does not end before a time.
+// LastsUntil reports whether the entity does not expire before the given time.
 func (r *Runtime) LastsUntil(at time.Time) bool { return !r.HasEnd() || r.endsAt >= at.Unix() }
 
-// ExtendLife gives the entity an end, or makes it later.
+// ExtendLife sets or extends the entity's expiry time.
 func (r *Runtime) ExtendLife(until time.Time) {
 	if until.Unix() > r.endsAt {
 		r.endsAt = until.Unix()
@@ -49,14 +49,14 @@ func (r *Runtime) ExtendLife(until time.Time) {
 	}
 }
 
-// ExtendLifeForGuests is ExtendLife for as long as any token that exists now.
+// ExtendLifeForGuests extends the entity's life until all existing guest tokens have expired.
 func (r *Runtime) ExtendLifeForGuests(w *shard.Worker) {
 	if r.deps.Guests.TokenTTL > 0 {
 		r.ExtendLife(r.deps.Guests.LatestExpiry(r.deps.Clock.Of(w.Now())))
 	}
 }
 
-// RemoveEnd lets the entity last.
+// RemoveEnd clears the entity's expiry time.
 func (r *Runtime) RemoveEnd() {
 	if r.HasEnd() {
 		r.endsAt = 0
@@ -70,7 +70,7 @@ func (r *Runtime) recordEnd(c *state.Change) {
 	}
 }
 
-// HasEnded reports whether the entity's end has come. If it is still to come, the entity is woken then.
+// HasEnded reports whether the entity has expired. If its expiry is in the future, HasEnded schedules a wake-up for then.
 func (r *Runtime) HasEnded(w *shard.Worker) bool {
 	if !r.HasEnd() {
 		return false
@@ -91,7 +91,7 @@ func (r *Runtime) ClosePart(w *shard.Worker, p *Part) {
 	}
 }
 
-// sendsForGuests reports whether the messages of a part's handler are the doing of guests alone.
+// sendsForGuests reports whether the messages of a part's handler are caused by guests alone.
 func (r *Runtime) sendsForGuests(p *Part) bool {
 	m := r.local.Context.Message
 	isStatelessRoom := p.isRoom && !p.HasSnapshot

@@ -9,7 +9,7 @@ import (
 	"gamed/protocol"
 )
 
-// Answers to calls that the memory budget refuses.
+// Replies to calls that the memory budget rejects.
 var (
 	HoldsTooMuch = part.Failed(protocol.CodeBusy, 2*time.Second,
 		"the server is short of memory, and you or your address hold much of it; nothing was changed")
@@ -18,7 +18,7 @@ var (
 	NoMemory = part.Failed(protocol.CodeBusy, 2*time.Second, "the server has no memory for this change now; nothing was changed")
 )
 
-// IsMemoryRefusal reports whether an answer is one of those.
+// IsMemoryRefusal reports whether a reply is a rejection by the memory budget.
 func IsMemoryRefusal(a *part.Answer) bool {
 	return a.Code == protocol.CodeBusy && slices.Contains([]string{HoldsTooMuch.Text, stateTooLarge.Text, NoMemory.Text}, a.Text)
 }
@@ -31,8 +31,8 @@ func (r *Runtime) stateBytes(snapshot []byte) int {
 	return len(snapshot)
 }
 
-// vetoHandler returns the answer if the handler of a call takes more than its caller may have, and otherwise nil. bytesBefore is
-// stateBytes before the handler.
+// vetoHandler returns the reply if the handler of a call takes more than its caller may have, and otherwise nil. bytesBefore is stateBytes
+// before the handler.
 func (r *Runtime) vetoHandler(p *Part, out *part.Outcome, bytesBefore int) *part.Answer {
 	if !out.Changed && !out.Forward && len(out.Effects) == 0 {
 		return nil
@@ -60,7 +60,7 @@ func (r *Runtime) vetoHandler(p *Part, out *part.Outcome, bytesBefore int) *part
 	return nil
 }
 
-// IsPrivileged reports whether the memory budget never refuses a client with this role. An operator has given it the role, and a show
+// IsPrivileged reports whether the memory budget never rejects a client with this role. An operator has given it the role, and a show
 // cannot go on without its host.
 func IsPrivileged(role string) bool {
 	return role != "" && role != part.AnyRole && role != part.GuestRole
@@ -72,8 +72,8 @@ const (
 	copiesOfState = 2 // the game's values, and their snapshot
 )
 
-// HeldBytes returns about how much memory the part holds.
+// HeldBytes estimates how much memory the part holds.
 func (p *Part) HeldBytes() int { return partBytes + copiesOfState*len(p.Snapshot) }
 
-// DeliveryBytes returns about how much memory the entity's waiting messages of Deliver hold.
+// DeliveryBytes estimates the memory used by the entity's pending Deliver messages.
 func (r *Runtime) DeliveryBytes() int { return r.deliveries.HeldBytes() }

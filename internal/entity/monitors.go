@@ -7,7 +7,7 @@ import (
 	"gamed/internal/shard"
 )
 
-// EnsureMonitors returns the set of monitors, and makes it at the first use. Most entities never need one.
+// EnsureMonitors returns the set of monitors, and creates it at the first use. Most entities never need one.
 func (r *Runtime) EnsureMonitors() *monitor.Set {
 	if r.Monitors == nil {
 		r.Monitors = &monitor.Set{}
@@ -15,7 +15,7 @@ func (r *Runtime) EnsureMonitors() *monitor.Set {
 	return r.Monitors
 }
 
-// answerWatchProbe answers an entity that watches this one.
+// answerWatchProbe replies to an entity that watches this one.
 func (r *Runtime) answerWatchProbe(w *shard.Worker, m *monitor.Watch) {
 	var down part.DownReason
 	if r.Quarantine.Remaining(w.Now()) > 0 {
@@ -27,7 +27,7 @@ func (r *Runtime) answerWatchProbe(w *shard.Worker, m *monitor.Watch) {
 	}
 }
 
-// ReportEnd tells the watchers that the entity's present life has ended.
+// ReportEnd tells the watchers that the entity's current life has ended.
 func (r *Runtime) ReportEnd(why part.DownReason) {
 	if life := r.host.Life(false); life != 0 {
 		r.Monitors.ReportEnd(&r.local.Change, life, why, r.Outbox.Route)
@@ -37,7 +37,7 @@ func (r *Runtime) ReportEnd(why part.DownReason) {
 // ReportQuarantine tells the watchers that the entity is in quarantine.
 func (r *Runtime) ReportQuarantine() { r.Monitors.ReportQuarantine(r.host.Life(false), r.Outbox.Route) }
 
-// runDueDownHandlers tells the parts which watched entities, nodes and workers are down. If a handler fails, it is told again later.
+// runDueDownHandlers tells the parts which watched entities, nodes and workers are down. If a handler fails, it is retried later.
 func (r *Runtime) runDueDownHandlers(w *shard.Worker) {
 	for {
 		r.CloseIfAsked(w)

@@ -14,13 +14,13 @@ import (
 	"gamed/protocol"
 )
 
-// Answers to calls that are not executed.
+// Replies to calls that are not executed.
 var (
-	// LedgerFull answers a call while Runtime.IsLedgerFullFor its caller.
+	// LedgerFull is the reply to a call while Runtime.IsLedgerFullFor its caller.
 	LedgerFull = part.Failed(protocol.CodeBusy, 200*time.Millisecond, "too many outcomes are not acknowledged yet")
-	// Overloaded answers a call while shard.Worker.IsOverloaded.
+	// Overloaded is the reply to a call while shard.Worker.IsOverloaded.
 	Overloaded = part.Failed(protocol.CodeBusy, 500*time.Millisecond, "the server has more work than it can do in time")
-	// UsedRef answers a call whose ref another call has had.
+	// UsedRef is the reply to a call whose ref another call has used.
 	UsedRef = part.Failed(protocol.CodeConflict, -1, "this ref was used for another call")
 )
 
@@ -30,12 +30,13 @@ func (r *Runtime) IsFromFormerOwner(e *envelope.Envelope) bool {
 	return e.FromTerm != 0 && e.FromTerm < r.deps.Replica.Router.Table().PartitionTerm[shard.PartitionOf(e.From)]
 }
 
-// IsLedgerFullFor reports whether a new call has to be refused, because its outcome could not be kept.
+// IsLedgerFullFor reports whether a new call has to be rejected, because its outcome could not be cached.
 func (r *Runtime) IsLedgerFullFor(call *envelope.Envelope) bool {
 	return call.Kind == envelope.Call && r.ledger.IsFullFor(call.From)
 }
 
-// FindNote returns the note of a call that was executed before, or nil. isConflict says that the note is of another call with this name.
+// FindNote returns the cached outcome of a call that was executed before, or nil. isConflict says that the note belongs to a different call
+// with this name.
 func (r *Runtime) FindNote(call *envelope.Envelope) (note *outcome.Note, isConflict bool) {
 	note = r.ledger.Find(call.From, outcome.NameOf(call))
 	if note == nil || call.Kind != envelope.Call {
@@ -49,7 +50,7 @@ func (r *Runtime) FindNote(call *envelope.Envelope) (note *outcome.Note, isConfl
 		return note, false
 	}
 	if isRefusal := note.Phase == outcome.Done && note.Answer.Code != protocol.CodeOK; isRefusal && !note.IsDurable {
-		return nil, false // a client may correct a call that was refused, and keep its ref
+		return nil, false // a client may correct a call that was rejected, and keep its ref
 	}
 	return note, true
 }
@@ -80,7 +81,7 @@ func NoteFor(call *envelope.Envelope, out *part.Outcome) (note outcome.Note, isN
 	return note, true
 }
 
-// AddNote keeps a note until the caller has acknowledged it.
+// AddNote caches an outcome until the caller has acknowledged it.
 func (r *Runtime) AddNote(now time.Time, callerKey string, note outcome.Note) {
 	if r.ledger == nil {
 		r.ledger = &outcome.Ledger{}
@@ -88,8 +89,8 @@ func (r *Runtime) AddNote(now time.Time, callerKey string, note outcome.Note) {
 	r.ledger.Add(&r.local.Change, now, callerKey, note)
 }
 
-// AnswerDeferredCall ends a call of another entity that is noted as running. It ignores any other. isDurable says that the answer follows
-// from a durable change.
+// AnswerDeferredCall completes a call of another entity that is recorded as running. It ignores any other. isDurable says that the reply
+// follows from a durable change.
 func (r *Runtime) AnswerDeferredCall(now time.Time, to part.ReplyTo, a part.Answer, isDurable bool) {
 	name := outcome.Name{Ref: to.Ref}
 	if to.Client {
@@ -112,13 +113,13 @@ func (r *Runtime) AnswerDeferredCall(now time.Time, to part.ReplyTo, a part.Answ
 	r.host.Reply(&reply)
 }
 
-// The answers to questions come back into the entity's mailbox. So it asks only a few callers at a time.
+// The acknowledgements arrive in the entity's mailbox. So it asks only a few callers at a time.
 const (
 	maxAsksAtOnce = 64
 	askPause      = 5 * time.Millisecond
 )
 
-// serveDueCallers asks callers to acknowledge their outcomes, and ends the deferred calls that got no answer.
+// serveDueCallers asks callers to acknowledge their outcomes, and times out the deferred calls that got no reply.
 func (r *Runtime) serveDueCallers(w *shard.Worker) {
 	for range maxAsksAtOnce {
 		due, ok := r.ledger.PopDue(w.Now(), r.IsAwaitingResults())
@@ -151,7 +152,7 @@ func (r *Runtime) IsAwaitingResults() bool {
 	return r.tasks.Len() > 0 || r.deliveries.IsSending() || slices.ContainsFunc(r.Requests(), (*Request).isOfPart)
 }
 
-// acknowledgeOutcomes tells a receiver which of the calls that it asks about will never come again.
+// acknowledgeOutcomes tells a receiver which of the calls that it asks about will never be retried.
 func (r *Runtime) acknowledgeOutcomes(ask *outcome.AskAck) {
 	requester, hasClient := r.host.(Requester)
 	refs := slices.DeleteFunc(ask.Refs, func(ref uint64) bool {
@@ -164,7 +165,7 @@ func (r *Runtime) acknowledgeOutcomes(ask *outcome.AskAck) {
 	barrier := replica.AfterCopies
 	switch {
 	case ask.IsDurable && r.deps.Replica.CheckStorable(r.Key) != nil:
-		return // it asks again
+		return // the receiver retries
 	case ask.IsDurable:
 		barrier = replica.AfterStore
 	case r.hasHeldRequests: // an attempt must not arrive after its Ack

@@ -52,7 +52,7 @@ func (s *Standing) Value() *part.SharedValue {
 	return &s.SharedValue
 }
 
-// NewPlayerPart makes a player part without state.
+// NewPlayerPart creates a player part without state.
 func NewPlayerPart(g *part.Game, topic string) *Part {
 	p := &Part{Topic: topic, game: g}
 	p.EndsWithRoom = g.EndsWithRoom(p.id())
@@ -61,15 +61,15 @@ func NewPlayerPart(g *part.Game, topic string) *Part {
 	return p
 }
 
-// NewRoomPart makes a room part without state.
+// NewRoomPart creates a room part without state.
 func NewRoomPart(g *part.Game, topic string) *Part {
 	p := &Part{Topic: topic, game: g, isRoom: true}
 	p.Reset()
 	return p
 }
 
-// NewPlaceholderPart makes the part for a saved state whose game or topic this version lacks. It keeps the state for a version that has
-// them.
+// NewPlaceholderPart creates the part for a saved state whose game or topic this version does not have. It preserves the state for a
+// version that has them.
 func NewPlaceholderPart(topic string, isRoom bool) *Part {
 	p := &Part{Topic: topic, game: &part.Game{}, isRoom: isRoom}
 	p.markUnreadable()
@@ -140,7 +140,7 @@ func (p *Part) sectionName() string {
 	return state.PlayerPartPrefix + p.Topic
 }
 
-// SetSnapshot makes a copy of snapshot the state that a failed handler returns to.
+// SetSnapshot makes a copy of snapshot the state that a failed handler rolls back to.
 func (p *Part) SetSnapshot(snapshot []byte) {
 	if cap(p.Snapshot) < len(snapshot) {
 		p.Snapshot = nil // append would double it
@@ -149,7 +149,7 @@ func (p *Part) SetSnapshot(snapshot []byte) {
 	p.HasSnapshot = true
 }
 
-// Commit makes a copy of snapshot the committed state, and adds it to a change. The copies get only what differs.
+// Commit makes a copy of snapshot the committed state, and adds it to a change. Only the delta is replicated.
 func (p *Part) Commit(c *state.Change, snapshot []byte) {
 	c.Replace(p.sectionName(), p.Snapshot, snapshot)
 	p.SetSnapshot(snapshot)
@@ -162,7 +162,7 @@ func (p *Part) Record(c *state.Change) {
 	}
 }
 
-// RestorePart gives a blank part its saved state, and keeps snapshot. If the game cannot read it, the part refuses all calls, and the
+// RestorePart gives a blank part its saved state, and retains snapshot. If the game cannot read it, the part rejects all calls, and the
 // state stays as it is.
 func (r *Runtime) RestorePart(p *Part, snapshot []byte) {
 	handler := r.describe(p, part.Handler{Kind: part.OnRestore})
@@ -215,10 +215,10 @@ func (r *Runtime) CloseIfAsked(w *shard.Worker) {
 	}
 }
 
-// closeAndDeletePart runs the part's last handler, and then deletes it. If that handler fails, the part stays, and the caller tries again
+// closeAndDeletePart runs the part's last handler, and then deletes it. If that handler fails, the part stays, and the caller retries
 // later. Otherwise a bug in that handler would destroy what it had to pay out.
 //
-// OnClose waits for the outcomes of earlier messages. Otherwise a stake that is on its way would arrive after the pot was paid out.
+// OnClose waits for the outcomes of earlier messages. Otherwise a stake that is in flight would arrive after the pot was paid out.
 func (r *Runtime) closeAndDeletePart(w *shard.Worker, p *Part) handlerResult {
 	r.closing = nil // or the last handler would come back here
 	r.dirty |= dirtyTimers
@@ -259,7 +259,7 @@ func (r *Runtime) isClosing(p *Part) bool {
 }
 
 // deletePartOrAwaitOutcomes resets a closed part, as if it had never been used. While a handler waits for an outcome, the part keeps its
-// state. Otherwise a refused prize would come back to a room that knows nothing of it.
+// state. Otherwise a rejected prize would come back to a room that knows nothing of it.
 func (r *Runtime) deletePartOrAwaitOutcomes(w *shard.Worker, p *Part) {
 	r.Timers.CancelAll(p.Scope())
 	if r.deliveries.AwaitsOutcome(p.Topic) || p.isUnreadable {

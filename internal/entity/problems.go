@@ -13,14 +13,14 @@ type Problem struct {
 	StuckMessages []deliver.StuckMessage
 }
 
-// ProblemRegistry has the problems of a node's entities, so that `gamed check` need not ask a million of them. The zero value is empty, and
-// nil ignores all reports. Any goroutine may use it.
+// ProblemRegistry collects the problems of a node's entities, so that `gamed check` need not ask a million of them. The zero value is
+// empty, and nil ignores all reports. It is safe for concurrent use.
 type ProblemRegistry struct {
 	mu    sync.Mutex // guards byKey
 	byKey map[string]Problem
 }
 
-// maxUnreadable limits the entities that are remembered only because they are unreadable. They stay in the list when they leave memory.
+// maxUnreadable limits the entities that are remembered only because they are unreadable. They stay in the list when they are evicted.
 const maxUnreadable = 1000
 
 func (t *ProblemRegistry) updateProblemOf(key string, change func(*Problem)) {
@@ -51,7 +51,7 @@ func (t *ProblemRegistry) Current(isMine func(key string) bool) map[string]Probl
 	return maps.Clone(t.byKey)
 }
 
-// reportUnreadableState turns `gamed check` red, so that an upgrade stops at its first node.
+// reportUnreadableState makes `gamed check` fail, so that an upgrade stops at its first node.
 func (r *Runtime) reportUnreadableState(p *Part, errorText string) {
 	r.deps.Log.Error("this version of the game cannot read a saved state", "key", r.Key, "topic", p.Topic, "err", errorText)
 	r.deps.Problems.updateProblemOf(r.Key, func(t *Problem) { t.Unreadable = p.Topic + " " + errorText })

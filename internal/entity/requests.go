@@ -14,27 +14,27 @@ import (
 )
 
 // This file is the sender's half of rule 5 in docs/how-it-works/architecture.md; notes.go is the receiver's. An entity keeps each request
-// until it has the outcome. When the way to a receiver changes, it sends all of them again, in order.
+// until it has the outcome. When the route to a receiver changes, it resends all of them, in order.
 
-// Request is a message to another entity that needs an answer: a client's call to a room, a part's call, a resume or a leave.
+// Request is a message to another entity that needs a reply: a client's call to a room, a part's call, a resume or a leave.
 type Request struct {
 	envelope.Envelope
 
-	// GiveUpAt is when the request fails with unavailable, unless it may have arrived and is no read; zero: never.
+	// GiveUpAt is when the request fails with unavailable, unless it may have arrived and is not a read; zero: never.
 	GiveUpAt time.Time
 	IsRead   bool
-	IsStored bool // it is part of the entity's state, and the next owner goes on with it
-	IsFence  bool // later requests to its receiver wait for its answer
+	IsStored bool // it is part of the entity's state, and the next owner resumes it
+	IsFence  bool // later requests to its receiver wait for its reply
 
 	tag          string // of a part's call
 	sequence     uint64 // orders the stored requests
-	route        route  // of the last attempt; zero: that attempt is not under way
-	firstAttempt uint64 // a random number, so that no answer to another request or owner is taken for its own
+	route        route  // of the last attempt; zero: that attempt is not in flight
+	firstAttempt uint64 // a random number, so that no reply to another request or owner is mistaken for its own
 	unreturned   int    // attempts that may have arrived
 	repeatAt     time.Time
 }
 
-// MayHaveArrived returns false if the receiver has certainly not got the request from this owner.
+// MayHaveArrived returns false if the receiver has certainly not received the request from this owner.
 func (q *Request) MayHaveArrived() bool { return q.unreturned > 0 }
 
 func (q *Request) isOfPart() bool {
@@ -49,7 +49,7 @@ func (q *Request) mayBeGivenUp() bool {
 type Requester interface {
 	// Refresh brings the envelope up to date before each attempt.
 	Refresh(w *shard.Worker, q *Request)
-	// RetryDelay returns after which pause a request is sent again that got an answer of class retry; 0: that answer is its outcome.
+	// RetryDelay returns the delay before retrying a request whose reply is of class retry. 0 makes that reply the final outcome.
 	RetryDelay(w *shard.Worker, q *Request, a part.Answer) time.Duration
 	// Answered gets the outcome, with the flags of its envelope.
 	Answered(w *shard.Worker, q *Request, a part.Answer, flags envelope.Flags)
@@ -57,23 +57,23 @@ type Requester interface {
 	MayRepeat(session string, ref uint64) bool
 }
 
-// route is a way to another entity. What is sent along one route arrives in order.
+// route is a path to another entity. Messages on one route arrive in order.
 type route struct {
 	owner envelope.NodeID
-	term  uint64 // of the receiver's partition; 0: there is no way
+	term  uint64 // the term of the receiver's partition; 0: no route
 	link  uint64
 }
 
-// requestQueue has an entity's open requests. An entity without any has none.
+// requestQueue holds an entity's open requests. It exists only while there are some.
 type requestQueue struct {
 	list  []*Request // oldest first
 	dueAt time.Time  // when to run repeatRequests, or earlier
 }
 
-// Pauses before a request is sent again.
+// Retry delays for requests.
 const (
 	unreachableDelay = 250 * time.Millisecond
-	repeatDelay      = 3 * time.Second // without an answer: it or the request may have met a full queue
+	repeatDelay      = 3 * time.Second // without a reply: it or the request may have met a full queue
 )
 
 var unreachable = part.Failed(protocol.CodeUnavailable, 500*time.Millisecond, "its owner cannot be reached")
@@ -89,7 +89,7 @@ func (r *Runtime) Requests() []*Request {
 // HasRoomForRequest reports whether the entity may take on more work that needs a request.
 func (r *Runtime) HasRoomForRequest() bool { return len(r.Requests()) < actor.MaxCalls }
 
-// Send keeps a request, and sends it unless it would overtake an earlier one.
+// Send records a request, and sends it unless it would overtake an earlier one.
 func (r *Runtime) Send(w *shard.Worker, q *Request) {
 	mustWait := r.WouldOvertake(q.Key)
 	r.enqueueRequest(w, q)
@@ -119,7 +119,7 @@ func (r *Runtime) IsUnderWay(q *Request) bool {
 	return q.route != route{} && q.route == r.routeTo(q.Key)
 }
 
-// SendBehindRequests sends a message that arrives after the requests that are under way to its receiver, or not at all.
+// SendBehindRequests sends a message that arrives after the requests that are in flight to its receiver, or not at all.
 func (r *Runtime) SendBehindRequests(e *envelope.Envelope) {
 	r.addressByRoute(e, r.routeTo(e.Key))
 	r.Outbox.Route(e)
@@ -212,7 +212,7 @@ func (r *Runtime) scheduleRequests(at time.Time) {
 	}
 }
 
-// RepeatRequests sends the requests again whose route has changed or whose time has come, and gives up those that may be given up.
+// RepeatRequests resends the requests that are due or whose route has changed, and fails those that have timed out.
 func (r *Runtime) RepeatRequests(w *shard.Worker) { r.repeatRequests(w, true) }
 
 // repeatRequests is RepeatRequests. Unless hasNewRoutes is set, a request that is postponed waits for its time.
@@ -243,8 +243,8 @@ func (r *Runtime) repeatRequests(w *shard.Worker, hasNewRoutes bool) {
 	}
 }
 
-// giveUpRequests fails the requests whose time is over. If one was never sent, the younger ones to its receiver fail with it. Otherwise
-// they would be executed before its client has sent it again.
+// giveUpRequests fails the requests that have timed out. If one was never sent, the younger ones to its receiver fail with it. Otherwise
+// they would be executed before its client has retried it.
 func (r *Runtime) giveUpRequests(w *shard.Worker) {
 	var over []*Request
 	for _, q := range r.Requests() {
@@ -262,7 +262,7 @@ func (r *Runtime) giveUpRequests(w *shard.Worker) {
 	}
 }
 
-// HasRequestsTo reports whether a request is under way to the node of this name.
+// HasRequestsTo reports whether a request is in flight to the node of this name.
 func (r *Runtime) HasRequestsTo(nodeName string) bool {
 	return slices.ContainsFunc(r.Requests(), func(q *Request) bool { return q.route.owner.Name == nodeName })
 }
@@ -287,7 +287,7 @@ func (r *Runtime) handleReturnedAttempt(w *shard.Worker, m *shard.Returned) {
 	}
 }
 
-// HandleReply handles the answer to a request, or the result of a task. a is the answer in e, unless the host has a better one.
+// HandleReply handles the reply to a request, or the result of a task. a is the reply in e, unless the host has a better one.
 func (r *Runtime) HandleReply(w *shard.Worker, e *envelope.Envelope, a part.Answer) {
 	if e.Attempt == 0 {
 		r.completeTask(w, e.Ref, a)
@@ -299,7 +299,7 @@ func (r *Runtime) HandleReply(w *shard.Worker, e *envelope.Envelope, a part.Answ
 		return
 	}
 
-	// A refusal that is not noted speaks only for its own attempt. A later one may be executed.
+	// A rejection that is not cached applies only to its own attempt. A later one may be executed.
 	if isOutcome := a.Code == protocol.CodeOK || e.Flags.Has(envelope.FlagNoted); !isOutcome && e.Attempt != q.Attempt {
 		return
 	}
@@ -314,7 +314,7 @@ func (r *Runtime) retryDelayOf(w *shard.Worker, q *Request, a part.Answer) time.
 	switch {
 	case q.isOfPart() && a.Code == protocol.CodeBusy:
 		return unreachableDelay
-	case q.isOfPart(): // the answer waits with the receiver until the part can take it
+	case q.isOfPart(): // the reply waits with the receiver until the part can take it
 		return r.Quarantine.Remaining(w.Now())
 	case a.Code.Class() == protocol.ClassRetry:
 		return r.host.(Requester).RetryDelay(w, q, a)

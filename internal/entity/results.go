@@ -14,7 +14,7 @@ import (
 	"gamed/protocol"
 )
 
-// awaitedAnswer is a task of a part, or a call whose answer the part has not taken.
+// awaitedAnswer is a task of a part, or a call whose reply the part has not taken.
 type awaitedAnswer struct {
 	topic string // of the part
 	tag   string
@@ -30,7 +30,7 @@ type scheduledFailure struct {
 	awaited *awaitedAnswer
 }
 
-// upgradeRetryDelay is the pause of an answer whose handler this version of the game lacks. The next owner does not wait for its end.
+// upgradeRetryDelay is the retry delay for a reply that this version of the game has no handler for. The next owner does not wait it out.
 const upgradeRetryDelay = 24 * time.Hour
 
 var timedOut = part.Failed(protocol.CodeUnavailable, -1, "no answer within its deadline")
@@ -57,7 +57,7 @@ func (r *Runtime) IsAwaitingAnswer(topic string) (isAwaiting bool) {
 	return isAwaiting
 }
 
-// startTask begins a task. It starts when what the handler changed is safe.
+// startTask begins a task. It starts when the handler's changes are committed.
 func (r *Runtime) startTask(w *shard.Worker, t *awaitedAnswer, arg []byte) {
 	if r.deps.Tasks.RestartsAfterMove(t.topic, t.task) {
 		t.arg = append([]byte{}, arg...)
@@ -71,7 +71,7 @@ func (r *Runtime) startTask(w *shard.Worker, t *awaitedAnswer, arg []byte) {
 	r.sendToTaskPool(&tasks.Start{Key: r.Key, Ref: t.ref, Topic: t.topic, Name: t.task, Arg: arg})
 }
 
-// stopTasks ends the tasks that a part began with this tag.
+// stopTasks cancels the tasks that a part began with this tag.
 func (r *Runtime) stopTasks(topic, tag string) {
 	r.tasks.Each(func(t *awaitedAnswer) {
 		if t.topic == topic && t.tag == tag {
@@ -82,7 +82,8 @@ func (r *Runtime) stopTasks(topic, tag string) {
 	})
 }
 
-// sendToTaskPool waits for the store while that works. What a task does outside cannot be undone, so a power cut must not undo its cause.
+// sendToTaskPool waits for the store while it is available. A task's external side effects cannot be undone, so a power cut must not undo
+// its cause.
 func (r *Runtime) sendToTaskPool(m envelope.Message) {
 	barrier := r.Outbox.Barrier
 	if r.deps.Replica.CheckStorable(r.Key) == nil {
@@ -99,7 +100,7 @@ func (r *Runtime) completeTask(w *shard.Worker, ref uint64, a part.Answer) {
 	}
 }
 
-// reportAnswerToPart gives an answer to the part that waits for it. If the entity is in quarantine, the part is told later, and then only
+// reportAnswerToPart gives a reply to the part that waits for it. If the entity is in quarantine, the part is told later, and then only
 // that there was none.
 func (r *Runtime) reportAnswerToPart(w *shard.Worker, awaited *awaitedAnswer, a part.Answer) {
 	if !r.isRoom && r.host.(AccountHost).IsDrained() {

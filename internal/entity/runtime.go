@@ -1,4 +1,5 @@
-// Package entity has what players and rooms have in common: it runs a game's handlers, undoes them, and carries out what they ask for.
+// Package entity is the runtime that players and rooms share. It runs a game's handlers, rolls back those that fail, and applies their
+// effects.
 //
 // A player or room embeds a [Runtime], and gives it a [Host] for what differs. The worker gives the entity one message at a time:
 //
@@ -34,7 +35,7 @@ import (
 	"gamed/protocol"
 )
 
-// Deps is shared by all entities of a node. It does not change.
+// Deps is shared by all entities of a node. It is immutable.
 type Deps struct {
 	Replica       *replica.Policy
 	Clock         *clock.Clock // the time that games see; nil: the machine's clock
@@ -50,7 +51,7 @@ type Deps struct {
 	// Link returns the number of the link to a node. If it has changed, messages that were sent before may be lost.
 	Link     func(envelope.NodeID) uint64
 	AuditLog *logging.Audit // nil without authentication
-	Memory   *budget.Budget // nil: memory is never short
+	Memory   *budget.Budget // nil: no memory limit
 	Guests   Guests
 	Handlers *handlers.Registry // nil: handlers are neither guarded nor measured
 	Guard    *poison.Guard      // may be nil
@@ -77,13 +78,14 @@ type Local struct {
 	failure  part.Outcome // of a handler that did not run, or was undone
 }
 
-// Host is what a player does differently from a room.
+// Host is the behavior that differs between players and rooms.
 type Host interface {
-	// Part returns the part of a topic, and makes it if it is not in memory. If there can be none, refusal says why.
+	// Part returns the part of a topic, and creates it if it is not in memory. If there can be none, refusal says why.
 	Part(topic string) (p *Part, refusal *part.Answer)
 	// Prepare adds the host's own fields to the frame of the next handler.
 	Prepare(w *shard.Worker, f *part.Frame)
-	// Veto returns the answer if the handler of a call has to be undone because of a limit. growth is the bytes that it adds to the state.
+	// Veto returns the reply if the handler of a call has to be rolled back because of a limit. growth is the bytes that it adds to the
+	// state.
 	Veto(p *Part, out *part.Outcome, growth int) *part.Answer
 	// StateBytes returns the size of what the games keep in the entity.
 	StateBytes() int
@@ -91,11 +93,11 @@ type Host interface {
 	Undo()
 	// Commit records what the handler changed. snapshot is the part's new state if out.Changed is set.
 	Commit(w *shard.Worker, p *Part, out *part.Outcome, snapshot []byte)
-	// Execute carries out an effect that the Runtime does not know. It returns false if the host does not know it either.
+	// Execute applies an effect that the Runtime does not know. It returns false if the host does not know it either.
 	Execute(w *shard.Worker, p *Part, e *part.Effect) bool
 	// Address completes the envelope of a part's call or cast.
 	Address(e *envelope.Envelope)
-	// Reply completes the answer to another entity's call, and sends it.
+	// Reply completes the reply to another entity's call, and sends it.
 	Reply(e *envelope.Envelope)
 	// Deleted drops what the host keeps for a part that is being deleted.
 	Deleted(w *shard.Worker, p *Part)
@@ -117,14 +119,14 @@ type Runtime struct {
 	local             *Local
 	host              Host
 	requests          *requestQueue   // nil: none is open
-	ledger            *outcome.Ledger // nil: no call of another entity is noted
+	ledger            *outcome.Ledger // nil: no call of another entity is recorded
 	tasks             actor.Calls[*awaitedAnswer]
 	failures          []scheduledFailure
 	deliveries        *deliver.Endpoint // nil: the entity has neither sent nor received a message of Deliver
 	closing           *Part             // see CloseIfAsked
 	deniedRestore     *handlers.Info    // the quarantined decoding of a part; usually nil
-	unstored          []string          // the topics of a player's parts with a durable change that the store may lack
-	endsAt            int64             // in Unix seconds; 0: the entity lasts. See lifetime.go
+	unstored          []string          // the topics of a player's parts with a durable change that may not be persisted yet
+	endsAt            int64             // the expiry time in Unix seconds; 0: never. See lifetime.go
 	senderQuarantines actor.Quarantines // of a room, by player; see sendingPlayer
 	dirty             sectionFlags
 	isRoom            bool
@@ -135,7 +137,7 @@ type Runtime struct {
 	wasDeniedStore  bool // a durable change was undone here, because it could not be stored
 }
 
-// RetryEvery is the shortest pause before a handler that failed runs again, for example that of a timer.
+// RetryEvery is the minimum delay before a failed handler is retried, for example that of a timer.
 const RetryEvery = time.Second
 
 // Init prepares the runtime of a new entity.
@@ -178,7 +180,7 @@ func (r *Runtime) HandleCommon(w *shard.Worker, e *envelope.Envelope) {
 	}
 }
 
-// RunDue does everything whose time has come.
+// RunDue runs all work that is due.
 func (r *Runtime) RunDue(w *shard.Worker) {
 	r.restartIfReleased(w)
 	r.runDueTimers(w)
@@ -193,7 +195,7 @@ func (r *Runtime) RunDue(w *shard.Worker) {
 // HasChanged reports whether the message being handled has changed the state.
 func (r *Runtime) HasChanged() bool { return r.dirty != 0 || !r.local.Change.Empty() }
 
-// Finish records what the message changed, sends what it produced, and asks for the next wake-up. Call CloseIfAsked first.
+// Finish records what the message changed, sends what it produced, and schedules the next wake-up. Call CloseIfAsked first.
 func (r *Runtime) Finish(w *shard.Worker) {
 	change := &r.local.Change
 	if r.dirty != 0 {
@@ -227,14 +229,14 @@ func (r *Runtime) Finish(w *shard.Worker) {
 	}
 }
 
-// Answers of Refusal.
+// The replies that Refusal returns.
 var (
 	copyIsBehind  = part.Failed(protocol.CodeBusy, 200*time.Millisecond, "the copy is behind")
 	storeIsBehind = part.Failed(protocol.CodeUnavailable, time.Second, replica.ErrUnstored.Error())
 )
 
-// Refusal returns the answer to all commands while the copies, the store or the receivers of Deliver are far behind. Usually it is nil.
-// Call DependOn first. The answer must not go through the outbox.
+// Refusal returns the reply to all commands while the copies, the store or the receivers of Deliver are far behind. Usually it is nil. Call
+// DependOn first. The reply must not go through the outbox.
 func (r *Runtime) Refusal() *part.Answer {
 	switch err := r.Outbox.Refusal(); {
 	case err == replica.ErrUnstored:
@@ -245,10 +247,10 @@ func (r *Runtime) Refusal() *part.Answer {
 	return nil
 }
 
-// IsBusy reports whether Refusal has an answer.
+// IsBusy reports whether Refusal has a reply.
 func (r *Runtime) IsBusy() bool { return r.Refusal() != nil }
 
-// HasWork reports whether something still has to happen, so that the entity must stay in memory.
+// HasWork reports whether work is pending, so that the entity must stay in memory.
 func (r *Runtime) HasWork() bool {
 	pending := r.Timers.Len() + r.tasks.Len() + len(r.failures) + len(r.Requests()) + r.ledger.Len() + r.Monitors.Len()
 	return pending > 0 || r.Outbox.MustHold() || !r.deliveries.IsEmpty()
@@ -262,14 +264,14 @@ func (r *Runtime) HasPanicked() bool {
 	return r.Quarantine.HasPanicked() || len(r.senderQuarantines) > 0
 }
 
-// TableChanged repeats the requests and messages that were on their way to old owners.
+// TableChanged resends the requests and messages that were in flight to old owners.
 func (r *Runtime) TableChanged(w *shard.Worker) {
 	r.RepeatRequests(w)
 	r.Monitors.TableChanged(&r.local.Change, r.deps.Replica.Router.Table())
 	r.deliveries.TableChanged()
 }
 
-// Moved implements shard.Entity: another entity continues from this one's state, and starts the tasks again that ask for it.
+// Moved implements shard.Entity: another entity continues from this one's state, and restarts the tasks that ask for it.
 func (r *Runtime) Moved(*shard.Worker) {
 	r.deps.Problems.updateProblemOf(r.Key, func(t *Problem) { *t = Problem{} })
 	if r.tasks.Len() > 0 {

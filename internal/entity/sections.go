@@ -29,7 +29,7 @@ const (
 	dirtyDurable
 )
 
-// storedCall is an awaitedAnswer.
+// storedCall is the persisted form of an awaitedAnswer.
 type storedCall struct {
 	Topic string `msgpack:"topic"`
 	Tag   string `msgpack:"tag"`
@@ -37,7 +37,7 @@ type storedCall struct {
 	Arg   []byte `msgpack:"arg"`
 }
 
-// storedRequest is a Request.
+// storedRequest is the persisted form of a Request.
 type storedRequest struct {
 	Kind      envelope.Kind `msgpack:"kind"`
 	To        part.Address  `msgpack:"to"`

@@ -19,7 +19,7 @@ import (
 	"gamed/protocol"
 )
 
-// SymptomKind names something that goes wrong in a game, and of which no client may hear.
+// SymptomKind names a kind of failure in a game that may be invisible to clients.
 type SymptomKind string
 
 // The kinds of symptoms, as the log and gamed check name them.
@@ -37,7 +37,7 @@ type Symptom struct {
 	Kind                SymptomKind
 	Game                string // "?": the server has no such game
 	Topic, Event, Cause string
-	Code                protocol.Code // of a refused cast
+	Code                protocol.Code // of a rejected cast
 	Count               int
 	IsMalformed         bool // the cast fits no handler
 	// LoopsUntil is the end of a quarantine that a handler without a caller has caused, such as a tick. That handler runs again then.
@@ -45,7 +45,7 @@ type Symptom struct {
 }
 
 const (
-	symptomTTL  = time.Minute // a sum ends so long after its last occurrence. It is logged once in that time
+	symptomTTL  = time.Minute // a sum expires this long after its last occurrence. It is logged once in that time
 	maxSymptoms = 64          // with so many sums, further events share one for each game and code
 )
 
@@ -65,8 +65,8 @@ func (s *symptomSum) isOver(now time.Time) bool {
 	return min(now.Sub(s.lastAt), now.Sub(s.LoopsUntil)) > symptomTTL
 }
 
-// SymptomRegistry sums up the symptoms of a node's games for the log, the metrics and gamed check. Clients choose topics and events, so
-// these are never labels. Any goroutine may use it.
+// SymptomRegistry aggregates the symptoms of a node's games for the log, the metrics and gamed check. Clients choose topics and events, so
+// these are never labels. It is safe for concurrent use.
 type SymptomRegistry struct {
 	log      *slog.Logger
 	counters map[SymptomKind]*prometheus.CounterVec
@@ -76,7 +76,7 @@ type SymptomRegistry struct {
 	prunedAt time.Time
 }
 
-// NewSymptomRegistry makes an empty registry, and registers its metrics.
+// NewSymptomRegistry creates an empty registry, and registers its metrics.
 func NewSymptomRegistry(log *slog.Logger, reg prometheus.Registerer) *SymptomRegistry {
 	group := metric.Of(reg, "game")
 	return &SymptomRegistry{log: log, sums: map[symptomKey]*symptomSum{}, counters: map[SymptomKind]*prometheus.CounterVec{
@@ -119,7 +119,7 @@ func (r *SymptomRegistry) findOrAddSum(now time.Time, s *Symptom) *symptomSum {
 	}
 
 	key := symptomKey{kind: s.Kind, game: s.Game, code: s.Code}
-	if s.IsMalformed && s.Code == protocol.CodeInvalid { // the everyday refusals of a game must not hide the inputs of an old app
+	if s.IsMalformed && s.Code == protocol.CodeInvalid { // the everyday rejections of a game must not hide the inputs of an old app
 		key.event = s.Event[:min(len(s.Event), 64)]
 	}
 	if r.sums[key] == nil && len(r.sums) >= maxSymptoms {
@@ -172,7 +172,7 @@ func (r *Runtime) reportSymptom(s Symptom) {
 	r.deps.OnSymptom(s)
 }
 
-// ReportCastAnswer reports the answer to a client's cast, if it is a refusal. Call it before the next handler.
+// ReportCastAnswer reports the reply to a client's cast, if it is a rejection. Call it before the next handler.
 func (r *Runtime) ReportCastAnswer(topic, event string, a *part.Answer) {
 	if a.Code == protocol.CodeOK {
 		return

@@ -1,4 +1,4 @@
-// Package deliver sends messages between entities that are executed exactly once, whatever nodes or links fail. Games send them with
+// Package deliver provides exactly-once messages between entities, despite node and link failures. Games send them with
 // [part.Context.Deliver].
 //
 // Each entity has an [Endpoint]. A transfer of 5 coins from Ann to Bob goes like this:
@@ -12,18 +12,18 @@
 //
 // # Order
 //
-// At most one envelope to a receiver is under way. It begins with the oldest message without an outcome. New messages wait for the next
-// envelope. So a message is executed after all those before it, even if envelopes are sent again, doubled or late.
+// At most one envelope to a receiver is in flight. It begins with the oldest message without an outcome. New messages wait for the next
+// envelope. So a message is executed after all those before it, even if envelopes are resent, duplicated or delayed.
 //
 // # Identity
 //
-// A message has a random id, by which the receiver recognizes it when it comes again.
+// A message has a random id, which the receiver uses to deduplicate it.
 //
 // # Two versions of a game
 //
 // During an upgrade the receiver may run a version that does not know the message, or a key in it. The message then waits in its sender,
 // and later messages to that receiver wait behind it. It waits only if the version that sent it could have executed it: see [Terms]. A
-// misspelt message is refused at once.
+// misspelt message is rejected at once.
 //
 // # Aliases
 //
@@ -32,18 +32,19 @@
 //
 // # Dead letters
 //
-// A refusal that no handler takes stays in the sender's state, until an operator sends it again or drops it: see [StuckMessage].
+// A rejected message with no handler for its outcome stays in the sender's state, until an operator retries it or drops it: see
+// [StuckMessage].
 //
-// # Forgetting
+// # Expiry
 //
-// A message also has a number: microseconds by its sender's clock, larger than the number before. A receiver forgets a sender two minutes
-// after the sender's last message, and remembers the largest number that it forgot.
+// A message also has a number: a strictly increasing timestamp from its sender's clock, in microseconds. A receiver expires a sender's
+// history two minutes after the sender's last message, and remembers the largest number that has expired.
 //
-// A duplicate of a message may come even later, from a node that was paused. The receiver does not know the sender any more, and the
-// number is not above the remembered one. So the receiver executes nothing, and asks the sender to number its waiting messages again.
-// The original message is not among them any more, so it is not executed twice.
+// A duplicate of a message may come even later, from a node that was paused. The receiver does not know the sender any more, and the number
+// is not above the remembered one. So the receiver executes nothing, and asks the sender to renumber its pending messages. The original
+// message is not among them any more, so it is not executed twice.
 //
-// No promise depends on clocks. With wrong clocks, messages only take one more round trip.
+// Correctness does not depend on clocks. Clock skew only costs one more round trip.
 package deliver
 
 import (
@@ -56,12 +57,12 @@ import (
 	"gamed/internal/state"
 )
 
-// Endpoint has the messages that one entity has sent and that have no outcome yet, and those that it has executed for others. The zero
-// value is empty. The methods that only read accept a nil Endpoint, which is empty. An Endpoint belongs to one goroutine.
+// Endpoint tracks one entity's pending outgoing messages, and those that it has executed for others. The zero value is empty. The read-only
+// methods accept a nil Endpoint, which is empty. An Endpoint belongs to one goroutine.
 type Endpoint struct {
 	queues     map[string]*sendQueue // messages to each receiver, by its key
 	ready      []*sendQueue          // queues that the next Flush sends
-	nextResend time.Time             // the earliest time at which a queue is sent again
+	nextResend time.Time             // the earliest time at which a queue is resent
 	waiting    int                   // messages in all queues
 	bytes      int                   // bytes of their payloads
 	lastNumber uint64                // the largest number that a message got
@@ -69,14 +70,14 @@ type Endpoint struct {
 	parked          map[uint64]*parkedMessage // by the id of their message. They count in waiting and bytes
 	hasStuckChanged bool                      // the result of StuckMessages has changed
 
-	// IsClosing says that a part of the entity waits for outcomes, to be deleted then. Receivers learn it, see Incoming.IsFromClosing.
+	// IsClosing says that a part of the entity waits for outcomes before it is deleted. Receivers learn it, see Incoming.IsFromClosing.
 	IsClosing bool
 	// RetryPostponedAt is when the entity calls RetryPostponed; zero: it need not.
 	RetryPostponedAt time.Time
 
 	histories        map[string]*senderHistory // what was executed for each sender, by its key
 	nextCheck        time.Time                 // the earliest time at which a history has to be checked
-	maxExpiredNumber uint64                    // the largest number in the histories that were forgotten
+	maxExpiredNumber uint64                    // the largest number in the expired histories
 }
 
 // Bounds of one entity. They are checked before a handler's messages are added, so one handler may exceed them.
@@ -104,10 +105,10 @@ const (
 	minCheckInterval = time.Second     // the pause between two checks of all histories, because there may be many
 )
 
-// Outbox sends an envelope when the entity's state is safe.
+// Outbox sends an envelope when the entity's state is committed.
 type Outbox interface{ Route(e *envelope.Envelope) }
 
-// IsEmpty reports whether nothing would be lost if the entity left memory.
+// IsEmpty reports whether nothing would be lost if the entity were evicted.
 func (p *Endpoint) IsEmpty() bool {
 	return p == nil || len(p.queues)+len(p.histories)+len(p.parked) == 0
 }
@@ -127,10 +128,10 @@ func (p *Endpoint) HasOnlyMessagesFrom(receiverKey string, matches func(topic st
 // IsFull reports whether so many messages wait that the entity should accept no more commands.
 func (p *Endpoint) IsFull() bool { return p != nil && (p.waiting >= maxWaiting || p.bytes >= maxBytes) }
 
-// entryBytes is about the memory of a waiting message without its payload, or of a queue.
+// entryBytes is the approximate size of a waiting message without its payload, or of a queue.
 const entryBytes = 256
 
-// HeldBytes returns about how much memory the messages hold that wait for an outcome.
+// HeldBytes estimates the memory used by the messages that await an outcome.
 func (p *Endpoint) HeldBytes() int {
 	if p == nil {
 		return 0
@@ -138,7 +139,7 @@ func (p *Endpoint) HeldBytes() int {
 	return p.bytes + entryBytes*(p.waiting+len(p.queues))
 }
 
-// Flush sends the messages that are due, and forgets old histories. next is when it has to be called again; ok is false if that depends on
+// Flush sends the messages that are due, and expires old histories. next is when it has to be called again; ok is false if that depends on
 // new messages only. ownKey is the entity's key.
 func (p *Endpoint) Flush(c *state.Change, now time.Time, ownKey string, out Outbox) (next time.Time, ok bool) {
 	if p.IsEmpty() {

@@ -11,14 +11,14 @@ import (
 	"gamed/protocol"
 )
 
-// senderHistory has the messages that were executed for one sender.
+// senderHistory records the messages that were executed for one sender, for deduplication.
 type senderHistory struct {
 	key        string
 	maxNumber  uint64 // a message numbered up to here that is not in the history may have been executed long ago
 	ackedBelow uint64 // the sender has the outcomes of all messages numbered below
 	chunks     []*outcomeChunk
 	check      retry.Timer // when to check this history again
-	keepUntil  time.Time   // the history is not forgotten before this time
+	keepUntil  time.Time   // the history does not expire before this time
 }
 
 // outcomeChunk has a few executed messages. Each chunk is a section of its own in the entity's state. So recording one more message writes
@@ -32,7 +32,7 @@ type outcomeChunk struct {
 const (
 	chunkSize  = 16
 	keptChunks = 2
-	maxText    = 200 // bytes of the text of a refusal
+	maxText    = 200 // bytes of the text of a rejection
 )
 
 // Incoming is a message that has to be executed.
@@ -42,13 +42,13 @@ type Incoming struct {
 	ID           uint64
 	Terms
 
-	// IsFromClosing says that the sender may wait for this outcome, to be deleted then. If the receiver is being deleted too, it must
-	// refuse the message. Otherwise two rooms that pay each other when they close would wait for each other for ever.
+	// IsFromClosing says that the sender may wait for this outcome before it is deleted. If the receiver is being deleted too, it must
+	// reject the message. Otherwise two rooms that pay each other when they close would deadlock.
 	IsFromClosing bool
 }
 
 // Receive executes the messages of a batch that were not executed before, and sends the outcomes to the sender. If execute returns
-// CodeUnknown or a code of class retry, except internal, it must have changed nothing: the sender sends the message again.
+// CodeUnknown or a code of class retry, except internal, it must have changed nothing: the sender retries the message.
 func (p *Endpoint) Receive(c *state.Change, now time.Time, ownKey string, b *Batch, out Outbox, execute func(m *Incoming) part.Answer) {
 	h := p.histories[b.Sender]
 	if len(b.Messages) == 0 { // without messages: the sender has all outcomes
@@ -60,7 +60,7 @@ func (p *Endpoint) Receive(c *state.Change, now time.Time, ownKey string, b *Bat
 
 	if h == nil {
 		if len(p.histories) >= maxHistories {
-			return // the sender sends it again
+			return // the sender retries
 		}
 		h = &senderHistory{key: b.Sender, maxNumber: max(p.maxExpiredNumber, timeToNumber(now.Add(-freshWindow)))}
 	}
@@ -178,8 +178,8 @@ func (p *Endpoint) scheduleHistoryCheck(h *senderHistory) {
 	}
 }
 
-// resendOrExpireDueHistories checks the histories. If a sender has not said whether it has the outcomes, it sends them again. It
-// forgets senders that have been silent for long.
+// resendOrExpireDueHistories checks the histories. If a sender has not acknowledged the outcomes, it resends them. It expires the histories
+// of idle senders.
 func (p *Endpoint) resendOrExpireDueHistories(c *state.Change, now time.Time, ownKey string, out Outbox) {
 	p.nextCheck = now.Add(historyTTL)
 	for _, h := range sched.Range(p.histories) {

@@ -8,9 +8,9 @@ import (
 	"gamed/protocol"
 )
 
-// Batch has messages to execute once, oldest first. The answer is Outcomes. A batch without messages only confirms outcomes.
+// Batch has messages to execute once, oldest first. The reply is Outcomes. A batch without messages only acknowledges outcomes.
 type Batch struct {
-	Sender     string    `msgpack:"sender"` // its key
+	Sender     string    `msgpack:"sender"` // the sender's key
 	Messages   []message `msgpack:"messages"`
 	AckedBelow uint64    `msgpack:"acked_below"`       // the receiver may forget outcomes with lower numbers
 	IsClosing  bool      `msgpack:"closing,omitempty"` // see Endpoint.IsClosing
@@ -19,9 +19,9 @@ type Batch struct {
 // Kind implements envelope.Message.
 func (*Batch) Kind() envelope.Kind { return envelope.Deliver }
 
-// Outcomes answers a Batch.
+// Outcomes is the reply to a Batch.
 type Outcomes struct {
-	Receiver      string    `msgpack:"receiver"` // its key
+	Receiver      string    `msgpack:"receiver"` // the receiver's key
 	List          []outcome `msgpack:"list"`
 	RenumberAbove uint64    `msgpack:"renumber_above"` // not 0: nothing was executed, because the messages need numbers above this one
 }
@@ -41,7 +41,7 @@ type message struct {
 	Terms
 
 	RedirectedTo string `msgpack:"redirected,omitempty"` // the player who gets the message, because Player is an alias
-	IsRecalled   bool   `msgpack:"recalled,omitempty"`   // an operator has canceled it: the receiver refuses it, unless it has executed it
+	IsRecalled   bool   `msgpack:"recalled,omitempty"`   // an operator has canceled it: the receiver rejects it, unless it has executed it
 }
 
 // Terms say what the version of the game that sent a message expected of it. Another version may have to handle the message or its outcome.
@@ -71,7 +71,7 @@ func (m *message) receiverKey() string {
 	return envelope.KeyOf(part.Address{Player: cmp.Or(m.RedirectedTo, m.Player), Topic: m.Topic})
 }
 
-// outcome says how a message has ended. The receiver's state has lists of them.
+// outcome is the result of a message. The receiver's state has lists of them.
 type outcome struct {
 	Number uint64        `msgpack:"number"`
 	ID     uint64        `msgpack:"id"`
@@ -85,7 +85,7 @@ const CodeUnknown protocol.Code = "unknown"
 // CodeRedirect is the outcome of a message to an alias. Its text names the player to whom the sender sends it instead.
 const CodeRedirect protocol.Code = ".redirect"
 
-// isFinal reports whether the message has ended. Otherwise nothing was changed, and the sender tries again.
+// isFinal reports whether the outcome is final. Otherwise nothing was changed, and the sender retries.
 func (o *outcome) isFinal() bool {
 	return o.Code == protocol.CodeInternal || o.Code != CodeUnknown && o.Code.Class() != protocol.ClassRetry
 }

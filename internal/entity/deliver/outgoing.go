@@ -17,7 +17,7 @@ type sendQueue struct {
 	bytes      int
 	resend     retry.Timer // when the queue is sent again; an outcome resets the backoff
 	isReady    bool        // the queue is in Endpoint.ready
-	isInFlight bool        // an envelope is under way, and has no answer yet
+	isInFlight bool        // an envelope is in flight, and has no reply yet
 
 	blockedReason string // why the receiver's version cannot execute the first message; "": it has not said so
 }
@@ -29,7 +29,7 @@ const (
 )
 
 // IsFullFor reports whether a handler's effects would add to a queue that is full. isDelivered is set for the handler of a delivered
-// message, which may add four times as much. Otherwise two entities that answer each other with Deliver could wait for each other for ever.
+// message, which may add four times as much. Otherwise two entities that reply to each other with Deliver could deadlock.
 func (p *Endpoint) IsFullFor(effects []part.Effect, isDelivered bool) bool {
 	if p == nil {
 		return false
@@ -76,7 +76,7 @@ func (p *Endpoint) enqueue(c *state.Change, now time.Time, m message) {
 	}
 }
 
-// ensureQueue returns the queue to a receiver, and makes it if there is none.
+// ensureQueue returns the queue to a receiver, and creates it if there is none.
 func (p *Endpoint) ensureQueue(receiverKey string) *sendQueue {
 	if p.queues == nil {
 		p.queues = map[string]*sendQueue{}
@@ -113,7 +113,7 @@ func (p *Endpoint) sendReadyQueues(now time.Time, ownKey string, out Outbox) {
 	p.ready = p.ready[:0]
 }
 
-// resendOverdueQueues sends the queues whose receivers have not answered, or were busy, for long enough.
+// resendOverdueQueues resends the queues whose backoff has elapsed, after no reply or a busy reply.
 func (p *Endpoint) resendOverdueQueues(now time.Time, ownKey string, out Outbox) {
 	p.nextResend = now.Add(resendBackoff.Max)
 	for _, q := range sched.Range(p.queues) {
@@ -142,8 +142,7 @@ func (p *Endpoint) sendBatch(q *sendQueue, now time.Time, ownKey string, out Out
 	p.scheduleResend(q)
 }
 
-// TableChanged sends all queues again. It is called when the table has changed: envelopes that were under way to the old owners may be
-// lost.
+// TableChanged resends all queues. It is called when the table has changed: envelopes that were in flight to the old owners may be lost.
 func (p *Endpoint) TableChanged() {
 	if p == nil {
 		return
@@ -197,7 +196,7 @@ func (p *Endpoint) HandleOutcomes(c *state.Change, now time.Time, ownKey string,
 	for _, o := range outcomes.List {
 		last = max(last, o.Number)
 		if q == nil || len(q.list) == 0 || q.list[0].ID != o.ID {
-			continue // the outcome came before
+			continue // a duplicate outcome
 		}
 
 		// The receiver must first see the message's new number. Otherwise it may forget the message, and execute a late copy with that
@@ -253,7 +252,7 @@ func (p *Endpoint) HandleOutcomes(c *state.Change, now time.Time, ownKey string,
 	}
 }
 
-// backOffQueue schedules a queue again after a short pause, because the receiver or the sending part was busy.
+// backOffQueue schedules a retry with backoff, because the receiver or the sending part was busy.
 func (p *Endpoint) backOffQueue(q *sendQueue, now time.Time) {
 	q.resend.BackOff(now, busyBackoff)
 	p.scheduleResend(q)

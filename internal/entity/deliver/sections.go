@@ -63,8 +63,8 @@ func (p *Endpoint) Record(c *state.Change) {
 	}
 }
 
-// Load makes the Endpoint from an entity's state; nil if the state has none. The next Flush sends all waiting messages. damaged is the
-// number of damaged sections, which are lost.
+// Load creates the Endpoint from an entity's state; nil if the state has none. The next Flush sends all waiting messages. damaged is the
+// number of corrupt sections, which are lost.
 func Load(now time.Time, sections state.Sections) (p *Endpoint, damaged int) {
 	loaded := Endpoint{}
 	cur := protocol.NewCursor(sections[state.ExpiredNumberSection])

@@ -12,7 +12,7 @@ import (
 	"gamed/protocol"
 )
 
-// StuckMessage describes a message that makes no progress by itself. It lacks the payload, which may contain secrets.
+// StuckMessage describes a message that makes no progress by itself. It omits the payload, which may contain secrets.
 type StuckMessage struct {
 	ID     uint64
 	Sent   time.Time
@@ -20,7 +20,7 @@ type StuckMessage struct {
 	Event  string
 	Size   int // bytes of the payload
 	Cause  string
-	IsDead bool // it was refused. Otherwise the message or its outcome waits for another version of the game
+	IsDead bool // it was rejected. Otherwise the message or its outcome waits for another version of the game
 }
 
 // maxListed limits the result of StuckMessages.
@@ -156,8 +156,8 @@ func (p *Endpoint) TakeDeadLetter(c *state.Change, id uint64) *Sent {
 
 // StopWaiting cancels a message or an outcome that waits for another version. It reports whether there is one with this id.
 //
-// The sender cannot simply forget a message: a new version of the receiver may be executing it at this moment. So the receiver is asked
-// to refuse it, and the sender gets the true outcome.
+// The sender cannot simply forget a message: a new version of the receiver may be executing it at this moment. So the receiver is asked to
+// reject it, and the sender gets the true outcome.
 func (p *Endpoint) StopWaiting(c *state.Change, id uint64) bool {
 	if l := p.parked[id]; l != nil && !l.isDeadLetter() {
 		p.removeParked(c, l)

@@ -63,7 +63,7 @@ type Stopwatch struct {
 	fastRuns uint
 }
 
-// Start begins a run. With isExact it is timed in any case.
+// Start begins a run. With isExact it is always timed, not sampled.
 func (s *Stopwatch) Start(handler *Info, isExact bool) {
 	s.weight = 1
 	if !isExact && handler.isFast.Load() {

@@ -35,7 +35,7 @@ func (id ID) PartName() string {
 // Info is what all runs of one handler share.
 type Info struct {
 	ID   ID
-	Name string // for people, and for poison.Site
+	Name string // a readable name, also used for poison.Site
 
 	meter
 }

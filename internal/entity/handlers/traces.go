@@ -30,7 +30,7 @@ type Record struct {
 	Player  string // whose part ran, or who sent the message to the room
 	Took    time.Duration
 	Code    protocol.Code
-	Text    string // of a refusal
+	Text    string // the reason for a rejection
 }
 
 // Traces buffers the records that operators have asked for. The zero value has no trace. It is safe for concurrent use.

@@ -1,4 +1,4 @@
-// Package membership has the messages by which a room and the entities of its members agree on who is a member, and with which socket.
+// Package membership defines the messages by which a room and the entities of its members agree on who is a member, and with which socket.
 // A membership begins with an ordinary call, whose Reply has FlagJoined.
 package membership
 
@@ -29,7 +29,7 @@ type Resume struct {
 // Kind implements envelope.Message.
 func (*Resume) Kind() envelope.Kind { return envelope.Resume }
 
-// Leave tells a room that a session has left it. The player repeats it until the Reply comes.
+// Leave tells a room that a session has left it. The player retries until the Reply arrives.
 type Leave struct {
 	Session string `msgpack:"session"`
 }
@@ -37,7 +37,7 @@ type Leave struct {
 // Kind implements envelope.Message.
 func (*Leave) Kind() envelope.Kind { return envelope.Leave }
 
-// Dropped tells a room that a member's socket has ended.
+// Dropped tells a room that a member's socket has closed.
 type Dropped struct {
 	Player  string          `msgpack:"player"` // the key
 	Session string          `msgpack:"session"`
@@ -49,7 +49,7 @@ type Dropped struct {
 func (*Dropped) Kind() envelope.Kind { return envelope.Dropped }
 
 // Removed tells a player that the room has ended the membership. With Move, the player stays a member, and is only removed from a seat or
-// from the spectators. The room repeats the message until RemovalSeen comes.
+// from the spectators. The room retries until RemovalSeen arrives.
 type Removed struct {
 	Topic   string         `msgpack:"topic"`
 	Session string         `msgpack:"session"`
@@ -100,7 +100,7 @@ func IsStandingRequest(call *envelope.Envelope) bool {
 	return call.Event == part.StandingEvent && call.Ref>>48 == StateRefBase>>48
 }
 
-// AskMember asks a player whether it is a member. A member makes its client resume. Others answer NoMember.
+// AskMember asks a player whether it is a member. A member makes its client resume. Others reply with NoMember.
 type AskMember struct {
 	Topic   string `msgpack:"topic"`
 	Session string `msgpack:"session"`
@@ -109,7 +109,7 @@ type AskMember struct {
 // Kind implements envelope.Message.
 func (*AskMember) Kind() envelope.Kind { return envelope.AskMember }
 
-// NoMember answers AskMember.
+// NoMember is the reply to AskMember.
 type NoMember struct {
 	Player  string `msgpack:"player"` // the key
 	Session string `msgpack:"session"`
@@ -150,5 +150,5 @@ type Share struct {
 // Kind implements envelope.Message.
 func (*Share) Kind() envelope.Kind { return envelope.Share }
 
-// ShareEvery is how often a room sends its shared value again.
+// ShareEvery is how often a room resends its shared value.
 const ShareEvery = 10 * time.Second

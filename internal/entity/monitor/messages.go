@@ -5,18 +5,18 @@ import (
 	"gamed/internal/part"
 )
 
-// Watch asks an entity whether it is there, and to report its end. The answer is Down.
+// Watch asks an entity whether it is alive, and to report its end. The reply is Down.
 type Watch struct {
 	Watcher string `msgpack:"watcher"` // its key
 	Ref     uint64 `msgpack:"ref"`     // the watcher's number of the monitor
-	Life    uint64 `msgpack:"life"`    // the watched life; 0 before the first answer
-	IsOver  bool   `msgpack:"over"`    // the watcher has lost interest, and gets no answer
+	Life    uint64 `msgpack:"life"`    // the watched life; 0 before the first reply
+	IsOver  bool   `msgpack:"over"`    // the watcher cancels the watch, and gets no reply
 }
 
 // Kind implements envelope.Message.
 func (*Watch) Kind() envelope.Kind { return envelope.Watch }
 
-// WatchWorker asks a node the same about one of its workers.
+// WatchWorker is like Watch, for one of a node's workers.
 type WatchWorker struct {
 	Watch  Watch  `msgpack:"watch"`
 	Worker uint64 `msgpack:"worker"`
@@ -25,11 +25,11 @@ type WatchWorker struct {
 // Kind implements envelope.Message.
 func (*WatchWorker) Kind() envelope.Kind { return envelope.WatchWorker }
 
-// Down answers a Watch, or reports the end of the watched life.
+// Down replies to a Watch, or reports the end of the watched life.
 type Down struct {
 	Ref    uint64          `msgpack:"ref"`
 	Life   uint64          `msgpack:"life"`
-	Reason part.DownReason `msgpack:"reason"` // "": it is there
+	Reason part.DownReason `msgpack:"reason"` // "": it is alive
 }
 
 // Kind implements envelope.Message.

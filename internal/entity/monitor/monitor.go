@@ -1,4 +1,4 @@
-// Package monitor tells an entity once when a player, room, node or worker that it watches is gone.
+// Package monitor notifies an entity once when a player, room, node or worker that it watches is gone.
 //
 // Each entity has a [Set]: what it watches, and which entities watch it. Example: a room watches Ann.
 //
@@ -8,9 +8,9 @@
 //	ann:  ReportEnd            → down with the reason, when her session ends
 //	room: HandleDown, TakeDue  the room's handler is told. The watch ends in the same change as what the handler did
 //
-// Messages may be lost. Therefore the answer has the number of the watched entity's life, which is new each time that the entity begins
-// anew. The watcher sends this number when it asks again. If the entity ended and came back meanwhile, the numbers differ, and the
-// watcher learns of the end. So the report may be late, but it is never missed, and never reported twice.
+// Messages may be lost. Therefore the reply has the number of the watched entity's life, which changes each time the entity is recreated.
+// The watcher sends this number with each later probe. If the entity ended and came back meanwhile, the numbers differ, and the watcher
+// learns of the end. So the report may be late, but it is never missed, and never reported twice.
 package monitor
 
 import (
@@ -31,7 +31,7 @@ type Set struct {
 	watches     []*watch
 	nextDue     time.Time // nothing is due before it
 	watchers    []watcher
-	incarnation uint64 // the number of the entity's present life, see Life; 0: it has none
+	incarnation uint64 // the number of the entity's current life, see Life; 0: it has none
 }
 
 type watch struct {
@@ -65,8 +65,8 @@ type watcher struct {
 	expiresAt time.Time
 }
 
-// A watch is repeated until it is answered: after a second, then after twice as long each time. After an answer it is renewed every
-// renewEvery. A watcher that has not asked for watcherTTL is forgotten. An entity has at most maxWatchers.
+// A watch is retried with exponential backoff, starting at one second, until it gets a reply. After that it is renewed every renewEvery. A
+// watcher expires after watcherTTL without a renewal. An entity has at most maxWatchers.
 const (
 	minProbeDelay = time.Second
 	renewEvery    = 30 * time.Second
@@ -101,7 +101,7 @@ func (s *Set) Watch(c *state.Change, t *shard.Table, scope string, e *part.Effec
 	w.writeSection(c)
 }
 
-// Unwatch ends a watch of a part. The part gets no Down for it afterwards.
+// Unwatch cancels a watch of a part. The part gets no Down for it afterwards.
 func (s *Set) Unwatch(c *state.Change, key, scope string, ref uint64, out Outbox) {
 	if s == nil {
 		return
@@ -114,7 +114,7 @@ func (s *Set) Unwatch(c *state.Change, key, scope string, ref uint64, out Outbox
 	}
 }
 
-// UnwatchAll ends all watches of a part.
+// UnwatchAll cancels all watches of a part.
 func (s *Set) UnwatchAll(c *state.Change, key, scope string, out Outbox) {
 	for i := s.Len() - 1; i >= 0; i-- {
 		if w := s.watches[i]; w.Scope == scope {
@@ -151,10 +151,10 @@ func (w *watch) sendWatchMessage(watcherKey string, isUnwatch bool, out Outbox) 
 	out.Route(envelope.Pack(envelope.KeyOf(w.targetAddress()), &m))
 }
 
-// TableSource returns the table in force.
+// TableSource returns the current table.
 type TableSource interface{ Table() *shard.Table }
 
-// SendDueProbes asks the watched entities and workers that are due whether they are still there. next is when SendDueProbes and TakeDue
+// SendDueProbes asks the watched entities and workers that are due whether they are still alive. next is when SendDueProbes and TakeDue
 // have something to do again; ok is false if they never do. key is the asking entity's.
 func (s *Set) SendDueProbes(c *state.Change, now time.Time, tables TableSource, key string, out Outbox) (next time.Time, ok bool) {
 	if s.Len() == 0 {
@@ -202,7 +202,7 @@ func (w *watch) markTargetDown(c *state.Change, reason part.DownReason) {
 	w.writeSection(c)
 }
 
-// HandleDown handles the answer of the watched entity or worker. An entity that is not there, and whose owner is gone, counts as lost with
+// HandleDown handles the reply of the watched entity or worker. An entity that is not there, and whose owner is gone, counts as lost with
 // that node (DownNoConnection).
 func (s *Set) HandleDown(c *state.Change, now time.Time, tables TableSource, m *Down) {
 	if s == nil {
@@ -217,7 +217,7 @@ func (s *Set) HandleDown(c *state.Change, now time.Time, tables TableSource, m *
 	w := s.watches[i]
 	t := tables.Table()
 	switch reason := m.Reason; {
-	case w.Life != 0 && m.Life != w.Life: // the answer is about another life than the watched one
+	case w.Life != 0 && m.Life != w.Life: // the reply is about another life than the watched one
 	case reason != "":
 		isOwnerGone := !w.owner.IsZero() && !t.Has(w.owner)
 		if isOwnerGone && (reason == part.DownNoProc || reason == part.DownEnded) {
@@ -253,7 +253,7 @@ func (s *Set) TakeDue(c *state.Change, now time.Time) (scope string, d part.Down
 	return "", d, false
 }
 
-// Requeue puts a watch back whose part could not be told. TakeDue returns it again at the time at.
+// Requeue restores a watch whose part could not be notified. TakeDue returns it again at the time at.
 func (s *Set) Requeue(c *state.Change, scope string, d part.Down, at time.Time) {
 	w := &watch{ref: d.Ref, storedWatch: storedWatch{Scope: scope, Player: d.Of.Player, Topic: d.Of.Topic,
 		Node: envelope.NodeID{Name: d.Node}, Worker: d.Worker, OnWorker: d.Worker != 0, Reason: d.Reason}}
@@ -287,7 +287,7 @@ func (s *Set) TableChanged(c *state.Change, t *shard.Table) {
 	s.nextDue = time.Time{}
 }
 
-// Life returns the number of the entity's present life. The first call makes it, and records it in the entity's state. The life ends with
+// Life returns the number of the entity's current life. The first call creates it, and records it in the entity's state. The life ends with
 // ReportEnd.
 func (s *Set) Life(c *state.Change) uint64 {
 	if s.incarnation == 0 {
@@ -297,11 +297,11 @@ func (s *Set) Life(c *state.Change) uint64 {
 	return s.incarnation
 }
 
-// HasLife reports whether Life has made a number whose life has not ended.
+// HasLife reports whether Life has created a number whose life has not ended.
 func (s *Set) HasLife() bool { return s != nil && s.incarnation != 0 }
 
-// HandleWatch handles the probe of an entity that watches this one, and returns the answer. life is the present life; 0: the entity is not
-// there. If down is not empty, the entity counts as down for this reason although it is there. ok is false if there is nothing to answer.
+// HandleWatch handles the probe of an entity that watches this one, and returns the reply. life is the current life; 0: the entity is not
+// there. If down is not empty, the entity counts as down for this reason although it is there. ok is false if no reply is needed.
 func (s *Set) HandleWatch(now time.Time, m *Watch, life uint64, down part.DownReason) (answer Down, ok bool) {
 	i := slices.IndexFunc(s.watchers, func(w watcher) bool { return w.Ref == m.Ref && w.Key == m.Watcher })
 	if m.IsOver {

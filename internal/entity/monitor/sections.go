@@ -48,7 +48,7 @@ func (s *Set) RecordReplacement(c *state.Change) {
 	c.Put(state.WatchersSection, b)
 }
 
-// Load makes the set from an entity's state; nil if the state has none. damaged is the number of damaged watches, which are lost.
+// Load makes the set from an entity's state; nil if the state has none. damaged is the number of corrupt watches, which are lost.
 func Load(now time.Time, sections state.Sections) (s *Set, damaged int) {
 	loaded := Set{}
 	for name, b := range sched.Range(sections) {

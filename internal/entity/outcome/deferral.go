@@ -7,7 +7,7 @@ import (
 	"gamed/protocol"
 )
 
-// Deferral is how long a deferred call may still wait for its answer. It is not saved: the next owner begins anew.
+// Deferral is how long a deferred call may still wait for its reply. It is not persisted: the next owner restarts the timeout.
 type Deferral struct {
 	Until time.Time // when to call Extend
 	limit time.Time
@@ -18,7 +18,7 @@ func NewDeferral(now time.Time) Deferral {
 	return Deferral{Until: now.Add(part.DeferTimeout), limit: now.Add(part.MaxDeferTime)}
 }
 
-// Extend reports whether the call may wait on. isWorking says that the entity waits for something that may bring the answer.
+// Extend reports whether the call may keep waiting. isWorking says that the entity waits for something that may bring the reply.
 func (d *Deferral) Extend(now time.Time, isWorking bool) bool {
 	if isWorking && !d.Until.After(now) && now.Before(d.limit) {
 		d.Until = now.Add(part.DeferTimeout)
@@ -26,10 +26,10 @@ func (d *Deferral) Extend(now time.Time, isWorking bool) bool {
 	return d.Until.After(now)
 }
 
-// Unanswered is the outcome of a deferred call whose game did not answer.
+// Unanswered is the outcome of a deferred call whose game did not reply.
 var Unanswered = part.Failed(protocol.CodeAborted, -1, "the game began the call and did not answer it")
 
-// Finalize returns the outcome for the answer to a deferred call. A code of class retry would promise that nothing was done.
+// Finalize returns the outcome for the reply to a deferred call. A code of class retry would promise that nothing was done.
 func Finalize(a part.Answer) part.Answer {
 	if a.Code.Class() == protocol.ClassRetry {
 		return part.Failed(protocol.CodeAborted, -1, a.Text)

@@ -1,5 +1,5 @@
-// Package outcome keeps the outcomes of the calls that an entity has executed for other entities, so that none is executed twice. It is
-// the receiver's half of rule 5 in docs/how-it-works/architecture.md.
+// Package outcome deduplicates calls between entities. It caches each reply until the caller acknowledges it. It is the receiver's half of
+// rule 5 in docs/how-it-works/architecture.md.
 //
 //	room:  Add      in the same change as the handler's work
 //	room:  Find     the call comes again, and gets the same outcome
@@ -7,7 +7,7 @@
 //	ann:            → ack       those that she has, and that her copies have. If one is durable, her store has them too
 //	room:  Forget
 //
-// No clock and no count makes a ledger forget. A full one refuses further calls. It is a pure step machine.
+// A ledger never evicts by age or count. When it is full, it rejects further calls. It is a pure state machine.
 package outcome
 
 import (
@@ -36,24 +36,24 @@ func NameOf(call *envelope.Envelope) Name {
 	return Name{Ref: call.Ref}
 }
 
-// Phase says how far a noted call is.
+// Phase is the progress of a recorded call.
 type Phase uint8
 
-// The phases. Their numbers are saved.
+// The phases. Their numbers are persisted.
 const (
 	Done    Phase = iota // Answer is its outcome
-	Running              // its answer is deferred
-	Joined               // it was a join, whose answer may be long. Answer has only the offset; a member can be shown the room again
+	Running              // its reply is deferred
+	Joined               // it was a join, whose reply may be long. Reply has only the offset; a member can be shown the room again
 )
 
-// Note is what a ledger knows of one call.
+// Note is a ledger's record of one call.
 type Note struct {
 	Name
 	Fingerprint uint64 // see actor.Fingerprint; 0: not known
 	Phase       Phase
 	IsDurable   bool
 	Answer      part.Answer
-	Attempt     uint64 // Running: the caller's last attempt, which gets the answer
+	Attempt     uint64 // Running: the caller's last attempt, which gets the reply
 
 	deferral Deferral
 }
@@ -70,7 +70,7 @@ type caller struct {
 	heapIndex int
 }
 
-// Ledger has the notes of one entity. The zero value is empty, and the methods that only read accept nil. It belongs to one goroutine.
+// Ledger holds the call records of one entity. The zero value is empty, and the read-only methods accept nil. It belongs to one goroutine.
 type Ledger struct {
 	callers map[string]*caller
 	due     callerHeap
@@ -86,7 +86,7 @@ const (
 	maxBytes          = 16 << 20
 )
 
-// A caller is asked after AskDelay, or as soon as it has askEvery new notes. Without an answer the pause doubles.
+// A caller is asked for an acknowledgement after AskDelay, or as soon as it has askEvery new notes. Retries use exponential backoff.
 const (
 	AskDelay    = time.Second
 	maxAskDelay = time.Minute
@@ -101,7 +101,7 @@ func (l *Ledger) Len() int {
 	return l.count
 }
 
-// IsFullFor reports whether a new call of this caller has to be refused.
+// IsFullFor reports whether a new call of this caller has to be rejected.
 func (l *Ledger) IsFullFor(callerKey string) bool {
 	if l == nil {
 		return false
@@ -124,7 +124,7 @@ func (l *Ledger) Find(callerKey string, name Name) *Note {
 	return nil
 }
 
-// Add notes a call, and replaces an earlier note of its name. It copies the answer.
+// Add records a call, and replaces an earlier note of its name. It copies the reply.
 func (l *Ledger) Add(change *state.Change, now time.Time, callerKey string, note Note) {
 	if l.Find(callerKey, note.Name) != nil {
 		l.removeNotes(change, l.callers[callerKey], func(n *Note) bool { return n.Name == note.Name })
@@ -210,10 +210,10 @@ func (l *Ledger) Next() (at time.Time, ok bool) {
 type Due struct {
 	Caller     string   // its key
 	Questions  []AskAck // one for each session. Receiver is not set
-	Unanswered []Name   // deferred calls whose time is over. They have to be given an outcome
+	Unanswered []Name   // deferred calls that have timed out. They have to be given an outcome
 }
 
-// PopDue returns the next caller whose time has come, and sets its next time. For isWorking see Deferral.Extend.
+// PopDue returns the next caller that is due, and reschedules it. For isWorking see Deferral.Extend.
 func (l *Ledger) PopDue(now time.Time, isWorking bool) (due Due, ok bool) {
 	if at, hasNotes := l.Next(); !hasNotes || at.After(now) {
 		return due, false

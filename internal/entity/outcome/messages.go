@@ -2,7 +2,7 @@ package outcome
 
 import "gamed/internal/envelope"
 
-// AskAck asks a caller which outcomes it has for good. The answer is Ack.
+// AskAck asks a caller to acknowledge the outcomes that it has safely received. The reply is Ack.
 type AskAck struct {
 	Receiver  string   `msgpack:"receiver"` // the key of the entity that asks
 	Session   string   `msgpack:"session"`  // see Name
@@ -13,7 +13,7 @@ type AskAck struct {
 // Kind implements envelope.Message.
 func (*AskAck) Kind() envelope.Kind { return envelope.AskAck }
 
-// Ack names calls that the entity From will never send again.
+// Ack names calls that the entity From will never retry.
 type Ack struct {
 	Session string   `msgpack:"session"`
 	Refs    []uint64 `msgpack:"refs"`

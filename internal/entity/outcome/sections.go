@@ -64,7 +64,7 @@ func Load(now time.Time, sections state.Sections) (l *Ledger, damaged int) {
 	return l, damaged
 }
 
-// parseNote returns nil if the section is damaged.
+// parseNote returns nil if the section is corrupt.
 func parseNote(name string, b []byte) (callerKey string, n *Note) {
 	fields := strings.SplitN(name, "/", 3)
 	ref, err := strconv.ParseUint(fields[0], 10, 64)

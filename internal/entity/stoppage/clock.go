@@ -1,5 +1,5 @@
-// Package stoppage implements a room's play clock, which does not count the time that players lose through the servers. Football calls
-// that stoppage time. docs/how-it-works/fairness.md explains the rules.
+// Package stoppage implements a room's play clock, which does not count the time that players lose to server outages and lag. Football
+// calls that stoppage time. docs/how-it-works/fairness.md explains the rules.
 //
 // The room probes the nodes of its members, one probe at a time. A node replies when it has read its sockets and written the room's earlier
 // pushes. Stoppage time has two parts:
@@ -27,7 +27,7 @@ const (
 	FineInterval = 100 * time.Millisecond
 	// ReturnTimeout is how long the clock waits for players whose sockets the servers have lost.
 	ReturnTimeout = 15 * time.Second
-	// LongStall is how long a node must stand still for an outage. By then clients may have given up their sockets and calls.
+	// LongStall is how long a node must stall to count as an outage. By then clients may have abandoned their sockets and calls.
 	LongStall = 3 * time.Second
 	// RetryGrace is how long an outage lasts beyond a LongStall, for clients to retry the calls that have failed.
 	RetryGrace = 2 * time.Second
@@ -49,7 +49,7 @@ type Clock struct {
 	isBlocked      bool      // see SetBlocked
 
 	phase     probePhase
-	dueAt     time.Time     // when the next probe has to leave, or the open one had to
+	dueAt     time.Time     // when the next probe has to be sent, or the open one had to
 	sentAt    time.Time     // of the open probe
 	lastDelay time.Duration // of the last probe that completed
 	hasNews   bool          // a countdown has changed since the open probe left, so the next one follows at once
@@ -87,9 +87,9 @@ type countdownPhase uint8
 
 const (
 	started countdownPhase = iota // no probe has left since
-	opening                       // the first probe is under way
+	opening                       // the first probe is in flight
 	running
-	closing  // the time is up, and the probe that sets the cut-off is under way
+	closing  // the time is up, and the probe that sets the cut-off is in flight
 	settling // it waits for the calls from before the cut-off
 	expired
 )
@@ -172,7 +172,7 @@ func (c *Clock) Find(key Key) *Countdown {
 // Countdowns returns all countdowns, the oldest first. The caller must not change the slice.
 func (c *Clock) Countdowns() []*Countdown { return c.countdowns }
 
-// Read returns where a countdown stands. The time since the last probe is provisional: it may still turn out to be an outage.
+// Read returns the state of a countdown. The time since the last probe is provisional: it may still turn out to be an outage.
 func (c *Clock) Read(now time.Time, cd *Countdown) part.Countdown {
 	preview := *cd
 	c.book(now, &preview)
@@ -266,10 +266,10 @@ func (c *Clock) SetBlocked(now time.Time, isBlocked bool) {
 	c.isBlocked = isBlocked
 }
 
-// IsWaiting reports whether the clock stands for AwaitPlayers or SetBlocked.
+// IsWaiting reports whether the clock is stopped by AwaitPlayers or SetBlocked.
 func (c *Clock) IsWaiting() bool { return c.isBlocked || c.IsAwaitingPlayers() }
 
-// stop begins an outage, and cancels the cut-offs: players who come back send their answers again.
+// stop begins an outage, and cancels the cut-offs: players who reconnect resend their answers.
 func (c *Clock) stop(now time.Time) {
 	if !c.stoppedSince.IsZero() {
 		return
@@ -321,7 +321,7 @@ func (c *Clock) probeAtOnce(now time.Time) {
 // NextProbe returns when BeginProbe has to be called. ok is false while a probe is open, or none is needed.
 func (c *Clock) NextProbe() (at time.Time, ok bool) { return c.dueAt, c.phase == scheduled }
 
-// BeginProbe records that a probe leaves, in place of an open one. It reports whether the nodes have to say which calls are open.
+// BeginProbe records that a probe is sent, in place of an open one. It reports whether the nodes have to report which calls are open.
 func (c *Clock) BeginProbe(now time.Time) (wantsCalls bool) {
 	c.sentAt = now
 	c.hasNews = false
@@ -346,7 +346,7 @@ func (c *Clock) CutOffs() (list []byte) {
 	return list
 }
 
-// Findings are what all nodes together have answered to a probe.
+// Findings are the combined replies of all nodes to a probe.
 type Findings struct {
 	ReadUntil      time.Time          // the latest moment at which a node had read all its sockets
 	OldestOpenCall time.Time          // when it came; zero: there is none, or the probe did not ask

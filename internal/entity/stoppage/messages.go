@@ -7,8 +7,8 @@ import (
 	"gamed/internal/part"
 )
 
-// Probe asks a node to answer Probed when it has nothing left for a room: it has read its sockets, its workers have handled what was
-// waiting, and it has written the room's pushes up to Offset. The room repeats a Probe until it has the answer.
+// Probe asks a node to reply with Probed when it has nothing left for a room: it has read its sockets, its workers have handled what was
+// waiting, and it has written the room's pushes up to Offset. The room retries a Probe until it has the reply.
 type Probe struct {
 	Topic      string           `msgpack:"topic"`
 	Number     uint64           `msgpack:"number"`
@@ -41,12 +41,12 @@ func (p *Probe) ApplyCutOffs(now time.Time, gate Gate) {
 	}
 }
 
-// Probed answers Probe. Times are Unix nanoseconds of the cluster's clock.
+// Probed is the reply to Probe. Times are Unix nanoseconds of the cluster's clock.
 type Probed struct {
 	Node           envelope.NodeID `msgpack:"node"`
 	Number         uint64          `msgpack:"number"`
 	ReadUntil      int64           `msgpack:"read_until"`       // the node has read all that its sockets had then
-	OldestOpenCall int64           `msgpack:"oldest_open_call"` // when the topic's oldest call without an answer came; 0: there is none
+	OldestOpenCall int64           `msgpack:"oldest_open_call"` // when the topic's oldest call without a reply came; 0: there is none
 	HasStalled     bool            `msgpack:"stalled"`          // see StallDetector
 
 	Ended     []byte `msgpack:"ended"`       // members' sockets that have ended, see envelope.Items and EndedSocket
@@ -57,13 +57,13 @@ type Probed struct {
 // Kind implements envelope.Message.
 func (*Probed) Kind() envelope.Kind { return envelope.Probed }
 
-// EndedSocket is a member's socket that has ended while its node lives on.
+// EndedSocket is a member's socket that has closed while its node is still running.
 type EndedSocket struct {
 	_msgpack struct{} `msgpack:",as_array"` //nolint:unused // the library reads the tag
 
 	Member      string
 	Conn        uint64
-	WasSentAway bool // it ended through a drain or an outage of the node
+	WasSentAway bool // it was closed by a drain or an outage of the node
 }
 
 // MaxEndedSockets is the number of EndedSockets in one Probed.

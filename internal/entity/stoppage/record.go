@@ -7,7 +7,7 @@ import (
 	"gamed/internal/shard"
 )
 
-// Record is a Clock as the room's next owner needs it. Times are Unix nanoseconds.
+// Record is the persisted form of a Clock, for the room's next owner. Times are Unix nanoseconds.
 type Record struct {
 	BookedUntil  int64  `msgpack:"booked_until"`
 	StoppedSince int64  `msgpack:"stopped_since"` // 0: the clock runs
@@ -52,9 +52,9 @@ func (c *Clock) Record() (r Record) {
 	return r
 }
 
-// Restore continues from a Record. Nobody knows what happened since it was made, so that time counts as an outage. A countdown
-// that had expired waits for the players' calls once more: a power cut may have undone them. After an error the clock has the countdowns
-// before the damage.
+// Restore continues from a Record. Nobody knows what happened since it was made, so that time counts as an outage. A countdown that had
+// expired waits for the players' calls once more: a power cut may have undone them. After an error the clock has the countdowns before the
+// corrupt entry.
 func (c *Clock) Restore(now time.Time, r *Record) error {
 	*c = Clock{}
 	list, err := envelope.Items[countdownRecord](r.Countdowns)

@@ -6,7 +6,7 @@ import (
 	"gamed/protocol"
 )
 
-// Source makes the messages of a room to its relays. Each join or push needs one, so they use the envelope's own fields.
+// Source creates the messages of a room to its relays. Each join or push needs one, so they use the envelope's own fields.
 type Source struct {
 	Topic string
 	Term  uint64 // of the room's owner. A relay obeys the owner with the largest term
@@ -22,12 +22,12 @@ func (s Source) Announce(frame []byte, except string) envelope.Envelope {
 	return envelope.Envelope{Kind: envelope.Push, Topic: s.Topic, Term: s.Term, From: except, Payload: frame}
 }
 
-// Position says where the stream stands. A relay that has less asks with Resend.
+// Position announces the stream's offset. A relay that is behind sends Resend.
 func (s Source) Position(offset uint64) envelope.Envelope {
 	return envelope.Envelope{Kind: envelope.Position, Topic: s.Topic, Term: s.Term, Offset: offset}
 }
 
-// Skip says that the pushes up to offset cannot be sent again. The stream continues after it.
+// Skip says that the pushes up to offset cannot be resent. The stream continues after it.
 func (s Source) Skip(offset uint64) envelope.Envelope {
 	return envelope.Envelope{Kind: envelope.Skip, Topic: s.Topic, Term: s.Term, Offset: offset}
 }
@@ -62,7 +62,7 @@ type RollCall struct {
 	After  string      `msgpack:"after"`
 	UpTo   string      `msgpack:"up_to"`  // the last name of the range; "": it has no end
 	Conns  MemberConns `msgpack:"conns"`  // the socket of each member
-	Offset uint64      `msgpack:"offset"` // where the stream stands, if the node has no members or they are new
+	Offset uint64      `msgpack:"offset"` // the stream's offset, if the node has no members or they are new
 
 	AreNew bool `msgpack:"new,omitempty"` // see Source.AttachAll
 }
@@ -83,7 +83,7 @@ func (m MemberConns) MarshalMsgpack() ([]byte, error) {
 	return b, nil
 }
 
-// Resend asks a room for the pushes that a relay lacks.
+// Resend asks a room for the pushes that a relay is missing.
 type Resend struct {
 	Node  envelope.NodeID `msgpack:"node"`
 	After uint64          `msgpack:"after"` // the relay has the stream up to this offset
@@ -94,7 +94,7 @@ type Resend struct {
 // Kind implements envelope.Message.
 func (*Resend) Kind() envelope.Kind { return envelope.Resend }
 
-// AskAttach asks a room for a member that the roll call has named and the relay lacks. The answer is Attach or Detach.
+// AskAttach asks a room for a member that the roll call has named and the relay is missing. The reply is Attach or Detach.
 type AskAttach struct {
 	Member string          `msgpack:"member"`
 	Node   envelope.NodeID `msgpack:"node"`

@@ -14,7 +14,7 @@ type Change interface {
 	Delete(name string)
 }
 
-// Push appends a frame and records it in c. It also deletes the frames that the history drops for it.
+// Push appends a frame and records it in c. It also deletes the frames that the history evicts to make room.
 func (s *Stream) Push(c Change, frame []byte) {
 	first := s.First()
 	s.Append(frame)
@@ -54,7 +54,7 @@ func (s *Stream) Skip(c Change) {
 	c.Put(state.OffsetSection, protocol.AppendUint(nil, s.offset))
 }
 
-// Trim drops the oldest pushes until the history has at most so many bytes.
+// Trim drops the oldest pushes until the history has at most the given number of bytes.
 func (s *Stream) Trim(c Change, bytes int) {
 	for s.bytes > bytes {
 		c.Delete(pushSectionName(s.First()))
@@ -62,7 +62,7 @@ func (s *Stream) Trim(c Change, bytes int) {
 	}
 }
 
-// Load restores the stream from an entity's state. If a push is missing, the history begins behind it.
+// Load restores the stream from an entity's state. If a push is missing, the history begins after it.
 func (s *Stream) Load(sections map[string][]byte) {
 	c := protocol.NewCursor(sections[state.OffsetSection])
 	offset, _ := c.Uint()
@@ -81,14 +81,15 @@ func (s *Stream) Load(sections map[string][]byte) {
 
 func pushSectionName(offset uint64) string { return state.PushPrefix + strconv.FormatUint(offset, 10) }
 
-// DetachPoint is where a stream stood when a reader's gateway was lost. A reader that comes back from further on has pushes that a power
-// cut undid, and newer pushes reuse their numbers. The zero value says that no gateway was lost.
+// DetachPoint is a stream's offset when a reader's gateway was lost. A reader that resumes from a later offset has pushes that a power cut
+// undid, and newer pushes reuse their numbers. The zero value means that no gateway was lost.
 type DetachPoint struct{ next, undone uint64 }
 
 // DetachPoint returns the detach point of a reader that gets no further push.
 func (s *Stream) DetachPoint() DetachPoint { return DetachPoint{next: s.offset + 1} }
 
-// IsUndone reports whether a reader that resumes at seen has such pushes. WELCOME may be lost, so it says the same for the same seen.
+// IsUndone reports whether a reader that resumes at seen has such pushes. WELCOME may be lost, so it returns the same result for the same
+// seen.
 func (p *DetachPoint) IsUndone(seen uint64) bool {
 	if p.next != 0 && seen >= p.next {
 		p.undone = seen

@@ -1,4 +1,4 @@
-// Package stream numbers the pushes of a topic and keeps the last ones, so that a client that was disconnected can get what it missed.
+// Package stream numbers the pushes of a topic and buffers the latest ones, so that a reconnecting client can replay what it missed.
 //
 //	s.Push(change, frame)                 // frame carries the number s.Offset()+1
 //	frames, missed := s.Since(seen)       // the client has everything up to seen; missed: the history does not reach so far

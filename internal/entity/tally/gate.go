@@ -7,9 +7,9 @@ import (
 	"time"
 )
 
-// Gate knows which rounds are closed on a node. Every Add asks it, so reading is cheap. It may be used from many goroutines.
+// Gate tracks which rounds are closed on a node. Every Add checks it, so reading is cheap. It is safe for concurrent use.
 //
-// A round is closed for the partitions that the node had when it answered the collector. Example: a partition comes to the node later,
+// A round is closed for the partitions that the node had when it replied to the collector. Example: a partition moves to the node later,
 // because its old owner died. What its players had added may be lost with the old owner, and they have to add it again. So the partition
 // may add when the collector begins another attempt. The collector does that only while no attempt is complete. Afterwards all partitions
 // stay closed, wherever they go.
@@ -38,7 +38,7 @@ type Origin struct {
 	Received  uint64 // envelope.Envelope.Received of the client's call that adds; 0 in other handlers
 }
 
-// NewGate makes a gate with every round open.
+// NewGate creates a gate with every round open.
 func NewGate() *Gate { return &Gate{rounds: map[roundKey]*roundStatus{}} }
 
 // Begin announces another attempt to collect a round. Until the attempt closes the round, partitions that have come since the last Close
@@ -96,7 +96,7 @@ func (g *Gate) Accepts(topic, name string, from Origin) bool {
 	return c.isReopened && (from.Term > c.term || c.incoming[from.Partition])
 }
 
-// Finish closes a round for good, also on a node that has missed its collection. It does nothing if a later attempt has begun.
+// Finish permanently closes a round, even on a node that has missed its collection. It does nothing if a later attempt has begun.
 func (g *Gate) Finish(now time.Time, m *Closed) {
 	g.mu.Lock()
 	defer g.mu.Unlock()

@@ -40,13 +40,13 @@ type Collect struct {
 // Kind implements envelope.Message.
 func (*Collect) Kind() envelope.Kind { return envelope.Collect }
 
-// Closed tells a node that this attempt has closed a round for good.
+// Closed tells a node that this attempt has closed a round permanently.
 type Closed Attempt
 
 // Kind implements envelope.Message.
 func (*Closed) Kind() envelope.Kind { return envelope.Closed }
 
-// Tallied answers Collect.
+// Tallied is the reply to Collect.
 type Tallied struct {
 	Attempt   Attempt            `msgpack:"attempt"`
 	OwnerTerm uint64             `msgpack:"owner_term"` // of the table by which the node knew what it owns

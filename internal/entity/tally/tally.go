@@ -1,11 +1,11 @@
-// Package tally counts exactly what many players add to a topic's round, for example the answers to a quiz question.
+// Package tally computes exact sums of what many players add to a topic's round, for example the answers to a quiz question.
 //
 //	set.Add(now, origin, "trivia:friday", "q1", 2, 1)               // Ann chose answer 2; false when the round is closed
 //	gate.Close(now, "trivia:friday", "q1", attempt, term, incoming) // nothing more counts on this node
 //	sum := set.Sum(now, "trivia:friday", "q1")
 //
-// The promise: Sum has every Add that returned true, less what was undone or removed, and nothing else. After the [Gate] has closed a
-// round, no Add of the node's partitions returns true. The promise holds for rounds that were used within the last ten minutes.
+// Sum is guaranteed to include every Add that returned true, less what was undone or removed, and nothing else. After the [Gate] has closed
+// a round, no Add of the node's partitions returns true. This holds for rounds that were used within the last ten minutes.
 //
 // A [Set] has the sums of one worker and belongs to its goroutine. All workers of a node share the Gate. The package has no clock and no
 // goroutine.
@@ -57,20 +57,20 @@ type Contribution struct {
 // NoScore is the score that removes a player from the ranking.
 const NoScore = -1
 
-// RoundTTL is how long a round is remembered after its last use. No collector asks again after so long. Old rounds are removed at most once
-// in sweepEvery.
+// RoundTTL is how long a round is retained after its last use. No collector retries that late. Old rounds are removed at most once in
+// sweepEvery.
 const (
 	RoundTTL   = 10 * time.Minute
 	sweepEvery = RoundTTL / 20
 )
 
-// NewSet makes the empty set of a worker. gate is that of the worker's node.
+// NewSet creates the empty set of a worker. gate is that of the worker's node.
 func NewSet(gate *Gate) *Set { return &Set{gate: gate, rounds: map[roundKey]*round{}} }
 
 // Gate returns the gate of the worker's node.
 func (s *Set) Gate() *Gate { return s.gate }
 
-// Begin marks the point that Undo returns to.
+// Begin marks the point that Undo rolls back to.
 func (s *Set) Begin() { s.undo = s.undo[:0] }
 
 // Undo reverts what was added since Begin. Restore and Remove must not be called in between.
@@ -147,8 +147,8 @@ func (s *Set) Remove(now time.Time, topic, name string, c Contribution) {
 	}
 }
 
-// Sum returns a round's sum; do not change its slices. After the round was closed, the sum changes only when players move here or away.
-// The name may have part.PeekPrefix. The Gate takes such a name for another round, so the real one stays open.
+// Sum returns a round's sum; do not change its slices. After the round was closed, the sum changes only when players move here or away. The
+// name may have part.PeekPrefix. The Gate treats such a name as a different round, so the real one stays open.
 func (s *Set) Sum(now time.Time, topic, name string) part.Tally {
 	name, _ = part.Peeked(name)
 	r := s.rounds[roundKey{topic, name}]

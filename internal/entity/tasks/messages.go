@@ -14,7 +14,7 @@ type Start struct {
 // Kind implements envelope.Message.
 func (*Start) Kind() envelope.Kind { return envelope.StartTask }
 
-// Stop ends a task. The entity gets no answer.
+// Stop cancels a task. The entity gets no reply.
 type Stop struct {
 	Key string `msgpack:"key"`
 	Ref uint64 `msgpack:"ref"`

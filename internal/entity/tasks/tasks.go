@@ -5,8 +5,8 @@
 //	room:  the result comes back as the answer to a call
 //
 // A [Pool] limits how many tasks of each kind wait, and how many run at a time. So a service that hangs stops only the tasks that call it.
-// An entity gets a further place only while it has fewer than are free, so a greedy one leaves half of them to the others (Choudhury and
-// Hahne, "Dynamic queue length thresholds", 1998).
+// An entity gets another slot only while it holds fewer slots than are free, so a greedy one leaves half of them to the others (Choudhury
+// and Hahne, "Dynamic queue length thresholds", 1998).
 package tasks
 
 import (
@@ -39,13 +39,13 @@ import (
 
 // Bounds of one kind of task on one node.
 const (
-	MaxWaiting   = 1024 // tasks that wait for their turn or their next try; further ones are refused
+	MaxWaiting   = 1024 // tasks that wait for their turn or a retry; further ones are rejected
 	maxRunning   = 64
-	maxWait      = 30 * time.Second // the longest wait for a turn; a task that would wait longer is refused
-	abandonGrace = time.Second      // a task that has not returned so long after its timeout is abandoned: its slot goes to another task
+	maxWait      = 30 * time.Second // the longest wait for a turn; a task that would wait longer is rejected
+	abandonGrace = time.Second      // a task that has not returned this long after its timeout is abandoned: its slot goes to another task
 	maxAbandoned = 1000             // tasks that are abandoned; further ones keep their slots
 	closeWait    = 5 * time.Second  // how long Close waits for tasks that ignore their context
-	sendTries    = 20               // tries to deliver an answer to an entity whose mailbox is full
+	sendTries    = 20               // attempts to deliver a reply to an entity whose mailbox is full
 	sendPause    = 100 * time.Millisecond
 )
 
@@ -62,7 +62,7 @@ type Options struct {
 	Guard      *poison.Guard      // may be nil
 }
 
-// Pool runs the tasks of one node. Its methods may be called from any goroutine. Only Close blocks.
+// Pool runs the tasks of one node. It is safe for concurrent use. Only Close blocks.
 type Pool struct {
 	opt Options
 	wg  sched.WaitGroup
@@ -90,7 +90,7 @@ type job struct {
 	stopwatch   handlers.Stopwatch
 	queue       *queue
 	task        *part.Task
-	tries       int       // tries so far
+	tries       int       // attempts so far
 	deadline    time.Time // after this time nobody waits for the result
 	startAt     time.Time
 	hasRateSlot bool // startAt is the turn that the task's rate limit has assigned
@@ -98,7 +98,7 @@ type job struct {
 	cancel      context.CancelFunc
 }
 
-// New makes a pool.
+// New creates a pool.
 func New(opt Options) *Pool {
 	opt.Handlers = cmp.Or(opt.Handlers, handlers.NewRegistry(nil))
 	p := &Pool{opt: opt, errorLog: logging.Throttle{To: opt.Log}, nextStart: map[*part.Task]time.Time{}}
@@ -172,12 +172,12 @@ func (p *Pool) Room(owner part.Address, name string) error {
 	return nil
 }
 
-// isFullFor reports whether the pool refuses a task of an entity now. mu is held.
+// isFullFor reports whether the pool rejects a task of an entity now. mu is held.
 func (p *Pool) isFullFor(q *queue, key string, task *part.Task) bool {
 	return p.isClosed || hasItsShare(key, q.waiting, MaxWaiting) || time.Until(p.nextStart[task]) > maxWait
 }
 
-// hasItsShare reports whether an entity has as many of the jobs as there are free places beside them.
+// hasItsShare reports whether an entity holds as many jobs as there are free slots.
 func hasItsShare(key string, jobs []*job, places int) bool {
 	own := 0
 	for _, j := range jobs {
@@ -188,7 +188,7 @@ func hasItsShare(key string, jobs []*job, places int) bool {
 	return own >= places-len(jobs)
 }
 
-// MaxDuration returns how long a task may take, with all its tries and the time that it waits before.
+// MaxDuration returns how long a task may take, including all attempts and waiting time.
 func (p *Pool) MaxDuration(topic, name string) time.Duration {
 	t := p.findTask(topic, name)
 	if t == nil {
@@ -201,7 +201,7 @@ func (p *Pool) MaxDuration(topic, name string) time.Duration {
 	return d
 }
 
-// RestartsAfterMove reports whether the next owner of its entity starts a task again.
+// RestartsAfterMove reports whether the next owner of its entity restarts a task.
 func (p *Pool) RestartsAfterMove(topic, name string) bool {
 	t := p.findTask(topic, name)
 	return t != nil && t.RestartOnFailover
@@ -213,13 +213,13 @@ func tryTimeout(t *part.Task) time.Duration {
 	return min(cmp.Or(max(t.Timeout, 0), 10*time.Second), time.Minute)
 }
 
-// retryDelay returns the pause after a failed try.
+// retryDelay returns the backoff after a failed attempt.
 func retryDelay(t *part.Task, try int) time.Duration {
 	first := cmp.Or(max(t.Backoff, 0), 200*time.Millisecond)
 	return retry.Backoff{Min: first, Max: 10 * time.Second}.Delay(try)
 }
 
-// Start queues a task. It keeps m.
+// Start queues a task. It retains m.
 func (p *Pool) Start(m *Start) {
 	j := &job{Start: m, task: p.findTask(m.Topic, m.Name), deadline: time.Now().Add(p.MaxDuration(m.Topic, m.Name))}
 	switch {
@@ -297,7 +297,7 @@ func (p *Pool) startDueJobs(q *queue) {
 	}
 }
 
-// runOneTry does one try of a job. If the try does not return in time, it is abandoned, which frees its slot for others.
+// runOneTry runs one attempt of a job. If the attempt does not return in time, it is abandoned, which frees its slot for others.
 func (p *Pool) runOneTry(j *job) {
 	reportDeadLetter := func(cause, stack string) {
 		p.opt.OnDeadLetter(actor.DeadLetter{At: time.Now(), Key: j.Key, What: "task " + j.Topic + " " + j.Name, Size: len(j.Arg), Cause: cause,
@@ -336,7 +336,7 @@ func (p *Pool) runOneTry(j *job) {
 	p.retryOrCompleteJob(j, a, failure != nil)
 }
 
-// tryAdjustAbandonedTaskCount changes the number of tasks that are abandoned, unless it would pass maxAbandoned.
+// tryAdjustAbandonedTaskCount changes the number of tasks that are abandoned, unless it would exceed maxAbandoned.
 func (p *Pool) tryAdjustAbandonedTaskCount(q *queue, delta int) (isWithinLimit bool) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -356,7 +356,7 @@ func (p *Pool) recordTry(j *job, a part.Answer) {
 	p.opt.Handlers.Traces.Add(subject, handlers.Record{Handler: j.queue.handler.Name, Topic: j.Topic, Took: took, Code: a.Code, Text: a.Text})
 }
 
-// retryOrCompleteJob ends a try. It retries the job or sends its result, unless nobody wants that any more.
+// retryOrCompleteJob finishes an attempt. It retries the job or sends its result, unless nobody wants that any more.
 func (p *Pool) retryOrCompleteJob(j *job, a part.Answer, mayRetry bool) {
 	p.recordTry(j, a)
 	p.mu.Lock()
@@ -388,7 +388,7 @@ var (
 )
 
 // Try calls the game's function once. It returns the function's error, after which the task may be retried. After a panic it calls
-// reportDeadLetter instead. The answer has the text of a part.TaskRefusal only: other errors often contain a URL with a key.
+// reportDeadLetter instead. The reply has the text of a part.TaskRefusal only: other errors often contain a URL with a key.
 func Try(ctx context.Context, t *part.Task, arg part.Payload, reportDeadLetter func(cause, stack string)) (a part.Answer, _ error) {
 	defer func() {
 		if !a.Set {
@@ -410,7 +410,7 @@ func Try(ctx context.Context, t *part.Task, arg part.Payload, reportDeadLetter f
 	return taskFailed, err
 }
 
-// sendResult delivers the result to the entity. If all tries fail, the deadline of the entity's call ends the wait.
+// sendResult delivers the result to the entity. If all attempts fail, the deadline of the entity's call ends the wait.
 func (p *Pool) sendResult(m *Start, a part.Answer, maxSendTries int) {
 	for p.opt.Answer(new(envelope.NewReply(m.Key, m.Ref, a))) != nil {
 		maxSendTries--
@@ -421,12 +421,12 @@ func (p *Pool) sendResult(m *Start, a part.Answer, maxSendTries int) {
 	}
 }
 
-// Stop ends a task.
+// Stop cancels a task.
 func (p *Pool) Stop(m *Stop) {
 	p.cancelJobs(func(j *job) bool { return j.Key == m.Key && j.Ref == m.Ref })
 }
 
-// Cancel ends all tasks of an entity. The entity gets no answers for them.
+// Cancel cancels all tasks of an entity. The entity gets no replies for them.
 func (p *Pool) Cancel(key string) { p.cancelJobs(func(j *job) bool { return j.Key == key }) }
 
 func (p *Pool) cancelJobs(matches func(j *job) bool) {
@@ -464,7 +464,7 @@ func (p *Pool) stats() poolStats {
 	return sum
 }
 
-// Close ends all tasks. It waits for them for 5 s at most.
+// Close cancels all tasks, and waits up to 5 s for them to return.
 func (p *Pool) Close() {
 	p.mu.Lock()
 	p.isClosed = true
@@ -487,7 +487,7 @@ func (p *Pool) Close() {
 	}
 }
 
-// ShouldRetry reports whether a task is tried again after so many failed tries, and after which pause.
+// ShouldRetry reports whether to retry a task after failedTries failed attempts, and with what delay.
 func ShouldRetry(t *part.Task, failedTries int) (after time.Duration, willRetry bool) {
 	return retryDelay(t, failedTries-1), failedTries < maxTries(t)
 }
