@@ -1,4 +1,4 @@
-// Package autohost leads a show without a person: it opens and starts the show, and follows it to its end.
+// Package autohost hosts a show automatically: it opens and starts the show, and follows it to its end.
 package autohost
 
 import (

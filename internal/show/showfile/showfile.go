@@ -1,8 +1,8 @@
 // Package showfile reads the questions of a show from the files that hosts have: gamed's own JSON, CSV and XLSX with the columns of Kahoot
 // or Quizizz, the JSON of Open Trivia DB, and Moodle's GIFT and Aiken. docs/guides/shows.md shows each.
 //
-// No question is changed silently. Each item that is skipped or changed gets a Warning with its line or row. A file may come from a
-// stranger, so limits on its size and on what it unpacks to bound the memory.
+// No question is changed silently. Each item that is skipped or changed gets a Warning with its line or row. A file may be untrusted, so
+// limits on its size and its decompressed size bound memory use.
 package showfile
 
 import (
