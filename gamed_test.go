@@ -139,8 +139,8 @@ func TestNewRefusesMistakes(t *testing.T) {
 		flag string
 	}{
 		"--lisen":               {flag: "--lisen=x"},
-		`"serve" is no flag`:    {flag: "serve"},
-		"need not prove":        {flag: "--listen=0.0.0.0:0"},
+		`"serve" is not a flag`: {flag: "serve"},
+		"not authenticated":     {flag: "--listen=0.0.0.0:0"},
 		"in the clear":          {gamed.Options{CheckToken: check}, "--listen=0.0.0.0:0"},
 		"needs a key":           {gamed.Options{CheckToken: check}, "--guests"},
 		"gamed_player_sessions": {gamed.Options{Metrics: []prometheus.Collector{taken}}, "--node=a"},
@@ -155,8 +155,8 @@ func TestMainWith(t *testing.T) {
 	for args, want := range map[string]string{
 		"greet --loud ann": "hello [--loud ann]\n",
 		"--help":           "\n  arcade members ",
-		"gret":             "arcade: there is no command \"gret\"; did you mean arcade greet?",
-		"demo":             "there is no command",
+		"gret":             "arcade: unknown command \"gret\"; did you mean arcade greet?",
+		"demo":             "unknown command",
 	} {
 		cmd := exec.CommandContext(t.Context(), os.Args[0], strings.Fields(args)...)
 		cmd.Env = append(os.Environ(), "BE_ARCADE=1")

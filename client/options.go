@@ -96,9 +96,9 @@ func (o Options) withDefaults() (Options, error) {
 
 	switch {
 	case identities == 0:
-		return o, errors.New("client: one of Name, Token, Tokens and Guest is needed")
+		return o, errors.New("client: one of Name, Token, Tokens and Guest is required")
 	case identities > 1:
-		return o, errors.New("client: Name, Token, Tokens and Guest exclude each other")
+		return o, errors.New("client: Name, Token, Tokens and Guest are mutually exclusive")
 	case o.Name != "" && !protocol.ValidPlayer(o.Name):
 		return o, errors.New("client: Name: want 1-64 of A-Za-z0-9_.-")
 	}

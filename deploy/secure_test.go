@@ -349,7 +349,7 @@ func (s *secureStack) testSilence(t *testing.T) {
 	for n := range 3 {
 		said += s.run("docker", "inspect", s.container(n))
 	}
-	if len(said) < 2000 || !strings.Contains(said, "read again") {
+	if len(said) < 2000 || !strings.Contains(said, "reloaded") {
 		t.Fatalf("%d bytes are no search", len(said))
 	}
 

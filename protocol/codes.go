@@ -75,40 +75,40 @@ var codeTable = [...]struct {
 	class  Class
 	advice string
 }{
-	{CodeBusy, ClassRetry, "a queue on the way is full, or 64 calls are open: send the same ref again a little later"},
-	{CodeUnavailable, ClassRetry, "the owner or the store cannot be reached now: send the same ref again after retry_ms"},
-	{CodeMoved, ClassRetry, "the entity is changing its node: send the same ref again at once"},
-	{CodeDegraded, ClassRetry, "the cluster cannot do this safely while it is damaged: send the same ref again after retry_ms"},
-	{CodeRateLimited, ClassRetry, "too many frames: slow down, send the same ref again after retry_ms"},
-	{CodeDraining, ClassRetry, "this node is being emptied: connect to one of addrs and resume"},
-	{CodeShutdown, ClassRetry, "this node stops: connect to one of addrs, or here after retry_ms, and resume"},
-	{CodeSlowConsumer, ClassRetry, "the client reads too slowly: connect again, resume, read faster"},
-	{CodeHelloTimeout, ClassRetry, "no whole HELLO came in time: connect again and send it at once"},
-	{CodeIdle, ClassRetry, "nothing was heard for too long: connect again, resume, answer PING"},
-	{CodeInternal, ClassRetry, "the handler failed and nothing was changed: the same ref may be sent again; if it stays, report it"},
+	{CodeBusy, ClassRetry, "a queue on the way is full, or 64 calls are pending: retry with the same ref a little later"},
+	{CodeUnavailable, ClassRetry, "the owner or the store cannot be reached now: retry with the same ref after retry_ms"},
+	{CodeMoved, ClassRetry, "the entity is moving to another node: retry with the same ref immediately"},
+	{CodeDegraded, ClassRetry, "the cluster cannot do this safely while it is degraded: retry with the same ref after retry_ms"},
+	{CodeRateLimited, ClassRetry, "too many frames: slow down, retry with the same ref after retry_ms"},
+	{CodeDraining, ClassRetry, "this node is draining: connect to one of addrs and resume"},
+	{CodeShutdown, ClassRetry, "this node is shutting down: connect to one of addrs, or here after retry_ms, and resume"},
+	{CodeSlowConsumer, ClassRetry, "the client reads too slowly: reconnect, resume, read faster"},
+	{CodeHelloTimeout, ClassRetry, "timed out waiting for HELLO: reconnect and send it immediately"},
+	{CodeIdle, ClassRetry, "the connection was idle for too long: reconnect, resume, reply to PING"},
+	{CodeInternal, ClassRetry, "the handler failed and nothing was changed: you may retry with the same ref; if it persists, report it"},
 
 	{CodeNotFound, ClassFix, "no such topic, game or event: correct it"},
 	{CodeForbidden, ClassFix, "not allowed for this player now: join first, or use a token with the role"},
-	{CodeInvalid, ClassFix, "the payload is wrong: correct it and use a new ref"},
-	{CodeTooLate, ClassFix, "the time for this is over: go on with what comes next"},
+	{CodeInvalid, ClassFix, "the payload is invalid: correct it and use a new ref"},
+	{CodeTooLate, ClassFix, "the deadline has passed: continue with the next step"},
 	{CodeOut, ClassFix, "the player is eliminated or only watches: stop answering"},
-	{CodeStaleRef, ClassFix, "the ref is older than the answers that are kept: use a higher ref for new calls"},
-	{CodeConflict, ClassFix, "contradicts what is there already, for example another call that had this ref: look at the present state first"},
-	{CodeSessionLost, ClassFix, "the session that the call was sent in is gone, and nobody knows whether the call was done: " +
-		"look at the present state, then use a new ref"},
-	{CodeAborted, ClassFix, "the game began the call and did not finish it; what it did so far stays: " +
-		"look at the present state, then use a new ref"},
+	{CodeStaleRef, ClassFix, "the ref is older than the cached replies: use a higher ref for new calls"},
+	{CodeConflict, ClassFix, "conflicts with existing state, for example another call that had this ref: check the current state first"},
+	{CodeSessionLost, ClassFix, "the session that the call was sent in is gone, and the call's outcome is unknown: " +
+		"check the current state, then use a new ref"},
+	{CodeAborted, ClassFix, "the game began the call and did not finish it; what it did so far stays: check the current state, " +
+		"then use a new ref"},
 
-	{CodeBadFrame, ClassEnd, "the client broke the protocol: fix the client"},
+	{CodeBadFrame, ClassEnd, "the client violated the protocol: fix the client"},
 	{CodeFrameTooLarge, ClassEnd, "a frame is over the limit: fix the client"},
-	{CodeBadVersion, ClassEnd, "the server does not speak this version: use another client"},
-	{CodeBadName, ClassEnd, "the name is missing or ill-formed: choose another"},
+	{CodeBadVersion, ClassEnd, "the server does not support this version: use another client"},
+	{CodeBadName, ClassEnd, "the name is missing or malformed: choose another"},
 	{CodeBadToken, ClassEnd, "the token is not accepted: get another"},
-	{CodeExpiredToken, ClassEnd, "the token is over its time: get a new one"},
+	{CodeExpiredToken, ClassEnd, "the token has expired: get a new one"},
 	{CodeHelloRequired, ClassEnd, "the first frame was not HELLO: fix the client"},
-	{CodeReplaced, ClassEnd, "the player is connected elsewhere: do not reconnect by yourself"},
-	{CodeKicked, ClassEnd, "an operator ended the session: do not reconnect by yourself"},
-	{CodeBanned, ClassEnd, "the player is banned: show the reason, and do not reconnect by yourself"},
+	{CodeReplaced, ClassEnd, "the player is connected elsewhere: do not reconnect automatically"},
+	{CodeKicked, ClassEnd, "an operator ended the session: do not reconnect automatically"},
+	{CodeBanned, ClassEnd, "the player is banned: show the reason, and do not reconnect automatically"},
 }
 
 var codeIndex = func() map[Code]int {

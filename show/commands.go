@@ -28,7 +28,7 @@ func newShow(e *cli.Env, opt Options) *cobra.Command {
 		Short:   "Host a quiz show",
 		Args:    cli.RejectUnknownCommand,
 		RunE: func(cmd *cobra.Command, _ []string) error {
-			return cli.UsageError(fmt.Errorf("say what to do: gamed show start FILE (see %s --help)", cmd.CommandPath()))
+			return cli.UsageError(fmt.Errorf("a command is required: gamed show start FILE (see %s --help)", cmd.CommandPath()))
 		},
 	}
 	cmd.AddCommand(newShowStart(e, opt), newShowExport(e), newShowRun(e))
@@ -112,8 +112,8 @@ func addShowFlags(cmd *cobra.Command, e *cli.Env, isHostLed bool) func(path stri
 	lives := f.Int("lives", 0, "forgive `N` mistakes; implies --kind elimination")
 	places := f.Int("places", 0, "with points: the best `N` share the prize (default 1)")
 	prize := f.Int64("prize", 0, "what the winners share (default: the file's)")
-	pause := f.Duration("pause", 0, "go on so long after a result (default: "+pauseHelp+")")
-	delay := f.Duration("delay", 0, "the most by which a player's video may be late")
+	pause := f.Duration("pause", 0, "continue this long after a result (default: "+pauseHelp+")")
+	delay := f.Duration("delay", 0, "the maximum delay of a player's video")
 	speed := f.Bool("speed", false, "with --delay: faster answers still get more points, although a client that lies gains the delay")
 	entry := f.String("entry", "", "who may enter: anybody, code (those who have the show's code) or accounts (no guests); default anybody")
 	code := f.String("code", "", "the show's `CODE`, at least 6 characters; implies --entry code (default with that: a random one)")
@@ -180,7 +180,7 @@ func newShowRun(e *cli.Env) *cobra.Command {
   {"questions": [{"text": "Which is the largest ocean?", "choices": ["Atlantic", "Pacific", "Indian"], "answer": 1, "seconds": 10}],
    "prize": 1000, "pause": 3}
 
-or only the list of questions. answer is the index of the right choice, from 0; seconds 0.5 to 120 (10 when left out). Prints questions,
+or only the list of questions. answer is the index of the correct choice, from 0; seconds 0.5 to 120 (10 by default). Prints questions,
 results and winners as they come. It also reads the formats of "gamed show start".`,
 		Example: `  gamed show run friday questions.json --wait-players 2 --prize 1000
   gamed show run --addr 10.0.0.1:7300,10.0.0.2:7300 --token-file host.token friday questions.json -o json`,

@@ -29,7 +29,7 @@ func addHallFlags(cmd *cobra.Command, isHostLed bool) *hallFlags {
 	f := cmd.Flags()
 	if isHostLed {
 		f.DurationVar(&h.reading, "read", showfile.HallReading*time.Second,
-			"time to read a question before its choices come, up to three times as much for a long one; 0: none")
+			"time to read a question before its choices appear, up to three times as much for a long one; 0: none")
 		f.StringVar(&h.style.Logo, "logo", "", "picture `FILE` or URL to show at the top of the pages")
 		f.StringVar(&h.style.Color, "color", "", "`COLOR` of the pages, such as '#0a7d55'")
 		f.BoolVar(&h.style.HidesLeaderboard, "hide-leaderboard", false, "show ranks only to the host until the podium")
@@ -43,9 +43,9 @@ func addHallFlags(cmd *cobra.Command, isHostLed bool) *hallFlags {
 	f.BoolVar(&h.pace.ClosesWhenDone, "auto-close", isHostLed, "close a question when all have answered")
 	f.BoolVar(&h.pace.Shuffles, "shuffle", false, "ask the questions in a random order")
 	f.BoolVar(&h.pace.ShufflesChoices, "shuffle-choices", false, "put the choices into a random order, except those of polls")
-	f.BoolVar(&h.rules.IsFlat, "flat", false, "points without speed: every right answer gives 1,000")
-	f.BoolVar(&h.rules.HasFilter, "filter", isHostLed, "refuse nicknames with common insults")
-	f.StringVar(&h.rules.BlockedWords, "blocked-words", "", "refuse nicknames with these `WORDS`, such as troll,*spam*")
+	f.BoolVar(&h.rules.IsFlat, "flat", false, "points without speed: every correct answer gives 1,000")
+	f.BoolVar(&h.rules.HasFilter, "filter", isHostLed, "reject nicknames with common insults")
+	f.StringVar(&h.rules.BlockedWords, "blocked-words", "", "reject nicknames with these `WORDS`, such as troll,*spam*")
 	return h
 }
 

@@ -126,8 +126,9 @@ Flags after -- go to the node on this machine: see "gamed serve --help".`,
 	target := addShowTargetFlags(cmd)
 	readShow := addShowFlags(cmd, e, true)
 	listen := cmd.Flags().String("listen", "0.0.0.0:7300", "`HOST:PORT` of the node on this machine")
-	site := cmd.Flags().String("url", "", "`URL` under which players reach the node, such as https://play.example.com (default: its address)")
-	domain := cmd.Flags().String("domain", "", "this machine's `NAME` on the internet: serves port 443, and gets a certificate by itself")
+	site := cmd.Flags().String("url", "", "`URL` at which players reach the node, such as https://play.example.com (default: its address)")
+	domain := cmd.Flags().String("domain", "", "this machine's `NAME` on the internet: serves port 443, "+
+		"and gets a certificate automatically")
 	cmd.Flags().BoolVar(&target.mayReplace, "replace", false,
 		"do not ask before replacing a show that is in its lobby, or whose results are incomplete")
 	target.confirm = func(ctx context.Context, question string) bool {
@@ -270,7 +271,7 @@ func (t *showTarget) openShowOnLocalNode(ctx context.Context, out io.Writer, sho
 	token, err := t.mintHostToken(pageHost)
 	if err = errors.Join(err, t.printPageLinks(out, token)); err == nil {
 		fmt.Fprintf(out, "The console is at http://%s. Ctrl-C stops the node; %s keeps the show.\n", addrs.Admin, t.dataDir)
-		fmt.Fprintf(out, "If the host's link gets out: gamed revoke %s --admin %s, and start this command again.\n", pageHost, addrs.Admin)
+		fmt.Fprintf(out, "If the host's link leaks: gamed revoke %s --admin %s, and start this command again.\n", pageHost, addrs.Admin)
 	}
 	return err
 }
@@ -296,9 +297,9 @@ func (t *showTarget) printPageLinks(out io.Writer, hostToken string) error {
 		fmt.Fprintf(out, "  Code        %s\n", t.code)
 	}
 	fmt.Fprintf(out, "  Players     %s\n  Big screen  %s\n  Host        %s\n\n", link(""), link("screen.html"), hostLink)
-	fmt.Fprintln(out, "Keep the host's link secret: it shows the solutions and leads the show.")
+	fmt.Fprintln(out, "Keep the host's link secret: it shows the correct answers and controls the show.")
 	if !strings.HasPrefix(t.siteURL, "https:") {
-		fmt.Fprintln(out, "This is without TLS: others in the same network can read along, and could take the host's link.")
+		fmt.Fprintln(out, "This is without TLS: others on the same network can read the traffic, and could steal the host's link.")
 	}
 	return nil
 }

@@ -58,7 +58,7 @@ func (s *Server) authorize(r *http.Request) (who Bearer, status int, hint string
 			"on loopback, and without admin tokens, this port answers only to an IP address, localhost or a name without dots: use one of them"
 	}
 	if err := s.crossOrigin.Check(r); err != nil {
-		return who, http.StatusForbidden, "another web page may not do this"
+		return who, http.StatusForbidden, "cross-origin requests are not allowed"
 	}
 
 	token, hasToken := strings.CutPrefix(r.Header.Get("Authorization"), "Bearer ")

@@ -340,7 +340,7 @@ func watchStream[T any](ctx context.Context, c *Client, path string, each func(T
 			return err
 		}
 	}
-	return c.wrapUnreachable(cmp.Or(lines.Err(), errors.New("the stream ended: the node has stopped, or the token was withdrawn")))
+	return c.wrapUnreachable(cmp.Or(lines.Err(), errors.New("the stream ended: the node has stopped, or the token was revoked")))
 }
 
 // sendAndOpenBody sends a request. Without an error, the caller must close the body.

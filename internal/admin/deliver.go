@@ -54,9 +54,9 @@ func (s *Server) serveBackendMessage(w http.ResponseWriter, r *http.Request) {
 
 	switch {
 	case errors.Is(err, ErrConflict):
-		writeError(w, hintedError{err, "give each message a key of its own"})
+		writeError(w, hintedError{err, "use a unique key for each message"})
 	case errors.Is(err, ErrUnavailable):
-		writeError(w, hintedError{err, "send the same request again, with the same key, to any node"})
+		writeError(w, hintedError{err, "retry the same request with the same key, on any node"})
 	case err != nil:
 		writeError(w, err)
 	case out.Status == string(protocol.CodeOK):

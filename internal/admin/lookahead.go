@@ -100,7 +100,7 @@ func diagnoseSettings(members []Member) (findings []Finding) {
 				Todo: "Finish the upgrade, or roll it back."})
 		default:
 			findings = append(findings, Finding{Level: Warning, Kind: KindSettings, Text: "the nodes differ in --" + difference,
-				Todo: "Give all nodes the same. While you restart them for that, use gamed check --ignore settings."})
+				Todo: "Use the same value on all nodes. During the rolling restart, use gamed check --ignore settings."})
 		}
 	}
 	return findings

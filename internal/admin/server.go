@@ -71,8 +71,8 @@ func New(opt Options) (*Server, error) {
 		audit: logging.AuditLogger(cmp.Or(opt.AuditLog, opt.Log))}
 	if !s.isLoopback && opt.Who == nil && !opt.Insecure {
 		_ = ln.Close()
-		return nil, fmt.Errorf("admin port %s can be reached from other machines: configure a token, listen on 127.0.0.1, or say insecure",
-			ln.Addr())
+		return nil, fmt.Errorf("admin port %s can be reached from other machines: configure a token, listen on 127.0.0.1, "+
+			"or use --insecure", ln.Addr())
 	}
 
 	s.history.Store(&[]Sample{})

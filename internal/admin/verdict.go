@@ -74,7 +74,8 @@ func NewVerdict(ready Readiness, members []Member, table Table, limits []Limit) 
 		if slices.ContainsFunc(members, func(m Member) bool { return m.IsAsked && m.isRelieved() }) {
 			level = Warning
 		}
-		addFinding(level, "The log of this node says what it waits for.", "the node asked is not ready: %s", strings.Join(ready.Reasons, "; "))
+		addFinding(level, "This node's log shows what it is waiting for.",
+			"the node asked is not ready: %s", strings.Join(ready.Reasons, "; "))
 	}
 
 	members = dropUnlinkedNewcomers(members, addFinding)
@@ -83,7 +84,7 @@ func NewVerdict(ready Readiness, members []Member, table Table, limits []Limit) 
 	v.Nodes, v.Survives = alive, describeFaultTolerance(members, table)
 
 	if unreachable > 0 && unreachable >= alive {
-		addFinding(Critical, "Open the console of a missing node. If it shows the opposite, the network is split: repair it. "+
+		addFinding(Critical, "Open the console of a missing node. If it shows the opposite, the network is partitioned: repair it. "+
 			"If it does not open, start the node.",
 			"%d of %d nodes cannot be reached from here", unreachable, alive+unreachable)
 	}
@@ -136,7 +137,7 @@ func NewVerdict(ready Readiness, members []Member, table Table, limits []Limit) 
 		case unreachable > 1:
 			v.Title = fmt.Sprintf("%d nodes are missing", unreachable)
 		default:
-			v.Title = "Players are served, but look at this"
+			v.Title = "Players are served, but there are warnings"
 		}
 	}
 	return v
@@ -177,7 +178,7 @@ func describeFaultTolerance(members []Member, table Table) string {
 	spare := len(up) - len(voters)/2 - 1
 	switch {
 	case spare < 0:
-		return head + "no majority of the voters is in reach"
+		return head + "no majority of the voters is reachable"
 	case len(members) == 1:
 		return head + "it stops if " + up[0] + " dies; add two more"
 	case len(members) == 2:
@@ -201,7 +202,7 @@ func NodeFindings(notReady, storeFailures []string, limits []Limit) []Finding {
 		findings = append(findings, Finding{
 			Level: Warning,
 			Text:  "not ready: " + strings.Join(notReady, "; "),
-			Todo:  "Its log says what it waits for.",
+			Todo:  "Its log shows what it is waiting for.",
 		})
 	}
 
@@ -241,7 +242,7 @@ func describeNearlyFullLimit(l Limit) Finding {
 		f.Kind = KindMemory
 	default:
 		f.Level = Note
-		f.Todo = "Clients that have not logged in take them. The oldest makes room for a new one."
+		f.Todo = "They are used by clients that have not logged in. The oldest is evicted for a new one."
 	}
 	return f
 }
@@ -307,7 +308,7 @@ func addMemberFindings(members []Member, addFinding func(Level, string, string, 
 
 // adviceForMissingNode does not name gamed forget: decommission removes a node too, and never loses state.
 func adviceForMissingNode(node string) string {
-	return "Start it again; it joins by itself. If it will never come back: gamed decommission " + node
+	return "Start it again; it rejoins automatically. If it will never come back: gamed decommission " + node
 }
 
 // addDeadNodesFinding adds one finding for all dead nodes, because after a network partition there may be many.
@@ -317,7 +318,8 @@ func addDeadNodesFinding(dead []string, addFinding func(Level, string, string, .
 	case 1:
 		addFinding(Warning, adviceForMissingNode(dead[0]), "node %s is dead", dead[0])
 	default:
-		addFinding(Warning, "Start them again; they join by themselves. Remove one that will never come back with gamed decommission NODE.",
+		addFinding(Warning, "Start them again; they rejoin automatically. "+
+			"Remove one that will never come back with gamed decommission NODE.",
 			"nodes %s are dead", strings.Join(dead, ", "))
 	}
 }
@@ -329,7 +331,7 @@ func addTableFindings(members []Member, table Table, alive int, addFinding func(
 		living[m.Node] = living[m.Node] || m.isUp()
 	}
 	if len(table.Partitions) == 0 {
-		addFinding(Critical, "", "the node asked knows no table")
+		addFinding(Critical, "", "the node asked has no partition table")
 	}
 
 	unowned := 0
@@ -358,7 +360,7 @@ func addTableFindings(members []Member, table Table, alive int, addFinding func(
 	}
 
 	if withoutCopy > 0 && alive > 1 {
-		addFinding(Warning, "Copies are being filled. Do not stop a node until this has gone.", "%s without a living copy",
+		addFinding(Warning, "Copies are catching up. Do not stop a node until they are done.", "%s without a living copy",
 			Plural(withoutCopy, "partition"))
 	} else if withoutCopy > 0 && len(members) > 1 {
 		addFinding(Critical, "Start another node: until then the next crash loses what is only in memory.",

@@ -53,7 +53,7 @@ func ParseCA(p Pair) (*CA, error) {
 		return nil, fmt.Errorf("CA: want a certificate and its key in PEM form: %w", err)
 	}
 	if !pair.Leaf.IsCA {
-		return nil, errors.New("CA: the certificate is none of a CA")
+		return nil, errors.New("CA: the certificate is not a CA certificate")
 	}
 	return &CA{pair.Leaf, pair.PrivateKey.(crypto.Signer)}, nil
 }
@@ -65,7 +65,7 @@ func (a *CA) IssueNode(name string, validFor time.Duration) (Pair, error) {
 		ExtKeyUsage: []x509.ExtKeyUsage{x509.ExtKeyUsageServerAuth, x509.ExtKeyUsageClientAuth}}
 	p, err := a.issueAndVerify(name, tmpl, validFor)
 	if err != nil {
-		return Pair{}, fmt.Errorf("node %q: a certificate cannot be for this name: want the form of a host's name, such as gamed-1: %w", name,
+		return Pair{}, fmt.Errorf("node %q: invalid name for a certificate: want a host name, such as gamed-1: %w", name,
 			err)
 	}
 	return p, nil
@@ -136,7 +136,7 @@ func (a *CA) ReadIssued(file string) (*x509.Certificate, error) {
 
 	block, _ := pem.Decode(text)
 	if block == nil {
-		return nil, fmt.Errorf("%s holds no certificate in PEM form", file)
+		return nil, fmt.Errorf("%s contains no certificate in PEM form", file)
 	}
 
 	cert, err := x509.ParseCertificate(block.Bytes)
@@ -144,7 +144,7 @@ func (a *CA) ReadIssued(file string) (*x509.Certificate, error) {
 		return nil, fmt.Errorf("certificate %s: %w", file, err)
 	}
 	if err := cert.CheckSignatureFrom(a.cert); err != nil {
-		return nil, fmt.Errorf("certificate %s is of another CA: %w", file, err)
+		return nil, fmt.Errorf("certificate %s was signed by another CA: %w", file, err)
 	}
 	return cert, nil
 }

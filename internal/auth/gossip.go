@@ -31,19 +31,19 @@ func ParseGossipKeys(text string) (GossipKeys, error) {
 	for _, line := range contentLines(text) {
 		k, err := base64.StdEncoding.DecodeString(line)
 		if err != nil || len(k) != 16 && len(k) != 24 && len(k) != 32 {
-			return nil, fmt.Errorf("gossip key %d: want base64 of 16, 24 or 32 bytes; gamed certs gossip-key makes one", len(keys)+1)
+			return nil, fmt.Errorf("gossip key %d: want base64 of 16, 24 or 32 bytes; gamed certs gossip-key creates one", len(keys)+1)
 		}
 		if len(keys) > 0 && bytes.Equal(keys[0], k) {
 			return nil, errors.New("both gossip keys are the same")
 		}
 		keys = append(keys, k)
 		if len(keys) > maxGossipKeys {
-			return nil, fmt.Errorf("more than %d gossip keys: take the oldest out before the next one comes in", maxGossipKeys)
+			return nil, fmt.Errorf("more than %d gossip keys: remove the oldest before you add another", maxGossipKeys)
 		}
 	}
 
 	if len(keys) == 0 {
-		return nil, errors.New("no gossip key: gamed certs gossip-key makes one")
+		return nil, errors.New("no gossip key: gamed certs gossip-key creates one")
 	}
 	return keys, nil
 }

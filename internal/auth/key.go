@@ -90,7 +90,7 @@ func NewKey(alg, id string) (*Key, error) {
 	return nil, fmt.Errorf("algorithm %q: want %s or %s", alg, HS256, EdDSA)
 }
 
-var errBadKeyID = errors.New("kid: want 1 to 64 printable ASCII characters without blanks")
+var errBadKeyID = errors.New("kid: want 1 to 64 printable ASCII characters without spaces")
 
 func isValidKeyID(id string) bool {
 	return len(id) >= 1 && len(id) <= 64 && !strings.ContainsFunc(id, func(r rune) bool { return r <= ' ' || r > '~' })
@@ -115,7 +115,7 @@ func parseKeySet(text []byte) (keys []*Key, ignored []error, err error) {
 		Keys []json.RawMessage `json:"keys"` // decoded one by one, because a key of another kind may use the same names for other types
 	}
 	if err := json.Unmarshal(text, &set); err != nil { // not wrapped: this error may contain a part of the file
-		return nil, nil, errors.New(`want a JSON Web Key Set: {"keys":[{"kty":…,"kid":…}]}; gamed token --new-key makes one`)
+		return nil, nil, errors.New(`want a JSON Web Key Set: {"keys":[{"kty":…,"kid":…}]}; gamed token --new-key creates one`)
 	}
 
 	seen := map[string]bool{}
@@ -126,7 +126,7 @@ func parseKeySet(text []byte) (keys []*Key, ignored []error, err error) {
 			continue
 		}
 		if seen[k.ID] { // a token with this kid would be ambiguous
-			return nil, nil, fmt.Errorf("key %d: the kid stands there twice", i+1)
+			return nil, nil, fmt.Errorf("key %d: the kid appears twice", i+1)
 		}
 		seen[k.ID] = true
 		keys = append(keys, k)

@@ -172,14 +172,15 @@ func (c *claims) UnmarshalJSON(b []byte) error {
 // The reasons to reject a token. Their texts go to clients.
 var (
 	errBadToken = errors.New("the token is not accepted")
-	errExpired  = errors.New("the token is over its time")
-	errRole     = errors.New("the token's role is no word of a-z, 0-9 and -")
-	errSubject  = errors.New("the token's subject is no player's name")
-	errScope    = fmt.Errorf("the token's scope is wrong: want at most %d topics such as trivia:friday or trivia:*, and a prize of 0 or more",
+	errExpired  = errors.New("the token has expired")
+	errRole     = errors.New("the token's role may contain only a-z, 0-9 and -")
+	errSubject  = errors.New("the token's subject is not a valid player name")
+	errScope    = fmt.Errorf("the token's scope is invalid: want at most %d topics such as trivia:friday or trivia:*, "+
+		"and a prize of 0 or more",
 		maxTopics)
 
-	errIssuer   = errors.New("the token's iss is not the one of --auth-issuer")
-	errAudience = errors.New("the token's aud is neither the one of --auth-audience nor the cluster's name")
+	errIssuer   = errors.New("the token's iss does not match --auth-issuer")
+	errAudience = errors.New("the token's aud matches neither --auth-audience nor the cluster's name")
 )
 
 // Check verifies a token. If err is not nil, code is one of these:
@@ -349,7 +350,7 @@ func Mint(k *Key, cluster string, c Claims, now, expiry time.Time) (string, erro
 	topics := slices.Collect(strings.FieldsSeq(c.Topics))
 	switch {
 	case !k.CanSign():
-		return "", errors.New("the key can check tokens, not sign them: use the file with its private half")
+		return "", errors.New("the key can verify tokens, but not sign them: use the file with the private key")
 	case !protocol.ValidPlayer(c.Player):
 		return "", errSubject
 	case !isValidRole(c.Role):
@@ -357,7 +358,7 @@ func Mint(k *Key, cluster string, c Claims, now, expiry time.Time) (string, erro
 	case !isValidScope(topics, c.MaxPrize):
 		return "", errScope
 	case !expiry.After(now):
-		return "", errors.New("the token would be over its time already")
+		return "", errors.New("the token would already be expired")
 	}
 
 	body := claims{Topics: topics, MaxPrize: c.MaxPrize, RegisteredClaims: jwt.RegisteredClaims{Subject: c.Player,
@@ -375,7 +376,7 @@ func Mint(k *Key, cluster string, c Claims, now, expiry time.Time) (string, erro
 func PlayerNamedIn(token string) (string, error) {
 	var claims jwt.RegisteredClaims
 	if _, _, err := jwt.NewParser().ParseUnverified(token, &claims); err != nil || claims.Subject == "" {
-		return "", errors.Join(errors.New("this is no token (JWT) that names a player"), err)
+		return "", errors.Join(errors.New("this is not a token (JWT) that names a player"), err)
 	}
 	if claims.Issuer != "" || !protocol.ValidPlayer(claims.Subject) {
 		return PlayerOf(claims.Subject), nil

@@ -141,7 +141,7 @@ func fetchKeys(ctx context.Context, client *http.Client, url string) ([]*Key, er
 	defer answer.Body.Close()
 
 	if answer.StatusCode != http.StatusOK {
-		return nil, fmt.Errorf("the login service answers with status %d", answer.StatusCode)
+		return nil, fmt.Errorf("the login service returned status %d", answer.StatusCode)
 	}
 
 	text, err := io.ReadAll(io.LimitReader(answer.Body, maxFileBytes+1))

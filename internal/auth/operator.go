@@ -47,7 +47,7 @@ func OperatorLine(role, name, token string) string {
 func ParseOperators(text string) ([]Operator, error) {
 	list := contentLines(text)
 	if len(list) == 0 {
-		return nil, errors.New("no admin token: gamed certs admin-token makes one")
+		return nil, errors.New("no admin token: gamed certs admin-token creates one")
 	}
 	if len(list) > maxOperators {
 		return nil, fmt.Errorf("more than %d admin tokens", maxOperators)
@@ -77,7 +77,7 @@ func ParseOperators(text string) ([]Operator, error) {
 		}
 
 		if slices.ContainsFunc(out, func(p Operator) bool { return p.hash == o.hash }) {
-			return nil, fmt.Errorf("admin token %d stands there twice", i+1)
+			return nil, fmt.Errorf("admin token %d appears twice", i+1)
 		}
 		out = append(out, o)
 	}

@@ -57,7 +57,7 @@ func (r *Roots) Reload() error {
 	}
 
 	if err := set.verifyOwn(r.own); err != nil {
-		return fmt.Errorf("CA %s does not vouch for this node's own certificate, which comes first: %w", r.file, err)
+		return fmt.Errorf("CA %s does not verify this node's own certificate, which must be replaced first: %w", r.file, err)
 	}
 
 	r.current.Store(set)

@@ -63,7 +63,7 @@ Both tokens are required. Without authentication, give the names. It needs the r
 }
 
 func newErase(e *Env) *cobra.Command {
-	return postCommand(e, "erase PLAYER", "Delete a player for good",
+	return postCommand(e, "erase PLAYER", "Delete a player permanently",
 		`Ends the player's session, waits for open transfers, runs OnClose in each game, and deletes the state from memory, copies and store.
 Messages to the player then get not_found, and only a token that is issued later can log in. A ban stays. Backups do not change.
 
@@ -75,7 +75,7 @@ and is logged.`,
 func newBan(e *Env) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "ban PLAYER",
-		Short: "Keep a player from logging in, with any token",
+		Short: "Prevent a player from logging in, with any token",
 		Long: `Ends the player's session, and rejects logins with the code banned and your reason. The state stays, and payments still arrive.
 The ban replaces an earlier one, and survives erase and link. It cannot keep somebody from becoming a new guest.
 It needs the role operator or backend, and is logged.`,

@@ -34,13 +34,13 @@ const standardStream = "-"
 func newBackup(e *Env) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "backup FILE",
-		Short: "Write all accounts and rooms of a running cluster to one file",
-		Long: `Asks any node, and needs a token with the role backup or admin. The cluster must have a store: files or a database.
-Players play on. Money that is on its way is counted once. If a node dies meanwhile, the backup begins again.
-FILE appears only when it is complete and its checksum is right. It has the players' data, so only its owner may read it.
+		Short: "Back up all accounts and rooms of a running cluster to one file",
+		Long: `Works through any node, and needs a token with the role backup or admin. The cluster must have a store: files or a database.
+Play continues. Money in transit is counted once. If a node dies meanwhile, the backup restarts.
+FILE appears only when it is complete and its checksum is correct. It contains the players' data, so only its owner may read it.
 
-If FILE is a directory, the backup gets a name with the time. If it is -, the backup goes to standard output. It can then begin again
-only within its first 16 MiB. After that a failure gives exit code 1, and gamed restore refuses what was written.`,
+If FILE is a directory, the backup gets a timestamped name. If it is -, the backup goes to standard output. It can then restart
+only within its first 16 MiB. After that a failure gives exit code 1, and gamed restore rejects what was written.`,
 		Example: `  gamed backup monday.gamed
   gamed backup /backups --keep 14
   gamed backup - | zstd >monday.zst
@@ -49,7 +49,7 @@ only within its first 16 MiB. After that a failure gives exit code 1, and gamed 
 	}
 
 	a := addLazyAdminClient(cmd, e)
-	isCheck := cmd.Flags().Bool("check", false, "ask no node: read FILE, and say what is in it")
+	isCheck := cmd.Flags().Bool("check", false, "verify FILE and summarize its contents, without contacting a node")
 	keep := cmd.Flags().Uint("keep", 0, "with a directory: after a complete backup, delete all but the newest `N` (default: keep all)")
 	cmd.MarkFlagsMutuallyExclusive("check", "keep")
 
@@ -66,7 +66,7 @@ only within its first 16 MiB. After that a failure gives exit code 1, and gamed 
 		case isDirectory(path):
 			return a.saveBackupInDirectory(ctx, path, int(*keep))
 		case *keep > 0:
-			return UsageError(fmt.Errorf("--keep needs a directory that exists, and %s is none", path))
+			return UsageError(fmt.Errorf("--keep needs an existing directory, and %s is not one", path))
 		case path == standardStream:
 			return a.streamBackup(ctx)
 		}
@@ -90,7 +90,7 @@ func printBackup(out io.Writer, s archive.Summary) error {
 		fmt.Fprintf(out, "✗ %s was damaged in the store, and is missing\n", Printable(key))
 	}
 	if len(s.Damaged) > 0 {
-		return ProblemError(fmt.Errorf("the backup lacks %d damaged records: keep the backup before it too", len(s.Damaged)))
+		return ProblemError(fmt.Errorf("the backup is missing %d damaged records: keep the previous backup too", len(s.Damaged)))
 	}
 	return nil
 }
@@ -140,7 +140,7 @@ func (a *adminClient) saveBackupInDirectory(ctx context.Context, dir string, kee
 // saveBackup downloads a backup beside the file, so that a failure does not destroy the last good one.
 func (a *adminClient) saveBackup(ctx context.Context, path string) error {
 	if old, err := os.Lstat(path); err == nil && !old.Mode().IsRegular() {
-		return UsageError(fmt.Errorf("%s is no ordinary file: use gamed backup - to write to a pipe", path))
+		return UsageError(fmt.Errorf("%s is not a regular file: use gamed backup - to write to a pipe", path))
 	}
 
 	var summary archive.Summary
@@ -163,7 +163,7 @@ func (a *adminClient) saveBackup(ctx context.Context, path string) error {
 // streamBackup writes a backup to standard output, and its summary to standard error.
 func (a *adminClient) streamBackup(ctx context.Context) error {
 	if logging.IsTerminal(a.env.Stdout) {
-		return UsageError(errors.New("a backup does not go to a terminal: add >FILE. In a container, run it without one (exec -T)"))
+		return UsageError(errors.New("cannot write a backup to a terminal: add >FILE. In a container, run it without one (exec -T)"))
 	}
 
 	pipe := &backupPipe{out: a.env.Stdout}

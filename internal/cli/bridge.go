@@ -30,16 +30,16 @@ func newBridge(e *Env) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "bridge TOPIC",
 		Short: "Let the players of another cluster take part in a show",
-		Long: `Connects an island to the hub, for one topic with branches such as trivia:friday..8. The hub is the cluster on which the host leads
-the show. An island is any other cluster, with its own --cluster name. Its players use the same topic and pages.
+		Long: `Connects an island to the hub, for one topic with branches such as trivia:friday..8. The hub is the cluster on which the
+host leads the show. An island is any other cluster, with its own --cluster name. Its players use the same topic and pages.
 
-A bridge has no state, and runs until Ctrl-C. Run two for each island, on different machines. Each needs a token for the hub and one for
+A bridge is stateless, and runs until Ctrl-C. Run two for each island, on different machines. Each needs a token for the hub and one for
 the island, of a player that nobody else uses, not even the other bridge. A token's file is read at each login, so you can renew it:
 
   gamed token --auth-key-file hub-keys.json --cluster hub --role bridge --ttl 24h \
     --topic trivia:friday..8 --max-prize 1000 east-1 > hub.token
 
-An island pays the prizes that its bridge tells it of. With --topic and --max-prize a stolen token is good for one show, up to that prize.`,
+An island pays the prizes that its bridge reports. With --topic and --max-prize a stolen token is valid for one show, up to that prize.`,
 		Example: `  gamed bridge trivia:friday..8 --hub-addr 10.0.0.1:7300,10.0.0.2:7300 --addr 10.1.0.1:7300,10.1.0.2:7300 --admin 127.0.0.1:7304
   gamed bridge trivia:friday..8 --hub-addr hub:443 --hub-tls --hub-token-file hub.token --addr east:443 --tls --token-file east.token`,
 		Args: ArgsFromUsage,
@@ -195,7 +195,7 @@ func (b *Bridge) healthAndMetricsHandler() http.Handler {
 	health := func(w http.ResponseWriter, _ *http.Request) {
 		answer := admin.Readiness{Ready: b.timeSinceLastSuccess() < 5*time.Second}
 		if !answer.Ready {
-			answer.Reasons = []string{"the hub or the island does not answer, or refuses the bridge: see its log"}
+			answer.Reasons = []string{"the hub or the island does not respond, or rejects the bridge: see its log"}
 			w.WriteHeader(http.StatusServiceUnavailable)
 		}
 		_ = json.NewEncoder(w).Encode(answer) // the client has gone

@@ -29,14 +29,14 @@ const caDays = 3650
 func newCerts(e *Env) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "certs",
-		Short: "Make the CA, certificates and keys of a cluster",
-		Long: `Makes what nodes prove themselves with. The directory with the CA's key (ca.key) stays with whoever makes certificates; a node gets
-ca.pem, its own NAME.pem and NAME.key, and the gossip key. A node's certificate is for its --node name and good for no other,
-unless it is made with --shared.
+		Short: "Create the CA, certificates and keys of a cluster",
+		Long: `Creates the credentials of the nodes. The directory with the CA's key (ca.key) stays with whoever issues certificates; a
+node gets ca.pem, its own NAME.pem and NAME.key, and the gossip key. A node's certificate is valid only for its --node name,
+unless it is created with --shared.
 
-Nodes read changed files again within seconds, or at SIGHUP. To replace the CA of a cluster that runs, make the new one in another
-directory and do each step on all nodes before the next: the file of --mesh-ca holds both ca.pem, one after the other; each node gets a
-certificate of the new CA; the file holds the new ca.pem only.`,
+Nodes reload changed files within seconds, or on SIGHUP. To replace the CA of a running cluster, create the new one in another
+directory and do each step on all nodes before the next: concatenate both ca.pem in the --mesh-ca file; give each node a certificate
+from the new CA; remove the old ca.pem from the file.`,
 		Example: `  gamed certs ca certs
   gamed certs node certs gamed-1 gamed-2 gamed-3
   gamed certs renew certs
@@ -55,15 +55,16 @@ certificate of the new CA; the file holds the new ca.pem only.`,
 }
 
 func newCertsCA(e *Env) *cobra.Command {
-	cmd := &cobra.Command{Use: "ca DIR", Short: "Make the CA that nodes trust", Args: ArgsFromUsage,
-		Long: "Makes DIR/ca.pem and DIR/ca.key, and DIR itself; a CA that is there is not replaced."}
-	days := cmd.Flags().Int("days", caDays, "how many `DAYS` it is good")
-	cluster := cmd.Flags().String("cluster", config.Default().Cluster, "`NAME` of the cluster, for people")
+	cmd := &cobra.Command{Use: "ca DIR", Short: "Create the CA that nodes trust", Args: ArgsFromUsage,
+		Long: "Creates DIR, DIR/ca.pem and DIR/ca.key. An existing CA is not replaced."}
+	days := cmd.Flags().Int("days", caDays, "validity in `DAYS`")
+	cluster := cmd.Flags().String("cluster", config.Default().Cluster, "display `NAME` of the cluster")
 	o := AddOutput(cmd)
 	cmd.RunE = Action(func(_ *cobra.Command, args []string) error {
 		file := filepath.Join(args[0], "ca")
 		if _, err := os.Stat(file + ".key"); err == nil {
-			return UsageError(fmt.Errorf("%s.key is there already: certificates of two CAs do not know each other; take another directory", file))
+			return UsageError(fmt.Errorf("%s.key already exists, and nodes with different CAs do not trust each other: "+
+				"use another directory", file))
 		}
 		if err := os.MkdirAll(args[0], 0o700); err != nil {
 			return UsageError(err)
@@ -103,23 +104,23 @@ func withCA(run func(ca *auth.CA, args []string) error) func(*cobra.Command, []s
 	return Action(func(_ *cobra.Command, args []string) error {
 		ca, err := auth.ReadCA(filepath.Join(args[0], "ca"))
 		if err != nil {
-			return UsageError(fmt.Errorf("%w (gamed certs ca %s makes one)", err, args[0]))
+			return UsageError(fmt.Errorf("%w (gamed certs ca %s creates one)", err, args[0]))
 		}
 		return run(ca, args)
 	})
 }
 
 func newCertsNode(e *Env) *cobra.Command {
-	cmd := &cobra.Command{Use: "node DIR NAME…", Short: "Make nodes' certificates for the mesh", Args: cobra.MinimumNArgs(2),
-		Long: `Makes DIR/NAME.pem and DIR/NAME.key for each node name, signed by the CA in DIR; those that are there are replaced.
+	cmd := &cobra.Command{Use: "node DIR NAME…", Short: "Create node certificates for the mesh", Args: cobra.MinimumNArgs(2),
+		Long: `Creates DIR/NAME.pem and DIR/NAME.key for each node name, signed by the CA in DIR. Existing files are replaced.
 
 With --shared, one certificate serves all nodes, and NAME is only the name of its files. A new node then needs no new certificate.
 But if one machine is stolen, all nodes need a new one.`,
 		Example: `  gamed certs node certs gamed-1 gamed-2 gamed-3
   gamed certs node certs nodes --shared`}
 
-	days := cmd.Flags().Int("days", 365, "how many `DAYS` they are good")
-	isShared := cmd.Flags().Bool("shared", false, "make the certificate good for every node, whatever its name")
+	days := cmd.Flags().Int("days", 365, "validity in `DAYS`")
+	isShared := cmd.Flags().Bool("shared", false, "make the certificate valid for every node, whatever its name")
 	o := AddOutput(cmd)
 	cmd.RunE = withCA(func(ca *auth.CA, args []string) error {
 		pairs := map[string]auth.Pair{}
@@ -143,14 +144,14 @@ But if one machine is stolen, all nodes need a new one.`,
 }
 
 func newCertsServer(e *Env) *cobra.Command {
-	cmd := &cobra.Command{Use: "server DIR NAME HOST…", Short: "Make a certificate for the player port", Args: cobra.MinimumNArgs(3),
-		Long: `Makes DIR/NAME.pem and DIR/NAME.key for hosts, signed by the CA in DIR: for trying out and for clients that bring ca.pem along.
-Clients of the open world want a certificate of a public CA.`}
-	days := cmd.Flags().Int("days", 365, "how many `DAYS` it is good")
+	cmd := &cobra.Command{Use: "server DIR NAME HOST…", Short: "Create a certificate for the player port", Args: cobra.MinimumNArgs(3),
+		Long: `Creates DIR/NAME.pem and DIR/NAME.key for hosts, signed by the CA in DIR. Use it for tests, and for clients that bundle
+ca.pem. Other clients need a certificate from a public CA.`}
+	days := cmd.Flags().Int("days", 365, "validity in `DAYS`")
 	o := AddOutput(cmd)
 	cmd.RunE = withCA(func(ca *auth.CA, args []string) error {
 		if !protocol.ValidPlayer(args[1]) || args[1] == "ca" {
-			return UsageError(fmt.Errorf("%q is no name for a file here", args[1]))
+			return UsageError(fmt.Errorf("%q is not a valid file name here", args[1]))
 		}
 		p, err := ca.IssueServer(time.Duration(*days)*day, args[2:]...)
 		if err != nil {
@@ -163,13 +164,14 @@ Clients of the open world want a certificate of a public CA.`}
 
 func newCertsRenew(e *Env) *cobra.Command {
 	cmd := &cobra.Command{Use: "renew DIR", Short: "Renew all certificates that the CA in DIR has signed", Args: ArgsFromUsage,
-		Long: `Replaces each DIR/NAME.pem and DIR/NAME.key with a new certificate for the same names, also if it has ended already. It leaves out
-those that are revoked or of another CA. If the CA would end before them, DIR/ca.pem is renewed too, for ten years and with the same key.
+		Long: `Replaces each DIR/NAME.pem and DIR/NAME.key with a new certificate for the same names, even if it has expired. It skips
+those that are revoked or from another CA. If the CA would expire before them, DIR/ca.pem is renewed too, for ten years
+and with the same key.
 
-Then give the changed files to the nodes, in any order. They read them within seconds. Nothing restarts, and players stay connected.
+Then give the changed files to the nodes, in any order. They reload them within seconds. Nothing restarts, and players stay connected.
 In a directory of gamed init, the copies in DIR/node are replaced too.`}
 
-	days := cmd.Flags().Int("days", 365, "how many `DAYS` they are good")
+	days := cmd.Flags().Int("days", 365, "validity in `DAYS`")
 	o := AddOutput(cmd)
 	cmd.RunE = withCA(func(ca *auth.CA, args []string) error {
 		if *days < 1 || *days > caDays {
@@ -199,14 +201,14 @@ func renewCertificates(e *Env, ca *auth.CA, dir string, validFor time.Duration) 
 		return nil, err
 	}
 	if len(renewable) == 0 {
-		return nil, fmt.Errorf("%s has no certificate to renew: gamed certs node and gamed certs server make them", dir)
+		return nil, fmt.Errorf("%s has no certificate to renew: gamed certs node and gamed certs server create them", dir)
 	}
 
 	if caFile := filepath.Join(dir, "ca.pem"); time.Until(ca.NotAfter()) < validFor {
 		if err := ca.Extend(caFile, caDays*day); err != nil {
 			return nil, err
 		}
-		fmt.Fprintf(e.Stderr, "%s is renewed too: give it to all nodes, and to clients that bring it along\n", caFile)
+		fmt.Fprintf(e.Stderr, "%s is renewed too: give it to all nodes, and to clients that bundle it\n", caFile)
 	}
 
 	pairs := map[string]auth.Pair{}
@@ -256,13 +258,12 @@ func findRenewableCertificates(e *Env, ca *auth.CA, dir string) (map[string]*x50
 func newCertsRevoke(e *Env) *cobra.Command {
 	cmd := &cobra.Command{Use: "revoke DIR CERTIFICATE…", Short: "Revoke nodes' certificates, such as that of a stolen machine",
 		Args: cobra.MinimumNArgs(2),
-		Long: `Adds certificates to the revocation list in DIR/ca.pem. Then give ca.pem to all nodes, as the file of their --mesh-ca. They read it
-within seconds, end their links to nodes that show a revoked certificate, and make no new ones.
-A revoked certificate never becomes good again:
-make another one for the node with gamed certs node, after this command, because it replaces the file.
+		Long: `Adds certificates to the revocation list in DIR/ca.pem. Then give ca.pem to all nodes, as their --mesh-ca file. They
+reload it within seconds, close their links to nodes that present a revoked certificate, and accept no new ones.
+Revocation is permanent. Issue a new certificate with gamed certs node only after this command, because that replaces the file.
 
 CERTIFICATE is a node's name (its certificate is DIR/NAME.pem), a file, or a serial number, as nodes log it with "mesh link up".
-The holder of a certificate may know the gossip key too: change it with gamed certs gossip-key.`,
+The holder of a certificate may know the gossip key too: rotate it with gamed certs gossip-key.`,
 		Example: `  gamed certs revoke certs gamed-3
   gamed certs revoke certs 5f0c9a7714e0b2d1a39c55d0e6f1a2b3`}
 
@@ -310,17 +311,17 @@ func resolveSerial(ca *auth.CA, dir, arg string) (*big.Int, error) {
 	if serial, ok := new(big.Int).SetString(arg, 16); ok && serial.Sign() > 0 && len(arg) >= 8 {
 		return serial, nil
 	}
-	return nil, fmt.Errorf("%q is no node with a certificate in %s, no file and no serial number", arg, dir)
+	return nil, fmt.Errorf("%q is not a node with a certificate in %s, a file or a serial number", arg, dir)
 }
 
 func newGossipKey(e *Env) *cobra.Command {
-	cmd := &cobra.Command{Use: "gossip-key FILE", Short: "Make or change the key that gossip is encrypted with", Args: ArgsFromUsage,
-		Long: `Makes FILE with a new key. To change the key of a cluster that runs, do each step, give the file to all nodes, and go on when all
-have read it (gamed_node_secret_reads_total): --add puts a new key behind the one in use, so that all can read it; --use has it send;
---drop takes the old one out.`}
-	add := cmd.Flags().Bool("add", false, "first step: a new key that opens and does not send")
-	use := cmd.Flags().Bool("use", false, "second step: the other key sends")
-	drop := cmd.Flags().Bool("drop", false, "third step: only the key that sends stays")
+	cmd := &cobra.Command{Use: "gossip-key FILE", Short: "Create or rotate the gossip encryption key", Args: ArgsFromUsage,
+		Long: `Creates FILE with a new key. To rotate the key of a running cluster, do each step, give the file to all nodes, and
+continue when all have reloaded it (gamed_node_secret_reads_total): --add adds a new key that only decrypts; --use makes it the key that
+encrypts; --drop removes the old key.`}
+	add := cmd.Flags().Bool("add", false, "first step: add a new key that only decrypts")
+	use := cmd.Flags().Bool("use", false, "second step: encrypt with the other key")
+	drop := cmd.Flags().Bool("drop", false, "third step: keep only the key that encrypts")
 	cmd.MarkFlagsMutuallyExclusive("add", "use", "drop")
 
 	o := AddOutput(cmd)
@@ -343,7 +344,7 @@ have read it (gamed_node_secret_reads_total): --add puts a new key behind the on
 func rotateGossipKeys(file string, add, use, drop bool) (auth.GossipKeys, error) {
 	if !add && !use && !drop {
 		if _, err := os.Stat(file); err == nil {
-			return nil, fmt.Errorf("%s is there already: --add, --use and --drop change it step by step", file)
+			return nil, fmt.Errorf("%s already exists: --add, --use and --drop rotate it step by step", file)
 		}
 		return auth.GossipKeys{auth.NewGossipKey()}, nil
 	}
@@ -363,11 +364,11 @@ func rotateGossipKeys(file string, add, use, drop bool) (auth.GossipKeys, error)
 }
 
 func newAdminToken(e *Env) *cobra.Command {
-	cmd := &cobra.Command{Use: "admin-token FILE", Short: "Make an operator's token for the admin port", Args: ArgsFromUsage,
-		Long: `Prints a new token and adds its line to FILE, which --admin-token-file of the nodes names. FILE has the token's hash only. Commands
-take the token from the file named by their --admin-token-file or GAMED_ADMIN_TOKEN_FILE. Roles: a viewer looks, an operator drains,
-kicks and closes too, a backend only sends messages to games (POST /api/v1/deliver), backup only takes backups, and an admin may do
-everything. To withdraw a token, delete its line.`}
+	cmd := &cobra.Command{Use: "admin-token FILE", Short: "Create an operator's token for the admin port", Args: ArgsFromUsage,
+		Long: `Prints a new token and adds its line to FILE, the nodes' --admin-token-file. FILE stores only the token's hash. Commands
+take the token from the file named by their --admin-token-file or GAMED_ADMIN_TOKEN_FILE. Roles: a viewer is read-only, an operator can
+also drain, kick and close, a backend only sends messages to games (POST /api/v1/deliver), backup only takes backups, and an admin may
+do everything. To revoke a token, delete its line.`}
 
 	role := cmd.Flags().String("role", "viewer", "what the bearer may do: viewer, operator, admin, backend or backup (`ROLE`)")
 	name := cmd.Flags().String("name", "", "`NAME` of the bearer, for the audit log")

@@ -73,16 +73,16 @@ func TestTokensAndTheirKeys(t *testing.T) {
 	for _, tc := range []struct{ args, want string }{
 		{"token ann", "--auth-key-file"},
 		{"token --auth-key-file " + sign, "PLAYER"},
-		{"token ann --auth-key-file " + check, "only checks"},
+		{"token ann --auth-key-file " + check, "can only verify"},
 		{"token ann --kid none --auth-key-file " + sign, "none"},
 		{"token a/b --auth-key-file " + sign, "player"},
 		{"token ann --role * --auth-key-file " + sign, "role"},
-		{"token ann --ttl -1s --auth-key-file " + sign, "over its time"},
-		{"token ann --new-key EdDSA --auth-key-file " + sign, "leave PLAYER out"},
+		{"token ann --ttl -1s --auth-key-file " + sign, "expired"},
+		{"token ann --new-key EdDSA --auth-key-file " + sign, "omit PLAYER"},
 		{"token --new-key RS256 --auth-key-file " + sign, "HS256 or EdDSA"},
 		{"token --new-key EdDSA --kid two --auth-key-file " + sign, "twice"},
-		{"token --drop-key two --auth-key-file " + sign, "no other one"},
-		{"token --new-key HS256 --auth-key-file " + filepath.Join(dir, "hs.json") + " --public " + check, "no half"},
+		{"token --drop-key two --auth-key-file " + sign, "the only key"},
+		{"token --new-key HS256 --auth-key-file " + filepath.Join(dir, "hs.json") + " --public " + check, "no public key"},
 	} {
 		if text := refused(t, strings.Fields(tc.args)...); !strings.Contains(text, tc.want) {
 			t.Errorf("%s: %q does not mention %q", tc.args, text, tc.want)
@@ -152,12 +152,12 @@ func TestCertsCommands(t *testing.T) {
 	for _, tc := range []struct{ args, want string }{
 		{"certs", "certs --help"},
 		{"certs nod", "did you mean"},
-		{"certs ca " + dir, "there already"},
+		{"certs ca " + dir, "already exists"},
 		{"certs node " + t.TempDir() + " a", "gamed certs ca"},
 		{"certs node " + dir + " ca", "not ca"},
 		{"certs node " + dir + " a/b", "1 to 64"},
-		{"certs node " + dir + " 10.0.0.1", "host's name"},
-		{"certs revoke " + dir + " gamed-7", "no node with a certificate"},
+		{"certs node " + dir + " 10.0.0.1", "host name"},
+		{"certs revoke " + dir + " gamed-7", "not a node with a certificate"},
 		{"certs revoke " + dir + " ca", "the CA's own"},
 		{"certs gossip-key " + gossip, "--add"},
 		{"certs gossip-key " + gossip + " --use", "--add, --use, --drop"},

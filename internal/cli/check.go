@@ -17,18 +17,18 @@ import (
 func newCheck(e *Env) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "check",
-		Short: "Is the cluster well? (exit code 1 when not)",
-		Long: `Asks a node whether everything is well, as the console does. If not, it lists the reasons and what to do: nodes that are dead or
-cannot be reached, partitions without an owner or a copy, limits that are nearly reached, a show whose count waits. Then it shows the
-largest rooms. --limits adds the limits of that node, and which player's connection has most data waiting.
+		Short: "Check the cluster's health (exit code 1 if unhealthy)",
+		Long: `Asks a node whether the cluster is healthy, as the console does. If not, it lists the reasons and what to do: nodes that
+are dead or cannot be reached, partitions without an owner or a copy, limits that are nearly reached, a show whose count waits. Then it
+shows the largest rooms. --limits adds the limits of that node, and which player's connection has most data waiting.
 
-It also looks ahead, and warns of:
-  certificates   one that ends within 30 days
+It also gives early warnings:
+  certificates   a certificate that expires within 30 days
   disk           a data directory whose disk is nearly full
   memory         a node that could not take its share if another one stopped
-  settings       those that all nodes should have alike, and do not
+  settings       a setting that should be equal on all nodes, but differs
 
-Lines with a dot are notes, such as repaired entities or refused strangers. They do not change the exit code.`,
+Lines with a dot are notes, such as repaired entities or rejected unknown nodes. They do not change the exit code.`,
 		Example: `  gamed check
   gamed check --ignore settings   # between the steps of a rolling restart that changes a setting`,
 		Args: cobra.NoArgs,
@@ -111,9 +111,10 @@ func printCheck(out io.Writer, c checkResult) {
 func newHealth(e *Env) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "health",
-		Short: "Does the local node take players? (for container health checks)",
-		Long:  "Asks /readyz: exit code 0 when the node takes players, 1 with the reasons when not, 3 when it does not answer.",
-		Args:  cobra.NoArgs,
+		Short: "Check that the local node accepts players (for container health checks)",
+		Long: "Queries /readyz. The exit code is 0 if the node accepts players, 1 (with the reasons) if not, " +
+			"and 3 if it does not respond.",
+		Args: cobra.NoArgs,
 	}
 	ask := func(a *adminClient, ctx context.Context, _ string) (admin.Readiness, error) { return a.Ready(ctx) }
 	return checkCommand(e, cmd, ask, printHealth, func(r admin.Readiness) bool { return !r.Ready })

@@ -105,7 +105,7 @@ func TestCheck_OnlyPlayersFillNode(t *testing.T) {
 	}
 
 	addPlayers(50)
-	awaitCommand(t, exitProblem, "players have all connections", "health", "--admin", addr)
+	awaitCommand(t, exitProblem, "players use all connections", "health", "--admin", addr)
 	crowd[0].Abort()
 	awaitCommand(t, exitOK, "ready", "health", "--admin", addr)
 	awaitCommand(t, exitProblem, "! connections: 99 of 100", "check", "--admin", addr)

@@ -230,7 +230,7 @@ Without a command it serves: "gamed --listen 127.0.0.1:7300" is "gamed serve --l
 	root.SetUsageTemplate(usageTemplate)
 	root.AddGroup(&cobra.Group{ID: "serve", Title: "Serve:"}, &cobra.Group{ID: "play", Title: "Play:"},
 		&cobra.Group{ID: "write", Title: "Write a game:"},
-		&cobra.Group{ID: "look", Title: "Look at a cluster:"}, &cobra.Group{ID: "act", Title: "Change a cluster:"})
+		&cobra.Group{ID: "look", Title: "Inspect a cluster:"}, &cobra.Group{ID: "act", Title: "Change a cluster:"})
 	addToGroup(root, "serve", serve, newBridge(e), newConfig(e), newInit(e), newToken(e), newCerts(e), newBackup(e), newRestore(e),
 		newStore(e), newVersion(e))
 	addToGroup(root, "play", newPlay(e))
@@ -280,7 +280,7 @@ func RejectUnknownCommand(cmd *cobra.Command, args []string) error {
 	if s := config.Suggest(args[0], names); s != "" {
 		hint = fmt.Sprintf("; did you mean %s %s?", cmd.CommandPath(), s)
 	}
-	return UsageError(fmt.Errorf("there is no command %q%s (see %s --help)", args[0], hint, cmd.CommandPath()))
+	return UsageError(fmt.Errorf("unknown command %q%s (see %s --help)", args[0], hint, cmd.CommandPath()))
 }
 
 // ArgsFromUsage checks that there are as many arguments as the command's usage line names.
@@ -291,7 +291,7 @@ func ArgsFromUsage(cmd *cobra.Command, args []string) error {
 	case len(args) < len(names):
 		return UsageError(fmt.Errorf("%s is missing: %s (see %s --help)", names[len(args)], usageLine, cmd.CommandPath()))
 	case len(args) > len(names):
-		return UsageError(fmt.Errorf("%q is one too many: %s (see %s --help)", args[len(names)], usageLine, cmd.CommandPath()))
+		return UsageError(fmt.Errorf("unexpected argument %q: %s (see %s --help)", args[len(names)], usageLine, cmd.CommandPath()))
 	}
 	return nil
 }

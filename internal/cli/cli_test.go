@@ -89,7 +89,7 @@ func TestUsageErrors(t *testing.T) {
 	}{
 		{"--lisen 127.0.0.1:1", []string{"unknown flag: --lisen", "did you mean --listen?", "gamed --help"}},
 		{"serve --joni x", []string{"did you mean --join?"}},
-		{"membres", []string{`no command "membres"`, "did you mean gamed members?"}},
+		{"membres", []string{`unknown command "membres"`, "did you mean gamed members?"}},
 		{"members extra", []string{"extra"}},
 		{"locate", []string{"KEY is missing", "gamed locate KEY", "gamed locate --help"}},
 		{"drain a b", []string{`"b"`, "gamed drain NODE"}},

@@ -25,9 +25,9 @@ type setting struct {
 func newConfig(e *Env) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "config",
-		Short: "The settings a node would start with, and where each comes from",
-		Long: `Takes the flags of "gamed serve", the environment and the file as serve does, checks them and prints the outcome; secrets are
-hidden. With -o yaml the answer can be used as --config FILE. Later sources win: default, file, environment, flag.`,
+		Short: "Print a node's effective settings, and the source of each",
+		Long: `Reads the flags of "gamed serve", the environment and the file as serve does, validates them and prints the result.
+Secrets are redacted. With -o yaml the output can be used as --config FILE. Later sources win: default, file, environment, flag.`,
 		Example: `  GAMED_EXPECT=3 gamed config --config gamed.yaml --log-level debug
   gamed config -o yaml > gamed.yaml`,
 		Args: cobra.NoArgs,
@@ -78,10 +78,10 @@ func printYAML(out io.Writer, list []setting) error {
 }
 
 func newVersion(e *Env) *cobra.Command {
-	cmd := &cobra.Command{Use: "version", Short: "What this program is", Args: cobra.NoArgs}
+	cmd := &cobra.Command{Use: "version", Short: "Print the version", Args: cobra.NoArgs}
 	a := addLazyAdminClient(cmd, e)
 	o := AddOutput(cmd)
-	cmd.Flags().Lookup("admin").Usage = "also what the nodes of a cluster are: admin `HOST:PORT` of any"
+	cmd.Flags().Lookup("admin").Usage = "also print the versions of a cluster's nodes: admin `HOST:PORT` of any node"
 
 	cmd.RunE = Action(func(cmd *cobra.Command, _ []string) error {
 		v := map[string]any{"version": version(), "go": runtime.Version(), "os": runtime.GOOS, "arch": runtime.GOARCH,

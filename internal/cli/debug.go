@@ -23,11 +23,12 @@ func newDebug(e *Env) *cobra.Command {
 		RunE: Action(func(cmd *cobra.Command, _ []string) error { return cmd.Help() })}
 	bundle := &cobra.Command{
 		Use:   "bundle [FILE]",
-		Short: "One archive with the state of all nodes, without secrets",
-		Long: `Asks every node for its settings, metrics, events and goroutines, and the cluster for its members, table, slow handlers and failed
-messages. Writes them into one archive (default: gamed-debug-TIME.tar.gz).
+		Short: "Write an archive with the state of all nodes, without secrets",
+		Long: `Asks every node for its settings, metrics, events and goroutines, and the cluster for its members, table, slow handlers
+and failed messages. Writes them into one archive (default: gamed-debug-TIME.tar.gz).
 
-Keys, tokens and passwords are not in it. Names of players and rooms are: look before you publish it. With tokens it needs the role admin.`,
+Keys, tokens and passwords are not in it. Names of players and rooms are: review it before you publish it. With tokens it needs the
+role admin.`,
 		Example: `  gamed debug bundle
   gamed debug bundle /tmp/report.tar.gz --admin 10.0.0.2:7303`,
 		Args: cobra.MaximumNArgs(1),

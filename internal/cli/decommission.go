@@ -18,12 +18,13 @@ import (
 func newDecommission(e *Env) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "decommission NODE",
-		Short: "Remove a node for good, without losing anything",
-		Long: `The node gives its partitions, its players and its vote to the others. The command shows the progress, and says when the node can
-be switched off. The node leaves the table when its process has ended. This cannot be undone, and needs a majority of the voters.
+		Short: "Remove a node permanently, without data loss",
+		Long: `The node hands off its partitions, its players and its vote to the others. The command shows the progress, and says when
+the node can be switched off. The node leaves the table when its process has exited. This cannot be undone, and needs a majority of the
+voters.
 
 It works for a node that is gone too. Such a node stays a member while it has the only state of a partition: see gamed forget.
-Exit code 1 when it is not done within --timeout. The removal goes on then, and the same command shows it again.`,
+Exit code 1 when it is not done within --timeout. The removal then continues, and the same command shows it again.`,
 		Example: `  gamed decommission gamed-4 && systemctl disable --now gamed   # on gamed-4`,
 		Args:    ArgsFromUsage,
 	}
@@ -68,7 +69,7 @@ func awaitRemoval(ctx context.Context, e *Env, a *adminClient, o *Output, node s
 	for {
 		members, err := a.Members(ctx)
 		if ctx.Err() != nil {
-			return ProblemError(fmt.Errorf("interrupted: the removal of %s goes on", node))
+			return ProblemError(fmt.Errorf("interrupted: the removal of %s continues", node))
 		} else if err != nil {
 			return err
 		}
@@ -83,7 +84,7 @@ func awaitRemoval(ctx context.Context, e *Env, a *adminClient, o *Output, node s
 		}
 
 		if time.Since(start) > timeout {
-			return ProblemError(fmt.Errorf("%s still holds %d partitions after %v: the removal goes on; gamed check says what is in the way",
+			return ProblemError(fmt.Errorf("%s still holds %d partitions after %v: the removal continues; gamed check shows what blocks it",
 				node, p.Partitions, timeout))
 		}
 		wait.Sleep(ctx, 250*time.Millisecond)
@@ -96,7 +97,7 @@ func (p removalProgress) print(out io.Writer) {
 	case p.Done && p.IsRunning:
 		text = p.Node + " can be switched off now; empty its data directory before it is used again"
 	case p.Done:
-		text = p.Node + " is no member any more"
+		text = p.Node + " is no longer a member"
 	case p.Partitions > 0 && !p.IsRunning:
 		text += ": it is down, so they wait for it or for another node that has them"
 	case p.IsVoter:
@@ -108,10 +109,10 @@ func (p removalProgress) print(out io.Writer) {
 func newForget(e *Env) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "forget NODE",
-		Short: "Give up a missing node, and what only it had",
-		Long: `The cluster stops waiting for a node whose disk is lost. A partition that only this node had goes on from the database, from an
-older state, or empty. The command says first what would be lost, and asks. Without a terminal it asks nothing, and refuses if
-something would be lost, unless you pass --yes. Try gamed decommission first: it never loses anything.
+		Short: "Give up a missing node, and any data that only it had",
+		Long: `The cluster stops waiting for a node whose disk is lost. A partition that only this node had restarts from the database,
+from an older state, or empty. The command first shows what would be lost, and asks for confirmation. Without a terminal it does not
+prompt, and refuses if something would be lost, unless you pass --yes. Try gamed decommission first: it never loses anything.
 
 A node that can be reached cannot be forgotten. It needs a majority of the voters: without one, see gamed recover.`,
 		Args: ArgsFromUsage,
@@ -119,7 +120,7 @@ A node that can be reached cannot be forgotten. It needs a majority of the voter
 
 	a := addAdminClient(cmd, e)
 	o := AddOutput(cmd)
-	isSure := cmd.Flags().Bool("yes", false, "do not ask, whatever is lost")
+	isSure := cmd.Flags().Bool("yes", false, "do not ask for confirmation, even if data is lost")
 	cmd.RunE = e.Interruptible(func(ctx context.Context, args []string) error {
 		loss, err := a.Loss(ctx, args[0])
 		if err != nil {
@@ -142,5 +143,5 @@ func confirmLoss(ctx context.Context, e *Env, loss admin.Loss) bool {
 	if !logging.IsTerminal(e.Stdin) {
 		return loss.Empty+loss.Older == 0
 	}
-	return AskForYes(ctx, e, "Is its disk lost for good? Type yes to give it up: ")
+	return AskForYes(ctx, e, "Is its disk permanently lost? Type yes to give it up: ")
 }

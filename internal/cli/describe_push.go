@@ -36,7 +36,7 @@ func (p Program) DescribePush(topic, event string, payload client.Payload) strin
 		if f.Bool("on") {
 			text = "! the cluster is degraded: some of what happens now may not count later"
 		} else {
-			text = "the cluster is whole again"
+			text = "the cluster is healthy again"
 		}
 	default:
 		if describe := p.PushTexts[event]; describe != nil {

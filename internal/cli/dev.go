@@ -25,12 +25,12 @@ import (
 func newDev(e *Env) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "dev",
-		Short: "Run your game, and replace its code whenever you save a file",
-		Long: `Runs a node and watches the Go files in this directory and below. When one is saved, dev builds the package in this directory, lets
-the new program join the old one, and drains the old one. Players resume at the same address and keep their state. If the build fails, or
-the new program does not start, the old one goes on.
+		Short: "Run your game, and reload its code whenever you save a file",
+		Long: `Runs a node and watches the Go files in this directory and below. When one is saved, dev builds the package in this
+directory, lets the new program join the old one, and drains the old one. Players resume at the same address and keep their state. If the
+build fails, or the new program does not start, the old one keeps running.
 
-It takes the flags of serve. The first line on standard output tells the addresses. The state is kept in memory and ends with dev.
+It takes the flags of serve. The first line on standard output lists the addresses. The state is kept in memory and is lost when dev exits.
 --log-level applies to your game's lines. Of the node's own, dev shows only warnings and errors.`,
 		Example: `  gamed dev
   gamed dev --listen 127.0.0.1:7400 --admin 127.0.0.1:7403`,
@@ -142,7 +142,7 @@ func (d *devServer) rebuildOnChange(ctx context.Context, builtFingerprint string
 		case <-ctx.Done():
 			return nil
 		case <-d.node.Load().Done():
-			return ProblemError(errors.New("the node has ended: its log is above"))
+			return ProblemError(errors.New("the node has exited: its log is above"))
 		case <-time.After(100 * time.Millisecond):
 		}
 		current, _ := sourceFingerprint()
@@ -150,7 +150,7 @@ func (d *devServer) rebuildOnChange(ctx context.Context, builtFingerprint string
 		if current != builtFingerprint && current == previous {
 			builtFingerprint = current
 			if err := d.rebuildAndReplaceNode(ctx); err != nil && ctx.Err() == nil {
-				d.logf("the old code goes on: %v", err)
+				d.logf("the old code keeps running: %v", err)
 			}
 		}
 		previous = current

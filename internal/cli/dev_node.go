@@ -28,7 +28,7 @@ func (d *devServer) startNode(ctx context.Context, executable string) (*subproce
 
 	p, err := subprocess.Serve(ctx, cmd)
 	if _, hasEnded := errors.AsType[*subprocess.ExitError](err); hasEnded { // its log has been shown
-		return nil, errors.New("the program ended at its start")
+		return nil, errors.New("the program exited during startup")
 	} else if err != nil {
 		return nil, err
 	}

@@ -16,10 +16,10 @@ import (
 func newDrain(e *Env) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "drain NODE",
-		Short: "Move everything away from a node",
-		Long: `Empties a node: it takes no new players, its partitions move to the others and its players are told where to go. The process
-stays, empty, and remains a member. Waits and shows progress; exit code 1 when it is not empty within --timeout.
-gamed undrain takes it back. A restart needs no drain: SIGTERM is enough. To remove a node, use gamed decommission.`,
+		Short: "Move all partitions and players off a node",
+		Long: `Empties a node: it accepts no new players, its partitions move to the others and its players are redirected. The process
+keeps running, and remains a member. Waits and shows progress; exit code 1 when it is not empty within --timeout.
+gamed undrain reverses it. A restart needs no drain: SIGTERM is enough. To remove a node, use gamed decommission.`,
 		Example: `  gamed drain gamed-2
   gamed undrain gamed-2`,
 		Args: ArgsFromUsage,
@@ -53,7 +53,7 @@ func drainAndWait(ctx context.Context, e *Env, a *adminClient, o *Output, node s
 	for {
 		members, err := a.Members(ctx)
 		if ctx.Err() != nil {
-			return ProblemError(fmt.Errorf("interrupted: the drain of %s goes on", node))
+			return ProblemError(fmt.Errorf("interrupted: the drain of %s continues", node))
 		} else if err != nil {
 			return err
 		}
@@ -75,7 +75,8 @@ func drainAndWait(ctx context.Context, e *Env, a *adminClient, o *Output, node s
 		}
 
 		if time.Since(start) > timeout {
-			return ProblemError(fmt.Errorf("%s still has %d partitions and %d players after %v: it goes on; look again with gamed members", node,
+			return ProblemError(fmt.Errorf("%s still has %d partitions and %d players after %v: the drain continues; "+
+				"follow it with gamed members", node,
 				p.Partitions, p.Players, timeout))
 		}
 		wait.Sleep(ctx, 250*time.Millisecond)
@@ -92,7 +93,7 @@ func (p drainProgress) print(out io.Writer) {
 
 func newUndrain(e *Env) *cobra.Command {
 	return postCommand(e, "undrain NODE", "Let a drained node take partitions and players again",
-		`Undoes gamed drain, whether that has finished or not. Players who were sent away stay where they are.
-It is refused for a node that is stopping or decommissioned.`,
+		`Undoes gamed drain, whether that has finished or not. Players who were redirected stay where they are.
+It is rejected for a node that is stopping or decommissioned.`,
 		(*admin.Client).Undrain)
 }

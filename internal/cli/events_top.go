@@ -15,14 +15,14 @@ import (
 func newEvents(e *Env) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "events",
-		Short: "What happened in the cluster",
-		Long:  "Shows the events a node remembers, oldest first; with --watch also each new one, as it happens.",
+		Short: "Show the cluster's recent events",
+		Long:  "Shows a node's recent events, oldest first. With --watch it also streams new events.",
 		Args:  cobra.NoArgs,
 	}
 
 	a := addAdminClient(cmd, e)
 	o := AddOutput(cmd)
-	follow := cmd.Flags().BoolP("watch", "w", false, "go on with new events until interrupted")
+	follow := cmd.Flags().BoolP("watch", "w", false, "stream new events until interrupted")
 	after := cmd.Flags().Uint64("after", 0, "only events with a larger `NUMBER`")
 	cmd.RunE = e.Interruptible(func(ctx context.Context, _ []string) error {
 		if *follow {
@@ -51,16 +51,16 @@ func printEvent(out io.Writer, ev admin.Event) {
 func newTop(e *Env) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "top",
-		Short: "Load of the cluster, live",
-		Long: `Shows each second what one node does and what it knows of the others, with -o json one object a line: until it is interrupted on a
-terminal and with --watch, else once.`,
+		Short: "Show the cluster's load, live",
+		Long: `Shows one node's activity and its view of the other nodes. On a terminal or with --watch it refreshes every second until
+interrupted; otherwise it prints once. With -o json it prints one object per line.`,
 		Args: cobra.NoArgs,
 	}
 
 	a := addAdminClient(cmd, e)
 	o := AddOutput(cmd)
 	count := cmd.Flags().Int("count", 0, "end after `N` times")
-	follow := cmd.Flags().BoolP("watch", "w", false, "go on until interrupted (on a terminal always)")
+	follow := cmd.Flags().BoolP("watch", "w", false, "refresh until interrupted (always on in a terminal)")
 	cmd.RunE = e.Interruptible(func(ctx context.Context, _ []string) error {
 		var before admin.Stats
 		seen := 0

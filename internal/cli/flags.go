@@ -69,7 +69,7 @@ func (p Program) ParseFlags(flags []string) (config.Config, error) {
 		return config.Config{}, err
 	}
 	if rest := cmd.Flags().Args(); len(rest) > 0 {
-		return config.Config{}, fmt.Errorf("%q is no flag: want flags of serve, such as --listen", rest[0])
+		return config.Config{}, fmt.Errorf("%q is not a flag: want flags of serve, such as --listen", rest[0])
 	}
 
 	_, loaded, err := loadConfig(cmd, &Env{Program: p})

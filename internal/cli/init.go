@@ -47,16 +47,16 @@ guests-per-address: "off"
 func newInit(e *Env) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "init DIR",
-		Short: "Make all secrets of a cluster, and the settings that use them",
-		Long: `Makes what is missing in DIR: a CA, one certificate for all nodes and one for players, the gossip key, the keys that sign the
-tokens of players and guests, and a token for each of the roles admin, operator, viewer and backup. It keeps what is there, but replaces
-its own certificate for players if that lacks one of --hosts. compose.yaml runs it before each start. To renew certificates, run gamed
-certs renew DIR.
+		Short: "Create all secrets of a cluster, and the settings that use them",
+		Long: `Creates what is missing in DIR: a CA, one certificate for all nodes and one for players, the gossip key, the keys that
+sign the tokens of players and guests, and a token for each of the roles admin, operator, viewer and backup. It keeps existing files, but
+replaces its own certificate for players if that lacks one of --hosts. compose.yaml runs it before each start. To renew certificates, run
+gamed certs renew DIR.
 
 DIR/node gets what a node needs, with the settings in gamed.yaml. Give each node that directory, under the same path. Nodes can sign
 only the tokens of guests. Beyond loopback the stock server serves only shows and their bank; --games on the nodes chooses others.
 DIR/monitoring gets the viewer's token. Nobody else needs the rest: whoever has ca.key can add nodes.
-After you change a key or a token in DIR, run the command again. Nodes read the new copies within seconds.`,
+After you change a key or a token in DIR, run the command again. Nodes reload the new copies within seconds.`,
 		Example: `  gamed init /etc/gamed --hosts play.example.com
   gamed serve --config /etc/gamed/node/gamed.yaml --listen 0.0.0.0 --mesh 0.0.0.0 --gossip 0.0.0.0
   cat fullchain.pem privkey.pem | gamed init /etc/gamed --players-certificate -`,
@@ -64,7 +64,7 @@ After you change a key or a token in DIR, run the command again. Nodes read the 
 	}
 
 	bind := cmd.Flags().String("bind", "0.0.0.0", "`ADDRESS` on which the players' port is published; on loopback the settings use no secret")
-	hosts := cmd.Flags().StringSlice("hosts", nil, "`NAMES` or addresses under which players reach the cluster, beside localhost")
+	hosts := cmd.Flags().StringSlice("hosts", nil, "`NAMES` or addresses at which players reach the cluster, besides localhost")
 	certificate := cmd.Flags().String("players-certificate", "",
 		"`FILE` with your own certificate for players, its chain and its key; - is stdin")
 	cmd.RunE = Action(func(_ *cobra.Command, args []string) error {
@@ -254,7 +254,7 @@ func (d secretsDir) importPlayersCertificate(file string, in io.Reader) error {
 		return fmt.Errorf("want a certificate, its chain and its key in PEM form, at most %d KiB: %w", maxPlayersPEM>>10, err)
 	}
 	if end := parsed.Leaf.NotAfter; time.Now().After(end) {
-		return fmt.Errorf("the certificate has ended on %s", end.Format(time.DateOnly))
+		return fmt.Errorf("the certificate expired on %s", end.Format(time.DateOnly))
 	}
 	return pair.Write(d.file("players"))
 }

@@ -21,8 +21,8 @@ type listFlags struct {
 func addListFlags(cmd *cobra.Command) *listFlags {
 	f := &listFlags{}
 	cmd.Flags().StringVar(&f.query.Filter, "filter", "", "only names that contain this `TEXT`")
-	cmd.Flags().StringVar(&f.query.Cursor, "cursor", "", "begin after this `CURSOR`, as the last page gave it")
-	cmd.Flags().IntVar(&f.query.Limit, "limit", 100, "rows a page, at most 1000")
+	cmd.Flags().StringVar(&f.query.Cursor, "cursor", "", "start after this `CURSOR`, from the previous page")
+	cmd.Flags().IntVar(&f.query.Limit, "limit", 100, "rows per page, at most 1000")
 	cmd.Flags().BoolVar(&f.isAll, "all", false, "all pages")
 	return f
 }
@@ -56,7 +56,7 @@ func newPlayers(e *Env) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "players",
 		Short: "List the players that have a session",
-		Long:  "Lists players of all nodes, a page at a time; --cursor continues where the last page ended, --all takes all pages.",
+		Long:  "Lists players of all nodes, a page at a time; --cursor continues where the last page ended, --all fetches all pages.",
 		Args:  cobra.NoArgs,
 	}
 
@@ -83,7 +83,7 @@ func newPlayers(e *Env) *cobra.Command {
 func newRooms(e *Env) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "rooms",
-		Short: "List the rooms that are live",
+		Short: "List the live rooms",
 		Long: `Lists the rooms that are running on any node, a page at a time. A room that has been idle for long may not be listed,
 but "gamed state TOPIC" still reads it.`,
 		Example: `  gamed rooms --filter duel:   # the rooms of one game

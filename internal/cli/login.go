@@ -39,11 +39,11 @@ func addLoginFlags(cmd *cobra.Command, prefix string) *Login {
 	f := cmd.Flags()
 	f.StringSliceVar(&l.Addrs, prefix+"addr", []string{"127.0.0.1:7300"}, "players' `HOST:PORT` of any node; several help when one is down")
 	f.StringVar(&l.token, prefix+"token", "",
-		"`TOKEN` where the server asks for one (seen by others in the list of processes: prefer --"+prefix+"token-file)")
+		"`TOKEN`, if the server requires one (visible to others in the process list: prefer --"+prefix+"token-file)")
 	f.StringVar(&l.tokenFile, prefix+"token-file", "", "`FILE` that holds the token")
-	f.BoolVar(&l.useTLS, prefix+"tls", false, "speak TLS; the node's certificate must be for the host in --"+prefix+"addr")
+	f.BoolVar(&l.useTLS, prefix+"tls", false, "use TLS; the node's certificate must be valid for the host in --"+prefix+"addr")
 	f.StringVar(&l.caFile, prefix+"tls-ca", "",
-		"`FILE` with the CA that the node's certificate comes from, instead of the system's (implies --"+prefix+"tls)")
+		"`FILE` with the CA that signed the node's certificate, instead of the system's (implies --"+prefix+"tls)")
 	cmd.MarkFlagsMutuallyExclusive(prefix+"token", prefix+"token-file")
 	return l
 }
@@ -98,9 +98,9 @@ func LoginError(addrs []string, err error) error {
 	if g, ok := errors.AsType[*client.GoawayError](err); ok && g.Final() {
 		hint := ""
 		if g.Code == protocol.CodeBadToken || g.Code == protocol.CodeExpiredToken {
-			hint = "; give a good one with --token-file FILE (gamed token makes them)"
+			hint = "; pass a valid token with --token-file FILE (gamed token creates them)"
 		}
-		return UsageError(fmt.Errorf("%s does not let you in: %s%s", strings.Join(addrs, ", "), g.Reason, hint))
+		return UsageError(fmt.Errorf("%s rejected the login: %s%s", strings.Join(addrs, ", "), g.Reason, hint))
 	}
 	return UnreachableError(fmt.Errorf("cannot log in at %s: %w; is gamed running? name another node with --addr HOST:PORT",
 		strings.Join(addrs, ", "), err))

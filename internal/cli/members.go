@@ -16,8 +16,9 @@ import (
 func newMembers(e *Env) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "members",
-		Short: "The nodes of the cluster",
-		Long:  "Shows every node: its state, its role in Raft, where players connect, the round trip from the node asked, and what it carries.",
+		Short: "List the nodes of the cluster",
+		Long: "Shows every node: its state, its role in Raft, its player address, " +
+			"the round-trip time from the queried node, and its load.",
 		Example: `  gamed members --watch
   gamed members --admin 10.0.0.2:7303 -o json`,
 		Args: cobra.NoArgs,
@@ -53,7 +54,7 @@ func printMembers(out io.Writer, list []admin.Member) {
 func newTable(e *Env) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "table",
-		Short: "Which nodes own the partitions",
+		Short: "Show which nodes own the partitions",
 		Long: "Shows how many partitions each node owns, of how many it has a copy, and how many it is receiving; " +
 			"with --all every partition with its term.",
 		Args: cobra.NoArgs,
@@ -110,7 +111,7 @@ func formatNodes(nodes ...string) string {
 func newLocate(e *Env) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "locate KEY",
-		Short: "Where a player or a room lives",
+		Short: "Show which node owns a player or a room",
 		Long:  "Shows partition, owner, copies and fencing token of a key. Keys are player/NAME and GAME/ID, such as trivia/friday.",
 		Example: `  gamed locate player/ann
   gamed locate chat/lobby -o json`,

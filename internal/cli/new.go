@@ -41,8 +41,8 @@ With Docker, this runs three nodes behind one address. ./cluster.sh --help shows
 func newNew(e *Env) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "new NAME",
-		Short: "Write a Go module with a small game, its test, its page and its load test",
-		Long: `Makes the directory NAME, with a game of the same name. It never overwrites anything.
+		Short: "Create a Go module with a small game, its test, its page and its load test",
+		Long: `Creates the directory NAME, with a game of the same name. It never overwrites anything.
 The module also gets a Dockerfile, compose.yaml and cluster.sh, which run the game as a cluster.
 gamed has no public module address yet. So the new module gets a copy of a checkout, in third_party/gamed, and builds on any machine.
 The copy has the manual and all client libraries. Its version is in go.mod, and gamed update replaces it.`,

@@ -31,7 +31,7 @@ type Output struct {
 // AddOutput adds the flag -o. extraFormats are the formats besides text and json.
 func AddOutput(cmd *cobra.Command, extraFormats ...string) *Output {
 	o := &Output{formats: append([]string{"text", "json"}, extraFormats...)}
-	cmd.Flags().StringVarP(&o.Format, "output", "o", "text", "form of the answer: `"+strings.Join(o.formats, "|")+"`")
+	cmd.Flags().StringVarP(&o.Format, "output", "o", "text", "output format: `"+strings.Join(o.formats, "|")+"`")
 	_ = cmd.RegisterFlagCompletionFunc("output", cobra.FixedCompletions(o.formats, cobra.ShellCompDirectiveNoFileComp))
 	addPreRunCheck(cmd, func() error {
 		if !slices.Contains(o.formats, o.Format) {
@@ -182,7 +182,7 @@ func queryCommand[T any](e *Env, cmd *cobra.Command, query queryFunc[T], writeTe
 func checkCommand[T any](e *Env, cmd *cobra.Command, query queryFunc[T], writeText func(io.Writer, T), isBad func(T) bool) *cobra.Command {
 	a := addAdminClient(cmd, e)
 	o := AddOutput(cmd)
-	every := cmd.Flags().DurationP("watch", "w", 0, "show it again every `TIME` (without a value: 2s) until interrupted")
+	every := cmd.Flags().DurationP("watch", "w", 0, "refresh every `TIME` (without a value: 2s) until interrupted")
 	cmd.Flags().Lookup("watch").NoOptDefVal = "2s"
 
 	cmd.RunE = e.Interruptible(func(ctx context.Context, args []string) error {

@@ -15,7 +15,7 @@ func TestPushesInWords(t *testing.T) {
 	}{
 		{"chat:x", "said", part.NewMap().Text("from", "ann").Text("text", "hi\nthere"), "[chat:x] ann: hi there"},
 		{"chat:x", "joined", part.NewMap().Text("player", "bob"), "[chat:x] bob joined"},
-		{"", "degraded", part.NewMap().Bool("on", false), "the cluster is whole again"},
+		{"", "degraded", part.NewMap().Bool("on", false), "the cluster is healthy again"},
 		{"", "strange", part.NewMap().Int("a", 1), `< - strange {"a":1}`},
 		{"chat:x", "said", part.NewMap().Int("from", 1), `< chat:x said {"from":1}`},
 	} {

@@ -32,19 +32,19 @@ func newPlay(e *Env) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "play",
 		Short: "Play in the terminal",
-		Long: `Logs in as a player and takes commands, one a line: join TOPIC, then the words of the games (help lists them). What the server
-pushes is printed as it comes. When the connection breaks it goes on with another node and says so. Ends with bye or at the end of
-the input.`,
+		Long: `Logs in as a player and reads commands, one per line: join TOPIC, then the games' commands (help lists them). Pushes are
+printed as they arrive. When the connection breaks it reconnects to another node and reports that.
+Exits on bye or at the end of the input.`,
 		Example: `  gamed play --as ann
   printf 'join chat:lobby\nsay hi\n' | gamed play --addr 10.0.0.1:7300 --as bob`,
 		Args: cobra.NoArgs,
 	}
 
 	l := AddLogin(cmd, "as", "")
-	topic := cmd.Flags().String("join", "", "`TOPIC` to join at once, such as trivia:demo")
+	topic := cmd.Flags().String("join", "", "`TOPIC` to join on start, such as trivia:demo")
 	cmd.RunE = e.Interruptible(func(ctx context.Context, _ []string) error {
 		if l.name == "" && l.token == "" && l.tokenFile == "" {
-			return UsageError(errors.New("who plays? say --as NAME (or --token-file FILE)"))
+			return UsageError(errors.New("a player is required: use --as NAME or --token-file FILE"))
 		}
 		opt, err := l.Options()
 		if err != nil {
@@ -179,7 +179,7 @@ func (p *terminalPlayer) executeLine(ctx context.Context, line string) (keepRunn
 		p.printHelp()
 	case "join":
 		if !protocol.ValidTopic(args) || args == "" {
-			p.printLine("join what? for example: join chat:lobby")
+			p.printLine("join needs a topic, for example: join chat:lobby")
 			break
 		}
 		if own, err := p.client.Branch(ctx, args); err != nil {
@@ -199,7 +199,7 @@ func (p *terminalPlayer) executeLine(ctx context.Context, line string) (keepRunn
 func (p *terminalPlayer) executeRawCall(ctx context.Context, args string) {
 	fields := strings.SplitN(args, " ", 3)
 	if len(fields) < 2 {
-		p.printLine(`call what? for example: call echo: anything {"a":1}`)
+		p.printLine(`call needs a topic and an event, for example: call echo: anything {"a":1}`)
 		return
 	}
 
@@ -218,7 +218,7 @@ func (p *terminalPlayer) executeRawCall(ctx context.Context, args string) {
 func (p *terminalPlayer) executeGameCommand(ctx context.Context, name, args string) {
 	w, ok := p.words[name]
 	if !ok {
-		p.printLine("there is no command %q; help lists them", Printable(name))
+		p.printLine("unknown command %q; help lists them", Printable(name))
 		return
 	}
 

@@ -66,8 +66,8 @@ func TestPlayInTheTerminal(t *testing.T) {
 
 	in.Close()
 	out := tm.out.String()
-	for _, want := range []string{"* connected to a", "deposit <amount>", "join a topic first", "join what?", `"members":["ann"]`,
-		`+ {"balance":5}`, `+ {"a":[1,"b"]}`, "call what?", `there is no command "dance"`, `"phase":"lobby"`} {
+	for _, want := range []string{"* connected to a", "deposit <amount>", "join a topic first", "join needs a topic", `"members":["ann"]`,
+		`+ {"balance":5}`, `+ {"a":[1,"b"]}`, "call needs a topic", `unknown command "dance"`, `"phase":"lobby"`} {
 		if !strings.Contains(out, want) {
 			t.Errorf("no %q in\n%s", want, out)
 		}

@@ -15,8 +15,8 @@ import (
 func newPlayer(e *Env) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "player ID",
-		Short: "One player",
-		Long:  "Shows where a player lives and is connected, what waits in the mailbox, the last refs and the topics.",
+		Short: "Show one player",
+		Long:  "Shows a player's owner and connection, the queued messages, the latest refs and the topics.",
 		Args:  ArgsFromUsage,
 	}
 
@@ -44,8 +44,9 @@ func newKick(e *Env) *cobra.Command {
 func newState(e *Env) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "state PLAYER [TOPIC] | ROOM [KEY]",
-		Short: "What the games have stored for a player or a room, as JSON",
-		Long:  "Reads from memory, or from the store if the player is away. It changes nothing. It needs the role operator, and is logged.",
+		Short: "Print the stored state of a player or a room, as JSON",
+		Long: "Reads from memory, or from the store if the player is offline. It changes nothing. " +
+			"It needs the role operator, and is logged.",
 		Example: `  gamed state ann bank:     # one game
   gamed state ann           # all games
   gamed state duel:         # a room, with the first 100 rows of each table and board
@@ -74,7 +75,7 @@ func newState(e *Env) *cobra.Command {
 
 func newClose(e *Env) *cobra.Command {
 	return postCommand(e, "close TOPIC", "Close a room",
-		"Ends a room such as chat:lobby: its members leave it. Its state and timers stay: end a show on the host's page.",
+		"Closes a room such as chat:lobby: its members leave it. Its state and timers stay: end a show on the host's page.",
 		(*admin.Client).CloseRoom)
 }
 

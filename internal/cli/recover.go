@@ -19,9 +19,9 @@ const recoverTimeout = 45 * time.Second
 func newRecover(e *Env) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "recover",
-		Short: "Go on without a majority, after nodes were lost for good",
+		Short: "Recover a cluster that has permanently lost its majority",
 		Long: `A cluster without a majority of its voters serves nobody. Usually you start the missing nodes again, and nothing is lost.
-If their disks are gone, this command makes the nodes that are left go on as a new cluster. It says first what can be lost.
+If their disks are gone, this command makes the remaining nodes continue as a new cluster. It first shows what can be lost.
 
 Make sure that the other nodes are switched off, and start all nodes that you still have. A node that was given up can only come back
 with an empty data directory.`,
@@ -37,9 +37,9 @@ with an empty data directory.`,
 		if err != nil {
 			return err
 		}
-		fmt.Fprintf(e.Stdout, "These nodes go on:      %s\nThese are given up:     %s\nWhat can be lost:       %s\n",
+		fmt.Fprintf(e.Stdout, "These nodes continue:   %s\nThese are given up:     %s\nWhat can be lost:       %s\n",
 			Printable(formatNodes(plan.Staying...)), Printable(formatNodes(plan.GivenUp...)), Printable(plan.Loss))
-		if !*isSure && !AskForYes(ctx, e, "Are the other nodes switched off for good? Type yes to recover: ") {
+		if !*isSure && !AskForYes(ctx, e, "Are the other nodes permanently switched off? Type yes to recover: ") {
 			return ProblemError(errors.New("nothing was changed: answer yes, or add --yes"))
 		}
 		if err := a.Recover(ctx); err != nil {
@@ -69,7 +69,7 @@ func awaitRecovery(ctx context.Context, e *Env, a *adminClient) error {
 		return refusal != nil && err == nil && r.Ready
 	}
 	if !wait.Within(ctx, recoverTimeout, hasRecovered) {
-		late := fmt.Errorf("the node does not serve after %v: gamed health says what it waits for", recoverTimeout)
+		late := fmt.Errorf("the node is not serving after %v: gamed health shows what it is waiting for", recoverTimeout)
 		return cmp.Or(context.Cause(ctx), ProblemError(late))
 	}
 

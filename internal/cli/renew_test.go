@@ -48,7 +48,7 @@ func TestCertificatesAreRenewedWhilePlayersStay(t *testing.T) {
 	addNode()
 	addNode()
 	for _, name := range []string{"mesh ca", "mesh certificate", "players certificate"} {
-		testkit.Await(t, "the warning about the "+name, func() bool { return nodes[0].says("node n1: its " + name + " ends on") })
+		testkit.Await(t, "the warning about the "+name, func() bool { return nodes[0].says("node n1: its " + name + " expires on") })
 	}
 
 	trust := &tls.Config{RootCAs: oldRoots.Pool()}

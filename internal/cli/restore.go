@@ -19,13 +19,13 @@ import (
 func newRestore(e *Env) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "restore FILE",
-		Short: "Fill the store of a new cluster from a backup",
-		Long: `Run it before any node of the new cluster starts. The store must be empty, and need not be of the kind that the backup came from.
-With files, restore into the data directory of one node, and start the others with empty ones: they are filled.
-A backup that is cut off or damaged is refused before anything is written to the store.
+		Short: "Restore a backup into the store of a new cluster",
+		Long: `Run it before any node of the new cluster starts. The store must be empty, and need not be of the kind that the backup
+came from. With files, restore into the data directory of one node, and start the others with empty ones: they catch up.
+A backup that is truncated or damaged is rejected before anything is written to the store.
 
-If FILE is a directory, its newest backup is restored. If it is -, the backup comes from standard input. What comes from a pipe waits
-in a temporary file until it is checked: in the data directory, or else in TMPDIR.`,
+If FILE is a directory, its newest backup is restored. If it is -, the backup comes from standard input. Piped input is buffered
+in a temporary file until it is verified: in the data directory, or else in TMPDIR.`,
 		Example: `  gamed restore monday.gamed --data-dir /var/lib/gamed
   gamed restore monday.gamed --store postgres://gamed@db/gamed
   zstdcat monday.zst | gamed restore - --data-dir /var/lib/gamed`,
@@ -70,7 +70,8 @@ type backupSource struct {
 func openBackup(e *Env, path string) (*backupSource, error) {
 	if path == standardStream {
 		if logging.IsTerminal(e.Stdin) {
-			return nil, UsageError(errors.New("a backup does not come from a terminal: add <FILE. In a container, run it without one (run -T)"))
+			return nil, UsageError(errors.New("cannot read a backup from a terminal: add <FILE. In a container, " +
+				"run it without one (run -T)"))
 		}
 		return &backupSource{name: "on standard input", in: e.Stdin}, nil
 	}
@@ -150,7 +151,7 @@ func (b *backupSource) verifyAndRewind(ctx context.Context, spoolDir string) (ar
 
 	summary, err := b.verify(ctx)
 	if ctx.Err() == nil && copied.err != nil {
-		err = fmt.Errorf("keep the backup in a temporary file: %w", copied.err)
+		err = fmt.Errorf("buffer the backup in a temporary file: %w", copied.err)
 	}
 	if err != nil {
 		return summary, err
@@ -193,7 +194,7 @@ func checkBackup(ctx context.Context, e *Env, path string) error {
 }
 
 func (c *storeCommand) restoreBackup(ctx context.Context, backup *backupSource) error {
-	notEmpty := errors.New("the store is not empty, and a restore makes a new cluster: give it an empty directory or database")
+	notEmpty := errors.New("the store is not empty, and a restore creates a new cluster: give it an empty directory or database")
 	for partition := range uint16(shard.Partitions) {
 		if err := c.store.Scan(ctx, partition, func(store.Record, error) error { return notEmpty }); errors.Is(err, notEmpty) {
 			return ProblemError(notEmpty)
@@ -215,7 +216,7 @@ func (c *storeCommand) restoreBackup(ctx context.Context, backup *backupSource) 
 		err = im.finishImport(ctx)
 	}
 	if err != nil {
-		return UnreachableError(fmt.Errorf("the restore is incomplete; empty the store and begin again: %w", err))
+		return UnreachableError(fmt.Errorf("the restore is incomplete; empty the store and retry: %w", err))
 	}
 	return nil
 }

@@ -16,26 +16,27 @@ import (
 func newRevoke(e *Env) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "revoke PLAYER | TOKEN | LINK",
-		Short: "Take back a player's tokens, such as a host's link that got out",
-		Long: `Ends all tokens that the player has now. Their sockets are closed on all nodes, and their logins get bad_token. A token or a
-host's link stands for its player. A token that you make afterwards is good, so a host goes on with the same name and the same show.
+		Short: "Revoke a player's tokens, such as a leaked host link",
+		Long: `Revokes all tokens that the player has now. Their sockets are closed on all nodes, and their logins get bad_token. A token
+or a host's link stands for its player. A token that you create afterwards is valid, so a host can continue with the same name and the
+same show.
 
-The revocation is stored like a game's durable state. It lasts until --undo; that of a guest ends a day after the nodes'
---guest-ttl. A cluster keeps 2,000. It needs the role operator, and is logged.`,
+The revocation is stored like a game's durable state. It lasts until --undo; that of a guest expires a day after the nodes'
+--guest-ttl. A cluster stores up to 2,000 revocations. It needs the role operator, and is logged.`,
 		Example: `  gamed revoke ann
   gamed token --auth-key-file sign.json --role host --topic trivia:friday ann   # her new token
   gamed revoke --list`,
 		Args: cobra.MaximumNArgs(1),
 	}
 
-	isUndo := cmd.Flags().Bool("undo", false, "take the player off the list: old tokens that have not expired are good again")
+	isUndo := cmd.Flags().Bool("undo", false, "undo the revocation: old tokens that have not expired are valid again")
 	wantsList := cmd.Flags().Bool("list", false, "show the players whose tokens are revoked")
 	cmd.MarkFlagsMutuallyExclusive("undo", "list")
 	a := addAdminClient(cmd, e)
 	out := AddOutput(cmd)
 	cmd.RunE = Action(func(cmd *cobra.Command, args []string) error {
 		if *wantsList == (len(args) == 1) {
-			return UsageError(errors.New("name a PLAYER, or say --list (see gamed revoke --help)"))
+			return UsageError(errors.New("name a PLAYER, or use --list (see gamed revoke --help)"))
 		}
 		if *wantsList {
 			list, err := a.Revocations(cmd.Context())
@@ -80,7 +81,7 @@ func playerNamedBy(text string) (string, error) {
 
 	player, err := auth.PlayerNamedIn(text[strings.LastIndexByte(text, '#')+1:])
 	if err != nil {
-		return "", errors.New("want a player's name, a token, or a link with a token behind its #")
+		return "", errors.New("want a player's name, a token, or a link with a token after its #")
 	}
 	return player, nil
 }

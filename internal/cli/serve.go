@@ -44,16 +44,16 @@ func (p Program) NodeOptions(settings config.Config, log *slog.Logger) node.Opti
 func newServe(e *Env) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "serve",
-		Short: "Run a node (also without a command)",
-		Long: `Runs one node, everything embedded. As soon as the ports are bound the first line on standard output tells the addresses:
+		Short: "Run a node (the default command)",
+		Long: `Runs one node, everything embedded. As soon as the ports are bound, the first line on standard output lists the addresses:
 {"ready":true,"node","players","mesh","gossip","admin"}; the log goes to standard error. Port 0 picks a free port.
 
 SIGTERM or SIGINT: players and partitions move to the other nodes, then it exits with 0 (1 when --drain-timeout passed first); a
-second one exits at once. SIGHUP reads the settings again, of which --log-level takes effect, and all keys, certificates and tokens;
-those are also read again within seconds when their files change.
+second signal exits immediately. SIGHUP reloads the settings, of which --log-level takes effect, and all keys, certificates and tokens;
+those are also reloaded within seconds when their files change.
 
 Each flag is also an environment variable (--log-level: GAMED_LOG_LEVEL) and a YAML key (log-level: debug) in the file named by
---config or GAMED_CONFIG. "gamed config" shows the outcome.`,
+--config or GAMED_CONFIG. "gamed config" shows the result.`,
 		Example: `  gamed serve --listen 127.0.0.1:0 --admin 127.0.0.1:0
   gamed serve --node b --listen 127.0.0.1:7400 --mesh 127.0.0.1:7401 --gossip 127.0.0.1:7402 --admin 127.0.0.1:7403 --join 127.0.0.1:7302
   GAMED_JOIN=dns+gamed:7302 GAMED_EXPECT=3 GAMED_INSECURE=true gamed serve --listen 0.0.0.0 --mesh 0.0.0.0 --gossip 0.0.0.0`,
@@ -154,7 +154,7 @@ func serve(e *Env, in config.Input, l *config.Loaded, isDev bool) error {
 func reloadSettings(log *slog.Logger, level *slog.LevelVar, in config.Input, l *config.Loaded) {
 	fresh, err := config.Load(in)
 	if err != nil {
-		log.Error("settings not read again", "err", err)
+		log.Error("settings not reloaded", "err", err)
 		return
 	}
 
@@ -166,7 +166,7 @@ func reloadSettings(log *slog.Logger, level *slog.LevelVar, in config.Input, l *
 	}
 
 	level.Set(ParseLogLevel(fresh.LogLevel))
-	log.Info("settings read again", "log_level", fresh.LogLevel, "need_restart", restart)
+	log.Info("settings reloaded", "log_level", fresh.LogLevel, "need_restart", restart)
 }
 
 // ParseLogLevel parses the value of --log-level.

@@ -138,7 +138,7 @@ func TestHangupReadsTheLogLevelAgain(t *testing.T) {
 	p.opt.Log.Info("before")
 	write("log-level: debug\nheartbeat: 5s\n")
 	tm.signals <- syscall.SIGHUP
-	testkit.Await(t, "the new level", func() bool { return strings.Contains(tm.err.String(), "settings read again") })
+	testkit.Await(t, "the new level", func() bool { return strings.Contains(tm.err.String(), "settings reloaded") })
 	p.opt.Log.Debug("after")
 	write("log-lvel: debug\n")
 	tm.signals <- syscall.SIGHUP

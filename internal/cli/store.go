@@ -38,7 +38,7 @@ func newStore(e *Env) *cobra.Command {
 		Use:   "store",
 		Short: "Check, export and import the stored accounts and rooms",
 		Long: `Works on the store itself, without a node: on a data directory while its node is stopped, or on the database.
-For a cluster that runs, see gamed backup.
+For a running cluster, see gamed backup.
 
 In a cluster with files, each directory has the partitions that its node owned or copied. Export all of them; import takes the newest
 state of each entity, in whatever order the exports come.`,
@@ -57,24 +57,24 @@ state of each entity, in whatever order the exports come.`,
 		return sub
 	}
 
-	sub("check", "Read every record and compare its checksum (exit code 1 when some are damaged)",
-		`Reads everything and names what is damaged. The bytes of damaged records stay in the store.
-In a cluster with files, start that node with an empty directory: the others fill it. Otherwise see docs/guides/storage.md.`,
+	sub("check", "Verify the checksum of every record (exit code 1 if any are damaged)",
+		`Reads all records and lists the damaged ones. The bytes of damaged records stay in the store.
+In a cluster with files, start that node with an empty directory: it catches up from the others. Otherwise see docs/guides/storage.md.`,
 		accessRead, c.reportDamagedRecords)
-	sub("export", "Write all records to standard output, one JSON object a line",
+	sub("export", "Write all records to standard output, one JSON object per line",
 		`Each line has key, partition, term, count and state (base64), which import reads, and the
-games' parts in readable form, for people. Progress goes to standard error.`, accessRead, c.exportRecords)
+games' parts in human-readable form. Progress goes to standard error.`, accessRead, c.exportRecords)
 	sub("import", "Read records from standard input, as export writes them",
-		`An import makes a new cluster, so stop all nodes first. With files, import into one empty data directory, and start
-the other nodes with empty ones: they are filled. An entity that the store has already stays, unless --force is given.`,
-		accessWrite, c.importFromStdin).Flags().BoolVar(&c.force, "force", false, "replace entities that the store has already")
+		`An import creates a new cluster, so stop all nodes first. With files, import into one empty data directory, and start
+the other nodes with empty ones: they catch up. Existing entities are kept, unless --force is given.`,
+		accessWrite, c.importFromStdin).Flags().BoolVar(&c.force, "force", false, "overwrite entities that already exist in the store")
 
-	sub("migrate", "Create the tables in a database, and give the nodes' role its rights",
-		`Run it as the database's owner, if the nodes' role may not create tables. It changes nothing that is there already:
+	sub("migrate", "Create the tables in a database, and grant privileges to the nodes' role",
+		`Run it as the database's owner, if the nodes' role may not create tables. It changes nothing that already exists:
 
   gamed store migrate --store postgres://owner@db/gamed --grant gamed_nodes`,
 		accessWriteDatabase, c.migrateDatabase).Flags().StringArrayVar(&c.roles, "grant", nil,
-		"give this `ROLE` the least rights that a node needs")
+		"grant this `ROLE` the minimum privileges that a node needs")
 	return cmd
 }
 
@@ -94,7 +94,7 @@ func (c *storeCommand) resolveLocation() error {
 		c.dataDir = c.env.getenv("GAMED_DATA_DIR")
 	}
 	if !store.IsDatabase(c.url) && c.dataDir == "" {
-		return UsageError(errors.New("which store? give --data-dir DIR of a stopped node, or --store postgres://…"))
+		return UsageError(errors.New("a store is required: use --data-dir DIR of a stopped node, or --store postgres://…"))
 	}
 	return nil
 }
@@ -114,7 +114,7 @@ func (c *storeCommand) withOpenStore(ctx context.Context, run func(context.Conte
 	case store.IsDatabase(c.url):
 		c.store, err = postgres.Open(c.url)
 	case access == accessWriteDatabase:
-		return UsageError(errors.New("which database? give --store postgres://…"))
+		return UsageError(errors.New("a database is required: use --store postgres://…"))
 	default:
 		err = c.openFileStore(access == accessRead) // a command that only reads creates nothing, so a typo produces no empty backup
 	}
@@ -218,7 +218,7 @@ func (c *storeCommand) reportDamagedRecords(ctx context.Context) error {
 	case err != nil:
 		return err
 	case damaged > 0:
-		return ProblemError(fmt.Errorf("%d records are damaged, %d are well: %s", damaged, seen.count, c.repairAdvice()))
+		return ProblemError(fmt.Errorf("%d records are damaged, %d are intact: %s", damaged, seen.count, c.repairAdvice()))
 	}
 
 	_, err = fmt.Fprintf(c.env.Stdout, "✓ %d records, %d bytes\n", seen.count, size)

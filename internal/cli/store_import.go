@@ -104,7 +104,7 @@ func (im *importer) claimDatabaseForImport(ctx context.Context, db store.Databas
 	}
 
 	if old.Cluster != 0 && !old.IsReleased {
-		fmt.Fprintf(im.env.Stderr, "cluster %s has not stopped in order: waiting %v for a sign of life\n",
+		fmt.Fprintf(im.env.Stderr, "cluster %s did not shut down cleanly: waiting %v for a heartbeat\n",
 			Printable(old.Name), store.ClaimTimeout)
 		if !wait.Sleep(ctx, store.ClaimTimeout) {
 			return context.Cause(ctx)
@@ -138,7 +138,7 @@ func (im *importer) readRecordsFromStdin(ctx context.Context) (badLine, err erro
 		if len(bytes.TrimSpace(text)) > 0 {
 			w, err := archive.ParseLine(text)
 			if err != nil {
-				return fmt.Errorf("line %d is no record of gamed store export; the lines before it are imported: %w", number, err), nil
+				return fmt.Errorf("line %d is not a record from gamed store export; the lines before it are imported: %w", number, err), nil
 			}
 			if err := im.queueRecord(ctx, w, len(text)); err != nil {
 				return nil, err
@@ -184,7 +184,7 @@ func (im *importer) savePendingRecords(ctx context.Context) error {
 	im.pendingBytes = 0
 	refused, err := im.store.Save(ctx, im.claim.Cluster, slices.Collect(maps.Values(byPartition)))
 	if err == nil && len(refused) > 0 {
-		return errors.New("somebody else uses the database: stop all nodes, and end open transactions")
+		return errors.New("the database is in use: stop all nodes, and end open transactions")
 	}
 	return err
 }

@@ -17,21 +17,21 @@ import (
 func newSupervision(e *Env) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "supervision",
-		Short: "Workers of all nodes: restarts, blocking handlers, entities in quarantine",
-		Long: `Shows the supervision tree: each node, its workers, and the entities in quarantine. A worker is seen from outside, so one that is
-blocked is shown, too:
+		Short: "Show the workers of all nodes: restarts, blocking handlers, quarantined entities",
+		Long: `Shows the supervision tree: each node, its workers, and the entities in quarantine. A worker is monitored from outside, so
+one that is blocked is shown, too:
 
-  fine      it goes on
-  slow      it has been with one message for 100 ms: it is in the log, with the stack
-  stuck     for 1 s: who calls entities of this worker is told busy at once
+  fine      it is making progress
+  slow      it has spent 100 ms on one message: this is logged, with the stack
+  stuck     for 1 s: calls to its entities fail immediately with busy
   blocked   for 10 s: the node is not ready
   resting   it died too often: the node drains itself
 
-An entity that panics five times in ten seconds is in quarantine for 1 s, then 2 s, 4 s, up to 5 min: its callers are told unavailable.
-If one player's messages cause a room's panics, the room refuses only that player, and is not listed here. See gamed deadletters.
-With --dispatch per-player only workers that are something to look at are shown. Exit code 1: there is something to look at.`,
+An entity that panics five times in ten seconds is quarantined for 1 s, then 2 s, 4 s, up to 5 min: its callers get unavailable.
+If one player's messages cause a room's panics, the room rejects only that player, and is not listed here. See gamed deadletters.
+With --dispatch per-player only workers that need attention are shown. Exit code 1: something needs attention.`,
 		Example: `  gamed supervision                 # the tree, once
-  gamed supervision --watch 1s      # again and again
+  gamed supervision --watch 1s      # refresh every second
   gamed deadletters                 # which messages failed, and why`,
 		Args: cobra.NoArgs,
 	}
@@ -80,16 +80,16 @@ func printSupervision(out io.Writer, s admin.Supervision) {
 func newDeadLetters(e *Env) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "deadletters [NODE]",
-		Short: "Messages that were refused, wait for an upgrade, or made a handler panic",
+		Short: "List messages that were rejected, wait for an upgrade, or made a handler panic",
 		Long: `Lists messages that have failed, of one node or of all, with the size of the payload (it may hold secrets).
 
-Those with an id were sent with Deliver, and are kept in their sender's state. Either the receiver has refused them and no handler took
-the refusal: fix the cause, then retry them. Or they wait for another version of a game, and go on by themselves after the upgrade.
+Those with an id were sent with Deliver, and are kept in their sender's state. Either the receiver has rejected them and no handler took
+the rejection: fix the cause, then retry them. Or they wait for another version of a game, and are retried automatically after the upgrade.
 
 The others made a handler panic, and changed nothing. Each node keeps its last 1,000 in memory; -o json has the stacks of the newest.`,
 		Example: `  gamed deadletters                             # of all nodes
   gamed deadletters gamed-2 --limit 5 -o json   # of one, with stacks
-  gamed deadletters retry player/ann@2kq0x7     # send one again`,
+  gamed deadletters retry player/ann@2kq0x7     # retry one`,
 		Args: cobra.MaximumNArgs(1),
 	}
 
@@ -98,11 +98,11 @@ The others made a handler panic, and changed nothing. Each node keeps its last 1
 	limit := cmd.Flags().Int("limit", 100, "rows, at most 1000")
 
 	cmd.AddCommand(
-		postCommand(e, "retry ID", "Send a dead letter again", "If the receiver refuses it again, it is listed with a new id.",
+		postCommand(e, "retry ID", "Retry a dead letter", "If the receiver rejects it again, it is listed with a new id.",
 			(*admin.Client).RetryLetter),
 		postCommand(e, "drop ID", "Give up a letter",
-			`A dead letter is deleted for good, with the money in it. It needs the role admin, and is logged.
-A message that waits is refused instead: it returns to its sender's handler, or becomes a dead letter.`, (*admin.Client).DropLetter))
+			`A dead letter is deleted permanently, with the money in it. It needs the role admin, and is logged.
+A waiting message is rejected instead: it returns to its sender's handler, or becomes a dead letter.`, (*admin.Client).DropLetter))
 
 	cmd.RunE = Action(func(cmd *cobra.Command, args []string) error {
 		if *limit < 1 || *limit > 1000 {
@@ -142,8 +142,8 @@ func printDeadLetters(out io.Writer, page admin.DeadLettersPage) {
 
 func newRelease(e *Env) *cobra.Command {
 	cmd := postCommand(e, "release TOPIC|PLAYER", "Let a quarantined handler of a room or player run again",
-		`A handler that has killed a node is quarantined, and gamed check names it. A new build releases it by itself, as soon as all nodes
-run that build and none is missing. Use this command if the cause was outside the code, for example a service or too little memory.
+		`A handler that has killed a node is quarantined, and gamed check names it. A new build releases it automatically, as soon as all
+nodes run that build and none is missing. Use this command if the cause was outside the code, for example a service or too little memory.
 
 If the cause is still there, another node dies. So release one room or player at a time, and run gamed check in between.
 It needs the role operator, and is logged.`,

@@ -28,18 +28,18 @@ type tokenOptions struct {
 func newToken(e *Env) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "token PLAYER",
-		Short: "Make a player's token, or the keys that sign tokens",
+		Short: "Create a player's token, or the keys that sign tokens",
 		Long: `Prints a token (JWT) for a player of a cluster that runs with --auth jwt, signed with the first key of --auth-key-file
 that can sign.
 
-A role is good for every topic and any prize, unless --topic and --max-prize limit it. Limit every token that you hand out: whoever
-gets hold of it can do what it allows. gamed revoke takes a player's tokens back.
+A role is valid for every topic and any prize, unless --topic and --max-prize limit it. Limit every token that you hand out: whoever
+gets hold of it can do what it allows. gamed revoke revokes a player's tokens.
 
-With --new-key it makes a key and puts it first in the file, which is made when it is not there. Nodes read the file again within
-seconds of a change, or at SIGHUP. EdDSA keys have two halves: with --public FILE the half that only checks is written there, for
-the nodes; the file itself stays where tokens are made. An HS256 key is one secret for both.
+With --new-key it generates a key and puts it first in the file, which is created if it does not exist. Nodes reload the file within
+seconds of a change, or on SIGHUP. EdDSA keys are asymmetric: --public FILE writes the public keys for the nodes, and the private keys
+stay where tokens are issued. An HS256 key is a shared secret that both signs and verifies.
 
-To change keys: --new-key; give the file to all nodes; make tokens; when the last token of the old key is over, --drop-key KID and
+To rotate keys: --new-key; give the file to all nodes; issue tokens; when the last token of the old key has expired, --drop-key KID and
 give the file to all nodes again.`,
 		Example: `  gamed token --new-key EdDSA --auth-key-file sign.json --public check.json
   gamed token --auth-key-file sign.json --role host --ttl 2h --topic trivia:friday --max-prize 1000 ann
@@ -52,13 +52,14 @@ give the file to all nodes again.`,
 	f.StringVar(&o.file, "auth-key-file", "", "JSON Web Key Set `FILE` (environment GAMED_AUTH_KEY_FILE)")
 	f.StringVar(&o.cluster, "cluster", "", "`NAME` of the cluster the token is for (environment GAMED_CLUSTER; default gamed)")
 	f.StringVar(&o.role, "role", "", "the bearer's `ROLE` in games, such as host; banker may deposit money")
-	f.StringSliceVar(&o.topics, "topic", nil, "the token is good only for these `TOPICS`, such as trivia:friday or 'trivia:*' (default: all)")
+	f.StringSliceVar(&o.topics, "topic", nil, "the token is valid only for these `TOPICS`, "+
+		"such as trivia:friday or 'trivia:*' (default: all)")
 	f.Int64Var(&o.maxPrize, "max-prize", 0, "the largest prize or deposit that the bearer may give, in `COINS` (default: any)")
-	f.DurationVar(&o.ttl, "ttl", time.Hour, "how long the token is good")
+	f.DurationVar(&o.ttl, "ttl", time.Hour, "how long the token is valid")
 	f.StringVar(&o.kid, "kid", "", "`ID` of the key to sign with, or of the new key")
-	f.StringVar(&o.newKey, "new-key", "", "make a key of this `ALGORITHM`: HS256 or EdDSA")
-	f.StringVar(&o.dropKey, "drop-key", "", "take the key of this `ID` out of the file")
-	f.StringVar(&o.public, "public", "", "with --new-key or --drop-key: write the keys that only check to this `FILE`")
+	f.StringVar(&o.newKey, "new-key", "", "generate a key for this `ALGORITHM`: HS256 or EdDSA")
+	f.StringVar(&o.dropKey, "drop-key", "", "remove the key with this `ID` from the file")
+	f.StringVar(&o.public, "public", "", "with --new-key or --drop-key: write the public keys to this `FILE`")
 
 	_ = cmd.RegisterFlagCompletionFunc("new-key", cobra.FixedCompletions([]string{auth.HS256, auth.EdDSA}, cobra.ShellCompDirectiveNoFileComp))
 	out := AddOutput(cmd)
@@ -72,14 +73,14 @@ give the file to all nodes again.`,
 
 		switch changes := o.newKey != "" || o.dropKey != ""; {
 		case o.file == "":
-			return UsageError(errors.New("--auth-key-file FILE is missing: the keys that sign; " +
-				"gamed token --new-key EdDSA --auth-key-file FILE makes one"))
+			return UsageError(errors.New("--auth-key-file FILE is missing: it holds the signing keys; " +
+				"gamed token --new-key EdDSA --auth-key-file FILE creates one"))
 		case changes && len(args) > 0:
-			return UsageError(errors.New("--new-key and --drop-key change the keys and make no token: leave PLAYER out"))
+			return UsageError(errors.New("--new-key and --drop-key change the keys and create no token: omit PLAYER"))
 		case changes:
 			return o.addOrDropKey(e, out)
 		case len(args) == 0:
-			return UsageError(errors.New("PLAYER is missing: whose token? (see gamed token --help)"))
+			return UsageError(errors.New("PLAYER is missing: name the token's player (see gamed token --help)"))
 		}
 		return o.mintAndPrintToken(e, out, args[0])
 	})
@@ -95,7 +96,7 @@ func (o *tokenOptions) mintAndPrintToken(e *Env, out *Output, player string) err
 
 	i := slices.IndexFunc(keys, func(k *auth.Key) bool { return k.CanSign() && (o.kid == "" || k.ID == o.kid) })
 	if i < 0 {
-		return UsageError(fmt.Errorf("%s has no key %s that signs: the half that only checks is for nodes", o.file, o.kid))
+		return UsageError(fmt.Errorf("%s has no signing key %s: a public key can only verify tokens", o.file, o.kid))
 	}
 
 	claims := auth.Claims{Player: player, Role: o.role, Topics: strings.Join(o.topics, " ")}
@@ -125,7 +126,7 @@ func (o *tokenOptions) addOrDropKey(e *Env, out *Output) error {
 		before := len(keys)
 		keys = slices.DeleteFunc(keys, func(k *auth.Key) bool { return k.ID == o.dropKey })
 		if len(keys) == before || len(keys) == 0 {
-			return UsageError(fmt.Errorf("%s has no key %q, or no other one", o.file, o.dropKey))
+			return UsageError(fmt.Errorf("%s has no key %q, or it is the only key", o.file, o.dropKey))
 		}
 	}
 
@@ -149,7 +150,7 @@ func (o *tokenOptions) addOrDropKey(e *Env, out *Output) error {
 			}
 		}
 		if len(public) < len(keys) {
-			return UsageError(errors.New("--public: an HS256 key has no half that only checks; give nodes the file itself"))
+			return UsageError(errors.New("--public: HS256 keys are symmetric and have no public key; give nodes the file itself"))
 		}
 		if err := auth.WriteKeys(o.public, public); err != nil {
 			return UsageError(err)

@@ -21,7 +21,7 @@ import (
 func newTypes(e *Env) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "types [TOPIC…]",
-		Short: "Write the calls, answers, pushes and state of the games for TypeScript or C#",
+		Short: "Generate TypeScript or C# types for the games' calls, replies, pushes and state",
 		Long: `Writes the types of this server's games to standard output. The compiler then finds a misspelt event or key in your client.
 Each game has one type for its topics with an id, and one for the topic without an id. Name a TOPIC whose room is of another kind,
 such as duel:ranks. Pushes have types if the game lists them in Game.Pushes.`,
@@ -34,7 +34,7 @@ such as duel:ranks. Pushes have types if the game lists them in Game.Pushes.`,
 	library := cmd.Flags().String("import", "gamed", "`MODULE` from which TypeScript imports the client library")
 	cmd.RunE = Action(func(_ *cobra.Command, args []string) error {
 		if *isTypeScript == *isCSharp {
-			return UsageError(errors.New("say --ts or --csharp"))
+			return UsageError(errors.New("a language is required: use --ts or --csharp"))
 		}
 		gen, err := newTypeGenerator(e.Games, args)
 		switch {

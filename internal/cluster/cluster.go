@@ -107,7 +107,7 @@ func New(o Options) (*Cluster, error) {
 
 	c.agreed.Store(c.machine.Table())
 	if c.listener, err = o.network.listen(o.MeshAddr); err != nil {
-		return nil, fmt.Errorf("mesh port %s is taken or not ours: choose another one with --mesh: %w", o.MeshAddr, err)
+		return nil, fmt.Errorf("mesh port %s is in use or unavailable: choose another one with --mesh: %w", o.MeshAddr, err)
 	}
 	if c.gossip, err = newGossip(&c.opt, c.self, c.inbox); err != nil {
 		_ = c.listener.Close()

@@ -17,9 +17,9 @@ import (
 
 // Errors of Forget and Decommission.
 var (
-	ErrLive       = errors.New("the node is there")
+	ErrLive       = errors.New("the node is reachable")
 	ErrUnknown    = errors.New("no such node is missing or dead")
-	ErrLastMember = errors.New("it is the last member that stays")
+	ErrLastMember = errors.New("it is the last remaining member")
 )
 
 const forgetTimeout = 8 * time.Second

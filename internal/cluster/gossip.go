@@ -73,7 +73,7 @@ func newGossip(o *Options, id shard.NodeID, in *inbox) (*gossip, error) {
 	c.Logger = log.New(&logWriter{log: logging.Throttle{To: o.Log}, refusals: newGossipRefusalCounters(o.Registerer)}, "", 0)
 
 	if g.transport, err = newTransport(o.network, ip, port, gossipFilter{c.Keyring, c.Label}, c.Logger); err != nil {
-		return nil, fmt.Errorf("gossip port %s is taken or not ours (TCP and UDP are needed): %w", o.GossipAddr, err)
+		return nil, fmt.Errorf("gossip port %s is in use or unavailable (TCP and UDP are needed): %w", o.GossipAddr, err)
 	}
 
 	c.Transport = g.transport

@@ -24,7 +24,7 @@ func newKeyring(keys [][]byte) (*memberlist.Keyring, error) {
 func (c *Cluster) SetGossipKeys(keys [][]byte) error {
 	ring := c.gossip.conf.Keyring
 	if ring == nil || len(keys) == 0 {
-		return errors.New("gossip begins and ends with a key at a restart only")
+		return errors.New("enabling or disabling gossip encryption requires a restart")
 	}
 	if err := validateGossipKeys(keys); err != nil {
 		return err
@@ -75,7 +75,7 @@ type gossipRefusalCounters struct{ key, label prometheus.Counter }
 // newGossipRefusalCounters registers the counters.
 func newGossipRefusalCounters(reg prometheus.Registerer) *gossipRefusalCounters {
 	vec := metric.Of(reg, "cluster").Counters("gossip_refused_total",
-		"Gossip packets and connections refused, because of an unknown key or another cluster's name.", "reason")
+		"Gossip packets and connections rejected, because of an unknown key or another cluster's name.", "reason")
 	return &gossipRefusalCounters{key: vec.WithLabelValues("key"), label: vec.WithLabelValues("cluster")}
 }
 

@@ -37,7 +37,8 @@ func newMetrics(reg prometheus.Registerer, malformedMeta func() uint64) *metrics
 		ready:     group.Gauge("ready", "1 while the cluster lets this node serve: it is a member, and holds a lease from the voters."),
 		installed: group.Counter("tables_installed_total", "New versions of the partition table that this node has applied."),
 		malformed: group.Counter("malformed_total", "Cluster messages from other nodes that could not be decoded, and were ignored."),
-		refused:   group.Counter("refused_total", "Nodes found by gossip and refused, because their settings or wire version do not fit."),
+		refused: group.Counter("refused_total", "Nodes found by gossip and rejected, "+
+			"because their settings or wire version are incompatible."),
 		lost: group.Counter("partitions_lost_total",
 			"Partitions that lost their state, because all nodes that had it are gone. The node that reassigns them counts them."),
 		partial: group.Counter("partitions_partial_total",

@@ -110,7 +110,7 @@ const (
 // Fatal errors returned by Run.
 var (
 	ErrDuplicate = errors.New("another live node of this name is in the cluster: give each node its own --node name")
-	ErrReplaced  = errors.New("the cluster has a newer life of this node: this one was away too long")
+	ErrReplaced  = errors.New("the cluster has a newer incarnation of this node: this one was away too long")
 )
 
 // ConfigHash returns a hash of the settings that all nodes of a cluster must share. Nodes with different hashes reject each other.

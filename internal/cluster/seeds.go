@@ -120,7 +120,7 @@ func (s *seedJoiner) recordAndLogContactFailure(addr string, err error) {
 	defer s.mu.Unlock()
 	if strings.Contains(err.Error(), io.EOF.Error()) && !slices.Contains(s.warned, addr) && len(s.warned) < maxTargets {
 		s.warned = append(s.warned, addr)
-		s.log.Warn("a node hung up when contacted: if this goes on, compare --cluster and the gossip key there and here",
+		s.log.Warn("a node hung up when contacted: if this persists, compare --cluster and the gossip key there and here",
 			"addr", addr, "err", err)
 	}
 }
@@ -215,7 +215,8 @@ func (s *seedJoiner) logWhyNotJoined(now time.Time) {
 	}
 
 	s.log.Warn("not in a cluster yet", "why", view.whyNotServing, "unreachable", strings.Join(unreached, ", "),
-		"todo", "check --join and the firewall. To found a cluster, start with --expect 1 (this node alone) or --expect N (N nodes together)")
+		"todo", "check --join and the firewall. To bootstrap a cluster, "+
+			"start with --expect 1 (this node alone) or --expect N (N nodes together)")
 }
 
 func hasIPv4(ips []string) bool {

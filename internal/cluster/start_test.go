@@ -21,11 +21,11 @@ import (
 func TestPortTaken(t *testing.T) {
 	a := start(t, "gamed-1", nil)
 	o := Options{Name: "gamed-2", Cluster: "test", MeshAddr: a.MeshAddr().String(), GossipAddr: "127.0.0.1:0", Receive: a.opt.Receive}
-	if _, err := New(o); err == nil || !strings.Contains(err.Error(), "mesh port "+a.MeshAddr().String()+" is taken") {
+	if _, err := New(o); err == nil || !strings.Contains(err.Error(), "mesh port "+a.MeshAddr().String()+" is in use") {
 		t.Errorf("mesh: %v", err)
 	}
 	o.MeshAddr, o.GossipAddr = "127.0.0.1:0", a.GossipAddr().String()
-	if _, err := New(o); err == nil || !strings.Contains(err.Error(), "gossip port "+a.GossipAddr().String()+" is taken") {
+	if _, err := New(o); err == nil || !strings.Contains(err.Error(), "gossip port "+a.GossipAddr().String()+" is in use") {
 		t.Errorf("gossip: %v", err)
 	}
 }

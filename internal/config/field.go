@@ -166,7 +166,7 @@ func (f Field) parseAndSet(c *Config, values []string) error {
 	case time.Duration:
 		d, err := time.ParseDuration(last)
 		if err != nil {
-			return fmt.Errorf("want a time such as 500ms, 15s or 2m, not %q", last)
+			return fmt.Errorf("want a duration such as 500ms, 15s or 2m, not %q", last)
 		}
 		v.SetInt(int64(d))
 	case []string:

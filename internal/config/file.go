@@ -64,7 +64,7 @@ func (l *Loaded) applyYAMLMapping(path string, body ast.Node) error {
 			return settingErrorf("config", "%s: unknown key %q%s", where, key, didYouMean(key, settingKeys()))
 		}
 		if l.origin[f.Key] != "" { // the file is the first source
-			return settingErrorf("config", "%s: key %q stands there twice (%s)", where, key, l.origin[f.Key])
+			return settingErrorf("config", "%s: key %q appears twice (%s)", where, key, l.origin[f.Key])
 		}
 
 		values, err := scalarTexts(p.Value, f.List)

@@ -41,24 +41,24 @@ func checkSecurity(c *Config) error {
 		return nil
 	}
 	if !IsLoopback(c.Listen) && c.Auth == "none" && !c.HasTokenCheck {
-		return settingErrorf("listen", "%s can be reached from other machines and players need not prove who they are: "+
-			"listen on 127.0.0.1, or say --insecure", c.Listen)
+		return settingErrorf("listen", "%s can be reached from other machines and players are not authenticated: listen on 127.0.0.1, "+
+			"or use --insecure", c.Listen)
 	}
 	if !IsLoopback(c.Listen) && !c.HasTLS() && len(c.ProxyNetworks) == 0 {
 		return settingErrorf("listen", "%s can be reached from other machines and tokens would cross the network in the clear: "+
-			"add --tls-cert and --tls-key, or --proxy-networks of what ends TLS in front; or say --insecure", c.Listen)
+			"add --tls-cert and --tls-key, or --proxy-networks for a proxy that terminates TLS; or use --insecure", c.Listen)
 	}
 
 	for _, a := range []struct{ key, addr string }{{"mesh", c.Mesh}, {"gossip", c.Gossip}} {
 		if !IsLoopback(a.addr) && (c.MeshCA == "" || c.GossipKeyFile == "") {
 			return settingErrorf(a.key, "%s can be reached from other machines: beyond loopback nodes need --mesh-ca, --mesh-cert, "+
-				"--mesh-key and --gossip-key-file; or say --insecure", a.addr)
+				"--mesh-key and --gossip-key-file; or use --insecure", a.addr)
 		}
 	}
 
 	if !IsLoopback(c.Admin) && c.AdminTokenFile == "" {
 		return settingErrorf("admin",
-			"%s can be reached from other machines: listen on 127.0.0.1, add --admin-token-file FILE, or say --insecure", c.Admin)
+			"%s can be reached from other machines: listen on 127.0.0.1, add --admin-token-file FILE, or use --insecure", c.Admin)
 	}
 	return nil
 }
@@ -72,11 +72,11 @@ func checkDomain(c *Config) error {
 	case !domainName.MatchString(c.Domain):
 		return settingErrorf("domain", "%q: want a name in lower case such as play.example.com, without https:// and without a port", c.Domain)
 	case c.TLSCert != "":
-		return settingErrorf("domain", "gets a certificate by itself: leave out either it or --tls-cert")
+		return settingErrorf("domain", "gets a certificate automatically: omit either it or --tls-cert")
 	case len(c.Join) > 0 || c.Expect > 1:
-		return settingErrorf("domain", "is for a single node: give a cluster --tls-cert, or end TLS at its load balancer")
+		return settingErrorf("domain", "is for a single node: give a cluster --tls-cert, or terminate TLS at its load balancer")
 	case c.DataDir == "":
-		return settingErrorf("domain", "needs --data-dir DIR to keep the certificate: an authority issues only a few each week")
+		return settingErrorf("domain", "needs --data-dir DIR to store the certificate: an authority issues only a few each week")
 	case !strings.HasPrefix(c.ACMEDirectory, "https://"):
 		return settingErrorf("acme-directory", "%q: want the https:// address of an ACME directory", c.ACMEDirectory)
 	}
@@ -105,7 +105,8 @@ func checkAuth(c *Config) error {
 
 	switch {
 	case c.AuthKeyFile == "" && c.GuestKeyFile == "" && c.Guests:
-		return settingErrorf("guests", "needs a key that signs their tokens: add --guest-key-file FILE, which gamed token --new-key makes")
+		return settingErrorf("guests", "needs a key that signs their tokens: add --guest-key-file FILE, "+
+			"which gamed token --new-key creates")
 	case c.AuthKeyFile == "" && c.AuthJWKSURL == "":
 		return settingErrorf("auth", "jwt needs --auth-key-file FILE or --auth-jwks-url URL")
 	case c.AuthIssuer == "" && len(c.AuthRoles) > 0:
@@ -121,7 +122,8 @@ func checkAuth(c *Config) error {
 
 	mayBePlain := c.Insecure || IsLoopback(net.JoinHostPort(u.Hostname(), "0"))
 	if isSafe := u.Scheme == "https" || u.Scheme == "http" && mayBePlain; !isSafe {
-		return settingErrorf("auth-jwks-url", "%q: whoever changes these keys on their way can log in as anybody: use https, or say --insecure",
+		return settingErrorf("auth-jwks-url", "%q: whoever changes these keys in transit can log in as anybody: use https, "+
+			"or use --insecure",
 			c.AuthJWKSURL)
 	}
 

@@ -46,7 +46,7 @@ func (c *Core) Install(t *shard.Table) {
 	}
 
 	if hasDiverged {
-		c.Gateway.GoawayAll(protocol.CodeMoved, "a split of the network has healed: resume", 50)
+		c.Gateway.GoawayAll(protocol.CodeMoved, "a network partition has healed: resume", 50)
 	}
 
 	c.early.deliverReadyOrExpire(c, time.Now())

@@ -22,7 +22,7 @@ func TestOrdersOfTheDemo(t *testing.T) {
 
 	for line, want := range map[string]string{
 		"kill": "kill which node? 1 to 3", "kill 4": "1 to 3", "kill two": "1 to 3", "drain 0": "drain which node",
-		"split": "for example: split 1|23", "split 123": "for example", "split 1|": "for example", "split 1|4": `"4" is no node`,
+		"split": "for example: split 1|23", "split 123": "for example", "split 1|": "for example", "split 1|4": `"4" is not a node`,
 		"split 1|12": "in two groups",
 		"heal 2":     "heal stands alone", "explode": `"explode"; help lists them`,
 	} {

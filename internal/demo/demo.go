@@ -37,7 +37,7 @@ func newDemo(e *cli.Env) *cobra.Command {
 	opt := demoOptions{}
 	cmd := &cobra.Command{
 		Use:   "demo",
-		Short: "See a cluster play: nodes, bots and a quiz in this process",
+		Short: "Run a demo cluster: nodes, bots and a quiz in one process",
 		Long: `Starts nodes in one process on free ports of this machine, bots that play a quiz show after show through all of them, and a
 prompt to disturb them: unplug 2, kill 2, split 1|23, heal, add, drain 2, status, quit. Each node has its console.
 
@@ -47,7 +47,7 @@ it falls silent, and starts again after 10 s. In a terminal you play with: gamed
 With --islands these nodes are the hub of one show over several clusters, each with its own bots. "cut 2" cuts one off.
 The topic is then the one that the demo prints.
 
-Commands are read from standard input also when that is no terminal. At its end the demo finishes the running show and quits, so
+Commands are read from standard input even if it is not a terminal. At the end of input the demo finishes the running show and quits, so
 "gamed demo < /dev/null" shows one show.`,
 		Example: `  gamed demo
   (sleep 5; echo kill 2; sleep 5; echo status) | gamed demo --nodes 5`,
@@ -59,7 +59,7 @@ Commands are read from standard input also when that is no terminal. At its end 
 	cmd.Flags().IntVar(&opt.bots, "bots", 24, "how many bots play")
 	cmd.Flags().IntVar(&opt.questions, "questions", 5, "questions a show")
 	cmd.Flags().DurationVar(&opt.answerTime, "seconds", 8*time.Second, "time to answer a question")
-	cmd.Flags().DurationVar(&opt.pause, "pause", 3*time.Second, "between a result and what follows")
+	cmd.Flags().DurationVar(&opt.pause, "pause", 3*time.Second, "pause after each result")
 	cmd.Flags().StringVar(&opt.logLevel, "log-level", "off", "log of the nodes, on standard error: off, debug, info, warn or error")
 
 	cmd.RunE = e.Interruptible(func(ctx context.Context, _ []string) error {
@@ -341,7 +341,7 @@ func (d *demo) killAllNodes() {
 		select {
 		case <-n.done:
 		case <-time.After(5 * time.Second):
-			d.log.Error("a node does not end", "node", n.addrs.Node)
+			d.log.Error("a node does not stop", "node", n.addrs.Node)
 		}
 	}
 }

@@ -23,8 +23,8 @@ type demoCommand struct {
 const demoHelp = `unplug N     pull the plug of node N: it falls silent, as after a power loss
 plug N       plug it in again: it starts with an empty memory
 kill N       end node N as kill -9 would: its connections are reset
-drain N      stop node N in order: its players go to the others first
-forget N     wait no more for node N, which was killed
+drain N      stop node N gracefully: its players go to the others first
+forget N     stop waiting for node N, which was killed
 add          start another node
 split 1|23   cut all links between the groups (from 10 nodes on: split 1,2|3,10)
 heal         undo all cuts
@@ -60,7 +60,7 @@ func parseDemoCommand(line string, nodeCount int) (demoCommand, error) {
 		o.groups = groups
 		return o, err
 	}
-	return o, fmt.Errorf("there is no command %q; help lists them", cli.Printable(o.verb))
+	return o, fmt.Errorf("unknown command %q; help lists them", cli.Printable(o.verb))
 }
 
 // parseGroups parses groups such as 1|23 or 1|2,3. Nodes that are not mentioned belong to the last group.
@@ -83,9 +83,9 @@ func parseGroups(text string, nodeCount int) ([][]int, error) {
 			node, err := strconv.Atoi(w)
 			switch {
 			case err != nil || node < 1 || node > nodeCount:
-				return nil, fmt.Errorf("%q is no node: want 1 to %d, for example: split 1|23", cli.Printable(w), nodeCount)
+				return nil, fmt.Errorf("%q is not a node: want 1 to %d, for example: split 1|23", cli.Printable(w), nodeCount)
 			case seen[node]:
-				return nil, fmt.Errorf("node %d stands in two groups", node)
+				return nil, fmt.Errorf("node %d is in two groups", node)
 			}
 			seen[node] = true
 			groups[i] = append(groups[i], node)

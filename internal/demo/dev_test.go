@@ -158,7 +158,7 @@ func TestDev_PreservesStateAcrossCodeChanges(t *testing.T) {
 	}
 
 	edit("score{c.Player(),", "score{typo,")
-	pressUntil("the old code goes on")
+	pressUntil("the old code keeps running")
 	edit("typo", `"new code"`)
 	edit("type room struct {", "type room struct {\nAdded bool")
 

@@ -17,12 +17,12 @@ func newIngest(e *cli.Env) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "ingest",
 		Short: "Open a TCP port for the match events of the game odds",
-		Long: `Takes one event per line, passes it on to the cluster, and answers "ok SEQ" when it is safe:
+		Long: `Takes one event per line, passes it on to the cluster, and replies "ok SEQ" when it is safe:
 
   {"match":"final","seq":1,"kind":"goal","team":0,"minute":23}
 
 kind is clock, goal or end. seq grows within a match; old numbers are ignored. ingest logs in as a player with the role "feed", so it
-goes on when a node dies. The port itself has no authentication.`,
+keeps working when a node dies. The port itself has no authentication.`,
 		Example: `  gamed ingest --listen 127.0.0.1:7310 --addr 127.0.0.1:7300`,
 		Args:    cobra.NoArgs,
 	}

@@ -247,7 +247,7 @@ func (r *Runtime) runOutcomeHandler(w *shard.Worker, m *deliver.Sent) deliver.Di
 // Errors of Runtime.RetryOrDropMessage.
 var (
 	ErrNoStuckMessage = errors.New("there is no such letter")
-	ErrNotDeadLetter  = errors.New("there is no such dead letter; a message that waits is sent again by itself")
+	ErrNotDeadLetter  = errors.New("there is no such dead letter; a waiting message is retried automatically")
 )
 
 // RetryOrDropMessage executes an operator's request: it resends a dead letter, or drops a stuck message. The host calls Start before and

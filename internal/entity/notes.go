@@ -19,7 +19,7 @@ var (
 	// LedgerFull is the reply to a call while Runtime.IsLedgerFullFor its caller.
 	LedgerFull = part.Failed(protocol.CodeBusy, 200*time.Millisecond, "too many outcomes are not acknowledged yet")
 	// Overloaded is the reply to a call while shard.Worker.IsOverloaded.
-	Overloaded = part.Failed(protocol.CodeBusy, 500*time.Millisecond, "the server has more work than it can do in time")
+	Overloaded = part.Failed(protocol.CodeBusy, 500*time.Millisecond, "the server is overloaded")
 	// UsedRef is the reply to a call whose ref another call has used.
 	UsedRef = part.Failed(protocol.CodeConflict, -1, "this ref was used for another call")
 )

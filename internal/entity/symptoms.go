@@ -80,9 +80,10 @@ type SymptomRegistry struct {
 func NewSymptomRegistry(log *slog.Logger, reg prometheus.Registerer) *SymptomRegistry {
 	group := metric.Of(reg, "game")
 	return &SymptomRegistry{log: log, sums: map[symptomKey]*symptomSum{}, counters: map[SymptomKind]*prometheus.CounterVec{
-		RefusedCasts: group.Counters("casts_refused_total", "Casts of clients that were refused. Clients do not hear of it.", "game", "code"),
+		RefusedCasts: group.Counters("casts_refused_total", "Casts from clients that were rejected. "+
+			"Clients are not notified.", "game", "code"),
 		Panics:       group.Counters("panics_total", "Handlers that panicked.", "game"),
-		DroppedTicks: group.Counters("ticks_dropped_total", "Ticks left out because a room's worker or copy was behind.", "game"),
+		DroppedTicks: group.Counters("ticks_dropped_total", "Ticks skipped because a room's worker or copy was behind.", "game"),
 	}}
 }
 

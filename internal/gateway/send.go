@@ -158,7 +158,7 @@ func (g *Gateway) resendOrExpireOpenCalls(sock *socket, now time.Time) {
 	}
 
 	needsResend := sock.calls.expireOldCalls(now, limit, func(ref uint64) {
-		sock.sendRefusalsToClient(protocol.AppendReplyError(nil, ref, protocol.CodeUnavailable, "the player's owner does not answer", 500))
+		sock.sendRefusalsToClient(protocol.AppendReplyError(nil, ref, protocol.CodeUnavailable, "the player's owner does not respond", 500))
 	})
 	switch h := sock.hello; {
 	case h == nil:

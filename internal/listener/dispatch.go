@@ -12,7 +12,7 @@ func (c *Conn) dispatchFrameByKind(in *readState, body []byte) (isCallForHandler
 	kind, ok := protocol.FrameKind(body)
 	switch {
 	case !ok:
-		in.stopWithGoaway(protocol.CodeBadFrame, "the first element is no kind")
+		in.stopWithGoaway(protocol.CodeBadFrame, "the first element is not a frame kind")
 	case !c.hasHello && kind != protocol.KindHello:
 		in.stopWithGoaway(protocol.CodeHelloRequired, "the first frame must be HELLO")
 	case !c.hasHello:
@@ -58,7 +58,7 @@ func (c *Conn) chargeRateLimit(in *readState, kind protocol.Kind, ref uint64) (i
 	in.wastedFrames++
 	switch {
 	case sustained:
-		in.stopWithGoaway(protocol.CodeRateLimited, "over the rate for ten seconds")
+		in.stopWithGoaway(protocol.CodeRateLimited, "rate limit exceeded for ten seconds")
 	case kind != protocol.KindCall:
 		c.srv.metrics.dropped[dropPing].Inc()
 	case ref == 0:
@@ -67,7 +67,7 @@ func (c *Conn) chargeRateLimit(in *readState, kind protocol.Kind, ref uint64) (i
 		c.srv.metrics.rateLimited.Inc()
 		own := in.replyBuffer()
 		ms := (wait + int64(time.Millisecond) - 1) / int64(time.Millisecond)
-		own.bytes = protocol.AppendReplyError(own.bytes, ref, protocol.CodeRateLimited, "too many frames a second", ms)
+		own.bytes = protocol.AppendReplyError(own.bytes, ref, protocol.CodeRateLimited, "too many frames per second", ms)
 		if o := c.limiter.overrun; len(o.refusedReplies) < maxRefusedBytes {
 			before := o.refusedReplies
 			o.refusedReplies = protocol.AppendReplyError(before, ref, protocol.CodeRateLimited, "", -1)

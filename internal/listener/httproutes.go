@@ -85,7 +85,7 @@ func servePreflight(w http.ResponseWriter, r *http.Request, methods string) {
 func (s *Server) serveHealth(w http.ResponseWriter, okText string) {
 	w.Header().Set("Cache-Control", "no-store")
 	if s.shutdownClose.Load() != nil || s.opt.Ready != nil && !s.opt.Ready() {
-		http.Error(w, "This node takes no players now.", http.StatusServiceUnavailable)
+		http.Error(w, "This node is not accepting players now.", http.StatusServiceUnavailable)
 		return
 	}
 	w.Header().Set("Content-Type", "text/plain; charset=utf-8")
@@ -111,7 +111,7 @@ func (s *Server) serveGuestTokenRequest(w http.ResponseWriter, r *http.Request) 
 	case r.Method == http.MethodOptions:
 		servePreflight(w, r, methods)
 	case s.opt.NewGuest == nil:
-		http.Error(w, "This server takes no guests: start it with --guests.", http.StatusNotFound)
+		http.Error(w, "This server does not accept guests: start it with --guests.", http.StatusNotFound)
 	case r.Method != http.MethodPost:
 		w.Header().Set("Allow", methods)
 		http.Error(w, "Use POST to become a guest.", http.StatusMethodNotAllowed)
@@ -151,7 +151,7 @@ func (s *Server) issueGuestToken(w http.ResponseWriter, r *http.Request) {
 	guest, err := s.opt.NewGuest()
 	if err != nil {
 		s.rareLog.Warn("guest", "cannot make a token for a guest", "err", err)
-		http.Error(w, "This node cannot take guests now.", http.StatusServiceUnavailable)
+		http.Error(w, "This node cannot accept guests now.", http.StatusServiceUnavailable)
 		return
 	}
 	writeJSON(w, guest)

@@ -169,7 +169,7 @@ func TestIdleWords(t *testing.T) {
 	p.send([]byte("hello ann\n"))
 	p.line()
 	expectTimeout(t, h.only(t), s.opt.IdleWord)
-	p.expectLine("-idle nothing was heard for too long") // and no PING came before it
+	p.expectLine("-idle the connection was idle for too long") // and no PING came before it
 
 	p.expectEnd()
 }

@@ -50,7 +50,7 @@ func (c *Conn) handleHello(in *readState, body []byte) {
 var (
 	errName    = errors.New("a name is 1 to 64 of A-Z a-z 0-9 _ . -")
 	errNoToken = errors.New("a token is needed")
-	errSubject = errors.New("the token's subject is no player's name")
+	errSubject = errors.New("the token's subject is not a valid player name")
 )
 
 // authenticate sets the connection's player and token, or returns why HELLO is rejected.
@@ -120,7 +120,7 @@ func (c *Conn) deliverCallsToHandler(batch []byte) {
 		c.notifyHandlerOfRateLimitedCalls()
 		c.srv.handler.Frames(c, batch)
 	case len(login.calls)+len(batch) > maxPendingCallBytes:
-		c.closeWithGoaway(protocol.CodeUnavailable, "too many calls came while the token was being checked")
+		c.closeWithGoaway(protocol.CodeUnavailable, "too many calls arrived while the token was being checked")
 	default:
 		login.calls = append(login.calls, batch...)
 	}
@@ -176,6 +176,6 @@ func (s *Server) shouldRefuseLogin(h protocol.Hello) (refusal closeInfo, mustRef
 	if level := s.opt.Memory.OwnLevel(); level < budget.Shedding || level == budget.Shedding && h.Session != "" {
 		return closeInfo{}, false
 	}
-	return closeInfo{reason: ReasonShed, code: protocol.CodeUnavailable, text: "the node is short of memory: go on at another one",
+	return closeInfo{reason: ReasonShed, code: protocol.CodeUnavailable, text: "the node is short of memory: reconnect to another one",
 		retryMS: 2*retrySoon + rand.Int64N(4*retrySoon)}, true
 }

@@ -34,8 +34,8 @@ func newMetrics(reg prometheus.Registerer) *metrics {
 		pulses:      group.Counter("pulses_total", "PULSE frames written, to players who are in play and got nothing else."),
 	}
 
-	refused := group.Counters("refused_total", "Connections, browser origins and new guests that the player port refused.", "reason")
-	closed := group.Counters("closed_total", "Player connections that ended, by reason.", "reason")
+	refused := group.Counters("refused_total", "Connections, browser origins and new guests that the player port rejected.", "reason")
+	closed := group.Counters("closed_total", "Player connections that closed, by reason.", "reason")
 	dropped := group.Counters("dropped_total", "Frames from or to a client that were dropped without closing its connection.", "reason")
 	for i := range m.refused {
 		m.refused[i] = refused.WithLabelValues(refusalReason(i).String())

@@ -187,7 +187,7 @@ func (c *Conn) makeRoomOrClose(tq *topicQueue, newBytes int) (fits bool) {
 		return true
 	}
 
-	e := newGoawayClose(protocol.CodeSlowConsumer, "you do not read what is sent")
+	e := newGoawayClose(protocol.CodeSlowConsumer, "the client reads too slowly")
 	if c.isInterleaved { // the quiet topics wait until the client has resumed, so neither the backlog nor a pause may delay that
 		q.discardQueuesOverOneChunk()
 		e.retryMS = 0

@@ -256,9 +256,10 @@ func (s *Server) enforcePhaseDeadline(c *Conn, now int64) (nextCheck int64) {
 	lastFrameAt := c.lastFrameAt.Load()
 	switch phase(c.phase.Load()) {
 	case phaseHello:
-		return c.closeIfOverdue(lastFrameAt+int64(s.opt.HelloTimeout), now, protocol.CodeHelloTimeout, "no whole HELLO came in time")
+		return c.closeIfOverdue(lastFrameAt+int64(s.opt.HelloTimeout), now, protocol.CodeHelloTimeout, "timed out waiting for HELLO")
 	case phaseLogin:
-		return c.closeIfOverdue(lastFrameAt+int64(s.opt.WelcomeTimeout), now, protocol.CodeUnavailable, "the player's owner did not answer")
+		return c.closeIfOverdue(lastFrameAt+int64(s.opt.WelcomeTimeout), now, protocol.CodeUnavailable, "the player's owner "+
+			"did not respond")
 	case phaseLive:
 		return s.pingOrCloseIfIdle(c, now, lastFrameAt)
 	case phaseHTTP:
@@ -292,7 +293,7 @@ func (s *Server) pingOrCloseIfIdle(c *Conn, now, lastFrameAt int64) (nextCheck i
 	if c.dialect != dialectWords {
 		next = lastFrameAt + 2*int64(s.opt.Heartbeat)
 	}
-	if c.closeIfOverdue(next, now, protocol.CodeIdle, "nothing was heard for too long") == 0 {
+	if c.closeIfOverdue(next, now, protocol.CodeIdle, "the connection was idle for too long") == 0 {
 		return 0
 	}
 
@@ -307,7 +308,7 @@ func (s *Server) pingOrCloseIfIdle(c *Conn, now, lastFrameAt int64) (nextCheck i
 
 	if since := c.partialSince.Load(); since > 0 {
 		return min(next, c.closeIfOverdue(since+int64(s.opt.FrameTimeout), now, protocol.CodeIdle,
-			"a frame was begun and not completed in time"))
+			"timed out waiting for the rest of a frame"))
 	}
 	return next
 }

@@ -158,7 +158,7 @@ func TestWords(t *testing.T) {
 	p.expectLine(`+ok {"a": 1}`)
 	p.expectLine("-forbidden no")
 	p.expectLine("-invalid call <topic> <event> [json]")
-	p.expectLine("-invalid call <topic> <event> [json]: that is no JSON")
+	p.expectLine("-invalid call <topic> <event> [json]: invalid JSON")
 	p.expectLine("+ok")
 
 	c := h.only(t)

@@ -51,7 +51,7 @@ func (c *Conn) writeAfterPendingAnswers(text string) {
 
 	if w := c.words; len(w.pending) > 0 && len(w.pending) < maxPendingCommands {
 		if w.waitingAnswerBytes+len(text) > maxWaitingAnswerBytes {
-			text = formatFailure(protocol.CodeBusy, "too many answers wait for their turn")
+			text = formatFailure(protocol.CodeBusy, "too many replies are queued")
 		}
 		w.pending = append(w.pending, pendingCommand{answer: text})
 		w.waitingAnswerBytes += len(text)
@@ -66,7 +66,7 @@ func (c *Conn) writeAfterPendingAnswers(text string) {
 // appendAnswersInCommandOrder stores the reply to a command and appends all replies whose turn has come.
 func (w *textCommandSession) appendAnswersInCommandOrder(dst []byte, index int, answer string) []byte {
 	if index > 0 && w.waitingAnswerBytes+len(answer) > maxWaitingAnswerBytes {
-		answer = formatFailure(protocol.CodeInternal, "the answer is too long to wait for its turn")
+		answer = formatFailure(protocol.CodeInternal, "the reply is too long to be queued")
 	}
 
 	w.pending[index].answer = answer
@@ -129,7 +129,7 @@ func (w *textCommandSession) appendReplyAsText(dst []byte, r protocol.Reply) ([]
 		w.cachePayload(cachedPayload{topic: q.topic, event: q.event, payload: r.Payload})
 		text, err := formatOK(r.Payload)
 		if err != nil {
-			text = formatFailure(protocol.CodeInternal, "the answer cannot be shown as text")
+			text = formatFailure(protocol.CodeInternal, "the reply cannot be shown as text")
 		}
 		return w.appendAnswersInCommandOrder(dst, i, text), err
 	}

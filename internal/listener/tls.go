@@ -200,7 +200,7 @@ func (c *Conn) advanceTLSHandshake(input []byte) error {
 }
 
 var (
-	errUnfinished   = errors.New("the connection ended before the handshake did")
+	errUnfinished   = errors.New("the connection closed during the handshake")
 	errEmptyRecords = errors.New("too many TLS records without data")
 )
 

@@ -79,7 +79,7 @@ func (c *Conn) handleHTTPHeaderBytes(b []byte) (rest []byte, ok bool) {
 	r, err := http.ReadRequest(header)
 	switch {
 	case err != nil:
-		return nil, c.closeWithHTTPError(http.StatusBadRequest, "this is no HTTP/1 request")
+		return nil, c.closeWithHTTPError(http.StatusBadRequest, "this is not an HTTP/1 request")
 	case !c.admitRequestAfterIdle(), !c.adoptForwardedAddrIfAllowed(r):
 		return nil, c.closeWithHTTPError(http.StatusTooManyRequests, "too many connections come from your address")
 	case strings.EqualFold(r.Header.Get("Upgrade"), "websocket"):
@@ -103,7 +103,7 @@ func (c *Conn) upgradeToWebSocket(r *http.Request, rawHeader []byte) (ok bool) {
 		return c.closeWithHTTPError(http.StatusForbidden, c.srv.reportRefusedOrigin(origin, host))
 	}
 	if c.proxy == proxyHTTP && c.srv.shutdownClose.Load() != nil { // the proxy then tries another node; it could not read a GOAWAY
-		return c.closeWithHTTPError(http.StatusServiceUnavailable, "this node is being emptied")
+		return c.closeWithHTTPError(http.StatusServiceUnavailable, "this node is draining")
 	}
 
 	web := &webSocket{isSecure: c.clientUsedTLS(r)}

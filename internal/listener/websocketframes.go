@@ -172,7 +172,7 @@ func (c *Conn) handleWebSocketFrame(in *readState, calls []byte, h ws.Header, pa
 
 	var err error
 	if s.bytes, err = inflate(s.bytes, payload, c.maxFrameBytes()); err != nil {
-		in.stopWithWebSocketError("a compressed message is broken")
+		in.stopWithWebSocketError("a compressed message is corrupt")
 		return calls
 	}
 
@@ -251,7 +251,7 @@ func (c *Conn) handleWebSocketControl(in *readState, op ws.OpCode, payload []byt
 		if len(payload) > 0 {
 			code, reason := ws.ParseCloseFrameData(payload)
 			if len(payload) < 2 || ws.CheckCloseFrameData(code, reason) != nil {
-				in.stopWithWebSocketError("a Close with a wrong status")
+				in.stopWithWebSocketError("a Close with an invalid status")
 				return
 			}
 			status = code

@@ -128,7 +128,7 @@ func (c *Conn) runCallCommand(in *readState, args string) *commandCall {
 	text = strings.TrimSpace(text)
 	if text != "" {
 		if _, err := protocol.AppendFromJSON(nil, []byte(text)); err != nil {
-			return c.replyUsageError(in, "call <topic> <event> [json]: that is no JSON")
+			return c.replyUsageError(in, "call <topic> <event> [json]: invalid JSON")
 		}
 		payload = protocol.AppendTaggedJSON(nil, []byte(text))
 	}

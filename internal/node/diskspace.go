@@ -34,7 +34,7 @@ func diagnoseDiskSpace(space files.Space) []admin.Finding {
 
 	text := fmt.Sprintf("the disk of its data directory is nearly full: %d of %d MiB are free", space.Free>>20, space.Total>>20)
 	return []admin.Finding{{Level: admin.Warning, Kind: admin.KindDisk, Text: text,
-		Todo: "Make room, or enlarge the disk. On a full disk the node cannot restart."}}
+		Todo: "Free some space, or enlarge the disk. On a full disk the node cannot restart."}}
 }
 
 func registerDiskMetrics(reg prometheus.Registerer, dir string) {

@@ -51,13 +51,13 @@ func (n *Node) disconnectPlayersWhenNotServing(ctx context.Context) {
 
 		status := n.cluster.Status()
 		if n.opt.Config.Policy == cluster.Quorum && minority.shouldDisconnectPlayers(now, !status.IsMinority) {
-			n.log.Warn("no majority of the voters is in reach: players are sent away until it is")
-			n.ops.RecordEvent("minority", n.router.Self().Name, "no majority is in reach")
-			n.core.Gateway.GoawayAll(protocol.CodeUnavailable, "no majority of the cluster is in reach here", 500)
+			n.log.Warn("no majority of the voters is reachable: players are redirected until it is")
+			n.ops.RecordEvent("minority", n.router.Self().Name, "no majority is reachable")
+			n.core.Gateway.GoawayAll(protocol.CodeUnavailable, "no majority of the cluster is reachable from here", 500)
 		}
 
 		if withoutLease.shouldDisconnectPlayers(now, status.WhyNotServing == "" || status.IsMinority) {
-			n.log.Warn("the cluster has left this node out: players are sent away until it is taken in again", "why", status.WhyNotServing)
+			n.log.Warn("the cluster has left this node out: players are redirected until it is readmitted", "why", status.WhyNotServing)
 			n.core.Gateway.GoawayAll(protocol.CodeUnavailable, "the cluster has left this node out", 500)
 		}
 	}

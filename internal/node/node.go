@@ -145,7 +145,7 @@ func New(opt Options) (_ *Node, err error) {
 
 	if opt.LogDropped != nil {
 		metric.Of(reg, "log").CounterFunc("dropped_lines_total",
-			"Lines of the log that were lost because nobody read it, or because they could not be written.", opt.LogDropped)
+			"Log lines dropped because nobody read the log, or because the write failed.", opt.LogDropped)
 	}
 
 	if n.opt.Config.HasAuthentication() {
@@ -310,7 +310,7 @@ func (n *Node) Run(ctx context.Context) error {
 		err = n.drainAndLeaveCluster(limit)
 		timeout = time.Until(end)
 	case err = <-n.ops.Poisoned():
-		n.log.Error("the node gives its players to the copies and ends", "err", err)
+		n.log.Error("the node hands its players over to the copies and exits", "err", err)
 		err = errors.Join(err, n.drainAndLeaveCluster(min(n.opt.Config.DrainTimeout, actor.BlockedAfter)))
 	case <-n.ctx.Done(): // Kill was called
 	case err = <-ended:
@@ -387,7 +387,8 @@ func (n *Node) warnIfLastCopyUnstored() {
 	hasOthers := n.cluster.HasOtherMembers()
 	isLast := func(partition uint16) bool { return !hasOthers || len(t.CopiesOf(partition)) == 0 }
 	if entities := n.core.Partitions.Count("", isLast); entities > 0 {
-		n.log.Warn("this node has the last copy of players or rooms and stores nothing: their state ends with it (--data-dir keeps it)",
+		n.log.Warn("this node has the last copy of players or rooms and stores nothing: "+
+			"their state is lost when it exits (--data-dir persists it)",
 			"players", n.core.Partitions.Count(envelope.PlayerPrefix, isLast), "entities", entities)
 	}
 }
@@ -412,7 +413,7 @@ func (n *Node) drain(ctx context.Context) error {
 	n.cluster.SetDraining(true)
 
 	code := protocol.CodeDraining
-	reason := "the node is drained: go on at another one"
+	reason := "the node is drained: reconnect to another one"
 	var err error
 	if !n.cluster.HasOtherMembers() {
 		code = protocol.CodeShutdown
@@ -438,7 +439,8 @@ func (n *Node) waitForHandover(ctx context.Context) error {
 		}
 		if !wait.Sleep(ctx, 20*time.Millisecond) {
 			if n.ownedPartitionCount() == 0 {
-				return fmt.Errorf("states of this node could not be moved, because their owners or copies do not answer (see gamed check): %w",
+				return fmt.Errorf("states of this node could not be moved, "+
+					"because their owners or copies do not respond (see gamed check): %w",
 					ctx.Err())
 			}
 			return fmt.Errorf("%d partitions could not be moved: %w", n.ownedPartitionCount(), ctx.Err())
@@ -486,7 +488,7 @@ func (n *Node) Ready() (bool, []string) {
 		return false, append(reasons, closed...)
 	}
 	if ok && !n.hasReturned() {
-		return false, []string{"it is not a copy of all its partitions again yet"}
+		return false, []string{"its copies have not all caught up yet"}
 	}
 	return ok, reasons
 }
@@ -501,7 +503,7 @@ func (n *Node) whyNobodyCanLogIn() []string {
 		reasons = append(reasons, "its memory is full")
 	}
 	if n.listener.IsFull() {
-		reasons = append(reasons, "players have all connections that its limit of open files allows")
+		reasons = append(reasons, "players use all connections that its limit of open files allows")
 	}
 	return reasons
 }

@@ -166,7 +166,7 @@ func TestLastNode_WarnsOfDataLoss(t *testing.T) {
 	n.stop()
 	n.end(t)
 
-	if !strings.Contains(log.String(), `(--data-dir keeps it)" node=a players=2 `) {
+	if !strings.Contains(log.String(), `(--data-dir persists it)" node=a players=2 `) {
 		t.Errorf("the log has no warning about 2 players:\n%s", &log)
 	}
 }
@@ -185,7 +185,7 @@ func (w *logWatch) Write(line []byte) (int, error) {
 // The other node is cut off, so the drain waits for it in vain.
 func TestDrain_TimeoutWarnsOfDataLoss(t *testing.T) {
 	t.Parallel()
-	log := &logWatch{text: `(--data-dir keeps it)" node=a players=1 `}
+	log := &logWatch{text: `(--data-dir persists it)" node=a players=1 `}
 	a := startTelling(t, "a", slog.NewTextHandler(log, nil), func(c *config.Config) {
 		c.Expect = 2
 		c.DrainTimeout = 200 * time.Millisecond

@@ -45,7 +45,7 @@ func (n *Node) undoDrain() error {
 	defer n.drains.mu.Unlock()
 
 	if n.drains.isStopping {
-		return fmt.Errorf("%w: the node is stopping: start it again when it has ended", admin.ErrConflict)
+		return fmt.Errorf("%w: the node is stopping: start it again when it has exited", admin.ErrConflict)
 	}
 	if !n.draining.Load() {
 		return nil

@@ -267,7 +267,7 @@ func isDifferentCall(fingerprint uint64, c *protocol.Call) bool {
 
 // Replies to calls that are not executed because their ref was used before, or is reserved.
 var (
-	staleRef    = part.Failed(protocol.CodeStaleRef, -1, "this ref is older than the answers kept")
+	staleRef    = part.Failed(protocol.CodeStaleRef, -1, "this ref is older than the cached replies")
 	reservedRef = part.Failed(protocol.CodeInvalid, -1, "this ref is reserved for the server: count refs from 1")
 	lostRef     = part.Failed(protocol.CodeSessionLost, -1, "this ref was used in a session that is gone")
 )
@@ -427,7 +427,7 @@ func (p *Entity) completeClientCall(ref uint64, a *part.Answer, isNotedByRoom bo
 	}
 
 	if len(p.local.out)-from-protocol.LengthSize > protocol.MaxFrameOut {
-		p.local.out = protocol.AppendReplyError(p.local.out[:from], ref, protocol.CodeInvalid, "the answer is longer than a frame", -1)
+		p.local.out = protocol.AppendReplyError(p.local.out[:from], ref, protocol.CodeInvalid, "the reply is longer than a frame", -1)
 		code = protocol.CodeInvalid // not CodeInternal, which says that nothing was changed
 	}
 

@@ -42,9 +42,10 @@ func (m *Metrics) countFailure(code protocol.Code) {
 func NewMetrics(r prometheus.Registerer) *Metrics {
 	group := metric.Of(r, "player")
 	m := &Metrics{
-		Reads:          group.Counter("reads_total", "Batches of client frames handled. A batch is one read from a socket."),
-		Retries:        group.Counter("calls_again_total", "Repeated calls that were answered from the reply cache."),
-		Overloads:      group.Counter("overloads_total", "Calls, casts and logins refused because a worker could not do them in time."),
+		Reads:   group.Counter("reads_total", "Batches of client frames handled. A batch is one read from a socket."),
+		Retries: group.Counter("calls_again_total", "Repeated calls that were answered from the reply cache."),
+		Overloads: group.Counter("overloads_total", "Calls, casts and logins rejected because a worker could not "+
+			"handle them in time."),
 		UnaskedRefused: group.Counter("unasked_pushes_refused_total", "Pushes that others caused, and that were over the receiver's limit."),
 	}
 	byCode := group.Counters("calls_failed_total", "Calls answered with a code other than ok.", "code")

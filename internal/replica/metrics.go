@@ -22,8 +22,8 @@ func newStoreMetrics(sw *StoreWriter) *storeMetrics {
 			Buckets: prometheus.ExponentialBuckets(0.0005, 2, 15)}, []string{"op"}),
 		failures: group.Counters("failures_total", "Writes to the store and loads from it that failed.", "op"),
 		written:  group.Counter("written_total", "Records of players and rooms written to the store."),
-		wentBack: group.Counter("went_back_total", "Times that the database lacked writes which it had committed."),
-		refused:  group.Counter("late_total", "Batches that the database refused: it knows a newer owner, or has gone back."),
+		wentBack: group.Counter("went_back_total", "Times that the database was missing writes which it had committed."),
+		refused:  group.Counter("late_total", "Batches that the database rejected: it knows a newer owner, or has lost committed writes."),
 	}
 
 	for _, op := range []string{"write", "load"} {
@@ -36,12 +36,12 @@ func newStoreMetrics(sw *StoreWriter) *storeMetrics {
 	sw.opt.Registerer.MustRegister(prometheus.NewCounterFunc(prometheus.CounterOpts{Name: "gamed_store_repaired_total",
 		Help: "Entities that were missing, older or damaged in this node's files, and were taken from those of another node."},
 		func() float64 { return float64(s.recovered.Load()) }))
-	group.GaugeFunc("unsaved", "Entities whose last change is not in the store yet.", func() float64 { return float64(s.records.Load()) })
-	group.GaugeFunc("unsaved_bytes", "Bytes of changes that are not in the store yet.", func() float64 { return float64(s.bytes.Load()) })
+	group.GaugeFunc("unsaved", "Entities whose last change is not persisted yet.", func() float64 { return float64(s.records.Load()) })
+	group.GaugeFunc("unsaved_bytes", "Bytes of changes that are not persisted yet.", func() float64 { return float64(s.bytes.Load()) })
 	group.GaugeFunc("oldest_unsaved_seconds", "Seconds since the current write to the store was first tried; 0: no write is under way.",
 		func() float64 { return sw.currentWriteDuration().Seconds() })
 
-	group.GaugeFunc("breaker", "0: the store works; 2: it does not, and durable commands are refused.", func() float64 {
+	group.GaugeFunc("breaker", "0: the store is healthy; 2: it is failing, and durable commands are rejected.", func() float64 {
 		if sw.partitions.StoreFailure() != nil {
 			return 2
 		}

@@ -378,7 +378,7 @@ func (sw *StoreWriter) updateStoreHealth() {
 
 	switch before := sw.partitions.StoreFailure(); {
 	case before == nil && err != nil:
-		sw.opt.Log.Error("the store does not work: games go on, changes wait in memory, durable commands are refused", "err", err)
+		sw.opt.Log.Error("the store does not work: games continue, changes wait in memory, durable commands are rejected", "err", err)
 	case before != nil && err == nil:
 		sw.opt.Log.Info("the store works again", "unsaved", sw.partitions.storeQueues.records.Load())
 	case err == nil:

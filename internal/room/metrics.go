@@ -17,6 +17,6 @@ func NewMetrics(r prometheus.Registerer) *Metrics {
 	return &Metrics{
 		Broadcasts: group.Counter("broadcasts_total", "Broadcasts of rooms that can be replayed. Each counts once, not for each member."),
 		Lost:       group.Counter("messages_lost_total", "Messages of rooms that could not be sent; relays ask for missing pushes again."),
-		Overloads:  group.Counter("overloads_total", "Calls and casts to rooms refused because a worker could not do them in time."),
+		Overloads:  group.Counter("overloads_total", "Calls and casts to rooms rejected because a worker could not handle them in time."),
 	}
 }

@@ -14,7 +14,7 @@ import (
 func refusalFor(err error) part.Answer {
 	switch {
 	case errors.Is(err, actor.ErrFull) || errors.Is(err, ErrBusy):
-		return part.Failed(protocol.CodeBusy, 200*time.Millisecond, "too much waits there")
+		return part.Failed(protocol.CodeBusy, 200*time.Millisecond, "too many messages are queued there")
 	case errors.Is(err, ErrQuarantined):
 		return part.Failed(protocol.CodeUnavailable, time.Second, ErrQuarantined.Error())
 	case errors.Is(err, ErrStore):

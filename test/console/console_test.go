@@ -232,5 +232,5 @@ func TestConsoleShowsTheCluster(t *testing.T) {
 	// A frozen node leaves requests open. The page must not go on showing its last verdict.
 	await(ctx, t, 5*time.Second, "requests without answers",
 		"window.fetch = (_, o) => new Promise((_, fail) => o.signal?.addEventListener('abort', fail))")
-	await(ctx, t, 15*time.Second, "the frozen node", "document.title.includes('does not answer')")
+	await(ctx, t, 15*time.Second, "the frozen node", "document.title.includes('does not respond')")
 }

@@ -284,7 +284,7 @@ func TestSecretsAreNeverShown(t *testing.T) {
 		n.post(t, "/api/v1/players/nobody/kick", secrets["operator's token"])
 		n.post(t, "/api/v1/players/nobody/kick", token)
 		_ = n.Signal(syscall.SIGHUP)
-		testkit.Await(t, "the files are read again", func() bool { return strings.Contains(n.Log(), "settings read again") })
+		testkit.Await(t, "the files are read again", func() bool { return strings.Contains(n.Log(), "settings reloaded") })
 	}
 
 	said := map[string]string{}

@@ -128,7 +128,7 @@ function number(name, value, high) { return el("div", {}, el("dt", {}, name), el
 function card(n, count) {
   const gone = n.state === "dead", foot = el("footer", {}, `${(n.links || []).length} of ${count - 1} links` + (n.version ? " · " + n.version : ""));
   const path = "api/v1/nodes/" + encodeURIComponent(n.node);
-  if (n.state === "alive" && count > 1) foot.append(el("button", { onclick: () => post(path + "/drain", `Move everything away from ${n.node}? It keeps running, empty.`) }, "Drain"));
+  if (n.state === "alive" && count > 1) foot.append(el("button", { onclick: () => post(path + "/drain", `Move all partitions and players off ${n.node}? It keeps running, empty.`) }, "Drain"));
   if (n.state === "draining") foot.append(el("button", { onclick: () => post(path + "/undrain", `Let ${n.node} take partitions and players again?`) }, "Undrain"));
   const giveUp = () => get(path + "/loss").then((loss) => post(path + "/forget", `Give up ${n.node}? What is lost: ${loss.text}.`), (e) => alert(e.message));
   if (gone) foot.append(el("button", { onclick: giveUp }, "Give up"));
@@ -223,10 +223,11 @@ function event(e) {
   if (e.seq <= seen) { if (e.seq > 1) return; seen = 0; $("events").replaceChildren(); marks.length = 0; } // the node was restarted
   seen = e.seq;
   const wrong = bad.test(e.kind), at = new Date(e.time);
+  const text = e.text === "unwanted" ? "no longer a peer" : e.text;
   if (wrong || /joined|draining/.test(e.kind)) marks.push({ t: at / 1000, bad: wrong });
   if (marks.length > 200) marks.shift();
   $("events").prepend(el("li", { className: wrong ? "bad" : "" }, el("time", {}, at.toLocaleTimeString("en-GB")), el("i", { className: "dot", style: "--mine:" + colourOf(e.node) }),
-    el("span", {}, [e.node, e.kind.replaceAll("_", " "), !e.kind.endsWith(e.text) && e.text].filter(Boolean).join(" · "))));
+    el("span", {}, [e.node, e.kind.replaceAll("_", " "), !e.kind.endsWith(e.text) && text].filter(Boolean).join(" · "))));
   while ($("events").children.length > 200) $("events").lastChild.remove();
 }
 
@@ -253,14 +254,14 @@ async function looks() {
   const rows = [];
   const row = (text, more) => rows.push(el("li", {}, text, more ? el("small", {}, more) : null));
   for (const n of sup.nodes) {
-    if (n.error) row(`${n.node} does not answer`, n.error);
+    if (n.error) row(`${n.node} does not respond`, n.error);
     for (const w of n.workers || []) if (w.running_ms > 100) row(`${n.node}: a handler has run for ${short(w.running_ms / 1000)} s`, [w.key, w.what].filter(Boolean).join(" · "));
-    for (const q of n.quarantined || []) row(`${q.key} is in quarantine: its handlers failed again and again`, "on " + n.node);
+    for (const q of n.quarantined || []) row(`${q.key} is quarantined: its handlers failed repeatedly`, "on " + n.node);
   }
   for (const l of letters.dead_letters) {
-    row(`${l.waiting ? "A message waits" : l.id ? "A message was refused" : "A handler failed"}: ${l.key} ${l.what}`, l.cause);
+    row(`${l.waiting ? "A message is waiting" : l.id ? "A message was rejected" : "A handler failed"}: ${l.key} ${l.what}`, l.cause);
   }
-  $("looks").replaceChildren(...rows.length ? rows : [el("li", {}, "Nothing: no failed messages, no slow handlers.")]);
+  $("looks").replaceChildren(...rows.length ? rows : [el("li", {}, "No failed messages, no slow handlers.")]);
 }
 
 // accountButtons returns the buttons that show and change a player's link, ban and erasure. They write their result into output.
@@ -367,7 +368,7 @@ addEventListener("keydown", (e) => {
 
 // every calls f again and again, and once more after it failed.
 async function every(ms, f, failed = () => {}) { for (;;) { try { await f(); } catch (e) { failed(e); } await wait(ms); } }
-every(1000, async () => verdict(await get("api/v1/verdict")), (e) => verdict({ level: "critical", title: "This node does not answer", findings: [{ text: e.message, todo: "Open the console of another node: every node shows the whole cluster." }] }));
+every(1000, async () => verdict(await get("api/v1/verdict")), (e) => verdict({ level: "critical", title: "This node does not respond", findings: [{ text: e.message, todo: "Open the console of another node: every node shows the whole cluster." }] }));
 every(2000, table);
 every(5000, looks);
 (async () => {

@@ -161,7 +161,7 @@ func (s *Service) findLocalBackup(id backupRequest) (*localBackup, error) {
 
 	backup := s.backups.byID[id]
 	if backup == nil {
-		return nil, fmt.Errorf("%w: node %s has given the backup up", admin.ErrUnavailable, s.router.Self().Name)
+		return nil, fmt.Errorf("%w: node %s has aborted the backup", admin.ErrUnavailable, s.router.Self().Name)
 	}
 	return backup, nil
 }

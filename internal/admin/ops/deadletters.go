@@ -62,7 +62,7 @@ func (s *Service) diagnoseStatesAndDeliveries() (findings []admin.Finding) {
 
 	add(unreadable, admin.Critical, "saved states that this version of a game cannot read ("+example+")",
 		"They are kept as they are. Stop the upgrade, and roll back or add a game.Upgrade.")
-	add(dead, admin.Warning, "dead letters", "See gamed deadletters. Mend the cause, then retry or drop them.")
+	add(dead, admin.Warning, "dead letters", "See gamed deadletters. Fix the cause, then retry or drop them.")
 	add(waiting, admin.Warning, "messages that have waited for more than an hour for another version of a game",
 		"See gamed deadletters. Finish the upgrade, or drop them.")
 	return findings

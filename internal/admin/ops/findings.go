@@ -26,7 +26,7 @@ func describeMemoryRefusals(memory *budget.Budget) string {
 		return fmt.Sprintf("the players from %s hold about %d MiB. If that is an attack, block the address. If it is a proxy, "+
 			"use --proxy-networks. Otherwise %s", largest.Name, largest.Bytes>>20, advice)
 	}
-	return "the players who hold most may not grow: " + advice
+	return "the players who use the most memory may not grow: " + advice
 }
 
 // diagnoseThisNode returns the problems of this node that other nodes cannot see.
@@ -54,7 +54,7 @@ func (s *Service) diagnoseSecretsGamesAndCluster() []admin.Finding {
 	}
 	if s.router.Table().IsCutOff {
 		findings = append(findings, admin.Finding{Level: admin.Critical, Text: "it is cut off: it plays on in memory, and refuses durable calls",
-			Todo: "Start the missing voters, or repair the network. If they are lost for good: gamed recover."})
+			Todo: "Start the missing voters, or repair the network. If they are permanently lost: gamed recover."})
 	}
 	return findings
 }
@@ -66,14 +66,14 @@ func (s *Service) diagnoseMissingDisks() (findings []admin.Finding) {
 			Level: admin.Critical,
 			Text: fmt.Sprintf("%s start from files, and have waited %v for the disks of other nodes", admin.Plural(count, "partition"),
 				waited.Round(time.Second)),
-			Todo: "Start the missing nodes: they may have newer state. If one is lost for good: gamed decommission NODE.",
+			Todo: "Start the missing nodes: they may have newer state. If one is permanently lost: gamed decommission NODE.",
 		})
 	}
 
 	if count := s.core.Partitions.CountLonePartitions(); count > 0 {
 		findings = append(findings, admin.Finding{
 			Level: admin.Critical,
-			Text:  admin.Plural(count, "partition") + " without a second disk: durable calls are refused until a copy is filled",
+			Text:  admin.Plural(count, "partition") + " without a second disk: durable calls are rejected until a copy has caught up",
 			Todo:  "If no other node is available for that, start or undrain one.",
 		})
 	}

@@ -112,7 +112,7 @@ func (s *Service) isDecommissioned() bool {
 func (s *Service) drainWhenDecommissioned(ctx context.Context) {
 	for range wait.Ticks(ctx, 250*time.Millisecond) {
 		if s.isDecommissioned() && !s.opt.Draining() {
-			s.RecordEvent("decommissioned", s.router.Self().Name, "an operator removes this node from the cluster")
+			s.RecordEvent("decommissioned", s.router.Self().Name, "an operator is removing this node from the cluster")
 			s.startDrain(func() {})
 		}
 	}

@@ -38,8 +38,8 @@ const (
 func newProbes(reg prometheus.Registerer) *probes {
 	p := &probes{seconds: prometheus.NewHistogramVec(prometheus.HistogramOpts{Namespace: "gamed", Subsystem: "node",
 		Name: "probe_seconds",
-		Help: "Seconds that test messages took, by path. worker: until a worker of this node handled one. " +
-			"node: to another node and back, as calls of players on other nodes travel.",
+		Help: "Latency of probe messages in seconds, by path. worker: until a worker of this node handled the probe. node: " +
+			"the round trip to another node, on the path of forwarded calls.",
 		Buckets: []float64{.0001, .00025, .0005, .001, .0025, .005, .01, .025, .05, .1, .25, .5, 1, 2.5, 5}, NativeHistogramBucketFactor: 1.1},
 		[]string{"path"})}
 
@@ -121,16 +121,16 @@ func (p *probes) workerLatencyP99() time.Duration {
 var (
 	buildInfo = newMetricDesc("build_info",
 		"Always 1. The labels give the node's name, its version and the version of Go.", "node", "version", "goversion")
-	nodeReady    = newMetricDesc("node_ready", "1 while this node takes players.")
-	nodeDegraded = newMetricDesc("node_degraded", "1 while this node says that it is degraded: a node is missing, or copies are.")
+	nodeReady    = newMetricDesc("node_ready", "1 while this node accepts players.")
+	nodeDegraded = newMetricDesc("node_degraded", "1 while this node reports that it is degraded: a node or copies are missing.")
 	nodeDraining = newMetricDesc("node_draining", "1 while this node is being drained, or has been drained.")
 	memberUp     = newMetricDesc("cluster_member_up",
 		"1 while this node has a link to the member, 0 while it has none. All members of the table are listed.", "member")
-	memberStopped = newMetricDesc("cluster_member_stopped", "1 while the member is down after a drain or an orderly stop.", "member")
+	memberStopped = newMetricDesc("cluster_member_stopped", "1 while the member is down after a drain or a graceful shutdown.", "member")
 	memberAiling  = newMetricDesc("cluster_member_ailing",
-		"1 while the member gives its partitions away, because it is or was slow.", "member")
+		"1 while the member hands off its partitions, because it is or was slow.", "member")
 	memberSlow = newMetricDesc("cluster_member_slow",
-		"1 while the member is much slower than the others, whether or not it can give its partitions away.", "member")
+		"1 while the member is much slower than the others, whether or not it can hand off its partitions.", "member")
 	tableID = newMetricDesc("cluster_table_id",
 		"Hash of this node's partition table. If nodes keep different values, the cluster is split.")
 	withoutCopy = newMetricDesc("cluster_partitions_without_copy",

@@ -146,7 +146,7 @@ func (s *Service) HandleLoop(m poison.Mark) {
 	}
 
 	select {
-	case s.poisoned <- fmt.Errorf("the handler %q of %s has not returned for %v, and is quarantined: start the node again, and fix the game",
+	case s.poisoned <- fmt.Errorf("the handler %q of %s has not returned for %v, and is quarantined: restart the node, and fix the game",
 		m.Site.Handler, m.Site.Entity, poison.LoopTimeout):
 	default:
 	}

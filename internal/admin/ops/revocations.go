@@ -303,7 +303,7 @@ func (s *Service) handleRevoke(ctx context.Context, r revokeRequest) (none, erro
 		}
 	}
 
-	unknown := errors.New("the change is not stored yet, and may not count")
+	unknown := errors.New("the change is not persisted yet, and may be lost")
 	return none{}, fmt.Errorf("%w: %w", admin.ErrUnavailable, errors.Join(unknown, err, s.core.Partitions.StoreFailure()))
 }
 

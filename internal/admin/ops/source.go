@@ -319,7 +319,7 @@ func (s *Service) degradedReasons() (why []string) {
 	if len(why) == 0 && s.core.IsDegraded() {
 		why = append(why, "the cluster has too few nodes for --copies")
 		if !t.IsDegraded() {
-			why[0] = "some copies do not have everything yet"
+			why[0] = "some copies have not caught up yet"
 		}
 	}
 	return why

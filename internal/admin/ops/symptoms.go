@@ -12,7 +12,7 @@ import (
 const maxNotesPerSymptomKind = 5
 
 var symptomAdvice = map[entity.SymptomKind]string{
-	entity.RefusedCasts: "Clients do not hear of it. If a release has added a key to this input, make the key optional.",
+	entity.RefusedCasts: "Clients are not notified. If a release has added a key to this input, make the key optional.",
 	entity.Panics:       "The log and gamed deadletters have the stack. Fix the game, or roll back.",
 	entity.DroppedTicks: "The game runs slow. Make its ticks cheaper or rarer, or add CPU; see gamed top.",
 }

@@ -41,7 +41,7 @@ func (health *workerHealth) registerMetrics(reg prometheus.Registerer, s *Servic
 		"Messages, timers and tasks that occupied a worker for 100 ms or more. Some from 80 ms on are counted too.")
 	group.CounterFunc("dead_letters_total", "Panics of handlers and tasks, and other errors of a game such as an oversized view.",
 		s.deadLetters.Total)
-	group.CounterFunc("quarantines_total", "How often an entity was put into quarantine because it kept panicking.", func() uint64 {
+	group.CounterFunc("quarantines_total", "Times that an entity was quarantined after repeated panics.", func() uint64 {
 		_, total := s.deadLetters.Quarantined(time.Now())
 		return total
 	})
@@ -53,7 +53,7 @@ func (health *workerHealth) registerMetrics(reg prometheus.Registerer, s *Servic
 		return sum
 	})
 
-	group.GaugeFunc("quarantined", "Players and rooms that are not run now, because they kept panicking.", func() float64 {
+	group.GaugeFunc("quarantined", "Players and rooms that are currently quarantined after repeated panics.", func() float64 {
 		list, _ := s.listQuarantined(time.Now())
 		return float64(len(list))
 	})
@@ -131,7 +131,7 @@ func (s *Service) NotReadyReasons() (why []string) {
 
 // HandleExhaustedWorker drains the node because one of its workers has died too often. Further calls do nothing.
 func (s *Service) HandleExhaustedWorker(worker string, until time.Time) {
-	s.opt.Log.Error("a worker died too often and rests: the node drains itself", "worker", worker, "until", until)
+	s.opt.Log.Error("a worker died too often and is suspended: the node drains itself", "worker", worker, "until", until)
 	if s.health.isExhausted.Swap(true) || s.ctx.Err() != nil {
 		return
 	}

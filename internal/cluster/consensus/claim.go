@@ -169,8 +169,7 @@ func (m *Machine) whyCannotTakeDatabaseClaim() string {
 	}
 
 	return fmt.Sprintf("the database belongs to another cluster of this name. Join that with --join, or stop it: "+
-		"after %v without a sign of life "+
-		"this node takes the database over", store.ClaimTimeout)
+		"after %v without a heartbeat this node takes the database over", store.ClaimTimeout)
 }
 
 // tryTakeDatabaseClaim tries to take the claim for a new cluster. A recovery takes it only from its own cluster.

@@ -71,7 +71,7 @@ func (m *Machine) joinOrFoundCluster() {
 			m.foundOrRecoverCluster()
 		}
 	case m.cfg.Imported != 0 && best.Imported != m.cfg.Imported:
-		m.stopNode(fmt.Errorf("data directory: %w. An import makes a new cluster, so stop all nodes of the one that runs, "+
+		m.stopNode(fmt.Errorf("data directory: %w. An import creates a new cluster, so stop all nodes of the running one, "+
 			"and empty their directories",
 			ErrOtherCluster))
 	case m.databaseAllowsJoining(best.Cluster):
@@ -174,8 +174,9 @@ func (m *Machine) whyNotInCluster() string {
 	met := len(m.linkedPeers()) + 1
 	switch why := m.whyCannotTakeDatabaseClaim(); {
 	case m.join.wantedCluster != 0:
-		return fmt.Sprintf("waiting to be taken into cluster %s. That needs a majority of its voters; and if a partition in this node's "+
-			"last data directory has no owner, it needs that directory, another holder, or gamed forget %s", m.join.wantedCluster, m.cfg.Self.Name)
+		return fmt.Sprintf("waiting to be admitted to cluster %s. That needs a majority of its voters; and if a partition in this node's "+
+			"last data directory has no owner, it needs that directory, another holder, "+
+			"or gamed forget %s", m.join.wantedCluster, m.cfg.Self.Name)
 	case why != "":
 		return why
 	case m.cfg.Expect > 0:
@@ -183,7 +184,7 @@ func (m *Machine) whyNotInCluster() string {
 	case met > 1:
 		return fmt.Sprintf("forming: agreeing on the first table with %d other nodes", met-1)
 	}
-	return "forming: no node named by --join was found yet, and this one founds no cluster alone"
+	return "forming: no node named by --join was found yet, and this node does not bootstrap a cluster alone"
 }
 
 // foundOrRecoverCluster bootstraps a cluster, or recovers this node's own. With a database, it takes the claim first.
@@ -209,7 +210,7 @@ func (m *Machine) startNewClusterLog(id shard.ClusterID, databaseTerms []uint64)
 		m.emitNotice(Founded, 0, "cluster %s is founded", id)
 	} else {
 		d.initRecoveryTable(databaseTerms)
-		m.emitNotice(Recovered, 0, "cluster %s goes on as %s with %d of %d members", old.Cluster, id, len(d.Members), len(old.Members))
+		m.emitNotice(Recovered, 0, "cluster %s continues as %s with %d of %d members", old.Cluster, id, len(d.Members), len(old.Members))
 	}
 
 	m.log = bootstrapLog(d.Seal(), m.member)
@@ -370,7 +371,8 @@ func (m *Machine) isSelfInWrongCluster(own, other *Report) bool {
 func (m *Machine) stopIfDataDirCloned() {
 	for _, p := range m.linkedPeers() {
 		if m.hasOurMemberID(p) && !m.lease.hasServed {
-			m.stopNode(fmt.Errorf("the data directory is a copy of that of node %s, which runs: start a new node with an empty one", p.id.Name))
+			m.stopNode(fmt.Errorf("the data directory is a copy of that of node %s, which is running: "+
+				"start a new node with an empty one", p.id.Name))
 			return
 		}
 	}

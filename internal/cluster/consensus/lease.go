@@ -237,7 +237,7 @@ func (m *Machine) whyNotServing() string {
 	case m.mayHaveLostDatabaseClaim():
 		return "the database may belong to another cluster"
 	case !m.isActiveMember():
-		return fmt.Sprintf("waiting to be taken into the table, which has number %d here", t.Term)
+		return fmt.Sprintf("waiting to be added to the table, which has version %d here", t.Term)
 	}
 	return "waiting for the voters to renew the lease"
 }
@@ -249,7 +249,7 @@ func (m *Machine) whyNoQuorum() string {
 			missing = append(missing, voter.Node.Name)
 		}
 	}
-	return fmt.Sprintf("no majority: of %d voters, %v cannot be reached. Start them; if they are lost for good, see gamed recover",
+	return fmt.Sprintf("no majority: of %d voters, %v cannot be reached. Start them; if they are permanently lost, see gamed recover",
 		len(m.table.Voters()), missing)
 }
 

@@ -248,8 +248,8 @@ func (l *raftLog) proposeTable(t *shard.Table) {
 }
 
 // ErrRolledBack means that a node's log is missing entries that it has acknowledged to the leader.
-var ErrRolledBack = errors.New("the data directory is older than what this node has confirmed: was it put back from a copy of the disk? " +
-	"Empty it, and the node is filled again")
+var ErrRolledBack = errors.New("the data directory is older than what this node has confirmed: " +
+	"was it restored from a copy of the disk? Empty it, and the node catches up from the others")
 
 var errMalformedMessage = errors.New("malformed Raft message")
 

@@ -27,7 +27,7 @@ func (m *Mesh) acceptLoop() error {
 				return fmt.Errorf("mesh: accept: %w", err)
 			}
 			if m.logOnce.markLogged("", "accept") {
-				m.log.Error("mesh accept failed, trying again until it works", "err", err)
+				m.log.Error("mesh accept failed, retrying", "err", err)
 			}
 			wait.Sleep(m.ctx, pause)
 			pause = min(2*pause, time.Second)

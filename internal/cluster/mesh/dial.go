@@ -240,10 +240,10 @@ func (m *Mesh) clientHandshake(c net.Conn, h hello) (net.Conn, *welcome, error) 
 
 	body, err := readFrame(c)
 	if errors.Is(err, os.ErrDeadlineExceeded) {
-		return nil, nil, fmt.Errorf("read the answer to hello (if the peer runs, check the MTU): %w", err)
+		return nil, nil, fmt.Errorf("read the reply to hello (if the peer is running, check the MTU): %w", err)
 	}
 	if err != nil {
-		return nil, nil, fmt.Errorf("read the answer to hello: %w", err)
+		return nil, nil, fmt.Errorf("read the reply to hello: %w", err)
 	}
 
 	w, err := parseHelloReply(body)
@@ -282,7 +282,7 @@ func (m *Mesh) recordDialFailure(ctx context.Context, p *peer, id NodeID, err er
 
 	m.metrics.dials[dialFailed].Inc()
 	if m.logOnce.markLogged(id.Name, "dial") {
-		m.log.Warn("mesh dial failed, trying again until it works", "peer", id.String(), "err", err)
+		m.log.Warn("mesh dial failed, retrying", "peer", id.String(), "err", err)
 	}
 	m.opt.OnDialError(id, refused, err)
 }

@@ -33,7 +33,7 @@ func (h *hello) appendTo(dst []byte) []byte {
 
 func parseHello(body []byte) (*hello, error) {
 	if body[0] != frameHello {
-		return nil, fmt.Errorf("%w: type %d where a hello is due", errFrame, body[0])
+		return nil, fmt.Errorf("%w: type %d where a hello is expected", errFrame, body[0])
 	}
 
 	f := newFieldReader(body)
@@ -111,7 +111,7 @@ func parseHelloReply(body []byte) (*welcome, error) {
 		}
 		return w, nil
 	}
-	return nil, fmt.Errorf("%w: type %d in answer to a hello", errFrame, body[0])
+	return nil, fmt.Errorf("%w: type %d in reply to a hello", errFrame, body[0])
 }
 
 func appendRefusal(dst []byte, reason Refusal, text string) []byte {
@@ -122,16 +122,17 @@ func appendRefusal(dst []byte, reason Refusal, text string) []byte {
 func (o *Options) validateHello(h *hello) (reason Refusal, text string, ok bool) {
 	switch {
 	case h.WireMin > o.WireMax || h.WireMax < o.WireMin:
-		return RefusedWire, fmt.Sprintf("wire versions %d to %d and %d to %d do not meet", h.WireMin, h.WireMax, o.WireMin, o.WireMax), false
+		return RefusedWire, fmt.Sprintf("wire versions %d to %d and %d to "+
+			"%d do not overlap", h.WireMin, h.WireMax, o.WireMin, o.WireMax), false
 	case h.Cluster != o.Cluster:
-		return RefusedCluster, fmt.Sprintf("node is of cluster %q, here is %q", h.Cluster, o.Cluster), false
+		return RefusedCluster, fmt.Sprintf("node belongs to cluster %q, this one to %q", h.Cluster, o.Cluster), false
 	case h.Config != o.ConfigHash:
 		return RefusedConfig, fmt.Sprintf("configuration hash %016x, here %016x: store, policy, partitions or hasher differ", h.Config,
 			o.ConfigHash), false
 	case h.Node == o.Self:
 		return RefusedSelf, "the node reached itself: its peer's address is its own", false
 	case h.To != o.Self:
-		return RefusedWrongPeer, fmt.Sprintf("here is %s, not %s", o.Self, h.To), false
+		return RefusedWrongPeer, fmt.Sprintf("this node is %s, not %s", o.Self, h.To), false
 	case h.Node.Name == o.Self.Name:
 		return RefusedNameTaken, fmt.Sprintf("two live nodes are named %s", h.Node.Name), false
 	}

@@ -56,9 +56,9 @@ type laneMetrics struct {
 
 func newMetrics(reg prometheus.Registerer) *metrics {
 	group := metric.Of(reg, "mesh")
-	closed := group.Counters("links_closed_total", "Links to other nodes that ended, by reason.", "reason")
+	closed := group.Counters("links_closed_total", "Links to other nodes that closed, by reason.", "reason")
 	dials := group.Counters("dials_total", "Attempts to link to a peer, by result.", "result")
-	refused := group.Counters("refused_total", "Handshakes between nodes that were refused, by refusing side and reason.", "by", "reason")
+	refused := group.Counters("refused_total", "Handshakes between nodes that were rejected, by rejecting side and reason.", "by", "reason")
 	dropped := group.Counters("dropped_total", "Messages between nodes that were dropped, by lane and reason.", "lane", "reason")
 
 	m := &metrics{
@@ -67,7 +67,7 @@ func newMetrics(reg prometheus.Registerer) *metrics {
 		detour:  group.Gauges("link_detour", "1 while the link to the peer takes a detour over a third node.", "peer"),
 		tunnels: group.Gauge("tunnels", "Connections forwarded for the detours of other nodes."),
 		rtt:     group.Gauges("rtt_seconds", "Round-trip time of the last heartbeat to the peer, in seconds.", "peer", "lane"),
-		queue:   group.Gauges("queue_bytes", "Bytes waiting for the peer, at the last heartbeat.", "peer", "lane"),
+		queue:   group.Gauges("queue_bytes", "Bytes queued for the peer, at the last heartbeat.", "peer", "lane"),
 		frames:  group.Counters("frames_total", "Messages received from the peer (in) and sent to it (out).", "peer", "lane", "direction"),
 		bytes:   group.Counters("bytes_total", "Bytes received from the peer (in) and sent to it (out).", "peer", "lane", "direction"),
 		reads:   group.Counters("reads_total", "Reads from the connection to the peer that returned data.", "peer", "lane"),

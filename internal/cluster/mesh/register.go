@@ -29,7 +29,7 @@ func (m *Mesh) registerInboundLink(h *hello, wireVersion uint16) (l *link, reaso
 	name := h.Node.Name
 	switch {
 	case m.isStopped:
-		return nil, RefusedStopping, "the node is going down"
+		return nil, RefusedStopping, "the node is shutting down"
 	case m.cuts[name]:
 		return nil, RefusedCut, "cut off by hand"
 	}

@@ -103,11 +103,11 @@ func New(opt Options) *Pool {
 	opt.Handlers = cmp.Or(opt.Handlers, handlers.NewRegistry(nil))
 	p := &Pool{opt: opt, errorLog: logging.Throttle{To: opt.Log}, nextStart: map[*part.Task]time.Time{}}
 	group := metric.Of(opt.Registerer, "task")
-	group.GaugeFunc("waiting", "Tasks of games that wait for their turn or their next try.", func() float64 { return p.stats().waiting })
-	group.GaugeFunc("running", "Tasks of games that are running now.", func() float64 { return p.stats().running })
-	group.GaugeFunc("left_behind", "Tasks of games that ignored their timeout and still run. Nobody waits for their result.",
+	group.GaugeFunc("waiting", "Game tasks that are queued or waiting for a retry.", func() float64 { return p.stats().waiting })
+	group.GaugeFunc("running", "Game tasks that are running.", func() float64 { return p.stats().running })
+	group.GaugeFunc("left_behind", "Game tasks that ignored their timeout and still run. Nobody waits for their result.",
 		func() float64 { return p.stats().abandoned })
-	group.CounterFunc("ended_total", "Tasks of games that ended, with or without an error.", func() uint64 { return p.stats().ended })
+	group.CounterFunc("ended_total", "Game tasks that finished, with or without an error.", func() uint64 { return p.stats().ended })
 	if opt.Registerer != nil {
 		opt.Registerer.MustRegister(metric.Collector(p.collectQueues, tasksByKind))
 	}
@@ -483,7 +483,7 @@ func (p *Pool) Close() {
 	})
 
 	if !wait.ForClose(ended, closeWait) {
-		p.opt.Log.Warn("tasks do not end, and are left behind")
+		p.opt.Log.Warn("tasks did not finish, and are abandoned")
 	}
 }
 

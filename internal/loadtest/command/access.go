@@ -26,13 +26,13 @@ type accessOptions struct {
 }
 
 func (o *accessOptions) registerFlags(f *pflag.FlagSet) {
-	f.StringVar(&o.keyFile, "auth-key-file", "", "make a token for each player with the signing key in this `FILE`, see gamed token")
+	f.StringVar(&o.keyFile, "auth-key-file", "", "create a token for each player with the signing key in this `FILE`, see gamed token")
 	f.StringVar(&o.cluster, "cluster", "gamed", "`NAME` of the cluster that these tokens are for")
 	f.StringVar(&o.tokenFile, "token-file", "",
-		"take the players' tokens from this `FILE`, one in each line; a show needs one more, of a host, after those of the players")
+		"take the players' tokens from this `FILE`, one per line; a show needs one more, of a host, after those of the players")
 	f.BoolVar(&o.tls, "tls", false, "connect by TLS")
-	f.StringVar(&o.caFile, "ca", "", "check the nodes' certificates with the authorities in this PEM `FILE`; implies --tls "+
-		"(default: those of the system)")
+	f.StringVar(&o.caFile, "ca", "", "verify the nodes' certificates with the CAs in this PEM `FILE`; implies --tls (default: "+
+		"those of the system)")
 	f.BoolVar(&o.webSocket, "websocket", false, "connect by WebSocket instead of plain TCP")
 }
 
@@ -53,7 +53,7 @@ func (o *accessOptions) applyToLoad(l *crowd.Load, players int) error {
 
 	switch {
 	case o.keyFile != "" && o.tokenFile != "":
-		return errors.New("--auth-key-file and --token-file exclude each other")
+		return errors.New("--auth-key-file and --token-file are mutually exclusive")
 	case o.keyFile != "":
 		return o.useMintedTokens(l)
 	case o.tokenFile != "":
@@ -71,7 +71,7 @@ func (o *accessOptions) useMintedTokens(l *crowd.Load) error {
 
 	i := slices.IndexFunc(keys, (*auth.Key).CanSign)
 	if i < 0 {
-		return fmt.Errorf("--auth-key-file: %s has no key that signs; the half that only checks is for nodes", o.keyFile)
+		return fmt.Errorf("--auth-key-file: %s has no signing key; a public key can only verify tokens", o.keyFile)
 	}
 
 	l.Identify = func(_ int, name, role string) (string, string) {

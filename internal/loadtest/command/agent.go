@@ -27,11 +27,11 @@ const (
 )
 
 func (p Program) newAgentCommand(stop <-chan struct{}, stdout, stderr io.Writer) *cobra.Command {
-	cmd := &cobra.Command{Use: "agent", Short: "Lend this machine to a load test that names it in --agents", Args: cobra.NoArgs,
+	cmd := &cobra.Command{Use: "agent", Short: "Generate load for a test that lists this machine in --agents", Args: cobra.NoArgs,
 		Long: `Starts generators for a load test on another machine. They read keys, tokens, certificates and recordings from this machine,
 at the paths of that command line. The connection is not encrypted: use a private network.`}
 	listen := cmd.Flags().String("listen", "127.0.0.1:7310", "`HOST:PORT` to listen at; beyond loopback it needs --agent-key-file")
-	keyFile := cmd.Flags().String("agent-key-file", "", "obey only a load test that has the secret in this `FILE`")
+	keyFile := cmd.Flags().String("agent-key-file", "", "accept only a load test that has the secret in this `FILE`")
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
 		key, err := readAgentKey(*keyFile)
 		if err != nil {

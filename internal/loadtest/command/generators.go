@@ -32,7 +32,7 @@ type generatorFleet struct {
 func (f *generatorFleet) registerFlags(set *pflag.FlagSet) {
 	set.IntVar(&f.count, "generators", 0, "how many processes share the players (default: as many as the limit of open files requires)")
 	set.StringSliceVar(&f.agents, "agents", nil, "run the generators on the machines where the command agent listens at these `HOST:PORT`s")
-	set.StringVar(&f.keyFile, "agent-key-file", "", "`FILE` with the secret that the agents want")
+	set.StringVar(&f.keyFile, "agent-key-file", "", "`FILE` with the secret that the agents require")
 }
 
 // generatorsNeeded returns the number of generators. 0 means that this process plays alone.

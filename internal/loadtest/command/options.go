@@ -60,9 +60,9 @@ func (o *options) registerFlags(f *pflag.FlagSet) {
 	if !o.program.IsServer {
 		f.IntVar(&o.payload, "payload", 0, "`BYTES` in each call, where the game allows it")
 	}
-	f.Uint64Var(&o.seed, "seed", 0, "repeat the random choices of an earlier run (default: others each time)")
-	f.StringVar(&o.faults, "fault", "", "do this to the nodes, as `TIME:ACTION; …`: kill n2, start n2, drain n2, stop n2 "+
-		"8s, stop n2 (silent for good), split n1|n2,n3, heal")
+	f.Uint64Var(&o.seed, "seed", 0, "random seed, to repeat an earlier run (default: a new one each time)")
+	f.StringVar(&o.faults, "fault", "", "inject these faults, as `TIME:ACTION; …`: kill n2, start n2, drain n2, stop n2 8s, "+
+		"stop n2 (never resumes), split n1|n2,n3, heal")
 	o.nodes.isServer = o.program.IsServer
 	o.fleet.args = o.program.generatorArgs()
 	o.nodes.registerFlags(f)
@@ -74,9 +74,9 @@ func (o *options) registerFlags(f *pflag.FlagSet) {
 		defaultErrors = "any"
 		o.limits.Errors = -1
 	}
-	f.DurationVar(&o.limits.P99, "max-p99", 0, "fail when more than one call in a hundred takes longer than this `TIME`")
+	f.DurationVar(&o.limits.P99, "max-p99", 0, "fail when the p99 latency of calls exceeds this `TIME`")
 	f.Func("max-errors", "fail when more than this `PERCENTAGE` of the calls fails (default "+defaultErrors+")", o.limits.SetErrors)
-	f.Int64Var(&o.limits.Lost, "max-lost", 0, "how many lost things are tolerated")
+	f.Int64Var(&o.limits.Lost, "max-lost", 0, "how many losses are tolerated")
 	f.StringVar(&o.html, "html", "", "write a page with charts to this `FILE`")
 	f.StringVar(&o.checksFile, "save-checks", "", "write what the scenario has verified to this `FILE`, for the command verify")
 	f.BoolVar(&o.json, "json", false, "print the report as JSON")
@@ -225,7 +225,7 @@ func (o *nodeOptions) registerFlags(f *pflag.FlagSet) {
 	}
 	f.StringVar(&o.binary, "gamed", "", "start nodes from this `FILE` (default: "+defaultBinary+")")
 	f.IntVar(&o.count, "nodes", 3, "how many nodes to start; they are named n1, n2, …")
-	f.StringArrayVar(&o.args, "node-arg", nil, "further `FLAG` of each node, such as --data-dir=data/{node}; repeat for more")
+	f.StringArrayVar(&o.args, "node-arg", nil, "extra `FLAG` for each node, such as --data-dir=data/{node}; repeat for more")
 	f.StringVar(&o.logDir, "log-dir", "", "keep the nodes' logs in this `FOLDER`")
 }
 

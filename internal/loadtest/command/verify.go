@@ -47,7 +47,7 @@ func readExpectations(file string) (players []string, byPlayer map[string][]repo
 
 		var e report.Expectation
 		if json.Unmarshal(line, &e) != nil || !protocol.ValidPlayer(e.Player) || e.Want == nil {
-			return nil, nil, fmt.Errorf("%s, line %d: this is no check; write the file with --save-checks", file, n+1)
+			return nil, nil, fmt.Errorf("%s, line %d: this is not a check; write the file with --save-checks", file, n+1)
 		}
 		if byPlayer[e.Player] == nil {
 			players = append(players, e.Player)

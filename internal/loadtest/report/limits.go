@@ -48,7 +48,7 @@ func (r *Report) CheckLimits(l Limits) {
 
 	exceeded := func(format string, args ...any) { r.Exceeded = append(r.Exceeded, fmt.Sprintf(format, args...)) }
 	if p99 := time.Duration(r.Answer.P99 * float64(time.Millisecond)); l.P99 > 0 && p99 > l.P99 {
-		exceeded("99 of 100 calls took up to %s, the limit is %v", measure.FormatMillis(r.Answer.P99), l.P99)
+		exceeded("the p99 latency is %s, the limit is %v", measure.FormatMillis(r.Answer.P99), l.P99)
 	}
 	if failed := r.failedPercent(excused); l.Errors >= 0 && failed > l.Errors {
 		exceeded("%.3f%% of the calls failed, the limit is %v%%", failed, l.Errors)
@@ -79,7 +79,7 @@ func (r *Report) ExplainUnsentTurns() string {
 	case GeneratorTooSlow:
 		return unsent + ", and the generator's machine was busy. Use an idle one, more machines (--agents), or lower --players or --stages"
 	case ClusterTooSlow:
-		return unsent + ": their players still waited for earlier answers. Give the nodes more cores, or lower --players or --stages"
+		return unsent + ": their players were still waiting for earlier replies. Give the nodes more cores, or lower --players or --stages"
 	}
 	return ""
 }

@@ -29,7 +29,7 @@ import (
 func Chat() command.Scenario {
 	members := 10
 	return command.Scenario{
-		Name: "chat", Short: "Talk in rooms: everybody hears every word once, in the same order", Players: 200, Stages: "15s:200",
+		Name: "chat", Short: "Chat in rooms: everybody gets every message once, in the same order", Players: 200, Stages: "15s:200",
 		ToleratesErrors: true,
 		Flags:           func(f *pflag.FlagSet) { f.IntVar(&members, "members", members, "members of each room") },
 		Play: func(ctx context.Context, s Site) (*report.Report, error) {

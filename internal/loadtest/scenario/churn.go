@@ -29,7 +29,7 @@ func Churn() command.Scenario {
 		Flags: func(f *pflag.FlagSet) {
 			f.DurationVar(&every, "every", time.Second, "how long each connection lasts")
 			f.BoolVar(&inAnswer, "in-answer", false,
-				"end connections in the middle of an answer; else half are closed, half are reset or cut in a frame")
+				"end connections in the middle of a reply; otherwise half are closed, half are reset or cut in a frame")
 		},
 		Play: func(ctx context.Context, s Site) (*report.Report, error) {
 			return PlayRoam(ctx, s, cmp.Or(every, time.Second), inAnswer)

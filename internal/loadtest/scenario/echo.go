@@ -15,7 +15,7 @@ import (
 // Echo sends calls of the size --payload. The game echo replies with the same bytes.
 func Echo() command.Scenario {
 	return command.Scenario{
-		Name: "echo", Short: "Calls of a chosen size: the pure way through the cluster", Players: 200, Stages: "15s:2000",
+		Name: "echo", Short: "Calls of a chosen size: the plain round trip through the cluster", Players: 200, Stages: "15s:2000",
 		Play: func(ctx context.Context, s Site) (*report.Report, error) {
 			sent := payload.Encode(map[string]string{"data": strings.Repeat("x", max(s.Load.Payload, 16))})
 			play := func(ctx context.Context, p *loadtest.Player) error { return playEcho(ctx, p, sent) }

@@ -12,7 +12,7 @@ import (
 // it to see what a connected player costs, in the nodes' memory.
 func Idle() command.Scenario {
 	return command.ScenarioOf(loadtest.Scenario{
-		Name: "idle", Help: "Players who are connected and say nothing: all keep their sessions", Players: 5000, Stages: "30s:0",
+		Name: "idle", Help: "Idle connected players: all must keep their sessions", Players: 5000, Stages: "30s:0",
 		Play: func(ctx context.Context, p *loadtest.Player) error { return p.Login(ctx, client.Options{}) },
 	})
 }

@@ -28,7 +28,7 @@ func Replay() command.Scenario {
 	return command.Scenario{
 		Name: "replay", Short: "Recorded sessions, see record; by default one player for each", HasOwnSchedule: true,
 		Flags: func(f *pflag.FlagSet) {
-			f.Float64Var(&speed, "speed", 1, "play so many `TIMES` as fast as recorded")
+			f.Float64Var(&speed, "speed", 1, "play this many `TIMES` as fast as recorded")
 			f.DurationVar(&spread, "spread", 0, "each player begins at a random moment within this `TIME`")
 		},
 		Read: func(file string) (players int, err error) {

@@ -28,7 +28,8 @@ func Show() command.Scenario {
 	var o ShowOptions
 	var history string
 	return command.Scenario{
-		Name: "show", Short: "A quiz show: counts, verdicts, winners and money must be exact, and no player may be wronged", Players: 1000,
+		Name: "show", Short: "A quiz show: counts, verdicts, winners and money must be exact, " +
+			"and no player may be treated unfairly", Players: 1000,
 		HasOwnSchedule: true, ToleratesErrors: true,
 		Flags: func(f *pflag.FlagSet) {
 			f.StringVar(&o.Set, "set", "general", "built-in `SET` of questions")
@@ -41,8 +42,9 @@ func Show() command.Scenario {
 			f.IntVar(&o.Cheaters, "cheaters", 0, "how many of the players attack the show and lie about their times")
 			f.StringSliceVar(&o.Attacks, "attacks", nil, "`LIST` of the cheaters' attacks: "+attackNames()+" (default: all)")
 			f.Int64Var(&o.Prize, "prize", 1_000_000, "what the winners share")
-			f.IntVar(&o.Branches, "branches", 0, "spread the room over so many branches in each cluster, up to 64")
-			f.IntVar(&o.Islands, "islands", 0, "start so many more clusters with bridges, and let the players play there; --fault hits the hub")
+			f.IntVar(&o.Branches, "branches", 0, "spread the room over this many branches in each cluster, up to 64")
+			f.IntVar(&o.Islands, "islands", 0, "start this many more clusters with bridges, and let the players play there; "+
+				"--fault hits the hub")
 			f.StringVar(&history, "history", "", "write what happened to each player to this `FILE`")
 		},
 		Prepare: func(ctx context.Context, s *Site) error { return o.startIslands(ctx, s.Nodes) },

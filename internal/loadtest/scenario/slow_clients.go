@@ -20,7 +20,7 @@ func SlowClients() command.Scenario {
 	members := 20
 	slow := 5
 	return command.Scenario{
-		Name: "slow-clients", Short: "A chat beside members who do not read: nobody else may notice them", Players: 100, Stages: "15s:200",
+		Name: "slow-clients", Short: "A chat with slow consumers: the other members must not be affected", Players: 100, Stages: "15s:200",
 		ToleratesErrors: true,
 		Flags: func(f *pflag.FlagSet) {
 			f.IntVar(&members, "members", members, "members of each room who read")

@@ -15,7 +15,7 @@ import (
 // player waits for each reply, so a slow cluster gets less load.
 func Surge() command.Scenario {
 	return command.Scenario{
-		Name: "surge", Short: "Deposits that do not wait for answers: what an overload does, and how soon it is over", Players: 1000,
+		Name: "surge", Short: "Deposits that do not wait for replies: shows overload, and how fast the cluster recovers", Players: 1000,
 		Stages: "5s:2000,8s:40000,15s:2000",
 		Play: func(ctx context.Context, s Site) (*report.Report, error) {
 			s.Role = bank.Role

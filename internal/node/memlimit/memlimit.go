@@ -68,11 +68,11 @@ func New(reg prometheus.Registerer) *Watcher {
 	gauge("memory_capacity_bytes", "Memory limit in bytes, or the machine's memory if there is no limit; 0: unknown.",
 		func() float64 { return float64(w.capacity) })
 	gauge("memory_level",
-		"Memory shortage. 0: none; 1: idle entities are evicted; 2, 3: large consumers are refused; 4: no new sessions; 5: no logins.",
+		"Memory shortage. 0: none; 1: idle entities are evicted; 2, 3: large consumers are rejected; 4: no new sessions; 5: no logins.",
 		func() float64 { return float64(w.budget.OwnLevel()) })
-	gauge("memory_pressure", "Logins refused for lack of memory. 0: none; 1: those of new sessions; 2: all.",
+	gauge("memory_pressure", "Logins rejected for lack of memory. 0: none; 1: those of new sessions; 2: all.",
 		func() float64 { return float64(max(w.budget.OwnLevel(), budget.Critical) - budget.Critical) })
-	metric.Of(reg, "node").CounterFunc("memory_refusals_total", "Calls, sessions and sockets that were refused to save memory.",
+	metric.Of(reg, "node").CounterFunc("memory_refusals_total", "Calls, sessions and sockets that were rejected to save memory.",
 		w.budget.Refusals)
 	return w
 }

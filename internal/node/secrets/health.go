@@ -34,7 +34,8 @@ func (s *Set) Findings() []admin.Finding {
 	for _, f := range s.files {
 		if f.isRejected.Load() {
 			findings = append(findings, admin.Finding{Level: admin.Warning,
-				Text: "the changed file of its " + strings.ReplaceAll(f.name, "_", " ") + " cannot be used, so the old content is still in force",
+				Text: "the changed file of its " + strings.ReplaceAll(f.name, "_", " ") + " cannot be used, " +
+					"so the old content is still in use",
 				Todo: "Its log has the error. Repair the file before the node restarts."})
 		}
 	}
@@ -45,7 +46,7 @@ func (s *Set) Findings() []admin.Finding {
 	}
 	if s.tokens != nil && s.tokens.ServiceError() != nil {
 		findings = append(findings, admin.Finding{Level: admin.Warning, Text: "cannot fetch the keys of the login service",
-			Todo: "Check --auth-jwks-url and the service; the node's log has the error. Tokens with a new key are refused meanwhile."})
+			Todo: "Check --auth-jwks-url and the service; the node's log has the error. Tokens with a new key are rejected meanwhile."})
 	}
 	return findings
 }
@@ -56,11 +57,12 @@ func (s *Set) diagnoseCertificates(now time.Time) (findings []admin.Finding) {
 	for _, c := range s.certificates {
 		name := strings.ReplaceAll(c.name, "_", " ")
 		end := c.notAfter()
-		f := admin.Finding{Level: admin.Warning, Kind: admin.KindCertificates, Text: fmt.Sprintf("its %s ends on %s", name, formatDate(end)),
-			Todo: "Put a new one in the place of its file (gamed certs renew); the node reads it by itself."}
+		f := admin.Finding{Level: admin.Warning, Kind: admin.KindCertificates, Text: fmt.Sprintf("its %s "+
+			"expires on %s", name, formatDate(end)),
+			Todo: "Replace its file (gamed certs renew); the node reloads it automatically."}
 		if now.After(end) {
 			f.Level = admin.Critical
-			f.Text = fmt.Sprintf("its %s ended on %s, so no new connection can be made", name, formatDate(end))
+			f.Text = fmt.Sprintf("its %s expired on %s, so no new connection can be made", name, formatDate(end))
 		}
 		if end.Sub(now) < renewalPeriod {
 			findings = append(findings, f)
@@ -90,7 +92,7 @@ func (s *Set) WhyNobodyCanLogIn() (reasons []string) {
 		leaf := s.playersCertificate.Leaf()
 		switch now := time.Now(); {
 		case now.After(leaf.NotAfter):
-			reasons = append(reasons, "its players certificate ended on "+formatDate(leaf.NotAfter))
+			reasons = append(reasons, "its players certificate expired on "+formatDate(leaf.NotAfter))
 		case now.Before(leaf.NotBefore):
 			reasons = append(reasons, "its players certificate is not valid before "+formatDate(leaf.NotBefore))
 		}
@@ -100,7 +102,7 @@ func (s *Set) WhyNobodyCanLogIn() (reasons []string) {
 		reasons = append(reasons, "it has no valid certificate for --domain")
 	}
 	if s.needsServiceKeys && !s.tokens.HasKeys() {
-		reasons = append(reasons, "it has no keys of the login service yet (--auth-jwks-url), so it can check no token")
+		reasons = append(reasons, "it has no keys of the login service yet (--auth-jwks-url), so it cannot verify tokens")
 	}
 	return reasons
 }

@@ -128,9 +128,9 @@ func TestHealth_MonitorsAllCertificates(t *testing.T) {
 	}{
 		"all good":                  {[]*issued{ca}, good, good, ""},
 		"a CA that is not used":     {[]*issued{endingCA, ca}, good, good, ""},
-		"its CA, beside a new one":  {[]*issued{endingCA, ca}, []*issued{issue(t, endingCA, 300)}, good, "its mesh ca ends"},
-		"the mesh's intermediate":   {[]*issued{ca}, behindIntermediate, good, "its mesh certificate ends"},
-		"the players' intermediate": {[]*issued{ca}, good, behindIntermediate, "its players certificate ends"},
+		"its CA, beside a new one":  {[]*issued{endingCA, ca}, []*issued{issue(t, endingCA, 300)}, good, "its mesh ca expires"},
+		"the mesh's intermediate":   {[]*issued{ca}, behindIntermediate, good, "its mesh certificate expires"},
+		"the players' intermediate": {[]*issued{ca}, good, behindIntermediate, "its players certificate expires"},
 		"signed by another CA":      {[]*issued{issue(t, nil, 400)}, good, good, "no new link"},
 		"not valid yet":             {[]*issued{ca}, []*issued{issue(t, ca, 600)}, good, "no new link"},
 	} {

@@ -277,7 +277,7 @@ func (s *Set) reloadFiles(includeUnchanged bool) error {
 		f.isRejected.Store(err != nil)
 		if err != nil && isDue {
 			s.reads.WithLabelValues(f.name, "bad").Inc()
-			s.log.Error("not read again, what was in force stays", "what", f.name, "err", err)
+			s.log.Error("reload failed, the previous version stays in use", "what", f.name, "err", err)
 			errs = append(errs, fmt.Errorf("%s: %w", f.name, err))
 		}
 		if err != nil {
@@ -285,7 +285,7 @@ func (s *Set) reloadFiles(includeUnchanged bool) error {
 		}
 
 		s.reads.WithLabelValues(f.name, "good").Inc()
-		s.log.Info("read again", "what", f.name)
+		s.log.Info("reloaded", "what", f.name)
 	}
 	return errors.Join(errs...)
 }

@@ -238,7 +238,7 @@ func TestErrorsNameTheLine(t *testing.T) {
 
 		"x?,a,b,c,d,5,1":                    "line 1: want a header",
 		header + "caf\xe9?,a,b,,,5,1":       "line 2: this is not UTF-8",
-		"PK\x03\x04 and nothing":            "no XLSX",
+		"PK\x03\x04 and nothing":            "not an XLSX",
 		strings.Repeat(",", maxTextBytes+1): "the limit is 2 MiB",
 		strings.Repeat("a,", maxCells+1):    "more than 100000 cells",
 	} {

@@ -110,7 +110,7 @@ func (im *importer) readXLSX(b []byte) error {
 func (w *workbook) openArchive(b []byte) ([]xlsxSheetEntry, map[string]string, error) {
 	archive, err := zip.NewReader(bytes.NewReader(b), int64(len(b)))
 	if err != nil {
-		return nil, nil, fmt.Errorf("this is no XLSX file: %w", err)
+		return nil, nil, fmt.Errorf("this is not an XLSX file: %w", err)
 	} else if len(archive.File) > maxParts {
 		return nil, nil, fmt.Errorf("the workbook has more than %d parts: copy the questions into a new file", maxParts)
 	}
@@ -146,7 +146,7 @@ func (w *workbook) openArchive(b []byte) ([]xlsxSheetEntry, map[string]string, e
 	); err != nil {
 		return nil, nil, err
 	} else if len(book.Sheets) == 0 {
-		return nil, nil, errors.New("this is no XLSX file: save it as XLSX or as CSV")
+		return nil, nil, errors.New("this is not an XLSX file: save it as XLSX or as CSV")
 	}
 
 	w.sharedStrings = shared.Texts

@@ -77,7 +77,7 @@ func Read(from io.Reader, each func(line []byte) error) (Summary, error) {
 		sum.Write(line)
 		var err error
 		if line, err = in.ReadBytes('\n'); err != nil {
-			return s, fmt.Errorf("it is cut off in line %d: %w", number, err)
+			return s, fmt.Errorf("it is truncated at line %d: %w", number, err)
 		}
 		if key, isEntity := bytes.CutPrefix(line, []byte(`{"key":"`)); isEntity {
 			kind, _, _ := bytes.Cut(key, []byte("/"))

@@ -31,7 +31,7 @@ const counterSyncDelay = 500 * time.Millisecond
 
 var (
 	counterKey = []byte{'z'}
-	errDamaged = errors.New("its files are damaged. If other nodes have copies, empty the directory, and the node is filled again. " +
+	errDamaged = errors.New("its files are damaged. If other nodes have copies, empty the directory, and the node catches up from them. " +
 		"Otherwise restore a backup, or save what is left with gamed store export")
 )
 

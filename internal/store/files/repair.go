@@ -32,7 +32,7 @@ const (
 // Errors of Repair.
 var (
 	errInUse    = errors.New("a backup or a scan is reading the files")
-	errUnlisted = errors.New("damaged blocks hide entities whose names are not known. Start the node again, and it repairs its files")
+	errUnlisted = errors.New("damaged blocks hide entities whose names are not known. Restart the node, and it repairs its files")
 )
 
 // IsDamaged reports whether a read or a compaction has found a damaged block since the last repair.
@@ -132,7 +132,7 @@ func (s *Store) Repair(ctx context.Context) (marked int, err error) {
 	defer s.reading.Unlock()
 
 	if err = s.switchToNewFiles(marked); err != nil {
-		err = errors.Join(fmt.Errorf("the repaired files cannot be opened. Start the node again: %w", err), s.closeEngine())
+		err = errors.Join(fmt.Errorf("the repaired files cannot be opened. Restart the node: %w", err), s.closeEngine())
 		s.unusable.Store(&err)
 	}
 	return marked, err
@@ -243,7 +243,7 @@ func (s *Store) switchToNewFiles(marked int) error {
 		return err
 	}
 
-	s.opt.Log.Error("the data directory was damaged, and its files are rewritten. What they lack comes from other nodes. Check the disk",
+	s.opt.Log.Error("the data directory was damaged, and its files are rewritten. Missing data is fetched from other nodes. Check the disk",
 		"unreadable_entities", marked, "lost_changes", s.IsIncomplete(), "old_files", kept)
 	return nil
 }

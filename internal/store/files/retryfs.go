@@ -29,7 +29,7 @@ const (
 	hangTimeout   = 5 * time.Second        // an operation that takes this long counts as a failure of the disk
 )
 
-var errHangs = fmt.Errorf("the disk has not answered for %v", hangTimeout)
+var errHangs = fmt.Errorf("the disk has not responded for %v", hangTimeout)
 
 func (fs *retryingFS) currentFailure() error {
 	if fs.waiting.Load() <= 0 {

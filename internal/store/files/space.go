@@ -36,6 +36,7 @@ func checkSpaceToOpen(dir string, space Space) error {
 	if space.Total == 0 || space.Free >= needed {
 		return nil
 	}
-	return fmt.Errorf("data directory %s: its disk is full: %d KiB are free, and a start needs %d KiB. Make room, and start the node again",
+	return fmt.Errorf("data directory %s: its disk is full: %d KiB are free, and a start needs %d KiB. Free some space, "+
+		"and start the node again",
 		dir, space.Free>>10, needed>>10)
 }

@@ -14,7 +14,7 @@ import (
 )
 
 func newRecordCommand(stop <-chan struct{}) *cobra.Command {
-	cmd := &cobra.Command{Use: "record FILE", Short: "Stand between clients and a node, and record their calls for replay (plain TCP)",
+	cmd := &cobra.Command{Use: "record FILE", Short: "Proxy between clients and a node, and record their calls for replay (plain TCP)",
 		Args: cobra.ExactArgs(1)}
 	listen := cmd.Flags().String("listen", "127.0.0.1:7311", "`HOST:PORT` that the clients connect to")
 	addr := cmd.Flags().String("addr", "127.0.0.1:7300", "players' `HOST:PORT` of a node")

@@ -41,7 +41,8 @@ const (
 )
 
 // Advice says what to check when there is no certificate.
-const Advice = "The name in --domain must lead to this machine, and its port 443 to --listen, without a proxy that ends TLS."
+const Advice = "The name in --domain must resolve to this machine, and its port 443 must lead to --listen, " +
+	"without a proxy that terminates TLS."
 
 // Options configures a Manager.
 type Options struct {
