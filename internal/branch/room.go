@@ -374,7 +374,8 @@ func (r *Room) Expiring(c *part.Context) {
 	if r.isLeadOfRoomTree() {
 		r.runGameHandler(c, func() { r.inner.Expiring(c) })
 	}
-	if r.location.isBranch() || r.EntryLog.endPosition() == 0 {
+	hasGameEnded := r.isClosing() || r.isLeadOfRoomTree() && len(r.Game) > 0 // a head that has merely expired cannot know that
+	if !hasGameEnded {
 		return
 	}
 
