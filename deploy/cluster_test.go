@@ -220,6 +220,11 @@ func (s *stack) testMetrics(t *testing.T) {
 		t.Fatalf("/metrics: %s %v", resp.Status, err)
 	}
 
+	reference, err := os.ReadFile("../docs/reference/metrics.md") // generated from the registered metrics
+	if err != nil {
+		t.Fatal(err)
+	}
+
 	for _, f := range append(files, "prometheus/alerts.yml") {
 		text, err := os.ReadFile(f)
 		if err != nil {
@@ -233,6 +238,9 @@ func (s *stack) testMetrics(t *testing.T) {
 
 		for _, name := range names {
 			if name == "gamed_node_certificate_not_after_seconds" { // only nodes with certificates have it; see TestComposeSecure
+				continue
+			}
+			if strings.HasPrefix(name, "gamed_game_") && strings.Contains(string(reference), "`"+name+"`") { // they appear with their first use
 				continue
 			}
 			if !regexp.MustCompile(`(?m)^` + name + `[{ ]`).Match(body) {

@@ -111,6 +111,9 @@ func (y *year) abandonMatches() {
 		p.Call(table, "wallet", nil)
 	}
 
+	if y.day%7 != 0 { // its ticks would take most of the test's time
+		return
+	}
 	topic := y.players[0].OK(duel.Lobby, "find", nil).Text("topic")
 	y.players[0].OK(topic, "join", nil)
 	y.players[0].OK(topic, "leave", nil)

@@ -46,7 +46,7 @@ func newLink(e *Env) *cobra.Command {
 tokens are rejected. The account must be empty: nothing is merged or overwritten. It is safe to repeat the command.
 
 Both tokens are required. Without authentication, give the names. It needs the role operator or backend, and is logged.`,
-		Example: `  gamed link "$(cat guest.token)" "$(gamed token --auth-key-file sign.json --ttl 1m ann)"`,
+		Example: `  gamed link "$GUEST_TOKEN" "$ACCOUNT_TOKEN"`,
 		Args:    cobra.ExactArgs(2),
 	}
 
@@ -79,7 +79,7 @@ func newBan(e *Env) *cobra.Command {
 		Long: `Ends the player's session, and rejects logins with the code banned and your reason. The state stays, and payments still arrive.
 The ban replaces an earlier one, and survives erase and link. It cannot keep somebody from becoming a new guest.
 It needs the role operator or backend, and is logged.`,
-		Example: `  gamed ban ann --reason "insults in the chat" --for 72h
+		Example: `  gamed ban ann --reason insults --for 72h
   gamed ban ann --undo`,
 		Args: ArgsFromUsage,
 	}

@@ -21,8 +21,9 @@ func newUpdate(e *Env) *cobra.Command {
 		Long: `Replaces third_party/gamed in the module DIR, by default the current directory, with a checkout. It records the version in go.mod,
 and runs go mod tidy. Your game, Dockerfile, compose.yaml and cluster.sh do not change. It stops if the copy was edited.
 
-Run the program of the new checkout, as in the example, because it knows which files that version needs.`,
-		Example: `  go -C ~/src/gamed run ./cmd/gamed update "$PWD"`,
+Run a program that was built from the new checkout, because it knows which files that version needs:
+go -C ~/src/gamed run ./cmd/gamed update "$PWD"`,
+		Example: `  gamed update --source ~/src/gamed ~/src/mygame`,
 		Args:    cobra.MaximumNArgs(1),
 	}
 

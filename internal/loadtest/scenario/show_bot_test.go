@@ -18,8 +18,9 @@ func TestBotPressesOnlyWhileItsCountdownRuns(t *testing.T) {
 	tier.InFakeTime(t, func(t *testing.T) {
 		meter := measure.NewMeter(nil)
 		b := &bot{VirtualPlayer: &crowd.VirtualPlayer{}, schedule: meter.NewPlayer(nil), topic: "trivia:t", onPush: func(string, int) {},
-			show:    trivia.Show{Questions: []trivia.Question{{Choices: []string{"a", "b"}, Seconds: 10}}},
-			screens: make([]questionScreen, 1), rec: check.BotRecord{Turns: make([]check.Turn, 1)}, isEliminated: true}
+			payloads: &sharedPayloads{},
+			show:     trivia.Show{Questions: []trivia.Question{{Choices: []string{"a", "b"}, Seconds: 10}}},
+			screens:  make([]questionScreen, 1), rec: check.BotRecord{Turns: make([]check.Turn, 1)}, isEliminated: true}
 		for len(b.plan.attemptsForQuestion(1, 0, 2, 10*time.Second, true)) > 0 { // the test presses, not the plan
 			b.plan.seed++
 		}
