@@ -20,7 +20,8 @@ func (e *Envelope) SetIdentity(i part.Identity) {
 // Identity returns the identity in a Hello.
 func (e *Envelope) Identity() part.Identity {
 	network, _ := netip.AddrFromSlice([]byte(e.Event))
-	return part.Identity{IsGuest: e.Flags.Has(FlagGuests), ExpiresAt: int64(e.Offset), IssuedAt: int64(e.Attempt), Topics: e.Topic, Network: network}
+	return part.Identity{IsGuest: e.Flags.Has(FlagGuests), ExpiresAt: int64(e.Offset), IssuedAt: int64(e.Attempt),
+		Topics: e.Topic, Network: network}
 }
 
 // SetAlias records in a Hello which account has redirected it.
