@@ -13,19 +13,19 @@ import (
 )
 
 var (
-	// quoted is what stands in backticks on one line, fenced blocks apart.
+	// quoted matches text in backticks on one line.
 	quoted = regexp.MustCompile("`([^`\n]+)`")
-	// symbol is pkg.Symbol or pkg.Type.Method, with or without a call's brackets.
+	// symbol matches pkg.Symbol or pkg.Type.Method, with or without parentheses.
 	symbol = regexp.MustCompile(`^([a-z][a-z0-9]*)\.([A-Za-z_]\w*(?:\.[A-Za-z_]\w*)?)(?:\(\))?$`)
-	// testName is a test by its name.
+	// testName matches the name of a test function.
 	testName = regexp.MustCompile(`^(?:Test|Fuzz|Benchmark|Example)[A-Z]\w*$`)
 	fence    = regexp.MustCompile("(?ms)^```.*?^```$")
 )
 
-// notSymbols are endings of file names, which look like symbols.
+// notSymbols are file extensions, which look like symbols.
 var notSymbols = []string{"go", "md", "yml", "yaml", "json", "txt", "sh", "sum", "mod", "py", "c"}
 
-// mentions is everything in backticks outside fenced blocks, each once.
+// mentions returns everything in backticks outside fenced blocks, each once.
 func mentions(text string) []string {
 	var out []string
 	for _, m := range quoted.FindAllStringSubmatch(fence.ReplaceAllString(text, ""), -1) {
@@ -89,7 +89,7 @@ func TestArchitectureNamesWhatExists(t *testing.T) {
 		found, findings := judgeSymbols(parse(t, root), file, read(t, file))
 		report(t, findings)
 		if found < 10 {
-			t.Errorf("%s names %d functions; the life of a message alone has more", file, found)
+			t.Errorf("%s names %d Go symbols, want at least 10", file, found)
 		}
 	}
 }
@@ -140,7 +140,7 @@ func TestDocumentRulesBite(t *testing.T) {
 // decisionHead matches the first three lines of a decision. Its groups are the number, the title, the date and the status.
 var decisionHead = regexp.MustCompile(`^# (\d{4}) (.+)\n\nDate: (\S+)\. Status: (accepted|superseded (?:in part )?by \[\d{4}\]\(.+\))\.\n`)
 
-// judgeDecision: a decision has a date, a status and its four parts, so that it can be weighed again. The index agrees with it.
+// judgeDecision checks that a decision record has a date, a status and its four sections, and that the index matches it.
 func judgeDecision(name, text, index string) (findings []string) {
 	for _, part := range []string{"**Decision.**", "**Cost.**", "**Pay-off.**", "**Look again**"} {
 		if !strings.Contains(text, part) {
@@ -194,11 +194,11 @@ func TestExampleGame_IsShort(t *testing.T) {
 		text := read(t, "examples/button/"+file)
 		lines += strings.Count(text, "\n")
 		if !strings.Contains(readme, "```go\n"+text+"```\n") {
-			t.Errorf("README.md does not show %s as it is", file)
+			t.Errorf("README.md does not show %s verbatim", file)
 		}
 	}
 
 	if lines >= 40 {
-		t.Errorf("%d lines", lines)
+		t.Errorf("the example has %d lines, want fewer than 40", lines)
 	}
 }

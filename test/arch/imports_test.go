@@ -89,7 +89,7 @@ var families = map[string]int{
 	"internal/subprocess":         13,
 }
 
-// only narrows what a family may import of ours, beyond its level.
+// only restricts which of this module's packages a family may import, in addition to its level.
 var only = map[string]struct {
 	allowed []string
 	why     string
@@ -97,23 +97,23 @@ var only = map[string]struct {
 	"protocol":        {nil, "clients of other programs vendor it alone"},
 	"internal/config": {[]string{"internal/config/textfile"}, "it is a leaf, so that every command and test can have it"},
 	"game": {[]string{"protocol", "protocol/payload", "internal/codec", "internal/part", "internal/branch"},
-		"authors see no server in what they write against"},
+		"the API for game authors must not expose the server"},
 	"games": {[]string{"game", "protocol", "protocol/payload"},
-		"the games in the box are examples and must use nothing that an author does not have"},
+		"the built-in games are examples and must use nothing that an author does not have"},
 	"client": {[]string{"protocol", "protocol/payload", "internal/limit", "internal/retry", "internal/sched",
 		"internal/wsclient", "internal/wait"},
-		"a player's program must not carry the server"},
+		"a player's program must not link the server"},
 	"examples": {[]string{"game", "protocol", "game/gametest", "games", "client", "loadtest", "show", "."},
 		"they show what a module of its own can do, which cannot import internal packages"},
 	"internal/auth": {[]string{"protocol", "internal/config/textfile", "internal/wait"},
-		"who may play is decided by keys and tokens alone"},
+		"authentication depends only on keys and tokens"},
 	"internal/shard/actor": {[]string{"internal/cluster/clock", "internal/envelope", "internal/retry", "internal/sched", "protocol"},
 		"it knows no games and no network"},
 	"internal/admin": {[]string{"internal/config", "internal/limit", "internal/logging", "internal/wait", "protocol"},
 		"it is HTTP only and declares the interface it needs"},
 }
 
-// homes keeps the types of a library inside the packages named.
+// homes lists the only packages that may import each library.
 var homes = map[string]struct {
 	allowed []string
 	why     string
@@ -121,26 +121,26 @@ var homes = map[string]struct {
 	"github.com/hashicorp/memberlist": {[]string{"internal/cluster"},
 		"membership may be replaced without touching anything else"},
 	"github.com/buraksezer/consistent":  {[]string{"internal/cluster"}, "others see the table, not how it was computed"},
-	"github.com/anishathalye/porcupine": {[]string{"internal/loadtest"}, "it judges histories, and the server does not need it"},
-	"github.com/golang-jwt/jwt":         {[]string{"internal/auth"}, "one place decides which tokens are good"},
-	"github.com/go-jose/go-jose":        {[]string{"internal/auth"}, "one place decides which keys are good"},
+	"github.com/anishathalye/porcupine": {[]string{"internal/loadtest"}, "it checks histories, and the server does not need it"},
+	"github.com/golang-jwt/jwt":         {[]string{"internal/auth"}, "one place decides which tokens are valid"},
+	"github.com/go-jose/go-jose":        {[]string{"internal/auth"}, "one place decides which keys are valid"},
 	"github.com/jackc/pgx":              {[]string{"internal/store"}, "the store is an interface"},
 	"go.etcd.io/raft":                   {[]string{"internal/cluster"}, "others see the table, not how it was agreed"},
 	"github.com/cockroachdb/pebble":     {[]string{"internal/store/files"}, "the store is an interface"},
 	"go.etcd.io/bbolt":                  {[]string{"internal/store/files"}, "the store is an interface"},
 	"github.com/vmihailenco/msgpack": {[]string{"protocol/payload", "internal/envelope", "games"},
-		"hostile bytes kill it, so they are scanned first"},
+		"malicious input can crash it, so input is validated first"},
 	"github.com/spf13/cobra": {[]string{"internal/cli", "internal/demo", "show", ".", "internal/loadtest/command",
 		"loadtest/cmd", "test/reference"},
 		"packages are used by tests and other programs, which have no command line"},
 	"golang.org/x/time":           {nil, "the rate limiter is internal/limit"},
 	"github.com/cenkalti/backoff": {nil, "the backoff is internal/retry"},
 	"gopkg.in/yaml.v3":            {nil, "the YAML library is goccy/go-yaml"},
-	"encoding/gob":                {nil, "what travels is msgpack with a hand-written codec"},
+	"encoding/gob":                {nil, "the wire format is msgpack with a hand-written codec"},
 	"github.com/prometheus/client_golang/prometheus/promauto": {nil, "it registers globally; several nodes share a test process"},
 }
 
-// familyOf is the longest prefix of path that keys has.
+// familyOf returns the longest prefix of path that is in keys.
 func familyOf[V any](keys map[string]V, path string) (string, bool) {
 	for p := path; ; {
 		if _, ok := keys[p]; ok {
@@ -154,7 +154,7 @@ func familyOf[V any](keys map[string]V, path string) (string, bool) {
 	}
 }
 
-// judgeImports is the rule: findings say what is wrong and why there is a rule.
+// judgeImports checks the import rules. Each finding names the violation and the reason for the rule.
 func judgeImports(pkgs map[string]*pkg) (findings []string) {
 	for _, p := range pkgs {
 		family, known := familyOf(families, p.path)
@@ -196,7 +196,7 @@ func judgeImports(pkgs map[string]*pkg) (findings []string) {
 func TestImportsPointDown(t *testing.T) {
 	pkgs := parse(t, root)
 	if len(pkgs) < 10 {
-		t.Fatalf("only %d packages found", len(pkgs))
+		t.Fatalf("packages found = %d, want at least 10", len(pkgs))
 	}
 	report(t, judgeImports(pkgs))
 }
@@ -224,7 +224,7 @@ func TestImportRulesBite(t *testing.T) {
 	)
 }
 
-// judgeComments: each package has one package comment, which begins as godoc wants it.
+// judgeComments checks that each package has exactly one package comment.
 func judgeComments(pkgs map[string]*pkg) (findings []string) {
 	for _, p := range pkgs {
 		switch {
@@ -233,7 +233,7 @@ func judgeComments(pkgs map[string]*pkg) (findings []string) {
 			findings = append(findings, p.path+" has no package comment: say what it is, its promises, what blocks")
 		case len(p.doc) > 1:
 			slices.Sort(p.doc)
-			findings = append(findings, fmt.Sprintf("%s has %d package comments (%s): godoc joins them in no order one would want", p.path,
+			findings = append(findings, fmt.Sprintf("%s has %d package comments (%s): godoc concatenates them, so keep only one", p.path,
 				len(p.doc), strings.Join(p.doc, ", ")))
 		}
 	}

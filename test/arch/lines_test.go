@@ -30,7 +30,7 @@ func terms(e ast.Expr) int {
 }
 
 // isHidden reports whether the statement in the head of an if or switch has nothing to do with its conditions. A reader takes the line
-// for a question, and misses that it changes something. A declaration is never hidden, because only the if or switch can use it.
+// for a pure condition, and misses that it changes something. A declaration is never hidden, because only the if or switch can use it.
 func isHidden(head ast.Stmt, conditions ...ast.Expr) bool {
 	if head == nil {
 		return false

@@ -49,13 +49,13 @@ func readFiles(t *testing.T, suffix string) map[string]string {
 	return files
 }
 
-// isManualPage reports whether a page belongs into the manual's index. Decisions have an index of their own.
+// isManualPage reports whether a page belongs in the manual's index. Decisions have an index of their own.
 func isManualPage(name string) bool {
 	return strings.HasPrefix(name, "docs/") && !strings.HasPrefix(name, "docs/adr/0") && name != manualIndex
 }
 
 type pageLink struct {
-	file   string // from the root
+	file   string // path from the repository root
 	anchor string // without "#"; may be empty
 }
 

@@ -6,8 +6,8 @@ import (
 	"testing"
 )
 
-// An envelope that is filled at its sender has a meaning that only its receiver knows. So each kind is declared once, by the package that
-// owns the conversation, and that package pins its format.
+// An envelope that is built by hand has an implicit format, which the receiver must match. So each kind is declared once, by the
+// package that owns the protocol, and that package pins its format.
 func TestMessagesAreDeclaredOnce(t *testing.T) {
 	literal := regexp.MustCompile(`envelope\.Envelope\{\s*[^}\s]`)
 	for _, p := range parse(t, root) {

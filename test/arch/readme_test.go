@@ -56,7 +56,7 @@ var (
 	makeTarget = regexp.MustCompile(`(?m)^([a-z][a-z-]*):`)
 )
 
-// judgeTargets: a make target that the README names must be in the Makefile.
+// judgeTargets checks that each make target in the README is in the Makefile.
 func judgeTargets(readme, makefile string) (findings []string) {
 	targets := map[string]bool{}
 	for _, m := range makeTarget.FindAllStringSubmatch(makefile, -1) {
@@ -73,7 +73,7 @@ func judgeTargets(readme, makefile string) (findings []string) {
 	return findings
 }
 
-// run runs a block in dir and gives its error with what it printed. Nothing it started is left running.
+// run runs a block in dir and returns its error with its output. Nothing it started is left running.
 func (b shell) run(ctx context.Context, dir string) error {
 	ctx, stop := context.WithTimeout(ctx, blockLimit)
 	defer stop()
@@ -89,7 +89,7 @@ func (b shell) run(ctx context.Context, dir string) error {
 	err := cmd.Run()
 
 	if cmd.Process != nil {
-		_ = syscall.Kill(-cmd.Process.Pid, syscall.SIGKILL) // what it left in the background
+		_ = syscall.Kill(-cmd.Process.Pid, syscall.SIGKILL) // kill its background processes
 	}
 	if err != nil {
 		return fmt.Errorf("%w\n%s\nprinted:\n%s", err, b.text, out.String())
@@ -195,19 +195,19 @@ func TestReadmeRulesBite(t *testing.T) {
 	text := "```sh run\nmake build\nexit 3\n```\n```sh\nmake nowhere\n$ make check\n```\n```json\nmake neither\n```\n"
 	blocks := shells(text)
 	if len(blocks) != 2 || blocks[0].info != "sh run" || blocks[1].info != "sh" {
-		t.Fatalf("blocks %+v", blocks)
+		t.Fatalf("shells = %+v, want the blocks sh run and sh", blocks)
 	}
 
 	want(t, judgeTargets(text, "build: ## x\ncheck: build\n"), "make nowhere")
 	dir := t.TempDir()
 	if err := (shell{text: "echo hi; exit 3"}).run(t.Context(), dir); err == nil || !strings.Contains(err.Error(), "hi") {
-		t.Errorf("a failing block: %v", err)
+		t.Errorf("run(failing block) = %v, want an error with the block's output", err)
 	}
 	if err := (shell{text: "false | true"}).run(t.Context(), dir); err == nil {
-		t.Error("a failing pipe was taken for success")
+		t.Error("run(failing pipeline) = nil, want an error")
 	}
 	if err := (shell{text: "test \"$(pwd -P)\" = \"$(cd '" + dir + "' && pwd -P)\""}).run(t.Context(), dir); err != nil {
-		t.Errorf("a block that succeeds: %v", err)
+		t.Errorf("run(successful block) = %v, want nil", err)
 	}
 }
 

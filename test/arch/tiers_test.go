@@ -12,11 +12,11 @@ import (
 )
 
 var (
-	// testBody is a test function with its name and its body.
+	// testBody matches a test function with its name and its body.
 	testBody = regexp.MustCompile(`(?ms)^func (Test\w+)\(t \*testing\.T\) \{\n(.*?)^\}`)
-	// skipsInCI is a skip anywhere in a body, or a statement that leaves the whole test to the full tier.
+	// skipsInCI matches a skip anywhere in a body, or a statement that leaves the whole test to the full tier.
 	skipsInCI = regexp.MustCompile(`(?m)\bt\.Skip(f|Now)?\(|^\ttier\.Require\(t, tier\.Full\)`)
-	// ownSwitch is the definition of a flag, or a look at -short.
+	// ownSwitch matches the definition of a flag, or a check of -short.
 	ownSwitch = regexp.MustCompile(`\bflag\.[A-Z]\w*\((?:&\w+, )?"([\w.-]+)", [^\n]*,|testing\.(Short)\(\)`)
 )
 

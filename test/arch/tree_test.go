@@ -17,19 +17,19 @@ import (
 // module is the import path of the tree's root.
 const module = "gamed"
 
-// root is where the tree is, seen from this package.
+// root is the repository root, relative to this package.
 const root = "../.."
 
-// pkg is one package as its source tells it. Its path is relative to the module ("internal/shard").
+// pkg is a parsed package. Its path is relative to the module ("internal/shard").
 type pkg struct {
 	path    string
 	name    string
 	doc     []string            // files that hold a package comment
-	imports map[string][]string // import path → files, tests apart
+	imports map[string][]string // import path → files, excluding tests
 	symbols map[string]bool     // "Symbol", "Type.Method", "Type.Field"
 	tests   map[string]bool     // test, benchmark, fuzz and example functions
 
-	files     map[string]*ast.File // by path, tests apart
+	files     map[string]*ast.File // by path, excluding tests
 	positions *token.FileSet
 }
 
@@ -194,7 +194,7 @@ func report(t *testing.T, findings []string) {
 	}
 }
 
-// want compares findings by a part of each, in order.
+// want checks that each of the sorted findings contains the corresponding substring.
 func want(t *testing.T, findings []string, parts ...string) {
 	t.Helper()
 	slices.Sort(findings)

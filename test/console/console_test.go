@@ -104,18 +104,18 @@ func await(ctx context.Context, t *testing.T, limit time.Duration, what, express
 	err := wait.Poll(ctx, testkit.Deadline(limit), func() error {
 		ok, err := chromedp.Run(ctx, chromedp.Evaluate[bool]("!!("+expression+")"))
 		if err == nil && !ok {
-			return errors.New("it is false")
+			return errors.New("the expression is false")
 		}
 		return err
 	})
 	if err != nil {
 		page, _ := chromedp.Run(ctx, chromedp.Evaluate[string]("document.body.innerText.slice(0, 1500)"))
-		t.Fatalf("waited %v for %s (%v); the page says:\n%s", limit, what, err, page)
+		t.Fatalf("waited %v for %s (%v); page text:\n%s", limit, what, err, page)
 	}
 	return time.Since(begun)
 }
 
-// look checks the layout at the width of a phone and of a desktop, in light and dark colours. It takes pictures if -artifacts asks for
+// look checks the layout at the width of a phone and of a desktop, in light and dark colours. It takes screenshots if -artifacts asks for
 // them.
 func look(ctx context.Context, t *testing.T, name string) {
 	t.Helper()
@@ -172,7 +172,7 @@ func checkLists(ctx context.Context, t *testing.T) {
 	}
 }
 
-// The page must show the state of the whole cluster: when all is well, after a kill, and in a split.
+// The page must show the state of the whole cluster: when it is healthy, after a kill, and in a network partition.
 func TestConsoleShowsTheCluster(t *testing.T) {
 	first := start(t, "gamed-1")
 	nodes := []*node.Node{first}
@@ -186,20 +186,20 @@ func TestConsoleShowsTheCluster(t *testing.T) {
 		return fmt.Sprintf("[...document.querySelectorAll('.node')].some(n => n.textContent.startsWith(%q) && n.classList.contains(%q))",
 			node, state)
 	}
-	await(ctx, t, 20*time.Second, "five nodes that are well", level("well")+" && document.querySelectorAll('.node.alive').length === 5")
+	await(ctx, t, 20*time.Second, "five healthy nodes", level("well")+" && document.querySelectorAll('.node.alive').length === 5")
 
 	for i := range 40 {
 		play(t, nodes[i%5].Addrs().Players, fmt.Sprintf("player-%d", i), time.Duration(100+5*i)*time.Millisecond)
 	}
 
-	await(ctx, t, 10*time.Second, "40 players in the sums",
+	await(ctx, t, 10*time.Second, "40 players in the totals",
 		"document.getElementById('sums').textContent.includes('40players') || document.getElementById('sums').textContent.includes('players40')")
 	if tier.ArtifactDir(t) != "" {
 		time.Sleep(25 * time.Second) // time for the charts to get some data
 	}
 
 	run(ctx, t, chromedp.SendKeys("#key", "player-1\r"))
-	await(ctx, t, 5*time.Second, "one player's life", "document.getElementById('found').textContent.includes('chat:lobby')")
+	await(ctx, t, 5*time.Second, "the player's details", "document.getElementById('found').textContent.includes('chat:lobby')")
 	await(ctx, t, 5*time.Second, "the button for the state", "(document.querySelector('#found pre').previousSibling.click(), true)")
 	await(ctx, t, 5*time.Second, "the player's account", "document.querySelector('#found pre').textContent.includes('balance')")
 	checkLists(ctx, t)
@@ -208,10 +208,10 @@ func TestConsoleShowsTheCluster(t *testing.T) {
 	await(ctx, t, 5*time.Second, "the button for a ban", "(window.prompt = () => '2', document.getElementById('player-ban').click(), true)")
 	await(ctx, t, 30*time.Second, "the ban", "document.querySelector('#found pre').textContent.includes('until')")
 
-	// New numbers must not take the focus from a person who uses the keyboard.
+	// A refresh must not take the focus from a person who uses the keyboard.
 	await(ctx, t, 5*time.Second, "a button",
 		"(window.numbers = document.querySelector('.node dl'), document.querySelector('.node button').focus(), true)")
-	await(ctx, t, 10*time.Second, "the focus after new numbers", "!numbers.isConnected && document.activeElement.textContent === 'Drain'")
+	await(ctx, t, 10*time.Second, "the focus after a refresh", "!numbers.isConnected && document.activeElement.textContent === 'Drain'")
 
 	nodes[4].Kill()
 	took := await(ctx, t, 10*time.Second, "the killed node", "!"+state("gamed-5", "alive"))
@@ -226,11 +226,11 @@ func TestConsoleShowsTheCluster(t *testing.T) {
 		}
 	}
 
-	await(ctx, t, 15*time.Second, "the split", level("critical")+" && document.querySelectorAll('.node.alive').length === 2")
+	await(ctx, t, 15*time.Second, "the network partition", level("critical")+" && document.querySelectorAll('.node.alive').length === 2")
 	look(ctx, t, "split")
 
-	// A frozen node leaves requests open. The page must not go on showing its last verdict.
-	await(ctx, t, 5*time.Second, "requests without answers",
+	// A frozen node leaves requests open. The page must not keep showing its last verdict.
+	await(ctx, t, 5*time.Second, "a fetch stub that never responds",
 		"window.fetch = (_, o) => new Promise((_, fail) => o.signal?.addEventListener('abort', fail))")
 	await(ctx, t, 15*time.Second, "the frozen node", "document.title.includes('does not respond')")
 }

@@ -31,17 +31,17 @@ import (
 
 const (
 	ailingLimit  = 30 * time.Second // from the fault until the other nodes serve everybody
-	recoveryTime = time.Minute      // for which an ailing node must be well before it is filled again
-	healthWindow = 10 * time.Second // that a report of a node covers
+	recoveryTime = time.Minute      // how long a slow node must stay healthy before it gets partitions again
+	healthWindow = 10 * time.Second // the period that a node's health report covers
 )
 
-// TestSlowDisk_DepositsContinue makes each sync of one node of three take 2 s. FAULTS row 45, as the next ones.
+// TestSlowDisk_DepositsContinue makes each sync of one node of three take 2 s. The tests in this file cover FAULTS row 45.
 func TestSlowDisk_DepositsContinue(t *testing.T) {
 	s := withStore(t, "files", 3, 0)
 	s.checkOthersTakeOver("c", func() (func(), error) { return s.slowDownSyncs("c", 2*time.Second) })
 }
 
-// TestHungDisk_DisconnectsPlayers lets no sync of one node of three return. That node cannot install the table that leaves it
+// TestHungDisk_DisconnectsPlayers blocks every sync on one of three nodes. That node cannot install the table that leaves it
 // out. A player who is connected to it must still be served again, by another node.
 func TestHungDisk_DisconnectsPlayers(t *testing.T) {
 	s := withStore(t, "files", 3, 0)
@@ -49,7 +49,7 @@ func TestHungDisk_DisconnectsPlayers(t *testing.T) {
 	s.must(err)
 	defer player.Abort()
 	if player.Node() != "c" {
-		t.Fatalf("the player is connected to %s", player.Node())
+		t.Fatalf("Node = %s, want c", player.Node())
 	}
 
 	restore, err := s.slowDownSyncs("c", 10*time.Minute)
@@ -119,7 +119,7 @@ func (w *world) checkOwnsNothing(node, observer string) error {
 	return nil
 }
 
-// sendLongTexts calls with texts that need more than one packet, until ctx ends. The calls may fail.
+// sendLongTexts calls with texts that need more than one packet, until ctx is done. The calls may fail.
 func (w *world) sendLongTexts(ctx context.Context, name string, nodes ...string) {
 	c, err := client.Dial(ctx, nodes, client.Options{Name: name, Dialer: w.nodes.Dial})
 	if err != nil {
@@ -132,7 +132,7 @@ func (w *world) sendLongTexts(ctx context.Context, name string, nodes ...string)
 	}
 }
 
-// TestDatabaseOutage_DepositsContinue lets the way from one node of three to the database fall silent.
+// TestDatabaseOutage_DepositsContinue blackholes the database connections of one of three nodes.
 func TestDatabaseOutage_DepositsContinue(t *testing.T) {
 	queue(t)
 	s := &stored{db: storetest.StartPostgres(t)}
@@ -154,7 +154,7 @@ func TestDatabaseOutage_DepositsContinue(t *testing.T) {
 	})
 }
 
-// relayToDatabase passes the connections of a Unix socket on to a TCP address. No byte passes while the result is locked.
+// relayToDatabase passes the connections of a Unix socket on to a TCP address. No byte passes while the returned mutex is locked.
 func relayToDatabase(t *testing.T, socket, address string) *sync.RWMutex {
 	testkit.Must(t, os.MkdirAll(filepath.Dir(socket), 0o700))
 	listener, err := net.Listen("unix", socket)
@@ -195,8 +195,8 @@ func (w gatedWriter) Write(b []byte) (int, error) {
 	return w.to.Write(b)
 }
 
-// checkOthersTakeOver begins a fault of one node, while players deposit. The others must take its partitions in time, and then serve every
-// account while the fault lasts. The full tier also waits until the repaired node is filled again.
+// checkOthersTakeOver injects a fault into one node while players deposit. The others must take its partitions in time, and then serve
+// every account while the fault lasts. The full tier also waits until the repaired node owns partitions again.
 func (s *stored) checkOthersTakeOver(victim string, begin func() (restore func(), err error)) {
 	s.must(s.wake())
 	others := without(s.nodes.Names(), victim)
@@ -226,7 +226,7 @@ func (s *stored) checkOthersTakeOver(victim string, begin func() (restore func()
 	s.must(s.wake())
 }
 
-// awaitOwner waits until a node that may have been ailing owns partitions.
+// awaitOwner waits until a node that may have been slow owns partitions.
 func (w *world) awaitOwner(node string) error {
 	return wait.Poll(w.t.Context(), recoveryTime+testkit.Deadline(fullLimit), func() error {
 		view := w.nodes.FetchViews(w.t.Context(), node)[0]

@@ -181,7 +181,7 @@ func TestTick_NeverRolledBack(t *testing.T) {
 		count++
 	}
 	if count < 3 {
-		t.Errorf("the room had only %d owners", count)
+		t.Errorf("owners of the room = %d, want at least 3", count)
 	}
 }
 

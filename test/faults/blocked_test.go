@@ -40,7 +40,7 @@ func TestBlockedHandlerHoldsUpItsWorkerOnly(t *testing.T) {
 
 	bad := w.watcher(on("bad", "b", 0), "a")
 	free := w.watcher(on("free", "b", 1), "a")
-	go func() { _, _ = bad.Call(t.Context(), "tower:", "block", part.NewMap().Int("ms", 90_000)) }() // fails when b ends
+	go func() { _, _ = bad.Call(t.Context(), "tower:", "block", part.NewMap().Int("ms", 90_000)) }() // fails when b exits
 
 	testkit.Await(t, "b's worker is stuck", func() bool {
 		var tree admin.Supervision
@@ -86,13 +86,13 @@ func TestBlockedHandlerHoldsUpItsWorkerOnly(t *testing.T) {
 	w.note("d has joined and its players are served")
 	var page struct{ Players []struct{ Player string } }
 	if err := w.get(t.Context(), "b", "/api/v1/players", &page); err != nil || len(page.Players) == 0 {
-		t.Errorf("the list of players: %d, %v", len(page.Players), err)
+		t.Errorf("GET /api/v1/players = %d players, %v, want at least one player", len(page.Players), err)
 	}
 
 	_, took, err := w.nodes.Terminate("b", time.Minute)
-	w.note("b ended after %v", took)
+	w.note("b exited after %v", took)
 	if err != nil {
-		t.Errorf("b ended after %v: %v", took, err)
+		t.Errorf("Terminate(b) failed after %v: %v", took, err)
 	}
 
 	tier.CheckTime(t, "the drain", took, drain)

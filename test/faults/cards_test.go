@@ -22,8 +22,8 @@ import (
 )
 
 // TestCards lets 60 bots play cards for coins. Meanwhile each node is killed, all lose their power, and all are upgraded to a version of
-// the game with more fields, and rolled back. A bot knows only room.state. It must never be refused for a card that this showed it, and
-// in the end every coin must be in a wallet.
+// the game with more fields, and rolled back. A bot knows only room.state. A card that this state shows as playable must never be
+// rejected, and in the end every coin must be in a wallet.
 func TestCards(t *testing.T) {
 	tier.Require(t, tier.Full) // builds gamed again
 	const source = "games/cards/cards.go"
@@ -125,7 +125,7 @@ type cardBot struct {
 	random *rand.Rand
 }
 
-// run finds the bot's table in its wallet, as a page does after a reload. Calls that fail are made again in the next round.
+// run finds the bot's table in its wallet, as a page does after a reload. Failed calls are retried in the next iteration.
 func (b *cardBot) run(ctx context.Context) {
 	var queued time.Time
 	for wait.Sleep(ctx, 200*time.Millisecond) {
@@ -136,7 +136,7 @@ func (b *cardBot) run(ctx context.Context) {
 			queued = time.Time{}
 		case b.isClosing.Load():
 			_, _ = b.client.Call(ctx, cards.Lobby, "cancel", nil)
-		case time.Since(queued) > 20*time.Second: // a power cut may take the ticket back
+		case time.Since(queued) > 20*time.Second: // a power cut may lose the ticket
 			if _, err := b.client.Call(ctx, cards.Lobby, "queue", part.NewMap().Int("stake", 10)); err == nil {
 				queued = time.Now()
 			}
@@ -166,7 +166,8 @@ func (b *cardBot) sit(ctx context.Context, topic string) {
 
 		switch {
 		case s.Move < last || time.Since(changed) > 2*time.Minute:
-			b.t.Errorf("%s at %s: after move %d and %v, the state is %+v", b.client.Player(), topic, last, time.Since(changed), s)
+			b.t.Errorf("%s at %s: rolled back or stalled after move %d (unchanged for %v): %+v",
+				b.client.Player(), topic, last, time.Since(changed), s)
 			return
 		case s.Phase == "over" || s.Phase == "called off":
 			b.games.Add(1)

@@ -87,7 +87,7 @@ func TestTwoCopiesSurviveTwoKills(t *testing.T) {
 	queue(t)
 	w := run(t, 5, cluster.NodesOptions{Args: []string{"--copies", "2"}})
 	w.under(workload{savers: 60, pause: 100 * time.Millisecond, silent: true}, func(ctx context.Context) error {
-		// Both stand still first. Otherwise the second one could fill a new copy before it dies.
+		// Pause both first. Otherwise the second one could replicate to a new copy before it is killed.
 		if err := errors.Join(w.nodes.Freeze("a"), w.nodes.Freeze("b")); err != nil {
 			return err
 		}
@@ -122,7 +122,7 @@ func TestRestartOfAll(t *testing.T) {
 	_, err := w.nodes.Await(ctx, testkit.Deadline(fullLimit), cluster.CheckSameTable, names...)
 	took := time.Since(at)
 	if err != nil {
-		t.Errorf("one table %v after the start: %v", took, err)
+		t.Errorf("the nodes do not agree on a table %v after the start: %v", took, err)
 	}
 
 	tier.CheckTime(t, "one table after the start", took, 5*time.Second)
@@ -132,7 +132,7 @@ func TestRestartOfAll(t *testing.T) {
 
 }
 
-// nodeAt returns the node that gave the player its last answer before a time.
+// nodeAt returns the node that gave the player its last reply before a time.
 func nodeAt(s *check.SaverRecord, then time.Time) (node string) {
 	for _, d := range s.Deposits {
 		if d.Done.Before(then) {

@@ -23,7 +23,7 @@ import (
 )
 
 // TestManyEntities fills the memory of three nodes with 150,000 accounts. Then one node is killed and another one is drained, while 300
-// players are at work. The limits are those for a machine that does nothing else.
+// players make deposits. The limits are those for an idle machine.
 func TestManyEntities(t *testing.T) {
 	tier.Require(t, tier.Full)
 	w := run(t, 3, cluster.NodesOptions{})
@@ -76,7 +76,7 @@ func TestManyEntities(t *testing.T) {
 	tier.CheckTime(t, "the drain", drained, 5*time.Second)
 }
 
-// longestCalls takes each player's longest call within a time, and returns the 99th percentile and the maximum.
+// longestCalls takes each player's longest call in an interval, and returns the 99th percentile and the maximum.
 func longestCalls(r *report.Report, from, to time.Time) (p99, longest time.Duration) {
 	var stalls []time.Duration
 	for _, s := range r.Savers {

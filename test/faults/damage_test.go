@@ -13,8 +13,8 @@ import (
 	"gamed/internal/testkit/tier"
 )
 
-// TestFlippedBitsLoseNoBalance kills all three nodes again and again. Each time one random bit flips in one node's files. All balances must
-// be right after each start, and the cluster must become whole again. GAMED_MINUTES ends it earlier.
+// TestFlippedBitsLoseNoBalance kills all three nodes repeatedly. Each time one random bit flips in one node's files. All balances must
+// be right after each start, and the cluster must become healthy again. GAMED_MINUTES ends it earlier.
 func TestFlippedBitsLoseNoBalance(t *testing.T) {
 	s := withStore(t, "files", 3, 0)
 	s.must(s.wake())
@@ -41,8 +41,8 @@ func TestFlippedBitsLoseNoBalance(t *testing.T) {
 	s.note("%d restarts; the present directories were repaired %d times", restarts, len(repairs))
 }
 
-// TestOldEntitiesOnOneDiskUndoNothing puts the entities of one node back to an earlier day. Those files are intact, so only the other disks
-// can tell. Afterwards that node alone must have every account. FAULTS row 43.
+// TestOldEntitiesOnOneDiskUndoNothing rolls the entity files of one node back to an earlier snapshot. Those files are intact, so only
+// the other disks reveal that they are stale. Afterwards that node alone must have every account. FAULTS row 43.
 func TestOldEntitiesOnOneDiskUndoNothing(t *testing.T) {
 	s := withStore(t, "files", 3, 0)
 	entities := filepath.Join(s.dataDir("a"), "entities")

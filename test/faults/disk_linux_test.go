@@ -35,7 +35,8 @@ func smallDisk(t *testing.T) string {
 	return dir
 }
 
-// TestStoreOutage breaks the store of two nodes. The game goes on, gamed check tells, and everything recovers without help.
+// TestStoreOutage breaks the store of two nodes. The game continues, gamed check reports the outage, and the cluster recovers without
+// an operator.
 func TestStoreOutage(t *testing.T) {
 	t.Parallel()
 	for _, fault := range []string{"full file", "read-only file", "full database", "stopped database", "hung database"} {
@@ -97,11 +98,11 @@ func TestStoreOutage(t *testing.T) {
 			go func() { woken <- s.wake() }()
 			mend(t)
 			s.must(errors.Join(<-woken, s.says("the store does not work", false)))
-			if s.says("store", false) != nil { // the node that felt the outage for longer may be ailing, and stays so for a good minute
+			if s.says("store", false) != nil { // the node with the longer outage may stay marked as slow for over a minute
 				s.must(s.says("store", false))
 			}
 			s.must(s.says("draining", false))
-			s.undegraded() // b has given its partitions away, and is filled again
+			s.undegraded() // b has handed its partitions over, and catches up
 			s.must(errors.Join(s.cutPower("a", "b"), s.nodes.StartAll(t.Context(), "b")))
 
 			if s.db == nil { // b's files alone must have everything

@@ -55,7 +55,7 @@ func (d disk) mount() error {
 	return runTool("mount", "-o", "loop,noinit_itable", d.image, d.mountPoint)
 }
 
-// unmount also removes the mount point. Each process in a lab has a copy of all mounts, and only that ends those copies.
+// unmount also removes the mount point. Each process in a lab has a copy of all mounts, and only that removes those copies.
 func (d disk) unmount() error {
 	return errors.Join(runTool("umount", "--lazy", d.mountPoint), os.Remove(d.mountPoint))
 }
@@ -135,12 +135,12 @@ func (s *stored) startDamaged(node, file string) error {
 
 	s.note("%v", err)
 	if !strings.Contains(err.Error(), "empty") || strings.Contains(err.Error(), ".go:") {
-		return fmt.Errorf("the operator is not told what to do: %w", err)
+		return fmt.Errorf("the error must advise emptying the directory, without a source location: %w", err)
 	}
 	return errors.Join(s.loseDisks(node), s.nodes.Start(s.t.Context(), node, cluster.StartOptions{}))
 }
 
-// awaitCompleteDisks waits until every repaired directory has been compared with the other nodes, and is believed again.
+// awaitCompleteDisks waits until every repaired directory has been compared with the other nodes, and is trusted again.
 func (s *stored) awaitCompleteDisks() error {
 	return s.await(func() error {
 		markers, err := filepath.Glob(filepath.Join(s.dataDir("*"), "entities", "INCOMPLETE"))
@@ -151,7 +151,7 @@ func (s *stored) awaitCompleteDisks() error {
 	})
 }
 
-// slowDownSyncs delays each sync of a running node, until restore is called or the node ends.
+// slowDownSyncs delays each sync of a running node, until restore is called or the node exits.
 func (w *world) slowDownSyncs(node string, delay time.Duration) (restore func(), err error) {
 	w.note("each sync of %s takes %v", node, delay)
 	pid := w.nodes.Process(node).Pid()
@@ -162,7 +162,7 @@ func (w *world) slowDownSyncs(node string, delay time.Duration) (restore func(),
 	}
 
 	restore = sync.OnceFunc(func() {
-		_ = tracer.Process.Kill() // the kernel lets the node go on. strace has ended already if the node has
+		_ = tracer.Process.Kill() // the kernel resumes the node. strace has exited already if the node has
 		_ = tracer.Wait()
 	})
 	w.t.Cleanup(restore)

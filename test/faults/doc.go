@@ -6,12 +6,12 @@
 //   - Restarts: TestRestart_OneNode, TestPowerCut, TestRestart_MajorityOnly, TestRestart_StaleNode, TestRecover
 //   - Planned stops: TestDrain, TestRollingRestart, TestMovesStallNobody, TestGracefulRestart_WithCrash
 //   - Bad disks: TestDamagedFiles, TestFlippedBitsLoseNoBalance, TestOldEntitiesOnOneDiskUndoNothing, TestStoreOutage
-//   - Ailing nodes: TestSlowDisk_DepositsContinue, TestLostLargePacketsStopNoDeposit, TestDatabaseOutage_DepositsContinue,
+//   - Slow nodes: TestSlowDisk_DepositsContinue, TestLostLargePacketsStopNoDeposit, TestDatabaseOutage_DepositsContinue,
 //     TestSlowNode_LatencyRecovers
 //   - Paused processes: TestPause, TestSilentMachine, TestZone_FallsSilent
 //   - Broken networks: TestSplit, TestCutOff, TestCuts, TestFlap
-//   - Strangers: TestDisk_FromOtherCluster, TestDisk_FromBeforeRestore, TestDatabase_HasOneCluster
-//   - Double names: TestNodeName_Duplicate, TestRestart_Elsewhere, TestDoubleLogin
+//   - Foreign disks and databases: TestDisk_FromOtherCluster, TestDisk_FromBeforeRestore, TestDatabase_HasOneCluster
+//   - Duplicate names: TestNodeName_Duplicate, TestRestart_Elsewhere, TestDoubleLogin
 //   - A game with stakes through kills, a power cut, an upgrade and a rollback: TestCards
 //   - Everything at random: TestSoak
 //
@@ -19,7 +19,7 @@
 //
 //	make test-ci ONLY=test/faults         # short forms of the most important cases
 //	make test-full ONLY=test/faults       # all cases in full, with the times of docs/reference/performance.md; needs an idle machine
-//	make soak MINUTES=30                  # TestSoak for so long
+//	make soak MINUTES=30                  # TestSoak for 30 minutes
 //
 // Most tests need Linux, root, iproute2 and nftables. Those of disks also need loop devices, e2fsprogs and strace.
 //

@@ -20,7 +20,7 @@ import (
 	"gamed/internal/wait"
 )
 
-// TestDrain stops a node with 5,000 players. The node must end within 2 s with exit code 0. Its players must continue on other nodes in
+// TestDrain stops a node with 5,000 players. The node must exit within 2 s with exit code 0. Its players must continue on other nodes in
 // the same sessions, and no call of any other player may fail. The short form has 200 players, and three nodes.
 func TestDrain(t *testing.T) {
 	crowd := size(200, 5000)
@@ -37,7 +37,7 @@ func TestDrain(t *testing.T) {
 			wait.Sleep(ctx, time.Second) // all players have logged in; they begin to deposit
 			w.note("%d players are on a", crowd)
 			code, took, err := w.nodes.Terminate("a", time.Minute)
-			w.note("a has ended with code %d after %v", code, took)
+			w.note("a exited with code %d after %v", code, took)
 			tier.CheckTime(t, "the drain", took, 2*time.Second)
 			if err == nil && code != 0 {
 				err = fmt.Errorf("drain: exit code %d after %v, want 0", code, took)
@@ -60,12 +60,12 @@ func TestDrain(t *testing.T) {
 
 	for _, r := range []*report.Report{moved, others} {
 		if !r.OK || len(r.Codes) != 1 || r.Deposits.Sessions != int64(r.Players) {
-			t.Errorf("%+v: %+v", *r, *r.Deposits)
+			t.Errorf("want no violations, failed calls or disrupted sessions; report = %+v, deposits = %+v", *r, *r.Deposits)
 		}
 	}
 
 	if n := others.Deposits.Connects; n != int64(others.Players) {
-		t.Errorf("of %d players elsewhere %d had to connect again", others.Players, n-int64(others.Players))
+		t.Errorf("of %d players on other nodes %d reconnected, want 0", others.Players, n-int64(others.Players))
 	}
 	t.Logf("calls elsewhere: %v", others.Answer)
 }
@@ -85,7 +85,7 @@ func restartInTurn(t *testing.T, w *world) {
 	bank := w.under(workload{savers: size(80, 200), pause: 200 * time.Millisecond, calm: true}, func(ctx context.Context) error {
 		for _, name := range w.nodes.Names() {
 			code, took, err := w.nodes.Terminate(name, time.Minute)
-			w.note("%s has ended with code %d after %v", name, code, took)
+			w.note("%s exited with code %d after %v", name, code, took)
 			if err != nil || code != 0 {
 				return errors.Join(err, fmt.Errorf("restart %s: exit code %d", name, code))
 			}
@@ -97,7 +97,7 @@ func restartInTurn(t *testing.T, w *world) {
 		return nil
 	})
 	if len(bank.Codes) != 1 {
-		t.Errorf("players saw %v", bank.Codes)
+		t.Errorf("reply codes = %v, want only ok", bank.Codes)
 	}
 
 	times := map[int64]int{}
@@ -105,7 +105,7 @@ func restartInTurn(t *testing.T, w *world) {
 		times[s.Connects-1]++
 	}
 
-	t.Logf("how many players were moved how often: %v", times)
+	t.Logf("players by number of reconnects: %v", times)
 	if often := int64(2); slices.ContainsFunc(bank.Savers, func(s *check.SaverRecord) bool { return s.Connects-1 > often }) {
 		t.Errorf("players were moved more than %d times", often)
 	}
@@ -152,7 +152,7 @@ func TestMovesStallNobody(t *testing.T) {
 		t.Fatal(err)
 	}
 	if !r.OK || len(r.Codes) != 1 || r.Deposits.Connects != int64(r.Players) {
-		t.Errorf("%+v: %+v", *r, *r.Deposits)
+		t.Errorf("want no violations, failed calls or disrupted sessions; report = %+v, deposits = %+v", *r, *r.Deposits)
 	}
 
 	for _, win := range windows {

@@ -180,12 +180,12 @@ func testFatalBug(t *testing.T, bug, place string, isInContainer bool) {
 		t.Errorf("the finding does not name the %s of %s", place, topic)
 	}
 	if bug != "exit" && (deaths != 1 || !strings.Contains(finding, "fatal_test.go:")) {
-		t.Fatal("want one death, and the source line")
+		t.Fatalf("crashes = %d, finding = %q, want 1 crash and a source line", deaths, finding)
 	}
 
 	bob := w.watcher("bob", "a", "b", "c")
 	bob.call("mine:other", "step", nil)
-	if place != "upgrade" { // every handler needs that
+	if place != "upgrade" { // a quarantined upgrade blocks every handler
 		w.must(w.await(func() error { return checkMine(bob, topic, false) }))
 	}
 	if place == "call" {
@@ -198,7 +198,7 @@ func testFatalBug(t *testing.T, bug, place string, isInContainer bool) {
 	fixed := cluster.StartOptions{Binary: nextBuild(t), Env: []string{fixedVariable + "=1", upgradeEnv}}
 	for _, node := range w.nodes.Names() {
 		if alive := w.nodes.Alive(); len(alive) != 3 {
-			t.Fatalf("only %v are alive after the quarantine", alive)
+			t.Fatalf("Alive after the quarantine = %v, want 3 nodes", alive)
 		}
 		w.must(w.says("quarantined", true))
 		w.killAndStart(node, fixed)
@@ -207,7 +207,7 @@ func testFatalBug(t *testing.T, bug, place string, isInContainer bool) {
 	w.must(w.says("quarantined", false))
 	cat := w.watcher("cat", "a", "b", "c")
 	w.must(w.await(func() error {
-		if place != "timer" && place != "tick" { // those have waited
+		if place != "timer" && place != "tick" { // pending timers and ticks run by themselves
 			stepOnMine(cat, topic)
 		}
 		return checkMine(cat, topic, true)
@@ -251,7 +251,7 @@ func (w *world) replaceReporter(node string) {
 	testkit.Await(w.t, "another crash reporter", func() bool { return !slices.Contains([]int{0, first}, find()) })
 }
 
-// restartUntilQuarantine returns when a node has died, a handler is quarantined, and the cluster is complete again.
+// restartUntilQuarantine returns when a node has died, a handler is quarantined, and the cluster is healthy again.
 func (w *world) restartUntilQuarantine() (deaths int, finding string) {
 	ctx := w.t.Context()
 	w.must(wait.Poll(ctx, 4*testkit.Timeout, func() error {

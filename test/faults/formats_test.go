@@ -109,7 +109,7 @@ func checkReleasedState(t *testing.T, dir string) {
 	node := serveDirectory(t, dir)
 	for i := range releasedAccounts {
 		call := dialAccount(t, node, i)
-		call("bank:", "deposit", map[string]any{"amount": 100 + i, "id": "first"}) // the account knows this id
+		call("bank:", "deposit", map[string]any{"amount": 100 + i, "id": "first"}) // a duplicate of the recorded deposit
 		if account := call("bank:", "deposit", map[string]any{"amount": 1}).Fields(); account.Int("balance") != int64(94+i) {
 			t.Errorf("p%d has %d coins, want %d", i, account.Int("balance"), 94+i)
 		}
@@ -117,7 +117,7 @@ func checkReleasedState(t *testing.T, dir string) {
 		var got string
 		testkit.Must(t, call("season:one", "describe", nil).Decode(&got))
 		if want := fmt.Sprintf("1800000000 0.1 [0 255] [%d] %d %d", i, releasedAccounts-i, i); got != want {
-			t.Errorf("p%d: the room has %q, want %q", i, got, want)
+			t.Errorf("p%d: describe = %q, want %q", i, got, want)
 		}
 	}
 

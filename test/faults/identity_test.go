@@ -30,7 +30,7 @@ func (s *stored) grow(names ...string) {
 }
 
 // TestDisk_FromOtherCluster gives a node of the live cluster the disk of a test cluster, whose accounts have the same names and more money.
-// The node must end and say why. It does not matter whether the two clusters have the same name.
+// The node must exit and log the reason. It does not matter whether the two clusters have the same name.
 func TestDisk_FromOtherCluster(t *testing.T) {
 	t.Parallel()
 	for _, name := range []string{"live", "test"} {
@@ -51,7 +51,7 @@ func TestDisk_FromOtherCluster(t *testing.T) {
 	}
 }
 
-// TestDisk_FromBeforeRestore restores a cluster from an export. That makes a new cluster, so the old disk must be refused.
+// TestDisk_FromBeforeRestore restores a cluster from an export. That makes a new cluster, so the old disk must be rejected.
 func TestDisk_FromBeforeRestore(t *testing.T) {
 	queue(t)
 	dir := t.TempDir()
@@ -97,7 +97,7 @@ func TestDatabase_HasOneCluster(t *testing.T) {
 }
 
 // TestTakingTheClaimEndsTheOldCluster pauses a whole cluster. After 15 s a new one of the same name may take its database. When the old one
-// wakes up, it must acknowledge nothing, end, and say why.
+// wakes up, it must acknowledge nothing, exit, and log the reason.
 func TestTakingTheClaimEndsTheOldCluster(t *testing.T) {
 	queue(t)
 	url := storetest.StartPostgres(t).URL(t)
@@ -107,7 +107,7 @@ func TestTakingTheClaimEndsTheOldCluster(t *testing.T) {
 	old.must(old.wake())
 	next.must(next.nodes.Start(t.Context(), "b", cluster.StartOptions{}))
 
-	for end := time.Now().Add(20 * time.Second); time.Now().Before(end); { // longer than it takes to give a claim up
+	for end := time.Now().Add(20 * time.Second); time.Now().Before(end); { // longer than it takes a claim to expire
 		next.must(next.servesNobody("b"))
 	}
 
@@ -120,7 +120,7 @@ func TestTakingTheClaimEndsTheOldCluster(t *testing.T) {
 		old.must(old.servesNobody("a"))
 	}
 	if p := old.nodes.Process("a"); p.IsAlive() || p.ExitCode() <= 0 || !strings.Contains(p.Log(), "another cluster") {
-		t.Error("the old cluster should have ended, and said why")
+		t.Error("the old node did not exit with an error about another cluster")
 	}
 	next.must(next.wake())
 }

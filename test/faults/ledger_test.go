@@ -26,14 +26,14 @@ import (
 type teller struct {
 	*loadtest.Player
 	account     string // its topic
-	durableOnly bool   // a node that is cut off may answer reads and refusals from old state, so they are not recorded
+	durableOnly bool   // a node that is cut off may serve reads and rejections from stale state, so they are not recorded
 
 	mu      sync.Mutex // guards the fields below
 	history []Operation
 	doubts  int // changes that are in doubt
 }
 
-// maxDoubts is how many changes a teller leaves in doubt on purpose. Each makes the judge's work twice as much.
+// maxDoubts is how many changes a teller leaves in doubt on purpose. Each doubles the checker's work.
 const maxDoubts = 6
 
 // playLedger plays the tellers. With hasTills, two of three have their account in a room of the game till.
@@ -85,7 +85,7 @@ func (t *teller) turn(ctx context.Context) error {
 }
 
 // operate makes one call and records it. While few changes are in doubt, it has no id and is sent once. After that only deposits are made,
-// and each is sent until it is acknowledged.
+// and each is retried until it is acknowledged.
 func (t *teller) operate(ctx context.Context, amount int64, id string) error {
 	t.mu.Lock()
 	mayDoubt := t.doubts < maxDoubts

@@ -18,16 +18,16 @@ type Outcome uint8
 
 // The outcomes.
 const (
-	Accepted Outcome = iota // the answer has the balance after the operation
+	Accepted Outcome = iota // the reply has the balance after the operation
 	Refused                 // a withdrawal of more than the account had
-	InDoubt                 // no answer: the operation takes effect at any later time, or never
+	InDoubt                 // no reply: the operation takes effect at any later time, or never
 )
 
 // Operation is one call to a bank account.
 type Operation struct {
 	Amount     int64 // above 0: a deposit; below 0: a withdrawal; 0: a read
 	Outcome    Outcome
-	Balance    int64 // with Accepted
+	Balance    int64 // set only if Outcome is Accepted
 	Sent, Done time.Time
 }
 
@@ -36,14 +36,14 @@ func (o Operation) String() string {
 	return fmt.Sprintf("%+d from %s to %s: %s", o.Amount, o.Sent.Format(clock), o.Done.Format(clock), answer)
 }
 
-// MaxInDoubt is how many changes of one account may be in doubt. The judge tries every subset of them.
+// MaxInDoubt is how many changes of one account may be in doubt. The checker tries every subset of them.
 const MaxInDoubt = 12
 
-// searchLimit is how long the judge searches an order for one account.
+// searchLimit is how long the checker searches for a linearization for one account.
 const searchLimit = time.Minute
 
 // JudgeAccount checks that the history of an account is linearizable: each operation takes effect at one moment between its call and its
-// answer, and every answer fits that order. The account begins empty. Use amounts whose sums rarely coincide, so that a lost deposit cannot
+// reply, and every reply fits that order. The account begins empty. Use amounts whose sums rarely coincide, so that a lost deposit cannot
 // pass for one that is in doubt.
 func JudgeAccount(name string, history []Operation) []check.Violation {
 	var found check.Findings
@@ -52,24 +52,24 @@ func JudgeAccount(name string, history []Operation) []check.Violation {
 	for _, o := range history {
 		one := porcupine.Operation{Input: o, Call: int64(o.Sent.Sub(history[0].Sent)), Return: int64(o.Done.Sub(history[0].Sent))}
 		if o.Outcome == InDoubt && o.Amount == 0 {
-			continue // a read without an answer says nothing
+			continue // a read without a reply constrains nothing
 		}
 		if o.Outcome == InDoubt {
-			one.Return = one.Call // see accountState
+			one.Return = one.Call // the model tracks it in accountState.pending
 			doubts++
 		}
 		operations = append(operations, one)
 	}
 
 	if doubts > MaxInDoubt {
-		found.Add(check.CallUnanswered, "%s: %d changes are in doubt, and at most %d can be judged", name, doubts, MaxInDoubt)
+		found.Add(check.CallUnanswered, "%s: %d changes are in doubt, and at most %d can be checked", name, doubts, MaxInDoubt)
 		return found.List()
 	}
 
 	switch result, info := porcupine.CheckOperationsVerbose(accountModel.ToModel(), operations, searchLimit); result {
 	case porcupine.Ok:
 	case porcupine.Unknown:
-		found.Add(check.Stalled, "%s: the judge found no order of %d operations in %v", name, len(operations), searchLimit)
+		found.Add(check.Stalled, "%s: the checker found no linearization of %d operations in %v", name, len(operations), searchLimit)
 	case porcupine.Illegal:
 		found.Add(check.NotLinearizable, "%s: %s", name, explain(operations, info))
 	}
@@ -78,8 +78,8 @@ func JudgeAccount(name string, history []Operation) []check.Violation {
 
 // accountState is a state that an account may be in.
 //
-// Usually an operation in doubt is given an answer at the end of time. The search then tries it again before every later operation, and a
-// soak of minutes does not fit into memory. Here it ends at once and only becomes pending. A later answer may show that it took effect.
+// Usually an operation in doubt is given a reply at the end of time. The search then tries it again before every later operation, and a
+// soak of minutes does not fit into memory. Here it ends at once and only becomes pending. A later reply may show that it took effect.
 type accountState struct {
 	balance int64
 	pending []int64 // amounts of operations in doubt that have not taken effect, sorted
@@ -93,7 +93,7 @@ var accountModel = porcupine.NondeterministicModel{
 	},
 }
 
-// step returns the states after an operation. There are none if the answer is impossible.
+// step returns the states after an operation. There are none if the reply is impossible.
 func (l accountState) step(o Operation) (next []any) {
 	if o.Outcome == InDoubt {
 		pending := append(slices.Clone(l.pending), o.Amount)
@@ -105,7 +105,7 @@ func (l accountState) step(o Operation) (next []any) {
 		before := l.after(subset)
 		isCovered := before.balance+o.Amount >= 0
 		switch {
-		case before.balance < 0: // one of the pending withdrawals would have been refused
+		case before.balance < 0: // one of the pending withdrawals would have been rejected
 		case o.Outcome == Refused && !isCovered:
 			next = append(next, before)
 		case o.Outcome == Accepted && isCovered && before.balance+o.Amount == o.Balance:
@@ -128,7 +128,7 @@ func (l accountState) after(subset int) accountState {
 	return next
 }
 
-// explain names the end of the longest possible order, and the first answer that does not fit after it.
+// explain names the end of the longest possible order, and the first reply that does not fit after it.
 func explain(operations []porcupine.Operation, info porcupine.LinearizationInfo) string {
 	var longest []int
 	for _, order := range info.PartialLinearizations()[0] {

@@ -57,7 +57,8 @@ func TestJudgeAccount(t *testing.T) {
 	judged(t, "too many doubts", JudgeAccount("ann", slices.Repeat([]Operation{lostAnswer}, MaxInDoubt+1)), []check.Kind{check.CallUnanswered})
 }
 
-// TestChecker_DetectsTamperedHistory takes a long history with overlapping calls and lost answers, and leaves out one acknowledged deposit.
+// TestChecker_DetectsTamperedHistory takes a long history with overlapping calls and lost replies, and leaves out one acknowledged
+// deposit.
 func TestChecker_DetectsTamperedHistory(t *testing.T) {
 	random := rand.New(rand.NewPCG(1, 2))
 	var history []Operation
@@ -90,6 +91,6 @@ func TestChecker_DetectsTamperedHistory(t *testing.T) {
 func judged(t *testing.T, name string, got []check.Violation, want []check.Kind) {
 	t.Helper()
 	if !slices.EqualFunc(got, want, func(v check.Violation, k check.Kind) bool { return v.Kind == k }) {
-		t.Errorf("%s: found %+v, want %v", name, got, want)
+		t.Errorf("%s: violations = %+v, want %v", name, got, want)
 	}
 }

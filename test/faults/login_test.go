@@ -20,7 +20,7 @@ import (
 	"gamed/protocol"
 )
 
-// visit is one session of a player who logs in twice, with the times of its answers.
+// visit is one session of a player who logs in twice, with the times of its replies.
 type visit struct {
 	began time.Time // start of the connection attempt
 	acks  []visitAck
@@ -28,7 +28,7 @@ type visit struct {
 
 type visitAck struct{ sent, done time.Time }
 
-// twin is one of two programs that log in under the same name, again and again.
+// twin is one of two programs that log in under the same name, repeatedly.
 type twin struct {
 	w      *world
 	name   string
@@ -64,7 +64,7 @@ func (p *twin) play(ctx context.Context, r func(n int64) int64) {
 			sent := time.Now()
 			_, err := c.Call(ctx, "bank:", "deposit", part.NewMap().Int("amount", 1).Text("id", "t"+strconv.FormatInt(p.ids.Add(1), 10)))
 			if err != nil {
-				// If the answer is lost in a change of owner and the other twin logs in, nobody can tell this one the outcome.
+				// If the reply is lost in a change of owner and the other twin logs in, nobody can tell this one the outcome.
 				if code, known := client.CodeOf(err); !known || code == protocol.CodeUnavailable || code == protocol.CodeReplaced {
 					p.doubt++ // the deposit may have been made
 				}
@@ -90,8 +90,8 @@ func closed(c <-chan struct{}) bool {
 	}
 }
 
-// TestDoubleLogin lets two programs log in under one name on different nodes, again and again, while nodes join, are drained and are
-// killed. The newest login wins. Once the newest session got an answer, nothing that the older one sends after that may be acknowledged.
+// TestDoubleLogin lets two programs log in under one name on different nodes, repeatedly, while nodes join, are drained and are
+// killed. The newest login wins. Once the newest session got a reply, nothing that the older one sends after that may be acknowledged.
 func TestDoubleLogin(t *testing.T) {
 	w := build(t, 4, 1, cluster.NodesOptions{})
 	ctx, stop := context.WithTimeout(t.Context(), 3*time.Minute)
@@ -153,7 +153,7 @@ func TestDoubleLogin(t *testing.T) {
 
 	t.Logf("%d sessions of %d players", visits, players)
 	if visits < 4*players {
-		t.Errorf("only %d sessions", visits)
+		t.Errorf("sessions = %d, want at least 4 per player", visits)
 	}
 }
 
@@ -176,7 +176,7 @@ func (w *world) judgeTwins(ctx context.Context, pair [2]*twin) {
 					// The older session is the one whose connection attempt began first. That is certain only if the two did not log in
 					// at the same moment.
 					if a.sent.After(first.done) && overlapped(older, newer) {
-						w.t.Errorf("%s: a session begun at %v was acknowledged at %v, though one begun at %v was answered at %v", one.name,
+						w.t.Errorf("%s: the old session (login at %v) got a reply at %v, after the new one (login at %v) got one at %v", one.name,
 							older.began.Format(clock), a.done.Format(clock), newer.began.Format(clock), first.done.Format(clock))
 						break
 					}
@@ -203,7 +203,7 @@ func (w *world) judgeTwins(ctx context.Context, pair [2]*twin) {
 	acked := pair[0].acked + pair[1].acked
 	doubt := pair[0].doubt + pair[1].doubt
 	if balance < acked || balance > acked+doubt {
-		w.t.Errorf("%s has %d, acknowledged are %d, in doubt %d", pair[0].name, balance, acked, doubt)
+		w.t.Errorf("balance of %s = %d, want %d acknowledged plus at most %d in doubt", pair[0].name, balance, acked, doubt)
 	}
 }
 

@@ -14,8 +14,8 @@ import (
 	"gamed/internal/wait"
 )
 
-// TestLoss loses packets in all directions. At up to 10 % no node may be declared dead, and no partition may move. At any rate accounts
-// must stay exact, and rooms must stay exact and in order.
+// TestLoss drops packets in all directions. At up to 10 % no node may be declared dead, and no partition may move. At every loss rate
+// accounts must stay exact, and rooms must stay exact and in order.
 func TestLoss(t *testing.T) {
 	t.Parallel()
 	for _, percent := range []int{10, 30} {
@@ -51,7 +51,7 @@ func TestLoss(t *testing.T) {
 			w.note("%d changes of owners; those of one partition in 10 s: %v", len(changes), often)
 			mustStay := percent <= 10 && tier.IsFull() // on a busy machine the delays add to those of TCP
 			if mustStay && len(often) > 0 || len(often) > 2 {
-				t.Errorf("owners flap: %v", often)
+				t.Errorf("too many owner changes in 10 s: %v", often)
 			}
 		})
 	}

@@ -25,7 +25,7 @@ var places = make(chan struct{}, 6)
 var waiters = []string{"TestDamagedFiles", "TestDatabase_HasOneCluster", "TestRestart_MajorityOnly/files",
 	"TestStoreOutage/full_database", "TestFatalBug_StaysInItsRoom/loop_call"}
 
-// queue is t.Parallel for a test that starts a cluster. It waits for a place. In a short run the waiters begin at once.
+// queue is t.Parallel for a test that starts a cluster. It waits for a free slot in places. In a short run the waiters begin at once.
 func queue(t *testing.T) {
 	t.Parallel()
 	if tier.IsFull() || !slices.Contains(waiters, t.Name()) {
@@ -42,7 +42,7 @@ func alwaysOnly(t *testing.T, name string, always ...string) {
 	}
 }
 
-// timed begins a test of a promised time. The full tier judges the time, so there no other test may run beside it.
+// timed begins a test of a promised time. The full tier enforces the limit, so there no other test may run beside it.
 func timed(t *testing.T) {
 	if !tier.IsFull() {
 		queue(t)

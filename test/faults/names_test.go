@@ -15,7 +15,7 @@ import (
 	"gamed/internal/testkit/tier"
 )
 
-// TestNodeName_Duplicate starts a second node with the name of a running one. The new node must end with a clear message, and the cluster
+// TestNodeName_Duplicate starts a second node with the name of a running one. The new node must exit with a clear message, and the cluster
 // must not notice it.
 func TestNodeName_Duplicate(t *testing.T) {
 	w := build(t, 3, 1, cluster.NodesOptions{})
@@ -24,7 +24,8 @@ func TestNodeName_Duplicate(t *testing.T) {
 	w.refused(twin, "b", cluster.StartOptions{Host: "d"}, "b", 2)
 	after := w.nodes.FetchViews(t.Context(), "a")[0]
 	if after.Hash != before.Hash || after.Ready != "" {
-		t.Errorf("the table was %s, is %s; ready: %s", before.Hash, after.Hash, after.Ready)
+		t.Errorf("table hash = %s before and %s after, readiness error = %q, want the same hash and no error",
+			before.Hash, after.Hash, after.Ready)
 	}
 }
 
@@ -43,12 +44,12 @@ func TestRestart_Elsewhere(t *testing.T) {
 		if _, err := w.nodes.Await(ctx, 5*time.Second, cluster.CheckSameTable, "a", "b", "c"); err != nil {
 			return err
 		}
-		w.note("in after %v", time.Since(at))
+		w.note("rejoined after %v", time.Since(at))
 		return w.whole(ctx, at)
 	})
 }
 
-// refused starts a node that must end by itself, with an exit code (0: any but 0) and a text in its log.
+// refused starts a node that must exit by itself, with an exit code (0: any but 0) and a text in its log.
 func (w *world) refused(nodes *cluster.Nodes, name string, with cluster.StartOptions, text string, want int) {
 	w.t.Helper()
 	err := nodes.Start(w.t.Context(), name, with)
@@ -56,13 +57,13 @@ func (w *world) refused(nodes *cluster.Nodes, name string, with cluster.StartOpt
 	if !hasEnded {
 		w.must(err)
 		p := nodes.Process(name)
-		_, _ = nodes.ExpectExit(name) // fails only when it has ended already
-		testkit.Await(w.t, name+" ends", func() bool { return !p.IsAlive() })
+		_, _ = nodes.ExpectExit(name) // fails only when it has exited already
+		testkit.Await(w.t, name+" exits", func() bool { return !p.IsAlive() })
 		exit = &subprocess.ExitError{Code: p.ExitCode(), Log: p.Log()}
 	}
 
 	isRightCode := exit.Code == want || want == 0
 	if exit.Code <= 0 || !isRightCode || !strings.Contains(exit.Log, text) {
-		w.t.Errorf("%s should end and say %q, but %v", name, text, exit)
+		w.t.Errorf("%s: want the expected exit code and %q in the log, got %v", name, text, exit)
 	}
 }

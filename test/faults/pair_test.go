@@ -23,7 +23,7 @@ import (
 // that only these two had are never silently empty:
 //
 //   - A database has them.
-//   - Otherwise they are unavailable. They begin empty when an operator has given up both nodes, or, without a store, both are replaced.
+//   - Otherwise they are unavailable. They begin empty after gamed forget of both nodes or, without a store, when both are replaced.
 func TestOwnerAndCopyDieTogether(t *testing.T) {
 	t.Parallel()
 	for _, name := range []string{"files forgotten", "memory forgotten", "memory replaced", "postgres read"} {
@@ -62,7 +62,7 @@ func pairDies(t *testing.T, kind, end string) {
 				case isLost[i] && !mayWait && has == 0:
 					return err
 				case isLost[i] || has != 1:
-					return fmt.Errorf("%s (lost: %v) has %d: %w", sleeper(i), isLost[i], has, err)
+					return fmt.Errorf("%s (lost: %v): unexpected balance %d: %w", sleeper(i), isLost[i], has, err)
 				}
 				return nil
 			})
@@ -79,7 +79,7 @@ func pairDies(t *testing.T, kind, end string) {
 	s.must(balances(true))
 	via := s.nodes.Alive()[0]
 	if !s.nodes.FetchViews(t.Context(), via)[0].Degraded {
-		t.Errorf("%s does not say that it is degraded", via)
+		t.Errorf("%s: Degraded = false, want true", via)
 	}
 
 	if end == "replaced" {
@@ -104,7 +104,7 @@ func pairDies(t *testing.T, kind, end string) {
 	}
 
 	if !slices.ContainsFunc(events, func(e admin.Event) bool { return e.Kind == string(consensus.Lost) }) {
-		t.Errorf("no event tells of what is lost: %v", events)
+		t.Errorf("events = %v, want one that reports the data loss", events)
 	}
 }
 

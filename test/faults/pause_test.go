@@ -40,20 +40,20 @@ func TestPause(t *testing.T) {
 				if err := w.nodes.Freeze("b"); err != nil {
 					return err
 				}
-				w.note("b is stopped")
+				w.note("b is paused")
 				wait.Sleep(ctx, c.lasts)
 				if err := w.nodes.Thaw("b"); err != nil {
 					return err
 				}
 				at := time.Now()
-				w.note("b goes on")
+				w.note("b is resumed")
 				err := w.whole(ctx, at)
 				after = w.nodes.FetchViews(ctx, "a")
 				return err
 			})
 
 			if same := before[0].Hash == after[0].Hash; same != (c.lasts <= time.Second) {
-				t.Errorf("the table is the same: %v", same)
+				t.Errorf("table unchanged after the pause = %v, want %v", same, !same)
 			}
 		})
 	}

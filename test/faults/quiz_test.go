@@ -15,7 +15,7 @@ import (
 	"gamed/internal/wait"
 )
 
-// quiz is a show with one question. All players know the answer.
+// quiz is a show with one question. All players know the correct answer.
 type quiz struct {
 	t       *testing.T
 	topic   string
@@ -25,7 +25,7 @@ type quiz struct {
 	asked   time.Time
 	opened  chan struct{} // gets the push of the question
 	results chan time.Time
-	alive   int64 // players still in, as the result says
+	alive   int64 // players not eliminated, according to the result
 }
 
 // quiz opens a show. All players are connected to the node at, which also owns the host.
@@ -76,7 +76,7 @@ func (q *quiz) ask() {
 	q.t.Helper()
 	q.asked = time.Now()
 	q.call(q.host, "start", part.EmptyMap)
-	select { // during a stoppage the question comes later than the answer to start
+	select { // during a stoppage the question comes later than the reply to start
 	case <-q.opened:
 	case <-time.After(testkit.Timeout):
 		q.t.Fatalf("no question %v after the start", testkit.Timeout)
@@ -101,7 +101,7 @@ func (q *quiz) result() {
 			q.t.Errorf("the result came %v after the question, which was open for %v", took, q.open)
 		}
 		if q.alive != int64(len(q.players)) {
-			q.t.Errorf("%d answers count, want %d", q.alive, len(q.players))
+			q.t.Errorf("alive in the result = %d, want %d", q.alive, len(q.players))
 		}
 	case <-time.After(time.Until(q.asked.Add(q.open + testkit.Timeout))):
 		q.t.Errorf("no result %v after the question", time.Since(q.asked))

@@ -52,8 +52,8 @@ func buildShop(t *testing.T, source string) string {
 	})
 }
 
-// TestTwoVersionsOfAGame upgrades one node of three. Its players use what is new, and it crashes. It comes back with the old version, and
-// later all nodes are upgraded. No field, timer or message may be lost.
+// TestTwoVersionsOfAGame upgrades one node of three. Its players use the new features, and it crashes. It comes back with the old
+// version, and later all nodes are upgraded. No field, timer or message may be lost.
 func TestTwoVersionsOfAGame(t *testing.T) {
 	const players = 40
 	one := buildShop(t, shopOne)
@@ -113,7 +113,7 @@ func TestTwoVersionsOfAGame(t *testing.T) {
 
 	t.Logf("%d players have bought gems on the new node", bought)
 	if bought == 0 || bought == players {
-		t.Fatal("want some on each version")
+		t.Fatal("buy succeeded for all players or none, want players on each version")
 	}
 
 	_, err := w.nodes.Kill("c")

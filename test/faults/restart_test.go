@@ -53,7 +53,7 @@ func restartOne(t *testing.T, count int, kind, who string) {
 		s.must(s.loseDisks(victim))
 	}
 	if count > 2 {
-		s.must(s.wake()) // the others go on, so the node comes back with old files
+		s.must(s.wake()) // the others continue, so the node comes back with old files
 	}
 	if isOnlyVoter := count == 2 && who != "another"; isOnlyVoter && isDiskLost {
 		s.must(s.recover(others[0]))
@@ -74,7 +74,7 @@ func restartOne(t *testing.T, count int, kind, who string) {
 	s.must(s.wake())
 }
 
-// joinedOrEnded returns nil when a node is linked to others, or has ended because it belongs to another cluster.
+// joinedOrEnded returns nil when a node is linked to others, or has exited because it belongs to another cluster.
 func (w *world) joinedOrEnded(name string) error {
 	if p := w.nodes.Process(name); !p.IsAlive() && strings.Contains(p.Log(), "another cluster") {
 		return nil
@@ -83,7 +83,7 @@ func (w *world) joinedOrEnded(name string) error {
 }
 
 // TestPowerCut kills two of three nodes or all of them, while players deposit, withdraw and transfer. With all nodes the database dies
-// too, or one of the disks is lost for good. What the nodes have not synced is gone. The short form keeps all disks.
+// too, or one of the disks is lost permanently. What the nodes have not synced is gone. The short form keeps all disks.
 func TestPowerCut(t *testing.T) {
 	t.Parallel()
 	for _, kind := range []string{"files", "postgres", "both"} {
@@ -119,7 +119,7 @@ func powerCut(t *testing.T, kind, whom string) {
 		}
 		err = errors.Join(err, s.powerOn(victims...), s.wake())
 		if _, failed := guest.Call(ctx, "echo:", "echo", nil); failed != nil || guest.Session() != session {
-			t.Errorf("a session that was older than a second is lost: %v", failed)
+			t.Errorf("a session older than 1 s did not survive the power cut; echo error: %v", failed)
 		}
 		return err
 	})
@@ -143,7 +143,7 @@ func (s *stored) awaitSaved() (err error) {
 }
 
 // TestPlayersDoNotComeBack cuts the power of all nodes, and one machine stays silent. The players of a chat and of a match never return.
-// Their sessions must end, and the rooms must learn it.
+// Their sessions must expire, and the rooms must be notified.
 func TestPlayersDoNotComeBack(t *testing.T) {
 	bothStores(t, func(t *testing.T, kind string) {
 		s := withStore(t, strings.Replace(kind, "postgres", "both", 1), 3, 0, "--session-ttl", "2s")
@@ -161,7 +161,7 @@ func TestPlayersDoNotComeBack(t *testing.T) {
 			call(c, "chat:lobby", "join")
 		}
 
-		// A power cut may take the last second of each entity. If it took a whole match, no room would be left to learn anything.
+		// A power cut may lose the last second of each entity. If it lost a whole match, no room would be left to notify.
 		s.must(errors.Join(s.wake(), s.awaitSaved()))
 		s.must(errors.Join(s.cutPower("a", "b", "c"), s.split("silence", []string{"a", "b"}, []string{"c"})))
 		for _, c := range ghosts {
@@ -178,7 +178,7 @@ func TestPlayersDoNotComeBack(t *testing.T) {
 			who := call(ann, "chat:lobby", "who")
 			matches := call(ann, "duel:", "list")
 			if strings.Contains(who, `"p`) || strings.Contains(matches, "duel:") {
-				return fmt.Errorf("the chat has %s, and the lobby %s", who, matches)
+				return fmt.Errorf("chat members = %s, matches = %s, want no expired players and no matches", who, matches)
 			}
 			return nil
 		}))
@@ -206,7 +206,7 @@ func TestRestart_MajorityOnly(t *testing.T) {
 	}
 }
 
-// TestRestart_StaleNode leaves Raft's leader behind: it is paused, cut off, or switched off. The other two go on, and then lose their
+// TestRestart_StaleNode leaves Raft's leader behind: it is paused, cut off, or switched off. The other two continue, and then lose their
 // power. The old leader is back first. Neither its memory nor its files may undo anything.
 func TestRestart_StaleNode(t *testing.T) {
 	t.Parallel()
@@ -256,8 +256,8 @@ func (w *world) recover(node string) error {
 	})
 }
 
-// TestRecover loses two of three machines for good. The third serves nobody until an operator recovers it. Then it has every account,
-// because it held a copy of each. The old cluster is over: its disks are refused, and empty nodes join.
+// TestRecover loses two of three machines permanently. The third serves nobody until an operator recovers it. Then it has every account,
+// because it held a copy of each. The old cluster no longer exists: its disks are rejected, and empty nodes join.
 func TestRecover(t *testing.T) {
 	t.Parallel()
 	for _, kind := range []string{"files", "both"} {
@@ -266,13 +266,13 @@ func TestRecover(t *testing.T) {
 			s := withStore(t, kind, 3, 0, "--copies", "2")
 			s.must(s.wake())
 			if out, err := s.nodes.Command("a", "recover", "--yes").CombinedOutput(); err == nil {
-				t.Fatalf("a cluster with a majority was recovered: %s", out)
+				t.Fatalf("gamed recover succeeded on a cluster with a majority, want an error: %s", out)
 			}
 
 			s.must(s.cutPower("b", "c"))
 			s.must(s.side(t.Context(), []string{"a"}, false))
 			if out, err := s.nodes.Command("a", "recover").CombinedOutput(); err == nil {
-				t.Errorf("gamed recover did not ask: %s", out)
+				t.Errorf("gamed recover succeeded without --yes, want an error: %s", out)
 			}
 
 			s.must(s.servesNobody("a"))

@@ -12,7 +12,7 @@ import (
 )
 
 // TestRestartNumbers stops one of three nodes that have a million idle accounts, and starts it again. What it receives then is compared
-// with what it received when it was filled for the first time. The times are only reported: they are aims, and no promises.
+// with what it received when it caught up for the first time. The times are only reported: they are goals, not promises.
 func TestRestartNumbers(t *testing.T) {
 	tier.Require(t, tier.Full)
 	const accounts = 1_000_000
@@ -36,7 +36,7 @@ func TestRestartNumbers(t *testing.T) {
 		t.Logf("with %d accounts a node stops in %v, has its partitions again after %v, and receives %.2f %% of %.0f MB", accounts,
 			stopTime.Round(10*time.Millisecond), time.Since(began).Round(100*time.Millisecond), share, filled/1e6)
 		if share > 50 {
-			t.Error("the node was filled anew")
+			t.Errorf("bytes received after the restart = %.0f%% of the first catch-up, want at most 50%%", share)
 		}
 	}
 }

@@ -47,7 +47,7 @@ func TestSilentMachine(t *testing.T) {
 			p, err := c.Call(t.Context(), "bank:", "deposit", part.NewMap().Int("amount", 1))
 			took[i] = time.Since(began)
 			if f := p.Fields(); err != nil || f.Int("balance") != 1 {
-				t.Errorf("%s: balance %d, %v", c.Player(), f.Int("balance"), err)
+				t.Errorf("%s: balance = %d, %v, want 1", c.Player(), f.Int("balance"), err)
 			}
 		})
 	}
@@ -62,7 +62,7 @@ func TestSilentMachine(t *testing.T) {
 	}
 }
 
-// TestNodesStoppedTogether stops two of three nodes at the same moment. Both must end within seconds with exit code 0. The third node
+// TestNodesStoppedTogether stops two of three nodes at the same moment. Both must exit within seconds with exit code 0. The third node
 // must then have every account.
 func TestNodesStoppedTogether(t *testing.T) {
 	queue(t)
@@ -73,10 +73,10 @@ func TestNodesStoppedTogether(t *testing.T) {
 		for _, name := range []string{"b", "c"} {
 			both.Go(func() {
 				code, took, err := w.nodes.Terminate(name, time.Minute)
-				w.note("%s ended with code %d after %v", name, code, took)
+				w.note("%s exited with code %d after %v", name, code, took)
 				tier.CheckTime(t, "the drain", took, 8*time.Second)
 				if err != nil || code != 0 {
-					t.Errorf("%s ended with code %d after %v: %v", name, code, took, err)
+					t.Errorf("%s: exit code = %d after %v, error = %v, want 0 and no error", name, code, took, err)
 				}
 			})
 		}
@@ -85,7 +85,7 @@ func TestNodesStoppedTogether(t *testing.T) {
 	}
 }
 
-// TestPowerLossInADrain drains one node while another one has just fallen silent for good. The third node must get every account.
+// TestPowerLossInADrain drains one node while another one has just stopped responding permanently. The third node must get every account.
 func TestPowerLossInADrain(t *testing.T) {
 	queue(t)
 	w := run(t, 3, cluster.NodesOptions{})
@@ -95,7 +95,7 @@ func TestPowerLossInADrain(t *testing.T) {
 		t.Fatal(err)
 	}
 	if code, took, err := w.nodes.Terminate("c", 20*time.Second); err != nil || code != 0 {
-		t.Errorf("c ended with code %d after %v: %v", code, took, err)
+		t.Errorf("c: exit code = %d after %v, error = %v, want 0 and no error", code, took, err)
 	}
 	if _, err := w.nodes.Kill("b"); err != nil {
 		t.Fatal(err)
@@ -123,7 +123,7 @@ func openAccounts(t *testing.T, w *world) (check func()) {
 		for _, c := range players {
 			p, err := c.Call(t.Context(), "bank:", "balance", nil)
 			if f := p.Fields(); err != nil || f.Int("balance") != 5 {
-				t.Errorf("%s has %d, not 5: %v", c.Player(), f.Int("balance"), err)
+				t.Errorf("%s: balance = %d, %v, want 5", c.Player(), f.Int("balance"), err)
 			}
 		}
 	}

@@ -21,14 +21,14 @@ import (
 	"gamed/internal/wait"
 )
 
-// TestSoak breaks a cluster of five nodes again and again, two faults at a time, while players deposit, withdraw, transfer and talk. Under
+// TestSoak breaks a cluster of five nodes repeatedly, two faults at a time, while players deposit, withdraw, transfer and talk. Under
 // quorum the accounts must be linearizable. Under available every durable command must count once. After each pair of faults the cluster
-// must be whole again in time, without an operator. The test prints a timeline while it runs.
+// must be healthy again in time, without an operator. The test prints a timeline while it runs.
 //
 // Each restart is a power cut that drops what was not synced. With files, bits flip on one disk at a time, and syncs become slow.
 // With any store, single nodes lose packets or get too little CPU.
 //
-// With GAMED_MINUTES it runs for so long, and has a case for every store. make soak selects some of them.
+// With GAMED_MINUTES it runs for that many minutes, and has a case for every store. make soak selects some of them.
 func TestSoak(t *testing.T) {
 	t.Parallel()
 
@@ -52,7 +52,7 @@ func TestSoak(t *testing.T) {
 	}
 }
 
-// soak is one cluster of TestSoak. Its nodes are a to e; f only comes for a visit.
+// soak is one cluster of TestSoak. Its nodes are a to e; f joins only temporarily.
 type soak struct {
 	*stored
 	kind   string
@@ -62,12 +62,12 @@ type soak struct {
 
 	slowSpells map[string]int // by node: how often it has been slowed down
 
-	// What the present pair of faults has left to undo.
+	// What the current pair of faults has left to undo.
 	members  []string
 	paused   []string
 	draining []string
 	drains   *errgroup.Group
-	slowed   map[string]func() // by node: what makes it fast again
+	slowed   map[string]func() // by node: the function that removes the slowdown
 	flipped  struct{ node, file string }
 }
 
@@ -77,8 +77,8 @@ type fault struct {
 	do   func(ctx context.Context, names []string) error
 }
 
-// faults returns the faults that gamed promises to survive. isFirst says that the cluster is whole. Otherwise an owner may have lost its
-// copy and acknowledge alone, and then its state must not be destroyed.
+// faults returns the faults that gamed promises to survive. isFirst means that the cluster is healthy. Otherwise an owner may have lost
+// its copy and acknowledge alone, and then its state must not be destroyed.
 func (s *soak) faults(isFirst bool) []fault {
 	list := []fault{
 		{"pause", s.pause}, {"drain", s.drain}, {"join", s.join}, {"dead link", s.deadLink},
@@ -101,7 +101,7 @@ func (s *soak) faults(isFirst bool) []fault {
 	return list
 }
 
-// some returns a random duration between two.
+// some returns a random duration in [from, to).
 func (s *soak) some(from, to time.Duration) time.Duration {
 	return from + time.Duration(s.random.Int64N(int64(to-from)))
 }
@@ -119,10 +119,11 @@ func (s *soak) run(ctx context.Context) error {
 	return ctx.Err()
 }
 
-// openingFaults are the first pairs of a soak, as far as its store has them. Promises name the soak for them, however short it is.
+// openingFaults are the first pairs of a soak, if its store supports them. Promises cite TestSoak for these faults, so even a short run
+// must inject them.
 var openingFaults = []string{"pause", "split by silence", "restart of one with a flipped bit", "slow syncs", "packet loss", "starved CPU"}
 
-// breakTwice makes two faults, and lets each last for up to 8 s.
+// breakTwice injects two faults, and lets each last for up to 8 s.
 func (s *soak) breakTwice(ctx context.Context) error {
 	s.members = cluster.HostNames(5)
 	s.paused = nil
@@ -159,7 +160,7 @@ func (s *soak) breakTwice(ctx context.Context) error {
 	return nil
 }
 
-// repair undoes all faults, and waits until the cluster is whole again.
+// repair undoes all faults, and waits until the cluster is healthy again.
 func (s *soak) repair(ctx context.Context) error {
 	s.note("repair")
 	err := s.lab.Cut()
@@ -176,7 +177,7 @@ func (s *soak) repair(ctx context.Context) error {
 	// A drain may have to wait for the nodes that were killed.
 	err = errors.Join(err, s.nodes.StartAll(ctx, without(s.members, append(s.nodes.Alive(), s.draining...)...)...), s.drains.Wait())
 	err = errors.Join(err, s.nodes.StartAll(ctx, without(s.members, s.nodes.Alive()...)...))
-	if len(s.slowed) > 0 { // the node may be ailing, or become so as long as its reports cover the slow time
+	if len(s.slowed) > 0 { // the node can be marked as slow while its health reports cover the slowdown
 		wait.Sleep(ctx, healthWindow)
 		probation := recoveryTime
 		for name := range s.slowed {
@@ -195,7 +196,7 @@ func (s *soak) repair(ctx context.Context) error {
 
 	s.undegraded()
 	if died := s.nodes.UnexpectedExits(); len(died) > 0 {
-		return fmt.Errorf("%v", died)
+		return fmt.Errorf("nodes exited unexpectedly: %v", died)
 	}
 	return err
 }
@@ -233,7 +234,7 @@ func (s *soak) slowDown(_ context.Context, names []string) error {
 	return err
 }
 
-// losePackets and starveCPU last long enough for the others to take the node out.
+// losePackets and starveCPU last long enough for the others to take over the node's partitions.
 func (s *soak) losePackets(ctx context.Context, names []string) error {
 	if s.slowed[names[0]] == nil {
 		s.slowed[names[0]] = func() {} // repair removes all cuts
@@ -274,7 +275,7 @@ func (s *soak) join(ctx context.Context, _ []string) error {
 	return s.nodes.Start(ctx, "f", cluster.StartOptions{})
 }
 
-// splits cuts the cluster into two or three sides. Some splits are so short that the nodes do not notice them.
+// splits cuts the cluster into two or three sides. Some network partitions are so short that the nodes do not notice them.
 func (s *soak) splits(how string) func(context.Context, []string) error {
 	return func(_ context.Context, names []string) error {
 		at := min(1+s.random.IntN(3), len(names))

@@ -24,7 +24,7 @@ import (
 const slow = 300 * time.Millisecond
 
 // TestLongSplit cuts one of three nodes off while 300 players make ten deposits a second each. Afterwards every account must be exact.
-// The split lasts two minutes in the full tier, or as long as GAMED_MINUTES says.
+// The network partition lasts two minutes in the full tier, or as long as GAMED_MINUTES says.
 func TestLongSplit(t *testing.T) {
 	lasting := max(size(30*time.Second, 2*time.Minute), tier.SoakTime())
 	w := build(t, 3, 0, cluster.NodesOptions{Args: []string{"--policy", "available"}})
@@ -35,9 +35,9 @@ func TestLongSplit(t *testing.T) {
 	})
 }
 
-// TestSplit cuts three or five nodes into sides, by silence or by resets. The leader is on the first side. A majority goes on. With policy
-// quorum the others stop, and accounts are linearizable. With policy available they play on and say that they are degraded, and every
-// durable command counts once.
+// TestSplit cuts three or five nodes into sides, by silence or by resets. The leader is on the first side. A majority continues. With
+// policy quorum the others stop, and accounts are linearizable. With policy available they keep playing and report that they are
+// degraded, and every durable command counts once.
 func TestSplit(t *testing.T) {
 	t.Parallel()
 	for _, policy := range []string{"quorum", "available"} {
@@ -80,7 +80,7 @@ func splitOnce(t *testing.T, policy, how string, sizes []int) {
 	w.undegraded()
 }
 
-// side checks one side of a split, after the time that the nodes may need to notice the split.
+// side checks one side of a network partition, after the time that the nodes may need to detect it.
 func (w *world) side(ctx context.Context, names []string, isMajority bool) error {
 	serves := isMajority || w.isAvailable
 	isCutOff := !isMajority && w.isAvailable
@@ -92,27 +92,27 @@ func (w *world) side(ctx context.Context, names []string, isMajority bool) error
 			case serves && s.Ready != "":
 				return fmt.Errorf("node %s does not serve: %s", s.Node, s.Ready)
 			case !serves && s.Ready == "":
-				return fmt.Errorf("node %s goes on serving", s.Node)
+				return fmt.Errorf("node %s is still ready without a majority", s.Node)
 			case len(s.Linked) > len(names):
-				return fmt.Errorf("node %s has not noticed the split", s.Node)
+				return fmt.Errorf("node %s has not detected the network partition", s.Node)
 			case isMajority && !slices.Contains(names, s.Leader):
-				return fmt.Errorf("node %s takes %q for the leader", s.Node, s.Leader)
+				return fmt.Errorf("node %s: Leader = %q, want a node of the majority", s.Node, s.Leader)
 			case isMajority && s.Hash != sights[0].Hash:
 				return fmt.Errorf("nodes %s and %s have different tables", sights[0].Node, s.Node)
 			case isCutOff && !s.Degraded:
-				return fmt.Errorf("node %s does not say that it is degraded", s.Node)
+				return fmt.Errorf("node %s: Degraded = false, want true", s.Node)
 			}
 		}
 		return nil
 	}, names...)
 
-	w.note("side %v: serves %v, found out after %v", names, serves, took)
+	w.note("side %v: serves %v, detected after %v", names, serves, took)
 	tier.CheckTime(w.t, "a side notices the split", took, 8*time.Second)
 	return err
 }
 
-// TestCutOff cuts one of three nodes off under policy available. Its players chat on, and their durable calls get unavailable. The majority
-// goes on with everything. After the heal the room is one again, and only the majority's deposit counts.
+// TestCutOff cuts one of three nodes off under policy available. Its players keep chatting, and their durable calls get unavailable.
+// The majority continues with everything. After the heal the room is merged, and only the majority's deposit counts.
 func TestCutOff(t *testing.T) {
 	t.Parallel()
 	for _, how := range []string{"reset", "silence"} {
@@ -147,7 +147,7 @@ func TestCutOff(t *testing.T) {
 
 			for name, want := range map[string]int64{ann.Player(): 5, eve.Player(): 5, carl.Player(): 0} {
 				if has, err := w.once(t.Context(), name, "balance", nil); has != want || err != nil {
-					t.Errorf("%s has %d, want %d: %v", name, has, want, err)
+					t.Errorf("balance of %s = %d, want %d; error: %v", name, has, want, err)
 				}
 			}
 		})
@@ -163,18 +163,18 @@ func (w *world) member(name, at, room string) *watcher {
 	return p
 }
 
-// says repeats a text in a room until the listeners have heard it.
+// says repeats a text in a room until the listeners have received it.
 func (p *watcher) says(room, text string, listeners ...*watcher) {
 	p.t.Helper()
 	for _, listener := range listeners {
-		testkit.Await(p.t, fmt.Sprintf("%s hears %q", listener.Player(), text), func() bool {
+		testkit.Await(p.t, fmt.Sprintf("%s receives %q", listener.Player(), text), func() bool {
 			_, err := p.Call(p.t.Context(), room, "say", part.NewMap().Text("text", text))
 			return err == nil && testkit.Within(time.Second, func() bool { return slices.Contains(listener.all(), text) })
 		})
 	}
 }
 
-// undegraded waits until no node says that it is degraded.
+// undegraded waits until no node reports that it is degraded.
 func (w *world) undegraded() {
 	_, err := w.nodes.Await(w.t.Context(), testkit.Deadline(fullLimit), checkNotDegraded, w.nodes.Alive()...)
 	if err != nil {
@@ -185,13 +185,13 @@ func (w *world) undegraded() {
 func checkNotDegraded(views []cluster.NodeView) error {
 	for _, view := range views {
 		if view.Err != nil || view.Degraded {
-			return errors.Join(view.Err, fmt.Errorf("node %s still says that it is degraded", view.Node))
+			return errors.Join(view.Err, fmt.Errorf("node %s still reports that it is degraded", view.Node))
 		}
 	}
 	return nil
 }
 
-// TestCuts breaks only some links. Nothing may be lost, and partitions must not move to and fro between owners. If a third node
+// TestCuts breaks only some links. Nothing may be lost, and partitions must not flap between owners. If a third node
 // reaches both ends of the broken link, no partition moves, all players are served, and gamed check names the detour.
 func TestCuts(t *testing.T) {
 	t.Parallel()
@@ -232,13 +232,13 @@ func TestCuts(t *testing.T) {
 			w.note("%d changes of owners; those of one partition in 10 s: %v", len(changes), often)
 			mayMove := !detour || !tier.IsFull()                // a busy machine may find the detour too late
 			if len(often) > 2 || !mayMove && len(changes) > 0 { // one move to the copy, and one to restore the balance
-				t.Errorf("owners flap: %v", often)
+				t.Errorf("too many owner changes in 10 s: %v", often)
 			}
 		})
 	}
 }
 
-// TestFlap breaks and repairs a link again and again. A partition may move at most once in ten seconds.
+// TestFlap breaks and repairs a link repeatedly. A partition may move at most once in ten seconds.
 func TestFlap(t *testing.T) {
 	w := build(t, size(3, 5), 0, cluster.NodesOptions{})
 	var changes []change
@@ -259,6 +259,6 @@ func TestFlap(t *testing.T) {
 	often := most(changes, 10*time.Second)
 	w.note("%d changes of owners; those of one partition in 10 s: %v", len(changes), often)
 	if len(often) > 1 {
-		t.Errorf("owners flap: %v", often)
+		t.Errorf("too many owner changes in 10 s: %v", often)
 	}
 }

@@ -16,7 +16,7 @@ import (
 )
 
 // TestKillAtEachStepOfAMove lets a node join, so that partitions move. One process dies at a chosen step of these moves: a node that
-// gives partitions away, or the new node. At the end live nodes must own everything, and nothing may be lost or doubled.
+// hands partitions over, or the new node. At the end live nodes must own everything, and nothing may be lost or duplicated.
 func TestKillAtEachStepOfAMove(t *testing.T) {
 	t.Parallel()
 	for _, c := range []struct {
@@ -69,7 +69,7 @@ func TestKillAtEachStepOfAMove(t *testing.T) {
 					select {
 					case <-ended:
 					case <-time.After(testkit.Timeout):
-						return fmt.Errorf("%s did not come to %s %d", c.who, c.point, c.times)
+						return fmt.Errorf("%s did not reach the fault point %s:%d", c.who, c.point, c.times)
 					}
 				}
 

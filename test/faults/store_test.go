@@ -30,12 +30,12 @@ type stored struct {
 	*world
 	dir     string              // has a directory for each node
 	db      *storetest.Postgres // nil: the nodes have files
-	balance int64               // of each sleeper
-	binary  string              // of the nodes; "": gamed
+	balance int64               // the expected balance of each sleeper
+	binary  string              // the nodes' executable; "": gamed
 }
 
 // withStore starts nodes whose store is "memory" (none), "files", "postgres", or "both": a database, and data directories for Raft's log.
-// Idle players leave their memory as soon as possible.
+// Idle players are evicted from memory as soon as possible.
 func withStore(t *testing.T, kind string, count, spare int, args ...string) *stored {
 	t.Helper()
 	queue(t)
@@ -97,7 +97,7 @@ func (w *world) must(err error) {
 	testkit.Must(w.t, err)
 }
 
-// await waits until f has no complaint.
+// await polls f until it returns nil, for up to a minute.
 func (w *world) await(f func() error) error { return wait.Poll(w.t.Context(), time.Minute, f) }
 
 // says waits until gamed check reports a text, or until it does not any more.
@@ -112,7 +112,7 @@ func (w *world) says(text string, want bool) error {
 	})
 }
 
-// inMemory waits until all nodes together have so many entities in memory.
+// inMemory waits until all nodes together have exactly want entities in memory.
 func (w *world) inMemory(want int) error {
 	return w.await(func() error {
 		sum := 0
@@ -148,16 +148,16 @@ func (w *world) cutPower(names ...string) (err error) {
 	return err
 }
 
-// terminate drains a node with SIGTERM. It must end with exit code 0.
+// terminate drains a node with SIGTERM. It must exit with exit code 0.
 func (w *world) terminate(name string) error {
 	code, took, err := w.nodes.Terminate(name, 70*time.Second)
 	if err == nil && code != 0 {
-		err = fmt.Errorf("%s ended with exit code %d after %v", name, code, took)
+		err = fmt.Errorf("%s: exit code = %d after %v, want 0", name, code, took)
 	}
 	return err
 }
 
-// decommission removes a running node from the cluster for good, and stops it.
+// decommission removes a running node from the cluster permanently, and stops it.
 func (w *world) decommission(name string) error {
 	w.note("%s is decommissioned", name)
 	if out, err := w.nodes.Command(name, "decommission", name).CombinedOutput(); err != nil {
@@ -180,7 +180,7 @@ func (w *world) servesNobody(names ...string) error {
 			}
 			defer c.Abort()
 			if has, err := balanceOf(c.Call(ctx, "bank:", "balance", nil)); err == nil {
-				return fmt.Errorf("node %s should serve nobody, but tells %s a balance of %d", c.Node(), sleeper(i), has)
+				return fmt.Errorf("node %s served %s a balance of %d, want an error", c.Node(), sleeper(i), has)
 			}
 			return nil
 		})
@@ -193,7 +193,7 @@ func (w *world) powerOn(names ...string) error {
 	return errors.Join(w.nodes.StartAll(w.t.Context(), names...), w.whole(w.t.Context(), at))
 }
 
-// depositOnce logs in, deposits 1, logs out and returns the balance. It tries until ctx ends.
+// depositOnce logs in, deposits 1, logs out and returns the balance. It retries until ctx is done.
 func (w *world) depositOnce(ctx context.Context, name, id string) (balance int64, err error) {
 	err = wait.Poll(ctx, time.Hour, func() error {
 		balance, err = w.once(ctx, name, "deposit", part.NewMap().Int("amount", 1).Text("id", id))
@@ -202,7 +202,7 @@ func (w *world) depositOnce(ctx context.Context, name, id string) (balance int64
 	return balance, err
 }
 
-// sleepers are players that come only before and after a fault, so the store alone has their accounts.
+// sleepers are players that log in only before and after a fault, so the store alone has their accounts.
 const sleepers = 60
 
 func sleeper(i int) string { return fmt.Sprint("sleeper-", i) }
@@ -220,7 +220,7 @@ func (s *stored) wake() error {
 			has, err := s.depositOnce(ctx, sleeper(i), fmt.Sprint(s.balance))
 			errs[i] = err
 			if err == nil && has != s.balance {
-				errs[i] = fmt.Errorf("sleeper-%d has %d, want %d", i, has, s.balance)
+				errs[i] = fmt.Errorf("balance of sleeper-%d = %d, want %d", i, has, s.balance)
 			}
 		})
 	}
@@ -240,7 +240,7 @@ func (s *stored) checkBalances() error {
 				return err
 			})
 			if err == nil && has != s.balance {
-				return fmt.Errorf("%s has %d, want %d", sleeper(i), has, s.balance)
+				return fmt.Errorf("balance of %s = %d, want %d", sleeper(i), has, s.balance)
 			}
 			return err
 		})
@@ -264,8 +264,8 @@ func TestIdleAccountsMoveWithTheirPartition(t *testing.T) {
 	s.must(s.wake())
 }
 
-// TestDamagedFiles changes a byte in the middle of each file with entities on one node. The node must repair its files, and say so. No
-// account may go back, because the copies have them all. FAULTS row 37.
+// TestDamagedFiles changes a byte in the middle of each file with entities on one node. The node must repair its files, and log the
+// damage. No account may be rolled back, because the copies have them all. FAULTS row 37.
 func TestDamagedFiles(t *testing.T) {
 	s := withStore(t, "files", 3, 0)
 	s.must(errors.Join(s.wake(), s.wake(), s.cutPower("a", "b", "c")))
@@ -285,7 +285,7 @@ func TestDamagedFiles(t *testing.T) {
 
 	s.must(s.nodes.StartAll(t.Context(), "a", "b", "c"))
 	if log := s.nodes.Process("a").Log(); !strings.Contains(log, "damaged") || strings.Contains(log, ".go:") {
-		t.Error("the node should say that its files were damaged")
+		t.Error("the log must report the damaged files, without a source location")
 	}
 	s.must(s.wake())
 }

@@ -72,7 +72,7 @@ func importSleepers(t *testing.T, kind string, players int) (arg string) {
 	return arg
 }
 
-// TestEagerRestore starts from a store with many accounts. All must come into memory without a message.
+// TestEagerRestore starts from a store with many accounts. All must be loaded before they receive a message.
 func TestEagerRestore(t *testing.T) {
 	bothStores(t, func(t *testing.T, kind string) {
 		players := 500
@@ -96,13 +96,13 @@ func TestBackupNumbers(t *testing.T) {
 		t.Run(kind, func(t *testing.T) {
 			w := run(t, 1, cluster.NodesOptions{Args: []string{importSleepers(t, kind, accounts)}})
 			w.must(errors.Join(w.nodes.StartAll(t.Context(), "b", "c"), w.nodes.AwaitHealthy(t.Context(), 10*time.Minute)))
-			w.note("filled")
+			w.note("all nodes have caught up")
 			players := w.logIn(100)
 			p99 := func(ctx context.Context, d time.Duration) time.Duration {
 				times := crowd(ctx, players, d, 200*time.Millisecond, "bank:", "deposit")
 				return times[len(times)*99/100]
 			}
-			p99(t.Context(), 10*time.Second) // the stores calm down, and the heaps grow to their size
+			p99(t.Context(), 10*time.Second) // the stores settle, and the heaps grow to their size
 			before := p99(t.Context(), 15*time.Second)
 
 			var during time.Duration
@@ -126,16 +126,16 @@ func TestBackupNumbers(t *testing.T) {
 			tier.CheckTime(t, "p99 of deposits during the backup", during, 2*before)
 
 			if slices.Max(grown) > 100 {
-				t.Error("a node may grow by at most 100 MB")
+				t.Errorf("memory growth during the backup = %v MB, want at most 100 MB per node", grown)
 			}
 		})
 	}
 }
 
-// growth returns by how many MB the resident memory of a process grows at most, until ctx ends.
+// growth returns by how many MB the resident memory of a process grows at most, until ctx is done.
 func growth(ctx context.Context, pid int) int {
 	resident := func() (pages int) {
-		text, _ := os.ReadFile(fmt.Sprintf("/proc/%d/statm", pid)) // without it, the answer is 0
+		text, _ := os.ReadFile(fmt.Sprintf("/proc/%d/statm", pid)) // on an error the result is 0
 		_, _ = fmt.Sscan(string(text), new(int), &pages)
 		return pages
 	}
@@ -154,7 +154,7 @@ func TestDurableCallsAreBackInTime(t *testing.T) {
 	primary := storetest.StartPostgres(t)
 	url := primary.URL(t)
 	testkit.Must(t, exec.CommandContext(t.Context(), testkit.Gamed(t), "store", "migrate", "--store", url).Run())
-	standby := primary.Standby(t) // it has the tables, and lacks all that follows
+	standby := primary.Standby(t) // it has the tables, and misses all later writes
 	s := &stored{world: run(t, 3,
 		cluster.NodesOptions{Args: []string{"--store", strings.Replace(url, primary.Addr(), primary.Addr()+","+standby.Addr(), 1)}})}
 	ctx, stop := context.WithCancel(t.Context())
@@ -220,7 +220,7 @@ func (w *world) logIn(count int) (players []*client.Client) {
 func TestStoreNumbers(t *testing.T) {
 	tier.Require(t, tier.Full)
 	if tier.SoakTime() == 0 {
-		t.Skip("it judges nothing, and takes three minutes: set GAMED_MINUTES=3")
+		t.Skip("it asserts nothing, and takes three minutes: set GAMED_MINUTES=3")
 	}
 
 	db := storetest.StartPostgres(t)
@@ -285,7 +285,7 @@ func TestStore_DayOfPlayers(t *testing.T) {
 	ctx, stop := context.WithTimeout(t.Context(), 10*time.Minute)
 	defer stop()
 
-	// With the default rate of samples, liveHeap would miss some of Pebble's blocks.
+	// With the default sampling rate, liveHeap would miss some of Pebble's blocks.
 	s.must(s.cutPower("a"))
 	s.must(s.nodes.Start(ctx, "a", cluster.StartOptions{Env: []string{"GODEBUG=memprofilerate=1024"}}))
 	s.must(s.nodes.AwaitHealthy(ctx, testkit.Timeout))
@@ -322,7 +322,7 @@ func (s *stored) liveHeap(node string) (bytes int) {
 	for range 2 { // the second collection empties the pools
 		s.must(s.get(s.t.Context(), node, "/debug/pprof/heap?debug=1&gc=1", &profile))
 	}
-	_, profile, _ = strings.Cut(profile, "\n") // the line of the sums
+	_, profile, _ = strings.Cut(profile, "\n") // skip the totals
 	_, rest, _ := strings.Cut(profile, "# HeapAlloc = ")
 	_, err := fmt.Sscan(rest, &bytes)
 	s.must(err)

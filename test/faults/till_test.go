@@ -11,8 +11,8 @@ import (
 	"gamed/game"
 )
 
-// The game till is the bank with each account in a room, so that the judge of linearizability also sees calls between entities. A change
-// is made at once, and its answer comes at once, after an Ask, or after a slow task.
+// The game till is the bank with each account in a room, so that the linearizability checker also sees calls between entities. A change
+// is made at once, and its reply comes at once, after an Ask, or after a slow task.
 
 type (
 	till struct {

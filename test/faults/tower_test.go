@@ -28,7 +28,8 @@ import (
 	"gamed/protocol"
 )
 
-// serveTower makes this test binary a gamed with the games till and tower. Players of tower monitor others and report what they are told.
+// serveTower makes this test binary a gamed with the games till and tower. Players of tower monitor others and report the notifications
+// that they receive.
 func serveTower() {
 	if len(os.Args) > 1 && !strings.HasPrefix(os.Args[1], "-") {
 		all := append(catalog.Of(append(games.All(), tillGame, arenaGame, seasonGame, mineGame)...), part.Game{Name: "tower",
@@ -126,7 +127,7 @@ func (w *world) named(prefix, owner, copyNode string, key func(name string) stri
 		}
 	}
 
-	w.t.Fatalf("no name for %s and %s", owner, copyNode)
+	w.t.Fatalf("found no name with owner %q and copy %q", owner, copyNode)
 	return ""
 }
 
@@ -187,24 +188,24 @@ func (p *watcher) watch(what, name string) {
 	p.call("tower:", event, part.NewMap().Text(what, name))
 }
 
-// all returns what the player has heard, sorted.
+// all returns the notifications and chat messages that the player has received, sorted.
 func (p *watcher) all() []string {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	return slices.Sorted(slices.Values(p.heard))
 }
 
-// told waits until the player has been told as often as wanted. It fails when the reports differ from want.
+// told waits until the player has len(want) notifications. It fails the test if they differ from want.
 func (p *watcher) told(want ...string) {
 	p.t.Helper()
 	slices.Sort(want)
 	wait.Within(p.t.Context(), 45*time.Second, func() bool { return len(p.all()) >= len(want) })
 	if got := p.all(); !slices.Equal(got, want) {
-		p.t.Fatalf("%s was told %q, want %q", p.Player(), got, want)
+		p.t.Fatalf("notifications of %s = %q, want %q", p.Player(), got, want)
 	}
 }
 
-// TestMonitors checks that a part is told once that a monitored entity has ended, even if a node is paused or killed: the node of the
+// TestMonitors checks that a part is notified once that a monitored entity has ended, even if a node is paused or killed: the node of the
 // part, or that of the monitored entity.
 func TestMonitors(t *testing.T) {
 	w := tower(t, 3, cluster.NodesOptions{})
@@ -247,7 +248,7 @@ func TestMonitors(t *testing.T) {
 	zoe.watch("node", "b")
 	for _, key := range []string{playerKey(ann.Player()), playerKey(eve.Player()), roomKey(room[len("tower:"):])} {
 		if owner, copyNode, err := w.nodes.Locate(t.Context(), key); err != nil || owner != "b" || copyNode == "" {
-			t.Fatalf("%s is at %s and %s: %v", key, owner, copyNode, err)
+			t.Fatalf("Locate(%s) = %q, %q, %v, want owner b and a copy", key, owner, copyNode, err)
 		}
 	}
 
@@ -271,11 +272,11 @@ func TestMonitors(t *testing.T) {
 	zoe.told(want...)
 	zoe.watch("node", "y")
 	zoe.told(append(want, "y noproc")...)
-	w.note("zoe was told %q", want)
+	w.note("zoe received %q", want)
 }
 
-// TestMonitorsInASplit checks monitors in a split. The part on the side of the player's client is told once, and nothing more comes after
-// the heal.
+// TestMonitorsInASplit checks monitors in a network partition. The part on the side of the player's client is notified once, and
+// nothing more comes after the heal.
 func TestMonitorsInASplit(t *testing.T) {
 	t.Parallel()
 	for _, policy := range []string{"available", "quorum"} {
@@ -320,7 +321,7 @@ func (w *world) ask(node string, into any, args ...string) (code int) {
 	cmd.Stderr = &problem
 	out, err := cmd.Output()
 	if _, exited := err.(*exec.ExitError); err != nil && !exited || json.Unmarshal(out, into) != nil {
-		w.t.Fatalf("%v: %v %s %s", args, err, out, problem.Bytes())
+		w.t.Fatalf("gamed %v: error = %v, stdout = %q, stderr = %q, want JSON output", args, err, out, problem.Bytes())
 	}
 	return cmd.ProcessState.ExitCode()
 }
@@ -330,7 +331,7 @@ func TestSupervisionOfACluster(t *testing.T) {
 	w := tower(t, 3, cluster.NodesOptions{})
 	var tree admin.Supervision
 	if code := w.ask("c", &tree, "supervision"); code != 0 || len(tree.Nodes) != 3 {
-		t.Fatalf("exit code %d: %+v", code, tree)
+		t.Fatalf("gamed supervision = exit code %d, %+v, want 0 and 3 nodes", code, tree)
 	}
 
 	bad := w.watcher(w.named("bad", "a", "b", playerKey), "c")
@@ -341,7 +342,7 @@ func TestSupervisionOfACluster(t *testing.T) {
 			case known && code == protocol.CodeInternal:
 				panics++
 			case err == nil || t.Context().Err() != nil:
-				t.Fatalf("quarantine %d: %v", quarantine, err)
+				t.Fatalf("quarantine %d: Call(panic) = %v, want code internal", quarantine, err)
 			}
 		}
 	}
@@ -350,13 +351,13 @@ func TestSupervisionOfACluster(t *testing.T) {
 		tree.Nodes[0].Quarantined[0].Key != playerKey(bad.Player()) ||
 		tree.Nodes[0].Quarantines != 3 || tree.Nodes[0].DeadLetters != 15 ||
 		len(tree.Nodes[1].Quarantined)+len(tree.Nodes[2].Quarantined) > 0 {
-		t.Fatalf("exit code %d: %+v", code, tree)
+		t.Fatalf("gamed supervision = exit code %d, %+v, want 1, and only on a: 1 player, 3 quarantines, 15 dead letters", code, tree)
 	}
 
 	var letters admin.DeadLettersPage
 	w.ask("b", &letters, "deadletters")
 	if letters.Total != 15 || letters.DeadLetters[0].Node != "a" ||
 		letters.DeadLetters[0].Cause != "meant" || letters.DeadLetters[0].Quarantined == nil {
-		t.Fatalf("%+v", letters)
+		t.Fatalf("gamed deadletters = %+v, want 15, the first from node a with its cause and quarantine", letters)
 	}
 }

@@ -65,7 +65,7 @@ func TestDebugTools_ShowARoomThroughAFailover(t *testing.T) {
 		var a, c string
 		err := errors.Join(w.get(t.Context(), "a", "/metrics", &a), w.get(t.Context(), "c", "/metrics", &c))
 		if strings.Contains(a+c, `"invented"`) {
-			t.Error("a client has chosen a label")
+			t.Error("/metrics has an unknown event name from a client as a label, want (other)")
 		}
 		return fmt.Sprint(err, a, c)
 	})

@@ -26,7 +26,7 @@ type trade struct {
 }
 
 const (
-	startMoney   = 1_000_000        // so much that no account gets empty
+	startMoney   = 1_000_000        // enough that no account runs out
 	arrivalLimit = 30 * time.Second // after the fault, until all transfers have arrived
 )
 
@@ -63,7 +63,7 @@ func (t *trade) transfer(ctx context.Context, v *loadtest.Player) {
 	t.due[to].Add(amount)
 }
 
-// insist sends one operation with the same id until it is acknowledged, or refused for good.
+// insist retries one operation with the same id until it is acknowledged, or rejected permanently.
 func (t *trade) insist(ctx context.Context, v *loadtest.Player, event string, operation *part.Map) error {
 	payload := operation.Text("id", fmt.Sprint(t.ids.Add(1))).Payload()
 	for {
@@ -92,14 +92,14 @@ func (t *trade) audit(ctx context.Context, v *loadtest.Player) {
 		if has > due {
 			kind = check.MoneyExtra
 		}
-		return fmt.Errorf("has %d, acknowledged are %d (%+d)", has, due, has-due)
+		return fmt.Errorf("balance = %d, want %d as acknowledged (%+d)", has, due, has-due)
 	})
 	if err != nil {
 		v.Fail(string(kind), "%v", err)
 	}
 }
 
-// balanceOf reads the answer to a call of the bank.
+// balanceOf reads the reply to a call of the bank.
 func balanceOf(answer client.Payload, err error) (int64, error) {
 	if err != nil {
 		return 0, err

@@ -71,7 +71,7 @@ func (w *world) checkSkipped(ctx context.Context, node string) {
 		_, rest, _ := strings.Cut(page, "\n"+series+" ")
 		text, _, _ := strings.Cut(rest, "\n")
 		if n, err := strconv.ParseFloat(text, 64); err != nil || n > 0 != mustRise {
-			w.t.Errorf("node %s: %s is %q", node, series, text)
+			w.t.Errorf("node %s: %s = %q, want above zero: %t", node, series, text, mustRise)
 		}
 	}
 }

@@ -17,7 +17,7 @@ import (
 )
 
 // TestTwoVersions runs nodes of different versions in one cluster, under load. They work together if both support a common version of the
-// wire protocol. A node that supports none of the others' versions must stay out, and both sides must say why.
+// wire protocol. A node that supports none of the others' versions must stay out, and both sides must log the reason.
 func TestTwoVersions(t *testing.T) {
 	tier.Require(t, tier.Full) // builds gamed twice
 	next := speaking(t, internal.WireMin, internal.WireMax+1)
@@ -32,14 +32,14 @@ func TestTwoVersions(t *testing.T) {
 		if err := w.whole(ctx, at); err != nil {
 			return err
 		}
-		w.note("a node that speaks a newer version as well is in")
+		w.note("a node that also supports a newer version has joined")
 		return nil
 	})
 
 	names := w.nodes.Alive()
 	before := w.nodes.FetchViews(t.Context(), "a")[0]
 	if !slices.Contains(before.Owner, "c") {
-		t.Error("c owns nothing")
+		t.Error("the compatible node c owns no partition")
 	}
 	if err := w.nodes.Start(t.Context(), "d", cluster.StartOptions{Binary: after}); err != nil {
 		t.Fatal(err)
@@ -60,7 +60,7 @@ func TestTwoVersions(t *testing.T) {
 	if _, err := w.nodes.Await(t.Context(), 10*time.Second, func([]cluster.NodeView) error {
 		for _, name := range []string{"a", "d"} {
 			if len(refusals(name)) == 0 {
-				return fmt.Errorf("%s does not say that the other speaks another version", name)
+				return fmt.Errorf("%s has not logged the version mismatch", name)
 			}
 		}
 		return nil
@@ -71,14 +71,14 @@ func TestTwoVersions(t *testing.T) {
 	wait.Sleep(t.Context(), 2*time.Second)
 	for _, s := range w.nodes.FetchViews(t.Context(), names...) {
 		if s.Err != nil || s.Hash != before.Hash || s.Ready != "" || slices.Contains(s.Linked, "d") {
-			t.Errorf("after one came that speaks none of theirs: %s, table %s, was %s, linked to %v: %v",
+			t.Errorf("the incompatible node d affected the cluster: readiness error %q, table %s (was %s), linked to %v, error %v",
 				s.Ready, s.Hash, before.Hash, s.Linked, s.Err)
 		}
 	}
 
 	for _, name := range []string{"a", "d"} {
 		if lines := refusals(name); len(lines) > 5 {
-			t.Errorf("%s says so %d times", name, len(lines))
+			t.Errorf("%s logged the version mismatch %d times, want at most 5", name, len(lines))
 		} else {
 			t.Log(strings.TrimSpace(lines[0]))
 		}

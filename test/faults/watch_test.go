@@ -12,7 +12,7 @@ import (
 	"gamed/internal/wait"
 )
 
-// change says that a partition got another owner, as one node saw it.
+// change records that a partition got another owner, as one node saw it.
 type change struct {
 	part     int
 	from, to string

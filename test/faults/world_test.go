@@ -30,8 +30,8 @@ import (
 // Promised time limits of the whole cluster.
 const (
 	meshLimit   = 5 * time.Second  // from a heal until all nodes are linked to each other
-	singleLimit = 15 * time.Second // … until all have one table with one owner for each partition
-	fullLimit   = 45 * time.Second // … until every partition has its copy, and all nodes accept players
+	singleLimit = 15 * time.Second // from a heal until all have one table with one owner for each partition
+	fullLimit   = 45 * time.Second // from a heal until every partition has its copy, and all nodes accept players
 )
 
 // world is a cluster in a network of its own.
@@ -46,7 +46,7 @@ type world struct {
 	entrances []string        // the nodes to which sleepers connect; nil: all that run
 
 	isAvailable bool // the nodes have --policy available
-	hasTills    bool // they run the test's own binary
+	hasTills    bool // the nodes run the test binary, which has the game till
 
 	mu    sync.Mutex   // guards lossy
 	lossy []check.Span // times in which changes that are not durable may be lost
@@ -109,7 +109,7 @@ func (w *world) site(players int, pause time.Duration, trouble func(context.Cont
 	return scenario.Site{Nodes: w.nodes, Players: players, Pause: pause, Duration: time.Second, Seed: tier.Seed(w.t), InjectFaults: trouble}
 }
 
-// until returns a trouble that does nothing, and lasts until a channel is closed.
+// until returns a fault injector that does nothing, and lasts until a channel is closed.
 func until(over <-chan struct{}) func(context.Context) error {
 	return func(ctx context.Context) error {
 		select {
@@ -126,15 +126,15 @@ func (w *world) note(format string, args ...any) {
 	w.t.Logf("%s %7.2f s  %s", time.Now().Format(clock), time.Since(w.began).Seconds(), fmt.Sprintf(format, args...))
 }
 
-// mayLose says that changes which are not durable may be lost from now until the cluster is whole again. That includes the changes of the
-// last moments, which no disk has yet.
+// mayLose records that changes which are not durable may be lost from now until the cluster is healthy again. That includes the changes
+// of the last moments, which no disk has yet.
 func (w *world) mayLose() {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	w.lossy = append(w.lossy, check.Span{From: time.Now().Add(-3 * time.Second), To: time.Now().Add(time.Hour)})
 }
 
-// cut replaces the cuts in the network. Under the policy available, a node may then play on in memory.
+// cut replaces the cuts in the network. Under the policy available, a node may then keep playing in memory.
 func (w *world) cut(cuts ...netlab.Cut) error {
 	if w.isAvailable {
 		w.mayLose()
@@ -159,7 +159,7 @@ func (w *world) leader() (leader string, others []string) {
 		s := w.nodes.FetchViews(w.t.Context(), w.nodes.Alive()[0])[0]
 		leader = s.Leader
 		if !slices.Contains(w.nodes.Alive(), leader) {
-			return errors.Join(s.Err, fmt.Errorf("node %s takes %q for the leader", s.Node, leader))
+			return errors.Join(s.Err, fmt.Errorf("node %s: Leader = %q, want a running node", s.Node, leader))
 		}
 		return nil
 	})
@@ -210,13 +210,13 @@ func (w *world) checkLinks(ctx context.Context, names []string) error {
 	return nil
 }
 
-// whole waits until the cluster is complete again.
+// whole waits until the cluster is healthy again.
 func (w *world) whole(ctx context.Context, since time.Time) error {
 	if err := w.nodes.AwaitHealthy(ctx, testkit.Deadline(fullLimit)); err != nil {
 		return err
 	}
 
-	w.note("whole again %v later", time.Since(since))
+	w.note("healthy again after %v", time.Since(since))
 	w.mu.Lock()
 	defer w.mu.Unlock()
 
@@ -234,7 +234,7 @@ func (w *world) spans() []check.Span {
 	return slices.Clone(w.lossy)
 }
 
-// workload says what the players do during a fault.
+// workload describes what the players do during a fault.
 type workload struct {
 	savers int           // a short run has half as many
 	pause  time.Duration // pause between a player's deposits; 0: a short one
@@ -242,7 +242,7 @@ type workload struct {
 	silent bool          // nobody talks
 }
 
-// under runs trouble while players play. Then it judges their records. Every broken promise fails the test.
+// under runs trouble while players play. Then it checks their records. Every broken promise fails the test.
 func (w *world) under(l workload, trouble func(context.Context) error) (bank *report.Report) {
 	w.t.Helper()
 	limited, stop := context.WithTimeout(w.t.Context(), 30*time.Minute+tier.SoakTime())

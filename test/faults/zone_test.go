@@ -15,7 +15,7 @@ import (
 )
 
 // TestZone_FallsSilent runs six nodes in three zones. No zone may have all holders of a partition, or a majority of the voters. So when the
-// leader's zone falls silent, every player is served within 5 s.
+// leader's zone stops responding, every player is served within 5 s.
 func TestZone_FallsSilent(t *testing.T) {
 	queue(t)
 	s := &stored{world: run(t, -1, cluster.NodesOptions{})}
@@ -38,7 +38,7 @@ func TestZone_FallsSilent(t *testing.T) {
 
 	for _, m := range members {
 		if m.Zone != zoneOf[m.Node] {
-			t.Errorf("member %s is shown in zone %q", m.Node, m.Zone)
+			t.Errorf("zone of member %s = %q, want %q", m.Node, m.Zone, zoneOf[m.Node])
 		}
 	}
 	s.must(s.wake())
@@ -67,7 +67,7 @@ func spreadOverZones(s cluster.NodeView, zoneOf map[string]string) error {
 		votes[zoneOf[voter]]++
 	}
 	if len(votes) < 3 || 2*slices.Max(slices.Collect(maps.Values(votes))) > len(s.Voters) {
-		return fmt.Errorf("the voters are %v", s.Voters)
+		return fmt.Errorf("Voters = %v, want them in 3 zones with no majority in one", s.Voters)
 	}
 	return nil
 }

@@ -172,7 +172,7 @@ func TestBadClient(t *testing.T) {
 
 	var n *node
 	if err := first(func() { n = start(t) }); err != nil {
-		t.Logf("the server has no precedence: %v", err)
+		t.Logf("the server has no real-time priority: %v", err)
 	}
 
 	var players []*probe
@@ -215,7 +215,7 @@ func TestBadClient(t *testing.T) {
 			t.Logf("%d KiB; the others' p99 without the attack %v, with it %v", most>>10, quiet, bad)
 			tier.CheckTime(t, "the others' p99 during the attack", took, limit)
 			if most > 1<<20 {
-				t.Errorf("the attacker holds %d KiB", most>>10)
+				t.Errorf("memory held by the attacker = %d KiB, want at most 1024", most>>10)
 			}
 		})
 	}

@@ -25,7 +25,7 @@ func TestCA_Rotation(t *testing.T) {
 	v.gamed("certs", "ca", next)
 	v.gamed("certs", "node", next, "a", "b", "c", "late")
 
-	give := func(file, text string) { // replaces the file in one step, so that no node reads half of it
+	give := func(file, text string) { // replaces the file atomically, so that no node reads half of it
 		v.write(".new", text)
 		if err := os.Rename(v.file(".new"), v.file(file)); err != nil {
 			t.Fatal(err)
@@ -45,7 +45,7 @@ func TestCA_Rotation(t *testing.T) {
 
 	table := func(count int, nodes ...*node) {
 		t.Helper()
-		testkit.Await(t, fmt.Sprintf("a table of %d", count), func() bool {
+		testkit.Await(t, fmt.Sprintf("the table has %d nodes", count), func() bool {
 			for _, n := range nodes {
 				if n.metric("gamed_cluster_table_nodes") != float64(count) {
 					return false
@@ -64,7 +64,7 @@ func TestCA_Rotation(t *testing.T) {
 			if err := n.Signal(syscall.SIGHUP); err != nil {
 				t.Fatal(err)
 			}
-			testkit.Await(t, what+" is read", func() bool { return n.metric(name) > before })
+			testkit.Await(t, what+" is reloaded", func() bool { return n.metric(name) > before })
 		}
 	}
 
@@ -78,7 +78,7 @@ func TestCA_Rotation(t *testing.T) {
 	pace := time.NewTicker(25 * time.Millisecond) // the rate of a player
 	defer pace.Stop()
 
-	deposit := func() { // deposits for a second; meanwhile copies are filled
+	deposit := func() { // deposits for a second; meanwhile copies catch up
 		t.Helper()
 		for range 40 {
 			<-pace.C
@@ -86,7 +86,7 @@ func TestCA_Rotation(t *testing.T) {
 			p, err := c.Call(t.Context(), "bank:", "deposit", part.NewMap().Int("amount", 1))
 			f := p.Fields()
 			if got := f.Int("balance"); err != nil || got != deposits {
-				t.Fatalf("deposit %d: balance %d, %v", deposits, got, err)
+				t.Fatalf("want balance %d after the deposit, got %d, %v", deposits, got, err)
 			}
 		}
 	}
@@ -101,8 +101,8 @@ func TestCA_Rotation(t *testing.T) {
 	deposit()
 	give("a.ca", second) // too early: a would shut itself out
 	before := a.metric(`gamed_node_secret_reads_total{result="bad",what="mesh_ca"}`)
-	_ = a.Signal(syscall.SIGHUP) // if the process has ended, the wait below reports it
-	testkit.Await(t, "it is not taken", func() bool {
+	_ = a.Signal(syscall.SIGHUP) // if the process has exited, the wait below reports it
+	testkit.Await(t, "node a rejects the new CA", func() bool {
 		return a.metric(`gamed_node_secret_reads_total{result="bad",what="mesh_ca"}`) > before
 	})
 	a.forgiven = true
@@ -123,7 +123,7 @@ func TestCA_Rotation(t *testing.T) {
 	table(3, a, b, late)
 
 	if now := links(); now != opened {
-		t.Errorf("%v links were opened before the old CA was gone", now-opened)
+		t.Errorf("links opened before the old CA was removed = %v, want 0", now-opened)
 	}
 	for _, name := range []string{"a", "b"} {
 		give(name+".ca", second)
@@ -134,7 +134,7 @@ func TestCA_Rotation(t *testing.T) {
 	deposit()
 	const closed = `gamed_mesh_links_closed_total{reason="certificate"}`
 	if a.metric(closed)+b.metric(closed) == 0 {
-		t.Error("no link ended for its certificate")
+		t.Error("links closed with reason certificate = 0, want at least 1")
 	}
 
 	give("c.ca", second)

@@ -46,7 +46,7 @@ func dialThrottled(ctx context.Context, addr string) (net.Conn, error) {
 	return &throttled{Conn: conn}, err
 }
 
-// TestChatFlood_BesideShow: one member says as much as the limits allow, which is twice what a player with 512 kbit/s can read. That
+// TestChatFlood_BesideShow: one member sends as much as the limits allow, which is twice what a player with 512 kbit/s can read. That
 // player must get each question at most a second after a fast one, and must win.
 func TestChatFlood_BesideShow(t *testing.T) {
 	const chat, show = "chat:hall", "trivia:hall"
@@ -63,7 +63,7 @@ func TestChatFlood_BesideShow(t *testing.T) {
 
 	login := func(o client.Options, topics ...string) *client.Client {
 		var me atomic.Pointer[client.Client]
-		o.OnGap = func(g client.Gap) { t.Errorf("%s misses %+v", o.Name, g) }
+		o.OnGap = func(g client.Gap) { t.Errorf("%s: unexpected gap %+v", o.Name, g) }
 		o.OnPush = func(p client.Push) {
 			switch f := p.Payload.Fields(); p.Event {
 			case "question":
@@ -73,7 +73,7 @@ func TestChatFlood_BesideShow(t *testing.T) {
 				answer := part.NewMap().Int("q", f.Int("q")).Int("choice", 0)
 				answers.Go(func() {
 					if _, err := me.Load().Call(ctx, show, "answer", answer); err != nil {
-						t.Errorf("%s answers: %v", o.Name, err)
+						t.Errorf("%s: Call(answer): %v", o.Name, err)
 					}
 				})
 			case "winners":
@@ -100,7 +100,7 @@ func TestChatFlood_BesideShow(t *testing.T) {
 		_, err := flooder.Call(ctx, chat, "say", part.NewMap().Text("text", strings.Repeat("x", 2000)))
 		return err == nil
 	})
-	seconds := tier.Pick(4, 4, 2) // a busy machine must not put the slow player out
+	seconds := tier.Pick(4, 4, 2) // a busy machine must not eliminate the slow player
 	question := map[string]any{"text": "Which?", "choices": []string{"this", "that"}, "answer": 0, "seconds": seconds}
 	_, err := fast.Call(ctx, show, "open", game.Encode(map[string]any{"questions": slices.Repeat([]any{question}, questions), "prize": 10,
 		"pause": 0}))
@@ -109,7 +109,7 @@ func TestChatFlood_BesideShow(t *testing.T) {
 	testkit.Must(t, err)
 
 	if !testkit.Within(testkit.Timeout, func() bool { return winners.Load() > 0 }) {
-		t.Error("the show does not end")
+		t.Error("timed out waiting for the winners push")
 	}
 
 	stop()
@@ -118,7 +118,7 @@ func TestChatFlood_BesideShow(t *testing.T) {
 	defer mu.Unlock()
 
 	if len(came["slow"]) != questions || len(came["fast"]) != questions || winners.Load()-1 != 2 {
-		t.Fatalf("the players got %d and %d questions, and %d won", len(came["fast"]), len(came["slow"]), winners.Load()-1)
+		t.Fatalf("questions = %d fast, %d slow, want all; winners = %d, want 2", len(came["fast"]), len(came["slow"]), winners.Load()-1)
 	}
 
 	var late []time.Duration

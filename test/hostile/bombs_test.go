@@ -58,11 +58,11 @@ func places(bomb []byte) map[string][]byte {
 	}
 }
 
-// quick is how long a refusal may take.
+// quick is how long a rejection may take.
 const quick = 2 * time.Second
 
-// TestBombs sends bombs anywhere in a frame, before and after WELCOME. The server must refuse them at once, and its memory must not grow.
-// The kernel limits the process to 3 GiB of address space. So if the server believed a length of 4 GiB, it would crash.
+// TestBombs sends bombs anywhere in a frame, before and after WELCOME. The server must reject them at once, and its memory must not grow.
+// The kernel limits the process to 3 GiB of address space. So if the server trusted a length of 4 GiB, it would crash.
 func TestBombs(t *testing.T) {
 	t.Parallel()
 	n := startAs(t, exec.Command("sh", "-c", `ulimit -v 3145728 && exec "$0" "$@"`, testkit.Gamed(t)))
@@ -86,7 +86,7 @@ func TestBombs(t *testing.T) {
 					t.Fatalf("%s as %s: %v", name, place, err)
 				}
 
-				if logged && place == "payload" { // the frame is sound: only this call fails, or the connection does
+				if logged && place == "payload" { // the frame is well-formed: only this call fails, or the connection does
 					if b, err := p.frame(); err == nil {
 						if r, ok := protocol.ParseReply(b); ok && r.Ref == 1 && r.Status == protocol.CodeInvalid {
 							worst = max(worst, time.Since(began))
@@ -94,7 +94,7 @@ func TestBombs(t *testing.T) {
 							continue
 						}
 						if g, ok := protocol.ParseGoaway(b); !ok || g.Code != protocol.CodeBadFrame {
-							t.Errorf("%s as payload: % x", name, b[:min(len(b), 50)])
+							t.Errorf("%s as payload: frame = % x, want a reply invalid or GOAWAY bad_frame", name, b[:min(len(b), 50)])
 						}
 						_ = p.Close()
 						continue
@@ -106,7 +106,7 @@ func TestBombs(t *testing.T) {
 				worst = max(worst, took)
 				known := ok && (g.Code == protocol.CodeBadFrame || g.Code == protocol.CodeFrameTooLarge && !logged)
 				if err != nil || !known || g.RetryMS != -1 {
-					t.Errorf("%s as %s, logged in %v: %+v %v after %v", name, place, logged, g, err, took)
+					t.Errorf("%s as %s, logged in %v: GOAWAY = %+v, %v after %v, want a frame error, no retry", name, place, logged, g, err, took)
 				}
 				_ = p.Close()
 			}
@@ -115,7 +115,7 @@ func TestBombs(t *testing.T) {
 
 	tier.CheckTime(t, "the slowest refusal", worst, quick)
 	if after := n.memory(); after > before+flat {
-		t.Errorf("memory went from %d to %d MiB", before, after)
+		t.Errorf("peak memory grew too much: from %d to %d MiB", before, after)
 	}
 	n.calm(t)
 }
@@ -201,14 +201,14 @@ func nasty() map[string]part.Payload {
 	return m
 }
 
-// TestNastyPayloads calls every event of every game with strange payloads. Each call must be answered at once, and no handler may panic.
+// TestNastyPayloads calls every event of every game with strange payloads. Each call must get a reply at once, and no handler may panic.
 func TestNastyPayloads(t *testing.T) {
 	tier.Require(t, tier.Full)
 	t.Parallel()
 	n := start(t, "--rate-limit", "off")
 	payloads := nasty()
 	if len(payloads) < 60 {
-		t.Fatalf("only %d payloads are well-formed", len(payloads))
+		t.Fatalf("well-formed payloads = %d, want at least 60", len(payloads))
 	}
 
 	before := n.memory()
@@ -228,9 +228,9 @@ func TestNastyPayloads(t *testing.T) {
 				case err != nil:
 					t.Fatalf("%q %s %s: %v", topic, event, name, err)
 				case r.Status == protocol.CodeInternal || r.Status == protocol.CodeUnavailable:
-					t.Errorf("%q %s %s: %s %q after %v", topic, event, name, r.Status, r.Payload, took)
+					t.Errorf("%q %s %s: reply = %s %q after %v, want neither internal nor unavailable", topic, event, name, r.Status, r.Payload, took)
 				case r.Status == protocol.CodeOK && slices.Contains(internal, event):
-					t.Errorf("%q %s %s: taken from a client", topic, event, name)
+					t.Errorf("%q %s %s: an internal event was accepted from a client", topic, event, name)
 				}
 			}
 		}
@@ -244,7 +244,7 @@ func TestNastyPayloads(t *testing.T) {
 			ref++
 			r, err := p.call(ref, topic, event, payload)
 			if err != nil || r.Status == protocol.CodeInternal {
-				t.Fatalf("%s %s: %s %v", event, name, r.Status, err)
+				t.Fatalf("%s %s: status = %s, %v, want any reply but internal", event, name, r.Status, err)
 			}
 			if event == "start" && r.Status == protocol.CodeOK {
 				shows++
@@ -253,10 +253,10 @@ func TestNastyPayloads(t *testing.T) {
 	}
 
 	if shows == 0 {
-		t.Error("no show was started, not even the good one")
+		t.Error("shows started = 0, want at least the valid one")
 	}
 	if after := n.memory(); after > before+flat {
-		t.Errorf("memory went from %d to %d MiB", before, after)
+		t.Errorf("peak memory grew too much: from %d to %d MiB", before, after)
 	}
 
 	t.Logf("%d calls, %d shows started, the slowest call took %v", ref, shows, worst)

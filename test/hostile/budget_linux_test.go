@@ -21,7 +21,7 @@ import (
 	"gamed/internal/testkit/tier"
 )
 
-// startSmallCluster starts secured nodes with all games and data directories. The kernel kills each at its number of MiB.
+// startSmallCluster starts secured nodes with all games and data directories. The kernel kills each at its memory limit in mibs.
 func startSmallCluster(t *testing.T, v *vault, mibs ...int) (nodes []*node) {
 	t.Helper()
 	for i, mib := range mibs {
@@ -39,7 +39,7 @@ func startSmallCluster(t *testing.T, v *vault, mibs ...int) (nodes []*node) {
 	for i, n := range nodes {
 		testkit.Await(t, "the node is ready", func() bool { _, err := n.get("/readyz"); return err == nil })
 		if limit := n.metric("gamed_node_memory_limit_bytes"); limit != float64(mibs[i]<<20) {
-			t.Fatalf("the node has found a limit of %v bytes, want %d MiB", limit, mibs[i])
+			t.Fatalf("gamed_node_memory_limit_bytes = %v, want %d MiB", limit, mibs[i])
 		}
 	}
 	return nodes
@@ -50,7 +50,7 @@ func startSmallNode(t *testing.T, v *vault, mib int, args ...string) *node {
 	args = append(args, "--data-dir", t.TempDir(), "--auth", "jwt", "--auth-key-file", v.file("check.json"),
 		"--tls-cert", v.file("players.pem"), "--tls-key", v.file("players.key"))
 	n := launch(t, inControlGroup(t, hoardCommand(), mib), args...)
-	n.forgiven = true // a busy machine makes the store late
+	n.forgiven = true // a busy machine makes the store slow
 	return n
 }
 
@@ -64,7 +64,7 @@ func dialHonest(t *testing.T, n *node, token string, onPush func(client.Push)) (
 	return c, err
 }
 
-// playFairShow lets fans log in and play an elimination. All know the answers, so all must win and be paid.
+// playFairShow lets fans log in and play an elimination. All know the correct answers, so all must win and be paid.
 func playFairShow(t *testing.T, v *vault, nodes []*node, fans, questions int) {
 	t.Helper()
 	const show, share = "trivia:friday", 100
@@ -91,7 +91,7 @@ func playFairShow(t *testing.T, v *vault, nodes []*node, fans, questions int) {
 				answer := part.NewMap().Int("q", new(p.Payload.Fields()).Int("q")).Int("choice", 0)
 				answers.Go(func() {
 					if _, err := audience[i].Load().Call(ctx, show, "answer", answer); err != nil {
-						t.Errorf("fan %d answers: %v", i, err)
+						t.Errorf("fan %d: Call(answer): %v", i, err)
 					}
 				})
 			case "winners":
@@ -117,7 +117,7 @@ func playFairShow(t *testing.T, v *vault, nodes []*node, fans, questions int) {
 	testkit.Within(2*patience, func() bool { return isOver() || slices.ContainsFunc(nodes, hasEnded) })
 	if !isOver() {
 		status, err := host.Call(ctx, show, "status", nil)
-		t.Fatalf("%d of %d fans have heard of the winners. The status: %q, %v", informed.Load(), fans, status, err)
+		t.Fatalf("winners pushes = %d, want %d; status = %q, %v", informed.Load(), fans, status, err)
 	}
 	t.Logf("the show has ended after %v", time.Since(began))
 
@@ -128,12 +128,12 @@ func playFairShow(t *testing.T, v *vault, nodes []*node, fans, questions int) {
 			return err == nil && new(reply.Fields()).Int("balance") == share
 		})
 		if connects := fan.Stats().Connects; connects != 1 {
-			t.Errorf("fan %d had to connect %d times", i, connects)
+			t.Errorf("fan %d: Connects = %d, want 1", i, connects)
 		}
 	}
 }
 
-// hasMetBudget reports whether a node has refused something to save memory, or was killed.
+// hasMetBudget reports whether a node has rejected something to save memory, or was killed.
 func hasMetBudget(nodes []*node) bool {
 	return slices.ContainsFunc(nodes, func(n *node) bool { return !n.IsAlive() || n.metric("gamed_node_memory_refusals_total") > 0 })
 }
@@ -149,8 +149,9 @@ func logMemory(t *testing.T, nodes []*node) {
 	}
 }
 
-// TestHostilePlayers_CrashNoNode: they come from one address, have valid tokens, and fill the memory in all ways at once. The kernel
-// must kill no node, and others must log in and play a fair show meanwhile. The full tier also tries each way alone. FAULTS row 48.
+// TestHostilePlayers_CrashNoNode: hostile players come from one address, have valid tokens, and fill the memory in all ways at once.
+// The kernel must kill no node, and others must log in and play a fair show meanwhile. The full tier also tries each attack alone.
+// FAULTS row 48.
 func TestHostilePlayers_CrashNoNode(t *testing.T) {
 	run := func(t *testing.T, kinds []abuse, mibs ...int) {
 		v := newVault(t, "unused")
@@ -161,8 +162,8 @@ func TestHostilePlayers_CrashNoNode(t *testing.T) {
 		defer logMemory(t, nodes)
 
 		if len(kinds) > 1 {
-			testkit.Await(t, "the mob meets the budget", func() bool { return hasMetBudget(nodes) })
-		} else { // some ways alone are stopped by other limits
+			testkit.Await(t, "the attack exhausts a node's memory budget", func() bool { return hasMetBudget(nodes) })
+		} else { // some single attacks are stopped by other limits
 			testkit.Within(15*time.Second, func() bool { return hasMetBudget(nodes) })
 		}
 		playFairShow(t, v, nodes, 20, tier.Pick(2, 2, 5))
@@ -186,7 +187,7 @@ func TestHostilePlayers_CrashNoNode(t *testing.T) {
 }
 
 // TestIdlePlayersMakeRoomForAFailover: players with large states come and go, until their states are more than any node can hold. Then a
-// node is killed, and an empty one is filled in its place. No other node may be killed, and every state must be there. FAULTS row 48.
+// node is killed, and an empty one replaces it. No other node may be killed, and every state must be there. FAULTS row 48.
 func TestIdlePlayersMakeRoomForAFailover(t *testing.T) {
 	const stateBytes, mib = 100_000, 192
 	players := mib << 20 / stateBytes
@@ -214,14 +215,14 @@ func TestIdlePlayersMakeRoomForAFailover(t *testing.T) {
 	nodes[2].Kill()
 	nodes[2] = startSmallNode(t, v, mib, "--node", "fresh", "--join", nodes[0].Gossip)
 	growAll(nodes[:2], 0, stateBytes)
-	testkit.Await(t, "the empty node is filled", func() bool {
+	testkit.Await(t, "the new node has caught up", func() bool {
 		table, err := nodes[0].Client("").Table(t.Context())
 		return err == nil && strings.Contains(fmt.Sprint(table.Partitions), "fresh") &&
 			nodes[2].metric("gamed_ownership_partitions_taken_total") > 100
 	})
 }
 
-// growOnce logs a player in, lets it grow, and says BYE.
+// growOnce logs a player in, lets it grow, and sends BYE.
 func growOnce(t *testing.T, n *node, token string, by int64) (size int64, err error) {
 	c, err := client.Dial(t.Context(), []string{n.Players}, client.Options{Token: token, DialTimeout: patience})
 	if err != nil {

@@ -21,7 +21,7 @@ func TestResumeIntoBusyRooms(t *testing.T) {
 	call := func(p *peer, ref int, topic, event string, payload part.Payload) {
 		t.Helper()
 		if r, err := p.call(uint64(ref), topic, event, payload); err != nil || r.Status != protocol.CodeOK {
-			t.Fatalf("%s in %s: %s %v", event, topic, r.Status, err)
+			t.Fatalf("%s in %s: status = %s, %v, want ok", event, topic, r.Status, err)
 		}
 	}
 
@@ -54,7 +54,7 @@ func TestResumeIntoBusyRooms(t *testing.T) {
 	w, _ := protocol.ParseWelcome(b)
 	for _, m := range w.Missed {
 		if m.Missed {
-			t.Errorf("%q was missed", m.Topic)
+			t.Errorf("WELCOME: Missed = true for %q, want false", m.Topic)
 		}
 	}
 
@@ -67,7 +67,7 @@ func TestResumeIntoBusyRooms(t *testing.T) {
 		p, _ := protocol.ParsePush(b)
 		got[string(p.Topic)]++
 		if got[string(p.Topic)] != p.Offset {
-			t.Fatalf("%s: push %d instead of %d", p.Topic, p.Offset, got[string(p.Topic)])
+			t.Fatalf("%s: push offset = %d, want %d", p.Topic, p.Offset, got[string(p.Topic)])
 		}
 	}
 	call(back, 5000, "echo:", "e", nil)

@@ -15,7 +15,7 @@ import (
 	"gamed/internal/testkit"
 )
 
-// inControlGroup makes a command run where the kernel kills it at so many MiB. The limit is on the group above the process's own, as for
+// inControlGroup runs a command in a cgroup with a memory limit of mib MiB. The limit is on the group above the process's own, as for
 // a systemd slice or a pod. It needs root.
 func inControlGroup(t *testing.T, cmd *exec.Cmd, mib int) *exec.Cmd {
 	t.Helper()

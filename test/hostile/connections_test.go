@@ -17,7 +17,7 @@ import (
 )
 
 // TestConnectionFlood opens connections as fast as possible, more than the node may have open files, and leaves some open and silent. An
-// honest login must still work, at the second attempt at the latest. Silent connections share a small pool, and the oldest must make room
+// honest login must still work, at the second attempt at the latest. Silent connections share a small pool, and the oldest is evicted
 // for a new one. At this rate an honest connection may be the oldest before the server has read its HELLO.
 func TestConnectionFlood(t *testing.T) {
 	t.Parallel()
@@ -71,7 +71,7 @@ func TestConnectionFlood(t *testing.T) {
 
 	wg.Wait()
 	if n := opened.Load(); n < 1000 {
-		t.Errorf("only %d connections in %v are no flood", n, length)
+		t.Errorf("connections opened = %d in %v, want at least 1000", n, length)
 	} else {
 		t.Logf("%d connections in %v", n, length)
 	}
@@ -79,17 +79,17 @@ func TestConnectionFlood(t *testing.T) {
 	logins.judge(20)
 	m := n.metrics()
 	if m[closedBy("crowded")] == 0 {
-		t.Error("no silent connection had to make room: the flood is too small")
+		t.Error("no silent connection was evicted: the flood is too small")
 	}
 
-	testkit.Await(t, "the node is empty", func() bool { return n.metric("gamed_listener_connections") == 0 })
+	testkit.Await(t, "all connections are closed", func() bool { return n.metric("gamed_listener_connections") == 0 })
 	if after := n.memory(); after > before+flat {
-		t.Errorf("memory went from %d to %d MiB", before, after)
+		t.Errorf("peak memory grew too much: from %d to %d MiB", before, after)
 	}
 	n.calm(t)
 }
 
-// TestFileLimit takes all open files from the server. It must accept connections again as soon as it can. Connected players must play
+// TestFileLimit exhausts the server's file descriptors. It must accept connections again as soon as it can. Connected players must play
 // on meanwhile.
 func TestFileLimit(t *testing.T) {
 	t.Parallel()
@@ -100,7 +100,7 @@ func TestFileLimit(t *testing.T) {
 		t.Helper()
 		ref++
 		if r, err := playing.call(ref, "echo:", "e", nil); err != nil || r.Status != protocol.CodeOK {
-			t.Fatalf("echo: %v %v", r.Status, err)
+			t.Fatalf("echo: status = %v, %v, want ok", r.Status, err)
 		}
 	}
 
@@ -119,7 +119,7 @@ func TestFileLimit(t *testing.T) {
 	last := waiting[len(waiting)-1]
 	_ = last.SetReadDeadline(time.Now().Add(700 * time.Millisecond))
 	if b, err := last.frame(); err == nil {
-		t.Fatalf("it was served with % x: the limit is not reached", b)
+		t.Fatalf("got frame % x at the file limit, want none", b)
 	}
 
 	echo()
@@ -134,7 +134,7 @@ func TestFileLimit(t *testing.T) {
 
 	tier.CheckTime(t, "WELCOME when files are free again", time.Since(began), 3*time.Second)
 	if got := n.metric("gamed_listener_accept_errors_total"); got == 0 || got > 1000 {
-		t.Errorf("%v failed accepts: none, or no pause between them", got)
+		t.Errorf("accept errors = %v, want 1 to 1000 (retries with backoff)", got)
 	}
 
 	echo()

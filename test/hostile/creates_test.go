@@ -35,7 +35,7 @@ func TestClient_CreationIsLimited(t *testing.T) {
 		}},
 		"waiting words": {isInWords: true, frame: func(n int) []byte {
 			if n%100 == 0 {
-				return []byte("call hoard: ignore {}\n") // the answers to the next ones wait behind it
+				return []byte("call hoard: ignore {}\n") // the replies to the next ones wait behind it
 			}
 			return fmt.Appendf(nil, "call echo: e %q\n", longLine+longLine)
 		}},
@@ -67,7 +67,7 @@ func TestClient_CreationIsLimited(t *testing.T) {
 			grown := n.live() - before
 			t.Logf("%d KiB after %d calls", grown>>10, calls)
 			if grown > 1<<20 {
-				t.Error("the limit is 1,024 KiB")
+				t.Errorf("memory growth = %d KiB, want at most 1024", grown>>10)
 			}
 		})
 	}

@@ -26,7 +26,7 @@ type crew struct {
 	all   []*client.Client
 
 	mu   sync.Mutex // guards the fields below
-	got  []int      // number of words that each player got
+	got  []int      // number of messages that each player got
 	late []time.Duration
 	bad  []string
 }
@@ -43,7 +43,7 @@ func hire(t testing.TB, n *node, count int, topic string) *crew {
 		name := "honest-" + strconv.Itoa(i)
 		c, err := client.Dial(ctx, []string{n.Players}, client.Options{Name: name, NoRetry: true,
 			OnPush: func(p client.Push) { w.pushed(i, &expect, p) },
-			OnGap:  func(g client.Gap) { w.fault("%s misses %+v", name, g) },
+			OnGap:  func(g client.Gap) { w.fault("%s: unexpected gap %+v", name, g) },
 			OnConnect: func(c client.Connected) {
 				if c.Resumed {
 					w.fault("%s had to reconnect", name)
@@ -55,7 +55,7 @@ func hire(t testing.TB, n *node, count int, topic string) *crew {
 
 		t.Cleanup(func() { _ = c.Close() })
 		if _, err := c.Join(ctx, topic); err != nil {
-			t.Fatalf("%s joins: %v", name, err)
+			t.Fatalf("%s: Join: %v", name, err)
 		}
 		w.all = append(w.all, c)
 	}
@@ -70,16 +70,16 @@ func (w *crew) fault(format string, args ...any) {
 	}
 }
 
-// pushed is the callback of one player. The text of a word begins with the time when it was due.
+// pushed is the callback of one player. The text of a message begins with the time when it was due.
 func (w *crew) pushed(i int, expect *uint64, p client.Push) {
 	if p.Event == "left" {
-		w.fault("the room was told of a player who left: %s", p.Payload)
+		w.fault("unexpected push left: %s", p.Payload)
 	}
 	if p.Event != "said" {
 		return
 	}
 	if *expect > 0 && p.Offset != *expect {
-		w.fault("push %d instead of %d", p.Offset, *expect)
+		w.fault("push offset = %d, want %d", p.Offset, *expect)
 	}
 
 	*expect = p.Offset + 1
@@ -87,7 +87,7 @@ func (w *crew) pushed(i int, expect *uint64, p client.Push) {
 	stamp, _, _ := strings.Cut(f.Text("text"), " ")
 	at, err := strconv.ParseInt(stamp, 10, 64)
 	if err != nil {
-		w.fault("text %q", f.Text("text"))
+		w.fault("text = %q, want a leading timestamp", f.Text("text"))
 	}
 
 	w.mu.Lock()
@@ -98,8 +98,8 @@ func (w *crew) pushed(i int, expect *uint64, p client.Push) {
 }
 
 // talk lets every player say a text of size bytes once per period, until the limit has passed or over returns true. Then it waits until
-// all players have got all words. The test fails if a word is lost, refused or out of order. talk returns the 99th percentile of the time
-// from when a word was due until a player got it.
+// all players have got all messages. The test fails if a message is lost, rejected or out of order. talk returns the 99th percentile of
+// the time from when a message was due until a player got it.
 func (w *crew) talk(limit, period time.Duration, size int, over func() bool) time.Duration {
 	w.t.Helper()
 	w.mu.Lock()
@@ -124,7 +124,7 @@ func (w *crew) talk(limit, period time.Duration, size int, over func() bool) tim
 					return
 				case <-tick.C:
 				}
-				due = max(due+period, time.Since(w.began)-period/2) // the ticker skips ticks when it is late; skipped words are not due
+				due = max(due+period, time.Since(w.began)-period/2) // the ticker skips ticks when it is late; skipped messages are not due
 				text := strconv.FormatInt(int64(min(due, time.Since(w.began))), 10) + " "
 				if _, err := c.Call(w.t.Context(), w.topic, "say", part.NewMap().Text("text", text+strings.Repeat("x", size))); err != nil {
 					w.fault("say: %v", err)
@@ -159,7 +159,7 @@ func (w *crew) talk(limit, period time.Duration, size int, over func() bool) tim
 		return true
 	}
 	if !testkit.Within(patience, all) {
-		w.t.Errorf("of %d words said the players got %v (less %v)", total, w.got, before)
+		w.t.Errorf("want %d new messages per player, got counts %v (before: %v)", total, w.got, before)
 	}
 
 	w.mu.Lock()
@@ -169,7 +169,7 @@ func (w *crew) talk(limit, period time.Duration, size int, over func() bool) tim
 		w.t.Error(b)
 	}
 	if len(w.late) == 0 || tier.IsFull() && len(w.late) < 100 {
-		w.t.Fatalf("only %d samples of latency", len(w.late))
+		w.t.Fatalf("latency samples = %d, want at least 1 (100 in the full tier)", len(w.late))
 	}
 	return percentile(w.late, 99)
 }

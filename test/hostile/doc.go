@@ -18,15 +18,15 @@
 //   - Handlers that panic or block: TestPanic_FailsOneMessage, TestPanicLoop, TestBlockedHandler
 //   - Floods of frames and of connections: TestFlood, TestConnectionFlood, TestFileLimit, TestStorm
 //
-// # Judging latency
+// # Checking latency
 //
 // An attack must not change the other players' 99th percentile (p99). The tests measure it in pairs of short windows, one without and one
 // with the attack. The median of the p99 with the attack may be at most twice the median without it, plus the constant moved. If a
-// comparison fails, the test repeats it, up to three times in all: other work on the machine ends, a real effect of the attack stays.
+// comparison fails, the test repeats it, up to three times in total: other work on the machine ends, a real effect of the attack stays.
 // What the honest players receive is checked in every window.
 //
 // TestStorm and TestBadClient produce much load themselves. So the server's process has priority there, and the kernel measures the
-// times of the answers (see probe). TestBadClient allows a tenth more and the noise that it measures.
+// times of the replies (see probe). TestBadClient allows a tenth more and the noise that it measures.
 //
 // # Running
 //

@@ -13,13 +13,13 @@ import (
 	"gamed/protocol"
 )
 
-// flooder sends 2,000 calls, 2,000 casts and 2,000 pings per second over one connection, and reads the answers.
+// flooder sends 2,000 calls, 2,000 casts and 2,000 pings per second over one connection, and reads the replies.
 type flooder struct {
 	stop    func()
-	done    chan struct{} // closed when the connection has ended; only then may the fields below be read
+	done    chan struct{} // closed when the connection has closed; only then may the fields below be read
 	ok      int
 	limited int
-	first   time.Time // when the first call was refused
+	first   time.Time // when the first call was rejected
 	ended   time.Time
 	goaway  *protocol.Goaway
 	err     error
@@ -76,12 +76,12 @@ func (f *flooder) read(p *peer) {
 				f.first = time.Now()
 			}
 		default:
-			f.err = fmt.Errorf("answer %s %+v", r.Status, fail)
+			f.err = fmt.Errorf("reply = %s %+v, want ok, or rate_limited with a retry within 3 s", r.Status, fail)
 		}
 	}
 }
 
-// TestFlood sends a hundred times as many frames as allowed. The server must answer rate_limited with a time for the retry, and close the
+// TestFlood sends a hundred times as many frames as allowed. The server must reply rate_limited with a retry delay, and close the
 // connection with GOAWAY after ten seconds. The other players must notice nothing.
 func TestFlood(t *testing.T) {
 	n := start(t)
@@ -94,7 +94,7 @@ func TestFlood(t *testing.T) {
 		quiet = talk()
 		number++
 		f := flood(t, n, fmt.Sprintf("flooder-%d", number))
-		testkit.Await(t, "calls are refused", func() bool { return n.metric("gamed_listener_calls_rate_limited_total") > 0 })
+		testkit.Await(t, "calls are rate limited", func() bool { return n.metric("gamed_listener_calls_rate_limited_total") > 0 })
 		attacked = talk()
 		f.stop()
 		return quiet, attacked
@@ -108,35 +108,35 @@ func TestFlood(t *testing.T) {
 	select {
 	case <-f.done:
 	case <-time.After(2 * patience):
-		t.Fatal("the flooder is not closed")
+		t.Fatal("timed out waiting for the server to disconnect the flooder")
 	}
 
 	f.stop()
 	if f.err != nil || f.goaway == nil || f.goaway.Code != protocol.CodeRateLimited || f.goaway.RetryMS <= 0 {
-		t.Errorf("it got %+v, %v", f.goaway, f.err)
+		t.Errorf("GOAWAY = %+v, %v, want rate_limited with a retry delay", f.goaway, f.err)
 	}
 
-	// The ten seconds begin with the first refusal. The client may read the last frame a moment after it was sent.
+	// The ten seconds begin with the first rejection. The client may read the last frame a moment after it was sent.
 	d := f.ended.Sub(f.first)
 	tier.CheckTime(t, "the flooder is closed", d, 10*time.Second+timerResolution)
 	if d < 10*time.Second-time.Second/2 {
-		t.Errorf("closed %v after the first refusal", d)
+		t.Errorf("connection closed %v after the first rejection, want 10s", d)
 	}
 
 	// The limit is 60 frames per second with a burst of twice that. A third of the frames are calls, so at least a sixth of the limit
-	// must be answered.
+	// must succeed.
 	if most := 120 + 60*11; f.ok > most || f.ok < most/6 {
-		t.Errorf("%d calls were answered", f.ok)
+		t.Errorf("successful calls = %d, want %d to %d", f.ok, most/6, most)
 	}
 
 	m := n.metrics()
 	for _, name := range []string{"cast_over_rate", "ping_over_rate"} {
 		if m[`gamed_listener_dropped_total{reason="`+name+`"}`] < 1000 {
-			t.Errorf("too few frames counted as %s", name)
+			t.Errorf("fewer than 1000 dropped frames counted as %s", name)
 		}
 	}
 
-	testkit.Await(t, "it alone is closed", func() bool {
+	testkit.Await(t, "only the flooder is disconnected", func() bool {
 		m = n.metrics()
 		return m[closedBy("rate_limited")] == 1 && m["gamed_listener_connections"] == float64(len(w.all)+number)
 	})

@@ -22,16 +22,16 @@ import (
 	"gamed/protocol"
 )
 
-// flat is how much the process may grow, in MiB, however much garbage it gets. If the server believed a single false length, it would
+// flat is how much the process may grow, in MiB, however much garbage it gets. If the server trusted a single false length, it would
 // need gigabytes.
 const flat = 64
 
-// attack is what one connection sends, and what the test knows about the answer.
+// attack is what one connection sends, and what the test knows about the reply.
 type attack struct {
 	what  string
 	bytes []byte
 	half  bool     // then close the sending side
-	want  []string // the answer must contain one of these; nil: only complete lines or frames are required
+	want  []string // the reply must contain one of these; nil: only complete lines or frames are required
 }
 
 // helloOf returns the bytes that begin a session in a dialect: 0 binary, 1 JSON, 2 words.
@@ -140,7 +140,7 @@ func (g *garbage) jsonAttack() attack {
 	return attack{what: "JSON " + line[:min(len(line), 30)], bytes: append(helloOf(1, g.who), line+"\n"...), want: want, half: isLong}
 }
 
-// play sends an attack and checks the answer. A server that must answer and does not do so within patience fails the test.
+// play sends an attack and checks the reply. It returns an error if the server does not close the connection before the timeout.
 func (a attack) play(addr string) error {
 	p, err := connect(addr)
 	if err != nil {
@@ -184,7 +184,7 @@ func whole(got []byte) error {
 
 	if got[0] != 0 {
 		if got[len(got)-1] != '\n' {
-			return fmt.Errorf("the last line is cut: %.200q", got)
+			return fmt.Errorf("the last line is truncated: %.200q", got)
 		}
 		return nil
 	}
@@ -200,7 +200,7 @@ func whole(got []byte) error {
 }
 
 // TestGarbage sends garbage, truncated frames and oversize frames in all dialects, from a generator with a seed. The server must survive,
-// not grow, and answer correctly. An honest player must notice nothing.
+// not grow, and reply correctly. An honest player must notice nothing.
 func TestGarbage(t *testing.T) {
 	t.Parallel()
 	n := start(t)
@@ -242,13 +242,13 @@ func TestGarbage(t *testing.T) {
 	<-done
 
 	if after := n.memory(); after > before+flat {
-		t.Errorf("from %d to %d MiB in %d attacks", before, after, count)
+		t.Errorf("peak memory grew from %d to %d MiB in %d attacks, want at most %d MiB more", before, after, count, flat)
 	} else {
 		t.Logf("%d attacks, memory from %d to %d MiB", count, before, after)
 	}
 
 	if tier.IsFull() && count < 200 {
-		t.Errorf("only %d attacks", count)
+		t.Errorf("attacks = %d, want at least 200", count)
 	}
 	n.calm(t)
 }
@@ -257,7 +257,7 @@ func TestGarbage(t *testing.T) {
 func (n *node) calm(t *testing.T) {
 	t.Helper()
 	if dead := n.metric("gamed_actor_dead_letters_total"); dead > 0 {
-		t.Errorf("%v dead letters", dead)
+		t.Errorf("dead letters = %v, want 0", dead)
 	}
 	if err := visit(n, "after"); err != nil {
 		t.Errorf("an honest login afterwards: %v", err)

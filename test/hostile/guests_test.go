@@ -34,7 +34,7 @@ func (n *node) guestToken(old string) (guest listener.Guest) {
 	return guest
 }
 
-// visit logs in, plays, and says BYE.
+// visit logs in, plays, and sends BYE.
 func (n *node) visit(token string, play func(call func(topic, event string, payload *part.Map))) {
 	n.t.Helper()
 	c, err := client.Dial(n.t.Context(), []string{n.Players}, client.Options{Token: token})
@@ -63,8 +63,8 @@ func (n *node) hasState(name string) bool {
 	return true
 }
 
-// TestGuestData_ExpiresWithLastToken: that holds in memory, and for state that only the store has. A guest who renews the token
-// without logging in keeps everything, and so does a room that an account has changed.
+// TestGuestData_ExpiresWithLastToken: a guest's state expires with its last token, both in memory and in the store. A guest who renews
+// the token without logging in keeps everything, and so does a room that an account has changed.
 func TestGuestData_ExpiresWithLastToken(t *testing.T) {
 	t.Parallel()
 	for where, idle := range map[string]string{"in memory": "1h", "in the store": "1s"} {
@@ -74,7 +74,7 @@ func TestGuestData_ExpiresWithLastToken(t *testing.T) {
 			args := []string{"--auth", "jwt", "--auth-key-file", v.file("sign.json"), "--guests", "--guest-ttl", "12s", "--idle", idle,
 				"--data-dir", t.TempDir()}
 			n := startAs(t, hoardCommand(), args...)
-			n.forgiven = true // a busy machine makes the store late
+			n.forgiven = true // a busy machine makes the store slow
 
 			bytes := func() *part.Map { return part.NewMap().Int("bytes", 10) }
 			loyal, gone := n.guestToken(""), n.guestToken("")
@@ -96,7 +96,7 @@ func TestGuestData_ExpiresWithLastToken(t *testing.T) {
 				testkit.Await(t, name+" has state", func() bool { return n.hasState(name) })
 			}
 			for _, name := range ending {
-				testkit.Await(t, name+" has ended", func() bool {
+				testkit.Await(t, name+" has expired", func() bool {
 					loyal = n.guestToken(loyal.Token)
 					time.Sleep(100 * time.Millisecond)
 					return !n.hasState(name)
@@ -106,7 +106,7 @@ func TestGuestData_ExpiresWithLastToken(t *testing.T) {
 			n.visit(loyal.Token, func(func(string, string, *part.Map)) {})
 			for name, lasts := range map[string]bool{loyal.Player: true, "hoard:shared": true, "bob": true, "invented": false} {
 				if n.hasState(name) != lasts {
-					t.Errorf("%s has state: %v", name, !lasts)
+					t.Errorf("hasState(%s) = %v, want %v", name, !lasts, lasts)
 				}
 			}
 		})
@@ -138,7 +138,7 @@ func TestStrangersDoNotCloseASlowSocket(t *testing.T) {
 		testkit.Must(t, err)
 		time.Sleep(50 * time.Millisecond)
 	}
-	testkit.Await(t, "gifts wait", func() bool { return n.metric("gamed_player_unasked_pushes_refused_total") > 0 })
+	testkit.Await(t, "unsolicited pushes are held back", func() bool { return n.metric("gamed_player_unasked_pushes_refused_total") > 0 })
 
 	for range gifts {
 		_, err := ann.next(protocol.KindPush)

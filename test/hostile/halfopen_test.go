@@ -16,7 +16,7 @@ import (
 )
 
 // TestHalfOpenClient: a client disappears without closing its connection. The server must close it two heartbeats after its last frame.
-// The session must stay and keep the pushes, and no member may be told that the player has left.
+// The session must stay and buffer the pushes, and no member may be told that the player has left.
 func TestHalfOpenClient(t *testing.T) {
 	t.Parallel()
 	const heartbeat = time.Second
@@ -26,12 +26,12 @@ func TestHalfOpenClient(t *testing.T) {
 	last := time.Now()
 	p, wel := mustLogin(t, n.Players, "gone", "")
 	if wel.HeartbeatMS != heartbeat.Milliseconds() {
-		t.Errorf("heartbeat_ms %d", wel.HeartbeatMS)
+		t.Errorf("heartbeat_ms = %d, want %d", wel.HeartbeatMS, heartbeat.Milliseconds())
 	}
 
 	r, err := p.call(1, "chat:lobby", "join", nil)
 	if err != nil || r.Status != protocol.CodeOK {
-		t.Fatalf("join: %v %v", r.Status, err)
+		t.Fatalf("join: status = %v, %v, want ok", r.Status, err)
 	}
 
 	f := part.Payload(r.Payload).Fields()
@@ -50,7 +50,7 @@ func TestHalfOpenClient(t *testing.T) {
 		d := time.Since(last)
 		tier.CheckTime(t, who+" is closed", d, 2*heartbeat+timerResolution)
 		if d < 2*heartbeat-200*time.Millisecond {
-			t.Errorf("%s: closed after %v", who, d)
+			t.Errorf("%s: closed after %v, want two heartbeat intervals", who, d)
 		}
 	}
 
@@ -58,13 +58,13 @@ func TestHalfOpenClient(t *testing.T) {
 		t.Error(err)
 	}
 	if g, ok, err := p.last(); err != nil || !ok || g.Code != protocol.CodeIdle || g.RetryMS < 0 {
-		t.Errorf("GOAWAY %+v %v %v", g, ok, err)
+		t.Errorf("GOAWAY = %+v, %v, %v, want idle with a retry allowed", g, ok, err)
 	}
 
 	check("binary")
 	var all bytes.Buffer
 	if _, err := all.ReadFrom(lines.r); err != nil || !strings.Contains(all.String(), `[8,{"code":"idle"`) {
-		t.Errorf("JSON got %q %v", all.String(), err)
+		t.Errorf("JSON client read %q, %v, want GOAWAY idle", all.String(), err)
 	}
 
 	check("JSON")
@@ -91,7 +91,7 @@ func TestHalfOpenClient(t *testing.T) {
 		t.Fatal(err)
 	}
 	if wel, _ := protocol.ParseWelcome(b); !wel.Resumed {
-		t.Errorf("not resumed: %+v", wel)
+		t.Errorf("WELCOME = %+v, want Resumed", wel)
 	}
 	if b, err = back.next(protocol.KindPush); err != nil {
 		t.Fatal(err)
@@ -100,7 +100,7 @@ func TestHalfOpenClient(t *testing.T) {
 	push, _ := protocol.ParsePush(b)
 	said := part.Payload(push.Payload).Fields()
 	if text := said.Text("text"); push.Offset != seen+1 || text != "0 still there?" {
-		t.Errorf("replayed: %d %q", push.Offset, text)
+		t.Errorf("replayed push = offset %d, text %q, want the message sent after the disconnect", push.Offset, text)
 	}
 
 	w.mu.Lock()
@@ -110,6 +110,6 @@ func TestHalfOpenClient(t *testing.T) {
 		t.Error(b)
 	}
 	if got := n.metric(closedBy("idle")); got != 3 {
-		t.Errorf("%v closed as idle", got)
+		t.Errorf("connections closed as idle = %v, want 3", got)
 	}
 }

@@ -20,7 +20,7 @@ import (
 	"gamed/protocol"
 )
 
-// must calls an event and fails the test when the answer has another status.
+// must calls an event and fails the test when the reply has another status.
 func (p *peer) must(t testing.TB, ref uint64, event string, payload []byte, status protocol.Code) protocol.Reply {
 	t.Helper()
 	r, err := p.call(ref, "faulty:", event, payload)
@@ -57,25 +57,25 @@ func TestPanic_FailsOneMessage(t *testing.T) {
 	n := startFaulty(t, "--workers", "1")
 	bad, _ := mustLogin(t, n.Players, "bad", "")
 	if got := bad.count(t, 1); got != 1 {
-		t.Fatalf("count %d", got)
+		t.Fatalf("count = %d, want 1", got)
 	}
 
 	began := time.Now()
 	bad.must(t, 2, "panic", part.NewMap().Text("secret", "hunter2").Payload(), protocol.CodeInternal)
 	if got := bad.count(t, 3); got != 2 {
-		t.Errorf("count %d after a panic that had counted, too", got)
+		t.Errorf("count after the panic = %d, want 2 (its increment is rolled back)", got)
 	}
 
 	b, err := n.get("/api/v1/deadletters?node=target")
 	if err != nil || bytes.Contains(b, []byte("hunter2")) {
-		t.Fatalf("dead letters: %v %s", err, b)
+		t.Fatalf("dead letters: error = %v, body = %s, want no error and no payload bytes", err, b)
 	}
 
 	letters := page[admin.DeadLettersPage](t, n, "/api/v1/deadletters")
 	if l := letters.DeadLetters; letters.Total != 1 || len(l) != 1 || l[0].Key != "player/bad" ||
 		l[0].What != "faulty: panic" || l[0].Bytes == 0 ||
 		l[0].Cause != "meant" || !strings.Contains(l[0].Stack, "faulty") || l[0].Time.Before(began) || l[0].Node != "target" {
-		t.Errorf("dead letters: %+v", letters)
+		t.Errorf("dead letters = %+v, want one that describes the panic of player/bad", letters)
 	}
 
 	honest, _ := mustLogin(t, n.Players, "honest", "")
@@ -85,7 +85,7 @@ func TestPanic_FailsOneMessage(t *testing.T) {
 	// behind returns the median time of an honest call that is sent right after a call of another player on the same worker.
 	behind := func(event string) time.Duration {
 		var took []time.Duration
-		for range 20 { // many players with four panics each, so that none gets into quarantine
+		for range 20 { // many players with four panics each, so that none is quarantined
 			crowd++
 			p, _ := mustLogin(t, n.Players, "crowd-"+strconv.Itoa(crowd), "")
 			for i := range uint64(4) {
@@ -95,7 +95,7 @@ func TestPanic_FailsOneMessage(t *testing.T) {
 				ref++
 				at := time.Now()
 				if r, err := honest.call(ref, "echo:", "e", part.EmptyMap); err != nil || r.Status != protocol.CodeOK {
-					t.Fatalf("honest: %v %v", r.Status, err)
+					t.Fatalf("honest player's echo: status = %v, %v, want ok", r.Status, err)
 				}
 				took = append(took, time.Since(at))
 			}
@@ -117,8 +117,8 @@ func TestPanic_FailsOneMessage(t *testing.T) {
 	tier.CheckTime(t, "what a panic costs others", cost, time.Millisecond)
 }
 
-// TestPanicLoop: an entity panics at every message. It must get into quarantine, and each quarantine must last twice as long as the one
-// before. The answer must say how long. A timer that panics for ever must cost almost no processor time, and others must play on.
+// TestPanicLoop: an entity panics at every message. It must be quarantined, for a time that doubles with each quarantine. The reply
+// must report that time. A timer that always panics must cost almost no processor time, and others must keep playing.
 func TestPanicLoop(t *testing.T) {
 	t.Parallel()
 	n := startFaulty(t)
@@ -135,44 +135,44 @@ func TestPanicLoop(t *testing.T) {
 		r := bad.must(t, ref, "panic", nil, protocol.CodeUnavailable)
 		f, ok := protocol.ParseFailure(r.Payload)
 		if !ok || !f.HasRetry {
-			t.Fatalf("in quarantine: %s", r.Payload)
+			t.Fatalf("failure in quarantine = %s, want retry_ms", r.Payload)
 		}
 
 		banned = append(banned, f.RetryMS)
 		s := page[admin.Supervision](t, n, "/api/v1/supervision")
 		if len(s.Nodes) != 1 || len(s.Nodes[0].Quarantined) != 1 || s.Nodes[0].Quarantined[0].Key != "player/bad" ||
 			s.Nodes[0].Quarantines != uint64(quarantine+1) {
-			t.Fatalf("supervision: %+v", s)
+			t.Fatalf("supervision = %+v, want player/bad in quarantine, and each quarantine counted", s)
 		}
-		time.Sleep(time.Duration(f.RetryMS) * time.Millisecond) // as long as the answer says
+		time.Sleep(time.Duration(f.RetryMS) * time.Millisecond) // wait until the quarantine expires
 	}
 
-	isTooShort := banned[0] < 500 || banned[1] < 1500 // what is left when the answer is made; a busy machine leaves less
+	isTooShort := banned[0] < 500 || banned[1] < 1500 // the time remaining at the reply; a busy machine leaves less
 	if banned[0] > 1000 || banned[1] > 2000 || isTooShort && tier.IsFull() {
 		t.Errorf("quarantined for %v ms, want nearly 1000 and 2000", banned)
 	}
 	if got := bad.count(t, ref+1); got != 1 {
-		t.Errorf("after its quarantine it counts %d", got)
+		t.Errorf("count after the quarantine = %d, want 1", got)
 	}
 
 	alarmed, _ := mustLogin(t, n.Players, "alarmed", "")
 	alarmed.must(t, 1, "alarm", nil, protocol.CodeOK)
-	testkit.Await(t, "the alarm is in quarantine", func() bool { return n.metric("gamed_actor_quarantines_total") >= 3 })
+	testkit.Await(t, "the panicking timer is quarantined", func() bool { return n.metric("gamed_actor_quarantines_total") >= 3 })
 	before := n.cpu(t)
 	letters := n.metric("gamed_actor_dead_letters_total")
 	const look = 3 * time.Second
 	time.Sleep(look) // the processor time of this period is measured
 
 	if used := n.cpu(t) - before; used > look/5 {
-		t.Errorf("a timer that always fails takes %v of the processor in %v", used, look)
+		t.Errorf("CPU time with a panicking timer = %v in %v, want at most a fifth", used, look)
 	}
 	if more := n.metric("gamed_actor_dead_letters_total") - letters; more > 10 {
-		t.Errorf("%v dead letters of one timer in %v", more, look)
+		t.Errorf("dead letters of one timer = %v in %v, want at most 10", more, look)
 	}
 
 	honest, _ := mustLogin(t, n.Players, "honest", "")
 	if got := honest.count(t, 1); got != 1 {
-		t.Errorf("honest counts %d", got)
+		t.Errorf("honest player's count = %d, want 1", got)
 	}
 }
 
@@ -209,8 +209,8 @@ func onWorker(worker uint16, name string) string {
 // TestBlockedHandler blocks a handler, which then does not return:
 //
 //   - The log must contain its stack.
-//   - Calls to other entities of the same worker must be answered busy, and calls to the blocked entity unavailable.
-//   - After ten seconds the node must say that it is not ready, until the handler returns.
+//   - Calls to other entities of the same worker must get busy, and calls to the blocked entity unavailable.
+//   - After ten seconds the node must report that it is not ready, until the handler returns.
 //   - The players of the other worker must notice nothing.
 func TestBlockedHandler(t *testing.T) {
 	t.Parallel()
@@ -226,7 +226,7 @@ func TestBlockedHandler(t *testing.T) {
 			ref++
 			at := time.Now()
 			if r, err := other.call(ref, "echo:", "e", part.EmptyMap); err != nil || r.Status != protocol.CodeOK {
-				t.Fatalf("the other worker: %v %v", r.Status, err)
+				t.Fatalf("echo on the other worker: status = %v, %v, want ok", r.Status, err)
 			}
 			took = append(took, time.Since(at))
 		}
@@ -239,7 +239,7 @@ func TestBlockedHandler(t *testing.T) {
 		t.Fatal(err)
 	}
 
-	testkit.Await(t, "the log tells of it", func() bool {
+	testkit.Await(t, "the log has the stack of the slow handler", func() bool {
 		l := n.Log()
 		return strings.Contains(l, "a handler is slow") && strings.Contains(l, "blockHere")
 	})
@@ -254,10 +254,10 @@ func TestBlockedHandler(t *testing.T) {
 	s := page[admin.Supervision](t, n, "/api/v1/supervision")
 	if w := s.Nodes[0].Workers; len(w) != 2 || w[0].State != "stuck" || !strings.HasPrefix(w[0].Key, "player/blocks-") ||
 		w[0].RunningMS < 1000 || w[1].State != "fine" {
-		t.Errorf("supervision: %+v", w)
+		t.Errorf("workers = %+v, want worker 0 stuck on the blocking player for at least 1 s, and worker 1 fine", w)
 	}
 	if _, err := n.get("/readyz"); err != nil {
-		t.Errorf("not ready after %v: %v", time.Since(began), err)
+		t.Errorf("/readyz after %v: %v, want ready for the first 10s", time.Since(began), err)
 	}
 
 	testkit.Await(t, "the node is not ready", func() bool {
@@ -266,26 +266,26 @@ func TestBlockedHandler(t *testing.T) {
 	})
 	tier.CheckTime(t, "the node is not ready", time.Since(began), 10*time.Second+timerResolution)
 	if d := time.Since(began); d < 10*time.Second {
-		t.Errorf("not ready after %v", d)
+		t.Errorf("the node became unready after %v, want at least 10s", d)
 	}
 
 	if b, err := blocks.next(protocol.KindReply); err != nil {
 		t.Error(err)
 	} else if r, _ := protocol.ParseReply(b); r.Ref != 1 || r.Status != protocol.CodeUnavailable {
-		t.Errorf("its own caller is told %+v", r)
+		t.Errorf("reply to the blocked call = %+v, want ref 1 and unavailable", r)
 	}
 
 	testkit.Await(t, "the node is ready again", func() bool { _, err := n.get("/readyz"); return err == nil })
 	if d := time.Since(began); d < 13*time.Second {
-		t.Errorf("ready again after %v", d)
+		t.Errorf("the node became ready after %v, want at least 13s", d)
 	}
 	if got := same.count(t, 3); got != 1 {
-		t.Errorf("what was refused counts: %d", got)
+		t.Errorf("count = %d, want 1 (rejected calls must not run)", got)
 	}
 
-	// The same call, sent again, gets the answer of the first execution.
+	// A retry of the call gets the reply of the first execution.
 	f := part.Payload(blocks.must(t, 1, "block", part.NewMap().Int("ms", 13_000).Payload(), protocol.CodeOK).Payload).Fields()
 	if got := f.Int("n"); got != 1 {
-		t.Errorf("the blocked call was done %d times", got)
+		t.Errorf("executions of the blocked call = %d, want 1", got)
 	}
 }

@@ -19,7 +19,7 @@ import (
 	"gamed/protocol"
 )
 
-// pulse is a room that sends, for each word said, two values of which only the newest counts, and one tick that may be dropped.
+// pulse is a room that sends, for each chat message, two values of which only the newest counts, and one tick that may be dropped.
 type pulse struct {
 	part.Stateless
 	n int64
@@ -52,8 +52,8 @@ type deaf struct {
 	offset uint64 // the stream's offset when it joined
 }
 
-// again lets the member read again. It says a word and reads until it has the newest values after that word. It fails if a push of the
-// stream is missing. It returns how many values and ticks came.
+// again lets the member read again. It sends a message and reads until it has the newest values after that message. It fails if a push
+// of the stream is missing. It returns how many values and ticks came.
 func (d *deaf) again() (values, ticks int, err error) {
 	if _, err := d.Write(protocol.AppendCall(nil, 2, "pulse:busy", "say",
 		part.NewMap().Text("text", "0 I am back").Payload())); err != nil {
@@ -73,7 +73,7 @@ func (d *deaf) again() (values, ticks int, err error) {
 			mine = f.Int("n")
 		}
 		if g, ok := protocol.ParseGoaway(b); ok {
-			return 0, 0, fmt.Errorf("after push %d: %+v", at, g)
+			return 0, 0, fmt.Errorf("after push %d: unexpected GOAWAY %+v", at, g)
 		}
 
 		p, ok := protocol.ParsePush(b)
@@ -86,14 +86,14 @@ func (d *deaf) again() (values, ticks int, err error) {
 		case "said":
 			at++
 			if p.Offset != at {
-				return 0, 0, fmt.Errorf("push %d of the stream instead of %d", p.Offset, at)
+				return 0, 0, fmt.Errorf("push offset = %d, want %d", p.Offset, at)
 			}
 		case "at":
 			values++
 			key := f.Text("key")
 			n := f.Int("n")
 			if n <= newest[key] {
-				return 0, 0, fmt.Errorf("%s %d after %d", key, n, newest[key])
+				return 0, 0, fmt.Errorf("value of %s = %d, want above %d", key, n, newest[key])
 			}
 			newest[key] = n
 		case "tick":
@@ -103,14 +103,14 @@ func (d *deaf) again() (values, ticks int, err error) {
 	return values, ticks, nil
 }
 
-// TestDeafMembersGetTheLatest: members of a busy room do not read for seconds. The server must not close them, because little waits for
-// each, less than 1 MiB: the stream, the newest of each value, and ticks up to half of the limit. The other members must get everything
-// as early as before.
+// TestDeafMembersGetTheLatest: members of a busy room do not read for seconds. The server must not close them, because little is queued
+// for each, less than 1 MiB: the stream, the newest of each value, and ticks up to half of the limit. The other members must get
+// everything as early as before.
 //
-// Later the deaf members read again. They must get the whole stream and the newest values. The metrics must count what they did not get,
+// Later these members read again. They must get the whole stream and the newest values. The metrics must count what they did not get,
 // and "gamed check" must name one of them while they do not read.
 func TestDeafMembersGetTheLatest(t *testing.T) {
-	testkit.Gamed(t) // built now: during the check, the build could outlast the time for which the server waits for deaf members
+	testkit.Gamed(t) // built now: during the check, the build could outlast the time for which the server waits for blocked clients
 	n := startFaulty(t)
 	n.panics = false
 	n.forgiven = false
@@ -132,7 +132,7 @@ func TestDeafMembersGetTheLatest(t *testing.T) {
 			p, _ := mustLogin(t, n.Players, fmt.Sprintf("deaf-%d-%d", round, i), "")
 			r, err := p.call(1, "pulse:busy", "join", nil)
 			if err != nil || r.Status != protocol.CodeOK {
-				t.Fatalf("join: %v %v", r.Status, err)
+				t.Fatalf("join: status = %v, %v, want ok", r.Status, err)
 			}
 			f := part.Payload(r.Payload).Fields()
 			all = append(all, &deaf{p, uint64(f.Int("offset"))})
@@ -153,7 +153,7 @@ func TestDeafMembersGetTheLatest(t *testing.T) {
 		})
 
 		if checked == "" || !names(checked, "outbox_bytes", fmt.Sprintf("deaf-%d-", round)) {
-			t.Fatalf("not so deaf; gamed check says:\n%s", checked)
+			t.Fatalf("gamed check names no blocked client under outbox_bytes:\n%s", checked)
 		}
 
 		var values, ticks atomic.Int64
@@ -175,20 +175,20 @@ func TestDeafMembersGetTheLatest(t *testing.T) {
 		t.Logf("round %d: %d values and %d ticks came, %v were conflated, %v dropped", round, values.Load(),
 			ticks.Load(), more(m, "conflated"), more(m, "droppable"))
 		if got := m[closedBy("slow_consumer")]; got != 0 {
-			t.Fatalf("%v closed as slow", got)
+			t.Fatalf("connections closed as slow_consumer = %v, want 0", got)
 		}
 		for _, d := range all {
 			_, _ = d.Write(protocol.AppendBye(nil))
 			_ = d.Close()
 		}
 
-		testkit.Await(t, "the deaf are gone", func() bool { return n.metric("gamed_listener_connections") == 8 })
+		testkit.Await(t, "the blocked clients have disconnected", func() bool { return n.metric("gamed_listener_connections") == 8 })
 		return quiet, attacked
 	})
 
-	t.Logf("at most %d KiB for each of them", grown>>10/crowd)
+	t.Logf("at most %d KiB per blocked client", grown>>10/crowd)
 	if grown > crowd<<20 {
-		t.Errorf("%d bytes for %d of them", grown, crowd)
+		t.Errorf("memory growth = %d bytes for %d blocked clients, want at most 1 MiB each", grown, crowd)
 	}
 }
 

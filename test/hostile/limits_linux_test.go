@@ -20,7 +20,7 @@ func openFiles() int {
 	return int(min(l.Cur, math.MaxInt32))
 }
 
-// limitFiles limits the open files of the running server to the present number plus free. The returned function restores the old limit.
+// limitFiles limits the open files of the running server to the current number. The returned function restores the old limit.
 func (n *node) limitFiles(t *testing.T) (restore func()) {
 	t.Helper()
 	open, err := os.ReadDir(fmt.Sprintf("/proc/%d/fd", n.Pid()))

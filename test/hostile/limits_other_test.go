@@ -7,7 +7,7 @@ import "testing"
 // openFiles is unknown on other systems.
 func openFiles() int { return 0 }
 
-// limitFiles does nothing: other systems cannot change the limit of another process.
+// limitFiles skips the test: other systems cannot change the limit of another process.
 func (n *node) limitFiles(t *testing.T) (restore func()) {
 	t.Skip("needs prlimit")
 	return nil

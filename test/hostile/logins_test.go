@@ -18,7 +18,7 @@ import (
 // loginLimit is how long an honest login may take during an attack.
 const loginLimit = 2 * time.Second
 
-// logins are honest players. Each logs in, makes one call and says BYE.
+// logins are honest players. Each logs in, makes one call and sends BYE.
 type logins struct {
 	t     testing.TB
 	stops []func()
@@ -26,7 +26,7 @@ type logins struct {
 	done  chan struct{} // closed when the fields below are complete
 	begun atomic.Bool
 	ended bool
-	took  []time.Duration // time from connecting until the answer, also for failed logins
+	took  []time.Duration // time from connecting until the reply, also for failed logins
 	good  int             // number of logins within loginLimit
 	bad   []string
 }
@@ -80,7 +80,7 @@ func (l *logins) stop() {
 	<-l.done
 }
 
-// judge ends the logins. In the full tier there must be atLeast of them. 99 of 100 must have worked within two seconds.
+// judge stops the logins and checks them. In the full tier there must be atLeast of them. 99 of 100 must have worked within two seconds.
 func (l *logins) judge(atLeast int) {
 	l.t.Helper()
 	testkit.Await(l.t, "a login", l.begun.Load)
@@ -89,7 +89,7 @@ func (l *logins) judge(atLeast int) {
 		l.t.Fatalf("only %d logins, want %d: %q", len(l.took), atLeast, l.bad)
 	}
 	if l.good*100 < len(l.took)*99 {
-		l.t.Errorf("of %d logins %d worked within %v; errors: %q", len(l.took), l.good, loginLimit, l.bad[:min(len(l.bad), 20)])
+		l.t.Errorf("of %d logins %d succeeded within %v, want 99%%; errors: %q", len(l.took), l.good, loginLimit, l.bad[:min(len(l.bad), 20)])
 	}
 	l.t.Logf("%d logins, p50 %v, p99 %v", len(l.took), percentile(l.took, 50), percentile(l.took, 99))
 }
@@ -116,7 +116,7 @@ func visit(n *node, name string) error {
 	return err
 }
 
-// visitAgain is visit by a client that tries again when the server refuses it.
+// visitAgain is visit by a client that retries when the server rejects it.
 func visitAgain(n *node, name string) error {
 	ctx, stop := context.WithTimeout(context.Background(), patience)
 	defer stop()

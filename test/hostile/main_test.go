@@ -23,5 +23,5 @@ func random(t *testing.T, stream uint64) *rand.Rand {
 	return rand.New(rand.NewPCG(tier.Seed(t), stream))
 }
 
-// patience limits every wait that has no limit of its own.
+// patience is the default timeout for waits.
 const patience = testkit.Timeout

@@ -16,7 +16,7 @@ import (
 	"gamed/internal/testkit/tier"
 )
 
-// resident is the process's present memory in bytes.
+// resident is the process's current memory in bytes.
 func (n *node) resident() int {
 	n.t.Helper()
 	b, err := os.ReadFile(fmt.Sprintf("/proc/%d/status", n.Pid()))
@@ -41,7 +41,7 @@ func (n *node) resident() int {
 //
 //   - A silent connection costs at most 8 KiB, with and without TLS.
 //   - A connection that sends the longest HELLO without its end costs at most 1.5 times what it has sent.
-//   - A TLS handshake that does not continue costs more. So the server keeps only a few of them, at most 12 MiB in all.
+//   - A TLS handshake that does not continue costs more. So the server keeps only a few of them, at most 12 MiB in total.
 func TestMemoryBeforeWelcome(t *testing.T) {
 	cert, key := certificate(t)
 	begins := clientHello(t)
@@ -74,7 +74,7 @@ func TestMemoryBeforeWelcome(t *testing.T) {
 					return
 				}
 			}
-			t.Errorf("%d bytes a socket, at most %d KiB", all, tc.most)
+			t.Errorf("memory per socket = %d bytes, want at most %d KiB", all, tc.most)
 		})
 	}
 }
@@ -120,19 +120,19 @@ func (n *node) growth(t *testing.T, first []byte, inTLS bool, kept int) (bytesEa
 		_ = c.Close()
 	}
 
-	testkit.Await(t, "the first are gone", func() bool { return n.metric("gamed_listener_connections") == 0 })
+	testkit.Await(t, "the warm-up connections are closed", func() bool { return n.metric("gamed_listener_connections") == 0 })
 	begun := time.Now()
 	before := n.resident()
 	open(count)
 
 	if kept > 0 {
-		testkit.Await(t, "the oldest made room", func() bool {
+		testkit.Await(t, "the oldest connections are evicted", func() bool {
 			return time.Since(begun) > 5*time.Second || n.metric(closedBy("crowded")) >= float64(count-kept)
 		})
 		count = kept
 	}
 
-	testkit.Await(t, "all are there", func() bool {
+	testkit.Await(t, "the server has accepted the connections", func() bool {
 		return time.Since(begun) > 5*time.Second || n.metric("gamed_listener_connections_before_hello") >= float64(count)*0.9
 	})
 	grown := n.resident() - before

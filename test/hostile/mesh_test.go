@@ -67,7 +67,7 @@ func TestMeshGarbage(t *testing.T) {
 				t.Fatal(err)
 			}
 			if _, err := c.Write(first); err != nil && addr == n.Mesh {
-				t.Logf("write %d: %v", i, err) // the node refused it before everything was sent
+				t.Logf("write %d: %v", i, err) // the node rejected it before everything was sent
 			}
 			_ = c.(*net.TCPConn).CloseWrite()
 			mustEnd(t, c, patience, fmt.Sprintf("% x", first[:min(20, len(first))]))
@@ -103,10 +103,10 @@ func TestMeshGarbage(t *testing.T) {
 		mustEnd(t, c, patience, "half a hello")
 	}
 	if refused := n.metric(`gamed_mesh_refused_total{by="us",reason="bad_hello"}`); refused < 100 {
-		t.Errorf("only %v refusals are counted", refused)
+		t.Errorf("links rejected as bad_hello = %v, want at least 100", refused)
 	}
 	if after := n.memory(); after > before+flat {
-		t.Errorf("memory went from %d to %d MiB", before, after)
+		t.Errorf("peak memory grew too much: from %d to %d MiB", before, after)
 	}
 
 	intrude(t, n, "late")
@@ -133,7 +133,7 @@ func intrude(t *testing.T, n *node, name string) (lanes [2]net.Conn) {
 	}
 
 	if err != nil || to.Boot == 0 {
-		t.Fatalf("members %s: %v", b, err)
+		t.Fatalf("members = %s, %v, want the node's boot ID", b, err)
 	}
 
 	if !testkit.Within(patience, func() bool {
@@ -151,7 +151,7 @@ func intrude(t *testing.T, n *node, name string) (lanes [2]net.Conn) {
 	return lanes
 }
 
-// link is one attempt to link. A node that has just lost a link may refuse it.
+// link is one attempt to link. A node that has just lost a link may reject it.
 func link(addr string, to, self envelope.NodeID) (lanes [2]net.Conn, err error) {
 	seq := lives.Add(1)
 	for _, lane := range []mesh.Lane{mesh.Control, mesh.Data} {
@@ -206,7 +206,7 @@ func greet(addr string, hello []byte) (net.Conn, error) {
 	return c, nil
 }
 
-// TestMeshIntruder: a linked node sends bombs. Bytes that are not a frame must end the link. An envelope with a bomb as its payload, or
+// TestMeshIntruder: a linked node sends bombs. Bytes that are not a frame must close the link. An envelope with a bomb as its payload, or
 // with a key that belongs to nobody, must harm at most its own key. The honest players must notice nothing. The intruder does not send
 // messages in their names, because a real node may do that.
 func TestMeshIntruder(t *testing.T) {
@@ -256,7 +256,7 @@ func TestMeshIntruder(t *testing.T) {
 			}
 		}
 
-		go func() { // read the answers, because they may not fit into the buffers
+		go func() { // read the replies, because they may not fit into the buffers
 			_, _ = io.Copy(io.Discard, lanes[mesh.Data])
 		}()
 		if _, err := lanes[mesh.Data].Write(all); err != nil {
@@ -273,15 +273,15 @@ func TestMeshIntruder(t *testing.T) {
 	}
 
 	if kinds < 15 {
-		t.Errorf("only %d kinds of envelopes are known", kinds)
+		t.Errorf("envelope kinds sent = %d, want at least 15", kinds)
 	}
 	if after := n.memory(); after > before+2*flat { // the intruder's messages may fill mailboxes
-		t.Errorf("memory went from %d to %d MiB", before, after)
+		t.Errorf("peak memory grew too much: from %d to %d MiB", before, after)
 	}
 
 	for _, c := range w.all {
 		if !c.Connected() {
-			t.Errorf("%s is not connected any more", c.Player())
+			t.Errorf("%s: Connected = false after the attack, want true", c.Player())
 		}
 	}
 	n.calm(t)

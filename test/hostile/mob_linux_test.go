@@ -74,7 +74,7 @@ var abuses = []abuse{
 // mobAddress is where all hostile players come from. Honest ones come from 127.0.0.1.
 var mobAddress = &net.TCPAddr{IP: net.IPv4(127, 0, 0, 66)}
 
-// mob is hostile players with valid tokens. Each comes back when its socket is closed.
+// mob is a group of hostile players with valid tokens. Each reconnects when its socket is closed.
 type mob struct {
 	nodes     []*node
 	perSecond int // calls of each player

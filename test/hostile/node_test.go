@@ -25,7 +25,7 @@ type node struct {
 	t        testing.TB
 	forgiven bool // the test expects errors in the log
 	panics   bool // the test expects handlers that panic
-	mayEnd   bool // the process may end before the test does
+	mayEnd   bool // the process may exit before the test ends
 }
 
 // start runs gamed serve on free ports until the test ends. It returns when the node accepts players. Every test also checks at its end
@@ -39,7 +39,7 @@ func start(t testing.TB, args ...string) *node {
 func startAs(t testing.TB, cmd *exec.Cmd, args ...string) *node {
 	t.Helper()
 	n := launch(t, cmd, args...)
-	testkit.Await(t, "the node takes players", func() bool {
+	testkit.Await(t, "the node is ready", func() bool {
 		_, err := n.get("/readyz")
 		return err == nil
 	})
@@ -54,14 +54,14 @@ func launch(t testing.TB, cmd *exec.Cmd, args ...string) *node {
 	return n
 }
 
-// checkLog fails the test if the process has ended, or if its log has more than the test expects.
+// checkLog fails the test if the process has exited, or if its log has more than the test expects.
 func (n *node) checkLog() {
 	n.mustLive()
 	text := strings.ReplaceAll(n.Log(), "runtime/panic.go", "") // in a dump of all stacks, each deferred call names this file
 	hasPanic := strings.Contains(text, "panic") && !n.panics
 	hasError := strings.Contains(text, "level=ERROR") && !n.forgiven
 	if hasPanic || hasError || strings.Contains(text, "fatal error") {
-		n.t.Error("the log tells of a panic or an error")
+		n.t.Error("the node logged an unexpected panic or error")
 	}
 }
 
@@ -76,11 +76,11 @@ func (n *node) post(t testing.TB, path, token string) int {
 	return http.StatusOK
 }
 
-// mustLive fails the test when the process has ended.
+// mustLive fails the test when the process has exited.
 func (n *node) mustLive() {
 	n.t.Helper()
 	if !n.IsAlive() && !n.mayEnd {
-		n.t.Errorf("gamed has ended with code %d", n.ExitCode())
+		n.t.Errorf("gamed exited unexpectedly with code %d", n.ExitCode())
 	}
 }
 
@@ -100,7 +100,7 @@ func (n *node) metrics() map[string]float64 {
 		b, err = n.get("/metrics")
 		return err == nil
 	}) {
-		n.t.Error("/metrics does not answer")
+		n.t.Error("/metrics does not respond")
 		return nil
 	}
 

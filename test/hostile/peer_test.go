@@ -22,7 +22,7 @@ type stream interface {
 
 func wrapPeer(c stream) *peer { return &peer{stream: c, r: bufio.NewReaderSize(c, 64)} }
 
-// peer is a raw connection to the players' port. Reads and writes fail after patience.
+// peer is a raw connection to the players' port. Reads and writes have a deadline.
 type peer struct {
 	stream
 	r *bufio.Reader
@@ -62,7 +62,7 @@ func (p *peer) frame() ([]byte, error) {
 
 	b := make([]byte, n)
 	if _, err := io.ReadFull(p.r, b); err != nil {
-		return nil, fmt.Errorf("the server's frame is cut: %w", err)
+		return nil, fmt.Errorf("the server's frame is truncated: %w", err)
 	}
 	if err := protocol.CheckFrame(b); err != nil {
 		return nil, fmt.Errorf("the server's frame % x: %w", b[:min(n, 64)], err)
@@ -105,12 +105,12 @@ func (p *peer) login(name, session string) (protocol.Welcome, error) {
 
 	w, ok := protocol.ParseWelcome(b)
 	if !ok {
-		return w, fmt.Errorf("WELCOME % x", b)
+		return w, fmt.Errorf("malformed WELCOME % x", b)
 	}
 	return w, nil
 }
 
-// call sends a call and waits for the answer.
+// call sends a call and waits for the reply.
 func (p *peer) call(ref uint64, topic, event string, payload []byte) (protocol.Reply, error) {
 	if _, err := p.Write(protocol.AppendCall(nil, ref, topic, event, payload)); err != nil {
 		return protocol.Reply{}, err

@@ -19,9 +19,9 @@ import (
 	"gamed/protocol"
 )
 
-// probe is a player who measures the server's response time. It begins just before the call is written. It ends when the kernel puts the
-// last byte of the answer into the player's socket. So it does not matter when the test's own process gets a processor and reads the
-// answer.
+// probe is a player who measures the server's response time. The measurement begins just before the call is written. It ends when the
+// kernel puts the last byte of the reply into the player's socket. So it does not matter when the test's own process gets a processor
+// and reads the reply.
 type probe struct {
 	*peer
 	raw syscall.RawConn
@@ -41,22 +41,22 @@ func newProbe(t testing.TB, n *node, name string) *probe {
 	if ctl := raw.Control(func(fd uintptr) {
 		err = syscall.SetsockoptInt(int(fd), syscall.SOL_SOCKET, syscall.SO_TIMESTAMPNS, 1)
 	}); ctl != nil || err != nil {
-		t.Skipf("the kernel does not time what it receives: %v", err)
+		t.Skipf("the kernel does not support receive timestamps: %v", err)
 	}
 
 	if p.r.Buffered() > 0 {
-		t.Fatal("more than WELCOME came")
+		t.Fatal("unexpected bytes after WELCOME")
 	}
 
 	me := &probe{peer: p, raw: raw}
-	// the kernel needs a moment to begin
+	// the kernel needs a moment to enable timestamps
 	if !testkit.Within(patience, func() bool { _, err = me.echo(); return !errors.Is(err, errNoTime) }) || err != nil {
 		t.Fatal(err)
 	}
 	return me
 }
 
-var errNoTime = errors.New("no time came with the answer")
+var errNoTime = errors.New("the reply has no receive timestamp")
 
 // echo calls echo and returns the response time. No other frame may come meanwhile.
 func (p *probe) echo() (time.Duration, error) {
@@ -96,7 +96,7 @@ func (p *probe) echo() (time.Duration, error) {
 		}
 		if r, ok := protocol.ParseReply(p.buf[protocol.LengthSize:have]); !ok || have != want ||
 			r.Ref != p.ref || r.Status != protocol.CodeOK {
-			return 0, fmt.Errorf("answer % x", p.buf[:have])
+			return 0, fmt.Errorf("echo response = % x, want exactly one ok reply", p.buf[:have])
 		}
 
 		at, err := stamp(p.oob[:oobn])

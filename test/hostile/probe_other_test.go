@@ -11,7 +11,7 @@ import (
 	"gamed/protocol"
 )
 
-// probe is a player who measures the server's response time, including the time until the test reads the answer.
+// probe is a player who measures the server's response time, including the time until the test reads the reply.
 type probe struct {
 	*peer
 	ref uint64
@@ -28,7 +28,7 @@ func (p *probe) echo() (time.Duration, error) {
 	began := time.Now()
 	r, err := p.call(p.ref, "echo:", "e", nil)
 	if err == nil && r.Status != protocol.CodeOK {
-		err = fmt.Errorf("answer %v", r)
+		err = fmt.Errorf("echo reply = %v, want ok", r)
 	}
 	return time.Since(began), err
 }

@@ -13,7 +13,7 @@ import (
 	"gamed/internal/testkit/tier"
 )
 
-// TestRogueNodes starts nodes that do not belong to the cluster. Each lacks something:
+// TestRogueNodes starts nodes that do not belong to the cluster. Each is missing something:
 //
 //   - it has no gossip key, or an old one,
 //   - it has the key, but no certificate of the cluster's CA,
@@ -40,7 +40,7 @@ func TestRogueNodes(t *testing.T) {
 		t.Helper()
 		for _, n := range pair {
 			if got := nodes(n); got != 2 || n.owns("r1") || n.owns("r2") || n.owns("r3") {
-				t.Fatalf("%s has a table of %v nodes", n.Node, got)
+				t.Fatalf("%s: the table has %v nodes, want only a and b", n.Node, got)
 			}
 		}
 	}
@@ -81,7 +81,7 @@ func TestRogueNodes(t *testing.T) {
 	}
 
 	if got := a.metric("gamed_mesh_links_opened_total"); got != links {
-		t.Errorf("%v links were opened", got-links)
+		t.Errorf("links opened after the rogue nodes started = %v, want 0", got-links)
 	}
 	a.calm(t)
 }
@@ -101,7 +101,7 @@ func (n *node) owns(name string) bool {
 		err = json.Unmarshal(b, &table)
 	}
 	if err != nil || len(table.Partitions) == 0 {
-		n.t.Fatalf("table: %v", err)
+		n.t.Fatalf("GET /api/v1/table: error = %v, want a table with partitions", err)
 	}
 
 	for _, p := range table.Partitions {

@@ -21,7 +21,7 @@ import (
 	"gamed/protocol"
 )
 
-// enter sends HELLO with a token on a new connection and returns the answer: WELCOME or GOAWAY.
+// enter sends HELLO with a token on a new connection and returns the reply: WELCOME or GOAWAY.
 func (v *vault) enter(p *peer, token, session string) (w protocol.Welcome, g protocol.Goaway) {
 	v.t.Helper()
 	if _, err := p.Write(helloWith(token, session)); err != nil {
@@ -30,7 +30,7 @@ func (v *vault) enter(p *peer, token, session string) (w protocol.Welcome, g pro
 
 	b, err := p.frame()
 	if err != nil {
-		v.t.Fatalf("answer to HELLO: %v", err)
+		v.t.Fatalf("read the response to HELLO: %v", err)
 	}
 
 	w, _ = protocol.ParseWelcome(b)
@@ -38,7 +38,7 @@ func (v *vault) enter(p *peer, token, session string) (w protocol.Welcome, g pro
 	return w, g
 }
 
-// TestTokensAtTheDoor: a client without a valid token must not get in, whether its token is missing, broken, foreign or expired. The name
+// TestTokensAtTheDoor: a client without a valid token must be rejected, whether its token is missing, broken, foreign or expired. The name
 // and the role of a player must be those in the token.
 func TestTokensAtTheDoor(t *testing.T) {
 	t.Parallel()
@@ -61,7 +61,7 @@ func TestTokensAtTheDoor(t *testing.T) {
 				t.Fatal(err)
 			}
 			if g, ok, err := p.last(); err != nil || !ok || g.Code != tc.want || g.RetryMS != -1 {
-				t.Errorf("%s: %+v %v", name, g, err)
+				t.Errorf("%s: GOAWAY = %+v, %v, want bad_token without a retry", name, g, err)
 			}
 		}
 	}
@@ -69,22 +69,22 @@ func TestTokensAtTheDoor(t *testing.T) {
 	p := v.dialTLS(n.Players)
 	host := v.token("ann", "--role", "host")
 	if w, g := v.enter(p, host, ""); w.Player != "ann" {
-		t.Fatalf("a good token: %+v %+v", w, g)
+		t.Fatalf("login with a valid token = %+v, %+v, want WELCOME for the token's player", w, g)
 	}
 
 	guest := v.dialTLS(n.Players)
 	if w, g := v.enter(guest, v.token("bob"), ""); w.Player != "bob" {
-		t.Fatalf("a good token: %+v %+v", w, g)
+		t.Fatalf("login with a valid token = %+v, %+v, want WELCOME for the token's player", w, g)
 	}
 
 	question := part.NewMap().Text("text", "?").Raw("choices", part.PayloadOf([]string{"a", "b"})).
 		Int("answer", 0).Raw("seconds", part.PayloadOf(1)).Payload()
 	show := part.NewMap().Raw("questions", append(protocol.AppendArray(nil, 1), question...)).Int("prize", 1).Payload()
 	if r, err := guest.call(1, "trivia:x", "open", show); err != nil || r.Status != protocol.CodeForbidden {
-		t.Errorf("a guest opens a show: %+v %v", r, err)
+		t.Errorf("open without the host role = %+v, %v, want forbidden", r, err)
 	}
 	if r, err := p.call(1, "trivia:x", "open", show); err != nil || r.Status != protocol.CodeOK {
-		t.Errorf("the host opens a show: %+v %v", r, err)
+		t.Errorf("open with the host role = %+v, %v, want ok", r, err)
 	}
 
 	words := dial(t, n.Players)
@@ -92,10 +92,10 @@ func TestTokensAtTheDoor(t *testing.T) {
 		t.Fatal(err)
 	}
 	if l, err := words.r.ReadString('\n'); err != nil || !strings.HasPrefix(l, "+ok") || !strings.Contains(l, `"ann"`) {
-		t.Errorf("words: %q %v", l, err)
+		t.Errorf("login in the words dialect = %q, %v, want +ok for ann", l, err)
 	}
 	if w, g := v.enter(dial(t, n.Players), v.token("ann", "--ttl", "1s"), ""); w.Player != "ann" {
-		t.Errorf("within the skew: %+v", g)
+		t.Errorf("login with a token within the allowed clock skew = %+v, want WELCOME", g)
 	}
 	n.calmWith(v)
 }
@@ -104,10 +104,10 @@ func TestTokensAtTheDoor(t *testing.T) {
 func (n *node) calmWith(v *vault) {
 	n.t.Helper()
 	if dead := n.metric("gamed_actor_dead_letters_total"); dead > 0 {
-		n.t.Errorf("%v dead letters", dead)
+		n.t.Errorf("dead letters = %v, want 0", dead)
 	}
 	if w, g := v.enter(v.dialTLS(n.Players), v.token("after"), ""); w.Player != "after" {
-		n.t.Errorf("an honest login afterwards: %+v", g)
+		n.t.Errorf("valid login after the attack = %+v, want WELCOME", g)
 	}
 }
 
@@ -120,22 +120,22 @@ func TestStolenSession(t *testing.T) {
 
 	w, _ := v.enter(ann, v.token("ann"), "")
 	if len(w.Session) < 22 { // 128 bits need at least 22 characters of base64
-		t.Fatalf("session %q is short", w.Session)
+		t.Fatalf("session ID = %q, want at least 22 characters", w.Session)
 	}
 
 	thief, g := v.enter(v.dialTLS(n.Players), v.token("eve"), w.Session)
 	if thief.Player != "eve" || thief.Resumed || thief.Session == w.Session {
-		t.Errorf("with ann's session: %+v %+v", thief, g)
+		t.Errorf("eve's login with ann's session ID = %+v, %+v, want a new session for eve", thief, g)
 	}
 	if made, _ := v.enter(v.dialTLS(n.Players), v.token("mallory"), "0123456789abcdef0123456789abcdef"); made.Resumed ||
 		made.Player != "mallory" {
-		t.Errorf("with an invented session: %+v", made)
+		t.Errorf("login with an invented session ID = %+v, want a new session for mallory", made)
 	}
 	if r, err := ann.call(1, "echo:", "e", nil); err != nil || r.Status != protocol.CodeOK {
-		t.Errorf("ann was disturbed: %v %v", r.Status, err)
+		t.Errorf("ann's echo: status = %v, %v, want ok", r.Status, err)
 	}
 	if w2, _ := v.enter(v.dialTLS(n.Players), v.token("ann"), w.Session); !w2.Resumed || w2.Session != w.Session {
-		t.Errorf("ann herself: %+v", w2)
+		t.Errorf("ann's login with her session ID = %+v, want that session resumed", w2)
 	}
 }
 
@@ -168,17 +168,17 @@ func TestKeysChangeWhileServing(t *testing.T) {
 	fresh := v.token("bob")
 	for _, token := range []string{old, fresh} {
 		if w, g := v.enter(dial(t, n.Players), token, ""); w.Player == "" {
-			t.Errorf("between: %+v", g)
+			t.Errorf("login while both keys are valid = %+v, want WELCOME", g)
 		}
 	}
 
 	v.gamed("token", "--drop-key", "first", "--auth-key-file", v.file("sign.json"), "--public", v.file("check.json"))
 	hup("auth_keys", "good")
 	if _, g := v.enter(dial(t, n.Players), old, ""); g.Code != protocol.CodeBadToken {
-		t.Errorf("the old key's token: %+v", g)
+		t.Errorf("login with the dropped key = %+v, want bad_token", g)
 	}
 	if w, g := v.enter(dial(t, n.Players), fresh, ""); w.Player != "bob" {
-		t.Errorf("the new key's token: %+v", g)
+		t.Errorf("login with the new key = %+v, want WELCOME", g)
 	}
 	if err := os.WriteFile(v.file("check.json"), []byte("{"), 0o600); err != nil {
 		t.Fatal(err)
@@ -186,7 +186,7 @@ func TestKeysChangeWhileServing(t *testing.T) {
 
 	hup("auth_keys", "bad")
 	if w, g := v.enter(dial(t, n.Players), fresh, ""); w.Player != "bob" {
-		t.Errorf("after a broken file: %+v", g)
+		t.Errorf("login after reloading a malformed key file = %+v, want WELCOME", g)
 	}
 
 	serial := func() string {
@@ -200,40 +200,40 @@ func TestKeysChangeWhileServing(t *testing.T) {
 
 	first := serial()
 	v.gamed("certs", "server", v.dir, "players", "127.0.0.1")
-	testkit.Await(t, "the new certificate, without a word", func() bool { return serial() != first })
+	testkit.Await(t, "the new certificate is served without SIGHUP", func() bool { return serial() != first })
 	if err := os.WriteFile(v.file("players.pem"), []byte("none"), 0o600); err != nil {
 		t.Fatal(err)
 	}
 
-	testkit.Await(t, "a broken certificate is seen", func() bool { return reads("players_certificate", "bad") > 0 })
+	testkit.Await(t, "the malformed certificate is counted", func() bool { return reads("players_certificate", "bad") > 0 })
 	serial()
 
 	kick := func(token string) int { return n.post(t, "/api/v1/players/nobody/kick", token) }
 	otto := strings.TrimSpace(v.read("operator.token"))
 	if got := kick(otto); got == 401 || got == 403 {
-		t.Errorf("operator: %d", got)
+		t.Errorf("kick as operator: status = %d, want neither 401 nor 403", got)
 	}
 	if got := kick("x"); got != 401 {
-		t.Errorf("nobody: %d", got)
+		t.Errorf("kick with an unknown token: status = %d, want 401", got)
 	}
 
 	vera := strings.TrimSpace(v.gamed("certs", "admin-token", v.file("admin.tokens"), "--role", "viewer", "--name", "vera"))
 	hup("admin_tokens", "good")
 	if got := kick(vera); got != 403 {
-		t.Errorf("viewer: %d", got)
+		t.Errorf("kick as viewer: status = %d, want 403", got)
 	}
 	if r, err := in.call(1, "echo:", "e", nil); err != nil || r.Status != protocol.CodeOK {
-		t.Errorf("who was in is out: %v %v", r.Status, err)
+		t.Errorf("echo on the existing connection: status = %v, %v, want ok", r.Status, err)
 	}
 
-	testkit.Await(t, "the audit log tells who changed something", func() bool {
+	testkit.Await(t, "the audit log names the operator and the viewer", func() bool {
 		text := n.Log()
 		return strings.Contains(text, "by=otto role=operator") && strings.Contains(text, "by=vera role=viewer")
 	})
 	n.forgiven = true // the log contains errors about the broken files
 }
 
-// TestSecretsAreNeverShown searches everything that a node says during its whole life, with all features on and at the most detailed log
+// TestSecretsAreNeverShown searches all output of a node, with all features on and at the most detailed log
 // level. It must not contain keys, tokens or complete session ids.
 func TestSecretsAreNeverShown(t *testing.T) {
 	t.Parallel()
@@ -274,17 +274,17 @@ func TestSecretsAreNeverShown(t *testing.T) {
 		p := v.dialTLS(n.Players)
 		w, g := v.enter(p, token, "")
 		if w.Player == "" {
-			t.Fatalf("%+v", g)
+			t.Fatalf("login = %+v, want WELCOME", g)
 		}
 		secrets["session on "+n.Node] = w.Session
 		_, _ = p.call(1, "bank:", "deposit", part.NewMap().Int("amount", 5).Payload())
-		v.enter(dial(t, n.Players), token[:len(token)-4], "") // must be refused
+		v.enter(dial(t, n.Players), token[:len(token)-4], "") // must be rejected
 		v.enter(dial(t, n.Players), token, w.Session)         // must resume the session
 		v.enter(dial(t, n.Players), v.token("eve"), w.Session)
 		n.post(t, "/api/v1/players/nobody/kick", secrets["operator's token"])
 		n.post(t, "/api/v1/players/nobody/kick", token)
 		_ = n.Signal(syscall.SIGHUP)
-		testkit.Await(t, "the files are read again", func() bool { return strings.Contains(n.Log(), "settings reloaded") })
+		testkit.Await(t, "the settings are reloaded", func() bool { return strings.Contains(n.Log(), "settings reloaded") })
 	}
 
 	said := map[string]string{}
@@ -310,7 +310,7 @@ func TestSecretsAreNeverShown(t *testing.T) {
 	select {
 	case <-b.Done():
 	case <-time.After(patience):
-		t.Fatal("no dump")
+		t.Fatal("the node did not exit after SIGQUIT")
 	}
 
 	said["dump of b"] = b.Log()
@@ -321,7 +321,8 @@ func TestSecretsAreNeverShown(t *testing.T) {
 	said["gamed config"] = v.gamed(append(append([]string{"config"}, v.cluster("a")...), v.players()...)...)
 	said["gamed config -o json"] = v.gamed(append(append([]string{"config", "-o", "json"}, v.cluster("a")...), v.players()...)...)
 	if len(secrets) < 9 || len(said["a log"]) < 1000 || len(said["b log"]) < 1000 {
-		t.Fatalf("%d secrets, logs of %d and %d bytes are no search", len(secrets), len(said["a log"]), len(said["b log"]))
+		t.Fatalf("got %d secrets and logs of %d and %d bytes, want at least 9 and 1000 each",
+			len(secrets), len(said["a log"]), len(said["b log"]))
 	}
 
 	for where, text := range said {
@@ -356,12 +357,12 @@ func TestFullSecurity(t *testing.T) {
 		p := v.dialTLS(n.Players)
 		w, g := v.enter(p, v.token("ann", "--role", "banker"), session)
 		if w.Player != "ann" || w.Resumed != (i > 0) {
-			t.Fatalf("login %d: %+v %+v", i, w, g)
+			t.Fatalf("login %d = %+v, %+v, want WELCOME for ann, resumed except the first time", i, w, g)
 		}
 		session = w.Session
 		r, err := p.call(uint64(i+1), "bank:", "deposit", part.NewMap().Int("amount", 5).Payload())
 		if want := part.NewMap().Int("balance", int64(5*(i+1))).Payload(); err != nil || !bytes.Equal(r.Payload, want) {
-			t.Fatalf("deposit %d: %v % x %v", i, r.Status, r.Payload, err)
+			t.Fatalf("deposit %d = %v, % x, %v, want a balance of 5 per deposit", i, r.Status, r.Payload, err)
 		}
 	}
 
@@ -371,7 +372,7 @@ func TestFullSecurity(t *testing.T) {
 			const read = `gamed_node_secret_reads_total{result="good",what="gossip_keys"}`
 			before := n.metric(read)
 			_ = n.Signal(syscall.SIGHUP)
-			testkit.Await(t, "the keys are read", func() bool { return n.metric(read) > before })
+			testkit.Await(t, "the gossip keys are reloaded", func() bool { return n.metric(read) > before })
 		}
 	}
 
@@ -384,9 +385,9 @@ func TestFullSecurity(t *testing.T) {
 
 	c := start(t, "--node", "c", "--gossip-key-file", v.file("gossip.key"), "--join", a.Gossip, "--expect", "1") // it may serve alone
 	if c.metric("gamed_cluster_table_nodes") != 1 || !two() {
-		t.Error("a node without a certificate came in")
+		t.Error("a node without a certificate joined the cluster")
 	}
-	testkit.Await(t, "it is in the log", func() bool { return strings.Contains(a.Log(), "certificate") })
+	testkit.Await(t, "node a logs the certificate error", func() bool { return strings.Contains(a.Log(), "certificate") })
 }
 
 // TestDrainedNodeTellsWhereToGo: a drained node that keeps running must send new clients to the other nodes, instead of refusing the
@@ -402,10 +403,10 @@ func TestDrainedNodeTellsWhereToGo(t *testing.T) {
 	in, w := mustLogin(t, a.Players, "ann", "")
 
 	if status := a.post(t, "/api/v1/nodes/a/drain", ""); status != 200 {
-		t.Fatalf("drain: %d", status)
+		t.Fatalf("drain: status = %d, want 200", status)
 	}
 	if g, ok, err := in.last(); err != nil || !ok || g.Code != protocol.CodeDraining {
-		t.Fatalf("who was in: %+v %v", g, err)
+		t.Fatalf("existing connection: GOAWAY = %+v, %v, want draining", g, err)
 	}
 
 	for range 3 {
@@ -414,13 +415,13 @@ func TestDrainedNodeTellsWhereToGo(t *testing.T) {
 			t.Fatal(err)
 		}
 		if g, ok, err := p.last(); err != nil || !ok || g.Code != protocol.CodeDraining || len(g.Addrs) != 1 || g.Addrs[0] != b.Players {
-			t.Fatalf("who comes: %+v %v", g, err)
+			t.Fatalf("new connection: GOAWAY = %+v, %v, want draining with the address of b", g, err)
 		}
 	}
 
 	p := dial(t, b.Players)
 	if w, err := p.login("ann", w.Session); err != nil || !w.Resumed {
-		t.Errorf("there: %+v %v", w, err)
+		t.Errorf("login on b = %+v, %v, want Resumed", w, err)
 	}
 }
 
@@ -445,23 +446,23 @@ func TestPlayersBehindALoadBalancer(t *testing.T) {
 		t.Error(err)
 	}
 	if err := enter(behind, nil); err == nil {
-		t.Error("from the balancer without a header: taken")
+		t.Error("login from a proxy network without a PROXY header succeeded, want an error")
 	}
 	if err := enter(direct, header); err == nil {
-		t.Error("a header from elsewhere: taken")
+		t.Error("login with a PROXY header from another network succeeded, want an error")
 	}
 	if err := enter(direct, nil); err != nil {
 		t.Error(err)
 	}
 
-	testkit.Await(t, "it is counted", func() bool {
+	testkit.Await(t, "both rejected connections are counted", func() bool {
 		return behind.metric(closedBy("proxy")) == 1 &&
 			direct.metric(closedBy("garbage")) == 1
 	})
 }
 
-// TestSheddingUnderAMemoryLimit: a server with little memory must refuse new players before the kernel kills it, and send them to other
-// nodes. Connected players must play on.
+// TestSheddingUnderAMemoryLimit: a server with little memory must reject new players before the kernel kills it, and send them to other
+// nodes. Connected players must keep playing.
 func TestSheddingUnderAMemoryLimit(t *testing.T) {
 	tier.Require(t, tier.Full)
 	t.Parallel()
@@ -473,7 +474,7 @@ func TestSheddingUnderAMemoryLimit(t *testing.T) {
 	var crowd []*peer
 	turned := 0
 	for i := 0; i < 6000 && turned < 3; i++ {
-		// A crowd from one address would be refused as a large consumer, before the node sheds anybody.
+		// A crowd from one address would be rejected as a large consumer, before the node sheds anybody.
 		dialer := net.Dialer{LocalAddr: &net.TCPAddr{IP: net.IPv4(127, 0, 1, byte(1+i%200))}}
 		conn, err := dialer.DialContext(t.Context(), "tcp", n.Players)
 		testkit.Must(t, err)
@@ -491,7 +492,7 @@ func TestSheddingUnderAMemoryLimit(t *testing.T) {
 
 		if r, err := in.call(uint64(i)+1, "echo:", "e", nil); err != nil || r.Status != protocol.CodeOK &&
 			r.Status != protocol.CodeRateLimited {
-			t.Fatalf("who is in: %v %v", r.Status, err)
+			t.Fatalf("connected player's echo: status = %v, %v, want ok or rate_limited", r.Status, err)
 		}
 	}
 
@@ -502,10 +503,10 @@ func TestSheddingUnderAMemoryLimit(t *testing.T) {
 	}()
 
 	if turned < 3 {
-		t.Fatalf("nobody was turned away; pressure %v, used %v", n.metric("gamed_node_memory_pressure"),
+		t.Fatalf("fewer than 3 logins were shed; memory pressure = %v, used = %v bytes", n.metric("gamed_node_memory_pressure"),
 			n.metric("gamed_node_memory_used_bytes"))
 	}
 
-	t.Logf("turned away after %d players", len(crowd))
-	testkit.Await(t, "it is counted", func() bool { return n.metric(closedBy("shed")) >= 1 })
+	t.Logf("shedding began after %d players", len(crowd))
+	testkit.Await(t, "a shed connection is counted", func() bool { return n.metric(closedBy("shed")) >= 1 })
 }

@@ -26,12 +26,12 @@ const (
 // of 50 ms, and handles that with the next tick. A test polls at most every 100 ms.
 const timerResolution = 200 * time.Millisecond
 
-// awaitEnd reads until the server has ended a connection. The server's metrics count that up to a second later, because it keeps the socket
-// while the client may still read its GOAWAY.
+// awaitEnd reads until the server has closed a connection. The server's metrics count that up to a second later, because it keeps the
+// socket while the client may still read its GOAWAY.
 func awaitEnd(t *testing.T, c net.Conn) {
 	t.Helper()
 	_ = c.SetReadDeadline(time.Now().Add(testkit.Timeout))
-	if _, err := io.Copy(io.Discard, c); errors.Is(err, os.ErrDeadlineExceeded) { // a reset is as good as a normal end
+	if _, err := io.Copy(io.Discard, c); errors.Is(err, os.ErrDeadlineExceeded) { // a reset is as good as a normal close
 		t.Fatalf("the connection from %v is still open", c.LocalAddr())
 	}
 }
@@ -41,9 +41,9 @@ type silent struct {
 	name  string
 	open  func(t *testing.T) net.Conn // nil: plain TCP
 	first string
-	drip  string // sent again and again, one byte per second
+	drip  string // sent repeatedly, one byte per second
 	limit time.Duration
-	says  string // text that the server's answer must contain; "": anything
+	says  string // text that the server's reply must contain; "": anything
 }
 
 // TestSilenceAndDrips: the server must close a connection that has not sent a whole HELLO five seconds after connecting, however it
@@ -124,7 +124,7 @@ func (c *silent) play(t *testing.T, n *node) {
 		})
 	}
 
-	got, err := io.ReadAll(conn) // a reset is as good as a normal end
+	got, err := io.ReadAll(conn) // a reset is as good as a normal close
 	if e, ok := err.(net.Error); ok && e.Timeout() {
 		t.Fatalf("never closed, got %q", got)
 	}
@@ -159,7 +159,7 @@ func TestSilentCrowd(t *testing.T) {
 
 	n := start(t)
 	if got := openFiles(); got < size+1000 {
-		t.Fatalf("only %d files may be open", got)
+		t.Fatalf("open file limit = %d, want at least %d", got, size+1000)
 	}
 
 	logins := newLogins(t, n, visit)

@@ -28,7 +28,7 @@ func (p *peer) readSlowly(t testing.TB) {
 }
 
 // TestSlowClientCostsOnlyItself: one member of a busy room reads a byte per second. The server must close only that client, when 256 KiB
-// wait for it or the oldest frame has waited for 5 s. The others must get everything as early as before.
+// are queued for it or the oldest frame has waited for 5 s. The others must get everything as early as before.
 func TestSlowClientCostsOnlyItself(t *testing.T) {
 	n := start(t)
 	w := hire(t, n, 8, "chat:busy")
@@ -49,7 +49,7 @@ func TestSlowClientCostsOnlyItself(t *testing.T) {
 		session = wel.Session
 
 		if r, err := p.call(1, "chat:busy", "join", nil); err != nil || r.Status != protocol.CodeOK {
-			t.Fatalf("join: %v %v", r.Status, err)
+			t.Fatalf("join: status = %v, %v, want ok", r.Status, err)
 		}
 
 		p.readSlowly(t)
@@ -66,10 +66,10 @@ func TestSlowClientCostsOnlyItself(t *testing.T) {
 			return took > 0
 		})
 
-		// The room sends 450 KB per second. The kernel's buffers are full after about two seconds, and 256 KiB more wait less than a
+		// The room sends 450 KB per second. The kernel's buffers are full after about two seconds, and 256 KiB more are queued less than a
 		// second later.
 		if took == 0 {
-			t.Errorf("blocked after %v, and never closed", since)
+			t.Errorf("the slow client blocked after %v, but was never disconnected", since)
 		}
 
 		tier.CheckTime(t, "the slow client is closed", took-since, 5*time.Second)
@@ -83,17 +83,17 @@ func TestSlowClientCostsOnlyItself(t *testing.T) {
 
 	for name, v := range m {
 		if strings.HasPrefix(name, "gamed_listener_closed_total") && name != closedBy("slow_consumer") && v > 0 {
-			t.Errorf("%s %v", name, v)
+			t.Errorf("%s = %v, want 0", name, v)
 		}
 	}
 
 	if _, wel := mustLogin(t, n.Players, fmt.Sprintf("slow-%d", number), session); !wel.Resumed {
-		t.Error("its session is gone")
+		t.Error("Resumed = false for the slow client, want true")
 	}
 }
 
-// TestSlowClientIsClosedByTime: only little waits for the client, but it never reads. The server must close it after the time limit, in
-// each dialect.
+// TestSlowClientIsClosedByTime: only little is queued for the client, but it never reads. The server must close it after the time
+// limit, in each dialect.
 func TestSlowClientIsClosedByTime(t *testing.T) {
 	tier.Require(t, tier.Full)
 	t.Parallel()
@@ -132,10 +132,10 @@ func TestSlowClientIsClosedByTime(t *testing.T) {
 	}
 
 	for i, at := range since {
-		testkit.Await(t, "one more is closed", func() bool { return n.metric(closedBy("slow_consumer")) >= float64(i+1) })
+		testkit.Await(t, "the next slow client is disconnected", func() bool { return n.metric(closedBy("slow_consumer")) >= float64(i+1) })
 		tier.CheckTime(t, "a blocked socket is closed", time.Since(since[len(since)-1]), 5*time.Second+timerResolution)
 		if d := time.Since(at); d < 4*time.Second {
-			t.Errorf("the socket %d was closed about %v after it was blocked", i+1, d)
+			t.Errorf("socket %d was closed about %v after it blocked, want at least 4s", i+1, d)
 		}
 	}
 

@@ -28,7 +28,7 @@ const (
 	stormCrowd = 6000 // the same, including those that were just closed
 	stormRate  = 2000 // additional connections per second
 	dripEvery  = time.Second
-	dripTurns  = 50 // a second is divided into so many turns, and each connection sends in one of them
+	dripTurns  = 50 // a second is divided into this many turns, and each connection sends in one of them
 	dripLanes  = 10
 	rateLanes  = 4
 	rateTick   = 5 * time.Millisecond
@@ -110,7 +110,7 @@ func (s *storm) drip(lane, count int) {
 
 			c, err := d.Dial("tcp", s.target)
 			if err != nil {
-				continue // the next turn tries again
+				continue // the next turn retries
 			}
 
 			_, _ = c.Write([]byte(beginnings[i%3])) // the next turn notices a failed write
@@ -122,7 +122,7 @@ func (s *storm) drip(lane, count int) {
 	})
 }
 
-// knock opens connections that end at once, in four ways.
+// knock opens connections that close at once, in four ways.
 func (s *storm) knock(lane int) {
 	const each = stormRate / rateLanes * int(rateTick) / int(time.Second)
 	d := s.dialer(lane)

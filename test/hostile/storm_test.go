@@ -26,7 +26,7 @@ func echoes(t *testing.T, players []*probe, length, period time.Duration) []time
 			for until, isOver := time.Now().Add(length), false; !isOver; isOver = (<-tick.C).After(until) {
 				d, err := p.echo()
 				if err != nil {
-					t.Errorf("who is in: %v", err)
+					t.Errorf("connected player's echo: %v", err)
 					return
 				}
 				mu.Lock()
@@ -38,26 +38,26 @@ func echoes(t *testing.T, players []*probe, length, period time.Duration) []time
 
 	all.Wait()
 	if len(took) == 0 || tier.IsFull() && len(took) < 100 {
-		t.Fatalf("only %d answers", len(took))
+		t.Fatalf("echo replies = %d, want at least 1 (100 in the full tier)", len(took))
 	}
 	return took
 }
 
 // TestStorm attacks a server with 5,000 connections that send a byte per second, and 2,000 new connections per second. Of the honest
-// logins 99 of 100 must work within two seconds. Connected players must play on as before.
+// logins 99 of 100 must work within two seconds. Connected players must keep playing as before.
 //
 // Real attackers have processors of their own. Here they share the server's. So the server gets priority where that is permitted. Its
 // players then wait mostly for the server itself, whatever else runs on the machine.
 func TestStorm(t *testing.T) {
 	const length = 5 * time.Second
 	if got := openFiles(); got < stormDrips+1000 {
-		t.Fatalf("only %d files may be open", got)
+		t.Fatalf("open file limit = %d, want at least %d", got, stormDrips+1000)
 	}
 
 	var n *node
 	slack := 5 * time.Millisecond
 	if err := first(func() { n = start(t) }); err != nil {
-		t.Logf("the server has no precedence: %v", err)
+		t.Logf("the server has no real-time priority: %v", err)
 		slack = moved
 	}
 
@@ -80,7 +80,7 @@ func TestStorm(t *testing.T) {
 		defer s.stop()
 
 		if !testkit.Within(2*patience, func() bool { return s.now().Dripping >= stormDrips }) {
-			t.Errorf("only %d sockets drip", s.now().Dripping)
+			t.Errorf("slow attacker connections = %d, want at least %d", s.now().Dripping, stormDrips)
 			return
 		}
 
@@ -106,13 +106,13 @@ func TestStorm(t *testing.T) {
 			rate, drips, early, percentile(took, 50), attacked, took[len(took)*999/1000], quiet)
 
 		if rate < stormRate/10 || early < stormDrips*3/4 {
-			t.Errorf("%.0f connections a second and %.0f sockets before HELLO are no storm", rate, early)
+			t.Errorf("the attack is too weak: %.0f connections per second, %.0f sockets before HELLO", rate, early)
 		} else if rate < stormRate/2 && tier.IsFull() {
 			t.Errorf("this machine is too busy to make a storm: %.0f connections a second", rate)
 		}
 		return quiet, attacked
 	})
 
-	testkit.Await(t, "they alone are left", func() bool { return n.metric("gamed_listener_connections") == float64(len(players)) })
+	testkit.Await(t, "only honest players remain", func() bool { return n.metric("gamed_listener_connections") == float64(len(players)) })
 	n.calm(t)
 }

@@ -37,7 +37,7 @@ func check(ctx context.Context, t *testing.T, root string, args []string, wantOK
 	var out strings.Builder
 	err := run(ctx, root, args, &out)
 	if (err == nil) != wantOK {
-		t.Errorf("the run ended with %v:\n%s", err, &out)
+		t.Errorf("run = %v, want success: %t; output:\n%s", err, wantOK, &out)
 	}
 	if err != nil {
 		out.WriteString(err.Error())
@@ -45,7 +45,7 @@ func check(ctx context.Context, t *testing.T, root string, args []string, wantOK
 
 	for _, text := range wantTexts {
 		if !strings.Contains(out.String(), text) {
-			t.Errorf("the output lacks %q:\n%s", text, &out)
+			t.Errorf("the output is missing %q:\n%s", text, &out)
 		}
 	}
 }
@@ -123,6 +123,6 @@ func TestInterrupt_StillPrintsTable(t *testing.T) {
 	out := &interrupter{text: " s  a\n", cancel: cancel}
 	err := run(ctx, root, []string{"full"}, out)
 	if err == nil || !strings.Contains(out.String(), "| a | ok |") || !strings.Contains(out.String(), "| b | NOT RUN |") {
-		t.Errorf("the run ended with %v:\n%s", err, out)
+		t.Errorf("run = %v, want an error, with a ok and b NOT RUN; output:\n%s", err, out)
 	}
 }
