@@ -10,7 +10,7 @@ func awaitOpen(t *testing.T, c *Client, n int) {
 	t.Helper()
 	synctest.Wait()
 	if got := queued(c); got != n {
-		t.Fatalf("%d calls are open, want %d", got, n)
+		t.Fatalf("open calls = %d, want %d", got, n)
 	}
 }
 

@@ -82,7 +82,7 @@ func TestCallFromACallback(t *testing.T) {
 	})
 }
 
-// A token may expire after an hour, but the player goes on playing.
+// A token may expire during a session. The client then fetches a new one and reconnects.
 func TestTokensAreRenewed(t *testing.T) {
 	tier.InFakeTime(t, func(t *testing.T) {
 		s, dialer := servePipe(t)
@@ -94,19 +94,19 @@ func TestTokensAreRenewed(t *testing.T) {
 		got := dial(t, Options{Dialer: dialer, Tokens: tokens}, s.addr)
 		p := s.accept()
 		if h := p.hello(); h.Token != "token 1" {
-			t.Fatalf("%+v", h)
+			t.Fatalf("first HELLO = %+v, want token 1", h)
 		}
 
 		p.send(protocol.AppendGoaway(nil, protocol.Goaway{Code: protocol.CodeExpiredToken, RetryMS: -1}))
 		p = s.accept()
 		if h := p.welcome("s1", false); h.Token != "token 2" || h.Attempt != 2 {
-			t.Fatalf("%+v", h)
+			t.Fatalf("second HELLO = %+v, want token 2 and attempt 2", h)
 		}
 
 		c := <-got
 		p.send(protocol.AppendGoaway(nil, protocol.Goaway{Code: protocol.CodeDraining}))
 		p = s.accept()
 		p.send(protocol.AppendGoaway(nil, protocol.Goaway{Code: protocol.CodeExpiredToken, RetryMS: -1}))
-		within(t, "a token that stays expired does not end the client", c.Done())
+		within(t, "the client did not close although its token stays expired", c.Done())
 	})
 }

@@ -20,28 +20,28 @@ func TestCallReplyAndBye(t *testing.T) {
 		got := dial(t, Options{Dialer: dialer}, s.addr)
 		p := s.accept()
 		if h := p.welcome("s1", false); h.V != protocol.Version || h.Name != "ann" || h.Session != "" || len(h.Seen) != 0 {
-			t.Fatalf("hello %+v", h)
+			t.Fatalf("HELLO = %+v, want the current version, the name ann, no session and no offsets", h)
 		}
 
 		c := <-got
 		if c.Player() != "ann" || c.Node() != "n1" || c.Session() != "s1" || !c.Connected() {
-			t.Fatalf("after welcome: %q %q %q", c.Player(), c.Node(), c.Session())
+			t.Fatalf("Player, Node, Session = %q, %q, %q; want ann, n1, s1 on a connected client", c.Player(), c.Node(), c.Session())
 		}
 
 		r := goCall(t.Context(), c, "hi")
 		call := p.call()
 		if call.Ref != 1 || string(call.Topic) != "echo:" || string(call.Event) != "hi" || !bytes.Equal(call.Payload, part.EmptyMap) {
-			t.Fatalf("call %+v", call)
+			t.Fatalf("CALL = %+v, want ref 1, topic echo:, event hi and an empty map", call)
 		}
 
 		p.ok(1, []byte{0x2a})
 		if a := <-r; a.err != nil || !bytes.Equal(a.payload, []byte{0x2a}) {
-			t.Fatalf("answer %x %v", a.payload, a.err)
+			t.Fatalf("Call = %x, %v; want 2a, nil", a.payload, a.err)
 		}
 
 		go func() {
 			if kind, _ := protocol.FrameKind(p.read()); kind != protocol.KindBye {
-				t.Errorf("want BYE, got kind %d", kind)
+				t.Errorf("frame kind = %d, want BYE", kind)
 			}
 			p.conn.Close()
 		}()
@@ -68,12 +68,12 @@ func TestCallsAreSentInOrderAndAnswersMayOvertake(t *testing.T) {
 
 		p.ok(second.Ref, []byte{2})
 		if r := <-b; r.err != nil || r.payload[0] != 2 {
-			t.Fatalf("b: %v", r)
+			t.Fatalf("result of call b = %v, want payload 2", r)
 		}
 
 		p.ok(first.Ref, []byte{1})
 		if r := <-a; r.err != nil || r.payload[0] != 1 {
-			t.Fatalf("a: %v", r)
+			t.Fatalf("result of call a = %v, want payload 1", r)
 		}
 	})
 }
@@ -94,7 +94,7 @@ func TestErrorAnswerCarriesCode(t *testing.T) {
 			wantCode(t, err, code)
 			e, _ := errors.AsType[*Error](err)
 			if retry := code.Class() == protocol.ClassRetry; e.Message != "because" || e.HasRetry != retry || retry && e.Retry.Milliseconds() != 70 {
-				t.Fatalf("error %+v", e)
+				t.Fatalf("Error = %+v, want the server's message, and a delay of 70 ms only for a retryable code", e)
 			}
 		}
 	})
@@ -108,7 +108,7 @@ func TestFramesTheServerWouldRefuseAreNotSent(t *testing.T) {
 			"not a value": part.Payload{0xc1}, "two values": part.Payload{1, 2}, "not encodable": make(chan int),
 		} {
 			if _, err := c.Call(t.Context(), "echo:", "x", payload); err == nil {
-				t.Errorf("%s: no error", name)
+				t.Errorf("%s: Call succeeded, want an error", name)
 			}
 		}
 
@@ -116,7 +116,7 @@ func TestFramesTheServerWouldRefuseAreNotSent(t *testing.T) {
 			t.Fatal(err)
 		}
 		if call := p.call(); call.Ref != 0 || string(call.Event) != "cast" || !bytes.Equal(call.Payload, []byte{7}) {
-			t.Fatalf("cast %+v", call)
+			t.Fatalf("first frame = %+v, want the cast with ref 0 and payload 7", call)
 		}
 	})
 }
@@ -144,14 +144,14 @@ func TestOutstandingLimitHolds(t *testing.T) {
 		fifth := goCall(ctx, c, "fifth")
 		cancel()
 		if err := (<-fifth).err; !errors.Is(err, context.Canceled) || !strings.Contains(err.Error(), "never sent") {
-			t.Fatalf("fifth: %v", err)
+			t.Fatalf("fifth Call = %v, want context.Canceled for a call that was never sent", err)
 		}
 
 		sixth := goCall(t.Context(), c, "sixth")
 		p.ok(refs[0], []byte{1})
 		call := p.call()
 		if string(call.Event) != "sixth" {
-			t.Fatalf("after a slot was free: %s", call.Event)
+			t.Fatalf("event sent after a slot was released = %s, want sixth", call.Event)
 		}
 
 		p.ok(call.Ref, []byte{1})
@@ -195,7 +195,7 @@ func TestClient_ConcurrentCallers(t *testing.T) {
 					want := protocol.AppendUint(nil, uint64(i*1000+j))
 					r, err := c.Call(t.Context(), "echo:", "n", part.Payload(want))
 					if err != nil || !bytes.Equal(r, want) {
-						t.Errorf("sent %x, got %x %v", want, r, err)
+						t.Errorf("Call(%x) = %x, %v; want the same payload", want, r, err)
 						return
 					}
 				}
@@ -226,10 +226,10 @@ func TestMalformedFramesOfTheServerEndTheConnectionOnly(t *testing.T) {
 
 				p.send(frame)
 				if err := <-lost; err == nil {
-					t.Fatal("no reason given")
+					t.Fatal("OnDisconnect got nil, want an error")
 				}
 				if h := s.accept().welcome("s1", true); h.Session != "s1" {
-					t.Fatalf("resume with session %q", h.Session)
+					t.Fatalf("HELLO.Session = %q, want s1", h.Session)
 				}
 				if c.Err() != nil {
 					t.Fatal(c.Err())
@@ -254,12 +254,12 @@ func TestDialErrors(t *testing.T) {
 	tier.InFakeTime(t, func(t *testing.T) {
 		for name, o := range map[string]Options{"nobody": {}, "both": {Name: "ann", Token: "t"}, "bad name": {Name: "an n"}} {
 			if _, err := Dial(t.Context(), []string{"127.0.0.1:1"}, o); err == nil {
-				t.Errorf("%s: no error", name)
+				t.Errorf("%s: Dial succeeded, want an error", name)
 			}
 		}
 
 		if _, err := Dial(t.Context(), nil, Options{Name: "ann"}); err == nil {
-			t.Error("no addresses: no error")
+			t.Error("Dial without addresses succeeded, want an error")
 		}
 
 		s, dialer := servePipe(t)
@@ -270,7 +270,7 @@ func TestDialErrors(t *testing.T) {
 		}()
 		p := s.accept()
 		if h := p.hello(); h.Token != "old" || h.HasName {
-			t.Fatalf("hello %+v", h)
+			t.Fatalf("HELLO = %+v, want the token and no name", h)
 		}
 
 		p.send(protocol.AppendGoaway(nil, protocol.Goaway{Code: protocol.CodeExpiredToken, Reason: "yesterday", RetryMS: -1}))
@@ -286,12 +286,12 @@ func TestTLSWantsATrustedServer(t *testing.T) {
 		o := Options{Dialer: dialer, Name: "ann", TLS: &tls.Config{MinVersion: tls.VersionTLS13}}
 		done := make(chan error, 1)
 		go func() { _, err := Dial(ctx, []string{s.addr}, o); done <- err }()
-		s.accept().conn.Close() // close the connection instead of answering the TLS hello
+		s.accept().conn.Close() // close the connection instead of replying to the TLS hello
 		s.accept()
 		cancel()
 
 		if err := <-done; err == nil || !strings.Contains(err.Error(), "last attempt") {
-			t.Fatalf("want the last attempt's error, got %v", err)
+			t.Fatalf("Dial = %v, want the last attempt's error", err)
 		}
 	})
 }

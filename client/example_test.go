@@ -61,7 +61,7 @@ func Example() { //nolint:testableexamples // it starts a node, so an integratio
 	fmt.Printf("%s: %s\n", line.From, line.Text)
 }
 
-// A refusal has a code, which a program can act on.
+// A rejected call has an error code, which a program can act on.
 func ExampleError() { //nolint:testableexamples // it starts a node, so an integration test checks its output
 	addrs, stop := startNode()
 	defer stop()

@@ -38,7 +38,7 @@ func (s *fakeServer) accept() *peer {
 	case p := <-s.peers:
 		return p
 	case <-time.After(time.Minute):
-		s.t.Fatal("no connection came")
+		s.t.Fatal("timed out waiting for a connection")
 		return nil
 	}
 }
@@ -93,11 +93,11 @@ func (p *peer) read() []byte {
 	select {
 	case b, ok := <-p.frames:
 		if !ok {
-			p.t.Fatal("the connection ended")
+			p.t.Fatal("the connection closed, want a frame")
 		}
 		return b
 	case <-time.After(10 * time.Minute):
-		p.t.Fatal("no frame came")
+		p.t.Fatal("timed out waiting for a frame")
 		return nil
 	}
 }
@@ -112,7 +112,7 @@ func (p *peer) ended() {
 				return
 			}
 		case <-time.After(10 * time.Minute):
-			p.t.Fatal("the connection did not end")
+			p.t.Fatal("timed out waiting for the client to close the connection")
 		}
 	}
 }
@@ -121,7 +121,7 @@ func (p *peer) hello() protocol.Hello {
 	p.t.Helper()
 	h, ok := protocol.ParseHello(p.read())
 	if !ok {
-		p.t.Fatal("the first frame is no HELLO")
+		p.t.Fatal("the first frame is not a HELLO")
 	}
 	return h
 }
@@ -131,7 +131,7 @@ func (p *peer) call() protocol.Call {
 	b := p.read()
 	c, ok := protocol.ParseCall(b)
 	if !ok {
-		p.t.Fatalf("want a CALL, got %x", b)
+		p.t.Fatalf("frame = %x, want a CALL", b)
 	}
 	return c
 }
@@ -161,7 +161,7 @@ func (p *peer) push(topic string, offset uint64) {
 	p.send(protocol.AppendPush(nil, topic, offset, "said", protocol.AppendUint(nil, offset)))
 }
 
-// dial logs in the player ann in the background. Meanwhile the test answers for the server.
+// dial logs in the player ann in the background. Meanwhile the test acts as the server.
 func dial(t *testing.T, o Options, addrs ...string) chan *Client {
 	t.Helper()
 	if o.Tokens == nil {
@@ -197,13 +197,13 @@ func goCall(ctx context.Context, c *Client, event string) chan result {
 func wantCode(t *testing.T, err error, want protocol.Code) {
 	t.Helper()
 	if got, ok := CodeOf(err); !ok || got != want {
-		t.Fatalf("want code %s, got %v", want, err)
+		t.Fatalf("error = %v, want code %s", err, want)
 	}
 }
 
 func wantErr(t *testing.T, err, want error) {
 	t.Helper()
 	if !errors.Is(err, want) {
-		t.Fatalf("want %v, got %v", want, err)
+		t.Fatalf("error = %v, want %v", err, want)
 	}
 }

@@ -34,15 +34,15 @@ func TestOpenCallsAreSentAgainUnderTheirRefs(t *testing.T) {
 
 		p = s.accept()
 		if h := p.welcome("s1", true, protocol.Missed{Topic: ""}); h.Session != "s1" {
-			t.Fatalf("resumed with session %q", h.Session)
+			t.Fatalf("HELLO.Session = %q, want s1", h.Session)
 		}
 		if u := <-up; !u.Resumed || u.Missed[""] || len(u.Missed) != 1 {
-			t.Fatalf("connected %+v", u)
+			t.Fatalf("Connected = %+v, want a resume with one stream and no missed pushes", u)
 		}
 
 		for _, want := range []protocol.Call{first, second} {
 			if again := p.call(); again.Ref != want.Ref || string(again.Event) != string(want.Event) {
-				t.Fatalf("sent again: %d %s, want %d %s", again.Ref, again.Event, want.Ref, want.Event)
+				t.Fatalf("resent call = %d %s, want %d %s", again.Ref, again.Event, want.Ref, want.Event)
 			}
 		}
 
@@ -55,7 +55,7 @@ func TestOpenCallsAreSentAgainUnderTheirRefs(t *testing.T) {
 		}
 
 		if n := c.Stats().Resent; n != 2 {
-			t.Fatalf("resent %d", n)
+			t.Fatalf("Stats.Resent = %d, want 2", n)
 		}
 	})
 }
@@ -79,13 +79,13 @@ func TestLostSessionFailsWhatWasSentAndSendsWhatWasNot(t *testing.T) {
 		awaitOpen(t, c, 2)
 
 		if h := p.welcome("s2", false); h.Session != "s1" {
-			t.Fatalf("asked for session %q", h.Session)
+			t.Fatalf("HELLO.Session = %q, want s1", h.Session)
 		}
 
 		wantErr(t, (<-sent).err, ErrSessionLost)
 		call := p.call()
 		if string(call.Event) != "unsent" {
-			t.Fatalf("got %s", call.Event)
+			t.Fatalf("first event of the new session = %s, want unsent", call.Event)
 		}
 
 		p.ok(call.Ref, []byte{1})
@@ -93,7 +93,7 @@ func TestLostSessionFailsWhatWasSentAndSendsWhatWasNot(t *testing.T) {
 			t.Fatal(r.err)
 		}
 		if c.Session() != "s2" || c.Stats().Sessions != 2 {
-			t.Fatalf("session %q, stats %+v", c.Session(), c.Stats())
+			t.Fatalf("Session = %q, Stats = %+v; want s2 and 2 sessions", c.Session(), c.Stats())
 		}
 	})
 }
@@ -138,14 +138,14 @@ func TestLostSessionJoinsAgain(t *testing.T) {
 
 		select {
 		case <-p.frames:
-			t.Fatal("a fifth open call")
+			t.Fatal("the client opened a fifth call, want at most 4")
 		case <-time.After(20 * time.Millisecond):
 		}
 
 		for i := range 7 {
 			call := open[0]
 			if want := "join chat:" + strconv.Itoa(i); i < 6 && string(call.Event)+" "+string(call.Topic) != want {
-				t.Fatalf("got %s %s, want %s", call.Event, call.Topic, want)
+				t.Fatalf("call = %s %s, want %s", call.Event, call.Topic, want)
 			}
 			if i == 2 {
 				p.send(protocol.AppendReplyError(nil, call.Ref, protocol.CodeForbidden, "closed", -1))
@@ -165,17 +165,17 @@ func TestLostSessionJoinsAgain(t *testing.T) {
 		l := <-lost
 		wantCode(t, l.Err, protocol.CodeForbidden)
 		if l.Topic != "chat:2" {
-			t.Fatalf("lost %s", l.Topic)
+			t.Fatalf("TopicLost.Topic = %s, want chat:2", l.Topic)
 		}
 
 		for _, i := range []string{"0", "1", "3", "4", "5"} {
 			if got := <-states; got != "state chat:"+i {
-				t.Fatalf("got %s, want the state of chat:%s", got, i)
+				t.Fatalf("push = %s, want the state of chat:%s", got, i)
 			}
 		}
 
 		if n := queued(c); n != 0 {
-			t.Fatalf("%d slots still taken", n)
+			t.Fatalf("queued calls = %d, want 0", n)
 		}
 	})
 }
@@ -189,23 +189,23 @@ func TestGivenUpCallKeepsItsSlotUntilAnswered(t *testing.T) {
 			refs = append(refs, p.call().Ref)
 			cancel()
 			if err := (<-r).err; !errors.Is(err, context.Canceled) || !strings.Contains(err.Error(), "outcome unknown") {
-				t.Fatalf("given up: %v", err)
+				t.Fatalf("canceled Call = %v, want context.Canceled with an unknown outcome", err)
 			}
 		}
 
 		if n := queued(c); n != 4 {
-			t.Fatalf("%d slots taken, want 4: the server has the calls open", n)
+			t.Fatalf("queued calls = %d, want 4: they are still open on the server", n)
 		}
 
 		p.ok(refs[0], []byte{1})
 		r := goCall(t.Context(), c, "next")
 		call := p.call()
-		p.conn.Close() // the slots of the abandoned calls are free again, and the client does not send these calls again
+		p.conn.Close() // releases the slots of the canceled calls, which the client does not resend
 
 		p = s.accept()
 		p.welcome("s1", true)
 		if again := p.call(); again.Ref != call.Ref {
-			t.Fatalf("ref %d sent again, want %d alone", again.Ref, call.Ref)
+			t.Fatalf("resent ref = %d, want only %d", again.Ref, call.Ref)
 		}
 
 		p.ok(call.Ref, []byte{1})
@@ -213,7 +213,7 @@ func TestGivenUpCallKeepsItsSlotUntilAnswered(t *testing.T) {
 			t.Fatal(a.err)
 		}
 		if n := queued(c); n != 0 {
-			t.Fatalf("%d slots still taken", n)
+			t.Fatalf("queued calls = %d, want 0", n)
 		}
 	})
 }
@@ -235,7 +235,7 @@ func TestStreamsDropDuplicatesTellGapsAndResume(t *testing.T) {
 			go func() { _, err := c.Join(t.Context(), topic); done <- err }()
 			call := p.call()
 			if string(call.Event) != "join" || string(call.Topic) != topic {
-				t.Fatalf("join: %s %s", call.Topic, call.Event)
+				t.Fatalf("call = %s %s, want %s join", call.Topic, call.Event, topic)
 			}
 			p.ok(call.Ref, part.NewMap().Int("offset", offset).Payload())
 			if err := <-done; err != nil {
@@ -246,12 +246,12 @@ func TestStreamsDropDuplicatesTellGapsAndResume(t *testing.T) {
 		next := func(topic string, offset uint64) {
 			t.Helper()
 			if got := <-pushes; got.Topic != topic || got.Offset != offset {
-				t.Fatalf("push %s %d, want %s %d", got.Topic, got.Offset, topic, offset)
+				t.Fatalf("push = %s %d, want %s %d", got.Topic, got.Offset, topic, offset)
 			}
 		}
 
 		join("chat:a", 5)
-		p.push("chat:a", 5) // not new: it is the offset of the join
+		p.push("chat:a", 5) // a duplicate: it is the offset of the join
 		p.push("chat:a", 6)
 		p.push("chat:a", 6)
 		p.push("chat:a", 0)
@@ -262,7 +262,7 @@ func TestStreamsDropDuplicatesTellGapsAndResume(t *testing.T) {
 		p.push("chat:a", 9)
 
 		if g := <-gaps; g != (Gap{Topic: "chat:a", From: 7, To: 8}) {
-			t.Fatalf("gap %+v", g)
+			t.Fatalf("Gap = %+v, want offsets 7 to 8 of chat:a", g)
 		}
 
 		next("chat:a", 9)
@@ -274,7 +274,7 @@ func TestStreamsDropDuplicatesTellGapsAndResume(t *testing.T) {
 		slices.SortFunc(h.Seen, func(a, b protocol.Seen) int { return strings.Compare(a.Topic, b.Topic) })
 		if want := []protocol.Seen{{Topic: "", Offset: 3}, {Topic: "chat:a", Offset: 9}, {Topic: "chat:b", Offset: 0}}; !slices.Equal(h.Seen,
 			want) {
-			t.Fatalf("seen %v, want %v", h.Seen, want)
+			t.Fatalf("HELLO.Seen = %v, want %v", h.Seen, want)
 		}
 
 		p.push("chat:a", 9)
@@ -287,7 +287,7 @@ func TestStreamsDropDuplicatesTellGapsAndResume(t *testing.T) {
 		next("chat:b", 3)
 
 		if n := c.Stats(); n.Gaps != 1 || n.Duplicates != 3 || len(gaps) != 0 {
-			t.Fatalf("stats %+v", n)
+			t.Fatalf("Stats = %+v, want 1 gap (reported once) and 3 duplicates", n)
 		}
 	})
 }
@@ -298,7 +298,7 @@ func TestPushesBeforeTheJoinsAnswer(t *testing.T) {
 	st.recordPushOffset([]byte("chat:a"), 9)
 	st.recordJoinOffset("chat:a", 7, 0)
 	if _, fresh, missing := st.recordPushOffset([]byte("chat:a"), 10); !fresh || missing != 0 {
-		t.Fatal("offset 10 after 9 is neither a duplicate nor a gap")
+		t.Fatalf("recordPushOffset(10) after 9: fresh = %v, missing = %v; want true, 0", fresh, missing)
 	}
 }
 
@@ -315,10 +315,10 @@ func TestSeenFitsIntoAHello(t *testing.T) {
 	h.Seen = st.offsetsForHello(1064)
 
 	if n := len(protocol.AppendHello(nil, h)) - 4; n > protocol.MaxFrameHello || n < protocol.MaxFrameHello/2 {
-		t.Fatalf("hello of %d bytes", n)
+		t.Fatalf("HELLO size = %d bytes, want between MaxFrameHello/2 and MaxFrameHello", n)
 	}
 	if h.Seen[0] != (protocol.Seen{Topic: "", Offset: 7}) {
-		t.Fatalf("the player's own stream is not first: %v", h.Seen[0])
+		t.Fatalf("Seen[0] = %v, want the player's own stream at offset 7", h.Seen[0])
 	}
 }
 
@@ -388,14 +388,14 @@ func TestCloseFromACallbackAndNoCallbackAfterIt(t *testing.T) {
 		p.push("", 1)
 		p.push("", 2)
 		r := goCall(t.Context(), c, "x")
-		p.call() // the client reads these pushes before the answer to the call
+		p.call() // the client reads these pushes before the reply to the call
 		p.send(protocol.AppendReply(nil, 1, []byte{1}))
 		<-r
 		close(ready)
 		<-c.Done()
 
 		if n := <-calls; n != 1 || len(calls) != 0 {
-			t.Fatalf("callbacks after Close: %d", len(calls))
+			t.Fatalf("first push has offset %d, and %d callbacks ran after Close; want 1 and 0", n, len(calls))
 		}
 	})
 }

@@ -13,7 +13,7 @@ import (
 )
 
 func TestPlayerInPlayLeavesSilentNodesQuickly(t *testing.T) {
-	for _, callAfter := range []time.Duration{time.Hour, 4 * time.Second} { // a call must not postpone the end
+	for _, callAfter := range []time.Duration{time.Hour, 4 * time.Second} { // a call must not postpone the disconnect
 		bubble(t, Options{}, func(t *testing.T, c *Client, s *fakeServer, p *peer) {
 			<-p.greeting
 			p.send(protocol.AppendPulse(nil, 4000))
@@ -22,7 +22,7 @@ func TestPlayerInPlayLeavesSilentNodesQuickly(t *testing.T) {
 
 			p.ended()
 			if took := time.Since(began); took < 5*time.Second || took > 6*time.Second {
-				t.Errorf("gave up after %v", took)
+				t.Errorf("the client disconnected after %v, want 5s to 6s", took)
 			}
 
 			for _, want := range []time.Duration{2 * time.Second, 4 * time.Second, 8 * time.Second, 10 * time.Second} {
@@ -30,7 +30,7 @@ func TestPlayerInPlayLeavesSilentNodesQuickly(t *testing.T) {
 				began = time.Now()
 				p.ended()
 				if took := time.Since(began); took != want {
-					t.Errorf("waited %v for an answer to HELLO, want %v", took, want)
+					t.Errorf("HELLO timed out after %v, want %v", took, want)
 				}
 			}
 		})

@@ -34,10 +34,10 @@ func TestRetryableCodesAreRetriedUnderTheSameRef(t *testing.T) {
 		p.send(protocol.AppendReplyError(nil, ref, protocol.CodeRateLimited, "slow down", 700))
 
 		if again := p.call(); again.Ref != ref {
-			t.Fatalf("retried as %d, want %d", again.Ref, ref)
+			t.Fatalf("ref of the retry = %d, want %d", again.Ref, ref)
 		}
 		if d := time.Since(begin); d < 700*time.Millisecond || d > 900*time.Millisecond {
-			t.Fatalf("retried after %v, the server said 700 ms", d)
+			t.Fatalf("retry delay = %v, want 700ms to 900ms", d)
 		}
 
 		p.send(protocol.AppendReplyError(nil, ref, protocol.CodeMoved, "", -1))
@@ -47,7 +47,7 @@ func TestRetryableCodesAreRetriedUnderTheSameRef(t *testing.T) {
 			t.Fatal(a.err)
 		}
 		if n := c.Stats().Retries; n != 2 {
-			t.Fatalf("%d retries", n)
+			t.Fatalf("Stats.Retries = %d, want 2", n)
 		}
 
 		r = goCall(t.Context(), c, "poison")
@@ -76,10 +76,10 @@ func TestRetriesEndWithTheContext(t *testing.T) {
 		}
 
 		if d := time.Since(begin); d > 2*time.Second {
-			t.Fatalf("ended after %v", d)
+			t.Fatalf("Call returned after %v, want at most 2s", d)
 		}
 		if queued(c) != 0 {
-			t.Fatal("the slot was not given back")
+			t.Fatal("the call's slot was not released")
 		}
 	})
 }
@@ -101,7 +101,7 @@ func TestCallEndsByItsTimeout(t *testing.T) {
 		r := goCall(context.Background(), c, "x")
 		wantErr(t, (<-r).err, context.DeadlineExceeded)
 		if d := time.Since(begin); d != 3*time.Second {
-			t.Fatalf("ended after %v", d)
+			t.Fatalf("Call timed out after %v, want 3s", d)
 		}
 	})
 }
@@ -110,24 +110,24 @@ func TestPingIsAnsweredAndSilenceFound(t *testing.T) {
 	bubble(t, Options{}, func(t *testing.T, c *Client, s *fakeServer, p *peer) {
 		p.send(protocol.AppendPing(nil, []byte{0x2a}))
 		if v, ok := protocol.ParsePong(p.read()); !ok || v[0] != 0x2a {
-			t.Fatalf("pong %x %v", v, ok)
+			t.Fatalf("ParsePong = %x, %v; want 2a, true", v, ok)
 		}
 
 		begin := time.Now()
 		sent, ok := protocol.ParsePing(p.read())
 		if !ok || time.Since(begin) != 15*time.Second {
-			t.Fatalf("own ping after %v", time.Since(begin))
+			t.Fatalf("the client sent a frame after %v, want a PING after 15s", time.Since(begin))
 		}
 
-		p.send(protocol.AppendPong(nil, sent)) // the server is alive, so the client starts to wait anew
+		p.send(protocol.AppendPong(nil, sent)) // the server is alive, so the client resets its timer
 		begin = time.Now()
 		if _, ok := protocol.ParsePing(p.read()); !ok || time.Since(begin) != 15*time.Second {
-			t.Fatalf("second ping after %v", time.Since(begin))
+			t.Fatalf("the client sent a frame after %v, want a second PING after 15s", time.Since(begin))
 		}
 
 		p.ended()
 		if d := time.Since(begin); d != 30*time.Second {
-			t.Fatalf("given up after %v, want two heartbeats", d)
+			t.Fatalf("the client disconnected after %v, want 30s (two heartbeats)", d)
 		}
 		s.accept().welcome("s1", true)
 	})
@@ -140,15 +140,15 @@ func TestServerTimeAndLatency(t *testing.T) {
 		p.send(protocol.AppendServerPong(nil, sent, time.Now().Add(time.Hour).UnixMilli()))
 		synctest.Wait()
 		if d := c.Latency(); !ok || d != 40*time.Millisecond {
-			t.Errorf("latency %v, want 40ms", d)
+			t.Errorf("Latency = %v, want 40ms", d)
 		}
-		if ahead := time.Until(c.ServerTime()); ahead != time.Hour+20*time.Millisecond { // the answer took half of the 40 ms
-			t.Errorf("the server's clock is ahead by %v", ahead)
+		if ahead := time.Until(c.ServerTime()); ahead != time.Hour+20*time.Millisecond { // the PONG took half of the 40 ms
+			t.Errorf("ServerTime is ahead by %v, want 1h and 20ms", ahead)
 		}
-		p.send(protocol.AppendServerPong(nil, protocol.AppendUint(nil, 1<<62), 1)) // answers no PING of this client
+		p.send(protocol.AppendServerPong(nil, protocol.AppendUint(nil, 1<<62), 1)) // matches no PING of this client
 		synctest.Wait()
 		if c.Latency() != 40*time.Millisecond {
-			t.Error("a foreign PONG changed the clock")
+			t.Error("an unsolicited PONG changed Latency")
 		}
 	})
 }
@@ -163,13 +163,13 @@ func TestClock_LatePong(t *testing.T) {
 		sent, _ = protocol.ParsePing(<-p.greeting)
 
 		if off := time.Until(c.ServerTime()).Abs(); off > slowPong {
-			t.Errorf("the clock is off by %v", off)
+			t.Errorf("clock error = %v, want at most %v", off, slowPong)
 		}
 
 		p.send(protocol.AppendServerPong(nil, sent, time.Now().UnixMilli()))
 		synctest.Wait()
 		if off := time.Until(c.ServerTime()); off != 0 || c.Latency() != 0 {
-			t.Errorf("after the second PONG: off by %v, latency %v", off, c.Latency())
+			t.Errorf("after the second PONG: clock error = %v, Latency = %v; want 0, 0", off, c.Latency())
 		}
 
 		sent, _ = protocol.ParsePing(<-p.greeting) // after a heartbeat of silence; a full uplink delays this PING and the next one
@@ -178,7 +178,7 @@ func TestClock_LatePong(t *testing.T) {
 			p.send(protocol.AppendServerPong(nil, sent, time.Now().UnixMilli()))
 			synctest.Wait()
 			if off := time.Until(c.ServerTime()); off != 0 {
-				t.Errorf("a slow PING has moved a right clock by %v", off)
+				t.Errorf("clock error after a slow PING = %v, want 0", off)
 			}
 			sent, _ = protocol.ParsePing(<-p.greeting)
 		}
@@ -191,11 +191,11 @@ func TestHalfAFrameSurvivesAHeartbeat(t *testing.T) {
 		frame := protocol.AppendReply(nil, p.call().Ref, []byte{9})
 		p.send(frame[:7])
 		if _, ok := protocol.ParsePing(p.read()); !ok {
-			t.Fatal("want a ping")
+			t.Fatal("the next frame is not a PING")
 		}
 		p.send(frame[7:])
 		if a := <-r; a.err != nil || a.payload[0] != 9 {
-			t.Fatalf("%v %v", a.payload, a.err)
+			t.Fatalf("Call = %v, %v; want [9], nil", a.payload, a.err)
 		}
 	})
 }
@@ -228,12 +228,12 @@ func TestReconnectBacksOff(t *testing.T) {
 			d := at[i].Sub(at[i-1])
 			top := min(50*time.Millisecond<<i, 5*time.Second)
 			if d < top/2 || d > top {
-				t.Errorf("pause %d was %v, want %v to %v", i, d, top/2, top)
+				t.Errorf("backoff %d = %v, want %v to %v", i, d, top/2, top)
 			}
 		}
 
 		if len(at) != 12 {
-			t.Fatalf("%d attempts", len(at))
+			t.Fatalf("dial attempts = %d, want 12", len(at))
 		}
 	})
 }
@@ -253,7 +253,7 @@ func TestServerThatWelcomesAndClosesIsNotHammered(t *testing.T) {
 			p.welcome("s1", true)
 		}
 		if d := time.Since(begin); d < 5*time.Second {
-			t.Fatalf("ten reconnects in %v", d)
+			t.Fatalf("ten reconnects took %v, want at least 5s", d)
 		}
 	})
 }
@@ -264,7 +264,7 @@ func TestGoawayRetryIsObeyed(t *testing.T) {
 		p.send(protocol.AppendGoaway(nil, protocol.Goaway{Code: protocol.CodeShutdown, Reason: "restart", RetryMS: 4000}))
 		s.accept().welcome("s1", true)
 		if d := time.Since(begin); d < 4*time.Second || d > 5*time.Second {
-			t.Fatalf("came back after %v", d)
+			t.Fatalf("the client reconnected after %v, want 4s to 5s", d)
 		}
 	})
 }
@@ -289,7 +289,7 @@ func TestSlowCallbackStopsReadingAndLosesNothing(t *testing.T) {
 		c.mu.Unlock()
 
 		if read > 6 {
-			t.Fatalf("%d pushes read with a queue of 4", read)
+			t.Fatalf("pushes read = %d, want at most 6 with a queue of 4", read)
 		}
 
 		close(gate)
@@ -298,12 +298,12 @@ func TestSlowCallbackStopsReadingAndLosesNothing(t *testing.T) {
 
 		for i, offset := range seen {
 			if offset != uint64(i+1) {
-				t.Fatalf("order %v", seen)
+				t.Fatalf("offsets = %v, want 1 to 20 in order", seen)
 			}
 		}
 
 		if len(seen) != 20 {
-			t.Fatalf("%d of 20 pushes", len(seen))
+			t.Fatalf("pushes delivered = %d, want 20", len(seen))
 		}
 	})
 }
@@ -315,7 +315,7 @@ func TestDialGivesUpInTime(t *testing.T) {
 			Dialer: func(ctx context.Context, _ string) (net.Conn, error) { <-ctx.Done(); return nil, ctx.Err() }})
 		wantErr(t, err, context.DeadlineExceeded)
 		if d := time.Since(begin); d != 15*time.Second {
-			t.Fatalf("gave up after %v", d)
+			t.Fatalf("Dial timed out after %v, want 15s", d)
 		}
 	})
 }
@@ -326,7 +326,7 @@ func TestCloseWaitsNoLongerThanItSays(t *testing.T) {
 		begin := time.Now()
 		c.Close()
 		if d := time.Since(begin); d > byeTimeout {
-			t.Fatalf("closed after %v", d)
+			t.Fatalf("Close took %v, want at most %v", d, byeTimeout)
 		}
 	})
 }
@@ -338,7 +338,7 @@ func TestPing_SparesSlowNode(t *testing.T) {
 			begin := time.Now()
 			sent, ok := protocol.ParsePing(p.read())
 			if took := time.Since(begin); !ok || took != want {
-				t.Fatalf("a ping: %v, after %v, want %v", ok, took, want)
+				t.Fatalf("frame is a PING = %v after %v, want true after %v", ok, took, want)
 			}
 			return sent
 		}
@@ -359,7 +359,7 @@ func TestPing_SparesSlowNode(t *testing.T) {
 		p.ended()
 
 		if time.Since(begin) != slowReplyTimeout {
-			t.Errorf("the client left %v after its ping", time.Since(begin))
+			t.Errorf("the client disconnected %v after its PING, want %v", time.Since(begin), slowReplyTimeout)
 		}
 	})
 }

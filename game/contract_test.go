@@ -50,7 +50,7 @@ type scene struct {
 	hasRun bool
 }
 
-// sharedHookCases returns the hooks that both parts can have. The event provokes them.
+// sharedHookCases returns the hooks that both parts can have. The event triggers them.
 func sharedHookCases[C game.AnyContext](
 	event game.Event[game.None], base func(C) *game.Context, ran func(),
 ) map[string][]game.Handler[counter, C] {
@@ -349,7 +349,7 @@ func TestHooks_EachHasACase(t *testing.T) {
 	}
 
 	for name := range cases {
-		t.Errorf("the case %s belongs to no hook", name)
+		t.Errorf("case %s matches no declared hook", name)
 	}
 }
 

@@ -57,6 +57,6 @@ func TestLog_NamesTheHandler(t *testing.T) {
 	want := "level=DEBUG msg=painted game=paint topic=paint:cat player=ann event=dot dots=1\n" +
 		"level=INFO msg=dried game=paint topic=paint:cat event=dry\n"
 	if got := logged.log.String(); got != want {
-		t.Errorf("the log has\n%swant\n%s", got, want)
+		t.Errorf("log =\n%swant\n%s", got, want)
 	}
 }

@@ -41,7 +41,7 @@ func Example() {
 	// Output: button:red pressed {"presses":1}
 }
 
-// A shop checks a receipt with a slow service, and answers the client when the result is there.
+// A shop checks a receipt with a slow service, and replies to the client when the result arrives.
 func ExampleTask() {
 	type wallet struct{ Gems int }
 	type purchase struct {

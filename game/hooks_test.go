@@ -34,7 +34,7 @@ func pushes(p *gametest.Player) (all []string) {
 func wantPushes(t *testing.T, p *gametest.Player, want ...string) {
 	t.Helper()
 	if got := pushes(p); !slices.Equal(got, want) {
-		t.Errorf("%s got %q, want %q", p.Name(), got, want)
+		t.Errorf("pushes of %s = %q, want %q", p.Name(), got, want)
 	}
 }
 
@@ -54,7 +54,7 @@ func TestOnCreateRunsOncePerLife(t *testing.T) {
 	ann.Refused(protocol.CodeNotFound, "x:", "guess", nil)
 
 	if w.State(room) != nil {
-		t.Fatal("refused calls have created the room")
+		t.Fatal("rejected calls created the room")
 	}
 
 	var got []int64
@@ -63,7 +63,7 @@ func TestOnCreateRunsOncePerLife(t *testing.T) {
 		w.Crash(room)
 	}
 	if want := []int64{100, 101, 101, 102, 100}; !slices.Equal(got, want) {
-		t.Errorf("counts %v, want %v", got, want)
+		t.Errorf("counts = %v, want %v", got, want)
 	}
 }
 
@@ -97,7 +97,7 @@ func TestPart_StaysUntilOnCloseSucceeds(t *testing.T) {
 		isBroken = false
 		w.Advance(time.Minute)
 		if w.State(who) != nil || closed != 1 {
-			t.Errorf("%v: state %x after OnClose saw %d", who, w.State(who), closed)
+			t.Errorf("%v: state = %x, count seen by OnClose = %d; want no state and 1", who, w.State(who), closed)
 		}
 	}
 }
@@ -122,7 +122,7 @@ func TestOnSession(t *testing.T) {
 	w.Advance(2 * time.Minute)
 
 	if want := []string{"x: 1 true true", "x: 2 false false", "x: 3 true true", "x: 4 false false"}; !slices.Equal(heard, want) {
-		t.Errorf("heard %q, want %q", heard, want)
+		t.Errorf("OnSession calls = %q, want %q", heard, want)
 	}
 }
 
@@ -135,7 +135,7 @@ func TestPlayerPart_NotifiedOfEveryMembershipEnd(t *testing.T) {
 		Player: game.PlayerOf(game.OnLeave(func(_ *counter, c *game.PlayerContext) {
 			left++
 			if c.IsMember() {
-				t.Error("still a member in OnLeave")
+				t.Error("IsMember = true in OnLeave, want false")
 			}
 		})),
 	})
@@ -150,7 +150,7 @@ func TestPlayerPart_NotifiedOfEveryMembershipEnd(t *testing.T) {
 		ann.OK("x:", "join", nil)
 		end()
 		if left != i+1 {
-			t.Fatalf("OnLeave ran %d times after %d ends", left, i+1)
+			t.Fatalf("OnLeave ran %d times, want %d", left, i+1)
 		}
 	}
 }
@@ -184,7 +184,7 @@ func TestRandFollowsTheSeed(t *testing.T) {
 	}
 
 	if first, again, other := roll(7), roll(7), roll(8); first != again || first == other {
-		t.Errorf("seeds 7, 7 and 8 rolled %d, %d and %d", first, again, other)
+		t.Errorf("seeds 7, 7 and 8 rolled %d, %d and %d; want only the first two equal", first, again, other)
 	}
 }
 
@@ -217,7 +217,7 @@ func TestCatchUpCostsTheRoomOneCallPerSecond(t *testing.T) {
 	}
 
 	if want := []int64{101, 101, 101, 104}; !slices.Equal(got, want) || requests != 2 {
-		t.Errorf("got %v with %d requests, want %v with 2", got, requests, want)
+		t.Errorf("counts = %v with %d requests, want %v with 2", got, requests, want)
 	}
 }
 
@@ -270,7 +270,7 @@ func TestTasksAfterACrash(t *testing.T) {
 	}
 }
 
-// Otherwise the result would be dropped, and nobody would notice.
+// An action fails if its result has no handler. Otherwise the result would be dropped silently.
 func TestAction_FailsWithoutHandler(t *testing.T) {
 	task := &game.Task[int, int]{Name: "t"}
 	for name, action := range map[string]func(c *game.RoomContext){
@@ -281,7 +281,7 @@ func TestAction_FailsWithoutHandler(t *testing.T) {
 	} {
 		w := gametest.New(t, game.Game{Name: "x", Room: game.RoomOf(act("do", action))})
 		if code, _ := w.Player("ann").Call("x:", "do", nil); code != protocol.CodeInternal {
-			t.Errorf("%s: %s", name, code)
+			t.Errorf("%s without a result handler = %s, want internal", name, code)
 		}
 	}
 }

@@ -18,7 +18,7 @@ func oddGame() game.Game {
 func wantInPlay(t *testing.T, p *gametest.Player, when string, want bool) {
 	t.Helper()
 	if got := p.IsInPlay(); got != want {
-		t.Errorf("%s: in play is %v, want %v", when, got, want)
+		t.Errorf("%s: IsInPlay = %v, want %v", when, got, want)
 	}
 }
 

@@ -12,7 +12,7 @@ import (
 	"gamed/protocol"
 )
 
-// track is a room that ticks, and writes down its inputs.
+// track is a room that ticks and records its inputs.
 type track struct {
 	Inputs string
 	Ticks  int
@@ -43,7 +43,7 @@ const trackTopic = "track:a"
 
 var trackRoom = game.Address{Topic: trackTopic}
 
-// tolerant is a test in which gametest may complain.
+// tolerant is a testing.TB that ignores the errors that gametest reports.
 type tolerant struct{ testing.TB }
 
 func (tolerant) Errorf(string, ...any) {}
@@ -77,7 +77,7 @@ func checkKeys(t *testing.T, p *gametest.Player, wantPushed, wantState string) {
 		}
 		pushed += push.Text("key")
 		if push.Int("offset") != int64(push.Offset) {
-			t.Errorf("%s came with offset %d", push, push.Offset)
+			t.Errorf("push %s has stream offset %d, want the offset in its payload", push, push.Offset)
 		}
 	}
 	if state := p.State(trackTopic).Text("inputs"); pushed != wantPushed || state != wantState {
@@ -90,7 +90,7 @@ func TestInputsAreSavedAndShownWithTheNextTick(t *testing.T) {
 	before := string(w.State(trackRoom))
 	castKeys(ann, "abc")
 	if string(w.State(trackRoom)) != before {
-		t.Error("a cast has encoded the state")
+		t.Error("a cast saved the state before the next tick")
 	}
 	checkKeys(t, ann, "", "")
 
@@ -120,7 +120,7 @@ func TestInput_SurvivesCrashOnceSeen(t *testing.T) {
 	w, ann := joinTrack(t, 50*time.Millisecond, 0)
 	castKeys(ann, "a")
 	if got := ann.OK(trackTopic, "look", nil).Text("inputs"); got != "a" {
-		t.Errorf("the call has overtaken the cast: %q", got)
+		t.Errorf("inputs = %q, want a: a call must not overtake a cast", got)
 	}
 	w.Crash(trackRoom)
 	checkKeys(t, ann, "a", "a")
@@ -154,6 +154,6 @@ func TestViewsCanBeSentLessOftenThanTicks(t *testing.T) {
 		seen = append(seen, ann.State(trackTopic).Int("ticks"))
 	}
 	if got := fmt.Sprint(seen); got != "[1 1 1 4 4 4 7]" {
-		t.Errorf("ann saw the ticks %s", got)
+		t.Errorf("ticks seen by ann = %s, want [1 1 1 4 4 4 7]", got)
 	}
 }

@@ -88,10 +88,10 @@ func TestTicketsBecomeAMatchThroughCrashes(t *testing.T) {
 	for _, name := range []string{"ann", "bob", "cat"} {
 		p := w.Player(name)
 		if got := p.Pushes(); name != "ann" && len(got) != 1 || name == "ann" && len(got) > 0 {
-			t.Errorf("%s gets %v", name, got)
+			t.Errorf("unread pushes of %s = %v, want none for ann and one for the others", name, got)
 		}
 		if got := p.OK(topic, "join", nil).Text("tickets"); got != "[{[cat] [{b}] 400ms} {[ann bob] [{d} {a}] 200ms}]" {
-			t.Error(got)
+			t.Errorf("tickets = %s, want cat after 400ms and the party of ann and bob after 200ms", got)
 		}
 		p.Refused(protocol.CodeTooLate, raceLobby, "cancel", nil)
 	}
@@ -104,7 +104,7 @@ func TestTicketsBecomeAMatchThroughCrashes(t *testing.T) {
 
 	w.Advance(time.Minute)
 	if w.State(game.Address{Topic: topic}) != nil {
-		t.Error("the empty room stays")
+		t.Error("the empty room was not deleted")
 	}
 }
 
@@ -120,11 +120,11 @@ func TestTicket_EndsWithSessionOrCancel(t *testing.T) {
 		w.Player("bob").Resume()
 		end(w, w.Player("ann"))
 		if got := w.Player("bob").Push("unmatched").Text("reason"); got != "ann has left the party" {
-			t.Errorf("%s: %s", name, got)
+			t.Errorf("%s: reason = %q, want that ann has left the party", name, got)
 		}
 		w.Advance(time.Second)
 		if members, timers := w.Members(raceLobby), w.Timers(game.Address{Topic: raceLobby}); len(members)+len(timers) > 0 {
-			t.Errorf("%s: the lobby has %v and %v", name, members, timers)
+			t.Errorf("%s: the lobby has members %v and timers %v, want none", name, members, timers)
 		}
 	}
 }
@@ -134,7 +134,7 @@ func TestPlayersHearOfAMatchThatItsRoomRefuses(t *testing.T) {
 	queue(w, partyWish{Mode: "wrong"}, "ann", "bob", "cat")
 	w.Advance(5 * time.Second)
 	if got := fmt.Sprint(w.Player("cat").Pushes()); got != `[- unmatched {"topic":"race:","reason":"no such mode"}]` {
-		t.Error(got)
+		t.Errorf("cat's pushes = %s, want one unmatched with the room's error", got)
 	}
 }
 
@@ -145,7 +145,7 @@ func TestTicket_CannotMatchTwice(t *testing.T) {
 	queue(w, partyWish{Mode: "a"}, "ann")
 	w.Advance(time.Second)
 	if w.Panics() == 0 || len(w.Player("ann").Pushes()) > 0 {
-		t.Errorf("%d panics", w.Panics())
+		t.Errorf("Panics = %d, want at least 1 and no push to ann", w.Panics())
 	}
 }
 
@@ -157,19 +157,19 @@ func TestTicket_PausedWhileDisconnected(t *testing.T) {
 	queue(w, partyWish{Mode: "a"}, "cat", "dan")
 	w.Advance(15 * time.Second)
 	if got := w.Player("bob").Pushes(); len(got) > 0 {
-		t.Fatalf("bob gets %v", got)
+		t.Fatalf("bob's pushes while ann is disconnected = %v, want none", got)
 	}
 
 	w.Player("ann").Resume()
 	w.Advance(time.Second)
 	w.Player("ann").Push("matched")
 	if got := fmt.Sprint(w.Members(raceLobby)); got != "[dan]" {
-		t.Errorf("%s wait", got)
+		t.Errorf("waiting players = %s, want [dan]", got)
 	}
 }
 
 func TestTicket_FailureIsIsolated(t *testing.T) {
-	for _, panicsFrom := range []int{1, 2, 3} { // tickets
+	for _, panicsFrom := range []int{1, 2, 3} { // the number of tickets at which the rule starts to panic
 		w := gametest.New(t, races(func(waiting []game.Ticket[mode]) [][]game.Ticket[mode] {
 			if len(waiting) >= panicsFrom && waiting[0].Wishes[0].Mode == "bad" {
 				panic("no such mode")
@@ -188,7 +188,7 @@ func TestTicket_FailureIsIsolated(t *testing.T) {
 			w.Player("eve").Push("unmatched")
 		}
 		if w.Panics() == 0 {
-			t.Error("the panic is not reported")
+			t.Error("Panics = 0, want the rule's panic reported")
 		}
 	}
 }
@@ -233,7 +233,7 @@ func TestMatchmaker_RetriesRejectedMatch(t *testing.T) {
 	w.Restart()
 	w.Advance(5 * time.Second)
 	if got := w.Player("cat").Pushes(); len(got) != 1 || got[0].Event != "matched" || len(w.Members(raceLobby)) > 0 {
-		t.Errorf("cat got %v, and %v still wait", got, w.Members(raceLobby))
+		t.Errorf("cat's pushes = %v, waiting players = %v; want one matched and nobody", got, w.Members(raceLobby))
 	}
 }
 
@@ -247,7 +247,7 @@ func TestMatchmaker_DoesNotRetryCanceledTicket(t *testing.T) {
 	w.Advance(10 * time.Second)
 	w.Player("ann").Push("unmatched")
 	if got := fmt.Sprint(w.Members(raceLobby)); got != "[bob cat]" {
-		t.Errorf("%s wait, want bob and cat", got)
+		t.Errorf("waiting players = %s, want [bob cat]", got)
 	}
 }
 

@@ -32,17 +32,17 @@ func TestHiddenField_PersistedAndHiddenOnlyFromClients(t *testing.T) {
 	ann := w.Player("ann")
 	ann.OK("deck:", "join", nil)
 	if seen := fmt.Sprint(ann.OK("deck:", "deal", gametest.JSON(`{"count":0,"cards":[1]}`)), ann.Pushes()); strings.Contains(seen, "cards") {
-		t.Errorf("the client saw %s", seen)
+		t.Errorf("the client received %s, want no field cards", seen)
 	}
 
 	w.Crash(game.Address{Topic: "deck:"})
 	ann.OK("deck:", "pass", nil)
 	if fmt.Sprint(passed) != "[7 8]" {
-		t.Errorf("the other room got %v", passed)
+		t.Errorf("cards delivered to the other room = %v, want [7 8]", passed)
 	}
 }
 
-// mistakeIn returns why a handler with this payload cannot be made.
+// mistakeIn returns the panic message from declaring a handler with the payload type T.
 func mistakeIn[T any]() (why string) {
 	defer func() { why = fmt.Sprint(recover()) }()
 	game.On("x", func(*game.None, *game.RoomContext, T) (game.None, error) { return game.None{}, nil })
@@ -67,7 +67,7 @@ func TestIgnoredTagsAndFieldsThatCannotBeSentAreErrors(t *testing.T) {
 		"big.Int":              mistakeIn[struct{ Coins big.Int }](),
 	} {
 		if !strings.Contains(got, want) {
-			t.Errorf("%s, want %s in it", got, want)
+			t.Errorf("panic = %s, want it to contain %s", got, want)
 		}
 	}
 }

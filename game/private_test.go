@@ -34,7 +34,7 @@ func TestPrivateRooms_AreHiddenFromStrangers(t *testing.T) {
 		t.Errorf("list = %v, %v; want no rooms", list, err)
 	}
 	if eve.OK("table:", "find", nil).Text("topic") == topic {
-		t.Error("find has seated a stranger")
+		t.Error("find returned a private room")
 	}
 	eve.Refused(protocol.CodeNotFound, topic[:len(topic)-1]+"A", "join", nil)
 	w.Player("cat").Refused(protocol.CodeConflict, "table:", "create", gametest.JSON(`{"labels":{"mode":"wrong"}}`))
@@ -48,7 +48,7 @@ func TestPrivateRooms_ReuseOnlyFreeCodes(t *testing.T) {
 	}
 	first := create("ann")
 	if create("bob") == first {
-		t.Errorf("two parties have the room %s", first)
+		t.Errorf("create returned %s twice, want different rooms", first)
 	}
 
 	w.Advance(time.Minute)

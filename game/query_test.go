@@ -28,7 +28,7 @@ func TestScan_HasEachPlayerOnce(t *testing.T) {
 						seen[strings.TrimSpace(row)]++
 					}
 					if len(page.Rows)*size > 96<<10 {
-						t.Errorf("a page has %d rows of %d bytes", len(page.Rows), size)
+						t.Errorf("a page has %d rows of %d bytes, want at most 96 KiB in total", len(page.Rows), size)
 					}
 					if page.Next != nil {
 						c.Scan("rows", size, *page.Next)

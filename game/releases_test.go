@@ -18,7 +18,7 @@ type (
 	room   = *game.RoomContext
 )
 
-// doing makes a handler that answers with the state.
+// doing makes a handler that replies with the state.
 func doing[S any, C game.AnyContext](event string, f func(*S, C)) game.Handler[S, C] {
 	return game.On(event, func(s *S, c C, _ game.None) (S, error) { f(s, c); return *s, nil }, game.Anyone)
 }
@@ -31,15 +31,15 @@ func hall[S any](handlers ...game.Handler[S, room]) game.Game {
 	return game.Game{Name: "hall", Room: game.RoomOf(append(handlers, doing("get", func(*S, room) {}))...)}
 }
 
-// expect fails the test unless the answer to a call is this JSON.
+// expect fails the test unless the reply to a call is this JSON.
 func expect(t *testing.T, p *gametest.Player, topic, event, want string) {
 	t.Helper()
 	if got := p.OK(topic, event, nil).String(); got != want {
-		t.Errorf("%s %s of %s: %s, want %s", topic, event, p.Name(), got, want)
+		t.Errorf("%s %s by %s = %s, want %s", topic, event, p.Name(), got, want)
 	}
 }
 
-// recorder is a test that only notes its failures and its log.
+// recorder is a testing.TB that records failures and log lines instead of reporting them.
 type recorder struct {
 	testing.TB
 	failures, log string
@@ -211,7 +211,7 @@ func TestUnreadableStateIsNeitherOverwrittenNorExpired(t *testing.T) {
 	expect(t, w.Player("bob"), "shop:", "get", `{"coins":500}`)
 }
 
-// gifts takes gifts of up to 500 coins.
+// gifts accepts gifts of up to 500 coins.
 var gifts = shop(game.OnDeliver("gift", func(s *coins, _ player, in coins) error {
 	s.Coins += in.Coins
 	if in.Coins > 500 {
@@ -278,7 +278,7 @@ func TestRoom_PaysEachPrizeWhenReused(t *testing.T) {
 
 	expect(t, w.Player("bob"), "shop:", "get", `{"coins":300}`)
 	if heard != 3 {
-		t.Errorf("the room heard %d outcomes", heard)
+		t.Errorf("OnDelivered ran %d times, want 3", heard)
 	}
 }
 
@@ -350,7 +350,7 @@ func TestGametestFailsForMessagesThatNobodyTakes(t *testing.T) {
 		r := &recorder{TB: t}
 		gametest.New(r, gifts, hall(doing("give", func(_ *game.None, c room) { send(c) }))).Player("ann").OK("hall:", "give", nil)
 		if !strings.Contains(r.failures, want) {
-			t.Errorf("failures: %q, want %q in them", r.failures, want)
+			t.Errorf("failures = %q, want them to contain %q", r.failures, want)
 		}
 	}
 }
@@ -359,7 +359,7 @@ func TestGametestShowsTheAuthorsLinesOfAPanic(t *testing.T) {
 	r := &recorder{TB: t}
 	gametest.New(r, hall(doing("fail", func(_ *game.None, c room) { c.After("never", 0) }))).Player("ann").Call("hall:", "fail", nil)
 	if !strings.Contains(r.log, "releases_test.go:") || strings.Contains(r.log, "/internal/") || strings.Contains(r.log, "context.go") {
-		t.Error(r.log)
+		t.Errorf("log = %s\nwant a stack trace with the game's frames only", r.log)
 	}
 }
 
@@ -372,11 +372,11 @@ func TestGametestFailsForAHandlerThatBlocks(t *testing.T) {
 		ann.OK("hall:", "sleep", nil)
 	}
 	if !strings.Contains(r.failures, "a handler blocks") || !strings.Contains(r.failures, "releases_test.go:") {
-		t.Errorf("failures: %q", r.failures)
+		t.Errorf("failures = %q, want a report of the blocking handler with its location", r.failures)
 	}
 }
 
-// The stake is on its way when the room closes. OnClose must see it, or it would be deleted with the room.
+// The stake is in flight when the room closes. OnClose must see it, or it would be deleted with the room.
 func TestOnCloseWaitsForEarlierOutcomes(t *testing.T) {
 	isBroken := true
 	end := doing("end", func(_ *coins, c room) { c.Deliver(bobsShop, "gift", coins{-50}); c.Close() })
@@ -455,7 +455,7 @@ func TestOutcome_WaitsForVersionThatDecodesRequest(t *testing.T) {
 	w.Advance(time.Minute)
 
 	if w.Panics() > 0 {
-		t.Errorf("the old version panicked %d times", w.Panics())
+		t.Errorf("Panics in the old version = %d, want 0", w.Panics())
 	}
 
 	w.Restart(v2, gifts)
@@ -474,7 +474,7 @@ func TestMembersSeeAnUpgradedState(t *testing.T) {
 	w.Restart(v2)
 
 	if ann.State("hall:").String() != `{"coins":"5 coins"}` {
-		t.Errorf("ann sees %s", ann.State("hall:"))
+		t.Errorf("ann's state = %s, want the upgraded value, 5 coins", ann.State("hall:"))
 	}
 }
 
@@ -554,7 +554,7 @@ func TestItemWithID_PreservesOnlyOwnFields(t *testing.T) {
 		`"pets":[{"pet_id":2,"age":0,"prize":0}]}`)
 }
 
-// Otherwise messages to such a player would wait for ever, and fill the lobby or the show that sends them.
+// A player at the topic limit still receives messages. Otherwise they would pile up in the lobby or the show that sends them.
 func TestPlayer_ReceivesGiftsAtTopicLimit(t *testing.T) {
 	w := gametest.New(t, gifts, game.Game{Name: "note", HasTopic: game.AnyTopic,
 		Player: game.PlayerOf(doing("add", func(s *coins, _ player) { s.Coins++ }))})
@@ -563,7 +563,7 @@ func TestPlayer_ReceivesGiftsAtTopicLimit(t *testing.T) {
 		bob.OK(fmt.Sprint("note:", i), "add", nil)
 	}
 	if code := w.Deliver(game.Address{Topic: "hall:"}, bobsShop, "gift", coins{5}); code != protocol.CodeOK {
-		t.Fatal(code)
+		t.Fatalf("Deliver = %s, want ok", code)
 	}
 
 	w.Restart()

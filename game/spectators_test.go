@@ -76,7 +76,7 @@ func TestSpectator_CanBeRejected(t *testing.T) {
 		eve := w.Player("eve")
 		eve.Refused(protocol.CodeForbidden, topic, "join", entry{Spectator: true, Password: "wrong"})
 		eve.Refused(protocol.CodeForbidden, topic, "player_read", nil)
-		w.Player("bob").OK(topic, "join", entry{Spectator: true}) // the only place is free again
+		w.Player("bob").OK(topic, "join", entry{Spectator: true}) // the only spectator seat is free again
 	})
 }
 

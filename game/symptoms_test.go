@@ -32,7 +32,7 @@ func TestSymptomsFailATestThatIgnoresThem(t *testing.T) {
 			w.Player("ann").Cast("kart:a", "steer", nil)
 			w.Advance(30 * time.Millisecond)
 			if len(w.RefusedCasts()) != 1 || w.Panics() != 5 {
-				t.Errorf("%v, %d panics", w.RefusedCasts(), w.Panics())
+				t.Errorf("RefusedCasts = %v, Panics = %d; want one cast and 5", w.RefusedCasts(), w.Panics())
 			}
 		},
 	} {
@@ -44,7 +44,7 @@ func TestSymptomsFailATestThatIgnoresThem(t *testing.T) {
 			play(w)
 		})
 		if !strings.Contains(r.failures, want) || want == "" && r.failures != "" {
-			t.Errorf("the test fails with %q, want %q", r.failures, want)
+			t.Errorf("failures = %q, want %q", r.failures, want)
 		}
 	}
 }
@@ -59,6 +59,6 @@ func TestSlowTicksAndAGamesOwnRefusalsFailNoTest(t *testing.T) {
 	w.Player("ann").Cast("kart:a", "steer", gametest.JSON(`{"angle":1}`))
 	w.Advance(5 * time.Millisecond)
 	if w.DroppedTicks() == 0 {
-		t.Error("the slow tick does not show")
+		t.Error("DroppedTicks = 0 after a slow tick, want at least 1")
 	}
 }

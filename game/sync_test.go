@@ -82,38 +82,38 @@ func TestSyncShowsEachMemberTheOwnViewThroughCrashesAndResumes(t *testing.T) {
 
 	for p, own := range map[*gametest.Player]string{ann: "ace", bob: "king"} {
 		if got, want := p.State(boardTopic).String(), `{"filler":[],"members":2,"round":1,"secret":"`+own+`"}`; got != want {
-			t.Errorf("%s has %s, want %s", p.Name(), got, want)
+			t.Errorf("state of %s = %s, want %s", p.Name(), got, want)
 		}
 	}
 
 	if a, b := fmt.Sprint(ann.Pushes()), fmt.Sprint(bob.Pushes()); strings.Contains(a, "king") || strings.Contains(b, "ace") {
-		t.Errorf("a secret has left:\n%s\n%s", a, b)
+		t.Errorf("a secret leaked to the other player:\n%s\n%s", a, b)
 	}
 
 	bob.End()
 	if got := ann.Pushes(); len(got) != 1 || !strings.HasSuffix(got[0].String(), `"changes":[[["members"],1]]}`) {
-		t.Errorf("after bob has left, ann gets %v", got)
+		t.Errorf("ann's pushes after bob left = %v, want one change of members to 1", got)
 	}
 
 	ann.OK(boardTopic, "sync", nil)
 	if got := ann.Push("sync"); got.Has("from") {
-		t.Errorf("ann has asked for the whole view, and gets %v", got)
+		t.Errorf("push after a sync call = %v, want the full view", got)
 	}
 
 	ann.OK(boardTopic, "next", "close")
 	if ann.State(boardTopic).Int("round") != 2 {
-		t.Error("ann has not seen how it ended")
+		t.Error("ann did not receive the final state of the closed room")
 	}
 }
 
-// The last push of the old owner may have died with it.
+// The old owner's last push may have been lost in the crash.
 func TestView_SentInFullAfterTakeover(t *testing.T) {
 	w := gametest.New(t, boards((*game.RoomContext).Player))
 	ann := atBoard(w, "ann")[0]
 	ann.Pushes()
 	w.Crash(game.Address{Topic: boardTopic})
 	if ann.Push("sync").Has("from") {
-		t.Error("ann gets a difference")
+		t.Error("ann received a delta after the takeover, want the full view")
 	}
 }
 
@@ -138,7 +138,7 @@ func TestSyncComputesAViewOnceForThoseWhoShareIt(t *testing.T) {
 		players[0].OK(boardTopic, "team", "blue")
 		for i, p := range players {
 			if knows := p.State(boardTopic).Text("secret") == "flag"; knows != (i == 1 && want > 1) {
-				t.Errorf("%d: %s has %s", want, p.Name(), p.State(boardTopic))
+				t.Errorf("%d views: state of %s = %s, want the secret only in the view of group red", want, p.Name(), p.State(boardTopic))
 			}
 		}
 	}
@@ -154,7 +154,7 @@ func TestView_LargeIsChunkedAndCatchesUp(t *testing.T) {
 		size += len(push.Payload)
 	}
 	if size > 64<<10 {
-		t.Errorf("%d bytes come at once", size)
+		t.Errorf("first burst = %d bytes, want at most 64 KiB", size)
 	}
 
 	ann.OK(boardTopic, "next", "")
@@ -162,7 +162,7 @@ func TestView_LargeIsChunkedAndCatchesUp(t *testing.T) {
 	for _, p := range []*gametest.Player{ann, bob} {
 		var got sight
 		if err := p.State(boardTopic).Payload.Decode(&got); err != nil || len(got.Filler) != 10_000 || got.Round != 1 {
-			t.Errorf("%s has %d texts in round %d: %v", p.Name(), len(got.Filler), got.Round, err)
+			t.Errorf("%s has %d texts in round %d (error %v), want 10000 in round 1", p.Name(), len(got.Filler), got.Round, err)
 		}
 	}
 }
@@ -176,7 +176,8 @@ func TestSync_CastChangesWaitForFastTick(t *testing.T) {
 		before := ann.State(boardTopic).Int("round")
 		w.Advance(period)
 		if before != want || ann.State(boardTopic).Int("round") != 1 {
-			t.Errorf("every %v: round %d before the tick, then %s", period, before, ann.State(boardTopic))
+			t.Errorf("period %v: round = %d before the tick, then state = %s; want %d, then round 1",
+				period, before, ann.State(boardTopic), want)
 		}
 	}
 }
@@ -211,7 +212,7 @@ func TestSync_SendsStateAfterPossiblePushLoss(t *testing.T) {
 		for i, want := range []string{want, want, dealt} {
 			players[i].Resume()
 			if got := fmt.Sprint(players[i].Pushes()); got != "["+want+"]" {
-				t.Errorf("%s gets %s, want %s", players[i].Name(), got, want)
+				t.Errorf("pushes of %s = %s, want %s", players[i].Name(), got, want)
 			}
 		}
 	}

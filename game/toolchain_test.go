@@ -30,13 +30,13 @@ func main() {}`
 }
 
 func TestPackageDoc_BeginsWithGame(t *testing.T) {
-	t.Setenv("GOPROXY", "off") // go doc asks for all modules, and would wait for a network that is silent
+	t.Setenv("GOPROXY", "off") // go doc looks up all modules, and would hang without a network
 	out, err := exec.CommandContext(t.Context(), "go", "doc", "-all", ".").Output()
 	if err != nil {
 		t.Fatal(err)
 	}
 	lines := strings.Split(string(out), "\n")
 	if first := strings.Join(lines[:20], "\n"); !strings.Contains(first, "func main()") {
-		t.Errorf("no whole game in:\n%s", first)
+		t.Errorf("the first 20 lines of go doc have no complete game:\n%s", first)
 	}
 }

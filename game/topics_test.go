@@ -35,7 +35,7 @@ func TestLobbyRoom_Lifecycle(t *testing.T) {
 
 	for paid := range int64(3) {
 		if got := ann.OK(topic, "join", nil).Int("coins"); got != paid || !isListed() {
-			t.Fatalf("the room has %d of %d coins; it is listed: %t", got, paid, isListed())
+			t.Fatalf("coins = %d, listed = %t; want %d, true", got, isListed(), paid)
 		}
 		w.Advance(time.Minute)
 		ann.OK(topic, "pay", nil)
@@ -63,7 +63,7 @@ func TestMembership_EndsWithOnePush(t *testing.T) {
 	}
 
 	for _, reason := range []string{"removed", "closed", "expired"} {
-		// After two minutes Bob's session is over.
+		// After two minutes Bob's session has expired.
 		for caller, absence := range map[string]time.Duration{"ann": 5 * time.Second, "bob": 5 * time.Second, "cat": 2 * time.Minute} {
 			w := gametest.New(t, pub)
 			bob := w.Player("bob")
@@ -78,10 +78,10 @@ func TestMembership_EndsWithOnePush(t *testing.T) {
 			bob.Resume()
 			got := endings(bob)
 			if len(got) != 1 || got[0].String() != `- ended {"topic":"pub:a","reason":"`+reason+`"}` {
-				t.Errorf("%s by %s: bob got %v", reason, caller, got)
+				t.Errorf("%s by %s: bob's pushes = %v, want one ended with this reason", reason, caller, got)
 			}
 			if slices.Contains(w.Members("pub:a"), "bob") {
-				t.Errorf("%s by %s: bob is back", reason, caller)
+				t.Errorf("%s by %s: bob is a member again after the resume", reason, caller)
 			}
 		}
 	}

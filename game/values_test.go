@@ -26,11 +26,11 @@ func TestValuesComeBackAsTheyWent(t *testing.T) {
 
 	const saved = `{"data":"AQLI","short":[0.1,3.4028235e+38],"long":[0.10000000149011612,4095.9375,1073741824.0]}`
 	if got := ann.OK("slot:a", "save", gametest.JSON(saved)).String(); got != saved {
-		t.Errorf("the answer is %s", got)
+		t.Errorf("reply = %s, want %s", got, saved)
 	}
 	for _, want := range strings.Split(strings.Trim(saved, "{}"), `,"`) {
 		if got := ann.State("slot:a").String(); !strings.Contains(got, want) {
-			t.Errorf("the synchronized state %s lacks %s", got, want)
+			t.Errorf("synchronized state = %s, want it to contain %s", got, want)
 		}
 	}
 	ann.Refused(protocol.CodeInvalid, "slot:a", "save", gametest.JSON(`{"data":"hi!","short":[],"long":[]}`))

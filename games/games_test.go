@@ -17,29 +17,29 @@ func TestGames_Coexist(t *testing.T) {
 	ann.Refused(protocol.CodeNotFound, "chess:1", "join", nil)
 }
 
-// Clients address games by name, and people type their words. So no two games may share a name or a word, or use a word of word mode
-// itself.
+// Clients address games by name, and people type their text commands. So no two games may share a name or a command, or use one
+// that is built into word mode.
 func TestNamesAndWordsAreUnique(t *testing.T) {
 	words := map[string]string{"hello": "word mode", "join": "word mode", "call": "word mode", "ping": "word mode", "help": "word mode",
 		"bye": "word mode"}
 	for _, g := range All() {
 		if !protocol.ValidTopic(g.Name + ":") {
-			t.Errorf("%q is no game's name", g.Name)
+			t.Errorf("%q is not a valid game name", g.Name)
 		}
 		for _, w := range g.TextCommands {
 			if words[w.Name] != "" {
-				t.Errorf("the word %q of %s is taken by %s", w.Name, g.Name, words[w.Name])
+				t.Errorf("the text command %q of %s is taken by %s", w.Name, g.Name, words[w.Name])
 			}
 			words[w.Name] = g.Name
 			if w.Help == "" || w.Event == "" {
-				t.Errorf("the word %q says too little: %+v", w.Name, w)
+				t.Errorf("text command %q = %+v, want Help and Event set", w.Name, w)
 			}
 		}
 	}
 
 	for _, name := range []string{"deposit", "withdraw", "transfer", "balance", "say", "who", "leave", "answer"} {
 		if words[name] == "" {
-			t.Errorf("no game has the word %q", name)
+			t.Errorf("no game has the text command %q", name)
 		}
 	}
 }

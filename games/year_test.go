@@ -22,9 +22,9 @@ type year struct {
 	t       *testing.T
 	random  *rand.Rand
 	day     int
-	names   []string // by which the players log in
+	names   []string // the players' login names
 	players []*gametest.Player
-	prizes  int64 // that were paid to players who still exist
+	prizes  int64 // total paid to players who have not been erased
 }
 
 // voteGame is the guide's vote, in a room that closes with its result.
@@ -111,7 +111,7 @@ func (y *year) abandonMatches() {
 		p.Call(table, "wallet", nil)
 	}
 
-	if y.day%7 != 0 { // its ticks would take most of the test's time
+	if y.day%7 != 0 { // a daily duel's ticks would take most of the test's time
 		return
 	}
 	topic := y.players[0].OK(duel.Lobby, "find", nil).Text("topic")

@@ -48,7 +48,7 @@ func startServer(t *testing.T) string {
 	return n.Addrs().Players
 }
 
-// TestScenario_FailureNeverPasses: each scenario drops its errors, and the exit code must be right all the same.
+// Each scenario ignores its errors. The exit code must still report them.
 func TestScenario_FailureNeverPasses(t *testing.T) {
 	addr := startServer(t)
 	up := map[string]int{"by": 1}

@@ -14,7 +14,7 @@ import (
 func TestScenario_CannotShadowCommand(t *testing.T) {
 	defer func() {
 		if said := fmt.Sprint(recover()); !strings.Contains(said, "verify already") {
-			t.Errorf("panic: %s", said)
+			t.Errorf("panic = %s, want a conflict with the command verify", said)
 		}
 	}()
 

@@ -41,7 +41,7 @@ func TestPushesInWords(t *testing.T) {
 			"You are out of trivia:x"},
 	} {
 		if got := (cli.Program{PushTexts: pushTexts}).DescribePush(tc.topic, tc.event, client.Payload(tc.p.Payload())); got != tc.want {
-			t.Errorf("%s %s: %q\nwant %q", tc.topic, tc.event, got, tc.want)
+			t.Errorf("DescribePush(%q, %q) = %q\nwant %q", tc.topic, tc.event, got, tc.want)
 		}
 	}
 }

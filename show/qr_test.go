@@ -13,6 +13,6 @@ func TestQRCode_RenderedOneAtATime(t *testing.T) {
 	gone, cancel := context.WithCancel(t.Context())
 	cancel()
 	if _, err := drawQRCode(gone, "x"); !errors.Is(err, context.Canceled) {
-		t.Errorf("a request that has ended while it waited: %v", err)
+		t.Errorf("drawQRCode canceled while waiting = %v, want context.Canceled", err)
 	}
 }

@@ -26,6 +26,6 @@ e,Eve,banned,990,0,A,1,5,990,0,,,"a"
 	questions := []trivia.Question{{Text: "Why?\nSo;=1", Choices: []string{"a", "@b"}}}
 	err := writeRankedResults(&got, exported, questions, map[string]string{"a": "CODE"})
 	if err != nil || got.String() != want {
-		t.Errorf("%v:\n%s", err, &got)
+		t.Errorf("writeRankedResults = %v, output:\n%s\nwant:\n%s", err, &got, want)
 	}
 }

@@ -38,10 +38,10 @@ func TestPhoto_ScaledUprightWithoutMetadata(t *testing.T) {
 func TestHostilePicturesAreRefused(t *testing.T) {
 	for content, want := range map[string]string{"GIF89a\xff\xff\xff\xff\x00\x00\x00": "65 million", "<svg><script/></svg>": "want PNG"} {
 		if _, _, err := scalePicture([]byte(content)); err == nil || !strings.Contains(err.Error(), want) {
-			t.Errorf("%q: %v", content, err)
+			t.Errorf("scalePicture(%q) = %v, want an error with %q", content, err, want)
 		}
 	}
 	if _, _, err := readPicture(".", "../docs/images/show.png"); err == nil {
-		t.Error("a picture outside the folder was read")
+		t.Error("readPicture outside the folder succeeded, want an error")
 	}
 }

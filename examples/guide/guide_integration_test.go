@@ -23,10 +23,10 @@ func TestPurchase(t *testing.T) {
 	testkit.Must(t, node.WaitReady(t.Context()))
 	url := "http://" + node.Addrs().Admin
 	for _, order := range [][2]string{{"1", "sword"}, {"1", "sword"}, {"2", ""}} {
-		testkit.Await(t, "the answer", func() bool { return paid(t.Context(), url, "", order[0], "ann", order[1]) == http.StatusOK })
+		testkit.Await(t, "status 200", func() bool { return paid(t.Context(), url, "", order[0], "ann", order[1]) == http.StatusOK })
 	}
 	state, err := (&admin.Client{URL: url}).PlayerState(t.Context(), "ann", "shop:")
 	if err != nil || !strings.Contains(string(state), `["sword"]`) {
-		t.Errorf("Ann has %s: %v", state, err)
+		t.Errorf("PlayerState = %s, %v; want exactly one sword", state, err)
 	}
 }

@@ -270,7 +270,7 @@ func TestBank(t *testing.T) {
 		w.Deliver(game.Address{Topic: "mint:"}, game.Address{Player: name, Topic: "bank:"}, "credit", money{Amount: 900})
 	}
 	w.Faults(func(gametest.Delivery) gametest.Fate { return gametest.Twice })
-	w.Player("ann").OK("bank:", "transfer", money{"bob", 500}) // comes back
+	w.Player("ann").OK("bank:", "transfer", money{"bob", 500}) // refunded, because bob's account would exceed its limit
 	want(t, w.Player("ann").OK("bank:", "transfer", money{"bob", 10}), `{"balance":890}`)
 	want(t, w.Player("bob").OK("bank:", "transfer", money{"ann", 1}), `{"balance":909}`)
 }
@@ -483,7 +483,7 @@ func TestVotes(t *testing.T) {
 	ann, bob := w.Player("ann"), w.Player("bob")
 	ann.OK("vote:", "join", nil)
 	ann.OK("vote:", "open", nil)
-	bob.OK("vote:", "join", nil) // has missed the notice
+	bob.OK("vote:", "join", nil) // joins after the standing was published
 	ann.OK("vote:", "vote", ballot{1, 1})
 	bob.OK("vote:", "vote", ballot{1, 1})
 	w.Crash(game.Address{Player: "bob", Topic: "vote:"})
@@ -511,7 +511,7 @@ func TestWeather(t *testing.T) {
 
 func TestBonus(t *testing.T) {
 	if coins := gametest.New(t, bonuses).Player("ann").Push("bonus").Int("coins"); coins < 101 || coins > 110 {
-		t.Errorf("%d coins after the first login", coins)
+		t.Errorf("coins after the first login = %d, want 101 to 110", coins)
 	}
 }
 

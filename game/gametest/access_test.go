@@ -27,7 +27,7 @@ func TestGuestsGetOnlyTheEventsThatAllowThem(t *testing.T) {
 	for _, event := range []string{"join", "leave", "knock"} {
 		code, answer := guest.Call("closed:a", event, nil)
 		if code != protocol.CodeForbidden || !strings.Contains(string(answer), "field Guests") {
-			t.Errorf("%s: %s %q", event, code, answer)
+			t.Errorf("%s = %s %q, want forbidden with a hint at the field Guests", event, code, answer)
 		}
 		guest.OK("ajar:a", event, nil)
 	}
@@ -62,5 +62,5 @@ func TestToken_ScopedCannotResumeWiderSession(t *testing.T) {
 	ann.SetScope(math.MaxInt64, "door:public")
 	ann.Resume()
 	ann.SetScope(math.MaxInt64)
-	ann.Refused(protocol.CodeForbidden, "door:private", "leave", nil) // join first
+	ann.Refused(protocol.CodeForbidden, "door:private", "leave", nil) // the new session is not a member
 }

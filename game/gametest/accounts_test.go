@@ -90,7 +90,7 @@ func wantCode(t *testing.T, got, want protocol.Code) {
 	}
 }
 
-// faultFor gives the attempts of an event a fate, for a time.
+// faultFor applies fate to every delivery of event for the duration d.
 func faultFor(w *gametest.World, d time.Duration, event string, fate gametest.Fate) {
 	until := w.Now().Add(d)
 	w.Faults(func(m gametest.Delivery) gametest.Fate {
@@ -112,7 +112,7 @@ func TestLink_RedirectsLoginsAndSenders(t *testing.T) {
 	w.Player("bob").OK(estateTopic, "pay", bequest{To: "ann", Coins: 5})
 	wantCoins(t, w, "ann", 105)
 	if name := w.Player("ann").Name(); name != "guest-a" {
-		t.Errorf("the account plays as %s", name)
+		t.Errorf("Name of the linked account = %s, want guest-a", name)
 	}
 	wantCode(t, w.Deliver(game.Address{Topic: "shop:"}, estateOf("ann"), "credit", bequest{Coins: 1}), protocol.CodeOK)
 	var worth estate
@@ -211,7 +211,7 @@ func TestErase_WhileLinkIsPending(t *testing.T) {
 	wantCode(t, w.Link("guest-a", "ann"), protocol.CodeUnavailable)
 	wantCode(t, w.Erase("guest-a"), protocol.CodeOK)
 	if name := w.Player("ann").Name(); name != "ann" {
-		t.Errorf("the account still stands for %s", name)
+		t.Errorf("Name after the erasure = %s, want ann", name)
 	}
 }
 
@@ -268,7 +268,7 @@ func TestAccount_ChangesNeedTheStore(t *testing.T) {
 	wantCoins(t, w, "ann", 100)
 }
 
-// The reply to what OnClose has asked must not create the part again: its next OnClose would pay a second time.
+// The reply to an Ask from OnClose must not create the part again: its next OnClose would pay a second time.
 func TestErase_RunsOnCloseOnce(t *testing.T) {
 	var closes []bool
 	isBroken := false

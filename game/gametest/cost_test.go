@@ -18,7 +18,7 @@ func lenient(t testing.TB, g game.Game) *World {
 	return w
 }
 
-// arena ticks in the raw API.
+// arena is a ticking room, written against the low-level API of package part.
 type arena struct{ probe }
 
 var arenaPush = part.NewMap().Int("n", 1)
@@ -36,7 +36,7 @@ func (a *arena) Tick(c *part.Context) {
 	c.Send("p1", "you", arenaPush)
 }
 
-// The measure ends where the pushes leave the room's outbox.
+// The measurement ends where the pushes leave the room's outbox.
 func TestTick_DoesNotAllocate(t *testing.T) {
 	w := lenient(t, game.Game{Name: "arena", Room: roomKind(part.Capabilities{}, func() part.Room { return &arena{} })})
 	for i := range 10 {
@@ -53,7 +53,7 @@ func TestTick_DoesNotAllocate(t *testing.T) {
 		}
 	})
 	if pushes != 600 || allocs > 0 && !tier.IsRace { // under the race detector sync.Pool drops values
-		t.Errorf("200 ticks made %d pushes, and %v allocations each", pushes, allocs)
+		t.Errorf("200 ticks made %d pushes and %v allocations per tick, want 600 and 0", pushes, allocs)
 	}
 }
 

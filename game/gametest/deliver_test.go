@@ -66,7 +66,7 @@ func (p *purse) Delivered(c *part.Context, d *part.Delivery) {
 }
 
 func (w *World) coins(player string) (n int64) {
-	_ = part.Payload(w.State(game.Address{Player: player, Topic: "gifts:x"})).Decode(&n) // without a state: 0
+	_ = part.Payload(w.State(game.Address{Player: player, Topic: "gifts:x"})).Decode(&n) // a part without state has 0 coins
 	return n
 }
 
@@ -77,9 +77,9 @@ func TestDelivery_ExecutesOnceOrBounces(t *testing.T) {
 		w.Faults(func(Delivery) Fate { return fate })
 		give := func(to string, n int64) { ann.OK("gifts:x", "give", part.NewMap().Text("to", to).Int("n", n)) }
 		give("bob", 1)
-		give("bob", 101) // the receiver refuses it
+		give("bob", 101) // the receiver rejects it
 		give("bob", 13)  // the receiver's handler panics
-		give("bob", 7)   // the receiver says "try again" until half past
+		give("bob", 7)   // the receiver replies busy for the first 30 s
 		give("", 5)
 		w.Crash(game.Address{Player: "ann", Topic: "gifts:x"})
 		w.Advance(time.Second)
@@ -87,7 +87,7 @@ func TestDelivery_ExecutesOnceOrBounces(t *testing.T) {
 		w.Advance(time.Minute)
 
 		if a, b, r := w.coins("ann"), w.coins("bob"), w.coins(""); a != -13 || b != 8 || r != 5 {
-			t.Errorf("fate %d: ann has %d, bob %d, the room %d", fate, a, b, r)
+			t.Errorf("fate %d: coins of ann, bob and the room = %d, %d, %d; want -13, 8, 5", fate, a, b, r)
 		}
 	}
 }
@@ -109,17 +109,17 @@ func TestDeliveriesThatWaitAreBounded(t *testing.T) {
 	ann.Refused(protocol.CodeBusy, "gifts:x", "give", part.NewMap().Text("to", "bob"))
 	ann.OK("gifts:x", "give", part.NewMap().Text("to", "cat"))
 	if a, c := w.coins("ann"), w.coins("cat"); a != -part.MaxDeliveries-1 || c != 1 {
-		t.Errorf("ann has %d, cat %d", a, c)
+		t.Errorf("coins of ann and cat = %d, %d; want %d, 1", a, c, -part.MaxDeliveries-1)
 	}
 
 	w.Faults(nil)
 	w.Advance(time.Minute)
 	if b := w.coins("bob"); b != part.MaxDeliveries {
-		t.Errorf("bob has %d", b)
+		t.Errorf("bob's coins = %d, want %d", b, part.MaxDeliveries)
 	}
 }
 
-// No coin of the bank is lost, whatever the network does.
+// Deliver returns the receiver's code. This receiver rejects more than 100 coins.
 func ExampleWorld_Deliver() {
 	w := New(&testing.T{}, gifts())
 	shop := game.Address{Topic: "gifts:x"}
@@ -138,12 +138,12 @@ func TestDelivery_AsDurableAsSender(t *testing.T) {
 	w.Advance(time.Minute)
 
 	if w.coins("bob") != 0 {
-		t.Error("bob has taken a prize that cannot be stored")
+		t.Error("bob received a durable prize while the store was down")
 	}
 
 	w.StoreDown(false)
 	w.Advance(time.Minute)
 	if w.coins("bob") != 1 {
-		t.Errorf("bob has %d", w.coins("bob"))
+		t.Errorf("bob's coins after the store recovered = %d, want 1", w.coins("bob"))
 	}
 }

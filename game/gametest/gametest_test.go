@@ -72,7 +72,7 @@ func (t *tb) Errorf(f string, args ...any) { t.errors = append(t.errors, fmt.Spr
 func (t *tb) has(real *testing.T, text string) {
 	real.Helper()
 	if len(t.errors) != 1 || !strings.Contains(t.errors[0], text) {
-		real.Errorf("errors %q, want one with %q", t.errors, text)
+		real.Errorf("errors = %q, want one with %q", t.errors, text)
 	}
 }
 
@@ -88,7 +88,7 @@ func TestChanged_OmissionFailsTest(t *testing.T) {
 
 	ann.OK("probe:x", "say so", nil)
 	if len(f.errors) != 0 {
-		t.Errorf("errors %q", f.errors)
+		t.Errorf("errors = %q, want none", f.errors)
 	}
 	if got := ann.OK("probe:x", "forget", nil).Int("n"); got != 2 {
 		t.Errorf("n = %d in the handler, want 2", got)
@@ -96,7 +96,7 @@ func TestChanged_OmissionFailsTest(t *testing.T) {
 
 	f.has(t, "must only read it")
 	if got := ann.OK("probe:x", "say so", nil).Int("n"); got != 2 {
-		t.Errorf("n = %d: a change that was not committed is kept", got)
+		t.Errorf("n = %d, want 2: the uncommitted change must be discarded", got)
 	}
 }
 
@@ -104,7 +104,7 @@ func TestSnapshot_OmittedStateIsLost(t *testing.T) {
 	ann := New(t, players(func(p *probe, c *part.Context, m *part.Message) {
 		p.secret++
 		if p.secret > 1 {
-			t.Error("a field that Snapshot forgets was kept")
+			t.Error("a field that Snapshot omits survived until the next call")
 		}
 		p.n++
 		c.Changed()
@@ -126,10 +126,10 @@ func TestPayloadsAreSpoiltAfterTheHandler(t *testing.T) {
 	sent := part.NewMap().Int("a", 1).Payload()
 	code, got := ann.Call("probe:x", "a", sent)
 	if code != protocol.CodeOK || string(got) != string(part.NewMap().Int("a", 1).Payload()) {
-		t.Errorf("answered %s % x", code, got)
+		t.Errorf("Call = %s % x, want ok and the request's payload", code, got)
 	}
 	if !slices.Equal(kept, game.Payload{0xc1, 0xc1, 0xc1, 0xc1}) {
-		t.Errorf("kept % x, want it spoilt", kept)
+		t.Errorf("retained payload = % x, want it overwritten with c1", kept)
 	}
 }
 
@@ -171,12 +171,12 @@ func TestPanic_RollsBackMembership(t *testing.T) {
 	w.Player("ann").OK("probe:x", "a", nil)
 	w.Player("bob").Refused(protocol.CodeInternal, "probe:x", "break", nil)
 	if got := w.Members("probe:x"); !slices.Equal(got, []string{"ann"}) {
-		t.Errorf("members %v", got)
+		t.Errorf("Members after the panic = %v, want [ann]", got)
 	}
 
 	w.Player("bob").OK("probe:x", "a", nil)
 	if got := w.Members("probe:x"); !slices.Equal(got, []string{"bob"}) {
-		t.Errorf("members %v", got)
+		t.Errorf("Members = %v, want [bob]", got)
 	}
 }
 
@@ -204,20 +204,20 @@ func TestCallsEndByTheirDeadline(t *testing.T) {
 	ann.Refused(protocol.CodeAborted, "probe:x", "never", nil)
 
 	if d := w.Now().Sub(begin); d != part.DeferTimeout {
-		t.Errorf("a client's call ended after %v", d)
+		t.Errorf("the deferred call timed out after %v, want %v", d, part.DeferTimeout)
 	}
 
 	ann.OK("probe:x", "call never", nil)
 	w.Advance(part.DeferTimeout - 1)
 	if len(heard) != 0 {
-		t.Errorf("heard %q too early", heard)
+		t.Errorf("replies before the deadline = %q, want none", heard)
 	}
 
 	w.Advance(1)
 	ann.OK("probe:x", "call twice", nil)
 	want := []string{`answered tag aborted {"message":"the game began the call and did not answer it"}`, `answered tag ok {"a":1}`}
 	if !slices.Equal(heard, want) {
-		t.Errorf("heard %q, want %q", heard, want)
+		t.Errorf("replies = %q, want %q", heard, want)
 	}
 }
 
@@ -245,7 +245,7 @@ func TestTimersFireInOrder(t *testing.T) {
 	w.Player("ann").OK("probe:x", "a", nil)
 	w.Advance(time.Minute)
 	if want := []string{"timer now 00", "timer a 01", "timer a2 02", "timer b 03"}; !slices.Equal(heard, want) {
-		t.Errorf("heard %q, want %q", heard, want)
+		t.Errorf("timers = %q, want %q", heard, want)
 	}
 }
 
@@ -293,7 +293,7 @@ func TestMonitors(t *testing.T) {
 		heard = append(heard, p.Text("of"))
 	}
 	if want := []string{"nobody noproc", "n1 crashed", "n1 noconnection", "n1 noconnection", "bob ended"}; !slices.Equal(heard, want) {
-		t.Errorf("told of %q, want %q", heard, want)
+		t.Errorf("Down notifications = %q, want %q", heard, want)
 	}
 }
 
@@ -334,14 +334,14 @@ func TestTasks(t *testing.T) {
 	w.Advance(2999 * time.Millisecond)
 
 	if tries != 2 || len(heard) != 0 {
-		t.Errorf("%d tries, heard %q before the last", tries, heard)
+		t.Errorf("before the last attempt: attempts = %d, results = %q; want 2 and none", tries, heard)
 	}
 
 	w.Advance(time.Millisecond)
 	ann.OK("probe:x", "broken", nil)
 	want := []string{`answered flaky ok {"a":1}`, `answered broken internal {"message":"the task failed"}`}
 	if !slices.Equal(heard, want) || w.Panics() != 1 {
-		t.Errorf("heard %q, want %q", heard, want)
+		t.Errorf("results = %q with %d panics, want %q with 1", heard, w.Panics(), want)
 	}
 
 	tries = 0
@@ -350,7 +350,7 @@ func TestTasks(t *testing.T) {
 	w.Advance(time.Minute)
 
 	if tries != 1 || len(heard) != 2 {
-		t.Errorf("after it was stopped: %d tries, heard %q", tries, heard)
+		t.Errorf("after StopTask: attempts = %d, results = %q; want 1 and no new result", tries, heard)
 	}
 }
 
@@ -371,15 +371,15 @@ func TestExpiry(t *testing.T) {
 	w.Advance(time.Minute - 1)
 
 	if got := ann.OK("probe:x", "a", nil).Int("n"); got != 2 {
-		t.Errorf("n = %d before", got)
+		t.Errorf("n before the expiry = %d, want 2", got)
 	}
 
 	w.Advance(time.Minute)
 	if len(w.Members("probe:x")) != 0 || w.State(game.Address{Topic: "probe:x"}) != nil {
-		t.Error("members or state are left")
+		t.Error("the expired room still has members or state")
 	}
 	if got := ann.OK("probe:x", "a", nil).Int("n"); got != 1 {
-		t.Errorf("n = %d after", got)
+		t.Errorf("n after the expiry = %d, want 1", got)
 	}
 }
 

@@ -22,7 +22,7 @@ func heap() int {
 	return int(m.HeapAlloc)
 }
 
-// One client sends the 60 calls a second that it may. In the full tier it does so for ten minutes of fake time.
+// One client sends 60 calls per second, which is the rate limit. In the full tier it does so for ten minutes of fake time.
 func TestClient_OccupiesLittleMemory(t *testing.T) {
 	abuseFor := tier.Pick(15*time.Second, 15*time.Second, 10*time.Minute)
 	type caller func(topic, event string, payload any) (foundTopic string)
@@ -62,7 +62,7 @@ func TestClient_OccupiesLittleMemory(t *testing.T) {
 			call(topic, "join", nil)
 			call(topic, "say", hi)
 		},
-		"returns to empty rooms": func(call caller, _ string) { // just before they would leave memory
+		"returns to empty rooms": func(call caller, _ string) { // just before they would be evicted
 			topic := oneOf(295)
 			call(topic, "join", nil)
 			call(topic, "leave", nil)
@@ -78,7 +78,7 @@ func TestClient_OccupiesLittleMemory(t *testing.T) {
 			for range 64 {
 				call("chat:"+id, "say", text)
 			}
-			call("chat:"+id, "say", object{"text": strings.Repeat("x", 950)}) // as much as the room keeps for a lone member
+			call("chat:"+id, "say", object{"text": strings.Repeat("x", 950)}) // as much as the room retains for a lone member
 		},
 	}
 
@@ -97,7 +97,7 @@ func TestClient_OccupiesLittleMemory(t *testing.T) {
 
 	abuses["asks for long labels"] = func(call caller, id string) {
 		if topic := call("duel:", "find", object{"labels": object{"a": strings.Repeat("x", 64), "b": fmt.Sprintf("%64s", id)}}); topic != "" {
-			t.Error("a match was opened")
+			t.Error("find opened a match with oversized labels, want a rejection")
 		}
 	}
 
@@ -125,14 +125,14 @@ func TestClient_OccupiesLittleMemory(t *testing.T) {
 				abuse(func(topic, event string, payload any) string {
 					f := bad.Start(topic, event, payload).payload.Fields()
 					w.Advance(time.Second / 60)
-					bad.unreadPushes = nil // what the client keeps does not count
+					bad.unreadPushes = nil // the client's own memory is not measured
 					clear(bad.lastPushes)
 					clear(bad.offsets)
 					return f.Text("topic")
 				}, "n"+strconv.Itoa(i))
 			}
 
-			bad.mirrors = nil // the client's too, but it needs them while pushes come
+			bad.mirrors = nil // also client memory, but needed as long as pushes arrive
 			grown := heap() - before
 			t.Logf("%s: %d KiB", name, grown>>10)
 			if grown > 1<<20 {
@@ -151,7 +151,7 @@ func TestTopic_CountsTenSecondsAfterLeave(t *testing.T) {
 	}
 
 	ann.Refused(protocol.CodeForbidden, "chat:new", "join", nil)
-	for _, event := range []string{"leave", "join", "leave"} { // to return needs no further room
+	for _, event := range []string{"leave", "join", "leave"} { // rejoining a topic takes no additional slot
 		ann.OK("chat:0", event, nil)
 	}
 

@@ -21,7 +21,7 @@ func (p *Player) resend(ref uint64, topic, event string, payload any) (protocol.
 
 var hi = object{"text": "hi"}
 
-// unanswered makes calls that the room executes, but whose answers are lost on the way to the player's entity. Answers are lost until
+// unanswered makes calls that the room executes, but whose replies are lost on the way to the player's entity. Replies are lost until
 // the test resets World.sendCommitted.
 func (p *Player) unanswered(topic string, events ...string) {
 	p.world.sendCommitted = func(e *envelope.Envelope, to envelope.NodeID) {
@@ -35,7 +35,7 @@ func (p *Player) unanswered(topic string, events ...string) {
 }
 
 func TestRoom_CachesOnlyUnreceivedReplies(t *testing.T) {
-	for _, wait := range []time.Duration{0, 11 * time.Second} { // the call is still open, or was answered unavailable
+	for _, wait := range []time.Duration{0, 11 * time.Second} { // the call is still open, or has failed with unavailable
 		w := New(t, chat.Game())
 		ann := w.Player("ann")
 		ann.OK("chat:a", "join", nil)
@@ -52,7 +52,7 @@ func TestRoom_CachesOnlyUnreceivedReplies(t *testing.T) {
 		var kept state.Change
 		w.worker.WithEntity("chat/b", func(e shard.Entity) { e.Snapshot(&kept) })
 		if _, ok := kept.Sections()["r/ann/"+ann.session+"/3"]; ok {
-			t.Error("the room keeps the answer to a stale ref")
+			t.Error("the room still caches the reply to a stale ref")
 		}
 
 		w.Crash(game.Address{Player: "ann"})
@@ -73,7 +73,7 @@ func TestVisit_RetryIsDeduplicated(t *testing.T) {
 	w.Advance(5 * time.Second)
 
 	if seen, members := bob.Pushes(), w.Members("chat:a"); len(seen) != 3 || len(members) != 1 || len(ann.calls) > 0 {
-		t.Errorf("bob saw %v, the members are %v, and %d calls are open", seen, members, len(ann.calls))
+		t.Errorf("bob's pushes = %v, members = %v, open calls = %d; want 3 pushes, 1 member and 0 calls", seen, members, len(ann.calls))
 	}
 }
 
@@ -88,8 +88,8 @@ func TestLaterCallsDoNotPushOutAnAnswerThatWasLost(t *testing.T) {
 		ann.OK("chat:a", "say", hi)
 	}
 
-	w.Advance(5 * time.Second) // the player's entity sends the call again
+	w.Advance(5 * time.Second) // the player's entity retries the call
 	if n := ann.OK("chat:a", "say", hi).Int("offset"); n != 602 {
-		t.Errorf("602 calls were executed %d times", n)
+		t.Errorf("executions = %d, want 602, one for each call", n)
 	}
 }

@@ -15,7 +15,7 @@ import (
 	"gamed/protocol"
 )
 
-// den is a room with two seats that does what it is told.
+// den is a room with two seats that runs the action named in each call.
 type den struct {
 	IsPrivate bool
 	Log       []string
@@ -92,7 +92,7 @@ func TestSeatsSpectatorsAndInvitations(t *testing.T) {
 	ann.OK("den:a", "do", order{"invite", "bob"})
 
 	if got := bob.Push("invited").String(); got != `- invited {"topic":"den:a","by":"ann"}` {
-		t.Error(got)
+		t.Errorf("push = %s, want ann's invitation to den:a", got)
 	}
 
 	w.Crash(game.Address{Topic: "den:a"})
@@ -112,7 +112,7 @@ func TestSeatsSpectatorsAndInvitations(t *testing.T) {
 	cat.End()
 
 	if got := ann.OK("den:a", "do", nil).Text("seen"); got != "[{1 cat 1}] 1[cat false cat true cat left score]" {
-		t.Error(got)
+		t.Errorf("room summary = %s, want cat's score, disconnect, reconnect and leave", got)
 	}
 }
 
@@ -127,14 +127,14 @@ func TestBoardsAndGroupsAreUndoneSavedAndDeleted(t *testing.T) {
 	ann.Refused(protocol.CodeInvalid, "den:a", "do", order{"cheat", "cat"})
 	w.Crash(game.Address{Topic: "den:a"})
 	if got := ann.OK("den:a", "do", order{What: "close"}).Text("seen"); got != "[{1 bob 2} {2 ann 1}] 3score[]" {
-		t.Error(got)
+		t.Errorf("room summary after the crash = %s, want the board and group without the rejected call", got)
 	}
 
 	w.Advance(time.Millisecond)
 	ann.OK("den:a", "join", nil)
 	ann.SetLag(time.Second)
 	if got := ann.OK("den:a", "do", nil); got.Text("seen") != "[] 0[]" || got.Int("age") != 1000 {
-		t.Error(got)
+		t.Errorf("reply of the reopened room = %s, want an empty board, no group and an age of 1000 ms", got)
 	}
 }
 
@@ -166,7 +166,7 @@ func TestPagesOfABoard(t *testing.T) {
 		{"d", 0, math.MaxInt}: "[{1 a 9} {2 b 8} {3 c 7} {4 d 6} {5 e 5}]",
 	} {
 		if got := ann.OK("rank:", "page", in).String(); got != `"`+want+`"` {
-			t.Errorf("%v: %s, want %s", in, got, want)
+			t.Errorf("page(%v) = %s, want %s", in, got, want)
 		}
 	}
 }
@@ -184,13 +184,13 @@ func TestLimits_ExceedingFailsTest(t *testing.T) {
 
 func TestLobby_FillsRoomsExactlyAndCleansUp(t *testing.T) {
 	w := New(t, dens)
-	w.Faults(func(Delivery) Fate { return Lose }) // so all players ask before any room has answered
+	w.Faults(func(Delivery) Fate { return Lose }) // so all players call find before any room has replied
 	var calls []*Pending
 	for i := range 12 {
 		calls = append(calls, w.Player(fmt.Sprint("p", i)).Start("den:", "find", object{"labels": object{"map": fmt.Sprint(i % 2)}}))
 	}
 	if list := w.Player("p0").OK("den:", "list", nil).Payload.Fields(); len(list.List("rooms")) != 6 {
-		t.Error("the lobby does not count the seats that it has promised")
+		t.Error("the lobby does not list 6 rooms for 12 reserved seats")
 	}
 
 	w.Faults(nil)
@@ -200,13 +200,13 @@ func TestLobby_FillsRoomsExactlyAndCleansUp(t *testing.T) {
 		_, answer := call.Wait()
 		topic := Value{t, answer}.Text("topic")
 		rooms[topic] += fmt.Sprint(i % 2)
-		if i < 6 { // the others never come
+		if i < 6 { // the others never join
 			w.Player(fmt.Sprint("p", i)).OK(topic, "join", nil)
 		}
 	}
 
 	if got := fmt.Sprint(slices.Sorted(maps.Values(rooms))); got != "[00 00 00 11 11 11]" {
-		t.Errorf("the rooms have players of the maps %s", got)
+		t.Errorf("players' maps by room = %s, want three full rooms for each map", got)
 	}
 	for _, p := range w.players {
 		p.End()
@@ -215,7 +215,7 @@ func TestLobby_FillsRoomsExactlyAndCleansUp(t *testing.T) {
 	w.Advance(41 * time.Second)
 	for topic := range rooms {
 		if list := w.Player("p0").OK("den:", "list", nil); w.State(game.Address{Topic: topic}) != nil || list.String() != `{"rooms":[]}` {
-			t.Errorf("%s is still there: %s", topic, list)
+			t.Errorf("%s still has state, or list = %s is not empty", topic, list)
 		}
 	}
 }
@@ -233,12 +233,12 @@ func TestLobby_TracksRooms(t *testing.T) {
 		ann.OK("den:a", "do", order{What: step[0]})
 		w.Advance(time.Second)
 		if got := bob.OK("den:", "list", nil).Value("rooms").String(); got != step[1] {
-			t.Errorf("after %s: %s", step[0], got)
+			t.Errorf("rooms after %s = %s, want %s", step[0], got, step[1])
 		}
 	}
 
 	w.Faults(func(Delivery) Fate { return Lose })
-	bob.OK("den:a", "join", nil) // the lobby does not hear that the room is full
+	bob.OK("den:a", "join", nil) // the lobby is not notified that the room is full
 	w.Faults(nil)
 	if got := w.Player("cat").OK("den:", "find", nil).Text("topic"); got == "den:a" {
 		t.Error("cat was sent to a full room")

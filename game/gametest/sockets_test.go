@@ -9,7 +9,7 @@ import (
 	"gamed/internal/part"
 )
 
-// attentive is a room that tells its members when another member's connection breaks or comes back.
+// attentive is a room that notifies its members when another member disconnects or reconnects.
 type attentive struct{ part.Stateless }
 
 func (attentive) Call(c *part.Context, _ *part.Message) { c.Join() }
@@ -35,7 +35,7 @@ func TestSockets(t *testing.T) {
 		heard = append(heard, p.Event)
 	}
 	if want := []string{"dropped", "resumed", "dropped", "left"}; !slices.Equal(heard, want) {
-		t.Errorf("heard %q, want %q", heard, want)
+		t.Errorf("ann's pushes = %q, want %q", heard, want)
 	}
 }
 
@@ -58,6 +58,6 @@ func TestFind(t *testing.T) {
 
 	gone := `answered bob not_found {"message":"the player is not here"}`
 	if want := []string{`answered bob ok {"socket":true}`, `answered bob ok {"socket":false}`, gone}; !slices.Equal(heard, want) {
-		t.Errorf("heard %q, want %q", heard, want)
+		t.Errorf("results of Find = %q, want %q", heard, want)
 	}
 }

@@ -12,7 +12,7 @@ import (
 	"gamed/protocol"
 )
 
-// doing makes a room's handler without payload and answer.
+// doing returns a room handler with an empty payload and an empty reply.
 func doing[S any](event string, f func(*S, *game.RoomContext)) game.Handler[S, *game.RoomContext] {
 	return game.On(event, func(s *S, c *game.RoomContext, _ game.None) (game.None, error) { f(s, c); return game.None{}, nil })
 }
@@ -45,7 +45,7 @@ func TestState_RestorableOnceSaved(t *testing.T) {
 		}),
 		doing("check", func(s *state, _ *game.RoomContext) {
 			if !math.IsNaN(s.Average) || s.Step != -time.Second/60 || !s.At.Equal(at) {
-				t.Errorf("restored as %+v", *s)
+				t.Errorf("restored state = %+v, want the saved NaN, duration and time", *s)
 			}
 		}))
 
@@ -73,7 +73,7 @@ func TestMessage_OverLimitBounces(t *testing.T) {
 	).OK("r:", "send", nil)
 
 	if back != 111 {
-		t.Errorf("%d of 111 came back", back)
+		t.Errorf("refunded coins = %d, want 111", back)
 	}
 }
 
@@ -97,7 +97,7 @@ func TestMembers_RemovableWhileIterating(t *testing.T) {
 
 	ann.OK("r:", "clear", nil)
 	if len(ann.world.Members("r:")) > 0 {
-		t.Errorf("%d members are left", len(ann.world.Members("r:")))
+		t.Errorf("members = %d, want 0", len(ann.world.Members("r:")))
 	}
 }
 
@@ -105,7 +105,7 @@ func TestRoom_InactiveOnceClosed(t *testing.T) {
 	for _, by := range []string{"call", "timers", "deliveries"} {
 		sell := func(isSold *bool, c *game.RoomContext) {
 			if *isSold {
-				t.Errorf("%s: sold twice", by)
+				t.Errorf("%s: a handler ran after Close", by)
 			}
 			*isSold = true
 			c.Close()
@@ -123,7 +123,7 @@ func TestRoom_InactiveOnceClosed(t *testing.T) {
 		ann.unanswered("r:", by)
 		ann.world.sendCommitted = ann.world.enqueueMessage
 		if code, _ := ann.resend(ann.lastRef, "r:", by, hi); code != protocol.CodeOK {
-			t.Errorf("%s: sent again, the call gets %s", by, code)
+			t.Errorf("%s: retried call = %s, want ok", by, code)
 		}
 		ann.Refused(protocol.CodeForbidden, "r:", "call", nil)
 	}

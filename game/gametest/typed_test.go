@@ -13,7 +13,7 @@ import (
 
 // table is a room that uses everything that a typed room has.
 type table struct {
-	bets   map[string]int // unexported, and saved all the same
+	bets   map[string]int // unexported, but still persisted
 	Closed bool
 	Last   string
 }
@@ -91,7 +91,7 @@ const red = "table:red"
 func wantJSON(t *testing.T, got gametest.Value, want string) {
 	t.Helper()
 	if got.String() != want {
-		t.Errorf("%s, want %s", got, want)
+		t.Errorf("value = %s, want %s", got, want)
 	}
 }
 
@@ -114,7 +114,7 @@ func TestTypedRoom(t *testing.T) {
 	ann.End()
 
 	if got := bob.Push("left").String(); got != `table:red left "ann"` {
-		t.Error(got)
+		t.Errorf("push = %s, want that ann left table:red", got)
 	}
 
 	wantJSON(t, bob.OK(red, "total", nil), `{"amount":0}`)
@@ -122,7 +122,7 @@ func TestTypedRoom(t *testing.T) {
 	bob.Refused(protocol.CodeForbidden, red, "leave", nil)
 }
 
-// A refused or crashed call leaves nothing behind: no change, no push, no membership.
+// A call that is rejected or panics leaves nothing behind: no change, no push, no membership.
 func TestTyped_FailureRollsBack(t *testing.T) {
 	w := gametest.New(t, tables())
 	ann := w.Player("ann")
@@ -133,7 +133,7 @@ func TestTyped_FailureRollsBack(t *testing.T) {
 	bob.Refused(protocol.CodeForbidden, red, "bet", bet{1})
 
 	if m := w.Members(red); len(m) != 1 {
-		t.Errorf("members %v", m)
+		t.Errorf("Members = %v, want [ann]", m)
 	}
 
 	ann.Refused(protocol.CodeInternal, red, "bet", bet{13})
@@ -146,12 +146,12 @@ func TestTyped_FailureRollsBack(t *testing.T) {
 	wantJSON(t, ann.OK(red, "join", nil), `{"players":1,"last":"ann","offset":1}`)
 
 	if p := ann.Pushes(); len(p) != 1 || p[0].Event != "closed" {
-		t.Errorf("pushes %v", p)
+		t.Errorf("pushes = %v, want only closed", p)
 	}
 
 	code, answer := ann.Call(red, "bet", bet{500})
 	if f, _ := protocol.ParseFailure(answer); code != protocol.CodeInvalid || f.Message != "amount: want 1 to 100, got 500" {
-		t.Errorf("%s %q: the client cannot know what is wrong", code, f.Message)
+		t.Errorf("bet(500) = %s %q, want invalid with the field, its limits and the value", code, f.Message)
 	}
 }
 
@@ -216,21 +216,21 @@ func TestTyped_PlayerPartPays(t *testing.T) {
 	ann.OK("purse:", "pay", coins{"bob", 60})
 
 	if got := ann.Push("refused").String(); got != `- refused "the purse is full"` {
-		t.Error(got)
+		t.Errorf("push = %s, want the receiver's error: the purse is full", got)
 	}
 	if p := bob.Pushes(); len(p) > 0 {
-		t.Errorf("a refused message left %v", p)
+		t.Errorf("pushes after a rejected message = %v, want none", p)
 	}
 
 	wantJSON(t, ann.OK("purse:", "earn", coins{Coins: 1}), `{"coins":61,"sent":0}`)
 	ann.Refused(protocol.CodeNotFound, "purse:", "paid", coins{"ann", 50})
 	if code, _ := w.Call(game.Address{Topic: "purse:"}, game.Address{Player: "ann", Topic: "purse:"}, "earn",
 		coins{Coins: 5}); code != protocol.CodeForbidden {
-		t.Errorf("another part took money from ann: %s", code)
+		t.Errorf("client event called by another part = %s, want forbidden", code)
 	}
 }
 
-// Mistakes of the author show when the server starts.
+// Mistakes in a game's declaration are reported when the server starts.
 func TestMistakesPanicAtTheStart(t *testing.T) {
 	nothing := func(*table, *game.RoomContext, game.None) (game.None, error) { return game.None{}, nil }
 	for want, make := range map[string]func(){
@@ -245,7 +245,7 @@ func TestMistakesPanicAtTheStart(t *testing.T) {
 		func() {
 			defer func() {
 				if got, _ := recover().(string); !strings.Contains(got, want) {
-					t.Errorf("%q, want %q in it", got, want)
+					t.Errorf("panic = %q, want it to contain %q", got, want)
 				}
 			}()
 			make()

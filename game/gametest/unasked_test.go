@@ -48,18 +48,18 @@ func TestDeliversOfStrangersWaitForTheReceiver(t *testing.T) {
 
 	got := len(ann.Pushes())
 	if got < 25 || got > 35 {
-		t.Errorf("ann has got %d KB at once, want about 32", got)
+		t.Errorf("ann received %d KB at once, want about 32", got)
 	}
 
 	w.Player("bob").OK("b:", "send", longNote)
 	ann.OK("a:", "send", longNote)
 	if others := len(ann.Pushes()); others != 2 {
-		t.Errorf("ann has got %d pushes from another game and from herself, want 2", others)
+		t.Errorf("ann received %d pushes from another game and from herself, want 2", others)
 	}
 
 	w.Advance(2 * time.Minute)
 	if got += len(ann.Pushes()); got != 100 {
-		t.Errorf("ann has got %d of 100 notes in the end", got)
+		t.Errorf("notes delivered after two minutes = %d, want 100", got)
 	}
 }
 
@@ -75,7 +75,7 @@ func TestInvitationsLeaveRoomInTheHistoryOfAPlayerWhoIsAway(t *testing.T) {
 
 	ann.Resume()
 	if got := len(ann.Pushes()); got != 16 {
-		t.Errorf("ann has got %d invitations, want 16", got)
+		t.Errorf("ann received %d invitations, want 16", got)
 	}
 }
 
@@ -90,7 +90,7 @@ func TestPush_CrowdCannotFloodOneMember(t *testing.T) {
 		eve.Call("a:x", "whisper", longNote)
 	}
 	if got := len(w.Player("ann").Pushes()); got < 25 || got > 35 {
-		t.Errorf("ann has got %d KB at once, want about 32", got)
+		t.Errorf("ann received %d KB at once, want about 32", got)
 	}
 
 	eve.Refused(protocol.CodeBusy, "a:x", "whisper", longNote)

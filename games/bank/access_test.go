@@ -22,6 +22,6 @@ func TestBank_OnlyBankerCreatesMoney(t *testing.T) {
 	ann.SetRole("guest")
 	ann.Refused(protocol.CodeForbidden, Topic, "transfer", transfer{To: "bob", amount: amount{Amount: 1}})
 	if balance := ann.OK(Topic, "balance", nil).Int("balance"); balance != 10 {
-		t.Errorf("the balance is %d", balance)
+		t.Errorf("balance = %d, want 10", balance)
 	}
 }

@@ -21,7 +21,7 @@ func balance(p *gametest.Player) int64 { return p.OK(Topic, "balance", nil).Int(
 func wantBalance(t *testing.T, p *gametest.Player, want int64) {
 	t.Helper()
 	if got := balance(p); got != want {
-		t.Errorf("%s has %d, want %d", p.Name(), got, want)
+		t.Errorf("balance of %s = %d, want %d", p.Name(), got, want)
 	}
 }
 
@@ -35,7 +35,7 @@ func TestDepositAndWithdraw(t *testing.T) {
 		want   string
 	}{{"balance", 0, `{"balance":0}`}, {"deposit", 5, `{"balance":5}`}, {"deposit", 7, `{"balance":12}`}, {"withdraw", 12, `{"balance":0}`}} {
 		if got := ann.OK(Topic, step.event, amountOf(step.amount)).String(); got != step.want {
-			t.Errorf("%s %d: %s, want %s", step.event, step.amount, got, step.want)
+			t.Errorf("%s %d = %s, want %s", step.event, step.amount, got, step.want)
 		}
 	}
 
@@ -84,7 +84,7 @@ func TestID_IsIdempotent(t *testing.T) {
 	id := func(m *part.Map) *part.Map { return m.Text("id", "k") }
 	for range 3 {
 		if got := ann.OK(Topic, "deposit", id(amountOf(5))).Int("balance"); got != 5 {
-			t.Errorf("balance %d, want the first answer, 5", got)
+			t.Errorf("balance = %d, want 5 as in the first reply", got)
 		}
 		ann.OK(Topic, "deposit", amountOf(1))
 	}
@@ -96,7 +96,7 @@ func TestID_IsIdempotent(t *testing.T) {
 	ann.End() // the session does not matter
 
 	if got := ann.OK(Topic, "deposit", id(amountOf(5))).Int("balance"); got != 5 {
-		t.Errorf("balance %d in a new session, want 5", got)
+		t.Errorf("balance in a new session = %d, want 5", got)
 	}
 
 	ann.OK(Topic, "transfer", give("bob", 1).Text("id", "t"))
@@ -130,7 +130,7 @@ func TestTransfer(t *testing.T) {
 	bob := w.Player("bob")
 	ann.OK(Topic, "deposit", amountOf(10))
 	if got := ann.OK(Topic, "transfer", give("bob", 4)).String(); got != `{"balance":6}` {
-		t.Error(got)
+		t.Errorf("transfer = %s, want a balance of 6", got)
 	}
 	wantBalance(t, bob, 4)
 }
@@ -194,7 +194,7 @@ func TestCredit(t *testing.T) {
 	}{{amountOf(5), protocol.CodeOK}, {amountOf(Max), protocol.CodeInvalid}, {amountOf(0), protocol.CodeInvalid}, {nil,
 		protocol.CodeInvalid}, {amountOf(1), protocol.CodeOK}} {
 		if code := w.Deliver(show, to, "credit", c.payload); code != c.want {
-			t.Errorf("%v: %s, want %s", c.payload, code, c.want)
+			t.Errorf("credit(%v) = %s, want %s", c.payload, code, c.want)
 		}
 	}
 	wantBalance(t, ann, 6)
@@ -209,19 +209,19 @@ func TestClientsAndStrangersAreKeptOut(t *testing.T) {
 	for _, from := range []game.Address{account0("bob"), {Topic: "chat:x"}, {Player: "bob", Topic: "chat:x"}} {
 		for _, event := range []string{"withdraw", "deposit", "transfer", "balance"} {
 			if code, _ := w.Call(from, account0("ann"), event, give("bob", 5)); code != protocol.CodeForbidden {
-				t.Errorf("%v may %s: %s", from, event, code)
+				t.Errorf("Call from %v: %s = %s, want forbidden", from, event, code)
 			}
 		}
 	}
 
 	for _, event := range []string{"withdraw", "deposit", "transfer", "balance"} {
 		if code := w.Deliver(account0("bob"), account0("ann"), event, give("bob", 5)); code != protocol.CodeNotFound {
-			t.Errorf("bob may %s by Deliver: %s", event, code)
+			t.Errorf("Deliver from bob: %s = %s, want not_found", event, code)
 		}
 	}
 
 	if code, _ := w.Call(game.Address{Player: "ann", Topic: "show:x"}, account0("ann"), "credit", amountOf(5)); code != protocol.CodeNotFound {
-		t.Error("a credit by Call, which may be executed twice or never:", code)
+		t.Errorf("credit by Call = %s, want not_found: only Deliver executes exactly once", code)
 	}
 	wantBalance(t, ann, 5)
 }
@@ -253,13 +253,13 @@ func TestWords(t *testing.T) {
 	for line, want := range map[string]protocol.Code{"deposit x": protocol.CodeInvalid, "transfer bob": protocol.CodeInvalid,
 		"withdraw 1": protocol.CodeInvalid} {
 		if code, _ := ann.Type(line); code != want {
-			t.Errorf("%s: %s, want %s", line, code, want)
+			t.Errorf("Type(%q) = %s, want %s", line, code, want)
 		}
 	}
 
 	for _, line := range []string{"deposit 9", "withdraw 2", "transfer bob 3", "balance"} {
 		if code, p := ann.Type(line); code != protocol.CodeOK {
-			t.Errorf("%s: %s %s", line, code, p)
+			t.Errorf("Type(%q) = %s %s, want ok", line, code, p)
 		}
 	}
 

@@ -16,7 +16,7 @@ func TestAccount_StaysSmall(t *testing.T) {
 		ann.OK(Topic, "deposit", amountOf(1).Text("id", fmt.Sprintf("%064d", i)))
 	}
 	if size := len(w.State(game.Address{Player: "ann", Topic: Topic})); size > 2700 {
-		t.Errorf("the account has %d bytes", size)
+		t.Errorf("state size = %d bytes, want at most 2700", size)
 	}
 }
 
@@ -28,7 +28,7 @@ func TestExactlyTheLastIDsAreRemembered(t *testing.T) {
 		for earlier := range n + 1 {
 			balance, isFound, err := ids.findAnswer(opOf(earlier))
 			if want := n-earlier < maxRememberedOperations; isFound != want || err != nil || isFound && balance != int64(1000+earlier) {
-				t.Fatalf("after %d operations, number %d: balance %d, found %v, %v", n+1, earlier, balance, isFound, err)
+				t.Fatalf("after %d operations: findAnswer(%d) = %d, %v, %v; want found = %v", n+1, earlier, balance, isFound, err, want)
 			}
 		}
 	}

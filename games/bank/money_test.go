@@ -20,7 +20,7 @@ func TestMoneyIsConserved(t *testing.T) {
 	rapid.Check(t, func(rt *rapid.T) {
 		w := gametest.New(t, Game())
 		names := []string{"ann", "bob", "cat", "dan"}
-		full := false // an account was near its limit, so transfers to it may have been refused and paid back
+		full := false // an account was near its limit, so transfers to it may have been rejected and refunded
 		model := map[string]int64{}
 		ids := map[string]string{}
 		w.Faults(func(gametest.Delivery) gametest.Fate {
@@ -45,13 +45,13 @@ func TestMoneyIsConserved(t *testing.T) {
 				code, _ := p.Call(Topic, "deposit", amountOf(amount).Text("id", id))
 				content := fmt.Sprint(amount)
 				switch first := ids[who+id]; {
-				case down && code == protocol.CodeUnavailable: // the store may lack the first attempt
+				case down && code == protocol.CodeUnavailable: // the first attempt may not be persisted yet
 				case first == "" && code == protocol.CodeOK:
 					ids[who+id] = content
 					model[who] = model[who] + amount
 					full = full || amount > 20
 				case first != "" && first != content && code != protocol.CodeConflict, first == content && code != protocol.CodeOK:
-					rt.Fatalf("deposit again: %s", code)
+					rt.Fatalf("repeated deposit = %s, want ok for the same amount and conflict for another", code)
 				}
 			case 2:
 				if code, _ := p.Call(Topic, "withdraw", amountOf(amount)); code == protocol.CodeOK {
@@ -84,19 +84,19 @@ func TestMoneyIsConserved(t *testing.T) {
 			var a account
 			if b := w.State(account0(who)); b != nil {
 				if err := game.Payload(b).Decode(&a); err != nil || a.Sent != 0 {
-					rt.Fatalf("%s: %d under way, %v", who, a.Sent, err)
+					rt.Fatalf("%s: amount in flight = %d (error %v), want 0", who, a.Sent, err)
 				}
 			}
 			if a.Balance < 0 || a.Balance > Max {
-				rt.Fatalf("%s holds %d", who, a.Balance)
+				rt.Fatalf("balance of %s = %d, want 0 to Max", who, a.Balance)
 			}
 			if got := a.Balance; got != model[who] && !full {
-				rt.Fatalf("%s holds %d, want %d", who, got, model[who])
+				rt.Fatalf("balance of %s = %d, want %d", who, got, model[who])
 			}
 		}
 
 		if sum != want {
-			rt.Fatalf("accounts hold %d together, want %d", sum, want)
+			rt.Fatalf("total balance = %d, want %d", sum, want)
 		}
 	})
 }

@@ -27,7 +27,7 @@ func TestAccount_AtLimitPaysOnlyExistingPlayers(t *testing.T) {
 
 	for name, want := range map[string]int64{"ann": 1000 - MaxOpened - 3, "online": 1, "p0": 2, "p1": 2, "p" + strconv.Itoa(MaxOpened): 0} {
 		if got := w.Player(name).OK(Topic, "balance", nil).Int("balance"); got != want {
-			t.Errorf("%s has %d, want %d", name, got, want)
+			t.Errorf("balance of %s = %d, want %d", name, got, want)
 		}
 	}
 }
@@ -46,7 +46,7 @@ func TestMoneyCannotLeaveAnIsland(t *testing.T) {
 	bob := w.Player("bob")
 	for range 2 {
 		if got := ann.OK(Topic, "transfer", give("bob", 1).Text("id", "t")).Int("balance"); got != 9 {
-			t.Errorf("ann is told %d, want 9", got)
+			t.Errorf("balance in the reply = %d, want 9", got)
 		}
 	}
 
@@ -54,11 +54,11 @@ func TestMoneyCannotLeaveAnIsland(t *testing.T) {
 	bob.End()
 	ann.OK(Topic, "transfer", give("bob", 2))
 	if got := balance(w.Player("bob")); got != 3 {
-		t.Errorf("bob has %d, want 3", got)
+		t.Errorf("bob's balance = %d, want 3", got)
 	}
 }
 
-// A transfer on an island waits for its receiver's answer. Whatever happens meanwhile, the money moves only if the sender is told so.
+// A transfer on an island waits for its receiver's reply. Whatever happens meanwhile, the money moves only if the sender is told so.
 func TestTransfer_InterruptedOnIsland(t *testing.T) {
 	for name, fault := range map[string]struct {
 		fate                 gametest.Fate
@@ -92,10 +92,10 @@ func TestTransfer_InterruptedOnIsland(t *testing.T) {
 			w.Advance(time.Minute)
 			code, _ := call.Wait()
 			if code != fault.want {
-				t.Errorf("the answer is %s, want %s", code, fault.want)
+				t.Errorf("transfer = %s, want %s", code, fault.want)
 			}
 			if moved := balance(bob); (moved == 1) != (code == protocol.CodeOK) || moved+balance(ann) != 10 {
-				t.Errorf("the answer is %s; ann has %d and bob %d", code, balance(ann), moved)
+				t.Errorf("transfer = %s, ann has %d, bob has %d; want a total of 10, and 1 moved exactly if ok", code, balance(ann), moved)
 			}
 		})
 	}

@@ -49,7 +49,7 @@ func TestGame_SurvivesCrashes(t *testing.T) {
 	eve.OK(topic, "join", gametest.JSON(`{"spectator":true}`))
 
 	if got := walletOf(t, players[0]); got != (Wallet{950, 1500, topic}) {
-		t.Errorf("during the game ann has %v", got)
+		t.Errorf("ann's wallet during the game = %v, want 950 coins, rating 1500 and her table", got)
 	}
 
 	for n := range 2 * handSize {
@@ -61,7 +61,8 @@ func TestGame_SurvivesCrashes(t *testing.T) {
 		own := decode[Sight](t, p.State(topic))
 		others := decode[Sight](t, other.State(topic))
 		if len(public.Hand) > 0 || len(others.Playable) > 0 || len(own.Hand) != handSize-n/2 {
-			t.Fatalf("move %d: %v, %v, %v", n, public, own, others)
+			t.Fatalf("move %d: views of spectator, player, opponent = %v, %v, %v; want no hand, %d cards, nothing playable",
+				n, public, own, others, handSize-n/2)
 		}
 
 		other.Refused(protocol.CodeTooLate, topic, "play", move{own.Playable[0], n})
@@ -80,13 +81,13 @@ func TestGame_SurvivesCrashes(t *testing.T) {
 			want = Wallet{1050, 1516, ""}
 		}
 		if got := walletOf(t, players[i]); got != want {
-			t.Errorf("%v has %v, want %v", seat, got, want)
+			t.Errorf("wallet of %v = %v, want %v", seat, got, want)
 		}
 		players[i].OK(topic, "leave", nil)
 	}
 
 	if phase := eve.State(topic).Text("phase"); phase != "over" {
-		t.Errorf("the spectator is left with a game that is %s", phase)
+		t.Errorf("the spectator's final phase = %s, want over", phase)
 	}
 }
 
@@ -95,7 +96,7 @@ func TestHand_SentOnlyToItsPlayer(t *testing.T) {
 	ann := w.Player("ann")
 	topic := sit(w, 10, ann, w.Player("bob"))
 	if state := ann.State(topic).String(); bytes.Count([]byte(state), []byte(`"hand"`)) != 1 {
-		t.Error(state)
+		t.Errorf("ann's state = %s, want exactly one hand", state)
 	}
 }
 
@@ -109,12 +110,12 @@ func TestTimer_PlaysForIdlePlayers(t *testing.T) {
 	bob.OK(topic, "join", nil)
 
 	if bob.State(topic).Int("move") != 3 {
-		t.Errorf("bob comes back to %s", bob.State(topic))
+		t.Errorf("bob's state after rejoining = %s, want move 3", bob.State(topic))
 	}
 
 	w.Advance(7 * (turnDuration + game.NetworkAllowance))
 	if a, b := walletOf(t, ann), walletOf(t, bob); a.Coins+b.Coins != 2000 || a.Coins == b.Coins {
-		t.Errorf("%v and %v after %s", a, b, ann.State(topic))
+		t.Errorf("wallets = %v and %v, want 2000 coins in total and a winner; state: %s", a, b, ann.State(topic))
 	}
 }
 
@@ -126,7 +127,7 @@ func TestStakesComeBack(t *testing.T) {
 	ann.OK(Lobby, "queue", wish{Stake: 600})
 	bob.OK(Lobby, "queue", wish{Stake: 600})
 	w.Advance(time.Second)
-	ann.Push("matched") // neither comes to the table
+	ann.Push("matched") // neither joins the table
 	ann.Refused(protocol.CodeInvalid, Lobby, "queue", wish{Stake: 600})
 	ann.OK(Lobby, "queue", wish{Stake: 400})
 	cat.OK(Lobby, "queue", wish{Stake: 400})
@@ -136,12 +137,12 @@ func TestStakesComeBack(t *testing.T) {
 	cat.OK(topic, "join", nil)
 
 	if cat.State(topic).Text("phase") != "called off" {
-		t.Error(cat.State(topic))
+		t.Errorf("cat's state = %s, want the game called off", cat.State(topic))
 	}
 
 	w.Advance(time.Minute)
 	if got := fmt.Sprint(walletOf(t, ann).Coins, walletOf(t, bob).Coins, walletOf(t, cat).Coins); got != "999 1000 1000" {
-		t.Error(got)
+		t.Errorf("coins of ann, bob and cat = %s, want 999 1000 1000", got)
 	}
 }
 
@@ -154,11 +155,11 @@ func TestMatchingByRating(t *testing.T) {
 
 	for _, pair := range [][2]string{{"ann", "cat"}, {"bob", "dan"}} {
 		if early := w.Player("bob").Pushes(); len(early) > 0 {
-			t.Errorf("bob gets %v", early)
+			t.Errorf("bob's pushes = %v, want none yet", early)
 		}
 		w.Advance(6 * time.Second)
 		if a, b := w.Player(pair[0]).Push("matched"), w.Player(pair[1]).Push("matched"); a.Text("topic") != b.Text("topic") {
-			t.Errorf("%v: %v and %v", pair, a, b)
+			t.Errorf("matches of %v = %v and %v, want the same table", pair, a, b)
 		}
 	}
 

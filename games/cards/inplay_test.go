@@ -13,11 +13,11 @@ func TestInPlay_OnlySeatedPlayers(t *testing.T) {
 	topic := sit(w, 50, ann, w.Player("bob"))
 	eve.OK(topic, "join", gametest.JSON(`{"spectator":true}`))
 	if !ann.IsInPlay() || eve.IsInPlay() {
-		t.Errorf("in play: the player %v, the spectator %v", ann.IsInPlay(), eve.IsInPlay())
+		t.Errorf("IsInPlay = %v for the player and %v for the spectator, want true and false", ann.IsInPlay(), eve.IsInPlay())
 	}
 
 	w.Advance(4 * handSize * turnDuration) // the turn timer plays the game to its end
 	if ann.IsInPlay() {
-		t.Error("the player is in play after the game")
+		t.Error("IsInPlay = true after the game, want false")
 	}
 }

@@ -36,18 +36,18 @@ func TestJoinTellsWhoIsThere(t *testing.T) {
 	ann := w.Player("ann")
 	bob := w.Player("bob")
 	if got := ann.OK(lobby, "join", nil).String(); got != `{"members":["ann"],"count":1,"offset":0}` {
-		t.Error(got)
+		t.Errorf("ann's join = %s, want only ann at offset 0", got)
 	}
 
 	ann.OK(lobby, "say", text("hi"))
 	if got := bob.OK(lobby, "join", nil).String(); got != `{"members":["ann","bob"],"count":2,"offset":1}` {
-		t.Error(got)
+		t.Errorf("bob's join = %s, want ann and bob at offset 1", got)
 	}
 	if got := bob.OK(lobby, "join", nil).String(); got != `{"members":["ann","bob"],"count":2,"offset":1}` {
-		t.Error("a second join:", got)
+		t.Errorf("second join = %s, want ann and bob at offset 1", got)
 	}
 	if got := ann.OK(lobby, "who", nil).String(); got != `{"members":["ann","bob"],"count":2,"offset":1}` {
-		t.Error(got)
+		t.Errorf("who = %s, want ann and bob at offset 1", got)
 	}
 
 	want(t, events(ann.Pushes()), []string{`1 said {"from":"ann","text":"hi"}`, `0 joined {"player":"bob"}`})
@@ -66,7 +66,7 @@ func TestSayReachesEveryMemberTheSenderToo(t *testing.T) {
 
 	for i := range 3 {
 		if got := ann.OK(lobby, "say", text(fmt.Sprint(i))).Int("offset"); got != int64(i+1) {
-			t.Errorf("offset %d of say %d", got, i)
+			t.Errorf("offset = %d, want %d", got, i+1)
 		}
 	}
 
@@ -109,12 +109,12 @@ func TestChat_MembersOnly(t *testing.T) {
 
 	ann.OK(lobby, "join", nil)
 	if got := ann.OK(lobby, "leave", nil).String(); got != "{}" {
-		t.Error(got)
+		t.Errorf("leave = %s, want {}", got)
 	}
 
 	ann.Refused(protocol.CodeForbidden, lobby, "leave", nil)
 	if code, _ := w.Call(game.Address{Topic: "chat:other"}, game.Address{Topic: lobby}, "join", nil); code != protocol.CodeForbidden {
-		t.Error("a room joined:", code)
+		t.Errorf("join by a room = %s, want forbidden", code)
 	}
 }
 
@@ -144,7 +144,7 @@ func TestBigRoomsOnlyCount(t *testing.T) {
 		w.Player(fmt.Sprint("p", i)).OK(lobby, "join", nil)
 	}
 	if got := len(first.Pushes()); got != 999 {
-		t.Errorf("%d joined, want 999", got)
+		t.Errorf("joined pushes = %d, want 999", got)
 	}
 
 	w.Player("q0").OK(lobby, "join", nil)
@@ -184,12 +184,12 @@ func TestLargeRoom_IsDeleted(t *testing.T) {
 	w.Player("ann").End()
 
 	if w.State(game.Address{Topic: lobby}) == nil {
-		t.Fatal("a large room has no state")
+		t.Fatal("the large room has no state before it expires")
 	}
 
 	w.Advance(emptyRoomExpiry)
 	if w.State(game.Address{Topic: lobby}) != nil {
-		t.Error("the room is kept")
+		t.Error("the empty room was not deleted after its expiry")
 	}
 }
 
@@ -197,17 +197,17 @@ func TestWords(t *testing.T) {
 	ann := gametest.New(t, Game()).Player("ann")
 	for _, line := range []string{"join chat:lobby", "say hi there", "who"} {
 		if code, p := ann.Type(line); code != protocol.CodeOK {
-			t.Errorf("%s: %s %s", line, code, p)
+			t.Errorf("Type(%q) = %s %s, want ok", line, code, p)
 		}
 	}
 
 	if got := ann.Push("said").Text("text"); got != "hi there" {
-		t.Errorf("said %q", got)
+		t.Errorf("pushed text = %q, want \"hi there\"", got)
 	}
 	if code, _ := ann.Type("say  "); code != protocol.CodeInvalid {
-		t.Error("say nothing:", code)
+		t.Errorf("say without text = %s, want invalid", code)
 	}
 	if code, _ := ann.Type("leave"); code != protocol.CodeOK {
-		t.Error("leave:", code)
+		t.Errorf("leave = %s, want ok", code)
 	}
 }

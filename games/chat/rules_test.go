@@ -11,7 +11,7 @@ import (
 	"gamed/protocol"
 )
 
-// longestWindow is a second with its random addition.
+// longestWindow is the budget window of one second plus its maximum jitter.
 const longestWindow = 1100 * time.Millisecond
 
 // hosted returns a room with these rules, its host, and two members who have no pushes yet.
@@ -63,7 +63,7 @@ func TestBudget_DefaultOnlyInHugeRooms(t *testing.T) {
 		{&rules{Lines: 50}, MaxUnsampled + 1, 50, defaultBytes},
 	} {
 		if lines, bytes := (&room{Rules: c.rules}).budgetPerWindow(c.members); lines != c.lines || bytes != c.bytes {
-			t.Errorf("%+v: %d lines and %d bytes", c, lines, bytes)
+			t.Errorf("budgetPerWindow = %d lines, %d bytes; want those of %+v", lines, bytes, c)
 		}
 	}
 }
@@ -115,12 +115,12 @@ func TestRulesAreForgottenADayAfterTheLastMember(t *testing.T) {
 	w.Advance(hostedRoomExpiry - time.Minute)
 
 	if w.State(room) == nil {
-		t.Fatal("the rules are gone")
+		t.Fatal("the rules were deleted before their expiry")
 	}
 
 	w.Advance(2 * time.Minute)
 	if w.State(room) != nil {
-		t.Error("the rules are kept")
+		t.Error("the rules were not deleted after their expiry")
 	}
 }
 
@@ -150,6 +150,6 @@ func TestReactionsAreSummed(t *testing.T) {
 	ann.Refused(protocol.CodeForbidden, lobby, "react", reaction{0})
 	w.Advance(5 * time.Second)
 	if timers := w.Timers(game.Address{Topic: lobby}); len(timers) > 0 {
-		t.Errorf("the room still has the timers %q", timers)
+		t.Errorf("Timers = %q, want none", timers)
 	}
 }

@@ -50,11 +50,11 @@ func TestTenPlayAndEachSeesOnlyTheOwnTeam(t *testing.T) {
 	for name, team := range teamOf {
 		got := ticks(t, w.Player(name))
 		if len(got) != 20 || len(got[19].Mates) != 5 {
-			t.Fatalf("%s got %v", name, got)
+			t.Fatalf("ticks of %s = %v, want 20 with 5 teammates", name, got)
 		}
 		var state view
 		if err := w.Player(name).State(topic).Payload.Decode(&state); err != nil || !slices.Equal(state.Mates, got[19].Mates) {
-			t.Errorf("%s has the state %v after the tick %v: %v", name, state, got[19], err)
+			t.Errorf("state of %s = %v, want the teammates of tick %v (error %v)", name, state, got[19], err)
 		}
 		for _, mate := range got[19].Mates {
 			if teamOf[mate.Name] != team {
@@ -64,7 +64,7 @@ func TestTenPlayAndEachSeesOnlyTheOwnTeam(t *testing.T) {
 	}
 
 	if got := fmt.Sprint(late.Pushes()); strings.Contains(got, "name") || strings.Contains(got, "tick") {
-		t.Errorf("the spectator sees %v", got)
+		t.Errorf("the spectator's pushes = %v, want no names and no ticks", got)
 	}
 }
 
@@ -87,7 +87,7 @@ func TestWinner_EntersRanking(t *testing.T) {
 
 	bob.Push("won")
 	if got := bob.OK(Ranks, "top", nil).Value("top").String(); got != `[{"rank":1,"name":"ann","score":1}]` {
-		t.Error(got)
+		t.Errorf("top = %s, want only ann with 1 win", got)
 	}
 }
 
@@ -97,7 +97,7 @@ func TestRanks_ForgetErasedPlayers(t *testing.T) {
 	w.Deliver(game.Address{Topic: "duel:match"}, game.Address{Topic: Ranks}, "won", victory{Players: []string{"ann", "bob", "cat"}})
 	w.Erase("bob")
 	if got := w.Player("cat").OK(Ranks, "top", nil).Value("top").String(); got != `[{"rank":1,"name":"cat","score":1}]` {
-		t.Error(got)
+		t.Errorf("top = %s, want only cat with 1 win", got)
 	}
 }
 

@@ -26,7 +26,7 @@ func TestAnswersWithTheSameBytes(t *testing.T) {
 		for _, event := range []string{"anything", "join", ""} {
 			code, got := ann.Call(Topic, event, p)
 			if code != protocol.CodeOK || !bytes.Equal(got, p) {
-				t.Errorf("%s, event %q: %s % x, want % x", name, event, code, got, p)
+				t.Errorf("%s, event %q: reply = %s % x, want ok % x", name, event, code, got, p)
 			}
 		}
 	}
@@ -51,6 +51,6 @@ func TestAllocatesNothing(t *testing.T) {
 		n += len(c.Outcome().Answer.Payload)
 	})
 	if got != 0 || n == 0 {
-		t.Errorf("%v allocations, %d bytes answered; want none, some", got, n)
+		t.Errorf("allocations = %v, reply bytes = %d; want 0 and more than 0", got, n)
 	}
 }

@@ -18,7 +18,7 @@ func kickOff(t *testing.T) (w *gametest.World, ann *gametest.Player, feed func(k
 	feed = func(kind string) {
 		seq++
 		w.Advance(time.Second)
-		for range 2 { // a feed may repeat itself
+		for range 2 { // a feed may send duplicates
 			w.Player("feed").OK(final, "event", Event{Seq: seq, Kind: kind})
 		}
 	}
@@ -35,7 +35,7 @@ func kickOff(t *testing.T) (w *gametest.World, ann *gametest.Player, feed func(k
 func wantChips(t *testing.T, p *gametest.Player, want int64) {
 	t.Helper()
 	if got := p.OK(final, "slip", nil).Int("chips"); got != want {
-		t.Errorf("%d chips, want %d", got, want)
+		t.Errorf("chips = %d, want %d", got, want)
 	}
 }
 
@@ -49,10 +49,10 @@ func TestBet_UsesOddsWhenPlaced(t *testing.T) {
 	ann.OK(final, "bet", bet)
 
 	if ann.Push("verdict").Text("refused") == "" {
-		t.Error("a bet after the goal stands")
+		t.Error("a bet after the goal was accepted, want it rejected")
 	}
 
-	ann.SetLag(1500 * time.Millisecond) // before both
+	ann.SetLag(1500 * time.Millisecond) // before both goals
 	ann.OK(final, "bet", bet)
 	w.Faults(func(gametest.Delivery) gametest.Fate { return gametest.Lose })
 	ann.OK(final, "bet", bet) // arrives after the match
@@ -60,7 +60,7 @@ func TestBet_UsesOddsWhenPlaced(t *testing.T) {
 	w.Crash(game.Address{Topic: final})
 	w.Faults(nil)
 	w.Advance(time.Minute)
-	ann.OK(final, "bet", Bet{Stake: 100, Version: 4}) // on the result
+	ann.OK(final, "bet", Bet{Stake: 100, Version: 4}) // a bet on the known result must not pay
 	wantChips(t, ann, Chips-200+2*computeOdds([2]int{}, 0)[0])
 }
 
@@ -85,6 +85,6 @@ func TestEvents_BurstIsOnePush(t *testing.T) {
 	}
 	w.Advance(5 * publishEvery)
 	if got := ann.Pushes(); len(got) != 1 || got[0].Int("minute") != 80 || got[0].Ints("odds")[1] > 150 {
-		t.Errorf("pushes: %v", got)
+		t.Errorf("pushes = %v, want one for minute 80 with odds[1] at most 150", got)
 	}
 }

@@ -81,13 +81,13 @@ func TestBridge_LimitedByToken(t *testing.T) {
 			a.host.OK(a.topic, "open", oneQuestion(Access{}).Payload())
 			a.pass(3 * time.Second)
 			if prizeOnIsland() != 0 || !strings.Contains(island.refusal, "--max-prize") {
-				t.Errorf("the island has a prize of %d, and the bridge was told %s", prizeOnIsland(), island.refusal)
+				t.Errorf("prize on the island = %d, bridge error = %s; want 0 and a hint at --max-prize", prizeOnIsland(), island.refusal)
 			}
 
 			bridge.SetScope(100, a.topic)
 			a.pass(3 * time.Second)
 			if prizeOnIsland() != 100 {
-				t.Errorf("with a larger token the island has a prize of %d", prizeOnIsland())
+				t.Errorf("prize on the island with a higher token limit = %d, want 100", prizeOnIsland())
 			}
 		})
 	}
@@ -100,7 +100,7 @@ func TestShow_RestrictsEntry(t *testing.T) {
 		guest.Refused(protocol.CodeForbidden, friday, event, nil)
 		guest.Refused(protocol.CodeForbidden, friday, event, entryRequest{Code: "secret8"})
 		if answer := guest.OK(friday, event, entryRequest{Code: "secret7"}).String(); strings.Contains(answer, "ecret7") {
-			t.Errorf("%s tells the code: %s", event, answer)
+			t.Errorf("%s leaks the entry code: %s", event, answer)
 		}
 	}
 

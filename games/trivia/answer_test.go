@@ -19,13 +19,13 @@ func TestRefusalsInTheirOrder(t *testing.T) {
 	h.join("late")
 	h.refused(protocol.CodeInvalid, "late", 1, 3) // "no such choice" is checked before "out"
 	h.refused(protocol.CodeInvalid, "ann", 1, -1)
-	h.refused(protocol.CodeInvalid, "ann", 7, 3)  // … and before "another question"
+	h.refused(protocol.CodeInvalid, "ann", 7, 3)  // "no such choice" is checked before "another question"
 	h.refused(protocol.CodeOut, "late", 1, 0)     // only watching
 	h.refused(protocol.CodeOut, "late", 7, 0)     // "out" is checked before "another question"
 	h.refused(protocol.CodeTooLate, "ann", 0, 0)  // another question
-	h.refused(protocol.CodeTooLate, "ann", -5, 0) //
-	h.refused(protocol.CodeTooLate, "ann", 3, 0)  //
-	h.answer("ann", 1, 1)                         // refused answers do not count, so the right one is accepted
+	h.refused(protocol.CodeTooLate, "ann", -5, 0) // a negative question number
+	h.refused(protocol.CodeTooLate, "ann", 3, 0)  // a later question
+	h.answer("ann", 1, 1)                         // rejected answers do not count, so this one is accepted
 	h.refused(protocol.CodeInvalid, "ann", 1, 3)  // "no such choice" is checked before the repeat
 
 	for _, again := range []int64{0, 1, 2} {
@@ -37,7 +37,7 @@ func TestRefusalsInTheirOrder(t *testing.T) {
 	h.answer("bob", 1, 0)
 	h.result()
 	if got := h.Player("bob").Push("result").Ints("counts"); got[0] != 1 || got[1] != 1 || got[2] != 0 {
-		t.Errorf("counts %v: the first choice counts, once", got)
+		t.Errorf("counts = %v, want [1 1 0]: only a player's first answer counts", got)
 	}
 
 	h.answer("bob", 1, 0) // the repeat is checked before "out"
@@ -56,11 +56,11 @@ func TestAnswer_RejectedAfterClose(t *testing.T) {
 	h.Advance(time.Millisecond)
 	h.refused(protocol.CodeOut, "bob", 1, 1)
 	h.refused(protocol.CodeTooLate, "ann", 2, 99) // no question is open, so the choice is not checked
-	h.answer("ann", 1, 1)                         // a repeat is answered at any time
+	h.answer("ann", 1, 1)                         // a repeat gets its reply at any time
 	h.refused(protocol.CodeTooLate, "ann", 2, 0)  // not asked yet
 
 	if got := h.Player("cat").Push("result").String(); got != `trivia:friday result {"q":1,"answer":1,"counts":[0,1,0],"alive":1}` {
-		t.Error(got)
+		t.Errorf("result = %s, want only ann counted and alive", got)
 	}
 }
 
@@ -103,7 +103,7 @@ func TestLeave_ForfeitsNothing(t *testing.T) {
 		h.answer(name, 1, 1)
 	}
 	if got := h.Player("bob").OK(friday, "leave", nil).String(); got != "{}" {
-		t.Error(got)
+		t.Errorf("leave = %s, want {}", got)
 	}
 
 	h.Player("cat").End()
@@ -113,7 +113,7 @@ func TestLeave_ForfeitsNothing(t *testing.T) {
 	h.result()
 
 	if got := h.Player("ann").Push("result").String(); got != `trivia:friday result {"q":1,"answer":1,"counts":[0,3,0],"alive":3}` {
-		t.Error(got)
+		t.Errorf("result = %s, want all three players counted and alive", got)
 	}
 
 	h.joinSees("bob", `{"phase":"result","players":2,"alive":true,"offset":2}`)
@@ -121,7 +121,7 @@ func TestLeave_ForfeitsNothing(t *testing.T) {
 	h.answer("bob", 2, 0)
 	h.result()
 	h.sees("cat")
-	h.joinSees("cat", `{"phase":"result","players":3,"alive":false,"offset":4}`) // a missing answer puts out, as for a member
+	h.joinSees("cat", `{"phase":"result","players":3,"alive":false,"offset":4}`) // a missing answer also eliminates a non-member
 }
 
 func TestMalformedPayloads(t *testing.T) {
@@ -140,7 +140,7 @@ func TestMalformedPayloads(t *testing.T) {
 	ann.OK(friday, "answer", gametest.JSON(`{"q":1,"choice":1,"sure":true}`))
 }
 
-// A part that has not heard of the new show must not answer for the last one.
+// A part that has missed the standing of the new show must not reply with its answer from the previous show.
 func TestAnswer_AheadOfNextShow(t *testing.T) {
 	h := open(t, Show{Questions: three.Questions[:1]}, "ann", "bob")
 	h.start()
@@ -157,12 +157,12 @@ func TestWords(t *testing.T) {
 	h := open(t, three, "ann")
 	ann := h.Player("ann")
 	if code, _ := ann.Type("join " + friday); code != protocol.CodeOK {
-		t.Fatal(code)
+		t.Fatalf("join = %s, want ok", code)
 	}
 
 	for _, bad := range []string{"answer", "answer x", "answer 0", "answer 1"} { // no question was asked yet
 		if code, _ := ann.Type(bad); code != protocol.CodeInvalid {
-			t.Errorf("%s: %s", bad, code)
+			t.Errorf("Type(%q) = %s, want invalid", bad, code)
 		}
 	}
 
@@ -172,8 +172,8 @@ func TestWords(t *testing.T) {
 	}
 
 	h.Player("late").Type("join " + friday)
-	if code, _ := h.Player("late").Type("answer 1"); code != protocol.CodeOut { // word mode knows the question from the answer to join
-		t.Error("late:", code)
+	if code, _ := h.Player("late").Type("answer 1"); code != protocol.CodeOut { // word mode knows the question from the reply to join
+		t.Errorf("answer of a late joiner = %s, want out", code)
 	}
 }
 
@@ -186,17 +186,17 @@ func TestClientsAndStrangersAreKeptOut(t *testing.T) {
 	for _, from := range []game.Address{{Topic: "chat:x"}, {Player: "ann", Topic: "trivia:other"}} {
 		for _, event := range []string{"join", "leave", part.StandingEvent, "open", "start"} {
 			if code, _ := h.Call(from, room0, event, nil); code != protocol.CodeForbidden {
-				t.Errorf("%v may %s: %s", from, event, code)
+				t.Errorf("Call from %v: %s = %s, want forbidden", from, event, code)
 			}
 		}
 	}
 
 	if code, _ := h.Call(room0, part0("ann"), "answer", reply(1, 1)); code != protocol.CodeForbidden {
-		t.Error("an answer that no client gave:", code)
+		t.Errorf("answer sent by the room = %s, want forbidden", code)
 	}
 }
 
-// A client may get the push of a question before its player part gets the notice.
+// A client may get the push of a question before its player part gets the standing.
 func TestAnswer_AheadOfNotice(t *testing.T) {
 	h := open(t, three, "ann", "bob")
 	deaf := func(player string) bool { return player == "ann" }
@@ -208,7 +208,7 @@ func TestAnswer_AheadOfNotice(t *testing.T) {
 		return player == "ann" && len(h.Timers(room0)) > 0 && h.Timers(room0)[0] == "next"
 	})
 	h.result()
-	h.Advance(time.Second) // the room has to send the question's notice again; ann's part then misses that of the result
+	h.Advance(time.Second) // the room has to resend the question's standing; ann's part then misses that of the result
 	h.LoseStandings(deaf)
 	h.pause()
 	h.forget("ann")
@@ -220,19 +220,19 @@ func TestAnswer_AheadOfNotice(t *testing.T) {
 	h.Advance(time.Second)
 
 	if got := h.Player("bob").Push("result"); got.Int("alive") != 2 {
-		t.Error(got)
+		t.Errorf("first result = %s, want 2 alive", got)
 	}
 	if got := h.Player("bob").Push("result").String(); got != `trivia:friday result {"q":2,"answer":0,"counts":[1,0],"alive":1}` {
-		t.Error(got)
+		t.Errorf("second result = %s, want only ann counted and alive", got)
 	}
 }
 
-// A part saves the opening of a question only with the answer. After a crash it learns of the question again, from the room's repeated
-// notice or from its brief. That neither refuses a timely answer, nor gives more points.
+// A part that has missed the opening of a question learns of it later, when the room resends its standing or when the part
+// catches up. The delay must neither reject a timely answer nor give more points.
 func TestQuestion_UnsavedKeepsItsClock(t *testing.T) {
 	for _, isRepeated := range []bool{true, false} {
 		h := open(t, with(Rules{Kind: Points}), "ann", "bob", "cat", "dan")
-		h.LoseStandings(func(string) bool { return true }) // as a crash undoes it
+		h.LoseStandings(func(string) bool { return true }) // as if the parts had crashed
 		h.start()
 		h.Advance(5 * time.Second)
 
@@ -252,7 +252,7 @@ func TestQuestion_UnsavedKeepsItsClock(t *testing.T) {
 	}
 }
 
-// A client repeats join when the answer was lost. That neither makes a player late, nor lets a latecomer in.
+// A client retries join when the reply was lost. That neither makes a player late, nor lets a latecomer in.
 func TestJoin_IsIdempotent(t *testing.T) {
 	h := open(t, three, "ann", "bob", "cat")
 	h.Player("cat").OK(friday, "leave", nil)
@@ -269,7 +269,7 @@ func TestJoin_IsIdempotent(t *testing.T) {
 	h.refused(protocol.CodeOut, "cat", 2, 0)
 }
 
-// A member who reconnects gets the questions again. Each says how long it is still open now, 0 when it is closed.
+// A member who reconnects gets the questions again. Each reports how long it is still open now, 0 when it is closed.
 func TestReplayedQuestionsCloseWhenTheyDo(t *testing.T) {
 	h := open(t, three, "ann", "bob")
 	h.Player("bob").Drop()
@@ -285,7 +285,7 @@ func TestReplayedQuestionsCloseWhenTheyDo(t *testing.T) {
 		`{"q":2,"of":3,"text":"two?","choices":["a","b"],"closes_in_ms":6000}`,
 	} {
 		if got := h.Player("bob").Push("question").Value.String(); got != want {
-			t.Errorf("%s, want %s", got, want)
+			t.Errorf("replayed question = %s, want %s", got, want)
 		}
 	}
 }

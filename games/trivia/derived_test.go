@@ -59,14 +59,14 @@ func TestVerdict_RepeatedAfterResumeAndFailover(t *testing.T) {
 	}
 	h.Player("ann").Resume()
 	if got := h.pushesOf("ann", "verdict"); !slices.Equal(got, want) {
-		t.Errorf("after the resume: %q, want %q", got, want)
+		t.Errorf("verdicts after the resume = %q, want %q", got, want)
 	}
 
 	h.pause()
 	h.answer("ann", 3, 2)
 	h.Crash(part0("ann"))
 	if got := h.pushesOf("ann", "verdict"); !slices.Equal(got, want[1:]) {
-		t.Errorf("after the failover: %q, want %q", got, want[1:])
+		t.Errorf("verdicts after the failover = %q, want %q", got, want[1:])
 	}
 }
 
@@ -116,7 +116,7 @@ func TestAnswerSheet_RoundTrip(t *testing.T) {
 		t.Errorf("get(70) = %+v, %v and last = %d, want the first choice and 70", got, ok, sheet.last())
 	}
 	if sheet.has(1) || sheet.has(3) {
-		t.Error("an answer has spilled into another question")
+		t.Error("has = true for question 1 or 3, want false: only 2 and 70 were set")
 	}
 }
 

@@ -38,7 +38,7 @@ func TestEditor_OnlyUpcomingQuestions(t *testing.T) {
 	h.answer("ann", 4, 0)
 	h.Advance(time.Minute)
 	if row := h.exported()["ann"]; !strings.Contains(row, ",A,1,") {
-		t.Errorf("the export lacks the added question: %s", row)
+		t.Errorf("ann's row = %s, want her answer to the added question", row)
 	}
 }
 
@@ -55,7 +55,7 @@ func TestUploadsHaveAnOwnerAndAQuota(t *testing.T) {
 		h.host.Refused(protocol.CodeConflict, topic, "upload", picture(fitting))
 		h.host.Refused(protocol.CodeForbidden, "trivia:other", "upload", picture(0))
 		h.Player("ann").Refused(protocol.CodeForbidden, topic, "upload", picture(0))
-		if topic != friday { // a lead has timers, which make 12 hours slow
+		if topic != friday { // a lead has timers, which make it slow to advance the clock by 12 hours
 			continue
 		}
 
@@ -65,7 +65,7 @@ func TestUploadsHaveAnOwnerAndAQuota(t *testing.T) {
 		h.Advance(draftExpiry + time.Second)
 		h.host.OK(topic, "upload", picture(fitting))
 		if len(h.State(fileAddress(picture(0).File))) == 0 || len(h.State(fileAddress(picture(1).File))) > 0 {
-			t.Error("want the picture of the question kept, and an unused one deleted")
+			t.Error("the question's picture was deleted, or an unused picture was not")
 		}
 	}
 }

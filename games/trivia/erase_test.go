@@ -28,7 +28,7 @@ func TestErase_TakesNameOffTheResults(t *testing.T) {
 		h.Player("bob").OK(friday, "best", nil).String(),
 	} {
 		if strings.Contains(shown, "nnabel") || !strings.Contains(shown, erasedName) {
-			t.Errorf("after the erasure: %s", shown)
+			t.Errorf("reply after the erasure = %s, want %q in place of the name", shown, erasedName)
 		}
 	}
 }
@@ -55,6 +55,6 @@ func TestErase_LeavesNoRoomBehind(t *testing.T) {
 	h.Player("ann").OK("trivia:never-opened", "join", nil)
 	h.Player("ann").OK("trivia:never-opened", "nick", nickname{"Ann"})
 	if code := h.Erase("ann"); code != protocol.CodeOK || h.State(game.Address{Topic: "trivia:never-opened"}) != nil {
-		t.Errorf("Erase = %s, and the room has %q", code, h.State(game.Address{Topic: "trivia:never-opened"}))
+		t.Errorf("Erase = %s, room state = %q; want ok and no state", code, h.State(game.Address{Topic: "trivia:never-opened"}))
 	}
 }

@@ -64,7 +64,7 @@ func TestCountsAreExact(t *testing.T) {
 					h.Crash(part0(name))
 					h.Crash(room0)
 				default:
-					// Mostly right, so that some shows have winners.
+					// Most answers are correct, so that some shows have winners.
 					choice := rapid.OneOf(rapid.Just(int64(question.Answer)), rapid.Int64Range(-1, 3)).Draw(rt, "choice")
 					asked := rapid.SampledFrom([]int64{q, q, q, q + 1}).Draw(rt, "q")
 					code, p := h.Player(name).Call(friday, "answer", reply(asked, choice))
@@ -98,7 +98,7 @@ func TestCountsAreExact(t *testing.T) {
 
 			r := h.Player("eye").Push("result")
 			if r.Int("q") != q || !slices.Equal(r.Ints("counts"), counts) || r.Int("alive") != still {
-				rt.Fatalf("%s, want q %d, counts %v, alive %d", r, q, counts, still)
+				rt.Fatalf("result = %s, want q %d, counts %v, alive %d", r, q, counts, still)
 			}
 
 			h.Advance(seconds(show.Pause))
@@ -120,7 +120,7 @@ func checkWinners(rt *rapid.T, h hall, prize int64, alive map[string]bool, count
 		share = prize / count
 	}
 	if won.Int("count") != count || won.Int("share") != share || int64(len(won.Texts("names"))) != count {
-		rt.Fatalf("%s, want %d with %d each", won, count, share)
+		rt.Fatalf("winners = %s, want %d with %d each", won, count, share)
 	}
 
 	for name, in := range alive {
@@ -129,7 +129,7 @@ func checkWinners(rt *rapid.T, h hall, prize int64, alive map[string]bool, count
 			want = share
 		}
 		if got := h.Player(name).OK("bank:", "balance", nil).Int("balance"); got != want {
-			rt.Fatalf("%s holds %d, want %d", name, got, want)
+			rt.Fatalf("balance of %s = %d, want %d", name, got, want)
 		}
 	}
 }
@@ -151,12 +151,12 @@ func TestAnswer_ThousandAtOnce(t *testing.T) {
 
 	for _, c := range calls {
 		if !c.Done() {
-			t.Fatal("an answer is not there at once")
+			t.Fatal("an answer call is still pending, want an immediate reply")
 		}
 	}
 
 	h.result()
 	if got := h.Player("eye").Push("result"); !slices.Equal(got.Ints("counts"), want) || got.Int("alive") != want[1] {
-		t.Errorf("%s, want %v", got, want)
+		t.Errorf("result = %s, want counts %v", got, want)
 	}
 }

@@ -18,20 +18,20 @@ const (
 	phoneStep    = 100 * time.Millisecond // phones read and press at multiples of it
 	sweptSeconds = 4                      // of each question
 	sweptPause   = 1.2
-	// The second and last question opens then, without a fault. The prize follows its pause.
+	// sweptOpening is when the second and last question opens if there is no fault. The payout follows its pause.
 	sweptOpening = 5500 * time.Millisecond
 )
 
 // fault is a fault of the servers as the room and the phones see it. Its times count from its beginning.
 type fault struct {
 	name        string
-	hitsAll     bool          // otherwise half of the phones
-	stall       time.Duration // for which a node answers no probe
-	outage      time.Duration // for which the phones neither get nor send anything
+	hitsAll     bool          // affects all phones instead of half of them
+	stall       time.Duration // how long a node replies to no probe
+	outage      time.Duration // how long the phones can neither send nor receive
 	endsSockets bool
-	socketsEnd  time.Duration // when the servers know of that
-	movesParts  bool          // at the end of the stall, the room and the players who were hit continue from their states
-	repeats     int           // how often it comes again, each time one phoneStep after the outage
+	socketsEnd  time.Duration // when the servers notice that the sockets have closed
+	movesParts  bool          // at the end of the stall, the room and the affected players fail over
+	repeats     int           // how often the fault recurs, each time one phoneStep after the outage
 }
 
 var sweptFaults = []fault{
@@ -56,7 +56,7 @@ type habit struct {
 	after       time.Duration // from when the question appears to the press
 	isWrong     bool
 	isIdle      bool
-	usesResult  bool // sends the right choice when the result has come
+	usesResult  bool // sends the correct answer after the result has revealed it
 	wantsPoints int32
 }
 
@@ -69,7 +69,7 @@ var habits = []habit{
 	{name: "cheat", after: time.Second, isIdle: true, usesResult: true, wantsPoints: 875},
 }
 
-// phone plays as the page does. Its countdown and its player go on during an outage, and it keeps an answer until it can send it.
+// phone plays as the page does. Its countdown and its player go on during an outage, and it buffers an answer until it can send it.
 type phone struct {
 	*gametest.Player
 	habit
@@ -113,7 +113,7 @@ func (p *phone) pressIfDue(now time.Time) {
 
 func (p *phone) sendAnswers() {
 	for _, answer := range p.unsent {
-		p.Call(friday, "answer", answer) // the outcome of the show is judged, not the reply
+		p.Call(friday, "answer", answer) // the outcome of the show is checked, not the reply
 	}
 	p.unsent = nil
 }
@@ -146,7 +146,7 @@ func startSweptShow(t *testing.T, kind string, f fault) *sweptShow {
 	return s
 }
 
-// applyFault does what the fault does at this age, which is negative before it. It reports whether the phones have an outage.
+// applyFault simulates the fault at this age, which is negative before it starts. It reports whether the phones have an outage.
 func (s *sweptShow) applyFault(age time.Duration) (hasOutage bool) {
 	f := s.fault
 	period := f.outage + phoneStep
@@ -159,7 +159,7 @@ func (s *sweptShow) applyFault(age time.Duration) (hasOutage bool) {
 		s.Stall(f.stall)
 	}
 
-	// One step before the stall ends, so that the first answer to a probe has all of it.
+	// One step before the stall ends, so that the first reply to a probe reflects the whole fault.
 	isSocketsEnd := f.endsSockets && age == max(min(f.socketsEnd, f.stall-phoneStep), 0)
 	isMove := f.movesParts && age == max(f.stall-phoneStep, 0)
 	for _, p := range s.phones {
@@ -202,7 +202,7 @@ func (s *sweptShow) playToEnd(faultAt time.Duration) {
 		}
 		s.Advance(phoneStep)
 	}
-	s.t.Fatalf("the show does not end: %s", s.does("status", "{}"))
+	s.t.Fatalf("timed out waiting for the show to end; status: %s", s.does("status", "{}"))
 }
 
 // findUnfairness compares each player's role, points and prize with what the player's habit earns.
@@ -235,7 +235,7 @@ func (s *sweptShow) findUnfairness(kind string) (findings []string) {
 }
 
 // Each fault begins at each half second, from before the last question until the prize is paid. Every player must end as without a fault:
-// those who pressed in time keep lives, points and prize. A wrong or missing answer, or one after the solution, gains nothing.
+// those who pressed in time keep lives, points and prize. A wrong or missing answer, or one after the result, gains nothing.
 func TestFairness_HoldsUnderFaults(t *testing.T) {
 	const (
 		step  = 500 * time.Millisecond
@@ -277,12 +277,12 @@ func TestClock_ClientCannotStopIt(t *testing.T) {
 
 	h.Advance(game.NetworkAllowance)
 	if result := h.last("ann", "result"); result.Has("stoppage_ms") {
-		t.Errorf("the clock has stood still: %s", result)
+		t.Errorf("result = %s, want no stoppage_ms", result)
 	}
-	h.me("liar", `"points":765`) // 5 s less the allowance
+	h.me("liar", `"points":765`) // the answer counts as taking 5 s minus the network allowance
 }
 
-// A player who has lost the socket through the servers, and never comes back, makes the others wait once.
+// A player who is disconnected by a server fault and never reconnects makes the others wait once.
 func TestStoppage_WaitForPlayerIsBounded(t *testing.T) {
 	h := open(t, three, "ann", "gone")
 	h.start()
@@ -296,7 +296,7 @@ func TestStoppage_WaitForPlayerIsBounded(t *testing.T) {
 	h.pause()
 	h.result()
 	if result := h.last("ann", "result"); result.Int("q") != 2 || result.Has("stoppage_ms") {
-		t.Errorf("the second result: %s", result)
+		t.Errorf("result = %s, want question 2 without stoppage_ms", result)
 	}
 }
 
@@ -313,14 +313,14 @@ func TestStoppage_LateQuestionUsesStoppedClock(t *testing.T) {
 
 	h.Advance(5 * time.Second)
 	if stage := h.last("ann", "stage"); stage.Has("stopped") {
-		t.Errorf("after the stoppage: %s", stage)
+		t.Errorf("stage after the stoppage = %s, want no key stopped", stage)
 	}
 
 	h.Advance(time.Minute)
 	stoppageMS := h.does("status", "{}").Ints("stoppages_ms")[0]
 	row := h.exported()["ann"]
 	if stoppageMS < 20_000 || stoppageMS > 23_000 || !strings.HasSuffix(row, fmt.Sprintf(",%d,0,0", stoppageMS)) {
-		t.Errorf("the host sees a stoppage of %d ms, and the export has %s", stoppageMS, row)
+		t.Errorf("stoppage = %d ms, exported row = %s; want 20 to 23 s, and the same value in the row", stoppageMS, row)
 	}
 }
 
@@ -333,7 +333,7 @@ func TestStoppage_NoQuestionOpens(t *testing.T) {
 		h.does(event, "{}")
 		h.Advance(15 * time.Second)
 		if slices.ContainsFunc(h.Player("ann").Pushes(), isQuestion) {
-			t.Fatalf("%s has opened a question", event)
+			t.Fatalf("%s opened a question during a stoppage", event)
 		}
 
 		h.Advance(3 * time.Second)
@@ -391,7 +391,7 @@ func TestGrace_IsSkippedWhenAllHaveAnswered(t *testing.T) {
 	h.status(`"phase":"result"`)
 }
 
-// A branch replies to its lead, but never has its sum.
+// A branch replies to its lead, but never delivers its sum.
 func TestSlowBranch_IsNotExcusedWithoutHost(t *testing.T) {
 	for event, payload := range map[string]string{"skip": `{"q":1}`, "give_up": `{"island":"hub"}`} {
 		a := newArchipelago(t, 3, 0)

@@ -13,7 +13,7 @@ func (h hall) stateless(parts ...game.Address) {
 	h.t.Helper()
 	for _, who := range parts {
 		if h.State(who) != nil || len(h.Timers(who)) > 0 {
-			h.t.Errorf("%v is kept", who)
+			h.t.Errorf("%v still has state or timers, want it deleted", who)
 		}
 	}
 }
@@ -31,14 +31,14 @@ func TestExpiry_DeletesFinishedShow(t *testing.T) {
 	h.stateless(part0("cat"))
 
 	if h.State(part0("ann")) == nil || h.State(room0) == nil {
-		t.Fatal("a member is forgotten, or the room")
+		t.Fatal("a member's part or the room was deleted while in use")
 	}
 
 	h.Player("ann").End()
 	h.Player("bob").OK(friday, "leave", nil)
 	h.Advance(roomExpiry - time.Second)
 	if h.State(room0) == nil {
-		t.Error("the room is forgotten too early")
+		t.Error("the room was deleted before its expiry")
 	}
 
 	h.Advance(time.Second)
@@ -47,7 +47,7 @@ func TestExpiry_DeletesFinishedShow(t *testing.T) {
 	h.Advance(2 * roomExpiry)
 
 	if got := h.Members(friday); len(got) != 1 {
-		t.Errorf("members %q long after a new beginning", got)
+		t.Errorf("Members of the recreated room = %q, want only ann", got)
 	}
 }
 

@@ -14,7 +14,7 @@ import (
 
 const friday = "trivia:friday"
 
-// three is a show of three questions with the right choices 1, 0 and 2. Each is open for ten seconds, with the least grace.
+// three is a show of three questions with the correct answers 1, 0 and 2. Each is open for 10 s, with the minimum grace period.
 var three = Show{Prize: 100, Pause: 3, Pace: Pace{Grace: 0.3}, Questions: []Question{
 	{Text: "one?", Choices: []string{"a", "b", "c"}, Answer: 1, Seconds: 10},
 	{Text: "two?", Choices: []string{"a", "b"}, Answer: 0, Seconds: 10},
@@ -53,7 +53,7 @@ func (h hall) answer(player string, q, choice int64) {
 	h.t.Helper()
 	want := fmt.Sprintf(`{"q":%d,"choice":%d}`, q, choice)
 	if got := h.Player(player).OK(friday, "answer", reply(q, choice)).String(); got != want {
-		h.t.Errorf("%s: %s, want %s", player, got, want)
+		h.t.Errorf("reply to the answer of %s = %s, want %s", player, got, want)
 	}
 }
 
@@ -75,7 +75,7 @@ func (h hall) sees(player string, want ...string) {
 		got = append(got, p.String())
 	}
 	if !slices.Equal(got, want) {
-		h.t.Errorf("%s saw\n%q, want\n%q", player, got, want)
+		h.t.Errorf("pushes of %s =\n%q, want\n%q", player, got, want)
 	}
 }
 
@@ -89,15 +89,15 @@ func (h hall) forget(players ...string) {
 func (h hall) holds(player string, want int64) {
 	h.t.Helper()
 	if got := h.Player(player).OK("bank:", "balance", nil).Int("balance"); got != want {
-		h.t.Errorf("%s holds %d, want %d", player, got, want)
+		h.t.Errorf("balance of %s = %d, want %d", player, got, want)
 	}
 }
 
-// joinSees compares the answer to join.
+// joinSees checks the reply to join.
 func (h hall) joinSees(player, want string) {
 	h.t.Helper()
 	if got := h.Player(player).OK(friday, "join", nil).String(); got != want {
-		h.t.Errorf("%s joins: %s\nwant %s", player, got, want)
+		h.t.Errorf("join by %s = %s\nwant %s", player, got, want)
 	}
 }
 

@@ -9,7 +9,7 @@ import (
 	"gamed/game"
 )
 
-// A head that has lost its state takes itself for a lead when its branches report. A bridge must still get through.
+// A head that has lost its state acts as a lead when its branches report. A bridge must still get through.
 //
 // The test has the build tag because it simulates a week of reports, which takes about 30 s of CPU time.
 func TestHead_AcceptsBridgeWithoutState(t *testing.T) {
@@ -20,7 +20,7 @@ func TestHead_AcceptsBridgeWithoutState(t *testing.T) {
 	island.isCut = true
 
 	ann := a.join(island.World, "ann")
-	for island.State(game.Address{Topic: a.topic}) != nil { // calls keep the branch, while the head expires
+	for island.State(game.Address{Topic: a.topic}) != nil { // calls keep the branch alive while the head expires
 		island.Advance(24 * time.Hour)
 		ann.OK(ann.topic, "stage", nil)
 	}

@@ -23,7 +23,7 @@ type archipelago struct {
 	host    *gametest.Player
 	islands []*shore
 	random  *rand.Rand
-	trouble int // percentage of the bridges' messages that are lost, and of those that are doubled, and delayed
+	trouble int // probability in percent, for each of: a bridge message is lost, duplicated, delayed
 	seeds   uint64
 }
 
@@ -32,7 +32,7 @@ type shore struct {
 	name    string
 	isCut   bool
 	pumps   []*pump
-	refusal string // the last one that its bridges got
+	refusal string // the last error that the island's bridges received
 }
 
 // pump is one direction of a bridge.
@@ -43,7 +43,7 @@ type pump struct {
 	pending *gametest.Pending
 	message game.Payload
 	due     time.Time
-	old     [2]game.Payload // for doubles that come late
+	old     [2]game.Payload // earlier messages, to be resent as late duplicates
 }
 
 func newArchipelago(t *testing.T, branches, islands int, games ...game.Game) *archipelago {
@@ -93,7 +93,7 @@ func (a *archipelago) addBridge(s *shore) {
 
 const tick = 50 * time.Millisecond
 
-// pass lets time go by in all Worlds.
+// pass advances the clocks of all Worlds.
 func (a *archipelago) pass(d time.Duration) {
 	for ; d > 0; d -= tick {
 		a.hub.Advance(tick)
@@ -152,7 +152,7 @@ func (a *archipelago) await(phase string) (took time.Duration) {
 	for ; a.stage().Text("phase") != phase; took += tick {
 		a.pass(tick)
 		if took > 2*time.Minute {
-			a.t.Fatalf("no phase %s: %s", phase, a.does("status", "{}"))
+			a.t.Fatalf("timed out waiting for phase %s; status: %s", phase, a.does("status", "{}"))
 		}
 	}
 	a.pass(2 * tick)
@@ -183,7 +183,7 @@ func (f fan) answer(q, choice int64) { f.OK(f.topic, "answer", reply(q, choice))
 func (f fan) me() gametest.Value     { return f.OK(f.topic, "me", nil) }
 func (f fan) balance() int64         { return f.OK("bank:", "balance", nil).Int("balance") }
 
-// begin opens a show that is led by hand, and starts it with four fans on each island.
+// begin opens a show that the host advances manually, and starts it with four fans on each island.
 func (a *archipelago) begin(rules Rules) (fans [][]fan) {
 	a.t.Helper()
 	rules.IsManual = true
@@ -221,14 +221,14 @@ func answerAll(q, choice int64, fans ...[]fan) {
 	}
 }
 
-// playOn answers the second and the third question right, and waits for the result of the last.
+// playOn answers the second and the third question correctly, and waits for the result of the last.
 func (a *archipelago) playOn(fans ...[]fan) {
 	a.t.Helper()
 	for q, right := range []int64{0, 2} {
 		a.ask("next")
 		answerAll(int64(q+2), right, fans...)
 		if took := a.await("result"); took > 11*time.Second {
-			a.t.Errorf("question %d took %v: nobody may be waited for twice", q+2, took)
+			a.t.Errorf("question %d took %v, want at most 11s: the show must not wait for an island twice", q+2, took)
 		}
 	}
 }
@@ -242,7 +242,7 @@ func TestExport_MaximumBranches(t *testing.T) {
 	a.does("abort", "{}")
 	a.await("over")
 	if rows := strings.Count(a.exported(), "\np"); rows != 300 {
-		t.Errorf("the export has %d of the 300 rows", rows)
+		t.Errorf("exported rows = %d, want 300", rows)
 	}
 }
 
@@ -293,10 +293,10 @@ func TestIsland_FullShow(t *testing.T) {
 	a.await("over")
 
 	if got := [...]int64{fans[1][3].balance(), fans[0][1].balance(), fans[1][0].balance(), onHub.balance()}; got != [...]int64{20, 20, 0, 0} {
-		t.Errorf("balances: %v", got)
+		t.Errorf("balances = %v, want [20 20 0 0]", got)
 	}
 	if file := a.exported(); strings.Count(file, "\n") != 10 || !strings.Contains(file, "\nb3,,winner,") {
-		t.Errorf("the export:\n%s", file)
+		t.Errorf("export =\n%s\nwant 10 lines, with b3 as a winner", file)
 	}
 }
 
@@ -337,10 +337,10 @@ func TestIsland_LateGetsFullTime(t *testing.T) {
 	a.has(fans[2][0].Push("question"), `"q":2`, `"closes_in_ms":10000`)
 
 	if stage := fans[2][0].Push("stage"); stage.Int("closes_at")+stage.Int("lag_ms")-late.Now().UnixMilli() < 9800 {
-		t.Errorf("the page has less than the whole time: %s", stage)
+		t.Errorf("stage = %s, want at least 9800 ms left", stage)
 	}
 
-	a.does("ban", `{"player":"nobody"}`) // its notice is on time, and must not shorten the question
+	a.does("ban", `{"player":"nobody"}`) // its standing is on time, and must not shorten the question
 	a.pass(9500 * time.Millisecond)
 	answerAll(2, 0, fans[2])
 	a.await("result")
@@ -356,7 +356,7 @@ func TestShow_ContinuesWithoutOneIsland(t *testing.T) {
 		lost.isCut = true
 
 		if took := a.await("result"); took < tallyTimeout || took > tallyTimeout+12*time.Second {
-			t.Errorf("the result came after %v", took)
+			t.Errorf("the result took %v, want tallyTimeout plus at most 12s", took)
 		}
 
 		a.has(a.stage(), `"counts":[0,8,0],"alive":8,"uncounted":4,"islands":["hub","a","c"]`)
@@ -370,7 +370,7 @@ func TestShow_ContinuesWithoutOneIsland(t *testing.T) {
 		a.does("approve", "{}")
 		a.await("over")
 		if file := a.exported(); !strings.Contains(file, "(island b),,unreachable") || strings.Count(file, "winner") != 8 {
-			t.Errorf("the export:\n%s", file)
+			t.Errorf("export =\n%s\nwant 8 winners, and island b unreachable", file)
 		}
 		for i := 0; hasPages && i < 40; i++ { // so that the lead's log no longer has what the island missed
 			a.exported()
@@ -381,10 +381,10 @@ func TestShow_ContinuesWithoutOneIsland(t *testing.T) {
 		a.has(fans[1][0].me(), `"role":"watching"`, `"uncounted":true`, `"excused":3`)
 		pushes := fmt.Sprint(fans[1][0].Pushes())
 		if !strings.Contains(pushes, `"alive":true,"uncounted":true`) || strings.Contains(pushes, " state ") != hasPages {
-			t.Errorf("the player was told: %s", pushes)
+			t.Errorf("pushes = %s, want an uncounted verdict, and a state push exactly if the show has pages", pushes)
 		}
 		if fans[1][0].balance() != 0 || fans[0][0].balance() != 12 {
-			t.Errorf("balances: %d and %d", fans[1][0].balance(), fans[0][0].balance())
+			t.Errorf("balances on the lost and a connected island = %d and %d, want 0 and 12", fans[1][0].balance(), fans[0][0].balance())
 		}
 
 		a.host.OK(a.topic, "open", three.Payload())
@@ -409,7 +409,7 @@ func TestWinnersOfALostIslandArePaidOnce(t *testing.T) {
 	fans[0][0].End()
 	a.islands[0].Advance(time.Hour)
 
-	for range 2 { // the next shows remember what is owed
+	for range 2 { // unpaid prizes carry over to later shows
 		a.host.OK(a.topic, "open", three.Payload())
 		a.does("abort", "{}")
 	}
@@ -422,7 +422,7 @@ func TestWinnersOfALostIslandArePaidOnce(t *testing.T) {
 	for _, here := range fans {
 		for _, f := range here {
 			if got := f.balance(); got != 100/12 {
-				t.Errorf("%s has %d", f.Name(), got)
+				t.Errorf("balance of %s = %d, want 8", f.Name(), got)
 			}
 		}
 	}
@@ -469,7 +469,7 @@ func TestShow_EndsWithHub(t *testing.T) {
 	a.pass(3 * time.Second)
 
 	if state := fans[0].Push("state"); state.Has("stage") || state.Text("phase") != "lobby" || fans[0].balance() != 0 {
-		t.Errorf("the player was told %s", state)
+		t.Errorf("state push = %s, want a lobby without a stage, and no prize paid", state)
 	}
 
 	a.host.OK(a.topic, "open", three.Payload())
@@ -488,7 +488,7 @@ func TestIslandsOfOneName(t *testing.T) {
 	a.pass(time.Second)
 
 	if !strings.Contains(twin.refusal, "another island is called a") || !strings.Contains(namesake.refusal, "both called hub") {
-		t.Errorf("refusals: %q, %q", twin.refusal, namesake.refusal)
+		t.Errorf("bridge errors = %q, %q; want a name conflict with island a, and one with the hub", twin.refusal, namesake.refusal)
 	}
 
 	answerAll(1, 1, fans...)
@@ -499,7 +499,7 @@ func TestIslandsOfOneName(t *testing.T) {
 	a.pass(time.Second)
 
 	if !strings.Contains(a.islands[0].refusal, "has replaced this island") {
-		t.Errorf("refusal: %q", a.islands[0].refusal)
+		t.Errorf("bridge error = %q, want that the island was replaced", a.islands[0].refusal)
 	}
 }
 
@@ -526,10 +526,10 @@ func TestBranch_VoidWithoutOwner(t *testing.T) {
 	a.pass(6 * time.Second)
 	result := a.stage().Value("result")
 	if result.Int("uncounted") == 0 || result.Int("uncounted")+result.Ints("counts")[1] != 12 {
-		t.Errorf("result: %s", result)
+		t.Errorf("result = %s, want some uncounted players, and 12 in total", result)
 	}
 
-	a.has(fans[0].me(), `"role":"playing"`) // although without an answer
+	a.has(fans[0].me(), `"role":"playing"`) // not eliminated despite the missing answer
 	a.ask("next")
 	answerAll(2, 0, fans)
 	a.await("result")
@@ -578,7 +578,7 @@ func TestCount_IncludesAbsentPlayerOnce(t *testing.T) {
 	a.pass(5*time.Second + time.Second)
 
 	if away.balance() != 100/12 || fans[1][0].balance() != 100/12 || a.stage().Value("winners").Int("count") != 12 {
-		t.Errorf("the player who was away has %d, a winner %d", away.balance(), fans[1][0].balance())
+		t.Errorf("balances of the absent and a present winner = %d and %d, want 8 each for 12 winners", away.balance(), fans[1][0].balance())
 	}
 }
 
@@ -615,7 +615,7 @@ func TestSum_CountsOnce(t *testing.T) {
 	a.has(a.stage(), `"counts":[0,8,0]`)
 }
 
-// An island that has been slow is not given up for a short cut.
+// An island that has been slow is not dropped because of a short network partition.
 func TestIsland_SlowGetsFullTimeout(t *testing.T) {
 	a := newArchipelago(t, 1, 3)
 	answerAll(1, 1, a.begin(Rules{})...)
@@ -709,7 +709,7 @@ func TestLead_DoesNoPerPlayerWork(t *testing.T) {
 	many := messages(large)
 	t.Logf("the lead got %d messages", many)
 	if few != many {
-		t.Errorf("the lead got %d messages for a few players, and %d for %d", few, many, large)
+		t.Errorf("messages to the lead = %d for %d players and %d for %d, want the same number", few, small, many, large)
 	}
 }
 
@@ -752,16 +752,16 @@ func TestLettersReachTheLeadOnce(t *testing.T) {
 	a.pass(time.Minute)
 	for _, got := range []gametest.Value{a.does("read", "{}"), ann.OK(ann.topic, "read", nil)} {
 		if fmt.Sprint(got.Texts("all")) != fmt.Sprint(want) {
-			t.Errorf("the notes are %s", got)
+			t.Errorf("notes = %s, want %v", got, want)
 		}
 	}
 
 	if last := ann.OK(ann.topic, "last", nil).Text("text"); len(last) != 120_008 || last[:2] != "29" {
-		t.Errorf("the shared value has %d bytes", len(last))
+		t.Errorf("the shared value has %d bytes, want the 120008 of the last note", len(last))
 	}
 }
 
-// The question goes to one island only, and its refusal or its silence comes back like that of a part on the hub.
+// The request goes to one island only. A rejection or a timeout is reported as for a part on the hub.
 func TestIsland_Request(t *testing.T) {
 	type place struct{ Island string }
 	type answers struct{ All []string }
@@ -791,16 +791,16 @@ func TestIsland_Request(t *testing.T) {
 		a.pass(6 * time.Second)
 	}
 
-	a.islands[2].isCut = false // its answer is too late
+	a.islands[2].isCut = false // its reply is too late
 	a.pass(time.Second)
 	got := a.does("read", "{}").Texts("all")
 	if len(got) != 3 || asked != 3 {
-		t.Fatalf("%d parts were asked, and the answers are %q", asked, got)
+		t.Fatalf("requests handled = %d, replies = %q; want 3 of each", asked, got)
 	}
 
 	for i, want := range []string{"a <nil>", "not here", "does not answer"} {
 		if !strings.Contains(got[i], want) {
-			t.Errorf("answer %d is %q, want %q", i, got[i], want)
+			t.Errorf("reply %d = %q, want %q", i, got[i], want)
 		}
 	}
 }
@@ -821,7 +821,7 @@ func TestIsland_PushToOnePlayer(t *testing.T) {
 
 	for want, f := range map[string]fan{"only": ann, "others": bob} {
 		if got := f.Pushes(); len(got) != 1 || got[0].Event != want {
-			t.Errorf("%s got %v", f.Name(), got)
+			t.Errorf("pushes of %s = %v, want one with event %q", f.Name(), got, want)
 		}
 	}
 }
@@ -837,7 +837,7 @@ func TestGarbageOfABridge(t *testing.T) {
 			for spoilt := 0; spoilt < 5 && len(p.message) > 0; spoilt++ {
 				message := p.message.Clone()
 				message[a.random.IntN(len(message))] = byte(a.random.IntN(256))
-				if protocol.Check(message) == nil { // the listener refuses the others
+				if protocol.Check(message) == nil { // the listener rejects malformed messages
 					p.ends[p.side].Start(a.topic, p.events[p.side], message)
 				}
 			}
@@ -845,7 +845,7 @@ func TestGarbageOfABridge(t *testing.T) {
 	}
 
 	if n := a.hub.Panics() + island.Panics(); n > 0 {
-		t.Errorf("%d handlers panicked", n)
+		t.Errorf("Panics = %d, want 0", n)
 	}
 }
 
@@ -860,7 +860,7 @@ func TestBranch_SkipsOnCreate(t *testing.T) {
 	a.has(ann.OK(ann.topic, "read", nil), `"cards":52`)
 }
 
-// A handler that fails at every answer must hold up neither the island's other reports nor the lead's beat.
+// A handler that panics on every reply must block neither the island's other reports nor the lead's heartbeat.
 func TestAnswer_PanicBlocksNothing(t *testing.T) {
 	a := newArchipelago(t, 1, 1, game.Branched(game.Game{Name: "wall", Room: game.RoomOf(
 		game.On("ask", func(_ *game.None, c *game.RoomContext, _ game.None) (game.None, error) {
@@ -882,11 +882,11 @@ func TestAnswer_PanicBlocksNothing(t *testing.T) {
 	a.has(a.does("len", "{}"), `"n":1`)
 
 	if a.hub.Panics() != 1 {
-		t.Errorf("%d panics", a.hub.Panics())
+		t.Errorf("Panics = %d, want 1", a.hub.Panics())
 	}
 }
 
-// After a power cut a follower's feed may lack the reader's position. It begins again then, with letters that the reader has taken.
+// After a power failure a follower's feed may be missing the reader's position. It then restarts with messages that were already read.
 func TestFeed_DurableMessageSurvivesRestart(t *testing.T) {
 	const paid game.Event[game.None] = "paid"
 	type till struct{ N int }
@@ -940,7 +940,7 @@ func TestIsland_RemovedWhenDestroyed(t *testing.T) {
 	a.has(a.stage(), `"players":0`, `"alive":0,"islands":["hub"]`)
 }
 
-// Only what decides about the prize needs the store. Until then the show goes on without it.
+// Only the calls that decide the prize need the store. Until then the show goes on without it.
 func TestStore_NeededOnlyForPrize(t *testing.T) {
 	a := newArchipelago(t, 1, 1)
 	fans := a.begin(Rules{NeedsApproval: true})[0]

@@ -22,7 +22,7 @@ func (h hall) arrive(player, nick string) {
 func (h hall) lacks(v fmt.Stringer, part string) {
 	h.t.Helper()
 	if strings.Contains(v.String(), part) {
-		h.t.Errorf("%s\nhas %s", v, part)
+		h.t.Errorf("got %s\nwant it not to contain %s", v, part)
 	}
 }
 
@@ -142,7 +142,7 @@ func TestClaimCode_VisibleOnlyToWinnerAndHost(t *testing.T) {
 	h.host.OK(friday, "open", with(hallRules).Payload())
 	h.me("ann", code)
 	if win() == code {
-		t.Error("two shows have the same code")
+		t.Error("two shows have the same claim code")
 	}
 }
 
@@ -168,7 +168,7 @@ func TestLobbyAndPaceOnIslands(t *testing.T) {
 	a.pass(3 * time.Second)
 	bob.answer(1, 1)
 	if took := a.await("result"); took > 3*time.Second {
-		t.Errorf("the result came %v after the last answer", took)
+		t.Errorf("the result came %v after the last answer, want at most 3s", took)
 	}
 
 	a.does("next", "{}")
@@ -176,9 +176,9 @@ func TestLobbyAndPaceOnIslands(t *testing.T) {
 	a.does("close", "{}")
 	a.await("result")
 	a.does("next", "{}")
-	a.does("skip", `{"q":3}`) // while it is read
+	a.does("skip", `{"q":3}`) // during the reading time
 	if took := a.await("result"); took > 3*time.Second {
-		t.Errorf("skipping took %v", took)
+		t.Errorf("skip took %v, want at most 3s", took)
 	}
 
 	a.does("finish", "{}")

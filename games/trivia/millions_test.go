@@ -36,8 +36,8 @@ func (*stand) roar(c *game.PlayerContext, in roar) (out struct{ Counts [2]int64 
 	return out, nil
 }
 
-// Ten islands play while their bridges lose, double and delay cues and sums, rooms crash, and islands are cut off. The lead, the heads, the
-// branches and the tallies are the real ones. Most answers come from stands; a few real contestants on each island play for the prize.
+// Ten islands play while their bridges lose, duplicate and delay cues and sums, rooms crash, and islands are cut off. The lead, heads,
+// branches and tallies are the real ones. Most answers come from stands; a few real contestants on each island play for the prize.
 func TestSimIslands(t *testing.T) {
 	for seed := range tier.Seeds(t, 1, tier.SoakTime()) {
 		t.Run(fmt.Sprint("seed ", seed), func(t *testing.T) {
@@ -65,7 +65,7 @@ func withStands() game.Game {
 	return g
 }
 
-// answers are those that an island has acknowledged, and how many of them came after the solution.
+// answers are those that an island has acknowledged, and how many of them came after the result.
 type answers struct {
 	counts [2]int64
 	late   int
@@ -152,7 +152,7 @@ func simulate(t *testing.T, seed uint64, branches, size int) {
 		for i := 0; !slices.Contains([]string{"result", "over"}, a.stage().Text("phase")); i++ {
 			play()
 			if i > 3000 {
-				t.Fatalf("the show stands still: %s", a.does("status", "{}"))
+				t.Fatalf("the show makes no progress; status: %s", a.does("status", "{}"))
 			}
 		}
 	}
@@ -175,12 +175,12 @@ func simulate(t *testing.T, seed uint64, branches, size int) {
 			mine := given[q][name]
 			want[0], want[1] = want[0]+mine.counts[0], want[1]+mine.counts[1]
 			if mine.late > 0 || mine.counts[0]+mine.counts[1] != int64(branches*size) {
-				t.Errorf("question %d: island %s was counted with %+v", q, name, *mine)
+				t.Errorf("question %d: counted island %s has %+v, want all answers and none late", q, name, *mine)
 			}
 		}
 		total = max(total, want[0]+want[1])
 		if [2]int64(r.Counts[:2]) != want || r.Counts[2] != int64(2*len(r.Islands)-2) {
-			t.Errorf("question %d: the islands %v gave %v, the result has %v", q, r.Islands, want, r.Counts)
+			t.Errorf("question %d: counts = %v, want %v and two correct answers per island of %v", q, r.Counts, want, r.Islands)
 		}
 	}
 
@@ -189,19 +189,19 @@ func simulate(t *testing.T, seed uint64, branches, size int) {
 	}
 
 	var won winners
-	_ = a.stage().Value("winners").Payload.Decode(&won) // without a share nothing adds up below
+	_ = a.stage().Value("winners").Payload.Decode(&won) // a decoding error fails the checks below
 	paid := int64(0)
 	for s, here := range fans {
 		for _, f := range here {
 			paid += f.balance()
 			if (f.balance() == won.Share) != slices.Contains(won.Islands, s.name) {
-				t.Errorf("%s on island %s has %d; the winners are %+v", f.Name(), s.name, f.balance(), won)
+				t.Errorf("balance of %s on island %s = %d, want a share exactly on the islands of %+v", f.Name(), s.name, f.balance(), won)
 			}
 		}
 	}
 
 	if len(results) != 3 || paid > prize || paid != won.Count*won.Share {
-		t.Errorf("%d results; %d were paid to %+v", len(results), paid, won)
+		t.Errorf("results = %d, paid = %d, winners = %+v; want 3 results and count*share paid, within the prize", len(results), paid, won)
 	}
 	t.Logf("the largest result has %d answers of stands; the winners are on %v", total, won.Islands)
 }

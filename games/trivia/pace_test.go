@@ -82,7 +82,7 @@ func TestQuestion_ClosesWhenAllAnswered(t *testing.T) {
 
 	h.does("next", "{}")
 	h.Advance(time.Second)
-	h.Player("bob").End() // he is waited for, but not those who are out
+	h.Player("bob").End() // the question waits for bob, but not for eliminated players
 	h.answer("ann", 2, 0)
 	h.isInPhaseAfter(2*time.Second, "question")
 	h.join("bob")
@@ -158,7 +158,7 @@ func TestShufflingKeepsTheRightChoices(t *testing.T) {
 		for _, right := range now.Right {
 			places[right] = true
 			if now.Stage.Question.Choices[right] != "yes" {
-				t.Errorf("%+v", now)
+				t.Errorf("status = %+v, want each correct answer to be yes", now)
 			}
 		}
 		h.result()
@@ -166,7 +166,7 @@ func TestShufflingKeepsTheRightChoices(t *testing.T) {
 	}
 
 	if slices.IsSorted(texts) || len(slices.Compact(slices.Sorted(slices.Values(texts)))) != 10 || len(places) < 3 {
-		t.Errorf("the questions are %v, and the right choices at %v", texts, places)
+		t.Errorf("questions = %v, positions of correct answers = %v; want all 10 shuffled, and at least 3 positions", texts, places)
 	}
 }
 

@@ -39,7 +39,7 @@ func (h hall) winners() string {
 func (h hall) noWinnersYet() {
 	h.t.Helper()
 	if got := h.winners(); got != "" {
-		h.t.Errorf("winners too early: %s", got)
+		h.t.Errorf("winners = %s, want none yet", got)
 	}
 }
 
@@ -48,13 +48,13 @@ func TestPayout_RoundsDown(t *testing.T) {
 	h.pause()
 	h.Advance(payoutPollMin)
 	if got := h.winners(); got != `{"count":3,"share":33,"names":["ann","bob","cat"]}` {
-		t.Error(got)
+		t.Errorf("winners = %s, want ann, bob and cat with 33 each", got)
 	}
 
 	for _, name := range []string{"ann", "bob", "cat"} {
 		h.holds(name, 33)
 		if left := h.Timers(part0(name)); len(left) != 0 {
-			t.Errorf("%s has timers %v left", name, left)
+			t.Errorf("timers of %s = %v, want none", name, left)
 		}
 	}
 	h.holds("watcher", 0)
@@ -65,11 +65,11 @@ func TestPayout_NothingToShare(t *testing.T) {
 		h := toWinners(t, prize, "ann", "bob")
 		h.pause()
 		if got := h.winners(); got != `{"count":2,"share":0,"names":["ann","bob"]}` {
-			t.Error(got)
+			t.Errorf("winners = %s, want ann and bob with 0 each", got)
 		}
 		h.Advance(time.Minute)
 		if left := h.Timers(part0("ann")); len(left) != 0 {
-			t.Errorf("timers %v are left", left)
+			t.Errorf("ann's timers = %v, want none", left)
 		}
 		h.holds("ann", 0)
 	}
@@ -87,7 +87,7 @@ func TestPayout_FirstTwentyNames(t *testing.T) {
 
 	for _, p := range h.Player("watcher").Pushes() {
 		if p.Event == "winners" && (p.Int("count") != 30 || p.Int("share") != 100 || len(p.Texts("names")) != 20) {
-			t.Error(p)
+			t.Errorf("push = %s, want 30 winners with 100 each, and 20 names", p)
 		}
 	}
 }
@@ -109,11 +109,11 @@ func TestWinnersAreToldWhenAllAreCredited(t *testing.T) {
 	h.holds("bob", 0)
 	h.host.Refused(protocol.CodeConflict, friday, "open", three.Payload())
 	lost = false
-	h.Advance(8*time.Second + payoutPollMax) // Deliver tries again after 8 s at most
+	h.Advance(8*time.Second + payoutPollMax) // Deliver retries after 8 s at most
 	h.holds("bob", 50)
 
 	if got := h.winners(); got != `{"count":2,"share":50,"names":["ann","bob"]}` {
-		t.Error(got)
+		t.Errorf("winners = %s, want ann and bob with 50 each", got)
 	}
 }
 
@@ -129,7 +129,7 @@ func TestWinnersAreToldAfterAMinuteAtTheLatest(t *testing.T) {
 	h.pause()
 	h.Advance(payoutTimeout + payoutPollMax)
 	if got := h.winners(); got != `{"count":2,"share":50,"names":["ann","bob"],"unpaid":1}` {
-		t.Error(got)
+		t.Errorf("winners = %s, want ann and bob with 50 each, and 1 unpaid", got)
 	}
 
 	h.host.OK(friday, "open", three.Payload())
@@ -151,7 +151,7 @@ func TestPrizesAreCreditedOnce(t *testing.T) {
 		h.Faults(nil)
 		h.Advance(time.Minute)
 		if got := h.winners(); got == "" {
-			t.Errorf("fate %d: no winners", fate)
+			t.Errorf("fate %d: the winners were not announced", fate)
 		}
 		h.holds("ann", 50)
 		h.holds("bob", 50)
@@ -179,7 +179,7 @@ func TestPayout_WinnerLeavesDuringPayment(t *testing.T) {
 		h.holds("bob", 50)
 
 		if got := h.winners(); got != `{"count":2,"share":50,"names":["ann","bob"]}` {
-			t.Error(got)
+			t.Errorf("winners = %s, want ann and bob with 50 each", got)
 		}
 	}
 }
@@ -191,12 +191,12 @@ func TestPayout_WinnerLeavesBeforePayment(t *testing.T) {
 	h.Advance(payoutPollMin)
 
 	if got := h.winners(); got != `{"count":2,"share":50,"names":["ann","bob"]}` {
-		t.Error(got)
+		t.Errorf("winners = %s, want ann and bob with 50 each", got)
 	}
 	h.holds("bob", 50)
 }
 
-// A client that wants no answer to its join must not keep the show from ending.
+// A client that sends its join as a cast must not keep the show from ending.
 func TestPayout_NotBlockedByCastJoin(t *testing.T) {
 	h := toWinners(t, 100, "ann")
 	h.Player("quiet").Cast(friday, "join", nil)
@@ -205,7 +205,7 @@ func TestPayout_NotBlockedByCastJoin(t *testing.T) {
 	h.Advance(payoutPollMax)
 
 	if got := h.winners(); got != `{"count":1,"share":100,"names":["ann"]}` {
-		t.Error(got)
+		t.Errorf("winners = %s, want ann with 100", got)
 	}
 	h.me("quiet", `"role":"watching"`)
 }
@@ -217,7 +217,7 @@ func TestPayout_NotBlockedByFullAccount(t *testing.T) {
 	h.pause()
 	h.Advance(payoutPollMin)
 	if got := h.winners(); got != `{"count":2,"share":50,"names":["ann","bob"],"unpaid":1}` {
-		t.Error(got)
+		t.Errorf("winners = %s, want ann and bob with 50 each, and 1 unpaid", got)
 	}
 	h.holds("ann", 50)
 	h.holds("bob", bank.Max)
@@ -246,7 +246,7 @@ func TestPayout_DuringStoreOutage(t *testing.T) {
 	h.holds("ann", 100)
 
 	if h.winners() == "" {
-		t.Error("no winners")
+		t.Error("the winners were not announced after the store recovered")
 	}
 }
 
@@ -257,7 +257,7 @@ func TestWinnersThatMissTheirShareGetItLater(t *testing.T) {
 		if player == "ann" {
 			notices++
 		}
-		return notices > 1 && player != "cat" // all hear that the winners are counted
+		return notices > 1 && player != "cat" // every part still gets the first standing
 	})
 
 	h.pause()
@@ -272,11 +272,11 @@ func TestWinnersThatMissTheirShareGetItLater(t *testing.T) {
 	h.holds("bob", 33)
 
 	if h.winners() == "" {
-		t.Error("no winners")
+		t.Error("the winners were not announced after all were paid")
 	}
 }
 
-// A node dies while the winners are counted. One of its players gets the notice when the round is closed already. The next attempt must
+// A node dies while the winners are counted. One of its players gets the standing after the round has closed. The next attempt must
 // count that player.
 func TestWinnersOfADeadNodeAreCountedInTheNextAttempt(t *testing.T) {
 	h := toWinners(t, 100, "ann", "bob", "cat")
@@ -293,14 +293,14 @@ func TestWinnersOfADeadNodeAreCountedInTheNextAttempt(t *testing.T) {
 	h.pause()
 	h.Advance(5 * time.Second)
 	if got := h.winners(); got != `{"count":3,"share":33,"names":["ann","bob","cat"]}` {
-		t.Error(got)
+		t.Errorf("winners = %s, want ann, bob and cat with 33 each", got)
 	}
 	for _, name := range []string{"ann", "bob", "cat"} {
 		h.holds(name, 33)
 	}
 }
 
-// From the last question on, a part saves durably what decides about its share.
+// From the last question on, a part saves durably whatever determines its share.
 func TestPrize_DurableFromLastQuestion(t *testing.T) {
 	show := with(Rules{})
 	show.Questions = show.Questions[:2]
@@ -312,7 +312,7 @@ func TestPrize_DurableFromLastQuestion(t *testing.T) {
 		stored := game.Payload(h.State(room0)).Fields()
 		r := room{Prize: stored.Int("prize"), Q: int(stored.Int("q")), Of: int(stored.Int("of"))}
 		if r.isPrizeAtStake() != (q == 1) {
-			t.Errorf("question %d: at stake: %v", q+1, q != 1)
+			t.Errorf("question %d: isPrizeAtStake = %v, want %v", q+1, q != 1, q == 1)
 		}
 		h.result()
 		h.pause()

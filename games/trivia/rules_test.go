@@ -29,7 +29,7 @@ func (h hall) has(v fmt.Stringer, parts ...string) {
 	h.t.Helper()
 	for _, want := range parts {
 		if !strings.Contains(v.String(), want) {
-			h.t.Errorf("%s\nlacks %s", v, want)
+			h.t.Errorf("got %s\nwant it to contain %s", v, want)
 		}
 	}
 }
@@ -49,7 +49,7 @@ func (h hall) last(player, event string) gametest.Push {
 			return p
 		}
 	}
-	h.t.Fatalf("%s got no %s", player, event)
+	h.t.Fatalf("%s received no push %s", player, event)
 	return gametest.Push{}
 }
 
@@ -70,7 +70,7 @@ func (h hall) exported() map[string]string {
 		rows[r[0]] = strings.Join(r[1:], ",")
 	}
 	if err != nil || len(rows) != len(records) {
-		h.t.Fatalf("%d rows of %d players: %v", len(records), len(rows), err)
+		h.t.Fatalf("the export has %d rows for %d players (error %v), want one row each", len(records), len(rows), err)
 	}
 	return rows
 }
@@ -121,7 +121,7 @@ func TestPointsRanksAndExport(t *testing.T) {
 		"late": ",winner,1900,50,,,,,A,1,0,1000,C,1,2000,900,0,0,0",
 	} {
 		if rows[player] != want {
-			t.Errorf("%s: %s\nwant %s", player, rows[player], want)
+			t.Errorf("row of %s = %s\nwant %s", player, rows[player], want)
 		}
 	}
 	h.Player("ann").Refused(protocol.CodeForbidden, friday, "export", nil)
@@ -143,7 +143,7 @@ func TestExport_ManyPages(t *testing.T) {
 		t.Error("all rows fit into one page, so the test proves nothing")
 	}
 	if rows := h.exported(); len(rows) != 3501 {
-		t.Errorf("%d rows with the header", len(rows))
+		t.Errorf("exported rows = %d, want 3501 including the header", len(rows))
 	}
 }
 
@@ -172,7 +172,7 @@ func TestLivesPollsAndSeveralRightChoices(t *testing.T) {
 	h.me("cat", `"role":"eliminated"`)
 	h.has(h.last("cat", "winners"), `{"count":3,"share":33,"names":["ann","bob","late"]}`)
 	if row := h.exported()["ann"]; !strings.HasPrefix(row, ",winner,0,33,B,,") {
-		t.Errorf("the answer to a poll is neither right nor wrong: %s", row)
+		t.Errorf("ann's row = %s, want a winner whose poll answer is neither correct nor wrong", row)
 	}
 }
 
@@ -189,7 +189,7 @@ func TestHost_LeadsShow(t *testing.T) {
 	h.Advance(time.Second)
 
 	if stage := h.Player("eve").OK(friday, "stage", nil); stage.Int("answered") != 2 || strings.Contains(stage.String(), `"answer"`) {
-		t.Errorf("the public stage: %s", stage)
+		t.Errorf("public stage = %s, want 2 answered and the correct answer hidden", stage)
 	}
 
 	h.does("close", `{"q":1}`)
@@ -271,7 +271,7 @@ func TestVideoDelay(t *testing.T) {
 	h.Player("far").OK(friday, "answer", choice{Q: 1, Choice: 1, Delay: 20 * time.Second})
 	h.Player("liar").OK(friday, "answer", choice{Q: 1, Choice: 1, Delay: time.Hour})
 	h.Advance(8*time.Second + game.NetworkAllowance - time.Millisecond)
-	h.sees("far") // the solution is still secret
+	h.sees("far") // the correct answer is still secret
 	h.Advance(time.Millisecond)
 
 	for _, name := range []string{"hall", "far", "liar"} {
@@ -297,7 +297,7 @@ func TestPlayersWhoCannotBeCounted(t *testing.T) {
 	h.answer("bob", 1, 1)
 	h.result()
 	h.Advance(tallyTimeout - time.Second)
-	h.status(`"phase":"question"`) // the clock stood still for tallyTimeout
+	h.status(`"phase":"question"`) // the clock was stopped for tallyTimeout
 	h.Advance(2 * time.Second)
 	h.has(h.last("ann", "result"), `"counts":[0,2,0],"alive":2,"uncounted":1`)
 	h.pause()
@@ -358,7 +358,7 @@ func TestExport_SaysThatItIsIncomplete(t *testing.T) {
 	h.holds("gone", 50)
 
 	if row := h.exported()["gone"]; !strings.HasPrefix(row, ",winner,0,50,") {
-		t.Error(row)
+		t.Errorf("exported row = %s, want a winner with a prize of 50", row)
 	}
 }
 
@@ -412,7 +412,7 @@ func TestSpectator_PersistedLazily(t *testing.T) {
 
 	for _, p := range h.Player("out").Pushes() {
 		if p.Event == "verdict" {
-			t.Errorf("a second verdict: %s", p)
+			t.Errorf("the eliminated player received a second verdict: %s", p)
 		}
 	}
 }

@@ -59,7 +59,7 @@ func TestShow_StreamHasNoGaps(t *testing.T) {
 	}
 
 	if next[friday] != 3 || next[""] != 1 { // question, result, winners; and the verdict
-		t.Errorf("pushes by topic: %v", next)
+		t.Errorf("pushes by topic = %v, want 3 from the show and 1 personal", next)
 	}
 }
 
@@ -92,10 +92,10 @@ func TestShow_HostOnlyCalls(t *testing.T) {
 
 	h.Player("ann").SetRole(part.AnyRole)
 	if got := h.Player("ann").OK(friday, "open", three.Payload()).String(); got != `{"questions":3}` {
-		t.Error(got)
+		t.Errorf("open = %s, want 3 questions", got)
 	}
 	if got := h.Player("ann").OK(friday, "start", nil).String(); got != `{}` {
-		t.Error(got)
+		t.Errorf("start = %s, want {}", got)
 	}
 }
 
@@ -121,7 +121,7 @@ func TestOpenAndStartInTheirPlace(t *testing.T) {
 
 	one := Show{Pace: three.Pace, Questions: three.Questions[1:2], Pause: 0}
 	if got := h.host.OK(friday, "open", one.Payload()).Int("questions"); got != 1 { // replaces the show in the lobby
-		t.Errorf("%d questions", got)
+		t.Errorf("questions = %d, want 1", got)
 	}
 
 	h.start()
@@ -133,7 +133,7 @@ func TestOpenAndStartInTheirPlace(t *testing.T) {
 
 	running()
 	if got := h.Player("ann").Push("question").Int("of"); got != 1 {
-		t.Errorf("of %d, want the replaced show's 1", got)
+		t.Errorf("question count = %d, want 1 from the replacement show", got)
 	}
 
 	h.Advance(seconds(one.Questions[0].Seconds))
@@ -151,7 +151,7 @@ func TestShow_EndResetsEliminations(t *testing.T) {
 	h.answer("bob", 1, 1)
 	h.join("late")
 	h.result()
-	h.host.Refused(protocol.CodeConflict, friday, "open", three.Payload()) // refused during the pause, too
+	h.host.Refused(protocol.CodeConflict, friday, "open", three.Payload()) // rejected during the pause, too
 	h.pause()
 	h.joinSees("bob", `{"phase":"over","players":3,"alive":true,"offset":3}`)
 	h.joinSees("ann", `{"phase":"over","players":3,"alive":false,"offset":3}`)
@@ -165,10 +165,10 @@ func TestShow_EndResetsEliminations(t *testing.T) {
 
 	h.result()
 	if got := h.Player("late").Push("result"); got.Int("alive") != 1 { // the result of the first show
-		t.Error(got)
+		t.Errorf("result of the first show = %s, want 1 alive", got)
 	}
 	if got := h.Player("late").Push("result"); got.Int("alive") != 3 {
-		t.Error(got)
+		t.Errorf("result of the second show = %s, want 3 alive", got)
 	}
 }
 
@@ -205,6 +205,6 @@ func TestOpen_Rejections(t *testing.T) {
 	h.start()
 
 	if got := h.Player("ann").Push("question").Int("closes_in_ms"); got != 500 {
-		t.Errorf("closes in %d ms, want 500", got)
+		t.Errorf("closes_in_ms = %d, want 500", got)
 	}
 }

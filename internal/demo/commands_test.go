@@ -16,7 +16,7 @@ func TestOrdersOfTheDemo(t *testing.T) {
 	} {
 		o, err := parseDemoCommand(line, 3)
 		if got := fmt.Sprint(o); err != nil || got != want {
-			t.Errorf("%q: %s, %v, want %s", line, got, err, want)
+			t.Errorf("parseDemoCommand(%q) = %s, %v; want %s", line, got, err, want)
 		}
 	}
 
@@ -27,11 +27,11 @@ func TestOrdersOfTheDemo(t *testing.T) {
 		"heal 2":     "heal stands alone", "explode": `"explode"; help lists them`,
 	} {
 		if o, err := parseDemoCommand(line, 3); err == nil || !strings.Contains(err.Error(), want) {
-			t.Errorf("%q: %v, %v, want %q", line, o, err, want)
+			t.Errorf("parseDemoCommand(%q) = %v, %v; want an error with %q", line, o, err, want)
 		}
 	}
 
 	if o, err := parseDemoCommand("split 1,10|2", 11); err != nil || fmt.Sprint(o.groups) != "[[1 10] [2 3 4 5 6 7 8 9 11]]" {
-		t.Errorf("of eleven: %v, %v", o.groups, err)
+		t.Errorf("groups of 11 nodes = %v, %v; want [1 10] and the rest", o.groups, err)
 	}
 }

@@ -47,7 +47,7 @@ func TestPages_DuelAndOdds(t *testing.T) {
 		feed.SetDeadline(time.Now().Add(time.Minute))
 		fmt.Fprintln(feed, line)
 		if n, err := feed.Read(answer); !bytes.HasPrefix(answer, []byte(want)) {
-			t.Fatalf("%s: %q, %v", line, answer[:n], err)
+			t.Fatalf("reply to %s = %q, %v; want prefix %q", line, answer[:n], err, want)
 		}
 	}
 

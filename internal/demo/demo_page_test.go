@@ -63,7 +63,7 @@ func (v *visitor) until(condition string) {
 	poll := chromedp.Poll[bool](condition, chromedp.WithPollingInterval(20*time.Millisecond), chromedp.WithPollingTimeout(testkit.Timeout))
 	if _, err := chromedp.Run(ctx, poll); err != nil {
 		v.shot("failed")
-		v.t.Fatalf("%s: %v; the page shows: %s", condition, err, v.text("body"))
+		v.t.Fatalf("waiting for %s: %v; the page shows: %s", condition, err, v.text("body"))
 	}
 }
 
@@ -96,7 +96,7 @@ func (v *visitor) shot(name string) {
 	}
 }
 
-// choose presses the right answer to the open question, or a wrong one.
+// choose presses the correct answer to the open question, or a wrong one.
 func (v *visitor) choose(right bool) {
 	v.t.Helper()
 	text := v.text("#question")
@@ -110,10 +110,10 @@ func (v *visitor) choose(right bool) {
 			return
 		}
 	}
-	v.t.Fatalf("the page asks %q", text)
+	v.t.Fatalf("the page shows question %q, want one of quizzes.General", text)
 }
 
-// hears waits until the page says something below the choices.
+// hears waits until the page shows text below the choices.
 func (v *visitor) hears(text string) {
 	v.t.Helper()
 	v.until(fmt.Sprintf("document.querySelector('#note')?.innerText.startsWith(%q)", text))
@@ -162,7 +162,7 @@ func TestQuizPagePlaysOnWhileItsNodeIsKilled(t *testing.T) {
 	order("close")
 	v.until("document.querySelector('#note').className == 'bad'")
 	order("next")
-	v.do(chromedp.Reload()) // the page finds the session again, and the player is still in the show
+	v.do(chromedp.Reload()) // the page resumes the session, and the player is still in the show
 	v.until("document.querySelector('#step').innerText == 'Question 3 of 3'")
 	before := v.text("#where")
 	v.do(chromedp.Click("#kill"))
@@ -177,6 +177,6 @@ func TestQuizPagePlaysOnWhileItsNodeIsKilled(t *testing.T) {
 	v.shot("winners")
 
 	if won := v.text("#outcome"); !strings.HasPrefix(won, "You won ") {
-		t.Errorf("the last answer was right, and the page says: %s", won)
+		t.Errorf("outcome = %q, want a win", won)
 	}
 }

@@ -93,7 +93,7 @@ func TestDev_PreservesStateAcrossCodeChanges(t *testing.T) {
 	dir := filepath.Join(t.TempDir(), "duel")
 	for _, want := range []int{exitOK, exitUsage} { // the second time it must not overwrite
 		if code, _, errs := gamed(t, "new", dir, "--source", "../.."); code != want {
-			t.Fatalf("exit code %d: %s", code, errs)
+			t.Fatalf("gamed new: exit code = %d, want %d: %s", code, want, errs)
 		}
 	}
 
@@ -105,7 +105,7 @@ func TestDev_PreservesStateAcrossCodeChanges(t *testing.T) {
 
 	checkout, _ := filepath.Abs("../..")
 	if out, err := list.Output(); err != nil || bytes.Contains(out, []byte(checkout+"/")) || bytes.Contains(out, []byte("gamed/games")) {
-		t.Fatalf("the module needs the checkout, or links a game of the box (%v):\n%s", err, out)
+		t.Fatalf("the module needs the checkout, or links a built-in game (%v):\n%s", err, out)
 	}
 
 	edit := func(old, text string) {
@@ -163,10 +163,10 @@ func TestDev_PreservesStateAcrossCodeChanges(t *testing.T) {
 	edit("type room struct {", "type room struct {\nAdded bool")
 
 	if got := pressUntil("the new code runs"); got != "new code" || ann.Stats().Sessions != 1 {
-		t.Errorf("answered %q in session %d", got, ann.Stats().Sessions)
+		t.Errorf("player = %q, sessions = %d; want \"new code\" and 1", got, ann.Stats().Sessions)
 	}
 
-	// The compiler runs meanwhile. A lost call would be sent again after 3 s.
+	// The compiler runs meanwhile. A lost call would be retried after 3 s.
 	tier.CheckTime(t, "the longest press", longest, 2500*time.Millisecond)
 	t.Logf("the longest of %d presses took %v\n%s", presses, longest, out)
 }

@@ -17,7 +17,7 @@ func TestExamplesInHelp(t *testing.T) {
 		for line := range strings.Lines(todo[0].Example) {
 			found := example.FindStringSubmatch(line)
 			if found == nil {
-				t.Errorf("not a command: %s", line)
+				t.Errorf("the example is not a gamed command: %s", line)
 				continue
 			}
 			cmd, args, err := cli.NewRoot(&newTerminal().Env).Find(cli.JoinWatchArg(strings.Fields(found[1])))

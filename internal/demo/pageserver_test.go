@@ -26,7 +26,7 @@ func TestQuizPageRefusesOtherHostNames(t *testing.T) {
 		}
 		res.Body.Close()
 		if res.StatusCode != want {
-			t.Errorf("%s: %s, want %d", host, res.Status, want)
+			t.Errorf("status for Host %s = %s, want %d", host, res.Status, want)
 		}
 	}
 }

@@ -41,7 +41,7 @@ func TestShowRunHostsAShow(t *testing.T) {
 	say(t, in, "answer 2")
 
 	if code := <-hosted; code != exitOK {
-		t.Errorf("show run: exit code %d: %s", code, host.err.String())
+		t.Errorf("show run: exit code = %d, want 0: %s", code, host.err.String())
 	}
 
 	say(t, in, "balance")
@@ -52,7 +52,7 @@ func TestShowRunHostsAShow(t *testing.T) {
 
 	say(t, in, "bye")
 	if code := <-played; code != exitOK {
-		t.Errorf("play: exit code %d: %s", code, ann.err.String())
+		t.Errorf("play: exit code = %d, want 0: %s", code, ann.err.String())
 	}
 
 	in.Close()
@@ -60,16 +60,16 @@ func TestShowRunHostsAShow(t *testing.T) {
 	for line := range strings.Lines(host.out.String()) {
 		var l struct{ Event string }
 		if err := json.Unmarshal([]byte(line), &l); err != nil {
-			t.Fatalf("%q: %v", line, err)
+			t.Fatalf("decoding output line %q: %v", line, err)
 		}
 		events = append(events, l.Event)
 		if l.Event == "winners" && !strings.Contains(line, `"names":["ann"]`) {
-			t.Errorf("winners: %s", line)
+			t.Errorf("winners = %s, want only ann", line)
 		}
 	}
 
 	if got := strings.Join(events, " "); got != "question result question result winners" {
-		t.Errorf("the host saw: %s", got)
+		t.Errorf("the host's events = %s, want question result question result winners", got)
 	}
 }
 
@@ -81,7 +81,7 @@ func TestShowRunNeedsPlayersInTime(t *testing.T) {
 	if code := host.run("show", "run", "--addr", a.Players, "friday", "-", "--wait-players", "1", "--wait-timeout",
 		"500ms"); code != exitFinding ||
 		!strings.Contains(host.err.String(), "fewer than 1 player came within 500ms") {
-		t.Errorf("exit code %d: %s", code, host.err.String())
+		t.Errorf("exit code = %d, stderr = %q; want 1 and a timeout waiting for players", code, host.err.String())
 	}
 }
 
@@ -89,7 +89,7 @@ func TestShowRunNeedsPlayersInTime(t *testing.T) {
 func oneNode(t *testing.T) *subprocess.Process {
 	t.Helper()
 	p := testkit.Serve(t, exec.Command("gamed"))
-	testkit.Await(t, "the node", func() bool { return newTerminal().run("health", "--admin", p.Admin) == exitOK })
+	testkit.Await(t, "the node to be healthy", func() bool { return newTerminal().run("health", "--admin", p.Admin) == exitOK })
 	return p
 }
 
@@ -100,6 +100,6 @@ func gamed(t *testing.T, args ...string) (code int, out, errs string) {
 	var stdout, stderr buffer
 	cmd.Stdout = &stdout
 	cmd.Stderr = &stderr
-	_ = cmd.Run() // the exit code says whether it failed
+	_ = cmd.Run() // the exit code reports whether it failed
 	return cmd.ProcessState.ExitCode(), stdout.String(), stderr.String()
 }

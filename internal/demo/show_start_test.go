@@ -35,7 +35,7 @@ func startShow(t *testing.T, flags ...string) evening {
 
 	link := regexp.MustCompile(`Host +http://(\S+)/trivia/host.html#(\S+)`).FindStringSubmatch(tm.out.String())
 	if link == nil || !tm.has("without TLS")() || !tm.has("█")() {
-		t.Fatalf("%s%s", tm.out.String(), tm.err.String())
+		t.Fatalf("the output is missing the host link, the TLS warning or the QR code:\n%s%s", tm.out.String(), tm.err.String())
 	}
 	return evening{tm, link[1], link[2], func() { signals <- os.Interrupt; <-code }}
 }
@@ -56,7 +56,7 @@ func (e evening) join(t *testing.T, opt client.Options) (*client.Client, func(ev
 	}
 }
 
-// The node is stopped between a result and the winners. The same command continues the show, and the old link still leads it.
+// The node is stopped between a result and the winners. The same command continues the show, and the old host link still works.
 func TestShowStart(t *testing.T) {
 	t.Chdir(t.TempDir())
 	testkit.Must(t, os.WriteFile("quiz.csv", []byte("Question,Answer 1,Answer 2,Time,Correct,Picture\nRound?,yes,no,120,1,sun.gif"), 0o600))
@@ -72,14 +72,14 @@ func TestShowStart(t *testing.T) {
 	play("nick", map[string]string{"nick": "李"})
 
 	if _, err := guest.Call(t.Context(), "trivia:show", "start", nil); !strings.Contains(err.Error(), "forbidden") {
-		t.Errorf("a guest starts the show: %v", err)
+		t.Errorf("start by a guest = %v, want forbidden", err)
 	}
 
 	host("start", nil)
 	picture := regexp.MustCompile(`/pictures/\w+`).FindString(play("stage", nil))
 	for path, want := range map[string]string{picture: "GIF89a sun", "/trivia/": "play.js", "/qr.png?text=x": "PNG"} {
 		if got := get(t, "http://"+first.addr+path); !strings.Contains(got, want) {
-			t.Errorf("%s: %.100q", path, got)
+			t.Errorf("GET %s = %.100q, want it to contain %q", path, got, want)
 		}
 	}
 
@@ -92,7 +92,7 @@ func TestShowStart(t *testing.T) {
 
 	second := startShow(t)
 	if !second.has("A show is under way")() {
-		t.Error(second.out.String())
+		t.Errorf("output after the restart = %s\nwant a note that a show is under way", second.out.String())
 	}
 
 	hostClient, host = second.join(t, client.Options{Token: first.hostToken})
@@ -107,7 +107,7 @@ func TestShowStart(t *testing.T) {
 	row := regexp.MustCompile(`\nguest-\w+,李,winner,\d+,10,A,1,`)
 	code := tm.run("show", "export", "--addr", second.addr, "--data-dir", "gamed-show")
 	if code != exitOK || !row.MatchString(tm.out.String()) {
-		t.Errorf("export: %d: %s%s", code, tm.out.String(), tm.err.String())
+		t.Errorf("show export: exit code = %d, want 0 and the winner's row:\n%s%s", code, tm.out.String(), tm.err.String())
 	}
 
 	guest.Close()
@@ -136,7 +136,7 @@ func TestShowStart_ContinuesLobby(t *testing.T) {
 		c, host := run.join(t, client.Options{Token: run.hostToken})
 		questions := host("questions", nil)
 		if !strings.Contains(questions, step.want) || !run.has(step.output)() {
-			t.Errorf("%+v: got %s after\n%s", step, questions, run.out.String())
+			t.Errorf("step %+v: unexpected questions %s or output:\n%s", step, questions, run.out.String())
 		}
 		if i == 0 {
 			host("edit", map[string]any{"version": regexp.MustCompile(`"version":"(.*?)"`).FindStringSubmatch(questions)[1], "q": 1,
@@ -148,7 +148,7 @@ func TestShowStart_ContinuesLobby(t *testing.T) {
 	}
 
 	if len(codes) != 1 {
-		t.Errorf("the codes were %v, want one", codes)
+		t.Errorf("entry codes = %v, want the same one in all runs", codes)
 	}
 	saved, _ := filepath.Glob("show-*.json")
 	if text, err := os.ReadFile(strings.Join(saved, "")); !strings.Contains(string(text), "Edited") {

@@ -10,6 +10,6 @@ func TestShowListsWhatTheImportSkipped(t *testing.T) {
 	host := newTerminal()
 	host.Stdin = strings.NewReader("Who? {=Grant =Ulysses}")
 	if code := host.run("show", "start", "-"); code != exitUsage || !strings.HasPrefix(host.err.String(), "line 1: skipped: players") {
-		t.Errorf("exit code %d: %s", code, host.err.String())
+		t.Errorf("exit code = %d, stderr = %q; want 2 and the skipped line", code, host.err.String())
 	}
 }

@@ -32,9 +32,9 @@ func TestSmoke(t *testing.T) {
 	select {
 	case c := <-code:
 		if c != exitOK || strings.Count(tm.out.String(), "The show is over") != 1 {
-			t.Errorf("exit code %d:\n%s\n%s", c, tm.out.String(), tm.err.String())
+			t.Errorf("exit code = %d, want 0 after exactly one show:\n%s\n%s", c, tm.out.String(), tm.err.String())
 		}
 	case <-time.After(testkit.Timeout):
-		t.Fatalf("does not end:\n%s", tm.out.String())
+		t.Fatalf("timed out waiting for the demo to exit:\n%s", tm.out.String())
 	}
 }

@@ -15,10 +15,10 @@ func TestDefaultTimeAndDescriptions(t *testing.T) {
 	} {
 		s, warnings, err := Defaults{Seconds: 45, IsForHall: true}.Parse([]byte(text), "")
 		if err != nil || len(warnings) > 0 {
-			t.Fatal(text, warnings, err)
+			t.Fatalf("Parse(%q): warnings = %v, error = %v; want none", text, warnings, err)
 		}
 		if q := s.Questions[0]; q.Seconds != seconds || q.Alt != "A bird" || s.Reading != HallReading || !s.HasLobby {
-			t.Errorf("%s: %+v", text, s)
+			t.Errorf("Parse(%q) = %+v, want %v seconds, the alt text and the hall defaults", text, s, seconds)
 		}
 	}
 }
@@ -29,6 +29,6 @@ func TestDefaults_OverriddenByFile(t *testing.T) {
 	s, _, err := Defaults{IsForHall: true}.Parse([]byte(text), "")
 	rules := trivia.Rules{HasPages: true, HasLobby: true, IsFlat: true, BlockedWords: "troll"}
 	if err != nil || s.Rules != rules || s.Pace != (trivia.Pace{Shuffles: true, ShufflesChoices: true}) || s.Questions[0].Seconds != 7 {
-		t.Errorf("%+v, %v", s, err)
+		t.Errorf("Parse = %+v, %v; want the file's settings to override the defaults", s, err)
 	}
 }

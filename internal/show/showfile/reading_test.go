@@ -61,7 +61,7 @@ func TestDraw_ReachesTheWholeBank(t *testing.T) {
 			t.Errorf("got %s, %v, want 60 questions, some from the second half", summary(s), warnings)
 		}
 		if _, _, err := (Defaults{Draw: 1001}).Parse([]byte(file), ""); err == nil {
-			t.Error("drew 1,001 of 1,000 questions")
+			t.Error("drawing 1,001 of 1,000 questions succeeded, want an error")
 		}
 	}
 }

@@ -12,7 +12,7 @@ import (
 	"gamed/internal/testkit"
 )
 
-// parse counts a template from 1, as the commands do.
+// parse reads the answer numbers of a template as 1-based, as the commands do.
 var parse = Defaults{OnTemplate: func(*ReadingError) {}}.Parse
 
 func summary(s trivia.Show) string {
@@ -91,7 +91,7 @@ func TestFormats(t *testing.T) {
 	}
 }
 
-// checkImport wants these questions, and one warning that begins with each of the prefixes.
+// checkImport checks that file yields the questions in want, and one warning for each prefix.
 func checkImport(t *testing.T, file []byte, want string, prefixes ...string) {
 	t.Helper()
 	s, warnings, err := parse(file, "")
@@ -185,7 +185,7 @@ func TestOpenTriviaKeepsTheRightChoice(t *testing.T) {
 	testkit.Must(t, err)
 	for _, q := range s.Questions {
 		if len(q.Choices) != 3 || q.Choices[q.Answer] != "A wren" {
-			t.Fatalf("%+v", q)
+			t.Fatalf("question = %+v, want 3 choices and the correct answer \"A wren\"", q)
 		}
 	}
 }
@@ -196,7 +196,7 @@ func TestImport_LongFileFillsShow(t *testing.T) {
 		s, warnings, err := parse([]byte(header+strings.Repeat(text+",a,b,c,d,,\"1,2\"\n", 1000)), "")
 		want := fmt.Sprintf("line %d: skipped: everything from here on, because the show is full", len(s.Questions)+2)
 		if err != nil || len(s.Questions) < 100 || len(warnings) != 1 || !strings.HasPrefix(warnings[0].String(), want) {
-			t.Errorf("%d questions, %v, %v", len(s.Questions), warnings, err)
+			t.Errorf("Parse = %d questions, %v, %v; want at least 100 and the warning %q", len(s.Questions), warnings, err, want)
 		}
 
 		s.Title = strings.Repeat("x", 200)
@@ -208,7 +208,7 @@ func TestImport_LongFileFillsShow(t *testing.T) {
 func TestWarningsSayWhyNothingIsLeft(t *testing.T) {
 	_, warnings, err := parse([]byte(strings.Repeat("Write. {}\n\n", 2*maxWarnings)), ".gift")
 	if !errors.Is(err, errNoQuestions) || len(warnings) != maxWarnings+1 {
-		t.Errorf("%d warnings, %v", len(warnings), err)
+		t.Errorf("Parse = %d warnings, %v; want %d, errNoQuestions", len(warnings), err, maxWarnings+1)
 	}
 }
 
@@ -243,7 +243,7 @@ func TestErrorsNameTheLine(t *testing.T) {
 		strings.Repeat("a,", maxCells+1):    "more than 100000 cells",
 	} {
 		if s, _, err := parse([]byte(text), ""); err == nil || !strings.Contains(err.Error(), want) || strings.Contains(err.Error(), "\n") {
-			t.Errorf("%.80q: %.80v, %v, want %q", text, s, err, want)
+			t.Errorf("Parse(%.80q) = %.80v, %v; want a one-line error with %q", text, s, err, want)
 		}
 	}
 
@@ -256,7 +256,7 @@ func TestImport_READMEExample(t *testing.T) {
 	file, err := Load("../../../examples/questions.csv", nil)
 	testkit.Must(t, err)
 	if s, warnings, err := (Defaults{}).Parse(file.Content, file.Ext); err != nil || len(warnings) > 0 || len(s.Questions) != 5 {
-		t.Errorf("%s, %v", summary(s), err)
+		t.Errorf("Parse = %s, %v, %v; want 5 questions and no warnings", summary(s), warnings, err)
 	}
 }
 
@@ -266,7 +266,7 @@ func FuzzParse(f *testing.F) {
 	}
 	f.Fuzz(func(t *testing.T, b []byte) {
 		if s, _, err := parse(b, ""); err == nil && len(s.Questions) == 0 {
-			t.Error("a show without questions")
+			t.Error("Parse returned no questions and no error")
 		}
 	})
 }

@@ -141,12 +141,12 @@ func TestBombsTakeLittleMemory(t *testing.T) {
 		allocated := (after.TotalAlloc - before.TotalAlloc) >> 20
 		isTooMuch := allocated > 100 && !tier.IsRace // under the race detector sync.Pool drops values
 		if isTooMuch || !strings.Contains(fmt.Sprint(err), c.want) {
-			t.Errorf("%s: %d MiB, %v", name, allocated, err)
+			t.Errorf("%s: Parse allocated %d MiB and returned %v, want at most 100 MiB and %q", name, allocated, err, c.want)
 		}
 	}
 }
 
-// A format and a number come from a stranger, and must neither hang nor crash the import.
+// A format and a number are untrusted input, and must neither hang nor crash the import.
 func FuzzFormatNumber(f *testing.F) {
 	f.Add("# ?/?", "Inf")
 	f.Add("# ?/?", "NaN")
@@ -157,7 +157,7 @@ func FuzzFormatNumber(f *testing.F) {
 		n := newNumberFormatter()
 		testkit.Must(t, n.setFormats([]xlsxFormat{{ID: 164, Code: code}}, false))
 		if text := n.formatNumber(value, 164, new(findings)); text == "" && value != "" {
-			t.Error("the number is lost")
+			t.Errorf("formatNumber(%q) with format %q is empty, want a text", value, code)
 		}
 	})
 }

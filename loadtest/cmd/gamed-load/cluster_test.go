@@ -66,13 +66,13 @@ func write(t *testing.T, text string) string {
 	return file
 }
 
-// One show for the players of three processes: its counts are right only if the judge has the records of all.
+// The players of three processes play one show. Its counts are correct only if the checker has the records of all three.
 func TestGeneratorsPlayOneShowThroughAKill(t *testing.T) {
 	t.Parallel()
 	r := exact(t, "show --players 91 --generators 3 --questions 1 --seconds 5 --gamed "+os.Args[0], "--fault", "500ms:kill n2")
 	if r.Generators != 3 || r.Players != 91 || r.Winners == 0 || r.Recovery.Count != 91 || len(r.Faults) != 1 ||
 		r.Faults[0].Fault != "kill n2" {
-		t.Errorf("%+v", r)
+		t.Errorf("report = %+v, want 3 generators, 91 recovered players, winners and the fault kill n2", r)
 	}
 }
 
@@ -85,10 +85,10 @@ func TestAgentsShareTheRate(t *testing.T) {
 	line := fmt.Sprintf("bank --players 40 --stages 2s:1 --think 400ms --seed 1 --addr %s --agents %s,%s", start(t, nil), one, two)
 	if r := exact(t, line, "--agent-key-file", key); r.Generators != 2 || r.Players != 40 || r.Calls == 0 ||
 		r.Calls > 260 || r.Deposits.Acknowledged != r.Answer.Count {
-		t.Errorf("want about 200 calls: %+v", r)
+		t.Errorf("report = %+v, want 2 generators, 40 players and about 200 acknowledged calls", r)
 	}
 	if code, _, errs := load(t, nil, strings.Fields(line)...); code != command.ExitConnect || !strings.Contains(errs, "--agent-key-file") {
-		t.Errorf("without the key: exit code %d: %s", code, errs)
+		t.Errorf("without the key: exit code = %d, want ExitConnect and a hint at --agent-key-file: %s", code, errs)
 	}
 }
 
@@ -126,13 +126,13 @@ func TestRecordAndReplay(t *testing.T) {
 
 	end()
 	if r := exact(t, "replay "+file+" --players 6 --generators 2 --addr "+node); r.Codes["ok"] != 9 || r.Calls != 9 {
-		t.Errorf("want three times three calls: %v", r.Codes)
+		t.Errorf("reply codes = %v, want 9 ok (3 calls, replayed 3 times)", r.Codes)
 	}
 
 	file = write(t, `{"topic":"bank:","event":"withdraw","payload":{"amount":5},"expect":"ok"}`)
 	if code, out, _ := load(t, nil, "replay", file, "--addr", node, "--players", "2", "--generators", "2"); code != command.ExitBroken ||
 		!strings.Contains(out, "call_refused: 2") {
-		t.Errorf("exit code %d: %s", code, out)
+		t.Errorf("exit code = %d, want ExitBroken and 2 rejected calls: %s", code, out)
 	}
 }
 
@@ -164,7 +164,7 @@ func TestSecuredCluster(t *testing.T) {
 	exact(t, "bank --players 2 --stages 1s:10 "+line[strings.Index(line, "--ca"):], "--auth-key-file", dir+"/sign.json")
 	exact(t, line, "--token-file", tokens, "--generators", "2")
 	if code, _, errs := load(t, nil, strings.Fields(line)...); code != command.ExitConnect {
-		t.Errorf("without tokens: exit code %d: %s", code, errs)
+		t.Errorf("without tokens: exit code = %d, want ExitConnect: %s", code, errs)
 	}
 }
 
@@ -172,7 +172,7 @@ func TestFaultsInADemo(t *testing.T) {
 	t.Parallel()
 	ctx, stop := context.WithTimeout(t.Context(), 2*time.Minute)
 	demo := exec.CommandContext(ctx, os.Args[0], "demo", "--bots", "0")
-	_, _ = demo.StdinPipe() // the demo ends with its input; Start reports errors
+	_, _ = demo.StdinPipe() // the demo exits when its stdin closes; Start reports errors
 	out, _ := demo.StdoutPipe()
 	defer func() { stop(); _ = demo.Wait() }()
 
@@ -187,7 +187,7 @@ func TestFaultsInADemo(t *testing.T) {
 				return rest
 			}
 		}
-		t.Fatalf("the demo never said %q", text)
+		t.Fatalf("the demo never printed %q", text)
 		return ""
 	}
 

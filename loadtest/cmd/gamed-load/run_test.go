@@ -85,7 +85,7 @@ func TestScenarios(t *testing.T) {
 		case "replay":
 			args = append(args, write(t, `{"topic":"bank:","event":"balance"}`))
 		case "churn":
-			args = append(args, "--addr", addr, "--every", "200ms") // it wants two addresses
+			args = append(args, "--addr", addr, "--every", "200ms") // churn needs two addresses
 			fallthrough
 		default:
 			args = append(args, "--stages", "1s:50")
@@ -96,11 +96,11 @@ func TestScenarios(t *testing.T) {
 			code, out, errs := load(t, nil, args...)
 			var r report.Report
 			if err := json.Unmarshal([]byte(out), &r); err != nil || r.Version != report.Version || r.Scenario == "" {
-				t.Fatalf("exit code %d, %v\n%s%s", code, err, errs, out)
+				t.Fatalf("no valid report: exit code %d, %v\n%s%s", code, err, errs, out)
 			}
 			isOnlySlow := len(r.Violations) == 1 && r.Violations[0].Kind == check.SlowResume && len(r.Exceeded) == 0 // the machine may be busy
 			if r.OK != (code == command.ExitOK) || !r.OK && !isOnlySlow {
-				t.Fatalf("exit code %d\n%s%s", code, errs, out)
+				t.Fatalf("exit code = %d, want it to match a report with no violation but a slow resume\n%s%s", code, errs, out)
 			}
 			if s.Name != "idle" && (r.Calls == 0 || r.Answer.Count == 0 || len(r.Timeline) == 0 || len(r.Percentiles) == 0) {
 				t.Errorf("nothing was measured: %s", out)
