@@ -38,7 +38,7 @@ func start(t *testing.T, opt gamed.Options, flags ...string) gamed.Addrs {
 	testkit.Must(t, err)
 	done := make(chan error)
 	go func() { done <- node.Run(t.Context()) }()
-	t.Cleanup(func() { t.Log("the node has ended:", <-done) }) // nodes that stop together may miss each other's goodbye
+	t.Cleanup(func() { t.Log("the node exited:", <-done) }) // nodes that stop together may miss each other's leave message
 	testkit.Must(t, node.WaitReady(t.Context()))
 	return node.Addrs()
 }
@@ -67,10 +67,10 @@ func TestRoutesAndMetrics(t *testing.T) {
 	})
 
 	if got := get(t, "http://"+addrs.Players+"/news"); got != "none" {
-		t.Errorf("the route answered %q", got)
+		t.Errorf("GET /news = %q, want \"none\"", got)
 	}
 	if !strings.Contains(get(t, "http://"+addrs.Admin+"/metrics"), "\narcade_visits_total 1\n") {
-		t.Error("/metrics lacks the program's counter")
+		t.Error("/metrics is missing arcade_visits_total 1")
 	}
 }
 
@@ -113,20 +113,20 @@ func TestCheckToken(t *testing.T) {
 	}()
 	<-entered
 	if name, err := login(client.Options{Token: "good"}); err != nil || name != "holder-of-good" {
-		t.Errorf("while another check blocks: %q, %v", name, err)
+		t.Errorf("login while another CheckToken blocks = %q, %v; want holder-of-good", name, err)
 	}
 
 	close(release)
 	testkit.Must(t, <-slow)
 	if _, err := login(client.Options{Token: "flaky"}); err != nil {
-		t.Errorf("the client gave up after a panic of the check: %v", err)
+		t.Errorf("login after a panic in CheckToken = %v, want a successful retry", err)
 	}
 
 	for _, opt := range []client.Options{{Token: "forged"}, {Name: "ann"}} {
 		_, err := login(opt)
 		if away, ok := errors.AsType[*client.GoawayError](err); !ok || away.Code != protocol.CodeBadToken ||
 			strings.Contains(away.Reason, "secret") {
-			t.Errorf("%+v: %v, want bad_token without the error's text", opt, err)
+			t.Errorf("login(%+v) = %v, want bad_token without the error's text", opt, err)
 		}
 	}
 }
@@ -146,7 +146,7 @@ func TestNewRefusesMistakes(t *testing.T) {
 		"gamed_player_sessions": {gamed.Options{Metrics: []prometheus.Collector{taken}}, "--node=a"},
 	} {
 		if _, err := gamed.New(tc.opt, append(freePorts[:4:4], tc.flag)...); err == nil || !strings.Contains(err.Error(), want) {
-			t.Errorf("%s: %v, want %s in it", tc.flag, err, want)
+			t.Errorf("New(%s) = %v, want an error containing %q", tc.flag, err, want)
 		}
 	}
 }
@@ -161,7 +161,7 @@ func TestMainWith(t *testing.T) {
 		cmd := exec.CommandContext(t.Context(), os.Args[0], strings.Fields(args)...)
 		cmd.Env = append(os.Environ(), "BE_ARCADE=1")
 		if out, _ := cmd.CombinedOutput(); !strings.Contains(string(out), want) {
-			t.Errorf("%s: want %q in\n%s", args, want, out)
+			t.Errorf("output of arcade %s does not contain %q:\n%s", args, want, out)
 		}
 	}
 }

@@ -22,7 +22,7 @@ import (
 
 // pair is a cluster of two nodes, a and b, which may run different versions of the game "shop".
 type pair struct {
-	*admin.Client // of a
+	*admin.Client // admin client of node a
 	t             *testing.T
 	addrs         gamed.Addrs
 }
@@ -39,7 +39,7 @@ func startPair(t *testing.T, onA, onB game.Game) *pair {
 
 func (p *pair) join(g game.Game) {
 	start(p.t, gamed.Options{Games: []game.Game{g}}, "--node=b", "--join="+p.addrs.Gossip)
-	testkit.Await(p.t, "b has its partitions", func() bool {
+	testkit.Await(p.t, "node b to own partitions", func() bool {
 		table, err := p.Table(p.t.Context())
 		isAlone := func(line admin.Partition) bool { return len(line.Copies) != 1 || len(line.Filling) > 0 }
 		isOfB := func(line admin.Partition) bool { return line.Owner == "b" }
@@ -70,9 +70,9 @@ func (p *pair) dial(name string) (call func(event string, payload any) (coins in
 	}
 }
 
-// letter waits until there is exactly one letter, which is not the old one.
+// letter waits until there is exactly one dead letter, which is not the old one.
 func (p *pair) letter(old string) (l admin.DeadLetter) {
-	testkit.Await(p.t, "a letter", func() bool {
+	testkit.Await(p.t, "a new dead letter", func() bool {
 		page, _ := p.DeadLetters(p.t.Context(), "", 10)
 		if len(page.DeadLetters) == 1 {
 			l = page.DeadLetters[0]
@@ -123,7 +123,7 @@ func TestOperator_ListsAndRetriesMessages(t *testing.T) {
 	call("give", struct{ To string }{p.playerOn("b")})
 	waiting := p.letter("")
 	if !waiting.IsWaiting || p.RetryLetter(t.Context(), waiting.ID) == nil || strings.Contains(p.findings(), "deadletters") {
-		t.Fatalf("a gift to the old version: %+v; findings: %s", waiting, p.findings())
+		t.Fatalf("message to the old version = %+v, findings = %q; want it waiting, not retryable and not reported", waiting, p.findings())
 	}
 
 	testkit.Must(t, p.DropLetter(t.Context(), waiting.ID))
@@ -132,18 +132,18 @@ func TestOperator_ListsAndRetriesMessages(t *testing.T) {
 	call("give", struct{ To string }{giver})
 	dead := p.letter("")
 	if dead.IsWaiting || !strings.Contains(dead.Cause, "closed today") || !strings.Contains(p.findings(), "dead letters: 1") {
-		t.Fatalf("a refused gift: %+v; findings: %s", dead, p.findings())
+		t.Fatalf("rejected message = %+v, findings = %q; want one reported dead letter with the handler's error", dead, p.findings())
 	}
 
 	isOpen.Store(true)
 	testkit.Must(t, p.RetryLetter(t.Context(), dead.ID))
 	if p.RetryLetter(t.Context(), dead.ID) == nil {
-		t.Error("one letter was sent again twice")
+		t.Error("second RetryLetter of the same letter succeeded, want an error")
 	}
 
-	testkit.Await(t, "the gift", func() bool { return call("get", nil) == 5 })
+	testkit.Await(t, "the retried gift to arrive", func() bool { return call("get", nil) == 5 })
 	if findings := p.findings(); strings.Contains(findings, "dead letters") {
-		t.Error(findings)
+		t.Errorf("findings after the retry = %q, want no dead letters", findings)
 	}
 }
 
@@ -195,6 +195,6 @@ func TestReplication_OneFieldOfLargeStateIsCheap(t *testing.T) {
 	perCall := (sent() - before) / calls
 	t.Logf("%.0f bytes for each change of a state of 20 KB", perCall)
 	if perCall == 0 || perCall > 1000 {
-		t.Error("want at most 1,000")
+		t.Errorf("mesh bytes per change = %.0f, want more than 0 and at most 1,000", perCall)
 	}
 }

@@ -37,12 +37,12 @@ func TestAlerts(t *testing.T) {
 	runbook := read("../docs/guides/runbook.md")
 	names := regexp.MustCompile(`- alert: (\w+)`).FindAllStringSubmatch(read("prometheus/alerts.yml"), -1)
 	if len(names) < 10 {
-		t.Fatalf("%d alerts found", len(names))
+		t.Fatalf("alerts.yml has %d alerts, want at least 10", len(names))
 	}
 
 	for _, n := range names {
 		if !strings.Contains(tests, `alertname="`+n[1]+`"`) {
-			t.Errorf("%s fires in no test", n[1])
+			t.Errorf("alert %s has no test in alerts_test.yml", n[1])
 		}
 		if !strings.Contains(runbook, "\n## "+n[1]+"\n\n**Players notice:** ") {
 			t.Errorf("%s has no entry in docs/guides/runbook.md that begins with what players notice", n[1])

@@ -37,7 +37,7 @@ type table struct {
 	Full bool   `json:"full"`
 }
 
-// TestComposeCluster tests the first hour of an operator. Three nodes start and form one cluster. Players on different nodes play
+// TestComposeCluster tests an operator's first steps. Three nodes start and form one cluster. Players on different nodes play
 // together, up to the end of a show. Then a node is killed, and its players continue on the others.
 func TestComposeCluster(t *testing.T) {
 	t.Parallel()
@@ -58,7 +58,7 @@ func TestComposeCluster(t *testing.T) {
 	})
 }
 
-// agree checks that each of the first n nodes sees want alive members, and that all have the same table.
+// agree checks that each of the given nodes sees want alive members, and that all have the same table.
 func (s *stack) agree(want int, nodes ...int) error {
 	var hash string
 	for _, n := range nodes {
@@ -91,7 +91,7 @@ func (s *stack) agree(want int, nodes ...int) error {
 }
 
 func (s *stack) testOneCluster(*testing.T) {
-	s.await(time.Minute, "one table on all three", func() error { return s.agree(3, 0, 1, 2) })
+	s.await(time.Minute, "all three nodes to have the same table", func() error { return s.agree(3, 0, 1, 2) })
 }
 
 func (s *stack) testLocked(t *testing.T) {
@@ -101,12 +101,12 @@ func (s *stack) testLocked(t *testing.T) {
 		"{{.HostConfig.SecurityOpt}}": "[no-new-privileges:true]",
 	} {
 		if got := s.run("docker", "inspect", "--format", format, c); got != want {
-			t.Errorf("%s is %s, want %s", format, got, want)
+			t.Errorf("docker inspect %s = %s, want %s", format, got, want)
 		}
 	}
 
 	if out, err := s.try("docker", "exec", c, "/bin/sh", "-c", "true"); err == nil {
-		t.Errorf("there is a shell in the image: %s", out)
+		t.Errorf("/bin/sh ran in the container, want an image without a shell: %s", out)
 	}
 
 	if roots := s.shell("docker cp " + c + ":" + caRoots + " - | tar -xOf -"); !strings.Contains(roots, "BEGIN CERTIFICATE") {
@@ -117,7 +117,7 @@ func (s *stack) testLocked(t *testing.T) {
 		words := strings.Fields(volumes)
 		want := []string{s.project + "_" + words[0], s.project + "_node-secrets"}
 		if got := slices.Sorted(slices.Values(words[1:])); !slices.Equal(got, want) {
-			t.Errorf("%s has the volumes %v, want %v", words[0], got, want)
+			t.Errorf("volumes of %s = %v, want %v", words[0], got, want)
 		}
 	}
 
@@ -142,16 +142,16 @@ func (s *stack) testOneAddress(t *testing.T) {
 
 	for _, page := range []string{s.players + "/trivia/", s.console + "/"} {
 		if resp, body := get(t, nil, "http://"+page); resp.StatusCode != http.StatusOK || !strings.Contains(body, "<title>") {
-			t.Errorf("%s: %s %.200s", page, resp.Status, body)
+			t.Errorf("GET %s = %s %.200s, want 200 with an HTML page", page, resp.Status, body)
 		}
 	}
 
 	if out := s.shell("./cluster.sh check"); !strings.Contains(out, "3 nodes, all is well") {
-		t.Errorf("cluster.sh check says: %s", out)
+		t.Errorf("cluster.sh check printed %q, want 3 healthy nodes", out)
 	}
 }
 
-// testConsoleIsReady drains each node in turn, so it also meets the one that the proxy has chosen for this machine.
+// testConsoleIsReady drains each node in turn, so it also covers the one that the proxy has chosen for this machine.
 func (s *stack) testConsoleIsReady(t *testing.T) {
 	isReady := func(addr string) bool {
 		resp, _ := get(t, nil, "http://"+addr+"/readyz")
@@ -166,7 +166,7 @@ func (s *stack) testConsoleIsReady(t *testing.T) {
 	}
 }
 
-// get fetches a page, and follows no redirect.
+// get fetches a page without following redirects.
 func get(t *testing.T, config *tls.Config, url string) (http.Response, string) {
 	t.Helper()
 	req, err := http.NewRequestWithContext(t.Context(), http.MethodGet, url, http.NoBody)
@@ -190,13 +190,13 @@ var (
 func (s *stack) testMetrics(t *testing.T) {
 	files, _ := filepath.Glob("grafana/dashboards/*.json")
 	if len(files) == 0 {
-		t.Fatal("no dashboards")
+		t.Fatal("no dashboards found in grafana/dashboards")
 	}
 
 	for _, f := range files {
 		b, err := os.ReadFile(f)
 		if err != nil || !json.Valid(b) {
-			t.Errorf("%s: %v", f, err)
+			t.Errorf("%s is unreadable or invalid JSON (read error: %v)", f, err)
 		}
 	}
 
@@ -217,7 +217,7 @@ func (s *stack) testMetrics(t *testing.T) {
 
 	body, err := io.ReadAll(resp.Body)
 	if err != nil || resp.StatusCode != http.StatusOK {
-		t.Fatalf("/metrics: %s %v", resp.Status, err)
+		t.Fatalf("GET /metrics = %s, %v; want 200", resp.Status, err)
 	}
 
 	reference, err := os.ReadFile("../docs/reference/metrics.md") // generated from the registered metrics
@@ -233,7 +233,7 @@ func (s *stack) testMetrics(t *testing.T) {
 
 		names := metric.FindAllString(string(text), -1)
 		if len(names) == 0 {
-			t.Errorf("no metric is named in %s", f)
+			t.Errorf("%s uses no metrics, want at least one", f)
 		}
 
 		for _, name := range names {
@@ -244,24 +244,24 @@ func (s *stack) testMetrics(t *testing.T) {
 				continue
 			}
 			if !regexp.MustCompile(`(?m)^` + name + `[{ ]`).Match(body) {
-				t.Errorf("%s names %s, which a node does not have", f, name)
+				t.Errorf("%s uses metric %s, which the node does not export", f, name)
 			}
 		}
 
 		for _, m := range label.FindAllStringSubmatch(string(text), -1) {
 			for value := range strings.SplitSeq(m[3], "|") {
 				if series := fmt.Sprintf(`(?m)^%s\{.*\b%s="%s"`, m[1], m[2], value); !regexp.MustCompile(series).Match(body) {
-					t.Errorf("%s names %s of %s %s, which a node does not have", f, m[1], m[2], value)
+					t.Errorf("%s uses series %s{%s=%q}, which the node does not export", f, m[1], m[2], value)
 				}
 			}
 		}
 	}
 }
 
-// player logs in through the proxy, until that chooses the wanted node.
+// player logs in through the proxy, and retries until the proxy picks the requested node.
 func (s *stack) player(t *testing.T, name string, at int, pushes chan client.Push) (c *client.Client) {
 	t.Helper()
-	testkit.Await(t, name+" at "+s.node(at), func() bool {
+	testkit.Await(t, name+" to connect to "+s.node(at), func() bool {
 		if c != nil {
 			_ = c.Close()
 		}
@@ -279,14 +279,14 @@ func logIn(t *testing.T, addr, name string, pushes chan client.Push) *client.Cli
 		}
 	}})
 	if err != nil {
-		t.Fatalf("%s: %v", name, err)
+		t.Fatalf("login of %s: %v", name, err)
 	}
 
 	t.Cleanup(func() { c.Close() })
 	return c
 }
 
-// call calls an event and fails the test when the answer is not ok.
+// call calls an event and fails the test when the reply is not ok.
 func call(t *testing.T, c *client.Client, topic, event string, payload any) *payload.Fields {
 	t.Helper()
 	p, err := c.Call(t.Context(), topic, event, payload)
@@ -309,7 +309,7 @@ func awaitPush(t *testing.T, pushes chan client.Push, event string) client.Push 
 				return p
 			}
 		case <-limit:
-			t.Fatalf("no push %s", event)
+			t.Fatalf("timed out waiting for push %s", event)
 		}
 	}
 }
@@ -319,7 +319,7 @@ func (s *stack) testChat(t *testing.T) {
 	ann := s.player(t, "ann", 0, nil)
 	bob := s.player(t, "bob", 1, heard)
 	if ann.Node() == bob.Node() {
-		t.Fatalf("both are on %s", ann.Node())
+		t.Fatalf("both players are on %s, want different nodes", ann.Node())
 	}
 
 	call(t, ann, "chat:lobby", "join", nil)
@@ -328,7 +328,7 @@ func (s *stack) testChat(t *testing.T) {
 	got := awaitPush(t, heard, "said")
 	f := got.Payload.Fields()
 	if f.Text("from") != "ann" || f.Text("text") != "hi there" || got.Offset != uint64(said.Int("offset")) {
-		t.Fatalf("bob heard %+v, ann said at %d", got, said.Int("offset"))
+		t.Fatalf("bob received %+v, want ann's message at offset %d", got, said.Int("offset"))
 	}
 }
 
@@ -351,7 +351,7 @@ func (s *stack) testShow(t *testing.T) {
 	for i, c := range crowd {
 		q := awaitPush(t, pushes[i], "question").Payload.Fields()
 		if q.Int("q") != 1 || q.Int("of") != 1 {
-			t.Fatalf("question %d of %d", q.Int("q"), q.Int("of"))
+			t.Fatalf("got question %d of %d, want 1 of 1", q.Int("q"), q.Int("of"))
 		}
 		call(t, c, topic, "answer", part.NewMap().Int("q", 1).Int("choice", int64(i%2))) // every second player answers correctly
 	}
@@ -361,18 +361,18 @@ func (s *stack) testShow(t *testing.T) {
 		r := awaitPush(t, pushes[i], "result").Payload.Fields()
 		counts := r.List("counts")
 		if r.Int("alive") != 3 || len(counts) != 2 || counts[0][0] != 3 || counts[1][0] != 3 {
-			t.Fatalf("result: alive %d, counts %x", r.Int("alive"), counts)
+			t.Fatalf("result: alive = %d, counts = %x; want 3 alive and 3 answers per choice", r.Int("alive"), counts)
 		}
 		w := awaitPush(t, pushes[i], "winners").Payload.Fields()
 		if w.Int("count") != 3 || w.Int("share") != 33 {
-			t.Fatalf("winners: %d get %d", w.Int("count"), w.Int("share"))
+			t.Fatalf("winners: count = %d, share = %d; want 3, 33", w.Int("count"), w.Int("share"))
 		}
 	}
 
 	for i, c := range crowd {
 		b := call(t, c, "bank:", "balance", nil)
 		if want := int64(33 * (i % 2)); b.Int("balance") != want {
-			t.Errorf("guest-%d has %d, want %d", i, b.Int("balance"), want)
+			t.Errorf("balance of guest-%d = %d, want %d", i, b.Int("balance"), want)
 		}
 	}
 }
@@ -393,7 +393,7 @@ func (s *stack) ownedBy(t *testing.T, n int, prefix string) string {
 		}
 	}
 
-	t.Fatalf("%s owns none of a hundred players", s.node(n))
+	t.Fatalf("%s owns none of 100 players, want at least one", s.node(n))
 	return ""
 }
 
@@ -414,21 +414,21 @@ func (s *stack) testKill(t *testing.T) {
 		account := call(t, c, "bank:", "balance", nil)
 		d := time.Since(begin)
 		if b := account.Int("balance"); b != 7 {
-			t.Errorf("%s has %d after the crash, 7 were acknowledged", c.Player(), b)
+			t.Errorf("balance of %s = %d after the crash, want 7", c.Player(), b)
 		}
-		t.Logf("%s goes on %v after the kill, at %s", c.Player(), d.Round(time.Millisecond), c.Node())
+		t.Logf("%s recovered %v after the kill, on %s", c.Player(), d.Round(time.Millisecond), c.Node())
 	}
 
 	if moved.Stats().Connects < 2 || moved.Node() == s.node(1) {
-		t.Errorf("moved is at %s after %d connects", moved.Node(), moved.Stats().Connects)
+		t.Errorf("the killed node's player is on %s after %d connects, want a reconnect to another node", moved.Node(), moved.Stats().Connects)
 	}
 	if n := stays.Stats().Connects; n != 1 {
-		t.Errorf("a player of another node connected %d times", n)
+		t.Errorf("Connects = %d for a player on a surviving node, want 1", n)
 	}
 
-	s.await(time.Minute, "one table on the other two", func() error { return s.agree(2, 0, 2) })
+	s.await(time.Minute, "the two surviving nodes to have the same table", func() error { return s.agree(2, 0, 2) })
 	s.compose("up", "--detach", s.node(1))
-	s.await(time.Minute, "the node back in", func() error { return errors.Join(s.health(1, "healthy"), s.agree(3, 0, 1, 2)) })
+	s.await(time.Minute, "the node to rejoin", func() error { return errors.Join(s.health(1, "healthy"), s.agree(3, 0, 1, 2)) })
 }
 
 // testRestart removes all containers and creates them again. The accounts are on volumes, so they must survive.
@@ -438,12 +438,12 @@ func (s *stack) testRestart(t *testing.T) {
 	_ = ann.Close()
 	s.compose("down")
 	s.compose("up", "--detach")
-	s.await(time.Minute, "the cluster back", func() error {
+	s.await(time.Minute, "the cluster to restart", func() error {
 		return errors.Join(s.health(0, "healthy"), s.health(1, "healthy"), s.health(2, "healthy"), s.agree(3, 0, 1, 2))
 	})
 
 	account := call(t, s.player(t, "restart-ann", 1, nil), "bank:", "balance", nil)
 	if b := account.Int("balance"); b != 7 {
-		t.Errorf("an account has %d after the restart, want 7", b)
+		t.Errorf("balance = %d after the restart, want 7", b)
 	}
 }

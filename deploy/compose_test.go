@@ -26,10 +26,10 @@ import (
 	"gamed/internal/wait"
 )
 
-// maxImage bounds the container image, in bytes, so that nothing gets into it by accident. The binary has about 42 MB.
+// maxImage bounds the container image, in bytes, so that nothing gets into it by accident. The binary is about 42 MB.
 const maxImage = 48 << 20
 
-// composeCommand returns today's Compose if it is installed, and otherwise 1.29. cluster.sh makes the same choice.
+// composeCommand returns the Compose plugin if it is installed, and otherwise 1.29. cluster.sh makes the same choice.
 var composeCommand = sync.OnceValue(func() []string {
 	if exec.Command("docker", "compose", "version").Run() == nil {
 		return []string{"docker", "compose"}
@@ -50,11 +50,11 @@ docker ps --all --quiet --filter "name=$0" | xargs -r docker rm --force
 docker network ls --quiet --filter "name=$0" | xargs -r docker network rm
 docker volume ls --quiet --filter "name=$0" | xargs -r docker volume rm`
 
-// lifeline stays open as long as this process lives.
+// lifeline is the pipe to the cleanup shell of runID. It stays open until this process exits.
 var lifeline *os.File
 
-// runID begins the name of everything that this process makes in Docker. A shell of its own removes all that when its standard input is
-// closed. So it also happens when the process is killed or runs into the time limit of go test, which runs no cleanup functions.
+// runID is the name prefix of all Docker objects that this process creates. A separate shell removes them when its standard input is
+// closed. This also works when the process is killed or go test times out, in which case no cleanup functions run.
 var runID = sync.OnceValue(func() string {
 	const script = "cat >/dev/null\n(" + removeScript + `)
 docker image ls --format '{{.Repository}}:{{.Tag}}' "$0*" | xargs -r docker image rm
@@ -83,7 +83,7 @@ type stack struct {
 	image   string
 	env     []string
 	players string    // HOST:PORT of the proxy
-	console string    // the same for its admin port
+	console string    // HOST:PORT of the proxy's admin port
 	admin   [3]string // admin ports of gamed-1 to gamed-3, which only tests publish
 }
 
@@ -121,7 +121,7 @@ func startStack(t *testing.T, env ...string) *stack {
 	t.Helper()
 	override := filepath.Join(t.TempDir(), "admin-ports.yaml") // first, so that it is still there when the cleanup reads the logs
 	s := newStack(t, "..", env...)
-	serverImage(t) // fills Docker's cache once, so that tests do not build the same layers side by side
+	serverImage(t) // fills Docker's cache once, so that tests do not build the same layers concurrently
 
 	services := "services:\n"
 	for n := range s.admin {
@@ -134,15 +134,15 @@ func startStack(t *testing.T, env ...string) *stack {
 	s.compose("up", "--detach")
 
 	if size, err := strconv.Atoi(s.run("docker", "image", "inspect", "--format", "{{.Size}}", s.image)); err != nil || size > maxImage {
-		t.Errorf("the image has %d bytes, the limit is %d (%v)", size, maxImage, err)
+		t.Errorf("image size = %d bytes, want at most %d (error: %v)", size, maxImage, err)
 	}
 	for n := range 3 {
-		s.await(time.Minute, s.node(n)+" healthy", func() error { return s.health(n, "healthy") })
+		s.await(time.Minute, s.node(n)+" to be healthy", func() error { return s.health(n, "healthy") })
 	}
 	return s
 }
 
-// step is a part of a test that needs the parts before it.
+// step is a subtest that depends on the steps before it.
 type step struct {
 	name string
 	test func(*testing.T)
@@ -180,7 +180,7 @@ func (s *stack) shell(line string) string {
 	return s.run("bash", "-o", "pipefail", "-c", line)
 }
 
-// mustFail runs a line that must fail, and say so with the given words.
+// mustFail runs a command line that must fail with output that contains words.
 func (s *stack) mustFail(line, words string) {
 	s.t.Helper()
 	if out, err := s.try("bash", "-o", "pipefail", "-c", line); err == nil || !strings.Contains(out, words) {
@@ -188,14 +188,14 @@ func (s *stack) mustFail(line, words string) {
 	}
 }
 
-// awaitWell waits until gamed check, asked through the proxy, finds so many nodes and nothing wrong.
+// awaitWell waits until gamed check, run through the proxy, reports a healthy cluster with the given number of nodes.
 func (s *stack) awaitWell(nodes int, flags ...string) {
 	s.t.Helper()
 	want := fmt.Sprint(nodes, " nodes, all is well")
 	s.await(2*time.Minute, want, func() error {
 		out, err := s.try(testkit.Gamed(s.t), append([]string{"check", "--admin", s.console}, flags...)...)
 		if err != nil || !strings.Contains(out, want) {
-			return fmt.Errorf("gamed check says: %s", out)
+			return fmt.Errorf("gamed check printed: %s", out)
 		}
 		return nil
 	})
@@ -214,7 +214,7 @@ func (s *stack) inspectNodes(format string) []string {
 func (s *stack) expectImage(want string) {
 	s.t.Helper()
 	if got := slices.Compact(s.inspectNodes("{{.Image}}")); !slices.Equal(got, []string{want}) {
-		s.t.Fatalf("the nodes run %v, want %s", got, want)
+		s.t.Fatalf("node images = %v, want %s", got, want)
 	}
 }
 
@@ -229,14 +229,14 @@ func (s *stack) expectUpChangesNothing() {
 	before := s.inspectNodes("{{.Id}} {{.State.StartedAt}}")
 	s.compose("up", "--detach")
 	if after := s.inspectNodes("{{.Id}} {{.State.StartedAt}}"); !slices.Equal(before, after) {
-		s.t.Fatalf("up has replaced nodes: before %v, after %v", before, after)
+		s.t.Fatalf("compose up replaced nodes, want no change: before %v, after %v", before, after)
 	}
 }
 
 // node returns the name of a container. The test counts nodes from 0, the names count from 1.
 func (s *stack) node(n int) string { return fmt.Sprintf("gamed-%d", n+1) }
 
-// container returns the id of a node's container, also when the container has ended. docker compose ps would take a second.
+// container returns the id of a node's container, also when the container has exited. docker compose ps would take a second.
 func (s *stack) container(n int) string {
 	s.t.Helper()
 	return s.run("docker", "ps", "--all", "--quiet", "--filter", "label=com.docker.compose.project="+s.project,
@@ -290,12 +290,12 @@ func (s *stack) health(n int, want string) error {
 	return err
 }
 
-// await calls f until it returns no error, at most for limit.
+// await polls f until it succeeds. It fails the test after limit.
 func (s *stack) await(limit time.Duration, what string, f func() error) {
 	s.t.Helper()
 	begin := time.Now()
 	if err := wait.Poll(s.t.Context(), limit, f); err != nil {
-		s.t.Fatalf("not %s within %v: %v", what, limit, err)
+		s.t.Fatalf("timed out waiting for %s after %v: %v", what, limit, err)
 	}
-	s.t.Logf("%s after %v", what, time.Since(begin).Round(100*time.Millisecond))
+	s.t.Logf("waiting for %s took %v", what, time.Since(begin).Round(100*time.Millisecond))
 }

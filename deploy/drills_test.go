@@ -24,9 +24,9 @@ import (
 	"gamed/internal/testkit/tier"
 )
 
-// TestDrills runs the operators' own script, with fewer players and shorter faults. The upgrade includes a node of the profile more.
+// TestDrills runs the operators' own script, with fewer players and shorter faults. The upgrade includes a node of the profile "more".
 func TestDrills(t *testing.T) {
-	tier.Require(t, tier.Full) // .ci/run has a step for it, beside the steps that only compute
+	tier.Require(t, tier.Full) // .ci/run runs it in a separate step, in parallel with the CPU-bound steps
 	s := startStack(t, "PLAYERS=200", "HOLD=9")
 	s.env = append(s.env, "PROMETHEUS="+prometheus(t, "4s", s.admin[:]))
 	for _, drill := range []string{"crash", "silent", "split", "drain", "outage", "powercut"} {
@@ -73,7 +73,7 @@ func TestAlertsInARealPrometheus(t *testing.T) {
 		}
 	}
 
-	expect("all is well", 16)
+	expect("a healthy cluster", 16)
 	checkDashboard(t, page)
 
 	s.await(time.Minute, "a commit in the histogram", func() error {
@@ -86,11 +86,11 @@ func TestAlertsInARealPrometheus(t *testing.T) {
 	})
 
 	cut(true)
-	expect("split 2|2", 8, "ClusterSplit", "NodeCutOff", "NodeNotReady") // the side with one voter sends its players away
+	expect("a 2|2 partition", 8, "ClusterSplit", "NodeCutOff", "NodeNotReady") // the side with one voter disconnects its players
 	cut(false)
-	expect("healed", 16)
+	expect("a healed partition", 16)
 	stopLast()
-	expect("one node left in order", 9)
+	expect("one node stopped gracefully", 9)
 	nodes[2].Kill()
 	expect("one of three killed", 4, "NodeDown")
 	nodes[1].Kill()
@@ -111,13 +111,13 @@ func checkDashboard(t *testing.T, page string) {
 	for _, p := range board.Panels {
 		for _, target := range p.Targets {
 			if _, err := query(page, target.Expr); err != nil {
-				t.Errorf("%s: %v", target.Expr, err)
+				t.Errorf("dashboard query %s: %v", target.Expr, err)
 			}
 		}
 	}
 }
 
-// startNode runs a node in this process until the test ends. The returned function makes it leave in order.
+// startNode runs a node in this process until the test ends. The returned function makes it leave gracefully.
 func startNode(t *testing.T, name string, join []string) (*node.Node, context.CancelFunc) {
 	t.Helper()
 	cfg := config.Default()
@@ -176,7 +176,7 @@ func prometheus(t *testing.T, delay string, targets []string) string {
 
 	rules, err := os.ReadFile("prometheus/alerts.yml")
 	rules = regexp.MustCompile(`for: \w+`).ReplaceAll(rules, []byte("for: "+delay))
-	// Only its long delay tells this alert from a planned restart.
+	// Only its long delay distinguishes this alert from a planned restart.
 	rules = regexp.MustCompile(`(alert: NodeNotBack\n.*\n +for:) \w+`).ReplaceAll(rules, []byte("$1 3m"))
 	settings := fmt.Sprintf(`{global: {scrape_interval: 500ms, evaluation_interval: 500ms}, rule_files: [alerts.yml],
   scrape_configs: [{job_name: gamed, static_configs: [{targets: ["%s"]}]}]}`, strings.Join(targets, `", "`))
@@ -193,7 +193,7 @@ func prometheus(t *testing.T, delay string, targets []string) string {
 		t.Fatal(err)
 	}
 
-	t.Cleanup(func() { _ = cmd.Wait() }) // the end of the test's context has killed it
+	t.Cleanup(func() { _ = cmd.Wait() }) // killed when the test's context was canceled
 	(&stack{t: t}).await(time.Minute, "the first scrape", func() error {
 		up, err := query("http://"+addr, "up == 1")
 		if err == nil && len(up) != len(targets) {

@@ -15,7 +15,7 @@ import (
 )
 
 // TestComposeOnSeveralHosts follows the steps at the top of compose/host.yaml. Each host is a project with a network of its own, so the
-// nodes reach each other only through published ports, and none of those is the inner one.
+// nodes reach each other only through published ports, which all differ from the container ports.
 func TestComposeOnSeveralHosts(t *testing.T) {
 	t.Parallel()
 	addr := bridgeAddress(t)
@@ -62,6 +62,6 @@ func TestComposeOnSeveralHosts(t *testing.T) {
 		}
 	}
 	if balance := call(t, ann, "bank:", "balance", nil).Int("balance"); balance != 7 || ann.Stats().Connects < 2 {
-		t.Errorf("the balance is %d after the loss of a host, and %d connects", balance, ann.Stats().Connects)
+		t.Errorf("after losing a host: balance = %d, Connects = %d; want 7 and at least 2", balance, ann.Stats().Connects)
 	}
 }

@@ -17,7 +17,7 @@ import (
 	"gamed/internal/testkit/tier"
 )
 
-// Tests download no image. They import stand-ins for the images of Go and HAProxy, which are made of this machine's programs.
+// Tests download no image. They import stand-ins for the images of Go and HAProxy, which are built from this machine's programs.
 
 // cachedGo is the go command of the usual stand-in. A build in a container cannot use this machine's build cache, and takes minutes.
 // So the test compiles outside, and the script hands the result over only if the Dockerfile has copied each source file unchanged.
@@ -70,7 +70,7 @@ func (r rootFS) addProgram(name, aptPackage string) {
 	}
 }
 
-// importAs makes the image. Each tar argument adds a directory of this machine under its own path.
+// importAs creates the image. Each tar argument adds a directory of this machine under its own path.
 func (r rootFS) importAs(image string, env []string, tarArgs ...string) string {
 	r.t.Helper()
 	testkit.Must(r.t, os.Chmod(r.dir, 0o755))
@@ -111,7 +111,7 @@ func (m module) build(t *testing.T, pkg, binary string) {
 	output(t, m.root, nil, "go", "build", "-ldflags=-s -w", "-o", binary, pkg)
 }
 
-// importGoImage makes the stand-in for the image of Go.
+// importGoImage creates the stand-in for the Go image.
 func (m module) importGoImage(t *testing.T, image string) string {
 	t.Helper()
 	root := rootFS{t, t.TempDir()}
@@ -141,7 +141,7 @@ func (m module) importGoImage(t *testing.T, image string) string {
 
 const caRoots = "/etc/ssl/certs/ca-certificates.crt"
 
-// sharedImages has the stand-ins that all tests of this process use, by name.
+// sharedImages records the stand-ins that all tests of this process use, by name.
 var sharedImages = struct {
 	sync.Mutex
 	isMade map[string]bool
@@ -166,7 +166,7 @@ func goImage(t *testing.T) string {
 	return sharedImage("go", func(image string) { tree.importGoImage(t, image) })
 }
 
-// serverImage returns what docker build makes of this tree.
+// serverImage returns the server image, built from this tree with docker build.
 func serverImage(t *testing.T) string {
 	t.Helper()
 	base := goImage(t)
@@ -184,7 +184,7 @@ func proxyImage(t *testing.T) string {
 	})
 }
 
-// output runs a command in a directory, with more variables, and returns what it printed. It fails the test if the command fails.
+// output runs a command in a directory, with extra environment variables, and returns its output. It fails the test if the command fails.
 func output(t *testing.T, dir string, env []string, name string, args ...string) string {
 	t.Helper()
 	cmd := exec.Command(name, args...) // not with the test's context: cleanup functions call it too

@@ -26,7 +26,7 @@ func TestComposeIslands(t *testing.T) {
 
 	s.await(time.Minute, "five healthy containers", func() error {
 		if got := s.run("docker", "ps", "--quiet", "--filter", "health=healthy", "--filter", "name="+s.project); len(strings.Fields(got)) != 5 {
-			return fmt.Errorf("healthy are %q", got)
+			return fmt.Errorf("healthy containers: %q", got)
 		}
 		return nil
 	})
@@ -60,6 +60,6 @@ func TestComposeIslands(t *testing.T) {
 	testkit.Must(t, os.WriteFile(file, []byte(`[{"text":"?","choices":["a","b"],"answer":0,"seconds":5}]`), 0o600))
 	out := s.run(testkit.Gamed(t), "show", "run", "friday..4", file, "--addr", hub, "--prize=100", "--pause=0s", "--wait-players=2")
 	if !strings.Contains(out, "2 winners, 50 each") {
-		t.Errorf("the host saw:\n%s", out)
+		t.Errorf("gamed show run printed:\n%s\nwant 2 winners with 50 each", out)
 	}
 }

@@ -15,7 +15,7 @@ import (
 
 func (s *stack) testLoadProfile(t *testing.T) {
 	if out := s.compose("run", "--rm", "-T", "load", "--players=20", "--stages=1s:20"); !strings.Contains(out, "exact") {
-		t.Errorf("the load test says:\n%s", out)
+		t.Errorf("the load test printed:\n%s\nwant an exact result", out)
 	}
 }
 
@@ -40,6 +40,6 @@ func (s *stack) testLoadWithFaults(t *testing.T) {
 	r, err := scenario.PlayBank(t.Context(), site, 0)
 	testkit.Exact(t, r, err)
 	if r.Resume == nil {
-		t.Error("no player had to resume")
+		t.Error("no player resumed, want the faults to cause at least one resume")
 	}
 }

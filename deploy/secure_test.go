@@ -49,7 +49,7 @@ func bridgeAddress(t *testing.T) string {
 }
 
 // TestComposeSecure checks that an address beyond loopback is all that "docker compose up" needs for a cluster with all security features.
-// Then it runs the commands of the second day on that cluster.
+// Then it runs the maintenance commands on that cluster.
 func TestComposeSecure(t *testing.T) {
 	t.Parallel()
 	bind := bridgeAddress(t)
@@ -98,7 +98,7 @@ func (s *secureStack) testBounds(t *testing.T) {
 			"{{.HostConfig.Memory}} {{.HostConfig.PidsLimit}} {{.Config.User}} {{.HostConfig.Privileged}}", s.container(n))
 		f := strings.Fields(got)
 		if len(f) != 4 || f[0] == "0" || f[1] == "0" || strings.HasPrefix(f[2], "0") || f[2] == "root" || f[3] != "false" {
-			t.Errorf("%s: memory, processes, user, privileged: %s", s.node(n), got)
+			t.Errorf("%s: memory limit, PID limit, user, privileged = %s; want limits and an unprivileged non-root user", s.node(n), got)
 		}
 	}
 }
@@ -141,13 +141,13 @@ func (s *secureStack) all(want int) func() error {
 }
 
 func (s *secureStack) testMembers(t *testing.T) {
-	s.await(30*time.Second, "three alive on all three", s.all(3))
+	s.await(30*time.Second, "every node to see three live members", s.all(3))
 	if out, err := s.host("members", "--admin", s.admin[0]); err == nil || !strings.Contains(out, "GAMED_ADMIN_TOKEN_FILE") {
-		t.Errorf("without a token: %v %s", err, out)
+		t.Errorf("gamed members without a token = %v, %q; want an error that names GAMED_ADMIN_TOKEN_FILE", err, out)
 	}
 	if out, err := s.host("drain", "gamed-2", "--admin", s.admin[0], "--admin-token-file", s.file("viewer.token")); err == nil ||
 		!strings.Contains(out, "operator") {
-		t.Errorf("a viewer drains: %v %s", err, out)
+		t.Errorf("gamed drain as a viewer = %v, %q; want an error that names the operator role", err, out)
 	}
 }
 
@@ -155,12 +155,12 @@ func (s *secureStack) testPlayers(t *testing.T) {
 	token := s.shell("./cluster.sh token --role banker ann")
 	c := s.dial(t, client.Options{Token: token})
 	if c.Player() != "ann" {
-		t.Errorf("the player is %s", c.Player())
+		t.Errorf("Player = %s, want ann", c.Player())
 	}
 
 	for n := range 3 {
 		if f := call(t, c, "bank:", "deposit", part.NewMap().Int("amount", 5)); f.Int("balance") != int64(5*(n+1)) {
-			t.Errorf("balance %d", f.Int("balance"))
+			t.Errorf("balance = %d, want %d", f.Int("balance"), 5*(n+1))
 		}
 	}
 
@@ -181,22 +181,22 @@ func (s *secureStack) testPlayers(t *testing.T) {
 	nameOnly := client.Options{Name: "ann", TLS: trust(t, s.file("ca.pem")), DialTimeout: 5 * time.Second}
 	if _, err := client.Dial(t.Context(), []string{s.players}, nameOnly); err == nil ||
 		!strings.Contains(err.Error(), string(protocol.CodeBadToken)) {
-		t.Errorf("with a name only: %v", err)
+		t.Errorf("Dial without a token = %v, want bad_token", err)
 	}
 
 	for _, addr := range []string{s.players, "ws://" + s.players} {
 		if plain, err := client.Dial(t.Context(), []string{addr}, client.Options{Token: token, DialTimeout: time.Second}); err == nil {
-			t.Errorf("%s lets a player in without TLS", addr)
+			t.Errorf("Dial(%s) without TLS succeeded, want an error", addr)
 			_ = plain.Close()
 		}
 	}
 
 	page := "://" + s.players + "/trivia/"
 	if resp, _ := get(t, nil, "http"+page); resp.Header.Get("Location") != "https"+page {
-		t.Errorf("a page without TLS: %s, to %q", resp.Status, resp.Header.Get("Location"))
+		t.Errorf("GET without TLS = %s, Location %q; want a redirect to HTTPS", resp.Status, resp.Header.Get("Location"))
 	}
 	if resp, _ := get(t, nameOnly.TLS, "https"+page); resp.StatusCode != http.StatusOK {
-		t.Errorf("a page with TLS: %s", resp.Status)
+		t.Errorf("GET with TLS = %s, want 200", resp.Status)
 	}
 }
 
@@ -213,10 +213,10 @@ func (s *secureStack) testRotation(t *testing.T) {
 		}
 
 		s.run("docker", hangUp...)
-		s.await(10*time.Second, "all have read the keys again after "+step, func() error {
+		s.await(10*time.Second, "all nodes to reload the keys after "+step, func() error {
 			for n := range 3 {
 				if now, err := s.metric(t, n, read); err != nil || now <= before[n] {
-					return fmt.Errorf("%s: %v times, %w", s.node(n), now, err)
+					return fmt.Errorf("%s: %v reloads, %w", s.node(n), now, err)
 				}
 			}
 			return nil
@@ -229,7 +229,7 @@ func (s *secureStack) testRotation(t *testing.T) {
 
 	for n := range 3 {
 		if refused, err := s.metric(t, n, `gamed_cluster_gossip_refused_total{reason="key"}`); err != nil || refused > 0 {
-			t.Errorf("%s refused %v packets of the others: %v", s.node(n), refused, err)
+			t.Errorf("%s rejected %v gossip packets, want 0 (error: %v)", s.node(n), refused, err)
 		}
 	}
 }
@@ -280,7 +280,7 @@ func (s *secureStack) testPrometheus(t *testing.T) {
 	mounts := fmt.Sprint(project.Services["prometheus"].Volumes)
 	hasOwnVolumes := strings.Contains(mounts, "monitoring-secrets") && strings.Contains(mounts, "/secrets/monitoring")
 	if !hasOwnVolumes || strings.Count(mounts, "/secrets") != 1 {
-		t.Errorf("Prometheus has the volumes %s", mounts)
+		t.Errorf("Prometheus volumes = %s, want the monitoring secrets and no other secrets", mounts)
 	}
 
 	text, err := os.ReadFile("prometheus/prometheus.yml")
@@ -330,15 +330,15 @@ func (s *secureStack) testPrometheus(t *testing.T) {
 		page := "http://" + s.admin[n] + "/metrics"
 		if status, body := ask(http.MethodGet, page, bearer); status != http.StatusOK ||
 			!strings.Contains(body, `gamed_node_certificate_not_after_seconds{what="mesh_ca"}`) {
-			t.Errorf("%s: %d", page, status)
+			t.Errorf("GET %s = %d, want 200 with the expiry time of the mesh CA", page, status)
 		}
 		if status, _ := ask(http.MethodGet, page, ""); status != http.StatusUnauthorized {
-			t.Errorf("%s without a token: %d", page, status)
+			t.Errorf("GET %s without a token = %d, want 401", page, status)
 		}
 	}
 
 	if status, _ := ask(http.MethodPost, "http://"+s.admin[0]+"/api/v1/nodes/gamed-2/drain", bearer); status != http.StatusForbidden {
-		t.Errorf("it drains a node: %d", status)
+		t.Errorf("drain with the Prometheus token = %d, want 403", status)
 	}
 }
 
@@ -350,7 +350,7 @@ func (s *secureStack) testSilence(t *testing.T) {
 		said += s.run("docker", "inspect", s.container(n))
 	}
 	if len(said) < 2000 || !strings.Contains(said, "reloaded") {
-		t.Fatalf("%d bytes are no search", len(said))
+		t.Fatalf("logs and container data have %d bytes, want at least 2000 and a logged reload", len(said))
 	}
 
 	for _, name := range []string{"gossip.key", "players.key", "nodes.key", "admin.token", "operator.token", "viewer.token"} {
@@ -361,7 +361,7 @@ func (s *secureStack) testSilence(t *testing.T) {
 		for l := range strings.Lines(string(text)) {
 			l = strings.TrimSpace(l)
 			if len(l) > 15 && l[0] != '#' && l[0] != '-' && strings.Contains(said, l) {
-				t.Errorf("%s is shown", name)
+				t.Errorf("secret %s appears in the logs or in docker inspect", name)
 			}
 		}
 	}
@@ -377,13 +377,13 @@ func (s *secureStack) servedCertificate(config *tls.Config) (*x509.Certificate, 
 	return conn.ConnectionState().PeerCertificates[0], nil
 }
 
-// awaitOtherCertificate waits until no node shows the old certificate. The proxy takes the nodes in turn.
+// awaitOtherCertificate waits until no node serves the old certificate. The proxy picks nodes round-robin.
 func (s *secureStack) awaitOtherCertificate(config *tls.Config, old *x509.Certificate) {
 	s.t.Helper()
 	s.await(time.Minute, "a new certificate on all nodes", func() error {
 		for range 3 {
 			if now, err := s.servedCertificate(config); err != nil || now.Equal(old) {
-				return errors.Join(err, errors.New("a node has the old one"))
+				return errors.Join(err, errors.New("a node still serves the old certificate"))
 			}
 		}
 		return nil
@@ -402,7 +402,7 @@ func (s *secureStack) testRenewal(t *testing.T) {
 	s.shell("./cluster.sh renew")
 	s.awaitOtherCertificate(own, old)
 	if reads, err := s.metric(t, 0, meshReads); err != nil || reads <= readsBefore {
-		t.Errorf("the certificate of the mesh was not renewed: %v", err)
+		t.Errorf("the mesh certificate was not reloaded after the renewal (error: %v)", err)
 	}
 
 	public := t.TempDir() // stands for a public CA
@@ -415,7 +415,7 @@ func (s *secureStack) testRenewal(t *testing.T) {
 
 	call(t, ann, "bank:", "balance", nil)
 	if n := ann.Stats().Connects; n != 1 {
-		t.Errorf("a player connected %d times", n)
+		t.Errorf("Connects = %d after the renewal, want 1", n)
 	}
 }
 
@@ -435,7 +435,7 @@ func (s *secureStack) testUpgrade(t *testing.T) {
 	playing.Go(func() {
 		for range wait.Ticks(ctx, 50*time.Millisecond) {
 			if _, err := ann.Call(t.Context(), "bank:", "deposit", part.NewMap().Int("amount", 1)); err != nil {
-				t.Errorf("a deposit: %v", err)
+				t.Errorf("deposit during the upgrade: %v", err)
 				return
 			}
 			deposits++
@@ -451,7 +451,7 @@ func (s *secureStack) testUpgrade(t *testing.T) {
 	stop()
 	playing.Wait()
 	if balance := call(t, ann, "bank:", "balance", nil).Int("balance"); balance != deposits || deposits == 0 {
-		t.Errorf("the balance is %d after %d deposits", balance, deposits)
+		t.Errorf("balance = %d after %d deposits, want them equal and not 0", balance, deposits)
 	}
 }
 
@@ -465,7 +465,7 @@ func (s *secureStack) testRestore(t *testing.T) {
 	testkit.Must(t, banker.Close())
 	testkit.Must(t, guest.Close())
 	if token := s.shell("./cluster.sh secret backup.token"); len(token) < 16 {
-		t.Errorf("the token for backups is %q", token)
+		t.Errorf("backup token = %q, want at least 16 characters", token)
 	}
 
 	saved := t.TempDir()
@@ -477,6 +477,6 @@ func (s *secureStack) testRestore(t *testing.T) {
 
 	back := s.dial(t, client.Options{Token: guest.Token()})
 	if balance := call(t, back, "bank:", "balance", nil).Int("balance"); balance != 7 {
-		t.Errorf("the guest has %d, want 7", balance)
+		t.Errorf("guest's balance = %d after the restore, want 7", balance)
 	}
 }

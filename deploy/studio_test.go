@@ -22,8 +22,8 @@ type studio struct {
 	*stack
 	module
 	binary         string           // the studio's server on this machine
-	points         map[string]int64 // what each account must have
-	pointsPerPress int64            // the rule of the build that runs
+	points         map[string]int64 // the expected points of each account
+	pointsPerPress int64            // depends on which build is running
 	brokenImage    string           // the id of the image whose upgrade has failed
 }
 
@@ -69,18 +69,18 @@ func (s *studio) edit(file, old, replacement string) {
 	file = filepath.Join(s.dir, file)
 	text, err := os.ReadFile(file)
 	if err != nil || !strings.Contains(string(text), old) {
-		s.t.Fatalf("%s lacks %s: %v", file, old, err)
+		s.t.Fatalf("%s does not contain %q (read error: %v)", file, old, err)
 	}
 	testkit.Must(s.t, os.WriteFile(file, []byte(strings.Replace(string(text), old, replacement, 1)), 0o600))
 }
 
-// importBaseImage makes the image of Go for the present sources.
+// importBaseImage creates the Go image for the current sources.
 func (s *studio) importBaseImage(version string) {
 	s.t.Helper()
 	s.env = append(s.env, "GO_IMAGE="+s.importGoImage(s.t, s.project+"-go:"+version))
 }
 
-// expectAccounts checks every account, and then changes it. So an old state cannot pass for the present one.
+// expectAccounts checks every account, and then changes it, so that stale state cannot pass the next check.
 func (s *studio) expectAccounts(t *testing.T, nodes int) {
 	t.Helper()
 	s.awaitWell(nodes)
@@ -95,7 +95,7 @@ func (s *studio) expectAccounts(t *testing.T, nodes int) {
 			s.points[c.Player()] += s.pointsPerPress
 		}
 
-		// The room sends the points after its answer.
+		// The room sends the points after its reply.
 		testkit.Await(t, "the new points of "+c.Player(), func() bool { return readPoints(t, c) >= s.points[c.Player()] })
 		s.expectPoints(t, c)
 		testkit.Must(t, c.Close())
@@ -118,7 +118,7 @@ func (s *studio) testUp(t *testing.T) {
 	s.compose("up", "--detach")
 	s.expectAccounts(t, 3)
 	if resp, body := get(t, nil, "http://"+s.players+"/mygame/"); resp.StatusCode != http.StatusOK || !strings.Contains(body, "<title>") {
-		t.Errorf("the game's page: %s %.200s", resp.Status, body)
+		t.Errorf("GET /mygame/ = %s %.200s, want 200 with an HTML page", resp.Status, body)
 	}
 }
 
@@ -129,7 +129,7 @@ func (s *studio) testOwnLoad(t *testing.T) {
 	t.Log(s.run(s.binary, "load", "--compose", s.project, "--players=200", "--stages=5s:200", "--fault=1s:kill n2; 3s:start n2",
 		"--save-checks=checks.jsonl"))
 	if after := s.inspectNodes(started); before[1] == after[1] {
-		t.Errorf("the load test has not killed gamed-2: %v", after)
+		t.Errorf("the load test did not restart gamed-2; start times: %v", after)
 	}
 
 	s.testLoadProfile(t)
@@ -141,7 +141,7 @@ func (s *studio) testScaleOut(t *testing.T) {
 	s.shell("./cluster.sh scale 5")
 	s.expectAccounts(t, 5)
 	if settings := s.shell("cat .env"); settings != "GAMED_MEMORY=1g\nCOMPOSE_PROFILES=more" {
-		t.Errorf(".env has:\n%s", settings)
+		t.Errorf(".env = %q, want the existing setting followed by COMPOSE_PROFILES=more", settings)
 	}
 }
 
@@ -189,7 +189,7 @@ func (s *studio) testScaleIn(t *testing.T) {
 	s.expectAccounts(t, 3)
 }
 
-// testGoodUpgrade also changes a setting that all nodes should share. gamed check warns while they differ, and the upgrade must go on.
+// testGoodUpgrade also changes a setting that all nodes should share. gamed check warns while they differ, and the upgrade must continue.
 func (s *studio) testGoodUpgrade(t *testing.T) {
 	s.edit("game.go", "a.Points += points", "a.Points += 2 * points")
 	s.edit("compose.yaml", "    GAMED_DATA_DIR: /data\n", "    GAMED_DATA_DIR: /data\n    GAMED_WEB_ORIGINS: https://play.example.com\n")
@@ -197,7 +197,7 @@ func (s *studio) testGoodUpgrade(t *testing.T) {
 
 	s.shell("./cluster.sh upgrade")
 	if _, err := s.try("docker", "image", "inspect", s.brokenImage); err == nil {
-		t.Error("the image of the failed upgrade is still there, without a name")
+		t.Error("the untagged image of the failed upgrade still exists, want it removed")
 	}
 	s.pointsPerPress = 2
 	s.expectAccounts(t, 3)
@@ -225,7 +225,7 @@ func (s *studio) testRestore(t *testing.T) {
 
 	s.compose("down", "--volumes")
 	if left := s.run("docker", "volume", "ls", "--quiet", "--filter", "name="+s.project); left != "" {
-		t.Fatalf("volumes are left: %s", left)
+		t.Fatalf("volumes after down --volumes = %s, want none", left)
 	}
 
 	saved := maps.Clone(s.points)

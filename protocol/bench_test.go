@@ -2,7 +2,7 @@ package protocol
 
 import "testing"
 
-// benchCall returns a CALL of 85 bytes, with a payload as games use it.
+// benchCall returns a CALL of 85 bytes, with a typical game payload.
 func benchCall() []byte {
 	p := AppendMap(nil, 3)
 	p = AppendInt(AppendStr(p, "q"), 3)
@@ -17,7 +17,7 @@ func BenchmarkCheck85(b *testing.B) {
 	b.ReportAllocs()
 	for b.Loop() {
 		if Check(body) != nil {
-			b.Fatal("refused")
+			b.Fatal("Check rejected a valid frame")
 		}
 	}
 }
@@ -27,7 +27,7 @@ func BenchmarkCheck4096Values(b *testing.B) {
 	b.SetBytes(int64(len(body)))
 	for b.Loop() {
 		if Check(body) != nil {
-			b.Fatal("refused")
+			b.Fatal("Check rejected a valid array")
 		}
 	}
 }
@@ -37,7 +37,7 @@ func BenchmarkParseCall(b *testing.B) {
 	b.ReportAllocs()
 	for b.Loop() {
 		if _, ok := ParseCall(body); !ok {
-			b.Fatal("refused")
+			b.Fatal("ParseCall rejected a valid frame")
 		}
 	}
 }
@@ -94,7 +94,7 @@ func BenchmarkCallCheck(b *testing.B) {
 	var c Call
 	for b.Loop() {
 		if !c.Check(body) {
-			b.Fatal("refused")
+			b.Fatal("Call.Check rejected a valid frame")
 		}
 	}
 }

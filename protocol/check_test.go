@@ -74,7 +74,7 @@ func TestCheckLimits(t *testing.T) {
 				t.Fatalf("Check(% x…) = %v, want %v", tc.b[:min(len(tc.b), 16)], err, tc.want)
 			}
 			if _, ok := modelCheck(tc.b); ok != (tc.want == nil) {
-				t.Fatalf("the model says %v", ok)
+				t.Fatalf("modelCheck = %v, want %v", ok, !ok)
 			}
 		})
 	}
@@ -104,7 +104,7 @@ func TestCheckFrame(t *testing.T) {
 	}
 }
 
-// bombs are frames that crash decoders that trust them.
+// bombs returns malicious frames that would crash a decoder without limits.
 func bombs() map[string][]byte {
 	million := bytes.Repeat([]byte{0x91}, 1<<20)
 	return map[string][]byte{
@@ -141,7 +141,7 @@ func TestBombsAreRefusedWithoutMemory(t *testing.T) {
 			var err error
 			noAllocs(t, "Check", func() { err = Check(b) })
 			if err == nil {
-				t.Fatal("accepted")
+				t.Fatal("Check = nil, want an error")
 			}
 			// The readers must also be safe with bytes that were not checked.
 			noAllocs(t, "Skip", func() { c := NewCursor(b); c.Skip() })
@@ -156,10 +156,10 @@ func TestCheckAcceptsWhatIsDrawn(t *testing.T) {
 		b := encode(nil, genValue(t, 0, false))
 		_, want := modelCheck(b)
 		if err := Check(b); (err == nil) != want {
-			t.Fatalf("Check = %v, the model says %v: % x", err, want, b)
+			t.Fatalf("Check = %v, but modelCheck = %v for % x", err, want, b)
 		}
 		if cut := rapid.IntRange(0, len(b)-1).Draw(t, "cut"); Check(b[:cut]) == nil {
-			t.Fatalf("accepted %d bytes of % x", cut, b)
+			t.Fatalf("Check accepted the first %d bytes of % x, want an error", cut, b)
 		}
 	})
 }
@@ -172,11 +172,11 @@ func sameAsCheck(t interface{ Fatalf(string, ...any) }, body []byte) bool {
 	if ok && (!isCall || CheckFrame(body) != nil || got.Ref != want.Ref || !bytes.Equal(got.Topic, want.Topic) ||
 		!bytes.Equal(got.Event, want.Event) ||
 		!bytes.Equal(got.Payload, want.Payload)) {
-		t.Fatalf("Call.Check gives %+v; CheckFrame %v, ParseCall %v %+v: % x", got, CheckFrame(body), isCall, want, body)
+		t.Fatalf("Call.Check read %+v, but CheckFrame = %v and ParseCall = %v, %+v for % x", got, CheckFrame(body), isCall, want, body)
 	}
 
 	if isCall && !ok && CheckFrame(body) == nil && (body[0] == 0x94 || body[0] == 0x95) && body[1] == byte(KindCall) {
-		t.Fatalf("Call.Check refuses % x", body)
+		t.Fatalf("Call.Check(% x) = false, want true", body)
 	}
 	return ok
 }
@@ -192,13 +192,13 @@ func TestCallCheckIsCheckAndParse(t *testing.T) {
 		{"two payloads", []byte{0xc0, 0xc0}, false}, {"ext", []byte{0xd4, 1, 1}, false}, {"cut off", []byte{0xc4, 2, 0}, false},
 	} {
 		if body := AppendCall(nil, 7, "echo:", "e", tc.payload)[LengthSize:]; sameAsCheck(t, body) != tc.want {
-			t.Errorf("%s: %v", tc.name, !tc.want)
+			t.Errorf("%s: Call.Check = %v, want %v", tc.name, !tc.want, tc.want)
 		}
 	}
 
 	for name, b := range bombs() {
 		if sameAsCheck(t, b) {
-			t.Errorf("%s is accepted", name)
+			t.Errorf("%s: Call.Check = true, want false", name)
 		}
 	}
 
@@ -222,20 +222,20 @@ func TestHotPathDoesNotAllocate(t *testing.T) {
 
 	noAllocs(t, "CheckFrame", func() {
 		if CheckFrame(body) != nil {
-			t.Fatal("refused")
+			t.Fatal("CheckFrame rejected a valid frame")
 		}
 	})
 
 	var checked Call
 	noAllocs(t, "Call.Check", func() {
 		if !checked.Check(body) {
-			t.Fatal("refused")
+			t.Fatal("Call.Check rejected a valid frame")
 		}
 	})
 
 	noAllocs(t, "ParseCall", func() {
 		if _, ok := ParseCall(body); !ok {
-			t.Fatal("refused")
+			t.Fatal("ParseCall rejected a valid frame")
 		}
 	})
 
@@ -256,6 +256,6 @@ func TestHotPathDoesNotAllocate(t *testing.T) {
 	noAllocs(t, "names", func() { ValidTopic(call.Topic); ValidPlayer(call.Event); SplitTopic(call.Topic) })
 
 	if slices.Contains(call.Payload, 0xc1) {
-		t.Fatal("not the frame that was meant")
+		t.Fatal("the test payload contains the invalid byte 0xc1")
 	}
 }

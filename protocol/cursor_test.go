@@ -96,7 +96,7 @@ func TestAppendersAtTheirEdges(t *testing.T) {
 		b := AppendBin(nil, []byte(s))
 		if c := NewCursor(b); true {
 			if got, ok := c.Text(); !ok || string(got) != s || len(c.Rest()) != 0 {
-				t.Errorf("bin of %d bytes does not read back", n)
+				t.Errorf("bin of %d bytes does not round-trip", n)
 			}
 		}
 	}
@@ -120,12 +120,12 @@ func TestCursorReadsWhatWasWritten(t *testing.T) {
 		c = NewCursor(append(b[:len(b):len(b)], 0xc3))
 		raw, ok := c.Raw()
 		if !ok || !bytes.Equal(raw, b) || !bytes.Equal(c.Rest(), []byte{0xc3}) {
-			t.Fatalf("Raw gave % x of % x", raw, b)
+			t.Fatalf("Raw = % x, want % x with the cursor right after it", raw, b)
 		}
 
 		_ = append(raw, 0xff)
 		if c.Peek() != 0xc3 {
-			t.Fatal("appending to Raw's bytes writes over what follows")
+			t.Fatal("appending to the result of Raw overwrote the next value")
 		}
 	})
 }
@@ -159,24 +159,24 @@ func TestCursorStaysWhereItIsOnAMismatch(t *testing.T) {
 				t.Errorf("%s read as %s: %v, want %v", value, read, got, want)
 			}
 			if !got && len(c.Rest()) != len(b) {
-				t.Errorf("%s read as %s: moved", value, read)
+				t.Errorf("%s read as %s: the cursor moved although the read failed", value, read)
 			}
 
-			// When the value is cut off at any byte, the read must fail and the cursor must not move.
+			// When the value is truncated at any byte, the read must fail and the cursor must not move.
 			for n := range b {
 				c := NewCursor(b[:n])
 				if f(&c) || len(c.Rest()) != n {
-					t.Errorf("%s cut to %d bytes read as %s", value, n, read)
+					t.Errorf("%s truncated to %d bytes, read as %s: succeeded or moved the cursor, want neither", value, n, read)
 				}
 			}
 		}
 
 		c := NewCursor(b)
 		if !c.Skip() || len(c.Rest()) != 0 || c.Peek() != 0xc1 {
-			t.Errorf("%s: Skip left % x", value, c.Rest())
+			t.Errorf("%s: Skip failed or left % x, want the whole value skipped", value, c.Rest())
 		}
 		if c.Skip() {
-			t.Errorf("%s: Skip at the end", value)
+			t.Errorf("%s: Skip = true at the end of the input, want false", value)
 		}
 	}
 }
@@ -210,11 +210,11 @@ func TestIntegersOfAllEncodings(t *testing.T) {
 	} {
 		c := NewCursor(tc.b)
 		if v, ok := c.Int(); v != tc.i || ok != tc.isI {
-			t.Errorf("%s: Int = %d, %v", tc.what, v, ok)
+			t.Errorf("%s: Int = %d, %v; want %d, %v", tc.what, v, ok, tc.i, tc.isI)
 		}
 		c = NewCursor(tc.b)
 		if v, ok := c.Uint(); v != tc.u || ok != tc.isU {
-			t.Errorf("%s: Uint = %d, %v", tc.what, v, ok)
+			t.Errorf("%s: Uint = %d, %v; want %d, %v", tc.what, v, ok, tc.u, tc.isU)
 		}
 	}
 }
@@ -224,10 +224,10 @@ func TestCountsNeverExceedTheBytesLeft(t *testing.T) {
 		{0xdf, 0xff, 0xff, 0xff, 0xff}} {
 		c := NewCursor(b)
 		if n, ok := c.Array(); ok {
-			t.Errorf("% x: an array of %d", b, n)
+			t.Errorf("% x: Array = %d, true; want false", b, n)
 		}
 		if n, ok := c.Map(); ok {
-			t.Errorf("% x: a map of %d", b, n)
+			t.Errorf("% x: Map = %d, true; want false", b, n)
 		}
 	}
 }

@@ -128,14 +128,14 @@ func TestDocsShowEveryGoldenFrame(t *testing.T) {
 		delete(in, g.name)
 		switch {
 		case !ok:
-			t.Errorf("%s is not shown", g.name)
+			t.Errorf("golden frame %s is missing from the docs", g.name)
 		case text != g.shown(t):
-			t.Errorf("%s is shown as\n%swant\n%s", g.name, text, g.shown(t))
+			t.Errorf("frame %s in the docs =\n%swant\n%s", g.name, text, g.shown(t))
 		}
 	}
 
 	for name := range in {
-		t.Errorf("%s is shown, and no golden frame", name)
+		t.Errorf("frame %s is in the docs, but has no golden frame", name)
 	}
 }
 
@@ -143,7 +143,7 @@ func TestDocsShowTheLimits(t *testing.T) {
 	doc, _ := readDocs(t)
 	for _, n := range []int{MaxFrameIn, MaxFrameHello, MaxFrameOut, MaxValues} {
 		if s := fmt.Sprintf("%d,%03d", n/1000, n%1000); !strings.Contains(doc, s) {
-			t.Errorf("%s is not in the docs", s)
+			t.Errorf("limit %s is missing from the docs", s)
 		}
 	}
 	if s := fmt.Sprintf("at most %d deep", MaxDepth); !strings.Contains(doc, s) {
@@ -170,7 +170,7 @@ func TestDocsSessions(t *testing.T) {
 		offsets := map[string]uint64{}
 		for _, l := range sessionLines(b) {
 			if l.who != "C" && l.who != "S" {
-				t.Errorf("neither C nor S: %s", l.text)
+				t.Errorf("session line does not start with C or S: %s", l.text)
 				continue
 			}
 			if b.name == "words" {
@@ -181,27 +181,27 @@ func TestDocsSessions(t *testing.T) {
 			frame := plainFrame(t, l.text)
 			body := frame[LengthSize:]
 			if b.name == "binary" && !bytes.Equal(unhex(t, l.bytes), frame) {
-				t.Errorf("%s is shown as %s, want % x", l.text, l.bytes, frame)
+				t.Errorf("documented bytes of %s = %s, want % x", l.text, l.bytes, frame)
 			}
 			if line, err := FrameToJSON(nil, body); err != nil || string(line) != l.text+"\n" {
-				t.Errorf("%s would be written %s (%v)", l.text, line, err)
+				t.Errorf("FrameToJSON of %s = %s, %v; want the same line", l.text, line, err)
 			}
 
 			kind, _ := FrameKind(body)
 			if _, ok := parsers[kind](body); !ok {
-				t.Errorf("%s: not a %s", l.text, kind)
+				t.Errorf("%s: not a valid %s frame", l.text, kind)
 			}
 
 			beat := kind == KindPing || kind == KindPong
 			if slices.Contains([]Kind{KindHello, KindCall, KindBye}, kind) != (l.who == "C") && !beat {
-				t.Errorf("%s %s: the wrong side", l.who, l.text)
+				t.Errorf("%s %s: this side may not send this kind of frame", l.who, l.text)
 			}
 			checkReplies(t, l.text, body, called, offsets)
 		}
 	}
 
 	if sessions["binary"] == 0 || sessions["json"] < 2 || sessions["words"] == 0 {
-		t.Errorf("sessions shown: %v", sessions)
+		t.Errorf("documented sessions = %v, want at least 1 binary, 2 json and 1 words", sessions)
 	}
 }
 
@@ -210,28 +210,28 @@ func checkReplies(t *testing.T, text string, body []byte, called map[uint64]bool
 	if c, ok := ParseCall(body); ok {
 		called[c.Ref] = true
 		if !ValidTopic(c.Topic) {
-			t.Errorf("%s: ill-formed topic", text)
+			t.Errorf("%s: invalid topic", text)
 		}
 	}
 
 	if r, ok := ParseReply(body); ok {
 		if !called[r.Ref] {
-			t.Errorf("%s: nobody called", text)
+			t.Errorf("%s: REPLY without a matching CALL", text)
 		}
 		if _, isFailure := ParseFailure(r.Payload); r.Status != CodeOK && (r.Status.Advice() == "" || !isFailure) {
-			t.Errorf("%s: no such failure", text)
+			t.Errorf("%s: unknown error code or malformed error payload", text)
 		}
 	}
 
 	if p, ok := ParsePush(body); ok && p.Offset != 0 {
 		if last := offsets[string(p.Topic)]; last != 0 && p.Offset != last+1 {
-			t.Errorf("%s: a gap", text)
+			t.Errorf("%s: gap in the offsets, want offset %d", text, last+1)
 		}
 		offsets[string(p.Topic)] = p.Offset
 	}
 
 	if g, ok := ParseGoaway(body); ok && g.Code.Advice() == "" {
-		t.Errorf("%s: no such code", text)
+		t.Errorf("%s: unknown GOAWAY code", text)
 	}
 }
 
@@ -251,18 +251,18 @@ func checkWords(t *testing.T, l sessionLine) {
 		payload = text[len("+ok "):]
 	case strings.HasPrefix(text, "-"):
 		if code, _, _ := strings.Cut(text[1:], " "); Code(code).Advice() == "" {
-			t.Errorf("%s: no such code", text)
+			t.Errorf("%s: unknown error code", text)
 		}
 		return
 	case strings.HasPrefix(text, "< "):
 		f := strings.SplitN(text, " ", 4)
 		if len(f) < 4 || !ValidTopic(f[1]) {
-			t.Errorf("%s: not a push", text)
+			t.Errorf("%s: malformed push", text)
 			return
 		}
 		payload = f[3]
 	default:
-		t.Errorf("%s: not an answer, not a push", text)
+		t.Errorf("%s: neither a reply nor a push", text)
 		return
 	}
 

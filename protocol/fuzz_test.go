@@ -29,7 +29,7 @@ func FuzzCheck(f *testing.F) {
 		want, ok := modelCheck(b)
 		err := Check(b)
 		if (err == nil) != ok {
-			t.Fatalf("Check says %v, the model %v", err, ok)
+			t.Fatalf("Check = %v, but modelCheck = %v", err, ok)
 		}
 
 		c := NewCursor(b)
@@ -44,10 +44,10 @@ func FuzzCheck(f *testing.F) {
 
 		text, jsonErr := AppendJSON(nil, b)
 		if jsonErr == nil && ok && !json.Valid(text) {
-			t.Fatalf("not JSON: %s", text)
+			t.Fatalf("AppendJSON = %s, want valid JSON", text)
 		}
 		if ok && jsonErr != nil && !errors.Is(jsonErr, ErrKey) {
-			t.Fatalf("no JSON: %v", jsonErr)
+			t.Fatalf("AppendJSON of valid msgpack = %v, want nil or ErrKey", jsonErr)
 		}
 	})
 }
@@ -63,7 +63,7 @@ func FuzzParse(f *testing.F) {
 				continue
 			}
 			if got, _ := FrameKind(b); got != kind {
-				t.Fatalf("a %s read as %s", got, kind)
+				t.Fatalf("a %s frame was accepted by the parser for %s", got, kind)
 			}
 
 			var again []byte
@@ -78,7 +78,7 @@ func FuzzParse(f *testing.F) {
 				again = AppendReplyError(nil, v.Ref, v.Status, "", -1)
 				v.Payload = AppendFailure(nil, "", retryOf(v.Status))
 				if r, ok := ParseReply(again[LengthSize:]); !ok || !reflect.DeepEqual(r, v) {
-					t.Fatalf("%+v, then %+v", v, r)
+					t.Fatalf("round trip of %+v = %+v, want it unchanged", v, r)
 				}
 				continue
 			case Push:
@@ -91,7 +91,7 @@ func FuzzParse(f *testing.F) {
 				}
 				back, ok := ParseGoaway(again[LengthSize:])
 				if !ok || !reflect.DeepEqual(normalEmpty(back), normalEmpty(v)) {
-					t.Fatalf("%+v, then %+v (%v)", v, back, ok)
+					t.Fatalf("round trip of %+v = %+v, %v; want it unchanged", v, back, ok)
 				}
 				continue
 			default:
@@ -100,13 +100,13 @@ func FuzzParse(f *testing.F) {
 
 			back, ok := parse(again[LengthSize:])
 			if !ok || !reflect.DeepEqual(normalEmpty(back), normalEmpty(v)) {
-				t.Fatalf("%+v, then %+v (%v)", v, back, ok)
+				t.Fatalf("round trip of %+v = %+v, %v; want it unchanged", v, back, ok)
 			}
 		}
 
 		ParseFailure(b)
 		if line, err := FrameToJSON(nil, b); err == nil && checked && (!json.Valid(line) || bytes.Count(line, []byte("\n")) != 1) {
-			t.Fatalf("not one line: %q", line)
+			t.Fatalf("FrameToJSON = %q, want one line of valid JSON", line)
 		}
 	})
 }
@@ -133,7 +133,7 @@ func normalEmpty(v any) any {
 	return v
 }
 
-// FuzzJSON checks that this package accepts the same JSON as encoding/json, within the limits, and that it means the same.
+// FuzzJSON checks that this package accepts the same JSON as encoding/json, within the limits, and decodes the same values.
 func FuzzJSON(f *testing.F) {
 	for _, s := range []string{`[3,7,"bank:","deposit",{"amount":5}]`, `{"a":[1,2.5e3,-0,null,true,false,"\ud83d\ude00\n"]}`, `[9] `,
 		`"\ud800\u0041"`, `[3,"",0,"",{}]`,
@@ -147,20 +147,20 @@ func FuzzJSON(f *testing.F) {
 		valid := json.Valid(text)
 		if err == nil {
 			if !valid || !utf8.Valid(text) {
-				t.Fatal("accepted what is not JSON")
+				t.Fatal("AppendFromJSON accepted invalid JSON")
 			}
 			if err := Check(b); err != nil {
-				t.Fatalf("becomes msgpack that is refused: %v", err)
+				t.Fatalf("Check of the converted value = %v, want nil", err)
 			}
 			again, err := AppendJSON(nil, b)
 			if err != nil {
 				t.Fatal(err)
 			}
 			if got, want := canonical(t, again), canonical(t, text); got != want {
-				t.Fatalf("%s\nwant %s", got, want)
+				t.Fatalf("round trip = %s\nwant %s", got, want)
 			}
 		} else if valid && err != ErrDepth && err != ErrValues && err != ErrUTF8 && err != ErrNumber {
-			t.Fatalf("refused: %v", err)
+			t.Fatalf("AppendFromJSON rejected valid JSON: %v", err)
 		}
 
 		frame, err := FrameFromJSON(nil, text)
@@ -168,25 +168,25 @@ func FuzzJSON(f *testing.F) {
 			return
 		}
 		if !valid {
-			t.Fatal("a frame from what is not JSON")
+			t.Fatal("FrameFromJSON accepted invalid JSON")
 		}
 
 		plain, err := normalized(frame[LengthSize:])
 		if err != nil {
-			t.Fatalf("a checked payload does not convert: %v", err)
+			t.Fatalf("Normalize of an accepted payload = %v, want nil", err)
 		}
 		if err := CheckFrame(plain[LengthSize:]); err != nil {
-			t.Fatalf("the frame is refused: %v", err)
+			t.Fatalf("CheckFrame of the converted frame = %v, want nil", err)
 		}
 
 		line, err := FrameToJSON(nil, frame[LengthSize:])
 		if err != nil || !json.Valid(line) {
-			t.Fatalf("%q, %v", line, err)
+			t.Fatalf("FrameToJSON = %q, %v; want valid JSON", line, err)
 		}
 	})
 }
 
-// retryOf returns the retry_ms that an answer gets when its sender gives none. −1 means that the client must not repeat the call.
+// retryOf returns the default retry_ms of a reply with code c. −1 means that the client must not retry the call.
 func retryOf(c Code) int64 {
 	if c.Class() == ClassRetry {
 		return defaultRetryMS
@@ -194,19 +194,19 @@ func retryOf(c Code) int64 {
 	return -1
 }
 
-// TestRetrySaysWhatTheClassSays: a client without a table of codes must behave correctly. It repeats a call when the answer has retry_ms,
-// and it reconnects unless GOAWAY says −1.
+// A client without a table of codes must behave correctly. It retries a call when the reply has retry_ms,
+// and it reconnects unless the retry_ms of GOAWAY is −1.
 func TestRetrySaysWhatTheClassSays(t *testing.T) {
 	for _, c := range append(Codes(), "from_the_future") {
 		for _, given := range []int64{-1, 0, 7} {
 			r, _ := ParseReply(AppendReplyError(nil, 1, c, "", given)[LengthSize:])
 			f, ok := ParseFailure(r.Payload)
 			if retry := c.Class() == ClassRetry; !ok || f.HasRetry != retry || retry && given >= 0 && f.RetryMS != given {
-				t.Errorf("REPLY %s with %d: %+v", c, given, f)
+				t.Errorf("REPLY %s with retry_ms %d = %+v, want retry_ms only for a retryable code, and unchanged if given", c, given, f)
 			}
 			g, ok := ParseGoaway(AppendGoaway(nil, Goaway{Code: c, RetryMS: given})[LengthSize:])
 			if !ok || (g.RetryMS >= 0) != (c.Class() == ClassRetry) || given > 0 && g.RetryMS > 0 && g.RetryMS != given {
-				t.Errorf("GOAWAY %s with %d: %+v", c, given, g)
+				t.Errorf("GOAWAY %s with retry_ms %d = %+v, want RetryMS >= 0 only for a retryable code, and unchanged if given", c, given, g)
 			}
 		}
 	}

@@ -152,10 +152,10 @@ func TestGolden(t *testing.T) {
 			line, dump, _ := strings.Cut(string(b), "\n")
 			frame := unhex(t, dump)
 			if !bytes.Equal(g.frame, frame) {
-				t.Fatalf("Append writes\n%swant\n%s", hexLines(g.frame), dump)
+				t.Fatalf("encoded frame =\n%swant\n%s", hexLines(g.frame), dump)
 			}
 			if len(frame) < LengthSize || !bytes.Equal(framed(frame[LengthSize:]), frame) {
-				t.Fatalf("wrong length in % x", frame)
+				t.Fatalf("wrong length prefix in % x", frame)
 			}
 
 			body := frame[LengthSize:]
@@ -165,7 +165,7 @@ func TestGolden(t *testing.T) {
 
 			again, ok := g.verbatim(body)
 			if !ok || !bytes.Equal(again, frame) {
-				t.Fatalf("parse, then append: %v\n%swant\n%s", ok, hexLines(again), dump)
+				t.Fatalf("round trip (parsed: %v) =\n%swant\n%s", ok, hexLines(again), dump)
 			}
 
 			kind, _ := FrameKind(body)
@@ -192,7 +192,7 @@ func TestGolden(t *testing.T) {
 	}
 
 	if len(kinds) != int(KindPulse) {
-		t.Errorf("golden frames of %d kinds, want %d", len(kinds), KindPulse)
+		t.Errorf("golden frames cover %d kinds, want %d", len(kinds), KindPulse)
 	}
 }
 
@@ -209,7 +209,7 @@ func sameAsOthers(t *testing.T, body []byte, line string) {
 		t.Fatal(err)
 	}
 	if got, want := canonical(t, []byte(line)), canonical(t, fromMsgpack); got != want {
-		t.Fatalf("the line is    %s\nothers read it %s", got, want)
+		t.Fatalf("JSON line = %s\nwant %s, as vmihailenco/msgpack decodes the frame", got, want)
 	}
 }
 

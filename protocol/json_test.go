@@ -111,14 +111,14 @@ func TestJSONToMsgpack(t *testing.T) {
 		prefix := []byte("before")
 		got, err := AppendFromJSON(prefix, []byte(tc.json))
 		if !errors.Is(err, tc.err) || (err == nil) != (tc.err == nil) {
-			t.Errorf("%s: %v, want %v", name, err, tc.err)
+			t.Errorf("AppendFromJSON(%s): error = %v, want %v", name, err, tc.err)
 			continue
 		}
 		if !bytes.HasPrefix(got, prefix) || !bytes.Equal(got[len(prefix):], tc.want) {
-			t.Errorf("%s: % .40x, want % .40x", name, got, tc.want)
+			t.Errorf("AppendFromJSON(%s) = % .40x, want the prefix and % .40x", name, got, tc.want)
 		}
 		if err == nil && Check(got[len(prefix):]) != nil {
-			t.Errorf("%s: becomes msgpack that Check refuses", name)
+			t.Errorf("AppendFromJSON(%s) returned msgpack that Check rejects", name)
 		}
 	}
 }
@@ -175,7 +175,7 @@ func TestMsgpackToJSON(t *testing.T) {
 	} {
 		got, err := AppendJSON([]byte("before"), tc.b)
 		if !errors.Is(err, tc.err) || (err == nil) != (tc.err == nil) || string(got) != "before"+tc.want {
-			t.Errorf("% .20x: %s, %v; want %s, %v", tc.b, got, err, tc.want, tc.err)
+			t.Errorf("AppendJSON(% .20x) = %s, %v; want the prefix and %s, %v", tc.b, got, err, tc.want, tc.err)
 		}
 	}
 }
@@ -193,15 +193,15 @@ func TestValuesSurviveBothDialects(t *testing.T) {
 			t.Fatal(err)
 		}
 		if !json.Valid(text) {
-			t.Fatalf("not JSON: %s", text)
+			t.Fatalf("AppendJSON = %s, want valid JSON", text)
 		}
 
 		back, err := AppendFromJSON(nil, text)
 		if err != nil {
-			t.Fatalf("%v: %s", err, text)
+			t.Fatalf("AppendFromJSON = %v for %s, want nil", err, text)
 		}
 		if !bytes.Equal(back, b) {
-			t.Fatalf("% x\nbecame %s\nbecame % x", b, text, back)
+			t.Fatalf("round trip changed the value:\nbefore % x\nJSON   %s\nafter  % x", b, text, back)
 		}
 
 		var indented bytes.Buffer
@@ -209,7 +209,7 @@ func TestValuesSurviveBothDialects(t *testing.T) {
 			t.Fatal(err)
 		}
 		if back, err = AppendFromJSON(nil, indented.Bytes()); err != nil || !bytes.Equal(back, b) {
-			t.Fatalf("with white space: %v", err)
+			t.Fatalf("AppendFromJSON of indented JSON failed or returned different bytes (error: %v)", err)
 		}
 	})
 }
@@ -220,7 +220,7 @@ func TestJSON_ConvertsAnyMsgpackOrFails(t *testing.T) {
 		b := encode(nil, genValue(t, 0, false))
 		text, err := AppendJSON(nil, b)
 		if err == nil && !json.Valid(text) {
-			t.Fatalf("not JSON: %s", text)
+			t.Fatalf("AppendJSON = %s, want valid JSON", text)
 		}
 		if err != nil && !errors.Is(err, ErrKey) && !errors.Is(err, ErrDepth) {
 			t.Fatal(err)
@@ -231,7 +231,7 @@ func TestJSON_ConvertsAnyMsgpackOrFails(t *testing.T) {
 func TestFrameFromJSON(t *testing.T) {
 	for _, tc := range []struct {
 		line    string
-		payload string // of a CALL: the tagged text
+		payload string // the expected tagged JSON of a CALL
 		err     error
 	}{
 		{`[3,1,"echo:","x",{"a": 1,"b":"\u0041"}]`, `{"a": 1,"b":"\u0041"}`, nil},
@@ -264,14 +264,14 @@ func TestFrameFromJSON(t *testing.T) {
 		name := tc.line[:min(len(tc.line), 60)]
 		got, err := FrameFromJSON([]byte("before"), []byte(tc.line))
 		if !errors.Is(err, tc.err) || (err == nil) != (tc.err == nil) {
-			t.Errorf("%s: %v, want %v", name, err, tc.err)
+			t.Errorf("FrameFromJSON(%s): error = %v, want %v", name, err, tc.err)
 			continue
 		}
 
 		got, cut := bytes.CutPrefix(got, []byte("before"))
 		if err != nil {
 			if !cut || len(got) != 0 {
-				t.Errorf("%s: dst changed to %q", name, got)
+				t.Errorf("%s: dst changed to %q after an error, want it unchanged", name, got)
 			}
 			continue
 		}
@@ -279,25 +279,25 @@ func TestFrameFromJSON(t *testing.T) {
 		call, ok := ParseCall(got[LengthSize:])
 		text, tagged := TaggedJSON(call.Payload)
 		if !ok || !tagged || string(text) != tc.payload || call.Ref != 1 || string(call.Topic) != "echo:" || string(call.Event) != "x" {
-			t.Errorf("%s: %+v %q", name, call, text)
+			t.Errorf("%s: ParseCall = %+v with payload %q, want ref 1, topic echo:, event x and payload %q", name, call, text, tc.payload)
 		}
 
 		// An echo must return the same bytes.
 		reply := AppendReply(nil, call.Ref, call.Payload)
 		line, err := FrameToJSON(nil, reply[LengthSize:])
 		if err != nil || string(line) != `[4,1,"ok",`+tc.payload+"]\n" {
-			t.Errorf("%s: echoed as %s, %v", name, line, err)
+			t.Errorf("%s: echoed reply = %s, %v; want the payload unchanged", name, line, err)
 		}
 
 		// A client of the binary dialect must get the same value.
 		plain, err := Normalize(call.Payload)
 		if err != nil || Check(plain) != nil {
-			t.Errorf("%s: % x, %v", name, plain, err)
+			t.Errorf("%s: Normalize = % x, %v; want valid msgpack", name, plain, err)
 		}
 
 		want, _ := AppendFromJSON(nil, []byte(tc.payload))
 		if !bytes.Equal(plain, want) {
-			t.Errorf("%s: normalized to % x", name, plain)
+			t.Errorf("%s: Normalize = % x, want % x", name, plain, want)
 		}
 	}
 }
@@ -308,18 +308,18 @@ func TestFrameFromJSONWithoutPayload(t *testing.T) {
 		t.Fatal(err)
 	}
 	if call, ok := ParseCall(frame[LengthSize:]); !ok || !bytes.Equal(call.Payload, []byte{0xc0}) {
-		t.Fatalf("%+v, %v", call, ok)
+		t.Fatalf("ParseCall = %+v, %v; want a nil payload", call, ok)
 	}
 
 	for _, line := range []string{`[3]`, `[3,1]`, `[3,1,"echo:"]`, `[3,"1","echo:","x",0]`, `[3,-1,"echo:","x",0]`, `[3,1.5,"echo:","x",0]`,
 		`[3,1,null,"x",0]`, `[3,1,"echo:",[],0]`, `[3,[1],"echo:","x",0]`} {
 		frame, err := FrameFromJSON(nil, []byte(line))
 		if err != nil {
-			t.Errorf("%s: %v", line, err)
+			t.Errorf("FrameFromJSON(%s): %v", line, err)
 			continue
 		}
 		if call, ok := ParseCall(frame[LengthSize:]); ok {
-			t.Errorf("%s is read as %+v", line, call)
+			t.Errorf("ParseCall(%s) = %+v, want it rejected", line, call)
 		}
 	}
 }
@@ -328,15 +328,15 @@ func TestFramesWithoutAJSONForm(t *testing.T) {
 	bad := []byte{0x81, 0x90, 1} // {[]: 1}
 	line, err := FrameToJSON(nil, AppendReply(nil, 7, bad)[LengthSize:])
 	if want := `[4,7,"internal",{"message":"the answer has no JSON form","retry_ms":250}]` + "\n"; err != nil || string(line) != want {
-		t.Errorf("REPLY: %s, %v", line, err)
+		t.Errorf("FrameToJSON(REPLY) = %s, %v; want %s", line, err, want)
 	}
 
 	line, err = FrameToJSON(nil, AppendPush(nil, "g:x", 5, "e", bad)[LengthSize:])
 	if want := `[5,"g:x",5,"e",null]` + "\n"; err != nil || string(line) != want {
-		t.Errorf("PUSH: %s, %v", line, err)
+		t.Errorf("FrameToJSON(PUSH) = %s, %v; want %s", line, err, want)
 	}
 	if line, err = FrameToJSON([]byte("before"), AppendPing(nil, bad)[LengthSize:]); !errors.Is(err, ErrKey) || string(line) != "before" {
-		t.Errorf("PING: %s, %v", line, err)
+		t.Errorf("FrameToJSON(PING) = %s, %v; want dst unchanged and ErrKey", line, err)
 	}
 }
 
@@ -346,35 +346,35 @@ func TestTaggedJSON(t *testing.T) {
 		text = text[:max(n, 1)]
 		b := AppendTaggedJSON(nil, text)
 		if got, ok := TaggedJSON(b); !ok || !bytes.Equal(got, text) {
-			t.Errorf("%d bytes do not come back", n)
+			t.Errorf("tagged JSON of %d bytes does not round-trip", n)
 		}
 		if _, ok := TaggedJSON(b[:len(b)-1]); ok {
-			t.Errorf("%d bytes, cut: still tagged", n)
+			t.Errorf("%d bytes: TaggedJSON accepted a truncated value", n)
 		}
 		if _, ok := TaggedJSON(append(b, 0)); ok {
-			t.Errorf("%d bytes and one more: still tagged", n)
+			t.Errorf("%d bytes: TaggedJSON accepted a trailing byte", n)
 		}
 
 		c := NewCursor(b)
 		if raw, ok := c.Raw(); !ok || !bytes.Equal(raw, b) {
-			t.Errorf("%d bytes: Raw does not give it", n)
+			t.Errorf("%d bytes: Raw did not return the whole tagged value", n)
 		}
 	}
 
 	for _, b := range [][]byte{nil, {0xc7}, {0xc7, 0}, {0xc7, 0, 73}, {0xd4, 74, '1'}, {0xa1, 'x'}, {0xc9, 0, 0}} {
 		if _, ok := TaggedJSON(b); ok {
-			t.Errorf("% x is taken for tagged JSON", b)
+			t.Errorf("TaggedJSON(% x) = true, want false", b)
 		}
 		if got, err := Normalize(b); err != nil || !bytes.Equal(got, b) {
-			t.Errorf("Normalize(% x) = % x, %v", b, got, err)
+			t.Errorf("Normalize(% x) = % x, %v; want it unchanged", b, got, err)
 		}
 	}
 
 	if b, err := Normalize(AppendTaggedJSON(nil, []byte(`{"a":[1,2]}`))); err != nil || !bytes.Equal(b, []byte{0x81, 0xa1, 'a', 0x92, 1, 2}) {
-		t.Errorf("% x, %v", b, err)
+		t.Errorf("Normalize of tagged JSON = % x, %v; want the same map in msgpack", b, err)
 	}
 	if _, err := Normalize(AppendTaggedJSON(nil, []byte(`{`))); err == nil {
-		t.Error("broken text is converted")
+		t.Error("Normalize of invalid JSON succeeded, want an error")
 	}
 }
 
@@ -386,10 +386,10 @@ func TestFloatsReadBack(t *testing.T) {
 			t.Fatal(err)
 		}
 		if got, err := strconv.ParseFloat(string(text), 64); err != nil || got != v {
-			t.Errorf("%v is written %s", v, text)
+			t.Errorf("AppendJSON(%v) = %s, want text that parses to the same float", v, text)
 		}
 		if back, err := AppendFromJSON(nil, text); err != nil || !bytes.Equal(back, AppendFloat(nil, v)) {
-			t.Errorf("%s does not come back as a float", text)
+			t.Errorf("AppendFromJSON(%s) did not return the original float", text)
 		}
 	}
 }

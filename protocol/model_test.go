@@ -265,7 +265,7 @@ func encode(dst []byte, v any) []byte {
 	panic(fmt.Sprintf("encode %T", v))
 }
 
-// framed returns body with its length before it.
+// framed returns body with a length prefix.
 func framed(body []byte) []byte {
 	return append(binary.BigEndian.AppendUint32(nil, uint32(len(body))), body...)
 }

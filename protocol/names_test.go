@@ -14,7 +14,7 @@ func TestPlayerNames(t *testing.T) {
 		"a@b": false,
 	} {
 		if ValidPlayer(name) != want || ValidPlayer([]byte(name)) != want {
-			t.Errorf("%q: want %v", name, want)
+			t.Errorf("ValidPlayer(%q) is wrong for string or []byte, want %v", name, want)
 		}
 	}
 }
@@ -33,21 +33,21 @@ func TestTopics(t *testing.T) {
 	} {
 		game, id, ok := SplitTopic(tc.topic)
 		if ok != tc.ok || ok && (game != tc.game || id != tc.id) {
-			t.Errorf("SplitTopic(%q) = %q, %q, %v", tc.topic, game, id, ok)
+			t.Errorf("SplitTopic(%q) = %q, %q, %v; want %q, %q, %v", tc.topic, game, id, ok, tc.game, tc.id, tc.ok)
 		}
 		if _, _, ok := SplitTopic([]byte(tc.topic)); ok != tc.ok {
-			t.Errorf("%q as bytes: %v", tc.topic, ok)
+			t.Errorf("SplitTopic([]byte(%q)): ok = %v, want %v", tc.topic, ok, tc.ok)
 		}
 		if got, want := ValidTopic(tc.topic), tc.ok || tc.topic == ""; got != want {
-			t.Errorf("ValidTopic(%q) = %v", tc.topic, got)
+			t.Errorf("ValidTopic(%q) = %v, want %v", tc.topic, got, want)
 		}
 		if tc.ok && !ValidGame(tc.game) {
-			t.Errorf("ValidGame(%q) = false", tc.game)
+			t.Errorf("ValidGame(%q) = false, want true", tc.game)
 		}
 	}
 
 	if ValidGame("") || ValidGame("A") || ValidGame(strings.Repeat("g", 33)) {
-		t.Error("ValidGame takes what it must not")
+		t.Error("ValidGame accepted an empty, upper-case or too long name")
 	}
 }
 
@@ -63,10 +63,10 @@ func TestCodes(t *testing.T) {
 		for _, c := range strings.Fields(codes) {
 			n++
 			if got := Code(c).Class(); got != class {
-				t.Errorf("%s is %s, want %s", c, got, class)
+				t.Errorf("Class of %s = %s, want %s", c, got, class)
 			}
 			if Code(c).Advice() == "" {
-				t.Errorf("%s: no advice", c)
+				t.Errorf("Advice of %s is empty", c)
 			}
 		}
 	}
@@ -77,20 +77,20 @@ func TestCodes(t *testing.T) {
 		seen[c] = true
 	}
 	if len(codes) != n || len(seen) != n {
-		t.Errorf("%d codes, %d different, want %d", len(codes), len(seen), n)
+		t.Errorf("Codes returned %d codes, %d distinct; want %d", len(codes), len(seen), n)
 	}
 
 	codes[0] = "changed"
 	if Codes()[0] == "changed" {
-		t.Error("Codes gives its own table away")
+		t.Error("Codes returned its internal slice, want a copy")
 	}
 	if CodeOK.Class() != ClassOK || Code("from_the_future").Class() != ClassFix || Code("from_the_future").Advice() != "" {
-		t.Error("ok or unknown codes")
+		t.Error("wrong Class or Advice: want ClassOK for ok, and ClassFix without advice for an unknown code")
 	}
 
 	for class, name := range map[Class]string{ClassOK: "ok", ClassRetry: "retry", ClassFix: "fix", ClassEnd: "end", 9: "unknown"} {
 		if class.String() != name {
-			t.Errorf("class %d is %q", class, class)
+			t.Errorf("Class(%d).String = %q, want %q", class, class, name)
 		}
 	}
 }
@@ -98,7 +98,7 @@ func TestCodes(t *testing.T) {
 func TestKinds(t *testing.T) {
 	for k := Kind(0); k < 12; k++ {
 		if known := k >= KindHello && k <= KindPulse; known == (k.String() == "unknown") {
-			t.Errorf("kind %d is %q", k, k)
+			t.Errorf("Kind(%d).String = %q, want unknown exactly for undefined kinds", k, k)
 		}
 	}
 }
@@ -113,7 +113,7 @@ func TestSplitBranch(t *testing.T) {
 			got = fmt.Sprint(room, " ", branches, branch)
 		}
 		if got != want {
-			t.Errorf("%s: %q, want %q", topic, got, want)
+			t.Errorf("SplitBranch(%s) = %q, want %q", topic, got, want)
 		}
 	}
 }

@@ -31,11 +31,11 @@ func TestParsersTakeTheirKindOnly(t *testing.T) {
 		own, _ := FrameKind(body)
 		for kind, parse := range parsers {
 			if _, ok := parse(body); ok != (kind == own) {
-				t.Errorf("%s read as %s: %v", g.name, kind, ok)
+				t.Errorf("%s parsed as %s: ok = %v, want %v", g.name, kind, ok, !ok)
 			}
 			for n := range body {
 				if _, ok := parse(body[:n]); ok && g.name != "pong-server" { // a reader that only sends t back need not read the rest
-					t.Errorf("%s cut to %d bytes read as %s", g.name, n, kind)
+					t.Errorf("%s truncated to %d bytes parsed as %s, want it rejected", g.name, n, kind)
 				}
 			}
 		}
@@ -59,22 +59,22 @@ func TestWronglyTypedFieldsAreRefused(t *testing.T) {
 	} {
 		body, err := AppendFromJSON(nil, []byte(line))
 		if err != nil || CheckFrame(body) != nil {
-			t.Fatalf("%s: %v", line, err)
+			t.Fatalf("test input %s is not a valid frame (conversion error: %v)", line, err)
 		}
 		kind, _ := FrameKind(body)
 		if v, ok := parsers[kind](body); ok {
-			t.Errorf("%s is read as %+v", line, v)
+			t.Errorf("%s parsed as %+v, want it rejected", line, v)
 		}
 	}
 
 	for _, payload := range []string{`null`, `[]`, `{"message":1}`, `{"retry_ms":"1"}`} {
 		if f, ok := ParseFailure(mustJSON(payload)); ok {
-			t.Errorf("%s is read as %+v", payload, f)
+			t.Errorf("ParseFailure(%s) = %+v, want it rejected", payload, f)
 		}
 	}
 }
 
-// A version outside the range of int64 is still an integer. The server must refuse it as an unknown version, not as a bad frame.
+// A version outside the range of int64 is still an integer. The server must reject it as an unknown version, not as a bad frame.
 func TestVersionsAreIntegersHoweverWide(t *testing.T) {
 	for line, want := range map[string]int64{
 		`[1,{"v":18446744073709551615,"name":"ann"}]`: math.MaxInt64,
@@ -83,7 +83,7 @@ func TestVersionsAreIntegersHoweverWide(t *testing.T) {
 	} {
 		h, ok := ParseHello(mustJSON(line))
 		if !ok || h.V != want || h.Name != "ann" {
-			t.Errorf("%s is read as %+v (%v)", line, h, ok)
+			t.Errorf("ParseHello(%s) = %+v, %v; want name ann and version %d", line, h, ok, want)
 		}
 	}
 }
@@ -111,14 +111,14 @@ func TestMoreThanIsKnownIsIgnored(t *testing.T) {
 		want, ok := parsers[kind](body)
 		got, isOK := parsers[kind](same)
 		if !ok || !isOK || !reflect.DeepEqual(got, want) {
-			t.Errorf("%s: %+v, %v\n%s: %+v, %v", tc.line, want, ok, tc.same, got, isOK)
+			t.Errorf("want both frames to parse to the same value:\n%s: %+v, %v\n%s: %+v, %v", tc.line, want, ok, tc.same, got, isOK)
 		}
 	}
 
 	// A key that is not text is skipped together with its value.
 	body := append([]byte{0x92, 1, 0x83, 7, 0x91, 7, 0xa1, 'v', 1}, 0xa4, 'n', 'a', 'm', 'e', 0xa1, 'a')
 	if h, ok := ParseHello(body); !ok || h.Name != "a" || h.V != 1 {
-		t.Errorf("%+v, %v", h, ok)
+		t.Errorf("ParseHello with an integer key = %+v, %v; want name a and version 1", h, ok)
 	}
 }
 
@@ -126,29 +126,29 @@ func TestTextMayBeBin(t *testing.T) {
 	body := []byte{0x95, 3, 1, 0xc4, 5}
 	body = append(append(body, "echo:"...), 0xc4, 1, 'e', 0xc0)
 	if c, ok := ParseCall(body); !ok || string(c.Topic) != "echo:" || string(c.Event) != "e" {
-		t.Errorf("%+v, %v", c, ok)
+		t.Errorf("ParseCall = %+v, %v; want topic echo: and event e", c, ok)
 	}
 	body = append(AppendBin(append(AppendBin([]byte{0x92, 1, 0x82}, []byte("v")), 1), []byte("name")), AppendBin(nil, []byte("ann"))...)
 	if h, ok := ParseHello(body); !ok || h.Name != "ann" || h.V != 1 || !h.HasName || h.HasToken {
-		t.Errorf("%+v, %v", h, ok)
+		t.Errorf("ParseHello = %+v, %v; want name ann, version 1 and no token", h, ok)
 	}
 }
 
 func TestAbsentAndEmptyDiffer(t *testing.T) {
 	h, ok := ParseHello(mustJSON(`[1,{}]`))
 	if !ok || h.HasName || h.HasToken || h.V != 0 {
-		t.Errorf("%+v, %v", h, ok)
+		t.Errorf("ParseHello without fields = %+v, %v; want no name, token or version", h, ok)
 	}
 
 	h, ok = ParseHello(mustJSON(`[1,{"name":"","token":""}]`))
 	if !ok || !h.HasName || !h.HasToken {
-		t.Errorf("%+v, %v", h, ok)
+		t.Errorf("ParseHello with empty fields = %+v, %v; want HasName and HasToken", h, ok)
 	}
 	if f, ok := ParseFailure(mustJSON(`{"message":"m"}`)); !ok || f.HasRetry {
-		t.Errorf("%+v, %v", f, ok)
+		t.Errorf("ParseFailure without retry_ms = %+v, %v; want HasRetry false", f, ok)
 	}
 	if f, ok := ParseFailure(AppendFailure(nil, "m", 0)); !ok || !f.HasRetry || f.RetryMS != 0 {
-		t.Errorf("%+v, %v", f, ok)
+		t.Errorf("ParseFailure with retry_ms 0 = %+v, %v; want HasRetry true and RetryMS 0", f, ok)
 	}
 }
 
@@ -161,7 +161,7 @@ func TestSeen(t *testing.T) {
 	want := []Seen{{"", 3}, {"chat:lobby", 1 << 63}}
 	got, ok := ParseHello(AppendHello(nil, Hello{Seen: want})[LengthSize:])
 	if !ok || !reflect.DeepEqual(got.Seen, want) {
-		t.Errorf("%+v, %v", got, ok)
+		t.Errorf("ParseHello = %+v, %v; want Seen %+v", got, ok, want)
 	}
 }
 
@@ -169,7 +169,7 @@ func TestStatusesOfTheFutureAreKept(t *testing.T) {
 	for _, code := range append(Codes(), CodeOK, "from_the_future") {
 		r, ok := ParseReply(AppendReplyError(nil, 1, code, "m", 5)[LengthSize:])
 		if !ok || r.Status != code {
-			t.Errorf("%s is read as %q", code, r.Status)
+			t.Errorf("round trip of status %s = %q, want it unchanged", code, r.Status)
 		}
 	}
 }
@@ -185,22 +185,22 @@ func TestFramesReadBackAsWritten(t *testing.T) {
 
 		frame := AppendCall([]byte("before"), ref, topic, []byte(event), payload)[len("before"):]
 		if !bytes.Equal(frame, framed(frame[LengthSize:])) {
-			t.Fatal("wrong length")
+			t.Fatal("AppendCall wrote a wrong length prefix")
 		}
 
 		c, ok := ParseCall(frame[LengthSize:])
 		if !ok || c.Ref != ref || string(c.Topic) != topic || string(c.Event) != event || !bytes.Equal(c.Payload, payload) {
-			t.Fatalf("CALL: %+v, %v", c, ok)
+			t.Fatalf("ParseCall = %+v, %v; want the encoded values", c, ok)
 		}
 
 		p, ok := ParsePush(AppendPush(nil, []byte(topic), ref, event, payload)[LengthSize:])
 		if !ok || p.Offset != ref || string(p.Topic) != topic || string(p.Event) != event || !bytes.Equal(p.Payload, payload) {
-			t.Fatalf("PUSH: %+v, %v", p, ok)
+			t.Fatalf("ParsePush = %+v, %v; want the encoded values", p, ok)
 		}
 
 		r, ok := ParseReply(AppendReply(nil, ref, payload)[LengthSize:])
 		if !ok || r.Ref != ref || r.Status != CodeOK || !bytes.Equal(r.Payload, payload) {
-			t.Fatalf("REPLY: %+v, %v", r, ok)
+			t.Fatalf("ParseReply = %+v, %v; want the encoded values", r, ok)
 		}
 
 		w := Welcome{Player: topic, Session: event, Node: "n", Resumed: true, HeartbeatMS: rapid.Int64().Draw(t, "ms"),
@@ -209,18 +209,18 @@ func TestFramesReadBackAsWritten(t *testing.T) {
 			w.Missed = append(w.Missed, Missed{text.Draw(t, "topic"), rapid.Bool().Draw(t, "missed")})
 		}
 		if got, ok := ParseWelcome(AppendWelcome(nil, w)[LengthSize:]); !ok || !reflect.DeepEqual(got, w) {
-			t.Fatalf("WELCOME: %+v, %v", got, ok)
+			t.Fatalf("ParseWelcome = %+v, %v; want %+v", got, ok, w)
 		}
 
 		h := Hello{V: rapid.Int64().Draw(t, "v"), HasName: true, Name: topic, HasToken: true, Token: event, Session: "s",
 			Seen: []Seen{{topic, ref}}}
 		if got, ok := ParseHello(AppendHello(nil, h)[LengthSize:]); !ok || !reflect.DeepEqual(got, h) {
-			t.Fatalf("HELLO: %+v, %v", got, ok)
+			t.Fatalf("ParseHello = %+v, %v; want %+v", got, ok, h)
 		}
 
 		g := Goaway{Code: CodeDraining, Reason: topic, RetryMS: w.HeartbeatMS & math.MaxInt64, Addrs: []string{topic, event}}
 		if got, ok := ParseGoaway(AppendGoaway(nil, g)[LengthSize:]); !ok || !reflect.DeepEqual(got, g) {
-			t.Fatalf("GOAWAY: %+v, %v", got, ok)
+			t.Fatalf("ParseGoaway = %+v, %v; want %+v", got, ok, g)
 		}
 	})
 }

@@ -2,14 +2,14 @@ package protocol
 
 import "testing"
 
-// Ref has a short way for some widths of an integer. If it misread one, the gateway would never close those calls.
+// Ref has a fast path for some integer widths. If it misread one, the gateway would never close those calls.
 func TestRefReadsEveryWidth(t *testing.T) {
 	for _, want := range []uint64{0, 127, 128, 255, 256, 1<<16 - 1, 1 << 16, 1<<32 - 1, 1 << 32, 1<<64 - 1} {
 		frames := map[Kind][]byte{KindCall: AppendCall(nil, want, "bank:", "deposit", nil), KindReply: AppendReply(nil, want, nil)}
 		for kind, frame := range frames {
 			for asked := range frames {
 				if got, ok := Ref(frame[LengthSize:], asked); ok != (asked == kind) || ok && got != want {
-					t.Errorf("ref %d of kind %d, read as kind %d: got %d, %v", want, kind, asked, got, ok)
+					t.Errorf("ref %d of kind %d, read as kind %d: Ref = %d, %v; want that ref only if the kinds match", want, kind, asked, got, ok)
 				}
 			}
 		}

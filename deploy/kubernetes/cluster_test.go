@@ -17,7 +17,7 @@ import (
 	corev1 "k8s.io/api/core/v1"
 )
 
-// player is a connection to a pod, as an app makes it.
+// player is a game client's connection to a pod.
 type player struct {
 	conn *tls.Conn
 	in   *bufio.Scanner
@@ -57,17 +57,17 @@ func (p *player) exchange(t *testing.T, frame, prefix string) string {
 			return last
 		}
 	}
-	t.Fatalf("no answer to %s: %v; the last frame was %s", frame, p.in.Err(), last)
+	t.Fatalf("no reply to %s: %v; the last frame was %s", frame, p.in.Err(), last)
 	return ""
 }
 
-// callBank makes a call, and fails the test unless the answer has this balance.
+// callBank makes a call, and fails the test unless the reply has this balance.
 func (p *player) callBank(t *testing.T, event string, amount, wantBalance int) {
 	t.Helper()
 	p.ref++
 	answer := p.exchange(t, fmt.Sprintf(`[3,%d,"bank:",%q,{"amount":%d}]`, p.ref, event, amount), fmt.Sprintf("[4,%d,", p.ref))
 	if !strings.Contains(answer, fmt.Sprintf(`"balance":%d}`, wantBalance)) {
-		t.Errorf("%s: %s, want the balance %d", event, answer, wantBalance)
+		t.Errorf("reply to %s = %s, want balance %d", event, answer, wantBalance)
 	}
 }
 
@@ -75,11 +75,11 @@ func TestSecretsGoOnlyWhereTheyAreNeeded(t *testing.T) {
 	k := newKubelet(t)
 	for _, file := range []string{"ca.key", "sign.json", "admin.token", "backup.token"} {
 		if find[corev1.Secret](t, k.objects, "gamed").Data[file] != nil {
-			t.Errorf("the nodes have %s", file)
+			t.Errorf("the nodes' Secret contains %s, want it left out", file)
 		}
 	}
 	if data := find[corev1.Secret](t, k.objects, "gamed-backup").Data; len(data) != 1 {
-		t.Errorf("the backup job has %d files", len(data))
+		t.Errorf("the backup job's Secret has %d files, want 1", len(data))
 	}
 }
 
@@ -95,11 +95,11 @@ func TestCluster_RestoresFromBackup(t *testing.T) {
 	}
 
 	if log, err := k.runJob(backup, nil); err != nil {
-		t.Fatalf("the backup: %v\n%s", err, log)
+		t.Fatalf("backup job: %v\n%s", err, log)
 	}
 	kill(nodes...)
 	if log, err := k.runJob(restore, nil); err == nil {
-		t.Fatalf("the restore wrote into the volume of the old cluster:\n%s", log)
+		t.Fatalf("restore into the old cluster's volume succeeded, want an error:\n%s", log)
 	}
 
 	files, err := filepath.Glob(k.volume("PersistentVolumeClaim/gamed-backups") + "/*")
@@ -114,7 +114,7 @@ func TestCluster_RestoresFromBackup(t *testing.T) {
 			must(t, os.RemoveAll(k.volume(fmt.Sprint("PersistentVolumeClaim/data-gamed-", ordinal))))
 		}
 		if log, err := k.runJob(job, file); err != nil {
-			t.Fatalf("%q: %v\n%s", job.Containers[0].Args, err, log)
+			t.Fatalf("restore job %q: %v\n%s", job.Containers[0].Args, err, log)
 		}
 
 		nodes = k.startNodes()
@@ -137,7 +137,7 @@ func TestPlayer_SurvivesScalingAndRenewal(t *testing.T) {
 	k.applySecrets()
 	k.await(func() error {
 		if end := k.login("bob", 0).conn.ConnectionState().PeerCertificates[0].NotAfter; end.Before(time.Now().AddDate(0, 0, 699)) {
-			return fmt.Errorf("the certificate still ends on %v", end)
+			return fmt.Errorf("the certificate still expires on %v", end)
 		}
 		return nil
 	})
@@ -149,7 +149,7 @@ func TestPlayer_SurvivesScalingAndRenewal(t *testing.T) {
 
 	said, err := k.runGamed("decommission", "gamed-3")
 	if err != nil {
-		t.Fatal(said)
+		t.Fatalf("gamed decommission: %v\n%s", err, said)
 	}
 	must(t, fourth.Process.Signal(syscall.SIGTERM))
 	must(t, fourth.Wait())

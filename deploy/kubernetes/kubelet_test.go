@@ -28,7 +28,7 @@ type kubelet struct {
 	set     *appsv1.StatefulSet
 	dir     string // has a directory for each volume
 	keys    string // the DIR of secrets.sh
-	network string // the first three numbers of the pods' addresses
+	network string // the first three octets of the pods' addresses
 }
 
 func newKubelet(t *testing.T) *kubelet {
@@ -69,7 +69,7 @@ func (k *kubelet) volume(name string) string {
 	return path
 }
 
-// findVolume returns the directory that a pod has under the name of a volume.
+// findVolume returns the directory of a pod's volume, by the volume's name.
 func (k *kubelet) findVolume(pod *corev1.PodSpec, podName, name string) string {
 	if slices.ContainsFunc(k.set.Spec.VolumeClaimTemplates, func(c corev1.PersistentVolumeClaim) bool { return c.Name == name }) &&
 		pod == &k.set.Spec.Template.Spec {
@@ -121,7 +121,7 @@ func (k *kubelet) command(pod *corev1.PodSpec, podName, ip string) *exec.Cmd {
 		cmd.Args = append(cmd.Args, translate(arg))
 	}
 
-	cmd.Env = []string{"TMPDIR=/nowhere"} // the image has none
+	cmd.Env = []string{"TMPDIR=/nowhere"} // the image has no temporary directory
 	for _, e := range container.Env {
 		value := translate(e.Value)
 		if e.ValueFrom != nil {
@@ -132,7 +132,7 @@ func (k *kubelet) command(pod *corev1.PodSpec, podName, ip string) *exec.Cmd {
 	return cmd
 }
 
-// runJob runs a pod to its end.
+// runJob runs a pod to completion.
 func (k *kubelet) runJob(pod *corev1.PodSpec, input []byte) (log string, err error) {
 	cmd := k.command(pod, "job", k.podIP(100))
 	cmd.Stdin = bytes.NewReader(input)
@@ -158,12 +158,12 @@ func (k *kubelet) startNode(ordinal int) *exec.Cmd {
 
 func kill(nodes ...*exec.Cmd) {
 	for _, node := range nodes {
-		_ = node.Process.Signal(syscall.SIGKILL) // it may have ended already
+		_ = node.Process.Signal(syscall.SIGKILL) // it may have exited already
 		_ = node.Wait()
 	}
 }
 
-// startNodes starts the stateful set, and waits until it is well.
+// startNodes starts the stateful set, and waits until the cluster is healthy.
 func (k *kubelet) startNodes() (nodes []*exec.Cmd) {
 	for ordinal := range int(*k.set.Spec.Replicas) {
 		nodes = append(nodes, k.startNode(ordinal))
@@ -183,7 +183,7 @@ func (k *kubelet) awaitWell(nodes int) {
 
 		said, err := k.runGamed("check")
 		if err != nil || !strings.Contains(said, fmt.Sprintf("%d nodes, all is well", nodes)) {
-			return fmt.Errorf("gamed check says: %s", said)
+			return fmt.Errorf("gamed check printed: %s", said)
 		}
 		return nil
 	})
@@ -215,7 +215,7 @@ func (k *kubelet) isReady(ordinal int) bool {
 	return answer.StatusCode == http.StatusOK
 }
 
-// runGamed runs an operator's command, which asks the first pod.
+// runGamed runs an admin command against the first pod.
 func (k *kubelet) runGamed(args ...string) (output string, err error) {
 	cmd := exec.CommandContext(k.t.Context(), k.gamed, args...)
 	cmd.Env = []string{"GAMED_SERVER=" + k.podIP(0), "GAMED_ADMIN_TOKEN_FILE=" + filepath.Join(k.keys, "admin.token")}

@@ -26,7 +26,7 @@ func must(t *testing.T, err error) {
 	}
 }
 
-// objects has decoded documents by "KIND/NAME".
+// objects holds decoded documents by "KIND/NAME".
 type objects map[string]any
 
 // decode reads documents strictly. Kubernetes may ignore a misspelt or misplaced field, but here it is an error.
@@ -41,7 +41,7 @@ func (o objects) decode(t *testing.T, text []byte) {
 			"batch/v1 CronJob": &batchv1.CronJob{}, "batch/v1 Job": &batchv1.Job{},
 		}[head.APIVersion+" "+head.Kind]
 		if !isKnown {
-			t.Fatalf("kind %s of %s", head.Kind, head.APIVersion)
+			t.Fatalf("unknown kind %s in API version %s", head.Kind, head.APIVersion)
 		}
 
 		must(t, yaml.UnmarshalStrict(doc, object))
@@ -64,7 +64,7 @@ func find[T any](t *testing.T, all objects, name string) *T {
 	t.Helper()
 	object, ok := all[reflect.TypeFor[T]().Name()+"/"+name].(*T)
 	if !ok {
-		t.Fatalf("there is no %T %s among %q", object, name, slices.Sorted(maps.Keys(all)))
+		t.Fatalf("%T %s not found among %q", object, name, slices.Sorted(maps.Keys(all)))
 	}
 	return object
 }
@@ -85,7 +85,7 @@ func TestSelectorsTakeTheNodesAndNoJob(t *testing.T) {
 			return !slices.ContainsFunc(slices.Collect(maps.Keys(selector)), func(key string) bool { return pod.Labels[key] != selector[key] })
 		}
 		if !takes(set.Spec.Template) || takes(backup) || takes(restore) {
-			t.Errorf("%s selects %v", name, selector)
+			t.Errorf("selector of %s = %v, want it to match the nodes and no job", name, selector)
 		}
 	}
 }
@@ -111,6 +111,6 @@ func TestPod_HasTimeToDrain(t *testing.T) {
 	delay := time.Duration(container.Lifecycle.PreStop.Sleep.Seconds) * time.Second
 	grace := time.Duration(*pod.TerminationGracePeriodSeconds) * time.Second
 	if delay < 5*time.Second || grace <= delay+drain {
-		t.Errorf("preStop waits %v, the drain may take %v, and the pod is killed after %v", delay, drain, grace)
+		t.Errorf("preStop = %v, drain timeout = %v, grace period = %v; want preStop >= 5s and grace > preStop + drain", delay, drain, grace)
 	}
 }

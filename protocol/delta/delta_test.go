@@ -35,7 +35,7 @@ func text(t *testing.T, b []byte) string {
 	return string(json)
 }
 
-// follow brings a mirror from one view to the next, and checks that it has arrived.
+// follow applies the diff between two views to a mirror, and checks that the mirror then equals the new view.
 func follow(t *testing.T, d *Differ, m *Mirror, old, now *View) (parts [][]byte, changed []Path) {
 	t.Helper()
 	parts, err := d.Diff(old, now)
@@ -45,12 +45,12 @@ func follow(t *testing.T, d *Differ, m *Mirror, old, now *View) (parts [][]byte,
 
 	for _, part := range parts {
 		if changed, err = m.Take(part); err != nil {
-			t.Fatalf("%v: %s", err, text(t, part))
+			t.Fatalf("Take = %v for %s, want nil", err, text(t, part))
 		}
 	}
 
 	if got, want := text(t, m.View()), text(t, now.Bytes); got != want {
-		t.Fatalf("the mirror has\n%.2000s, want\n%.2000s", got, want)
+		t.Fatalf("Mirror.View =\n%.2000s, want\n%.2000s", got, want)
 	}
 	return parts, changed
 }
@@ -76,7 +76,7 @@ func TestChanges(t *testing.T) {
 		parts, changed := follow(t, &d, &m, old, now)
 		want := fmt.Sprintf(`{"from":%d,"to":%d,"changes":%s}`, old.Version, now.Version, c.changes)
 		if got := text(t, parts[0]); got != want || fmt.Sprint(changed) != c.paths {
-			t.Errorf("got %s at %v, want %s at %s", got, changed, want, c.paths)
+			t.Errorf("Diff = %s with changed paths %v, want %s with %s", got, changed, want, c.paths)
 		}
 	}
 }
@@ -155,7 +155,7 @@ func TestMirror_FollowsRandomChanges(t *testing.T) {
 	}
 
 	if inParts == 0 {
-		t.Error("no view came in parts")
+		t.Error("no diff was split into several parts, want at least one")
 	}
 }
 
@@ -175,12 +175,12 @@ func TestMirror_GapLeavesViewUnchanged(t *testing.T) {
 			_, err = m.Take(push)
 		}
 		if !errors.Is(err, ErrGap) || !bytes.Equal(m.View(), first.Bytes) {
-			t.Errorf("%v, with the view %s", err, text(t, m.View()))
+			t.Errorf("Take = %v with view %s, want ErrGap and an unchanged view", err, text(t, m.View()))
 		}
 	}
 
 	if _, changed := follow(t, &d, &m, nil, large); !reflect.DeepEqual(changed, []Path{{}}) {
-		t.Errorf("the whole view changes %v", changed)
+		t.Errorf("changed paths after a full view = %v, want only the root", changed)
 	}
 }
 
@@ -191,7 +191,7 @@ func TestViewsThatNoClientCouldRead(t *testing.T) {
 		"large": slices.Repeat([]any{protocol.AppendStr(nil, strings.Repeat("x", 1<<16))}, 64),
 	} {
 		if _, err := new(Differ).Diff(nil, viewOf(v)); err == nil {
-			t.Errorf("%s: no error", name)
+			t.Errorf("%s: Diff succeeded, want an error", name)
 		}
 	}
 }

@@ -28,7 +28,7 @@ func startSecureNode(t *testing.T) (addr string, mint func(c auth.Claims, ttl ti
 	}
 }
 
-// doAndAwait runs a command, and skips the reports before the next one of a kind. That one must have the code want, if it has any.
+// doAndAwait runs a command and waits for the next report of the given kind. Its code must be want, unless want is empty.
 func doAndAwait(t *testing.T, app *Client, kind, want string, command ...any) {
 	t.Helper()
 	testkit.Must(t, app.Do(command))
@@ -36,17 +36,17 @@ func doAndAwait(t *testing.T, app *Client, kind, want string, command ...any) {
 		select {
 		case r := <-app.Reports():
 			if len(r) == 0 {
-				t.Fatal("the driver has ended")
+				t.Fatal("the driver exited unexpectedly")
 			}
 			if r[0] != kind {
 				continue
 			}
 			if want != "" && fmt.Sprint(r[min(2, len(r)-1)]) != want {
-				t.Fatalf("%s: %v, want %s", command[0], r, want)
+				t.Fatalf("%s: report = %v, want code %s", command[0], r, want)
 			}
 			return
 		case <-deadline:
-			t.Fatalf("%s: no report %s", command[0], kind)
+			t.Fatalf("%s: timed out waiting for a %s report", command[0], kind)
 		}
 	}
 }
@@ -105,6 +105,6 @@ func TestJavaScript_GuestSurvivesReload(t *testing.T) {
 		mint(auth.Claims{Player: "guest-old", Role: "guest"}, -time.Hour), mint(auth.Claims{Player: "ann"}, -time.Hour),
 		mint(auth.Claims{Player: "ann"}, time.Hour)).CombinedOutput()
 	if err != nil {
-		t.Errorf("%v\n%s", err, out)
+		t.Errorf("script failed: %v\n%s", err, out)
 	}
 }

@@ -11,7 +11,7 @@ import (
 	"sync"
 )
 
-// Driver is a program that plays many clients with one client library. It reads commands from its standard input and writes reports to
+// Driver is a program that runs many clients with one client library. It reads commands from its standard input and writes reports to
 // its standard output. Each line is a JSON array that begins with the client's name.
 type Driver struct {
 	in     io.WriteCloser
@@ -49,7 +49,7 @@ func Run(program string, args ...string) (*Driver, error) {
 	return NewDriver(in, out, cmd.Wait), nil
 }
 
-// NewDriver returns a driver that reads and writes these streams. closed is called when out has ended.
+// NewDriver returns a driver that reads and writes these streams. closed is called when out reaches EOF.
 func NewDriver(in io.WriteCloser, out io.Reader, closed func() error) *Driver {
 	d := &Driver{in: in, closed: closed, clients: map[string]*Client{}}
 	go d.read(out)
@@ -66,7 +66,7 @@ func (d *Driver) read(out io.Reader) {
 		v, err := decode(line)
 		report, ok := v.([]any)
 		if err != nil || !ok || len(report) < 2 {
-			fmt.Fprintf(os.Stderr, "driver: no report: %s", line)
+			fmt.Fprintf(os.Stderr, "driver: malformed report: %s", line)
 			continue
 		}
 		d.Client(fmt.Sprint(report[0])).reports <- report[1:]
@@ -93,7 +93,7 @@ func (d *Driver) Client(name string) *Client {
 	c := d.clients[name]
 	if c == nil {
 		c = &Client{driver: d, name: name, reports: make(chan []any, 1<<14)}
-		if d.clients == nil { // the driver has ended
+		if d.clients == nil { // the driver has exited
 			close(c.reports)
 		} else {
 			d.clients[name] = c
@@ -102,7 +102,7 @@ func (d *Driver) Client(name string) *Client {
 	return c
 }
 
-// Close ends the driver: a driver program ends when its standard input does.
+// Close closes the driver's standard input, which makes it exit.
 func (d *Driver) Close() error { return d.in.Close() }
 
 // Do implements App.

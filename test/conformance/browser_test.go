@@ -72,7 +72,7 @@ func browser(t *testing.T) *Driver {
 		t.Cleanup(func() { d.Close() })
 		return d
 	case <-time.After(testkit.Timeout):
-		t.Fatal("the page does not load in Chromium")
+		t.Fatal("timed out waiting for the page to load in Chromium")
 		return nil
 	}
 }

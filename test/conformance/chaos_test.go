@@ -25,19 +25,19 @@ const (
 	chaosRoom  = "chat:chaos"
 	chaosShow  = "trivia:chaos"
 	perLibrary = 2 // players
-	words      = 5 // words that each player says, one after the other
-	rightOne   = 1 // the right answer to every question
+	words      = 5 // chat messages that each player sends, in sequence
+	rightOne   = 1 // the correct answer to every question
 )
 
-// guest is one player of the chaos test, in any library. The test judges only what the app saw.
+// guest is one player of the chaos test, in any library. The test checks only what the app saw.
 type guest struct {
 	*Client
 	name string
 
 	mu       sync.Mutex // guards the fields below
 	calls    int
-	waiting  map[string]chan []any // open calls by number
-	heard    []string              // words said in the room, in the order in which the app got them
+	waiting  map[string]chan []any // pending calls by number
+	heard    []string              // the room's messages, in the order in which the app received them
 	show     []string              // events of the show, as JSON
 	taken    map[string]int        // accepted answers, by question
 	states   int                   // how often the app got the push "state"
@@ -100,8 +100,8 @@ func (g *guest) call(verb string, args ...any) []any {
 	select {
 	case outcome := <-done:
 		return outcome
-	case <-time.After(40 * time.Second): // libraries give up after 30 s
-		return []any{"the app does not answer"}
+	case <-time.After(40 * time.Second): // libraries time out after 30 s
+		return []any{"the app did not reply"}
 	}
 }
 
@@ -124,16 +124,16 @@ func (g *guest) answer(q any) {
 	}
 }
 
-// talk says numbered words and deposits one coin for each.
+// talk sends numbered chat messages and deposits one coin for each.
 func (g *guest) talk() {
 	for i := range words {
 		g.must("call", chaosRoom, "say", map[string]any{"text": fmt.Sprintf("%s %d", g.name, i)})
 		g.must("call", "bank:", "deposit", map[string]any{"amount": 1})
-		time.Sleep(600 * time.Millisecond) // the pace of a person; the server keeps the last 64 words for players who were away
+		time.Sleep(600 * time.Millisecond) // a human pace; the server retains the last 64 messages for disconnected players
 	}
 }
 
-// heardAtLeast waits until the player has got n words, at most 20 s.
+// heardAtLeast waits up to 20 s until the player has received n messages.
 func (g *guest) heardAtLeast(n int) {
 	for deadline := time.Now().Add(20 * time.Second); time.Now().Before(deadline); time.Sleep(10 * time.Millisecond) {
 		g.mu.Lock()
@@ -146,7 +146,7 @@ func (g *guest) heardAtLeast(n int) {
 }
 
 // TestChaos lets all client libraries play together on three real nodes: one chat room, one bank, one show. Connections break all the
-// time, often with an answer on them, and one node is killed. Nothing may be lost, come twice or in another order.
+// time, often with a reply in flight, and one node is killed. Nothing may be lost, duplicated or reordered.
 func TestChaos(t *testing.T) {
 	tier.SkipUnderRace(t, "it starts three nodes")
 	nodes := testkit.StartNodes(t, cluster.NodesOptions{Count: -1})
@@ -202,14 +202,14 @@ func TestChaos(t *testing.T) {
 		select {
 		case <-g.told:
 		case <-time.After(testkit.Timeout):
-			t.Errorf("%s did not hear who won", g.name)
+			t.Errorf("%s: timed out waiting for the winners push", g.name)
 		}
 	}
 
 	bad.Store(false)
 	t.Logf("%d connections were cut", cuts.Load())
 	if cuts.Load() == 0 {
-		t.Error("no connection was cut: the run proves little")
+		t.Error("no connection was cut, want at least one")
 	}
 	judge(t, guests)
 }
@@ -235,7 +235,7 @@ func host(t *testing.T, addresses []string) {
 
 func judge(t *testing.T, guests []*guest) {
 	t.Helper()
-	// Each player says one more word. Streams are in order, so a player who got it has got everything before it.
+	// Each player sends one more message. Streams are ordered, so a player who receives it has received everything before it.
 	for _, g := range guests {
 		g.must("call", chaosRoom, "say", map[string]any{"text": g.name + " out"})
 	}
@@ -255,14 +255,14 @@ func judge(t *testing.T, guests []*guest) {
 			t.Errorf("%s: %s", g.name, what)
 		}
 		if g.states != 1 || g.sessions != 1 {
-			t.Errorf("%s: %d sessions, %d times the room's state; want 1 and 1", g.name, g.sessions, g.states)
+			t.Errorf("%s: %d sessions, %d state pushes; want 1 and 1", g.name, g.sessions, g.states)
 		}
 		if len(g.heard) != total || !slices.Equal(g.heard, first.heard) {
-			t.Errorf("%s heard %d of %d words, not all of them once and in the order of %s:\n%q\n%q", g.name, len(g.heard), total, first.name,
+			t.Errorf("%s received %d of %d messages, want each once and in the same order as %s:\n%q\n%q", g.name, len(g.heard), total, first.name,
 				g.heard, first.heard)
 		}
 		if !slices.Equal(g.show, first.show) {
-			t.Errorf("%s saw another show than %s:\n%s\n%s", g.name, first.name, strings.Join(g.show, "\n"), strings.Join(first.show, "\n"))
+			t.Errorf("show events of %s and %s differ:\n%s\n%s", g.name, first.name, strings.Join(g.show, "\n"), strings.Join(first.show, "\n"))
 		}
 		for q, n := range g.taken {
 			taken[q] += n
@@ -276,17 +276,17 @@ func judge(t *testing.T, guests []*guest) {
 			want += share
 		}
 		if !(names{}).match(map[string]any{"balance": json.Number(fmt.Sprint(want))}, balance) {
-			t.Errorf("%s has %s, want %d: a deposit or the prize was lost or came twice", g.name, encode(balance), want)
+			t.Errorf("balance of %s = %s, want %d: a deposit or the prize was lost or duplicated", g.name, encode(balance), want)
 		}
 		g.mu.Unlock()
 	}
 
-	for _, g := range guests { // the words of each speaker must be in order
+	for _, g := range guests { // each sender's messages must be in order
 		last := -1
 		for i, text := range first.heard {
 			if n, found := strings.CutPrefix(text, g.name+" "); found && n != "out" {
 				if n != fmt.Sprint(last+1) {
-					t.Errorf("word %d is %q, after number %d", i, text, last)
+					t.Errorf("message %d = %q after the sender's number %d, want consecutive numbers", i, text, last)
 				}
 				last++
 			}
@@ -303,10 +303,10 @@ func judge(t *testing.T, guests []*guest) {
 			continue
 		}
 		if r.Counts[rightOne] != taken[r.Q.String()] || r.Counts[0] != 0 {
-			t.Errorf("question %s: the server counted %v, and accepted %d answers", r.Q, r.Counts, taken[r.Q.String()])
+			t.Errorf("question %s: counts = %v, want [0 %d] to match the accepted answers", r.Q, r.Counts, taken[r.Q.String()])
 		}
 	}
-	t.Logf("%d players of %d libraries heard %d words each; accepted answers: %v", len(guests), len(guests)/perLibrary, total, taken)
+	t.Logf("%d players of %d libraries got %d messages each; accepted answers: %v", len(guests), len(guests)/perLibrary, total, taken)
 }
 
 func shareOf(t *testing.T, show []string) int64 {
@@ -314,7 +314,7 @@ func shareOf(t *testing.T, show []string) int64 {
 	var winners []json.RawMessage
 	var w struct{ Share int64 }
 	if len(show) == 0 || json.Unmarshal([]byte(show[len(show)-1]), &winners) != nil || json.Unmarshal(winners[1], &w) != nil {
-		t.Errorf("the show ends with %q", show)
+		t.Errorf("show events = %q, want the winners last", show)
 	}
 	return w.Share
 }

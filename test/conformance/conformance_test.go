@@ -17,7 +17,7 @@ import (
 
 func TestMain(m *testing.M) { testkit.Main(m, 4) }
 
-// library says how the suite starts a client library.
+// library describes how the suite starts a client library.
 type library struct {
 	name    string
 	prefix  string // prefix of the addresses
@@ -43,7 +43,7 @@ func libraries() []library {
 				"../../sdk/csharp/Driver.cs", "../../sdk/csharp/Example.cs",
 				"../../sdk/csharp/Gamed.cs").CombinedOutput()
 			if err != nil {
-				t.Fatalf("%v\n%s", err, out)
+				t.Fatalf("mcs: %v\n%s", err, out)
 			}
 			return program(t, mono, exe)
 		}},
@@ -130,7 +130,7 @@ func together(t *testing.T, group *sync.WaitGroup, name string, test func(*testi
 	group.Go(func() { t.Run(name, test) })
 }
 
-// program starts a driver and ends it after the test.
+// program starts a driver and stops it after the test.
 func program(t *testing.T, name string, args ...string) *Driver {
 	t.Helper()
 	d, err := Run(name, args...)
@@ -141,13 +141,13 @@ func program(t *testing.T, name string, args ...string) *Driver {
 	return d
 }
 
-// TestTypes compiles a program against gamed.d.ts. The program contains mistakes that the types must find.
+// TestTypes compiles a program against gamed.d.ts. The program contains mistakes that the type checker must detect.
 func TestTypes(t *testing.T) {
 	t.Parallel()
 	tsc := tier.RequireProgram(t, "tsc", "node-typescript")
 	out, err := exec.CommandContext(t.Context(), tsc, "--noEmit", "--strict", "--target", "es2018",
 		"--moduleResolution", "node", "--lib", "es2018,dom", "testdata/types.ts").CombinedOutput()
 	if err != nil {
-		t.Errorf("%v\n%s", err, out)
+		t.Errorf("tsc: %v\n%s", err, out)
 	}
 }

@@ -40,11 +40,11 @@ type conn struct {
 	dialect byte // the first byte: 0 msgpack, '[' JSON lines, 'G' WebSocket
 	isText  bool // JSON, not msgpack; on a WebSocket the first message decides
 
-	frames chan []any    // frames of the client; closed when the connection ends
-	hung   atomic.Bool   // a hung server reads, but answers nothing
+	frames chan []any    // frames from the client; closed with the connection
+	hung   atomic.Bool   // a hung server reads, but never replies
 	lost   atomic.Uint64 // calls up to this ref belong to a lost session
 
-	writing sync.Mutex // the script and the automatic answers both write
+	writing sync.Mutex // the script and the automatic replies both write
 }
 
 type duplex struct {
@@ -52,7 +52,7 @@ type duplex struct {
 	io.Writer
 }
 
-// serve reads a new connection until it ends. It answers a request for a guest itself, and puts any other connection into conns.
+// serve reads a new connection until it closes. It handles guest token requests itself, and sends any other connection to conns.
 func (s *Server) serve(raw net.Conn, address string) {
 	c := &conn{raw: raw, address: address, reader: bufio.NewReader(raw), frames: make(chan []any, 1024)}
 	defer close(c.frames)
@@ -74,13 +74,13 @@ func (s *Server) serve(raw net.Conn, address string) {
 	_ = c.read()
 }
 
-// admitGuest answers POST /guest with the tokens "guest 1", "guest 2" and so on. It renews a token by adding "-renewed".
+// admitGuest responds to POST /guest with the tokens "guest 1", "guest 2" and so on. It renews a token by adding "-renewed".
 func (s *Server) admitGuest(c *conn) {
 	r, err := http.ReadRequest(c.reader)
 	if err != nil || r.URL.Path != "/guest" {
 		return
 	}
-	if r.Method == http.MethodOptions { // a browser asks before it sends a token
+	if r.Method == http.MethodOptions { // a browser's CORS preflight, before it sends a token
 		_, _ = fmt.Fprint(c.raw, "HTTP/1.1 204 No Content\r\nConnection: close\r\nAccess-Control-Allow-Origin: *\r\n"+
 			"Access-Control-Allow-Headers: authorization\r\n\r\n")
 		return
@@ -93,7 +93,7 @@ func (s *Server) admitGuest(c *conn) {
 	_, _ = fmt.Fprintf(c.raw, "HTTP/1.1 200 OK\r\nAccess-Control-Allow-Origin: *\r\nContent-Length: %d\r\n\r\n%s", len(body), body)
 }
 
-// read reads frames until the connection ends.
+// read reads frames until the connection closes.
 func (c *conn) read() error {
 	if c.dialect == 'G' {
 		if _, err := (ws.Upgrader{}).Upgrade(duplex{c.reader, c.raw}); err != nil {
@@ -161,7 +161,7 @@ func fromMsgpack(body []byte) ([]byte, error) {
 	return protocol.AppendJSON(nil, body)
 }
 
-// automatic answers frames that transcripts do not mention: PING, and calls of a lost session.
+// automatic replies to frames that transcripts do not mention: PING, and calls of a lost session.
 func (c *conn) automatic(frame []any) (done bool, err error) {
 	if c.hung.Load() {
 		return false, nil
@@ -219,7 +219,7 @@ func (c *conn) encode(frame any) ([]byte, error) {
 	return body, nil
 }
 
-// cut ends the connection as a killed process does: with a reset and without a GOAWAY.
+// cut closes the connection as a killed process does: with a reset and without a GOAWAY.
 func (c *conn) cut() {
 	if tcp, ok := c.raw.(*net.TCPConn); ok {
 		_ = tcp.SetLinger(0)

@@ -1,8 +1,8 @@
-// Package conformance tests client libraries of gamed: a scripted server plays short stories with a library and checks what it does. A
-// story is a text file, called a transcript. It says
+// Package conformance tests gamed's client libraries: a scripted server runs short scenarios with a library and checks what it does. A
+// scenario is a text file, called a transcript. It specifies
 //
 //   - what the app does,
-//   - which frames the client must send, and what the server answers,
+//   - which frames the client must send, and what the server replies,
 //   - where the connection breaks,
 //   - what the app must see.
 //
@@ -11,8 +11,8 @@
 //
 //	script, err := Load("transcripts/resume.txt")
 //	server, err := Listen()
-//	err = server.Play(ctx, script, app, "") // nil: the library did everything right
+//	err = server.Play(ctx, script, app, "") // nil: the library passed
 //
 // An App is the library under test. Usually it is a driver program that reads commands and writes reports; Run starts it. README.md
-// describes transcripts and drivers for authors of further libraries.
+// describes transcripts and drivers for authors of other libraries.
 package conformance

@@ -66,7 +66,7 @@ type goClient struct {
 	// goClients.mu guards these.
 	rooms      []string             // topics whose join has been reported
 	isOutdated map[string]bool      // since its last join, the topic was left or has pushed its state
-	planned    map[string][]command // report → the commands to run inside the callback that makes it next
+	planned    map[string][]command // by report kind: the commands to run inside the next callback of that kind
 }
 
 // command is a verb and its arguments.
@@ -241,8 +241,8 @@ func (g *goClient) connect(c command) {
 	}()
 }
 
-// pushed reports a push. Pushes come in callbacks, and the answer to join comes in the call. This app waits for the answer to its first
-// join before it looks at the pushes.
+// pushed reports a push. Pushes arrive in callbacks, while the call returns the reply to join. This app waits for the reply to its first
+// join before it handles the pushes.
 func (g *goClient) pushed(p client.Push) {
 	if fields := p.Payload.Fields(); fields.Has(delta.Marker) || p.Event == delta.Event && fields.Has("changes") {
 		return // synced reports them
@@ -312,7 +312,7 @@ func (g *goClient) answer(number json.RawMessage, topic, event string, payload a
 	}()
 }
 
-// codeOf returns the code that the other libraries have for an error.
+// codeOf returns the code that the other libraries use for an error.
 func codeOf(err error) string {
 	switch server, isServer := errors.AsType[*client.Error](err); {
 	case isServer:

@@ -16,8 +16,8 @@ import (
 	"gamed/internal/testkit/tier"
 )
 
-// TestBurstOnARealNode: in every library and dialect a guest makes more calls at once than the rate allows. All are executed in order. A
-// value that the server does not take fails only its own call.
+// In every library and dialect a guest makes more calls at once than the rate limit allows. All are executed in order. A
+// value that the server rejects fails only its own call.
 func TestBurstOnARealNode(t *testing.T) {
 	t.Parallel()
 	const burst = 150
@@ -49,15 +49,15 @@ func TestBurstOnARealNode(t *testing.T) {
 						case r := <-app.Reports():
 							switch {
 							case len(r) == 0 || r[0] == "lost" || r[0] == "reconnecting":
-								t.Fatalf("the connection ended: %v", r)
+								t.Fatalf("the connection closed unexpectedly: %v", r)
 							case r[0] != "push":
 							case r[3].(map[string]any)["text"] != fmt.Sprint(heard):
-								t.Fatalf("word %d is %v", heard, r[3])
+								t.Fatalf("message %d = %v, want the messages in order", heard, r[3])
 							default:
 								heard++
 							}
 						case <-deadline:
-							t.Fatalf("%d of %d words were said", heard, burst)
+							t.Fatalf("timed out after receiving %d of %d messages", heard, burst)
 						}
 					}
 				})
@@ -66,7 +66,7 @@ func TestBurstOnARealNode(t *testing.T) {
 	}
 }
 
-// TestReadmes runs the lines with which each library's README begins. JavaScript finds the library through its package.json.
+// TestReadmes runs the first example of each library's README. JavaScript finds the library through its package.json.
 func TestReadmes(t *testing.T) {
 	t.Parallel()
 	node := testkit.Serve(t, exec.Command(testkit.Gamed(t)))
@@ -93,7 +93,7 @@ func TestReadmes(t *testing.T) {
 			testkit.Must(t, os.WriteFile(filepath.Join(cmd.Dir, c.file), []byte(code), 0o600))
 
 			if out, err := cmd.CombinedOutput(); err != nil || !strings.Contains(string(out), "hello") {
-				t.Errorf("%v\n%s", err, out)
+				t.Errorf("the README example failed or did not print hello: %v\n%s", err, out)
 			}
 		})
 	}

@@ -40,7 +40,7 @@ var proxies = []proxy{
 	{"haproxy", "haproxy", "haproxy.cfg", "%s", []string{"-db", "-f", "conf"}},
 }
 
-// start runs the proxy with the file as it is shipped, but for addresses and certificates. It returns the proxy's address.
+// start runs the proxy with the file as it is shipped, except for addresses and certificates. It returns the proxy's address.
 func (p proxy) start(t *testing.T, nodes *cluster.Nodes) string {
 	t.Helper()
 	addr := fmt.Sprint("127.0.0.1:", port.Free(t))
@@ -66,16 +66,16 @@ func (p proxy) start(t *testing.T, nodes *cluster.Nodes) string {
 	cmd.Dir, cmd.Stderr = dir, t.Output()
 	subprocess.KillWithParent(cmd)
 	testkit.Must(t, cmd.Start())
-	t.Cleanup(func() { _ = cmd.Wait() }) // the end of the test's context has killed it
+	t.Cleanup(func() { _ = cmd.Wait() }) // killed when the test's context was canceled
 	web := &http.Client{Transport: &http.Transport{TLSClientConfig: &tls.Config{InsecureSkipVerify: true}, DisableKeepAlives: true}}
-	testkit.Await(t, "the proxy answers", func() bool {
+	testkit.Await(t, "the proxy to respond", func() bool {
 		answer, err := web.Get("https://" + addr + "/healthz")
 		return err == nil && answer.Body.Close() == nil && answer.StatusCode == http.StatusOK
 	})
 	return addr
 }
 
-// visit makes six guests in a page that has come through the proxy. Each one notes its longest absence, and what it hears.
+// visit creates six guests in a page served through the proxy. Each records its longest disconnection and the messages it receives.
 const visit = `(async () => {
 	const { connect } = await import("/gamed.js");
 	window.guests = [];
@@ -91,7 +91,7 @@ const visit = `(async () => {
 	return true;
 })()`
 
-// TestProxies runs the files of deploy/proxy with a browser. One node is drained, and another one is killed. The players are back within
+// TestProxies runs the files of deploy/proxy with a browser. One node is drained, and another one is killed. The players resume within
 // 2 s, in their old sessions.
 func TestProxies(t *testing.T) {
 	t.Parallel()
@@ -117,16 +117,16 @@ func TestProxies(t *testing.T) {
 			survive := func(fault string, do func(node string) error) {
 				node := evaluate[string](page, t, "guests[0].game.node")
 				testkit.Must(t, do(node))
-				testkit.Await(t, "all are back after the "+fault, func() bool {
+				testkit.Await(t, "all guests to reconnect after the "+fault, func() bool {
 					return evaluate[bool](page, t, fmt.Sprintf(`guests.every(({game}) => game.state == "connected" && game.node != %q)`, node))
 				})
 				_, err := bot.Call(t.Context(), "chat:lobby", "say", map[string]any{"text": fault})
 				testkit.Must(t, err)
-				testkit.Await(t, "all hear the chat", func() bool {
+				testkit.Await(t, "all guests to receive the chat message", func() bool {
 					return evaluate[bool](page, t, fmt.Sprintf(`guests.every((g) => g.heard.at(-1) == %q && g.sessions == 1)`, fault))
 				})
 				away := time.Duration(evaluate[float64](page, t, "Math.max(...guests.map((g) => g.away))")) * time.Millisecond
-				tier.CheckTime(t, "the longest absence up to the "+fault, away, 2*time.Second)
+				tier.CheckTime(t, "the longest disconnection up to the "+fault, away, 2*time.Second)
 			}
 
 			var drained string

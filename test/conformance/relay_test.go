@@ -12,12 +12,12 @@ import (
 )
 
 // relay is a proxy between the players and one node. It lets a test break connections at the worst moment: the node has executed a
-// command, and the answer is lost.
+// command, and the reply is lost.
 type relay struct {
 	net.Listener
 	dial func(ctx context.Context) (net.Conn, error) // connects to the node
-	bad  *atomic.Bool                                // while it is set, answers get lost
-	cuts *atomic.Int64                               // connections that ended with a lost answer
+	bad  *atomic.Bool                                // while it is set, replies are dropped at random
+	cuts *atomic.Int64                               // counts the connections that were closed with a dropped reply
 }
 
 // lossEach is the average number of reads from a node until one is lost together with its connection.
@@ -45,7 +45,7 @@ func newRelay(t *testing.T, bad *atomic.Bool, cuts *atomic.Int64, dial func(ctx 
 	return r
 }
 
-// carry copies data in both directions until one side ends. The player then sees a reset, as from a killed node.
+// carry copies data in both directions until one side closes. The player then sees a reset, as from a killed node.
 func (r *relay) carry(ctx context.Context, player *net.TCPConn) {
 	defer player.Close()
 

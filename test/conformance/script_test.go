@@ -25,13 +25,13 @@ type Step struct {
 	Arg  any // JSON value with numbers as json.Number; nil if the step has none
 }
 
-// verbs are the words that begin a step, and whether each needs a value.
+// verbs maps each keyword that begins a step to whether it needs a value.
 var verbs = map[string]bool{
 	"do": true, "see": true, "many": true, // what the app does and sees
 	"C": true, "S": true, "welcome": true, // frames
 	// what the network does
 	"at": true, "cut": false, "end": false, "part": true, "drip": true, "garbage": false, "hang": false, "quiet": true,
-	"within": true, // the time for the next step
+	"within": true, // the timeout of the next step
 }
 
 // Load reads a transcript.
@@ -74,7 +74,7 @@ func decode(text []byte) (any, error) {
 		return nil, err
 	}
 	if _, err := d.Token(); err != io.EOF {
-		return nil, fmt.Errorf("something stands behind the value: %s", text)
+		return nil, fmt.Errorf("trailing data after the value: %s", text)
 	}
 	return v, nil
 }

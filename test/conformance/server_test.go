@@ -15,14 +15,14 @@ import (
 	"time"
 )
 
-// stepTimeout limits each step. The longest wait in a transcript is 5 s: until a client gives up a silent server.
+// stepTimeout limits each step. The longest wait in a transcript is 5 s: until a client times out on a silent server.
 const stepTimeout = 10 * time.Second
 
 // App is the client library under test. README.md lists its commands and reports.
 type App interface {
 	// Do sends the app a command.
 	Do(command []any) error
-	// Reports returns what the app saw, in order. The channel is closed when the app has ended.
+	// Reports returns what the app saw, in order. The channel is closed when the app has exited.
 	Reports() <-chan []any
 }
 
@@ -35,7 +35,7 @@ type Server struct {
 
 // Dialect is the way in which a client talks to the server.
 type Dialect struct {
-	Prefix  string // of the addresses: "" for TCP, or "ws://"
+	Prefix  string // address prefix: "" for TCP, or "ws://"
 	Msgpack bool   // connect gets the option msgpack
 }
 
@@ -79,18 +79,18 @@ type play struct {
 	*Server
 	app     App
 	dialect Dialect
-	limits  map[string]any // of the last WELCOME
+	limits  map[string]any // the limits in the last WELCOME
 	names   names
-	conn    *conn          // the present connection; nil before the first HELLO
+	conn    *conn          // the current connection; nil before the first HELLO
 	opened  []*conn        // all connections, which are closed at the end
 	hello   map[string]any // the last HELLO
-	acted   time.Time      // when the step began from which a "quiet" counts
-	within  time.Duration  // the time for the next step; 0: stepTimeout
+	acted   time.Time      // when the last active step began; "quiet" is measured from here
+	within  time.Duration  // timeout of the next step; 0 means stepTimeout
 	attempt int64          // attempt number in the last HELLO
 	reports [][]any        // reports that no "see" has asked for yet
 }
 
-// Play plays a transcript. The error names the line that failed, the expected value and the real one.
+// Play plays a transcript. The error names the line that failed, the expected value and the actual one.
 func (s *Server) Play(ctx context.Context, script Script, app App, dialect Dialect) error {
 	p := &play{Server: s, app: app, dialect: dialect, names: names{}}
 	p.names["$big"], p.names["$heavy"] = strings.Repeat("x", 70_000), strings.Repeat("y", 60_000)
@@ -108,7 +108,7 @@ func (s *Server) Play(ctx context.Context, script Script, app App, dialect Diale
 	for _, step := range script.Steps {
 		limit := cmp.Or(p.within, stepTimeout)
 		p.within = 0
-		if p.conn == nil { // the driver may still be starting, beside compilers and a browser
+		if p.conn == nil { // the driver may still be starting, competing with compilers and a browser
 			limit = time.Minute
 		}
 		limited, stop := context.WithTimeout(ctx, limit)
@@ -121,7 +121,7 @@ func (s *Server) Play(ctx context.Context, script Script, app App, dialect Diale
 
 	// If a reply or push came twice, the second one is left here.
 	for _, r := range p.reports {
-		return fmt.Errorf("%s.txt: the app saw more than the transcript says: %s", script.Name, encode(r))
+		return fmt.Errorf("%s.txt: unexpected report from the app: %s", script.Name, encode(r))
 	}
 	return nil
 }
@@ -155,7 +155,7 @@ func (p *play) step(ctx context.Context, s Step) error {
 		}
 	case "cut":
 		p.conn.cut()
-	case "end": // the server says nothing more, as after a GOAWAY
+	case "end": // the server sends nothing more, as after a GOAWAY
 		p.conn.raw.Close() // after a GOAWAY the client may have closed it already
 	case "part": // half of a frame, then the end of the connection
 		b, err := p.conn.encode(p.names.fill(s.Arg))
@@ -205,7 +205,7 @@ func (p *play) expect(ctx context.Context, pattern []any) error {
 		case p.conn = <-p.conns:
 			p.opened = append(p.opened, p.conn)
 		case <-ctx.Done():
-			return errors.New("the client does not connect")
+			return errors.New("timed out waiting for the client to connect")
 		}
 	}
 
@@ -222,7 +222,7 @@ func (p *play) expect(ctx context.Context, pattern []any) error {
 		}
 		return nil
 	case <-ctx.Done():
-		return errors.New("the client sends nothing")
+		return errors.New("timed out waiting for a frame from the client")
 	}
 }
 
@@ -236,7 +236,7 @@ func (p *play) hail(frame []any) error {
 	if n, ok := p.hello["attempt"].(json.Number); ok {
 		attempt, err := n.Int64()
 		if err != nil || attempt <= p.attempt {
-			return fmt.Errorf("attempt %s follows %d", n, p.attempt)
+			return fmt.Errorf("attempt = %s, want more than %d", n, p.attempt)
 		}
 		p.attempt = attempt
 	}
@@ -262,7 +262,7 @@ func (p *play) welcome(with map[string]any) error {
 	return p.conn.send([]any{2, w})
 }
 
-// many makes the app begin count calls at once, and answers them. They must come in their order, and no faster than WELCOME allows.
+// many makes the app start count calls at once, and replies to them. They must arrive in order, within the rate limit of WELCOME.
 func (p *play) many(ctx context.Context, count any) error {
 	number := func(v any) int {
 		n, _ := strconv.Atoi(fmt.Sprint(v))
@@ -284,7 +284,7 @@ func (p *play) many(ctx context.Context, count any) error {
 			return err
 		}
 		if took := time.Since(began); took < time.Duration(i+1-burst)*time.Second/time.Duration(rate) {
-			return fmt.Errorf("call %d came after %v: gamed would refuse it", i+1, took)
+			return fmt.Errorf("call %d arrived after %v, which exceeds the rate limit", i+1, took)
 		}
 		if err := p.conn.send([]any{4, p.names["$ref"], "ok", map[string]any{}}); err != nil {
 			return err
@@ -339,7 +339,7 @@ func (p *play) quiet(ctx context.Context, ms any) error {
 		case time.Now().After(end):
 			return nil
 		case connects:
-			return errors.New("the client connects")
+			return errors.New("the client connected during the quiet period")
 		case sent:
 			return fmt.Errorf("the client sent %s", encode(<-p.conn.frames))
 		}
@@ -347,7 +347,7 @@ func (p *play) quiet(ctx context.Context, ms any) error {
 	return ctx.Err()
 }
 
-// see waits until the app reports what the pattern says. An app may report replies and pushes in any order, but the pushes of one topic
+// see waits until a report matches the pattern. An app may report replies and pushes in any order, but the pushes of one topic
 // must be in order.
 func (p *play) see(ctx context.Context, pattern []any) error {
 	for {
@@ -364,11 +364,11 @@ func (p *play) see(ctx context.Context, pattern []any) error {
 		select {
 		case r, open := <-p.app.Reports():
 			if !open {
-				return errors.New("the app has ended")
+				return errors.New("the app has exited")
 			}
 			p.reports = append(p.reports, r)
 		case <-ctx.Done():
-			return fmt.Errorf("the app did not see that. It saw %s", encode(p.reports))
+			return fmt.Errorf("timed out waiting for this report; unmatched reports: %s", encode(p.reports))
 		}
 	}
 }

@@ -16,12 +16,12 @@ import (
 	"gamed/internal/testkit/tier"
 )
 
-// waitingPlayer has joined a show that has not begun, and calls nothing.
+// waitingPlayer has joined a show that has not begun, and makes no calls.
 type waitingPlayer struct {
 	*client.Client
 
 	mu                sync.Mutex
-	noticed, returned time.Time // when its last connection ended, and when the next one began
+	noticed, returned time.Time // when it last disconnected, and when it reconnected
 }
 
 func joinLobby(t *testing.T, name string, addrs []string, config *tls.Config) *waitingPlayer {
@@ -56,7 +56,7 @@ func silenceNode(t *testing.T, nodes *cluster.Nodes, players []*waitingPlayer) (
 
 	var noticed, returned time.Duration
 	for _, p := range victims {
-		testkit.Await(t, p.Player()+" is back", func() bool {
+		testkit.Await(t, p.Player()+" to reconnect", func() bool {
 			p.mu.Lock()
 			defer p.mu.Unlock()
 			noticed = max(noticed, p.noticed.Sub(frozen))
@@ -64,16 +64,16 @@ func silenceNode(t *testing.T, nodes *cluster.Nodes, players []*waitingPlayer) (
 			return p.returned.After(frozen)
 		})
 		if n := p.Stats().Sessions; n != 1 {
-			t.Errorf("%s has had %d sessions", p.Player(), n)
+			t.Errorf("%s: Sessions = %d, want 1", p.Player(), n)
 		}
 	}
 
-	t.Logf("%d players noticed the silence of %s within %v, and were back within %v", len(victims), node, noticed, returned)
-	if noticed > 15*time.Second { // however busy the machine is, the heartbeat must not have done it
-		t.Errorf("the silence was noticed after %v", noticed)
+	t.Logf("%d players noticed the silence of %s within %v, and reconnected within %v", len(victims), node, noticed, returned)
+	if noticed > 15*time.Second { // even on a busy machine, detection must be faster than the regular heartbeat
+		t.Errorf("detecting the silent node took %v, want at most 15s", noticed)
 	}
-	tier.CheckTime(t, "noticing the silence", noticed, 6*time.Second)
-	tier.CheckTime(t, "the absence", returned, 9*time.Second)
+	tier.CheckTime(t, "detecting the silent node", noticed, 6*time.Second)
+	tier.CheckTime(t, "reconnecting", returned, 9*time.Second)
 	return node
 }
 
@@ -89,7 +89,7 @@ func TestSilentNode(t *testing.T) {
 			}
 
 			nodes := testkit.StartNodes(t, options)
-			addrs := []string{nodes.Ports()["a"]} // the others are learned
+			addrs := []string{nodes.Ports()["a"]} // the client discovers the other nodes
 			var config *tls.Config
 			if p.file != "" {
 				addrs = []string{"wss://" + p.start(t, nodes)}

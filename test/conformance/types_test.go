@@ -12,7 +12,7 @@ import (
 	"gamed/internal/testkit/tier"
 )
 
-// generate writes the types of the games in the box, and a program that uses them, into a new directory.
+// generate writes the types of the built-in games, and a program that uses them, into a new directory.
 func generate(t *testing.T, file, program string, flags ...string) (dir string) {
 	dir = t.TempDir()
 	text, err := exec.CommandContext(t.Context(), testkit.Gamed(t), append([]string{"types", "duel:ranks"}, flags...)...).Output()
@@ -35,7 +35,7 @@ func runIn(t *testing.T, dir, program string, args ...string) string {
 	return string(out)
 }
 
-// The program contains mistakes that the generated types must find.
+// The program contains mistakes that the generated types must detect.
 func TestGeneratedTypeScript(t *testing.T) {
 	t.Parallel()
 	tsc := tier.RequireProgram(t, "tsc", "node-typescript")
@@ -57,7 +57,7 @@ func TestGeneratedCSharp(t *testing.T) {
 
 	node := testkit.Serve(t, exec.CommandContext(t.Context(), testkit.Gamed(t)))
 	if got := runIn(t, dir, mono, "Typed.exe", node.Players); got != "member ann\nann said hello\n" {
-		t.Errorf("it printed %q", got)
+		t.Errorf("Typed.exe printed %q, want ann as a member and her message", got)
 	}
 }
 

@@ -88,7 +88,7 @@ func (d *device) press(selector string) {
 	})(document.querySelector(%q))`, selector))
 }
 
-// confirm presses a button that asks first, and agrees.
+// confirm presses a button and accepts its confirmation dialog.
 func (d *device) confirm(selector string) {
 	d.t.Helper()
 	d.text("confirm = () => true")
@@ -108,17 +108,17 @@ func (d *device) shows(texts ...string) {
 		page = d.text("document.body.innerText")
 		return !slices.ContainsFunc(texts, func(text string) bool { return !strings.Contains(page, text) })
 	}) {
-		d.t.Fatalf("%s does not show %q, but:\n%s", d.name, texts, page)
+		d.t.Fatalf("%s: timed out waiting for %q; the page shows:\n%s", d.name, texts, page)
 	}
 }
 
-// look checks that nothing of a player's page or of the screen is out of sight, and takes a picture.
+// look checks that a player's page or the big screen does not overflow, and takes a screenshot.
 func look(phase string, devices ...*device) {
 	for _, d := range devices {
 		d.t.Helper()
 		hidden := d.text(`(main => main.scrollHeight - main.clientHeight + main.scrollWidth - main.clientWidth)(document.querySelector("main"))`)
 		if hidden != "0" && !strings.HasPrefix(d.name, "host") {
-			d.t.Errorf("%s, %s: %s pixels are out of sight", d.name, phase, hidden)
+			d.t.Errorf("%s, %s: overflow = %s pixels, want 0", d.name, phase, hidden)
 		}
 		if dir := tier.ArtifactDir(d.t); dir != "" {
 			png, err := chromedp.Run(d.ctx, chromedp.CaptureScreenshot())
@@ -157,7 +157,7 @@ var questions = "Question,Answer 1,Answer 2,Answer 3,Answer 4,Time limit,Correct
 	"<rect width='4' height='2' fill='skyblue'/><circle cx='2' cy='1' r='.6' fill='gold'/></svg>\"\n"
 
 // A host, a screen and three phones play a show on a secured cluster. The host's node is killed during the first question, and a player's
-// node during the second. The host goes on from another device.
+// node during the second. The host continues from another device.
 func TestShow_InBrowsers(t *testing.T) {
 	long(t)
 	dir := t.TempDir()
@@ -269,7 +269,7 @@ func TestShow_InBrowsers(t *testing.T) {
 	checkExport(t, file)
 	laptop.text(`URL.createObjectURL = (blob) => { blob.text().then((text) => window.saved = text); return "#" }`)
 	laptop.press("#export")
-	testkit.Await(t, "the same file from the host's page", func() bool { return laptop.text("window.saved") == file })
+	testkit.Await(t, "the same export from the host's page", func() bool { return laptop.text("window.saved") == file })
 }
 
 // checkNoticeMovesNoChoice shows a notice of a stoppage for a moment. If the choices moved, a player would press the wrong one.
@@ -282,7 +282,7 @@ func checkNoticeMovesNoChoice(d *device) {
 	after := d.text(top)
 	d.text(`waiting.textContent = ""`)
 	if after != before {
-		d.t.Errorf("%s: a notice moves the choices from %s to %s", d.name, before, after)
+		d.t.Errorf("%s: a notice moved the choices from y = %s to %s, want no movement", d.name, before, after)
 	}
 }
 
@@ -299,7 +299,7 @@ func checkExport(t *testing.T, file string) {
 	want := []string{"Ann placed 0 C 1 C 0 ", "Ann winner 100 C 1 A 1 ", "nickname role prize q1_answer q1_right q2_answer q2_right q3_answer",
 		"अनुष्का placed 0 A 0 A 1 B"}
 	if !slices.Equal(got, want) {
-		t.Errorf("the export has %q:\n%s", got, file)
+		t.Errorf("exported rows = %q, want %q:\n%s", got, want, file)
 	}
 }
 
@@ -360,7 +360,7 @@ func TestIslandsInBrowsers(t *testing.T) {
 	look("islands-result", host, screen, bob)
 }
 
-// A guest enters a show by its code. A stranger's link does not replace her unasked, and a revoked host's page ends.
+// A guest enters a show by its code. A stranger's link does not switch her account without asking, and a revoked host is logged out.
 func TestCodesAndLinksInBrowsers(t *testing.T) {
 	long(t)
 	dir := t.TempDir()

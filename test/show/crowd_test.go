@@ -45,7 +45,7 @@ type card struct {
 }
 
 // A crowd on four nodes plays for points, and everybody writes in a chat once a minute. Counts, ranks and the export must be what the
-// players have seen. The players are in four processes, because one may not have so many sockets.
+// players have seen. The players are in four processes, because one would exceed the limit of open files.
 func TestCrowd_PlaysShow(t *testing.T) {
 	long(t)
 	crowdSize := tier.Pick(1000, 1000, 40_000)
@@ -73,7 +73,7 @@ func TestCrowd_PlaysShow(t *testing.T) {
 		b.Scan()
 		if b.Text() != "joined" {
 			b.Scan() // the first line only names the test that has failed
-			t.Fatalf("a block of players says: %s", b.Text())
+			t.Fatalf("player subprocess printed %q, want joined", b.Text())
 		}
 	}
 
@@ -97,7 +97,7 @@ func TestCrowd_PlaysShow(t *testing.T) {
 			var c card
 			b.Scan()
 			if json.Unmarshal(b.Bytes(), &c) != nil {
-				t.Fatalf("a block of players says: %s", b.Text())
+				t.Fatalf("player subprocess printed %q, want a card in JSON", b.Text())
 			}
 			cards[c.Name] = c
 		}
@@ -113,7 +113,7 @@ func judge(t *testing.T, cards map[string]card, results []result, end status, fi
 	t.Helper()
 	rows, err := csv.NewReader(strings.NewReader(file)).ReadAll()
 	if err != nil || len(rows) != len(cards)+1 {
-		t.Fatalf("%d rows for %d players: %v", len(rows), len(cards), err)
+		t.Fatalf("export has %d rows for %d players, want a header and one row each (error: %v)", len(rows), len(cards), err)
 	}
 
 	var points []int
@@ -133,14 +133,14 @@ func judge(t *testing.T, cards map[string]card, results []result, end status, fi
 			worth, _ := strconv.Atoi(row[8+4*q])
 			sum += worth
 			if row[5+4*q] != letter || (worth >= 500) != (letter == "A") {
-				t.Fatalf("%+v has the row %v", c, row)
+				t.Fatalf("player %+v does not match its exported row %v", c, row)
 			} else if letter != "" {
 				results[q].Counts[letter[0]-'A']--
 			}
 		}
 
 		if rank := sort.SearchInts(points, -c.Points) + 1; sum != c.Points || rank != c.Rank {
-			t.Fatalf("%+v should have %d points and rank %d", c, sum, rank)
+			t.Fatalf("player = %+v, want %d points and rank %d", c, sum, rank)
 		}
 
 		prize, _ := strconv.Atoi(row[4])
@@ -149,23 +149,23 @@ func judge(t *testing.T, cards map[string]card, results []result, end status, fi
 
 	for q, r := range results {
 		if !slices.Equal(r.Counts, make([]int64, 4)) {
-			t.Errorf("question %d: the counts less the acknowledged answers are %v", q+1, r.Counts)
+			t.Errorf("question %d: counts minus acknowledged answers = %v, want all 0", q+1, r.Counts)
 		}
 	}
 
 	if len(end.Best) != 100 || end.Best[99].Points != -points[99] || int64(paid) != end.Winners.Count*end.Winners.Share {
-		t.Errorf("%d were paid; the end is %+v", paid, end)
+		t.Errorf("total paid = %d, final status = %+v; want winners * share paid, and the top 100 players", paid, end)
 	}
 
 	p99 := took[len(took)*99/100]
 	t.Logf("%d of %d answers were in time; median %v, p99 %v", len(took), crowdQuestions*len(cards), took[len(took)/2], p99)
 	tier.CheckTime(t, "p99 of the answers", p99, 500*time.Millisecond)
 	if len(took) < crowdQuestions*len(cards) {
-		t.Error("all answers should be in time")
+		t.Errorf("accepted answers = %d, want %d", len(took), crowdQuestions*len(cards))
 	}
 }
 
-// TestCrowd_Subprocess is a process of TestCrowd_PlaysShow. It prints "joined", and a card for each player at the end.
+// TestCrowd_Subprocess is a subprocess of TestCrowd_PlaysShow. It prints "joined", and a card for each player at the end.
 func TestCrowd_Subprocess(t *testing.T) {
 	block, addr, isChild := strings.Cut(os.Getenv("GAMED_BLOCK"), " ")
 	if !isChild {
@@ -204,20 +204,20 @@ func TestCrowd_Subprocess(t *testing.T) {
 
 	testkit.Must(t, logins.Wait())
 	fmt.Println("joined")
-	select {} // until the parent ends this process
+	select {} // until the parent kills this process
 }
 
 // skimming is a connection that reads the chat's lines from the socket, but does not pass them to the client library. Real players have a
-// phone each. Here, ten callbacks for each of them took the two cores for a second, and the answers' acknowledgements waited behind them.
+// phone each. Here, ten callbacks for each of them used two cores for a second, and the answers' acknowledgements waited behind them.
 type skimming struct {
 	net.Conn
 	in   *bufio.Reader
-	sign string // what is still to be passed on of signOfLife
-	left int    // bytes of the present frame that are still to be passed on
+	sign string // the part of signOfLife that Read has not returned yet
+	left int    // bytes of the current frame that Read has not returned yet
 }
 
-// signOfLife is a frame of an unknown kind. It stands for the lines of one write: they keep the promise of the node's PULSE, so the library
-// must see that something came. Otherwise the whole crowd sends PING.
+// signOfLife is a frame of an unknown kind that replaces the dropped lines of one write. They count as a heartbeat, so the library
+// must see that something arrived. Otherwise the whole crowd sends PING.
 const signOfLife = "\x00\x00\x00\x02\x91\x7f"
 
 func dialSkimming(ctx context.Context, addr string) (net.Conn, error) {

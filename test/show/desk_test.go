@@ -64,7 +64,7 @@ func TestEditor_ImportsAndDownloads(t *testing.T) {
 	host.pressInEditor("#saveQuestion")
 	host.openLobby()
 
-	// Each upload gives a picture a new id, so the comparison takes its content.
+	// Each upload gives a picture a new id, so the comparison uses its content.
 	const content = `(({ files, ...quiz }) => JSON.stringify(quiz, (_, value) => files[value] ?? value))(JSON.parse(saved.json))`
 	host.press("#edit")
 	write(t, dir, "quiz.json", host.download("#saveQuiz", "json"))
@@ -76,7 +76,7 @@ func TestEditor_ImportsAndDownloads(t *testing.T) {
 		d.press("#edit")
 		d.download("#saveQuiz", "json")
 		if got := d.text(content); got != want || strings.Count(got, "iVBORw0KGgo") != 2 {
-			t.Errorf("%s: got %s, want %s with two PNG files", d.name, got, want)
+			t.Errorf("%s: downloaded quiz = %s, want %s with two PNG files", d.name, got, want)
 		}
 	}
 }

@@ -18,7 +18,7 @@ import (
 
 const domain = "quiz.localhost" // Chromium resolves it by itself
 
-// authority is Pebble, the ACME server that Let's Encrypt has for tests. It really connects to the player port.
+// authority is Pebble, Let's Encrypt's ACME test server. It really connects to the player port.
 type authority struct {
 	directory, playersAddr string
 	env                    []string // makes a node trust it
@@ -36,7 +36,7 @@ func startAuthority(t *testing.T, validSeconds int) authority {
 		cmd.Env = []string{"PEBBLE_VA_NOSLEEP=1", "PEBBLE_WFE_NONCEREJECT=0", "PEBBLE_AUTHZREUSE=0"}
 		cmd.Stderr = t.Output()
 		testkit.Must(t, cmd.Start())
-		t.Cleanup(func() { _ = cmd.Wait() }) // the end of the test's context kills it
+		t.Cleanup(func() { _ = cmd.Wait() }) // killed when the test's context is canceled
 		testkit.Await(t, program, func() bool {
 			conn, err := new(net.Dialer).DialContext(t.Context(), "tcp", addr)
 			return err == nil && conn.Close() == nil
@@ -63,7 +63,7 @@ func (a authority) startNode(t *testing.T, dataDir string) {
 	testkit.Serve(t, cmd, "--listen", a.playersAddr, "--domain", domain, "--acme-directory", a.directory, "--data-dir", dataDir)
 }
 
-// awaitCertificate returns the one that the player port shows.
+// awaitCertificate waits until the player port serves a certificate, and returns it.
 func (a authority) awaitCertificate(t *testing.T) (leaf *x509.Certificate) {
 	t.Helper()
 	dialer := tls.Dialer{Config: &tls.Config{ServerName: domain, InsecureSkipVerify: true}}
@@ -77,7 +77,7 @@ func (a authority) awaitCertificate(t *testing.T) (leaf *x509.Certificate) {
 	})
 
 	if err := leaf.VerifyHostname(domain); err != nil || !strings.HasPrefix(leaf.Issuer.CommonName, "Pebble") {
-		t.Fatalf("the certificate is from %s: %v", leaf.Issuer, err)
+		t.Fatalf("certificate issuer = %s, VerifyHostname = %v; want Pebble, nil", leaf.Issuer, err)
 	}
 	return leaf
 }
@@ -88,7 +88,7 @@ func TestShow_WithDomain(t *testing.T) {
 	link := startEvening(t, t.TempDir(), a.env, "--domain", domain, "--listen", a.playersAddr, "--", "--acme-directory", a.directory)
 	site := "https://" + strings.Replace(a.playersAddr, "127.0.0.1", domain, 1)
 	if !strings.HasPrefix(link, site+"/") {
-		t.Fatalf("the host's link is %s", link)
+		t.Fatalf("host link = %s, want prefix %s/", link, site)
 	}
 
 	a.awaitCertificate(t)
@@ -104,7 +104,7 @@ func TestCertificate_IsRenewed(t *testing.T) {
 	a := startAuthority(t, 8)
 	a.startNode(t, t.TempDir())
 	first := a.awaitCertificate(t)
-	testkit.Await(t, "another certificate", func() bool { return a.awaitCertificate(t).NotAfter.After(first.NotAfter) })
+	testkit.Await(t, "a renewed certificate", func() bool { return a.awaitCertificate(t).NotAfter.After(first.NotAfter) })
 }
 
 func TestCertificate_SurvivesRestart(t *testing.T) {

@@ -26,7 +26,7 @@ import (
 	shows "gamed/show"
 )
 
-// startEvening runs "gamed show start" without a file, with more environment variables. It returns the host's link.
+// startEvening runs "gamed show start" without a file, with extra environment variables. It returns the host's link.
 func startEvening(t *testing.T, dir string, env []string, flags ...string) string {
 	t.Helper()
 	cmd := exec.CommandContext(t.Context(), testkit.Gamed(t), append([]string{"show", "start"}, flags...)...)
@@ -36,7 +36,7 @@ func startEvening(t *testing.T, dir string, env []string, flags ...string) strin
 	out, err := cmd.StdoutPipe()
 	testkit.Must(t, err)
 	testkit.Must(t, cmd.Start())
-	t.Cleanup(func() { _ = cmd.Wait() }) // the end of the test's context kills it
+	t.Cleanup(func() { _ = cmd.Wait() }) // killed when the test's context is canceled
 
 	found := make(chan string, 1)
 	go func() {
@@ -79,7 +79,7 @@ func (d *device) upload(selector, dir, name string) {
 	d.do(chromedp.SetUploadFiles(selector, []string{filepath.Join(dir, name)}))
 }
 
-// fill gives the values to the fields that the selector finds, in their order.
+// fill enters the values into the fields that match the selector, in order.
 func (d *device) fill(selector string, values ...string) {
 	d.t.Helper()
 	for i, value := range values {
@@ -88,7 +88,7 @@ func (d *device) fill(selector string, values ...string) {
 	}
 }
 
-// addQuestion writes a question whose first choice is right.
+// addQuestion writes a question whose first choice is correct.
 func (d *device) addQuestion(text string, choices ...string) {
 	d.t.Helper()
 	d.pressInEditor("#addQuestion")
@@ -111,7 +111,7 @@ func (d *device) answer(text string) {
 	d.awaitTrue(fmt.Sprintf(`![...choices.children].find((b) => b.innerText.includes(%q) && !b.disabled).click()`, text))
 }
 
-// lookAtEditor checks that no dialog is wider than a display. It leaves the device as a phone.
+// lookAtEditor checks that no dialog is wider than a display. It leaves the viewport at phone size.
 func lookAtEditor(phase string, d *device) {
 	d.t.Helper()
 	for _, size := range [][2]int64{{1920, 1080}, {320, 568}, {390, 664}} {
@@ -229,7 +229,7 @@ Bob, Jr. [1 Paris Pacific '=1+1]
 Ann [2 Rome Pacific '=1+1]
 `
 	if got.String() != want {
-		t.Errorf("the results are:\n%s", file)
+		t.Errorf("exported results:\n%s\nwant these names, ranks and answers:\n%s", file, want)
 	}
 }
 
@@ -253,7 +253,7 @@ func TestPINAndPicturesOnACluster(t *testing.T) {
 	screen := visit(browser, t, "screen", site("b")+"/trivia/screen.html?show=friday", 1920, 1080)
 	screen.shows("PIN")
 	ann := visit(browser, t, "ann", site("c")+"/?pin=12", 320, 568)
-	testkit.Await(t, "the refusal of a wrong PIN", func() bool {
+	testkit.Await(t, "a wrong PIN to be rejected", func() bool {
 		ann.do(chromedp.Reload()) // the node may not be ready during the failover
 		return strings.Contains(ann.text("document.body.innerText"), "No show has this PIN")
 	})
@@ -277,7 +277,7 @@ func TestPINAndPicturesOnACluster(t *testing.T) {
 
 type wallet struct{ Gems int64 }
 
-// A studio's server has no bank, and no command prepares the show. Its wallet refuses the prize until an operator sends that again.
+// A studio's server has no bank, and no command prepares the show. Its wallet rejects the prize until an operator retries it.
 func TestShow_OnCustomServer(t *testing.T) {
 	long(t)
 	repaired := make(chan struct{}, 1)

@@ -18,7 +18,7 @@ import (
 	"gamed/internal/testkit/tier"
 )
 
-// faultKind is a fault with its time line for cluster.ParseFaults. In it, BEGIN and END stand for times, LENGTH for the time between them,
+// faultKind is a fault with its timeline for cluster.ParseFaults. In it, BEGIN and END stand for times, LENGTH for the time between them,
 // and X, Y and Z for the nodes in a random order.
 type faultKind struct {
 	name     string
@@ -50,8 +50,8 @@ func (k faultKind) drawTimeLine(random *rand.Rand, showTime time.Duration) strin
 	return strings.NewReplacer(words...).Replace(k.timeLine)
 }
 
-// TestRandomFaultsWrongNobody plays shows on real processes, each with a fault at a random moment. The judge of gamed-load compares each
-// player's lives, points and prize with what the player did. The seeds take the kinds of fault in turn, with and without points.
+// This test plays shows on real processes, each with a fault at a random moment. The checker of gamed-load compares each
+// player's lives, points and prize with what the player did. The seeds cycle through the kinds of fault, with and without points.
 func TestRandomFaultsWrongNobody(t *testing.T) {
 	long(t)
 	for seed := range tier.Seeds(t, tier.Pick(2, 2, 20), 0) {
@@ -112,7 +112,7 @@ func playShowWithFault(t *testing.T, seed uint64, fault faultKind, players int, 
 	faults, err := cluster.ParseFaults(timeLine)
 	testkit.Must(t, err)
 
-	// In a network of its own, a node that starts again has its old address.
+	// In a private network, a restarted node keeps its address.
 	testkit.Must(t, netlab.Check())
 	lab, err := netlab.New(t.Context(), cluster.HostNames(fault.nodes)...)
 	testkit.Must(t, err)

@@ -38,7 +38,7 @@ var floods = []flood{
 	{"deposits", 500, func(ref int) string { return fmt.Sprintf(`[3,%d,"bank:","deposit",{"amount":1}]`+"\n", ref) }},
 }
 
-// runOnePlayer joins the show and floods until ctx ends. It comes back when its socket is closed.
+// runOnePlayer joins the show and floods until ctx is canceled. It reconnects when its socket is closed.
 func (f flood) runOnePlayer(ctx context.Context, addr, name string, begin <-chan struct{}) {
 	tick := time.NewTicker(time.Second / 55)
 	defer tick.Stop()
@@ -67,7 +67,7 @@ func (f flood) runOnePlayer(ctx context.Context, addr, name string, begin <-chan
 	}
 }
 
-// awaitCalmly asks for the status as often as the host's page does. A flooded node would refuse more.
+// awaitCalmly polls the status as often as the host's page does. A flooded node would reject faster polling.
 func (m member) awaitCalmly(isReached func(status) bool) (s status) {
 	m.t.Helper()
 	for deadline := time.Now().Add(3 * time.Minute); time.Now().Before(deadline) && wait.Sleep(m.t.Context(), 500*time.Millisecond); {
@@ -76,7 +76,7 @@ func (m member) awaitCalmly(isReached func(status) bool) (s status) {
 			return s
 		}
 	}
-	m.t.Fatalf("the show does not get on: %+v", s.Stage)
+	m.t.Fatalf("timed out waiting for the show to advance; stage = %+v", s.Stage)
 	return s
 }
 
@@ -120,12 +120,12 @@ func TestFlood_DoesNotStopClock(t *testing.T) {
 
 			host.call("start", nil, nil)
 			close(begin)
-			testkit.Await(t, "Ann gets the question", wasAsked)
+			testkit.Await(t, "Ann to receive the question", wasAsked)
 			time.Sleep(500 * time.Millisecond) // her reaction time, in which the flood builds up
 			ann.call("answer", map[string]int{"q": 1, "choice": 2}, nil)
 			got := host.awaitCalmly(func(s status) bool { return s.Stage.Phase == "result" }).Stage.Result
 			if got.Counts[2] != 1 {
-				t.Errorf("Ann's answer is not in the result: %+v", got)
+				t.Errorf("result = %+v, want Ann's answer counted once", got)
 			}
 
 			stoppage := time.Duration(got.StoppageMS) * time.Millisecond

@@ -83,7 +83,7 @@ func scanAndJoin(t *testing.T, addr string) error {
 	return err
 }
 
-// A hundred phones a second scan the code. A browser does not ask again for a file that it did not get.
+// A hundred phones per second scan the QR code. A browser does not retry a file that failed to load.
 func TestHall_BehindOneAddress(t *testing.T) {
 	players, err := url.Parse(startLocalShow(t, "--", "--proxy-networks", "127.0.0.0/8")["Players"])
 	testkit.Must(t, err)
@@ -106,5 +106,5 @@ func TestHall_BehindOneAddress(t *testing.T) {
 
 	phones.Wait()
 	t.Logf("%d phones have joined in %v", count, time.Since(began))
-	tier.CheckTime(t, "the hall's joining", time.Since(began), 12*time.Second)
+	tier.CheckTime(t, "joining with all phones", time.Since(began), 12*time.Second)
 }

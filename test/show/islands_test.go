@@ -37,7 +37,7 @@ const (
 	islandSeconds   = 10
 )
 
-// ticket is what one player on an island has seen. Choice 0 is always right.
+// ticket is what one player on an island has seen. Choice 0 is always correct.
 type ticket struct {
 	Answers     [islandQuestions]reply
 	Solved      [islandQuestions]time.Time
@@ -47,7 +47,7 @@ type ticket struct {
 
 type reply struct {
 	Choice int
-	Sent   time.Time // zero: the player was out
+	Sent   time.Time // zero if the player was eliminated
 	Err    string
 }
 
@@ -105,7 +105,7 @@ func TestIslands(t *testing.T) {
 		Rules: trivia.Rules{IsManual: true, HasPages: true, NeedsApproval: true, HasExport: true}}.Payload(), nil)
 	finish := startIslanders(t, islands[:], islanders/3, 0)
 
-	// The sleeps are the lengths of the faults, and their places in a question.
+	// The sleeps set how long each fault lasts, and when in the question it starts.
 	after := func(d time.Duration, fault func()) { time.Sleep(d); fault() }
 	faults := [islandQuestions]struct {
 		name           string
@@ -139,13 +139,13 @@ func TestIslands(t *testing.T) {
 		results = append(results, host.await("result").Stage.Result)
 		t.Logf("%s: after %.1f s %+v", fault.name, time.Since(begun).Seconds(), results[q])
 		if want := 4 - q/5; len(results[q].Islands) != want {
-			t.Fatalf("%d clusters should have been counted", want)
+			t.Fatalf("counted clusters = %v, want %d of them", results[q].Islands, want)
 		}
 		time.Sleep(3 * time.Second) // the pace of a host
 	}
 
 	signal(syscall.SIGCONT, 2) // its players were excused from the last question, and are still in
-	testkit.Await(t, "the island to be back", func() bool {
+	testkit.Await(t, "the island to reconnect", func() bool {
 		var s struct {
 			Islands []struct{ Connected, Counted bool }
 		}
@@ -165,7 +165,8 @@ func TestIslands(t *testing.T) {
 		file = gamed(t, "", "show", "export", "--name", "show..8", "--addr", strings.Join(players(hub), ","), "--as", "producer")
 		return strings.Count(file, ",winner,") == int(won.Count) && strings.Count(file, "\n") == islanders+1
 	}) {
-		t.Errorf("the export has %d lines and %d winners: %+v", strings.Count(file, "\n"), strings.Count(file, ",winner,"), won)
+		t.Errorf("export has %d lines and %d winners, want all players and %+v",
+			strings.Count(file, "\n"), strings.Count(file, ",winner,"), won)
 	}
 
 	for _, name := range hub.Alive() { // the accounts do not need the hub
@@ -190,7 +191,7 @@ func judgeIslands(t *testing.T, tickets [][]ticket, results []result, winners, s
 				if !isIn || !slices.Contains(r.Islands, cluster.IslandName(i+1)) {
 					continue
 				} else if a.Sent.IsZero() || a.Err != "" {
-					t.Fatalf("question %d: a player on island %d did not get it, or answered in time in vain: %+v", q+1, i+1, a)
+					t.Fatalf("question %d: a player on island %d missed it, or a timely answer failed: %+v", q+1, i+1, a)
 				}
 				counts[a.Choice]++
 				if a.Sent.After(last) {
@@ -200,7 +201,7 @@ func judgeIslands(t *testing.T, tickets [][]ticket, results []result, winners, s
 		}
 
 		if !slices.Equal(counts[:], r.Counts) || r.Alive != counts[0] || !last.Before(solved) {
-			t.Errorf("question %d: acknowledged were %v, the last at %v; the result %+v came at %v", q+1, counts, last, r, solved)
+			t.Errorf("question %d: acknowledged %v, last at %v; result %+v at %v; want equal counts, result last", q+1, counts, last, r, solved)
 		}
 	}
 
@@ -213,18 +214,18 @@ func judgeIslands(t *testing.T, tickets [][]ticket, results []result, winners, s
 			isWinner := isExcused || last.isRight()
 			paid += p.Balance
 			if p.Balance != map[bool]int64{true: share}[isWinner] || p.IsUncounted != isExcused {
-				t.Fatalf("the share is %d; a player on island %d: %+v", share, i+1, p)
+				t.Fatalf("share %d, island %d: player has a wrong Balance or IsUncounted: %+v", share, i+1, p)
 			}
 		}
 	}
 
 	t.Logf("%d winners got %d of %d", winners, paid, prize)
 	if paid != winners*share || paid > prize || winners == 0 {
-		t.Error("the payments do not add up")
+		t.Errorf("total paid = %d, want %d winners * %d, at most %d, and at least one winner", paid, winners, share, prize)
 	}
 }
 
-// startIslanders returns when all have joined. finish returns their tickets, by island.
+// startIslanders starts the players, and returns when all have joined. finish returns their tickets, by island.
 func startIslanders(t *testing.T, islands []*cluster.Nodes, each, niceness int) (finish func() [][]ticket) {
 	var blocks []*bufio.Scanner
 	var orders []io.Closer
@@ -246,7 +247,7 @@ func startIslanders(t *testing.T, islands []*cluster.Nodes, each, niceness int) 
 		b.Scan()
 		if b.Text() != "joined" {
 			b.Scan() // the first line only names the test that has failed
-			t.Fatalf("the players of an island say: %s", b.Text())
+			t.Fatalf("player subprocess printed %q, want joined", b.Text())
 		}
 	}
 
@@ -258,7 +259,7 @@ func startIslanders(t *testing.T, islands []*cluster.Nodes, each, niceness int) 
 				b.Scan()
 				if json.Unmarshal(b.Bytes(), &all[i][n]) != nil {
 					b.Scan()
-					t.Fatalf("the players of an island say: %s", b.Text())
+					t.Fatalf("player subprocess printed %q, want a ticket in JSON", b.Text())
 				}
 			}
 		}
@@ -266,7 +267,7 @@ func startIslanders(t *testing.T, islands []*cluster.Nodes, each, niceness int) 
 	}
 }
 
-// TestIslandPlayers_Subprocess is a process of TestIslands. It prints "joined", and the tickets when its input ends.
+// TestIslandPlayers_Subprocess is a subprocess of TestIslands. It prints "joined", and the tickets when its input is closed.
 func TestIslandPlayers_Subprocess(t *testing.T) {
 	addrs := strings.Split(os.Getenv("GAMED_ISLAND_ADDRS"), ",")
 	if addrs[0] == "" {
@@ -342,11 +343,11 @@ func TestIslandPlayers_Subprocess(t *testing.T) {
 	for _, p := range tickets {
 		testkit.Must(t, json.NewEncoder(os.Stdout).Encode(p))
 	}
-	select {} // until the parent ends this process
+	select {} // until the parent kills this process
 }
 
 // 100,000 players are in the branches of one cluster. The node of the lead is killed, and then that of a branch. Each room must be served
-// again within a second, while the killed node's players come back.
+// again within a second, while the killed node's players reconnect.
 func TestFailover_RecoversEveryRoom(t *testing.T) {
 	tier.Require(t, tier.Full)
 	nodes := testkit.StartNodes(t, cluster.NodesOptions{Count: 8,
@@ -354,7 +355,7 @@ func TestFailover_RecoversEveryRoom(t *testing.T) {
 	host := dial(t, players(nodes)[0], "host")
 	host.topic = lead
 	host.call("open", trivia.Show{Questions: []trivia.Question{{Text: "?", Choices: []string{"a", "b"}, Seconds: 10}}}.Payload(), nil)
-	startIslanders(t, slices.Repeat([]*cluster.Nodes{nodes}, 10), 10_000, 19) // phones do not take their processor time from the nodes
+	startIslanders(t, slices.Repeat([]*cluster.Nodes{nodes}, 10), 10_000, 19) // real phones do not compete with the nodes for CPU
 
 	ownerOf := func(key string) string {
 		owner, _, err := nodes.Locate(t.Context(), strings.Replace(key, ":", "/", 1))
@@ -391,8 +392,8 @@ func TestFailover_RecoversEveryRoom(t *testing.T) {
 			all.Go(func() {
 				_, err := probe.Call(t.Context(), topic, "stage", nil)
 				took := time.Since(killed)
-				t.Logf("%s was killed: %s, on %s, answered after %v", victim, topic, owners[topic], took)
-				tier.CheckTime(t, "a room answers after a kill", took, time.Second)
+				t.Logf("%s was killed: %s, on %s, replied after %v", victim, topic, owners[topic], took)
+				tier.CheckTime(t, "a room's reply after a kill", took, time.Second)
 				if err != nil {
 					t.Errorf("%s: %v", topic, err)
 				}
@@ -404,7 +405,7 @@ func TestFailover_RecoversEveryRoom(t *testing.T) {
 	}
 }
 
-// FAULTS row 41. An island loses its power just after its winners were counted. They must still be paid.
+// FAULTS row 41. An island loses power just after its winners were counted. They must still be paid.
 func TestWinnersOutliveAPowerCutOfTheirIsland(t *testing.T) {
 	t.Parallel()
 	const lead = "trivia:show..1"
@@ -435,7 +436,7 @@ func TestWinnersOutliveAPowerCutOfTheirIsland(t *testing.T) {
 
 	state := gamed(t, "", "state", "ann", "--admin", island.Process(node).Admin)
 	if !strings.Contains(state, `"role": 4`) {
-		t.Errorf("the hub has counted a player who is no finalist: %s", state)
+		t.Errorf("ann's state after the power cut = %s, want role 4 (finalist)", state)
 	}
 
 	ann = dial(t, players(island)[0], "ann")
@@ -450,7 +451,7 @@ func TestWinnersOutliveAPowerCutOfTheirIsland(t *testing.T) {
 
 	_, err = ann.Call(t.Context(), ann.topic, "transfer", map[string]any{"to": "host", "amount": 7})
 	if code, _ := client.CodeOf(err); code != protocol.CodeNotFound {
-		t.Errorf("a transfer to a player of the hub: %v", err)
+		t.Errorf("transfer to a player of the hub = %v, want not_found", err)
 	}
 }
 
@@ -497,7 +498,7 @@ func TestShow_IslandThenHubDestroyed(t *testing.T) {
 	answerAndDestroy(1, islands[2])
 	r := host.await("result").Stage.Result
 	if r.Counts[0] != 2 || r.Uncounted != 1 || !slices.Equal(r.Islands, []string{"gamed", "i1", "i2"}) {
-		t.Errorf("without the third island: %+v", r)
+		t.Errorf("result without the third island = %+v, want 2 answers, 1 uncounted, and the islands gamed, i1 and i2", r)
 	}
 
 	fans = fans[:2]
@@ -514,12 +515,12 @@ func TestShow_IslandThenHubDestroyed(t *testing.T) {
 		fan.topic = "bank:"
 		fan.call("balance", nil, &account)
 		if account.Balance != 0 {
-			t.Errorf("a player got %d from a show without winners", account.Balance)
+			t.Errorf("balance = %d after a show without winners, want 0", account.Balance)
 		}
 	}
 }
 
-// A node starts from its store while the count of the winners is due. The count must wait until all players are read.
+// A node starts from its store while the count of the winners is due. The count must wait until all players are loaded.
 func TestCount_WaitsForStore(t *testing.T) {
 	t.Parallel()
 	const fans = 1000
@@ -543,7 +544,7 @@ func TestCount_WaitsForStore(t *testing.T) {
 	testkit.Await(t, "the count", func() bool { host.call("status", nil, &s); return s.Winners.Count > 0 || s.Stage.Phase == "over" })
 
 	if s.Winners.Count != fans {
-		t.Errorf("%d of %d winners were counted", s.Winners.Count, fans)
+		t.Errorf("Winners.Count = %d, want %d", s.Winners.Count, fans)
 	}
 }
 
@@ -576,7 +577,7 @@ func TestBridge_Secured(t *testing.T) {
 				return err.Error()
 			}
 			defer answer.Body.Close()
-			body, _ := io.ReadAll(answer.Body) // a short one fails the check
+			body, _ := io.ReadAll(answer.Body) // a truncated body fails the check
 			return answer.Status + " " + string(body)
 		}
 	}
@@ -584,7 +585,7 @@ func TestBridge_Secured(t *testing.T) {
 	shows := func(page func(string) string, path, want string) {
 		t.Helper()
 		if !testkit.Within(testkit.Timeout, func() bool { return strings.Contains(page(path), want) }) {
-			t.Fatalf("%s lacks %q: %s", path, want, page(path))
+			t.Fatalf("%s does not contain %q: %s", path, want, page(path))
 		}
 	}
 
@@ -595,7 +596,7 @@ func TestBridge_Secured(t *testing.T) {
 	shows(impostor, "/metrics", `gamed_bridge_errors_total{direction="down"}`)
 	shows(impostor, "/healthz", "503")
 	shows(func(string) string {
-		out, _ := hub.Command("a", "check").Output() // a single node is a finding
+		out, _ := hub.Command("a", "check").Output() // check fails because the cluster has only one node
 		return string(out)
 	}, "gamed check", "island i1: 0 players, 0 ms, connected: true, counted: true")
 }

@@ -9,7 +9,7 @@ import (
 	"gamed/internal/testkit/tier"
 )
 
-// TestLoadTestsKeepTheirLimits runs make loadtest, which judges its latencies in the full tier.
+// TestLoadTestsKeepTheirLimits runs make loadtest, which checks its latencies in the full tier.
 func TestLoadTestsKeepTheirLimits(t *testing.T) {
 	tier.Require(t, tier.Full)
 	program := tier.RequireProgram(t, "make", "make")

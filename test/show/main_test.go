@@ -15,7 +15,7 @@ import (
 )
 
 func TestMain(m *testing.M) {
-	if os.Getenv("GAMED_BLOCK") == "" { // a process of players runs within the turn of its parent
+	if os.Getenv("GAMED_BLOCK") == "" { // a player subprocess runs within the turn of its parent
 		testkit.TakeTurn()
 	}
 	testkit.Main(m, 3) // with few players the shows mostly wait
@@ -29,7 +29,7 @@ func long(t *testing.T) {
 	}
 }
 
-// blockSize returns the number of players in this process, which a test has started.
+// blockSize returns the number of players that this subprocess runs.
 func blockSize(t *testing.T) int {
 	size, err := strconv.Atoi(os.Getenv("GAMED_BLOCK_SIZE"))
 	testkit.Must(t, err)

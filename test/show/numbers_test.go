@@ -13,7 +13,7 @@ import (
 	"gamed/internal/testkit/tier"
 )
 
-// TestShowNumbers reports what fairness and the third replica cost: how much longer than its time each question took, and the processor
+// TestShowNumbers reports what fairness and the third replica cost: how far each question overran its time limit, and the CPU
 // time of three nodes for a whole show, logins included. To compare with another build, name it in GAMED_BINARY.
 func TestShowNumbers(t *testing.T) {
 	tier.Require(t, tier.Full)
@@ -37,7 +37,7 @@ func TestShowNumbers(t *testing.T) {
 
 			report, err := scenario.PlayShow(t.Context(), site, scenario.ShowOptions{Questions: 5, Seconds: 5, Pause: 1})
 			if c.fault == "" {
-				t.Logf("the nodes used %v of processor time", sumProcessorTime(t, nodes))
+				t.Logf("the nodes used %v of CPU time", sumProcessorTime(t, nodes))
 			}
 			testkit.Exact(t, report, err)
 			t.Logf("questions: %+v", report.Stoppages)

@@ -39,7 +39,7 @@ func startLocalShowIn(t *testing.T, dir, file string, flags ...string) (links ma
 	out, err := cmd.StdoutPipe()
 	testkit.Must(t, err)
 	testkit.Must(t, cmd.Start())
-	t.Cleanup(func() { _ = cmd.Wait() }) // the end of the test's context kills it
+	t.Cleanup(func() { _ = cmd.Wait() }) // killed when the test's context is canceled
 
 	links = map[string]string{}
 	for lines := bufio.NewScanner(out); links["Host"] == "" && lines.Scan(); {
@@ -47,7 +47,7 @@ func startLocalShowIn(t *testing.T, dir, file string, flags ...string) (links ma
 		links[label] = strings.TrimSpace(link)
 	}
 	if links["Host"] == "" {
-		t.Fatal("gamed show start has ended without a link for the host")
+		t.Fatal("gamed show start exited without printing the host link")
 	}
 	return links
 }
@@ -79,7 +79,7 @@ func TestLobby_WithDelay(t *testing.T) {
 	ann.enterName("Ann")
 }
 
-// The tunnel ends TLS, has another name than the node, serves it under a path, and tells it nothing of that.
+// The tunnel terminates TLS, uses its own host name and a path prefix, and sends no forwarding headers to the node.
 func TestShow_BehindTunnel(t *testing.T) {
 	long(t)
 	node := &url.URL{Scheme: "http", Host: fmt.Sprintf("127.0.0.1:%d", port.Free(t))}
@@ -94,7 +94,7 @@ func TestShow_BehindTunnel(t *testing.T) {
 	visit(browser, t, "host", strings.Replace(links["Host"], site, node.String(), 1), 390, 664).shows("1 player")
 }
 
-// A browser that blocks cookies throws when a script names its storage. One whose storage is full throws at each write.
+// A browser that blocks cookies throws when a script accesses its storage. One whose storage is full throws at each write.
 func TestPagesWithoutStorage(t *testing.T) {
 	long(t)
 	const blocked = `for (const kind of ["localStorage", "sessionStorage"]) {
@@ -123,7 +123,7 @@ func TestPagesWithoutStorage(t *testing.T) {
 	host.shows("2 players")
 }
 
-// Each obstacle goes away after the page has named it. The page then opens, and needs a reload only for a lost script.
+// Each obstacle is removed after the page has reported it. The page then opens, and needs a reload only for a lost script.
 func TestPage_ExplainsFailureToOpen(t *testing.T) {
 	long(t)
 	node, err := url.Parse(startLocalShow(t)["Players"])
@@ -163,7 +163,7 @@ func TestShow_WithNodeFlags(t *testing.T) {
 	gamed(t, dir, "certs", "server", ".", "players", "127.0.0.1")
 	links := startLocalShow(t, "--", "--tls-cert", dir+"/players.pem", "--tls-key", dir+"/players.key", "--proxy-networks", "127.0.0.0/8")
 	if !strings.HasPrefix(links["Players"], "https://") {
-		t.Fatalf("the link of a node with a certificate is %s", links["Players"])
+		t.Fatalf("player link = %s, want https for a node with a certificate", links["Players"])
 	}
 	visit(startBrowser(t), t, "ann", links["Players"], 390, 664).enterName("Ann")
 }

@@ -14,7 +14,7 @@ import (
 	"gamed/internal/testkit"
 )
 
-// scriptedLibrary takes the place of gamed.js, so that a test decides what a page gets and when. It records answers and wake locks.
+// scriptedLibrary replaces gamed.js, so that a test decides what a page gets and when. It records answers and wake locks.
 const scriptedLibrary = `
 window.me = { nick: "Ann", role: "playing", q: 0 };
 window.answers = [];
@@ -61,7 +61,7 @@ func (d *device) awaitTrue(expression string) {
 	}
 }
 
-// The question reaches the player long after its closes_at. Then the servers lose the answer, stand still, and excuse the player.
+// The question reaches the player long after its closes_at. Then the servers lose the answer, stall, and excuse the player.
 func TestPagesDuringAStoppage(t *testing.T) {
 	pages := serveScriptedPages(t)
 	browser := startBrowser(t)
@@ -83,7 +83,7 @@ func TestPagesDuringAStoppage(t *testing.T) {
 	ann.shows("Your answer is in")
 	tookMS, _ := strconv.ParseInt(ann.text("answers[0].took_ms"), 10, 64)
 	if most := time.Since(asked).Milliseconds(); tookMS < 1000 || tookMS > most {
-		t.Errorf("took_ms is %d, want 1000 to %d", tookMS, most)
+		t.Errorf("took_ms = %d, want 1000 to %d", tookMS, most)
 	}
 
 	ann.text("listeners.reconnecting()")

@@ -25,7 +25,7 @@ type result struct {
 	StoppageMS       int64 `msgpack:"stoppage_ms"`
 }
 
-// status is what the tests read of the answer to the host's status.
+// status holds the fields that the tests need from the reply to the host's status call.
 type status struct {
 	Stage struct {
 		Phase      string
@@ -66,12 +66,12 @@ func (m member) call(event string, payload, answer any) {
 func (m member) await(phase string) (s status) {
 	m.t.Helper()
 	if !testkit.Within(3*time.Minute, func() bool { m.call("status", nil, &s); return s.Stage.Phase == phase }) {
-		m.t.Fatalf("no phase %s: %+v", phase, s.Stage)
+		m.t.Fatalf("timed out waiting for phase %s; stage = %+v", phase, s.Stage)
 	}
 	return s
 }
 
-// openQuestion asks for question q, and waits for it. During a stoppage it opens later than the host's call is answered.
+// openQuestion asks for question q, and waits for it. During a stoppage it opens some time after the host's call returns.
 func (m member) openQuestion(q int) {
 	m.t.Helper()
 	event := "next"
@@ -82,7 +82,7 @@ func (m member) openQuestion(q int) {
 
 	var s status
 	if !testkit.Within(3*time.Minute, func() bool { m.call("status", nil, &s); return s.Stage.Q == q }) {
-		m.t.Fatalf("no question %d: %+v", q, s.Stage)
+		m.t.Fatalf("timed out waiting for question %d; stage = %+v", q, s.Stage)
 	}
 }
 
@@ -131,10 +131,10 @@ func TestShow_WithSilentMachines(t *testing.T) {
 	host.call("close", nil, nil)
 	got := host.await("result").Stage.Result
 	took := time.Since(begun)
-	tier.CheckTime(t, "the result beside silent machines", took, 30*time.Second)
+	tier.CheckTime(t, "the result with silent machines", took, 30*time.Second)
 
 	if got.Counts[0] != all-lost || got.Uncounted != lost {
-		t.Errorf("%d players, %d of them silent: after %v the result is %+v", all, lost, took, got)
+		t.Errorf("%d players, %d on silent nodes: result after %v = %+v, want exactly those uncounted", all, lost, took, got)
 	}
 
 	t.Logf("%d of %d players were not counted; the result came after %v", lost, all, time.Since(begun))
@@ -150,6 +150,6 @@ func TestShow_WithSilentMachines(t *testing.T) {
 	host.call("next", nil, nil)
 
 	if won := host.await("over").Winners; won.Count != all || won.Share != 1000 {
-		t.Errorf("all %d players should have won: %+v", all, won)
+		t.Errorf("Winners = %+v, want %d with a share of 1000", won, all)
 	}
 }

@@ -18,7 +18,7 @@ import (
 
 const longName = "Maximiliane von Wolkenstein-Ow"
 
-// lookAtAllSizes is look on a small phone, a usual one and a projector. Each device then has its own size again.
+// lookAtAllSizes calls look at the sizes of a small phone, a typical phone and a projector. Then it restores each device's size.
 func lookAtAllSizes(phase string, devices ...*device) {
 	for _, d := range devices {
 		d.t.Helper()
@@ -140,7 +140,7 @@ func TestPaceAndStageInBrowsers(t *testing.T) {
 
 	checkPictureIsLoadedAhead(ann)
 
-	// The pause holds the reading time. It is repeated, because a stoppage on a busy machine puts the start off.
+	// Pausing freezes the reading time. The click is retried, because a stoppage on a busy machine delays the start.
 	host.text("start.click(), pause.click(), window.pausing = setInterval(() => resume.hidden ? pause.click() : clearInterval(pausing), 50)")
 	for _, d := range []*device{host, screen, ann} {
 		d.shows("Where is the sun?", "paused")
@@ -162,7 +162,7 @@ func TestPaceAndStageInBrowsers(t *testing.T) {
 	screen.awaitTrue("leaders.children.length === 5 && parseFloat(getComputedStyle(leaders).fontSize) > 45")
 	lookAtAllSizes("4-result", host, screen, ann)
 
-	// The host taps one spot again and again, and then each final button without agreeing.
+	// The host taps one spot repeatedly, and then presses each irreversible button without confirming.
 	host.text(`(() => {
 		const { x, y, width, height } = next.getBoundingClientRect();
 		window.asked = 0;
@@ -189,7 +189,7 @@ func TestPaceAndStageInBrowsers(t *testing.T) {
 	lookAtAllSizes("7-end", host, screen, ann)
 }
 
-// checkPictureIsLoadedAhead checks that a page has the next picture, and that neither these bytes nor their address show it.
+// checkPictureIsLoadedAhead checks that a page has preloaded the next picture, and that neither the bytes nor their URL reveal it.
 func checkPictureIsLoadedAhead(d *device) {
 	d.t.Helper()
 	d.awaitTrue(`Boolean(window.ahead = performance.getEntriesByType("resource").find(({ name }) => name.includes("/ahead/"))?.name)`)
@@ -248,7 +248,7 @@ func TestStage_MirroredLaptop(t *testing.T) {
 	ann.shows("The faster your right answer")
 }
 
-// The file is GIFT with an item that cannot be played. The elimination goes on by itself, and forgives one mistake.
+// The file is GIFT with an item that cannot be played. The elimination advances automatically, and allows one mistake.
 func TestImport_EliminationInBrowsers(t *testing.T) {
 	long(t)
 	dir := t.TempDir()
@@ -284,7 +284,7 @@ func TestPage_WaitsForVideo(t *testing.T) {
 	started := host.text("[Date.now(), start.click()][0]")
 	ann.shows("Jupiter")
 	if ann.text("Date.now() - "+started+" > 1000") != "true" { // the page only estimates the server's time
-		t.Error("the question came before the video")
+		t.Error("the question appeared within 1s, want it to wait for the video delay of 2s")
 	}
 	ann.choose(3)
 	ann.shows("+1,000 points")
@@ -307,6 +307,6 @@ func TestLanguagesInBrowsers(t *testing.T) {
 	})`)
 	d.awaitTrue("Boolean(window.faults)")
 	if faults := d.text("faults"); faults != "" {
-		t.Errorf("these texts lack a translation, or it has other values: %s", faults)
+		t.Errorf("texts with a missing translation or different placeholders: %s", faults)
 	}
 }

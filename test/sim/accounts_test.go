@@ -38,7 +38,7 @@ var estateGame = game.Game{Name: "estate", HasTopic: game.AnyTopic, Player: game
 	}),
 	game.OnDeliver("credit", func(e *estate, c *game.PlayerContext, b bequest) error {
 		e.Coins += b.Coins
-		if c.Player() != "heir" { // so that an erasure meets messages in both directions
+		if c.Player() != "heir" { // so that an erasure races with messages in both directions
 			e.pay(c, bequest{To: "heir", Topic: estateTopic, Coins: 1})
 		}
 		return nil
@@ -54,7 +54,7 @@ var estateGame = game.Game{Name: "estate", HasTopic: game.AnyTopic, Player: game
 	game.Read("coins", func(e estate, _ *game.PlayerContext, _ game.None) (estate, error) { return e, nil }),
 )}
 
-// operation repeats a command as the admin API does, until its result is final.
+// operation retries a command as the admin API does, until its result is final.
 type operation struct {
 	result player.Result
 }
@@ -92,7 +92,7 @@ func (w *world) applyCommand(c player.Command) (player.Result, error) {
 	return result, nil
 }
 
-// readEstate logs in, and sends its call right behind HELLO. It returns the name in WELCOME, or "" if the login was rejected.
+// readEstate logs in, and sends its call right after HELLO. It returns the name in WELCOME, or "" if the login was rejected.
 func (w *world) readEstate(login string) (name string, coins int64) {
 	n := w.slots[w.rnd.IntN(len(w.slots))]
 	k := w.newConn(login, n)
@@ -111,12 +111,12 @@ func (w *world) readEstate(login string) (name string, coins int64) {
 		return name != "" || k.closed.Load()
 	})
 	if !isDone {
-		w.fail("the login of %s gets no reply", login)
+		w.fail("timed out waiting for a reply to the login of %s", login)
 	}
 	return name, coins
 }
 
-// lifeCycles has many pairs of a guest and an account. Their commands begin one after the other, so one fault meets every step.
+// lifeCycles has many pairs of a guest and an account. Their commands begin one after the other, so one fault hits every step.
 type lifeCycles struct {
 	*world
 	payer *client
@@ -154,7 +154,7 @@ func (l *lifeCycles) runAll(pause time.Duration, command func(pair int) player.C
 	l.run(time.Second, nil)
 	l.settle()
 	if !l.run(time.Minute, func() bool { return !slices.ContainsFunc(all, (*operation).isOpen) }) {
-		l.fail("commands are open a minute after the fault: %+v", results())
+		l.fail("commands are still pending a minute after the fault: %+v", results())
 	}
 	l.run(10*time.Second, nil) // the last payments arrive, and idle players are evicted
 	return results(), atFault
@@ -220,13 +220,13 @@ func TestSimLink_CrashKeepsEveryCoin(t *testing.T) {
 				players = append(players, want)
 			}
 			if got, _ := l.readEstate(accountName(pair)); got != want {
-				l.fail("after the result %s, %s logs in as %q", result.Code, accountName(pair), got)
+				l.fail("after link result %s, %s logs in as %q, want %q", result.Code, accountName(pair), got, want)
 			}
 		}
 		l.checkCoins(players)
 	})
 	if !seen[player.Linking] || !seen[player.Linked] {
-		t.Errorf("the faults have met only the phases %v", seen)
+		t.Errorf("link phases hit by a fault = %v, want Linking and Linked", seen)
 	}
 }
 
@@ -244,14 +244,14 @@ func TestSimErase_CrashKeepsEveryCoin(t *testing.T) {
 		for pair, result := range atFault {
 			seen[result.Account.Erasure] = true
 			if name, coins := l.readEstate(accountName(pair)); name != accountName(pair) || coins != 0 {
-				l.fail("%s comes back as %q with %d coins", accountName(pair), name, coins)
+				l.fail("after erasure, %s logs in as %q with %d coins, want its own name and 0 coins", accountName(pair), name, coins)
 			}
 		}
 		l.checkCoins(nil)
 	})
 	for phase := player.ClosingTopics; phase <= player.Erased; phase++ {
 		if !seen[phase] {
-			t.Errorf("no fault has met the phase %d", phase)
+			t.Errorf("no fault hit erasure phase %d, want all phases covered", phase)
 		}
 	}
 }

@@ -10,7 +10,7 @@ import (
 	"gamed/protocol"
 )
 
-// cheater sends arbitrary frames. Each one keeps to a few random tricks, because most attacks need persistence (swarm testing, Groce et
+// cheater sends arbitrary frames. Each one sticks to a few random tricks, because most attacks need persistence (swarm testing, Groce et
 // al., 2012).
 type cheater struct {
 	show       *liveShow
@@ -18,12 +18,12 @@ type cheater struct {
 	name       string
 	topic      string
 	tricks     []func(*cheater)
-	period     int  // it plays a trick in one of so many steps
+	period     int  // average number of steps between tricks
 	isRestless bool // it keeps changing its nickname
 	sockets    []*conn
 	session    string
 	ref        uint64
-	repeat     []byte // it sends this call again for each "unavailable"
+	repeat     []byte // the call that it retries after each "unavailable"
 }
 
 var tricks = []func(*cheater){
@@ -32,7 +32,7 @@ var tricks = []func(*cheater){
 		c.send(bytes.Repeat(c.repeat, 30))
 	},
 	func(c *cheater) { c.send(c.randomCall(c.rnd.Uint64N(c.ref + 1))) }, // an old ref, or a cast
-	func(c *cheater) { // a further socket, with many bytes behind its HELLO
+	func(c *cheater) { // another socket, with many bytes right after its HELLO
 		c.connect("")
 		for range 8 {
 			c.send(c.frame(c.nextRef(), "stage", map[string]string{"pad": strings.Repeat("x", 10_000)}))
@@ -52,7 +52,7 @@ var tricks = []func(*cheater){
 			c.send(cast)
 		}
 	},
-	func(c *cheater) { // changes without a pause, so that its copy is always behind
+	func(c *cheater) { // constant state changes, so that its copy always lags
 		c.send(c.frame(c.nextRef(), "answer", answer{Q: c.show.latestQuestion(), Choice: 2}))
 		c.isRestless = true
 	},

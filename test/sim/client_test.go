@@ -20,47 +20,47 @@ const lobby = "chat:lobby"
 // transferred is the amount of each transfer. A deposit adds 1, so the last digits of a balance count the deposits.
 const transferred = 100_000
 
-// client plays as the protocol asks: it resumes its session and sends open calls again under their refs. It judges what it is told.
+// client follows the protocol: it resumes its session and retries pending calls with the same refs. It checks what it receives.
 type client struct {
 	customer
 	w         *world
 	rnd       *rand.Rand
 	name      string
 	conn      *conn
-	next      time.Duration // when it connects again
+	next      time.Duration // when it reconnects
 	session   string
 	ref       uint64
 	open      []*call
-	offset    uint64            // of the lobby's stream
-	heard     map[string]uint64 // the ref of the last word of each speaker
+	offset    uint64            // last offset received in the lobby's stream
+	heard     map[string]uint64 // the ref of each sender's last chat message
 	words     map[string]bool
-	said      []string // words that were acknowledged
-	refused   uint64   // calls up to this ref may be out of order, because one was refused and sent again
-	busy      uint64   // the last call that met a full queue. Its refusal may meet one too.
+	said      []string // acknowledged chat messages
+	refused   uint64   // calls up to this ref may be out of order, because one was rejected and retried
+	busy      uint64   // the last call that hit a full queue; its rejection may hit one too
 	missed    bool
-	isVisitor bool  // it says goodbye after its calls, and comes back later
-	deposits  int64 // that were acknowledged
-	unknown   int64 // deposits whose session was lost before their answer
+	isVisitor bool  // it sends BYE after its calls, and reconnects later
+	deposits  int64 // number of acknowledged deposits
+	unknown   int64 // deposits whose session was lost before their reply
 
 	connects     int
 	degraded     []bool // the values of the push "degraded", in order
-	seesDegraded bool   // by the last WELCOME or push
-	memberCount  int64  // of the lobby, from the last reply to "who"
+	seesDegraded bool   // according to the last WELCOME or push
+	memberCount  int64  // lobby members, from the last reply to "who"
 
-	want, balance int64 // what the account must have, and what the server said last
+	want, balance int64 // the expected balance, and the last one that the server reported
 }
 
 type call struct {
 	ref    uint64
 	event  string
-	name   string // of a call to the shop
+	name   string // identifies a call to the shop
 	frame  []byte
-	to     *client // of a transfer
+	to     *client // recipient of a transfer
 	amount int64   // what it adds to the client's account
 	made   time.Duration
-	sent   time.Duration // last
+	sent   time.Duration // when it was last sent
 	before int64         // the deposits that were acknowledged when it was made
-	due    time.Duration // when it is sent again; 0: it is on its way
+	due    time.Duration // when it is retried; 0 while it is in flight
 }
 
 // conn implements gateway.Conn.
@@ -130,7 +130,7 @@ func (c *client) act() {
 	w := c.w
 	k := c.conn
 	if (k == nil || !k.welcomed || !k.node.runs()) && len(c.open) > 0 && w.now()-c.open[0].made >= 4*time.Second {
-		c.refused = c.ref // the server may have given these calls up, and could not say so
+		c.refused = c.ref // these calls may have timed out on the server, which could not report that
 	}
 
 	if k == nil {
@@ -299,7 +299,7 @@ func (c *client) answered(r protocol.Reply) {
 		c.unknown += o.amount
 	case r.Status != protocol.CodeOK:
 		if o.event != "say" || !c.w.forks {
-			c.w.fail("%s: %s %d is answered %s", c.name, o.event, o.ref, r.Status)
+			c.w.fail("%s: %s (ref %d) returned %s, want ok", c.name, o.event, o.ref, r.Status)
 		}
 	case o.event == "say":
 		c.said = append(c.said, fmt.Sprint(c.name, " ", o.ref))
@@ -313,7 +313,7 @@ func (c *client) answered(r protocol.Reply) {
 	}
 }
 
-// judgeBalance checks that no durable answer is ever undone: a balance has every deposit that was acknowledged before its call.
+// judgeBalance checks that no durable change is ever undone: a balance includes every deposit that was acknowledged before its call.
 func (c *client) judgeBalance(o *call, balance int64) {
 	least := o.before
 	if o.amount == 1 {
@@ -322,11 +322,11 @@ func (c *client) judgeBalance(o *call, balance int64) {
 	}
 	mayBeStale := o.event == "balance" && (c.w.guesses || c.w.cfg.ServesWhenCutOff && c.w.forks)
 	if balance%transferred < least && !mayBeStale {
-		c.w.fail("%s: %s %d shows %d deposits, but %d were acknowledged", c.name, o.event, o.ref, balance%transferred, least)
+		c.w.fail("%s: %s (ref %d) shows %d deposits, want at least the %d acknowledged", c.name, o.event, o.ref, balance%transferred, least)
 	}
 }
 
-// pushed checks the lobby's stream: no gap, nothing twice, and each speaker's words in order. After a loss the stream may go back.
+// pushed checks the lobby's stream: no gaps, no duplicates, and each sender's messages in order. After data loss it may rewind.
 func (c *client) pushed(p protocol.Push) {
 	w := c.w
 	before := c.offset
@@ -341,7 +341,7 @@ func (c *client) pushed(p protocol.Push) {
 		return
 	}
 	if before != 0 && p.Offset != before+1 {
-		w.fail("%s gets push %d after %d", c.name, p.Offset, before)
+		w.fail("%s received offset %d after %d, want consecutive offsets", c.name, p.Offset, before)
 	}
 	if string(p.Event) != "said" {
 		return
@@ -355,7 +355,7 @@ func (c *client) pushed(p protocol.Push) {
 	refused := max(speaker.refused, speaker.busy)
 
 	if c.words[word] || ref < c.heard[name] && ref > refused {
-		w.fail("%s hears %q after %d; twice: %v", c.name, word, c.heard[name], c.words[word])
+		w.fail("%s received %q after ref %d (duplicate: %v), want each message once and in order", c.name, word, c.heard[name], c.words[word])
 	}
 
 	c.words[word] = true

@@ -10,10 +10,10 @@ import (
 	"gamed/internal/shard"
 )
 
-// The ways in which a disk goes bad while its node is down.
+// spoilings lists the ways in which a disk is corrupted while its node is down.
 var spoilings = []string{"loses", "damages", "empties", "goes-back"}
 
-// spoilDisk ends a node's process, and changes its entities behind its back. The Raft log stays.
+// spoilDisk kills a node and corrupts its stored entities. The Raft log stays intact.
 func (w *world) spoilDisk(n *node, how string) {
 	n.kill(true)
 	d := w.disks[n.slot]
@@ -28,11 +28,11 @@ func (w *world) spoilDisk(n *node, how string) {
 	case "goes-back":
 		d.restore()
 	default:
-		w.fail("no such way to spoil a disk: %s", how)
+		w.fail("unknown kind of disk corruption: %s", how)
 	}
 }
 
-// TestSimOneBadDisk spoils the same disk again and again, among all other faults. With the default number of copies no coin may be lost.
+// TestSimOneBadDisk corrupts one disk repeatedly, among all other faults. With the default number of copies no coin may be lost.
 func TestSimOneBadDisk(t *testing.T) {
 	seeds(t, 4, 1, func(w *world) {
 		nodes := 3 + w.rnd.IntN(2)
@@ -47,7 +47,7 @@ func TestSimOneBadDisk(t *testing.T) {
 	})
 }
 
-// After a power cut no memory is left that could hide what a disk lacks. FAULTS row 43.
+// After a power cut, no in-memory copy can mask data that is missing from a disk. FAULTS row 43.
 func TestSimBadDisk_AfterPowerCut(t *testing.T) {
 	for _, how := range spoilings {
 		t.Run(how, func(t *testing.T) {
@@ -66,7 +66,7 @@ func TestSimDeposit_NeverOnOneDisk(t *testing.T) {
 	}
 }
 
-// After a power cut three of five nodes are back for long, and one of them has lost entities. The partitions that have their other
+// After a power cut three of five nodes run alone for a long time, and one of them has lost entities. The partitions that have their other
 // replicas on the missing nodes must wait for those.
 func TestSimOneDiskIsNotBelieved(t *testing.T) {
 	for _, bad := range []string{"1", "2", "3"} {
@@ -76,7 +76,7 @@ func TestSimOneDiskIsNotBelieved(t *testing.T) {
 	}
 }
 
-// A node that is away for a short time keeps its place, so no other node is filled for it.
+// A node that is down briefly keeps its partitions, so no other node has to catch up in its place.
 func TestSimRestart_MovesNothing(t *testing.T) {
 	for _, fault := range []string{"stop 3", "kill 3"} {
 		seeds(t, 1, 20, func(w *world) {
@@ -97,7 +97,7 @@ func TestSimRestart_MovesNothing(t *testing.T) {
 	}
 }
 
-// One of three nodes is drained, and another one dies. The drained one has to lend its disk.
+// One of three nodes is drained, and another one dies. The drained one has to provide the second disk.
 func TestSimDrainedNode_IsSecondDisk(t *testing.T) {
 	seeds(t, 1, 20, func(w *world) {
 		w.play("nodes 3 quorum files default")
@@ -109,7 +109,7 @@ func TestSimDrainedNode_IsSecondDisk(t *testing.T) {
 	})
 }
 
-// A machine dies while another one is restarted in order. The two that are left must serve without an operator. FAULTS row 44.
+// A machine dies while another one is restarted gracefully. The two that are left must serve without an operator. FAULTS row 44.
 func TestSimRestart_WithCrash(t *testing.T) {
 	for _, dead := range []string{"1", "2"} {
 		seeds(t, 1, 20, func(w *world) {
@@ -119,7 +119,7 @@ func TestSimRestart_WithCrash(t *testing.T) {
 	}
 }
 
-// FAULTS row 45.
+// A node with a slow disk loses its partitions, so that deposits continue. FAULTS row 45.
 func TestSimSlowDisk_DepositsContinue(t *testing.T) {
 	seeds(t, 1, 20, func(w *world) {
 		w.play("nodes 3 quorum files default\n0s slow-disk 2")
@@ -127,13 +127,13 @@ func TestSimSlowDisk_DepositsContinue(t *testing.T) {
 			return slices.ContainsFunc(w.slots[0].machine.Table().Members, func(m shard.Member) bool { return m.IsAiling })
 		}
 		if !w.run(20*time.Second, isOut) {
-			w.fail("after 20 s the node with the slow disk still has its partitions")
+			w.fail("the node with the slow disk is not marked unhealthy after 20 s")
 		}
 		w.awaitDeposits(9 * time.Second)
 	})
 }
 
-// awaitDeposits fails the run unless each client that stays has three more deposits acknowledged in time.
+// awaitDeposits fails the run unless each client except the visitors has three more deposits acknowledged in time.
 func (w *world) awaitDeposits(limit time.Duration) {
 	before := map[*client]int64{}
 	for _, c := range w.clients {
@@ -142,6 +142,6 @@ func (w *world) awaitDeposits(limit time.Duration) {
 
 	waits := func(c *client) bool { return !c.isVisitor && c.deposits < before[c]+3 }
 	if !w.run(limit, func() bool { return !slices.ContainsFunc(w.clients, waits) }) {
-		w.fail("after %v, deposits still wait", limit)
+		w.fail("timed out after %v waiting for three more deposits per client", limit)
 	}
 }

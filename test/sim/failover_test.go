@@ -12,7 +12,7 @@ import (
 	"gamed/internal/shard"
 )
 
-// The random scenarios accept any retry or reconnect. These check the stricter promise for a single fault: clients hardly notice it.
+// The random scenarios accept any retry or reconnect. These check the stricter guarantee for a single fault: clients hardly notice it.
 
 // ownerOf returns the node that owns a key according to the first node's table.
 func (w *world) ownerOf(key string) *node {
@@ -46,7 +46,7 @@ func (w *world) nodesExcept(n *node) []*node {
 	return slices.Delete(slices.Clone(w.slots), n.slot, n.slot+1)
 }
 
-// pipeline makes the clients talk and deposit for a time, with up to 8 calls in flight each.
+// pipeline makes the clients chat and deposit for the duration d, with up to 8 calls in flight each.
 func (w *world) pipeline(clients []*client, d time.Duration) {
 	w.run(d, func() bool {
 		if c := clients[w.rnd.IntN(len(clients))]; len(c.open) < 8 {
@@ -66,7 +66,7 @@ func (w *world) checkUndisturbed(clients []*client) {
 	}
 }
 
-// Each node is the victim once, so it is the room's owner, the speaker's owner, both, and Raft's leader.
+// Each node is the victim once, so it is the room's owner, the sender's owner, both, and Raft's leader.
 func TestSimFailover_IsInvisibleOnOtherNodes(t *testing.T) {
 	for _, fault := range []string{"kill V", "drain V", "split V|A,B", "lose V A"} {
 		for victim := range 3 {
@@ -107,7 +107,7 @@ func TestSimFailover_ClientsOfLostGatewayResume(t *testing.T) {
 	}
 }
 
-// The link breaks while HELLOs, WELCOMEs or replayed pushes are on it.
+// The link breaks while HELLOs, WELCOMEs or replayed pushes are in flight.
 func TestSimFailover_LinkBreaksDuringResume(t *testing.T) {
 	seeds(t, 1, 20, func(w *world) {
 		w.buildCluster(2, 1, true, "memory")
@@ -133,7 +133,7 @@ func TestSimFailover_LinkBreaksDuringResume(t *testing.T) {
 	})
 }
 
-// A node joins under load. While partitions move to it, it fails, or a node that they come from.
+// A node joins under load. While partitions move to it, either it or one of their previous owners fails.
 func TestSimFailover_WhileNodeJoins(t *testing.T) {
 	for _, fault := range []string{"mend", "kill 4", "kill 2", "drain 4", "drain 2"} {
 		seeds(t, 1, 20, func(w *world) {
@@ -171,7 +171,7 @@ func TestSimFailover_PushesDegradedToAll(t *testing.T) {
 			w.run(2*time.Second, nil)
 			for _, c := range members {
 				if !slices.Equal(c.degraded, want) {
-					w.fail("%s got the pushes degraded = %v, want %v", c.name, c.degraded, want)
+					w.fail("%s: degraded pushes = %v, want %v", c.name, c.degraded, want)
 				}
 			}
 		}
@@ -204,7 +204,7 @@ func TestSimFailover_PushesRecoveryAfterResume(t *testing.T) {
 		w.run(2*time.Second, nil)
 		for _, c := range members {
 			if want := []bool{true, false}; !slices.Equal(c.degraded, want) {
-				w.fail("%s got the pushes degraded = %v, want %v", c.name, c.degraded, want)
+				w.fail("%s: degraded pushes = %v, want %v", c.name, c.degraded, want)
 			}
 		}
 	})
@@ -219,13 +219,13 @@ func TestSimSplit_ClientsLearnOfRecovery(t *testing.T) {
 		for _, c := range w.clients {
 			isLastPushOn := len(c.degraded) > 0 && c.degraded[len(c.degraded)-1]
 			if c.seesDegraded || isLastPushOn && !c.isVisitor { // a visitor may have begun a new session
-				w.fail("%s still takes the cluster for degraded; pushes: %v", c.name, c.degraded)
+				w.fail("%s still sees the cluster as degraded after recovery; pushes: %v", c.name, c.degraded)
 			}
 		}
 	})
 }
 
-// No node is left to report the end of a socket whose gateway was also the player's owner.
+// No node is left to report a closed socket whose gateway was also the player's owner.
 func TestSimFailover_SessionsOfLostGatewayExpire(t *testing.T) {
 	seeds(t, 1, 20, func(w *world) {
 		w.sessionTTL = 5 * time.Second

@@ -14,7 +14,7 @@ import (
 	"gamed/internal/shard"
 )
 
-// grayFault makes a machine slow without stopping it. It outlasts restarts. The zero value is a healthy machine.
+// grayFault makes a machine slow without stopping it. It survives restarts. The zero value is a healthy machine.
 type grayFault struct {
 	syncTime  time.Duration // added to each write of the files and of the Raft log
 	distance  time.Duration // added to each frame from or to the machine
@@ -62,7 +62,7 @@ func (n *node) throttle() {
 	}
 }
 
-// extraProbation returns the time that relapses add to the usual minute for which an ailing member stays without partitions.
+// extraProbation returns the time that relapses add to the usual minute for which an unhealthy member gets no partitions.
 func (w *world) extraProbation() (extra time.Duration) {
 	for _, n := range w.slots {
 		for _, m := range n.machine.Table().Members {
@@ -149,14 +149,14 @@ func TestSimGray_NothingMovesWithoutOutlier(t *testing.T) {
 					return table.OwnerTerm != owners || slices.ContainsFunc(table.Members, func(m shard.Member) bool { return m.IsAiling })
 				}
 				if w.run(30*time.Second, hasMoved) {
-					w.fail("a node is ailing, or partitions have moved")
+					w.fail("a node was marked unhealthy or partitions moved, want neither")
 				}
 			})
 		})
 	}
 }
 
-// Gray faults overlap with crashes, restarts and drains. Then all but one node are repaired, which stays slow or crashes.
+// Gray faults overlap with crashes, restarts and drains. Then all nodes are repaired, and one becomes slow or crashes.
 func TestSimGray_RandomFaults(t *testing.T) {
 	seeds(t, 1, 2, func(w *world) {
 		menu := []string{"kill A", "kill A dark", "stop A", "drain A", "gray A healthy"}
@@ -181,7 +181,7 @@ func TestSimGray_RandomFaults(t *testing.T) {
 	})
 }
 
-// The operator drains an ailing node, as the runbook advises. Its disk recovers, and another node crashes.
+// The operator drains an unhealthy node, as the runbook advises. Its disk recovers, and another node crashes.
 func TestSimGray_DrainedAilingNodeIsSecondDisk(t *testing.T) {
 	seeds(t, 1, 20, func(w *world) {
 		w.play("nodes 3 quorum files default\n0s gray 3 stalled\n12s gray 3 healthy")
@@ -197,13 +197,13 @@ func TestSimGray_StopWaitsForAilingNodeToCatchUp(t *testing.T) {
 	seeds(t, 1, 20, func(w *world) {
 		w.play("nodes 3 quorum files default\n0s gray 3 disk\n25s stop 2")
 		if !w.run(time.Minute, func() bool { return w.slots[1].dead }) {
-			w.fail("node 2 has not stopped")
+			w.fail("node 2 has not stopped after a minute")
 		}
 
 		table := w.slots[0].machine.Table()
 		isOnAilingNode := func(r shard.Replica) bool { return r.IsHolder() && table.Member(r.Member).IsAiling }
 		if slices.ContainsFunc(table.Assignments[:], func(a shard.Assignment) bool { return !slices.ContainsFunc(a.Replicas, isOnAilingNode) }) {
-			w.fail("node 2 has left a partition with one holder")
+			w.fail("node 2 stopped before the slow node caught up, leaving a partition with one holder")
 		}
 	})
 }
@@ -224,7 +224,7 @@ func TestSimGray_SlowDatabaseMovesNothing(t *testing.T) {
 			w.run(500*time.Millisecond, nil)
 		}
 		if w.slots[0].machine.Table().OwnerTerm != owners {
-			w.fail("partitions have moved")
+			w.fail("partitions moved because of a slow database, want no moves")
 		}
 		w.database.SetSlow(0)
 	})

@@ -20,19 +20,19 @@ var workGame = game.Game{Name: "work", Player: game.PlayerOf(game.On("work", fun
 	return *n, nil
 }))}
 
-// workAnswer is the answer to one attempt of such a call.
+// workAnswer is the reply to one attempt of a "work" call.
 type workAnswer struct {
 	sent, answered time.Duration
 	isOK           bool
 }
 
-// noteWorkAnswer takes an answer, and reports whether the call is over. A client tries a call twice.
+// noteWorkAnswer records a reply, and reports whether the call is finished. A client tries a call twice.
 func (w *world) noteWorkAnswer(o *call, r protocol.Reply) (isOver bool) {
 	w.workAnswers = append(w.workAnswers, workAnswer{o.sent, w.now(), r.Status == protocol.CodeOK})
 	return r.Status == protocol.CodeOK || o.sent > o.made+100*time.Millisecond
 }
 
-// offerWork lets the clients make so many calls a second for a time, without waiting for answers.
+// offerWork makes the clients send perSecond calls per second for the duration d, without waiting for replies.
 func (w *world) offerWork(clients []*client, perSecond int, d time.Duration) {
 	began := w.now()
 	for made := 0; w.now() < began+d; w.run(step, nil) {
@@ -42,7 +42,7 @@ func (w *world) offerWork(clients []*client, perSecond int, d time.Duration) {
 	}
 }
 
-// FAULTS row 47: four times the load that a worker can serve. In the second story its node dies in the middle.
+// FAULTS row 47: four times the load that a worker can serve. In the second scenario its node dies in the middle.
 func TestSimOverload_EndsWithSurge(t *testing.T) {
 	const capacity, surge = int(time.Second / workTime), 8 * time.Second
 	for _, hasFailover := range []bool{false, true} {
@@ -68,7 +68,7 @@ func TestSimOverload_EndsWithSurge(t *testing.T) {
 					latencies = append(latencies, a.answered-a.sent)
 				}
 				if isNormal := a.isOK && a.answered-a.sent < 100*time.Millisecond; !isNormal && a.sent > began+surge+2*time.Second {
-					w.fail("two seconds after the surge: %+v", a)
+					w.fail("call sent over 2 s after the surge = %+v, want ok within 100 ms", a)
 				}
 			}
 
@@ -76,7 +76,7 @@ func TestSimOverload_EndsWithSurge(t *testing.T) {
 			share, p99 := float64(len(latencies))/float64(capacity)/surge.Seconds(), latencies[len(latencies)*99/100]
 			t.Logf("failover %v: %.0f %% of the capacity, p99 %v", hasFailover, 100*share, p99)
 			if share < 0.8 || !hasFailover && (share < 0.9 || p99 > 1500*time.Millisecond) {
-				w.fail("%.0f %% of the capacity, p99 %v", 100*share, p99)
+				w.fail("goodput = %.0f %% of capacity, p99 = %v; want >= 80 %% with a failover, else >= 90 %% and p99 <= 1.5s", 100*share, p99)
 			}
 		})
 	}

@@ -19,13 +19,13 @@ type phone struct {
 	onPush  func(event string, payload part.Payload)
 
 	conn     *conn
-	retryAt  time.Duration // of the next connection
+	retryAt  time.Duration // when it reconnects
 	up, down []frame       // in flight on conn
 	session  string
 	offset   uint64
 	ref      uint64
 	open     []*phoneCall
-	retries  int // connections and calls that were repeated
+	retries  int // number of reconnects and retried calls
 }
 
 type phoneCall struct {
@@ -124,7 +124,7 @@ func (p *phone) connect(n *node) {
 	}
 }
 
-// receive puts what the node has written on its way to the phone.
+// receive queues the node's output for delivery to the phone.
 func (p *phone) receive() {
 	k := p.conn
 	if k.welcome == nil || k.welcomed && len(k.frames) == 0 {

@@ -27,6 +27,6 @@ func compareTraces(t *testing.T, first, second []string) {
 		}
 	}
 	if len(first) != len(second) {
-		t.Fatalf("two runs have %d and %d lines", len(first), len(second))
+		t.Fatalf("traces of the same seed have %d and %d lines, want equal lengths", len(first), len(second))
 	}
 }

@@ -15,13 +15,13 @@ import (
 )
 
 // The shop is a game with every kind of call, written as the guide teaches. Each call has a name, which goes into a list when it takes
-// effect. The judge of rule 5 compares these lists with the answers: a call takes effect at most once, and every answer tells the truth.
+// effect. The checker of rule 5 compares these lists with the replies: a call takes effect at most once, and every reply is accurate.
 //
-//	sell   the room, durable. It is refused now and then
-//	order  the room defers it, until a player has answered an Ask
-//	buy    the player part defers it, until a task has ended. That may take 12 s, or fail
-//	mail   the player part, not durable, starts a task whose effect is outside
-//	forget the player part defers it, and never answers
+//	sell   the room, durable. It is rejected at random
+//	order  the room defers it, until a player has replied to an Ask
+//	buy    the player part defers it, until a task has finished. That may take 12 s, or fail
+//	mail   the player part, not durable, starts a task with an external side effect
+//	forget the player part defers it, and never replies
 //	open   the room, not durable, delivers a prize to a durable handler of the player. Each chest can be opened once
 
 const (
@@ -75,7 +75,7 @@ func (w *world) shop() game.Game {
 			}, game.Anyone),
 			game.OnReply("stock", func(_ *effects, c *game.RoomContext, in errand, _ bool, err error) {
 				if err != nil && !w.hasOutages {
-					w.fail("an Ask has failed: %v", err)
+					w.fail("Ask failed without an outage: %v", err)
 				}
 				c.Reply(in.Caller, game.None{}, err)
 			}),
@@ -136,7 +136,7 @@ func (c *client) callShop(event string) {
 	c.open[len(c.open)-1].name = name
 }
 
-// noteShopAnswer takes a final answer. It returns false if the call was not one to the shop.
+// noteShopAnswer records a final reply. It returns false if the call was not to the shop.
 func (c *client) noteShopAnswer(o *call, r protocol.Reply) bool {
 	switch {
 	case o.event == "list" || o.event == "mine":
@@ -144,7 +144,7 @@ func (c *client) noteShopAnswer(o *call, r protocol.Reply) bool {
 			Names []string `msgpack:"names"`
 		}
 		if err := part.Payload(r.Payload).Decode(&read); err != nil {
-			c.w.fail("%s: %s is answered %s: %v", c.name, o.event, r.Status, err)
+			c.w.fail("%s: cannot decode the reply to %s (status %s): %v", c.name, o.event, r.Status, err)
 		}
 		c.listed[slices.Index([]string{"list", "mine"}, o.event)] = read.Names
 	case o.event == "open" || o.event == "mail":
@@ -169,13 +169,13 @@ func (c *client) wrongInShop() string {
 	for name, code := range sched.Range(c.answers) {
 		want, isKnown := map[protocol.Code]int{protocol.CodeOK: 1, "aborted": 1, protocol.CodeInvalid: 0}[code]
 		if isKnown && counts[name] != want || !isKnown && code != protocol.CodeSessionLost {
-			return fmt.Sprintf("%q was answered %s, and has taken effect %d times", name, code, counts[name])
+			return fmt.Sprintf("%q returned %s, but took effect %d times", name, code, counts[name])
 		}
 	}
 	return ""
 }
 
-// sleep closes a client's socket without reading its answers, as a phone does. It comes back after d.
+// sleep closes a client's socket without reading its replies, as a sleeping phone does. It reconnects after d.
 func (c *client) sleep(d time.Duration) {
 	if k := c.conn; k != nil && k.node.runs() {
 		c.disconnect(d)

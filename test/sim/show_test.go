@@ -92,7 +92,7 @@ func (w *world) playShow(faults int) {
 	}
 
 	if !w.run(2*time.Minute, func() bool { return s.isOver }) {
-		w.fail("the show has not ended")
+		w.fail("the show has not ended after two minutes")
 	}
 	s.checkOutcome()
 }
@@ -101,7 +101,7 @@ func (w *world) randomDuration(limit time.Duration) time.Duration {
 	return time.Duration(w.rnd.Int64N(int64(limit))).Truncate(step)
 }
 
-// dismissPlayersWithoutLease models what package node does on the minority's side.
+// dismissPlayersWithoutLease models what package node does on the minority side of a network partition.
 func (w *world) dismissPlayersWithoutLease() {
 	for _, n := range w.slots {
 		if late := w.now() - max(n.lease, n.wakes) - time.Second; n.runs() && late >= 0 && late < step {
@@ -159,7 +159,7 @@ func (s *liveShow) latestQuestion() (latest int) {
 	return latest
 }
 
-// injectFault makes one fault, and repairs it a few seconds later.
+// injectFault injects one fault, and repairs it a few seconds later.
 func (s *liveShow) injectFault() {
 	w := s.w
 	length := w.randomDuration(8 * time.Second)
@@ -175,19 +175,19 @@ func (s *liveShow) injectFault() {
 	w.settle()
 }
 
-// probeTime bounds one probe: the room's commit, a flush of the stores, and the way to a node and back.
+// probeTime bounds one probe: the room's commit, a flush of the stores, and a round trip to a node.
 func (s *liveShow) probeTime() time.Duration { return 6*(s.w.minDelay+s.w.slow) + 200*time.Millisecond }
 
 func (c *contestant) handlePush(event string, payload part.Payload) {
 	var push shown
 	if err := payload.Decode(&push); err != nil {
-		c.w.fail("%s: %v", event, err)
+		c.w.fail("decoding push %s: %v", event, err)
 	}
 
 	s := c.show
 	s.isOver = s.isOver || push.Phase == "over"
 	if push.IsStopped && s.outages == 0 {
-		c.w.fail("%s is told of a stoppage without a fault", c.name)
+		c.w.fail("%s was notified of a stoppage without a fault", c.name)
 	}
 
 	switch {
@@ -244,12 +244,12 @@ func (c *contestant) checkReply(q int, code protocol.Code) {
 	press.isAccepted = code == protocol.CodeOK
 	switch resultAt := s.questions[q].resultAt; {
 	case !press.isAccepted && !c.isLiar:
-		c.w.fail("%s has pressed in time for question %d, and gets %s", c.name, q, code)
+		c.w.fail("%s: timely answer to question %d returned %s, want ok", c.name, q, code)
 	case !press.isAccepted:
 	case resultAt != 0 && resultAt < press.at:
-		c.w.fail("%s has answered question %d after its result", c.name, q)
+		c.w.fail("%s: answer to question %d was accepted after the result, want it rejected", c.name, q)
 	case press.took > questionTime+gracePeriod+s.outages+4*s.probeTime():
-		c.w.fail("%s has answered question %d after %v", c.name, q, press.took)
+		c.w.fail("%s: answer to question %d was accepted after %v, want it rejected as late", c.name, q, press.took)
 	}
 }
 
@@ -263,11 +263,11 @@ func (s *liveShow) checkResult(result *shown, sentAt time.Duration) {
 	took, stopped := sentAt-asked.openedAt, time.Duration(result.StoppageMS)*time.Millisecond
 	s.w.logf("question %d has its result after %v, with %v of stoppage time", result.Q, took, stopped)
 	if stopped > s.outages+2*s.probeTime() {
-		s.w.fail("question %d has %v of stoppage time", result.Q, stopped)
+		s.w.fail("question %d: stoppage time = %v, want at most %v", result.Q, stopped, s.outages+2*s.probeTime())
 	}
 	// Four probes until the cut-off. Then barriers, the sum, the ranking, and each of those two on its way through the lead.
 	if took > questionTime+gracePeriod+s.outages+12*s.probeTime() {
-		s.w.fail("question %d has taken %v", result.Q, took)
+		s.w.fail("question %d took %v, more than its time limit, grace period and outages allow", result.Q, took)
 	}
 }
 
@@ -289,7 +289,7 @@ func (s *liveShow) checkOutcome() {
 
 	for q, asked := range s.questions {
 		if asked.counts != nil && [2]int(asked.counts) != accepted[q] {
-			s.w.fail("question %d: counted %v, accepted %v", q, asked.counts, accepted[q])
+			s.w.fail("question %d: counts = %v, want the accepted answers %v", q, asked.counts, accepted[q])
 		}
 	}
 }
@@ -300,18 +300,18 @@ func (c *contestant) checkStanding(me part.Payload) {
 	isElimination := c.show.kind == trivia.Elimination
 	switch {
 	case fields.IntOr("excused", 0) > 0:
-		c.w.fail("%s was excused", c.name)
+		c.w.fail("%s was excused from a question, want no excused players", c.name)
 	case c.choice != 0 && (points > 0 || role == "winner"):
-		c.w.fail("%s has answered wrongly, and is %s with %d points", c.name, role, points)
+		c.w.fail("%s answered incorrectly: role = %s, points = %d; want no win and 0 points", c.name, role, points)
 	case c.isLiar:
 	case isElimination && role != "winner":
-		c.w.fail("%s has answered correctly, and is %s", c.name, role)
+		c.w.fail("%s answered correctly: role = %s, want winner", c.name, role)
 	case !isElimination && points < c.leastPoints():
 		c.w.fail("%s has %d points, want at least %d", c.name, points, c.leastPoints())
 	}
 }
 
-// leastPoints returns the points on perfect servers, less those for a delay that is too short to be noticed. After a retry, the way to
+// leastPoints returns the points on perfect servers, minus those for a delay that is too short to be noticed. After a retry, the trip to
 // the failed node and the time there may count too.
 func (c *contestant) leastPoints() (points int64) {
 	unnoticed := stoppage.FineInterval + stoppage.Tolerance

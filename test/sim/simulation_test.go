@@ -57,7 +57,7 @@ func seeds(t *testing.T, usual, share int, f func(w *world)) {
 	}
 }
 
-// simulate plays a scenario, ends all faults and checks the invariants. The same seed always gives the same trace.
+// simulate runs a scenario, repairs all faults and checks the invariants. The same seed always gives the same trace.
 func simulate(t *testing.T, seed uint64, scenario func(w *world)) *world {
 	stream := func(number uint64) *rand.Rand { return rand.New(rand.NewPCG(seed, number)) }
 	w := &world{rnd: stream(1), noise: stream(2), slow: 2 * step, cuts: map[[2]int]bool{}, digest: xxhash.New(),
@@ -78,7 +78,7 @@ func simulate(t *testing.T, seed uint64, scenario func(w *world)) *world {
 	return w
 }
 
-// The kinds of cluster.
+// kinds lists the storage configurations of a cluster.
 var kinds = []string{"memory", "files", "database", "database+dirs"}
 
 // startNodes starts the nodes of a new cluster.
@@ -139,13 +139,13 @@ func (w *world) build(nodes, copies int, quorum bool, kind string) {
 	w.run(500*time.Millisecond, nil)
 }
 
-// settle waits until all nodes have one table with all copies, and every call is answered.
+// settle waits until all nodes have the same table with all copies, and every call has a reply.
 func (w *world) settle() {
 	why := ""
 	isSettled := func() bool { why = w.unsettled(); return why == "" }
 	// A relapse can be detected seconds after its fault has ended, so the probation is not known at the start.
 	if !w.run(2*time.Minute, isSettled) && !w.run(w.extraProbation(), isSettled) {
-		w.fail("two minutes after the last fault %s", why)
+		w.fail("the cluster has not settled two minutes after the last fault: %s", why)
 	}
 }
 
@@ -160,7 +160,7 @@ func (w *world) unsettled() string {
 	for _, n := range w.slots {
 		isMember := n.machine.Table().Hash() == t.Hash() && len(t.Nodes) == len(w.slots) && t.Has(n.id)
 		if !isMember || n.core.IsDegraded() || n.draining {
-			return n.id.Name + " has another table, is degraded or drains: " + n.machine.Status().WhyNotServing
+			return n.id.Name + " has a different table, is degraded or is draining: " + n.machine.Status().WhyNotServing
 		}
 	}
 
@@ -171,17 +171,17 @@ func (w *world) unsettled() string {
 	}
 
 	if !t.Settled || slices.Contains(t.Owner[:], shard.None) {
-		return "partitions still move"
+		return "partitions are still moving"
 	}
 	return ""
 }
 
-// judge ends all faults. Then every account must be exact, and every acknowledged word must have been heard.
+// judge repairs all faults. Then every balance must be exact, and every acknowledged chat message must have been delivered.
 func (w *world) judge() {
 	w.do("mend")
 	w.quiet = true
 	wrong := ""
-	for range 20 { // transfers and pushes may still be on their way
+	for range 20 { // transfers and pushes may still be in flight
 		w.settle()
 		for _, c := range w.clients {
 			c.call("bank:", "balance", nil, 0, nil)
@@ -200,7 +200,7 @@ func (w *world) judge() {
 func (w *world) wrong() string {
 	for _, c := range w.clients {
 		if c.balance < c.want || c.balance > c.want+c.unknown {
-			return fmt.Sprintf("%s has %d, acknowledged were %d, and %d unknown", c.name, c.balance, c.want, c.unknown)
+			return fmt.Sprintf("balance of %s = %d, want %d plus at most %d unacknowledged", c.name, c.balance, c.want, c.unknown)
 		}
 		if wrong := c.wrongInShop(); wrong != "" {
 			return wrong
@@ -208,17 +208,17 @@ func (w *world) wrong() string {
 		for _, speaker := range w.clients {
 			if i := slices.IndexFunc(speaker.said, func(word string) bool { return !c.words[word] }); i >= 0 && !c.missed && !w.forks &&
 				!c.isVisitor {
-				return fmt.Sprintf("%s has not heard %q", c.name, speaker.said[i])
+				return fmt.Sprintf("%s has not received the acknowledged message %q", c.name, speaker.said[i])
 			}
 		}
 	}
 	return ""
 }
 
-// sparable reports whether gamed promises to keep all money if a process ends now. With a store it always does.
+// sparable reports whether gamed guarantees that no money is lost if n exits now. With a store it always does.
 func (w *world) sparable(n *node) bool { return w.cfg.Store != store.InMemory || w.isReplaceable(n) }
 
-// isReplaceable reports whether, by every table in use, other nodes have all that a node has: in memory or, with files, on their disks.
+// isReplaceable reports whether, in every table in use, other nodes hold all of n's data: in memory or, with files, on their disks.
 func (w *world) isReplaceable(n *node) bool {
 	for _, o := range w.slots {
 		t := o.machine.Table()
@@ -249,7 +249,7 @@ func (w *world) hasDisk(slot int, id shard.MemberID) bool {
 	return err == nil && member == id
 }
 
-// mayWipe reports whether a cluster goes on by itself without a node's data directory.
+// mayWipe reports whether a cluster recovers automatically from the loss of a node's data directory.
 func (w *world) mayWipe(n *node) bool {
 	t := w.slots[0].machine.Table()
 	isAtRest := !slices.ContainsFunc(w.slots, func(o *node) bool { return o.dead || o.draining || o.machine.Table().Hash() != t.Hash() })
@@ -257,7 +257,7 @@ func (w *world) mayWipe(n *node) bool {
 	return w.cfg.HasDir && isAtRest && hasAllDisks && t.Settled && len(t.Voters()) >= 3 && (w.database != nil || w.isReplaceable(n))
 }
 
-// do makes one fault, or ends one. See TestSimScripts for the words.
+// do injects or repairs one fault. See TestSimScripts for the syntax.
 func (w *world) do(line string) {
 	w.logf("> %s", line)
 	words := append(strings.Fields(line), "")
@@ -348,17 +348,17 @@ func (w *world) do(line string) {
 	}
 }
 
-// TestSim makes random faults that overlap.
+// TestSim injects random faults that overlap.
 func TestSim(t *testing.T) { seeds(t, 4, 1, func(w *world) { w.hurt(10) }) }
 
-// TestSimWithoutRest makes so many faults that what one leaves behind meets many others.
+// TestSimWithoutRest injects so many faults that the aftermath of each overlaps with many others.
 func TestSimWithoutRest(t *testing.T) { seeds(t, 1, 30, func(w *world) { w.hurt(60) }) }
 
 func (w *world) hurt(faults int) {
 	r := w.rnd
 	nodes := 2 + r.IntN(4)
 	menu := []string{"kill A", "kill A dark", "wipe A", "drain A", "stop A", "pause", "pause", "lose A B", "clog A"}
-	if r.IntN(3) > 0 { // a third of the runs has none of these, so that streams are judged
+	if r.IntN(3) > 0 { // a third of the runs has none of these, so that streams are checked
 		menu = append(menu, "cut A B", "split", "split", "reset", "cut-power", "store-down A", "mend", "mend", "mend")
 	}
 
@@ -367,7 +367,7 @@ func (w *world) hurt(faults int) {
 	w.makeFaults(menu, faults)
 }
 
-// makeFaults draws so many faults from a menu, and lets some time pass after each. A and B stand for random nodes.
+// makeFaults injects random faults from a menu, and lets some time pass after each. A and B stand for random nodes.
 func (w *world) makeFaults(menu []string, faults int) {
 	r := w.rnd
 	nodes := len(w.slots)
@@ -394,33 +394,33 @@ func (w *world) makeFaults(menu []string, faults int) {
 	}
 }
 
-// TestSimScripts plays the stories in testdata: races that were thought of, or found. The first lines say how many nodes there are, the
+// TestSimScripts runs the scenarios in testdata: races that were anticipated or found. The first lines give the number of nodes, the
 // policy, the store (otherwise the seed picks one), and how slow the network is. There is one copy, unless they say "default". Every other
 // line is a time and what happens then:
 //
-//	4s          kill 2       the process of node 2 ends, unless it has the last copy of something; with dark, its machine vanishes
-//	4s          wipe 2       it ends and loses its data directory
+//	4s          kill 2       the process of node 2 dies, unless it has the last copy of something; with dark, its machine vanishes
+//	4s          wipe 2       it dies and loses its data directory
 //	4s          cut-power    all machines vanish, if they have a store
 //	4s          store-down 2 its disk fails, and so does the database
-//	4s          start 2      another life of it
-//	4s          drain 2      it ends when it is drained
+//	4s          start 2      it restarts
+//	4s          drain 2      it exits when it is drained
 //	4s          stop 2       the same, but the cluster expects it back
-//	4s          spoil 2 loses  it ends, and its files lose entities; see spoilings
+//	4s          spoil 2 loses  it dies, and its files lose entities; see spoilings
 //	4s          slow-disk 2  each write of its files takes 3 s
 //	4s          gray 2 lossy its machine is slow in this way; see grayFaults
 //	4s          pause 2 9s
-//	4s          split 1|2,3  the sides; clients reach all of them. With reset, connections are refused
+//	4s          split 1|2,3  a network partition; clients reach all sides. With reset, connections are refused
 //	4s          cut 1 3      nothing gets from node 1 to node 3, until uncut 1 3
-//	4s          lose 1 3     the link between the two breaks, and is made again
+//	4s          lose 1 3     the link between the two breaks, and is reestablished
 //	4s          clog 1       for 2 s the queues of node 1 to all others are often full
 //	4s          call buy     eight clients make this call to the shop
 //	4s          sleep 50s    they close their sockets, and resume after this time
-//	4s          mend         the network is whole again, and the stores work
-//	moved+10ms  kill 2       so long after the next table
+//	4s          mend         the network heals, and the stores work
+//	moved+10ms  kill 2       this long after the next table
 func TestSimScripts(t *testing.T) {
 	files, _ := filepath.Glob("testdata/*.txt")
 	if len(files) == 0 {
-		t.Fatal("no stories")
+		t.Fatal("no scenarios found in testdata")
 	}
 
 	for _, file := range files {
@@ -462,17 +462,17 @@ func (w *world) play(story string) {
 	w.run(time.Second, nil)
 }
 
-// The room's owner has parked calls when it is paused. It must not refuse the old ones, and then execute later ones of the same speakers.
+// The room's owner has parked calls when it is paused. It must not reject the old ones, and then execute later ones of the same senders.
 func TestSimRoom_WaitsForLease(t *testing.T) {
 	seeds(t, 3, 100, func(w *world) { w.play("nodes 3 quorum\n0s split 1,2|3\n2100ms pause 1 4750ms\n3100ms mend") })
 }
 
-// Half of all answers to a node that drains are lost for 2 s, and its link to node 1 breaks. The drain must still end soon.
+// Half of all replies to a draining node are lost for 2 s, and its link to node 1 breaks. The drain must still finish soon.
 func TestSimDrain_LosesReplies(t *testing.T) {
 	seeds(t, 3, 100, func(w *world) {
 		w.play("nodes 3\n0s clog 1\n0s clog 2\n0s drain 3\nmoved+0ms lose 1 3")
 		if !w.run(6*time.Second, func() bool { return w.slots[2].dead }) {
-			w.fail("the drain has not ended after 7 s")
+			w.fail("the drain has not finished after 7 s")
 		}
 	})
 }

@@ -34,7 +34,7 @@ import (
 const (
 	step      = 5 * time.Millisecond
 	heartbeat = 500 * time.Millisecond
-	silence   = 1500 * time.Millisecond // after which a link is given up
+	silence   = 1500 * time.Millisecond // a link times out after this long without traffic
 )
 
 // world is a cluster and its clients in a synctest bubble. The scheduler runs one goroutine at a time, so it needs no locks.
@@ -45,26 +45,26 @@ type world struct {
 	sessionTTL  time.Duration
 	slow        time.Duration // the longest delay of a link
 	forks       bool          // changes that are not durable may have been lost: in a power cut, or by a node that was cut off
-	guesses     bool          // a live node may have been taken for dead, which allows stale reads
-	hasOutages  bool          // a fault other than an orderly stop was made, so an entity may be out of reach for long
+	guesses     bool          // a live node may have been declared dead, which allows stale reads
+	hasOutages  bool          // a fault other than a graceful stop was injected, so an entity may be unreachable for long
 	letters     sync.Map      // the names of the calls whose task "mail" has run
 	database    *storetest.Memory
-	disks       []*disk // of each slot
-	resets      bool    // a cut answers with resets, not with silence
+	disks       []*disk // indexed by slot
+	resets      bool    // a cut link resets connections instead of dropping packets
 	began       time.Time
-	slots       []*node // the latest life of each node
+	slots       []*node // the latest incarnation of each node
 	cuts        map[[2]int]bool
 	links       []*link
-	actors      []func()      // further clients; each acts once in a step
+	actors      []func()      // additional clients; each acts once per step
 	minDelay    time.Duration // added to the delay of each link
 	clients     []*client
-	numbers     uint64 // of boots, links and connections
-	tables      int    // installed so far, on any node
+	numbers     uint64 // counter for the IDs of boots, links and connections
+	tables      int    // number of tables installed so far, on all nodes
 	workAnswers []workAnswer
-	quiet       bool // clients begin nothing new
+	quiet       bool // clients start no new calls
 
 	scheduler *scheduler
-	digest    *xxhash.Digest // of every message and frame so far, with its time
+	digest    *xxhash.Digest // hash of every message and frame so far, with its time
 	trace     []string
 	failed    bool
 }
@@ -73,9 +73,9 @@ type world struct {
 type disk struct {
 	log   []byte
 	files *storetest.Memory
-	gray  grayFault // of its machine
+	gray  grayFault // the gray fault of the disk's machine
 
-	restore func() // takes the files back to the last start of their node
+	restore func() // rolls the files back to the last start of their node
 }
 
 func (w *world) newDisk() *disk {
@@ -84,7 +84,7 @@ func (w *world) newDisk() *disk {
 	return d
 }
 
-// node is one life of a node. It implements core.Cluster.
+// node is one incarnation of a node. It implements core.Cluster.
 type node struct {
 	w          *world
 	slot       int
@@ -94,10 +94,10 @@ type node struct {
 	stop       func()
 	ends       map[shard.NodeID]*end
 	events     []consensus.Event
-	lease      time.Duration // when it expires
+	lease      time.Duration // when the lease expires
 	afterInput []func()      // to run when the clients have acted
-	jobs       []frame       // writes of its log and questions to the database, in order
-	leaves     time.Duration // when it ends after its goodbye; 0: it has said none
+	jobs       []frame       // pending log writes and database queries, in order
+	leaves     time.Duration // when it exits after leaving the cluster; 0 if it has not left
 
 	dead, dark, draining bool          // dark: it died without closing its sockets
 	wakes, ticks, beats  time.Duration // when a pause ends, and when the next tick and heartbeat are due
@@ -117,9 +117,9 @@ type end struct {
 	closed bool
 	heard  time.Duration
 	delay  time.Duration
-	full   time.Duration // until then the queue to the other end takes only half of the messages
+	full   time.Duration // until then the queue to the other end accepts only half of the messages
 	tried  int
-	queue  []frame // on the way to this end
+	queue  []frame // in flight to this end
 }
 
 type frame struct {
@@ -164,7 +164,7 @@ func (w *world) start(slot int) {
 	cfg.Log, cfg.Random, cfg.Started = w.disks[slot].log, w.noise.Uint64, int64(w.now())
 
 	placed := map[string]*placement.Assignment{}
-	cfg.Place = func(nodes []placement.Node, copies int) *placement.Assignment { // as on a real node, it is not there at the first call
+	cfg.Place = func(nodes []placement.Node, copies int) *placement.Assignment { // as on a real node, the first call returns nil
 		key := fmt.Sprint(nodes, copies)
 		a := placed[key]
 		if placements[key] == nil {
@@ -238,7 +238,7 @@ func (n *node) Send(to shard.NodeID, e *envelope.Envelope) error {
 	return n.carry(to, func(o *node) {
 		var e envelope.Envelope
 		if err := e.Decode(b); err != nil {
-			n.w.fail("%v", err)
+			n.w.fail("decoding an envelope: %v", err)
 		}
 		if *follow != "" && (e.Key == *follow || e.From == *follow || envelope.PlayerPrefix+e.From == *follow) {
 			n.w.logf("  %s to %s: %v %s %s ref %d offset %d flags %x term %d", n.id.Name, to.Name, e.Kind, e.Key, e.Event, e.Ref, e.Offset, e.Flags,
@@ -320,9 +320,9 @@ func (n *node) step(ev consensus.Event) {
 			n.w.logf("%s: %s", n.id.Name, a.Text)
 			n.w.forks = n.w.forks || a.Kind == consensus.FromStore || a.Kind == consensus.Founded && n.w.tables > 0
 		case consensus.Stop:
-			n.w.logf("%s ends: %v", n.id.Name, a.Err)
+			n.w.logf("%s exits: %v", n.id.Name, a.Err)
 			if n.w.cfg.HasDir || n.w.database == nil { // otherwise its claim may have been taken
-				n.w.fail("%s ends: %v", n.id.Name, a.Err)
+				n.w.fail("%s exited unexpectedly: %v", n.id.Name, a.Err)
 			}
 			n.leaves = n.w.now()
 		}
@@ -330,7 +330,7 @@ func (n *node) step(ev consensus.Event) {
 	n.ticks = min(n.ticks, n.w.now()+n.machine.NextTickIn())
 }
 
-// later does a job after a delay, unless the node dies first.
+// later runs a job after a delay, unless the node dies first.
 func (n *node) later(job func()) {
 	n.jobs = append(n.jobs, frame{n.w.now() + time.Duration(n.w.noise.Int64N(int64(n.w.slow))), job})
 }
@@ -368,7 +368,7 @@ func (w *world) passes(a, b, via *node) bool {
 	return !w.cuts[[2]int{a.slot, b.slot}] && !w.cuts[[2]int{b.slot, a.slot}]
 }
 
-// dial links two nodes that have no link, if there is a way.
+// dial links two nodes that have no link, if there is a route.
 func (w *world) dial(a, b *node) {
 	if !a.runs() || !b.runs() || a.ends[b.id] != nil || b.ends[a.id] != nil {
 		return
@@ -411,7 +411,7 @@ func (e *end) close(ev consensus.LinkDown) {
 	n.step(consensus.GossipUpdate{ID: ev.ID})
 }
 
-// receive hands the node the frames that have arrived, and notices when the link has ended.
+// receive delivers the frames that have arrived, and detects a closed or timed-out link.
 func (e *end) receive() {
 	n := e.node
 	o := e.other.node
@@ -450,7 +450,7 @@ func (e *end) receive() {
 	}
 }
 
-// act does what a process does by itself.
+// act runs the node's background work: jobs, events, heartbeats and ticks.
 func (n *node) act() {
 	w := n.w
 	defer w.scheduler.enter(n)()
@@ -491,7 +491,7 @@ func (n *node) finishInput() {
 	}
 }
 
-// run lets time pass, until done returns true if it is not nil. It reports whether that happened.
+// run advances time by d, or until the optional done returns true. It reports whether done did.
 func (w *world) run(d time.Duration, done func() bool) bool {
 	for until := w.now() + d; w.now() < until && !w.failed; {
 		sched.Sleep(step)
