@@ -24,7 +24,7 @@ func TestFormats_AreStable(t *testing.T) {
 		encode(&chunkBatch{logPosition{1, "i", 2}, 3, []chunk{{b, true}}, true}),
 	} {
 		if text, err := protocol.AppendJSON(nil, got); err != nil || !bytes.Contains(formats, text) {
-			t.Errorf("testdata/formats.jsonl lacks %s (%v)", text, err)
+			t.Errorf("testdata/formats.jsonl is missing %s (%v)", text, err)
 		}
 	}
 }
@@ -35,7 +35,7 @@ func TestPlaces(t *testing.T) {
 		"quiz:friday": {}, "quiz:..8": {}, "quiz:a..0": {}, "quiz:a..08": {}, "quiz:a..65": {}, "quiz:a..8.8": {}, "quiz:a..8.01": {},
 	} {
 		if got, ok := ParseTopic(topic); ok != (want != Location{}) || ok && got != want {
-			t.Errorf("%s: %+v, %v", topic, got, ok)
+			t.Errorf("ParseTopic(%q) = %+v, %v, want %+v", topic, got, ok, want)
 		}
 	}
 }

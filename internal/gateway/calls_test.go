@@ -45,19 +45,19 @@ func openRefs(f *openCalls) []uint64 {
 func TestKeepsCallsUntilTheyAreAnswered(t *testing.T) {
 	var f openCalls
 	now := time.Now()
-	refuse := func([]byte) { t.Fatal("refused") }
+	refuse := func([]byte) { t.Fatal("a call was rejected") }
 	batch := calls(1, 0, 2, 3)
 	if got := f.admitCalls(now, batch, refuse); string(got) != string(batch) {
-		t.Fatal("the batch was changed")
+		t.Fatal("admitCalls changed the batch")
 	}
 	if got := openRefs(&f); !slices.Equal(got, []uint64{1, 2, 3}) {
-		t.Fatalf("kept %v: casts must not be", got)
+		t.Fatalf("open refs = %v, want [1 2 3] without the cast", got)
 	}
 	if got := f.closeAnsweredCalls(replies(2)); string(got) != string(replies(2)) {
-		t.Fatal("an answer did not get through")
+		t.Fatal("closeAnsweredCalls dropped the reply to an open call")
 	}
 	if got := openRefs(&f); !slices.Equal(got, []uint64{1, 3}) {
-		t.Fatalf("open %v", got)
+		t.Fatalf("open refs = %v, want [1 3]", got)
 	}
 	for i := range f.open {
 		f.open[i].wasResent = true // sent to a second owner
@@ -66,18 +66,18 @@ func TestKeepsCallsUntilTheyAreAnswered(t *testing.T) {
 	push := protocol.AppendPush(nil, "chat:lobby", 7, "said", nil)
 	mixed := append(append(replies(1), push...), replies(3)...)
 	if got := f.closeAnsweredCalls(mixed); string(got) != string(mixed) {
-		t.Fatal("first answers and pushes must get through")
+		t.Fatal("closeAnsweredCalls dropped a first reply or a push")
 	}
 	if got := f.closeAnsweredCalls(mixed); string(got) != string(push) {
-		t.Fatal("the second answers must not reach the client, the push must")
+		t.Fatal("closeAnsweredCalls with duplicate replies did not return only the push")
 	}
 
-	f.admitCalls(now, calls(3), refuse) // the client itself sends the call again
+	f.admitCalls(now, calls(3), refuse) // the client itself retries the call
 	if got := f.closeAnsweredCalls(replies(3)); string(got) != string(replies(3)) {
-		t.Fatal("a call that the client sent again must be answered")
+		t.Fatal("closeAnsweredCalls dropped the reply to the client's retry")
 	}
 	if len(f.open) != 0 || f.bytes != 0 {
-		t.Fatalf("left: %v, %d bytes", openRefs(&f), f.bytes)
+		t.Fatalf("open refs = %v with %d bytes, want none", openRefs(&f), f.bytes)
 	}
 }
 
@@ -96,19 +96,18 @@ func TestIsBounded(t *testing.T) {
 	before := slices.Clone(batch)
 	got := f.admitCalls(time.Now(), batch, refuse)
 	if !slices.Equal(refused, []uint64{1000, 1001}) || string(got) != string(calls(0)) {
-		t.Fatalf("refused %v, %d bytes left of the batch", refused, len(got))
+		t.Fatalf("rejected refs = %v, admitted = %d bytes, want [1000 1001] and only the cast", refused, len(got))
 	}
 	if string(batch) != string(before) {
-		t.Fatal("the caller's bytes were changed")
+		t.Fatal("admitCalls modified the caller's buffer")
 	}
 }
 
-// TestMemoryIsBoundedByWhatIsOpen: one call has no answer, and thousands after it have. The open call must not keep their memory, nor lose
-// its own frame.
+// One call stays open while thousands after it complete. The open call must not retain their memory, nor lose its own frame.
 func TestMemoryIsBoundedByWhatIsOpen(t *testing.T) {
 	var f openCalls
 	now := time.Now()
-	refuse := func([]byte) { t.Fatal("refused") }
+	refuse := func([]byte) { t.Fatal("a call was rejected") }
 	f.admitCalls(now, calls(1, 2), refuse)
 	f.closeAnsweredCalls(replies(1))
 
@@ -124,15 +123,15 @@ func TestMemoryIsBoundedByWhatIsOpen(t *testing.T) {
 	}
 
 	if n := cap(f.buf.frames); n > 4*maxPooled {
-		t.Errorf("%d bytes for %d open calls", n, len(f.open))
+		t.Errorf("buffer capacity = %d bytes for %d open calls, want at most 4*maxPooled", n, len(f.open))
 	}
 	if n := cap(f.buf.list); n > 64 {
-		t.Errorf("a list of %d for %d open calls", n, len(f.open))
+		t.Errorf("list capacity = %d for %d open calls, want at most 64", n, len(f.open))
 	}
 
 	want := string(calls(openRefs(&f)...))
 	if got := f.collectForResend()[0].frames; string(got) != want || len(want) == 0 {
-		t.Errorf("sent again: %q, want %q", got, want)
+		t.Errorf("collectForResend = %q, want %q", got, want)
 	}
 }
 
@@ -145,12 +144,12 @@ func TestCall_RetryKeepsAge(t *testing.T) {
 	c.expireOldCalls(now, noOwnerTimeout, func(uint64) {})
 
 	if c.isIdle(now) || !c.isIdle(now.Add(retryWindow)) {
-		t.Error("a count must wait a moment for calls that were given up")
+		t.Error("isIdle is wrong after calls timed out, want false until retryWindow has passed")
 	}
 
 	c.admitCalls(now, protocol.AppendCall(calls(1), 2, "echo:", "another", nil), nil)
 	if all := c.collectForResend(); len(all) != 2 || !all[0].received.Equal(first) || !all[1].received.Equal(now) {
-		t.Errorf("the same call must keep its time, and another one must not: %v", all)
+		t.Errorf("collectForResend = %v, want the original time for the retry and a new time for the other call", all)
 	}
 }
 
@@ -184,7 +183,7 @@ func TestOpenCalls_ClientCannotBackdateCall(t *testing.T) {
 		open.admitCalls(first, calls(1), nil)
 		delay(&open)
 		if got := open.collectForResend()[0].received; !got.Equal(later) {
-			t.Errorf("%s: the call counts as %v older", name, later.Sub(got))
+			t.Errorf("%s: the call is backdated by %v, want 0", name, later.Sub(got))
 		}
 	}
 }

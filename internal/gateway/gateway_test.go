@@ -13,13 +13,13 @@ import (
 	"gamed/protocol"
 )
 
-// rig is a gateway with one client. It plays the client's connection and the mesh.
+// rig is the test harness: a gateway with one client. It fakes the client's connection and the mesh.
 type rig struct {
 	Conn
 	shard.Local
 	t    *testing.T
 	g    *Gateway
-	link uint64   // 0: the mesh takes nothing
+	link uint64   // 0 means that the link is down
 	log  []string // what was sent, to nodes and to the client
 
 	paused   time.Duration // how long the client's bytes have waited in the kernel
@@ -87,7 +87,7 @@ func TestOpenCallsFollowTheRoute(t *testing.T) {
 	g.TableChanged()
 	r.want("the first owner", "a:hello a:1")
 	g.Sweep(time.Now().Add(helloResendAfter + time.Millisecond))
-	r.want("HELLO has no answer", "a:hello a:1")
+	r.want("HELLO has no reply", "a:hello a:1")
 	g.Write(&envelope.Envelope{Conn: 1, Flags: envelope.FlagWelcome})
 	g.Frames(r, calls(0, 2))
 	g.Sweep(time.Now().Add(resendAfter + time.Millisecond))
@@ -96,7 +96,7 @@ func TestOpenCallsFollowTheRoute(t *testing.T) {
 	g.Frames(r, calls(3))
 	r.want("a call comes before the gateway is told of the table", "b:1 b:2 b:3")
 	g.Write(&envelope.Envelope{Conn: 1, Payload: replies(1, 1)})
-	r.want("both owners answer", "client:1=ok")
+	r.want("both owners reply", "client:1=ok")
 	r.owner(ownerB)
 	g.TableChanged()
 	r.want("the same owner with a new term", "b:2 b:3")
@@ -107,29 +107,29 @@ func TestOpenCallsFollowTheRoute(t *testing.T) {
 	g.Frames(r, protocol.AppendReplyError(nil, 5, protocol.CodeRateLimited, "", 1))
 	g.Sweep(time.Now().Add(callTimeout + time.Millisecond))
 	g.Write(&envelope.Envelope{Conn: 1, Payload: replies(2)})
-	r.want("no link, then a late answer", "client:2=unavailable client:3=unavailable client:4=unavailable")
+	r.want("no link, then a late reply", "client:2=unavailable client:3=unavailable client:4=unavailable")
 	r.link = 3
 	g.Frames(r, calls(6))
-	r.want("the calls have kept their place, and the owner learns which refs may come again",
+	r.want("the calls keep their order, and the owner learns which refs may be retried",
 		"b:5=rate_limited b:2=unavailable b:3=unavailable b:4=unavailable b:3 b:4 b:6")
 	g.Write(&envelope.Envelope{Conn: 1, Payload: replies(3, 4)})
-	r.want("nobody waits for these answers", "")
+	r.want("nobody waits for these replies", "")
 	back, _, _ := shard.Refuse(&envelope.Envelope{Kind: envelope.Frames, Conn: 1, Payload: calls(6)}, shard.ErrBusy)
 	g.Write(&back)
 	g.Frames(r, calls(7))
-	r.want("the owner's node has refused a call", "client:6=busy b:6=busy b:7")
+	r.want("the owner's node has rejected a call", "client:6=busy b:6=busy b:7")
 	r.link++
 	g.Sweep(time.Now())
 	g.Write(&envelope.Envelope{Conn: 1, Payload: protocol.AppendReplyError(nil, 7, protocol.CodeBusy, "", 0)})
 	g.Frames(r, calls(7))
-	r.want("the entity has refused a call that came twice", "b:7 client:7=unavailable b:7")
+	r.want("the entity has rejected a duplicate call", "b:7 client:7=unavailable b:7")
 
 	if !g.AcceptStateOnce(1, "chat:a") || g.AcceptStateOnce(1, "chat:a") || !g.AcceptStateOnce(1, "chat:b") {
-		t.Error("a socket takes one state of each topic")
+		t.Error("AcceptStateOnce did not return true exactly once per topic")
 	}
 }
 
-// Unavailable says "not yet". Call 1 keeps its place before call 2, and the client's repeat joins it.
+// The status unavailable is not final. Call 1 keeps its place before call 2, and the client's retry is coalesced with it.
 func TestCall_RetryIsCoalesced(t *testing.T) {
 	r := &rig{t: t, link: 1}
 	g := New(shard.NewRouter(shard.NodeID{Name: "gateway", Boot: 9}, r, rigMesh{r}), clock.New(), func(shard.NodeID) uint64 { return r.link })
@@ -142,12 +142,12 @@ func TestCall_RetryIsCoalesced(t *testing.T) {
 	g.Sweep(late)
 	r.want("the owner is silent", "a:hello a:1 client:1=unavailable")
 	if len(g.OldestOpenCalls(func(string) bool { return true })) != 1 {
-		t.Error("a count must wait a moment for the repeat")
+		t.Error("OldestOpenCalls omits the timed-out call within retryWindow")
 	}
 
 	g.Sweep(late.Add(retryWindow + time.Millisecond))
 	if len(g.OldestOpenCalls(func(string) bool { return true })) != 0 {
-		t.Error("a count must not wait for a client that does not repeat its call")
+		t.Error("OldestOpenCalls still has the timed-out call after retryWindow")
 	}
 
 	r.owner(ownerB)
@@ -155,7 +155,7 @@ func TestCall_RetryIsCoalesced(t *testing.T) {
 	r.want("the next owner", "b:1=unavailable b:1 b:2")
 	g.Frames(r, calls(1))
 	g.Write(&envelope.Envelope{Conn: 1, Payload: replies(1, 2, 1, 2)})
-	r.want("the client repeats its call", "b:1 b:2 client:1=ok client:2=ok")
+	r.want("the client retries its call", "b:1 b:2 client:1=ok client:2=ok")
 }
 
 // Without an owner the oldest call fails after noOwnerTimeout. If a younger one went on waiting, it would pass the client's retry of the
@@ -169,9 +169,9 @@ func TestYoungerCallsFailWithTheOldest(t *testing.T) {
 	sock.calls.admitCalls(now.Add(-noOwnerTimeout), calls(1), nil)
 	sock.calls.admitCalls(now, calls(2), nil)
 	r.g.Sweep(now)
-	r.want("before the limit", "")
+	r.want("before the timeout", "")
 	r.g.Sweep(now.Add(time.Millisecond))
-	r.want("after it", "client:1=unavailable client:2=unavailable")
+	r.want("after the timeout", "client:1=unavailable client:2=unavailable")
 }
 
 // A client gave up on a paused gateway, and logged in elsewhere. Its first HELLO must not pass for the later login.
@@ -181,6 +181,6 @@ func TestLogin_TimedFromArrival(t *testing.T) {
 	r.owner(ownerA)
 	r.g.Hello(r, protocol.Hello{})
 	if age := time.Since(time.UnixMilli(int64(r.received))); age < time.Hour || age > 2*time.Hour {
-		t.Errorf("the login is %v old", age)
+		t.Errorf("login age = %v, want about 1h", age)
 	}
 }

@@ -16,7 +16,7 @@ func TestOwnStream_WrittenOnceInOrder(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		var o playerPushStream
 		if out, gap := o.dropDuplicateAndEarlyPushes(protocol.AppendPush(nil, "", 1, "e", part.EmptyMap)); len(out) > 0 || !gap {
-			t.Fatal("taken before WELCOME")
+			t.Fatal("a push before WELCOME was not dropped and reported as a gap")
 		}
 
 		begin := rapid.Uint64Range(0, 3).Draw(t, "begin")
@@ -59,10 +59,10 @@ func TestOwnStream_WrittenOnceInOrder(t *testing.T) {
 			}
 
 			if sent != 0 {
-				t.Fatalf("%d other frames too many or too few", -sent)
+				t.Fatalf("other frames written - sent = %d, want 0", -sent)
 			}
 			if o.offset != last || highest > last && !gap {
-				t.Fatalf("stands at %d, wrote up to %d, saw %d: gap %v", o.offset, last, highest, gap)
+				t.Fatalf("offset = %d, want %d; highest seen = %d, gap = %v, want a gap if that is higher", o.offset, last, highest, gap)
 			}
 		}
 	})
@@ -74,10 +74,10 @@ func TestOwnStream_NotCopiedWithoutGaps(t *testing.T) {
 	if n := testing.AllocsPerRun(100, func() {
 		o.offset = 0
 		if out, _ := o.dropDuplicateAndEarlyPushes(in); len(out) != len(in) {
-			t.Fatal("something is left out")
+			t.Fatal("a frame was dropped from a stream without gaps")
 		}
 	}); n > 0 {
-		t.Errorf("%v allocations", n)
+		t.Errorf("allocations = %v, want 0", n)
 	}
 }
 

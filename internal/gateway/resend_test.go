@@ -15,7 +15,7 @@ func TestCall_RetriedAfterMove(t *testing.T) {
 	for i, want := range []bool{false, true, false} {
 		after := time.Duration(i+1) * 2 * time.Second
 		if late := c.expireOldCalls(now.Add(after), callTimeout, nil); late != want {
-			t.Errorf("after %v: late is %v", after, late)
+			t.Errorf("expireOldCalls after %v = %v, want %v", after, late, want)
 		}
 	}
 }

@@ -13,7 +13,7 @@ import (
 	"gamed/protocol"
 )
 
-// valve is a transport whose kernel takes a given number of bytes.
+// valve is a transport whose kernel buffer accepts a given number of bytes.
 type valve struct {
 	tape
 	room int
@@ -26,7 +26,7 @@ func (v *valve) write(b []byte) (int, error) {
 	return n, nil
 }
 
-// stuck returns a connection whose client does not read. Only the rest of one push is on its way.
+// stuck returns a connection whose client does not read. Only the rest of one push is queued.
 func stuck(t testing.TB, outbox int) (*Conn, *valve) {
 	t.Helper()
 	s, err := newInFakeTime(Options{Listener: noListener{}, SendQueueBytes: outbox}, &mirror{})
@@ -37,14 +37,14 @@ func stuck(t testing.TB, outbox int) (*Conn, *valve) {
 	v := &valve{room: 1 << 20}
 	c := &Conn{srv: s, transport: v}
 	if !c.dispatchInputByDialect(helloFrame("ann")) || phase(c.phase.Load()) != phaseLive {
-		t.Fatal("no WELCOME")
+		t.Fatal("the connection is not live after HELLO")
 	}
 
 	v.wrote = nil
 	v.room = 5
 	c.Send(numbered(1))
 	if c.queuedBytes() != len(numbered(1))-5 {
-		t.Fatalf("%d bytes wait", c.queuedBytes())
+		t.Fatalf("queuedBytes = %d, want one push minus 5 bytes", c.queuedBytes())
 	}
 	return c, v
 }
@@ -60,13 +60,13 @@ func (c *Conn) pushed(class part.Class, topic, key string, n int) {
 	c.Push(f, []envelope.Mark{{End: len(f), Class: class, Topic: topic, Key: key}})
 }
 
-// open lets the whole send queue out and returns what the client gets: the offset of each push of the stream, and topic, event and number
-// of the others.
+// open flushes the send queue and returns what the client receives: the offset of each stream push, and the topic, event and number of
+// each other push.
 func (v *valve) open(t testing.TB, c *Conn) (got []string) {
 	t.Helper()
 	v.room = 1 << 30
 	if !c.flushSendQueue() || c.blocked.Load() || c.sendQueue != nil {
-		t.Fatal("the outbox is not empty")
+		t.Fatal("the send queue is not empty after a flush")
 	}
 	return heard(t, v.wrote)
 }
@@ -77,7 +77,7 @@ func heard(t testing.TB, b []byte) (got []string) {
 		n := 4 + int(binary.BigEndian.Uint32(b))
 		p, ok := protocol.ParsePush(b[4:n])
 		if !ok {
-			t.Fatalf("no push: % x", b[:n])
+			t.Fatalf("frame = % x, want PUSH", b[:n])
 		}
 		b = b[n:]
 		if p.Offset > 0 {
@@ -90,7 +90,7 @@ func heard(t testing.TB, b []byte) (got []string) {
 	}
 
 	if len(b) > 0 {
-		t.Fatalf("half a frame is left: % x", b)
+		t.Fatalf("the output ends with a partial frame: % x", b)
 	}
 	return got
 }
@@ -98,7 +98,7 @@ func heard(t testing.TB, b []byte) (got []string) {
 func want(t testing.TB, got []string, what string) {
 	t.Helper()
 	if s := strings.Join(got, " "); s != what {
-		t.Fatalf("the client gets %s, want %s", s, what)
+		t.Fatalf("received pushes = %s, want %s", s, what)
 	}
 }
 
@@ -119,12 +119,12 @@ func TestOutboxConflates(t *testing.T) {
 	want(t, v.open(t, c), "1 2 a/n=4 3 b/n=5 a/n=6 4 5 a/m=7 6")
 
 	if n := value(t, c.srv.metrics.dropped[dropConflated]); n != 3 {
-		t.Errorf("%v conflated", n)
+		t.Errorf("conflated pushes = %v, want 3", n)
 	}
 
 	c.pushed(part.ClassLatest, "a", "n", 8) // nothing waits, so this push is sent at once
 	if c.sendQueue != nil {
-		t.Error("a client that reads has an outbox")
+		t.Error("a send queue is allocated for a client that keeps up")
 	}
 }
 
@@ -142,23 +142,24 @@ func TestOutboxDropsFirst(t *testing.T) {
 
 		dropped := value(t, c.srv.metrics.dropped[dropDroppable])
 		if dropped != float64(over) || c.queuedBytes() != bound/2+over-over*size {
-			t.Fatalf("%d bytes over half: %v dropped, %d wait", over, dropped, c.queuedBytes())
+			t.Fatalf("%d bytes over half the limit: dropped = %v, queuedBytes = %d, want only the excess push dropped",
+				over, dropped, c.queuedBytes())
 		}
 
 		c.pushed(part.ClassLatest, "a", "n", 3)
 		if n := value(t, c.srv.metrics.dropped[dropDroppable]); n != 2 {
-			t.Fatalf("%v dropped for what may not be", n)
+			t.Fatalf("dropped pushes = %v after a ClassLatest push, want 2", n)
 		}
 
 		c.Send(pushOf(bound - c.queuedBytes()))
 		if c.isClosing() || c.queuedBytes() != bound {
-			t.Fatalf("%d bytes wait of %d: %+v", c.queuedBytes(), bound, c.closeInfo)
+			t.Fatalf("queuedBytes = %d, want %d on an open connection; closeInfo = %+v", c.queuedBytes(), bound, c.closeInfo)
 		}
 
 		c.pushed(part.ClassDroppable, "a", "n", 4)
 		c.pushed(part.ClassLatest, "a", "n", 5) // as long as the one that it replaces
 		if c.isClosing() {
-			t.Fatalf("what takes no more room ended it: %+v", c.closeInfo)
+			t.Fatalf("pushes that need no extra space closed the connection: %+v", c.closeInfo)
 		}
 		if over == 0 {
 			want(t, v.open(t, c), "1 2 2 a/n=5")
@@ -167,7 +168,7 @@ func TestOutboxDropsFirst(t *testing.T) {
 
 		c.Send(numbered(9))
 		if !c.isClosing() || c.closeInfo.reason != ReasonSlowConsumer {
-			t.Fatal("the outbox has no bound")
+			t.Fatal("a send queue overflow did not close the connection as a slow consumer")
 		}
 	}
 
@@ -176,7 +177,7 @@ func TestOutboxDropsFirst(t *testing.T) {
 		c.pushed(part.ClassLatest, "a", fmt.Sprint(i), i)
 	}
 	if !c.isClosing() || c.closeInfo.reason != ReasonSlowConsumer {
-		t.Fatal("keys have no bound")
+		t.Fatal("an overflow with distinct keys did not close the connection as a slow consumer")
 	}
 }
 
@@ -238,7 +239,7 @@ func TestOutboxUnderRandomClients(t *testing.T) {
 		for _, what := range got {
 			at, ok := order[what]
 			if !ok || at <= before {
-				t.Fatalf("seed %d: %s is not in order, behind %d", seed, what, before)
+				t.Fatalf("seed %d: push %s arrived out of order, after push %d", seed, what, before)
 			}
 			there[what] = true
 			before = at
@@ -246,24 +247,24 @@ func TestOutboxUnderRandomClients(t *testing.T) {
 
 		for _, what := range sent {
 			if !strings.Contains(what, "/") && !there[what] {
-				t.Fatalf("seed %d: %s of the stream is missing", seed, what)
+				t.Fatalf("seed %d: stream push %s is missing", seed, what)
 			}
 		}
 
 		for _, what := range last {
 			if !there[what] {
-				t.Fatalf("seed %d: %s is missing, the newest", seed, what)
+				t.Fatalf("seed %d: push %s, the latest of its key, is missing", seed, what)
 			}
 		}
 
 		if n := value(t, c.srv.metrics.dropped[dropConflated]) + value(t, c.srv.metrics.dropped[dropDroppable]); int(n) != len(sent)-len(got) {
-			t.Fatalf("seed %d: %v counted, of %d sent %d came", seed, n, len(sent), len(got))
+			t.Fatalf("seed %d: dropped = %v, want %d sent - %d received", seed, n, len(sent), len(got))
 		}
 	}
 }
 
-// The write deadline applies to the bytes that waited when it was set. Pushes that were replaced or dropped need not leave. Bytes that
-// came later have their own deadline.
+// The write deadline applies to the bytes that were queued when it was set, except for replaced or dropped pushes. Bytes that were
+// queued later have their own deadline.
 func TestOutboxDeadlineIsOfWhatWaited(t *testing.T) {
 	c, v := stuck(t, 1<<16)
 	c.pushed(part.ClassLatest, "a", "n", 1)
@@ -282,20 +283,20 @@ func TestOutboxDeadlineIsOfWhatWaited(t *testing.T) {
 	v.room = left - 1
 
 	if c.flushSendQueue() || c.sendQueue.deadline != by {
-		t.Fatal("a byte is missing, and there is a new deadline")
+		t.Fatal("the write deadline was reset with one byte still unsent")
 	}
 
 	v.room = 1
 	if c.flushSendQueue() || c.sendQueue.deadline <= by {
-		t.Fatal("all has left, and there is no new deadline")
+		t.Fatal("the write deadline was not extended after its bytes were sent")
 	}
 	if at := c.srv.enforceDeadlines(c, by); at != c.sendQueue.deadline || c.isClosing() {
-		t.Fatalf("looked at again at %d, want %d", at, c.sendQueue.deadline)
+		t.Fatalf("enforceDeadlines = %d, want %d and an open connection", at, c.sendQueue.deadline)
 	}
 
 	c.srv.enforceDeadlines(c, c.sendQueue.deadline)
 	if !c.isClosing() || c.closeInfo.reason != ReasonSlowConsumer {
-		t.Fatal("the second deadline does not hold")
+		t.Fatal("the second write deadline did not close the connection as a slow consumer")
 	}
 }
 
@@ -321,22 +322,22 @@ func (q *sendBacklog) checkCounters(t testing.TB) {
 			case part.ClassLatest:
 				latest++
 				if q.latest[p.id] != p {
-					t.Fatalf("%v is not the latest", p.id)
+					t.Fatalf("queued entry %v is not in the latest index", p.id)
 				}
 			case part.ClassKept:
 			}
 			if p.prev != prev || p.queue != l {
-				t.Fatal("a link is wrong")
+				t.Fatal("a queue entry has a wrong prev or queue pointer")
 			}
 		}
 
 		if l.tail != prev || l.size != size-before {
-			t.Fatalf("the lane %q has the size %d, want %d, or a wrong tail", l.topic, l.size, size-before)
+			t.Fatalf("topic queue %q: size = %d, want %d and the last entry as its tail", l.topic, l.size, size-before)
 		}
 	}
 
 	if size != q.size || droppable != q.droppable || latest != len(q.latest) {
-		t.Fatalf("size %d droppable %d latest %d, want %d %d %d", q.size, q.droppable, len(q.latest), size, droppable, latest)
+		t.Fatalf("size, droppable, latest = %d, %d, %d, want %d, %d, %d", q.size, q.droppable, len(q.latest), size, droppable, latest)
 	}
 }
 
@@ -351,7 +352,7 @@ func TestMarksDoNotAllocate(t *testing.T) {
 			c.transport = &sinkhole{}
 		}
 		if n := testing.AllocsPerRun(1000, func() { c.Push(f, marks) }); n != 0 || reads != (c.sendQueue == nil) {
-			t.Fatalf("reads %v: %v allocations", reads, n)
+			t.Fatalf("client reads=%v: allocations = %v, want 0, and a send queue only if it does not read", reads, n)
 		}
 	}
 }
@@ -386,7 +387,7 @@ func TestSlowClientGetsTheLatest(t *testing.T) {
 
 		c.Send(numbered(uint64(n + 1)))
 		if outbox.Name != "outbox_bytes" || outbox.By != "ann" || outbox.Used <= 0 || outbox.Used > 2*chunkSize {
-			t.Fatalf("%+v", outbox)
+			t.Fatalf("limit = %+v, want outbox_bytes with up to two chunks used by ann", outbox)
 		}
 
 		c.Goaway(protocol.CodeDraining, "", 0)
@@ -403,10 +404,10 @@ func TestSlowClientGetsTheLatest(t *testing.T) {
 			got = append(got, next())
 		}
 		if last := got[len(got)-2]; last != newest {
-			t.Fatalf("the last is %s, want %s", last, newest)
+			t.Fatalf("last ClassLatest push = %s, want %s", last, newest)
 		}
 		if dropped := value(t, s.metrics.dropped[dropConflated]); int(dropped)+len(got) != n+many+1 {
-			t.Fatalf("%v conflated, of %d sent %d came", dropped, n+many+1, len(got))
+			t.Fatalf("conflated = %v, want %d sent - %d received", dropped, n+many+1, len(got))
 		}
 
 		if text {

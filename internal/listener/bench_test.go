@@ -21,8 +21,8 @@ func (noListener) Accept() (net.Conn, error) { return nil, net.ErrClosed }
 func (noListener) Close() error              { return nil }
 func (noListener) Addr() net.Addr            { return &net.TCPAddr{} }
 
-// mirror is the cheapest echo handler. It answers each CALL with a REPLY, and all calls of one read with one write. Each connection needs
-// its own.
+// mirror is the cheapest echo handler. It replies to each CALL, with one write for all calls of one read. Each connection
+// needs its own.
 type mirror struct{ out []byte }
 
 func (h *mirror) Hello(c *Conn, _ protocol.Hello) { c.Welcome(welcomeFrame(c.Player())) }
@@ -159,6 +159,6 @@ func BenchmarkIdle(b *testing.B) {
 		for _, c := range conns {
 			_ = c.Close()
 		}
-		testkit.Await(b, "all closed", func() bool { return s.Count() == 0 })
+		testkit.Await(b, "all connections are closed", func() bool { return s.Count() == 0 })
 	}
 }

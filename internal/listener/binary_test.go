@@ -21,7 +21,7 @@ func TestEcho(t *testing.T) {
 	p.send(helloFrame("ann"), call(1, "before welcome"), call(0, "cast"), call(2, "b"))
 
 	if w, ok := protocol.ParseWelcome(p.frame()); !ok || w.Player != "ann" {
-		t.Fatalf("welcome %+v", w)
+		t.Fatalf("WELCOME = %+v, want player ann", w)
 	}
 
 	p.expectReply(1, "before welcome")
@@ -31,19 +31,20 @@ func TestEcho(t *testing.T) {
 	sent, _ := protocol.ParsePong(b)
 	if at, ok := protocol.PongTime(b); !ok || !bytes.Equal(sent, protocol.AppendStr(nil, "t")) ||
 		time.Since(time.UnixMilli(at)).Abs() > patience {
-		t.Fatalf("pong % x", b)
+		t.Fatalf("frame = % x, want PONG with the PING's payload and the current time", b)
 	}
 
 	c := h.only(t)
 	if c.ID() == 0 || c.Player() != "ann" || c.Role() != part.AnyRole || c.Text() || !c.RemoteAddr().Addr().IsLoopback() {
-		t.Fatalf("conn %d %q %q %v %v", c.ID(), c.Player(), c.Role(), c.Text(), c.RemoteAddr())
+		t.Fatalf("ID, Player, Role, Text, RemoteAddr = %d, %q, %q, %v, %v, want ann's binary loopback connection",
+			c.ID(), c.Player(), c.Role(), c.Text(), c.RemoteAddr())
 	}
 
 	p.send(call(3, "last"), protocol.AppendBye(nil), call(4, "after bye"))
 	p.expectReply(3, "last")
 	p.expectEnd()
 	if r := h.reason(t); r != ReasonBye || h.byes != 1 || len(h.calls) != 4 {
-		t.Fatalf("reason %v, %d byes, calls %q", r, h.byes, h.calls)
+		t.Fatalf("close reason = %v, BYEs = %d, calls = %q, want ReasonBye, 1 BYE, 4 calls", r, h.byes, h.calls)
 	}
 }
 
@@ -73,7 +74,7 @@ func TestSplits(t *testing.T) {
 		}()
 
 		if _, ok := protocol.ParseWelcome(p.frame()); !ok {
-			t.Fatal("no welcome")
+			t.Fatal("the first frame is not WELCOME")
 		}
 		for i := range calls {
 			p.expectReply(uint64(i+1), strings.Repeat("x", i%7*i%97))
@@ -91,7 +92,7 @@ func TestLargestFrame(t *testing.T) {
 
 	f := call(1, text)
 	if frameLen(f) != protocol.MaxFrameIn {
-		t.Fatalf("the test's frame has %d bytes", frameLen(f))
+		t.Fatalf("test frame = %d bytes, want MaxFrameIn", frameLen(f))
 	}
 	for ref := range uint64(3) {
 		p.send(call(ref+1, text))
@@ -100,7 +101,7 @@ func TestLargestFrame(t *testing.T) {
 
 	p.send(call(9, text+"z")[:4])
 	if g := p.expectGoaway(protocol.CodeFrameTooLarge); g.RetryMS != -1 {
-		t.Fatalf("retry %d", g.RetryMS)
+		t.Fatalf("RetryMS = %d, want -1", g.RetryMS)
 	}
 }
 
@@ -153,18 +154,18 @@ func TestRefusals(t *testing.T) {
 			p.send(tc.sent)
 			g := p.expectGoaway(tc.code)
 			if g.RetryMS != -1 || len(g.Addrs) != 1 || g.Reason == "" {
-				t.Fatalf("goaway %+v", g)
+				t.Fatalf("GOAWAY = %+v, want RetryMS -1, one address and a reason", g)
 			}
 
 			if tc.login {
 				if r := h.reason(t); string(r) != string(tc.code) {
-					t.Fatalf("reason %v", r)
+					t.Fatalf("close reason = %v, want the GOAWAY code", r)
 				}
 			}
 
-			testkit.Await(t, "closed", func() bool { return s.Count() == 0 })
+			testkit.Await(t, "the connection is closed", func() bool { return s.Count() == 0 })
 			if len(h.hellos) > 0 != tc.login {
-				t.Fatalf("the handler heard %d hellos", len(h.hellos))
+				t.Fatalf("Hello calls = %d, want one only after a valid login", len(h.hellos))
 			}
 		})
 	}
@@ -177,12 +178,12 @@ func TestDialect_Missing(t *testing.T) {
 			p := dial(t, s)
 			p.send([]byte(first))
 			p.expectClosed()
-			testkit.Await(t, "closed", func() bool { return s.Count() == 0 })
+			testkit.Await(t, "the connection is closed", func() bool { return s.Count() == 0 })
 		})
 	}
 }
 
-// A client makes a mistake while it is still sending. It must still be able to read why it was disconnected.
+// A client violates the protocol while it is still sending. It must still be able to read why it was disconnected.
 func TestGoawaySurvivesUnreadInput(t *testing.T) {
 	s := start(t, newEcho(), nil)
 	for range 20 {
@@ -225,10 +226,10 @@ func TestTokens(t *testing.T) {
 	p := dial(t, s)
 	p.send(protocol.AppendHello(nil, protocol.Hello{V: 1, Token: "good", HasToken: true, Name: "bob", HasName: true}))
 	if w, _ := protocol.ParseWelcome(p.frame()); w.Player != "ann" {
-		t.Fatalf("the name won over the token: %+v", w)
+		t.Fatalf("WELCOME = %+v, want the token's player ann", w)
 	}
 	if c := h.only(t); c.Role() != "host" {
-		t.Fatalf("role %q", c.Role())
+		t.Fatalf("Role = %q, want host", c.Role())
 	}
 }
 
@@ -239,7 +240,8 @@ func TestHeldBeforeWelcome(t *testing.T) {
 	p := dial(t, s)
 	p.send(helloFrame("ann"), call(1, "early"))
 	c := h.only(t)
-	testkit.Await(t, "the early call", func() bool { h.mu.Lock(); defer h.mu.Unlock(); return len(h.calls) == 1 })
+	testkit.Await(t, "the handler has the call sent before WELCOME",
+		func() bool { h.mu.Lock(); defer h.mu.Unlock(); return len(h.calls) == 1 })
 	c.Send(protocol.AppendPush(nil, "chat:x", 1, "said", nil))
 	c.Send(protocol.AppendPush(nil, "chat:x", 2, "said", nil))
 	c.Welcome(welcomeFrame("ann"))
@@ -247,7 +249,7 @@ func TestHeldBeforeWelcome(t *testing.T) {
 	c.Send(protocol.AppendPush(nil, "chat:x", 3, "said", nil))
 
 	if w, ok := protocol.ParseWelcome(p.frame()); !ok || w.Player != "ann" {
-		t.Fatalf("welcome first, got %+v", w)
+		t.Fatalf("first frame = %+v, want WELCOME for ann", w)
 	}
 
 	p.expectReply(1, "early")
@@ -270,7 +272,7 @@ func TestHeldInput_OverLimit(t *testing.T) {
 	p.expectGoaway(protocol.CodeSlowConsumer)
 
 	if r := h.reason(t); r != ReasonSlowConsumer {
-		t.Fatalf("reason %v", r)
+		t.Fatalf("close reason = %v, want ReasonSlowConsumer", r)
 	}
 }
 
@@ -285,10 +287,10 @@ func TestGoawayAndClose(t *testing.T) {
 	c.Send(call(1, "dropped"))
 
 	if g := p.expectGoaway(protocol.CodeReplaced); g.Reason != "elsewhere" {
-		t.Fatalf("%+v", g)
+		t.Fatalf("GOAWAY = %+v, want the first reason, elsewhere", g)
 	}
 	if r := h.reason(t); r != Reason(protocol.CodeReplaced) {
-		t.Fatalf("reason %v", r)
+		t.Fatalf("close reason = %v, want replaced", r)
 	}
 
 	c.Send(call(1, "dropped too"))
@@ -303,12 +305,12 @@ func TestGoawayAndClose(t *testing.T) {
 	c.Close()
 
 	if f, ok := protocol.ParsePush(p.frame()); !ok || string(f.Event) != "last" {
-		t.Fatal("what was sent before Close must arrive")
+		t.Fatal("the push sent before Close did not arrive")
 	}
 
 	p.expectEnd()
 	if r := h.reason(t); r != ReasonClosed {
-		t.Fatalf("reason %v", r)
+		t.Fatalf("close reason = %v, want ReasonClosed", r)
 	}
 }
 
@@ -321,14 +323,14 @@ func TestPeerCloses(t *testing.T) {
 	_ = p.Close()
 
 	if r := h.reason(t); r != ReasonPeer && r != ReasonReset {
-		t.Fatalf("reason %v", r)
+		t.Fatalf("close reason = %v, want ReasonPeer or ReasonReset", r)
 	}
 	if len(h.calls) != 1 {
-		t.Fatalf("calls %q", h.calls)
+		t.Fatalf("calls = %q, want one", h.calls)
 	}
 }
 
-// late is a handler that answers a call only when the test says so. After BYE it closes when it has answered.
+// late is a handler that leaves replies, and the close after BYE, to the test.
 type late struct {
 	collector
 	bye chan *Conn
@@ -341,14 +343,14 @@ func TestByeWaitsForTheAnswersBeforeIt(t *testing.T) {
 	p := dial(t, start(t, h, nil))
 	p.send(helloFrame("ann"), call(1, "x"), protocol.AppendBye(nil))
 	if w, ok := protocol.ParseWelcome(p.frame()); !ok || w.Player != "ann" {
-		t.Fatal("no WELCOME")
+		t.Fatal("the first frame is not WELCOME for ann")
 	}
 
 	c := <-h.bye
 	c.Send(protocol.AppendReply(nil, 1, part.EmptyMap))
 	c.Close()
 	if r, ok := protocol.ParseReply(p.frame()); !ok || r.Ref != 1 {
-		t.Fatal("the answer to a call before BYE was lost")
+		t.Fatal("the reply to a call before BYE was lost")
 	}
 	p.expectEnd()
 }

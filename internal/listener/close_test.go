@@ -17,7 +17,7 @@ func TestClientsLearnSamplesOfALargeCluster(t *testing.T) {
 	for range 1000 {
 		addrs := c.sampleOtherNodeAddrs()
 		if len(addrs) != maxAddrs || !slices.IsSorted(addrs) {
-			t.Fatalf("a client is told %q", addrs)
+			t.Fatalf("sampleOtherNodeAddrs = %q, want maxAddrs sorted addresses", addrs)
 		}
 		for _, addr := range addrs {
 			named[addr] = true
@@ -25,6 +25,6 @@ func TestClientsLearnSamplesOfALargeCluster(t *testing.T) {
 	}
 
 	if len(named) != len(all) {
-		t.Errorf("only %d of %d nodes were ever named", len(named), len(all))
+		t.Errorf("distinct sampled nodes = %d, want %d", len(named), len(all))
 	}
 }

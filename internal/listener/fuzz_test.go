@@ -52,7 +52,7 @@ func play(c *Conn, all bool) {
 	}
 }
 
-// strict is a handler that panics if the listener breaks a promise.
+// strict is a handler that panics if the listener violates the Handler contract.
 type strict struct {
 	state int // 0: nothing yet, 1: Hello, 2: Bye, 3: Closed
 	calls int
@@ -128,18 +128,18 @@ func FuzzBytes(f *testing.F) {
 			c := &Conn{id: 1, srv: s, transport: tp, remote: newCompactAddr(netip.MustParseAddrPort("127.0.0.1:1"))}
 			play(c, i == 0)
 
-			if c.dialect == dialectHTTP { // net/http answers on a goroutine of its own
+			if c.dialect == dialectHTTP { // net/http replies on a goroutine of its own
 				return
 			}
 			if !tp.closed || h.state == 1 || h.state == 2 || phase(c.phase.Load()) != phaseClosed || c.partial != nil || c.sendQueue != nil {
-				t.Fatalf("not over: state %d", h.state)
+				t.Fatalf("the connection is not fully closed and released; handler state = %d", h.state)
 			}
 
 			if c.dialect == dialectBinary {
 				for w := tp.wrote; len(w) > 0; {
 					n := frameLen(w)
 					if len(w) < 4+n || protocol.CheckFrame(w[4:4+n]) != nil {
-						t.Fatalf("wrote % x", w)
+						t.Fatalf("output = % x, want valid frames", w)
 					}
 					w = w[4+n:]
 				}
@@ -148,7 +148,7 @@ func FuzzBytes(f *testing.F) {
 		}
 
 		if calls[0] != calls[1] {
-			t.Fatalf("cut differently, %d or %d calls", calls[0], calls[1])
+			t.Fatalf("calls = %d and %d for two splits of the same input, want equal counts", calls[0], calls[1])
 		}
 	})
 }

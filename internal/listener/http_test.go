@@ -14,7 +14,7 @@ import (
 	"gamed/protocol"
 )
 
-// ask sends one HTTP request on a new connection and returns the answer with its body. headers are further lines.
+// ask sends one HTTP request on a new connection and returns the response with its body. headers are further lines.
 func ask(t *testing.T, s *Server, method, path string, headers ...string) (*http.Response, string) {
 	t.Helper()
 	p := dial(t, s)
@@ -23,7 +23,7 @@ func ask(t *testing.T, s *Server, method, path string, headers ...string) (*http
 	return p.answer(method)
 }
 
-// answer reads the last answer of a connection.
+// answer reads the last response of a connection.
 func (p *peer) answer(method string) (*http.Response, string) {
 	p.t.Helper()
 	r, text := p.nextAnswer(method)
@@ -63,7 +63,7 @@ func TestPlainHTTP(t *testing.T) {
 		withRoute("GET /panic", func(http.ResponseWriter, *http.Request) { panic("a route's mistake") })(o)
 	})
 	if r, _ := ask(t, s, "GET", "/healthz"); r.StatusCode != http.StatusServiceUnavailable {
-		t.Errorf("a node that is not ready: %s", r.Status)
+		t.Errorf("GET /healthz before ready = %s, want 503", r.Status)
 	}
 
 	isReady.Store(true)
@@ -80,7 +80,7 @@ func TestPlainHTTP(t *testing.T) {
 			t.Errorf("%s: %s %q, want %d", request, r.Status, text, want)
 		}
 	}
-	testkit.Await(t, "all are closed", func() bool { return s.Count() == 0 })
+	testkit.Await(t, "all connections are closed", func() bool { return s.Count() == 0 })
 }
 
 func TestRequestBodies(t *testing.T) {
@@ -109,7 +109,7 @@ func TestRequestBodies(t *testing.T) {
 	}
 }
 
-// A long answer is written as fast as the client reads. A client that does not read loses its connection, and the handler ends.
+// A long response is written as fast as the client reads. A client that does not read is disconnected, and the handler returns.
 func TestLongAnswers(t *testing.T) {
 	t.Parallel()
 	long := bytes.Repeat([]byte("0123456789abcdef"), 1<<20)
@@ -119,18 +119,18 @@ func TestLongAnswers(t *testing.T) {
 		results <- err
 	})
 	if _, got := ask(t, start(t, newEcho(), route), "GET", "/"); got != string(long) || <-results != nil {
-		t.Fatalf("%d of %d bytes", len(got), len(long))
+		t.Fatalf("response body = %d bytes, want %d without a write error", len(got), len(long))
 	}
 
 	s := start(t, newEcho(), route)
 	dial(t, s).send([]byte("GET / HTTP/1.0\r\n\r\n"))
-	s.clock.advanceUntil(t, "the handler has ended", func() bool { return len(results) == 1 })
+	s.clock.advanceUntil(t, "the handler has returned", func() bool { return len(results) == 1 })
 	if <-results == nil {
-		t.Fatal("16 MiB were taken for a client that does not read")
+		t.Fatal("Write of 16 MiB to a client that does not read succeeded, want an error")
 	}
 }
 
-// Requests that never end keep neither players nor health checks out.
+// Requests that hang block neither players nor health checks.
 func TestSlowHTTPClients(t *testing.T) {
 	t.Parallel()
 	plainOnly(t)
@@ -145,13 +145,13 @@ func TestSlowHTTPClients(t *testing.T) {
 	for i := range int64(maxExchanges + 20) {
 		dial(t, s).send([]byte("GET /slow HTTP/1.0\r\n\r\n"))
 		if i == 20 || i == maxExchanges+19 {
-			testkit.Await(t, "the handlers have begun", func() bool { return begun.Load() == i+1 })
+			testkit.Await(t, "the handlers have started", func() bool { return begun.Load() == i+1 })
 		}
 	}
 
-	testkit.Await(t, "the oldest made room", func() bool { return running.Load() == maxExchanges })
+	testkit.Await(t, "the oldest requests are evicted", func() bool { return running.Load() == maxExchanges })
 	if r, _ := ask(t, s, "GET", "/healthz"); r.StatusCode != http.StatusOK {
-		t.Fatal(r.Status)
+		t.Fatalf("GET /healthz = %s, want 200", r.Status)
 	}
 	dial(t, s).hello("ann")
 }
@@ -161,20 +161,20 @@ func TestRequestsThatAreNeverCompleted(t *testing.T) {
 	s := start(t, newEcho(), func(o *Options) { o.FrameTimeout = tick }) // net/http enforces this one, in real time
 	dial(t, s).send([]byte("POST /guest HTTP/1.1\r\nHost:"))
 	dial(t, s).send([]byte("POST /guest HTTP/1.1\r\nHost: x\r\nContent-Length: 9\r\n\r\n1"))
-	s.clock.advanceUntil(t, "both are closed", func() bool { return value(t, s.metrics.accepted) == 2 && s.Count() == 0 })
+	s.clock.advanceUntil(t, "both connections are closed", func() bool { return value(t, s.metrics.accepted) == 2 && s.Count() == 0 })
 }
 
 func TestGuests(t *testing.T) {
 	s := start(t, newEcho(), func(o *Options) { withGuests(o); behindProxy(o); o.GuestRate = 1 })
 	r, text := ask(t, s, "POST", "/guest", "Origin: https://play.example.com")
 	if text != `{"player":"guest-1","token":"t"}`+"\n" || r.Header.Get("Access-Control-Allow-Origin") != "https://play.example.com" {
-		t.Fatalf("%+v %s", r, text)
+		t.Fatalf("POST /guest = %+v %s, want guest-1 and a CORS header", r, text)
 	}
 	if r, _ := ask(t, s, "POST", "/guest", "Origin: https://evil.example"); r.StatusCode != http.StatusForbidden {
-		t.Errorf("another page: %s", r.Status)
+		t.Errorf("POST /guest from another origin = %s, want 403", r.Status)
 	}
 	if r, _ := ask(t, s, "GET", "/guest"); r.StatusCode != http.StatusMethodNotAllowed {
-		t.Errorf("GET: %s", r.Status)
+		t.Errorf("GET /guest = %s, want 405", r.Status)
 	}
 
 	admitted := 0
@@ -185,10 +185,10 @@ func TestGuests(t *testing.T) {
 	}
 
 	if admitted != guestBurst {
-		t.Errorf("%d guests of one address", admitted)
+		t.Errorf("guests admitted from one address = %d, want guestBurst", admitted)
 	}
 	if r, _ := ask(t, s, "POST", "/game/guest", "X-Forwarded-For: 203.0.113.9"); r.StatusCode != http.StatusOK {
-		t.Errorf("another address: %s", r.Status)
+		t.Errorf("POST /game/guest from another address = %s, want 200", r.Status)
 	}
 	wantAdvice(t, s, "--guests-per-address")
 }
@@ -201,7 +201,7 @@ func wantAdvice(t *testing.T, s *Server, text string) {
 			return
 		}
 	}
-	t.Errorf("operators are not told of %s", text)
+	t.Errorf("Limits has no advice that contains %s", text)
 }
 
 func TestForwardedHeaders(t *testing.T) {
@@ -215,23 +215,23 @@ func TestForwardedHeaders(t *testing.T) {
 		"6.6.6.6\r\nX-Forwarded-For: 203.0.113.7:1": "203.0.113.7:", "6.6.6.6, unknown": "127.0.0.1:",
 	} {
 		if _, got := ask(t, proxied, "GET", "/who", "X-Forwarded-For: "+header); !strings.HasPrefix(got, want) {
-			t.Errorf("%q: the client is %s, want %s", header, got, want)
+			t.Errorf("X-Forwarded-For %q: RemoteAddr = %s, want %s", header, got, want)
 		}
 	}
 
 	if _, got := ask(t, open, "GET", "/who", "X-Forwarded-For: 6.6.6.6"); !strings.HasPrefix(got, "127.0.0.1:") {
-		t.Errorf("a stranger is believed: %s", got)
+		t.Errorf("RemoteAddr = %s with an untrusted X-Forwarded-For, want 127.0.0.1", got)
 	}
 
 	p := dial(t, proxied)
 	p.send(proxyHeader("203.0.113.7:1"), []byte("GET /who HTTP/1.0\r\nX-Forwarded-For: 6.6.6.6\r\n\r\n"))
 	if _, got := p.answer("GET"); got != "203.0.113.7:1" {
-		t.Errorf("a client behind a TCP balancer is believed: %s", got)
+		t.Errorf("RemoteAddr = %s, want 203.0.113.7:1 from the PROXY header", got)
 	}
 
 	for s, want := range map[*Server]string{proxied: "wss://play.example.com", open: "ws://play.example.com"} {
 		if _, got := ask(t, s, "GET", "/config.json", "X-Forwarded-Proto: https"); !strings.Contains(got, `"`+want) {
-			t.Errorf("%s, want %s", got, want)
+			t.Errorf("GET /config.json = %s, want it to contain %s", got, want)
 		}
 	}
 }
@@ -248,13 +248,13 @@ func TestWebSocketBehindAWebProxy(t *testing.T) {
 	p := browse(t, s, "X-Forwarded-For: 203.0.113.7", "X-Forwarded-Proto: https", "X-Forwarded-Host: a.example", "Origin: http://a.example")
 	p.send(webFrame(webText, webHello))
 	if w := p.message(webText); !strings.Contains(w, `"addrs":["wss://10.0.0.2:7300","wss://play.example/game"]`) {
-		t.Error(w)
+		t.Errorf("WELCOME = %s, want two distinct wss addresses", w)
 	}
 
 	second := dial(t, s)
 	second.send(webRequest("X-Forwarded-For: 203.0.113.7"))
 	if r, _ := second.answer("GET"); r.StatusCode != http.StatusTooManyRequests {
-		t.Errorf("a second socket of the address: %s", r.Status)
+		t.Errorf("second WebSocket from one address = %s, want 429", r.Status)
 	}
 
 	browse(t, s, "X-Forwarded-For: 203.0.113.8")
@@ -269,9 +269,9 @@ func TestWebSocketBehindAWebProxy(t *testing.T) {
 	late.send(webRequest("X-Forwarded-For: 203.0.113.9"))
 
 	if r, _ := late.answer("GET"); r.StatusCode != http.StatusServiceUnavailable {
-		t.Errorf("in a drain the proxy must try another node: %s", r.Status)
+		t.Errorf("status during a drain = %s, want 503 so that the proxy tries another node", r.Status)
 	}
 	if addr := (&Conn{}).formatAddrForClient("wss://play.example/game"); addr != "" {
-		t.Errorf("a client without WebSocket gets %s", addr)
+		t.Errorf("formatAddrForClient = %s for a client without WebSocket, want empty", addr)
 	}
 }

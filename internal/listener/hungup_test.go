@@ -27,14 +27,14 @@ func TestHungUp(t *testing.T) {
 			seen := make(chan bool)
 			h.mute = func(conn *Conn) bool { // this runs on the reader's goroutine, so nothing is read meanwhile
 				if conn.HungUp() {
-					t.Error("over before it ended")
+					t.Error("HungUp = true before the client closed, want false")
 				}
 				seen <- true
 				<-seen
 				if c.want {
-					testkit.Await(t, "the end is known", conn.HungUp)
+					testkit.Await(t, "HungUp returns true", conn.HungUp)
 				} else if conn.HungUp() {
-					t.Error("over, and it waits for its answers")
+					t.Error("HungUp = true after a half-close, want false")
 				}
 				seen <- true
 				return false
@@ -62,9 +62,9 @@ func TestSilence(t *testing.T) {
 	began := time.Now()
 	p.hello("ann")
 	conn := h.only(t)
-	testkit.Await(t, "the silence grows", func() bool { return conn.Silence() >= wait })
+	testkit.Await(t, "Silence reaches 50 ms", func() bool { return conn.Silence() >= wait })
 
 	if silence := conn.Silence(); silence > time.Since(began)+wait {
-		t.Errorf("silent for %v after %v", silence, time.Since(began))
+		t.Errorf("Silence = %v, want at most the elapsed %v", silence, time.Since(began))
 	}
 }

@@ -33,11 +33,11 @@ func bodies(b []byte) (all [][]byte) {
 func TestFlood_DoesNotDelayOtherTopic(t *testing.T) {
 	c, v := stuck(t, 256<<10)
 	c.Interleave()
-	const perLine = 1000 // bytes that the client reads while a line of 2,000 is said
+	const perLine = 1000 // bytes that the client reads for each chat line of 2,000 bytes
 	asked := map[int]int{}
 	for line := 2; !c.isClosing(); line++ {
 		if line > 1000 {
-			t.Fatal("the lane has no bound")
+			t.Fatal("the connection is still open after 1,000 lines, want a topic queue overflow")
 		}
 		q := len(asked) + 1
 		if c.queuedBytes() > 250<<10 || line%10 == 0 {
@@ -52,7 +52,7 @@ func TestFlood_DoesNotDelayOtherTopic(t *testing.T) {
 	}
 
 	if c.closeInfo.reason != ReasonSlowConsumer || c.closeInfo.retryMS != 0 {
-		t.Fatalf("%+v", c.closeInfo)
+		t.Fatalf("closeInfo = %+v, want ReasonSlowConsumer and retryMS 0", c.closeInfo)
 	}
 
 	endedAt := len(v.wrote)
@@ -62,28 +62,28 @@ func TestFlood_DoesNotDelayOtherTopic(t *testing.T) {
 
 	for q, at := range asked {
 		if late := bytes.Index(v.wrote, pushTo("show:x", q, 300)) - at; late < 0 || late > 2*chunkSize {
-			t.Errorf("question %d came after %d bytes", q, late)
+			t.Errorf("question %d came after %d bytes, want at most two chunks", q, late)
 		}
 	}
 
 	all := bodies(v.wrote)
 	line := uint64(0)
 	if _, isGoaway := protocol.ParseGoaway(all[len(all)-1]); !isGoaway || len(v.wrote)-endedAt > 2*chunkSize {
-		t.Errorf("GOAWAY is the last frame: %v; it came after %d bytes", isGoaway, len(v.wrote)-endedAt)
+		t.Errorf("last frame is GOAWAY = %v after %d bytes, want true within two chunks", isGoaway, len(v.wrote)-endedAt)
 	}
 
 	for _, body := range all {
 		if p, _ := protocol.ParsePush(body); string(p.Topic) == "chat:x" {
 			line++
 			if p.Offset != line {
-				t.Fatalf("line %d instead of %d", p.Offset, line)
+				t.Fatalf("chat offset = %d, want %d", p.Offset, line)
 			}
 		}
 	}
 }
 
-// Pushes, answers with a topic and marked pushes of random topics, also more topics than topic queues. All keep their order within a topic,
-// and no push overtakes an answer without a topic.
+// Sends pushes, replies and marked pushes on random topics, also on more topics than there are topic queues. The order within a topic
+// is preserved, and no push overtakes a reply without a topic.
 func TestLanesKeepTheOrderOfATopic(t *testing.T) {
 	t.Parallel()
 	for seed := range uint64(20) {
@@ -127,14 +127,14 @@ func TestLanesKeepTheOrderOfATopic(t *testing.T) {
 				n = p.Offset
 			}
 			if topic := topicOf[n]; n <= last[topic] || topic == "" && n < highest {
-				t.Fatalf("seed %d: frame %d of topic %q came too late", seed, n, topic)
+				t.Fatalf("seed %d: frame %d of topic %q arrived out of order", seed, n, topic)
 			}
 			last[topicOf[n]] = n
 			highest = max(highest, n)
 		}
 
 		if len(all) != len(topicOf) {
-			t.Fatalf("seed %d: %d of %d frames came", seed, len(all), len(topicOf))
+			t.Fatalf("seed %d: received frames = %d, want %d", seed, len(all), len(topicOf))
 		}
 	}
 }
@@ -148,11 +148,11 @@ func TestLanesHaveABoundTogether(t *testing.T) {
 		c.Send(slices.Repeat(pushTo("t:"+strconv.Itoa(i), 1, 1000), 15))
 	}
 	if c.isClosing() {
-		t.Fatalf("%+v", c.closeInfo)
+		t.Fatalf("the connection closed below the total limit: %+v", c.closeInfo)
 	}
 
 	c.Send(pushTo("t:more", 1, 4000))
 	if !c.isClosing() {
-		t.Fatalf("%d bytes wait", c.queuedBytes())
+		t.Fatalf("the connection is still open with %d bytes queued, want it closed", c.queuedBytes())
 	}
 }

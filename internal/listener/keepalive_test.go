@@ -15,7 +15,7 @@ func getRequest(path string, headers ...string) []byte {
 	return []byte(strings.Join(lines, "\r\n") + "\r\n\r\n")
 }
 
-// startPathEcho starts a server that answers each request with its path.
+// startPathEcho starts a server that replies to each request with its path.
 func startPathEcho(t *testing.T, change func(*Options)) *Server {
 	t.Helper()
 	return start(t, newEcho(), func(o *Options) {
@@ -29,7 +29,7 @@ func startPathEcho(t *testing.T, change func(*Options)) *Server {
 func (p *peer) expectKeptAlive(path string) {
 	p.t.Helper()
 	if r, text := p.nextAnswer("GET"); text != path || r.Close {
-		p.t.Fatalf("%s %q, closes: %v; want %q on an open connection", r.Status, text, r.Close, path)
+		p.t.Fatalf("response = %s %q, Close = %v, want %q on an open connection", r.Status, text, r.Close, path)
 	}
 }
 
@@ -52,11 +52,11 @@ func TestKeepAlive_RequestsThenWebSocket(t *testing.T) {
 
 	p.send(webRequest())
 	if r, _ := p.nextAnswer("GET"); r.StatusCode != http.StatusSwitchingProtocols {
-		t.Fatal(r.Status)
+		t.Fatalf("upgrade status = %s, want 101", r.Status)
 	}
 	p.send(webFrame(webText, webHello))
 	if welcome := p.message(webText); !strings.HasPrefix(welcome, "[2,") {
-		t.Error(welcome)
+		t.Errorf("message = %s, want WELCOME", welcome)
 	}
 }
 
@@ -76,7 +76,7 @@ func TestRequestsThatEndTheirConnection(t *testing.T) {
 		p := dial(t, s)
 		p.send([]byte(request))
 		if r, text := p.nextAnswer("GET"); text != "/a" || !r.Close {
-			t.Fatalf("%s: %q, closes: %v", name, text, r.Close)
+			t.Fatalf("%s: body = %q, Close = %v, want /a, true", name, text, r.Close)
 		}
 		p.expectEnd()
 	}
@@ -87,7 +87,7 @@ func TestKeepAlive_HalfCloseGetsResponseAndEOF(t *testing.T) {
 	p.send(getRequest("/a"))
 	testkit.Must(t, p.Conn.(interface{ CloseWrite() error }).CloseWrite())
 	if _, text := p.answer("GET"); text != "/a" {
-		t.Error(text)
+		t.Errorf("body = %s, want /a", text)
 	}
 }
 
@@ -119,7 +119,7 @@ func TestRequestsOnOneConnectionCountAgainstTheRateOfItsAddress(t *testing.T) {
 			return
 		}
 	}
-	t.Error("100 requests were answered at a rate of one a second")
+	t.Error("100 requests succeeded at a limit of one per second, want status 429")
 }
 
 func TestInputDuringARequestIsBounded(t *testing.T) {

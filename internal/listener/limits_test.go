@@ -26,16 +26,16 @@ func TestSilenceBeforeHello(t *testing.T) {
 			got := p.frameOrEnd()
 			said := strings.Contains(string(got), string(protocol.CodeHelloTimeout))
 			if knows := first != "" && first != "GE"; said != knows {
-				t.Fatalf("got %q", got)
+				t.Fatalf("output = %q, want hello_timeout exactly if the dialect is known", got)
 			}
 			if len(h.hellos) > 0 {
-				t.Fatal("the handler heard of it")
+				t.Fatal("Hello was called without a complete HELLO")
 			}
 		})
 	}
 }
 
-// The time for HELLO does not get longer when a client sends one byte at a time.
+// A client cannot extend the HELLO timeout by sending one byte at a time.
 func TestDrippedHello(t *testing.T) {
 	t.Parallel()
 	s := start(t, newEcho(), nil)
@@ -47,7 +47,7 @@ func TestDrippedHello(t *testing.T) {
 	p.expectGoaway(protocol.CodeHelloTimeout)
 }
 
-// frameOrEnd reads the next frame, or nothing if the connection has ended.
+// frameOrEnd returns all bytes that arrive until the connection closes.
 func (p *peer) frameOrEnd() []byte {
 	var all []byte
 	buf := make([]byte, 4096)
@@ -69,10 +69,10 @@ func TestWelcome_Missing(t *testing.T) {
 	expectTimeout(t, h.only(t), s.opt.WelcomeTimeout)
 
 	if g := p.expectGoaway(protocol.CodeUnavailable); g.RetryMS < retrySoon || g.RetryMS >= 2*retrySoon {
-		t.Fatalf("retry %d", g.RetryMS)
+		t.Fatalf("RetryMS = %d, want in [retrySoon, 2*retrySoon)", g.RetryMS)
 	}
 	if r := h.reason(t); r != Reason(protocol.CodeUnavailable) {
-		t.Fatalf("reason %v", r)
+		t.Fatalf("close reason = %v, want unavailable", r)
 	}
 }
 
@@ -98,13 +98,13 @@ func TestUnfinishedFrame(t *testing.T) {
 			p.send([]byte(hello + "[3"))
 			expectFrameTimeout()
 			if got := string(p.frameOrEnd()); !strings.Contains(got, "idle") {
-				t.Fatalf("got %q", got)
+				t.Fatalf("output = %q, want it to contain idle", got)
 			}
 			_ = p.Close()
 		}
 
 		if r := h.reason(t); r != Reason(protocol.CodeIdle) {
-			t.Fatalf("reason %v", r)
+			t.Fatalf("close reason = %v, want idle", r)
 		}
 	}
 }
@@ -126,12 +126,12 @@ func TestHeartbeat(t *testing.T) {
 		s.clock.advance(2 * tick)
 		v, ok := protocol.ParsePing(p.frame())
 		if !ok {
-			t.Fatal("want PING")
+			t.Fatal("the frame after the heartbeat interval is not PING")
 		}
 		return v
 	}
 
-	for range 2 { // each answer to a PING keeps the connection open
+	for range 2 { // each reply to a PING keeps the connection open
 		p.send(protocol.AppendPong(nil, expectPing()))
 		testkit.Await(t, "the server has read PONG", func() bool { return c.lastFrameAt.Load() == s.clock.now() })
 	}
@@ -139,10 +139,10 @@ func TestHeartbeat(t *testing.T) {
 	expectPing()
 	expectTimeout(t, c, s.opt.Heartbeat-tick)
 	if g := p.expectGoaway(protocol.CodeIdle); g.RetryMS < 0 {
-		t.Fatalf("retry %d", g.RetryMS)
+		t.Fatalf("RetryMS = %d, want at least 0", g.RetryMS)
 	}
 	if r := h.reason(t); r != Reason(protocol.CodeIdle) {
-		t.Fatalf("reason %v", r)
+		t.Fatalf("close reason = %v, want idle", r)
 	}
 }
 
@@ -157,7 +157,7 @@ func TestBytesAreNoLife(t *testing.T) {
 	p.drip(s, 2*s.opt.Heartbeat-time.Second)
 	expectTimeout(t, h.only(t), time.Second)
 	if r := h.reason(t); r != Reason(protocol.CodeIdle) {
-		t.Fatalf("reason %v", r)
+		t.Fatalf("close reason = %v, want idle", r)
 	}
 }
 
@@ -174,7 +174,7 @@ func TestIdleWords(t *testing.T) {
 	p.expectEnd()
 }
 
-// The handler learns which calls were refused because of the rate, before the next call that passes or at the end. So it can forget their
+// The handler learns of rate-limited calls before the next admitted call, or when the connection closes, so that it can forget their
 // refs.
 func TestRefusedCallsAreToldOf(t *testing.T) {
 	h := newEcho()
@@ -216,7 +216,7 @@ func TestRefusedCallsAreToldOf(t *testing.T) {
 
 	limited = slices.Compact(limited)
 	if got := over(); len(limited) < 10 || !slices.Equal(got, limited) {
-		t.Fatalf("refused %d, told of %d", limited, got)
+		t.Fatalf("rate-limited refs = %d, reported to the handler = %d, want the same 10 or more", limited, got)
 	}
 
 	p.send(all)
@@ -225,7 +225,7 @@ func TestRefusedCallsAreToldOf(t *testing.T) {
 	}
 
 	p.Close()
-	testkit.Await(t, "the end tells of the rest", func() bool { return len(over()) == len(limited) })
+	testkit.Await(t, "the close reports the remaining rate-limited refs", func() bool { return len(over()) == len(limited) })
 }
 
 func TestRateOnTheWire(t *testing.T) {
@@ -255,22 +255,22 @@ func TestRateOnTheWire(t *testing.T) {
 		r, isReply := protocol.ParseReply(p.frame())
 		switch {
 		case !isReply:
-			t.Fatal("want a reply")
+			t.Fatal("the frame is not REPLY")
 		case r.Status == protocol.CodeOK:
 			ok++
 		case r.Status == protocol.CodeRateLimited:
 			limited++
 			if f, _ := protocol.ParseFailure(r.Payload); f.RetryMS < 1 || f.RetryMS > 1000 {
-				t.Fatalf("retry %+v", f)
+				t.Fatalf("failure = %+v, want RetryMS from 1 to 1000", f)
 			}
 		}
 	}
 
 	if ok != 3 || limited != 2 {
-		t.Fatalf("%d ok, %d limited", ok, limited)
+		t.Fatalf("ok, rate-limited replies = %d, %d, want 3, 2", ok, limited)
 	}
 	if a, b := value(t, s.metrics.dropped[dropCast]), value(t, s.metrics.dropped[dropPing]); a != 1 || b != 1 {
-		t.Fatalf("dropped %v casts, %v pings", a, b)
+		t.Fatalf("dropped casts, pings = %v, %v, want 1, 1", a, b)
 	}
 
 	p.send(protocol.AppendBye(nil))
@@ -312,13 +312,13 @@ func TestSlowClientByBytes(t *testing.T) {
 		c.mu.Unlock()
 
 		if queued > 256<<10 {
-			t.Fatalf("the outbox has room for %d bytes", queued)
+			t.Fatalf("send queue capacity = %d bytes, want at most 256 KiB", queued)
 		}
 		runtime.Gosched()
 	}
 
 	if r := h.reason(t); r != ReasonSlowConsumer {
-		t.Fatalf("reason %v", r)
+		t.Fatalf("close reason = %v, want ReasonSlowConsumer", r)
 	}
 
 	// The client still reads, but slowly. It gets whole frames and then GOAWAY, as long as the server waits.
@@ -332,9 +332,9 @@ func TestSlowClientByBytes(t *testing.T) {
 	}
 
 	if g, ok := protocol.ParseGoaway(last); !ok || g.Code != protocol.CodeSlowConsumer {
-		t.Fatalf("last frame % x", last)
+		t.Fatalf("last frame = % x, want GOAWAY slow_consumer", last)
 	}
-	testkit.Await(t, "nothing is blocked", func() bool { return value(t, s.metrics.blocked) == 0 })
+	testkit.Await(t, "no connection is blocked", func() bool { return value(t, s.metrics.blocked) == 0 })
 }
 
 func TestSlowClientByTime(t *testing.T) {
@@ -348,9 +348,9 @@ func TestSlowClientByTime(t *testing.T) {
 	expectTimeout(t, c, s.opt.WriteTimeout)
 
 	if r := h.reason(t); r != ReasonSlowConsumer {
-		t.Fatalf("reason %v", r)
+		t.Fatalf("close reason = %v, want ReasonSlowConsumer", r)
 	}
-	s.clock.advanceUntil(t, "closed", func() bool { return s.Count() == 0 })
+	s.clock.advanceUntil(t, "the connection is closed", func() bool { return s.Count() == 0 })
 }
 
 // A client that reads slowly gets everything in order through the send queue.
@@ -380,14 +380,14 @@ func TestOutboxKeepsOrder(t *testing.T) {
 	for i := range uint64(n) {
 		f, ok := protocol.ParsePush(p.frame())
 		if !ok || f.Offset != i+1 {
-			t.Fatalf("push %d, want %d", f.Offset, i+1)
+			t.Fatalf("push offset = %d, want %d", f.Offset, i+1)
 		}
 	}
 
-	testkit.Await(t, "the drainer is gone", func() bool { return value(t, s.metrics.blocked) == 0 })
+	testkit.Await(t, "no connection is blocked", func() bool { return value(t, s.metrics.blocked) == 0 })
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if c.sendQueue != nil || c.blocked.Load() {
-		t.Fatal("an idle connection holds an outbox")
+		t.Fatal("an idle connection still has a send queue or is blocked")
 	}
 }

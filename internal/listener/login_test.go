@@ -33,7 +33,7 @@ func TestHello_WaitsForNewKeys(t *testing.T) {
 	login := func(more ...byte) (*peer, func()) {
 		p := dial(t, s)
 		p.send(append(protocol.AppendHello(nil, protocol.Hello{V: 1, Token: "t", HasToken: true}), more...))
-		testkit.Await(t, "the HELLO waits", func() bool { return len(waiting) == 1 })
+		testkit.Await(t, "the HELLO waits for the key", func() bool { return len(waiting) == 1 })
 		return p, <-waiting
 	}
 
@@ -51,7 +51,7 @@ func TestHello_WaitsForNewKeys(t *testing.T) {
 	good.send(call(2, "after"))
 
 	if w, ok := protocol.ParseWelcome(good.frame()); !ok || w.Player != "ann" {
-		t.Fatalf("%+v", w)
+		t.Fatalf("WELCOME = %+v, want player ann", w)
 	}
 
 	good.expectReply(1, "before")
@@ -60,11 +60,11 @@ func TestHello_WaitsForNewKeys(t *testing.T) {
 	defer h.mu.Unlock()
 
 	if len(h.hellos) != 1 || h.ends+h.byes != 0 {
-		t.Errorf("the handler heard of clients without a good token: %d hellos, %d ends, %d byes", len(h.hellos), h.ends, h.byes)
+		t.Errorf("Hello, Closed, Bye calls = %d, %d, %d, want 1, 0, 0", len(h.hellos), h.ends, h.byes)
 	}
 }
 
-// A well-formed payload that the server does not take fails its call, and the connection goes on.
+// A well-formed payload with an unsupported value fails its call, and the connection stays open.
 func TestBadValue_KeepsConnectionOpen(t *testing.T) {
 	s := start(t, newEcho(), nil)
 	binary := dial(t, s)
@@ -73,7 +73,7 @@ func TestBadValue_KeepsConnectionOpen(t *testing.T) {
 	for _, payload := range [][]byte{{0xd6, 0xff, 0, 0, 0, 0}, {0xc7, 2, protocol.ExtJSON, '[', ']'}, {0x81, 0xa1, 'k', 0xd4, 1, 0}} {
 		binary.send(protocol.AppendCall(nil, 1, "echo:", "e", payload))
 		if r, _ := protocol.ParseReply(binary.frame()); r.Status != protocol.CodeInvalid {
-			t.Errorf("% x: %+v", payload, r)
+			t.Errorf("reply to payload % x = %+v, want invalid", payload, r)
 		}
 	}
 
@@ -82,7 +82,7 @@ func TestBadValue_KeepsConnectionOpen(t *testing.T) {
 	for _, payload := range []string{`{"gold":20000000000000000000}`, `-9223372036854775809`, `[1e999]`} {
 		web.send(webFrame(webText, `[3,0,"echo:","e",`+payload+`]`), webFrame(webText, `[3,1,"echo:","e",`+payload+`]`))
 		if got := web.message(webText); got[:14] != `[4,1,"invalid"` {
-			t.Errorf("%s: %s", payload, got)
+			t.Errorf("reply to payload %s = %s, want invalid", payload, got)
 		}
 	}
 }

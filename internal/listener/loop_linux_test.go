@@ -102,9 +102,9 @@ func TestFloodStarvesNobody(t *testing.T) {
 	frame := call(1, strings.Repeat("x", 1000))
 	const much = 150
 	flood.send([]byte(strings.Repeat(string(frame), much)))
-	testkit.Await(t, "the flood is there", func() bool { return unread(conn["flood"]) == much*len(frame) })
+	testkit.Await(t, "the flood has reached its socket", func() bool { return unread(conn["flood"]) == much*len(frame) })
 	small.send(call(1, "me too"))
-	testkit.Await(t, "the small one is there", func() bool { return unread(conn["small"]) > 0 })
+	testkit.Await(t, "the single call has reached its socket", func() bool { return unread(conn["small"]) > 0 })
 	close(h.open)
 	testkit.Await(t, "all calls were handled", func() bool { h.mu.Lock(); defer h.mu.Unlock(); return len(h.order) == much+2 })
 
@@ -113,10 +113,10 @@ func TestFloodStarvesNobody(t *testing.T) {
 		at++
 	}
 	if most := 1 + readBufferSize/len(frame); at > most {
-		t.Fatalf("%d calls went before it, one read has at most %d", at, most)
+		t.Fatalf("calls handled before the single call = %d, want at most %d (one read)", at, most)
 	}
 	if h.order[len(h.order)-1] != "flood" {
-		t.Fatalf("order %v: the test floods too little", h.order)
+		t.Fatalf("order = %v, want the flood last; the test's flood is too small", h.order)
 	}
 }
 
@@ -147,14 +147,14 @@ func TestCompressedMessagesStarveNobody(t *testing.T) {
 	const much = 20
 	calls := bytes.Repeat(webFrame(webText|webRsv1, small(`[3,1,"echo:","e","`+strings.Repeat("x", 60_000)+`"]`)), much)
 	flood.send(calls)
-	testkit.Await(t, "the flood is there", func() bool { return unread(conn["ann"]) == len(calls) })
+	testkit.Await(t, "the flood has reached its socket", func() bool { return unread(conn["ann"]) == len(calls) })
 	other.send(call(1, "me too"))
-	testkit.Await(t, "the other call is there", func() bool { return unread(conn["other"]) > 0 })
+	testkit.Await(t, "the single call has reached its socket", func() bool { return unread(conn["other"]) > 0 })
 	close(h.open)
 	testkit.Await(t, "all calls were handled", func() bool { h.mu.Lock(); defer h.mu.Unlock(); return len(h.order) == much+2 })
 
 	if at := slices.Index(h.order, "other"); at > 2 {
-		t.Fatalf("%d calls of the flood went before it", at-1)
+		t.Fatalf("flood calls handled before the single call = %d, want at most 1", at-1)
 	}
 }
 
@@ -189,17 +189,18 @@ func TestPlayersGoBeforeOthers(t *testing.T) {
 		}
 	}
 
-	testkit.Await(t, "the crowd is there", there(crowd))
+	testkit.Await(t, "all HELLOs have reached their sockets", there(crowd))
 	small.send(call(1, "me too"))
-	testkit.Await(t, "the small one is there", there(crowd+1))
+	testkit.Await(t, "the single call has reached its socket", there(crowd+1))
 	h.mu.Lock()
 	h.order = nil
 	h.mu.Unlock()
 
 	close(h.open)
-	testkit.Await(t, "all were handled", func() bool { h.mu.Lock(); defer h.mu.Unlock(); return len(h.order) == crowd+len(players) })
+	testkit.Await(t, "all HELLOs and calls were handled",
+		func() bool { h.mu.Lock(); defer h.mu.Unlock(); return len(h.order) == crowd+len(players) })
 	if at := slices.Index(h.order, "small"); at > 16 {
-		t.Errorf("%d were handled before it", at)
+		t.Errorf("frames handled before the player's call = %d, want at most 16", at)
 	}
 }
 
@@ -272,13 +273,13 @@ func TestEventsOfAnOldTenant(t *testing.T) {
 	probe.enqueueEvents([]syscall.EpollEvent{event})
 
 	if len(probe.batch) != 1 {
-		t.Fatal("its own event was not taken")
+		t.Fatal("enqueueEvents ignored an event of the slot's connection")
 	}
 
 	event.Pad--
 	probe.enqueueEvents([]syscall.EpollEvent{event, {Fd: 7}, {Fd: wakeSlot}})
 	if len(probe.batch)+len(probe.lowPriority) != 1 {
-		t.Fatal("an event of another connection was taken")
+		t.Fatal("enqueueEvents accepted an event of another connection")
 	}
 }
 
@@ -286,10 +287,10 @@ func TestEventsOfAnOldTenant(t *testing.T) {
 func TestConnIsSmall(t *testing.T) {
 	var c Conn
 	if n := unsafe.Sizeof(c); n > 320 {
-		t.Errorf("a Conn has %d bytes", n)
+		t.Errorf("Sizeof(Conn) = %d bytes, want at most 320", n)
 	}
 	if n := unsafe.Offsetof(c.lastFrameAt) + 8; n > 128 {
-		t.Errorf("what every message touches spreads over %d bytes", n)
+		t.Errorf("the hot fields of Conn span %d bytes, want at most 128", n)
 	}
 }
 
@@ -336,13 +337,13 @@ func TestAfterInputWaitsForAllThatTheSocketsHold(t *testing.T) {
 	}
 
 	h.open <- struct{}{}
-	testkit.Await(t, "both have run", func() bool { return len(handled) == cap(handled) })
+	testkit.Await(t, "both AfterInput callbacks have run", func() bool { return len(handled) == cap(handled) })
 	if first, second := <-handled, <-handled; first != len(conns) || second != len(conns) {
-		t.Errorf("they ran after %d and %d of %d calls", first, second, len(conns))
+		t.Errorf("the AfterInput callbacks ran after %d and %d calls, want %d", first, second, len(conns))
 	}
 }
 
-// Players who have sent much hold a large input. A player who sends little, and AfterInput, do not wait for it.
+// Heavy senders have a large input backlog. Neither a light sender nor AfterInput waits for it.
 func TestLoop_ReadsHeavySendersLast(t *testing.T) {
 	plainOnly(t)
 	needLoops(t)
@@ -375,7 +376,7 @@ func TestLoop_ReadsHeavySendersLast(t *testing.T) {
 	s.AfterInput(func() { handled <- handledCalls() - before })
 	h.open <- struct{}{}
 	if n := <-handled; n > len(flooders)/2 {
-		t.Errorf("AfterInput has waited for %d calls", n)
+		t.Errorf("AfterInput waited for %d calls, want at most 10", n)
 	}
 	testkit.Await(t, "all calls are handled", func() bool { return handledCalls()-before > len(flooders) })
 }

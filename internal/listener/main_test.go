@@ -93,7 +93,7 @@ const patience = testkit.Timeout
 
 var noDeadline time.Time
 
-// echo is a handler that answers every call with its payload and records what happens.
+// echo is a handler that replies to every call with its payload and records what happens.
 type echo struct {
 	mute func(*Conn) bool // returns true for connections that get no WELCOME
 
@@ -101,7 +101,7 @@ type echo struct {
 	hellos []protocol.Hello
 	conns  map[uint64]*Conn
 	calls  []string
-	over   []uint64 // refs of calls that were refused because of the rate
+	over   []uint64 // refs of rate-limited calls
 	byes   int
 	closed map[uint64]Reason
 	ends   int
@@ -171,10 +171,10 @@ func (e *echo) Closed(c *Conn, r Reason) {
 	e.mu.Unlock()
 }
 
-// only returns the one connection that has said HELLO.
+// only waits until exactly one connection has sent HELLO, and returns it.
 func (e *echo) only(t testing.TB) *Conn {
 	t.Helper()
-	testkit.Await(t, "one connection said HELLO", func() bool { e.mu.Lock(); defer e.mu.Unlock(); return len(e.conns) == 1 })
+	testkit.Await(t, "one connection has sent HELLO", func() bool { e.mu.Lock(); defer e.mu.Unlock(); return len(e.conns) == 1 })
 	e.mu.Lock()
 	defer e.mu.Unlock()
 	for _, c := range e.conns {
@@ -183,10 +183,10 @@ func (e *echo) only(t testing.TB) *Conn {
 	return nil
 }
 
-// reason waits until the one connection has ended, and returns why.
+// reason waits until the only connection has closed, and returns the reason.
 func (e *echo) reason(t testing.TB) (r Reason) {
 	t.Helper()
-	testkit.Await(t, "the connection ended", func() bool { e.mu.Lock(); defer e.mu.Unlock(); return len(e.closed) == 1 })
+	testkit.Await(t, "the connection is closed", func() bool { e.mu.Lock(); defer e.mu.Unlock(); return len(e.closed) == 1 })
 	e.mu.Lock()
 	defer e.mu.Unlock()
 	for _, r = range e.closed {
@@ -232,10 +232,10 @@ func start(t testing.TB, h Handler, change func(*Options)) *Server {
 				t.Errorf("Run: %v", err)
 			}
 		case <-time.After(patience):
-			t.Error("Run did not end")
+			t.Error("Run did not return after its context was canceled")
 		}
 		if n := s.Count(); n != 0 {
-			t.Errorf("%d connections after Run", n)
+			t.Errorf("Count = %d after Run, want 0", n)
 		}
 	})
 	return s
@@ -325,7 +325,7 @@ func (p *peer) hello(name string) {
 	p.t.Helper()
 	p.send(helloFrame(name))
 	if w, ok := protocol.ParseWelcome(p.frame()); !ok || w.Player != name {
-		p.t.Fatalf("welcome: %+v %v", w, ok)
+		p.t.Fatalf("ParseWelcome = %+v, %v, want the player named in HELLO", w, ok)
 	}
 }
 
@@ -341,7 +341,7 @@ func (p *peer) expectReply(ref uint64, text string) {
 	p.t.Helper()
 	r, ok := protocol.ParseReply(p.frame())
 	if want := string(protocol.AppendStr(nil, text)); !ok || r.Ref != ref || r.Status != protocol.CodeOK || string(r.Payload) != want {
-		p.t.Fatalf("reply %+v (%v), want ref %d %q", r, ok, ref, text)
+		p.t.Fatalf("ParseReply = %+v, %v, want ref %d with %q", r, ok, ref, text)
 	}
 }
 
@@ -349,7 +349,7 @@ func (p *peer) expectGoaway(code protocol.Code) protocol.Goaway {
 	p.t.Helper()
 	g, ok := protocol.ParseGoaway(p.frame())
 	if !ok || g.Code != code {
-		p.t.Fatalf("goaway %+v (%v), want %s", g, ok, code)
+		p.t.Fatalf("ParseGoaway = %+v, %v, want %s", g, ok, code)
 	}
 	p.expectEnd()
 	return g
@@ -359,7 +359,7 @@ func (p *peer) expectGoaway(code protocol.Code) protocol.Goaway {
 func (p *peer) expectEnd() {
 	p.t.Helper()
 	if b, err := io.ReadAll(p.r); err != nil || len(b) > 0 {
-		p.t.Fatalf("want the end of the stream, got %q %v", b, err)
+		p.t.Fatalf("ReadAll = %q, %v, want a clean EOF without data", b, err)
 	}
 	_ = p.Close()
 }
@@ -369,7 +369,7 @@ func (p *peer) expectClosed() {
 	p.t.Helper()
 	b, err := io.ReadAll(p.r)
 	if len(b) > 0 || (err != nil && !errors.Is(err, syscall.ECONNRESET)) {
-		p.t.Fatalf("want nothing and the end, got %q %v", b, err)
+		p.t.Fatalf("ReadAll = %q, %v, want EOF or a reset without data", b, err)
 	}
 	_ = p.Close()
 }

@@ -46,5 +46,5 @@ func TestSendQueuesShareABudget(t *testing.T) {
 	for _, p := range peers {
 		_ = p.tcp.Close()
 	}
-	testkit.Await(t, "closed queues count no more", func() bool { return s.queueMemory.total.Load() == 0 })
+	testkit.Await(t, "the memory of the closed queues is released", func() bool { return s.queueMemory.total.Load() == 0 })
 }

@@ -16,7 +16,7 @@ import (
 	"gamed/protocol"
 )
 
-// species returns good frames of each dialect, to be damaged.
+// species returns valid frames of each dialect, as seeds for mutation.
 func species() [4][][]byte {
 	list := protocol.AppendArray(nil, 40)
 	for i := range 40 {
@@ -55,7 +55,7 @@ var heavy = []byte{0x00, 0x80, 0x81, 0x8f, 0x90, 0x91, 0x9f, 0xc1, 0xc4, 0xc6, 0
 	0xdd, 0xde, 0xdf, 0xff,
 	'[', ']', '{', '"', '\\', ',', '\n', ' ', '0', '-', 'e'}
 
-// spoil damages b, or returns another damaged frame.
+// spoil applies up to three random mutations to b. It may splice in bytes of other.
 func spoil(r *rand.Rand, b []byte, other []byte) []byte {
 	for range 1 + r.IntN(3) {
 		if len(b) == 0 {
@@ -145,18 +145,18 @@ func breed(seed, worker uint64, fed *atomic.Int64, enough int64, known [4][][]by
 		c.abort(ReasonStopped)
 		for i := 0; c.serveOnce(buf, true) != serveClosed; i++ {
 			if i > 100 {
-				return "the connection does not end"
+				return "the connection does not close after abort"
 			}
 		}
 
 		if !p.over || h.state == 1 || h.state == 2 || c.partial != nil || c.sendQueue != nil {
-			return "not over"
+			return "the connection is not fully closed and released"
 		}
 
 		for w := p.wrote; dialect == 0 && len(w) > 0; {
 			k := frameLen(w)
 			if len(w) < 4+k || protocol.CheckFrame(w[4:4+k]) != nil {
-				return "it wrote what is no frame"
+				return "the server wrote an invalid frame"
 			}
 			w = w[4+k:]
 		}
@@ -184,11 +184,11 @@ func TestMutations(t *testing.T) {
 		wg.Go(func() {
 			defer func() {
 				if e := recover(); e != nil {
-					t.Errorf("seed %d, lane %d: %v", seed, lane, e)
+					t.Errorf("seed %d, worker %d: panic: %v", seed, lane, e)
 				}
 			}()
 			if wrong := breed(seed, lane, &fed, mutations, known); wrong != "" {
-				t.Errorf("seed %d, lane %d: %s", seed, lane, wrong)
+				t.Errorf("seed %d, worker %d: %s", seed, lane, wrong)
 			}
 		})
 	}
@@ -213,12 +213,12 @@ func TestMutations(t *testing.T) {
 	runtime.ReadMemStats(&after)
 
 	if grown := int64(after.HeapInuse) - int64(before.HeapInuse); grown > 16<<20 {
-		t.Errorf("%d MiB stay in use", grown>>20)
+		t.Errorf("heap growth = %d MiB, want at most 16", grown>>20)
 	}
 
 	each := (after.TotalAlloc - before.TotalAlloc) / uint64(max(fed.Load(), 1))
 	if each > 16<<10 {
-		t.Errorf("%d bytes are allocated for each frame", each)
+		t.Errorf("allocated per frame = %d bytes, want at most 16 KiB", each)
 	}
 	t.Logf("%d frames in %v, %d bytes allocated for each", fed.Load(), time.Since(begun).Round(time.Millisecond), each)
 }

@@ -24,7 +24,7 @@ func TestValidationNamesFieldValueAndLimit(t *testing.T) {
 
 		_, err := New(bad, newEcho())
 		if err == nil || !strings.Contains(err.Error(), want) {
-			t.Errorf("got %v, want %s", err, want)
+			t.Errorf("New error = %v, want %s", err, want)
 		}
 	}
 }

@@ -38,11 +38,11 @@ func TestParseProxy(t *testing.T) {
 		want = netip.AddrPortFrom(want.Addr().Unmap(), want.Port())
 		for n := range len(h) {
 			if k, _, err := parseProxyHeader(h[:n]); k != 0 || err != nil {
-				t.Fatalf("%s, %d bytes: %d %v", from, n, k, err)
+				t.Fatalf("%s: parseProxyHeader of the first %d bytes = %d, %v, want 0, nil", from, n, k, err)
 			}
 		}
 		if n, got, err := parseProxyHeader(append(h, "rest"...)); n != len(h) || got != want || err != nil {
-			t.Errorf("%s: %d %v %v", from, n, got, err)
+			t.Errorf("%s: parseProxyHeader = %d, %v, %v, want the header's length and source address", from, n, got, err)
 		}
 	}
 
@@ -52,11 +52,11 @@ func TestParseProxy(t *testing.T) {
 		h := []byte(line + "\r\n")
 		for n := range len(h) {
 			if k, _, err := parseProxyHeader(h[:n]); k != 0 || err != nil {
-				t.Fatalf("%s, %d bytes: %d %v", line, n, k, err)
+				t.Fatalf("%s: parseProxyHeader of the first %d bytes = %d, %v, want 0, nil", line, n, k, err)
 			}
 		}
 		if n, got, err := parseProxyHeader(append(h, "hello ann"...)); n != len(h) || got.String() != want || err != nil {
-			t.Errorf("%s: %d %v %v", line, n, got, err)
+			t.Errorf("%s: parseProxyHeader = %d, %v, %v, want the header's length and source address", line, n, got, err)
 		}
 	}
 
@@ -74,13 +74,13 @@ func TestParseProxy(t *testing.T) {
 		"too long":        with(14, 2), "too short for IPv4": with(15, 4), "a frame": helloFrame("ann"), "a zero byte": {0}, "TLS": {0x16, 3,
 			1}} {
 		if n, _, err := parseProxyHeader(append(b, make([]byte, 600)...)); err == nil {
-			t.Errorf("%s: taken, %d bytes", name, n)
+			t.Errorf("%s: parseProxyHeader accepted %d bytes, want an error", name, n)
 		}
 	}
 
 	for name, b := range map[string][]byte{"the balancer itself": with(12, 0x20), "an unknown family": with(13, 0)} {
 		if n, from, err := parseProxyHeader(b); n != len(b) || from.IsValid() || err != nil {
-			t.Errorf("%s: %d %v %v", name, n, from, err)
+			t.Errorf("%s: parseProxyHeader = %d, %v, %v, want the header's length and no address", name, n, from, err)
 		}
 	}
 }
@@ -94,12 +94,12 @@ func FuzzProxy(f *testing.F) {
 	f.Fuzz(func(t *testing.T, b []byte) {
 		n, from, err := parseProxyHeader(b)
 		if n > len(b) || n > proxyMaxLen || err != nil && from.IsValid() {
-			t.Fatalf("%d %v %v", n, from, err)
+			t.Fatalf("parseProxyHeader = %d, %v, %v, want a length within bounds, and no address on error", n, from, err)
 		}
 		for k := range min(len(b), 64) {
 			m, _, early := parseProxyHeader(b[:k])
 			if early != nil && err == nil || m != 0 && m != n {
-				t.Fatalf("of %d bytes: %d %v, of all: %d %v", k, m, early, n, err)
+				t.Fatalf("parseProxyHeader of the first %d bytes = %d, %v, which contradicts %d, %v for the whole input", k, m, early, n, err)
 			}
 		}
 	})
@@ -119,19 +119,19 @@ func TestProxy(t *testing.T) {
 			p.send([]byte{b})
 		}
 
-		testkit.Await(t, "hello", func() bool {
+		testkit.Await(t, "the handler has the HELLO", func() bool {
 			h.mu.Lock()
 			defer h.mu.Unlock()
 			for _, c := range h.conns {
 				if c.RemoteAddr() != netip.MustParseAddrPort("203.0.113.7:4711") {
-					t.Fatalf("the client's address is %v", c.RemoteAddr())
+					t.Fatalf("RemoteAddr = %v, want 203.0.113.7:4711", c.RemoteAddr())
 				}
 			}
 			return len(h.conns) == i+1
 		})
 
 		_ = p.Close()
-		testkit.Await(t, "the end", func() bool { return s.Count() == 0 })
+		testkit.Await(t, "the connection is closed", func() bool { return s.Count() == 0 })
 	}
 
 	for _, first := range [][]byte{helloFrame("ann"), []byte("hello ann\n"), {0x16, 3, 1}} {
@@ -140,9 +140,10 @@ func TestProxy(t *testing.T) {
 		p.expectClosed()
 	}
 
-	testkit.Await(t, "three closed for want of a header", func() bool { return value(t, s.metrics.closed[ReasonProxy]) == 3 })
+	testkit.Await(t, "three connections without a PROXY header are closed",
+		func() bool { return value(t, s.metrics.closed[ReasonProxy]) == 3 })
 	if len(h.hellos) != 3 {
-		t.Errorf("%d hellos", len(h.hellos))
+		t.Errorf("Hello calls = %d, want 3", len(h.hellos))
 	}
 }
 
@@ -172,16 +173,16 @@ func TestLimitsBehindProxy(t *testing.T) {
 	third.expectClosed()
 	login("203.0.113.8:1", "d")
 	_ = a.Close()
-	testkit.Await(t, "the end of the first", func() bool { return s.Count() == 3-1 })
+	testkit.Await(t, "the first connection is closed", func() bool { return s.Count() == 3-1 })
 	login("203.0.113.7:4", "e")
 
 	if n := value(t, s.metrics.refused[refuseAddr]); n != 1 {
-		t.Errorf("%v refused", n)
+		t.Errorf("rejected connections = %v, want 1", n)
 	}
 
 	for _, l := range s.Limits() {
 		if hit := l.Name == "connections_per_address"; hit != (l.Refusing != "") || hit && (l.By != "203.0.113.7" || l.Used != 2) {
-			t.Errorf("operators see %+v", l)
+			t.Errorf("limit = %+v, want only connections_per_address to reject, with 2 used by 203.0.113.7", l)
 		}
 	}
 }
@@ -205,13 +206,13 @@ func TestTLSOnly(t *testing.T) {
 			play(c, true)
 			told := strings.Contains(string(tp.wrote), string(protocol.CodeForbidden))
 			if turned := h.state == 0; turned != tc.turned || told != tc.turned || turned != (c.closeInfo.reason == ReasonPlain) {
-				t.Errorf("%+v: turned away %v, told %v, %v", tc, turned, told, c.closeInfo.reason)
+				t.Errorf("%+v: rejected = %v, sent forbidden = %v, close reason = %v", tc, turned, told, c.closeInfo.reason)
 			}
 		}
 	}
 }
 
-// When a balancer or a client expects a setting that the node lacks, the log names the setting.
+// When a load balancer or a client expects a setting that is missing on the node, the log names the setting.
 func TestMissingSettingsAreExplained(t *testing.T) {
 	for first, setting := range map[string]string{"PROXY TCP4 203.0.113.7 10.0.0.1 4711 7300\r\n": "--proxy-networks",
 		string(proxyHeader("203.0.113.7:4711")): "--proxy-networks", "\x16\x03\x01": "--tls-cert"} {
@@ -222,7 +223,7 @@ func TestMissingSettingsAreExplained(t *testing.T) {
 		}
 		(&Conn{id: 1, srv: s, transport: &tape{}}).dispatchInputByDialect([]byte(first))
 		if !strings.Contains(log.String(), setting) {
-			t.Errorf("after %q the log says %q", first, log.String())
+			t.Errorf("log after %q = %q, want it to name the missing flag", first, log.String())
 		}
 	}
 }

@@ -20,7 +20,7 @@ func (p *peer) expectPulse(wantMS int64) {
 	p.t.Helper()
 	body := p.frame()
 	if withinMS, ok := protocol.ParsePulse(body); !ok || withinMS != wantMS {
-		p.t.Fatalf("got % x, want PULSE %d", body, wantMS)
+		p.t.Fatalf("frame = % x, want PULSE %d", body, wantMS)
 	}
 }
 
@@ -41,7 +41,7 @@ func TestPulseIsWrittenOnlyIntoSilence(t *testing.T) {
 	c.SetInPlay(true)
 	p.expectPulse(4000)
 
-	clock.advance(time.Second) // the silence before the answer, which must not count
+	clock.advance(time.Second) // the silence before the reply, which must not count
 	p.send(call(1, "x"))
 	p.expectReply(1, "x")
 
@@ -58,7 +58,7 @@ func TestPulseIsWrittenOnlyIntoSilence(t *testing.T) {
 	clock.advance(pulseInterval)
 	p.expectPulse(0)
 	if next := c.sendPulseIfDue(); next != 0 {
-		t.Error("another PULSE is planned")
+		t.Error("another PULSE is scheduled for a player who is not in play")
 	}
 }
 
@@ -109,10 +109,10 @@ func TestHeartbeat_SlowsUnderOverload(t *testing.T) {
 	p.expectPulse(4000)
 
 	clock.overloadedUntil.Store(clock.now() + int64(time.Hour))
-	next := c.sendPulseIfDue() // the old promise has not run out, but the client must know before it does
+	next := c.sendPulseIfDue() // the announced interval has not expired, but the client must learn the new one before it does
 	p.expectPulse(14000)
 	if margin := overloadedPulsePromise - time.Duration(next-clock.now()); margin < 5*time.Second {
-		t.Errorf("the next PULSE is planned only %v before it is overdue", margin)
+		t.Errorf("the next PULSE is scheduled %v before it is overdue, want at least 5s", margin)
 	}
 
 	clock.overloadedUntil.Store(0)
@@ -139,7 +139,7 @@ func TestOverload_NeedsManyLateClients(t *testing.T) {
 		})
 		w.waitWhileLate()
 		if w.isOverloaded(w.now()) != c.isOverloaded || holdsInput != c.isOverloaded || w.isOverloaded(w.now()+int64(overloadMemory)) {
-			t.Errorf("%+v: overloaded %v, input waited %v", c, w.isOverloaded(w.now()), holdsInput)
+			t.Errorf("%+v: isOverloaded = %v, input paused = %v", c, w.isOverloaded(w.now()), holdsInput)
 		}
 	}
 }

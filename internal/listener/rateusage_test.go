@@ -24,7 +24,7 @@ func TestConnectingAnewGivesNothingBack(t *testing.T) {
 				p.hello("ann")
 				if last != nil && !closes {
 					_ = last.Close()
-					testkit.Await(t, "the older one's end", func() bool { return s.Count() == 1 })
+					testkit.Await(t, "the older connection is closed", func() bool { return s.Count() == 1 })
 				}
 
 				for ref := range uint64(10) {
@@ -37,7 +37,7 @@ func TestConnectingAnewGivesNothingBack(t *testing.T) {
 				last = p
 				if closes {
 					_ = p.Close()
-					testkit.Await(t, "its end", func() bool { return s.Count() == 0 })
+					testkit.Await(t, "the connection is closed", func() bool { return s.Count() == 0 })
 				}
 			}
 
@@ -53,7 +53,7 @@ func TestConnectingAnewGivesNothingBack(t *testing.T) {
 	}
 }
 
-// TestTabsAreForgotten: players who have their whole allowance again cost no memory.
+// A player whose token bucket has refilled uses no memory.
 func TestTabsAreForgotten(t *testing.T) {
 	t.Parallel()
 	s := start(t, newEcho(), func(o *Options) {
@@ -68,7 +68,7 @@ func TestTabsAreForgotten(t *testing.T) {
 		_ = p.Close()
 	}
 
-	s.clock.advanceUntil(t, "nothing is left", func() bool {
+	s.clock.advanceUntil(t, "all token buckets are evicted", func() bool {
 		s.playerRateUsage.mu.Lock()
 		defer s.playerRateUsage.mu.Unlock()
 		s.playerRateUsage.evictExpired(s.clock.now())
@@ -76,7 +76,7 @@ func TestTabsAreForgotten(t *testing.T) {
 	})
 }
 
-// TestShedding: when memory is short, the listener refuses new sessions first, then all logins. Connected players stay connected.
+// Under memory pressure, the listener rejects new sessions first, then all logins. Connected players stay connected.
 func TestShedding(t *testing.T) {
 	t.Parallel()
 	memory := budget.New(100 << 20)
@@ -90,7 +90,7 @@ func TestShedding(t *testing.T) {
 		b := p.frame()
 		if g, ok := protocol.ParseGoaway(b); ok {
 			if g.Code != protocol.CodeUnavailable || g.RetryMS < 2000 {
-				t.Errorf("%+v", g)
+				t.Errorf("GOAWAY = %+v, want unavailable with RetryMS of at least 2000", g)
 			}
 			return false
 		}
@@ -103,13 +103,13 @@ func TestShedding(t *testing.T) {
 	}{{84, true, true}, {85, false, true}, {95, false, false}, {10, true, true}} {
 		memory.SetUsed(tc.usedMiB << 20)
 		if got := enter(""); got != tc.fresh {
-			t.Errorf("%d MiB, a new session: %v", tc.usedMiB, got)
+			t.Errorf("%d MiB used: new session admitted = %v, want %v", tc.usedMiB, got, tc.fresh)
 		}
 		if got := enter("some"); got != tc.resume {
-			t.Errorf("%d MiB, a session that goes on: %v", tc.usedMiB, got)
+			t.Errorf("%d MiB used: resume admitted = %v, want %v", tc.usedMiB, got, tc.resume)
 		}
 		in.send(call(1, "x"))
 		in.expectReply(1, "x")
 	}
-	s.clock.advanceUntil(t, "all three are counted", func() bool { return value(t, s.metrics.closed[ReasonShed]) == 3 })
+	s.clock.advanceUntil(t, "three shed connections are counted", func() bool { return value(t, s.metrics.closed[ReasonShed]) == 3 })
 }

@@ -45,10 +45,10 @@ func TestAcceptSurvivesErrors(t *testing.T) {
 	p.hello("ann")
 
 	if n := value(t, s.metrics.acceptErrs); n != 6 {
-		t.Fatalf("%v accept errors", n)
+		t.Fatalf("accept errors = %v, want 6", n)
 	}
 	if d := time.Since(begun); d < 5*acceptPauseMin {
-		t.Fatalf("six errors in %v: no pause between them", d)
+		t.Fatalf("six accept errors took %v, want a backoff between them", d)
 	}
 }
 
@@ -59,7 +59,7 @@ func TestRunEndsWithError(t *testing.T) {
 	}
 	_ = s.port.Close() // the port is closed from outside
 	if err := s.Run(context.Background()); !errors.Is(err, net.ErrClosed) {
-		t.Fatalf("Run: %v", err)
+		t.Fatalf("Run = %v, want net.ErrClosed", err)
 	}
 }
 
@@ -72,15 +72,15 @@ func TestMaxConns(t *testing.T) {
 	dial(t, s).expectClosed()
 
 	if n := value(t, s.metrics.refused[refuseFull]); n != 1 {
-		t.Fatalf("%v refused", n)
+		t.Fatalf("rejected connections = %v, want 1", n)
 	}
 
 	_ = a.Close()
-	testkit.Await(t, "one left", func() bool { return s.Count() == 1 })
+	testkit.Await(t, "one connection remains", func() bool { return s.Count() == 1 })
 	dial(t, s).hello("cid")
 }
 
-// Too many silent connections cost the oldest of them its slot. Honest logins are not affected.
+// When too many connections have not sent HELLO, the oldest is evicted. Regular logins are not affected.
 func TestCrowd(t *testing.T) {
 	h := newEcho()
 	s := start(t, h, func(o *Options) { o.MaxPreHello = 50 })
@@ -93,10 +93,10 @@ func TestCrowd(t *testing.T) {
 	}
 
 	dial(t, s).hello("bob")
-	testkit.Await(t, "the crowd is thinned", func() bool { return value(t, s.metrics.closed[ReasonCrowded]) == 151 })
+	testkit.Await(t, "151 silent connections are evicted", func() bool { return value(t, s.metrics.closed[ReasonCrowded]) == 151 })
 	crowd[0].expectClosed()
 	if n := value(t, s.metrics.preHello); n != 49 {
-		t.Fatalf("%v before hello", n)
+		t.Fatalf("connections without HELLO = %v, want 49", n)
 	}
 
 	honest.send(call(1, "still here"))
@@ -127,7 +127,7 @@ func TestShutdown(t *testing.T) {
 		seen[p.expectGoaway(protocol.CodeDraining).RetryMS] = true
 	}
 	if err := <-done; err != nil || len(seen) != 30 {
-		t.Fatalf("%v, %d different retry_ms", err, len(seen))
+		t.Fatalf("Shutdown = %v with %d distinct retry_ms, want nil with 30", err, len(seen))
 	}
 
 	late := dial(t, s) // a late client is told where to go, instead of being refused by the kernel
@@ -138,7 +138,7 @@ func TestShutdown(t *testing.T) {
 
 	for _, r := range h.closed {
 		if r != Reason(protocol.CodeDraining) {
-			t.Fatalf("reason %v", r)
+			t.Fatalf("close reason = %v, want draining", r)
 		}
 	}
 }
@@ -151,11 +151,11 @@ func TestShutdownIsBounded(t *testing.T) {
 	ctx, cancel := context.WithTimeout(context.Background(), tick)
 	defer cancel()
 	if err := s.Shutdown(ctx, protocol.CodeShutdown, "bye", func() int64 { return 1 }); !errors.Is(err, context.DeadlineExceeded) {
-		t.Fatalf("a client that does not close lingers, so: %v", err)
+		t.Fatalf("Shutdown = %v with a client that does not close, want DeadlineExceeded", err)
 	}
 }
 
-// Everything happens at the same time, for the race detector: sends, ends and reads. Every Hello still has its Closed.
+// Sends, closes and reads run concurrently, for the race detector. Every Hello must be followed by one Closed.
 func TestServer_ConcurrentUse(t *testing.T) {
 	h := newEcho()
 	s := start(t, h, func(o *Options) {
@@ -231,14 +231,14 @@ func TestServer_ConcurrentUse(t *testing.T) {
 		}
 		return areClientsDone.Load()
 	})
-	s.clock.advanceUntil(t, "all are gone", func() bool { return s.Count() == 0 })
+	s.clock.advanceUntil(t, "all connections are closed", func() bool { return s.Count() == 0 })
 	close(stop)
 	others.Wait()
 	h.mu.Lock()
 	defer h.mu.Unlock()
 
 	if h.ends != len(h.hellos) || len(h.closed) != len(h.conns) {
-		t.Fatalf("%d hellos, %d ends", len(h.hellos), h.ends)
+		t.Fatalf("Hello, Closed calls = %d, %d, want equal counts", len(h.hellos), h.ends)
 	}
 }
 
@@ -247,6 +247,6 @@ func TestAfterInputRunsOnAnIdleServer(t *testing.T) {
 	for range 3 {
 		done := make(chan struct{}, 1)
 		s.AfterInput(func() { done <- struct{}{} })
-		testkit.Await(t, "it has run", func() bool { return len(done) == 1 })
+		testkit.Await(t, "the AfterInput callback has run", func() bool { return len(done) == 1 })
 	}
 }

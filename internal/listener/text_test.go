@@ -19,19 +19,19 @@ func TestJSONLines(t *testing.T) {
 	p.send([]byte(`[1,{"v":1,"na`), []byte(`me":"ann"}]`+"\r\n\n"+`[3,1,"echo:","e",{"n":18446744073709551615,"h":"<&>"}]`+"\n"))
 
 	if l := p.line(); !strings.HasPrefix(l, `[2,{"player":"ann","session":"s","node":"n",`) {
-		t.Fatal(l)
+		t.Fatalf("line = %s, want WELCOME for ann", l)
 	}
 
 	p.expectLine(`[4,1,"ok",{"n":18446744073709551615,"h":"<&>"}]`)
 	p.send([]byte("[6,\"t\"]\n[3,0,\"echo:\",\"cast\",1]\n[3,2,\"echo:\",\"fail\"]\n"))
 	p.expectLine(`[4,2,"forbidden",{"message":"no"}]`)
 	if pong := p.line(); !strings.HasPrefix(pong, `[7,"t",1`) {
-		t.Fatal(pong)
+		t.Fatalf("line = %s, want PONG", pong)
 	}
 
 	c := h.only(t)
 	if !c.Text() {
-		t.Fatal("JSON is text")
+		t.Fatal("Text = false for a JSON connection, want true")
 	}
 
 	c.Send(protocol.AppendPush(protocol.AppendPush(nil, "chat:x", 7, "said", protocol.AppendBin(nil, []byte("hi"))), "", 0, "e", nil))
@@ -41,7 +41,7 @@ func TestJSONLines(t *testing.T) {
 	p.expectEnd()
 
 	if r := h.reason(t); r != ReasonBye {
-		t.Fatalf("reason %v", r)
+		t.Fatalf("close reason = %v, want ReasonBye", r)
 	}
 }
 
@@ -67,7 +67,7 @@ func TestJSONRefusals(t *testing.T) {
 				p.line()
 			}
 			if l := p.line(); !strings.HasPrefix(l, `[8,{"code":"`+tc.code+`",`) {
-				t.Fatalf("got %s", l)
+				t.Fatalf("line = %s, want GOAWAY %s", l, tc.code)
 			}
 			p.expectEnd()
 		})
@@ -85,7 +85,7 @@ func TestPayloadOverALimit(t *testing.T) {
 	for i, bad := range []string{deep, wide} {
 		p.send(fmt.Appendf(nil, "[3,0,\"echo:\",\"e\",%s]\n[3,%d,\"echo:\",\"e\",%s]\n", bad, i+1, bad))
 		if l := p.line(); !strings.HasPrefix(l, fmt.Sprintf(`[4,%d,"invalid",{"message":"`, i+1)) {
-			t.Fatal(l)
+			t.Fatalf("reply = %s, want invalid", l)
 		}
 	}
 
@@ -101,7 +101,7 @@ func TestPayloadOverALimit(t *testing.T) {
 		}
 		b.send(protocol.AppendCall(nil, 5, "echo:", "e", payload))
 		if r, ok := protocol.ParseReply(b.frame()); !ok || r.Ref != 5 || r.Status != protocol.CodeInvalid {
-			t.Fatalf("%+v", r)
+			t.Fatalf("reply = %+v, want invalid for ref 5", r)
 		}
 		b.send(call(6, "x"))
 		b.expectReply(6, "x")
@@ -173,7 +173,7 @@ func TestWords(t *testing.T) {
 
 	p.send([]byte("help\nbye\n"))
 	if l := p.line(); l != "+ok commands:" {
-		t.Fatal(l)
+		t.Fatalf("first line of help = %s, want +ok commands:", l)
 	}
 
 	seen := map[string]bool{}
@@ -181,15 +181,15 @@ func TestWords(t *testing.T) {
 		seen[strings.Fields(p.line())[0]] = true
 	}
 	if !seen["hello"] || !seen["deposit"] {
-		t.Fatalf("help names %v", seen)
+		t.Fatalf("help lists %v, want hello and deposit among them", seen)
 	}
 
 	p.expectEnd()
 	if r := h.reason(t); r != ReasonBye || !c.Text() {
-		t.Fatalf("reason %v", r)
+		t.Fatalf("close reason = %v, want ReasonBye on a text connection", r)
 	}
 	if got := strings.Join(h.calls[:5], "|"); got != "bank: deposit|bank: balance|chat:lobby join|chat:lobby say|echo: anything" {
-		t.Fatal(got)
+		t.Fatalf("calls = %s, want deposit, balance, join, say, anything", got)
 	}
 }
 
@@ -256,7 +256,7 @@ func TestWordHelloWhereNamesAndTokensAreAllowed(t *testing.T) {
 	}
 }
 
-// Answers may arrive in another order. People see them in the order of their commands.
+// Replies may arrive in another order. People see them in the order of their commands.
 func TestWordAnswersInOrder(t *testing.T) {
 	h := &collector{got: make(chan uint64, 8)}
 	s := start(t, h, func(o *Options) { o.Words = testWords })
@@ -281,7 +281,7 @@ func TestWordAnswersInOrder(t *testing.T) {
 	p.send([]byte("say x\n"))
 	p.expectLine("-invalid join a topic first: join <topic>") // because the join has failed
 
-	// A script closes its sending side. It still gets the answers that it waits for.
+	// A script closes its sending side. It still gets the replies that it waits for.
 	p.send([]byte("call d: four\n"))
 	ref := <-h.got
 	if err := p.Conn.(interface{ CloseWrite() error }).CloseWrite(); err != nil {
@@ -293,7 +293,7 @@ func TestWordAnswersInOrder(t *testing.T) {
 	p.expectEnd()
 }
 
-// A script says bye directly after its commands. It gets their answers, and its session does not end before that.
+// A script sends bye directly after its commands. It gets their replies, and its session does not end before that.
 func TestWordByeWaitsForAnswers(t *testing.T) {
 	h := &leaver{collector: collector{got: make(chan uint64, 8)}, bye: make(chan struct{}, 1)}
 	p := dial(t, start(t, h, nil))
@@ -305,7 +305,7 @@ func TestWordByeWaitsForAnswers(t *testing.T) {
 
 	select {
 	case <-h.bye:
-		t.Fatal("the session ended before its last answer")
+		t.Fatal("Bye was called before the last reply")
 	default:
 	}
 
@@ -315,7 +315,7 @@ func TestWordByeWaitsForAnswers(t *testing.T) {
 	<-h.bye
 }
 
-// A client waits for an answer that never comes. The connection ends at the write deadline, and the handler hears of BYE only once.
+// A client waits for a reply that never comes. The connection closes at the write deadline, and Bye is called only once.
 func TestWordByeDoesNotWaitForEver(t *testing.T) {
 	h := &leaver{collector: collector{got: make(chan uint64, 8)}, bye: make(chan struct{}, 2)}
 	s := start(t, h, nil)
@@ -338,7 +338,7 @@ type leaver struct {
 
 func (h *leaver) Bye(c *Conn) { h.bye <- struct{}{}; c.Close() }
 
-// collector is a handler that does not answer by itself.
+// collector is a handler that does not reply by itself.
 type collector struct {
 	conn *Conn
 	got  chan uint64
@@ -365,7 +365,7 @@ func TestWordMemoryIsBounded(t *testing.T) {
 		w.cachePayload(cachedPayload{isPush: true, topic: "same", event: "e", payload: part.Payload{byte(i)}})
 	}
 	if w.cacheBytes > maxCacheBytes || len(w.cache) > maxCachedPayloads {
-		t.Fatalf("%d bytes in %d memos", w.cacheBytes, len(w.cache))
+		t.Fatalf("cache = %d bytes in %d payloads, want at most maxCacheBytes and maxCachedPayloads", w.cacheBytes, len(w.cache))
 	}
 
 	sum := 0
@@ -373,19 +373,20 @@ func TestWordMemoryIsBounded(t *testing.T) {
 		sum += len(m.payload)
 	}
 	if sum != w.cacheBytes {
-		t.Fatalf("%d bytes counted, %d there", w.cacheBytes, sum)
+		t.Fatalf("cacheBytes = %d, want %d", w.cacheBytes, sum)
 	}
 }
 
 func TestWordsAreChecked(t *testing.T) {
 	for _, w := range [][]part.Word{{{Name: "join"}}, {{}}, {{Name: "x"}, {Name: "x"}}} {
 		if _, err := New(Options{Addr: "127.0.0.1:0", Words: w}, newEcho()); err == nil {
-			t.Errorf("%v was accepted", w)
+			t.Errorf("New with words %v succeeded, want an error", w)
 		}
 	}
 }
 
-// TestWordAnswersThatWaitAreBounded: one command has no answer yet. The answers to later commands wait behind it, but only up to a limit.
+// TestWordAnswersThatWaitAreBounded: one command has no reply yet. The replies to later commands wait behind it, but only up to a
+// limit.
 func TestWordAnswersThatWaitAreBounded(t *testing.T) {
 	w := &textCommandSession{}
 	for ref := range uint64(maxPendingCommands) {
@@ -408,19 +409,20 @@ func TestWordAnswersThatWaitAreBounded(t *testing.T) {
 	out := answer(1, 60_000)
 	if len(out) > 60_000+maxWaitingAnswerBytes+maxPendingCommands*100 || bytes.Count(out, []byte("\n")) != maxPendingCommands ||
 		!bytes.Contains(out, []byte("\n-internal ")) {
-		t.Errorf("%d bytes in %d lines", len(out), bytes.Count(out, []byte("\n")))
+		t.Errorf("output = %d bytes in %d lines, want a bounded size, one line per command and an internal error",
+			len(out), bytes.Count(out, []byte("\n")))
 	}
 	if w.waitingAnswerBytes != 0 || w.pending != nil {
-		t.Errorf("%d bytes wait", w.waitingAnswerBytes)
+		t.Errorf("waitingAnswerBytes = %d, want 0 and no pending commands", w.waitingAnswerBytes)
 	}
 }
 
-// deaf is a handler that never answers, like a game that answers later, or a player whose owner is being replaced.
+// deaf is a handler that never replies, like a game that replies later, or a player whose owner is being replaced.
 type deaf struct{ mirror }
 
 func (*deaf) Frames(*Conn, []byte) {}
 
-// Answers wait until earlier commands have theirs. A client that sends many commands meanwhile must not fill the memory.
+// Replies wait until earlier commands have theirs. A client that sends many commands meanwhile must not fill the memory.
 func TestWordsThatWaitAreBounded(t *testing.T) {
 	s, err := newInFakeTime(Options{Listener: noListener{}}, &deaf{})
 	if err != nil {
@@ -436,6 +438,6 @@ func TestWordsThatWaitAreBounded(t *testing.T) {
 	}
 
 	if n := c.words.waitingAnswerBytes; n > maxWaitingAnswerBytes+maxPendingCommands*100 {
-		t.Errorf("%d bytes wait", n)
+		t.Errorf("waitingAnswerBytes = %d, want at most about maxWaitingAnswerBytes", n)
 	}
 }

@@ -8,7 +8,7 @@ import (
 	"gamed/internal/testkit"
 )
 
-// A client that sends many wasted frames is sometimes not read for a moment. That must not extend its deadlines.
+// Reads are throttled for a client that sends many useless frames. That must not extend its deadlines.
 func TestStrainStopsNoClock(t *testing.T) {
 	t.Parallel()
 	s := start(t, newEcho(), func(o *Options) {

@@ -99,7 +99,7 @@ func TestTLS(t *testing.T) {
 	s, cert := startTLS(t, h, nil)
 	p, conn := dialTLS(t, s, nil)
 	if st := conn.ConnectionState(); st.Version != tls.VersionTLS13 || st.PeerCertificates[0].Subject.CommonName != "one.test" {
-		t.Fatalf("version %x, certificate %v", st.Version, st.PeerCertificates[0].Subject)
+		t.Fatalf("TLS version = %x, certificate = %v, want TLS 1.3 and one.test", st.Version, st.PeerCertificates[0].Subject)
 	}
 
 	p.hello("ann")
@@ -113,13 +113,13 @@ func TestTLS(t *testing.T) {
 	p.send(raw(0xc0))
 	p.expectGoaway(protocol.CodeBadFrame) // then comes close_notify, so the client sees a clean end
 	if r := h.reason(t); r != Reason(protocol.CodeBadFrame) {
-		t.Fatalf("reason %v", r)
+		t.Fatalf("close reason = %v, want bad_frame", r)
 	}
 
 	text, _ := dialTLS(t, s, nil)
 	text.send([]byte("[1,{\"v\":1,\"name\":\"bob\"}]\n"))
 	if l := text.line(); !strings.HasPrefix(l, `[2,{"player":"bob"`) {
-		t.Fatal(l)
+		t.Fatalf("line = %s, want WELCOME for bob", l)
 	}
 
 	plain := dial(t, s) // the same port also accepts clients without TLS
@@ -132,22 +132,22 @@ func TestTLS(t *testing.T) {
 
 	_, conn = dialTLS(t, s, nil)
 	if name := conn.ConnectionState().PeerCertificates[0].Subject.CommonName; name != "two.test" {
-		t.Fatalf("after reload: %s", name)
+		t.Fatalf("certificate after Reload = %s, want two.test", name)
 	}
 	if err := os.WriteFile(cert.key, []byte("no key"), 0o600); err != nil {
 		t.Fatal(err)
 	}
 	if err := cert.Reload(); err == nil {
-		t.Fatal("a broken key was accepted")
+		t.Fatal("Reload with an invalid key succeeded, want an error")
 	}
 
 	_, conn = dialTLS(t, s, nil)
 	if name := conn.ConnectionState().PeerCertificates[0].Subject.CommonName; name != "two.test" {
-		t.Fatalf("after a failed reload: %s", name)
+		t.Fatalf("certificate after a failed Reload = %s, want two.test", name)
 	}
 }
 
-// A client that distrusts the certificate may close the socket without a word. The operator must still see it.
+// A client that distrusts the certificate may close the socket without a TLS alert. The failure must still be logged.
 func TestTLS_LogsFailedHandshake(t *testing.T) {
 	plainOnly(t)
 	log := make(logLines, 16)
@@ -157,7 +157,7 @@ func TestTLS_LogsFailedHandshake(t *testing.T) {
 	_ = tls.Client(p.Conn, &tls.Config{InsecureSkipVerify: true, VerifyConnection: hangUp}).Handshake()
 	testkit.Await(t, "a line in the log", func() bool { return len(log) > 0 })
 	if line := <-log; !strings.Contains(line, "must trust the certificate") {
-		t.Error(line)
+		t.Errorf("log line = %s, want advice to trust the certificate", line)
 	}
 }
 
@@ -189,11 +189,11 @@ func TestTLSRefusals(t *testing.T) {
 	p := dial(t, s)
 	p.send([]byte("\x16garbage that is no handshake"))
 	_ = p.frameOrEnd()
-	s.clock.advanceUntil(t, "all failed", func() bool { return value(t, s.metrics.closed[ReasonTLS]) == 3 })
+	s.clock.advanceUntil(t, "three handshakes have failed", func() bool { return value(t, s.metrics.closed[ReasonTLS]) == 3 })
 	inner, _ := dialTLS(t, s, nil)
 	inner.send([]byte{0x16}) // a TLS handshake inside TLS
 	inner.expectClosed()
-	testkit.Await(t, "refused", func() bool { return value(t, s.metrics.closed[ReasonGarbage]) == 1 })
+	testkit.Await(t, "the nested handshake is rejected", func() bool { return value(t, s.metrics.closed[ReasonGarbage]) == 1 })
 }
 
 // The time for HELLO includes the TLS handshake.
@@ -226,7 +226,7 @@ func TestTLSSlowClient(t *testing.T) {
 
 	c := h.only(t)
 	frame := protocol.AppendPush(nil, "chat:x", 1, "said", protocol.AppendStr(nil, strings.Repeat("x", 8000)))
-	testkit.Await(t, "closed", func() bool {
+	testkit.Await(t, "the connection is closed", func() bool {
 		for range 10 {
 			c.Send(frame)
 		}
@@ -236,14 +236,14 @@ func TestTLSSlowClient(t *testing.T) {
 	})
 
 	if r := h.reason(t); r != ReasonSlowConsumer {
-		t.Fatalf("reason %v", r)
+		t.Fatalf("close reason = %v, want ReasonSlowConsumer", r)
 	}
 
 	for { // everything that was encrypted arrives in order, then GOAWAY
 		body := p.frame()
 		if g, ok := protocol.ParseGoaway(body); ok {
 			if g.Code != protocol.CodeSlowConsumer {
-				t.Fatalf("%+v", g)
+				t.Fatalf("GOAWAY = %+v, want slow_consumer", g)
 			}
 			break
 		}
@@ -253,7 +253,7 @@ func TestTLSSlowClient(t *testing.T) {
 // The buffers of a finished handshake are freed. This test fails if a new version of Go has other fields, see tlsbuffers.go.
 func TestTLSKeepsNoBuffers(t *testing.T) {
 	if !hasRawInputField || !hasHandField || !hasInputField {
-		t.Error("crypto/tls has its buffers elsewhere now: see slim")
+		t.Error("the buffer fields of crypto/tls have changed: update tlsbuffers.go")
 	}
 
 	h := newEcho()
@@ -271,7 +271,7 @@ func TestTLSKeepsNoBuffers(t *testing.T) {
 
 	for name, offset := range map[string]uintptr{"rawInput": tlsRawInput, "hand": tlsHand} {
 		if n := (*bytes.Buffer)(unsafe.Add(unsafe.Pointer(conn.tls.conn), offset)).Cap(); n > 1024 { // enough for HELLO and a call
-			t.Errorf("%s keeps %d bytes", name, n)
+			t.Errorf("capacity of %s = %d bytes, want at most 1024", name, n)
 		}
 	}
 }
@@ -289,15 +289,15 @@ func TestTLSHandshakesAreBounded(t *testing.T) {
 	}
 
 	if n := s.handshakes.count(); n != 0 {
-		t.Fatalf("%d handshakes were begun by messages that are not whole", n)
+		t.Fatalf("handshakes = %d after partial ClientHellos, want 0", n)
 	}
 	for _, p := range all {
 		p.send(hello[len(hello)-1:])
 	}
 
-	testkit.Await(t, "some made room", func() bool { return value(t, s.metrics.closed[ReasonCrowded]) == 10 })
+	testkit.Await(t, "ten handshakes are evicted", func() bool { return value(t, s.metrics.closed[ReasonCrowded]) == 10 })
 	if n := s.handshakes.count(); n != maxHandshakes {
-		t.Fatalf("%d handshakes", n)
+		t.Fatalf("handshakes = %d, want maxHandshakes", n)
 	}
 
 	p, _ := dialTLS(t, s, nil)
@@ -305,7 +305,7 @@ func TestTLSHandshakesAreBounded(t *testing.T) {
 	for _, p := range all {
 		_ = p.Close()
 	}
-	testkit.Await(t, "none is left", func() bool { return s.handshakes.count() == 0 })
+	testkit.Await(t, "no handshake remains", func() bool { return s.handshakes.count() == 0 })
 }
 
 // clientHello returns the first message of a TLS client.
@@ -322,7 +322,7 @@ func clientHello(t *testing.T) []byte {
 	return b[:n]
 }
 
-// In TLS 1.3 the client's handshake ends first. What it sends then waits for the server's, however much it is, and so does its end.
+// In TLS 1.3 the client finishes its handshake first. All data that it sends then, and its EOF, wait for the server's handshake.
 func TestInputThatOvertakesTheHandshake(t *testing.T) {
 	plainOnly(t) // it has a server with TLS of its own
 	held := make(chan struct{})
@@ -356,6 +356,6 @@ func TestInputThatOvertakesTheHandshake(t *testing.T) {
 
 	close(release)
 	if _, got := p.answer("POST"); got != fmt.Sprint(maxBody) {
-		t.Fatalf("the handler got %s bytes", got)
+		t.Fatalf("the handler got %s bytes, want maxBody", got)
 	}
 }

@@ -109,12 +109,12 @@ func TestTLSKeyUpdates(t *testing.T) {
 	}
 
 	h.reason(t)
-	testkit.Await(t, "the end is counted as a fault of TLS", func() bool { return value(t, s.metrics.closed[ReasonTLS]) == 1 })
+	testkit.Await(t, "the close is counted as a TLS error", func() bool { return value(t, s.metrics.closed[ReasonTLS]) == 1 })
 	l := h.only(t).tls
 	l.mu.Lock()
 	defer l.mu.Unlock()
 
 	if n := len(l.out); n > 64<<10 {
-		t.Errorf("%d bytes wait for the client", n)
+		t.Errorf("pending TLS output = %d bytes, want at most 64 KiB", n)
 	}
 }

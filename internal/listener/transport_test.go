@@ -53,7 +53,7 @@ func TestDrainIsByteExact(t *testing.T) {
 		}
 	}()
 
-	testkit.Await(t, "the outbox is in use", func() bool { return c.backlog() > 0 })
+	testkit.Await(t, "the send queue is in use", func() bool { return c.backlog() > 0 })
 	got := make([]byte, len(want))
 	for at := 0; at < len(got); {
 		n, err := p.r.Read(got[at:min(at+1+r.IntN(9000), len(got))])
@@ -65,9 +65,9 @@ func TestDrainIsByteExact(t *testing.T) {
 
 	<-sent
 	if !bytes.Equal(got, want) {
-		t.Fatal("the bytes differ")
+		t.Fatal("the received bytes differ from the sent bytes")
 	}
-	testkit.Await(t, "nothing is blocked", func() bool { return value(t, s.metrics.blocked) == 0 })
+	testkit.Await(t, "no connection is blocked", func() bool { return value(t, s.metrics.blocked) == 0 })
 }
 
 func (c *Conn) backlog() int {
@@ -76,7 +76,7 @@ func (c *Conn) backlog() int {
 	return c.queuedBytes()
 }
 
-// A client that closes only its sending side still reads the answers. That works whether the end comes with the last bytes or later.
+// A client that closes only its sending side still reads the replies. That works whether the end comes with the last bytes or later.
 func TestHalfClose(t *testing.T) {
 	for _, together := range []bool{true, false} {
 		h := newEcho()
@@ -96,7 +96,7 @@ func TestHalfClose(t *testing.T) {
 		p.expectReply(2, "last")
 		p.expectEnd()
 		if r := h.reason(t); r != ReasonPeer {
-			t.Fatalf("reason %v", r)
+			t.Fatalf("close reason = %v, want ReasonPeer", r)
 		}
 	}
 }
@@ -111,18 +111,18 @@ func TestReset(t *testing.T) {
 		c := h.only(t)
 		if blocked {
 			c.Send(make([]byte, 8<<20))
-			testkit.Await(t, "the outbox fills", func() bool { return value(t, s.metrics.blocked) == 1 })
+			testkit.Await(t, "the connection is blocked", func() bool { return value(t, s.metrics.blocked) == 1 })
 		}
 
 		_ = p.tcp.SetLinger(0)
 		_ = p.tcp.Close()
 		if r := h.reason(t); r != ReasonReset {
-			t.Fatalf("blocked %v: reason %v", blocked, r)
+			t.Fatalf("blocked=%v: close reason = %v, want ReasonReset", blocked, r)
 		}
 
-		testkit.Await(t, "closed", func() bool { return s.Count() == 0 })
+		testkit.Await(t, "the connection is closed", func() bool { return s.Count() == 0 })
 		if n := value(t, s.metrics.blocked); n != 0 {
-			t.Fatalf("%v still count as blocked", n)
+			t.Fatalf("blocked connections = %v, want 0", n)
 		}
 
 		c.Send(call(1, "to nobody"))
@@ -130,8 +130,8 @@ func TestReset(t *testing.T) {
 	}
 }
 
-// The kernel uses the number of a closed socket again at once. What is sent to a closed connection must never reach the next one with the
-// same number.
+// The kernel reuses the file descriptor of a closed socket at once. Data sent to a closed connection must never reach the next one with
+// the same descriptor.
 func TestChurn(t *testing.T) {
 	h := newEcho()
 	s := start(t, h, nil)
@@ -179,12 +179,12 @@ func TestChurn(t *testing.T) {
 	clients.Wait()
 	close(stop)
 	pushers.Wait()
-	testkit.Await(t, "all are gone", func() bool { return s.Count() == 0 })
+	testkit.Await(t, "all connections are closed", func() bool { return s.Count() == 0 })
 	h.mu.Lock()
 	defer h.mu.Unlock()
 
 	if h.ends != 16*60 || len(h.conns) != 16*60 {
-		t.Fatalf("%d connections, %d ends", len(h.conns), h.ends)
+		t.Fatalf("connections, Closed calls = %d, %d, want 960 each", len(h.conns), h.ends)
 	}
 }
 
@@ -247,9 +247,9 @@ func TestShutdownOfThousands(t *testing.T) {
 		conns[i] = conn
 	}
 
-	testkit.Await(t, "all are welcome", func() bool { h.mu.Lock(); defer h.mu.Unlock(); return len(h.hellos) == n })
+	testkit.Await(t, "all clients have logged in", func() bool { h.mu.Lock(); defer h.mu.Unlock(); return len(h.hellos) == n })
 	if g := runtime.NumGoroutine() - before; (g > 100) != (len(s.loops) == 0) {
-		t.Fatalf("%d goroutines more with %d connections and %d loops", g, n, len(s.loops))
+		t.Fatalf("%d new goroutines with %d connections and %d loops, want over 100 only without loops", g, n, len(s.loops))
 	}
 
 	done := make(chan error, 1)
@@ -266,7 +266,7 @@ func TestShutdownOfThousands(t *testing.T) {
 		}
 		b = b[4+frameLen(b):]
 		if g, ok := protocol.ParseGoaway(b[4:]); !ok || g.Code != protocol.CodeShutdown || g.RetryMS != 5 {
-			t.Fatalf("goaway %+v", g)
+			t.Fatalf("GOAWAY = %+v, want shutdown with RetryMS 5", g)
 		}
 		_ = conn.Close()
 	}

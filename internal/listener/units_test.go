@@ -38,7 +38,7 @@ func TestBucket(t *testing.T) {
 			default:
 				refused++
 				if wait <= 0 || wait > sec/60 {
-					t.Fatalf("wait %v", wait)
+					t.Fatalf("wait = %v ns, want above 0 and at most 1/60 s", wait)
 				}
 			}
 			sustained = sustained || s
@@ -47,36 +47,36 @@ func TestBucket(t *testing.T) {
 	}
 
 	if p, f, _ := pass(0, 10, 60); p != 600 || f != 0 {
-		t.Fatalf("at the rate: %d passed, %d refused", p, f)
+		t.Fatalf("at the rate limit: passed, rejected = %d, %d, want 600, 0", p, f)
 	}
 	if p, _, s := pass(10, 19, 1000); p < 120+9*60-5 || p > 120+9*60+5 || s {
-		t.Fatalf("flood: %d passed, sustained %v", p, s)
+		t.Fatalf("flood: passed = %d, sustained = %v, want about 660, false", p, s)
 	}
 	if _, _, s := pass(22, 31, 1000); s {
-		t.Fatal("a pause of three seconds must start the ten seconds anew")
+		t.Fatal("sustained = true after a pause of 3 s, want false")
 	}
 	if _, _, s := pass(31, 34, 1000); !s {
-		t.Fatal("ten seconds over without pause")
+		t.Fatal("sustained = false after 10 s over the limit, want true")
 	}
 
 	b = frameLimiter{}
 	for i := range 121 {
 		ok, wait, _ := b.tryTake(5*sec, r)
 		if ok != (i < 120) {
-			t.Fatalf("burst: frame %d passed: %v", i, ok)
+			t.Fatalf("burst: tryTake for frame %d = %v, want true for the first 120 only", i, ok)
 		}
 		if !ok {
 			if early, _, _ := b.tryTake(5*sec+wait-1, r); early {
-				t.Fatal("wait is too long")
+				t.Fatal("tryTake succeeded before the returned wait had elapsed")
 			}
 			if in, _, _ := b.tryTake(5*sec+wait, r); !in {
-				t.Fatal("wait is too short")
+				t.Fatal("tryTake failed after the returned wait")
 			}
 		}
 	}
 
 	if ok, _, _ := (&frameLimiter{}).tryTake(1, limit.Rate{}); !ok {
-		t.Fatal("the zero rate limits nothing")
+		t.Fatal("tryTake failed with the zero Rate, want no limit")
 	}
 }
 
@@ -92,13 +92,13 @@ func TestWheel(t *testing.T) {
 		for _, c := range due {
 			at, ok := want[c]
 			if !ok {
-				t.Fatal("looked at twice, or after drop")
+				t.Fatal("collectDue returned a connection twice, or after cancelCheck")
 			}
 			if now < at {
-				t.Fatalf("%v too early", time.Duration(at-now))
+				t.Fatalf("collectDue returned a connection %v too early", time.Duration(at-now))
 			}
 			if late := before - at; late > int64(2*tick) {
-				t.Fatalf("%v too late", time.Duration(late))
+				t.Fatalf("collectDue returned a connection %v too late", time.Duration(late))
 			}
 			delete(want, c)
 		}
@@ -122,12 +122,12 @@ func TestWheel(t *testing.T) {
 	}
 
 	if len(want) == 0 {
-		t.Fatal("nothing was left to come")
+		t.Fatal("no check is pending, so the pause cannot be tested")
 	}
 
 	due = k.collectDue(10*time.Minute, due[:0]) // as if the process had been paused
 	if len(due) != len(want) {
-		t.Fatalf("after a pause %d are due, want %d", len(due), len(want))
+		t.Fatalf("due checks after a pause = %d, want %d", len(due), len(want))
 	}
 
 	far := &Conn{}
@@ -141,7 +141,7 @@ func TestWheel(t *testing.T) {
 	}
 
 	if looks == 0 || looks > 200 {
-		t.Fatalf("%d looks at something an hour away", looks)
+		t.Fatalf("checks for a deadline one hour away = %d, want 1 to 200", looks)
 	}
 }
 
@@ -151,26 +151,26 @@ func TestGate(t *testing.T) {
 	now := int64(time.Second)
 	for i := range 5 {
 		if why, ok := g.tryAddConn(a, now); !ok {
-			t.Fatalf("connection %d: %v", i, why)
+			t.Fatalf("tryAddConn rejected connection %d: %v", i, why)
 		}
 	}
 
 	if why, ok := g.tryAddConn(a, now); ok || why != refuseAddr {
-		t.Fatalf("the sixth: %v %v", why, ok)
+		t.Fatalf("sixth tryAddConn = %v, %v, want refuseAddr, false", why, ok)
 	}
 	if _, ok := g.tryAddConn(netip.MustParseAddr("192.0.2.2"), now); !ok {
-		t.Fatal("another address pays for it")
+		t.Fatal("tryAddConn rejected another address")
 	}
 
 	g.removeConn(a)
 	if _, ok := g.tryAddConn(a, now); !ok {
-		t.Fatal("after one left")
+		t.Fatal("tryAddConn failed after removeConn")
 	}
 	for range 3 {
 		g.tryAddConn(a, now)
 	}
 	if why, ok := g.tryAddConn(a, now); ok || why != refuseAddrRate {
-		t.Fatalf("the eleventh in a second: %v %v", why, ok)
+		t.Fatalf("eleventh tryAddConn in a second = %v, %v, want refuseAddrRate, false", why, ok)
 	}
 
 	v6 := netip.MustParseAddr("2001:db8::1")
@@ -178,13 +178,13 @@ func TestGate(t *testing.T) {
 		g.tryAddConn(v6, now)
 	}
 	if _, ok := g.tryAddConn(netip.MustParseAddr("2001:db8::2"), now); ok {
-		t.Fatal("the same /64 is the same client")
+		t.Fatal("tryAddConn accepted a sixth connection from one /64")
 	}
 
 	for _, free := range []string{"127.0.0.1", "127.9.9.9", "::1"} {
 		for range 100 {
 			if _, ok := g.tryAddConn(netip.MustParseAddr(free), now); !ok {
-				t.Fatalf("%s is exempt", free)
+				t.Fatalf("tryAddConn rejected %s, want no limit for loopback", free)
 			}
 		}
 	}
@@ -197,7 +197,7 @@ func TestGate(t *testing.T) {
 	g.removeConn(netip.MustParseAddr("192.0.2.2"))
 	g.tryAddConn(netip.MustParseAddr("198.51.100.1"), now+int64(time.Minute))
 	if len(g.addrs) != 1 {
-		t.Fatalf("%d addresses are remembered", len(g.addrs))
+		t.Fatalf("tracked addresses = %d, want 1", len(g.addrs))
 	}
 }
 
@@ -213,14 +213,14 @@ func TestEnumsAndMetricsAgree(t *testing.T) {
 	for _, f := range families {
 		series[f.GetName()] = len(f.GetMetric())
 		if !strings.HasPrefix(f.GetName(), "gamed_listener_") {
-			t.Errorf("name %s", f.GetName())
+			t.Errorf("metric name = %s, want prefix gamed_listener_", f.GetName())
 		}
 	}
 
 	for name, n := range map[string]int{"closed_total": len(reasons), "dropped_total": int(numDropReasons),
 		"refused_total": int(numRefusalReasons)} {
 		if got := series["gamed_listener_"+name]; got != n {
-			t.Errorf("%s has %d series at the start, the enum %d values", name, got, n)
+			t.Errorf("initial series of %s = %d, want %d, one per enum value", name, got, n)
 		}
 	}
 
@@ -231,10 +231,10 @@ func TestEnumsAndMetricsAgree(t *testing.T) {
 	for _, c := range protocol.Codes() {
 		r := reasonOf(c)
 		if r != ReasonOther && string(r) != string(c) {
-			t.Errorf("code %s has reason %s", c, r)
+			t.Errorf("reasonOf(%s) = %s, want the code itself or ReasonOther", c, r)
 		}
 		if c.Class() == protocol.ClassEnd && r == ReasonOther {
-			t.Errorf("code %s ends connections and has no reason", c)
+			t.Errorf("reasonOf(%s) = ReasonOther, want a specific reason for a code that closes connections", c)
 		}
 	}
 }
@@ -244,13 +244,13 @@ func TestOptions(t *testing.T) {
 		"player port 127.0.0.1:99999 cannot be opened (choose another with --listen": {Addr: "127.0.0.1:99999"},
 	} {
 		if _, err := New(o, newEcho()); err == nil || !strings.Contains(err.Error(), name) {
-			t.Errorf("%s: %v", name, err)
+			t.Errorf("New error does not contain %q: %v", name, err)
 		}
 	}
 
 	o := Options{Addr: "x"}
 	o.applyDefaults()
 	if o.Rate != 0 || o.HelloTimeout != 5*time.Second || o.MaxConns < 1 || o.Logger == nil {
-		t.Errorf("completed to %+v", o)
+		t.Errorf("options after applyDefaults = %+v, want Rate 0, HelloTimeout 5s, MaxConns and Logger set", o)
 	}
 }

@@ -26,7 +26,7 @@ func webRequest(more ...string) []byte {
 
 const deflateOffer = "Sec-WebSocket-Extensions: permessage-deflate; client_max_window_bits"
 
-// handleWebSocketFrame returns a frame as clients send it.
+// webFrame returns a masked frame, as clients send it.
 func webFrame(first byte, payload string) []byte {
 	mask := [4]byte{1, 2, 0xfe, 0x80}
 	b := []byte(payload)
@@ -49,10 +49,10 @@ func browse(t testing.TB, s *Server, more ...string) *peer {
 	p.send(webRequest(more...))
 	r, err := http.ReadResponse(p.r, nil)
 	if err != nil || r.StatusCode != http.StatusSwitchingProtocols || r.Header.Get("Sec-WebSocket-Accept") != "s3pPLMBiTxaQ9kYGzzhZRbK+xOo=" {
-		t.Fatalf("%+v %v", r, err)
+		t.Fatalf("upgrade response = %+v, %v, want 101 with the accept key", r, err)
 	}
 	if got, want := r.Header.Get("Sec-WebSocket-Extensions") != "", len(more) > 0 && strings.HasPrefix(more[0], deflateOffer); got != want {
-		t.Fatalf("compression agreed: %v, want %v", got, want)
+		t.Fatalf("compression negotiated = %v, want %v", got, want)
 	}
 	return p
 }
@@ -77,7 +77,7 @@ func (p *peer) expectMessage(first byte, want string) {
 	}
 }
 
-// expectClose fails the test unless a Close frame comes, and then the end.
+// expectClose fails the test unless a Close frame arrives, followed by EOF.
 func (p *peer) expectClose(status ws.StatusCode, reason string) {
 	p.t.Helper()
 	b := p.message(webClose)
@@ -96,7 +96,7 @@ func (p *peer) webHello() {
 	p.t.Helper()
 	p.send(webFrame(webText, webHello))
 	if w := p.message(webText); !strings.HasPrefix(w, webWelcome) {
-		p.t.Fatalf("welcome: %s", w)
+		p.t.Fatalf("message = %s, want WELCOME for ann", w)
 	}
 }
 
@@ -133,7 +133,7 @@ func TestWebSocket(t *testing.T) {
 		p := browse(t, start(t, h, nil))
 		p.send(webFrame(webBinary, body(helloFrame("ann"))))
 		if w, ok := protocol.ParseWelcome([]byte(p.message(webBinary))); !ok || w.Player != "ann" {
-			t.Fatalf("%+v %v", w, ok)
+			t.Fatalf("ParseWelcome = %+v, %v, want player ann", w, ok)
 		}
 
 		long := strings.Repeat("x", 60_000)
@@ -145,7 +145,7 @@ func TestWebSocket(t *testing.T) {
 		p.send(webFrame(webClose, "\x03\xe9bye"))
 		p.expectClose(ws.StatusGoingAway, "")
 		if r := h.reason(t); r != ReasonPeer {
-			t.Fatal(r)
+			t.Fatalf("close reason = %v, want ReasonPeer", r)
 		}
 	})
 
@@ -159,7 +159,7 @@ func TestWebSocket(t *testing.T) {
 			p.send(webFrame(webRsv1|1, packed[:50]), webFrame(webFin, packed[50:]))
 			got, err := io.ReadAll(flate.NewReader(strings.NewReader(p.message(webText|webRsv1) + "\x00\x00\xff\xff\x01\x00\x00\xff\xff")))
 			if want := `[4,1,"ok","` + long + `"]`; err != nil || string(got) != want {
-				t.Fatalf("%d bytes, want %d, %v", len(got), len(want), err)
+				t.Fatalf("inflated reply = %d bytes, want %d; error: %v", len(got), len(want), err)
 			}
 		}
 		p.send(webFrame(webText|webRsv1, small(`[3,1,"echo:","e","`+strings.Repeat(" ", 10<<20)+`"]`)))
@@ -192,13 +192,13 @@ func TestInflater_IsReused(t *testing.T) {
 	var r any = reusableInflater{flate.NewReader(strings.NewReader("no deflate stream"))}
 	inflater, ok := r.(wsflate.ReadResetter)
 	if !ok {
-		t.Fatal("the library would make a new inflater for each message")
+		t.Fatal("reusableInflater is not a wsflate.ReadResetter, so each message would allocate an inflater")
 	}
 
 	for _, want := range []string{"first", "second"} {
 		inflater.Reset(strings.NewReader(small(want) + "\x00\x00\xff\xff\x01\x00\x00\xff\xff"))
 		if got, err := io.ReadAll(r.(io.Reader)); err != nil || string(got) != want {
-			t.Fatalf("%q, %v; want %q", got, err, want)
+			t.Fatalf("inflated message = %q, %v, want %q", got, err, want)
 		}
 	}
 }
@@ -209,7 +209,7 @@ func TestSlowClient_IsDisconnected(t *testing.T) {
 		in := &readState{now: 1 + int64(now)*rateSustained/2}
 		c.postponeInput(in, []byte("more"))
 		if in.mustStop != mustStop {
-			t.Fatalf("after %v: stopped %v", time.Duration(in.now), in.mustStop)
+			t.Fatalf("after %v: mustStop = %v, want %v", time.Duration(in.now), in.mustStop, mustStop)
 		}
 	}
 }
@@ -228,10 +228,10 @@ func TestDeflate_SmallWindow(t *testing.T) {
 	packed := p.message(webText | webRsv1)
 	got, err := io.ReadAll(flate.NewReader(strings.NewReader(packed + "\x00\x00\xff\xff\x01\x00\x00\xff\xff")))
 	if err != nil || string(got) != `[4,1,"ok","`+text+`"]` {
-		t.Fatalf("%d bytes, %v", len(got), err)
+		t.Fatalf("inflated reply = %d bytes, %v, want the echoed text", len(got), err)
 	}
 	if len(packed) < far.Len() {
-		t.Errorf("%d bytes: the repetitions were used, although they are outside the window", len(packed))
+		t.Errorf("compressed size = %d bytes, which implies back-references beyond the window", len(packed))
 	}
 }
 
@@ -263,7 +263,7 @@ func TestWebSocketInPieces(t *testing.T) {
 	}
 
 	if len(pongs) != 1 || pongs[0] != "x" || !strings.HasPrefix(texts[0], webWelcome) || texts[1] != `[4,1,"ok","x"]` {
-		t.Fatalf("%q %q", texts, pongs)
+		t.Fatalf("messages = %q, pongs = %q, want WELCOME, the reply and one pong", texts, pongs)
 	}
 }
 
@@ -301,15 +301,14 @@ func TestWebSocketHostileFrames(t *testing.T) {
 			p.webHello()
 			_, _ = p.Write(c.sent)
 			if g := p.message(webText); !strings.HasPrefix(g, fmt.Sprintf(`[8,{"code":%q`, c.code)) {
-				t.Fatal(g)
+				t.Fatalf("message = %s, want GOAWAY %s", g, c.code)
 			}
 			p.expectClose(c.status, string(c.code))
 		})
 	}
 }
 
-// TestWebRequests: what the HTTP request decides. Browsers send the address of the page. A page of somebody else must not play in the
-// visitor's name.
+// The upgrade request is validated. Browsers send the page's origin, and a foreign page must not play in the visitor's name.
 func TestWebRequests(t *testing.T) {
 	const own, other = "Origin: http://play.example.com:8080", "Origin: https://evil.example.com"
 	for name, c := range map[string]struct {
@@ -341,14 +340,14 @@ func TestWebRequests(t *testing.T) {
 
 			r, err := http.ReadResponse(p.r, nil)
 			if err != nil || r.StatusCode != c.status {
-				t.Fatalf("%+v %v, want %d", r, err, c.status)
+				t.Fatalf("response = %+v, %v, want status %d", r, err, c.status)
 			}
 			if c.status == 101 {
 				p.webHello()
 				return
 			}
 			if text, err := io.ReadAll(r.Body); len(text) < 10 || err != nil {
-				t.Fatalf("no reason: %q %v", text, err)
+				t.Fatalf("body = %q, %v, want an explanation", text, err)
 			}
 			p.expectEnd()
 		})

@@ -26,7 +26,7 @@ func TestIdentity_ReachesNextOwner(t *testing.T) {
 		for conn := range uint64(2) {
 			stored := (&session{id: "session", conn: conn, identity: received.Identity()}).appendEncoded(nil)
 			if s, ok := parseSession(stored); !ok || s.identity != want {
-				t.Errorf("%+v was read as %+v", want, s)
+				t.Errorf("identity %+v changed in a round trip: session = %+v", want, s)
 			}
 		}
 	}

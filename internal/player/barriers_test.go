@@ -29,10 +29,10 @@ func TestBarrier_BlocksOnlyPartWithDurableChange(t *testing.T) {
 		h := r.send(1, frames{}.call(1, "solo:", "save", nil).call(2, "probe:a", "add", nil).call(3, "solo:", "get", nil).
 			call(4, "rooms:a", "say", nil))
 		if got := h.refs(); !slices.Equal(got, []uint64{2}) {
-			t.Fatalf("answered %v", got)
+			t.Fatalf("replied refs = %v, want [2]", got)
 		}
 		if got := r.refs("rooms:a"); !slices.Equal(got, []uint64{4}) {
-			t.Fatalf("the room heard %v", got)
+			t.Fatalf("refs sent to the room = %v, want [4]", got)
 		}
 
 		time.Sleep(time.Minute)
@@ -42,13 +42,13 @@ func TestBarrier_BlocksOnlyPartWithDurableChange(t *testing.T) {
 		r.Drain()
 		r.Post(envelope.Envelope{Kind: envelope.Call, From: "rooms/b", Ref: 9, Topic: "solo:", Event: "get"})
 		if slices.ContainsFunc(r.routed(), func(s sent) bool { return s.Kind == envelope.Reply }) {
-			t.Error("another entity has seen the change")
+			t.Error("another entity got a reply before the change was persisted")
 		}
 
 		db.(*storetest.Memory).SetDown(false)
 		time.Sleep(time.Minute)
 		if got := r.conn(1).refs(); !slices.Equal(got, []uint64{1, 3}) {
-			t.Errorf("when the store is back: %v", got)
+			t.Errorf("replied refs after the store recovered = %v, want [1 3]", got)
 		}
 	})
 }
@@ -61,7 +61,7 @@ func TestBarrier_HoldsPushAfterDurableChange(t *testing.T) {
 		r.send(1, frames{}.call(1, "solo:", "save", nil).call(2, "solo:", "push", nil))
 		r.Post(envelope.Envelope{Kind: envelope.Seen, Conn: 1, Node: far})
 		if h := r.send(1, frames{}.call(3, "probe:a", "push", nil)); len(h.pushes) > 0 {
-			t.Errorf("the client got %+v", h.pushes)
+			t.Errorf("pushes while the store is down = %+v, want none", h.pushes)
 		}
 	})
 }
@@ -74,13 +74,13 @@ func TestDurableOutcome_AcknowledgedOncePersisted(t *testing.T) {
 		r.Post(notedReply(r.routed()[0]))
 		wantCode(t, r.conn(1).reply(t, 1), protocol.CodeOK)
 		if got := r.acknowledged(outcome.AskAck{Session: session, Refs: []uint64{1}, IsDurable: true}); len(got) > 0 {
-			t.Fatalf("acknowledged %v", got)
+			t.Fatalf("acknowledged refs while the store is down = %v, want none", got)
 		}
 
 		db.(*storetest.Memory).SetDown(false)
 		time.Sleep(time.Minute)
 		if got := r.acks(); !slices.Equal(got, []uint64{1}) {
-			t.Errorf("when the store is back: %v", got)
+			t.Errorf("acknowledged refs after the store recovered = %v, want [1]", got)
 		}
 	})
 }

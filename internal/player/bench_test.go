@@ -90,7 +90,7 @@ func (r *reader) next() {
 	r.out.bytes = 0
 	p.Handle(&r.w, &envelope.Envelope{Kind: envelope.Frames, Key: p.Key, Conn: conn, Payload: r.read})
 	if r.out.bytes < r.depth*len(r.call.Payload) {
-		r.t.Fatalf("%d calls were answered with %d bytes", r.depth, r.out.bytes)
+		r.t.Fatalf("replies to %d calls = %d bytes, want at least the size of their payloads", r.depth, r.out.bytes)
 	}
 }
 
@@ -113,6 +113,6 @@ func BenchmarkCalls(b *testing.B) {
 func TestCallsTakeNoMemory(t *testing.T) {
 	r := newReader(t, 3, 16)
 	if n := testing.AllocsPerRun(500, r.next); n > 0 {
-		t.Errorf("%v allocations for a read of 16 calls", n)
+		t.Errorf("%v allocations for a read of 16 calls, want 0", n)
 	}
 }

@@ -19,7 +19,7 @@ import (
 func fields(t *testing.T, r protocol.Reply) part.Fields {
 	t.Helper()
 	if r.Status != protocol.CodeOK {
-		t.Fatalf("reply to %d: %s", r.Ref, r.Status)
+		t.Fatalf("reply to %d: status = %s, want ok", r.Ref, r.Status)
 	}
 	return part.Payload(r.Payload).Fields()
 }
@@ -46,7 +46,7 @@ func TestCall_ProcessedOnce(t *testing.T) {
 		wantN(t, first.reply(t, 7), 1)
 		again := r.send(1, frames{}.call(7, "solo:", "add", nil).call(8, "solo:", "get", nil))
 		if !bytes.Equal(first.raw[0], again.raw[0]) {
-			t.Fatalf("the second answer is another:\n%q\n%q", first.raw[0], again.raw[0])
+			t.Fatalf("the first reply and the reply to the retry differ:\n%q\n%q", first.raw[0], again.raw[0])
 		}
 		wantN(t, again.reply(t, 8), 1)
 	})
@@ -58,7 +58,7 @@ func TestCast_GetsNoReply(t *testing.T) {
 		h := r.send(1, frames{}.call(0, "solo:", "add", nil).call(0, "solo:", "nothing", nil).call(0, "no:", "add", nil).call(1, "solo:", "get",
 			nil))
 		if len(h.replies) != 1 {
-			t.Fatalf("replies %+v", h.replies)
+			t.Fatalf("replies = %+v, want one", h.replies)
 		}
 		wantN(t, h.reply(t, 1), 1)
 	})
@@ -94,20 +94,20 @@ func TestStaleRefs(t *testing.T) {
 			r.call(1, ref, "solo:", "add", nil)
 		}
 
-		wantN(t, r.call(1, 10, "solo:", "add", nil), 1) // the oldest one kept
+		wantN(t, r.call(1, 10, "solo:", "add", nil), 1) // the oldest cached reply
 		wantN(t, r.call(1, 1000, "solo:", "add", nil), maxCachedReplies+1)
 		wantCode(t, r.call(1, 10, "solo:", "add", nil), protocol.CodeStaleRef)
-		wantCode(t, r.call(1, 9, "solo:", "add", nil), protocol.CodeStaleRef)  // below it, never used
-		wantN(t, r.call(1, 11, "solo:", "add", nil), maxCachedReplies+2)       // above it, never used
-		wantN(t, r.call(1, 12+2, "solo:", "add", nil), 3)                      // kept
+		wantCode(t, r.call(1, 9, "solo:", "add", nil), protocol.CodeStaleRef)  // below the evicted ref, never used
+		wantN(t, r.call(1, 11, "solo:", "add", nil), maxCachedReplies+2)       // above the evicted ref, never used
+		wantN(t, r.call(1, 12+2, "solo:", "add", nil), 3)                      // cached
 		wantCode(t, r.call(1, 10, "solo:", "add", nil), protocol.CodeStaleRef) // it stays stale
 		wantN(t, r.call(1, 1<<63, "solo:", "add", nil), maxCachedReplies+3)    // any positive integer
-		wantN(t, r.call(1, 1000, "solo:", "add", nil), maxCachedReplies+1)     // the first answer
+		wantN(t, r.call(1, 1000, "solo:", "add", nil), maxCachedReplies+1)     // the first reply
 		wantCode(t, r.call(1, 1000, "solo:", "get", nil), protocol.CodeConflict)
 		wantN(t, r.call(1, 1002, "solo:", "get", nil), maxCachedReplies+3) // refs need not increase
 
 		if h := r.send(1, frames{}.call(9, "solo:", "add", nil)); len(h.replies) != 1 {
-			t.Fatalf("%d replies to a stale ref", len(h.replies))
+			t.Fatalf("%d replies to a stale ref, want 1", len(h.replies))
 		}
 	})
 }
@@ -120,15 +120,14 @@ func TestCall_PendingIsNeverStale(t *testing.T) {
 			r.call(1, ref, "solo:", "add", nil)
 		}
 		if h := r.send(1, frames{}.call(1, "solo:", "wait", nil)); len(h.replies) != 0 {
-			t.Fatalf("an open call was answered: %+v", h.replies)
+			t.Fatalf("replies to a pending call = %+v, want none", h.replies)
 		}
 		h := r.send(1, frames{}.call(200, "solo:", "release", nil))
 		wantN(t, h.reply(t, 1), 199)
 	})
 }
 
-// Calls that the gateway refused because of the rate limit were not executed, and may come again at any time. Calls that were answered
-// before stay answered.
+// Calls that the gateway rate-limited were not executed, and may be retried at any time. Completed calls stay completed.
 func TestCall_RateLimitedIsNeverStale(t *testing.T) {
 	run(t, func(t *testing.T, r *rig) {
 		r.hello(1, "")
@@ -156,7 +155,7 @@ func TestSixtyFourCallsMayBeOpen(t *testing.T) {
 
 		h := r.send(1, f)
 		if len(h.replies) != 1 {
-			t.Fatalf("%d replies", len(h.replies))
+			t.Fatalf("replies = %d, want 1", len(h.replies))
 		}
 
 		wantCode(t, h.reply(t, MaxOpenCalls+1), protocol.CodeBusy)
@@ -164,7 +163,7 @@ func TestSixtyFourCallsMayBeOpen(t *testing.T) {
 		r.Post(envelope.Envelope{Kind: envelope.Cast, From: "rooms/x", Topic: "solo:", Event: "release"})
 		h = r.conn(1)
 		if len(h.replies) != MaxOpenCalls {
-			t.Fatalf("%d deferred answers", len(h.replies))
+			t.Fatalf("deferred replies = %d, want MaxOpenCalls", len(h.replies))
 		}
 		wantN(t, r.call(1, 100, "solo:", "get", nil), MaxOpenCalls) // the ref is lower than others, and stays open
 	})
@@ -178,14 +177,14 @@ func TestCall_ForwardedGetsRoomReply(t *testing.T) {
 			Payload: frames{}.call(5, "rooms:a", "say", part.NewMap().Text("x", "y").Payload())})
 		out := r.routed()
 		if len(out) != 1 {
-			t.Fatalf("routed %+v", out)
+			t.Fatalf("routed messages = %+v, want one", out)
 		}
 
 		e := out[0]
 		if e.Kind != envelope.Call || e.Key != "rooms/a" || e.From != ann || e.Ref != 5 || e.Session != w.Session || e.Conn != 1 ||
 			e.Node != far ||
 			e.Flags&envelope.FlagClient == 0 || e.Event != "say" {
-			t.Fatalf("call to the room: %+v", e)
+			t.Fatalf("forwarded call = %+v, want ann's client call 5 to rooms/a", e)
 		}
 
 		answer := envelope.Envelope{Kind: envelope.Reply, Ref: 5, Flags: envelope.FlagClient, Session: w.Session, FromTopic: "rooms:a",
@@ -196,16 +195,16 @@ func TestCall_ForwardedGetsRoomReply(t *testing.T) {
 		r.Post(other)
 
 		if h := r.conn(1); len(h.replies) != 0 {
-			t.Fatalf("an answer of another session: %+v", h.replies)
+			t.Fatalf("replies = %+v after a reply for another session, want none", h.replies)
 		}
 
 		r.Post(answer)
 		h := r.conn(1)
 		wantN(t, h.reply(t, 5), 9)
-		r.Post(answer) // the answer comes a second time
+		r.Post(answer) // the reply comes a second time
 
 		if h := r.conn(1); len(h.replies) != 0 {
-			t.Fatalf("answered twice: %+v", h.replies)
+			t.Fatalf("replies = %+v after a duplicate reply, want none", h.replies)
 		}
 	})
 }
@@ -221,21 +220,21 @@ func TestCall_RoomUnreachable(t *testing.T) {
 		r.SetReachable("rooms/a", true)
 
 		if h := r.send(1, frames{}.call(3, "rooms:a", "say", []byte{3}).call(4, "rooms:b", "say", nil)); len(h.replies) != 0 {
-			t.Fatalf("answered: %+v", h.replies)
+			t.Fatalf("replies = %+v while the calls are queued, want none", h.replies)
 		}
 		if out := r.routed(); len(out) != 1 || out[0].Ref != 4 {
-			t.Fatalf("a call overtook those that wait: %+v", out)
+			t.Fatalf("routed calls = %+v, want only ref 4; ref 3 must not overtake the queued calls", out)
 		}
 
 		time.Sleep(roomRetryDelay)
 		out := r.routed()
 		if len(out) != 3 {
-			t.Fatalf("routed %+v", out)
+			t.Fatalf("routed calls = %+v, want three", out)
 		}
 
 		for i, e := range out {
 			if e.Ref != uint64(i+1) || e.Key != "rooms/a" || !bytes.Equal(e.Payload, []byte{byte(i + 1)}) {
-				t.Errorf("call %d: %+v", i+1, e)
+				t.Errorf("routed call %d = %+v, want that ref and payload, to rooms/a", i+1, e)
 			}
 		}
 
@@ -243,7 +242,7 @@ func TestCall_RoomUnreachable(t *testing.T) {
 		r.send(1, frames{}.call(11, "rooms:c", "say", nil))
 		time.Sleep(unreachableRoomTimeout - 2*roomRetryDelay)
 		if h := r.conn(1); len(h.replies) != 0 {
-			t.Fatalf("given up early: %+v", h.replies)
+			t.Fatalf("replies before the timeout = %+v, want none", h.replies)
 		}
 
 		time.Sleep(3 * roomRetryDelay)
@@ -254,7 +253,7 @@ func TestCall_RoomUnreachable(t *testing.T) {
 		r.send(1, frames{}.call(11, "rooms:c", "say", nil))
 
 		if out := r.routed(); len(out) != 1 || out[0].Ref != 11 {
-			t.Fatalf("the ref did not stay open: %+v", out)
+			t.Fatalf("routed calls after the retry = %+v, want ref 11", out)
 		}
 	})
 }
@@ -269,7 +268,7 @@ func TestRoomsGetSoMuchOfOneClient(t *testing.T) {
 		}
 		h := r.send(1, f)
 		if len(h.replies) != 1 {
-			t.Fatalf("%d replies", len(h.replies))
+			t.Fatalf("replies = %d, want 1", len(h.replies))
 		}
 		wantCode(t, h.reply(t, 5), protocol.CodeBusy)
 	})
@@ -284,13 +283,13 @@ func TestHandler_Panic(t *testing.T) {
 		wantN(t, h.reply(t, 3), 1)
 
 		if len(h.pushes) != 0 {
-			t.Fatalf("effects of a handler that failed: %+v", h.pushes)
+			t.Fatalf("pushes of a handler that panicked = %+v, want none", h.pushes)
 		}
 		if sum := r.tallies.Sum(time.Now(), "probe:a", "r"); sum.Slots[1] != 0 {
-			t.Fatalf("its tally counts: %+v", sum)
+			t.Fatalf("tally after the failed handler = %+v, want 0 in slot 1", sum)
 		}
 		if len(r.DeadLetters) != 1 || r.DeadLetters[0].Key != ann || r.DeadLetters[0].What != "probe:a boom" || r.DeadLetters[0].Cause != "boom" {
-			t.Fatalf("dead letters %+v", r.DeadLetters)
+			t.Fatalf("dead letters = %+v, want one for ann's probe:a boom", r.DeadLetters)
 		}
 
 		wantN(t, r.call(1, 2, "probe:a", "add", nil), 2) // internal keeps the ref open
@@ -301,7 +300,7 @@ func TestHandler_Panic(t *testing.T) {
 		q := r.call(1, 20, "probe:a", "get", nil)
 		wantCode(t, q, protocol.CodeUnavailable)
 		if f, ok := protocol.ParseFailure(q.Payload); !ok || f.RetryMS <= 0 || f.RetryMS > 1000 {
-			t.Fatalf("quarantine says %+v", f)
+			t.Fatalf("failure in quarantine = %+v, want RetryMS from 1 to 1000", f)
 		}
 
 		next := r.successor(r.wholeState()) // a replacement does not end the quarantine
@@ -310,7 +309,7 @@ func TestHandler_Panic(t *testing.T) {
 		next.hello(2, "")
 		wantCode(t, next.call(2, 1, "probe:a", "get", nil), protocol.CodeUnavailable)
 		if !slices.Equal(next.Quarantined, []string{ann}) {
-			t.Fatalf("told of %q", next.Quarantined)
+			t.Fatalf("Quarantined = %q, want ann", next.Quarantined)
 		}
 
 		time.Sleep(time.Second)
@@ -319,20 +318,20 @@ func TestHandler_Panic(t *testing.T) {
 			wantCode(t, next.call(2, ref, "probe:a", "boom", nil), protocol.CodeInternal)
 		}
 		if f, ok := protocol.ParseFailure(next.call(2, 20, "probe:a", "get", nil).Payload); !ok || f.RetryMS <= 1000 {
-			t.Fatalf("the second quarantine, after a replacement: %+v", f)
+			t.Fatalf("failure in the second quarantine = %+v, want RetryMS above 1000", f)
 		}
 	})
 }
 
-// TestHandler_Goexit: a handler that ends its goroutine changes nothing, whatever it had begun.
+// The changes of a handler that calls runtime.Goexit are rolled back.
 func TestHandler_Goexit(t *testing.T) {
 	run(t, func(t *testing.T, r *rig) {
 		r.hello(1, "")
 		r.call(1, 1, "probe:a", "add", nil)
-		r.send(1, frames{}.call(2, "probe:a", "exit", nil)) // the worker refuses it
+		r.send(1, frames{}.call(2, "probe:a", "exit", nil)) // the worker rejects it
 		wantN(t, r.call(1, 3, "probe:a", "get", nil), 1)
 		if sum := r.tallies.Sum(time.Now(), "probe:a", "r"); sum.Slots[1] != 0 {
-			t.Fatalf("its tally counts: %+v", sum)
+			t.Fatalf("tally after the failed handler = %+v, want 0 in slot 1", sum)
 		}
 	})
 }
@@ -355,7 +354,7 @@ func TestTopicsDoNotFillMemory(t *testing.T) {
 		}
 		r.entity(func(_ *shard.Worker, p *Entity) {
 			if len(p.parts) != maxParts {
-				t.Errorf("%d parts in memory", len(p.parts))
+				t.Errorf("%d parts in memory, want maxParts", len(p.parts))
 			}
 		})
 		for i := range maxParts {
@@ -380,7 +379,7 @@ func TestPlayer_RejectedGetsNoNewParts(t *testing.T) {
 		wantN(t, r.call(1, 4, "solo:", "get", nil), 0)
 		r.entity(func(_ *shard.Worker, p *Entity) {
 			if p.findPart("probe:new") != nil {
-				t.Error("a refused call has left a part")
+				t.Error("a rejected call created a part")
 			}
 		})
 
@@ -396,7 +395,7 @@ func TestDialects(t *testing.T) {
 		h := r.conn(1)
 		got := r.call(1, 1, "solo:", "count", tagged)
 		if !bytes.Equal(got.Payload, tagged) {
-			t.Fatalf("within a dialect: %q", got.Payload)
+			t.Fatalf("reply in the same dialect = %q, want the payload unchanged", got.Payload)
 		}
 
 		wantN(t, r.call(1, 2, "solo:", "add", tagged), 2)
@@ -406,19 +405,19 @@ func TestDialects(t *testing.T) {
 
 		got = r.call(2, 1, "solo:", "count", part.NewMap().Int("a", 1).Payload()) // the same, in the other dialect
 		if f := fields(t, got); f.Int("a") != 1 {
-			t.Fatalf("kept answer after the dialect changed: %q", got.Payload)
+			t.Fatalf("cached reply after the dialect changed = %q, want a=1", got.Payload)
 		}
 		if _, isTagged := protocol.TaggedJSON(got.Payload); isTagged {
 			t.Fatal("a binary client got tagged JSON")
 		}
 		if copied == nil {
-			t.Fatal("nothing on the copy")
+			t.Fatal("the copy has no state")
 		}
 	})
 }
 
-// TestReadsAreNotKept: calls that change nothing are executed again when they come again, and their refs may be used for other calls. So a
-// client cannot fill memory with their answers. Calls that changed something are still executed once.
+// Read-only calls are executed again when they are retried, and their refs may be reused. So a client cannot fill memory with their
+// replies. Calls that changed something are still executed once.
 func TestReadsAreNotKept(t *testing.T) {
 	run(t, func(t *testing.T, r *rig) {
 		r.hello(1, "")
@@ -429,13 +428,13 @@ func TestReadsAreNotKept(t *testing.T) {
 
 		r.entity(func(_ *shard.Worker, p *Entity) {
 			if n := cap(p.session.replies.ring); n > 0 {
-				t.Errorf("%d bytes are kept", n)
+				t.Errorf("reply cache = %d bytes, want 0", n)
 			}
 		})
 
 		const last = 2 * maxCachedReplies
 		if got := r.call(1, last, "solo:", "same", long); !bytes.Equal(got.Payload, long) {
-			t.Error("the answer made anew is another")
+			t.Error("the retry of a read-only call got a different reply")
 		}
 
 		wantN(t, r.call(1, last, "solo:", "add", nil), 1)
@@ -457,14 +456,14 @@ func TestOperatorsSeeTheLastCommands(t *testing.T) {
 		r.call(1, 6, "solo:", "busy", nil)
 		r.entity(func(_ *shard.Worker, p *Entity) {
 			if got := p.Status().Commands; len(got) != commandHistoryLen || got[0] != "#2 solo: add" || got[3] != "#5 solo: add" {
-				t.Errorf("commands %q", got)
+				t.Errorf("Commands = %q, want #2 to #5", got)
 			}
 		})
 	})
 }
 
-// After a split a room asks players whether they are members. The client of a member resumes. If a player is not a member, the room is
-// told so.
+// After a network partition, a room asks players whether they are members. A member's client resumes. Any other player replies with
+// NoMember.
 func TestMembership_Query(t *testing.T) {
 	run(t, func(t *testing.T, r *rig) {
 		id := r.hello(1, "").Session
@@ -476,26 +475,26 @@ func TestMembership_Query(t *testing.T) {
 
 		if got := r.routed(); len(got) != 1 || got[0].Key != "rooms/b" ||
 			envelopetest.As[membership.NoMember](&got[0].Envelope) != (membership.NoMember{Player: ann}) {
-			t.Errorf("sent %+v", got)
+			t.Errorf("routed messages = %+v, want NoMember to rooms/b", got)
 		}
 
 		ask("rooms:a")
 		if h := r.conn(1); h.goaway == nil || h.goaway.Code != protocol.CodeMoved || h.goaway.RetryMS != reconnectDelay.Milliseconds() {
-			t.Errorf("%+v", h)
+			t.Errorf("client output = %+v, want GOAWAY moved with reconnectDelay", h)
 		}
 
 		ask("rooms:a")
 		if got := r.routed(); len(got) > 0 {
-			t.Errorf("the session may still resume, and yet %+v", got)
+			t.Errorf("routed messages = %+v while the session can resume, want none", got)
 		}
 		if h := r.conn(1); h.goaway == nil {
-			t.Error("what was said first may be lost")
+			t.Error("GOAWAY was not repeated, although the first may be lost")
 		}
 
 		r.Post(envelope.Envelope{Kind: envelope.Gone, Conn: 1, Node: far})
 		ask("rooms:a")
 		if got := r.Drain(); len(got) > 0 {
-			t.Errorf("there is nobody to be told, and yet %+v", got)
+			t.Errorf("messages after the socket closed = %+v, want none", got)
 		}
 		r.resume(2, id, map[string]bool{"rooms:a": false})
 	})

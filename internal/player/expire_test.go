@@ -31,7 +31,7 @@ func TestPart_ExpiresOnSchedule(t *testing.T) {
 		time.Sleep(200 * time.Millisecond)
 
 		if n(7, "probe:gone", "get", nil) != 0 || n(8, "probe:stays", "get", nil) != 2 || n(9, "probe:later", "get", nil) != 2 {
-			t.Error("the wrong ones were forgotten")
+			t.Error("the wrong parts expired, want only probe:gone")
 		}
 
 		for name, b := range r.Copy() {
@@ -46,13 +46,13 @@ func TestPart_ExpiresOnSchedule(t *testing.T) {
 		time.Sleep(1100 * time.Millisecond)
 		for name := range next.Copy() {
 			if name == state.PlayerPartPrefix+"probe:later" {
-				t.Error("it was not forgotten after a crash")
+				t.Error("probe:later did not expire after a failover")
 			}
 		}
 	})
 }
 
-// A player without state leaves memory, here and on the copy, even after a push.
+// A player without state is evicted from the owner and the copy, even after a push.
 func TestPlayer_EvictedWithoutState(t *testing.T) {
 	run(t, func(t *testing.T, r *rig) {
 		r.hello(1, "")
@@ -61,12 +61,12 @@ func TestPlayer_EvictedWithoutState(t *testing.T) {
 		r.Post(envelope.Envelope{Kind: envelope.Gone, Conn: 1, Node: far, Flags: envelope.FlagBye})
 		time.Sleep(11 * time.Minute)
 		if n, _ := r.Workers.Entities(); n != 0 || len(r.Copy()) > 0 {
-			t.Errorf("%d in memory, the copy has %d sections", n, len(r.Copy()))
+			t.Errorf("entities = %d, sections on the copy = %d, want 0, 0", n, len(r.Copy()))
 		}
 		r.hello(2, "")
 		r.entity(func(_ *shard.Worker, p *Entity) {
 			if p.ownStream.Offset() != 0 {
-				t.Error("he is not new")
+				t.Error("the own stream's offset is not 0 after the eviction")
 			}
 		})
 	})

@@ -17,10 +17,10 @@ func TestFind_PlayerWithSession(t *testing.T) {
 			r.Post(envelope.Envelope{Kind: envelope.Call, From: "player/zoe", FromTopic: "probe:a", Ref: 5, Event: "find", TTL: time.Second})
 			list := r.routed()
 			if len(list) != 1 || list[0].Kind != envelope.Reply || list[0].Key != "player/zoe" || list[0].Event != string(code) {
-				t.Fatalf("answered %+v, want %s", list, code)
+				t.Fatalf("replies = %+v, want one with %s", list, code)
 			}
 			if f := part.Payload(list[0].Payload).Fields(); code == protocol.CodeOK && f.Bool("socket") != socket {
-				t.Errorf("with a socket: %v", !socket)
+				t.Errorf("socket = %v, want %v", !socket, socket)
 			}
 		}
 

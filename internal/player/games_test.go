@@ -29,7 +29,7 @@ func testGames() []part.Game {
 	}
 }
 
-// watcher records what it is told of its player's session.
+// watcher records the notifications about its player's session.
 type watcher struct {
 	part.NoHooks
 	heard string
@@ -55,10 +55,10 @@ func (p *watcher) Restore(b []byte) error {
 	return part.Payload(b).Decode(&p.heard)
 }
 
-// probe does what the event says.
+// probe is a player part with one event for each behavior under test.
 type probe struct {
 	part.NoHooks
-	n        int64 // how often something was done
+	n        int64 // the number of state changes
 	waiting  []part.ReplyTo
 	isInPlay bool // not saved
 }

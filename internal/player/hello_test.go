@@ -16,18 +16,18 @@ func (r *rig) helloWith(conn uint64, session string, h protocol.Hello) heard {
 		Payload: helloPayload(h)})
 	got := r.conn(conn)
 	if got.welcome == nil && got.goaway == nil {
-		r.t.Fatalf("no answer to HELLO %+v", h)
+		r.t.Fatalf("no reply to HELLO %+v", h)
 	}
 	return got
 }
 
-// An app that follows our example sends its open deposit again after a reconnect. If its session is gone, no node knows whether the
+// An app that follows our example retries its pending deposit after a reconnect. If its session is gone, no node knows whether the
 // deposit was made, so it must not be executed again.
 func TestSession_LossReexecutesNothing(t *testing.T) {
 	run(t, func(t *testing.T, r *rig) {
 		h := r.helloWith(1, "a-session-that-is-gone", protocol.Hello{Ref: 41})
 		if h.welcome.Resumed || h.welcome.Ref != 41 || h.welcome.SessionMS != 60_000 {
-			t.Fatalf("%+v", h.welcome)
+			t.Fatalf("WELCOME = %+v, want a new session with Ref 41 and SessionMS 60000", h.welcome)
 		}
 		wantCode(t, r.call(1, 41, "solo:", "add", nil), protocol.CodeSessionLost)
 		wantCode(t, r.call(1, 1, "solo:", "add", nil), protocol.CodeSessionLost)
@@ -36,7 +36,7 @@ func TestSession_LossReexecutesNothing(t *testing.T) {
 		defer next.Close()
 		wantCode(t, next.call(1, 41, "solo:", "add", nil), protocol.CodeSessionLost)
 		if v := next.helloWith(2, h.welcome.Session, protocol.Hello{Ref: 42}); !v.welcome.Resumed || v.welcome.Ref != 42 {
-			t.Fatalf("%+v", v.welcome)
+			t.Fatalf("WELCOME = %+v, want a resume with Ref 42", v.welcome)
 		}
 		wantN(t, next.call(2, 42, "solo:", "add", nil), 1)
 	})
@@ -45,18 +45,18 @@ func TestSession_LossReexecutesNothing(t *testing.T) {
 // A restarted app knows neither its session nor its refs.
 func TestHello_LastSession(t *testing.T) {
 	run(t, func(t *testing.T, r *rig) {
-		h := r.helloWith(1, protocol.LastSession, protocol.Hello{Ref: 1}) // there is none
+		h := r.helloWith(1, protocol.LastSession, protocol.Hello{Ref: 1}) // there is no last session
 		if h.welcome.Resumed {
-			t.Fatalf("%+v", h.welcome)
+			t.Fatalf("WELCOME = %+v, want a new session", h.welcome)
 		}
 		wantN(t, r.call(1, 1, "solo:", "add", nil), 1)
 		r.call(1, 7, "solo:", "get", nil)
 		r.Post(envelope.Envelope{Kind: envelope.Gone, Conn: 1, Node: far})
 		v := r.helloWith(2, protocol.LastSession, protocol.Hello{})
 		if !v.welcome.Resumed || v.welcome.Session != h.welcome.Session || v.welcome.Ref != 7 {
-			t.Fatalf("%+v", v.welcome)
+			t.Fatalf("WELCOME = %+v, want the first session resumed with Ref 7", v.welcome)
 		}
-		wantN(t, r.call(2, 7, "solo:", "add", nil), 2) // what changed nothing leaves its ref free
+		wantN(t, r.call(2, 7, "solo:", "add", nil), 2) // the ref of a read-only call can be reused
 		wantCode(t, r.call(2, 1, "solo:", "push", nil), protocol.CodeConflict)
 	})
 }
@@ -67,24 +67,24 @@ func TestHello_LateReplacesNothing(t *testing.T) {
 		s := r.helloWith(1, "", protocol.Hello{Attempt: 9}).welcome.Session
 		time.Sleep(time.Minute) // the connection is not young
 		if h := r.helloWith(3, s, protocol.Hello{Attempt: 3}); !h.welcome.Resumed {
-			t.Fatalf("the first HELLO did not name the session, so its count says nothing: %+v", h)
+			t.Fatalf("attempt 3 got %+v, want a resume; attempt 9 named no session and does not count", h)
 		}
 		if h := r.helloWith(2, s, protocol.Hello{Attempt: 2}); h.goaway == nil || h.goaway.Code != protocol.CodeUnavailable ||
 			h.goaway.RetryMS < 0 {
-			t.Fatalf("%+v", h)
+			t.Fatalf("the late attempt 2 got %+v, want a retryable GOAWAY unavailable", h)
 		}
 
 		wantN(t, r.call(3, 1, "solo:", "add", nil), 1)
 		r.Post(envelope.Envelope{Kind: envelope.Hello, Conn: 4, Node: far, Session: s,
 			Payload: helloPayload(protocol.Hello{Attempt: 4})})
 		if h := r.conn(4); h.welcome == nil || !h.welcome.Resumed {
-			t.Fatalf("a later one need not wait until the end of the one before is known: %+v", h)
+			t.Fatalf("attempt 4 got %+v, want an immediate resume", h)
 		}
 		if h := r.helloWith(5, s, protocol.Hello{}); !h.welcome.Resumed {
-			t.Fatalf("without a count: %+v", h)
+			t.Fatalf("HELLO without an attempt number got %+v, want a resume", h)
 		}
 		if h := r.helloWith(6, protocol.LastSession, protocol.Hello{Attempt: 1}); !h.welcome.Resumed {
-			t.Fatalf("a restarted app: %+v", h)
+			t.Fatalf("a restarted app got %+v, want a resume", h)
 		}
 	})
 }
@@ -102,7 +102,7 @@ func TestResume_IsNotLogin(t *testing.T) {
 			t.Helper()
 			h := next.helloWith(conn, session, protocol.Hello{Attempt: 2})
 			if h.goaway == nil || h.goaway.Code != protocol.CodeReplaced || h.goaway.RetryMS != -1 {
-				t.Fatalf("connection %d: %+v", conn, h)
+				t.Fatalf("connection %d got %+v, want GOAWAY replaced with RetryMS -1", conn, h)
 			}
 		}
 
@@ -113,7 +113,7 @@ func TestResume_IsNotLogin(t *testing.T) {
 		refused(6, laptop)
 
 		if h := next.helloWith(7, phone, protocol.Hello{}); h.welcome == nil || !h.welcome.Resumed {
-			t.Fatalf("the phone: %+v", h)
+			t.Fatalf("the phone got %+v, want a resume", h)
 		}
 	})
 }
@@ -130,7 +130,7 @@ func TestSessionsThatWereNotReplaced(t *testing.T) {
 		isNew := func(what string, h heard) {
 			t.Helper()
 			if h.welcome == nil || h.welcome.Resumed {
-				t.Fatalf("%s: %+v", what, h)
+				t.Fatalf("%s: HELLO got %+v, want a new session", what, h)
 			}
 		}
 
@@ -152,7 +152,7 @@ func TestHello_DelayedIsNotNewerLogin(t *testing.T) {
 		r.Post(envelope.Envelope{Kind: envelope.Gone, Conn: 2, Node: far})
 		r.Post(delayed)
 		if h := r.helloWith(3, session, protocol.Hello{}); h.welcome == nil || !h.welcome.Resumed {
-			t.Fatalf("the client has lost its session: %+v", h)
+			t.Fatalf("HELLO after the delayed login got %+v, want a resume", h)
 		}
 	})
 }

@@ -63,7 +63,7 @@ func TestGuest_ExpiresUnlessSignedIn(t *testing.T) {
 			signIn(r)
 			time.Sleep(2 * guestTTL)
 			if _, isKept := r.Copy()[state.PlayerPartPrefix+"probe:a"]; isKept == (name == "never") {
-				t.Errorf("%s: the state is kept: %v", name, isKept)
+				t.Errorf("sign-in %s: state retained = %v, want it to expire only without a sign-in", name, isKept)
 			}
 		})
 	}

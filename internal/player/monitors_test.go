@@ -16,7 +16,7 @@ import (
 	"gamed/protocol"
 )
 
-// warden watches the addresses that it is given, and pushes what it is told of them.
+// warden monitors the addresses that it is given, and pushes each Down notification.
 type warden struct {
 	part.Stateless
 	refuse *atomic.Bool
@@ -56,7 +56,7 @@ func (d *warden) Down(c *part.Context, x part.Down) {
 	}
 }
 
-// downs returns the ends that a connection was told since the last look, as "of reason".
+// downs returns the Down notifications that a connection received, as "target reason".
 func (h heard) downs() (out []string) {
 	for _, p := range h.pushes {
 		if f := part.Payload(p.Payload).Fields(); string(p.Event) == "down" {
@@ -72,7 +72,7 @@ type sentWatch struct {
 	Key string
 }
 
-// asked returns the watches that were sent since the last look.
+// asked returns and removes the watches that were sent.
 func (r *rig) asked() (out []sentWatch) {
 	for _, s := range r.routed() {
 		if s.Kind == envelope.Watch {
@@ -89,11 +89,11 @@ func watchBy(watcher string, ref, life uint64) envelope.Envelope {
 func (r *rig) watches(ref uint64, payload *part.Map) sentWatch {
 	r.t.Helper()
 	if re := r.call(1, ref, "warden:", "watch", payload.Payload()); re.Status != protocol.CodeOK {
-		r.t.Fatalf("watch: %s", re.Status)
+		r.t.Fatalf("watch status = %s, want ok", re.Status)
 	}
 	list := r.asked()
 	if len(list) != 1 || list[0].Watcher != ann {
-		r.t.Fatalf("asked %+v", list)
+		r.t.Fatalf("watches = %+v, want one from ann", list)
 	}
 	return list[0]
 }
@@ -105,11 +105,11 @@ func down(of sentWatch, life uint64, why part.DownReason) envelope.Envelope {
 func wantDowns(t *testing.T, got []string, want ...string) {
 	t.Helper()
 	if len(got) != len(want) {
-		t.Fatalf("told %q, want %q", got, want)
+		t.Fatalf("notifications = %q, want %q", got, want)
 	}
 	for i := range want {
 		if got[i] != want[i] {
-			t.Fatalf("told %q, want %q", got, want)
+			t.Fatalf("notifications = %q, want %q", got, want)
 		}
 	}
 }
@@ -125,13 +125,13 @@ func TestMonitor_ReportsDownOnce(t *testing.T) {
 		r.hello(1, "")
 		bob := r.watches(1, part.NewMap().Text("player", "bob"))
 		if bob.Key != "player/bob" || bob.Life != 0 {
-			t.Fatalf("asked %+v", bob)
+			t.Fatalf("watch = %+v, want player/bob with Life 0", bob)
 		}
 
 		r.Post(down(bob, 7, ""))
 		time.Sleep(30*time.Second + 500*time.Millisecond)
 		if again := r.asked(); len(again) != 1 || again[0].Life != 7 {
-			t.Fatalf("after half a minute: %+v", again)
+			t.Fatalf("watches after 30 s = %+v, want one with Life 7", again)
 		}
 
 		r.Post(down(bob, 7, ""))
@@ -144,7 +144,7 @@ func TestMonitor_ReportsDownOnce(t *testing.T) {
 		time.Sleep(2 * time.Minute)
 
 		if list := r.asked(); len(list) > 0 {
-			t.Fatalf("it is still asked: %+v", list)
+			t.Fatalf("watches after Down = %+v, want none", list)
 		}
 		wantDowns(t, r.soon().downs())
 	})
@@ -156,7 +156,7 @@ func TestMonitor_RetriesWithoutReply(t *testing.T) {
 		r.watches(1, part.NewMap().Text("topic", "chat:a"))
 		time.Sleep(10 * time.Second)
 		if n := len(r.asked()); n < 3 || n > 4 {
-			t.Errorf("asked %d times in ten seconds", n)
+			t.Errorf("watches in 10 s = %d, want 3 or 4", n)
 		}
 	})
 }
@@ -168,7 +168,7 @@ func TestDemonitor_StopsNotifications(t *testing.T) {
 		r.Post(down(bob, 7, ""))
 		r.call(1, 2, "warden:", "stop", part.NewMap().Int("ref", int64(bob.Ref)).Payload())
 		if list := r.asked(); len(list) != 1 || !list[0].IsOver {
-			t.Errorf("bob is told %+v", list)
+			t.Errorf("watches after Demonitor = %+v, want one with IsOver", list)
 		}
 		r.Post(down(bob, 7, part.DownEnded))
 		wantDowns(t, r.soon().downs())
@@ -186,7 +186,7 @@ func TestMonitorsGoOnElsewhere(t *testing.T) {
 		wantDowns(t, r.soon().downs(), "cyn quarantined")
 
 		if _, bad := monitor.Load(time.Now(), r.Copy()); bad > 0 {
-			t.Fatalf("%d sections of others are taken for monitors", bad)
+			t.Fatalf("monitor.Load reported %d malformed sections, want 0", bad)
 		}
 
 		next := r.successor(r.Copy())
@@ -194,7 +194,7 @@ func TestMonitorsGoOnElsewhere(t *testing.T) {
 
 		list := next.asked()
 		if len(list) != 1 || list[0].Key != "player/bob" || list[0].Life != 7 || list[0].Ref != bob.Ref {
-			t.Fatalf("the next owner asks %+v", list)
+			t.Fatalf("the next owner's watches = %+v, want one for bob with the same Ref and Life", list)
 		}
 
 		next.hello(1, r.session())
@@ -251,19 +251,19 @@ func TestMonitorsAreBoundedAndGoWithAPanic(t *testing.T) {
 	run(t, func(t *testing.T, r *rig) {
 		r.hello(1, "")
 		if re := r.call(1, 1, "warden:", "boom", nil); re.Status != protocol.CodeInternal {
-			t.Fatalf("boom: %s", re.Status)
+			t.Fatalf("boom status = %s, want internal", re.Status)
 		}
 		if list := r.asked(); len(list) > 0 {
-			t.Fatalf("a handler that panicked monitors: %+v", list)
+			t.Fatalf("watches of a handler that panicked = %+v, want none", list)
 		}
 		if re := r.call(1, 2, "warden:", "many", nil); re.Status != protocol.CodeConflict {
-			t.Fatalf("one too many: %s", re.Status)
+			t.Fatalf("status of MaxMonitors+1 monitors = %s, want conflict", re.Status)
 		}
 		if n := len(r.asked()); n != part.MaxMonitors {
-			t.Fatalf("%d monitors", n)
+			t.Fatalf("monitors = %d, want MaxMonitors", n)
 		}
 		if re := r.call(1, 3, "warden:", "watch", part.NewMap().Text("player", "bob").Payload()); re.Status != protocol.CodeConflict {
-			t.Fatalf("and one more: %s", re.Status)
+			t.Fatalf("status of a further watch = %s, want conflict", re.Status)
 		}
 	})
 }
@@ -279,12 +279,12 @@ func TestMonitor_RetriesFailedDownHandler(t *testing.T) {
 		time.Sleep(2 * time.Second)
 		wantDowns(t, r.soon().downs(), "bob ended")
 		if len(r.DeadLetters) != 1 {
-			t.Errorf("%d dead letters", len(r.DeadLetters))
+			t.Errorf("dead letters = %d, want 1", len(r.DeadLetters))
 		}
 	})
 }
 
-// told returns what those that watch ann were told, as "ref reason".
+// told returns the reasons of the Down messages to ann's watcher chat/a, and the last message.
 func (r *rig) told() (out []part.DownReason, last monitor.Down) {
 	for _, s := range r.routed() {
 		if s.Kind == envelope.Down && s.Key == "chat/a" {
@@ -299,12 +299,12 @@ func (r *rig) wantTold(want ...part.DownReason) monitor.Down {
 	r.t.Helper()
 	got, last := r.told()
 	if len(got) != len(want) {
-		r.t.Fatalf("told %q, want %q", got, want)
+		r.t.Fatalf("Down reasons = %q, want %q", got, want)
 	}
 
 	for i := range want {
 		if got[i] != want[i] {
-			r.t.Fatalf("told %q, want %q", got, want)
+			r.t.Fatalf("Down reasons = %q, want %q", got, want)
 		}
 	}
 	return last
@@ -320,7 +320,7 @@ func TestMonitor_PlayerWithSessionIsUp(t *testing.T) {
 
 		first := r.wantTold("")
 		if first.Ref != 5 || first.Life == 0 {
-			t.Fatalf("answered %+v", first)
+			t.Fatalf("reply to the watch = %+v, want Ref 5 and a nonzero Life", first)
 		}
 
 		r.hello(2, r.session()) // the same session
@@ -330,7 +330,7 @@ func TestMonitor_PlayerWithSessionIsUp(t *testing.T) {
 
 		next.hello(3, "") // another session
 		if told := next.wantTold(part.DownEnded); told.Life != first.Life {
-			t.Errorf("the life %d ended, not %d", told.Life, first.Life)
+			t.Errorf("Down.Life = %d, want %d", told.Life, first.Life)
 		}
 
 		watch = watchBy("chat/a", 5, first.Life)

@@ -25,7 +25,7 @@ func TestStanding_RequestIsRetried(t *testing.T) {
 		for i := range 3 {
 			asked := r.routed()
 			if len(asked) != 1 || asked[0].Event != part.StandingEvent || asked[0].Age != time.Duration(i)*roomRetryDelay {
-				t.Fatalf("the room got %+v", asked)
+				t.Fatalf("requests to the room = %+v, want one for the standing, with the age of the call", asked)
 			}
 			r.Post(asked[0].Reply(part.Failed(protocol.CodeBusy, 0, "the mailbox is full")))
 			time.Sleep(roomRetryDelay)
@@ -39,13 +39,13 @@ func TestStanding_NoCallOvertakesParkedCall(t *testing.T) {
 		r.hello(1, "")
 		both := protocol.AppendCall(protocol.AppendCall(nil, 1, "quiz:a", "catch up", part.EmptyMap), 2, "quiz:a", "add", part.EmptyMap)
 		if got := r.send(1, frames(both)).replies; len(got) > 0 {
-			t.Fatalf("before the standing: %+v", got)
+			t.Fatalf("replies before the standing = %+v, want none", got)
 		}
 		for _, asked := range r.routed() {
 			r.Post(asked.Reply(part.Answer{Set: true, Code: protocol.CodeOK, Payload: envelope.Marshal(&membership.Notice{})}))
 		}
 		if got := r.conn(1).replies; len(got) != 2 || got[0].Ref != 1 || got[1].Status != protocol.CodeOK {
-			t.Errorf("after the standing: %+v", got)
+			t.Errorf("replies after the standing = %+v, want both in order", got)
 		}
 	})
 }
@@ -69,7 +69,7 @@ func TestNotice_BatchedInLargeRoom(t *testing.T) {
 		synctest.Wait()
 		want := func(number uint64, deaf int) {
 			if got := len(r.local.MembersMissingNotice("quiz:a", 7, number)); got != deaf {
-				t.Errorf("%d members have not heard notice %d, want %d", got, number, deaf)
+				t.Errorf("%d members have not received notice %d, want %d", got, number, deaf)
 			}
 		}
 

@@ -41,27 +41,27 @@ func TestJoin_LongReplyIsNotCached(t *testing.T) {
 	run(t, func(t *testing.T, r *rig) {
 		session, join := r.hello(1, "").Session, frames{}.call(1, "rooms:a", "join", nil)
 		long := part.NewMap().Text("members", strings.Repeat("ann ", 1000)).Int("offset", 7).Payload()
-		for _, flags := range []envelope.Flags{envelope.FlagNoted, 0} { // the second time the room tells its state to a member
+		for _, flags := range []envelope.Flags{envelope.FlagNoted, 0} { // the second join only returns the state to a member
 			r.send(1, join)
 			if asked := r.routed(); len(asked) != 1 || asked[0].Event != "join" {
-				t.Fatalf("the room heard %+v", asked)
+				t.Fatalf("calls to the room = %+v, want one join", asked)
 			}
 			r.Post(envelope.Envelope{Kind: envelope.Reply, Ref: 1, Event: "ok", Payload: long, Session: session, FromTopic: "rooms:a",
 				Flags: envelope.FlagClient | envelope.FlagJoined | flags})
 			if got := r.conn(1).reply(t, 1).Payload; !bytes.Equal(got, long) {
-				t.Fatalf("the client got %q", got)
+				t.Fatalf("join reply = %q, want the room's full reply", got)
 			}
 		}
 
 		if n := r.Copy().Change().Len(); n > maxCachedJoinBytes {
-			t.Errorf("the copy has %d bytes", n)
+			t.Errorf("the copy has %d bytes, want at most maxCachedJoinBytes", n)
 		}
 
 		r.send(1, frames{}.call(2, "rooms:a", "leave", nil))
 		r.routed()
 		again := r.send(1, join).reply(t, 1)
 		if asked := r.routed(); len(asked) > 0 || streamOffsetOf(again.Payload) != 7 {
-			t.Errorf("behind a leave the room heard %+v, and the client got %+v", asked, again)
+			t.Errorf("join retried after leave: calls to the room = %+v, reply = %+v, want no calls and offset 7", asked, again)
 		}
 	})
 }

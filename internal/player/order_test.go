@@ -37,12 +37,12 @@ func TestCast_StaysOrdered(t *testing.T) {
 		time.Sleep(2 * roomRetryDelay)
 		r.send(1, frames{}.call(0, "rooms:a", "say", nil))
 		if got := r.refs("rooms:a"); !slices.Equal(got, []uint64{1, 0}) {
-			t.Errorf("the room heard %v", got)
+			t.Errorf("refs sent to the room = %v, want [1 0]", got)
 		}
 	})
 }
 
-// TestOrderWhileATableComes: the room's owner has died. The table that says so is in force, but the player's entity has not been told yet.
+// The room's owner has died. The new table is installed, but the player's entity has not been notified yet.
 func TestOrderWhileATableComes(t *testing.T) {
 	run(t, func(t *testing.T, r *rig) {
 		part := shard.PartitionOf("rooms/a")
@@ -69,12 +69,12 @@ func TestOrderWhileATableComes(t *testing.T) {
 		r.entity(func(w *shard.Worker, p *Entity) { p.OnTableChanged(w, r.Table().Has) })
 
 		if got := r.refs("rooms:a"); !slices.Equal(got, []uint64{1, 2}) {
-			t.Errorf("the next owner heard %v", got)
+			t.Errorf("refs sent to the next owner = %v, want [1 2]", got)
 		}
 	})
 }
 
-// TestOrderOverTheNextLink: a link breaks with a call on its way. There is a new link before the player's entity is told.
+// A link breaks with a call in flight. It reconnects before the player's entity is notified.
 func TestOrderOverTheNextLink(t *testing.T) {
 	run(t, func(t *testing.T, r *rig) {
 		r.hello(1, "")
@@ -85,12 +85,12 @@ func TestOrderOverTheNextLink(t *testing.T) {
 		r.send(1, frames{}.call(2, "rooms:a", "say", nil))
 		time.Sleep(2 * roomRetryDelay)
 		if got := r.refs("rooms:a"); !slices.Equal(got, []uint64{1, 2}) {
-			t.Errorf("the room heard %v", got)
+			t.Errorf("refs sent to the room = %v, want [1 2]", got)
 		}
 	})
 }
 
-// TestByeBehindCalls: a client sends hello, calls and bye together. It gets its answers, even if its last socket still looks open.
+// TestByeBehindCalls: a client sends hello, calls and bye together. It gets its replies, even if its last socket still looks open.
 func TestByeBehindCalls(t *testing.T) {
 	run(t, func(t *testing.T, r *rig) {
 		r.hello(1, "")
@@ -110,13 +110,12 @@ func TestByeBehindCalls(t *testing.T) {
 		}
 
 		if !answered || !closed {
-			t.Errorf("answered %v, closed %v", answered, closed)
+			t.Errorf("replied before the close = %v, closed = %v, want both true", answered, closed)
 		}
 	})
 }
 
-// TestMove_DoesNotDelayOtherCalls: the player moves to another node with calls that were not begun. The client is told to send them
-// again.
+// The player moves to another node with calls that have not started. The client is told to retry them.
 func TestMove_DoesNotDelayOtherCalls(t *testing.T) {
 	run(t, func(t *testing.T, r *rig) {
 		session := r.hello(1, "").Session
@@ -132,14 +131,14 @@ func TestMove_DoesNotDelayOtherCalls(t *testing.T) {
 		for conn := range uint64(2) {
 			h := r.conn(conn + 1)
 			if a := h.reply(t, conn+1); a.Status.Class() != protocol.ClassRetry {
-				t.Errorf("call %d: %+v", conn+1, a)
+				t.Errorf("reply to call %d = %+v, want a retryable status", conn+1, a)
 			}
 		}
 
 		next.Drain()
 		next.send(1, frames{}.call(1, "rooms:a", "say", nil))
 		if got := next.refs("rooms:a"); !slices.Equal(got, []uint64{1}) {
-			t.Errorf("sent again it came to %v", got)
+			t.Errorf("refs sent to the room after the retry = %v, want [1]", got)
 		}
 	})
 }
@@ -154,13 +153,13 @@ func TestNewOwner_SocketAgeIsUnknown(t *testing.T) {
 		next.Post(envelope.Envelope{Kind: envelope.Hello, Conn: 2, Node: far, Role: part.AnyRole})
 		out := next.Drain()
 		if !slices.ContainsFunc(out, func(s sent) bool { return s.Conn == 2 && s.Kind == envelope.AskOpen && s.TTL == probeDelay }) {
-			t.Errorf("asked %+v", out)
+			t.Errorf("messages = %+v, want AskOpen for connection 2 with probeDelay", out)
 		}
 	})
 }
 
-// A withdrawal that was refused must not succeed when it comes again, however that happens: the refusal may still reach the client. Here
-// the gateway repeats it, then gives it up and passes on the client's retry. Another call may take the ref.
+// A rejected withdrawal must not succeed on any retry, because the rejection may still reach the client. Here the gateway retries it,
+// then times it out and forwards the client's retry. A different call may reuse the ref.
 func TestRejection_IsFinal(t *testing.T) {
 	run(t, func(t *testing.T, r *rig) {
 		g := bank.Game()
@@ -176,35 +175,36 @@ func TestRejection_IsFinal(t *testing.T) {
 			e.Node = far
 			r.Post(e)
 			if h := r.conn(1); h.reply(t, 1).Status != protocol.CodeInvalid {
-				t.Fatalf("attempt %d: %+v", i+1, h.reply(t, 1))
+				t.Fatalf("attempt %d: reply = %+v, want invalid", i+1, h.reply(t, 1))
 			}
 		}
 
 		for range 2 {
 			got := r.call(1, 1, "bank:", "withdraw", part.NewMap().Int("amount", 30).Payload())
 			if fields := part.Payload(got.Payload).Fields(); got.Status != protocol.CodeOK || fields.Int("balance") != 70 {
-				t.Errorf("another call with the ref: %+v", got)
+				t.Errorf("reply to a different call with the same ref = %+v, want balance 70", got)
 			}
 		}
 	})
 }
 
-// A refusal may quote the client. If it were kept whole, a session could occupy megabytes.
+// A rejection may quote the client. If it were cached in full, a session could occupy megabytes.
 func TestRejection_LongIsCachedWithoutText(t *testing.T) {
 	run(t, func(t *testing.T, r *rig) {
 		g := bank.Game()
 		r.hello(1, "")
 		r.entity(func(_ *shard.Worker, p *Entity) { p.deps.Games[g.Name] = &catalog.Of(g)[0] })
-		event := string(bytes.Repeat([]byte{'.'}, 30_000)) // the refusal of such an event quotes it
+		event := string(bytes.Repeat([]byte{'.'}, 30_000)) // the rejection of such an event quotes it
 		first := r.call(1, 1, "bank:", event, nil)
 		again := r.call(1, 1, "bank:", event, nil)
 		if first.Status != protocol.CodeNotFound || again.Status != first.Status || len(again.Payload) > maxCachedRefusalBytes {
-			t.Errorf("%s, then %s with %d bytes", first.Status, again.Status, len(again.Payload))
+			t.Errorf("status = %s, on retry %s with %d bytes, want not_found twice and at most maxCachedRefusalBytes",
+				first.Status, again.Status, len(again.Payload))
 		}
 	})
 }
 
-// A room refuses a call, and executes the second attempt. The client must get the second answer.
+// A room rejects a call, and executes the second attempt. The client must get the second reply.
 func TestRoomCall_LastAttemptWins(t *testing.T) {
 	run(t, func(t *testing.T, r *rig) {
 		r.hello(1, "")
@@ -214,12 +214,12 @@ func TestRoomCall_LastAttemptWins(t *testing.T) {
 		r.Post(attempts[0].Reply(part.Failed(protocol.CodeForbidden, -1, "")))
 		r.Post(attempts[1].Reply(okAnswer))
 		if h := r.conn(1); h.reply(t, 1).Status != protocol.CodeOK {
-			t.Error("the client got the refusal")
+			t.Error("the client got the first attempt's rejection, want ok")
 		}
 	})
 }
 
-// A call is refused as busy, and the client sends it again. A late refusal of the first attempt must not answer the second.
+// A call is rejected as busy, and the client retries it. A late rejection of the first attempt must not complete the second.
 func TestRoomCall_RetryIgnoresLateRejection(t *testing.T) {
 	run(t, func(t *testing.T, r *rig) {
 		session, call := r.hello(1, "").Session, frames{}.call(1, "rooms:a", "say", nil)
@@ -228,7 +228,7 @@ func TestRoomCall_RetryIgnoresLateRejection(t *testing.T) {
 		r.Post(envelope.Envelope{Kind: envelope.Reply, Ref: 1, Event: string(protocol.CodeBusy), Session: session, Flags: envelope.FlagClient})
 
 		if h := r.conn(1); h.reply(t, 1).Status.Class() != protocol.ClassRetry {
-			t.Fatalf("the call was not given up: %+v", h.reply(t, 1))
+			t.Fatalf("reply = %+v, want a retryable status", h.reply(t, 1))
 		}
 
 		r.Drain()
@@ -243,18 +243,18 @@ func TestRoomCall_RetryIgnoresLateRejection(t *testing.T) {
 		r.Post(reply)
 
 		if h := r.conn(1); h.reply(t, 1).Status != protocol.CodeOK {
-			t.Error("the client got the refusal")
+			t.Error("the client got the first attempt's rejection, want ok")
 		}
 	})
 }
 
-// The worker tells a player at rest nothing of a room's new owner. So a player whose call is at a room must not say that it is at rest.
+// The worker does not notify an idle player of a room's new owner. So a player with a pending room call must not report itself idle.
 func TestPlayer_NotIdleWhileWaiting(t *testing.T) {
 	run(t, func(t *testing.T, r *rig) {
 		expect := func(when string, want bool) {
 			r.entity(func(w *shard.Worker, p *Entity) {
 				if got := p.OnTableChanged(w, func(envelope.NodeID) bool { return true }); got != want {
-					t.Errorf("%s: at rest is %v", when, got)
+					t.Errorf("%s: OnTableChanged reports idle = %v, want %v", when, got, want)
 				}
 			})
 		}
@@ -265,9 +265,9 @@ func TestPlayer_NotIdleWhileWaiting(t *testing.T) {
 		expect("with a call at a room", false)
 		r.hush()
 		r.Post(envelope.Envelope{Kind: envelope.Reply, Ref: 1, Event: "ok", Session: session, Flags: envelope.FlagClient | envelope.FlagNoted})
-		expect("with an answer that waits for the copy", false)
+		expect("with a reply that waits for the copy", false)
 		r.speak()
-		expect("after the answer", true)
+		expect("after the reply", true)
 	})
 }
 
@@ -278,7 +278,7 @@ func TestCall_FailsOnlyAfterAllAttemptsReturn(t *testing.T) {
 		time.Sleep(unreachableRoomTimeout + time.Second)
 		for i, attempt := range r.routed() {
 			if len(r.conn(1).replies) > 0 {
-				t.Fatalf("the call has ended, although attempt %d may arrive", i+1)
+				t.Fatalf("the call completed while attempt %d was still in flight", i+1)
 			}
 			r.Post(*envelope.Pack(ann, &shard.Returned{Attempt: attempt.Attempt}))
 			time.Sleep(roomRetryDelay)
@@ -301,7 +301,7 @@ func TestResume_LateOnOldSocketIsDetected(t *testing.T) {
 				closed = closed || e.Kind == envelope.Out && e.Flags&envelope.FlagClose != 0
 			}
 			if closed != (conn == 1) {
-				t.Errorf("the stream goes to socket %d: the client is told to resume: %v", conn, closed)
+				t.Errorf("stream attached to socket %d: client closed = %v, want true only for the old socket 1", conn, closed)
 			}
 		}
 	})
@@ -336,7 +336,7 @@ func TestCallsThatWaitForARoomFailTogether(t *testing.T) {
 			time.Sleep(unreachableRoomTimeout/2 + roomRetryDelay)
 		}
 		if h := r.conn(1); h.reply(t, 2).Status != protocol.CodeUnavailable {
-			t.Error("call 2 can overtake call 1")
+			t.Error("call 2 did not fail with unavailable, so it can overtake call 1")
 		}
 	})
 }

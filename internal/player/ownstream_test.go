@@ -12,7 +12,7 @@ import (
 	"gamed/protocol"
 )
 
-// says makes the gateway say what the socket has of the own stream.
+// says reports the socket's offset in the player's own stream, as the gateway does.
 func (r *rig) says(conn, offset uint64) heard {
 	r.t.Helper()
 	r.Post(envelope.Envelope{Kind: envelope.Seen, Conn: conn, Node: far, Offset: offset})
@@ -30,11 +30,11 @@ func wantPushes(t *testing.T, h heard, want ...uint64) {
 	t.Helper()
 	got := offsets(h.pushes)
 	if len(got) != len(want) {
-		t.Fatalf("pushes %v, want %v", got, want)
+		t.Fatalf("push offsets = %v, want %v", got, want)
 	}
 	for i := range got {
 		if got[i] != want[i] {
-			t.Fatalf("pushes %v, want %v", got, want)
+			t.Fatalf("push offsets = %v, want %v", got, want)
 		}
 	}
 }
@@ -55,7 +55,7 @@ func TestNewOwner_SendsMissingPushes(t *testing.T) {
 		next := r.successor(r.Copy())
 		defer next.Close()
 		if h := next.conn(1); h.probes != 1 || len(h.pushes) > 0 {
-			t.Fatalf("asked %d times, sent %d pushes", h.probes, len(h.pushes))
+			t.Fatalf("probes, pushes = %d, %d, want 1, 0", h.probes, len(h.pushes))
 		}
 		wantPushes(t, next.send(1, frames{}.call(9, "probe:a", "push", nil))) // the push would overtake the missing ones
 		wantPushes(t, next.says(1, 1), 2, 3, 4)
@@ -70,16 +70,16 @@ func TestSocket_MustResumeIfNodePresumedDead(t *testing.T) {
 		session := r.hello(1, "").Session
 		r.entity(func(w *shard.Worker, p *Entity) { p.OnTableChanged(w, func(envelope.NodeID) bool { return false }) })
 		if h := r.says(1, 0); h.goaway == nil || h.goaway.Code != protocol.CodeUnavailable {
-			t.Fatalf("the session has no socket, heard %+v", h)
+			t.Fatalf("session without a socket: client output = %+v, want GOAWAY unavailable", h)
 		}
 		if w := r.hello(2, session); !w.Resumed {
-			t.Fatalf("%+v", w)
+			t.Fatalf("WELCOME = %+v, want a resume", w)
 		}
 		if h := r.says(1, 0); h.goaway == nil || h.goaway.Code != protocol.CodeReplaced {
-			t.Fatalf("the session has another socket, heard %+v", h)
+			t.Fatalf("the old socket got %+v, want GOAWAY replaced", h)
 		}
 		if h := r.says(2, 0); h.goaway != nil {
-			t.Fatalf("this is its socket, heard %+v", h)
+			t.Fatalf("the current socket got %+v, want no GOAWAY", h)
 		}
 	})
 }
@@ -91,12 +91,12 @@ func TestGateway_RetriedUntilReply(t *testing.T) {
 		defer next.Close()
 		time.Sleep(4*offsetQueryInterval + offsetQueryInterval/2)
 		if h := next.conn(1); h.probes != 5 {
-			t.Fatalf("asked %d times", h.probes)
+			t.Fatalf("probes = %d, want 5", h.probes)
 		}
 		wantPushes(t, next.says(1, 0), 1)
 		time.Sleep(4 * offsetQueryInterval)
 		if h := next.conn(1); h.probes != 0 {
-			t.Fatalf("asked %d times after the answer", h.probes)
+			t.Fatalf("probes after the reply = %d, want 0", h.probes)
 		}
 	})
 }
@@ -104,17 +104,17 @@ func TestGateway_RetriedUntilReply(t *testing.T) {
 func TestSocket_MustResumeIfUnservable(t *testing.T) {
 	run(t, func(t *testing.T, r *rig) {
 		session := pushed(t, r, 70)
-		h := r.says(1, 2) // the history has 64
+		h := r.says(1, 2) // the history holds 64 pushes
 		if h.goaway == nil || h.goaway.Code != protocol.CodeUnavailable || len(h.pushes) > 0 {
-			t.Fatalf("heard %+v", h)
+			t.Fatalf("client output = %+v, want GOAWAY unavailable and no pushes", h)
 		}
 		w := r.hello(2, session, protocol.Seen{Topic: "", Offset: 2})
 		if !w.Resumed || len(w.Missed) != 1 || !w.Missed[0].Missed {
-			t.Fatalf("welcome %+v", w)
+			t.Fatalf("WELCOME = %+v, want a resume with one missed stream", w)
 		}
 		wantPushes(t, r.send(2, frames{}.call(99, "probe:a", "push", nil)), 71)
 		if h := r.says(2, 100); h.goaway == nil { // the socket has pushes that no copy had
-			t.Fatalf("heard %+v", h)
+			t.Fatalf("client output = %+v, want GOAWAY", h)
 		}
 	})
 }
@@ -133,15 +133,15 @@ func TestPushesFollowWelcome(t *testing.T) {
 			case s.Flags&envelope.FlagWelcome != 0:
 				welcomed = true
 				if s.Offset != 1 {
-					t.Errorf("the stream goes on after %d", s.Offset)
+					t.Errorf("offset of WELCOME = %d, want 1", s.Offset)
 				}
 			case !s.Flags.Has(envelope.FlagOwnPushes) || !welcomed || s.Key != ann:
-				t.Errorf("flags %x, welcomed %v, key %q", s.Flags, welcomed, s.Key)
+				t.Errorf("flags = %x, after WELCOME = %v, key = %q, want FlagOwnPushes, true, ann", s.Flags, welcomed, s.Key)
 			}
 		}
 
 		if !welcomed {
-			t.Error("no welcome")
+			t.Error("no WELCOME was sent")
 		}
 	})
 }
@@ -152,11 +152,11 @@ func TestHello_DuplicateIsOneSession(t *testing.T) {
 		next := r.successor(r.Copy())
 		defer next.Close()
 		if w := next.hello(1, ""); w.Session != session || w.Resumed {
-			t.Fatalf("welcome %+v, the session was %s", w, session)
+			t.Fatalf("WELCOME = %+v, want session %s, not resumed", w, session)
 		}
 		wantPushes(t, next.says(1, 1), 2)
 		if w := next.hello(2, ""); w.Session == session {
-			t.Fatal("another connection began no session of its own")
+			t.Fatal("another connection got the same session, want a new one")
 		}
 	})
 }
@@ -171,7 +171,7 @@ func TestPushesThatCannotBeSentAreAskedFor(t *testing.T) {
 		r.SetReachable(far.Name, true)
 		time.Sleep(offsetQueryInterval)
 		if h := r.conn(1); h.probes != 1 {
-			t.Fatalf("asked %d times", h.probes)
+			t.Fatalf("probes = %d, want 1", h.probes)
 		}
 		wantPushes(t, r.says(1, 1), 2)
 	})
@@ -188,24 +188,24 @@ func TestReplicationLag_MakesPlayerBusy(t *testing.T) {
 		for len(refused) == 0 {
 			ref++
 			if ref > 2*replica.MaxHeld {
-				t.Fatal("takes more and more")
+				t.Fatal("no call was rejected after 2*MaxHeld unreplicated changes")
 			}
 			refused = r.send(1, frames{}.call(ref, "probe:a", "push", text)).replies
 		}
 
 		if refused[0].Ref != ref || refused[0].Status != protocol.CodeBusy {
-			t.Fatalf("answered %+v", refused)
+			t.Fatalf("replies = %+v, want busy for the last call", refused)
 		}
 
 		r.speak()
 		time.Sleep(5 * time.Second)
 		if a := r.call(1, ref, "probe:a", "add", nil); a.Status != protocol.CodeOK {
-			t.Fatalf("the same ref again: %+v", a)
+			t.Fatalf("reply to the retry = %+v, want ok", a)
 		}
 	})
 }
 
-// A sum waits for members that have not heard the notices before it.
+// A sum waits for members that have not received the notices before it.
 func TestNotice_TracksPendingMembers(t *testing.T) {
 	run(t, func(t *testing.T, r *rig) {
 		id := r.hello(1, "").Session
@@ -214,14 +214,14 @@ func TestNotice_TracksPendingMembers(t *testing.T) {
 			return all
 		}
 		if !heard(5) {
-			t.Fatal("nobody is in the room")
+			t.Fatal("HaveMembersReceivedNotice = false for an empty room, want true")
 		}
 
 		r.call(1, 1, "probe:a", "add", nil)
 		r.Post(envelope.Envelope{Kind: envelope.Reply, Session: id, FromTopic: "probe:a", Flags: envelope.FlagJoined, Event: "ok"})
 		r.entity(func(w *shard.Worker, p *Entity) { p.HandleNotice(w, "probe:a", &entity.Standing{Number: 3}) })
 		if !heard(3) || heard(4) {
-			t.Fatal("she is a member since the third")
+			t.Fatal("HaveMembersReceivedNotice is wrong after notice 3, want true for 3 and false for 4")
 		}
 
 		deaf := func(number uint64) (keys []string) {
@@ -229,30 +229,30 @@ func TestNotice_TracksPendingMembers(t *testing.T) {
 			return keys
 		}
 		if len(deaf(3)) != 0 || len(deaf(4)) != 1 || len(deaf(0)) != 1 {
-			t.Fatal("she is to be told the fourth, and what has no number")
+			t.Fatal("MembersMissingNotice is wrong after notice 3, want ann for 4 and 0, and nobody for 3")
 		}
 
 		r.entity(func(w *shard.Worker, p *Entity) { p.HandleNotice(w, "probe:a", &entity.Standing{Number: 4}) })
 		if !heard(4) || heard(5) || len(deaf(4)) != 0 {
-			t.Fatal("she has heard the fourth")
+			t.Fatal("after notice 4, want it reported as received and notice 5 as missing")
 		}
 	})
 }
 
-// The message that a socket ended can be lost with the link to its gateway. When there is a new link, the gateway is asked.
+// The message that a socket closed can be lost with the link to its gateway. When there is a new link, the gateway is asked.
 func TestSocket_CloseAfterLinkFailure(t *testing.T) {
 	run(t, func(t *testing.T, r *rig) {
 		r.hello(1, "")
 		r.entity(func(w *shard.Worker, p *Entity) {
 			if !p.IsConnectedVia(far.Name) || p.IsConnectedVia("near") {
-				t.Error("where is the socket?")
+				t.Error("IsConnectedVia is wrong, want true only for the socket's gateway")
 			}
 			p.HandleLinkUp(w)
 		})
 
-		for range 3 { // the question or its answer may be lost too
+		for range 3 { // the probe or its reply may be lost too
 			if h := r.conn(1); h.probes != 1 {
-				t.Fatalf("asked %d times", h.probes)
+				t.Fatalf("probes = %d, want 1", h.probes)
 			}
 			time.Sleep(offsetQueryInterval)
 		}
@@ -260,7 +260,7 @@ func TestSocket_CloseAfterLinkFailure(t *testing.T) {
 		r.Post(envelope.Envelope{Kind: envelope.Gone, Conn: 1, Node: far})
 		r.entity(func(w *shard.Worker, p *Entity) {
 			if p.IsConnectedVia(far.Name) {
-				t.Error("the socket is for ever")
+				t.Error("IsConnectedVia = true after the socket closed, want false")
 			}
 			p.HandleLinkUp(w)
 		})
@@ -268,13 +268,13 @@ func TestSocket_CloseAfterLinkFailure(t *testing.T) {
 		r.Drain()
 		time.Sleep(10 * offsetQueryInterval)
 		if r.conn(1).probes != 0 {
-			t.Error("asked for ever")
+			t.Error("the gateway is still probed after the socket closed")
 		}
 	})
 }
 
-// The client logged in on the other side of a split. This side still knows an older socket, which has not replaced the newer one. By
-// the time the gateway asks, the split has healed, and this node need not be degraded any more.
+// The client logged in on the other side of a network partition. This side still knows an older socket, which has not replaced the
+// newer one. By the time the gateway asks, the partition has healed, and this node may no longer be degraded.
 func TestSocket_OlderDoesNotReplace(t *testing.T) {
 	run(t, func(t *testing.T, r *rig) {
 		r.hello(1, "")
@@ -282,7 +282,7 @@ func TestSocket_OlderDoesNotReplace(t *testing.T) {
 		for age, want := range map[uint64]protocol.Code{1000: protocol.CodeUnavailable, 9000: protocol.CodeReplaced} {
 			r.Post(envelope.Envelope{Kind: envelope.Seen, Conn: 2, Node: far, Age: time.Duration(age) * time.Millisecond})
 			if h := r.conn(2); h.goaway == nil || h.goaway.Code != want {
-				t.Errorf("a socket of %d ms heard %+v", age, h.goaway)
+				t.Errorf("socket aged %d ms: GOAWAY = %+v, want %s", age, h.goaway, want)
 			}
 		}
 	})
@@ -300,7 +300,7 @@ func TestWelcomeNamesTheEndedMembershipsThatFollow(t *testing.T) {
 		})
 
 		if got := r.hello(2, session, protocol.Seen{Offset: 2}).Ended; len(got) != 1 || got[0] != "club:missed" {
-			t.Errorf("WELCOME names %v", got)
+			t.Errorf("Welcome.Ended = %v, want [club:missed]", got)
 		}
 	})
 }

@@ -53,7 +53,7 @@ func TestAnswersAreTheLast(t *testing.T) {
 		used := 0
 		for at, k := range a.all() {
 			if m := model[i]; k.ref != m.ref || k.seq != m.seq || k.fingerprint != m.fingerprint || !bytes.Equal(k.frame, m.frame) {
-				t.Fatalf("answer %d of %d at %d is ref %d, order %d, %d bytes, should be ref %d, order %d, %d bytes",
+				t.Fatalf("reply %d of %d at %d = ref %d, seq %d, %d bytes, want ref %d, seq %d, %d bytes",
 					i, len(model), at, k.ref, k.seq, len(k.frame), m.ref, m.seq, len(m.frame))
 			}
 			used += recordHeaderSize + len(k.frame)
@@ -61,16 +61,16 @@ func TestAnswersAreTheLast(t *testing.T) {
 		}
 
 		if i != len(model) || len(a.pendingDeletes) != len(dropped) || len(dropped) > 0 && a.highestEvicted != dropped[len(dropped)-1] {
-			t.Fatalf("%d kept, %d to forget, dropped up to %d; should be %d, %d, %v",
+			t.Fatalf("cached, pendingDeletes, highestEvicted = %d, %d, %d, want %d, %d, the last of %v",
 				i, len(a.pendingDeletes), a.highestEvicted, len(model), len(dropped), dropped)
 		}
 		if limit := max(minShrinkBytes, 4*used); len(a.ring) > limit+limit/2 {
-			t.Fatalf("%d bytes for %d answers of %d", len(a.ring), i, used)
+			t.Fatalf("ring = %d bytes for %d replies that use %d bytes, want it to shrink", len(a.ring), i, used)
 		}
 	})
 }
 
-// TestAnswersTakeNoNewMemory: answers of similar length fit into the memory that the first ones allocated.
+// TestAnswersTakeNoNewMemory: replies of similar length fit into the memory that the first ones allocated.
 func TestAnswersTakeNoNewMemory(t *testing.T) {
 	var a replyCache
 	frame := make([]byte, 85)
@@ -80,9 +80,9 @@ func TestAnswersTakeNoNewMemory(t *testing.T) {
 		keep()
 	}
 	if n := testing.AllocsPerRun(1000, keep); n > 0 {
-		t.Errorf("%v allocations an answer", n)
+		t.Errorf("allocations per reply = %v, want 0", n)
 	}
 	if len(a.ring) > 2*maxCachedReplies*(recordHeaderSize+len(frame)) {
-		t.Errorf("%d bytes for %d answers of %d", len(a.ring), a.count, len(frame))
+		t.Errorf("ring = %d bytes for %d replies of %d bytes, want at most twice the size of the records", len(a.ring), a.count, len(frame))
 	}
 }

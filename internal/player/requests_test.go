@@ -15,12 +15,12 @@ import (
 	"gamed/protocol"
 )
 
-// repeatDelay is the time after which a request without an answer is first sent again.
+// repeatDelay is the delay before the first retry of a request without a reply.
 const repeatDelay = 3 * time.Second
 
 var okAnswer = part.Answer{Set: true, Code: protocol.CodeOK, Payload: part.EmptyMap}
 
-// notedReply is a room's answer to a call that it has noted.
+// notedReply returns a room's reply to a call whose outcome it has cached.
 func notedReply(call sent) envelope.Envelope {
 	e := call.Reply(okAnswer)
 	e.Flags |= envelope.FlagNoted
@@ -43,7 +43,7 @@ func (r *rig) acks() (refs []uint64) {
 	return refs
 }
 
-// The next owner sends a part's call again under its name, and the part gets the answer.
+// The next owner retries a part's call with the same ref, and the part gets the reply.
 func TestPartCall_SurvivesCrash(t *testing.T) {
 	for story, give := range map[string]func(*rig) state.Sections{"a replacement": (*rig).wholeState, "a crash": (*rig).Copy} {
 		run(t, func(t *testing.T, r *rig) {
@@ -56,13 +56,13 @@ func TestPartCall_SurvivesCrash(t *testing.T) {
 			time.Sleep(10 * time.Millisecond)
 			again := next.routed()
 			if len(again) != 1 || again[0].Ref != asked[0].Ref {
-				t.Fatalf("%s: asked %+v, then %+v", story, asked, again)
+				t.Fatalf("%s: calls = %+v, then %+v, want one retry with the same ref", story, asked, again)
 			}
 
 			next.Post(again[0].Reply(okAnswer))
 			next.entity(func(_ *shard.Worker, p *Entity) {
 				if pushes := p.ownStream.Frames(); len(pushes) != 1 || !bytes.HasSuffix(pushes[0], []byte("ok")) {
-					t.Errorf("%s: the part heard %q", story, pushes)
+					t.Errorf("%s: the part's pushes = %q, want one with status ok", story, pushes)
 				}
 			})
 		})
@@ -77,13 +77,13 @@ func TestRoomCall_NeverTimesOut(t *testing.T) {
 		first := r.routed()[0]
 		time.Sleep(repeatDelay)
 		if got := r.refs("rooms:a"); !slices.Equal(got, []uint64{1}) {
-			t.Fatalf("it may have met a full queue, and the room heard %v", got)
+			t.Fatalf("refs retried to the room = %v, want [1]", got)
 		}
 
 		r.SetReachable("rooms/a", false)
 		time.Sleep(10 * time.Minute)
 		if h := r.send(1, call); len(h.replies) > 0 {
-			t.Fatalf("the client got %+v", h.replies)
+			t.Fatalf("replies while the room is unreachable = %+v, want none", h.replies)
 		}
 
 		r.Post(notedReply(first))
@@ -98,7 +98,7 @@ func TestDeferredCall_EndsWithFinalReply(t *testing.T) {
 		r.send(1, call)
 		time.Sleep(part.DeferTimeout - time.Millisecond)
 		if h := r.send(1, call); len(h.replies) != 0 {
-			t.Fatalf("answered early: %+v", h.replies)
+			t.Fatalf("replies before DeferTimeout = %+v, want none", h.replies)
 		}
 
 		time.Sleep(2 * time.Millisecond)
@@ -106,7 +106,7 @@ func TestDeferredCall_EndsWithFinalReply(t *testing.T) {
 		wantCode(t, r.send(1, call).reply(t, 1), protocol.CodeAborted)
 		wantN(t, r.call(1, 2, "solo:", "get", nil), 1)
 		if h := r.send(1, frames{}.call(3, "solo:", "release", nil)); len(h.replies) != 1 {
-			t.Fatalf("a late answer got out: %+v", h.replies)
+			t.Fatalf("replies = %+v, want only the reply to release", h.replies)
 		}
 	})
 }
@@ -120,23 +120,23 @@ func TestOutcome_AcknowledgedOnceReplicated(t *testing.T) {
 		r.hush()
 		r.Post(notedReply(calls[0]))
 		if got := r.acknowledged(ask); len(got) > 0 {
-			t.Fatalf("acknowledged %v before the copy had it", got)
+			t.Fatalf("acknowledged refs before replication = %v, want none", got)
 		}
 
 		r.speak()
 		if got := r.acks(); !slices.Equal(got, []uint64{1}) {
-			t.Fatalf("acknowledged %v", got)
+			t.Fatalf("acknowledged refs = %v, want [1]", got)
 		}
 
 		next := r.successor(r.Copy())
 		defer next.Close()
 		if got := next.acknowledged(ask); !slices.Equal(got, []uint64{1}) {
-			t.Fatalf("the client may send call 2 again, and the next owner acknowledged %v", got)
+			t.Fatalf("refs acknowledged by the next owner = %v, want [1]; the client may still retry call 2", got)
 		}
 
 		next.Post(envelope.Envelope{Kind: envelope.Gone, Conn: 1, Node: far, Flags: envelope.FlagBye})
 		if got := next.acknowledged(ask); !slices.Equal(got, []uint64{1, 2}) {
-			t.Fatalf("after the session: %v", got)
+			t.Fatalf("acknowledged refs after the session ended = %v, want [1 2]", got)
 		}
 	})
 }
@@ -151,7 +151,7 @@ func TestLeave_RetriedUntilDelivered(t *testing.T) {
 		r.SetReachable("rooms/a", true)
 		time.Sleep(time.Second)
 		if got := r.routed(); len(got) != 1 || got[0].Kind != envelope.Leave {
-			t.Errorf("the room heard %+v", got)
+			t.Errorf("messages to the room = %+v, want one Leave", got)
 		}
 	})
 }
@@ -168,7 +168,8 @@ func TestEntityCall_IsDeduplicated(t *testing.T) {
 	})
 }
 
-// A worker's batch takes too long. Ordinary calls are refused from then on, and those of a player in play go on, but not without limit.
+// A worker's batch takes too long. Ordinary calls are rejected from then on, and those of a player in play go on, but not without
+// limit.
 func TestOverload_ServesOnlyUrgentCalls(t *testing.T) {
 	run(t, func(t *testing.T, r *rig) {
 		r.hello(1, "")

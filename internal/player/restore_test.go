@@ -19,7 +19,7 @@ import (
 	"gamed/protocol"
 )
 
-// wholeState returns the state for the entity that replaces ann's after a panic or a split. A copy has less: no open calls.
+// wholeState returns the state for the entity that replaces ann's after a panic or a network partition. A copy has less: no open calls.
 func (r *rig) wholeState() state.Sections {
 	r.t.Helper()
 	var c state.Change
@@ -56,12 +56,12 @@ func drawOps(t *rapid.T) []op {
 	return rapid.SliceOfN(one, 1, 40).Draw(t, "ops")
 }
 
-// life applies ops to a rig, and knows what a later owner must remember.
+// life applies ops to a harness, and knows what a later owner must remember.
 type life struct {
 	r       *rig
 	conn    uint64
 	session string
-	changed map[uint64][]byte // first answers of calls that changed something
+	changed map[uint64][]byte // first replies of calls that changed something
 	said    map[uint64]frames // and the calls
 	used    map[uint64]bool
 }
@@ -99,7 +99,7 @@ func (l *life) do(o op) {
 		}
 		w, _ := r.resume(l.conn, l.session, map[string]bool{"probe:a": false, "rooms:a": false, "rooms:b": false})
 		if l.session != w.Session {
-			r.t.Errorf("session %s became %s", l.session, w.Session)
+			r.t.Errorf("session %s became %s, want it resumed", l.session, w.Session)
 		}
 	case "gone":
 		r.Post(envelope.Envelope{Kind: envelope.Gone, Conn: l.conn, Node: far})
@@ -138,30 +138,30 @@ func (l *life) remembers(what string, s state.Sections, tallied int64) {
 		h := next.send(m.conn, l.said[ref])
 		switch {
 		case len(h.raw) != 1:
-			l.r.t.Errorf("%s: %d replies to %d", what, len(h.raw), ref)
-		case h.replies[0].Status == protocol.CodeStaleRef: // the answer was dropped; staleBy checks that the first owner had dropped it too
+			l.r.t.Errorf("%s: %d replies to %d, want 1", what, len(h.raw), ref)
+		case h.replies[0].Status == protocol.CodeStaleRef: // the reply was dropped; staleBy checks that the first owner had dropped it too
 			if err := staleBy(l.r, ref); err != nil {
 				l.r.t.Errorf("%s: %v", what, err)
 			}
 		case !bytes.Equal(h.raw[0], first):
-			l.r.t.Errorf("%s: answer to %d is %q, was %q", what, ref, h.raw[0], first)
+			l.r.t.Errorf("%s: reply to %d = %q, want %q", what, ref, h.raw[0], first)
 		}
 	}
 
 	want := l.r.call(l.conn, 1_000_000, "probe:a", "get", nil)
 	got := next.call(m.conn, 1_000_000, "probe:a", "get", nil)
 	if !bytes.Equal(want.Payload, got.Payload) {
-		l.r.t.Errorf("%s: state %q, was %q", what, got.Payload, want.Payload)
+		l.r.t.Errorf("%s: state = %q, want %q", what, got.Payload, want.Payload)
 	}
 	if sum := next.tallySum(); sum != tallied {
-		l.r.t.Errorf("%s: %d in the tallies, was %d", what, sum, tallied)
+		l.r.t.Errorf("%s: tally sum = %d, want %d", what, sum, tallied)
 	}
 	if a, b := l.r.shape(), next.shape(); a != b {
-		l.r.t.Errorf("%s:\n%s, was\n%s", what, b, a)
+		l.r.t.Errorf("%s:\n got %s\nwant %s", what, b, a)
 	}
 }
 
-// staleBy returns an error if the first owner had not dropped the answer to ref.
+// staleBy returns an error if the first owner had not dropped the reply to ref.
 func staleBy(r *rig, ref uint64) (err error) {
 	r.entity(func(_ *shard.Worker, p *Entity) {
 		if v, _ := p.session.replies.lookup(ref); v != refStale {
@@ -211,14 +211,14 @@ func (r *rig) leaks() (found []string) {
 
 	for name, b := range kept {
 		switch v, ok := all[name]; {
-		// refs of calls that changed nothing; times are rounded; what is changed here goes along only with all of it
+		// These may differ: refs of read-only calls are not replicated at once, and timer deadlines are rounded.
 		case name == state.RefsSection, name == state.TimersSection:
 		case !ok && strings.HasPrefix(name, state.ReplyPrefix) && stale > 0:
 			stale--
 		case !ok:
-			found = append(found, "too much: "+name)
+			found = append(found, "unexpected: "+name)
 		case !bytes.Equal(v, b):
-			found = append(found, fmt.Sprintf("%s is %q, should be %q", name, b, v))
+			found = append(found, fmt.Sprintf("%s = %q, want %q", name, b, v))
 		}
 	}
 
@@ -243,11 +243,11 @@ func TestStateGoesRound(t *testing.T) {
 					l.do(o)
 				}
 
-				time.Sleep(time.Minute - time.Second) // the calls end
+				time.Sleep(time.Minute - time.Second) // pending calls time out
 				synctest.Wait()
 				r.conn(l.conn)
 				if found := r.leaks(); len(found) > 0 {
-					t.Errorf("the copy: %q", found)
+					t.Errorf("the copy differs from the owner: %q", found)
 				}
 
 				s := r.Copy()
@@ -257,7 +257,7 @@ func TestStateGoesRound(t *testing.T) {
 
 				tallied := r.tallySum()
 				if !crash && tallied != 0 {
-					t.Errorf("%d stays in the tallies", tallied)
+					t.Errorf("tally sum on the old owner = %d, want 0", tallied)
 				}
 
 				if !crash {
@@ -273,7 +273,7 @@ func TestStateGoesRound(t *testing.T) {
 				l.remembers("after the move", s, tallied)
 			})
 		}) {
-			rt.Fatalf("ops %+v", ops)
+			rt.Fatalf("the round trip failed for ops %+v", ops)
 		}
 	})
 }
@@ -287,13 +287,13 @@ func TestRestore_DoesNotRepeatDeferredChange(t *testing.T) {
 		h := next.send(1, frames{}.call(1, "solo:", "defer", nil).call(2, "solo:", "get", nil))
 		wantN(t, h.reply(t, 2), 1)
 		if len(h.replies) != 1 {
-			t.Fatalf("replies %+v", h.replies)
+			t.Fatalf("replies = %+v, want only ref 2", h.replies)
 		}
 		next.Post(envelope.Envelope{Kind: envelope.Cast, From: "rooms/x", Topic: "solo:", Event: "release"})
 		wantN(t, next.conn(1).reply(t, 1), 2)
 		last := next.successor(next.Copy())
 		defer last.Close()
-		wantN(t, last.call(1, 1, "solo:", "defer", nil), 2) // the answer is kept
+		wantN(t, last.call(1, 1, "solo:", "defer", nil), 2) // the reply is cached
 		wantCode(t, last.call(1, 1, "solo:", "add", nil), protocol.CodeConflict)
 	})
 }
@@ -304,12 +304,12 @@ func TestRestore_SessionQueriesSocket(t *testing.T) {
 		next := r.successor(r.Copy())
 		defer next.Close()
 		if h := next.conn(1); h.probes != 1 {
-			t.Fatalf("asked %d times", h.probes)
+			t.Fatalf("probes = %d, want 1", h.probes)
 		}
-		next.Post(envelope.Envelope{Kind: envelope.Gone, Conn: 1, Node: far}) // the gateway says that the socket has ended
+		next.Post(envelope.Envelope{Kind: envelope.Gone, Conn: 1, Node: far}) // the gateway reports that the socket has closed
 		time.Sleep(2 * time.Minute)
 		if v := next.hello(2, w.Session); v.Resumed {
-			t.Fatal("the session lived on")
+			t.Fatal("the session was resumed after its TTL")
 		}
 	})
 }
@@ -320,13 +320,13 @@ func TestDeadNodesAreNotWaitedFor(t *testing.T) {
 		r.entity(func(w *shard.Worker, p *Entity) {
 			p.OnTableChanged(w, func(n envelope.NodeID) bool { return n != far })
 			if p.session.conn != 0 {
-				t.Error("a socket on a dead node")
+				t.Error("the session still has a socket on a dead node")
 			}
 		})
 
 		time.Sleep(2 * time.Minute)
 		if r.metrics.Live() != 0 {
-			t.Fatal("its session did not end")
+			t.Fatal("the session of a dead gateway did not expire")
 		}
 	})
 }
@@ -336,11 +336,11 @@ func TestThatAnswersWaitForTheCopy(t *testing.T) {
 		r.hello(1, "")
 		r.hush()
 		if h := r.send(1, frames{}.call(1, "solo:", "add", nil).call(2, "solo:", "get", nil)); len(h.replies) != 0 {
-			t.Fatalf("acknowledged: %+v", h.replies)
+			t.Fatalf("replies before replication = %+v, want none", h.replies)
 		}
 		r.speak()
 		if h := r.conn(1); len(h.replies) != 2 {
-			t.Fatalf("%d replies", len(h.replies))
+			t.Fatalf("replies after replication = %d, want 2", len(h.replies))
 		}
 	})
 }
@@ -355,10 +355,10 @@ func TestRestore_KeepsUnreadableState(t *testing.T) {
 			next := r.successor(s)
 			defer next.Close()
 			if got := next.call(1, 1, "probe:a", "add", nil); got.Status != protocol.CodeUnavailable {
-				t.Errorf("add: %+v", got)
+				t.Errorf("reply to add = %+v, want unavailable", got)
 			}
 			if got := next.wholeState()["p/probe:a"]; string(got) != snapshot {
-				t.Errorf("the state is %q", got)
+				t.Errorf("state = %q, want %q", got, snapshot)
 			}
 		})
 	}

@@ -34,7 +34,7 @@ var (
 
 const ann = envelope.PlayerPrefix + "ann"
 
-// rig runs the player ann.
+// rig is the test harness. It runs the player ann.
 type rig struct {
 	*entitytest.Harness
 
@@ -45,14 +45,14 @@ type rig struct {
 	deps    *Deps
 	metrics *Metrics
 	split   atomic.Bool // the cluster is degraded
-	refuse  atomic.Bool // wardens panic when they are told that something is down
+	refuse  atomic.Bool // makes the warden's Down handler panic
 
 	work func(ctx context.Context, arg part.Payload) (part.Payload, error) // the function of all tasks
 }
 
 type sent = entitytest.Sent
 
-// run calls f with a rig in a synctest bubble.
+// run calls f with a harness in a synctest bubble.
 func run(t *testing.T, f func(t *testing.T, r *rig)) {
 	t.Helper()
 	tier.InFakeTime(t, func(t *testing.T) {
@@ -107,7 +107,7 @@ func (r *rig) speak() {
 
 func (r *rig) hush() { r.Pair.Mute(true) }
 
-// hello says hello on a connection, and returns the WELCOME.
+// hello sends HELLO on a connection, and returns the WELCOME.
 func (r *rig) hello(conn uint64, session string, seen ...protocol.Seen) protocol.Welcome {
 	r.t.Helper()
 	e := envelope.Envelope{Kind: envelope.Hello, Conn: conn, Node: far, Session: session, Role: part.AnyRole,
@@ -115,7 +115,7 @@ func (r *rig) hello(conn uint64, session string, seen ...protocol.Seen) protocol
 	r.sayHello(e)
 	w := r.conn(conn)
 	if w.welcome == nil {
-		r.t.Fatalf("no welcome on connection %d: %+v", conn, w)
+		r.t.Fatalf("connection %d got %+v, want WELCOME", conn, w)
 	}
 	return *w.welcome
 }
@@ -146,8 +146,8 @@ type heard struct {
 	replies []protocol.Reply
 	pushes  []protocol.Push
 	raw     [][]byte // the replies' frames
-	probes  int      // questions whether the connection is still open
-	asked   bool     // this question was asked of a connection that wants to take over
+	probes  int      // the number of AskSeen messages
+	asked   bool     // whether AskOpen was sent, as it is to a connection that wants to take over
 }
 
 func (h heard) reply(t *testing.T, ref uint64) protocol.Reply {
@@ -185,30 +185,30 @@ func (h *heard) parse(t *testing.T, b []byte) {
 		case protocol.KindWelcome:
 			w, ok := protocol.ParseWelcome(body)
 			if !ok {
-				t.Fatal("bad welcome")
+				t.Fatal("malformed WELCOME")
 			}
 			h.welcome = &w
 		case protocol.KindGoaway:
 			g, ok := protocol.ParseGoaway(body)
 			if !ok {
-				t.Fatal("bad goaway")
+				t.Fatal("malformed GOAWAY")
 			}
 			h.goaway = &g
 		case protocol.KindReply:
 			p, ok := protocol.ParseReply(body)
 			if !ok {
-				t.Fatal("bad reply")
+				t.Fatal("malformed REPLY")
 			}
 			h.replies = append(h.replies, p)
 			h.raw = append(h.raw, b[:n])
 		case protocol.KindPush:
 			p, ok := protocol.ParsePush(body)
 			if !ok {
-				t.Fatal("bad push")
+				t.Fatal("malformed PUSH")
 			}
 			h.pushes = append(h.pushes, p)
 		default:
-			t.Fatalf("frame of kind %d", kind)
+			t.Fatalf("unexpected frame of kind %d", kind)
 		}
 		b = b[n:]
 	}

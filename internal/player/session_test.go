@@ -20,7 +20,7 @@ import (
 	"gamed/protocol"
 )
 
-// joinRoom makes ann a member of a topic, with the answer that its room would send.
+// joinRoom makes ann a member of a topic, with the reply that its room would send.
 func (r *rig) joinRoom(conn, ref uint64, session, topic string) {
 	r.t.Helper()
 	r.send(conn, frames{}.call(ref, topic, "pass", nil))
@@ -30,8 +30,8 @@ func (r *rig) joinRoom(conn, ref uint64, session, topic string) {
 	wantCode(r.t, r.conn(conn).reply(r.t, ref), protocol.CodeOK)
 }
 
-// resume says hello, and answers for the rooms. rooms says for each topic whether the client missed something. Other rooms do not know the
-// player.
+// resume sends HELLO and replies on behalf of the rooms. rooms maps each topic to whether the client missed pushes. Other rooms do not
+// know the player.
 func (r *rig) resume(conn uint64, session string, rooms map[string]bool, seen ...protocol.Seen) (protocol.Welcome, []sent) {
 	r.t.Helper()
 	e := envelope.Envelope{Kind: envelope.Hello, Conn: conn, Node: far, Session: session,
@@ -55,12 +55,12 @@ func (r *rig) resume(conn uint64, session string, rooms map[string]bool, seen ..
 
 	h := r.conn(conn)
 	if h.welcome == nil {
-		r.t.Fatalf("no welcome: %+v", h)
+		r.t.Fatalf("client output = %+v, want WELCOME", h)
 	}
 	return *h.welcome, asked
 }
 
-// A power cut takes back push 1, which the client has. Other pushes get the numbers 1 and 2 before the client is back.
+// A power cut rolls back push 1, which the client has. Other pushes get the numbers 1 and 2 before the client is back.
 func TestResume_DetectsLostPushes(t *testing.T) {
 	run(t, func(t *testing.T, r *rig) {
 		session := r.hello(1, "").Session
@@ -72,7 +72,7 @@ func TestResume_DetectsLostPushes(t *testing.T) {
 		}
 		for i, seen := range []uint64{1, 1, 2} { // the first WELCOME is lost
 			if w := r.hello(uint64(2+i), session, protocol.Seen{Offset: seen}); missedOf(w)[""] != (seen == 1) {
-				t.Errorf("resume %d: %+v", i+1, w.Missed)
+				t.Errorf("resume %d: Missed = %+v, want the own stream missed only from offset 1", i+1, w.Missed)
 			}
 		}
 	})
@@ -93,17 +93,17 @@ func TestSession_New(t *testing.T) {
 		w := r.hello(1, "")
 		if w.Player != "ann" || len(w.Session) != 32 || w.Resumed || len(w.Missed) != 0 || w.Node != far.Name ||
 			w.Limits.Outstanding != MaxOpenCalls {
-			t.Fatalf("welcome %+v", w)
+			t.Fatalf("WELCOME = %+v, want a new session for ann with the gateway's name and limits", w)
 		}
 		v := r.hello(2, "0123456789abcdef0123456789abcdef")
 		if v.Resumed || v.Session == w.Session {
-			t.Fatalf("an unknown session: %+v", v)
+			t.Fatalf("WELCOME for an unknown session = %+v, want a new session", v)
 		}
 		if h := r.conn(1); h.goaway == nil || h.goaway.Code != protocol.CodeReplaced || h.goaway.RetryMS != -1 {
-			t.Fatalf("the old socket got %+v", h.goaway)
+			t.Fatalf("the old socket got %+v, want GOAWAY replaced with RetryMS -1", h.goaway)
 		}
 		if n := r.metrics.Live(); n != 1 {
-			t.Fatalf("%d sessions", n)
+			t.Fatalf("live sessions = %d, want 1", n)
 		}
 	})
 }
@@ -112,9 +112,9 @@ func TestSocket_ClosedCannotTakeOver(t *testing.T) {
 	run(t, func(t *testing.T, r *rig) {
 		r.hello(1, "")
 		r.Post(envelope.Envelope{Kind: envelope.Hello, Conn: 2, Node: far})
-		r.Post(envelope.Envelope{Kind: envelope.Gone, Conn: 2, Node: far}) // the gateway says that the socket has ended
+		r.Post(envelope.Envelope{Kind: envelope.Gone, Conn: 2, Node: far}) // the gateway reports that the socket has closed
 		if h := r.conn(1); h.goaway != nil {
-			t.Fatalf("the live socket got %+v", h.goaway)
+			t.Fatalf("the live socket got %+v, want no GOAWAY", h.goaway)
 		}
 		wantN(t, r.call(1, 1, "solo:", "add", nil), 1)
 	})
@@ -124,7 +124,7 @@ func TestCallsOfAnotherConnection(t *testing.T) {
 	run(t, func(t *testing.T, r *rig) {
 		h := r.send(5, frames{}.call(1, "solo:", "add", nil))
 		if h.goaway == nil || h.goaway.Code != protocol.CodeUnavailable {
-			t.Fatalf("without a session: %+v", h)
+			t.Fatalf("a call without a session got %+v, want GOAWAY unavailable", h)
 		}
 		r.hello(1, "")
 		h = r.send(5, frames{}.call(1, "solo:", "add", nil).call(0, "solo:", "add", nil))
@@ -148,7 +148,7 @@ func TestResumeReplaysTheOwnStream(t *testing.T) {
 			r.sayHello(e)
 			h := r.conn(conn)
 			if h.welcome == nil || !h.welcome.Resumed || h.welcome.Session != w.Session {
-				t.Fatalf("welcome %+v", h.welcome)
+				t.Fatalf("WELCOME = %+v, want the same session resumed", h.welcome)
 			}
 			if m := missedOf(*h.welcome); len(m) != 1 || m[""] != missed {
 				t.Fatalf("missed %v, want %v", m, missed)
@@ -166,9 +166,9 @@ func TestResumeReplaysTheOwnStream(t *testing.T) {
 
 		// the stream is not named: all pushes since the session began
 		check(3, []uint64{1, 2, 3}, false)
-		check(4, nil, false, protocol.Seen{Topic: "", Offset: 3}) // nothing
+		check(4, nil, false, protocol.Seen{Topic: "", Offset: 3}) // nothing to replay
 
-		// the stream has never been there
+		// the offset is beyond the end of the stream
 		check(5, nil, true, protocol.Seen{Topic: "", Offset: 4})
 		check(6, []uint64{3}, false, protocol.Seen{Topic: "", Offset: 2}, protocol.Seen{Topic: "rooms:x", Offset: 9}) // not joined: ignored
 		for n := range 70 {
@@ -179,10 +179,10 @@ func TestResumeReplaysTheOwnStream(t *testing.T) {
 		v := r.hello(8, "")
 		r.Post(envelope.Envelope{Kind: envelope.Gone, Conn: 8, Node: far})
 		w = v
-		check(9, nil, false) // the numbers go on across sessions
+		check(9, nil, false) // offsets continue across sessions
 
 		if h := r.send(9, push(200)); h.pushes[0].Offset != 74 {
-			t.Fatalf("offset %d", h.pushes[0].Offset)
+			t.Fatalf("push offset = %d, want 74", h.pushes[0].Offset)
 		}
 	})
 }
@@ -197,24 +197,24 @@ func TestResumeAsksTheRooms(t *testing.T) {
 
 		got, asked := r.resume(2, w.Session, map[string]bool{"rooms:a": false, "rooms:b": true}, protocol.Seen{Topic: "rooms:a", Offset: 7})
 		if len(asked) != 3 {
-			t.Fatalf("asked %+v", asked)
+			t.Fatalf("Resume requests = %+v, want three", asked)
 		}
 
 		for _, s := range asked {
 			named := s.Topic == "rooms:a"
 			if m := resumeOf(s); m.Session != w.Session || m.Conn != 2 || (m.Seen != nil) != named || named && *m.Seen != 7 {
-				t.Fatalf("asked %+v", s)
+				t.Fatalf("Resume request = %+v, want the session, connection 2, and offset 7 only for rooms:a", s)
 			}
 		}
 
 		m := missedOf(got)
 		if len(m) != 4 || m["rooms:a"] || !m["rooms:b"] || !m["probe:c"] || m[""] {
-			t.Fatalf("missed %v", m)
+			t.Fatalf("Missed = %v, want four streams, true only for rooms:b and probe:c", m)
 		}
 
 		got, _ = r.resume(3, w.Session, map[string]bool{"rooms:a": false, "rooms:b": false})
 		if m := missedOf(got); len(m) != 3 {
-			t.Fatalf("a room that does not know the member is left: %v", m)
+			t.Fatalf("Missed = %v, want three streams, without the room that does not know the member", m)
 		}
 	})
 }
@@ -233,7 +233,7 @@ func TestResume_LimitsConcurrentRooms(t *testing.T) {
 		answered := map[string]bool{}
 		for asked := r.routed(); len(asked) > 0; asked = r.routed() {
 			if len(asked) > maxOpenResumes {
-				t.Fatalf("%d rooms were asked at once", len(asked))
+				t.Fatalf("concurrent Resume requests = %d, want at most maxOpenResumes", len(asked))
 			}
 			for _, s := range asked {
 				answered[s.Topic] = true
@@ -242,7 +242,7 @@ func TestResume_LimitsConcurrentRooms(t *testing.T) {
 		}
 
 		if got := missedOf(*r.conn(2).welcome); len(answered) != topics || len(got) != topics+1 {
-			t.Fatalf("%d rooms have answered, and WELCOME names %v", len(answered), got)
+			t.Fatalf("%d rooms replied and Missed = %v, want all rooms in both", len(answered), got)
 		}
 	})
 }
@@ -277,7 +277,7 @@ func TestMemberships_ExcessIsShed(t *testing.T) {
 		r.Post(envelope.Envelope{Kind: envelope.Gone, Conn: 2, Node: far})
 		r.sayHello(envelope.Envelope{Kind: envelope.Hello, Conn: 3, Node: far, Session: session, Payload: helloPayload(protocol.Hello{})})
 		if asked := r.routedOfKind(envelope.Resume); len(asked) > 0 || r.conn(3).goaway == nil {
-			t.Fatalf("the resume was not refused; %d rooms were asked", len(asked))
+			t.Fatalf("Resume requests under memory pressure = %d, want 0 and GOAWAY", len(asked))
 		}
 
 		memory.SetUsed(0)
@@ -295,19 +295,19 @@ func TestResume_WaitsForRoomFailover(t *testing.T) {
 		time.Sleep(2 * time.Second)
 
 		if h := r.conn(2); h.welcome != nil || h.goaway != nil {
-			t.Fatalf("while it fails over: %+v", h)
+			t.Fatalf("client output during the failover = %+v, want none", h)
 		}
 
 		r.SetReachable("rooms/a", true)
 		time.Sleep(roomRetryDelay)
 		asked := r.routed()
 		if len(asked) != 1 {
-			t.Fatalf("asked %+v", asked)
+			t.Fatalf("Resume requests = %+v, want one", asked)
 		}
 
 		r.Post(envelope.Envelope{Kind: envelope.Reply, Ref: asked[0].Ref, FromTopic: "rooms:a", Event: "ok"})
 		if h := r.conn(2); h.welcome == nil || !h.welcome.Resumed {
-			t.Fatalf("then: %+v", h)
+			t.Fatalf("client output after the failover = %+v, want a resume", h)
 		}
 
 		r.SetReachable("rooms/a", false)
@@ -316,7 +316,7 @@ func TestResume_WaitsForRoomFailover(t *testing.T) {
 		time.Sleep(resumeTimeout + time.Second)
 
 		if h := r.conn(3); h.welcome != nil || h.goaway == nil || h.goaway.Code != protocol.CodeUnavailable || h.goaway.RetryMS < 0 {
-			t.Fatalf("a room that stays away: %+v", h)
+			t.Fatalf("client output with an unreachable room = %+v, want a retryable GOAWAY unavailable", h)
 		}
 	})
 }
@@ -330,17 +330,17 @@ func TestResume_SparesBusyRoom(t *testing.T) {
 		for _, pause := range []int{100, 100, 200, 400, 800, 1600, 1800} {
 			asked := r.routed()
 			if len(asked) != 1 {
-				t.Fatalf("before the pause of %d ms: asked %+v", pause, asked)
+				t.Fatalf("Resume requests before the backoff of %d ms = %+v, want one", pause, asked)
 			}
 			r.Post(envelope.Envelope{Kind: envelope.Reply, Ref: asked[0].Ref, FromTopic: "rooms:a", Event: "busy"})
 			time.Sleep(time.Duration(pause) * time.Millisecond)
 		}
 
 		last := r.routed()
-		time.Sleep(resumeTimeout - time.Second) // the room has done the work, so a late answer is better than a new connection
+		time.Sleep(resumeTimeout - time.Second) // the room has done the work, so a late reply is better than a new connection
 		r.Post(envelope.Envelope{Kind: envelope.Reply, Ref: last[0].Ref, FromTopic: "rooms:a", Event: "ok"})
 		if h := r.conn(2); h.welcome == nil || !h.welcome.Resumed {
-			t.Fatalf("%+v", h)
+			t.Fatalf("client output = %+v, want a resume", h)
 		}
 	})
 }
@@ -353,18 +353,18 @@ func TestSession_OutlivesSocketByTTL(t *testing.T) {
 		time.Sleep(time.Minute - time.Second)
 
 		if r.metrics.Live() != 1 {
-			t.Fatal("the session ended early")
+			t.Fatal("the session expired before its TTL")
 		}
 
 		r.Drain()
 		time.Sleep(2 * time.Second)
 		if r.metrics.Live() != 0 {
-			t.Fatal("the session did not end")
+			t.Fatal("the session did not expire after its TTL")
 		}
 
 		left := r.routed()
 		if len(left) != 1 || left[0].Key != "probe/a" || leftSession(left[0]) != w.Session {
-			t.Fatalf("the room heard %+v", left)
+			t.Fatalf("messages to the room = %+v, want one Leave for the session", left)
 		}
 		if v := r.hello(2, w.Session); v.Resumed {
 			t.Fatal("an expired session was resumed")
@@ -372,7 +372,7 @@ func TestSession_OutlivesSocketByTTL(t *testing.T) {
 	})
 }
 
-// wantHeard checks what ann's part was told. It calls over connection conn; 0: in a new session.
+// wantHeard checks the notifications that ann's part has recorded. It calls over connection conn, or in a new session if conn is 0.
 func (r *rig) wantHeard(conn, ref uint64, want string) {
 	r.t.Helper()
 	if conn == 0 {
@@ -382,17 +382,17 @@ func (r *rig) wantHeard(conn, ref uint64, want string) {
 	}
 	f := part.Payload(r.call(conn, ref, "watch:a", "heard", nil).Payload).Fields()
 	if got := f.Text("heard"); got != want {
-		r.t.Fatalf("the part heard %q, want %q", got, want)
+		r.t.Fatalf("the part's notifications = %q, want %q", got, want)
 	}
 }
 
-// A room is told once that the socket ended, if it wants to know.
-// A minute without a socket ends the session, even if another node owns the player meanwhile.
+// A room that watches connections is notified once that the socket closed. The session expires after a minute without a socket, even if
+// the player moves to another node meanwhile.
 func TestRoomsHearOfTheSocket(t *testing.T) {
 	run(t, func(t *testing.T, r *rig) {
 		w := r.hello(1, "")
 		r.joinRoom(1, 1, w.Session, "watch:a")
-		r.joinRoom(1, 2, w.Session, "probe:a") // its room does not want to know
+		r.joinRoom(1, 2, w.Session, "probe:a") // this room does not watch connections
 		r.wantHeard(1, 3, "")
 		gone := envelope.Envelope{Kind: envelope.Gone, Conn: 1, Node: far}
 		r.Post(gone)
@@ -400,25 +400,25 @@ func TestRoomsHearOfTheSocket(t *testing.T) {
 		told := r.routed()
 		dropped := membership.Dropped{Player: ann, Session: w.Session, Node: far, Conn: 1}
 		if len(told) != 1 || told[0].Key != "watch/a" || envelopetest.As[membership.Dropped](&told[0].Envelope) != dropped {
-			t.Fatalf("the rooms heard %+v", told)
+			t.Fatalf("messages to rooms = %+v, want one Dropped to watch/a", told)
 		}
 
 		r.Post(gone)
 		if again := r.routed(); len(again) != 0 {
-			t.Fatalf("told again: %+v", again)
+			t.Fatalf("messages after a duplicate Gone = %+v, want none", again)
 		}
 
 		time.Sleep(time.Minute - time.Second)
 		rooms := map[string]bool{"watch:a": false, "probe:a": false}
 		v, _ := r.resume(2, w.Session, rooms, protocol.Seen{Topic: "", Offset: 0})
 		if !v.Resumed {
-			t.Fatal("not resumed")
+			t.Fatal("Resumed = false within the TTL, want true")
 		}
 
 		r.wantHeard(2, 4, "")
 		r.resume(3, w.Session, rooms) // the old socket still looks open
 		r.wantHeard(3, 5, "")
-		r.Post(envelope.Envelope{Kind: envelope.Gone, Conn: 2, Node: far}) // now the old socket ends, and it does not matter any more
+		r.Post(envelope.Envelope{Kind: envelope.Gone, Conn: 2, Node: far}) // now the old socket closes, and it does not matter any more
 		r.wantHeard(3, 6, "")
 		r.Post(envelope.Envelope{Kind: envelope.Gone, Conn: 3, Node: far})
 		time.Sleep(30 * time.Second)
@@ -427,7 +427,7 @@ func TestRoomsHearOfTheSocket(t *testing.T) {
 
 		time.Sleep(2 * time.Minute)
 		if next.metrics.Live() != 0 {
-			t.Fatal("the session did not end on the next node")
+			t.Fatal("the session did not expire on the next owner")
 		}
 
 		left := 0
@@ -438,7 +438,7 @@ func TestRoomsHearOfTheSocket(t *testing.T) {
 		}
 
 		if left == 0 {
-			t.Fatal("the room did not hear that the session ended")
+			t.Fatal("the room got no Leave after the session expired")
 		}
 		next.wantHeard(0, 0, "left ann;")
 	})
@@ -478,7 +478,7 @@ func TestPartsHearOfEveryEnd(t *testing.T) {
 	}
 }
 
-// The client may be connected on the other side of a split. So a silent gateway does not mean that the session can end.
+// The client may be connected on the other side of a network partition. So a silent gateway does not mean that the session can end.
 func TestSession_SurvivesNetworkPartition(t *testing.T) {
 	run(t, func(t *testing.T, r *rig) {
 		w := r.hello(1, "")
@@ -496,13 +496,13 @@ func TestSession_SurvivesNetworkPartition(t *testing.T) {
 		gateway(shard.Missing{ID: far})
 		time.Sleep(10 * time.Minute)
 		if r.metrics.Live() != 1 {
-			t.Fatal("the session ended while its gateway may live")
+			t.Fatal("the session expired while its gateway may be alive")
 		}
 
 		gateway(shard.Missing{ID: far, Dead: true})
 		time.Sleep(2*time.Minute + time.Second)
 		if r.metrics.Live() != 0 {
-			t.Fatal("the session of a dead gateway did not end")
+			t.Fatal("the session of a dead gateway did not expire")
 		}
 	})
 }
@@ -521,13 +521,13 @@ func TestSession_MoveDoesNotResetTTL(t *testing.T) {
 			before := next.metrics.Live()
 			time.Sleep(2 * time.Second)
 			if before != 1 || next.metrics.Live() != 0 {
-				t.Errorf("after %v away, the session does not end %v after the move", away, left)
+				t.Errorf("after %v without a socket, the session did not expire %v after the move", away, left)
 			}
 		})
 	}
 }
 
-// With the policy quorum a silent gateway has sent its clients away. It may be a machine that never comes back.
+// Under the quorum policy, an unreachable gateway has disconnected its clients. Its machine may never come back.
 func TestSession_SilentGatewayExpiresUnderQuorum(t *testing.T) {
 	run(t, func(t *testing.T, r *rig) {
 		r.hello(1, "")
@@ -541,7 +541,7 @@ func TestSession_SilentGatewayExpiresUnderQuorum(t *testing.T) {
 		})
 		time.Sleep(time.Minute + time.Second)
 		if r.metrics.Live() != 0 {
-			t.Error("the session did not end")
+			t.Error("the session did not expire after its TTL")
 		}
 	})
 }
@@ -554,12 +554,12 @@ func TestByeEndsTheSession(t *testing.T) {
 		r.Post(envelope.Envelope{Kind: envelope.Gone, Conn: 7, Node: far, Flags: envelope.FlagBye}) // of another connection
 
 		if r.metrics.Live() != 1 {
-			t.Fatal("another connection's bye")
+			t.Fatal("BYE on another connection ended the session")
 		}
 
 		r.Post(envelope.Envelope{Kind: envelope.Gone, Conn: 1, Node: far, Flags: envelope.FlagBye})
 		if r.metrics.Live() != 0 {
-			t.Fatal("the session did not end")
+			t.Fatal("BYE did not end the session")
 		}
 		if s := r.Copy(); s[state.SessionSection] != nil || s[replySectionName(1)] != nil || s[state.RefsSection] != nil {
 			t.Fatalf("the copy still has %v", s)
@@ -567,7 +567,7 @@ func TestByeEndsTheSession(t *testing.T) {
 
 		v := r.hello(2, w.Session)
 		if v.Resumed {
-			t.Fatal("resumed after bye")
+			t.Fatal("Resumed = true after BYE, want false")
 		}
 		wantN(t, r.call(2, 1, "solo:", "add", nil), 2) // refs begin again, the state stays
 	})
@@ -586,13 +586,13 @@ func TestSession_EndNotifiesRoom(t *testing.T) {
 
 		left := r.routed()
 		if len(left) != 1 || leftSession(left[0]) != w.Session {
-			t.Fatalf("the room heard %+v", left)
+			t.Fatalf("messages to the room = %+v, want one Leave for the session", left)
 		}
 
 		r.Post(envelope.Envelope{Kind: envelope.Reply, Ref: left[0].Ref, FromTopic: "rooms:a", Event: "ok"})
 		time.Sleep(20 * time.Second)
 		if left := r.routed(); len(left) != 0 {
-			t.Fatalf("told again: %+v", left)
+			t.Fatalf("messages after Leave was acknowledged = %+v, want none", left)
 		}
 	})
 }
@@ -603,16 +603,16 @@ func TestJoin_OutlivesSession(t *testing.T) {
 		r.send(1, frames{}.call(1, "rooms:a", "join", nil))
 		r.Drain()
 		r.Post(envelope.Envelope{Kind: envelope.Gone, Conn: 1, Node: far, Flags: envelope.FlagBye})
-		left := r.routed() // the room is told at once, because the answer to the join may be lost
+		left := r.routed() // the room is told at once, because the reply to the join may be lost
 		if len(left) != 1 || leftSession(left[0]) != w.Session {
-			t.Fatalf("the room heard %+v", left)
+			t.Fatalf("messages to the room = %+v, want one Leave for the session", left)
 		}
 		r.Post(envelope.Envelope{Kind: envelope.Reply, Ref: left[0].Ref, FromTopic: "rooms:a", Event: "ok"})
 		r.Post(envelope.Envelope{Kind: envelope.Reply, Ref: 1, Flags: envelope.FlagClient | envelope.FlagJoined, Session: w.Session,
 			FromTopic: "rooms:a", Event: "ok"})
 		left = r.routed() // the room executed the join after that
 		if len(left) != 1 || leftSession(left[0]) != w.Session {
-			t.Fatalf("the room heard %+v", left)
+			t.Fatalf("messages to the room = %+v, want one Leave for the session", left)
 		}
 	})
 }
@@ -625,18 +625,18 @@ func TestMembership_EndedByRoom(t *testing.T) {
 		r.Post(*envelope.Pack(ann, &e))
 
 		if h := r.conn(1); len(h.pushes) != 0 {
-			t.Fatal("of another session")
+			t.Fatal("Removed for another session caused a push")
 		}
 
 		e.Session = w.Session
 		r.Post(*envelope.Pack(ann, &e))
 		if h := r.conn(1); len(h.pushes) != 1 || string(h.pushes[0].Event) != "left" {
-			t.Fatalf("the part heard %+v", h.pushes)
+			t.Fatalf("pushes = %+v, want one left", h.pushes)
 		}
 
 		r.entity(func(_ *shard.Worker, p *Entity) {
 			if len(p.session.topics) != 0 || len(r.local.MembersMissingNotice("probe:a", 0, 0)) != 0 {
-				t.Error("still a member")
+				t.Error("ann is still a member after Removed")
 			}
 		})
 	})
@@ -647,11 +647,11 @@ func TestKick(t *testing.T) {
 		r.hello(1, "")
 		r.entity(func(w *shard.Worker, p *Entity) {
 			if !p.Kick(w, "enough") || p.Kick(w, "again") {
-				t.Error("kick")
+				t.Error("Kick did not return true first and false the second time")
 			}
 		})
 		if h := r.conn(1); h.goaway == nil || h.goaway.Code != protocol.CodeKicked || h.goaway.RetryMS != -1 {
-			t.Fatalf("goaway %+v", h.goaway)
+			t.Fatalf("GOAWAY = %+v, want kicked with RetryMS -1", h.goaway)
 		}
 	})
 }
@@ -664,7 +664,7 @@ func TestTimersOutliveAHandlerThatFails(t *testing.T) {
 		synctest.Wait()
 
 		if len(r.DeadLetters) != 1 {
-			t.Fatalf("%d dead letters", len(r.DeadLetters))
+			t.Fatalf("dead letters = %d, want 1", len(r.DeadLetters))
 		}
 		for ref := uint64(2); ref < 5; ref++ {
 			r.call(1, ref, "solo:", "add", nil)
@@ -672,10 +672,10 @@ func TestTimersOutliveAHandlerThatFails(t *testing.T) {
 
 		time.Sleep(entity.RetryEvery)
 		if h := r.conn(1); len(h.pushes) != 1 || string(h.pushes[0].Event) != "rang" {
-			t.Fatalf("pushes %+v", h.pushes)
+			t.Fatalf("pushes = %+v, want one rang", h.pushes)
 		}
 		if len(r.DeadLetters) != 1 {
-			t.Fatalf("%d dead letters", len(r.DeadLetters))
+			t.Fatalf("dead letters = %d, want 1", len(r.DeadLetters))
 		}
 	})
 }
@@ -688,7 +688,7 @@ func TestPartCall_AlwaysGetsReply(t *testing.T) {
 			Payload: part.NewMap().Int("times", many).Payload()})
 		time.Sleep(10 * time.Millisecond)
 		if h := r.conn(1); len(h.pushes) != many-4096 {
-			t.Fatalf("%d calls failed at once", len(h.pushes))
+			t.Fatalf("%d calls failed at once, want those beyond 4096", len(h.pushes))
 		}
 		time.Sleep(part.CallTimeout)
 		wantN(t, r.call(1, 1, "solo:", "get", nil), many)
@@ -701,7 +701,7 @@ func TestPartCall_Reply(t *testing.T) {
 		r.send(1, frames{}.call(1, "solo:", "ask", nil))
 		out := r.routed()
 		if len(out) != 1 || out[0].Key != "rooms/far" || out[0].Flags&envelope.FlagClient != 0 || out[0].Session != "" {
-			t.Fatalf("asked %+v", out)
+			t.Fatalf("routed messages = %+v, want one entity call to rooms/far", out)
 		}
 		for range 2 {
 			r.Post(envelope.Envelope{Kind: envelope.Reply, Ref: out[0].Ref, Event: "forbidden"})
@@ -709,12 +709,12 @@ func TestPartCall_Reply(t *testing.T) {
 
 		h := r.conn(1)
 		if len(h.pushes) != 1 {
-			t.Fatalf("answered %d times", len(h.pushes))
+			t.Fatalf("Answered calls = %d, want 1", len(h.pushes))
 		}
 
 		f := part.Payload(h.pushes[0].Payload).Fields()
 		if f.Text("status") != "forbidden" || f.Text("tag") != "tag" {
-			t.Fatalf("push %q", h.pushes[0].Payload)
+			t.Fatalf("push = %q, want status forbidden and the call's tag", h.pushes[0].Payload)
 		}
 	})
 }
@@ -737,13 +737,13 @@ func TestNoticesComeOnce(t *testing.T) {
 			notice(seq)
 		}
 		if h := r.conn(1); len(h.pushes) != 2 {
-			t.Fatalf("heard %d notices, want 5 and 6", len(h.pushes))
+			t.Fatalf("received notices = %d, want 2 (numbers 5 and 6)", len(h.pushes))
 		}
 	})
 }
 
-// TestHello_Retry: the gateway repeats a HELLO if the link broke, because the question or its answer may be lost. Calls that
-// came after the first HELLO are not lost.
+// TestHello_Retry: the gateway repeats a HELLO if the link broke, because the request or its reply may be lost. Calls that came after
+// the first HELLO are not lost.
 func TestHello_Retry(t *testing.T) {
 	run(t, func(t *testing.T, r *rig) {
 		w := r.hello(1, "")
@@ -751,19 +751,19 @@ func TestHello_Retry(t *testing.T) {
 			Payload: helloPayload(protocol.Hello{})}
 		r.Post(hello)
 		if h := r.send(2, frames{}.call(7, "solo:", "get", nil)); !h.asked || len(h.replies) > 0 {
-			t.Fatalf("the first: %+v", h)
+			t.Fatalf("the first HELLO got %+v, want AskOpen and no replies", h)
 		}
 
 		r.Post(hello)
 		if h := r.conn(2); !h.asked || h.welcome != nil {
-			t.Fatalf("again: %+v", h)
+			t.Fatalf("the retried HELLO got %+v, want AskOpen and no WELCOME", h)
 		}
 
 		hello.Flags, hello.Ref = envelope.FlagConfirm, uint64(time.Now().UnixMicro())
 		r.Post(hello)
 		h := r.conn(2)
 		if h.welcome == nil || !h.welcome.Resumed {
-			t.Fatalf("confirmed: %+v", h)
+			t.Fatalf("the confirmed HELLO got %+v, want a resume", h)
 		}
 		h.reply(t, 7)
 	})
@@ -771,7 +771,7 @@ func TestHello_Retry(t *testing.T) {
 
 // TestHello_Concurrent: a HELLO waits for its gateway's confirmation, and meanwhile another connection gets the session. The late
 // confirmation was sent while the old socket was still open, so it must not take the session from the new connection. The client of the
-// closed connection may say hello again.
+// closed connection may send HELLO again.
 func TestHello_Concurrent(t *testing.T) {
 	hello := func(conn uint64, flags envelope.Flags) envelope.Envelope {
 		return envelope.Envelope{Kind: envelope.Hello, Conn: conn, Node: far, Flags: flags, Ref: uint64(time.Now().UnixMicro()),
@@ -795,12 +795,12 @@ func TestHello_Concurrent(t *testing.T) {
 				time.Sleep(time.Millisecond)
 				c.then(r)
 				r.Post(word)
-				r.Post(word) // it answers the first question, so it is no answer to the second one
+				r.Post(word) // it confirms the first AskOpen, so it does not count for the second
 				if h := r.conn(3); h.welcome == nil || h.goaway != nil {
-					t.Errorf("who has the session: %+v", h)
+					t.Errorf("connection 3 got %+v, want WELCOME and no GOAWAY", h)
 				}
 				if h := r.conn(2); h.welcome != nil || h.goaway == nil || h.goaway.Code != protocol.CodeUnavailable {
-					t.Errorf("the one before: %+v", h)
+					t.Errorf("connection 2 got %+v, want only GOAWAY unavailable", h)
 				}
 				r.send(3, frames{}.call(1, "solo:", "get", nil))
 			})
@@ -811,11 +811,11 @@ func TestHello_Concurrent(t *testing.T) {
 		run(t, func(t *testing.T, r *rig) {
 			r.hello(1, "")
 			r.Post(hello(3, 0))
-			r.Post(hello(2, 0)) // its gateway says only that its socket has ended
+			r.Post(hello(2, 0)) // its gateway reports only that its socket has closed
 			r.Post(hello(3, envelope.FlagConfirm))
 			gone(r, 2)
 			if h := r.conn(3); h.welcome == nil || h.goaway != nil {
-				t.Errorf("who has the session: %+v", h)
+				t.Errorf("connection 3 got %+v, want WELCOME and no GOAWAY", h)
 			}
 		})
 	})
@@ -828,10 +828,10 @@ func TestByeRightBehindHello(t *testing.T) {
 		r.Post(envelope.Envelope{Kind: envelope.Hello, Conn: 2, Node: far, Session: session})
 		r.Post(envelope.Envelope{Kind: envelope.Gone, Conn: 2, Node: far, Flags: envelope.FlagBye})
 		if g := r.conn(1).goaway; g == nil || g.Code != protocol.CodeReplaced {
-			t.Errorf("the old socket heard %+v", g)
+			t.Errorf("the old socket got %+v, want GOAWAY replaced", g)
 		}
 		if w := r.hello(3, session); w.Resumed {
-			t.Error("the session goes on")
+			t.Error("Resumed = true after BYE, want false")
 		}
 	})
 }
@@ -852,16 +852,15 @@ func TestReplay_LimitSharedByRooms(t *testing.T) {
 			_, asked := r.resume(1, session, rooms)
 			for _, s := range asked {
 				if share := resumeOf(s).MaxReplay; i == 9 && share > 0 || i == 19 && share != maxReplayBytes/20 {
-					t.Fatalf("with %d rooms one may replay %d bytes", i+1, share)
+					t.Fatalf("with %d rooms: MaxReplay = %d, want 0 for 10 rooms and an equal share for 20", i+1, share)
 				}
 			}
 		}
 	})
 }
 
-// TestHello_OvertakesClose: another connection wants to take over from a new one. Its gateway is asked whether it will still be open a
-// little later. If its socket is really the older one, the message of its end arrives in this time. If the current connection is not new,
-// the question is for now.
+// A connection wants to take over from a recent one. Its gateway is asked to confirm after a delay that it is still open. If it is
+// really the older socket, its close arrives within that delay. If the current connection is not recent, there is no delay.
 func TestHello_OvertakesClose(t *testing.T) {
 	run(t, func(t *testing.T, r *rig) {
 		question := func(conn uint64, want time.Duration) {
@@ -869,7 +868,7 @@ func TestHello_OvertakesClose(t *testing.T) {
 			out := r.Drain()
 			i := slices.IndexFunc(out, func(s sent) bool { return s.Conn == conn && s.Kind == envelope.AskOpen })
 			if i < 0 || out[i].TTL != want {
-				t.Errorf("connection %d is to be there after %v: %+v", conn, want, out)
+				t.Errorf("no AskOpen for connection %d with a delay of %v in %+v", conn, want, out)
 			}
 		}
 
@@ -888,27 +887,26 @@ func TestHello_OvertakesClose(t *testing.T) {
 	})
 }
 
-// TestSocket_NoLongerKnown: the owner believed that the socket had ended, and the gateway's correction was lost with a link. At
-// the next call the client is told to say hello again. Otherwise its calls would be refused until the session ends.
+// TestSocket_NoLongerKnown: the owner believed that the socket had closed, and the gateway's correction was lost with a link. At the
+// next call the client is told to send HELLO again. Otherwise its calls would be rejected until the session ends.
 func TestSocket_NoLongerKnown(t *testing.T) {
 	run(t, func(t *testing.T, r *rig) {
 		r.hello(1, "")
 		r.Post(envelope.Envelope{Kind: envelope.Gone, Conn: 1, Node: far})
 		if h := r.send(1, frames{}.call(1, "solo:", "get", nil)); h.probes != 1 {
-			t.Fatalf("its gateway is not asked: %+v", h)
+			t.Fatalf("output = %+v, want one probe of the gateway", h)
 		}
 		if h := r.says(1, 0); h.goaway == nil || h.goaway.Code != protocol.CodeUnavailable {
-			t.Errorf("it goes on: %+v", h)
+			t.Errorf("client output = %+v, want GOAWAY unavailable", h)
 		}
 	})
 }
 
-// The client joined, its socket ended, and it resumed before the join was answered. So the room gives its stream to a socket that has
-// ended.
+// The client joined, lost its socket, and resumed before the reply to the join. So the room attaches its stream to a closed socket.
 func TestJoin_OverClosedSocket(t *testing.T) {
 	for _, c := range []struct {
 		conn        uint64 // the connection that the room knows
-		other, away bool   // other: ann is also in a room that has not answered yet. away: her client has to resume
+		other, away bool   // other: ann is also in a room that has not replied yet. away: her client has to resume
 	}{{conn: 1, away: true}, {conn: 2}, {conn: 1, other: true}} {
 		run(t, func(t *testing.T, r *rig) {
 			w := r.hello(1, "")
@@ -928,7 +926,7 @@ func TestJoin_OverClosedSocket(t *testing.T) {
 			wantCode(t, h.reply(t, 1), protocol.CodeOK)
 
 			if (h.goaway != nil) != c.away {
-				t.Errorf("%+v: goaway %+v", c, h.goaway)
+				t.Errorf("%+v: GOAWAY = %+v, want one exactly if away is set", c, h.goaway)
 			}
 
 			if c.other {
@@ -938,13 +936,13 @@ func TestJoin_OverClosedSocket(t *testing.T) {
 				}
 				if h := r.conn(2); len(asked) != 2 || asked[1].Key != "rooms/a" || resumeOf(asked[1]).Seen == nil || h.welcome == nil ||
 					len(h.welcome.Missed) != 3 {
-					t.Errorf("asked %+v, welcome %+v", asked, h.welcome)
+					t.Errorf("Resume requests = %+v, WELCOME = %+v, want both rooms resumed", asked, h.welcome)
 				}
 			}
 
 			r.Post(joined)
 			if r.conn(2).goaway != nil {
-				t.Errorf("%+v: an answer that comes late sent him away", c)
+				t.Errorf("%+v: a late duplicate reply caused GOAWAY", c)
 			}
 		})
 	}

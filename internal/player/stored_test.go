@@ -44,7 +44,7 @@ func runStored(t *testing.T, stored state.Sections, f func(t *testing.T, r *rig,
 	})
 }
 
-// evicted waits until ann has left memory, here and on the copy. It returns her stored state.
+// evicted waits until ann is evicted from the owner and the copy. It returns her stored state.
 func (r *rig) evicted(db store.Database) state.Sections {
 	r.t.Helper()
 	time.Sleep(20 * time.Minute)
@@ -76,15 +76,15 @@ func TestOldTalliesKeepNoPlayerInMemory(t *testing.T) {
 		r.playOnce("solo:", "tally", part.NewMap().Text("round", "r").Int("slot", 1).Payload())
 		time.Sleep(5 * time.Minute)
 		if r.mayLeave() {
-			t.Error("ann may leave memory while her round can be collected")
+			t.Error("CanEvict = true while the round can be collected, want false")
 		}
 		if s := r.evicted(db); s[state.PlayerPartPrefix+"solo:"] == nil {
-			t.Errorf("the store has %q", s)
+			t.Errorf("stored sections = %q, want the solo: part among them", s)
 		}
 	})
 }
 
-// After a rollback a node may lack a game. The player's state of that game must be there after the next upgrade.
+// After a rollback, a game may be missing on a node. The player's state for that game must survive until the next upgrade.
 func TestStateOfAnUnknownGameStaysInTheStore(t *testing.T) {
 	gold := []byte("gold")
 	runStored(t, state.Sections{state.PlayerPartPrefix + "newer:": gold}, func(t *testing.T, r *rig, db store.Database) {
@@ -92,7 +92,7 @@ func TestStateOfAnUnknownGameStaysInTheStore(t *testing.T) {
 			t.Error("a call to the unknown game was executed")
 		}
 		if s := r.evicted(db); !bytes.Equal(s[state.PlayerPartPrefix+"newer:"], gold) {
-			t.Errorf("the store has %q", s)
+			t.Errorf("stored sections = %q, want the unknown game's state unchanged", s)
 		}
 	})
 }
@@ -120,7 +120,7 @@ func TestDurableMessage_OutcomePersistedBeforeAck(t *testing.T) {
 				}
 				time.Sleep(time.Millisecond)
 			}
-			t.Fatal("ann sends no batch")
+			t.Fatal("ann sent no Deliver batch within 1 s")
 			return deliver.Batch{}
 		}
 
@@ -133,13 +133,13 @@ func TestDurableMessage_OutcomePersistedBeforeAck(t *testing.T) {
 		message := nextBatch()
 
 		if !isPending() {
-			t.Fatal("the message has left before it was stored")
+			t.Fatal("the message was sent before it was persisted")
 		}
 
 		new(deliver.Endpoint).Receive(new(state.Change), time.Now(), envelope.PlayerPrefix+"bob", &message,
 			outbox(func(e *envelope.Envelope) { r.Post(*e) }), func(*deliver.Incoming) part.Answer { return part.Answer{Code: protocol.CodeOK} })
 		if confirmation := nextBatch(); confirmation.First() != nil || isPending() {
-			t.Errorf("ann sends %v, and the store still has the message: %t", confirmation, isPending())
+			t.Errorf("confirmation = %v, pending in the store = %t, want an empty batch and false", confirmation, isPending())
 		}
 	})
 }

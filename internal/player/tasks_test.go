@@ -16,7 +16,7 @@ import (
 	"gamed/protocol"
 )
 
-// taskGames returns tasks that run the rig's function.
+// taskGames returns tasks that run the harness's function.
 func taskGames(r *rig) map[string]*part.Task {
 	run := func(ctx context.Context, arg part.Payload) (part.Payload, error) { return r.work(ctx, arg) }
 	return map[string]*part.Task{
@@ -28,7 +28,7 @@ func taskGames(r *rig) map[string]*part.Task {
 	}
 }
 
-// tasker begins tasks, and pushes their results.
+// tasker starts tasks, and pushes their results.
 type tasker struct{ part.Stateless }
 
 func (d *tasker) Call(c *part.Context, m *part.Message) {
@@ -53,7 +53,7 @@ func (d *tasker) Answered(c *part.Context, tag string, status protocol.Code, p p
 	c.Push("done", part.NewMap().Text("what", fmt.Sprint(tag, " ", status)))
 }
 
-// done returns the results of tasks that were told since the last look.
+// done returns the task results that a connection received.
 func (h heard) done() (out []string) {
 	for _, p := range h.pushes {
 		if f := part.Payload(p.Payload).Fields(); string(p.Event) == "done" {
@@ -63,7 +63,7 @@ func (h heard) done() (out []string) {
 	return out
 }
 
-// begin makes ann's part begin some tasks, and returns the results that came at once.
+// begin makes ann's part start some tasks, and returns the immediate results.
 func (r *rig) begin(ref uint64, task string, times int64) []string {
 	r.t.Helper()
 	return r.send(1, frames{}.call(ref, "worker:", task, part.NewMap().Int("times", times).Payload())).done()
@@ -85,24 +85,24 @@ func TestTask_ReturnsResult(t *testing.T) {
 		wantDowns(t, r.begin(2, "once", 1), "once0 internal")
 		begun.Store(0)
 		r.call(1, 3, "worker:", "thrice", nil)
-		time.Sleep(2900 * time.Millisecond) // pauses of 1 s and 2 s
+		time.Sleep(2900 * time.Millisecond) // backoffs of 1 s and 2 s
 		wantDowns(t, r.conn(1).done())
 
 		if begun.Load() != 2 {
-			t.Errorf("begun %d times after 2.9 s", begun.Load())
+			t.Errorf("attempts after 2.9 s = %d, want 2", begun.Load())
 		}
 
 		time.Sleep(200 * time.Millisecond)
 		wantDowns(t, r.conn(1).done(), "thrice0 internal")
 		if begun.Load() != 3 {
-			t.Errorf("begun %d times", begun.Load())
+			t.Errorf("attempts = %d, want 3", begun.Load())
 		}
 		if re := r.call(1, 4, "worker:", "nothing", nil); re.Status != protocol.CodeBusy {
-			t.Errorf("an unknown task: %s", re.Status)
+			t.Errorf("status of an unknown task = %s, want busy", re.Status)
 		}
 		if re := r.call(1, 5, "worker:", "once", part.NewMap().Bool("boom", true).Payload()); re.Status != protocol.CodeInternal ||
 			begun.Load() != 3 {
-			t.Errorf("a handler that panicked: %s, %d tasks begun", re.Status, begun.Load())
+			t.Errorf("after a handler panic: status = %s, attempts = %d, want internal and still 3", re.Status, begun.Load())
 		}
 	})
 }
@@ -113,7 +113,7 @@ func TestTask_PanicOrHangIsIsolated(t *testing.T) {
 		r.work = func(context.Context, part.Payload) (part.Payload, error) { panic("boom") }
 		wantDowns(t, r.begin(1, "thrice", 1), "thrice0 internal")
 		if len(r.DeadLetters) != 1 || r.DeadLetters[0].What != "task worker: thrice" {
-			t.Errorf("dead letters %+v", r.DeadLetters)
+			t.Errorf("dead letters = %+v, want one for the task thrice", r.DeadLetters)
 		}
 		r.work = func(ctx context.Context, _ part.Payload) (part.Payload, error) { <-ctx.Done(); return nil, ctx.Err() }
 		r.call(1, 2, "worker:", "once", nil)
@@ -135,13 +135,13 @@ func TestTasksAreBoundedAndKeepTheirRate(t *testing.T) {
 			return nil, ctx.Err()
 		}
 
-		busy := r.begin(1, "long", tasks.MaxWaiting/2+100) // one entity gets half of the places
+		busy := r.begin(1, "long", tasks.MaxWaiting/2+100) // one entity gets half of the queue
 		most = len(running)
 		if re := r.call(1, 2, "worker:", "long", nil); re.Status != protocol.CodeBusy || most != 32 {
-			t.Errorf("with a full queue: %s; %d run", re.Status, most)
+			t.Errorf("with a full queue: status = %s, running tasks = %d, want busy, 32", re.Status, most)
 		}
 		if len(busy) != 100-32 {
-			t.Errorf("%d were refused: %q", len(busy), busy)
+			t.Errorf("rejected tasks = %d, want 68: %q", len(busy), busy)
 		}
 
 		r.Deps.Tasks.Cancel(ann)
@@ -152,18 +152,18 @@ func TestTasksAreBoundedAndKeepTheirRate(t *testing.T) {
 		synctest.Wait()
 
 		if n := begun.Load(); n != 10 {
-			t.Errorf("%d begun in 950 ms, want 10", n)
+			t.Errorf("tasks started in 950 ms = %d, want 10", n)
 		}
 
 		time.Sleep(3 * time.Second)
 		got = append(got, r.conn(1).done()...)
 		if len(got) != 30 {
-			t.Errorf("%d of 30 came back", len(got))
+			t.Errorf("task results = %d, want 30", len(got))
 		}
 	})
 }
 
-// A part ends the tasks that it began with a tag. Neither the part nor its next owner is told anything of them.
+// A part cancels a task by its tag. It gets no result for that task, neither on this owner nor on the next.
 func TestTask_CanceledByPart(t *testing.T) {
 	run(t, func(t *testing.T, r *rig) {
 		r.hello(1, "")
@@ -178,7 +178,7 @@ func TestTask_CanceledByPart(t *testing.T) {
 		r.call(1, 2, "worker:", "stop", part.NewMap().Text("tag", "surely0").Payload())
 		synctest.Wait()
 		if ended.Load() != 1 {
-			t.Errorf("%d ended", ended.Load())
+			t.Errorf("canceled tasks = %d, want 1", ended.Load())
 		}
 
 		next := r.successor(r.Copy())
@@ -211,7 +211,7 @@ func TestTasksWhenTheirEntityLeaves(t *testing.T) {
 
 		synctest.Wait()
 		if begun.Load() != 2 || ended.Load() != 2 {
-			t.Errorf("%d begun, %d ended here", begun.Load(), ended.Load())
+			t.Errorf("started, canceled tasks on the old owner = %d, %d, want 2, 2", begun.Load(), ended.Load())
 		}
 
 		for what, next := range map[string]*rig{"killed": killed, "moved": moved} {
@@ -221,7 +221,7 @@ func TestTasksWhenTheirEntityLeaves(t *testing.T) {
 			slices.Sort(got)
 			wantDowns(t, got, "long0 unavailable", "surely0 ok")
 			if t.Failed() {
-				t.Fatal(what)
+				t.Fatalf("failed in case %s", what)
 			}
 		}
 	})

@@ -33,5 +33,5 @@ func TestTypedCall_CostsLittle(t *testing.T) {
 			return
 		}
 	}
-	t.Errorf("500 typed calls take %v, raw ones %v", b, a)
+	t.Errorf("500 typed calls take %v, raw ones %v, want a ratio of at most 1.3", b, a)
 }

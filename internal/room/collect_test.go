@@ -27,7 +27,7 @@ func third(n int) (have shard.PartitionSet) {
 	return have
 }
 
-// tallied makes a node's answer: n in slot 0, and a name.
+// tallied makes a node's reply: n in slot 0, and a name.
 func tallied(asked sent, term uint64, have shard.PartitionSet, n int64, name string) envelope.Envelope {
 	sum := part.Tally{Best: []part.Scored{{Player: name}}}
 	sum.Slots[0] = n
@@ -38,7 +38,7 @@ func collectOf(s sent) tally.Collect {
 	return envelopetest.As[tally.Collect](&s.Envelope)
 }
 
-// summed returns the sum that the room told; -1: none yet.
+// summed returns the sum that the room broadcast, or -1 if there is none yet.
 func (r *rig) summed() int64 {
 	r.t.Helper()
 	for _, s := range r.of(envelope.Push) {
@@ -54,8 +54,7 @@ func (r *rig) summed() int64 {
 	return -1
 }
 
-// askedAgain returns the questions of another attempt, one for each node. Before them, all nodes must have been told that the attempt
-// begins.
+// askedAgain returns the Collect requests of a retry, one for each node. All nodes must have been sent Reopen first.
 func (r *rig) askedAgain() (asked []sent) {
 	r.t.Helper()
 	begun := 0
@@ -66,7 +65,7 @@ func (r *rig) askedAgain() (asked []sent) {
 		case envelope.Collect:
 			asked = append(asked, s)
 			if begun < 3 {
-				r.t.Error("asked again before all nodes were told of the attempt")
+				r.t.Error("Collect was retried before Reopen was sent to all nodes")
 			}
 		default:
 		}
@@ -74,7 +73,7 @@ func (r *rig) askedAgain() (asked []sent) {
 	return asked
 }
 
-// answerProbesFor answers the room's probes at once, for some time. All other messages stay in the rig.
+// answerProbesFor replies to the room's probes at once, for some time. All other messages stay in the harness.
 func (r *rig) answerProbesFor(d time.Duration) {
 	for end := time.Now().Add(d); !time.Now().After(end); time.Sleep(5 * time.Millisecond) { // on the fake clock of synctest
 		probes := r.Take(func(s sent) bool { return s.Kind == envelope.Probe })
@@ -85,7 +84,7 @@ func (r *rig) answerProbesFor(d time.Duration) {
 	}
 }
 
-// collects begins to collect a round, and returns the question to each node.
+// collects starts to collect a round, and returns the request to each node.
 func (r *rig) collects() (asked []sent) {
 	r.t.Helper()
 	r.ok("ann", "join", nil)
@@ -98,12 +97,12 @@ func (r *rig) collects() (asked []sent) {
 
 	asked = r.of(envelope.Collect)
 	if len(asked) != 3 || collectOf(asked[0]).Attempt.Topic != topic || collectOf(asked[0]).Attempt.Round != "r" {
-		r.t.Fatalf("asked %+v", asked)
+		r.t.Fatalf("Collect requests = %+v, want three for round r", asked)
 	}
 	return asked
 }
 
-// nothingLeft is a node's answer to a probe: it is well, and no call is on its way.
+// nothingLeft returns a node's reply to a probe: it is healthy, and no call is in flight.
 func nothingLeft(probe sent) envelope.Envelope {
 	number := envelopetest.As[stoppage.Probe](&probe.Envelope).Number
 	return *envelope.Pack(key, &stoppage.Probed{Node: probe.To, Number: number, ReadUntil: time.Now().UnixNano()})
@@ -117,23 +116,23 @@ func TestCollect(t *testing.T) {
 		r.Post(tallied(asked[0], 1, third(1), 10, "b"))
 
 		if n := r.summed(); n != -1 {
-			t.Fatalf("told %d before all answered", n)
+			t.Fatalf("sum = %d before all nodes replied, want none", n)
 		}
 
 		r.Post(tallied(asked[0], 1, third(2), 100, "c"))
 		if n := r.summed(); n != 111 {
-			t.Fatalf("sum %d", n)
+			t.Fatalf("sum = %d, want 111", n)
 		}
 
 		r.Post(tallied(asked[0], 1, third(2), 100, "c"))
 		time.Sleep(5 * time.Second)
 		if all := r.of(envelope.Collect); len(all) != 0 {
-			t.Fatal("asked for a round that was told")
+			t.Fatal("Collect was sent for a completed round")
 		}
 	})
 }
 
-// If the room's handler fails when it is told a sum, it is told later.
+// If the room's Collected handler fails, the sum is delivered again later.
 func TestCollect_SumSurvivesHandlerFailure(t *testing.T) {
 	run(t, func(t *testing.T, r *rig) {
 		all := func(asked []sent) {
@@ -144,7 +143,7 @@ func TestCollect_SumSurvivesHandlerFailure(t *testing.T) {
 
 		all(r.collects())
 		if n := r.summed(); n != -1 || len(r.DeadLetters) != 1 {
-			t.Fatalf("told %d, %d dead letters", n, len(r.DeadLetters))
+			t.Fatalf("sum = %d, dead letters = %d, want -1 (none), 1", n, len(r.DeadLetters))
 		}
 
 		r.ok("ann", "say", nil)
@@ -152,12 +151,12 @@ func TestCollect_SumSurvivesHandlerFailure(t *testing.T) {
 		time.Sleep(entity.RetryEvery + time.Millisecond)
 		again := r.of(envelope.Collect)
 		if len(again) == 0 {
-			t.Fatal("the round is lost")
+			t.Fatal("Collect was not retried after the handler failed")
 		}
 
 		all(again[len(again)-1:])
 		if n := r.summed(); n != 13 {
-			t.Errorf("sum %d", n)
+			t.Errorf("sum = %d, want 13", n)
 		}
 	})
 }
@@ -171,19 +170,19 @@ func TestCollect_RetriesLostReply(t *testing.T) {
 
 		again := r.askedAgain()
 		if len(again) != 3 || collectOf(again[0]).Attempt.Number == collectOf(first[0]).Attempt.Number {
-			t.Fatalf("asked again %+v", again)
+			t.Fatalf("retried requests = %+v, want three with a new attempt number", again)
 		}
 
 		r.Post(tallied(first[0], 1, third(2), 100, "c")) // it belongs to the first attempt, whose sums were thrown away
 		r.Post(tallied(again[0], 1, third(0), 1, "a"))
 		r.Post(tallied(again[0], 1, third(1), 10, "b"))
 		if n := r.summed(); n != -1 {
-			t.Fatalf("mixed attempts: %d", n)
+			t.Fatalf("sum = %d from replies to different attempts, want none", n)
 		}
 
 		r.Post(tallied(again[0], 1, third(2), 200, "c"))
 		if n := r.summed(); n != 211 {
-			t.Fatalf("sum %d", n)
+			t.Fatalf("sum = %d, want 211", n)
 		}
 	})
 }
@@ -196,7 +195,7 @@ func TestSumsOfDifferentTablesAreNotMixed(t *testing.T) {
 		r.Post(tallied(first[0], 1, third(2), 100, "c"))
 
 		if n := r.summed(); n != -1 {
-			t.Fatalf("sum %d", n)
+			t.Fatalf("sum = %d from replies of different terms, want none", n)
 		}
 
 		next := entitytest.NewTable(2, here, copyNode, far)
@@ -204,13 +203,13 @@ func TestSumsOfDifferentTablesAreNotMixed(t *testing.T) {
 		r.home(func(w *shard.Worker, h *Entity) { h.OnTableChanged(w, func(envelope.NodeID) bool { return true }) })
 		again := r.askedAgain()
 		if len(again) != 3 || collectOf(again[0]).Attempt.Number == collectOf(first[0]).Attempt.Number {
-			t.Fatalf("the new table makes it ask again: %+v", again)
+			t.Fatalf("retried requests = %+v, want three with a new attempt number", again)
 		}
 		for i := range 3 {
 			r.Post(tallied(again[0], 2, third(i), 1, "a"))
 		}
 		if n := r.summed(); n != 3 {
-			t.Fatalf("sum %d", n)
+			t.Fatalf("sum = %d, want 3", n)
 		}
 	})
 }
@@ -228,7 +227,7 @@ func TestCollect_IgnoresCorruptSum(t *testing.T) {
 			r.Post(tallied(asked[0], 1, third(i), 1, "a"))
 		}
 		if n := r.summed(); n != 3 {
-			t.Fatalf("sum %d", n)
+			t.Fatalf("sum = %d, want 3", n)
 		}
 	})
 }
@@ -242,7 +241,8 @@ func TestCollect_SuccessorRetries(t *testing.T) {
 		next.answerProbesFor(3 * stoppage.FineInterval)
 		again := next.askedAgain()
 		if len(again) != 3 || collectOf(again[0]).Attempt.Number <= collectOf(first[0]).Attempt.Number+1000 {
-			t.Fatalf("asked again %+v after %d", again, collectOf(first[0]).Attempt.Number)
+			t.Fatalf("the successor's requests = %+v, want three with an attempt number above %d+1000",
+				again, collectOf(first[0]).Attempt.Number)
 		}
 
 		last := next.successor(next.Copy()) // that node dies too, before it has the sum
@@ -250,14 +250,15 @@ func TestCollect_SuccessorRetries(t *testing.T) {
 
 		last.answerProbesFor(3 * stoppage.FineInterval)
 		if asked := last.askedAgain(); len(asked) != 3 || collectOf(asked[0]).Attempt.Number <= collectOf(again[0]).Attempt.Number+1000 {
-			t.Fatalf("asked a third time %+v after %d", asked, collectOf(again[0]).Attempt.Number)
+			t.Fatalf("the successor's requests = %+v, want three with an attempt number above %d+1000",
+				asked, collectOf(again[0]).Attempt.Number)
 		}
 		for i := range 3 {
-			next.Post(tallied(first[0], 1, third(i), 7, "a")) // an answer to the old owner
+			next.Post(tallied(first[0], 1, third(i), 7, "a")) // a reply to the old owner
 			next.Post(tallied(again[0], 1, third(i), 1, "a"))
 		}
 		if n := next.summed(); n != 3 {
-			t.Fatalf("sum %d", n)
+			t.Fatalf("sum = %d, want 3", n)
 		}
 	})
 }
@@ -273,7 +274,7 @@ func TestCollect_SuccessorReopensClosedRound(t *testing.T) {
 
 		last.answerProbesFor(3 * stoppage.FineInterval)
 		if asked := last.askedAgain(); len(asked) != 3 {
-			t.Fatalf("asked %+v", asked)
+			t.Fatalf("retried requests = %+v, want three", asked)
 		}
 	})
 }
@@ -297,7 +298,7 @@ func TestStanding_NumberGrowsAfterRollback(t *testing.T) {
 		next := r.successor(old)
 		defer next.Close()
 		if later, _ := next.ok("ann", "news", nil); standingNumbers(later)[0] <= standingNumbers(lost)[0] {
-			t.Errorf("standing %d follows standing %d", standingNumbers(later), standingNumbers(lost))
+			t.Errorf("standing after the rollback = %d, want above %d", standingNumbers(later), standingNumbers(lost))
 		}
 	})
 }
@@ -331,27 +332,27 @@ func TestCollect_RetriesInFlightSoon(t *testing.T) {
 		r.Post(tallied(asked[0], 1, shard.PartitionSet{}, 0, "c"))
 		time.Sleep(collectRetryDelay + 2*time.Millisecond)
 		if again := r.askedAgain(); len(again) != 3 {
-			t.Fatalf("asked again %+v", again)
+			t.Fatalf("retried requests = %+v, want three", again)
 		}
 	})
 }
 
-// Nodes that take long get more time with each attempt. Otherwise a room with many members would tell its notices again for ever.
+// Slow nodes get a longer timeout with each attempt. Otherwise a room with many members would resend its notices forever.
 func TestCollect_ExtendsTimeout(t *testing.T) {
 	run(t, func(t *testing.T, r *rig) {
 		asked := r.collects()
 		for want := collectTimeout; want <= maxCollectTimeout; want *= 2 {
 			if got := collectOf(asked[0]).Wait; got != want-want/10 {
-				t.Fatalf("given %v, want a little less than %v", got, want)
+				t.Fatalf("Collect.Wait = %v, want nine tenths of %v", got, want)
 			}
 			time.Sleep(want / 2)
 			if len(r.askedAgain()) > 0 {
-				t.Fatalf("asked again before %v", want)
+				t.Fatalf("Collect was retried before the timeout of %v", want)
 			}
 			time.Sleep(want/2 + 2*time.Millisecond)
 			asked = r.askedAgain()
 			if len(asked) != 3 {
-				t.Fatalf("not asked again after %v: %+v", want, asked)
+				t.Fatalf("retried requests after %v = %+v, want three", want, asked)
 			}
 		}
 
@@ -359,7 +360,7 @@ func TestCollect_ExtendsTimeout(t *testing.T) {
 			r.Post(tallied(asked[0], 1, third(i), 1, "a"))
 		}
 		if n := r.summed(); n != 3 {
-			t.Fatalf("sum %d", n)
+			t.Fatalf("sum = %d, want 3", n)
 		}
 	})
 }

@@ -35,7 +35,7 @@ func TestTick_ReplicatedBeforeVisible(t *testing.T) {
 		time.Sleep(260 * time.Millisecond)
 		want(0, "nobody has seen the ticks")
 		r.as("ann", "boom", nil)
-		want(5, "a failed call takes no tick back")
+		want(5, "a failed call rolls back no tick")
 		time.Sleep(1150 * time.Millisecond)
 		want(26, "a second has passed")
 		time.Sleep(200 * time.Millisecond)

@@ -20,10 +20,10 @@ func TestRoom_ExpiresOnSchedule(t *testing.T) {
 		time.Sleep(900 * time.Millisecond)
 
 		if _, f := r.ok("bob", "who", nil); f.Int("n") != 1 {
-			t.Errorf("n = %d before", f.Int("n"))
+			t.Errorf("n = %d before the expiry, want 1", f.Int("n"))
 		}
 
-		time.Sleep(900 * time.Millisecond) // the call has started the time anew
+		time.Sleep(900 * time.Millisecond) // the call has reset the expiry timer
 		r.Drain()
 		time.Sleep(200 * time.Millisecond)
 
@@ -39,10 +39,10 @@ func TestRoom_ExpiresOnSchedule(t *testing.T) {
 		}
 
 		if left != 1 || ended != 1 {
-			t.Errorf("ann was told %d times, zoe %d times", left, ended)
+			t.Errorf("Removed to ann, Down to zoe = %d, %d, want 1, 1", left, ended)
 		}
 		if _, f := r.ok("bob", "who", nil); f.Int("n") != 0 {
-			t.Errorf("n = %d after", f.Int("n"))
+			t.Errorf("n = %d after the expiry, want 0", f.Int("n"))
 		}
 		if kept := r.Copy(); kept[state.RoomPartSection] != nil || len(kept[state.TimersSection]) > 0 {
 			t.Errorf("the copy still has %v", kept)

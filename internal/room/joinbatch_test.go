@@ -23,30 +23,30 @@ func TestJoinsOfACrowdWaitForEachOther(t *testing.T) {
 				r.Post(call(fmt.Sprint("p", players), 1, "join", nil))
 			}
 			if got := len(r.of(envelope.Reply)); got != answers {
-				t.Fatalf("%s: %d answers, want %d", why, got, answers)
+				t.Fatalf("%s: replies = %d, want %d", why, got, answers)
 			}
 		}
 
 		join(1, 1, "the first member")
 		r.home(func(_ *shard.Worker, h *Entity) { h.deps.JoinBatchWait = wait })
 		join(minMembersForBatching-1, minMembersForBatching-1, "a small room")
-		join(joinBatchSize-1, 0, "a rush")
-		join(1, joinBatchSize, "enough for one change")
+		join(joinBatchSize-1, 0, "a burst of joins")
+		join(1, joinBatchSize, "a full batch")
 
 		if r.Copy()[state.MemberPrefix+fmt.Sprint("p", players-1)] == nil {
-			t.Error("the copy lacks a member")
+			t.Error("a member is missing on the copy")
 		}
 
 		r.Post(call("ann", 1, "join", nil))
 		r.Post(leave("ann", 2))
 		if got := r.of(envelope.Reply); len(got) != 2 || got[0].Ref != 1 || r.Copy()[state.MemberPrefix+"ann"] != nil {
-			t.Fatalf("the next call has overtaken the join: %+v", got)
+			t.Fatalf("replies = %+v, want join before leave, and ann removed", got)
 		}
 
-		join(1, 0, "the last of a rush")
+		join(1, 0, "the last join of a burst")
 		time.Sleep(wait)
 		synctest.Wait()
-		join(0, 1, "nobody else came")
+		join(0, 1, "the batch timed out")
 		join(1, 1, "a client that joins one player after the other")
 	})
 }
@@ -73,7 +73,7 @@ func TestJoinBatch_NotOvertakenByPush(t *testing.T) {
 		}
 
 		if attached != joinBatchSize {
-			t.Errorf("%d were attached", attached)
+			t.Errorf("attached members = %d, want joinBatchSize", attached)
 		}
 	})
 }

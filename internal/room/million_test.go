@@ -62,9 +62,9 @@ func TestSimTallyOfAMillion(t *testing.T) {
 					w.answer(player)
 				}
 
-				t.Logf("%d crashes, %d answers too late, %d messages to the home", simNodes-len(w.nodes), w.refused, w.toHome)
+				t.Logf("%d crashes, %d answers too late, %d messages to the room", simNodes-len(w.nodes), w.refused, w.toHome)
 				if got != w.want || w.refused == 0 || w.toHome > 30*simNodes {
-					t.Errorf("the sum is %d, accepted were %d", got, w.want)
+					t.Errorf("sum = %d, want %d, with some late answers rejected and at most 30 messages per node", got, w.want)
 				}
 			})
 		})
@@ -153,7 +153,7 @@ func (w *tallyWorld) install(id envelope.NodeID) *simNode {
 	return n
 }
 
-// collect plays the network until the room has the sum. The faults end after some rounds of messages.
+// collect simulates the network until the room has the sum. The faults stop after some rounds of messages.
 func (w *tallyWorld) collect() int64 {
 	w.ref++
 	w.Post(call("ann", w.ref, "collect", nil))
@@ -184,7 +184,7 @@ func (w *tallyWorld) collect() int64 {
 				w.toHome++
 				w.Post(e)
 			}
-			return fate < 90 // the others come again
+			return fate < 90 // the others are delivered again
 		})
 	}
 
@@ -192,7 +192,7 @@ func (w *tallyWorld) collect() int64 {
 	return 0
 }
 
-// handle returns a node's answers to a message of the room.
+// handle returns a node's replies to a message from the room.
 func (w *tallyWorld) handle(s sent, mayLag bool) []envelope.Envelope {
 	n := w.nodes[s.To]
 	if n == nil || !slices.Contains([]envelope.Kind{envelope.Probe, envelope.Reopen, envelope.Collect}, s.Kind) {

@@ -15,18 +15,18 @@ func watchBy(watcher string, ref, life uint64) envelope.Envelope {
 	return *envelope.Pack("", &monitor.Watch{Watcher: watcher, Ref: ref, Life: life})
 }
 
-// wantTold checks and removes what zoe, who watches the room, was told. It returns the last message.
+// wantTold checks and removes the Down messages to zoe, who monitors the room. It returns the last one.
 func (r *rig) wantTold(why ...part.DownReason) (last monitor.Down) {
 	r.t.Helper()
 	list := r.of(envelope.Down)
 	if len(list) != len(why) {
-		r.t.Fatalf("told %s, want %q", kinds(list), why)
+		r.t.Fatalf("Down messages = %s, want reasons %q", kinds(list), why)
 	}
 
 	for i, s := range list {
 		last = envelopetest.As[monitor.Down](&s.Envelope)
 		if last.Reason != why[i] || s.Key != "player/zoe" {
-			r.t.Fatalf("told %s %q, want %q", s.Key, last.Reason, why[i])
+			r.t.Fatalf("Down to %s has reason %q, want %q to player/zoe", s.Key, last.Reason, why[i])
 		}
 	}
 	return last
@@ -41,7 +41,7 @@ func TestMonitor_RoomWithMembersOrStateIsUp(t *testing.T) {
 		r.Post(watch)
 		first := r.wantTold("")
 		r.as("ann", "leave", nil)
-		r.Post(watch) // the question crosses the message that the room has ended
+		r.Post(watch) // the watch crosses the room's Down message
 		r.wantTold(part.DownNoProc)
 		watch = watchBy("player/zoe", 5, first.Life)
 		r.ok("ann", "join", nil)
@@ -60,12 +60,12 @@ func TestMonitor_ReportsRoomDown(t *testing.T) {
 
 		next.Post(watchBy("player/zoe", 5, first.Life))
 		if again := next.wantTold(""); again.Life != first.Life {
-			t.Fatalf("the life is %d, was %d", again.Life, first.Life)
+			t.Fatalf("Life after the failover = %d, want %d", again.Life, first.Life)
 		}
 
 		next.Post(call("ann", 50, "leave", nil))
 		if told := next.wantTold(part.DownEnded); told.Ref != 5 || told.Life != first.Life {
-			t.Fatalf("told %+v", told)
+			t.Fatalf("Down = %+v, want Ref 5 and the first Life", told)
 		}
 
 		next.ok("ann", "say", nil) // from now on the room has state
@@ -92,7 +92,7 @@ func TestMonitor_NotifiesRoom(t *testing.T) {
 		r.Post(call("ann", 50, "watch", part.NewMap().Text("text", "zoe").Payload()))
 		asked := r.of(envelope.Watch)
 		if len(asked) != 1 || asked[0].Key != "player/zoe" {
-			t.Fatalf("asked %+v", asked)
+			t.Fatalf("watches = %+v, want one for player/zoe", asked)
 		}
 
 		watch := envelopetest.As[monitor.Watch](&asked[0].Envelope)
@@ -102,7 +102,7 @@ func TestMonitor_NotifiesRoom(t *testing.T) {
 
 		want := monitor.Watch{Watcher: key, Ref: watch.Ref, Life: 7}
 		if again := next.of(envelope.Watch); len(again) != 1 || envelopetest.As[monitor.Watch](&again[0].Envelope) != want {
-			t.Fatalf("asked again %+v", again)
+			t.Fatalf("the next owner's watches = %+v, want one with %+v", again, want)
 		}
 		for range 2 {
 			next.Post(*envelope.Pack(key, &monitor.Down{Ref: watch.Ref, Life: 7, Reason: part.DownEnded}))
@@ -114,7 +114,7 @@ func TestMonitor_NotifiesRoom(t *testing.T) {
 			heard = append(heard, s.Key+" "+s.Event)
 		}
 		if len(heard) != 1 || heard[0] != "player/zoe ended" {
-			t.Fatalf("the room said %q, want one word", heard)
+			t.Fatalf("casts = %q, want one ended to player/zoe", heard)
 		}
 	})
 }

@@ -13,7 +13,7 @@ import (
 	"gamed/protocol"
 )
 
-// The next owner sends a room's call again under its name, and the game gets the answer.
+// The next owner retries a room's call with the same ref, and the game gets the reply.
 func TestRoomCall_SurvivesCrash(t *testing.T) {
 	for story, give := range map[string]func(*rig) state.Sections{"a replacement": (*rig).wholeState, "a crash": (*rig).Copy} {
 		run(t, func(t *testing.T, r *rig) {
@@ -26,14 +26,14 @@ func TestRoomCall_SurvivesCrash(t *testing.T) {
 			time.Sleep(10 * time.Millisecond)
 			again := next.of(envelope.Call)
 			if len(again) != 1 || again[0].Ref != asked[0].Ref {
-				t.Fatalf("%s: asked %+v, then %+v", story, asked, again)
+				t.Fatalf("%s: calls = %+v, then %+v, want one retry with the same ref", story, asked, again)
 			}
 
 			next.Post(again[0].Reply(part.Answer{Code: protocol.CodeOK, Payload: part.EmptyMap}))
 			next.home(func(_ *shard.Worker, h *Entity) {
 				frames := h.stream.Frames()
 				if len(frames) != 1 || !bytes.HasSuffix(frames[0], []byte("ok")) {
-					t.Errorf("%s: the room heard %q", story, frames)
+					t.Errorf("%s: the room's pushes = %q, want one with status ok", story, frames)
 				}
 			})
 		})
@@ -64,7 +64,7 @@ func TestMembersKeepTheirGatewayOverTwoMoves(t *testing.T) {
 		via(next, "cid", 1, "join")
 		nodes := parseNodes(next.Copy()[state.GatewaysSection])
 		if m, _ := parseMember("bob", record, nodes); m.node.Name != "gateway-of-bob" || len(nodes) > nodeSlotReuseThreshold {
-			t.Errorf("bob is at %q, one of %d nodes", m.node.Name, len(nodes))
+			t.Errorf("bob's gateway = %q among %d nodes, want gateway-of-bob among at most nodeSlotReuseThreshold", m.node.Name, len(nodes))
 		}
 	})
 }

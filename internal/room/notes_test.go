@@ -21,14 +21,14 @@ func ack(player string, refs ...uint64) envelope.Envelope {
 	return *e
 }
 
-// answerTo sends a call, and returns its answer.
+// answerTo sends a call, and returns its reply.
 func (r *rig) answerTo(e envelope.Envelope) sent {
 	r.t.Helper()
 	r.Drain()
 	r.Post(e)
 	answers := r.of(envelope.Reply)
 	if len(answers) != 1 {
-		r.t.Fatalf("answers to %s: %+v", e.Event, answers)
+		r.t.Fatalf("replies to %s = %+v, want one", e.Event, answers)
 	}
 	return answers[0]
 }
@@ -40,7 +40,7 @@ func (r *rig) wantExecutions(want int64) {
 	}
 }
 
-// A deferred call comes again, also through another owner of the room. It waits with the first one, and gets the same final answer.
+// A deferred call is retried, also on another owner of the room. The retry waits with the first attempt, and gets the same final reply.
 func TestDeferredCall_ExecutesOnce(t *testing.T) {
 	for answer, want := range map[protocol.Code]protocol.Code{"": protocol.CodeOK, protocol.CodeUnavailable: protocol.CodeAborted} {
 		run(t, func(t *testing.T, r *rig) {
@@ -54,16 +54,16 @@ func TestDeferredCall_ExecutesOnce(t *testing.T) {
 			owe.Attempt = 9
 			next.Post(owe)
 			if all := next.of(envelope.Reply); len(all) != 0 {
-				t.Fatalf("answered %+v", all)
+				t.Fatalf("replies to a deferred call = %+v, want none yet", all)
 			}
 
 			all, _ := next.ok("bob", "pay", text(string(answer)))
 			first := all[slices.IndexFunc(all, func(s sent) bool { return s.Ref == owe.Ref })]
 			if first.Event != string(want) || first.Attempt != owe.Attempt {
-				t.Fatalf("the answer is %+v", first)
+				t.Fatalf("reply = %+v, want %s for the latest attempt", first, want)
 			}
 			if again := next.answerTo(owe); again.Event != first.Event || !bytes.Equal(again.Payload, first.Payload) {
-				t.Fatalf("again: %+v, was %+v", again, first)
+				t.Fatalf("reply to the retry = %+v, want %+v", again, first)
 			}
 			next.wantExecutions(1)
 		})
@@ -76,17 +76,17 @@ func TestDeferredCall_AbortedWithoutReply(t *testing.T) {
 		r.Post(owe)
 		time.Sleep(part.DeferTimeout - time.Millisecond)
 		if all := r.of(envelope.Reply); len(all) != 0 {
-			t.Fatalf("answered early: %+v", all)
+			t.Fatalf("replies before DeferTimeout = %+v, want none", all)
 		}
 
 		time.Sleep(2 * time.Millisecond)
 		if all := r.of(envelope.Reply); len(all) != 1 || all[0].Event != string(protocol.CodeAborted) {
-			t.Fatalf("answered %+v", all)
+			t.Fatalf("replies = %+v, want one aborted", all)
 		}
 
 		r.ok("bob", "pay", text(""))
 		if a := r.answerTo(owe); a.Event != string(protocol.CodeAborted) {
-			t.Errorf("a late answer has replaced the outcome: %+v", a)
+			t.Errorf("outcome after a late reply = %+v, want still aborted", a)
 		}
 		r.wantExecutions(1)
 	})
@@ -99,10 +99,10 @@ func TestOutcome_CachedUntilAcknowledged(t *testing.T) {
 		time.Sleep(outcome.AskDelay)
 		asks := r.of(envelope.AskAck)
 		if len(asks) != 1 {
-			t.Fatalf("asked %+v", asks)
+			t.Fatalf("AskAck messages = %+v, want one", asks)
 		}
 		if ask := envelopetest.As[outcome.AskAck](&asks[0].Envelope); !slices.Equal(ask.Refs, []uint64{1, 2}) || !ask.IsDurable {
-			t.Errorf("asked %+v", ask)
+			t.Errorf("AskAck = %+v, want refs [1 2] and IsDurable", ask)
 		}
 
 		time.Sleep(time.Hour)
@@ -115,19 +115,19 @@ func TestOutcome_CachedUntilAcknowledged(t *testing.T) {
 
 		r.Post(ack("ann", 2))
 		if r.Copy().HasPrefix(state.OutcomePrefix) {
-			t.Error("the copy still has notes")
+			t.Error("the copy still has outcomes after all were acknowledged")
 		}
 	})
 }
 
-// The refusal may be on its way to the client, so a second attempt must not succeed.
+// The rejection may be on its way to the client, so a second attempt must not succeed.
 func TestRejection_IsCached(t *testing.T) {
 	run(t, func(t *testing.T, r *rig) {
 		try := call("ann", 70, "try", nil)
 		r.Post(try)
 		r.ok("bob", "step", nil)
 		if a := r.answerTo(try); a.Event != string(protocol.CodeInvalid) || !a.Flags.Has(envelope.FlagNoted) {
-			t.Errorf("again: %+v", a)
+			t.Errorf("reply to the retry = %+v, want the cached invalid", a)
 		}
 	})
 }
@@ -139,10 +139,10 @@ func TestLedger_FullReturnsBusy(t *testing.T) {
 		}
 		oneMore := call("ann", 5000, "step", nil)
 		if a := r.answerTo(oneMore); a.Event != string(protocol.CodeBusy) {
-			t.Fatalf("one more: %+v", a)
+			t.Fatalf("reply beyond MaxPerCaller = %+v, want busy", a)
 		}
 		if a := r.answerTo(call("ann", 1001, "step", nil)); a.Event != string(protocol.CodeOK) {
-			t.Fatalf("the first again: %+v", a)
+			t.Fatalf("reply to a retry of the first call = %+v, want ok", a)
 		}
 
 		r.ok("zed", "step", nil)
@@ -166,20 +166,20 @@ func TestCall_FromFormerOwnerIsDropped(t *testing.T) {
 	})
 }
 
-// The join is noted in the member's record. It must be known after a change of owner, and after the membership.
+// The join is stored in the member's record. It must be deduplicated after a failover, and after the membership has ended.
 func TestJoin_RetryAfterKickIsDeduplicated(t *testing.T) {
 	run(t, func(t *testing.T, r *rig) {
 		join := call("ann", 70, "join", nil)
 		r.Post(join)
 		if r.Copy().HasPrefix(state.OutcomePrefix) {
-			t.Error("a join costs a note")
+			t.Error("the join stored a separate outcome section")
 		}
 
 		next := r.successor(r.Copy())
 		defer next.Close()
 		next.ok("bob", "kick", text("ann"))
 		if a := next.answerTo(join); a.Event != string(protocol.CodeOK) || a.Flags.Has(envelope.FlagJoined) {
-			t.Errorf("again: %+v", a)
+			t.Errorf("reply to the retry = %+v, want ok without FlagJoined", a)
 		}
 	})
 }

@@ -40,7 +40,7 @@ func TestQuarantinedResult_KeepsItsAnswer(t *testing.T) {
 
 		r.deps.Guard.Release(key)
 		if !r.pushesSoon(part.PayloadOf(part.NewMap().Text("status", "ok"))) {
-			t.Error("the task's success is lost")
+			t.Error("the task's result was not delivered after the release")
 		}
 	})
 }
@@ -57,12 +57,12 @@ func TestQuarantinedRestore_EndsWithItsRelease(t *testing.T) {
 		next.quarantineHandler("restore")
 		next.TakeOver(r.Copy())
 		if _, a := next.as("ann", "who", nil); a.Event != string(protocol.CodeUnavailable) || next.pushesSoon([]byte("rang")) {
-			t.Fatalf("the room runs in quarantine, and replies %s", a.Event)
+			t.Fatalf("status in quarantine = %s, want unavailable and no timer fired", a.Event)
 		}
 
 		next.deps.Guard.Release(key)
 		if !next.pushesSoon([]byte("rang")) {
-			t.Error("the timer is lost")
+			t.Error("the timer did not fire after the release")
 		}
 		if _, f := next.ok("ann", "who", nil); f.Int("n") != 2 {
 			t.Errorf("n = %d, want 2", f.Int("n"))
@@ -85,7 +85,7 @@ func TestFatalTick_PausesTimersWhileANodeIsMissing(t *testing.T) {
 			complete.Members = make([]shard.Member, len(complete.Nodes))
 			r.SetTable(complete)
 			if ringsLate := r.pushesSoon([]byte("rang")); ringsEarly == isPaused || ringsLate != isPaused {
-				t.Errorf("after a fatal %s the timer rings early: %t, late: %t", fatal, ringsEarly, ringsLate)
+				t.Errorf("after a fatal %s: timer fired early = %t, late = %t, want it paused = %t", fatal, ringsEarly, ringsLate, isPaused)
 			}
 		})
 	}

@@ -14,7 +14,7 @@ func TestRemoval_RetriedUntilAcknowledged(t *testing.T) {
 		r.ok("bob", "join", nil)
 		r.ok("ann", "kick", text("bob")) // the node dies before the message leaves
 		if !IsActive(r.Copy()) {
-			t.Error("the room would not run without a message")
+			t.Error("IsActive = false with an unacknowledged removal, want true")
 		}
 		next := r.successor(r.Copy())
 		defer next.Close()
@@ -22,13 +22,13 @@ func TestRemoval_RetriedUntilAcknowledged(t *testing.T) {
 		time.Sleep(1500 * time.Millisecond)
 		repeats := next.of(envelope.Removed)
 		if len(repeats) != 2 {
-			t.Fatalf("the next owner has sent %s", kinds(repeats))
+			t.Fatalf("the next owner sent %s, want two Removed", kinds(repeats))
 		}
 
 		for _, request := range []envelope.Envelope{resume("bob", 7, nil, 0), call("bob", membership.StateRefBase+1, "join", nil)} {
 			next.Post(request)
 			if got := next.Drain(); kinds(got) != "[removed→player/bob reply→player/bob]" || got[1].Event != "not_found" {
-				t.Errorf("%v is answered by %+v", request.Kind, got)
+				t.Errorf("response to %v = %+v, want Removed, then not_found", request.Kind, got)
 			}
 		}
 
@@ -37,7 +37,7 @@ func TestRemoval_RetriedUntilAcknowledged(t *testing.T) {
 		})
 		time.Sleep(3 * time.Second)
 		if got := next.of(envelope.Removed); len(got) > 0 || IsActive(next.Copy()) {
-			t.Errorf("the room keeps a confirmed removal, and sends %s", kinds(got))
+			t.Errorf("messages after RemovalSeen = %s, want none and an inactive room", kinds(got))
 		}
 	})
 }

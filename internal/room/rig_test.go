@@ -37,7 +37,7 @@ const (
 	key   = "club/a"
 )
 
-// rig runs the room club:a.
+// rig is the test harness. It runs the room club:a.
 type rig struct {
 	*entitytest.Harness
 
@@ -121,7 +121,7 @@ func resume(player string, conn uint64, seen *uint64, maxReplay int) envelope.En
 
 func connOf(player string) uint64 { return uint64(player[0]) }
 
-// as makes a call, and returns everything that was sent because of it, and its answer.
+// as makes a call, and returns everything that was sent because of it, and its reply.
 func (r *rig) as(player, event string, payload part.Payload) ([]sent, sent) {
 	r.t.Helper()
 	r.ref++
@@ -137,7 +137,7 @@ func (r *rig) as(player, event string, payload part.Payload) ([]sent, sent) {
 		}
 	}
 
-	r.t.Fatalf("no answer to %s: %+v", event, all)
+	r.t.Fatalf("no reply to %s in %+v", event, all)
 	return nil, sent{}
 }
 
@@ -146,7 +146,7 @@ func (r *rig) ok(player, event string, payload part.Payload) ([]sent, part.Field
 	r.t.Helper()
 	all, a := r.as(player, event, payload)
 	if a.Event != "ok" {
-		r.t.Fatalf("%s %s: %s %s", player, event, a.Event, a.Payload)
+		r.t.Fatalf("%s %s: reply = %s %s, want ok", player, event, a.Event, a.Payload)
 	}
 	return all, part.Payload(a.Payload).Fields()
 }
@@ -175,7 +175,7 @@ func offsets(t *testing.T, frames []byte) (out []uint64) {
 		n := 4 + int(binary.BigEndian.Uint32(frames))
 		p, ok := protocol.ParsePush(frames[4:n])
 		if !ok {
-			t.Fatal("not a push")
+			t.Fatal("the frame is not PUSH")
 		}
 		out = append(out, p.Offset)
 		frames = frames[n:]
@@ -191,7 +191,7 @@ func kinds(list []sent) string {
 	return fmt.Sprint(out)
 }
 
-// club is a room that does what the event says.
+// club is a room with one event for each behavior under test.
 type club struct {
 	part.NoHooks
 	n    int64
@@ -221,10 +221,10 @@ func (r *club) Call(c *part.Context, m *part.Message) {
 		c.SetGroup("bob", f.Text("text"))
 	case "kick":
 		c.Leave(f.Text("text"))
-	case "turn": // in and out within one message
+	case "turn": // joins and leaves within one message
 		c.Join()
 		c.Leave(me)
-	case "again": // out and in
+	case "again": // leaves and rejoins
 		c.Leave(me)
 		c.Join()
 	case "say":
@@ -283,7 +283,7 @@ func (r *club) Call(c *part.Context, m *part.Message) {
 		c.ExpireAfter(time.Duration(f.Int("ms")) * time.Millisecond)
 	case "after":
 		c.After("alarm", time.Duration(f.Int("ms"))*time.Millisecond)
-	case "owe": // the answer follows when "pay" comes
+	case "owe": // the reply follows when "pay" comes
 		r.n++
 		r.owes = c.Defer()
 		c.Changed()

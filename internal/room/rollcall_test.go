@@ -37,7 +37,7 @@ func TestRollCall_AfterTakeover(t *testing.T) {
 
 		want := []string{fmt.Sprintf(`far ann %d "" ""`, connOf("ann")), fmt.Sprintf(`far bob %d "" ""`, connOf("bob"))}
 		if !slices.Equal(rolls, want) {
-			t.Fatalf("called %q, want %q", rolls, want)
+			t.Fatalf("roll call = %q, want %q", rolls, want)
 		}
 
 		ask := func(player string, conn uint64) []sent {
@@ -47,12 +47,12 @@ func TestRollCall_AfterTakeover(t *testing.T) {
 		got := ask("bob", connOf("bob"))
 		if len(got) != 1 || got[0].Kind != envelope.Attach || got[0].Conn != connOf("bob") || got[0].Offset != 3 ||
 			!slices.Equal(offsets(t, got[0].Payload), []uint64{1, 2, 3}) {
-			t.Fatalf("the relay got %+v", got)
+			t.Fatalf("the relay got %+v, want one Attach for bob that replays 1 to 3", got)
 		}
 
 		for _, no := range [][]sent{ask("bob", 77), ask("cyn", 5)} {
 			if len(no) != 1 || no[0].Kind != envelope.Detach || no[0].To != far {
-				t.Fatalf("no member: %+v", no)
+				t.Fatalf("response for a non-member = %+v, want one Detach", no)
 			}
 		}
 	})
@@ -71,15 +71,15 @@ func TestRollCall_AfterReconnect(t *testing.T) {
 		}
 
 		if got := linked(copyNode.Name); len(got) > 0 {
-			t.Fatalf("a node without members got %+v", got)
+			t.Fatalf("a node without members got %+v, want no roll call", got)
 		}
 
 		got := linked(far.Name)
 		if len(got) != 1 || got[0].To != far {
-			t.Fatalf("the relay got %+v", got)
+			t.Fatalf("the relay got %+v, want one roll call", got)
 		}
 		if conns := pageOf(got[0]).Conns; conns["bob"] != connOf("bob") {
-			t.Fatalf("called %v", conns)
+			t.Fatalf("roll call = %v, want bob's connection", conns)
 		}
 	})
 }
@@ -97,13 +97,12 @@ func TestRollCall_IsPaginated(t *testing.T) {
 		last := fmt.Sprintf("p%05d", rollCallPageSize-1)
 		if len(pages) != 2 || pageOf(pages[0]).After != "" || pageOf(pages[0]).UpTo != last || pageOf(pages[1]).After != last ||
 			pageOf(pages[1]).UpTo != "" {
-			t.Fatalf("%d pages", len(pages))
+			t.Fatalf("roll call pages = %d, want 2 that split at %s", len(pages), last)
 		}
 	})
 }
 
-// If a gateway cannot be told that a member has left, it is told later. If it missed all of that, it removes its members when it asks for
-// pushes.
+// A Detach that cannot reach its gateway is retried. A gateway that misses all retries removes its members when it requests pushes.
 func TestLeave_StopsPushes(t *testing.T) {
 	run(t, func(t *testing.T, r *rig) {
 		_, _ = r.ok("ann", "join", nil)
@@ -116,7 +115,7 @@ func TestLeave_StopsPushes(t *testing.T) {
 		time.Sleep(relayRetryDelay)
 
 		if got := r.of(envelope.Detach); len(got) != 1 || got[0].From != "ann" || got[0].Conn != connOf("ann") || got[0].To != far {
-			t.Errorf("told %+v", got)
+			t.Errorf("Detach messages = %+v, want one for ann", got)
 		}
 
 		r.SetReachable(far.Name, false)
@@ -128,7 +127,7 @@ func TestLeave_StopsPushes(t *testing.T) {
 		r.Post(*envelope.Pack(key, &stream.Resend{Node: far}))
 
 		if got := r.Drain(); len(got) != 1 || len(pageOf(got[0]).Conns) > 0 || got[0].To != far {
-			t.Errorf("told %+v", got)
+			t.Errorf("response to Resend = %+v, want one empty roll call", got)
 		}
 	})
 }
@@ -186,29 +185,29 @@ func TestSocketsOfANodeThatIsBackAreAskedFor(t *testing.T) {
 		}{{true, 0}, {false, 0}, {false, 0}, {true, 1}, {true, 1}} {
 			table(c.back)
 			if asked() != c.want {
-				t.Errorf("table %d: not asked %d times", i, c.want)
+				t.Errorf("table %d: wrong number of AskMember messages, want %d", i, c.want)
 			}
 		}
 
 		time.Sleep(7*time.Second + time.Millisecond)
 		if asked() != 3 {
-			t.Error("the question may be lost, and is not asked again")
+			t.Error("AskMember was not retried 3 times in 7 s")
 		}
 
 		r.resume("ann", 9, 0)
 		table(true)
 		if asked() != 0 {
-			t.Error("asked although she has resumed")
+			t.Error("a new table caused AskMember after the resume")
 		}
 
 		time.Sleep(time.Hour)
 		if asked() != 0 {
-			t.Error("asked later although she has resumed")
+			t.Error("AskMember was retried after the resume")
 		}
 	})
 }
 
-// The first Attach is lost, and the relay asks for the member. The state may still be on its way.
+// The first Attach is lost, and the relay asks for the member. The state may still be in flight.
 func TestAttach_LateWaitsForState(t *testing.T) {
 	run(t, func(t *testing.T, r *rig) {
 		r.ok("bob", "join", nil)
@@ -219,7 +218,7 @@ func TestAttach_LateWaitsForState(t *testing.T) {
 			home.Drain()
 			home.Post(*envelope.Pack(key, &stream.AskAttach{Member: "bob", Conn: 50, Node: far}))
 			if got := home.of(envelope.Attach); len(got) != 1 || got[0].Flags != envelope.FlagHold|envelope.FlagMissed {
-				t.Errorf("%s does not hold the stream: %+v", name, got)
+				t.Errorf("%s sent %+v, want one Attach with FlagHold and FlagMissed", name, got)
 			}
 		}
 	})
@@ -233,7 +232,7 @@ func TestRollCall_RetriedAfterFullQueue(t *testing.T) {
 		r.home(func(w *shard.Worker, h *Entity) { h.HandleUnsent(w, &first[0].Envelope) })
 		time.Sleep(2 * relayRetryDelay)
 		if got := r.of(envelope.RollCall); len(got) != 1 {
-			t.Errorf("sent %+v", got)
+			t.Errorf("retried roll calls = %+v, want one", got)
 		}
 	})
 }

@@ -43,34 +43,34 @@ func TestJoin(t *testing.T) {
 		wantMembers(t, f, "ann", "bob")
 
 		if f.Int("offset") != 1 {
-			t.Fatalf("offset %d", f.Int("offset"))
+			t.Fatalf("offset = %d, want 1", f.Int("offset"))
 		}
 
-		// The socket gets the stream before the other members are told, and the answer comes last.
+		// The socket gets the stream before the other members are told, and the reply comes last.
 		if got := kinds(all); got != "[attach→far push→far reply→player/bob]" {
-			t.Fatalf("sent %s", got)
+			t.Fatalf("messages = %s, want attach, push, reply", got)
 		}
 		if a := all[0]; a.Offset != 1 || a.Conn != connOf("bob") || a.From != "bob" || len(a.Payload) != 0 {
-			t.Fatalf("attach %+v", a)
+			t.Fatalf("Attach = %+v, want bob at offset 1 without a replay", a)
 		}
 		if p := all[1]; p.From != "bob" || p.Offset != 0 {
-			t.Fatalf("announced %+v", p)
+			t.Fatalf("announcement = %+v, want no offset and bob excluded", p)
 		}
 		if a := all[2]; a.Flags&envelope.FlagJoined == 0 || a.FromTopic != topic {
-			t.Fatalf("answer %+v", a)
+			t.Fatalf("reply = %+v, want FlagJoined and the room's topic", a)
 		}
 
 		all, _ = r.ok("ann", "say", text("2"))
 		if p := all[0]; p.Kind != envelope.Push || p.Offset != 2 || p.To != far {
-			t.Fatalf("push %+v", p)
+			t.Fatalf("message = %+v, want push 2 to the gateway", p)
 		}
 
 		all, f = r.ok("bob", "join", nil)
 		if f.Bool("fresh") || len(all) != 1 {
-			t.Fatalf("joined twice: %s", kinds(all))
+			t.Fatalf("a second join sent %s, want only a reply with fresh=false", kinds(all))
 		}
 		if all[0].Flags&envelope.FlagJoined == 0 {
-			t.Fatal("a member is told that it is one, in case it has not heard")
+			t.Fatal("the reply to a second join has no FlagJoined")
 		}
 	})
 }
@@ -93,14 +93,14 @@ func TestAnnouncementsAreMarked(t *testing.T) {
 			all, _ := r.ok("ann", tt.event, text(tt.text))
 			p := all[0].Envelope
 			if class, key := p.PushClass(); p.Kind != envelope.Push || class != tt.class || key != tt.key || p.From != tt.except {
-				t.Errorf("%s %q: class %d key %q: %+v", tt.event, tt.text, class, key, p)
+				t.Errorf("%s %q: class, key = %d, %q in %+v, want %+v", tt.event, tt.text, class, key, p, tt)
 			}
 		}
 	})
 }
 
-// A room is told in order that a member's socket ended, and that the member has another one, even if the room has moved meanwhile. It is
-// not told the end of a socket that was replaced, or that belongs to another session.
+// A room is notified in order that a member's socket closed and that the member resumed, even if the room has moved meanwhile. It is
+// not notified about a socket that was replaced, or that belongs to another session.
 func TestRoom_NotifiedOfMemberSockets(t *testing.T) {
 	run(t, func(t *testing.T, r *rig) {
 		r.ok("ann", "join", nil)
@@ -146,7 +146,7 @@ func TestRoom_NotifiedOfMemberSockets(t *testing.T) {
 		resume := resume("ann", 50, nil, 0)
 		next.Post(resume)
 		want(next, "resumed ann")
-		next.Post(resume) // its answer was lost, so it comes again
+		next.Post(resume) // its reply was lost, so it comes again
 		next.Post(*envelope.Pack(key, &gone))
 		want(next)
 		gone.Conn = 50
@@ -167,18 +167,18 @@ func TestLeave(t *testing.T) {
 		wantMembers(t, f, "bob")
 
 		if got := kinds(all); got != "[detach→far reply→player/ann]" || all[1].Flags&envelope.FlagLeft == 0 {
-			t.Fatalf("sent %s %+v", got, all)
+			t.Fatalf("messages = %s, want detach and a reply with FlagLeft: %+v", got, all)
 		}
 
 		all, _ = r.ok("ann", "kick", text("bob"))
 		if got := kinds(all); got != "[detach→far removed→player/bob reply→player/ann]" {
-			t.Fatalf("sent %s", got)
+			t.Fatalf("messages = %s, want detach, removed, reply", got)
 		}
 		if c := envelopetest.As[membership.Removed](&all[1].Envelope); c.Session != "session-of-bob" || c.Topic != topic {
-			t.Fatalf("bob is told %+v", c)
+			t.Fatalf("Removed = %+v, want bob's session and the room's topic", c)
 		}
 		if all, _ = r.ok("ann", "say", text("x")); len(all) != 1 {
-			t.Fatalf("nobody listens: %s", kinds(all))
+			t.Fatalf("messages of an empty room = %s, want only the reply", kinds(all))
 		}
 	})
 }
@@ -187,12 +187,12 @@ func TestMember_JoinAndLeaveInOneMessage(t *testing.T) {
 	run(t, func(t *testing.T, r *rig) {
 		_, a := r.as("ann", "turn", nil)
 		if a.Flags&envelope.FlagJoined != 0 {
-			t.Fatal("told that she is a member")
+			t.Fatal("the reply has FlagJoined, although ann left again")
 		}
 		r.ok("bob", "join", nil)
 		all, a := r.as("bob", "again", nil)
 		if a.Flags&envelope.FlagJoined == 0 || kinds(all) != "[detach→far attach→far reply→player/bob]" {
-			t.Fatalf("sent %s", kinds(all))
+			t.Fatalf("messages = %s, want detach, attach and a reply with FlagJoined", kinds(all))
 		}
 		next := r.successor(r.Copy())
 		defer next.Close()
@@ -211,13 +211,13 @@ func TestSession_NewReplacesMember(t *testing.T) {
 
 		all := r.Drain()
 		if got := kinds(all); got != "[detach→far attach→far push→far reply→player/ann]" || all[0].Conn != connOf("ann") || all[1].Conn != 99 {
-			t.Fatalf("sent %s", got)
+			t.Fatalf("messages = %s, want detach of the old connection, attach of the new one, push, reply", got)
 		}
 
 		// the leave of the old session
 		r.Post(leave("ann", 3))
 		if all := r.Drain(); kinds(all) != "[reply→player/ann]" {
-			t.Fatalf("the old session's leave: %s", kinds(all))
+			t.Fatalf("the old session's Leave sent %s, want only a reply", kinds(all))
 		}
 
 		_, f := r.ok("bob", "who", nil)
@@ -234,18 +234,18 @@ func TestSession_End(t *testing.T) {
 
 		all := r.Drain()
 		if got := kinds(all); got != "[detach→far push→far reply→player/ann]" {
-			t.Fatalf("sent %s", got)
+			t.Fatalf("messages = %s, want detach, push, reply", got)
 		}
 		if p, _ := protocol.ParsePush(all[1].Payload[4:]); string(p.Event) != "left" {
-			t.Fatalf("announced %s", p.Event)
+			t.Fatalf("announced event = %s, want left", p.Event)
 		}
 
 		r.Post(e)
 		if all := r.Drain(); kinds(all) != "[reply→player/ann]" || all[0].Event != "ok" {
-			t.Fatalf("told again: %s", kinds(all))
+			t.Fatalf("a duplicate Leave sent %s, want only the reply ok", kinds(all))
 		}
 		if s := r.Copy(); s["m/ann"] != nil || s["m/bob"] == nil {
-			t.Fatalf("the copy has %v", s)
+			t.Fatalf("the copy has %v, want bob but not ann", s)
 		}
 	})
 }
@@ -259,21 +259,21 @@ func TestHandler_FailureRollsBack(t *testing.T) {
 		r.ok("ann", "say", text("1"))
 		all, a := r.as("eve", "boom", nil)
 		if a.Event != string(protocol.CodeInternal) || len(all) != 1 {
-			t.Fatalf("%s: %s", a.Event, kinds(all))
+			t.Fatalf("status = %s, messages = %s, want only the reply internal", a.Event, kinds(all))
 		}
 
 		_, f := r.ok("ann", "who", nil)
 		wantMembers(t, f, "ann", "bob", "cyn", "dan")
 		if f.Int("n") != 1 || f.Int("offset") != 1 {
-			t.Fatalf("n %d offset %d", f.Int("n"), f.Int("offset"))
+			t.Fatalf("n, offset = %d, %d, want 1, 1", f.Int("n"), f.Int("offset"))
 		}
 		if len(r.DeadLetters) != 1 || r.DeadLetters[0].Key != key || r.DeadLetters[0].What != topic+" boom" {
-			t.Fatalf("dead letters %+v", r.DeadLetters)
+			t.Fatalf("dead letters = %+v, want one for the room's boom", r.DeadLetters)
 		}
 
 		all, _ = r.ok("bob", "leave", nil) // the positions in the roster are right too
 		if got := kinds(all); got != "[detach→far reply→player/bob]" {
-			t.Fatalf("sent %s", got)
+			t.Fatalf("messages = %s, want detach, reply", got)
 		}
 
 		_, f = r.ok("ann", "who", nil)
@@ -281,7 +281,7 @@ func TestHandler_FailureRollsBack(t *testing.T) {
 		r.panicUntilQuarantined()
 		r.Drain()
 		if _, a = r.as("ann", "who", nil); a.Event != string(protocol.CodeUnavailable) {
-			t.Fatalf("in quarantine: %s", a.Event)
+			t.Fatalf("status in quarantine = %s, want unavailable", a.Event)
 		}
 
 		var whole state.Change
@@ -290,7 +290,7 @@ func TestHandler_FailureRollsBack(t *testing.T) {
 		defer next.Close()
 
 		if _, a = next.as("ann", "who", nil); a.Event != string(protocol.CodeUnavailable) || !slices.Equal(next.Quarantined, []string{key}) {
-			t.Fatalf("in quarantine, after a replacement: %s, told of %q", a.Event, next.Quarantined)
+			t.Fatalf("after a replacement: status = %s, Quarantined = %q, want unavailable and the room", a.Event, next.Quarantined)
 		}
 
 		time.Sleep(time.Second)
@@ -325,7 +325,7 @@ func TestRoom_SurvivesOnePlayersPanics(t *testing.T) {
 
 		next.ok("bob", "who", nil)
 		if _, a := next.as("eve", "who", nil); a.Event != string(protocol.CodeUnavailable) {
-			t.Fatalf("in quarantine, after a replacement: %s", a.Event)
+			t.Fatalf("status for a quarantined player after a replacement = %s, want unavailable", a.Event)
 		}
 
 		time.Sleep(time.Second)
@@ -346,15 +346,15 @@ func TestCall_RetryIsDeduplicated(t *testing.T) {
 			next.Drain()
 			next.Post(call("ann", a.Ref, "who", payload))
 			if all := next.Drain(); len(all) != 1 || all[0].Event != string(protocol.CodeConflict) {
-				t.Fatalf("another call with the ref of %s: %+v", event, all)
+				t.Fatalf("a different call with the ref of %s got %+v, want conflict", event, all)
 			}
 			next.Post(call("ann", a.Ref, event, payload))
 			all := next.Drain()
 			if len(all) != 1 || !bytes.Equal(all[0].Payload, a.Payload) || all[0].Event != a.Event {
-				t.Fatalf("%s again: %+v, was %+v", event, all, a)
+				t.Fatalf("retry of %s got %+v, want %+v", event, all, a)
 			}
 			if membership := envelope.FlagJoined | envelope.FlagLeft; all[0].Flags&membership != a.Flags&membership {
-				t.Fatalf("%s again tells the player another membership: %+v, was %+v", event, all, a)
+				t.Fatalf("retry of %s got %+v, want the membership flags of %+v", event, all, a)
 			}
 		}
 
@@ -366,7 +366,7 @@ func TestCall_RetryIsDeduplicated(t *testing.T) {
 
 		_, f := next.ok("bob", "who", nil)
 		if f.Int("offset") != 2 {
-			t.Fatalf("offset %d", f.Int("offset"))
+			t.Fatalf("offset = %d, want 2", f.Int("offset"))
 		}
 		_ = first
 
@@ -374,7 +374,7 @@ func TestCall_RetryIsDeduplicated(t *testing.T) {
 		e := call("bob", second.Ref, "say", text("3"))
 		next.Post(e)
 		if all := next.of(envelope.Reply); len(all) != 1 || bytes.Equal(all[0].Payload, second.Payload) {
-			t.Fatalf("another player's call with the same ref: %+v", all)
+			t.Fatalf("another player's call with the same ref got %+v, want its own reply", all)
 		}
 	})
 }
@@ -385,13 +385,13 @@ func TestTimersOutliveAHandlerThatFails(t *testing.T) {
 		r.ok("ann", "after", part.NewMap().Int("ms", 100).Payload())
 		time.Sleep(200 * time.Millisecond)
 		if all := r.of(envelope.Push); len(all) != 0 {
-			t.Fatalf("rang: %+v", all)
+			t.Fatalf("pushes of a timer that panicked = %+v, want none", all)
 		}
 		r.ok("ann", "say", nil)
 		r.ok("ann", "say", nil)
 		time.Sleep(entity.RetryEvery)
 		if all := r.of(envelope.Push); len(all) == 0 || all[0].Offset != 3 {
-			t.Fatalf("did not ring: %+v", all)
+			t.Fatalf("pushes after the timer's retry = %+v, want offset 3", all)
 		}
 	})
 }
@@ -402,11 +402,11 @@ func TestRoomCall_AlwaysGetsReply(t *testing.T) {
 		r.ok("ann", "ask", part.NewMap().Int("times", 4100).Payload())
 		time.Sleep(10 * time.Millisecond)
 		if n := r.position(); n != 4 {
-			t.Fatalf("%d calls failed at once", n)
+			t.Fatalf("%d calls failed at once, want 4", n)
 		}
 		time.Sleep(part.CallTimeout)
 		if n := r.position(); n != 4100 {
-			t.Fatalf("%d calls were answered", n)
+			t.Fatalf("completed calls = %d, want 4100", n)
 		}
 	})
 }
@@ -421,7 +421,7 @@ func TestJoin_Deferred(t *testing.T) {
 	run(t, func(t *testing.T, r *rig) {
 		_, a := r.as("ann", "defer", nil)
 		if a.Flags&envelope.FlagJoined == 0 || a.Flags&envelope.FlagClient == 0 {
-			t.Fatalf("answer %+v", a)
+			t.Fatalf("reply = %+v, want FlagJoined and FlagClient", a)
 		}
 	})
 }
@@ -433,7 +433,7 @@ func TestCloseRoom(t *testing.T) {
 		}
 		r.home(func(w *shard.Worker, h *Entity) { h.CloseRoom(w) })
 		if told := len(r.of(envelope.Removed)); told != 2 {
-			t.Fatalf("%d members were told", told)
+			t.Fatalf("Removed messages = %d, want 2", told)
 		}
 		_, f := r.ok("cyn", "who", nil)
 		wantMembers(t, f)
@@ -449,7 +449,7 @@ func TestRoom_NotFound(t *testing.T) {
 			t.Fatal(err)
 		}
 		if all := r.Drain(); len(all) != 1 || all[0].Event != string(protocol.CodeNotFound) {
-			t.Fatalf("answer %+v", all)
+			t.Fatalf("replies = %+v, want one not_found", all)
 		}
 	})
 }
@@ -465,7 +465,7 @@ func TestJoin_QueuedCreatesNoRoomUnderMemoryPressure(t *testing.T) {
 			join.Flags |= envelope.FlagManyTopics
 			r.Post(join)
 			if replies := r.of(envelope.Reply); len(replies) != 1 || replies[0].Event != string(want) {
-				t.Fatalf("%+v, want %s", replies, want)
+				t.Fatalf("replies = %+v, want one with %s", replies, want)
 			}
 		}
 

@@ -36,12 +36,12 @@ func (r *rig) leaks() (found []string) {
 
 	for name, b := range kept {
 		switch v, ok := all[name]; {
-		// times are rounded, attempts go on; what is changed here goes along only with all of it
+		// These may differ: timer deadlines are rounded, and attempt numbers are not replicated at once.
 		case name == state.TimersSection, name == state.RoundsSection:
 		case !ok:
-			found = append(found, "too much: "+name)
+			found = append(found, "unexpected: "+name)
 		case !bytes.Equal(v, b):
-			found = append(found, fmt.Sprintf("%s is %q, should be %q", name, b, v))
+			found = append(found, fmt.Sprintf("%s = %q, want %q", name, b, v))
 		}
 	}
 
@@ -89,7 +89,7 @@ func TestStateGoesRound(t *testing.T) {
 				time.Sleep(2 * part.CallTimeout)
 				r.ok("zed", "say", text("last"))
 				if found := r.leaks(); len(found) > 0 {
-					t.Errorf("the copy: %q", found)
+					t.Errorf("the copy differs from the owner: %q", found)
 				}
 
 				s := r.Copy()
@@ -103,7 +103,7 @@ func TestStateGoesRound(t *testing.T) {
 				_, want := r.as("zed", "who", nil)
 				_, got := next.as("zed", "who", nil)
 				if !bytes.Equal(want.Payload, got.Payload) {
-					t.Errorf("%q, was %q", got.Payload, want.Payload)
+					t.Errorf("the successor's state = %q, want %q", got.Payload, want.Payload)
 				}
 
 				for _, o := range ops {
@@ -118,12 +118,12 @@ func TestStateGoesRound(t *testing.T) {
 					a := r.of(envelope.Reply)
 					b := next.of(envelope.Reply)
 					if len(a) != 1 || len(b) != 1 || !bytes.Equal(a[0].Payload, b[0].Payload) || a[0].Event != b[0].Event || a[0].Flags != b[0].Flags {
-						t.Errorf("ref %d of %s: %+v, was %+v", o.ref, o.who, b, a)
+						t.Errorf("ref %d of %s: the successor's replies = %+v, want %+v", o.ref, o.who, b, a)
 					}
 				}
 			})
 		}) {
-			rt.Fatalf("ops %+v", ops)
+			rt.Fatalf("the round trip failed for ops %+v", ops)
 		}
 	})
 }

@@ -37,7 +37,8 @@ func TestState_MillionMembersFitInCopy(t *testing.T) {
 			var c state.Change
 			h.putAllSections(&c)
 			if bytes := c.Len() * (1_000_000 / n); bytes > replica.MaxState || h.members.size*(1_000_000/n) > maxRosterBytes {
-				t.Errorf("a million members are %d bytes, counted %d", bytes, h.members.size*(1_000_000/n))
+				t.Errorf("a million members = %d bytes encoded, %d accounted, want at most MaxState and maxRosterBytes",
+					bytes, h.members.size*(1_000_000/n))
 			}
 			t.Logf("%d bytes a member", c.Len()/n)
 			var left int
@@ -46,7 +47,7 @@ func TestState_MillionMembersFitInCopy(t *testing.T) {
 				left++
 			}
 			if left != n || h.members.size != 0 {
-				t.Errorf("%d have left, and %d bytes of them are here", left, h.members.size)
+				t.Errorf("deleted members = %d, roster size = %d bytes, want 20000, 0", left, h.members.size)
 			}
 		})
 	})
@@ -59,13 +60,13 @@ func TestRoom_Full(t *testing.T) {
 		size := 0
 		r.home(func(_ *shard.Worker, h *Entity) { size, h.members.size = h.members.size, maxRosterBytes })
 		if _, a := r.as("bob", "join", nil); a.Event != string(protocol.CodeBusy) || a.Flags&envelope.FlagJoined != 0 {
-			t.Errorf("bob: %s, flags %b", a.Event, a.Flags)
+			t.Errorf("join of a full room = %s, flags %b, want busy without FlagJoined", a.Event, a.Flags)
 		}
 		r.ok("ann", "join", nil)
 		r.ok("ann", "say", text("goes on"))
 		r.home(func(_ *shard.Worker, h *Entity) { h.members.size = size })
 		if _, f := r.ok("bob", "join", nil); !strings.Contains(string(f.Raw("members")), "bob") {
-			t.Error("bob is not in")
+			t.Error("bob is not a member after space was freed")
 		}
 	})
 }

@@ -16,8 +16,8 @@ import (
 	"gamed/protocol"
 )
 
-// resume continues a member's stream at another connection. seen is the offset that the client names; below 0: it names none. It returns
-// the room's answer, and what the gateway got.
+// resume continues a member's stream at another connection. seen is the offset that the client names; below 0: it names none. It
+// returns the room's reply, and what the gateway got.
 func (r *rig) resume(player string, conn uint64, seen int64) (answer sent, attach *sent) {
 	r.t.Helper()
 	e := resume(player, conn, nil, 0)
@@ -62,13 +62,13 @@ func TestResume(t *testing.T) {
 			conn := uint64(40 + i)
 			a, at := r.resume("bob", conn, c.seen)
 			if a.Event != "ok" || a.Flags.Has(envelope.FlagMissed) != c.missed || at == nil {
-				t.Fatalf("seen %d: %+v %+v", c.seen, a, at)
+				t.Fatalf("seen %d: reply = %+v, Attach = %+v, want ok, an Attach and missed = %v", c.seen, a, at, c.missed)
 			}
 			if got := offsets(t, at.Payload); !slices.Equal(got, c.want) || at.Conn != conn || at.Offset != 7 {
 				t.Fatalf("seen %d: replayed %v at %d, want %v", c.seen, got, at.Offset, c.want)
 			}
 			if again, at := r.resume("bob", conn, c.seen); again.Flags != a.Flags || at != nil {
-				t.Fatalf("seen %d: a repeated resume is answered %+v, and attaches %+v", c.seen, again, at)
+				t.Fatalf("seen %d: retried resume got %+v, Attach = %+v, want the same flags and no Attach", c.seen, again, at)
 			}
 		}
 
@@ -76,20 +76,20 @@ func TestResume(t *testing.T) {
 			r.ok("ann", "say", text("much"))
 		}
 		if a, at := r.resume("bob", 51, 7); a.Flags != envelope.FlagMissed || len(at.Payload) != 0 {
-			t.Fatal("beyond the history: all or nothing")
+			t.Fatal("resume beyond the history: want FlagMissed and no replay")
 		}
 		if a, at := r.resume("cyn", 52, 7); a.Event != string(protocol.CodeNotFound) || at != nil {
-			t.Fatalf("no member: %+v", a)
+			t.Fatalf("resume of a non-member = %+v, want not_found and no Attach", a)
 		}
 
 		all, _ := r.ok("ann", "say", text("x"))
 		if got := kinds(all); got != "[push→far reply→player/ann]" {
-			t.Fatalf("sent %s", got)
+			t.Fatalf("messages = %s, want push, reply", got)
 		}
 	})
 }
 
-// A power cut takes back push 2, which Bob has. Other pushes get the numbers 2 and 3 before he is back.
+// A power cut rolls back push 2, which Bob has. Other pushes get the numbers 2 and 3 before he is back.
 func TestResume_DetectsLostPushes(t *testing.T) {
 	for seen, want := range map[int64]bool{1: false, 2: true} {
 		run(t, func(t *testing.T, r *rig) {
@@ -103,10 +103,10 @@ func TestResume_DetectsLostPushes(t *testing.T) {
 			next.ok("ann", "say", text("new"))
 			next.ok("ann", "say", text("new"))
 			if a, _ := next.resume("bob", 40, seen); a.Flags.Has(envelope.FlagMissed) != want {
-				t.Errorf("seen %d: %+v", seen, a)
+				t.Errorf("seen %d: reply = %+v, want FlagMissed = %v", seen, a, want)
 			}
 			if a, _ := next.resume("bob", 41, 3); a.Flags.Has(envelope.FlagMissed) {
-				t.Error("the next resume has missed something too")
+				t.Error("a resume at the current offset has FlagMissed")
 			}
 		})
 	}
@@ -131,7 +131,7 @@ func TestLateGateway_CatchesUp(t *testing.T) {
 		}
 
 		if len(at) != 1 || !slices.Equal(offsets(t, at[0].Payload), []uint64{2}) || at[0].Offset != 2 {
-			t.Fatalf("attached %+v", at)
+			t.Fatalf("Attach messages = %+v, want one that replays push 2", at)
 		}
 	})
 }
@@ -146,7 +146,7 @@ func TestLateGateway_DroppedWhenTooFarBehind(t *testing.T) {
 		r.SetReachable(far.Name, true)
 		time.Sleep(2 * relayRetryDelay)
 		if out := r.of(envelope.Out); len(out) != 1 || out[0].Flags&envelope.FlagClose == 0 || out[0].Conn != connOf("bob") {
-			t.Fatalf("sent away: %+v", out)
+			t.Fatalf("Out messages = %+v, want one that closes bob's connection", out)
 		}
 	})
 }
@@ -163,18 +163,18 @@ func TestRelaysAreToldWhereTheStreamIs(t *testing.T) {
 
 		told := r.of(envelope.Position)
 		if len(told) == 0 || told[0].Offset != 1 {
-			t.Fatalf("told %+v", told)
+			t.Fatalf("Position messages = %+v, want offset 1", told)
 		}
 
 		r.Post(*envelope.Pack(key, &stream.Resend{Node: far}))
 		got := r.Drain()
 		if len(got) != 2 || got[0].Kind != envelope.Skip || got[0].Offset != 0 || got[1].Offset != 1 || len(got[1].Payload) == 0 {
-			t.Fatalf("the rest: %+v", got)
+			t.Fatalf("response to Resend = %+v, want Skip to 0, then push 1", got)
 		}
 
 		time.Sleep(5 * time.Second)
 		if told := r.of(envelope.Position); len(told) != 0 {
-			t.Fatalf("told for ever: %+v", told)
+			t.Fatalf("Position messages after the relay caught up = %+v, want none", told)
 		}
 	})
 }
@@ -187,15 +187,16 @@ func TestMembersOnADeadNodeWaitUntilTheyResume(t *testing.T) {
 		})
 		all, _ := r.ok("ann", "say", text("x"))
 		if len(all) != 2 || envelopetest.As[membership.AskMember](&all[1].Envelope).Session != "session-of-ann" { // ann has a socket
-			t.Fatalf("sent %s", kinds(all))
+			t.Fatalf("messages = %s, want the reply and AskMember for ann", kinds(all))
 		}
 		if _, at := r.resume("ann", 9, 0); at == nil || !slices.Equal(offsets(t, at.Payload), []uint64{1}) {
-			t.Fatalf("attached %+v", at)
+			t.Fatalf("Attach = %+v, want a replay of push 1", at)
 		}
 	})
 }
 
-// wholeState returns the state for the entity that replaces the room's after a panic or a split. A copy has less: no open calls.
+// wholeState returns the state for the entity that replaces the room's after a panic or a network partition. A copy has less: no open
+// calls.
 func (r *rig) wholeState() state.Sections {
 	r.t.Helper()
 	var c state.Change
@@ -237,26 +238,26 @@ func TestRoom_ContinuesOnNewOwner(t *testing.T) {
 				defer next.Close()
 
 				if got := next.of(envelope.Position); len(got) != 1 || got[0].Offset != 70 || got[0].To != far {
-					t.Fatalf("the relays are told %+v", got)
+					t.Fatalf("Position messages = %+v, want one with offset 70", got)
 				}
 
 				_, f := next.ok("bob", "who", nil)
 				wantMembers(t, f, "bob", "cyn", "ann")
 				if f.Int("n") != 70 || f.Int("offset") != 70 {
-					t.Fatalf("n %d offset %d", f.Int("n"), f.Int("offset"))
+					t.Fatalf("n, offset = %d, %d, want 70, 70", f.Int("n"), f.Int("offset"))
 				}
 				if _, at := next.resume("bob", 9, 6); at == nil || len(offsets(t, at.Payload)) != 64 {
-					t.Fatal("the history did not come along")
+					t.Fatal("the new owner did not replay the 64 pushes of the history")
 				}
 
 				all, _ := next.ok("zed", "say", text("y"))
 				if got := kinds(all); got != "[push→far reply→player/zed]" {
-					t.Fatalf("sent %s", got)
+					t.Fatalf("messages = %s, want push, reply", got)
 				}
 
 				time.Sleep(6 * time.Second)
 				if n := next.position(); n != 72 {
-					t.Fatalf("the timer did not ring: %d", n)
+					t.Fatalf("offset after the timer = %d, want 72", n)
 				}
 			})
 		})
@@ -274,7 +275,7 @@ func TestEmptyRoom_IsEvicted(t *testing.T) {
 			r.Post(ack("ann", r.ref-1, r.ref))
 			time.Sleep(step.wait)
 			if n, _ := r.Workers.Entities(); n != step.rooms {
-				t.Errorf("%v after %s: %d rooms in memory", step.wait, step.event, n)
+				t.Errorf("%v after %s: %d rooms in memory, want %d", step.wait, step.event, n, step.rooms)
 			}
 		}
 	})
@@ -304,10 +305,10 @@ func TestReplay_HonorsPlayerLimit(t *testing.T) {
 		}
 
 		if missed, got := ask(50, 1000); missed || len(got) != 4 {
-			t.Errorf("missed %v, replayed %v", missed, got)
+			t.Errorf("within the limit: missed = %v, replay = %v, want false and four pushes", missed, got)
 		}
 		if missed, got := ask(51, 100); !missed || len(got) != 0 {
-			t.Errorf("missed %v, replayed %v", missed, got)
+			t.Errorf("over the limit: missed = %v, replay = %v, want true and no pushes", missed, got)
 		}
 	})
 }
@@ -322,12 +323,12 @@ func TestEmptyRoom_HasNoHistory(t *testing.T) {
 		r.ok("ann", "leave", nil)
 		r.home(func(_ *shard.Worker, h *Entity) {
 			if n := len(h.stream.Frames()); n > 0 || h.stream.Offset() != 4 {
-				t.Errorf("%d pushes are kept, the stream is at %d", n, h.stream.Offset())
+				t.Errorf("history = %d pushes, offset = %d, want 0, 4", n, h.stream.Offset())
 			}
 		})
 		for name := range r.Copy() {
 			if strings.HasPrefix(name, state.PushPrefix) {
-				t.Errorf("the copy has %q", name)
+				t.Errorf("the copy has %q, want no push sections", name)
 			}
 		}
 	})
@@ -342,10 +343,10 @@ func TestResume_RetryMissesNothing(t *testing.T) {
 			r.ok("ann", "say", text("more than the history has"))
 		}
 		if a, at := r.resume("bob", 50, 0); a.Event != "ok" || a.Flags != 0 || at != nil {
-			t.Errorf("the same socket: %+v %+v", a, at)
+			t.Errorf("resume on the same socket = %+v, Attach = %+v, want ok without flags or Attach", a, at)
 		}
 		if a, _ := r.resume("bob", 51, 0); a.Flags != envelope.FlagMissed {
-			t.Errorf("another socket has missed pushes: %+v", a)
+			t.Errorf("resume on another socket = %+v, want FlagMissed", a)
 		}
 	})
 }

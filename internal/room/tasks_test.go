@@ -22,14 +22,14 @@ func TestTask_NotifiesRoom(t *testing.T) {
 
 		r.Post(call("ann", 50, "go", part.NewMap().Text("text", "echo").Payload()))
 		if got := statuses(r); len(got) != 1 || got[0] != "ok" {
-			t.Fatalf("heard %q", got)
+			t.Fatalf("task statuses = %q, want one ok", got)
 		}
 
 		r.Post(call("ann", 60, "go", part.NewMap().Text("text", "late").Payload()))
 		r.Post(call("ann", 61, "stop", nil))
 		time.Sleep(time.Minute)
 		if got := statuses(r); len(got) != 0 {
-			t.Fatalf("of a task that it stopped: %q", got)
+			t.Fatalf("statuses of a canceled task = %q, want none", got)
 		}
 
 		r.Post(call("ann", 51, "go", part.NewMap().Text("text", "late").Payload()))
@@ -38,12 +38,12 @@ func TestTask_NotifiesRoom(t *testing.T) {
 
 		time.Sleep(5 * time.Millisecond)
 		if got := statuses(next); len(got) != 1 || got[0] != "le" { // unavailable
-			t.Fatalf("after a crash: %q", got)
+			t.Fatalf("status suffixes after a crash = %q, want that of one unavailable", got)
 		}
 
 		time.Sleep(time.Second)
 		if got := statuses(r); len(got) != 1 || got[0] != "le" {
-			t.Fatalf("heard %q", got)
+			t.Fatalf("status suffixes after the timeout = %q, want that of one unavailable", got)
 		}
 	})
 }

@@ -85,7 +85,7 @@ func tickCosts(t *testing.T, count int, isMap bool) (client, gateway, copied int
 		}
 		copied += r.Pair.Bytes()
 		if len(pushes) != ticks {
-			t.Errorf("%d ticks send %s", ticks, kinds(pushes))
+			t.Errorf("%d ticks sent %s, want one push each", ticks, kinds(pushes))
 		}
 	})
 	return client, gateway / ticks, copied / ticks
@@ -98,11 +98,11 @@ func TestTick_CostScalesWithChanges(t *testing.T) {
 		t.Logf("map: %t; bytes of a tick: %d to a client; of 500 and 2,000 things %d and %d to the gateway, %d and %d to the copy",
 			isMap, client, gateway, moreGateway, copied, moreCopied)
 		if client > 650 {
-			t.Errorf("a tick costs a client %d bytes", client)
+			t.Errorf("a tick costs a client %d bytes, want at most 650", client)
 		}
 		// Only the distances between the moving things need longer numbers: in the patch for the copy, two bytes for each.
 		if moreGateway > gateway+25 || moreCopied > copied+2*50 {
-			t.Error("the mesh pays for things that do not move")
+			t.Error("mesh traffic per tick grows with the number of unchanged objects")
 		}
 	}
 }
@@ -133,17 +133,17 @@ func TestView_SentInFullAfterLoss(t *testing.T) {
 			for _, e := range r.of(envelope.Push) {
 				push, _ := protocol.ParsePush(e.Payload[protocol.LengthSize:])
 				if _, err := mirror.Take(push.Payload); err != nil || e.Receivers() != "ann" {
-					t.Errorf("%s: to %q: %v", name, e.Receivers(), err)
+					t.Errorf("%s: receivers = %q, Take error = %v, want ann, nil", name, e.Receivers(), err)
 				}
 			}
 			if view := game.Payload(mirror.View()).Fields(); view.Int("tick") != 1 {
-				t.Errorf("%s: %v", name, view.Err())
+				t.Errorf("%s: the view's tick is not 1; error: %v", name, view.Err())
 			}
 		})
 	}
 }
 
-// gametest cannot show this, because it builds a part anew after each handler.
+// gametest cannot show this, because it builds a new part after each handler.
 func TestState_ResetToZeroIsPersisted(t *testing.T) {
 	run(t, func(t *testing.T, r *rig) {
 		r.games["club"].Room = forRuntime(game.RoomOf(
@@ -155,7 +155,7 @@ func TestState_ResetToZeroIsPersisted(t *testing.T) {
 		r.ok("ann", "join", nil)
 		r.ok("ann", "hit", nil)
 		if saved := r.Copy()[state.RoomPartSection]; string(saved) != "\x00" {
-			t.Errorf("the copy has %x lives", saved)
+			t.Errorf("state on the copy = %x, want 00", saved)
 		}
 	})
 }

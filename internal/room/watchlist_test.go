@@ -19,16 +19,16 @@ func TestWatchlist_ListsLargeRoomUntilMove(t *testing.T) {
 	run(t, func(t *testing.T, r *rig) {
 		for i := range largeRoomMembers {
 			if all := r.watched(); len(all) > 0 {
-				t.Fatalf("with %d members: %v", i, all)
+				t.Fatalf("watchlist with %d members = %v, want empty", i, all)
 			}
 			r.ok("p"+strconv.Itoa(i), "join", nil)
 		}
 		if got := r.watched()[topic]; !isSameStatus(&got, &Status{Members: largeRoomMembers}) {
-			t.Fatalf("%+v", got)
+			t.Fatalf("status = %+v, want largeRoomMembers members", got)
 		}
 		r.home(func(w *shard.Worker, h *Entity) { h.OnMoved(w) })
 		if all := r.watched(); len(all) > 0 {
-			t.Fatalf("after the move: %v", all)
+			t.Fatalf("watchlist after the move = %v, want empty", all)
 		}
 	})
 }
@@ -40,14 +40,14 @@ func TestWatchlist_ExplainsPendingCount(t *testing.T) {
 		r.Post(tallied(asked[0], 1, third(0), 1, "a"))
 		r.answerProbesFor(4 * collectTimeout) // two attempts fail
 		if got := r.watched()[topic]; got.WaitsFor != "node here" || !got.WaitingSince.Equal(began.Add(collectTimeout)) {
-			t.Fatalf("%+v", got)
+			t.Fatalf("status = %+v, want it to wait for node here since the first timeout", got)
 		}
 		asked = r.askedAgain()
 		for n := range 3 {
 			r.Post(tallied(asked[len(asked)-1], 1, third(n), 1, strconv.Itoa(n)))
 		}
 		if all := r.watched(); len(all) > 0 {
-			t.Fatalf("after the count: %v", all)
+			t.Fatalf("watchlist after the count = %v, want empty", all)
 		}
 	})
 }

@@ -33,7 +33,7 @@ func TestFanout_OneWriteForCrowd(t *testing.T) {
 		}
 		synctest.Wait()
 		if all[0].writes != 1 {
-			t.Errorf("%d further writes, want 1: a burst without an end must not hold the pushes back", all[0].writes)
+			t.Errorf("%d further writes, want 1: an endless burst must not delay pushes indefinitely", all[0].writes)
 		}
 	})
 }

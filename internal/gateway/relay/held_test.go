@@ -17,7 +17,7 @@ func (batch *gate) hold(ann *socket, offset uint64, replay []byte) {
 		Payload: replay})
 }
 
-// News has no offset. If it comes behind the last push that the state contains, the state may lack it.
+// An announcement has no offset. If it follows the last push that the state contains, it may be missing from the state.
 func TestHeldNewsIsNotLost(t *testing.T) {
 	relayed(t, func(t *testing.T, batch *gate) {
 		ann := &socket{t: t}
@@ -72,7 +72,7 @@ func TestState_BehindStreamForcesResume(t *testing.T) {
 		batch.hold(ann, 5, nil)
 		ann.want()
 		if ann.away == nil {
-			t.Error("the client never gets pushes 4 and 5")
+			t.Error("no GOAWAY for a client that missed pushes 4 and 5")
 		}
 	})
 }

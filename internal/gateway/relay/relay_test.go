@@ -39,7 +39,7 @@ func offsets(t *testing.T, frames []byte) (out []uint64) {
 		n := 4 + int(binary.BigEndian.Uint32(frames))
 		p, ok := protocol.ParsePush(frames[4:n])
 		if !ok {
-			t.Fatal("not a push")
+			t.Fatal("the frame is not PUSH")
 		}
 		out = append(out, p.Offset)
 		frames = frames[n:]
@@ -92,7 +92,7 @@ func (s *socket) take() (got []uint64, writes int) {
 func (s *socket) want(offsets ...uint64) {
 	s.t.Helper()
 	if got, _ := s.take(); !slices.Equal(got, offsets) {
-		s.t.Fatalf("got %v, want %v", got, offsets)
+		s.t.Fatalf("push offsets = %v, want %v", got, offsets)
 	}
 }
 
@@ -107,7 +107,7 @@ type gate struct {
 	asked   []uint64 // the offsets from which the relay asked the room for pushes
 	absent  []string // the absent members that the relay asked for
 
-	hasLostNamed bool // so said the last request
+	hasLostNamed bool // HasLostNamed of the last Resend request
 }
 
 func (batch *gate) Self() envelope.NodeID { return far }
@@ -129,7 +129,7 @@ func (batch *gate) Route(e *envelope.Envelope) error {
 	}
 
 	if e.Key != key || node != far {
-		batch.t.Errorf("routed %+v", e)
+		batch.t.Errorf("routed message = %+v, want one from this node to the room", e)
 	}
 	return nil
 }
@@ -223,7 +223,7 @@ func TestMembersGetTheStreamFromWhereTheyAre(t *testing.T) {
 		bob.want()
 
 		if q := batch.questions(); len(q) != 0 {
-			t.Fatalf("asked %v", q)
+			t.Fatalf("Resend offsets = %v, want none", q)
 		}
 	})
 }
@@ -323,12 +323,12 @@ func TestPushesThatComeTogetherAreOneWrite(t *testing.T) {
 		resume()
 		got, writes := ann.take()
 		if !slices.Equal(got, []uint64{1, 2, 3, 4, 5}) || writes != 1 {
-			t.Fatalf("ann got %v in %d writes", got, writes)
+			t.Fatalf("ann got %v in %d writes, want 1 to 5 in one write", got, writes)
 		}
 
 		got, writes = bob.take()
 		if !slices.Equal(got, []uint64{1, 0, 2, 0, 3, 0, 4, 0, 5, 0}) || writes != 1 {
-			t.Fatalf("bob got %v in %d writes", got, writes)
+			t.Fatalf("bob got %v in %d writes, want 1 to 5 and the announcements in one write", got, writes)
 		}
 	})
 }
@@ -339,12 +339,12 @@ func TestRelay_FillsGap(t *testing.T) {
 		batch.push(1, 3, 4)
 		ann.want(1)
 		if q := batch.questions(); !slices.Equal(q, []uint64{1}) {
-			t.Fatalf("asked from %v", q)
+			t.Fatalf("Resend offsets = %v, want [1]", q)
 		}
 
-		time.Sleep(3*requestInterval + time.Millisecond) // the answer is lost
+		time.Sleep(3*requestInterval + time.Millisecond) // the reply is lost
 		if q := batch.questions(); len(q) != 3 {
-			t.Fatalf("asked again %v", q)
+			t.Fatalf("Resend retries = %v, want three", q)
 		}
 
 		batch.tell(envelope.Skip, 1)
@@ -353,7 +353,7 @@ func TestRelay_FillsGap(t *testing.T) {
 		time.Sleep(time.Second)
 
 		if q := batch.questions(); len(q) != 0 {
-			t.Fatalf("asked for nothing: %v", q)
+			t.Fatalf("Resend offsets = %v, want none", q)
 		}
 	})
 }
@@ -364,7 +364,7 @@ func TestRelay_LastPushLost(t *testing.T) {
 		batch.push(1)
 		batch.tell(envelope.Position, 2)
 		if q := batch.questions(); !slices.Equal(q, []uint64{1}) {
-			t.Fatalf("asked from %v", q)
+			t.Fatalf("Resend offsets = %v, want [1]", q)
 		}
 		batch.tell(envelope.Skip, 1)
 		batch.push(2)
@@ -372,7 +372,7 @@ func TestRelay_LastPushLost(t *testing.T) {
 		batch.tell(envelope.Position, 2)
 		time.Sleep(time.Second)
 		if q := batch.questions(); len(q) != 0 {
-			t.Fatalf("asked for nothing: %v", q)
+			t.Fatalf("Resend offsets = %v, want none", q)
 		}
 	})
 }
@@ -384,10 +384,10 @@ func TestRelay_DisconnectsOnUnrecoverableGap(t *testing.T) {
 		bob := batch.attach("bob", 2, 90)
 		batch.tell(envelope.Skip, 90) // the history does not reach back
 		if ann.away == nil || *ann.away != protocol.CodeUnavailable {
-			t.Fatal("ann goes on with a hole")
+			t.Fatal("ann got no GOAWAY unavailable despite a gap")
 		}
 		if bob.away != nil {
-			t.Fatal("bob has everything")
+			t.Fatal("bob got GOAWAY without a gap")
 		}
 		batch.push(91)
 		bob.want(91)
@@ -400,7 +400,7 @@ func TestRelay_StreamRestart(t *testing.T) {
 		batch.push(1, 2, 3)
 		bob := batch.attach("bob", 2, 1)
 		if ann.away == nil {
-			t.Fatal("ann waits for a stream that is no more")
+			t.Fatal("ann got no GOAWAY after the stream restarted")
 		}
 		batch.push(2)
 		bob.want(2)
@@ -419,10 +419,10 @@ func TestRelay_Full(t *testing.T) {
 		resume()
 		got, _ := ann.take()
 		if len(got) == 0 || len(got) == many {
-			t.Fatalf("%d pushes went through", len(got))
+			t.Fatalf("delivered pushes = %d, want some but not all", len(got))
 		}
 		if q := batch.questions(); !slices.Equal(q, []uint64{uint64(len(got))}) {
-			t.Fatalf("asked from %v, after %d", q, len(got))
+			t.Fatalf("Resend offsets = %v, want [%d]", q, len(got))
 		}
 	})
 }
@@ -438,7 +438,7 @@ func TestRelay_FullReportsLostPushWithoutOffset(t *testing.T) {
 		}
 		resume()
 		if q := batch.questions(); len(q) != 1 || !batch.hasLostNamed {
-			t.Fatalf("asked from %v, for views: %t", q, batch.hasLostNamed)
+			t.Fatalf("Resend offsets = %v, HasLostNamed = %t, want one request with true", q, batch.hasLostNamed)
 		}
 	})
 }
@@ -450,7 +450,7 @@ func TestRelay_NoRecipients(t *testing.T) {
 		batch.relays.Handle(&envelope.Envelope{Kind: envelope.Detach, Topic: topic, Conn: 1, From: "ann"})
 		batch.relays.Handle(&envelope.Envelope{Kind: envelope.Attach, Topic: topic, Conn: 77, From: "gone", Offset: 3})
 		if q := batch.questions(); len(q) != 0 {
-			t.Fatalf("asked %v", q)
+			t.Fatalf("Resend offsets = %v, want none", q)
 		}
 	})
 }
@@ -466,11 +466,11 @@ func TestRelay_BoundsConnectionHistory(t *testing.T) {
 		r.attachMember(&e)
 		r.detachMember(e.Topic, e.Member(), e.Conn)
 		if r.detachedOffsets[1][e.Topic] != 7 {
-			t.Fatalf("%s is forgotten at once", e.Topic)
+			t.Fatalf("the offset of %s was not recorded on detach", e.Topic)
 		}
 	}
 
 	if n := len(r.detachedOffsets[1]); n > maxRememberedTopics || len(r.topics)+len(r.conns[1]) > 0 {
-		t.Errorf("%d topics of 100,000 are remembered", n)
+		t.Errorf("remembered topics = %d, want at most maxRememberedTopics and no subscriptions", n)
 	}
 }

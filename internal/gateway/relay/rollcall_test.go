@@ -37,7 +37,7 @@ func TestRelay_RequestsMissingMembers(t *testing.T) {
 		batch.roll(1, "", "mia", map[string]uint64{"ann": 1, "bob": 2, "cyn": 3}) // cyn's socket is gone
 		for range 3 {
 			if got := batch.askedFor(); !slices.Equal(got, []string{"player/bob"}) {
-				t.Fatalf("asked for %v", got)
+				t.Fatalf("AskAttach members = %v, want [player/bob]", got)
 			}
 			time.Sleep(requestInterval)
 		}
@@ -46,7 +46,7 @@ func TestRelay_RequestsMissingMembers(t *testing.T) {
 		batch.askedFor()
 		time.Sleep(3 * requestInterval)
 		if got := batch.askedFor(); len(got) > 0 {
-			t.Fatalf("asked for %v, who is here", got)
+			t.Fatalf("AskAttach members = %v, want none", got)
 		}
 
 		batch.roll(1, "", "mia", map[string]uint64{"bob": 2}) // ann has left, and the relay was not told; zoe is on another page
@@ -73,12 +73,12 @@ func TestRelay_StopsRequestingNonMembers(t *testing.T) {
 		batch.askedFor()
 		time.Sleep(3 * requestInterval)
 		if got := batch.askedFor(); len(got) > 0 {
-			t.Fatalf("asked for %v", got)
+			t.Fatalf("AskAttach members = %v, want none", got)
 		}
 	})
 }
 
-// Messages of a room's owner that another has replaced are ignored, in whatever order they arrive.
+// Messages from a room's former owner are ignored, in whatever order they arrive.
 func TestRelay_FollowsNewestOwner(t *testing.T) {
 	relayed(t, func(t *testing.T, batch *gate) {
 		ann := batch.attach("ann", 1, 4)
@@ -94,7 +94,7 @@ func TestRelay_FollowsNewestOwner(t *testing.T) {
 		push(2, 6)
 		ann.want(5, 6)
 		if ann.away != nil || len(batch.questions()) > 0 {
-			t.Error("an old home was heeded")
+			t.Error("a message from a former owner caused GOAWAY or Resend")
 		}
 	})
 }
@@ -105,22 +105,22 @@ func TestRelay_RequestsAfterReconnect(t *testing.T) {
 		batch.push(5)
 		batch.relays.Linked(func(of string) bool { return of != topic })
 		if got := batch.questions(); len(got) > 0 {
-			t.Fatalf("asked for what comes after %v", got)
+			t.Fatalf("Resend offsets after an unrelated reconnect = %v, want none", got)
 		}
 		batch.relays.Linked(func(of string) bool { return of == topic })
 		if got := batch.questions(); !slices.Equal(got, []uint64{5}) {
-			t.Fatalf("asked for what comes after %v", got)
+			t.Fatalf("Resend offsets = %v, want [5]", got)
 		}
 		batch.tell(envelope.Skip, 5) // no push is missing
 		ann.want(5)
 		if ann.away != nil {
-			t.Error("sent away for nothing")
+			t.Error("ann got GOAWAY without a gap")
 		}
 	})
 }
 
-// The room says that no socket here is a member's. If its stream is behind the one that the relay knows, the stream began again, and the
-// clients of the old stream are told.
+// The roll call lists no members on this node. If its offset is behind the relay's, the stream has restarted, and the clients of the
+// old stream get GOAWAY.
 func TestMembersOfARoomThatBeganAnew(t *testing.T) {
 	for offset, away := range map[uint64]bool{4: false, 1: true} {
 		relayed(t, func(t *testing.T, batch *gate) {
@@ -130,7 +130,7 @@ func TestMembersOfARoomThatBeganAnew(t *testing.T) {
 			ann.mu.Lock()
 			defer ann.mu.Unlock()
 			if (ann.away != nil) != away {
-				t.Errorf("at %d: sent away %v", offset, ann.away)
+				t.Errorf("roll call at offset %d: GOAWAY = %v, want one: %v", offset, ann.away, away)
 			}
 		})
 	}
@@ -159,10 +159,10 @@ func TestRelay_BatchesAttachesInJoinBurst(t *testing.T) {
 		batch.relays.Handle(home.AttachAll(far, map[string]uint64{"bob": 2, "cyn": 3}, 4))
 		batch.relays.Handle(new(home.Push(5, protocol.AppendPush(nil, topic, 5, "said", nil))))
 		ann.want(5)
-		bob.want() // the answer to join comes first
+		bob.want() // the reply to join comes first
 
 		if asked := batch.askedFor(); len(asked) > 0 {
-			t.Fatalf("asked for %v, want nobody", asked)
+			t.Fatalf("AskAttach members = %v, want none", asked)
 		}
 
 		batch.relays.ReleaseStream(2, topic, 4)

@@ -43,7 +43,7 @@ func TestSet_MatchesSortedMapWithCopy(t *testing.T) {
 
 		var loaded Set
 		if err := copied.Apply(c.Append(nil)); err != nil || loaded.Load(copied) != 0 || loaded.Bytes() != s.Bytes() {
-			t.Fatalf("round %d: the copy has %d bytes of %d: %v", round, loaded.Bytes(), s.Bytes(), err)
+			t.Fatalf("round %d: Bytes of the copy = %d, want %d; error: %v", round, loaded.Bytes(), s.Bytes(), err)
 		}
 
 		want := slices.SortedFunc(maps.Values(model), compareByRank)
