@@ -140,7 +140,7 @@ func startStop(t *testing.T, f *fake, change func(*Options)) (url string, stop f
 					t.Error(err)
 				}
 			case <-time.After(time.Minute):
-				t.Error("Run does not return")
+				t.Error("Run did not return within a minute of cancellation")
 			}
 		})
 	}
@@ -226,28 +226,28 @@ func TestResourcesAreAsDocumented(t *testing.T) {
 	}
 
 	if got := fmt.Sprint(f.done); got != "[drain a forget b kick ann close chat:lobby]" {
-		t.Errorf("done: %s", got)
+		t.Errorf("executed actions = %s, want one drain, forget, kick and close", got)
 	}
 	if _, body := do(t, "GET", url+"/"); !strings.Contains(body, "console/console.js") {
-		t.Errorf("/ is not the console: %.80s", body)
+		t.Errorf("GET / = %.80s, want the console", body)
 	}
 }
 
 func TestReadyzTellsWhyNot(t *testing.T) {
 	url := start(t, &fake{degraded: []string{"store is down"}}, nil)
 	if status, body := do(t, "GET", url+"/readyz"); status != 503 || !strings.Contains(body, "waiting for 3 nodes") {
-		t.Errorf("%d %s", status, body)
+		t.Errorf("GET /readyz = %d %s, want 503 with the reason", status, body)
 	}
 	if status, body := do(t, "GET", url+"/readyz", "Accept", "text/plain"); status != 503 ||
 		body != "not ready\nwaiting for 3 nodes, 1 met\ndegraded: store is down\n" {
-		t.Errorf("%d %q", status, body)
+		t.Errorf("GET /readyz as text = %d %q, want 503 with one reason per line", status, body)
 	}
 }
 
 func TestStoreDownKeepsReady(t *testing.T) {
 	url := start(t, &fake{ready: true, degraded: []string{"store is down"}}, nil)
 	if status, body := do(t, "GET", url+"/readyz"); status != 200 || !strings.Contains(body, `"degraded":["store is down"]`) {
-		t.Errorf("%d %s", status, body)
+		t.Errorf("GET /readyz = %d %s, want 200 with the store listed as degraded", status, body)
 	}
 }
 
@@ -261,7 +261,7 @@ func TestMetricsCountEveryOutcome(t *testing.T) {
 	for _, want := range []string{`gamed_admin_requests_total{outcome="request"} 1`, `{outcome="refused"} 1`, `{outcome="failed"} 1`,
 		`{outcome="ok"} 0`, "gamed_admin_streams 0", "# EOF"} {
 		if !strings.Contains(body, want) {
-			t.Errorf("no %s in\n%s", want, body)
+			t.Errorf("metrics are missing %s:\n%s", want, body)
 		}
 	}
 }
@@ -293,7 +293,7 @@ func TestOtherPagesAreRefused(t *testing.T) {
 	}
 
 	if len(f.done) != 1 {
-		t.Errorf("done: %v", f.done)
+		t.Errorf("executed actions = %v, want only the same-origin drain", f.done)
 	}
 }
 
@@ -310,7 +310,7 @@ func TestTokenOnLoopbackIsForChanges(t *testing.T) {
 		{"GET", "/debug/pprof/symbol", "", 401},
 	} {
 		if status, body := do(t, tc.method, url+tc.path, "Authorization", "Bearer "+tc.token); status != tc.status {
-			t.Errorf("%+v: %d %s", tc, status, body)
+			t.Errorf("%+v: response = %d %s, want %d", tc, status, body, tc.status)
 		}
 	}
 }
@@ -339,7 +339,7 @@ func TestBeyondLoopbackNeedsATokenForReadsToo(t *testing.T) {
 	}
 
 	if got, _ := do(t, "GET", url+"/metrics", "Authorization", "Bearer s3cret"); got != 200 {
-		t.Errorf("with the token: %d", got)
+		t.Errorf("GET /metrics with a token = %d, want 200", got)
 	}
 }
 
@@ -348,9 +348,9 @@ func TestRefusesToBindBeyondLoopbackWithoutToken(t *testing.T) {
 	opt := Options{Addr: "0.0.0.0:0", Source: &fake{}, Gatherer: reg, Registerer: reg, Log: slog.New(slog.DiscardHandler)}
 	if s, err := New(opt); err == nil {
 		s.Close()
-		t.Fatal("bound")
+		t.Fatal("New on 0.0.0.0 without tokens succeeded, want an error")
 	} else if !strings.Contains(err.Error(), "token") {
-		t.Error(err)
+		t.Errorf("New = %v, want an error that mentions tokens", err)
 	}
 
 	opt.Insecure = true
@@ -369,11 +369,11 @@ func TestRefusesToBindBeyondLoopbackWithoutToken(t *testing.T) {
 
 	opt.Registerer, opt.Addr = prometheus.NewRegistry(), first.Addr().String()
 	if _, err := New(opt); err == nil || !strings.Contains(err.Error(), "--admin") {
-		t.Errorf("a taken port: %v", err)
+		t.Errorf("New on a port in use = %v, want an error that mentions --admin", err)
 	}
 }
 
-// events reads a stream until n events have come.
+// events reads n events from a stream.
 func events(t *testing.T, url string, n int, header ...string) []Event {
 	t.Helper()
 	req, err := http.NewRequestWithContext(t.Context(), "GET", url, nil)
@@ -391,7 +391,7 @@ func events(t *testing.T, url string, n int, header ...string) []Event {
 	defer res.Body.Close()
 
 	if ct := res.Header.Get("Content-Type"); ct != "text/event-stream" {
-		t.Fatalf("content type %q", ct)
+		t.Fatalf("Content-Type = %q, want text/event-stream", ct)
 	}
 
 	var out []Event
@@ -416,17 +416,17 @@ func TestEventStreamGivesOldAndNewOnceEach(t *testing.T) {
 
 	got := events(t, url+"/api/v1/events/stream", 3)
 	if len(got) != 3 || got[0].Kind != "one" || got[2].Kind != "three" || got[2].Seq != 3 {
-		t.Errorf("%+v", got)
+		t.Errorf("events = %+v, want one, two and three", got)
 	}
 	if got := events(t, url+"/api/v1/events/stream?after=1", 1, "Last-Event-ID", "2"); len(got) != 1 || got[0].Kind != "three" {
-		t.Errorf("resumed: %+v", got)
+		t.Errorf("events after Last-Event-ID 2 = %+v, want only event three", got)
 	}
 }
 
 func TestStatsStreamRepeats(t *testing.T) {
 	url := start(t, &fake{}, nil)
 	if got := events(t, url+"/api/v1/stats/stream", 3); len(got) != 3 || got[2].Node != "a" {
-		t.Errorf("%+v", got)
+		t.Errorf("stats = %+v, want 3 samples from node a", got)
 	}
 }
 
@@ -442,19 +442,19 @@ func TestStreamsAreBoundedAndGivenBack(t *testing.T) {
 	}
 
 	if status, body := do(t, "GET", url+"/api/v1/stats/stream"); status != 503 || !strings.Contains(body, "at most 64") {
-		t.Errorf("%d %s", status, body)
+		t.Errorf("stream over the limit = %d %s, want 503 with the limit", status, body)
 	}
 	for _, b := range bodies {
 		b.Close()
 	}
 
-	await(t, "streams to be given back", func() bool {
+	await(t, "all streams to be released", func() bool {
 		_, body := do(t, "GET", url+"/metrics")
 		return strings.Contains(body, "gamed_admin_streams 0")
 	})
 }
 
-// await is testkit.Await, which imports this package.
+// await stands in for testkit.Await, because importing testkit would be an import cycle.
 func await(t *testing.T, what string, cond func() bool) {
 	t.Helper()
 	tick := time.NewTicker(5 * time.Millisecond)
@@ -476,7 +476,7 @@ func TestRunEndsOpenStreams(t *testing.T) {
 	defer res.Body.Close()
 	stop()
 	if _, err := io.ReadAll(res.Body); err != nil {
-		t.Errorf("the stream broke off instead of ending: %v", err)
+		t.Errorf("reading the stream after shutdown = %v, want a clean EOF", err)
 	}
 }
 
@@ -490,7 +490,7 @@ func TestChangesAreAudited(t *testing.T) {
 
 	for _, want := range []string{"audit=true", "action=kick", "target=ann", "remote=127.0.0.1"} {
 		if !strings.Contains(log.String(), want) {
-			t.Errorf("no %s in %s", want, log.String())
+			t.Errorf("audit log is missing %s:\n%s", want, log.String())
 		}
 	}
 }

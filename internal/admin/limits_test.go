@@ -13,7 +13,7 @@ import (
 )
 
 // TestIdleCrowd: many connections send nothing, or only requests that need no token. They use only a limited number of file descriptors.
-// Meanwhile health checks are answered, and the stream of somebody with a token continues.
+// Meanwhile health checks succeed, and an authenticated stream stays open.
 func TestIdleCrowd(t *testing.T) {
 	ln, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
@@ -56,13 +56,13 @@ func TestIdleCrowd(t *testing.T) {
 		}
 		if i%100 == 0 {
 			if status, body := do(t, "GET", url+"/readyz"); status != 200 {
-				t.Fatalf("a probe among %d idle connections: %d %s", i, status, body)
+				t.Fatalf("GET /readyz with %d idle connections = %d %s, want 200", i, status, body)
 			}
 		}
 	}
 
-	await(t, "exactly as many connections as one address may have", func() bool {
-		dial() // the server may have given back the slot of the last request only now
+	await(t, "the connection count to equal the per-address limit", func() bool {
+		dial() // the server may only just have released the previous request's slot
 		_, body := do(t, "GET", url+"/metrics", "Authorization", "Bearer watch")
 		return strings.Contains(body, fmt.Sprintf("gamed_admin_connections %d\n", maxConnsPerAddr))
 	})
@@ -71,7 +71,7 @@ func TestIdleCrowd(t *testing.T) {
 	for {
 		line, err := stream.ReadString('\n')
 		if err != nil {
-			t.Fatalf("the stream ended: %v", err)
+			t.Fatalf("the authenticated stream was closed: %v", err)
 		}
 		if strings.Contains(line, "node_joined") {
 			break
@@ -79,7 +79,7 @@ func TestIdleCrowd(t *testing.T) {
 	}
 }
 
-// TestRebinding: without tokens, the port refuses every Host name that a stranger can own, whatever address it listens on.
+// Without tokens, the port rejects every Host name that an attacker could register for DNS rebinding, on any listen address.
 func TestRebinding(t *testing.T) {
 	ln, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
@@ -100,12 +100,12 @@ func TestRebinding(t *testing.T) {
 			t.Errorf("POST to %s: %d %s, want %d", host, got, body, want)
 		}
 		if got, _ := do(t, "GET", url+"/api/v1/members", header...); (got == 200) != (want == 202) {
-			t.Errorf("GET from %s: %d", host, got)
+			t.Errorf("GET with Host %s = %d, want success: %t", host, got, want == 202)
 		}
 	}
 }
 
-// TestWithdrawnToken: streams end when their token is removed.
+// Streams are closed when their token is revoked.
 func TestWithdrawnToken(t *testing.T) {
 	t.Run("loopback", func(t *testing.T) { withdrawToken(t, func(l net.Listener) net.Listener { return l }) })
 	t.Run("beyond", func(t *testing.T) { withdrawToken(t, func(l net.Listener) net.Listener { return beyond{l} }) })
@@ -134,7 +134,7 @@ func withdrawToken(t *testing.T, wrap func(net.Listener) net.Listener) {
 		req.Header.Set("Authorization", "Bearer watch")
 		res, err := client.Do(req)
 		if err != nil || res.StatusCode != 200 {
-			t.Fatal(res, err)
+			t.Fatalf("GET %s/stream = %v, %v, want 200", path, res, err)
 		}
 		defer res.Body.Close()
 		bodies = append(bodies, res.Body)
@@ -142,13 +142,13 @@ func withdrawToken(t *testing.T, wrap func(net.Listener) net.Listener) {
 
 	withdrawn.Store(true)
 	for _, b := range bodies {
-		if _, err := io.Copy(io.Discard, b); err != nil { // client has a timeout, so this ends
-			t.Errorf("the stream did not end: %v", err)
+		if _, err := io.Copy(io.Discard, b); err != nil { // the client's timeout bounds this read
+			t.Errorf("reading the stream after revocation = %v, want a clean EOF", err)
 		}
 	}
 }
 
-// TestSlowRequests: requests that are allowed but never end cannot take the slots of health checks.
+// Authorized requests that hang must not starve health checks of connection slots.
 func TestSlowRequests(t *testing.T) {
 	f := &stalled{fake: &fake{ready: true}, entered: make(chan struct{})}
 	url := start(t, f.fake, func(o *Options) { o.Source = f })
@@ -163,11 +163,11 @@ func TestSlowRequests(t *testing.T) {
 	}
 
 	if status, body := do(t, "GET", url+"/readyz"); status != 200 {
-		t.Errorf("a probe: %d %s", status, body)
+		t.Errorf("GET /readyz = %d %s, want 200", status, body)
 	}
 }
 
-// stalled is a Source whose Members answers only when the request has ended.
+// stalled is a Source whose Members blocks until the request is canceled.
 type stalled struct {
 	*fake
 	entered chan struct{}
@@ -182,6 +182,6 @@ func (s *stalled) Members(ctx context.Context) []Member {
 // The command line may contain the password of the database.
 func TestCommandLineIsNotShown(t *testing.T) {
 	if status, body := do(t, "GET", start(t, &fake{}, nil)+"/debug/pprof/cmdline"); status != 404 {
-		t.Errorf("%d %s", status, body)
+		t.Errorf("GET /debug/pprof/cmdline = %d %s, want 404", status, body)
 	}
 }

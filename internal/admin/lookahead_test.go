@@ -13,7 +13,7 @@ func verdictOf(members ...Member) Verdict {
 
 func TestMemoryMustHoldAFailover(t *testing.T) {
 	for _, tc := range []struct {
-		usedMiB  []uint64 // of 1000
+		usedMiB  []uint64 // per node, out of 1000 MiB
 		findings int
 	}{
 		{[]uint64{800}, 0},
@@ -29,7 +29,7 @@ func TestMemoryMustHoldAFailover(t *testing.T) {
 			members = append(members, Member{Node: fmt.Sprint("n", i), State: "alive", Memory: used << 20, MemoryCapacity: 1000 << 20})
 		}
 		if v := verdictOf(members...); len(v.Findings) != tc.findings {
-			t.Errorf("%v: %+v", tc.usedMiB, v.Findings)
+			t.Errorf("%v MiB used: findings = %+v, want %d", tc.usedMiB, v.Findings, tc.findings)
 		}
 	}
 }
@@ -38,7 +38,7 @@ func TestFailover_ExcludesDrainedNode(t *testing.T) {
 	half := Member{Node: "a", State: "alive", Memory: 500 << 20, MemoryCapacity: 1000 << 20}
 	drained := Member{Node: "c", State: "draining", Memory: 20 << 20, MemoryCapacity: 1000 << 20}
 	if got := diagnoseFailoverMemory([]Member{half, half, drained}); len(got) != 2 || !strings.Contains(got[0].Todo, "1177 MiB") {
-		t.Errorf("%+v", got)
+		t.Errorf("findings = %+v, want 2 that recommend 1177 MiB", got)
 	}
 }
 
@@ -46,7 +46,7 @@ func TestUpgrade_IsInformational(t *testing.T) {
 	v := verdictOf(Member{Node: "a", State: "alive", Settings: map[string]string{SettingVersion: "1", SettingGames: "chat"}},
 		Member{Node: "b", State: "alive", Settings: map[string]string{SettingVersion: "2", SettingGames: "bank,chat", "new": "on"}})
 	if v.Level != Well || len(v.Notes) != 2 {
-		t.Errorf("%+v", v)
+		t.Errorf("verdict = %+v, want healthy with 2 notes", v)
 	}
 }
 
@@ -55,25 +55,25 @@ func TestIgnore_AppliesOnlyToWarnings(t *testing.T) {
 		v := verdictOf(Member{Node: "a", State: "alive", Findings: []Finding{{Level: level, Kind: KindCertificates}}})
 		v.IgnoreWarnings([]FindingKind{KindDisk})
 		if v.Level != level {
-			t.Errorf("another kind was ignored: %+v", v)
+			t.Errorf("verdict after ignoring another kind = %+v, want level %s", v, level)
 		}
 
 		v.IgnoreWarnings([]FindingKind{KindCertificates})
 		if v.Level != want {
-			t.Errorf("%s: %+v", level, v)
+			t.Errorf("verdict after ignoring a %s finding = %+v, want level %s", level, v, want)
 		}
 	}
 }
 
-// Whoever can send gossip can invent nodes. They never get a link, so the table never lists them.
+// Anyone who can send gossip can forge nodes. They never get a link, so the table never lists them.
 func TestInventedNodesDoNotChangeTheVerdict(t *testing.T) {
 	v := verdictOf(Member{Node: "a", State: "alive", Role: "leader"}, Member{Node: "x", State: "suspect"}, Member{Node: "y", State: "suspect"})
 	if v.Level != Well || len(v.Notes) != 1 || !strings.HasPrefix(v.Survives, "1 node:") {
-		t.Errorf("%+v", v)
+		t.Errorf("verdict = %+v, want a healthy cluster of 1 node, with 1 note", v)
 	}
 
 	v = verdictOf(Member{Node: "a", State: "alive", Role: "leader"}, Member{Node: "b", State: "suspect", Role: "learner"})
 	if v.Level == Well {
-		t.Errorf("a member without a link: %+v", v)
+		t.Errorf("verdict with a suspect learner = %+v, want unhealthy", v)
 	}
 }

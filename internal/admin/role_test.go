@@ -23,7 +23,7 @@ func crew(token string) (Bearer, bool) {
 	return b, ok
 }
 
-// memo is a log that may be read while it is written.
+// memo is a log buffer that is safe for concurrent use.
 type memo struct {
 	mu sync.Mutex
 	b  bytes.Buffer
@@ -41,7 +41,7 @@ func (m *memo) String() string {
 	return m.b.String()
 }
 
-// TestRoles: what each role may do beyond loopback. Every change leaves a line in the log that says who made it.
+// TestRoles checks each role's permissions on a non-loopback address. The audit log records who made each change.
 func TestRoles(t *testing.T) {
 	ln, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
@@ -77,7 +77,7 @@ func TestRoles(t *testing.T) {
 	}
 
 	if len(f.done) != 2 {
-		t.Errorf("done: %v", f.done)
+		t.Errorf("executed actions = %v, want 2 drains", f.done)
 	}
 
 	text := log.String()
@@ -85,13 +85,13 @@ func TestRoles(t *testing.T) {
 		"refused\" audit=true path=/api/v1/nodes/a/drain by=vera role=viewer",
 		"change\" audit=true action=drain target=a by=otto role=operator", "change\" audit=true action=drain target=a by=ada role=admin"} {
 		if !strings.Contains(text, want) {
-			t.Errorf("the log lacks %s", want)
+			t.Errorf("audit log is missing %s", want)
 		}
 	}
 
 	for _, token := range []string{"operate", "s3cret", "wrong"} {
 		if strings.Contains(text, token+" ") || strings.Contains(text, "Bearer") {
-			t.Errorf("the log shows token %q:\n%s", token, text)
+			t.Errorf("log leaks the token %q:\n%s", token, text)
 		}
 	}
 
@@ -99,18 +99,18 @@ func TestRoles(t *testing.T) {
 		do(t, "POST", url+"/api/v1/nodes/a/drain", "Authorization", "Bearer x")
 	}
 	if n := strings.Count(log.String(), "refused"); n > 200 {
-		t.Errorf("%d lines of refusals: the log can be filled", n)
+		t.Errorf("logged rejections = %d, want at most 200", n)
 	}
 }
 
 func TestRoleNames(t *testing.T) {
 	known := []Role{Viewer, Operator, Admin, Backend, Backup}
 	if got, want := fmt.Sprint(known), fmt.Sprint(auth.OperatorRoles); got != want {
-		t.Errorf("the roles are %s, the file of tokens has %s", got, want)
+		t.Errorf("roles = %s, want %s as in auth.OperatorRoles", got, want)
 	}
 	for _, unknown := range []Role{"", "nobody", "root", "Admin"} {
 		if slices.ContainsFunc(known, unknown.includes) {
-			t.Errorf("the role %q may do something", unknown)
+			t.Errorf("unknown role %q has permissions, want none", unknown)
 		}
 	}
 }
@@ -131,7 +131,7 @@ func (f *fake) PlayerState(context.Context, string) (map[string]json.RawMessage,
 	return nil, nil
 }
 
-// A viewer needs no token on loopback. Players' data needs one even there, and the log says who has seen it.
+// A viewer needs no token on loopback. Player data requires one even there, and the audit log records each access.
 func TestPlayersDataNeedsARole(t *testing.T) {
 	ln, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
@@ -157,7 +157,7 @@ func TestPlayersDataNeedsARole(t *testing.T) {
 		refused, _ := do(t, tc.method, url, "Authorization", "Bearer "+tc.refused)
 		allowed, _ := do(t, tc.method, url, "Authorization", "Bearer "+tc.allowed)
 		if [3]int{without, refused, allowed} != [3]int{401, 403, 200} || !strings.Contains(log.String(), tc.logged) {
-			t.Errorf("%s: %d, %d, %d; the log has:\n%s", tc.path, without, refused, allowed, log)
+			t.Errorf("%s: statuses = %d, %d, %d, want 401, 403, 200 and an audit entry; log:\n%s", tc.path, without, refused, allowed, log)
 		}
 	}
 }

@@ -36,7 +36,7 @@ func TestSupervisionAndDeadLetters(t *testing.T) {
 	} {
 		status, body := do(t, http.MethodGet, base+"/api/v1/"+strings.ReplaceAll(path, " ", "+"))
 		if status != want.status || !strings.Contains(body, want.body) {
-			t.Errorf("%s: %d %s", path, status, body)
+			t.Errorf("GET %s = %d %s, want %d with %s", path, status, body, want.status, want.body)
 		}
 	}
 }
@@ -49,45 +49,45 @@ func TestVerdictCoversOtherNodes(t *testing.T) {
 	members := []Member{{Node: "a", State: "alive"}, {Node: "b", State: "alive", Findings: theirs}}
 	v := NewVerdict(Readiness{Ready: true}, members, Table{Partitions: []Partition{{Owner: "a", Copies: []string{"b"}}}}, nil)
 	if v.Level != Warning || len(v.Notes) != 1 || len(v.Findings) != 3 || v.Findings[2].Text != "node b: the disk is full" {
-		t.Errorf("%+v", v)
+		t.Errorf("verdict = %+v, want a warning with 1 note and node b's 3 findings", v)
 	}
 }
 
-// A large room is shown and is no trouble. A count that has waited for long is one.
+// A large room is listed without a warning. A room whose tally is stuck causes one.
 func TestVerdictNamesRooms(t *testing.T) {
 	table := Table{Partitions: []Partition{{Owner: "a", Copies: []string{"b"}}}}
 	members := []Member{{Node: "a", State: "alive", Rooms: []Room{{Topic: "chat:x", Members: 40000}}},
 		{Node: "b", State: "alive", Rooms: []Room{{Topic: "trivia:x", Members: 3, WaitingSeconds: stuckSeconds - 1, WaitsFor: "node a"}}}}
 	if v := NewVerdict(Readiness{Ready: true}, members, table, nil); v.Level != Well || len(v.Rooms) != 2 || v.Rooms[0].Topic != "trivia:x" {
-		t.Errorf("%+v", v)
+		t.Errorf("verdict = %+v, want healthy with 2 rooms, trivia:x first", v)
 	}
 
 	members[1].Rooms[0].WaitingSeconds++
 	v := NewVerdict(Readiness{Ready: true}, members, table, nil)
 	if v.Level != Warning || v.Findings[0].Text != "trivia:x (3 members) is stuck: it has waited 10 s for node a" {
-		t.Errorf("%+v", v)
+		t.Errorf("verdict = %+v, want a warning that trivia:x is stuck", v)
 	}
 }
 
-// The other nodes do its work, so no player is affected, whichever node is asked.
 func TestVerdict_ShowsEvidenceForSlowNode(t *testing.T) {
 	for _, isAiling := range []bool{true, false} {
 		var text string
 		members := []Member{{Node: "c", State: "alive", IsAiling: isAiling, Slow: "800 ms"}}
 		addMemberFindings(members, func(_ Level, _, format string, args ...any) { text += fmt.Sprintf(format, args...) })
 		if !strings.HasPrefix(text, "node c is") || !strings.HasSuffix(text, "800 ms") {
-			t.Errorf("ailing %v: finding = %q, want the node and the evidence", isAiling, text)
+			t.Errorf("IsAiling=%v: finding = %q, want the node and the evidence", isAiling, text)
 		}
 	}
 }
 
+// An unhealthy node causes only a warning, whichever node is queried, because the other nodes take over its work.
 func TestVerdictNamesAnAilingNode(t *testing.T) {
 	table := Table{Partitions: []Partition{{Owner: "a", Copies: []string{"b"}}}}
 	members := []Member{{Node: "a", State: "alive"}, {Node: "b", State: "alive"},
 		{Node: "c", State: "alive", IsAiling: true, IsAsked: true, Findings: []Finding{{Level: Critical, Text: "its log is not saved"}}}}
 	v := NewVerdict(Readiness{Reasons: []string{"it is left out"}}, members, table, nil)
 	if v.Level != Warning || v.Title != "Node c is ailing" {
-		t.Errorf("%+v", v)
+		t.Errorf("verdict = %+v, want a warning whose title names node c", v)
 	}
 }
 
@@ -98,6 +98,6 @@ func TestVerdict_IgnoresForeignNode(t *testing.T) {
 		{Name: "connections", Limit: 10, Used: 1, Refusing: "raise it"}, {Name: "connections_before_hello", Limit: 5, Used: 5},
 		{Name: "tls_handshakes", Limit: 5, Used: 5}}
 	if v := NewVerdict(Readiness{Ready: true}, members, table, limits); v.Level != Well || len(v.Notes) != 5 {
-		t.Errorf("%+v", v)
+		t.Errorf("verdict = %+v, want healthy with 5 notes", v)
 	}
 }

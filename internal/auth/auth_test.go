@@ -33,7 +33,7 @@ func mustKey(t testing.TB, alg, id string) *Key {
 	return k
 }
 
-// ring returns a keyring of the cluster "show" whose clock stands at noon.
+// ring returns a keyring for the cluster "show" with its clock fixed at noon.
 func ring(keys ...*Key) *Keyring {
 	r := &Keyring{trust: Trust{Cluster: "show"}, now: func() time.Time { return noon }}
 	r.setFileKeys(keys)
@@ -49,7 +49,7 @@ func mustMint(t testing.TB, k *Key, cluster string, c Claims, life time.Duration
 	return s
 }
 
-// signed returns a token as another program might make it.
+// signed returns a token as a third-party issuer might sign it.
 func signed(t testing.TB, m jwt.SigningMethod, key any, header, body map[string]any) string {
 	t.Helper()
 	tok := jwt.NewWithClaims(m, jwt.MapClaims(body))
@@ -76,24 +76,24 @@ func TestTokensOfBothAlgorithms(t *testing.T) {
 		for _, r := range []*Keyring{ring(k), ring(other, k)} {
 			got, code, err := r.Check(mustMint(t, k, "show", Claims{Player: "ann", Role: "host"}, time.Hour))
 			if err != nil || code != "" || withoutTimes(got) != (Claims{Player: "ann", Role: "host"}) {
-				t.Errorf("%s: %+v %q %v", alg, got, code, err)
+				t.Errorf("%s: Check = %+v, %q, %v, want ann with the role host", alg, got, code, err)
 			}
 		}
 
 		if pub := k.Public(); alg == EdDSA {
 			if _, _, err := ring(pub).Check(mustMint(t, k, "show", Claims{Player: "ann"}, time.Hour)); err != nil {
-				t.Errorf("the public half does not check: %v", err)
+				t.Errorf("Check with the public key = %v, want nil", err)
 			}
 			if _, err := Mint(pub, "show", Claims{Player: "ann"}, noon, noon.Add(1)); err == nil {
-				t.Error("the public half signs")
+				t.Error("Mint with the public key succeeded, want an error")
 			}
 		} else if pub != nil {
-			t.Error("a shared secret has a public half")
+			t.Error("Public of a symmetric key is not nil, want nil")
 		}
 	}
 }
 
-// TestTokensThatAreRefused: in each token exactly one thing is wrong.
+// Each case differs from a valid token in the way that its name describes.
 func TestTokensThatAreRefused(t *testing.T) {
 	hs := mustKey(t, HS256, "hs")
 	ed := mustKey(t, EdDSA, "ed")
@@ -116,7 +116,7 @@ func TestTokensThatAreRefused(t *testing.T) {
 		return signed(t, jwt.SigningMethodHS256, hs.signer.([]byte), kid("hs"), good(change))
 	}
 	if _, _, err := r.Check(mint(nil)); err != nil {
-		t.Fatalf("the good one is refused: %v", err)
+		t.Fatalf("Check of the valid token = %v, want nil", err)
 	}
 
 	const bad, expired = protocol.CodeBadToken, protocol.CodeExpiredToken
@@ -164,19 +164,19 @@ func TestTokensThatAreRefused(t *testing.T) {
 	} {
 		c, code, err := r.Check(tc.token)
 		if code != tc.want || (err == nil) != (tc.want == "") || err != nil && c != (Claims{}) {
-			t.Errorf("%s: %+v %q %v, want %q", name, c, code, err, tc.want)
+			t.Errorf("%s: Check = %+v, %q, %v, want code %q", name, c, code, err, tc.want)
 		}
 		if err != nil && len(tc.token) > 10 && strings.Contains(err.Error(), tc.token[:10]) {
-			t.Errorf("%s: the error shows the token: %v", name, err)
+			t.Errorf("%s: error leaks the token: %v", name, err)
 		}
 	}
 
 	if _, _, err := ring(hs).Check(signed(t, jwt.SigningMethodHS256, hs.signer.([]byte), nil, good(nil))); err != nil {
-		t.Errorf("no kid and one key: %v", err)
+		t.Errorf("Check without a kid on a ring of one key = %v, want nil", err)
 	}
 }
 
-// TestToken_RejectsTampering: if any bit of a token is changed, the token is refused.
+// Flipping any bit of a token invalidates it.
 func TestToken_RejectsTampering(t *testing.T) {
 	k := mustKey(t, HS256, "k")
 	r := ring(k)
@@ -186,7 +186,7 @@ func TestToken_RejectsTampering(t *testing.T) {
 			b := []byte(token)
 			b[i] ^= 1 << bit
 			if c, _, err := r.Check(string(b)); err == nil {
-				t.Fatalf("byte %d, bit %d: taken as %+v", i, bit, c)
+				t.Fatalf("byte %d, bit %d flipped: Check = %+v, want an error", i, bit, c)
 			}
 		}
 	}
@@ -226,7 +226,7 @@ func TestKeysAreRotatedWhileTokensAreChecked(t *testing.T) {
 	}{{[]*Key{old}, "true false "}, {[]*Key{fresh, old}, "true true "}, {[]*Key{fresh}, "false true "}} {
 		write(step.keys...)
 		if err := r.Reload(); err != nil || state() != step.want {
-			t.Fatalf("%v: %s %v", step.keys, state(), err)
+			t.Fatalf("keys %v: tokens accepted = %q, Reload = %v, want %q and nil", step.keys, state(), err, step.want)
 		}
 	}
 
@@ -234,10 +234,10 @@ func TestKeysAreRotatedWhileTokensAreChecked(t *testing.T) {
 		t.Fatal(err)
 	}
 	if err := r.Reload(); err == nil || state() != "false true " {
-		t.Errorf("a broken file: %v, %s", err, state())
+		t.Errorf("Reload of an invalid file = %v, tokens accepted = %q, want an error and unchanged keys", err, state())
 	}
 	if info, err := os.Stat(file); err != nil || info.Mode().Perm() != 0o600 {
-		t.Errorf("mode of the key file: %v %v", info.Mode(), err)
+		t.Errorf("key file mode = %v, %v, want 0600", info.Mode(), err)
 	}
 }
 
@@ -266,16 +266,16 @@ func TestKeyFiles(t *testing.T) {
 	} {
 		keys, err := ParseKeys([]byte(text))
 		if err == nil || !strings.Contains(err.Error(), want) || keys != nil {
-			t.Errorf("%.40s: %v %v, want %q", text, keys, err, want)
+			t.Errorf("ParseKeys(%.40s) = %v, %v, want an error with %q", text, keys, err, want)
 		}
 		if err != nil && strings.Contains(err.Error(), secret) {
-			t.Errorf("the error shows a secret: %v", err)
+			t.Errorf("error leaks the secret: %v", err)
 		}
 	}
 
 	for _, verb := range []string{"%v", "%+v", "%#v", "%s"} {
 		if s := fmt.Sprintf(verb, k); strings.Contains(s, secret) || strings.Contains(s, string(k.signer.([]byte))) {
-			t.Errorf("%s shows the secret", verb)
+			t.Errorf("formatting a key with %s leaks the secret", verb)
 		}
 	}
 }
@@ -310,13 +310,13 @@ func TestForeignKeysAreLeftOut(t *testing.T) {
 
 	r.now = func() time.Time { return noon }
 	if len(left) != len(foreign) || !strings.HasPrefix(left[0], "key 1: ") {
-		t.Errorf("%d keys left out of %d: %q", len(left), len(foreign), left)
+		t.Errorf("ignored keys = %d, want %d starting with key 1: %q", len(left), len(foreign), left)
 	}
 	if _, _, err := r.Check(mustMint(t, ours, "show", Claims{Player: "ann"}, time.Hour)); err != nil {
 		t.Error(err)
 	}
 	if _, err := ReadOwnKeys(file); err == nil || !strings.Contains(err.Error(), "would be deleted") {
-		t.Errorf("gamed token would rewrite the file: %v", err)
+		t.Errorf("ReadOwnKeys = %v, want an error that the foreign keys would be deleted", err)
 	}
 }
 
@@ -328,15 +328,15 @@ func TestMintRefuses(t *testing.T) {
 	}{{Claims{Player: "a/b"}, time.Hour}, {Claims{Player: ""}, time.Hour},
 		{Claims{Player: "a", Role: "*"}, time.Hour}, {Claims{Player: "a"}, 0}} {
 		if s, err := Mint(k, "show", tc.c, noon, noon.Add(tc.life)); err == nil {
-			t.Errorf("%+v: %s", tc, s)
+			t.Errorf("Mint(%+v) = %s, want an error", tc, s)
 		}
 	}
 
 	if _, err := NewKey("RS256", ""); err == nil {
-		t.Error("a key for RS256 was made")
+		t.Error("NewKey(RS256) succeeded, want an error")
 	}
 	if a, b := mustKey(t, HS256, ""), mustKey(t, HS256, ""); a.ID == b.ID || string(a.signer.([]byte)) == string(b.signer.([]byte)) {
-		t.Error("two keys are the same")
+		t.Error("two generated keys share an ID or a secret")
 	}
 }
 
@@ -360,7 +360,7 @@ func FuzzToken(f *testing.F) {
 		for _, token := range []string{a, part + "." + enc.EncodeToString(mac.Sum(nil)), part + "." + b} {
 			c, code, err := r.Check(token)
 			if (err == nil) != (code == "") || err != nil && c != (Claims{}) {
-				t.Fatalf("%+v %q %v", c, code, err)
+				t.Fatalf("Check = %+v, %q, %v, want either claims, or a code and an error", c, code, err)
 			}
 			if err != nil {
 				continue
@@ -370,16 +370,16 @@ func FuzzToken(f *testing.F) {
 			mac.Reset()
 			mac.Write([]byte(token[:len(token)-len(sum)-1]))
 			if got, err := enc.DecodeString(sum); err != nil || !hmac.Equal(got, mac.Sum(nil)) || body == "" {
-				t.Fatalf("taken without a signature: %q", token)
+				t.Fatalf("Check accepted a token without a valid signature: %q", token)
 			}
 			if !protocol.ValidPlayer(c.Player) || c.Role == "*" {
-				t.Fatalf("taken as %+v", c)
+				t.Fatalf("Check accepted the invalid claims %+v", c)
 			}
 		}
 	})
 }
 
-// FuzzKeyFile: nothing panics, and what was read can be written and read again.
+// FuzzKeyFile checks that parsing never panics, and that parsed keys survive a round trip.
 func FuzzKeyFile(f *testing.F) {
 	f.Add([]byte(`{"keys":[{"kty":"oct","kid":"a","k":"MDEyMzQ1Njc4OWFiY2RlZjAxMjM0NTY3ODlhYmNkZWY"}]}`))
 	f.Add([]byte(`{"keys":[{"kty":"OKP","crv":"Ed25519","kid":"a","x":"11qYAYKxCrfVS_7TyWQHOg7hcvPapiMlrwIaaPcHURo",` +
@@ -397,13 +397,13 @@ func FuzzKeyFile(f *testing.F) {
 
 		again, err := ReadKeys(file)
 		if err != nil || len(again) != len(keys) {
-			t.Fatalf("%v %v", again, err)
+			t.Fatalf("ReadKeys = %v, %v, want %d keys", again, err, len(keys))
 		}
 
 		for i := range keys {
 			if again[i].ID != keys[i].ID || again[i].Alg != keys[i].Alg || !reflect.DeepEqual(again[i].signer, keys[i].signer) ||
 				!reflect.DeepEqual(again[i].verifier, keys[i].verifier) {
-				t.Fatalf("%v became %v", keys[i], again[i])
+				t.Fatalf("key after a round trip = %v, want %v", again[i], keys[i])
 			}
 		}
 	})

@@ -47,7 +47,7 @@ func node(t *testing.T, dir string, ca *CA, name string) *Certificate {
 	return c
 }
 
-// shake does a handshake. The client expects a node with this name.
+// shake performs a mutual TLS handshake. The client expects a node with the given name.
 func shake(server, client *tls.Config, name string) error {
 	a, b := net.Pipe()
 	defer a.Close()
@@ -67,7 +67,7 @@ func shake(server, client *tls.Config, name string) error {
 	}()
 
 	c := tls.Client(b, client)
-	_, err := c.Read(make([]byte, 1)) // the server checks the client only after the client's handshake has ended
+	_, err := c.Read(make([]byte, 1)) // the server verifies the client only after the client's handshake has completed
 	b.Close()
 	if other := <-done; err == nil {
 		err = other
@@ -86,22 +86,22 @@ func TestNodesKnowEachOtherByTheirCA(t *testing.T) {
 		t.Error(err)
 	}
 	if err := shake(a.MutualConfig(pool), b.MutualConfig(pool), "gamed-2"); err == nil {
-		t.Error("another name was taken")
+		t.Error("handshake with the wrong server name succeeded, want an error")
 	}
 
 	otherDir, otherCA, otherPool := office(t)
 	stranger := node(t, otherDir, otherCA, "gamed-1")
 	if err := shake(stranger.MutualConfig(pool), b.MutualConfig(pool), "gamed-1"); err == nil {
-		t.Error("another CA's server was taken")
+		t.Error("handshake with a server of another CA succeeded, want an error")
 	}
 	if err := shake(a.MutualConfig(pool), stranger.MutualConfig(pool), "gamed-1"); err == nil {
-		t.Error("another CA's client was taken")
+		t.Error("handshake with a client of another CA succeeded, want an error")
 	}
 	if err := shake(a.MutualConfig(pool), b.MutualConfig(otherPool), "gamed-1"); err == nil {
-		t.Error("a client trusts a CA it was not told of")
+		t.Error("handshake succeeded although the client does not trust the CA, want an error")
 	}
 	if life := time.Until(a.NotAfter()); life > time.Hour {
-		t.Errorf("a certificate lives %v, longer than its CA", life)
+		t.Errorf("certificate lifetime = %v, want at most the CA's 1h", life)
 	}
 
 	p, err := ca.IssueServer(time.Hour, "127.0.0.1", "game.example")
@@ -117,7 +117,7 @@ func TestNodesKnowEachOtherByTheirCA(t *testing.T) {
 	asClient := a.MutualConfig(pool)
 	asClient.GetClientCertificate = func(*tls.CertificateRequestInfo) (*tls.Certificate, error) { return &server, nil }
 	if err := shake(b.MutualConfig(pool), asClient, "Node_2.x"); err == nil {
-		t.Error("the players' certificate passes as a node's")
+		t.Error("the player port's certificate was accepted as a node certificate")
 	}
 }
 
@@ -125,19 +125,19 @@ func TestNamesThatNoCertificateCanHave(t *testing.T) {
 	dir, ca, _ := office(t)
 	for _, name := range []string{"10.0.0.1", "::1"} {
 		if _, err := ca.IssueNode(name, time.Hour); err == nil || !strings.Contains(err.Error(), "gamed-1") {
-			t.Errorf("%q: %v", name, err)
+			t.Errorf("IssueNode(%q) = %v, want an error that suggests a host name", name, err)
 		}
 	}
 
 	node(t, dir, ca, "a")
 	if _, err := LoadCertificate(filepath.Join(dir, "a.pem"), filepath.Join(dir, "a.key"), "b"); err == nil ||
 		!strings.Contains(err.Error(), "gamed certs node DIR b") {
-		t.Errorf("a certificate of another name: %v", err)
+		t.Errorf("LoadCertificate for another node = %v, want an error that suggests gamed certs node", err)
 	}
 
 	for _, file := range []string{"a.key", "ca.key"} {
 		if info, err := os.Stat(filepath.Join(dir, file)); err != nil || info.Mode().Perm() != 0o600 {
-			t.Errorf("%s: %v %v", file, info.Mode(), err)
+			t.Errorf("mode of %s = %v, %v, want 0600", file, info.Mode(), err)
 		}
 	}
 
@@ -145,13 +145,13 @@ func TestNamesThatNoCertificateCanHave(t *testing.T) {
 		t.Error(err)
 	}
 	if _, err := ReadCA(filepath.Join(dir, "a")); err == nil {
-		t.Error("a node's certificate passes as a CA")
+		t.Error("ReadCA of a node certificate succeeded, want an error")
 	}
 
 	_, good, _ := NewCA("test", time.Hour)
 	for what, p := range map[string]Pair{"nothing": {}, "no key": {Cert: good.Cert, Key: good.Cert}} {
 		if _, err := ParseCA(p); err == nil {
-			t.Errorf("%s passes as a CA", what)
+			t.Errorf("%s: ParseCA succeeded, want an error", what)
 		}
 	}
 }
@@ -164,7 +164,7 @@ func TestCertificate_InvalidIsIgnored(t *testing.T) {
 		t.Fatal(err)
 	}
 	if err := c.Reload(); err == nil || c.current.Load() != before {
-		t.Errorf("broken: %v", err)
+		t.Errorf("Reload of a corrupt file = %v, want an error and an unchanged certificate", err)
 	}
 
 	p, err := ca.IssueNode("b", time.Hour) // a valid certificate, but for another node
@@ -175,15 +175,15 @@ func TestCertificate_InvalidIsIgnored(t *testing.T) {
 		t.Fatal(err)
 	}
 	if err := c.Reload(); err == nil || c.current.Load() != before {
-		t.Errorf("another's: %v", err)
+		t.Errorf("Reload of another node's certificate = %v, want an error and an unchanged certificate", err)
 	}
 	if _, err := LoadRoots(filepath.Join(dir, "a.key"), nil); err == nil {
-		t.Error("a key passes as a CA")
+		t.Error("LoadRoots of a private key succeeded, want an error")
 	}
 }
 
-// TestRootsAreReplaced: first the file contains both CAs, then this node's certificate is replaced, then only the new CA is left. A file
-// that would lock the node out is refused.
+// A CA rotation has three steps: trust both CAs, replace the node's certificate, and drop the old CA. A file
+// that would lock the node out is rejected.
 func TestRootsAreReplaced(t *testing.T) {
 	dir, ca, _ := office(t)
 	newDir, newCA, _ := office(t)
@@ -213,19 +213,19 @@ func TestRootsAreReplaced(t *testing.T) {
 
 	trusts := func(c *Certificate) bool { return VerifyNodeChain(chain(t, c), r.Pool()) == nil }
 	if !trusts(a) || trusts(peer) {
-		t.Error("the old CA alone")
+		t.Error("with only the old CA: want a trusted and b untrusted")
 	}
 
 	for what, dirs := range map[string][]string{"a CA that does not vouch for the node": {newDir}, "nothing": nil} {
 		give(dirs...)
 		if err := r.Reload(); err == nil || !trusts(a) || trusts(peer) {
-			t.Errorf("%s: %v", what, err)
+			t.Errorf("%s: Reload = %v, want an error and unchanged roots", what, err)
 		}
 	}
 
 	give(dir, newDir)
 	if err := r.Reload(); err != nil || !trusts(a) || !trusts(peer) {
-		t.Errorf("both: %v", err)
+		t.Errorf("with both CAs: Reload = %v, want nil and both nodes trusted", err)
 	}
 
 	p, err := newCA.IssueNode("a", time.Hour)
@@ -243,7 +243,7 @@ func TestRootsAreReplaced(t *testing.T) {
 
 	give(newDir)
 	if err := r.Reload(); err != nil || !trusts(a) || !trusts(peer) || VerifyNodeChain(old, r.Pool()) == nil {
-		t.Errorf("the new CA alone: %v", err)
+		t.Errorf("with only the new CA: Reload = %v, want nil and only its certificates trusted", err)
 	}
 }
 

@@ -25,18 +25,18 @@ func TestGuestTokens(t *testing.T) {
 		other, _, _ := maker.NewGuest()
 		got, _, err := checker.Check(token)
 		if err != nil || withoutTimes(got) != (Claims{Player: player, Role: "guest", IsGuest: true}) || other == player {
-			t.Errorf("%s and %s: %+v %v", player, other, got, err)
+			t.Errorf("guests %s and %s: Check = %+v, %v, want distinct names and the first guest's claims", player, other, got, err)
 		}
 		if _, _, err := ring(key.Public()).Check(token); err == nil {
-			t.Error("the cluster's key has signed a guest's token")
+			t.Error("the cluster's public key verifies a guest token, want a separate key for guests")
 		}
 	}
 
 	if _, _, err := ring(key.Public()).NewGuest(); err == nil {
-		t.Error("a public key made a guest")
+		t.Error("NewGuest with only a public key succeeded, want an error")
 	}
 	if got, _, _ := ring(key).Check(mustMint(t, key, "show", Claims{Player: "ann", Role: "guest"}, time.Hour)); got.IsGuest {
-		t.Error("a player with an account would end like a guest")
+		t.Error("IsGuest = true for an account with the role guest, want false")
 	}
 }
 
@@ -45,7 +45,7 @@ func TestGuestKey_SignsOnlyGuests(t *testing.T) {
 	for _, stolen := range r.keys.Load().guests {
 		for _, c := range []Claims{{Player: "guest-a", Role: "host"}, {Player: "guest-a"}, {Player: "ann", Role: "guest"}} {
 			if got, _, err := r.Check(mustMint(t, stolen, "show", c, time.Hour)); err == nil {
-				t.Errorf("key %v has made %+v", stolen, got)
+				t.Errorf("token signed by guest key %v: Check = %+v, want an error", stolen, got)
 			}
 		}
 	}
@@ -60,20 +60,20 @@ func TestGuest_RenewsToken(t *testing.T) {
 	r.now = func() time.Time { return noon.Add(GuestTokenTTL - time.Hour) }
 	same, second, _, err := r.RenewGuest(first)
 	if err != nil || same != player {
-		t.Fatalf("%s became %s: %v", player, same, err)
+		t.Fatalf("RenewGuest = %s, %v, want %s", same, err, player)
 	}
 
 	r.now = func() time.Time { return noon.Add(GuestTokenTTL + time.Hour) }
 	if _, _, code, _ := r.RenewGuest(first); code != protocol.CodeExpiredToken {
-		t.Errorf("renewing an expired token: %q", code)
+		t.Errorf("RenewGuest of an expired token = %q, want CodeExpiredToken", code)
 	}
 	if _, _, code, _ := r.RenewGuest(mustMint(t, key, "show", Claims{Player: "ann"}, 2*GuestTokenTTL)); code != protocol.CodeBadToken {
-		t.Errorf("renewing the token of an account: %q", code)
+		t.Errorf("RenewGuest of an account's token = %q, want CodeBadToken", code)
 	}
 
 	r.setFileKeys([]*Key{mustKey(t, EdDSA, "next")}, r.keys.Load().guestsFile...)
 	if got, _, err := r.Check(second); err != nil || got.ExpiresAt != noon.Add(2*GuestTokenTTL-time.Hour).Unix() {
-		t.Errorf("the renewed token, after the cluster's key was replaced: %+v %v", got, err)
+		t.Errorf("Check of the renewed token after key rotation = %+v, %v, want an extended expiry", got, err)
 	}
 }
 
@@ -82,7 +82,7 @@ func TestScopeOfAToken(t *testing.T) {
 	scoped := Claims{Player: "ann", Role: "host", Topics: "trivia:a chat:*", MaxPrize: new(int64(0))}
 	got, _, err := ring(key).Check(mustMint(t, key, "show", scoped, time.Hour))
 	if err != nil || got.Topics != scoped.Topics || got.MaxPrize == nil || *got.MaxPrize != 0 {
-		t.Errorf("%+v %v", got, err)
+		t.Errorf("Check = %+v, %v, want the minted topics and a MaxPrize of 0", got, err)
 	}
 
 	for _, wrong := range []struct {
@@ -94,7 +94,7 @@ func TestScopeOfAToken(t *testing.T) {
 	} {
 		body := map[string]any{"sub": "ann", "aud": "show", "exp": noon.Unix() + 60, wrong.claim: wrong.value}
 		if got, _, err := ring(key).Check(signed(t, jwt.SigningMethodHS256, key.signer, nil, body)); err == nil {
-			t.Errorf("%v is accepted as %+v", wrong, got)
+			t.Errorf("Check with the claim %v = %+v, want an error", wrong, got)
 		}
 	}
 }

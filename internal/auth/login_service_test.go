@@ -68,7 +68,7 @@ func TestTokensOfALoginService(t *testing.T) {
 	public, _ := x509.MarshalPKIXPublicKey(&rs.PublicKey)
 	for name, c := range map[string]struct {
 		token string
-		want  Claims // empty: the token is refused
+		want  Claims // zero if the token must be rejected
 	}{
 		"RS256":                     {with("role", "host"), Claims{Player: "id.ann", Role: "host"}},
 		"ES256":                     {sign(jwt.SigningMethodES256, es, "es", nil), Claims{Player: "id.ann"}},
@@ -88,27 +88,27 @@ func TestTokensOfALoginService(t *testing.T) {
 		"another algorithm":         {token: sign(jwt.SigningMethodPS256, rs, "rs", nil)},
 	} {
 		if got, _, err := r.Check(c.token); withoutTimes(got) != c.want || (err == nil) != (c.want != Claims{}) {
-			t.Errorf("%s: %+v %v, want %+v", name, got, err, c.want)
+			t.Errorf("%s: Check = %+v, %v, want %+v", name, got, err, c.want)
 		}
 	}
 
 	for _, taken := range []string{mapped, "guest-abc", "host", "id.ann"} {
 		if got, _, err := r.Check(with("sub", taken)); err != nil || got.Player == taken {
-			t.Errorf("a user who chose the subject %s is %q, %v", taken, got.Player, err)
+			t.Errorf("subject %s: player = %q, %v, want a name other than the subject", taken, got.Player, err)
 		}
 	}
 
 	r.trust.Issuer = ""
 	for _, issuer := range []string{"", "https://login.example/"} {
 		if got, _, err := r.Check(with("iss", issuer)); err == nil {
-			t.Errorf("without a trusted issuer, a token of %q is %+v", issuer, got)
+			t.Errorf("issuer %q while none is trusted: Check = %+v, want an error", issuer, got)
 		}
 	}
 
 	for ring, want := range map[*Keyring]protocol.Code{r: protocol.CodeBadToken, follow(t, own): protocol.CodeUnavailable} {
 		_, code, err := ring.Check(sign(jwt.SigningMethodRS256, rs, "new", nil))
 		if unknown, _ := errors.AsType[*UnknownKeyError](err); unknown == nil || code != want {
-			t.Errorf("an unknown key: %s %v, want %s", code, err, want)
+			t.Errorf("Check with an unknown key = %s, %v, want %s and an UnknownKeyError", code, err, want)
 		}
 	}
 }

@@ -11,20 +11,20 @@ func TestOperators(t *testing.T) {
 	otto := NewOperatorToken()
 	all, err := ParseOperators("# who may\n" + OperatorLine("admin", "ada", ada) + "\n\noperator otto " + otto + "\n")
 	if err != nil || len(all) != 2 {
-		t.Fatal(all, err)
+		t.Fatalf("ParseOperators = %v, %v, want 2 operators", all, err)
 	}
 
 	for token, want := range map[string]string{ada: "ada", otto: "otto", ada + "x": "", "": "", strings.ToUpper(ada): ""} {
 		if o, ok := FindOperator(all, token); o.Name != want || ok != (want != "") {
-			t.Errorf("%q: %+v", token, o)
+			t.Errorf("FindOperator(%q) = %+v, want the name %q", token, o, want)
 		}
 	}
 
 	if line := OperatorLine("admin", "ada", ada); strings.Contains(line, ada) {
-		t.Error("the line shows the token")
+		t.Error("OperatorLine leaks the token")
 	}
 	if one, err := ParseOperators(ada + "\n"); err != nil || one[0].Role != "admin" {
-		t.Errorf("a file of one token: %v %v", one, err)
+		t.Errorf("ParseOperators of a bare token = %v, %v, want an admin", one, err)
 	}
 
 	for text, want := range map[string]string{
@@ -41,9 +41,9 @@ func TestOperators(t *testing.T) {
 	} {
 		all, err := ParseOperators(text)
 		if err == nil || !strings.Contains(err.Error(), want) {
-			t.Errorf("%.40q: %v %v, want %q", text, all, err, want)
+			t.Errorf("ParseOperators(%.40q) = %v, %v, want an error with %q", text, all, err, want)
 		} else if strings.Contains(err.Error(), ada) {
-			t.Errorf("the error shows the token: %v", err)
+			t.Errorf("error leaks the token: %v", err)
 		}
 	}
 }
@@ -54,7 +54,7 @@ func TestGossipKeyFiles(t *testing.T) {
 	for _, keys := range []GossipKeys{{a}, {a, b}, {b, a}} {
 		got, err := ParseGossipKeys(keys.Text())
 		if err != nil || len(got) != len(keys) || !bytes.Equal(got[0], keys[0]) || !bytes.Equal(got[len(got)-1], keys[len(keys)-1]) {
-			t.Errorf("%x became %x: %v", keys, got, err)
+			t.Errorf("ParseGossipKeys = %x, %v, want %x", got, err, keys)
 		}
 	}
 
@@ -67,23 +67,23 @@ func TestGossipKeyFiles(t *testing.T) {
 		GossipKeys{a, b}.Text() + GossipKeys{NewGossipKey()}.Text(): "more than 2",
 	} {
 		if keys, err := ParseGossipKeys(text); err == nil || !strings.Contains(err.Error(), want) || keys != nil {
-			t.Errorf("%.30q: %v, want %q", text, err, want)
+			t.Errorf("ParseGossipKeys(%.30q) = %v, want an error with %q", text, err, want)
 		}
 	}
 }
 
-// FuzzLines: nothing panics, and what was read respects the limits.
+// FuzzLines checks that parsing gossip keys and operators never panics, and returns only valid results.
 func FuzzLines(f *testing.F) {
 	f.Add(GossipKeys{NewGossipKey()}.Text())
 	f.Add("admin ada sha256:" + strings.Repeat("0", 64))
 	f.Fuzz(func(t *testing.T, text string) {
 		if keys, err := ParseGossipKeys(text); err == nil && (len(keys) < 1 || len(keys) > 2) {
-			t.Fatal(keys)
+			t.Fatalf("ParseGossipKeys = %v, want 1 or 2 keys", keys)
 		}
 		all, err := ParseOperators(text)
 		for _, o := range all {
 			if err != nil || o.Name == "" || o.Role == "" {
-				t.Fatalf("%+v %v", o, err)
+				t.Fatalf("ParseOperators returned %+v, %v, want a name, a role and no error", o, err)
 			}
 		}
 	})

@@ -42,7 +42,7 @@ func TestBudget_ShedsLargestConsumersFirst(t *testing.T) {
 		for level, percent := range levelPercents {
 			b.SetUsed(percent * 2 * mib)
 			if got := b.Refuses(tc.address, tc.kib<<10); got != (Level(level) >= tc.firstLevel) {
-				t.Errorf("%d KiB from %v at %d %%: refused is %v", tc.kib, tc.address, percent, got)
+				t.Errorf("%d KiB from %v at %d%% usage: Refuses = %v, want %v", tc.kib, tc.address, percent, got, !got)
 			}
 		}
 	}
@@ -55,7 +55,7 @@ func TestBudget_AdmitsSoleSmallAddress(t *testing.T) {
 	b.SetCensus(c)
 	b.SetUsed(160 * mib)
 	if b.RefusesAddress(honest) {
-		t.Error("an address with 1 of 200 MiB is refused")
+		t.Error("RefusesAddress = true for an address that uses 1 of 200 MiB, want false")
 	}
 }
 
@@ -72,15 +72,15 @@ func TestOwnersActForANodeWithTheirCopies(t *testing.T) {
 	census.Merge(inRooms)
 	owner.SetCensus(census)
 	if !owner.RefusesAddress(hostile) || owner.RefusesAddress(honest) || owner.TryGrow(mib) {
-		t.Error("the owner does not refuse for the small node, or refuses the wrong address")
+		t.Error("with a peer under memory pressure, want the owner to reject growth and the hostile address, but not the honest one")
 	}
 	if got := owner.BytesInRooms("eve"); got != 100<<10 || owner.LevelOf("small") != Critical {
-		t.Errorf("eve has %d bytes in rooms, and the small node has level %d", got, owner.LevelOf("small"))
+		t.Errorf("BytesInRooms(eve) = %d, LevelOf(small) = %d, want 100 KiB and Critical", got, owner.LevelOf("small"))
 	}
 
 	owner.ForgetPeers(func(string) bool { return true })
 	if owner.Level() != Ample || !owner.TryGrow(mib) {
-		t.Error("a node that has left still counts")
+		t.Error("memory pressure persists after ForgetPeers, want the level Ample")
 	}
 }
 
@@ -91,7 +91,7 @@ func TestLargeChangesStopBeforeTheNextMeasurement(t *testing.T) {
 	for ; grown < 100 && b.TryGrow(mib); grown++ {
 	}
 	if grown != 4 || !b.TryGrow(SmallGrowth) || b.Refusals() != 1 {
-		t.Errorf("%d MiB were given out, with %d refusals; want 4, 1, and room for a small change", grown, b.Refusals())
+		t.Errorf("granted %d MiB with %d rejections, want 4, 1, and room for a small change", grown, b.Refusals())
 	}
 }
 
@@ -100,6 +100,6 @@ func TestBudget_KeepsSheddingLargestAfterPressure(t *testing.T) {
 	b.SetCensus(crowdedCensus())
 	b.SetWasShort(true)
 	if !b.Refuses(hostile, 100<<10) || b.Refuses(honest, 100<<10) {
-		t.Error("the refusals are not those of the level Short")
+		t.Error("after SetWasShort, want only the hostile address rejected, as at the level Short")
 	}
 }

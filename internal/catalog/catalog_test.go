@@ -9,7 +9,7 @@ import (
 	"gamed/internal/part"
 )
 
-// A field that is added to one of two twin types must not be forgotten in the other, or in the conversion.
+// A field that is added to a public type must also be added to its internal counterpart, and to the conversion.
 func TestConvert_CoversEveryField(t *testing.T) {
 	parse := func(string, game.TextHistory) (game.Payload, error) { return nil, nil }
 	word := game.TextCommand{Name: "n", Usage: "u", Help: "h", Topic: "t", Event: "e", Parse: parse}
@@ -27,7 +27,7 @@ func TestConvert_CoversEveryField(t *testing.T) {
 
 		for i := range to.NumField() {
 			if to.Field(i).IsZero() {
-				t.Errorf("%v lacks %s", to.Type(), to.Type().Field(i).Name)
+				t.Errorf("%v.%s is zero after the conversion, want it set", to.Type(), to.Type().Field(i).Name)
 			}
 		}
 	}
@@ -36,7 +36,7 @@ func TestConvert_CoversEveryField(t *testing.T) {
 func TestConvert_PreservesNil(t *testing.T) {
 	g := Of(game.Game{TextCommands: []game.TextCommand{{}}})[0]
 	if g.Player != nil || g.Room != nil || g.Words[0].Parse != nil {
-		t.Errorf("converted to %+v", g)
+		t.Errorf("Of = %+v, want nil for Player, Room and Parse", g)
 	}
 }
 
@@ -47,6 +47,6 @@ func TestPayload_PassedWithoutCopy(t *testing.T) {
 
 	allocations := testing.AllocsPerRun(10, func() { got = part.PayloadOf(boxed) })
 	if allocations != 0 || &got[0] != &payload[0] {
-		t.Errorf("%v allocations, payload %x", allocations, got)
+		t.Errorf("PayloadOf made %v allocations and returned %x, want 0 and the same slice", allocations, got)
 	}
 }

@@ -39,7 +39,7 @@ func gems(player string, n int) admin.Message {
 	return admin.Message{Player: player, Topic: "shop:", Event: "grant", Payload: fmt.Appendf(nil, `{"gems":%d,"note":"thanks"}`, n)}
 }
 
-// deliver repeats a request as a backend does. It returns the outcome's status and reason, or the HTTP status.
+// deliver retries a request as a backend does. It returns the outcome's status and reason, or the HTTP status.
 func (n *testNode) deliver(t *testing.T, key string, m admin.Message) string {
 	api := admin.Client{URL: "http://" + n.Addrs().Admin, HTTP: &http.Client{Transport: &http.Transport{DisableKeepAlives: true}}}
 	for range 10 {
@@ -58,7 +58,7 @@ func (n *testNode) deliver(t *testing.T, key string, m admin.Message) string {
 func (n *testNode) wantGems(t *testing.T, who string, want int) {
 	t.Helper()
 	if got := n.ask(t, exitOK, "state", who); !strings.Contains(got, fmt.Sprintf("\"gems\": %d\n", want)) {
-		t.Errorf("%s should have %d gems: %s", who, want, got)
+		t.Errorf("state of %s = %s, want %d gems", who, got, want)
 	}
 }
 
@@ -78,13 +78,13 @@ func TestBackendAPI_ReturnsOutcome(t *testing.T) {
 		{"a", gems("ann", -3), "invalid too few gems"},
 		{"b", gems("ann", 5), "ok"},
 		{"b", with(func(m *admin.Message) { m.Payload = json.RawMessage(`{"note": "thanks", "gems": 5}`) }), "ok"},
-		{"a", gems("ann", -3), "invalid too few gems"}, // although she has them now
+		{"a", gems("ann", -3), "invalid too few gems"}, // the stored outcome, although ann has enough gems now
 		{"b", gems("ann", 6), "409"},
 		{"b", gems("bob", 5), "409"},
 		{"c", gems("", 7), "ok"},
 		{"d", with(func(m *admin.Message) { m.Event = "grnat" }), "not_found"},
 		{"e", with(func(m *admin.Message) { m.Topic = "shpo:" }), "not_found"},
-		{"f", with(func(m *admin.Message) { m.Topic, m.Event = "bank:", "deposit" }), "not_found"}, // it is for clients
+		{"f", with(func(m *admin.Message) { m.Topic, m.Event = "bank:", "deposit" }), "not_found"}, // only clients can call deposit
 		{"g", with(func(m *admin.Message) { m.Payload = json.RawMessage(`{"gems":"five","note":""}`) }), "invalid"},
 		{"h", with(func(m *admin.Message) { m.Event = ".reserve" }), "400"},
 		{"i", gems("no name", 5), "400"},
@@ -99,7 +99,7 @@ func TestBackendAPI_ReturnsOutcome(t *testing.T) {
 	n.wantGems(t, "ann", 5)
 	n.wantGems(t, "shop:", 7)
 	if _, err := n.login(t, "eve").Call(t.Context(), "gamed-door:1", "", nil); err == nil {
-		t.Error("a client can call the door")
+		t.Error("a client's call to the backend API's room succeeded, want an error")
 	}
 }
 
@@ -113,11 +113,11 @@ func TestBackendAPI_RetainsKeyOnUnknownFields(t *testing.T) {
 	_, err := api.Deliver(t.Context(), "a", newer)
 	refusal, isRefused := errors.AsType[*admin.StatusError](err)
 	if !isRefused || refusal.Status != http.StatusServiceUnavailable || !strings.Contains(err.Error(), "does not know 1 of the") {
-		t.Fatalf("the answer is %v", err)
+		t.Fatalf("Deliver = %v, want 503 with a reason about the unknown field", err)
 	}
 
 	if got := n.deliver(t, "a", gems("ann", 7)); got != "ok" {
-		t.Errorf("the key is used up: %s", got)
+		t.Errorf("retry with the same key = %s, want ok", got)
 	}
 	n.wantGems(t, "ann", 7)
 }
@@ -132,7 +132,7 @@ func TestBackendAPI_IsIdempotent(t *testing.T) {
 		for i := range 2 * purchases {
 			wg.Go(func() {
 				if got := nodes[i%2].deliver(t, fmt.Sprint("order-", i/2), gems(trader(i/2%4), 1)); got != "ok" {
-					t.Errorf("order %d: %s", i/2, got)
+					t.Errorf("outcome of order %d = %s, want ok", i/2, got)
 				}
 			})
 		}

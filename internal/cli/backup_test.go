@@ -72,7 +72,7 @@ func runCluster(t *testing.T, size int, dir, url string) (nodes []*testNode) {
 
 func (n *testNode) awaitWell(t *testing.T) {
 	t.Helper()
-	testkit.Await(t, "a cluster that is well", func() bool { return newTerminal().run("check", "--admin", n.Addrs().Admin) == exitOK })
+	testkit.Await(t, "a healthy cluster", func() bool { return newTerminal().run("check", "--admin", n.Addrs().Admin) == exitOK })
 }
 
 func (n *testNode) ask(t *testing.T, code int, args ...string) string {
@@ -108,7 +108,7 @@ func (a account) bank(event, to string, amount int64) int64 {
 }
 
 const (
-	traders = 48 // a block of the files holds up to 17 such accounts
+	traders = 48 // one block of the file store holds up to 17 such accounts
 	stake   = 20_000
 	marker  = 1_000_000 // more than all stakes together
 )
@@ -177,11 +177,11 @@ func wantAllMoney(t *testing.T, n *testNode) {
 
 	sum := int64(0)
 	for _, a := range accounts {
-		testkit.Await(t, "the marker", func() bool { return a.bank("balance", "", 0) >= marker })
+		testkit.Await(t, "the marker transfer to arrive", func() bool { return a.bank("balance", "", 0) >= marker })
 		sum += a.bank("balance", "", 0) - marker
 	}
 	if sum != traders*stake {
-		t.Errorf("%d were deposited, and the backup has %d", traders*stake, sum)
+		t.Errorf("total balance after the restore = %d, want %d", sum, traders*stake)
 	}
 }
 
@@ -190,7 +190,7 @@ func TestRestore_RejectsPartialBackup(t *testing.T) {
 	n.login(t, "ann").bank("deposit", "", 5)
 	n.ask(t, exitOK, "backup", file)
 	if got := expect(t, exitOK, "backup", "--check", file); !strings.Contains(got, "1 records of cluster "+n.cfg.Cluster) {
-		t.Errorf("the backup has: %s", got)
+		t.Errorf("backup --check printed %q, want 1 record and the cluster's name", got)
 	}
 
 	good, _ := os.ReadFile(file)
@@ -205,23 +205,23 @@ func TestRestore_RejectsPartialBackup(t *testing.T) {
 		}
 		expect(t, exitProblem, "restore", file+".bad", "--data-dir", dir)
 		if _, err := os.Stat(dir); err == nil {
-			t.Fatalf("something was written for %q", bad)
+			t.Fatalf("restore created the data directory for the invalid backup %q", bad)
 		}
 
 		piped := t.TempDir()
 		expectWithInput(t, exitProblem, string(bad), "restore", "-", "--data-dir", piped)
 		if left, _ := os.ReadDir(piped); len(left) > 0 {
-			t.Fatalf("the pipe left %v for %q", left, bad)
+			t.Fatalf("restore from a pipe left the files %v for the invalid backup %q", left, bad)
 		}
 	}
 
 	expect(t, exitOK, "restore", file, "--data-dir", dir)
 	expect(t, exitProblem, "restore", file, "--data-dir", dir)
 	runCluster(t, 1, "", "")[0].ask(t, exitProblem, "backup", file)
-	expect(t, exitOK, "backup", "--check", file) // the failure has not destroyed it
+	expect(t, exitOK, "backup", "--check", file) // the failed backup did not overwrite the file
 }
 
-// The directory has been that of a node before, which had no players. The restore ends after its first batch.
+// The directory was used before, by a node without players. The restore is interrupted after its first batch.
 func TestRestore_IncompleteBlocksStart(t *testing.T) {
 	n := runCluster(t, 1, t.TempDir(), "")[0]
 	n.kill()
@@ -237,7 +237,7 @@ func TestRestore_IncompleteBlocksStart(t *testing.T) {
 
 	_, err = node.New(Program{Games: catalog.Of(games.All()...)}.NodeOptions(n.cfg, slog.New(slog.DiscardHandler)))
 	if err == nil || !strings.Contains(err.Error(), "finished import") {
-		t.Errorf("the start: %v", err)
+		t.Errorf("node.New = %v, want an error about the unfinished import", err)
 	}
 }
 
@@ -246,10 +246,10 @@ func TestDamageThatABackupMeetsIsReported(t *testing.T) {
 	db := storetest.StartPostgres(t)
 	url := db.URL(t)
 	n := runCluster(t, 1, t.TempDir(), url)[0]
-	n.ask(t, exitOK, "erase", "ann") // it waits for the scan at the start, which would meet the damage too
+	n.ask(t, exitOK, "erase", "ann") // waits for the startup scan, which would also find the corruption
 	db.SQL(t, url, fmt.Sprintf("INSERT INTO gamed_sections VALUES (%d, 'player/ann', 'g', 'mould', 0)", shard.PartitionOf("player/ann")))
 	n.ask(t, exitProblem, "backup", filepath.Join(t.TempDir(), "backup"))
-	testkit.Await(t, "the report", func() bool { return n.says("player/ann") })
+	testkit.Await(t, "gamed check to report the corrupt record", func() bool { return n.says("player/ann") })
 }
 
 func TestSupportLooksAndErases(t *testing.T) {
@@ -258,7 +258,7 @@ func TestSupportLooksAndErases(t *testing.T) {
 		nodes[0].login(t, name).bank("deposit", "", 4711)
 	}
 	if got := nodes[1].ask(t, exitOK, "state", "ann", "bank:"); !strings.Contains(got, "4711") {
-		t.Errorf("Ann has %s", got)
+		t.Errorf("state of ann = %s, want a balance of 4711", got)
 	}
 
 	nodes[0].ask(t, exitProblem, "state", "ann", "chat:lobby")
@@ -266,7 +266,7 @@ func TestSupportLooksAndErases(t *testing.T) {
 	nodes[0].ask(t, exitProblem, "link", "bob", "ann")
 	nodes[0].ask(t, exitOK, "ban", "robert", "--reason", "spam", "--for", "1h")
 	if got := nodes[1].ask(t, exitOK, "account", "bob"); !regexp.MustCompile(`(?s)robert.*spam.*until`).MatchString(got) {
-		t.Errorf("Bob's account: %s", got)
+		t.Errorf("account of bob = %s, want the link to robert and the ban", got)
 	}
 
 	nodes[1].ask(t, exitOK, "erase", "ann")
@@ -278,7 +278,7 @@ func TestSupportLooksAndErases(t *testing.T) {
 	for _, n := range nodes {
 		got := expect(t, exitOK, "store", "export", "--data-dir", n.cfg.DataDir)
 		if !regexp.MustCompile(`"player/ann".*"state":"[^"]{1,100}"}\n`).MatchString(got) { // only a tombstone is so short
-			t.Errorf("node %s has: %s", n.cfg.Node, got)
+			t.Errorf("export of node %s = %s, want a tombstone for ann", n.cfg.Node, got)
 		}
 	}
 }
@@ -291,7 +291,7 @@ func TestOperatorsFollowAPartitionThatMoves(t *testing.T) {
 	nodes[2].kill()
 	for i := range traders {
 		if got := nodes[0].ask(t, exitOK, "state", trader(i), "bank:"); !strings.Contains(got, "4711") {
-			t.Errorf("%s has %s", trader(i), got)
+			t.Errorf("state of %s = %s, want a balance of 4711", trader(i), got)
 		}
 	}
 }
@@ -306,11 +306,11 @@ func TestExport_IsReadOnly(t *testing.T) {
 
 	if got := runStore(t, exitOK, "", "export", "--store", strings.Replace(url, db.Addr(), db.Standby(t).Addr(), 1)); !strings.Contains(got,
 		"player/ann") {
-		t.Errorf("the standby has %q", got)
+		t.Errorf("export from the standby = %q, want player/ann", got)
 	}
 }
 
-// A room's disk has got a join that the player's disk has not. No session can end, so the room must ask.
+// A join was persisted for the room but not for the player. There is no session to expire, so the room must verify its members.
 func TestMember_RemovedWithoutSession(t *testing.T) {
 	t.Parallel()
 	old, file := runCluster(t, 1, t.TempDir(), "")[0], filepath.Join(t.TempDir(), "backup")

@@ -32,7 +32,7 @@ var league = game.Game{Name: "league", Room: game.RoomOf(
 	}),
 )}
 
-// A score writes one row, however large the board is. The board comes back from the store, and can be cleared.
+// A score writes one row, however large the board is. The board is reloaded from the store, and can be cleared.
 func TestBoard_IsPersisted(t *testing.T) {
 	t.Parallel()
 	db := storetest.StartPostgres(t)
@@ -48,7 +48,7 @@ func TestBoard_IsPersisted(t *testing.T) {
 				m := admin.Message{Topic: "league:", Event: event, Payload: []byte(payload)}
 				sent++
 				if n.deliver(t, fmt.Sprint(sent), m) != "ok" {
-					t.Fatal(event, " has failed")
+					t.Fatalf("delivery of %s failed, want ok", event)
 				}
 			}
 
@@ -59,7 +59,7 @@ func TestBoard_IsPersisted(t *testing.T) {
 				got := strings.Join(strings.Fields(n.ask(t, exitOK, "state", "league:", key)), "")
 				for _, text := range texts {
 					if !strings.Contains(got, text) {
-						t.Errorf("the room lacks %s: %.300s", text, got)
+						t.Errorf("room state is missing %s: %.300s", text, got)
 					}
 				}
 			}
@@ -74,7 +74,7 @@ func TestBoard_IsPersisted(t *testing.T) {
 				last := db.SQL(t, url, "SELECT max(xmin::text::bigint) "+rows)
 				score(1, 2)
 				if got := db.SQL(t, url, "SELECT count(*) "+rows+" AND position('k/' IN name) = 1 AND xmin::text::bigint > "+last); got != "1" {
-					t.Errorf("a score has written %s rows of the board", got)
+					t.Errorf("board rows written for one score = %s, want 1", got)
 				}
 			}
 

@@ -10,7 +10,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 )
 
-// An alert on the silence must also fire for a bridge that has never logged in.
+// An alert on gamed_bridge_silence_seconds must also fire for a bridge that has never logged in.
 func TestBridge_ReportsSilenceBeforeLogin(t *testing.T) {
 	ctx, cancel := context.WithCancel(t.Context())
 	cancel()
@@ -20,6 +20,6 @@ func TestBridge_ReportsSilenceBeforeLogin(t *testing.T) {
 	}
 	b.healthAndMetricsHandler().ServeHTTP(page, httptest.NewRequest(http.MethodGet, "/metrics", nil))
 	if !strings.Contains(page.Body.String(), "gamed_bridge_silence_seconds") {
-		t.Errorf("the metrics are %q", page.Body)
+		t.Errorf("metrics = %q, want gamed_bridge_silence_seconds", page.Body)
 	}
 }

@@ -34,12 +34,12 @@ func TestPlayersCommandsSpeakTLS(t *testing.T) {
 
 	if text, code := play("--tls-ca", filepath.Join(dir, "ca.pem"), "--token-file", token); code != exitOK ||
 		!strings.Contains(text, `{"balance":0}`) {
-		t.Errorf("exit code %d: %s", code, text)
+		t.Errorf("play: exit code %d, want 0 and a balance: %s", code, text)
 	}
 	if text, code := play("--tls", "--token-file", token); code == exitOK || !strings.Contains(text, "certificate") {
-		t.Errorf("with the system's CAs: exit code %d: %s", code, text)
+		t.Errorf("play with the system's CAs: exit code %d, want a certificate error: %s", code, text)
 	}
 	if text, code := play("--tls-ca", filepath.Join(dir, "ca.pem"), "--as", "ann"); code == exitOK || !strings.Contains(text, "token") {
-		t.Errorf("without a token: exit code %d: %s", code, text)
+		t.Errorf("play without a token: exit code %d, want a token error: %s", code, text)
 	}
 }

@@ -15,7 +15,7 @@ func ok(t *testing.T, args ...string) string {
 	t.Helper()
 	tm := newTerminal()
 	if code := tm.run(args...); code != exitOK {
-		t.Fatalf("%v: exit code %d: %s", args, code, tm.err.String())
+		t.Fatalf("%v: exit code %d, want 0: %s", args, code, tm.err.String())
 	}
 	return tm.out.String()
 }
@@ -25,7 +25,7 @@ func refused(t *testing.T, args ...string) string {
 	t.Helper()
 	tm := newTerminal()
 	if code := tm.run(args...); code != exitUsage || strings.Count(tm.err.String(), "\n") != 1 || tm.out.String() != "" {
-		t.Errorf("%v: exit code %d: %q %q", args, code, tm.out.String(), tm.err.String())
+		t.Errorf("%v: exit code %d, stdout %q, stderr %q, want 2 and only one line on stderr", args, code, tm.out.String(), tm.err.String())
 	}
 	return tm.err.String()
 }
@@ -47,7 +47,7 @@ func TestTokensAndTheirKeys(t *testing.T) {
 		t.Fatal(err)
 	}
 	if c, _, err := ring.Check(answer.Token); err != nil || c.Player+" "+c.Role != "ann host" || answer.Kid != "one" {
-		t.Errorf("%+v %+v %v", answer, c, err)
+		t.Errorf("token %+v: Check = %+v, %v, want the host ann, signed by key one", answer, c, err)
 	}
 
 	tm := newTerminal("GAMED_AUTH_KEY_FILE="+sign, "GAMED_CLUSTER=show")
@@ -55,11 +55,11 @@ func TestTokensAndTheirKeys(t *testing.T) {
 		t.Fatal(tm.err.String())
 	}
 	if c, _, err := ring.Check(strings.TrimSpace(tm.out.String())); err != nil || c.Player != "bob" {
-		t.Errorf("from the environment: %+v %v", c, err)
+		t.Errorf("token configured by the environment: Check = %+v, %v, want bob", c, err)
 	}
 	if text := ok(t, "token", "--new-key", "EdDSA", "--kid", "two", "--auth-key-file", sign, "--public",
 		check); text != "two EdDSA\none EdDSA\n" {
-		t.Errorf("two keys: %q", text)
+		t.Errorf("key list = %q, want key two, then key one", text)
 	}
 
 	ok(t, "token", "--drop-key", "one", "--auth-key-file", sign, "--public", check)
@@ -67,7 +67,7 @@ func TestTokensAndTheirKeys(t *testing.T) {
 		t.Fatal(err)
 	}
 	if _, code, err := ring.Check(answer.Token); err == nil {
-		t.Errorf("a token of the key that is gone: %q", code)
+		t.Errorf("Check of a token whose key was dropped = %q, want an error", code)
 	}
 
 	for _, tc := range []struct{ args, want string }{
@@ -97,7 +97,7 @@ func TestCertsCommands(t *testing.T) {
 	ok(t, "certs", "server", dir, "players", "localhost", "::1")
 
 	if out := ok(t, "certs", "revoke", dir, "gamed-2"); !strings.Contains(out, "give "+filepath.Join(dir, "ca.pem")) {
-		t.Errorf("revoke: %s", out)
+		t.Errorf("certs revoke printed %q, want advice to distribute ca.pem", out)
 	}
 
 	ok(t, "certs", "revoke", dir, filepath.Join(dir, "gamed-1.pem"), "5f0c9a7714e0b2d1")
@@ -121,7 +121,7 @@ func TestCertsCommands(t *testing.T) {
 	first := state()[0]
 	ok(t, "certs", "gossip-key", gossip, "--add")
 	if k := state(); len(k) != 2 || string(k[0]) != string(first) {
-		t.Error("--add: another key sends")
+		t.Error("after --add: want 2 keys, with the old key still primary")
 	}
 
 	second := state()[1]
@@ -130,7 +130,7 @@ func TestCertsCommands(t *testing.T) {
 	ok(t, "certs", "gossip-key", gossip, "--drop")
 
 	if k := state(); len(k) != 1 || string(k[0]) != string(second) {
-		t.Error("--drop: the wrong key stays")
+		t.Error("after --use and --drop: want only the new key")
 	}
 
 	tokens := filepath.Join(dir, "tokens")
@@ -143,10 +143,10 @@ func TestCertsCommands(t *testing.T) {
 
 	all, err := auth.ParseOperators(string(text))
 	if err != nil || len(all) != 2 || strings.Contains(string(text), a) {
-		t.Fatalf("%s: %v", text, err)
+		t.Fatalf("token file = %q, %v, want 2 operators with hashed tokens", text, err)
 	}
 	if o, _ := auth.FindOperator(all, b); o.Role != "viewer" || o.Name != "vera" {
-		t.Errorf("%+v", o)
+		t.Errorf("FindOperator = %+v, want the viewer vera", o)
 	}
 
 	for _, tc := range []struct{ args, want string }{
@@ -181,7 +181,7 @@ func TestTokenInAFileOfTheNode(t *testing.T) {
 		"one\ntwo":            "",
 	} {
 		if got := firstPlainToken(text); got != want {
-			t.Errorf("%q: %q, want %q", text, got, want)
+			t.Errorf("firstPlainToken(%q) = %q, want %q", text, got, want)
 		}
 	}
 }

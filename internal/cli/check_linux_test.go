@@ -41,22 +41,22 @@ func TestCheckNamesSettingsThatDiffer(t *testing.T) {
 	cfg.SessionTTL = time.Hour
 	b := runNode(t, cfg)
 
-	testkit.Await(t, "the setting", func() bool { return a.says(`differ in --session-ttl: "1h0m0s" on b; "1m0s" on a`) })
-	testkit.Await(t, "the keys", func() bool { return b.says("differ in --auth-key-file") })
-	testkit.Await(t, "a check that ignores them", func() bool {
+	testkit.Await(t, "a --session-ttl mismatch", func() bool { return a.says(`differ in --session-ttl: "1h0m0s" on b; "1m0s" on a`) })
+	testkit.Await(t, "an --auth-key-file mismatch", func() bool { return b.says("differ in --auth-key-file") })
+	testkit.Await(t, "gamed check --ignore to pass", func() bool {
 		return newTerminal().run("check", "--ignore", "disk,settings", "--admin", a.Addrs().Admin) == exitOK
 	})
 
 	testkit.Must(t, os.Rename(public, other)) // it accepts the same tokens as a's file
 	testkit.Must(t, b.Reload())
 	if said := a.ask(t, exitProblem, "check"); strings.Count(said, "differ in") != 1 {
-		t.Errorf("only one setting differs now:\n%s", said)
+		t.Errorf("want exactly one settings mismatch, got:\n%s", said)
 	}
 
 	var metrics string
 	testkit.Must(t, (&admin.Client{URL: "http://" + b.Addrs().Admin}).Do(t.Context(), "GET", "/metrics", &metrics))
 	if !strings.Contains(metrics, `gamed_node_setting_info{setting="session-ttl",value="1h0m0s"} 1`) {
-		t.Error("the metrics lack the setting")
+		t.Error("metrics are missing gamed_node_setting_info for session-ttl")
 	}
 }
 
@@ -76,7 +76,7 @@ func awaitCommand(t *testing.T, code int, text string, args ...string) {
 	})
 }
 
-// The node has 100 connections. Players have 50, and a stranger takes the rest.
+// The node allows 100 connections. Players use 50, and an unauthenticated client takes the rest.
 func TestCheck_OnlyPlayersFillNode(t *testing.T) {
 	t.Parallel()
 	players, addr, _ := serveInShell(t, "ulimit -n 150")

@@ -81,7 +81,7 @@ func noNode(node.Options) (Server, error) { return nil, errors.New("players' por
 
 func (t *terminal) run(args ...string) int { return Run(args, &t.Env) }
 
-// After a mistake in the arguments there is one line that says what to do, and exit code 2.
+// A usage error prints one line of advice, and exits with code 2.
 func TestUsageErrors(t *testing.T) {
 	for _, tc := range []struct {
 		args string
@@ -131,7 +131,7 @@ func TestCannotConnect(t *testing.T) {
 		"health", "drain a", "kick ann", "close chat:x"} {
 		tm := newTerminal("GAMED_SERVER=" + addr)
 		if code := tm.run(strings.Fields(args)...); code != exitUnreachable || !strings.Contains(tm.err.String(), "--admin HOST:PORT") {
-			t.Errorf("%s: exit code %d, %q", args, code, tm.err.String())
+			t.Errorf("%s: exit code %d, stderr %q, want exitUnreachable and a hint about --admin", args, code, tm.err.String())
 		}
 	}
 }
@@ -139,7 +139,7 @@ func TestCannotConnect(t *testing.T) {
 func TestHelpTeaches(t *testing.T) {
 	tm := newTerminal()
 	if code := tm.run("--help"); code != exitOK {
-		t.Fatal(code, tm.err.String())
+		t.Fatalf("--help: exit code %d, want 0: %s", code, tm.err.String())
 	}
 
 	golden := filepath.Join("testdata", "help.golden")
@@ -154,13 +154,13 @@ func TestHelpTeaches(t *testing.T) {
 		t.Fatal(err)
 	}
 	if tm.out.String() != string(want) {
-		t.Errorf("gamed --help has changed (go test ./internal/cli -run Help -update writes it anew):\n%s", tm.out.String())
+		t.Errorf("gamed --help differs from the golden file (run go test ./internal/cli -run Help -update):\n%s", tm.out.String())
 	}
 
 	for _, c := range NewRoot(&tm.Env).Commands() {
 		tm := newTerminal()
 		if code := tm.run(c.Name(), "--help"); code != exitOK || c.Short == "" {
-			t.Errorf("%s --help: exit code %d", c.Name(), code)
+			t.Errorf("%s --help: exit code %d, want 0 and a short description", c.Name(), code)
 		}
 	}
 }
@@ -173,7 +173,7 @@ func TestCommandsAndFlagsExist(t *testing.T) {
 		"completion") {
 		root.InitDefaultCompletionCmd()
 		if c, _, err := root.Find([]string{name}); err != nil || c == root {
-			t.Errorf("there is no command %s", name)
+			t.Errorf("command %s is missing", name)
 		}
 	}
 
@@ -183,7 +183,7 @@ func TestCommandsAndFlagsExist(t *testing.T) {
 		data-dir store policy copies dispatch workers restore auth auth-key-file tls-cert tls-key
 		gossip-key-file mesh-ca mesh-cert mesh-key insecure config log-level log-format`) {
 		if serve.Flags().Lookup(name) == nil || root.Flags().Lookup(name) == nil {
-			t.Errorf("there is no flag --%s", name)
+			t.Errorf("flag --%s is missing", name)
 		}
 	}
 }
@@ -197,13 +197,13 @@ func TestConfigShowsOrigins(t *testing.T) {
 	tm := newTerminal("GAMED_CONFIG="+file, "GAMED_EXPECT=3")
 	if code := tm.run("config", "--rate-limit", "off", "--insecure", "--join", "10.0.0.1:7302,10.0.0.2:7302", "--join", "10.0.0.3:7302", "-o",
 		"yaml"); code != exitOK {
-		t.Fatal(code, tm.err.String())
+		t.Fatalf("config: exit code %d, want 0: %s", code, tm.err.String())
 	}
 
 	for _, want := range []string{"heartbeat: 3s # " + file + ":1\n", "expect: 3 # env GAMED_EXPECT\n", "rate-limit: 0 # flag --rate-limit\n",
 		"insecure: true # flag --insecure\n", "listen: 127.0.0.1:7300 # default\n"} {
 		if !strings.Contains(tm.out.String(), want) {
-			t.Errorf("no %q in\n%s", want, tm.out.String())
+			t.Errorf("output is missing %q:\n%s", want, tm.out.String())
 		}
 	}
 
@@ -218,7 +218,7 @@ func TestConfigShowsOrigins(t *testing.T) {
 		{"config", "--config", again}} {
 		tm := newTerminal("GAMED_CONFIG="+file, "GAMED_EXPECT=3")
 		if code := tm.run(args...); code != exitOK {
-			t.Fatal(code, tm.err.String())
+			t.Fatalf("%v: exit code %d, want 0: %s", args, code, tm.err.String())
 		}
 		for line := range strings.Lines(tm.out.String()) {
 			f := strings.Fields(line)
@@ -227,7 +227,7 @@ func TestConfigShowsOrigins(t *testing.T) {
 	}
 
 	if !strings.Contains(shown[1], "join 10.0.0.1:7302,10.0.0.2:7302,10.0.0.3:7302") {
-		t.Errorf("join is lost:\n%s", shown[1])
+		t.Errorf("the join addresses did not survive the round trip:\n%s", shown[1])
 	}
 }
 
@@ -390,13 +390,13 @@ func TestLookAtACluster(t *testing.T) {
 		}
 		for _, w := range tc.want {
 			if !strings.Contains(text, w) {
-				t.Errorf("%s: no %q in\n%s", tc.args, w, text)
+				t.Errorf("%s: output is missing %q:\n%s", tc.args, w, text)
 			}
 		}
 	}
 }
 
-// Every command that shows something of a cluster can repeat it until a signal comes.
+// With --watch, a command that inspects a cluster repeats until it is interrupted.
 func TestWatch(t *testing.T) {
 	addr := adminPort(t, &source{ready: true, left: 3})
 	for _, args := range []string{"members", "table", "locate player/ann", "players", "player ann", "top", "check", "health"} {
@@ -404,13 +404,13 @@ func TestWatch(t *testing.T) {
 		done := make(chan int)
 		watch := "--watch=100ms"
 		if args == "top" {
-			watch = "--watch" // these commands have their own interval
+			watch = "--watch" // top has its own interval
 		}
 		go func() { done <- tm.run(append(strings.Fields(args), "-o", "json", watch)...) }()
 		testkit.Await(t, args+" to be shown twice", func() bool { return strings.Count(tm.out.String(), "\n") >= 2 })
 		tm.signals <- os.Interrupt
 		if code := <-done; code != exitOK {
-			t.Errorf("%s: exit code %d: %s", args, code, tm.err.String())
+			t.Errorf("%s: exit code %d, want 0: %s", args, code, tm.err.String())
 		}
 	}
 }
@@ -419,19 +419,19 @@ func TestFindingsOfASickCluster(t *testing.T) {
 	addr := adminPort(t, &source{})
 	tm := newTerminal()
 	if code := tm.run("check", "--admin", addr); code != exitProblem {
-		t.Errorf("exit code %d", code)
+		t.Errorf("check: exit code %d, want 1", code)
 	}
 
 	for _, want := range []string{"not ready: 1 of 3 nodes met", "1 partition owned by c, which is not alive",
 		"1 partition without a living copy"} {
 		if !strings.Contains(tm.out.String(), want) {
-			t.Errorf("no %q in\n%s", want, tm.out.String())
+			t.Errorf("output is missing %q:\n%s", want, tm.out.String())
 		}
 	}
 
 	tm = newTerminal()
 	if code := tm.run("health", "--admin", addr); code != exitProblem || !strings.Contains(tm.out.String(), "1 of 3 nodes met") {
-		t.Errorf("health: exit code %d, %s", code, tm.out.String())
+		t.Errorf("health: exit code %d, want 1 and the reason: %s", code, tm.out.String())
 	}
 }
 
@@ -441,19 +441,19 @@ func TestChangeACluster(t *testing.T) {
 	for _, args := range []string{"drain b", "forget b", "kick ann", "close chat:lobby"} {
 		tm := newTerminal()
 		if code := tm.run(append(strings.Fields(args), "--admin", addr)...); code != exitOK {
-			t.Errorf("%s: exit code %d, %s", args, code, tm.err.String())
+			t.Errorf("%s: exit code %d, want 0: %s", args, code, tm.err.String())
 		}
 		if strings.HasPrefix(args, "drain") && !strings.Contains(tm.out.String(), "b is empty") {
-			t.Errorf("%s: %s", args, tm.out.String())
+			t.Errorf("%s printed %q, want a report that b is empty", args, tm.out.String())
 		}
 	}
 
 	if got := strings.Join(s.done, ", "); got != "drain b, forget b, kick ann, close chat:lobby" {
-		t.Errorf("done: %s", got)
+		t.Errorf("executed actions = %s, want one drain, forget, kick and close", got)
 	}
 }
 
-// Ctrl-C ends a command that waits for a node's answer. That is no sign of an unreachable node.
+// Ctrl-C cancels a command that waits for a response. The node must not be reported as unreachable.
 func TestInterruptEndsARequest(t *testing.T) {
 	for args, want := range map[string]int{
 		"recover": exitProblem, "debug bundle": exitProblem, "state ann": exitProblem, "kick ann": exitProblem, "deadletters": exitProblem,
@@ -478,7 +478,7 @@ func TestHangupIsNoInterrupt(t *testing.T) {
 	tm.signals <- syscall.SIGINT
 	tm.awaitInterrupt(t.Context())
 	if len(tm.signals) > 0 {
-		t.Error("SIGHUP ended the wait")
+		t.Error("awaitInterrupt returned on SIGHUP, want it to wait for SIGINT")
 	}
 }
 
@@ -487,10 +487,10 @@ func TestWatchRepeatsUntilInterrupted(t *testing.T) {
 	tm := newTerminal("GAMED_SERVER=" + addr)
 	done := make(chan int)
 	go func() { done <- tm.run("members", "--watch=100ms", "-o", "json") }()
-	testkit.Await(t, "two answers", func() bool { return strings.Count(tm.out.String(), "\n") >= 2 })
+	testkit.Await(t, "two lines of output", func() bool { return strings.Count(tm.out.String(), "\n") >= 2 })
 	tm.signals <- syscall.SIGINT
 	if code := <-done; code != exitOK {
-		t.Error(code, tm.err.String())
+		t.Errorf("exit code %d, want 0: %s", code, tm.err.String())
 	}
 }
 
@@ -517,12 +517,12 @@ func TestTokenOfTheAdminPortComesFromAFile(t *testing.T) {
 
 	tm := newTerminal("GAMED_SERVER=" + srv.Addr().String())
 	if code := tm.run("kick", "ann"); code != exitUsage || !strings.Contains(tm.err.String(), "GAMED_ADMIN_TOKEN_FILE") {
-		t.Errorf("without: exit code %d, %s", code, tm.err.String())
+		t.Errorf("without a token: exit code %d, want 2 and a hint about the token file: %s", code, tm.err.String())
 	}
 
 	tm = newTerminal("GAMED_SERVER="+srv.Addr().String(), "GAMED_ADMIN_TOKEN_FILE="+file)
 	if code := tm.run("kick", "ann"); code != exitOK {
-		t.Errorf("with: exit code %d, %s", code, tm.err.String())
+		t.Errorf("with a token: exit code %d, want 0: %s", code, tm.err.String())
 	}
 }
 

@@ -14,12 +14,12 @@ import (
 	"gamed/internal/testkit"
 )
 
-// openTerminal returns both sides of a terminal: the one at which a person types, and the one that a program has.
+// openTerminal returns both ends of a pseudo-terminal: the user's end, and the program's end.
 func openTerminal(t *testing.T) (window, inside *os.File) {
 	t.Helper()
 	window, err := os.OpenFile("/dev/ptmx", os.O_RDWR|syscall.O_NOCTTY, 0)
 	if err != nil {
-		t.Skipf("no terminals here: %v", err)
+		t.Skipf("pseudo-terminals are unavailable: %v", err)
 	}
 	t.Cleanup(func() { _ = window.Close() })
 
@@ -27,29 +27,29 @@ func openTerminal(t *testing.T) (window, inside *os.File) {
 	n := 0
 	for request, arg := range map[uintptr]*int{syscall.TIOCSPTLCK: &unlock, syscall.TIOCGPTN: &n} {
 		if _, _, errno := syscall.Syscall(syscall.SYS_IOCTL, window.Fd(), request, uintptr(unsafe.Pointer(arg))); errno != 0 {
-			t.Skipf("no terminals here: %v", errno)
+			t.Skipf("pseudo-terminals are unavailable: %v", errno)
 		}
 	}
 
 	inside, err = os.OpenFile(fmt.Sprintf("/dev/pts/%d", n), os.O_RDWR|syscall.O_NOCTTY, 0)
 	if err != nil {
-		t.Skipf("no terminals here: %v", err)
+		t.Skipf("pseudo-terminals are unavailable: %v", err)
 	}
 	t.Cleanup(func() { _ = inside.Close() })
 	return window, inside
 }
 
-// TestTerminal_Closed: after SIGHUP a node reads its settings again. But if SIGHUP came because its terminal was closed, the node stops.
-// Otherwise nobody would know of it, and its ports would stay in use.
+// A node reloads its settings on SIGHUP. But if the signal was sent because its terminal closed, the node exits.
+// Otherwise it would run on unnoticed, and its ports would stay in use.
 func TestTerminal_Closed(t *testing.T) {
 	window, inside := openTerminal(t)
 	if isClosedTerminal(inside) || isClosedTerminal(nil) {
-		t.Error("closed before it is")
+		t.Error("isClosedTerminal = true for an open terminal or nil, want false")
 	}
 
 	window.Close()
 	if !isClosedTerminal(inside) {
-		t.Error("nobody noticed")
+		t.Error("isClosedTerminal = false after the terminal closed, want true")
 	}
 }
 
@@ -61,11 +61,11 @@ func TestTerminal_ExcludesDevNull(t *testing.T) {
 	}
 	defer null.Close()
 	if logging.IsTerminal(null) {
-		t.Error("gamed top >/dev/null would never end")
+		t.Error("IsTerminal(/dev/null) = true, want false: gamed top >/dev/null would never exit")
 	}
 }
 
-// At a terminal forget always asks, also if nothing would be lost. Only the whole word counts.
+// On a terminal, forget always asks for confirmation, even if nothing would be lost. Only "yes" confirms.
 func TestForgetAsksAtATerminal(t *testing.T) {
 	const endOfInput = "\x04"
 	for answer, code := range map[string]int{"yes\n": exitOK, "y\n": exitProblem, "no\n": exitProblem, "\n": exitProblem, "": exitProblem} {
@@ -80,10 +80,10 @@ func TestForgetAsksAtATerminal(t *testing.T) {
 			tm.Stdin = inside
 			got := tm.run("forget", "b", "--admin", adminPort(t, s))
 			if !strings.Contains(tm.out.String(), "What is lost:") || !strings.Contains(tm.err.String(), "Type yes") {
-				t.Errorf("%q: it said %q and %q", answer, tm.out.String(), tm.err.String())
+				t.Errorf("input %q: stdout %q, stderr %q, want the loss and a prompt", answer, tm.out.String(), tm.err.String())
 			}
 			if got != code || slices.Contains(*done, "forget b") != (code == exitOK) {
-				t.Errorf("%q: exit code %d, and it did %q", answer, got, *done)
+				t.Errorf("input %q: exit code %d, actions %q, want %d, and forget only after yes", answer, got, *done, code)
 			}
 		}
 	}

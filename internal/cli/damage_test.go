@@ -36,23 +36,23 @@ func (n *testNode) says(text string) bool {
 	return tm.run("check", "--admin", n.Addrs().Admin) == exitProblem && strings.Contains(tm.out.String(), text)
 }
 
-// FAULTS row 37.
+// A node's data directory is deleted while it runs (FAULTS row 37).
 func TestDamage_DepositsSurviveDeletedDirectory(t *testing.T) {
 	t.Parallel()
 	nodes := runCluster(t, 2, t.TempDir(), "")
 	if err := os.RemoveAll(nodes[0].cfg.DataDir); err != nil {
 		t.Fatal(err)
 	}
-	testkit.Await(t, "the report", func() bool { return nodes[1].says("were deleted") })
+	testkit.Await(t, "gamed check to report the deleted files", func() bool { return nodes[1].says("were deleted") })
 	eachTrader(t, nodes[1], func(a account) { a.bank("deposit", "", 5) })
-	testkit.Await(t, "the last move", func() bool { return nodes[1].countParts(isOwnedByN0) == 0 })
+	testkit.Await(t, "all partitions to move off n0", func() bool { return nodes[1].countParts(isOwnedByN0) == 0 })
 }
 
-// damage destroys the first block of the entities in the directory of a stopped node.
+// damage corrupts the first block of entities in the data directory of a stopped node.
 func damage(t *testing.T, dir string) {
 	t.Helper()
 	s, err := files.Open(dir, files.Options{})
-	if err != nil || s.Close() != nil { // now everything is in tables
+	if err != nil || s.Close() != nil { // flushes everything to SSTables
 		t.Fatal(err)
 	}
 
@@ -79,12 +79,12 @@ func (n *testNode) hasSavedAll(t *testing.T) bool {
 	return strings.Contains(string(page), "\ngamed_store_unsaved 0\n")
 }
 
-// All nodes restart, and one has lost the first block of its table, with accounts that it owns. Nobody helps.
+// All nodes restart. One has a corrupt SSTable block with accounts that it owns. It must recover without an operator.
 func TestDamage_NodeCatchesUp(t *testing.T) {
 	t.Parallel()
 	nodes := runCluster(t, 2, t.TempDir(), "")
 	eachTrader(t, nodes[0], func(a account) { a.bank("deposit", "", 5) })
-	testkit.Await(t, "the ends of the sessions on both disks", func() bool { return nodes[0].hasSavedAll(t) && nodes[1].hasSavedAll(t) })
+	testkit.Await(t, "both nodes to persist all changes", func() bool { return nodes[0].hasSavedAll(t) && nodes[1].hasSavedAll(t) })
 	nodes[0].kill()
 	nodes[1].kill()
 	dir := nodes[1].cfg.DataDir
@@ -94,23 +94,23 @@ func TestDamage_NodeCatchesUp(t *testing.T) {
 	nodes[1].cfg.Join = []string{first.Addrs().Gossip}
 	second := runNode(t, nodes[1].cfg)
 	first.awaitWell(t)
-	testkit.Await(t, "the note", func() bool {
+	testkit.Await(t, "gamed check to report the repair", func() bool {
 		tm := newTerminal()
 		return tm.run("check", "--admin", first.Addrs().Admin) == exitOK && strings.Contains(tm.out.String(), "repaired from other nodes")
 	})
 	if events := second.ask(t, exitOK, "events"); !strings.Contains(events, "repaired") {
-		t.Errorf("no event tells of the repair: %s", events)
+		t.Errorf("events = %s, want a repair event", events)
 	}
-	testkit.Await(t, "the copies", func() bool { return first.countParts(hasCopy) == shard.Partitions })
+	testkit.Await(t, "a copy of every partition", func() bool { return first.countParts(hasCopy) == shard.Partitions })
 	first.kill()
 	second.kill()
 
 	if got := expect(t, exitOK, "store", "export", "--data-dir", dir); strings.Count(got, `"bank:"`) != traders {
-		t.Errorf("the node that was damaged has: %s", got)
+		t.Errorf("export of the repaired node = %s, want %d accounts", got, traders)
 	}
 }
 
-// restartNodes starts nodes that were killed again, on their directories.
+// restartNodes restarts killed nodes with their data directories.
 func restartNodes(t *testing.T, killed ...*testNode) (nodes []*testNode) {
 	t.Helper()
 	var join []string
@@ -132,7 +132,7 @@ func TestCheckIsRedWhileAStartWaitsForADisk(t *testing.T) {
 
 	const finding = "for the disks of other nodes"
 	first := restartNodes(t, nodes[0], nodes[1])[0]
-	testkit.Await(t, "the finding", func() bool { return first.hasCriticalFinding(finding) })
+	testkit.Await(t, "the critical finding", func() bool { return first.hasCriticalFinding(finding) })
 
 	nodes[2].cfg.Join = []string{first.Addrs().Gossip}
 	runNode(t, nodes[2].cfg)
@@ -147,11 +147,11 @@ func TestCheckIsRedWhileANodeHasTheOnlyDisk(t *testing.T) {
 	nodes[2].kill()
 
 	const finding = "without a second disk"
-	testkit.Await(t, "the finding", func() bool { return nodes[0].hasCriticalFinding(finding) })
+	testkit.Await(t, "the critical finding", func() bool { return nodes[0].hasCriticalFinding(finding) })
 
 	nodes[2].cfg.Join = []string{nodes[0].Addrs().Gossip}
 	runNode(t, nodes[2].cfg)
-	testkit.Await(t, "the end of the finding", func() bool { return nodes[0].says("were deleted") && !nodes[0].says(finding) })
+	testkit.Await(t, "the finding to clear", func() bool { return nodes[0].says("were deleted") && !nodes[0].says(finding) })
 }
 
 // hasCriticalFinding reports whether gamed check fails, and has a red line with the text.
@@ -161,7 +161,7 @@ func (n *testNode) hasCriticalFinding(text string) bool {
 	return code == exitProblem && regexp.MustCompile("✗ .*"+text).MatchString(tm.out.String())
 }
 
-// A node that is alone loses a block, and then gets company. All partitions move, and the lost accounts are refused there too.
+// A single node has a corrupt block, and then a second node joins. All partitions are copied, and both reject the lost accounts.
 func TestDamage_EntityDoesNotBlockPartition(t *testing.T) {
 	t.Parallel()
 	first := runCluster(t, 1, t.TempDir(), "")[0]
@@ -172,7 +172,7 @@ func TestDamage_EntityDoesNotBlockPartition(t *testing.T) {
 	cfg := first.cfg
 	cfg.Node, cfg.DataDir, cfg.Join = "n1", t.TempDir(), []string{first.Addrs().Gossip}
 	second := runNode(t, cfg)
-	testkit.Await(t, "the copies of the marks", func() bool {
+	testkit.Await(t, "both nodes to report the corrupt entities", func() bool {
 		isCopied := second.countParts(hasCopy) == shard.Partitions
 		return isCopied && first.says("node n0: the stored state") && second.says("node n1: the stored state")
 	})
@@ -185,13 +185,13 @@ func TestDamage_EntityDoesNotBlockPartition(t *testing.T) {
 		}
 		lost++
 		if !strings.Contains(tm.err.String(), "damaged") {
-			t.Fatalf("%s is neither shown nor refused as damaged: %s", trader(i), &tm.err)
+			t.Fatalf("state %s failed with %s, want an error about damaged state", trader(i), &tm.err)
 		}
 		second.ask(t, exitOK, "erase", trader(i))
 	}
 
 	if lost == 0 || lost > traders/2 {
-		t.Errorf("one block has cost %d of %d accounts", lost, traders)
+		t.Errorf("one corrupt block lost %d of %d accounts, want at least 1 and at most half", lost, traders)
 	}
 	second.awaitWell(t)
 }

@@ -21,11 +21,11 @@ func (n *testNode) members(t *testing.T) (members []admin.Member) {
 func TestDrain_Undo(t *testing.T) {
 	t.Parallel()
 	nodes := runCluster(t, 2, t.TempDir(), "")
-	for range 2 { // the second drain must begin anew
+	for range 2 { // the second drain must start from scratch
 		nodes[1].ask(t, exitOK, "drain", "n0")
-		testkit.Await(t, "the closed player port", func() bool { return nodes[1].members(t)[0].IsEmpty })
+		testkit.Await(t, "n0 to be drained", func() bool { return nodes[1].members(t)[0].IsEmpty })
 		if !nodes[1].says("gamed undrain n0") {
-			t.Error("check does not say how to undo the drain")
+			t.Error("gamed check does not suggest gamed undrain n0")
 		}
 
 		nodes[1].ask(t, exitOK, "undrain", "n0")
@@ -33,13 +33,13 @@ func TestDrain_Undo(t *testing.T) {
 		nodes[0].awaitWell(t)
 		ann := nodes[0].login(t, "ann")
 		if ann.Node() != "n0" {
-			t.Errorf("a new player was sent to %s", ann.Node())
+			t.Errorf("node of a new player = %s, want n0", ann.Node())
 		}
 		_ = ann.Close()
 	}
 }
 
-// One node runs when it is removed, and one has crashed before.
+// One node is decommissioned while it runs, and another after it has crashed.
 func TestDecommissionLosesNothing(t *testing.T) {
 	t.Parallel()
 	nodes := runCluster(t, 4, t.TempDir(), "")
@@ -48,17 +48,17 @@ func TestDecommissionLosesNothing(t *testing.T) {
 	ann := nodes[3].login(t, "ann")
 
 	if said := first.ask(t, exitOK, "decommission", "n3"); !strings.Contains(said, "n3 can be switched off now") {
-		t.Errorf("it said: %s", said)
+		t.Errorf("decommission printed %q, want a report that n3 can be switched off", said)
 	}
-	testkit.Await(t, "ann at another node", func() bool { return ann.Node() != "n3" && ann.Node() != "" })
+	testkit.Await(t, "ann to reconnect to another node", func() bool { return ann.Node() != "n3" && ann.Node() != "" })
 	first.ask(t, exitProblem, "undrain", "n3")
 	nodes[3].kill()
 	first.awaitWell(t)
 
 	nodes[2].kill()
-	testkit.Await(t, "the advice", func() bool { return first.says("gamed decommission n2") })
+	testkit.Await(t, "gamed check to suggest decommissioning n2", func() bool { return first.says("gamed decommission n2") })
 	if said := first.ask(t, exitOK, "decommission", "n2", "-o", "json"); !strings.Contains(said, `"done":true`) {
-		t.Errorf("it said: %s", said)
+		t.Errorf("decommission printed %s, want done to be true", said)
 	}
 	first.awaitWell(t)
 	// The table has dropped both. Gossip lists a killed process until it has found it dead.
@@ -67,20 +67,20 @@ func TestDecommissionLosesNothing(t *testing.T) {
 	first.ask(t, exitProblem, "decommission", "n2")
 	for i := range traders {
 		if state := first.ask(t, exitOK, "state", trader(i), "bank:"); !strings.Contains(state, "5") {
-			t.Errorf("%s has %s", trader(i), state)
+			t.Errorf("state of %s = %s, want a balance of 5", trader(i), state)
 		}
 	}
 }
 
-// Without a majority no table can mark them as missing, and gossip lists no node that has said goodbye.
+// Without a majority no table can mark stopped nodes as missing, and gossip does not list nodes that left gracefully.
 func TestCheckCountsStoppedNodes(t *testing.T) {
 	t.Parallel()
 	nodes := runCluster(t, 3, t.TempDir(), "")
 	testkit.Must(t, nodes[2].Cluster().Leave(t.Context()))
 	nodes[2].kill()
-	testkit.Await(t, "the finding", func() bool { return nodes[0].says("node n2 was stopped, and is not back") })
+	testkit.Await(t, "gamed check to report n2 as stopped", func() bool { return nodes[0].says("node n2 was stopped, and is not back") })
 
 	testkit.Must(t, nodes[1].Cluster().Leave(t.Context()))
 	nodes[1].kill()
-	testkit.Await(t, "the title", func() bool { return nodes[0].says("Only 1 of 3 nodes left") })
+	testkit.Await(t, "gamed check to report the lost majority", func() bool { return nodes[0].says("Only 1 of 3 nodes left") })
 }

@@ -19,11 +19,11 @@ func TestForgetLosesNothingUnasked(t *testing.T) {
 	addr := adminPort(t, s)
 	said := expect(t, exitProblem, "forget", "b", "--admin", addr)
 	if !strings.Contains(said, "7 partitions") || len(s.done) > 0 {
-		t.Errorf("it said %q, and did %q", said, s.done)
+		t.Errorf("forget without --yes: output %q, actions %q, want the loss and no action", said, s.done)
 	}
 
 	expect(t, exitOK, "forget", "b", "--yes", "--admin", addr)
 	if !slices.Equal(s.done, []string{"forget b"}) {
-		t.Errorf("with --yes it did %q", s.done)
+		t.Errorf("forget --yes: actions = %q, want forget b", s.done)
 	}
 }

@@ -31,17 +31,17 @@ func TestInitIsSecureBeyondLoopback(t *testing.T) {
 			t.Fatal(err)
 		}
 		if settings.Insecure != config.IsLoopback(bind+":7300") {
-			t.Errorf("on %s insecure is %t", bind, settings.Insecure)
+			t.Errorf("--bind %s: Insecure = %t, want true only on loopback", bind, settings.Insecure)
 		}
 	}
 
 	if said := refused(t, "init", dir, "--bind", "play.example.com"); !strings.Contains(said, "--hosts") {
-		t.Errorf("a name as the address: %s", said)
+		t.Errorf("--bind with a host name printed %q, want a hint about --hosts", said)
 	}
 
 	given, _ := filepath.Glob(dir + "/node/*")
 	if slices.ContainsFunc(given, func(file string) bool { return strings.HasSuffix(file, "ca.key") || strings.HasSuffix(file, ".token") }) {
-		t.Errorf("nodes get %v", given)
+		t.Errorf("node files = %v, want no CA key and no tokens", given)
 	}
 }
 
@@ -66,13 +66,13 @@ func TestInitKeepsWhatIsGood(t *testing.T) {
 	dir := t.TempDir()
 	ok(t, "init", dir)
 	if said := ok(t, "init", dir); strings.Contains(said, "made") {
-		t.Errorf("the second run: %s", said)
+		t.Errorf("second init printed %q, want no new files", said)
 	}
 
 	ok(t, "certs", "node", dir, "nodes", "--shared", "--days", "29")
 	said := ok(t, "init", dir, "--hosts", "play.example.com")
 	if strings.Count(said, "made") != 1 || !strings.Contains(said, "players.pem") {
-		t.Errorf("with a certificate that ends, and a new host: %s", said)
+		t.Errorf("init with an expiring certificate and a new host printed %q, want only players.pem reissued", said)
 	}
 	if pair, err := tls.LoadX509KeyPair(dir+"/node/players.pem", dir+"/node/players.key"); err != nil {
 		t.Error(err)
@@ -85,7 +85,7 @@ func TestInitKeepsWhatIsGood(t *testing.T) {
 	}
 	key := readText(t, dir+"/ca.key")
 	if code := newTerminal().run("init", dir); code == exitOK || readText(t, dir+"/ca.key") != key {
-		t.Errorf("without ca.pem: exit code %d, or the CA's key was replaced", code)
+		t.Errorf("init without ca.pem: exit code %d, want a failure and an unchanged CA key", code)
 	}
 }
 
@@ -100,7 +100,7 @@ func TestRenewalReachesTheNodesOfInit(t *testing.T) {
 	ok(t, "certs", "renew", dir)
 	for name, old := range before {
 		if now := readText(t, dir+"/node/"+name); now == old || now != readText(t, dir+"/"+name) {
-			t.Errorf("the nodes lack the new %s", name)
+			t.Errorf("node/%s is not the renewed file", name)
 		}
 	}
 }
@@ -137,7 +137,7 @@ func TestInitWithdrawsADeletedToken(t *testing.T) {
 	}
 	for token, want := range map[string]string{old: "", readText(t, dir+"/admin.token"): "admin", readText(t, dir+"/backup.token"): "backup"} {
 		if got, _ := auth.FindOperator(operators, strings.TrimSpace(token)); got.Role != want {
-			t.Errorf("a token has the role %q, want %q", got.Role, want)
+			t.Errorf("role of the token = %q, want %q", got.Role, want)
 		}
 	}
 }

@@ -27,7 +27,7 @@ func TestCheckShowsLimits(t *testing.T) {
 		tm.run("check", "--limits")
 		text := tm.out.String()
 		if found := strings.Contains(text, "! "+tc.limits[0].Name+":"); found != tc.found {
-			t.Errorf("%s: found %v:\n%s", name, found, text)
+			t.Errorf("%s: warning printed = %v, want %v:\n%s", name, found, tc.found, text)
 		}
 		for _, l := range tc.limits {
 			if i := strings.Index(text, "\n"+l.Name+" "); i < 0 || !strings.Contains(text[i:], l.By) {

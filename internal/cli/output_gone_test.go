@@ -17,10 +17,10 @@ import (
 	"gamed/internal/testkit/tier"
 )
 
-// Whatever happens to the programs that read its output, a node continues, accepts players and ends with exit code 0.
+// Whatever happens to the reader of its output, a node keeps running, accepts players and exits with code 0.
 func TestNode_SurvivesClosedOutput(t *testing.T) {
 	tier.SkipUnderRace(t, "it starts processes")
-	gone := func() *os.File { // a pipe whose reader has ended
+	gone := func() *os.File { // a pipe whose reader has exited
 		r, w, err := os.Pipe()
 		if err != nil {
 			t.Fatal(err)
@@ -49,7 +49,7 @@ func TestNode_SurvivesClosedOutput(t *testing.T) {
 	for name, file := range map[string]*os.File{"gone": gone(), "stuck": stuck(), "full disk": full} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			addr := fmt.Sprint("127.0.0.1:", port.Free(t)) // a node without output cannot say which port it has picked
+			addr := fmt.Sprint("127.0.0.1:", port.Free(t)) // a node without output cannot report which port it picked
 			cmd := exec.CommandContext(t.Context(), "gamed", "serve", "--node", "quiet", "--listen", addr, "--mesh", "127.0.0.1:0", "--gossip",
 				"127.0.0.1:0", "--admin", "127.0.0.1:0")
 			cmd.Stdout = file
@@ -83,7 +83,7 @@ func TestNode_SurvivesClosedOutput(t *testing.T) {
 			_ = cmd.Process.Signal(syscall.SIGTERM)
 
 			if err := cmd.Wait(); err != nil {
-				t.Errorf("the node ended with %v", err)
+				t.Errorf("node exited with %v, want exit code 0", err)
 			}
 		})
 	}

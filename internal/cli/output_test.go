@@ -33,7 +33,7 @@ func spoil(v reflect.Value) {
 			return
 		}
 		for i := range v.NumField() {
-			if v.Type().Field(i).Name != "Cursor" { // "" means that a list has ended
+			if v.Type().Field(i).Name != "Cursor" { // an empty cursor marks the last page
 				spoil(v.Field(i))
 			}
 		}
@@ -44,7 +44,7 @@ func spoil(v reflect.Value) {
 	}
 }
 
-// TestHostileTexts: whatever texts a node sends, no command prints one that controls the terminal or adds a false line.
+// No string from a node can inject terminal control characters or forged lines into a command's output.
 func TestHostileTexts(t *testing.T) {
 	answers := map[string]any{"/readyz": &admin.Readiness{}, "/api/v1/members": &[]admin.Member{}, "/api/v1/table": &admin.Table{},
 		"/api/v1/locate":  &admin.Location{},
@@ -86,13 +86,13 @@ func TestHostileTexts(t *testing.T) {
 			tm.run(args...)
 			out := tm.out.String() + tm.err.String()
 			if !strings.Contains(out, "evil") {
-				t.Errorf("%s: the text itself is missing: %q", args, out)
+				t.Errorf("%s: output is missing the printable part of the string: %q", args, out)
 			}
 			if i := strings.IndexFunc(out, func(r rune) bool { return r != '\n' && isTerminalControl(r) }); i >= 0 {
 				t.Errorf("%s: control character %q in %q", args, out[i:i+1], out)
 			}
 			if strings.Contains(out, "\nFORGED") {
-				t.Errorf("%s: a text begins a line: %q", args, out)
+				t.Errorf("%s: output has a forged line: %q", args, out)
 			}
 		}
 	}

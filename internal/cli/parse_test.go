@@ -20,7 +20,7 @@ func TestPushesInWords(t *testing.T) {
 		{"chat:x", "said", part.NewMap().Int("from", 1), `< chat:x said {"from":1}`},
 	} {
 		if got := (Program{}).DescribePush(tc.topic, tc.event, client.Payload(tc.p.Payload())); got != tc.want {
-			t.Errorf("%s %s: %q\nwant %q", tc.topic, tc.event, got, tc.want)
+			t.Errorf("DescribePush(%q, %q) = %q, want %q", tc.topic, tc.event, got, tc.want)
 		}
 	}
 }
@@ -30,13 +30,13 @@ func TestAdminAddresses(t *testing.T) {
 		":7400": "http://127.0.0.1:7400", "[::]:7400": "http://[::1]:7400",
 		"node": "http://node:7303", "https://node:443/": "https://node:443", "10.0.0.1:1": "http://10.0.0.1:1"} {
 		if got, err := adminURL(addr); err != nil || got != want {
-			t.Errorf("%q: %q, %v, want %q", addr, got, err, want)
+			t.Errorf("adminURL(%q) = %q, %v, want %q", addr, got, err, want)
 		}
 	}
 
 	for _, addr := range []string{"a:b:c", "node:", "ftp://node:1", "node:1/path"} {
 		if got, err := adminURL(addr); err == nil {
-			t.Errorf("%q: taken as %q", addr, got)
+			t.Errorf("adminURL(%q) = %q, want an error", addr, got)
 		}
 	}
 }

@@ -34,13 +34,13 @@ func oneNode(t *testing.T) node.Addrs {
 
 	done := make(chan error, 1)
 	go func() { done <- s.Run(t.Context()) }()
-	t.Cleanup(func() { // the test's context has ended already
+	t.Cleanup(func() { // the test's context is already canceled
 		if err := <-done; err != nil {
 			t.Error(err)
 		}
 	})
 
-	testkit.Await(t, "the node", func() bool { ok, _ := s.Ready(); return ok })
+	testkit.Await(t, "the node to be ready", func() bool { ok, _ := s.Ready(); return ok })
 	return s.Addrs()
 }
 
@@ -58,10 +58,10 @@ func TestPlayInTheTerminal(t *testing.T) {
 		say(t, in, line)
 	}
 
-	testkit.Await(t, "the own push", tm.has("[chat:lobby] ann: hi there"))
+	testkit.Await(t, "the push of ann's own message", tm.has("[chat:lobby] ann: hi there"))
 	say(t, in, "bye")
 	if c := <-code; c != exitOK {
-		t.Fatalf("exit code %d: %s", c, tm.err.String())
+		t.Fatalf("exit code %d, want 0: %s", c, tm.err.String())
 	}
 
 	in.Close()
@@ -69,18 +69,18 @@ func TestPlayInTheTerminal(t *testing.T) {
 	for _, want := range []string{"* connected to a", "deposit <amount>", "join a topic first", "join needs a topic", `"members":["ann"]`,
 		`+ {"balance":5}`, `+ {"a":[1,"b"]}`, "call needs a topic", `unknown command "dance"`, `"phase":"lobby"`} {
 		if !strings.Contains(out, want) {
-			t.Errorf("no %q in\n%s", want, out)
+			t.Errorf("output is missing %q:\n%s", want, out)
 		}
 	}
 }
 
 func TestPlayFromAScriptSeesItsPushes(t *testing.T) {
 	a := oneNode(t)
-	testkit.Await(t, "a push that comes while play lingers", func() bool {
+	testkit.Await(t, "a push to be printed before play exits", func() bool {
 		tm := newTerminal()
 		tm.Stdin = strings.NewReader("join chat:lobby\nsay hi\n")
 		if code := tm.run("play", "--addr", a.Players, "--as", "bob"); code != exitOK {
-			t.Fatalf("exit code %d: %s%s", code, tm.out.String(), tm.err.String())
+			t.Fatalf("exit code %d, want 0: %s%s", code, tm.out.String(), tm.err.String())
 		}
 		return tm.has("[chat:lobby] bob: hi")()
 	})

@@ -15,7 +15,7 @@ func TestPlayCannotConnect(t *testing.T) {
 	tier.SkipUnderRace(t, "it waits for a time-out")
 	tm := newTerminal()
 	if code := tm.run("play", "--addr", "127.0.0.1:1", "--as", "ann"); code != exitUnreachable || strings.Count(tm.err.String(), "\n") != 1 {
-		t.Errorf("exit code %d: %s", code, tm.err.String())
+		t.Errorf("exit code %d, want exitUnreachable and one line on stderr: %s", code, tm.err.String())
 	}
 }
 
@@ -26,6 +26,6 @@ func TestBridge_ReloadsTokenOnLogin(t *testing.T) {
 	testkit.Must(t, err)
 	testkit.Must(t, os.WriteFile(file, []byte("new"), 0o600))
 	if token, err := shore.Options.Tokens(t.Context()); token != "new" || shore.Options.Token != "" {
-		t.Errorf("%q, %v", token, err)
+		t.Errorf("Tokens = %q, %v, want the new token and no static token", token, err)
 	}
 }

@@ -43,10 +43,10 @@ func listArchive(t *testing.T, file string) (names string) {
 	}
 }
 
-// exitCode waits for the end of a process.
+// exitCode waits for a process to exit, and returns its exit code.
 func exitCode(t *testing.T, p *subprocess.Process) int {
 	t.Helper()
-	testkit.Await(t, p.Node+" ends", func() bool { return !p.IsAlive() })
+	testkit.Await(t, p.Node+" to exit", func() bool { return !p.IsAlive() })
 	return p.ExitCode()
 }
 
@@ -57,7 +57,7 @@ func gamed(t *testing.T, args ...string) (code int, out, errs string) {
 	var stdout, stderr buffer
 	cmd.Stdout = &stdout
 	cmd.Stderr = &stderr
-	_ = cmd.Run() // the exit code says whether it failed
+	_ = cmd.Run() // the exit code reports a failure
 	return cmd.ProcessState.ExitCode(), stdout.String(), stderr.String()
 }
 
@@ -67,45 +67,45 @@ func TestProcessesFormAClusterAndEnd(t *testing.T) {
 	a := serveProcess(t, "--node", "a")
 	testkit.Await(t, "the first node to be ready", func() bool { code, _, _ := gamed(t, "health", "--admin", a.Admin); return code == 0 })
 	b := serveProcess(t, "--node", "b", "--join", a.Gossip)
-	testkit.Await(t, "both to be well", func() bool {
+	testkit.Await(t, "both nodes to be healthy", func() bool {
 		code, out, _ := gamed(t, "check", "--admin", b.Admin)
 		return code == 0 && strings.Contains(out, "2 nodes")
 	})
 
 	if code, out, errs := gamed(t, "members", "--admin", a.Admin, "-o", "json"); code != 0 || !strings.Contains(out, `"node":"b"`) ||
 		!strings.Contains(out, b.Players) {
-		t.Errorf("members: %d %s %s", code, out, errs)
+		t.Errorf("members: exit code %d, want 0 and node b with its address: %s %s", code, out, errs)
 	}
 	if code, out, errs := gamed(t, "locate", "player/ann", "--admin", b.Admin); code != 0 || !strings.Contains(out, "PARTITION") {
-		t.Errorf("locate: %d %s %s", code, out, errs)
+		t.Errorf("locate: exit code %d, want 0 and a partition: %s %s", code, out, errs)
 	}
 
 	file := filepath.Join(t.TempDir(), "bundle.tar.gz")
 	if code, out, errs := gamed(t, "debug", "bundle", file, "--admin", b.Admin); code != 0 || strings.Contains(out, "missing") {
-		t.Errorf("debug bundle: %d %s %s", code, out, errs)
+		t.Errorf("debug bundle: exit code %d, want 0 and nothing missing: %s %s", code, out, errs)
 	}
 
 	list := listArchive(t, file)
 	for _, name := range []string{"/a/goroutines.txt", "/b/metrics.txt", "/cluster/table.json"} {
 		if !strings.Contains(list, name) {
-			t.Errorf("the bundle lacks %s:\n%s", name, list)
+			t.Errorf("bundle is missing %s:\n%s", name, list)
 		}
 	}
 
 	if code, _, errs := gamed(t, "serve", "--listen", a.Players); code != exitUsage || strings.Count(errs, "\n") != 1 ||
 		!strings.Contains(errs, a.Players) {
-		t.Errorf("a taken port: exit code %d, %s", code, errs)
+		t.Errorf("port in use: exit code %d, want 2 and one line with the address: %s", code, errs)
 	}
 
 	twin := serveProcess(t, "--node", "b", "--join", a.Gossip)
 	if code := exitCode(t, twin); code != exitUsage || !strings.Contains(twin.Log(), "gamed: ") {
-		t.Errorf("a second b: exit code %d\n%s", code, twin.Log())
+		t.Errorf("duplicate node name: exit code %d, want 2 and an error message:\n%s", code, twin.Log())
 	}
 
 	for _, p := range []*subprocess.Process{b, a} {
 		testkit.Must(t, p.Signal(syscall.SIGTERM))
 		if code := exitCode(t, p); code != exitOK {
-			t.Errorf("%s after SIGTERM: exit code %d", p.Node, code)
+			t.Errorf("%s after SIGTERM: exit code %d, want 0", p.Node, code)
 		}
 	}
 }

@@ -18,7 +18,7 @@ import (
 	"gamed/internal/testkit"
 )
 
-// All certificates end in ten days, also the CA. The nodes share one.
+// All certificates expire in ten days, including the CA's. The nodes share one certificate.
 func TestCertificatesAreRenewedWhilePlayersStay(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()
@@ -42,7 +42,7 @@ func TestCertificatesAreRenewedWhilePlayersStay(t *testing.T) {
 		cfg.TLSCert = file("players.pem")
 		cfg.TLSKey = file("players.key")
 		nodes = append(nodes, runNode(t, cfg))
-		testkit.Await(t, "the new node", func() bool { ready, _ := nodes[len(nodes)-1].Ready(); return ready })
+		testkit.Await(t, "the new node to be ready", func() bool { ready, _ := nodes[len(nodes)-1].Ready(); return ready })
 	}
 
 	addNode()
@@ -62,17 +62,17 @@ func TestCertificatesAreRenewedWhilePlayersStay(t *testing.T) {
 	addNode() // n1 may still have the old files
 	nodes[0].awaitWell(t)
 	if got := (account{ann, t}).bank("balance", "", 0); got != 5 || ann.Stats().Connects != 1 {
-		t.Errorf("Ann has %d, and has connected %d times", got, ann.Stats().Connects)
+		t.Errorf("balance = %d, connects = %d, want 5 and 1", got, ann.Stats().Connects)
 	}
 	if events := nodes[0].ask(t, exitOK, "events"); strings.Contains(events, "link_down") {
-		t.Errorf("a link was broken:\n%s", events)
+		t.Errorf("a link went down during the renewal:\n%s", events)
 	}
 
 	fresh, err := tls.Dial("tcp", nodes[1].Addrs().Players, trust)
 	testkit.Must(t, err)
 	defer fresh.Close()
 	if left := time.Until(fresh.ConnectionState().PeerCertificates[0].NotAfter); left < 364*day {
-		t.Errorf("a new player gets a certificate for %v", left)
+		t.Errorf("served certificate expires in %v, want at least 364 days", left)
 	}
 
 	ok(t, "certs", "renew", dir) // the renewed CA must still have its revocation list

@@ -29,7 +29,7 @@ func TestBackup_ThroughPipe(t *testing.T) {
 			t.Fatalf("restore %s: %v: %s", name, err, out)
 		}
 		if got := runCluster(t, 1, dir, "")[0].login(t, "ann").bank("balance", "", 0); got != 4711 {
-			t.Errorf("restore %s: Ann has %d", name, got)
+			t.Errorf("restore %s: balance = %d, want 4711", name, got)
 		}
 	}
 }
@@ -55,14 +55,14 @@ func TestBackup_DirectoryRetainsNewest(t *testing.T) {
 
 	runCluster(t, 1, "", "")[0].ask(t, exitProblem, "backup", dir, "--keep", "1")
 	if !slices.Equal(list(), names) {
-		t.Errorf("after a backup that failed: %q", list())
+		t.Errorf("files after a failed backup = %q, want %q", list(), names)
 	}
 
 	n := runCluster(t, 1, t.TempDir(), "")[0]
 	n.ask(t, exitUsage, "backup", filepath.Join(dir, "one"), "--keep", "2")
 	n.ask(t, exitOK, "backup", dir, "--keep", "2")
 	if left := list(); len(left) != 3 || left[0] != names[2] || left[2] != names[3] {
-		t.Errorf("left: %q", left)
+		t.Errorf("files after --keep 2 = %q, want the 2 newest backups and the undated file", left)
 	}
 	expect(t, exitOK, "restore", dir, "--data-dir", t.TempDir()) // only the newest one is a backup
 }

@@ -37,7 +37,7 @@ func TestBackup_ToPipeCompletesOrFails(t *testing.T) {
 		written := expect(t, code, "backup", "-", "--admin", adminPort(t, &flakyBackupSource{sizeBytes: sizeBytes}))
 		_, err := archive.Read(strings.NewReader(written), func([]byte) error { return nil })
 		if (err == nil) != (code == exitOK) {
-			t.Errorf("%d bytes: exit code %d, and the output: %v", sizeBytes, code, err)
+			t.Errorf("%d bytes: exit code %d, archive.Read = %v, want both to succeed or both to fail", sizeBytes, code, err)
 		}
 	}
 }

@@ -11,7 +11,7 @@ func TestRevokeFindsThePlayerInALink(t *testing.T) {
 	token := strings.TrimSpace(ok(t, "token", "--auth-key-file", keys, "--role", "host", "--topic", "trivia:a", "--max-prize", "0", "ann"))
 	for _, text := range []string{"ann", token, "https://play.example.com/trivia/host.html?show=a#" + token} {
 		if player, err := playerNamedBy(text); player != "ann" {
-			t.Errorf("%s: %q %v", text, player, err)
+			t.Errorf("playerNamedBy(%q) = %q, %v, want ann", text, player, err)
 		}
 	}
 

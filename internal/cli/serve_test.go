@@ -18,10 +18,10 @@ import (
 	"gamed/internal/testkit"
 )
 
-// puppet is a server that does what the test says.
+// puppet is a fake Server that the test controls.
 type puppet struct {
 	opt    node.Options
-	drain  func() error // called by Run when its context has ended
+	drain  func() error // called by Run when its context is canceled
 	fail   chan error   // makes Run return this error
 	killed chan struct{}
 	once   sync.Once
@@ -66,7 +66,7 @@ func TestReadyLineIsTheOnlyOutput(t *testing.T) {
 	tm, code := serving(t, newPuppet(), "serve", "--node", "a", "--listen", "127.0.0.1:0")
 	tm.signals <- syscall.SIGTERM
 	if c := <-code; c != exitOK {
-		t.Errorf("exit code %d: %s", c, tm.err.String())
+		t.Errorf("exit code %d, want 0: %s", c, tm.err.String())
 	}
 	want := `{"ready":true,"node":"a","players":"127.0.0.1:1","mesh":"127.0.0.1:2","gossip":"127.0.0.1:3","admin":"127.0.0.1:4"}` + "\n"
 	if tm.out.String() != want {
@@ -79,7 +79,7 @@ func TestGamedIsGamedServe(t *testing.T) {
 	tm, code := serving(t, p, "--heartbeat", "3s", "--log-format", "json")
 	tm.signals <- syscall.SIGINT
 	if c := <-code; c != exitOK || p.opt.Config.Heartbeat.Seconds() != 3 || p.opt.Config.Node == "" {
-		t.Errorf("exit code %d, %+v", c, p.opt.Config)
+		t.Errorf("exit code %d, config %+v, want 0, a heartbeat of 3s and a node name", c, p.opt.Config)
 	}
 
 	for line := range strings.Lines(tm.err.String()) {
@@ -138,19 +138,19 @@ func TestHangupReadsTheLogLevelAgain(t *testing.T) {
 	p.opt.Log.Info("before")
 	write("log-level: debug\nheartbeat: 5s\n")
 	tm.signals <- syscall.SIGHUP
-	testkit.Await(t, "the new level", func() bool { return strings.Contains(tm.err.String(), "settings reloaded") })
+	testkit.Await(t, "the settings to be reloaded", func() bool { return strings.Contains(tm.err.String(), "settings reloaded") })
 	p.opt.Log.Debug("after")
 	write("log-lvel: debug\n")
 	tm.signals <- syscall.SIGHUP
-	testkit.Await(t, "the refusal", func() bool { return strings.Contains(tm.err.String(), "did you mean log-level?") })
+	testkit.Await(t, "the typo to be rejected", func() bool { return strings.Contains(tm.err.String(), "did you mean log-level?") })
 	tm.signals <- syscall.SIGTERM
 
 	if c := <-code; c != exitOK {
-		t.Errorf("exit code %d", c)
+		t.Errorf("exit code %d, want 0", c)
 	}
 
 	log := tm.err.String()
 	if strings.Contains(log, "before") || !strings.Contains(log, "after") || !strings.Contains(log, "need_restart=[heartbeat]") {
-		t.Errorf("log:\n%s", log)
+		t.Errorf("want the debug level only after the reload, and heartbeat in need_restart; log:\n%s", log)
 	}
 }

@@ -26,7 +26,7 @@ func TestStoreCommands(t *testing.T) {
 
 	backup := runStore(t, exitOK, "", "export", "--data-dir", from)
 	if strings.Count(backup, "\n") != 2 || !strings.Contains(backup, `"key":"player/ann"`) {
-		t.Fatalf("exported %q", backup)
+		t.Fatalf("export = %q, want 2 records including player/ann", backup)
 	}
 
 	runStore(t, exitOK, exportLine("player/ann", 5, 9, storedState("newer")), "import", "--data-dir", to)
@@ -38,7 +38,7 @@ func TestStoreCommands(t *testing.T) {
 
 	runStore(t, exitOK, old, "import", "--data-dir", to, "--force")
 	if got := stateOf(t, to, "player/ann"); got != "from the backup" {
-		t.Errorf("restored %q", got)
+		t.Errorf("state after import --force = %q, want the backup's", got)
 	}
 
 	runStore(t, exitProblem, "{\"key\":\"player/ann\"}\n", "import", "--data-dir", from+"/new")
@@ -83,7 +83,7 @@ func TestImportStopsAtABadLine(t *testing.T) {
 			dir := t.TempDir()
 			runStore(t, exitProblem, good+bad, "import", "--data-dir", dir)
 			if got := stateOf(t, dir, ann); got != "newest" {
-				t.Errorf("imported %q", got)
+				t.Errorf("imported state = %q, want newest", got)
 			}
 		})
 	}
@@ -126,6 +126,6 @@ func TestExportAndCheckWriteNothing(t *testing.T) {
 	runStore(t, exitOK, "", "export", "--data-dir", dir)
 	runStore(t, exitOK, "", "check", "--data-dir", dir)
 	if !slices.Equal(before, contents()) {
-		t.Error("the directory has changed")
+		t.Error("export or check modified the data directory")
 	}
 }

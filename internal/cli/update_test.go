@@ -41,12 +41,13 @@ func TestUpdate_ReplacesOnlyAnUneditedCopy(t *testing.T) {
 	expect(t, exitUsage, "update", t.TempDir(), "--source", "../..")
 	expect(t, exitProblem, "update", dir, "--source", "../..")
 	if read(patch) == "" {
-		t.Error("the edit is lost without --force")
+		t.Error("update without --force deleted a local edit")
 	}
 
 	expect(t, exitOK, "update", dir, "--source", "../..", "--force")
 	if read(patch) != "" || !strings.Contains(read("go.mod"), stamp.Version) || read(".gitattributes") != "*.png binary\n"+vendorAttributes {
-		t.Errorf("after the update: %q\n%s\n%s", read(patch), read("go.mod"), read(".gitattributes"))
+		t.Errorf("update --force: want no patch, the new version and merged attributes, got %q\n%s\n%s",
+			read(patch), read("go.mod"), read(".gitattributes"))
 	}
 }
 
@@ -70,7 +71,7 @@ func TestUpdate_KeepsWhatNoChecksumCovers(t *testing.T) {
 		backups, _ := filepath.Glob(filepath.Join(dir, vendorDir+"-*"))
 		tests, _ := filepath.Glob(filepath.Join(dir, vendorDir+"-*.old/game/own_test.go"))
 		if len(backups) != step.backups || len(tests) != step.backups {
-			t.Errorf("%s: the backups %v have %v, want %d of each", step.name, backups, tests, step.backups)
+			t.Errorf("%s: backups = %v, preserved tests = %v, want %d of each", step.name, backups, tests, step.backups)
 		}
 	}
 }
@@ -81,7 +82,7 @@ func TestVersionInChangelog_MarksUnreleasedChanges(t *testing.T) {
 		"\n## Unreleased\n## 0.1.9\n": "v0.1.10-dev-0123456789ab",
 	} {
 		if got := versionInChangelog(changelog, "0123456789abcdef"); got != want {
-			t.Errorf("%q: %s, want %s", changelog, got, want)
+			t.Errorf("versionInChangelog(%q) = %s, want %s", changelog, got, want)
 		}
 	}
 }

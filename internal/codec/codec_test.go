@@ -20,7 +20,7 @@ type item struct {
 	Count uint8
 }
 
-// all has every kind of field that there is.
+// all has a field of every supported kind.
 type all struct {
 	Bool     bool
 	Int      int
@@ -101,7 +101,7 @@ func TestStateComesBackAsItWas(t *testing.T) {
 			v.Bytes = []byte{}
 		}
 		if again := Append(c, nil, &got); string(again) != string(b) || got.secret != v.secret || !reflect.DeepEqual(got.Scores, v.Scores) {
-			t.Fatalf("%+v\ncame back as\n%+v", v, got)
+			t.Fatalf("round trip = %+v\nwant %+v", got, v)
 		}
 	})
 }
@@ -118,10 +118,10 @@ func TestNamesOnTheWire(t *testing.T) {
 	v := out{By: "ann", RetryMS: 5, hidden: 1, Any: []item{{"a", 1}}}
 	if got := text(t, Append(forType[out](t, Message), nil,
 		&v)); got != `{"by":"ann","retry_ms":5,"http_get":false,"any":[{"name":"a","count":1}]}` {
-		t.Error(got)
+		t.Errorf("Append = %s, want snake_case keys and no unexported field", got)
 	}
 	if forType[out](t, Message).CanRead() {
-		t.Error("claims that it can read into any")
+		t.Error("CanRead = true for a field of type any, want false")
 	}
 }
 
@@ -169,24 +169,24 @@ func TestErrors_NameTheCause(t *testing.T) {
 			got = err.Error()
 		}
 		if got != why {
-			t.Errorf("%s: %q, want %q", json, got, why)
+			t.Errorf("Read(%s): error = %q, want %q", json, got, why)
 		}
 	}
 
 	if read(forType[map[string]int](t, Message), []byte("\x81\xa1\xff\x01"), new(map[string]int)) == nil {
-		t.Error("took a key that is not UTF-8")
+		t.Error("Read accepted a key that is not UTF-8")
 	}
 	if read(forType[float64](t, Message), protocol.AppendFloat(nil, math.Inf(1)), new(float64)) == nil {
-		t.Error("took infinity")
+		t.Error("Read accepted infinity")
 	}
 
 	bad := protocol.AppendStr(protocol.AppendStr(protocol.AppendMap(nil, 1), "note"), "\xff")
 	if err := read(c, bad, new(in)); err == nil || err.Error() != "note: want text in UTF-8" {
-		t.Error(err)
+		t.Errorf("Read of invalid UTF-8 = %v, want an error that names the field", err)
 	}
 }
 
-// A state outlives the code that wrote it: fields come and go.
+// Stored state outlives the code that wrote it, so fields can be added and removed.
 func TestState_AllowsNewFields(t *testing.T) {
 	type before struct{ Gone, Stays int }
 	type after struct {
@@ -199,12 +199,12 @@ func TestState_AllowsNewFields(t *testing.T) {
 	Init(c, &v)
 
 	if err := read(c, b, &v); err != nil || v.Stays != 2 || v.New == nil {
-		t.Errorf("%+v, %v", v, err)
+		t.Errorf("Read = %+v, %v, want Stays 2 and an initialized map", v, err)
 	}
 
 	var list []after
 	if err := read(forType[[]after](t, State), append(protocol.AppendArray(nil, 1), b...), &list); err != nil || list[0].New == nil {
-		t.Errorf("in a list: %+v, %v", list, err)
+		t.Errorf("Read of a list = %+v, %v, want an initialized map in its element", list, err)
 	}
 }
 
@@ -227,7 +227,7 @@ func TestUnsupportedType_RejectedAtStartup(t *testing.T) {
 		"func() cannot be e": of[func()](Message),
 	} {
 		if err == nil || !strings.Contains(err.Error(), want) {
-			t.Errorf("%v, want %q in it", err, want)
+			t.Errorf("For = %v, want an error with %q", err, want)
 		}
 	}
 }
@@ -259,14 +259,14 @@ func TestRequiredAndOmittedFields(t *testing.T) {
 	for want, v := range map[string]order{`{"n":0}`: {}, `{"note":"a","n":1}`: {new("a"), 1}} {
 		b := Append(c, nil, &v)
 		if text, _ := protocol.AppendJSON(nil, b); string(text) != want || read(c, b, new(order)) != nil {
-			t.Errorf("%s, want %s, and that it can be read", text, want)
+			t.Errorf("Append = %s, want %s, which Read must accept", text, want)
 		}
 	}
 
 	for _, text := range []string{`null`, `{}`, `{"note":"a"}`, `{"n":null}`} {
 		b, _ := protocol.AppendFromJSON(nil, []byte(text))
 		if err := read(c, b, new(order)); err == nil || err.Error() != "n: want a value" {
-			t.Errorf("%s: %v", text, err)
+			t.Errorf("Read(%s) = %v, want an error that n is required", text, err)
 		}
 	}
 }

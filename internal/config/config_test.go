@@ -28,13 +28,13 @@ func TestDefaultsAreValidAndAsDocumented(t *testing.T) {
 		t.Fatal(err)
 	}
 	if c.Listen != "127.0.0.1:7300" || c.Mesh != "127.0.0.1:7301" || c.Gossip != "127.0.0.1:7302" || c.Admin != "127.0.0.1:7303" {
-		t.Errorf("addresses: %+v", c)
+		t.Errorf("default addresses differ from the documented ones: %+v", c)
 	}
 	if c.RateLimit != 60 || c.Heartbeat != 15*time.Second || c.SessionTTL != time.Minute || c.DrainTimeout != time.Minute {
-		t.Errorf("limits: %+v", c)
+		t.Errorf("default limits differ from the documented ones: %+v", c)
 	}
 	if c.Store != "mem" || c.Policy != "quorum" || c.Copies != 0 || c.Dispatch != "sharded" || c.Auth != "none" || c.Insecure {
-		t.Errorf("modes: %+v", c)
+		t.Errorf("default modes differ from the documented ones: %+v", c)
 	}
 }
 
@@ -42,7 +42,7 @@ func TestFields_AllDocumented(t *testing.T) {
 	seen := map[string]bool{}
 	for _, f := range Fields() {
 		if f.Key == "" || f.Doc == "" || seen[f.Key] || (f.Arg == "") != f.Switch {
-			t.Errorf("field %+v: key, doc or arg is missing or double", f)
+			t.Errorf("field %+v: want a unique Key, a Doc, and either Arg or Switch", f)
 		}
 		seen[f.Key] = true
 	}
@@ -76,7 +76,7 @@ func TestFlagValues(t *testing.T) {
 			t.Errorf("%v: %s = %q, want %q", tc.in.Flags, tc.key, got, tc.want)
 		}
 		if o := l.Origin(tc.key); o != "flag --"+tc.key {
-			t.Errorf("%v: origin of %s is %v", tc.in.Flags, tc.key, o)
+			t.Errorf("%v: Origin(%s) = %v, want the flag", tc.in.Flags, tc.key, o)
 		}
 	}
 }
@@ -143,7 +143,7 @@ func TestRefusals(t *testing.T) {
 	} {
 		l, err := Load(tc.in)
 		if err == nil {
-			t.Errorf("%+v: taken: %+v", tc.in, l.Config)
+			t.Errorf("Load(%+v) = %+v, want an error", tc.in, l.Config)
 			continue
 		}
 		for _, w := range tc.want {
@@ -152,7 +152,7 @@ func TestRefusals(t *testing.T) {
 			}
 		}
 		if strings.Contains(err.Error(), "\n") {
-			t.Errorf("%+v: not one line: %q", tc.in, err)
+			t.Errorf("%+v: error = %q, want a single line", tc.in, err)
 		}
 	}
 }
@@ -162,7 +162,7 @@ func TestVariablesOfServicesAreNoSettings(t *testing.T) {
 	env := []string{"GAMED_NAME=/app/gamed", "GAMED_TLS_NAME=/app/tls", "GAMED_ENV_NODE=x", "GAMED_HOME=/opt", "GAMED_PATH=/opt",
 		"GAMED_BIN=gamed", "GAMED_ID=7", "GAMED_SERVER=127.0.0.1:7303"}
 	prefixes := []string{"GAMED"}
-	for _, f := range Fields() { // the most difficult names: those of our own settings, or parts of them
+	for _, f := range Fields() { // the worst case: services named after a setting, or after its prefix
 		prefixes = append(prefixes, f.Env, f.Env[:strings.LastIndexByte(f.Env, '_')])
 	}
 	for _, p := range prefixes {
@@ -172,7 +172,7 @@ func TestVariablesOfServicesAreNoSettings(t *testing.T) {
 
 	for _, kv := range env {
 		if _, err := Load(Input{Env: []string{kv}}); err != nil {
-			t.Errorf("%s: %v", kv, err)
+			t.Errorf("Load with %s = %v, want nil", kv, err)
 		}
 	}
 }
@@ -180,17 +180,17 @@ func TestVariablesOfServicesAreNoSettings(t *testing.T) {
 func TestPublishedPort_IsNotServiceVariable(t *testing.T) {
 	l, err := Load(Input{Env: []string{"GAMED_ADVERTISE=10.0.0.1", "GAMED_ADVERTISE_MESH_PORT=17301"}})
 	if err != nil || l.PublicMeshPort != 17301 {
-		t.Errorf("%+v %v", l, err)
+		t.Errorf("Load = %+v, %v, want PublicMeshPort 17301", l, err)
 	}
 }
 
 func TestFilesMayHaveAByteOrderMark(t *testing.T) {
 	l, err := Load(Input{File: write(t, "\xef\xbb\xbfnode: a\r\n")})
 	if err != nil || l.Node != "a" {
-		t.Errorf("%+v %v", l, err)
+		t.Errorf("Load = %+v, %v, want node a", l, err)
 	}
 	if s, err := ReadSecret(write(t, "\xef\xbb\xbfhunter2\n")); err != nil || s != "hunter2" {
-		t.Errorf("%q %v", s, err)
+		t.Errorf("ReadSecret = %q, %v, want hunter2", s, err)
 	}
 }
 
@@ -209,12 +209,12 @@ func TestFullSecurity_AllowsAllAddresses(t *testing.T) {
 		t.Fatal(err)
 	}
 
-	for i, part := range on { // without any one of them, it is not
+	for i, part := range on { // each security setting is required
 		if key, _, _ := strings.Cut(part, "="); key == "listen" || key == "mesh" || key == "gossip" || key == "admin" {
 			continue
 		}
 		if _, err := Load(flags(append(slices.Clone(on[:i]), on[i+1:]...)...)); err == nil {
-			t.Errorf("without %s: taken", part)
+			t.Errorf("Load without %s succeeded, want an error", part)
 		}
 	}
 }
@@ -238,16 +238,16 @@ func TestLaterSourcesWin(t *testing.T) {
 		t.Fatal(err)
 	}
 	if l.Node != "from-file" || l.Expect != 3 || l.Heartbeat != 5*time.Second || l.RateLimit != 0 || !l.Insecure {
-		t.Errorf("%+v", l.Config)
+		t.Errorf("config = %+v, want flags to override the environment, and the environment to override the file", l.Config)
 	}
 	if !slices.Equal(l.Join, []string{"10.0.0.1:7302", "10.0.0.2:7302"}) {
-		t.Errorf("join: %v", l.Join)
+		t.Errorf("Join = %v, want both addresses from the file", l.Join)
 	}
 
 	for key, want := range map[string]string{"node": path + ":2", "expect": "env GAMED_EXPECT", "heartbeat": "flag --heartbeat",
 		"listen": "default"} {
 		if got := l.Origin(key); got != want {
-			t.Errorf("origin of %s: %q, want %q", key, got, want)
+			t.Errorf("Origin(%s) = %q, want %q", key, got, want)
 		}
 	}
 }
@@ -268,7 +268,7 @@ func TestFileRefusals(t *testing.T) {
 	} {
 		_, err := Load(Input{File: write(t, tc.text)})
 		if err == nil {
-			t.Errorf("%q: taken", tc.text)
+			t.Errorf("Load(%q) succeeded, want an error", tc.text)
 			continue
 		}
 		for _, w := range tc.want {
@@ -277,13 +277,13 @@ func TestFileRefusals(t *testing.T) {
 			}
 		}
 		if strings.Contains(err.Error(), "\n") {
-			t.Errorf("%q: not one line: %q", tc.text, err)
+			t.Errorf("%q: error = %q, want a single line", tc.text, err)
 		}
 	}
 
 	for _, text := range []string{"", "# nothing\n", "node:\n"} {
 		if _, err := Load(Input{File: write(t, text)}); err != nil {
-			t.Errorf("%q: %v", text, err)
+			t.Errorf("Load(%q) = %v, want nil", text, err)
 		}
 	}
 }
@@ -294,22 +294,22 @@ func TestSecretsAreNeverShown(t *testing.T) {
 		c.Store = url
 		f, _ := Lookup("store")
 		if got := f.RedactedText(&c); strings.Contains(got, "hunter2") {
-			t.Errorf("shown: %s", got)
+			t.Errorf("RedactedText = %s, want the password redacted", got)
 		}
 	}
 
 	_, err := Load(Input{Env: []string{"GAMED_STORE_FILE=" + write(t, "postgress://u:hunter2@h/d\n")}})
 	if err == nil || strings.Contains(err.Error(), "hunter2") || !strings.Contains(err.Error(), "--store") {
-		t.Errorf("error: %v", err)
+		t.Errorf("Load = %v, want an error that names --store and omits the password", err)
 	}
 }
 
 func TestReadSecret(t *testing.T) {
 	if s, err := ReadSecret(write(t, " k y \r\n")); err != nil || s != " k y " {
-		t.Errorf("%q, %v", s, err)
+		t.Errorf("ReadSecret = %q, %v, want only the line ending trimmed", s, err)
 	}
 	if _, err := ReadSecret(write(t, "\n")); err == nil {
-		t.Error("an empty secret was taken")
+		t.Error("ReadSecret of an empty secret succeeded, want an error")
 	}
 }
 
@@ -327,17 +327,17 @@ func TestNodeName(t *testing.T) {
 	usual := named("127.0.0.1:7300")
 	other := named("127.0.0.1:7400")
 	if other != usual+"-7400" || usual != named("127.0.0.1:7300") {
-		t.Errorf("%q and %q: want the port in the second", usual, other)
+		t.Errorf("NodeName = %q and %q, want stable names, the second with the suffix -7400", usual, other)
 	}
 	if free := named("127.0.0.1:0"); !strings.HasPrefix(free, usual+"-") {
-		t.Errorf("with a free port: %q", free)
+		t.Errorf("NodeName with port 0 = %q, want the prefix %s-", free, usual)
 	}
 }
 
 func TestSuggest(t *testing.T) {
 	for word, want := range map[string]string{"lisetn": "listen", "lister": "listen", "zzzzzz": "", "dran-timeout": "drain-timeout"} {
 		if got := Suggest(word, settingKeys()); got != want {
-			t.Errorf("%q: %q, want %q", word, got, want)
+			t.Errorf("Suggest(%q) = %q, want %q", word, got, want)
 		}
 	}
 }
@@ -348,7 +348,7 @@ func TestPasswordsInEveryPlaceOfAURL(t *testing.T) {
 		"postgres://db/x?%70assword=hunter2", "postgres://u:1/hunter2@db/x", "postgres://db:x/?password=hunter2"} {
 		for _, f := range Fields() {
 			if shown := f.RedactedText(&Config{Store: store}); strings.Contains(shown, "hunter2") {
-				t.Errorf("%s is shown as %s", store, shown)
+				t.Errorf("RedactedText(%s) = %s, want the password redacted", store, shown)
 			}
 		}
 	}

@@ -24,12 +24,12 @@ func FuzzFile(f *testing.F) {
 		l, err := Load(Input{File: file})
 		if err != nil {
 			if strings.Contains(err.Error(), "\n") || strings.Contains(err.Error(), "hidden@") {
-				t.Fatalf("%q", err)
+				t.Fatalf("error = %q, want a single line without the password", err)
 			}
 			return
 		}
 		if err := l.Validate(); err != nil {
-			t.Fatalf("taken, and not valid: %v", err)
+			t.Fatalf("Load accepted an invalid configuration: %v", err)
 		}
 	})
 }

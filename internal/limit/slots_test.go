@@ -33,25 +33,25 @@ func open(conns []*conn) (n int) {
 	return n
 }
 
-// A flood evicts its own connections: first up to its address' share, then the address with the most makes room. Nobody is refused.
+// A flood evicts its own connections at the per-address limit. When all slots are in use, the address with the most loses one.
 func TestCrowd(t *testing.T) {
 	p := NewSlots(10, 6)
 	honest, _ := take(p, 2, "10.0.0.1")
 	crowd, _ := take(p, 1000, "10.0.0.2")
 	if open(honest) != 2 || open(crowd) != 6 || crowd[999].closed {
-		t.Fatalf("%d honest and %d of the crowd are open", open(honest), open(crowd))
+		t.Fatalf("open connections = %d honest, %d flooding, want 2 and the newest 6", open(honest), open(crowd))
 	}
 
 	late, _ := take(p, 3, "10.0.0.3")
 	if open(honest) != 2 || open(crowd) != 5 || open(late) != 3 || p.InUse() != 10 {
-		t.Fatalf("%d honest, %d late and %d of the crowd are open", open(honest), open(late), open(crowd))
+		t.Fatalf("open connections = %d honest, %d late, %d flooding, want 2, 3 and 5", open(honest), open(late), open(crowd))
 	}
 	if p.EvictedCount() != 995 {
-		t.Errorf("%d were closed", p.EvictedCount())
+		t.Errorf("EvictedCount = %d, want 995", p.EvictedCount())
 	}
 }
 
-// All addresses of an IPv6 network of 64 bits are one client's.
+// All addresses of an IPv6 /64 count as one client.
 func TestIPv6(t *testing.T) {
 	p := NewSlots(100, 2)
 	var all []*conn
@@ -61,11 +61,11 @@ func TestIPv6(t *testing.T) {
 	}
 	other, _ := take(p, 1, "2001:db8:0:2::1")
 	if open(all) != 2 || open(other) != 1 {
-		t.Errorf("%d of one network are open, %d of another", open(all), open(other))
+		t.Errorf("open connections = %d from one /64, %d from another, want 2 and 1", open(all), open(other))
 	}
 }
 
-// Connections that are protected stay; when there are only such, the new one has to go.
+// Protected connections are never evicted. If all are protected, the new connection is evicted instead.
 func TestKeep(t *testing.T) {
 	p := NewSlots(3, 3)
 	conns, slots := take(p, 3, "10.0.0.1")
@@ -75,19 +75,19 @@ func TestKeep(t *testing.T) {
 
 	late, evicted := take(p, 1, "10.0.0.2")
 	if open(conns) != 3 || !late[0].closed || !evicted[0].WasEvicted() {
-		t.Fatalf("%d kept connections are open, the new one is closed: %v", open(conns), late[0].closed)
+		t.Fatalf("open protected connections = %d, new one closed = %v, want 3 and true", open(conns), late[0].closed)
 	}
 
 	slots[1].SetProtected(false)
 	late, _ = take(p, 1, "10.0.0.2")
 	if !conns[1].closed || late[0].closed {
-		t.Error("the one that is not kept any more did not make room")
+		t.Error("the unprotected connection was not evicted in favor of the new one")
 	}
 	for _, n := range slots {
 		n.Release()
 		n.Release()
 	}
 	if p.InUse() != 1 {
-		t.Errorf("%d places are taken", p.InUse())
+		t.Errorf("InUse = %d, want 1", p.InUse())
 	}
 }

@@ -30,7 +30,7 @@ func TestAuditLog_BoundedButKeepsRoleHolders(t *testing.T) {
 			}
 		}
 		if len(audit.loggedAt) > maxRoutineCalls {
-			t.Errorf("%d calls are remembered", len(audit.loggedAt))
+			t.Errorf("len(loggedAt) = %d, want at most %d", len(audit.loggedAt), maxRoutineCalls)
 		}
 	})
 }

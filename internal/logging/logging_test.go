@@ -15,7 +15,7 @@ import (
 	"gamed/internal/testkit/tier"
 )
 
-// reader stands for the program that reads the log. It can stop reading, or be gone.
+// reader simulates the program that reads the log. It can block or fail.
 type reader struct {
 	stuck chan struct{} // if not nil, it reads only after this is closed
 	gone  error
@@ -53,7 +53,7 @@ func TestLog_StuckReaderDoesNotBlock(t *testing.T) {
 		const fit, dropped = maxQueueBytes / 1024, 4000
 		for range fit + dropped { // the test hangs here if Write waits
 			if n, err := fmt.Fprint(w, line); n != len(line) || err != nil {
-				t.Fatal(n, err)
+				t.Fatalf("Write = %d, %v, want %d, nil", n, err, len(line))
 			}
 		}
 
@@ -68,7 +68,7 @@ func TestLog_StuckReaderDoesNotBlock(t *testing.T) {
 
 		if got := r.String(); !strings.HasPrefix(got, "first\n") || !strings.HasSuffix(got, "last\n") ||
 			!strings.Contains(got, fmt.Sprintf("gamed: %d log lines were dropped here", dropped)) {
-			t.Errorf("the log begins %.20q and ends %q", got, got[max(0, len(got)-120):])
+			t.Errorf("log = %.20q ... %q, want the first line, a notice of dropped lines and the last line", got, got[max(0, len(got)-120):])
 		}
 	})
 }
@@ -79,10 +79,10 @@ func TestLog_CountsClosedReader(t *testing.T) {
 	fmt.Fprintln(w, "lost")
 	w.Close(10 * time.Second)
 	if w.Dropped() != 1 {
-		t.Errorf("%d lines dropped", w.Dropped())
+		t.Errorf("Dropped = %d, want 1", w.Dropped())
 	}
 	if _, err := fmt.Fprintln(w, "too late"); err != nil || w.Dropped() != 2 {
-		t.Errorf("after Close: %v, %d dropped", err, w.Dropped())
+		t.Errorf("Write after Close = %v, Dropped = %d, want nil and 2", err, w.Dropped())
 	}
 }
 
@@ -108,18 +108,18 @@ func TestRareSaysHowManyItLeftOut(t *testing.T) {
 		r.Warn("a", "bad thing")
 		if got := strings.Count(b.String(), "bad thing"); got != 2 || !strings.Contains(b.String(), "left_out=100") ||
 			!strings.Contains(b.String(), "other thing") {
-			t.Errorf("%d lines:\n%s", got, b.String())
+			t.Errorf("throttled message logged %d times, want 2, with left_out=100 and the other message:\n%s", got, b.String())
 		}
 		for i := range 10 * maxThrottleKinds {
 			r.Warn(fmt.Sprint("kind", i), "many kinds")
 		}
 		if got := strings.Count(b.String(), "many kinds"); got > maxThrottleKinds || len(r.kinds) > maxThrottleKinds+1 {
-			t.Errorf("%d lines of kinds without end, %d kept", got, len(r.kinds))
+			t.Errorf("%d lines logged and %d kinds tracked, want both bounded by maxThrottleKinds", got, len(r.kinds))
 		}
 	})
 }
 
-// A goroutine may still log while the node ends. That must not turn exit code 0 into a panic.
+// A goroutine may still log while the node shuts down. That must not turn exit code 0 into a panic.
 func TestWriteDuringClose(*testing.T) {
 	for range 2000 {
 		w := NewWriter(io.Discard)

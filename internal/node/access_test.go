@@ -25,7 +25,7 @@ import (
 	"gamed/internal/testkit"
 )
 
-// issuer makes the tokens of a test's cluster.
+// issuer mints the tokens for a test's cluster.
 type issuer struct {
 	t    *testing.T
 	key  *auth.Key
@@ -76,7 +76,7 @@ func openSocket(t *testing.T, n *running, token string) *jsonSocket {
 	s := &jsonSocket{conn: c, lines: bufio.NewReader(c)}
 	_, _ = fmt.Fprintf(c, "[1,{\"v\":1,\"token\":%q}]\n", token)
 	if line := s.readFrame("[2,"); !strings.HasPrefix(line, "[2,") {
-		t.Fatalf("no WELCOME: %s", line)
+		t.Fatalf("first frame = %s, want WELCOME", line)
 	}
 	return s
 }
@@ -99,7 +99,7 @@ func (s *jsonSocket) expect(t *testing.T, topic, event, payload, want string) {
 	s.ref++
 	_, _ = fmt.Fprintf(s.conn, "[3,%d,%q,%q,%s]\n", s.ref, topic, event, payload)
 	if got := s.readFrame("[4,"); !strings.Contains(got, want) {
-		t.Errorf("%s %s: %s, want %s", topic, event, got, want)
+		t.Errorf("reply to %s %s = %s, want %s", topic, event, got, want)
 	}
 }
 
@@ -139,7 +139,7 @@ func TestRevocation_PropagatesAndPersists(t *testing.T) {
 		thief := openSocket(t, n, stolen[i])
 		testkit.Must(t, (&admin.Client{URL: "http://" + nodes[0].Addrs().Admin}).Revoke(t.Context(), host.Player))
 		if got := thief.readFrame("[8,"); !strings.Contains(got, "bad_token") {
-			t.Errorf("the socket on %s: %s", n.name, got)
+			t.Errorf("frame on %s after the revocation = %s, want GOAWAY bad_token", n.name, got)
 		}
 		wantLogin(t, nodes[(i+1)%3], stolen[i], "revoked")
 		openSocket(t, n, keys.mint(n, host))
@@ -156,7 +156,7 @@ func TestRevocation_PropagatesAndPersists(t *testing.T) {
 		t.Helper()
 		for _, n := range nodes {
 			for _, token := range stolen {
-				testkit.Await(t, "a final answer of "+n.name, func() bool { return !strings.Contains(loginWith(t, n, token), "unavailable") })
+				testkit.Await(t, "a final reply from "+n.name, func() bool { return !strings.Contains(loginWith(t, n, token), "unavailable") })
 				wantLogin(t, n, token, "revoked")
 			}
 		}
@@ -171,11 +171,11 @@ func TestRevocation_PropagatesAndPersists(t *testing.T) {
 		<-n.done
 	}
 	first := start(t, "n1", configure)
-	wantLogin(t, first, stolen[0], `[8,`) // it cannot know yet
+	wantLogin(t, first, stolen[0], `[8,`) // the node cannot load the revocations yet
 	nodes = []*running{first, join("n2", first), join("n3", first), join("n4", first)}
 	expectRefused(nodes...)
 
-	testkit.Await(t, "the undo", func() bool { return nodes[3].ops.Unrevoke(t.Context(), "ann") == nil })
+	testkit.Await(t, "Unrevoke to succeed", func() bool { return nodes[3].ops.Unrevoke(t.Context(), "ann") == nil })
 	openSocket(t, nodes[1], stolen[3])
 }
 
@@ -186,14 +186,14 @@ func TestGuest_RenewsTokenUntilRevoked(t *testing.T) {
 	guest, _ := postGuest(t, n, "")
 	renewed, _ := postGuest(t, n, guest.Token)
 	if renewed.Player != guest.Player {
-		t.Fatalf("%s became %q", guest.Player, renewed.Player)
+		t.Fatalf("player after renewal = %q, want %q", renewed.Player, guest.Player)
 	}
 	openSocket(t, n, renewed.Token).expect(t, "bank:", "deposit", `{"amount":1}`, "forbidden")
 
 	testkit.Must(t, n.ops.Revoke(t.Context(), guest.Player))
 	for _, token := range []string{renewed.Token, "garbage", keys.mint(n, auth.Claims{Player: "ann"})} {
 		if got, status := postGuest(t, n, token); status != http.StatusUnauthorized {
-			t.Errorf("%d %+v", status, got)
+			t.Errorf("POST /guest = %d %+v, want 401", status, got)
 		}
 	}
 }
@@ -203,7 +203,7 @@ func TestGuest_UnrestrictedWithoutAuth(t *testing.T) {
 	guest, _ := postGuest(t, n, "")
 	openSocket(t, n, guest.Token).expect(t, "bank:", "deposit", `{"amount":1}`, `"ok"`)
 	if err := n.ops.Revoke(t.Context(), "ann"); !errors.Is(err, admin.ErrConflict) {
-		t.Errorf("revoke: %v", err)
+		t.Errorf("Revoke without authentication = %v, want ErrConflict", err)
 	}
 }
 
@@ -249,12 +249,12 @@ func TestCallsThatNeedARoleGoToTheAuditLog(t *testing.T) {
 		`by=cid role="" topic=bank: event=deposit outcome=forbidden`,
 	} {
 		if !strings.Contains(log.String(), want) {
-			t.Errorf("the log lacks %s:\n%s", want, &log)
+			t.Errorf("audit log is missing %s:\n%s", want, &log)
 		}
 	}
 	for _, unwanted := range []string{token[len(token)-20:], "SESAME", "Riddle", "event=stage"} {
 		if strings.Contains(log.String(), unwanted) {
-			t.Errorf("the log has %s:\n%s", unwanted, &log)
+			t.Errorf("audit log must not contain %s:\n%s", unwanted, &log)
 		}
 	}
 }
@@ -270,12 +270,12 @@ func TestNode_ServesOnlyConfiguredGames(t *testing.T) {
 	ann.expect(t, "chat:lobby", "join", "{}", "not_found")
 	ann.expect(t, "gamed-door:revoked", "x", `{"Follows":0,"List":{"Version":1}}`, "not_found")
 	if status, _ := fetch(t, n, http.MethodGet, "/duel/"); status != http.StatusNotFound {
-		t.Errorf("the page of a game that is off: %d", status)
+		t.Errorf("GET of a disabled game's page = %d, want 404", status)
 	}
 
 	for name, want := range map[string]string{"chess": "choose from bank", "trivia": "sends messages to bank"} {
 		if _, err := selectGames(catalog.Of(games.All()...), []string{name}); err == nil || !strings.Contains(err.Error(), want) {
-			t.Errorf("--games %s: %v", name, err)
+			t.Errorf("selectGames(%s) = %v, want an error with %q", name, err, want)
 		}
 	}
 }
@@ -291,7 +291,7 @@ func TestEmbedding_OnlyPlayerPage(t *testing.T) {
 		policy := answer.Header.Get("Content-Security-Policy")
 		isStrict := strings.Contains(policy, "default-src 'self'") && answer.Header.Get("Referrer-Policy") == "no-referrer"
 		if !isStrict || strings.Contains(policy, "frame-ancestors 'none'") == mayBeEmbedded {
-			t.Errorf("%s: %v", path, answer.Header)
+			t.Errorf("%s: headers = %v, want a strict policy, with embedding allowed: %t", path, answer.Header, mayBeEmbedded)
 		}
 	}
 }

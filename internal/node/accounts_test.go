@@ -17,7 +17,7 @@ import (
 	"gamed/internal/testkit"
 )
 
-// postAccount repeats a request to /account/ while it is unavailable, and checks the final response.
+// postAccount retries a request to /account/ while it is unavailable, and checks the final response.
 func postAccount(t *testing.T, n *running, action string, fields map[string]string, want string) {
 	t.Helper()
 	body, _ := json.Marshal(fields)
@@ -32,7 +32,7 @@ func postAccount(t *testing.T, n *running, action string, fields map[string]stri
 		return response.StatusCode != http.StatusServiceUnavailable
 	})
 	if !strings.Contains(string(got), want) {
-		t.Fatalf("%s: %s, want %s", action, got, want)
+		t.Fatalf("POST /account/%s = %s, want %s", action, got, want)
 	}
 }
 
@@ -56,7 +56,7 @@ func TestAccounts_CheckEveryToken(t *testing.T) {
 			return out.Status != ""
 		})
 		if out.Status != want {
-			t.Errorf("a credit to %s: %+v, want %s", to, out, want)
+			t.Errorf("outcome of a credit to %s = %+v, want %s", to, out, want)
 		}
 	}
 	credit("first", guest.Player, "ok")
@@ -83,21 +83,21 @@ func TestAccounts_CheckEveryToken(t *testing.T) {
 		return status == http.StatusUnauthorized
 	})
 	if state, err := operator.PlayerState(t.Context(), "ann", "bank:"); !strings.Contains(string(state), `"balance":10`) {
-		t.Errorf("the state of the account: %s, %v", state, err)
+		t.Errorf("PlayerState = %s, %v, want a balance of 10", state, err)
 	}
 
 	socket := openSocket(t, n, ann)
 	socket.expect(t, "bank:", "balance", "{}", `"balance":10`)
-	testkit.Await(t, "the ban", func() bool { return operator.Ban(t.Context(), "ann", admin.Ban{Reason: "spam"}) == nil })
+	testkit.Await(t, "Ban to succeed", func() bool { return operator.Ban(t.Context(), "ann", admin.Ban{Reason: "spam"}) == nil })
 	if got := socket.readFrame("[8,"); !strings.Contains(got, "banned") {
-		t.Errorf("the socket of a banned player: %s", got)
+		t.Errorf("frame after the ban = %s, want GOAWAY banned", got)
 	}
 
 	postAccount(t, n, "erase", map[string]string{"token": ann}, `"player"`)
 	credit("third", "ann", "not_found")
 	later := keys.mint(n, auth.Claims{Player: "ann"})
 	wantLogin(t, n, later, "spam")
-	testkit.Await(t, "the end of the ban", func() bool { return operator.Unban(t.Context(), "ann") == nil })
+	testkit.Await(t, "Unban to succeed", func() bool { return operator.Unban(t.Context(), "ann") == nil })
 	wantLogin(t, n, ann, "bad_token")
 	postAccount(t, n, "link", map[string]string{"guest": other.Token, "account": ann}, "bad_token")
 

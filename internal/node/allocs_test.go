@@ -19,7 +19,7 @@ import (
 // depth is the number of calls in one read.
 const depth = 16
 
-// asker sends reads full of calls to "echo" over a socket. It reuses its own memory.
+// asker sends batches of echo calls over a socket. It reuses its buffers.
 type asker struct {
 	*raw
 	ref     uint64
@@ -41,7 +41,7 @@ func newAsker(t testing.TB, nodes ...*running) *asker {
 	if err := a.c.SetDeadline(time.Now().Add(time.Minute)); err != nil {
 		t.Fatal(err)
 	}
-	for range 500 { // the answers kept for repeated calls are then complete, and pools are filled
+	for range 500 { // warms up the reply cache and the pools
 		a.ask()
 	}
 	return a
@@ -49,7 +49,7 @@ func newAsker(t testing.TB, nodes ...*running) *asker {
 
 var payload = protocol.AppendBin(nil, make([]byte, 62))
 
-// ask sends the calls of one read and receives the answers.
+// ask sends one batch of calls and reads the replies.
 func (a *asker) ask() {
 	a.out = a.out[:0]
 	for range depth {
@@ -71,7 +71,7 @@ func (a *asker) ask() {
 				break
 			}
 			if r, ok := protocol.ParseReply(a.in[at+protocol.LengthSize : end]); !ok || r.Status != protocol.CodeOK {
-				a.t.Fatalf("frame %x", a.in[at:end])
+				a.t.Fatalf("frame = %x, want a REPLY with status ok", a.in[at:end])
 			}
 			at = end
 			frames++
@@ -79,8 +79,8 @@ func (a *asker) ask() {
 	}
 }
 
-// TestCallsOverSocketsTakeNoMemory: a call on its way from the socket to the player's entity and back allocates no memory, whether the
-// entity is here or on another node. The figure contains what the nodes do besides: a fraction of an allocation for each read.
+// A call does not allocate on its way from the socket to the player's entity and back, whether the entity is local or remote.
+// The measurement includes the nodes' background work, which is less than one allocation per batch.
 func TestCallsOverSocketsTakeNoMemory(t *testing.T) {
 	for _, n := range []int{1, 2} {
 		t.Run(strconv.Itoa(n), func(t *testing.T) {
@@ -90,13 +90,13 @@ func TestCallsOverSocketsTakeNoMemory(t *testing.T) {
 				least = min(least, testing.AllocsPerRun(1000, a.ask))
 			}
 			if least > 0 {
-				t.Errorf("%v allocations for a read of %d calls", least, depth)
+				t.Errorf("%v allocations per batch of %d calls, want 0", least, depth)
 			}
 		})
 	}
 }
 
-// BenchmarkRead measures a read of 16 calls and its answers over one socket, for a player on this node and for one on another.
+// BenchmarkRead measures a batch of 16 calls and their replies over one socket, for a local and a remote player.
 func BenchmarkRead(b *testing.B) {
 	for _, n := range []int{1, 2} {
 		b.Run(map[int]string{1: "local", 2: "routed"}[n], func(b *testing.B) {

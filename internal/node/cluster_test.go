@@ -17,7 +17,7 @@ import (
 	"gamed/protocol"
 )
 
-// gambler is a player: a client that remembers the pushes that it got.
+// gambler is a player's client that records the pushes it receives.
 type gambler struct {
 	*client.Client
 	t testing.TB
@@ -86,21 +86,21 @@ func (p *gambler) said() (texts []string) {
 	return texts
 }
 
-// hears waits until the player has got exactly these texts.
+// hears waits until the player has received exactly these chat messages.
 func (p *gambler) hears(want []string) {
 	p.t.Helper()
 	defer func() {
 		if p.t.Failed() {
-			p.t.Logf("%s heard %d texts; %+v", p.Player(), len(p.said()), p.Stats())
+			p.t.Logf("%s received %d messages; %+v", p.Player(), len(p.said()), p.Stats())
 			p.wellTreated()
 		}
 	}()
 
-	testkit.Await(p.t, fmt.Sprintf("%s to hear %d texts", p.Player(), len(want)), func() bool {
+	testkit.Await(p.t, fmt.Sprintf("%s to receive %d messages", p.Player(), len(want)), func() bool {
 		return len(p.said()) >= len(want)
 	})
 	if got := p.said(); !slices.Equal(got, want) {
-		p.t.Fatalf("%s heard %q, want %q", p.Player(), got, want)
+		p.t.Fatalf("%s received %q, want %q", p.Player(), got, want)
 	}
 	p.wellTreated()
 }
@@ -110,11 +110,11 @@ func (p *gambler) wellTreated() {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if len(p.faults) > 0 {
-		p.t.Fatal(p.faults)
+		p.t.Fatalf("stream and session faults = %q, want none", p.faults)
 	}
 }
 
-// try makes a call and repeats it after errors that allow that.
+// try makes a call, and retries it after retryable errors.
 func (p *gambler) try(topic, event string, payload any) (part.Fields, error) {
 	ctx, cancel := context.WithTimeout(p.t.Context(), testkit.Timeout)
 	defer cancel()
@@ -122,7 +122,7 @@ func (p *gambler) try(topic, event string, payload any) (part.Fields, error) {
 	return b.Fields(), err
 }
 
-// call makes a call and fails the test if it is refused.
+// call makes a call and fails the test if it is rejected.
 func (p *gambler) call(topic, event string, payload any) part.Fields {
 	p.t.Helper()
 	f, err := p.try(topic, event, payload)
@@ -152,7 +152,7 @@ func named(t *testing.T, key func(name string) string, owner, copyNode *running)
 		}
 	}
 
-	t.Fatal("no such name")
+	t.Fatal("found no name with the requested owner and copy")
 	return ""
 }
 
@@ -164,23 +164,23 @@ func TestLogin_OnOtherNodeReplacesFirst(t *testing.T) {
 	one := rawDial(t, nodes[0], protocol.Hello{Name: "ann"})
 	two := rawDial(t, nodes[1], protocol.Hello{Name: "ann", Session: one.welcome.Session})
 	if !two.welcome.Resumed {
-		t.Fatal("not resumed")
+		t.Fatal("Resumed = false, want true")
 	}
 
 	for {
 		body, err := one.read()
 		if err != nil {
-			t.Fatalf("no goaway: %v", err)
+			t.Fatalf("waiting for GOAWAY: %v", err)
 		}
 		if g, ok := protocol.ParseGoaway(body); ok {
 			if g.Code != protocol.CodeReplaced || g.RetryMS != -1 {
-				t.Fatalf("goaway %+v", g)
+				t.Fatalf("GOAWAY = %+v, want replaced with RetryMS -1", g)
 			}
 			break
 		}
 	}
 
 	if r, _ := two.call(1, "bank:", "deposit", part.NewMap().Int("amount", 1).Payload()); r.Status != protocol.CodeOK {
-		t.Fatalf("deposit: %s", r.Status)
+		t.Fatalf("deposit status = %s, want ok", r.Status)
 	}
 }

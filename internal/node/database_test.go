@@ -19,12 +19,12 @@ import (
 	"gamed/protocol"
 )
 
-// stored returns the checksum of everything that a database has of a player.
+// stored returns the checksum of a player's bank state in the database.
 func stored(t *testing.T, db *storetest.Postgres, url, name string) string {
 	return db.SQL(t, url, fmt.Sprintf("SELECT sum(sum) FROM gamed_sections WHERE key = 'player/%s' AND name = 'p/bank:'", name))
 }
 
-// lockRows locks rows, as an operator does who forgets an open transaction. rows is what follows FROM.
+// lockRows locks rows, like an operator's forgotten transaction. rows is the SQL that follows FROM.
 func lockRows(t testing.TB, url, rows string) (unlock func()) {
 	t.Helper()
 	psql := exec.Command("psql", url, "-Atq", "-v", "ON_ERROR_STOP=1")
@@ -44,18 +44,18 @@ func (r *running) reports(text string) bool {
 	return strings.Contains(strings.Join(r.degradedWhy(), "; "), text)
 }
 
-// The primary is demoted while the node's connections are open. The standby that takes over lacks Ann's deposit, and Ann does
-// nothing more.
+// The primary is demoted while the node's connections are open. The promoted standby is missing Ann's deposit, and Ann makes
+// no further calls.
 func TestDatabase_FailoverToLaggingStandby(t *testing.T) {
 	t.Parallel()
 	primary := storetest.StartPostgres(t)
 	url := primary.URL(t)
 	s, err := postgres.Open(url)
 	if err != nil || s.Migrate(t.Context(), nil) != nil || s.Close() != nil {
-		t.Fatal("no tables:", err)
+		t.Fatal("creating the tables failed:", err)
 	}
 
-	standby := primary.Standby(t) // it lacks even the claim
+	standby := primary.Standby(t) // it is missing even the cluster's claim
 	n := startCluster(t, 1, func(c *config.Config) {
 		c.Store = strings.Replace(url, primary.Addr(), standby.Addr()+","+primary.Addr(), 1)
 	})[0]
@@ -70,7 +70,7 @@ func TestDatabase_FailoverToLaggingStandby(t *testing.T) {
 	testkit.Await(t, "a deposit", func() bool { return bob.deposit(1).Status == protocol.CodeOK })
 
 	if !n.reports("went back") {
-		t.Errorf("operators are told %q", n.degradedWhy())
+		t.Errorf("degraded reasons = %q, want a report of the rollback", n.degradedWhy())
 	}
 	dial(t, "cyd", n).deposit(1) // its partition has lost its term, and has no entity in memory
 }
@@ -90,13 +90,13 @@ func TestDatabase_RowLockBlocksOnePartition(t *testing.T) {
 		testkit.Await(t, "the first deposit", func() bool { return victim.deposit(1).Status == protocol.CodeOK })
 		unlock := lockRows(t, url, rows)
 		if got := victim.deposit(2); got.Status != protocol.CodeUnavailable {
-			t.Errorf("a deposit that cannot be written is answered %s", got.Status)
+			t.Errorf("deposit status with locked rows = %s, want unavailable", got.Status)
 		}
 		testkit.Await(t, "the lock to be reported", func() bool { return n.reports("1 partitions wait for rows") })
 		bob.deposit(1)
 		unlock()
 		testkit.Await(t, "the deposit", func() bool { return victim.deposit(2).Status == protocol.CodeOK })
-		testkit.Await(t, "the report to end", func() bool { return !n.reports("database") && !n.reports("rows") })
+		testkit.Await(t, "the lock report to clear", func() bool { return !n.reports("database") && !n.reports("rows") })
 	}
 }
 
@@ -113,7 +113,7 @@ func TestDatabase_LeastPrivilegeAndNewPassword(t *testing.T) {
 
 	s, err := postgres.Open(owner)
 	if err != nil || s.Migrate(t.Context(), []string{"app"}) != nil || s.Close() != nil {
-		t.Fatal("no tables:", err)
+		t.Fatal("creating the tables failed:", err)
 	}
 
 	first := startCluster(t, 1, func(c *config.Config) { c.Store = strings.Replace(owner, "gamed@", "app:new@", 1) })[0]
@@ -130,7 +130,7 @@ func TestDatabase_LeastPrivilegeAndNewPassword(t *testing.T) {
 	second := start(t, "n2", func(c *config.Config) {
 		c.Store, c.Join = strings.Replace(owner, "gamed@", "app@", 1)+"&passfile="+file, []string{first.Addrs().Gossip}
 	})
-	testkit.Await(t, "the reason", func() bool {
+	testkit.Await(t, "the authentication failure to be reported", func() bool {
 		isReady, why := second.Ready()
 		return !isReady && strings.Contains(fmt.Sprint(why), "password authentication failed") && second.ownedPartitionCount() == 0
 	})
@@ -138,8 +138,8 @@ func TestDatabase_LeastPrivilegeAndNewPassword(t *testing.T) {
 	testkit.Await(t, "the node to be ready", func() bool { isReady, _ := second.Ready(); return isReady })
 
 	db.SQL(t, owner, "REVOKE DELETE ON gamed_sections FROM app")
-	testkit.Await(t, "a missing right to be reported", func() bool { return first.reports("gamed_sections") })
+	testkit.Await(t, "the missing privilege to be reported", func() bool { return first.reports("gamed_sections") })
 	if isReady, why := first.Ready(); !isReady {
-		t.Errorf("games do not go on: %q", why)
+		t.Errorf("Ready = false (%q) with a missing privilege, want true", why)
 	}
 }

@@ -223,7 +223,7 @@ func TestGiftsArriveOnce(t *testing.T) {
 	f.close(nodes)
 }
 
-// All nodes stop and start again while coins are under way. The store must have the last change of an entity that was just moving
+// All nodes restart while transfers are in flight. The store must have the last change of an entity that was moving
 // between two nodes when both stopped.
 func TestGiftsSurviveARestartOfAll(t *testing.T) {
 	t.Parallel()
@@ -269,7 +269,7 @@ func TestHeldDeliversWait(t *testing.T) {
 	ann.deposit(1)
 
 	if balance() != 0 { // after Ann's next call, the transfer has been sent
-		t.Error("a transfer has arrived while it should wait")
+		t.Error("a transfer was delivered during HoldDelivers")
 	}
 
 	release()

@@ -31,14 +31,14 @@ func BenchmarkDepositWithID(b *testing.B) {
 					ref++
 					order := part.NewMap().Int("amount", 1).Text("id", fmt.Sprintf("order-%030d", ref)).Payload()
 					if reply, _ := account.call(ref, bank.Topic, "deposit", order); reply.Status != protocol.CodeOK {
-						b.Fatalf("deposit: %s", reply.Status)
+						b.Fatalf("deposit status = %s, want ok", reply.Status)
 					}
 				}
 				return time.Since(began)
 			}
 
 			var old []*raw
-			for i := range 12 { // of all owners
+			for i := range 12 { // enough accounts to cover all owners
 				old = append(old, rawDial(b, nodes[0], protocol.Hello{Name: fmt.Sprint("old", i)}))
 				deposit(old[i], 130)
 			}

@@ -15,7 +15,7 @@ func TestDisk_NearlyFullIsReported(t *testing.T) {
 		{}:                                 0, // it could not be measured
 	} {
 		if got := diagnoseDiskSpace(space); len(got) != want {
-			t.Errorf("%+v: %v", space, got)
+			t.Errorf("diagnoseDiskSpace(%+v) = %v, want %d findings", space, got, want)
 		}
 	}
 }

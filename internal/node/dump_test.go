@@ -11,7 +11,7 @@ import (
 	"gamed/internal/shard"
 )
 
-// dump returns what a node is waiting for. It helps to understand a test that failed.
+// dump summarizes a node's table, for debugging a failed test.
 func (r *running) dump() string {
 	var b strings.Builder
 	t := r.router.Table()

@@ -17,10 +17,10 @@ import (
 // leftWith waits until the remaining nodes have a table without the lost one and all copies are complete.
 func leftWith(t *testing.T, left []*running) {
 	t.Helper()
-	testkit.Await(t, "a table of those who are left", func() bool { return agreed(left, len(left)) })
+	testkit.Await(t, "the remaining nodes to agree on a table", func() bool { return agreed(left, len(left)) })
 }
 
-// load deposits 1 on some accounts again and again until it is stopped. Then it checks the balances.
+// load repeatedly deposits 1 into several accounts until it is stopped. Then it checks the balances.
 type load struct {
 	t       *testing.T
 	players []*gambler
@@ -76,7 +76,7 @@ func (l *load) more(n int64) {
 		start[i] = l.acked[i].Load()
 	}
 
-	testkit.Await(l.t, "deposits of all", func() bool {
+	testkit.Await(l.t, "more deposits from every player", func() bool {
 		if len(l.errs) > 0 {
 			l.t.Fatal(<-l.errs)
 		}
@@ -98,7 +98,7 @@ func (l *load) judge() {
 	for i, p := range l.players {
 		f := p.call("bank:", "balance", nil)
 		if got, want := f.Int("balance"), l.acked[i].Load(); got != want {
-			l.t.Errorf("%s: balance %d, %d were acknowledged", p.Player(), got, want)
+			l.t.Errorf("%s: balance = %d, want the acknowledged %d", p.Player(), got, want)
 		}
 		p.wellTreated()
 	}
@@ -132,11 +132,11 @@ func TestGateway_LeavesUnderLoad(t *testing.T) {
 	l.judge()
 
 	if err := <-nodes[1].done; err != nil {
-		t.Fatalf("it ended with %v", err)
+		t.Fatalf("Run of the drained node = %v, want nil", err)
 	}
 }
 
-// TestComingsAndGoings kills nodes while partitions are moving, one fault after the other.
+// Nodes are killed and drained, one after another, while partitions are moving.
 func TestComingsAndGoings(t *testing.T) {
 	nodes := startCluster(t, 3, nil)
 	steady := nodes[0]
@@ -171,37 +171,37 @@ func TestComingsAndGoings(t *testing.T) {
 	owning := func(n *running, min int) func() bool { return func() bool { return n.owns() >= min } }
 
 	four := add("n4")
-	testkit.Await(t, "n4 to be given something", owning(four, 1))
+	testkit.Await(t, "n4 to own a partition", owning(four, 1))
 	four.Kill() // it is taking over partitions at this moment
 	drop(four)
 	settled()
 
 	five := add("n5")
-	testkit.Await(t, "n5 to be given something", owning(five, 1))
+	testkit.Await(t, "n5 to own a partition", owning(five, 1))
 	two := nodes[1]
-	two.Kill() // it is giving partitions away at this moment
+	two.Kill() // it is handing over partitions at this moment
 	drop(two)
 	settled()
 
 	six := add("n6")
-	testkit.Await(t, "n6 to be given something", owning(six, 1))
+	testkit.Await(t, "n6 to own a partition", owning(six, 1))
 	three := nodes[1]
 	three.stop() // it leaves while others join
 	drop(three)
 	settled()
 
 	if err := <-three.done; err != nil {
-		t.Fatalf("n3 ended with %v", err)
+		t.Fatalf("Run of n3 = %v, want nil", err)
 	}
 
 	seven := add("n7")
-	testkit.Await(t, "n7 to be given something", owning(seven, 1))
+	testkit.Await(t, "n7 to own a partition", owning(seven, 1))
 	five.stop()
 	drop(five)
 	settled()
 	l.judge()
 
 	if s := l.players[0].Stats(); s.Connects != 1 || s.Sessions != 1 {
-		t.Fatalf("the steady node's sockets did not stay open: %+v", s)
+		t.Fatalf("client stats on the steady node = %+v, want 1 connect and 1 session", s)
 	}
 }

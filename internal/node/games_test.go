@@ -40,7 +40,7 @@ func startWith(t *testing.T, extra ...part.Game) *running {
 	r := &running{Node: n, name: cfg.Node, done: make(chan error, 1)}
 	go func() { r.done <- n.Run(context.Background()) }()
 	t.Cleanup(func() { n.Kill(); <-r.done })
-	testkit.Await(t, "ready", func() bool { ok, _ := n.Ready(); return ok })
+	testkit.Await(t, "the node to be ready", func() bool { ok, _ := n.Ready(); return ok })
 	return r
 }
 
@@ -55,7 +55,7 @@ func (c *caller) want(code protocol.Code, topic, event string, payload part.Payl
 	c.ref++
 	a, _ := c.call(c.ref, topic, event, payload)
 	if a.Status != code {
-		c.t.Fatalf("%s %s: %s %.200q, want %s", topic, event, a.Status, a.Payload, code)
+		c.t.Fatalf("reply to %s %s = %s %.200q, want %s", topic, event, a.Status, a.Payload, code)
 	}
 	return new(part.Payload(a.Payload).Fields())
 }
@@ -71,7 +71,7 @@ func (c *caller) eventsUntil(last string) (events string) {
 	return events[1:]
 }
 
-// naive makes the mistakes of an author in good faith. It counts the calls that were not undone.
+// naive makes the typical mistakes of a game author. It counts the calls that were not rolled back.
 type naive struct {
 	part.NoHooks
 	calls int64
@@ -116,7 +116,7 @@ func TestGameErrors_HiddenFromClients(t *testing.T) {
 	for _, topic := range []string{"room:", "part:"} {
 		ann := &caller{raw: rawDial(t, n, protocol.Hello{Name: topic[:4]})}
 		if topic == "room:" && !ann.want(protocol.CodeOK, topic, "join", nil).Has("offset") {
-			t.Error("the answer to join has no offset, so the client cannot resume")
+			t.Error("the reply to join has no offset, so the client cannot resume")
 		}
 		for _, event := range []string{"push tiles", "push text", "answer tiles", "answer later"} {
 			ann.want(protocol.CodeInvalid, topic, event, nil)
@@ -126,7 +126,7 @@ func TestGameErrors_HiddenFromClients(t *testing.T) {
 			t.Errorf("%s counts %d calls, want 2", topic, calls)
 		}
 		if got := ann.eventsUntil("counted"); got != "counted" || ann.pushes[0].Offset != 1 {
-			t.Errorf("%s pushed %s", topic, got)
+			t.Errorf("%s: pushed events = %q, want only counted, at offset 1", topic, got)
 		}
 	}
 }
@@ -162,14 +162,14 @@ func TestPushesAndSharedValuesReachOnlyTheirReceivers(t *testing.T) {
 	players["ann"].want(protocol.CodeOK, "teams:", "go", nil)
 	for name, want := range map[string]string{"ann": "first red last", "bob": "first red mates last", "cat": "first whisper last"} {
 		if got := players[name].eventsUntil("last"); got != want {
-			t.Errorf("%s got %q, want %q", name, got, want)
+			t.Errorf("events pushed to %s = %q, want %q", name, got, want)
 		}
 	}
 
 	players["bob"].want(protocol.CodeOK, "teams:", "leave", nil)
 	for name, want := range map[string]string{"cat": "red", "bob": ""} {
 		if got := players[name].want(protocol.CodeOK, "teams:", "shared", nil).Text("team"); got != want {
-			t.Errorf("%s reads %q, want %q", name, got, want)
+			t.Errorf("shared value for %s = %q, want %q", name, got, want)
 		}
 	}
 }
@@ -195,7 +195,7 @@ func TestInventedNamesLeaveLittleBehind(t *testing.T) {
 		bad.want(protocol.CodeOK, "bank:", "transfer", part.NewMap().Text("to", name).Int("amount", 1).Payload())
 	}
 
-	testkit.Await(t, "the money is back and the entities are gone", func() bool {
+	testkit.Await(t, "the transfers to be refunded and the entities to be removed", func() bool {
 		entities, _ := n.core.Workers.Entities()
 		return entities < 2*bank.MaxOpened && bad.want(protocol.CodeOK, "bank:", "balance", nil).Int("balance") > names-2*bank.MaxOpened
 	})

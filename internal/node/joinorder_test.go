@@ -12,13 +12,13 @@ import (
 	"gamed/protocol"
 )
 
-// TestStream_ArrivesInOrder: somebody talks in a room all the time while others join. A client gets the answer to join before the
-// room's first push. A client that has missed too much gets the room's state first. From there on no offset is missing, although answers
+// One player chats continuously in a room while others join. A client gets the reply to join before the
+// room's first push. A client that has missed too much gets the room's state first. From there on no offset is missing, although replies
 // and pushes come through different nodes.
 func TestStream_ArrivesInOrder(t *testing.T) {
 	nodes := startCluster(t, 2, nil)
 	const topic = "chat:busy"
-	var names []string // names of players who are connected to the other node
+	var names []string // players that the other node owns
 	for i := 0; len(names) < 20; i++ {
 		if owner, _ := nodes[0].router.Table().OwnerOf(shard.PartitionOf(playerKey(fmt.Sprint("p", i)))); owner.Name == nodes[1].name {
 			names = append(names, fmt.Sprint("p", i))
@@ -56,7 +56,7 @@ func TestStream_ArrivesInOrder(t *testing.T) {
 				continue
 			}
 			if p.Offset != from+1 {
-				t.Fatalf("push %d after %d", p.Offset, from)
+				t.Fatalf("push offset = %d after %d, want consecutive offsets", p.Offset, from)
 			}
 			from = p.Offset
 		}
@@ -69,25 +69,25 @@ func TestStream_ArrivesInOrder(t *testing.T) {
 		ann = rawDial(t, nodes[0], protocol.Hello{Name: name})
 		r, _ := ann.call(1, topic, "join", nil)
 		if len(ann.pushes) > 0 {
-			t.Fatalf("%d pushes before the answer to join", len(ann.pushes))
+			t.Fatalf("%d pushes before the reply to join, want 0", len(ann.pushes))
 		}
 		f := part.Payload(r.Payload).Fields()
 		last = follow(uint64(f.Int("offset")))
 	}
 
 	_ = ann.c.Close()
-	for range 10 { // the client resumes without saying what it has seen, so it has missed something
+	for range 10 { // the client resumes without an offset for the room, so it has missed pushes
 		session := ann.welcome.Session
 		ann = rawDial(t, nodes[0], protocol.Hello{Name: name, Session: session, Seen: []protocol.Seen{{Topic: "", Offset: 0}}})
 		if !ann.welcome.Resumed || len(ann.welcome.Missed) != 2 || !ann.welcome.Missed[1].Missed {
-			t.Fatalf("%+v", ann.welcome)
+			t.Fatalf("WELCOME = %+v, want a resumed session with the room marked as missed", ann.welcome)
 		}
 		ann.until(protocol.KindPush)
 		p := ann.pushes[0]
 		f := part.Payload(p.Payload).Fields()
 		if string(p.Event) != "state" || string(p.Topic) != topic || uint64(f.Int("offset")) != p.Offset || p.Offset < last ||
 			int(f.Int("count")) != 1+len(names) {
-			t.Fatalf("first push %s %s %d %v, seen %d", p.Topic, p.Event, p.Offset, p.Payload, last)
+			t.Fatalf("first push = %s %s %d %v, want the room's state at offset %d or later", p.Topic, p.Event, p.Offset, p.Payload, last)
 		}
 		ann.pushes = nil
 		last = follow(p.Offset)

@@ -19,7 +19,7 @@ import (
 	"gamed/protocol"
 )
 
-// crowded returns the state of a chat room with many members whose sockets are all gone.
+// crowded returns the state of a chat room with many disconnected members.
 func crowded(members int) state.Sections {
 	s := state.Sections{"v": {1}, "g": protocol.AppendMap(nil, 0), "o": protocol.AppendUint(nil, 0)}
 	for i := range members {
@@ -49,7 +49,7 @@ func membersOf(n *running, room string) (count int) {
 	return count
 }
 
-// A room with 100,000 members (8 MB) is copied in pieces. A player who joins meanwhile gets an answer only when the copy has all
+// A room with 100,000 members (8 MB) is copied in chunks. A player who joins meanwhile gets a reply only when the copy has all
 // members. The room survives the death of its owner, and it can move. All that needs memory for only a few copies of the room.
 func TestRoom_HundredThousandMembers(t *testing.T) {
 	const members = 100_000
@@ -90,7 +90,7 @@ func TestRoom_HundredThousandMembers(t *testing.T) {
 	copyNode, _ := firstCopy(nodes[1].router.Table(), partition)
 	for _, n := range nodes {
 		if n.router.Self() == copyNode && membersOf(n, room) != members+1 {
-			t.Fatalf("%s was told that she is a member, and the copy has %d", ann.Player(), membersOf(n, room))
+			t.Fatalf("members in the copy after %s joined = %d, want %d", ann.Player(), membersOf(n, room), members+1)
 		}
 	}
 	t.Logf("copied after %v", time.Since(began).Round(time.Millisecond))
@@ -99,7 +99,7 @@ func TestRoom_HundredThousandMembers(t *testing.T) {
 	nodes[1].Kill()
 	began = time.Now()
 	if f := ann.call(room, "who", nil); f.Int("count") != members+1 {
-		t.Fatalf("%d members after the owner was killed", f.Int("count"))
+		t.Fatalf("members after the owner was killed = %d, want %d", f.Int("count"), members+1)
 	}
 
 	t.Logf("served again after %v", time.Since(began).Round(time.Millisecond))
@@ -112,12 +112,12 @@ func TestRoom_HundredThousandMembers(t *testing.T) {
 
 	began = time.Now()
 	heir.cluster.SetDraining(true)
-	testkit.Await(t, "the room to be given away", func() bool {
+	testkit.Await(t, "the room to move", func() bool {
 		o, ok := heir.router.Table().OwnerOf(partition)
 		return ok && o != heir.router.Self()
 	})
 	if f := ann.call(room, "who", nil); f.Int("count") != members+1 {
-		t.Fatalf("%d members after a move", f.Int("count"))
+		t.Fatalf("members after a move = %d, want %d", f.Int("count"), members+1)
 	}
 
 	t.Logf("moved after %v", time.Since(began).Round(time.Millisecond))
@@ -125,9 +125,9 @@ func TestRoom_HundredThousandMembers(t *testing.T) {
 	<-watched
 
 	if grown := (peak.Load() - before) >> 20; grown > 400 {
-		t.Fatalf("%d MiB for a room of 8", grown)
+		t.Fatalf("heap grew by %d MiB for a room of 8 MB, want at most 400", grown)
 	} else {
-		t.Logf("%d MiB more at the most, on all nodes together", grown)
+		t.Logf("peak heap growth of all nodes: %d MiB", grown)
 	}
 	ann.wellTreated()
 }
@@ -150,7 +150,7 @@ func BenchmarkSaveAMillionMembers(b *testing.B) {
 		b.Fatal(err)
 	}
 	if f := ann.call("chat:large", "who", nil); f.Int("count") <= 1_000_000 {
-		b.Fatalf("%d members", f.Int("count"))
+		b.Fatalf("members = %d, want more than 1000000", f.Int("count"))
 	}
 
 	var longest time.Duration

@@ -80,7 +80,7 @@ func startTelling(t testing.TB, name string, log slog.Handler, change func(*conf
 		select {
 		case <-r.done:
 		case <-time.After(testkit.Timeout):
-			t.Errorf("node %s did not end", name)
+			t.Errorf("node %s did not exit", name)
 		}
 	})
 	return r
@@ -102,7 +102,7 @@ func startCluster(t testing.TB, n int, change func(*config.Config)) []*running {
 		}))
 	}
 
-	testkit.Await(t, "one table of all nodes", func() bool { return agreed(nodes, n) })
+	testkit.Await(t, "all nodes to agree on a table", func() bool { return agreed(nodes, n) })
 	return nodes
 }
 

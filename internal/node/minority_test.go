@@ -9,7 +9,7 @@ import (
 	"gamed/protocol"
 )
 
-// TestQuorum_MinorityStops: the smaller side acknowledges nothing, is not ready and sends its players away. After the split has
+// The minority acknowledges nothing, is not ready and disconnects its players. After the network partition has
 // healed, it serves again.
 func TestQuorum_MinorityStops(t *testing.T) {
 	t.Parallel()
@@ -25,30 +25,30 @@ func TestQuorum_MinorityStops(t *testing.T) {
 	for closed := false; !closed; {
 		body, err := d.r.read()
 		if err != nil {
-			t.Fatalf("no goaway: %v", err)
+			t.Fatalf("waiting for GOAWAY: %v", err)
 		}
 		if g, ok := protocol.ParseGoaway(body); ok {
 			closed = true
 			if g.Code != protocol.CodeUnavailable || g.RetryMS < 0 {
-				t.Fatalf("goaway %+v", g)
+				t.Fatalf("GOAWAY = %+v, want unavailable with a retry delay", g)
 			}
 		}
 	}
 
 	if ok, why := nodes[0].Ready(); ok {
-		t.Fatalf("ready: %v", why)
+		t.Fatalf("Ready = true (%v) in the minority, want false", why)
 	}
 
 	apart(t, rest)
 	e := depositor(t, name, nodes[1])
 	e.more(2)
 	if got := balance(t, name, nodes[1]); got != 5 {
-		t.Fatalf("balance %d with the majority", got)
+		t.Fatalf("balance in the majority = %d, want 5", got)
 	}
 
 	cut(false, one, rest)
 	whole(t, nodes)
 	if got := balance(t, name, nodes[0]); got != 5 {
-		t.Fatalf("balance %d\n%s", got, dumpKey(playerKey(name), nodes))
+		t.Fatalf("balance after healing = %d, want 5\n%s", got, dumpKey(playerKey(name), nodes))
 	}
 }

@@ -17,7 +17,7 @@ import (
 	"gamed/protocol"
 )
 
-// tower is a game whose players and rooms monitor others and report what they hear.
+// tower is a game whose players and rooms monitor others, and push each Down notification.
 func tower() part.Game {
 	return part.Game{Name: "tower",
 		PlayerParts: part.OutliveRoom,
@@ -79,7 +79,7 @@ func (l *lookout) Restore(b []byte) error {
 	return part.Payload(b).Decode(&l.heard)
 }
 
-// downs returns the ends that the player has heard of so far, sorted.
+// downs returns the Down notifications that the player has received so far, sorted.
 func (p *gambler) downs() (out []string) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -93,13 +93,13 @@ func (p *gambler) downs() (out []string) {
 	return out
 }
 
-// told waits until the player has heard of as many ends as wanted, and checks that they are exactly these.
+// told waits for len(want) Down notifications, and checks that they match want.
 func (p *gambler) told(want ...string) {
 	p.t.Helper()
 	slices.Sort(want)
-	testkit.Await(p.t, p.Player()+" to be told", func() bool { return len(p.downs()) >= len(want) })
+	testkit.Await(p.t, p.Player()+" to receive Down notifications", func() bool { return len(p.downs()) >= len(want) })
 	if got := p.downs(); !slices.Equal(got, want) {
-		p.t.Fatalf("%s was told %q, want %q", p.Player(), got, want)
+		p.t.Fatalf("Down notifications of %s = %q, want %q", p.Player(), got, want)
 	}
 }
 
@@ -149,8 +149,8 @@ func TestMonitorsAcrossAKilledNode(t *testing.T) {
 	zoe.told(append(want, "n0 noproc")...)
 }
 
-// TestMonitorsOfWorkers: the death of a worker is reported once, whichever node it is on. A monitor that could not be reached at that
-// moment hears of it later.
+// A worker's crash is reported once, whichever node it is on. A monitor that was unreachable at that
+// moment is notified later.
 func TestMonitorsOfWorkers(t *testing.T) {
 	nodes := startCluster(t, 4, func(c *config.Config) { c.Workers = 2 })
 	filled(t, nodes)
@@ -172,11 +172,11 @@ func TestMonitorsOfWorkers(t *testing.T) {
 	here := nodes[0].name
 	there := nodes[1].name
 	var want []string
-	soon := func(ends ...string) { // before the monitor would ask again by itself
+	soon := func(ends ...string) { // expects the notifications before the monitor's periodic renewal
 		t.Helper()
 		want = append(want, ends...)
 		if !testkit.Within(renewed, func() bool { return len(zoe.downs()) >= len(want) }) {
-			t.Fatalf("after %v Zoe was told %q, want %q", renewed, zoe.downs(), want)
+			t.Fatalf("Down notifications after %v = %q, want %q", renewed, zoe.downs(), want)
 		}
 		zoe.told(want...)
 	}
@@ -185,7 +185,7 @@ func TestMonitorsOfWorkers(t *testing.T) {
 	watch(here, 1)
 	watch(there, 1)
 	watch(here, 99)
-	watch(there, 99) // when this answer comes, the earlier ones have come too
+	watch(there, 99) // once this reply arrives, the earlier monitors are registered
 	watch(there, -1)
 	watch("n9", 1)
 	soon(here+"/99 noproc", there+"/99 noproc", there+"/-1 noproc", "n9/1 noproc")
@@ -197,7 +197,7 @@ func TestMonitorsOfWorkers(t *testing.T) {
 	watch(there, 1)
 	watch(there, 99)
 	soon(there + "/99 noproc")
-	crash(nodes[1]) // this monitor began after the first death
+	crash(nodes[1]) // this monitor was created after the first crash
 	soon(there + "/1 crashed")
 
 	watch(there, 1)
@@ -213,7 +213,7 @@ func TestMonitorsOfWorkers(t *testing.T) {
 	soon(there+" noconnection", there+"/1 noconnection")
 }
 
-// renewed is a little less than the time after which a monitor asks again.
+// renewed is slightly less than a monitor's renewal interval.
 const renewed = 25 * time.Second
 
 func TestMonitor_DownWhenCopyDiesToo(t *testing.T) {
@@ -233,7 +233,7 @@ func TestMonitor_RemoteQuarantineIsDown(t *testing.T) {
 	zoe := dial(t, named(t, playerKey, nodes[1], nil), nodes[1])
 	zoe.watch("player", ann.Player())
 	zoe.watch("player", "nobody")
-	zoe.told("nobody noproc") // when this has come, the question about ann has been answered too
+	zoe.told("nobody noproc") // once this arrives, the monitor of ann is registered too
 
 	for range actor.MaxPanics {
 		if err := ann.Cast("tower:", "boom", nil); err != nil {
@@ -243,16 +243,16 @@ func TestMonitor_RemoteQuarantineIsDown(t *testing.T) {
 	zoe.told("nobody noproc", ann.Player()+" quarantined")
 }
 
-// TestFind: a player's code finds out whether another player is there, on whichever node.
+// Find reports whether another player exists, on any node.
 func TestFind(t *testing.T) {
 	nodes := startCluster(t, 2, nil)
 	ann := dial(t, named(t, playerKey, nodes[0], nil), nodes[0])
 	bob := dial(t, named(t, playerKey, nodes[1], nil), nodes[1])
 	ann.call("tower:", "find", part.NewMap().Text("player", bob.Player()))
 	ann.call("tower:", "find", part.NewMap().Text("player", "nobody"))
-	testkit.Await(t, "the answers", func() bool { return len(ann.done()) == 2 })
+	testkit.Await(t, "both results of Find", func() bool { return len(ann.done()) == 2 })
 	if got := ann.done(); !slices.Equal(got, []string{"nobody not_found", bob.Player() + " ok"}) {
-		t.Errorf("told %q", got)
+		t.Errorf("Find results = %q, want not_found for nobody and ok for %s", got, bob.Player())
 	}
 }
 
@@ -262,7 +262,7 @@ func TestEntity_Location(t *testing.T) {
 	for _, n := range nodes {
 		f := ann.call("tower:", "where", part.NewMap().Text("player", named(t, playerKey, n, nil)))
 		if f.Text("node") != n.name || f.Bool("here") != (n == nodes[0]) {
-			t.Errorf("of one on %s: %s, here %v", n.name, f.Text("node"), f.Bool("here"))
+			t.Errorf("Where for a player on %s = %s, %v, want that node and %v", n.name, f.Text("node"), f.Bool("here"), n == nodes[0])
 		}
 	}
 }

@@ -12,7 +12,7 @@ import (
 	"gamed/protocol"
 )
 
-// TestOrderHoldsWhileEverythingMoves: players talk without waiting for answers while partitions move to a new node and back.
+// Players pipeline chat messages while partitions move to a new node and back.
 func TestOrderHoldsWhileEverythingMoves(t *testing.T) {
 	nodes := startCluster(t, 2, nil)
 	rooms := size(4, 8)
@@ -36,7 +36,7 @@ func TestOrderHoldsWhileEverythingMoves(t *testing.T) {
 	}
 
 	late := start(t, "n3", func(c *config.Config) { c.Join = []string{nodes[0].Addrs().Gossip} })
-	testkit.Await(t, "the new node to own something", func() bool { return late.owns() > 0 })
+	testkit.Await(t, "the new node to own a partition", func() bool { return late.owns() > 0 })
 	late.stop()
 
 	for range rooms {
@@ -54,7 +54,7 @@ func TestOrderHoldsWhileEverythingMoves(t *testing.T) {
 	}
 }
 
-// speak says the numbers up to n. At most 16 of them have no answer at a time. A status other than ok is an error.
+// speak sends n numbered chat messages, with at most 16 in flight. A status other than ok is an error.
 func (r *raw) speak(topic string, n int) error {
 	open := 0
 	next := 0

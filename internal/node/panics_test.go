@@ -73,7 +73,7 @@ func TestPanic_BarelyDelaysOthers(t *testing.T) {
 			return
 		}
 	}
-	t.Errorf("a panic keeps the next message waiting for %v", median)
+	t.Errorf("median delay after a panic = %v, want less than 1ms", median)
 }
 
 // BenchmarkPanic measures a handler that panics, with everything that follows from it, and the next message.
@@ -85,7 +85,7 @@ func BenchmarkPanic(b *testing.B) {
 	}
 }
 
-// Many panics at once must not fill the disk with stacks. The log counts those that it leaves out, and all of them become dead letters.
+// A storm of panics must not fill the disk with stack traces. The log counts the suppressed ones, and all become dead letters.
 func TestPanic_StormIsSummarizedInLog(t *testing.T) {
 	var log bytes.Buffer // slog's handler locks it
 	n := startTelling(t, "a", slog.NewTextHandler(&log, &slog.HandlerOptions{Level: slog.LevelError}), nil)
@@ -104,7 +104,7 @@ func TestPanic_StormIsSummarizedInLog(t *testing.T) {
 	<-n.done
 
 	if lines := strings.Count(log.String(), "a handler panicked"); lines == 0 || lines > 30 || log.Len() > lines*5000 {
-		t.Errorf("%d lines of %d bytes", lines, log.Len())
+		t.Errorf("log has %d panics in %d bytes, want 1 to 30 of at most 5000 bytes each", lines, log.Len())
 	}
 }
 

@@ -31,7 +31,7 @@ import (
 	"gamed/protocol"
 )
 
-// loginWith says HELLO with a token and returns the server's first line.
+// loginWith sends HELLO with a token and returns the server's first line.
 func loginWith(t *testing.T, n *running, token string) string {
 	t.Helper()
 	c, err := net.Dial("tcp", n.Addrs().Players)
@@ -48,7 +48,7 @@ func loginWith(t *testing.T, n *running, token string) string {
 func wantLogin(t *testing.T, n *running, token, want string) {
 	t.Helper()
 	if got := loginWith(t, n, token); !strings.Contains(got, want) {
-		t.Fatalf("got %s, want %s", got, want)
+		t.Fatalf("reply to HELLO = %s, want %s", got, want)
 	}
 }
 
@@ -102,7 +102,7 @@ func TestLoginService_KeyRotation(t *testing.T) {
 	wantLogin(t, n, oldToken, `"unavailable"`)
 	wantLogin(t, n, newToken, welcome)
 	if len(n.secrets.Findings()) != 1 {
-		t.Error("gamed check does not say that the service is down")
+		t.Errorf("Findings = %v, want one about the login service's outage", n.secrets.Findings())
 	}
 	if most := 1 + int64(time.Since(began).Seconds()); fetches.Load() > most {
 		t.Errorf("%d fetches, want at most one a second", fetches.Load())
@@ -128,13 +128,13 @@ func TestLoginService_NodeNotReadyWithoutKeys(t *testing.T) {
 	keys, token := serviceKey(t, "one")
 	wantLogin(t, n, token, `"unavailable"`)
 	if status, _ := fetch(t, n, http.MethodGet, "/healthz"); status != http.StatusServiceUnavailable {
-		t.Errorf("nobody can log in, and /healthz answers %d", status)
+		t.Errorf("GET /healthz without login keys = %d, want 503", status)
 	}
 
 	published.Store(keys)
 	wantLogin(t, n, token, `[2,{"player"`)
 	published.Store("the service is down again")
-	testkit.Await(t, "a node that is ready", func() bool { ok, _ := n.Ready(); return ok })
+	testkit.Await(t, "the node to be ready", func() bool { ok, _ := n.Ready(); return ok })
 }
 
 // fetch makes an HTTP request to the player port.
@@ -166,7 +166,7 @@ func TestGuest_AcceptedByEveryNode(t *testing.T) {
 			})
 			var guest listener.Guest
 			if _, body := fetch(t, nodes[0], "POST", "/guest"); json.Unmarshal(body, &guest) != nil {
-				t.Fatalf("%s", body)
+				t.Fatalf("POST /guest = %s, want a guest as JSON", body)
 			}
 			wantLogin(t, nodes[1], guest.Token, `[2,{"player":"`+guest.Player+`"`)
 			wantLogin(t, nodes[1], guest.Token+"x", `"bad_token"`)
@@ -199,7 +199,7 @@ func TestPagesAndAdvertisedAddresses(t *testing.T) {
 		c.AdvertisePlayers = map[string]string{"n2": config.Off, "n3": "wss://play.example.com/game"}[c.Node]
 	})
 	if addrs := nodes[0].playerPortAddrsOfPeers(); len(addrs) != 1 || addrs[0] != "wss://play.example.com/game" {
-		t.Errorf("players are told %q", addrs)
+		t.Errorf("advertised peer addresses = %q, want only n3's URL", addrs)
 	}
 
 	for _, path := range []string{"/healthz", "/gamed.js", "/duel/", "/config.json"} {
@@ -210,7 +210,7 @@ func TestPagesAndAdvertisedAddresses(t *testing.T) {
 	}
 }
 
-// Joins that come in one write obey the limit of topics, and a resume finds every topic whose join was answered ok.
+// Pipelined joins obey the topic limit, and a resume finds every topic whose join succeeded.
 func TestJoinsInOneWrite(t *testing.T) {
 	n := startCluster(t, 1, nil)[0]
 	ann := rawDial(t, n, protocol.Hello{Name: "ann"})
@@ -228,22 +228,22 @@ func TestJoinsInOneWrite(t *testing.T) {
 	}
 
 	if answers[protocol.CodeOK] != 128 || answers[protocol.CodeForbidden] != 22 {
-		t.Fatal(answers)
+		t.Fatalf("replies by status = %v, want 128 ok and 22 forbidden", answers)
 	}
 
 	ann.write(protocol.AppendCall(protocol.AppendCall(nil, 200, "chat:r1", "leave", nil), 201, "chat:other", "join", nil))
-	for range 2 { // as one by one: the room that was left counts for another 10 s
+	for range 2 { // as without pipelining, the room that was left counts for another 10 s
 		if reply, _ := protocol.ParseReply(ann.until(protocol.KindReply)); reply.Ref == 201 && reply.Status != protocol.CodeBusy {
-			t.Errorf("a join right after a leave: %s", reply.Status)
+			t.Errorf("status of a join right after a leave = %s, want busy", reply.Status)
 		}
 	}
 
 	if w := rawDial(t, n, protocol.Hello{Name: "ann", Session: ann.welcome.Session}).welcome; len(w.Missed) != 1+127 {
-		t.Errorf("%d topics after a resume", len(w.Missed)-1)
+		t.Errorf("topics after a resume = %d, want 127", len(w.Missed)-1)
 	}
 }
 
-// Rooms that are joined and left in one write count as left, as they do one by one: the next join must wait, and is not forbidden.
+// A pipelined join and leave count as a leave, as they do without pipelining: the next join gets busy, not forbidden.
 func TestJoinsAndLeavesInOneWrite(t *testing.T) {
 	ann := rawDial(t, startCluster(t, 1, nil)[0], protocol.Hello{Name: "ann"})
 	for ref := range uint64(127) {
@@ -254,7 +254,7 @@ func TestJoinsAndLeavesInOneWrite(t *testing.T) {
 	ann.write(protocol.AppendCall(batch, 202, "chat:next", "join", nil))
 	for range 3 {
 		if reply, _ := protocol.ParseReply(ann.until(protocol.KindReply)); (reply.Status == protocol.CodeBusy) != (reply.Ref == 202) {
-			t.Errorf("call %d: %s", reply.Ref, reply.Status)
+			t.Errorf("status of call %d = %s, want busy for call 202 only", reply.Ref, reply.Status)
 		}
 	}
 }

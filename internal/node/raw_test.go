@@ -21,7 +21,7 @@ type raw struct {
 	pushes  []protocol.Push
 }
 
-// rawDial connects to a node and says HELLO. Like a client it tries again after "unavailable": a store may be slow for a moment.
+// rawDial connects to a node and sends HELLO. Like a client, it retries after "unavailable", because a store may be briefly slow.
 func rawDial(t testing.TB, n *running, h protocol.Hello) (r *raw) {
 	t.Helper()
 	h.V = protocol.Version
@@ -40,7 +40,7 @@ func rawDial(t testing.TB, n *running, h protocol.Hello) (r *raw) {
 		}
 		var ok bool
 		if r.welcome, ok = protocol.ParseWelcome(body); !ok {
-			t.Fatalf("no welcome: %q", body)
+			t.Fatalf("first frame = %q, want WELCOME", body)
 		}
 		return true
 	})
@@ -66,7 +66,7 @@ func (r *raw) read() ([]byte, error) {
 	return body, err
 }
 
-// until reads up to the next frame of a kind. It keeps the pushes that come before.
+// until reads up to the next frame of a kind. It records the pushes that it reads.
 func (r *raw) until(kind protocol.Kind) []byte {
 	r.t.Helper()
 	for {
@@ -85,12 +85,12 @@ func (r *raw) until(kind protocol.Kind) []byte {
 		}
 		if k == protocol.KindGoaway {
 			g, _ := protocol.ParseGoaway(body)
-			r.t.Fatalf("goaway %s: %s", g.Code, g.Reason)
+			r.t.Fatalf("unexpected GOAWAY %s: %s", g.Code, g.Reason)
 		}
 	}
 }
 
-// call makes a call and returns its REPLY, also as the frame's body.
+// call makes a call and returns its REPLY, both parsed and raw.
 func (r *raw) call(ref uint64, topic, event string, payload []byte) (protocol.Reply, []byte) {
 	r.t.Helper()
 	r.write(protocol.AppendCall(nil, ref, topic, event, payload))

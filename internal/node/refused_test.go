@@ -12,15 +12,14 @@ import (
 	"gamed/protocol"
 )
 
-// deposit deposits 1 and returns the answer.
+// deposit deposits 1 and returns the reply.
 func (r *raw) deposit(ref uint64) protocol.Reply {
 	r.t.Helper()
 	got, _ := r.call(ref, "bank:", "deposit", protocol.AppendInt(protocol.AppendStr(protocol.AppendMap(nil, 1), "amount"), 1))
 	return got
 }
 
-// TestCall_RejectedAtGatewayIsNeverStale: the gateway refuses a call, and the client sends it again much later. It must still be
-// executed.
+// The gateway rejects a call, and the client retries it much later. The call must still be executed.
 func TestCall_RejectedAtGatewayIsNeverStale(t *testing.T) {
 	t.Parallel()
 	for story, refuse := range map[string]func(t *testing.T, n *running, r *raw){
@@ -35,33 +34,33 @@ func TestCall_RejectedAtGatewayIsNeverStale(t *testing.T) {
 			}
 
 			fill := envelope.Envelope{Kind: envelope.Cast, Key: playerKey("ann"), Partition: shard.PartitionOf(playerKey("ann")), Topic: "echo:"}
-			testkit.Await(t, "the worker to wait", isWaiting.Load)
+			testkit.Await(t, "the worker to block", isWaiting.Load)
 			for n.core.Workers.Post(&fill) == nil { // until the mailbox is full
 			}
 
 			for ref := uint64(1); ref <= 3; ref++ {
 				if got := r.deposit(ref); got.Status != protocol.CodeBusy {
-					t.Fatalf("while it is full: %+v", got)
+					t.Fatalf("reply with a full mailbox = %+v, want busy", got)
 				}
 			}
 
 			close(release)
-			testkit.Await(t, "it is served again", func() bool { return n.core.Workers.Post(&fill) == nil })
+			testkit.Await(t, "the mailbox to accept messages", func() bool { return n.core.Workers.Post(&fill) == nil })
 		},
 	} {
 		t.Run(story, func(t *testing.T) {
 			n := start(t, "a", nil)
-			testkit.Await(t, "ready", func() bool { ok, _ := n.Ready(); return ok })
+			testkit.Await(t, "the node to be ready", func() bool { ok, _ := n.Ready(); return ok })
 			r := rawDial(t, n, protocol.Hello{Name: "ann"})
 			refuse(t, n, r)
 			for ref := uint64(10); ref < 300; ref++ {
 				if got := r.deposit(ref); got.Status != protocol.CodeOK && got.Status != protocol.CodeBusy {
-					t.Fatalf("then: %+v", got)
+					t.Fatalf("reply to a later call = %+v, want ok or busy", got)
 				}
 			}
 			for ref := uint64(1); ref <= 3; ref++ {
 				if got := r.deposit(ref); got.Status != protocol.CodeOK {
-					t.Errorf("again: %+v", got)
+					t.Errorf("reply to the retry = %+v, want ok", got)
 				}
 			}
 		})

@@ -20,7 +20,7 @@ func TestPlayersAreSentAwayOnce(t *testing.T) {
 
 	for _, s := range steps {
 		if got := m.shouldDisconnectPlayers(now.Add(s.at), s.held); got != s.away {
-			t.Fatalf("at %v: sent away %v", s.at, got)
+			t.Fatalf("at %v: shouldDisconnectPlayers = %v, want %v", s.at, got, s.away)
 		}
 	}
 }

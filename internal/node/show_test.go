@@ -15,8 +15,8 @@ import (
 	"gamed/protocol"
 )
 
-// TestShow_NetworkPartition: a quiz show runs when the network splits. Both sides may continue it, or none if partitions are out of reach.
-// Soon after the split has healed, the show ends, and the announced winners have their prizes.
+// A network partition begins during a show. Both sides may continue it, or neither if its state is unreachable.
+// Soon after the network has healed, the show ends, and the announced winners have their prizes.
 func TestShow_NetworkPartition(t *testing.T) {
 	t.Parallel()
 	for _, n := range []int{2, 3} {
@@ -55,7 +55,7 @@ func TestShow_NetworkPartition(t *testing.T) {
 
 				for _, name := range names {
 					if got := balance(t, name, nodes[0]); got < share {
-						t.Errorf("%s holds %d of %d", name, got, share)
+						t.Errorf("balance of %s = %d, want at least %d", name, got, share)
 					}
 				}
 			})
@@ -63,7 +63,7 @@ func TestShow_NetworkPartition(t *testing.T) {
 	}
 }
 
-// answering makes the players give the right answer to each question until the test ends.
+// answering makes the players answer each question correctly until the test ends.
 func answering(t *testing.T, players []*gambler) {
 	t.Helper()
 	ctx, cancel := context.WithCancel(t.Context())

@@ -11,7 +11,7 @@ import (
 	"gamed/protocol"
 )
 
-// vigil is a game that reports what its rooms hear about their members' sockets.
+// vigil is a game whose rooms broadcast their members' connection events.
 func vigil() part.Game {
 	return part.Game{Name: "vigil",
 		PlayerParts: part.OutliveRoom,
@@ -41,8 +41,8 @@ func (s sentry) Connected(c *part.Context, player string, isConnected bool) {
 
 func (s sentry) Left(c *part.Context, player string) { s.tell(c, "left", player) }
 
-// TestSocket_CloseIsReported: a socket ends. Then the room's owner dies, and then the player's owner. The client comes back through another
-// node and says goodbye. The room hears of each event once, and in this order.
+// A socket closes. Then the room's owner dies, and then the player's owner. The client resumes on another
+// node and sends BYE. The room is notified of each event once, and in order.
 func TestSocket_CloseIsReported(t *testing.T) {
 	t.Parallel()
 	nodes := startCluster(t, 4, nil)
@@ -66,15 +66,15 @@ func TestSocket_CloseIsReported(t *testing.T) {
 			return out
 		}
 
-		testkit.Await(t, "the room to tell", func() bool { return len(texts()) >= len(want) })
+		testkit.Await(t, "the room's connection events", func() bool { return len(texts()) >= len(want) })
 		if got := texts(); !slices.Equal(got, want) {
-			t.Fatalf("the room told %q, want %q", got, want)
+			t.Fatalf("connection events = %q, want %q", got, want)
 		}
 	}
 
 	ann := rawDial(t, nodes[3], protocol.Hello{Name: name})
 	if r, _ := ann.call(1, room, "join", nil); r.Status != protocol.CodeOK {
-		t.Fatal(r.Status)
+		t.Fatalf("join status = %s, want ok", r.Status)
 	}
 
 	_ = ann.c.Close()
@@ -87,7 +87,7 @@ func TestSocket_CloseIsReported(t *testing.T) {
 
 	back := rawDial(t, nodes[2], protocol.Hello{Name: name, Session: ann.welcome.Session, Seen: []protocol.Seen{{Topic: "", Offset: 0}}})
 	if !back.welcome.Resumed {
-		t.Fatal("not resumed")
+		t.Fatal("Resumed = false, want true")
 	}
 
 	heard("dropped "+name, "resumed "+name)

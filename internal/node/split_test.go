@@ -28,7 +28,7 @@ func playsOn(c *config.Config) { c.Policy = "available" }
 // filled waits until all nodes know that all copies are complete.
 func filled(t *testing.T, nodes []*running) {
 	t.Helper()
-	testkit.Await(t, "copies that have everything", func() bool {
+	testkit.Await(t, "all copies to catch up", func() bool {
 		for _, n := range nodes {
 			if !n.router.Table().Settled {
 				return false
@@ -43,7 +43,7 @@ func apart(t *testing.T, sides ...[]*running) {
 	t.Helper()
 	defer dumpIfFailed(t, slices.Concat(sides...))
 	for _, side := range sides {
-		testkit.Await(t, "a table of one side alone", func() bool { return agreed(side, len(side)) })
+		testkit.Await(t, "each side to agree on its own table", func() bool { return agreed(side, len(side)) })
 	}
 }
 
@@ -59,7 +59,7 @@ func dumpIfFailed(t *testing.T, nodes []*running) {
 func whole(t *testing.T, nodes []*running) {
 	t.Helper()
 	defer dumpIfFailed(t, nodes)
-	testkit.Await(t, "one table of all, not degraded", func() bool {
+	testkit.Await(t, "all nodes to agree on a table that is not degraded", func() bool {
 		if !agreed(nodes, len(nodes)) || nodes[0].router.Table().IsDegraded() {
 			return false
 		}
@@ -85,7 +85,7 @@ func depositor(t *testing.T, name string, n *running) *deposits {
 	return &deposits{r: rawDial(t, n, protocol.Hello{Name: name}), t: t}
 }
 
-// more deposits 1 again and again until n more deposits are acknowledged.
+// more makes n acknowledged deposits of 1.
 func (d *deposits) more(n int) {
 	d.t.Helper()
 	for range n {
@@ -94,7 +94,7 @@ func (d *deposits) more(n int) {
 	}
 }
 
-// do calls the bank and repeats the call until the answer is ok.
+// do calls the bank, and retries until the reply is ok.
 func (d *deposits) do(event string, payload *part.Map) {
 	d.t.Helper()
 	d.ref++
@@ -104,7 +104,7 @@ func (d *deposits) do(event string, payload *part.Map) {
 			return
 		}
 		if time.Now().After(until) || r.Status.Class() != protocol.ClassRetry {
-			d.t.Fatalf("%s %d: %s %s", event, d.ref, r.Status, r.Payload)
+			d.t.Fatalf("reply to %s (ref %d) = %s %s, want ok", event, d.ref, r.Status, r.Payload)
 		}
 	}
 }
@@ -113,7 +113,7 @@ func balance(t *testing.T, name string, n *running) int64 {
 	t.Helper()
 	r, _ := rawDial(t, n, protocol.Hello{Name: name}).call(1, "bank:", "balance", nil)
 	if r.Status != protocol.CodeOK {
-		t.Fatalf("balance: %s %s", r.Status, r.Payload)
+		t.Fatalf("reply to balance = %s %s, want ok", r.Status, r.Payload)
 	}
 	f := part.Payload(r.Payload).Fields()
 	return f.Int("balance")

@@ -33,7 +33,7 @@ func TestPagesAreCompressedAndCached(t *testing.T) {
 		zipped := get(path, "br, gzip;q=0.5", "")
 		h := zipped.Header()
 		if h.Get("Content-Encoding") != "gzip" || h.Get("Vary") != "Accept-Encoding" || !strings.HasPrefix(h.Get("Content-Type"), contentType) {
-			t.Fatalf("%s: %v", path, h)
+			t.Fatalf("%s: headers = %v, want gzip, Vary: Accept-Encoding and %s", path, h, contentType)
 		}
 		unzipper, err := gzip.NewReader(zipped.Body)
 		testkit.Must(t, err)
@@ -41,16 +41,16 @@ func TestPagesAreCompressedAndCached(t *testing.T) {
 		testkit.Must(t, err)
 
 		if plain := get(path, "gzip; q=0.0", h.Get("ETag")); plain.Body.String() != string(text) {
-			t.Errorf("%s without gzip: %d %v", path, plain.Code, plain.Header())
+			t.Errorf("GET %s without gzip = %d %v, want the uncompressed body", path, plain.Code, plain.Header())
 		}
 		if cached := get(path, "gzip", h.Get("ETag")); cached.Code != http.StatusNotModified {
-			t.Errorf("%s for a browser that has it: %d", path, cached.Code)
+			t.Errorf("GET %s with a matching ETag = %d, want 304", path, cached.Code)
 		}
 	}
 
 	get("/quiz/news.txt", "", "")
 	onDisk.Data = []byte("new")
 	if text := get("/quiz/news.txt", "", "").Body.String(); text != "new" {
-		t.Errorf("a file that has changed on the disk: %q", text)
+		t.Errorf("body after the file changed = %q, want new", text)
 	}
 }

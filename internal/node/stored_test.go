@@ -22,17 +22,17 @@ import (
 	"gamed/protocol"
 )
 
-// end waits until a node has ended.
+// end waits until a node has exited.
 func (r *running) end(t *testing.T) {
 	t.Helper()
 	select {
-	case <-r.done: // when nodes stop together, some miss the others' goodbye and report that
+	case <-r.done: // ignores the error: nodes that stop together may miss each other's leave messages
 	case <-time.After(testkit.Timeout):
-		t.Fatalf("node %s did not end", r.name)
+		t.Fatalf("node %s did not exit", r.name)
 	}
 }
 
-// The database hangs and later answers again. Durable commands are refused, or their outcome is unknown at first; in the end each counts
+// The database hangs and later recovers. Durable commands are rejected, or their outcome is unknown at first; in the end each counts
 // once. Everything else continues.
 func TestStore_GameContinuesDuringOutage(t *testing.T) {
 	t.Parallel()
@@ -57,30 +57,30 @@ func TestStore_GameContinuesDuringOutage(t *testing.T) {
 
 	testkit.Await(t, "the first deposit", func() bool { _, balance := deposit(1); return balance == 5 })
 	if got := db.SQL(t, url, "SELECT count(DISTINCT key) FROM gamed_sections WHERE key = 'player/ann'"); got != "1" {
-		t.Errorf("the deposit was acknowledged, and the database has %s records of it", got)
+		t.Errorf("records in the database after an acknowledged deposit = %s, want 1", got)
 	}
 	bob.call(1, "echo:", "echo", nil)
 
 	db.Pause(t)
 	began := time.Now()
 	if code, _ := deposit(2); code != protocol.CodeUnavailable {
-		t.Errorf("a deposit in doubt is answered %s after %v", code, time.Since(began))
+		t.Errorf("status of a deposit in doubt = %s after %v, want unavailable", code, time.Since(began))
 	}
 
 	tier.CheckTime(t, "the answer to a deposit in doubt", time.Since(began), 8*time.Second)
 	if code, _ := deposit(2); code != protocol.CodeUnavailable {
-		t.Errorf("sent again it is answered %s, and the database does not have it", code)
+		t.Errorf("status of the retried deposit = %s, want unavailable until it is persisted", code)
 	}
 
 	began = time.Now()
 	if code, _ := deposit(3); code != protocol.CodeUnavailable {
-		t.Errorf("a deposit while the database hangs is answered %s after %v", code, time.Since(began))
+		t.Errorf("status of a new deposit during the outage = %s after %v, want unavailable", code, time.Since(began))
 	}
 
 	tier.CheckTime(t, "the answer to a deposit while the database hangs", time.Since(began), time.Second)
 	for ref := range uint64(100) {
 		if r, _ := bob.call(ref+2, "echo:", "echo", nil); r.Status != protocol.CodeOK {
-			t.Fatalf("echo: %s", r.Status)
+			t.Fatalf("echo status = %s, want ok", r.Status)
 		}
 	}
 
@@ -90,28 +90,28 @@ func TestStore_GameContinuesDuringOutage(t *testing.T) {
 
 	if c, err := client.Dial(ctx, []string{n.Addrs().Players}, client.Options{Name: "cyd"}); err == nil {
 		_ = c.Close()
-		t.Error("a player whose account cannot be read was given a new one")
+		t.Error("Dial succeeded although the player's state cannot be loaded, want an error")
 	}
 
 	testkit.Await(t, "the node to be degraded", n.core.IsDegraded)
 	if len(n.degradedWhy()) == 0 {
-		t.Error("operators are not told")
+		t.Error("the degraded node reports no reason")
 	}
 
 	db.Resume(t)
-	testkit.Await(t, "the database to be used again", func() bool { return len(n.core.StoreWriter.Problems()) == 0 })
+	testkit.Await(t, "the store to recover", func() bool { return len(n.core.StoreWriter.Problems()) == 0 })
 	for ref := range map[uint64]bool{2: true, 3: true} {
 		testkit.Await(t, "the deposit", func() bool { code, _ := deposit(ref); return code == protocol.CodeOK })
 	}
 
 	if r, _ := ann.call(9, "bank:", "balance", nil); true {
 		if f := part.Payload(r.Payload).Fields(); f.Int("balance") != 15 {
-			t.Errorf("three deposits of 5 make %d", f.Int("balance"))
+			t.Errorf("balance = %d, want 15", f.Int("balance"))
 		}
 	}
 
-	// An idle player leaves memory. When the player comes back, the account is there.
-	testkit.Await(t, "an idle player to leave memory", func() bool {
+	// An idle player is evicted from memory. The next login reloads the account.
+	testkit.Await(t, "the idle player to be evicted", func() bool {
 		there := true
 		if err := n.core.Workers.WithEntitySync(playerKey("dan"), testkit.Timeout, func(_ *shard.Worker, e shard.Entity) {
 			there = e != nil
@@ -122,11 +122,11 @@ func TestStore_GameContinuesDuringOutage(t *testing.T) {
 	})
 
 	if f := dial(t, "dan", n).call("bank:", "balance", nil); f.Int("balance") != 7 {
-		t.Errorf("one who was out of memory has %d", f.Int("balance"))
+		t.Errorf("balance after eviction = %d, want 7", f.Int("balance"))
 	}
 }
 
-// The owner dies while the database hangs. The next owner has the deposit and its answer, and must not give that answer yet.
+// The owner dies while the database hangs. The next owner has the deposit and its cached reply, but must not send the reply yet.
 func TestNextOwner_WaitsForStore(t *testing.T) {
 	t.Parallel()
 	db := storetest.StartPostgres(t)
@@ -146,14 +146,14 @@ func TestNextOwner_WaitsForStore(t *testing.T) {
 	nodes[1].Kill()
 
 	if code, _ := deposit(2); code != protocol.CodeUnavailable {
-		t.Errorf("a deposit that the database does not have is answered %s", code)
+		t.Errorf("status of an unpersisted deposit = %s, want unavailable", code)
 	}
 
 	db.Resume(t)
 	testkit.Await(t, "the deposit to count once", func() bool { _, balance := deposit(2); return balance == 10 })
 }
 
-// The warning counts players who are away, too, and no rooms.
+// The warning's count includes offline players, but not rooms.
 func TestLastNode_WarnsOfDataLoss(t *testing.T) {
 	var log bytes.Buffer // slog's handler locks it
 	n := startTelling(t, "a", slog.NewTextHandler(&log, &slog.HandlerOptions{Level: slog.LevelWarn}), nil)
@@ -171,7 +171,7 @@ func TestLastNode_WarnsOfDataLoss(t *testing.T) {
 	}
 }
 
-// logWatch is a log that notices a text.
+// logWatch is a log writer that records whether a string was logged.
 type logWatch struct {
 	text string
 	seen atomic.Bool
@@ -182,7 +182,7 @@ func (w *logWatch) Write(line []byte) (int, error) {
 	return len(line), nil
 }
 
-// The other node is cut off, so the drain waits for it in vain.
+// The other node is unreachable, so the drain times out.
 func TestDrain_TimeoutWarnsOfDataLoss(t *testing.T) {
 	t.Parallel()
 	log := &logWatch{text: `(--data-dir persists it)" node=a players=1 `}
@@ -194,12 +194,12 @@ func TestDrain_TimeoutWarnsOfDataLoss(t *testing.T) {
 	testkit.Await(t, "one table", func() bool { return agreed([]*running{a, b}, 2) })
 	a.cluster.Cut("b", true)
 	b.cluster.Cut("a", true)
-	testkit.Await(t, "a to go on alone", func() bool { return a.ownedPartitionCount() == shard.Partitions })
+	testkit.Await(t, "node a to own all partitions", func() bool { return a.ownedPartitionCount() == shard.Partitions })
 	dial(t, "ann", a).deposit(1)
 	a.stop()
 
 	if err := <-a.done; !strings.Contains(fmt.Sprint(err), "could not be moved") || !log.seen.Load() {
-		t.Errorf("warned of 1 player: %t; the node ended with %v", log.seen.Load(), err)
+		t.Errorf("warning about 1 player logged = %t, Run = %v, want true and a drain error", log.seen.Load(), err)
 	}
 }
 
@@ -212,13 +212,13 @@ func TestStore_MismatchRejectsNode(t *testing.T) {
 		})
 		testkit.Await(t, "advice in the log of "+name, log.seen.Load)
 		if ready, _ := n.Ready(); ready || len(first.cluster.Members()) != 1 {
-			t.Errorf("%s: ready: %t; the members are %v", name, ready, first.cluster.Members())
+			t.Errorf("%s: Ready = %t, members = %v, want false and 1 member", name, ready, first.cluster.Members())
 		}
 		n.Kill()
 	}
 }
 
-// degradedWhy returns the reasons why the node calls itself degraded.
+// degradedWhy returns the reasons that the node reports for being degraded.
 func (r *running) degradedWhy() []string {
 	_, _, why := r.ops.Ready()
 	return why

@@ -15,7 +15,7 @@ import (
 	"gamed/protocol"
 )
 
-// waiting counts the tasks that a test has started on all nodes and that wait, and lets them end.
+// waiting counts the blocking tasks that a test has started on any node, and releases them.
 type waiting struct {
 	begun   atomic.Int64
 	release chan struct{}
@@ -72,22 +72,22 @@ func TestTasksWhenTheirNodeIsKilled(t *testing.T) {
 	filled(t, nodes)
 	ann := dial(t, named(t, playerKey, nodes[1], nodes[2]), nodes[0])
 	ann.call("tower:", "quick", nil)
-	testkit.Await(t, "the task", func() bool { return slices.Equal(ann.done(), []string{"quick ok"}) })
+	testkit.Await(t, "the quick task to finish", func() bool { return slices.Equal(ann.done(), []string{"quick ok"}) })
 	ann.call("tower:", "once", nil)
 	ann.call("tower:", "surely", nil)
-	testkit.Await(t, "the tasks to begin", func() bool { return w.begun.Load() >= 2 })
+	testkit.Await(t, "both tasks to start", func() bool { return w.begun.Load() >= 2 })
 	nodes[1].Kill()
-	testkit.Await(t, "one to begin again", func() bool { return w.begun.Load() >= 3 })
+	testkit.Await(t, "one task to restart", func() bool { return w.begun.Load() >= 3 })
 	close(w.release)
 	want := []string{"once unavailable", "quick ok", "surely ok"}
-	testkit.Await(t, "what became of them", func() bool { return len(ann.done()) >= len(want) })
+	testkit.Await(t, "the outcomes of all tasks", func() bool { return len(ann.done()) >= len(want) })
 
 	if got := ann.done(); !slices.Equal(got, want) {
-		t.Fatalf("told %q, want %q", got, want)
+		t.Fatalf("task outcomes = %q, want %q", got, want)
 	}
 }
 
-// TestTasksAcrossASplit: a task that both sides of a split have run has a single outcome after the split has healed.
+// A task that ran on both sides of a network partition has a single outcome after the network has healed.
 func TestTasksAcrossASplit(t *testing.T) {
 	t.Parallel()
 	w := newWaiting()
@@ -99,16 +99,16 @@ func TestTasksAcrossASplit(t *testing.T) {
 	filled(t, nodes)
 	cut(true, one, rest)
 	apart(t, one, rest)
-	testkit.Await(t, "both sides to run it", func() bool { return w.begun.Load() >= 2 })
+	testkit.Await(t, "both sides to run the task", func() bool { return w.begun.Load() >= 2 })
 	cut(false, one, rest)
 	whole(t, nodes)
 	close(w.release)
 	want := []string{"quick ok", "surely ok"}
-	testkit.Await(t, "what became of it", func() bool { return len(ann.done()) >= 1 })
+	testkit.Await(t, "the task's outcome", func() bool { return len(ann.done()) >= 1 })
 	ann.call("tower:", "quick", nil)
-	testkit.Await(t, "another", func() bool { return slices.Contains(ann.done(), "quick ok") })
+	testkit.Await(t, "the quick task to finish", func() bool { return slices.Contains(ann.done(), "quick ok") })
 
 	if got := ann.done(); !slices.Equal(got, want) {
-		t.Fatalf("told %q, want %q; begun %d times", got, want, w.begun.Load())
+		t.Fatalf("task outcomes = %q, want %q; started %d times", got, want, w.begun.Load())
 	}
 }

@@ -15,7 +15,7 @@ import (
 	"gamed/internal/testkit"
 )
 
-// TestWorker_CrashLoopDrainsNode: the other nodes take over what it had, nothing acknowledged is lost, and only a restart makes
+// The other nodes take over the drained node's partitions, nothing acknowledged is lost, and only a restart makes
 // the node ready again.
 func TestWorker_CrashLoopDrainsNode(t *testing.T) {
 	nodes := startCluster(t, 2, nil)
@@ -26,24 +26,24 @@ func TestWorker_CrashLoopDrainsNode(t *testing.T) {
 	s := nodes[0].ops
 	for range actor.MaxPanics {
 		if !s.Live() {
-			t.Fatal("not live before it was drained")
+			t.Fatal("Live = false before the drain, want true")
 		}
 		_ = nodes[0].core.Workers.WithEntity(playerKey(name), func(*shard.Worker, shard.Entity) { runtime.Goexit() })
 	}
 
-	testkit.Await(t, "the node drains itself", func() bool {
+	testkit.Await(t, "the node to drain itself", func() bool {
 		return nodes[0].ownedPartitionCount() == 0 && nodes[1].ownedPartitionCount() == shard.Partitions && !s.Live()
 	})
 	if ok, why := nodes[0].Ready(); ok {
-		t.Errorf("ready: %v", why)
+		t.Errorf("Ready = true (%v) after the drain, want false", why)
 	}
 	if got := balance(t, name, nodes[1]); got != 3 {
-		t.Errorf("balance %d at the other node", got)
+		t.Errorf("balance on the other node = %d, want 3", got)
 	}
 
 	all := nodes[1].ops.Supervision(t.Context())
 	if len(all.Nodes) != 2 || all.Nodes[0].Node != nodes[0].name || all.Nodes[0].DeadLetters != actor.MaxPanics {
-		t.Errorf("seen from the other node: %+v", all)
+		t.Errorf("Supervision on the other node = %+v, want 2 nodes, the first with %d dead letters", all, actor.MaxPanics)
 	}
 
 	restarts := uint64(0)
@@ -51,36 +51,36 @@ func TestWorker_CrashLoopDrainsNode(t *testing.T) {
 		restarts += w.Restarts
 	}
 	if restarts != actor.MaxPanics {
-		t.Errorf("%d restarts", restarts)
+		t.Errorf("worker restarts = %d, want %d", restarts, actor.MaxPanics)
 	}
 
 	letters, err := nodes[1].ops.DeadLetters(t.Context(), nodes[0].name, 3)
 	if err != nil || letters.Total != actor.MaxPanics || len(letters.DeadLetters) != 3 ||
 		!strings.Contains(letters.DeadLetters[0].Stack, "Goexit") {
-		t.Errorf("dead letters, asked of the other node: %v %+v", err, letters)
+		t.Errorf("DeadLetters on the other node = %+v, %v, want 3 of %d, with Goexit in the stack", letters, err, actor.MaxPanics)
 	}
 }
 
-// TestBlockedWorkersTakeTheNodeOutOfReadiness: when the workers continue, the node becomes ready again.
+// A node is not ready while a worker is blocked. It becomes ready again when the worker resumes.
 func TestBlockedWorkersTakeTheNodeOutOfReadiness(t *testing.T) {
 	n := start(t, "a", nil)
-	testkit.Await(t, "ready", func() bool { ok, _ := n.Ready(); return ok })
+	testkit.Await(t, "the node to be ready", func() bool { ok, _ := n.Ready(); return ok })
 	d := shard.Delay{Worker: "1", Level: actor.Blocked, Was: actor.Stuck, Key: "player/ann", For: 10 * time.Second}
 	n.ops.HandleDelay(d)
 
 	if ok, why := n.Ready(); ok || len(why) != 1 || why[0] != "worker 1 has been blocked by player/ann for 10s" {
-		t.Errorf("%v %q", ok, why)
+		t.Errorf("Ready = %v, %q, want false with the blocked worker as the reason", ok, why)
 	}
 
 	d.Level = actor.Fine
 	d.Was = actor.Blocked
 	n.ops.HandleDelay(d)
 	if ok, why := n.Ready(); !ok {
-		t.Errorf("not ready again: %q", why)
+		t.Errorf("Ready = false (%q) after the worker resumed, want true", why)
 	}
 }
 
-// If a node does not answer, the tree of supervision shows it with an error.
+// The supervision tree lists an unresponsive node with an error.
 func TestSupervision_ListsUnresponsiveNode(t *testing.T) {
 	nodes := startCluster(t, 2, nil)
 	cut(true, nodes[:1], nodes[1:])
@@ -88,7 +88,7 @@ func TestSupervision_ListsUnresponsiveNode(t *testing.T) {
 	defer cancel()
 	all := nodes[0].ops.Supervision(ctx)
 	if len(all.Nodes) != 2 || all.Nodes[0].Error != "" || all.Nodes[1].Error == "" {
-		t.Errorf("%+v", all)
+		t.Errorf("Supervision = %+v, want 2 nodes, only the second with an error", all)
 	}
 }
 
@@ -99,10 +99,10 @@ func TestDeadLettersAnswerIsBounded(t *testing.T) {
 			Stack: strings.Repeat("s", 20<<10)})
 	}
 
-	testkit.Await(t, "the node to answer", func() bool { return n.deadLetters() > 0 })
+	testkit.Await(t, "the node to report dead letters", func() bool { return n.deadLetters() > 0 })
 	page, err := n.ops.DeadLetters(t.Context(), "a", 1000)
 	if err != nil || page.Total != 2000 || len(page.DeadLetters) < 50 || page.DeadLetters[0].Stack == "" {
-		t.Fatalf("%v: %d of %d", err, len(page.DeadLetters), page.Total)
+		t.Fatalf("DeadLetters = %d of %d, %v, want at least 50 of 2000, with stacks", len(page.DeadLetters), page.Total, err)
 	}
 
 	bytes := 0
@@ -110,6 +110,6 @@ func TestDeadLettersAnswerIsBounded(t *testing.T) {
 		bytes += len(l.Cause) + len(l.Stack)
 	}
 	if bytes > 256<<10 {
-		t.Errorf("%d bytes", bytes)
+		t.Errorf("size of the dead letters = %d bytes, want at most 256 KiB", bytes)
 	}
 }

@@ -19,18 +19,18 @@ func TestTailKeepsTheEndAndCountsErrors(t *testing.T) {
 		half := len(line) / 2 // logs are written in pieces, not line by line
 		for _, piece := range []string{line[:half], line[half:]} {
 			if n, err := log.Write([]byte(piece)); n != len(piece) || err != nil {
-				t.Fatal(n, err)
+				t.Fatalf("Write = %d, %v, want %d, nil", n, err, len(piece))
 			}
 		}
 	}
 
 	if got := log.lastLines(2); strings.Count(got, "\n") != 1 || !strings.Contains(got, "msg=4998 ") || !strings.Contains(got, "msg=4999 ") {
-		t.Errorf("last lines: %q", got)
+		t.Errorf("lastLines(2) = %q, want messages 4998 and 4999", got)
 	}
 	if log.errorLineCount() != 5 {
-		t.Errorf("%d lines of error, want 5", log.errorLineCount())
+		t.Errorf("errorLineCount = %d, want 5", log.errorLineCount())
 	}
 	if len(log.buf) > 2*tailBytes || strings.Count(all.String(), "\n") != 5000 {
-		t.Errorf("%d bytes kept, %d lines copied", len(log.buf), strings.Count(all.String(), "\n"))
+		t.Errorf("%d bytes buffered, %d lines copied, want at most %d and 5000", len(log.buf), strings.Count(all.String(), "\n"), 2*tailBytes)
 	}
 }

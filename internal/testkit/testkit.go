@@ -37,19 +37,19 @@ import (
 	"gamed/internal/wait"
 )
 
-// Timeout ends a wait for something that hangs. Only a test that fails waits so long.
+// Timeout bounds a wait for something that hangs. Only a failing test waits this long.
 const Timeout = time.Minute
 
-// Deadline returns how long to wait for something that is promised within a time. Only the full tier judges that time. The others wait
+// Deadline returns how long to wait for something that is promised within a time. Only the full tier enforces that time. The others wait
 // until Timeout. Prefer tier.CheckTime, which also reports how long it took.
 func Deadline(promised time.Duration) time.Duration { return tier.Pick(Timeout, Timeout, promised) }
 
-// folder has the binary that all tests of this process use. Only Main sets it.
+// folder holds the binary that all tests of this process use. Only Main sets it.
 var folder string
 
 var buildOnce = sync.OnceValues(func() (string, error) { return cluster.Build(context.Background(), folder) })
 
-// Main runs the tests of a package, so many in parallel, and checks that they leave no goroutine behind. It does not return.
+// Main runs the tests of a package with the given parallelism, and checks for goroutine leaks. It does not return.
 func Main(m *testing.M, parallel int) {
 	err := flag.Set("test.parallel", strconv.Itoa(parallel)) // a flag on the command line still wins
 	if err == nil {
@@ -63,8 +63,8 @@ func Main(m *testing.M, parallel int) {
 	os.Exit(code)
 }
 
-// Run runs the tests of a package, and fails them if they leave a goroutine behind. It waits for goroutines to end, because a probe of
-// memberlist ends only with its own timeout.
+// Run runs the tests of a package, and fails them if they leak a goroutine. It waits for goroutines to exit, because a
+// memberlist probe runs until its own timeout.
 func Run(m *testing.M) (exitCode int) {
 	if code := m.Run(); code != 0 {
 		return code
@@ -76,7 +76,7 @@ func Run(m *testing.M) (exitCode int) {
 	return 0
 }
 
-// TakeTurn waits until no other test process of this user has the turn, and takes it. The turn ends with the process, even if that
+// TakeTurn acquires a file lock that all test processes of this user share. The lock is released when the process exits or
 // crashes. Call it before Main in a package that loads the whole machine. go test runs packages in parallel, and the load of one
 // would look like a slow node in another.
 func TakeTurn() {
@@ -105,7 +105,7 @@ func Gamed(t testing.TB) string {
 	return file
 }
 
-// Must ends the test if there is an error.
+// Must stops the test with a failure if err is not nil.
 func Must(t testing.TB, err error) {
 	t.Helper()
 	if err != nil {
@@ -125,11 +125,11 @@ func Within(limit time.Duration, isTrue func() bool) bool {
 	}
 }
 
-// Await polls until a condition holds. It ends the test after Timeout.
+// Await polls until a condition holds. It fails the test after Timeout.
 func Await(t testing.TB, what string, isTrue func() bool) {
 	t.Helper()
 	if !Within(Timeout, isTrue) {
-		t.Fatalf("still not after %v: %s", Timeout, what)
+		t.Fatalf("timed out after %v waiting for: %s", Timeout, what)
 	}
 }
 
@@ -152,7 +152,7 @@ func Serve(t testing.TB, cmd *exec.Cmd, args ...string) *subprocess.Process {
 	return p
 }
 
-// StartNodes starts a cluster that runs until the test ends. The default binary is Gamed. If the test fails, it prints the ends of the
+// StartNodes starts a cluster that runs until the test ends. The default binary is Gamed. If the test fails, it prints the tails of the
 // logs.
 func StartNodes(t testing.TB, o cluster.NodesOptions) *cluster.Nodes {
 	t.Helper()

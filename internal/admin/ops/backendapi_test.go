@@ -10,7 +10,7 @@ import (
 	"gamed/protocol"
 )
 
-// If a power cut took back the key but not the purchase, the backend's next request would grant the item again.
+// If a power cut lost the idempotency key but not the purchase, the backend's retry would grant the item again.
 func TestBackendAPI_PersistsIdempotencyKey(t *testing.T) {
 	r := backendRequest{Key: "order-1", To: part.Address{Player: "ann", Topic: "shop:"}, Event: "grant", Payload: part.EmptyMap}
 	request, _ := json.Marshal(&r)
@@ -25,11 +25,11 @@ func TestBackendAPI_PersistsIdempotencyKey(t *testing.T) {
 
 	backendRoom{}.Call(begin(), &part.Message{Payload: request})
 	if out := c.Outcome(); !out.Durable || !out.HasDelivered {
-		t.Errorf("the request: %+v", out)
+		t.Errorf("outcome of Call = %+v, want Durable and HasDelivered", out)
 	}
 
 	backendRoom{}.Delivered(begin(), &part.Delivery{To: r.To, Event: r.Event, Payload: r.Payload, Code: protocol.CodeOK})
 	if entry, _ := findIdempotencyEntry(&tables, r.Key); !c.Outcome().Durable || entry.Status != protocol.CodeOK {
-		t.Errorf("the outcome: %+v, %+v", c.Outcome(), entry)
+		t.Errorf("after Delivered: outcome = %+v, entry = %+v, want Durable and status ok", c.Outcome(), entry)
 	}
 }

@@ -17,10 +17,10 @@ func TestLossOfANode(t *testing.T) {
 	table.Assignments[3].Replicas = []shard.Replica{own, {Member: 2, Role: shard.Copy}}
 
 	if loss := computeLoss(table, &table.Members[2]); loss.Empty != 2 || loss.Older != 1 || loss.Waiting != 1 {
-		t.Errorf("c: %+v", loss)
+		t.Errorf("computeLoss(c) = %+v, want Empty 2, Older 1, Waiting 1", loss)
 	}
 	if loss := computeLoss(table, &table.Members[1]); loss.Empty != 0 || loss.Older != 0 || loss.Waiting != 1 {
-		t.Errorf("b: %+v", loss)
+		t.Errorf("computeLoss(b) = %+v, want Empty 0, Older 0, Waiting 1", loss)
 	}
 }
 
@@ -31,12 +31,12 @@ func TestMissingCopy_CountedWhileNodeIsExpected(t *testing.T) {
 	table.Members[2].Presence = shard.Ended
 	table.Assignments[7].Replicas = []shard.Replica{{Member: 1, Role: shard.Owner}, {Member: 2, Role: shard.Copy}}
 	if got := countUnderReplicated(table, owned); got != 1 {
-		t.Errorf("c is dead: %d", got)
+		t.Errorf("countUnderReplicated with c dead = %d, want 1", got)
 	}
 
 	table.Members[2].Draining = true
 	table.Members[2].Absence = shard.Decommissioned
 	if got := countUnderReplicated(table, owned); got != 0 {
-		t.Errorf("c is decommissioned: %d", got)
+		t.Errorf("countUnderReplicated with c decommissioned = %d, want 0", got)
 	}
 }

@@ -9,17 +9,17 @@ import (
 	"gamed/internal/envelope"
 )
 
-// answerTo has no Service, so it panics if a query reaches a handler that needs one.
+// answerTo returns the response to a query. It has no Service, so it panics if the query reaches a handler that needs one.
 func answerTo(t *testing.T, message any) (response []byte, err error) {
 	t.Helper()
 	q := decodeQuery(envelope.Marshal(message))
 	if q == nil {
-		t.Fatalf("%+v gets no answer", message)
+		t.Fatalf("decodeQuery(%+v) = nil, want a query", message)
 	}
 
 	answer := new(peers).runHandler(t.Context(), q)
 	if answer.Ref != 7 {
-		t.Errorf("the answer to %+v has the ref %d", message, answer.Ref)
+		t.Errorf("response to %+v: Ref = %d, want 7", message, answer.Ref)
 	}
 	return answer.unpack()
 }
@@ -28,7 +28,7 @@ func TestQuery_RejectsMalformedRequest(t *testing.T) {
 	for name := range queryHandlers {
 		_, err := answerTo(t, &queryMessage{Ref: 7, Name: name, Request: []byte("{?")})
 		if !errors.Is(err, admin.ErrInvalid) {
-			t.Errorf("%s: %v", name, err)
+			t.Errorf("%s: error = %v, want ErrInvalid", name, err)
 		}
 	}
 }
@@ -65,7 +65,7 @@ func TestQuery_RejectsOtherVersion(t *testing.T) {
 	} {
 		_, err := answerTo(t, message)
 		if !errors.Is(err, admin.ErrInvalid) {
-			t.Errorf("%+v: %v", message, err)
+			t.Errorf("%+v: error = %v, want ErrInvalid", message, err)
 		}
 	}
 }

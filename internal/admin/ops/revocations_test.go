@@ -18,18 +18,18 @@ func TestRevocations_AreBounded(t *testing.T) {
 		list.Players[fmt.Sprintf("%064d", i)] = now.Unix()
 	}
 	if text, _ := json.Marshal(list); len(text) > maxLetterBytes {
-		t.Errorf("a full list has %d bytes", len(text))
+		t.Errorf("size of a full list = %d bytes, want at most %d", len(text), maxLetterBytes)
 	}
 
 	const guestTTL = 366 * 24 * time.Hour
 	end := now.Add(guestTTL + guestRevocationMargin)
 	if _, err := list.withChange(revokeRequest{Player: "ann"}, end.Add(-time.Second), guestTTL); !errors.Is(err, admin.ErrConflict) {
-		t.Errorf("one more than the limit: %v", err)
+		t.Errorf("withChange on a full list = %v, want ErrConflict", err)
 	}
 
 	next, err := list.withChange(revokeRequest{Player: "ann"}, end, guestTTL)
 	if err != nil || len(next.Players) != maxRevocations || next.Players["guest-a"] != 0 {
-		t.Errorf("after the guest's tokens have expired: %v", err)
+		t.Errorf("withChange after the guest's tokens expired: error = %v, want ann to replace the guest", err)
 	}
 }
 
@@ -43,9 +43,9 @@ func TestRevocations_UpdateIsDurableAndPreservesNewer(t *testing.T) {
 	}
 
 	if !isTaken(part.Message{}, 0, 5) {
-		t.Error("an update is not durable")
+		t.Error("Durable = false after an update, want true")
 	}
 	if isTaken(part.Message{}, 0, 9) || isTaken(part.Message{Client: true}, 5, 9) || room.list.Version != 5 {
-		t.Errorf("a late update or a client has changed the list to version %d", room.list.Version)
+		t.Errorf("a stale update or a client's update was accepted: version = %d, want 5", room.list.Version)
 	}
 }

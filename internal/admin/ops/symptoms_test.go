@@ -35,20 +35,20 @@ func TestSymptoms_OnlyLoopWithoutGuestsWarns(t *testing.T) {
 
 	families, err := metrics.Gather()
 	if err != nil || len(families[0].GetMetric()) != 1 || families[0].GetMetric()[0].GetCounter().GetValue() != 5000 {
-		t.Errorf("the metrics are %v, %v", families, err)
+		t.Errorf("Gather = %v, %v, want one series with the value 5000", families, err)
 	}
 	if log.Len() == 0 || log.Len() > 40_000 {
-		t.Errorf("the log has %d bytes", log.Len())
+		t.Errorf("log size = %d bytes, want 1 to 40000", log.Len())
 	}
 
 	for step, want := range []int{8, 2, 0} {
 		findings := diagnoseSymptoms(symptoms.Current(now.Add(time.Duration(step)*4*time.Minute)), games)
 		if len(findings) != want {
-			t.Errorf("after %d minutes: %v", 4*step, findings)
+			t.Errorf("findings after %d minutes = %v, want %d", 4*step, findings, want)
 		}
 		for _, f := range findings {
 			if (f.Level == admin.Warning) != strings.HasPrefix(f.Text, "game closed has panics") {
-				t.Errorf("wrong level: %v", f)
+				t.Errorf("finding = %v, want a warning only for the panics of the game without guests", f)
 			}
 		}
 	}

@@ -17,15 +17,15 @@ func TestReadDropsByteOrderMarks(t *testing.T) {
 			t.Fatal(err)
 		}
 		if got, err := Read(file, 100); err != nil || string(got) != "node: é" {
-			t.Errorf("%s: %q %v", name, got, err)
+			t.Errorf("%s: Read = %q, %v, want UTF-8 without a byte order mark", name, got, err)
 		}
 		if _, err := Read(file, 5); err == nil {
-			t.Errorf("%s, limit of 5 bytes: %v", name, err)
+			t.Errorf("%s: Read with a limit of 5 bytes = %v, want an error", name, err)
 		}
 	}
 
 	if _, err := Read(t.TempDir()+"/none", 100); !errors.Is(err, os.ErrNotExist) {
-		t.Errorf("no file: %v", err)
+		t.Errorf("Read of a missing file = %v, want ErrNotExist", err)
 	}
 }
 
@@ -43,7 +43,7 @@ func TestReplace_FailureKeepsOldFile(t *testing.T) {
 		text, _ := os.ReadFile(file)
 		files, _ := os.ReadDir(dir)
 		if err != step.failure || string(text) != "old" || len(files) != 1 {
-			t.Errorf("after writing %q: %v, %q, %v", step.text, err, text, files)
+			t.Errorf("Replace with %q = %v, content %q, files %v; want %v and only the old file", step.text, err, text, files, step.failure)
 		}
 	}
 }

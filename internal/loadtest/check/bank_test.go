@@ -51,6 +51,6 @@ func judged(t *testing.T, name string, got []Violation, want []Kind) {
 	slices.Sort(kinds)
 	slices.Sort(want)
 	if !slices.Equal(kinds, want) {
-		t.Errorf("%s: found %v, want %v: %+v", name, kinds, want, got)
+		t.Errorf("%s: violations = %v, want %v: %+v", name, kinds, want, got)
 	}
 }

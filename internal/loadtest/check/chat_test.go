@@ -7,7 +7,7 @@ import (
 	"gamed/client"
 )
 
-// perfectChat returns the record of a chat without violations: two players in a room say three words.
+// perfectChat returns the record of a chat without violations: two players in a room send three messages.
 func perfectChat() *ChatRecord {
 	began := time.Date(2026, 5, 1, 12, 0, 0, 0, time.UTC)
 	at := func(s int) time.Time { return began.Add(time.Duration(s) * time.Second) }

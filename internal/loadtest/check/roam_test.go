@@ -58,24 +58,24 @@ func TestJudgeRoam(t *testing.T) {
 			want[k]++
 		}
 		if len(found) != len(want) {
-			t.Errorf("%s: found %v, want %v", c.name, found, want)
+			t.Errorf("%s: violations = %v, want %v", c.name, found, want)
 		}
 
 		for k, n := range want {
 			if found[k] != n {
-				t.Errorf("%s: %v %d times, want %d", c.name, k, found[k], n)
+				t.Errorf("%s: count of %v = %d, want %d", c.name, k, found[k], n)
 			}
 		}
 	}
 
 	if elsewhere, replayed := perfect().Summary(); elsewhere != 2 || replayed != 0 {
-		t.Errorf("%d elsewhere, %d replayed", elsewhere, replayed)
+		t.Errorf("Summary = %d elsewhere, %d replayed, want 2 and 0", elsewhere, replayed)
 	}
 
 	late := perfect()
 	late.Chat.Talkers[1].Connections[1].At = late.Chat.Talkers[0].Said[1].Done.Add(time.Second)
 	late.Chat.Talkers[1].Heard[3].At = late.Chat.Talkers[1].Connections[1].At.Add(time.Millisecond)
 	if _, replayed := late.Summary(); replayed != 1 {
-		t.Errorf("%d replayed", replayed)
+		t.Errorf("Summary after a late resume = %d replayed, want 1", replayed)
 	}
 }

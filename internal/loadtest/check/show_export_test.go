@@ -58,7 +58,7 @@ func TestJudgeShow_ChecksStages(t *testing.T) {
 		f := &forge{r: r, room: r.Bots[0].Pushes[index(r.Bots[0], "winners", 0)].Offset}
 		f.tell("stage", part.NewMap().Int("q", 2).Text("phase", "over").Raw("winners", winners(2, c.share, "ann", "bob").Payload()))
 		if got := violatedKinds(r); !slices.Equal(got, c.want) {
-			t.Errorf("%+v: violations = %v", c, got)
+			t.Errorf("%+v: violations = %v, want %v", c, got, c.want)
 		}
 	}
 }

@@ -12,7 +12,7 @@ import (
 	"gamed/protocol/payload"
 )
 
-// fate is what a player did in a question of ten seconds whose right choice is 0, and what the server made of it.
+// fate is a player's turn in a 10 s question whose correct answer is 0, and how the server treated it.
 type fate struct {
 	turn       Turn
 	isAccepted bool
@@ -29,7 +29,7 @@ func lagged(t Turn, lag time.Duration) Turn {
 	return t
 }
 
-// showOfOne returns the record of a server that keeps its books exactly, whether or not it is fair. points matter with trivia.Points.
+// showOfOne returns the record of a one-player show that is consistent, but not necessarily fair. points applies to trivia.Points.
 func showOfOne(kind string, points int64, fates ...fate) *ShowRecord {
 	ann := &BotRecord{Name: "ann", Sessions: 1, HasBalance: true, HasStatus: true, Role: "eliminated", Points: points}
 	f := &forge{r: &ShowRecord{Topic: "trivia:t", Ended: true, Bots: []*BotRecord{ann}}, now: time.Unix(1000, 0), own: map[*BotRecord]uint64{}}
@@ -131,12 +131,13 @@ func TestJudgeFairness(t *testing.T) {
 			wantSkipped[c.notJudged] = 1
 		}
 		if fmt.Sprint(verdict.NotJudged) != fmt.Sprint(wantSkipped) || verdict.Excused != int64(min(c.record.Bots[0].Excused, 1)) {
-			t.Errorf("%s: not judged %v, excused %d", c.name, verdict.NotJudged, verdict.Excused)
+			t.Errorf("%s: NotJudged = %v, Excused = %d, want %v and %d",
+				c.name, verdict.NotJudged, verdict.Excused, wantSkipped, min(c.record.Bots[0].Excused, 1))
 		}
 	}
 }
 
-// After a power cut pushes may be missing or come twice, and the roles at the end still show who was wronged or spared.
+// After a power cut, pushes may be lost or duplicated. The final roles still show who won or lost unfairly.
 func TestJudgeAcrossAPowerCut(t *testing.T) {
 	play := func(hasPowerCut bool, spoil func(ann, cid *BotRecord)) []Violation {
 		r := perfectShow()
@@ -170,7 +171,7 @@ func TestQuestion_MayRepeat(t *testing.T) {
 
 	judged(t, "twice", JudgeShow(r).Violations, nil)
 	if got, want := r.Stoppages(), []Stoppage{{Question: 1, Stopped: 1700, Longer: 2000}}; !slices.Equal(got, want) {
-		t.Errorf("stoppages: %v, want %v", got, want)
+		t.Errorf("Stoppages = %v, want %v", got, want)
 	}
 }
 
@@ -183,6 +184,6 @@ func TestRecoveryIsNotJudgedByALateGenerator(t *testing.T) {
 	}
 
 	if verdict := JudgeShow(r); len(verdict.Violations) > 0 || verdict.NotJudged[checkRecovery] != 5 {
-		t.Errorf("%+v", verdict)
+		t.Errorf("verdict = %+v, want no violations and 5 skipped recovery checks", verdict)
 	}
 }

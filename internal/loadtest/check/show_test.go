@@ -19,11 +19,11 @@ type forge struct {
 	own  map[*BotRecord]uint64
 }
 
-// forged contains the players' answers to the two questions; none: no answer. The right choices are 1 and 0.
+// forged holds each player's answers to the two questions. The correct answers are 1 and 0.
 var forged = [...][2]int64{{1, 0}, {1, 0}, {1, 1}, {0, noChoice}, {noChoice, noChoice}}
 
-// perfectShow returns the record of a show without violations. ann and bob win 50 each. cid is out at the second question, dan and eve at
-// the first.
+// perfectShow returns the record of a show without violations. ann and bob win 50 each. cid is eliminated at the second question,
+// dan and eve at the first.
 func perfectShow() *ShowRecord {
 	s := Show{Prize: 101, Questions: []Question{
 		{Text: "first?", Choices: []string{"a", "b"}, Answer: 1, Seconds: 2},
@@ -273,7 +273,7 @@ func TestJudgeShowThatEndsTooSoon(t *testing.T) {
 		found[v.Kind] = true
 	}
 	if !found[EventWrong] {
-		t.Errorf("found %v", found)
+		t.Errorf("violations = %v, want EventWrong among them", found)
 	}
 }
 
@@ -290,7 +290,7 @@ func TestHistoryTellsAPlayersStoryInOrder(t *testing.T) {
 		`result {"q":1`, `verdict {"topic":"trivia:t","q":1`, "winners", "balance 50", "bob "} {
 		i := strings.Index(b.String()[at:], want)
 		if i < 0 {
-			t.Fatalf("%q does not follow in\n%s", want, b.String())
+			t.Fatalf("%q is missing or out of order in the history:\n%s", want, b.String())
 		}
 		at += i
 	}

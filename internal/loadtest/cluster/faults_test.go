@@ -18,19 +18,19 @@ func TestParseFaults(t *testing.T) {
 
 	want := "5s drain n1; 10s kill n2; 20s start n2; 30s split n1|n2,n3; 50s stop n3 8s; 58s continue n3; 1m0s heal; 2m0s stop n1"
 	if all := strings.Join(got, "; "); all != want || !f.Has("split") {
-		t.Errorf("got  %s\nwant %s", all, want)
+		t.Errorf("steps = %s, want %s", all, want)
 	}
 	if err := f.ResolveNodeNames([]string{"n1", "n2", "n3"}); err != nil {
 		t.Error(err)
 	}
 	if err := f.ResolveNodeNames([]string{"n1", "n2"}); err == nil || !strings.Contains(err.Error(), "n3") {
-		t.Errorf("n3 does not exist: %v", err)
+		t.Errorf("ResolveNodeNames without n3 = %v, want an error that names n3", err)
 	}
 
 	for _, wrong := range []string{"kill b", "5:kill b", "5s:kill", "5s:kill b c", "5s:heal b", "5s:stop",
 		"5s:stop b fast", "-1s:kill b", "5s:", "5s:tickle b", "5s:split"} {
 		if _, err := ParseFaults(wrong); err == nil {
-			t.Errorf("%q was accepted", wrong)
+			t.Errorf("ParseFaults(%q) succeeded, want an error", wrong)
 		}
 	}
 }
@@ -45,7 +45,7 @@ func TestFaults_PowerCutClassification(t *testing.T) {
 		{"1s:kill n1", 3, false}, {"1s:kill n1; 20s:kill n2", 5, false}, {"1s:stop n1 5s; 1s:stop n2 5s", 3, false},
 	} {
 		if f, err := ParseFaults(c.plan); err != nil || f.HasPowerCut(c.nodes) != c.want {
-			t.Errorf("%s with %d nodes: want %v (%v)", c.plan, c.nodes, c.want, err)
+			t.Errorf("%s: want HasPowerCut(%d) = %v; parse error: %v", c.plan, c.nodes, c.want, err)
 		}
 	}
 }

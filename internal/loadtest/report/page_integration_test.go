@@ -27,7 +27,7 @@ func TestPageDraws(t *testing.T) {
 	}
 
 	_, dom, _ := strings.Cut(string(out), "<body>")
-	dom, _, _ = strings.Cut(dom, "<script") // the scripts stand at the end
+	dom, _, _ = strings.Cut(dom, "<script") // the scripts are at the end
 	if n := strings.Count(dom, "<canvas"); n != 6 {
 		t.Errorf("%d charts, want 6", n)
 	}

@@ -37,18 +37,18 @@ func example() *Report {
 	return report
 }
 
-// TestPageNeedsNothingElse: the file must work without a network, and texts from the cluster must not become a part of the page.
+// The page must work offline, and must escape strings from the cluster.
 func TestPageNeedsNothingElse(t *testing.T) {
 	name := filepath.Join(t.TempDir(), "report.html")
 	if err := example().WritePageFile(name); err != nil {
 		t.Fatal(err)
 	}
 
-	b, _ := os.ReadFile(name) // an empty page lacks the licence
+	b, _ := os.ReadFile(name) // a read error fails the licence check below
 	if found := regexp.MustCompile(`(?i)<(link|img|iframe)|<script [^>]*src|@import|url\(`).FindString(string(b)); found != "" {
-		t.Errorf("the page loads something: %s", found)
+		t.Errorf("page loads an external resource: %s", found)
 	}
 	if strings.Contains(string(b), "</script><b>") || !strings.Contains(string(b), "Copyright (c)") {
-		t.Error("a text of the cluster is part of the page, or the licence of the charts is missing")
+		t.Error("page has an unescaped string from the cluster, or is missing the chart library's licence")
 	}
 }

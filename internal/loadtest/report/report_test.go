@@ -21,7 +21,7 @@ func TestReport(t *testing.T) {
 	r.AddViolations(check.Violation{Kind: check.CountLost, Count: 1})
 
 	if r.OK || r.Lost != 1 || r.Doubled != 1 || r.Wrong != 0 {
-		t.Errorf("ok %v, lost %d, doubled %d, wrong %d", r.OK, r.Lost, r.Doubled, r.Wrong)
+		t.Errorf("OK, Lost, Doubled, Wrong = %v, %d, %d, %d, want false, 1, 1, 0", r.OK, r.Lost, r.Doubled, r.Wrong)
 	}
 
 	var text, js strings.Builder
@@ -48,7 +48,7 @@ func TestReport(t *testing.T) {
 
 	if err := json.Unmarshal([]byte(js.String()), &back); err != nil || back.OK || len(back.Violations) != 2 ||
 		back.Violations[0].Kind != "count_lost" {
-		t.Errorf("%v: %+v of %s", err, back, js.String())
+		t.Errorf("Unmarshal = %v, report = %+v, want a failure with 2 violations, count_lost first:\n%s", err, back, js.String())
 	}
 }
 
@@ -60,7 +60,7 @@ func TestReport_UnfairnessFailsShow(t *testing.T) {
 
 	var text strings.Builder
 	if err := errors.Join(r.WriteText(&text), r.WriteJSON(&text)); err != nil || r.OK {
-		t.Fatalf("ok %v, %v", r.OK, err)
+		t.Fatalf("OK = %v, write error = %v, want false and nil", r.OK, err)
 	}
 
 	for _, want := range []string{"BROKEN: lost 0, doubled 0, wrong 0, wronged 2; not judged 5", "not judged lives: 4", "excused    3 players",
@@ -96,7 +96,7 @@ func TestUnsentTurnsNeverPassSilently(t *testing.T) {
 		r.Late.P99 = c.lateMS
 		r.CheckLimits(c.limits)
 		if r.OK != c.ok || !strings.Contains(r.Verdict(), c.verdict) {
-			t.Errorf("%s: ok is %v: %s", name, r.OK, r.Verdict())
+			t.Errorf("%s: OK = %v, Verdict = %q, want %v and %q", name, r.OK, r.Verdict(), c.ok, c.verdict)
 		}
 
 		var text strings.Builder
@@ -108,7 +108,7 @@ func TestUnsentTurnsNeverPassSilently(t *testing.T) {
 		}
 		for _, out := range []string{text.String(), string(page)} {
 			if !strings.Contains(out, "20 of 100 calls were never sent") || strings.Contains(out, `<header class="held"`) {
-				t.Errorf("%s: the report does not warn: %.600s", name, out)
+				t.Errorf("%s: report does not warn of unsent calls: %.600s", name, out)
 			}
 		}
 	}
@@ -148,7 +148,7 @@ func TestLimits(t *testing.T) {
 		c.change(r, &l)
 		r.CheckLimits(l)
 		if r.OK != c.ok {
-			t.Errorf("%s: ok is %v: %s", name, r.OK, r.Verdict())
+			t.Errorf("%s: OK = %v (%s), want %v", name, r.OK, r.Verdict(), c.ok)
 		}
 	}
 }

@@ -47,19 +47,19 @@ func TestCutInACall(t *testing.T) {
 
 	l.breakConnection(disconnectInCall)
 	if _, err := c.Write(append(bytes.Clone(first), first...)); err == nil {
-		t.Error("nothing was cut")
+		t.Error("Write succeeded after breakConnection, want an error")
 	}
 
 	got, err := io.ReadAll(server)
 	if err != nil || len(got) <= 2*len(first) || len(got) >= 3*len(first) {
-		t.Errorf("%d bytes of 3 frames of %d: %v", len(got), len(first), err)
+		t.Errorf("server read %d bytes, want 2 frames of %d bytes and part of a third; error: %v", len(got), len(first), err)
 	}
 	if l.disconnects[disconnectInCall].Load() != 1 {
-		t.Error("it is not counted")
+		t.Errorf("disconnects = %d, want 1", l.disconnects[disconnectInCall].Load())
 	}
 }
 
-// TestCutInAnAnswer: the client must get everything before the first answer, a part of that answer, and nothing more.
+// The client must receive everything before the first reply, part of that reply, and nothing more.
 func TestCutInAnAnswer(t *testing.T) {
 	for range 20 {
 		l, c, server := ends(t)
@@ -82,25 +82,25 @@ func TestCutInAnAnswer(t *testing.T) {
 
 		got, err := io.ReadAll(c)
 		if n := len(got) + 3; err == nil || n <= 2*len(push)+protocol.LengthSize || n >= 2*len(push)+len(reply) {
-			t.Fatalf("%d bytes of two pushes of %d and an answer of %d: %v", n, len(push), len(reply), err)
+			t.Fatalf("client read %d bytes, want 2 pushes of %d and part of a reply of %d, then an error; got %v", n, len(push), len(reply), err)
 		}
 		if _, err := io.ReadAll(server); err == nil || l.disconnects[disconnectInAnswer].Load() != 1 {
-			t.Fatalf("no reset: %v", err)
+			t.Fatalf("server's read error = %v, want a reset that is counted once", err)
 		}
 	}
 }
 
-// TestEndings: the other side must see a normal end after a close and an error after a reset. Each connection ends only once.
+// The peer must see EOF after a close, and an error after a reset. Each disconnect is counted once.
 func TestEndings(t *testing.T) {
 	for _, mode := range []disconnectMode{disconnectClose, disconnectReset} {
 		l, _, server := ends(t)
 		l.breakConnection(mode)
 		l.breakConnection(mode)
 		if _, err := io.ReadAll(server); (err != nil) != (mode == disconnectReset) {
-			t.Errorf("ending %d: %v", mode, err)
+			t.Errorf("mode %d: read error = %v, want an error only after a reset", mode, err)
 		}
 		if l.disconnects[mode].Load() != 1 {
-			t.Errorf("ending %d: %d times", mode, l.disconnects[mode].Load())
+			t.Errorf("mode %d: disconnects = %d, want 1", mode, l.disconnects[mode].Load())
 		}
 	}
 }

@@ -63,8 +63,8 @@ func startNodes(t *testing.T, count int, args ...string) *cluster.Nodes {
 	return testkit.StartNodes(t, cluster.NodesOptions{Count: count, Args: args})
 }
 
-// TestShowIsExactThroughAKill kills a node during a show: in the middle of a question, or when the first player gets the last result. At
-// that moment other players' verdicts are still on their way, and the winners have not been counted yet. Every count, verdict, winner and
+// A node is killed during a show: in the middle of a question, or when the first player gets the last result. At
+// that moment other players' verdicts are still in flight, and the winners have not been counted yet. Every count, verdict, winner and
 // account must be exact.
 func TestShowIsExactThroughAKill(t *testing.T) {
 	for _, c := range []struct {
@@ -110,20 +110,21 @@ func TestShowIsExactThroughAKill(t *testing.T) {
 			}
 			if len(r.Killed) != 1 || r.Killed[0].Home != (c.whom == "home") || len(site.Nodes.Alive()) != 2 ||
 				r.Recovery.Count != int64(site.Players) {
-				t.Errorf("killed: %+v, alive: %v, %v recovered", r.Killed, site.Nodes.Alive(), r.Recovery)
+				t.Errorf("killed = %+v, alive = %v, recovery = %v, want 1 killed, 2 alive and all players recovered",
+					r.Killed, site.Nodes.Alive(), r.Recovery)
 			}
 
 			if r.Questions != o.Questions || r.Winners == 0 || r.Share != 1_000_000/r.Winners ||
 				r.Codes["ok"] < int64(site.Players) || countLatePresses(r.Show) == 0 || r.Codes["invalid"] == 0 {
-				t.Errorf("the players did not try everything: %d questions, %d winners with %d each, %v",
+				t.Errorf("%d questions, %d winners with %d each, codes %v; want a complete show with winners, late answers and invalid answers",
 					r.Questions, r.Winners, r.Share, r.Codes)
 			}
 		})
 	}
 }
 
-// TestShowGoesOnWhileNodesStandStill pauses nodes for four seconds in the middle of a question: first one node of four, then two at once.
-// Every answer that a running node received in time must count. No push may come twice, and no session may be lost.
+// Nodes are paused for four seconds in the middle of a question: first one node of four, then two at once.
+// Every answer that a running node received in time must count. No push may be duplicated, and no session may be lost.
 func TestShowGoesOnWhileNodesStandStill(t *testing.T) {
 	tier.Require(t, tier.Full)
 	for _, stop := range [][]string{{"home"}, {"home", "copy"}} {
@@ -155,8 +156,8 @@ func TestShowGoesOnWhileNodesStandStill(t *testing.T) {
 	})
 }
 
-// TestAccountsAreExactThroughKills kills a node and starts it again, while players deposit, talk and change their nodes. Connections break,
-// and players abandon their sessions. Each deposit must count once. Each word must come once and in order.
+// A node is killed and restarted while players deposit, chat and switch nodes. Connections break,
+// and players abandon their sessions. Each deposit must count once. Each chat message must arrive once and in order.
 func TestAccountsAreExactThroughKills(t *testing.T) {
 	nodes := startNodes(t, 4)
 	plan := "500ms:kill b; 1500ms:start b"
@@ -174,7 +175,7 @@ func TestAccountsAreExactThroughKills(t *testing.T) {
 	f.Nodes = nodes
 	var fault sync.Once
 	over := make(chan struct{})
-	trouble := func(ctx context.Context) error { // the first scenario that is ready does it, and all play until it is over
+	trouble := func(ctx context.Context) error { // the first scenario to be ready injects the faults, and all play until they end
 		fault.Do(func() { err = f.Run(ctx, func(string, time.Time) {}); close(over) })
 		<-over
 		return errors.Join(err, ctx.Err())
@@ -187,7 +188,7 @@ func TestAccountsAreExactThroughKills(t *testing.T) {
 			r, err := PlayBank(t.Context(), site, 300*time.Millisecond)
 			testkit.Exact(t, r, err)
 			if d := r.Deposits; d.Acknowledged == 0 || tier.IsFull() && (d.Broken == 0 || d.Left == 0 || d.Repeated == 0) {
-				t.Errorf("too little happened: %+v", *d)
+				t.Errorf("scenario did not exercise every case: deposits = %+v", *d)
 			}
 		})
 
@@ -197,7 +198,7 @@ func TestAccountsAreExactThroughKills(t *testing.T) {
 				Site{Seed: tier.Seed(t), Nodes: nodes, Players: 30, Duration: length, Pause: 200 * time.Millisecond, InjectFaults: trouble}, 5, 0)
 			testkit.Exact(t, r, err)
 			if r.Words.Said == 0 || r.Words.Heard < 3*r.Words.Said {
-				t.Errorf("too little was said: %+v", *r.Words)
+				t.Errorf("chat messages = %+v, want some sent, and at least 3 times as many received", *r.Words)
 			}
 		})
 
@@ -210,14 +211,14 @@ func TestAccountsAreExactThroughKills(t *testing.T) {
 				m := r.Roamed
 				isLucky := m.Resent > 0 && m.Replayed > 0 && inAnswer == (m.InAnswer > 0) && inAnswer == (m.Closed == 0)
 				if m.Elsewhere == 0 || r.Deposits.Acknowledged == 0 || tier.IsFull() && !isLucky {
-					t.Errorf("too little happened: %+v %+v", *m, *r.Deposits)
+					t.Errorf("scenario did not exercise every case: roaming = %+v, deposits = %+v", *m, *r.Deposits)
 				}
 			})
 		}
 	})
 
 	if len(nodes.Alive()) != 4 || f.Stuck != "" {
-		t.Errorf("alive: %v; %s", nodes.Alive(), f.Stuck)
+		t.Errorf("live nodes = %v, Stuck = %q, want 4 nodes and nothing stuck", nodes.Alive(), f.Stuck)
 	}
 }
 
@@ -229,11 +230,11 @@ func TestScenario_ReportsNodeExit(t *testing.T) {
 	site.InjectFaults = func(context.Context) error { return nodes.Process("b").Kill() }
 	r, err := Idle().Play(t.Context(), site)
 	if err != nil || len(r.Violations) != 1 || r.Violations[0].Kind != check.NodeDied {
-		t.Errorf("%+v, %v", r, err)
+		t.Errorf("Play = %+v, %v, want one NodeDied violation", r, err)
 	}
 }
 
-// countLatePresses counts the presses after the first question's end. Whether the server refuses or accepts them, they must not count.
+// countLatePresses counts the presses after the first question closed. Whether the server rejects or accepts them, they must not count.
 func countLatePresses(r *check.ShowRecord) (n int) {
 	for _, b := range r.Bots {
 		if turn := b.Turns[0]; turn.IsPressed && turn.Took.Seconds() > r.Show.Questions[0].Seconds {

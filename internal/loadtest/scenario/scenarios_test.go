@@ -12,7 +12,7 @@ import (
 
 func TestMain(m *testing.M) { testkit.Main(m, 6) } // scenarios mostly wait, and those that share a fault must run at the same time
 
-// TestScenario_InvalidOptions: wrong options must be refused before anything is played.
+// Invalid options must be rejected before the scenario connects.
 func TestScenario_InvalidOptions(t *testing.T) {
 	one := Site{Addrs: []string{"127.0.0.1:1"}, Players: 10}
 	two := Site{Addrs: []string{"127.0.0.1:1", "127.0.0.1:2"}, Players: 10}
@@ -27,7 +27,7 @@ func TestScenario_InvalidOptions(t *testing.T) {
 		"crowd without players":  func() (*report.Report, error) { return Idle().Play(ctx, Site{Addrs: one.Addrs}) },
 	} {
 		if r, err := play(); err == nil || errors.Is(err, cluster.ErrConnect) {
-			t.Errorf("%s: %+v, %v", name, r, err)
+			t.Errorf("%s: result = %+v, %v, want a validation error", name, r, err)
 		}
 	}
 }

@@ -33,7 +33,7 @@ func TestBotPressesOnlyWhileItsCountdownRuns(t *testing.T) {
 			t.Helper()
 			time.Sleep(d)
 			if got := b.pressIfOpen(1, []answerAttempt{{}}); got != want {
-				t.Errorf("after %v: pressed %v, want %v", b.rec.Turns[0].Took, got, want)
+				t.Errorf("after %v: pressIfOpen = %v, want %v", b.rec.Turns[0].Took, got, want)
 			}
 		}
 
@@ -50,7 +50,7 @@ func TestBotPressesOnlyWhileItsCountdownRuns(t *testing.T) {
 		push("result", 0)
 		pressAfter(time.Second, false)
 		if waited := meter.FaultWaits()[0].Histogram().Latency(); waited.Count != 1 || waited.Max < 2000 {
-			t.Errorf("the result was due after 2.5 s and came after 5 s, but the bot waited %v", waited)
+			t.Errorf("waits after the fault = %v, want one of at least 2 s: the result was due at 2.5 s and arrived at 5 s", waited)
 		}
 	})
 }
@@ -58,7 +58,7 @@ func TestBotPressesOnlyWhileItsCountdownRuns(t *testing.T) {
 func TestLagCountsOnlyNearTheMoment(t *testing.T) {
 	p := &lagProbe{began: time.Now()}
 	for due := time.Duration(0); due < 5*time.Second; due += lagProbeEvery {
-		if due >= time.Second && due < 2*time.Second { // the process stands still
+		if due >= time.Second && due < 2*time.Second { // the process is stalled
 			p.arrived = append(p.arrived, 2*time.Second)
 		} else {
 			p.arrived = append(p.arrived, due)
@@ -67,7 +67,7 @@ func TestLagCountsOnlyNearTheMoment(t *testing.T) {
 
 	for at, want := range map[time.Duration]time.Duration{500 * time.Millisecond: 0, 2 * time.Second: 2 * time.Second, 3 * time.Second: 0} {
 		if got := p.lagAround(p.began.Add(at)); got != want {
-			t.Errorf("at %v: %v, want %v", at, got, want)
+			t.Errorf("lagAround(%v) = %v, want %v", at, got, want)
 		}
 	}
 }

@@ -12,7 +12,7 @@ func TestPlansTryEverythingAndRepeatBySeed(t *testing.T) {
 		total += w
 	}
 	if total != 100 {
-		t.Errorf("weights add up to %d", total)
+		t.Errorf("sum of behaviorWeights = %d, want 100", total)
 	}
 
 	const open = 2 * time.Second
@@ -27,7 +27,7 @@ func TestPlansTryEverythingAndRepeatBySeed(t *testing.T) {
 		p := botPlan{seed: 7, bot: bot}
 		a := p.attemptsForQuestion(3, 1, 4, open, false)
 		if !reflect.DeepEqual(a, p.attemptsForQuestion(3, 1, 4, open, false)) {
-			t.Fatal("the same seed gives another plan")
+			t.Fatal("two plans with the same seed differ")
 		}
 		if len(p.attemptsForQuestion(3, 1, 4, open, true)) > 0 {
 			watched++
@@ -49,7 +49,7 @@ func TestPlansTryEverythingAndRepeatBySeed(t *testing.T) {
 		case c == 4:
 			bad++
 		case c < 0 || c > 4:
-			t.Fatalf("choice %d", c)
+			t.Fatalf("choice = %d, want 0 to 4", c)
 		default:
 			wrong++
 		}
@@ -58,11 +58,11 @@ func TestPlansTryEverythingAndRepeatBySeed(t *testing.T) {
 	for name, n := range map[string]int{"right": right, "wrong": wrong, "late": late, "none": none,
 		"pairs": pairs, "bad": bad, "watched": watched} {
 		if n == 0 {
-			t.Errorf("%s never happens", name)
+			t.Errorf("no plan has the behavior %q", name)
 		}
 	}
 
 	if right < 1700 {
-		t.Errorf("only %d of 2000 are right: nobody would win", right)
+		t.Errorf("correct answers = %d of 2000, want at least 1700 so that a show has winners", right)
 	}
 }

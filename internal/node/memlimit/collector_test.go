@@ -17,16 +17,16 @@ func TestCollector_PostponesOnlyOnce(t *testing.T) {
 		return samples[0].Value.Uint64()
 	}
 
-	runtime.GC() // so that none is about to begin
+	runtime.GC() // so that no collection is about to start
 	PostponeCollection()
 	if got := readPercent(); got != failoverGCPercent {
-		t.Errorf("the heap may grow by %d %%, want %d", got, failoverGCPercent)
+		t.Errorf("GC percent = %d, want %d", got, failoverGCPercent)
 	}
 
 	runtime.GC()
 	for deadline := time.Now().Add(time.Minute); readPercent() != gcPercent; runtime.Gosched() {
 		if time.Now().After(deadline) {
-			t.Fatal("later collections are postponed too")
+			t.Fatal("GC percent was not restored after a collection")
 		}
 	}
 }

@@ -54,26 +54,26 @@ func TestLimit_FoundInAnyCgroup(t *testing.T) {
 
 		limit, group := findMemoryLimit(root)
 		if sockets := group.readSocketMemory(); limit != tc.limit || sockets != tc.sockets {
-			t.Errorf("%s: %d and %d of sockets, want %d and %d", name, limit, sockets, tc.limit, tc.sockets)
+			t.Errorf("%s: limit = %d, socket memory = %d, want %d and %d", name, limit, sockets, tc.limit, tc.sockets)
 		}
 	}
 }
 
 func TestProcess_IsMeasured(t *testing.T) {
 	if used := New(prometheus.NewRegistry()).Used(); used < 1<<20 {
-		t.Errorf("the process uses %d bytes", used)
+		t.Errorf("Used = %d bytes, want at least 1 MiB", used)
 	}
 }
 
 func TestCapacity_DefaultsToMachineMemory(t *testing.T) {
 	meminfo := t.TempDir() + "/meminfo"
 	if got := machineMemory(meminfo); got != 0 {
-		t.Errorf("without the file: %d", got)
+		t.Errorf("machineMemory without the file = %d, want 0", got)
 	}
 	if err := os.WriteFile(meminfo, []byte("MemTotal:        2097152 kB\nMemFree:  1 kB\n"), 0o600); err != nil {
 		t.Fatal(err)
 	}
 	if got := machineMemory(meminfo); got != 2<<30 {
-		t.Errorf("2 GiB are read as %d", got)
+		t.Errorf("machineMemory = %d, want 2 GiB", got)
 	}
 }

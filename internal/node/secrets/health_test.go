@@ -25,17 +25,17 @@ func TestHealth_ReportsExpiringCertificate(t *testing.T) {
 	end := time.Date(2030, 1, 31, 0, 0, 0, 0, time.UTC)
 	s := &Set{certificates: []certificate{{name: "mesh_certificate", notAfter: func() time.Time { return end }}}}
 	if got := s.diagnoseCertificates(end.AddDate(0, 0, -31)); len(got) != 0 {
-		t.Errorf("31 days before: %v", got)
+		t.Errorf("findings 31 days before expiry = %v, want none", got)
 	}
 
 	for days, want := range map[int]admin.Level{-29: admin.Warning, 1: admin.Critical} {
 		if got := s.diagnoseCertificates(end.AddDate(0, 0, days)); len(got) != 1 || got[0].Level != want {
-			t.Errorf("day %d: %v", days, got)
+			t.Errorf("findings %d days after expiry = %v, want one of level %v", days, got, want)
 		}
 	}
 }
 
-// issued is a certificate for the node "a" that can also sign others, as any CA may make it.
+// issued is a certificate for the node "a", as a third-party CA might issue it. It can also sign others.
 type issued struct {
 	cert *x509.Certificate
 	key  ed25519.PrivateKey
@@ -138,7 +138,7 @@ func TestHealth_MonitorsAllCertificates(t *testing.T) {
 		findings := s.Findings()
 		isBad := tc.finding != ""
 		if (len(findings) > 0) != isBad || !strings.Contains(fmt.Sprint(findings), tc.finding) || s.wouldAlert(t) != isBad {
-			t.Errorf("%s: %v; an alert: %t", name, findings, s.wouldAlert(t))
+			t.Errorf("%s: findings = %v, alert = %t, want %q and %t", name, findings, s.wouldAlert(t), tc.finding, isBad)
 		}
 	}
 }
@@ -147,26 +147,27 @@ func TestHealth_NoLoginWithoutValidCertificate(t *testing.T) {
 	ca := []*issued{issue(t, nil, 400)}
 	for lastDay, reasons := range map[int]int{-1: 1, 1: 0, 501: 1} {
 		if got := load(t, ca, ca, []*issued{issue(t, ca[0], lastDay)}).WhyNobodyCanLogIn(); len(got) != reasons {
-			t.Errorf("valid up to day %d: %q", lastDay, got)
+			t.Errorf("expiry in %d days: WhyNobodyCanLogIn = %q, want %d reasons", lastDay, got, reasons)
 		}
 	}
 }
 
-// The new CA comes first, and is rejected. It does not change again when the node's certificate follows.
+// The new CA file arrives first and is rejected. It must be retried, although unchanged, when the node's certificate follows.
 func TestHealth_ReportsRejectedFileUntilUsable(t *testing.T) {
 	old := []*issued{issue(t, nil, 400)}
 	s := load(t, old, old, old)
 	before := s.Fingerprints()["mesh-ca"]
 
 	next := issue(t, nil, 400)
-	writeChain(t, s.cfg.MeshCA, next, next) // another size, so the change shows whatever the clock says
+	writeChain(t, s.cfg.MeshCA, next, next) // a different size, so the change is detected even with the same mtime
 	if s.reloadFiles(false) == nil || len(s.Findings()) != 1 || !s.wouldAlert(t) {
-		t.Errorf("with the new CA alone: %v", s.Findings())
+		t.Errorf("with only the new CA: findings = %v, want a reload error, one finding and an alert", s.Findings())
 	}
 
 	writeChain(t, s.cfg.MeshCert, issue(t, next, 300), next)
 	testkit.Must(t, s.reloadFiles(false))
 	if len(s.Findings()) != 0 || s.Fingerprints()["mesh-ca"] == before {
-		t.Errorf("with both: %v, %v", s.Findings(), s.Fingerprints())
+		t.Errorf("with the new CA and certificate: findings = %v, fingerprints = %v, want none and a new mesh-ca",
+			s.Findings(), s.Fingerprints())
 	}
 }

@@ -13,7 +13,7 @@ const first, count = 10_000, 20_000
 
 var taken atomic.Int64
 
-// Free returns a free loopback port. It is below the ports that the system hands out for ":0", so no other test gets it before the
+// Free returns a free loopback port. It is below the ephemeral range that ":0" uses, so no other test gets it before the
 // program has started. Each process begins its search elsewhere.
 func Free(t testing.TB) int {
 	t.Helper()

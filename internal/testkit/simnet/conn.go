@@ -11,11 +11,11 @@ import (
 	"time"
 )
 
-// conn is one end of a connection over a Network. Each write is one segment. A lost segment is sent again as Linux does it: a probe soon,
-// then with growing pauses. All later segments wait behind it.
+// conn is one end of a connection over a Network. Each write is one segment. A lost segment is retransmitted as in Linux: an early probe,
+// then exponential backoff. All later segments wait behind it.
 //
-// While a path is cut, its segments wait for the next attempt, including ends and resets. So the other side is half-open. A host that has
-// lost the connection answers with a reset.
+// While a path is cut, its segments wait for the next attempt, including FINs and resets. So the other side is half-open. A host that has
+// lost the connection responds with a reset.
 type conn struct {
 	net           *Network
 	peer          *conn
@@ -30,7 +30,7 @@ type conn struct {
 	read       deadline
 	write      deadline
 	out        []segment
-	bytes      int           // of out
+	bytes      int           // total size of the segments in out
 	armed      bool          // a timer is set that handles out
 	finishing  bool          // nothing more will be written
 	retransmit time.Duration // time until the next attempt, while the path is cut
@@ -135,7 +135,7 @@ func (c *conn) writeSegment(b []byte) (int, error) {
 	}
 }
 
-// send puts a segment on its way. net.mu must be held.
+// send queues a segment for delivery. net.mu must be held.
 func (c *conn) send(s segment) {
 	if c.gone {
 		return
@@ -229,7 +229,7 @@ func (c *conn) take(s segment) {
 	c.peer.changed.Broadcast()
 }
 
-// reset handles the peer's answer that it has no such connection. net.mu must be held.
+// reset handles a reset from the peer. net.mu must be held.
 func (c *conn) reset() {
 	c.failed = syscall.ECONNRESET
 	c.in = nil
@@ -269,7 +269,7 @@ func (c *conn) Close() error {
 	return nil
 }
 
-// CloseWrite ends one direction.
+// CloseWrite closes the sending direction.
 func (c *conn) CloseWrite() error {
 	c.net.mu.Lock()
 	defer c.net.mu.Unlock()

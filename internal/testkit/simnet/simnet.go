@@ -13,8 +13,8 @@ import (
 	"time"
 )
 
-// Network is a network in memory for synctest bubbles. Each host has an address. Packets are delayed, lost, doubled and reordered as the
-// weather says. Connections slow down like TCP when segments are lost (conn). Each direction between two hosts can be cut, for packets,
+// Network is an in-memory network for synctest bubbles. Each host has an address. Packets are delayed, lost, duplicated and reordered by
+// its Weather. Connections slow down like TCP when segments are lost (conn). Each direction between two hosts can be cut, for packets,
 // for connections or for both. It is safe for concurrent use.
 type Network struct {
 	mu           sync.Mutex // guards what follows, and all connections
@@ -34,9 +34,9 @@ type Network struct {
 
 // Weather describes the faults that affect the whole network.
 type Weather struct {
-	Delay, Jitter time.Duration // of each packet, one way; jitter reorders packets
+	Delay, Jitter time.Duration // one-way latency of each packet; jitter reorders packets
 	Loss          float64       // share of packets and of segments that are lost
-	Double        float64       // share of packets that come twice
+	Double        float64       // share of packets that are duplicated
 	Late          float64       // share of packets that come up to 200 ms later than others
 }
 
@@ -72,7 +72,7 @@ func (s *Network) SetWeather(w Weather) {
 	s.weather = w
 }
 
-// Cut says what no longer passes from one host to another. With 0 everything passes.
+// Cut sets which traffic is dropped from one host to another. With 0 everything passes.
 func (s *Network) Cut(from, to netip.Addr, what Traffic) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -125,7 +125,7 @@ func (s *Network) Losses() int {
 	return s.lost
 }
 
-// travel returns how long a packet is on its way. Network.mu must be held.
+// travel returns the latency of a packet. Network.mu must be held.
 func (s *Network) travel() time.Duration {
 	d := s.weather.Delay
 	if s.weather.Jitter > 0 {
@@ -197,7 +197,7 @@ func (s *Network) Listen(addr string) (net.Listener, error) {
 	return l, nil
 }
 
-// Dial connects a host to an IP address and port. It retries until an answer comes back, as TCP does.
+// Dial connects a host to an IP address and port. It retries until the peer responds, as TCP does.
 func (s *Network) Dial(ctx context.Context, from netip.Addr, addr string) (net.Conn, error) {
 	to, err := netip.ParseAddrPort(addr)
 	if err != nil {
@@ -222,7 +222,7 @@ func (s *Network) Dial(ctx context.Context, from netip.Addr, addr string) (net.C
 	}
 }
 
-// roundTrip returns how long a packet and its answer take between two hosts. It returns false when one of them is lost.
+// roundTrip returns the round-trip time between two hosts. It returns false if the packet or its response is lost.
 func (s *Network) roundTrip(from, to netip.Addr) (time.Duration, bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()

@@ -2,5 +2,5 @@
 
 package tier
 
-// IsRace says whether the race detector is on.
+// IsRace reports whether the race detector is on.
 const IsRace = false

@@ -38,7 +38,7 @@ const (
 // The keys of the attributes that this package adds to a test's output. The runner in test/tiers reads them.
 const (
 	NeedsKey = "needs-tier" // the test was skipped; the value is the tier that runs it
-	TimeKey  = "time"       // a time was judged; the value is "TOOK PROMISED WHAT"
+	TimeKey  = "time"       // a duration was checked; the value is "TOOK PROMISED WHAT"
 )
 
 var names = []string{"quick", "ci", "full"}
@@ -66,7 +66,7 @@ func Current() Tier {
 	return current
 }
 
-// exitOn ends the process if a setting is wrong. No test can give a true result then.
+// exitOn exits the process if a setting is invalid, because no test result could be trusted.
 func exitOn(err error) {
 	if err != nil {
 		fmt.Fprintln(os.Stderr, err)

@@ -24,12 +24,12 @@ func TestTiming_CheckedOnlyInFullTier(t *testing.T) {
 
 		CheckTime(r, "in time", time.Second, time.Second)
 		if r.hasFailed {
-			t.Errorf("tier %q: the promised time itself fails", name)
+			t.Errorf("tier %q: CheckTime failed at exactly the limit, want success", name)
 		}
 
 		CheckTime(r, "late", time.Second+1, time.Second)
 		if r.hasFailed != wantFailure {
-			t.Errorf("tier %q: a late answer fails: %v", name, r.hasFailed)
+			t.Errorf("tier %q: CheckTime over the limit failed = %v, want %v", name, r.hasFailed, wantFailure)
 		}
 	}
 }
@@ -38,17 +38,17 @@ func TestRequireProgram_FailsIfMissing(t *testing.T) {
 	r := &recorder{TB: t}
 	RequireProgram(r, "no-such-program", "none")
 	if !r.hasFailed || r.isSkipped {
-		t.Errorf("failed: %v, skipped: %v", r.hasFailed, r.isSkipped)
+		t.Errorf("failed = %v, skipped = %v, want true and false", r.hasFailed, r.isSkipped)
 	}
 }
 
 func TestWrongSettingsAreRefused(t *testing.T) {
 	if _, err := Parse("long"); err == nil {
-		t.Error("the tier long is accepted")
+		t.Error("Parse(long) succeeded, want an error")
 	}
 	for _, text := range []string{"0", "-1", "x"} {
 		if _, err := ParseSeed(text); err == nil {
-			t.Errorf("the seed %s is accepted", text)
+			t.Errorf("ParseSeed(%q) succeeded, want an error", text)
 		}
 	}
 }
@@ -56,7 +56,7 @@ func TestWrongSettingsAreRefused(t *testing.T) {
 func TestSeedsBeginWithThatOfTheRun(t *testing.T) {
 	t.Setenv("GAMED_SEED", "7")
 	if got := slices.Collect(Seeds(t, 3, 0)); !slices.Equal(got, []uint64{7, 8, 9}) {
-		t.Errorf("the seeds are %v", got)
+		t.Errorf("Seeds = %v, want [7 8 9]", got)
 	}
 }
 

@@ -35,7 +35,7 @@ func lab(t *testing.T, hosts ...string) *Lab {
 		}
 		for _, e := range entries {
 			if strings.HasPrefix(e.Name(), l.prefix) {
-				t.Errorf("%s is left", e.Name())
+				t.Errorf("namespace %s still exists after Close", e.Name())
 			}
 		}
 	})
@@ -46,7 +46,7 @@ func lab(t *testing.T, hosts ...string) *Lab {
 func answering(t *testing.T, l *Lab, host string) string {
 	t.Helper()
 	if os.Getenv("NETLAB_ANSWER") != "" {
-		t.Fatal("nested")
+		t.Fatal("answering was called in the helper process")
 	}
 
 	addr := l.Addr(host) + ":7000"
@@ -73,7 +73,7 @@ func answering(t *testing.T, l *Lab, host string) string {
 		select {
 		case <-tick.C:
 		case <-limit:
-			t.Fatalf("%s does not answer", host)
+			t.Fatalf("host %s is unreachable after a minute", host)
 		}
 	}
 	return addr
@@ -130,9 +130,9 @@ func TestCuts(t *testing.T) {
 					limit = 150 * time.Millisecond
 				}
 				if err := greeted(t.Context(), l, from, addr, limit); dead != (err != nil) {
-					t.Errorf("%s: from %s to %s: %v", name, from, to, err)
+					t.Errorf("%s: connection from %s to %s: error = %v, want failure: %t", name, from, to, err, dead)
 				} else if dead && errors.Is(err, syscall.ECONNREFUSED) != c.cuts[0].IsReset {
-					t.Errorf("%s: from %s to %s: the wrong kind of failure: %v", name, from, to, err)
+					t.Errorf("%s: connection from %s to %s: error = %v, want ECONNREFUSED: %t", name, from, to, err, c.cuts[0].IsReset)
 				}
 			}
 		}
@@ -142,6 +142,6 @@ func TestCuts(t *testing.T) {
 		t.Fatal(err)
 	}
 	if err := greeted(t.Context(), l, "a", at["b"], time.Minute); err != nil {
-		t.Errorf("after the heal: %v", err)
+		t.Errorf("connection after removing all cuts: %v", err)
 	}
 }

@@ -11,7 +11,7 @@ import (
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 
-// TestAnswer is the process that answering starts.
+// TestAnswer is not a test. It is the helper process that the function answering starts.
 func TestAnswer(t *testing.T) {
 	addr := os.Getenv("NETLAB_ANSWER")
 	if addr == "" {
@@ -38,7 +38,7 @@ func TestWrongCutsAreRefused(t *testing.T) {
 	for _, c := range []Cut{{}, {From: "a", To: "x"}, {From: "a", To: "a"}, {From: "a", To: "b", Kind: "icmp"},
 		{From: "a", To: "b", Percent: 101}} {
 		if s, err := l.dropRulesScript([]Cut{c}); err == nil {
-			t.Errorf("%+v: %s", c, s)
+			t.Errorf("dropRulesScript(%+v) = %s, want an error", c, s)
 		}
 	}
 }

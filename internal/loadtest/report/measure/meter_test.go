@@ -10,8 +10,8 @@ import (
 	"gamed/internal/testkit/tier"
 )
 
-// TestMeter_StallCountsPerCall is the reason for due times: a server stands still for two seconds. Each call that was due meanwhile must
-// have the latency that a player would have felt, not only the one that was on its way.
+// The meter avoids coordinated omission. When a server stalls for two seconds, every call that was due meanwhile must record
+// the latency that a player would have seen, not only the call in flight.
 func TestMeter_StallCountsPerCall(t *testing.T) {
 	tier.InFakeTime(t, func(t *testing.T) {
 		m := NewMeter(nil)
@@ -33,7 +33,8 @@ func TestMeter_StallCountsPerCall(t *testing.T) {
 		took := m.Timeline().Sum().Took.Histogram().Latency()
 		if slow := m.Timeline().Sum().Took.Histogram().Take().Over(time.Second).Histogram().Latency().Count; took.Count < 900 ||
 			slow < 70 || took.P99 < 1500 || took.P50 > 1 {
-			t.Errorf("%v; %d calls took longer than a second", took, slow)
+			t.Errorf("latency = %v with %d calls over 1s, want at least 70 such calls of 900 or more, p99 >= 1500 ms and p50 <= 1 ms",
+				took, slow)
 		}
 	})
 }
@@ -44,12 +45,12 @@ func TestBacklogAtTheEndIsUnsent(t *testing.T) {
 		end := m.Start()
 		p := m.NewPlayer(Stages{{time.Minute, 10, 10}}.Schedule(time.Now(), 1, rand.New(rand.NewPCG(1, 1))))
 		due, _ := p.Next(t.Context(), nil)
-		time.Sleep(21 * time.Second) // for so long the first call has no answer
+		time.Sleep(21 * time.Second) // the first call waits this long for its reply
 		p.Done(due, "ok", "a")
 		stop := make(chan struct{})
 		close(stop)
 		if _, ok := p.Next(t.Context(), stop); ok {
-			t.Error("the player goes on")
+			t.Error("Next = true after stop was closed, want false")
 		}
 		end()
 		if n := m.Timeline().Sum().Codes[Unsent]; n < 150 || n > 250 {
@@ -77,7 +78,7 @@ func TestWaitsAfterFaults(t *testing.T) {
 		for i, want := range [][]float64{{2100}, {100, 5}} {
 			got := m.FaultWaits()[i].Histogram().Latency()
 			if got.Count != int64(len(want)) || got.Max < want[0] || got.Max > 1.02*want[0] {
-				t.Errorf("fault %d: %v, want %v ms", i, got, want)
+				t.Errorf("waits after fault %d = %v, want %v ms", i, got, want)
 			}
 		}
 	})
@@ -108,7 +109,7 @@ func TestMeter_FaultInCorrectSecond(t *testing.T) {
 	})
 }
 
-// TestMerge: the sum of two processes must be what one process would have measured, also after a way through JSON.
+// The merged timelines of two processes must equal that of a single process, even after a JSON round trip.
 func TestMerge(t *testing.T) {
 	tier.InFakeTime(t, func(t *testing.T) {
 		one := NewMeter(nil)
@@ -147,13 +148,13 @@ func TestMerge(t *testing.T) {
 		want := one.Timeline()
 		if !reflect.DeepEqual(sum.Sum().Took.Histogram().Percentiles(), want.Sum().Took.Histogram().Percentiles()) ||
 			!reflect.DeepEqual(sum.Sum().Codes, want.Sum().Codes) || len(sum.Seconds) != len(want.Seconds) {
-			t.Errorf("%v of %d seconds, want %v of %d", sum.Sum().Took.Histogram().Latency(), len(sum.Seconds),
+			t.Errorf("merged latency = %v over %d seconds, want %v over %d", sum.Sum().Took.Histogram().Latency(), len(sum.Seconds),
 				want.Sum().Took.Histogram().Latency(), len(want.Seconds))
 		}
 
 		for i := range want.Seconds {
 			if !reflect.DeepEqual(sum.Seconds[i].Nodes, want.Seconds[i].Nodes) {
-				t.Errorf("second %d: %v, want %v", i, sum.Seconds[i].Nodes, want.Seconds[i].Nodes)
+				t.Errorf("second %d: calls by node = %v, want %v", i, sum.Seconds[i].Nodes, want.Seconds[i].Nodes)
 			}
 		}
 	})

@@ -11,16 +11,16 @@ import (
 func TestParseStages(t *testing.T) {
 	s, err := ParseStages("30s:0-5000, 2m:5000,10s:20000-0.5")
 	if err != nil || fmt.Sprint(s) != "[{30s 0 5000} {2m0s 5000 5000} {10s 20000 0.5}]" || s.Length() != 160*time.Second {
-		t.Errorf("%v %v", &s, err)
+		t.Errorf("ParseStages = %v, %v, want 3 stages of 160s in total", &s, err)
 	}
 	for _, wrong := range []string{"", "5000", "10s", "10s:", "10s:-5", "10s:5-", "0s:5", "-1s:5", "10s:NaN", "10s:1e300", "10s:5,"} {
 		if s, err := ParseStages(wrong); err == nil {
-			t.Errorf("%q: accepted as %v", wrong, &s)
+			t.Errorf("ParseStages(%q) = %v, want an error", wrong, &s)
 		}
 	}
 }
 
-// TestDue compares the schedule with the number of calls that the stages promise until each moment.
+// The time at which the nth call is due follows from the rates of the stages.
 func TestDue(t *testing.T) {
 	s, err := ParseStages("10s:0-100, 5s:0, 10s:100, 10s:100-0")
 	if err != nil {
@@ -32,12 +32,12 @@ func TestDue(t *testing.T) {
 		want  float64 // seconds
 	}{{5, 1}, {125, 5}, {500, 10}, {600, 16}, {1500, 25}, {1500 + 375, 30}, {2000, 35}} {
 		if d, ok := s.timeToReachCalls(c.calls); !ok || math.Abs(d.Seconds()-c.want) > 1e-6 {
-			t.Errorf("%v calls are due after %v (%v), want %v s", c.calls, d, ok, c.want)
+			t.Errorf("timeToReachCalls(%v) = %v, %v, want %v s", c.calls, d, ok, c.want)
 		}
 	}
 
 	if d, ok := s.timeToReachCalls(2001); ok {
-		t.Errorf("there is one more call, after %v", d)
+		t.Errorf("timeToReachCalls(2001) = %v, true, want false", d)
 	}
 }
 
@@ -53,7 +53,7 @@ func TestTurnsKeepTheRate(t *testing.T) {
 		for {
 			due, ok := turns.nextDueTime()
 			if same, _ := again.nextDueTime(); !same.Equal(due) {
-				t.Fatal("the same seed gives another schedule")
+				t.Fatal("two schedules with the same seed differ")
 			}
 			if !ok {
 				break
@@ -67,6 +67,6 @@ func TestTurnsKeepTheRate(t *testing.T) {
 	}
 
 	if math.Abs(float64(first-5000)) > 350 || math.Abs(float64(second-10000)) > 500 { // five standard deviations
-		t.Errorf("%d and %d calls, want 5,000 and 10,000", first, second)
+		t.Errorf("calls per stage = %d and %d, want about 5000 and 10000", first, second)
 	}
 }
