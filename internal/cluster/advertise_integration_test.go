@@ -20,6 +20,6 @@ func TestPublishedPortsAreAdvertised(t *testing.T) {
 
 	gossip, err := c.gossip.advertiseAddr()
 	if err != nil || gossip.String() != "127.0.0.9:17302" || c.meta.Mesh != "127.0.0.9:17301" {
-		t.Errorf("gossip %v, mesh %s: %v", gossip, c.meta.Mesh, err)
+		t.Errorf("advertised gossip = %v, mesh = %s, err = %v; want the published ports 17302 and 17301", gossip, c.meta.Mesh, err)
 	}
 }

@@ -29,7 +29,7 @@ func TestClockJumps(t *testing.T) {
 	for _, dir := range []string{".", "mesh", "consensus", "placement"} {
 		files, err := filepath.Glob(filepath.Join(dir, "*.go"))
 		if err != nil || len(files) == 0 {
-			t.Fatalf("%s: %v, %v", dir, files, err)
+			t.Fatalf("Go files in %s = %v, %v; want at least one", dir, files, err)
 		}
 
 		for _, file := range files {
@@ -57,7 +57,7 @@ func TestClockJumps(t *testing.T) {
 
 	for use := range allowed {
 		if !found[use] {
-			t.Errorf("%s is not there any more", use)
+			t.Errorf("allowlist entry %q is unused: remove it", use)
 		}
 	}
 }

@@ -42,51 +42,51 @@ func cutOff(alone *node, others []*node, on bool) {
 	}
 }
 
-// A dead node is given up by the majority. Without a majority that is refused, and only a recovery lets the last node go on.
+// A majority can remove a dead node. Without a majority, only a recovery lets the last node continue.
 func TestForgetAndRecover(t *testing.T) {
 	t.Parallel()
 	nodes := startN(t, 4, nil)
 	first, ctx := nodes[0], context.Background()
-	testkit.Await(t, "table", func() bool { return agreed(nodes...) && placedOn(first.Table(), 4) && first.Table().Settled })
+	testkit.Await(t, "the tables converge", func() bool { return agreed(nodes...) && placedOn(first.Table(), 4) && first.Table().Settled })
 
 	for name, want := range map[string]error{"gamed-2": ErrLive, "gamed-9": ErrUnknown} {
 		if err := first.Forget(ctx, name); !errors.Is(err, want) {
-			t.Errorf("%s: %v, want %v", name, err, want)
+			t.Errorf("Forget(%s) = %v, want %v", name, err, want)
 		}
 	}
 
 	nodes[3].Kill()
-	testkit.Await(t, "table of three", func() bool { return agreed(nodes[:3]...) })
+	testkit.Await(t, "the 3 survivors have the same table", func() bool { return agreed(nodes[:3]...) })
 	if err := nodes[1].Forget(ctx, "gamed-4"); err != nil {
 		t.Error(err)
 	}
 
-	testkit.Await(t, "all copies", func() bool { return !first.Table().IsDegraded() && first.Table().Settled })
+	testkit.Await(t, "all copies are restored", func() bool { return !first.Table().IsDegraded() && first.Table().Settled })
 	if err := first.Recover(); !errors.Is(err, ErrMajority) {
-		t.Errorf("a recovery with a majority: %v", err)
+		t.Errorf("Recover with a majority = %v, want ErrMajority", err)
 	}
 
 	cutOff(first, nodes[1:3], true)
-	testkit.Await(t, "a minority", func() bool { return first.Status().IsMinority })
+	testkit.Await(t, "the isolated node reports a minority", func() bool { return first.Status().IsMinority })
 	if plan, err := first.Recovery(); err != nil || len(plan.GivenUp) != 2 || plan.Orphans < 200 {
-		t.Errorf("the plan: %+v, %v", plan, err)
+		t.Errorf("Recovery = %+v, %v; want 2 removed nodes and at least 200 orphaned partitions", plan, err)
 	}
 	if err := first.Recover(); err != nil {
 		t.Fatal(err)
 	}
 
-	testkit.Await(t, "owners", func() bool { return agreed(first) && unowned(first.Table()) == 0 })
+	testkit.Await(t, "all partitions have owners", func() bool { return agreed(first) && unowned(first.Table()) == 0 })
 	if !first.happened(string(consensus.Lost)) || !strings.Contains(first.logs.String(), "level=ERROR") {
-		t.Error("nothing says what is lost")
+		t.Error("data loss was not reported, want a Lost event and an error in the log")
 	}
 }
 
 func TestLeaseRunsOutByItself(t *testing.T) {
 	n := start(t, "gamed-1", nil)
-	testkit.Await(t, "lease", func() bool { return n.Lease().HeldAt(time.Now()) })
+	testkit.Await(t, "the lease is held", func() bool { return n.Lease().HeldAt(time.Now()) })
 	n.stop()
-	testkit.Await(t, "end", n.over)
+	testkit.Await(t, "the node exits", n.over)
 	if n.Lease().HeldAt(time.Now()) {
-		t.Error("a node that has ended may act")
+		t.Error("HeldAt = true after the node exited, want false")
 	}
 }

@@ -26,11 +26,11 @@ func FuzzMeta(f *testing.F) {
 			return
 		}
 		if !protocol.ValidPlayer(m.Node.Name) || m.Node.Boot == 0 || len(b) > maxMetaSize {
-			t.Fatalf("%+v", m)
+			t.Fatalf("parseMeta accepted invalid metadata: %+v", m)
 		}
 		again, err := parseMeta(m.encode())
 		if err != nil || again != m {
-			t.Fatalf("%+v, then %+v: %v", m, again, err)
+			t.Fatalf("round trip of %+v = %+v, %v; want it unchanged", m, again, err)
 		}
 	})
 }
@@ -52,7 +52,7 @@ func FuzzInspect(f *testing.F) {
 			look.allowsPacket(b)
 			for _, labelled := range []bool{true, false} {
 				if got, err := look.readAndValidateStream(bytes.NewReader(b), labelled); err == nil && !bytes.HasPrefix(b, got) {
-					t.Fatalf("%x became %x", b, got)
+					t.Fatalf("readAndValidateStream(%x) = %x, want a prefix of the input", b, got)
 				}
 			}
 		}

@@ -15,10 +15,10 @@ import (
 	"gamed/internal/testkit"
 )
 
-// An endless stream of bytes that are not gossip costs a few lines in the log, and nothing else.
+// A flood of malformed gossip packets causes a few log lines and has no other effect.
 func TestGossipGarbage(t *testing.T) {
 	n := start(t, "gamed-1", nil)
-	testkit.Await(t, "table", func() bool { return agreed(n) })
+	testkit.Await(t, "the tables converge", func() bool { return agreed(n) })
 	conn, err := net.Dial("udp", n.GossipAddr().String())
 	if err != nil {
 		t.Fatal(err)
@@ -45,21 +45,21 @@ func TestGossipGarbage(t *testing.T) {
 		}
 	}
 
-	testkit.Await(t, "complaint", func() bool { return strings.Contains(n.logs.String(), "msg=gossip ") })
+	testkit.Await(t, "a malformed packet is logged", func() bool { return strings.Contains(n.logs.String(), "msg=gossip ") })
 	if lines := strings.Count(n.logs.String(), "\n") - before; lines > 40 {
-		t.Errorf("%d lines of log for 5,000 packets of garbage", lines)
+		t.Errorf("log lines for 5,000 malformed packets = %d, want at most 40", lines)
 	}
 
-	testkit.Await(t, "a node that is ready", func() bool { return agreed(n) })
+	testkit.Await(t, "the node is ready", func() bool { return agreed(n) })
 	if n.Table().Term != term {
-		t.Error("garbage changed the table")
+		t.Error("malformed packets changed the table")
 	}
 }
 
-// A member of the cluster sends impossible messages. They are refused, counted, logged once, and change nothing.
+// A member of the cluster sends invalid messages. They are rejected, counted, logged once, and change nothing.
 func TestForgedFramesChangeNothing(t *testing.T) {
 	nodes := startN(t, 2, nil)
-	testkit.Await(t, "table", func() bool { return agreed(nodes...) && placedOn(nodes[0].Table(), 2) && nodes[0].Table().Settled })
+	testkit.Await(t, "settled table", func() bool { return agreed(nodes...) && placedOn(nodes[0].Table(), 2) && nodes[0].Table().Settled })
 	victim, from := nodes[0].Cluster, mesh.NodeID(nodes[1].Self())
 	was := victim.Table()
 
@@ -74,18 +74,18 @@ func TestForgedFramesChangeNothing(t *testing.T) {
 		victim.handlePeerState(from, []byte{1, 2, 3})
 	}
 
-	testkit.Await(t, "refusals", func() bool { return strings.Contains(nodes[0].logs.String(), "malformed Raft message") })
+	testkit.Await(t, "the rejection is logged", func() bool { return strings.Contains(nodes[0].logs.String(), "malformed Raft message") })
 	begin := time.Now()
-	testkit.Await(t, "a second", func() bool { return time.Since(begin) > time.Second })
-	testkit.Await(t, "nodes that are ready", func() bool { return agreed(nodes...) })
+	testkit.Await(t, "one second has passed", func() bool { return time.Since(begin) > time.Second })
+	testkit.Await(t, "both nodes are ready", func() bool { return agreed(nodes...) })
 
 	if victim.Table().Hash() != was.Hash() {
-		t.Errorf("the table is %+v", victim.Table().Nodes)
+		t.Errorf("forged frames changed the table; nodes = %+v", victim.Table().Nodes)
 	}
 
 	for _, what := range []string{"about the table could not be read", "a state could not be read", "malformed Raft message"} {
 		if n := strings.Count(nodes[0].logs.String(), what); n != 1 {
-			t.Errorf("%q was logged %d times", what, n)
+			t.Errorf("%q was logged %d times, want 1", what, n)
 		}
 	}
 }

@@ -9,11 +9,11 @@ func TestGossipLinesOfOneKind(t *testing.T) {
 		{`discarding packet with unacceptable label "gamed/x": from=1`, `discarding packet with unacceptable label "other": from=2`},
 	} {
 		if logLineKind(lines[0]) != logLineKind(lines[1]) || logLineKind(lines[0]) == "" {
-			t.Errorf("%q and %q are of two kinds", lines[0], lines[1])
+			t.Errorf("logLineKind differs or is empty for %q and %q, want the same kind", lines[0], lines[1])
 		}
 	}
 
 	if logLineKind("Failed to decode ping request: x") == logLineKind("Failed to decode ack: x") {
-		t.Error("two kinds are one")
+		t.Error("logLineKind is the same for ping and ack errors, want different kinds")
 	}
 }

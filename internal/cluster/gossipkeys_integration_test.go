@@ -13,7 +13,7 @@ import (
 func TestGossipKeys_NoFirstKeyAtRuntime(t *testing.T) {
 	a := start(t, "gamed-1", nil)
 	if err := a.SetGossipKeys([][]byte{key(1)}); err == nil {
-		t.Error("a cluster without a key got one")
+		t.Error("SetGossipKeys = nil on a node that started without a key, want an error")
 	}
 }
 
@@ -29,7 +29,7 @@ func TestKeyRotation(t *testing.T) {
 		o.Registerer = reg
 	})
 	b := start(t, "gamed-2", func(o *Options) { joining(a)(o); o.GossipKeys = [][]byte{old} })
-	testkit.Await(t, "one table", func() bool { return agreed(a, b) })
+	testkit.Await(t, "the tables converge", func() bool { return agreed(a, b) })
 
 	for _, keys := range [][][]byte{{old, fresh}, {fresh, old}, {fresh}} {
 		for _, n := range []*node{a, b} {
@@ -40,12 +40,12 @@ func TestKeyRotation(t *testing.T) {
 	}
 
 	c := start(t, "gamed-3", func(o *Options) { joining(a)(o); o.GossipKeys = [][]byte{fresh} })
-	testkit.Await(t, "the one with the new key is in", func() bool { return agreed(a, b, c) })
+	testkit.Await(t, "the node with the new key has joined", func() bool { return agreed(a, b, c) })
 	late := start(t, "gamed-4", func(o *Options) { joining(a)(o); o.GossipKeys = [][]byte{old} })
 	keyless := start(t, "gamed-6", joining(a))
-	testkit.Await(t, "the one without a key stays outside", keyless.lost)
-	testkit.Await(t, "the one with the old key stays outside", late.lost)
-	testkit.Await(t, "it is counted", func() bool { return refused(t, reg, "key") > 0 })
+	testkit.Await(t, "the node without a key logs that it has not joined", keyless.lost)
+	testkit.Await(t, "the node with the old key logs that it has not joined", late.lost)
+	testkit.Await(t, "the wrong key is counted", func() bool { return refused(t, reg, "key") > 0 })
 
 	other := start(t, "gamed-5", func(o *Options) {
 		joining(a)(o)
@@ -53,7 +53,7 @@ func TestKeyRotation(t *testing.T) {
 		o.Cluster = "other"
 	})
 
-	testkit.Await(t, "the one of another cluster stays outside", other.lost)
-	testkit.Await(t, "it is counted", func() bool { return refused(t, reg, "cluster") > 0 })
-	testkit.Await(t, "a table without strangers", func() bool { return agreed(a, b, c) })
+	testkit.Await(t, "the node of another cluster logs that it has not joined", other.lost)
+	testkit.Await(t, "the wrong cluster is counted", func() bool { return refused(t, reg, "cluster") > 0 })
+	testkit.Await(t, "the table has only the 3 accepted nodes", func() bool { return agreed(a, b, c) })
 }

@@ -11,7 +11,7 @@ import (
 
 func key(b byte) []byte { return bytes.Repeat([]byte{b}, 32) }
 
-// TestKeysAreExchanged changes from any one or two keys to any others. The ring must never have more than two keys on the way.
+// The test changes from any one or two keys to any others. The ring must never have more than two keys on the way.
 func TestKeysAreExchanged(t *testing.T) {
 	var states [][][]byte
 	for a := range byte(4) {
@@ -30,7 +30,7 @@ func TestKeysAreExchanged(t *testing.T) {
 				t.Fatal(err)
 			}
 			if err := replaceKeys(ring, to); err != nil || !slices.EqualFunc(ring.GetKeys(), to, bytes.Equal) {
-				t.Fatalf("%x to %x: %x %v", from, to, ring.GetKeys(), err)
+				t.Fatalf("replaceKeys from %x to %x: keys = %x, err = %v", from, to, ring.GetKeys(), err)
 			}
 		}
 	}
@@ -53,6 +53,6 @@ func refused(t *testing.T, reg *prometheus.Registry, reason string) float64 {
 		}
 	}
 
-	t.Fatal("there is no such metric")
+	t.Fatalf("metric gamed_cluster_gossip_refused_total has no series for %q", reason)
 	return 0
 }

@@ -14,17 +14,17 @@ func TestMetaWire(t *testing.T) {
 		WireMin: 1, WireMax: 2, Config: 1 << 63, HasServed: true, Draining: true, Started: 1 << 40}
 	b := want.encode()
 	if got, err := parseMeta(b); err != nil || got != want {
-		t.Fatalf("%+v, %v", got, err)
+		t.Fatalf("parseMeta = %+v, %v; want %+v", got, err, want)
 	}
 
 	for i := range b {
 		if _, err := parseMeta(b[:i]); err == nil {
-			t.Errorf("%d of %d bytes were taken", i, len(b))
+			t.Errorf("parseMeta accepted the first %d of %d bytes, want an error", i, len(b))
 		}
 	}
 
 	if _, err := parseMeta(protocol.AppendStr(nil, strings.Repeat("x", 300))); err == nil {
-		t.Error("a string was taken")
+		t.Error("parseMeta accepted a string, want an error")
 	}
 	if err := want.validateSize(); err != nil {
 		t.Error(err)
@@ -32,7 +32,7 @@ func TestMetaWire(t *testing.T) {
 
 	want.Mesh = strings.Repeat("h", 500)
 	if want.validateSize() == nil {
-		t.Error("more than 512 bytes of metadata: memberlist would panic")
+		t.Error("validateSize = nil for more than 512 bytes, want an error: memberlist would panic")
 	}
 }
 
@@ -50,7 +50,7 @@ func TestUnfit(t *testing.T) {
 		{nodeMeta{WireMin: 2, WireMax: 3, Config: ConfigHash("b", Available, "")}, false},
 	} {
 		if why := c.m.whyIncompatible(&self); (why == "") != c.fit {
-			t.Errorf("%+v: %q", c.m, why)
+			t.Errorf("whyIncompatible(%+v) = %q, want compatible = %v", c.m, why, c.fit)
 		}
 	}
 }

@@ -20,7 +20,7 @@ import (
 
 func TestMain(m *testing.M) { testkit.Main(m, 8) } // the parallel tests mostly wait
 
-// node is a Cluster that runs.
+// node is a running Cluster.
 type node struct {
 	*Cluster
 	t      *testing.T
@@ -95,7 +95,7 @@ func start(t *testing.T, name string, change func(*Options)) *node {
 
 	t.Cleanup(func() {
 		cancel()
-		testkit.Await(t, "end", n.over)
+		testkit.Await(t, "the node exits", n.over)
 		if t.Failed() && testing.Verbose() {
 			t.Logf("---- %s\n%s", name, n.logs)
 		}
@@ -135,21 +135,21 @@ func agreed(nodes ...*node) bool {
 // checkPlaced checks that every partition has an owner and a copy among the nodes, and that no node owns much more than its share.
 func checkPlaced(t *testing.T, nodes ...*node) {
 	t.Helper()
-	testkit.Await(t, "the end of all moves", func() bool { return nodes[0].Table().Settled })
+	testkit.Await(t, "the table is settled", func() bool { return nodes[0].Table().Settled })
 	table := nodes[0].Table()
 	owned := map[string]int{}
 	for p := range uint16(shard.Partitions) {
 		o, ok := table.OwnerOf(p)
 		b, has := firstCopy(table, p)
 		if !ok || !has || o == b {
-			t.Fatalf("partition %d: owner %v, copy %v", p, o, b)
+			t.Fatalf("partition %d: owner = %v, copy = %v; want two different nodes", p, o, b)
 		}
 		owned[o.Name]++
 	}
 
 	for _, n := range nodes {
 		if share := float64(owned[n.Self().Name]) * float64(len(nodes)) / shard.Partitions; share < 0.5 || share > 1.3 {
-			t.Errorf("%s owns %.2f shares", n.Self().Name, share)
+			t.Errorf("%s owns %.2f times its fair share, want 0.5 to 1.3", n.Self().Name, share)
 		}
 	}
 }

@@ -35,7 +35,7 @@ func TestValidationNamesFieldValueAndLimit(t *testing.T) {
 
 		_, err := New(bad)
 		if err == nil || !strings.Contains(err.Error(), want) {
-			t.Errorf("got %v, want %s", err, want)
+			t.Errorf("New = %v, want an error containing %q", err, want)
 		}
 	}
 }

@@ -57,7 +57,7 @@ func TestSeedsRound(t *testing.T) {
 	s.view.Store(&seedView{alive: map[string]bool{"10.0.0.4:7302": true}, lost: []string{"10.0.0.8:7302", "10.0.0.1:7302"}})
 	s.contactUnlinkedNodes(t.Context())
 	slices.Sort(c.addrs)
-	// Without this node itself, without nodes that are alive, and without duplicates. For a plain name only IPv4 addresses count.
+	// The node skips itself, live nodes and duplicates. For a plain host name it uses only IPv4 addresses.
 	want := []string{"10.0.0.2:7302", "10.0.0.3:7302", "10.0.0.66:1", "10.0.0.8:7302", "10.0.0.9:1"}
 	if !slices.Equal(c.addrs, want) {
 		t.Errorf("contacted %v, want %v", c.addrs, want)
@@ -77,18 +77,19 @@ func TestSeedsForEver(t *testing.T) {
 		<-done
 
 		if d := c.at[8].Sub(begin); d > 8*375*time.Millisecond {
-			t.Errorf("the ninth contact came after %v", d)
+			t.Errorf("ninth attempt after %v, want at most 3 s", d)
 		}
 
 		for i := 1; i < len(c.at); i++ {
 			gap := c.at[i].Sub(c.at[i-1])
 			if gap > 2*time.Second || c.at[i-1].Sub(begin) > fastRetryPeriod && gap < time.Second {
-				t.Fatalf("%v after the start: %v between two contacts", c.at[i].Sub(begin), gap)
+				t.Fatalf("%v after the start: retry interval = %v, want at most 2 s, and at least 1 s after the fast retries",
+					c.at[i].Sub(begin), gap)
 			}
 		}
 
 		if len(c.at) < 24*3600/2 {
-			t.Errorf("%d contacts in a day", len(c.at))
+			t.Errorf("attempts in a day = %d, want at least one every 2 s", len(c.at))
 		}
 	})
 }
@@ -109,17 +110,17 @@ func TestLogWriter(t *testing.T) {
 		} {
 			text := line[len(line)-1:]
 			if got := say(line); !strings.Contains(got, level) || !strings.Contains(got, "msg=gossip text=") || !strings.Contains(got, text) {
-				t.Errorf("%q became %q", line, got)
+				t.Errorf("%q was logged as %q, want its text with %s", line, got, level)
 			}
 		}
 
 		if say("[ERR] memberlist: x from=1.2.3.4:5") == "" || say("[ERR] memberlist: x from=1.2.3.4:6") != "" {
-			t.Error("the same complaint of another port was repeated at once")
+			t.Error("want the first error logged, and the same error from another port throttled")
 		}
 
 		time.Sleep(logging.ThrottleInterval)
 		if say("[ERR] memberlist: x from=1.2.3.4:7") == "" {
-			t.Error("a complaint is not repeated after ten seconds")
+			t.Error("the error is still throttled after ThrottleInterval")
 		}
 	})
 }

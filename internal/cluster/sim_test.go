@@ -19,8 +19,8 @@ func TestSimForm(t *testing.T) {
 						w.start(i, 5, nil)
 						time.Sleep(pause)
 					}
-					w.within(5*time.Second, "one table", w.whole)
-					w.within(10*time.Second, "partitions in place", w.placed)
+					w.within(5*time.Second, "common table", w.whole)
+					w.within(10*time.Second, "complete placement", w.placed)
 					w.checkOrder()
 					w.checkWarnings()
 				})
@@ -36,7 +36,7 @@ func (w *world) checkWarnings() {
 		n.mu.Lock()
 		for _, line := range n.logs {
 			if !strings.Contains(line, "level=INFO") {
-				w.t.Errorf("%s: %s", n.self, line)
+				w.t.Errorf("%s logged above level info: %s", n.self, line)
 			}
 		}
 		n.mu.Unlock()
@@ -66,7 +66,7 @@ func TestSimAllRestart(t *testing.T) {
 						time.Sleep(50 * time.Millisecond)
 					}
 
-					w.within(5*time.Second, "one table", w.whole)
+					w.within(5*time.Second, "common table", w.whole)
 					if after := w.nodes[0].Table(); after.Cluster == before.Cluster {
 						t.Error("the new cluster has the id of the old one")
 					}
@@ -77,7 +77,7 @@ func TestSimAllRestart(t *testing.T) {
 	}
 }
 
-// A node is killed or loses its power, the leader or another one. Then it comes back.
+// The leader or another node is killed or loses power. Then it restarts.
 func TestSimDeath(t *testing.T) {
 	for name, c := range map[string]struct {
 		node  int
@@ -101,21 +101,21 @@ func TestSimDeath(t *testing.T) {
 					w.kill(c.node)
 				}
 
-				t.Logf("table of the rest after %v", w.within(c.limit, "table of the rest", w.whole))
+				t.Logf("survivors' table after %v", w.within(c.limit, "survivors' table", w.whole))
 				after := w.live()[0].Table()
 				for p := range uint16(shard.Partitions) {
 					was, _ := before.OwnerOf(p)
 					heir, _ := firstCopy(before, p)
 					is, _ := after.OwnerOf(p)
 					if was == gone && is != heir || was != gone && is != was {
-						t.Fatalf("partition %d: owner %v, copy %v, then owner %v", p, was, heir, is)
+						t.Fatalf("partition %d: owner %v with copy %v became %v, want only a dead owner replaced, by its copy", p, was, heir, is)
 					}
 				}
 
 				time.Sleep(20 * time.Second)
 				again := w.start(c.node, 5, nil)
-				w.within(5*time.Second, "the new life in the table", w.whole)
-				w.within(10*time.Second, "partitions in place", w.placed)
+				w.within(5*time.Second, "table with the restarted node", w.whole)
+				w.within(10*time.Second, "complete placement", w.placed)
 				w.checkOrder()
 
 				for _, n := range w.live() {
@@ -123,7 +123,7 @@ func TestSimDeath(t *testing.T) {
 						continue
 					}
 					if dead := n.eventsOf(began, EventDead); len(dead) != 1 {
-						t.Errorf("%s: %d deaths: %v", n.self, len(dead), dead)
+						t.Errorf("%s: %d EventDead events, want 1: %v", n.self, len(dead), dead)
 					}
 				}
 			})
@@ -131,7 +131,7 @@ func TestSimDeath(t *testing.T) {
 	}
 }
 
-// If two live nodes have the same name, the second one ends. A node that restarts on another host joins quickly.
+// If two live nodes have the same name, the second one exits. A node that restarts on another host joins quickly.
 func TestSimTwins(t *testing.T) {
 	simulate(t, func(w *world) {
 		w.form(3, nil)
@@ -140,28 +140,28 @@ func TestSimTwins(t *testing.T) {
 		first := w.nodes[1]
 		second := w.startOn(hostOf(8), 1, 3, nil)
 		w.set(1, first)
-		w.within(5*time.Second, "end of the second", second.over)
+		w.within(5*time.Second, "exit of the duplicate node", second.over)
 
 		if !errors.Is(second.err, ErrDuplicate) {
-			t.Errorf("the second ended with %v", second.err)
+			t.Errorf("duplicate node's exit error = %v, want ErrDuplicate", second.err)
 		}
 
 		time.Sleep(10 * time.Second)
 		for _, n := range w.live() {
 			if moved, _ := moves(n.tablesSince(began)); moved > 0 || n.over() {
-				t.Errorf("%s: %d moves by a twin", n.self, moved)
+				t.Errorf("%s: moves after a duplicate started = %d, want 0 and the node still running", n.self, moved)
 			}
 		}
 
 		w.kill(1)
 		w.startOn(hostOf(8), 1, 3, nil)
-		t.Logf("in after %v", w.within(5*time.Second, "the new life in the table", w.whole))
+		t.Logf("joined after %v", w.within(5*time.Second, "table with the node on a new host", w.whole))
 		w.kill(1)
 		w.start(1, 3, nil)
-		w.within(5*time.Second, "the next one in the table", w.whole)
+		w.within(5*time.Second, "table with the node on its old host", w.whole)
 		w.fell(1)
 		w.startOn(hostOf(9), 1, 3, nil)
-		t.Logf("after a power cut in after %v", w.within(5*time.Second, "the one after a power cut in the table", w.whole))
+		t.Logf("joined %v after a power cut", w.within(5*time.Second, "table with the restarted node", w.whole))
 		w.checkOrder()
 	})
 }
@@ -173,11 +173,11 @@ func TestSimTwinsAtOnce(t *testing.T) {
 		w.kill(1)
 		a := w.startOn(hostOf(8), 1, 3, nil)
 		b := w.startOn(hostOf(9), 1, 3, nil)
-		w.within(10*time.Second, "end of one", func() bool { return a.over() || b.over() })
+		w.within(10*time.Second, "exit of either node", func() bool { return a.over() || b.over() })
 		time.Sleep(10 * time.Second)
 
 		if a.over() == b.over() {
-			t.Fatalf("both ended: %v, %v", a.err, b.err)
+			t.Fatalf("both nodes exited (%v, %v), want one survivor", a.err, b.err)
 		}
 		if a.over() {
 			a, b = b, a
@@ -185,8 +185,8 @@ func TestSimTwinsAtOnce(t *testing.T) {
 
 		w.set(1, a)
 		if !errors.Is(b.err, ErrDuplicate) {
-			t.Errorf("one ended with %v", b.err)
+			t.Errorf("exit error = %v, want ErrDuplicate", b.err)
 		}
-		w.within(5*time.Second, "one table", w.whole)
+		w.within(5*time.Second, "common table", w.whole)
 	})
 }

@@ -15,7 +15,7 @@ type chaos struct {
 	*world
 	chance *rand.Rand
 	change func(*Options)
-	least  int // the least number of nodes that must run
+	least  int // the minimum number of running nodes
 }
 
 func (c *chaos) some(n int) int { return c.chance.IntN(n) }
@@ -47,14 +47,14 @@ func (c *chaos) step() string {
 			}
 		}
 		c.part(a, b, simnet.All)
-		return fmt.Sprintf("split %v %v", a, b)
+		return fmt.Sprintf("partition %v from %v", a, b)
 	case 3, 4:
 		c.calm()
 		return "heal"
 	case 5:
 		c.net.SetWeather(simnet.Weather{Delay: c.span(20 * time.Millisecond), Jitter: 1 + c.span(100*time.Millisecond),
 			Loss: c.chance.Float64() / 4, Double: c.chance.Float64() / 10, Late: c.chance.Float64() / 5})
-		return "bad weather"
+		return "packet loss and delay"
 	case 6, 7:
 		if n := c.nodes[i]; n == nil || n.over() {
 			c.start(i, 5, c.change)
@@ -68,14 +68,14 @@ func (c *chaos) step() string {
 			return fmt.Sprintf("kill %d", i+1)
 		}
 		c.fell(i)
-		return fmt.Sprintf("fell %d", i+1)
+		return fmt.Sprintf("power off %d", i+1)
 	}
 
 	c.net.Sever(hostOf(i), hostOf(j))
 	return fmt.Sprintf("reset %d and %d", i+1, j+1)
 }
 
-// calm ends all faults of the network.
+// calm clears all network faults.
 func (c *chaos) calm() {
 	all := []int{0, 1, 2, 3, 4}
 	c.part(all, all, 0)
@@ -120,9 +120,9 @@ func TestSimChaos(t *testing.T) {
 							}
 						}
 
-						w.within(30*time.Second, fmt.Sprintf("one table after round %d", round+1), w.whole)
+						w.within(30*time.Second, fmt.Sprintf("common table after round %d", round+1), w.whole)
 						if policy == Available {
-							w.within(90*time.Second, "partitions in place", w.placed)
+							w.within(90*time.Second, "complete placement", w.placed)
 						}
 						time.Sleep(c.span(30 * time.Second))
 					}

@@ -16,7 +16,7 @@ import (
 	"gamed/internal/testkit/simnet"
 )
 
-// oneWay cuts the traffic from some nodes to others, given by their numbers. With 0 it ends the cut.
+// oneWay cuts the traffic from some nodes to others, given by their numbers. If what is 0, it heals the cut.
 func (w *world) oneWay(from, to []int, what simnet.Traffic) {
 	for _, i := range from {
 		for _, j := range to {
@@ -52,7 +52,7 @@ func (w *world) checkFlapping(since time.Time) {
 		which := uint16(0)
 		for p, at := range times {
 			if len(at) > all {
-				w.t.Errorf("seed %d: %s: partition %d moved %d times in %v", w.seed, n.self, p, len(at), time.Since(since))
+				w.t.Errorf("seed %d: %s: partition %d moved %d times in %v, want at most %d", w.seed, n.self, p, len(at), time.Since(since), all)
 				return
 			}
 			for i := range at {
@@ -69,7 +69,7 @@ func (w *world) checkFlapping(since time.Time) {
 
 		w.t.Logf("%s: at most %d moves a minute", n.self, most)
 		if most > 10 {
-			w.t.Errorf("seed %d: %s: partition %d moved %d times in a minute", w.seed, n.self, which, most)
+			w.t.Errorf("seed %d: %s: partition %d moved %d times in a minute, want at most 10", w.seed, n.self, which, most)
 		}
 	}
 }
@@ -79,7 +79,7 @@ func (w *world) checkFlapping(since time.Time) {
 func TestSimLinkFails(t *testing.T) {
 	all := []int{0, 1, 2, 3, 4}
 	for name, c := range map[string]struct {
-		cut   func(*world, simnet.Traffic) // 0 ends the cut
+		cut   func(*world, simnet.Traffic) // 0 heals the cut
 		what  simnet.Traffic
 		found bool // the link between 1 and 3 takes a detour
 	}{
@@ -113,10 +113,10 @@ func TestSimLinkFails(t *testing.T) {
 				for _, n := range w.live() {
 					tables := n.tablesSince(began)
 					if moved, _ := moves(tables); moved > 0 || len(tables) > 1 {
-						t.Errorf("%s: %d tables and %d moves", n.self, len(tables)-1, moved)
+						t.Errorf("%s: %d new tables and %d moves, want none", n.self, len(tables)-1, moved)
 					}
 					if downs := n.eventsOf(began, EventLinkDown); len(downs) > 0 && !c.found {
-						t.Errorf("%s: links ended: %v", n.self, downs)
+						t.Errorf("%s: closed links = %v, want none", n.self, downs)
 					}
 				}
 
@@ -127,7 +127,7 @@ func TestSimLinkFails(t *testing.T) {
 	}
 }
 
-// The leader reaches a node over a detour. The death of that node must be found as fast as any other.
+// The leader reaches a node over a detour. The death of that node must be detected as fast as any other.
 func TestSimDeathBehindADetour(t *testing.T) {
 	for limit, end := range map[time.Duration]func(*world, int){time.Second: (*world).kill, 3500 * time.Millisecond: (*world).fell} {
 		simulate(t, func(w *world) {
@@ -135,7 +135,7 @@ func TestSimDeathBehindADetour(t *testing.T) {
 			w.part([]int{0}, []int{1}, simnet.All)
 			w.within(5*time.Second, "detour", func() bool { return w.nodes[0].via(w.nodes[1]) != "" })
 			end(w, 1)
-			t.Log(w.within(limit, "table of the rest", w.whole))
+			t.Log(w.within(limit, "survivors' table", w.whole))
 		})
 	}
 }
@@ -154,7 +154,7 @@ func (f firewall) dial(ctx context.Context, addr string) (net.Conn, error) {
 }
 
 // A firewall resets and refuses the connections between two nodes. Then the third nodes of their detours are killed. Each time the two see
-// a closed link and a closed port, as after a crash. They must not take each other for dead.
+// a closed link and a closed port, as after a crash. They must not declare each other dead.
 func TestSimDetour_FailureIsNotDeath(t *testing.T) {
 	simulate(t, func(w *world) {
 		var on atomic.Bool
@@ -167,7 +167,7 @@ func TestSimDetour_FailureIsNotDeath(t *testing.T) {
 		b := w.nodes[1]
 		began := time.Now()
 		on.Store(true)
-		// A detour takes longer than the table after a crash.
+		// With this delay, opening a detour takes longer than writing a new table after a crash.
 		w.net.SetWeather(simnet.Weather{Delay: 4 * time.Millisecond, Jitter: time.Millisecond})
 		w.net.Sever(hostOf(0), hostOf(1))
 		time.Sleep(time.Second)
@@ -186,13 +186,13 @@ func TestSimDetour_FailureIsNotDeath(t *testing.T) {
 				awaited = awaited || m.ID == b.self && !m.Dead
 			}
 			if !table.Has(b.self) && (!awaited || table.at.Sub(began) < 10*time.Second) {
-				t.Errorf("term %d gives up a live node: missing %v", table.Term, table.Missing)
+				t.Errorf("term %d removed a live node: Missing = %v", table.Term, table.Missing)
 			}
 		}
 	})
 }
 
-// All connections are reset again and again. They are opened again, and nothing moves.
+// All connections are reset repeatedly. The nodes reconnect, and no partition moves.
 func TestSimResets(t *testing.T) {
 	simulate(t, func(w *world) {
 		w.form(5, nil)
@@ -211,16 +211,16 @@ func TestSimResets(t *testing.T) {
 
 		for _, n := range w.live() {
 			if tables := n.tablesSince(began); len(tables) > 1 {
-				t.Errorf("%s: %d tables", n.self, len(tables)-1)
+				t.Errorf("%s: new tables = %d, want 0", n.self, len(tables)-1)
 			}
 			if downs := n.eventsOf(began, EventLinkDown); len(downs) < 20 {
-				t.Errorf("%s: %d links were reset", n.self, len(downs))
+				t.Errorf("%s: link resets = %d, want at least 20", n.self, len(downs))
 			}
 		}
 	})
 }
 
-// A node cannot be heard, or cannot hear, or both. It leaves the table, and both sides continue. Afterwards there is one cluster again.
+// A node cannot send, or cannot receive, or both. It leaves the table, and both sides continue. Afterwards there is one cluster again.
 func TestSimNodeCutOff(t *testing.T) {
 	others := []int{0, 1, 3, 4}
 	for name, c := range map[string]struct {
@@ -245,18 +245,18 @@ func TestSimNodeCutOff(t *testing.T) {
 				rest := []*simNode{w.nodes[0], w.nodes[1], w.nodes[3], w.nodes[4]}
 
 				limit := 4 * time.Second
-				if name == "deaf" { // it is heard until it gives its links up, and its lease is counted from then
+				if name == "deaf" { // its heartbeats arrive until it closes its links, and its lease is counted from then
 					limit += 2 * time.Second
 				}
 
-				t.Logf("table of the rest after %v", w.within(limit, "table of the rest", func() bool { return oneTable(rest...) }))
-				t.Logf("of the one after %v", w.within(5*time.Second, "table of the one", func() bool { return oneTable(w.nodes[2]) }))
+				t.Logf("survivors' table after %v", w.within(limit, "survivors' table", func() bool { return oneTable(rest...) }))
+				t.Logf("isolated after %v", w.within(5*time.Second, "single-node table", func() bool { return oneTable(w.nodes[2]) }))
 				settled := time.Now()
 				time.Sleep(40 * time.Second)
 
 				for _, n := range w.live() {
 					if tables := n.tablesSince(settled.Add(10 * time.Second)); len(tables) > 1 {
-						t.Errorf("%s: %d tables while nothing changed", n.self, len(tables)-1)
+						t.Errorf("%s: new tables in a stable network partition = %d, want 0", n.self, len(tables)-1)
 					}
 				}
 
@@ -272,9 +272,9 @@ func TestSimNodeCutOff(t *testing.T) {
 func (w *world) heals() {
 	w.t.Helper()
 	mesh := w.within(5*time.Second, "full mesh", func() bool { return meshed(w.live()...) })
-	table := w.within(15*time.Second-mesh, "one table", w.whole)
-	placed := w.within(20*time.Second, "partitions in place", w.placed)
-	w.t.Logf("full mesh %v, one table %v, in place %v after the heal", mesh, mesh+table, mesh+table+placed)
+	table := w.within(15*time.Second-mesh, "common table", w.whole)
+	placed := w.within(20*time.Second, "complete placement", w.placed)
+	w.t.Logf("after the heal: full mesh in %v, common table in %v, placement in %v", mesh, mesh+table, mesh+table+placed)
 }
 
 // quorate sets the options of a cluster of five nodes under policy quorum.
@@ -331,7 +331,7 @@ func (w *world) checkLeases() {
 	}
 }
 
-// The network splits three nodes from two for a while. Each policy must do what it promises, and afterwards there must be one table again.
+// A network partition separates three nodes from two. Each policy must keep its guarantees, and the tables must converge afterwards.
 func TestSimSplit(t *testing.T) {
 	lengths := []time.Duration{time.Second, 4 * time.Second, 45 * time.Second, 15 * time.Second, 2 * time.Minute, time.Hour}
 	if simHours() == 0 {
@@ -374,9 +374,9 @@ func (w *world) split(policy string, length time.Duration, few []int) {
 
 	w.part(many, few, simnet.All)
 	if length > 10*time.Second {
-		t.Logf("majority's table after %v", w.within(5*time.Second, "the majority's table", func() bool { return oneTable(majority...) }))
+		t.Logf("majority's table after %v", w.within(5*time.Second, "majority table", func() bool { return oneTable(majority...) }))
 		if policy == Available {
-			w.within(5*time.Second, "the minority's table", func() bool { return oneTable(minority...) })
+			w.within(5*time.Second, "minority table", func() bool { return oneTable(minority...) })
 		}
 	}
 
@@ -384,7 +384,7 @@ func (w *world) split(policy string, length time.Duration, few []int) {
 	if length > 10*time.Second && policy == Quorum {
 		for _, n := range minority {
 			if ok, _ := n.Ready(); ok || n.Lease().HeldAt(time.Now()) {
-				t.Errorf("%s is ready in a minority", n.self)
+				t.Errorf("%s is ready or holds a lease in a minority, want neither", n.self)
 			}
 		}
 	}
@@ -394,7 +394,7 @@ func (w *world) split(policy string, length time.Duration, few []int) {
 	w.checkOrder()
 }
 
-// One link, or all links of a node, come and go. No partition may move more than once in 10 s.
+// One link, or all links of a node, flap. No partition may move more than once in 10 s.
 func TestSimFlapping(t *testing.T) {
 	for name, c := range map[string]struct {
 		others []int
@@ -416,9 +416,9 @@ func TestSimFlapping(t *testing.T) {
 				for _, n := range w.live() {
 					tables := n.tablesSince(began)
 					moved, _ := moves(tables)
-					t.Logf("%s: %d tables, %d moves, %d ends of links", n.self, len(tables)-1, moved, len(n.eventsOf(began, EventLinkDown)))
+					t.Logf("%s: %d tables, %d moves, %d closed links", n.self, len(tables)-1, moved, len(n.eventsOf(began, EventLinkDown)))
 					if c.still && moved > 0 {
-						t.Errorf("%s: %d moves", n.self, moved)
+						t.Errorf("%s: moves = %d, want 0", n.self, moved)
 					}
 				}
 
@@ -441,7 +441,7 @@ func TestSimSuspendedMachine(t *testing.T) {
 
 		for range 10 {
 			if lease.HeldAt(time.Now()) {
-				w.t.Fatal("the node acts")
+				w.t.Fatal("HeldAt = true after a suspend, want false until a peer confirms the table")
 			}
 			time.Sleep(100 * time.Millisecond)
 		}
@@ -449,7 +449,7 @@ func TestSimSuspendedMachine(t *testing.T) {
 		w.part([]int{0}, []int{1, 2}, 0)
 		time.Sleep(10 * time.Second)
 		if !lease.HeldAt(time.Now()) {
-			w.t.Fatal("the node does not act again")
+			w.t.Fatal("HeldAt = false after the heal, want true")
 		}
 	})
 }

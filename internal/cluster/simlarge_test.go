@@ -29,14 +29,14 @@ func TestSimLarge(t *testing.T) {
 			w.start(i, 3, expect)
 		}
 
-		t.Logf("%d nodes formed after %v", count, w.within(30*time.Second, "one table of all", w.whole))
+		t.Logf("%d nodes formed after %v", count, w.within(30*time.Second, "table with all nodes", w.whole))
 		time.Sleep(10 * time.Second)
 
 		const seconds = 5
 		before := cpuTime(t)
 		time.Sleep(seconds * time.Second)
 		idle := (cpuTime(t) - before) / time.Duration(seconds*count) // includes the simulated network
-		tier.CheckTime(t, "the CPU time of an idle node in a second", idle, 30*time.Millisecond)
+		tier.CheckTime(t, "CPU time per second of an idle node", idle, 30*time.Millisecond)
 
 		last := 1 // the node that is last in each report's list of links
 		for i := 1; i < count; i++ {
@@ -49,15 +49,15 @@ func TestSimLarge(t *testing.T) {
 		w.part([]int{0}, []int{last}, simnet.All)
 		time.Sleep(5 * time.Second)
 		if !w.whole() || w.nodes[0].Table() != table {
-			t.Fatalf("after one dead link: %s", w.state())
+			t.Fatalf("one failed link changed the table or broke the mesh: %s", w.state())
 		}
 		w.part([]int{0}, []int{last}, 0)
 
 		leader := slices.IndexFunc(w.nodes, func(n *simNode) bool { return n.self.Name == n.Status().Leader })
 		w.fell(leader)
-		t.Logf("table of the rest after %v", w.within(5*time.Second, "table of the rest", w.whole))
+		t.Logf("survivors' table after %v", w.within(5*time.Second, "survivors' table", w.whole))
 		w.start(leader, 3, expect)
-		t.Logf("whole again after %v", w.within(15*time.Second, "one table of all", w.whole))
+		t.Logf("recovered after %v", w.within(15*time.Second, "table with all nodes", w.whole))
 		w.checkOrder()
 	})
 }

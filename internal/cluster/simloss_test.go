@@ -11,7 +11,7 @@ import (
 	"gamed/internal/testkit/simnet"
 )
 
-// quietTime returns how long nothing may happen. With GAMED_MINUTES=24 that is 24 hours.
+// quietTime returns how long the cluster must stay stable. With GAMED_MINUTES=24 that is 24 hours.
 func quietTime(short time.Duration) time.Duration {
 	if h := simHours(); h > 0 {
 		return time.Duration(h * float64(time.Hour))
@@ -19,7 +19,7 @@ func quietTime(short time.Duration) time.Duration {
 	return short
 }
 
-// Up to a tenth of all packets are lost, delayed, doubled and reordered. No node may leave, and no owner may change.
+// Up to a tenth of all packets are lost, delayed, duplicated and reordered. No node may leave, and no owner may change.
 func TestSimLoss(t *testing.T) {
 	for name, rain := range map[string]simnet.Weather{
 		"none": {Delay: time.Millisecond, Jitter: time.Millisecond},
@@ -37,19 +37,19 @@ func TestSimLoss(t *testing.T) {
 				for _, n := range w.live() {
 					tables := n.tablesSince(began)
 					if moved, _ := moves(tables); moved > 0 || len(tables) > 1 {
-						t.Errorf("%s: %d tables and %d moves", n.self, len(tables)-1, moved)
+						t.Errorf("%s: %d new tables and %d moves, want none", n.self, len(tables)-1, moved)
 					}
 					if dead := n.eventsOf(began, EventDead); len(dead) > 0 {
-						t.Errorf("%s: took for dead: %v", n.self, dead)
+						t.Errorf("%s: EventDead events = %v, want none", n.self, dead)
 					}
 					downs += len(n.eventsOf(began, EventLinkDown))
 				}
 
 				if rain.Loss == 0 && downs > 0 {
-					t.Errorf("%d links down in fine weather", downs)
+					t.Errorf("closed links without packet loss = %d, want 0", downs)
 				}
 
-				t.Logf("%v: %d packets and segments lost, %d ends of links", time.Since(began), w.net.Losses(), downs)
+				t.Logf("%v: %d packets and segments lost, %d closed links", time.Since(began), w.net.Losses(), downs)
 				w.within(5*time.Second, "full mesh", w.whole)
 			})
 		})
@@ -69,7 +69,7 @@ func (w *world) talk() (stop func()) {
 					}
 					if err := n.Send(to.self, &envelope.Envelope{Kind: envelope.Cast, Ref: i}); err != nil && err != mesh.ErrNoLink &&
 						err != mesh.ErrBusy {
-						w.t.Errorf("%s to %s: %v", n.self, to.self, err)
+						w.t.Errorf("Send from %s to %s: %v", n.self, to.self, err)
 					}
 				}
 				select {
@@ -90,17 +90,17 @@ func (w *world) checkTalk(least int) {
 		n.mu.Lock()
 		for from, got := range n.got {
 			if !slices.IsSorted(got) || len(slices.Compact(slices.Clone(got))) != len(got) {
-				w.t.Errorf("%s: out of order or doubled from %s", n.self, from)
+				w.t.Errorf("%s: messages from %s are reordered or duplicated", n.self, from)
 			}
 			if len(got) < least {
-				w.t.Errorf("%s: only %d from %s", n.self, len(got), from)
+				w.t.Errorf("%s: received %d messages from %s, want at least %d", n.self, len(got), from, least)
 			}
 		}
 		n.mu.Unlock()
 	}
 }
 
-// With a third of all packets lost, links and members come and go. But terms only grow, messages stay in order, and the cluster recovers
+// With a third of all packets lost, links and members flap. But terms only grow, messages stay in order, and the cluster recovers
 // when the loss ends.
 func TestSimHeavyLoss(t *testing.T) {
 	simulate(t, func(w *world) {
@@ -110,16 +110,16 @@ func TestSimHeavyLoss(t *testing.T) {
 		w.net.SetWeather(simnet.Weather{Delay: 10 * time.Millisecond, Jitter: 100 * time.Millisecond, Loss: 0.3, Double: 0.1, Late: 0.2})
 		time.Sleep(min(quietTime(2*time.Minute), time.Hour))
 		w.net.SetWeather(simnet.Weather{Delay: time.Millisecond, Jitter: time.Millisecond})
-		t.Logf("one table %v after the storm", w.within(15*time.Second, "one table", w.whole))
+		t.Logf("converged %v after the packet loss stopped", w.within(15*time.Second, "common table", w.whole))
 		stop()
-		w.within(20*time.Second, "partitions in place", w.placed)
+		w.within(20*time.Second, "complete placement", w.placed)
 		w.checkOrder()
 		w.checkTalk(200)
 
 		for _, n := range w.live() {
 			tables := n.tablesSince(began)
 			moved, _ := moves(tables)
-			t.Logf("%s: %d ends of links, %d tables, %d moves", n.self, len(n.eventsOf(began, EventLinkDown)), len(tables)-1, moved)
+			t.Logf("%s: %d closed links, %d tables, %d moves", n.self, len(n.eventsOf(began, EventLinkDown)), len(tables)-1, moved)
 		}
 	})
 }

@@ -15,7 +15,7 @@ import (
 	"gamed/internal/testkit/simnet"
 )
 
-const packetsMax = 512 // packets that wait until a host reads them
+const packetsMax = 512 // capacity of a host's receive queue
 
 // simHost is the network as one host sees it. It implements network.
 type simHost struct {
@@ -98,7 +98,7 @@ func (p *simPort) WriteToAddress(b []byte, a memberlist.Address) (time.Time, err
 func (p *simPort) receive(from netip.AddrPort, b []byte) {
 	select {
 	case p.packets <- &memberlist.Packet{Buf: b, From: net.UDPAddrFromAddrPort(from), Timestamp: time.Now()}:
-	default: // the host does not read
+	default: // the queue is full: drop the packet
 	}
 }
 

@@ -27,7 +27,7 @@ type authority struct {
 	t     *testing.T
 	dir   string
 	ca    *auth.CA
-	roots []*auth.Roots // of all nodes
+	roots []*auth.Roots // the trusted roots of each node
 }
 
 func newAuthority(t *testing.T) *authority {
@@ -137,7 +137,7 @@ func (w *world) claim(i int, at netip.AddrPort, claims nodeMeta, during func()) 
 }
 
 // TestSimGossipKeyAlone: an attacker with the gossip key can claim anything about a node. If the mesh uses certificates, no serving node
-// ends because of that, no link breaks and no partition moves.
+// exits because of that, no link breaks and no partition moves.
 func TestSimGossipKeyAlone(t *testing.T) {
 	simulate(t, func(w *world) {
 		w.form(3, newAuthority(t).secured)
@@ -172,10 +172,10 @@ func TestSimGossipKeyAlone(t *testing.T) {
 
 			for _, n := range w.nodes {
 				if n.over() {
-					t.Fatalf("%s: %s ended: %v", name, n.self, n.err)
+					t.Fatalf("%s: %s exited: %v", name, n.self, n.err)
 				}
 				if moved, _ := moves(n.tablesSince(began)); moved > 0 {
-					t.Errorf("%s: %d partitions moved", name, moved)
+					t.Errorf("%s: %d partitions moved, want 0", name, moved)
 				}
 				if down := n.eventsOf(began, EventLinkDown); len(down) > 0 {
 					t.Errorf("%s: %s lost links: %v", name, n.self, down)
@@ -185,8 +185,7 @@ func TestSimGossipKeyAlone(t *testing.T) {
 	})
 }
 
-// TestGossipNamesNoAddressForPlayers: players are told only addresses that came over a link, whatever gossip says of an invented node or a
-// real one.
+// Players get only addresses that arrived over a link, whatever gossip claims about a forged node or a real one.
 func TestGossipNamesNoAddressForPlayers(t *testing.T) {
 	simulate(t, func(w *world) {
 		ca := newAuthority(t)
@@ -203,21 +202,21 @@ func TestGossipNamesNoAddressForPlayers(t *testing.T) {
 		claims.Mesh = w.mesh(9)
 		claims.Players = "stranger.example:443"
 		w.claim(8, w.gossip(8), claims, func() {})
-		w.within(5*time.Second, "the stranger in gossip", func() bool { return len(w.nodes[0].Members()) == 2 })
+		w.within(5*time.Second, "forged node in Members", func() bool { return len(w.nodes[0].Members()) == 2 })
 		if addrs := w.nodes[0].PlayersAddrs(); len(addrs) > 0 {
-			t.Errorf("players are told %q", addrs)
+			t.Errorf("PlayersAddrs = %q, want none", addrs)
 		}
 
 		const overLink = "play.example.com:443"
-		w.start(1, 2, ca.secured).playersAddr.Store(new(overLink)) // its gossip keeps another one
-		w.within(10*time.Second, "the address that came over the link", func() bool {
+		w.start(1, 2, ca.secured).playersAddr.Store(new(overLink)) // its gossip still advertises another address
+		w.within(10*time.Second, "address from the link in PlayersAddrs", func() bool {
 			return strings.Join(w.nodes[0].PlayersAddrs(), " ") == overLink
 		})
 	})
 }
 
-// TestSimInventedTwins: an attacker that has only the gossip key cannot prevent a node from starting, however many nodes of the same name
-// it invents.
+// An attacker that has only the gossip key cannot prevent a node from starting, however many nodes of the same name
+// it forges.
 func TestSimInventedTwins(t *testing.T) {
 	simulate(t, func(w *world) {
 		ca := newAuthority(t)
@@ -229,12 +228,12 @@ func TestSimInventedTwins(t *testing.T) {
 
 		for i := range 20 {
 			claims.Node = shard.NodeID{Name: "gamed-3", Boot: uint64(100 + i)}
-			claims.Mesh = fmt.Sprintf("10.0.9.%d:7301", i) // no host answers there, not even to refuse
+			claims.Mesh = fmt.Sprintf("10.0.9.%d:7301", i) // an unreachable host: dials time out
 			w.net.Crash(netip.MustParseAddr(fmt.Sprintf("10.0.9.%d", i)))
 			w.claim(8, w.gossip(8), claims, func() {
 				if i == 19 {
 					w.start(2, 3, ca.secured)
-					t.Logf("in after %v", w.within(15*time.Second, "the real node in the table", func() bool { return len(w.live()) == 3 && w.whole() }))
+					t.Logf("joined after %v", w.within(15*time.Second, "table with the real node", func() bool { return len(w.live()) == 3 && w.whole() }))
 				}
 			})
 		}
@@ -257,7 +256,7 @@ func TestSimCertificateAlone(t *testing.T) {
 		rogue, err := mesh.New(mesh.Options{Self: shard.NodeID{Name: "gamed-9", Boot: 9}, Cluster: "sim",
 			ConfigHash: ConfigHash("sim", Available, ""), WireMin: WireMin,
 			WireMax: WireMax, Listen: listen, Dial: host.dial, TLS: ca.node("gamed-9"), Receive: func(mesh.NodeID, mesh.Lane, *envelope.Envelope) {},
-			OnLink:    func(id mesh.NodeID, _ bool, _ string) { t.Errorf("a link to %s", id) },
+			OnLink:    func(id mesh.NodeID, _ bool, _ string) { t.Errorf("unexpected link to %s", id) },
 			OnRefused: func(_ mesh.NodeID, _ bool, why mesh.Refusal) { refused[why]++ }})
 		if err != nil {
 			t.Fatal(err)
@@ -272,7 +271,7 @@ func TestSimCertificateAlone(t *testing.T) {
 		synctest.Wait()
 
 		if len(refused) != 1 || refused[mesh.RefusedNotMember] < 10 {
-			t.Errorf("refusals: %v", refused)
+			t.Errorf("rejections = %v, want only RefusedNotMember, at least 10 times", refused)
 		}
 		cancel()
 	})
@@ -294,29 +293,29 @@ func TestSimRevoked(t *testing.T) {
 
 		for i, roots := range ca.roots {
 			if err := roots.Reload(); (err != nil) != (i == 2) { // gamed-3 keeps the old list, in which its certificate is still valid
-				t.Fatalf("gamed-%d: %v", i+1, err)
+				t.Fatalf("gamed-%d: Reload = %v, want an error only on the revoked gamed-3", i+1, err)
 			}
 			w.nodes[i].RecheckCertificates()
 		}
 
 		rest := w.nodes[:2]
-		w.within(5*time.Second, "a table without it", func() bool { return oneTable(rest...) })
+		w.within(5*time.Second, "table without the revoked node", func() bool { return oneTable(rest...) })
 		began := time.Now()
 		time.Sleep(time.Minute)
 
 		for _, n := range rest {
 			if up := n.eventsOf(began, EventLinkUp); len(up) > 0 {
-				t.Errorf("%s: links %v", n.self, up)
+				t.Errorf("%s: new links after the revocation = %v, want none", n.self, up)
 			}
 		}
 
 		w.kill(2)
 		w.start(2, 3, ca.secured)
-		w.within(10*time.Second, "the node with a new certificate in the table", w.whole)
+		w.within(10*time.Second, "table with the recertified node", w.whole)
 	})
 }
 
-// TestSimTwinsOfCutNodes: an attacker with the gossip key announces a newer process of both ends of a broken link. Each node must still be
+// An attacker with the gossip key announces a newer process of both ends of a broken link. Each node must still be
 // listed once, because two series of one name break /metrics. The link must come back when the network does.
 func TestSimTwinsOfCutNodes(t *testing.T) {
 	simulate(t, func(w *world) {
@@ -339,10 +338,10 @@ func TestSimTwinsOfCutNodes(t *testing.T) {
 				cut(true)
 				time.Sleep(5 * time.Second)
 				if all := w.nodes[0].Members(); len(all) != 2 {
-					t.Errorf("members: %v", all)
+					t.Errorf("Members = %v, want 2", all)
 				}
 				cut(false)
-				w.within(15*time.Second, "the link", w.whole)
+				w.within(15*time.Second, "link after the heal", w.whole)
 			})
 		})
 	})

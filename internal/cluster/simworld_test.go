@@ -23,7 +23,7 @@ import (
 	"gamed/internal/testkit/tier"
 )
 
-// watched returns how long a test watches a cluster in which nothing may change: the first time, or the second in the full tier.
+// watched returns how long a test observes a cluster that must stay stable: long in the full tier and in soak runs, otherwise short.
 func watched(short, long time.Duration) time.Duration {
 	if tier.IsFull() || simHours() > 0 {
 		return long
@@ -90,7 +90,7 @@ func simulate(t *testing.T, test func(*world)) {
 	})
 }
 
-// close ends all nodes, and waits until memberlist's timers have ended.
+// close stops all nodes, and waits until memberlist's timers have expired.
 func (w *world) close() {
 	for _, n := range w.all {
 		n.end()
@@ -104,7 +104,7 @@ func (w *world) close() {
 		return
 	}
 
-	w.t.Logf("%s (chances of the scheduler are not replayed)", tier.Replay(w.t, w.seed))
+	w.t.Logf("%s (the scheduler's random choices are not replayed)", tier.Replay(w.t, w.seed))
 	for _, s := range w.story {
 		w.t.Log(s)
 	}
@@ -179,8 +179,8 @@ func (w *world) form(count int, change func(*Options)) {
 	for i := range count {
 		w.start(i, count, change)
 	}
-	w.within(5*time.Second, "one table of all", w.whole)
-	w.within(10*time.Second, "partitions in place", w.placed)
+	w.within(5*time.Second, "table with all nodes", w.whole)
+	w.within(10*time.Second, "complete placement", w.placed)
 }
 
 func (n *simNode) receive(from shard.NodeID, e *envelope.Envelope) {
@@ -196,7 +196,7 @@ func (n *simNode) table(t *shard.Table) {
 	time.AfterFunc(fillTime, func() { n.Submit(consensus.Filled{Table: t.Term, Partitions: ownedBy(t, n.self)}) })
 }
 
-// fillTime is how long it takes until a filling node is reported as full. In these tests no state is really sent to it.
+// fillTime is how long a new copy takes to catch up. These tests send no real state to it.
 const fillTime = 200 * time.Millisecond
 
 func ownedBy(t *shard.Table, id shard.NodeID) (partitions shard.PartitionSet) {
@@ -214,7 +214,7 @@ func (n *simNode) event(e Event) {
 	n.events = append(n.events, e)
 }
 
-// Write keeps a line of the log.
+// Write records a log line.
 func (n *simNode) Write(b []byte) (int, error) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
@@ -272,7 +272,7 @@ func (w *world) within(limit time.Duration, what string, ok func() bool) time.Du
 	return time.Since(began)
 }
 
-// state describes the present state of the cluster for people.
+// state describes the cluster for failure messages.
 func (w *world) state() string {
 	var b strings.Builder
 	for _, n := range w.live() {
@@ -356,7 +356,7 @@ func (w *world) placed() bool {
 	return true
 }
 
-// part cuts the network between two groups of nodes, given by their numbers. If what is 0, it ends the cut.
+// part cuts the network between two groups of nodes, given by their numbers. If what is 0, it heals the cut.
 func (w *world) part(a, b []int, what simnet.Traffic) {
 	for _, i := range a {
 		for _, j := range b {
@@ -366,7 +366,7 @@ func (w *world) part(a, b []int, what simnet.Traffic) {
 	}
 }
 
-// kill ends a node as kill -9 does.
+// kill terminates a node as kill -9 does.
 func (w *world) kill(i int) {
 	n := w.nodes[i]
 	w.set(i, nil)
@@ -404,7 +404,7 @@ func (w *world) checkOrder() {
 		tables := n.tablesSince(w.began)
 		for i, t := range tables {
 			if i > 0 && t.Cluster == tables[i-1].Cluster && t.Term < tables[i-1].Term {
-				w.t.Errorf("seed %d: %s: term %d after term %d", w.seed, n.self, t.Term, tables[i-1].Term)
+				w.t.Errorf("seed %d: %s: term %d after term %d, want no decrease", w.seed, n.self, t.Term, tables[i-1].Term)
 			}
 			if t.IsCutOff {
 				continue
@@ -412,7 +412,7 @@ func (w *world) checkOrder() {
 			first := cmp.Or(seen[t.Hash()], t.Table)
 			seen[t.Hash()] = first
 			if first.Owner != t.Owner || !slices.Equal(first.Members, t.Members) {
-				w.t.Errorf("seed %d: %s has another table %d", w.seed, n.self, t.Term)
+				w.t.Errorf("seed %d: %s has a conflicting table for term %d", w.seed, n.self, t.Term)
 			}
 		}
 	}

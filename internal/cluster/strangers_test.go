@@ -31,7 +31,7 @@ func (d *memoryDir) Write(log []byte) error {
 	return nil
 }
 
-// twins are two clusters from one file. The nodes 0 to 2 are the first, and 3 to 5 the second.
+// twins are two clusters with the same configuration. The nodes 0 to 2 are the first, and 3 to 5 the second.
 type twins struct {
 	*world
 	dirs [6]memoryDir
@@ -42,7 +42,7 @@ func formTwins(w *world) *twins {
 	for i := range t.dirs {
 		t.startAt(i, i, i/3)
 	}
-	w.within(10*time.Second, "two clusters", t.areWhole)
+	w.within(10*time.Second, "formation of both clusters", t.areWhole)
 	return t
 }
 
@@ -71,7 +71,7 @@ func TestReusedAddress_StopsNoNode(t *testing.T) {
 		both.startAt(4, 2, 1)
 		time.Sleep(10 * time.Second)
 		both.startAt(2, 6, 0)
-		w.within(20*time.Second, "both clusters after the move", both.areWhole)
+		w.within(20*time.Second, "recovery of both clusters after the move", both.areWhole)
 
 		for i := range 3 {
 			w.kill(i)
@@ -80,12 +80,12 @@ func TestReusedAddress_StopsNoNode(t *testing.T) {
 		time.Sleep(15 * time.Second) // it has no majority, while the second cluster has one
 		both.startAt(1, 1, 0)
 		both.startAt(2, 6, 0)
-		w.within(20*time.Second, "both clusters after a restart of the first", both.areWhole)
+		w.within(20*time.Second, "recovery of both clusters after the first restarted", both.areWhole)
 
 		time.Sleep(10 * time.Second)
 		for _, n := range w.live() {
 			if problems := n.Status().Problems; len(problems) > 0 || len(n.gossip.list.Members()) != 3 {
-				t.Errorf("%s knows %d nodes, and reports %q", n.self, len(n.gossip.list.Members()), problems)
+				t.Errorf("%s: gossip members = %d, problems = %q; want 3 and none", n.self, len(n.gossip.list.Members()), problems)
 			}
 		}
 	})
@@ -99,9 +99,9 @@ func TestJoin_ExitsOnForeignCluster(t *testing.T) {
 		}
 
 		stray := both.startAt(4, 4, 0)
-		w.within(10*time.Second, "the node to end", stray.over)
+		w.within(10*time.Second, "exit of the misconfigured node", stray.over)
 		if !errors.Is(stray.err, consensus.ErrOtherCluster) || !oneTable(w.nodes[:3]...) {
-			t.Errorf("it ends with %v", stray.err)
+			t.Errorf("exit error = %v, want ErrOtherCluster and the first cluster intact", stray.err)
 		}
 	})
 }

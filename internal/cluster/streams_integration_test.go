@@ -19,12 +19,12 @@ import (
 
 func keyed(o *Options) { o.GossipKeys = [][]byte{simGossipKey} }
 
-// TestStrangersStreams: a process that reaches the gossip port without the key gets only some of the slots for streams, and only a fraction
+// A process that reaches the gossip port without the key gets only some of the slots for streams, and only a fraction
 // of the memory that memberlist would use for a stream. Meanwhile a node can join.
 func TestStrangersStreams(t *testing.T) {
 	a := start(t, "gamed-1", keyed)
-	testkit.Await(t, "table", func() bool { return agreed(a) })
-	announce := func(size uint32) net.Conn { // of an encrypted message that never comes
+	testkit.Await(t, "the tables converge", func() bool { return agreed(a) })
+	announce := func(size uint32) net.Conn { // announces an encrypted message, and never sends it
 		c, err := net.Dial("tcp", a.GossipAddr().String())
 		if err != nil {
 			t.Fatal(err)
@@ -40,26 +40,26 @@ func TestStrangersStreams(t *testing.T) {
 	// memberlist closes every silent stream after 2 s. The log tells whether this one was closed for its size.
 	_, _ = io.Copy(io.Discard, announce(maxStreamBytes+1))
 	if !strings.Contains(a.logs.String(), errTooLong.Error()) {
-		t.Error("a stream may announce more than the limit")
+		t.Error("a stream above maxStreamBytes was not rejected with errTooLong")
 	}
 	for range 10 * maxStreams {
 		announce(maxStreamBytes / 2) // an allowed size, so that only the number of streams can close them
 	}
 
 	b := start(t, "gamed-2", func(o *Options) { keyed(o); joining(a)(o) })
-	testkit.Await(t, "a node among strangers", func() bool {
+	testkit.Await(t, "a node joins during the stream flood", func() bool {
 		if open := a.gossip.transport.streamSlots.InUse(); open > maxStreamsPerAddr {
-			t.Fatalf("%d streams of one address are open", open)
+			t.Fatalf("open streams from one address = %d, want at most %d", open, maxStreamsPerAddr)
 		}
 		return agreed(a, b)
 	})
 }
 
-// TestGossipGuards attacks a running node with the key: a bomb on a stream, a bomb in a packet, and a crowd of invented nodes. The tests
-// beside it check what refuses these. This one fails if the node does not ask it.
+// An attacker with the key sends a running node memory bombs, on a stream and in a packet, and a flood of forged nodes. Unit tests
+// cover the filters that reject these. This test fails if the node does not use the filters.
 func TestGossipGuards(t *testing.T) {
 	a := start(t, "gamed-1", keyed)
-	testkit.Await(t, "table", func() bool { return agreed(a) })
+	testkit.Await(t, "the tables converge", func() bool { return agreed(a) })
 	dial := func(network string) net.Conn {
 		c, err := net.Dial(network, a.GossipAddr().String())
 		if err != nil {
@@ -89,7 +89,7 @@ func TestGossipGuards(t *testing.T) {
 		attack()
 		runtime.ReadMemStats(&after)
 		if grew := (after.TotalAlloc - before.TotalAlloc) >> 20; grew > 20 {
-			t.Errorf("%s made the node allocate %d MiB", what, grew)
+			t.Errorf("%s made the node allocate %d MiB, want at most 20", what, grew)
 		}
 	}
 
@@ -99,7 +99,7 @@ func TestGossipGuards(t *testing.T) {
 	cheap("a packet", func() {
 		c := dial("udp")
 		send(c, bomb)
-		send(c, ping) // packets are handled in order, so its answer comes after the bomb
+		send(c, ping) // packets are handled in order, so its reply comes after the bomb
 		if _, err := c.Read(make([]byte, 1500)); err != nil {
 			t.Error(err)
 		}
@@ -117,11 +117,11 @@ func TestGossipGuards(t *testing.T) {
 	ask(crowd)
 	answer := ask(fields([]byte{gossipState}, "Nodes", 0))
 	if len(answer) < 5 {
-		t.Fatalf("the node answers %q", answer)
+		t.Fatalf("state reply = %q, want at least 5 bytes", answer)
 	}
 
 	known, err := a.gossip.transport.filter.decrypt(answer[5:], append(answer[:5:5], testLabel...))
 	if n := bytes.Count(known, []byte("invented-")); err != nil || n == 0 || n > maxGossipNodes {
-		t.Errorf("the node knows %d of %d invented nodes, want at most %d: %v", n, 2*maxGossipNodes, maxGossipNodes, err)
+		t.Errorf("the node stores %d of %d forged nodes, want 1 to %d (err = %v)", n, 2*maxGossipNodes, maxGossipNodes, err)
 	}
 }

@@ -17,7 +17,7 @@ import (
 	"gamed/protocol"
 )
 
-const testLabel = "gamed/test" // of the clusters that start starts
+const testLabel = "gamed/test" // the gossip label of the nodes that start creates
 
 // labelled puts the cluster's label before a packet or the first message of a stream.
 func labelled(b []byte) []byte {
@@ -82,7 +82,7 @@ func TestGossipBombs(t *testing.T) {
 	}
 	for name, tc := range map[string]struct {
 		plain          []byte
-		stream, packet bool // passes
+		stream, packet bool // whether the filter accepts it as a stream, and as a packet
 	}{
 		"ping":                     {[]byte{gossipPing, 0x80}, true, true},
 		"no nodes":                 {state("Nodes", 0, "UserStateLen", 0), true, false},
@@ -102,17 +102,17 @@ func TestGossipBombs(t *testing.T) {
 		for _, all := range [][]byte{labelled(msg), msg} {
 			got, err := look.readAndValidateStream(bytes.NewReader(all), len(all) > len(msg))
 			if tc.stream && (err != nil || !bytes.Equal(got, all)) || !tc.stream && !errors.Is(err, errUnexpectedMessage) {
-				t.Errorf("stream with %s: %d of %d bytes, %v", name, len(got), len(all), err)
+				t.Errorf("%s: readAndValidateStream = %d of %d bytes, %v; want accepted = %v", name, len(got), len(all), err, tc.stream)
 			}
 		}
 		if look.allowsPacket(labelled(sealed(t, tc.plain, testLabel))) != tc.packet {
-			t.Errorf("packet with %s: passes %v", name, !tc.packet)
+			t.Errorf("%s: allowsPacket = %v, want %v", name, !tc.packet, tc.packet)
 		}
 	}
 }
 
-// TestInventedNodes announces more nodes than a cluster can have. The surplus is not stored. Nodes that were known before stay known, and
-// new ones are accepted again when the invented ones have been forgotten.
+// An attacker announces more nodes than a cluster can have. The surplus is not stored. Nodes that were known before stay known, and
+// new ones are accepted again when the forged ones have expired.
 func TestInventedNodes(t *testing.T) {
 	tier.InFakeTime(t, func(t *testing.T) {
 		g := &gossip{transport: &transport{}, lastAlive: map[string]time.Time{}}
@@ -122,11 +122,11 @@ func TestInventedNodes(t *testing.T) {
 			alive(fmt.Sprint("invented-", i))
 		}
 		if len(g.lastAlive) != maxGossipNodes || !alive("real-1") || alive("real-2") {
-			t.Fatalf("%d nodes are kept", len(g.lastAlive))
+			t.Fatalf("tracked nodes = %d, want %d, with known nodes accepted and new ones rejected", len(g.lastAlive), maxGossipNodes)
 		}
 		time.Sleep(gossipNodeTTL + time.Second)
 		if !alive("real-2") || len(g.lastAlive) > 2 {
-			t.Errorf("%d nodes are kept", len(g.lastAlive))
+			t.Errorf("tracked nodes after the TTL = %d, want at most 2, with new nodes accepted", len(g.lastAlive))
 		}
 	})
 }

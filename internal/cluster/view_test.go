@@ -18,7 +18,7 @@ func TestListedMembers(t *testing.T) {
 	suspect := member{state: stateSuspect, isAliveInGossip: true}
 	for _, tc := range []struct {
 		name  string
-		lives []member // the oldest first
+		lives []member // the processes of one node, oldest first
 		want  string
 	}{
 		{"crashed twice", []member{crashed, crashed}, "2 dead"},
@@ -30,7 +30,7 @@ func TestListedMembers(t *testing.T) {
 		{"an invented later life", []member{alive, suspect}, "1 alive"},
 	} {
 		l := &eventLoop{self: shard.NodeID{Name: "a"}, cluster: &Cluster{addrs: &advertisedAddrs{}}, members: map[shard.NodeID]*member{}}
-		l.machine, _ = consensus.New(consensus.Config{}) // only a log can be refused
+		l.machine, _ = consensus.New(consensus.Config{}) // New fails only for an invalid log
 		for i, m := range tc.lives {
 			m.id = shard.NodeID{Name: "b", Boot: uint64(i + 1)}
 			m.meta.Started = uint64(i)
@@ -41,22 +41,22 @@ func TestListedMembers(t *testing.T) {
 			got += fmt.Sprint(m.Node.Boot, " ", m.State)
 		}
 		if got != tc.want {
-			t.Errorf("%s: %q, want %q", tc.name, got, tc.want)
+			t.Errorf("%s: listed members = %q, want %q", tc.name, got, tc.want)
 		}
 	}
 }
 
-// A node leaves in order while gossip takes the others for dead. It must not stop before they have its goodbye.
+// A node leaves gracefully while gossip considers its peers dead. It must not stop before they have received its goodbye.
 func TestSimGoodbyeWithoutGossip(t *testing.T) {
 	simulate(t, func(w *world) {
 		w.form(2, nil)
 		for i, other := range []string{"gamed-2", "gamed-1"} {
 			w.nodes[i].gossip.transport.cut.Store(&cutSet{names: map[string]bool{other: true}})
 		}
-		w.within(time.Minute, "gossip to give up", func() bool { return w.nodes[1].gossip.list.NumMembers() == 1 })
+		w.within(time.Minute, "gossip timeout", func() bool { return w.nodes[1].gossip.list.NumMembers() == 1 })
 		began := time.Now()
 		if err := w.nodes[1].Leave(context.Background()); err != nil || len(w.nodes[0].eventsOf(began, EventLeft)) == 0 {
-			t.Errorf("Leave returned before the other node had heard of it: %v", err)
+			t.Errorf("Leave = %v, want nil and an EventLeft on the peer before it returns", err)
 		}
 	})
 }

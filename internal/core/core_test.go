@@ -111,7 +111,7 @@ func TestInstallDoesNotWaitForSockets(t *testing.T) {
 		synctest.Wait()
 
 		if len(installed) == 0 {
-			t.Error("Install waits for a socket")
+			t.Error("Install blocked on a slow socket")
 		}
 
 		select {
@@ -120,7 +120,7 @@ func TestInstallDoesNotWaitForSockets(t *testing.T) {
 				t.Errorf("the client got %q, want %q", frame, want)
 			}
 		default:
-			t.Error("the client is not told that the node is degraded")
+			t.Error("the client received no degraded push")
 		}
 	})
 }
@@ -137,14 +137,14 @@ func TestTakeover_HasPriority(t *testing.T) {
 			c.setDegraded(true)
 			<-conn.frames
 			if time.Since(began) != want {
-				t.Errorf("built after %v: the push came after %v, want %v", built, time.Since(began), want)
+				t.Errorf("takeover of %v: push delay = %v, want %v", built, time.Since(began), want)
 			}
 			<-conn.frames // the next tick finds that nothing is missing
 		})
 	}
 }
 
-// A call names a term that this node does not know, and that table never comes. The first tick after 4 s refuses the call.
+// A call names a term that this node does not know, and that table never comes. The first tick after 4 s rejects the call.
 func TestMessage_AheadOfTableHeldFourSeconds(t *testing.T) {
 	tier.InFakeTime(t, func(t *testing.T) {
 		cluster := &fakeCluster{replies: make(chan protocol.Code, 1)}
@@ -157,15 +157,15 @@ func TestMessage_AheadOfTableHeldFourSeconds(t *testing.T) {
 		select {
 		case code := <-cluster.replies:
 			if kept := time.Since(began); code != protocol.CodeUnavailable || kept < 4*time.Second || kept > 4*time.Second+tickInterval {
-				t.Errorf("%s after %v, want unavailable after 4 s", code, kept)
+				t.Errorf("reply = %s after %v, want unavailable after 4 s", code, kept)
 			}
 		case <-time.After(time.Minute):
-			t.Error("the call has no answer after a minute")
+			t.Error("the call has no reply after a minute")
 		}
 
 		synctest.Wait()
 		if c.early.bytes.Load() != 0 {
-			t.Error("the call is still kept")
+			t.Errorf("buffered bytes after the rejection = %d, want 0", c.early.bytes.Load())
 		}
 	})
 }

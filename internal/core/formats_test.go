@@ -21,6 +21,6 @@ func TestMemoryReport_LargeArrives(t *testing.T) {
 
 	arrived := envelopetest.As[memoryReport](envelope.Pack("", newMemoryReport(sent)))
 	if !reflect.DeepEqual(arrived.toReport(), sent) {
-		t.Error("the report has changed on its way")
+		t.Error("the memory report changed in a round trip")
 	}
 }

@@ -15,7 +15,7 @@ func TestCensus_RunsBeforeMemoryPressure(t *testing.T) {
 		{Limit: 0, Used: 300}:   false,
 	} {
 		if got := keeper.isSweepDue(time.Now(), budget.Ample, usage); got != want {
-			t.Errorf("%+v: a sweep is due: %v", usage, got)
+			t.Errorf("isSweepDue(%+v) = %v, want %v", usage, got, want)
 		}
 	}
 }

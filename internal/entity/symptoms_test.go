@@ -14,6 +14,6 @@ func TestTick_LateReportsSkippedTicks(t *testing.T) {
 	r.reportDroppedTicks(tick.At.Add(49*time.Millisecond), &Part{}, tick)
 	r.reportDroppedTicks(tick.At.Add(170*time.Millisecond), &Part{}, tick)
 	if dropped != 3 {
-		t.Errorf("%d ticks count as dropped, want 3", dropped)
+		t.Errorf("dropped ticks = %d, want 3", dropped)
 	}
 }

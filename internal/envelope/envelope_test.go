@@ -18,7 +18,7 @@ import (
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 
-// drawn makes envelopes of every shape. Each field is absent in half of them.
+// drawn generates envelopes of every shape. Each field is absent in half of them.
 func drawn() *rapid.Generator[Envelope] {
 	return rapid.Custom(func(t *rapid.T) Envelope {
 		some := func(name string) bool { return rapid.Bool().Draw(t, "has "+name) }
@@ -70,14 +70,14 @@ func TestEnvelope_RoundTrip(t *testing.T) {
 		before := []byte("before")
 		b := e.Append(before)
 		if !bytes.HasPrefix(b, []byte("before")) {
-			t.Fatal("append did not append")
+			t.Fatal("Append overwrote the existing bytes")
 		}
-		got := Envelope{Session: "of the last message", Hops: 3, Node: NodeID{"x", 1}} // reused
+		got := Envelope{Session: "of the last message", Hops: 3, Node: NodeID{"x", 1}} // Decode must reset a reused envelope
 		if err := got.Decode(b[len("before"):]); err != nil {
-			t.Fatalf("%+v: %v", e, err)
+			t.Fatalf("Decode of %+v: %v", e, err)
 		}
 		if !same(got, e) {
-			t.Fatalf("got  %+v\nwant %+v", got, e)
+			t.Fatalf("round trip:\ngot  %+v\nwant %+v", got, e)
 		}
 	})
 }
@@ -89,15 +89,15 @@ func TestDecode_RejectsTruncation(t *testing.T) {
 		b := e.Append(nil)
 		var got Envelope
 		if err := got.Decode(b[:rapid.IntRange(0, len(b)-1).Draw(t, "cut")]); err == nil {
-			t.Fatal("a cut envelope was decoded")
+			t.Fatal("Decode of a truncated envelope = nil, want an error")
 		}
 		if err := got.Decode(append(b, 0xc0)); !errors.Is(err, protocol.ErrTrailing) {
-			t.Fatalf("bytes after the envelope: %v", err)
+			t.Fatalf("Decode with trailing bytes = %v, want ErrTrailing", err)
 		}
 	})
 }
 
-// A client chooses the names of its events. Whatever a gateway sends must not look damaged to the owner, because the owner would end the
+// A client chooses the names of its events. Whatever a gateway sends must not look malformed to the owner, which would then close the
 // link.
 func TestLongTextsAreNoDamage(t *testing.T) {
 	long := strings.Repeat("x", protocol.MaxFrameIn)
@@ -105,7 +105,7 @@ func TestLongTextsAreNoDamage(t *testing.T) {
 		Node: NodeID{long, 1}}
 	var got Envelope
 	if err := got.Decode(e.Append(nil)); err != nil || !same(got, e) {
-		t.Fatalf("refused: %v", err)
+		t.Fatalf("an envelope with long strings did not survive a round trip (err = %v)", err)
 	}
 }
 
@@ -126,25 +126,25 @@ func TestFieldsOfLaterVersionsAreIgnored(t *testing.T) {
 	e := Envelope{Kind: Call, Key: "player/ann", Role: "last"}
 	b := e.Append(nil)
 	grown := protocol.AppendArray(nil, fields+2)
-	grown = append(grown, b[3:]...) // the array's head takes 3 bytes
+	grown = append(grown, b[3:]...) // the array header takes 3 bytes
 	grown = protocol.AppendStr(grown, "new")
 	grown = protocol.AppendMap(grown, 0)
 	var got Envelope
 	before := UnknownFields.Load()
 
 	if err := got.Decode(grown); err != nil || !same(got, e) {
-		t.Fatalf("%+v, %v", got, err)
+		t.Fatalf("Decode = %+v, %v; want %+v", got, err, e)
 	}
 
 	var old struct{ List []int }
 	for _, m := range []map[string]any{{"List": []int{1, 2}}, {"List": []int{1, 2}, "new": true}} {
 		if err := Unmarshal(Marshal(m), &old); err != nil || len(old.List) != 2 {
-			t.Fatalf("%v is read as %+v: %v", m, old, err)
+			t.Fatalf("Unmarshal(%v) = %+v, %v; want List [1 2]", m, old, err)
 		}
 	}
 
 	if n := UnknownFields.Load() - before; n != 2 {
-		t.Errorf("%d messages with unknown fields are counted, want 2", n)
+		t.Errorf("UnknownFields grew by %d, want 2", n)
 	}
 }
 
@@ -185,13 +185,13 @@ func TestDecode_RejectsMalformed(t *testing.T) {
 		var e Envelope
 		err := e.Decode(tt.b)
 		if err == nil || tt.want != nil && !errors.Is(err, tt.want) {
-			t.Errorf("%s: %v, want %v", name, err, tt.want)
+			t.Errorf("%s: Decode = %v, want %v", name, err, tt.want)
 		}
 	}
 
 	var ok Envelope
 	if err := ok.Decode(base(1, 1<<16-1)); err != nil {
-		t.Fatalf("the good one: %v", err)
+		t.Fatalf("Decode of a valid envelope = %v, want nil", err)
 	}
 }
 
@@ -200,13 +200,13 @@ func TestKind_AllHaveNames(t *testing.T) {
 	for k := Kind(1); k < kindCount; k++ {
 		name := k.String()
 		if old, twice := seen[name]; name == "" || strings.HasPrefix(name, "kind(") || twice {
-			t.Errorf("kind %d is called %q, as %d", k, name, old)
+			t.Errorf("Kind(%d).String = %q, want a unique name (also used by kind %d)", k, name, old)
 		}
 		seen[name] = k
 	}
 
 	if Kind(0).ToEntity() || Kind(0).String() != "kind(0)" || kindCount.String() == "" {
-		t.Error("kind 0 or one past the last is taken for a kind")
+		t.Error("kind 0 or kindCount is not handled as an invalid kind")
 	}
 }
 
@@ -234,7 +234,7 @@ func FuzzDecode(f *testing.F) {
 		}
 		if class, key := e.PushClass(); class > part.ClassLatest || len(key) > part.MaxLatestKey ||
 			class != part.ClassKept && (e.Kind != Push || e.Offset != 0) {
-			t.Fatalf("%+v has class %d with a key of %d bytes", e, class, len(key))
+			t.Fatalf("PushClass of %+v = %d with a key of %d bytes, which is invalid for this envelope", e, class, len(key))
 		}
 	})
 }
@@ -253,7 +253,7 @@ func TestFramesDoNotAllocate(t *testing.T) {
 
 	round()
 	if n := testing.AllocsPerRun(100, round); n != 0 {
-		t.Fatalf("%v allocations", n)
+		t.Fatalf("allocations per Append and Decode = %v, want 0", n)
 	}
 }
 
@@ -283,6 +283,6 @@ func TestItemsAreReadUpToTheDamage(t *testing.T) {
 	}
 	items, err := Items[NodeID](append(list, 0xc1))
 	if err == nil || len(items) != 2*protocol.MaxValues || items[7] != (NodeID{"a", 7}) {
-		t.Errorf("%d items: %v", len(items), err)
+		t.Errorf("Items = %d items, %v; want %d and an error", len(items), err, 2*protocol.MaxValues)
 	}
 }

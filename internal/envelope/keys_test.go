@@ -19,20 +19,20 @@ func TestKeysNamePartsOneToOne(t *testing.T) {
 		{part.Address{Topic: "echo:"}, "echo/"},
 	} {
 		if got := KeyOf(tt.a); got != tt.key {
-			t.Errorf("%+v: %s, want %s", tt.a, got, tt.key)
+			t.Errorf("KeyOf(%+v) = %s, want %s", tt.a, got, tt.key)
 		}
 	}
 
 	if name, ok := PlayerOf("player/ann"); !ok || name != "ann" {
-		t.Errorf("player of player/ann: %q %v", name, ok)
+		t.Errorf("PlayerOf(player/ann) = %q, %v; want ann, true", name, ok)
 	}
 	if _, ok := PlayerOf("chat/player/"); ok {
-		t.Error("a room's key was taken for a player's")
+		t.Error("PlayerOf(a room's key) = true, want false")
 	}
 
 	for _, topic := range []string{"chat:lobby", "echo:", "a-1:A_b.c-d"} {
 		if got := TopicOf(RoomKey(topic)); got != topic {
-			t.Errorf("%s came back as %s", topic, got)
+			t.Errorf("TopicOf(RoomKey(%s)) = %s, want the same topic", topic, got)
 		}
 	}
 }
@@ -46,11 +46,11 @@ func TestAnswersTravel(t *testing.T) {
 	} {
 		got := AnswerOf(string(a.Code), AnswerPayload(a))
 		if got.Code != a.Code || got.Text != a.Text || got.Retry != a.Retry || string(got.Payload) != string(a.Payload) || !got.Set {
-			t.Errorf("%+v became %+v", a, got)
+			t.Errorf("round trip of %+v = %+v, want it unchanged", a, got)
 		}
 	}
 
 	if got := AnswerOf("busy", []byte{0xc1}); got.Code != protocol.CodeBusy || got.Text != "" || got.Retry != -1 {
-		t.Errorf("a damaged failure: %+v", got)
+		t.Errorf("AnswerOf(a malformed payload) = %+v, want busy without text or retry delay", got)
 	}
 }

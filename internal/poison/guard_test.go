@@ -46,7 +46,7 @@ func expect(t *testing.T, g *Guard, want bool, sites ...Site) {
 	}
 }
 
-// dieIn tells g of a death while the sites run, on the goroutines 1, 2 and so on.
+// dieIn reports a crash to g while the sites are running, on goroutines 1, 2 and so on.
 func dieIn(g *Guard, d death, sites ...Site) {
 	var passes []Pass
 	for i, site := range sites {
@@ -106,7 +106,7 @@ func TestSuspect_IsClearedByItsProbation(t *testing.T) {
 func TestSuspect_IsQuarantinedByADeathInItsOwnTrial(t *testing.T) {
 	withRunningGuard(t, func(t *testing.T, g *Guard) {
 		dieIn(g, death{}, cat, other)
-		dieIn(g, death{}, cat, other) // the first was too slow to be waited for
+		dieIn(g, death{}, cat, other) // both ran, because the wait for the first trial timed out
 		dieIn(g, death{}, cat, dog)
 		expect(t, g, denied, cat)
 		expect(t, g, admitted, other, dog)
@@ -129,13 +129,13 @@ func TestLoop_IsHeldAndThenQuarantined(t *testing.T) {
 			pass, _ := g.Enter(thread, cat)
 			time.Sleep(LoopTimeout - time.Second)
 			if !g.holds.has(cat.Entity, "") {
-				t.Error("a slow handler is not held")
+				t.Error("no hold on the entity of a slow handler, want one")
 			}
 			pass.Leave()
 		}
 		time.Sleep(time.Second)
 		if g.holds.has(cat.Entity, "") {
-			t.Error("the hold has outlived the handler")
+			t.Error("the hold remains after the handler returned")
 		}
 
 		g.Enter(thread, cat)
@@ -180,7 +180,7 @@ func TestRelease_GoesOneEntityAtATime(t *testing.T) {
 			}
 			expect(t, g, want, fox, cat, dog)
 			if got := g.Release(dog.Entity); got == isFixed {
-				t.Errorf("Release = %t with isFixed = %t", got, isFixed)
+				t.Errorf("Release = %t with isFixed = %t, want the opposite", got, isFixed)
 			}
 			expect(t, g, admitted, dog)
 		})
@@ -226,7 +226,7 @@ func TestJournal_EndsACrashLoopWithoutAReporter(t *testing.T) {
 	dir := t.TempDir()
 	for range 3 { // unseen, suspect, quarantined
 		if _, isAdmitted := newGuard(dir).Enter(new(Thread), cat); !isAdmitted {
-			t.Fatal("quarantined too early")
+			t.Fatal("Enter = false before the third crash, want true")
 		}
 	}
 
@@ -247,7 +247,7 @@ func TestGuard_DoesNotAllocate(t *testing.T) {
 		pass, _ := g.Enter(thread, cat)
 		pass.Leave()
 	}); n != 0 {
-		t.Errorf("%v allocations, want 0", n)
+		t.Errorf("allocations per Enter and Leave = %v, want 0", n)
 	}
 }
 
@@ -256,14 +256,14 @@ func TestHold_ExpiresAndCannotBeReplayed(t *testing.T) {
 		packet, _ := newReport("b", []Site{cat}).seal(g.Key())
 		g.HandlePacket(packet)
 		if !g.IsHeld(cat.Entity) || g.IsHeld(dog.Entity) {
-			t.Error("want a hold on the stuck entity alone")
+			t.Errorf("IsHeld = %t for the stuck entity and %t for another, want true and false", g.IsHeld(cat.Entity), g.IsHeld(dog.Entity))
 		}
-		expect(t, g, admitted, cat) // an entity that has started loses no hook
+		expect(t, g, admitted, cat) // a hold does not skip the hooks of a running entity
 
 		time.Sleep(holdTTL + time.Second)
 		g.HandlePacket(packet)
 		if g.IsHeld(cat.Entity) {
-			t.Error("the hold has not expired")
+			t.Error("IsHeld = true after holdTTL and a replayed packet, want false")
 		}
 	})
 }
@@ -280,7 +280,7 @@ func TestKills_CountLessInSlowRuns(t *testing.T) {
 				g.crumbs = new(table)
 				for i, site := range tt.sites {
 					if _, isAdmitted := g.Enter(&Thread{IsTask: tt.isTask, goroutine: uint64(i + 1)}, site); !isAdmitted {
-						t.Fatalf("%+v: quarantined after %d kills", tt, kills)
+						t.Fatalf("%+v: quarantined after %d kills, want %d", tt, kills, tt.kills)
 					}
 				}
 

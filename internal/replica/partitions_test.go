@@ -18,10 +18,10 @@ import (
 	"gamed/protocol"
 )
 
-// A simulation of one partition on a few nodes under one seed. Tables come from a leader that keeps the rules; they reach nodes late and
-// one after the other. Links break and lose what is on its way; nodes crash as long as another one that has everything lives. Clients send
-// commands again until they are answered. In the end every acknowledged command took effect exactly once, and every copy has the same
-// state.
+// Each seed simulates one partition on a few nodes. A correct leader writes the tables, and they reach each node after a different
+// delay. Links break and drop the messages in flight. A node may crash as long as another one has the complete state. Clients retry
+// commands until they get a reply. In the end every acknowledged command must have been applied exactly once, and all copies must
+// have the same state.
 func TestSimPartitions(t *testing.T) {
 	for seed := range tier.Seeds(t, tier.Pick(30, 30, 100), tier.SoakTime()) {
 		w := newPartWorld(seed)
@@ -50,18 +50,18 @@ type partWorld struct {
 	nodes  []*partNode
 	links  map[[2]int][]partFrame
 	tables []*shard.Table
-	seats  seats // of the latest table
-	want   int   // copies
+	seats  seats // the roles in the latest table
+	want   int   // the target number of copies
 	acked  map[uint64]string
-	open   map[uint64]string // commands without an answer, and their keys
+	open   map[uint64]string // commands without a reply, and their keys
 	next   uint64
 	calm   bool
 	trace  []string
 }
 
-// seats are indexes of nodes.
+// seats lists the nodes in each role, by index.
 type seats struct {
-	owner, filling int // none: nobody
+	owner, filling int // none if no node has the role
 	copies         []int
 }
 
@@ -76,10 +76,10 @@ type partNode struct {
 	dead     bool
 	ps       *Partitions
 	pol      *Policy
-	table    int // index of the one installed
+	table    int // index of the installed table
 	entities map[string]*partEntity
 	tasks    []func()
-	filledBy uint64 // the last table by which it has reported its filling node
+	filledBy uint64 // term of the last table in which it reported that the new copy had caught up
 }
 
 // partEntity is a list of the commands that took effect.
@@ -94,7 +94,7 @@ func (e *partEntity) whole(c *state.Change) {
 		b = protocol.AppendUint(b, n)
 	}
 	c.Put("done", b)
-	c.Put("pad", make([]byte, len(e.done)%8/7*pieceSize)) // now and then the state is so large that it goes in pieces
+	c.Put("pad", make([]byte, len(e.done)%8/7*pieceSize)) // sometimes the state is so large that it is sent in pieces
 }
 
 func parseDone(s state.Sections) (done []uint64) {
@@ -142,7 +142,7 @@ func (w *partWorld) newNode(i int) *partNode {
 			w.links[[2]int{i, j}] = append(w.links[[2]int{i, j}], partFrame{e.Append(nil)})
 			return nil
 		},
-		SendCommitted: func(e *envelope.Envelope, _ envelope.NodeID) { // an answer to a client
+		SendCommitted: func(e *envelope.Envelope, _ envelope.NodeID) { // a reply to a client
 			if key, ok := w.open[e.Ref]; ok {
 				w.logf("%d acknowledged by n%d, table %d", e.Ref, i, w.tables[n.table].Term)
 				w.acked[e.Ref] = key
@@ -182,7 +182,7 @@ func (n *partNode) install(i int) {
 		return
 	}
 
-	n.tasks = append(n.tasks, func() { // the worker lets go
+	n.tasks = append(n.tasks, func() { // the worker releases its entities
 		for key, e := range n.entities {
 			var c state.Change
 			e.whole(&c)
@@ -193,7 +193,7 @@ func (n *partNode) install(i int) {
 	})
 }
 
-// command is a client's: done once, answered each time.
+// command applies a client's command once, and replies to every retry.
 func (n *partNode) command(key string, ref uint64) {
 	if !n.ps.Owns(simPart) {
 		return
@@ -275,7 +275,7 @@ func (w *partWorld) plan() {
 	}
 }
 
-// crash ends a node, if another one has everything, and writes the table without it.
+// crash kills a node, unless it has the only complete state, and writes a table without it.
 func (w *partWorld) crash(i int) {
 	alive := slices.DeleteFunc(slices.Clone(w.nodes), func(n *partNode) bool { return n.dead })
 	isLastHolder := w.seats.owner == i && len(w.seats.copies) == 0
@@ -369,7 +369,7 @@ func (n *partNode) receive(from envelope.NodeID, b []byte) {
 	n.ps.Receive(from, &e)
 }
 
-// held are the commands that took effect as a node has it.
+// held returns the applied commands in this node's state of an entity.
 func (n *partNode) held(key string) []uint64 {
 	if e := n.entities[key]; e != nil {
 		return e.done
@@ -378,13 +378,13 @@ func (n *partNode) held(key string) []uint64 {
 	return parseDone(s)
 }
 
-// complete: the owner and every copy that the newest table names have everything that was ever acknowledged.
+// complete checks that the owner and all copies in the latest table have every acknowledged command. It returns the violation, or "".
 func (w *partWorld) complete() string {
 	for _, i := range append([]int{w.seats.owner}, w.seats.copies...) {
 		n := w.nodes[i]
 		for ref, key := range w.acked {
 			if !n.dead && !slices.Contains(n.held(key), ref) {
-				return fmt.Sprintf("n%d does not have %d of %s", n.i, ref, key)
+				return fmt.Sprintf("n%d is missing acknowledged command %d of %s", n.i, ref, key)
 			}
 		}
 	}
@@ -411,7 +411,7 @@ func (w *partWorld) play() string {
 			return w.judge()
 		}
 	}
-	return fmt.Sprintf("%d commands are open, %s", len(w.open), w.settled())
+	return fmt.Sprintf("no convergence: %d commands are unacknowledged, %s", len(w.open), w.settled())
 }
 
 func (w *partWorld) settled() string {
@@ -465,7 +465,7 @@ func (w *partWorld) judge() string {
 	return ""
 }
 
-// diff says which commands are there too often, and which are lost.
+// diff describes which commands are lost or duplicated.
 func diff(got, want []uint64) string {
 	count := map[uint64]int{}
 	for _, n := range got {
@@ -483,5 +483,5 @@ func diff(got, want []uint64) string {
 			lost = append(lost, n)
 		}
 	}
-	return fmt.Sprintf("lost %v, too often %v", lost, extra)
+	return fmt.Sprintf("lost %v, duplicated %v", lost, extra)
 }

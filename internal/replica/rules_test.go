@@ -10,7 +10,7 @@ import (
 	"gamed/internal/state"
 )
 
-// copied returns a calm world in which node 0 owns the partition, and the node with its only copy.
+// copied returns a fault-free world in which node 0 owns the partition, and the node with its only copy.
 func copied() (w *partWorld, owner, copy *partNode) {
 	w = newPartWorld(2)
 	w.calm = true
@@ -39,7 +39,7 @@ func (w *partWorld) send(n *partNode, ref uint64) {
 	n.command(simKeys[0], ref)
 }
 
-// Rule 1. The second command is a repeated one, which changes nothing.
+// Rule 1. The second command is a retry, which changes nothing.
 func TestOutput_WaitsForReplication(t *testing.T) {
 	w, owner, copy := copied()
 	w.send(owner, 1)
@@ -47,16 +47,16 @@ func TestOutput_WaitsForReplication(t *testing.T) {
 	w.pass(owner, copy)
 
 	if len(w.acked) > 0 {
-		t.Fatal("acknowledged before the confirmation came")
+		t.Fatal("the command was acknowledged before the copy confirmed it")
 	}
 
 	w.pass(copy, owner)
 	if len(w.acked) != 1 {
-		t.Fatal("not acknowledged")
+		t.Fatal("the command was not acknowledged after the copy confirmed it")
 	}
 }
 
-// Rule 2: the old owner has not heard of the new table. Its copy is now the copy of another node, or the owner.
+// Rule 2: the old owner has not received the new table. Its copy is now the copy of another node, or the owner.
 func TestFence_AppliesImmediately(t *testing.T) {
 	for _, promoted := range []bool{false, true} {
 		w, owner, copy := copied()
@@ -72,7 +72,7 @@ func TestFence_AppliesImmediately(t *testing.T) {
 		w.pass(owner, copy)
 		w.pass(copy, owner)
 		if len(w.acked)+len(copy.held(simKeys[0])) > 0 {
-			t.Errorf("promoted %v: the copy took a change of the old owner", promoted)
+			t.Errorf("promoted %v: the copy accepted a change from the old owner", promoted)
 		}
 	}
 }
@@ -91,11 +91,11 @@ func TestOwner_SilentOnceReplaced(t *testing.T) {
 	e.o.SendAfterCommit(owner.pol, owner.id, &envelope.Envelope{Kind: envelope.Out, Ref: 1})
 
 	if len(w.acked) > 0 {
-		t.Error("the old owner acknowledged")
+		t.Error("the old owner acknowledged a command after it was replaced")
 	}
 }
 
-// The copy waits for the state of an entity, which leaves memory before it is sent. The next entity of that key must reach the copy.
+// The copy waits for the state of an entity, which is evicted before it is sent. The next entity of that key must reach the copy.
 func TestEntity_EvictedWhileStateIsAwaited(t *testing.T) {
 	w, owner, copy := copied()
 	w.send(owner, 1)
@@ -110,7 +110,7 @@ func TestEntity_EvictedWhileStateIsAwaited(t *testing.T) {
 	w.steps()
 
 	if !slices.Equal(copy.held(simKeys[0]), []uint64{2}) {
-		t.Errorf("the copy has %v", copy.held(simKeys[0]))
+		t.Errorf("commands on the copy = %v, want [2]", copy.held(simKeys[0]))
 	}
 }
 
@@ -126,17 +126,17 @@ func TestIdleTime_SurvivesCatchUpAndPromotion(t *testing.T) {
 
 	_, idle := w.nodes[w.seats.owner].ps.Take(simKeys[0], simPart)
 	if want := w.now.Sub(changed); (idle - want).Abs() > want/10 {
-		t.Errorf("idle for %v, want %v", idle, want)
+		t.Errorf("idle time = %v, want %v", idle, want)
 	}
 }
 
-// fill writes a table that begins to fill a node, and returns its index.
+// fill writes a table in which a node starts to catch up, and returns the table's index.
 func (w *partWorld) fill(n *partNode) int {
 	w.write(func(s *seats) { s.filling = n.i })
 	return len(w.tables) - 1
 }
 
-// Rule 4: a filling is cancelled and begun again. The filling node is two tables behind, and deletes its state when it gets the first.
+// Rule 4: a catch-up is cancelled and restarted. The new copy is two tables behind, and deletes its state when it gets the first.
 func TestCatchUp_WaitsForOwnTable(t *testing.T) {
 	w, owner, copy := copied()
 	w.send(owner, 1)
@@ -169,7 +169,7 @@ func TestCatchUp_YieldsToUrgentWork(t *testing.T) {
 		w.now = w.now.Add(SnapshotInterval)
 		w.feed(owner, next)
 		if _, hasState := next.ps.Peek(simKeys[0]); hasState == isBusy {
-			t.Errorf("the owner is busy: %v; the filling node has the state: %v", isBusy, hasState)
+			t.Errorf("owner busy %v: new copy has the state = %v, want the opposite", isBusy, hasState)
 		}
 	}
 }
@@ -189,15 +189,15 @@ func TestCatchUp_WaitsUnderMemoryPressure(t *testing.T) {
 		w.now = w.now.Add(SnapshotInterval)
 		w.feed(owner, next)
 		if _, hasState := next.ps.Peek(simKeys[0]); hasState != (percent == 70) {
-			t.Errorf("the filling node uses %d %% of its memory, and has the state: %v", percent, hasState)
+			t.Errorf("memory usage %d %%: new copy has the state = %v, want %v", percent, hasState, !hasState)
 		}
 	}
 	if weight, _ := owner.ps.fillingCost(&follower{node: next.id}); weight != slowFillingWeight {
-		t.Errorf("a byte counts %d times", weight)
+		t.Errorf("fillingCost weight = %d, want %v", weight, slowFillingWeight)
 	}
 }
 
-// feed lets an owner and one other node talk, while no table changes.
+// feed exchanges messages between an owner and one other node, without changing the table.
 func (w *partWorld) feed(owner, n *partNode) {
 	for range 20 {
 		w.pass(owner, n)
@@ -225,7 +225,7 @@ func TestBusyPartition_LostCheckReplyEndsRound(t *testing.T) {
 	}
 
 	if len(w.open) > 0 {
-		t.Errorf("%d commands are not answered", len(w.open))
+		t.Errorf("unacknowledged commands = %d, want 0", len(w.open))
 	}
 }
 
@@ -244,11 +244,11 @@ func TestBusyPartition_LostListingEndsRound(t *testing.T) {
 	}
 
 	if f.page == pageSent {
-		t.Error("the owner still waits for the answer to its listing")
+		t.Error("the owner's wait for the reply to its listing did not time out")
 	}
 }
 
-// stall lets time pass for an owner, while no message arrives anywhere.
+// stall advances time for an owner, while no message arrives anywhere.
 func (w *partWorld) stall(owner *partNode, d time.Duration) {
 	for end := w.now.Add(d); w.now.Before(end); {
 		w.now = w.now.Add(100 * time.Millisecond)
@@ -278,7 +278,7 @@ func TestStream_SurvivesBusyFollower(t *testing.T) {
 	}
 }
 
-// Each bit of the pattern loses what one side has sent in one exchange: updates, probes, checks, or the replies to them.
+// Each bit of the pattern drops what one side has sent in one exchange: updates, probes, checks, or the replies to them.
 func TestStream_RecoversFromAnyLoss(t *testing.T) {
 	w, owner, copy := copied()
 	for pattern := range uint64(1 << 8) {

@@ -19,12 +19,12 @@ func handoverTable(term, boot uint64, absence shard.Absence) *shard.Table {
 	return t.Seal()
 }
 
-// A node restarts, and finds a version of the term 9 in the files of another. It is always taken, but is the own disk to blame?
+// A node restarts and finds a version of term 9 in a peer's files. It always adopts it, but counts a repair only if its disk lost data.
 func TestGracefulStop_CatchUpIsNotRepair(t *testing.T) {
 	stop := []*shard.Table{handoverTable(9, 1, shard.Stopping)}
 	older := store.Entry{Key: simKeys[0], Version: store.Version{Term: 7, Count: 3}}
 	for name, c := range map[string]struct {
-		tables    []*shard.Table // the first is that of the data directory
+		tables    []*shard.Table // the first one comes from the data directory
 		own       store.Entry
 		isDeleted bool
 		isRepair  bool
@@ -46,7 +46,7 @@ func TestGracefulStop_CatchUpIsNotRepair(t *testing.T) {
 		theirs := []store.Entry{{Key: older.Key, Version: store.Version{Term: 9, Count: 1}, IsDeleted: c.isDeleted}}
 		better := ps.partitions[simPart].selectBetterEntries([]store.Entry{c.own}, theirs, lastKey, true)
 		if len(better) != 1 || better[0].isRepair != c.isRepair {
-			t.Errorf("%s: %+v, want isRepair %v", name, better, c.isRepair)
+			t.Errorf("%s: selectBetterEntries = %+v, want one entry with isRepair %v", name, better, c.isRepair)
 		}
 	}
 }

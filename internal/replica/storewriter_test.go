@@ -28,7 +28,7 @@ func claimedDatabase(t *testing.T) *storetest.Memory {
 	return db
 }
 
-// runKeeper runs the store writer of a node that hears no other node. Call it in a bubble of synctest.
+// runKeeper runs the store writer of an isolated node. Call it in a synctest bubble.
 func runKeeper(t *testing.T, db store.Store, self envelope.NodeID, table *shard.Table) *StoreWriter {
 	return runKeeperWith(t, db, table, PartitionsOptions{Self: self, Store: store.InDatabase,
 		Send: func(envelope.NodeID, *envelope.Envelope) error { return nil }})
@@ -79,12 +79,12 @@ func TestSnapshot_IncludesLostDatabaseWrites(t *testing.T) {
 			s, err = sw.Snapshot(t.Context(), parts)
 		}
 		if err != nil || !hasDeposit(t, s) {
-			t.Errorf("the snapshot lacks the deposit: %v", err)
+			t.Errorf("the deposit is missing from the snapshot (err = %v)", err)
 		}
 	})
 }
 
-// The database and an owner fail together. The standby is there before the copy takes over.
+// The database and an owner fail together. The standby database is promoted before the copy takes over.
 func TestSuccessor_RewritesLostDatabaseWrites(t *testing.T) {
 	tier.InFakeTime(t, func(t *testing.T) {
 		db := claimedDatabase(t)
@@ -110,7 +110,7 @@ func TestSuccessor_RewritesLostDatabaseWrites(t *testing.T) {
 		time.Sleep(time.Second)
 
 		if !hasDeposit(t, db) {
-			t.Error("the heir takes the deposit for stored")
+			t.Error("the new owner did not rewrite the deposit that the database lost")
 		}
 	})
 }
@@ -124,7 +124,7 @@ func TestAwaitRestored(t *testing.T) {
 		sw := runKeeper(t, db, firstOwner, shard.TableOf(2, firstOwner))
 		err := errors.Join(saveErr, sw.partitions.AwaitRestored(t.Context(), simPart))
 		if s, _ := sw.partitions.Peek(simKeys[0]); err != nil || len(s) == 0 {
-			t.Errorf("the entity is not in memory: %v", err)
+			t.Errorf("AwaitRestored = %v, want nil and the entity in memory", err)
 		}
 	})
 }
@@ -169,10 +169,10 @@ func TestCopy_ReportsDiskOnlyWhenNeeded(t *testing.T) {
 			t.Errorf("a change took %d messages, want the update and its confirmation", n)
 		}
 
-		o.IsStored() // the entity wants to leave memory
+		o.IsStored() // the entity is about to be evicted
 		messagesIn(300 * time.Millisecond)
 		if !o.IsStored() {
-			t.Error("the owner has not asked for the copy's disk")
+			t.Error("IsStored = false, want true: the owner must ask whether the copy has persisted the change")
 		}
 
 		o.Finish(policy, simKeys[0], change)
@@ -181,7 +181,7 @@ func TestCopy_ReportsDiskOnlyWhenNeeded(t *testing.T) {
 		messagesIn(300 * time.Millisecond)
 
 		if o.MustHold() {
-			t.Error("a durable call without a change still waits for the change before it")
+			t.Error("MustHold = true for a durable call without a change, want false once the previous change is persisted")
 		}
 	})
 }

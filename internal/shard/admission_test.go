@@ -16,13 +16,13 @@ func TestFullMailbox_RejectsOnlyLongRetryableReplies(t *testing.T) {
 	}
 
 	if err := post(1, 120<<10); err != nil {
-		t.Fatalf("an empty mailbox: %v", err)
+		t.Fatalf("Post to an empty mailbox = %v, want nil", err)
 	}
 	if err := post(2, longReplyBytes+1); !errors.Is(err, actor.ErrFull) {
-		t.Errorf("a long reply: %v", err)
+		t.Errorf("Post of a long reply to a full mailbox = %v, want ErrFull", err)
 	}
 	if err := errors.Join(post(3, longReplyBytes), post(0, 60<<10)); err != nil {
-		t.Errorf("a short reply, or the result of a task: %v", err)
+		t.Errorf("Post of a short reply and a task result = %v, want nil", err)
 	}
 }
 

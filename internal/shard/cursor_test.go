@@ -53,7 +53,7 @@ func TestClaimsShareABatch(t *testing.T) {
 			c.pauseWorkerAndRun(at, func(running *mailboxItem, rest []mailboxItem) {
 				stops.Add(1)
 				if running != nil && running.buf != nil && len(running.buf.bytes) != 1 {
-					t.Error("the memory of the item that is handled was reused")
+					t.Error("the buffer of the running item was reused")
 				}
 				for i := len(rest) / 2; i < len(rest); i++ {
 					if rest[i].buf != nil {
@@ -67,6 +67,6 @@ func TestClaimsShareABatch(t *testing.T) {
 
 	wg.Wait()
 	if got := handled.Load() + taken.Load(); got != rounds.Load()*size || stops.Load() == 0 {
-		t.Fatalf("%d handled and %d taken of %d, stopped %d times", handled.Load(), taken.Load(), rounds.Load()*size, stops.Load())
+		t.Fatalf("%d handled + %d taken, want %d; %d pauses, want some", handled.Load(), taken.Load(), rounds.Load()*size, stops.Load())
 	}
 }

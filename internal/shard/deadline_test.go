@@ -19,7 +19,7 @@ func TestDeadline_SkipsExpiredCall(t *testing.T) {
 		tr.handle = func(_ *Worker, _ *probe, e *envelope.Envelope) {
 			begun[e.Ref] = e.TTL
 			if e.Ref == 1 {
-				time.Sleep(400 * time.Millisecond) // it blocks
+				time.Sleep(400 * time.Millisecond) // blocks the worker
 			}
 		}
 
@@ -50,12 +50,12 @@ func TestDeadline_SkipsExpiredCall(t *testing.T) {
 		want := map[uint64]time.Duration{1: time.Minute, 3: time.Second, 4: 0, 5: time.Second}
 		for ref, ttl := range want {
 			if got, ok := begun[ref]; !ok || got != ttl {
-				t.Errorf("message %d: begun %v with %v left, want %v", ref, ok, got, ttl)
+				t.Errorf("message %d: handled = %v, TTL = %v; want true and %v", ref, ok, got, ttl)
 			}
 		}
 
 		if _, ok := begun[2]; ok || !errors.Is(refused[2], ErrLate) || len(refused) != 1 {
-			t.Errorf("the late one: begun %v, refused %v", ok, refused)
+			t.Errorf("expired call 2: handled = %v, rejections = %v; want false and only its ErrLate", ok, refused)
 		}
 	})
 }

@@ -35,20 +35,20 @@ func TestIdleEntitiesLeaveMemory(t *testing.T) {
 			time.Sleep(defaultIdleTimeout - time.Second)
 
 			if n, _ := ws.Entities(); n != 2 {
-				t.Fatalf("%d in memory before the time", n)
+				t.Fatalf("Entities before the idle timeout = %d, want 2", n)
 			}
 
 			time.Sleep(2*maxSweepInterval + time.Second)
 			if n, _ := ws.Entities(); n != 1 || tr.get(tr.left, "player/idle") != 1 || tr.get(tr.left, "player/busy") != 0 {
-				t.Fatalf("%d in memory, left %v", n, tr.left)
+				t.Fatalf("Entities = %d, evicted = %v; want 1 and only player/idle", n, tr.left)
 			}
 			if n := owners(ws); d == PerPlayer && n != 1 {
-				t.Fatalf("%d workers for one entity", n)
+				t.Fatalf("%d workers for one entity, want 1", n)
 			}
 
 			_ = ws.Post(message("player/idle"))
 			if n := count(t, ws, "player/idle"); n != 1 || tr.get(tr.made, "player/idle") != 2 {
-				t.Fatalf("came back with %d messages, made %d times", n, tr.get(tr.made, "player/idle"))
+				t.Fatalf("after eviction: count = %d, creations = %d; want 1 and 2", n, tr.get(tr.made, "player/idle"))
 			}
 		})
 	})
@@ -71,7 +71,7 @@ func TestPerPlayerWorkersRetireWithoutLoss(t *testing.T) {
 			wg.Go(func() {
 				for range rounds {
 					if err := ws.Post(message(key)); err != nil {
-						t.Errorf("post: %v", err)
+						t.Errorf("Post: %v", err)
 					}
 					time.Sleep(maxSweepInterval) // the worker's own timer is due at this moment, too
 				}
@@ -80,10 +80,10 @@ func TestPerPlayerWorkersRetireWithoutLoss(t *testing.T) {
 			wg.Go(func() {
 				for range rounds {
 					if err := ws.WithEntity(key, func(*Worker, Entity) { told.Add(1) }); err != nil {
-						t.Errorf("tell: %v", err)
+						t.Errorf("WithEntity: %v", err)
 					}
 					if err := ws.Restore(key, state.Sections{}); err != nil {
-						t.Errorf("restore: %v", err)
+						t.Errorf("Restore: %v", err)
 					}
 					time.Sleep(maxSweepInterval)
 				}
@@ -100,16 +100,16 @@ func TestPerPlayerWorkersRetireWithoutLoss(t *testing.T) {
 		wg.Wait()
 		time.Sleep(3 * maxSweepInterval)
 		if n := tr.all(tr.handled); n != keys*rounds {
-			t.Errorf("%d handled of %d", n, keys*rounds)
+			t.Errorf("handled messages = %d, want %d", n, keys*rounds)
 		}
 		if n := told.Load(); n != keys*rounds+rounds {
-			t.Errorf("%d functions ran of %d", n, keys*rounds+rounds)
+			t.Errorf("callbacks = %d, want %d", n, keys*rounds+rounds)
 		}
 		if n := owners(ws); n != 0 {
-			t.Errorf("%d workers of idle players", n)
+			t.Errorf("workers of idle players = %d, want 0", n)
 		}
 		if made, left := tr.all(tr.made), tr.all(tr.left); made != left || made < 2*keys {
-			t.Errorf("%d made, %d left: nobody retired, or not all", made, left)
+			t.Errorf("created = %d, evicted = %d; want equal counts of at least %d", made, left, 2*keys)
 		}
 		ws.Close()
 	})
@@ -145,6 +145,6 @@ func TestPerPlayerWorkersRetireUnderLoad(t *testing.T) {
 	wg.Wait()
 	ws.Close()
 	if n := tr.all(tr.handled); int64(n) != sent.Load() {
-		t.Fatalf("%d handled of %d", n, sent.Load())
+		t.Fatalf("handled messages = %d, want %d", n, sent.Load())
 	}
 }

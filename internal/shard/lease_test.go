@@ -17,11 +17,11 @@ import (
 	"gamed/internal/testkit/tier"
 )
 
-// leased are workers whose lease the test ends and renews.
+// leased is a set of workers whose lease the test revokes and renews.
 type leased struct {
 	*Workers
 	t     *testing.T
-	until atomic.Int64 // in ms since start
+	until atomic.Int64 // the lease's expiry, in ms since start
 	start time.Time
 
 	mu      sync.Mutex // guards what follows
@@ -74,7 +74,7 @@ func (l *leased) rung() int {
 	return l.woken
 }
 
-// refusals returns all refusals so far.
+// refusals returns the errors of the rejected messages, by ref.
 func (l *leased) refusals() map[uint64]error {
 	synctest.Wait()
 	l.mu.Lock()
@@ -115,10 +115,10 @@ func TestLease_MessagesQueueInOrderWithoutIt(t *testing.T) {
 		time.Sleep(time.Second)
 		synctest.Wait()
 		if !ran {
-			t.Fatal("a task waits for the lease")
+			t.Fatal("WithEntity did not run without a lease, want it to run")
 		}
 		if l.rung() != 0 {
-			t.Fatal("woken without a lease")
+			t.Fatal("the entity was woken without a lease")
 		}
 
 		l.grant(time.Hour)
@@ -131,7 +131,7 @@ func TestLease_MessagesQueueInOrderWithoutIt(t *testing.T) {
 
 		l.want("with a lease again", all...)
 		if n, got := l.rung(), l.refusals(); n != 1 || len(got) != 0 {
-			t.Fatalf("woken %d times, refused %v", n, got)
+			t.Fatalf("wake-ups = %d, rejections = %v; want 1 and none", n, got)
 		}
 	})
 }
@@ -148,7 +148,7 @@ func TestLease_ExpiryStopsBatch(t *testing.T) {
 
 		synctest.Wait()
 		looked := 0
-		l.opt.HasLease = func(time.Time) bool { looked++; return looked == 1 } // ends after the first check
+		l.opt.HasLease = func(time.Time) bool { looked++; return looked == 1 } // expires after the first check
 		for ref := range uint64(3 * messagesPerLeaseCheck) {
 			l.post("chat/a", ref)
 		}
@@ -159,12 +159,12 @@ func TestLease_ExpiryStopsBatch(t *testing.T) {
 		defer l.mu.Unlock()
 
 		if n := len(l.handled); n != messagesPerLeaseCheck-1 {
-			t.Fatalf("%d of a batch handled without a lease", n)
+			t.Fatalf("messages handled before the next lease check = %d, want %d", n, messagesPerLeaseCheck-1)
 		}
 	})
 }
 
-// TestParkedMessagesFollowTheirEntities: messages that are parked for a partition go with it when it moves to another node. If the
+// Messages that are parked for a partition go with it when it moves to another node. If the
 // partition comes back, they must not reach the entity before its state does.
 func TestParkedMessagesFollowTheirEntities(t *testing.T) {
 	tier.InFakeTime(t, func(t *testing.T) {
@@ -185,7 +185,7 @@ func TestParkedMessagesFollowTheirEntities(t *testing.T) {
 		synctest.Wait()
 
 		if !slices.Equal(strayed, []uint64{0, 2, 4}) {
-			t.Fatalf("strayed %v", strayed)
+			t.Fatalf("rerouted refs = %v, want [0 2 4]", strayed)
 		}
 
 		l.grant(time.Hour)
@@ -207,13 +207,13 @@ func TestParkedMessagesAreBoundedAndEnd(t *testing.T) {
 		l.post("chat/b", 5000)
 		synctest.Wait()
 		if got := l.refusals(); len(got) != 1 || !errors.Is(got[actor.PerReceiver], actor.ErrFull) {
-			t.Fatalf("refused %v", got)
+			t.Fatalf("rejections = %v, want only ErrFull for the message beyond the quota", got)
 		}
 
 		time.Sleep(parkTimeout + 2*leaseRetryInterval)
 		synctest.Wait()
 		if got := l.refusals(); len(got) != actor.PerReceiver+2 || !errors.Is(got[0], ErrNoOwner) {
-			t.Fatalf("%d refused", len(got))
+			t.Fatalf("rejections after parkTimeout = %d, want %d, the first with ErrNoOwner", len(got), actor.PerReceiver+2)
 		}
 
 		l.grant(time.Hour)
@@ -234,6 +234,6 @@ func TestParkedCallsOfAClientAreRefusedTogether(t *testing.T) {
 		}
 		l.grant(time.Hour)
 		time.Sleep(2 * leaseRetryInterval)
-		l.want("Ann's first call was refused", 2)
+		l.want("after ann's first call was rejected", 2)
 	})
 }

@@ -14,11 +14,11 @@ import (
 	"gamed/internal/testkit/tier"
 )
 
-// reader is a store whose loads end when the test says so.
+// reader is a fake store whose loads stay pending until the test completes them.
 type reader struct {
 	mu     sync.Mutex // guards what follows
 	open   map[string][]func(error)
-	loaded sync.Map // of state.Sections, by key
+	loaded sync.Map // maps keys to state.Sections
 }
 
 func (r *reader) load(_ uint16, key string, done func(error)) bool {
@@ -31,7 +31,7 @@ func (r *reader) load(_ uint16, key string, done func(error)) bool {
 	return key != "player/unknown"
 }
 
-// end ends the loads of a key. It returns how many loads there were since the last call.
+// end completes the pending loads of a key. It returns how many loads there were since the last call.
 func (r *reader) end(key string, s state.Sections, err error) int {
 	r.mu.Lock()
 	list := r.open[key]
@@ -50,7 +50,7 @@ func (r *reader) end(key string, s state.Sections, err error) int {
 }
 
 // An entity that is not in memory is read only once, however many messages arrive for it. Its messages wait in order, while other entities
-// continue. If it cannot be read, its messages are refused and no entity is created.
+// continue. If it cannot be read, its messages are rejected and no entity is created.
 func TestEntitiesAreLoaded(t *testing.T) {
 	everyDispatch(t, func(t *testing.T, d Dispatch) {
 		tier.InFakeTime(t, func(t *testing.T) {
@@ -90,10 +90,10 @@ func TestEntitiesAreLoaded(t *testing.T) {
 			post("player/ann", 1, 2, 3)
 			post("player/unknown", 4)
 			if want := []string{"player/unknown1 4"}; !slices.Equal(got, want) {
-				t.Fatalf("handled %q before the load ended, want %q", got, want)
+				t.Fatalf("handled %q before the load completed, want %q", got, want)
 			}
 			if n := r.end("player/ann", state.Sections{"count": []byte("7")}, nil); n != 1 {
-				t.Errorf("%d loads", n)
+				t.Errorf("loads = %d, want 1", n)
 			}
 
 			post("player/ann", 5)
@@ -106,13 +106,14 @@ func TestEntitiesAreLoaded(t *testing.T) {
 			r.end("player/bob", nil, errors.New("disk on fire"))
 			refused := tr.refusals()
 			if len(refused) != 2 || !errors.Is(refused[0].why, ErrStore) || tr.get(tr.made, "player/bob") != 0 {
-				t.Errorf("refused %v, made %d", refused, tr.get(tr.made, "player/bob"))
+				t.Errorf("after a failed load: rejections = %v, creations = %d; want 2 with ErrStore, and 0",
+					refused, tr.get(tr.made, "player/bob"))
 			}
 
 			post("player/bob", 8)
 			r.end("player/bob", nil, nil)
 			if got[len(got)-1] != "player/bob1 8" {
-				t.Errorf("one without a state: %q", got)
+				t.Errorf("handled %q, want message 8 last, on a new player/bob", got)
 			}
 
 			post("player/cyd", 9)
@@ -124,7 +125,7 @@ func TestEntitiesAreLoaded(t *testing.T) {
 			r.end("player/cyd", state.Sections{}, nil)
 
 			if strays != 1 || tr.get(tr.made, "player/cyd") != 0 {
-				t.Errorf("%d strays, made %d after the partition moved", strays, tr.get(tr.made, "player/cyd"))
+				t.Errorf("after the partition moved: rerouted = %d, creations = %d; want 1 and 0", strays, tr.get(tr.made, "player/cyd"))
 			}
 			time.Sleep(time.Minute)
 		})

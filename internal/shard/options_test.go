@@ -24,7 +24,7 @@ func TestValidationNamesFieldValueAndLimit(t *testing.T) {
 
 		err := bad.validate()
 		if err == nil || !strings.Contains(err.Error(), want) {
-			t.Errorf("got %v, want %s", err, want)
+			t.Errorf("validate = %v, want an error containing %q", err, want)
 		}
 	}
 }

@@ -23,7 +23,7 @@ type probe struct {
 
 // trace records what happened to all probes of a test, and contains the hooks that change their behaviour.
 type trace struct {
-	handle  func(w *Worker, p *probe, e *envelope.Envelope) // after counting
+	handle  func(w *Worker, p *probe, e *envelope.Envelope) // runs after the message is counted
 	wake    func(w *Worker, p *probe)
 	restore func(p *probe, s state.Sections)
 	whole   func(p *probe)
@@ -41,7 +41,7 @@ type trace struct {
 	ends    []string // names of the workers that died too often
 }
 
-// refusal is a message that was refused.
+// refusal records a rejected message.
 type refusal struct {
 	key string
 	ref uint64
@@ -181,7 +181,7 @@ func message(key string) *envelope.Envelope {
 	return &envelope.Envelope{Kind: envelope.Cast, Key: key, Partition: PartitionOf(key)}
 }
 
-// count returns how many messages the entity of a key remembers, or -1 when it is not in memory.
+// count returns how many messages the entity of a key has counted, or -1 when it is not in memory.
 func count(t *testing.T, ws *Workers, key string) (n int) {
 	t.Helper()
 	err := ws.WithEntitySync(key, waitFor, func(_ *Worker, e Entity) {

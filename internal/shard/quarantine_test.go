@@ -10,7 +10,7 @@ import (
 	"gamed/internal/testkit/tier"
 )
 
-// An entity that panics at every message is put into quarantine for a time that doubles. Its messages are refused immediately during that
+// An entity that panics at every message is quarantined for a time that doubles. Its messages are rejected immediately during that
 // time. Other entities and the entity's own state are not affected.
 func TestQuarantineDoublesAndRefuses(t *testing.T) {
 	tier.InFakeTime(t, func(t *testing.T) {
@@ -23,7 +23,7 @@ func TestQuarantineDoublesAndRefuses(t *testing.T) {
 		start := time.Now()
 		bad.Ref = 13
 
-		var fell []time.Duration // when dead letters came
+		var fell []time.Duration // the times of the dead letters
 		const every, lasts = 100 * time.Millisecond, 20 * time.Second
 		sent := 0
 		for ; time.Since(start) < lasts; sent++ {
@@ -36,9 +36,9 @@ func TestQuarantineDoublesAndRefuses(t *testing.T) {
 			time.Sleep(every)
 		}
 
-		// five panics at once, 1 s pause, five, 2 s, five, 4 s, five, 8 s: in 20 s that is five times five
+		// Quarantines of 1, 2, 4 and 8 s separate the bursts of five panics, so 20 s contain five bursts.
 		if len(fell) != 5*actor.MaxPanics {
-			t.Fatalf("%d panics in %v: %v", len(fell), lasts, fell)
+			t.Fatalf("%d panics in %v (at %v), want %d", len(fell), lasts, fell, 5*actor.MaxPanics)
 		}
 
 		for i := 1; i < 5; i++ {
@@ -56,18 +56,19 @@ func TestQuarantineDoublesAndRefuses(t *testing.T) {
 		}
 
 		if refused != sent-len(fell) || len(tr.refusals()) != sent {
-			t.Errorf("of %d messages %d panicked, %d were refused for the quarantine, %d in all", sent, len(fell), refused, len(tr.refusals()))
+			t.Errorf("sent %d, panicked %d, ErrQuarantined %d, rejected %d; want all rejected for one of the two",
+				sent, len(fell), refused, len(tr.refusals()))
 		}
 
 		_ = ws.Post(message("player/bob"))
 		if n := count(t, ws, "player/bob"); n != 1 {
-			t.Errorf("bob counts %d", n)
+			t.Errorf("bob's count = %d, want 1", n)
 		}
 
 		time.Sleep(time.Minute)
 		_ = ws.Post(message("player/ann"))
 		if n := count(t, ws, "player/ann"); n != 1<<20+1 {
-			t.Errorf("ann counts %d after the quarantine", n)
+			t.Errorf("ann's count after the quarantine = %d, want %d", n, 1<<20+1)
 		}
 	})
 }
@@ -84,12 +85,12 @@ func TestQuarantine_CoversConstructorPanic(t *testing.T) {
 		}
 		synctest.Wait()
 		if n := len(tr.dead()); n != actor.MaxPanics {
-			t.Fatalf("%d panics of 100 messages", n)
+			t.Fatalf("panics for 100 messages = %d, want %d", n, actor.MaxPanics)
 		}
 	})
 }
 
-// Timers of an entity in quarantine fire when the quarantine is over. Until then the worker does not look at them.
+// Timers of an entity in quarantine fire when the quarantine expires. Until then the worker does not look at them.
 func TestQuarantineHoldsTimers(t *testing.T) {
 	tier.InFakeTime(t, func(t *testing.T) {
 		tr := newTrace()
@@ -138,12 +139,12 @@ func TestQuarantine_PanicHistoryIsBounded(t *testing.T) {
 		}
 
 		if n := remembered(); n != actor.MaxQuarantines {
-			t.Fatalf("%d remembered, want %d", n, actor.MaxQuarantines)
+			t.Fatalf("panic histories = %d, want %d", n, actor.MaxQuarantines)
 		}
 
 		time.Sleep(10 * time.Minute)
 		if n := remembered(); n != 0 {
-			t.Fatalf("%d remembered after ten minutes", n)
+			t.Fatalf("panic histories after 10 min = %d, want 0", n)
 		}
 	})
 }

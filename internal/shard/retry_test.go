@@ -30,13 +30,13 @@ func TestRetry_WrongNodeBouncesAndOriginReroutes(t *testing.T) {
 		d[0].router.Install(newer)
 		n.run(200 * time.Millisecond)
 		if got := refs(d[2].posts()); len(got) != 20 || !slices.IsSorted(got) {
-			t.Fatalf("c got %v", got)
+			t.Fatalf("refs delivered on c = %v, want 1 to 20 in order", got)
 		}
 		if e := d[2].posts()[0]; e.Hops != 1 || e.Term != 2 || e.Node != d[0].id {
-			t.Fatalf("arrived: %+v", e)
+			t.Fatalf("delivered envelope = %+v, want Hops 1, Term 2 and Node a", e)
 		}
 		if len(d[0].refusals())+len(d[1].refusals())+len(d[1].posts()) != 0 {
-			t.Fatal("refused, or delivered twice")
+			t.Fatal("a message was rejected, or delivered on the old owner")
 		}
 		d[0].router.Close()
 	})
@@ -58,18 +58,18 @@ func TestRetry_NeverLoopsForever(t *testing.T) {
 
 		took := time.Since(start)
 		if len(d[1].refusals()) != 1 || !errors.Is(d[1].refusals()[0], ErrNoOwner) {
-			t.Fatalf("refused: %v and %v", d[0].refusals(), d[1].refusals())
+			t.Fatalf("rejections = %v on a and %v on b, want one ErrNoOwner on b", d[0].refusals(), d[1].refusals())
 		}
-		if n.sent() != 1+2*maxHops { // the first message and, for each hop, one that comes back and one that is sent again
-			t.Fatalf("%d sends", n.sent())
+		if n.sent() != 1+2*maxHops { // the first send, plus a bounce and a retry for each hop
+			t.Fatalf("sends = %d, want %d", n.sent(), 1+2*maxHops)
 		}
 		if least := (1 + 2 + 3) * retryDelay; took < least || took > least+maxHops*retryJitter+50*time.Millisecond {
-			t.Fatalf("took %v", took)
+			t.Fatalf("retries took %v, want %v plus jitter", took, least)
 		}
 
 		n.run(time.Minute)
 		if n.sent() != 1+2*maxHops {
-			t.Fatalf("it goes on: %d sends", n.sent())
+			t.Fatalf("sends a minute after the rejection = %d, want still %d", n.sent(), 1+2*maxHops)
 		}
 	})
 }
@@ -84,27 +84,27 @@ func TestRetry_QueueIsBounded(t *testing.T) {
 			d[0].router.Receive(d[1].id, &moved)
 		}
 		if len(d[0].refusals()) != 0 {
-			t.Fatalf("refused %d within the bound", len(d[0].refusals()))
+			t.Fatalf("rejections within maxRetries = %d, want 0", len(d[0].refusals()))
 		}
 
 		d[0].router.Receive(d[1].id, &moved)
 		if len(d[0].refusals()) != 1 || !errors.Is(d[0].refusals()[0], ErrBusy) {
-			t.Fatalf("one over the bound: %v", d[0].refusals())
+			t.Fatalf("rejections beyond maxRetries = %v, want one ErrBusy", d[0].refusals())
 		}
 
 		d[0].router.Close()
 		if len(d[0].refusals()) != maxRetries+1 {
-			t.Fatalf("%d of %d refused after Close", len(d[0].refusals()), maxRetries+1)
+			t.Fatalf("rejections after Close = %d, want %d", len(d[0].refusals()), maxRetries+1)
 		}
 
 		d[0].router.Receive(d[1].id, &moved)
 		if len(d[0].refusals()) != maxRetries+2 {
-			t.Fatal("a closed router kept a message")
+			t.Fatal("a closed router queued a message, want it rejected")
 		}
 
 		time.Sleep(time.Minute)
 		if d[0].net.sent() != 0 || len(d[0].posts()) != 0 {
-			t.Fatal("a closed router sent")
+			t.Fatal("a closed router sent or delivered a message")
 		}
 	})
 }
@@ -119,14 +119,14 @@ func TestBigMessagesWaitBoundedInBytes(t *testing.T) {
 			d[0].router.Receive(d[1].id, &moved)
 		}
 		if len(d[0].refusals()) != 1 {
-			t.Fatalf("refused %d of 18 MiB", len(d[0].refusals()))
+			t.Fatalf("rejections of 6 messages of 3 MiB = %d, want 1", len(d[0].refusals()))
 		}
 
-		time.Sleep(time.Second) // the partition has no owner: the message is refused when it is due
+		time.Sleep(time.Second) // the partition has no owner: the message is rejected when it is due
 		synctest.Wait()
 		d[0].router.Receive(d[1].id, &moved)
 		if len(d[0].refusals()) != 6 {
-			t.Fatalf("%d refused: the bytes were not given back", len(d[0].refusals()))
+			t.Fatalf("rejections = %d, want 6: the drained queue must accept a new message", len(d[0].refusals()))
 		}
 		d[0].router.Close()
 	})
@@ -143,12 +143,12 @@ func TestBackOffGrowsWithHopsWhateverTheWireSays(t *testing.T) {
 			time.Sleep(want - 1)
 			synctest.Wait()
 			if len(d[0].posts()) != 0 {
-				t.Errorf("hops %d: sent before %v", hops, want)
+				t.Errorf("hops %d: retried before the backoff of %v", hops, want)
 			}
 			time.Sleep(retryJitter + 1)
 			synctest.Wait()
 			if len(d[0].posts()) != 1 {
-				t.Errorf("hops %d: not sent after %v", hops, want+retryJitter)
+				t.Errorf("hops %d: not retried within %v", hops, want+retryJitter)
 			}
 		}
 	})
@@ -166,7 +166,7 @@ func TestRetry_PreservesOrder(t *testing.T) {
 		time.Sleep(time.Second)
 		synctest.Wait()
 		if got := refs(d[0].posts()); !slices.Equal(got, []uint64{1, 2, 3, 4, 5}) {
-			t.Fatalf("order %v", got)
+			t.Fatalf("delivered refs = %v, want [1 2 3 4 5]", got)
 		}
 	})
 }

@@ -133,7 +133,7 @@ func (n *net) deliver() (count int) {
 	}
 }
 
-// run lets simulated time pass, and delivers messages all the time.
+// run advances simulated time, and delivers messages every millisecond.
 func (n *net) run(d time.Duration) {
 	for end := time.Now().Add(d); time.Now().Before(end); {
 		n.deliver()
@@ -164,7 +164,7 @@ func TestMineIsDeliveredElseOneHop(t *testing.T) {
 	theirs := keyIn(1, "x")
 	if !d[0].router.Owns(PartitionOf(isOwned)) || d[0].router.Owns(PartitionOf(theirs)) ||
 		!d[0].router.Owns(0) || d[0].router.Owns(Partitions) {
-		t.Fatal("who owns what")
+		t.Fatal("Owns: want true for partition 0, and false for partition 1 and for one out of range")
 	}
 	if err := errors.Join(d[0].router.Route(cast(isOwned, 1)), d[0].router.Route(cast(theirs, 2))); err != nil {
 		t.Fatal(err)
@@ -172,35 +172,35 @@ func TestMineIsDeliveredElseOneHop(t *testing.T) {
 
 	n.deliver()
 	if n.sent() != 1 || len(d[0].posts()) != 1 || len(d[1].posts()) != 1 {
-		t.Fatalf("%d sends, %d and %d posted", n.sent(), len(d[0].posts()), len(d[1].posts()))
+		t.Fatalf("sends = %d, posts = %d on a and %d on b; want 1 each", n.sent(), len(d[0].posts()), len(d[1].posts()))
 	}
 
 	e := d[1].posts()[0]
 	if e.Ref != 2 || e.Key != theirs || e.Partition != 1 || e.Term != 7 || e.Node != d[0].id || e.Hops != 0 {
-		t.Fatalf("arrived: %+v", e)
+		t.Fatalf("delivered envelope = %+v, want Ref 2, Partition 1, Term 7, Node a and Hops 0", e)
 	}
 }
 
 func TestRouteSaysWhatIsInTheWay(t *testing.T) {
 	_, d := newNet("a", "b")
 	if err := d[0].router.Route(cast("player/ann", 1)); !errors.Is(err, ErrNoOwner) {
-		t.Fatalf("without a table: %v", err)
+		t.Fatalf("Route without a table = %v, want ErrNoOwner", err)
 	}
 
 	d[0].router.Install(tableOf(1, d[0].id, d[1].id))
 	d[0].full = actor.ErrFull
 	d[0].down = ErrBusy
 	if err := d[0].router.Route(cast(keyIn(0, "x"), 1)); !errors.Is(err, actor.ErrFull) {
-		t.Fatalf("a full mailbox: %v", err)
+		t.Fatalf("Route to a full mailbox = %v, want ErrFull", err)
 	}
 	if err := d[0].router.Route(cast(keyIn(1, "x"), 1)); !errors.Is(err, ErrBusy) {
-		t.Fatalf("a full queue: %v", err)
+		t.Fatalf("Route to a full send queue = %v, want ErrBusy", err)
 	}
 	if err := d[0].router.ToNode(d[1].id, cast("", 1)); !errors.Is(err, ErrBusy) {
-		t.Fatalf("to a node: %v", err)
+		t.Fatalf("ToNode with a full send queue = %v, want ErrBusy", err)
 	}
 	if err := d[0].router.ToNode(d[0].id, cast("", 1)); err != nil || len(d[0].forNode()) != 1 {
-		t.Fatalf("to itself: %v, %d", err, len(d[0].forNode()))
+		t.Fatalf("ToNode(self) = %v with %d deliveries, want nil and 1", err, len(d[0].forNode()))
 	}
 }
 
@@ -213,7 +213,7 @@ func TestRouter_FullReceiverRejects(t *testing.T) {
 	_ = d[0].router.Route(cast(keyIn(1, "x"), 1))
 	n.deliver()
 	if len(d[1].refusals()) != 1 || !errors.Is(d[1].refusals()[0], actor.ErrFull) {
-		t.Fatalf("refused: %v", d[1].refusals())
+		t.Fatalf("rejections = %v, want one ErrFull", d[1].refusals())
 	}
 }
 
@@ -230,12 +230,12 @@ func TestHostileEnvelopesDoNoHarm(t *testing.T) {
 		}
 
 		if len(d[0].posts()) != 4 {
-			t.Fatalf("%d posted", len(d[0].posts()))
+			t.Fatalf("posts = %d, want 4", len(d[0].posts()))
 		}
 
 		for _, e := range d[0].posts() {
 			if e.Partition != 5 {
-				t.Fatalf("the wire chose partition %d", e.Partition)
+				t.Fatalf("Partition = %d, want 5, computed from the key", e.Partition)
 			}
 		}
 
@@ -246,7 +246,7 @@ func TestHostileEnvelopesDoNoHarm(t *testing.T) {
 			time.Sleep(time.Second)
 			synctest.Wait()
 			if len(d[0].posts()) != 4 || len(d[0].forNode()) != 0 || n.sent() != 0 || len(d[0].refusals()) != 0 {
-				t.Fatalf("moved with %s did something", name)
+				t.Fatalf("Moved with payload %q had an effect, want it ignored", name)
 			}
 		}
 	})
@@ -260,16 +260,16 @@ func TestStraysGoOnAtMostThreeTimes(t *testing.T) {
 		d[0].router.Reroute(e)
 	}
 	if n.sent() != maxHops || len(d[0].refusals()) != 0 {
-		t.Fatalf("%d sends, %d refused", n.sent(), len(d[0].refusals()))
+		t.Fatalf("sends = %d, rejections = %d; want %d and 0", n.sent(), len(d[0].refusals()), maxHops)
 	}
 
 	d[0].router.Reroute(e)
 	if n.sent() != maxHops || len(d[0].refusals()) != 1 || !errors.Is(d[0].refusals()[0], ErrNoOwner) {
-		t.Fatalf("%d sends, refused %v", n.sent(), d[0].refusals())
+		t.Fatalf("sends = %d, rejections = %v; want %d and one ErrNoOwner", n.sent(), d[0].refusals(), maxHops)
 	}
 }
 
-// Tables change under load, at a different time on each node. No answer may be lost without a refusal, and none may arrive twice.
+// Tables change under load, at a different time on each node. No reply may be lost without a rejection, and none may arrive twice.
 func TestChangingTablesLoseNothingSilently(t *testing.T) {
 	tier.InFakeTime(t, func(t *testing.T) {
 		n, d := newNet("a", "b", "c")
@@ -307,15 +307,15 @@ func TestChangingTablesLoseNothingSilently(t *testing.T) {
 
 		for ref, times := range seen {
 			if times != 1 {
-				t.Fatalf("message %d was delivered %d times", ref, times)
+				t.Fatalf("message %d was delivered %d times, want 1", ref, times)
 			}
 		}
 
 		if len(seen)+refused != sent {
-			t.Fatalf("%d delivered and %d refused of %d", len(seen), refused, sent)
+			t.Fatalf("%d delivered and %d rejected, want %d in total", len(seen), refused, sent)
 		}
 		if refused > sent/20 {
-			t.Fatalf("%d of %d refused", refused, sent)
+			t.Fatalf("%d of %d messages rejected, want at most 5 %%", refused, sent)
 		}
 	})
 }
@@ -326,7 +326,7 @@ func reply(key string, ref int) *envelope.Envelope {
 	return e
 }
 
-// On a second way a call or cast could fall behind later ones.
+// A rerouted call or cast could be overtaken by later ones.
 func TestCallsAndCastsTakeNoSecondWay(t *testing.T) {
 	n, d := newNet("a", "b")
 	r := d[0].router
@@ -334,6 +334,6 @@ func TestCallsAndCastsTakeNoSecondWay(t *testing.T) {
 	r.Reroute(cast("player/ann", 1))
 	r.Receive(d[1].id, cast("player/ann", 2))
 	if err := r.Route(&envelope.Envelope{Kind: envelope.Frames, Key: "player/ann", Term: 1}); err != nil || n.sent() != 0 {
-		t.Errorf("%d sends, %v", n.sent(), err)
+		t.Errorf("sends = %d, Route = %v; want 0 and nil", n.sent(), err)
 	}
 }

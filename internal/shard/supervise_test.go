@@ -45,15 +45,15 @@ func TestWorker_RestartKeepsEntities(t *testing.T) {
 				}
 				synctest.Wait()
 				if got := tr.get(tr.handled, "player/ann"); deaths.Load() != 0 || got != 1+20*(i+1) {
-					t.Fatalf("%d handled after death %d (%d to come)", got, i, deaths.Load())
+					t.Fatalf("handled = %d after crash %d, pending crashes = %d; want %d and 0", got, i, deaths.Load(), 1+20*(i+1))
 				}
 			}
 
 			if n := count(t, ws, "player/ann"); n != 61 || tr.get(tr.made, "player/ann") != 1 {
-				t.Fatalf("count %d, made %d times", n, tr.get(tr.made, "player/ann"))
+				t.Fatalf("count = %d, creations = %d; want 61 and 1", n, tr.get(tr.made, "player/ann"))
 			}
 			if l := tr.dead(); len(l) != 3 || l[0].Cause != "the loop dies" || len(tr.exhausted()) != 0 {
-				t.Fatalf("letters %+v, exhausted %v", l, tr.exhausted())
+				t.Fatalf("dead letters = %+v, exhausted workers = %v; want the 3 crashes and none", l, tr.exhausted())
 			}
 
 			restarts := uint64(0)
@@ -61,13 +61,13 @@ func TestWorker_RestartKeepsEntities(t *testing.T) {
 				restarts += st.Restarts
 			}
 			if restarts != 3 {
-				t.Fatalf("%d restarts", restarts)
+				t.Fatalf("Restarts = %d, want 3", restarts)
 			}
 		})
 	})
 }
 
-// A message that kills the worker in the middle of a batch is not tried again. The messages behind it are handled.
+// A message that kills the worker in the middle of a batch is not retried. The messages behind it are handled.
 func TestWorker_FatalMessageIsNotRetried(t *testing.T) {
 	tier.InFakeTime(t, func(t *testing.T) {
 		tr := newTrace()
@@ -88,12 +88,12 @@ func TestWorker_FatalMessageIsNotRetried(t *testing.T) {
 
 		synctest.Wait()
 		if tr.get(tr.handled, "player/ann") != 2 || tr.get(tr.handled, "player/bob") != 1 || len(tr.dead()) != 1 {
-			t.Fatalf("handled %v, %d letters", tr.handled, len(tr.dead()))
+			t.Fatalf("handled = %v, dead letters = %d; want 2 for ann, 1 for bob, and 1 dead letter", tr.handled, len(tr.dead()))
 		}
 	})
 }
 
-// A worker that dies repeatedly reports that, and pauses for longer each time. Its callers are refused during the pause. Then it continues.
+// A worker that crashes repeatedly reports it, and restarts with exponential backoff. Calls are rejected during the backoff.
 func TestWorker_CrashLoopBacksOff(t *testing.T) {
 	tier.InFakeTime(t, func(t *testing.T) {
 		tr := newTrace()
@@ -109,24 +109,24 @@ func TestWorker_CrashLoopBacksOff(t *testing.T) {
 		synctest.Wait()
 
 		if ends := tr.exhausted(); len(ends) != 1 || ends[0] != "0" {
-			t.Fatalf("exhausted: %v", ends)
+			t.Fatalf("exhausted workers = %v, want [0]", ends)
 		}
 		if r := tr.refusals(); len(r) > 1 || len(r) == 1 && !errors.Is(r[0].why, actor.ErrFull) {
-			t.Fatalf("refused: %+v", r)
+			t.Fatalf("rejections = %+v, want at most one, with ErrFull", r)
 		}
 		if err := ws.Post(asks("player/ann", 2)); !errors.Is(err, actor.ErrFull) {
-			t.Fatalf("a call while the worker rests: %v", err)
+			t.Fatalf("Post of a call during the backoff = %v, want ErrFull", err)
 		}
 
 		time.Sleep(time.Second + time.Millisecond)
 		if n := len(tr.exhausted()); n != 2 {
-			t.Fatalf("after a second it was tried %d times", n)
+			t.Fatalf("Exhausted calls after 1 s = %d, want 2", n)
 		}
 		for tr.get(tr.handled, "player/bob") == 0 && time.Since(start) < time.Minute {
 			time.Sleep(time.Millisecond)
 		}
 		if d := time.Since(start); d < 3*time.Second || d > 3*time.Second+10*time.Millisecond {
-			t.Fatalf("went on after %v, want 1 s + 2 s", d)
+			t.Fatalf("the worker resumed after %v, want 1 s + 2 s", d)
 		}
 		if err := ws.Post(asks("player/ann", 3)); err != nil {
 			t.Fatal(err)
@@ -134,8 +134,8 @@ func TestWorker_CrashLoopBacksOff(t *testing.T) {
 	})
 }
 
-// A handler that ends its goroutine (runtime.Goexit) counts as failed. Its caller is told, and a new goroutine continues, however often
-// that happens.
+// A handler that exits its goroutine (runtime.Goexit) counts as failed. Its caller gets an error, and a new goroutine continues, however
+// often that happens.
 func TestHandler_Goexit(t *testing.T) {
 	everyDispatch(t, func(t *testing.T, d Dispatch) {
 		tier.InFakeTime(t, func(t *testing.T) {
@@ -159,16 +159,16 @@ func TestHandler_Goexit(t *testing.T) {
 
 			synctest.Wait()
 			if n, l := count(t, ws, "player/ann"), tr.dead(); n != 10 || len(l) != 1 || l[0].Cause != "a handler ended its goroutine" {
-				t.Fatalf("count %d, letters %+v", n, l)
+				t.Fatalf("count = %d, dead letters = %+v; want 10 and one for the Goexit", n, l)
 			}
 			if r := tr.refusals(); len(r) != 1 || r[0].ref != 13 || r[0].why != ErrPanic {
-				t.Errorf("its caller was told %+v", r)
+				t.Errorf("rejections = %+v, want only ErrPanic for ref 13", r)
 			}
 		})
 	})
 }
 
-// The same happens when an entity is woken. The entity is replaced, and this does not count as a death of the worker.
+// A timer handler calls runtime.Goexit. The entity is replaced, and this does not count as a crash of the worker.
 func TestTimer_Goexit(t *testing.T) {
 	everyDispatch(t, func(t *testing.T, d Dispatch) {
 		tier.InFakeTime(t, func(t *testing.T) {
@@ -181,16 +181,16 @@ func TestTimer_Goexit(t *testing.T) {
 			time.Sleep(2 * time.Second)
 			synctest.Wait()
 			if l := tr.dead(); len(l) != 1 || l[0].Key != "player/ann" || tr.get(tr.made, "player/ann") != 2 {
-				t.Errorf("made %d times, letters %+v", tr.get(tr.made, "player/ann"), l)
+				t.Errorf("creations = %d, dead letters = %+v; want 2 and one for player/ann", tr.get(tr.made, "player/ann"), l)
 			}
 			if n := count(t, ws, "player/ann"); n != 1 {
-				t.Errorf("count %d", n)
+				t.Errorf("count = %d, want 1", n)
 			}
 		})
 	})
 }
 
-// Close does not wait for the end of a worker's pause.
+// Close does not wait for a worker's restart backoff.
 func TestCloseEndsARest(t *testing.T) {
 	tier.InFakeTime(t, func(t *testing.T) {
 		tr := newTrace()
@@ -203,7 +203,7 @@ func TestCloseEndsARest(t *testing.T) {
 		start := time.Now()
 		ws.Close()
 		if time.Since(start) != 0 || tr.get(tr.handled, "player/ann") != 1 {
-			t.Fatalf("closed after %v, handled %d", time.Since(start), tr.get(tr.handled, "player/ann"))
+			t.Fatalf("Close took %v, handled = %d; want 0s and 1", time.Since(start), tr.get(tr.handled, "player/ann"))
 		}
 	})
 }

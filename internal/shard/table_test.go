@@ -8,17 +8,17 @@ func TestTable_MissingHasNoOwner(t *testing.T) {
 	full := tableOf(1, id("a", 1))
 	for _, partition := range []uint16{Partitions, Partitions + 1, None} {
 		if _, ok := full.OwnerOf(partition); ok {
-			t.Errorf("somebody owns partition %d", partition)
+			t.Errorf("OwnerOf(%d) = true for a partition out of range, want false", partition)
 		}
 	}
 
 	if n, ok := full.OwnerOf(Partitions - 1); !ok || n.Name != "a" {
-		t.Errorf("the last partition: %v %v", n, ok)
+		t.Errorf("OwnerOf(the last partition) = %v, %v; want a, true", n, ok)
 	}
 
 	for p := range uint16(Partitions) {
 		if _, ok := Empty().OwnerOf(p); ok {
-			t.Fatalf("somebody owns partition %d of the empty table", p)
+			t.Fatalf("OwnerOf(%d) = true in the empty table, want false", p)
 		}
 	}
 }
@@ -26,7 +26,7 @@ func TestTable_MissingHasNoOwner(t *testing.T) {
 func TestDegraded(t *testing.T) {
 	two := func() *Table { return tableOf(1, id("a", 1), id("b", 2)) }
 	if two().IsDegraded() || tableOf(1, id("a", 1)).IsDegraded() {
-		t.Error("a full table is degraded")
+		t.Error("IsDegraded = true for a complete table, want false")
 	}
 
 	missing := two()
@@ -35,6 +35,6 @@ func TestDegraded(t *testing.T) {
 	bare.WantCopies = 2
 
 	if !missing.IsDegraded() || !bare.IsDegraded() {
-		t.Error("a table with a node missing, or too few nodes for its copies, is not degraded")
+		t.Error("IsDegraded = false with a missing node or too few copies, want true")
 	}
 }

@@ -26,7 +26,7 @@ func sleepy(_ *Worker, _ *probe, e *envelope.Envelope) {
 }
 
 // A handler that blocks is reported once at each level. Every report has the key of its entity, and the first one also has the stack.
-// Callers that wait for the worker are refused, even if their messages are already in its batch. Casts and tasks are kept. Other workers
+// Callers that wait for the worker are rejected, even if their messages are already in its batch. Casts and tasks are kept. Other workers
 // continue.
 func TestWatchdog_ReportsBlockedHandlerAndRejectsCalls(t *testing.T) {
 	everyDispatch(t, func(t *testing.T, d Dispatch) {
@@ -41,7 +41,7 @@ func TestWatchdog_ReportsBlockedHandlerAndRejectsCalls(t *testing.T) {
 			block.Topic = "bad:"
 			block.Event = "block"
 
-			_ = ws.Post(asks("player/ann", 0)) // a batch for all of them
+			_ = ws.Post(asks("player/ann", 0)) // the following messages join the same batch
 			_ = ws.Post(block)
 			for range 3 {
 				_ = ws.Post(asks("player/ann", 1))
@@ -49,24 +49,24 @@ func TestWatchdog_ReportsBlockedHandlerAndRejectsCalls(t *testing.T) {
 
 			_ = ws.Post(message("player/ann"))
 			time.Sleep(500 * time.Millisecond)
-			_ = ws.Post(asks("player/ann", 2)) // into the mailbox
+			_ = ws.Post(asks("player/ann", 2)) // this one waits in the mailbox
 			time.Sleep(time.Second)
 
 			if r := tr.refusals(); len(r) != 4 || r[0].ref != 1 || r[3].ref != 2 || !errors.Is(r[0].why, actor.ErrFull) ||
 				r[3].at.Sub(start) > actor.StuckAfter+4*watchInterval {
-				t.Fatalf("refused: %+v", r)
+				t.Fatalf("rejections = %+v, want ErrFull for the 4 waiting calls soon after StuckAfter", r)
 			}
 			if err := ws.Post(asks("player/ann", 3)); !errors.Is(err, actor.ErrFull) {
-				t.Fatalf("a call to a worker that is stuck: %v", err)
+				t.Fatalf("Post of a call to a stuck worker = %v, want ErrFull", err)
 			}
 			if err := ws.Post(message("player/ann")); err != nil {
-				t.Fatalf("a cast: %v", err)
+				t.Fatalf("Post of a cast to a stuck worker = %v, want nil", err)
 			}
 
 			st := stuck(ws)
 			if st == nil || st.Level != actor.Stuck || st.Key != "player/ann" || st.What != "call bad: block" || !st.Refusing ||
 				st.For < time.Second {
-				t.Fatalf("status %+v", st)
+				t.Fatalf("Status = %+v, want stuck in player/ann's call for at least 1 s, and rejecting calls", st)
 			}
 
 			other := asks(keyIn(PartitionOf("player/ann")+1, "bob"), 0)
@@ -74,44 +74,44 @@ func TestWatchdog_ReportsBlockedHandlerAndRejectsCalls(t *testing.T) {
 				_ = ws.Post(other)
 				synctest.Wait()
 				if tr.get(tr.handled, other.Key) != 1 {
-					t.Error("another worker does not go on")
+					t.Error("the stuck worker blocked a call to another worker")
 				}
 			}
 
 			time.Sleep(10 * time.Second)
 			if r := tr.refusals(); len(r) != 5 || r[4].ref != 15_000 || !errors.Is(r[4].why, ErrNoOwner) {
-				t.Fatalf("after ten seconds refused: %+v", r)
+				t.Fatalf("rejections after 10 s = %+v, want a fifth: ErrNoOwner for the blocking call", r)
 			}
 
 			time.Sleep(10 * time.Second)
-			if n := count(t, ws, "player/ann"); n != 4 { // 0, block, two casts
-				t.Errorf("count %d", n)
+			if n := count(t, ws, "player/ann"); n != 4 { // the first call, the blocking call and two casts
+				t.Errorf("count = %d, want 4", n)
 			}
 			if stuck(ws) != nil {
-				t.Error("still shown as stuck")
+				t.Error("Status still reports a stuck worker after the handler returned")
 			}
 			if err := ws.Post(asks("player/ann", 0)); err != nil {
-				t.Errorf("a call afterwards: %v", err)
+				t.Errorf("Post after the handler returned = %v, want nil", err)
 			}
 
 			var levels []string
 			for i, l := range tr.late() {
 				levels = append(levels, l.Level.String())
 				if l.Key != "player/ann" || (l.Stack != "") != (i == 0) {
-					t.Errorf("told %+v", l)
+					t.Errorf("report = %+v, want key player/ann, and a stack only in the first report", l)
 				}
 			}
 
 			if got := strings.Join(levels, " "); got != "slow stuck blocked fine" {
-				t.Fatalf("told %s", got)
+				t.Fatalf("reported levels = %q, want slow stuck blocked fine", got)
 			}
 
 			first, last := tr.late()[0], tr.late()[3]
 			if !strings.Contains(first.Stack, "sleepy") || first.For < actor.SlowAfter-watchInterval || first.For > actor.SlowAfter {
-				t.Errorf("told at %v, with the stack\n%s", first.For, first.Stack)
+				t.Errorf("first report after %v, want about SlowAfter and sleepy in the stack:\n%s", first.For, first.Stack)
 			}
 			if last.For < 15*time.Second-watchInterval || last.For > 15*time.Second+watchInterval {
-				t.Errorf("it lasted %v", last.For)
+				t.Errorf("reported duration = %v, want about 15 s", last.For)
 			}
 		})
 	})
@@ -149,7 +149,7 @@ func TestWatchdog_MissesNoSlowHandler(t *testing.T) {
 					levels = append(levels, l.Level.String())
 				}
 				if got := strings.Join(levels, " "); got != c.told {
-					t.Errorf("of %v, begun %v after a second: told %q, want %q", c.lasts, phase, got, c.told)
+					t.Errorf("handler of %v at phase %v: reported levels = %q, want %q", c.lasts, phase, got, c.told)
 				}
 			}
 		}
@@ -168,7 +168,7 @@ func TestWatchdog_IgnoresLongBatch(t *testing.T) {
 		}
 		time.Sleep(time.Minute)
 		if l := tr.late(); len(l) != 0 || len(tr.refusals()) != 0 || tr.all(tr.handled) != 100 {
-			t.Fatalf("told %+v, refused %v, handled %d", l, tr.refusals(), tr.all(tr.handled))
+			t.Fatalf("reports = %+v, rejections = %v, handled = %d; want none, none and 100", l, tr.refusals(), tr.all(tr.handled))
 		}
 	})
 }
@@ -187,12 +187,12 @@ func TestBlockedTimersAndTasks(t *testing.T) {
 		time.Sleep(2 * time.Second)
 		l := tr.late()
 		if len(l) != 4 || l[0].Key != "player/ann" || l[0].What != "wake" || l[2].What != "task" || l[3].Level != actor.Fine {
-			t.Fatalf("told %+v", l)
+			t.Fatalf("reports = %+v, want two for ann's wake-up, then two for the task", l)
 		}
 	})
 }
 
-// The process is stopped for eight seconds while a handler runs. The handler must not be reported as slow.
+// The process is stopped for eight seconds while a handler runs. The handler must not be reported as stuck.
 func TestWatchdog_IgnoresPausedProcess(t *testing.T) {
 	tier.InFakeTime(t, func(t *testing.T) {
 		tr := newTrace()
@@ -208,7 +208,7 @@ func TestWatchdog_IgnoresPausedProcess(t *testing.T) {
 			d.checkWorker(d.clock, w)
 		}
 		if l := tr.late(); len(l) != 1 || l[0].Level != actor.Slow || l[0].For != 4*watchInterval {
-			t.Fatalf("told %+v", l)
+			t.Fatalf("reports = %+v, want one of level slow, for %v", l, 4*watchInterval)
 		}
 	})
 }
@@ -238,10 +238,10 @@ func TestStacksAreLimited(t *testing.T) {
 		}
 
 		if told != 20 || stacks != 1 {
-			t.Fatalf("%d told, %d stacks", told, stacks)
+			t.Fatalf("slow reports = %d, stacks = %d; want 20 and 1", told, stacks)
 		}
-		if list := ws.Status(); len(list) != 1 { // of the workers of single entities it lists only slow ones
-			t.Fatalf("workers are still seen at something: %+v", list)
+		if list := ws.Status(); len(list) != 1 { // Status lists a per-player worker only while it is slow
+			t.Fatalf("Status = %+v, want no per-player workers", list)
 		}
 	})
 }

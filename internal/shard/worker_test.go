@@ -39,19 +39,20 @@ func TestPanic_FailsOneMessage(t *testing.T) {
 		}
 
 		if ann, bob := count(t, ws, "player/ann"), count(t, ws, "player/bob"); ann != 1<<20+1 || bob != 2 {
-			t.Fatalf("ann %d, bob %d", ann, bob)
+			t.Fatalf("counts = %d for ann and %d for bob, want %d and 2", ann, bob, 1<<20+1)
 		}
 
 		l := tr.dead()
 		if len(l) != 1 || l[0].Key != "player/ann" || l[0].What != "cast chat:lobby say" || l[0].Cause != "thirteen" ||
 			!strings.Contains(l[0].Stack, "panicAt") || l[0].At.IsZero() {
-			t.Fatalf("dead letters: %+v", l)
+			t.Fatalf("dead letters = %+v, want one for ann's cast, with cause, stack and time", l)
 		}
 		if tr.get(tr.moved, "player/ann") != 1 || tr.get(tr.made, "player/ann") != 2 || tr.all(tr.left) != 0 {
-			t.Fatalf("moved %v made %v left %v", tr.moved, tr.made, tr.left)
+			t.Fatalf("moved = %v, created = %v, evicted = %v; want ann moved once and created twice, and no eviction",
+				tr.moved, tr.made, tr.left)
 		}
 		if n, _ := ws.Entities(); n != 2 {
-			t.Fatalf("%d entities", n)
+			t.Fatalf("Entities = %d, want 2", n)
 		}
 	})
 }
@@ -71,11 +72,11 @@ func TestEntity_DroppedIfRebuildFails(t *testing.T) {
 			bad.Ref = 13
 			_ = ws.Post(bad)
 			if n := count(t, ws, "player/ann"); n != -1 {
-				t.Fatalf("still there, count %d", n)
+				t.Fatalf("count = %d, want -1 (entity dropped)", n)
 			}
 			_ = ws.Post(message("player/ann"))
 			if n := count(t, ws, "player/ann"); n != 1 {
-				t.Fatalf("a new one counts %d", n)
+				t.Fatalf("count of the new entity = %d, want 1", n)
 			}
 		})
 	}
@@ -90,7 +91,7 @@ func TestEntity_DroppedIfRebuildFails(t *testing.T) {
 		bad.Ref = 13
 		_ = ws.Post(bad)
 		if n := count(t, ws, "player/ann"); n != 1<<20 {
-			t.Fatalf("what cannot be saved is not thrown away; count %d", n)
+			t.Fatalf("count = %d, want %d: an entity whose snapshot fails must stay in memory", n, 1<<20)
 		}
 	})
 }
@@ -117,18 +118,18 @@ func TestPanicsOutsideOfEntitiesHarmNobody(t *testing.T) {
 		select {
 		case <-done:
 		case <-time.After(waitFor):
-			t.Fatal("Each never ended")
+			t.Fatal("Each did not finish after its callback panicked")
 		}
 
 		_ = ws.Post(message("player/ann"))
 		if n := count(t, ws, "player/ann"); n != 2 {
-			t.Fatalf("count %d", n)
+			t.Fatalf("count = %d, want 2", n)
 		}
 		if n := count(t, ws, "chat/bad"); n != -1 {
-			t.Fatalf("an entity that could not be made is there: %d", n)
+			t.Fatalf("count after a constructor panic = %d, want -1 (no entity)", n)
 		}
 		if n := len(tr.dead()); n < 4 {
-			t.Fatalf("%d dead letters", n)
+			t.Fatalf("dead letters = %d, want at least 4", n)
 		}
 	})
 }
@@ -190,7 +191,7 @@ func TestWakeIsAskedForAgainEachTime(t *testing.T) {
 				w.WakeAt(w.Now().Add(time.Second))
 			}
 			if len(w.wakes) > 1 {
-				t.Errorf("%d wake-ups wait for one entity", len(w.wakes))
+				t.Errorf("pending wake-ups of one entity = %d, want at most 1", len(w.wakes))
 			}
 		}
 
@@ -201,12 +202,12 @@ func TestWakeIsAskedForAgainEachTime(t *testing.T) {
 		time.Sleep(2 * time.Hour)
 		synctest.Wait()
 		if len(list) != 1000 {
-			t.Fatalf("woken %d times", len(list))
+			t.Fatalf("wake-ups = %d, want 1000", len(list))
 		}
 
 		for i, at := range list {
 			if want := time.Duration(i+1) * time.Second; at != want {
-				t.Fatalf("wake %d at %v", i, at)
+				t.Fatalf("wake-up %d at %v, want %v", i, at, want)
 			}
 		}
 	})
@@ -226,12 +227,12 @@ func TestWake_InPastDoesNotSpin(t *testing.T) {
 		time.Sleep(time.Second)
 		synctest.Wait()
 		if got := n.Load(); got < 900 || got > 1001 {
-			t.Fatalf("woken %d times in a second", got)
+			t.Fatalf("wake-ups in 1 s = %d, want 900 to 1001", got)
 		}
 
 		_ = ws.Post(message("player/bob"))
 		if c := count(t, ws, "player/bob"); c != 1 {
-			t.Fatalf("count %d", c)
+			t.Fatalf("bob's count = %d, want 1", c)
 		}
 	})
 }
@@ -249,7 +250,7 @@ func TestWake_PanicDoesNotLoop(t *testing.T) {
 			time.Sleep(time.Second)
 		}
 		if n := len(tr.dead()); n < 8 || n > 11 { // of 10 messages at most two arrive during a quarantine, and one wake-up follows it
-			t.Fatalf("%d dead letters of 10 wake-ups", n)
+			t.Fatalf("dead letters for 10 wake-ups = %d, want 8 to 11", n)
 		}
 	})
 }
@@ -272,10 +273,10 @@ func TestTellWakesTheRightEntity(t *testing.T) {
 		synctest.Wait()
 
 		if len(woken) != 1 || woken[0] != "player/ann" {
-			t.Fatalf("woken: %v", woken)
+			t.Fatalf("woken entities = %v, want [player/ann]", woken)
 		}
 		if l := tr.dead(); len(l) != 1 || l[0].Key != "" {
-			t.Fatalf("a wake-up for nobody is a mistake: %+v", l)
+			t.Fatalf("dead letters = %+v, want one for WakeAt without an entity", l)
 		}
 	})
 }
@@ -294,7 +295,7 @@ func TestWake_SkipsRemovedEntity(t *testing.T) {
 		time.Sleep(2 * time.Hour)
 		synctest.Wait()
 		if tr.get(tr.left, "player/ann") != 1 || len(*list) != 0 {
-			t.Fatalf("left %v, woken %v", tr.left, *list)
+			t.Fatalf("evicted = %v, wake-ups = %v; want player/ann and none", tr.left, *list)
 		}
 	})
 }

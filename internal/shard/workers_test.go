@@ -51,12 +51,12 @@ func TestOrderPerSenderAndKey(t *testing.T) {
 		wg.Wait()
 		ws.Close()
 		if wrong.Load() != 0 || tr.all(tr.handled) != senders*keys*each {
-			t.Fatalf("%d out of order, %d of %d handled", wrong.Load(), tr.all(tr.handled), senders*keys*each)
+			t.Fatalf("out of order = %d, handled = %d; want 0 and %d", wrong.Load(), tr.all(tr.handled), senders*keys*each)
 		}
 	})
 }
 
-// The queue of a blocked receiver is bounded at 1,024 messages. Further senders are refused immediately, and other receivers continue.
+// The queue of a blocked receiver is bounded at 1,024 messages. Further senders are rejected immediately, and other receivers continue.
 func TestFullReceiver_NeverBlocksSender(t *testing.T) {
 	everyDispatch(t, func(t *testing.T, d Dispatch) {
 		tr := newTrace()
@@ -73,7 +73,7 @@ func TestFullReceiver_NeverBlocksSender(t *testing.T) {
 		}
 
 		<-entered
-		taken := 1 // the message in hand counts as waiting
+		taken := 1 // the running message counts against the quota
 		var err error
 		for err == nil {
 			if err = ws.Post(message("player/stuck")); err == nil {
@@ -82,22 +82,22 @@ func TestFullReceiver_NeverBlocksSender(t *testing.T) {
 		}
 
 		if !errors.Is(err, actor.ErrFull) || taken != actor.PerReceiver {
-			t.Fatalf("%d taken, then %v", taken, err)
+			t.Fatalf("Post accepted %d messages, then returned %v; want %d, then ErrFull", taken, err, actor.PerReceiver)
 		}
 		if err := ws.Post(message("player/other")); err != nil {
-			t.Fatalf("another receiver: %v", err)
+			t.Fatalf("Post to another receiver = %v, want nil", err)
 		}
 		if err := ws.WithEntity("player/stuck", func(*Worker, Entity) {}); err != nil {
-			t.Fatalf("the node's own: %v", err)
+			t.Fatalf("WithEntity on a full receiver = %v, want nil", err)
 		}
 		if err := ws.WithEntitySync("player/stuck", time.Millisecond, func(*Worker, Entity) {}); err == nil {
-			t.Fatal("Do came back from a stuck worker")
+			t.Fatal("WithEntitySync on a stuck worker = nil, want a timeout")
 		}
 
 		close(release)
 		ws.Close()
 		if n := tr.get(tr.handled, "player/stuck"); n != taken {
-			t.Fatalf("%d handled of %d taken", n, taken)
+			t.Fatalf("handled messages = %d, want %d", n, taken)
 		}
 	})
 }
@@ -109,7 +109,7 @@ func TestPostCopies(t *testing.T) {
 		tr.handle = func(_ *Worker, p *probe, e *envelope.Envelope) {
 			got = append(got, p.key+"="+string(e.Payload))
 			if p.key != e.Key {
-				t.Errorf("the entity is %s, the message is for %s", p.key, e.Key)
+				t.Errorf("entity %s received a message for %s", p.key, e.Key)
 			}
 		}
 
@@ -127,7 +127,7 @@ func TestPostCopies(t *testing.T) {
 
 		ws.Close()
 		if want := []string{"player/ann=0", "player/ann=1", "player/ann=2", "player/ann=3", "player/ann=4"}; !slices.Equal(got, want) {
-			t.Fatalf("got %v", got)
+			t.Fatalf("handled = %v, want %v", got, want)
 		}
 	})
 }
@@ -146,41 +146,41 @@ func TestCloseDrainsAndRefuses(t *testing.T) {
 		}
 
 		if n, waiting := ws.Entities(); n > 7 || waiting > 200 {
-			t.Fatalf("%d entities, %d waiting", n, waiting)
+			t.Fatalf("Entities = %d, %d; want at most 7 entities and 200 queued messages", n, waiting)
 		}
 
 		closed := make(chan struct{})
 		go func() { ws.Close(); close(closed) }()
-		testkit.Await(t, "Close refuses", func() bool { return errors.Is(ws.Post(message("player/new")), actor.ErrClosed) })
+		testkit.Await(t, "Post returns ErrClosed", func() bool { return errors.Is(ws.Post(message("player/new")), actor.ErrClosed) })
 
 		select {
 		case <-closed:
-			t.Fatal("Close did not wait for what waited")
+			t.Fatal("Close returned before the queued messages were handled")
 		default:
 		}
 
 		close(gate)
 		<-closed
 		if n := tr.all(tr.handled) - tr.get(tr.handled, "player/new"); n != 200 {
-			t.Fatalf("%d of 200 handled", n)
+			t.Fatalf("handled messages = %d, want 200", n)
 		}
 		if tr.all(tr.left) != 0 {
-			t.Fatal("the end of the node is no idleness: Left would drop the states on the copies")
+			t.Fatal("Close called OnEvicted, which would drop the state on the copies")
 		}
 		if err := ws.WithEntity("player/x", func(*Worker, Entity) {}); !errors.Is(err, actor.ErrClosed) {
-			t.Fatalf("Tell: %v", err)
+			t.Fatalf("WithEntity after Close = %v, want ErrClosed", err)
 		}
 		if err := ws.WithEntitySync("player/x", waitFor, func(*Worker, Entity) {}); !errors.Is(err, actor.ErrClosed) {
-			t.Fatalf("Do: %v", err)
+			t.Fatalf("WithEntitySync after Close = %v, want ErrClosed", err)
 		}
 		if err := ws.Restore("player/x", state.Sections{}); !errors.Is(err, actor.ErrClosed) {
-			t.Fatalf("Restore: %v", err)
+			t.Fatalf("Restore after Close = %v, want ErrClosed", err)
 		}
 
 		done := 0
 		ws.Each(func(*Worker) { t.Error("Each ran after Close") }, func() { done++ })
 		if done != 1 {
-			t.Fatalf("done was called %d times", done)
+			t.Fatalf("done was called %d times, want 1", done)
 		}
 	})
 }
@@ -254,7 +254,7 @@ func TestTellDoRestore(t *testing.T) {
 		defer ws.Close()
 
 		if n := count(t, ws, "player/ann"); n != -1 || tr.all(tr.made) != 0 {
-			t.Fatalf("to look made an entity: %d", n)
+			t.Fatalf("WithEntitySync created an entity: count = %d, want -1", n)
 		}
 		if err := ws.Restore("player/ann", state.Sections{"count": []byte("41")}); err != nil {
 			t.Fatal(err)
@@ -266,13 +266,13 @@ func TestTellDoRestore(t *testing.T) {
 			t.Fatal(err)
 		}
 		if n := count(t, ws, "player/ann"); n != 42 {
-			t.Fatalf("count %d, want 42", n)
+			t.Fatalf("count = %d, want 42", n)
 		}
 		if err := ws.WithEntitySync("player/ann", waitFor, func(*Worker, Entity) { panic("look") }); !errors.Is(err, ErrPanic) {
-			t.Fatalf("Do with a panic: %v", err)
+			t.Fatalf("WithEntitySync with a panic = %v, want ErrPanic", err)
 		}
 		if n := count(t, ws, "player/ann"); n != 42 {
-			t.Fatalf("after the panic: count %d, want 42", n)
+			t.Fatalf("count after the panic = %d, want 42", n)
 		}
 	})
 }
@@ -305,7 +305,7 @@ func TestRebaseGivesAwayWhatMoved(t *testing.T) {
 				func(key string, partition uint16, whole *state.Change) {
 					s := state.Sections{}
 					if err := s.Apply(whole.Append(nil)); err != nil || partition != 2 {
-						t.Errorf("given %s of %d: %v", key, partition, err)
+						t.Errorf("released %s: partition = %d, Apply = %v; want 2 and nil", key, partition, err)
 					}
 					mu.Lock()
 					defer mu.Unlock()
@@ -315,13 +315,13 @@ func TestRebaseGivesAwayWhatMoved(t *testing.T) {
 
 		<-done
 		if len(given) != 1 || given[goes] != "2" {
-			t.Fatalf("given: %v", given)
+			t.Fatalf("released states = %v, want only %s with count 2", given, goes)
 		}
 		if n, _ := ws.Entities(); n != 1 || count(t, ws, stays) != 1 {
-			t.Fatalf("%d entities left", n)
+			t.Fatalf("Entities = %d, want only %s, with count 1", n, stays)
 		}
 		if tr.get(tr.rebased, stays) != 1 || tr.get(tr.moved, goes) != 1 || tr.get(tr.moved, empty) != 1 || tr.all(tr.left) != 0 {
-			t.Fatalf("rebased %v moved %v left %v", tr.rebased, tr.moved, tr.left)
+			t.Fatalf("OnTableChanged = %v, OnMoved = %v, OnEvicted = %v; want 1, 2 and 0 entities", tr.rebased, tr.moved, tr.left)
 		}
 	})
 }
@@ -336,7 +336,7 @@ func TestEntity_NotCreatedOnNonOwner(t *testing.T) {
 
 		o.Reroute = func(e *envelope.Envelope) {
 			if e.Partition != 2 || e.Ref != 9 {
-				t.Errorf("stray: %+v", e)
+				t.Errorf("rerouted envelope = %+v, want Partition 2 and Ref 9", e)
 			}
 			strays.Add(1)
 		}
@@ -353,7 +353,7 @@ func TestEntity_NotCreatedOnNonOwner(t *testing.T) {
 
 		ws.Close()
 		if strays.Load() != 1 || tr.all(tr.made) != 1 {
-			t.Fatalf("%d strays, made %v", strays.Load(), tr.made)
+			t.Fatalf("rerouted = %d, created = %v; want one of each", strays.Load(), tr.made)
 		}
 	})
 }
@@ -374,7 +374,7 @@ func TestPostDoesNotAllocate(t *testing.T) {
 		<-gate
 	})
 	if n >= 1 { // the garbage collector may empty the pool
-		t.Fatalf("%v allocations", n)
+		t.Fatalf("allocations per Post = %v, want 0", n)
 	}
 }
 
@@ -403,7 +403,7 @@ func BenchmarkPost(b *testing.B) {
 	}
 }
 
-// An entity at rest learns only of tables with other nodes, until it runs again.
+// Until it runs again, an idle entity is notified only of tables that change the set of nodes.
 func TestMovesLeaveAnEntityAtRestAlone(t *testing.T) {
 	tr := newTrace()
 	tr.handle = func(_ *Worker, p *probe, e *envelope.Envelope) { p.quiet = e.Flags != 0 }
@@ -431,7 +431,7 @@ func TestMovesLeaveAnEntityAtRestAlone(t *testing.T) {
 			told++
 		}
 		if got := tr.get(tr.rebased, "ann"); got != told {
-			t.Fatalf("after table %d the entity knows of %d, want %d", i, got, told)
+			t.Fatalf("after table %d: OnTableChanged calls = %d, want %d", i, got, told)
 		}
 	}
 }

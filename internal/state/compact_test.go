@@ -18,6 +18,6 @@ func TestCompactKeepsTheLastEditOfEachSection(t *testing.T) {
 
 	got.Compact()
 	if !bytes.Equal(got.Append(nil), want.Append(nil)) {
-		t.Errorf("got %v, want %v", got.Edits(), want.Edits())
+		t.Errorf("Edits after Compact = %v, want %v", got.Edits(), want.Edits())
 	}
 }

@@ -11,7 +11,7 @@ import (
 	"gamed/internal/testkit/tier"
 )
 
-// Sections and pieces have any length. The pieces applied in order make the same state. None is much longer than requested.
+// For any section and piece size, applying the pieces in order rebuilds the state. No piece is much longer than requested.
 func TestPiecesMakeTheState(t *testing.T) {
 	tier.SeedRapid(t)
 	rapid.Check(t, func(t *rapid.T) {
@@ -33,15 +33,15 @@ func TestPiecesMakeTheState(t *testing.T) {
 				t.Fatal(err)
 			}
 			if len(b) > size+64 {
-				t.Fatalf("a piece of %d bytes, asked for %d", len(b), size)
+				t.Fatalf("piece size = %d bytes, want at most %d + 64", len(b), size)
 			}
 		}
 
 		if !maps.EqualFunc(got.Sections(), want, bytes.Equal) {
-			t.Fatalf("made %v of %v", got, want)
+			t.Fatalf("rebuilt state = %v, want %v", got, want)
 		}
 		if !maps.EqualFunc(c.Sections(), want, bytes.Equal) {
-			t.Fatal("the sections of a change are others")
+			t.Fatal("Change.Sections differs from the sections that were put")
 		}
 	})
 }
@@ -61,7 +61,7 @@ func TestPiece_PreservesEarlierBytes(t *testing.T) {
 			t.Fatal(err)
 		}
 		if !bytes.Equal(before, was) {
-			t.Fatal("written over")
+			t.Fatal("Apply overwrote the bytes of the previous state")
 		}
 	}
 }

@@ -41,7 +41,7 @@ func TestPatchesGiveTheFollowerTheSameState(t *testing.T) {
 			value = next
 		}
 		if err := follow(s, &c); err != nil || !bytes.Equal(s["g"], value) || len(s) != 1 || !bytes.Equal(c.Sections()["g"], value) {
-			t.Fatalf("%v: %q, want %q", err, s, value)
+			t.Fatalf("follower: err = %v, state = %q; want only section g = %q", err, s, value)
 		}
 	})
 }
@@ -62,7 +62,8 @@ func TestPatch_SizeScalesWithChange(t *testing.T) {
 		var c Change
 		c.Replace("g", things(0), things(moved))
 		if len(c.AppendPatched(nil)) > limit {
-			t.Errorf("%d of 500 things in %d bytes have moved: %d bytes", moved, len(things(0)), len(c.AppendPatched(nil)))
+			t.Errorf("%d of 500 objects changed in %d bytes: patch = %d bytes, want at most %d",
+				moved, len(things(0)), len(c.AppendPatched(nil)), limit)
 		}
 	}
 }
@@ -72,7 +73,7 @@ func TestPatch_RejectsWrongBase(t *testing.T) {
 	c.Replace("g", things(0), things(1))
 	for _, other := range [][]byte{nil, things(2)} {
 		if s := (Sections{"g": other}); follow(s, &c) == nil || !bytes.Equal(s["g"], other) {
-			t.Errorf("applied to %d other bytes", len(other))
+			t.Errorf("the patch was applied to a wrong base of %d bytes, want an error and no change", len(other))
 		}
 	}
 }
@@ -87,7 +88,7 @@ func TestPacked_StaysPackedAfterPatch(t *testing.T) {
 			t.Fatalf("%d bytes: the patch was not applied: %v", size, err)
 		}
 		if p.large != nil {
-			t.Errorf("a state of %d bytes has become a map", size)
+			t.Errorf("a state of %d bytes has become a map, want it packed", size)
 		}
 	}
 }

@@ -53,14 +53,14 @@ func TestChangesModel(t *testing.T) {
 			},
 			"": func(t *rapid.T) {
 				if !maps.EqualFunc(got, want, bytes.Equal) {
-					t.Fatalf("got %v, want %v", got, want)
+					t.Fatalf("Sections = %v, want %v", got, want)
 				}
 				if !maps.EqualFunc(packed.Sections(), want, bytes.Equal) || packed.IsEmpty() != (len(want) == 0) {
-					t.Fatalf("packed %v, want %v", packed.Sections(), want)
+					t.Fatalf("Packed.Sections = %v, want %v", packed.Sections(), want)
 				}
 				for name, v := range got {
 					if v == nil || packed.Get(name) == nil {
-						t.Fatalf("section %q is nil: it looks as if it were not there", name)
+						t.Fatalf("section %q = nil, want non-nil: nil means that it is missing", name)
 					}
 				}
 			},
@@ -76,29 +76,29 @@ func TestCopy_UpdatedInPlace(t *testing.T) {
 	b := c.Append(nil)
 	packed := Pack(Sections{"s": make([]byte, 80), "a/1": {1}})
 	if n := testing.AllocsPerRun(100, func() { _ = packed.Apply(b) }); n != 0 || packed.large != nil {
-		t.Fatalf("%v allocations, %d sections in a map", n, len(packed.large))
+		t.Fatalf("Apply: allocations = %v, unpacked sections = %d; want 0 and 0", n, len(packed.large))
 	}
 }
 
 func TestChange_IsReused(t *testing.T) {
 	var c Change
 	if !c.Empty() {
-		t.Fatal("a new change is not empty")
+		t.Fatal("Empty = false for a new change, want true")
 	}
 
 	c.Put("big", make([]byte, 2<<20))
 	if c.Empty() {
-		t.Fatal("empty with a put")
+		t.Fatal("Empty = true after Put, want false")
 	}
 
 	c.Reset()
 	if !c.Empty() || cap(c.pairs) != 0 {
-		t.Fatalf("after Reset: %d bytes are kept", cap(c.pairs))
+		t.Fatalf("capacity after Reset = %d bytes, want 0 and an empty change", cap(c.pairs))
 	}
 
 	c.Delete("x")
 	if c.Empty() {
-		t.Fatal("a delete is a change")
+		t.Fatal("Empty = true after Delete, want false")
 	}
 
 	n := testing.AllocsPerRun(100, func() {
@@ -106,7 +106,7 @@ func TestChange_IsReused(t *testing.T) {
 		c.Put("p/bank:", []byte("0123456789"))
 	})
 	if n != 0 {
-		t.Fatalf("%v allocations", n)
+		t.Fatalf("allocations per Reset and Put = %v, want 0", n)
 	}
 }
 
@@ -118,7 +118,7 @@ func TestChange_RejectsMalformed(t *testing.T) {
 	} {
 		s := Sections{"a": {1}}
 		if err := s.Apply(b); !errors.Is(err, ErrFormat) || len(s) != 1 {
-			t.Errorf("%s: %v, %v", name, err, s)
+			t.Errorf("%s: Apply = %v, state = %v; want ErrFormat and no change", name, err, s)
 		}
 	}
 }
@@ -133,10 +133,10 @@ func TestChangeIsAppliedWholeOrNotAtAll(t *testing.T) {
 	b := c.Append(nil)
 	for cut := range len(b) {
 		if err := s.Apply(b[:cut]); err == nil {
-			t.Fatalf("a change cut at %d of %d was applied", cut, len(b))
+			t.Fatalf("Apply of the first %d of %d bytes = nil, want an error", cut, len(b))
 		}
 		if len(s) != 2 {
-			t.Fatalf("a refused change left %v", s)
+			t.Fatalf("state after a rejected change = %v, want it unchanged", s)
 		}
 	}
 
@@ -144,7 +144,7 @@ func TestChangeIsAppliedWholeOrNotAtAll(t *testing.T) {
 		t.Fatal(err)
 	}
 	if string(s["a"]) != "1" || s["b"] == nil || len(s["b"]) != 0 || s["gone"] != nil || string(s["stays"]) != "y" || len(s) != 3 {
-		t.Fatalf("got %v", s)
+		t.Fatalf("state = %q, want a=1, an empty b, and stays=y", s)
 	}
 }
 
@@ -159,7 +159,7 @@ func TestAppliedSectionsAreCopies(t *testing.T) {
 
 	copy(b, bytes.Repeat([]byte{0xff}, len(b)))
 	if string(s["a"]) != "1" {
-		t.Fatal("a section aliases the bytes it came in")
+		t.Fatal("a section aliases the input buffer")
 	}
 }
 
@@ -171,7 +171,7 @@ func FuzzApply(f *testing.F) {
 	f.Fuzz(func(t *testing.T, b []byte) {
 		s := Sections{"z": {1}}
 		if err := s.Apply(b); err != nil && len(s) != 1 {
-			t.Fatal("a refused change was applied in part")
+			t.Fatal("a rejected change was partially applied")
 		}
 	})
 }
@@ -189,7 +189,7 @@ func TestEqualStatesAreEncodedEqually(t *testing.T) {
 			first = b
 		}
 		if !bytes.Equal(b, first) {
-			t.Fatalf("%q, then %q", first, b)
+			t.Fatalf("equal states were encoded as %q and %q, want the same bytes", first, b)
 		}
 	}
 }

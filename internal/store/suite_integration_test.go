@@ -20,7 +20,7 @@ func TestStores_Postgres(t *testing.T) {
 	})
 }
 
-// PostgreSQL keeps the plans of gamed_save. Those that it has made for an empty table must not read all of a large one.
+// PostgreSQL caches the query plans of gamed_save. A plan made for an empty table must not scan the whole table once it is large.
 func TestSaveFindsRowsByTheirKeys(t *testing.T) {
 	server := storetest.StartPostgres(t)
 	url := server.URL(t)
@@ -41,6 +41,6 @@ func TestSaveFindsRowsByTheirKeys(t *testing.T) {
 		serial := 2; `+save+` END $$;
 		SELECT n_tup_upd, seq_tup_read + idx_tup_fetch < 10 FROM pg_stat_xact_user_tables WHERE relname = 'gamed_sections'`)
 	if got != "1|t" {
-		t.Errorf("rows updated, and whether few were read: %s", got)
+		t.Errorf("rows updated|fewer than 10 rows read = %s, want 1|t", got)
 	}
 }

@@ -23,7 +23,7 @@ type subject struct {
 	store.Store
 	t        *testing.T
 	serial   uint64
-	versions map[string]store.Version // of the last write to each key
+	versions map[string]store.Version // the version of the last write to each key
 }
 
 type opener func(*testing.T) (store.Store, error)
@@ -73,14 +73,14 @@ func (s *subject) write(key string, isWhole bool, edits ...state.Edit) {
 func (s *subject) save(b store.Batch, want ...store.Refusal) {
 	s.t.Helper()
 	if refused, err := s.Save(s.t.Context(), cluster, []store.Batch{b}); err != nil || !slices.Equal(refused, want) {
-		s.t.Fatalf("refused %v, want %v: %v", refused, want, err)
+		s.t.Fatalf("Save rejected %v, want %v (err = %v)", refused, want, err)
 	}
 }
 
 func (s *subject) want(key, sections string) {
 	s.t.Helper()
 	if r, err := s.Load(s.t.Context(), part, key, 0); err != nil || fmt.Sprintf("%s", r.Sections) != "map["+sections+"]" {
-		s.t.Fatalf("%s has %s, want %s: %v", key, r.Sections, sections, err)
+		s.t.Fatalf("Load(%s) = %s, want %s (err = %v)", key, r.Sections, sections, err)
 	}
 }
 
@@ -111,24 +111,24 @@ func (s *subject) keepsSections() {
 	})
 	slices.Sort(keys)
 	if err != nil || !slices.Equal(keys, []string{"player/an", "player/ann"}) {
-		s.t.Errorf("the partition has %q: %v", keys, err)
+		s.t.Errorf("Scan = %q, %v; want player/an and player/ann", keys, err)
 	}
 }
 
 func (s *subject) remembersDeletions() {
 	want := store.Entry{Key: "player/bob", Version: s.versions["player/bob"], IsDeleted: true}
 	if page, err := s.Store.(store.Files).List(s.t.Context(), part, "player/ann", 1); err != nil || !slices.Equal(page, []store.Entry{want}) {
-		s.t.Errorf("listed %v, want %v: %v", page, want, err)
+		s.t.Errorf("List = %v, want %v (err = %v)", page, want, err)
 	}
 	if r, err := s.Load(s.t.Context(), part, want.Key, 0); err != nil || r.Version != want.Version {
-		s.t.Errorf("the deleted entity has version %v, want %v: %v", r.Version, want.Version, err)
+		s.t.Errorf("version of the deleted entity = %v, want %v (err = %v)", r.Version, want.Version, err)
 	}
 }
 
 func (s *subject) listsAndErases() {
 	page, err := s.Store.(store.Files).List(s.t.Context(), part, "player/an", 1)
 	if want := (store.Entry{Key: "player/ann", Version: store.Version{Term: 1, Count: 4}}); err != nil || len(page) != 1 || page[0] != want {
-		s.t.Errorf("listed %v: %v", page, err)
+		s.t.Errorf("List = %v, %v; want only %v", page, err, want)
 	}
 
 	s.save(store.Batch{Partition: part - 1, Erase: true})
@@ -146,18 +146,18 @@ func batchOf(term, serial, after uint64, value string) store.Batch {
 
 func (s *subject) refusesOldWrites() {
 	if _, err := s.Load(s.t.Context(), part, "player/ann", 2); !errors.Is(err, store.ErrEarly) {
-		s.t.Errorf("a read before the term was raised: %v", err)
+		s.t.Errorf("Load before the term was raised = %v, want ErrEarly", err)
 	}
 
 	s.save(batchOf(2, 1, 0, "first"))
 	s.save(batchOf(2, 2, 1, "second"))
-	s.save(batchOf(2, 1, 0, "first")) // it had timed out, and arrives now
+	s.save(batchOf(2, 1, 0, "first")) // a write that timed out arrives late
 	s.save(batchOf(1, 99, 0, "of a paused owner"), store.Refusal{Partition: part})
 	s.save(batchOf(2, 9, 8, "after a write that was lost"), store.Refusal{Partition: part, Reason: store.WentBack})
 	s.want("player/ann", "a:second")
 
 	if last, err := s.Store.(store.Database).LastBatches(s.t.Context()); err != nil || last[part] != (store.Version{Term: 2, Count: 2}) {
-		s.t.Errorf("the last batch is not the second of term 2: %v", err)
+		s.t.Errorf("LastBatches did not return batch 2 of term 2 (err = %v)", err)
 	}
 }
 
@@ -174,10 +174,10 @@ func (s *subject) refusesOtherClusters() {
 	next := store.Claim{Name: "a", Cluster: 1 << 63, Parent: cluster, Counter: 2, HasDirs: true}
 	old := s.swap(store.Claim{}, next)
 	if old.Cluster != cluster || s.swap(old, next) != next {
-		s.t.Errorf("only the present claim may be replaced; it was %+v", old)
+		s.t.Errorf("SwapClaim must succeed only with the current claim; a stale swap returned %+v", old)
 	}
 	if _, err := s.Save(s.t.Context(), cluster, []store.Batch{batchOf(3, 1, 0, "fenced")}); !errors.Is(err, store.ErrClaim) {
-		s.t.Errorf("a write without the claim: %v", err)
+		s.t.Errorf("Save without the claim = %v, want ErrClaim", err)
 	}
 	s.want("player/ann", "a:second")
 }

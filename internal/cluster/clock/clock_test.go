@@ -24,7 +24,7 @@ func TestFollow(t *testing.T) {
 			before := clock.Of(now)
 			clock.Follow(before.Add(c.theirs-c.rtt/2), c.rtt, now, c.jump)
 			if got := clock.Of(now).Sub(before); got != c.want {
-				t.Errorf("the clock went by %v, want %v", got, c.want)
+				t.Errorf("clock adjustment = %v, want %v", got, c.want)
 			}
 		})
 	}

@@ -20,9 +20,9 @@ func TestFounding(t *testing.T) {
 	w.start("n3", "", nil)
 	w.never(time.Minute, "two of three expected nodes serve", first.serves)
 	w.start("n1", "", nil)
-	w.within(time.Second, "a cluster", w.serves)
+	w.within(time.Second, "the cluster to form", w.serves)
 	if !first.table.Settled || len(first.table.Voters()) != 3 {
-		t.Errorf("the first table moves partitions, or lacks voters: %+v", first.table.Members)
+		t.Errorf("first table has members %+v, want a settled table with 3 voters", first.table.Members)
 	}
 }
 
@@ -31,14 +31,14 @@ func TestVoters(t *testing.T) {
 	first := w.form("a", "a")[0]
 	for _, want := range []int{3, 3, 5, 5, 5} {
 		w.start(fmt.Sprint("n", len(w.nodes)+1), []string{"a", "a", "a", "a", "b", "b", "c"}[len(w.nodes)], nil)
-		w.within(10*time.Second, "the new node", w.isSettled)
+		w.within(10*time.Second, "the table to settle after a join", w.isSettled)
 		if got := len(first.table.Voters()); got != want {
 			t.Errorf("%d nodes have %d voters, want %d", len(w.nodes), got, want)
 		}
 	}
 
 	w.kill(slices.Clone(w.nodes[:4])...)
-	w.within(time.Second, "the cluster to survive its largest zone", w.serves)
+	w.within(time.Second, "the cluster to serve without its largest zone", w.serves)
 }
 
 func TestDeadNode_WithDirectoryStaysMember(t *testing.T) {
@@ -49,10 +49,10 @@ func TestDeadNode_WithDirectoryStaysMember(t *testing.T) {
 		w.kill(dead)
 		hasLeft := func() bool { return w.nodes[0].table.Member(dead.member) == nil }
 		if cfg.HasDir {
-			w.never(removeSilentAfter+time.Minute, "it leaves the table unasked", hasLeft)
+			w.never(removeSilentAfter+time.Minute, "the dead node was removed without a decommission", hasLeft)
 			w.step(w.nodes[0], Decommission{Name: dead.cfg.Self.Name})
 		}
-		w.within(removeSilentAfter+time.Minute, "it to leave the table", hasLeft)
+		w.within(removeSilentAfter+time.Minute, "the dead node to be removed from the table", hasLeft)
 	}
 }
 
@@ -69,24 +69,24 @@ func TestRecovery(t *testing.T) {
 	last := nodes[2]
 	old := nodes[2].table
 	w.kill(nodes[:2]...)
-	w.within(time.Second, "the lease to end", func() bool { return !last.serves() })
+	w.within(time.Second, "the lease to expire", func() bool { return !last.serves() })
 	w.never(time.Minute, "a minority serves", last.serves)
 	w.step(last, Recover{})
 	w.within(time.Second, "the recovery", w.serves)
 
 	if last.table.Cluster == old.Cluster || last.table.Term <= old.Term {
-		t.Errorf("cluster %s goes on with term %d", last.table.Cluster, last.table.Term)
+		t.Errorf("after recovery: cluster = %s, term = %d; want a new cluster id and a higher term", last.table.Cluster, last.table.Term)
 	}
 
 	stranger := w.start("n1", "", nodes[0].log)
-	w.never(10*time.Second, "a node that was given up serves", stranger.serves)
+	w.never(10*time.Second, "a node that the recovery removed serves", stranger.serves)
 	w.start("n2", "", nil)
 	if len(last.Status().Problems) == 0 && !errors.Is(stranger.ended, ErrOtherCluster) {
-		t.Errorf("nothing names the stranger: %v", stranger.ended)
+		t.Errorf("removed node's exit error = %v, want ErrOtherCluster or a problem in the survivor's status", stranger.ended)
 	}
 }
 
-// One node is away while the others go on. After a restart of all, it must not serve by its old table.
+// One node is down while the others continue. After a full restart, it must not serve with its stale table.
 func TestStaleNode_WaitsForMajority(t *testing.T) {
 	w := newWorld(t, withFiles)
 	nodes := w.form("", "", "")
@@ -95,12 +95,12 @@ func TestStaleNode_WaitsForMajority(t *testing.T) {
 	w.kill(nodes[1:]...)
 	behind := w.start("n1", "", nodes[0].log)
 	w.start("blank", "", nil)
-	w.never(time.Minute, "an old directory and a blank one make a cluster", behind.serves)
+	w.never(time.Minute, "a stale directory and an empty one formed a cluster", behind.serves)
 	w.start("n2", "", nodes[1].log)
 	w.within(warmHolderWait+time.Second, "a majority", w.serves) // n3 may still have the partitions in memory
 
 	if slices.Contains(behind.table.Owner[:], uint16(slices.Index(behind.table.Nodes, behind.cfg.Self))) {
-		t.Error("the node that is behind owns partitions before it is filled")
+		t.Error("the stale node owns partitions before it has caught up")
 	}
 }
 
@@ -115,15 +115,15 @@ func TestClaim(t *testing.T) {
 
 	intruder := second.start("other", "", nil)
 	for range 60 {
-		w.never(time.Second, "the cluster loses its database", func() bool { return !w.serves() })
-		second.never(time.Second, "a second cluster takes the database", intruder.serves)
+		w.never(time.Second, "the first cluster stopped serving", func() bool { return !w.serves() })
+		second.never(time.Second, "a second cluster claimed a database that is in use", intruder.serves)
 	}
 
-	second.within(store.ClaimTimeout+2*time.Second, "the claim of a cluster that stands still", intruder.serves)
-	w.within(10*time.Second, "the old cluster to end", func() bool { return errors.Is(old.ended, ErrOtherCluster) })
+	second.within(store.ClaimTimeout+2*time.Second, "the second cluster to take over the expired claim", intruder.serves)
+	w.within(10*time.Second, "the old cluster to exit", func() bool { return errors.Is(old.ended, ErrOtherCluster) })
 }
 
-// Of two nodes the voter is lost, and the other one is recovered. The voter's old disk is its own majority, and lists more members.
+// A two-node cluster loses its voter, and the other node is recovered. The voter's old disk is a majority alone, and lists more members.
 func TestStaleDisk_DoesNotStopSuccessor(t *testing.T) {
 	for _, recoveries := range []int{1, 2} {
 		w := newWorld(t, withFiles)
@@ -131,7 +131,7 @@ func TestStaleDisk_DoesNotStopSuccessor(t *testing.T) {
 		voter := nodes[0]
 		last := nodes[1]
 		w.kill(voter)
-		w.within(5*time.Second, "the lease to end", func() bool { return !last.serves() })
+		w.within(5*time.Second, "the lease to expire", func() bool { return !last.serves() })
 		w.step(last, Recover{})
 		w.within(time.Second, "the recovery", w.serves)
 
@@ -144,28 +144,28 @@ func TestStaleDisk_DoesNotStopSuccessor(t *testing.T) {
 			return !last.serves() || recoveries == 1 && old.serves()
 		})
 		if !errors.Is(old.ended, ErrOtherCluster) && len(last.Status().Problems) == 0 {
-			t.Error("nothing names the stranger")
+			t.Error("the stale node did not exit with ErrOtherCluster, and Status reports no problem")
 		}
 	}
 }
 
-// A node that was away is linked with most voters of its old table. But the vote has moved on, and the new voters are lost.
+// A restarted node has links to most voters of its stale table. But the voters have changed since then, and the new ones are lost.
 func TestStaleNode_DoesNotBlockRecovery(t *testing.T) {
 	w := newWorld(t, withFiles)
 	nodes := w.form("", "", "", "")
-	w.within(10*time.Second, "the voters", w.isSettled)
+	w.within(10*time.Second, "the table to settle", w.isSettled)
 	voters := slices.DeleteFunc(slices.Clone(nodes), func(n *node) bool { return !n.Machine.log.isVoter(n.member) })
 	away := voters[0]
 	survivor := voters[1]
 	w.kill(away)
-	w.within(20*time.Second, "the vote to move", func() bool { return w.isSettled() && !survivor.Machine.log.isVoter(away.member) })
+	w.within(20*time.Second, "a replacement voter", func() bool { return w.isSettled() && !survivor.Machine.log.isVoter(away.member) })
 	w.kill(slices.DeleteFunc(slices.Clone(w.nodes), func(n *node) bool { return n == survivor })...)
 	behind := w.start(away.cfg.Self.Name, "", away.log)
-	w.within(5*time.Second, "the lease to end", func() bool { return !survivor.serves() })
+	w.within(5*time.Second, "the lease to expire", func() bool { return !survivor.serves() })
 	w.never(10*time.Second, "a minority serves", w.serves)
 
 	if behind.Status().HasQuorum {
-		t.Error("gamed recover would be refused")
+		t.Error("HasQuorum = true on the stale node, want false so that gamed recover is accepted")
 	}
 
 	w.step(behind, Recover{})
@@ -177,13 +177,13 @@ func TestBlankNode_DoesNotAbandonFiles(t *testing.T) {
 	w := newWorld(t, withFiles)
 	w.cfg.Copies = 1 // so some partitions are on these two alone
 	nodes := w.form("", "", "", "", "")
-	w.within(10*time.Second, "the voters", w.isSettled)
+	w.within(10*time.Second, "the table to settle", w.isSettled)
 	w.kill(nodes[0], nodes[2])
 	blank := w.start("n1", "", nil)
-	w.never(2*warmHolderWait, "the directory is given up", func() bool { return nodes[1].table.Member(nodes[0].member) == nil })
+	w.never(2*warmHolderWait, "n1's old member was removed", func() bool { return nodes[1].table.Member(nodes[0].member) == nil })
 	w.kill(blank)
 	w.start("n1", "", nodes[0].log)
-	w.within(5*time.Second, "the partitions to start from its files", w.serves)
+	w.within(5*time.Second, "the partitions to be restored from n1's files", w.serves)
 }
 
 func TestVolumesThatAreMixedUp(t *testing.T) {
@@ -194,7 +194,7 @@ func TestVolumesThatAreMixedUp(t *testing.T) {
 	w.start("n2", "", nodes[0].log)
 	w.within(warmHolderWait+5*time.Second, "all partitions", w.serves)
 	if first.table.MemberByName("n1").ID != nodes[1].member || first.table.MemberByName("n2").ID != nodes[0].member {
-		t.Errorf("members %+v", first.table.Members)
+		t.Errorf("members = %+v, want n1 and n2 with swapped member ids", first.table.Members)
 	}
 }
 
@@ -205,7 +205,7 @@ func TestDirectory_CloneIsRejected(t *testing.T) {
 			clone := w.start("clone", "", original.log)
 			w.never(10*time.Second, "the clone serves, or the original stops", func() bool { return clone.serves() || !original.serves() })
 			if clone.ended == nil {
-				t.Fatalf("of %d nodes, the clone of %s goes on", count, original.cfg.Self.Name)
+				t.Fatalf("%d nodes: the clone of %s is still running, want it to exit", count, original.cfg.Self.Name)
 			}
 		}
 	}
@@ -215,7 +215,7 @@ func TestLog_CorruptIsRejected(t *testing.T) {
 	log := newWorld(t, withFiles).form("")[0].log
 	clear(log[len(log)/2:][:512])
 	if _, _, err := ReadLog(log); err == nil {
-		t.Error("a block of zeros is taken for partitions without holders")
+		t.Error("ReadLog = nil for a log with a zeroed block, want an error")
 	}
 }
 
@@ -236,19 +236,19 @@ func TestDatabase_CloneIsRejected(t *testing.T) {
 		w.kill(nodes[2])
 		w.within(10*time.Second, "two nodes", w.isSettled)
 		claim, _ := w.database.Claim(t.Context())
-		w.database = databaseWith(t, claim) // it is as new as a copy can be
+		w.database = databaseWith(t, claim) // the clone is fully up to date
 		moved := w.start("n3", "", nodes[2].log)
-		w.never(10*time.Second, "the node on the copy serves, or another one stops", func() bool { return moved.serves() || !nodes[0].serves() })
+		w.never(10*time.Second, "the clone's node serves, or n1 stops", func() bool { return moved.serves() || !nodes[0].serves() })
 		if !errors.Is(moved.ended, ErrOtherCluster) {
-			t.Errorf("it ended with %v", moved.ended)
+			t.Errorf("exit error on the cloned database = %v, want ErrOtherCluster", moved.ended)
 		}
 		w.database = nodes[0].database
 		w.start("n3", "", moved.log)
-		w.within(time.Second, "the node on the right database", w.serves)
+		w.within(time.Second, "the node to serve on the original database", w.serves)
 	}
 }
 
-// A restored database has a lower counter, like one that went back. Only the second is the cluster's own.
+// A restored database has a lower counter, and so does one that has lost writes. Only the latter still belongs to the cluster.
 func TestDatabase_LowerCounter(t *testing.T) {
 	for _, isRestored := range []bool{false, true} {
 		w := newWorld(t, Config{Store: store.InDatabase})
@@ -268,12 +268,12 @@ func TestDatabase_LowerCounter(t *testing.T) {
 
 		hasEnded := w.run(10*time.Second, func() bool { return len(w.nodes) == 0 })
 		if now, _ := db.Claim(t.Context()); hasEnded != isRestored || (now == claim) != isRestored {
-			t.Errorf("restored: %v, the cluster has ended: %v, the claim is %+v", isRestored, hasEnded, now)
+			t.Errorf("restored %v: exited = %v, claim = %+v; want an exit and an unchanged claim only if restored", isRestored, hasEnded, now)
 		}
 	}
 }
 
-// FuzzTable decodes any bytes. A table that is accepted survives being written again.
+// FuzzTable decodes arbitrary bytes. An accepted table must survive a round trip.
 func FuzzTable(f *testing.F) {
 	good := shard.TableOf(3, shard.NodeID{Name: "a", Boot: 1}, shard.NodeID{Name: "b", Boot: 2})
 	good.Members[0].Voter = true
@@ -290,12 +290,12 @@ func FuzzTable(f *testing.F) {
 		}
 		if again, err := decodeTable(encodeTable(table)); err != nil || again.Owner != table.Owner ||
 			!slices.Equal(again.Members, table.Members) {
-			t.Fatalf("it has changed: %v", err)
+			t.Fatalf("table changed in a round trip (err = %v)", err)
 		}
 	})
 }
 
-// A restarted node has no majority yet. Another cluster may end it only if its own --join leads there.
+// A restarted node has no majority yet. Another cluster may make it exit only if its own --join points to that cluster.
 func TestForeignCluster_StopsOnlyJoiningNode(t *testing.T) {
 	for _, isSeed := range []bool{false, true} {
 		w := newWorld(t, withFiles)
@@ -313,7 +313,8 @@ func TestForeignCluster_StopsOnlyJoiningNode(t *testing.T) {
 		})
 
 		if errors.Is(first.ended, ErrOtherCluster) != isSeed || len(first.Status().Problems) != 1 {
-			t.Errorf("--join leads there: %v. The node ends with %v, and reports %q", isSeed, first.ended, first.Status().Problems)
+			t.Errorf("seed %v: exit error = %v, problems = %q; want 1 problem, and an exit only for a seed",
+				isSeed, first.ended, first.Status().Problems)
 		}
 	}
 }
@@ -328,7 +329,7 @@ func TestStop_KeepsMembership(t *testing.T) {
 		w.step(n, Leave{})
 		w.run(100*time.Millisecond, func() bool { return false })
 		w.kill(n)
-		w.never(time.Minute, "a voter or a member is gone", func() bool {
+		w.never(time.Minute, "a graceful stop changed the voters, members or WantCopies", func() bool {
 			table := w.nodes[0].table
 			return len(table.Voters()) != 3 || len(table.Members) != 3 || table.WantCopies != 2
 		})
@@ -350,22 +351,22 @@ func TestDecommissionLowersTheNumberOfVoters(t *testing.T) {
 	})
 }
 
-// Rule 10: a node whose store is behind holds nothing, keeps its vote, and is filled again after a good minute.
+// Rule 10: a node with a slow store loses its partitions but stays a voter. It catches up after it has been healthy for a minute.
 func TestSlowStore_LosesPartitions(t *testing.T) {
 	w := newWorld(t, withFiles)
 	nodes := w.form("", "", "")
 	slow := nodes[1]
 	isHolder := func() bool { return holdsAnyPartition(nodes[0].table, slow.member) }
 	w.step(slow, StoreHealth{Condition: store.Slow})
-	w.never(4*time.Second, "a short delay costs partitions", func() bool { return !isHolder() })
+	w.never(4*time.Second, "the node lost its partitions after a short delay", func() bool { return !isHolder() })
 	w.within(10*time.Second, "the others to take over", func() bool { return !isHolder() })
 	if len(nodes[0].table.Voters()) != 3 {
-		t.Error("it has lost its vote")
+		t.Errorf("voters = %d with one slow store, want 3", len(nodes[0].table.Voters()))
 	}
 
 	w.step(slow, StoreHealth{})
-	w.never(time.Minute, "it is filled too early", isHolder)
-	w.within(20*time.Second, "it to be filled again", isHolder)
+	w.never(time.Minute, "the node got partitions back within its probation", isHolder)
+	w.within(20*time.Second, "the node to get partitions back", isHolder)
 }
 
 func TestStoresThatAreAllSlowCostNothing(t *testing.T) {
@@ -380,11 +381,11 @@ func TestStoresThatAreAllSlowCostNothing(t *testing.T) {
 	}
 }
 
-// A failed store blocks all durable calls, so slow nodes must take over from it, including one that is ailing already.
+// A failed store blocks all durable calls, so slow nodes must take over from it, including one that is already marked unhealthy.
 func TestHealth_FailedStoreLeavesBesideSlowOnes(t *testing.T) {
 	for _, c := range []struct {
 		size, slow int
-		headStart  time.Duration // of the slow stores
+		headStart  time.Duration // how long the stores are slow before the other one fails
 	}{
 		{size: 2, slow: 1},
 		{size: 2, slow: 1, headStart: 15 * time.Second},

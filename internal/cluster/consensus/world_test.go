@@ -10,13 +10,13 @@ import (
 	"gamed/internal/store"
 )
 
-// world is machines with perfect links and disks. Races are the job of test/sim, which also has the entities.
+// world runs state machines with reliable links and disks. test/sim covers races, and includes the entities.
 type world struct {
 	t        *testing.T
 	cfg      Config
 	database store.Database
 	now      time.Duration
-	nodes    []*node // that run
+	nodes    []*node // the running nodes
 	boots    uint64
 	queue    []func()
 }
@@ -65,11 +65,11 @@ func (w *world) form(zones ...string) []*node {
 	for i, zone := range zones {
 		w.start(fmt.Sprint("n", i+1), zone, nil)
 	}
-	w.within(time.Second+clusterSearchTime*time.Duration(boolToInt(len(zones) == 1)), "a cluster", w.serves)
+	w.within(time.Second+clusterSearchTime*time.Duration(boolToInt(len(zones) == 1)), "the cluster to form", w.serves)
 	return slices.Clone(w.nodes)
 }
 
-// kill ends processes at the same moment, as kill -9 does.
+// kill terminates processes at the same moment, as kill -9 does.
 func (w *world) kill(nodes ...*node) {
 	w.nodes = slices.DeleteFunc(w.nodes, func(n *node) bool { return slices.Contains(nodes, n) })
 	for _, other := range w.nodes {
@@ -116,7 +116,7 @@ func (w *world) do(n *node, a Action) {
 	}
 }
 
-// report lets all others hear a node, as in an answer to their heartbeats.
+// report delivers a node's report to all other nodes, like a reply to their heartbeats.
 func (w *world) report(n *node) {
 	r := n.Report()
 	for _, other := range w.nodes {
@@ -126,7 +126,7 @@ func (w *world) report(n *node) {
 	}
 }
 
-// run lets time pass until done is true, at most for limit.
+// run advances time until done returns true or limit has passed.
 func (w *world) run(limit time.Duration, done func() bool) bool {
 	for end := w.now + limit; w.now < end; {
 		w.now += fastTickInterval

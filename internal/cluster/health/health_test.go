@@ -28,7 +28,7 @@ func newHarness(size int) *harness {
 	return h
 }
 
-// latencies returns the time of a probe between two members, by their indexes.
+// latencies returns the latency of a probe between two members, by their indexes.
 type latencies func(from, to int) time.Duration
 
 // byNode gives the first members these latencies, and the others 1 ms.
@@ -41,7 +41,7 @@ func byNode(first ...time.Duration) latencies {
 	}
 }
 
-// run lets time pass, and returns the indexes of the ailing members.
+// run advances time, and returns the indexes of the unhealthy members.
 func (h *harness) run(d time.Duration, latency latencies) (ailing []int) {
 	for end := h.now + d; h.now < end; h.now += time.Second {
 		h.Reports = map[shard.MemberID]Report{}
@@ -97,7 +97,7 @@ func TestDetector_MarksOnlyOutliers(t *testing.T) {
 		"one observer":       {size: 2, latency: byNode(time.Second)},
 	} {
 		if got := newHarness(c.size).run(time.Minute, c.latency); !slices.Equal(got, c.want) {
-			t.Errorf("%s: ailing = %v, want %v", name, got, c.want)
+			t.Errorf("%s: unhealthy members = %v, want %v", name, got, c.want)
 		}
 	}
 }
@@ -106,7 +106,7 @@ func TestDetector_IgnoresShortSpell(t *testing.T) {
 	h := newHarness(3)
 	h.run(5*time.Second, byNode(time.Second))
 	if got := h.run(Window, byNode()); got != nil {
-		t.Errorf("ailing = %v, want none", got)
+		t.Errorf("unhealthy members = %v, want none", got)
 	}
 }
 
@@ -118,7 +118,7 @@ func TestDetector_RelapsesDoubleProbation(t *testing.T) {
 		before := h.run(want, byNode())
 		after := h.run(2*Window, byNode())
 		if before == nil || after != nil {
-			t.Fatalf("ailing = %v after %v and %v soon afterwards, want [0] and none", before, want, after)
+			t.Fatalf("unhealthy members = %v after %v and %v soon afterwards, want [0] and none", before, want, after)
 		}
 	}
 

@@ -19,7 +19,7 @@ func cpu() time.Duration {
 }
 
 // BenchmarkRoundTrip sends a batch of n envelopes over loopback, and the other side sends each of them back. Then the next batch follows.
-// The result is the processor time of one envelope there and back, on both nodes together.
+// The result is the CPU time of one envelope's round trip, summed over both nodes.
 func BenchmarkRoundTrip(b *testing.B) {
 	for _, n := range []int{1, 16, 256} {
 		b.Run(fmt.Sprint("send/", n), func(b *testing.B) { roundTrip(b, n) })

@@ -11,7 +11,7 @@ import (
 	"testing"
 )
 
-// A child process has a link and, with higher descriptors, some players. Epoll lists the sockets in the order in which they ended.
+// A child process has a link and, with higher descriptors, some players. Epoll lists the sockets in the order in which they closed.
 func TestLink_ClosesFirstOnKill(t *testing.T) {
 	if os.Getenv("GAMED_TEST_VICTIM") != "" {
 		link := os.NewFile(3, "link")
@@ -57,6 +57,6 @@ func TestLink_ClosesFirstOnKill(t *testing.T) {
 	_ = victim.Wait() // it was killed
 
 	if n, err := syscall.EpollWait(epoll, events, 0); n != len(events) || events[0].Fd != 0 {
-		t.Errorf("%d sockets have ended (%v), in this order; the link is number 0: %v", n, err, events)
+		t.Errorf("EpollWait = %d, %v with events %v; want all sockets closed, the link (Fd 0) first", n, err, events)
 	}
 }

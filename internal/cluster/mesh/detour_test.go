@@ -35,7 +35,7 @@ func checkRoute(t *testing.T, a, b *node, via string) {
 		gauge, _ := n.metric("link_detour", other.self().Name)
 		if (gauge == 1) != (via != "") ||
 			!slices.ContainsFunc(n.Peers(), func(p PeerState) bool { return p.ID == other.self() && p.Up && p.Via == via }) {
-			t.Fatalf("%s: want a link via %q: gauge %v, %+v", n.self(), via, gauge, n.Peers())
+			t.Fatalf("%s: want a link via %q; link_detour = %v, peers = %+v", n.self(), via, gauge, n.Peers())
 		}
 	}
 }
@@ -53,14 +53,15 @@ func TestDetourAndBack(t *testing.T) {
 
 		time.Sleep(time.Minute)
 		if tunnels, _ := c.metric("tunnels"); tunnels != 2 || len(b.messages()) != 1 || len(c.messages()) != 0 || a.Link(b.self()) != link {
-			t.Errorf("%v tunnels; b got %v, c got %v; links: %v", tunnels, b.messages(), c.messages(), a.history())
+			t.Errorf("tunnels = %v, b got %v, c got %v, links = %v; want 2, 1 message, none, a stable link",
+				tunnels, b.messages(), c.messages(), a.history())
 		}
 
 		s.Cut(hostOf("a"), hostOf("b"), 0)
 		time.Sleep(6 * time.Second)
 		checkRoute(t, a, b, "")
 		if tunnels, _ := c.metric("tunnels"); tunnels != 0 || a.Link(b.self()) == link {
-			t.Errorf("%v tunnels; links: %v", tunnels, a.history())
+			t.Errorf("after the heal: tunnels = %v, link events = %v; want 0 and a new link", tunnels, a.history())
 		}
 	})
 }
@@ -112,7 +113,7 @@ func TestTunnelsAreBoundedAndForNeighbours(t *testing.T) {
 		refused := func(what string, to NodeID) {
 			_, err := a.openConn(t.Context(), to, route{c.addr, c.self(), time.Second})
 			if no := new(RefusedError); !errors.As(err, &no) || no.Reason != RefusedNoRoute {
-				t.Errorf("%s: %v", what, err)
+				t.Errorf("%s: openConn = %v, want RefusedNoRoute", what, err)
 			}
 		}
 		refused("an unknown target", id("b", 9))

@@ -58,7 +58,7 @@ func bubble(t *testing.T, set func(*Options), test func(t *testing.T, network *s
 	})
 }
 
-// foundAfter returns how long after since the node reported that its last link had ended, and the reason.
+// foundAfter returns how long after since the node reported that its last link had closed, and the reason.
 func (n *node) foundAfter(since time.Time) (time.Duration, string) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
@@ -84,10 +84,10 @@ func TestSilenceIsFound(t *testing.T) {
 				time.Sleep(10 * time.Second)
 				for _, n := range []*node{a, z} {
 					if d, what := n.foundAfter(began); d > 3*time.Second || d < time.Second {
-						t.Errorf("%s: found after %v (%s), want 1 to 3 s", n.self(), d, what)
+						t.Errorf("%s: silence detected after %v (%s), want 1 to 3 s", n.self(), d, what)
 					}
 					if err := n.Send(n.other(a, z).self(), text(1, "x")); err != ErrNoLink {
-						t.Errorf("%s: Send without a link: %v", n.self(), err)
+						t.Errorf("%s: Send without a link = %v, want ErrNoLink", n.self(), err)
 					}
 				}
 
@@ -97,7 +97,7 @@ func TestSilenceIsFound(t *testing.T) {
 
 				time.Sleep(5 * time.Second)
 				if !a.up(z.self()) || !z.up(a.self()) {
-					t.Errorf("not linked again: %v %v", a.history(), z.history())
+					t.Errorf("no link after the heal; link events: %v and %v", a.history(), z.history())
 				}
 			})
 		})
@@ -118,7 +118,7 @@ func TestShortSilenceIsNot(t *testing.T) {
 			time.Sleep(2 * time.Second)
 		}
 		if h := slices.Concat(a.history(), z.history()); len(h) != 2 {
-			t.Errorf("links that stall for a second at a time: %v", h)
+			t.Errorf("link events with stalls of 1 s = %v, want only the 2 initial ups", h)
 		}
 	})
 }
@@ -127,7 +127,7 @@ func TestLink_IdleForAnHour(t *testing.T) {
 	bubble(t, nil, func(t *testing.T, _ *simnet.Network, a, z *node) {
 		time.Sleep(time.Hour)
 		if h := slices.Concat(a.history(), z.history()); len(h) != 2 {
-			t.Errorf("links moved: %v", h)
+			t.Errorf("link events after an idle hour = %v, want only the 2 initial ups", h)
 		}
 	})
 }
@@ -153,15 +153,15 @@ func TestSlowCallbackIsNotSilence(t *testing.T) {
 		}
 		time.Sleep(5 * time.Second)
 		if got := len(z.messages()); got != 20 {
-			t.Errorf("%d of 20 came: %v %v", got, a.history(), z.history())
+			t.Errorf("received %d messages, want 20; link events: %v and %v", got, a.history(), z.history())
 		}
 		if h := slices.Concat(a.history(), z.history()); len(h) != 2 {
-			t.Errorf("the link ended: %v", h)
+			t.Errorf("link events = %v, want only the 2 initial ups", h)
 		}
 	})
 }
 
-// TestDataDoesNotDelayControl sends 8 MiB through a data lane of 1 MiB/s. That must not delay heartbeats and the control lane. The link
+// The test sends 8 MiB through a data lane of 1 MiB/s. That must not delay heartbeats and the control lane. The link
 // must stay up, although the data lane's own pings wait for seconds.
 func TestDataDoesNotDelayControl(t *testing.T) {
 	bubble(t, nil, func(t *testing.T, network *simnet.Network, a, z *node) {
@@ -192,12 +192,12 @@ func TestDataDoesNotDelayControl(t *testing.T) {
 			synctest.Wait()
 			got := z.messages()
 			if last := got[len(got)-1]; last.ref != uint64(1000+i) || time.Since(began) > 0 {
-				t.Errorf("control message %d had not come after %v", i, time.Since(began))
+				t.Errorf("control message %d was not delivered immediately (%v elapsed)", i, time.Since(began))
 			}
 			time.Sleep(time.Second)
 			for _, p := range a.Peers() {
 				if !p.Up || p.RTT > 10*time.Millisecond {
-					t.Errorf("peer %+v: want up, with the usual round trip", p)
+					t.Errorf("peer = %+v, want up with an RTT of at most 10 ms", p)
 				}
 			}
 		}
@@ -208,13 +208,13 @@ func TestDataDoesNotDelayControl(t *testing.T) {
 			if m.lane == Data {
 				data++
 				if m.ref != uint64(data) {
-					t.Fatalf("message %d where %d is due", m.ref, data)
+					t.Fatalf("message ref = %d, want %d", m.ref, data)
 				}
 			}
 		}
 
 		if data != sent || a.counted("down")+z.counted("down") > 0 {
-			t.Errorf("%d of %d came; %v %v", data, sent, a.history(), z.history())
+			t.Errorf("received %d messages, want %d and no closed link; link events: %v and %v", data, sent, a.history(), z.history())
 		}
 	})
 }
@@ -245,16 +245,16 @@ func TestDialBackoff(t *testing.T) {
 			t.Errorf("%d dials in a minute, want about one each 1 to 2 s", dials)
 		}
 		if p := a.Peers()[0]; p.Up || p.DialError == "" || int(refused.Load()) != dials {
-			t.Errorf("%+v, %d of %d told as refused", p, refused.Load(), dials)
+			t.Errorf("peer = %+v, refused dials = %d; want down with a DialError, and %d", p, refused.Load(), dials)
 		}
 		if n := strings.Count(a.logged(), "mesh dial failed"); n != 1 {
-			t.Errorf("told %d times that the dial failed", n)
+			t.Errorf("dial failure was logged %d times, want 1", n)
 		}
 
 		z := start(t, id("z", 2), onNetwork(t, network))
 		time.Sleep(3 * time.Second)
 		if !a.up(z.self()) {
-			t.Errorf("not linked to a peer that came: %s", a.logged())
+			t.Errorf("no link 3 s after the peer started; log: %s", a.logged())
 		}
 	})
 }
@@ -285,10 +285,10 @@ func TestAcceptSurvivesErrors(t *testing.T) {
 		z.SetPeers([]Peer{a.peerOf()})
 		time.Sleep(10 * time.Second)
 		if !a.up(z.self()) {
-			t.Errorf("no link after the errors were over: %s %s", a.logged(), z.logged())
+			t.Errorf("no link after Accept recovered; logs: %s %s", a.logged(), z.logged())
 		}
 		if n := strings.Count(a.logged(), "accept failed"); n != 1 {
-			t.Errorf("told %d times", n)
+			t.Errorf("accept failure was logged %d times, want 1", n)
 		}
 	})
 }
@@ -306,21 +306,21 @@ func TestHalfALink(t *testing.T) {
 			t.Fatal(err)
 		}
 		if _, err := readFrame(c); err != nil {
-			t.Fatalf("no welcome: %v", err)
+			t.Fatalf("reading the welcome: %v", err)
 		}
 		if len(z.Peers()) != 2 {
-			t.Errorf("peers: %+v", z.Peers())
+			t.Errorf("Peers = %+v, want 2", z.Peers())
 		}
 
 		time.Sleep(10 * time.Second)
 		if len(z.Peers()) != 1 || z.counted("up m") != 0 {
-			t.Errorf("half a link lives on: %+v %v", z.Peers(), z.history())
+			t.Errorf("half-open link did not time out: peers = %+v, link events = %v", z.Peers(), z.history())
 		}
 		_ = c.Close()
 	})
 }
 
-// TestDeafPeer: a peer sends heartbeats but never answers ours. It does not hear us, so the link must end.
+// A peer sends heartbeats but never replies to ours. It is not receiving, so the link must close.
 func TestDeafPeer(t *testing.T) {
 	bubble(t, nil, func(t *testing.T, network *simnet.Network, a, z *node) {
 		began := time.Now()
@@ -349,12 +349,12 @@ func TestDeafPeer(t *testing.T) {
 		}
 
 		if d, what := z.foundAfter(began); d > 3*time.Second || what != "down "+id("m", 9).String()+" silent" {
-			t.Errorf("found after %v: %s", d, what)
+			t.Errorf("link event after %v = %q, want a close for silence within 3 s", d, what)
 		}
 	})
 }
 
-// TestOldLinkEndsFirst: a new link waits until the last callback of the old one has returned.
+// A new link waits until the last callback of the old one has returned.
 func TestOldLinkEndsFirst(t *testing.T) {
 	var during atomic.Bool
 	slow := func(o *Options) {
@@ -388,7 +388,7 @@ func TestOldLinkEndsFirst(t *testing.T) {
 		a.Cut("z", false)
 		time.Sleep(10 * time.Second)
 		if h := z.history(); len(h) != 3 || z.counted("up") != 2 || len(z.messages()) != 1 {
-			t.Errorf("history %v, messages %v", h, z.messages())
+			t.Errorf("link events = %v, messages = %v; want up, down, up and 1 message", h, z.messages())
 		}
 	})
 }

@@ -13,14 +13,14 @@ func TestMetrics_SeriesForEveryReason(t *testing.T) {
 	n := start(t, id("a", 1), nil)
 	for c := CloseReason(0); c < closeReasonCount; c++ {
 		if _, ok := n.metric("links_closed_total", c.String()); !ok {
-			t.Errorf("no series for close %s", c)
+			t.Errorf("links_closed_total has no series for %s", c)
 		}
 	}
 
 	for r := Refusal(0); r < refusalCount; r++ {
 		for _, by := range refuserNames {
 			if _, ok := n.metric("refused_total", by, r.String()); !ok {
-				t.Errorf("no series for refusal %s by %s", r, by)
+				t.Errorf("refused_total has no series for %s by %s", r, by)
 			}
 		}
 	}
@@ -28,7 +28,7 @@ func TestMetrics_SeriesForEveryReason(t *testing.T) {
 	for d := DropReason(0); d < dropReasonCount; d++ {
 		for _, lane := range laneNames {
 			if _, ok := n.metric("dropped_total", lane, d.String()); !ok {
-				t.Errorf("no series for drop %s", d)
+				t.Errorf("dropped_total has no series for %s", d)
 			}
 		}
 	}
@@ -43,6 +43,6 @@ func TestMetricNames(t *testing.T) {
 	}
 	problems, err := promlint.NewWithMetricFamilies(families).Lint()
 	if err != nil || len(problems) > 0 {
-		t.Errorf("%v %v", problems, err)
+		t.Errorf("Lint = %v, %v; want no problems", problems, err)
 	}
 }

@@ -18,13 +18,13 @@ func TestHelloRoundTrip(t *testing.T) {
 
 	got, err := parseHello(body)
 	if err != nil || !reflect.DeepEqual(got, want) {
-		t.Errorf("got %+v, %v, want %+v", got, err, want)
+		t.Errorf("parseHello = %+v, %v; want %+v", got, err, want)
 	}
 
 	for n := range body {
 		if n > 0 {
 			if _, err := parseHello(body[:n]); !errors.Is(err, errFrame) {
-				t.Errorf("the first %d bytes: %v", n, err)
+				t.Errorf("parseHello of the first %d bytes = %v, want errFrame", n, err)
 			}
 		}
 	}
@@ -34,19 +34,19 @@ func TestAnswerRoundTrip(t *testing.T) {
 	frame := (&welcome{Node: id("a", 3), Wire: 2, State: []byte("s")}).appendTo(nil)
 	got, err := parseHelloReply(frame[headerSize:])
 	if err != nil || got.Node != id("a", 3) || got.Wire != 2 || string(got.State) != "s" {
-		t.Errorf("%+v, %v", got, err)
+		t.Errorf("parseHelloReply = %+v, %v; want the encoded welcome", got, err)
 	}
 
 	for r := Refusal(0); r < refusalCount; r++ {
 		frame := appendRefusal(nil, r, string(make([]byte, 5000)))
 		_, err := parseHelloReply(frame[headerSize:])
 		if !isRefusal(err, r) || len(frame) > maxHello {
-			t.Errorf("%s: %v, %d bytes", r, err, len(frame))
+			t.Errorf("%s: parseHelloReply = %v for %d bytes, want that reason in at most %d bytes", r, err, len(frame), maxHello)
 		}
 	}
 
 	if parseRefusal("from the future") != RefusedOther {
-		t.Error("an unknown reason has a name")
+		t.Error("parseRefusal of an unknown reason is not RefusedOther")
 	}
 }
 
@@ -64,7 +64,7 @@ func FuzzLinkFrames(f *testing.F) {
 		if h, err := parseHello(body); err == nil {
 			again, err := parseHello(h.appendTo(nil)[headerSize:])
 			if err != nil || !reflect.DeepEqual(h, again) {
-				t.Errorf("%+v became %+v, %v", h, again, err)
+				t.Errorf("round trip of %+v = %+v, %v; want it unchanged", h, again, err)
 			}
 		}
 		_, _ = parseHelloReply(body)
@@ -81,7 +81,7 @@ func TestNamesAreComplete(t *testing.T) {
 		seen := map[string]bool{}
 		for i, n := range names {
 			if n == "" || seen[n] {
-				t.Errorf("%s %d is named %q", what, i, n)
+				t.Errorf("name of %s %d = %q, want a unique, non-empty name", what, i, n)
 			}
 			seen[n] = true
 		}
@@ -108,7 +108,7 @@ func TestSettling(t *testing.T) {
 		c.cur.id = c.peer
 		c.cur.mesh = m
 		if _, _, ok := m.mayReplaceLink(&hello{Node: c.peer, Seq: c.seq, Seen: c.seen}, p, c.cur); ok != c.want {
-			t.Errorf("%s: %v", name, ok)
+			t.Errorf("%s: mayReplaceLink = %v, want %v", name, ok, c.want)
 		}
 	}
 }

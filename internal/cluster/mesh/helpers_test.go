@@ -28,7 +28,7 @@ type node struct {
 	t    testing.TB
 	addr string
 	reg  *prometheus.Registry
-	stop func() // ends Run and waits for it
+	stop func() // cancels Run and waits for it
 	ran  chan error
 
 	mu      sync.Mutex
@@ -124,7 +124,7 @@ func start(t testing.TB, self NodeID, set func(*Options)) *node {
 func (n *node) self() NodeID { return n.opt.Self }
 func (n *node) peerOf() Peer { return Peer{ID: n.opt.Self, Addr: n.addr} }
 
-// know makes every node want links to all the others.
+// know configures all nodes as peers of each other.
 func know(nodes ...*node) {
 	var all []Peer
 	for _, n := range nodes {

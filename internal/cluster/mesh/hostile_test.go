@@ -18,7 +18,7 @@ import (
 	"gamed/internal/testkit"
 )
 
-// TestRefusals: every kind of refusal names its reason, and is counted and reported once on each side. Other links are not affected.
+// Every kind of rejection names its reason, and is counted and logged once on each side. Other links are not affected.
 func TestRefusals(t *testing.T) {
 	for name, c := range map[string]struct {
 		self NodeID
@@ -45,24 +45,24 @@ func TestRefusals(t *testing.T) {
 			if c.self.Name == "z" { // SetPeers ignores a peer with the node's own name, so the test sends the hello itself
 				h := greeting(c.self, z.self(), Control, 1)
 				if _, err := ask(t, z, h.appendTo(nil)); !isRefusal(err, c.want) {
-					t.Fatalf("answer %v, want %s", err, c.want)
+					t.Fatalf("hello reply = %v, want %s", err, c.want)
 				}
 			} else {
-				testkit.Await(t, "several refusals of the dialer", func() bool {
+				testkit.Await(t, "the dialer counts 3 rejections", func() bool {
 					return m.refusals("peer", c.want) >= 3 && m.wasRefused("true "+c.want.String())
 				})
 				if n := strings.Count(m.logged(), "mesh hello refused by the peer"); n != 1 {
-					t.Errorf("the dialer told it %d times:\n%s", n, m.logged())
+					t.Errorf("the dialer logged the rejection %d times, want 1:\n%s", n, m.logged())
 				}
-				testkit.Await(t, "the reason", func() bool { p := m.Peers()[0]; return !p.Up && strings.Contains(p.DialError, c.want.String()) })
+				testkit.Await(t, "DialError is set", func() bool { p := m.Peers()[0]; return !p.Up && strings.Contains(p.DialError, c.want.String()) })
 			}
 
-			testkit.Await(t, "refusal told by the acceptor", func() bool { return z.wasRefused("false " + c.want.String()) })
+			testkit.Await(t, "the acceptor reports the rejection", func() bool { return z.wasRefused("false " + c.want.String()) })
 			if n := strings.Count(z.logged(), "mesh hello refused"); n != 1 {
-				t.Errorf("the acceptor told it %d times:\n%s", n, z.logged())
+				t.Errorf("the acceptor logged the rejection %d times, want 1:\n%s", n, z.logged())
 			}
 			if !a.up(z.self()) || a.counted("down") > 0 || m.counted("up") > 0 {
-				t.Errorf("%v %v", a.history(), m.history())
+				t.Errorf("link events of a = %v, of the rejected node = %v; want one up, and none", a.history(), m.history())
 			}
 		})
 	}
@@ -79,7 +79,7 @@ func connect(t *testing.T, n *node) net.Conn {
 	return c
 }
 
-// ask sends the first bytes of a connection and reads the answer.
+// ask sends the first bytes of a connection and reads the reply.
 func ask(t *testing.T, n *node, first []byte) (net.Conn, error) {
 	t.Helper()
 	c := connect(t, n)
@@ -124,12 +124,12 @@ func TestHelloByHand(t *testing.T) {
 		"a bomb":              {framed([]byte{frameHello, 0xdd, 0xff, 0xff, 0xff, 0xff}), RefusedBadHello},
 	} {
 		if _, err := ask(t, z, c.first); !isRefusal(err, c.want) {
-			t.Errorf("%s: answer %v, want %s", name, err, c.want)
+			t.Errorf("%s: hello reply = %v, want %s", name, err, c.want)
 		}
 	}
 
 	if len(z.Peers()) != 0 {
-		t.Errorf("refused nodes are peers: %+v", z.Peers())
+		t.Errorf("Peers = %+v after rejected hellos, want none", z.Peers())
 	}
 }
 
@@ -154,14 +154,14 @@ func intruder(t *testing.T, n *node, self NodeID, seq uint64) (lanes [2]net.Conn
 		}
 		lanes[lane] = c
 	}
-	testkit.Await(t, "link", func() bool { return n.up(self) })
+	testkit.Await(t, "the link is up", func() bool { return n.up(self) })
 	return lanes
 }
 
-// patient keeps the link of an intruder, which answers no pings.
+// patient lengthens the heartbeat interval, so that the link of an intruder, which ignores pings, stays open.
 func patient(o *Options) { o.Heartbeat = time.Minute }
 
-// TestBadFrames: a malformed frame immediately ends the link that it came on, and nothing else.
+// A malformed frame immediately closes the link that it arrived on, and no other link.
 func TestBadFrames(t *testing.T) {
 	a := start(t, id("a", 1), nil)
 	z := start(t, id("z", 2), nil)
@@ -196,9 +196,9 @@ func TestBadFrames(t *testing.T) {
 				t.Fatal(err)
 			}
 
-			testkit.Await(t, name+" ends the link", func() bool { return z.counted("down") == downs+1 })
+			testkit.Await(t, name+" closes the link", func() bool { return z.counted("down") == downs+1 })
 			if h := z.history(); h[len(h)-1] != "down "+self.String()+" bad_frame" {
-				t.Errorf("%s on %s: %s", name, lane, h[len(h)-1])
+				t.Errorf("%s on lane %s: last link event = %q, want a close with bad_frame", name, lane, h[len(h)-1])
 			}
 
 			for _, c := range lanes {
@@ -208,20 +208,20 @@ func TestBadFrames(t *testing.T) {
 			}
 
 			if got := z.messages(); len(got) == 0 || got[len(got)-1].ref != seq {
-				t.Errorf("%s: the good frame before it was not delivered", name)
+				t.Errorf("%s: the preceding valid frame was not delivered", name)
 			}
 		}
 	}
 
 	if a.counted("down") > 0 || z.counted("down "+a.self().String()) > 0 {
-		t.Errorf("another link ended: %v", a.history())
+		t.Errorf("an unrelated link closed: %v", a.history())
 	}
 	if err := a.Send(z.self(), text(1, "still here")); err != nil {
 		t.Error(err)
 	}
 }
 
-// TestUnknownKindsAreSkipped: messages of a newer version are counted, and the link carries on.
+// Messages of a newer version are counted, and the link stays open.
 func TestUnknownKindsAreSkipped(t *testing.T) {
 	z := start(t, id("z", 2), patient)
 	lanes := intruder(t, z, id("m", 9), 1)
@@ -231,13 +231,13 @@ func TestUnknownKindsAreSkipped(t *testing.T) {
 		t.Fatal(err)
 	}
 
-	testkit.Await(t, "the message behind them", func() bool { return len(z.messages()) == 1 })
+	testkit.Await(t, "the message after the unknown frames arrives", func() bool { return len(z.messages()) == 1 })
 	if n := envelope.UnknownKinds.Load() - before; n != 2 || z.counted("down") > 0 {
-		t.Errorf("%d are counted, want 2; history: %v", n, z.history())
+		t.Errorf("UnknownKinds grew by %d, link events = %v; want 2 and no close", n, z.history())
 	}
 }
 
-// TestTruncated: a frame that is never completed is not delivered.
+// A frame that is never completed is not delivered.
 func TestTruncated(t *testing.T) {
 	z := start(t, id("z", 2), patient)
 	lanes := intruder(t, z, id("m", 9), 1)
@@ -247,13 +247,13 @@ func TestTruncated(t *testing.T) {
 	}
 
 	_ = lanes[Data].Close()
-	testkit.Await(t, "end", func() bool { return z.counted("down "+id("m", 9).String()) == 1 })
+	testkit.Await(t, "the link closes", func() bool { return z.counted("down "+id("m", 9).String()) == 1 })
 	if len(z.messages()) != 0 {
-		t.Errorf("delivered %v", z.messages())
+		t.Errorf("delivered messages = %v, want none", z.messages())
 	}
 }
 
-// The end of the data lane comes while the reader is busy, so the poller reports it together with the last frame.
+// The data lane reaches EOF while the reader is busy, so the poller reports it together with the last frame.
 func TestLink_EOFAfterFramesDetectedAtNextPing(t *testing.T) {
 	got := make(chan struct{}, 2)
 	goOn := make(chan struct{})
@@ -276,10 +276,10 @@ func TestLink_EOFAfterFramesDetectedAtNextPing(t *testing.T) {
 	close(goOn)
 	<-got
 	lane.sendPing(z.sinceStart())
-	testkit.Await(t, "end", func() bool { return z.counted("down "+m.String()) == 1 })
+	testkit.Await(t, "the link closes", func() bool { return z.counted("down "+m.String()) == 1 })
 }
 
-// TestLengthAloneTakesNoMemory announces a frame of the largest length a thousand times, and sends no bytes after it.
+// A peer announces a frame of the maximum length and sends no body. The reader must not allocate a buffer of that size.
 func TestLengthAloneTakesNoMemory(t *testing.T) {
 	z := start(t, id("z", 2), patient)
 	lanes := intruder(t, z, id("m", 9), 1)
@@ -291,10 +291,10 @@ func TestLengthAloneTakesNoMemory(t *testing.T) {
 		t.Fatal(err)
 	}
 
-	testkit.Await(t, "read", func() bool { v, _ := z.metric("reads_total", "m", "data"); return v > v0 })
+	testkit.Await(t, "the header is read", func() bool { v, _ := z.metric("reads_total", "m", "data"); return v > v0 })
 	runtime.ReadMemStats(&after)
 	if grew := after.TotalAlloc - before.TotalAlloc; grew > envelope.MaxSize/2 {
-		t.Errorf("%d bytes allocated for a length", grew)
+		t.Errorf("allocated %d bytes for a frame header, want at most %d", grew, envelope.MaxSize/2)
 	}
 }
 
@@ -316,15 +316,15 @@ func TestSplitFrames(t *testing.T) {
 		stream = stream[n:]
 	}
 
-	testkit.Await(t, "all", func() bool { return len(z.messages()) == len(sizes) })
+	testkit.Await(t, "all messages arrive", func() bool { return len(z.messages()) == len(sizes) })
 	for i, m := range z.messages() {
 		if m.ref != uint64(i+1) || m.text != strings.Repeat(fmt.Sprint(i), sizes[i]) {
-			t.Errorf("message %d: ref %d, %d bytes", i, m.ref, len(m.text))
+			t.Errorf("message %d: ref = %d with %d bytes, want %d with the %d bytes sent", i, m.ref, len(m.text), i+1, sizes[i])
 		}
 	}
 }
 
-// More silent connections than a node has slots, which never time out here, must not prevent a link, whichever side dials.
+// Silent connections fill all handshake slots and never time out. They must not prevent a link, whichever side dials.
 func TestCrowd(t *testing.T) {
 	ca := newAuthority(t)
 	with := func(name string) func(*Options) {
@@ -344,11 +344,11 @@ func TestCrowd(t *testing.T) {
 	know(a, z)
 	awaitLinks(t, a, z)
 	for _, n := range []*node{a, z} {
-		testkit.Await(t, "the oldest make room", func() bool { return n.refusals("us", RefusedCrowded) >= maxHandshakes+20-maxHandshakesPerAddr })
+		testkit.Await(t, "handshake evictions", func() bool { return n.refusals("us", RefusedCrowded) >= maxHandshakes+20-maxHandshakesPerAddr })
 	}
 }
 
-// TestRebirth: a node that died silently and came back under its name is linked within moments. A node that is alive keeps its link, unless
+// A node that died silently and came back under its name is linked within moments. A node that is alive keeps its link, unless
 // SetPeers names the other one.
 func TestRebirth(t *testing.T) {
 	a := start(t, id("a", 1), nil)
@@ -357,24 +357,24 @@ func TestRebirth(t *testing.T) {
 	awaitLinks(t, a, old)
 	reborn := start(t, id("z", 3), nil)
 	reborn.SetPeers([]Peer{a.peerOf()})
-	testkit.Await(t, "refused while the first lives", func() bool { return reborn.wasRefused("true name_taken") })
+	testkit.Await(t, "the duplicate name is rejected", func() bool { return reborn.wasRefused("true name_taken") })
 
 	if !a.up(old.self()) || a.counted("down") > 0 {
-		t.Fatalf("the living node was thrown out: %v", a.history())
+		t.Fatalf("the live node lost its link: %v", a.history())
 	}
 
 	a.SetPeers([]Peer{reborn.peerOf()})
-	testkit.Await(t, "replaced", func() bool { return a.up(reborn.self()) && a.counted("up "+reborn.self().String()) == 1 })
+	testkit.Await(t, "the link is replaced", func() bool { return a.up(reborn.self()) && a.counted("up "+reborn.self().String()) == 1 })
 	if h := a.history(); h[1] != "down "+old.self().String()+" replaced" {
-		t.Errorf("history %v", h)
+		t.Errorf("link events = %v, want the old link closed as replaced", h)
 	}
 	if err := a.Send(old.self(), text(1, "x")); err != ErrNoLink {
-		t.Errorf("Send to the old life: %v", err)
+		t.Errorf("Send to the old process = %v, want ErrNoLink", err)
 	}
 
 	old.stop()
 	reborn.stop()
 	third := start(t, id("z", 4), nil)
 	third.SetPeers([]Peer{a.peerOf()})
-	testkit.Await(t, "the third life is linked although nobody told", func() bool { return a.up(third.self()) })
+	testkit.Await(t, "the third process is linked without SetPeers", func() bool { return a.up(third.self()) })
 }

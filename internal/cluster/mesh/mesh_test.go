@@ -30,18 +30,18 @@ func TestTwo(t *testing.T) {
 		t.Fatal(err)
 	}
 
-	testkit.Await(t, "messages", func() bool { return len(a.messages()) == 1 && len(z.messages()) == 1 })
+	testkit.Await(t, "both messages arrive", func() bool { return len(a.messages()) == 1 && len(z.messages()) == 1 })
 	if got, want := z.messages()[0], (message{a.self(), Data, 1, "data"}); got != want {
-		t.Errorf("got %v, want %v", got, want)
+		t.Errorf("data message = %v, want %v", got, want)
 	}
 	if got, want := a.messages()[0], (message{z.self(), Control, 2, "control"}); got != want {
-		t.Errorf("got %v, want %v", got, want)
+		t.Errorf("control message = %v, want %v", got, want)
 	}
 
-	testkit.Await(t, "state", func() bool { return z.stateOf(a.self()) == "state of a" })
-	testkit.Await(t, "a round trip", func() bool { return a.Peers()[0].RTT > 0 })
+	testkit.Await(t, "z has the state of a", func() bool { return z.stateOf(a.self()) == "state of a" })
+	testkit.Await(t, "the round-trip time is measured", func() bool { return a.Peers()[0].RTT > 0 })
 	if p := a.Peers()[0]; p.ID != z.self() || !p.Up || p.DialError != "" {
-		t.Errorf("peer %+v", p)
+		t.Errorf("peer = %+v, want z, up and without a DialError", p)
 	}
 
 	a.Mesh.mu.Lock()
@@ -52,23 +52,23 @@ func TestTwo(t *testing.T) {
 		t.Errorf("wire version %d, want 1", wireVersion)
 	}
 	if err := a.Send(id("nobody", 5), text(1, "")); err != ErrNoLink {
-		t.Errorf("Send to a stranger: %v", err)
+		t.Errorf("Send to an unknown node = %v, want ErrNoLink", err)
 	}
 	if err := a.Send(id("z", 3), text(1, "")); err != ErrNoLink {
-		t.Errorf("Send to another life of a peer: %v", err)
+		t.Errorf("Send to another boot id of a peer = %v, want ErrNoLink", err)
 	}
 	if err := a.Send(z.self(), text(1, strings.Repeat("x", envelope.MaxSize))); err != ErrTooLarge {
-		t.Errorf("Send of too much: %v", err)
+		t.Errorf("Send above the size limit = %v, want ErrTooLarge", err)
 	}
 	if err := a.Send(z.self(), text(3, strings.Repeat("x", envelope.MaxSize-1000))); err != nil {
-		t.Errorf("Send of the most: %v", err)
+		t.Errorf("Send just below the size limit = %v, want nil", err)
 	}
 
-	testkit.Await(t, "the largest message", func() bool { return len(z.messages()) == 2 })
+	testkit.Await(t, "the largest message arrives", func() bool { return len(z.messages()) == 2 })
 	z.stop()
-	testkit.Await(t, "the end", func() bool { return a.counted("down") == 1 })
+	testkit.Await(t, "the link closes", func() bool { return a.counted("down") == 1 })
 	if v, _ := a.metric("link_up", "z"); v != 0 {
-		t.Error("link_up is 1 after the end")
+		t.Errorf("link_up = %v after the link closed, want 0", v)
 	}
 }
 
@@ -80,20 +80,20 @@ func TestMesh_ThreeNodesAndLeave(t *testing.T) {
 	awaitLinks(t, a, b, c)
 
 	if _, found := a.metric("frames_total", "c"); !found {
-		t.Error("no series for a peer")
+		t.Error("frames_total has no series for peer c")
 	}
 
 	a.SetPeers([]Peer{b.peerOf()})
-	testkit.Await(t, "unwanted link ended", func() bool { return a.counted("down "+c.self().String()+" unwanted") == 1 })
-	testkit.Await(t, "c comes again by itself", func() bool { return a.counted("up "+c.self().String()) == 2 })
+	testkit.Await(t, "the unwanted link closes", func() bool { return a.counted("down "+c.self().String()+" unwanted") == 1 })
+	testkit.Await(t, "c reconnects", func() bool { return a.counted("up "+c.self().String()) == 2 })
 	c.stop()
-	testkit.Await(t, "c is gone", func() bool { return len(a.Peers()) == 1 })
+	testkit.Await(t, "c is removed from Peers", func() bool { return len(a.Peers()) == 1 })
 
 	if _, found := a.metric("frames_total", "c"); found {
-		t.Error("series of a peer that is gone")
+		t.Error("frames_total still has a series for the removed peer c")
 	}
 	if a.counted("down "+b.self().String()) > 0 {
-		t.Errorf("another link ended: %v", a.history())
+		t.Errorf("an unrelated link closed: %v", a.history())
 	}
 }
 
@@ -123,13 +123,13 @@ func TestDialStorm(t *testing.T) {
 					continue
 				}
 				if err := n.Send(m.self(), text(1, "hi")); err != nil {
-					t.Errorf("%s to %s: %v", n.self(), m.self(), err)
+					t.Errorf("Send from %s to %s: %v", n.self(), m.self(), err)
 				}
 			}
 		}
 
 		for _, n := range nodes {
-			testkit.Await(t, "a message of each", func() bool { return len(n.messages()) == len(nodes)-1 })
+			testkit.Await(t, "a message from each peer arrives", func() bool { return len(n.messages()) == len(nodes)-1 })
 			if n.counted("up") != len(nodes)-1 || n.counted("down") != 0 {
 				t.Errorf("round %d, %s flapped: %v\n%s", round, n.self(), n.history(), n.logged())
 			}
@@ -141,7 +141,7 @@ func TestDialStorm(t *testing.T) {
 	}
 }
 
-// TestOrder: many senders use both lanes and send more than the queues can hold. Every accepted envelope must arrive, in the order of its
+// Many senders use both lanes and send more than the queues can hold. Every accepted envelope must arrive, in the order of its
 // sender.
 func TestOrder(t *testing.T) {
 	const senders, each = 4, 5000
@@ -162,7 +162,7 @@ func TestOrder(t *testing.T) {
 			}
 			for i := range each {
 				e := text(uint64(i+1), fmt.Sprint(s))
-				testkit.Await(t, "room in the queue", func() bool {
+				testkit.Await(t, "the queue has space", func() bool {
 					err := send(z.self(), e)
 					if err != nil && err != ErrBusy {
 						t.Error(err)
@@ -175,23 +175,23 @@ func TestOrder(t *testing.T) {
 	}
 
 	tasks.Wait()
-	testkit.Await(t, "all", func() bool { return len(z.messages()) == senders*each })
+	testkit.Await(t, "all messages arrive", func() bool { return len(z.messages()) == senders*each })
 	last := map[string]uint64{}
 	for _, m := range z.messages() {
 		if m.ref != last[m.text]+1 {
-			t.Fatalf("sender %s: %d after %d", m.text, m.ref, last[m.text])
+			t.Fatalf("sender %s: ref %d follows %d, want consecutive refs", m.text, m.ref, last[m.text])
 		}
 		last[m.text] = m.ref
 	}
 
-	testkit.Await(t, "all frames to be counted on both sides", func() bool {
+	testkit.Await(t, "both sides count all frames", func() bool {
 		in, _ := z.metric("frames_total", "a", "in")
 		out, _ := a.metric("frames_total", "z", "out")
 		return in == senders*each && out == senders*each
 	})
 }
 
-// TestRelink: links end again and again under load. Envelopes must never arrive out of order or twice, whatever link they used. They must
+// TestRelink: links close repeatedly under load. Envelopes must never arrive out of order or twice, whatever link they used. They must
 // only arrive between OnLink's up and down.
 func TestRelink(t *testing.T) {
 	var mu sync.Mutex
@@ -202,7 +202,7 @@ func TestRelink(t *testing.T) {
 			mu.Lock()
 			defer mu.Unlock()
 			if e.Ref <= last || !linked {
-				t.Errorf("%d after %d, linked %v", e.Ref, last, linked)
+				t.Errorf("received ref %d after %d with linked = %v, want ascending refs on an open link", e.Ref, last, linked)
 			}
 			last = e.Ref
 			count++
@@ -212,7 +212,7 @@ func TestRelink(t *testing.T) {
 			mu.Lock()
 			defer mu.Unlock()
 			if linked == up {
-				t.Errorf("linked %v twice", up)
+				t.Errorf("OnLink(up = %v) was called twice in a row", up)
 			}
 			linked = up
 		}
@@ -221,9 +221,9 @@ func TestRelink(t *testing.T) {
 	a := start(t, id("a", 1), nil)
 	know(a, z)
 	awaitFor := func() { // waits for an envelope of the new link: those of the old one may still be read
-		testkit.Await(t, "link", func() bool { return a.up(z.self()) && z.up(a.self()) })
+		testkit.Await(t, "the link is up", func() bool { return a.up(z.self()) && z.up(a.self()) })
 		before := count2(&mu, &count)
-		testkit.Await(t, "traffic", func() bool { return count2(&mu, &count) > before+1000 })
+		testkit.Await(t, "1,000 more messages arrive", func() bool { return count2(&mu, &count) > before+1000 })
 	}
 
 	done := make(chan struct{})
@@ -253,7 +253,7 @@ func TestRelink(t *testing.T) {
 		}
 		who.Cut(whom.self().Name, true)
 		if who.up(whom.self()) {
-			t.Error("up while cut")
+			t.Error("Up = true after Cut, want false")
 		}
 		who.Cut(whom.self().Name, false)
 	}
@@ -261,7 +261,7 @@ func TestRelink(t *testing.T) {
 	awaitFor()
 	close(done)
 	tasks.Wait()
-	testkit.Await(t, "all links to be counted", func() bool { // the last link is counted a moment after it is up
+	testkit.Await(t, "all links are counted", func() bool { // the last link is counted a moment after it is up
 		v, _ := a.metric("links_opened_total")
 		return v >= 10
 	})
@@ -306,7 +306,7 @@ func TestQueueFull(t *testing.T) {
 			sent++
 			busy = 0
 			if sent > 4096 {
-				t.Fatal("never busy")
+				t.Fatal("Send never returned ErrBusy")
 			}
 		case ErrBusy:
 			busy++
@@ -317,26 +317,26 @@ func TestQueueFull(t *testing.T) {
 	}
 
 	if q, up := a.Backlog(z.self()); !up || q > 1<<20 || q < 1<<19 {
-		t.Errorf("a backlog of %d bytes, link up: %v", q, up)
+		t.Errorf("Backlog = %d, %v; want 512 KiB to 1 MiB, true", q, up)
 	}
 	if q, up := a.Backlog(NodeID{Name: "nobody", Boot: 1}); up || q != 0 {
-		t.Errorf("a backlog of %d bytes to nobody, link up: %v", q, up)
+		t.Errorf("Backlog of an unknown node = %d, %v; want 0, false", q, up)
 	}
 	if v, _ := a.metric("dropped_total", "data", "busy"); v < 50 {
-		t.Errorf("dropped_total busy: %v", v)
+		t.Errorf("dropped_total for reason busy = %v, want at least 50", v)
 	}
 	if err := a.SendControl(z.self(), text(1, "control")); err != nil {
-		t.Errorf("control lane: %v", err)
+		t.Errorf("SendControl with a full data lane = %v, want nil", err)
 	}
 
-	testkit.Await(t, "control overtakes", func() bool { return len(z.messages()) == 1 })
+	testkit.Await(t, "the control message overtakes the queued data", func() bool { return len(z.messages()) == 1 })
 	for range sent {
 		hold <- struct{}{}
 	}
 
-	testkit.Await(t, "all", func() bool { mu.Lock(); defer mu.Unlock(); return len(got) == sent })
+	testkit.Await(t, "all messages arrive", func() bool { mu.Lock(); defer mu.Unlock(); return len(got) == sent })
 	if !slices.IsSorted(got) {
-		t.Error("out of order")
+		t.Error("queued messages arrived out of order")
 	}
 }
 
@@ -346,13 +346,13 @@ func TestCut(t *testing.T) {
 	know(a, z)
 	awaitLinks(t, a, z)
 	a.Cut("z", true)
-	testkit.Await(t, "ended on both sides", func() bool { return a.counted("down") == 1 && z.counted("down") == 1 })
+	testkit.Await(t, "the link closes on both sides", func() bool { return a.counted("down") == 1 && z.counted("down") == 1 })
 
 	if !slices.Contains(a.history(), "down "+z.self().String()+" cut") {
-		t.Errorf("history %v", a.history())
+		t.Errorf("link events = %v, want a close with reason cut", a.history())
 	}
 
-	testkit.Await(t, "z is refused", func() bool { return a.refusals("us", RefusedCut) > 0 })
+	testkit.Await(t, "z is rejected", func() bool { return a.refusals("us", RefusedCut) > 0 })
 	if a.counted("up") != 1 {
 		t.Errorf("linked while cut: %v", a.history())
 	}
@@ -361,7 +361,7 @@ func TestCut(t *testing.T) {
 	awaitLinks(t, a, z)
 }
 
-// TestAllocations: once everything runs, sending and receiving an envelope allocates no memory.
+// TestAllocations: in the steady state, sending and receiving an envelope allocates no memory.
 func TestAllocations(t *testing.T) {
 	done := make(chan struct{}, 1)
 	z := start(t, id("z", 2), func(o *Options) {
@@ -379,7 +379,7 @@ func TestAllocations(t *testing.T) {
 		<-done
 	})
 	if allocs > 0.05 {
-		t.Errorf("%v allocations for one envelope", allocs)
+		t.Errorf("allocations per envelope = %v, want 0", allocs)
 	}
 }
 

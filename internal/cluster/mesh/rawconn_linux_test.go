@@ -11,13 +11,13 @@ import (
 	"gamed/internal/testkit"
 )
 
-// The sender on a quiet node writes by itself. It must not wait for a peer that does not read, and the rest must follow in order.
+// On an idle node, the sender writes directly. It must not block on a peer that does not read, and the rest must follow in order.
 func TestSend_DirectWriteDoesNotBlock(t *testing.T) {
 	for _, ca := range []*authority{nil, newAuthority(t)} {
 		reads := make(chan struct{})
 		got := make(chan int, 8)
 		set := func(o *Options) {
-			// the blocked reader answers no ping
+			// The blocked reader does not reply to pings.
 			o.QueueBytes = 64 << 20
 			o.Heartbeat = time.Hour
 			o.Receive = func(_ NodeID, _ Lane, e *envelope.Envelope) {
@@ -42,7 +42,7 @@ func TestSend_DirectWriteDoesNotBlock(t *testing.T) {
 		testkit.Must(t, lane.nonblocking.(*rawConn).SetWriteBuffer(4096))
 		large := []byte(strings.Repeat("x", 1<<20))
 		for i, payload := range [][]byte{nil, large, nil} {
-			testkit.Await(t, "a quiet lane", func() bool {
+			testkit.Await(t, "the lane is idle", func() bool {
 				lane.mu.Lock()
 				defer lane.mu.Unlock()
 				return i == 2 || lane.isIdle && a.load.isLoadLow(a.sinceStart())
@@ -53,7 +53,7 @@ func TestSend_DirectWriteDoesNotBlock(t *testing.T) {
 		testkit.Must(t, lane.nonblocking.(*rawConn).SetWriteBuffer(1<<20))
 		close(reads)
 		if all := [...]int{<-got, <-got, <-got}; all != [...]int{0, 1 + len(large), 2} {
-			t.Errorf("TLS %v: got %v", ca != nil, all)
+			t.Errorf("TLS %v: ref plus payload length of each message = %v, want [0 %d 2]", ca != nil, all, 1+len(large))
 		}
 	}
 }

@@ -37,12 +37,12 @@ func TestStrandsOfALargeRead(t *testing.T) {
 
 	r.deliverBatch()
 	if len(got) != count || got[barrier] != barrier || slices.Max(got[:barrier]) > barrier {
-		t.Fatalf("received %v", got)
+		t.Fatalf("received refs = %v, want all %d, and none reordered across ref %d", got, count, barrier)
 	}
 
 	for strand := range uint64(2) {
 		if own := slices.DeleteFunc(slices.Clone(got), func(ref uint64) bool { return ref%2 != strand }); !slices.IsSorted(own) {
-			t.Errorf("strand %d: %v", strand, own)
+			t.Errorf("strand %d: refs = %v, want ascending order", strand, own)
 		}
 	}
 }

@@ -22,21 +22,21 @@ func TestTLS(t *testing.T) {
 
 	const n = 2000
 	for i := range n {
-		testkit.Await(t, "room", func() bool { return a.Send(z.self(), text(uint64(i+1), "x")) == nil })
+		testkit.Await(t, "the queue has space", func() bool { return a.Send(z.self(), text(uint64(i+1), "x")) == nil })
 	}
 
-	testkit.Await(t, "all", func() bool { return len(z.messages()) == n })
+	testkit.Await(t, "all messages arrive", func() bool { return len(z.messages()) == n })
 	for i, m := range z.messages() {
 		if m.ref != uint64(i+1) {
-			t.Fatalf("message %d has ref %d", i, m.ref)
+			t.Fatalf("message %d: ref = %d, want %d", i, m.ref, i+1)
 		}
 	}
 
 	z.stop()
-	testkit.Await(t, "end", func() bool { return a.counted("down") == 1 })
+	testkit.Await(t, "the link closes", func() bool { return a.counted("down") == 1 })
 }
 
-// TestRogues: a process without a certificate of our CA for its name gets no link, whichever side dials.
+// A process without a certificate of our CA for its name gets no link, whichever side dials.
 func TestRogues(t *testing.T) {
 	ca := newAuthority(t)
 	other := newAuthority(t)
@@ -64,18 +64,18 @@ func TestRogues(t *testing.T) {
 		m := start(t, id("m", 9), rogue)
 		m.SetPeers([]Peer{z.peerOf()})
 		z.SetPeers([]Peer{m.peerOf()})
-		testkit.Await(t, name+" is refused: "+m.logged(), func() bool { return z.refusals("us", RefusedCertificate) >= before+2 })
+		testkit.Await(t, name+" is rejected: "+m.logged(), func() bool { return z.refusals("us", RefusedCertificate) >= before+2 })
 		if z.counted("up") > 0 || m.counted("up") > 0 {
-			t.Errorf("%s: linked", name)
+			t.Errorf("%s: a link opened, want a rejection", name)
 		}
-		testkit.Await(t, name+" knows why", func() bool { p := m.Peers(); return len(p) == 1 && p[0].DialError != "" })
+		testkit.Await(t, name+" has a DialError", func() bool { p := m.Peers(); return len(p) == 1 && p[0].DialError != "" })
 		z.SetPeers(nil)
 		m.stop()
 	}
 
-	testkit.Await(t, "peers to go", func() bool { return len(z.Peers()) == 0 })
+	testkit.Await(t, "all peers are removed", func() bool { return len(z.Peers()) == 0 })
 	if !strings.Contains(z.logged(), "certificate") {
-		t.Errorf("log %s", z.logged())
+		t.Errorf("log = %s, want a certificate error", z.logged())
 	}
 }
 
@@ -85,13 +85,13 @@ func TestTLSNeedsItsOwnCA(t *testing.T) {
 		o := z.opt
 		o.TLS = fixed(c)
 		if _, err := New(o); err == nil || !strings.Contains(err.Error(), "TLS") {
-			t.Errorf("New: %v", err)
+			t.Errorf("New = %v, want a TLS configuration error", err)
 		}
 	}
 }
 
-// TestAnotherCA replaces the CA in steps: first both CAs are trusted, then the nodes get new certificates, then only the new CA is trusted.
-// Links survive until the last step. That ends the links whose certificates come from the old CA, and no such certificate is accepted
+// The test replaces the CA in steps: first both CAs are trusted, then the nodes get new certificates, then only the new CA is trusted.
+// Links survive until the last step. That closes the links whose certificates come from the old CA, and no such certificate is accepted
 // again.
 func TestAnotherCA(t *testing.T) {
 	old := newAuthority(t)
@@ -100,7 +100,7 @@ func TestAnotherCA(t *testing.T) {
 	both.AddCert(old.cert)
 	both.AddCert(other.cert)
 
-	var configs [3]atomic.Pointer[tls.Config] // of a, m, z
+	var configs [3]atomic.Pointer[tls.Config] // the configurations of a, m and z
 	names := []string{"a", "m", "z"}
 	use := func(i int, from *authority, roots *x509.CertPool) {
 		c := from.config(names[i])()
@@ -117,7 +117,7 @@ func TestAnotherCA(t *testing.T) {
 	know(all...)
 	awaitLinks(t, all...)
 	for _, step := range []func(i int){func(i int) { use(i, old, both) }, func(i int) { use(i, other, both) }} {
-		for i := range names[:2] { // the operator of z forgets to do it
+		for i := range names[:2] { // z is not updated
 			step(i)
 			all[i].RecheckCertificates()
 		}
@@ -125,7 +125,7 @@ func TestAnotherCA(t *testing.T) {
 
 	for i, n := range all {
 		if ups := n.counted("up"); ups != 2 || n.counted("down") > 0 {
-			t.Fatalf("%s: %d ups, %d downs before the old CA is gone", names[i], ups, n.counted("down"))
+			t.Fatalf("%s: %d ups and %d downs while the old CA is trusted, want 2 and 0", names[i], ups, n.counted("down"))
 		}
 	}
 
@@ -141,10 +141,10 @@ func TestAnotherCA(t *testing.T) {
 		return a.up(m.self()) && m.up(a.self()) && !a.up(z.self()) && !m.up(z.self()) && !z.up(a.self()) && a.counted("up") >= 3
 	})
 	refused := a.refusals("us", RefusedCertificate)
-	testkit.Await(t, "z tries again", func() bool { return a.refusals("us", RefusedCertificate) > refused })
+	testkit.Await(t, "z retries and is rejected", func() bool { return a.refusals("us", RefusedCertificate) > refused })
 
 	if a.up(z.self()) || !strings.Contains(a.logged(), "reason=certificate") {
-		t.Errorf("log %s", a.logged())
+		t.Errorf("want z unlinked and reason=certificate in the log; log = %s", a.logged())
 	}
 
 	use(2, other, other.pool)

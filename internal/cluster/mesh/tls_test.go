@@ -73,7 +73,7 @@ func (a *authority) configFor(name string, uses ...x509.ExtKeyUsage) func() *tls
 
 func fixed(c *tls.Config) func() *tls.Config { return func() *tls.Config { return c } }
 
-// The dialer checks the other side itself, so each reason for a refusal is tried against a server that accepts everybody.
+// The dialer verifies the server itself, so each reason for a rejection is tested against a server that accepts any client.
 func TestDialer_VerifiesCertificate(t *testing.T) {
 	ca := newAuthority(t)
 	revoking := ca.config("a")()
@@ -101,7 +101,7 @@ func TestDialer_VerifiesCertificate(t *testing.T) {
 
 		c, err := tls.Dial("tcp", port.Addr().String(), clientTLS(tc.client, "z"))
 		if (err == nil) != tc.isAccepted {
-			t.Errorf("%s: %v", name, err)
+			t.Errorf("%s: Dial = %v, want success = %v", name, err, tc.isAccepted)
 		}
 		if err == nil {
 			_ = c.Close()

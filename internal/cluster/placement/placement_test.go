@@ -32,7 +32,7 @@ func compute(names []string) *Assignment {
 	return Compute(nodes, 1)
 }
 
-// Some names are the beginning of others (gamed-1, gamed-11). Older hash rings mixed them up.
+// Some names are prefixes of others (gamed-1, gamed-11). Older hash rings mixed them up.
 func TestSameForEveryOrder(t *testing.T) {
 	want := compute(names(12))
 	r := rand.New(rand.NewPCG(1, 2))
@@ -41,7 +41,7 @@ func TestSameForEveryOrder(t *testing.T) {
 		r.Shuffle(len(shuffled), func(i, j int) { shuffled[i], shuffled[j] = shuffled[j], shuffled[i] })
 		got := compute(shuffled)
 		if !reflect.DeepEqual(got, want) {
-			t.Fatalf("another assignment for the order %v", shuffled)
+			t.Fatalf("the assignment differs for node order %v", shuffled)
 		}
 	}
 }
@@ -59,7 +59,7 @@ func TestJoinMovesToTheJoiner(t *testing.T) {
 			}
 		}
 		if others > shard.Partitions/25 {
-			t.Errorf("%d nodes: %d partitions moved between nodes that were there before", n, others)
+			t.Errorf("%d nodes: %d partitions moved between existing nodes, want at most %d", n, others, shard.Partitions/25)
 		}
 	}
 }
@@ -82,7 +82,7 @@ func TestJoinMovesItsShare(t *testing.T) {
 		ratio := float64(moved) / float64(shard.Partitions) // n nodes join and move 1/n each: ideally that is all partitions once
 		t.Logf("%2d nodes: %.3f of the ideal", n, ratio)
 		if ratio < 0.9 || ratio > 1.1 {
-			t.Errorf("%d nodes: joins move %.3f of the ideal", n, ratio)
+			t.Errorf("%d nodes: joins move %.3f of the ideal, want 0.9 to 1.1", n, ratio)
 		}
 	}
 }
@@ -99,7 +99,7 @@ func TestCopyIsTheOwnerWithoutTheOwner(t *testing.T) {
 					continue
 				}
 				if got, want := a.Nodes[a.Holders[p][1]].Name, ownerName(without, p); got != want {
-					t.Fatalf("%d nodes, partition %d of %s: copy %s, heir %s", n, p, gone, got, want)
+					t.Fatalf("%d nodes, partition %d of %s: copy = %s, want the next owner %s", n, p, gone, got, want)
 				}
 			}
 		}
@@ -117,10 +117,10 @@ func TestPlacement_BoundsOwnership(t *testing.T) {
 			}
 		}
 		if most := slices.Max(count); float64(most) > 1.25*float64(shard.Partitions)/float64(n)+1 {
-			t.Errorf("%d nodes: one owns %d partitions", n, most)
+			t.Errorf("%d nodes: largest share = %d partitions, want at most 1.25 times the mean", n, most)
 		}
 		if least := slices.Min(count); float64(least) < 0.6*float64(shard.Partitions)/float64(n) {
-			t.Errorf("%d nodes: one owns only %d partitions", n, least)
+			t.Errorf("%d nodes: smallest share = %d partitions, want at least 0.6 times the mean", n, least)
 		}
 	}
 }
@@ -130,10 +130,10 @@ func TestFew(t *testing.T) {
 	one := compute([]string{"a"})
 	for p := range shard.Partitions {
 		if len(none.Holders[p]) > 0 {
-			t.Fatal("somebody owns a partition of no nodes")
+			t.Fatalf("no nodes: holders = %v, want none", none.Holders[p])
 		}
 		if len(one.Holders[p]) != 1 {
-			t.Fatal("a lone node owns all and has no copy")
+			t.Fatalf("one node: holders = %v, want only the owner", one.Holders[p])
 		}
 	}
 }
@@ -146,7 +146,7 @@ func TestPinned(t *testing.T) {
 		sum[a.Holders[p][0]]++
 	}
 	if got := fmt.Sprint(sum, a.Holders[:10]); got != pinned {
-		t.Errorf("the assignment of gamed-1..3 changed: %s, was %s", got, pinned)
+		t.Errorf("assignment of gamed-1..3 = %s, want %s", got, pinned)
 	}
 }
 
@@ -176,7 +176,7 @@ func TestCopiesAreInOtherZones(t *testing.T) {
 				used[a.Nodes[i].Zone] = true
 			}
 			if len(used) != zones || len(holders) != 3 {
-				t.Fatalf("%d zones: partition %d has %d holders in %v", zones, p, len(holders), used)
+				t.Fatalf("%d zones: partition %d has %d holders in %v, want 3 that cover all zones", zones, p, len(holders), used)
 			}
 		}
 	}

@@ -15,7 +15,7 @@ import (
 	"gamed/protocol"
 )
 
-// world has a few entities and a network that loses, doubles, reorders and delays messages. An entity is its committed state: now and then
+// world has a few entities and a network that drops, duplicates, reorders and delays messages. An entity is its committed state: at times
 // it continues from there on another node, with another clock.
 type world struct {
 	t        *testing.T
@@ -65,12 +65,12 @@ func (e *entity) move() {
 		e.w.t.Fatal(err)
 	}
 	if !maps.EqualFunc(copied, e.sections, func(a, b []byte) bool { return string(a) == string(b) }) {
-		e.w.t.Fatalf("the whole state of %s has %d sections, the changes made %d", e.key, len(copied), len(e.sections))
+		e.w.t.Fatalf("%s: snapshot (%d sections) differs from the applied changes (%d sections)", e.key, len(copied), len(e.sections))
 	}
 
 	var bad int
 	if e.post, bad = Load(e.clock(), e.sections); bad > 0 {
-		e.w.t.Fatalf("%d sections are damaged", bad)
+		e.w.t.Fatalf("Load: corrupt sections = %d, want 0", bad)
 	}
 	if e.post == nil {
 		e.post = &Endpoint{}
@@ -109,7 +109,7 @@ func (w *world) handle(e *entity, m *envelope.Envelope) {
 				}
 				if refused := len(d.Payload)%3 == 0; d.Topic != "x:" || d.Event != "take" ||
 					refused != (d.Code == protocol.CodeInvalid && d.Text == "no") {
-					w.t.Errorf("told %+v", d)
+					w.t.Errorf("outcome = %+v, want the topic and event that were sent, and the receiver's result", d)
 				}
 				way := e.key + "→" + envelope.KeyOf(d.To)
 				w.told[way] = append(w.told[way], string(d.Payload))
@@ -120,7 +120,7 @@ func (w *world) handle(e *entity, m *envelope.Envelope) {
 	})
 }
 
-// step lets one thing happen.
+// step simulates one random event.
 func (w *world) step(list []*entity) {
 	e := list[w.r.IntN(len(list))]
 	switch n := w.r.IntN(100); {
@@ -152,8 +152,8 @@ func (w *world) step(list []*entity) {
 	}
 }
 
-// The network loses, doubles and delays messages, entities move, and clocks are wrong. Still each message is executed once and in order,
-// and its sender is told its outcome once.
+// The network drops, duplicates and delays messages, entities move, and clocks are wrong. Still each message is executed once and in order,
+// and its sender receives its outcome once.
 func TestMessagesAreExecutedOnceAndInOrder(t *testing.T) {
 	for seed := range uint64(20) {
 		w := &world{t: t, r: rand.New(rand.NewPCG(seed, 1)), now: time.Unix(1_700_000_000, 0), entities: map[string]*entity{},
@@ -176,7 +176,7 @@ func TestMessagesAreExecutedOnceAndInOrder(t *testing.T) {
 		for steps := 0; !rest(); steps++ {
 			w.step(list)
 			if steps > 200_000 {
-				t.Fatalf("seed %d: messages still wait after %v", seed, w.now.Sub(time.Unix(1_700_000_000, 0)))
+				t.Fatalf("seed %d: messages are still pending after %v", seed, w.now.Sub(time.Unix(1_700_000_000, 0)))
 			}
 		}
 
@@ -185,20 +185,20 @@ func TestMessagesAreExecutedOnceAndInOrder(t *testing.T) {
 				t.Fatalf("seed %d: %s: sent\n%v, executed\n%v", seed, way, want, w.executed[way])
 			}
 			if !slices.Equal(w.told[way], want) {
-				t.Fatalf("seed %d: %s: sent\n%v, told of\n%v", seed, way, want, w.told[way])
+				t.Fatalf("seed %d: %s: sent\n%v, got outcomes for\n%v", seed, way, want, w.told[way])
 			}
 		}
 
 		for _, e := range list {
 			delete(e.sections, state.ExpiredNumberSection)
 			if len(e.sections) > 0 {
-				t.Fatalf("seed %d: %s keeps %d sections", seed, e.key, len(e.sections))
+				t.Fatalf("seed %d: %s has %d sections left, want 0", seed, e.key, len(e.sections))
 			}
 		}
 	}
 }
 
-// A copy of a message that was executed long ago arrives. The receiver has forgotten the sender, and its node's clock is an hour behind.
+// A duplicate of an old message arrives. The receiver's history of the sender has expired, and its clock is an hour behind.
 func TestLateDuplicate_IsIgnored(t *testing.T) {
 	w := &world{t: t, r: rand.New(rand.NewPCG(1, 1)), now: time.Unix(1_700_000_000, 0), calm: true, entities: map[string]*entity{},
 		sent: map[string][]string{}, executed: map[string][]string{}, told: map[string][]string{}}
@@ -225,7 +225,7 @@ func TestLateDuplicate_IsIgnored(t *testing.T) {
 		bob.do(func(*state.Change, time.Time) {})
 	}
 	if !bob.post.IsEmpty() {
-		t.Fatal("bob remembers ann for ever")
+		t.Fatal("IsEmpty = false after historyTTL, want true")
 	}
 
 	bob.move()
@@ -234,18 +234,18 @@ func TestLateDuplicate_IsIgnored(t *testing.T) {
 	carry()
 
 	if got := w.executed["player/ann→player/bob"]; len(got) != 1 {
-		t.Fatalf("executed %v", got)
+		t.Fatalf("executed = %v after a late duplicate, want [c0]", got)
 	}
 
 	w.send(ann, bob, "c1")
 	carry()
 	if got := w.executed["player/ann→player/bob"]; len(got) != 2 {
-		t.Fatalf("executed %v", got)
+		t.Fatalf("executed = %v, want [c0 c1]", got)
 	}
 }
 
-// The sender gives a message a new number, and the receiver executes it under the old one. The copy with the new number arrives when
-// the receiver has forgotten the sender.
+// The sender gives a message a new number, and the receiver executes it under the old one. The duplicate with the new number arrives when
+// the receiver's history of the sender has expired.
 func TestLateDuplicate_RenumberedIsIgnored(t *testing.T) {
 	w := &world{t: t, r: rand.New(rand.NewPCG(1, 1)), now: time.Unix(1_700_000_000, 0), calm: true, entities: map[string]*entity{},
 		sent: map[string][]string{}, executed: map[string][]string{}, told: map[string][]string{}}
@@ -284,6 +284,6 @@ func TestLateDuplicate_RenumberedIsIgnored(t *testing.T) {
 	w.handle(bob, renumbered)
 	const way = "player/ann→player/bob"
 	if len(w.executed[way]) != 1 || len(w.told[way]) != 1 {
-		t.Fatalf("executed %v, told of %v", w.executed[way], w.told[way])
+		t.Fatalf("executed = %v, outcomes = %v; want one of each", w.executed[way], w.told[way])
 	}
 }

@@ -12,7 +12,7 @@ func TestFormats(t *testing.T) {
 	envelopetest.Golden(t, &Batch{}, &Outcomes{}, &message{}, &outcome{}, &parkedMessage{})
 }
 
-// The largest batch, and the answer to it, must pass the receiver's check of their size.
+// The largest batch and its reply must pass the receiver's size check.
 func TestBatch_LargestDecodes(t *testing.T) {
 	m := message{1, 2, "from:", "ann", "to:", "event", []byte{1}, Terms{true, true, true, true, 1, 1}, "guest-a", true}
 	o := outcome{1, 2, "code", "text"}

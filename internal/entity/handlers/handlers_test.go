@@ -31,7 +31,7 @@ func TestStopwatch_EstimatesTimeAndBoundsCodes(t *testing.T) {
 			t.Errorf("%d series of runs, want one with 1000: %v", len(runs), runs[0])
 		}
 		if seconds := families[1].GetMetric()[0].GetCounter().GetValue(); math.Abs(seconds-0.01) > 0.0002 {
-			t.Errorf("%v seconds, want 0.01", seconds)
+			t.Errorf("handler time = %v s, want 0.01", seconds)
 		}
 	})
 }
@@ -41,7 +41,7 @@ func TestTraces_AreBoundedAndExpire(t *testing.T) {
 		var traces Traces
 		for id := range uint64(maxTraces + 1) {
 			if _, _, err := traces.Poll(id, "ann"); (err != nil) != (id == maxTraces) {
-				t.Fatalf("trace %d: %v", id, err)
+				t.Fatalf("Poll(%d) = %v, want an error only beyond maxTraces", id, err)
 			}
 		}
 		for range maxRecords + 7 {

@@ -32,26 +32,26 @@ func TestWatchersAreBoundedAndForgotten(t *testing.T) {
 	ask := func(i int) part.DownReason {
 		a, ok := s.HandleWatch(now, &Watch{Watcher: fmt.Sprint("player/p", i), Ref: 1}, 7, "")
 		if !ok {
-			t.Fatal("no answer")
+			t.Fatal("HandleWatch returned no reply")
 		}
 		return a.Reason
 	}
 
 	for i := range maxWatchers {
 		if reason := ask(i); reason != "" {
-			t.Fatalf("watcher %d: %s", i, reason)
+			t.Fatalf("watcher %d: Reason = %q, want none", i, reason)
 		}
 	}
 
 	if reason := ask(maxWatchers); reason != part.DownBusy {
-		t.Errorf("one too many: %q", reason)
+		t.Errorf("Reason beyond maxWatchers = %q, want DownBusy", reason)
 	}
 
 	now = now.Add(watcherTTL / 2)
-	ask(0) // asked a second time
+	ask(0) // renews the first watch
 	now = now.Add(watcherTTL/2 + time.Second)
 	if reason := ask(maxWatchers); reason != "" || len(s.watchers) != 2 {
-		t.Errorf("after all but one were forgotten: %q, %d watchers", reason, len(s.watchers))
+		t.Errorf("after all but one expired: Reason = %q, watchers = %d; want none and 2", reason, len(s.watchers))
 	}
 }
 
@@ -61,7 +61,7 @@ func TestDamagedWatchesAreCounted(t *testing.T) {
 		all[name] = b[:len(b)-1]
 	}
 	if s, bad := Load(time.Now(), all); bad != 1 || s != nil {
-		t.Errorf("%d damaged, %+v", bad, s)
+		t.Errorf("Load: corrupt = %d, set = %+v; want 1 and nil", bad, s)
 	}
 }
 
@@ -80,7 +80,7 @@ type only struct{ t *shard.Table }
 
 func (o only) Table() *shard.Table { return o.t }
 
-// A watch of a worker continues from a copy. The new owner asks the worker for the life that was watched, until the part was told the end.
+// A watch of a worker survives a failover. The new owner probes the same incarnation of the worker until the part is notified.
 func TestMonitor_Worker(t *testing.T) {
 	now := time.Now()
 	node := envelope.NodeID{Name: "n1", Boot: 3}
@@ -97,7 +97,7 @@ func TestMonitor_Worker(t *testing.T) {
 		s.SendDueProbes(&c, now, only{table}, "player/ann", &out)
 		want := WatchWorker{Watch{Watcher: "player/ann", Ref: 1, Life: life}, 2}
 		if len(out) != 1 || out[0].Node != node || envelopetest.As[WatchWorker](out[0]) != want {
-			t.Fatalf("asked %+v", out)
+			t.Fatalf("probes = %+v, want only %+v", out, want)
 		}
 	}
 
@@ -111,20 +111,20 @@ func TestMonitor_Worker(t *testing.T) {
 	want := part.Down{Ref: 1, Node: "n1", Worker: 2, Reason: part.DownCrashed}
 	scope, d, ok := next.TakeDue(&c, now)
 	if !ok || d != want {
-		t.Fatalf("told %+v", d)
+		t.Fatalf("TakeDue = %+v, want %+v", d, want)
 	}
 
 	next.Requeue(&c, scope, d, now)
 	last, _ := Load(now, c.Sections())
 	if _, d, _ = last.TakeDue(&c, now); d != want {
-		t.Errorf("told again %+v", d)
+		t.Errorf("TakeDue after Requeue and Load = %+v, want %+v", d, want)
 	}
 
 	s.Unwatch(&c, "player/ann", "x:", 1, &out)
 	if stop := out[len(out)-1]; !envelopetest.As[WatchWorker](stop).Watch.IsOver || stop.Node != node {
-		t.Errorf("unwatched by %+v", stop)
+		t.Errorf("Unwatch sent %+v, want IsOver to node %v", stop, node)
 	}
 	if _, d, _ = last.TakeDue(&c, now); d.Ref != 0 {
-		t.Errorf("told twice %+v", d)
+		t.Errorf("second TakeDue = %+v, want nothing", d)
 	}
 }

@@ -35,7 +35,7 @@ func TestLedger_RoundTrip(t *testing.T) {
 
 	loaded, damaged := Load(start, sections)
 	if got := loaded.Find("player/ann", done.Name); damaged != 1 || !reflect.DeepEqual(got, &done) {
-		t.Errorf("loaded %+v, and %d damaged", got, damaged)
+		t.Errorf("Load: note = %+v, corrupt = %d; want %+v and 1", got, damaged, &done)
 	}
 }
 
@@ -49,12 +49,12 @@ func TestLedger_BoundsEntriesAndBytes(t *testing.T) {
 			l.Add(&c, start, fmt.Sprint("player/p", i), note)
 		}
 		if l.Len() != want {
-			t.Fatalf("it takes %d answers of %d bytes, want %d", l.Len(), size, want)
+			t.Fatalf("ledger capacity = %d replies of %d bytes, want %d", l.Len(), size, want)
 		}
 
 		l.Forget(&c, "player/p1", &Ack{Refs: []uint64{0}})
 		if l.IsFullFor("player/new") {
-			t.Error("an Ack makes no room")
+			t.Error("IsFullFor = true after an Ack, want false")
 		}
 	}
 }
@@ -70,7 +70,7 @@ func TestRunningCall_WaitsWhileWorkRemains(t *testing.T) {
 			due, _ = l.PopDue(now, isWorking)
 		}
 		if got := now.Sub(start); got != want {
-			t.Errorf("with work %v it ends after %v, want %v", isWorking, got, want)
+			t.Errorf("isWorking %v: the call timed out after %v, want %v", isWorking, got, want)
 		}
 	}
 }

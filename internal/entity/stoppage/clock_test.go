@@ -7,7 +7,7 @@ import (
 
 var question = Key{Name: "q", IsRound: true}
 
-// rig is a Clock with a countdown, and nodes whose answers take as long as the test says.
+// rig is the test harness: a Clock with a countdown, and nodes that reply after a delay that the test chooses.
 type rig struct {
 	Clock
 	t     *testing.T
@@ -23,7 +23,7 @@ func newRig(t *testing.T, length time.Duration) *rig {
 	return r
 }
 
-// probe sends the next probe when it is due, and answers it after delay. It reports whether a countdown has expired.
+// probe sends the next probe when it is due, and replies after delay. It reports whether a countdown has expired.
 func (r *rig) probe(delay time.Duration) (hasExpired bool) {
 	r.t.Helper()
 	at, ok := r.NextProbe()
@@ -40,17 +40,17 @@ func (r *rig) probe(delay time.Duration) (hasExpired bool) {
 	return len(r.Confirm(r.now, &r.found, FineInterval)) > 0
 }
 
-// playFor answers all probes at once, for d. The countdown must not expire meanwhile.
+// playFor replies to all probes immediately, for d. The countdown must not expire meanwhile.
 func (r *rig) playFor(d time.Duration) {
 	r.t.Helper()
 	for end := r.now.Add(d); r.now.Before(end); {
 		if r.probe(0) {
-			r.t.Fatalf("the countdown has expired after %v", r.now.Sub(r.began))
+			r.t.Fatalf("the countdown expired early, after %v", r.now.Sub(r.began))
 		}
 	}
 }
 
-// expectExpiry answers each probe after delay, and checks when the countdown expires.
+// expectExpiry replies to each probe after delay, and checks when the countdown expires.
 func (r *rig) expectExpiry(delay, earliest, latest time.Duration) {
 	r.t.Helper()
 	for !r.probe(delay) {
@@ -69,7 +69,7 @@ func TestClock_AddsNoTimeWithoutFault(t *testing.T) {
 		r := newRig(t, length)
 		r.expectExpiry(delay, length, length+2*delay)
 		if got := r.Find(question).Stoppage; got != 0 {
-			t.Errorf("answers after %v give a stoppage of %v", delay, got)
+			t.Errorf("reply delay %v: Stoppage = %v, want 0", delay, got)
 		}
 	}
 }
@@ -124,14 +124,14 @@ func TestCountdown_WaitsForTimelyCalls(t *testing.T) {
 	})
 }
 
-// The nodes may have answered such a probe before they had the countdown's calls.
+// The nodes may have replied to a probe from before the countdown's start without having received the countdown's calls.
 func TestCountdown_IgnoresEarlierProbe(t *testing.T) {
 	r := newRig(t, 0)
 	r.BeginProbe(r.now)
 	r.now = r.now.Add(time.Millisecond)
 	r.Start(r.now, question, 0)
 	if expired := r.Confirm(r.now, &r.found, FineInterval); len(expired) > 0 {
-		t.Fatal("the countdown has expired")
+		t.Fatal("a probe from before Start expired the countdown")
 	}
 	r.expectExpiry(0, time.Millisecond, time.Millisecond)
 }
@@ -158,7 +158,7 @@ func TestPartitionsAreExcusedOnlyFromPlayedTime(t *testing.T) {
 	r.playFor(time.Second)
 
 	if excused := r.Find(question).Excused; excused.Has(1) || !excused.Has(2) {
-		t.Errorf("partition 1 is excused: %v, partition 2: %v", excused.Has(1), excused.Has(2))
+		t.Errorf("Excused.Has(1) = %v, Has(2) = %v; want false and true", excused.Has(1), excused.Has(2))
 	}
 }
 
@@ -176,7 +176,7 @@ func TestClock_TimeSinceSaveIsStoppage(t *testing.T) {
 
 	r.expectExpiry(0, 12*time.Second, 12*time.Second)
 	if cd := r.Find(question); cd.Stoppage != 2*time.Second || !cd.Excused.Has(7) {
-		t.Errorf("the stoppage is %v, and the partition is excused: %v", cd.Stoppage, cd.Excused.Has(7))
+		t.Errorf("Stoppage = %v, Excused.Has(7) = %v; want 2s and true", cd.Stoppage, cd.Excused.Has(7))
 	}
 }
 
@@ -199,17 +199,17 @@ func TestClock_IdleSendsNoProbes(t *testing.T) {
 	r.probe(0)
 	r.StopWatching()
 	if _, ok := r.NextProbe(); !ok {
-		t.Error("the probes have ended although there is a countdown")
+		t.Error("NextProbe = false while a countdown exists, want true")
 	}
 
 	r.Remove(question)
 	r.StopWatching()
 	if _, ok := r.NextProbe(); ok || !r.StoppedSince().IsZero() {
-		t.Error("an idle clock wants a probe, or stands still")
+		t.Errorf("idle clock: NextProbe = %v, StoppedSince = %v; want false and zero", ok, r.StoppedSince())
 	}
 }
 
-// outage completes a probe after d, with the reply of a node that has stood still.
+// outage completes a probe after d, with the reply of a node that has stalled.
 func (r *rig) outage(d time.Duration) {
 	r.BeginProbe(r.now)
 	r.now = r.now.Add(d)
@@ -238,7 +238,7 @@ func TestClock_ShortPausesDoNotAddUp(t *testing.T) {
 		r.playFor(time.Second)
 		r.probe(pause)
 		if !r.StoppedSince().IsZero() {
-			t.Errorf("a probe of %v is an outage", pause)
+			t.Errorf("a probe delay of %v stopped the clock, want it running", pause)
 		}
 	}
 	r.expectStoppage(2*time.Second + FineInterval)

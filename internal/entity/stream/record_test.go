@@ -30,18 +30,19 @@ func TestStream_CopyEqualsOriginal(t *testing.T) {
 		whole := sections{}
 		s.Record(whole)
 		if len(whole) != len(copied) || len(whole) != len(s.Frames())+int(min(s.Offset(), 1)) { // a stream that has not begun has no section
-			t.Fatalf("%d sections one by one, %d as a whole, of %d pushes", len(copied), len(whole), len(s.Frames()))
+			t.Fatalf("sections = %d incrementally and %d in a snapshot, want one for each of %d pushes and one for the offset",
+				len(copied), len(whole), len(s.Frames()))
 		}
 
 		for _, c := range []sections{copied, whole} {
 			var again Stream
 			again.Load(c)
 			if again.Offset() != s.Offset() || again.First() != s.First() {
-				t.Fatalf("stands at %d from %d, want %d from %d", again.Offset(), again.First(), s.Offset(), s.First())
+				t.Fatalf("after Load: Offset = %d, First = %d; want %d and %d", again.Offset(), again.First(), s.Offset(), s.First())
 			}
 			for i, f := range again.Frames() {
 				if !bytes.Equal(f, s.Frames()[i]) {
-					t.Fatalf("push %d differs", i)
+					t.Fatalf("push %d differs after Load", i)
 				}
 			}
 		}
@@ -58,11 +59,11 @@ func TestHistory_StartsAfterGap(t *testing.T) {
 	delete(c, pushSectionName(4))
 	again.Load(c)
 	if again.Offset() != 10 || again.First() != 5 {
-		t.Fatalf("stands at %d from %d", again.Offset(), again.First())
+		t.Fatalf("Offset = %d, First = %d; want 10 and 5", again.Offset(), again.First())
 	}
 
 	again.Load(nil)
 	if again.Offset() != 0 || len(again.Frames()) != 0 {
-		t.Fatal("nothing is a new stream")
+		t.Fatal("the stream is not empty after Load(nil)")
 	}
 }

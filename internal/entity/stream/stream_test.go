@@ -35,36 +35,36 @@ func TestStreamModel(t *testing.T) {
 			},
 			"": func(t *rapid.T) {
 				if s.Offset() != uint64(len(all)) {
-					t.Fatalf("offset %d after %d pushes", s.Offset(), len(all))
+					t.Fatalf("Offset = %d, want %d", s.Offset(), len(all))
 				}
 
 				kept := len(s.Frames())
 				sum := 0
 				if s.First() != s.Offset()+1-uint64(kept) {
-					t.Fatalf("first %d with %d kept at %d", s.First(), kept, s.Offset())
+					t.Fatalf("First = %d, inconsistent with %d retained frames at offset %d", s.First(), kept, s.Offset())
 				}
 
 				for i, f := range s.Frames() {
 					sum += len(f)
 					if &f[0] != &all[len(all)-kept+i][0] {
-						t.Fatalf("frame %d of %d is another", i, kept)
+						t.Fatalf("retained frame %d of %d is not the appended one", i, kept)
 					}
 				}
 
 				if kept > MaxPushes || sum > MaxBytes {
-					t.Fatalf("%d frames of %d bytes are kept", kept, sum)
+					t.Fatalf("history = %d frames, %d bytes; want at most MaxPushes and MaxBytes", kept, sum)
 				}
 				if next := len(all) - kept - 1; next >= 0 && kept < MaxPushes && sum+len(all[next]) <= MaxBytes && !oversized(all[next:]) {
-					t.Fatalf("only %d frames of %d bytes are kept", kept, sum)
+					t.Fatalf("history = %d frames, %d bytes; an evicted frame would still fit", kept, sum)
 				}
 
 				for seen := range uint64(len(all) + 2) {
 					frames, missed := s.Since(seen)
 					if want := seen < uint64(len(all)-kept) || seen > uint64(len(all)); missed != want {
-						t.Fatalf("since %d at %d with %d kept: missed %v", seen, len(all), kept, missed)
+						t.Fatalf("Since(%d) at offset %d with %d retained: missed = %v, want %v", seen, len(all), kept, missed, want)
 					}
 					if !missed && len(frames) != len(all)-int(seen) {
-						t.Fatalf("since %d at %d: %d frames", seen, len(all), len(frames))
+						t.Fatalf("Since(%d) at offset %d = %d frames, want %d", seen, len(all), len(frames), len(all)-int(seen))
 					}
 				}
 			},
@@ -99,11 +99,11 @@ func TestRestoreKeepsTheBounds(t *testing.T) {
 		var s Stream
 		s.Restore(tt.offset, tt.frames)
 		if len(s.Frames()) != tt.kept || s.First() != tt.offset+1-uint64(tt.kept) || s.Offset() != tt.offset {
-			t.Errorf("%s: %d kept, first %d", name, len(s.Frames()), s.First())
+			t.Errorf("%s: %d frames, First = %d; want %d frames up to offset %d", name, len(s.Frames()), s.First(), tt.kept, tt.offset)
 		}
 		s.Append(frame(1))
 		if got, missed := s.Since(tt.offset); missed || len(got) != 1 {
-			t.Errorf("%s: does not go on", name)
+			t.Errorf("%s: Since after Append = %d frames, missed %v; want 1, false", name, len(got), missed)
 		}
 	}
 }
@@ -114,21 +114,21 @@ func TestSinceReachesBackAsFarAsTheHistory(t *testing.T) {
 		s.Append([]byte(strconv.Itoa(i)))
 	}
 	if s.Offset() != 100 {
-		t.Fatalf("offset %d, want 100", s.Offset())
+		t.Fatalf("Offset = %d, want 100", s.Offset())
 	}
 
 	got, missed := s.Since(36)
 	if missed || len(got) != 64 || string(got[0]) != "37" || string(got[63]) != "100" {
-		t.Fatalf("since 36: %d frames from %s, missed %v", len(got), got[0], missed)
+		t.Fatalf("Since(36) = %d frames from %s, missed %v; want 64 from 37, false", len(got), got[0], missed)
 	}
 	if _, missed := s.Since(35); !missed {
-		t.Fatal("since 35 must be missed: only 64 pushes are kept")
+		t.Fatal("Since(35): missed = false, want true: only 64 pushes are retained")
 	}
 	if got, missed := s.Since(100); missed || len(got) != 0 {
-		t.Fatalf("since the present: %d frames, missed %v", len(got), missed)
+		t.Fatalf("Since(100) = %d frames, missed %v; want 0, false", len(got), missed)
 	}
 	if _, missed := s.Since(101); !missed {
-		t.Fatal("a position the stream never had must be missed")
+		t.Fatal("Since(101): missed = false, want true for a future offset")
 	}
 }
 
@@ -138,19 +138,19 @@ func TestBytesBoundTheHistory(t *testing.T) {
 		s.Append(make([]byte, 20<<10))
 	}
 	if _, missed := s.Since(2); missed {
-		t.Fatal("three frames of 20 KiB fit")
+		t.Fatal("Since(2): missed = true, want false: 3 frames of 20 KiB fit")
 	}
 	if _, missed := s.Since(1); !missed {
-		t.Fatal("four frames of 20 KiB do not fit in 64 KiB")
+		t.Fatal("Since(1): missed = false, want true: 4 frames of 20 KiB exceed 64 KiB")
 	}
 
 	s.Append(make([]byte, 65<<10))
 	if _, missed := s.Since(5); !missed {
-		t.Fatal("a frame over the bound is not kept")
+		t.Fatal("Since(5): missed = false, want true: an oversized frame is not retained")
 	}
 
 	s.Append([]byte("x"))
 	if got, missed := s.Since(6); missed || len(got) != 1 {
-		t.Fatal("the history goes on after an oversized frame")
+		t.Fatalf("Since(6) after an oversized frame = %d frames, missed %v; want 1, false", len(got), missed)
 	}
 }

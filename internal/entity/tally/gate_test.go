@@ -21,7 +21,7 @@ func TestGate_LaterInputOpenOnlyForNextAttempt(t *testing.T) {
 		t.Helper()
 		for i, p := range []Origin{old, moved, incoming} {
 			if g.Accepts("t", "1", p) != want[i] {
-				t.Fatalf("partition %d: takes %v", p.Partition, !want[i])
+				t.Fatalf("partition %d: Accepts = %v, want %v", p.Partition, !want[i], want[i])
 			}
 		}
 	}
@@ -29,7 +29,7 @@ func TestGate_LaterInputOpenOnlyForNextAttempt(t *testing.T) {
 	g.Begin(start, "t", "1", 1)
 	takes(true, true, true)
 	if !g.Close(start, "t", "1", 1, 5, map[uint16]bool{3: true}) {
-		t.Fatal("not closed")
+		t.Fatal("Close(attempt 1) = false, want true")
 	}
 
 	takes(false, false, false) // as far as the node knows, this attempt may be complete
@@ -39,17 +39,17 @@ func TestGate_LaterInputOpenOnlyForNextAttempt(t *testing.T) {
 	takes(false, true, true)
 
 	if g.Close(start, "t", "1", 1, 6, nil) {
-		t.Fatal("an attempt was closed after the next had begun")
+		t.Fatal("Close(attempt 1) = true after attempt 2 began, want false")
 	}
 
 	takes(false, true, true)
 	if !g.Close(start, "t", "1", 2, 6, nil) {
-		t.Fatal("not closed")
+		t.Fatal("Close(attempt 2) = false, want true")
 	}
 
 	takes(false, false, false)
 	g.Begin(start, "t", "1", 3)
-	takes(false, false, false) // no partition has come
+	takes(false, false, false) // no partition has moved here since attempt 2
 }
 
 // An attempt reaches a node after the next one has begun there. It does not close the round.
@@ -57,10 +57,10 @@ func TestGate_LateAttemptDoesNotCloseNext(t *testing.T) {
 	g := NewGate()
 	g.Begin(start, "t", "1", 2)
 	if g.Close(start, "t", "1", 1, 5, nil) || !g.Accepts("t", "1", here) {
-		t.Fatal("closed by an attempt that is over")
+		t.Fatal("a stale attempt closed the round")
 	}
 	if !g.Close(start, "t", "1", 2, 5, nil) || g.Accepts("t", "1", here) {
-		t.Fatal("not closed")
+		t.Fatal("the current attempt did not close the round")
 	}
 }
 
@@ -72,10 +72,10 @@ func TestClosedRoundsAreForgottenInTheEnd(t *testing.T) {
 		g.Close(now, "t", strconv.Itoa(i), 1, 5, nil)
 	}
 	if limit := int((RoundTTL + sweepEvery) / time.Second); len(g.rounds) > limit+1 {
-		t.Fatalf("%d rounds are kept of one a second", len(g.rounds))
+		t.Fatalf("retained rounds = %d, want at most %d", len(g.rounds), limit+1)
 	}
 	if g.Accepts("t", strconv.Itoa(5000-int(RoundTTL/time.Second)), here) {
-		t.Fatal("a round was forgotten before its time")
+		t.Fatal("a closed round expired before RoundTTL")
 	}
 }
 
@@ -85,7 +85,7 @@ type member struct {
 	node  *clusterNode // nil: the partition is being moved
 	to    *clusterNode
 	place Origin
-	gave  bool // the player's state says that the player has added; the copy has this state
+	gave  bool // whether the player's replicated state records a contribution
 }
 
 type clusterNode struct {
@@ -144,7 +144,7 @@ func TestRound_CollectedOnce(t *testing.T) {
 		t.Repeat(map[string]func(*rapid.T){
 			"add": func(t *rapid.T) {
 				if add(rapid.SampledFrom(members).Draw(t, "who")) && done != nil {
-					t.Fatal("added to what was collected")
+					t.Fatal("Add = true after the round was collected, want false")
 				}
 			},
 			"move": func(t *rapid.T) {
@@ -197,7 +197,7 @@ func TestRound_CollectedOnce(t *testing.T) {
 					}
 				}
 
-				for _, m := range members { // told
+				for _, m := range members { // the notification before each attempt
 					add(m)
 				}
 
@@ -227,7 +227,7 @@ func TestRound_CollectedOnce(t *testing.T) {
 				var names []string
 				for _, m := range members {
 					if !m.gave {
-						t.Fatalf("%s was not asked", m.name)
+						t.Fatalf("the round completed without a contribution from %s", m.name)
 					}
 					names = append(names, m.name)
 				}
@@ -239,7 +239,7 @@ func TestRound_CollectedOnce(t *testing.T) {
 
 				slices.Sort(names)
 				if done.Slots[0] != int64(len(names)) || !slices.Equal(got, names) {
-					t.Fatalf("%d of %v, want %v", done.Slots[0], got, names)
+					t.Fatalf("sum = %d from players %v, want 1 from each of %v", done.Slots[0], got, names)
 				}
 			},
 		})

@@ -32,40 +32,40 @@ func (s *Set) collect(now time.Time, topic, name string) part.Tally {
 func TestAddCloseAddIsRefused(t *testing.T) {
 	s := newSet()
 	if !s.Add(start, here, "trivia:friday", "1", 2, 3) || !s.Add(start, here, "trivia:friday", "1", 2, 1) {
-		t.Fatal("refused")
+		t.Fatal("Add to an open round = false, want true")
 	}
 
 	for _, slot := range []int{-1, part.TallySlots, 1 << 40} {
 		if s.Add(start, here, "trivia:friday", "1", slot, 1) {
-			t.Fatalf("slot %d was taken", slot)
+			t.Fatalf("Add to invalid slot %d = true, want false", slot)
 		}
 	}
 
 	sum := s.collect(start, "trivia:friday", "1")
 	if sum.Slots[2] != 4 {
-		t.Fatalf("sum %+v", sum)
+		t.Fatalf("sum = %+v, want 4 in slot 2", sum)
 	}
 	if s.Add(start, here, "trivia:friday", "1", 2, 1) {
-		t.Fatal("a closed round took more")
+		t.Fatal("Add to a closed round = true, want false")
 	}
 	if !s.Add(start, here, "trivia:friday", "2", 2, 1) || !s.Add(start, here, "trivia:monday", "1", 2, 1) {
-		t.Fatal("another round suffers")
+		t.Fatal("Add to another round or topic = false, want true")
 	}
 	if again := s.collect(start, "trivia:friday", "1"); again.Slots != sum.Slots {
-		t.Fatalf("closed again: %+v", again)
+		t.Fatalf("second collect = %+v, want %+v", again, sum)
 	}
 }
 
 func TestCloseBeforeTheFirstAdd(t *testing.T) {
 	s := newSet()
 	if sum := s.collect(start, "t", "1"); sum.Slots != [part.TallySlots]int64{} {
-		t.Fatalf("sum %+v", sum)
+		t.Fatalf("sum = %+v, want all zero", sum)
 	}
 	if s.Add(start, here, "t", "1", 0, 1) {
-		t.Fatal("added to what was collected")
+		t.Fatal("Add to a closed round = true, want false")
 	}
 	if later := NewSet(s.gate); later.Add(start, here, "t", "1", 0, 1) { // a worker that began after the round was closed
-		t.Fatal("a worker added to what was collected")
+		t.Fatal("Add to a closed round on a new worker = true, want false")
 	}
 }
 
@@ -75,15 +75,15 @@ func TestOldRoundsAreForgotten(t *testing.T) {
 	for i := range 10000 { // one round each second
 		now = now.Add(time.Second)
 		if !s.Add(now, here, "t", strconv.Itoa(i), 0, 1) {
-			t.Fatal("refused")
+			t.Fatal("Add to a new round = false, want true")
 		}
 	}
 
 	if limit := int((RoundTTL + sweepEvery) / time.Second); len(s.rounds) > limit+1 {
-		t.Fatalf("%d rounds are kept of one a second", len(s.rounds))
+		t.Fatalf("retained rounds = %d, want at most %d", len(s.rounds), limit+1)
 	}
 	if sum := s.collect(now, "t", strconv.Itoa(10000-int(RoundTTL/time.Second))); sum.Slots[0] != 1 {
-		t.Fatal("a round was forgotten before its time")
+		t.Fatal("a round expired before RoundTTL")
 	}
 }
 
@@ -92,14 +92,14 @@ func TestRound_RetainedWhileInUse(t *testing.T) {
 	now := start
 	for range 100 {
 		if !s.Add(now, here, "t", "long", 0, 1) {
-			t.Fatal("refused")
+			t.Fatal("Add to an open round = false, want true")
 		}
 		now = now.Add(RoundTTL - time.Second)
 		s.Add(now, here, "t", now.String(), 0, 1)
 	}
 
 	if sum := s.collect(now, "t", "long"); sum.Slots[0] != 100 {
-		t.Fatalf("sum %d", sum.Slots[0])
+		t.Fatalf("sum = %d, want 100", sum.Slots[0])
 	}
 }
 
@@ -121,7 +121,8 @@ func TestRanksAreExact(t *testing.T) {
 		slices.Sort(scores)
 		slices.Reverse(scores)
 		if len(all.Best) != part.TallyBest || all.Best[99].Score != scores[99] || all.Ranking.Len() != len(scores) {
-			t.Fatalf("%d scores: %d best, %d ranked", different, len(all.Best), all.Ranking.Len())
+			t.Fatalf("%d distinct scores: %d best, %d ranked; want the top %d, and all",
+				different, len(all.Best), all.Ranking.Len(), part.TallyBest)
 		}
 
 		for i, steps := 0, 0; i < len(scores) && steps < part.MaxRanked; i++ {
@@ -135,7 +136,7 @@ func TestRanksAreExact(t *testing.T) {
 		}
 
 		if len(all.Ranking) > 8*part.MaxRanked {
-			t.Fatalf("a ranking of %d bytes", len(all.Ranking))
+			t.Fatalf("ranking size = %d bytes, want at most %d", len(all.Ranking), 8*part.MaxRanked)
 		}
 	}
 }
@@ -147,7 +148,7 @@ func TestMoreSlotsThanThereAreDoNoHarm(t *testing.T) {
 	s.Restore(start, "t", "1", many)
 	s.Remove(start, "t", "1", many)
 	if sum := s.collect(start, "t", "1"); sum.Slots != [part.TallySlots]int64{} {
-		t.Fatalf("sum %+v", sum)
+		t.Fatalf("sum = %+v, want all zero", sum)
 	}
 }
 
@@ -197,7 +198,7 @@ func TestSumsAreExact(t *testing.T) {
 						ok = s.Score(now, here, "t", a.round, *a.score)
 					}
 					if ok == closed[p.node][a.round] {
-						t.Fatalf("round %s: closed %v, added %v", a.round, closed[p.node][a.round], ok)
+						t.Fatalf("round %s with closed = %v: accepted = %v, want the opposite", a.round, closed[p.node][a.round], ok)
 					}
 					if ok {
 						added = append(added, a)
@@ -251,7 +252,7 @@ func TestSumsAreExact(t *testing.T) {
 
 					want.SetScores(want.Best)
 					if got.Slots != want.Slots || !slices.Equal(got.Best, want.Best) || !slices.Equal(got.Ranking, want.Ranking) {
-						t.Fatalf("round %s: %v %v, want %v %v", round, got.Slots[:4], got.Best, want.Slots[:4], want.Best)
+						t.Fatalf("round %s: slots and best = %v %v, want %v %v", round, got.Slots[:4], got.Best, want.Slots[:4], want.Best)
 					}
 				}
 			},

@@ -18,7 +18,7 @@ import (
 	"gamed/protocol"
 )
 
-// asker has a pool with one game, "x", and the answers that the pool sent.
+// asker has a pool with one game, "x", and records the replies that the pool sent.
 type asker struct {
 	*Pool
 	mu      sync.Mutex // guards answers
@@ -48,7 +48,7 @@ func pool(t *testing.T, list map[string]*part.Task, f func(a *asker)) {
 
 var ann = part.Address{Player: "ann", Topic: "x:"}
 
-// begin begins a task, and returns its ref. Each task is of another player.
+// begin starts a task for a new player, and returns its ref.
 func (a *asker) begin(name string) uint64 { return a.beginFor(fmt.Sprint("p", a.ref), name) }
 
 func (a *asker) beginFor(player, name string) uint64 {
@@ -58,7 +58,7 @@ func (a *asker) beginFor(player, name string) uint64 {
 	return a.ref
 }
 
-// answer returns the code of a task's answer; "": there is none yet.
+// answer returns the code of a task's reply, or "" if there is none yet.
 func (a *asker) answer(ref uint64) protocol.Code {
 	synctest.Wait()
 	a.mu.Lock()
@@ -78,24 +78,24 @@ func TestPool_GreedyPlayerCannotStarveOthers(t *testing.T) {
 			a.beginFor("ann", "slow")
 		}
 		if err := a.Room(ann, "slow"); !errors.Is(err, part.ErrTasks) {
-			t.Errorf("ann may start one more: %v", err)
+			t.Errorf("Room for a player at the limit = %v, want ErrTasks", err)
 		}
 		before := a.stats().running
 		a.beginFor("bob", "slow")
 		if a.stats().running != before+1 {
-			t.Error("bob's task does not run")
+			t.Error("bob's task did not start while ann was at the limit")
 		}
 
 		for range 2 * MaxWaiting {
 			a.begin("slow")
 		}
 		if code := a.answer(a.beginFor("ann", "quick")); code != protocol.CodeOK {
-			t.Errorf("beside a full queue, a task of another kind is answered %q", code)
+			t.Errorf("reply to a quick task while the slow queue is full = %q, want ok", code)
 		}
 	})
 }
 
-// A task that failed and waits for its next try does not delay other tasks.
+// A task that failed and waits for its retry does not delay other tasks.
 func TestPool_RetryDoesNotBlock(t *testing.T) {
 	fail := atomic.Bool{}
 	run := func(context.Context, part.Payload) (part.Payload, error) {
@@ -112,16 +112,16 @@ func TestPool_RetryDoesNotBlock(t *testing.T) {
 		second := a.begin("call")
 		time.Sleep(100 * time.Millisecond)
 		if a.answer(second) != protocol.CodeOK {
-			t.Error("a task waits for the pause of another")
+			t.Error("the second task did not finish during the first task's backoff")
 		}
 		time.Sleep(10 * time.Second)
 		if a.answer(first) != protocol.CodeOK {
-			t.Error("not tried again")
+			t.Error("the failed task was not retried after its backoff")
 		}
 	})
 }
 
-// A task is refused if its turn would come only when nobody waits for it any more.
+// A task is rejected if the rate limit would delay it until its caller has timed out.
 func TestPool_RateLimitedWaitIsBounded(t *testing.T) {
 	var begun atomic.Int64
 	run := func(context.Context, part.Payload) (part.Payload, error) { begun.Add(1); return nil, nil }
@@ -134,15 +134,15 @@ func TestPool_RateLimitedWaitIsBounded(t *testing.T) {
 		}
 
 		if err := a.Room(ann, "slow"); !errors.Is(err, part.ErrTasks) {
-			t.Errorf("room for one more: %v", err)
+			t.Errorf("Room with a full queue = %v, want ErrTasks", err)
 		}
 		if a.answer(a.begin("slow")) != protocol.CodeBusy {
-			t.Error("one more was taken")
+			t.Error("a task beyond the limit was not rejected with busy")
 		}
 
 		time.Sleep(a.MaxDuration("x:", "slow"))
 		if begun.Load() != 31 {
-			t.Errorf("%d begun", begun.Load())
+			t.Errorf("started tasks = %d, want 31", begun.Load())
 		}
 	})
 }
@@ -165,24 +165,25 @@ func TestTasksThatNeverReturn(t *testing.T) {
 
 		late := a.begin("deaf")
 		if a.answer(late) != "" {
-			t.Fatal("more run than may")
+			t.Fatal("a task beyond maxRunning got a reply, want it queued")
 		}
 
 		time.Sleep(time.Second + abandonGrace)
 		if a.answer(1) != protocol.CodeUnavailable || a.answer(late) != protocol.CodeOK || a.dead.Load() != maxRunning {
-			t.Errorf("after their timeout: %q, of another %q, %d dead letters", a.answer(1), a.answer(late), a.dead.Load())
+			t.Errorf("hung task = %q, queued task = %q, dead letters = %d; want unavailable, ok, maxRunning",
+				a.answer(1), a.answer(late), a.dead.Load())
 		}
 		if l := a.stats(); l.running != 0 || l.ended != maxRunning+1 {
-			t.Errorf("%v run, %d have ended", l.running, l.ended)
+			t.Errorf("running = %v, ended = %d; want 0 and %d", l.running, l.ended, maxRunning+1)
 		}
 
 		close(end)
 		synctest.Wait()
 		if a.answer(1) != protocol.CodeUnavailable {
-			t.Error("answered twice")
+			t.Error("an abandoned task sent a second reply")
 		}
 		if l := a.stats(); l.running != 0 || l.ended != maxRunning+1 {
-			t.Errorf("when they returned after all: %v run, %d have ended", l.running, l.ended)
+			t.Errorf("after the hung tasks returned: running = %v, ended = %d; want 0 and %d", l.running, l.ended, maxRunning+1)
 		}
 	})
 }
@@ -200,17 +201,17 @@ func TestTasksLeftBehindAreBounded(t *testing.T) {
 			time.Sleep(time.Second + abandonGrace)
 		}
 		if running := a.stats().running; running != maxRunning {
-			t.Errorf("%v run", running)
+			t.Errorf("running = %v, want %d", running, maxRunning)
 		}
 		close(end)
 		synctest.Wait()
 		if running := a.stats().running; running != 0 {
-			t.Errorf("%v run at the end", running)
+			t.Errorf("running = %v after all tasks returned, want 0", running)
 		}
 	})
 }
 
-// A task envelope without a name ends the task with this ref, whether it runs or waits.
+// Stop cancels the task with the given ref, whether it is running or queued.
 func TestPool_CancelsTask(t *testing.T) {
 	var begun, ended atomic.Int64
 	run := func(ctx context.Context, _ part.Payload) (part.Payload, error) {
@@ -229,10 +230,10 @@ func TestPool_CancelsTask(t *testing.T) {
 		}
 		time.Sleep(5 * time.Second)
 		if begun.Load() != 2 || ended.Load() != 1 {
-			t.Errorf("%d begun, %d ended", begun.Load(), ended.Load())
+			t.Errorf("started = %d, cancelled = %d; want 2 and 1", begun.Load(), ended.Load())
 		}
 		if a.answer(runs) != "" || a.answer(waits) != "" || a.answer(other) != "" {
-			t.Errorf("told %v", a.answers)
+			t.Errorf("replies = %v, want none", a.answers)
 		}
 	})
 }

@@ -50,7 +50,7 @@ func Golden(t *testing.T, formats ...any) {
 			b := envelope.Marshal(f)
 			decoded := reflect.New(v.Type()).Interface()
 			if err := envelope.Unmarshal(b, decoded); err != nil || !reflect.DeepEqual(decoded, f) {
-				t.Errorf("%+v comes back as %+v: %v", f, decoded, err)
+				t.Errorf("round trip of %+v = %+v, %v; want it unchanged", f, decoded, err)
 			}
 			if m, ok := f.(envelope.Message); ok {
 				fmt.Fprintf(&got, "kind %d ", m.Kind())

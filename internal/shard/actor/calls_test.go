@@ -14,15 +14,15 @@ func TestCallsAreBounded(t *testing.T) {
 	var c Calls[int]
 	for i := range MaxCalls {
 		if _, ok := c.Add(i, time.Unix(1, 0)); !ok {
-			t.Fatalf("call %d refused", i)
+			t.Fatalf("Add of call %d = false, want true", i)
 		}
 	}
 	if _, ok := c.Add(0, time.Unix(1, 0)); ok {
-		t.Fatal("a call over the bound was taken")
+		t.Fatal("Add beyond MaxCalls = true, want false")
 	}
 }
 
-// A late answer to a call of the entity's earlier life must not be taken for the answer to a new call.
+// A late reply to a call of the entity's previous incarnation must not match a new call.
 func TestReferencesOfTwoLivesDiffer(t *testing.T) {
 	refs := map[uint64]bool{}
 	for range 100 {
@@ -30,7 +30,7 @@ func TestReferencesOfTwoLivesDiffer(t *testing.T) {
 		for range 3 {
 			ref, _ := life.Add(0, time.Unix(1, 0))
 			if ref == 0 || refs[ref] {
-				t.Fatalf("reference %d was given before, or is 0", ref)
+				t.Fatalf("ref = %d, want a unique, non-zero ref", ref)
 			}
 			refs[ref] = true
 		}
@@ -56,7 +56,7 @@ func TestCallsModel(t *testing.T) {
 				at := now.Add(time.Duration(rapid.IntRange(-2, 10).Draw(t, "in")) * time.Second)
 				ref, ok := c.Add(n, at)
 				if !ok {
-					t.Fatal("refused")
+					t.Fatal("Add = false, want true")
 				}
 				model = append(model, open{ref, n, at})
 			},
@@ -67,10 +67,10 @@ func TestCallsModel(t *testing.T) {
 				i := rapid.IntRange(0, len(model)-1).Draw(t, "which")
 				value, ok := c.Take(model[i].ref)
 				if !ok || value != model[i].what {
-					t.Fatalf("took %v %v, want %v", value, ok, model[i].what)
+					t.Fatalf("Take = %v, %v; want %v, true", value, ok, model[i].what)
 				}
 				if _, again := c.Take(model[i].ref); again {
-					t.Fatal("a call ended twice")
+					t.Fatal("second Take = true, want false")
 				}
 				model = slices.Delete(model, i, i+1)
 			},
@@ -85,31 +85,31 @@ func TestCallsModel(t *testing.T) {
 
 				got := c.Expired(now)
 				if !slices.Equal(got, want) { // in the order in which they were made
-					t.Fatalf("expired %v, want %v", got, want)
+					t.Fatalf("Expired = %v, want %v", got, want)
 				}
 
 				at, some := c.Next()
 				if some != (len(model) > 0) {
-					t.Fatalf("next %v with %d open", some, len(model))
+					t.Fatalf("Next: ok = %v with %d pending calls, want the opposite", some, len(model))
 				}
 				if some && !at.After(now) && !at.Equal(slices.MinFunc(model, func(a, b open) int { return a.at.Compare(b.at) }).at) {
-					t.Fatalf("next %v has come, and Expired did not make it exact", at)
+					t.Fatalf("Next = %v after Expired, want a future time or the earliest deadline", at)
 				}
 			},
 			"": func(t *rapid.T) {
 				if c.Len() != len(model) {
-					t.Fatalf("len %d, want %d", c.Len(), len(model))
+					t.Fatalf("Len = %d, want %d", c.Len(), len(model))
 				}
 				at, _ := c.Next()
 				for _, o := range model {
 					if at.After(o.at) {
-						t.Fatalf("next is %v, but a deadline is %v", at, o.at)
+						t.Fatalf("Next = %v, want no later than the deadline %v", at, o.at)
 					}
 				}
 				seen := 0
 				c.Each(func(int) { seen++ })
 				if seen != len(model) {
-					t.Fatalf("each gave %d of %d", seen, len(model))
+					t.Fatalf("Each visited %d calls, want %d", seen, len(model))
 				}
 			},
 		})

@@ -6,16 +6,16 @@ import (
 	"gamed/protocol"
 )
 
-// The same call in another encoding has the same fingerprint. Another call has another.
+// The fingerprint of a call does not depend on its encoding. Different calls have different fingerprints.
 func TestFingerprint(t *testing.T) {
 	of := func(json string) uint64 {
 		b, err := protocol.AppendFromJSON(nil, []byte(json))
 		if err != nil {
-			t.Fatalf("%s: %v", json, err)
+			t.Fatalf("AppendFromJSON(%s): %v", json, err)
 		}
 		h := Fingerprint("bank:", "deposit", b)
 		if text := Fingerprint([]byte("bank:"), []byte("deposit"), protocol.AppendTaggedJSON(nil, []byte(json))); text != h {
-			t.Errorf("%s: as msgpack %x, as JSON %x", json, h, text)
+			t.Errorf("Fingerprint(%s) = %x as msgpack and %x as JSON, want equal", json, h, text)
 		}
 		return h
 	}
@@ -34,7 +34,7 @@ func TestFingerprint(t *testing.T) {
 		first := of(group[0])
 		for _, json := range group {
 			if of(json) != first {
-				t.Errorf("%s and %s differ", group[0], json)
+				t.Errorf("fingerprints of %s and %s differ, want equal", group[0], json)
 			}
 		}
 		other = append(other, group[0])
@@ -43,16 +43,16 @@ func TestFingerprint(t *testing.T) {
 	for _, json := range other {
 		h := of(json)
 		if seen[h] != "" || h == 0 {
-			t.Errorf("%s and %s have fingerprint %x", json, seen[h], h)
+			t.Errorf("%s and %s have fingerprint %x, want distinct, non-zero values", json, seen[h], h)
 		}
 		seen[h] = json
 	}
 
 	if Fingerprint("bank:", "deposit", nil) == Fingerprint("bank:d", "eposit", nil) ||
 		Fingerprint("a", "b", nil) == Fingerprint("b", "a", nil) {
-		t.Error("topic and event do not count by themselves")
+		t.Error("Fingerprint ignores the boundary or the order of topic and event")
 	}
 	if Fingerprint("a", "b", []byte{0x92, 0x01}) == 0 {
-		t.Error("damaged bytes")
+		t.Error("Fingerprint of a malformed payload = 0, want non-zero")
 	}
 }

@@ -16,29 +16,29 @@ func TestMailbox_Holds1024PerReceiver(t *testing.T) {
 	m := NewMailbox[int]()
 	for i := range PerReceiver {
 		if err := m.Put(i, 7); err != nil {
-			t.Fatalf("item %d: %v", i, err)
+			t.Fatalf("Put of item %d = %v, want nil", i, err)
 		}
 	}
 
 	if err := m.Put(0, 7); !errors.Is(err, ErrFull) {
-		t.Fatalf("item 1,025 of one receiver: %v, want ErrFull", err)
+		t.Fatalf("Put of item 1,025 for one receiver = %v, want ErrFull", err)
 	}
 	if err := m.Put(0, 8); err != nil {
-		t.Fatalf("another receiver must not suffer: %v", err)
+		t.Fatalf("Put for another receiver = %v, want nil", err)
 	}
 
 	batch, _ := m.Take(nil, nil)
 	if err := m.Put(0, 7); !errors.Is(err, ErrFull) {
-		t.Fatalf("a batch that is being handled counts as waiting: %v", err)
+		t.Fatalf("Put while the batch is being handled = %v, want ErrFull", err)
 	}
 	if err := m.Put(0, 8); err != nil {
 		t.Fatal(err)
 	}
 	if _, ok := m.Take(batch, nil); !ok {
-		t.Fatal("closed?")
+		t.Fatal("Take = false on an open mailbox, want true")
 	}
 	if err := m.Put(0, 7); err != nil {
-		t.Fatalf("the batch was given back: %v", err)
+		t.Fatalf("Put after the batch was returned = %v, want nil", err)
 	}
 }
 
@@ -56,14 +56,14 @@ func TestMailbox_BoundedAcrossReceivers(t *testing.T) {
 	}
 
 	if taken != PerMailbox || m.Len() != PerMailbox {
-		t.Fatalf("took %d and holds %d, want %d", taken, m.Len(), PerMailbox)
+		t.Fatalf("accepted = %d, Len = %d; want %d", taken, m.Len(), PerMailbox)
 	}
 	if err := m.PutAlways(struct{}{}); err != nil {
-		t.Fatalf("the node's own items are always taken: %v", err)
+		t.Fatalf("PutAlways on a full mailbox = %v, want nil", err)
 	}
 }
 
-// The counters are 16 bits wide. Items that the node sends to itself must neither overflow them nor use up a receiver's allowance.
+// The counters are 16 bits wide. Items that the node sends to itself must neither overflow them nor use up a receiver's quota.
 func TestMailbox_InternalItemsUseNoQuota(t *testing.T) {
 	m := NewMailbox[int]()
 	for range 1<<16 + 5 {
@@ -79,12 +79,12 @@ func TestMailbox_InternalItemsUseNoQuota(t *testing.T) {
 	}
 
 	if err := m.Put(2, 0); !errors.Is(err, ErrFull) {
-		t.Fatalf("%v, want ErrFull", err)
+		t.Fatalf("Put beyond the quota = %v, want ErrFull", err)
 	}
 
 	batch, _ := m.Take(nil, nil)
 	if len(batch) != 1<<16+5+PerReceiver {
-		t.Fatalf("batch of %d", len(batch))
+		t.Fatalf("batch size = %d, want %d", len(batch), 1<<16+5+PerReceiver)
 	}
 }
 
@@ -96,7 +96,7 @@ func TestMailbox_PrivateHasOneQuota(t *testing.T) {
 		}
 	}
 	if err := m.Put(0, 99); !errors.Is(err, ErrFull) {
-		t.Fatalf("%v, want ErrFull", err)
+		t.Fatalf("Put beyond the quota = %v, want ErrFull", err)
 	}
 }
 
@@ -122,25 +122,25 @@ func TestTakeWaitsForItemAlarmOrClose(t *testing.T) {
 		synctest.Wait()
 		select {
 		case r := <-got:
-			t.Fatalf("an empty mailbox gave %v", r)
+			t.Fatalf("Take on an empty mailbox = %v, want it to block", r)
 		default:
 		}
 
 		alarm <- time.Now()
 		if r := <-got; r != (took{0, true}) {
-			t.Fatalf("alarm: %v", r)
+			t.Fatalf("Take after the alarm = %v, want {0 true}", r)
 		}
 		if err := m.Put(1, 1); err != nil {
 			t.Fatal(err)
 		}
 		if r := <-got; r != (took{1, true}) {
-			t.Fatalf("item: %v", r)
+			t.Fatalf("Take after Put = %v, want {1 true}", r)
 		}
 
 		m.Close()
 		for r := range got {
 			if r.n != 0 {
-				t.Fatalf("close: %v", r)
+				t.Fatalf("Take after Close = %v, want no items", r)
 			}
 			if !r.ok {
 				return
@@ -153,36 +153,36 @@ func TestCloseHandsOutWhatWaits(t *testing.T) {
 	m := NewMailbox[int]()
 	_ = m.Put(1, 1)
 	if m.CloseIfEmpty() {
-		t.Fatal("CloseEmpty closed a mailbox with an item")
+		t.Fatal("CloseIfEmpty = true with a queued item, want false")
 	}
 
 	_ = m.Put(2, 1)
 	m.Close()
 	if err := m.Put(3, 1); !errors.Is(err, ErrClosed) {
-		t.Fatalf("put after close: %v", err)
+		t.Fatalf("Put after Close = %v, want ErrClosed", err)
 	}
 	if err := m.PutAlways(3); !errors.Is(err, ErrClosed) {
-		t.Fatalf("putAlways after close: %v", err)
+		t.Fatalf("PutAlways after Close = %v, want ErrClosed", err)
 	}
 
 	b, ok := m.Take(nil, nil)
 	if !ok || len(b) != 2 {
-		t.Fatalf("took %v, %v", b, ok)
+		t.Fatalf("Take after Close = %v, %v; want [1 2], true", b, ok)
 	}
 	if b, ok = m.Take(b, nil); ok || len(b) != 0 {
-		t.Fatalf("after the last: %v, %v", b, ok)
+		t.Fatalf("Take after the last item = %v, %v; want [], false", b, ok)
 	}
 
 	empty := NewMailbox[int]()
 	if !empty.CloseIfEmpty() {
-		t.Fatal("CloseEmpty refused an empty mailbox")
+		t.Fatal("CloseIfEmpty = false on an empty mailbox, want true")
 	}
 	if err := empty.Put(1, 1); !errors.Is(err, ErrClosed) {
-		t.Fatalf("put after CloseEmpty: %v", err)
+		t.Fatalf("Put after CloseIfEmpty = %v, want ErrClosed", err)
 	}
 }
 
-// A worker that ends because it is idle must not take an item with it.
+// An idle worker that exits must not lose an item that arrives at the same time.
 func TestCloseEmptyLosesNothing(t *testing.T) {
 	for range 3000 {
 		m := NewPrivateMailbox[int]()
@@ -202,7 +202,7 @@ func TestCloseEmptyLosesNothing(t *testing.T) {
 			taken += len(b)
 		}
 		if n := <-put; n != taken || m.Len() != 0 {
-			t.Fatalf("%d put, %d taken", n, taken)
+			t.Fatalf("%d items put and %d taken, want equal counts and an empty mailbox", n, taken)
 		}
 	}
 }
@@ -234,7 +234,7 @@ func TestOrderPerSenderAndNothingLost(t *testing.T) {
 		batch, ok = m.Take(batch, nil)
 		for _, it := range batch {
 			if it.n <= last[it.sender] {
-				t.Fatalf("sender %d: %d after %d", it.sender, it.n, last[it.sender])
+				t.Fatalf("sender %d: item %d follows %d, want ascending order", it.sender, it.n, last[it.sender])
 			}
 			last[it.sender] = it.n
 			seen[it.sender]++
@@ -243,7 +243,7 @@ func TestOrderPerSenderAndNothingLost(t *testing.T) {
 
 	for s := range senders {
 		if seen[s]+refused[s] != each {
-			t.Errorf("sender %d: %d handed out and %d refused of %d", s, seen[s], refused[s], each)
+			t.Errorf("sender %d: %d delivered and %d rejected, want %d in total", s, seen[s], refused[s], each)
 		}
 	}
 }
@@ -261,7 +261,7 @@ func TestMailboxModel(t *testing.T) {
 				next++
 				err := m.Put(next, rapid.Uint64Range(0, 3).Draw(t, "hash"))
 				if (err != nil) != closed {
-					t.Fatalf("put: %v, closed %v", err, closed)
+					t.Fatalf("Put = %v with closed = %v, want an error only if closed", err, closed)
 				}
 				if err == nil {
 					want = append(want, next)
@@ -272,11 +272,11 @@ func TestMailboxModel(t *testing.T) {
 				fired <- time.Time{}
 				b, ok := m.Take(out, fired)
 				if ok != (!closed || len(want) > 0) || len(b) != len(want) {
-					t.Fatalf("took %v, %v; want %v, closed %v", b, ok, want, closed)
+					t.Fatalf("Take = %v, %v; want %v (closed = %v)", b, ok, want, closed)
 				}
 				for i := range b {
 					if b[i] != want[i] {
-						t.Fatalf("took %v, want %v", b, want)
+						t.Fatalf("Take = %v, want %v", b, want)
 					}
 				}
 				out = b
@@ -290,7 +290,7 @@ func TestMailboxModel(t *testing.T) {
 			},
 			"": func(t *rapid.T) {
 				if m.Len() != len(want) {
-					t.Fatalf("len %d, want %d", m.Len(), len(want))
+					t.Fatalf("Len = %d, want %d", m.Len(), len(want))
 				}
 			},
 		})
@@ -327,7 +327,7 @@ func TestMailboxDoesNotAllocate(t *testing.T) {
 	round()
 	round()
 	if n := testing.AllocsPerRun(100, round); n != 0 {
-		t.Fatalf("%v allocations in 64 puts and a take", n)
+		t.Fatalf("%v allocations in 64 puts and a take, want 0", n)
 	}
 }
 
@@ -342,16 +342,16 @@ func TestMailbox_ByteLimitRejectsHeavyUsers(t *testing.T) {
 	}
 
 	if first, other, quiet := count(1, large), count(2, large), count(3, small); first != 3 || other != 0 || quiet != fewItems {
-		t.Errorf("it took %d and %d large items and %d small ones, want 3, 0 and %d", first, other, quiet, fewItems)
+		t.Errorf("PutSized accepted %d and %d large items and %d small ones, want 3, 0 and %d", first, other, quiet, fewItems)
 	}
 
 	batch, _ := box.Take(nil, nil)
 	if count(2, large) != 0 {
-		t.Error("the batch that is being handled does not count")
+		t.Error("PutSized ignores the bytes of the batch that is being handled")
 	}
 	_ = box.PutAlways(0)
 	box.Take(batch, nil)
 	if count(2, large) != 3 {
-		t.Error("a batch counts after it was handled")
+		t.Error("PutSized still counts the bytes of a finished batch")
 	}
 }

@@ -30,7 +30,7 @@ func TestDozeEnds(t *testing.T) {
 	for i := range 2000 {
 		testkit.Must(t, m.PutAlways(i))
 		if <-took != i {
-			t.Fatal("another item came")
+			t.Fatalf("Take did not return item %d", i)
 		}
 	}
 

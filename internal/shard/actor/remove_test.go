@@ -16,26 +16,26 @@ func TestRemoveTakesOutAndFreesTheAllowance(t *testing.T) {
 
 	_ = m.PutAlways(-1)
 	if err := m.Put(0, 7); !errors.Is(err, ErrFull) {
-		t.Fatalf("full: %v", err)
+		t.Fatalf("Put beyond the quota = %v, want ErrFull", err)
 	}
 
 	odd := m.Remove(func(i *int) bool { return *i%2 == 1 })
 	if len(odd) != PerReceiver/2 || !slices.IsSorted(odd) {
-		t.Fatalf("%d removed, in order: %v", len(odd), slices.IsSorted(odd))
+		t.Fatalf("Remove = %d items, sorted %v; want %d, true", len(odd), slices.IsSorted(odd), PerReceiver/2)
 	}
 
 	for i := range PerReceiver / 2 {
 		if err := m.Put(PerReceiver+2*i, 7); err != nil {
-			t.Fatalf("after %d of what was freed: %v", i, err)
+			t.Fatalf("Put %d after Remove = %v, want nil", i, err)
 		}
 	}
 
 	if err := m.Put(0, 7); !errors.Is(err, ErrFull) {
-		t.Fatalf("full again: %v", err)
+		t.Fatalf("Put beyond the freed quota = %v, want ErrFull", err)
 	}
 
 	batch, ok := m.Take(nil, nil)
 	if !ok || len(batch) != PerReceiver+1 || batch[0] != 0 || batch[1] != 2 || batch[PerReceiver/2] != -1 {
-		t.Fatalf("%d items: %v…", len(batch), batch[:4])
+		t.Fatalf("Take = %d items starting with %v, want %d in their original order", len(batch), batch[:4], PerReceiver+1)
 	}
 }

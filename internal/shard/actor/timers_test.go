@@ -42,7 +42,7 @@ func TestTimersModel(t *testing.T) {
 					}
 					k := timerKey{got.Scope, got.Name}
 					if at, set := model[k]; !set || !at.Equal(got.At) || at.After(now) || at.Before(last) {
-						t.Fatalf("due %v at %v after %v; model %v %v", got, now, last, at, set)
+						t.Fatalf("PopDue = %v at %v after %v, want due timers in order (model: %v, set %v)", got, now, last, at, set)
 					}
 					last = got.At
 					delete(model, k)
@@ -50,31 +50,31 @@ func TestTimersModel(t *testing.T) {
 
 				for k, at := range model {
 					if !at.After(now) {
-						t.Fatalf("%v was due at %v and did not come", k, at)
+						t.Fatalf("PopDue did not return %v, which was due at %v", k, at)
 					}
 				}
 			},
 			"": func(t *rapid.T) {
 				if timers.Len() != len(model) {
-					t.Fatalf("len %d, want %d", timers.Len(), len(model))
+					t.Fatalf("Len = %d, want %d", timers.Len(), len(model))
 				}
 
 				next, ok := timers.Next()
 				if ok != (len(model) > 0) {
-					t.Fatalf("next %v", ok)
+					t.Fatalf("Next: ok = %v, want %v", ok, !ok)
 				}
 
 				scopes := map[string]bool{}
 				for k, at := range model {
 					scopes[k.scope] = true
 					if at.Before(next) {
-						t.Fatalf("next is %v, but %v is at %v", next, k, at)
+						t.Fatalf("Next = %v, want no later than timer %v at %v", next, k, at)
 					}
 				}
 
 				for _, s := range []string{"", "a", "b", "c"} {
 					if timers.InScope(s) != scopes[s] {
-						t.Fatalf("in scope %q: %v", s, !scopes[s])
+						t.Fatalf("InScope(%q) = %v, want %v", s, !scopes[s], scopes[s])
 					}
 				}
 			},
@@ -95,13 +95,13 @@ func TestTimersTravel(t *testing.T) {
 
 		got := ParseTimers(timers.Append(nil, nil), now, nil)
 		if got.Len() != timers.Len() {
-			t.Fatalf("%d timers of %d", got.Len(), timers.Len())
+			t.Fatalf("Len after a round trip = %d, want %d", got.Len(), timers.Len())
 		}
 
 		for i, want := range timers.list {
 			g := got.list[i]
 			if late := g.At.Sub(want.At); g.Scope != want.Scope || g.Name != want.Name || late < 0 || late >= time.Millisecond {
-				t.Fatalf("%v became %v, %v late", want, g, late)
+				t.Fatalf("round trip of %v = %v, %v late; want the same timer, 0 to 1 ms late", want, g, late)
 			}
 		}
 	})
@@ -113,10 +113,10 @@ func TestTimersAreBoundToTheMonotonicClock(t *testing.T) {
 	timers.Set("", "a", now.Add(time.Hour))
 	at, ok := new(ParseTimers(timers.Append(nil, nil), now, nil)).Next()
 	if !ok || at.Sub(now) < time.Hour || at.Sub(now) > time.Hour+time.Millisecond {
-		t.Fatalf("in %v", at.Sub(now))
+		t.Fatalf("the parsed timer is due in %v, want 1h", at.Sub(now))
 	}
 	if at.String() == at.Round(0).String() { // Round drops the monotonic clock
-		t.Fatal("the timer has lost the monotonic clock: a clock that is set would move it")
+		t.Fatal("the parsed timer has no monotonic reading, so a wall clock jump would move it")
 	}
 }
 
@@ -126,10 +126,10 @@ func TestAbsurdTimesStayInOrder(t *testing.T) {
 	b = protocol.AppendInt(protocol.AppendStr(protocol.AppendStr(b, ""), "past"), math.MinInt64)
 	timers := ParseTimers(b, now, nil)
 	if got, ok := timers.PopDue(now); !ok || got.Name != "past" {
-		t.Fatalf("due: %v %v", got, ok)
+		t.Fatalf("PopDue = %v, %v; want the timer named past", got, ok)
 	}
 	if got, ok := timers.PopDue(now.Add(200 * 365 * 24 * time.Hour)); ok {
-		t.Fatalf("due: %v", got)
+		t.Fatalf("PopDue after 200 years = %v, want none", got)
 	}
 }
 
@@ -145,10 +145,10 @@ func FuzzParseTimers(f *testing.F) {
 		first := ParseTimers(b, now, nil)
 		again := ParseTimers(first.Append(nil, nil), now, nil)
 		if again.Len() != first.Len() {
-			t.Fatalf("%d timers, %d after a round trip", first.Len(), again.Len())
+			t.Fatalf("%d timers, %d after a round trip; want equal counts", first.Len(), again.Len())
 		}
 		if wire := first.Append(nil, nil); !bytes.Equal(wire, again.Append(nil, nil)) {
-			t.Fatalf("%x became %x", wire, again.Append(nil, nil))
+			t.Fatalf("round trip of %x = %x, want it unchanged", wire, again.Append(nil, nil))
 		}
 		for range first.Len() {
 			if _, ok := first.PopDue(now.Add(math.MaxInt64)); !ok {

@@ -29,7 +29,7 @@ func TestWatchRisesWhileNothingMoves(t *testing.T) {
 	} {
 		lasted, before, after := w.Observe(start.Add(c.at), c.step, c.idle)
 		if lasted != c.lasted || before != c.before || after != c.after {
-			t.Fatalf("at %v: %v %v %v, want %v %v %v", c.at, lasted, before, after, c.lasted, c.before, c.after)
+			t.Fatalf("Observe at %v = %v %v %v, want %v %v %v", c.at, lasted, before, after, c.lasted, c.before, c.after)
 		}
 	}
 }

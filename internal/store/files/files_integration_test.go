@@ -23,7 +23,7 @@ func TestWrite_WaitsWhileDiskIsFull(t *testing.T) {
 	s := open(t, dir, Options{})
 	ballast := filepath.Join(dir, "ballast")
 	if os.WriteFile(ballast, make([]byte, 4<<20), 0o600) == nil {
-		t.Fatal("the disk is not full")
+		t.Fatal("writing 4 MiB of ballast succeeded, want a full disk")
 	}
 
 	saved := make(chan struct{})
@@ -31,9 +31,9 @@ func TestWrite_WaitsWhileDiskIsFull(t *testing.T) {
 		defer close(saved)
 		save(t, s, "player/ann", make([]byte, 100<<10))
 	}()
-	testkit.Await(t, "the failure", func() bool { return s.Failure() != nil })
+	testkit.Await(t, "the store reports a failure", func() bool { return s.Failure() != nil })
 	if err := errors.Join(log.Write(make([]byte, 50<<10)), os.Remove(ballast)); err != nil {
-		t.Errorf("a table has no room: %v", err)
+		t.Errorf("writing the Raft log on a full disk and freeing space = %v, want nil", err)
 	}
 
 	<-saved

@@ -50,7 +50,7 @@ func TestPowerCut_PreservesSavedData(t *testing.T) {
 		save(t, s, "player/ann", value)
 		after := open(t, "/data", Options{FS: disk.CrashClone(vfs.CrashCloneCfg{}), MustExist: true})
 		if r, err := after.Load(t.Context(), 0, "player/ann", 0); err != nil || !bytes.Equal(r.Sections["a"], value) {
-			t.Fatalf("saved %s, and found %s: %v", value, r.Sections, err)
+			t.Fatalf("saved %s, but Load after a power cut = %s, %v", value, r.Sections, err)
 		}
 	}
 }
@@ -73,7 +73,7 @@ func TestPowerCut_PreservesWholeLargeWrite(t *testing.T) {
 	after := open(t, "/data", Options{FS: disk.CrashClone(vfs.CrashCloneCfg{}), MustExist: true})
 	for _, b := range batches {
 		if found, err := after.List(t.Context(), b.Partition, "", 1<<20); err != nil || len(found) != len(b.Writes) {
-			t.Errorf("partition %d has %d of %d entities: %v", b.Partition, len(found), len(b.Writes), err)
+			t.Errorf("partition %d: entities after a power cut = %d, want %d (err = %v)", b.Partition, len(found), len(b.Writes), err)
 		}
 	}
 }
@@ -86,7 +86,7 @@ func TestDamageIsNamed(t *testing.T) {
 		t.Fatal(err)
 	}
 
-	_, _ = rand.Read(value) // it has no error
+	_, _ = rand.Read(value) // never fails
 	saveOne(t, s, store.Write{Key: "player/amy", IsWhole: true, Edits: []state.Edit{{Name: "a", Value: []byte("well")}}})
 	save(t, s, "player/ann", value)
 	save(t, s, "player/bob", []byte("well"))
@@ -100,12 +100,12 @@ func TestDamageIsNamed(t *testing.T) {
 
 	s = open(t, dir, Options{})
 	if _, err := s.Load(t.Context(), 0, "player/ann", 0); !errors.As(err, new(*store.DamagedError)) {
-		t.Errorf("the damaged entity: %v", err)
+		t.Errorf("Load of the corrupt entity = %v, want a DamagedError", err)
 	}
 
 	for _, neighbour := range []string{"player/amy", "player/bob"} {
 		if r, err := s.Load(t.Context(), 0, neighbour, 0); err != nil || string(r.Sections["a"]) != "well" {
-			t.Errorf("%s has %s: %v", neighbour, r.Sections, err)
+			t.Errorf("Load(%s) = %s, %v; want the saved state", neighbour, r.Sections, err)
 		}
 	}
 }
@@ -125,14 +125,14 @@ func TestDamageAtTheEndOfTheLogIsNoTornWrite(t *testing.T) {
 		t.Fatal(err)
 	}
 	if _, err := Open(dir, Options{}); !errors.Is(err, errDamaged) {
-		t.Errorf("a node may start from the state before: %v", err)
+		t.Errorf("Open with a corrupt acknowledged write = %v, want errDamaged", err)
 	}
 }
 
 func TestErase_FreesPartitionSpace(t *testing.T) {
 	s := open(t, t.TempDir(), Options{})
 	value := make([]byte, 1<<20)
-	_, _ = rand.Read(value) // it has no error
+	_, _ = rand.Read(value) // never fails
 
 	var kept, erased []store.Batch
 	for partition := range uint16(16) {
@@ -147,10 +147,10 @@ func TestErase_FreesPartitionSpace(t *testing.T) {
 	testkit.Must(t, errors.Join(err, s.db.Flush()))
 	_, err = s.Save(t.Context(), 1, erased)
 	testkit.Must(t, err)
-	testkit.Await(t, "the space", func() bool { return s.db.Metrics().Table.Local.LiveSize < 8<<20 })
+	testkit.Await(t, "the disk space is freed", func() bool { return s.db.Metrics().Table.Local.LiveSize < 8<<20 })
 }
 
-// Whichever of the first pages is lost, a scan gives most entities, and names all others.
+// Whichever of the first pages is lost, a scan returns most entities, and reports all others.
 func TestBadPage_LosesFewEntities(t *testing.T) {
 	const entities, page = 2000, 4096
 	dir := t.TempDir()
@@ -193,7 +193,7 @@ func TestBadPage_LosesFewEntities(t *testing.T) {
 
 		areNamed := hasRange || counts[true]+counts[false] == entities
 		if err := errors.Join(err, s.Close()); err != nil || counts[true] < entities*9/10 || !areNamed {
-			t.Errorf("byte %d: %d entities are well, %d damaged: %v", at, counts[true], counts[false], err)
+			t.Errorf("byte %d: Scan = %d intact, %d corrupt, %v; want 90 %% intact and the rest reported", at, counts[true], counts[false], err)
 		}
 	}
 }
@@ -216,7 +216,7 @@ func flushed(t *testing.T, entities int) (dir, table string) {
 	return dir, tables[0]
 }
 
-// An owner lists its entities for a filling node. If that failed, the partition would never leave the damaged disk.
+// An owner lists its entities for a node that catches up. If that failed, the partition would never leave the damaged disk.
 func TestList_ContinuesPastCorruptVersions(t *testing.T) {
 	const entities = 2000
 	dir, table := flushed(t, entities)
@@ -230,11 +230,11 @@ func TestList_ContinuesPastCorruptVersions(t *testing.T) {
 	for after := ""; listed < entities; {
 		page, err := s.List(t.Context(), 0, after, 300)
 		if err != nil || len(page) == 0 {
-			t.Fatalf("the list ends behind %q: %v", after, err)
+			t.Fatalf("List after %q returned no entries (err = %v), want more", after, err)
 		}
 		for _, e := range page {
 			if e != (store.Entry{Key: fmt.Sprintf("player/%04d", listed), Version: store.Version{Term: 1, Count: uint64(listed)}}) {
-				t.Fatalf("%+v follows %s", e, after)
+				t.Fatalf("List returned %+v after %s, want entity %d with its version", e, after, listed)
 			}
 			after = e.Key
 			listed++
@@ -242,7 +242,7 @@ func TestList_ContinuesPastCorruptVersions(t *testing.T) {
 	}
 
 	if !s.IsDamaged() {
-		t.Error("no version was damaged")
+		t.Error("IsDamaged = false after a bit flip, want true")
 	}
 }
 
@@ -252,10 +252,10 @@ func TestBadSector_ReportedAndWritesContinue(t *testing.T) {
 	s := open(t, dir, Options{FS: badSectors(&isBad)})
 	isBad.Store(true)
 	if _, err := s.Load(t.Context(), 0, "player/1000", 0); !errors.Is(err, syscall.EIO) || !s.IsDamaged() {
-		t.Errorf("the node would go on as a holder: %v", err)
+		t.Errorf("Load = %v, IsDamaged = %t; want EIO and true", err, s.IsDamaged())
 	}
 	if _, err := s.Save(t.Context(), 1, []store.Batch{{Writes: []store.Write{{Key: "player/1000", IsWhole: true}}}}); err != nil {
-		t.Errorf("one entity stops all writes: %v", err)
+		t.Errorf("Save with a bad sector = %v, want nil", err)
 	}
 }
 
@@ -275,7 +275,7 @@ func TestDisk_HangIsFailure(t *testing.T) {
 		time.Sleep(hangTimeout + time.Millisecond)
 
 		if !errors.Is(disk.currentFailure(), errHangs) {
-			t.Errorf("the failure is %v", disk.currentFailure())
+			t.Errorf("currentFailure = %v, want errHangs", disk.currentFailure())
 		}
 
 		close(answer)

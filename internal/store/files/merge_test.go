@@ -35,7 +35,7 @@ func saveOne(t testing.TB, s *Store, w store.Write) {
 	testkit.Must(t, err)
 }
 
-// Flushes and snapshots make Pebble join only some changes of a key. A deletion among them must still hide the section in an older one.
+// Flushes and snapshots make Pebble merge only some changes of a key. A deletion among them must still hide the section in an older one.
 func TestChangesAddUpHoweverTheyAreJoined(t *testing.T) {
 	tier.SeedRapid(t)
 	rapid.Check(t, func(r *rapid.T) {
@@ -44,7 +44,7 @@ func TestChangesAddUpHoweverTheyAreJoined(t *testing.T) {
 		defer s.Close()
 
 		want := map[string]state.Sections{}
-		versions := map[string]store.Version{} // also of deleted entities
+		versions := map[string]store.Version{} // includes deleted entities
 		count := uint64(0)
 		snapshots := map[store.Scanner]map[string]state.Sections{}
 		defer func() {
@@ -60,7 +60,7 @@ func TestChangesAddUpHoweverTheyAreJoined(t *testing.T) {
 				return damage
 			})
 			if err != nil || !maps.EqualFunc(got, want, func(a, b state.Sections) bool { return maps.EqualFunc(a, b, bytes.Equal) }) {
-				r.Fatalf("found %q, not %q: %v", got, want, err)
+				r.Fatalf("Scan = %q, want %q (err = %v)", got, want, err)
 			}
 		}
 
@@ -133,11 +133,11 @@ func TestMerger_CopiesChangesInAnyOrder(t *testing.T) {
 	var got store.Record
 	testkit.Must(t, errors.Join(err, decodeState(&got, joined)))
 	if got.Version.Count != 4 || string(got.Sections["a"]) != "present" || string(got.Sections["b"]) != "newer" {
-		t.Errorf("the state is %q, of version %v", got.Sections, got.Version)
+		t.Errorf("merged state = %q, version %v; want a=present, b=newer and count 4", got.Sections, got.Version)
 	}
 }
 
-// A snapshot makes Pebble keep an old state in a block for values. It then reports a failed read of that only when the value is closed.
+// A snapshot makes Pebble keep an old state in a value block. It then reports a failed read of that only when the value is closed.
 func TestBadSector_NeverMarksEntityLost(t *testing.T) {
 	var isBad atomic.Bool
 	s := open(t, t.TempDir(), Options{FS: badSectors(&isBad)})
@@ -154,7 +154,7 @@ func TestBadSector_NeverMarksEntityLost(t *testing.T) {
 	defer isBad.Store(false)
 
 	if r, err := loadRecord(before, 0, write.Key); !errors.Is(err, syscall.EIO) {
-		t.Errorf("it has %q: %v", r.Sections, err)
+		t.Errorf("loadRecord = %q, %v; want EIO", r.Sections, err)
 	}
 }
 
@@ -168,15 +168,15 @@ func TestMerge_DeletedSectionLeavesNothing(t *testing.T) {
 	testkit.Must(t, err)
 	defer closer.Close()
 	if bytes.Contains(value, []byte("ann")) {
-		t.Errorf("the state is %q", value)
+		t.Errorf("stored value = %q, want no trace of the deleted section m/ann", value)
 	}
 }
 
-// An account must not pass for one that has only its newest sections.
+// If an entity's base state is unreadable, Load must fail and not return only the newer sections.
 func TestMerge_ChangeDoesNotMaskUnreadableBase(t *testing.T) {
 	dir := t.TempDir()
 	value := make([]byte, 64<<10) // so it has a block of its own
-	_, _ = rand.Read(value)       // it has no error
+	_, _ = rand.Read(value)       // never fails
 	s, err := Open(dir, Options{})
 	testkit.Must(t, err)
 	save(t, s, "player/ann", value)
@@ -191,18 +191,18 @@ func TestMerge_ChangeDoesNotMaskUnreadableBase(t *testing.T) {
 
 	isBad.Store(true)
 	if r, err := s.Load(t.Context(), 0, write.Key, 0); !errors.Is(err, syscall.EIO) {
-		t.Errorf("with a bad sector it has %q: %v", r.Sections, err)
+		t.Errorf("Load with a bad sector = %q, %v; want EIO", r.Sections, err)
 	}
 
 	isBad.Store(false)
 	if r, err := s.Load(t.Context(), 0, write.Key, 0); !errors.As(err, new(*store.DamagedError)) {
-		t.Errorf("with a damaged block it has %q: %v", r.Sections, err)
+		t.Errorf("Load with a corrupt block = %q, %v; want a DamagedError", r.Sections, err)
 	}
 
 	write.IsWhole = true
 	saveOne(t, s, write)
 	if r, err := s.Load(t.Context(), 0, write.Key, 0); err != nil || len(r.Sections) != 1 {
-		t.Errorf("after a whole write it has %q: %v", r.Sections, err)
+		t.Errorf("Load after a full write = %q, %v; want 1 section", r.Sections, err)
 	}
 }
 
@@ -229,13 +229,13 @@ func TestMerge_MissingOrMalformedStateIsCorrupt(t *testing.T) {
 			testkit.Must(t, spoil(s.db))
 			compactAll(t, s)
 			if r, err := s.Load(t.Context(), 0, write.Key, 0); !errors.As(err, new(*store.DamagedError)) {
-				t.Errorf("it has %q: %v", r.Sections, err)
+				t.Errorf("Load = %q, %v; want a DamagedError", r.Sections, err)
 			}
 		})
 	}
 }
 
-// A disk that has lost a table must not join later changes to an older state. That state never existed.
+// A store that has lost a table must not merge later changes into an older state. The result would be a state that never existed.
 func TestMerge_ChangeAfterGapIsCorrupt(t *testing.T) {
 	s := open(t, t.TempDir(), Options{})
 	edits := []state.Edit{{Name: "a"}}
@@ -246,7 +246,7 @@ func TestMerge_ChangeAfterGapIsCorrupt(t *testing.T) {
 		saveOne(t, s, store.Write{Key: key, Version: third, Follows: store.Version{Term: 1, Count: 2}, Edits: edits})
 		r, err := s.Load(t.Context(), 0, key, 0)
 		if damage, isDamaged := errors.AsType[*store.DamagedError](err); !isDamaged || damage.Version != third {
-			t.Errorf("%s has %q: %v", key, r.Sections, err)
+			t.Errorf("Load(%s) = %q, %v; want a DamagedError with version %v", key, r.Sections, err, third)
 		}
 	}
 }
@@ -259,14 +259,14 @@ func TestTombstones_OnlyOldExpire(t *testing.T) {
 	expire := func(before time.Time, want int) {
 		testkit.Must(t, s.ExpireTombstones(t.Context(), 0, before))
 		if left, err := s.List(t.Context(), 0, "", 9); err != nil || len(left) != want || left[0].Key != "player/ann" {
-			t.Errorf("%v are left, want %d: %v", left, want, err)
+			t.Errorf("List = %v, want %d entries starting with player/ann (err = %v)", left, want, err)
 		}
 	}
 	expire(time.Now().Add(-time.Hour), 2)
 	expire(time.Now().Add(time.Hour), 1)
 }
 
-// That format had the same keys for versions. All its accounts would seem to be damaged.
+// The old format, with one key per section, used the same keys for versions. All its entities would appear corrupt.
 func TestOpen_RejectsKeyPerSectionFormat(t *testing.T) {
 	dir := t.TempDir()
 	db, err := pebble.Open(filepath.Join(dir, "entities"), &pebble.Options{Logger: logger{slog.New(slog.DiscardHandler)}})
@@ -274,7 +274,7 @@ func TestOpen_RejectsKeyPerSectionFormat(t *testing.T) {
 	testkit.Must(t, db.Close())
 	for _, opt := range []Options{{}, {ReadOnly: true}} {
 		if _, err := Open(dir, opt); !errors.Is(err, store.ErrFormat) {
-			t.Errorf("with %+v: %v", opt, err)
+			t.Errorf("Open(%+v) = %v, want ErrFormat", opt, err)
 		}
 	}
 }

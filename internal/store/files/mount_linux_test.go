@@ -11,7 +11,7 @@ import (
 func mountSmall(t *testing.T, dir string) {
 	t.Helper()
 	if err := syscall.Mount("tmpfs", dir, "tmpfs", 0, "size=3m"); err != nil {
-		t.Fatalf("needs the right to mount a small file system: %v", err)
+		t.Fatalf("mounting a tmpfs (needs mount privileges): %v", err)
 	}
 	t.Cleanup(func() {
 		if err := syscall.Unmount(dir, 0); err != nil {

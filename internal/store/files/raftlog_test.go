@@ -31,13 +31,13 @@ func TestRaftLog_BitFlipDoesNotRollBack(t *testing.T) {
 			l, err := OpenLog(dir, true)
 			if err != nil {
 				if !strings.Contains(err.Error(), "empty directory") {
-					t.Errorf("byte %d of page %d: the operator is not told what to do: %v", offset, page, err)
+					t.Errorf("byte %d of page %d: OpenLog = %v, want advice to use an empty directory", offset, page, err)
 				}
 				continue
 			}
 
 			if log := l.Read(); string(log) != "new" {
-				t.Errorf("byte %d of page %d: the log is %q", offset, page, log)
+				t.Errorf("byte %d of page %d: Read = %q, want new", offset, page, log)
 			}
 			testkit.Must(t, l.Close())
 		}
@@ -75,6 +75,6 @@ func TestRaftLog_CorruptPageDoesNotPanic(t *testing.T) {
 	}
 
 	if refused == 0 {
-		t.Error("no damage was noticed")
+		t.Error("OpenLog accepted every corrupt file, want at least one error")
 	}
 }

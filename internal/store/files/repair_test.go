@@ -92,7 +92,7 @@ func withBadBlock(t *testing.T) (dir string) {
 	return dir
 }
 
-// countAccounts returns how many accounts are reported as damaged, and how many are silently old or missing. No account may have a state
+// countAccounts returns how many accounts are reported as damaged, and how many are silently stale or missing. No account may have a state
 // that never existed.
 func countAccounts(t *testing.T, s *Store) (damaged, behind int) {
 	t.Helper()
@@ -109,7 +109,7 @@ func countAccounts(t *testing.T, s *Store) (damaged, behind int) {
 			want[fmt.Sprint(round)] = fmt.Append(nil, i)
 		}
 		if !maps.EqualFunc(r.Sections, want, bytes.Equal) {
-			t.Fatalf("version %v of %s is %q", r.Version, r.Key, r.Sections)
+			t.Fatalf("version %v of %s = %q, want %q", r.Version, r.Key, r.Sections, want)
 		}
 		if r.Version.Count != rounds {
 			behind++
@@ -137,25 +137,25 @@ func TestRepair_BitFlipIsFixedByPeersOrHarmless(t *testing.T) {
 		s := open(t, dir, withPeers)
 		damaged, behind := countAccounts(t, s)
 		if behind > 0 && !s.IsIncomplete() {
-			t.Errorf("%d accounts are old or missing, and the store does not say so", behind)
+			t.Errorf("IsIncomplete = false with %d stale or missing accounts, want true", behind)
 		}
 		if s.IsDamaged() {
-			t.Error("the files still have a damaged block")
+			t.Error("IsDamaged = true after Open, want false")
 		}
 
 		kept, _ := filepath.Glob(filepath.Join(dir, "entities.damaged-*"))
 		repairs += len(kept)
 		if damaged+behind > 0 && len(kept) != 1 {
-			t.Fatalf("%d accounts are lacking, and the old files are in %v", damaged+behind, kept)
+			t.Fatalf("%d accounts are corrupt or stale: preserved directories = %v, want 1", damaged+behind, kept)
 		}
 		if len(kept) == 1 && strings.HasSuffix(file, ".sst") && !bytes.Equal(readFiles(t, kept[0])[file], before[file]) {
-			t.Error("the damaged table was not kept")
+			t.Error("the corrupt table was not preserved")
 		}
 		save(t, s, "player/new", nil)
 	})
 
 	if repairs == 0 {
-		t.Error("no bit has made a repair necessary")
+		t.Error("no bit flip caused a repair, want at least one")
 	}
 }
 
@@ -167,30 +167,30 @@ func TestAloneAFlippedBitIsRefusedOrHarmless(t *testing.T) {
 		if err == nil {
 			defer s.Close()
 			if _, behind := countAccounts(t, s); behind > 0 {
-				t.Errorf("%d accounts are served old or empty", behind)
+				t.Errorf("stale or empty accounts = %d, want 0", behind)
 			}
 			return
 		}
 
 		refusals++
 		if !errors.Is(err, errDamaged) {
-			t.Errorf("the operator is not told what to do: %v", err)
+			t.Errorf("Open = %v, want errDamaged", err)
 		}
 		if _, err := Open(dir, alone); err == nil {
-			t.Error("the second start is not refused")
+			t.Error("second Open = nil, want an error")
 		}
 
 		after := readFiles(t, filepath.Join(dir, "entities"))
 		for name, content := range before {
 			hasEntities := strings.HasSuffix(name, ".sst") || strings.HasSuffix(name, ".log")
 			if hasEntities && len(content) > 0 && !bytes.Equal(after[name], content) {
-				t.Errorf("%s was changed or deleted", name)
+				t.Errorf("the failed Open changed or deleted %s", name)
 			}
 		}
 	})
 
 	if refusals == 0 {
-		t.Error("no bit was noticed")
+		t.Error("no bit flip was detected, want at least one")
 	}
 }
 
@@ -198,13 +198,13 @@ func TestAloneAFlippedBitIsRefusedOrHarmless(t *testing.T) {
 func TestLostCommitsAreAcceptedOnlyIfNoSingleDiskIsBelieved(t *testing.T) {
 	dir := withFlippedBit(t, crashedFiles(t), "COMMITS", 0)
 	if _, err := Open(dir, Options{MustExist: true, HasPeers: true}); !errors.Is(err, errDamaged) {
-		t.Fatalf("with one copy: %v", err)
+		t.Fatalf("Open without MayLose = %v, want errDamaged", err)
 	}
 
 	reopen := func(wantIncomplete bool) *Store {
 		s := open(t, dir, withPeers)
 		if s.IsIncomplete() != wantIncomplete {
-			t.Fatalf("incomplete: %t, want %t", s.IsIncomplete(), wantIncomplete)
+			t.Fatalf("IsIncomplete = %t, want %t", s.IsIncomplete(), wantIncomplete)
 		}
 		return s
 	}
@@ -217,31 +217,32 @@ func TestLostCommitsAreAcceptedOnlyIfNoSingleDiskIsBelieved(t *testing.T) {
 func TestRepairMarksWhatItCannotRead(t *testing.T) {
 	s := open(t, withBadBlock(t), alone)
 	if _, err := s.Load(t.Context(), 0, accountKey(1), 0); err == nil || !s.IsDamaged() {
-		t.Fatalf("the damage is not noticed: %v", err)
+		t.Fatalf("Load = %v, IsDamaged = %t; want an error and true", err, s.IsDamaged())
 	}
 
 	marked, err := s.Repair(t.Context())
 	testkit.Must(t, err)
 	if s.IsDamaged() || s.IsIncomplete() {
-		t.Errorf("damaged: %t, incomplete: %t", s.IsDamaged(), s.IsIncomplete())
+		t.Errorf("after Repair: IsDamaged = %t, IsIncomplete = %t; want both false", s.IsDamaged(), s.IsIncomplete())
 	}
 
 	entries, err := s.List(t.Context(), 0, "", 1<<20)
 	testkit.Must(t, err)
 	intact := slices.DeleteFunc(slices.Clone(entries), func(e store.Entry) bool { return e.IsDamaged })
 	if len(entries) != 2000 || len(intact) != 2000-marked || marked > 500 {
-		t.Errorf("%d of %d entities are intact, and %d marked", len(intact), len(entries), marked)
+		t.Errorf("%d of %d entities are intact, and %d marked; want 2000, all intact except at most 500 marked",
+			len(intact), len(entries), marked)
 	}
 
 	_, err = s.Load(t.Context(), 0, accountKey(1), 0)
 	want := store.DamagedError{Key: accountKey(1), Version: store.Version{Term: 1, Count: 1}, IsMarked: true}
 	if damage, isDamaged := errors.AsType[*store.DamagedError](err); !isDamaged || *damage != want {
-		t.Errorf("the marked entity: %#v", err)
+		t.Errorf("Load of a marked entity = %#v, want %#v", err, &want)
 	}
 
 	save(t, s, accountKey(1), []byte("from a copy"))
 	if r, err := s.Load(t.Context(), 0, accountKey(1), 0); err != nil || string(r.Sections["a"]) != "from a copy" {
-		t.Errorf("after a whole write it has %q: %v", r.Sections, err)
+		t.Errorf("Load after a full write = %q, %v; want the written state", r.Sections, err)
 	}
 }
 
@@ -249,6 +250,6 @@ func TestRepair_SurvivesPowerCutBetweenRenames(t *testing.T) {
 	dir, _ := flushed(t, 10)
 	testkit.Must(t, os.Rename(filepath.Join(dir, "entities"), filepath.Join(dir, "entities"+newSuffix)))
 	if entries, err := open(t, dir, withPeers).List(t.Context(), 0, "", 99); err != nil || len(entries) != 10 {
-		t.Errorf("%d entities are left: %v", len(entries), err)
+		t.Errorf("List = %d entities, %v; want 10", len(entries), err)
 	}
 }

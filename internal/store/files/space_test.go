@@ -17,7 +17,7 @@ func TestOpen_NeedsSpaceForLogs(t *testing.T) {
 
 	for space, isEnough := range map[Space]bool{{Free: 1 << 20, Total: 1 << 30}: false, {Free: 2 << 20, Total: 1 << 30}: true, {}: true} {
 		if err := checkSpaceToOpen(dir, space); isEnough != (err == nil) {
-			t.Errorf("%+v: %v", space, err)
+			t.Errorf("checkSpaceToOpen(%+v) = %v, want success = %v", space, err, isEnough)
 		}
 	}
 }

@@ -195,10 +195,10 @@ func (p *Postgres) startAndAwaitReady(t testing.TB, cmd *exec.Cmd) {
 		return p.newCommand(t, "pg_isready", "-q", "-h", "127.0.0.1", "-p", strconv.Itoa(p.port)).Run() == nil
 	}
 	if !wait.Within(context.Background(), 30*time.Second, func() bool { return wait.IsClosed(p.done) || takesConnections() }) {
-		t.Fatal("postgres takes no connections after 30 s")
+		t.Fatal("postgres does not accept connections after 30 s")
 	}
 	if wait.IsClosed(p.done) {
-		t.Fatal("postgres ended at once")
+		t.Fatal("postgres exited during startup")
 	}
 }
 
