@@ -3,9 +3,9 @@ info:
   title: The admin API of gamed
   version: "1"
   description: |
-    Any node answers for the whole cluster. Unless an operation says otherwise,
+    Any node answers for the whole cluster. Unless noted otherwise,
     GET needs the role viewer, POST the role operator, and everything under /debug the role admin.
-    A node without admin tokens asks for none, and on loopback a viewer needs none. New versions may add fields.
+    A node without admin tokens requires no token, and on loopback a viewer needs none. New versions may add fields.
     The port also serves the console at /, and Go's profiles at /debug/pprof/.
 servers:
   - url: http://127.0.0.1:7303
@@ -15,43 +15,43 @@ security:
 paths:
   /livez:
     get:
-      summary: "Is the process alive? 503: only a restart helps. Needs no token."
+      summary: "Liveness probe. 503 means that the process must be restarted. Needs no token."
       responses:
         "200": {description: OK, content: {application/json: {schema: {type: object, properties: {live: {type: boolean}}}}}}
-        "503": {description: "No", content: {application/json: {schema: {type: object, properties: {live: {type: boolean}}}}}}
+        "503": {description: Unavailable, content: {application/json: {schema: {type: object, properties: {live: {type: boolean}}}}}}
         default: {$ref: "#/components/responses/Failure"}
   /readyz:
     get:
       operationId: Ready
-      summary: "Does the node accept players? If not, the status is 503, with the same body. Needs no token."
+      summary: "Readiness probe. Returns 503, with the same body, if the node does not accept players. Needs no token."
       responses:
         "200": {description: OK, content: {application/json: {schema: {$ref: "#/components/schemas/Readiness"}}}}
-        "503": {description: "No", content: {application/json: {schema: {$ref: "#/components/schemas/Readiness"}}}}
+        "503": {description: Unavailable, content: {application/json: {schema: {$ref: "#/components/schemas/Readiness"}}}}
         default: {$ref: "#/components/responses/Failure"}
   /metrics:
     get:
-      summary: "The metrics, for Prometheus."
+      summary: "Get the Prometheus metrics."
       responses:
         "200": {description: OK, content: {text/plain: {}}}
         default: {$ref: "#/components/responses/Failure"}
   /api/v1/members:
     get:
       operationId: Members
-      summary: "All known nodes."
+      summary: "List all known nodes."
       responses:
         "200": {description: OK, content: {application/json: {schema: {type: array, items: {$ref: "#/components/schemas/Member"}}}}}
         default: {$ref: "#/components/responses/Failure"}
   /api/v1/table:
     get:
       operationId: Table
-      summary: "This node's table."
+      summary: "Get this node's partition table."
       responses:
         "200": {description: OK, content: {application/json: {schema: {$ref: "#/components/schemas/Table"}}}}
         default: {$ref: "#/components/responses/Failure"}
   /api/v1/locate:
     get:
       operationId: Locate
-      summary: "Where a key belongs. The entity need not exist."
+      summary: "Find the partition, owner and copies of a key. The entity need not exist."
       parameters:
         - {name: key, in: query, required: true, schema: {type: string}, description: "Such as player/ann or chat/lobby."}
       responses:
@@ -60,18 +60,18 @@ paths:
   /api/v1/rooms:
     get:
       operationId: Rooms
-      summary: "A page of the list of live rooms."
+      summary: "List live rooms, with pagination."
       parameters:
         - {name: filter, in: query, schema: {type: string}, description: "Only names that contain this text."}
-        - {name: cursor, in: query, schema: {type: string}, description: "From the page before."}
-        - {name: limit, in: query, schema: {type: integer, maximum: 1000, default: 100}, description: "The most rows."}
+        - {name: cursor, in: query, schema: {type: string}, description: "The cursor from the previous page."}
+        - {name: limit, in: query, schema: {type: integer, maximum: 1000, default: 100}, description: "Maximum number of rows."}
       responses:
         "200": {description: OK, content: {application/json: {schema: {$ref: "#/components/schemas/RoomsPage"}}}}
         default: {$ref: "#/components/responses/Failure"}
   /api/v1/entities/{id}/trace:
     get:
       operationId: Trace
-      summary: "The handlers that run for a room or player. Each data line is a TraceLine. It needs the role operator, and is logged."
+      summary: "Trace the handlers of a room or player. Each data line is a TraceLine. Needs the role operator, and is logged."
       parameters:
         - {name: id, in: path, required: true, schema: {type: string}, description: "A topic, or a player's name."}
       responses:
@@ -80,18 +80,18 @@ paths:
   /api/v1/players:
     get:
       operationId: Players
-      summary: "A page of the list of players."
+      summary: "List players, with pagination."
       parameters:
         - {name: filter, in: query, schema: {type: string}, description: "Only names that contain this text."}
-        - {name: cursor, in: query, schema: {type: string}, description: "From the page before."}
-        - {name: limit, in: query, schema: {type: integer, maximum: 1000, default: 100}, description: "The most rows."}
+        - {name: cursor, in: query, schema: {type: string}, description: "The cursor from the previous page."}
+        - {name: limit, in: query, schema: {type: integer, maximum: 1000, default: 100}, description: "Maximum number of rows."}
       responses:
         "200": {description: OK, content: {application/json: {schema: {$ref: "#/components/schemas/PlayersPage"}}}}
         default: {$ref: "#/components/responses/Failure"}
   /api/v1/players/{id}:
     get:
       operationId: Player
-      summary: "One player."
+      summary: "Get a player."
       parameters:
         - {name: id, in: path, required: true, schema: {type: string}, description: "The player's name."}
       responses:
@@ -109,7 +109,7 @@ paths:
   /api/v1/players/{id}/revoke:
     post:
       operationId: Revoke
-      summary: "End all tokens that a player has now, and their sockets on all nodes."
+      summary: "Revoke a player's current tokens, and close their connections on all nodes."
       parameters:
         - {name: id, in: path, required: true, schema: {type: string}, description: "The player's name."}
       responses:
@@ -118,7 +118,7 @@ paths:
   /api/v1/players/{id}/unrevoke:
     post:
       operationId: Unrevoke
-      summary: "Take a revocation back."
+      summary: "Undo a revocation."
       parameters:
         - {name: id, in: path, required: true, schema: {type: string}, description: "The player's name."}
       responses:
@@ -127,7 +127,7 @@ paths:
   /api/v1/revocations:
     get:
       operationId: Revocations
-      summary: "The players whose tokens are revoked."
+      summary: "List the players whose tokens are revoked."
       responses:
         "200": {description: OK, content: {application/json: {schema: {type: array, items: {$ref: "#/components/schemas/Revocation"}}}}}
         default: {$ref: "#/components/responses/Failure"}
@@ -136,7 +136,7 @@ paths:
       operationId: Erase
       summary: "Run OnClose in each of a player's games, and delete the player. Needs the role admin or backend."
       description: |
-        After 503, send the request again. An erasure that has begun continues by itself.
+        Retry after a 503. An erasure that has begun continues by itself.
       parameters:
         - {name: id, in: path, required: true, schema: {type: string}, description: "The player's name."}
       responses:
@@ -164,7 +164,7 @@ paths:
   /api/v1/players/{id}/account:
     get:
       operationId: Account
-      summary: "Whether a player is linked, erased or banned. Needs the role operator or backend."
+      summary: "Check whether a player is linked, erased or banned. Needs the role operator or backend."
       parameters:
         - {name: id, in: path, required: true, schema: {type: string}, description: "The player's name, or that of its linked account."}
       responses:
@@ -175,7 +175,7 @@ paths:
       operationId: Link
       summary: "Link a guest to an empty account. Needs the role operator or backend."
       description: |
-        After 503, send the request again. 400: a token is not valid. 409: the account has state or is banned, or either has another link.
+        Retry after a 503. 400: a token is not valid. 409: the account has state or is banned, or either has another link.
       requestBody: {required: true, content: {application/json: {schema: {$ref: "#/components/schemas/Link"}}}}
       responses:
         "200": {description: OK, content: {application/json: {schema: {$ref: "#/components/schemas/Account"}}}}
@@ -183,7 +183,7 @@ paths:
   /api/v1/players/{id}/state:
     get:
       operationId: PlayerState
-      summary: "What the games have stored for a player, by topic. Needs the role operator."
+      summary: "Get a player's stored state, by topic. Needs the role operator."
       parameters:
         - {name: id, in: path, required: true, schema: {type: string}, description: "The player's name."}
         - {name: topic, in: query, schema: {type: string}, description: "Return only the state of this part."}
@@ -193,7 +193,7 @@ paths:
   /api/v1/rooms/{id}/state:
     get:
       operationId: RoomState
-      summary: "What the game has stored for a room, with the first 100 rows of each table. Needs the role operator."
+      summary: "Get a room's stored state, with the first 100 rows of each table. Needs the role operator."
       parameters:
         - {name: id, in: path, required: true, schema: {type: string}, description: "The topic, such as chat:lobby."}
         - {name: key, in: query, schema: {type: string}, description: "Return only the rows with this key."}
@@ -205,19 +205,19 @@ paths:
       operationId: Deliver
       summary: "Run a handler of game.OnDeliver in a player or room, exactly once for each key. Needs the role backend or admin."
       description: |
-        The change is durable. The same key gets the same outcome for 14 days, from any node. After 503, or without an answer, send the same
+        The change is durable. The same key gets the same outcome for 14 days, from any node. After 503, or without a response, send the same
         request again. 409: the key was used for another message.
       parameters:
         - {name: Idempotency-Key, in: header, required: true, schema: {type: string, maxLength: 255}, description: "Such as the id of a payment."}
       requestBody: {required: true, content: {application/json: {schema: {$ref: "#/components/schemas/Message"}}}}
       responses:
-        "200": {description: "It was executed.", content: {application/json: {schema: {$ref: "#/components/schemas/Outcome"}}}}
-        "422": {description: "It was refused for good.", content: {application/json: {schema: {$ref: "#/components/schemas/Outcome"}}}}
+        "200": {description: "The message was executed.", content: {application/json: {schema: {$ref: "#/components/schemas/Outcome"}}}}
+        "422": {description: "The message was rejected permanently.", content: {application/json: {schema: {$ref: "#/components/schemas/Outcome"}}}}
         default: {$ref: "#/components/responses/Failure"}
   /api/v1/backup:
     get:
       operationId: Backup
-      summary: "A backup of the cluster. If it fails midway, its last line has the reason. Needs the role backup or admin."
+      summary: "Download a backup of the cluster. If it fails midway, its last line has the reason. Needs the role backup or admin."
       responses:
         "200": {description: OK, content: {application/jsonl: {}}}
         default: {$ref: "#/components/responses/Failure"}
@@ -233,7 +233,7 @@ paths:
   /api/v1/entities/{id}/release:
     post:
       operationId: Release
-      summary: "Let the handlers of a room or player run again that are quarantined because they killed a node. 404 if there is none."
+      summary: "Release a room's or player's handlers that were quarantined for crashing a node. 404 if there are none."
       parameters:
         - {name: id, in: path, required: true, schema: {type: string}, description: "A topic, or a player's name."}
       responses:
@@ -242,34 +242,34 @@ paths:
   /api/v1/nodes/{id}/drain:
     post:
       operationId: Drain
-      summary: "Start to empty a node. Its process keeps running."
+      summary: "Start draining a node. Its process keeps running."
       parameters:
         - {name: id, in: path, required: true, schema: {type: string}, description: "The node's name."}
       responses:
-        "202": {description: Begun, content: {application/json: {schema: {$ref: "#/components/schemas/Done"}}}}
+        "202": {description: Accepted, content: {application/json: {schema: {$ref: "#/components/schemas/Done"}}}}
         default: {$ref: "#/components/responses/Failure"}
   /api/v1/nodes/{id}/undrain:
     post:
       operationId: Undrain
-      summary: "Let a drained node take partitions and players again. 409 if it stops, or is decommissioned."
+      summary: "Let a drained node take partitions and players again. 409 if it is stopping or decommissioned."
       parameters:
         - {name: id, in: path, required: true, schema: {type: string}, description: "The node's name."}
       responses:
-        "202": {description: Begun, content: {application/json: {schema: {$ref: "#/components/schemas/Done"}}}}
+        "202": {description: Accepted, content: {application/json: {schema: {$ref: "#/components/schemas/Done"}}}}
         default: {$ref: "#/components/responses/Failure"}
   /api/v1/nodes/{id}/decommission:
     post:
       operationId: Decommission
-      summary: "Start to remove a node for good, whether it runs or not. Nothing is lost. 409 for the last member."
+      summary: "Start removing a node permanently, whether or not it is running. Nothing is lost. 409 for the last member."
       parameters:
         - {name: id, in: path, required: true, schema: {type: string}, description: "The node's name."}
       responses:
-        "202": {description: Begun, content: {application/json: {schema: {$ref: "#/components/schemas/Done"}}}}
+        "202": {description: Accepted, content: {application/json: {schema: {$ref: "#/components/schemas/Done"}}}}
         default: {$ref: "#/components/responses/Failure"}
   /api/v1/nodes/{id}/loss:
     get:
       operationId: Loss
-      summary: "What is lost if this node is forgotten now."
+      summary: "Preview the data loss from forgetting this node now."
       parameters:
         - {name: id, in: path, required: true, schema: {type: string}, description: "The node's name."}
       responses:
@@ -278,7 +278,7 @@ paths:
   /api/v1/nodes/{id}/forget:
     post:
       operationId: Forget
-      summary: "Give up a missing node. State that only it had is lost, so ask for its loss first."
+      summary: "Remove a missing node by force. State that only this node had is lost, so preview the loss first."
       parameters:
         - {name: id, in: path, required: true, schema: {type: string}, description: "The node's name."}
       responses:
@@ -287,37 +287,37 @@ paths:
   /api/v1/recovery:
     get:
       operationId: Recovery
-      summary: "What a recovery would do. 409 while the cluster has a majority."
+      summary: "Preview a recovery. 409 while the cluster has a majority."
       responses:
         "200": {description: OK, content: {application/json: {schema: {$ref: "#/components/schemas/Recovery"}}}}
         default: {$ref: "#/components/responses/Failure"}
     post:
       operationId: Recover
-      summary: "Go on as a new cluster with the nodes in reach. 409 while the cluster has a majority."
+      summary: "Form a new cluster from the reachable nodes. 409 while the cluster has a majority."
       responses:
-        "202": {description: Begun, content: {application/json: {schema: {$ref: "#/components/schemas/Done"}}}}
+        "202": {description: Accepted, content: {application/json: {schema: {$ref: "#/components/schemas/Done"}}}}
         default: {$ref: "#/components/responses/Failure"}
   /api/v1/supervision:
     get:
       operationId: Supervision
-      summary: "The workers of all nodes, and the entities in quarantine."
+      summary: "List the workers of all nodes, and the quarantined entities."
       responses:
         "200": {description: OK, content: {application/json: {schema: {$ref: "#/components/schemas/Supervision"}}}}
         default: {$ref: "#/components/responses/Failure"}
   /api/v1/deadletters:
     get:
       operationId: DeadLetters
-      summary: "Messages of Deliver that were refused or wait, and the newest messages whose handlers failed."
+      summary: "List rejected or waiting Deliver messages, and the newest messages whose handlers failed."
       parameters:
         - {name: node, in: query, schema: {type: string}, description: "Only those of this node."}
-        - {name: limit, in: query, schema: {type: integer, maximum: 1000, default: 100}, description: "The most rows."}
+        - {name: limit, in: query, schema: {type: integer, maximum: 1000, default: 100}, description: "Maximum number of rows."}
       responses:
         "200": {description: OK, content: {application/json: {schema: {$ref: "#/components/schemas/DeadLettersPage"}}}}
         default: {$ref: "#/components/responses/Failure"}
   /api/v1/deadletters/{id}/retry:
     post:
       operationId: RetryLetter
-      summary: "Send a dead letter again."
+      summary: "Retry a dead letter."
       parameters:
         - {name: id, in: path, required: true, schema: {type: string}, description: "The letter's id."}
       responses:
@@ -326,7 +326,7 @@ paths:
   /api/v1/deadletters/{id}/drop:
     post:
       operationId: DropLetter
-      summary: "Delete a dead letter, or have a waiting message refused. Needs the role admin."
+      summary: "Delete a dead letter, or reject a waiting message. Needs the role admin."
       parameters:
         - {name: id, in: path, required: true, schema: {type: string}, description: "The letter's id."}
       responses:
@@ -335,7 +335,7 @@ paths:
   /api/v1/events:
     get:
       operationId: Events
-      summary: "What happened in the cluster, oldest first."
+      summary: "List cluster events, oldest first."
       parameters:
         - {name: after, in: query, schema: {type: integer, default: 0}, description: "Only events with a larger seq."}
       responses:
@@ -344,7 +344,7 @@ paths:
   /api/v1/events/stream:
     get:
       operationId: WatchEvents
-      summary: "The stored events, then each new one. Each data line is an Event. Last-Event-ID replaces after."
+      summary: "Stream the stored events, then each new one. Each data line is an Event. Last-Event-ID overrides after."
       parameters:
         - {name: after, in: query, schema: {type: integer, default: 0}, description: "Only events with a larger seq."}
       responses:
@@ -353,42 +353,42 @@ paths:
   /api/v1/stats:
     get:
       operationId: Stats
-      summary: "The present numbers."
+      summary: "Get the current statistics."
       responses:
         "200": {description: OK, content: {application/json: {schema: {$ref: "#/components/schemas/Stats"}}}}
         default: {$ref: "#/components/responses/Failure"}
   /api/v1/stats/stream:
     get:
       operationId: WatchStats
-      summary: "The numbers, once a second. Each data line is a Stats."
+      summary: "Stream the statistics, once a second. Each data line is a Stats."
       responses:
         "200": {description: OK, content: {text/event-stream: {}}}
         default: {$ref: "#/components/responses/Failure"}
   /api/v1/history:
     get:
       operationId: History
-      summary: "A few numbers of all nodes, every 5 s for the last hour."
+      summary: "Get key statistics of all nodes, sampled every 5 s for the last hour."
       responses:
         "200": {description: OK, content: {application/json: {schema: {type: array, items: {$ref: "#/components/schemas/Sample"}}}}}
         default: {$ref: "#/components/responses/Failure"}
   /api/v1/verdict:
     get:
       operationId: Verdict
-      summary: "Is everything well?"
+      summary: "Check the cluster's health. The level `well` means healthy."
       responses:
         "200": {description: OK, content: {application/json: {schema: {$ref: "#/components/schemas/Verdict"}}}}
         default: {$ref: "#/components/responses/Failure"}
   /api/v1/limits:
     get:
       operationId: Limits
-      summary: "This node's limits, and how much of each is used."
+      summary: "List this node's limits and their usage."
       responses:
         "200": {description: OK, content: {application/json: {schema: {type: array, items: {$ref: "#/components/schemas/Limit"}}}}}
         default: {$ref: "#/components/responses/Failure"}
   /debug/bundle/{id}:
     get:
       operationId: Debug
-      summary: "A node's files for a bug report, by name."
+      summary: "Get a node's diagnostic files for a bug report, by name."
       parameters:
         - {name: id, in: path, required: true, schema: {type: string}, description: "The node's name."}
       responses:
@@ -400,8 +400,8 @@ components:
   responses:
     Failure:
       description: |
-        400: the request is wrong. 401, 403: the token is missing, or its role too low. 404: no such thing. 409: not in this state.
-        421: the Host header is not accepted. 503: try again, or ask another node.
+        400: invalid request. 401, 403: missing token or insufficient role. 404: not found. 409: conflict with the current state.
+        421: the Host header is not accepted. 503: retry, or use another node.
       content: {application/json: {schema: {$ref: "#/components/schemas/Failure"}}}
   schemas:
     Readiness:
@@ -417,12 +417,12 @@ components:
         player: {type: string, description: "without it, the message is for the room of the topic"}
         topic: {type: string, description: "such as shop:"}
         event: {type: string, description: "the name of the game.OnDeliver"}
-        payload: {description: "the handler's argument. The whole body may have 64 KiB"}
+        payload: {description: "the handler's argument. The whole body is limited to 64 KiB"}
     Outcome:
       type: object
       properties:
-        status: {type: string, description: "ok, or the code with which it was refused"}
-        reason: {type: string, description: "of a refusal, for people"}
+        status: {type: string, description: "ok, or the error code of the rejection"}
+        reason: {type: string, description: "human-readable reason for a rejection"}
     Account:
       type: object
       properties:
@@ -454,12 +454,12 @@ components:
         state: {description: "the game decides its shape"}
         tables:
           type: object
-          description: "and boards, by name. A name with a dot in front is the server's own"
+          description: "tables and boards, by name. Names that begin with a dot belong to the server"
           additionalProperties: {$ref: "#/components/schemas/StoredTable"}
     StoredTable:
       type: object
       properties:
-        len: {type: integer, description: "the number of all its rows"}
+        len: {type: integer, description: "total number of rows"}
         rows: {type: array, items: {$ref: "#/components/schemas/Row"}}
     Row:
       type: object
@@ -482,20 +482,20 @@ components:
         players: {type: integer, description: "number of sessions that it owns"}
         version: {type: string}
         detours: {type: array, items: {type: string}, description: "its links that take a detour, each as \"PEER via NODE\""}
-        error: {type: string, description: "the node did not answer, so its numbers are not known"}
+        error: {type: string, description: "the node did not respond, so its statistics are unknown"}
         holds: {type: integer, description: "number of partitions of which it is the owner or a copy"}
         absence: {type: string, enum: [drained, stopping, leaving, decommissioned],
-          description: "why the table keeps partitions away from it; it stays when the process has ended"}
+          description: "why it is assigned no partitions; remains set after the process exits"}
         empty: {type: boolean, description: "it drains, has handed everything over, and has no connections"}
-        ailing: {type: boolean, description: "it gives its partitions away, because it is or was slow"}
+        ailing: {type: boolean, description: "the node is unhealthy: it hands off its partitions, because it is or was slow"}
         slow: {type: string, description: "the evidence, while it is much slower than the other nodes"}
         left_out: {type: boolean, description: "the table lists it as silent; its process may still answer, for example when its disk hangs"}
-        asked: {type: boolean, description: "it is the node that gives this answer"}
+        asked: {type: boolean, description: "this node served the request"}
         memory: {type: integer, description: "bytes that the process needs"}
         memory_capacity: {type: integer, description: "its limit in bytes, or else the machine's memory"}
-        settings: {type: object, additionalProperties: {type: string}, description: "what all nodes should have alike"}
+        settings: {type: object, additionalProperties: {type: string}, description: "settings that should be equal on all nodes"}
         findings: {type: array, items: {$ref: "#/components/schemas/Finding"}, description: "problems that only this node can see"}
-        rooms: {type: array, items: {$ref: "#/components/schemas/Room"}, description: "at most five: those whose count waits, then the largest"}
+        rooms: {type: array, items: {$ref: "#/components/schemas/Room"}, description: "at most five: those with a delayed count, then the largest"}
     Table:
       type: object
       properties:
@@ -521,8 +521,8 @@ components:
         handler: {type: string, description: "missing in a remark about the trace itself"}
         duration_ms: {type: number}
         result: {type: string, description: "a code, forwarded or deferred"}
-        text: {type: string, description: "of a refusal or a remark"}
-        lost: {type: integer, description: "so many lines are missing here"}
+        text: {type: string, description: "the reason for a rejection, or a remark"}
+        lost: {type: integer, description: "number of lines dropped here"}
     RoomRow:
       type: object
       properties:
@@ -535,13 +535,13 @@ components:
       properties:
         rooms: {type: array, items: {$ref: "#/components/schemas/RoomRow"}}
         cursor: {type: string, description: "for the next page; empty on the last one"}
-        errors: {type: array, items: {type: string}, description: "nodes that did not answer; their rooms are missing"}
+        errors: {type: array, items: {type: string}, description: "nodes that did not respond; their rooms are missing"}
     PlayersPage:
       type: object
       properties:
         players: {type: array, items: {$ref: "#/components/schemas/PlayerRow"}}
         cursor: {type: string, description: "for the next page; \"\" on the last one"}
-        errors: {type: array, items: {type: string}, description: "nodes that did not answer; their players are missing"}
+        errors: {type: array, items: {type: string}, description: "nodes that did not respond; their players are missing"}
     Player:
       type: object
       properties:
@@ -550,7 +550,7 @@ components:
         copies: {type: array, items: {type: string}}
         gateway: {type: string}
         session: {type: string, description: "the first 6 characters of its ID"}
-        mailbox: {type: integer, description: "number of messages that wait for the player's worker"}
+        mailbox: {type: integer, description: "number of messages queued for the player's worker"}
         refs: {type: array, items: {type: integer}, description: "refs of the calls that were answered last"}
         commands: {type: array, items: {type: string},
           description: "the last calls on this owner that changed something or went to a room, as \"#7 bank: deposit\""}
@@ -567,14 +567,14 @@ components:
         empty: {type: integer, description: "partitions that would begin empty"}
         older: {type: integer, description: "partitions that would go back to an older state"}
         waiting: {type: integer, description: "partitions whose other holders are all missing too"}
-        text: {type: string, description: "for people"}
+        text: {type: string, description: "human-readable summary"}
     Recovery:
       type: object
       properties:
         staying: {type: array, items: {type: string}}
         given_up: {type: array, items: {type: string}}
         orphans: {type: integer, description: "partitions that none of the staying nodes holds"}
-        loss: {type: string, description: "what can be lost, for people"}
+        loss: {type: string, description: "human-readable summary of the possible loss"}
     Supervision:
       type: object
       properties:
@@ -583,7 +583,7 @@ components:
       type: object
       properties:
         dead_letters: {type: array, items: {$ref: "#/components/schemas/DeadLetter"}}
-        total: {type: integer, description: "of all nodes that answered, since their processes started"}
+        total: {type: integer, description: "count over all nodes that responded, since their processes started"}
         errors: {type: array, items: {type: string}}
     Event:
       type: object
@@ -593,7 +593,7 @@ components:
         kind:
           type: string
           description: |
-            For example member_joined or table_installed. ailing: a node loses its partitions because it is slow, or gets them
+            For example member_joined or table_installed. ailing: an unhealthy (slow) node loses its partitions, or gets them
             back; only the leader has this event. repaired: this node has taken entities from the files of others.
         node: {type: string, description: "the node that the event is about"}
         text: {type: string}
@@ -612,7 +612,7 @@ components:
         forwarded: {type: integer, description: "counter: messages sent to other nodes"}
         failed: {type: integer, description: "counter: calls answered with a code other than ok"}
         nodes: {type: array, items: {$ref: "#/components/schemas/NodeStats"},
-          description: "all known nodes, with the numbers that they reported last"}
+          description: "all known nodes, with their last reported statistics"}
     Sample:
       type: object
       properties:
@@ -624,10 +624,10 @@ components:
         level: {type: string, enum: [well, warning, critical]}
         title: {type: string}
         nodes: {type: integer, description: "number of nodes that can be reached"}
-        survives: {type: string, description: "which node leads, and what the cluster survives from here on"}
-        findings: {type: array, items: {$ref: "#/components/schemas/Finding"}, description: "the worst first"}
-        notes: {type: array, items: {$ref: "#/components/schemas/Finding"}, description: "worth knowing; they do not change the level"}
-        rooms: {type: array, items: {$ref: "#/components/schemas/Room"}, description: "at most five: those whose count waits, then the largest"}
+        survives: {type: string, description: "which node leads, and which further failures the cluster tolerates"}
+        findings: {type: array, items: {$ref: "#/components/schemas/Finding"}, description: "most severe first"}
+        notes: {type: array, items: {$ref: "#/components/schemas/Finding"}, description: "informational; they do not change the level"}
+        rooms: {type: array, items: {$ref: "#/components/schemas/Room"}, description: "at most five: those with a delayed count, then the largest"}
     Room:
       type: object
       description: a room with 100 members or more or with islands, or one whose count has to be repeated
@@ -644,7 +644,7 @@ components:
       properties:
         name: {type: string}
         players: {type: integer}
-        delay_ms: {type: integer, description: "of its last sum"}
+        delay_ms: {type: integer, description: "delay of its last sum"}
         connected: {type: boolean}
         counted: {type: boolean}
     Limit:
@@ -654,7 +654,7 @@ components:
         limit: {type: integer}
         used: {type: integer}
         by: {type: string}
-        refusing: {type: string, description: "what to do, if this limit has refused a connection in the last minute"}
+        refusing: {type: string, description: "what to do, if this limit has rejected a connection in the last minute"}
     Failure:
       type: object
       properties:
@@ -664,7 +664,7 @@ components:
       type: object
       properties:
         level: {type: string, enum: [note, warning, critical]}
-        kind: {type: string, enum: [certificates, disk, memory, panics, settings], description: "what gamed check --ignore takes; most have none"}
+        kind: {type: string, enum: [certificates, disk, memory, panics, settings], description: "for gamed check --ignore; usually absent"}
         text: {type: string}
         todo: {type: string}
     Partition:
@@ -692,7 +692,7 @@ components:
         workers: {type: array, items: {$ref: "#/components/schemas/SupervisedWorker"},
           description: "with --dispatch per-player, only the workers that are not fine"}
         quarantined: {type: array, items: {$ref: "#/components/schemas/QuarantinedEntity"}}
-        error: {type: string, description: "the node did not answer"}
+        error: {type: string, description: "the node did not respond"}
     DeadLetter:
       type: object
       properties:
@@ -722,7 +722,7 @@ components:
         memory: {type: integer, description: "bytes of memory that the process needs"}
         latency_ms: {type: number, description: "99th percentile of the time until a worker handled a message, over the last minute"}
         links: {type: array, items: {type: string}, description: "nodes that it is connected to"}
-        error: {type: string, description: "the node did not answer, so its numbers are not known"}
+        error: {type: string, description: "the node did not respond, so its statistics are unknown"}
     SampleNode:
       type: object
       properties:
@@ -738,9 +738,9 @@ components:
         state: {type: string,
           description: "fine, slow (one message takes 100 ms or more), stuck (1 s), blocked (10 s), or resting (it has died too often)"}
         entities: {type: integer}
-        mailbox: {type: integer, description: "number of messages that wait"}
+        mailbox: {type: integer, description: "number of queued messages"}
         restarts: {type: integer}
-        key: {type: string, description: "the entity whose message takes so long"}
+        key: {type: string, description: "the entity whose message is slow"}
         what: {type: string, description: "kind, topic and event of that message"}
         running_ms: {type: integer, description: "how long it has taken so far"}
     QuarantinedEntity:
