@@ -146,7 +146,7 @@ func (s *stack) testOneAddress(t *testing.T) {
 		}
 	}
 
-	if out := s.shell("./cluster.sh check"); !strings.Contains(out, "3 nodes, all is well") {
+	if out := s.shell("./cluster.sh check"); !strings.Contains(out, "3 nodes, the cluster is healthy") {
 		t.Errorf("cluster.sh check printed %q, want 3 healthy nodes", out)
 	}
 }

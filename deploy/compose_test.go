@@ -191,7 +191,7 @@ func (s *stack) mustFail(line, words string) {
 // awaitWell waits until gamed check, run through the proxy, reports a healthy cluster with the given number of nodes.
 func (s *stack) awaitWell(nodes int, flags ...string) {
 	s.t.Helper()
-	want := fmt.Sprint(nodes, " nodes, all is well")
+	want := fmt.Sprint(nodes, " nodes, the cluster is healthy")
 	s.await(2*time.Minute, want, func() error {
 		out, err := s.try(testkit.Gamed(s.t), append([]string{"check", "--admin", s.console}, flags...)...)
 		if err != nil || !strings.Contains(out, want) {

@@ -73,7 +73,7 @@ func TestAlertsInARealPrometheus(t *testing.T) {
 		}
 	}
 
-	expect("a healthy cluster", 16)
+	expect("the cluster is healthy", 16)
 	checkDashboard(t, page)
 
 	s.await(time.Minute, "a commit in the histogram", func() error {

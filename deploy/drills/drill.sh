@@ -11,8 +11,8 @@
 #   deploy/drills/drill.sh backup     a backup is taken, restored into a scratch directory, and served from there
 #   deploy/drills/drill.sh all
 #
-# Each drill prints "right" or "WRONG" and why. Every account must be exact, and the cluster must be well again. In a drain and an upgrade no
-# call may fail.
+# Each drill prints "right" or "WRONG" and why. Every account must be exact, and the cluster must be healthy again. In a drain and an upgrade
+# no call may fail.
 #
 #   PLAYERS=1000                       each deposits once a second
 #   HOLD=40                            seconds that a fault lasts; the alerts need 30 s
@@ -43,10 +43,10 @@ cut_power() {
 break_disk() (
 	pid=$(docker inspect --format '{{.State.Pid}}' "$(containers --quiet --filter label=com.docker.compose.service=gamed-2)")
 	limit() { setpriv --reuid "$(stat -c %u "/proc/$pid")" --regid "$(stat -c %g "/proc/$pid")" --clear-groups prlimit --pid "$pid" --fsize="$1:"; }
-	reported() { [[ $(bin/gamed check 2>&1) == *"gamed-2 is ailing"* ]]; }
+	reported() { [[ $(bin/gamed check 2>&1) == *"gamed-2 is unhealthy"* ]]; }
 	trap 'limit unlimited' EXIT
 	limit 0 && await 20 reported && limit unlimited || exit
-	await 120 bin/gamed check # an ailing node is filled again only after a good minute
+	await 120 bin/gamed check # an unhealthy node gets partitions again only after a minute of probation
 )
 # The node that serves the backup has a cluster name and ports of its own, so it cannot meet the real cluster.
 try_backup() (
@@ -94,11 +94,11 @@ wrong() { echo "WRONG  $name: $1"; sed 's/^/       /'; }
 
 drill() {
 	local name=$1 began want="" fired=""
-	await 60 well || { well 2>&1 | wrong "the cluster is not well before the drill, or an alert fires"; return 1; }
+	await 60 well || { well 2>&1 | wrong "the cluster is not healthy before the drill, or an alert fires"; return 1; }
 	began=$SECONDS
 	: >"$report"
 	"$name" >>"$report" 2>&1 || { wrong "the load test failed" <"$report"; return 1; }
-	await 60 well || { well 2>&1 | wrong "a minute later the cluster is not well, or an alert still fires"; return 1; }
+	await 60 well || { well 2>&1 | wrong "a minute later the cluster is not healthy, or an alert still fires"; return 1; }
 	if [ -n "${PROMETHEUS:-}" ]; then
 		fired=$(alerts "max_over_time($firing[$((SECONDS - began - 1))s])")
 		case $name in
@@ -112,7 +112,7 @@ drill() {
 		fi
 		fired="; alerts: ${fired:-none}"
 	fi
-	echo "right  $name: every account of $players players is exact, the cluster is well again ($((SECONDS - began)) s)$fired"
+	echo "right  $name: every account of $players players is exact, the cluster is healthy again ($((SECONDS - began)) s)$fired"
 	sed -n 's/^calls */       calls: /p' "$report"
 }
 

@@ -182,7 +182,7 @@ func (k *kubelet) awaitWell(nodes int) {
 		}
 
 		said, err := k.runGamed("check")
-		if err != nil || !strings.Contains(said, fmt.Sprintf("%d nodes, all is well", nodes)) {
+		if err != nil || !strings.Contains(said, fmt.Sprintf("%d nodes, the cluster is healthy", nodes)) {
 			return fmt.Errorf("gamed check printed: %s", said)
 		}
 		return nil

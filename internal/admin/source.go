@@ -137,7 +137,7 @@ type Member struct {
 	Holds    int     `json:"holds,omitempty"` // number of partitions of which it is the owner or a copy
 	Absence  Absence `json:"absence,omitempty"`
 	IsEmpty  bool    `json:"empty,omitempty"`  // it is draining, has handed everything over, and has no connections
-	IsAiling bool    `json:"ailing,omitempty"` // it hands off its partitions, because it is or was slow
+	IsAiling bool    `json:"ailing,omitempty"` // unhealthy: it hands off its partitions, because it is or was slow
 	Slow     string  `json:"slow,omitempty"`   // the evidence, while it is much slower than the other nodes
 	IsAsked  bool    `json:"asked,omitempty"`  // it is the node that served this request
 

@@ -86,7 +86,7 @@ func TestVerdictNamesAnAilingNode(t *testing.T) {
 	members := []Member{{Node: "a", State: "alive"}, {Node: "b", State: "alive"},
 		{Node: "c", State: "alive", IsAiling: true, IsAsked: true, Findings: []Finding{{Level: Critical, Text: "its log is not saved"}}}}
 	v := NewVerdict(Readiness{Reasons: []string{"it is left out"}}, members, table, nil)
-	if v.Level != Warning || v.Title != "Node c is ailing" {
+	if v.Level != Warning || v.Title != "Node c is unhealthy" {
 		t.Errorf("verdict = %+v, want a warning whose title names node c", v)
 	}
 }

@@ -40,7 +40,7 @@ type Finding struct {
 	Todo  string      `json:"todo,omitempty"`
 }
 
-const titleWell = "All is well"
+const titleWell = "The cluster is healthy"
 
 // nearlyFullPercent is the percentage of a limit that may be used before it becomes a finding. At this level of memory the node starts to
 // reject new sessions.
@@ -131,7 +131,7 @@ func NewVerdict(ready Readiness, members []Member, table Table, limits []Limit) 
 		case v.Level == Critical:
 			v.Title = "Players are affected"
 		case ailing >= 0 && len(dead) == 0:
-			v.Title = "Node " + members[ailing].Node + " is ailing"
+			v.Title = "Node " + members[ailing].Node + " is unhealthy"
 		case unreachable == 1:
 			v.Title = "One node is missing"
 		case unreachable > 1:
@@ -287,7 +287,7 @@ func addMemberFindings(members []Member, addFinding func(Level, string, string, 
 			dead = append(dead, m.Node)
 		case m.IsAiling:
 			addFinding(Warning, adviceForSlowNode+" It gets its partitions back after a healthy minute, or up to 16 after relapses.",
-				"node %s is ailing, so the others take its partitions: %s", m.Node, cmp.Or(m.Slow, "it was slow, and is on probation"))
+				"node %s is unhealthy, so the others take its partitions: %s", m.Node, cmp.Or(m.Slow, "it was slow, and is on probation"))
 		case m.Slow != "":
 			addFinding(Warning, adviceForSlowNode, "node %s is slow, and cannot be taken out automatically: %s", m.Node, m.Slow)
 		case m.State == "draining":

@@ -87,7 +87,7 @@ func (a *adminClient) fetchHealthAndLimits(ctx context.Context) (c checkResult, 
 func printCheck(out io.Writer, c checkResult) {
 	mark := map[admin.Level]string{admin.Well: "✓", admin.Note: "·", admin.Warning: "!", admin.Critical: "✗"}
 	if c.Level == admin.Well {
-		c.Title = admin.Plural(c.Nodes, "node") + ", all is well"
+		c.Title = admin.Plural(c.Nodes, "node") + ", the cluster is healthy"
 	}
 
 	fmt.Fprintln(out, mark[c.Level], c.Title)

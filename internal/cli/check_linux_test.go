@@ -80,7 +80,7 @@ func awaitCommand(t *testing.T, code int, text string, args ...string) {
 func TestCheck_OnlyPlayersFillNode(t *testing.T) {
 	t.Parallel()
 	players, addr, _ := serveInShell(t, "ulimit -n 150")
-	awaitCommand(t, exitOK, "all is well", "check", "--admin", addr)
+	awaitCommand(t, exitOK, "the cluster is healthy", "check", "--admin", addr)
 	var crowd []*client.Client
 	addPlayers := func(count int) {
 		for range count {

@@ -374,7 +374,7 @@ func TestLookAtACluster(t *testing.T) {
 		{"top -o json", 0, []string{`"node":"a"`}},
 		{"check", 0, []string{"✓ 2 nodes"}},
 		{"check -o json", 0, []string{`{"findings":[],"level":"well","limits":[],"ok":true,"rooms":[],"survives":"2 nodes`,
-			`"title":"All is well"}`}},
+			`"title":"The cluster is healthy"}`}},
 		{"health", 0, []string{"ready"}},
 		{"version", 0, []string{"gamed ", "wire versions 4 to"}},
 		{"version -o json", 0, []string{`"version":`}},

@@ -31,7 +31,7 @@ func printMembers(out io.Writer, list []admin.Member) {
 	rows := make([]string, 0, len(list))
 	for _, m := range list {
 		if m.IsAiling {
-			m.State += ", ailing"
+			m.State += ", unhealthy"
 		}
 		if m.Absence == admin.Decommissioned {
 			m.State += ", decommissioned"

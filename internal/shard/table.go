@@ -83,7 +83,7 @@ type Member struct {
 	Absence  Absence // while it is Draining: for how long
 	IsAiling bool    // it is slow, so the leader prefers other members for partitions (rule 10)
 
-	AilingCount uint8 // how often it has become ailing since its last healthy hour, at most 5
+	AilingCount uint8 // how often it has become unhealthy since its last healthy hour, at most 5
 }
 
 // Absence specifies for how long a draining member gives up its partitions (rule 9).
@@ -275,7 +275,7 @@ func (t *Table) UnderReplicated() (short PartitionSet) {
 // IsFullyReplicated reports whether no partition is under-replicated.
 func (t *Table) IsFullyReplicated() bool { return t.UnderReplicated() == PartitionSet{} }
 
-// IsDegraded reports whether a member is missing or ailing, the cluster has too few nodes for its copies, or a holder that was removed is
+// IsDegraded reports whether a member is missing or unhealthy, the cluster has too few nodes for its copies, or a holder that was removed is
 // not replaced yet. A single node is not a cluster yet, and a join alone degrades nothing.
 func (t *Table) IsDegraded() bool {
 	hasTooFewNodes := len(t.Nodes) > 1 && len(t.Nodes) <= t.WantCopies

@@ -6,7 +6,7 @@
 //   - Restarts: TestRestart_OneNode, TestPowerCut, TestRestart_MajorityOnly, TestRestart_StaleNode, TestRecover
 //   - Planned stops: TestDrain, TestRollingRestart, TestMovesStallNobody, TestGracefulRestart_WithCrash
 //   - Bad disks: TestDamagedFiles, TestFlippedBitsLoseNoBalance, TestOldEntitiesOnOneDiskUndoNothing, TestStoreOutage
-//   - Slow nodes: TestSlowDisk_DepositsContinue, TestLostLargePacketsStopNoDeposit, TestDatabaseOutage_DepositsContinue,
+//   - Unhealthy nodes: TestSlowDisk_DepositsContinue, TestLostLargePacketsStopNoDeposit, TestDatabaseOutage_DepositsContinue,
 //     TestSlowNode_LatencyRecovers
 //   - Paused processes: TestPause, TestSilentMachine, TestZone_FallsSilent
 //   - Broken networks: TestSplit, TestCutOff, TestCuts, TestFlap

@@ -39,7 +39,7 @@ async function api(path, options = {}) {
   }
   return res;
 }
-// Without the timeout, the page of a frozen node would say "All is well" for ever.
+// Without the timeout, the page of a frozen node would say "The cluster is healthy" for ever.
 const get = async (path) => (await api(path, { signal: AbortSignal.timeout(4000) })).json();
 async function post(path, question) {
   if (!confirm(question)) return;

@@ -311,7 +311,7 @@ func (s *Service) degradedReasons() (why []string) {
 	}
 	for _, m := range t.Members {
 		if m.IsAiling {
-			why = append(why, "node "+m.Node.Name+" is ailing")
+			why = append(why, "node "+m.Node.Name+" is unhealthy")
 		}
 	}
 

@@ -9,7 +9,7 @@ import (
 	"gamed/internal/store"
 )
 
-// This file connects rule 10 to the table. Package health decides which member is ailing (running, but much too slow).
+// This file connects rule 10 to the table. Package health decides which member is unhealthy (running, but much too slow).
 
 // transferInterval is the least time between two attempts to transfer leadership. Raft drops proposals during an attempt.
 const transferInterval = 5 * time.Second
@@ -90,7 +90,7 @@ func (d *tableDraft) planHealth() {
 	}
 }
 
-// transferLeadership lets another voter lead if the draft marks this node as ailing. Moving its partitions takes several tables, and each
+// transferLeadership lets another voter lead if the draft marks this node as unhealthy. Moving its partitions takes several tables, and each
 // would wait for the slow leader. It reports whether a transfer is in progress.
 func (d *tableDraft) transferLeadership() bool {
 	m := d.machine

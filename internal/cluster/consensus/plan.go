@@ -160,7 +160,7 @@ func (d *tableDraft) computeTargetPlacement() {
 	}
 }
 
-// chooseStandby returns a drained or ailing member that has to hold copies, because a fault has left only one member available. A lone
+// chooseStandby returns a drained or unhealthy member that has to hold copies, because a fault has left only one member available. A lone
 // holder would reject durable calls (rule 8), or lose its memory in the next crash.
 func (d *tableDraft) chooseStandby() shard.MemberID {
 	hasFailed := func(m shard.Member) bool { return m.Presence != shard.Up || m.IsAiling }
@@ -180,7 +180,7 @@ func (d *tableDraft) chooseStandby() shard.MemberID {
 		canLendDisk := needsTwoDisks && member.Absence == shard.Drained
 		isStaying := member.Presence == shard.Up && (!member.Draining || canLendDisk)
 		isUseful := needsTwoDisks || !d.hasFailingDisk(member.ID)
-		if isStaying && isUseful && member.ID != d.available[0] { // it is not available, so it is ailing
+		if isStaying && isUseful && member.ID != d.available[0] { // it is not available, so it is unhealthy
 			return member.ID
 		}
 	}

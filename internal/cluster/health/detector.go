@@ -21,7 +21,7 @@ const (
 	resetCountAfter = time.Hour
 )
 
-// Probation returns how long an ailing member must be healthy before it gets partitions again: 1 minute, doubled by each relapse, up to 16.
+// Probation returns how long an unhealthy member must be healthy before it gets partitions again: 1 minute, doubled by each relapse, up to 16.
 func Probation(m *shard.Member) time.Duration {
 	return time.Minute << (min(max(m.AilingCount, 1), maxAilingCount) - 1)
 }
@@ -125,7 +125,7 @@ func (v View) canReplace(m, suspect *shard.Member) bool {
 	return isBetter && m.ID != suspect.ID
 }
 
-// mayMark reports whether another member can take over a suspect's partitions, and no ailing member is as bad as the suspect.
+// mayMark reports whether another member can take over a suspect's partitions, and no unhealthy member is as bad as the suspect.
 func (v View) mayMark(suspect *shard.Member) (hasSuccessor bool) {
 	for i := range v.Members {
 		switch m := &v.Members[i]; {
@@ -139,7 +139,7 @@ func (v View) mayMark(suspect *shard.Member) (hasSuccessor bool) {
 	return hasSuccessor
 }
 
-// isNeeded reports whether an ailing member must return early, because another one is worse. Otherwise load that follows the partitions
+// isNeeded reports whether an unhealthy member must return early, because another one is worse. Otherwise load that follows the partitions
 // could mark all members in turn.
 func (v View) isNeeded(m *shard.Member) bool {
 	return slices.ContainsFunc(v.Members, func(other shard.Member) bool {
@@ -148,10 +148,10 @@ func (v View) isNeeded(m *shard.Member) bool {
 	})
 }
 
-// Detector decides which members are ailing. The zero value is ready to use. A new leader starts with a new one, so an election can only
+// Detector decides which members are unhealthy. The zero value is ready to use. A new leader starts with a new one, so an election can only
 // lengthen a probation.
 type Detector struct {
-	healthySince map[shard.MemberID]time.Duration // of the members that have been ailing
+	healthySince map[shard.MemberID]time.Duration // of the members that have been unhealthy
 }
 
 // Step updates IsAiling and AilingCount of v.Members in place, and describes the changes for operators. The caller may discard the result;

@@ -2,7 +2,7 @@
 // change waits for all holders, so such a node is worse than a dead one.
 //
 // Each node runs a [Prober], which times probes to a few peers. Its observations travel with the heartbeats. Raft's leader gives them to a
-// [Detector], which marks members as ailing in the next table.
+// [Detector], which marks members as unhealthy in the next table.
 //
 // Both are pure state machines: they have no clock, do no I/O, and are not safe for concurrent use. Times are monotonic.
 package health
@@ -97,7 +97,7 @@ func (p *Prober) Tick(now time.Duration, targets []Target, ownLatency time.Durat
 	p.probedAt = now
 	p.setTargets(targets)
 
-	// Time without a link does not count. Otherwise a node would be ailing after each network partition.
+	// Time without a link does not count. Otherwise a node would be unhealthy after each network partition.
 	linked := slices.DeleteFunc(slices.Clone(p.peers), func(peer *peer) bool { return peer.Link == 0 })
 	if isNewSecond {
 		closeSecond(now, linked, ownLatency)
