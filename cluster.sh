@@ -8,11 +8,11 @@ Usage: ./cluster.sh COMMAND
 
   check [--limits]            check the cluster's health. Any other command of the server works too: members, top, drain NODE, token PLAYER
   scale 5|3                   add two nodes, or move their state to the others and remove them
-  upgrade [IMAGE]             build this directory, or take IMAGE, and replace one node after the other. If a node fails, all go back
+  upgrade [IMAGE]             build this directory, or take IMAGE, and replace one node after the other. If a node fails, all roll back
   rollback                    go back to the image before the last upgrade, also after an interrupted one
   restart                     start the nodes that do not run, then replace one after the other with the settings of .env and compose.yaml
   backup FILE|-               write all accounts and rooms to a file, or to standard output
-  restore [--replace] FILE|-  start a new cluster from a backup. --replace asks, saves the present state here, and deletes it.
+  restore [--replace] FILE|-  start a new cluster from a backup. --replace asks, saves the current state here, and deletes it.
                               --replace --yes does not ask
   renew [FILE]                renew the certificates. FILE has a certificate of your own for players, with its chain and key
   secret NAME                 print admin.token, operator.token, viewer.token, backup.token or ca.pem
@@ -119,7 +119,7 @@ require_nodes() {
 }
 
 # find_trouble prints why it is not safe to stop a node now. It prints nothing if all are ready, and all copies are complete.
-# "gamed check" is too strict for this: it also fails for a certificate that ends next month.
+# "gamed check" is too strict for this: it also fails for a certificate that expires next month.
 find_trouble() {
 	local node health
 	for node in $(list_nodes); do
@@ -241,9 +241,9 @@ upgrade() {
 		return
 	fi
 	[ "$new" != "$old" ] || fail "the image is the same as before. Correct the settings, and run ./cluster.sh restart"
-	say "the upgrade has failed: going back"
+	say "the upgrade has failed: rolling back"
 	return_to "$old"
-	fail "the upgrade has failed, and was rolled back. All nodes are ready, with the image that they had"
+	fail "the upgrade has failed, and was rolled back. All nodes are ready, with their previous image"
 }
 
 rollback() {
@@ -323,7 +323,7 @@ backup() {
 has_state() {
 	local id status=0
 	docker volume inspect "${project}_$1" >/dev/null 2>&1 || return 1
-	id=$(docker create --volume "${project}_$1:/data" "$image") || fail "cannot look into the volume of $1"
+	id=$(docker create --volume "${project}_$1:/data" "$image") || fail "cannot inspect the volume of $1"
 	docker cp "$id:/data/raft.db" - >/dev/null 2>&1 || status=1
 	docker rm "$id" >/dev/null
 	return $status
@@ -332,7 +332,7 @@ has_state() {
 # confirm_replace asks on the terminal, because standard input may be the backup.
 confirm_replace() {
 	local reply
-	[ -t 2 ] || fail "nothing was changed: there is no terminal to ask on. To replace the state, use restore --replace --yes FILE"
+	[ -t 2 ] || fail "nothing was changed: there is no terminal for the confirmation. To replace the state, use restore --replace --yes FILE"
 	read -r -p "Replace all accounts and rooms of $project with this backup? [y/N] " reply </dev/tty || true
 	[[ ${reply:-} == [yY] || ${reply:-} == yes ]] || fail "nothing was changed"
 }
@@ -342,7 +342,7 @@ save_state() {
 	local name node id status=0
 	name=before-restore-$(date -u +%Y%m%dT%H%M%SZ)
 	if (umask 077 && run_once cli backup - >"$name.gamed"); then
-		say "the present state is saved in $name.gamed"
+		say "the current state is saved in $name.gamed"
 		return
 	fi
 
@@ -376,7 +376,7 @@ restore() {
 		[ "$mode" != keep ] || fail "$node has state, and a restore makes a new cluster. To delete the state of all nodes, add --replace"
 		used_nodes+=("$node")
 	done
-	run_once cli backup --check - <"$file" >&2 || fail "the backup is not good; nothing was changed"
+	run_once cli backup --check - <"$file" >&2 || fail "the backup failed verification; nothing was changed"
 	if ((${#used_nodes[@]} > 0)); then
 		[ "$mode" = replace ] || confirm_replace
 		save_state "${used_nodes[@]}"
@@ -410,7 +410,7 @@ renew() {
 secret() {
 	read_project
 	docker cp "$init_container:/secrets/$1" - 2>/dev/null | tar -xOf - 2>/dev/null ||
-		fail "there is no secret $1. The first start makes those that ./cluster.sh --help lists"
+		fail "there is no secret $1. The first start creates those that ./cluster.sh --help lists"
 }
 
 export_secrets() {

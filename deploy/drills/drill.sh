@@ -4,15 +4,15 @@
 #   deploy/drills/drill.sh crash      a node is killed and started again
 #   deploy/drills/drill.sh silent     a machine stops answering and comes back
 #   deploy/drills/drill.sh split      a node is cut off from the others (needs root and nft)
-#   deploy/drills/drill.sh drain      a node is stopped in order and started again
+#   deploy/drills/drill.sh drain      a node is stopped gracefully and started again
 #   deploy/drills/drill.sh upgrade    every node is replaced, one after the other
 #   deploy/drills/drill.sh outage     a node cannot write to its disk (needs root)
 #   deploy/drills/drill.sh powercut   all nodes are killed at once and started again
 #   deploy/drills/drill.sh backup     a backup is taken, restored into a scratch directory, and served from there
 #   deploy/drills/drill.sh all
 #
-# Each drill prints "right" or "WRONG" and why. Every account must be exact, and the cluster must be healthy again. In a drain and an upgrade
-# no call may fail.
+# Each drill prints "right" or "WRONG" and why. Every account must be exact, and the cluster must be healthy again. In a drain and an
+# upgrade no call may fail.
 #
 #   PLAYERS=1000                       each deposits once a second
 #   HOLD=40                            seconds that a fault lasts; the alerts need 30 s
@@ -129,7 +129,7 @@ esac
 which_proxy=${COMPOSE_PROJECT_NAME:+=$COMPOSE_PROJECT_NAME}
 read -r proxy project < <(docker ps --format '{{.ID}} {{.Label "com.docker.compose.project"}}' --filter label=com.docker.compose.service=proxy \
 	--filter "label=com.docker.compose.project${which_proxy:-.working_dir=$PWD}") || {
-	echo "no cluster runs: start one with docker compose up --detach" >&2
+	echo "no cluster is running: start one with docker compose up --detach" >&2
 	exit 3
 }
 GAMED_SERVER=$(docker port "$proxy" 7303)
