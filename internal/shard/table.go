@@ -275,7 +275,7 @@ func (t *Table) UnderReplicated() (short PartitionSet) {
 // IsFullyReplicated reports whether no partition is under-replicated.
 func (t *Table) IsFullyReplicated() bool { return t.UnderReplicated() == PartitionSet{} }
 
-// IsDegraded reports whether a member is missing or unhealthy, the cluster has too few nodes for its copies, or a holder that was removed is
+// IsDegraded reports whether a member is missing or unhealthy, the cluster has too few nodes for its copies, or a removed holder is
 // not replaced yet. A single node is not a cluster yet, and a join alone degrades nothing.
 func (t *Table) IsDegraded() bool {
 	hasTooFewNodes := len(t.Nodes) > 1 && len(t.Nodes) <= t.WantCopies

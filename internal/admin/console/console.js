@@ -84,7 +84,7 @@ function colourOf(node) {
 const short = (n) => n == null ? "–" : n >= 1e6 ? (n / 1e6).toFixed(1) + " M" : n >= 1e4 ? Math.round(n / 1e3) + " k" : n >= 100 || Number.isInteger(n) ? Math.round(n).toLocaleString("en") : n.toFixed(1);
 const size = (b) => b ? (b >= 2 ** 30 ? (b / 2 ** 30).toFixed(1) + " GB" : Math.round(b / 2 ** 20) + " MB") : "–";
 
-// The verdict: is everything well?
+// The verdict: is the cluster healthy?
 const signs = { well: "✓", warning: "!", critical: "✕", asking: "…" };
 let lastVerdict = "";
 function verdict(v) {

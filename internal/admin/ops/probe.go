@@ -128,7 +128,7 @@ var (
 		"1 while this node has a link to the member, 0 while it has none. All members of the table are listed.", "member")
 	memberStopped = newMetricDesc("cluster_member_stopped", "1 while the member is down after a drain or a graceful shutdown.", "member")
 	memberAiling  = newMetricDesc("cluster_member_ailing",
-		"1 while the member hands off its partitions, because it is or was slow.", "member")
+		"1 while the member is unhealthy: it hands off its partitions, because it is or was slow.", "member")
 	memberSlow = newMetricDesc("cluster_member_slow",
 		"1 while the member is much slower than the others, whether or not it can hand off its partitions.", "member")
 	tableID = newMetricDesc("cluster_table_id",

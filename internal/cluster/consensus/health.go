@@ -90,8 +90,8 @@ func (d *tableDraft) planHealth() {
 	}
 }
 
-// transferLeadership lets another voter lead if the draft marks this node as unhealthy. Moving its partitions takes several tables, and each
-// would wait for the slow leader. It reports whether a transfer is in progress.
+// transferLeadership lets another voter lead if the draft marks this node as unhealthy. Moving its partitions takes several tables, and
+// each would wait for the slow leader. It reports whether a transfer is in progress.
 func (d *tableDraft) transferLeadership() bool {
 	m := d.machine
 	if self := d.Member(m.member); self != nil && self.IsAiling && m.now >= m.health.nextTransferAt {

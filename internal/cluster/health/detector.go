@@ -21,7 +21,7 @@ const (
 	resetCountAfter = time.Hour
 )
 
-// Probation returns how long an unhealthy member must be healthy before it gets partitions again: 1 minute, doubled by each relapse, up to 16.
+// Probation returns how long an unhealthy member must stay healthy to get partitions again: 1 minute, doubled by each relapse, up to 16.
 func Probation(m *shard.Member) time.Duration {
 	return time.Minute << (min(max(m.AilingCount, 1), maxAilingCount) - 1)
 }
