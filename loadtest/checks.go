@@ -72,10 +72,10 @@ func (p *Player) Verify(ctx context.Context, topic, event string, payload, want 
 			continue
 		}
 
-		if p.Check(name, isMatch, "%s %s answers %s, want %s", topic, event, got, expected.Want) {
+		if p.Check(name, isMatch, "%s %s returned %s, want %s", topic, event, got, expected.Want) {
 			return nil
 		}
-		return reportedError{fmt.Errorf("%s %s answers %s, want %s", topic, event, got, expected.Want)}
+		return reportedError{fmt.Errorf("%s %s returned %s, want %s", topic, event, got, expected.Want)}
 	}
 }
 

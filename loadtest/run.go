@@ -99,7 +99,7 @@ func (r *run) playPhases(players []*Player) error {
 
 	limit := setupTimeout + time.Duration(r.crowd.TotalPlayers())*setupTimeoutPerPlayer
 	if !awaitGroup(r.ctx, &r.inSetup, limit) {
-		return cmp.Or(r.ctx.Err(), fmt.Errorf("after %v not all players have reached their loop: does one wait for the turn of another?", limit))
+		return cmp.Or(r.ctx.Err(), fmt.Errorf("after %v, not all players have called Turns: is one waiting for another's turn?", limit))
 	}
 	if r.failed.Load() == int64(len(players)) && !r.crowd.IsGenerator() { // no player is left for the stages and the faults
 		r.crowd.Duration = 0
@@ -116,7 +116,7 @@ func (r *run) playPhases(players []*Player) error {
 
 		<-stop
 		if !awaitGroup(r.ctx, &r.inTurns, crowd.FinishTimeout+abandonAfter) {
-			r.addViolation(check.Stalled, "a turn has not ended, although its context has")
+			r.addViolation(check.Stalled, "a turn did not return after its context was canceled")
 		}
 	}, r.awaitFinalChecks)
 }

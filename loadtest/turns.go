@@ -64,7 +64,7 @@ func (p *Player) TurnsAt(ctx context.Context, times []time.Duration) iter.Seq2[i
 // runLoop calls playTurns when the stages begin. If that returns true, it then waits for the last turns of all other players.
 func (p *Player) runLoop(ctx context.Context, playTurns func(context.Context) (isComplete bool)) {
 	if p.hasLooped.Swap(true) {
-		panic("load: a player has only one loop over Turns")
+		panic("load: a player can loop over Turns only once")
 	}
 
 	p.leaveSetup()

@@ -62,7 +62,7 @@ func testLoadOfANewGame(t *testing.T, dir string) {
 		{[]string{disks, "--players", "40", "--generators", "2", "--stages", "3s:100", "--fault", "1s:kill n2; 2s:start n2",
 			"--save-checks", "checks.jsonl"}, 0, "verify duel account: 40 passed, 0 failed"},
 		{[]string{"verify", "checks.jsonl", disks}, 0, "verify duel account: 40 passed, 0 failed"},
-		{[]string{"verify", "checks.jsonl", "--nodes", "1"}, 1, `answers {"points":0}`},
+		{[]string{"verify", "checks.jsonl", "--nodes", "1"}, 1, `returned {"points":0}`},
 	} {
 		cmd := exec.CommandContext(t.Context(), "./duel", append([]string{"load"}, step.args...)...)
 		cmd.Dir = dir

@@ -36,16 +36,16 @@ type Deposit struct {
 // describeLastCorrectBalance helps to find an error. It names the last reply with the right balance, and the next reply.
 func (s *SaverRecord) describeLastCorrectBalance() string {
 	var expected int64
-	text := "it never was exact"
+	text := "the balance was never correct"
 	for i, d := range s.Deposits {
 		expected += d.Amount
 		if d.Balance != expected {
 			continue
 		}
-		text = fmt.Sprintf("%s at %s was exact", d.ID, d.Done.Format(timeFormat))
+		text = fmt.Sprintf("%s at %s was correct", d.ID, d.Done.Format(timeFormat))
 		if i+1 < len(s.Deposits) {
 			next := s.Deposits[i+1]
-			text += fmt.Sprintf(", then %s at %s was told %d", next.ID, next.Done.Format(timeFormat), next.Balance)
+			text += fmt.Sprintf(", then %s at %s returned %d", next.ID, next.Done.Format(timeFormat), next.Balance)
 		}
 	}
 	return text
@@ -59,7 +59,7 @@ func JudgeBank(r *BankRecord) []Violation {
 		for _, d := range s.Deposits {
 			expected += d.Amount
 			if d.Balance != expected {
-				f.Add(ReplyWrong, "%s, deposit %s of %d: told %d, want %d", s.Name, d.ID, d.Amount, d.Balance, expected)
+				f.Add(ReplyWrong, "%s, deposit %s of %d: got balance %d, want %d", s.Name, d.ID, d.Amount, d.Balance, expected)
 			}
 		}
 
@@ -80,10 +80,10 @@ func JudgeBank(r *BankRecord) []Violation {
 		case s.Problem != "":
 			f.Add(CallUnanswered, "%s: balance: %s", s.Name, s.Problem)
 		case s.Balance < expected:
-			f.Add(MoneyLost, "%s has %d, acknowledged are %d in %d deposits; %s",
+			f.Add(MoneyLost, "%s has %d, want %d from %d acknowledged deposits; %s",
 				s.Name, s.Balance, expected, len(s.Deposits), s.describeLastCorrectBalance())
 		case s.Balance > most:
-			f.Add(MoneyExtra, "%s has %d, acknowledged are %d in %d deposits; %s",
+			f.Add(MoneyExtra, "%s has %d, want %d from %d acknowledged deposits; %s",
 				s.Name, s.Balance, expected, len(s.Deposits), s.describeLastCorrectBalance())
 		}
 	}

@@ -64,7 +64,7 @@ func JudgeChat(r *ChatRecord) []Violation {
 	rooms := map[string][]*TalkerRecord{}
 	for _, t := range r.Talkers {
 		if !t.Joined {
-			j.Add(LoginFailed, "%s did not get into %s", t.Name, t.Room)
+			j.Add(LoginFailed, "%s could not join %s", t.Name, t.Room)
 			continue
 		}
 		rooms[t.Room] = append(rooms[t.Room], t)
@@ -94,7 +94,7 @@ func (j *chatJudge) checkSession(t *TalkerRecord) {
 			j.Add(SessionLost, "%s had %d sessions", t.Name, t.Sessions)
 		}
 		for _, why := range t.Ended {
-			j.Add(SessionLost, "%s was ended: %s", t.Name, why)
+			j.Add(SessionLost, "the session of %s was ended: %s", t.Name, why)
 		}
 	}
 
@@ -104,7 +104,7 @@ func (j *chatJudge) checkSession(t *TalkerRecord) {
 
 	for _, s := range t.Said {
 		if !s.Acknowledged {
-			j.Add(CallUnanswered, "%s: %d was never acknowledged", t.Name, s.N)
+			j.Add(CallUnanswered, "%s: message %d was never acknowledged", t.Name, s.N)
 		}
 	}
 }
@@ -113,7 +113,7 @@ func (j *chatJudge) checkSession(t *TalkerRecord) {
 func (j *chatJudge) checkStreamOffsets(t *TalkerRecord) {
 	for _, g := range t.Gaps {
 		if len(j.Lossy) == 0 {
-			j.addCases(StreamGap, int64(g.To-g.From+1), "%s, %s: the client was not told %d to %d", t.Name, t.Room, g.From, g.To)
+			j.addCases(StreamGap, int64(g.To-g.From+1), "%s, %s: the client reported a gap at offsets %d to %d", t.Name, t.Room, g.From, g.To)
 		}
 	}
 
@@ -131,9 +131,9 @@ func (j *chatJudge) checkStreamOffsets(t *TalkerRecord) {
 		case !known:
 		case j.overlapsLossyPeriod(t.Heard[max(i-1, 0)].At, h.At):
 		case h.Offset > next:
-			j.addCases(StreamGap, int64(h.Offset-next), "%s, %s: %d to %d are missing", t.Name, t.Room, next, h.Offset-1)
+			j.addCases(StreamGap, int64(h.Offset-next), "%s, %s: offsets %d to %d are missing", t.Name, t.Room, next, h.Offset-1)
 		case h.Offset < next:
-			j.Add(StreamDoubled, "%s, %s: %d after %d", t.Name, t.Room, h.Offset, next-1)
+			j.Add(StreamDoubled, "%s, %s: offset %d arrived after %d", t.Name, t.Room, h.Offset, next-1)
 		}
 
 		next = h.Offset + 1
@@ -165,7 +165,7 @@ func (j *chatJudge) checkRoomMessages(room string, members []*TalkerRecord) {
 			if seen, known := at[h.Offset]; !known {
 				at[h.Offset] = firstHeard{w, t.Name}
 			} else if seen.messageID != w {
-				j.Add(StreamDiffers, "%s, offset %d: %s heard %v, %s heard %v", room, h.Offset, seen.by, seen.messageID, t.Name, w)
+				j.Add(StreamDiffers, "%s, offset %d: %s received %v, %s received %v", room, h.Offset, seen.by, seen.messageID, t.Name, w)
 			}
 
 			if !slices.Contains(heard[w], h.Offset) {
@@ -184,20 +184,20 @@ func (j *chatJudge) checkRoomMessages(room string, members []*TalkerRecord) {
 			offsets := heard[messageID{t.Name, s.N}]
 			switch {
 			case s.Acknowledged && len(offsets) == 0 && !heardLate[messageID{t.Name, s.N}]:
-				j.Add(SayLost, "%s, %s: %d was acknowledged at offset %d (%s) and heard by nobody; the speaker got %s", room,
+				j.Add(SayLost, "%s, %s: message %d was acknowledged at offset %d (%s), but nobody received it; the sender got %s", room,
 					t.Name, s.N, s.Offset, s.Done.Format(timeFormat), t.describeStreamAround(s.Done))
 				continue
 			case len(offsets) == 0:
 				continue
 			case len(offsets) > 1 && !s.Repeated:
-				j.Add(SayDoubled, "%s, %s: %d was heard at offsets %v", room, t.Name, s.N, offsets)
+				j.Add(SayDoubled, "%s, %s: message %d was received at offsets %v", room, t.Name, s.N, offsets)
 			}
 
 			if s.Acknowledged && !slices.Contains(offsets, s.Offset) {
-				j.Add(ReplyWrong, "%s, %s: %d was acknowledged at offset %d, heard at %v", room, t.Name, s.N, s.Offset, offsets)
+				j.Add(ReplyWrong, "%s, %s: message %d was acknowledged at offset %d, but received at %v", room, t.Name, s.N, s.Offset, offsets)
 			}
 			if first := slices.Min(offsets); first <= last {
-				j.Add(SayReordered, "%s, %s: %d was heard at offset %d, %d before it at %d", room, t.Name, s.N, first, t.Said[i-1].N, last)
+				j.Add(SayReordered, "%s, %s: message %d has offset %d, the earlier message %d has %d", room, t.Name, s.N, first, t.Said[i-1].N, last)
 			}
 			last = max(last, slices.Max(offsets))
 		}
@@ -213,7 +213,7 @@ func (j *chatJudge) checkLastMessagesHeard(room string, t *TalkerRecord, members
 			continue
 		}
 		if final := &other.Said[n-1]; !t.HasHeard(other.Name, final) {
-			j.Add(StreamGap, "%s: %s did not hear the last word of %s, %d", room, t.Name, other.Name, final.N)
+			j.Add(StreamGap, "%s: %s did not receive the last message of %s, number %d", room, t.Name, other.Name, final.N)
 		}
 	}
 }

@@ -26,7 +26,7 @@ func JudgeRoam(r *RoamRecord) []Violation {
 	for _, t := range r.Chat.Talkers {
 		for _, s := range t.Said {
 			if s.Repeated {
-				f.Add(CallUnanswered, "%s: the outcome of %d was not known at first", t.Name, s.N)
+				f.Add(CallUnanswered, "%s: message %d had an unknown outcome, and was retried", t.Name, s.N)
 			}
 		}
 		for _, c := range t.Connections {
@@ -40,9 +40,9 @@ func JudgeRoam(r *RoamRecord) []Violation {
 
 	if all := r.resumeDurations(nil); len(all) > 0 {
 		if p99, worst := all[len(all)*99/100], all[len(all)-1]; r.Troubled && worst > resumeWorst {
-			f.Add(SlowResume, "of %d resumes one took %v", len(all), worst)
+			f.Add(SlowResume, "the slowest of %d resumes took %v", len(all), worst)
 		} else if !r.Troubled && p99 > resumeP99 {
-			f.Add(SlowResume, "of %d resumes the slowest hundredth took %v and more", len(all), p99)
+			f.Add(SlowResume, "the p99 of %d resumes is %v", len(all), p99)
 		}
 	}
 	return f.List()

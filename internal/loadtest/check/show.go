@@ -36,7 +36,7 @@ type ShowVerdict struct {
 func JudgeShow(r *ShowRecord) ShowVerdict {
 	j := &showJudge{ShowRecord: r, closeTimes: map[int]time.Time{}, notJudged: map[string]int64{}}
 	if !r.Ended {
-		j.Add(Stalled, "the show did not come to its end for everybody")
+		j.Add(Stalled, "the show did not finish for all players")
 	}
 
 	for _, b := range r.Bots {
@@ -124,7 +124,7 @@ func (j *showJudge) checkSession(b *BotRecord) {
 		j.Add(SessionLost, "%s had %d sessions", b.Name, b.Sessions)
 	}
 	if b.Ended != "" {
-		j.Add(SessionLost, "%s was ended: %s", b.Name, b.Ended)
+		j.Add(SessionLost, "the session of %s was ended: %s", b.Name, b.Ended)
 	}
 	if b.Duplicates > 0 && !j.HasPowerCut {
 		j.addCases(StreamDoubled, int64(b.Duplicates), "%s got %d pushes twice", b.Name, b.Duplicates)
@@ -211,7 +211,7 @@ func (j *showJudge) checkQuestion(question int) {
 	for _, p := range j.players {
 		choice := p.accepted[question]
 		if choice != noChoice && !p.isAlive {
-			j.Add(WrongAccept, "%s, question %d: accepted though the player is out", p.Name, question)
+			j.Add(WrongAccept, "%s, question %d: accepted although the player was eliminated", p.Name, question)
 		}
 
 		doubtful := j.doubtfulChoices(p, question)
@@ -251,7 +251,7 @@ func (j *showJudge) checkQuestion(question int) {
 	}
 
 	if result.alive < alive || result.alive > alive+maybeAlive {
-		j.Add(AliveWrong, "question %d: %d are in, the result says %d", question, alive, result.alive)
+		j.Add(AliveWrong, "question %d: %d players remain, the result says %d", question, alive, result.alive)
 	}
 }
 
@@ -304,14 +304,14 @@ func (j *showJudge) checkVerdict(p *playerState, q int, isCorrect bool, doubtful
 	right := j.Show.Questions[q-1].Answer
 	switch {
 	case !p.isAlive && len(got) > 0:
-		j.Add(VerdictStray, "%s, question %d: the player was out before", p.Name, q)
+		j.Add(VerdictStray, "%s, question %d: the player was already eliminated", p.Name, q)
 	case !p.isAlive, len(got) == 0 && (p.isExcused[q] || j.HasPowerCut):
 	case len(got) == 0:
 		j.Add(VerdictLost, "%s, question %d", p.Name, q)
 	case len(got) > 1:
 		j.Add(VerdictDoubled, "%s, question %d: %d verdicts", p.Name, q, len(got))
 	case got[0] != isCorrect && !slices.Contains(doubtful, int64(right)):
-		j.Add(VerdictWrong, "%s, question %d: accepted %d, right is %d, told correct=%v", p.Name, q, p.accepted[q], right, got[0])
+		j.Add(VerdictWrong, "%s, question %d: accepted choice %d, the answer is %d, got correct=%v", p.Name, q, p.accepted[q], right, got[0])
 	}
 }
 
@@ -405,13 +405,13 @@ const maxExcused = 2
 func (j *showJudge) checkWinnersPush(names map[string]bool, share int64) {
 	count := int64(len(names))
 	if j.winnersPush.count != count || j.winnersPush.share != share {
-		j.Add(WinnersWrong, "%d are in and get %d each, winners says %d and %d", count, share, j.winnersPush.count, j.winnersPush.share)
+		j.Add(WinnersWrong, "want %d winners with %d each, the push has %d and %d", count, share, j.winnersPush.count, j.winnersPush.share)
 	}
 
 	announced := map[string]bool{}
 	for _, name := range j.winnersPush.names {
 		if !names[name] || announced[name] {
-			j.Add(WinnersWrong, "%s is named, though no winner or named before", name)
+			j.Add(WinnersWrong, "%s is listed as a winner, but did not win or is listed twice", name)
 		}
 		announced[name] = true
 	}
@@ -431,9 +431,9 @@ func (j *showJudge) checkBalances(contenders []*playerState, share int64) {
 		case !p.HasBalance:
 			j.Add(CallUnanswered, "%s: the balance could not be read", p.Name)
 		case p.Balance < expected:
-			j.Add(MoneyLost, "%s has %d, due are %d", p.Name, p.Balance, expected)
+			j.Add(MoneyLost, "%s has a balance of %d, want %d", p.Name, p.Balance, expected)
 		case p.Balance > expected:
-			j.Add(MoneyExtra, "%s has %d, due are %d", p.Name, p.Balance, expected)
+			j.Add(MoneyExtra, "%s has a balance of %d, want %d", p.Name, p.Balance, expected)
 		}
 	}
 }
@@ -465,7 +465,7 @@ func (j *showJudge) checkRecoveryTimes() {
 
 	slices.SortFunc(probed, func(a, b *playerState) int { return cmp.Compare(a.Recovered, b.Recovered) })
 	if p := probed[len(probed)*99/100]; p.Recovered > recoveryP99 {
-		j.Add(SlowRecovery, "the slowest hundredth took %v and more (%s)", p.Recovered, p.Name)
+		j.Add(SlowRecovery, "the p99 recovery time is %v (%s)", p.Recovered, p.Name)
 	}
 	if p := probed[len(probed)-1]; p.Recovered > recoveryWorst {
 		j.Add(SlowRecovery, "%s took %v", p.Name, p.Recovered)

@@ -94,7 +94,7 @@ func (j *showJudge) checkSurvival(p *playerState) {
 			mayWin = mayWin && (earned.mayCount() || q > len(j.results))
 			isLagged = isLagged || j.mayBeLate(p, q)
 		case isCorrect && !earned.mayCount():
-			j.Add(Unearned, "%s is still in: %s", p.Name, j.describeTurn(p, q))
+			j.Add(Unearned, "%s was not eliminated: %s", p.Name, j.describeTurn(p, q))
 			return
 		case isCorrect:
 		case earned == earnedNothing, earned == earnedEither, !mayWin:
@@ -103,7 +103,7 @@ func (j *showJudge) checkSurvival(p *playerState) {
 			j.notJudged[checkLives]++
 			return
 		default:
-			j.Add(WrongedLife, "%s is out: %s", p.Name, j.describeTurn(p, q))
+			j.Add(WrongedLife, "%s was eliminated: %s", p.Name, j.describeTurn(p, q))
 			return
 		}
 	}
@@ -122,7 +122,7 @@ func (j *showJudge) checkSurvival(p *playerState) {
 // checkPoints compares a player's points with those that the player's own times give.
 func (j *showJudge) checkPoints(p *playerState) {
 	var least, leastWithLag, most float64
-	reason := "all answers were right in time"
+	reason := "all answers were correct and in time"
 	for q := 1; q <= len(j.Show.Questions); q++ {
 		earned := j.meritOf(p, q)
 		isCorrect, hasVerdict := p.lastVerdict(q)
@@ -194,6 +194,6 @@ func (j *showJudge) describeTurn(p *playerState, q int) string {
 			codes = append(codes, a.Code)
 		}
 	}
-	return fmt.Sprintf("pressed %v after %v in question %d, where %d is right; the server said %v",
+	return fmt.Sprintf("pressed %v after %v in question %d, where %d is correct; the server replied %v",
 		turn.Choices, turn.Took.Round(time.Millisecond), q, j.Show.Questions[q-1].Answer, codes)
 }

@@ -88,9 +88,9 @@ func (j *showJudge) checkAndMergeStreams() {
 
 			switch {
 			case v.Offset > want:
-				j.addCases(StreamGap, int64(v.Offset-want), "%s, topic %q: %d to %d are missing", p.Name, v.Topic, want, v.Offset-1)
+				j.addCases(StreamGap, int64(v.Offset-want), "%s, topic %q: offsets %d to %d are missing", p.Name, v.Topic, want, v.Offset-1)
 			case v.Offset < want:
-				j.Add(StreamDoubled, "%s, topic %q: %d after %d", p.Name, v.Topic, v.Offset, want-1)
+				j.Add(StreamDoubled, "%s, topic %q: offset %d arrived after %d", p.Name, v.Topic, v.Offset, want-1)
 			}
 
 			next[v.Topic] = max(want, v.Offset+1)
@@ -157,7 +157,7 @@ func (j *showJudge) checkEventSequence() {
 		case t.event == "winners" && !open:
 			j.winnersPush = t
 		default:
-			j.Add(EventWrong, "%s %d out of turn after question %d", t.event, t.question, q)
+			j.Add(EventWrong, "%s %d out of order after question %d", t.event, t.question, q)
 		}
 	}
 
@@ -167,9 +167,9 @@ func (j *showJudge) checkEventSequence() {
 
 	switch {
 	case j.winnersPush == nil:
-		j.Add(EventWrong, "there was no winners")
+		j.Add(EventWrong, "the winners push is missing")
 	case q < len(j.Show.Questions) && (q == 0 || j.results[q-1] == nil || j.results[q-1].alive > 0):
-		j.Add(EventWrong, "the show ended after question %d of %d with players in", q, len(j.Show.Questions))
+		j.Add(EventWrong, "the show ended after question %d of %d with players remaining", q, len(j.Show.Questions))
 	}
 }
 

@@ -11,7 +11,7 @@ import (
 func (n *Nodes) Locate(ctx context.Context, key string) (owner, copyNode string, err error) {
 	alive := n.Alive()
 	if len(alive) == 0 {
-		return "", "", fmt.Errorf("locate %s: no node runs", key)
+		return "", "", fmt.Errorf("locate %s: no node is running", key)
 	}
 	at, err := n.Admin(alive[0]).Locate(ctx, key)
 	if len(at.Copies) > 0 {

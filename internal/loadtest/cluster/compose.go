@@ -49,7 +49,7 @@ func FindCompose(ctx context.Context, project string) (*Compose, error) {
 	}
 
 	if len(c.ids) == 0 || len(c.Addrs) == 0 {
-		return nil, fmt.Errorf("%w to the compose project %q: it does not run; a project is named after its directory", ErrConnect, project)
+		return nil, fmt.Errorf("%w to the compose project %q: it is not running; a project is named after its directory", ErrConnect, project)
 	}
 	return c, nil
 }

@@ -102,14 +102,14 @@ func parseFaultStep(text string) (s faultStep, err error) {
 	case s.action == "stop" && n == 3:
 		s.node = words[1]
 		if s.length, err = time.ParseDuration(words[2]); err != nil || s.length <= 0 {
-			return s, errors.New("no time to stand still")
+			return s, errors.New("stop needs a positive duration")
 		}
 	case s.action == "split" && n == 2 && strings.Contains(words[1], "|"):
 		for group := range strings.SplitSeq(words[1], "|") {
 			s.groups = append(s.groups, strings.Split(group, ","))
 		}
 	default:
-		return s, errors.New("unknown action, or a wrong number of words")
+		return s, errors.New("unknown action, or a wrong number of arguments")
 	}
 	return s, nil
 }
@@ -238,7 +238,7 @@ func (n *Nodes) applyFault(ctx context.Context, s faultStep) error {
 	case "drain":
 		code, took, err := n.Terminate(s.node, drainTimeout)
 		if err == nil && code != 0 {
-			return fmt.Errorf("%w: node %s ended after %v with exit code %d", errDrain, s.node, took, code)
+			return fmt.Errorf("%w: node %s exited after %v with exit code %d", errDrain, s.node, took, code)
 		}
 		return err
 	case "stop":

@@ -144,7 +144,7 @@ func (n *Nodes) StartAll(ctx context.Context, names ...string) error {
 // Start starts a node that has never run or that has exited. It returns when the node's ports are bound.
 func (n *Nodes) Start(ctx context.Context, name string, extra StartOptions) error {
 	if p := n.Process(name); p != nil && p.IsAlive() {
-		return fmt.Errorf("start %s: it runs", name)
+		return fmt.Errorf("start %s: it is already running", name)
 	}
 
 	host := cmp.Or(extra.Host, name)
@@ -334,7 +334,7 @@ func (n *Nodes) Kill(name string) (time.Time, error) {
 func (n *Nodes) ExpectExit(name string) (<-chan struct{}, error) {
 	p, err := n.markExitExpected(name)
 	if err != nil {
-		return nil, fmt.Errorf("expect the end of %w", err)
+		return nil, fmt.Errorf("expect the exit of %w", err)
 	}
 	return p.Done(), nil
 }
@@ -359,7 +359,7 @@ func (n *Nodes) findRunningProcess(name string) (*process, error) {
 			return p, nil
 		}
 	}
-	return nil, fmt.Errorf("%s: no such node runs", name)
+	return nil, fmt.Errorf("%s: no such node is running", name)
 }
 
 // markExitExpected returns a running node and records that its exit is intended.
@@ -393,7 +393,7 @@ func (n *Nodes) UnexpectedExits() []string {
 	var died []string
 	for _, p := range n.processes() {
 		if !p.IsAlive() && !p.isExitExpected.Load() {
-			died = append(died, fmt.Sprintf("node %s ended by itself:\n%s", p.Node, p.LastLines(20)))
+			died = append(died, fmt.Sprintf("node %s exited unexpectedly:\n%s", p.Node, p.LastLines(20)))
 		}
 	}
 	return died

@@ -134,7 +134,7 @@ func CheckHealthy(views []NodeView) error {
 			return fmt.Errorf("node %s is not ready: %s", view.Node, view.Ready)
 		}
 		if !view.Full {
-			return fmt.Errorf("by the table of node %s partitions still move", view.Node)
+			return fmt.Errorf("the table of node %s shows that partitions are still moving", view.Node)
 		}
 	}
 	return checkPartitionHolders(views, len(views) > 1)
@@ -171,7 +171,7 @@ func (n *Nodes) Await(
 ) (took time.Duration, err error) {
 	began := time.Now()
 	if err := wait.Poll(ctx, limit, func() error { return cond(n.FetchViews(ctx, names...)) }); err != nil {
-		return time.Since(began), fmt.Errorf("nodes %s, still after %v: %w", strings.Join(names, " "), limit, err)
+		return time.Since(began), fmt.Errorf("nodes %s, timed out after %v: %w", strings.Join(names, " "), limit, err)
 	}
 	return time.Since(began), nil
 }
@@ -180,7 +180,7 @@ func (n *Nodes) Await(
 // partition has an owner and a copy among them.
 func (n *Nodes) AwaitHealthy(ctx context.Context, limit time.Duration) error {
 	if _, err := n.Await(ctx, limit, CheckHealthy, n.Alive()...); err != nil {
-		return fmt.Errorf("wait for one whole cluster: %w", err)
+		return fmt.Errorf("wait for the cluster to converge: %w", err)
 	}
 	return nil
 }

@@ -116,7 +116,7 @@ func (p Program) serveLeader(ctx context.Context, conn *net.TCPConn, key []byte)
 		return err
 	}
 	if !hmac.Equal(answer[:], signChallenge(key, challenge[:])) {
-		return errors.New("refused: it has another --agent-key-file")
+		return errors.New("rejected: it has a different --agent-key-file")
 	}
 	if _, err := conn.Write([]byte{1}); err != nil {
 		return err

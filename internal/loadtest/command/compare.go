@@ -38,7 +38,7 @@ func readReport(file string) (*report.Report, error) {
 
 	var r report.Report
 	if err := json.Unmarshal(b, &r); err != nil {
-		return nil, fmt.Errorf("compare: %s is no report: %w", file, err)
+		return nil, fmt.Errorf("compare: %s is not a report: %w", file, err)
 	}
 	if r.Version != report.Version {
 		return nil, fmt.Errorf("compare: %s has version %d, this program reads version %d", file, r.Version, report.Version)

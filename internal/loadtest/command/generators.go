@@ -130,7 +130,7 @@ func (p Program) newGeneratorCommand(stderr io.Writer) *cobra.Command {
 	return &cobra.Command{Use: "generator", Hidden: true, Args: cobra.NoArgs, RunE: func(cmd *cobra.Command, _ []string) error {
 		conn, err := net.FileConn(os.Stdin)
 		if err != nil {
-			return fmt.Errorf("only a load test itself starts generators: %w", err)
+			return fmt.Errorf("generators can be started only by a load test: %w", err)
 		}
 
 		return crowd.Follow(cmd.Context(), conn, func(ctx context.Context, g *crowd.Generator) (r *report.Report, err error) {

@@ -233,7 +233,7 @@ func (o *nodeOptions) registerFlags(f *pflag.FlagSet) {
 func (o *nodeOptions) findOrStartNodes(ctx context.Context, site *crowd.Site) error {
 	switch {
 	case len(o.addrs) > 0 && site.Faults != nil:
-		return errors.New("--fault: an address is not enough to break a node; use --compose, --demo, or nodes that the tool " +
+		return errors.New("--fault: cannot inject faults through --addr; use --compose, --demo, or nodes that the tool " +
 			"has started itself")
 	case len(o.addrs) > 0:
 		site.Addrs = o.addrs

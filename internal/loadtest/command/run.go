@@ -112,7 +112,7 @@ func (p Program) newRootCommand(args []string, stdout, stderr io.Writer, play fu
 	}
 
 	scenarios := append(slices.Clone(p.Scenarios), newVerifyScenario())
-	const long = "Load a cluster with players, and check what they saw. Without --addr or --compose it starts nodes of its own."
+	const long = "Load test a cluster, and check what its players received. Without --addr or --compose it starts nodes of its own."
 	root := &cobra.Command{Long: long}
 	if p.IsServer {
 		root = newCommand(scenarios[0])

@@ -84,7 +84,7 @@ func newCrowd(s Site) (*Crowd, error) {
 	case s.Players < 1:
 		return nil, errors.New("players: want at least 1")
 	case s.Duration < 0 || s.Pause < 0:
-		return nil, errors.New("duration and pause: want no negative ones")
+		return nil, errors.New("duration and pause must not be negative")
 	case s.Nodes == nil && len(s.Addrs) == 0:
 		return nil, errors.New("want nodes or addresses to play against")
 	}

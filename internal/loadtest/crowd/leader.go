@@ -135,7 +135,7 @@ func (l *leader) receiveUntilResult(g *remoteGenerator) error {
 		var message generatorMessage
 		switch err := g.receive(&message); {
 		case err != nil:
-			return fmt.Errorf("%w any more: %w", cluster.ErrConnect, err)
+			return fmt.Errorf("%w (connection lost): %w", cluster.ErrConnect, err)
 		case message.Disturb:
 			l.startFaults()
 		case message.Result != nil && message.Result.Unreachable:

@@ -34,7 +34,7 @@ func (r *Report) WriteText(w io.Writer) error {
 		line("", "%s", strings.Join(codes, ", "))
 	}
 
-	line("offered", "%s asked for, %s sent", formatCount(r.Calls), formatCount(r.Calls-r.Codes[measure.Unsent]))
+	line("offered", "%s scheduled, %s sent", formatCount(r.Calls), formatCount(r.Calls-r.Codes[measure.Unsent]))
 	line("bytes", "%s sent, %s received", formatBytes(r.Sent), formatBytes(r.Received))
 	r.writeEvents(line)
 	for _, c := range r.Checks {
@@ -62,7 +62,7 @@ func (r *Report) WriteText(w io.Writer) error {
 		line("not judged", "%s: %s, because the generator itself was late", name, formatCount(r.NotJudged[name]))
 	}
 	if r.LogErrors > 0 {
-		line("WARNING", "%d lines of level error in the nodes' logs; --log-dir keeps them", r.LogErrors)
+		line("WARNING", "%d errors in the nodes' logs; use --log-dir to keep the logs", r.LogErrors)
 	}
 
 	for _, v := range r.Violations {
@@ -189,20 +189,20 @@ func (r *Report) writeScenarioDetails(writeLine func(name, format string, args .
 	}
 	r.writeStoppages(writeLine)
 	if d := r.Deposits; d != nil {
-		writeLine("deposits", "%s acknowledged, %s sent again; %s connections broken, %s sessions left",
+		writeLine("deposits", "%s acknowledged, %s retried; %s connections broken, %s sessions abandoned",
 			formatCount(d.Acknowledged), formatCount(d.Repeated), formatCount(d.Broken), formatCount(d.Left))
 	}
 
 	if w := r.Words; w != nil {
 		writeLine("words", "%s acknowledged, %s heard", formatCount(w.Said), formatCount(w.Heard))
 		if w.Slow > 0 {
-			writeLine("slow", "the server closed connections of members who did not read %s times", formatCount(w.Slow))
+			writeLine("slow", "the server disconnected slow consumers %s times", formatCount(w.Slow))
 		}
 	}
 
 	if m := r.Roamed; m != nil {
-		writeLine("endings", "%d closed, %d reset, %d cut in a call, %d cut in an answer", m.Closed, m.Reset, m.InCall, m.InAnswer)
-		writeLine("resumed", "%d on another node; %d calls sent again, %d words replayed", m.Elsewhere, m.Resent, m.Replayed)
+		writeLine("endings", "%d closed, %d reset, %d cut in a call, %d cut in a reply", m.Closed, m.Reset, m.InCall, m.InAnswer)
+		writeLine("resumed", "%d on another node; %d calls retried, %d messages replayed", m.Elsewhere, m.Resent, m.Replayed)
 	}
 	if r.Resume != nil {
 		writeLine("resumes", "%s, %v", formatCount(r.Resume.Count), *r.Resume)

@@ -46,7 +46,7 @@ const maxReconnectPause = 200 * time.Millisecond
 // could not be played. Violations are in the report.
 func PlayRoam(ctx context.Context, site Site, every time.Duration, inAnswer bool) (*report.Report, error) {
 	if every <= 0 || site.Nodes == nil && max(len(site.Addrs), site.NodeCount) < 2 {
-		return nil, errors.New("roam: want a time for connections, and at least two nodes")
+		return nil, errors.New("roam: want a positive connection lifetime, and at least two nodes")
 	}
 
 	site.Pause = cmp.Or(site.Pause, 100*time.Millisecond)

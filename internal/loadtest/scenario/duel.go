@@ -66,7 +66,7 @@ func (s *duelScenario) play(ctx context.Context, p *loadtest.Player) error {
 	s.isPlaying.Store(false)
 	ticks.Store(0)
 	if !wait.Within(ctx, finalCheckTimeout, func() bool { return ticks.Load() > 1 }) {
-		reportViolation(p, check.Stalled, "gets no ticks of %s any more", topic)
+		reportViolation(p, check.Stalled, "no longer receives ticks of %s", topic)
 	}
 	return nil
 }
@@ -108,7 +108,7 @@ func (s *duelScenario) handleTickPush(p *loadtest.Player, push client.Push, tick
 	mine, hasTeam := s.teams.Load(p.Name)
 	for _, mate := range tick.Mates {
 		if team, ok := s.teams.Load(mate.Name); ok && hasTeam && team != mine {
-			reportViolation(p, check.EventWrong, "is in %v and sees %s of %v", mine, mate.Name, team)
+			reportViolation(p, check.EventWrong, "is in team %v, but sees %s of team %v", mine, mate.Name, team)
 		}
 	}
 }

@@ -30,7 +30,7 @@ func playEcho(ctx context.Context, p *loadtest.Player, sent client.Payload) erro
 	}
 	for turn := range p.Turns(ctx) {
 		if got, err := p.Call(turn, "echo:", "say", sent); err == nil {
-			p.Check("same bytes", bytes.Equal(got, sent), "sent %d bytes, got %d others", len(sent), len(got))
+			p.Check("same bytes", bytes.Equal(got, sent), "sent %d bytes, got a different payload of %d bytes", len(sent), len(got))
 		}
 	}
 	return nil

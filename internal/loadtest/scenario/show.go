@@ -35,13 +35,13 @@ func Show() command.Scenario {
 			f.StringVar(&o.Set, "set", "general", "built-in `SET` of questions")
 			f.StringVar(&o.Kind, "kind", trivia.Points, "`KIND` of show: points, where the best ten share the prize, or elimination")
 			f.BoolVar(&o.IsBare, "bare", false, "play as gamed show run does: without pages, lobby, nicknames, approval and export")
-			f.IntVar(&o.Questions, "questions", 10, "how many of them")
+			f.IntVar(&o.Questions, "questions", 10, "number of questions")
 			f.Float64Var(&o.Seconds, "seconds", 1.5, "how long each question is open")
 			f.Float64Var(&o.Pause, "pause", 0.1, "seconds between a result and the next question")
 			f.Float64Var(&o.Grace, "grace", defaultGrace, "seconds for which answers are accepted after the countdown, 0.3 to 2")
 			f.IntVar(&o.Cheaters, "cheaters", 0, "how many of the players attack the show and lie about their times")
 			f.StringSliceVar(&o.Attacks, "attacks", nil, "`LIST` of the cheaters' attacks: "+attackNames()+" (default: all)")
-			f.Int64Var(&o.Prize, "prize", 1_000_000, "what the winners share")
+			f.Int64Var(&o.Prize, "prize", 1_000_000, "total prize, which the winners share")
 			f.IntVar(&o.Branches, "branches", 0, "spread the room over this many branches in each cluster, up to 64")
 			f.IntVar(&o.Islands, "islands", 0, "start this many more clusters with bridges, and let the players play there; "+
 				"--fault hits the hub")
@@ -396,7 +396,7 @@ func (s *showScenario) awaitFirstPush(ctx context.Context, event showEvent) erro
 	case <-s.firstPush[event]:
 		return nil
 	case <-ctx.Done():
-		return fmt.Errorf("%s %d never came", event.event, event.question)
+		return fmt.Errorf("%s %d never arrived", event.event, event.question)
 	}
 }
 

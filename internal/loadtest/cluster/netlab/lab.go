@@ -90,7 +90,7 @@ func (l *Lab) createNamespaces(ctx context.Context, hosts []string) error {
 
 	for i, h := range append(slices.Clone(hosts), Outside) {
 		if l.addrs[h] != "" || h == bridgeHost || h == "" || strings.ContainsAny(h, "/ -") {
-			return fmt.Errorf("host %q: want different names without dash, slash or blank", h)
+			return fmt.Errorf("host %q: want unique names without dashes, slashes or spaces", h)
 		}
 		l.addrs[h] = fmt.Sprintf("10.77.0.%d", i+1)
 		l.hosts = append(l.hosts, h)
