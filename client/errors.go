@@ -18,11 +18,11 @@ var (
 	// ErrNotConnected means that there was no connection for a cast. The cast was not sent.
 	ErrNotConnected = errors.New("not connected")
 	// ErrOverflow means that too many bytes or calls are waiting to be written. The cast was not sent.
-	ErrOverflow = errors.New("too much waiting to be written")
+	ErrOverflow = errors.New("the send buffer is full")
 	// ErrMembershipEnded means that the server has ended the membership in a topic. See [TopicLost].
-	ErrMembershipEnded = errors.New("the membership is over")
+	ErrMembershipEnded = errors.New("the membership has ended")
 	// ErrPanic means that a callback or Options.Tokens panicked. Options.OnError gets it, with the stack.
-	ErrPanic = errors.New("a function of the app panicked")
+	ErrPanic = errors.New("an application callback panicked")
 )
 
 // Error is the server's reply to a failed call.

@@ -15,7 +15,7 @@ func (c *Context) IsGuest() bool { return c.raw.Message != nil && c.raw.Message.
 // creates money.
 func (c *Context) CheckPrize(amount int64) error {
 	if m := c.raw.Message; m != nil && amount > m.MaxPrize() {
-		return Refuse(protocol.CodeForbidden, "%d is more than the largest prize of your token, which is %d", amount, m.MaxPrize())
+		return Refuse(protocol.CodeForbidden, "%d exceeds the prize limit of your token, which is %d", amount, m.MaxPrize())
 	}
 	return nil
 }

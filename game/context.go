@@ -56,7 +56,7 @@ func (c *Context) baseContext() *Context { return c }
 // requireHandler panics if the part has no handler for the result of an action.
 func (c *Context) requireHandler(kind, name string) {
 	if h := (handlerID{kind, name}); !c.declared[h] {
-		panic(fmt.Sprintf("game: no function gets the result: add %v to the part", h))
+		panic(fmt.Sprintf("game: no handler receives the result: add %v to the part", h))
 	}
 }
 

@@ -142,7 +142,7 @@ func (r *Refusal) Error() string { return r.Text }
 
 var (
 	errJoinFirst = Refuse(protocol.CodeForbidden, "join first")
-	errSpectator = Refuse(protocol.CodeForbidden, "spectators only watch")
+	errSpectator = Refuse(protocol.CodeForbidden, "spectators can only watch")
 )
 
 // errorAnswer returns the reply for an error.

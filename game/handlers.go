@@ -60,7 +60,7 @@ func clientHandler[S any, C AnyContext](h *eventHandler[S, C], rules []Rule) Han
 	case strings.HasPrefix(h.event, "."):
 		panic("game: " + h.event + ": events that begin with a dot belong to the server")
 	case len(rules) > 1:
-		panic("game: " + h.event + " has two rules: use one")
+		panic("game: " + h.event + " has more than one access rule: use one")
 	case len(rules) == 1:
 		h.rule = rules[0]
 	}
@@ -320,7 +320,7 @@ func mustDecoder[T any](event string) func(Payload) T {
 	c := mustCodec[T](event, codec.Own)
 	return func(p Payload) (v T) {
 		if _, err := decodePayload(c, p, &v, codec.Unchecked); err != nil {
-			panic(fmt.Sprintf("game: %s was sent with another type than %T: %v", event, v, err))
+			panic(fmt.Sprintf("game: %s was sent with a different type than %T: %v", event, v, err))
 		}
 		return v
 	}
@@ -339,7 +339,7 @@ func mustEncoder[T any](event string, use codec.Use) *codec.Codec {
 func mustCodec[T any](event string, use codec.Use) *codec.Codec {
 	c := mustEncoder[T](event, use)
 	if !c.CanRead() {
-		panic(fmt.Sprintf("game: %s: %s has a field of type any, and the server cannot know what to read there: use a struct or game.Payload",
+		panic(fmt.Sprintf("game: %s: %s has a field of type any, and the server cannot decode it: use a struct or game.Payload",
 			event, reflect.TypeFor[T]()))
 	}
 	return c

@@ -154,7 +154,7 @@ func (l *lobby) replyWithRooms(c *part.Context, wanted Labels) {
 // limitRoomRequests rate-limits a player's find and create calls, because each call may open a room.
 func limitRoomRequests(c *part.Context, player string) error {
 	if _, ok := c.Entries.Get(findersTable, player); ok {
-		return Refuse(protocol.CodeBusy, "you can ask for a room once in 2 s")
+		return Refuse(protocol.CodeBusy, "you can request a room only once every 2 s")
 	}
 	if c.Entries.Len(findersTable) == 0 {
 		c.After(findersTable, 2*time.Second)

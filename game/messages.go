@@ -84,7 +84,7 @@ func answerHandler[S any, C AnyContext, In, Out any](key handlerID, mode codec.M
 		var answer Out
 		if err == nil {
 			if _, decodeErr := decodePayload(out, p, &answer, mode); decodeErr != nil {
-				err = Refuse(protocol.CodeInvalid, "answer to %s: %v", key.name, decodeErr)
+				err = Refuse(protocol.CodeInvalid, "reply to %s: %v", key.name, decodeErr)
 			}
 		}
 		f(s, c, decode(sent), answer, err)

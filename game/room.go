@@ -49,7 +49,7 @@ func (r *typedRoom[S]) Call(c *part.Context, m *part.Message) {
 	switch {
 	case r.needsOpening(c) && !opensRoom(m):
 		name, _, _ := protocol.SplitTopic(c.Me.Topic)
-		c.Fail(protocol.CodeNotFound, "%s is over, or was never opened: ask %s: for a room", c.Me.Topic, name)
+		c.Fail(protocol.CodeNotFound, "%s has closed, or was never opened: ask %s: for a room", c.Me.Topic, name)
 	case r.takesReservation(m):
 		r.createOrUpgradeState(ctx)
 		if err := r.handleReservation(ctx, Payload(m.Payload)); err != nil {

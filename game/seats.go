@@ -56,10 +56,10 @@ const maxInvitations = 256
 // invalid for a malformed name, and forbidden without a free seat or with 256 pending invitations.
 func (c *RoomContext) Invite(player string, within time.Duration) error {
 	if !protocol.ValidPlayer(player) {
-		return Refuse(protocol.CodeInvalid, "%.80q is not a player's name", player)
+		return Refuse(protocol.CodeInvalid, "%.80q is not a valid player name", player)
 	}
 	if c.raw.Entries.Len(invitationsTable) >= maxInvitations {
-		return Refuse(protocol.CodeForbidden, "%d invitations are open: wait until some are accepted or over", maxInvitations)
+		return Refuse(protocol.CodeForbidden, "%d invitations are pending: wait until some are accepted or expire", maxInvitations)
 	}
 	if err := c.reserveSeat(player, within); err != nil {
 		return err
@@ -112,7 +112,7 @@ func (c *RoomContext) assignSeatOrRefuse(isSpectator bool) error {
 	seats := c.room.currentSeating()
 	if isSpectator {
 		if c.GroupLen(Spectators) >= seats.Spectators {
-			return Refuse(protocol.CodeForbidden, "the room takes %d spectators", seats.Spectators)
+			return Refuse(protocol.CodeForbidden, "the room allows at most %d spectators", seats.Spectators)
 		}
 		c.raw.Roster.SetGroup(c.Player(), Spectators) // no effect is needed: the join saves the member, and its reply tells the player part
 		return nil

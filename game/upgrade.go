@@ -15,7 +15,7 @@ import (
 // read the result.
 func Upgrade[S any, C AnyContext, Old any](version int, f func(s *S, c C, old Old)) Handler[S, C] {
 	if version < 1 || reflect.TypeFor[S]().Kind() != reflect.Struct || reflect.TypeFor[Old]().Kind() != reflect.Struct {
-		panic("game: Upgrade needs a version from 1 on, and converts a struct into a struct")
+		panic("game: Upgrade needs a version of 1 or higher, and converts a struct into a struct")
 	}
 	if codec.IsMarshaled(reflect.TypeFor[S](), codec.State) || codec.IsMarshaled(reflect.TypeFor[Old](), codec.State) {
 		panic("game: Upgrade cannot convert a state that has its own marshaler: migrate in its unmarshal method, or remove the marshaler")
@@ -60,7 +60,7 @@ func (l *handlers[S, C]) decodeState(b []byte) (s S, h *foreignState[S, C], err 
 	if up := l.upgrades[version]; up != nil {
 		rest, convert, err = up(rest)
 	} else if version != l.version {
-		err = fmt.Errorf("the state has the version %d, and the game has the version %d and no Upgrade for it", version, l.version)
+		err = fmt.Errorf("the state has version %d, but the game has version %d and no Upgrade for it", version, l.version)
 	}
 
 	if err != nil {

@@ -28,7 +28,7 @@ func (p *Pending) Wait() (protocol.Code, game.Payload) {
 	p.world.tb.Helper()
 	p.world.runUntil(p.deadline, p.Done)
 	if !p.Done() {
-		return protocol.CodeUnavailable, protocol.AppendFailure(nil, "no answer within its deadline", -1)
+		return protocol.CodeUnavailable, protocol.AppendFailure(nil, "no reply before the deadline", -1)
 	}
 	return p.code, p.payload
 }

@@ -215,7 +215,7 @@ func TestCallsEndByTheirDeadline(t *testing.T) {
 
 	w.Advance(1)
 	ann.OK("probe:x", "call twice", nil)
-	want := []string{`answered tag aborted {"message":"the game began the call and did not answer it"}`, `answered tag ok {"a":1}`}
+	want := []string{`answered tag aborted {"message":"the game deferred the call and never replied"}`, `answered tag ok {"a":1}`}
 	if !slices.Equal(heard, want) {
 		t.Errorf("replies = %q, want %q", heard, want)
 	}

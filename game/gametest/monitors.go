@@ -41,7 +41,7 @@ func (w *World) handleWatchWorker(node envelope.NodeID, m *monitor.WatchWorker) 
 func (w *World) NodeDown(name string) {
 	id := envelope.NodeID{Name: name, Boot: 1}
 	if id == localNode {
-		w.tb.Fatal("gametest: the node here runs the test: use Crash for its parts")
+		w.tb.Fatal("gametest: cannot take down the local node, which runs the test: use Crash for its parts")
 	}
 
 	w.table.Nodes = slices.DeleteFunc(w.table.Nodes, func(n envelope.NodeID) bool { return n == id })

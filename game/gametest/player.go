@@ -43,7 +43,7 @@ func (w *World) Player(name string) *Player {
 		return p
 	}
 	if !protocol.ValidPlayer(name) {
-		w.tb.Fatalf("gametest: %q is no player's name", name)
+		w.tb.Fatalf("gametest: %q is not a valid player name", name)
 	}
 
 	p := &Player{world: w, login: name, name: name, role: part.AnyRole,

@@ -38,7 +38,7 @@ func (p *Player) Type(line string) (protocol.Code, game.Payload) {
 		}
 	}
 
-	p.world.tb.Fatalf("gametest: no game has the word %q", word)
+	p.world.tb.Fatalf("gametest: no game has the text command %q", word)
 	return "", nil
 }
 

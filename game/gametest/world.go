@@ -189,7 +189,7 @@ func (w *World) runUntil(end time.Time, isDone func() bool) {
 func (w *World) runUntilIdle() {
 	for steps := 0; len(w.queue) > 0 || w.worker.WakeNext(w.Now()); steps++ {
 		if steps > maxSteps {
-			w.tb.Fatal("gametest: messages cause each other without end")
+			w.tb.Fatal("gametest: infinite loop: messages keep triggering each other")
 		}
 		if len(w.queue) == 0 {
 			continue

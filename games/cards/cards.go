@@ -81,7 +81,7 @@ func (w Wallet) addRatingToWish(_ *game.PlayerContext, in wish) (wish, error) {
 
 func (w Wallet) checkCanAfford(stake int) error {
 	if stake > w.Coins {
-		return errors.New("stake: you do not have so many coins")
+		return errors.New("stake: you do not have enough coins")
 	}
 	return nil
 }

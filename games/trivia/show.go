@@ -134,7 +134,7 @@ func CheckQuestion(raw game.Payload) error {
 		return err
 	}
 	if explicit.Answer == nil && len(q.Answers) == 0 && !q.IsPoll {
-		return errors.New("answer is missing: the index of the right choice, from 0")
+		return errors.New("answer is missing: the index of the correct choice, from 0")
 	}
 	_, err := answerKeyOf(q.Right(), len(q.Choices))
 	return err

@@ -46,7 +46,7 @@ from the new CA; remove the old ca.pem from the file.`,
   gamed certs admin-token certs/admin.tokens --role operator --name ann > ann.token`,
 		Args: RejectUnknownCommand,
 		RunE: Action(func(cmd *cobra.Command, _ []string) error {
-			return UsageError(fmt.Errorf("what of? see %s --help", cmd.CommandPath()))
+			return UsageError(fmt.Errorf("a subcommand is required: see %s --help", cmd.CommandPath()))
 		}),
 	}
 

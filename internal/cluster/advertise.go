@@ -228,7 +228,7 @@ func (l *eventLoop) updateAdvertisedHost() {
 	*l.cluster.addrs = better
 	l.meta = m
 	l.cluster.playersAddr.Store(new(m.Players))
-	l.cluster.log.Info("address changed: others reach this node at the one that a link uses", "mesh", m.Mesh, "players", m.Players)
+	l.cluster.log.Info("advertised address changed to the local address of a mesh link", "mesh", m.Mesh, "players", m.Players)
 }
 
 // learnPlayersAddr takes a member's address for players from its link. Clients send their tokens to that address, so it must come from the

@@ -114,8 +114,8 @@ func (l *eventLoop) handleNameTakenRefusal(by shard.NodeID, now time.Time) {
 	switch {
 	case now.Sub(l.nameTakenSince) <= nameTakenGrace:
 	case !l.meta.HasServed:
-		l.cluster.stopWithError(fmt.Errorf("%w (says %s)", ErrDuplicate, by))
+		l.cluster.stopWithError(fmt.Errorf("%w (reported by %s)", ErrDuplicate, by))
 	case len(l.status.Peers) == 0:
-		l.cluster.stopWithError(fmt.Errorf("%w (says %s)", ErrReplaced, by))
+		l.cluster.stopWithError(fmt.Errorf("%w (reported by %s)", ErrReplaced, by))
 	}
 }

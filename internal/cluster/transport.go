@@ -50,7 +50,7 @@ type cutSet struct {
 	addrs map[string]bool
 }
 
-var errCut = errors.New("cut off by hand")
+var errCut = errors.New("link cut by fault injection")
 
 func newTransport(n network, ip string, port int, filter gossipFilter, logger *log.Logger) (*transport, error) {
 	var inner gossipPort

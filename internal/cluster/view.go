@@ -249,7 +249,7 @@ func (c *Cluster) Leave(ctx context.Context) error {
 		}
 		return nil
 	case <-goodbyeCtx.Done():
-		return errors.Join(errors.New("leave: the others may not have heard it"), ctx.Err())
+		return errors.Join(errors.New("leave: the other nodes may not have been notified"), ctx.Err())
 	}
 }
 

@@ -21,10 +21,10 @@ func TestOrdersOfTheDemo(t *testing.T) {
 	}
 
 	for line, want := range map[string]string{
-		"kill": "kill which node? 1 to 3", "kill 4": "1 to 3", "kill two": "1 to 3", "drain 0": "drain which node",
+		"kill": "kill needs a node from 1 to 3", "kill 4": "1 to 3", "kill two": "1 to 3", "drain 0": "drain needs a node",
 		"split": "for example: split 1|23", "split 123": "for example", "split 1|": "for example", "split 1|4": `"4" is not a node`,
 		"split 1|12": "in two groups",
-		"heal 2":     "heal stands alone", "explode": `"explode"; help lists them`,
+		"heal 2":     "heal takes no arguments", "explode": `"explode"; help lists them`,
 	} {
 		if o, err := parseDemoCommand(line, 3); err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("parseDemoCommand(%q) = %v, %v; want an error with %q", line, o, err, want)

@@ -40,7 +40,7 @@ func parseDemoCommand(line string, nodeCount int) (demoCommand, error) {
 	switch o.verb {
 	case "", "heal", "add", "status", "quit", "help":
 		if args != "" {
-			return o, fmt.Errorf("%s stands alone", o.verb)
+			return o, fmt.Errorf("%s takes no arguments", o.verb)
 		}
 		return o, nil
 	case "cut", "mend":
@@ -51,7 +51,7 @@ func parseDemoCommand(line string, nodeCount int) (demoCommand, error) {
 	case "unplug", "plug", "kill", "drain", "forget":
 		node, err := strconv.Atoi(strings.TrimPrefix(args, "demo-"))
 		if err != nil || node < 1 || node > nodeCount {
-			return o, fmt.Errorf("%s which node? 1 to %d, for example: %s 2", o.verb, nodeCount, o.verb)
+			return o, fmt.Errorf("%s needs a node from 1 to %d, for example: %s 2", o.verb, nodeCount, o.verb)
 		}
 		o.node = node
 		return o, nil
@@ -65,7 +65,7 @@ func parseDemoCommand(line string, nodeCount int) (demoCommand, error) {
 
 // parseGroups parses groups such as 1|23 or 1|2,3. Nodes that are not mentioned belong to the last group.
 func parseGroups(text string, nodeCount int) ([][]int, error) {
-	hint := errors.New("split how? for example: split 1|23")
+	hint := errors.New("split needs groups of nodes, for example: split 1|23")
 	groupTexts := strings.Split(text, "|")
 	if len(groupTexts) < 2 {
 		return nil, hint

@@ -207,7 +207,7 @@ func (r *Runtime) reportOutcomeOrDeadLetter(w *shard.Worker, m *deliver.Sent) de
 		r.markDurable(m.Topic)
 	}
 	if disposition == deliver.DeadLetter {
-		r.deps.Log.Warn("a refused message is a dead letter", "key", r.Key, "to", m.To, "event", m.Event, "code", m.Code, "text", m.Text)
+		r.deps.Log.Warn("a rejected message became a dead letter", "key", r.Key, "to", m.To, "event", m.Event, "code", m.Code, "text", m.Text)
 	}
 	return disposition
 }

@@ -47,7 +47,7 @@ func (r *Runtime) Execute(w *shard.Worker, p *Part, out *part.Outcome) {
 			r.Monitors.Unwatch(&r.local.Change, r.Key, p.Scope(), e.Ref, &r.Outbox)
 		default:
 			if !r.host.Execute(w, p, e) {
-				r.deps.Log.Error("a part asked for what its kind of entity cannot do", "key", r.Key, "topic", p.Topic, "effect", e.Kind)
+				r.deps.Log.Error("a part requested an effect that its entity does not support", "key", r.Key, "topic", p.Topic, "effect", e.Kind)
 			}
 		}
 	}

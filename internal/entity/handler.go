@@ -145,11 +145,11 @@ func (r *Runtime) failureOutcome(a *part.Answer) *part.Outcome {
 // Replies to calls whose handler returned but is rolled back.
 var (
 	noStore = part.Failed(protocol.CodeUnavailable, time.Second,
-		"the store is not available, and this change must be in it; nothing was changed")
+		"the store is not available, and this change must be persisted; nothing was changed")
 	cutOff       = part.Failed(protocol.CodeUnavailable, time.Second, "this node is cut off, and cannot know whether the call was executed")
 	afterCutOff  = part.Failed(protocol.CodeBusy, 0, "the round is being counted")
-	receiverFull = part.Failed(protocol.CodeBusy, time.Second, "too many messages wait for a player or room that cannot be reached")
-	beingDeleted = part.Failed(protocol.CodeBusy, 100*time.Millisecond, "it was closed, and waits until its last messages have arrived")
+	receiverFull = part.Failed(protocol.CodeBusy, time.Second, "too many messages are queued for an unreachable player or room")
+	beingDeleted = part.Failed(protocol.CodeBusy, 100*time.Millisecond, "the receiver is closed, and is still delivering its last messages")
 )
 
 // errorReplyIfRollbackNeeded returns the reply if the handler of a call has to be rolled back, and otherwise nil.

@@ -338,7 +338,7 @@ func (r *Runtime) completeRequest(w *shard.Worker, q *Request, a part.Answer, fl
 // sendCallOfPart carries out an EffectCall.
 func (r *Runtime) sendCallOfPart(w *shard.Worker, p *Part, effect *part.Effect) {
 	if !r.HasRoomForRequest() {
-		r.deps.Log.Warn("too many open calls of one entity", "key", r.Key)
+		r.deps.Log.Warn("too many pending calls from one entity", "key", r.Key)
 		r.scheduleFailure(w.Now(), &awaitedAnswer{topic: p.Topic, tag: effect.Name})
 		return
 	}

@@ -33,7 +33,7 @@ type scheduledFailure struct {
 // upgradeRetryDelay is the retry delay for a reply that this version of the game has no handler for. The next owner does not wait it out.
 const upgradeRetryDelay = 24 * time.Hour
 
-var timedOut = part.Failed(protocol.CodeUnavailable, -1, "no answer within its deadline")
+var timedOut = part.Failed(protocol.CodeUnavailable, -1, "no reply before the deadline")
 
 func (r *Runtime) scheduleFailure(at time.Time, awaited *awaitedAnswer) {
 	r.dirty |= awaited.sectionFlag()

@@ -74,7 +74,7 @@ func (r *Runtime) loadRequests(w *shard.Worker, sections state.Sections) {
 		var stored storedRequest
 		sequence, err := strconv.ParseUint(number, 10, 64)
 		if cmp.Or(err, envelope.Unmarshal(b, &stored)) != nil {
-			r.deps.Log.Error("a request from the copy is damaged and lost", "key", r.Key, "section", name)
+			r.deps.Log.Error("dropped a corrupt request during restore", "key", r.Key, "section", name)
 			continue
 		}
 
@@ -186,15 +186,15 @@ func (r *Runtime) Load(w *shard.Worker, sections state.Sections) {
 
 	var damaged int
 	if r.Monitors, damaged = monitor.Load(now, sections); damaged > 0 {
-		r.deps.Log.Error("monitors from the copy are damaged and lost", "key", r.Key, "monitors", damaged)
+		r.deps.Log.Error("dropped corrupt monitors during restore", "key", r.Key, "monitors", damaged)
 	}
 
 	r.Monitors.TableChanged(&r.local.Change, r.deps.Replica.Router.Table())
 	if r.deliveries, damaged = deliver.Load(now, sections); damaged > 0 {
-		r.deps.Log.Error("messages of Deliver from the copy are damaged and lost", "key", r.Key, "sections", damaged)
+		r.deps.Log.Error("dropped corrupt Deliver messages during restore", "key", r.Key, "sections", damaged)
 	}
 	if r.ledger, damaged = outcome.Load(now, sections); damaged > 0 {
-		r.deps.Log.Error("outcomes of calls from the copy are damaged and lost", "key", r.Key, "sections", damaged)
+		r.deps.Log.Error("dropped corrupt call outcomes during restore", "key", r.Key, "sections", damaged)
 	}
 	r.Outbox.Restored(r.deps.Replica, r.Key, sections, r.host.Record)
 }
@@ -202,7 +202,7 @@ func (r *Runtime) Load(w *shard.Worker, sections state.Sections) {
 func (r *Runtime) decodeStoredCalls(section []byte) []storedCall {
 	list, err := envelope.Items[storedCall](section)
 	if err != nil {
-		r.deps.Log.Error("calls from the copy are damaged and lost", "key", r.Key, "err", err)
+		r.deps.Log.Error("dropped corrupt calls during restore", "key", r.Key, "err", err)
 	}
 	return list
 }

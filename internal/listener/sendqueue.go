@@ -61,7 +61,7 @@ func (c *Conn) appendInDialect(dst, frames []byte) []byte {
 
 		if err != nil {
 			c.srv.metrics.dropped[dropNotInDialect].Inc()
-			c.srv.log.Warn("a frame does not fit the client's dialect", "conn", c.id, "player", c.player, "err", err)
+			c.srv.log.Warn("a frame cannot be encoded in the client's dialect", "conn", c.id, "player", c.player, "err", err)
 			continue
 		}
 		dst = next

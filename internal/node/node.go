@@ -346,7 +346,7 @@ func (n *Node) waitForShutdown(timeout time.Duration) {
 		case <-time.After(minCloseWait):
 		}
 		if blocked := n.ops.NotReadyReasons(); len(blocked) > 0 || waited >= min(timeout, maxCloseWait) {
-			n.log.Error("a handler does not return: it ends with the process", "blocked", blocked)
+			n.log.Error("a handler is blocked, and is abandoned at shutdown", "blocked", blocked)
 			return
 		}
 	}
@@ -404,7 +404,7 @@ func (n *Node) drain(ctx context.Context) error {
 		case <-done:
 			return nil
 		case <-ctx.Done():
-			return fmt.Errorf("the drain that was begun before: %w", ctx.Err())
+			return fmt.Errorf("wait for the drain in progress: %w", ctx.Err())
 		}
 	}
 	defer close(done)

@@ -217,7 +217,7 @@ func (c *Context) ExpireAfter(d time.Duration) { c.addEffect(Effect{Kind: Effect
 // Errors of Go.
 var (
 	ErrNoTask  = errors.New("the game has no such task")
-	ErrTasks   = errors.New("too many tasks wait")
+	ErrTasks   = errors.New("too many tasks are queued")
 	ErrTaskArg = errors.New("the argument of a task is too long")
 )
 

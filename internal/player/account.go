@@ -106,7 +106,7 @@ func (p *Entity) ensureAccount() *account {
 
 func (p *Entity) restoreAccount(section []byte) {
 	if section != nil && envelope.Unmarshal(section, &p.ensureAccount().Account) != nil {
-		p.deps.Log.Error("the link, erasure or ban of a player is damaged and lost", "key", p.Key)
+		p.deps.Log.Error("dropped a player's corrupt link, erasure or ban during restore", "key", p.Key)
 	}
 }
 

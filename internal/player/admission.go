@@ -84,7 +84,7 @@ func (a *admission) checkBackpressure() bool {
 		return a.reject(*reply)
 	}
 	if len(a.player.session.openCalls) >= MaxOpenCalls {
-		return a.reject(part.Failed(protocol.CodeBusy, 100*time.Millisecond, "64 calls are open"))
+		return a.reject(part.Failed(protocol.CodeBusy, 100*time.Millisecond, "too many pending calls: the limit is 64"))
 	}
 	return true
 }
@@ -249,7 +249,7 @@ func (a *admission) checkLobbyTopic() bool {
 	if joining, _ := s.pendingJoinsAndLeaves(); slices.Contains(joining, pt.Topic) {
 		return a.reject(part.Failed(protocol.CodeBusy, 50*time.Millisecond, "the room has not answered your join yet"))
 	}
-	return a.reject(part.Failed(protocol.CodeNotFound, -1, "you are in no such room: join one that the lobby has opened"))
+	return a.reject(part.Failed(protocol.CodeNotFound, -1, "you are not in this room: join one that the lobby has opened"))
 }
 
 // checkRoomMemory applies the memory budget to a call that goes straight to a room. host.Veto does so for one that a part forwards.

@@ -102,7 +102,7 @@ func (p *Entity) isFromSessionConn(e *envelope.Envelope) bool {
 // sendSessionUnknown tells the client that this node does not have its session any more.
 func (p *Entity) sendSessionUnknown(e *envelope.Envelope) {
 	f := protocol.AppendGoaway(nil, protocol.Goaway{Code: protocol.CodeUnavailable,
-		Reason: "the session is not known here any more: say hello again", RetryMS: 100})
+		Reason: "unknown session: send hello again", RetryMS: 100})
 	p.sendToConn(p.gatewayOf(e), e.Conn, envelope.FlagClose, f)
 }
 
@@ -454,7 +454,7 @@ func (p *Entity) completeClientCall(ref uint64, a *part.Answer, isNotedByRoom bo
 		}
 		frame = shortenJoinReply(frame, ref, a.Payload)
 	} else if code != protocol.CodeOK && len(frame) > maxCachedRefusalBytes { // it may quote whatever the client has sent
-		frame = protocol.AppendReplyError(nil, ref, code, "as in the first answer, which was too long to keep", -1)
+		frame = protocol.AppendReplyError(nil, ref, code, "same error as in the first reply, whose text was too long to cache", -1)
 	}
 
 	p.putReplyAndWatermarkSections(s.replies.add(ref, o.fingerprint, frame))

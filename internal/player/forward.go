@@ -33,7 +33,7 @@ const (
 	maxForwardedBytes      = 256 << 10              // bytes of payload that a session may have at rooms
 )
 
-var castCannotWait = part.Failed(protocol.CodeBusy, 0, "an earlier call waits for the room, and casts do not wait")
+var castCannotWait = part.Failed(protocol.CodeBusy, 0, "an earlier call is waiting for the room, and casts are not queued")
 
 // forwardToRoom sends the client's call to the room of the topic.
 func (p *Entity) forwardToRoom(w *shard.Worker, ref uint64, topic, event string, payload []byte) {
@@ -61,7 +61,7 @@ func (p *Entity) forwardToRoom(w *shard.Worker, ref uint64, topic, event string,
 		}
 	}
 	if bytes > maxForwardedBytes || !p.HasRoomForRequest() {
-		p.failClientCall(ref, protocol.CodeBusy, 100*time.Millisecond, "too much waits for rooms")
+		p.failClientCall(ref, protocol.CodeBusy, 100*time.Millisecond, "too many calls are queued for rooms")
 		return
 	}
 
@@ -259,7 +259,7 @@ func (p *Entity) returnOpenCallsToClients() {
 			return false
 		}
 		p.session.replies.allowRetry(o.ref)
-		replies = protocol.AppendReplyError(replies, o.ref, protocol.CodeUnavailable, "the player was restarted: ask again", 100)
+		replies = protocol.AppendReplyError(replies, o.ref, protocol.CodeUnavailable, "the player was restarted: retry", 100)
 		return true
 	})
 	sendReplies(p.session.node, p.session.conn, replies)

@@ -108,7 +108,7 @@ func (a *account) acceptLink(w *shard.Worker, guest string, token Token) *part.A
 		return &accountInUse
 	}
 
-	p.closeSession(w, protocol.Goaway{Code: protocol.CodeUnavailable, Reason: "the account is being linked: say hello again", RetryMS: 100})
+	p.closeSession(w, protocol.Goaway{Code: protocol.CodeUnavailable, Reason: "the account is being linked: send hello again", RetryMS: 100})
 	if !a.isEmpty() { // a game has stored something at the end of the session
 		return &accountInUse
 	}

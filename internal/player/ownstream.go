@@ -115,7 +115,7 @@ func (p *Entity) resendPushesAfterGatewayOffset(w *shard.Worker, e *envelope.Env
 		p.sendSessionUnknown(e) // an older socket has not replaced this one: a node that was cut off has welcomed it. The client may come back
 		return
 	case !p.isFromSessionConn(e): // the player has connected elsewhere meanwhile
-		f := protocol.AppendGoaway(nil, protocol.Goaway{Code: protocol.CodeReplaced, Reason: "the player said hello on another connection",
+		f := protocol.AppendGoaway(nil, protocol.Goaway{Code: protocol.CodeReplaced, Reason: "the player logged in on another connection",
 			RetryMS: -1})
 		p.sendToConn(p.gatewayOf(e), e.Conn, envelope.FlagClose, f)
 		return
@@ -127,7 +127,7 @@ func (p *Entity) resendPushesAfterGatewayOffset(w *shard.Worker, e *envelope.Env
 	frames, missed := p.ownStream.Since(e.Offset)
 	if missed { // the gateway is asked again, in case this message is lost
 		p.sendToClient(envelope.FlagClose, protocol.AppendGoaway(nil,
-			protocol.Goaway{Code: protocol.CodeUnavailable, Reason: "pushes were lost on the way: resume to be told so", RetryMS: 0}))
+			protocol.Goaway{Code: protocol.CodeUnavailable, Reason: "pushes were lost in transit: resume the session", RetryMS: 0}))
 		s.offsetQuery.Set(w.Now().Add(offsetQueryInterval))
 		return
 	}

@@ -40,7 +40,7 @@ func (p *Entity) rejectIfOutdatedHello(e *envelope.Envelope, h *protocol.Hello) 
 		return false
 	}
 	p.sendToConn(p.gatewayOf(e), e.Conn, envelope.FlagClose, protocol.AppendGoaway(nil, protocol.Goaway{Code: protocol.CodeUnavailable,
-		Reason: "a later attempt of this client has the session", RetryMS: 1000}))
+		Reason: "a later connection of this client has taken over the session", RetryMS: 1000}))
 	return true
 }
 
@@ -125,7 +125,7 @@ func (p *Entity) closeEarlierHellosAndRunCalls(w *shard.Worker, acceptedHello *e
 	}
 	for _, a := range earlier {
 		p.sendToConn(a.node, a.conn, envelope.FlagClose, protocol.AppendGoaway(nil, protocol.Goaway{Code: protocol.CodeUnavailable,
-			Reason: "another connection of the player came at the same moment: say hello again", RetryMS: 100}))
+			Reason: "the player logged in on another connection at the same time: send hello again", RetryMS: 100}))
 	}
 
 	p.pendingHellos = p.pendingHellos[max(len(earlier), index+1):]

@@ -76,7 +76,7 @@ func (p *Entity) restoreSession(now time.Time, sections state.Sections) {
 
 	s, ok := parseSession(b)
 	if !ok {
-		p.deps.Log.Error("a session from the copy is damaged and lost", "key", p.Key)
+		p.deps.Log.Error("dropped a corrupt session during restore", "key", p.Key)
 		return
 	}
 
@@ -102,7 +102,7 @@ func (p *Entity) restoreSession(now time.Time, sections state.Sections) {
 		seq, ok := c.Uint()
 		fingerprint, okFingerprint := c.Uint()
 		if err != nil || !ok || !okFingerprint || len(c.Rest()) < protocol.LengthSize {
-			p.deps.Log.Error("an answer from the copy is damaged and lost", "key", p.Key, "ref", ref)
+			p.deps.Log.Error("dropped a corrupt cached reply during restore", "key", p.Key, "ref", ref)
 			continue
 		}
 		replies = append(replies, cachedReply{ref: n, seq: seq, fingerprint: fingerprint, frame: c.Rest()})

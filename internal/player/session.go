@@ -110,7 +110,7 @@ func (p *Entity) handleHello(w *shard.Worker, e *envelope.Envelope) {
 	isResume := s != nil && (e.Session == s.id || e.Session == protocol.LastSession) && s.isWithinScope(e)
 	if s != nil && s.conn != 0 && !isRepeat {
 		p.sendToClient(envelope.FlagClose, protocol.AppendGoaway(nil,
-			protocol.Goaway{Code: protocol.CodeReplaced, Reason: "the player said hello on another connection", RetryMS: -1}))
+			protocol.Goaway{Code: protocol.CodeReplaced, Reason: "the player logged in on another connection", RetryMS: -1}))
 		s.conn = 0
 	}
 

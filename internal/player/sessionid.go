@@ -81,7 +81,7 @@ func (p *Entity) rejectIfSupersededLogin(hello *envelope.Envelope) bool {
 	switch namedLogin, isResume := loginTimeOf(p.Key, hello.Session); {
 	case isResume && namedLogin < currentLogin:
 	case !isResume && hello.Received != 0 && hello.Received+maxClockSkewMS <= currentLogin:
-		goaway = protocol.Goaway{Code: protocol.CodeUnavailable, Reason: "a later login has overtaken this one", RetryMS: 1000}
+		goaway = protocol.Goaway{Code: protocol.CodeUnavailable, Reason: "a later login has superseded this one", RetryMS: 1000}
 	default:
 		return false
 	}

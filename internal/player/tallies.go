@@ -320,7 +320,7 @@ func (p *Entity) restoreTallyContribution(now time.Time, key string, section []b
 	topic, round, hasRound := strings.Cut(key, "\x00")
 	total := &tallyContribution{tallyRoundKey: p.local.internRoundKey(tallyRoundKey{topic, round})}
 	if !hasRound || !total.decode(section, p.Name()) {
-		p.deps.Log.Error("what a player added to a tally is damaged and lost", "key", p.Key, "topic", topic, "round", round)
+		p.deps.Log.Error("dropped a player's corrupt tally additions during restore", "key", p.Key, "topic", topic, "round", round)
 		return
 	}
 	if isCounterOfV1 := total.usedAt < 1<<30; isCounterOfV1 {

@@ -98,7 +98,7 @@ func (p *Entity) sendTopicState(topic string, a *part.Answer) {
 	case a.Code.Class() == protocol.ClassRetry:
 		p.flushToClient()
 		p.sendToClient(envelope.FlagClose, protocol.AppendGoaway(nil,
-			protocol.Goaway{Code: protocol.CodeUnavailable, Reason: "the state of " + topic + " cannot be told: resume", RetryMS: 1000}))
+			protocol.Goaway{Code: protocol.CodeUnavailable, Reason: "the state of " + topic + " cannot be sent: resume", RetryMS: 1000}))
 	default: // a game without join has no state to send
 		p.releaseHeldPushesAfterReply(topic, nil)
 		if !p.session.isMemberOf(topic) { // the room has lost the member, and does not take it back

@@ -52,10 +52,10 @@ func readQueueSize(kind store.Kind) int {
 
 // Errors of loads.
 var (
-	errManyReads = errors.New("too many reads wait for the store")
-	errReadLate  = errors.New("the store has not taken this node's earlier writes yet")
+	errManyReads = errors.New("too many store reads are queued")
+	errReadLate  = errors.New("the store has not persisted this node's earlier writes yet")
 	errNoMemory  = errors.New("there is no memory for this state now")
-	errBadKey    = errors.New("a store cannot keep this key")
+	errBadKey    = errors.New("the key is not valid for a store")
 )
 
 // blockReadsUntilWritten blocks reads until the writes in flight have completed, because the records behind those writes are no longer in

@@ -278,7 +278,7 @@ func (co *collector) load(w *shard.Worker, section []byte) {
 	closed, closedErr := envelope.Items[closedRound](stored.Closed)
 	co.closed = closed
 	if err = errors.Join(err, listErr, closedErr); err != nil {
-		r.deps.Log.Error("rounds from the copy are damaged and lost", "key", r.Key, "err", err)
+		r.deps.Log.Error("dropped corrupt rounds during restore", "key", r.Key, "err", err)
 	}
 
 	r.lastAttempt = stored.Attempt + attemptGap

@@ -503,7 +503,7 @@ func (r *Entity) restoreClock(w *shard.Worker, section []byte) {
 	var stored storedClock
 	clock := r.ensureClock()
 	if err := cmp.Or(envelope.Unmarshal(section, &stored), clock.Restore(r.clusterTime(w), &stored.Clock)); err != nil {
-		r.deps.Log.Error("countdowns from the copy are damaged and lost", "key", r.Key, "err", err)
+		r.deps.Log.Error("dropped corrupt countdowns during restore", "key", r.Key, "err", err)
 	}
 
 	for _, m := range r.members.order { // a room may move while it waits for players, for example back to a node that has restarted

@@ -136,7 +136,7 @@ func (r *Entity) resendFailedRelayMessages(w *shard.Worker) {
 
 		frames, missed := r.stream.Since(retry.fromOffset)
 		if missed { // the history does not reach so far: the client has to resume, and learns that it missed something
-			goaway := protocol.Goaway{Code: protocol.CodeUnavailable, Reason: "pushes of " + r.topic + " were lost on the way"}
+			goaway := protocol.Goaway{Code: protocol.CodeUnavailable, Reason: "pushes of " + r.topic + " were lost in transit"}
 			r.Outbox.ToNode(m.node, new(envelope.NewOut(m.conn, envelope.FlagClose, protocol.AppendGoaway(nil, goaway))))
 			continue
 		}

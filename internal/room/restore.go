@@ -29,12 +29,12 @@ func (r *Entity) Restore(w *shard.Worker, sections state.Sections) {
 	r.stream.Load(sections)
 	r.changedAt = w.Now()
 	if n := r.entries.Load(sections); n > 0 {
-		r.deps.Log.Error("entries of tables are damaged and lost", "key", r.Key, "entries", n)
+		r.deps.Log.Error("dropped corrupt table entries during restore", "key", r.Key, "entries", n)
 	}
 
 	r.restoreMembers(sections)
 	for _, player := range r.removals.load(w.Now(), sections) {
-		r.deps.Log.Error("a removal from the copy is damaged and lost", "key", r.Key, "player", player)
+		r.deps.Log.Error("dropped a corrupt removal during restore", "key", r.Key, "player", player)
 	}
 
 	r.standing.load(sections)
@@ -102,7 +102,7 @@ func (r *Entity) restoreMembers(sections state.Sections) {
 		if player, ok := strings.CutPrefix(name, state.MemberPrefix); ok {
 			m, good := parseMember(player, b, r.members.nodes)
 			if !good {
-				r.deps.Log.Error("a member from the copy is damaged and lost", "key", r.Key, "player", player)
+				r.deps.Log.Error("dropped a corrupt member during restore", "key", r.Key, "player", player)
 				continue
 			}
 			m.size = len(name) + len(b)

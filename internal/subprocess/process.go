@@ -132,7 +132,7 @@ func (p *Process) waitForExit(timeout time.Duration) error {
 	case <-p.done:
 		return nil
 	case <-time.After(timeout):
-		return fmt.Errorf("node %s has not ended after %v", p.Node, timeout)
+		return fmt.Errorf("node %s has not exited after %v", p.Node, timeout)
 	}
 }
 

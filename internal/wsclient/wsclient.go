@@ -91,7 +91,7 @@ func (w *webSocket) consumeFrame() (hasFrame bool, err error) {
 	case errors.Is(err, io.EOF) || errors.Is(err, io.ErrUnexpectedEOF):
 		return false, nil
 	case err != nil || head.Masked || head.Rsv != 0:
-		return false, errors.New("no WebSocket frame of a server")
+		return false, errors.New("invalid WebSocket frame from the server")
 	case head.Length > int64(protocol.MaxFrameOut-len(w.message)):
 		return false, fmt.Errorf("a WebSocket frame of %d bytes", head.Length)
 	case head.Length > int64(r.Len()):

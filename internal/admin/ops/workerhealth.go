@@ -100,7 +100,7 @@ func (s *Service) HandleDelay(d shard.Delay) {
 	switch d.Level {
 	case actor.Fine:
 		if d.Was >= actor.Stuck {
-			s.opt.Log.Info("a worker goes on", args...)
+			s.opt.Log.Info("a worker has recovered", args...)
 		}
 	case actor.Slow:
 		health.rare.Warn("slow "+d.Key+" "+d.What, "a handler is slow", append(args, "stack", d.Stack)...)

@@ -112,7 +112,7 @@ func (p *Endpoint) Receive(c *state.Change, now time.Time, ownKey string, b *Bat
 	out.Route(envelope.Pack(h.key, &reply))
 }
 
-var recalled = part.Failed(protocol.CodeNotFound, -1, "an operator has ended the wait for the receiver")
+var recalled = part.Failed(protocol.CodeNotFound, -1, "an operator dropped the message while it waited for the receiver")
 
 func (b *Batch) toIncoming(m *message) *Incoming {
 	in := &Incoming{Topic: m.Topic, ID: m.ID, Terms: m.Terms, IsFromClosing: b.IsClosing}

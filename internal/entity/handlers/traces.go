@@ -20,7 +20,7 @@ const (
 )
 
 // ErrTooManyTraces is the error of Traces.Poll.
-var ErrTooManyTraces = errors.New("16 traces are open, which is the limit: end one, and wait 10 s")
+var ErrTooManyTraces = errors.New("16 traces are open, which is the limit: close one, and wait 10 s")
 
 // Record is one run of a handler.
 type Record struct {

@@ -27,7 +27,7 @@ func (d *Deferral) Extend(now time.Time, isWorking bool) bool {
 }
 
 // Unanswered is the outcome of a deferred call whose game did not reply.
-var Unanswered = part.Failed(protocol.CodeAborted, -1, "the game began the call and did not answer it")
+var Unanswered = part.Failed(protocol.CodeAborted, -1, "the game deferred the call and never replied")
 
 // Finalize returns the outcome for the reply to a deferred call. A code of class retry would promise that nothing was done.
 func Finalize(a part.Answer) part.Answer {

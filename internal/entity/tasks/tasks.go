@@ -326,7 +326,7 @@ func (p *Pool) runOneTry(j *job) {
 	hasReturned := wait.ForClose(returned, tryTimeout(j.task)) || wait.ForClose(returned, abandonGrace)
 	if !hasReturned && p.tryAdjustAbandonedTaskCount(j.queue, 1) {
 		defer p.tryAdjustAbandonedTaskCount(j.queue, -1)
-		reportDeadLetter("it does not return, and is left behind", "")
+		reportDeadLetter("the task did not return, and was abandoned", "")
 		p.retryOrCompleteJob(j, taskTimedOut, false)
 		sched.Await(returned, nil, nil)
 		return
@@ -384,7 +384,7 @@ func (p *Pool) retryOrCompleteJob(j *job, a part.Answer, mayRetry bool) {
 
 var (
 	taskFailed   = part.Failed(protocol.CodeInternal, -1, "the task failed")
-	taskTimedOut = part.Failed(protocol.CodeUnavailable, -1, "the task took too long")
+	taskTimedOut = part.Failed(protocol.CodeUnavailable, -1, "the task timed out")
 )
 
 // Try calls the game's function once. It returns the function's error, after which the task may be retried. After a panic it calls
@@ -393,7 +393,7 @@ func Try(ctx context.Context, t *part.Task, arg part.Payload, reportDeadLetter f
 	defer func() {
 		if !a.Set {
 			a = taskFailed
-			reportDeadLetter(fmt.Sprint(cmp.Or[any](recover(), "the task ended its goroutine")), string(debug.Stack()))
+			reportDeadLetter(fmt.Sprint(cmp.Or[any](recover(), "the task exited its goroutine without returning")), string(debug.Stack()))
 		}
 	}()
 

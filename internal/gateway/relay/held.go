@@ -55,7 +55,7 @@ func (r *relayWorker) holdPushesUntilJoinReply(sub *subscriber, e *envelope.Enve
 		}
 		if sub.startsWithState && len(e.Payload) == 0 && offset != 0 && offset < e.Offset {
 			// the state belongs to an earlier Attach, which was lost
-			sub.sink.Goaway(protocol.CodeUnavailable, "pushes of "+e.Topic+" were lost on the way: resume", 0)
+			sub.sink.Goaway(protocol.CodeUnavailable, "pushes of "+e.Topic+" were lost in transit: resume", 0)
 		}
 		sub.hasUpTo = max(sub.hasUpTo, offset)
 		return

@@ -233,7 +233,7 @@ func (r *relayWorker) attachMember(e *envelope.Envelope) {
 // room's stream restarted.
 func (rl *topicRelay) disconnectAllAfterStreamReset() {
 	for _, sub := range sched.Range(rl.members) {
-		sub.sink.Goaway(protocol.CodeUnavailable, rl.topic+" began anew: resume to be told so", 0)
+		sub.sink.Goaway(protocol.CodeUnavailable, rl.topic+" was restarted: resume the session", 0)
 	}
 }
 
@@ -455,7 +455,7 @@ func (r *relayWorker) skipGapAndDisconnectMembers(rl *topicRelay, upTo uint64) {
 	for _, sub := range sched.Range(rl.members) {
 		if sub.hasUpTo < upTo {
 			r.noteEndedSocket(rl.topic, sub.name, sub.conn, true)
-			sub.sink.Goaway(protocol.CodeUnavailable, "pushes of "+rl.topic+" were lost on the way: resume to be told what", 0)
+			sub.sink.Goaway(protocol.CodeUnavailable, "pushes of "+rl.topic+" were lost in transit: resume the session", 0)
 		}
 	}
 }

@@ -172,13 +172,13 @@ func (h *Host) openShowAndAwaitPlayers(ctx context.Context) error {
 	for h.MinPlayers > 0 {
 		p, err := h.joinOwnBranch(ctx, c)
 		if err != nil {
-			return fmt.Errorf("look into the lobby of %s: %w", h.Topic, cmp.Or(context.Cause(ctx), err))
+			return fmt.Errorf("read the lobby of %s: %w", h.Topic, cmp.Or(context.Cause(ctx), err))
 		}
 
 		f := p.Fields()
 		players := f.Int("players") - 1 // without the host itself
 		if f.Err() != nil {
-			return fmt.Errorf("look into the lobby of %s: %w", h.Topic, f.Err())
+			return fmt.Errorf("read the lobby of %s: %w", h.Topic, f.Err())
 		}
 		if players != lastReported {
 			h.Logf("%d of %s", players, admin.Plural(h.MinPlayers, "player"))
@@ -214,7 +214,7 @@ func (h *Host) joinAndReportQuestion(ctx context.Context, c *client.Client) erro
 		h.reportEvent(showEvent{"question", f.Raw("question")})
 	}
 	if f.Text("phase") == "over" {
-		return errors.New("the show went on to its end while the host was away; see the bank for the prizes")
+		return errors.New("the show finished while the host was away; see the bank for the prizes")
 	}
 	return f.Err()
 }

@@ -110,7 +110,7 @@ func buildHeader(columns []string) (sheetHeader, error) {
 	choices := counts["choice"] + counts["right"]
 	hasChoices := choices >= 2 && choices <= maxChoiceColumns
 	if counts["question"] == 0 || !hasChoices || counts["correct"]+counts["right"] != 1 {
-		return header, errors.New("choose one column for the question, at least two for its choices, and one that says which is right")
+		return header, errors.New("choose one column for the question, at least two for its choices, and one for the correct answer")
 	}
 	return header, nil
 }

@@ -167,7 +167,7 @@ func (d *draft) splitGIFTChoices(choices string) []string {
 		d.noteChange(`= or ~ in the middle of a line is read as text: write \= and \~, or put each choice on its own line`)
 		starts = lineStarts
 	} else if marks := strings.Count(choices, "="); marks > 1 {
-		d.noteChange(`each of the %d signs = begins a right choice: write \= for one that is a part of the text`, marks)
+		d.noteChange(`each of the %d signs = begins a correct choice: write \= for one that is a part of the text`, marks)
 	} else if len(lineStarts) > 1 && len(lineStarts) < len(starts) {
 		d.noteChange(`~ in the middle of a line begins a choice: write \~ for one that is a part of the text`)
 	}
@@ -223,7 +223,7 @@ func (d *draft) convertGIFTText(text, questionFormat string) (plain string, pict
 	case format == "html":
 		return d.convertHTML(text)
 	case format == "moodle" && certainHTML.MatchString(text):
-		d.noteChange("a text without a mark is read as HTML: begin it with [html] to confirm that, or with [plain] to show the tags")
+		d.noteChange("text without a format marker is read as HTML: begin it with [html] to confirm that, or with [plain] to show the tags")
 		return d.convertHTML(strings.ReplaceAll(text, "\n", "<br>"))
 	case format == "markdown" && markdownMark.MatchString(text):
 		d.noteChange("players see Markdown as it is written")

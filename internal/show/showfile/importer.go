@@ -113,7 +113,7 @@ func (d *draft) checkQuestion() {
 
 	for _, text := range append([]string{d.Text, d.Explanation}, d.Choices...) {
 		if found := markup.FindString(text); found != "" {
-			d.noteChange("players see %.40q as it is written: the pages draw neither formulas nor HTML", found)
+			d.noteChange("players see %.40q as it is written: formulas and HTML are not rendered", found)
 		}
 		if strings.ContainsRune(text, utf8.RuneError) {
 			d.noteChange("%.40q has a damaged character: type it again", text)
@@ -129,7 +129,7 @@ func setCorrectChoices(q *trivia.Question, correct []int) error {
 	case len(correct) > 1:
 		q.Answers = correct
 	case !q.IsPoll:
-		return errors.New("no answer is marked as the right one")
+		return errors.New("no answer is marked as correct")
 	}
 
 	if strings.TrimSpace(q.Text) == "" {

@@ -140,7 +140,7 @@ func decodeStrict(b []byte, v any) (offset int64, err error) {
 	} else if errors.Is(err, io.EOF) || errors.Is(err, io.ErrUnexpectedEOF) {
 		return int64(len(b)), errors.New(`the file ends too early: want {"questions":[{"text","choices","answer","seconds"}],"prize"}`)
 	} else if err == nil && dec.More() {
-		err = errors.New("more follows after the end of the show")
+		err = errors.New("unexpected data after the end of the show")
 	}
 	return dec.InputOffset(), err
 }
@@ -158,11 +158,11 @@ func parseOwnQuestion(raw []byte, seconds float64) (trivia.Question, error) {
 	if f.Answer != nil {
 		f.Answers = append(f.Answers, *f.Answer)
 	} else if len(f.Answers) == 0 && !f.Poll {
-		return q, errors.New("answer is missing: the index of the right choice, from 0")
+		return q, errors.New("answer is missing: the index of the correct choice, from 0")
 	}
 
 	if f.Poll && len(f.Answers) > 0 {
-		return q, errors.New("a poll has no right choice: leave out either poll or answer")
+		return q, errors.New("a poll has no correct choice: leave out either poll or answer")
 	}
 	return q, setCorrectChoices(&q, f.Answers)
 }

@@ -44,7 +44,7 @@ func (f *findings) convertScript(text string, s *script) string {
 		i := slices.Index(s.regular, r)
 		if i < 0 {
 			marked := s.sign + "(" + text + ")"
-			f.noteChange("raised or lowered text is written as %.40q", marked)
+			f.noteChange("superscript or subscript is written as %.40q", marked)
 			return marked
 		}
 		small = append(small, s.small[i])

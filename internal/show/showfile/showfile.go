@@ -35,7 +35,7 @@ type Defaults struct {
 	Seconds   float64 // of a question without a time limit; 0: 20, or 10 in gamed's own JSON
 
 	// Columns are the meanings of the columns, from the left, in a table without a known header: "question", "choice", "right" (a choice
-	// that is the right one), "correct" (it names the right choice), "time", "explanation", "picture", "alt", or "" to leave one out.
+	// that is the right one), "correct" (it names the correct choice), "time", "explanation", "picture", "alt", or "" to leave one out.
 	Columns     []string
 	HasHeadings bool // the first row of such a table is no question
 
@@ -85,7 +85,7 @@ func Load(path string, stdin io.Reader) (File, error) {
 	if err != nil {
 		return file, fmt.Errorf("read show: %w", err)
 	} else if len(b) > maxFileBytes {
-		return file, fmt.Errorf("%s is larger than 16 MiB: take its pictures out", file.Name)
+		return file, fmt.Errorf("%s is larger than 16 MiB: remove its pictures", file.Name)
 	}
 
 	if file.Content, file.Pictures, err = splitPictures(b); err != nil {
@@ -124,7 +124,7 @@ func (im *importer) readFile(b []byte, ext string) error {
 		return im.readXLSX(b)
 	}
 	if len(b) > maxTextBytes {
-		return fmt.Errorf("the file has %d bytes of text, and the limit is 2 MiB: take fewer questions", len(b))
+		return fmt.Errorf("the file has %d bytes of text, and the limit is 2 MiB: use fewer questions", len(b))
 	}
 
 	text := lineEnds.Replace(string(textfile.Decode(b)))
@@ -153,7 +153,7 @@ func (im *importer) readFile(b []byte, ext string) error {
 func Check(s trivia.Show) error {
 	p := s.Payload()
 	if len(p) > maxShowBytes || protocol.Check(p) != nil {
-		return fmt.Errorf("%d questions in %d bytes are too many for one message: take fewer questions", len(s.Questions), len(p))
+		return fmt.Errorf("%d questions in %d bytes are too many for one message: use fewer questions", len(s.Questions), len(p))
 	}
 	_, err := trivia.ReadShow(p)
 	return err

@@ -120,8 +120,8 @@ func TestChangesAreListed(t *testing.T) {
 		{quizizzHeader + "x?,Poll,a,b,,1", `x? ["a" "b"] [] 20`, `line 2: changed: correct answer "1" is left out`},
 		{quizizzHeader + "x?,,a,b,,1,,," + strings.Repeat("x", 2001), "x?" + ab, "line 2: changed: the explanation is left out"},
 
-		{"[html]2<sup>1/2</sup>?{=a ~b}", "2^(1/2)?" + ab, `line 1: changed: raised or lowered text is written as "^(1/2)"`},
-		{"2<sup>3</sup>?{=a ~b}", "2³?" + ab, "line 1: changed: a text without a mark is read as HTML"},
+		{"[html]2<sup>1/2</sup>?{=a ~b}", "2^(1/2)?" + ab, `line 1: changed: superscript or subscript is written as "^(1/2)"`},
+		{"2<sup>3</sup>?{=a ~b}", "2³?" + ab, "line 1: changed: text without a format marker is read as HTML"},
 		{"[html]<u>x</u> y?{=a ~b}", "x y?" + ab, "line 1: changed: bold, italic"},
 		{"[html]List<String>?{=a ~b}", "List<String>?" + ab, `line 1: changed: players see "<String>"`},
 		{`[html]<a href="u">x</a>?{=a ~b}`, "x?" + ab, `line 1: changed: the link to "u"`},
@@ -220,7 +220,7 @@ func TestErrorsNameTheLine(t *testing.T) {
 		`{"questions":[]}`:   "questions",
 		`{"questoins":[]}`:   `unknown field "questoins"`,
 		"[\n{\"text\":5}]":   "line 2: question 1: text: want string, not number",
-		`[` + good + `] []`:  "more follows",
+		`[` + good + `] []`:  "unexpected data",
 
 		"[" + good + ",\n" + `{"text":"","choices":["a","b"],"answer":0}]`:               "line 2: question 2: text is missing",
 		`[{"text":"x","choices":["a","b"]}]`:                                             "question 1: answer is missing",
@@ -230,10 +230,10 @@ func TestErrorsNameTheLine(t *testing.T) {
 		`{"questions":[` + good + `],"prize":-1}`:                                        "prize",
 		`{"questions":[` + good + `],"pause":61}`:                                        "pause",
 		`{"questions":[` + good + `],"kind":"race"}`:                                     "kind",
-		`[` + strings.Repeat(good+",", 2000) + good + `]`:                                "take fewer questions",
-		`[{"text":"` + strings.Repeat("x", 70000) + `","choices":["a","b"],"answer":0}]`: "take fewer questions",
+		`[` + strings.Repeat(good+",", 2000) + good + `]`:                                "use fewer questions",
+		`[{"text":"` + strings.Repeat("x", 70000) + `","choices":["a","b"],"answer":0}]`: "use fewer questions",
 
-		`[{"text":"x","choices":["a","b"],"answer":0,"poll":true}]`: "a poll has no right choice",
+		`[{"text":"x","choices":["a","b"],"answer":0,"poll":true}]`: "a poll has no correct choice",
 		`{"questions":[` + good + `],"results":[{}]}`:               "both",
 
 		"x?,a,b,c,d,5,1":                    "line 1: want a header",

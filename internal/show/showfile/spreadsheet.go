@@ -14,10 +14,10 @@ const (
 	maxCells         = 100_000 // that are not empty
 	maxChoiceColumns = 26      // more than a question may have, so that such a question is skipped and not cut
 
-	anyOneIsRight = "players pick one choice, and any of the right ones counts"
+	anyOneIsRight = "players pick one choice, and any of the correct ones counts"
 )
 
-var errTooManyCells = fmt.Errorf("the table has more than %d cells: take fewer questions", maxCells)
+var errTooManyCells = fmt.Errorf("the table has more than %d cells: use fewer questions", maxCells)
 
 // sheetRow is a row of a CSV or XLSX file.
 type sheetRow struct {

@@ -25,7 +25,7 @@ const (
 
 var (
 	errTooMuchXML  = errors.New("the workbook unpacks to more than 4 MiB: copy the questions into a new file")
-	errTooMuchText = errors.New("the cells have more than 2 MiB of text: take fewer questions")
+	errTooMuchText = errors.New("the cells have more than 2 MiB of text: use fewer questions")
 )
 
 // workbook is an open XLSX file.
