@@ -142,7 +142,7 @@ func (c *Cluster) initMeshAndSeeds() error {
 	}
 
 	c.addrs = newAdvertisedAddrs(o, addr, c.listener.Addr().(*net.TCPAddr))
-	c.meta = nodeMeta{Node: c.self, Version: o.Version, WireMin: WireMin, WireMax: WireMax,
+	c.meta = nodeMeta{Node: c.self, Version: o.Version, WireMin: WireMin + o.wireOffset, WireMax: WireMax + o.wireOffset,
 		Config: ConfigHash(o.Cluster, o.Policy, o.Store), Started: uint64(time.Now().UnixMilli())}
 	c.addrs.writeToMeta(&c.meta)
 	if err := c.meta.validateSize(); err != nil {
@@ -156,7 +156,8 @@ func (c *Cluster) initMeshAndSeeds() error {
 	c.report.Store(&report)
 	c.playersAddr.Store(new(c.meta.Players))
 
-	c.mesh, err = mesh.New(mesh.Options{Self: c.self, Cluster: o.Cluster, ConfigHash: c.meta.Config, WireMin: WireMin, WireMax: WireMax,
+	c.mesh, err = mesh.New(mesh.Options{Self: c.self, Cluster: o.Cluster, ConfigHash: c.meta.Config,
+		WireMin: c.meta.WireMin, WireMax: c.meta.WireMax,
 		Listen: c.listener, Dial: o.network.dial, TLS: o.TLS, Heartbeat: heartbeatInterval, Log: o.Log, Registerer: o.Registerer,
 		Receive: c.handleEnvelope, OnLink: c.inbox.putLinkEvent, OnPeerState: c.handlePeerState,
 		LocalState:     func() []byte { return c.clockSync.prependTime(*c.report.Load()) },

@@ -28,6 +28,8 @@ type eventLoop struct {
 	peers     []mesh.Peer             // the list that was last given to the mesh
 	meta      nodeMeta                // the metadata that was last given to gossip
 
+	versionConflict string // as it was last given to the machine
+
 	mustProbe bool      // the report must be sent at once
 	tickedAt  time.Time // when the machine got its last Tick
 
@@ -87,6 +89,9 @@ func (l *eventLoop) handleInboxBatch(in inboxBatch) {
 	}
 	if len(in.links) > 0 {
 		l.updateAdvertisedHost()
+	}
+	if len(in.gossip)+len(in.links) > 0 {
+		l.updateVersionConflict()
 	}
 
 	hasNews := len(in.gossip)+len(in.links)+len(in.events) > 0

@@ -203,6 +203,7 @@ func (l *eventLoop) buildSeedView(now time.Time) *seedView {
 	v := &seedView{alive: map[string]bool{}, isAlone: true}
 	if !l.meta.Draining { // a node that leaves needs no advice on how to join
 		v.whyNotServing = l.status.WhyNotServing
+		v.hasVersionConflict = l.versionConflict != ""
 	}
 
 	for _, m := range l.members {

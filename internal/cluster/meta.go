@@ -120,10 +120,14 @@ func parseMeta(b []byte) (nodeMeta, error) {
 // gossipName returns a name that is unique for each process of a node.
 func gossipName(id shard.NodeID) string { return fmt.Sprintf("%s#%016x", id.Name, id.Boot) }
 
+func (m *nodeMeta) sharesWireVersion(other *nodeMeta) bool {
+	return m.WireMin <= other.WireMax && m.WireMax >= other.WireMin
+}
+
 // whyIncompatible explains why a node can never be a member of this cluster. It returns "" when it can.
 func (m *nodeMeta) whyIncompatible(self *nodeMeta) string {
 	switch {
-	case m.WireMin > self.WireMax || m.WireMax < self.WireMin:
+	case !m.sharesWireVersion(self):
 		return fmt.Sprintf("it speaks wire versions %d to %d, this node %d to %d", m.WireMin, m.WireMax, self.WireMin, self.WireMax)
 	case m.Config != self.Config:
 		return fmt.Sprintf("its configuration hash is %016x, here it is %016x: store, policy, partitions or hasher differ. "+

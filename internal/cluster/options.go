@@ -76,7 +76,8 @@ type Options struct {
 
 	Plug *blackhole.Plug // lets the demo blackhole the node's links; may be nil
 
-	network network // nil: the real network of this machine
+	network    network // nil: the real network of this machine
+	wireOffset uint16  // added to WireMin and WireMax, so that a test can run another release
 }
 
 // Dir stores the Raft log in a data directory.

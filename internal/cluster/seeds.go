@@ -43,7 +43,8 @@ type seedView struct {
 	lost    []string        // gossip addresses of the other members
 	isAlone bool            // no other member is known
 
-	whyNotServing string // why this node does not serve yet; "" when it does
+	whyNotServing      string // why this node does not serve yet; "" when it does
+	hasVersionConflict bool   // a running node has an incompatible version
 }
 
 const (
@@ -197,6 +198,11 @@ func (s *seedJoiner) logWhyNotJoined(now time.Time) {
 	}
 
 	s.loggedAt = now
+	if view.hasVersionConflict { // the advice below would lead to a second cluster
+		s.log.Warn("not in a cluster yet", "why", view.whyNotServing)
+		return
+	}
+
 	s.mu.Lock()
 	var unreached []string
 	for _, addr := range slices.Sorted(maps.Keys(s.errs)) {

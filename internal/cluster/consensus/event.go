@@ -78,6 +78,8 @@ type (
 
 	// SeedIsStranger reports that an address of --join leads to another cluster.
 	SeedIsStranger struct{}
+	// VersionConflict describes a running node with an incompatible wire version, for operators. An empty Text ends the conflict.
+	VersionConflict struct{ Text string }
 
 	// LinkUp reports that the mesh link to a node works in both directions.
 	LinkUp struct {

@@ -130,6 +130,8 @@ func (m *Machine) shouldFoundCluster() bool {
 		return false
 	case !m.cfg.HasSeeds && m.cfg.Expect <= 1:
 		return true
+	case m.versionConflict != "": // the incompatible node may be in the cluster that has the players' state
+		return false
 	case !m.isPreferredFounder():
 		return false
 	case m.cfg.Expect > 0:
@@ -177,6 +179,8 @@ func (m *Machine) whyNotInCluster() string {
 		return fmt.Sprintf("waiting to be admitted to cluster %s. That needs a majority of its voters; and if a partition in this node's "+
 			"last data directory has no owner, it needs that directory, another holder, "+
 			"or gamed forget %s", m.join.wantedCluster, m.cfg.Self.Name)
+	case m.versionConflict != "":
+		return m.versionConflict
 	case why != "":
 		return why
 	case m.cfg.Expect > 0:

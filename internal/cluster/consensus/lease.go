@@ -214,6 +214,9 @@ func (m *Machine) Status() Status {
 			"If both are meant to run, give them different names or gossip keys", other.id.Name, m.cfg.Name, other.report.Cluster, m.table.Cluster))
 	}
 
+	if m.versionConflict != "" && m.versionConflict != s.WhyNotServing {
+		s.Problems = append(s.Problems, m.versionConflict)
+	}
 	if m.isLogSaveStuck() {
 		s.Problems = append(s.Problems, "the table cannot be written to the data directory")
 	}
@@ -243,6 +246,10 @@ func (m *Machine) whyNotServing() string {
 }
 
 func (m *Machine) whyNoQuorum() string {
+	if m.versionConflict != "" { // the voters may be running, and a recovery would then start a second cluster
+		return m.versionConflict
+	}
+
 	var missing []string
 	for _, voter := range m.table.Voters() {
 		if !m.isMemberReachable(voter.ID) {

@@ -72,6 +72,7 @@ type Machine struct {
 	linkedCache []*peer // the linked peers that have reported, by name; nil: must be computed again
 
 	lapsed, refusing []uint32 // see Report
+	versionConflict  string   // the text of the last VersionConflict
 
 	isDraining           bool
 	absence              shard.Absence

@@ -33,6 +33,8 @@ func (ev StrangerSeen) apply(m *Machine) {
 
 func (SeedIsStranger) apply(m *Machine) { m.join.seedIsStrangerUntil = m.now + strangerTTL }
 
+func (ev VersionConflict) apply(m *Machine) { m.versionConflict = ev.Text }
+
 // listStrangers returns the nodes of other clusters that were seen lately. Those that have a link got it before their cluster or this one
 // was formed, or come from a recovery.
 func (m *Machine) listStrangers() (strangers []stranger) {
