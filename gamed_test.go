@@ -131,7 +131,7 @@ func TestCheckToken(t *testing.T) {
 	}
 }
 
-func TestNewRefusesMistakes(t *testing.T) {
+func TestNew_RejectsInvalidOptions(t *testing.T) {
 	check := func(context.Context, string) (gamed.Identity, error) { return gamed.Identity{}, nil }
 	taken := prometheus.NewGauge(prometheus.GaugeOpts{Name: "gamed_player_sessions"})
 	for want, tc := range map[string]struct {

@@ -147,7 +147,7 @@ func TestOperator_ListsAndRetriesMessages(t *testing.T) {
 	}
 }
 
-func TestUnreadableStateTurnsCheckRed(t *testing.T) {
+func TestCheck_UnreadableStateIsCritical(t *testing.T) {
 	t.Parallel()
 	p := startPair(t, shop(getPurse), game.Game{})
 	for i := range 30 {

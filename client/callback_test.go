@@ -47,7 +47,7 @@ func within(t *testing.T, what string, done <-chan struct{}) {
 	}
 }
 
-func TestCloseWithAFullQueue(t *testing.T) {
+func TestClose_WithFullQueue(t *testing.T) {
 	tier.InFakeTime(t, func(t *testing.T) {
 		closed := make(chan struct{})
 		flooded(t, func(c *Client) { c.Close(); close(closed) })
@@ -64,7 +64,7 @@ func TestCloseWithAFullQueue(t *testing.T) {
 	})
 }
 
-func TestCallFromACallback(t *testing.T) {
+func TestCall_FromCallback(t *testing.T) {
 	tier.InFakeTime(t, func(t *testing.T) {
 		took := make(chan error, 1)
 		c, p := flooded(t, func(c *Client) {
@@ -83,7 +83,7 @@ func TestCallFromACallback(t *testing.T) {
 }
 
 // A token may expire during a session. The client then fetches a new one and reconnects.
-func TestTokensAreRenewed(t *testing.T) {
+func TestTokens_RenewedOnExpiry(t *testing.T) {
 	tier.InFakeTime(t, func(t *testing.T) {
 		s, dialer := servePipe(t)
 		n := 0

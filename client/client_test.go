@@ -56,7 +56,7 @@ func TestCallReplyAndBye(t *testing.T) {
 	})
 }
 
-func TestCallsAreSentInOrderAndAnswersMayOvertake(t *testing.T) {
+func TestCall_SentInOrderWithRepliesInAnyOrder(t *testing.T) {
 	bubble(t, Options{}, func(t *testing.T, c *Client, _ *fakeServer, p *peer) {
 		a := goCall(t.Context(), c, "a")
 		first := p.call()
@@ -78,7 +78,7 @@ func TestCallsAreSentInOrderAndAnswersMayOvertake(t *testing.T) {
 	})
 }
 
-func TestErrorAnswerCarriesCode(t *testing.T) {
+func TestCall_ErrorCarriesCode(t *testing.T) {
 	tier.InFakeTime(t, func(t *testing.T) {
 		s, dialer := servePipe(t)
 		got := dial(t, Options{Dialer: dialer, NoRetry: true}, s.addr)
@@ -100,7 +100,7 @@ func TestErrorAnswerCarriesCode(t *testing.T) {
 	})
 }
 
-func TestFramesTheServerWouldRefuseAreNotSent(t *testing.T) {
+func TestCall_InvalidFramesAreNotSent(t *testing.T) {
 	bubble(t, Options{}, func(t *testing.T, c *Client, _ *fakeServer, p *peer) {
 		deep := part.Payload(bytes.Repeat([]byte{0x91}, 20))
 		for name, payload := range map[string]any{
@@ -121,7 +121,7 @@ func TestFramesTheServerWouldRefuseAreNotSent(t *testing.T) {
 	})
 }
 
-func TestOutstandingLimitHolds(t *testing.T) {
+func TestCall_RespectsOutstandingLimit(t *testing.T) {
 	tier.InFakeTime(t, func(t *testing.T) {
 		s, dialer := servePipe(t)
 		got := dial(t, Options{Dialer: dialer}, s.addr)
@@ -205,7 +205,7 @@ func TestClient_ConcurrentCallers(t *testing.T) {
 	})
 }
 
-func TestMalformedFramesOfTheServerEndTheConnectionOnly(t *testing.T) {
+func TestFrame_MalformedClosesOnlyConnection(t *testing.T) {
 	for name, frame := range map[string][]byte{
 		"length 0":     {0, 0, 0, 0},
 		"length":       {0xff, 0xff, 0xff, 0xff},
@@ -239,7 +239,7 @@ func TestMalformedFramesOfTheServerEndTheConnectionOnly(t *testing.T) {
 	}
 }
 
-func TestUnknownKindsAreIgnored(t *testing.T) {
+func TestFrame_UnknownKindIsIgnored(t *testing.T) {
 	bubble(t, Options{}, func(t *testing.T, c *Client, _ *fakeServer, p *peer) {
 		p.send([]byte{0, 0, 0, 3, 0x92, 0x63, 0x01}) // a frame of the unknown kind 99
 		r := goCall(t.Context(), c, "x")
@@ -279,7 +279,7 @@ func TestDialErrors(t *testing.T) {
 	})
 }
 
-func TestTLSWantsATrustedServer(t *testing.T) {
+func TestDial_ReportsFailedTLSHandshake(t *testing.T) {
 	tier.InFakeTime(t, func(t *testing.T) {
 		s, dialer := servePipe(t)
 		ctx, cancel := context.WithCancel(t.Context())

@@ -15,7 +15,7 @@ import (
 	"gamed/protocol"
 )
 
-func TestOpenCallsAreSentAgainUnderTheirRefs(t *testing.T) {
+func TestResume_ResendsOpenCallsWithSameRefs(t *testing.T) {
 	tier.InFakeTime(t, func(t *testing.T) {
 		s, dialer := servePipe(t)
 		up := make(chan Connected, 4)
@@ -60,7 +60,7 @@ func TestOpenCallsAreSentAgainUnderTheirRefs(t *testing.T) {
 	})
 }
 
-func TestLostSessionFailsWhatWasSentAndSendsWhatWasNot(t *testing.T) {
+func TestLostSession_FailsOnlySentCalls(t *testing.T) {
 	tier.InFakeTime(t, func(t *testing.T) {
 		s, dialer := servePipe(t)
 		down := make(chan error, 4)
@@ -100,7 +100,7 @@ func TestLostSessionFailsWhatWasSentAndSendsWhatWasNot(t *testing.T) {
 
 // The player is in six topics, and the server allows four open calls. After a lost session the client sends the six joins before the call
 // of the app, and never has more than four calls open.
-func TestLostSessionJoinsAgain(t *testing.T) {
+func TestLostSession_RejoinsTopics(t *testing.T) {
 	tier.InFakeTime(t, func(t *testing.T) {
 		s, dialer := servePipe(t)
 		lost := make(chan TopicLost, 9)
@@ -180,7 +180,7 @@ func TestLostSessionJoinsAgain(t *testing.T) {
 	})
 }
 
-func TestGivenUpCallKeepsItsSlotUntilAnswered(t *testing.T) {
+func TestCall_CanceledHoldsSlotUntilReply(t *testing.T) {
 	bubble(t, Options{}, func(t *testing.T, c *Client, s *fakeServer, p *peer) {
 		var refs []uint64
 		for range 4 {
@@ -218,7 +218,7 @@ func TestGivenUpCallKeepsItsSlotUntilAnswered(t *testing.T) {
 	})
 }
 
-func TestStreamsDropDuplicatesTellGapsAndResume(t *testing.T) {
+func TestStream_DeduplicatesReportsGapsAndResumes(t *testing.T) {
 	tier.InFakeTime(t, func(t *testing.T) {
 		s, dialer := servePipe(t)
 		pushes := make(chan Push, 64)
@@ -292,7 +292,7 @@ func TestStreamsDropDuplicatesTellGapsAndResume(t *testing.T) {
 	})
 }
 
-func TestPushesBeforeTheJoinsAnswer(t *testing.T) {
+func TestStream_PushesBeforeJoinReply(t *testing.T) {
 	st := topicOffsets{}
 	st.recordPushOffset([]byte("chat:a"), 8)
 	st.recordPushOffset([]byte("chat:a"), 9)
@@ -302,7 +302,7 @@ func TestPushesBeforeTheJoinsAnswer(t *testing.T) {
 	}
 }
 
-func TestSeenFitsIntoAHello(t *testing.T) {
+func TestHello_OffsetsFitFrame(t *testing.T) {
 	st := topicOffsets{}
 	for i := range maxStreams {
 		st.recordPushOffset([]byte("trivia:"+strings.Repeat("x", 50)+string(rune('a'+i%26))+string(rune('a'+i/26))), 1<<60)
@@ -329,7 +329,7 @@ func (s topicOffsets) anyTopic() string {
 	return ""
 }
 
-func TestGoawayEndsOrMoves(t *testing.T) {
+func TestGoaway_ClosesOrRedirects(t *testing.T) {
 	tier.InFakeTime(t, func(t *testing.T) {
 		a, dialA := servePipe(t)
 		b, dialB := servePipe(t)
@@ -370,7 +370,7 @@ func TestGoawayEndsOrMoves(t *testing.T) {
 	})
 }
 
-func TestCloseFromACallbackAndNoCallbackAfterIt(t *testing.T) {
+func TestClose_FromCallbackStopsCallbacks(t *testing.T) {
 	tier.InFakeTime(t, func(t *testing.T) {
 		s, dialer := servePipe(t)
 		var c *Client

@@ -12,7 +12,7 @@ import (
 	"gamed/protocol"
 )
 
-func TestPlayerInPlayLeavesSilentNodesQuickly(t *testing.T) {
+func TestInPlay_LeavesSilentNodeQuickly(t *testing.T) {
 	for _, callAfter := range []time.Duration{time.Hour, 4 * time.Second} { // a call must not postpone the disconnect
 		bubble(t, Options{}, func(t *testing.T, c *Client, s *fakeServer, p *peer) {
 			<-p.greeting
@@ -52,7 +52,7 @@ func (c lateConn) Read(b []byte) (int, error) {
 	return n, err
 }
 
-func TestLateClientReadsBeforeItGivesUp(t *testing.T) {
+func TestClient_ReadsBeforeTimingOutAfterSuspend(t *testing.T) {
 	tier.InFakeTime(t, func(t *testing.T) {
 		s, dialer := servePipe(t)
 		var timeouts atomic.Int32

@@ -26,7 +26,7 @@ func bubble(t *testing.T, o Options, f func(t *testing.T, c *Client, s *fakeServ
 	})
 }
 
-func TestRetryableCodesAreRetriedUnderTheSameRef(t *testing.T) {
+func TestRetry_UsesSameRef(t *testing.T) {
 	bubble(t, Options{}, func(t *testing.T, c *Client, _ *fakeServer, p *peer) {
 		begin := time.Now()
 		r := goCall(t.Context(), c, "x")
@@ -56,7 +56,7 @@ func TestRetryableCodesAreRetriedUnderTheSameRef(t *testing.T) {
 	})
 }
 
-func TestRetriesEndWithTheContext(t *testing.T) {
+func TestRetry_StopsWithContext(t *testing.T) {
 	bubble(t, Options{}, func(t *testing.T, c *Client, _ *fakeServer, p *peer) {
 		ctx, cancel := context.WithTimeout(t.Context(), 2*time.Second)
 		defer cancel()
@@ -84,7 +84,7 @@ func TestRetriesEndWithTheContext(t *testing.T) {
 	})
 }
 
-func TestLostSessionWhileWaitingForARetry(t *testing.T) {
+func TestLostSession_FailsPendingRetry(t *testing.T) {
 	bubble(t, Options{}, func(t *testing.T, c *Client, s *fakeServer, p *peer) {
 		r := goCall(t.Context(), c, "durable")
 		p.send(protocol.AppendReplyError(nil, p.call().Ref, protocol.CodeUnavailable, "in doubt", 5000))
@@ -95,7 +95,7 @@ func TestLostSessionWhileWaitingForARetry(t *testing.T) {
 	})
 }
 
-func TestCallEndsByItsTimeout(t *testing.T) {
+func TestCall_TimesOut(t *testing.T) {
 	bubble(t, Options{CallTimeout: 3 * time.Second}, func(t *testing.T, c *Client, _ *fakeServer, p *peer) {
 		begin := time.Now()
 		r := goCall(context.Background(), c, "x")
@@ -106,7 +106,7 @@ func TestCallEndsByItsTimeout(t *testing.T) {
 	})
 }
 
-func TestPingIsAnsweredAndSilenceFound(t *testing.T) {
+func TestPing_RepliesAndDetectsSilence(t *testing.T) {
 	bubble(t, Options{}, func(t *testing.T, c *Client, s *fakeServer, p *peer) {
 		p.send(protocol.AppendPing(nil, []byte{0x2a}))
 		if v, ok := protocol.ParsePong(p.read()); !ok || v[0] != 0x2a {
@@ -185,7 +185,7 @@ func TestClock_LatePong(t *testing.T) {
 	})
 }
 
-func TestHalfAFrameSurvivesAHeartbeat(t *testing.T) {
+func TestFrame_PartialSurvivesHeartbeat(t *testing.T) {
 	bubble(t, Options{}, func(t *testing.T, c *Client, _ *fakeServer, p *peer) {
 		r := goCall(t.Context(), c, "x")
 		frame := protocol.AppendReply(nil, p.call().Ref, []byte{9})
@@ -200,7 +200,7 @@ func TestHalfAFrameSurvivesAHeartbeat(t *testing.T) {
 	})
 }
 
-func TestReconnectBacksOff(t *testing.T) {
+func TestReconnect_BacksOff(t *testing.T) {
 	tier.InFakeTime(t, func(t *testing.T) {
 		var at []time.Time
 		s, up := servePipe(t)
@@ -238,7 +238,7 @@ func TestReconnectBacksOff(t *testing.T) {
 	})
 }
 
-func TestServerThatWelcomesAndClosesIsNotHammered(t *testing.T) {
+func TestReconnect_BacksOffAfterShortConnections(t *testing.T) {
 	tier.InFakeTime(t, func(t *testing.T) {
 		s, dialer := servePipe(t)
 		got := dial(t, Options{Dialer: dialer}, "one")
@@ -258,7 +258,7 @@ func TestServerThatWelcomesAndClosesIsNotHammered(t *testing.T) {
 	})
 }
 
-func TestGoawayRetryIsObeyed(t *testing.T) {
+func TestGoaway_RespectsRetryDelay(t *testing.T) {
 	bubble(t, Options{}, func(t *testing.T, c *Client, s *fakeServer, p *peer) {
 		begin := time.Now()
 		p.send(protocol.AppendGoaway(nil, protocol.Goaway{Code: protocol.CodeShutdown, Reason: "restart", RetryMS: 4000}))
@@ -269,7 +269,7 @@ func TestGoawayRetryIsObeyed(t *testing.T) {
 	})
 }
 
-func TestSlowCallbackStopsReadingAndLosesNothing(t *testing.T) {
+func TestCallback_SlowAppliesBackpressure(t *testing.T) {
 	gate := make(chan struct{})
 	var seen []uint64
 	bubble(t, Options{PushQueue: 4, OnPush: func(p Push) {
@@ -308,7 +308,7 @@ func TestSlowCallbackStopsReadingAndLosesNothing(t *testing.T) {
 	})
 }
 
-func TestDialGivesUpInTime(t *testing.T) {
+func TestDial_TimesOut(t *testing.T) {
 	tier.InFakeTime(t, func(t *testing.T) {
 		begin := time.Now()
 		_, err := Dial(t.Context(), []string{"a", "b"}, Options{Name: "ann",
@@ -320,7 +320,7 @@ func TestDialGivesUpInTime(t *testing.T) {
 	})
 }
 
-func TestCloseWaitsNoLongerThanItSays(t *testing.T) {
+func TestClose_RespectsByeTimeout(t *testing.T) {
 	bubble(t, Options{}, func(t *testing.T, c *Client, _ *fakeServer, p *peer) {
 		p.ignoresBye = true
 		begin := time.Now()

@@ -37,8 +37,8 @@ func TestDrills(t *testing.T) {
 	t.Log(s.run("deploy/drills/drill.sh", "upgrade"))
 }
 
-// TestAlertsInARealPrometheus covers the failures that the drills leave out. Exactly the expected alerts must fire.
-func TestAlertsInARealPrometheus(t *testing.T) {
+// TestAlerts_FireInPrometheus covers the failures that the drills leave out. Exactly the expected alerts must fire.
+func TestAlerts_FireInPrometheus(t *testing.T) {
 	t.Parallel()
 	var nodes []*node.Node
 	var targets, join []string

@@ -14,9 +14,9 @@ import (
 	"gamed/internal/testkit"
 )
 
-// TestComposeOnSeveralHosts follows the steps at the top of compose/host.yaml. Each host is a project with a network of its own, so the
+// TestCompose_MultipleHosts follows the steps at the top of compose/host.yaml. Each host is a project with a network of its own, so the
 // nodes reach each other only through published ports, which all differ from the container ports.
-func TestComposeOnSeveralHosts(t *testing.T) {
+func TestCompose_MultipleHosts(t *testing.T) {
 	t.Parallel()
 	addr := bridgeAddress(t)
 	image := serverImage(t)

@@ -21,7 +21,7 @@ type loggingTest struct {
 
 func (l *loggingTest) Logf(format string, args ...any) { fmt.Fprintf(&l.log, format+"\n", args...) }
 
-func TestTask_PassesOnOnlyTheTextOfARefusal(t *testing.T) {
+func TestTask_ExposesOnlyRefusalText(t *testing.T) {
 	for want, failure := range map[string]error{
 		"the task failed": errors.New("GET /verify?key=SECRET"),
 		"unknown receipt": fmt.Errorf("key=SECRET: %w", game.Refuse(protocol.CodeForbidden, "unknown receipt")),

@@ -38,7 +38,7 @@ func wantPushes(t *testing.T, p *gametest.Player, want ...string) {
 	}
 }
 
-func TestOnCreateRunsOncePerLife(t *testing.T) {
+func TestOnCreate_RunsOncePerLifetime(t *testing.T) {
 	room := game.Address{Topic: "x:"}
 	w := gametest.New(t, game.Game{Name: "x", Room: game.RoomOf(
 		game.OnCreate(func(s *counter, _ *game.RoomContext) { s.Count += 100 }),
@@ -172,7 +172,7 @@ func TestFind(t *testing.T) {
 	wantPushes(t, ann, "bob [true,true]", "bob [true,false]", "bob [false,false]")
 }
 
-func TestRandFollowsTheSeed(t *testing.T) {
+func TestRand_FollowsSeed(t *testing.T) {
 	roll := func(seed uint64) int64 {
 		w := gametest.New(t, game.Game{Name: "x", Room: game.RoomOf(
 			game.On("roll", func(s *counter, c *game.RoomContext, _ game.None) (counter, error) {
@@ -188,7 +188,7 @@ func TestRandFollowsTheSeed(t *testing.T) {
 	}
 }
 
-func TestCatchUpCostsTheRoomOneCallPerSecond(t *testing.T) {
+func TestCatchUp_LimitedToOncePerSecond(t *testing.T) {
 	requests := 0
 	w := gametest.New(t, game.Game{
 		Name: "x",
@@ -221,7 +221,7 @@ func TestCatchUpCostsTheRoomOneCallPerSecond(t *testing.T) {
 	}
 }
 
-func TestPeekLeavesARoundOpen(t *testing.T) {
+func TestPeek_LeavesRoundOpen(t *testing.T) {
 	w := gametest.New(t, game.Game{
 		Name:        "x",
 		PlayerParts: game.OutliveRoom,
@@ -242,7 +242,7 @@ func TestPeekLeavesARoundOpen(t *testing.T) {
 	wantPushes(t, ann, "counts true", "r [2,false]", "counts true", "r [4,true]", "counts false")
 }
 
-func TestTasksAfterACrash(t *testing.T) {
+func TestTask_AfterCrash(t *testing.T) {
 	for _, again := range []bool{false, true} {
 		tries := 0
 		task := &game.Task[int, int]{Name: "double", MaxAttempts: 2, Backoff: time.Second, RestartOnFailover: again,

@@ -22,7 +22,7 @@ func wantInPlay(t *testing.T, p *gametest.Player, when string, want bool) {
 	}
 }
 
-func TestInPlayFollowsAMembersState(t *testing.T) {
+func TestInPlay_FollowsMemberState(t *testing.T) {
 	for _, topic := range []string{"x:a", "x:a..4"} {
 		w := gametest.New(t, oddGame())
 		ann := w.Player("ann")
@@ -53,7 +53,7 @@ func TestInPlayFollowsAMembersState(t *testing.T) {
 	}
 }
 
-func TestInPlayNeedsNoMembershipInTheTopicWithoutID(t *testing.T) {
+func TestInPlay_TopicWithoutIDNeedsNoMembership(t *testing.T) {
 	ann := gametest.New(t, oddGame()).Player("ann")
 	ann.OK("x:", "add", nil)
 	wantInPlay(t, ann, "with state", true)

@@ -85,7 +85,7 @@ func checkKeys(t *testing.T, p *gametest.Player, wantPushed, wantState string) {
 	}
 }
 
-func TestInputsAreSavedAndShownWithTheNextTick(t *testing.T) {
+func TestInput_CommittedWithNextTick(t *testing.T) {
 	w, ann := joinTrack(t, 50*time.Millisecond, 0)
 	before := string(w.State(trackRoom))
 	castKeys(ann, "abc")
@@ -137,7 +137,7 @@ func TestResume_BetweenInputAndTickMissesNothing(t *testing.T) {
 	checkKeys(t, bob, "a+b", "a+b")
 }
 
-func TestInputsDoNotWaitForASlowTick(t *testing.T) {
+func TestInput_DoesNotWaitForSlowTick(t *testing.T) {
 	w, ann := joinTrack(t, time.Minute, 0)
 	castKeys(ann, "abc")
 	checkKeys(t, ann, "a", "a")
@@ -145,7 +145,7 @@ func TestInputsDoNotWaitForASlowTick(t *testing.T) {
 	checkKeys(t, ann, "bc", "abc")
 }
 
-func TestViewsCanBeSentLessOftenThanTicks(t *testing.T) {
+func TestSyncEvery_SendsLessOftenThanTicks(t *testing.T) {
 	w, ann := joinTrack(t, 20*time.Millisecond, 60*time.Millisecond)
 	var seen []int64
 	for range 7 {

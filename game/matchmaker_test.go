@@ -61,7 +61,7 @@ func queue(w *gametest.World, wish partyWish, names ...string) {
 	}
 }
 
-func TestTicketsBecomeAMatchThroughCrashes(t *testing.T) {
+func TestMatchmaker_SurvivesCrashes(t *testing.T) {
 	w := gametest.New(t, races(threes))
 	ann := w.Player("ann")
 	eve := w.Player("eve")
@@ -129,7 +129,7 @@ func TestTicket_EndsWithSessionOrCancel(t *testing.T) {
 	}
 }
 
-func TestPlayersHearOfAMatchThatItsRoomRefuses(t *testing.T) {
+func TestMatchmaker_ReportsRejectedMatch(t *testing.T) {
 	w := gametest.New(t, races(threes))
 	queue(w, partyWish{Mode: "wrong"}, "ann", "bob", "cat")
 	w.Advance(5 * time.Second)
@@ -206,7 +206,7 @@ func TestTicket_DroppedIfNewVersionCannotDecode(t *testing.T) {
 	w.Player("eve").Push("unmatched")
 }
 
-func TestPlayersHearOfAMatchWhoseRoomPanics(t *testing.T) {
+func TestMatchmaker_ReportsRoomPanic(t *testing.T) {
 	w := gametest.New(t, races(threes))
 	queue(w, partyWish{Mode: "fatal"}, "ann", "bob", "cat")
 	w.Advance(5 * time.Second)

@@ -49,7 +49,7 @@ func mistakeIn[T any]() (why string) {
 	return ""
 }
 
-func TestIgnoredTagsAndFieldsThatCannotBeSentAreErrors(t *testing.T) {
+func TestPayload_RejectsIgnoredTagsAndUnsupportedFields(t *testing.T) {
 	for want, got := range map[string]string{
 		`json:"-"`: mistakeIn[struct {
 			Hand int `msgpack:"-"`

@@ -120,7 +120,7 @@ func TestRenamedField_SharedByBothVersions(t *testing.T) {
 	expect(t, ann, "shop:", "get", `{"gold":1001}`)
 }
 
-func TestUpgradeConvertsAStateOnce(t *testing.T) {
+func TestUpgrade_ConvertsStateOnce(t *testing.T) {
 	type one struct{ Coins, Level, Keys int }
 	type two struct {
 		Coins int
@@ -150,7 +150,7 @@ func TestUpgradeConvertsAStateOnce(t *testing.T) {
 	}
 }
 
-func TestTimersTablesAndTasksWaitForAVersionThatKnowsThem(t *testing.T) {
+func TestRollback_PreservesTimersTablesAndTasks(t *testing.T) {
 	type log struct{ Rings, Results int }
 	task := &game.Task[int, int]{Name: "slow", RestartOnFailover: true, MaxAttempts: 2, Backoff: 5 * time.Second}
 	isUp := false
@@ -192,7 +192,7 @@ func TestTimersTablesAndTasksWaitForAVersionThatKnowsThem(t *testing.T) {
 	expect(t, ann, "hall:", "tables", `[{"coins":2,"gems":100},7]`)
 }
 
-func TestUnreadableStateIsNeitherOverwrittenNorExpired(t *testing.T) {
+func TestState_UnreadableIsPreserved(t *testing.T) {
 	good := hall(doing("begin", func(s *coins, c room) {
 		s.Coins = 500
 		c.ExpireAfter(time.Hour)
@@ -310,7 +310,7 @@ func TestRoom_CloseWaitsForDeliveries(t *testing.T) {
 	expect(t, ann, "hall:", "get", `{"coins":0,"second":""}`)
 }
 
-func TestRoomsThatPayEachOtherWhenTheyCloseAreDeleted(t *testing.T) {
+func TestRoom_MutualPaymentsDoNotBlockClose(t *testing.T) {
 	w := gametest.New(t, hall(
 		doing("end", func(s *coins, c room) {
 			s.Coins = 1
@@ -341,7 +341,7 @@ func TestLobbyRoom_NotDeletedWithPot(t *testing.T) {
 	expect(t, ann, "hall:", "list", `{"rooms":[]}`)
 }
 
-func TestGametestFailsForMessagesThatNobodyTakes(t *testing.T) {
+func TestGametest_FailsOnUnhandledMessage(t *testing.T) {
 	for want, send := range map[string]func(room){
 		`"gfit" to {bob shop:}: the receiver has no handler`: func(c room) { c.Deliver(bobsShop, "gfit", coins{1}) },
 		"(too much), and hall: has no game.OnDelivered":      func(c room) { c.Deliver(bobsShop, "gift", coins{501}) },
@@ -355,7 +355,7 @@ func TestGametestFailsForMessagesThatNobodyTakes(t *testing.T) {
 	}
 }
 
-func TestGametestShowsTheAuthorsLinesOfAPanic(t *testing.T) {
+func TestGametest_PanicShowsOnlyGameFrames(t *testing.T) {
 	r := &recorder{TB: t}
 	gametest.New(r, hall(doing("fail", func(_ *game.None, c room) { c.After("never", 0) }))).Player("ann").Call("hall:", "fail", nil)
 	if !strings.Contains(r.log, "releases_test.go:") || strings.Contains(r.log, "/internal/") || strings.Contains(r.log, "context.go") {
@@ -364,7 +364,7 @@ func TestGametestShowsTheAuthorsLinesOfAPanic(t *testing.T) {
 }
 
 // The handler sleeps for longer each time, because a busy machine may not run the watchdog during a short sleep.
-func TestGametestFailsForAHandlerThatBlocks(t *testing.T) {
+func TestGametest_FailsOnBlockingHandler(t *testing.T) {
 	r := &recorder{TB: t}
 	pause := 20 * time.Millisecond
 	ann := gametest.New(r, hall(doing("sleep", func(*game.None, room) { time.Sleep(pause) }))).Player("ann")
@@ -377,7 +377,7 @@ func TestGametestFailsForAHandlerThatBlocks(t *testing.T) {
 }
 
 // The stake is in flight when the room closes. OnClose must see it, or it would be deleted with the room.
-func TestOnCloseWaitsForEarlierOutcomes(t *testing.T) {
+func TestOnClose_WaitsForEarlierOutcomes(t *testing.T) {
 	isBroken := true
 	end := doing("end", func(_ *coins, c room) { c.Deliver(bobsShop, "gift", coins{-50}); c.Close() })
 	staked := game.OnDelivered("gift", func(s *coins, c room, sent coins, _ error) { s.Coins -= sent.Coins; c.Close() })
@@ -462,7 +462,7 @@ func TestOutcome_WaitsForVersionThatDecodesRequest(t *testing.T) {
 	expect(t, w.Player("ann"), "hall:", "get", `{"coins":0}`)
 }
 
-func TestMembersSeeAnUpgradedState(t *testing.T) {
+func TestUpgrade_SyncsToMembers(t *testing.T) {
 	type two struct{ Coins string }
 	v1 := hall(doing("earn", func(s *coins, _ room) { s.Coins = 5 }), game.Sync(func(s coins, _ room) coins { return s }))
 	v2 := hall(game.Upgrade(1, func(s *two, _ room, old coins) { s.Coins = fmt.Sprint(old.Coins, " coins") }),
@@ -493,7 +493,7 @@ func TestRoom_WorksIfVersionHasNoPlayerPart(t *testing.T) {
 	expect(t, ann, "hall:", "earn", `{"coins":2}`)
 }
 
-func TestTicketsWaitForAVersionWithAMatchmaker(t *testing.T) {
+func TestTicket_WaitsForVersionWithMatchmaker(t *testing.T) {
 	lobby := game.Lobby(func(*coins, room, game.Labels) error { return nil })
 	v2 := hall(lobby, game.Matchmaker[coins](func(waiting []game.Ticket[game.None]) [][]game.Ticket[game.None] {
 		return [][]game.Ticket[game.None]{waiting}

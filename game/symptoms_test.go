@@ -22,7 +22,7 @@ func tickingKart(tick func()) game.Game {
 			game.On("steer", refuseSteering[*game.RoomContext]))}
 }
 
-func TestSymptomsFailATestThatIgnoresThem(t *testing.T) {
+func TestGametest_FailsOnIgnoredSymptoms(t *testing.T) {
 	for want, play := range map[string]func(*gametest.World){
 		"kart:a steer: invalid: angle: want a value": func(w *gametest.World) { w.Player("ann").Cast("kart:a", "steer", nil) },
 		"kart:a look: invalid: angle: want a value":  func(w *gametest.World) { w.Player("ann").Cast("kart:a", "look", nil) },
@@ -49,7 +49,7 @@ func TestSymptomsFailATestThatIgnoresThem(t *testing.T) {
 	}
 }
 
-func TestSlowTicksAndAGamesOwnRefusalsFailNoTest(t *testing.T) {
+func TestGametest_ToleratesSlowTicksAndGameErrors(t *testing.T) {
 	w := gametest.New(t, tickingKart(func() {
 		for began := time.Now(); time.Since(began) <= 5*time.Millisecond; {
 			continue

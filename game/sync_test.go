@@ -67,7 +67,7 @@ func atBoard(w *gametest.World, names ...string) (players []*gametest.Player) {
 	return players
 }
 
-func TestSyncShowsEachMemberTheOwnViewThroughCrashesAndResumes(t *testing.T) {
+func TestSync_PerMemberViewSurvivesCrashAndResume(t *testing.T) {
 	w := gametest.New(t, boards((*game.RoomContext).Player))
 	players := atBoard(w, "ann", "bob")
 	ann := players[0]
@@ -117,7 +117,7 @@ func TestView_SentInFullAfterTakeover(t *testing.T) {
 	}
 }
 
-func TestSyncComputesAViewOnceForThoseWhoShareIt(t *testing.T) {
+func TestSync_ComputesSharedViewOnce(t *testing.T) {
 	for want, keyOf := range map[int]func(*game.RoomContext) string{
 		1: func(*game.RoomContext) string { return "" },
 		2: (*game.RoomContext).OwnGroup,

@@ -9,7 +9,7 @@ import (
 	"gamed/protocol"
 )
 
-func TestValuesComeBackAsTheyWent(t *testing.T) {
+func TestValues_RoundTrip(t *testing.T) {
 	type slot struct {
 		Data  []byte `limit:"0..3"`
 		Short []float32

@@ -19,7 +19,7 @@ func TestGames_Coexist(t *testing.T) {
 
 // Clients address games by name, and people type their text commands. So no two games may share a name or a command, or use one
 // that is built into word mode.
-func TestNamesAndWordsAreUnique(t *testing.T) {
+func TestGames_NamesAndTextCommandsAreUnique(t *testing.T) {
 	words := map[string]string{"hello": "word mode", "join": "word mode", "call": "word mode", "ping": "word mode", "help": "word mode",
 		"bye": "word mode"}
 	for _, g := range All() {

@@ -135,7 +135,7 @@ func BenchmarkBombs(b *testing.B) {
 	}
 }
 
-func TestBombsAreRefusedWithoutMemory(t *testing.T) {
+func TestCheck_RejectsBombsWithoutAllocating(t *testing.T) {
 	for name, b := range bombs() {
 		t.Run(name, func(t *testing.T) {
 			var err error
@@ -150,7 +150,7 @@ func TestBombsAreRefusedWithoutMemory(t *testing.T) {
 	}
 }
 
-func TestCheckAcceptsWhatIsDrawn(t *testing.T) {
+func TestCheck_MatchesModel(t *testing.T) {
 	tier.SeedRapid(t)
 	rapid.Check(t, func(t *rapid.T) {
 		b := encode(nil, genValue(t, 0, false))
@@ -181,7 +181,7 @@ func sameAsCheck(t interface{ Fatalf(string, ...any) }, body []byte) bool {
 	return ok
 }
 
-func TestCallCheckIsCheckAndParse(t *testing.T) {
+func TestCallCheck_MatchesCheckAndParse(t *testing.T) {
 	for _, tc := range []struct {
 		name    string
 		payload []byte
@@ -215,7 +215,7 @@ func TestCallCheckIsCheckAndParse(t *testing.T) {
 	})
 }
 
-func TestHotPathDoesNotAllocate(t *testing.T) {
+func TestHotPath_DoesNotAllocate(t *testing.T) {
 	frame := benchCall()
 	body := frame[LengthSize:]
 	dst := make([]byte, 0, 1024)

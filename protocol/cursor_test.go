@@ -51,7 +51,7 @@ func foreign(t *rapid.T, e *msgpack.Encoder, v any) {
 	}
 }
 
-func TestAppendersAgreeWithMsgpack(t *testing.T) {
+func TestAppend_MatchesMsgpackLibrary(t *testing.T) {
 	tier.SeedRapid(t)
 	rapid.Check(t, func(t *rapid.T) {
 		v := genValue(t, 0, false)
@@ -63,7 +63,7 @@ func TestAppendersAgreeWithMsgpack(t *testing.T) {
 	})
 }
 
-func TestAppendersAtTheirEdges(t *testing.T) {
+func TestAppend_BoundaryValues(t *testing.T) {
 	check := func(what string, got []byte, foreign func(e *msgpack.Encoder) error) {
 		t.Helper()
 		var want bytes.Buffer
@@ -102,7 +102,7 @@ func TestAppendersAtTheirEdges(t *testing.T) {
 	}
 }
 
-func TestCursorReadsWhatWasWritten(t *testing.T) {
+func TestCursor_RoundTrip(t *testing.T) {
 	tier.SeedRapid(t)
 	rapid.Check(t, func(t *rapid.T) {
 		b := encode(nil, genValue(t, 0, false))
@@ -130,7 +130,7 @@ func TestCursorReadsWhatWasWritten(t *testing.T) {
 	})
 }
 
-func TestCursorStaysWhereItIsOnAMismatch(t *testing.T) {
+func TestCursor_DoesNotAdvanceOnMismatch(t *testing.T) {
 	values := map[string][]byte{
 		"array": {0x90}, "map": {0x80}, "text": {0xa1, 'x'}, "bin": {0xc4, 1, 'x'}, "uint": {0x07}, "int": {0xff},
 		"float": AppendFloat(nil, 1), "float32": {0xca, 0x3f, 0x80, 0, 0}, "bool": {0xc3}, "nil": {0xc0},
@@ -181,7 +181,7 @@ func TestCursorStaysWhereItIsOnAMismatch(t *testing.T) {
 	}
 }
 
-func TestIntegersOfAllEncodings(t *testing.T) {
+func TestCursor_ReadsAllIntegerEncodings(t *testing.T) {
 	for _, tc := range []struct {
 		b    []byte
 		i    int64
@@ -219,7 +219,7 @@ func TestIntegersOfAllEncodings(t *testing.T) {
 	}
 }
 
-func TestCountsNeverExceedTheBytesLeft(t *testing.T) {
+func TestCursor_RejectsOversizedCounts(t *testing.T) {
 	for _, b := range [][]byte{{0x92, 0xc0}, {0xdc, 0, 2, 0xc0}, {0xdd, 0xff, 0xff, 0xff, 0xff}, {0x81, 0xc0}, {0xde, 0, 1, 0xc0},
 		{0xdf, 0xff, 0xff, 0xff, 0xff}} {
 		c := NewCursor(b)

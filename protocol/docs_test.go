@@ -114,7 +114,7 @@ func sessionLines(b block) (lines []sessionLine) {
 	return lines
 }
 
-func TestDocsShowEveryGoldenFrame(t *testing.T) {
+func TestDocs_ShowEveryGoldenFrame(t *testing.T) {
 	_, blocks := readDocs(t)
 	in := map[string]string{}
 	for _, b := range blocks {
@@ -139,7 +139,7 @@ func TestDocsShowEveryGoldenFrame(t *testing.T) {
 	}
 }
 
-func TestDocsShowTheLimits(t *testing.T) {
+func TestDocs_ShowLimits(t *testing.T) {
 	doc, _ := readDocs(t)
 	for _, n := range []int{MaxFrameIn, MaxFrameHello, MaxFrameOut, MaxValues} {
 		if s := fmt.Sprintf("%d,%03d", n/1000, n%1000); !strings.Contains(doc, s) {

@@ -196,7 +196,7 @@ func retryOf(c Code) int64 {
 
 // A client without a table of codes must behave correctly. It retries a call when the reply has retry_ms,
 // and it reconnects unless the retry_ms of GOAWAY is −1.
-func TestRetrySaysWhatTheClassSays(t *testing.T) {
+func TestRetryMS_MatchesCodeClass(t *testing.T) {
 	for _, c := range append(Codes(), "from_the_future") {
 		for _, given := range []int64{-1, 0, 7} {
 			r, _ := ParseReply(AppendReplyError(nil, 1, c, "", given)[LengthSize:])

@@ -180,7 +180,7 @@ func TestMsgpackToJSON(t *testing.T) {
 	}
 }
 
-func TestValuesSurviveBothDialects(t *testing.T) {
+func TestJSON_RoundTrip(t *testing.T) {
 	tier.SeedRapid(t)
 	rapid.Check(t, func(t *rapid.T) {
 		b := encode(nil, genValue(t, 0, true))
@@ -324,7 +324,7 @@ func TestFrameFromJSONWithoutPayload(t *testing.T) {
 	}
 }
 
-func TestFramesWithoutAJSONForm(t *testing.T) {
+func TestFrameToJSON_UnconvertiblePayload(t *testing.T) {
 	bad := []byte{0x81, 0x90, 1} // {[]: 1}
 	line, err := FrameToJSON(nil, AppendReply(nil, 7, bad)[LengthSize:])
 	if want := `[4,7,"internal",{"message":"the answer has no JSON form","retry_ms":250}]` + "\n"; err != nil || string(line) != want {
@@ -378,8 +378,8 @@ func TestTaggedJSON(t *testing.T) {
 	}
 }
 
-// TestFloatsReadBack compares with strconv. It uses special values that a random generator seldom finds.
-func TestFloatsReadBack(t *testing.T) {
+// TestJSON_FloatRoundTrip compares with strconv. It uses special values that a random generator seldom finds.
+func TestJSON_FloatRoundTrip(t *testing.T) {
 	for _, v := range []float64{0, 1e-6, 9.999e-7, 1e20, 1e21, 123456789.5, math.MaxFloat64, math.SmallestNonzeroFloat64, 1 << 53, -1e300} {
 		text, err := AppendJSON(nil, AppendFloat(nil, v))
 		if err != nil {

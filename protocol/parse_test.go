@@ -25,7 +25,7 @@ var parsers = map[Kind]func(body []byte) (any, bool){
 	KindPulse:   func(b []byte) (any, bool) { return ParsePulse(b) },
 }
 
-func TestParsersTakeTheirKindOnly(t *testing.T) {
+func TestParse_RejectsOtherKinds(t *testing.T) {
 	for _, g := range goldens() {
 		body := g.frame[LengthSize:]
 		own, _ := FrameKind(body)
@@ -42,7 +42,7 @@ func TestParsersTakeTheirKindOnly(t *testing.T) {
 	}
 }
 
-func TestWronglyTypedFieldsAreRefused(t *testing.T) {
+func TestParse_RejectsWrongFieldTypes(t *testing.T) {
 	for _, line := range []string{
 		`[1]`, `[1,null]`, `[1,[]]`, `[1,"ann"]`,
 		`[1,{"v":"1"}]`, `[1,{"v":1.5}]`,
@@ -75,7 +75,7 @@ func TestWronglyTypedFieldsAreRefused(t *testing.T) {
 }
 
 // A version outside the range of int64 is still an integer. The server must reject it as an unknown version, not as a bad frame.
-func TestVersionsAreIntegersHoweverWide(t *testing.T) {
+func TestParseHello_ClampsVersion(t *testing.T) {
 	for line, want := range map[string]int64{
 		`[1,{"v":18446744073709551615,"name":"ann"}]`: math.MaxInt64,
 		`[1,{"v":9223372036854775808,"name":"ann"}]`:  math.MaxInt64,
@@ -88,7 +88,7 @@ func TestVersionsAreIntegersHoweverWide(t *testing.T) {
 	}
 }
 
-func TestMoreThanIsKnownIsIgnored(t *testing.T) {
+func TestParse_IgnoresUnknownFields(t *testing.T) {
 	for _, tc := range []struct{ line, same string }{
 		{`[1,{"v":1,"name":"ann"}]`, `[1,{"future":[1,{}],"v":1,"name":"ann","x":null},"more",{}]`},
 		{`[1,{"v":1,"name":"ann"}]`, `[1,{"v":1,"name":"ann","token":null,"session":null,"seen":null}]`},
@@ -122,7 +122,7 @@ func TestMoreThanIsKnownIsIgnored(t *testing.T) {
 	}
 }
 
-func TestTextMayBeBin(t *testing.T) {
+func TestParse_AcceptsBinAsText(t *testing.T) {
 	body := []byte{0x95, 3, 1, 0xc4, 5}
 	body = append(append(body, "echo:"...), 0xc4, 1, 'e', 0xc0)
 	if c, ok := ParseCall(body); !ok || string(c.Topic) != "echo:" || string(c.Event) != "e" {
@@ -134,7 +134,7 @@ func TestTextMayBeBin(t *testing.T) {
 	}
 }
 
-func TestAbsentAndEmptyDiffer(t *testing.T) {
+func TestParse_DistinguishesAbsentFromEmpty(t *testing.T) {
 	h, ok := ParseHello(mustJSON(`[1,{}]`))
 	if !ok || h.HasName || h.HasToken || h.V != 0 {
 		t.Errorf("ParseHello without fields = %+v, %v; want no name, token or version", h, ok)
@@ -165,7 +165,7 @@ func TestSeen(t *testing.T) {
 	}
 }
 
-func TestStatusesOfTheFutureAreKept(t *testing.T) {
+func TestParseReply_PreservesUnknownStatus(t *testing.T) {
 	for _, code := range append(Codes(), CodeOK, "from_the_future") {
 		r, ok := ParseReply(AppendReplyError(nil, 1, code, "m", 5)[LengthSize:])
 		if !ok || r.Status != code {
@@ -174,7 +174,7 @@ func TestStatusesOfTheFutureAreKept(t *testing.T) {
 	}
 }
 
-func TestFramesReadBackAsWritten(t *testing.T) {
+func TestFrames_RoundTrip(t *testing.T) {
 	text := rapid.StringN(0, 50, 300)
 	tier.SeedRapid(t)
 	rapid.Check(t, func(t *rapid.T) {

@@ -9,7 +9,7 @@ import (
 	"gamed/protocol"
 )
 
-func TestPushesInWords(t *testing.T) {
+func TestDescribePush_TriviaEvents(t *testing.T) {
 	list := func(texts ...string) part.Payload {
 		b := protocol.AppendArray(nil, len(texts))
 		for _, s := range texts {

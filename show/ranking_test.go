@@ -7,7 +7,7 @@ import (
 	"gamed/games/trivia"
 )
 
-func TestResultsAreRanked(t *testing.T) {
+func TestResults_AreRanked(t *testing.T) {
 	const exported = `header
 e,Eve,banned,990,0,A,1,5,990,0
 d,Dan,watching,0,0,,,,,0

@@ -35,7 +35,7 @@ func TestPhoto_ScaledUprightWithoutMetadata(t *testing.T) {
 	}
 }
 
-func TestHostilePicturesAreRefused(t *testing.T) {
+func TestPicture_MaliciousIsRejected(t *testing.T) {
 	for content, want := range map[string]string{"GIF89a\xff\xff\xff\xff\x00\x00\x00": "65 million", "<svg><script/></svg>": "want PNG"} {
 		if _, _, err := scalePicture([]byte(content)); err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("scalePicture(%q) = %v, want an error with %q", content, err, want)

@@ -71,7 +71,7 @@ func (p *player) callBank(t *testing.T, event string, amount, wantBalance int) {
 	}
 }
 
-func TestSecretsGoOnlyWhereTheyAreNeeded(t *testing.T) {
+func TestSecrets_LeastPrivilege(t *testing.T) {
 	k := newKubelet(t)
 	for _, file := range []string{"ca.key", "sign.json", "admin.token", "backup.token"} {
 		if find[corev1.Secret](t, k.objects, "gamed").Data[file] != nil {

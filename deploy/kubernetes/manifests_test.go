@@ -69,7 +69,7 @@ func find[T any](t *testing.T, all objects, name string) *T {
 	return object
 }
 
-func TestSelectorsTakeTheNodesAndNoJob(t *testing.T) {
+func TestSelectors_MatchOnlyNodes(t *testing.T) {
 	all := readManifests(t)
 	set := find[appsv1.StatefulSet](t, all, "gamed")
 	backup := find[batchv1.CronJob](t, all, "gamed-backup").Spec.JobTemplate.Spec.Template

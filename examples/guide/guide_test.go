@@ -593,7 +593,7 @@ func (s *canvas) dot(c *game.RoomContext, in struct{ Size int }) (canvas, error)
 	return *s, nil
 }
 
-func TestCanvas_HasTheWrongSumOfTheDebuggingGuide(t *testing.T) {
+func TestCanvas_ReproducesDebuggingGuideBug(t *testing.T) {
 	w := gametest.New(t, game.Game{Name: "paint", Room: game.RoomOf(game.On("dot", (*canvas).dot, game.Anyone))})
 	w.Player("ann").OK("paint:cat", "dot", map[string]int{"size": 3})
 	want(t, w.Player("bob").OK("paint:cat", "dot", map[string]int{"size": -50}), `{"ink":-47}`)

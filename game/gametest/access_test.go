@@ -19,7 +19,7 @@ func doorGame(name string, guests ...string) game.Game {
 		game.On("knock", knock, game.Anyone), game.On("kick", knock, game.Anyone), game.On("give", give, game.Role("host")))})
 }
 
-func TestGuestsGetOnlyTheEventsThatAllowThem(t *testing.T) {
+func TestGuest_LimitedToAllowedEvents(t *testing.T) {
 	w := gametest.New(t, doorGame("closed"), doorGame("ajar", "join", "knock"), doorGame("open", "*"))
 	guest := w.Player("guest-1")
 	guest.SetRole("guest")

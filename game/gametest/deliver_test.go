@@ -92,7 +92,7 @@ func TestDelivery_ExecutesOnceOrBounces(t *testing.T) {
 	}
 }
 
-func TestDeliveriesThatWaitAreBounded(t *testing.T) {
+func TestDelivery_QueueIsBounded(t *testing.T) {
 	w := New(t, gifts())
 	ann := w.Player("ann")
 	w.Faults(func(d Delivery) Fate {

@@ -117,7 +117,7 @@ func TestSnapshot_OmittedStateIsLost(t *testing.T) {
 	}
 }
 
-func TestPayloadsAreSpoiltAfterTheHandler(t *testing.T) {
+func TestPayload_OverwrittenAfterHandler(t *testing.T) {
 	var kept game.Payload
 	ann := New(t, players(func(_ *probe, c *part.Context, m *part.Message) {
 		kept = game.Payload(m.Payload)
@@ -180,7 +180,7 @@ func TestPanic_RollsBackMembership(t *testing.T) {
 	}
 }
 
-func TestCallsEndByTheirDeadline(t *testing.T) {
+func TestCall_DeferredTimesOut(t *testing.T) {
 	var heard []string
 	g := players(nil)
 	g.PlayerParts = game.OutliveRoom
@@ -221,7 +221,7 @@ func TestCallsEndByTheirDeadline(t *testing.T) {
 	}
 }
 
-func TestTimersFireInOrder(t *testing.T) {
+func TestTimers_FireInOrder(t *testing.T) {
 	var heard []string
 	g := players(nil)
 	g.PlayerParts = game.OutliveRoom

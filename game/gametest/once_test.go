@@ -77,7 +77,7 @@ func TestVisit_RetryIsDeduplicated(t *testing.T) {
 	}
 }
 
-func TestLaterCallsDoNotPushOutAnAnswerThatWasLost(t *testing.T) {
+func TestRoom_LaterCallsDoNotEvictLostReply(t *testing.T) {
 	w := New(t, chat.Game())
 	ann := w.Player("ann")
 	ann.OK("chat:a", "join", nil)

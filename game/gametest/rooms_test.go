@@ -116,7 +116,7 @@ func TestSeatsSpectatorsAndInvitations(t *testing.T) {
 	}
 }
 
-func TestBoardsAndGroupsAreUndoneSavedAndDeleted(t *testing.T) {
+func TestBoardsAndGroups_RollBackPersistAndDelete(t *testing.T) {
 	w := New(t, dens)
 	ann := w.Player("ann")
 	ann.OK("den:a", "join", nil)
@@ -138,7 +138,7 @@ func TestBoardsAndGroupsAreUndoneSavedAndDeleted(t *testing.T) {
 	}
 }
 
-func TestPagesOfABoard(t *testing.T) {
+func TestBoard_Pagination(t *testing.T) {
 	type page struct {
 		Name    string
 		Rank, N int

@@ -130,7 +130,7 @@ func TestRoom_InactiveOnceClosed(t *testing.T) {
 }
 
 // A new version changes the type of the state by mistake, and the operator rolls it back.
-func TestTimersAndOutcomesWaitForAVersionThatCanReadTheState(t *testing.T) {
+func TestTimersAndOutcomes_WaitForCompatibleVersion(t *testing.T) {
 	rings := 0
 	outcomes := 0
 	good := game.RoomOf(

@@ -231,7 +231,7 @@ func TestTyped_PlayerPartPays(t *testing.T) {
 }
 
 // Mistakes in a game's declaration are reported when the server starts.
-func TestMistakesPanicAtTheStart(t *testing.T) {
+func TestDeclaration_MistakesPanicAtStartup(t *testing.T) {
 	nothing := func(*table, *game.RoomContext, game.None) (game.None, error) { return game.None{}, nil }
 	for want, make := range map[string]func(){
 		"two handlers for game.On a": func() { game.RoomOf(game.On("a", nothing), game.On("a", nothing)) },

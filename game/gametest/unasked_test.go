@@ -39,7 +39,7 @@ func notes(name string) game.Game {
 			}))}
 }
 
-func TestDeliversOfStrangersWaitForTheReceiver(t *testing.T) {
+func TestDelivery_FromOtherPlayersIsThrottled(t *testing.T) {
 	w := New(t, notes("a"), notes("b"))
 	ann := w.Player("ann")
 	for i := range 100 {
@@ -63,7 +63,7 @@ func TestDeliversOfStrangersWaitForTheReceiver(t *testing.T) {
 	}
 }
 
-func TestInvitationsLeaveRoomInTheHistoryOfAPlayerWhoIsAway(t *testing.T) {
+func TestInvitations_LimitedForDisconnectedPlayer(t *testing.T) {
 	w := New(t, notes("a"))
 	ann, eve := w.Player("ann"), w.Player("eve")
 	eve.OK("a:x", "join", nil)

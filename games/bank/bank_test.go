@@ -152,7 +152,7 @@ func TestTransfer_RepliesBeforeDelivery(t *testing.T) {
 	wantBalance(t, ann, 6)
 }
 
-func TestLostAnswersCreditOnce(t *testing.T) {
+func TestTransfer_CreditsOnceDespiteLostReplies(t *testing.T) {
 	for _, fate := range []gametest.Fate{gametest.LoseAnswer, gametest.Twice, gametest.Late} {
 		w := gametest.New(t, Game())
 		ann := w.Player("ann")
@@ -168,7 +168,7 @@ func TestLostAnswersCreditOnce(t *testing.T) {
 	}
 }
 
-func TestRoomIsKeptForARefund(t *testing.T) {
+func TestTransfer_ReservesCapacityForRefund(t *testing.T) {
 	w := gametest.New(t, Game())
 	ann := w.Player("ann")
 	bob := w.Player("bob")
@@ -200,7 +200,7 @@ func TestCredit(t *testing.T) {
 	wantBalance(t, ann, 6)
 }
 
-func TestClientsAndStrangersAreKeptOut(t *testing.T) {
+func TestBank_RejectsUnauthorizedCallers(t *testing.T) {
 	w := gametest.New(t, Game())
 	ann := w.Player("ann")
 	ann.OK(Topic, "deposit", amountOf(5))
@@ -247,7 +247,7 @@ func TestStoreDown(t *testing.T) {
 	wantBalance(t, ann, 6)
 }
 
-func TestWords(t *testing.T) {
+func TestTextCommands(t *testing.T) {
 	w := gametest.New(t, Game())
 	ann := w.Player("ann")
 	for line, want := range map[string]protocol.Code{"deposit x": protocol.CodeInvalid, "transfer bob": protocol.CodeInvalid,

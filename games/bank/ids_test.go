@@ -20,7 +20,7 @@ func TestAccount_StaysSmall(t *testing.T) {
 	}
 }
 
-func TestExactlyTheLastIDsAreRemembered(t *testing.T) {
+func TestUsedIDs_RetainsExactlyTheLatest(t *testing.T) {
 	var ids usedIDs
 	opOf := func(n int) operation { return operation{Kind: "deposit", Amount: int64(n), ID: fmt.Sprint(n)} }
 	for n := range 3 * maxRememberedOperations {

@@ -15,7 +15,7 @@ import (
 
 // Calls are lost, repeated or late, parts crash, and the database fails at times. At the end every account must hold what a simple model
 // computes, and no transfer may be open.
-func TestMoneyIsConserved(t *testing.T) {
+func TestMoney_IsConserved(t *testing.T) {
 	tier.SeedRapid(t)
 	rapid.Check(t, func(rt *rapid.T) {
 		w := gametest.New(t, Game())

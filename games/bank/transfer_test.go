@@ -32,7 +32,7 @@ func TestAccount_AtLimitPaysOnlyExistingPlayers(t *testing.T) {
 	}
 }
 
-func TestMoneyCannotLeaveAnIsland(t *testing.T) {
+func TestTransfer_CannotLeaveIsland(t *testing.T) {
 	w := gametest.New(t, Game())
 	w.SetCluster("east")
 	ann := w.Player("ann")

@@ -119,7 +119,7 @@ func TestTimer_PlaysForIdlePlayers(t *testing.T) {
 	}
 }
 
-func TestStakesComeBack(t *testing.T) {
+func TestStakes_AreRefunded(t *testing.T) {
 	w := gametest.New(t, Game())
 	ann := w.Player("ann")
 	bob := w.Player("bob")

@@ -31,7 +31,7 @@ func want(t *testing.T, got, want []string) {
 	}
 }
 
-func TestJoinTellsWhoIsThere(t *testing.T) {
+func TestJoin_ListsMembers(t *testing.T) {
 	w := gametest.New(t, Game())
 	ann := w.Player("ann")
 	bob := w.Player("bob")
@@ -54,7 +54,7 @@ func TestJoinTellsWhoIsThere(t *testing.T) {
 	want(t, events(bob.Pushes()), nil)
 }
 
-func TestSayReachesEveryMemberTheSenderToo(t *testing.T) {
+func TestSay_ReachesAllMembers(t *testing.T) {
 	w := gametest.New(t, Game())
 	ann := w.Player("ann")
 	bob := w.Player("bob")
@@ -76,7 +76,7 @@ func TestSayReachesEveryMemberTheSenderToo(t *testing.T) {
 	want(t, events(cat.Pushes()), nil)
 }
 
-func TestTextsAreJudged(t *testing.T) {
+func TestSay_ValidatesText(t *testing.T) {
 	w := gametest.New(t, Game())
 	ann := w.Player("ann")
 	ann.OK(lobby, "join", nil)
@@ -136,7 +136,7 @@ func TestPresenceByName(t *testing.T) {
 	want(t, w.Members(lobby), []string{"ann"})
 }
 
-func TestBigRoomsOnlyCount(t *testing.T) {
+func TestLargeRoom_PushesOnlyCount(t *testing.T) {
 	w := gametest.New(t, Game())
 	first := w.Player("first")
 	first.OK(lobby, "join", nil)
@@ -193,7 +193,7 @@ func TestLargeRoom_IsDeleted(t *testing.T) {
 	}
 }
 
-func TestWords(t *testing.T) {
+func TestTextCommands(t *testing.T) {
 	ann := gametest.New(t, Game()).Player("ann")
 	for _, line := range []string{"join chat:lobby", "say hi there", "who"} {
 		if code, p := ann.Type(line); code != protocol.CodeOK {

@@ -35,7 +35,7 @@ func says(p *gametest.Player, texts ...string) (answers []string) {
 
 const dropped = `{"offset":0,"dropped":true}`
 
-func TestLinesAboveTheBudgetAreDropped(t *testing.T) {
+func TestBudget_DropsExcessLines(t *testing.T) {
 	w, host, ann, bob := hosted(t, `{"lines":2,"bytes":10}`)
 	want(t, says(ann, "123456", "12345", "1234", "1"), []string{`{"offset":1}`, dropped, `{"offset":2}`, dropped})
 	w.Advance(999 * time.Millisecond)
@@ -78,7 +78,7 @@ func TestRules_SetOnlyByHost(t *testing.T) {
 	}
 }
 
-func TestSlowModeAndMuteOutliveAMembership(t *testing.T) {
+func TestSlowModeAndMute_SurviveRejoin(t *testing.T) {
 	w, host, ann, bob := hosted(t, `{"slow_seconds":5}`)
 	says(ann, "hi")
 	host.OK(lobby, "mute", muting{"bob", 60})
@@ -107,7 +107,7 @@ func TestWordFilter(t *testing.T) {
 	says(ann, "first class", "spa m")
 }
 
-func TestRulesAreForgottenADayAfterTheLastMember(t *testing.T) {
+func TestRules_ExpireAfterLastMemberLeaves(t *testing.T) {
 	w, _, ann, bob := hosted(t, `{"reactions":true}`)
 	room := game.Address{Topic: lobby}
 	ann.End()
@@ -124,7 +124,7 @@ func TestRulesAreForgottenADayAfterTheLastMember(t *testing.T) {
 	}
 }
 
-func TestReactionsAreSummed(t *testing.T) {
+func TestReactions_AreSummed(t *testing.T) {
 	w, host, ann, bob := hosted(t, `{}`)
 	ann.Refused(protocol.CodeForbidden, lobby, "react", reaction{0})
 	host.OK(lobby, "rules", gametest.JSON(`{"reactions":true}`))

@@ -31,7 +31,7 @@ func ticks(t *testing.T, p *gametest.Player) (all []Tick) {
 	return all
 }
 
-func TestTenPlayAndEachSeesOnlyTheOwnTeam(t *testing.T) {
+func TestMatch_PlayersSeeOnlyOwnTeam(t *testing.T) {
 	w := gametest.New(t, Game())
 	teamOf := map[string]string{}
 	topic := ""

@@ -11,7 +11,7 @@ import (
 	"gamed/protocol"
 )
 
-func TestAnswersWithTheSameBytes(t *testing.T) {
+func TestEcho_RepliesWithSameBytes(t *testing.T) {
 	ann := gametest.New(t, Game()).Player("ann")
 	payloads := map[string]game.Payload{
 		"map":  game.Payload(part.NewMap().Int("a", 1).Text("b", "<&>").Payload()),
@@ -32,14 +32,14 @@ func TestAnswersWithTheSameBytes(t *testing.T) {
 	}
 }
 
-func TestHasAllItsTopics(t *testing.T) {
+func TestEcho_AcceptsAnyValidTopic(t *testing.T) {
 	ann := gametest.New(t, Game()).Player("ann")
 	ann.OK("echo:"+strings.Repeat("a", 64), "x", nil)
 	ann.Refused(protocol.CodeNotFound, "echo:"+strings.Repeat("a", 65), "x", nil)
 	ann.Refused(protocol.CodeNotFound, "echo", "x", nil)
 }
 
-func TestAllocatesNothing(t *testing.T) {
+func TestEcho_DoesNotAllocate(t *testing.T) {
 	g := Game()
 	c := new(part.Context)
 	m := &part.Message{Event: "x", Payload: part.NewMap().Int("a", 1).Payload(), From: part.Address{Player: "ann", Topic: Topic}, Client: true}

@@ -10,7 +10,7 @@ import (
 	"gamed/protocol"
 )
 
-func TestRefusalsInTheirOrder(t *testing.T) {
+func TestAnswer_OrderOfRejections(t *testing.T) {
 	h := open(t, three, "ann", "bob")
 	h.Player("zoe").Refused(protocol.CodeForbidden, friday, "answer", nil)
 	h.refused(protocol.CodeForbidden, "zoe", 1, 99) // "not a member" is checked first
@@ -64,7 +64,7 @@ func TestAnswer_RejectedAfterClose(t *testing.T) {
 	}
 }
 
-func TestJoinTellsTheOpenQuestionAndTheAnswerGiven(t *testing.T) {
+func TestJoin_ReturnsOpenQuestionAndOwnAnswer(t *testing.T) {
 	h := open(t, three, "ann", "bob")
 	h.joinSees("ann", `{"phase":"lobby","players":2,"alive":true,"offset":0}`)
 	h.start()
@@ -80,7 +80,7 @@ func TestJoinTellsTheOpenQuestionAndTheAnswerGiven(t *testing.T) {
 	h.joinSees("ann", `{"phase":"result","players":2,"alive":false,"offset":2}`)
 }
 
-func TestLateJoinersOnlyWatch(t *testing.T) {
+func TestJoin_LatePlayersOnlyWatch(t *testing.T) {
 	h := open(t, three, "ann")
 	h.start()
 	h.join("late")
@@ -153,7 +153,7 @@ func TestAnswer_AheadOfNextShow(t *testing.T) {
 	h.answer("ann", 1, 1)
 }
 
-func TestWords(t *testing.T) {
+func TestTextCommands(t *testing.T) {
 	h := open(t, three, "ann")
 	ann := h.Player("ann")
 	if code, _ := ann.Type("join " + friday); code != protocol.CodeOK {
@@ -177,7 +177,7 @@ func TestWords(t *testing.T) {
 	}
 }
 
-func TestClientsAndStrangersAreKeptOut(t *testing.T) {
+func TestShow_RejectsUnauthorizedCallers(t *testing.T) {
 	h := open(t, three, "ann")
 	for _, event := range []string{"standing", "credit", part.StandingEvent} {
 		h.Player("ann").Refused(protocol.CodeNotFound, friday, event, nil)
@@ -197,7 +197,7 @@ func TestClientsAndStrangersAreKeptOut(t *testing.T) {
 }
 
 // A client may get the push of a question before its player part gets the standing.
-func TestAnswer_AheadOfNotice(t *testing.T) {
+func TestAnswer_AheadOfStanding(t *testing.T) {
 	h := open(t, three, "ann", "bob")
 	deaf := func(player string) bool { return player == "ann" }
 	h.LoseStandings(deaf)
@@ -270,7 +270,7 @@ func TestJoin_IsIdempotent(t *testing.T) {
 }
 
 // A member who reconnects gets the questions again. Each reports how long it is still open now, 0 when it is closed.
-func TestReplayedQuestionsCloseWhenTheyDo(t *testing.T) {
+func TestQuestion_ReplayedWithRemainingTime(t *testing.T) {
 	h := open(t, three, "ann", "bob")
 	h.Player("bob").Drop()
 	h.start()

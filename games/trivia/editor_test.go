@@ -42,7 +42,7 @@ func TestEditor_OnlyUpcomingQuestions(t *testing.T) {
 	}
 }
 
-func TestUploadsHaveAnOwnerAndAQuota(t *testing.T) {
+func TestUpload_HasOwnerAndQuota(t *testing.T) {
 	for _, topic := range []string{friday, "trivia:large..2"} {
 		picture := func(n int) Chunk {
 			return Chunk{File: fmt.Sprintf("%032x", n), Count: 16, Data: "AAAA", IsPicture: true}

@@ -17,7 +17,7 @@ import (
 
 // Random players answer, guess, repeat, leave, come late and crash, and calls between parts get lost. The results must match a model that
 // knows only the accepted answers.
-func TestCountsAreExact(t *testing.T) {
+func TestCounts_AreExact(t *testing.T) {
 	tier.SeedRapid(t)
 	rapid.Check(t, func(rt *rapid.T) {
 		show := Show{Prize: rapid.Int64Range(0, 1000).Draw(rt, "prize"), Pause: float64(rapid.IntRange(0, 3).Draw(rt, "pause"))}

@@ -395,7 +395,7 @@ func TestShow_ContinuesWithoutOneIsland(t *testing.T) {
 	}
 }
 
-func TestWinnersOfALostIslandArePaidOnce(t *testing.T) {
+func TestPayout_LostIslandIsPaidOnce(t *testing.T) {
 	a := newArchipelago(t, 1, 3)
 	fans := a.begin(Rules{NeedsApproval: true})
 	answerAll(1, 1, fans...)
@@ -480,7 +480,7 @@ func TestShow_EndsWithHub(t *testing.T) {
 }
 
 // Players tell by their cluster's name whether they were counted, so two clusters of one name must never both follow the show.
-func TestIslandsOfOneName(t *testing.T) {
+func TestIsland_DuplicateName(t *testing.T) {
 	a := newArchipelago(t, 1, 3)
 	fans := a.begin(Rules{})
 	twin := a.addIsland("a")
@@ -582,7 +582,7 @@ func TestCount_IncludesAbsentPlayerOnce(t *testing.T) {
 	}
 }
 
-func TestAnswersOutliveALongPause(t *testing.T) {
+func TestAnswer_SurvivesLongPause(t *testing.T) {
 	a := newArchipelago(t, 1, 1)
 	fans := a.begin(Rules{})[0]
 	island := a.islands[0]
@@ -713,7 +713,7 @@ func TestLead_DoesNoPerPlayerWork(t *testing.T) {
 	}
 }
 
-func TestLettersReachTheLeadOnce(t *testing.T) {
+func TestLead_ReceivesMessagesOnce(t *testing.T) {
 	const posted game.Event[string] = "post"
 	type notes struct{ All []string }
 	wall := game.Branched(game.Game{Name: "wall",
@@ -827,7 +827,7 @@ func TestIsland_PushToOnePlayer(t *testing.T) {
 }
 
 // A bridge is trusted, but may be broken. Nothing that it sends makes a room panic.
-func TestGarbageOfABridge(t *testing.T) {
+func TestBridge_CorruptMessagesCauseNoPanic(t *testing.T) {
 	a := newArchipelago(t, 1, 1)
 	answerAll(1, 1, a.begin(Rules{Kind: Points})...)
 	island := a.islands[0]

@@ -60,7 +60,7 @@ func TestLobby_ListsNewestNames(t *testing.T) {
 	h.me("p109", `"nick":""`)
 }
 
-func TestNamesakesGetTags(t *testing.T) {
+func TestNickname_DuplicatesGetTags(t *testing.T) {
 	h := open(t, with(hallRules))
 	namesakes := []string{"Ann", "ann.", "\u0410nn", "A\u200bnn", "Ａｎｎ", "Ann " + playerTag("p0")}
 	for i, nick := range namesakes {
@@ -78,7 +78,7 @@ func TestNamesakesGetTags(t *testing.T) {
 	h.me("p0", `"nick":"Ann"`, playerTag("p0"))
 }
 
-func TestInvisibleNamesAreRefused(t *testing.T) {
+func TestNickname_InvisibleIsRejected(t *testing.T) {
 	h := open(t, three, "ann")
 	for _, nick := range []string{"\u3164", "\u2800\u2800", "\u115f\u1160", "\uffa0\u200d", "\U0001d159", "a" + strings.Repeat("\u0301", 9)} {
 		h.Player("ann").Refused(protocol.CodeInvalid, friday, "nick", nickname{nick})

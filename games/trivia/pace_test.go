@@ -22,7 +22,7 @@ func (h hall) isInPhaseAfter(d time.Duration, phase string) {
 	h.status(`"phase":"` + phase + `"`)
 }
 
-func TestChoicesAndClockWaitForTheReadingTime(t *testing.T) {
+func TestReadingTime_DelaysChoicesAndClock(t *testing.T) {
 	h := open(t, paced(Pace{Reading: 3}), "ann")
 	h.start()
 	h.has(h.last("ann", "stage"), `"phase":"reading"`, `"text":"one?","choices":["","",""]`, `"reading_ms":3000`)
@@ -46,7 +46,7 @@ func TestChoicesAndClockWaitForTheReadingTime(t *testing.T) {
 	h.isInPhaseAfter(6*time.Second, "question")
 }
 
-func TestClosingDuringTheReadingPutsNobodyOut(t *testing.T) {
+func TestReadingTime_CloseEliminatesNobody(t *testing.T) {
 	show := paced(Pace{Reading: 3})
 	show.Kind = Elimination
 	h := open(t, show, "ann")
@@ -131,7 +131,7 @@ func TestShow_EarlyEndHasWinners(t *testing.T) {
 	h.holds("bob", 50)
 }
 
-func TestShufflingKeepsTheRightChoices(t *testing.T) {
+func TestShuffle_PreservesCorrectAnswers(t *testing.T) {
 	show := paced(Pace{Shuffles: true, ShufflesChoices: true})
 	show.Questions = nil
 	for i := range 10 {

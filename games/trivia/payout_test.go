@@ -92,7 +92,7 @@ func TestPayout_FirstTwentyNames(t *testing.T) {
 	}
 }
 
-func TestWinnersAreToldWhenAllAreCredited(t *testing.T) {
+func TestWinners_AnnouncedWhenAllCredited(t *testing.T) {
 	h := toWinners(t, 100, "ann", "bob")
 	lost := true
 	h.Faults(func(d gametest.Delivery) gametest.Fate {
@@ -117,7 +117,7 @@ func TestWinnersAreToldWhenAllAreCredited(t *testing.T) {
 	}
 }
 
-func TestWinnersAreToldAfterAMinuteAtTheLatest(t *testing.T) {
+func TestWinners_AnnouncedAfterPayoutTimeout(t *testing.T) {
 	h := toWinners(t, 100, "ann", "bob")
 	h.Faults(func(d gametest.Delivery) gametest.Fate {
 		if d.Event == "credit" && d.To.Player == "bob" {
@@ -139,7 +139,7 @@ func TestWinnersAreToldAfterAMinuteAtTheLatest(t *testing.T) {
 	h.holds("bob", 50)
 }
 
-func TestPrizesAreCreditedOnce(t *testing.T) {
+func TestPayout_CreditsOnce(t *testing.T) {
 	for _, fate := range []gametest.Fate{gametest.LoseAnswer, gametest.Twice, gametest.Late} {
 		h := toWinners(t, 100, "ann", "bob")
 		h.Faults(func(gametest.Delivery) gametest.Fate { return fate })
@@ -223,7 +223,7 @@ func TestPayout_NotBlockedByFullAccount(t *testing.T) {
 	h.holds("bob", bank.Max)
 }
 
-func TestPrizesOfTwoShowsAddUp(t *testing.T) {
+func TestPayout_TwoShowsAddUp(t *testing.T) {
 	h := toWinners(t, 100, "ann")
 	h.pause()
 	h.Advance(payoutPollMin)
@@ -250,7 +250,7 @@ func TestPayout_DuringStoreOutage(t *testing.T) {
 	}
 }
 
-func TestWinnersThatMissTheirShareGetItLater(t *testing.T) {
+func TestPayout_RecoversFromLostStanding(t *testing.T) {
 	h := toWinners(t, 100, "ann", "bob", "cat")
 	notices := 0
 	h.LoseStandings(func(player string) bool {
@@ -278,7 +278,7 @@ func TestWinnersThatMissTheirShareGetItLater(t *testing.T) {
 
 // A node dies while the winners are counted. One of its players gets the standing after the round has closed. The next attempt must
 // count that player.
-func TestWinnersOfADeadNodeAreCountedInTheNextAttempt(t *testing.T) {
+func TestWinners_RecountedAfterNodeFailure(t *testing.T) {
 	h := toWinners(t, 100, "ann", "bob", "cat")
 	lost := true
 	attempts := 0

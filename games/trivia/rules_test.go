@@ -147,7 +147,7 @@ func TestExport_ManyPages(t *testing.T) {
 	}
 }
 
-func TestLivesPollsAndSeveralRightChoices(t *testing.T) {
+func TestRules_LivesPollsAndMultipleCorrectAnswers(t *testing.T) {
 	show := with(Rules{Lives: 1, HasExport: true})
 	show.Questions = append([]Question{
 		{Text: "like it?", Choices: []string{"a", "b"}, IsPoll: true, Seconds: 10},
@@ -288,8 +288,8 @@ func TestVideoDelay_DisablesSpeedPoints(t *testing.T) {
 	h.me("slow", `"points":1000`)
 }
 
-// FAULTS row 35. The show waits once for players who cannot be reached. It does not eliminate them, and never pays more than the prize.
-func TestPlayersWhoCannotBeCounted(t *testing.T) {
+// The show waits once for players who cannot be reached. It does not eliminate them, and never pays more than the prize.
+func TestShow_ToleratesUnreachablePlayers(t *testing.T) {
 	h := open(t, three, "ann", "bob", "gone")
 	h.Silence("gone")
 	h.start()
@@ -342,7 +342,7 @@ func TestPayout_UnreachableWinnerPaidAfterNextShow(t *testing.T) {
 	h.holds("ann", 50)
 }
 
-func TestExport_SaysThatItIsIncomplete(t *testing.T) {
+func TestExport_ReportsIncomplete(t *testing.T) {
 	h := open(t, Show{Questions: three.Questions[:1], Prize: 100, Rules: Rules{NeedsApproval: true, HasExport: true}}, "ann", "gone")
 	h.start()
 	h.answer("ann", 1, 1)

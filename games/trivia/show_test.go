@@ -111,7 +111,7 @@ func TestHost_PlaysOnlyAfterJoin(t *testing.T) {
 	h.answer("host", 1, 1)
 }
 
-func TestOpenAndStartInTheirPlace(t *testing.T) {
+func TestOpenAndStart_RejectedInWrongPhase(t *testing.T) {
 	h := hall{World: gametest.New(t, Game()), t: t}
 	h.host = h.Player("host")
 	h.host.Refused(protocol.CodeConflict, friday, "start", nil) // nothing was opened

@@ -178,7 +178,7 @@ func do(t *testing.T, method, url string, header ...string) (int, string) {
 	return res.StatusCode, string(b)
 }
 
-func TestResourcesAreAsDocumented(t *testing.T) {
+func TestAPI_Responses(t *testing.T) {
 	f := &fake{ready: true}
 	url := start(t, f, nil)
 	for _, tc := range []struct {
@@ -233,7 +233,7 @@ func TestResourcesAreAsDocumented(t *testing.T) {
 	}
 }
 
-func TestReadyzTellsWhyNot(t *testing.T) {
+func TestReadyz_ReportsReasons(t *testing.T) {
 	url := start(t, &fake{degraded: []string{"store is down"}}, nil)
 	if status, body := do(t, "GET", url+"/readyz"); status != 503 || !strings.Contains(body, "waiting for 3 nodes") {
 		t.Errorf("GET /readyz = %d %s, want 503 with the reason", status, body)
@@ -244,14 +244,14 @@ func TestReadyzTellsWhyNot(t *testing.T) {
 	}
 }
 
-func TestStoreDownKeepsReady(t *testing.T) {
+func TestReadyz_ReadyDuringStoreOutage(t *testing.T) {
 	url := start(t, &fake{ready: true, degraded: []string{"store is down"}}, nil)
 	if status, body := do(t, "GET", url+"/readyz"); status != 200 || !strings.Contains(body, `"degraded":["store is down"]`) {
 		t.Errorf("GET /readyz = %d %s, want 200 with the store listed as degraded", status, body)
 	}
 }
 
-func TestMetricsCountEveryOutcome(t *testing.T) {
+func TestMetrics_CountEveryOutcome(t *testing.T) {
 	url := start(t, &fake{}, nil)
 	do(t, "GET", url+"/api/v1/players/bob")
 	do(t, "GET", url+"/", "Host", "evil.example")
@@ -267,7 +267,7 @@ func TestMetricsCountEveryOutcome(t *testing.T) {
 }
 
 // A page of another site must neither read nor change anything through the visitor's browser.
-func TestOtherPagesAreRefused(t *testing.T) {
+func TestAPI_RejectsCrossSiteRequests(t *testing.T) {
 	f := &fake{}
 	url := start(t, f, nil)
 	for _, tc := range []struct {
@@ -297,7 +297,7 @@ func TestOtherPagesAreRefused(t *testing.T) {
 	}
 }
 
-func TestTokenOnLoopbackIsForChanges(t *testing.T) {
+func TestLoopback_RequiresTokenForChanges(t *testing.T) {
 	url := start(t, &fake{ready: true}, func(o *Options) { o.Who = crew })
 	for _, tc := range []struct {
 		method, path, token string
@@ -320,7 +320,7 @@ type beyond struct{ net.Listener }
 
 func (beyond) Addr() net.Addr { return &net.TCPAddr{IP: net.IPv4(10, 0, 0, 1), Port: 7303} }
 
-func TestBeyondLoopbackNeedsATokenForReadsToo(t *testing.T) {
+func TestNonLoopback_RequiresTokenForReads(t *testing.T) {
 	ln, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
 		t.Fatal(err)
@@ -343,7 +343,7 @@ func TestBeyondLoopbackNeedsATokenForReadsToo(t *testing.T) {
 	}
 }
 
-func TestRefusesToBindBeyondLoopbackWithoutToken(t *testing.T) {
+func TestNew_RejectsNonLoopbackWithoutToken(t *testing.T) {
 	reg := prometheus.NewRegistry()
 	opt := Options{Addr: "0.0.0.0:0", Source: &fake{}, Gatherer: reg, Registerer: reg, Log: slog.New(slog.DiscardHandler)}
 	if s, err := New(opt); err == nil {
@@ -407,7 +407,7 @@ func events(t *testing.T, url string, n int, header ...string) []Event {
 	return out
 }
 
-func TestEventStreamGivesOldAndNewOnceEach(t *testing.T) {
+func TestEventStream_DeliversEachEventOnce(t *testing.T) {
 	f := &fake{}
 	url := start(t, f, nil)
 	f.add("one")
@@ -423,14 +423,14 @@ func TestEventStreamGivesOldAndNewOnceEach(t *testing.T) {
 	}
 }
 
-func TestStatsStreamRepeats(t *testing.T) {
+func TestStatsStream_Repeats(t *testing.T) {
 	url := start(t, &fake{}, nil)
 	if got := events(t, url+"/api/v1/stats/stream", 3); len(got) != 3 || got[2].Node != "a" {
 		t.Errorf("stats = %+v, want 3 samples from node a", got)
 	}
 }
 
-func TestStreamsAreBoundedAndGivenBack(t *testing.T) {
+func TestStreams_BoundedAndReleased(t *testing.T) {
 	url := start(t, &fake{}, nil)
 	var bodies []io.Closer
 	for range maxStreams {
@@ -467,7 +467,7 @@ func await(t *testing.T, what string, cond func() bool) {
 }
 
 // Run must not wait for event streams, because they never end by themselves.
-func TestRunEndsOpenStreams(t *testing.T) {
+func TestRun_ClosesOpenStreams(t *testing.T) {
 	url, stop := startStop(t, &fake{}, nil)
 	res, err := client.Get(url + "/api/v1/events/stream")
 	if err != nil {
@@ -480,7 +480,7 @@ func TestRunEndsOpenStreams(t *testing.T) {
 	}
 }
 
-func TestChangesAreAudited(t *testing.T) {
+func TestAuditLog_RecordsChanges(t *testing.T) {
 	var mu sync.Mutex
 	var log bytes.Buffer
 	url := start(t, &fake{}, func(o *Options) { o.Log = slog.New(slog.NewTextHandler(&locked{&mu, &log}, nil)) })

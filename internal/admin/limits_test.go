@@ -12,9 +12,9 @@ import (
 	"testing"
 )
 
-// TestIdleCrowd: many connections send nothing, or only requests that need no token. They use only a limited number of file descriptors.
-// Meanwhile health checks succeed, and an authenticated stream stays open.
-func TestIdleCrowd(t *testing.T) {
+// TestIdleConnections_AreBounded: many connections send nothing, or only requests that need no token. They use only a limited number of
+// file descriptors. Meanwhile health checks succeed, and an authenticated stream stays open.
+func TestIdleConnections_AreBounded(t *testing.T) {
 	ln, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
 		t.Fatal(err)
@@ -106,7 +106,7 @@ func TestRebinding(t *testing.T) {
 }
 
 // Streams are closed when their token is revoked.
-func TestWithdrawnToken(t *testing.T) {
+func TestStreams_CloseOnTokenRevocation(t *testing.T) {
 	t.Run("loopback", func(t *testing.T) { withdrawToken(t, func(l net.Listener) net.Listener { return l }) })
 	t.Run("beyond", func(t *testing.T) { withdrawToken(t, func(l net.Listener) net.Listener { return beyond{l} }) })
 }
@@ -180,7 +180,7 @@ func (s *stalled) Members(ctx context.Context) []Member {
 }
 
 // The command line may contain the password of the database.
-func TestCommandLineIsNotShown(t *testing.T) {
+func TestPprof_HidesCommandLine(t *testing.T) {
 	if status, body := do(t, "GET", start(t, &fake{}, nil)+"/debug/pprof/cmdline"); status != 404 {
 		t.Errorf("GET /debug/pprof/cmdline = %d %s, want 404", status, body)
 	}

@@ -11,7 +11,7 @@ func verdictOf(members ...Member) Verdict {
 	return NewVerdict(Readiness{Ready: true}, members, table, nil)
 }
 
-func TestMemoryMustHoldAFailover(t *testing.T) {
+func TestFailover_RequiresMemoryHeadroom(t *testing.T) {
 	for _, tc := range []struct {
 		usedMiB  []uint64 // per node, out of 1000 MiB
 		findings int
@@ -66,7 +66,7 @@ func TestIgnore_AppliesOnlyToWarnings(t *testing.T) {
 }
 
 // Anyone who can send gossip can forge nodes. They never get a link, so the table never lists them.
-func TestInventedNodesDoNotChangeTheVerdict(t *testing.T) {
+func TestVerdict_IgnoresForgedNodes(t *testing.T) {
 	v := verdictOf(Member{Node: "a", State: "alive", Role: "leader"}, Member{Node: "x", State: "suspect"}, Member{Node: "y", State: "suspect"})
 	if v.Level != Well || len(v.Notes) != 1 || !strings.HasPrefix(v.Survives, "1 node:") {
 		t.Errorf("verdict = %+v, want a healthy cluster of 1 node, with 1 note", v)

@@ -51,7 +51,7 @@ func readOpenAPI(t *testing.T) (doc openAPI) {
 	return doc
 }
 
-func TestOpenAPIHasAllRoutes(t *testing.T) {
+func TestOpenAPI_CoversAllRoutes(t *testing.T) {
 	source, err := os.ReadFile("api.go") // a ServeMux does not list its patterns
 	if err != nil {
 		t.Fatal(err)
@@ -79,7 +79,7 @@ func TestOpenAPIHasAllRoutes(t *testing.T) {
 }
 
 // Each operation has a method of Client, which sends the described request and returns the described type.
-func TestClientFollowsOpenAPI(t *testing.T) {
+func TestClient_FollowsOpenAPI(t *testing.T) {
 	doc := readOpenAPI(t)
 	requests := make(chan *http.Request, 1)
 	server := httptest.NewServer(http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) { requests <- r }))

@@ -9,7 +9,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 )
 
-func TestValidationNamesFieldValueAndLimit(t *testing.T) {
+func TestOptions_ErrorNamesFieldValueAndLimit(t *testing.T) {
 	reg := prometheus.NewRegistry()
 	good := Options{Addr: "127.0.0.1:0", Source: struct{ Source }{}, Gatherer: reg, Registerer: reg, Log: slog.New(slog.DiscardHandler)}
 	if err := good.validate(); err != nil {

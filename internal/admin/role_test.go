@@ -132,7 +132,7 @@ func (f *fake) PlayerState(context.Context, string) (map[string]json.RawMessage,
 }
 
 // A viewer needs no token on loopback. Player data requires one even there, and the audit log records each access.
-func TestPlayersDataNeedsARole(t *testing.T) {
+func TestPlayerData_RequiresRole(t *testing.T) {
 	ln, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
 		t.Fatal(err)

@@ -42,7 +42,7 @@ func TestSupervisionAndDeadLetters(t *testing.T) {
 }
 
 // The verdict of any node includes the problems that only another node can see.
-func TestVerdictCoversOtherNodes(t *testing.T) {
+func TestVerdict_CoversOtherNodes(t *testing.T) {
 	theirs := NodeFindings([]string{"a worker is blocked"}, []string{"the disk is full"},
 		[]Limit{{Name: "connections", Limit: 10, Used: 9}, {Name: "connections_per_address", Limit: 5, Refusing: "raise it"},
 			{Name: "idle", Limit: 5, Used: -1}})
@@ -54,7 +54,7 @@ func TestVerdictCoversOtherNodes(t *testing.T) {
 }
 
 // A large room is listed without a warning. A room whose tally is stuck causes one.
-func TestVerdictNamesRooms(t *testing.T) {
+func TestVerdict_ListsRooms(t *testing.T) {
 	table := Table{Partitions: []Partition{{Owner: "a", Copies: []string{"b"}}}}
 	members := []Member{{Node: "a", State: "alive", Rooms: []Room{{Topic: "chat:x", Members: 40000}}},
 		{Node: "b", State: "alive", Rooms: []Room{{Topic: "trivia:x", Members: 3, WaitingSeconds: stuckSeconds - 1, WaitsFor: "node a"}}}}
@@ -81,7 +81,7 @@ func TestVerdict_ShowsEvidenceForSlowNode(t *testing.T) {
 }
 
 // An unhealthy node causes only a warning, whichever node is queried, because the other nodes take over its work.
-func TestVerdictNamesAnAilingNode(t *testing.T) {
+func TestVerdict_NamesUnhealthyNode(t *testing.T) {
 	table := Table{Partitions: []Partition{{Owner: "a", Copies: []string{"b"}}}}
 	members := []Member{{Node: "a", State: "alive"}, {Node: "b", State: "alive"},
 		{Node: "c", State: "alive", IsAiling: true, IsAsked: true, Findings: []Finding{{Level: Critical, Text: "its log is not saved"}}}}
@@ -91,7 +91,7 @@ func TestVerdictNamesAnAilingNode(t *testing.T) {
 	}
 }
 
-func TestVerdict_IgnoresForeignNode(t *testing.T) {
+func TestVerdict_ClientLimitsAreInformational(t *testing.T) {
 	members := []Member{{Node: "a", State: "alive"}}
 	table := Table{Partitions: []Partition{{Owner: "a"}}}
 	limits := []Limit{{Name: "web_origins", Refusing: "name it"}, {Name: "guests_per_address_per_second", Limit: 10, Refusing: "raise it"},

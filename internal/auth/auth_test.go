@@ -69,7 +69,7 @@ func withoutTimes(c Claims) Claims {
 	return c
 }
 
-func TestTokensOfBothAlgorithms(t *testing.T) {
+func TestToken_BothAlgorithms(t *testing.T) {
 	for _, alg := range []string{HS256, EdDSA} {
 		k := mustKey(t, alg, "one")
 		other := mustKey(t, EdDSA, "two")
@@ -94,7 +94,7 @@ func TestTokensOfBothAlgorithms(t *testing.T) {
 }
 
 // Each case differs from a valid token in the way that its name describes.
-func TestTokensThatAreRefused(t *testing.T) {
+func TestToken_RejectsInvalid(t *testing.T) {
 	hs := mustKey(t, HS256, "hs")
 	ed := mustKey(t, EdDSA, "ed")
 	priv := ed.signer
@@ -192,7 +192,7 @@ func TestToken_RejectsTampering(t *testing.T) {
 	}
 }
 
-func TestKeysAreRotatedWhileTokensAreChecked(t *testing.T) {
+func TestKeyring_Rotation(t *testing.T) {
 	file := filepath.Join(t.TempDir(), "keys.json")
 	old := mustKey(t, HS256, "old")
 	fresh := mustKey(t, EdDSA, "new")
@@ -281,7 +281,7 @@ func TestKeyFiles(t *testing.T) {
 }
 
 // An identity provider publishes the keys for many programs in one file. Keys that are not for gamed must not keep a node from starting.
-func TestForeignKeysAreLeftOut(t *testing.T) {
+func TestKeyring_IgnoresForeignKeys(t *testing.T) {
 	ours := mustKey(t, EdDSA, "ours")
 	text, err := json.Marshal(ours.Public().toJWK())
 	if err != nil {
@@ -320,7 +320,7 @@ func TestForeignKeysAreLeftOut(t *testing.T) {
 	}
 }
 
-func TestMintRefuses(t *testing.T) {
+func TestMint_RejectsInvalidClaims(t *testing.T) {
 	k := mustKey(t, HS256, "k")
 	for _, tc := range []struct {
 		c    Claims

@@ -75,7 +75,7 @@ func shake(server, client *tls.Config, name string) error {
 	return err
 }
 
-func TestNodesKnowEachOtherByTheirCA(t *testing.T) {
+func TestCA_MutualAuthentication(t *testing.T) {
 	dir, ca, pool := office(t)
 	a := node(t, dir, ca, "gamed-1")
 	b := node(t, dir, ca, "Node_2.x")
@@ -121,7 +121,7 @@ func TestNodesKnowEachOtherByTheirCA(t *testing.T) {
 	}
 }
 
-func TestNamesThatNoCertificateCanHave(t *testing.T) {
+func TestCA_RejectsInvalidNamesAndFiles(t *testing.T) {
 	dir, ca, _ := office(t)
 	for _, name := range []string{"10.0.0.1", "::1"} {
 		if _, err := ca.IssueNode(name, time.Hour); err == nil || !strings.Contains(err.Error(), "gamed-1") {
@@ -184,7 +184,7 @@ func TestCertificate_InvalidIsIgnored(t *testing.T) {
 
 // A CA rotation has three steps: trust both CAs, replace the node's certificate, and drop the old CA. A file
 // that would lock the node out is rejected.
-func TestRootsAreReplaced(t *testing.T) {
+func TestRoots_Rotation(t *testing.T) {
 	dir, ca, _ := office(t)
 	newDir, newCA, _ := office(t)
 	a := node(t, dir, ca, "a")

@@ -77,7 +77,7 @@ func TestGuest_RenewsToken(t *testing.T) {
 	}
 }
 
-func TestScopeOfAToken(t *testing.T) {
+func TestToken_Scope(t *testing.T) {
 	key := mustKey(t, HS256, "k")
 	scoped := Claims{Player: "ann", Role: "host", Topics: "trivia:a chat:*", MaxPrize: new(int64(0))}
 	got, _, err := ring(key).Check(mustMint(t, key, "show", scoped, time.Hour))

@@ -46,7 +46,7 @@ func follow(t *testing.T, own *Key, keys ...jose.JSONWebKey) *Keyring {
 	return r
 }
 
-func TestTokensOfALoginService(t *testing.T) {
+func TestLoginService_Tokens(t *testing.T) {
 	rs, _ := rsa.GenerateKey(rand.Reader, 2048)
 	weak, _ := rsa.GenerateKey(rand.Reader, 1024)
 	es, _ := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)

@@ -29,7 +29,7 @@ func TestFormats_AreStable(t *testing.T) {
 	}
 }
 
-func TestPlaces(t *testing.T) {
+func TestParseTopic(t *testing.T) {
 	for topic, want := range map[string]Location{
 		"quiz:friday..8": {"quiz:friday..8", 8, -1}, "quiz:a..b..64.63": {"quiz:a..b..64", 64, 63},
 		"quiz:friday": {}, "quiz:..8": {}, "quiz:a..0": {}, "quiz:a..08": {}, "quiz:a..65": {}, "quiz:a..8.8": {}, "quiz:a..8.01": {},

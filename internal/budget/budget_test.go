@@ -59,7 +59,7 @@ func TestBudget_AdmitsSoleSmallAddress(t *testing.T) {
 	}
 }
 
-func TestOwnersActForANodeWithTheirCopies(t *testing.T) {
+func TestBudget_ShedsForPeerUnderPressure(t *testing.T) {
 	owner := New(0)
 	small := New(200 * mib)
 	inRooms := new(Census)
@@ -84,7 +84,7 @@ func TestOwnersActForANodeWithTheirCopies(t *testing.T) {
 	}
 }
 
-func TestLargeChangesStopBeforeTheNextMeasurement(t *testing.T) {
+func TestBudget_LimitsGrowthBetweenMeasurements(t *testing.T) {
 	b := New(100 * mib)
 	b.SetUsed(40 * mib)
 	grown := 0

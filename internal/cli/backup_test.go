@@ -241,7 +241,7 @@ func TestRestore_IncompleteBlocksStart(t *testing.T) {
 	}
 }
 
-func TestDamageThatABackupMeetsIsReported(t *testing.T) {
+func TestBackup_ReportsCorruption(t *testing.T) {
 	t.Parallel()
 	db := storetest.StartPostgres(t)
 	url := db.URL(t)
@@ -252,7 +252,7 @@ func TestDamageThatABackupMeetsIsReported(t *testing.T) {
 	testkit.Await(t, "gamed check to report the corrupt record", func() bool { return n.says("player/ann") })
 }
 
-func TestSupportLooksAndErases(t *testing.T) {
+func TestSupportCommands_InspectAndErase(t *testing.T) {
 	nodes := runCluster(t, 2, t.TempDir(), "")
 	for _, name := range []string{"ann", "bob"} {
 		nodes[0].login(t, name).bank("deposit", "", 4711)
@@ -283,7 +283,7 @@ func TestSupportLooksAndErases(t *testing.T) {
 	}
 }
 
-func TestOperatorsFollowAPartitionThatMoves(t *testing.T) {
+func TestState_FollowsFailover(t *testing.T) {
 	nodes := runCluster(t, 3, t.TempDir(), "")
 	for i := range traders {
 		nodes[0].login(t, trader(i)).bank("deposit", "", 4711)

@@ -9,8 +9,8 @@ import (
 	"testing"
 )
 
-// TestPlayersCommandsSpeakTLS: the commands for players work with a node that requires a token and TLS.
-func TestPlayersCommandsSpeakTLS(t *testing.T) {
+// TestPlay_UsesTLSAndToken: the commands for players work with a node that requires a token and TLS.
+func TestPlay_UsesTLSAndToken(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()
 	ok(t, "certs", "ca", dir)

@@ -30,7 +30,7 @@ func refused(t *testing.T, args ...string) string {
 	return tm.err.String()
 }
 
-func TestTokensAndTheirKeys(t *testing.T) {
+func TestToken_MintsAndRotatesKeys(t *testing.T) {
 	dir := t.TempDir()
 	sign := filepath.Join(dir, "sign.json")
 	check := filepath.Join(dir, "check.json")
@@ -171,7 +171,7 @@ func TestCertsCommands(t *testing.T) {
 	}
 }
 
-func TestTokenInAFileOfTheNode(t *testing.T) {
+func TestFirstPlainToken(t *testing.T) {
 	for text, want := range map[string]string{
 		"abc":                 "abc",
 		"admin ada abc":       "abc",

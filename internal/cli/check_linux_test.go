@@ -18,7 +18,7 @@ import (
 	"gamed/internal/testkit/tier"
 )
 
-func TestCheckNamesSettingsThatDiffer(t *testing.T) {
+func TestCheck_ReportsSettingsMismatch(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()
 	sign := filepath.Join(dir, "sign.json")

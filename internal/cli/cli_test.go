@@ -125,7 +125,7 @@ func TestUsageErrors(t *testing.T) {
 	}
 }
 
-func TestCannotConnect(t *testing.T) {
+func TestCommands_ReportUnreachableNode(t *testing.T) {
 	const addr = "127.0.0.1:1"
 	for _, args := range []string{"members", "table", "locate player/ann", "players", "player ann", "events", "events --watch", "top", "check",
 		"health", "drain a", "kick ann", "close chat:x"} {
@@ -136,7 +136,7 @@ func TestCannotConnect(t *testing.T) {
 	}
 }
 
-func TestHelpTeaches(t *testing.T) {
+func TestHelp_MatchesGolden(t *testing.T) {
 	tm := newTerminal()
 	if code := tm.run("--help"); code != exitOK {
 		t.Fatalf("--help: exit code %d, want 0: %s", code, tm.err.String())
@@ -166,7 +166,7 @@ func TestHelpTeaches(t *testing.T) {
 }
 
 // The names of commands and flags are a contract: scripts depend on them.
-func TestCommandsAndFlagsExist(t *testing.T) {
+func TestCommands_NamesAndFlagsAreStable(t *testing.T) {
 	tm := newTerminal()
 	root := NewRoot(&tm.Env)
 	for _, name := range strings.Fields("serve play members table locate players player events top check drain config health version " +
@@ -188,7 +188,7 @@ func TestCommandsAndFlagsExist(t *testing.T) {
 	}
 }
 
-func TestConfigShowsOrigins(t *testing.T) {
+func TestConfig_ShowsOrigins(t *testing.T) {
 	file := filepath.Join(t.TempDir(), "gamed.yaml")
 	if err := os.WriteFile(file, []byte("heartbeat: 3s\n"), 0o600); err != nil {
 		t.Fatal(err)
@@ -343,7 +343,7 @@ func adminPort(t *testing.T, s admin.Source) string {
 	return srv.Addr().String()
 }
 
-func TestLookAtACluster(t *testing.T) {
+func TestCommands_InspectCluster(t *testing.T) {
 	addr := adminPort(t, &source{ready: true, left: 3})
 	for _, tc := range []struct {
 		args string
@@ -415,7 +415,7 @@ func TestWatch(t *testing.T) {
 	}
 }
 
-func TestFindingsOfASickCluster(t *testing.T) {
+func TestCheck_ReportsUnhealthyCluster(t *testing.T) {
 	addr := adminPort(t, &source{})
 	tm := newTerminal()
 	if code := tm.run("check", "--admin", addr); code != exitProblem {
@@ -435,7 +435,7 @@ func TestFindingsOfASickCluster(t *testing.T) {
 	}
 }
 
-func TestChangeACluster(t *testing.T) {
+func TestCommands_ChangeCluster(t *testing.T) {
 	s := &source{ready: true, left: 3}
 	addr := adminPort(t, s)
 	for _, args := range []string{"drain b", "forget b", "kick ann", "close chat:lobby"} {
@@ -454,7 +454,7 @@ func TestChangeACluster(t *testing.T) {
 }
 
 // Ctrl-C cancels a command that waits for a response. The node must not be reported as unreachable.
-func TestInterruptEndsARequest(t *testing.T) {
+func TestInterrupt_CancelsRequest(t *testing.T) {
 	for args, want := range map[string]int{
 		"recover": exitProblem, "debug bundle": exitProblem, "state ann": exitProblem, "kick ann": exitProblem, "deadletters": exitProblem,
 		"version": exitProblem, "members": exitProblem, "drain b": exitProblem, "members --watch": exitOK,
@@ -472,7 +472,7 @@ func TestInterruptEndsARequest(t *testing.T) {
 	}
 }
 
-func TestHangupIsNoInterrupt(t *testing.T) {
+func TestInterrupt_IgnoresSIGHUP(t *testing.T) {
 	tm := newTerminal()
 	tm.signals <- syscall.SIGHUP
 	tm.signals <- syscall.SIGINT
@@ -482,7 +482,7 @@ func TestHangupIsNoInterrupt(t *testing.T) {
 	}
 }
 
-func TestWatchRepeatsUntilInterrupted(t *testing.T) {
+func TestWatch_RepeatsUntilInterrupted(t *testing.T) {
 	addr := adminPort(t, &source{ready: true})
 	tm := newTerminal("GAMED_SERVER=" + addr)
 	done := make(chan int)
@@ -494,7 +494,7 @@ func TestWatchRepeatsUntilInterrupted(t *testing.T) {
 	}
 }
 
-func TestTokenOfTheAdminPortComesFromAFile(t *testing.T) {
+func TestAdminToken_ReadFromFile(t *testing.T) {
 	file := filepath.Join(t.TempDir(), "token")
 	if err := os.WriteFile(file, []byte("s3cret\n"), 0o600); err != nil {
 		t.Fatal(err)

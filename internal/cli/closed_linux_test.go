@@ -66,7 +66,7 @@ func TestTerminal_ExcludesDevNull(t *testing.T) {
 }
 
 // On a terminal, forget always asks for confirmation, even if nothing would be lost. Only "yes" confirms.
-func TestForgetAsksAtATerminal(t *testing.T) {
+func TestForget_PromptsOnTerminal(t *testing.T) {
 	const endOfInput = "\x04"
 	for answer, code := range map[string]int{"yes\n": exitOK, "y\n": exitProblem, "no\n": exitProblem, "\n": exitProblem, "": exitProblem} {
 		lossy := &lossySource{}

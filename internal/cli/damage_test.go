@@ -36,7 +36,7 @@ func (n *testNode) says(text string) bool {
 	return tm.run("check", "--admin", n.Addrs().Admin) == exitProblem && strings.Contains(tm.out.String(), text)
 }
 
-// A node's data directory is deleted while it runs (FAULTS row 37).
+// A node's data directory is deleted while it runs.
 func TestDamage_DepositsSurviveDeletedDirectory(t *testing.T) {
 	t.Parallel()
 	nodes := runCluster(t, 2, t.TempDir(), "")
@@ -122,7 +122,7 @@ func restartNodes(t *testing.T, killed ...*testNode) (nodes []*testNode) {
 	return nodes
 }
 
-func TestCheckIsRedWhileAStartWaitsForADisk(t *testing.T) {
+func TestCheck_CriticalWhileStartupAwaitsDisk(t *testing.T) {
 	t.Parallel()
 	nodes := runCluster(t, 3, t.TempDir(), "")
 	nodes[2].kill()
@@ -139,7 +139,7 @@ func TestCheckIsRedWhileAStartWaitsForADisk(t *testing.T) {
 	first.awaitWell(t)
 }
 
-func TestCheckIsRedWhileANodeHasTheOnlyDisk(t *testing.T) {
+func TestCheck_CriticalWithoutSecondDisk(t *testing.T) {
 	t.Parallel()
 	nodes := runCluster(t, 3, t.TempDir(), "")
 	testkit.Must(t, os.RemoveAll(nodes[1].cfg.DataDir))

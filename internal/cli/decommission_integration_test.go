@@ -40,7 +40,7 @@ func TestDrain_Undo(t *testing.T) {
 }
 
 // One node is decommissioned while it runs, and another after it has crashed.
-func TestDecommissionLosesNothing(t *testing.T) {
+func TestDecommission_LosesNoData(t *testing.T) {
 	t.Parallel()
 	nodes := runCluster(t, 4, t.TempDir(), "")
 	first := nodes[0]
@@ -73,7 +73,7 @@ func TestDecommissionLosesNothing(t *testing.T) {
 }
 
 // Without a majority no table can mark stopped nodes as missing, and gossip does not list nodes that left gracefully.
-func TestCheckCountsStoppedNodes(t *testing.T) {
+func TestCheck_CountsStoppedNodes(t *testing.T) {
 	t.Parallel()
 	nodes := runCluster(t, 3, t.TempDir(), "")
 	testkit.Must(t, nodes[2].Cluster().Leave(t.Context()))

@@ -14,7 +14,7 @@ func (*lossySource) Loss(node string) (admin.Loss, error) {
 	return admin.Loss{Node: node, Empty: 7, Text: "7 partitions"}, nil
 }
 
-func TestForgetLosesNothingUnasked(t *testing.T) {
+func TestForget_RequiresConfirmationForDataLoss(t *testing.T) {
 	s := &lossySource{}
 	addr := adminPort(t, s)
 	said := expect(t, exitProblem, "forget", "b", "--admin", addr)

@@ -21,7 +21,7 @@ func readText(t *testing.T, file string) string {
 	return string(text)
 }
 
-func TestInitIsSecureBeyondLoopback(t *testing.T) {
+func TestInit_SecureBeyondLoopback(t *testing.T) {
 	dir := t.TempDir()
 	for _, bind := range []string{"127.0.0.1", "0.0.0.0", "[::1]", "192.0.2.1", "127.0.0.2", "[::]"} {
 		ok(t, "init", dir, "--bind", bind)
@@ -45,7 +45,7 @@ func TestInitIsSecureBeyondLoopback(t *testing.T) {
 	}
 }
 
-func TestNodesOfInitSignOnlyForGuests(t *testing.T) {
+func TestInit_NodesSignOnlyGuestTokens(t *testing.T) {
 	dir := t.TempDir()
 	ok(t, "init", dir)
 	refused(t, "token", "--auth-key-file", dir+"/node/auth.json", "--role", "host", "eve")
@@ -62,7 +62,7 @@ func TestNodesOfInitSignOnlyForGuests(t *testing.T) {
 	}
 }
 
-func TestInitKeepsWhatIsGood(t *testing.T) {
+func TestInit_PreservesValidFiles(t *testing.T) {
 	dir := t.TempDir()
 	ok(t, "init", dir)
 	if said := ok(t, "init", dir); strings.Contains(said, "made") {
@@ -89,7 +89,7 @@ func TestInitKeepsWhatIsGood(t *testing.T) {
 	}
 }
 
-func TestRenewalReachesTheNodesOfInit(t *testing.T) {
+func TestCertsRenew_UpdatesNodeDirectory(t *testing.T) {
 	dir := t.TempDir()
 	ok(t, "init", dir)
 	before := map[string]string{}
@@ -105,7 +105,7 @@ func TestRenewalReachesTheNodesOfInit(t *testing.T) {
 	}
 }
 
-func TestInitKeepsACertificateOfAnotherCA(t *testing.T) {
+func TestInit_PreservesExternalCertificate(t *testing.T) {
 	dir, public := t.TempDir(), t.TempDir()
 	ok(t, "certs", "ca", public)
 	ok(t, "certs", "server", public, "own", "play.example.com", "--days", "5")
@@ -122,7 +122,7 @@ func TestInitKeepsACertificateOfAnotherCA(t *testing.T) {
 	}
 }
 
-func TestInitWithdrawsADeletedToken(t *testing.T) {
+func TestInit_RevokesDeletedToken(t *testing.T) {
 	dir := t.TempDir()
 	ok(t, "init", dir)
 	old := readText(t, dir+"/admin.token")

@@ -7,7 +7,7 @@ import (
 	"gamed/internal/admin"
 )
 
-func TestCheckShowsLimits(t *testing.T) {
+func TestCheck_ShowsLimits(t *testing.T) {
 	for name, tc := range map[string]struct {
 		limits []admin.Limit
 		found  bool

@@ -45,7 +45,7 @@ func spoil(v reflect.Value) {
 }
 
 // No string from a node can inject terminal control characters or forged lines into a command's output.
-func TestHostileTexts(t *testing.T) {
+func TestOutput_EscapesControlCharacters(t *testing.T) {
 	answers := map[string]any{"/readyz": &admin.Readiness{}, "/api/v1/members": &[]admin.Member{}, "/api/v1/table": &admin.Table{},
 		"/api/v1/locate":  &admin.Location{},
 		"/api/v1/players": &admin.PlayersPage{}, "/api/v1/players/x": &admin.Player{}, "/api/v1/events": &[]admin.Event{},

@@ -7,7 +7,7 @@ import (
 	"gamed/internal/part"
 )
 
-func TestPushesInWords(t *testing.T) {
+func TestDescribePush(t *testing.T) {
 	for _, tc := range []struct {
 		topic, event string
 		p            *part.Map

@@ -44,7 +44,7 @@ func oneNode(t *testing.T) node.Addrs {
 	return s.Addrs()
 }
 
-func TestPlayInTheTerminal(t *testing.T) {
+func TestPlay_Interactive(t *testing.T) {
 	a := oneNode(t)
 	tm := newTerminal()
 	r, in := io.Pipe()
@@ -74,7 +74,7 @@ func TestPlayInTheTerminal(t *testing.T) {
 	}
 }
 
-func TestPlayFromAScriptSeesItsPushes(t *testing.T) {
+func TestPlay_ScriptReceivesPushes(t *testing.T) {
 	a := oneNode(t)
 	testkit.Await(t, "a push to be printed before play exits", func() bool {
 		tm := newTerminal()

@@ -10,7 +10,7 @@ import (
 	"gamed/internal/testkit/tier"
 )
 
-func TestPlayCannotConnect(t *testing.T) {
+func TestPlay_ReportsUnreachableNode(t *testing.T) {
 	t.Parallel()
 	tier.SkipUnderRace(t, "it waits for a time-out")
 	tm := newTerminal()

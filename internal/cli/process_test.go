@@ -61,7 +61,7 @@ func gamed(t *testing.T, args ...string) (code int, out, errs string) {
 	return cmd.ProcessState.ExitCode(), stdout.String(), stderr.String()
 }
 
-func TestProcessesFormAClusterAndEnd(t *testing.T) {
+func TestProcesses_FormClusterAndExit(t *testing.T) {
 	t.Parallel()
 	tier.SkipUnderRace(t, "it starts processes")
 	a := serveProcess(t, "--node", "a")

@@ -19,7 +19,7 @@ import (
 )
 
 // All certificates expire in ten days, including the CA's. The nodes share one certificate.
-func TestCertificatesAreRenewedWhilePlayersStay(t *testing.T) {
+func TestCertsRenew_KeepsPlayersConnected(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()
 	file := func(name string) string { return filepath.Join(dir, name) }

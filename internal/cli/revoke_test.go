@@ -5,7 +5,7 @@ import (
 	"testing"
 )
 
-func TestRevokeFindsThePlayerInALink(t *testing.T) {
+func TestRevoke_FindsPlayerInLink(t *testing.T) {
 	keys := t.TempDir() + "/keys.json"
 	ok(t, "token", "--new-key", "HS256", "--auth-key-file", keys)
 	token := strings.TrimSpace(ok(t, "token", "--auth-key-file", keys, "--role", "host", "--topic", "trivia:a", "--max-prize", "0", "ann"))

@@ -62,7 +62,7 @@ func serving(t *testing.T, p *puppet, args ...string) (tm *terminal, code chan i
 	return tm, code
 }
 
-func TestReadyLineIsTheOnlyOutput(t *testing.T) {
+func TestServe_PrintsOnlyReadyLine(t *testing.T) {
 	tm, code := serving(t, newPuppet(), "serve", "--node", "a", "--listen", "127.0.0.1:0")
 	tm.signals <- syscall.SIGTERM
 	if c := <-code; c != exitOK {
@@ -74,7 +74,7 @@ func TestReadyLineIsTheOnlyOutput(t *testing.T) {
 	}
 }
 
-func TestGamedIsGamedServe(t *testing.T) {
+func TestServe_IsDefaultCommand(t *testing.T) {
 	p := newPuppet()
 	tm, code := serving(t, p, "--heartbeat", "3s", "--log-format", "json")
 	tm.signals <- syscall.SIGINT
@@ -123,7 +123,7 @@ func TestServe_Exit(t *testing.T) {
 	}
 }
 
-func TestHangupReadsTheLogLevelAgain(t *testing.T) {
+func TestServe_ReloadsLogLevelOnSIGHUP(t *testing.T) {
 	file := filepath.Join(t.TempDir(), "gamed.yaml")
 	write := func(text string) {
 		t.Helper()

@@ -67,7 +67,7 @@ func exportLine(key string, term, count uint64, content string) string {
 }
 
 // A bad line replaces nothing. The lines before it are imported, the newest of each entity.
-func TestImportStopsAtABadLine(t *testing.T) {
+func TestImport_StopsAtInvalidLine(t *testing.T) {
 	const ann = "player/ann"
 	newest := storedState("newest")
 	other := storedState("other")
@@ -105,7 +105,7 @@ func stateOf(t *testing.T, dir, key string) string {
 }
 
 // A failing disk often becomes read-only, and then the operator needs an export most. Root ignores the files' modes, so bytes are compared.
-func TestExportAndCheckWriteNothing(t *testing.T) {
+func TestStore_ExportAndCheckAreReadOnly(t *testing.T) {
 	dir := t.TempDir()
 	runStore(t, exitUnreachable, "", "export", "--data-dir", dir)
 	runStore(t, exitOK, exportLine("player/ann", 5, 1, storedState("good")), "import", "--data-dir", dir)

@@ -10,7 +10,7 @@ import (
 )
 
 // Behind a NAT, other nodes must dial the published ports.
-func TestPublishedPortsAreAdvertised(t *testing.T) {
+func TestAdvertise_UsesPublishedPorts(t *testing.T) {
 	c, err := New(Options{Name: "a", Cluster: "test", MeshAddr: "127.0.0.1:0", GossipAddr: "127.0.0.1:0", AdvertiseHost: "127.0.0.9",
 		PublicMeshPort: 17301, PublicGossipPort: 17302, Receive: func(shard.NodeID, *envelope.Envelope) {}})
 	if err != nil {

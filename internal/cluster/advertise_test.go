@@ -8,7 +8,7 @@ import (
 	"gamed/internal/shard"
 )
 
-func TestOutwardIsNoLoopback(t *testing.T) {
+func TestGuessOutboundAddr_AvoidsLoopback(t *testing.T) {
 	var others, v4 bool
 	for _, a := range interfaceAddrs() {
 		ok := !a.IsLoopback() && !a.IsLinkLocalUnicast()
@@ -23,7 +23,7 @@ func TestOutwardIsNoLoopback(t *testing.T) {
 }
 
 // A node that listens on all addresses advertises a guessed address, and a working link corrects it.
-func TestPlaces(t *testing.T) {
+func TestAdvertise_LinkCorrectsGuess(t *testing.T) {
 	everywhere, docker := &net.TCPAddr{IP: net.IPv4zero, Port: 7301}, &net.TCPAddr{IP: net.IPv4(172, 17, 0, 1), Port: 7302}
 	p := newAdvertisedAddrs(&Options{PlayersAddr: "0.0.0.0:7300", AdminAddr: "[::]:7303"}, docker, everywhere)
 	p.internetAddr = netip.MustParseAddr("172.17.0.1")

@@ -16,7 +16,7 @@ var wallClock = []string{"Unix", "UnixMilli", "UnixMicro", "UnixNano", "Date", "
 	"YearDay", "Weekday", "Clock", "GobDecode", "UnmarshalBinary", "UnmarshalJSON", "UnmarshalText"}
 
 // A machine's clock that jumps has no effect, because no decision depends on it. The exceptions are listed here with their reasons.
-func TestClockJumps(t *testing.T) {
+func TestWallClock_IsNotRead(t *testing.T) {
 	allowed := map[string]string{
 		"cluster.go: UnixMilli": "the start, told in gossip: only who of two nodes of one name came second is read off it",
 		"lease.go: UnixNano":    "only the wall clock shows that a machine was suspended; a jump ahead costs one question to the peers",

@@ -44,7 +44,7 @@ func TestStart_ThreeNodesAtOnce(t *testing.T) {
 }
 
 // With --expect 5, no node forms the cluster until all five have started.
-func TestFiveExpected(t *testing.T) {
+func TestStart_WaitsForExpectedNodes(t *testing.T) {
 	ports := []string{"127.0.0.1:0"}
 	first := start(t, "gamed-5", func(o *Options) { o.Expect = 5; o.Join = ports[:0] })
 	nodes := []*node{first}
@@ -106,7 +106,7 @@ func (n *node) stateOf(name string) string {
 	return ""
 }
 
-func TestLoneNodesGiveWay(t *testing.T) {
+func TestJoin_MergesSingleNodeClusters(t *testing.T) {
 	t.Parallel()
 	a := start(t, "gamed-1", nil)
 	testkit.Await(t, "the node without --join is ready", func() bool { return agreed(a) })
@@ -131,7 +131,7 @@ func TestLoneNodesGiveWay(t *testing.T) {
 	testkit.Await(t, "one cluster", func() bool { return agreed(a, b, c) })
 }
 
-func TestRefused(t *testing.T) {
+func TestJoin_RejectsOtherClusterOrConfig(t *testing.T) {
 	t.Parallel()
 	a := start(t, "gamed-1", nil)
 	other := start(t, "gamed-2", func(o *Options) { joining(a)(o); o.Cluster = "other" })

@@ -81,7 +81,7 @@ func TestForgetAndRecover(t *testing.T) {
 	}
 }
 
-func TestLeaseRunsOutByItself(t *testing.T) {
+func TestLease_NotHeldAfterExit(t *testing.T) {
 	n := start(t, "gamed-1", nil)
 	testkit.Await(t, "the lease is held", func() bool { return n.Lease().HeldAt(time.Now()) })
 	n.stop()

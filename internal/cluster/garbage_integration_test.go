@@ -57,7 +57,7 @@ func TestGossipGarbage(t *testing.T) {
 }
 
 // A member of the cluster sends invalid messages. They are rejected, counted, logged once, and change nothing.
-func TestForgedFramesChangeNothing(t *testing.T) {
+func TestForgedFrames_AreIgnored(t *testing.T) {
 	nodes := startN(t, 2, nil)
 	testkit.Await(t, "settled table", func() bool { return agreed(nodes...) && placedOn(nodes[0].Table(), 2) && nodes[0].Table().Settled })
 	victim, from := nodes[0].Cluster, mesh.NodeID(nodes[1].Self())

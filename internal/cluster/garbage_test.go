@@ -2,7 +2,7 @@ package cluster
 
 import "testing"
 
-func TestGossipLinesOfOneKind(t *testing.T) {
+func TestLogLineKind_GroupsSimilarLines(t *testing.T) {
 	for _, lines := range [][]string{
 		{"msg type (7) not supported from=1.2.3.4:5", "msg type (199) not supported from=127.0.0.1:40000"},
 		{"Failed to decode ping request: msgpack decode error [pos 3]: x from=a", "Failed to decode ping request: EOF from=b"},

@@ -12,7 +12,7 @@ import (
 func key(b byte) []byte { return bytes.Repeat([]byte{b}, 32) }
 
 // The test changes from any one or two keys to any others. The ring must never have more than two keys on the way.
-func TestKeysAreExchanged(t *testing.T) {
+func TestReplaceKeys_HandlesAllTransitions(t *testing.T) {
 	var states [][][]byte
 	for a := range byte(4) {
 		states = append(states, [][]byte{key(a)})

@@ -36,7 +36,7 @@ func TestMetaWire(t *testing.T) {
 	}
 }
 
-func TestUnfit(t *testing.T) {
+func TestMeta_DetectsIncompatibleNodes(t *testing.T) {
 	self := nodeMeta{WireMin: 2, WireMax: 3, Config: ConfigHash("a", Available, "")}
 	for _, c := range []struct {
 		m   nodeMeta

@@ -10,7 +10,7 @@ import (
 	"gamed/internal/shard"
 )
 
-func TestValidationNamesFieldValueAndLimit(t *testing.T) {
+func TestOptions_ErrorNamesFieldValueAndLimit(t *testing.T) {
 	good := Options{Name: "a", Cluster: "c", Receive: func(shard.NodeID, *envelope.Envelope) {}}
 	good.applyDefaults()
 	if err := good.validate(); err != nil {

@@ -52,7 +52,7 @@ func newSeeds(t *testing.T, join ...string) (*seedJoiner, *contacted) {
 	return s, c
 }
 
-func TestSeedsRound(t *testing.T) {
+func TestSeeds_ContactsUnlinkedNodes(t *testing.T) {
 	s, c := newSeeds(t, "dns+gamed:7302", "both:1", "10.0.0.2:7302", "nowhere:1", "10.0.0.4:7302", "10.0.0.66:1")
 	s.view.Store(&seedView{alive: map[string]bool{"10.0.0.4:7302": true}, lost: []string{"10.0.0.8:7302", "10.0.0.1:7302"}})
 	s.contactUnlinkedNodes(t.Context())
@@ -65,7 +65,7 @@ func TestSeedsRound(t *testing.T) {
 }
 
 // A node that is alone retries often at the start, later every 1 to 2 s, and never gives up.
-func TestSeedsForEver(t *testing.T) {
+func TestSeeds_RetriesForever(t *testing.T) {
 	tier.InFakeTime(t, func(t *testing.T) {
 		s, c := newSeeds(t, "10.0.0.66:1")
 		ctx, cancel := context.WithCancel(t.Context())

@@ -132,7 +132,7 @@ func TestSimDeath(t *testing.T) {
 }
 
 // If two live nodes have the same name, the second one exits. A node that restarts on another host joins quickly.
-func TestSimTwins(t *testing.T) {
+func TestSimDuplicateName_SecondNodeExits(t *testing.T) {
 	simulate(t, func(w *world) {
 		w.form(3, nil)
 		time.Sleep(time.Minute)
@@ -167,7 +167,7 @@ func TestSimTwins(t *testing.T) {
 }
 
 // Two nodes start at the same time under the same name. In the end only one of them is left.
-func TestSimTwinsAtOnce(t *testing.T) {
+func TestSimDuplicateName_SimultaneousStart(t *testing.T) {
 	simulate(t, func(w *world) {
 		w.form(3, nil)
 		w.kill(1)

@@ -128,7 +128,7 @@ func TestSimLinkFails(t *testing.T) {
 }
 
 // The leader reaches a node over a detour. The death of that node must be detected as fast as any other.
-func TestSimDeathBehindADetour(t *testing.T) {
+func TestSimDetour_DeathIsDetected(t *testing.T) {
 	for limit, end := range map[time.Duration]func(*world, int){time.Second: (*world).kill, 3500 * time.Millisecond: (*world).fell} {
 		simulate(t, func(w *world) {
 			w.form(4, func(o *Options) { o.Expect = 4 })
@@ -332,7 +332,7 @@ func (w *world) checkLeases() {
 }
 
 // A network partition separates three nodes from two. Each policy must keep its guarantees, and the tables must converge afterwards.
-func TestSimSplit(t *testing.T) {
+func TestSimNetworkPartition(t *testing.T) {
 	lengths := []time.Duration{time.Second, 4 * time.Second, 45 * time.Second, 15 * time.Second, 2 * time.Minute, time.Hour}
 	if simHours() == 0 {
 		lengths = lengths[1:3]

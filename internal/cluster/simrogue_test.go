@@ -186,7 +186,7 @@ func TestSimGossipKeyAlone(t *testing.T) {
 }
 
 // Players get only addresses that arrived over a link, whatever gossip claims about a forged node or a real one.
-func TestGossipNamesNoAddressForPlayers(t *testing.T) {
+func TestPlayersAddrs_IgnoresGossip(t *testing.T) {
 	simulate(t, func(w *world) {
 		ca := newAuthority(t)
 		w.form(1, func(o *Options) {
@@ -217,7 +217,7 @@ func TestGossipNamesNoAddressForPlayers(t *testing.T) {
 
 // An attacker that has only the gossip key cannot prevent a node from starting, however many nodes of the same name
 // it forges.
-func TestSimInventedTwins(t *testing.T) {
+func TestSimForgedDuplicates_DoNotBlockStart(t *testing.T) {
 	simulate(t, func(w *world) {
 		ca := newAuthority(t)
 		w.form(2, ca.secured)
@@ -317,7 +317,7 @@ func TestSimRevoked(t *testing.T) {
 
 // An attacker with the gossip key announces a newer process of both ends of a broken link. Each node must still be
 // listed once, because two series of one name break /metrics. The link must come back when the network does.
-func TestSimTwinsOfCutNodes(t *testing.T) {
+func TestSimForgedDuplicates_LinkHeals(t *testing.T) {
 	simulate(t, func(w *world) {
 		w.form(2, newAuthority(t).secured)
 		twin := func(i int) nodeMeta {

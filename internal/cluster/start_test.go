@@ -18,7 +18,7 @@ import (
 	"gamed/internal/testkit/port"
 )
 
-func TestPortTaken(t *testing.T) {
+func TestNew_ReportsPortInUse(t *testing.T) {
 	a := start(t, "gamed-1", nil)
 	o := Options{Name: "gamed-2", Cluster: "test", MeshAddr: a.MeshAddr().String(), GossipAddr: "127.0.0.1:0", Receive: a.opt.Receive}
 	if _, err := New(o); err == nil || !strings.Contains(err.Error(), "mesh port "+a.MeshAddr().String()+" is in use") {

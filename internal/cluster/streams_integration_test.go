@@ -21,7 +21,7 @@ func keyed(o *Options) { o.GossipKeys = [][]byte{simGossipKey} }
 
 // A process that reaches the gossip port without the key gets only some of the slots for streams, and only a fraction
 // of the memory that memberlist would use for a stream. Meanwhile a node can join.
-func TestStrangersStreams(t *testing.T) {
+func TestGossip_LimitsStreams(t *testing.T) {
 	a := start(t, "gamed-1", keyed)
 	testkit.Await(t, "the tables converge", func() bool { return agreed(a) })
 	announce := func(size uint32) net.Conn { // announces an encrypted message, and never sends it

@@ -113,7 +113,7 @@ func TestGossipBombs(t *testing.T) {
 
 // An attacker announces more nodes than a cluster can have. The surplus is not stored. Nodes that were known before stay known, and
 // new ones are accepted again when the forged ones have expired.
-func TestInventedNodes(t *testing.T) {
+func TestGossip_BoundsNodes(t *testing.T) {
 	tier.InFakeTime(t, func(t *testing.T) {
 		g := &gossip{transport: &transport{}, lastAlive: map[string]time.Time{}}
 		alive := func(name string) bool { return g.NotifyAlive(&memberlist.Node{Name: name}) == nil }

@@ -86,7 +86,7 @@ func draw(t *rapid.T, deep int) all {
 	return v
 }
 
-func TestStateComesBackAsItWas(t *testing.T) {
+func TestState_RoundTrip(t *testing.T) {
 	c := forType[all](t, State)
 	tier.SeedRapid(t)
 	rapid.Check(t, func(t *rapid.T) {
@@ -106,7 +106,7 @@ func TestStateComesBackAsItWas(t *testing.T) {
 	})
 }
 
-func TestNamesOnTheWire(t *testing.T) {
+func TestMessage_FieldNames(t *testing.T) {
 	type out struct {
 		By      string
 		RetryMS int

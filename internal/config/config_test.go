@@ -22,7 +22,7 @@ func flags(kv ...string) Input {
 	return in
 }
 
-func TestDefaultsAreValidAndAsDocumented(t *testing.T) {
+func TestDefaults_ValidAndAsDocumented(t *testing.T) {
 	c := Default()
 	if err := c.Validate(); err != nil {
 		t.Fatal(err)
@@ -82,7 +82,7 @@ func TestFlagValues(t *testing.T) {
 }
 
 // Each error names the setting and says what to do.
-func TestRefusals(t *testing.T) {
+func TestLoad_RejectsInvalidSettings(t *testing.T) {
 	for _, tc := range []struct {
 		in   Input
 		want []string
@@ -158,7 +158,7 @@ func TestRefusals(t *testing.T) {
 }
 
 // Kubernetes and Docker set variables for every service and link. A node must start next to a service with any name.
-func TestVariablesOfServicesAreNoSettings(t *testing.T) {
+func TestLoad_IgnoresServiceVariables(t *testing.T) {
 	env := []string{"GAMED_NAME=/app/gamed", "GAMED_TLS_NAME=/app/tls", "GAMED_ENV_NODE=x", "GAMED_HOME=/opt", "GAMED_PATH=/opt",
 		"GAMED_BIN=gamed", "GAMED_ID=7", "GAMED_SERVER=127.0.0.1:7303"}
 	prefixes := []string{"GAMED"}
@@ -184,7 +184,7 @@ func TestPublishedPort_IsNotServiceVariable(t *testing.T) {
 	}
 }
 
-func TestFilesMayHaveAByteOrderMark(t *testing.T) {
+func TestLoad_AcceptsByteOrderMark(t *testing.T) {
 	l, err := Load(Input{File: write(t, "\xef\xbb\xbfnode: a\r\n")})
 	if err != nil || l.Node != "a" {
 		t.Errorf("Load = %+v, %v, want node a", l, err)
@@ -194,7 +194,7 @@ func TestFilesMayHaveAByteOrderMark(t *testing.T) {
 	}
 }
 
-func TestInsecureAllowsAllAddresses(t *testing.T) {
+func TestInsecure_AllowsAllAddresses(t *testing.T) {
 	if _, err := Load(flags("insecure=true", "listen=0.0.0.0", "mesh=0.0.0.0", "gossip=0.0.0.0", "admin=0.0.0.0")); err != nil {
 		t.Fatal(err)
 	}
@@ -228,7 +228,7 @@ func write(t *testing.T, text string) string {
 	return path
 }
 
-func TestLaterSourcesWin(t *testing.T) {
+func TestLoad_SourcePrecedence(t *testing.T) {
 	path := write(t, "# a node\nnode: from-file\nexpect: 2\nheartbeat: 3s\nrate-limit: "+
 		"off\njoin:\n  - 10.0.0.1:7302\n  - 10.0.0.2:7302\ninsecure: true\n")
 	l, err := Load(Input{File: path,
@@ -252,7 +252,7 @@ func TestLaterSourcesWin(t *testing.T) {
 	}
 }
 
-func TestFileRefusals(t *testing.T) {
+func TestLoad_RejectsInvalidFile(t *testing.T) {
 	for _, tc := range []struct {
 		text string
 		want []string
@@ -288,7 +288,7 @@ func TestFileRefusals(t *testing.T) {
 	}
 }
 
-func TestSecretsAreNeverShown(t *testing.T) {
+func TestSecrets_AreRedacted(t *testing.T) {
 	c := Default()
 	for _, url := range []string{"postgres://u:hunter2@h/d", "postgres://u:hunter2%zz@h/d"} {
 		c.Store = url
@@ -342,7 +342,7 @@ func TestSuggest(t *testing.T) {
 	}
 }
 
-func TestPasswordsInEveryPlaceOfAURL(t *testing.T) {
+func TestSecrets_RedactedAnywhereInURL(t *testing.T) {
 	for _, store := range []string{"postgres://u:hunter2@db/x", "postgres://db/x?password=hunter2",
 		"postgres://u@db/x?sslmode=require&sslpassword=hunter2",
 		"postgres://db/x?%70assword=hunter2", "postgres://u:1/hunter2@db/x", "postgres://db:x/?password=hunter2"} {

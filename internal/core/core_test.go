@@ -102,7 +102,7 @@ func TestCall_StaysOrderedOnNewLink(t *testing.T) {
 }
 
 // The goroutine that installs tables also renews the lease, so it must not write to all sockets.
-func TestInstallDoesNotWaitForSockets(t *testing.T) {
+func TestInstall_DoesNotBlockOnSockets(t *testing.T) {
 	tier.InFakeTime(t, func(t *testing.T) {
 		c, conn, table := newGateway(t, &fakeCluster{})
 		table.Members = append(table.Members, shard.Member{ID: 3, Node: shard.NodeID{Name: "silent", Boot: 3}, Presence: shard.Silent})

@@ -6,7 +6,7 @@ import (
 	"testing"
 )
 
-func TestOrdersOfTheDemo(t *testing.T) {
+func TestParseDemoCommand(t *testing.T) {
 	for line, want := range map[string]string{
 		"kill 2": "{kill 2 []}", " KILL  demo-3 ": "{kill 3 []}", "drain 1": "{drain 1 []}", "unplug 2": "{unplug 2 []}",
 		"split 1|23": "{split 0 [[1] [2 3]]}", "split 1 | 2,3": "{split 0 [[1] [2 3]]}", "split 2|3": "{split 0 [[2] [3 1]]}",

@@ -121,7 +121,7 @@ func (v *visitor) hears(text string) {
 
 // A visitor misses the first question, answers the second wrongly, and reloads the page. While the third is open, the visitor unplugs the
 // node to which the page is connected, and then answers. The answer counts, and the visitor wins.
-func TestQuizPagePlaysOnWhileItsNodeIsKilled(t *testing.T) {
+func TestQuizPage_SurvivesNodeKill(t *testing.T) {
 	t.Parallel()
 	// The test moves the show on, not the clock. With two bots, any points are enough for one of the three places.
 	tm, in, code := demoing(t, "--bots", "2", "--questions", "3", "--seconds", "2m", "--pause", "1m")

@@ -21,7 +21,7 @@ import (
 )
 
 // The example in the README: a cluster plays a show. One node is killed in the middle of it, another one joins, and one is drained.
-func TestDemoPlaysOnThroughKillAddAndDrain(t *testing.T) {
+func TestDemo_SurvivesKillAddAndDrain(t *testing.T) {
 	t.Parallel()
 	tm, in, code := demoing(t, "--bots", "12", "--questions", "3", "--seconds", "1s", "--pause", "200ms")
 	defer func() {
@@ -67,7 +67,7 @@ func TestDemoPlaysOnThroughKillAddAndDrain(t *testing.T) {
 
 // The page's button simulates a power failure. Neither players nor other nodes are notified: the connections stay open and silent.
 // They close when the node has restarted at its old address.
-func TestDemoPlugSilencesANode(t *testing.T) {
+func TestDemo_UnplugSilencesNode(t *testing.T) {
 	t.Parallel()
 	tm, in, code := demoing(t, "--bots", "0")
 	t.Cleanup(func() {
@@ -130,7 +130,7 @@ func dialAndLogIn(t *testing.T, addr string) net.Conn {
 	return c
 }
 
-func TestDemoSplitsAndHeals(t *testing.T) {
+func TestDemo_NetworkPartitionHeals(t *testing.T) {
 	t.Parallel()
 	tm, in, code := demoing(t, "--bots", "0", "--seconds", "500ms")
 	defer func() {
@@ -157,7 +157,7 @@ func TestDemoSplitsAndHeals(t *testing.T) {
 	in.Close()
 }
 
-func TestDemoWithIslands(t *testing.T) {
+func TestDemo_WithIslands(t *testing.T) {
 	t.Parallel()
 	tm, in, code := demoing(t, "--nodes", "1", "--islands", "2", "--bots", "2", "--questions", "1", "--seconds", "500ms", "--pause", "100ms")
 	defer in.Close()

@@ -7,7 +7,7 @@ import (
 	"gamed/internal/cli"
 )
 
-func TestQuizPageRefusesOtherHostNames(t *testing.T) {
+func TestQuizPage_RejectsOtherHostNames(t *testing.T) {
 	url, err := (&demo{env: &cli.Env{Program: Program()}}).startPageServer(t.Context())
 	if err != nil {
 		t.Fatal(err)

@@ -15,7 +15,7 @@ import (
 	"gamed/internal/testkit"
 )
 
-func TestShowRunHostsAShow(t *testing.T) {
+func TestShowRun_HostsShow(t *testing.T) {
 	t.Parallel()
 	a := oneNode(t)
 	file := filepath.Join(t.TempDir(), "show.json")
@@ -73,7 +73,7 @@ func TestShowRunHostsAShow(t *testing.T) {
 	}
 }
 
-func TestShowRunNeedsPlayersInTime(t *testing.T) {
+func TestShowRun_TimesOutWithoutPlayers(t *testing.T) {
 	t.Parallel()
 	a := oneNode(t)
 	host := newTerminal()

@@ -5,7 +5,7 @@ import (
 	"testing"
 )
 
-func TestShowListsWhatTheImportSkipped(t *testing.T) {
+func TestShowStart_ListsSkippedQuestions(t *testing.T) {
 	t.Parallel()
 	host := newTerminal()
 	host.Stdin = strings.NewReader("Who? {=Grant =Ulysses}")

@@ -99,7 +99,7 @@ func TestDecode_RejectsTruncation(t *testing.T) {
 
 // A client chooses the names of its events. Whatever a gateway sends must not look malformed to the owner, which would then close the
 // link.
-func TestLongTextsAreNoDamage(t *testing.T) {
+func TestDecode_AcceptsLongStrings(t *testing.T) {
 	long := strings.Repeat("x", protocol.MaxFrameIn)
 	e := Envelope{Kind: Call, Key: "chat/lobby", Topic: long, Event: long, From: long, FromTopic: long, Role: long, Session: long,
 		Node: NodeID{long, 1}}
@@ -109,7 +109,7 @@ func TestLongTextsAreNoDamage(t *testing.T) {
 	}
 }
 
-func TestTTLIsRoundedUpAndNeverForgotten(t *testing.T) {
+func TestTTL_RoundsUp(t *testing.T) {
 	for ttl, want := range map[time.Duration]time.Duration{
 		-time.Second: 0, 0: 0, 1: time.Millisecond, time.Millisecond: time.Millisecond, time.Millisecond + 1: 2 * time.Millisecond,
 		1<<63 - 1: maxTTL * time.Millisecond,
@@ -122,7 +122,7 @@ func TestTTLIsRoundedUpAndNeverForgotten(t *testing.T) {
 	}
 }
 
-func TestFieldsOfLaterVersionsAreIgnored(t *testing.T) {
+func TestDecode_IgnoresUnknownFields(t *testing.T) {
 	e := Envelope{Kind: Call, Key: "player/ann", Role: "last"}
 	b := e.Append(nil)
 	grown := protocol.AppendArray(nil, fields+2)
@@ -241,7 +241,7 @@ func FuzzDecode(f *testing.F) {
 
 var hot = Envelope{Kind: Frames, Partition: 512, Term: 12, Conn: 1 << 40, Key: "player/somebody", Payload: make([]byte, 64)}
 
-func TestFramesDoNotAllocate(t *testing.T) {
+func TestFrames_DoNotAllocate(t *testing.T) {
 	var dst []byte
 	var e Envelope
 	round := func() {
@@ -276,7 +276,7 @@ func BenchmarkDecode(b *testing.B) {
 	}
 }
 
-func TestItemsAreReadUpToTheDamage(t *testing.T) {
+func TestItems_ReturnsPrefixBeforeCorruption(t *testing.T) {
 	var list []byte
 	for i := range 2 * protocol.MaxValues {
 		list = AppendItem(list, NodeID{"a", uint64(i)})

@@ -8,7 +8,7 @@ import (
 	"gamed/protocol"
 )
 
-func TestKeysNamePartsOneToOne(t *testing.T) {
+func TestKeys_MapToAddresses(t *testing.T) {
 	for _, tt := range []struct {
 		a   part.Address
 		key string
@@ -37,7 +37,7 @@ func TestKeysNamePartsOneToOne(t *testing.T) {
 	}
 }
 
-func TestAnswersTravel(t *testing.T) {
+func TestAnswerPayload_RoundTrip(t *testing.T) {
 	for _, a := range []part.Answer{
 		{Set: true, Code: protocol.CodeOK, Payload: part.EmptyMap, Retry: -1},
 		{Set: true, Code: protocol.CodeBusy, Text: "later", Retry: 250 * time.Millisecond},

@@ -42,7 +42,7 @@ func openRefs(f *openCalls) []uint64 {
 	return refs
 }
 
-func TestKeepsCallsUntilTheyAreAnswered(t *testing.T) {
+func TestOpenCalls_TrackedUntilReply(t *testing.T) {
 	var f openCalls
 	now := time.Now()
 	refuse := func([]byte) { t.Fatal("a call was rejected") }
@@ -81,7 +81,7 @@ func TestKeepsCallsUntilTheyAreAnswered(t *testing.T) {
 	}
 }
 
-func TestIsBounded(t *testing.T) {
+func TestOpenCalls_BoundsCount(t *testing.T) {
 	var f openCalls
 	var refused []uint64
 	refuse := func(frame []byte) {
@@ -104,7 +104,7 @@ func TestIsBounded(t *testing.T) {
 }
 
 // One call stays open while thousands after it complete. The open call must not retain their memory, nor lose its own frame.
-func TestMemoryIsBoundedByWhatIsOpen(t *testing.T) {
+func TestOpenCalls_BoundsMemory(t *testing.T) {
 	var f openCalls
 	now := time.Now()
 	refuse := func([]byte) { t.Fatal("a call was rejected") }

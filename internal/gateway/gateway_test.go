@@ -76,7 +76,7 @@ func (r *rig) want(why, sent string) {
 	r.log = nil
 }
 
-func TestOpenCallsFollowTheRoute(t *testing.T) {
+func TestOpenCalls_FollowRouteChanges(t *testing.T) {
 	r := &rig{t: t, link: 1}
 	g := New(shard.NewRouter(shard.NodeID{Name: "gateway", Boot: 9}, r, rigMesh{r}), clock.New(), func(shard.NodeID) uint64 { return r.link })
 	r.g = g
@@ -160,7 +160,7 @@ func TestCall_RetryIsCoalesced(t *testing.T) {
 
 // Without an owner the oldest call fails after noOwnerTimeout. If a younger one went on waiting, it would pass the client's retry of the
 // oldest.
-func TestYoungerCallsFailWithTheOldest(t *testing.T) {
+func TestOpenCalls_TimeOutWithOldest(t *testing.T) {
 	r := &rig{t: t}
 	r.g = New(shard.NewRouter(shard.NodeID{Name: "gateway", Boot: 9}, r, rigMesh{r}), clock.New(), func(shard.NodeID) uint64 { return r.link })
 	r.g.Hello(r, protocol.Hello{})

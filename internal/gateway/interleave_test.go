@@ -24,7 +24,7 @@ func (r blockedRig) Push(frames []byte, marks []envelope.Mark) {
 }
 
 // Without its topic, the reply to a second join would overtake the room's pushes, and the client would take them for duplicates.
-func TestAnswersWaitInTheLanesOfTheirTopics(t *testing.T) {
+func TestReply_WaitsInTopicQueue(t *testing.T) {
 	r := &rig{t: t, link: 1}
 	r.g = New(shard.NewRouter(shard.NodeID{Name: "gateway", Boot: 9}, r, rigMesh{r}), clock.New(), func(shard.NodeID) uint64 { return r.link })
 	r.owner(ownerA)

@@ -34,7 +34,7 @@ func open(conns []*conn) (n int) {
 }
 
 // A flood evicts its own connections at the per-address limit. When all slots are in use, the address with the most loses one.
-func TestCrowd(t *testing.T) {
+func TestSlots_FloodEvictsItself(t *testing.T) {
 	p := NewSlots(10, 6)
 	honest, _ := take(p, 2, "10.0.0.1")
 	crowd, _ := take(p, 1000, "10.0.0.2")
@@ -52,7 +52,7 @@ func TestCrowd(t *testing.T) {
 }
 
 // All addresses of an IPv6 /64 count as one client.
-func TestIPv6(t *testing.T) {
+func TestSlots_GroupIPv6ByPrefix(t *testing.T) {
 	p := NewSlots(100, 2)
 	var all []*conn
 	for i := range 10 {
@@ -66,7 +66,7 @@ func TestIPv6(t *testing.T) {
 }
 
 // Protected connections are never evicted. If all are protected, the new connection is evicted instead.
-func TestKeep(t *testing.T) {
+func TestSlots_NeverEvictProtected(t *testing.T) {
 	p := NewSlots(3, 3)
 	conns, slots := take(p, 3, "10.0.0.1")
 	for _, n := range slots {

@@ -103,7 +103,7 @@ func want(t testing.TB, got []string, what string) {
 }
 
 // Of ClassLatest pushes, only the newest of each topic and key waits, at the end of the queue. Everything else keeps its order.
-func TestOutboxConflates(t *testing.T) {
+func TestSendQueue_Conflates(t *testing.T) {
 	c, v := stuck(t, 1<<16)
 	c.pushed(part.ClassLatest, "a", "n", 1)
 	c.Send(numbered(2))
@@ -130,7 +130,7 @@ func TestOutboxConflates(t *testing.T) {
 
 // Droppable pushes may fill half of the send queue, to the byte. When more than that would wait, they are dropped, and only they.
 // Everything else may fill the whole send queue. One byte more closes the connection.
-func TestOutboxDropsFirst(t *testing.T) {
+func TestSendQueue_DropsDroppableFirst(t *testing.T) {
 	const bound = 8 << 10
 	size := len(protocol.AppendPush(nil, "a", 0, "n", protocol.AppendInt(nil, 1))) + markCost
 	for _, over := range []int{0, 1} {
@@ -192,7 +192,7 @@ func pushOf(n int) []byte {
 
 // Random pushes are sent while the kernel sometimes takes bytes and sometimes does not. The client gets everything in order. No push of
 // the stream is missing, the last ClassLatest push is there, and all others were counted as dropped.
-func TestOutboxUnderRandomClients(t *testing.T) {
+func TestSendQueue_RandomReads(t *testing.T) {
 	for seed := range uint64(200) {
 		r := rand.New(rand.NewPCG(seed, 3))
 		c, v := stuck(t, 1<<20)
@@ -265,7 +265,7 @@ func TestOutboxUnderRandomClients(t *testing.T) {
 
 // The write deadline applies to the bytes that were queued when it was set, except for replaced or dropped pushes. Bytes that were
 // queued later have their own deadline.
-func TestOutboxDeadlineIsOfWhatWaited(t *testing.T) {
+func TestWriteDeadline_CoversQueuedBytes(t *testing.T) {
 	c, v := stuck(t, 1<<16)
 	c.pushed(part.ClassLatest, "a", "n", 1)
 	c.pushed(part.ClassLatest, "a", "m", 2)
@@ -342,7 +342,7 @@ func (q *sendBacklog) checkCounters(t testing.TB) {
 }
 
 // Marked pushes allocate no memory, whether the client reads or not.
-func TestMarksDoNotAllocate(t *testing.T) {
+func TestMarks_DoNotAllocate(t *testing.T) {
 	f := protocol.AppendPush(nil, "a", 0, "n", part.EmptyMap)
 	marks := []envelope.Mark{{End: len(f), Class: part.ClassLatest, Topic: "a", Key: "n"}}
 	for _, reads := range []bool{true, false} {
@@ -358,7 +358,7 @@ func TestMarksDoNotAllocate(t *testing.T) {
 }
 
 // With a real socket, in each dialect and with TLS: a client that starts to read again gets the newest pushes and the whole stream.
-func TestSlowClientGetsTheLatest(t *testing.T) {
+func TestSlowClient_GetsLatest(t *testing.T) {
 	for _, text := range []bool{false, true} {
 		h := newEcho()
 		s := start(t, h, slowOptions)

@@ -49,7 +49,7 @@ func TestEcho(t *testing.T) {
 }
 
 // The frames are the same, wherever the stream of bytes is cut.
-func TestSplits(t *testing.T) {
+func TestFrames_SplitAcrossReads(t *testing.T) {
 	h := newEcho()
 	s := start(t, h, nil)
 	var all []byte
@@ -107,7 +107,7 @@ func TestLargestFrame(t *testing.T) {
 
 func raw(body ...byte) []byte { return append([]byte{0, 0, 0, byte(len(body))}, body...) }
 
-func TestRefusals(t *testing.T) {
+func TestBinary_RejectsInvalidFrames(t *testing.T) {
 	hello := helloFrame("ann")
 	withV := func(h protocol.Hello) []byte { h.V = 1; return protocol.AppendHello(nil, h) }
 	tests := []struct {
@@ -184,7 +184,7 @@ func TestDialect_Missing(t *testing.T) {
 }
 
 // A client violates the protocol while it is still sending. It must still be able to read why it was disconnected.
-func TestGoawaySurvivesUnreadInput(t *testing.T) {
+func TestGoaway_SurvivesUnreadInput(t *testing.T) {
 	s := start(t, newEcho(), nil)
 	for range 20 {
 		p := dial(t, s)
@@ -338,7 +338,7 @@ type late struct {
 
 func (h *late) Bye(c *Conn) { h.bye <- c }
 
-func TestByeWaitsForTheAnswersBeforeIt(t *testing.T) {
+func TestBye_WaitsForReplies(t *testing.T) {
 	h := &late{collector: collector{got: make(chan uint64, 4)}, bye: make(chan *Conn, 4)}
 	p := dial(t, start(t, h, nil))
 	p.send(helloFrame("ann"), call(1, "x"), protocol.AppendBye(nil))

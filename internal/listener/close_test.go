@@ -6,7 +6,7 @@ import (
 	"testing"
 )
 
-func TestClientsLearnSamplesOfALargeCluster(t *testing.T) {
+func TestAddrs_SampledInLargeCluster(t *testing.T) {
 	var all []string
 	for i := range 20 {
 		all = append(all, fmt.Sprintf("node-%02d:7300", i))

@@ -110,7 +110,7 @@ func TestRequestBodies(t *testing.T) {
 }
 
 // A long response is written as fast as the client reads. A client that does not read is disconnected, and the handler returns.
-func TestLongAnswers(t *testing.T) {
+func TestHTTP_LongResponses(t *testing.T) {
 	t.Parallel()
 	long := bytes.Repeat([]byte("0123456789abcdef"), 1<<20)
 	results := make(chan error, 2)
@@ -156,7 +156,7 @@ func TestSlowHTTPClients(t *testing.T) {
 	dial(t, s).hello("ann")
 }
 
-func TestRequestsThatAreNeverCompleted(t *testing.T) {
+func TestHTTP_IncompleteRequestTimesOut(t *testing.T) {
 	t.Parallel()
 	s := start(t, newEcho(), func(o *Options) { o.FrameTimeout = tick }) // net/http enforces this one, in real time
 	dial(t, s).send([]byte("POST /guest HTTP/1.1\r\nHost:"))
@@ -236,7 +236,7 @@ func TestForwardedHeaders(t *testing.T) {
 	}
 }
 
-func TestWebSocketBehindAWebProxy(t *testing.T) {
+func TestWebSocket_BehindProxy(t *testing.T) {
 	s := start(t, newEcho(), func(o *Options) {
 		behindProxy(o)
 		o.PerAddrConns = 1

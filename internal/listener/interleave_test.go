@@ -84,7 +84,7 @@ func TestFlood_DoesNotDelayOtherTopic(t *testing.T) {
 
 // Sends pushes, replies and marked pushes on random topics, also on more topics than there are topic queues. The order within a topic
 // is preserved, and no push overtakes a reply without a topic.
-func TestLanesKeepTheOrderOfATopic(t *testing.T) {
+func TestTopicQueues_PreserveOrder(t *testing.T) {
 	t.Parallel()
 	for seed := range uint64(20) {
 		r := rand.New(rand.NewPCG(seed, 4))
@@ -140,7 +140,7 @@ func TestLanesKeepTheOrderOfATopic(t *testing.T) {
 }
 
 // A client that resumes into many busy rooms may have a send queue's worth of each, but not without a bound.
-func TestLanesHaveABoundTogether(t *testing.T) {
+func TestTopicQueues_ShareLimit(t *testing.T) {
 	const bound = 16 << 10
 	c, _ := stuck(t, bound)
 	c.Interleave()

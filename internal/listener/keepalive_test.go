@@ -60,7 +60,7 @@ func TestKeepAlive_RequestsThenWebSocket(t *testing.T) {
 	}
 }
 
-func TestRequestsThatEndTheirConnection(t *testing.T) {
+func TestKeepAlive_DisabledForSomeRequests(t *testing.T) {
 	plainOnly(t)
 	s := startPathEcho(t, func(o *Options) {
 		behindProxy(o)
@@ -91,7 +91,7 @@ func TestKeepAlive_HalfCloseGetsResponseAndEOF(t *testing.T) {
 	}
 }
 
-func TestIdleHTTPConnectionsAreClosed(t *testing.T) {
+func TestKeepAlive_ClosesIdleConnection(t *testing.T) {
 	s := startPathEcho(t, nil)
 	p := dial(t, s)
 	p.send(getRequest("/a"), []byte("GET /never"))
@@ -103,7 +103,7 @@ func TestIdleHTTPConnectionsAreClosed(t *testing.T) {
 	p.expectEnd()
 }
 
-func TestRequestsOnOneConnectionCountAgainstTheRateOfItsAddress(t *testing.T) {
+func TestKeepAlive_RateLimitedPerAddress(t *testing.T) {
 	plainOnly(t)
 	s := startPathEcho(t, func(o *Options) {
 		behindProxy(o)
@@ -122,7 +122,7 @@ func TestRequestsOnOneConnectionCountAgainstTheRateOfItsAddress(t *testing.T) {
 	t.Error("100 requests succeeded at a limit of one per second, want status 429")
 }
 
-func TestInputDuringARequestIsBounded(t *testing.T) {
+func TestHTTP_BoundsInputDuringRequest(t *testing.T) {
 	s := startPathEcho(t, withRoute("/", func(_ http.ResponseWriter, r *http.Request) { <-r.Context().Done() }))
 	dial(t, s).send(getRequest("/a"), make([]byte, maxRequest+1))
 	testkit.Await(t, "the connection is closed without a timeout", func() bool { return value(t, s.metrics.closed[ReasonHTTP]) == 1 })

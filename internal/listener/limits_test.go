@@ -147,7 +147,7 @@ func TestHeartbeat(t *testing.T) {
 }
 
 // Bytes that never become a complete frame do not keep a connection open.
-func TestBytesAreNoLife(t *testing.T) {
+func TestIdleTimeout_IgnoresPartialFrames(t *testing.T) {
 	t.Parallel()
 	h := newEcho()
 	s := start(t, h, func(o *Options) { o.FrameTimeout = time.Hour })
@@ -176,7 +176,7 @@ func TestIdleWords(t *testing.T) {
 
 // The handler learns of rate-limited calls before the next admitted call, or when the connection closes, so that it can forget their
 // refs.
-func TestRefusedCallsAreToldOf(t *testing.T) {
+func TestRateLimit_ReportsRejectedCalls(t *testing.T) {
 	h := newEcho()
 	s := start(t, h, func(o *Options) {
 		o.Rate = 50
@@ -228,7 +228,7 @@ func TestRefusedCallsAreToldOf(t *testing.T) {
 	testkit.Await(t, "the close reports the remaining rate-limited refs", func() bool { return len(over()) == len(limited) })
 }
 
-func TestRateOnTheWire(t *testing.T) {
+func TestRateLimit_RejectsExcessFrames(t *testing.T) {
 	h := newEcho()
 	s := start(t, h, func(o *Options) {
 		o.Rate = 1
@@ -354,7 +354,7 @@ func TestSlowClientByTime(t *testing.T) {
 }
 
 // A client that reads slowly gets everything in order through the send queue.
-func TestOutboxKeepsOrder(t *testing.T) {
+func TestSendQueue_PreservesOrder(t *testing.T) {
 	h := newEcho()
 	s := start(t, h, func(o *Options) { o.SendBuffer = 4096; o.SendQueueBytes = 1 << 20 })
 	p := dial(t, s)

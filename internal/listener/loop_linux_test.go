@@ -63,7 +63,7 @@ func unread(c *Conn) int {
 }
 
 // A connection with much input gets only one read in each batch. So others never wait for more than that.
-func TestFloodStarvesNobody(t *testing.T) {
+func TestLoop_FairUnderFlood(t *testing.T) {
 	plainOnly(t)
 	needLoops(t)
 	lc := net.ListenConfig{Control: func(_, _ string, raw syscall.RawConn) error {
@@ -121,7 +121,7 @@ func TestFloodStarvesNobody(t *testing.T) {
 }
 
 // One short read can hold many long messages. Others wait for only one of them, and none is lost.
-func TestCompressedMessagesStarveNobody(t *testing.T) {
+func TestLoop_FairUnderCompressedFlood(t *testing.T) {
 	plainOnly(t)
 	needLoops(t)
 	h := &gated{echo: echo{conns: map[uint64]*Conn{}, closed: map[uint64]Reason{}}, at: make(chan struct{}), open: make(chan struct{})}
@@ -159,7 +159,7 @@ func TestCompressedMessagesStarveNobody(t *testing.T) {
 }
 
 // However many connections come at once, a player waits for only a few of them.
-func TestPlayersGoBeforeOthers(t *testing.T) {
+func TestLoop_PrioritizesPlayers(t *testing.T) {
 	plainOnly(t)
 	needLoops(t)
 	h := &gated{echo: echo{conns: map[uint64]*Conn{}, closed: map[uint64]Reason{}}, at: make(chan struct{}), open: make(chan struct{})}
@@ -262,7 +262,7 @@ func TestAccept_OutOfDescriptors(t *testing.T) {
 }
 
 // A slot of a loop is used again for a new connection. The new one gets no events of the old one.
-func TestEventsOfAnOldTenant(t *testing.T) {
+func TestLoop_IgnoresStaleEvents(t *testing.T) {
 	needLoops(t)
 	h := newEcho()
 	s := start(t, h, func(o *Options) { o.Loops = 1 })
@@ -284,7 +284,7 @@ func TestEventsOfAnOldTenant(t *testing.T) {
 }
 
 // An idle connection costs one small object, and a message uses only the front of it.
-func TestConnIsSmall(t *testing.T) {
+func TestConn_Size(t *testing.T) {
 	var c Conn
 	if n := unsafe.Sizeof(c); n > 320 {
 		t.Errorf("Sizeof(Conn) = %d bytes, want at most 320", n)
@@ -297,7 +297,7 @@ func TestConnIsSmall(t *testing.T) {
 var _ Handler = (*gated)(nil)
 
 // More sockets have input than one batch takes. AfterInput must wait for all of them, also for those that the loop has not seen yet.
-func TestAfterInputWaitsForAllThatTheSocketsHold(t *testing.T) {
+func TestAfterInput_WaitsForAllSockets(t *testing.T) {
 	plainOnly(t)
 	needLoops(t)
 	h := &gated{echo: echo{conns: map[uint64]*Conn{}, closed: map[uint64]Reason{}}, at: make(chan struct{}), open: make(chan struct{})}

@@ -11,7 +11,7 @@ import (
 )
 
 // Each socket stays far below its own limit, but together they would pass the budget.
-func TestSendQueuesShareABudget(t *testing.T) {
+func TestSendQueue_SharesMemoryBudget(t *testing.T) {
 	t.Parallel()
 	const allQueues, each = 256 << 10, 100 << 10
 	handler := newEcho()

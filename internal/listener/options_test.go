@@ -6,7 +6,7 @@ import (
 	"time"
 )
 
-func TestValidationNamesFieldValueAndLimit(t *testing.T) {
+func TestOptions_ErrorNamesFieldValueAndLimit(t *testing.T) {
 	good := DefaultOptions()
 	good.Addr = "127.0.0.1:0"
 	if err := good.validate(); err != nil {

@@ -147,8 +147,8 @@ func TestProxy(t *testing.T) {
 	}
 }
 
-// TestHeaderFromElsewhere: only load balancers may send the header. Otherwise any client could pretend to have another address.
-func TestHeaderFromElsewhere(t *testing.T) {
+// TestProxy_RejectsUntrustedHeader: only load balancers may send the header. Otherwise any client could pretend to have another address.
+func TestProxy_RejectsUntrustedHeader(t *testing.T) {
 	s := start(t, newEcho(), nil)
 	p := dial(t, s)
 	p.send(proxyHeader("203.0.113.7:4711"), helloFrame("ann"))
@@ -213,7 +213,7 @@ func TestTLSOnly(t *testing.T) {
 }
 
 // When a load balancer or a client expects a setting that is missing on the node, the log names the setting.
-func TestMissingSettingsAreExplained(t *testing.T) {
+func TestLog_NamesMissingSetting(t *testing.T) {
 	for first, setting := range map[string]string{"PROXY TCP4 203.0.113.7 10.0.0.1 4711 7300\r\n": "--proxy-networks",
 		string(proxyHeader("203.0.113.7:4711")): "--proxy-networks", "\x16\x03\x01": "--tls-cert"} {
 		var log strings.Builder

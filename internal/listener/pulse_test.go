@@ -24,7 +24,7 @@ func (p *peer) expectPulse(wantMS int64) {
 	}
 }
 
-func TestPulseIsWrittenOnlyIntoSilence(t *testing.T) {
+func TestHeartbeat_SentOnlyWhenIdle(t *testing.T) {
 	firstTransportOnly(t)
 	plainOnly(t)
 	t.Parallel()
@@ -62,7 +62,7 @@ func TestPulseIsWrittenOnlyIntoSilence(t *testing.T) {
 	}
 }
 
-func TestOldClientGetsNoPulse(t *testing.T) {
+func TestHeartbeat_RequiresOptIn(t *testing.T) {
 	h := newEcho()
 	p := dial(t, start(t, h, nil))
 	p.hello("ann")

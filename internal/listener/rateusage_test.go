@@ -8,9 +8,9 @@ import (
 	"gamed/protocol"
 )
 
-// TestConnectingAnewGivesNothingBack: the rate belongs to the player. A client gets no more by using several connections, one after the
+// TestRateLimit_SurvivesReconnect: the rate belongs to the player. A client gets no more by using several connections, one after the
 // other or at the same time.
-func TestConnectingAnewGivesNothingBack(t *testing.T) {
+func TestRateLimit_SurvivesReconnect(t *testing.T) {
 	for name, closes := range map[string]bool{"one after the other": true, "side by side": false} {
 		t.Run(name, func(t *testing.T) {
 			s := start(t, newEcho(), func(o *Options) {
@@ -54,7 +54,7 @@ func TestConnectingAnewGivesNothingBack(t *testing.T) {
 }
 
 // A player whose token bucket has refilled uses no memory.
-func TestTabsAreForgotten(t *testing.T) {
+func TestRateLimit_EvictsRefilledBuckets(t *testing.T) {
 	t.Parallel()
 	s := start(t, newEcho(), func(o *Options) {
 		o.Rate = 100

@@ -28,7 +28,7 @@ func (l *starved) Accept() (net.Conn, error) {
 	return l.Listener.Accept()
 }
 
-func TestAcceptSurvivesErrors(t *testing.T) {
+func TestAccept_SurvivesErrors(t *testing.T) {
 	inner, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
 		t.Fatal(err)
@@ -52,7 +52,7 @@ func TestAcceptSurvivesErrors(t *testing.T) {
 	}
 }
 
-func TestRunEndsWithError(t *testing.T) {
+func TestRun_ReturnsListenerError(t *testing.T) {
 	s, err := New(Options{Addr: "127.0.0.1:0"}, newEcho())
 	if err != nil {
 		t.Fatal(err)
@@ -81,7 +81,7 @@ func TestMaxConns(t *testing.T) {
 }
 
 // When too many connections have not sent HELLO, the oldest is evicted. Regular logins are not affected.
-func TestCrowd(t *testing.T) {
+func TestPreHello_EvictsOldest(t *testing.T) {
 	h := newEcho()
 	s := start(t, h, func(o *Options) { o.MaxPreHello = 50 })
 	honest := dial(t, s)
@@ -143,7 +143,7 @@ func TestShutdown(t *testing.T) {
 	}
 }
 
-func TestShutdownIsBounded(t *testing.T) {
+func TestShutdown_HonorsDeadline(t *testing.T) {
 	h := newEcho()
 	s := start(t, h, nil)
 	p := dial(t, s)
@@ -242,7 +242,7 @@ func TestServer_ConcurrentUse(t *testing.T) {
 	}
 }
 
-func TestAfterInputRunsOnAnIdleServer(t *testing.T) {
+func TestAfterInput_RunsWhenIdle(t *testing.T) {
 	s := start(t, newEcho(), nil)
 	for range 3 {
 		done := make(chan struct{}, 1)

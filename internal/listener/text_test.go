@@ -45,7 +45,7 @@ func TestJSONLines(t *testing.T) {
 	}
 }
 
-func TestJSONRefusals(t *testing.T) {
+func TestJSON_RejectsInvalidFrames(t *testing.T) {
 	login := `[1,{"v":1,"name":"ann"}]` + "\n"
 	deep := strings.Repeat("[", 17) + strings.Repeat("]", 17)
 	for _, tc := range []struct{ name, sent, code string }{
@@ -75,7 +75,7 @@ func TestJSONRefusals(t *testing.T) {
 }
 
 // A payload with too many values or levels fails its call, not the connection.
-func TestPayloadOverALimit(t *testing.T) {
+func TestPayload_OverLimit(t *testing.T) {
 	deep, wide := strings.Repeat("[", 17)+strings.Repeat("]", 17), "["+strings.Repeat("0,", 4096)+"0]"
 	h := newEcho()
 	p := dial(t, start(t, h, nil))
@@ -194,7 +194,7 @@ func TestWords(t *testing.T) {
 }
 
 // Some editors and engines write a byte order mark before a text. Engines such as Godot write whole numbers as floats.
-func TestMarkAndFloats(t *testing.T) {
+func TestJSON_AcceptsBOMAndFloats(t *testing.T) {
 	p := dial(t, start(t, newEcho(), nil))
 	for _, b := range []byte("\ufeff[1.0,{\"v\":1.0,\"name\":\"ann\",\"seen\":{\"\":3.0}}]\n") {
 		p.send([]byte{b})
@@ -207,7 +207,7 @@ func TestMarkAndFloats(t *testing.T) {
 	p.expectClosed()
 }
 
-func TestWordRefusals(t *testing.T) {
+func TestWords_RejectInvalidInput(t *testing.T) {
 	for sent, want := range map[string]string{
 		"join chat:x\n":            "-hello_required the first command must be: hello <name>",
 		"SSH-2.0-x\r\n":            "-hello_required the first command must be: hello <name>",
@@ -243,7 +243,7 @@ func TestWordToken(t *testing.T) {
 }
 
 // A server without authentication may hand out guests' tokens. A person still logs in with a name, and a guest with the token.
-func TestWordHelloWhereNamesAndTokensAreAllowed(t *testing.T) {
+func TestWords_HelloAcceptsNameOrToken(t *testing.T) {
 	for argument, player := range map[string]string{"ann": "ann", strings.Repeat("token.", 20): "guest"} {
 		p := words(t, newEcho(), func(o *Options) {
 			o.AnyName = true
@@ -257,7 +257,7 @@ func TestWordHelloWhereNamesAndTokensAreAllowed(t *testing.T) {
 }
 
 // Replies may arrive in another order. People see them in the order of their commands.
-func TestWordAnswersInOrder(t *testing.T) {
+func TestWords_RepliesInOrder(t *testing.T) {
 	h := &collector{got: make(chan uint64, 8)}
 	s := start(t, h, func(o *Options) { o.Words = testWords })
 	p := dial(t, s)
@@ -294,7 +294,7 @@ func TestWordAnswersInOrder(t *testing.T) {
 }
 
 // A script sends bye directly after its commands. It gets their replies, and its session does not end before that.
-func TestWordByeWaitsForAnswers(t *testing.T) {
+func TestWords_ByeWaitsForReplies(t *testing.T) {
 	h := &leaver{collector: collector{got: make(chan uint64, 8)}, bye: make(chan struct{}, 1)}
 	p := dial(t, start(t, h, nil))
 	p.send([]byte("hello ann\ncall a: one\ncall a: two\nbye\n"))
@@ -316,7 +316,7 @@ func TestWordByeWaitsForAnswers(t *testing.T) {
 }
 
 // A client waits for a reply that never comes. The connection closes at the write deadline, and Bye is called only once.
-func TestWordByeDoesNotWaitForEver(t *testing.T) {
+func TestWords_ByeTimesOut(t *testing.T) {
 	h := &leaver{collector: collector{got: make(chan uint64, 8)}, bye: make(chan struct{}, 2)}
 	s := start(t, h, nil)
 	p := dial(t, s)
@@ -357,7 +357,7 @@ func (h *collector) Frames(_ *Conn, batch []byte) {
 	}
 }
 
-func TestWordMemoryIsBounded(t *testing.T) {
+func TestWords_CacheIsBounded(t *testing.T) {
 	w := &textCommandSession{}
 	big := make(part.Payload, maxCacheBytes/4)
 	for i := range 1000 {
@@ -377,7 +377,7 @@ func TestWordMemoryIsBounded(t *testing.T) {
 	}
 }
 
-func TestWordsAreChecked(t *testing.T) {
+func TestWords_AreValidated(t *testing.T) {
 	for _, w := range [][]part.Word{{{Name: "join"}}, {{}}, {{Name: "x"}, {Name: "x"}}} {
 		if _, err := New(Options{Addr: "127.0.0.1:0", Words: w}, newEcho()); err == nil {
 			t.Errorf("New with words %v succeeded, want an error", w)
@@ -385,9 +385,9 @@ func TestWordsAreChecked(t *testing.T) {
 	}
 }
 
-// TestWordAnswersThatWaitAreBounded: one command has no reply yet. The replies to later commands wait behind it, but only up to a
+// TestWords_QueuedRepliesAreBounded: one command has no reply yet. The replies to later commands wait behind it, but only up to a
 // limit.
-func TestWordAnswersThatWaitAreBounded(t *testing.T) {
+func TestWords_QueuedRepliesAreBounded(t *testing.T) {
 	w := &textCommandSession{}
 	for ref := range uint64(maxPendingCommands) {
 		w.pending = append(w.pending, pendingCommand{ref: ref + 1})
@@ -423,7 +423,7 @@ type deaf struct{ mirror }
 func (*deaf) Frames(*Conn, []byte) {}
 
 // Replies wait until earlier commands have theirs. A client that sends many commands meanwhile must not fill the memory.
-func TestWordsThatWaitAreBounded(t *testing.T) {
+func TestWords_QueuedErrorsAreBounded(t *testing.T) {
 	s, err := newInFakeTime(Options{Listener: noListener{}}, &deaf{})
 	if err != nil {
 		t.Fatal(err)

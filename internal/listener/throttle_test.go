@@ -9,7 +9,7 @@ import (
 )
 
 // Reads are throttled for a client that sends many useless frames. That must not extend its deadlines.
-func TestStrainStopsNoClock(t *testing.T) {
+func TestThrottle_DoesNotExtendDeadlines(t *testing.T) {
 	t.Parallel()
 	s := start(t, newEcho(), func(o *Options) {
 		o.Rate = 50

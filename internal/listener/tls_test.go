@@ -168,7 +168,7 @@ func (l logLines) Write(line []byte) (int, error) {
 	return len(line), nil
 }
 
-func TestTLSRefusals(t *testing.T) {
+func TestTLS_RejectsBadHandshakes(t *testing.T) {
 	t.Parallel()
 	plainOnly(t)
 	s, _ := startTLS(t, newEcho(), nil)
@@ -251,7 +251,7 @@ func TestTLSSlowClient(t *testing.T) {
 }
 
 // The buffers of a finished handshake are freed. This test fails if a new version of Go has other fields, see tlsbuffers.go.
-func TestTLSKeepsNoBuffers(t *testing.T) {
+func TestTLS_ReleasesBuffers(t *testing.T) {
 	if !hasRawInputField || !hasHandField || !hasInputField {
 		t.Error("the buffer fields of crypto/tls have changed: update tlsbuffers.go")
 	}
@@ -277,7 +277,7 @@ func TestTLSKeepsNoBuffers(t *testing.T) {
 }
 
 // Only a limited number of handshakes may wait for their clients.
-func TestTLSHandshakesAreBounded(t *testing.T) {
+func TestTLS_BoundsHandshakes(t *testing.T) {
 	plainOnly(t)
 	s, _ := startTLS(t, newEcho(), nil)
 	hello := clientHello(t)
@@ -323,7 +323,7 @@ func clientHello(t *testing.T) []byte {
 }
 
 // In TLS 1.3 the client finishes its handshake first. All data that it sends then, and its EOF, wait for the server's handshake.
-func TestInputThatOvertakesTheHandshake(t *testing.T) {
+func TestTLS_InputBeforeHandshakeCompletes(t *testing.T) {
 	plainOnly(t) // it has a server with TLS of its own
 	held := make(chan struct{})
 	release := make(chan struct{})

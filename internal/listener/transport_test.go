@@ -18,7 +18,7 @@ import (
 )
 
 // A slow client reads exactly the bytes that were sent, however the kernel cuts them.
-func TestDrainIsByteExact(t *testing.T) {
+func TestSendQueue_DrainsExactBytes(t *testing.T) {
 	h := newEcho()
 	s := start(t, h, func(o *Options) {
 		o.SendBuffer = 64 << 10

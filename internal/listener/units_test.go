@@ -145,7 +145,7 @@ func TestWheel(t *testing.T) {
 	}
 }
 
-func TestGate(t *testing.T) {
+func TestAddrLimiter(t *testing.T) {
 	g := newAddrLimiter(5, limit.PerSecond(10, 10))
 	a := netip.MustParseAddr("192.0.2.1")
 	now := int64(time.Second)
@@ -201,7 +201,7 @@ func TestGate(t *testing.T) {
 	}
 }
 
-func TestEnumsAndMetricsAgree(t *testing.T) {
+func TestMetrics_MatchEnums(t *testing.T) {
 	reg := prometheus.NewPedanticRegistry()
 	newMetrics(reg)
 	families, err := reg.Gather()

@@ -169,7 +169,7 @@ func TestWebSocket(t *testing.T) {
 }
 
 // Input that waits for a later turn keeps its order, wherever the reads end, and the end of the stream does not overtake it.
-func TestPostponedInputIsComplete(t *testing.T) {
+func TestPostponedInput_IsComplete(t *testing.T) {
 	h := newEcho()
 	p := browse(t, start(t, h, nil), deflateOffer)
 	p.webHello()

@@ -87,7 +87,7 @@ func TestLog_CountsClosedReader(t *testing.T) {
 }
 
 // A node must be able to stop although nobody reads its log.
-func TestCloseDoesNotWaitForAStuckReader(t *testing.T) {
+func TestLog_StuckReaderDoesNotBlockClose(t *testing.T) {
 	r := &reader{stuck: make(chan struct{})}
 	defer close(r.stuck)
 	w := NewWriter(r)
@@ -95,7 +95,7 @@ func TestCloseDoesNotWaitForAStuckReader(t *testing.T) {
 	w.Close(time.Millisecond)
 }
 
-func TestRareSaysHowManyItLeftOut(t *testing.T) {
+func TestThrottle_ReportsSuppressedCount(t *testing.T) {
 	tier.InFakeTime(t, func(t *testing.T) {
 		var b bytes.Buffer
 		r := Throttle{To: slog.New(slog.NewTextHandler(&b, nil))}

@@ -224,7 +224,7 @@ func (l *lockedText) String() string {
 	return l.text.String()
 }
 
-func TestCallsThatNeedARoleGoToTheAuditLog(t *testing.T) {
+func TestAuditLog_RecordsPrivilegedCalls(t *testing.T) {
 	keys := newIssuer(t)
 	var log lockedText
 	n := startTelling(t, "n1", slog.NewTextHandler(&log, &slog.HandlerOptions{Level: slog.LevelError}), keys.secure)

@@ -81,7 +81,7 @@ func (a *asker) ask() {
 
 // A call does not allocate on its way from the socket to the player's entity and back, whether the entity is local or remote.
 // The measurement includes the nodes' background work, which is less than one allocation per batch.
-func TestCallsOverSocketsTakeNoMemory(t *testing.T) {
+func TestCall_DoesNotAllocateOverSocket(t *testing.T) {
 	for _, n := range []int{1, 2} {
 		t.Run(strconv.Itoa(n), func(t *testing.T) {
 			a := newAsker(t, startCluster(t, n, nil)...)

@@ -185,7 +185,7 @@ func (f *fair) close(nodes []*running) {
 
 // Players and rooms give each other coins while nodes are killed, drained and started. In the end everybody has exactly the coins that
 // they were given.
-func TestGiftsArriveOnce(t *testing.T) {
+func TestDeliver_ExactlyOnceDuringChurn(t *testing.T) {
 	nodes := startCluster(t, 4, nil)
 	steady := nodes[0]
 	f := openFair(t, 12, steady)
@@ -225,7 +225,7 @@ func TestGiftsArriveOnce(t *testing.T) {
 
 // All nodes restart while transfers are in flight. The store must have the last change of an entity that was moving
 // between two nodes when both stopped.
-func TestGiftsSurviveARestartOfAll(t *testing.T) {
+func TestDeliver_SurvivesClusterRestart(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()
 	onDisk := func(c *config.Config) { c.Store, c.DataDir = "bolt", filepath.Join(dir, c.Node) }
@@ -255,7 +255,7 @@ func TestGiftsSurviveARestartOfAll(t *testing.T) {
 }
 
 // A backup relies on this: while a node holds messages back, none is executed, and none is lost.
-func TestHeldDeliversWait(t *testing.T) {
+func TestDeliver_WaitsWhileHeld(t *testing.T) {
 	n := startCluster(t, 1, nil)[0]
 	ann := dial(t, "ann", n)
 	bob := dial(t, "bob", n)

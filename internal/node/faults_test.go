@@ -137,7 +137,7 @@ func TestGateway_LeavesUnderLoad(t *testing.T) {
 }
 
 // Nodes are killed and drained, one after another, while partitions are moving.
-func TestComingsAndGoings(t *testing.T) {
+func TestCluster_ChurnUnderLoad(t *testing.T) {
 	nodes := startCluster(t, 3, nil)
 	steady := nodes[0]
 	l := startLoad(t, 30, steady)

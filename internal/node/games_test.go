@@ -131,7 +131,7 @@ func TestGameErrors_HiddenFromClients(t *testing.T) {
 	}
 }
 
-func TestPushesAndSharedValuesReachOnlyTheirReceivers(t *testing.T) {
+func TestRoom_PushesAndSharesOnlyToRecipients(t *testing.T) {
 	type team struct{ Team string }
 	teams := game.Game{Name: "teams",
 		PlayerParts: game.OutliveRoom,
@@ -174,7 +174,7 @@ func TestPushesAndSharedValuesReachOnlyTheirReceivers(t *testing.T) {
 	}
 }
 
-func TestInventedNamesLeaveLittleBehind(t *testing.T) {
+func TestUnknownNames_DoNotLeakEntities(t *testing.T) {
 	const names = 3000
 	n := startWith(t)
 	heap := func() int {

@@ -112,7 +112,7 @@ func (p *gambler) watch(what, name string) {
 	p.call("tower:", event, part.NewMap().Text(what, name))
 }
 
-func TestMonitorsAcrossAKilledNode(t *testing.T) {
+func TestMonitor_SurvivesNodeKill(t *testing.T) {
 	nodes := startCluster(t, 4, nil)
 	filled(t, nodes)
 	// zoe monitors ann. First ann's node dies, then zoe's, then ann's session ends.
@@ -151,7 +151,7 @@ func TestMonitorsAcrossAKilledNode(t *testing.T) {
 
 // A worker's crash is reported once, whichever node it is on. A monitor that was unreachable at that
 // moment is notified later.
-func TestMonitorsOfWorkers(t *testing.T) {
+func TestMonitor_ReportsWorkerCrashOnce(t *testing.T) {
 	nodes := startCluster(t, 4, func(c *config.Config) { c.Workers = 2 })
 	filled(t, nodes)
 	zoe := dial(t, named(t, playerKey, nodes[0], nodes[2]), nodes[2])

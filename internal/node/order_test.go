@@ -13,7 +13,7 @@ import (
 )
 
 // Players pipeline chat messages while partitions move to a new node and back.
-func TestOrderHoldsWhileEverythingMoves(t *testing.T) {
+func TestOrder_PreservedDuringMoves(t *testing.T) {
 	nodes := startCluster(t, 2, nil)
 	rooms := size(4, 8)
 	perRoom := 1200

@@ -177,7 +177,7 @@ func TestGuest_AcceptedByEveryNode(t *testing.T) {
 	}
 }
 
-func TestWelcomeNamesTheOwner(t *testing.T) {
+func TestWelcome_NamesOwner(t *testing.T) {
 	nodes := startCluster(t, 3, nil)
 	for _, name := range []string{"ann", "bob", "cyd", "dan", "eve", "fay"} {
 		testkit.Await(t, "a WELCOME with the owner of "+name, func() bool { // a partition may move between WELCOME and the check
@@ -211,7 +211,7 @@ func TestPagesAndAdvertisedAddresses(t *testing.T) {
 }
 
 // Pipelined joins obey the topic limit, and a resume finds every topic whose join succeeded.
-func TestJoinsInOneWrite(t *testing.T) {
+func TestJoin_PipelinedObeysTopicLimit(t *testing.T) {
 	n := startCluster(t, 1, nil)[0]
 	ann := rawDial(t, n, protocol.Hello{Name: "ann"})
 	answers := map[protocol.Code]int{}
@@ -244,7 +244,7 @@ func TestJoinsInOneWrite(t *testing.T) {
 }
 
 // A pipelined join and leave count as a leave, as they do without pipelining: the next join gets busy, not forbidden.
-func TestJoinsAndLeavesInOneWrite(t *testing.T) {
+func TestJoin_PipelinedWithLeave(t *testing.T) {
 	ann := rawDial(t, startCluster(t, 1, nil)[0], protocol.Hello{Name: "ann"})
 	for ref := range uint64(127) {
 		ann.call(ref+1, fmt.Sprint("chat:r", ref), "join", nil)

@@ -5,7 +5,7 @@ import (
 	"time"
 )
 
-func TestPlayersAreSentAwayOnce(t *testing.T) {
+func TestMinority_DisconnectsPlayersOnce(t *testing.T) {
 	var m minorityDetector
 	now := time.Now()
 	steps := []struct {

@@ -14,7 +14,7 @@ import (
 	"gamed/internal/testkit"
 )
 
-func TestPagesAreCompressedAndCached(t *testing.T) {
+func TestPages_CompressedAndCached(t *testing.T) {
 	html := strings.Repeat("<p>hello</p>", 100)
 	onDisk := &fstest.MapFile{Data: []byte("old"), ModTime: time.Now()}
 	files := fstest.MapFS{"page/index.html": {Data: []byte(html)}, "page/news.txt": onDisk}

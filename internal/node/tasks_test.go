@@ -66,7 +66,7 @@ func (p *gambler) done() (out []string) {
 	return out
 }
 
-func TestTasksWhenTheirNodeIsKilled(t *testing.T) {
+func TestTasks_Failover(t *testing.T) {
 	w := newWaiting()
 	nodes := startCluster(t, 3, nil)
 	filled(t, nodes)
@@ -88,7 +88,7 @@ func TestTasksWhenTheirNodeIsKilled(t *testing.T) {
 }
 
 // A task that ran on both sides of a network partition has a single outcome after the network has healed.
-func TestTasksAcrossASplit(t *testing.T) {
+func TestTasks_SingleOutcomeAfterNetworkPartition(t *testing.T) {
 	t.Parallel()
 	w := newWaiting()
 	nodes := startCluster(t, 3, playsOn)

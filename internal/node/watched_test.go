@@ -62,7 +62,7 @@ func TestWorker_CrashLoopDrainsNode(t *testing.T) {
 }
 
 // A node is not ready while a worker is blocked. It becomes ready again when the worker resumes.
-func TestBlockedWorkersTakeTheNodeOutOfReadiness(t *testing.T) {
+func TestWorker_BlockedFailsReadiness(t *testing.T) {
 	n := start(t, "a", nil)
 	testkit.Await(t, "the node to be ready", func() bool { ok, _ := n.Ready(); return ok })
 	d := shard.Delay{Worker: "1", Level: actor.Blocked, Was: actor.Stuck, Key: "player/ann", For: 10 * time.Second}
@@ -92,7 +92,7 @@ func TestSupervision_ListsUnresponsiveNode(t *testing.T) {
 	}
 }
 
-func TestDeadLettersAnswerIsBounded(t *testing.T) {
+func TestDeadLetters_ResponseIsBounded(t *testing.T) {
 	n := startTelling(t, "a", slog.DiscardHandler, nil)
 	for range 2000 {
 		n.ops.RecordPanic(actor.DeadLetter{At: time.Now(), Key: "player/ann", Cause: strings.Repeat("c", 2<<10),

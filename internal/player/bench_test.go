@@ -109,8 +109,8 @@ func BenchmarkCalls(b *testing.B) {
 	}
 }
 
-// TestCallsTakeNoMemory: a player's calls are answered without a single allocation.
-func TestCallsTakeNoMemory(t *testing.T) {
+// TestCall_DoesNotAllocate: a player's calls are answered without a single allocation.
+func TestCall_DoesNotAllocate(t *testing.T) {
 	r := newReader(t, 3, 16)
 	if n := testing.AllocsPerRun(500, r.next); n > 0 {
 		t.Errorf("%v allocations for a read of 16 calls, want 0", n)

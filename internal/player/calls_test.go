@@ -74,7 +74,7 @@ func TestCall_UnknownTarget(t *testing.T) {
 	})
 }
 
-func TestRetryCodesAreNotKept(t *testing.T) {
+func TestReplyCache_SkipsRetryableCodes(t *testing.T) {
 	run(t, func(t *testing.T, r *rig) {
 		r.hello(1, "")
 		wantCode(t, r.call(1, 1, "solo:", "busy", nil), protocol.CodeBusy)
@@ -145,7 +145,7 @@ func TestCall_RateLimitedIsNeverStale(t *testing.T) {
 	})
 }
 
-func TestSixtyFourCallsMayBeOpen(t *testing.T) {
+func TestOpenCalls_AreBounded(t *testing.T) {
 	run(t, func(t *testing.T, r *rig) {
 		r.hello(1, "")
 		var f frames
@@ -258,7 +258,7 @@ func TestCall_RoomUnreachable(t *testing.T) {
 	})
 }
 
-func TestRoomsGetSoMuchOfOneClient(t *testing.T) {
+func TestRoomCall_BoundsForwardedBytes(t *testing.T) {
 	run(t, func(t *testing.T, r *rig) {
 		r.hello(1, "")
 		large := protocol.AppendBin(nil, make([]byte, maxForwardedBytes/5))
@@ -345,7 +345,7 @@ func TestCall_OversizedReplyRollsBack(t *testing.T) {
 	})
 }
 
-func TestTopicsDoNotFillMemory(t *testing.T) {
+func TestParts_AreBounded(t *testing.T) {
 	run(t, func(t *testing.T, r *rig) {
 		r.hello(1, "")
 		topic := func(i int) string { return "probe:" + string(rune('a'+i%26)) + string(rune('a'+i/26)) }
@@ -418,7 +418,7 @@ func TestDialects(t *testing.T) {
 
 // Read-only calls are executed again when they are retried, and their refs may be reused. So a client cannot fill memory with their
 // replies. Calls that changed something are still executed once.
-func TestReadsAreNotKept(t *testing.T) {
+func TestReplyCache_SkipsReads(t *testing.T) {
 	run(t, func(t *testing.T, r *rig) {
 		r.hello(1, "")
 		long := protocol.AppendStr(nil, strings.Repeat("x", 60_000))
@@ -447,7 +447,7 @@ func TestReadsAreNotKept(t *testing.T) {
 	})
 }
 
-func TestOperatorsSeeTheLastCommands(t *testing.T) {
+func TestStatus_ListsRecentCommands(t *testing.T) {
 	run(t, func(t *testing.T, r *rig) {
 		r.hello(1, "")
 		for ref := range uint64(5) {

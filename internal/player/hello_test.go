@@ -119,7 +119,7 @@ func TestResume_IsNotLogin(t *testing.T) {
 }
 
 // No login has replaced these sessions, so their clients get a new one.
-func TestSessionsThatWereNotReplaced(t *testing.T) {
+func TestHello_UnreplacedSessionGetsNewOne(t *testing.T) {
 	run(t, func(t *testing.T, r *rig) {
 		first := r.helloWith(1, "", protocol.Hello{}).welcome.Session
 		older := r.successor(r.Copy())

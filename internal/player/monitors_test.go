@@ -175,7 +175,7 @@ func TestDemonitor_StopsNotifications(t *testing.T) {
 	})
 }
 
-func TestMonitorsGoOnElsewhere(t *testing.T) {
+func TestMonitor_SurvivesFailover(t *testing.T) {
 	run(t, func(t *testing.T, r *rig) {
 		r.hello(1, "")
 		bob := r.watches(1, part.NewMap().Text("player", "bob"))
@@ -247,7 +247,7 @@ func TestMonitor_UnownedIsDown(t *testing.T) {
 	})
 }
 
-func TestMonitorsAreBoundedAndGoWithAPanic(t *testing.T) {
+func TestMonitor_BoundedAndRolledBackOnPanic(t *testing.T) {
 	run(t, func(t *testing.T, r *rig) {
 		r.hello(1, "")
 		if re := r.call(1, 1, "warden:", "boom", nil); re.Status != protocol.CodeInternal {

@@ -43,7 +43,7 @@ func TestCast_StaysOrdered(t *testing.T) {
 }
 
 // The room's owner has died. The new table is installed, but the player's entity has not been notified yet.
-func TestOrderWhileATableComes(t *testing.T) {
+func TestRoomCall_OrderedAcrossTableChange(t *testing.T) {
 	run(t, func(t *testing.T, r *rig) {
 		part := shard.PartitionOf("rooms/a")
 		install := func(owner envelope.NodeID, term uint64) {
@@ -75,7 +75,7 @@ func TestOrderWhileATableComes(t *testing.T) {
 }
 
 // A link breaks with a call in flight. It reconnects before the player's entity is notified.
-func TestOrderOverTheNextLink(t *testing.T) {
+func TestRoomCall_OrderedAcrossReconnect(t *testing.T) {
 	run(t, func(t *testing.T, r *rig) {
 		r.hello(1, "")
 		r.Drain()
@@ -90,8 +90,8 @@ func TestOrderOverTheNextLink(t *testing.T) {
 	})
 }
 
-// TestByeBehindCalls: a client sends hello, calls and bye together. It gets its replies, even if its last socket still looks open.
-func TestByeBehindCalls(t *testing.T) {
+// TestBye_WaitsForReplies: a client sends hello, calls and bye together. It gets its replies, even if its last socket still looks open.
+func TestBye_WaitsForReplies(t *testing.T) {
 	run(t, func(t *testing.T, r *rig) {
 		r.hello(1, "")
 		r.Post(envelope.Envelope{Kind: envelope.Hello, Conn: 2, Node: far})
@@ -327,7 +327,7 @@ func TestHello_RetryQueriesRoomsOnlyOnNewLink(t *testing.T) {
 	})
 }
 
-func TestCallsThatWaitForARoomFailTogether(t *testing.T) {
+func TestRoomCall_QueuedFailTogether(t *testing.T) {
 	run(t, func(t *testing.T, r *rig) {
 		r.hello(1, "")
 		r.SetReachable("rooms/a", false)

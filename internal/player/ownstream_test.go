@@ -119,7 +119,7 @@ func TestSocket_MustResumeIfUnservable(t *testing.T) {
 	})
 }
 
-func TestPushesFollowWelcome(t *testing.T) {
+func TestOwnStream_FollowsWelcome(t *testing.T) {
 	run(t, func(t *testing.T, r *rig) {
 		session := pushed(t, r, 3)
 		r.Drain()
@@ -161,7 +161,7 @@ func TestHello_DuplicateIsOneSession(t *testing.T) {
 	})
 }
 
-func TestPushesThatCannotBeSentAreAskedFor(t *testing.T) {
+func TestOwnStream_RecoversUnsentPushes(t *testing.T) {
 	run(t, func(t *testing.T, r *rig) {
 		pushed(t, r, 1)
 		r.Drain()
@@ -288,7 +288,7 @@ func TestSocket_OlderDoesNotReplace(t *testing.T) {
 	})
 }
 
-func TestWelcomeNamesTheEndedMembershipsThatFollow(t *testing.T) {
+func TestWelcome_ListsEndedMemberships(t *testing.T) {
 	run(t, func(t *testing.T, r *rig) {
 		session := pushed(t, r, 1)
 		r.entity(func(w *shard.Worker, p *Entity) {

@@ -10,8 +10,8 @@ import (
 	"gamed/internal/testkit/tier"
 )
 
-// TestAnswersAreTheLast compares the cached replies with a list that drops from its front.
-func TestAnswersAreTheLast(t *testing.T) {
+// TestReplyCache_MatchesModel compares the cached replies with a list that drops from its front.
+func TestReplyCache_MatchesModel(t *testing.T) {
 	tier.SeedRapid(t)
 	rapid.Check(t, func(t *rapid.T) {
 		r := rand.New(rand.NewPCG(rapid.Uint64().Draw(t, "seed"), 0))
@@ -70,8 +70,8 @@ func TestAnswersAreTheLast(t *testing.T) {
 	})
 }
 
-// TestAnswersTakeNoNewMemory: replies of similar length fit into the memory that the first ones allocated.
-func TestAnswersTakeNoNewMemory(t *testing.T) {
+// TestReplyCache_DoesNotAllocate: replies of similar length fit into the memory that the first ones allocated.
+func TestReplyCache_DoesNotAllocate(t *testing.T) {
 	var a replyCache
 	frame := make([]byte, 85)
 	ref := uint64(0)

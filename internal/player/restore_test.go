@@ -230,7 +230,7 @@ func (r *rig) leaks() (found []string) {
 	return found
 }
 
-func TestStateGoesRound(t *testing.T) {
+func TestState_RoundTrip(t *testing.T) {
 	tier.SeedRapid(t)
 	rapid.Check(t, func(rt *rapid.T) {
 		ops := drawOps(rt)
@@ -314,7 +314,7 @@ func TestRestore_SessionQueriesSocket(t *testing.T) {
 	})
 }
 
-func TestDeadNodesAreNotWaitedFor(t *testing.T) {
+func TestSession_ExpiresOnDeadGateway(t *testing.T) {
 	run(t, func(t *testing.T, r *rig) {
 		r.hello(1, "")
 		r.entity(func(w *shard.Worker, p *Entity) {
@@ -331,7 +331,7 @@ func TestDeadNodesAreNotWaitedFor(t *testing.T) {
 	})
 }
 
-func TestThatAnswersWaitForTheCopy(t *testing.T) {
+func TestReply_WaitsForReplication(t *testing.T) {
 	run(t, func(t *testing.T, r *rig) {
 		r.hello(1, "")
 		r.hush()

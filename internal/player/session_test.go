@@ -120,7 +120,7 @@ func TestSocket_ClosedCannotTakeOver(t *testing.T) {
 	})
 }
 
-func TestCallsOfAnotherConnection(t *testing.T) {
+func TestCall_RejectedFromOtherConnection(t *testing.T) {
 	run(t, func(t *testing.T, r *rig) {
 		h := r.send(5, frames{}.call(1, "solo:", "add", nil))
 		if h.goaway == nil || h.goaway.Code != protocol.CodeUnavailable {
@@ -133,7 +133,7 @@ func TestCallsOfAnotherConnection(t *testing.T) {
 	})
 }
 
-func TestResumeReplaysTheOwnStream(t *testing.T) {
+func TestResume_ReplaysOwnStream(t *testing.T) {
 	run(t, func(t *testing.T, r *rig) {
 		w := r.hello(1, "")
 		r.send(1, push(1))
@@ -187,7 +187,7 @@ func TestResumeReplaysTheOwnStream(t *testing.T) {
 	})
 }
 
-func TestResumeAsksTheRooms(t *testing.T) {
+func TestResume_QueriesRooms(t *testing.T) {
 	run(t, func(t *testing.T, r *rig) {
 		w := r.hello(1, "")
 		r.joinRoom(1, 1, w.Session, "rooms:a")
@@ -388,7 +388,7 @@ func (r *rig) wantHeard(conn, ref uint64, want string) {
 
 // A room that watches connections is notified once that the socket closed. The session expires after a minute without a socket, even if
 // the player moves to another node meanwhile.
-func TestRoomsHearOfTheSocket(t *testing.T) {
+func TestSocket_CloseNotifiesRooms(t *testing.T) {
 	run(t, func(t *testing.T, r *rig) {
 		w := r.hello(1, "")
 		r.joinRoom(1, 1, w.Session, "watch:a")
@@ -445,7 +445,7 @@ func TestRoomsHearOfTheSocket(t *testing.T) {
 }
 
 // However a session ends, its parts are told once.
-func TestPartsHearOfEveryEnd(t *testing.T) {
+func TestSession_EndNotifiesParts(t *testing.T) {
 	for name, tt := range map[string]struct {
 		end  func(r *rig)
 		want string
@@ -546,7 +546,7 @@ func TestSession_SilentGatewayExpiresUnderQuorum(t *testing.T) {
 	})
 }
 
-func TestByeEndsTheSession(t *testing.T) {
+func TestBye_EndsSession(t *testing.T) {
 	run(t, func(t *testing.T, r *rig) {
 		w := r.hello(1, "")
 		r.call(1, 1, "solo:", "add", nil)
@@ -656,7 +656,7 @@ func TestKick(t *testing.T) {
 	})
 }
 
-func TestTimersOutliveAHandlerThatFails(t *testing.T) {
+func TestTimer_RetriedAfterHandlerFailure(t *testing.T) {
 	run(t, func(t *testing.T, r *rig) {
 		r.hello(1, "")
 		r.send(1, frames{}.call(1, "solo:", "after", part.NewMap().Int("ms", 500).Payload()))
@@ -719,7 +719,7 @@ func TestPartCall_Reply(t *testing.T) {
 	})
 }
 
-func TestNoticesComeOnce(t *testing.T) {
+func TestNotice_DeliveredOnce(t *testing.T) {
 	run(t, func(t *testing.T, r *rig) {
 		w := r.hello(1, "")
 		notice := func(seq uint64) {
@@ -821,8 +821,9 @@ func TestHello_Concurrent(t *testing.T) {
 	})
 }
 
-// TestByeRightBehindHello: HELLO and BYE come together. BYE ends the session that HELLO resumed, even if the old socket still looks open.
-func TestByeRightBehindHello(t *testing.T) {
+// TestBye_DirectlyAfterHello: HELLO and BYE come together. BYE ends the session that HELLO resumed, even if the old socket still looks
+// open.
+func TestBye_DirectlyAfterHello(t *testing.T) {
 	run(t, func(t *testing.T, r *rig) {
 		session := r.hello(1, "").Session
 		r.Post(envelope.Envelope{Kind: envelope.Hello, Conn: 2, Node: far, Session: session})

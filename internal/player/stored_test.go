@@ -71,7 +71,7 @@ func (r *rig) mayLeave() (idle bool) {
 	return idle
 }
 
-func TestOldTalliesKeepNoPlayerInMemory(t *testing.T) {
+func TestPlayer_EvictedDespiteOldTallies(t *testing.T) {
 	runStored(t, nil, func(t *testing.T, r *rig, db store.Database) {
 		r.playOnce("solo:", "tally", part.NewMap().Text("round", "r").Int("slot", 1).Payload())
 		time.Sleep(5 * time.Minute)
@@ -85,7 +85,7 @@ func TestOldTalliesKeepNoPlayerInMemory(t *testing.T) {
 }
 
 // After a rollback, a game may be missing on a node. The player's state for that game must survive until the next upgrade.
-func TestStateOfAnUnknownGameStaysInTheStore(t *testing.T) {
+func TestStore_PreservesUnknownGameState(t *testing.T) {
 	gold := []byte("gold")
 	runStored(t, state.Sections{state.PlayerPartPrefix + "newer:": gold}, func(t *testing.T, r *rig, db store.Database) {
 		if r.playOnce("newer:", "add", nil) == protocol.CodeOK {

@@ -122,7 +122,7 @@ func TestTask_PanicOrHangIsIsolated(t *testing.T) {
 	})
 }
 
-func TestTasksAreBoundedAndKeepTheirRate(t *testing.T) {
+func TestTask_BoundedAndRateLimited(t *testing.T) {
 	run(t, func(t *testing.T, r *rig) {
 		r.hello(1, "")
 		running := make(chan struct{}, 5000)
@@ -190,7 +190,7 @@ func TestTask_CanceledByPart(t *testing.T) {
 	})
 }
 
-func TestTasksWhenTheirEntityLeaves(t *testing.T) {
+func TestTask_AfterOwnerChange(t *testing.T) {
 	run(t, func(t *testing.T, r *rig) {
 		r.hello(1, "")
 		var ended, begun atomic.Int64

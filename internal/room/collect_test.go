@@ -187,7 +187,7 @@ func TestCollect_RetriesLostReply(t *testing.T) {
 	})
 }
 
-func TestSumsOfDifferentTablesAreNotMixed(t *testing.T) {
+func TestCollect_DoesNotMixTerms(t *testing.T) {
 	run(t, func(t *testing.T, r *rig) {
 		first := r.collects()
 		r.Post(tallied(first[0], 1, third(0), 1, "a"))

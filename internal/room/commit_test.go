@@ -51,7 +51,7 @@ func TestTick_ReplicatedBeforeVisible(t *testing.T) {
 }
 
 // A second's worth of inputs waits in the mailbox.
-func TestTicksGoBeforeInputs(t *testing.T) {
+func TestTick_PrecedesQueuedInputs(t *testing.T) {
 	run(t, func(t *testing.T, r *rig) {
 		var ticks atomic.Int64
 		r.games["club"].Room = forRuntime(game.RoomOf(

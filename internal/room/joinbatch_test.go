@@ -12,7 +12,7 @@ import (
 	"gamed/internal/state"
 )
 
-func TestJoinsOfACrowdWaitForEachOther(t *testing.T) {
+func TestJoinBatch_CoalescesBurst(t *testing.T) {
 	run(t, func(t *testing.T, r *rig) {
 		const wait = 100 * time.Millisecond
 		players := 0

@@ -41,7 +41,7 @@ func TestRoomCall_SurvivesCrash(t *testing.T) {
 }
 
 // The copies keep their records when the owner changes. So the new owner must not renumber the gateways that these records refer to.
-func TestMembersKeepTheirGatewayOverTwoMoves(t *testing.T) {
+func TestMember_KeepsGatewayAcrossMoves(t *testing.T) {
 	run(t, func(t *testing.T, r *rig) {
 		via := func(r *rig, player string, ref uint64, event string) {
 			e := call(player, ref, event, nil)

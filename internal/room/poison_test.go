@@ -29,7 +29,7 @@ func (r *rig) pushesSoon(content []byte) bool {
 	return slices.ContainsFunc(r.of(envelope.Push), func(s sent) bool { return bytes.Contains(s.Payload, content) })
 }
 
-func TestQuarantinedResult_KeepsItsAnswer(t *testing.T) {
+func TestQuarantinedResult_DeliveredAfterRelease(t *testing.T) {
 	run(t, func(t *testing.T, r *rig) {
 		r.quarantineHandler("result")
 		r.ok("ann", "join", nil)

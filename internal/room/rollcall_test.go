@@ -161,7 +161,7 @@ func TestNewOwner_ResendsPushesWhenBusy(t *testing.T) {
 
 // A gateway was believed to be gone, and is back. Members whose sockets are still open there have to resume; otherwise they get nothing
 // from the room.
-func TestSocketsOfANodeThatIsBackAreAskedFor(t *testing.T) {
+func TestMember_QueriedWhenGatewayReturns(t *testing.T) {
 	run(t, func(t *testing.T, r *rig) {
 		r.ok("ann", "join", nil)
 		asked := func() (n int) {

@@ -76,7 +76,7 @@ func TestJoin(t *testing.T) {
 }
 
 // The class of an announcement reaches the relays.
-func TestAnnouncementsAreMarked(t *testing.T) {
+func TestAnnouncement_CarriesClass(t *testing.T) {
 	run(t, func(t *testing.T, r *rig) {
 		r.ok("ann", "join", nil)
 		for _, tt := range []struct {
@@ -379,7 +379,7 @@ func TestCall_RetryIsDeduplicated(t *testing.T) {
 	})
 }
 
-func TestTimersOutliveAHandlerThatFails(t *testing.T) {
+func TestTimer_RetriedAfterHandlerFailure(t *testing.T) {
 	run(t, func(t *testing.T, r *rig) {
 		r.ok("ann", "join", nil)
 		r.ok("ann", "after", part.NewMap().Int("ms", 100).Payload())

@@ -54,7 +54,7 @@ func (r *rig) leaks() (found []string) {
 	return found
 }
 
-func TestStateGoesRound(t *testing.T) {
+func TestState_RoundTrip(t *testing.T) {
 	one := rapid.Custom(func(t *rapid.T) op {
 		return op{
 			who: rapid.SampledFrom([]string{"ann", "bob", "cyn", "dan"}).Draw(t, "who"),

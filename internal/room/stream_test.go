@@ -151,7 +151,7 @@ func TestLateGateway_DroppedWhenTooFarBehind(t *testing.T) {
 	})
 }
 
-func TestRelaysAreToldWhereTheStreamIs(t *testing.T) {
+func TestStream_SendsPositionToRelays(t *testing.T) {
 	run(t, func(t *testing.T, r *rig) {
 		r.ok("bob", "join", nil)
 		r.SetReachable(far.Name, false)
@@ -179,7 +179,7 @@ func TestRelaysAreToldWhereTheStreamIs(t *testing.T) {
 	})
 }
 
-func TestMembersOnADeadNodeWaitUntilTheyResume(t *testing.T) {
+func TestMember_OnDeadNodeWaitsForResume(t *testing.T) {
 	run(t, func(t *testing.T, r *rig) {
 		r.ok("ann", "join", nil)
 		r.home(func(w *shard.Worker, h *Entity) {

@@ -11,7 +11,7 @@ import (
 // A worker handles batch after batch. Meanwhile another goroutine stops it at random moments and takes half of the items behind the present
 // one. Every item must be either handled or taken, never both. The race detector checks that the two goroutines never touch the same
 // memory.
-func TestClaimsShareABatch(t *testing.T) {
+func TestBatchCursor_HandlesEachItemOnce(t *testing.T) {
 	var c batchCursor
 	c.markIdle()
 	const size = 20

@@ -20,7 +20,7 @@ func owners(ws *Workers) int {
 	return len(ws.dedicated)
 }
 
-func TestIdleEntitiesLeaveMemory(t *testing.T) {
+func TestEntity_EvictedWhenIdle(t *testing.T) {
 	everyDispatch(t, func(t *testing.T, d Dispatch) {
 		tier.InFakeTime(t, func(t *testing.T) {
 			tr := newTrace()
@@ -54,7 +54,7 @@ func TestIdleEntitiesLeaveMemory(t *testing.T) {
 	})
 }
 
-func TestPerPlayerWorkersRetireWithoutLoss(t *testing.T) {
+func TestPerPlayerWorkers_ExitWithoutLoss(t *testing.T) {
 	tier.InFakeTime(t, func(t *testing.T) {
 		tr := newTrace()
 		tr.handle = func(_ *Worker, p *probe, _ *envelope.Envelope) { p.quiet = true }
@@ -115,7 +115,7 @@ func TestPerPlayerWorkersRetireWithoutLoss(t *testing.T) {
 	})
 }
 
-func TestPerPlayerWorkersRetireUnderLoad(t *testing.T) {
+func TestPerPlayerWorkers_ExitUnderLoad(t *testing.T) {
 	tr := newTrace()
 	tr.handle = func(w *Worker, p *probe, _ *envelope.Envelope) {
 		p.quiet = true

@@ -166,7 +166,7 @@ func TestLease_ExpiryStopsBatch(t *testing.T) {
 
 // Messages that are parked for a partition go with it when it moves to another node. If the
 // partition comes back, they must not reach the entity before its state does.
-func TestParkedMessagesFollowTheirEntities(t *testing.T) {
+func TestParkedMessages_FollowPartition(t *testing.T) {
 	tier.InFakeTime(t, func(t *testing.T) {
 		l := startLeased(t)
 		defer l.Close()
@@ -194,7 +194,7 @@ func TestParkedMessagesFollowTheirEntities(t *testing.T) {
 	})
 }
 
-func TestParkedMessagesAreBoundedAndEnd(t *testing.T) {
+func TestParkedMessages_AreBoundedAndExpire(t *testing.T) {
 	tier.InFakeTime(t, func(t *testing.T) {
 		l := startLeased(t)
 		defer l.Close()
@@ -222,7 +222,7 @@ func TestParkedMessagesAreBoundedAndEnd(t *testing.T) {
 	})
 }
 
-func TestParkedCallsOfAClientAreRefusedTogether(t *testing.T) {
+func TestParkedCalls_RejectedTogetherPerClient(t *testing.T) {
 	tier.InFakeTime(t, func(t *testing.T) {
 		l := startLeased(t)
 		defer l.Close()

@@ -51,7 +51,7 @@ func (r *reader) end(key string, s state.Sections, err error) int {
 
 // An entity that is not in memory is read only once, however many messages arrive for it. Its messages wait in order, while other entities
 // continue. If it cannot be read, its messages are rejected and no entity is created.
-func TestEntitiesAreLoaded(t *testing.T) {
+func TestEntity_LoadedOnce(t *testing.T) {
 	everyDispatch(t, func(t *testing.T, d Dispatch) {
 		tier.InFakeTime(t, func(t *testing.T) {
 			tr := newTrace()

@@ -6,7 +6,7 @@ import (
 	"time"
 )
 
-func TestValidationNamesFieldValueAndLimit(t *testing.T) {
+func TestOptions_ErrorNamesFieldValueAndLimit(t *testing.T) {
 	good := DefaultOptions()
 	good.New = func(*Worker, string) Entity { return nil }
 	if err := good.validate(); err != nil {

@@ -12,7 +12,7 @@ import (
 
 // An entity that panics at every message is quarantined for a time that doubles. Its messages are rejected immediately during that
 // time. Other entities and the entity's own state are not affected.
-func TestQuarantineDoublesAndRefuses(t *testing.T) {
+func TestQuarantine_DoublesAndRejectsMessages(t *testing.T) {
 	tier.InFakeTime(t, func(t *testing.T) {
 		tr := newTrace()
 		tr.handle = panicAt
@@ -91,7 +91,7 @@ func TestQuarantine_CoversConstructorPanic(t *testing.T) {
 }
 
 // Timers of an entity in quarantine fire when the quarantine expires. Until then the worker does not look at them.
-func TestQuarantineHoldsTimers(t *testing.T) {
+func TestQuarantine_DelaysTimers(t *testing.T) {
 	tier.InFakeTime(t, func(t *testing.T) {
 		tr := newTrace()
 		tr.handle = panicAt

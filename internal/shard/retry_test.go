@@ -109,7 +109,7 @@ func TestRetry_QueueIsBounded(t *testing.T) {
 	})
 }
 
-func TestBigMessagesWaitBoundedInBytes(t *testing.T) {
+func TestRetry_QueueIsBoundedInBytes(t *testing.T) {
 	tier.InFakeTime(t, func(t *testing.T) {
 		_, d := newNet("a", "b")
 		e := cast("player/ann", 1)
@@ -132,7 +132,7 @@ func TestBigMessagesWaitBoundedInBytes(t *testing.T) {
 	})
 }
 
-func TestBackOffGrowsWithHopsWhateverTheWireSays(t *testing.T) {
+func TestRetry_BackoffGrowsWithHopsAndIsCapped(t *testing.T) {
 	tier.InFakeTime(t, func(t *testing.T) {
 		for hops, want := range map[uint8]time.Duration{0: retryDelay, 1: retryDelay, 2: 2 * retryDelay, 3: 3 * retryDelay, 255: 3 * retryDelay} {
 			_, d := newNet("a", "b")

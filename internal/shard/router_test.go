@@ -154,7 +154,7 @@ func refs(list []envelope.Envelope) (out []uint64) {
 	return out
 }
 
-func TestMineIsDeliveredElseOneHop(t *testing.T) {
+func TestRoute_DeliversLocallyOrInOneHop(t *testing.T) {
 	n, d := newNet("a", "b")
 	tab := tableOf(7, d[0].id, d[1].id)
 	d[0].router.Install(tab)
@@ -181,7 +181,7 @@ func TestMineIsDeliveredElseOneHop(t *testing.T) {
 	}
 }
 
-func TestRouteSaysWhatIsInTheWay(t *testing.T) {
+func TestRoute_ReturnsCauseOfFailure(t *testing.T) {
 	_, d := newNet("a", "b")
 	if err := d[0].router.Route(cast("player/ann", 1)); !errors.Is(err, ErrNoOwner) {
 		t.Fatalf("Route without a table = %v, want ErrNoOwner", err)
@@ -218,7 +218,7 @@ func TestRouter_FullReceiverRejects(t *testing.T) {
 }
 
 // An envelope with a wrong partition, or with a malformed payload, does no harm.
-func TestHostileEnvelopesDoNoHarm(t *testing.T) {
+func TestRouter_ToleratesMalformedEnvelopes(t *testing.T) {
 	tier.InFakeTime(t, func(t *testing.T) {
 		n, d := newNet("a", "b")
 		d[0].router.Install(tableOf(1, d[0].id))
@@ -252,7 +252,7 @@ func TestHostileEnvelopesDoNoHarm(t *testing.T) {
 	})
 }
 
-func TestStraysGoOnAtMostThreeTimes(t *testing.T) {
+func TestReroute_StopsAtMaxHops(t *testing.T) {
 	n, d := newNet("a", "b")
 	d[0].router.Install(tableOf(1, d[1].id))
 	e := reply("player/ann", 1)
@@ -270,7 +270,7 @@ func TestStraysGoOnAtMostThreeTimes(t *testing.T) {
 }
 
 // Tables change under load, at a different time on each node. No reply may be lost without a rejection, and none may arrive twice.
-func TestChangingTablesLoseNothingSilently(t *testing.T) {
+func TestRouter_TableChangesLoseNothingSilently(t *testing.T) {
 	tier.InFakeTime(t, func(t *testing.T) {
 		n, d := newNet("a", "b", "c")
 		tables := []*Table{tableOf(1, d[0].id), tableOf(2, d[0].id, d[1].id), tableOf(3, d[1].id, d[2].id, d[0].id), tableOf(4, d[2].id)}
@@ -327,7 +327,7 @@ func reply(key string, ref int) *envelope.Envelope {
 }
 
 // A rerouted call or cast could be overtaken by later ones.
-func TestCallsAndCastsTakeNoSecondWay(t *testing.T) {
+func TestRouter_NeverReroutesCallsOrCasts(t *testing.T) {
 	n, d := newNet("a", "b")
 	r := d[0].router
 	r.Install(tableOf(2, d[1].id))

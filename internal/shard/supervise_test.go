@@ -191,7 +191,7 @@ func TestTimer_Goexit(t *testing.T) {
 }
 
 // Close does not wait for a worker's restart backoff.
-func TestCloseEndsARest(t *testing.T) {
+func TestClose_InterruptsBackoff(t *testing.T) {
 	tier.InFakeTime(t, func(t *testing.T) {
 		tr := newTrace()
 		o := tr.options(Single)

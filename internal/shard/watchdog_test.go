@@ -174,7 +174,7 @@ func TestWatchdog_IgnoresLongBatch(t *testing.T) {
 }
 
 // Timers and tasks that block are reported, too.
-func TestBlockedTimersAndTasks(t *testing.T) {
+func TestWatchdog_ReportsBlockedTimersAndTasks(t *testing.T) {
 	tier.InFakeTime(t, func(t *testing.T) {
 		tr := newTrace()
 		tr.handle = func(w *Worker, _ *probe, _ *envelope.Envelope) { w.WakeAt(w.Now()) }
@@ -214,7 +214,7 @@ func TestWatchdog_IgnoresPausedProcess(t *testing.T) {
 }
 
 // At most one stack per second is taken, however many handlers are slow.
-func TestStacksAreLimited(t *testing.T) {
+func TestWatchdog_RateLimitsStacks(t *testing.T) {
 	tier.InFakeTime(t, func(t *testing.T) {
 		tr := newTrace()
 		tr.handle = sleepy

@@ -96,7 +96,7 @@ func TestEntity_DroppedIfRebuildFails(t *testing.T) {
 	})
 }
 
-func TestPanicsOutsideOfEntitiesHarmNobody(t *testing.T) {
+func TestPanic_OutsideEntityIsIsolated(t *testing.T) {
 	everyDispatch(t, func(t *testing.T, d Dispatch) {
 		tr := newTrace()
 		tr.make = func(key string) {
@@ -145,7 +145,7 @@ func wakes(tr *trace, start time.Time) *[]time.Duration {
 	return &list
 }
 
-func TestWakeAtTheEarliestOfSeveralOnce(t *testing.T) {
+func TestWake_FiresOnceAtEarliestTime(t *testing.T) {
 	tier.InFakeTime(t, func(t *testing.T) {
 		start := time.Now()
 		tr := newTrace()
@@ -174,7 +174,7 @@ func TestWakeAtTheEarliestOfSeveralOnce(t *testing.T) {
 	})
 }
 
-func TestWakeIsAskedForAgainEachTime(t *testing.T) {
+func TestWake_ReschedulesWithoutLeak(t *testing.T) {
 	tier.InFakeTime(t, func(t *testing.T) {
 		start := time.Now()
 		tr := newTrace()
@@ -257,7 +257,7 @@ func TestWake_PanicDoesNotLoop(t *testing.T) {
 
 // A function given to WithEntity acts for its entity. A wake-up that it asks for belongs to that entity, and not to the one that ran
 // before.
-func TestTellWakesTheRightEntity(t *testing.T) {
+func TestWithEntity_WakesOwnEntity(t *testing.T) {
 	tier.InFakeTime(t, func(t *testing.T) {
 		tr := newTrace()
 		var woken []string

@@ -18,7 +18,7 @@ import (
 
 const waitFor = 20 * time.Second
 
-func TestOrderPerSenderAndKey(t *testing.T) {
+func TestPost_PreservesOrderPerSenderAndKey(t *testing.T) {
 	everyDispatch(t, func(t *testing.T, d Dispatch) {
 		const senders, keys, each = 4, 10, 1000
 		tr := newTrace()
@@ -102,7 +102,7 @@ func TestFullReceiver_NeverBlocksSender(t *testing.T) {
 	})
 }
 
-func TestPostCopies(t *testing.T) {
+func TestPost_CopiesPayload(t *testing.T) {
 	everyDispatch(t, func(t *testing.T, d Dispatch) {
 		tr := newTrace()
 		var got []string
@@ -132,7 +132,7 @@ func TestPostCopies(t *testing.T) {
 	})
 }
 
-func TestCloseDrainsAndRefuses(t *testing.T) {
+func TestClose_DrainsAndRejects(t *testing.T) {
 	everyDispatch(t, func(t *testing.T, d Dispatch) {
 		tr := newTrace()
 		gate := make(chan struct{})
@@ -205,7 +205,7 @@ func TestOnFirstFree_PassesBlockedWorker(t *testing.T) {
 	})
 }
 
-func TestEachIsABarrier(t *testing.T) {
+func TestEach_IsBarrier(t *testing.T) {
 	everyDispatch(t, func(t *testing.T, d Dispatch) {
 		tr := newTrace()
 		ws := NewWorkers(tr.options(d))
@@ -247,7 +247,7 @@ func TestEachIsABarrier(t *testing.T) {
 	})
 }
 
-func TestTellDoRestore(t *testing.T) {
+func TestWorkers_WithEntitySyncAndRestore(t *testing.T) {
 	everyDispatch(t, func(t *testing.T, d Dispatch) {
 		tr := newTrace()
 		ws := NewWorkers(tr.options(d))
@@ -278,7 +278,7 @@ func TestTellDoRestore(t *testing.T) {
 }
 
 // Release returns the state of entities whose partitions have moved, and drops these entities. The others stay.
-func TestRebaseGivesAwayWhatMoved(t *testing.T) {
+func TestRelease_HandsOverMovedEntities(t *testing.T) {
 	everyDispatch(t, func(t *testing.T, d Dispatch) {
 		tr := newTrace()
 		tr.handle = func(_ *Worker, p *probe, e *envelope.Envelope) { p.quiet = e.Flags != 0 }
@@ -358,7 +358,7 @@ func TestEntity_NotCreatedOnNonOwner(t *testing.T) {
 	})
 }
 
-func TestPostDoesNotAllocate(t *testing.T) {
+func TestPost_DoesNotAllocate(t *testing.T) {
 	tr := newTrace()
 	gate := make(chan struct{})
 	tr.handle = func(*Worker, *probe, *envelope.Envelope) { gate <- struct{}{} }
@@ -404,7 +404,7 @@ func BenchmarkPost(b *testing.B) {
 }
 
 // Until it runs again, an idle entity is notified only of tables that change the set of nodes.
-func TestMovesLeaveAnEntityAtRestAlone(t *testing.T) {
+func TestRelease_SkipsIdleEntity(t *testing.T) {
 	tr := newTrace()
 	tr.handle = func(_ *Worker, p *probe, e *envelope.Envelope) { p.quiet = e.Flags != 0 }
 	ws := NewWorkers(tr.options(Single))

@@ -5,7 +5,7 @@ import (
 	"testing"
 )
 
-func TestCompactKeepsTheLastEditOfEachSection(t *testing.T) {
+func TestCompact_RetainsLastEditPerSection(t *testing.T) {
 	var got, want Change
 	got.Put("world", []byte("old"))
 	got.Put("gone", []byte("soon"))

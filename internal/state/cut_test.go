@@ -12,7 +12,7 @@ import (
 )
 
 // For any section and piece size, applying the pieces in order rebuilds the state. No piece is much longer than requested.
-func TestPiecesMakeTheState(t *testing.T) {
+func TestCut_PiecesRebuildState(t *testing.T) {
 	tier.SeedRapid(t)
 	rapid.Check(t, func(t *rapid.T) {
 		var c Change

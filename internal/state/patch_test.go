@@ -26,7 +26,7 @@ func followPacked(s *Packed, c *Change) error {
 	return err
 }
 
-func TestPatchesGiveTheFollowerTheSameState(t *testing.T) {
+func TestPatch_ReproducesStateOnFollower(t *testing.T) {
 	tier.SeedRapid(t)
 	rapid.Check(t, func(t *rapid.T) {
 		value := bytes.Repeat(rapid.SliceOfN(rapid.Byte(), 8, 100).Draw(t, "pattern"), 100)

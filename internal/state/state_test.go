@@ -123,7 +123,7 @@ func TestChange_RejectsMalformed(t *testing.T) {
 	}
 }
 
-func TestChangeIsAppliedWholeOrNotAtAll(t *testing.T) {
+func TestApply_IsAtomic(t *testing.T) {
 	var c Change
 	c.Put("a", []byte("1"))
 	c.Put("b", nil)
@@ -148,7 +148,7 @@ func TestChangeIsAppliedWholeOrNotAtAll(t *testing.T) {
 	}
 }
 
-func TestAppliedSectionsAreCopies(t *testing.T) {
+func TestApply_CopiesSections(t *testing.T) {
 	var c Change
 	c.Put("a", []byte("1"))
 	b := c.Append(nil)
@@ -177,7 +177,7 @@ func FuzzApply(f *testing.F) {
 }
 
 // Equal states are encoded equally, so that a run of a simulation can be repeated.
-func TestEqualStatesAreEncodedEqually(t *testing.T) {
+func TestEncoding_IsDeterministic(t *testing.T) {
 	var first []byte
 	for range 20 {
 		s := Sections{}

@@ -21,7 +21,7 @@ func TestStores_Postgres(t *testing.T) {
 }
 
 // PostgreSQL caches the query plans of gamed_save. A plan made for an empty table must not scan the whole table once it is large.
-func TestSaveFindsRowsByTheirKeys(t *testing.T) {
+func TestSave_AvoidsTableScan(t *testing.T) {
 	server := storetest.StartPostgres(t)
 	url := server.URL(t)
 	opened, err := postgres.Open(url)

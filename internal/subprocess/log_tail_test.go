@@ -7,7 +7,7 @@ import (
 	"testing"
 )
 
-func TestTailKeepsTheEndAndCountsErrors(t *testing.T) {
+func TestLogTail_RetainsLastLinesAndCountsErrors(t *testing.T) {
 	var all bytes.Buffer
 	log := &logTail{copyTo: &all}
 	for i := range 5000 {

@@ -373,7 +373,7 @@ besides."""),
     ('nodes', 'From 1 to 5 nodes', nodes, """1,000 players on the sockets of the first node, owned by all. All nodes share one core, so what grows is the cost of crossing;
 more nodes on more machines add cores."""),
     ('profile', 'Where the time goes', profile, """A processor profile of the node in `echo16` for 3 s. `Syscall6` is the kernel: reads, writes and epoll. Nothing is allocated for a
-call, here or routed (`TestCallsOverSocketsTakeNoMemory`)."""),
+call, here or routed (`TestCall_DoesNotAllocateOverSocket`)."""),
     ('crowd', '150,000 connections on one machine', crowd, """A cluster of ten processes, 15,000 players at each, most of whom are owned by another one: session, entity and the
 copy are in the memory. Each has made one call."""),
 ]

@@ -184,7 +184,7 @@ func TestMirror_GapLeavesViewUnchanged(t *testing.T) {
 	}
 }
 
-func TestViewsThatNoClientCouldRead(t *testing.T) {
+func TestDiff_RejectsViewsOverLimits(t *testing.T) {
 	for name, v := range map[string]any{
 		"deep":  parse(t, strings.Repeat("[", 13)+strings.Repeat("]", 13)),
 		"text":  []any{protocol.AppendStr(nil, strings.Repeat("x", protocol.MaxFrameOut))},

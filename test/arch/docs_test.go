@@ -84,7 +84,7 @@ func judgeTests(pkgs map[string]*pkg, file, text string) (found int, findings []
 	return found, findings
 }
 
-func TestArchitectureNamesWhatExists(t *testing.T) {
+func TestDocs_NamedSymbolsExist(t *testing.T) {
 	for _, file := range []string{"docs/how-it-works/architecture.md", "docs/how-it-works/internals.md"} {
 		found, findings := judgeSymbols(parse(t, root), file, read(t, file))
 		report(t, findings)
@@ -94,7 +94,7 @@ func TestArchitectureNamesWhatExists(t *testing.T) {
 	}
 }
 
-func TestDocumentsNameTestsThatExist(t *testing.T) {
+func TestDocs_NamedTestsExist(t *testing.T) {
 	pkgs := parse(t, root)
 	found, findings := judgeTests(pkgs, "docs/reference/promises.md", read(t, "docs/reference/promises.md"))
 	guards, more := judgeTests(pkgs, "SECURITY.md", read(t, "SECURITY.md"))
@@ -114,7 +114,7 @@ func TestDocumentsNameTestsThatExist(t *testing.T) {
 	report(t, findings)
 }
 
-func TestDocumentRulesBite(t *testing.T) {
+func TestDocs_RulesFindViolations(t *testing.T) {
 	dir := write(t, map[string]string{
 		"shard/a.go": "package shard\nimport \"net\"\nvar _ net.Conn\ntype Router struct{ Table int }\nfunc (r *Router) Route() {}\nconst " +
 			"None = 1\n",
@@ -163,7 +163,7 @@ func judgeDecision(name, text, index string) (findings []string) {
 	return findings
 }
 
-func TestDecisionsAreComplete(t *testing.T) {
+func TestDecisions_AreComplete(t *testing.T) {
 	index := read(t, "docs/adr/README.md")
 	entries, err := os.ReadDir(filepath.Join(root, "docs/adr"))
 	if err != nil {

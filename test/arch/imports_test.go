@@ -193,7 +193,7 @@ func judgeImports(pkgs map[string]*pkg) (findings []string) {
 	return findings
 }
 
-func TestImportsPointDown(t *testing.T) {
+func TestImports_FollowLayers(t *testing.T) {
 	pkgs := parse(t, root)
 	if len(pkgs) < 10 {
 		t.Fatalf("packages found = %d, want at least 10", len(pkgs))
@@ -201,7 +201,7 @@ func TestImportsPointDown(t *testing.T) {
 	report(t, judgeImports(pkgs))
 }
 
-func TestImportRulesBite(t *testing.T) {
+func TestImports_RulesFindViolations(t *testing.T) {
 	dir := write(t, map[string]string{
 		"internal/shard/a.go":        "package shard\nimport _ \"gamed/internal/node\"\n",
 		"internal/player/a.go":       "package player\nimport _ \"gamed/internal/room\"\nimport _ \"gamed/internal/shard\"\n",
@@ -242,7 +242,7 @@ func judgeComments(pkgs map[string]*pkg) (findings []string) {
 
 func TestPackageComments(t *testing.T) { report(t, judgeComments(parse(t, root))) }
 
-func TestPackageCommentRuleBites(t *testing.T) {
+func TestPackageComments_RuleFindsViolations(t *testing.T) {
 	dir := write(t, map[string]string{
 		"none/a.go": "package none\n",
 		"two/a.go":  "// Package two is.\npackage two\n", "two/b.go": "// Package two is more.\npackage two\n",

@@ -109,15 +109,15 @@ func judgeLines(pkgs map[string]*pkg) (findings []string) {
 	return findings
 }
 
-func TestLinesAreReadable(t *testing.T) { report(t, judgeLines(parse(t, root))) }
+func TestLines_AreReadable(t *testing.T) { report(t, judgeLines(parse(t, root))) }
 
-func TestDenseLinesAreFound(t *testing.T) {
+func TestLines_RulesFindDenseLines(t *testing.T) {
 	const dense = "package p\ntype T struct{ q, id int }\nvar _, _ = a && b || c, a && !(b || c) && d\n"
 	dir := write(t, map[string]string{"internal/replica/a.go": dense, "internal/replica/a_test.go": dense, "client/a.go": dense})
 	want(t, judgeLines(parse(t, dir)), "client/a.go:2: field q", "replica/a.go:2: field q", "replica/a.go:3: a condition has 4 terms")
 }
 
-func TestHiddenStatementsAreFound(t *testing.T) {
+func TestLines_RulesFindHiddenStatements(t *testing.T) {
 	dir := write(t, map[string]string{"client/a.go": `package p
 func f() {
 	if c.Durable(); isKnown {}

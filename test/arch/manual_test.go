@@ -123,7 +123,7 @@ func judgeIndex(pages map[string]string) (findings []string) {
 	return findings
 }
 
-func TestLinksResolve(t *testing.T) {
+func TestLinks_Resolve(t *testing.T) {
 	report(t, judgeLinks(os.DirFS(root), readPages(t)))
 }
 
@@ -131,7 +131,7 @@ func TestIndex_ListsEveryPage(t *testing.T) {
 	report(t, judgeIndex(readPages(t)))
 }
 
-func TestManualRulesBite(t *testing.T) {
+func TestManual_RulesFindViolations(t *testing.T) {
 	pages := map[string]string{
 		manualIndex: "[a](guides/a.md) [a](guides/a.md#use---join-1) [a](guides/a.md#comment) ![b](gone.png) `f[T](x)` [c](https://example.com)",
 

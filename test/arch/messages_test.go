@@ -8,7 +8,7 @@ import (
 
 // An envelope that is built by hand has an implicit format, which the receiver must match. So each kind is declared once, by the
 // package that owns the protocol, and that package pins its format.
-func TestMessagesAreDeclaredOnce(t *testing.T) {
+func TestMessages_DeclaredOnce(t *testing.T) {
 	literal := regexp.MustCompile(`envelope\.Envelope\{\s*[^}\s]`)
 	for _, p := range parse(t, root) {
 		for _, file := range p.imports[module+"/internal/envelope"] {

@@ -126,11 +126,11 @@ func typesFrom(packages []string, typ ast.Expr) (found []string) {
 	return found
 }
 
-func TestPublicPackagesExposeNoInternalTypes(t *testing.T) {
+func TestPublicPackages_ExposeNoInternalTypes(t *testing.T) {
 	report(t, judgePublicTypes(parse(t, root)))
 }
 
-func TestExposedInternalTypesAreFound(t *testing.T) {
+func TestPublicPackages_RuleFindsInternalTypes(t *testing.T) {
 	const source = `package p
 import ("time"; "gamed/internal/part"; other "gamed/internal/codec")
 type A = part.Game

@@ -191,7 +191,7 @@ func TestReadmeCommands(t *testing.T) {
 	}
 }
 
-func TestReadmeRulesBite(t *testing.T) {
+func TestReadme_RulesFindViolations(t *testing.T) {
 	text := "```sh run\nmake build\nexit 3\n```\n```sh\nmake nowhere\n$ make check\n```\n```json\nmake neither\n```\n"
 	blocks := shells(text)
 	if len(blocks) != 2 || blocks[0].info != "sh run" || blocks[1].info != "sh" {
@@ -212,7 +212,7 @@ func TestReadmeRulesBite(t *testing.T) {
 }
 
 // The go command must find every import after the renaming, and nothing may still name a package by the old path.
-func TestRenameTheModule(t *testing.T) {
+func TestModule_Rename(t *testing.T) {
 	t.Parallel()
 	const script = `git init -q && git add -A && make -s rename MODULE=example.com/studio/arena
 		test "$(go list -m)" = example.com/studio/arena

@@ -38,7 +38,7 @@ func (p *listed) Import(path string) (*types.Package, error) {
 
 // All packages and their tests compile for macOS and Windows, with and without the build tag. Checking their types takes seconds.
 // Building all libraries for each system would take minutes.
-func TestOtherSystemsCompile(t *testing.T) {
+func TestPackages_CompileForOtherSystems(t *testing.T) {
 	t.Parallel()
 	defer debug.SetGCPercent(debug.SetGCPercent(400)) // nearly all that the test allocates stays in use
 

@@ -43,7 +43,7 @@ func judgeTiers(file, source string, promised []string) (findings []string) {
 	return findings
 }
 
-func TestTestsKeepToTheTiers(t *testing.T) {
+func TestTiers_TestsFollowRules(t *testing.T) {
 	promised := mentions(read(t, "docs/reference/promises.md") + read(t, "SECURITY.md"))
 	err := filepath.WalkDir(root, func(file string, _ fs.DirEntry, err error) error {
 		if err != nil || !strings.HasSuffix(file, "_test.go") || strings.HasSuffix(filepath.ToSlash(file), "arch/tiers_test.go") {
@@ -59,7 +59,7 @@ func TestTestsKeepToTheTiers(t *testing.T) {
 	}
 }
 
-func TestTierRulesBite(t *testing.T) {
+func TestTiers_RulesFindViolations(t *testing.T) {
 	source := "var long = flag.Bool(\"long\", false, \"\")\n" +
 		"func TestA(t *testing.T) {\n\tt.Skip()\n}\n" +
 		"func TestB(t *testing.T) {\n\ttier.Require(t, tier.Full)\n}\n" +

@@ -18,7 +18,7 @@ import (
 
 // In every library and dialect a guest makes more calls at once than the rate limit allows. All are executed in order. A
 // value that the server rejects fails only its own call.
-func TestBurstOnARealNode(t *testing.T) {
+func TestBurst_ExecutesInOrder(t *testing.T) {
 	t.Parallel()
 	const burst = 150
 	node := testkit.Serve(t, exec.Command(testkit.Gamed(t)), "--guests")

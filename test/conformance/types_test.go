@@ -61,14 +61,14 @@ func TestGeneratedCSharp(t *testing.T) {
 	}
 }
 
-func TestJavaScriptKeepsLargeIntegersAndBytes(t *testing.T) {
+func TestJavaScript_PreservesLargeIntegersAndBytes(t *testing.T) {
 	t.Parallel()
 	node := tier.RequireProgram(t, "node", "nodejs")
 	server := testkit.Serve(t, exec.CommandContext(t.Context(), testkit.Gamed(t)))
 	runIn(t, "testdata", node, "values.mjs", server.Players)
 }
 
-func TestJavaScriptBundlesWithoutFlags(t *testing.T) {
+func TestJavaScript_BundlesWithoutFlags(t *testing.T) {
 	t.Parallel()
 	runIn(t, "../../sdk/js", tier.RequireProgram(t, "esbuild", "esbuild"), "gamed.js", "--bundle")
 }

@@ -173,7 +173,7 @@ func checkLists(ctx context.Context, t *testing.T) {
 }
 
 // The page must show the state of the whole cluster: when it is healthy, after a kill, and in a network partition.
-func TestConsoleShowsTheCluster(t *testing.T) {
+func TestConsole_ShowsClusterState(t *testing.T) {
 	first := start(t, "gamed-1")
 	nodes := []*node.Node{first}
 	for _, name := range []string{"gamed-2", "gamed-3", "gamed-4", "gamed-5"} {

@@ -35,7 +35,7 @@ const (
 	healthWindow = 10 * time.Second // the period that a node's health report covers
 )
 
-// TestSlowDisk_DepositsContinue makes each sync of one node of three take 2 s. The tests in this file cover FAULTS row 45.
+// TestSlowDisk_DepositsContinue makes each sync of one node of three take 2 s.
 func TestSlowDisk_DepositsContinue(t *testing.T) {
 	s := withStore(t, "files", 3, 0)
 	s.checkOthersTakeOver("c", func() (func(), error) { return s.slowDownSyncs("c", 2*time.Second) })
@@ -64,8 +64,8 @@ func TestHungDisk_DisconnectsPlayers(t *testing.T) {
 	tier.CheckTime(t, "a player of that node deposits again", time.Since(at), ailingLimit)
 }
 
-// TestLostLargePacketsStopNoDeposit drops the packets above 1,400 bytes that one node of three sends to the others, as a wrong MTU does.
-func TestLostLargePacketsStopNoDeposit(t *testing.T) {
+// TestMTUBlackhole_DepositsContinue drops the packets above 1,400 bytes that one node of three sends to the others, as a wrong MTU does.
+func TestMTUBlackhole_DepositsContinue(t *testing.T) {
 	s := withStore(t, "files", 3, 0)
 	ctx, stop := context.WithCancel(t.Context())
 	var talkers sync.WaitGroup
@@ -81,9 +81,9 @@ func TestLostLargePacketsStopNoDeposit(t *testing.T) {
 	})
 }
 
-// TestLostLargePacketsAreFoundOnAQuietLink has the same fault, but only the link between a and c carries long messages. Node b must
+// TestMTUBlackhole_DetectedOnIdleLink has the same fault, but only the link between a and c carries long messages. Node b must
 // still learn that its link to c is bad, because one witness is not enough.
-func TestLostLargePacketsAreFoundOnAQuietLink(t *testing.T) {
+func TestMTUBlackhole_DetectedOnIdleLink(t *testing.T) {
 	s := withStore(t, "files", 3, 0)
 	s.must(errors.Join(s.wake(), s.inMemory(0))) // from here on the links are quiet
 	ctx, stop := context.WithCancel(t.Context())

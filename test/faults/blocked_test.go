@@ -16,14 +16,14 @@ import (
 	"gamed/internal/testkit/tier"
 )
 
-// TestBlockedHandlerHoldsUpItsWorkerOnly blocks a handler on node b, which has two workers. Everything else must continue:
+// TestBlockedHandler_StallsOnlyItsWorker blocks a handler on node b, which has two workers. Everything else must continue:
 //
 //   - the players of b's other worker are served,
 //   - a show gets its results in time,
 //   - a new node gets its share of the partitions at once,
 //   - the list of players works,
 //   - b stops within its drain timeout.
-func TestBlockedHandlerHoldsUpItsWorkerOnly(t *testing.T) {
+func TestBlockedHandler_StallsOnlyItsWorker(t *testing.T) {
 	queue(t)
 	const drain = 10 * time.Second
 	w := towerOnLoopback(t, 3, "--workers", "2", "--drain-timeout", drain.String())

@@ -81,9 +81,9 @@ func killOften(t *testing.T, isLeader bool) {
 	tier.CheckTime(t, "p99 of the longest call after a kill", p99, 300*time.Millisecond)
 }
 
-// TestTwoCopiesSurviveTwoKills kills two of five nodes at the same moment, under load. They are the owner and one copy of many
+// TestTwoCopies_SurviveTwoKills kills two of five nodes at the same moment, under load. They are the owner and one copy of many
 // accounts. With --copies 2 every account must stay exact.
-func TestTwoCopiesSurviveTwoKills(t *testing.T) {
+func TestTwoCopies_SurviveTwoKills(t *testing.T) {
 	queue(t)
 	w := run(t, 5, cluster.NodesOptions{Args: []string{"--copies", "2"}})
 	w.under(workload{savers: 60, pause: 100 * time.Millisecond, silent: true}, func(ctx context.Context) error {
@@ -100,8 +100,8 @@ func TestTwoCopiesSurviveTwoKills(t *testing.T) {
 	})
 }
 
-// TestRestartOfAll kills all nodes and starts them again at the same moment. They must be one cluster within 5 s.
-func TestRestartOfAll(t *testing.T) {
+// TestRestart_AllNodes kills all nodes and starts them again at the same moment. They must be one cluster within 5 s.
+func TestRestart_AllNodes(t *testing.T) {
 	count := size(3, 5)
 	w := build(t, count, 0, cluster.NodesOptions{AtOnce: true, Args: []string{"--expect", fmt.Sprint(count)}})
 	names := w.nodes.Names()

@@ -13,9 +13,9 @@ import (
 	"gamed/internal/testkit/tier"
 )
 
-// TestFlippedBitsLoseNoBalance kills all three nodes repeatedly. Each time one random bit flips in one node's files. All balances must
+// TestBitFlips_LoseNoBalance kills all three nodes repeatedly. Each time one random bit flips in one node's files. All balances must
 // be right after each start, and the cluster must become healthy again. GAMED_MINUTES ends it earlier.
-func TestFlippedBitsLoseNoBalance(t *testing.T) {
+func TestBitFlips_LoseNoBalance(t *testing.T) {
 	s := withStore(t, "files", 3, 0)
 	s.must(s.wake())
 
@@ -41,9 +41,9 @@ func TestFlippedBitsLoseNoBalance(t *testing.T) {
 	s.note("%d restarts; the present directories were repaired %d times", restarts, len(repairs))
 }
 
-// TestOldEntitiesOnOneDiskUndoNothing rolls the entity files of one node back to an earlier snapshot. Those files are intact, so only
-// the other disks reveal that they are stale. Afterwards that node alone must have every account. FAULTS row 43.
-func TestOldEntitiesOnOneDiskUndoNothing(t *testing.T) {
+// TestStaleDisk_CausesNoRollback rolls the entity files of one node back to an earlier snapshot. Those files are intact, so only
+// the other disks reveal that they are stale. Afterwards that node alone must have every account.
+func TestStaleDisk_CausesNoRollback(t *testing.T) {
 	s := withStore(t, "files", 3, 0)
 	entities := filepath.Join(s.dataDir("a"), "entities")
 	old := t.TempDir()
@@ -63,7 +63,7 @@ func TestOldEntitiesOnOneDiskUndoNothing(t *testing.T) {
 }
 
 // TestGracefulRestart_WithCrash stops one of three nodes, and then kills another. When the first is back, these two serve everybody
-// without an operator. That needs the vote of the stopped node, and its files. FAULTS row 44.
+// without an operator. That needs the vote of the stopped node, and its files.
 func TestGracefulRestart_WithCrash(t *testing.T) {
 	s := withStore(t, "files", 3, 0)
 	s.must(s.wake())

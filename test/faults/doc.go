@@ -2,14 +2,14 @@
 // six nodes, lets players deposit, trade and talk, breaks one thing, and then checks what the players saw. Each node runs in a network
 // namespace of its own (see netlab).
 //
-//   - Crashes: TestKill, TestTwoCopiesSurviveTwoKills, TestOwnerAndCopyDieTogether, TestKillAtEachStepOfAMove
+//   - Crashes: TestKill, TestTwoCopies_SurviveTwoKills, TestKill_OwnerAndCopy, TestMove_KillAtEachStep
 //   - Restarts: TestRestart_OneNode, TestPowerCut, TestRestart_MajorityOnly, TestRestart_StaleNode, TestRecover
-//   - Planned stops: TestDrain, TestRollingRestart, TestMovesStallNobody, TestGracefulRestart_WithCrash
-//   - Bad disks: TestDamagedFiles, TestFlippedBitsLoseNoBalance, TestOldEntitiesOnOneDiskUndoNothing, TestStoreOutage
-//   - Unhealthy nodes: TestSlowDisk_DepositsContinue, TestLostLargePacketsStopNoDeposit, TestDatabaseOutage_DepositsContinue,
+//   - Planned stops: TestDrain, TestRollingRestart, TestMoves_DoNotStallCalls, TestGracefulRestart_WithCrash
+//   - Bad disks: TestDamagedFiles, TestBitFlips_LoseNoBalance, TestStaleDisk_CausesNoRollback, TestStoreOutage
+//   - Unhealthy nodes: TestSlowDisk_DepositsContinue, TestMTUBlackhole_DepositsContinue, TestDatabaseOutage_DepositsContinue,
 //     TestSlowNode_LatencyRecovers
 //   - Paused processes: TestPause, TestSilentMachine, TestZone_FallsSilent
-//   - Broken networks: TestSplit, TestCutOff, TestCuts, TestFlap
+//   - Broken networks: TestNetworkPartition, TestCutOff, TestCuts, TestFlap
 //   - Foreign disks and databases: TestDisk_FromOtherCluster, TestDisk_FromBeforeRestore, TestDatabase_HasOneCluster
 //   - Duplicate names: TestNodeName_Duplicate, TestRestart_Elsewhere, TestDoubleLogin
 //   - A game with stakes through kills, a power cut, an upgrade and a rollback: TestCards

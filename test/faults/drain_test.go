@@ -111,9 +111,9 @@ func restartInTurn(t *testing.T, w *world) {
 	}
 }
 
-// TestMovesStallNobody moves partitions: a node joins, and another one is drained. Players whose connections stay must not wait for any
-// call longer than 100 ms.
-func TestMovesStallNobody(t *testing.T) {
+// TestMoves_DoNotStallCalls moves partitions: a node joins, and another one is drained. Players whose connections stay must not wait for
+// any call longer than 100 ms.
+func TestMoves_DoNotStallCalls(t *testing.T) {
 	tier.Require(t, tier.Full)
 	w := alone(t, 4, 1, cluster.NodesOptions{})
 	type window struct {

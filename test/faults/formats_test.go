@@ -55,7 +55,7 @@ var seasonGame = game.Game{Name: "season", Room: game.RoomOf(
 const releasedAccounts = 20
 
 // Each release leaves a data directory and a backup here. All later versions must read them.
-func TestFilesOfReleasesStayReadable(t *testing.T) {
+func TestReleasedFiles_StayReadable(t *testing.T) {
 	queue(t)
 	changelog, err := os.ReadFile("../../CHANGELOG.md")
 	testkit.Must(t, err)

@@ -96,9 +96,9 @@ func TestDatabase_HasOneCluster(t *testing.T) {
 	live.must(live.wake())
 }
 
-// TestTakingTheClaimEndsTheOldCluster pauses a whole cluster. After 15 s a new one of the same name may take its database. When the old one
-// wakes up, it must acknowledge nothing, exit, and log the reason.
-func TestTakingTheClaimEndsTheOldCluster(t *testing.T) {
+// TestDatabase_TakeoverStopsOldCluster pauses a whole cluster. After 15 s a new one of the same name may take its database. When the old
+// one wakes up, it must acknowledge nothing, exit, and log the reason.
+func TestDatabase_TakeoverStopsOldCluster(t *testing.T) {
 	queue(t)
 	url := storetest.StartPostgres(t).URL(t)
 	old := onLoopback(t, "--store", url)

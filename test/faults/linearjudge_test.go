@@ -18,7 +18,7 @@ func during(from, to int, amount int64, outcome Outcome, balance int64) Operatio
 	return Operation{Amount: amount, Outcome: outcome, Balance: balance, Sent: time.Unix(int64(from), 0), Done: time.Unix(int64(to), 0)}
 }
 
-func TestJudgeAccount(t *testing.T) {
+func TestChecker_AccountHistories(t *testing.T) {
 	hundred := during(0, 1, 100, Accepted, 100)
 	lostAnswer := during(2, 3, 7, InDoubt, 0)
 	read := func(at int, balance int64) Operation { return during(at, at+1, 0, Accepted, balance) }

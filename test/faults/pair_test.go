@@ -19,12 +19,12 @@ import (
 	"gamed/protocol"
 )
 
-// TestOwnerAndCopyDieTogether kills two of five nodes at the same moment, with --copies 1. All other players lose nothing. The accounts
+// TestKill_OwnerAndCopy kills two of five nodes at the same moment, with --copies 1. All other players lose nothing. The accounts
 // that only these two had are never silently empty:
 //
 //   - A database has them.
 //   - Otherwise they are unavailable. They begin empty after gamed forget of both nodes or, without a store, when both are replaced.
-func TestOwnerAndCopyDieTogether(t *testing.T) {
+func TestKill_OwnerAndCopy(t *testing.T) {
 	t.Parallel()
 	for _, name := range []string{"files forgotten", "memory forgotten", "memory replaced", "postgres read"} {
 		t.Run(name, func(t *testing.T) {

@@ -108,9 +108,9 @@ func (q *quiz) result() {
 	}
 }
 
-// TestClocksThatAreWrong kills the node that asked a question. The nodes that take over have clocks that are an hour slow and five
-// seconds fast. The question must still be open for exactly the announced time.
-func TestClocksThatAreWrong(t *testing.T) {
+// TestClockSkew_PreservesQuestionTime kills the node that asked a question. The nodes that take over have clocks that are an hour slow and
+// five seconds fast. The question must still be open for exactly the announced time.
+func TestClockSkew_PreservesQuestionTime(t *testing.T) {
 	queue(t)
 	w := run(t, -1, cluster.NodesOptions{})
 	for _, n := range []struct{ name, fault string }{{"a", ""}, {"b", "clock:-1h"}, {"c", "clock:5s"}} {

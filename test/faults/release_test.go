@@ -52,9 +52,9 @@ func buildShop(t *testing.T, source string) string {
 	})
 }
 
-// TestTwoVersionsOfAGame upgrades one node of three. Its players use the new features, and it crashes. It comes back with the old
+// TestGameUpgrade_MixedVersions upgrades one node of three. Its players use the new features, and it crashes. It comes back with the old
 // version, and later all nodes are upgraded. No field, timer or message may be lost.
-func TestTwoVersionsOfAGame(t *testing.T) {
+func TestGameUpgrade_MixedVersions(t *testing.T) {
 	const players = 40
 	one := buildShop(t, shopOne)
 	two := buildShop(t, shopTwo)

@@ -142,9 +142,9 @@ func (s *stored) awaitSaved() (err error) {
 	return err
 }
 
-// TestPlayersDoNotComeBack cuts the power of all nodes, and one machine stays silent. The players of a chat and of a match never return.
-// Their sessions must expire, and the rooms must be notified.
-func TestPlayersDoNotComeBack(t *testing.T) {
+// TestPowerCut_AbandonedSessionsExpire cuts the power of all nodes, and one machine stays silent. The players of a chat and of a match
+// never return. Their sessions must expire, and the rooms must be notified.
+func TestPowerCut_AbandonedSessionsExpire(t *testing.T) {
 	bothStores(t, func(t *testing.T, kind string) {
 		s := withStore(t, strings.Replace(kind, "postgres", "both", 1), 3, 0, "--session-ttl", "2s")
 		call := func(c *client.Client, topic, event string) string {

@@ -62,9 +62,9 @@ func TestSilentMachine(t *testing.T) {
 	}
 }
 
-// TestNodesStoppedTogether stops two of three nodes at the same moment. Both must exit within seconds with exit code 0. The third node
+// TestDrain_TwoNodesAtOnce stops two of three nodes at the same moment. Both must exit within seconds with exit code 0. The third node
 // must then have every account.
-func TestNodesStoppedTogether(t *testing.T) {
+func TestDrain_TwoNodesAtOnce(t *testing.T) {
 	queue(t)
 	for range size(1, 12) {
 		w := run(t, 3, cluster.NodesOptions{})
@@ -85,8 +85,9 @@ func TestNodesStoppedTogether(t *testing.T) {
 	}
 }
 
-// TestPowerLossInADrain drains one node while another one has just stopped responding permanently. The third node must get every account.
-func TestPowerLossInADrain(t *testing.T) {
+// TestDrain_PeerLosesPower drains one node while another one has just stopped responding permanently. The third node must get every
+// account.
+func TestDrain_PeerLosesPower(t *testing.T) {
 	queue(t)
 	w := run(t, 3, cluster.NodesOptions{})
 	check := openAccounts(t, w)

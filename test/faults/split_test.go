@@ -23,9 +23,9 @@ import (
 // slow is the pause between a player's deposits in tests that mostly wait.
 const slow = 300 * time.Millisecond
 
-// TestLongSplit cuts one of three nodes off while 300 players make ten deposits a second each. Afterwards every account must be exact.
-// The network partition lasts two minutes in the full tier, or as long as GAMED_MINUTES says.
-func TestLongSplit(t *testing.T) {
+// TestNetworkPartition_Long cuts one of three nodes off while 300 players make ten deposits a second each. Afterwards every account must
+// be exact. The network partition lasts two minutes in the full tier, or as long as GAMED_MINUTES says.
+func TestNetworkPartition_Long(t *testing.T) {
 	lasting := max(size(30*time.Second, 2*time.Minute), tier.SoakTime())
 	w := build(t, 3, 0, cluster.NodesOptions{Args: []string{"--policy", "available"}})
 	w.under(workload{savers: size(60, 300), pause: 100 * time.Millisecond, calm: true}, func(ctx context.Context) error {
@@ -35,10 +35,10 @@ func TestLongSplit(t *testing.T) {
 	})
 }
 
-// TestSplit cuts three or five nodes into sides, by silence or by resets. The leader is on the first side. A majority continues. With
-// policy quorum the others stop, and accounts are linearizable. With policy available they keep playing and report that they are
-// degraded, and every durable command counts once.
-func TestSplit(t *testing.T) {
+// TestNetworkPartition cuts three or five nodes into sides, by silence or by resets. The leader is on the first side. A majority
+// continues. With policy quorum the others stop, and accounts are linearizable. With policy available they keep playing and report that
+// they are degraded, and every durable command counts once.
+func TestNetworkPartition(t *testing.T) {
 	t.Parallel()
 	for _, policy := range []string{"quorum", "available"} {
 		for _, how := range []string{"silence", "reset"} {

@@ -15,9 +15,9 @@ import (
 	"gamed/internal/wait"
 )
 
-// TestKillAtEachStepOfAMove lets a node join, so that partitions move. One process dies at a chosen step of these moves: a node that
+// TestMove_KillAtEachStep lets a node join, so that partitions move. One process dies at a chosen step of these moves: a node that
 // hands partitions over, or the new node. At the end live nodes must own everything, and nothing may be lost or duplicated.
-func TestKillAtEachStepOfAMove(t *testing.T) {
+func TestMove_KillAtEachStep(t *testing.T) {
 	t.Parallel()
 	for _, c := range []struct {
 		who    string // c gives partitions to the new node; d is the new node

@@ -248,9 +248,9 @@ func (s *stored) checkBalances() error {
 	return all.Wait()
 }
 
-// TestIdleAccountsMoveWithTheirPartition replaces all nodes while no account is in memory. After a power cut the old nodes start first,
+// TestMove_IncludesIdleAccounts replaces all nodes while no account is in memory. After a power cut the old nodes start first,
 // with their old files.
-func TestIdleAccountsMoveWithTheirPartition(t *testing.T) {
+func TestMove_IncludesIdleAccounts(t *testing.T) {
 	s := withStore(t, "files", 2, 2)
 	s.must(s.wake())
 	s.must(s.inMemory(0))
@@ -265,7 +265,7 @@ func TestIdleAccountsMoveWithTheirPartition(t *testing.T) {
 }
 
 // TestDamagedFiles changes a byte in the middle of each file with entities on one node. The node must repair its files, and log the
-// damage. No account may be rolled back, because the copies have them all. FAULTS row 37.
+// damage. No account may be rolled back, because the copies have them all.
 func TestDamagedFiles(t *testing.T) {
 	s := withStore(t, "files", 3, 0)
 	s.must(errors.Join(s.wake(), s.wake(), s.cutPower("a", "b", "c")))

@@ -148,8 +148,8 @@ func growth(ctx context.Context, pid int) int {
 	return most * os.Getpagesize() / 1e6
 }
 
-// TestDurableCallsAreBackInTime measures how long 60 players need for a deposit after a fault, while 30 others keep the nodes writing.
-func TestDurableCallsAreBackInTime(t *testing.T) {
+// TestDurableCalls_RecoverInTime measures how long 60 players need for a deposit after a fault, while 30 others keep the nodes writing.
+func TestDurableCalls_RecoverInTime(t *testing.T) {
 	tier.Require(t, tier.Full)
 	primary := storetest.StartPostgres(t)
 	url := primary.URL(t)

@@ -275,9 +275,9 @@ func TestMonitors(t *testing.T) {
 	w.note("zoe received %q", want)
 }
 
-// TestMonitorsInASplit checks monitors in a network partition. The part on the side of the player's client is notified once, and
+// TestMonitors_NetworkPartition checks monitors in a network partition. The part on the side of the player's client is notified once, and
 // nothing more comes after the heal.
-func TestMonitorsInASplit(t *testing.T) {
+func TestMonitors_NetworkPartition(t *testing.T) {
 	t.Parallel()
 	for _, policy := range []string{"available", "quorum"} {
 		t.Run(policy, func(t *testing.T) {
@@ -326,8 +326,8 @@ func (w *world) ask(node string, into any, args ...string) (code int) {
 	return cmd.ProcessState.ExitCode()
 }
 
-// TestSupervisionOfACluster checks that every node shows the panics of all nodes, and the players in quarantine.
-func TestSupervisionOfACluster(t *testing.T) {
+// TestSupervision_CoversAllNodes checks that every node shows the panics of all nodes, and the players in quarantine.
+func TestSupervision_CoversAllNodes(t *testing.T) {
 	w := tower(t, 3, cluster.NodesOptions{})
 	var tree admin.Supervision
 	if code := w.ask("c", &tree, "supervision"); code != 0 || len(tree.Nodes) != 3 {

@@ -151,7 +151,6 @@ func logMemory(t *testing.T, nodes []*node) {
 
 // TestHostilePlayers_CrashNoNode: hostile players come from one address, have valid tokens, and fill the memory in all ways at once.
 // The kernel must kill no node, and others must log in and play a fair show meanwhile. The full tier also tries each attack alone.
-// FAULTS row 48.
 func TestHostilePlayers_CrashNoNode(t *testing.T) {
 	run := func(t *testing.T, kinds []abuse, mibs ...int) {
 		v := newVault(t, "unused")
@@ -186,9 +185,9 @@ func TestHostilePlayers_CrashNoNode(t *testing.T) {
 	}
 }
 
-// TestIdlePlayersMakeRoomForAFailover: players with large states come and go, until their states are more than any node can hold. Then a
-// node is killed, and an empty one replaces it. No other node may be killed, and every state must be there. FAULTS row 48.
-func TestIdlePlayersMakeRoomForAFailover(t *testing.T) {
+// TestIdlePlayers_EvictedForFailover: players with large states come and go, until their states are more than any node can hold. Then a
+// node is killed, and an empty one replaces it. No other node may be killed, and every state must be there.
+func TestIdlePlayers_EvictedForFailover(t *testing.T) {
 	const stateBytes, mib = 100_000, 192
 	players := mib << 20 / stateBytes
 	v := newVault(t, "unused")

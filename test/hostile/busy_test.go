@@ -11,9 +11,9 @@ import (
 	"gamed/protocol"
 )
 
-// TestResumeIntoBusyRooms: a player in ten rooms loses the connection. Each room then gets as many pushes as its history keeps. After the
-// resume the player must get all of them.
-func TestResumeIntoBusyRooms(t *testing.T) {
+// TestResume_ReplaysBusyRooms: a player in ten rooms loses the connection. Each room then gets as many pushes as its history keeps. After
+// the resume the player must get all of them.
+func TestResume_ReplaysBusyRooms(t *testing.T) {
 	t.Parallel()
 	n := start(t, "--rate-limit", "off")
 	const rooms, words = 10, 33

@@ -13,7 +13,7 @@ import (
 )
 
 // TestClient_CreationIsLimited: a client creates as many rooms, accounts or waiting commands as its rate allows. The server's memory must
-// grow by at most 1 MiB, in the full tier after ten minutes. FAULTS row 6.
+// grow by at most 1 MiB, in the full tier after ten minutes.
 func TestClient_CreationIsLimited(t *testing.T) {
 	t.Parallel()
 	for name, tc := range map[string]struct {

@@ -2,16 +2,16 @@
 // ports and attacks it over raw sockets. Honest players play at the same time and must notice nothing. At the end the test kills the
 // server by its pid.
 //
-//   - Slow clients: TestSlowClientCostsOnlyItself, TestSlowClientIsClosedByTime
-//   - Pushes that the server may drop for slow clients: TestDeafMembersGetTheLatest
+//   - Slow clients: TestSlowClient_DoesNotAffectOthers, TestSlowClient_TimesOut
+//   - Pushes that the server may drop for slow clients: TestSlowClient_GetsLatestValues
 //   - A slow client in a flooded room and in a show: TestChatFlood_BesideShow
 //   - Memory and delay that one hostile client can cause: TestBadClient
 //   - What one client can create: TestClient_CreationIsLimited
-//   - Small nodes in control groups: TestHostilePlayers_CrashNoNode, TestIdlePlayersMakeRoomForAFailover
-//   - Strangers and guests: TestStrangersDoNotCloseASlowSocket, TestGuestData_ExpiresWithLastToken
-//   - A long absence from busy rooms: TestResumeIntoBusyRooms
+//   - Small nodes in control groups: TestHostilePlayers_CrashNoNode, TestIdlePlayers_EvictedForFailover
+//   - Strangers and guests: TestSlowClient_SurvivesUnsolicitedPushes, TestGuestData_ExpiresWithLastToken
+//   - A long absence from busy rooms: TestResume_ReplaysBusyRooms
 //   - Half-open connections: TestHalfOpenClient
-//   - Silent clients, and clients that send a byte per second: TestSilenceAndDrips, TestSilentCrowd
+//   - Silent clients, and clients that send a byte per second: TestSlowloris_TimesOut, TestSilentCrowd
 //   - Garbage, truncated and oversize frames in all dialects: TestGarbage
 //   - Msgpack bombs in frames and in calls of every game: TestBombs, TestNastyPayloads
 //   - The same between nodes: TestMeshGarbage, TestMeshIntruder

@@ -113,9 +113,9 @@ func TestGuestData_ExpiresWithLastToken(t *testing.T) {
 	}
 }
 
-// TestStrangersDoNotCloseASlowSocket: a player reads nothing for a while, and a stranger sends her gifts. Even within the limit for
+// TestSlowClient_SurvivesUnsolicitedPushes: a player reads nothing for a while, and a stranger sends her gifts. Even within the limit for
 // strangers they would fill her socket in the end. So they must stop while she is behind, and all arrive when she reads again.
-func TestStrangersDoNotCloseASlowSocket(t *testing.T) {
+func TestSlowClient_SurvivesUnsolicitedPushes(t *testing.T) {
 	t.Parallel()
 	n := startAs(t, hoardCommand())
 	ann, _ := mustLogin(t, n.Players, "ann", "")

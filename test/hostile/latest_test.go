@@ -103,13 +103,13 @@ func (d *deaf) again() (values, ticks int, err error) {
 	return values, ticks, nil
 }
 
-// TestDeafMembersGetTheLatest: members of a busy room do not read for seconds. The server must not close them, because little is queued
+// TestSlowClient_GetsLatestValues: members of a busy room do not read for seconds. The server must not close them, because little is queued
 // for each, less than 1 MiB: the stream, the newest of each value, and ticks up to half of the limit. The other members must get
 // everything as early as before.
 //
 // Later these members read again. They must get the whole stream and the newest values. The metrics must count what they did not get,
 // and "gamed check" must name one of them while they do not read.
-func TestDeafMembersGetTheLatest(t *testing.T) {
+func TestSlowClient_GetsLatestValues(t *testing.T) {
 	testkit.Gamed(t) // built now: during the check, the build could outlast the time for which the server waits for blocked clients
 	n := startFaulty(t)
 	n.panics = false

@@ -38,9 +38,9 @@ func (v *vault) enter(p *peer, token, session string) (w protocol.Welcome, g pro
 	return w, g
 }
 
-// TestTokensAtTheDoor: a client without a valid token must be rejected, whether its token is missing, broken, foreign or expired. The name
-// and the role of a player must be those in the token.
-func TestTokensAtTheDoor(t *testing.T) {
+// TestLogin_RequiresValidToken: a client without a valid token must be rejected, whether its token is missing, broken, foreign or expired.
+// The name and the role of a player must be those in the token.
+func TestLogin_RequiresValidToken(t *testing.T) {
 	t.Parallel()
 	v := newVault(t, "a")
 	foreign := newVault(t, "a")
@@ -139,9 +139,9 @@ func TestStolenSession(t *testing.T) {
 	}
 }
 
-// TestKeysChangeWhileServing changes the token keys, the players' certificate and the operators' tokens of a running server. The server
+// TestKeys_RotateWhileServing changes the token keys, the players' certificate and the operators' tokens of a running server. The server
 // must read the new files at SIGHUP or by itself. Connected players must stay connected.
-func TestKeysChangeWhileServing(t *testing.T) {
+func TestKeys_RotateWhileServing(t *testing.T) {
 	tier.Require(t, tier.Full)
 	t.Parallel()
 	v := newVault(t, "a")
@@ -233,9 +233,9 @@ func TestKeysChangeWhileServing(t *testing.T) {
 	n.forgiven = true // the log contains errors about the broken files
 }
 
-// TestSecretsAreNeverShown searches all output of a node, with all features on and at the most detailed log
+// TestSecrets_NeverInOutput searches all output of a node, with all features on and at the most detailed log
 // level. It must not contain keys, tokens or complete session ids.
-func TestSecretsAreNeverShown(t *testing.T) {
+func TestSecrets_NeverInOutput(t *testing.T) {
 	t.Parallel()
 	v := newVault(t, "a", "b")
 	a := start(t, append(append(v.cluster("a"), v.players()...), "--log-level", "debug")...)
@@ -390,9 +390,9 @@ func TestFullSecurity(t *testing.T) {
 	testkit.Await(t, "node a logs the certificate error", func() bool { return strings.Contains(a.Log(), "certificate") })
 }
 
-// TestDrainedNodeTellsWhereToGo: a drained node that keeps running must send new clients to the other nodes, instead of refusing the
+// TestDrainedNode_RedirectsClients: a drained node that keeps running must send new clients to the other nodes, instead of refusing the
 // connection.
-func TestDrainedNodeTellsWhereToGo(t *testing.T) {
+func TestDrainedNode_RedirectsClients(t *testing.T) {
 	t.Parallel()
 	a := start(t, "--node", "a")
 	b := start(t, "--node", "b", "--join", a.Gossip)
@@ -425,9 +425,9 @@ func TestDrainedNodeTellsWhereToGo(t *testing.T) {
 	}
 }
 
-// TestPlayersBehindALoadBalancer: connections from the configured networks must have the PROXY header. From all other addresses the
+// TestProxyHeader_OnlyFromProxyNetworks: connections from the configured networks must have the PROXY header. From all other addresses the
 // server must not accept it.
-func TestPlayersBehindALoadBalancer(t *testing.T) {
+func TestProxyHeader_OnlyFromProxyNetworks(t *testing.T) {
 	t.Parallel()
 	header := append([]byte("\r\n\r\n\x00\r\nQUIT\n\x21\x11\x00\x0c"), 203, 0, 113, 7, 127, 0, 0, 1, 1, 2, 3, 4)
 	behind := start(t, "--proxy-networks", "127.0.0.0/8")
@@ -461,9 +461,9 @@ func TestPlayersBehindALoadBalancer(t *testing.T) {
 	})
 }
 
-// TestSheddingUnderAMemoryLimit: a server with little memory must reject new players before the kernel kills it, and send them to other
+// TestMemoryLimit_ShedsLogins: a server with little memory must reject new players before the kernel kills it, and send them to other
 // nodes. Connected players must keep playing.
-func TestSheddingUnderAMemoryLimit(t *testing.T) {
+func TestMemoryLimit_ShedsLogins(t *testing.T) {
 	tier.Require(t, tier.Full)
 	t.Parallel()
 	cmd := exec.Command(testkit.Gamed(t))

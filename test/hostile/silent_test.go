@@ -46,9 +46,9 @@ type silent struct {
 	says  string // text that the server's reply must contain; "": anything
 }
 
-// TestSilenceAndDrips: the server must close a connection that has not sent a whole HELLO five seconds after connecting, however it
+// TestSlowloris_TimesOut: the server must close a connection that has not sent a whole HELLO five seconds after connecting, however it
 // begins, also with TLS. After the login it must close a client that does not complete a frame within ten seconds.
-func TestSilenceAndDrips(t *testing.T) {
+func TestSlowloris_TimesOut(t *testing.T) {
 	t.Parallel()
 	n := start(t)
 	cases := []silent{
@@ -71,8 +71,8 @@ func TestSilenceAndDrips(t *testing.T) {
 	playAll(t, n, cases)
 }
 
-// TestSilenceAndDripsWithTLS: the time of the TLS handshake counts towards the five seconds for HELLO.
-func TestSilenceAndDripsWithTLS(t *testing.T) {
+// TestSlowloris_TimesOutWithTLS: the time of the TLS handshake counts towards the five seconds for HELLO.
+func TestSlowloris_TimesOutWithTLS(t *testing.T) {
 	t.Parallel()
 	cert, key := certificate(t)
 	n := start(t, "--tls-cert", cert, "--tls-key", key)

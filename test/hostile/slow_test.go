@@ -27,9 +27,9 @@ func (p *peer) readSlowly(t testing.TB) {
 	})
 }
 
-// TestSlowClientCostsOnlyItself: one member of a busy room reads a byte per second. The server must close only that client, when 256 KiB
-// are queued for it or the oldest frame has waited for 5 s. The others must get everything as early as before.
-func TestSlowClientCostsOnlyItself(t *testing.T) {
+// TestSlowClient_DoesNotAffectOthers: one member of a busy room reads a byte per second. The server must close only that client, when 256
+// KiB are queued for it or the oldest frame has waited for 5 s. The others must get everything as early as before.
+func TestSlowClient_DoesNotAffectOthers(t *testing.T) {
 	n := start(t)
 	w := hire(t, n, 8, "chat:busy")
 	const period, size = time.Second / 30, 1900
@@ -92,9 +92,9 @@ func TestSlowClientCostsOnlyItself(t *testing.T) {
 	}
 }
 
-// TestSlowClientIsClosedByTime: only little is queued for the client, but it never reads. The server must close it after the time
+// TestSlowClient_TimesOut: only little is queued for the client, but it never reads. The server must close it after the time
 // limit, in each dialect.
-func TestSlowClientIsClosedByTime(t *testing.T) {
+func TestSlowClient_TimesOut(t *testing.T) {
 	tier.Require(t, tier.Full)
 	t.Parallel()
 	n := start(t)

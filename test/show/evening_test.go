@@ -234,7 +234,7 @@ Ann [2 Rome Pacific '=1+1]
 }
 
 // The node through which the show was opened dies before anybody has asked for its PIN or its picture.
-func TestPINAndPicturesOnACluster(t *testing.T) {
+func TestShow_PINAndPicturesSurviveFailover(t *testing.T) {
 	long(t)
 	dir := t.TempDir()
 	nodes := secured(t, dir)

@@ -52,7 +52,7 @@ func (k faultKind) drawTimeLine(random *rand.Rand, showTime time.Duration) strin
 
 // This test plays shows on real processes, each with a fault at a random moment. The checker of gamed-load compares each
 // player's lives, points and prize with what the player did. The seeds cycle through the kinds of fault, with and without points.
-func TestRandomFaultsWrongNobody(t *testing.T) {
+func TestShow_FairUnderRandomFaults(t *testing.T) {
 	long(t)
 	for seed := range tier.Seeds(t, tier.Pick(2, 2, 20), 0) {
 		turn := int((seed - 1) % uint64(2*len(faultKinds)))

@@ -60,7 +60,7 @@ func players(of *cluster.Nodes) (addrs []string) {
 	return addrs
 }
 
-// FAULTS row 41. A hub and three islands of three nodes play an elimination, with a fault in each question and one at the payout.
+// A hub and three islands of three nodes play an elimination, with a fault in each question and one at the payout.
 func TestIslands(t *testing.T) {
 	long(t)
 	islanders := tier.Pick(600, 600, 30_000)
@@ -405,8 +405,8 @@ func TestFailover_RecoversEveryRoom(t *testing.T) {
 	}
 }
 
-// FAULTS row 41. An island loses power just after its winners were counted. They must still be paid.
-func TestWinnersOutliveAPowerCutOfTheirIsland(t *testing.T) {
+// An island loses power just after its winners were counted. They must still be paid.
+func TestWinners_SurviveIslandPowerCut(t *testing.T) {
 	t.Parallel()
 	const lead = "trivia:show..1"
 	hub := testkit.StartNodes(t, cluster.NodesOptions{Count: 1, Args: []string{"--data-dir=" + t.TempDir() + "/{node}"}})
@@ -455,7 +455,7 @@ func TestWinnersOutliveAPowerCutOfTheirIsland(t *testing.T) {
 	}
 }
 
-// FAULTS row 41. An island is destroyed during the first question, and the hub during the second.
+// An island is destroyed during the first question, and the hub during the second.
 func TestShow_IslandThenHubDestroyed(t *testing.T) {
 	tier.Require(t, tier.Full)
 	const lead = "trivia:show..1"

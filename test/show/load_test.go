@@ -9,8 +9,8 @@ import (
 	"gamed/internal/testkit/tier"
 )
 
-// TestLoadTestsKeepTheirLimits runs make loadtest, which checks its latencies in the full tier.
-func TestLoadTestsKeepTheirLimits(t *testing.T) {
+// TestLoadTests_MeetLatencyLimits runs make loadtest, which checks its latencies in the full tier.
+func TestLoadTests_MeetLatencyLimits(t *testing.T) {
 	tier.Require(t, tier.Full)
 	program := tier.RequireProgram(t, "make", "make")
 

@@ -62,7 +62,7 @@ func (d *device) awaitTrue(expression string) {
 }
 
 // The question reaches the player long after its closes_at. Then the servers lose the answer, stall, and excuse the player.
-func TestPagesDuringAStoppage(t *testing.T) {
+func TestPages_DuringStoppage(t *testing.T) {
 	pages := serveScriptedPages(t)
 	browser := startBrowser(t)
 	ann := visit(browser, t, "ann", pages+"#token", 390, 664)

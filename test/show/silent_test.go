@@ -86,7 +86,7 @@ func (m member) openQuestion(q int) {
 	}
 }
 
-// FAULTS row 35, without zones. Two of six nodes fall silent during a question, and have the owner and the copy of some players.
+// There are no zones. Two of six nodes fall silent during a question, and have the owner and the copy of some players.
 func TestShow_WithSilentMachines(t *testing.T) {
 	long(t)
 	nodes := testkit.StartNodes(t, cluster.NodesOptions{Count: 6})

@@ -47,7 +47,7 @@ func TestSimOneBadDisk(t *testing.T) {
 	})
 }
 
-// After a power cut, no in-memory copy can mask data that is missing from a disk. FAULTS row 43.
+// After a power cut, no in-memory copy can mask data that is missing from a disk.
 func TestSimBadDisk_AfterPowerCut(t *testing.T) {
 	for _, how := range spoilings {
 		t.Run(how, func(t *testing.T) {
@@ -68,7 +68,7 @@ func TestSimDeposit_NeverOnOneDisk(t *testing.T) {
 
 // After a power cut three of five nodes run alone for a long time, and one of them has lost entities. The partitions that have their other
 // replicas on the missing nodes must wait for those.
-func TestSimOneDiskIsNotBelieved(t *testing.T) {
+func TestSimBadDisk_WaitsForOtherReplicas(t *testing.T) {
 	for _, bad := range []string{"1", "2", "3"} {
 		seeds(t, 1, 20, func(w *world) {
 			w.play("nodes 5 quorum files default\n2s cut-power\n2s spoil " + bad + " loses\n3s start 1\n3s start 2\n3s start 3\n50s start 4")
@@ -109,7 +109,7 @@ func TestSimDrainedNode_IsSecondDisk(t *testing.T) {
 	})
 }
 
-// A machine dies while another one is restarted gracefully. The two that are left must serve without an operator. FAULTS row 44.
+// A machine dies while another one is restarted gracefully. The two that are left must serve without an operator.
 func TestSimRestart_WithCrash(t *testing.T) {
 	for _, dead := range []string{"1", "2"} {
 		seeds(t, 1, 20, func(w *world) {
@@ -119,7 +119,7 @@ func TestSimRestart_WithCrash(t *testing.T) {
 	}
 }
 
-// A node with a slow disk loses its partitions, so that deposits continue. FAULTS row 45.
+// A node with a slow disk loses its partitions, so that deposits continue.
 func TestSimSlowDisk_DepositsContinue(t *testing.T) {
 	seeds(t, 1, 20, func(w *world) {
 		w.play("nodes 3 quorum files default\n0s slow-disk 2")

@@ -210,7 +210,7 @@ func TestSimFailover_PushesRecoveryAfterResume(t *testing.T) {
 	})
 }
 
-func TestSimSplit_ClientsLearnOfRecovery(t *testing.T) {
+func TestSimNetworkPartition_ClientsLearnOfRecovery(t *testing.T) {
 	seeds(t, 1, 10, func(w *world) {
 		w.play("nodes 5 available files default\n0s split 1,2|3,4,5\n20s mend")
 		w.quiet = true

@@ -182,7 +182,7 @@ func TestSimGray_RandomFaults(t *testing.T) {
 }
 
 // The operator drains an unhealthy node, as the runbook advises. Its disk recovers, and another node crashes.
-func TestSimGray_DrainedAilingNodeIsSecondDisk(t *testing.T) {
+func TestSimGray_DrainedSlowNodeIsSecondDisk(t *testing.T) {
 	seeds(t, 1, 20, func(w *world) {
 		w.play("nodes 3 quorum files default\n0s gray 3 stalled\n12s gray 3 healthy")
 		w.slots[2].step(consensus.Drain{On: true})
@@ -193,7 +193,7 @@ func TestSimGray_DrainedAilingNodeIsSecondDisk(t *testing.T) {
 	})
 }
 
-func TestSimGray_StopWaitsForAilingNodeToCatchUp(t *testing.T) {
+func TestSimGray_StopWaitsForSlowNodeToCatchUp(t *testing.T) {
 	seeds(t, 1, 20, func(w *world) {
 		w.play("nodes 3 quorum files default\n0s gray 3 disk\n25s stop 2")
 		if !w.run(time.Minute, func() bool { return w.slots[1].dead }) {

@@ -42,7 +42,7 @@ func (w *world) offerWork(clients []*client, perSecond int, d time.Duration) {
 	}
 }
 
-// FAULTS row 47: four times the load that a worker can serve. In the second scenario its node dies in the middle.
+// Clients offer four times the load that a worker can serve. In the second scenario its node dies in the middle.
 func TestSimOverload_EndsWithSurge(t *testing.T) {
 	const capacity, surge = int(time.Second / workTime), 8 * time.Second
 	for _, hasFailover := range []bool{false, true} {

@@ -351,8 +351,8 @@ func (w *world) do(line string) {
 // TestSim injects random faults that overlap.
 func TestSim(t *testing.T) { seeds(t, 4, 1, func(w *world) { w.hurt(10) }) }
 
-// TestSimWithoutRest injects so many faults that the aftermath of each overlaps with many others.
-func TestSimWithoutRest(t *testing.T) { seeds(t, 1, 30, func(w *world) { w.hurt(60) }) }
+// TestSim_ManyFaults injects so many faults that the aftermath of each overlaps with many others.
+func TestSim_ManyFaults(t *testing.T) { seeds(t, 1, 30, func(w *world) { w.hurt(60) }) }
 
 func (w *world) hurt(faults int) {
 	r := w.rnd

@@ -6,7 +6,7 @@ import (
 	"gamed/internal/shard"
 )
 
-func TestLossOfANode(t *testing.T) {
+func TestComputeLoss_ClassifiesPartitions(t *testing.T) {
 	table := shard.TableOf(9, shard.NodeID{Name: "a"}, shard.NodeID{Name: "b"}, shard.NodeID{Name: "c"})
 	table.Members[1].Presence = shard.Ended
 	table.Members[2].Presence = shard.Ended

@@ -14,7 +14,7 @@ import (
 
 var withFiles = Config{Store: store.InFiles, HasDir: true}
 
-func TestFounding(t *testing.T) {
+func TestBootstrap_WaitsForExpectedNodes(t *testing.T) {
 	w := newWorld(t, Config{Expect: 3})
 	first := w.start("n2", "", nil)
 	w.start("n3", "", nil)
@@ -26,7 +26,7 @@ func TestFounding(t *testing.T) {
 	}
 }
 
-func TestVoters(t *testing.T) {
+func TestVoters_ScaleAndSpanZones(t *testing.T) {
 	w := newWorld(t, Config{})
 	first := w.form("a", "a")[0]
 	for _, want := range []int{3, 3, 5, 5, 5} {
@@ -104,7 +104,7 @@ func TestStaleNode_WaitsForMajority(t *testing.T) {
 	}
 }
 
-func TestClaim(t *testing.T) {
+func TestClaim_ExcludesSecondCluster(t *testing.T) {
 	cfg := Config{Store: store.InDatabase}
 	w := newWorld(t, cfg)
 	second := newWorld(t, cfg)
@@ -186,7 +186,7 @@ func TestBlankNode_DoesNotAbandonFiles(t *testing.T) {
 	w.within(5*time.Second, "the partitions to be restored from n1's files", w.serves)
 }
 
-func TestVolumesThatAreMixedUp(t *testing.T) {
+func TestDirectory_SwappedVolumesKeepMemberIDs(t *testing.T) {
 	w := newWorld(t, withFiles)
 	nodes := w.form("", "", "")
 	w.kill(nodes...)
@@ -339,7 +339,7 @@ func TestStop_KeepsMembership(t *testing.T) {
 	}
 }
 
-func TestDecommissionLowersTheNumberOfVoters(t *testing.T) {
+func TestDecommission_ReducesVoters(t *testing.T) {
 	w := newWorld(t, withFiles)
 	nodes := w.form("", "", "")
 	w.kill(nodes[2])
@@ -369,7 +369,7 @@ func TestSlowStore_LosesPartitions(t *testing.T) {
 	w.within(20*time.Second, "the node to get partitions back", isHolder)
 }
 
-func TestStoresThatAreAllSlowCostNothing(t *testing.T) {
+func TestSlowStore_OnAllNodesMovesNothing(t *testing.T) {
 	for _, condition := range []store.Condition{store.Slow, store.Failing} {
 		w := newWorld(t, withFiles)
 		nodes := w.form("", "", "")

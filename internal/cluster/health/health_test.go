@@ -102,7 +102,7 @@ func TestDetector_MarksOnlyOutliers(t *testing.T) {
 	}
 }
 
-func TestDetector_IgnoresShortSpell(t *testing.T) {
+func TestDetector_IgnoresShortSpike(t *testing.T) {
 	h := newHarness(3)
 	h.run(5*time.Second, byNode(time.Second))
 	if got := h.run(Window, byNode()); got != nil {

@@ -40,7 +40,7 @@ func checkRoute(t *testing.T, a, b *node, via string) {
 	}
 }
 
-func TestDetourAndBack(t *testing.T) {
+func TestDetour_OpensAndRevertsToDirectLink(t *testing.T) {
 	triangle(t, func(t *testing.T, s *simnet.Network, a, b, c *node) {
 		s.Cut(hostOf("a"), hostOf("b"), simnet.All)
 		time.Sleep(3 * time.Second)
@@ -108,7 +108,7 @@ func TestDetour_KeptWhileLinkFlaps(t *testing.T) {
 	})
 }
 
-func TestTunnelsAreBoundedAndForNeighbours(t *testing.T) {
+func TestTunnels_AreBoundedAndNeedDirectLinks(t *testing.T) {
 	triangle(t, func(t *testing.T, _ *simnet.Network, a, b, c *node) {
 		refused := func(what string, to NodeID) {
 			_, err := a.openConn(t.Context(), to, route{c.addr, c.self(), time.Second})

@@ -70,7 +70,7 @@ func (n *node) foundAfter(since time.Time) (time.Duration, string) {
 	return time.Hour, "never"
 }
 
-func TestSilenceIsFound(t *testing.T) {
+func TestLink_DetectsSilence(t *testing.T) {
 	for name, cut := range map[string][][2]string{
 		"one way": {{"a", "z"}}, "the other way": {{"z", "a"}}, "both ways": {{"a", "z"}, {"z", "a"}},
 	} {
@@ -111,7 +111,7 @@ func (n *node) other(a, b *node) *node {
 	return a
 }
 
-func TestShortSilenceIsNot(t *testing.T) {
+func TestLink_SurvivesShortStalls(t *testing.T) {
 	bubble(t, nil, func(t *testing.T, network *simnet.Network, a, z *node) {
 		for range 20 {
 			network.Stall(time.Second)
@@ -132,7 +132,7 @@ func TestLink_IdleForAnHour(t *testing.T) {
 	})
 }
 
-func TestSlowCallbackIsNotSilence(t *testing.T) {
+func TestLink_SurvivesSlowCallback(t *testing.T) {
 	slow := func(o *Options) {
 		if o.Self.Name != "z" {
 			return
@@ -163,7 +163,7 @@ func TestSlowCallbackIsNotSilence(t *testing.T) {
 
 // The test sends 8 MiB through a data lane of 1 MiB/s. That must not delay heartbeats and the control lane. The link
 // must stay up, although the data lane's own pings wait for seconds.
-func TestDataDoesNotDelayControl(t *testing.T) {
+func TestLanes_DataDoesNotDelayControl(t *testing.T) {
 	bubble(t, nil, func(t *testing.T, network *simnet.Network, a, z *node) {
 		network.Throttle(hostOf("a"), hostOf("z"), 1<<20)
 
@@ -273,7 +273,7 @@ func (l *failingListener) Accept() (net.Conn, error) {
 	return l.Listener.Accept()
 }
 
-func TestAcceptSurvivesErrors(t *testing.T) {
+func TestAccept_SurvivesErrors(t *testing.T) {
 	tier.InFakeTime(t, func(t *testing.T) {
 		network := simnet.New(tier.FirstSeed())
 		a := start(t, id("a", 1), func(o *Options) {
@@ -293,7 +293,7 @@ func TestAcceptSurvivesErrors(t *testing.T) {
 	})
 }
 
-func TestHalfALink(t *testing.T) {
+func TestLink_TimesOutWithoutDataLane(t *testing.T) {
 	bubble(t, nil, func(t *testing.T, network *simnet.Network, a, z *node) {
 		// A node sends a hello on the control lane and never opens the data lane. It must not block the link for ever.
 		c, err := network.Dial(t.Context(), hostOf("m"), addrOf("z"))
@@ -321,7 +321,7 @@ func TestHalfALink(t *testing.T) {
 }
 
 // A peer sends heartbeats but never replies to ours. It is not receiving, so the link must close.
-func TestDeafPeer(t *testing.T) {
+func TestLink_ClosesWithoutHeartbeatReplies(t *testing.T) {
 	bubble(t, nil, func(t *testing.T, network *simnet.Network, a, z *node) {
 		began := time.Now()
 		var conns [laneCount]io.Writer
@@ -355,7 +355,7 @@ func TestDeafPeer(t *testing.T) {
 }
 
 // A new link waits until the last callback of the old one has returned.
-func TestOldLinkEndsFirst(t *testing.T) {
+func TestLink_WaitsForPreviousCallbacks(t *testing.T) {
 	var during atomic.Bool
 	slow := func(o *Options) {
 		if o.Self.Name != "z" {

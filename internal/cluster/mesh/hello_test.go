@@ -30,7 +30,7 @@ func TestHelloRoundTrip(t *testing.T) {
 	}
 }
 
-func TestAnswerRoundTrip(t *testing.T) {
+func TestHelloReply_RoundTrip(t *testing.T) {
 	frame := (&welcome{Node: id("a", 3), Wire: 2, State: []byte("s")}).appendTo(nil)
 	got, err := parseHelloReply(frame[headerSize:])
 	if err != nil || got.Node != id("a", 3) || got.Wire != 2 || string(got.State) != "s" {
@@ -74,7 +74,7 @@ func FuzzLinkFrames(f *testing.F) {
 	})
 }
 
-func TestNamesAreComplete(t *testing.T) {
+func TestEnumNames_AreCompleteAndUnique(t *testing.T) {
 	for what, names := range map[string][]string{"lane": laneNames[:], "refusal": refusalNames[:], "close": closeNames[:],
 		"drop": dropNames[:],
 		"dial": dialNames[:], "refuser": refuserNames[:]} {
@@ -88,7 +88,7 @@ func TestNamesAreComplete(t *testing.T) {
 	}
 }
 
-func TestSettling(t *testing.T) {
+func TestMayReplaceLink_BreaksTies(t *testing.T) {
 	m := &Mesh{opt: Options{Self: id("m", 1), Heartbeat: 1}}
 	p := &peer{}
 	for name, c := range map[string]struct {

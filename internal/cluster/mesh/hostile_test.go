@@ -19,7 +19,7 @@ import (
 )
 
 // Every kind of rejection names its reason, and is counted and logged once on each side. Other links are not affected.
-func TestRefusals(t *testing.T) {
+func TestHello_RejectionsAreReported(t *testing.T) {
 	for name, c := range map[string]struct {
 		self NodeID
 		set  func(*Options)
@@ -96,7 +96,7 @@ func ask(t *testing.T, n *node, first []byte) (net.Conn, error) {
 	return c, err
 }
 
-func TestHelloByHand(t *testing.T) {
+func TestHello_RejectsInvalid(t *testing.T) {
 	z := start(t, id("z", 2), nil)
 	m := id("m", 9)
 	spoil := func(f func(*hello)) []byte {
@@ -222,7 +222,7 @@ func TestBadFrames(t *testing.T) {
 }
 
 // Messages of a newer version are counted, and the link stays open.
-func TestUnknownKindsAreSkipped(t *testing.T) {
+func TestLink_SkipsUnknownKinds(t *testing.T) {
 	z := start(t, id("z", 2), patient)
 	lanes := intruder(t, z, id("m", 9), 1)
 	before := envelope.UnknownKinds.Load()
@@ -238,7 +238,7 @@ func TestUnknownKindsAreSkipped(t *testing.T) {
 }
 
 // A frame that is never completed is not delivered.
-func TestTruncated(t *testing.T) {
+func TestLink_DropsTruncatedFrame(t *testing.T) {
 	z := start(t, id("z", 2), patient)
 	lanes := intruder(t, z, id("m", 9), 1)
 	frame := must(appendEnvelope(nil, text(1, strings.Repeat("x", 1000))))
@@ -280,7 +280,7 @@ func TestLink_EOFAfterFramesDetectedAtNextPing(t *testing.T) {
 }
 
 // A peer announces a frame of the maximum length and sends no body. The reader must not allocate a buffer of that size.
-func TestLengthAloneTakesNoMemory(t *testing.T) {
+func TestReader_DoesNotAllocateAnnouncedLength(t *testing.T) {
 	z := start(t, id("z", 2), patient)
 	lanes := intruder(t, z, id("m", 9), 1)
 	var before, after runtime.MemStats
@@ -325,7 +325,7 @@ func TestSplitFrames(t *testing.T) {
 }
 
 // Silent connections fill all handshake slots and never time out. They must not prevent a link, whichever side dials.
-func TestCrowd(t *testing.T) {
+func TestHandshake_SurvivesConnectionFlood(t *testing.T) {
 	ca := newAuthority(t)
 	with := func(name string) func(*Options) {
 		return func(o *Options) {
@@ -350,7 +350,7 @@ func TestCrowd(t *testing.T) {
 
 // A node that died silently and came back under its name is linked within moments. A node that is alive keeps its link, unless
 // SetPeers names the other one.
-func TestRebirth(t *testing.T) {
+func TestLink_ReplacedAfterPeerRestart(t *testing.T) {
 	a := start(t, id("a", 1), nil)
 	old := start(t, id("z", 2), nil)
 	know(a, old)

@@ -14,7 +14,7 @@ import (
 	"gamed/internal/testkit"
 )
 
-func TestTwo(t *testing.T) {
+func TestMesh_TwoNodes(t *testing.T) {
 	a := start(t, id("a", 1), func(o *Options) { o.LocalState = func() []byte { return []byte("state of a") } })
 	z := start(t, id("z", 2), func(o *Options) {
 		o.WireMin = 1
@@ -143,7 +143,7 @@ func TestDialStorm(t *testing.T) {
 
 // Many senders use both lanes and send more than the queues can hold. Every accepted envelope must arrive, in the order of its
 // sender.
-func TestOrder(t *testing.T) {
+func TestSend_PreservesOrderPerSender(t *testing.T) {
 	const senders, each = 4, 5000
 	z := start(t, id("z", 2), nil)
 	a := start(t, id("a", 1), func(o *Options) {

@@ -8,7 +8,7 @@ import (
 	"time"
 )
 
-func TestValidationNamesFieldValueAndLimit(t *testing.T) {
+func TestOptions_ErrorNamesFieldValueAndLimit(t *testing.T) {
 	good := start(t, id("z", 2), nil).opt
 	if err := good.validate(); err != nil {
 		t.Fatal(err)

@@ -10,7 +10,7 @@ import (
 
 // The envelopes of one read are received on several goroutines. Each strand keeps its order, and an envelope without one keeps its
 // position.
-func TestStrandsOfALargeRead(t *testing.T) {
+func TestReader_PreservesOrderPerStrand(t *testing.T) {
 	const count, barrier = 201, 100
 	var mu sync.Mutex
 	var got []uint64

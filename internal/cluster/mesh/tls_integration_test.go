@@ -37,7 +37,7 @@ func TestTLS(t *testing.T) {
 }
 
 // A process without a certificate of our CA for its name gets no link, whichever side dials.
-func TestRogues(t *testing.T) {
+func TestTLS_RejectsInvalidCertificates(t *testing.T) {
 	ca := newAuthority(t)
 	other := newAuthority(t)
 	z := start(t, id("z", 2), func(o *Options) { o.TLS = ca.config("z") })
@@ -79,7 +79,7 @@ func TestRogues(t *testing.T) {
 	}
 }
 
-func TestTLSNeedsItsOwnCA(t *testing.T) {
+func TestTLS_RejectsIncompleteConfig(t *testing.T) {
 	z := start(t, id("z", 2), nil)
 	for _, c := range []*tls.Config{{}, {RootCAs: x509.NewCertPool()}} {
 		o := z.opt
@@ -93,7 +93,7 @@ func TestTLSNeedsItsOwnCA(t *testing.T) {
 // The test replaces the CA in steps: first both CAs are trusted, then the nodes get new certificates, then only the new CA is trusted.
 // Links survive until the last step. That closes the links whose certificates come from the old CA, and no such certificate is accepted
 // again.
-func TestAnotherCA(t *testing.T) {
+func TestTLS_CARotation(t *testing.T) {
 	old := newAuthority(t)
 	other := newAuthority(t)
 	both := x509.NewCertPool()

@@ -33,7 +33,7 @@ func compute(names []string) *Assignment {
 }
 
 // Some names are prefixes of others (gamed-1, gamed-11). Older hash rings mixed them up.
-func TestSameForEveryOrder(t *testing.T) {
+func TestPlacement_IgnoresNodeOrder(t *testing.T) {
 	want := compute(names(12))
 	r := rand.New(rand.NewPCG(1, 2))
 	for range 40 {
@@ -47,7 +47,7 @@ func TestSameForEveryOrder(t *testing.T) {
 }
 
 // A join moves partitions only to the new node, except for a few that the bounded load pushes on to others.
-func TestJoinMovesToTheJoiner(t *testing.T) {
+func TestJoin_MovesPartitionsToNewNode(t *testing.T) {
 	for n := 2; n <= 12; n++ {
 		before := compute(names(n - 1))
 		after := compute(names(n))
@@ -65,7 +65,7 @@ func TestJoinMovesToTheJoiner(t *testing.T) {
 }
 
 // A join may move only a fair share: between 0.9 and 1.1 of the ideal 1/n, on average over all nodes that join.
-func TestJoinMovesItsShare(t *testing.T) {
+func TestJoin_MovesFairShare(t *testing.T) {
 	for n := 3; n <= 12; n++ {
 		moved := 0
 		all := names(n)
@@ -87,7 +87,7 @@ func TestJoinMovesItsShare(t *testing.T) {
 	}
 }
 
-func TestCopyIsTheOwnerWithoutTheOwner(t *testing.T) {
+func TestPlacement_CopyIsNextOwner(t *testing.T) {
 	for _, n := range []int{2, 3, 5, 12} {
 		all := names(n)
 		a := compute(all)
@@ -125,7 +125,7 @@ func TestPlacement_BoundsOwnership(t *testing.T) {
 	}
 }
 
-func TestFew(t *testing.T) {
+func TestPlacement_ZeroOrOneNode(t *testing.T) {
 	none := compute(nil)
 	one := compute([]string{"a"})
 	for p := range shard.Partitions {
@@ -139,7 +139,7 @@ func TestFew(t *testing.T) {
 }
 
 // The assignment for three known names must never change, because nodes of different builds have to agree.
-func TestPinned(t *testing.T) {
+func TestPlacement_IsStableAcrossBuilds(t *testing.T) {
 	a := compute(names(3))
 	var sum [3]int
 	for p := range shard.Partitions {
@@ -163,7 +163,7 @@ func BenchmarkCompute(b *testing.B) {
 	}
 }
 
-func TestCopiesAreInOtherZones(t *testing.T) {
+func TestPlacement_SpreadsCopiesAcrossZones(t *testing.T) {
 	for zones := 2; zones <= 3; zones++ {
 		var nodes []Node
 		for i, name := range names(7) {

@@ -7,7 +7,7 @@ import (
 	"testing"
 )
 
-func TestReadDropsByteOrderMarks(t *testing.T) {
+func TestRead_StripsByteOrderMark(t *testing.T) {
 	for name, b := range map[string]string{
 		"none": "node: é", "UTF-8": "\xef\xbb\xbfnode: é", "UTF-16 little": "\xff\xfen\x00o\x00d\x00e\x00:\x00 \x00\xe9\x00",
 		"UTF-16 big": "\xfe\xff\x00n\x00o\x00d\x00e\x00:\x00 \x00\xe9",

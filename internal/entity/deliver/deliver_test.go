@@ -154,7 +154,7 @@ func (w *world) step(list []*entity) {
 
 // The network drops, duplicates and delays messages, entities move, and clocks are wrong. Still each message is executed once and in order,
 // and its sender receives its outcome once.
-func TestMessagesAreExecutedOnceAndInOrder(t *testing.T) {
+func TestDeliver_ExactlyOnceAndInOrder(t *testing.T) {
 	for seed := range uint64(20) {
 		w := &world{t: t, r: rand.New(rand.NewPCG(seed, 1)), now: time.Unix(1_700_000_000, 0), entities: map[string]*entity{},
 			sent: map[string][]string{}, executed: map[string][]string{}, told: map[string][]string{}}

@@ -26,7 +26,7 @@ func sections(refs ...uint64) state.Sections {
 	return c.Sections()
 }
 
-func TestWatchersAreBoundedAndForgotten(t *testing.T) {
+func TestWatchers_AreBoundedAndExpire(t *testing.T) {
 	var s Set
 	now := time.Now()
 	ask := func(i int) part.DownReason {
@@ -55,7 +55,7 @@ func TestWatchersAreBoundedAndForgotten(t *testing.T) {
 	}
 }
 
-func TestDamagedWatchesAreCounted(t *testing.T) {
+func TestLoad_CountsCorruptWatches(t *testing.T) {
 	all := sections(1)
 	for name, b := range all {
 		all[name] = b[:len(b)-1]

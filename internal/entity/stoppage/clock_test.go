@@ -136,7 +136,7 @@ func TestCountdown_IgnoresEarlierProbe(t *testing.T) {
 	r.expectExpiry(0, time.Millisecond, time.Millisecond)
 }
 
-func TestShortenNeverAddsTime(t *testing.T) {
+func TestShorten_NeverAddsTime(t *testing.T) {
 	r := newRig(t, 10*time.Second)
 	r.playFor(time.Second)
 	r.Shorten(r.now, question, 3*time.Second)
@@ -144,7 +144,7 @@ func TestShortenNeverAddsTime(t *testing.T) {
 	r.expectExpiry(0, 3*time.Second, 3*time.Second)
 }
 
-func TestPartitionsAreExcusedOnlyFromPlayedTime(t *testing.T) {
+func TestClock_ExcusesPartitionsOnlyWhileRunning(t *testing.T) {
 	r := newRig(t, 10*time.Second)
 	r.SetBlocked(r.now, true)
 	r.found.Ownerless.Add(1)

@@ -82,7 +82,7 @@ func oversized(frames [][]byte) bool {
 	return false
 }
 
-func TestRestoreKeepsTheBounds(t *testing.T) {
+func TestRestore_EnforcesLimits(t *testing.T) {
 	frame := func(size int) []byte { return make([]byte, size) }
 	for name, tt := range map[string]struct {
 		offset uint64
@@ -108,7 +108,7 @@ func TestRestoreKeepsTheBounds(t *testing.T) {
 	}
 }
 
-func TestSinceReachesBackAsFarAsTheHistory(t *testing.T) {
+func TestSince_CoversRetainedHistory(t *testing.T) {
 	var s Stream
 	for i := 1; i <= 100; i++ {
 		s.Append([]byte(strconv.Itoa(i)))
@@ -132,7 +132,7 @@ func TestSinceReachesBackAsFarAsTheHistory(t *testing.T) {
 	}
 }
 
-func TestBytesBoundTheHistory(t *testing.T) {
+func TestHistory_IsBoundedInBytes(t *testing.T) {
 	var s Stream
 	for range 5 {
 		s.Append(make([]byte, 20<<10))

@@ -64,7 +64,7 @@ func TestGate_LateAttemptDoesNotCloseNext(t *testing.T) {
 	}
 }
 
-func TestClosedRoundsAreForgottenInTheEnd(t *testing.T) {
+func TestGate_ClosedRoundsExpire(t *testing.T) {
 	g := NewGate()
 	now := start
 	for i := range 5000 {

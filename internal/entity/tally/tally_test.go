@@ -29,7 +29,7 @@ func (s *Set) collect(now time.Time, topic, name string) part.Tally {
 	return s.Sum(now, topic, name)
 }
 
-func TestAddCloseAddIsRefused(t *testing.T) {
+func TestAdd_RejectedAfterClose(t *testing.T) {
 	s := newSet()
 	if !s.Add(start, here, "trivia:friday", "1", 2, 3) || !s.Add(start, here, "trivia:friday", "1", 2, 1) {
 		t.Fatal("Add to an open round = false, want true")
@@ -56,7 +56,7 @@ func TestAddCloseAddIsRefused(t *testing.T) {
 	}
 }
 
-func TestCloseBeforeTheFirstAdd(t *testing.T) {
+func TestClose_BeforeFirstAdd(t *testing.T) {
 	s := newSet()
 	if sum := s.collect(start, "t", "1"); sum.Slots != [part.TallySlots]int64{} {
 		t.Fatalf("sum = %+v, want all zero", sum)
@@ -69,7 +69,7 @@ func TestCloseBeforeTheFirstAdd(t *testing.T) {
 	}
 }
 
-func TestOldRoundsAreForgotten(t *testing.T) {
+func TestRound_Expires(t *testing.T) {
 	s := newSet()
 	now := start
 	for i := range 10000 { // one round each second
@@ -104,7 +104,7 @@ func TestRound_RetainedWhileInUse(t *testing.T) {
 }
 
 // Each of several workers has some of the scores. Their merged ranking gives every player the rank that a sorted list would.
-func TestRanksAreExact(t *testing.T) {
+func TestRanking_IsExact(t *testing.T) {
 	for _, different := range []int{1, 7, 3 * part.MaxRanked} {
 		sets := []*Set{newSet(), newSet(), newSet()}
 		scores := []int32{}
@@ -141,7 +141,7 @@ func TestRanksAreExact(t *testing.T) {
 	}
 }
 
-func TestMoreSlotsThanThereAreDoNoHarm(t *testing.T) {
+func TestContribution_IgnoresExcessSlots(t *testing.T) {
 	s := newSet()
 	many := Contribution{Slots: make([]int64, part.TallySlots+1)}
 	many.Slots[part.TallySlots] = 1
@@ -154,7 +154,7 @@ func TestMoreSlotsThanThereAreDoNoHarm(t *testing.T) {
 
 // Players add, messages are undone, players move between two nodes, and rounds are closed. At any time the sum over both nodes is what was
 // accepted.
-func TestSumsAreExact(t *testing.T) {
+func TestSum_IsExact(t *testing.T) {
 	type player struct {
 		node  int
 		given map[string][]int64

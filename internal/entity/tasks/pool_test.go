@@ -148,7 +148,7 @@ func TestPool_RateLimitedWaitIsBounded(t *testing.T) {
 }
 
 // If tasks never return, their own part gets an error after their timeout. Other tasks are not affected, because they get the slots.
-func TestTasksThatNeverReturn(t *testing.T) {
+func TestPool_AbandonsHungTasks(t *testing.T) {
 	end := make(chan struct{})
 	var started atomic.Int64
 	deaf := func(context.Context, part.Payload) (part.Payload, error) {
@@ -189,7 +189,7 @@ func TestTasksThatNeverReturn(t *testing.T) {
 }
 
 // The number of tasks that are abandoned is bounded too.
-func TestTasksLeftBehindAreBounded(t *testing.T) {
+func TestPool_BoundsAbandonedTasks(t *testing.T) {
 	var end chan struct{}
 	deaf := func(context.Context, part.Payload) (part.Payload, error) { <-end; return nil, nil }
 	pool(t, map[string]*part.Task{"deaf": {Run: deaf, Timeout: time.Second}}, func(a *asker) {

@@ -18,7 +18,7 @@ func (batch *gate) hold(ann *socket, offset uint64, replay []byte) {
 }
 
 // An announcement has no offset. If it follows the last push that the state contains, it may be missing from the state.
-func TestHeldNewsIsNotLost(t *testing.T) {
+func TestHeldStream_DeliversAnnouncements(t *testing.T) {
 	relayed(t, func(t *testing.T, batch *gate) {
 		ann := &socket{t: t}
 		batch.hold(ann, 4, nil)

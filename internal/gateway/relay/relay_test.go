@@ -206,7 +206,7 @@ func (batch *gate) tell(kind envelope.Kind, offset uint64) {
 	synctest.Wait()
 }
 
-func TestMembersGetTheStreamFromWhereTheyAre(t *testing.T) {
+func TestRelay_StreamsFromMemberOffset(t *testing.T) {
 	relayed(t, func(t *testing.T, batch *gate) {
 		ann := batch.attach("ann", 1, 4)
 		batch.push(5, 6)
@@ -257,7 +257,7 @@ func TestDetach_StaleConnection(t *testing.T) {
 }
 
 // A member gets the marks of its pushes, with their positions in the written bytes.
-func TestMarksStandWhereThePushesDo(t *testing.T) {
+func TestMarks_MatchPushPositions(t *testing.T) {
 	relayed(t, func(t *testing.T, batch *gate) {
 		ann := batch.attach("ann", 1, 0)
 		bob := batch.attach("bob", 2, 0)
@@ -307,7 +307,7 @@ func TestMarksStandWhereThePushesDo(t *testing.T) {
 	})
 }
 
-func TestPushesThatComeTogetherAreOneWrite(t *testing.T) {
+func TestRelay_CoalescesWrites(t *testing.T) {
 	relayed(t, func(t *testing.T, batch *gate) {
 		ann := batch.attach("ann", 1, 0)
 		bob := batch.attach("bob", 2, 0)

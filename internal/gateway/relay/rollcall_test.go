@@ -121,7 +121,7 @@ func TestRelay_RequestsAfterReconnect(t *testing.T) {
 
 // The roll call lists no members on this node. If its offset is behind the relay's, the stream has restarted, and the clients of the
 // old stream get GOAWAY.
-func TestMembersOfARoomThatBeganAnew(t *testing.T) {
+func TestRollCall_DisconnectsAfterStreamRestart(t *testing.T) {
 	for offset, away := range map[uint64]bool{4: false, 1: true} {
 		relayed(t, func(t *testing.T, batch *gate) {
 			ann := batch.attach("ann", 1, 4)

@@ -61,7 +61,7 @@ func TestCheating_Limits(t *testing.T) {
 	}
 }
 
-func TestCheating_BooksStayExact(t *testing.T) {
+func TestCheating_TotalsStayExact(t *testing.T) {
 	play := func(c CheaterRecord) []Violation {
 		r := perfectShow()
 		r.Cheaters = []*CheaterRecord{&c}

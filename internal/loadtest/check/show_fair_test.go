@@ -78,7 +78,7 @@ func showOfOne(kind string, points int64, fates ...fate) *ShowRecord {
 	return f.r
 }
 
-func TestJudgeFairness(t *testing.T) {
+func TestJudgeShow_Fairness(t *testing.T) {
 	const s, ms = time.Second, time.Millisecond
 	counted := func(t Turn) fate { return fate{turn: t, isAccepted: true, isCounted: true} }
 	unseen := Turn{Choices: []int64{0}, Planned: 2 * s}
@@ -138,7 +138,7 @@ func TestJudgeFairness(t *testing.T) {
 }
 
 // After a power cut, pushes may be lost or duplicated. The final roles still show who won or lost unfairly.
-func TestJudgeAcrossAPowerCut(t *testing.T) {
+func TestJudgeShow_AfterPowerCut(t *testing.T) {
 	play := func(hasPowerCut bool, spoil func(ann, cid *BotRecord)) []Violation {
 		r := perfectShow()
 		r.HasPowerCut = hasPowerCut
@@ -175,7 +175,7 @@ func TestQuestion_MayRepeat(t *testing.T) {
 	}
 }
 
-func TestRecoveryIsNotJudgedByALateGenerator(t *testing.T) {
+func TestJudgeShow_SkipsRecoveryIfGeneratorLags(t *testing.T) {
 	r := perfectShow()
 	r.Kill = &Killed{Node: "a"}
 	r.Late.P99 = 500

@@ -245,7 +245,7 @@ func TestJudgeShow(t *testing.T) {
 	}
 }
 
-func TestJudgeRecovery(t *testing.T) {
+func TestJudgeShow_RecoveryTime(t *testing.T) {
 	for _, c := range []struct {
 		took time.Duration
 		want []Kind
@@ -262,7 +262,7 @@ func TestJudgeRecovery(t *testing.T) {
 	}
 }
 
-func TestJudgeShowThatEndsTooSoon(t *testing.T) {
+func TestJudgeShow_DetectsEarlyEnd(t *testing.T) {
 	r := perfectShow()
 	for _, b := range r.Bots {
 		b.Pushes = b.Pushes[:index(b, "result", 0)]
@@ -277,7 +277,7 @@ func TestJudgeShowThatEndsTooSoon(t *testing.T) {
 	}
 }
 
-func TestHistoryTellsAPlayersStoryInOrder(t *testing.T) {
+func TestHistory_ListsEventsInOrder(t *testing.T) {
 	r := perfectShow()
 	r.Kill = &Killed{Node: "b", At: time.Unix(1000, 0).Add(time.Millisecond)}
 	var b strings.Builder

@@ -11,8 +11,8 @@ import (
 	"gamed/internal/testkit/tier"
 )
 
-// TestPageDraws opens the page in a browser.
-func TestPageDraws(t *testing.T) {
+// TestPage_RendersInBrowser opens the page in a browser.
+func TestPage_RendersInBrowser(t *testing.T) {
 	tier.RequireProgram(t, "chromium", "chromium")
 	file := filepath.Join(t.TempDir(), "report.html")
 	if err := example().WritePageFile(file); err != nil {

@@ -38,7 +38,7 @@ func example() *Report {
 }
 
 // The page must work offline, and must escape strings from the cluster.
-func TestPageNeedsNothingElse(t *testing.T) {
+func TestPage_IsSelfContained(t *testing.T) {
 	name := filepath.Join(t.TempDir(), "report.html")
 	if err := example().WritePageFile(name); err != nil {
 		t.Fatal(err)

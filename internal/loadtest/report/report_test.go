@@ -71,7 +71,7 @@ func TestReport_UnfairnessFailsShow(t *testing.T) {
 	}
 }
 
-func TestUnsentTurnsNeverPassSilently(t *testing.T) {
+func TestReport_WarnsOfUnsentCalls(t *testing.T) {
 	var chosen Limits
 	if err := chosen.SetErrors("5%"); err != nil {
 		t.Fatal(err)

@@ -37,8 +37,8 @@ func ends(t *testing.T) (*playerDialer, *breakableConn, net.Conn) {
 	return l, c.(*breakableConn), server
 }
 
-// TestCutInACall: the server must get all frames before the last one, and only a part of the last one.
-func TestCutInACall(t *testing.T) {
+// TestDialer_DisconnectsMidCall: the server must get all frames before the last one, and only a part of the last one.
+func TestDialer_DisconnectsMidCall(t *testing.T) {
 	l, c, server := ends(t)
 	first := protocol.AppendCall(nil, 1, "echo:", "e", nil)
 	if _, err := c.Write(first); err != nil {
@@ -60,7 +60,7 @@ func TestCutInACall(t *testing.T) {
 }
 
 // The client must receive everything before the first reply, part of that reply, and nothing more.
-func TestCutInAnAnswer(t *testing.T) {
+func TestDialer_DisconnectsMidReply(t *testing.T) {
 	for range 20 {
 		l, c, server := ends(t)
 		push := protocol.AppendPush(nil, "chat:x", 1, "said", protocol.AppendStr(nil, "hi"))
@@ -91,7 +91,7 @@ func TestCutInAnAnswer(t *testing.T) {
 }
 
 // The peer must see EOF after a close, and an error after a reset. Each disconnect is counted once.
-func TestEndings(t *testing.T) {
+func TestDialer_CloseAndReset(t *testing.T) {
 	for _, mode := range []disconnectMode{disconnectClose, disconnectReset} {
 		l, _, server := ends(t)
 		l.breakConnection(mode)

@@ -66,7 +66,7 @@ func startNodes(t *testing.T, count int, args ...string) *cluster.Nodes {
 // A node is killed during a show: in the middle of a question, or when the first player gets the last result. At
 // that moment other players' verdicts are still in flight, and the winners have not been counted yet. Every count, verdict, winner and
 // account must be exact.
-func TestShowIsExactThroughAKill(t *testing.T) {
+func TestShow_ExactAfterNodeKill(t *testing.T) {
 	for _, c := range []struct {
 		whom     string
 		atResult bool
@@ -125,7 +125,7 @@ func TestShowIsExactThroughAKill(t *testing.T) {
 
 // Nodes are paused for four seconds in the middle of a question: first one node of four, then two at once.
 // Every answer that a running node received in time must count. No push may be duplicated, and no session may be lost.
-func TestShowGoesOnWhileNodesStandStill(t *testing.T) {
+func TestShow_ContinuesWhileNodesPause(t *testing.T) {
 	tier.Require(t, tier.Full)
 	for _, stop := range [][]string{{"home"}, {"home", "copy"}} {
 		t.Run(strings.Join(stop, " and "), func(t *testing.T) {
@@ -158,7 +158,7 @@ func TestShowGoesOnWhileNodesStandStill(t *testing.T) {
 
 // A node is killed and restarted while players deposit, chat and switch nodes. Connections break,
 // and players abandon their sessions. Each deposit must count once. Each chat message must arrive once and in order.
-func TestAccountsAreExactThroughKills(t *testing.T) {
+func TestAccounts_ExactAfterNodeKills(t *testing.T) {
 	nodes := startNodes(t, 4)
 	plan := "500ms:kill b; 1500ms:start b"
 	length := time.Second

@@ -14,7 +14,7 @@ import (
 )
 
 // A bot's countdown is the latest that it was given, and ends with the result. Its time counts from when the question first appeared.
-func TestBotPressesOnlyWhileItsCountdownRuns(t *testing.T) {
+func TestBot_PressesOnlyDuringCountdown(t *testing.T) {
 	tier.InFakeTime(t, func(t *testing.T) {
 		meter := measure.NewMeter(nil)
 		b := &bot{VirtualPlayer: &crowd.VirtualPlayer{}, schedule: meter.NewPlayer(nil), topic: "trivia:t", onPush: func(string, int) {},
@@ -55,7 +55,7 @@ func TestBotPressesOnlyWhileItsCountdownRuns(t *testing.T) {
 	})
 }
 
-func TestLagCountsOnlyNearTheMoment(t *testing.T) {
+func TestLagProbe_CountsOnlyNearbyLag(t *testing.T) {
 	p := &lagProbe{began: time.Now()}
 	for due := time.Duration(0); due < 5*time.Second; due += lagProbeEvery {
 		if due >= time.Second && due < 2*time.Second { // the process is stalled

@@ -6,7 +6,7 @@ import (
 	"time"
 )
 
-func TestPlansTryEverythingAndRepeatBySeed(t *testing.T) {
+func TestBotPlan_CoversBehaviorsDeterministically(t *testing.T) {
 	total := 0
 	for _, w := range behaviorWeights {
 		total += w

@@ -10,7 +10,7 @@ import (
 	"gamed/internal/testkit/tier"
 )
 
-func TestCallsAreBounded(t *testing.T) {
+func TestCalls_AreBounded(t *testing.T) {
 	var c Calls[int]
 	for i := range MaxCalls {
 		if _, ok := c.Add(i, time.Unix(1, 0)); !ok {
@@ -23,7 +23,7 @@ func TestCallsAreBounded(t *testing.T) {
 }
 
 // A late reply to a call of the entity's previous incarnation must not match a new call.
-func TestReferencesOfTwoLivesDiffer(t *testing.T) {
+func TestCalls_RefsDifferAcrossIncarnations(t *testing.T) {
 	refs := map[uint64]bool{}
 	for range 100 {
 		var life Calls[int]

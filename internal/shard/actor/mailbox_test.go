@@ -100,7 +100,7 @@ func TestMailbox_PrivateHasOneQuota(t *testing.T) {
 	}
 }
 
-func TestTakeWaitsForItemAlarmOrClose(t *testing.T) {
+func TestTake_WaitsForItemAlarmOrClose(t *testing.T) {
 	tier.InFakeTime(t, func(t *testing.T) {
 		m := NewMailbox[int]()
 		type took struct {
@@ -149,7 +149,7 @@ func TestTakeWaitsForItemAlarmOrClose(t *testing.T) {
 	})
 }
 
-func TestCloseHandsOutWhatWaits(t *testing.T) {
+func TestMailbox_DrainsAfterClose(t *testing.T) {
 	m := NewMailbox[int]()
 	_ = m.Put(1, 1)
 	if m.CloseIfEmpty() {
@@ -183,7 +183,7 @@ func TestCloseHandsOutWhatWaits(t *testing.T) {
 }
 
 // An idle worker that exits must not lose an item that arrives at the same time.
-func TestCloseEmptyLosesNothing(t *testing.T) {
+func TestCloseIfEmpty_LosesNoItem(t *testing.T) {
 	for range 3000 {
 		m := NewPrivateMailbox[int]()
 		put := make(chan int)
@@ -207,7 +207,7 @@ func TestCloseEmptyLosesNothing(t *testing.T) {
 	}
 }
 
-func TestOrderPerSenderAndNothingLost(t *testing.T) {
+func TestMailbox_PreservesOrderPerSender(t *testing.T) {
 	type item struct{ sender, n int }
 	const senders, each = 8, 20000
 	m := NewMailbox[item]()
@@ -313,7 +313,7 @@ func BenchmarkMailboxPutTake(b *testing.B) {
 	}
 }
 
-func TestMailboxDoesNotAllocate(t *testing.T) {
+func TestMailbox_DoesNotAllocate(t *testing.T) {
 	m := NewMailbox[[32]uint64]()
 	var it [32]uint64
 	var batch [][32]uint64

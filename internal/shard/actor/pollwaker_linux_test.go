@@ -10,7 +10,7 @@ import (
 )
 
 // No item is missed, whether it comes before WaitOnPoller, at its beginning, or later.
-func TestDozeEnds(t *testing.T) {
+func TestWaitOnPoller_MissesNoItem(t *testing.T) {
 	m := NewMailbox[int]()
 	waker := NewPollWaker()
 	took := make(chan int)

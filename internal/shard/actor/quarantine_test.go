@@ -45,7 +45,7 @@ func TestQuarantine_AfterFivePanicsInTenSeconds(t *testing.T) {
 	}
 }
 
-func TestQuarantineDoublesAndHeals(t *testing.T) {
+func TestQuarantine_DoublesAndResets(t *testing.T) {
 	var q Quarantine
 	now := time.Unix(1000, 0)
 	if q.Remaining(now) != 0 {
@@ -74,7 +74,7 @@ func TestQuarantineDoublesAndHeals(t *testing.T) {
 	}
 }
 
-func TestDeadLettersKeepTheLastThousand(t *testing.T) {
+func TestDeadLetters_RetainLastThousand(t *testing.T) {
 	var d DeadLetters
 	for _, n := range []int{0, 1, 999, 1, 1, 500, 1000} {
 		_, before := d.List()
@@ -130,7 +130,7 @@ func TestQuarantine_FollowsEntity(t *testing.T) {
 	}
 }
 
-func TestDeadLettersAreCut(t *testing.T) {
+func TestDeadLetters_AreTruncated(t *testing.T) {
 	var d DeadLetters
 	long := strings.Repeat("é", 1<<20) // clients can control this text
 	d.Add(DeadLetter{What: "x" + long, Cause: "x" + long, Stack: "x" + long})
@@ -145,7 +145,7 @@ func TestDeadLettersAreCut(t *testing.T) {
 	}
 }
 
-func TestDeadLettersFromManyGoroutines(t *testing.T) {
+func TestDeadLetters_ConcurrentUse(t *testing.T) {
 	var d DeadLetters
 	var wg sync.WaitGroup
 	for range 4 {
@@ -164,7 +164,7 @@ func TestDeadLettersFromManyGoroutines(t *testing.T) {
 }
 
 // Entities in quarantine are listed until it expires. If there are more than a thousand, the others are only counted.
-func TestQuarantinedAreListedUntilItIsOver(t *testing.T) {
+func TestQuarantined_ListsUntilExpiry(t *testing.T) {
 	var d DeadLetters
 	now := time.Unix(1000, 0)
 	d.Add(DeadLetter{At: now, Key: "player/ann"})
@@ -186,7 +186,7 @@ func TestQuarantinedAreListedUntilItIsOver(t *testing.T) {
 	}
 }
 
-func TestQuarantineIsOver(t *testing.T) {
+func TestQuarantine_CanForget(t *testing.T) {
 	now := time.Unix(1000, 0)
 	var q Quarantine
 	q.RecordPanic(now)

@@ -6,7 +6,7 @@ import (
 	"testing"
 )
 
-func TestRemoveTakesOutAndFreesTheAllowance(t *testing.T) {
+func TestMailbox_RemoveFreesQuota(t *testing.T) {
 	m := NewMailbox[int]()
 	for i := range PerReceiver {
 		if err := m.Put(i, 7); err != nil {

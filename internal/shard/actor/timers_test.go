@@ -83,7 +83,7 @@ func TestTimersModel(t *testing.T) {
 }
 
 // A timer that moves to another node may be late by less than a millisecond, and never early.
-func TestTimersTravel(t *testing.T) {
+func TestTimers_RoundTrip(t *testing.T) {
 	tier.SeedRapid(t)
 	rapid.Check(t, func(t *rapid.T) {
 		now := time.Unix(1_700_000_000, rapid.Int64Range(0, 1e9-1).Draw(t, "ns"))
@@ -107,7 +107,7 @@ func TestTimersTravel(t *testing.T) {
 	})
 }
 
-func TestTimersAreBoundToTheMonotonicClock(t *testing.T) {
+func TestTimers_UseMonotonicClock(t *testing.T) {
 	now := time.Now()
 	var timers Timers
 	timers.Set("", "a", now.Add(time.Hour))
@@ -120,7 +120,7 @@ func TestTimersAreBoundToTheMonotonicClock(t *testing.T) {
 	}
 }
 
-func TestAbsurdTimesStayInOrder(t *testing.T) {
+func TestTimers_ExtremeTimesStayOrdered(t *testing.T) {
 	now := time.Unix(1_700_000_000, 0)
 	b := protocol.AppendInt(protocol.AppendStr(protocol.AppendStr(nil, ""), "far"), math.MaxInt64)
 	b = protocol.AppendInt(protocol.AppendStr(protocol.AppendStr(b, ""), "past"), math.MinInt64)

@@ -5,7 +5,7 @@ import (
 	"time"
 )
 
-func TestWatchRisesWhileNothingMoves(t *testing.T) {
+func TestWatch_EscalatesWithoutProgress(t *testing.T) {
 	var w Watch
 	start := time.Unix(1000, 0)
 	for _, c := range []struct {

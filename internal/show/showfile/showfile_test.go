@@ -101,7 +101,7 @@ func checkImport(t *testing.T, file []byte, want string, prefixes ...string) {
 	}
 }
 
-func TestChangesAreListed(t *testing.T) {
+func TestImport_ListsChanges(t *testing.T) {
 	const ab = ` ["a" "b"] [0] 20`
 	for _, c := range [][3]string{
 		{header + "x?,a,b,,,240,1", `x? ["a" "b"] [0] 120`, `line 2: changed: the time limit is 120 s instead of "240"`},
@@ -179,7 +179,7 @@ func TestImport_KeepsPlayableRest(t *testing.T) {
 	checkImport(t, []byte(list), `ok? ["True" "False"] [0] 20`, "line 2: question 1: skipped: want question")
 }
 
-func TestOpenTriviaKeepsTheRightChoice(t *testing.T) {
+func TestOpenTrivia_PreservesCorrectAnswer(t *testing.T) {
 	const question = `{"question":"Which%3F","correct_answer":"A%20wren","incorrect_answers":["Newt","Toad"]}`
 	s, _, err := parse([]byte("["+strings.Repeat(question+",", 50)+question+"]"), "")
 	testkit.Must(t, err)
@@ -205,14 +205,14 @@ func TestImport_LongFileFillsShow(t *testing.T) {
 	}
 }
 
-func TestWarningsSayWhyNothingIsLeft(t *testing.T) {
+func TestImport_WarningsExplainEmptyResult(t *testing.T) {
 	_, warnings, err := parse([]byte(strings.Repeat("Write. {}\n\n", 2*maxWarnings)), ".gift")
 	if !errors.Is(err, errNoQuestions) || len(warnings) != maxWarnings+1 {
 		t.Errorf("Parse = %d warnings, %v; want %d, errNoQuestions", len(warnings), err, maxWarnings+1)
 	}
 }
 
-func TestErrorsNameTheLine(t *testing.T) {
+func TestImport_ErrorsNameLine(t *testing.T) {
 	for text, want := range map[string]string{
 		``:                   "ends too early",
 		`{"questions":[`:     "ends too early",

@@ -49,7 +49,7 @@ func TestKahootsTemplate(t *testing.T) {
 	checkImport(t, saveWorkbook(t, f), `Seven times six? ["42" "48"] [0] 30`, `row 11: skipped: correct answer "3"`)
 }
 
-func TestCellsAreReadAsTheyAreShown(t *testing.T) {
+func TestXLSX_ReadsCellsAsDisplayed(t *testing.T) {
 	f := newWorkbook(t, map[int][]any{
 		1: {"Question", "A", "B", "C", "D", "E", "F", "G", "Correct"},
 		2: {nil, 0.25, 0.75, 7, 2.5, true, 0.30000000000000004, 3, "A"},
@@ -112,7 +112,7 @@ func zipWorkbook(t *testing.T, rows, sharedStrings string) []byte {
 	return b.Bytes()
 }
 
-func TestCellsWithoutAValueSkipTheirQuestion(t *testing.T) {
+func TestXLSX_SkipsQuestionWithMissingValue(t *testing.T) {
 	row := func(last string, texts ...string) string {
 		return `<row><c t="inlineStr"><is><t>` + strings.Join(texts, `</t></is></c><c t="inlineStr"><is><t>`) + "</t></is></c>" + last + "</row>"
 	}
@@ -124,7 +124,7 @@ func TestCellsWithoutAValueSkipTheirQuestion(t *testing.T) {
 		"row 3: skipped: a cell has the error", "row 4: skipped: a formula", "row 5: skipped: the text of a cell is missing")
 }
 
-func TestBombsTakeLittleMemory(t *testing.T) {
+func TestXLSX_BombsUseLittleMemory(t *testing.T) {
 	sharedCells := "<row>" + strings.Repeat(`<c t="s"><v>0</v></c>`, 1000) + "</row>"
 	for name, c := range map[string]struct{ rows, sharedStrings, want string }{
 		"zip":         {strings.Repeat(" ", maxXMLBytes), "", "unpacks to more than 4 MiB"},

@@ -78,7 +78,7 @@ func TestPowerCut_PreservesWholeLargeWrite(t *testing.T) {
 	}
 }
 
-func TestDamageIsNamed(t *testing.T) {
+func TestLoad_ReportsCorruptEntity(t *testing.T) {
 	dir := t.TempDir()
 	value := make([]byte, 64<<10)
 	s, err := Open(dir, Options{})
@@ -110,7 +110,7 @@ func TestDamageIsNamed(t *testing.T) {
 	}
 }
 
-func TestDamageAtTheEndOfTheLogIsNoTornWrite(t *testing.T) {
+func TestOpen_DetectsCorruptLogTail(t *testing.T) {
 	dir := t.TempDir()
 	s, err := Open(dir, Options{})
 	if err != nil {

@@ -36,7 +36,7 @@ func saveOne(t testing.TB, s *Store, w store.Write) {
 }
 
 // Flushes and snapshots make Pebble merge only some changes of a key. A deletion among them must still hide the section in an older one.
-func TestChangesAddUpHoweverTheyAreJoined(t *testing.T) {
+func TestMerge_PartialMergesPreserveState(t *testing.T) {
 	tier.SeedRapid(t)
 	rapid.Check(t, func(r *rapid.T) {
 		s, err := Open("/data", Options{FS: vfs.NewMem()})

@@ -159,7 +159,7 @@ func TestRepair_BitFlipIsFixedByPeersOrHarmless(t *testing.T) {
 	}
 }
 
-func TestAloneAFlippedBitIsRefusedOrHarmless(t *testing.T) {
+func TestOpen_BitFlipWithoutPeersIsRejectedOrHarmless(t *testing.T) {
 	refusals := 0
 	forFlippedBits(t, func(t *testing.T, dir, _ string) {
 		before := readFiles(t, filepath.Join(dir, "entities"))
@@ -195,7 +195,7 @@ func TestAloneAFlippedBitIsRefusedOrHarmless(t *testing.T) {
 }
 
 // With --copies 1 this disk may be the only one that has an acknowledged change.
-func TestLostCommitsAreAcceptedOnlyIfNoSingleDiskIsBelieved(t *testing.T) {
+func TestOpen_AcceptsLostCommitsOnlyWithMayLose(t *testing.T) {
 	dir := withFlippedBit(t, crashedFiles(t), "COMMITS", 0)
 	if _, err := Open(dir, Options{MustExist: true, HasPeers: true}); !errors.Is(err, errDamaged) {
 		t.Fatalf("Open without MayLose = %v, want errDamaged", err)
@@ -214,7 +214,7 @@ func TestLostCommitsAreAcceptedOnlyIfNoSingleDiskIsBelieved(t *testing.T) {
 	reopen(false)
 }
 
-func TestRepairMarksWhatItCannotRead(t *testing.T) {
+func TestRepair_MarksUnreadableEntities(t *testing.T) {
 	s := open(t, withBadBlock(t), alone)
 	if _, err := s.Load(t.Context(), 0, accountKey(1), 0); err == nil || !s.IsDamaged() {
 		t.Fatalf("Load = %v, IsDamaged = %t; want an error and true", err, s.IsDamaged())

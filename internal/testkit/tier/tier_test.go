@@ -42,7 +42,7 @@ func TestRequireProgram_FailsIfMissing(t *testing.T) {
 	}
 }
 
-func TestWrongSettingsAreRefused(t *testing.T) {
+func TestParse_RejectsInvalidSettings(t *testing.T) {
 	if _, err := Parse("long"); err == nil {
 		t.Error("Parse(long) succeeded, want an error")
 	}
@@ -53,7 +53,7 @@ func TestWrongSettingsAreRefused(t *testing.T) {
 	}
 }
 
-func TestSeedsBeginWithThatOfTheRun(t *testing.T) {
+func TestSeeds_StartAtRunSeed(t *testing.T) {
 	t.Setenv("GAMED_SEED", "7")
 	if got := slices.Collect(Seeds(t, 3, 0)); !slices.Equal(got, []uint64{7, 8, 9}) {
 		t.Errorf("Seeds = %v, want [7 8 9]", got)

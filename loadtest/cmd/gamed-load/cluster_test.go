@@ -67,7 +67,7 @@ func write(t *testing.T, text string) string {
 }
 
 // The players of three processes play one show. Its counts are correct only if the checker has the records of all three.
-func TestGeneratorsPlayOneShowThroughAKill(t *testing.T) {
+func TestGenerators_ShareShowThroughKill(t *testing.T) {
 	t.Parallel()
 	r := exact(t, "show --players 91 --generators 3 --questions 1 --seconds 5 --gamed "+os.Args[0], "--fault", "500ms:kill n2")
 	if r.Generators != 3 || r.Players != 91 || r.Winners == 0 || r.Recovery.Count != 91 || len(r.Faults) != 1 ||
@@ -76,7 +76,7 @@ func TestGeneratorsPlayOneShowThroughAKill(t *testing.T) {
 	}
 }
 
-func TestAgentsShareTheRate(t *testing.T) {
+func TestAgents_ShareRate(t *testing.T) {
 	t.Parallel()
 	key := write(t, "a secret of the load test")
 	one, _ := serve(t, "agent", "--agent-key-file", key)
@@ -168,7 +168,7 @@ func TestSecuredCluster(t *testing.T) {
 	}
 }
 
-func TestFaultsInADemo(t *testing.T) {
+func TestFaults_InDemo(t *testing.T) {
 	t.Parallel()
 	ctx, stop := context.WithTimeout(t.Context(), 2*time.Minute)
 	demo := exec.CommandContext(ctx, os.Args[0], "demo", "--bots", "0")
@@ -196,7 +196,7 @@ func TestFaultsInADemo(t *testing.T) {
 	after("started node 4")
 }
 
-func TestDuelAndOddsSurviveAKill(t *testing.T) {
+func TestDuelAndOdds_SurviveKill(t *testing.T) {
 	t.Parallel()
 	for _, name := range []string{"duel", "odds"} {
 		t.Run(name, func(t *testing.T) {

@@ -33,7 +33,7 @@ func TestAnswer(t *testing.T) {
 	}
 }
 
-func TestWrongCutsAreRefused(t *testing.T) {
+func TestCut_RejectsInvalid(t *testing.T) {
 	l := &Lab{addrs: map[string]string{"a": "10.77.0.1", "b": "10.77.0.2"}}
 	for _, c := range []Cut{{}, {From: "a", To: "x"}, {From: "a", To: "a"}, {From: "a", To: "b", Kind: "icmp"},
 		{From: "a", To: "b", Percent: 101}} {

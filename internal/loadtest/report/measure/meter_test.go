@@ -39,7 +39,7 @@ func TestMeter_StallCountsPerCall(t *testing.T) {
 	})
 }
 
-func TestBacklogAtTheEndIsUnsent(t *testing.T) {
+func TestMeter_CountsBacklogAsUnsent(t *testing.T) {
 	tier.InFakeTime(t, func(t *testing.T) {
 		m := NewMeter(nil)
 		end := m.Start()
@@ -59,7 +59,7 @@ func TestBacklogAtTheEndIsUnsent(t *testing.T) {
 	})
 }
 
-func TestWaitsAfterFaults(t *testing.T) {
+func TestMeter_RecordsWaitsAfterFaults(t *testing.T) {
 	tier.InFakeTime(t, func(t *testing.T) {
 		m := NewMeter(nil)
 		defer m.Start()()

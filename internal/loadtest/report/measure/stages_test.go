@@ -21,7 +21,7 @@ func TestParseStages(t *testing.T) {
 }
 
 // The time at which the nth call is due follows from the rates of the stages.
-func TestDue(t *testing.T) {
+func TestStages_TimeToReachCalls(t *testing.T) {
 	s, err := ParseStages("10s:0-100, 5s:0, 10s:100, 10s:100-0")
 	if err != nil {
 		t.Fatal(err)
@@ -41,8 +41,8 @@ func TestDue(t *testing.T) {
 	}
 }
 
-// TestTurnsKeepTheRate: the players' random schedules together must have the rate of the stages, and the same seed must repeat them.
-func TestTurnsKeepTheRate(t *testing.T) {
+// TestSchedule_MatchesRate: the players' random schedules together must have the rate of the stages, and the same seed must repeat them.
+func TestSchedule_MatchesRate(t *testing.T) {
 	s := Stages{{10 * time.Second, 0, 1000}, {10 * time.Second, 1000, 1000}}
 	begin := time.Unix(1000, 0)
 	const players = 200
