@@ -27,12 +27,7 @@ type Generator struct {
 	barrierOpened chan struct{} // gets a value for each barrier that is open
 	faults        chan *faultUpdate
 	stop          chan struct{}
-	dials         chan struct{} // semaphore for the dials to this machine
 }
-
-// maxConcurrentDials bounds the connects to this machine, which wait for nothing but the CPU. Real players have a CPU each. A generator
-// that began thousands at once would finish none in time, and its players would all retry.
-const maxConcurrentDials = 256
 
 // Follow takes one job from the leader at the other end of conn, and sends it what play returns. play calls [Generator.Share] and plays
 // the scenario. Follow returns as soon as the leader is gone, without waiting for play: end the process then, so that no load goes on
@@ -55,7 +50,6 @@ func Follow(ctx context.Context, conn net.Conn, play func(context.Context, *Gene
 		barrierOpened: make(chan struct{}, 1),
 		faults:        make(chan *faultUpdate, cluster.MaxFaults+1),
 		stop:          make(chan struct{}),
-		dials:         make(chan struct{}, maxConcurrentDials),
 	}
 	g.ports.Store(&g.Ports)
 	g.meter = measure.NewMeter(func(s measure.Second) { control.send(generatorMessage{Second: &s}) })
@@ -146,16 +140,10 @@ func (g *Generator) waitAtBarrier(ctx context.Context) {
 }
 
 func (g *Generator) dial(ctx context.Context, addr string) (net.Conn, error) {
-	d := &net.Dialer{KeepAlive: -1, Timeout: 3 * time.Second}
+	d := &net.Dialer{KeepAlive: -1}
 	addr = cmp.Or((*g.ports.Load())[addr], addr)
 	if strings.HasPrefix(addr, "127.0.0.1:") {
-		randomizeSourceAddr(d)
-		select {
-		case g.dials <- struct{}{}:
-			defer func() { <-g.dials }()
-		case <-ctx.Done():
-			return nil, ctx.Err()
-		}
+		d.Control = connectOnLoopback
 	}
 	return d.DialContext(ctx, "tcp", addr)
 }

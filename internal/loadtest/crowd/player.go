@@ -45,9 +45,6 @@ func (c *Crowd) NewPlayer(number int, name, role string) *VirtualPlayer {
 func (v *VirtualPlayer) ClientOptions() client.Options {
 	o := client.Options{Name: v.Name, Dialer: v.Dial, OnConnect: v.recordConnection,
 		CallTimeout: 15 * time.Second, DialTimeout: 30 * time.Second, BackoffMax: 500 * time.Millisecond}
-	if v.crowd.Load.generator != nil {
-		o.ConnectTimeout = 20 * time.Second // with the wait for its turn, see maxConcurrentDials. The connect itself has 3 s
-	}
 	if v.token != "" {
 		o.Name = ""
 		o.Token = v.token
