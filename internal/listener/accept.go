@@ -57,8 +57,8 @@ func (s *Server) acceptLoop(ctx context.Context) error {
 	}
 }
 
-// waitForPollLoopCatchUp keeps acceptLoop from running ahead of the loops. It waits for each in turn. Otherwise, on a busy node, the HELLOs
-// of a burst of clients would wait for longer than HelloTimeout. Each client would try again, and no login would succeed any more.
+// waitForPollLoopCatchUp keeps acceptLoop from running far ahead of the loops. It waits for each in turn. Otherwise, on a busy node, the
+// HELLOs of a burst of clients would wait for longer than HelloTimeout. Each client would retry, and no login would succeed.
 func (s *Server) waitForPollLoopCatchUp(roundRobinIndex uint64) {
 	if len(s.loops) > 0 {
 		s.loops[roundRobinIndex%uint64(len(s.loops))].waitUntilLowPriorityConnsServed()

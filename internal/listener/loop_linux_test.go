@@ -11,11 +11,14 @@ import (
 	"slices"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"syscall"
 	"testing"
+	"testing/synctest"
 	"unsafe"
 
 	"gamed/internal/testkit"
+	"gamed/internal/testkit/tier"
 	"gamed/protocol"
 )
 
@@ -205,6 +208,31 @@ func TestLoop_PrioritizesPlayers(t *testing.T) {
 }
 
 // When no file descriptor is free, accept pauses. It continues when there is one.
+// On a busy node, each wait for the loop costs the acceptor a time slice. The players of a dead node would time out in the kernel's queue.
+func TestAccept_WaitsOnlyForLongBacklog(t *testing.T) {
+	for backlog, wantsWait := range map[int]bool{acceptsPerYield: false, maxAcceptLead: false, 2 * maxAcceptLead: true} {
+		tier.InFakeTime(t, func(t *testing.T) {
+			l := &pollLoop{lowPriority: make([]*Conn, backlog)}
+			l.turnTaken.L = &l.mu
+			var hasReturned atomic.Bool
+			go func() {
+				l.waitUntilLowPriorityConnsServed()
+				hasReturned.Store(true)
+			}()
+
+			synctest.Wait()
+			if isWaiting := !hasReturned.Load(); isWaiting != wantsWait {
+				t.Errorf("with a backlog of %d connections: waits = %v, want %v", backlog, isWaiting, wantsWait)
+			}
+
+			l.mu.Lock()
+			defer l.mu.Unlock()
+			l.lowPriorityTurns += maxAwaited
+			l.turnTaken.Broadcast()
+		})
+	}
+}
+
 func TestAccept_OutOfDescriptors(t *testing.T) {
 	needLoops(t)
 	s := start(t, newEcho(), nil)
