@@ -46,6 +46,7 @@ type Clock struct {
 	stoppedSince   time.Time // the beginning of the outage; zero if there is none
 	graceEndsAt    time.Time // only a probe that leaves later can end the outage
 	returnDeadline time.Time // zero if no player is awaited
+	isFailingOver  bool      // players are awaited, and no probe has completed since. So they cannot be back yet
 	isBlocked      bool      // see SetBlocked
 
 	phase     probePhase
@@ -237,8 +238,10 @@ func (c *Clock) RecordOutage(now time.Time) {
 	}
 }
 
-// AwaitPlayers stops the clock until PlayersAreBack, or for ReturnTimeout.
+// AwaitPlayers stops the clock until PlayersAreBack, or until ReturnTimeout after the next probe has completed. Before that the nodes are
+// still taking over, which takes seconds when they are busy.
 func (c *Clock) AwaitPlayers(now time.Time) {
+	c.isFailingOver = true
 	c.returnDeadline = now.Add(ReturnTimeout)
 	c.RecordOutage(now)
 }
@@ -356,6 +359,10 @@ type Findings struct {
 // Confirm records that all nodes have replied to the open probe, and schedules the next one, at most interval later. It returns the
 // countdowns that have expired, in the order of their cut-offs: every call from before has its outcome. They stay until Remove.
 func (c *Clock) Confirm(now time.Time, found *Findings, interval time.Duration) (due []*Countdown) {
+	if c.isFailingOver && c.IsAwaitingPlayers() {
+		c.returnDeadline = now.Add(ReturnTimeout)
+	}
+	c.isFailingOver = false
 	if c.sentAt.After(c.returnDeadline) {
 		c.returnDeadline = time.Time{}
 	}

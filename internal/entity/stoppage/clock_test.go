@@ -90,6 +90,22 @@ func TestClock_WaitsForPlayers(t *testing.T) {
 		r.expectExpiry(0, time.Second+ReturnTimeout, time.Second+ReturnTimeout+FineInterval)
 	})
 
+	t.Run("from the end of a slow failover, and lag adds no more", func(t *testing.T) {
+		const lag = 2 * time.Second
+		r := newRig(t, time.Second)
+		r.AwaitPlayers(r.now)
+		r.probe(lag)
+		for r.IsAwaitingPlayers() && r.now.Sub(r.began) < time.Minute {
+			r.probe(lag)
+		}
+
+		// The wait ends with the first probe that leaves after the timeout.
+		earliest := lag + ReturnTimeout + lag
+		if waited := r.now.Sub(r.began); waited < earliest || waited > earliest+lag {
+			t.Errorf("the clock waited for %v, want %v to %v", waited, earliest, earliest+lag)
+		}
+	})
+
 	t.Run("and a stall does not use their time up", func(t *testing.T) {
 		r := newRig(t, time.Second)
 		r.AwaitPlayers(r.now)
