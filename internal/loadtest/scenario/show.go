@@ -558,7 +558,7 @@ func (s *showScenario) startRecoveryProbes(ctx context.Context, k check.Killed) 
 	s.kill = &k
 	for _, b := range s.joined {
 		if s.isRecoveryProber(b) {
-			s.probing.Go(func() { b.measureRecovery(ctx, k.At) })
+			s.probing.Go(func() { b.measureRecovery(ctx, k.At, s.stepTimeout()) })
 		}
 	}
 }

@@ -329,9 +329,10 @@ func (b *bot) sendAndRecordAnswer(ctx context.Context, answer press, due time.Ti
 	b.mu.Unlock()
 }
 
-// measureRecovery measures the recovery after a kill: the time until a call succeeds that was begun after it.
-func (b *bot) measureRecovery(ctx context.Context, killedAt time.Time) {
-	ctx, stop := context.WithTimeout(ctx, 30*time.Second)
+// measureRecovery measures the recovery after a kill: the time until a call succeeds that was begun after it. The checker
+// judges that time. After timeout it reports that the bot never recovered.
+func (b *bot) measureRecovery(ctx context.Context, killedAt time.Time, timeout time.Duration) {
+	ctx, stop := context.WithTimeout(ctx, timeout)
 	defer stop()
 
 	err := crowd.Probe(ctx, b.Client)
