@@ -110,10 +110,10 @@ func (r *Report) Verdict() string {
 		return fmt.Sprintf("BROKEN: %v; %s", r.Violations[0].Kind, counts)
 	case len(r.Violations) > 0 && !r.OK:
 		return "BROKEN: " + counts
-	case len(r.Exceeded) > 0:
-		return "OVER THE LIMIT, but " + counts
 	case r.Interrupted && r.Scenario == "show":
 		return "interrupted, not judged"
+	case len(r.Exceeded) > 0:
+		return "OVER THE LIMIT, but " + counts
 	case r.Interrupted:
 		return "interrupted; exact until then"
 	}
