@@ -17,7 +17,7 @@ type peerHealth struct {
 
 	mu       sync.Mutex // guards what follows
 	prober   health.Prober
-	reported []health.Observation // the last value of consensus.PeerHealth
+	reported consensus.PeerHealth // the last one
 }
 
 // probePadding fills three Ethernet packets, so that a link with a wrong MTU fails even while it is idle.
@@ -37,13 +37,13 @@ func (c *Core) probePeers() {
 	h := &c.peerHealth
 	h.mu.Lock()
 	probes := h.prober.Tick(time.Since(h.epoch), targets, c.StoreWriter.Latency())
-	observations := h.prober.Observations()
-	hasChanged := !slices.Equal(observations, h.reported)
-	h.reported = observations
+	observed := consensus.PeerHealth{SlowPeers: h.prober.Observations(), IsOverloaded: h.prober.IsOverloaded()}
+	hasChanged := !slices.Equal(observed.SlowPeers, h.reported.SlowPeers) || observed.IsOverloaded != h.reported.IsOverloaded
+	h.reported = observed
 	h.mu.Unlock()
 
 	if hasChanged {
-		cluster.Submit(consensus.PeerHealth{SlowPeers: observations})
+		cluster.Submit(observed)
 	}
 	for _, probe := range probes {
 		m := &healthProbe{SentAt: probe.SentAt}

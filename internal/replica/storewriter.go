@@ -209,16 +209,27 @@ func (sw *StoreWriter) Condition() store.Condition {
 	case sw.partitions.opt.Store == store.InDatabase:
 		sw.mu.Lock()
 		defer sw.mu.Unlock()
-		if cmp.Or(sw.writeError, sw.readError, sw.rightsError) != nil {
-			return store.Failing
-		}
+		return conditionAfter(cmp.Or(sw.writeError, sw.readError, sw.rightsError))
 	case sw.partitions.StoreFailure() != nil:
-		return store.Failing
+		return conditionAfter(sw.partitions.StoreFailure())
 	case sw.isSlow.Load() || sw.IsWriteOverdue():
 		return store.Slow
 	}
 	return store.Healthy
 }
+
+// conditionAfter classifies a store's error, which may be nil.
+func conditionAfter(err error) store.Condition {
+	switch {
+	case err == nil:
+		return store.Healthy
+	case errors.Is(err, context.DeadlineExceeded), errors.Is(err, errWriteStalled):
+		return store.TimingOut
+	}
+	return store.Failing
+}
+
+var errWriteStalled = errors.New("a write takes longer")
 
 func runEvery(ctx context.Context, d time.Duration, f func(context.Context)) {
 	for range wait.Ticks(ctx, d) {
@@ -373,7 +384,7 @@ func (sw *StoreWriter) updateStoreHealth() {
 		err = disk.Failure()
 	}
 	if write, limit := sw.writing.Load(), sw.stallLimit(); err == nil && write.exceeds(limit) {
-		err = fmt.Errorf("a write takes longer than %v", (limit + write.allowance).Truncate(time.Second))
+		err = fmt.Errorf("%w than %v", errWriteStalled, (limit + write.allowance).Truncate(time.Second))
 	}
 
 	switch before := sw.partitions.StoreFailure(); {

@@ -35,9 +35,10 @@ type Condition uint8
 
 // The conditions, from the best to the worst.
 const (
-	Healthy Condition = iota
-	Slow              // writes succeed, but durable calls wait more than a second for them
-	Failing           // writes fail or hang, and durable calls are rejected
+	Healthy   Condition = iota
+	Slow                // writes succeed, but durable calls wait more than a second for them
+	TimingOut           // operations time out, and durable calls are rejected. The cause may be an overloaded node
+	Failing             // operations return errors, and durable calls are rejected
 )
 
 // Version identifies one state of an entity, or its deletion. Between running nodes, versions are only equal or different: a higher one may

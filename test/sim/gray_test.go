@@ -27,6 +27,7 @@ var grayFaults = map[string]grayFault{
 	"stalled": {syncTime: 1500 * time.Millisecond},
 	"lossy":   {isLossy: true},
 	"starved": {isStarved: true},
+	"swamped": {isStarved: true, syncTime: 1500 * time.Millisecond},
 	"distant": {distance: 30 * time.Millisecond},
 	"healthy": {},
 }
@@ -154,6 +155,29 @@ func TestSimGray_NothingMovesWithoutOutlier(t *testing.T) {
 			})
 		})
 	}
+}
+
+// All nodes are short of CPU, and one is much slower still. Moving its partitions would only add to the load of the others.
+func TestSimGray_NothingMovesWhileOverloaded(t *testing.T) {
+	seeds(t, 1, 20, func(w *world) {
+		w.build(3, 0, true, "files")
+		for slot := range 3 {
+			w.do(fmt.Sprint("gray ", slot+1, " starved"))
+		}
+		w.run(10*time.Second, nil)
+		w.do("gray 3 swamped")
+
+		isAnyAiling := func() bool {
+			return slices.ContainsFunc(w.slots[0].machine.Table().Members, func(m shard.Member) bool { return m.IsAiling })
+		}
+		if w.run(30*time.Second, isAnyAiling) {
+			w.fail("a node was marked unhealthy although the others have no spare CPU")
+		}
+
+		w.do("gray 1 healthy")
+		w.do("gray 2 healthy")
+		w.checkLiveness()
+	})
 }
 
 // Gray faults overlap with crashes, restarts and drains. Then all nodes are repaired, and one becomes slow or crashes.

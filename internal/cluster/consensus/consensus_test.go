@@ -381,6 +381,35 @@ func TestSlowStore_OnAllNodesMovesNothing(t *testing.T) {
 	}
 }
 
+func TestHealth_OverloadedClusterDropsOnlyFailedStore(t *testing.T) {
+	for name, c := range map[string]struct {
+		condition    store.Condition
+		isOverloaded bool
+		wantsMove    bool
+	}{
+		"slow, overloaded":       {condition: store.Slow, isOverloaded: true},
+		"timing out, overloaded": {condition: store.TimingOut, isOverloaded: true},
+		"failing, overloaded":    {condition: store.Failing, isOverloaded: true, wantsMove: true},
+		"timing out":             {condition: store.TimingOut, wantsMove: true},
+	} {
+		t.Run(name, func(t *testing.T) {
+			w := newWorld(t, withFiles)
+			nodes := w.form("", "", "")
+			for _, n := range nodes {
+				w.step(n, PeerHealth{IsOverloaded: c.isOverloaded})
+			}
+
+			w.step(nodes[1], StoreHealth{Condition: c.condition})
+			hasMoved := func() bool { return !holdsAnyPartition(nodes[0].table, nodes[1].member) }
+			if c.wantsMove {
+				w.within(15*time.Second, "the others to take over", hasMoved)
+			} else {
+				w.never(time.Minute, "the node lost its partitions", hasMoved)
+			}
+		})
+	}
+}
+
 // A failed store blocks all durable calls, so slow nodes must take over from it, including one that is already marked unhealthy.
 func TestHealth_FailedStoreLeavesBesideSlowOnes(t *testing.T) {
 	for _, c := range []struct {

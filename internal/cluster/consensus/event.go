@@ -33,9 +33,10 @@ type Report struct {
 	Filled     []byte   `msgpack:"filled"`   // a shard.PartitionSet: its partitions whose filling node has caught up
 	FilledTerm uint64   `msgpack:"filled_by"`
 
-	StoreBehind int                  `msgpack:"store_behind"` // see health.Report
-	StoreFailed int                  `msgpack:"store_failed"` // see health.Report
-	SlowPeers   []health.Observation `msgpack:"slow_peers"`
+	StoreBehind  int                  `msgpack:"store_behind"` // see health.Report
+	StoreFailed  int                  `msgpack:"store_failed"` // see health.Report
+	SlowPeers    []health.Observation `msgpack:"slow_peers"`
+	IsOverloaded bool                 `msgpack:"overloaded,omitempty"` // see health.Report
 }
 
 // ShortID returns the upper half of a boot id by which reports name a process.
@@ -125,7 +126,10 @@ type (
 	// StoreHealth reports the condition of this node's store. It is valid until the next one.
 	StoreHealth struct{ Condition store.Condition }
 	// PeerHealth carries the observations of this node's health.Prober. It is valid until the next one.
-	PeerHealth struct{ SlowPeers []health.Observation }
+	PeerHealth struct {
+		SlowPeers    []health.Observation
+		IsOverloaded bool
+	}
 
 	// Drain sets whether this node should hand off its partitions, and whether that is because its process is about to exit.
 	Drain struct{ On, IsStop bool }

@@ -18,19 +18,21 @@ type healthState struct {
 	condition store.Condition
 	behind    tickWindow // the store was slow or failing
 	failed    tickWindow // the store was failing
-	slowPeers []health.Observation
+	peers     PeerHealth
 
 	detector       health.Detector // used while this node is the leader
 	nextTransferAt time.Duration
 }
 
 func (ev StoreHealth) apply(m *Machine) { m.health.condition = ev.Condition }
-func (ev PeerHealth) apply(m *Machine)  { m.health.slowPeers = ev.SlowPeers }
+func (ev PeerHealth) apply(m *Machine)  { m.health.peers = ev }
 
 func (m *Machine) sampleStoreHealth() {
 	h := &m.health
 	h.behind.sample(m.now, h.condition != store.Healthy || m.isLogSaveStuck())
-	h.failed.sample(m.now, h.condition == store.Failing)
+
+	isHanging := h.condition == store.TimingOut && !h.peers.IsOverloaded // on an overloaded node, a healthy store times out too
+	h.failed.sample(m.now, h.condition == store.Failing || isHanging)
 }
 
 // tickWindow holds the ticks of the last health.Window in which a condition was true.
@@ -50,12 +52,13 @@ func (w *tickWindow) sample(now time.Duration, isTrue bool) {
 func (w *tickWindow) percent() int { return len(w.ticks) * 100 / int(health.Window/raftTickInterval) }
 
 func (r *Report) health() health.Report {
-	return health.Report{StoreBehind: r.StoreBehind, StoreFailed: r.StoreFailed, SlowPeers: r.SlowPeers}
+	return health.Report{StoreBehind: r.StoreBehind, StoreFailed: r.StoreFailed, SlowPeers: r.SlowPeers, IsOverloaded: r.IsOverloaded}
 }
 
 // healthView includes the reports of members that lag behind the table: a slow disk is slow with tables too.
 func (m *Machine) healthView(t *shard.Table) health.View {
-	own := health.Report{StoreBehind: m.health.behind.percent(), StoreFailed: m.health.failed.percent(), SlowPeers: m.health.slowPeers}
+	own := health.Report{StoreBehind: m.health.behind.percent(), StoreFailed: m.health.failed.percent(), SlowPeers: m.health.peers.SlowPeers,
+		IsOverloaded: m.health.peers.IsOverloaded}
 	reports := map[shard.MemberID]health.Report{m.member: own}
 	for _, p := range m.linkedPeers() {
 		if member := t.MemberOf(p.id); member != nil && p.report.Cluster == t.Cluster {
@@ -68,7 +71,7 @@ func (m *Machine) healthView(t *shard.Table) health.View {
 // describeSlowMembers returns Status.Slow.
 func (m *Machine) describeSlowMembers() map[string]string {
 	hasSymptoms := func(p *peer) bool { return p.report.StoreBehind > 0 || len(p.report.SlowPeers) > 0 }
-	if len(m.health.behind.ticks) == 0 && len(m.health.slowPeers) == 0 && !slices.ContainsFunc(m.linkedPeers(), hasSymptoms) {
+	if len(m.health.behind.ticks) == 0 && len(m.health.peers.SlowPeers) == 0 && !slices.ContainsFunc(m.linkedPeers(), hasSymptoms) {
 		return nil // the usual case, and Status is called often
 	}
 

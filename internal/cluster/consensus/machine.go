@@ -466,7 +466,8 @@ func (m *Machine) Report() *Report {
 		Applied: m.applied, Stage: t.Stage,
 		Members: len(t.Members), Imported: t.Imported, HasMajority: m.isLinkedToQuorum(), Zone: m.cfg.Zone, Draining: m.isDraining,
 		Started: m.cfg.Started, Lapsed: m.lapsed, Refusing: m.refusing, Absence: m.absence,
-		StoreBehind: m.health.behind.percent(), StoreFailed: m.health.failed.percent(), SlowPeers: m.health.slowPeers}
+		StoreBehind: m.health.behind.percent(), StoreFailed: m.health.failed.percent(), SlowPeers: m.health.peers.SlowPeers,
+		IsOverloaded: m.health.peers.IsOverloaded}
 	if m.claim.isKnown {
 		r.ClaimCounter = m.claim.last.Counter
 	}

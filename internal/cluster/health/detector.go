@@ -28,10 +28,13 @@ func Probation(m *shard.Member) time.Duration {
 
 // Report is what one member has measured in the last Window.
 type Report struct {
-	StoreBehind int // percent of the time in which its own store failed, or was a second behind
-	StoreFailed int // percent of the time in which it failed
-	SlowPeers   []Observation
+	StoreBehind  int // percent of the time in which its own store failed, or was a second behind
+	StoreFailed  int // percent of the time in which it failed
+	SlowPeers    []Observation
+	IsOverloaded bool // see Prober.IsOverloaded
 }
+
+func (r Report) hasSpareCapacity() bool { return !r.IsOverloaded }
 
 // HasHealthyStore reports whether the member's store has worked for nearly all of the Window.
 func (r Report) HasHealthyStore() bool { return max(r.StoreBehind, r.StoreFailed) <= healthyPercent }
@@ -126,7 +129,14 @@ func (v View) canReplace(m, suspect *shard.Member) bool {
 }
 
 // mayMark reports whether another member can take over a suspect's partitions, and no unhealthy member is as bad as the suspect.
+//
+// In an overloaded cluster some member is always the slowest. Moving its partitions would add load and make the next one slow, again and
+// again. So only a failed store is marked there.
 func (v View) mayMark(suspect *shard.Member) (hasSuccessor bool) {
+	if !v.failsAlone(suspect) && !v.holdsForMostOthers(suspect, Report.hasSpareCapacity) {
+		return false
+	}
+
 	for i := range v.Members {
 		switch m := &v.Members[i]; {
 		case m.Presence != shard.Up:

@@ -17,10 +17,12 @@ type harness struct {
 	now      time.Duration
 	probers  []Prober
 	detector Detector
+
+	roundTrip time.Duration // of all probes. The latencies of run are added as the time of the stores
 }
 
 func newHarness(size int) *harness {
-	h := &harness{probers: make([]Prober, size)}
+	h := &harness{probers: make([]Prober, size), roundTrip: ms}
 	for i := range size {
 		node := shard.NodeID{Name: fmt.Sprint("n", i), Boot: uint64(i)}
 		h.Members = append(h.Members, shard.Member{ID: shard.MemberID(i + 1), Node: node, Presence: shard.Up})
@@ -71,9 +73,9 @@ func (h *harness) probe(from int, latency latencies) Report {
 
 	p := &h.probers[from]
 	for _, probe := range p.Tick(h.now, targets, ms) {
-		p.HandleReply(h.now, probe.To, probe.SentAt, latency(from, int(probe.To.Boot)))
+		p.HandleReply(h.now+h.roundTrip, probe.To, probe.SentAt, latency(from, int(probe.To.Boot)))
 	}
-	return Report{SlowPeers: p.Observations()}
+	return Report{SlowPeers: p.Observations(), IsOverloaded: p.IsOverloaded()}
 }
 
 func TestDetector_MarksOnlyOutliers(t *testing.T) {
@@ -99,6 +101,33 @@ func TestDetector_MarksOnlyOutliers(t *testing.T) {
 		if got := newHarness(c.size).run(time.Minute, c.latency); !slices.Equal(got, c.want) {
 			t.Errorf("%s: unhealthy members = %v, want %v", name, got, c.want)
 		}
+	}
+}
+
+func TestDetector_WaitsUntilOverloadEnds(t *testing.T) {
+	for _, size := range []int{3, 7, 30} {
+		h := newHarness(size)
+		h.run(Window, byNode())
+		h.roundTrip = 150 * ms
+		if got := h.run(time.Minute, byNode(4*time.Second)); got != nil {
+			t.Errorf("%d members: unhealthy members = %v during the overload, want none", size, got)
+		}
+
+		h.roundTrip = ms
+		if got := h.run(Window, byNode(4*time.Second)); got != nil {
+			t.Errorf("%d members: unhealthy members = %v while one works off its backlog, want none", size, got)
+		}
+		if got := h.run(Window, byNode(4*time.Second)); !slices.Equal(got, []int{0}) {
+			t.Errorf("%d members: unhealthy members = %v after the overload, want [0]", size, got)
+		}
+	}
+}
+
+func TestDetector_DistanceAndSlowDisksAreNoOverload(t *testing.T) {
+	h := newHarness(3)
+	h.roundTrip = 150 * ms
+	if got := h.run(time.Minute, byNode(4*time.Second, 400*ms, 400*ms)); !slices.Equal(got, []int{0}) {
+		t.Errorf("unhealthy members = %v, want [0]", got)
 	}
 }
 
@@ -142,7 +171,7 @@ func TestDetector_OnlyLiveSlowMemberBlocksOthers(t *testing.T) {
 
 func TestEvidence_NamesMemberThatCannotBeMarked(t *testing.T) {
 	h := newHarness(2)
-	h.run(Window, byNode(800*ms))
+	h.run(Window, byNode(799*ms))
 	if got, want := h.Evidence(&h.Members[0]), "a test write takes 800 ms from n1 (elsewhere 1 ms)"; got != want {
 		t.Errorf("Evidence = %q, want %q", got, want)
 	}

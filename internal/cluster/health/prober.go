@@ -8,6 +8,8 @@
 package health
 
 import (
+	"cmp"
+	"math/bits"
 	"slices"
 	"time"
 
@@ -25,6 +27,11 @@ const (
 	probeInterval = 200 * time.Millisecond
 	maxPending    = int(Window / probeInterval) // probes without a reply, for each peer
 	neighbours    = 2                           // peers that a node probes on each side of itself
+
+	// A probe that waits longer than maxQueueDelay shows a lack of CPU or bandwidth. An overload is remembered for longer than a Window,
+	// because the busiest node is still working off its backlog when the others have finished.
+	maxQueueDelay   = 100 * time.Millisecond
+	overloadSeconds = 2 * windowSeconds
 )
 
 // Observation describes a peer that was slow for a part of the last Window.
@@ -73,15 +80,31 @@ type Probe struct {
 
 // Prober compares the latencies of a node's peers, second by second. The zero value is ready to use.
 type Prober struct {
-	peers    []*peer
-	probedAt time.Duration
+	peers     []*peer
+	probedAt  time.Duration
+	congested history // the probes to most peers waited longer than maxQueueDelay
 }
+
+// history records in which of the last 64 seconds a condition was true. The lowest bit is the newest.
+type history uint64
+
+func (h *history) add(isTrue bool) {
+	*h <<= 1
+	if isTrue {
+		*h |= 1
+	}
+}
+
+// count returns in how many of the last seconds the condition was true.
+func (h *history) count(seconds int) int { return bits.OnesCount64(uint64(*h) & (1<<seconds - 1)) }
 
 type peer struct {
 	Target
-	pending []time.Duration     // when the probes without a reply were sent, the oldest first
-	worst   time.Duration       // the highest latency in the current second
-	history [windowSeconds]bool // true: it was slow in that second. The newest comes last
+	pending        []time.Duration // when the probes without a reply were sent, the oldest first
+	worst          time.Duration   // the highest latency in the current second
+	worstRoundTrip time.Duration   // like worst, but without the time of the peer's store
+	bestRoundTrip  time.Duration   // on this link: the part of a round trip that is distance. 0: unknown
+	slow           history
 
 	latency, baseline time.Duration // of the last slow second
 }
@@ -100,7 +123,7 @@ func (p *Prober) Tick(now time.Duration, targets []Target, ownLatency time.Durat
 	// Time without a link does not count. Otherwise a node would be unhealthy after each network partition.
 	linked := slices.DeleteFunc(slices.Clone(p.peers), func(peer *peer) bool { return peer.Link == 0 })
 	if isNewSecond {
-		closeSecond(now, linked, ownLatency)
+		p.closeSecond(now, linked, ownLatency)
 	}
 
 	for _, peer := range linked {
@@ -126,6 +149,7 @@ func (p *Prober) setTargets(targets []Target) {
 		}
 		if known.Link != target.Link {
 			known.pending = nil
+			known.bestRoundTrip = 0
 		}
 		known.Target = target
 		peers[i] = known
@@ -134,15 +158,22 @@ func (p *Prober) setTargets(targets []Target) {
 }
 
 // closeSecond records which peers were slow in the second that ends now.
-func closeSecond(now time.Duration, peers []*peer, ownLatency time.Duration) {
+func (p *Prober) closeSecond(now time.Duration, peers []*peer, ownLatency time.Duration) {
 	latencies := make([]time.Duration, len(peers))
+	lateReplies := 0
 	for i, peer := range peers {
-		latencies[i] = peer.worst
+		var unanswered time.Duration
 		if len(peer.pending) > 0 {
-			latencies[i] = max(peer.worst, now-peer.pending[0])
+			unanswered = now - peer.pending[0]
+		}
+		latencies[i] = max(peer.worst, unanswered)
+		if max(peer.worstRoundTrip, unanswered)-peer.bestRoundTrip > maxQueueDelay {
+			lateReplies++
 		}
 		peer.worst = 0
+		peer.worstRoundTrip = 0
 	}
+	p.congested.add(2*lateReplies > len(peers))
 
 	for i, peer := range peers {
 		baseline := ownLatency
@@ -152,8 +183,7 @@ func closeSecond(now time.Duration, peers []*peer, ownLatency time.Duration) {
 		}
 
 		isSlow := latencies[i] > max(SlowLatency, slowFactor*baseline)
-		copy(peer.history[:], peer.history[1:])
-		peer.history[windowSeconds-1] = isSlow
+		peer.slow.add(isSlow)
 		if isSlow {
 			peer.latency = latencies[i]
 			peer.baseline = baseline
@@ -169,6 +199,9 @@ func (p *Prober) HandleReply(now time.Duration, from shard.NodeID, sentAt, store
 	}
 	if i := slices.Index(peer.pending, sentAt); i >= 0 {
 		peer.worst = max(peer.worst, now-sentAt+storeLatency)
+		roundTrip := now - sentAt
+		peer.worstRoundTrip = max(peer.worstRoundTrip, roundTrip)
+		peer.bestRoundTrip = min(cmp.Or(peer.bestRoundTrip, roundTrip), roundTrip)
 		peer.pending = peer.pending[i+1:] // earlier probes have met a full queue or a busy worker
 	}
 }
@@ -176,17 +209,18 @@ func (p *Prober) HandleReply(now time.Duration, from shard.NodeID, sentAt, store
 // Observations returns the peers that were slow in the last Window for which they had a link.
 func (p *Prober) Observations() (list []Observation) {
 	for _, peer := range p.peers {
-		o := Observation{Member: peer.Member, Latency: peer.latency, Baseline: peer.baseline}
-		for _, wasSlow := range peer.history {
-			if wasSlow {
-				o.SlowSeconds++
-			}
-		}
+		o := Observation{Member: peer.Member, SlowSeconds: peer.slow.count(windowSeconds), Latency: peer.latency, Baseline: peer.baseline}
 		if o.SlowSeconds > 0 && len(list) < maxObservations {
 			list = append(list, o)
 		}
 	}
 	return list
+}
+
+// IsOverloaded reports whether the probes to most peers have waited in queues, in 5 or more of the last 20 seconds. Then this node or most
+// of its peers have no spare CPU or bandwidth. Distance and the time of the stores do not count.
+func (p *Prober) IsOverloaded() bool {
+	return p.congested.count(overloadSeconds)*100/overloadSeconds > healthyPercent
 }
 
 // maxObservations bounds the size of a heartbeat.
