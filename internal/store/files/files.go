@@ -1,6 +1,7 @@
 // Package files manages a node's data directory, which contains:
 //
 //	entities/  the partitions that the node holds, in Pebble: see [Store]
+//	gamed.db   an empty file that keeps gamed 0.1.0 out: see [Log.Write]
 //	raft.db    the node's Raft log, in bbolt: see [Log]. It is a file of its own, so that a table never waits behind entities
 //
 // After a repair it also has entities.damaged-TIME/, with the files as they were. Only one process at a time can open a directory.
@@ -63,8 +64,6 @@ const (
 	maxCacheBytes = 64 << 20
 )
 
-var errFormat = fmt.Errorf("%w. Export it with that gamed, and import it into an empty directory", store.ErrFormat)
-
 // Options configures Open.
 type Options struct {
 	ReadOnly  bool // nothing is created or changed
@@ -82,8 +81,8 @@ type Options struct {
 
 // Open opens the entities in a data directory, and creates it if needed.
 func Open(dir string, opt Options) (*Store, error) {
-	if _, err := os.Stat(filepath.Join(dir, "gamed.db")); err == nil {
-		return nil, fmt.Errorf("data directory %s: %w", dir, errFormat)
+	if err := checkFormat(dir); err != nil {
+		return nil, fmt.Errorf("data directory %s: %w", dir, err)
 	}
 
 	opt.FS = cmp.Or(opt.FS, vfs.Default)

@@ -9,6 +9,7 @@ import (
 	"os"
 	"path/filepath"
 	"runtime/debug"
+	"sync/atomic"
 	"time"
 
 	bolt "go.etcd.io/bbolt"
@@ -17,7 +18,10 @@ import (
 
 // Log is the file that persists a node's Raft log, or records that the directory was imported. The log is a few tables long, so it is one
 // value.
-type Log struct{ db *bolt.DB }
+type Log struct {
+	db       *bolt.DB
+	isMarked atomic.Bool // Write has created the format marker
+}
 
 // Import describes the entities that gamed store import has put into a directory. A new cluster begins with them.
 type Import struct {
@@ -64,7 +68,7 @@ func OpenLog(dir string, readOnly bool) (l *Log, err error) {
 		return nil, errors.Join(newDamagedLogError(dir, err), db.Close())
 	}
 
-	l = &Log{db}
+	l = &Log{db: db}
 	if len(l.Read()) > 0 || readOnly {
 		return l, nil
 	}
@@ -137,7 +141,18 @@ func (l *Log) put(key, value []byte) error {
 func (l *Log) Read() []byte { return l.get(logKey) }
 
 // Write replaces the log, and returns when it is on disk.
-func (l *Log) Write(log []byte) error { return l.put(logKey, log) }
+//
+// The first write also marks the directory, so that older versions reject it. A node writes its log before it serves, but not while it is
+// cut off from the majority. So a single node that was upgraded by mistake can return to the version of its cluster.
+func (l *Log) Write(log []byte) error {
+	if !l.isMarked.Load() {
+		if err := markFormat(filepath.Dir(l.db.Path())); err != nil {
+			return err
+		}
+		l.isMarked.Store(true)
+	}
+	return l.put(logKey, log)
+}
 
 // Import returns what MarkImported has written.
 func (l *Log) Import() Import {

@@ -1,0 +1,45 @@
+package files
+
+import (
+	"errors"
+	"os"
+	"path/filepath"
+	"testing"
+
+	"gamed/internal/store"
+	"gamed/internal/testkit"
+)
+
+// gamed 0.1.0 rejects a directory that has a file named gamed.db.
+func TestFormatMarker_IsCreatedByFirstLogWrite(t *testing.T) {
+	dir := t.TempDir()
+	marker := filepath.Join(dir, "gamed.db")
+	openEntities := func() {
+		s, err := Open(dir, Options{})
+		testkit.Must(t, err)
+		testkit.Must(t, s.Close())
+	}
+
+	l, err := OpenLog(dir, false)
+	testkit.Must(t, err)
+	defer l.Close()
+
+	openEntities()
+	if _, err := os.Stat(marker); !errors.Is(err, os.ErrNotExist) {
+		t.Errorf("before the first write: Stat = %v, want ErrNotExist", err)
+	}
+
+	testkit.Must(t, l.Write([]byte("log")))
+	if _, err := os.Stat(marker); err != nil {
+		t.Errorf("after the first write: Stat = %v, want nil", err)
+	}
+	openEntities()
+}
+
+func TestOpen_RejectsOtherFormatMarker(t *testing.T) {
+	dir := t.TempDir()
+	testkit.Must(t, os.WriteFile(filepath.Join(dir, formatMarker), []byte("later"), 0o600))
+	if _, err := Open(dir, Options{}); !errors.Is(err, store.ErrFormat) {
+		t.Errorf("Open = %v, want ErrFormat", err)
+	}
+}
