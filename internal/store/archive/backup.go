@@ -20,7 +20,11 @@ type Header struct {
 	Version string    `json:"version"` // version of the gamed that wrote it
 }
 
-const format = 1
+// Formats of a backup. Their lines are the same, but gamed 0.1.0 must reject format 2: it would drop links, bans and tombstones.
+const (
+	oldestFormat = 1
+	format       = 2
+)
 
 // Note is a line of a backup that is not an entity. One of its fields is set.
 type Note struct {
@@ -69,7 +73,7 @@ func Read(from io.Reader, each func(line []byte) error) (Summary, error) {
 	sum := sha256.New()
 	in := bufio.NewReaderSize(from, 1<<16)
 	line, _ := in.ReadSlice('\n') // after an error it is no header
-	if json.Unmarshal(line, &s.Header) != nil || s.Format != format {
+	if json.Unmarshal(line, &s.Header) != nil || s.Format < oldestFormat || s.Format > format {
 		return s, errors.New("it does not begin like a backup of this gamed (gamed store import reads exports)")
 	}
 
