@@ -17,8 +17,8 @@ import (
 func (c *RoomContext) Query(event AnyName, arg any) { c.startQuery(&part.Query{}, event, arg) }
 
 // Scan is [RoomContext.Query] for one page of the players, who add rows with [Accumulator.AddRow]. Begin with the zero Cursor, and continue
-// with [QueryResult.Next]. The pages contain each player once, in no particular order, and are not a snapshot of one moment. A scan does
-// not wait for islands without a bridge, and reads those that were given up.
+// with [QueryResult.Next]. The pages contain each player once, in no particular order, and are not a snapshot of one moment. In a show
+// that spans several clusters ([RoomContext.Islands]), a scan skips disconnected clusters, and includes those excluded from the count.
 func (c *RoomContext) Scan(event AnyName, arg any, at Cursor) {
 	from := min(at.From, part.ScanEnd-1)
 	width := min(cmp.Or(at.Width, firstScanWidth), part.ScanEnd-from)

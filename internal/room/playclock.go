@@ -391,8 +391,8 @@ func (r *Entity) awaitMember(w *shard.Worker, m *member) {
 	}
 }
 
-// applyTableToClock waits for the members whose players start from the store: they may have lost an answer, and resume to learn that. An
-// open probe is restarted, because its nodes may be gone.
+// applyTableToClock updates the clock for a new partition table. It stops the clock for members whose state is reloaded from the store:
+// their answers may be lost, so their clients must reconnect and resend them. It also resends a pending probe, whose nodes may be gone.
 func (r *Entity) applyTableToClock(w *shard.Worker) {
 	clock := r.clock
 	if clock == nil {

@@ -265,7 +265,7 @@ func (m *Machine) foundClusterAfterClaim(databaseTerms []uint64) {
 // claimQueryTimeout is how long one query to the database may take.
 const claimQueryTimeout = 2 * time.Second
 
-// Execute runs the query. It blocks, so the shell calls it on another goroutine.
+// Execute runs the query. It blocks, so the caller runs it on another goroutine.
 func (q QueryClaim) Execute(ctx context.Context, db store.Database) (r ClaimResult) {
 	ctx, cancel := context.WithTimeout(ctx, claimQueryTimeout)
 	defer cancel()

@@ -1,7 +1,7 @@
 // Package consensus replicates a cluster's partition tables in a Raft log (go.etcd.io/raft/v3). It decides which nodes are members, which
 // of them vote, and which hold each partition. It enforces rules 3, 4, 6 and 7 of docs/how-it-works/architecture.md.
 //
-// The package is a state machine: events go in, and actions come out for the caller (the shell) to execute. It has no goroutine, no clock
+// The package is a state machine: events go in, and actions come out for the caller to execute. It has no goroutine, no clock
 // and no I/O, so the simulator runs it too. Only one goroutine at a time may use a Machine.
 //
 //	m, err := consensus.New(consensus.Config{Self: self, Name: "live", Log: savedLog})

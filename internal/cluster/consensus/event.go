@@ -143,7 +143,7 @@ type (
 	Recover struct{}
 )
 
-// Action is something that the shell must do. Actions must be done in the order in which they are returned.
+// Action is something that the caller of Step must do. Actions must be done in the order in which they are returned.
 type Action interface{ action() }
 
 type (

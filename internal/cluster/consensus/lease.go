@@ -16,14 +16,14 @@ import (
 // member only when a majority has not heard from it for as long. The two majorities share a voter, so the lease has expired by then.
 const (
 	leaseDuration     = 3 * time.Second
-	minLeaseExtension = 100 * time.Millisecond // the shell is told of a longer lease only if it is longer by at least this
+	minLeaseExtension = 100 * time.Millisecond // the caller is told of a longer lease only if it is longer by at least this
 	// minLinkAgeForLease is how old a link must be before its acks grant a lease. A table that removes this node may be in flight.
 	minLinkAgeForLease = 300 * time.Millisecond
 	cutOffAfter        = 500 * time.Millisecond // without a majority; a link that was reset is back sooner
 )
 
 type leaseState struct {
-	publishedUntil time.Duration // the lease expiry last reported to the shell
+	publishedUntil time.Duration // the lease expiry last reported to the caller
 	resumedAt      time.Duration // when the last pause ended; 0: there was none
 	noQuorumSince  time.Duration // since when no majority is linked; 0: one is
 	probedAt       time.Duration
@@ -95,7 +95,7 @@ func (m *Machine) isActiveMember() bool {
 	return m.log != nil && m.table.Has(m.cfg.Self) && m.table.Stage != shard.Forming
 }
 
-// publishLease tells the shell how long the lease is after this step.
+// publishLease tells the caller how long the lease is after this step.
 func (m *Machine) publishLease() {
 	l := &m.lease
 	var until time.Duration
@@ -127,7 +127,7 @@ func (m *Machine) publishLease() {
 	l.publishedUntil = until
 }
 
-// installServingTable gives the shell the table by which it should serve: the agreed one, or that of a node which is cut off.
+// installServingTable gives the caller the table to serve with: the agreed one, or that of a node which is cut off.
 func (m *Machine) installServingTable() {
 	l := &m.lease
 	if m.isLinkedToQuorum() {

@@ -66,7 +66,7 @@ type Machine struct {
 	table       *shard.Table  // the last table that is on disk
 	applied     uint64        // the index of the log that is on disk
 	installedAt time.Duration // when table was installed
-	serving     *shard.Table  // the last table given to the shell
+	serving     *shard.Table  // the last table given to the caller
 
 	peers       map[shard.NodeID]*peer
 	linkedCache []*peer // the linked peers that have reported, by name; nil: must be computed again
