@@ -18,6 +18,7 @@ const (
 	acceptPauseMax     = time.Second
 	acceptBurstDivisor = 100 // AcceptRate is per second; the burst is a hundredth of it
 	acceptsPerYield    = 8   // acceptLoop yields after this many connections in a row
+	maxAcceptLead      = 512 // new connections in a loop that do not delay acceptLoop: on a busy node, each wait takes a time slice
 )
 
 // acceptLoop accepts connections until the port is closed. After an error, such as running out of file descriptors, it retries with a
@@ -61,7 +62,8 @@ func (s *Server) acceptLoop(ctx context.Context) error {
 // HELLOs of a burst of clients would wait for longer than HelloTimeout. Each client would retry, and no login would succeed.
 func (s *Server) waitForPollLoopCatchUp(roundRobinIndex uint64) {
 	if len(s.loops) > 0 {
-		s.loops[roundRobinIndex%uint64(len(s.loops))].waitUntilLowPriorityConnsServed()
+		lead := min(maxAcceptLead, s.opt.MaxPreHello/(2*len(s.loops))) // beyond MaxPreHello, connections with an unread HELLO are closed
+		s.loops[roundRobinIndex%uint64(len(s.loops))].waitUntilLowPriorityConnsServed(lead)
 	}
 }
 

@@ -84,7 +84,6 @@ const (
 	batchSize           = 32                  // small enough that the sockets are still in the CPU's cache when the replies are written
 	lowPriorityPerBatch = 4                   // turns per batch for connections that are not players: closing a socket takes 0.1 ms
 	maxAwaited          = 4 * acceptsPerYield // a connection needs up to three turns with low priority
-	maxAcceptLead       = 512                 // connections in lowPriority that do not delay acceptLoop: on a busy node, each wait takes a time slice
 	wakeSlot            = -1
 	markSlot            = -2
 	pollPause           = 10 * time.Millisecond
@@ -403,12 +402,12 @@ func (l *pollLoop) registerWithEpoll(c *Conn) {
 	}
 }
 
-// waitUntilLowPriorityConnsServed returns at once while lowPriority is short. Otherwise it waits for up to maxAwaited turns, and no
-// longer, because unauthenticated clients can make that list long.
-func (l *pollLoop) waitUntilLowPriorityConnsServed() {
+// waitUntilLowPriorityConnsServed returns at once while lowPriority has at most lead connections. Otherwise it waits for up to maxAwaited
+// turns, and no longer, because unauthenticated clients can make that list long.
+func (l *pollLoop) waitUntilLowPriorityConnsServed(lead int) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	excess := len(l.lowPriority) - maxAcceptLead
+	excess := len(l.lowPriority) - lead
 	for until := l.lowPriorityTurns + min(excess, maxAwaited); l.lowPriorityTurns < until; {
 		l.turnTaken.Wait()
 	}

@@ -216,7 +216,7 @@ func TestAccept_WaitsOnlyForLongBacklog(t *testing.T) {
 			l.turnTaken.L = &l.mu
 			var hasReturned atomic.Bool
 			go func() {
-				l.waitUntilLowPriorityConnsServed()
+				l.waitUntilLowPriorityConnsServed(maxAcceptLead)
 				hasReturned.Store(true)
 			}()
 

@@ -21,15 +21,15 @@ func defaultLoopCount() int { return 0 }
 func newPollLoop(*Server, int) (*pollLoop, error)  { return nil, errNoEpoll }
 func newRawPort(ln *net.TCPListener) (port, error) { return nil, errNoEpoll }
 
-func (l *pollLoop) run()                             {}
-func (l *pollLoop) waitUntilLowPriorityConnsServed() {}
-func (l *pollLoop) afterInput(func())                {}
-func (l *pollLoop) requestStop()                     {}
-func (l *pollLoop) closeDescriptors()                {}
-func (l *pollLoop) addConn(*Conn, int)               {}
-func (l *pollLoop) registerWithEpoll(*Conn)          {}
-func setSocketOptions(fd, sendBuf int)               {}
-func limitUnsentBytes(int)                           {}
+func (l *pollLoop) run()                                {}
+func (l *pollLoop) waitUntilLowPriorityConnsServed(int) {}
+func (l *pollLoop) afterInput(func())                   {}
+func (l *pollLoop) requestStop()                        {}
+func (l *pollLoop) closeDescriptors()                   {}
+func (l *pollLoop) addConn(*Conn, int)                  {}
+func (l *pollLoop) registerWithEpoll(*Conn)             {}
+func setSocketOptions(fd, sendBuf int)                  {}
+func limitUnsentBytes(int)                              {}
 
 func discardUnsentOnClose(int) {}
 
