@@ -31,8 +31,17 @@ func (m *Machine) sampleStoreHealth() {
 	h := &m.health
 	h.behind.sample(m.now, h.condition != store.Healthy || m.isLogSaveStuck())
 
-	isHanging := h.condition == store.TimingOut && !h.peers.IsOverloaded // on an overloaded node, a healthy store times out too
+	isHanging := h.condition == store.TimingOut && !m.areMostPeersOverloaded() // in an overload, a healthy store times out too
 	h.failed.sample(m.now, h.condition == store.Failing || isHanging)
+}
+
+func (m *Machine) areMostPeersOverloaded() bool {
+	peers := m.linkedPeers()
+	overloaded := 0
+	for _, p := range peers {
+		overloaded += boolToInt(p.report.IsOverloaded)
+	}
+	return 2*overloaded > len(peers)
 }
 
 // tickWindow holds the ticks of the last health.Window in which a condition was true.

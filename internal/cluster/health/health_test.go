@@ -108,7 +108,7 @@ func TestDetector_WaitsUntilOverloadEnds(t *testing.T) {
 	for _, size := range []int{3, 7, 30} {
 		h := newHarness(size)
 		h.run(Window, byNode())
-		h.roundTrip = 150 * ms
+		h.roundTrip = 500 * ms
 		if got := h.run(time.Minute, byNode(4*time.Second)); got != nil {
 			t.Errorf("%d members: unhealthy members = %v during the overload, want none", size, got)
 		}
@@ -128,6 +128,26 @@ func TestDetector_DistanceAndSlowDisksAreNoOverload(t *testing.T) {
 	h.roundTrip = 150 * ms
 	if got := h.run(time.Minute, byNode(4*time.Second, 400*ms, 400*ms)); !slices.Equal(got, []int{0}) {
 		t.Errorf("unhealthy members = %v, want [0]", got)
+	}
+}
+
+func TestProber_LongerRouteIsNoLastingOverload(t *testing.T) {
+	h := newHarness(3)
+	h.run(Window, byNode())
+	h.roundTrip = 200 * ms
+	h.run(time.Minute, byNode())
+	if h.probers[0].IsOverloaded() {
+		t.Error("IsOverloaded = true a minute after all routes got longer, want false")
+	}
+}
+
+func TestProber_OneLatePeerIsNoOverload(t *testing.T) {
+	h := newHarness(2)
+	h.run(Window, byNode())
+	h.roundTrip = time.Second
+	h.run(Window, byNode())
+	if h.probers[0].IsOverloaded() {
+		t.Error("IsOverloaded = true with one slow peer, want false")
 	}
 }
 

@@ -32,6 +32,7 @@ const (
 	// because the busiest node is still working off its backlog when the others have finished.
 	maxQueueDelay   = 100 * time.Millisecond
 	overloadSeconds = 2 * windowSeconds
+	roundTripAging  = 5 * time.Millisecond // added to the best round trip each second, so that it follows a longer route
 )
 
 // Observation describes a peer that was slow for a part of the last Window.
@@ -172,8 +173,11 @@ func (p *Prober) closeSecond(now time.Duration, peers []*peer, ownLatency time.D
 		}
 		peer.worst = 0
 		peer.worstRoundTrip = 0
+		if peer.bestRoundTrip > 0 {
+			peer.bestRoundTrip += roundTripAging
+		}
 	}
-	p.congested.add(2*lateReplies > len(peers))
+	p.congested.add(lateReplies > 1 && 2*lateReplies > len(peers)) // one late peer may just be the slow one
 
 	for i, peer := range peers {
 		baseline := ownLatency
