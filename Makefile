@@ -131,7 +131,7 @@ bench: build ## measure next to C, Redis, PostgreSQL and Erlang, into docs; 13 m
 	$(BUILD) -o bin/faulty ./loadtest/bench/faulty
 	loadtest/bench/performance.py --gamed bin/gamed --faulty bin/faulty --docs docs $(if $(FULL),--full)
 
-# The counts of a show, and RUNS (3) duels of each kind with C; fails when a limit is missed; 12 minutes, or 4 with RUNS=0.
+# The costs of a show, and RUNS (3) duels of each kind with C. It fails when a limit is missed. RUNS=0 checks only the counts, in 4 minutes.
 bench-check: build
 	$(MAKE) -s -C loadtest/bench
 	GAMED_TIER=full go test -tags integration -count=1 -v ./internal/player -run CostsLittle

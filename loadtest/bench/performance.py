@@ -4,7 +4,7 @@
   performance.py --gamed bin/gamed --faulty bin/faulty --docs docs       13 minutes; writes performance.md, its chart, and dispatch.md
   performance.py ... --full                                              25 minutes; more runs
   performance.py ... --only job,duels,arena,dispatch,connections,nodes,profile,crowd     prints these parts
-  performance.py --gamed bin/gamed --check 3         the counts of the job, then three runs of each duel; nothing is written
+  performance.py --gamed bin/gamed --check 3         the figures of the job, then three runs of each duel; nothing is written
   performance.py --gamed bin/gamed --check 0         only the counts, which hold on a busy machine too: 4 minutes
 
 Exit: 0 fine, 1 a figure is over its must, 2 usage, 3 no valid figure.
@@ -116,7 +116,7 @@ def check(a):
     """Every run must hold every limit: a duel by the median of its rounds."""
     args, idle_args = (SimpleNamespace(gamed=a.gamed, config=kit.HERE + '/gamed.json', server='gamed', rounds=5, seconds=2.5) for _ in range(2))
     figures, invalid = {}, 0
-    for (_, name, _, _, must, _), each in measure_job(a.gamed, [row for row in JOB if row[3] != '×'], 1):
+    for (_, name, _, _, must, _), each in measure_job(a.gamed, [row for row in JOB if a.check or row[3] != '×'], 1):
         figures[name] = (must, each)
         invalid += not each
     for run in range(a.check):
@@ -228,7 +228,7 @@ def draw_chart(path, bars):
 
 
 def arena(a):
-    r = subprocess.run(['go', 'test', './test/faults', '-run', '^$', '-bench', 'Arena', '-benchtime', '200x'], cwd=kit.HERE + '/../..',
+    r = subprocess.run(['go', 'test', '-tags', 'integration', './test/faults', '-run', '^$', '-bench', 'Arena', '-benchtime', '200x'], cwd=kit.HERE + '/../..',
                        capture_output=True, text=True, preexec_fn=lambda: os.sched_setaffinity(0, {kit.SERVER_CPU, kit.LG_CPU}))
     rows = re.findall(r'nodes=(\d+)/players=(\d+).*\s(\S+) bytes/tick\s+(\S+) cores\s+(\S+) ticks/s', r.stdout)
     if r.returncode or not rows:
