@@ -97,7 +97,8 @@ func (s *secureStack) testBounds(t *testing.T) {
 		got := s.run("docker", "inspect", "--format",
 			"{{.HostConfig.Memory}} {{.HostConfig.PidsLimit}} {{.Config.User}} {{.HostConfig.Privileged}}", s.container(n))
 		f := strings.Fields(got)
-		if len(f) != 4 || f[0] == "0" || f[1] == "0" || strings.HasPrefix(f[2], "0") || f[2] == "root" || f[3] != "false" {
+		isLimit := func(field string) bool { return field[0] >= '1' && field[0] <= '9' } // unlimited is 0, -1 or <nil>
+		if len(f) != 4 || !isLimit(f[0]) || !isLimit(f[1]) || strings.HasPrefix(f[2], "0") || f[2] == "root" || f[3] != "false" {
 			t.Errorf("%s: memory limit, PID limit, user, privileged = %s; want limits and an unprivileged non-root user", s.node(n), got)
 		}
 	}

@@ -85,10 +85,8 @@ func TestPayout_FirstTwentyNames(t *testing.T) {
 	h.pause()
 	h.Advance(payoutPollMin)
 
-	for _, p := range h.Player("watcher").Pushes() {
-		if p.Event == "winners" && (p.Int("count") != 30 || p.Int("share") != 100 || len(p.Texts("names")) != 20) {
-			t.Errorf("push = %s, want 30 winners with 100 each, and 20 names", p)
-		}
+	if p := h.Player("watcher").Push("winners"); p.Int("count") != 30 || p.Int("share") != 100 || len(p.Texts("names")) != 20 {
+		t.Errorf("push = %s, want 30 winners with 100 each, and 20 names", p)
 	}
 }
 

@@ -395,8 +395,8 @@ func TestNicknames(t *testing.T) {
 	h.has(h.Player("ann").OK(friday, "nick", nickname{"other"}), "Ann")
 }
 
-// Most members of a large elimination only watch. Their parts send nothing to the copies for a question, and lose nothing by that.
-func TestSpectator_PersistedLazily(t *testing.T) {
+// The part of an eliminated player commits nothing for later questions. It must still be out after a crash and a correction.
+func TestEliminatedPlayer_StaysOutAfterCrash(t *testing.T) {
 	h := open(t, three, "ann", "out")
 	h.start()
 	h.answer("ann", 1, 1)

@@ -4,6 +4,7 @@ package cli
 
 import (
 	"encoding/json"
+	"regexp"
 	"strings"
 	"testing"
 
@@ -66,7 +67,8 @@ func TestDecommission_LosesNoData(t *testing.T) {
 
 	first.ask(t, exitProblem, "decommission", "n2")
 	for i := range traders {
-		if state := first.ask(t, exitOK, "state", trader(i), "bank:"); !strings.Contains(state, "5") {
+		state := first.ask(t, exitOK, "state", trader(i), "bank:")
+		if !regexp.MustCompile(`"balance":\s*5\b`).MatchString(state) {
 			t.Errorf("state of %s = %s, want a balance of 5", trader(i), state)
 		}
 	}
