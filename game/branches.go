@@ -73,9 +73,11 @@ func (s Islands) All() []Island {
 	return convertEach(s.audience.Islands(s.ctx.Now()), func(i part.Island) Island { return Island(i) })
 }
 
-// SetCounted excludes an island from tallies, or includes it again in those that begin later. It returns false if there is no such island.
-// An island that has merely timed out is included again automatically when it recovers. A reachable island never times out. The name of the
-// room's own cluster stands for those of its branches whose sums are overdue.
+// SetCounted excludes an island (one of the clusters that play a show) from tallies, or includes it again in those that begin later. It
+// returns false if there is no such island. An island that has merely timed out is included again automatically when it recovers. A
+// reachable island never times out.
+//
+// With the name of the room's own cluster, it applies only to the branches (sub-rooms) there whose counts are overdue.
 func (s Islands) SetCounted(island string, isCounted bool) bool {
 	if s.audience == nil || !s.audience.SetIslandCounted(island, isCounted) {
 		return false

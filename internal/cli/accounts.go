@@ -14,7 +14,7 @@ import (
 func newAccount(e *Env) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "account PLAYER",
-		Short: "Show whether a player is linked, erased or banned",
+		Short: "Show whether a player is banned, erased, or a guest linked to an account",
 		Long:  "Takes either name of a linked player, who need not be online. It needs the role operator or backend, and is logged.",
 		Args:  ArgsFromUsage,
 	}

@@ -55,7 +55,7 @@ An island pays the prizes that its bridge reports. With --topic and --max-prize 
 	_ = cmd.MarkFlagRequired("hub-addr") // the flag exists
 	cmd.RunE = e.Interruptible(func(ctx context.Context, args []string) (err error) {
 		if position, ok := branch.ParseTopic(args[0]); !ok || position.Lead != args[0] {
-			return UsageError(fmt.Errorf("topic %q: want one with 1 to %d branches, such as trivia:friday..8", args[0], branch.Max))
+			return UsageError(fmt.Errorf("topic %q: want one with 1 to %d branches (sub-rooms); trivia:friday..8 has 8", args[0], branch.Max))
 		}
 
 		b := &Bridge{Topic: args[0], Log: NewLogger(e.Stderr, "text", slog.LevelInfo), Metrics: prometheus.NewRegistry()}

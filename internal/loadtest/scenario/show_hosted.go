@@ -14,7 +14,8 @@ import (
 	"gamed/internal/wait"
 )
 
-// This file has what a show of gamed show start adds to a bare one: its rules, the calls of the player's page, and the export.
+// This file makes a load test play what a host gets with "gamed show start": its rules, the calls of the player's page, and the export.
+// The flag --bare omits these.
 
 // The reading phase costs one broadcast however long it is, so bots get a short one.
 const (
