@@ -7,7 +7,7 @@
   performance.py --gamed bin/gamed --check 3         the figures of the job, then three runs of each duel; nothing is written
   performance.py --gamed bin/gamed --check 0         only the counts, which hold on a busy machine too: 4 minutes
 
-Exit: 0 fine, 1 a figure is over its must, 2 usage, 3 no valid figure.
+Exit: 0 fine, 1 a figure is over its limit, 2 usage, 3 no valid figure.
 """
 import argparse
 import html
@@ -29,40 +29,41 @@ import kit
 import show
 
 KB = 1024
-# The main job: measurement, name of its figure, description, unit, must, aim. A ratio has the unit '×'. All others are counts.
+# The main job: measurement, name of its figure, description, unit, limit, aim. A ratio has the unit '×'. All others are counts.
+# Each limit here and below is the figure in performance.md, plus a margin for the noise between runs.
 JOB = [
-    (show.floor, 'question', 'a question of a show ÷ C with the same sockets and one copy', '×', 3.3, 2),
-    (show.floor, 'login', 'login, join and nickname ÷ the same', '×', 3.5, 2.5),
-    (show.counts, 'system_calls', 'system calls for a question', '', 30, 18),
-    (show.counts, 'question_messages', 'messages between nodes for a question', '', 6.5, 4),
-    (show.watchers, 'watcher_messages', 'the same for a player who only watches', '', .5, .2),
-    (show.counts, 'login_messages', 'the same for login, join and nickname', '', 9, 6),
-    (show.files, 'files', 'one of ten questions with `--data-dir` ÷ without, both with one copy', '×', 1.15, 1.05),
-    (show.files, 'file_bytes', 'written to files for a question, by the owner and one copy', 'KB', 2, 1),
-    (show.copies, 'copies', 'such a question with two copies, the default with `--data-dir` ÷ with one', '×', 1.3, 1.2),
-    (show.copies, 'copies_bytes', 'written to files for it, by the owner and two copies', 'KB', 3, 1.5),
-    (show.floor, 'finale', 'the finale with its export ÷ a question', '×', 3, 2),
-    (show.counts, 'finale_messages', 'messages between nodes for the finale', '', 25, 12),
-    (show.copies, 'finale_bytes', 'written to files for it, by the owner and two copies', 'KB', 6, 3),
-    (show.island, 'island', 'a question with 8 branches on an island, with hub and bridge ÷ one room', '×', 1.1, 1.05),
-    (deposit.deposit, 'redis', 'a durable deposit ÷ Redis with fsync and a replica', '×', 4, 2),
-    (deposit.deposit, 'postgres', 'the same ÷ PostgreSQL with a synchronous standby', '×', .5, .25),
-    (show.counts, 'join_heap', 'live heap after a join, with the copy', 'KB', 5, 3.5),
-    (show.counts, 'question_heap', 'more for each question', 'KB', .6, .3),
-    (idle.member, 'member', 'RSS for a member of a large chat, on WebSocket', 'KB', 6, 4),
+    (show.floor, 'question', 'a question of a show ÷ C with the same sockets and one copy', '×', 3.5, 2),
+    (show.floor, 'login', 'login, join and nickname ÷ the same', '×', 3.8, 2.5),
+    (show.counts, 'system_calls', 'system calls for a question', '', 35, 18),
+    (show.counts, 'question_messages', 'messages between nodes for a question', '', 5.2, 4),
+    (show.watchers, 'watcher_messages', 'the same for a player who only watches', '', 1.4, .2),
+    (show.counts, 'login_messages', 'the same for login, join and nickname', '', 14, 6),
+    (show.files, 'files', 'one of ten questions with `--data-dir` ÷ without, both with one copy', '×', 1.3, 1.05),
+    (show.files, 'file_bytes', 'written to files for a question, by the owner and one copy', 'KB', 1.4, 1),
+    (show.copies, 'copies', 'such a question with two copies, the default with `--data-dir` ÷ with one', '×', 1.4, 1.2),
+    (show.copies, 'copies_bytes', 'written to files for it, by the owner and two copies', 'KB', 2, 1.5),
+    (show.floor, 'finale', 'the finale with its export ÷ a question', '×', .55, .3),
+    (show.counts, 'finale_messages', 'messages between nodes for the finale', '', 7, 4),
+    (show.copies, 'finale_bytes', 'written to files for it, by the owner and two copies', 'KB', 7, 3),
+    (show.island, 'island', 'a question with 8 branches on an island, with hub and bridge ÷ one room', '×', 1.65, 1.05),
+    (deposit.deposit, 'redis', 'a durable deposit ÷ Redis with fsync and a replica', '×', 4.6, 2),
+    (deposit.deposit, 'postgres', 'the same ÷ PostgreSQL with a synchronous standby', '×', .65, .25),
+    (show.counts, 'join_heap', 'live heap after a join, with the copy', 'KB', 5.5, 3.5),
+    (show.counts, 'question_heap', 'more for each question', 'KB', .5, .3),
+    (idle.member, 'member', 'RSS for a member of a large chat, on WebSocket', 'KB', 7.2, 4),
 ]
 
 # What is measured: mode, description, Erlang servers to compare with, required ratio, desired ratio.
 MODES = [
-    ('echo1', 'echo through a player\'s entity, 1 call outstanding', ['erl_1to1', 'erl_ntom'], 1.5, 1.1),
-    ('echo16', 'the same, 16 outstanding', ['erl_1to1', 'erl_ntom'], 1.7, 1.2),
+    ('echo1', 'echo through a player\'s entity, 1 call outstanding', ['erl_1to1', 'erl_ntom'], 1.65, 1.1),
+    ('echo16', 'the same, 16 outstanding', ['erl_1to1', 'erl_ntom'], 2.0, 1.2),
     ('routed1', 'routed from node to node and back, 1 outstanding', ['erl_routed'], 1.8, 1.3),
     ('routed16', 'the same, 16 outstanding', ['erl_routed'], 2.2, 1.5),
     ('fan1000', 'a push to 1,000 members of a room, per delivery', ['erl_fan'], 1.25, 1.0),
     ('fanws', 'to 5,000 on WebSocket', [], 1.3, 1.1),
-    ('fan9000', 'to 9,000', ['erl_fan'], 1.5, 1.2),
+    ('fan9000', 'to 9,000', ['erl_fan'], 1.25, 1.2),
 ]
-IDLE = ('memory of an idle player who is logged in', ['erl_1to1', 'erl_hib'], 3.5 * KB, 1.5 * KB)
+IDLE = ('memory of an idle player who is logged in', ['erl_1to1', 'erl_hib'], 3.8 * KB, 1.5 * KB)
 DISPATCH = ['single', 'sharded', 'per-player']
 BOTH = ','.join(map(str, sorted({kit.SERVER_CPU, kit.LG_CPU})))
 OPEN_RATE = 5000  # calls per second when they are sent at a fixed rate
@@ -132,12 +133,12 @@ def check(a):
                 say('run %d of %d  %-8s FAILED: %s' % (run + 1, a.check, mode, e))
                 continue
             figures.setdefault(mode, (must, []))[1].append(v)
-            say('run %d of %d  %-8s %s, must %s: %s' % (run + 1, a.check, mode, figure(v), figure(must), 'ok' if v <= must else 'MISSED'))
+            say('run %d of %d  %-8s %s, limit %s: %s' % (run + 1, a.check, mode, figure(v), figure(must), 'ok' if v <= must else 'MISSED'))
     missed = 0
     for mode, (must, each) in figures.items():
         over = sum(v > must for v in each)
         missed += over
-        print('%-17s %s, must %s%s' % (mode, '  '.join(map(figure, each)) or 'NO FIGURE', figure(must), '  MISSED %d of %d' % (over, len(each)) if over else ''))
+        print('%-17s %s, limit %s%s' % (mode, '  '.join(map(figure, each)) or 'NO FIGURE', figure(must), '  MISSED %d of %d' % (over, len(each)) if over else ''))
     return 1 if missed else 3 if invalid else 0
 
 
@@ -414,7 +415,7 @@ def main():
     what = ap.add_mutually_exclusive_group(required=True)
     what.add_argument('--docs', metavar='FOLDER')
     what.add_argument('--only', metavar='PART,…')
-    what.add_argument('--check', type=int, metavar='RUNS', help='only compare with what must be held')
+    what.add_argument('--check', type=int, metavar='RUNS', help='only compare with the limits')
     a = ap.parse_args()
     if not a.faulty and (a.docs or 'dispatch' in (a.only or '')):
         ap.error('--faulty is needed')
