@@ -27,7 +27,7 @@ var grayFaults = map[string]grayFault{
 	"stalled": {syncTime: 1500 * time.Millisecond},
 	"lossy":   {isLossy: true},
 	"starved": {isStarved: true},
-	"swamped": {isStarved: true, syncTime: 1500 * time.Millisecond},
+	"swamped": {isStarved: true, syncTime: 4 * time.Second},
 	"distant": {distance: 30 * time.Millisecond},
 	"healthy": {},
 }
