@@ -321,15 +321,17 @@ func (g *Gateway) Write(e *envelope.Envelope) {
 			sock.conn.Interleave()
 		}
 
+		// The promise of heartbeats goes first. If the node froze between the two writes, a player who has joined would wait without one.
+		if e.Flags.Has(envelope.FlagInPlay|envelope.FlagNotInPlay) && sock.hello == nil {
+			sock.setInPlay(e.Flags.Has(envelope.FlagInPlay))
+		}
+
 		if sock.isInterleaved && sock.conn.IsBlocked() {
 			frames = sock.sendRepliesTaggedWithTopic(frames)
 		} else if frames = sock.calls.closeAnsweredCalls(frames); len(frames) > 0 {
 			sock.conn.Send(frames)
 		}
 
-		if e.Flags.Has(envelope.FlagInPlay|envelope.FlagNotInPlay) && sock.hello == nil {
-			sock.setInPlay(e.Flags.Has(envelope.FlagInPlay))
-		}
 		if e.Flags.Has(envelope.FlagRefused) {
 			sock.queueRefusalsForOwner(frames)
 		}

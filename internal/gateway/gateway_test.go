@@ -36,6 +36,10 @@ func (r *rig) Silence() time.Duration { return r.paused }
 func (*rig) Welcome([]byte)           {}
 func (r *rig) Send(b []byte)          { r.note("client", b) }
 
+func (r *rig) SetInPlay(isInPlay bool) {
+	r.log = append(r.log, fmt.Sprint("client:in_play=", isInPlay))
+}
+
 func (r *rig) note(to string, frames []byte) {
 	for f, rest := envelope.CutFrame(frames); f != nil; f, rest = envelope.CutFrame(rest) {
 		if reply, ok := protocol.ParseReply(f[4:]); ok {
@@ -127,6 +131,19 @@ func TestOpenCalls_FollowRouteChanges(t *testing.T) {
 	if !g.AcceptStateOnce(1, "chat:a") || g.AcceptStateOnce(1, "chat:a") || !g.AcceptStateOnce(1, "chat:b") {
 		t.Error("AcceptStateOnce did not return true exactly once per topic")
 	}
+}
+
+func TestWrite_PromisesHeartbeatsBeforeReply(t *testing.T) {
+	r := &rig{t: t, link: 1}
+	g := New(shard.NewRouter(shard.NodeID{Name: "gateway", Boot: 9}, r, rigMesh{r}), clock.New(), func(shard.NodeID) uint64 { return r.link })
+	r.g = g
+	r.owner(ownerA)
+	g.Hello(r, protocol.Hello{})
+	g.Write(&envelope.Envelope{Conn: 1, Flags: envelope.FlagWelcome})
+	g.Frames(r, calls(1))
+
+	g.Write(&envelope.Envelope{Conn: 1, Flags: envelope.FlagInPlay, Payload: replies(1)})
+	r.want("a join puts the player in play", "a:hello a:1 client:in_play=true client:1=ok")
 }
 
 // The status unavailable is not final. Call 1 keeps its place before call 2, and the client's retry is coalesced with it.
