@@ -142,7 +142,7 @@ func look(ctx context.Context, t *testing.T, name string) {
 	}
 }
 
-// checkLists searches, pages and follows links in the lists of 40 players and their room.
+// checkLists searches, pages and follows links in the lists of 40 players and their room. It leaves a player's details on the page.
 func checkLists(ctx context.Context, t *testing.T) {
 	t.Helper()
 	// expect repeats an action until the list has these names. A busy node may leave a list incomplete.
@@ -163,12 +163,13 @@ func checkLists(ctx context.Context, t *testing.T) {
 	expect("players", `part(".previous").disabled ? search("er-2") : part(".previous").click()`, firstPage)
 	expect("rooms", `search("chat:")`, "chat:lobby")
 
-	for kind, want := range map[string]string{"rooms": "chat", "players": "balance"} { // the room has stored nothing, and the page says so
+	// The room has stored nothing, and the page says so. The player comes last, so that the page has its buttons afterwards.
+	for _, link := range []struct{ kind, want string }{{"rooms", "chat"}, {"players", "balance"}} {
 		await(ctx, t, 5*time.Second, "an empty result", "($('found').replaceChildren(), true)")
 		await(ctx, t, 10*time.Second, "the state behind the link", fmt.Sprintf(`(() => {
 			if (document.querySelector("#found pre")?.textContent.includes(%q)) return !(window.actedAt = 0);
 			if (Date.now() - window.actedAt > 10000) { window.actedAt = Date.now(); document.querySelector("#live-%s a").click(); }
-		})()`, want, kind))
+		})()`, link.want, link.kind))
 	}
 }
 
