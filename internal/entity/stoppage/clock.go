@@ -41,13 +41,12 @@ const (
 
 // Clock is the play clock of one room. The zero value runs, and has no countdown.
 type Clock struct {
-	countdowns     []*Countdown
-	bookedUntil    time.Time // when the last probe completed. All earlier time is booked, as played or as stoppage
-	stoppedSince   time.Time // the beginning of the outage; zero if there is none
-	graceEndsAt    time.Time // only a probe that leaves later can end the outage
-	returnDeadline time.Time // zero if no player is awaited
-	isFailingOver  bool      // players are awaited, and no probe has completed since. So they cannot be back yet
-	isBlocked      bool      // see SetBlocked
+	countdowns   []*Countdown
+	bookedUntil  time.Time // when the last probe completed. All earlier time is booked, as played or as stoppage
+	stoppedSince time.Time // the beginning of the outage; zero if there is none
+	graceEndsAt  time.Time // only a probe that leaves later can end the outage
+	returnWait   returnWait
+	isBlocked    bool // see SetBlocked
 
 	phase     probePhase
 	dueAt     time.Time     // when the next probe has to be sent, or the open one had to
@@ -234,25 +233,24 @@ func (c *Clock) RecordOutage(now time.Time) {
 
 	c.extendGrace(now.Add(RetryGrace))
 	if c.IsAwaitingPlayers() { // they could not return meanwhile
-		c.returnDeadline = now.Add(ReturnTimeout)
+		c.returnWait = newReturnWait(now)
 	}
 }
 
-// AwaitPlayers stops the clock until PlayersAreBack, or until ReturnTimeout after the next probe has completed. Before that the nodes are
-// still taking over, which takes seconds when they are busy.
+// AwaitPlayers stops the clock until PlayersAreBack, or until the players have had ReturnTimeout to reconnect. The time of the next
+// probe, and that of the slowest later one, come on top.
 func (c *Clock) AwaitPlayers(now time.Time) {
-	c.isFailingOver = true
-	c.returnDeadline = now.Add(ReturnTimeout)
+	c.returnWait = newReturnWait(now)
 	c.RecordOutage(now)
 }
 
 // IsAwaitingPlayers reports whether AwaitPlayers is in force.
-func (c *Clock) IsAwaitingPlayers() bool { return !c.returnDeadline.IsZero() }
+func (c *Clock) IsAwaitingPlayers() bool { return c.returnWait.isActive() }
 
 // PlayersAreBack ends AwaitPlayers.
 func (c *Clock) PlayersAreBack(now time.Time) {
 	if c.IsAwaitingPlayers() {
-		c.returnDeadline = time.Time{}
+		c.returnWait = returnWait{}
 		c.extendGrace(now.Add(returnGrace))
 	}
 }
@@ -359,13 +357,7 @@ type Findings struct {
 // Confirm records that all nodes have replied to the open probe, and schedules the next one, at most interval later. It returns the
 // countdowns that have expired, in the order of their cut-offs: every call from before has its outcome. They stay until Remove.
 func (c *Clock) Confirm(now time.Time, found *Findings, interval time.Duration) (due []*Countdown) {
-	if c.isFailingOver && c.IsAwaitingPlayers() {
-		c.returnDeadline = now.Add(ReturnTimeout)
-	}
-	c.isFailingOver = false
-	if c.sentAt.After(c.returnDeadline) {
-		c.returnDeadline = time.Time{}
-	}
+	c.returnWait.confirm(now, c.sentAt, c.Delay(now))
 	if !c.IsWaiting() && c.sentAt.After(c.graceEndsAt) {
 		c.stoppedSince = time.Time{}
 	}

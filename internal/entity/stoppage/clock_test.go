@@ -90,7 +90,7 @@ func TestClock_WaitsForPlayers(t *testing.T) {
 		r.expectExpiry(0, time.Second+ReturnTimeout, time.Second+ReturnTimeout+FineInterval)
 	})
 
-	t.Run("from the end of a slow failover, and lag adds no more", func(t *testing.T) {
+	t.Run("from the end of a slow failover, and steady lag counts once", func(t *testing.T) {
 		const lag = 2 * time.Second
 		r := newRig(t, time.Second)
 		r.AwaitPlayers(r.now)
@@ -100,10 +100,21 @@ func TestClock_WaitsForPlayers(t *testing.T) {
 		}
 
 		// The wait ends with the first probe that leaves after the timeout.
-		earliest := lag + ReturnTimeout + lag
+		earliest := lag + ReturnTimeout + lag + lag
 		if waited := r.now.Sub(r.began); waited < earliest || waited > earliest+lag {
 			t.Errorf("the clock waited for %v, want %v to %v", waited, earliest, earliest+lag)
 		}
+	})
+
+	// The resumes of a crowd make the nodes slow after the failover, and wait in the same queues as a probe.
+	t.Run("and one slow probe does not use their time up", func(t *testing.T) {
+		const lag = 2 * ReturnTimeout
+		r := newRig(t, time.Second)
+		r.AwaitPlayers(r.now)
+		r.probe(0)
+		r.probe(lag)
+		want := time.Second + lag + ReturnTimeout
+		r.expectExpiry(0, want, want+FineInterval)
 	})
 
 	t.Run("and a stall does not use their time up", func(t *testing.T) {

@@ -35,7 +35,7 @@ func (c *Clock) Record() (r Record) {
 		r.StoppedSince = c.stoppedSince.UnixNano()
 	}
 	if c.IsAwaitingPlayers() {
-		r.ReturnTimeLeft = c.returnDeadline.Sub(c.bookedUntil)
+		r.ReturnTimeLeft = c.returnWait.deadline.Sub(c.bookedUntil)
 	}
 	if len(c.countdowns) > 0 || r.StoppedSince != 0 {
 		r.BookedUntil = c.bookedUntil.UnixNano()
@@ -66,7 +66,7 @@ func (c *Clock) Restore(now time.Time, r *Record) error {
 	c.bookedUntil = earlier(time.Unix(0, r.BookedUntil), now) // after a restart of all nodes, the cluster's clock may be behind
 	c.dueAt = c.bookedUntil
 	if r.ReturnTimeLeft > 0 {
-		c.returnDeadline = c.bookedUntil.Add(r.ReturnTimeLeft)
+		c.returnWait.deadline = c.bookedUntil.Add(r.ReturnTimeLeft)
 	}
 	c.RecordOutage(now)
 	if r.StoppedSince != 0 {
