@@ -271,6 +271,23 @@ func TestRequiredAndOmittedFields(t *testing.T) {
 	}
 }
 
+// The backend API finds a misspelled key by reading in the mode Explicit. An omitted optional field must not hide it.
+func TestOptionalFields_NeverRequired(t *testing.T) {
+	type grant struct {
+		Amount int
+		Note   *string
+		Reason string `msgpack:",optional"`
+	}
+	c := codecFor[grant](t, Message)
+	b, _ := protocol.AppendFromJSON(nil, []byte(`{"amount":1,"raeson":"refund"}`))
+
+	for _, mode := range []Mode{Lenient, Public, Strict, Explicit} {
+		if unknown, err := Read(c, b, new(grant), mode); unknown != 1 || err != nil {
+			t.Errorf("Read in mode %d = %d unknown keys, %v; want 1, nil", mode, unknown, err)
+		}
+	}
+}
+
 func read[T any](c *Codec, b []byte, v *T) error {
 	_, err := Read(c, b, v, Lenient)
 	return err

@@ -45,7 +45,7 @@ func Fields(t reflect.Type) (list []Field) {
 }
 
 // neverRequired is the field.requiredFrom of an optional field.
-const neverRequired = Strict + 1
+const neverRequired = ^Mode(0)
 
 func (f *field) isOmittedAsEmpty(p unsafe.Pointer) bool {
 	return f.isEmpty != nil && f.isEmpty(unsafe.Add(p, f.offset))
