@@ -76,13 +76,13 @@ func TestLog_StuckReaderDoesNotBlock(t *testing.T) {
 func TestLog_CountsClosedReader(t *testing.T) {
 	r := &reader{gone: errors.New("broken pipe")}
 	w := NewWriter(r)
-	fmt.Fprintln(w, "lost")
+	fmt.Fprint(w, "lost\nin one batch\n")
 	w.Close(10 * time.Second)
-	if w.Dropped() != 1 {
-		t.Errorf("Dropped = %d, want 1", w.Dropped())
+	if w.Dropped() != 2 {
+		t.Errorf("Dropped = %d, want 2", w.Dropped())
 	}
-	if _, err := fmt.Fprintln(w, "too late"); err != nil || w.Dropped() != 2 {
-		t.Errorf("Write after Close = %v, Dropped = %d, want nil and 2", err, w.Dropped())
+	if _, err := fmt.Fprintln(w, "too late"); err != nil || w.Dropped() != 3 {
+		t.Errorf("Write after Close = %v, Dropped = %d, want nil and 3", err, w.Dropped())
 	}
 }
 

@@ -8,6 +8,7 @@
 package logging
 
 import (
+	"bytes"
 	"fmt"
 	"io"
 	"os"
@@ -102,7 +103,7 @@ func (w *Writer) run() {
 		// An error means that this text is lost (the reader is gone, the disk is full). The next lines may succeed.
 		if _, err := w.dest.Write(batch); err != nil {
 			w.mu.Lock()
-			w.dropped++
+			w.dropped += uint64(bytes.Count(batch, []byte("\n")))
 			w.mu.Unlock()
 		}
 	}
