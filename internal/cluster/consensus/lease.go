@@ -218,7 +218,7 @@ func (m *Machine) Status() Status {
 		s.Problems = append(s.Problems, m.versionConflict)
 	}
 	if m.isLogSaveStuck() {
-		s.Problems = append(s.Problems, "the table cannot be written to the data directory")
+		s.Problems = append(s.Problems, "the partition table is not saved yet after a second: the data directory is slow or failing")
 	}
 	return s
 }
