@@ -54,14 +54,15 @@ func TestLogin_RequiresValidToken(t *testing.T) {
 		"nothing":         {helloWith("", ""), protocol.CodeBadToken},
 		"a foreign key":   {helloWith(foreign.token("ann"), ""), protocol.CodeBadToken},
 		"another cluster": {helloWith(v.token("ann", "--cluster", "other"), ""), protocol.CodeBadToken},
-		"without its end": {helloWith(v.token("ann")[:100], ""), protocol.CodeBadToken},
+		"expired":         {helloWith(v.expiredToken("ann"), ""), protocol.CodeExpiredToken},
+		"truncated":       {helloWith(v.token("ann")[:100], ""), protocol.CodeBadToken},
 	} {
 		for _, p := range []*peer{dial(t, n.Players), v.dialTLS(n.Players)} {
 			if _, err := p.Write(tc.hello); err != nil {
 				t.Fatal(err)
 			}
 			if g, ok, err := p.last(); err != nil || !ok || g.Code != tc.want || g.RetryMS != -1 {
-				t.Errorf("%s: GOAWAY = %+v, %v, want bad_token without a retry", name, g, err)
+				t.Errorf("%s: GOAWAY = %+v, %v, want %s without a retry", name, g, err, tc.want)
 			}
 		}
 	}

@@ -13,6 +13,7 @@ import (
 	"testing"
 	"time"
 
+	"gamed/internal/auth"
 	"gamed/internal/testkit"
 	"gamed/protocol"
 )
@@ -85,6 +86,22 @@ func (v *vault) players() []string {
 func (v *vault) token(player string, more ...string) string {
 	v.t.Helper()
 	return strings.TrimSpace(v.gamed(append([]string{"token", "--auth-key-file", v.file("sign.json"), player}, more...)...))
+}
+
+// expiredToken returns a correctly signed token that has expired, even with the allowed clock skew.
+func (v *vault) expiredToken(player string) string {
+	v.t.Helper()
+	keys, err := auth.ReadKeys(v.file("sign.json"))
+	if err != nil {
+		v.t.Fatal(err)
+	}
+
+	expiry := time.Now().Add(-2 * auth.Skew)
+	token, err := auth.Mint(keys[0], "gamed", auth.Claims{Player: player}, expiry.Add(-time.Hour), expiry)
+	if err != nil {
+		v.t.Fatal(err)
+	}
+	return token
 }
 
 // dialTLS is dial with TLS. It checks the certificate.
