@@ -287,9 +287,9 @@ func (s *liveShow) checkOutcome() {
 		}
 	}
 
-	for q, asked := range s.questions {
-		if asked.counts != nil && [2]int(asked.counts) != accepted[q] {
-			s.w.fail("question %d: counts = %v, want the accepted answers %v", q, asked.counts, accepted[q])
+	for q := 1; q <= showQuestions; q++ {
+		if counts := s.questions[q].counts; len(counts) < 2 || [2]int(counts) != accepted[q] {
+			s.w.fail("question %d: counts = %v, want the accepted answers %v", q, counts, accepted[q])
 		}
 	}
 }
