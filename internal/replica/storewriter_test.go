@@ -218,6 +218,9 @@ func TestStoreWriter_FailsOnlyWithoutProgress(t *testing.T) {
 			if wasOverdue != c.wantOverdue || hasFailed != c.wantFailed {
 				t.Errorf("%s: overdue = %v, failed = %v, want %v and %v", name, wasOverdue, hasFailed, c.wantOverdue, c.wantFailed)
 			}
+			if got := sw.Condition(); c.wantFailed && got != store.TimingOut {
+				t.Errorf("%s: Condition = %v, want TimingOut, so that an overload is not mistaken for a broken store", name, got)
+			}
 			if isStored := hasDeposit(t, db); isStored == c.wantFailed {
 				t.Errorf("%s: stored = %v, want %v", name, isStored, !isStored)
 			}
