@@ -199,6 +199,9 @@ func (c *Core) registerMetrics(reg prometheus.Registerer) {
 	c.partitionsGained = group.Counter("partitions_taken_total", "Partitions of which this node became the owner.")
 	c.partitionsLost = group.Counter("partitions_given_total", "Partitions of which this node stopped being the owner.")
 	c.evictedEarly = metric.Of(reg, "node").Counter("memory_evictions_total", "Idle players and rooms evicted early to free memory.")
+	metric.Of(reg, "replica").CounterFunc("stream_restarts_total",
+		"Replication streams that were restarted, for example after a lost message. Each restart compares a partition with its copy.",
+		func() uint64 { return c.Partitions.StreamRestarts() })
 }
 
 // fillWindow is how many bytes may be queued for a node before the next snapshots are sent to it. Players' messages queue up behind these

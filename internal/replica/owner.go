@@ -254,6 +254,10 @@ func (p *partition) giveUpOwnership() {
 
 // restartReplicationStream asks a follower to compare its entities with the owner's.
 func (p *partition) restartReplicationStream(f *follower) {
+	if f.id != (streamID{}) {
+		p.parent.streamRestarts.Add(1)
+	}
+
 	p.streamCount++
 	f.stream = stream{id: streamID{p.owner.term, p.streamCount}, phase: streamChecking, waitingSince: p.parent.opt.Now(), listedUntil: lastKey}
 	if p.parent.opt.Store == store.InFiles && f.status < reported {

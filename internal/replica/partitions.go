@@ -34,7 +34,8 @@ type Partitions struct {
 	fetchedSize     atomic.Int64 // the typical size of the states that came from workers or the store recently
 	unpaidBytes     atomic.Int64 // by how much those states were larger than expected; SendSnapshots takes that off its budget
 
-	storeQueues storeQueues
+	storeQueues    storeQueues
+	streamRestarts atomic.Uint64
 
 	mu            sync.Mutex         // guards what follows; locked after a partition's lock, never before it
 	needSnapshots shard.PartitionSet // partitions with followers that need snapshots
@@ -334,6 +335,9 @@ func (ps *Partitions) Tick(now time.Time) (entities int) {
 	}
 	return entities / max(used, 1)
 }
+
+// StreamRestarts returns how often this node has replaced a replication stream. The first stream to a follower does not count.
+func (ps *Partitions) StreamRestarts() uint64 { return ps.streamRestarts.Load() }
 
 // LinkOpened reports a new connection to a node. Any unacknowledged message may have been lost with the old one.
 func (ps *Partitions) LinkOpened(name string) {

@@ -264,17 +264,29 @@ func TestStream_SurvivesBusyFollower(t *testing.T) {
 			owner.ps.LinkOpened(copy.id.Name)
 		}
 
-		p := &owner.ps.partitions[simPart]
-		before := p.streamCount
+		before := owner.ps.StreamRestarts()
 		for range 2 {
 			w.stall(owner, 10*time.Second)
 			w.pass(owner, copy)
 			w.stall(owner, 10*time.Second)
 			w.pass(copy, owner)
 		}
-		if restarts := p.streamCount - before; restarts > 0 || len(w.open) > 0 {
+		if restarts := owner.ps.StreamRestarts() - before; restarts > 0 || len(w.open) > 0 {
 			t.Errorf("checking %v: %d restarts and %d open commands, want none", isChecking, restarts, len(w.open))
 		}
+	}
+}
+
+func TestStream_CountsRestarts(t *testing.T) {
+	w, owner, copy := copied()
+	if got := owner.ps.StreamRestarts(); got != 0 {
+		t.Errorf("StreamRestarts with the first stream = %d, want 0", got)
+	}
+
+	w.send(owner, 1)
+	owner.ps.LinkOpened(copy.id.Name)
+	if got := owner.ps.StreamRestarts(); got != 1 {
+		t.Errorf("StreamRestarts after an update was lost with its link = %d, want 1", got)
 	}
 }
 
