@@ -74,7 +74,7 @@ func (c *Client) dialAndLoginUnlessLinked(addr string) (*link, error) {
 	if code, _ := CodeOf(err); code == protocol.CodeBadToken && (isLinking || wasLinked) {
 		return nil, errLinked
 	}
-	if err == nil && wasLinked { // it has the role guest
+	if err == nil && wasLinked { // this login still has the role guest
 		l.conn.Close()
 	}
 	return l, err

@@ -21,8 +21,9 @@ import (
 // maxLearned is how many addresses the client takes from one WELCOME or GOAWAY.
 const maxLearned = 64
 
-// addressBook decides where to connect. Each pass tries the seeds (the addresses given to Dial), and then one that the server advertised.
-// Behind a proxy only the seeds work, and each attempt at another one costs seconds. Only the client's run goroutine uses the book.
+// addressBook decides where to connect. Each pass tries the seeds (the addresses given to Dial), and then only one of the addresses that
+// the server advertised: behind a proxy only the seeds work, and each attempt at another address costs seconds. Only the client's run
+// goroutine uses the book.
 type addressBook struct {
 	seeds   []string
 	learned []string
@@ -30,16 +31,16 @@ type addressBook struct {
 	last    string   // the address of the last connection; "" before the first one
 }
 
-// learnAddrs stores the addresses that the node at sourceAddr has advertised. The player's owner comes first: a call through it saves two
-// hops.
+// learnAddrs stores the addresses that the node at sourceAddr has advertised. The node that runs the player (ownerAddr) comes first: a
+// connection to that node saves two hops per call.
 func (b *addressBook) learnAddrs(addrs []string, ownerAddr, sourceAddr string) {
 	named := usableAddrs(addrs[:min(len(addrs), maxLearned)], sourceAddr)
-	if half := (len(named) + 1) / 2; half > 0 { // in a rolling restart, the first half has already restarted
+	if half := (len(named) + 1) / 2; half > 0 { // prefer the first half: in a rolling restart, those nodes have already restarted
 		b.learned = slices.Concat(usableAddrs(strings.Fields(ownerAddr), sourceAddr), shuffled(named[:half]), shuffled(named[half:]))
 	}
 }
 
-// usableAddrs returns the addresses for a client that connected to from. If it used TLS there, they use TLS too.
+// usableAddrs returns the advertised addresses that a client may use after it connected to from. If from uses TLS, so do all results.
 func usableAddrs(addrs []string, from string) (named []string) {
 	for _, addr := range addrs {
 		if strings.HasPrefix(from, "tls://") && !strings.Contains(addr, "://") {
@@ -77,8 +78,8 @@ func (b *addressBook) seedsInDialOrder(skipLast bool) []string {
 	return ordered
 }
 
-// dialCandidates yields the addresses of one pass. The learned one is chosen at the end, because a node that rejects the login may
-// advertise others.
+// dialCandidates yields the addresses of one pass: the seeds, and then one address that the server advertised. That address is chosen last,
+// because a node that rejects the login may advertise new ones.
 func (b *addressBook) dialCandidates(skipLast bool) func(yield func(addr string) bool) {
 	return func(yield func(string) bool) {
 		for _, addr := range b.seedsInDialOrder(skipLast) {

@@ -16,7 +16,7 @@ import (
 const (
 	maxOpenBytes   = 192 << 10 // total of all pending calls; the server rejects calls beyond 256 KiB
 	maxQueuedCalls = 1024      // with this many calls in the queue, casts fail with ErrOverflow
-	maxQueuedCasts = 64        // beyond that the oldest one is dropped, so that a call waits for about a second at most
+	maxQueuedCasts = 64        // beyond that the oldest cast is dropped, so that casts delay a call by about a second at most
 )
 
 // callOrigin says who made a call.
@@ -42,7 +42,7 @@ type Pending struct {
 	ref               uint64 // 0: never sent
 	offsetAtSend      uint64 // the topic's last seen offset when the call was sent
 	isSent            bool   // sent on the current connection, and awaiting its reply
-	isDone            bool   // the caller has a result. If the call is still in the queue, the server has it open
+	isDone            bool   // the caller has a result. If the call is still queued, the server's reply is outstanding
 	isInBatch         bool   // a cast that a newer one does not replace, see beginCastBatch
 	refusal           *Error // the last retryable error
 	retryAt           time.Time
@@ -108,8 +108,8 @@ func (c *Client) Join(ctx context.Context, topic string) (Payload, error) {
 	return answer, err
 }
 
-// Branch asks for the topic that this player joins in a room with branches, such as "trivia:friday..8". Other topics are returned
-// unchanged.
+// Branch asks the server which branch room this player must join. A large room such as "trivia:friday..8" spreads its players over several
+// branch rooms, each with its own topic. The topic of any other room is returned unchanged.
 func (c *Client) Branch(ctx context.Context, topic string) (string, error) {
 	if room, _, _, ok := protocol.SplitBranch(topic); !ok || room != topic {
 		return topic, nil
@@ -167,8 +167,9 @@ func (c *Client) dropStaleCast(topic, event string) {
 	}
 }
 
-// beginCastBatch is called before a cast is sent. Those that wait with it are not replaced any more. Otherwise an app that casts "move"
-// and "aim" in each frame would always have "move" in front, and never send "aim". The caller holds the mutex.
+// beginCastBatch is called before a cast is sent. From then on, the casts that are queued with it are not replaced by newer ones. A
+// replacement goes to the end of the queue, so an app that casts "move" and "aim" in each frame would otherwise always have "move" in
+// front, and never send "aim". The caller holds the mutex.
 func (c *Client) beginCastBatch() {
 	if slices.ContainsFunc(c.calls, func(call *Pending) bool { return call.isInBatch }) {
 		return
@@ -191,8 +192,8 @@ func (c *Client) enqueueCall(ctx context.Context, call *Pending, index int) {
 	c.callbacks.adjustOpenCalls(1)
 }
 
-// abandonCall ends the caller's wait. A call that the server has open stays in the queue until the late reply arrives, because it still
-// counts towards the server's limit.
+// abandonCall ends the caller's wait. A call that has been sent stays in the queue until the late reply arrives, because it still counts
+// towards the server's limit.
 func (c *Client) abandonCall(call *Pending, cause error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -259,8 +260,8 @@ func (c *Client) sendQueuedCalls() {
 	}
 }
 
-// blocksAllCalls reports whether all later calls wait after this rejection. Any other one holds back only the calls of its topic: the bank
-// may be down while the chat still works.
+// blocksAllCalls reports whether all later calls wait after this rejection. Other rejections hold back only the calls of the same topic:
+// one game, such as the bank, may be down while the chat still works.
 func blocksAllCalls(code protocol.Code) bool {
 	return code == protocol.CodeRateLimited || code == protocol.CodeBusy || code == protocol.CodeMoved
 }
@@ -344,7 +345,8 @@ func (c *Client) handleReply(l *link, ref uint64, status protocol.Code, payload 
 }
 
 // retryOrFailCall fails a call or schedules its retry. The server asks for a retry by sending a delay, which also works for codes that this
-// client does not know yet. After internal the same call would very likely fail again. The caller holds the mutex.
+// client does not know yet. The code "internal" is not retried, because the same call would very likely fail again. The caller holds the
+// mutex.
 func (c *Client) retryOrFailCall(call *Pending, refusal *Error) {
 	now := time.Now()
 	if refusal.Code == protocol.CodeRateLimited {

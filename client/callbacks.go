@@ -49,7 +49,8 @@ func bindCallback[T any](callback func(T), v T) queuedCallback {
 	}}
 }
 
-// enqueuePushOrWait queues a push or a sync. When the queue is full, it waits until there is room, ctx ends or the client is closed.
+// enqueuePushOrWait queues an OnPush or OnSync callback. When the queue is full, it waits until there is room, ctx ends or the client is
+// closed.
 func (q *callbackQueue) enqueuePushOrWait(ctx context.Context, callback queuedCallback) {
 	callback.isPush = true
 	for !q.tryEnqueuePush(callback) {

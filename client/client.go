@@ -32,7 +32,7 @@ type Client struct {
 
 	// Only the run goroutine uses these.
 	book              addressBook
-	expiredTokenError *GoawayError // set from an expired_token until Options.Tokens returns another token
+	expiredTokenError *GoawayError // the GOAWAY expired_token, until Options.Tokens returns another token
 	wasInPlay         bool         // the last connection had PULSE heartbeats
 	silentAttempts    int          // consecutive connection attempts that hit firstFrameDeadline
 

@@ -17,8 +17,9 @@ type serverClock struct {
 	needsRemeasure bool // the last PONG was slow
 }
 
-// slowPong is the round trip above which a PONG may have waited for a slow callback, not for the network. It is measured a second time.
-// Such a sample adjusts a known offset only as far as its send and receive times require.
+// slowPong is the round-trip time above which a PONG may have been delayed by a slow callback, not by the network. The client then pings a
+// second time. A slow PONG only proves that the server read its clock between the PING and the PONG, so an existing estimate of the clock
+// offset is changed just enough to be consistent with that.
 const slowPong = 300 * time.Millisecond
 
 // sendPing queues a PING that carries the current time. The caller holds the mutex.
@@ -31,8 +32,8 @@ func (c *Client) sendPing(l *link) {
 	c.queueFrame(l, func(dst []byte) []byte { return protocol.AppendPing(dst, t) })
 }
 
-// updateFromPong processes the reply to a PING: the time at which it was sent, and the server's time in ms since 1970 (0: unknown). The
-// server read its clock between the two.
+// updateFromPong updates the latency and the clock offset from a PONG. pingPayload holds the time at which the PING was sent. serverMS is
+// the server's time in ms since 1970 (0: unknown), which it read between the sending of the PING and the arrival of the PONG.
 func (c *serverClock) updateFromPong(pingPayload []byte, serverMS int64) {
 	cursor := protocol.NewCursor(pingPayload)
 	n, ok := cursor.Uint()

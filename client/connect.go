@@ -53,7 +53,7 @@ func (c *Client) run() error {
 			return final
 		}
 
-		// One busy topic can end a slow connection every few seconds. A growing backoff would delay all other topics.
+		// On a slow network, one busy topic can cause slow_consumer every few seconds. A growing backoff would then delay all other topics.
 		if code, _ := CodeOf(err); code == protocol.CodeSlowConsumer || time.Since(l.connectedAt) > c.opts.BackoffMax {
 			pause.reset()
 		}
@@ -174,7 +174,7 @@ func (c *Client) login(l *link, token string) error {
 	}
 }
 
-// fetchToken returns the token for a login at addr; "" for a player with a name.
+// fetchToken returns the token for a login at addr; "" if the player logs in by name.
 func (c *Client) fetchToken(addr string) (string, error) {
 	ctx, stop := context.WithTimeout(c.ctx, c.opts.HelloTimeout)
 	defer stop()

@@ -57,7 +57,7 @@ type GoawayError struct {
 	Code   protocol.Code
 	Reason string        // human-readable explanation
 	Retry  time.Duration // when to reconnect; below 0: never
-	Addrs  []string      // player port addresses of the other nodes
+	Addrs  []string      // player port addresses of some other nodes
 }
 
 // Error returns a human-readable message. Use [CodeOf] to inspect the error in code.

@@ -35,7 +35,8 @@ func readClaims(token string) (claims tokenClaims) {
 	return claims
 }
 
-// renewIfOldGuestToken returns the token to log in with. It tries once per interval, so that a dead node does not slow down every login.
+// renewIfOldGuestToken returns the token to log in with. It tries to renew an old guest token at most once per renewal interval, so that a
+// dead node does not slow down every login.
 func (c *Client) renewIfOldGuestToken(ctx context.Context, addr, token string) string {
 	claims := readClaims(token)
 	interval := claims.renewalInterval()
@@ -48,8 +49,8 @@ func (c *Client) renewIfOldGuestToken(ctx context.Context, addr, token string) s
 	ctx, stop := context.WithTimeout(ctx, renewTimeout)
 	defer stop()
 
-	fresh, _ := c.fetchGuestToken(ctx, addr, token) // the login tells whether the old one is still valid
-	if readClaims(fresh).Sub != claims.Sub {        // also when an older server has answered with another guest
+	fresh, _ := c.fetchGuestToken(ctx, addr, token) // after an error, the login tells whether the old token is still valid
+	if readClaims(fresh).Sub != claims.Sub {        // the renewal failed, or an older server has issued a token for another guest
 		return token
 	}
 	return fresh

@@ -21,7 +21,7 @@ const (
 	minReadBufferBytes = 2 << 10
 )
 
-// link is one connection. Only the client's run goroutine reads. The client's mutex guards the fields from out on.
+// link is one connection. Only the client's run goroutine reads. The client's mutex guards the field out and all fields after it.
 type link struct {
 	conn        net.Conn
 	addr        string
@@ -36,10 +36,10 @@ type link struct {
 
 	openCalls, maxOpenCalls int  // pending calls, and the server's limit on them
 	openBytes               int  // total payload size of the pending calls
-	isSlow                  bool // an open call has caused a PING, and no call was answered since
+	isSlow                  bool // a PING was sent because a reply was overdue, and no call was answered since
 
 	readDeadline  time.Time
-	pulseDeadline time.Time // the latest readDeadline that pulse allows; zero: any
+	pulseDeadline time.Time // upper bound for readDeadline, from the PULSE heartbeat interval; zero: none
 }
 
 // queueFrame adds a frame to the bytes to be written, and starts the writer if there is none. The caller holds the mutex.
@@ -201,7 +201,7 @@ func (c *Client) handleFrame(l *link, body []byte) error {
 			now, _ := protocol.PongTime(body)
 			c.mu.Lock()
 			c.clock.updateFromPong(t, now)
-			if c.clock.needsRemeasure && !l.isSlow { // a slow node explains a slow PONG
+			if c.clock.needsRemeasure && !l.isSlow { // if the node is known to be slow, a second PING would not measure better
 				c.sendPing(l)
 			}
 			c.mu.Unlock()
@@ -231,7 +231,7 @@ func (c *Client) handlePush(f *protocol.Push) {
 	if c.findEndedRoom(topic) != nil {
 		delete(c.seen, topic)
 	}
-	isDuplicate := !fresh && string(f.Event) != "state" // a state may have the offset of the last push
+	isDuplicate := !fresh && string(f.Event) != "state" // a push "state" may repeat the offset of the last push
 	if isDuplicate {
 		c.stats.Duplicates++
 	} else if missing > 0 {

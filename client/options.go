@@ -30,7 +30,7 @@ type Options struct {
 
 	// The callbacks run one at a time, in the order of the events. A nil callback is skipped.
 	OnPush       func(Push)
-	OnSync       func(Sync)      // the synchronized state of a room has changed; OnPush gets the push "sync" as it is, too
+	OnSync       func(Sync)      // the synchronized state of a room has changed; OnPush also gets the raw push "sync"
 	OnConnect    func(Connected) // after each WELCOME, before the pushes of that connection
 	OnDisconnect func(error)     // after the connection ended; the client reconnects, unless the error is a final *GoawayError
 	OnGap        func(Gap)       // pushes are missing and will not come any more; called before the next push of the topic

@@ -21,8 +21,8 @@ type room struct {
 	joinPayload []byte // the payload of the join that the server accepted, to be repeated in a new session
 
 	mirror      delta.Mirror
-	viewRequest *Pending      // the last call for the whole view
-	viewReady   chan struct{} // closed when the mirror has a view, or ending is set
+	viewRequest *Pending      // the last call that requested the room's whole synchronized state
+	viewReady   chan struct{} // closed when mirror has received the whole state, or ending is set
 }
 
 // recordJoinOrLeaveIntent records a join or leave when the app asks for it. So the app's newest request wins, whichever replies are still
@@ -108,7 +108,8 @@ func (c *Client) handleEndedPush(payload Payload) {
 	}
 }
 
-// endMembership removes a room whose membership the server has ended, and tells the app. If a join or leave is open, its reply decides.
+// endMembership removes a room whose membership the server has ended, and tells the app. If a join or leave is pending, the room stays, and
+// the reply to that call decides whether it is removed.
 func (c *Client) endMembership(r *room, reason string) {
 	r.isMember = false
 	delete(c.seen, r.topic)
@@ -172,14 +173,14 @@ func (c *Client) endCallsOfLostSession() {
 	}
 }
 
-// rejoinRooms reconciles the session of a new connection with the joins and leaves that the app has requested. missed and ended are those
-// of WELCOME.
+// rejoinRooms reconciles the session of a new connection with the joins and leaves that the app has requested. missed and ended are the
+// fields Missed and Ended of the WELCOME frame.
 func (c *Client) rejoinRooms(isResumed bool, missed map[string]bool, ended []string) {
 	for topic, r := range c.rooms {
 		_, isMember := missed[topic]
-		isMember = isMember || slices.Contains(ended, topic) // until the push "ended", which follows
+		isMember = isMember || slices.Contains(ended, topic) // counts as joined until its push "ended" is replayed
 		if r.isMember && !isMember && missed[""] {
-			c.endMembership(r, "ended") // that push is among those that the server does not have any more
+			c.endMembership(r, "ended") // the push "ended" was lost: the server's history of the player's stream was too short
 		}
 		r.isMember = isMember
 	}

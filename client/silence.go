@@ -12,23 +12,26 @@ var errSilent = errors.New("server is silent, and does not answer a ping")
 // replyTimeout is how long the server may be silent while a call is pending. Then the client sends a PING. This detects dead machines fast:
 // a machine that lost its power closes no connection, but within seconds another node serves its players.
 //
-// From that PING until the next reply, slowReplyTimeout applies instead. The PINGs and reconnects of a crowd make a slow node slower.
+// From that PING until the next reply, slowReplyTimeout applies instead. It is longer because PINGs and reconnects from many clients would
+// make a slow node even slower.
 const replyTimeout, slowReplyTimeout = 1500 * time.Millisecond, 2500 * time.Millisecond
 
 // When the heartbeat announced by PULSE is overdue by pulsePingAfter, the client sends a PING, and gives up pulsePongTimeout later.
 const pulsePingAfter, pulsePongTimeout = 400 * time.Millisecond, 1200 * time.Millisecond
 
-// firstFrameTimeout is how long a player who is in play waits for any frame after HELLO: the next node may be silent too. It doubles
-// after each address that has stayed silent, because the network may be slow.
+// firstFrameTimeout is how long the client waits for any frame after HELLO if its last connection had PULSE heartbeats, that is, if the
+// game needs fast failure detection. The next node may be unresponsive too. The timeout doubles after each address that has stayed silent,
+// because the network may be slow.
 const firstFrameTimeout = 2 * time.Second
 
-// A reader that notices its deadline more than maxPunctualDelay late was not running. It gets minGrace to maxGrace more.
+// If the reading goroutine notices its read deadline more than maxPunctualDelay late, it was not running, for example because the process
+// was suspended. The deadline is then extended by that delay, but by at least minGrace and at most maxGrace.
 const maxPunctualDelay, minGrace, maxGrace = 10 * time.Millisecond, 100 * time.Millisecond, 5 * time.Second
 
 // readTimeout is how long the server may be silent before the client sends a PING, or gives up. The caller holds the client's mutex.
 func (l *link) readTimeout() time.Duration {
 	switch {
-	case l.openCalls == 0 || l.pulse > 0: // the PULSE interval applies: the node knows how slow it is
+	case l.openCalls == 0 || l.pulse > 0: // with PULSE, pulseDeadline applies too: the node sets that interval by its load
 		return l.heartbeat
 	case l.isSlow:
 		return min(slowReplyTimeout, l.heartbeat)
@@ -41,7 +44,7 @@ func (l *link) restartSilence(now time.Time, hasPinged bool) {
 	switch {
 	case l.pulse == 0:
 		l.pulseDeadline = time.Time{}
-	case hasPinged: // an open call may have caused the PING before the promised frame was due
+	case hasPinged: // an overdue reply may have caused the PING before the next PULSE heartbeat was due
 		l.pulseDeadline = laterTime(l.pulseDeadline, now).Add(pulsePongTimeout)
 	default:
 		l.pulseDeadline = now.Add(l.pulse + pulsePingAfter)

@@ -16,8 +16,9 @@ type Sync struct {
 	Changes []delta.Path // the values that were set or deleted. After a join or a gap it is one empty path: the whole state
 }
 
-// State returns the synchronized state of a joined topic. Right after the join it waits for it, as long as a call would.
-// It fails if the topic is not joined, or if the membership, the client or ctx ends first. Without game.Sync it times out.
+// State returns the synchronized state of a joined topic. Right after the join it waits for it, as long as a call would. It fails if the
+// topic is not joined, or if the membership, the client or ctx ends first. It times out if the game does not synchronize its state
+// (game.Sync).
 func (c *Client) State(ctx context.Context, topic string) (Payload, error) {
 	c.mu.Lock()
 	r := c.findRoom(topic)
@@ -53,7 +54,8 @@ func (c *Client) handleSyncPush(topic string, payload []byte) {
 	}
 }
 
-// applySyncDelta changes a room's mirror, or asks for the whole view after a gap. It returns what Options.OnSync has to get, if anything.
+// applySyncDelta applies a delta to the client's copy of a room's state, or requests the whole state if a delta is missing. It returns what
+// Options.OnSync has to get, if anything.
 func (c *Client) applySyncDelta(topic string, payload []byte) *Sync {
 	c.mu.Lock()
 	defer c.mu.Unlock()
