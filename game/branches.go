@@ -7,9 +7,9 @@ import (
 	"gamed/internal/part"
 )
 
-// Branched lets a game's rooms have millions of members. An id such as "friday..8" then spreads the room over 8 branches (1 to 64) in each
-// cluster. A client calls "branch" on that topic to find out which topic to join. Only calls to "friday..8" itself may change the room, and
-// its state should stay below 32 KiB. docs/guides/islands.md has the rules.
+// Branched lets a game's rooms have millions of members. An id such as "friday..8" then spreads the members over 8 sub-rooms, called
+// branches, in each cluster (the number may be 1 to 64). A client calls "branch" on that topic to find out which topic to join. Only calls
+// to "friday..8" itself may change the room, and its state should stay below 32 KiB. docs/guides/islands.md has the rules.
 //
 // Branched panics if the game has no room part. A [Lobby] or [Matchmaker] cannot open rooms with branches, and a server does not start with
 // that combination.
@@ -41,31 +41,34 @@ func Branched(g Game) Game {
 	return g
 }
 
-// Island is a cluster that plays in a room with branches. docs/guides/islands.md explains islands and their bridges.
+// Island is one of the clusters whose players take part in a [Branched] room. A bridge process connects each remote island to the cluster
+// that runs the room; see docs/guides/islands.md.
 type Island struct {
 	Name      string        // the cluster's name
 	Players   int           // number of room members on the island
-	Delay     time.Duration // round-trip time of the last request for a sum
-	Seen      time.Time     // time of the last contact from the island's bridge
+	Delay     time.Duration // round-trip time of the last request for the island's share of a tally
+	Seen      time.Time     // time of the last contact from the bridge process that connects the island
 	IsCounted bool          // tallies include it; see [Islands.SetCounted]
 }
 
-// IsConnected reports whether the island's bridge has made contact in the 3 s before now. A healthy bridge does so every second.
+// IsConnected reports whether the bridge process that connects the island has made contact in the 3 s before now. A healthy bridge does so
+// every second.
 func (i Island) IsConnected(now time.Time) bool { return part.Island(i).IsConnected(now) }
 
-// Islands is a handle for the clusters that play in a room with branches. It is valid only during the handler.
+// Islands is a handle for the clusters whose players take part in a [Branched] room. It is valid only during the handler.
 type Islands struct {
 	ctx      *Context
 	audience *branch.Audience // nil if the room has no branches
 }
 
-// Islands returns the handle for the room's islands.
+// Islands returns the handle for the clusters whose players take part in the room.
 func (c *RoomContext) Islands() Islands {
 	audience, _ := c.raw.Roster.(*branch.Audience)
 	return Islands{ctx: &c.Context, audience: audience}
 }
 
-// All returns the room's own cluster, followed by those with a bridge. It returns nil in a room without branches.
+// All returns the room's own cluster, followed by the clusters that a bridge process connects to it. It returns nil in a room without
+// branches.
 func (s Islands) All() []Island {
 	if s.audience == nil {
 		return nil
@@ -86,14 +89,15 @@ func (s Islands) SetCounted(island string, isCounted bool) bool {
 	return true
 }
 
-// Ask is [Context.Ask] for a part on one of the islands. [OnReply] gets unavailable if another island does not reply within 5 s.
+// Ask is [Context.Ask] for a part in the named island cluster. [OnReply] gets unavailable if another island does not reply within 5 s.
 func (s Islands) Ask(island string, to Address, event AnyName, v any) {
 	s.ctx.Ask(to, event, v)
 	effects := s.ctx.raw.Outcome().Effects
 	effects[len(effects)-1].Island = island
 }
 
-// Lag returns how far [Context.Now] is behind the clock that clients see, in a branch that got the last notice late. Elsewhere it is 0.
+// Lag returns how far [Context.Now] is behind the clock that clients see. In a branch room, Now is set back by the delay with which the
+// last [Standing] arrived there. Elsewhere Lag is 0.
 func (s Islands) Lag() time.Duration {
 	if s.audience == nil {
 		return 0
@@ -101,8 +105,8 @@ func (s Islands) Lag() time.Duration {
 	return s.audience.Lag()
 }
 
-// Prize declares the maximum payout of a room with branches in a given state. An island cannot verify the states that its bridge delivers,
-// so it rejects any state whose prize exceeds the limit in the bridge's token.
+// Prize declares the maximum payout of a room with branches in a given state. A remote cluster (an [Island]) gets the room's state from a
+// bridge process and cannot verify it, so it rejects any state whose prize exceeds the limit in the bridge's token.
 func Prize[S any](f func(S) int64) Handler[S, *RoomContext] {
 	return Handler[S, *RoomContext]{handlerID{kind: "Prize"}, func(l *handlers[S, *RoomContext]) { l.prize = f }}
 }

@@ -61,7 +61,7 @@ func (l *handlers[S, C]) checkOutcome(event string, sent part.Payload) (ignored 
 		return 0, false
 	}
 	ignored, err := read(Payload(sent), codec.Unchecked)
-	if err != nil { // all keys are lost. In the version that sent it, the handler runs and panics with the error
+	if err != nil { // unreadable: all keys count as ignored. In the version that sent it, the handler runs and panics with the error
 		ignored = math.MaxInt32
 	}
 	return ignored, true

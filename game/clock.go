@@ -6,7 +6,8 @@ import (
 	"gamed/internal/part"
 )
 
-// This file has the room's play clock. docs/how-it-works/fairness.md explains its stoppage time and cut-offs.
+// This file has the room's play clock, which stops during server outages. docs/how-it-works/fairness.md explains how it extends deadlines,
+// and when answers are cut off.
 
 // NetworkAllowance is how long a round stays open beyond the time shown to its players. It covers the network round trip: the push to the
 // device, and the answer back.
@@ -19,8 +20,9 @@ func CountedTime(took, arrival, extra time.Duration) time.Duration {
 	return max(took, arrival-NetworkAllowance-extra, 0)
 }
 
-// AfterPlay is [Context.After] on the play clock: use it where a player loses something when the time is up. The timer also waits for the
-// calls that the nodes have received in that time, and later calls run after it. After, AfterPlay and Cancel share one namespace.
+// AfterPlay is [Context.After] on the play clock, which stops during server outages. Use it where a player loses something when the time is
+// up. The timer also waits for the calls that the nodes have received in that time, and later calls run after it. After, AfterPlay and
+// Cancel share one namespace.
 //
 // AfterPlay panics if the room has no [OnTimer] of this name.
 func (c *RoomContext) AfterPlay(name string, d time.Duration) {
@@ -34,7 +36,7 @@ func (c *RoomContext) PlayTimeLeft(name string) time.Duration {
 	return max(cd.Left, 0)
 }
 
-// Stoppage reports that the play clock has stopped or resumed.
+// Stoppage reports that a server outage has stopped the room's play clock, or that the clock has resumed.
 type Stoppage struct {
 	IsOver   bool
 	Duration time.Duration // time since all nodes were last known to be healthy

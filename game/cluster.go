@@ -11,7 +11,8 @@ type Cluster struct{ ctx *Context }
 // Cluster returns the handle for the part's cluster.
 func (c *Context) Cluster() Cluster { return Cluster{ctx: c} }
 
-// IsIsland reports whether the server runs with --island. A player's name may then belong to another cluster.
+// IsIsland reports whether the server runs with --island, as one of several clusters that play the same show. Each cluster has its own
+// players, so a name may then refer to a player who exists only in another cluster.
 func (c Cluster) IsIsland() bool { return c.ctx.raw.Cluster.IsIsland() }
 
 // Locate returns the name of the node that runs a part now, or "" during a failover.

@@ -23,7 +23,7 @@ type Context struct {
 	raw      *part.Context
 	declared map[handlerID]bool // the handlers of this part
 	player   string
-	scope    part.Scope // how much the function of Sync has read about its member: nothing, the group or the name
+	scope    part.Scope // what the callback of Sync has read about the member: nothing, the group or the name
 }
 
 // RoomContext is the context passed to a room's handlers.

@@ -72,7 +72,8 @@ const (
 	OutliveRoom = PartLifetime(part.OutliveRoom)
 )
 
-// AnyTopic is the [Game.HasTopic] that lets clients choose any id. A player gets a new part for each one, so it must give nothing away.
+// AnyTopic is the [Game.HasTopic] that lets clients choose any id. A player gets a new part for each id, so a new part must not come with
+// anything of value.
 func AnyTopic(string) bool { return true }
 
 // Room is a kind of room, as returned by the function from [RoomOf]. Only the server calls its methods. To have rooms of several kinds,
@@ -89,7 +90,7 @@ type Address struct {
 	Topic  string // "game:id", such as "button:red"; the id may be empty
 }
 
-// TextCommand is a command of word mode. It turns a line such as "deposit 5" into a call.
+// TextCommand is a command of word mode, the plain-text protocol. It turns a line such as "deposit 5" into a call.
 type TextCommand struct {
 	Name  string // the first word of the line, such as "deposit"
 	Usage string // its arguments, for the help, such as "<amount>"
@@ -131,7 +132,8 @@ func IsNotFound(err error) bool {
 	return ok && r.Code == protocol.CodeNotFound
 }
 
-// IsReceiverErased is [IsNotFound] for an erased player alone. A message of guests also gets not_found from an absent player without state.
+// IsReceiverErased is like [IsNotFound], but true only if the receiver was erased. A message that a guest has caused also gets not_found if
+// its receiver has no state and is not logged in.
 func IsReceiverErased(err error) bool {
 	r, ok := errors.AsType[*Refusal](err)
 	return ok && r.Code == protocol.CodeNotFound && r.Text == part.ErasedText
@@ -150,7 +152,7 @@ func errorAnswer(err error) part.Answer {
 	a := part.Answer{Set: true, Code: protocol.CodeInvalid, Text: err.Error(), Retry: -1}
 	if r, ok := errors.AsType[*Refusal](err); ok && r.Code != protocol.CodeOK { // the code ok would look like success
 		a.Code = r.Code
-		a.Text = r.Text // what is wrapped around it may be secret
+		a.Text = r.Text // the text of the errors that wrap it may be secret
 	}
 	if a.Code.Class() == protocol.ClassRetry {
 		a.Retry = time.Second

@@ -81,7 +81,7 @@ func OnCreate[S any, C AnyContext](f func(*S, C)) Handler[S, C] {
 // postponed. Each [OnDelivered] of an earlier message runs before it.
 //
 // In a player part that has state, it also runs when the player is erased, or expires as a guest. Use it to remove the name from your
-// boards.
+// leaderboards.
 func OnClose[S any, C AnyContext](f func(*S, C)) Handler[S, C] {
 	return Handler[S, C]{handlerID{kind: "OnClose"}, func(l *handlers[S, C]) { l.onClose = f }}
 }

@@ -76,7 +76,7 @@ func (r *typedRoom[S]) takesReservation(m *part.Message) bool {
 	return isReservation && (r.onLobbyOpen != nil || !opensRoom(m))
 }
 
-// opensRoom reports whether a message is the first one of a lobby or matchmaker to a room.
+// opensRoom reports whether a message is the one with which a lobby or matchmaker opens a new room.
 func opensRoom(m *part.Message) bool {
 	if !m.Once || m.Event != reserveEvent {
 		return m.Once && (m.Event == matchEvent || m.Event == privateEvent)
@@ -89,7 +89,7 @@ func opensRoom(m *part.Message) bool {
 type listing struct {
 	Labels        Labels
 	Players, Free int
-	Ticket        int // the ticket of the last reservation that Free includes
+	Ticket        int // the sequence number of the last reservation that Free accounts for
 	IsListed      bool
 }
 
@@ -191,7 +191,8 @@ func (c *RoomContext) syncListingToLobby() {
 	}
 	isEmpty := players+c.raw.Entries.Len(invitationsTable) == 0
 
-	// The entry's score has the numbers that were sent last, and Put resets it. So a tick need not decode the entry.
+	// The table entry's score encodes the counts of players and free seats that the lobby was sent last, and Put resets it. So a tick can
+	// detect a change without decoding the entry.
 	sent := int64(players+1)<<32 | int64(free)
 	if isEmpty {
 		sent = vacantScore
@@ -221,7 +222,7 @@ func (c *RoomContext) syncListingToLobby() {
 		c.raw.Cancel(vacancyTimer)
 	case own.ByLobby && own.HadPlayers:
 		c.raw.After(vacancyTimer, vacancyTimeout)
-	default: // it has waited for its reservations already
+	default: // no need to wait: the room has already waited for its reservations
 		c.endListedRoom()
 	}
 }

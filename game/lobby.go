@@ -40,7 +40,7 @@ func newLobbyKind[S any](rooms *handlers[S, *RoomContext]) Room {
 // lobbyEntry is a room in the lobby's table.
 type lobbyEntry struct {
 	listing
-	Sent int // the ticket of the last reservation
+	Sent int // the sequence number of the last reservation sent to the room
 }
 
 // freeSeatCount also counts the reservations that are in flight. Otherwise a thousand players who arrive at once would all be sent to the

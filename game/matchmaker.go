@@ -79,10 +79,10 @@ func mustBeWish[T any]() {
 
 const (
 	queueEvent   = "queue"
-	wishEvent    = ".queue"   // queue, after OnQueue
+	wishEvent    = ".queue"   // a call of queue whose payload OnQueue has rewritten
 	matchEvent   = ".match"   // a Deliver of a match, to its new room
-	seekersTable = ".seekers" // in the lobby, by player; also the timer of the rule. The score is the negative time of queue in milliseconds
-	matchedTable = ".matched" // in a match's room: its players
+	seekersTable = ".seekers" // in the lobby, by player; also the matching timer. The score is the negated enqueue time in Unix ms
+	matchedTable = ".matched" // in a match's room: the players who were matched
 )
 
 const (
@@ -186,7 +186,8 @@ func validateMatches[T any](result [][]Ticket[T], waiting []encodedTicket) []mat
 	return slices.DeleteFunc(matches, func(m match) bool { return len(m.Tickets) == 0 })
 }
 
-// enqueuePlayer gives a player a ticket. A player who has one changes it, and keeps its position and its rejections.
+// enqueuePlayer gives a player a ticket. If the player already has one, it is updated, and keeps its position in the queue and its count of
+// rejected matches.
 func (l *lobby) enqueuePlayer(c *part.Context, m *part.Message) error {
 	var in struct{ Party []string }
 	wish, err := l.matchmaker.readWish[m.Event](Payload(m.Payload))

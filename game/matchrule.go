@@ -8,7 +8,8 @@ import (
 	"gamed/internal/part"
 )
 
-// matchRule runs a game's rule, and recovers from panics. A wish that this version cannot decode is a panic too.
+// matchRule runs a game's rule, and recovers from panics. It also reports a panic if this version of the game cannot decode a player's
+// preferences.
 type matchRule func(waiting []encodedTicket) ([]match, *part.Panic)
 
 // These bound the work after a panic, each time that the lobby makes matches.
@@ -28,7 +29,8 @@ func catchPanic(f func()) (caught *part.Panic) {
 	return nil
 }
 
-// findMatches runs the rule. Clients choose their wishes, so a panic must not keep the other tickets from their matches.
+// findMatches runs the rule. Clients choose the preferences in their tickets, so one ticket that makes the rule panic must not keep the
+// others from being matched.
 func (rule matchRule) findMatches(c *part.Context, waiting []encodedTicket) []match {
 	if len(waiting) == 0 {
 		return nil

@@ -30,7 +30,7 @@ func OnDeliver[S any, C AnyContext, In any, E Name[In]](event E, f func(*S, C, I
 	}}
 }
 
-// payloadChecker tries to read a payload, and counts the keys that it would lose.
+// payloadChecker tries to decode a payload, and counts the keys that the handler's type has no field for.
 type payloadChecker func(Payload, codec.Mode) (ignored int, err error)
 
 func newPayloadChecker[T any](event string) payloadChecker {

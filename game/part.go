@@ -61,7 +61,8 @@ func (p *typedPart[S, C]) Restore(b []byte) error {
 // createOrUpgradeState runs OnCreate if the part is new, and Upgrade if its state is old. It comes before each of the author's functions.
 func (p *typedPart[S, C]) createOrUpgradeState(ctx C) {
 	if p.onCreate != nil && !p.isCreated {
-		// Not every caller commits, and the next handler may return to the zero state.
+		// Force a save: not every caller of this function commits, and the next handler may change the state back to the zero state, which would
+		// look unchanged.
 		p.isCreated = true
 		p.stateHash = 0
 		p.runShared(ctx, part.OnCreate, p.onCreate)
@@ -75,7 +76,8 @@ func (p *typedPart[S, C]) createOrUpgradeState(ctx C) {
 	}
 }
 
-// runShared calls a function that several handlers run; see part.Context.EnterShared.
+// runShared calls a game's function that runs as a step of several handlers, such as OnCreate. If it crashes the node, it is quarantined on
+// its own; see part.Context.EnterShared.
 func (p *typedPart[S, C]) runShared(ctx C, kind part.HandlerKind, f func(*S, C)) {
 	c := ctx.baseContext().raw
 	c.EnterShared(kind)
@@ -88,7 +90,7 @@ func (p *typedPart[S, C]) saveStateIfChanged(c *part.Context) {
 	if p.isStateless {
 		return
 	}
-	if c.IsInput { // the runtime asks for the state when it needs it
+	if c.IsInput { // a cast to a ticking room: the runtime asks for the state later, when it needs it
 		p.stateHash = 0
 		c.Changed()
 		return
@@ -154,8 +156,8 @@ func (p *typedPart[S, C]) handleDurableMessage(ctx C, m *part.Message) {
 	c.raw.Fail(protocol.CodeNotFound, "%s has no event %q that other parts may send", c.Topic(), m.Event)
 }
 
-// runHandlerOrMarkUnknown is runHandlerAndSave for something that a handler has asked for. If this version has no such function, the
-// runtime keeps it for another version.
+// runHandlerOrMarkUnknown is runHandlerAndSave for an event that an earlier handler has asked for, such as a timer or a reply. If this
+// version of the game has no handler for it (f is nil), the runtime keeps the event for another version.
 func (p *typedPart[S, C]) runHandlerOrMarkUnknown(ctx C, f func(*S, C)) {
 	ctx.baseContext().raw.Outcome().IsUnknown = f == nil
 	p.runHandlerAndSave(ctx, f)

@@ -65,7 +65,7 @@ func finishPrivateRoom(c *part.Context, d *part.Delivery) {
 	case d.Code == protocol.CodeOK:
 		_, code, _ := protocol.SplitTopic(d.To.Topic)
 		c.ReplyTo(r.Caller, privateRoom{Topic: d.To.Topic, Code: code})
-	case d.Text == errCodeTaken.Error(): // the game's own rejection may be a conflict too
+	case d.Text == errCodeTaken.Error(): // compare the text: the game's own rejection may have the code conflict too
 		proposeCode(c, r)
 	default:
 		c.FailTo(r.Caller, d.Code, d.Text)

@@ -77,7 +77,7 @@ func OnQueryResult[S, In any, E Name[In]](event E, f func(*S, *RoomContext, In, 
 }
 
 // OnQuery adds a player to the result of [RoomContext.Query] or [RoomContext.Scan]. f must be read-only and send nothing. It runs for all
-// members, and for a player who has left while the part has a timer, usually that of [Context.ExpireAfter].
+// members, and for a player who has left, as long as the player's part has a timer, usually that of [Context.ExpireAfter].
 func OnQuery[S, In any, E Name[In]](event E, f func(S, *PlayerContext, In, Accumulator)) Handler[S, *PlayerContext] {
 	mustCodec[In](string(event), codec.Own)
 	return Handler[S, *PlayerContext]{handlerID{"OnQuery", string(event)}, func(l *handlers[S, *PlayerContext]) {

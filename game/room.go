@@ -218,7 +218,7 @@ func (r *typedRoom[S]) Collected(c *part.Context, name string, t part.Tally, mis
 	ctx.syncListingToLobby()
 }
 
-// HoldsClock implements part.Room. An author's room cannot stop the play clock.
+// HoldsClock implements part.Room. A game's own room code cannot stop the play clock.
 func (*typedRoom[S]) HoldsClock() bool { return false }
 
 // Stoppage implements part.Room.

@@ -114,12 +114,12 @@ func (c *RoomContext) assignSeatOrRefuse(isSpectator bool) error {
 		if c.GroupLen(Spectators) >= seats.Spectators {
 			return Refuse(protocol.CodeForbidden, "the room allows at most %d spectators", seats.Spectators)
 		}
-		c.raw.Roster.SetGroup(c.Player(), Spectators) // no effect is needed: the join saves the member, and its reply tells the player part
+		c.raw.Roster.SetGroup(c.Player(), Spectators) // no part.Effect is needed: the join saves the member, and tells the player part
 		return nil
 	}
 
 	_, isInvited := c.raw.Entries.Get(invitationsTable, c.Player())
-	_, isMatched := c.raw.Entries.Get(matchedTable, c.Player()) // such a player may rejoin, even in another session
+	_, isMatched := c.raw.Entries.Get(matchedTable, c.Player()) // a matched player may rejoin, even in another session
 	switch isClosed := seats.InviteOnly || c.raw.Entries.Len(matchedTable) > 0; {
 	case isInvited:
 		c.raw.Entries.Delete(invitationsTable, c.Player())

@@ -46,15 +46,16 @@ func ReadStanding[T any](c *PlayerContext) *T {
 	return new(T)
 }
 
-// CatchUp is for a client's call that is ahead of the standing, because a broadcast has overtaken it. If it returns true, return from the
-// handler at once: the server discards the reply, asks the room, and runs the call again. It works at most once per second, and only in a
-// client's call. It panics if the room has no [Standing].
+// CatchUp refreshes this node's copy of the room's published state, the [Standing]. Use it when a client's call refers to something newer,
+// because a broadcast reached the client before the Standing reached this node. If it returns true, return from the handler at once: the
+// server discards the reply, fetches the Standing from the room, and runs the call again. CatchUp works at most once per second, and only
+// in a client's call. It panics if the room has no [Standing].
 func (c *PlayerContext) CatchUp() bool { return c.raw.CatchUp() }
 
 // OnStanding runs when a player part gets a [Standing]. Use it for the few steps that must be persisted, such as paying a winner, and
 // derive everything else. A part may skip standings, and get one again after a failover, so f must be idempotent.
 //
-// It also runs for a player who has left, while the part has a timer, usually that of [Context.ExpireAfter].
+// It also runs for a player who has left the room, as long as the player's part has a timer, usually that of [Context.ExpireAfter].
 func OnStanding[S, T any](f func(*S, *PlayerContext, *T)) Handler[S, *PlayerContext] {
 	mustCodec[T]("OnStanding", codec.Own)
 	return Handler[S, *PlayerContext]{handlerID{kind: "OnStanding"}, func(l *handlers[S, *PlayerContext]) {
@@ -73,8 +74,8 @@ func (p *typedPlayer[S]) Notice(c *part.Context) {
 // DerivedPushes tells a connected client what a new [Standing] means for its player, such as "your answer was correct", without a write.
 // f may only call [PlayerContext.Push]. Its pushes have the offset 0 and are not stored.
 //
-// since is the standing for which f ran last, or that of the join. It is nil if pushes may have been lost, as after a resume or a failover.
-// Then f should repeat what still matters, so clients must tolerate duplicates.
+// since is the Standing for which f ran last, or the one that the part got when the player joined. It is nil if pushes may have been lost,
+// as after a resume or a failover. Then f should repeat what still matters, so clients must tolerate duplicates.
 func DerivedPushes[S, T any](f func(s S, c *PlayerContext, since, now *T)) Handler[S, *PlayerContext] {
 	mustCodec[T]("DerivedPushes", codec.Own)
 	return Handler[S, *PlayerContext]{handlerID{kind: "DerivedPushes"}, func(l *handlers[S, *PlayerContext]) {

@@ -8,8 +8,8 @@ import (
 )
 
 // Share gives all members' player parts a value to read with [Shared]. It replaces the previous one, and clients do not get it. The value
-// has the limits of [RoomContext.Broadcast]. Sharing costs nothing per member, so it suits values that are large or change often. What
-// decides whether a call counts belongs in the [Standing].
+// has the limits of [RoomContext.Broadcast]. Sharing costs nothing per member, so it suits values that are large or change often. A value
+// that decides whether a player's call is valid belongs in the [Standing] instead.
 func (c *RoomContext) Share(v any) { c.raw.Share(v) }
 
 // Shared returns the value set by [RoomContext.Share]. Do not modify it. The value is cached: it is typically a millisecond old, and can be
@@ -77,8 +77,9 @@ func (r Ranking) Len() int { return part.Ranking(r).Len() }
 // distinct scores. All lower scores share the last rank.
 func (r Ranking) Above(score int32) int { return part.Ranking(r).Above(score) }
 
-// Uncounted describes the members who are missing from a [Tally], because their nodes or their island did not reply in time. In the zero
-// value nobody is missing. Who they are is opaque: store the value or send it to the player parts, which call [Uncounted.Includes].
+// Uncounted describes the members who are missing from a [Tally], because their nodes or their whole cluster (an [Island]) did not reply in
+// time. In the zero value nobody is missing. Who they are is opaque: store the value or send it to the player parts, which call
+// [Uncounted.Includes].
 type Uncounted struct {
 	// Players is the number of missing members.
 	Players int
@@ -100,7 +101,8 @@ func (u Uncounted) Includes(c *PlayerContext) bool {
 	return c.raw.Tallies.WasLeftOut(missing) || branch.IsLeftOutOfSum(c.raw, missing)
 }
 
-// HasPartialCluster reports whether a cluster was counted only in part. An island that is missing as a whole does not make it true.
+// HasPartialCluster reports whether only some of a cluster's members were counted. In a room that spans several clusters, a cluster that is
+// missing as a whole does not make it true.
 func (u Uncounted) HasPartialCluster() bool { return len(u.Partitions)+len(u.Holes) > 0 }
 
 // OnTally gets the result of [Round.Open], [Round.Collect] and [Round.Peek]. A count waits until all members can be
@@ -109,8 +111,8 @@ func OnTally[S any](f func(*S, *RoomContext, Tally)) Handler[S, *RoomContext] {
 	return OnPartialTally(0, f)
 }
 
-// OnPartialTally is OnTally with a timeout for players whose owner and copies are all down. The timeout also applies to the play clock.
-// After it, those players are reported in [Tally.Uncounted], even if they return before the round closes.
+// OnPartialTally is OnTally with a timeout for players whose replicas are all down. The timeout also limits how long the play clock waits
+// for them. After it, those players are reported in [Tally.Uncounted], even if they return before the round closes.
 func OnPartialTally[S any](wait time.Duration, f func(*S, *RoomContext, Tally)) Handler[S, *RoomContext] {
 	return Handler[S, *RoomContext]{handlerID{kind: "OnTally"}, func(l *handlers[S, *RoomContext]) {
 		l.onTally = f

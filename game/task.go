@@ -32,7 +32,7 @@ type Task[In, Out any] struct {
 	RestartOnFailover bool
 }
 
-// Start queues the task. It runs once the handler's change is persisted or, while the store is down, replicated to the copies.
+// Start queues the task. It runs once the handler's change is persisted or, while the store is down, replicated to other nodes.
 //
 // The error is a [*Refusal]: busy if the queue is full, and invalid if in exceeds 16 KiB when encoded. Start panics if the part has no
 // [OnResult] for the task.

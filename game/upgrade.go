@@ -47,10 +47,10 @@ type upgradeFunc[S any, C AnyContext] func(saved []byte) (rest []byte, convert f
 
 // foreignState is what a part has to remember of a state that another version of the game has saved.
 type foreignState[S any, C AnyContext] struct {
-	saved, known []byte // see codec.Merge
+	saved, known []byte // the state with and without the fields that this version does not know; see codec.Merge
 
 	convert  func(*S, C) // the Upgrade that has not run yet; nil: there is none
-	original []byte      // until then: the state as it is saved
+	original []byte      // the state exactly as it was saved, kept until convert has run
 }
 
 // decodeState reads a saved state. The foreignState is nil if this version has written it.

@@ -35,16 +35,17 @@ const (
 const lateDelay = 5*time.Second + time.Millisecond
 
 // Faults sets a function that decides the fate of each call and cast between parts. If it is nil, all arrive. It does not apply to clients'
-// calls, notices and tallies.
+// calls, to the [game.Standing] that a room publishes, or to the collection of tallies.
 func (w *World) Faults(fate func(Delivery) Fate) { w.fate = fate }
 
-// LoseStandings sets a function that decides which players' parts miss a standing that their room publishes. Pass nil to disable it. In a
-// real cluster this can happen when a link breaks. A room that collects a round or a query repeats its standing until all parts have it.
+// LoseStandings sets a function that decides which players' parts miss a [game.Standing] that their room publishes. Pass nil to disable it.
+// In a real cluster this can happen when a link breaks. A room that collects a round or a query resends its Standing until all parts have
+// it.
 func (w *World) LoseStandings(lose func(player string) bool) { w.loseNotice = lose }
 
-// InVain sets a function that decides which attempts to collect a round fail, as when a node dies during the collection. Pass nil to
-// disable it. The World then collects the round again. Before that, the players for which moved returns true may add to the round again:
-// they stand for the players of the dead node.
+// InVain sets a function that decides which attempts to collect the sum of a [game.Round] fail, as when a node dies during the collection.
+// Pass nil to disable it. The World then collects the round again. Before that, the players for which moved returns true may add to the
+// round again: they stand for the players of the dead node.
 func (w *World) InVain(fails func(round string) (moved func(player string) bool, yes bool)) {
 	w.failCollect = fails
 }

@@ -19,7 +19,8 @@ type watchedWorker struct {
 	crashes  uint64
 }
 
-// addMonitoredNode puts a node without partitions into the table. In a World every node exists that a game monitors.
+// addMonitoredNode puts a node without partitions into the cluster's shard table. In a World, any node that a game monitors is taken to
+// exist.
 func (w *World) addMonitoredNode(name string) {
 	id := envelope.NodeID{Name: name, Boot: 1}
 	if !w.table.Has(id) && !slices.ContainsFunc(w.table.Missing, func(m shard.Missing) bool { return m.ID == id }) {

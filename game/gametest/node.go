@@ -21,7 +21,7 @@ var localNode = envelope.NodeID{Name: "here", Boot: 1}
 // fakeNode is what the entities see of the World: their router and their cluster.
 type fakeNode struct{ world *World }
 
-// newSingleNodePolicy makes the World the owner of all partitions, without copies.
+// newSingleNodePolicy makes the World the owner of all partitions, without other replicas.
 func (w *World) newSingleNodePolicy() *replica.Policy {
 	w.table = shard.TableOf(1, localNode)
 	w.sendCommitted = w.enqueueMessage

@@ -18,7 +18,7 @@ import (
 type Player struct {
 	world        *World
 	login        string          // the name with which the client logs in
-	name         string          // differs from login after a link
+	name         string          // differs from login once the account is linked to a guest
 	goaway       protocol.Goaway // why the server has closed the last connection
 	role         string
 	identity     part.Identity
@@ -33,7 +33,7 @@ type Player struct {
 	lastJoined   string                   // the topic joined last
 	lag          time.Duration
 	lastRef      uint64 // the ref of the last call
-	isInPlay     bool   // as the gateway of conn knows it
+	isInPlay     bool   // see game.InPlay; the value last reported to conn
 }
 
 // Player returns the player with that name and logs it in on first use. A new player may do everything, as on a server without
@@ -210,7 +210,7 @@ func (p *Player) connect() {
 }
 
 func (p *Player) sendHello() {
-	if rival := p.world.lastLogins[p.name]; rival != nil && rival != p && rival.name == p.name { // a guest and its account take turns
+	if rival := p.world.lastLogins[p.name]; rival != nil && rival != p && rival.name == p.name { // a linked guest and account are one player
 		rival.disconnect(0)
 	}
 	p.world.lastLogins[p.name] = p
@@ -292,7 +292,7 @@ type Push struct {
 	Value
 }
 
-// String returns the push as word mode prints it.
+// String returns the push as a plain-text client sees it: topic, event and payload.
 func (p Push) String() string { return cmp.Or(p.Topic, "-") + " " + p.Event + " " + p.Value.String() }
 
 func (p *Player) recordPush(topic string, offset uint64, event string, payload game.Payload) {

@@ -7,10 +7,10 @@ import (
 	"gamed/internal/envelope"
 )
 
-// Stall simulates a stall of the members' node, as seen by the rooms, starting now and lasting d. Below 3 s it counts as lag, and a
-// countdown is extended only by the longest lag. From 3 s on it is an outage: play clocks stop, until 2 s after its end. Both count from up
-// to one probe earlier: 0.1 s while a round is open, and at most 2 s otherwise. Stall does not advance the clock, and calls are still
-// served.
+// Stall simulates a stall of the members' node, as seen by the rooms, starting now and lasting d. A stall below 3 s counts as lag, and a
+// countdown is extended only by the longest lag. A longer stall is an outage: the rooms' play clocks stop, until 2 s after its end. Rooms
+// detect both by probing the node, so both may count from one probe interval earlier: 0.1 s while a round is open, and at most 2 s
+// otherwise. Stall does not advance the clock, and calls are still served.
 func (w *World) Stall(d time.Duration) {
 	w.silentUntil = w.Now().Add(min(d, stoppage.LongStall))
 	if d >= stoppage.LongStall {

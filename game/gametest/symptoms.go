@@ -13,7 +13,7 @@ import (
 type symptoms struct {
 	refusedCasts           []string
 	droppedTicks           int
-	unseenCast, unseenLoop string // these fail the test at its end
+	unseenCast, unseenLoop string // problems that the test has not checked; they fail it at its end
 	cleanup                sync.Once
 }
 

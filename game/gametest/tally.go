@@ -12,7 +12,8 @@ import (
 	"gamed/internal/shard"
 )
 
-// deliverNotice gives a room's notice to the player parts of its members, in the order in which they joined, and then to its followers.
+// deliverNotice gives a room's published state (game.Standing) to the player parts of its members, in the order in which they joined, and
+// then to the non-members whose parts still listen to the room.
 func (w *World) deliverNotice(m *membership.Notice) {
 	standing := w.playerDeps.Standings.Intern(w.Now(), m)
 	members := w.Members(m.Topic)
@@ -35,7 +36,7 @@ func (w *World) deliverNotice(m *membership.Notice) {
 	}
 }
 
-// handleCollect replies to a room that collects a round.
+// handleCollect replies to a room's request for this node's sum of a round.
 func (w *World) handleCollect(to envelope.NodeID, m *tally.Collect) {
 	a := m.Attempt
 	answer := tally.Tallied{Attempt: a, OwnerTerm: w.table.OwnerTerm}
@@ -43,7 +44,7 @@ func (w *World) handleCollect(to envelope.NodeID, m *tally.Collect) {
 		w.gate.SetCutOff(w.Now(), a.Topic, a.Key(), a.Number, m.CutOff)
 		moving, attemptFails := w.injectCollectFault(a.Round)
 		isNoticeMissing := m.Notice > 0 && len(slices.DeleteFunc(w.local.MembersMissingNotice(a.Topic, a.Room, m.Notice), w.isSilenced)) > 0
-		if !attemptFails && isNoticeMissing { // the room sends its notices again, and asks again
+		if !attemptFails && isNoticeMissing { // the room then resends its game.Standing, and retries
 			return
 		}
 		w.gate.Close(w.Now(), a.Topic, a.Key(), a.Number, w.table.OwnerTerm, moving)
@@ -57,7 +58,8 @@ func (w *World) handleCollect(to envelope.NodeID, m *tally.Collect) {
 	w.enqueueForEntity(envelope.Pack(envelope.RoomKey(a.Topic), &answer))
 }
 
-// injectCollectFault asks the function of InVain whether this attempt fails, and which partitions move because of it.
+// injectCollectFault asks the callback set by World.InVain whether this attempt to collect a round fails. A failure simulates a dead node,
+// so it also returns the partitions that move to another node.
 func (w *World) injectCollectFault(round string) (moving map[uint16]bool, attemptFails bool) {
 	if w.failCollect == nil {
 		return nil, false
@@ -73,8 +75,8 @@ func (w *World) injectCollectFault(round string) (moving map[uint16]bool, attemp
 	return moving, attemptFails
 }
 
-// Silence simulates that the owner and all copies of these players are down, until Silence is called again. The players get no notices, and
-// are missing from tallies.
+// Silence simulates that all replicas of these players are down, until Silence is called again. Their parts get no [game.Standing], and the
+// players are missing from tallies.
 func (w *World) Silence(players ...string) {
 	clear(w.table.Owner[:])
 	for _, name := range players {

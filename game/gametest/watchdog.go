@@ -28,7 +28,7 @@ const (
 	firstCheckDelay   = 5 * time.Millisecond
 	checkInterval     = 20 * time.Millisecond
 	minChecksForMutex = 100 // the server's own code takes locks for a moment, so a lock counts only after so many checks
-	maxChecks         = 500 // a handler that is still blocked then will never return
+	maxChecks         = 500 // a handler that is still blocked after so many checks will never return
 )
 
 func newWatchdog(t testing.TB) *watchdog {
@@ -98,7 +98,7 @@ func gameStackFrames(stack string) string {
 	stack, _, _ = strings.Cut(stack, runnerFrame)
 	var kept strings.Builder
 	lines := strings.Split(stack, "\n")
-	for i := 1; i+1 < len(lines); i += 2 { // after the head, each frame has a line for its function and one for its file
+	for i := 1; i+1 < len(lines); i += 2 { // after the header, each frame has a line for its function and one for its file
 		if !serverFramePattern.MatchString(lines[i]) {
 			location, _, _ := strings.Cut(lines[i+1], " +0x")
 			kept.WriteString(lines[i][:max(strings.LastIndexByte(lines[i], '('), 0)] + "\n" + location + "\n")

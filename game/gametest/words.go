@@ -9,7 +9,7 @@ import (
 	"gamed/protocol"
 )
 
-// Type sends a line as a person with nc would type it: "join chat:lobby", "bye", or a word of one of the games.
+// Type sends a line as a person with nc would type it: "join chat:lobby", "bye", or a text command of one of the games.
 func (p *Player) Type(line string) (protocol.Code, game.Payload) {
 	p.world.tb.Helper()
 	word, args, _ := strings.Cut(line, " ")
@@ -42,7 +42,7 @@ func (p *Player) Type(line string) (protocol.Code, game.Payload) {
 	return "", nil
 }
 
-// wordMemory is what a word-mode connection remembers.
+// wordMemory gives a text command the last pushes and replies of its topic, as a plain-text connection remembers them.
 type wordMemory struct {
 	player *Player
 	topic  string

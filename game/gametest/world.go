@@ -38,7 +38,7 @@ type World struct {
 	roomDeps       *room.Deps
 	local          *player.Local
 	gate           *tally.Gate
-	sendCommitted  func(*envelope.Envelope, envelope.NodeID) // gets what leaves the entities
+	sendCommitted  func(*envelope.Envelope, envelope.NodeID) // gets the entities' outgoing messages
 	queue          []func()                                  // messages in flight
 	events         []scheduledEvent                          // in the order of their times
 	players        map[string]*Player
@@ -48,7 +48,7 @@ type World struct {
 	interceptors   map[answerID]func(*envelope.Envelope)
 	runningTasks   map[answerID]*runningTask
 	watchedWorkers map[workerID]*watchedWorker
-	lastID         uint64 // the last number of a connection or of a call of the test
+	lastID         uint64 // the last id given to a connection, or to a call that the test made
 	panics         int
 	symptoms       symptoms
 	random         *rand.PCG
@@ -134,8 +134,8 @@ func (w *World) setGames(games []game.Game) {
 	}
 }
 
-// reportDeadLetter gets the handlers that the server has rolled back. One that exceeded a limit fails the test, because in a timer or tick
-// nobody else would notice.
+// reportDeadLetter gets the handlers that the server has rolled back. A handler that exceeded a limit fails the test, because in a timer or
+// tick nobody else would notice.
 func (w *World) reportDeadLetter(l actor.DeadLetter) {
 	if l.Stack == "" {
 		w.tb.Errorf("gametest: %s: %s", l.What, l.Cause)
@@ -151,7 +151,8 @@ func (w *World) Now() time.Time { return w.worker.Now() }
 // Seed reseeds [game.Context.Rand]. The same seed gives the same numbers; a new World has the seed 1.
 func (w *World) Seed(seed uint64) { w.random.Seed(seed, seed) }
 
-// SetCluster sets the server's --cluster, and with any name but "gamed" also --island. Islands need different names.
+// SetCluster sets the server's --cluster flag. Any name but "gamed" also sets --island, as for one of several clusters that play the same
+// show. These clusters need different names.
 func (w *World) SetCluster(name string) { w.cluster = name }
 
 // Panics is the number of handlers that have panicked. A tick or timer that panics until it is in quarantine fails the test at its end,
