@@ -7,8 +7,8 @@ import (
 )
 
 // usedIDs deduplicates operations. It is a ring buffer of the last maxRememberedOperations operations that had an id. The whole state of an
-// account is encoded and saved at each change. So an operation is a few bytes that are only copied, and a new one overwrites the oldest in
-// its place.
+// account is encoded and saved at each change. To keep that cheap, each operation is a few raw bytes that need no encoding, and a new one
+// overwrites the oldest in place.
 type usedIDs struct {
 	Records []byte `msgpack:"r"` // for each: a hash of the id, a hash of the operation, and the balance in the reply
 	Oldest  int    `msgpack:"o"` // where in Records the oldest begins

@@ -21,7 +21,8 @@ func (p payment) deliverCredit(c *game.PlayerContext) {
 	c.Deliver(p.receiverAddress(), creditMessage, amount{Amount: p.Amount})
 }
 
-// sendPayment sends a payment. An account at the limit asks first, because a receiver would remember even a rejected credit for minutes.
+// sendPayment sends a payment. An account that has reached MaxOpened first asks whether the receiver exists, because a receiver would
+// remember even a rejected credit for minutes.
 func (a *account) sendPayment(c *game.PlayerContext, p payment) {
 	if a.Opened < MaxOpened {
 		p.deliverCredit(c)
@@ -53,8 +54,9 @@ func (a *account) countOpenedAccount(*game.PlayerContext, game.None) error {
 	return nil
 }
 
-// pendingTransfer is a transfer on an island. It is executed only if its receiver is known there. Otherwise the money would go to a
-// namesake of another island's player, who never logs in.
+// pendingTransfer is a transfer in an island: one of several clusters that each have their own players. It is executed only if its receiver
+// is known in this cluster. Otherwise money meant for another cluster's player would go to a local account of the same name, which nobody
+// logs in to.
 type pendingTransfer struct {
 	Transfer operation
 	Caller   game.Caller

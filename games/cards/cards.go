@@ -38,7 +38,7 @@ var page embed.FS
 
 // Game returns the cards game for the server.
 func Game() game.Game {
-	watching := []string{"join"} // each new wallet has coins, so guests get none
+	watching := []string{"join"} // guests may only watch, because each new wallet comes with free coins
 	return game.Game{Name: "cards", Page: page, Guests: watching, PlayerParts: game.EndWithRoom, Player: game.PlayerOf(
 		game.OnCreate(func(w *Wallet, _ *game.PlayerContext) {
 			w.Coins = 1000

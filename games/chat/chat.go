@@ -101,9 +101,9 @@ type listing struct {
 // room is one chat room. The server keeps its members and its stream, so a small room without a host has no state at all.
 type room struct {
 	IsCounting bool    // a new count will be announced
-	WasLarge   bool    // the room has a state, which must expire
+	WasLarge   bool    // the room has exceeded MaxListed, so it has a saved state, which must expire
 	Rules      *rules  // nil: no host has been here
-	Round      string  // of the tally of reactions; "": they are off
+	Round      string  // the name of the game.Round that counts reactions; "": they are off
 	Counts     []int64 // of reactions, as they were pushed last
 	Window     window
 }

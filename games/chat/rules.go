@@ -14,8 +14,8 @@ import (
 	"gamed/protocol"
 )
 
-// A room with more than MaxUnsampled members has this budget, unless its host sets another. Without one, 40,000 members who write once a
-// minute would cause 27 million pushes a second.
+// A room with more than MaxUnsampled members has this budget of lines and bytes per time window, unless its host sets another. Without one,
+// 40,000 members who write once a minute would cause 27 million pushes a second.
 const (
 	MaxUnsampled = 10_000
 	defaultLines = 10
@@ -24,13 +24,13 @@ const (
 
 const (
 	maxWord       = 64 // bytes of an entry of the word filter
-	reactionKinds = 8  // of reactions
+	reactionKinds = 8  // the number of different reactions
 )
 
 // rules are what a host sets. The zero value is a room without a host.
 type rules struct {
-	Lines       int      `msgpack:",optional" limit:"0.."` // in a window
-	Bytes       int      `msgpack:",optional" limit:"0.."` // of text, in a window
+	Lines       int      `msgpack:",optional" limit:"0.."` // per time window of the budget
+	Bytes       int      `msgpack:",optional" limit:"0.."` // of text, per time window of the budget
 	SlowSeconds int      `msgpack:",optional" limit:"0..3600"`
 	Words       []string `msgpack:",optional" limit:"..200"`
 	Reactions   bool     `msgpack:",optional"`
@@ -126,8 +126,8 @@ func (r *room) budgetPerWindow(members int) (lines, bytes int) {
 // windowMS is how long a budget lasts. Each window costs a write to every socket, so a crowd gets longer ones.
 func windowMS(members int) int64 { return int64(min(max(members/8, 1000), 5000)) }
 
-// trySpendBudget reports whether a line fits into the budget, and counts it if so. The sample is the first lines of each window. So they
-// reach a socket in one or two writes, and a dropped line changes nothing that must be replicated.
+// trySpendBudget reports whether a line fits into the budget, and counts it if so. The lines that pass are the first ones of each time
+// window. So they reach a socket in one or two writes, and a dropped line changes nothing that must be replicated.
 func (r *room) trySpendBudget(c *game.RoomContext, bytes int) (fits bool) {
 	maxLines, maxBytes := r.budgetPerWindow(c.MemberCount())
 	if min(maxLines, maxBytes) == math.MaxInt {
@@ -146,8 +146,8 @@ func (r *room) trySpendBudget(c *game.RoomContext, bytes int) (fits bool) {
 	return true
 }
 
-// Reactions bypass the room. Each player's part adds them to a tally, and the room peeks at the sum once a second. All go into one round: a
-// player remembers only its last 16 rounds, and a new one each second would evict those of a show.
+// Reactions bypass the room. Each player's part adds them to the counters of a game.Round, and the room reads the sum once a second. All go
+// into one round: a player's additions are kept for only 256 open rounds, and a new round each second would evict those of a show.
 
 type reaction struct {
 	Kind int `limit:"0..7"`
@@ -155,7 +155,8 @@ type reaction struct {
 
 type totals struct{ Counts []int64 }
 
-// react is the only handler of the player part. The room shares the name of the round; "": reactions are off.
+// react counts a reaction, and is the only handler of the player part. The room publishes, with Share, the name of the game.Round that
+// counts reactions, or "" if they are off.
 func react(_ *game.None, c *game.PlayerContext, in reaction) (game.None, error) {
 	if round, _ := game.Shared[string](c); round == "" || !c.Round(round).Add(in.Kind, 1) {
 		return game.None{}, game.Refuse(protocol.CodeForbidden, "the host has not switched reactions on")

@@ -39,7 +39,7 @@ const (
 	hitsToWin   = 10
 )
 
-// The pushes of a match. The ranks get wonEvent too.
+// The pushes of a match. The leaderboard's room gets wonEvent too.
 const (
 	tickEvent game.Event[Tick]    = "tick"
 	hitEvent  game.Event[hit]     = "hit"
@@ -96,7 +96,8 @@ type match struct {
 	Fighters []fighter
 }
 
-// fighter is a player in a match. Near says within how many reaches the nearest enemy is; 0: there is none.
+// fighter is a player in a match. Near is the distance to the nearest enemy, in multiples of the striking reach, rounded up; 0: there is
+// none.
 type fighter struct {
 	Name         string
 	X, Y, Near   int

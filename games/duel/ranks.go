@@ -6,8 +6,8 @@ import (
 	"gamed/game"
 )
 
-// The leaderboard tells each winner's player part that it has the name. When the player is erased, or a guest expires, the part's OnClose
-// takes the name off the board.
+// The leaderboard tells each winner's player part that the player's name is on the board. When the player is erased, or a guest expires,
+// the part's OnClose takes the name off the board.
 const (
 	rankedEvent game.Event[winner]    = "ranked"
 	forgetEvent game.Event[game.None] = "forget"
@@ -29,10 +29,11 @@ func (p *career) leaveLeaderboard(c *game.PlayerContext) {
 	}
 }
 
-// leaderboard is the state of the ranks. Version 0.1.0 did not tell its winners, so the first win starts a backfill of the whole board.
+// leaderboard is the state of the room "duel:ranks". Version 0.1.0 did not tell winners' parts that they are on the board, so the first win
+// starts a backfill that tells them all.
 type leaderboard struct {
 	HasBackfillBegun bool
-	Backfilled       int // how many places from the top it has passed
+	Backfilled       int // how many places from the top the backfill has handled
 }
 
 const (

@@ -29,10 +29,10 @@ const (
 //	{"match":"final","seq":7,"kind":"goal","team":0,"minute":23}
 //	ok 7
 //
-// The reply is sent once the match and its copies have the event. Ingest reads the next line only then, so TCP applies backpressure to a
-// feed that is too fast. After "error …" it closes the connection, because later events must not overtake the failed one. The feed
-// reconnects and resends its running matches from their first event: a power cut may have undone the last ones, and duplicates are ignored.
-// The port has no authentication: only the feed must be able to reach it.
+// The reply is sent once the match's room and its replicas have the event. Ingest reads the next line only then, so TCP applies
+// backpressure to a feed that is too fast. After "error …" it closes the connection, because later events must not overtake the failed one.
+// The feed reconnects and resends its running matches from their first event: a power cut may have undone the last ones, and duplicates are
+// ignored. The port has no authentication: only the feed must be able to reach it.
 func Ingest(ctx context.Context, l net.Listener, cluster Caller) error {
 	var feeds sync.WaitGroup
 	defer feeds.Wait()

@@ -113,8 +113,8 @@ func (m *match) acceptBet(c *game.RoomContext, in placedBet) error {
 	return nil
 }
 
-// queuePayoutBatch pays in a message to the room itself. That waits while the store is down; a durable timer would hold the whole room
-// back.
+// queuePayoutBatch starts the next batch of payouts with a message to the room itself. While the store is down, only that message waits.
+// Paying durably in the timer's handler would block the whole room.
 func (*match) queuePayoutBatch(c *game.RoomContext) {
 	c.Deliver(game.Address{Topic: c.Topic()}, payBatchMessage, game.None{})
 }

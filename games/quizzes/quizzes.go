@@ -14,7 +14,7 @@ import (
 //go:embed *.json
 var files embed.FS
 
-// Parse reads a show from JSON with the keys of the event open.
+// Parse reads a show from JSON that has the same keys as the payload of trivia's "open" event.
 func Parse(json []byte) (trivia.Show, error) {
 	b, err := protocol.AppendFromJSON(nil, json)
 	if err != nil {

@@ -87,7 +87,7 @@ type entryRequest struct {
 }
 
 // ticket holds the credentials that a player presented with join. A player may join before the show is opened, and stay for the next one.
-// So the player's part stores the ticket, and compares it with each standing.
+// So the player's part stores the ticket, and checks it against the entry requirements that the room publishes.
 type ticket struct {
 	CodeHash string `msgpack:",omitempty"`
 	IsGuest  bool   `msgpack:",omitempty"`
@@ -132,7 +132,8 @@ func shortHash(text string, length int) string {
 	return base64.RawURLEncoding.EncodeToString(sum[:])[:length]
 }
 
-// A member's group has two optional parts: the name of the round "late" for a latecomer, then a space and the hash of the member's code.
+// The room stores two optional facts about a member in the name of the member's group: for a latecomer the run's round name "late", then a
+// space and the hash of the entry code that the member joined with.
 func memberGroup(lateRound, codeHash string) string {
 	return strings.TrimSuffix(lateRound+" "+codeHash, " ")
 }
@@ -142,7 +143,8 @@ func splitMemberGroup(c *game.RoomContext) (lateRound, codeHash string) {
 	return lateRound, codeHash
 }
 
-// networkTagLen fits into a tally's label after the longest nickname.
+// networkTagLen is the length of a networkTag. The label of a finalist's score, which is limited to 128 bytes, must hold the longest
+// nickname and the tag.
 const networkTagLen = 7
 
 // networkTag is a pseudonym for a player's address in one run, so that no room and no host gets the address itself. It is "" if that is not

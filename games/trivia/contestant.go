@@ -11,17 +11,17 @@ import (
 	"gamed/protocol"
 )
 
-// contestant is one player's side of a show. It changes when the player acts, and at a few steps of a run: its opening, the count of the
-// finalists and the payout. Questions and results change nothing.
+// contestant is one player's side of a show. It changes when the player acts, and at a few steps of a run (one playing of the show): its
+// opening, the count of the finalists and the payout. Questions and results change nothing.
 type contestant struct {
 	Nick    string
 	NamedAt int64   `msgpack:",omitempty"` // when Nick was set or the player last joined, in Unix seconds
-	Ticket  *ticket `msgpack:",omitempty"` // see view
+	Ticket  *ticket `msgpack:",omitempty"` // the credentials that the player joined with; see view
 	Claim   string  `msgpack:",omitempty"` // the claimCode of the last win. The next run may open before the prize is claimed
 	participation
 }
 
-// participation is what a contestant stores for one run.
+// participation is what a contestant stores for one run of a show, from its opening to the payout.
 type participation struct {
 	Run     int64
 	Role    role        `msgpack:",omitempty"` // until IsJudged, an eliminated player has playing here: see roleAt
@@ -42,13 +42,13 @@ type participation struct {
 	IsPrizeRejected bool    `msgpack:",omitempty"`
 }
 
-// role is what a player is in a run.
+// role is a player's status in one run of a show.
 type role int
 
 const (
 	playing    role = iota
-	eliminated      // a correction may undo it
-	watching        // came too late, or cannot win: has never answered, or was excused too often
+	eliminated      // the host may undo this by correcting the answer key
+	watching        // came too late, or cannot win: has never answered, or faults left the player out of too many tallies
 	banned
 	finalist // counted in the round "win", and waits for the payout
 	placed   // was a finalist, and has not won
@@ -65,7 +65,8 @@ type choice struct {
 	Delay     time.Duration `msgpack:"delay_ms,omitempty"` // how long the client held the question back; it matters only without TookMS
 }
 
-// isLockedOut reports whether the show is locked for this player, or the player joined before this run with a ticket that it rejects.
+// isLockedOut reports whether the show is locked for this player, or the player joined before this run with credentials that this run does
+// not accept.
 func (p *contestant) isLockedOut(s *standing) bool {
 	var shown ticket
 	if p.Ticket != nil {
@@ -82,7 +83,7 @@ func (p *contestant) isAdmitted(s *standing) bool { return p.isInRun(s) && !p.is
 func (p *contestant) handleAnswer(c *game.PlayerContext, in choice) (choice, error) {
 	s := game.ReadStanding[standing](c)
 	role := p.roleAt(p.scoreBy(c, s, s.Keys))
-	mayBeAhead := s.Phase == over || role == playing && in.Q > s.Q // a push can reach the client before the standing reaches this node
+	mayBeAhead := s.Phase == over || role == playing && in.Q > s.Q // a push may reach the client before the room's state reaches this node
 	if (mayBeAhead || p.Run != s.Run) && c.CatchUp() {
 		return in, nil
 	}
@@ -121,14 +122,15 @@ func (in choice) claimedTime(s *standing, arrival time.Duration) time.Duration {
 	return seconds(min(max(*in.TookMS/1000, 0), s.Spans.ofQuestion(s.Q).Seconds()))
 }
 
-// isLateByOwnWord reports whether the client's reported time exceeds the question's time limit. A stoppage keeps the question open for
+// isLateByOwnWord reports whether the client's reported time exceeds the question's time limit. A server outage keeps the question open for
 // answers that were held up, but gives nobody more time to think.
 func (in choice) isLateByOwnWord(s *standing) bool {
 	limit := s.Spans.ofQuestion(s.Q) + game.NetworkAllowance + seconds(s.Delay)
 	return in.TookMS != nil && *in.TookMS >= float64(limit.Milliseconds()) // clients round down
 }
 
-// applyStanding takes the steps that must be persisted. It is idempotent, and for most standings it changes nothing.
+// applyStanding reacts to the state that the room has published, with the steps that must be persisted, such as storing the outcome and
+// paying a prize. It is idempotent, and most calls change nothing.
 func (p *contestant) applyStanding(c *game.PlayerContext, s *standing, prizesTopic string) {
 	retention := p.retention()
 	wasJudged := p.IsJudged
@@ -148,7 +150,7 @@ func (p *contestant) applyStanding(c *game.PlayerContext, s *standing, prizesTop
 	}
 }
 
-// beginRun drops the last run. A player who has left has no part in the new one.
+// beginRun discards the player's data of the previous run of the show. A player who has left does not take part in the new run.
 func (p *contestant) beginRun(c *game.PlayerContext, s *standing) {
 	if wasBanned := p.Role == banned && s.HasLobby; wasBanned { // the name would be on the big screen again
 		p.Nick = ""

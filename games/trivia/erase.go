@@ -13,7 +13,8 @@ const (
 	erasedName = "(erased)" // no player can have this name
 )
 
-// withdrawNameIfErased sends nothing at an expiry, because all parts of a show expire at about the same time.
+// withdrawNameIfErased asks the room to forget an erased player's name. It sends nothing when the part merely expires: all parts of a show
+// expire at about the same time, and would flood the room.
 func (*contestant) withdrawNameIfErased(c *game.PlayerContext) {
 	if c.IsErased() {
 		c.Deliver(game.Address{Topic: c.Topic()}, forgetMessage, game.None{})
@@ -36,7 +37,7 @@ func (r *room) forgetSender(c *game.RoomContext, _ game.None) error {
 	b, _ := boards(c).Get("")
 	if i := slices.IndexFunc(b.Best, func(s game.Scored) bool { return s.Player == player }); i >= 0 {
 		b.Best[i].Label = ""
-		if !r.Banned.contains(player) { // a ban hides the line by this name
+		if !r.Banned.contains(player) { // a banned player's line is hidden by matching this name, so it must stay
 			b.Best[i].Player = erasedName
 		}
 		r.saveLeaderboard(c, b)

@@ -19,7 +19,7 @@ import (
 // cursor is a position in the export. The zero value is the beginning.
 type cursor struct {
 	game.Cursor
-	Version string `msgpack:",optional" limit:"..64"` // of the questions, because they determine the columns
+	Version string `msgpack:",optional" limit:"..64"` // the version of the questions, because they determine the columns
 	HasGap  bool   `msgpack:"gap,omitempty"`          // an earlier page has said that rows are missing
 }
 

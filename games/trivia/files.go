@@ -59,7 +59,8 @@ func FileTopic(id string) (topic string, ok bool) {
 	return fileAddress(id).Topic, fileID.MatchString(id)
 }
 
-// FileTopicOfHash is [FileTopic] for the hash of an id, which ends a stage's address "preload".
+// FileTopicOfHash is [FileTopic] for the hash of a file's id. The hash is the last element of the URL from which pages preload the next
+// picture.
 func FileTopicOfHash(hash string) (topic string, ok bool) {
 	return "trivia:" + filePrefix + hash, fileID.MatchString(hash)
 }
@@ -74,8 +75,8 @@ func fileAddress(id string) game.Address {
 	return game.Address{Topic: topic}
 }
 
-// preloadAddress returns where pages get the next question's picture, encrypted; "": nowhere. They load it only between questions,
-// when no answer needs the network. A branch does not have the questions.
+// preloadAddress returns where pages get the next question's picture, encrypted; "": nowhere. They load it only between questions, when no
+// answer needs the network. A show with branch rooms preloads nothing, because those rooms do not have the questions.
 func (r room) preloadAddress(c *game.RoomContext) string {
 	isBetweenQuestions := r.Phase == lobby || r.Phase == showing
 	if !isBetweenQuestions || !r.hasNextQuestion() || hasBranches(c) {
@@ -174,7 +175,8 @@ func keepPictures(c *game.RoomContext, show Show) {
 	}
 }
 
-// storedFile belongs to the show that has sent its first chunk. All players learn a picture's id, and one may be another show's host.
+// storedFile is the state of a file's room. Only the show that has sent the first chunk may change the file: all players learn a picture's
+// id, and one of them may be the host of another show.
 type storedFile struct{ Show string }
 
 var fileRoom = game.RoomOf(

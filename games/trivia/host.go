@@ -47,8 +47,8 @@ func (r *room) openShow(c *game.RoomContext, in game.Payload) (out struct{ Quest
 		Prize: show.Prize, Pause: seconds(show.Pause), settlement: r.carryOver(r.Run),
 		IsStopped: r.IsStopped, Owner: cmp.Or(r.Owner, c.Player()), Access: show.Access, Pace: show.Pace, Style: show.Style,
 	}
-	c.ExpireAfter(0) // see expireIfUnopened
-	c.Cancel("next") // a start that waits for the end of a stoppage
+	c.ExpireAfter(0) // cancels the expiry that expireIfUnopened has set
+	c.Cancel("next") // cancels a start that waits for the end of an outage
 	show.shuffleQuestions(c.Rand())
 	for i, q := range show.Questions {
 		questions(c).Put(strconv.Itoa(i+1), q)
@@ -73,7 +73,8 @@ func (r *room) startShow(c *game.RoomContext, _ game.None) (none game.None, _ er
 	return none, nil
 }
 
-// includeConnectedIslands gives the islands that were given up in an earlier show, or in the lobby, a new chance.
+// includeConnectedIslands includes all connected clusters in the tallies again, even those that were excluded in an earlier show or before
+// the start.
 func includeConnectedIslands(c *game.RoomContext) {
 	for _, island := range c.Islands().All() {
 		if island.IsConnected(c.Now()) {
@@ -82,7 +83,8 @@ func includeConnectedIslands(c *game.RoomContext) {
 	}
 }
 
-// excludeIsland lets the show continue without an island. If half of them cannot be reached, the show waits for that.
+// excludeIsland lets the show continue without one of its remote clusters (islands). If half of them or more cannot be reached, none times
+// out, and the show waits until they return or the host excludes them.
 func (*room) excludeIsland(c *game.RoomContext, in struct{ Island string }) (none game.None, _ error) {
 	if !c.Islands().SetCounted(in.Island, false) {
 		return none, game.Refuse(protocol.CodeNotFound, "the show has no island %.70q that it could give up", in.Island)
@@ -236,7 +238,7 @@ type status struct {
 	Winners   winners   // before the approval: as they would be
 	HasExport bool      `msgpack:"export"`
 	Stoppages durations `msgpack:"stoppages_ms,omitempty"` // by question
-	Islands   []island  `msgpack:",omitempty"`             // with branches: the hub, and then the others
+	Islands   []island  `msgpack:",omitempty"`             // with branch rooms: this cluster, then the others
 
 	Code            string          `msgpack:",omitempty"`
 	SharedAddresses []sharedAddress `msgpack:",omitempty"` // during the approval

@@ -53,18 +53,20 @@ func (p *contestant) upgradeFromV1(_ *game.PlayerContext, old contestantV1) {
 	}
 }
 
-// The ledgers had the rows of an export. They keep them for "gamed store export" until they expire, a week after their show.
+// In version 0.1, ledger rooms stored the rows of a show's export. They keep these rows for "gamed store export" until they expire, a week
+// after their show.
 const ledgerPrefix = "ledger.."
 
 type ledger struct{}
 
 var ledgerRoom = game.RoomOf(game.OnJoin(refuseJoin[ledger]))
 
-// upgradeFromV1 also keeps islands of version 0.1 out of a show, whose queries they would ignore: they cannot read the new state.
+// upgradeFromV1 migrates the room's state. As a side effect, island clusters that still run version 0.1 cannot read the state, and so stay
+// out of the show. That is intended, because they would ignore its queries.
 func (r *room) upgradeFromV1(c *game.RoomContext, _ struct{ LacksRows bool }) {
 	r.ShownKeys = slices.Clone(r.Keys)
 	for _, q := range firstN(r.Q, r.listQuestions(c)) {
-		r.Spans = append(r.Spans, cmp.Or(seconds(q.Seconds), r.Span)) // a branch has no questions
+		r.Spans = append(r.Spans, cmp.Or(seconds(q.Seconds), r.Span)) // a branch room does not have the table of questions
 	}
 	r.WasPlayedByV1 = r.Q > 0
 }

@@ -15,7 +15,8 @@ import (
 )
 
 // This file implements the list of names, what the host can do about them, and the winners' claim codes. Like an answer, a name never
-// travels to the room. It is the label of a score in the query "names". The score is the time, so the best are the newest.
+// travels to the room. The room gets the names with the query "names", in which each player reports a score with the nickname as its label.
+// The score is the time of naming, so the top scores are the newest names.
 
 const (
 	namesOnStage = 40
@@ -29,7 +30,7 @@ const (
 // lobbyState is what a room stores about its players' names and admission.
 type lobbyState struct {
 	IsLocked bool          `msgpack:",omitempty"`
-	Newest   []namedPlayer `msgpack:",omitempty"` // before the start. The screen of an island cannot read the lead's tables
+	Newest   []namedPlayer `msgpack:",omitempty"` // until the start; in the state, because other clusters do not get the tables
 	Renames  renameList    `msgpack:",omitempty"`
 	ClaimKey string        `msgpack:",omitempty"` // see claimCode
 }
@@ -62,8 +63,8 @@ func (p contestant) addName(c *game.PlayerContext, _ int64, sum game.Accumulator
 	}
 }
 
-// listsNames reports whether the room follows the names. With branches it stops at the start: a sum between two questions would give up
-// a silent island earlier than the next question does.
+// listsNames reports whether the room polls for the players' nicknames. A show with branch rooms stops polling when it starts: a query
+// between two questions would exclude an unresponsive cluster earlier than the next question does.
 func (r room) listsNames(c *game.RoomContext) bool {
 	return r.HasLobby && (r.Phase == lobby || r.Phase < judging && !hasBranches(c))
 }
@@ -81,7 +82,7 @@ func (r *room) pollNames(c *game.RoomContext) {
 		c.Query(namesQuery, r.Run)
 	}
 
-	if c.MemberCount() > 0 || hasBranches(c) { // otherwise the next join begins again. A lead does not see joins
+	if c.MemberCount() > 0 || hasBranches(c) { // otherwise the next join restarts the polling. With branches, this room sees no joins
 		r.scheduleNamesPoll(c)
 	}
 }
@@ -108,7 +109,7 @@ func (r *room) saveNames(c *game.RoomContext, newest []game.Scored) {
 	}
 }
 
-// editNames gives a board the host's new names, which may be newer than its count, and marks duplicate names.
+// editNames applies the host's renamings to a leaderboard, whose scores may have been collected before them, and marks duplicate names.
 func (l *lobbyState) editNames(b *board, marksNamesakes bool) {
 	b.Best = slices.Clone(b.Best)
 	for i, s := range b.Best {
@@ -127,7 +128,8 @@ func nickOf(s game.Scored) string {
 	return cmp.Or(nick, s.Player)
 }
 
-// countPlayers leaves out the members that the host has removed from a lobby's list. A lead does not know whether they are still there.
+// countPlayers returns the number of members. A show that lists names (HasLobby) does not count those whom the host has banned, unless it
+// has branch rooms: this room then does not know whether they are still members.
 func (r room) countPlayers(c *game.RoomContext) int {
 	players := c.MemberCount()
 	if !r.HasLobby || hasBranches(c) {

@@ -17,7 +17,8 @@ const (
 	readingPerCharacter = 60 * time.Millisecond // about 170 words a minute
 	maxReadingFactor    = 3                     // a long question gets at most this many times Pace.Reading
 
-	// maxAwaited is the largest audience for which the room checks whether all have answered. In a larger one somebody never does.
+	// maxAwaited is the largest audience for which the room checks whether all have answered. In a larger audience there is always somebody
+	// who does not answer.
 	maxAwaited = 10_000
 )
 
@@ -55,7 +56,8 @@ func (r room) readingTime() time.Duration {
 	return min(max(byLength, least), maxReadingFactor*least)
 }
 
-// startReading shows the question. Its choices stay on the server, so a client that lies gains nothing. The parts get no standing.
+// startReading shows the question. Its choices stay on the server, so a client that lies gains nothing. The room publishes no new state to
+// the player parts.
 func (r *room) startReading(c *game.RoomContext) {
 	r.Phase = reading
 	r.Asked.Choices = make([]string, len(r.Asked.Choices))
@@ -64,8 +66,8 @@ func (r *room) startReading(c *game.RoomContext) {
 	r.updateExpiry(c)
 }
 
-// hideReading reverts a standing to its value before the question. A part then still catches up if an answer overtakes the opening's
-// standing.
+// hideReading makes the state published during the reading phase look as it did before the question. If an answer then reaches a player
+// part before the news that the question is open, the part sees that its state is old, and fetches the current one.
 func (s *standing) hideReading() {
 	if s.Phase != reading {
 		return
@@ -91,7 +93,7 @@ func (p contestant) addProgress(c *game.PlayerContext, _ string, sum game.Accumu
 }
 
 // isIdleAtNameForm reports whether the player has let a question pass, and has neither a nickname nor an answer. Somebody has scanned the
-// code and put the phone away. The hall must not wait for that phone at each question.
+// QR code and put the phone away. The audience must not wait for that phone at each question.
 func (p *contestant) isIdleAtNameForm(s *standing) bool {
 	needsNickname := s.HasLobby && p.Nick == ""
 	return needsNickname && s.Q > p.Missed+1 && len(p.Answers) == 0
@@ -107,8 +109,8 @@ func (p *contestant) hasLeftBeforeOpening(c *game.PlayerContext, s *standing) bo
 	return p.LeftAt <= s.OpenedAt && !isReloading
 }
 
-// checkProgress handles a peek at the open question. It asks the parts who is still to answer, which costs a little for each player, so it
-// skips that query while the result could not matter.
+// checkProgress handles an interim count of the answers to the open question. It asks the parts who is still to answer, which costs a
+// little for each player, so it skips that query while the result could not matter.
 func (r *room) checkProgress(c *game.RoomContext, answered int64) {
 	r.Answered = answered
 	c.After("poll", peekEvery)

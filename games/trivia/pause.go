@@ -20,7 +20,7 @@ func (p *pauseState) setByHost(isPaused bool) {
 	p.IsPausedByStoppage = false
 }
 
-// afterStoppage pauses if a stoppage was long: the audience may have left, or looked the answer up.
+// afterStoppage pauses the show if a server outage was long: the audience may have left, or looked the answer up.
 func (p *pauseState) afterStoppage(c *game.RoomContext, stoppage time.Duration) {
 	if stoppage > longStoppage {
 		p.IsPaused = true
@@ -51,7 +51,8 @@ func (r *room) handleStoppage(c *game.RoomContext, s game.Stoppage) {
 	}
 }
 
-// pauseIfOverdue runs when a question has no result a minute after its planned end. The host waits, voids it, or gives up an island.
+// pauseIfOverdue runs when a question has no result a minute after its planned end. The host can then wait, void the question, or exclude
+// an unreachable cluster.
 func (r *room) pauseIfOverdue(c *game.RoomContext) {
 	if r.Phase == asking || r.Phase == ranking {
 		r.beginOverdue()

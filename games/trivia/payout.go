@@ -8,7 +8,8 @@ import (
 	"gamed/game"
 )
 
-// This file implements the finale: the parts enter the round "win", the room publishes a payout, and each winner's part pays itself.
+// This file implements the finale: the finalists' player parts add their scores to the round "win", the room publishes a payout, and each
+// winner's part pays itself.
 
 // Credit is the payload of the message that pays a prize. It is executed exactly once.
 type Credit struct {
@@ -19,10 +20,10 @@ type Credit struct {
 // payout says which finalists of a run have won.
 type payout struct {
 	Run, Share int64
-	Cutoff     int32 // the lowest score that wins. Before the approval: that may still win
+	Cutoff     int32 // the lowest score that wins. Before the host's approval: the lowest that may still win
 	IsApproved bool
 	Banned     banList
-	Uncounted  game.Uncounted // they have no share, because the prize was divided without them
+	Uncounted  game.Uncounted // these players have no share, because the prize was divided without them
 	ClaimKey   string         `msgpack:",omitempty"` // see claimCode
 }
 
@@ -98,7 +99,7 @@ func (r *room) determineWinners(c *game.RoomContext, isApproved bool) {
 		return
 	}
 
-	r.settlement.put(payout{Run: r.Run, Cutoff: b.Best[len(b.Best)-1].Score}) // bans may promote any of the best
+	r.settlement.put(payout{Run: r.Run, Cutoff: b.Best[len(b.Best)-1].Score}) // after bans, any listed finalist may win
 	r.enterPhase(c, approving)
 	c.After("poll", roundKeepAlive)
 }
@@ -114,7 +115,8 @@ func (r *room) startPayout(c *game.RoomContext, p payout) {
 	}
 }
 
-// roundKeepAlive is how often the room peeks at the round "owed" during the approval. Nodes expire unused rounds.
+// roundKeepAlive is how often the room reads the count of unpaid prizes (the round "owed") while it waits for the host's approval.
+// Otherwise the nodes would expire the round as unused.
 const roundKeepAlive = time.Minute
 
 // handleOwedPrizesTally announces the winners when their accounts have the prize. If partitions are unresponsive, it waits only for the
@@ -126,7 +128,7 @@ func (r *room) handleOwedPrizesTally(c *game.RoomContext, t game.Tally) {
 	}
 
 	isOwed := t.Uncounted.HasPartialCluster() || t.Slots[prizeSlot] > 0
-	r.HasUnpaid = isOwed || t.Uncounted.Islands != r.Islands // an island that comes back finds its payout in the standing
+	r.HasUnpaid = isOwed || t.Uncounted.Islands != r.Islands // a cluster that reconnects still needs the published payout
 	if r.Phase == paying && (t.Slots[prizeSlot] <= 0 || c.Now().Sub(r.OwedSince) >= payoutTimeout) {
 		r.Winners.Unpaid = max(t.Slots[prizeSlot], 0) + t.Slots[refusedSlot]
 		r.announceWinnersAndEnd(c)
@@ -152,7 +154,7 @@ func (r *room) announceWinnersAndEnd(c *game.RoomContext) {
 // storeOutcome freezes the player's points and role, and promotes a surviving player to finalist.
 func (p *contestant) storeOutcome(c *game.PlayerContext, s *standing) {
 	sc := p.scoreBy(c, s, s.Keys)
-	isIdle := len(p.Answers) == 0 && (!s.requiresFullAttendance() || p.isLockedOut(s)) // with enough lives a forgotten window would win
+	isIdle := len(p.Answers) == 0 && (!s.requiresFullAttendance() || p.isLockedOut(s)) // with enough lives an idle tab would win
 	isExcusedTooOften := s.Kind != Points && sc.excused > maxExcused
 
 	switch role := p.roleAt(sc); {
@@ -161,7 +163,7 @@ func (p *contestant) storeOutcome(c *game.PlayerContext, s *standing) {
 	case s.Phase > judging || isIdle || isExcusedTooOften:
 		p.Role = watching
 	case !c.Round(roundName(p.Run, "win")).SetScore(sc.points, p.finalistLabel()):
-		return // if the room reopens the round for this part, it publishes the standing again
+		return // if the room reopens the round for this part, it republishes its state, and this runs again
 	default:
 		p.Role = finalist
 		c.Round(roundName(p.Run, "owed")).Add(prizeSlot, 1)

@@ -17,7 +17,7 @@ const PINTable = "show"
 
 const (
 	pinPrefix   = "pin..x"
-	pinExpiry   = 30 * 24 * time.Hour // after the last open
+	pinExpiry   = 30 * 24 * time.Hour // after the show was last opened
 	maxPINTries = 10
 
 	pinMessage game.Event[pinRequest] = "reserve"
@@ -35,7 +35,7 @@ func PINTopic(pin string) (topic string, ok bool) {
 	return "trivia:" + pinPrefix + pin, pinPattern.MatchString(pin)
 }
 
-// openShow handles open.
+// openShow handles the event "open", and requests the show's PIN.
 func (opt Options) openShow(r *room, c *game.RoomContext, in game.Payload) (struct{ Questions int }, error) {
 	pin := r.PIN
 	out, err := r.openShow(c, in)
@@ -46,7 +46,8 @@ func (opt Options) openShow(r *room, c *game.RoomContext, in game.Payload) (stru
 	return out, err
 }
 
-// requestPIN renews the show's PIN, or picks a random one. A show on islands has none, because the other clusters could not look it up.
+// requestPIN renews the show's PIN, or picks a random one. A show that spans several clusters has none, because the other clusters could
+// not look it up.
 func (r *room) requestPIN(c *game.RoomContext, try int) {
 	if c.Cluster().IsIsland() || try > maxPINTries {
 		return

@@ -14,9 +14,9 @@ type phase int
 const (
 	lobby     phase = iota
 	asking          // a question is open
-	reading         // before asking: the stage has the question without its choices. The numbers are stored
-	ranking         // the parts know its key, and their scores are being collected
-	showing         // its result is announced
+	reading         // the question is shown without its choices. It precedes asking, but the stored numbers cannot change
+	ranking         // the player parts know the question's answer key, and their scores are being collected
+	showing         // the question's result is announced
 	judging         // the finalists are being counted
 	approving       // the host looks at the winners
 	paying
@@ -55,14 +55,14 @@ type room struct {
 	Spans     durations `msgpack:",omitempty"` // the time limits of the questions that were asked
 	Stoppages durations
 	Gaps      gaps
-	Islands   string // the islands included in the last count
+	Islands   string // the clusters included in the last tally, separated by spaces
 	Result    result
 	Top       []entry // the best ten
 	Banned    banList
 	Winners   winners
 	JudgedAt  time.Time // when the questions were over. The parts of players who have left expire roomExpiry later
 
-	WasPlayedByV1 bool `msgpack:",omitempty"` // so the export may lack rows
+	WasPlayedByV1 bool `msgpack:",omitempty"` // version 0.1 ran some questions, so the export may lack rows
 	announced
 	lobbyState
 	pauseState
@@ -76,8 +76,8 @@ type board struct {
 	Best      []game.Scored
 	Ranking   game.Ranking
 	Uncounted game.Uncounted
-	Banned    banList // since the count
-	Namesakes []int   `msgpack:",omitempty"` // indexes of Best
+	Banned    banList // banned since the scores were collected, so they may still be in Best
+	Namesakes []int   `msgpack:",omitempty"` // indexes into Best of the nicknames that need a playerTag
 }
 
 // The questions and the board are in tables, so that a join does not encode them.
@@ -163,7 +163,7 @@ func (r *room) voidWithoutCount(c *game.RoomContext) {
 	c.Round(r.questionRoundName()).Shorten(0)
 	r.Key = 0
 	r.Keys = setAt(r.Keys, r.Q-1, 0)
-	if r.Result.Q == 0 || r.Phase == ranking { // there is no earlier count of the players who are in
+	if r.Result.Q == 0 || r.Phase == ranking { // there is no earlier count of the players who are not eliminated
 		r.Result.Alive = int64(c.MemberCount())
 	}
 	r.Result = result{Q: r.Q, Counts: make([]int64, len(r.Asked.Choices)), Alive: r.Result.Alive, Uncounted: r.Result.Uncounted}
@@ -179,7 +179,7 @@ func (r *room) pollTally(c *game.RoomContext) {
 	}
 }
 
-// handleTally ignores a sum that arrives in the wrong phase: the host has aborted the show, or a peek was slow.
+// handleTally ignores a sum that arrives in the wrong phase: the host has aborted the show, or an interim sum has arrived late.
 func (r *room) handleTally(c *game.RoomContext, t game.Tally) {
 	is := func(p phase, round string) bool { return r.Phase == p && t.Round == round }
 	switch {
@@ -219,7 +219,7 @@ func (r *room) handleFinalAnswerCount(c *game.RoomContext, t game.Tally) {
 		r.startRanking(c)
 		return
 	}
-	for _, right := range rightChoicesOfKey(r.Key) { // exactly those with a correct answer are in, which saves a round
+	for _, right := range rightChoicesOfKey(r.Key) { // exactly the players who answered correctly survive, so no query is needed
 		r.Result.Alive += t.Slots[right]
 	}
 
@@ -291,7 +291,7 @@ func (r *room) scheduleNextQuestion(c *game.RoomContext) {
 	}
 }
 
-// goOnWhenClockRuns does what the host has asked for: now, or at the end of a stoppage.
+// goOnWhenClockRuns does what the host has asked for: now, or, during a server outage, when the play clock runs again.
 func (r *room) goOnWhenClockRuns(c *game.RoomContext) {
 	r.pauseState.setByHost(false)
 	if r.IsStopped {
@@ -309,7 +309,7 @@ func (r *room) askNextOrCountFinalists(c *game.RoomContext) {
 		return
 	}
 
-	if islands := c.Islands().All(); islands != nil { // the hub's own branches are given up for one question only
+	if islands := c.Islands().All(); islands != nil { // this cluster's own branch rooms stay excluded for one question only
 		c.Islands().SetCounted(islands[0].Name, true)
 	}
 
@@ -322,7 +322,8 @@ func (r *room) askNextOrCountFinalists(c *game.RoomContext) {
 	c.Round(r.tallyRoundName("win")).Collect()
 }
 
-// handleJoin checks the player's ticket. The member's group keeps its code, and whether it came after the start of a strict show.
+// handleJoin checks the player's entry code and account. It records the code's hash in the name of the member's group, and also whether the
+// player came after the start of a show in which latecomers only watch.
 func (r *room) handleJoin(c *game.RoomContext, in entryRequest) error {
 	codeHash := hashCode(in.Code)
 	if err := r.buildGate().checkTicket(ticket{CodeHash: codeHash, IsGuest: c.IsGuest()}); err != nil {
@@ -347,7 +348,7 @@ func (r *room) handleJoin(c *game.RoomContext, in entryRequest) error {
 func (r *room) updateExpiry(c *game.RoomContext) {
 	switch {
 	case r.Run == 0: // there is no state to forget
-	case c.MemberCount() == 0 && !r.isRunning(), hasBranches(c): // a lead is not notified when members leave
+	case c.MemberCount() == 0 && !r.isRunning(), hasBranches(c): // with branch rooms, this room does not see members leave
 		c.ExpireAfter(roomExpiry)
 	case c.MemberCount() <= 1:
 		c.ExpireAfter(0)
@@ -372,7 +373,7 @@ func (r room) buildStanding(c *game.RoomContext) standing {
 	return s
 }
 
-// openQuestion returns the round of the open question. Its Left is that of a player without delay.
+// openQuestion returns the round of the open question. Its field Left is the time left for a player whose video is not delayed.
 func (r room) openQuestion(c *game.RoomContext) (round game.RoundStatus) {
 	if r.Phase == asking {
 		round = c.Round(r.questionRoundName()).Status()

@@ -21,7 +21,7 @@ const (
 	answerBytes = 6
 	tookBits    = 17 // 131 s, more than any question has
 	arrivalBits = 27 // 37 h
-	sheetGrowth = 32 // questions. An answer overwrites its bytes in place, so the copies get a small patch
+	sheetGrowth = 32 // questions. An answer overwrites its bytes in place, so the replicas get a small patch
 )
 
 func (s answerSheet) get(q int) (a answer, ok bool) {
@@ -73,7 +73,7 @@ const (
 	markNone  mark = iota // the question is void or a poll, or the player was eliminated before
 	markWrong             // also without an answer
 	markCorrect
-	markExcused // the count has missed the player
+	markExcused // the player is missing from the question's tally because of a fault, and loses nothing
 )
 
 // score is where a player stands after a question. It is derived, and never stored.
@@ -82,7 +82,7 @@ type score struct {
 	mark           mark
 	gained, points int32
 	lives          int // negative: eliminated
-	excused        int // questions so far
+	excused        int // the number of questions so far whose tally has missed the player
 }
 
 // next returns the score after the following question. It is the one place where answers are scored.
@@ -120,7 +120,7 @@ func (p *contestant) scoreBy(c *game.PlayerContext, s *standing, keys []byte) sc
 	return sc
 }
 
-// countedTime returns the time that counts for an answer. It is final once the question's stoppage time is known.
+// countedTime returns the time that counts for an answer. It is final once it is known how long outages have extended the question.
 func (s *standing) countedTime(q int, a answer) time.Duration {
 	return min(game.CountedTime(a.took, a.arrival, seconds(s.Delay)+s.Stoppages.ofQuestion(q)), s.Spans.ofQuestion(q))
 }
@@ -133,7 +133,7 @@ func (p *contestant) roleAt(sc score) role {
 	return p.Role
 }
 
-// addScore ranks a player who is still in.
+// addScore adds the score of a player who is not eliminated to the query for the leaderboard.
 func (p contestant) addScore(c *game.PlayerContext, _ int, sum game.Accumulator) {
 	s := game.ReadStanding[standing](c)
 	if sc := p.scoreBy(c, s, s.Keys); p.isAdmitted(s) && p.roleAt(sc) == playing {

@@ -36,7 +36,7 @@ const maxFoldedSearchBytes = 120
 
 func (*room) searchPlayers(c *game.RoomContext, in searchRequest) (none searchResult, _ error) {
 	for _, island := range c.Islands().All() {
-		if island.IsCounted && !island.IsConnected(c.Now()) { // the query would time out, and the show would give the island up
+		if island.IsCounted && !island.IsConnected(c.Now()) { // the query would time out, and the show would exclude that cluster
 			return none, game.Refuse(protocol.CodeConflict, "island %s is not connected: search when it is back", island.Name)
 		}
 	}

@@ -11,7 +11,7 @@ type self struct {
 	Answer          *int `msgpack:",omitempty"`
 	Points, Gained  int32
 	Lives           int
-	Rank, Ranked    int  // Rank is 0 until the board has reached this node
+	Rank, Ranked    int  // Rank is 0 until the leaderboard has reached this node
 	IsUncounted     bool `msgpack:"uncounted"`
 	Excused         int  `msgpack:",omitempty"`
 	Prize           int64
@@ -24,7 +24,7 @@ type self struct {
 // pushedSelf is the push "me". With it, a page needs no call after a result.
 type pushedSelf struct {
 	Topic string
-	At    int64 `msgpack:",omitempty"` // of the last result, see views.go
+	At    int64 `msgpack:",omitempty"` // the server's time of the last result, see views.go
 	self
 }
 
@@ -79,7 +79,8 @@ func (p contestant) readLeaderboard(c *game.PlayerContext, _ game.None) (out str
 	return out, nil
 }
 
-// pushNews pushes what has changed for this player between two standings. since is nil if the client may have missed pushes.
+// pushNews pushes what has changed for this player between two states that the room has published. since is nil if the client may have
+// missed pushes.
 func (p contestant) pushNews(c *game.PlayerContext, since, now *standing) {
 	if !p.isInRun(now) || since == nil && !c.IsMember() {
 		return

@@ -36,7 +36,7 @@ type Question struct {
 	Explanation string `msgpack:",omitempty" limit:"..2000"` // shown with the result
 }
 
-// Show is what a host sends with open.
+// Show is the payload of the host's event "open".
 type Show struct {
 	Questions []Question `limit:"1.."`
 	Prize     int64      `msgpack:",required" limit:"0..9007199254740992"` // the winners share it
@@ -58,7 +58,7 @@ type Rules struct {
 	RewardsSpeed  bool `msgpack:"speed,omitempty"`    // score by speed despite a Delay, which a cheater can exploit
 	IsManual      bool `msgpack:"manual,omitempty"`   // the host calls next after each result
 	NeedsApproval bool `msgpack:"approval,omitempty"` // the prize is paid when the host has called approve
-	HasPages      bool `msgpack:"pages,omitempty"`    // the room pushes stage, which the web pages need
+	HasPages      bool `msgpack:"pages,omitempty"`    // the room pushes the event "stage", which the web pages need
 	HasExport     bool `msgpack:"export,omitempty"`   // the players' answers are kept for export
 	IsFlat        bool `msgpack:"flat,omitempty"`     // every correct answer gives 1,000 points
 	HasLobby      bool `msgpack:"lobby,omitempty"`    // the room lists the newest names, namesakes get tags, and winners get claim codes
@@ -86,10 +86,10 @@ func (r Rules) pointsForAnswer(took, span time.Duration) int32 {
 	return int32(1000 - 500*took/max(span, 1))
 }
 
-// Payload returns the show as the payload of open.
+// Payload returns the show as the payload of the event "open".
 func (s Show) Payload() game.Payload { return game.Encode(s) }
 
-// ReadShow decodes and checks the payload of open.
+// ReadShow decodes and checks the payload of the event "open".
 func ReadShow(p game.Payload) (Show, error) {
 	var list struct {
 		Questions []game.Payload

@@ -2,9 +2,10 @@
 // most points, share the prize. docs/guides/shows.md explains it to hosts, and README.md lists the events of the topic "trivia:<show>".
 //
 // An answer never travels to the room. The player's own part (contestant.go) checks it and adds it to a tally. The room (room.go) asks the
-// questions, sends the parts its standing, and collects the tallies. So a million answers are a million small messages on all nodes. The
-// server closes a question, by a clock that stops during server faults (game.Round.Open). A part stores only its choices and times. Points
-// and lives are derived from those and the standing (score.go), and the room reads ranks, names and the export with queries.
+// questions, publishes its state (the standing) to the parts, and collects the tallies. So a million answers are a million small messages
+// on all nodes. The server closes a question, by a clock that stops during server faults (game.Round.Open). A part stores only its choices
+// and times. Points and lives are derived from those and the standing (score.go), and the room reads ranks, names and the export with
+// queries.
 package trivia
 
 import (
@@ -21,10 +22,10 @@ import (
 )
 
 const (
-	maxExcused    = 2                      // a player who was excused from more questions cannot win an elimination
-	longStoppage  = time.Minute            // after it the show pauses, and the host decides
-	tallyTimeout  = 12 * time.Second       // how long a count waits for an island, or for players whose owner and copies are all down
-	peekEvery     = 500 * time.Millisecond // for the number of answers on the pages
+	maxExcused    = 2                      // a player whom faults left out of more questions cannot win an elimination
+	longStoppage  = time.Minute            // after a longer outage the show pauses, and the host decides
+	tallyTimeout  = 12 * time.Second       // how long a tally waits for another cluster, or for players whose replicas are all down
+	peekEvery     = 500 * time.Millisecond // how often the room polls the number of answers, for the pages
 	payoutPollMin = 200 * time.Millisecond // initial interval for polling the payouts; it backs off exponentially to payoutPollMax
 	payoutPollMax = 2 * time.Second
 	payoutTimeout = time.Minute   // after this, the winners are announced even if some prizes are still unpaid
@@ -150,7 +151,7 @@ func New(opt Options) game.Game {
 			game.OnQuery(progressQuery, contestant.addProgress),
 			game.OnQuery(rowsQuery, contestant.addRow),
 			game.OnQuery(searchQuery, contestant.addMatch),
-			game.InPlay(func(p contestant) bool { return !p.IsJudged }), // also who is out: the clock waits for all members
+			game.InPlay(func(p contestant) bool { return !p.IsJudged }), // eliminated players too: the clock waits for all members
 			game.OnDelivered(creditMessage, (*contestant).onPrizeCredited),
 			game.Upgrade(1, (*contestant).upgradeFromV1),
 		),
@@ -178,11 +179,11 @@ const (
 // standing is what the player parts must know about the room.
 type standing struct {
 	Run            int64
-	At             int64 `msgpack:",omitempty"` // of the last result, see views.go
+	At             int64 `msgpack:",omitempty"` // the server's time of the last result, see views.go
 	Phase          phase
 	Q, Of, Choices int
 	OpenedAt       int64  // of question Q, in Unix milliseconds; 0: it is not open
-	Keys           []byte // of the questions that are closed, see answerKeyOf
+	Keys           []byte // the answer keys of the closed questions, see answerKeyOf
 	Spans          durations
 	Stoppages      durations `msgpack:",omitempty"`
 	Gaps           gaps      `msgpack:",omitempty"`
@@ -199,7 +200,7 @@ type standing struct {
 
 // announced describes the results that the audience has been told.
 type announced struct {
-	Results    int    `msgpack:",omitempty"` // how often the room has pushed one, including corrections
+	Results    int    `msgpack:",omitempty"` // how often the room has pushed a result, including corrections
 	ShownKeys  []byte `msgpack:",omitempty"` // the answer keys as of the last push
 	CorrectedQ int    `msgpack:",omitempty"` // the question of the last result, if the host has corrected it
 	RankedSeq  int    `msgpack:",omitempty"` // a leaderboard with a lower Seq is outdated
@@ -218,7 +219,8 @@ func (d durations) ofQuestion(q int) time.Duration {
 // gaps lists the players who are missing from the questions' counts. They are excused from these questions.
 type gaps []gap
 
-// gap describes who is missing from the count of question Q. Its islands also apply to the later questions, up to the next gap.
+// gap describes who is missing from the count of question Q. Its list of counted clusters, Uncounted.Islands, also applies to the later
+// questions, up to the next gap.
 type gap struct {
 	Q         int
 	Uncounted game.Uncounted

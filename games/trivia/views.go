@@ -28,7 +28,7 @@ type result struct {
 	Alive       int64
 	Answers     []int         `msgpack:",omitempty"` // if several are correct
 	Explanation string        `msgpack:",omitempty"`
-	Uncounted   int           `msgpack:",omitempty"` // members
+	Uncounted   int           `msgpack:",omitempty"` // the number of members missing from Counts
 	Stoppage    time.Duration `msgpack:"stoppage_ms,omitempty"`
 	Islands     []string      `msgpack:",omitempty"` // the clusters that were counted, if there are several
 	At          int64         `msgpack:",omitempty"`
@@ -59,17 +59,17 @@ type stage struct {
 	Q, Of, Players     int
 	Answered, Prize    int64
 	Delay              time.Duration `msgpack:"delay_ms"`
-	Lag                time.Duration `msgpack:"lag_ms,omitempty"` // on an island: add it to all times
+	Lag                time.Duration `msgpack:"lag_ms,omitempty"` // in a remote cluster: add it to all times
 	IsPaused           bool          `msgpack:"paused"`
 	IsStopped          bool          `msgpack:"stopped,omitempty"` // the show is waiting because of a server fault
 	IsPausedByStoppage bool          `msgpack:"paused_by_stoppage,omitempty"`
-	Stoppage           time.Duration `msgpack:"stoppage_ms,omitempty"` // of the question asked last
+	Stoppage           time.Duration `msgpack:"stoppage_ms,omitempty"` // time added to the last question for outages
 	IsManual           bool          `msgpack:"manual"`
 	IsFlat             bool          `msgpack:"flat,omitempty"` // points do not depend on the time
 	IsLocked           bool          `msgpack:"locked,omitempty"`
 	IsFinishing        bool          `msgpack:"finishing,omitempty"`
-	Reading            time.Duration `msgpack:"reading_ms,omitempty"` // the whole time of that phase
-	Names              []namedPlayer `msgpack:",omitempty"`           // only in the reply to stage: a push to all players would be large
+	Reading            time.Duration `msgpack:"reading_ms,omitempty"` // the length of the reading phase
+	Names              []namedPlayer `msgpack:",omitempty"`           // only in the reply to "stage": a push to all would be large
 	PIN                string        `msgpack:"pin,omitempty"`
 	Preload            string        `msgpack:",omitempty"`
 	Entry              string        `msgpack:",omitempty"`
@@ -81,7 +81,7 @@ type stage struct {
 	Style
 }
 
-// The phases as the reply to join names them, and as a stage does.
+// The names of the phases in the reply to "join", and in the event "stage".
 var (
 	phaseNames = [...]string{"lobby", "question", "question", "question", "result", "result", "result", "result", "over"}
 	stageNames = [...]string{"lobby", "question", "reading", "counting", "result", "judging", "approval", "paying", "over"}
@@ -99,7 +99,8 @@ func (r room) questionWithTimeLeft(c *game.RoomContext) asked {
 	return r.Asked
 }
 
-// refreshReplayedQuestion gives a reconnecting client the time that is left now. Only a stage can follow the push of an open question.
+// refreshReplayedQuestion gives a reconnecting client the time that is left now. The question is still open if its push is the newest, or
+// if it is the one asked last: only pushes of "stage" can follow it while it is open.
 func (r room) refreshReplayedQuestion(c *game.RoomContext, old asked, isNewest bool) asked {
 	if isNewest || old.At != 0 && old.At == r.Asked.At {
 		return r.questionWithTimeLeft(c)
@@ -191,7 +192,7 @@ func (r room) buildStage(c *game.RoomContext) stage {
 		s.Question = new(r.questionWithTimeLeft(c))
 		s.ClosesAt = c.Now().Add(round.Left).UnixMilli()
 		s.Stoppage = max(s.Stoppage, round.Stoppage)
-		if !round.IsOpen { // with branches, the others may still be playing
+		if !round.IsOpen { // closed in this branch room, while the others may still be playing
 			s.Phase = stageNames[ranking]
 		}
 	case showing:
@@ -232,7 +233,7 @@ func (r room) broadcastStage(c *game.RoomContext) {
 
 // view is what the room sends to the part of a player who joins.
 type view struct {
-	IsLate   bool `msgpack:",omitempty"` // the player has joined a strict show after the start
+	IsLate   bool `msgpack:",omitempty"` // the player came after the start and may only watch; see requiresFullAttendance
 	Players  int
 	Question *asked
 	Stage    *stage `msgpack:",omitempty"`
