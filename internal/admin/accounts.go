@@ -10,7 +10,7 @@ import (
 
 // Account describes the status of a player's account.
 type Account struct {
-	Player   string    `json:"player"`            // the name that games see. For a linked account it is the guest's
+	Player   string    `json:"player"`            // the name that games see. For a linked account it is the former guest's name
 	Account  string    `json:"account,omitempty"` // the account that is linked to Player
 	Status   string    `json:"status"`            // active, linking, erasing or erased
 	ErasedAt time.Time `json:"erased_at,omitzero"`

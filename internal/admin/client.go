@@ -58,7 +58,7 @@ func (c *Client) Members(ctx context.Context) ([]Member, error) {
 	return getJSON[[]Member](ctx, c, "/api/v1/members")
 }
 
-// Table returns the node's table.
+// Table returns the node's partition table.
 func (c *Client) Table(ctx context.Context) (Table, error) {
 	return getJSON[Table](ctx, c, "/api/v1/table")
 }
@@ -99,7 +99,7 @@ func (c *Client) DeadLetters(ctx context.Context, node string, limit int) (DeadL
 	return getJSON[DeadLettersPage](ctx, c, fmt.Sprintf("/api/v1/deadletters?limit=%d&node=%s", limit, url.QueryEscape(node)))
 }
 
-// Events returns the events with a larger number than after, oldest first.
+// Events returns the events whose Seq is larger than after, oldest first.
 func (c *Client) Events(ctx context.Context, after uint64) ([]Event, error) {
 	return getJSON[[]Event](ctx, c, fmt.Sprintf("/api/v1/events?after=%d", after))
 }
@@ -134,7 +134,7 @@ func (c *Client) Debug(ctx context.Context, node string) (map[string][]byte, err
 	return getJSON[map[string][]byte](ctx, c, "/debug/bundle/"+url.PathEscape(node))
 }
 
-// PlayerState returns what the games have stored for a player, by topic. With a topic it returns that part alone.
+// PlayerState returns what the games have stored for a player, by topic. With a topic it returns only that topic's state.
 func (c *Client) PlayerState(ctx context.Context, name, topic string) (json.RawMessage, error) {
 	return getJSON[json.RawMessage](ctx, c, "/api/v1/players/"+url.PathEscape(name)+"/state?topic="+url.QueryEscape(topic))
 }
@@ -259,7 +259,8 @@ func (c *Client) Backup(ctx context.Context) (io.ReadCloser, error) {
 	return c.sendAndOpenBody(ctx, request{method: http.MethodGet, path: "/api/v1/backup"})
 }
 
-// WatchEvents is like Events, and then streams new events. It returns nil when ctx is done or each returns false, or the error of each.
+// WatchEvents is like Events, and then streams new events. It returns nil when ctx is done or the callback each returns false. If the
+// callback returns an error, WatchEvents returns that error.
 func (c *Client) WatchEvents(ctx context.Context, after uint64, each func(Event) (more bool, err error)) error {
 	return watchStream(ctx, c, fmt.Sprintf("/api/v1/events/stream?after=%d", after), each)
 }
@@ -269,7 +270,8 @@ func (c *Client) WatchStats(ctx context.Context, each func(Stats) (more bool, er
 	return watchStream(ctx, c, "/api/v1/stats/stream", each)
 }
 
-// Do sends any request. A *string gets the text of the response, nil gets nothing, and other values get its JSON.
+// Do sends any request, and decodes the JSON response into into. If into is a *string, it gets the raw text. If it is nil, the response is
+// discarded.
 func (c *Client) Do(ctx context.Context, method, path string, into any) error {
 	return c.sendAndDecode(ctx, request{method: method, path: path}, into)
 }

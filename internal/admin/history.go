@@ -35,7 +35,7 @@ func (s *Server) sampleStatsPeriodically(ctx context.Context) {
 	for range wait.Ticks(ctx, historyEvery) {
 		now := s.opt.Source.Stats()
 		kept := *s.history.Load()
-		kept = append(kept[max(len(kept)+1-maxSamples, 0):], sampleBetween(before, now)) // this changes no sample that a reader has
+		kept = append(kept[max(len(kept)+1-maxSamples, 0):], sampleBetween(before, now)) // readers of the old slice see no change
 		s.history.Store(&kept)
 		before = now
 	}

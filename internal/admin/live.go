@@ -68,7 +68,7 @@ type TraceLine struct {
 	Player     string    `json:"player,omitempty"`
 	Handler    string    `json:"handler,omitempty"`
 	DurationMS float64   `json:"duration_ms,omitempty"`
-	Result     string    `json:"result,omitempty"` // a code, forwarded or deferred
+	Result     string    `json:"result,omitempty"` // a result code, "forwarded" or "deferred"
 	Text       string    `json:"text,omitempty"`
 	Lost       uint64    `json:"lost,omitempty"` // the number of lines dropped at this point
 }

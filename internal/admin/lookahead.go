@@ -68,7 +68,8 @@ func diagnoseFailoverMemory(members []Member) (findings []Finding) {
 	return findings
 }
 
-// Keys of Member.Settings that come with the build. They differ during each upgrade, so they are only notes.
+// Keys of Member.Settings whose values depend on the build. They differ between nodes during each upgrade, so a difference is reported as a
+// note, not as a warning.
 const (
 	SettingVersion = "version"
 	SettingGames   = "games"

@@ -33,7 +33,7 @@ type Source interface {
 	Supervision(ctx context.Context) Supervision
 	// DeadLetters returns at most limit letters of a node, or of all nodes if node is "".
 	DeadLetters(ctx context.Context, node string, limit int) (DeadLettersPage, error)
-	// RetryLetter resends a dead letter. DropLetter deletes one; a message that waits for another version is rejected instead.
+	// RetryLetter resends a dead letter. DropLetter deletes one; a message that waits for another version of its game is rejected instead.
 	RetryLetter(ctx context.Context, id string) error
 	DropLetter(ctx context.Context, id string) error
 	// Events returns the stored events whose Seq is larger than after, oldest first.
@@ -69,11 +69,12 @@ type Source interface {
 	Release(ctx context.Context, topicOrPlayer string) error
 	// Backup writes a backup of the whole cluster. If it fails after its first write, the backup's last line has the reason.
 	Backup(ctx context.Context, to io.Writer) error
-	// PlayerState returns the state of each of a player's parts, by topic.
+	// PlayerState returns the state that each game has stored for a player, by topic.
 	PlayerState(ctx context.Context, player string) (map[string]json.RawMessage, error)
 	// RoomState returns a room's state with the first rows of its tables. If key is not "", it has the rows with that key instead.
 	RoomState(ctx context.Context, topic, key string) (RoomState, error)
-	// Account describes the life cycle of a player. Like Erase, Ban and Unban, it takes either name of a linked player.
+	// Account describes the life cycle of a player. Like Erase, Ban and Unban, it accepts the guest's name or the account's name of a linked
+	// player.
 	Account(ctx context.Context, player string) (Account, error)
 	// Link, Ban, Unban and Erase are idempotent, and return when the change is replicated and persisted.
 	Link(ctx context.Context, tokens Link) (Account, error)
@@ -97,13 +98,13 @@ type RoomState struct {
 	Tables map[string]StoredTable `json:"tables"` // tables and boards by name. Names that start with a dot belong to the server
 }
 
-// StoredTable is a part of a room's table or board.
+// StoredTable holds some rows of a room's key-value table or leaderboard.
 type StoredTable struct {
 	Len  int   `json:"len"` // the total number of rows
 	Rows []Row `json:"rows"`
 }
 
-// Row is one entry of a table or board.
+// Row is one entry of a room's table or leaderboard.
 type Row struct {
 	Rank  int             `json:"rank"`
 	Key   string          `json:"key"`
@@ -141,7 +142,7 @@ type Member struct {
 	Slow     string  `json:"slow,omitempty"`   // the evidence, while it is much slower than the other nodes
 	IsAsked  bool    `json:"asked,omitempty"`  // it is the node that served this request
 
-	// IsLeftOut says that the table lists the node as unresponsive. Its process may still respond, for example when its disk hangs.
+	// IsLeftOut says that the partition table lists the node as unresponsive. Its process may still respond, for example when its disk hangs.
 	IsLeftOut bool `json:"left_out,omitempty"`
 
 	Memory         uint64 `json:"memory,omitempty"`          // bytes that the process needs
@@ -150,10 +151,10 @@ type Member struct {
 	Settings map[string]string `json:"settings,omitempty"`
 
 	Findings []Finding `json:"findings,omitempty"` // problems that only this node can see; see NodeFindings
-	Rooms    []Room    `json:"rooms,omitempty"`    // those that it owns, as NotableRooms chooses them
+	Rooms    []Room    `json:"rooms,omitempty"`    // its largest or longest-waiting rooms; see NotableRooms
 }
 
-// Absence says why the table keeps partitions away from a node. It persists after the node's process has exited. "": there is no such
+// Absence says why the cluster assigns no partitions to a node. It persists after the node's process has exited. "": there is no such
 // reason.
 type Absence string
 
@@ -170,25 +171,26 @@ type Loss struct {
 	Node    string `json:"node"`
 	Empty   int    `json:"empty"`   // partitions that would begin empty
 	Older   int    `json:"older"`   // partitions that would roll back to an older state
-	Waiting int    `json:"waiting"` // partitions whose other holders are all missing too
+	Waiting int    `json:"waiting"` // partitions whose other in-sync replicas are all missing too
 	Text    string `json:"text"`    // a human-readable summary
 }
 
-// Room is a room with 100 members or more or with islands, or one whose count has to be repeated.
+// Room is a room that operators should know of: it has 100 members or more, or has players in other clusters (islands), or is waiting
+// because a count over its members has to be retried.
 type Room struct {
 	Topic          string   `json:"topic"`
 	Node           string   `json:"node"`
 	Members        int      `json:"members"`
 	WaitingSeconds int      `json:"waiting_seconds,omitempty"`
-	WaitsFor       string   `json:"waits_for,omitempty"` // nodes, partitions without an owner, branches or islands
+	WaitsFor       string   `json:"waits_for,omitempty"` // nodes, unowned partitions, branch rooms or island clusters
 	Islands        []Island `json:"islands,omitempty"`
 }
 
-// Island is a cluster that plays in a room of this one.
+// Island is another cluster whose players take part in a room of this cluster.
 type Island struct {
 	Name        string `json:"name"`
 	Players     int    `json:"players"`
-	DelayMS     int64  `json:"delay_ms"` // the delay of its last sum
+	DelayMS     int64  `json:"delay_ms"` // how long its last count took to arrive
 	IsConnected bool   `json:"connected"`
 	IsCounted   bool   `json:"counted"`
 }
@@ -249,7 +251,7 @@ type Player struct {
 	Gateway string   `json:"gateway"`
 	Session string   `json:"session"` // the first 6 characters of its ID
 	Mailbox int      `json:"mailbox"` // number of messages queued for the player's worker
-	Refs    []uint64 `json:"refs"`    // refs of the calls that were answered last
+	Refs    []uint64 `json:"refs"`    // sequence numbers of the calls that were answered last
 	// the last calls on this owner that changed something or went to a room, as "#7 bank: deposit"
 	Commands []string `json:"commands,omitempty"`
 	Topics   []string `json:"topics"`

@@ -49,8 +49,8 @@ type DeadLettersPage struct {
 	Errors      []string     `json:"errors,omitempty"`
 }
 
-// DeadLetter is a message whose handler panicked, or a message of Deliver that is stuck. Only the latter has an id, and is stored with its
-// payload in the state of its sender.
+// DeadLetter is a message whose handler panicked, or a message sent with Deliver that is stuck. Only the latter has an id, and is stored
+// with its payload in the state of its sender.
 type DeadLetter struct {
 	ID          string     `json:"id,omitempty"`
 	IsWaiting   bool       `json:"waiting,omitempty"` // it waits for another game version. Otherwise, with an id, it was rejected

@@ -46,7 +46,8 @@ const titleWell = "The cluster is healthy"
 // reject new sessions.
 const nearlyFullPercent = 85
 
-// stuckSeconds is how many seconds a room may wait before it becomes a finding. An unresponsive node is replaced sooner.
+// stuckSeconds is how many seconds a room may wait before it becomes a finding. An unresponsive node is replaced sooner, so a failover
+// alone causes no finding.
 const stuckSeconds = 10
 
 // NotableRooms sorts rooms, and returns the five that have waited longest or are largest.
@@ -212,8 +213,8 @@ func NodeFindings(notReady, storeFailures []string, limits []Limit) []Finding {
 	return findings
 }
 
-// limitFindings warns only of limits that logged-in players can exhaust. Any anonymous client can hit the other limits, or be rejected, and
-// upgrades wait for a healthy verdict.
+// limitFindings warns only of limits that logged-in players can exhaust. Any anonymous client can hit the other limits, or be rejected.
+// That must not cause a warning, because upgrades wait until there is none.
 func limitFindings(limits []Limit) (findings []Finding) {
 	for _, l := range limits {
 		if l.Limit > 0 && l.By == "" && l.Used*100 >= l.Limit*nearlyFullPercent {

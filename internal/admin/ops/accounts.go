@@ -87,7 +87,7 @@ func (s *Service) EraseSelf(ctx context.Context, token string) (name string, err
 
 func (s *Service) erase(ctx context.Context, name string, token player.Token) error {
 	account, err := s.runCommand(ctx, player.Command{Action: player.ActionErase, Player: name, Token: token})
-	if err == nil && s.opt.Config.HasAuthentication() { // token times are in whole seconds, and the player's next one must be valid
+	if err == nil && s.opt.Config.HasAuthentication() { // tokens have whole seconds: wait, so that a new token is valid
 		wait.Sleep(ctx, min(time.Until(account.ErasedAt.Add(time.Second)), time.Second))
 	}
 	return err
@@ -190,7 +190,8 @@ func timeOrZero(unixSeconds int64) time.Time {
 	return time.Unix(unixSeconds, 0).UTC()
 }
 
-// handleAccountCommand applies a command to a player in memory. Any other player is loaded for the next attempt.
+// handleAccountCommand applies a command to a player in memory. If the player is not in memory, it starts loading the player, so that the
+// caller's next attempt can succeed.
 func (s *Service) handleAccountCommand(ctx context.Context, r accountRequest) (player.Result, error) {
 	key := r.entityKey()
 	var result *player.Result
@@ -224,7 +225,7 @@ func (s *Service) deleteIfDamaged(ctx context.Context, key string) error {
 
 	var refusal error
 	err = s.withOwnedEntity(key, func(_ *shard.Worker, e shard.Entity) {
-		if e == nil { // otherwise a copy has repaired it meanwhile
+		if e == nil { // otherwise the record was repaired from another replica meanwhile
 			refusal = s.core.Partitions.Erase(key)
 		}
 	})
@@ -234,7 +235,8 @@ func (s *Service) deleteIfDamaged(ctx context.Context, key string) error {
 	return wrapUnavailable(refusal)
 }
 
-// askPlayerOrItsGuest asks a player's owner. If that finds nothing because the player is a linked account, it asks the former guest's.
+// askPlayerOrItsGuest queries the node that owns a player. A linked account has its state under the name of its former guest, so if nothing
+// is found, the query is repeated for that guest.
 func askPlayerOrItsGuest[Response any](ctx context.Context, s *Service, q query[playerRequest, Response], name string) (Response, error) {
 	request := playerRequest{Player: name}
 	response, err := q.askOwner(ctx, s, request.entityKey(), request)
@@ -244,7 +246,7 @@ func askPlayerOrItsGuest[Response any](ctx context.Context, s *Service, q query[
 
 	resolving, cancel := context.WithTimeout(ctx, queryTimeout)
 	defer cancel()
-	guest, _ := aliasQuery.askOwner(resolving, s, request.entityKey(), request) // after an error, the first reply stands
+	guest, _ := aliasQuery.askOwner(resolving, s, request.entityKey(), request) // on error, the first response is returned
 	if guest == "" {
 		return response, err
 	}
@@ -252,7 +254,7 @@ func askPlayerOrItsGuest[Response any](ctx context.Context, s *Service, q query[
 	return q.askOwner(ctx, s, request.entityKey(), request)
 }
 
-// handleAlias returns the former guest for which a name stands, or "". It does not load the player.
+// handleAlias returns the name of the former guest that an account is linked to, or "". It does not load the player.
 func (s *Service) handleAlias(ctx context.Context, r playerRequest) (string, error) {
 	sections, err := s.readPlayerSections(ctx, r.entityKey())
 	return player.AliasTarget(sections), err

@@ -19,16 +19,16 @@ import (
 	"gamed/protocol"
 )
 
-// The backend API lets a studio's backend send a message of Deliver. It is a game whose rooms are the senders, and the idempotency key
-// chooses the room. A request takes these steps:
+// The backend API lets a studio's backend send an exactly-once message, as a game does with Deliver. The API is a built-in game whose rooms
+// send the messages, and the idempotency key selects the room. A request takes these steps:
 //
 //	any node    asks the room's owner, until the outcome is known or the time is over
 //	the room    records the key, and sends the message in the same durable change. A key that it knows changes nothing
 //	the room    records the outcome under the key
-//	its owner   answers with what the room has recorded, when the store has that
+//	its owner   replies with the recorded outcome, once it is persisted
 //
-// If this version of the game would ignore keys of the payload, the room records and sends nothing. The backend is told to retry, and
-// succeeds under the same key when a version runs that knows them.
+// If this version of the game would ignore fields of the payload, the room records and sends nothing. The backend is told to retry, and
+// succeeds with the same idempotency key once a version runs that knows these fields.
 //
 // The idempotency keys are not stored with the receivers, because a receiver may be deleted, and would then execute a message again.
 
@@ -65,7 +65,7 @@ type backendRequest struct {
 	Event   string
 	Payload []byte
 
-	IsLookup bool `json:",omitempty"` // the room only has to be in memory
+	IsLookup bool `json:",omitempty"` // only load the room, and send no message
 }
 
 // idempotencyEntry is a room's record of an idempotency key.
@@ -138,7 +138,8 @@ func (backendRoom) Call(c *part.Context, m *part.Message) {
 	c.Durable()
 }
 
-// Delivered implements part.Room. Equal messages get their outcomes in order, so this one belongs to the oldest of their keys.
+// Delivered implements part.Room. Several idempotency keys may be pending for identical messages. Their outcomes arrive in order, so this
+// outcome belongs to the oldest of these keys.
 func (backendRoom) Delivered(c *part.Context, d *part.Delivery) {
 	done := idempotencyEntry{Digest: messageDigest(d.To, d.Event, d.Payload), Status: d.Code, Reason: d.Text}
 	c.Entries.Each(pendingKeysTable, func(e part.Entry) bool {
@@ -212,7 +213,7 @@ func (s *Service) storedIdempotencyEntry(roomKey, idempotencyKey string) (idempo
 			entry, isKnown = findIdempotencyEntry(h.Tables(), idempotencyKey)
 		}
 	})
-	if err != nil { // the worker may still write both
+	if err != nil { // after a timeout the worker may still write entry and isKnown
 		return idempotencyEntry{}, false, err
 	}
 	return entry, isKnown, nil

@@ -20,16 +20,17 @@ import (
 	"gamed/internal/wait"
 )
 
-// A backup is made of one local backup from each owner. The node that an operator asks takes all owners through these steps:
+// A backup is made of one local backup from each node that owns partitions. The node that an operator asks takes all owners through these
+// steps:
 //
 //	backup-hold   the owner holds back the messages of Deliver that come for its entities
-//	backup-start  when all do: it writes its changes to the store, takes a snapshot, and lets the messages go on
+//	backup-start  once all owners hold back, each writes its changes to the store, takes a snapshot, and lets the messages go on
 //	backup-read   it returns the next lines of its partitions
 //	backup-end
 //
-// Suppose that the local backup with Bob has a transfer from Ann. Then the transfer was sent before any owner started, so the one with Ann
-// has it too. The same is true for the outcome on its way back. So a transfer is with Ann, or with Bob, or with both and recorded as
-// executed.
+// This keeps the local backups consistent. Suppose that Bob's state in the backup has received a transfer from Ann. Then the transfer was
+// sent before any owner took its snapshot, so Ann's state in the backup has sent it. The same is true for the outcome on its way back. So a
+// transfer is in Ann's state, or in Bob's, or in both and recorded as executed.
 
 const (
 	maxHoldTime       = 5 * time.Second  // the longest time for which an owner holds messages back
@@ -231,8 +232,9 @@ func (s *Service) snapshotOnceStarted(backup *localBackup, id backupRequest) (sn
 	return snapshot, owned, nil
 }
 
-// backupSleepFactor is the pause after a page, as a multiple of the time that the page took. All nodes together use one processor at
-// most. Longer pauses do not help PostgreSQL: it keeps every version of a row while the snapshot is open, so writes get slower with time.
+// backupSleepFactor is the pause after a page, as a multiple of the time that the page took. It equals the number of nodes, so that all
+// nodes together use at most one processor for the backup. Longer pauses do not help PostgreSQL: it keeps every version of a row while the
+// snapshot is open, so writes get slower with time.
 func (s *Service) backupSleepFactor() int { return len(s.router.Table().Nodes) }
 
 // writePages turns a snapshot into pages. After each it pauses for a multiple of the time that the page took.

@@ -31,8 +31,8 @@ func (s *Service) listUndeliveredMessages() (list []admin.DeadLetter) {
 	return list
 }
 
-// longUpgradeWait is the age from which a message that waits for another version is a finding. An upgrade is gated on `gamed check`, and
-// could never finish if each such message stopped it.
+// longUpgradeWait is the age from which `gamed check` reports a message that waits for another version of its game. Such messages are
+// normal during an upgrade. An upgrade is gated on `gamed check`, and could never finish if they were reported at once.
 const longUpgradeWait = time.Hour
 
 // diagnoseStatesAndDeliveries returns findings about the unreadable states and undelivered messages of this node's entities.

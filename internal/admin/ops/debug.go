@@ -18,7 +18,7 @@ func (s *Service) Debug(ctx context.Context, node string) (files map[string][]by
 }
 
 // handleDebugFilesQuery collects what a bug report needs to know of this node, by file name. Only the settings are redacted; the other
-// files contain none.
+// files contain no secrets.
 func (s *Service) handleDebugFilesQuery(context.Context, none) (map[string][]byte, error) {
 	var settings, stacks, metrics bytes.Buffer
 	for _, f := range config.Fields() {

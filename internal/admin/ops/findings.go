@@ -32,7 +32,7 @@ func describeMemoryRefusals(memory *budget.Budget) string {
 // diagnoseThisNode returns the problems of this node that other nodes cannot see.
 func (s *Service) diagnoseThisNode() []admin.Finding {
 	var notReady []string
-	if !s.opt.Draining() { // the others see a drain themselves
+	if !s.opt.Draining() { // a drain needs no finding here, because the other nodes see it themselves
 		_, notReady = s.opt.Ready()
 	}
 	return append(admin.NodeFindings(notReady, s.core.StoreWriter.Problems(), s.Limits()), s.diagnoseSecretsGamesAndCluster()...)
@@ -59,7 +59,8 @@ func (s *Service) diagnoseSecretsGamesAndCluster() []admin.Finding {
 	return findings
 }
 
-// diagnoseMissingDisks names the partitions of this node whose players wait for the disk of another node.
+// diagnoseMissingDisks reports the partitions of this node that wait for the disk of another node, either to start or to accept durable
+// calls.
 func (s *Service) diagnoseMissingDisks() (findings []admin.Finding) {
 	if count, waited := s.core.Partitions.StartingPartitions(); count > 0 {
 		findings = append(findings, admin.Finding{

@@ -27,7 +27,7 @@ type namedRow[Row any] struct {
 	Row  Row
 }
 
-// wants reports whether a name belongs on the page, as far as is known.
+// wants reports whether a name belongs on the page, judging by the rows collected so far.
 func (l *listing[Row]) wants(r listRequest, name string) bool {
 	isBeyondPage := len(l.Rows) > r.Limit && name > l.Rows[r.Limit].Name
 	return !isBeyondPage && name > r.Cursor && strings.Contains(name, r.Filter)
@@ -127,7 +127,7 @@ func listNode[Row, E any](ctx context.Context, s *Service, r listRequest, visit 
 	}, func(workers []*shard.Worker) {
 		select {
 		case blocked <- len(workers):
-		default: // it is called again for each worker that goes on
+		default: // this callback runs again whenever a blocked worker continues
 		}
 	})
 

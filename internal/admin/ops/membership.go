@@ -14,10 +14,10 @@ import (
 	"gamed/internal/wait"
 )
 
-// This file handles cluster membership, and the operator commands that change it (rule 9).
+// This file handles cluster membership, and the operator commands that change it (rule 9 of docs/how-it-works/architecture.md).
 
-// listMembers returns the members of the table, and the nodes that are about to join. Gossip alone would omit a node that was stopped, and
-// would list one that was removed.
+// listMembers returns the nodes that the partition table lists, and the nodes that are about to join. Gossip alone would omit a node that
+// was stopped, and would list one that was removed.
 func (s *Service) listMembers(table *shard.Table) []cluster.Member {
 	members := slices.DeleteFunc(s.cluster.Members(), func(m cluster.Member) bool {
 		return m.State == "dead" && table.Term != 0 && table.MemberByName(m.Node.Name) == nil
@@ -25,7 +25,7 @@ func (s *Service) listMembers(table *shard.Table) []cluster.Member {
 
 	for _, listed := range table.Members {
 		isKnown := slices.ContainsFunc(members, func(m cluster.Member) bool { return m.Node.Name == listed.Node.Name })
-		hasLeft := listed.IsLeaving() && !listed.Voter && countHeldPartitions(table, listed.ID) == 0 // the next table removes it
+		hasLeft := listed.IsLeaving() && !listed.Voter && countHeldPartitions(table, listed.ID) == 0 // the next table removes the member
 		if isKnown || hasLeft {
 			continue
 		}
@@ -108,7 +108,8 @@ func (s *Service) isDecommissioned() bool {
 	return self != nil && self.Absence == shard.Decommissioned
 }
 
-// drainWhenDecommissioned disconnects the players when the table marks this node as decommissioned. The leader moves only the partitions.
+// drainWhenDecommissioned disconnects the players when the table marks this node as decommissioned. The cluster's leader moves the node's
+// partitions, but not its connections.
 func (s *Service) drainWhenDecommissioned(ctx context.Context) {
 	for range wait.Ticks(ctx, 250*time.Millisecond) {
 		if s.isDecommissioned() && !s.opt.Draining() {
@@ -146,7 +147,8 @@ func (s *Service) Loss(node string) (admin.Loss, error) {
 	return computeLoss(table, member), nil
 }
 
-// computeLoss follows rule 3: a partition without holders is restored from its most recent holder, or else begins empty.
+// computeLoss returns what is lost if a member is forgotten. A partition that has no in-sync replica left is restored from the node that
+// was in sync most recently, or else begins empty (rule 3 of docs/how-it-works/architecture.md).
 func computeLoss(table *shard.Table, member *shard.Member) admin.Loss {
 	loss := admin.Loss{Node: member.Node.Name}
 	isOwn := func(r shard.Replica) bool { return r.Member == member.ID }

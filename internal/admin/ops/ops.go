@@ -72,7 +72,7 @@ func New(ctx context.Context, opt Options) *Service {
 	return s
 }
 
-// Attach gives the service the components of its node. They are created later, because they report to it.
+// Attach gives the service the components of its node. They are created after the service, because they report to it.
 func (s *Service) Attach(cl *cluster.Cluster, c *core.Core, l *listener.Server, guard *poison.Guard) {
 	s.guard = guard
 	s.cluster = cl

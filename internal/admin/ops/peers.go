@@ -71,7 +71,7 @@ func newErrorAnswer(ref uint64, err error) *answerMessage {
 	return a
 }
 
-// unpack returns the encoded response in a response, or the error in it.
+// unpack returns the encoded response that the message carries, or its error.
 func (a *answerMessage) unpack() (response []byte, err error) {
 	if a.Error == "" {
 		return a.Body, nil
@@ -105,8 +105,8 @@ func (p *peers) runHandler(ctx context.Context, q *queryMessage) *answerMessage 
 	return &answerMessage{Ref: q.Ref, Body: body}
 }
 
-// decodeQuery returns nil if not even the ref can be read, because no response could reach the caller. If only the rest is malformed, the
-// query has no name, and gets an error as its response.
+// decodeQuery returns nil if not even the query's number (Ref) can be read, because no response could reach the caller. If only the rest is
+// malformed, the query has no name, and gets an error as its response.
 func decodeQuery(payload []byte) *queryMessage {
 	var q queryMessage
 	if envelope.Unmarshal(payload, &q) == nil {

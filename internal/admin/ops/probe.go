@@ -168,7 +168,7 @@ func (s *Service) collectMetrics(ch chan<- prometheus.Metric) {
 	for _, m := range s.listMembers(t) {
 		isUp := m.State == "alive" || m.State == "draining"
 		listed := t.MemberByName(m.Node.Name)
-		if !isUp && listed == nil && t.Term != 0 { // only gossip knows it
+		if !isUp && listed == nil && t.Term != 0 { // the node is known only from gossip, and is not a member
 			continue
 		}
 
@@ -182,7 +182,7 @@ func (s *Service) collectMetrics(ch chan<- prometheus.Metric) {
 	without := 0
 	owned := t.OwnedBy(self)
 	for p := range owned.All {
-		if t.Assignments[p].Count(shard.Copy) == 0 { // one of two may be missing on purpose, while its node restarts
+		if t.Assignments[p].Count(shard.Copy) == 0 { // one of two copies may be missing on purpose, during a restart
 			without++
 		}
 	}
@@ -194,8 +194,8 @@ func (s *Service) collectMetrics(ch chan<- prometheus.Metric) {
 	}
 }
 
-// countUnderReplicated counts the partitions that are missing a copy. shard.Table.UnderReplicated compares with the copies that can be
-// placed now. This compares with the intended number, so a member that is down or drained does not lower the number of copies.
+// countUnderReplicated counts the partitions that have fewer copies than configured. Unlike shard.Table.UnderReplicated, which expects only
+// as many copies as can be placed now, it does not expect fewer while a member is down or drained.
 func countUnderReplicated(t *shard.Table, partitions shard.PartitionSet) (count int) {
 	staying := 0
 	for i := range t.Members {

@@ -18,7 +18,7 @@ import (
 	"gamed/protocol"
 )
 
-// marksRequest gives a peer all marks of this node.
+// marksRequest gives a peer all quarantine marks of this node. A mark says whether a handler that may have killed a node is allowed to run.
 type marksRequest struct{ Marks []poison.Mark }
 
 func (marksRequest) validate() error { return nil } // Guard.Merge checks each mark
@@ -37,15 +37,15 @@ func (s *Service) handleMarks(_ context.Context, r marksRequest) (marksResponse,
 func (s *Service) Linked() { wait.TrySignal(s.linked) }
 
 const (
-	marksInterval   = time.Second           // the interval between retries, and between the steps of a release
-	memberListDelay = 20 * time.Millisecond // the list of members follows the event of a link
+	marksInterval   = time.Second           // between retries, and between the steps of lifting quarantines
+	memberListDelay = 20 * time.Millisecond // the member list is updated shortly after a new link is reported
 )
 
-// markExchange keeps the peers' marks up to date. Each peer has its own query, so that a dying one delays no other.
+// markExchange keeps the peers' quarantine marks up to date. Each peer has its own query, so that a dying peer delays no other.
 type markExchange struct {
 	service *Service
 	queries sync.WaitGroup
-	changed chan struct{} // capacity 1: a peer has confirmed
+	changed chan struct{} // capacity 1: a peer has confirmed the marks
 
 	mu    sync.Mutex
 	peers map[shard.NodeID]*markPeer
@@ -81,7 +81,7 @@ func (s *Service) exchangeMarks(ctx context.Context) {
 	}
 }
 
-// update sends the marks to the peers that have not confirmed them, and tells the crash reporter who the peers are.
+// update sends this node's quarantine marks to the peers that have not confirmed them, and tells the crash reporter who the peers are.
 func (x *markExchange) update(ctx context.Context, members []cluster.Member) {
 	x.mu.Lock()
 	defer x.mu.Unlock()
@@ -124,8 +124,9 @@ func (x *markExchange) send(ctx context.Context, node shard.NodeID, peer *markPe
 	}
 }
 
-// mayRelease reports whether this node leads the release, and the cluster could afford to lose a node to it. In the middle of an upgrade
-// it cannot: the message that has just killed an old node would be released on a new one.
+// mayRelease reports whether this node may release handlers from quarantine now. Only the first node of the table does that, and only if
+// the cluster could afford to lose a node to a released handler. All nodes must also run the same build. In the middle of an upgrade, the
+// message that has just killed an old node would be released on a new one.
 func (x *markExchange) mayRelease(t *shard.Table) bool {
 	self := x.service.router.Self()
 	if !t.IsComplete() || slices.Index(t.Nodes, self) != 0 {
@@ -139,7 +140,8 @@ func (x *markExchange) mayRelease(t *shard.Table) bool {
 	})
 }
 
-// HandleLoop stops the node, because Go cannot stop a handler. A node without peers keeps running: its state may be only in memory.
+// HandleLoop stops the node when a handler never returns, because Go cannot stop a goroutine. A node without peers keeps running: its state
+// may be only in memory.
 func (s *Service) HandleLoop(m poison.Mark) {
 	if !s.cluster.HasOtherMembers() {
 		return

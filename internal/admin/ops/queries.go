@@ -57,7 +57,7 @@ func (none) validate() error { return nil }
 
 // statsRequest asks for a node's statistics.
 type statsRequest struct {
-	WithHealth bool // also for its findings and its notable rooms
+	WithHealth bool // also ask for its problems, and for its largest or longest-waiting rooms
 }
 
 func (statsRequest) validate() error { return nil }

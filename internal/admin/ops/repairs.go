@@ -10,7 +10,8 @@ import (
 	"gamed/internal/wait"
 )
 
-// repairLog records when entities of this node's files were last repaired from other nodes (rule 8).
+// repairLog records when entities in this node's file store were last repaired from other nodes (rule 8 of
+// docs/how-it-works/architecture.md).
 type repairLog struct{ lastAt atomic.Pointer[time.Time] }
 
 const repairsShownFor = 24 * time.Hour
@@ -27,7 +28,7 @@ func (s *Service) recordRepairs(ctx context.Context) {
 	}
 }
 
-// diagnoseRepairs returns only a note: nothing is lost, and a power cut causes repairs on good disks too.
+// diagnoseRepairs reports recent repairs as a note, not as a warning: nothing is lost, and a power cut causes repairs on good disks too.
 func (s *Service) diagnoseRepairs() []admin.Finding {
 	lastAt := s.repairs.lastAt.Load()
 	if lastAt == nil || time.Since(*lastAt) > repairsShownFor {

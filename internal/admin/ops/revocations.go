@@ -29,7 +29,7 @@ import (
 // The list of revoked tokens is the durable state of one room, so it is replicated, persisted and backed up like any other. Each node
 // caches the list in memory, because a login must not wait for the network:
 //
-//	the room's owner   reads the room after each change, and after a new term
+//	the room's owner   reads the room after each change, and after each new term of its partition
 //	any node           asks that owner for a newer list every second, or another node if the owner does not answer
 //	a node that starts takes no login until it has a list
 
@@ -144,7 +144,7 @@ func (s *Service) IsRevoked(token *listener.Identity) bool {
 		return false
 	}
 	at, isListed := list.Players[token.Player]
-	return isListed && (token.IssuedAt <= at || token.IsGuest) // a thief may have renewed a guest's token just in time
+	return isListed && (token.IssuedAt <= at || token.IsGuest) // also a guest's later tokens: a thief may have renewed one
 }
 
 // adoptRevocations takes a list if it is newer than this node's, and closes the sockets that it revokes.
@@ -175,7 +175,7 @@ func (s *Service) followRevocations(ctx context.Context) {
 		owner, _ := s.router.Table().OwnerOf(revocationsPartition())
 		err := s.pullRevocations(ctx, owner)
 		if nodes := s.router.Table().Nodes; len(nodes) > 1 && (err != nil || owner == s.router.Self()) {
-			_ = s.pullRevocations(ctx, nodes[rand.IntN(len(nodes))]) // the next round retries
+			_ = s.pullRevocations(ctx, nodes[rand.IntN(len(nodes))]) // the next poll retries
 		}
 
 		pause := revocationsPollInterval
@@ -227,7 +227,8 @@ func (s *Service) handleRevocations(ctx context.Context, r revocationsRequest) (
 	return nil, nil
 }
 
-// mayRevocationsRoomHaveNews spares the store a read every second: only the owner changes the room.
+// mayRevocationsRoomHaveNews reports whether this node owns the room and must read it again. Only the owner changes the room, so it need
+// not read the store at every poll.
 func (s *Service) mayRevocationsRoomHaveNews() bool {
 	partition := revocationsPartition()
 	if !s.core.Partitions.Owns(partition) {
@@ -287,7 +288,7 @@ func (s *Service) handleRevoke(ctx context.Context, r revokeRequest) (none, erro
 		return none{}, err
 	}
 
-	base := s.revocations.list.Load() // newer than the room's if that was lost with its nodes
+	base := s.revocations.list.Load() // newer than the room's list if the room's state was lost with its nodes
 	next, err := base.withChange(r, time.Now(), s.opt.Config.GuestTTL)
 	if err != nil {
 		return none{}, err
@@ -316,7 +317,7 @@ func (s *Service) handleRefreshRevocations(ctx context.Context, _ none) (none, e
 // Revoke implements admin.Source.
 func (s *Service) Revoke(ctx context.Context, player string) error {
 	err := s.changeRevocations(ctx, revokeRequest{Player: player})
-	if err == nil { // token times are in whole seconds, and the operator's next token for this player must be valid
+	if err == nil { // token times are whole seconds: wait for the next second, so that a new token for this player is valid
 		wait.Sleep(ctx, time.Until(time.Now().Truncate(time.Second).Add(time.Second)))
 	}
 	return err

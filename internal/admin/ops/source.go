@@ -89,9 +89,9 @@ func (s *Service) Members(ctx context.Context) []admin.Member {
 		out[i].IsAsked = m.Node == s.router.Self()
 		out[i].Slow = s.cluster.Status().Slow[m.Node.Name]
 		describeMembership(&out[i], table)
-		if out[i].IsAsked { // the verdict looks at this node's readiness and limits directly
+		if out[i].IsAsked { // omit readiness and limits, which NewVerdict checks itself for this node
 			out[i].Findings = append(admin.NodeFindings(nil, s.core.StoreWriter.Problems(), nil), s.diagnoseSecretsGamesAndCluster()...)
-			out[i].Findings = append(out[i].Findings, s.diagnoseQuarantines()...) // all nodes know the same
+			out[i].Findings = append(out[i].Findings, s.diagnoseQuarantines()...) // every node knows all quarantines
 		}
 	}
 
@@ -297,7 +297,7 @@ func (s *Service) handlePlayerSessionQuery(_ context.Context, r playerRequest) (
 		out.Refs = append(out.Refs, st.Refs...)
 		return true
 	})
-	if err != nil { // the worker may still write out
+	if err != nil { // after a timeout the worker may still write to the variable out
 		return admin.Player{}, err
 	}
 	return out, nil

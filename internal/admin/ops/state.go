@@ -30,8 +30,8 @@ func (s *Service) RoomState(ctx context.Context, topic, row string) (out admin.R
 	return roomStateQuery.askOwner(ctx, s, request.Room.entityKey(), request)
 }
 
-// visitEntityOrReadState calls ifRunning on the worker of a running entity. For any other entity it returns the state. It does not build
-// the entity, because that would run its timers.
+// visitEntityOrReadState calls ifRunning on the worker of a running entity. If the entity is not running, it returns the stored state. It
+// does not build the entity, because that would run its timers.
 func (s *Service) visitEntityOrReadState(ctx context.Context, key string, ifRunning func(shard.Entity)) (state.Sections, error) {
 	var sections state.Sections
 	isInMemory := true

@@ -55,7 +55,7 @@ func (s *Service) RecordQuarantine(key string, until time.Time) {
 }
 
 // maxLetterBytes bounds one node's response, in bytes. If the dead letters need more, first the stacks of older letters are left out, then
-// these letters.
+// the older letters themselves.
 const maxLetterBytes = 256 << 10
 
 // maxUndeliveredListed bounds the undelivered durable messages in one node's response. Each has at most 900 bytes.

@@ -17,8 +17,8 @@ var symptomAdvice = map[entity.SymptomKind]string{
 	entity.DroppedTicks: "The game runs slow. Make its ticks cheaper or rarer, or add CPU; see gamed top.",
 }
 
-// diagnoseSymptoms warns only of a panic loop in a game without guests. An anonymous client can cause the other symptoms, and upgrades wait
-// for a healthy verdict.
+// diagnoseSymptoms turns the symptoms of bugs in games into findings. Only a panic loop in a game without guests is a warning; the rest are
+// notes. An anonymous client can cause those, and must not be able to block an upgrade, which waits until there are no warnings.
 func diagnoseSymptoms(symptoms []entity.Symptom, games map[string]*part.Game) (findings []admin.Finding) {
 	notes := map[entity.SymptomKind]int{}
 	for _, s := range symptoms {

@@ -40,7 +40,7 @@ func (s *Service) handleTrace(_ context.Context, r traceRequest) (traceResponse,
 	return traceResponse{Records: records, Total: total}, wrapUnavailable(err)
 }
 
-// Trace implements admin.Source. It traces on all nodes, so a new owner records from its first message on.
+// Trace implements admin.Source. It traces on all nodes, so that no message is missed when the entity moves to another node.
 func (s *Service) Trace(ctx context.Context, topicOrPlayer string) (take func() []admin.TraceLine, err error) {
 	request := traceRequest{ID: rand.Uint64(), Subject: topicOrPlayer}
 	if err := request.validate(); err != nil {

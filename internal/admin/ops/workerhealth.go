@@ -21,7 +21,7 @@ type workerHealth struct {
 	slowHandlers prometheus.Counter
 	isExhausted  atomic.Bool      // a worker has died too often, so the node drains itself
 	isDrained    atomic.Bool      // that drain has finished
-	rare         logging.Throttle // a bug in a game may cause a line with every message
+	rare         logging.Throttle // throttles the log, because a bug in a game may cause a line for every message
 
 	mu      sync.Mutex // guards the fields below
 	blocked map[string]blockedWorker
@@ -74,7 +74,7 @@ func (s *Service) RecordPanic(l actor.DeadLetter) {
 	l = s.deadLetters.Add(l)
 	args := []any{"key", l.Key, "what", l.What, "bytes", l.Size, "cause", l.Cause, "stack", l.Stack}
 	kind := "panic "
-	if !l.QuarantinedUntil.IsZero() { // it follows other panics, whose log throttle would hide it
+	if !l.QuarantinedUntil.IsZero() { // throttle it separately, or the panics just before would hide it
 		kind, args = "quarantine ", append(args, "quarantined", l.QuarantinedUntil.Sub(l.At).Round(time.Second))
 	}
 	s.health.rare.Log(slog.LevelError, kind+l.What, "a handler panicked", args...)
