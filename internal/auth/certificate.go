@@ -11,8 +11,8 @@ import (
 	"gamed/internal/config/textfile"
 )
 
-// AnyNode is the DNS name of a certificate that all nodes share. No other wildcard counts: a company's CA may have signed some for other
-// purposes.
+// AnyNode is the DNS name of a certificate that all nodes share. No other wildcard name is accepted, because a company's CA may have signed
+// wildcard certificates for other purposes.
 const AnyNode = "*.node.gamed.internal"
 
 // IsForNode reports whether a certificate has a node's name (case-sensitive) or the name AnyNode.

@@ -25,7 +25,8 @@ func NewGossipKey() []byte {
 	return k
 }
 
-// ParseGossipKeys reads one or two keys, each on its own line: 16, 24 or 32 bytes in base64. Empty lines and lines with # are ignored.
+// ParseGossipKeys reads one or two keys, each on its own line: 16, 24 or 32 bytes in base64. Empty lines and lines that begin with # are
+// ignored.
 func ParseGossipKeys(text string) (GossipKeys, error) {
 	var keys GossipKeys
 	for _, line := range contentLines(text) {

@@ -62,8 +62,8 @@ func (r *Keyring) mintGuestToken(player string) (string, error) {
 	return Mint(keys[i], r.trust.Cluster, Claims{Player: player, Role: guestRole}, now, now.Add(cmp.Or(r.trust.GuestTTL, GuestTokenTTL)))
 }
 
-// guestKeysOf returns the keys for guests: those of their own file, and then one that is derived from each of the cluster's keys that can
-// sign. A derived key does not reveal the key that it was derived from.
+// guestKeysOf returns the keys for guests: first those of the guest key file, and then one derived key for each signing key of the cluster.
+// A derived key does not reveal the key that it was derived from.
 func guestKeysOf(ofGuests, ofCluster []*Key) (keys []*Key) {
 	for _, k := range ofGuests {
 		keys = append(keys, &Key{ID: guestKeyPrefix + k.ID, Alg: k.Alg, signer: k.signer, verifier: k.verifier, isForGuests: true})
@@ -79,7 +79,7 @@ func guestKeysOf(ofGuests, ofCluster []*Key) (keys []*Key) {
 		}
 
 		mac := hmac.New(sha256.New, origin)
-		mac.Write([]byte("the key of gamed's guests")) // it has no dot, so it is not the signed part of any token
+		mac.Write([]byte("the key of gamed's guests")) // a JWT's signed text has a dot, so no token's signature equals this MAC
 		secret := mac.Sum(nil)
 		keys = append(keys, &Key{ID: guestKeyPrefix + "of." + k.ID, Alg: HS256, signer: secret, verifier: secret, isForGuests: true})
 	}

@@ -34,7 +34,7 @@ const (
 	minSecret    = 32 // shortest HS256 key, in bytes: the length of the hash
 	maxSecret    = 512
 	minRSABits   = 2048
-	maxRSABits   = 4096 // bounded because signatures are verified on a poll loop
+	maxRSABits   = 4096 // bounded because the goroutine that verifies signatures also serves many other sockets
 )
 
 // Key is one key of a key file. Printing it never shows the secret.
@@ -157,7 +157,7 @@ func parseKey(raw []byte) (*Key, error) {
 	}
 
 	var parsed jose.JSONWebKey
-	_ = parsed.UnmarshalJSON(raw) // it sets Key if that is valid. An error in another member, such as x5t, does not matter
+	_ = parsed.UnmarshalJSON(raw) // sets parsed.Key if the key is valid. An error in another JSON field, such as x5t, does not matter
 	switch {
 	case !isValidKeyID(head.Kid):
 		return nil, errBadKeyID

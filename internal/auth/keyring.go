@@ -29,8 +29,8 @@ const maxTokenBytes = protocol.MaxFrameHello
 type Claims struct {
 	Player   string
 	Role     string // "" if the token has no role
-	Topics   string // the only topics that the holder may call, separated by spaces; "": all. One that ends with * is a prefix
-	MaxPrize *int64 // the largest prize that the holder may give; nil: any
+	Topics   string // the only topics that the player may call, separated by spaces; "": all. A trailing * matches any suffix
+	MaxPrize *int64 // the largest prize that the player may award, such as in a quiz show; nil: any
 
 	// [Keyring.Check] sets these, and [Mint] ignores them.
 	IsGuest             bool  // the cluster issued the token for a guest
@@ -45,7 +45,7 @@ type Trust struct {
 	GuestTTL     time.Duration // the lifetime of a guest token; 0: GuestTokenTTL
 	KeysURL      string        // where a login service publishes its JSON Web Key Set
 	Issuer       string        // the iss of a login service's tokens; "": no login service is trusted
-	Audience     string        // their aud; "": Cluster
+	Audience     string        // the aud of a login service's tokens; "": Cluster
 	Roles        []string      // the roles that the login service may grant
 
 	// Ignored is called at each reading of KeyFile for each key that gamed does not use, with its number and the reason. It may be nil.
@@ -244,7 +244,7 @@ func (r *Keyring) validateClaims(body *claims, signer *Key) (Claims, error) {
 	isForCluster := body.Issuer == "" && slices.Contains(body.Audience, r.trust.Cluster)
 	namesGuest := role == guestRole && IsGuestName(c.Player)
 	hasOwnKey := !signer.hasLoginServiceAlgorithm() && slices.Contains(r.keys.Load().cluster, signer)
-	isOwn := hasOwnKey && isForCluster // made by gamed token
+	isOwn := hasOwnKey && isForCluster // issued by the command gamed token
 	switch {
 	case signer.isForGuests && (!isForCluster || !namesGuest):
 		return Claims{}, errBadToken
@@ -295,7 +295,8 @@ func isValidScope(topics []string, maxPrize *int64) bool {
 // PlayerOf returns the name of the player with this subject at a login service: "id." and the subject. If that is not a valid name, as for
 // auth0|123, it is "id-" and the first 32 hex digits of the subject's SHA-256.
 //
-// So a user who can choose a subject cannot impersonate a guest, a host of gamed token, or another user.
+// So a user who can choose a subject cannot impersonate a guest, another user, or a player whose token was issued by the command gamed
+// token, such as the host of a show.
 func PlayerOf(subject string) string {
 	if name := "id." + subject; protocol.ValidPlayer(name) {
 		return name

@@ -69,7 +69,7 @@ func (e *UnknownKeyError) Await(onFetched func()) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.waiting = append(s.waiting, onFetched)
-	wait.TrySignal(s.fetchRequests) // a fetch has been asked for already
+	wait.TrySignal(s.fetchRequests) // if the channel is full, a fetch has been requested already
 }
 
 // PollServiceKeys fetches the keys of the login service until ctx is done: at once, every minute, and for tokens with an unknown key. It
