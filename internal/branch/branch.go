@@ -5,13 +5,14 @@
 //	island    head      quiz:friday..8    forwards log entries, and adds up its branches
 //	          branches  quiz:friday..8.0  ordinary rooms with members, a stream and tallies
 //
-// The lead is also the head of its own cluster's branches, so one cluster needs no bridge. Heads and branches are followers.
+// The hub is the cluster that runs the lead room, and an island is another cluster that takes part. The lead is also the head of its own
+// cluster's branches, so a single cluster needs no bridge. Heads and branches are called followers.
 //
 // A log entry holds the effects of one of the lead's handlers, and the state afterwards. A branch executes the effects for its own members,
 // and serves their calls from that state. Reports go the other way: sums, the number of members, messages for the lead. Both travel through
 // a chunk log, whose reader accepts chunks only in order. So any call can safely be lost, duplicated or delayed.
 //
-// [Room] and [Player] wrap a game's parts. Like those they only handle messages, on the worker of their entity.
+// [Room] and [Player] wrap a game's parts. Like those parts, they only handle messages, on the worker of their entity.
 package branch
 
 import (
@@ -25,9 +26,9 @@ import (
 // Max is the largest number of branches in one cluster.
 const Max = protocol.MaxBranches
 
-// Location is where a topic is in a room with branches.
+// Location is a topic's position in the tree of a sharded room: the root (Lead), or one of the branch rooms.
 type Location struct {
-	Lead     string // the topic of the lead, and of the heads
+	Lead     string // the root's topic: that of the lead room, and of the head room in each other cluster
 	Branches int
 	Branch   int // from 0; -1: the topic is Lead
 }

@@ -27,20 +27,20 @@ type chunk struct {
 	IsLast bool // the last chunk of its message
 }
 
-// logPosition is a reader's position in a chunk log. It is opaque to bridges.
+// logPosition is a reader's position in a chunk log. It is opaque to the bridge processes that relay it between clusters.
 type logPosition struct {
 	After int64
-	// These name the island, in all that a bridge carries.
+	// Island and Origin identify the remote cluster. They are set in every position and batch that is relayed between clusters.
 	Island string `msgpack:",omitempty"`
 	Origin int64  `msgpack:",omitempty"`
 }
 
-// chunkBatch is what follows a position. A reader that is elsewhere by now ignores it.
+// chunkBatch holds the chunks that follow a position in a log. A reader that is no longer at that position ignores the batch.
 type chunkBatch struct {
 	logPosition
 	Until     int64
 	Chunks    []chunk `msgpack:",omitempty"`
-	IsRestart bool    `msgpack:",omitempty"` // the log does not have the position, so messages are missing before these
+	IsRestart bool    `msgpack:",omitempty"` // the log lacks the reader's position, so messages are missing before Chunks
 }
 
 func chunkKey(id int64) string { return strconv.FormatInt(id, 36) }

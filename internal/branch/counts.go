@@ -15,15 +15,15 @@ import (
 type pendingSum struct {
 	roundSum
 	Begun   time.Time
-	Asked   []string // the followers that count. One that comes back later may have missed what the sum is about
+	Asked   []string // the followers to wait for. One that returns later is left out: it may have missed the round
 	From    []string // the followers whose sums it has
-	Beats   int      // since the round's time has been up
-	Waited  int      // beats in which only a minority was missing
+	Beats   int      // beats (1 s each) since the round's time was up
+	Waited  int      // beats in which only a minority of the followers had not reported
 	IsStale bool     // branches: the runtime is still collecting for an earlier request
 }
 
-// repeatEveryBeats is the number of beats after which a request is retried. A follower may have missed it in a gap, or a power cut may have
-// rolled back its sum.
+// repeatEveryBeats is the number of beats (1 s each) after which a request for a sum is retried. A follower may have missed it in a gap of
+// the log, or a power cut may have rolled back its sum.
 const repeatEveryBeats = 3
 
 func (q sumRequest) pendingSumKey() string {
@@ -49,7 +49,7 @@ func (r *Room) beginTallySum(c *part.Context, request sumRequest) {
 		c.Collect(request.pendingSumKey())
 	}
 
-	if part.ParseQuery(request.Round) != nil { // it has no counters to keep alive
+	if part.ParseQuery(request.Round) != nil { // a query has no counters on the nodes to keep alive
 		return
 	}
 	c.Cancel(keepAliveTimer)
@@ -81,7 +81,7 @@ func (r *Room) chooseFollowersForSum(c *part.Context, request sumRequest) (names
 	return names
 }
 
-// readmitConnectedIslands readmits the excluded islands that have reconnected.
+// readmitConnectedIslands includes in sums again the island clusters that had timed out and have reconnected.
 func (r *Room) readmitConnectedIslands(c *part.Context) {
 	for name, p := range sched.Range(r.Followers) {
 		if p.Origin != 0 && describeIsland(name, p).IsConnected(c.At) {
@@ -130,11 +130,11 @@ func (r *Room) handleSumRequest(c *part.Context, followerName string, request *s
 func (r *Room) Collected(c *part.Context, key string, t part.Tally, missing part.Uncounted) {
 	n, ok := loadFromTable[pendingSum](c, pendingSumsTable, key)
 	switch {
-	case !ok || !r.location.isBranch(): // the lead's own round has no players
-	case n.IsStale: // the sum may lack what the parts did after the last notice
+	case !ok || !r.location.isBranch(): // the lead room has no members, so its own sum is ignored
+	case n.IsStale: // the sum is for an earlier request, and may lack what the parts did after the last game.Standing
 		c.Entries.Delete(pendingSumsTable, key)
 		r.beginTallySum(c, n.Request)
-	case n.Request.ID == 0: // see keepAliveInterval
+	case n.Request.ID == 0: // nobody asked for this sum: it only kept the round alive, see keepAliveInterval
 		c.Entries.Delete(pendingSumsTable, key)
 	default:
 		n.Tally = t
@@ -167,7 +167,7 @@ func (r *Room) mergeFollowerSum(c *part.Context, followerName string, s *roundSu
 	}
 
 	saveToTable(c, pendingSumsTable, n.Request.pendingSumKey(), n)
-	if len(r.awaitedFollowers(&n)) == 0 { // not in this call: if the game's handler failed, the follower would seem not to have reported
+	if len(r.awaitedFollowers(&n)) == 0 { // finish in a timer: a failing game handler would otherwise roll back this follower's report
 		c.After(finishTimer, 0)
 	}
 }
@@ -204,11 +204,12 @@ func (r *Room) awaitedFollowers(n *pendingSum) []string {
 	return slices.DeleteFunc(slices.Clone(n.Asked), isNotAwaited)
 }
 
-// dueAt returns when the round's time is up, without stoppage time.
+// dueAt returns when the round's time is up, without the time added for outages and lag.
 func (n *pendingSum) dueAt() time.Time { return n.Begun.Add(n.Request.OpenFor) }
 
-// hasMajorityReported reports whether more than half of the islands have reported; without islands, of the branches. These islands must
-// still be connected. Otherwise it may be the hub that is cut off, and then no follower must be excluded.
+// hasMajorityReported reports whether more than half of the island clusters have reported their sums or, if there are no islands, more than
+// half of the branch rooms. An island counts only if it is still connected. Without that majority, this cluster may be the one that is cut
+// off, and then no follower must be excluded.
 func (r *Room) hasMajorityReported(c *part.Context, n *pendingSum) bool {
 	var all, reported [2]int // branches and islands
 	for _, name := range n.Asked {
@@ -227,8 +228,8 @@ func (r *Room) hasMajorityReported(c *part.Context, n *pendingSum) bool {
 	return 2*reported[kind] > all[kind]
 }
 
-// retryOrTimeOutSums retries requests, and excludes the followers that have timed out. It counts beats, not time: if the hub stalls, the
-// sums still in flight must still count.
+// retryOrTimeOutSums retries requests, and excludes the followers that have timed out. It counts its own runs (beats), not elapsed time: if
+// this cluster stalls, the sums that are in flight must not time out.
 func (r *Room) retryOrTimeOutSums(c *part.Context) {
 	r.WaitingSince = time.Time{}
 	r.WaitsFor = ""
@@ -256,11 +257,12 @@ func (r *Room) retryOrTimeOutSums(c *part.Context) {
 	})
 }
 
-// maxScanBeats is how long a page waits for a follower that is reachable but stuck. A deferred call is aborted after 30 s.
+// maxScanBeats is how many beats (1 s each) one page of a scan waits for a follower that is reachable but stuck. It is below the 30 s after
+// which the deferred call that asked for the page is aborted.
 const maxScanBeats = 25
 
 // handleSilentFollowers treats the followers that a sum cannot reach as an outage. A scan leaves them out instead, and includes those that
-// were given up: an export must neither change a show nor depend on it.
+// the game has excluded from sums: a scan serves an export, which must neither change a show nor depend on it.
 func (r *Room) handleSilentFollowers(c *part.Context, n *pendingSum) {
 	if n.Request.isScan() {
 		n.Asked = slices.DeleteFunc(n.Asked, func(name string) bool { return n.Beats > maxScanBeats || r.isUnreachable(c, name) })
@@ -278,7 +280,8 @@ func (r *Room) handleSilentFollowers(c *part.Context, n *pendingSum) {
 	}
 }
 
-// isUnreachable reports whether a follower is an island without a bridge, or a branch without an owner. A slow one is reachable.
+// isUnreachable reports whether a follower is an island cluster whose bridge process is not connected, or a branch room that no node runs.
+// A slow follower is reachable.
 func (r *Room) isUnreachable(c *part.Context, name string) bool {
 	if p := r.Followers[name]; p.Origin != 0 {
 		return !describeIsland(name, p).IsConnected(c.At)
@@ -287,8 +290,8 @@ func (r *Room) isUnreachable(c *part.Context, name string) bool {
 	return owner == ""
 }
 
-// excludeTimedOutFollowers stops waiting for the followers that cannot be reached. Only the game gives up one that is merely slow.
-// Otherwise players who have answered wrongly could slow their branch down, and be excused.
+// excludeTimedOutFollowers stops waiting for the followers that cannot be reached. Only the game can exclude a follower that is merely
+// slow. Otherwise players who have answered wrongly could slow their branch room down, so that the question does not count against them.
 func (r *Room) excludeTimedOutFollowers(c *part.Context, n *pendingSum) {
 	waited := time.Duration(n.Waited) * beatInterval
 	for _, name := range r.awaitedFollowers(n) {

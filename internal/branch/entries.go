@@ -27,7 +27,7 @@ func (r *Room) replicateHandlerEffects(c *part.Context, firstEffect int) {
 	}
 }
 
-// addEffectToEntry adds an effect to a log entry. It returns false if the lead carries the effect out itself.
+// addEffectToEntry adds an effect to a log entry. It returns false if the lead room, which runs the game, must carry the effect out itself.
 func (r *Room) addEffectToEntry(c *part.Context, entry *logEntry, e *part.Effect) (isForFollowers bool) {
 	var s step
 	switch cluster, _ := c.Cluster.Island(); {
@@ -49,7 +49,7 @@ func (r *Room) addEffectToEntry(c *part.Context, entry *logEntry, e *part.Effect
 		s.Share = e.Payload
 	case e.Kind == part.EffectCollect || e.Kind == part.EffectOpenRound || e.Kind == part.EffectShortenRound:
 		r.addRoundStepToEntry(c, entry, e)
-		return e.Kind == part.EffectCollect // the lead counts a round's time too, for the game to show
+		return e.Kind == part.EffectCollect // the lead room runs the round's countdown too, so that the game can show it
 	case e.Island != "" && e.Island != cluster:
 		s.Call = &islandCall{ID: newID(c), Island: e.Island, To: e.Address, Event: e.Event, Payload: e.Payload}
 		r.PendingCalls[s.Call.ID] = pendingIslandCall{Tag: []byte(e.Name), Until: c.At.Add(islandCallTimeout)}
@@ -76,14 +76,15 @@ func (r *Room) addRoundStepToEntry(c *part.Context, entry *logEntry, e *part.Eff
 	}
 }
 
-// mustFitInFrame fails the lead's handler if a branch could not send its push. Otherwise the log would stop there.
+// mustFitInFrame fails the game's handler in the lead room if its push is too large for a branch room to send. Otherwise the branch rooms
+// would be stuck at that log entry.
 func mustFitInFrame(location Location, e *part.Effect) {
 	if err := protocol.CheckPayload(e.Payload, len(location.branchTopic(Max))+len(e.Event)); err != nil {
 		panic(fmt.Sprintf("game: cannot send %q (%d bytes): %v", e.Event, len(e.Payload), err))
 	}
 }
 
-// appendLogEntry adds a log entry to the log of the lead or of a head.
+// appendLogEntry adds a log entry to the log that this room's followers read. The room is the lead, or the head room of an island cluster.
 func (r *Room) appendLogEntry(c *part.Context, entry logEntry) {
 	if r.isLeadOfRoomTree() {
 		r.SentMembers = r.countSubtreeMembers(c)
@@ -124,8 +125,9 @@ func (r *Room) ensureSnapshotEntry(c *part.Context) (positionBefore int64) {
 
 // applyEntryFromParent applies a log entry on a follower.
 //
-// A follower's clock is set by the notices. An island that gets a question 5 s late is then 5 s behind the lead for the game. So a player
-// who joins there gets the same time for it as the others on that island, and no two clocks need to agree.
+// Whenever the lead room publishes a game.Standing, the follower sets the game's clock to the lead's time of that publication. In a cluster
+// that gets a question 5 s late, the game's clock is then 5 s behind the lead's. So a player who joins there gets the same time for the
+// question as the others in that cluster, and no two clocks need to agree.
 func (r *Room) applyEntryFromParent(c *part.Context, entry logEntry) error {
 	if entry.IsSnapshot && !r.HasGap {
 		return nil
@@ -163,7 +165,8 @@ func (r *Room) applyEntryFromParent(c *part.Context, entry logEntry) error {
 	return nil
 }
 
-// forwardEntryToBranches adds an entry to a head's log, and starts the calls and sums in it that are for this island.
+// forwardEntryToBranches runs in the head room of an island cluster. It adds an entry to the log that the branch rooms read, and starts the
+// entry's calls and sums that are for this cluster.
 func (r *Room) forwardEntryToBranches(c *part.Context, entry logEntry) {
 	cluster, _ := c.Cluster.Island()
 	hadSteps := len(entry.Steps) > 0
@@ -180,7 +183,7 @@ func (r *Room) forwardEntryToBranches(c *part.Context, entry logEntry) {
 	if entry.IsLast {
 		r.ClosingSince = c.At.UnixNano()
 	}
-	if hadSteps && len(entry.Steps)+len(entry.State) == 0 { // such as a page of an export
+	if hadSteps && len(entry.Steps)+len(entry.State) == 0 { // nothing is left for the branch rooms, as with a request for a page of an export
 		return
 	}
 
@@ -196,7 +199,7 @@ func (r *Room) forwardEntryToBranches(c *part.Context, entry logEntry) {
 	}
 }
 
-// executeLogEntryEffects applies the effects of the lead's handler to a branch's members.
+// executeLogEntryEffects applies the effects of a handler that ran in the lead room to the members of this branch room.
 func (r *Room) executeLogEntryEffects(c *part.Context, entry logEntry) {
 	c.ExpireAfter(followerExpiry)
 	for _, s := range entry.Steps {
@@ -205,7 +208,7 @@ func (r *Room) executeLogEntryEffects(c *part.Context, entry logEntry) {
 			to := s.Push.Options
 			c.Outcome().Effects = append(c.Outcome().Effects, part.Effect{Kind: part.EffectAnnounce, Event: s.Push.Event, Payload: s.Push.Payload,
 				Address: part.Address{Player: to.Player}, Group: to.Group, Name: to.Except, Class: to.Class, Key: to.Key})
-		case s.Push != nil: // it may be late, like one that a reconnecting member gets
+		case s.Push != nil: // the push may be late, so the game updates it as for a reconnecting member
 			c.Broadcast(s.Push.Event, r.Replay(c, c.StreamOffset(), s.Push.Event, s.Push.Payload))
 		case s.IsStanding: // only this branch knows when its round opened, on its players' clock
 			c.PublishStanding(r.Standing(c))
@@ -249,5 +252,5 @@ func affectsWholeRoom(e part.Effect) bool {
 	return !isMembers && (e.Kind != part.EffectAnnounce || e.Address.Player == "")
 }
 
-// islandCallTimeout is the timeout of a request to another island, whose bridge may never return.
+// islandCallTimeout is the timeout of a request to another cluster. The bridge process that relays it may be gone for good.
 const islandCallTimeout = 5 * time.Second

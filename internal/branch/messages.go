@@ -10,38 +10,38 @@ import (
 	"gamed/protocol"
 )
 
-// A hub and its islands are upgraded one after the other. So readers skip the fields that they do not know, and no key may change.
+// The clusters that share a room are upgraded one after the other. So readers skip the fields that they do not know, and no key may change.
 // A key is its field's name in snake case, unless a tag gives it. In keys and events "cue" means a log entry, and "keyframe" a snapshot.
 
-// logEntry goes from the lead to all branches.
+// logEntry carries the effects of one handler from the lead room, which runs the game, to all branch rooms.
 type logEntry struct {
-	NoticeAt   int64  // the lead's time of its last notice, in Unix nanoseconds
+	NoticeAt   int64  // when the lead room last published a game.Standing, on its clock, in Unix nanoseconds
 	Members    int    // total across all branches
 	State      []byte `msgpack:",omitempty"` // the game's state; empty if unchanged
 	Steps      []step `msgpack:",omitempty"`
-	IsSnapshot bool   `msgpack:"is_keyframe,omitempty"` // it has all that a follower needs after a gap. The others skip it
-	IsLast     bool   `msgpack:",omitempty"`            // the lead has closed
+	IsSnapshot bool   `msgpack:"is_keyframe,omitempty"` // has all that a follower needs after a gap in the log; others skip it
+	IsLast     bool   `msgpack:",omitempty"`            // the lead room has closed
 }
 
-// step is one thing that the lead's handler asked for. One of its fields is set.
+// step is one effect of a handler that ran in the lead room. One of its fields is set.
 type step struct {
 	Push       *push        `msgpack:",omitempty"`
-	IsStanding bool         `msgpack:",omitempty"` // each branch publishes its own
+	IsStanding bool         `msgpack:",omitempty"` // each branch room computes and publishes its own game.Standing
 	Share      []byte       `msgpack:",omitempty"`
 	Count      *sumRequest  `msgpack:",omitempty"`
 	Call       *islandCall  `msgpack:"question,omitempty"`
 	Shorten    *roundLength `msgpack:",omitempty"`
-	NoticeV1   *push        `msgpack:"notice,omitempty"` // only a hub of version 0.1 sends it
+	NoticeV1   *push        `msgpack:"notice,omitempty"` // only a lead room on gamed 0.1 sends it
 }
 
 // push is a push to members.
 type push struct {
 	Event   string
 	Payload []byte
-	Options *pushOptions `msgpack:"outside,omitempty"` // nil: it is a push of the stream
+	Options *pushOptions `msgpack:"outside,omitempty"` // nil: the push is part of the room's ordered stream
 }
 
-// pushOptions has the options of a push outside the stream.
+// pushOptions has the receivers and delivery options of a push that is not part of the room's ordered stream.
 type pushOptions struct {
 	Player, Group, Except string
 	Class                 part.Class
@@ -54,7 +54,7 @@ type sumRequest struct {
 	Round   string
 	IsPeek  bool
 	OpenFor time.Duration `msgpack:",omitempty"` // play time, which each branch counts on its own clock
-	Except  []string      `msgpack:",omitempty"` // when it is repeated: the followers that have reported
+	Except  []string      `msgpack:",omitempty"` // in a retry: the followers that have already reported their sums
 }
 
 // roundLength has the arguments of part.Context.ShortenRound.
@@ -63,7 +63,7 @@ type roundLength struct {
 	OpenFor time.Duration
 }
 
-// islandCall is the lead's call to a part on one island.
+// islandCall is a call from the lead room to a player or room part in another cluster (an island).
 type islandCall struct {
 	ID      int64
 	Island  string
@@ -95,7 +95,7 @@ type islandReply struct {
 	Payload []byte
 }
 
-// forwardedMessage is a Deliver message on its way to the lead.
+// forwardedMessage is a Deliver message on its way to the lead room, which runs the game.
 type forwardedMessage struct {
 	From      part.Address
 	Event     string
@@ -139,7 +139,7 @@ func saveToTable[T any](c *part.Context, table, key string, v T) {
 
 // The tables. No game can have these names.
 const (
-	chunksTable      = ".chunks"   // of both chunk logs, by id
+	chunksTable      = ".chunks"   // the chunks of both logs, by id
 	partialsTable    = ".partials" // by peer: the beginning of a message whose last chunk has not come
 	pendingSumsTable = ".counts"   // by round
 	lastTable        = ".last"     // the last shared value, and the last sum of a closed round

@@ -22,7 +22,8 @@ func (k PlayerKind) Capabilities() *part.Capabilities { return k.Inner.Capabilit
 // New implements part.Kind.
 func (k PlayerKind) New() part.Player { return &Player{inner: k.Inner.New(), location: k.Location} }
 
-// Player runs the game's player part only in the player's own branch. Otherwise a player would have one attempt in each.
+// Player runs the game's player part only in the player's own branch. Otherwise a player could join every branch room, and answer once in
+// each.
 type Player struct {
 	inner    part.Player // not embedded, so that a new hook does not compile until Player handles it
 	location Location

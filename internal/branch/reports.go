@@ -11,7 +11,7 @@ import (
 	"gamed/protocol"
 )
 
-// queueReportToParent adds a report to a follower's log.
+// queueReportToParent appends a report to the log that this room's parent reads.
 func (r *Room) queueReportToParent(c *part.Context, m report) {
 	r.SentMembers = r.countSubtreeMembers(c)
 	m.Members = r.SentMembers
@@ -30,7 +30,7 @@ func (r *Room) handleFollowerReport(c *part.Context, followerName string, m repo
 		r.mergeFollowerSum(c, followerName, m.Sum)
 	case m.Answer != nil:
 		r.queueIslandReplyForGame(c, m.Answer)
-	case m.Message != nil && m.Message.Number != 0 && m.Message.Number <= p.LastDurable: // a power cut has rolled the follower's log back
+	case m.Message != nil && m.Message.Number != 0 && m.Message.Number <= p.LastDurable: // duplicate, resent after a power cut
 	case m.Message != nil:
 		p.LastDurable = max(p.LastDurable, m.Message.Number)
 		return r.forwardToLead(c, m.Message)
@@ -38,7 +38,7 @@ func (r *Room) handleFollowerReport(c *part.Context, followerName string, m repo
 	return nil
 }
 
-// forwardToLead sends a Deliver message on to the lead. For its sender it is delivered from now on.
+// forwardToLead sends a Deliver message on to the lead room, which runs the game. From now on its sender considers it delivered.
 func (r *Room) forwardToLead(c *part.Context, m *forwardedMessage) error {
 	if m.IsDurable { // only then does the number survive a power cut
 		m.Number = max(r.LastDurable+1, c.At.UnixNano()) // so the numbers also rise after this room has expired
@@ -47,7 +47,7 @@ func (r *Room) forwardToLead(c *part.Context, m *forwardedMessage) error {
 	}
 
 	switch {
-	case r.isLeadOfRoomTree(): // as a message of its own, so that a rejection or a panic makes a dead letter and does not stop the log
+	case r.isLeadOfRoomTree(): // in a separate message, so that a rejection or a panic makes a dead letter and does not stop the log
 		c.Deliver(c.Me, forwardEvent, encode(m))
 	case len(m.Payload) > part.MaxDelivery/2:
 		return codedError{protocol.CodeInvalid, "a message to a room with branches may have 32 KiB"}
@@ -59,7 +59,7 @@ func (r *Room) forwardToLead(c *part.Context, m *forwardedMessage) error {
 	return nil
 }
 
-// passForwardedMessageToGame gives the game a Deliver message that was sent to a follower.
+// passForwardedMessageToGame gives the game a Deliver message that was sent to a follower room, and forwarded to this one.
 func (r *Room) passForwardedMessageToGame(c *part.Context, m *part.Message) error {
 	forwarded, err := decode[forwardedMessage](m.Payload)
 	if err == nil {
@@ -76,7 +76,8 @@ type pendingIslandCall struct {
 	Answer *islandReply `msgpack:",omitempty"` // it is on its way to the game
 }
 
-// queueIslandReplyForGame keeps the first reply to an islandCall. The game gets it in a message of its own, like a forwardedMessage.
+// queueIslandReplyForGame keeps the first reply to an islandCall. The game gets the reply in a separate message that the room sends to
+// itself, as with a forwardedMessage.
 func (r *Room) queueIslandReplyForGame(c *part.Context, a *islandReply) {
 	if call, isOpen := r.PendingCalls[a.ID]; isOpen && call.Answer == nil {
 		r.PendingCalls[a.ID] = pendingIslandCall{Tag: call.Tag, Until: call.Until, Answer: a}
@@ -87,7 +88,7 @@ func (r *Room) queueIslandReplyForGame(c *part.Context, a *islandReply) {
 func (r *Room) passIslandReplyToGame(c *part.Context, m *part.Message) error {
 	a, err := decode[islandReply](m.Payload)
 	if call := r.PendingCalls[a.ID]; call.Answer != nil {
-		c.Message = nil // a reply has none
+		c.Message = nil // the handler of a reply has no Message
 		r.runGameHandler(c, func() { r.inner.Answered(c, string(call.Tag), call.Answer.Code, call.Answer.Payload) })
 		c.Message = m
 		c.Outcome().IsUnknown = false
@@ -107,7 +108,8 @@ func (r *Room) expireIslandCalls(c *part.Context) {
 	}
 }
 
-// Audience is the roster that the game sees. It counts the members of all branches, and has only those of this room.
+// Audience is the roster that the game sees in a room that is sharded into branch rooms. Len counts the members of all these rooms. The
+// other methods know only the members of this one.
 type Audience struct {
 	part.Roster
 	room    *Room
@@ -117,10 +119,10 @@ type Audience struct {
 // Len implements part.Roster.
 func (a *Audience) Len() int { return max(a.room.TotalMembers, a.Roster.Len()) }
 
-// Lag is the time by which the game's clock is behind the cluster's here.
+// Lag returns how far the time that the game sees in this room is behind the cluster's clock.
 func (a *Audience) Lag() time.Duration { return a.room.Lag }
 
-// Islands returns this cluster, and on the lead the islands after it.
+// Islands returns this cluster. In the lead room, the other clusters that take part follow it.
 func (a *Audience) Islands(now time.Time) []part.Island {
 	own := part.Island{Seen: now, IsCounted: true}
 	own.Name, _ = a.cluster.Island()
@@ -133,7 +135,7 @@ func (a *Audience) Islands(now time.Time) []part.Island {
 	return append([]part.Island{own}, a.room.listIslands()...)
 }
 
-// SetIslandCounted decides whether sums wait for an island and include it. It returns false if there is no such island.
+// SetIslandCounted decides whether sums wait for an island cluster and include it. It returns false if there is no such island.
 func (a *Audience) SetIslandCounted(name string, isCounted bool) bool {
 	if own, _ := a.cluster.Island(); name == own {
 		return a.room.setOwnBranchesCounted(isCounted)
@@ -147,8 +149,8 @@ func (a *Audience) SetIslandCounted(name string, isCounted bool) bool {
 	return true
 }
 
-// setOwnBranchesCounted gives up this cluster's branches whose sums are overdue, or counts all of them again. It returns false if there
-// is none to give up.
+// setOwnBranchesCounted stops waiting for this cluster's branch rooms whose sums are overdue or, with isCounted, includes all its branch
+// rooms again. It returns false if there is none to exclude.
 func (r *Room) setOwnBranchesCounted(isCounted bool) (ok bool) {
 	overdue := strings.Split(r.WaitsFor, ", ")
 	for name, p := range sched.Range(r.Followers) {

@@ -21,7 +21,7 @@ func (k RoomKind) Capabilities() *part.Capabilities {
 	inner := k.Inner.Capabilities()
 	caps := *inner
 	caps.IsBranched = true
-	caps.WatchesStoppages = true // a follower reports them to its parent
+	caps.WatchesStoppages = true // a follower reports to its parent when its play clock stops
 	caps.HasOnClose = inner.HasOnClose && !k.Location.isBranch()
 	caps.CheckOutcome = func(event string, sent part.Payload) (ignored int, ok bool) {
 		if inner.CheckOutcome != nil {
@@ -46,7 +46,8 @@ func (k RoomKind) New() part.Room {
 	}
 }
 
-// Room is a lead, a head or a branch. The topic says whether it is a branch. A bridge turns a lead that has not started into a head.
+// Room is one room in the tree of a sharded room: the lead (the root), the head of another cluster, or a branch (a leaf, with members). The
+// topic says whether it is a branch. A call from a bridge process turns a lead that has not started into a head.
 type Room struct {
 	inner     part.Room // not embedded, so that a new hook does not compile until Room handles it
 	innerCaps *part.Capabilities
@@ -58,7 +59,7 @@ type Room struct {
 type state struct {
 	Game         []byte        // the game's state; empty: it has none yet
 	NoticeAt     int64         // see logEntry
-	Lag          time.Duration // followers: their clock minus the lead's, when the last notice came
+	Lag          time.Duration // followers: their clock minus the lead room's, when its last game.Standing arrived
 	TotalMembers int           `msgpack:"audience"` // followers: the members of the whole room
 	SentMembers  int           `msgpack:"told"`     // the number of members that the last log entry or report had; -1: it may be lost
 
@@ -68,34 +69,34 @@ type state struct {
 	Parent        peer             `msgpack:"above"`    // of a branch: its head. Of a head: the lead
 	Followers     map[string]*peer // branches by topic, and islands by name
 	Bridges       []waitingBridge
-	Origin        int64   // heads: distinguishes this island from others that have or had its name
+	Origin        int64   // head rooms: a random id that tells this cluster from others that have or had its name
 	LastDurable   int64   `msgpack:"letter"` // the number of this room's last durable message
-	Retired       []int64 // the origins of the islands that were replaced
+	Retired       []int64 // the Origin of each island cluster that another of the same name has replaced
 
 	PendingCalls    map[int64]pendingIslandCall `msgpack:"questions"`
 	WaitingSince    time.Time                   // start of the oldest sum that needed a retry
 	WaitsFor        string
-	ClosingSince    int64  `msgpack:",omitempty"` // leads and heads, in Unix nanoseconds; see closeWhenDrained
-	OpenRound       string // branches: the round of the last peek
+	ClosingSince    int64  `msgpack:",omitempty"` // lead and head rooms, in Unix nanoseconds; see closeWhenDrained
+	OpenRound       string // branch rooms: the open round whose interim sum was requested last
 	IsStopped       bool   `msgpack:",omitempty"` // followers: the play clock is stopped
-	IsHeld          bool   `msgpack:",omitempty"` // see HoldsClock
+	IsHeld          bool   `msgpack:",omitempty"` // a follower holds up this room's play clock; see HoldsClock
 	IsBeatScheduled bool   `msgpack:"is_beating"` // beatTimer is set
-	HasGap          bool   // a restart has begun, and its snapshot is not whole yet
+	HasGap          bool   // log entries were missed, and the snapshot that replaces them has not fully arrived
 }
 
 // peer is the other end of a pair of chunk logs.
 type peer struct {
 	Received     int64         `msgpack:"taken,omitempty"` // this room's position in the peer's log
 	Acked        int64         `msgpack:"sent,omitempty"`  // in a cluster: the peer's position in this room's log
-	NextCall     time.Time     // in a cluster: until then a call is open, or the last one has failed
+	NextCall     time.Time     // in a cluster: no batch is sent before then, because a call is in flight or has failed
 	Members      int           `msgpack:",omitempty"`
 	IsExcluded   bool          `msgpack:"is_out,omitempty"` // it has timed out, and sums do not wait for it until it is back
 	IsGivenUp    bool          `msgpack:",omitempty"`       // sums do not wait for it until the game says so
 	StoppedUntil time.Time     `msgpack:",omitempty"`       // its clock counts as stopped until then, unless it reports again
 	Delay        time.Duration `msgpack:",omitempty"`       // the latency of its last sum
 	LastDurable  int64         `msgpack:"letter,omitempty"` // the number of its last durable message
-	Origin       int64         `msgpack:",omitempty"`       // islands only
-	Seen         time.Time     // when it last replied, or its bridge came
+	Origin       int64         `msgpack:",omitempty"`       // the id of an island cluster; 0 for a branch room
+	Seen         time.Time     // when it last replied, or the bridge process of its cluster last called
 }
 
 // Events, tags and timers. A game cannot have those that begin with a dot.
@@ -129,8 +130,8 @@ func (r *Room) Restore(b []byte) (err error) {
 	return r.restoreGameState(r.Game)
 }
 
-// restoreGameState restores the state twice. Another version may have written other bytes for it. A follower's next handler would then seem
-// to have changed it, and be rejected.
+// restoreGameState restores the game's state, and then restores it again from this version's own encoding. Another version may encode the
+// same state differently. A follower's next handler would then seem to have changed the state, and be rejected.
 func (r *Room) restoreGameState(snapshot []byte) error {
 	if err := r.inner.Restore(snapshot); err != nil {
 		return err
@@ -192,7 +193,8 @@ func refuseMessage(c *part.Context, err error) {
 	c.Outcome().Undo = true
 }
 
-// withGlobalRosterAndClock runs handle with a roster that counts the members of all branches, and on a follower with the lead's time.
+// withGlobalRosterAndClock runs handle with a roster that counts the members of all branches, and in a follower room with the lead room's
+// time.
 func (r *Room) withGlobalRosterAndClock(c *part.Context, handle func()) {
 	roster := c.Roster
 	now := c.At
@@ -205,8 +207,8 @@ func (r *Room) withGlobalRosterAndClock(c *part.Context, handle func()) {
 	handle()
 }
 
-// runGameHandler runs a handler of the game. The lead turns what it did into a log entry. On a follower it may only concern the members
-// there.
+// runGameHandler runs a handler of the game. The lead room turns the handler's effects into a log entry. In a follower room, the handler
+// may affect only that room's members.
 func (r *Room) runGameHandler(c *part.Context, handle func()) {
 	out := c.Outcome()
 	hadChanged := out.Changed
@@ -247,7 +249,8 @@ func (r *Room) Timer(c *part.Context, name string) {
 	r.flushToPeers(c)
 }
 
-// runPeriodicUpkeep runs once per beat (1 s). It retries, expires, and sends a changed number of members.
+// runPeriodicUpkeep runs once per beat (1 s). It retries overdue sums, expires calls to other clusters, and sends the number of members if
+// that has changed.
 func (r *Room) runPeriodicUpkeep(c *part.Context) {
 	r.IsBeatScheduled = false
 	c.Changed()
@@ -258,7 +261,7 @@ func (r *Room) runPeriodicUpkeep(c *part.Context) {
 	case r.countSubtreeMembers(c) == r.SentMembers && !isDelayed:
 	case r.isLeadOfRoomTree():
 		r.appendLogEntry(c, logEntry{})
-	case len(r.ReportLog.IDs) == 0: // otherwise the parent cannot be reached
+	case len(r.ReportLog.IDs) == 0: // unacknowledged reports mean that the parent cannot be reached
 		r.queueReportToParent(c, report{})
 	}
 	r.answerLongPollingBridges(c, true)
@@ -289,13 +292,13 @@ func (r *Room) flushToPeers(c *part.Context) {
 	}
 }
 
-// maxDrainTime is how long a closed lead waits for its followers to read the last log entry.
+// maxDrainTime is how long a closed lead room waits for its followers to read the last log entry.
 const maxDrainTime = 5 * time.Second
 
 func (r *Room) isClosing() bool { return r.ClosingSince != 0 }
 
-// closeWhenDrained executes the game's Close once the branches have the whole log. Bridges acknowledge nothing, so islands get the full
-// maxDrainTime.
+// closeWhenDrained executes the game's Close once all branch rooms have acknowledged the whole log, or after maxDrainTime. Other clusters
+// send no acknowledgements, so a room that spans clusters always waits that long.
 func (r *Room) closeWhenDrained(c *part.Context) {
 	if !r.isClosing() {
 		return
@@ -325,7 +328,8 @@ func (r *Room) countSubtreeMembers(c *part.Context) int {
 	return n
 }
 
-// liveMemberCount returns the follower's members. An island that has been silent for an hour has none: it may never come back.
+// liveMemberCount returns the follower's members. An island cluster that has been silent for an hour counts as empty: it may never come
+// back.
 func (p *peer) liveMemberCount(now time.Time) int {
 	if p.Origin != 0 && now.Sub(p.Seen) > time.Hour {
 		return 0
@@ -342,7 +346,7 @@ func (r *Room) Tick(c *part.Context) {
 
 // Delivered implements part.Room.
 func (r *Room) Delivered(c *part.Context, d *part.Delivery) {
-	if d.Event == closedEvent { // the lead has waited for it, so that it cannot close a branch of the next room
+	if d.Event == closedEvent { // awaited only so that a late closedEvent cannot close a branch of this topic's next room
 		return
 	}
 	if d.Event != answerEvent {
@@ -368,18 +372,18 @@ func (r *Room) Connected(c *part.Context, player string, isConnected bool) {
 	r.runGameHandlerAndFlush(c, func() { r.inner.Connected(c, player, isConnected) })
 }
 
-// Expiring implements part.Room. Only the lead may pay out what the room owes. Its followers close with it, or the next room of this topic
-// would inherit their members and rounds.
+// Expiring implements part.Room. Only the lead room, the root of the tree, runs the game's OnClose, which may pay out what the room owes.
+// The rooms below it close with it. Otherwise the next room of this topic would inherit their members and rounds.
 func (r *Room) Expiring(c *part.Context) {
 	if r.isLeadOfRoomTree() {
 		r.runGameHandler(c, func() { r.inner.Expiring(c) })
 	}
-	hasGameEnded := r.isClosing() || r.isLeadOfRoomTree() && len(r.Game) > 0 // a head that has merely expired cannot know that
+	hasGameEnded := r.isClosing() || r.isLeadOfRoomTree() && len(r.Game) > 0 // a head room that merely expired cannot know
 	if !hasGameEnded {
 		return
 	}
 
-	if r.isLeadOfRoomTree() && !r.isClosing() { // it has expired
+	if r.isLeadOfRoomTree() && !r.isClosing() { // the room has expired, and the game has not closed it
 		r.appendLogEntry(c, logEntry{IsLast: true})
 	}
 	r.answerLongPollingBridges(c, false)
@@ -390,7 +394,7 @@ func (r *Room) Expiring(c *part.Context) {
 	}
 }
 
-// Upgrade implements part.Room. A follower migrates its copy of the state, and leaves all else to the lead.
+// Upgrade implements part.Room. A follower migrates its copy of the state, and leaves the migration's effects to the lead room.
 func (r *Room) Upgrade(c *part.Context) {
 	if r.isLeadOfRoomTree() {
 		r.runGameHandlerAndFlush(c, func() { r.inner.Upgrade(c) })

@@ -7,10 +7,12 @@ import (
 	"gamed/internal/sched"
 )
 
-// Each branch has its own play clock, and closes a round by it. So an island that gets a question late has the full time. A follower whose
-// clock is stopped reports that once per beat. Its parent's clock then stops too, and on the lead the game learns of it.
+// Each branch room has its own play clock, which stops during an outage, and closes a round by it. So a remote cluster that gets a question
+// late still has the full time. A follower room whose clock is stopped reports that to its parent every second. The parent's clock then
+// stops too, and in the lead room, the root of the tree, the game learns of it.
 
-// reportTTL is how long a parent considers a follower stopped. The follower may be lost meanwhile.
+// reportTTL is how long a parent room considers a follower's clock stopped after a report. The report expires because the follower may be
+// lost before it can report that its clock runs again.
 const reportTTL = 3 * beatInterval
 
 // Stoppage implements part.Room.
@@ -27,7 +29,8 @@ func (r *Room) Stoppage(c *part.Context, s part.Stoppage) {
 	r.flushToPeers(c)
 }
 
-// HoldsClock implements part.Room: a follower's clock is stopped, or a sum waits for one that is unresponsive.
+// HoldsClock implements part.Room. This room's play clock stops while that of a follower room is stopped, or while a sum waits for an
+// unresponsive follower.
 func (r *Room) HoldsClock() bool { return r.IsHeld || r.inner.HoldsClock() }
 
 func (r *Room) updateClockHold(c *part.Context) {

@@ -11,8 +11,8 @@ import (
 	"gamed/protocol"
 )
 
-// This file transports the chunk logs. In a cluster the writer calls the reader. Between clusters a bridge asks the writer, and calls the
-// reader.
+// This file transports the chunk logs. Within a cluster, the room that writes a log calls the room that reads it. Between clusters, a
+// bridge process fetches batches from the writer, and passes them to the reader.
 
 // sendBatchToPeer sends a room of this cluster the chunks that it is missing. Only one call is in flight at a time.
 func (r *Room) sendBatchToPeer(c *part.Context, topic string, p *peer) {
@@ -52,7 +52,7 @@ func (r *Room) Answered(c *part.Context, tag string, status protocol.Code, p par
 		}
 		r.handleBatchReply(c, name, status, p)
 	case islandCallTag:
-		id, _ := strconv.ParseInt(name, 10, 64) // this room has written it
+		id, _ := strconv.ParseInt(name, 10, 64) // cannot fail: this room has written the tag
 		r.queueReportToParent(c, report{Answer: &islandReply{ID: id, Code: status, Payload: p}})
 	default:
 		r.runGameHandler(c, func() { r.inner.Answered(c, tag, status, p) })
@@ -118,11 +118,11 @@ func (r *Room) applyAndAckBatch(c *part.Context, peerName string, b *chunkBatch,
 	return err
 }
 
-// Role is the role that a bridge's tokens must have.
+// Role is the role that the tokens of a bridge must have. A bridge is the process that relays a room's logs between two clusters.
 const Role = "bridge"
 
-// The events of a bridge. It passes each reply on as the payload of the next call: a position to the writer, a batch to the reader. It
-// begins at the island, with an empty map.
+// The events that a bridge process calls, each on the cluster named beside it. The bridge passes each reply on as the payload of the next
+// call: a log position to the log's writer, a batch to its reader. Its first call goes to the island cluster, with an empty map.
 const (
 	bridgePrefix = "bridge_"
 	TakeEntries  = bridgePrefix + "take_cues"    // island
@@ -192,7 +192,7 @@ func (r *Room) checkPrizeOfBridge(c *part.Context) error {
 }
 
 func (r *Room) becomeIslandHead(c *part.Context) error {
-	// Log entries prove nothing: a head that has lost its state mistakes itself for a lead.
+	// Having log entries does not prove that this is a lead room: a head room that has lost its state acts as a lead, and writes some.
 	if r.isLeadOfRoomTree() && len(r.Game)+len(r.listIslands()) > 0 {
 		return codedError{protocol.CodeConflict, "the island has a room of its own under this topic: take another, or swap hub and island"}
 	}
@@ -204,8 +204,9 @@ func (r *Room) becomeIslandHead(c *part.Context) error {
 	return nil
 }
 
-// registerIslandCluster registers an island at the lead. Players tell by their cluster's name whether they were counted. So of two clusters
-// with one name, the older one gets no log entry any more: its winners would take shares that nobody has set aside.
+// registerIslandCluster registers an island cluster with the lead room. Player parts tell by their cluster's name whether a sum has counted
+// them. So of two clusters with one name, the older one gets no more log entries. Otherwise its winners would take shares of a prize that
+// was divided without them.
 func (r *Room) registerIslandCluster(c *part.Context, from logPosition, hubName string) error {
 	conflict := func(format string) error { return codedError{protocol.CodeConflict, fmt.Sprintf(format, from.Island)} }
 	known := r.Followers[from.Island]
@@ -228,13 +229,14 @@ func (r *Room) registerIslandCluster(c *part.Context, from logPosition, hubName 
 		r.Retired = append(r.Retired, known.Origin)
 	}
 
-	// The players of a replacement would assume that they were counted in the sums of the old island.
+	// A cluster that replaces one of the same name starts out excluded from sums. Otherwise its players would assume that they were counted in
+	// the sums of the old cluster.
 	r.Followers[from.Island] = &peer{Origin: from.Origin, Seen: c.At, IsGivenUp: known != nil}
 	return nil
 }
 
-// answerLongPollingBridges replies to the bridges for which a batch is ready. Once per beat it replies to all, so that the lead sees which
-// islands are connected.
+// answerLongPollingBridges replies to the bridge processes for which a batch is ready. Once a second it replies to all, so that they call
+// again and the lead room sees which clusters are connected.
 func (r *Room) answerLongPollingBridges(c *part.Context, evenWithoutNews bool) {
 	r.Bridges = slices.DeleteFunc(r.Bridges, func(b waitingBridge) bool {
 		reader := r.location.Lead
