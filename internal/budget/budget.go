@@ -152,15 +152,15 @@ const (
 	copiesOfAChange = 4
 )
 
-// TryGrow reports whether this many bytes of state may be added or loaded, whoever has asked for it. A census takes a moment, and some
-// games can fill the memory faster than that.
+// TryGrow reports whether this many bytes of state may be added or loaded, whoever has asked for it. The limits per player are not enough:
+// they depend on a census of the memory, which takes a moment, and some games can fill the memory faster than that.
 func (b *Budget) TryGrow(bytes int) bool {
 	if b == nil || bytes <= SmallGrowth {
 		return true
 	}
 
 	cost := copiesOfAChange * int64(bytes)
-	if min(b.headroom.Load(), b.peerHeadroom.Load()) <= 0 { // one may overdraw it, or the largest states would starve
+	if min(b.headroom.Load(), b.peerHeadroom.Load()) <= 0 { // one change may overdraw the headroom, or large states would starve
 		b.CountRefusal()
 		return false
 	}

@@ -141,7 +141,7 @@ func (b *Budget) SetPeerUsage(node string, u Usage) {
 
 	b.peers[node] = nodeState{Usage: u, Report: b.peers[node].Report}
 	b.updateClusterLevel()
-	if least := b.leastPeerHeadroom(); u.headroom() == least { // only a new measurement of that node gives its headroom out again
+	if least := b.leastPeerHeadroom(); u.headroom() == least { // refill the headroom only when the tightest peer is measured again
 		b.peerHeadroom.Store(least / 2)
 	}
 }
@@ -206,9 +206,10 @@ func rankConsumers(reports []nodeState, smallestLimit uint64) *ranking {
 	return r
 }
 
-// Sizes of players, in bytes. One in a show holds about 7 KiB.
+// Sizes of players, in bytes. A player in a show holds about 7 KiB.
 const (
-	// Allowance is what a player may hold although its address is large. So an audience can share an address with an attacker.
+	// Allowance is what a player may hold even if its address is among the largest consumers. So an audience can keep playing although it
+	// shares an address with an attacker.
 	Allowance        = 16 << 10
 	largePlayer      = 256 << 10
 	largeOverAverage = 8 // times the average
