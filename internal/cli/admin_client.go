@@ -102,7 +102,7 @@ func withExitCode(err error) error {
 	if _, hasCode := errors.AsType[*exitError](err); hasCode || err == nil {
 		return err
 	}
-	if errors.Is(err, ErrInterrupted) { // the client reports every request without a response as unreachable
+	if errors.Is(err, ErrInterrupted) { // first, because an interrupted request also wraps admin.ErrUnreachable
 		return ProblemError(ErrInterrupted)
 	}
 	if errors.Is(err, admin.ErrUnreachable) {

@@ -127,7 +127,7 @@ func (a *adminClient) saveBackupInDirectory(ctx context.Context, dir string, kee
 		return err
 	}
 
-	others = slices.DeleteFunc(others, func(other string) bool { return other == path }) // if the clock was wrong, it may not sort last
+	others = slices.DeleteFunc(others, func(other string) bool { return other == path }) // with a wrong clock it may not sort last
 	for _, old := range others[:max(len(others)-(keep-1), 0)] {
 		if err := os.Remove(old); err != nil {
 			return err
@@ -274,7 +274,7 @@ func (a *adminClient) downloadBackupOnce(ctx context.Context, to io.Writer) (s a
 	return s, true, err
 }
 
-// errorRecorder remembers that a write has failed. A reader behind io.TeeReader may take that for the end of its input.
+// errorRecorder remembers that a write has failed. A reader behind io.TeeReader may mistake the error for the end of its input.
 type errorRecorder struct {
 	io.Writer
 	err error

@@ -80,7 +80,8 @@ An island pays the prizes that its bridge reports. With --topic and --max-prize 
 	return cmd
 }
 
-// Bridge carries the lead's log entries from a hub to an island, and the branches' reports back. It does not parse them; see package
+// Bridge connects two clusters that share a show: the hub, which runs the show's lead room, and an island, which has players in branch
+// rooms. It carries the lead room's log entries to the island, and the branch rooms' reports back. It does not parse them; see package
 // branch.
 type Bridge struct {
 	Topic       string
@@ -198,7 +199,7 @@ func (b *Bridge) healthAndMetricsHandler() http.Handler {
 			answer.Reasons = []string{"the hub or the island does not respond, or rejects the bridge: see its log"}
 			w.WriteHeader(http.StatusServiceUnavailable)
 		}
-		_ = json.NewEncoder(w).Encode(answer) // the client has gone
+		_ = json.NewEncoder(w).Encode(answer) // an error means that the client has gone
 	}
 
 	mux.HandleFunc("GET /healthz", health)

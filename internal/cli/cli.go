@@ -117,7 +117,7 @@ func (e *Env) awaitInterrupt(ctx context.Context) {
 	}
 }
 
-// Interruptible is Action for a function that needs only the command's context, see Run.
+// Interruptible is like Action, for a function that needs only the command's context. A signal cancels that context; see Run.
 func (e *Env) Interruptible(f func(ctx context.Context, args []string) error) func(*cobra.Command, []string) error {
 	return Action(func(cmd *cobra.Command, args []string) error { return f(cmd.Context(), args) })
 }

@@ -21,7 +21,7 @@ func JSONOf(p []byte) json.RawMessage {
 	return escapeJSON(b)
 }
 
-// DescribePush returns a push as a human-readable sentence. Unknown events are formatted as in word mode.
+// DescribePush returns a push as a human-readable sentence. An unknown event is formatted as "< TOPIC EVENT JSON".
 func (p Program) DescribePush(topic, event string, payload client.Payload) string {
 	f := payload.Fields()
 	var text string

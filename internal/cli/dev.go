@@ -62,7 +62,7 @@ It takes the flags of serve. The first line on standard output lists the address
 type devServer struct {
 	env         *Env
 	settings    config.Input
-	buildDir    string // the directory of the programs
+	buildDir    string // where the built executables go
 	playersAddr string // the address for players
 	version     int
 	node        atomic.Pointer[subprocess.Process]
@@ -95,7 +95,7 @@ func (d *devServer) run(ctx context.Context, playersAddr, adminAddr, pagesAddr s
 
 	built, saved := sourceFingerprint()
 	if info, err := os.Stat(self); err == nil && saved.After(info.ModTime()) {
-		built = "" // this program is older than its sources
+		built = "" // this executable is older than its sources, so force a rebuild
 	}
 
 	first, err := d.startNode(ctx, self)

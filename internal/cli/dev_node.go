@@ -15,7 +15,7 @@ import (
 	"gamed/internal/wait"
 )
 
-// devNodeTimeout is how long a version may take to become ready, and to drain.
+// devNodeTimeout is how long a node of gamed dev may take to become ready, and to drain.
 const devNodeTimeout = 30 * time.Second
 
 // startNode runs a program as a node beside the current one, and waits until it is ready.
@@ -99,7 +99,7 @@ func proxyConnections(l net.Listener, targetAddr func() string) {
 			defer back.Close()
 			go func() {
 				_, _ = io.Copy(back, front)
-				_ = back.(*net.TCPConn).CloseWrite() // nc still wants its replies
+				_ = back.(*net.TCPConn).CloseWrite() // half-close, because a client such as nc still waits for its replies
 			}()
 			_, _ = io.Copy(front, back)
 		}()

@@ -134,7 +134,7 @@ func (d secretsDir) createMissing(hosts []string) error {
 		d.issueIfNeeded(ca, "players", hosts, func() (auth.Pair, error) { return ca.IssueServer(initCertificateValidity, hosts...) }),
 		d.createIfMissing("gossip.key", createGossipKey),
 		d.createIfMissing("auth.json", createSigningKey(auth.EdDSA)),
-		d.createIfMissing("guest.json", createSigningKey(auth.HS256)), // only nodes sign and verify, and this is faster
+		d.createIfMissing("guest.json", createSigningKey(auth.HS256)), // only nodes sign and verify, and HS256 is faster
 	)
 	for _, role := range []string{"admin", "operator", "viewer", "backup"} {
 		err = errors.Join(err, d.createIfMissing(role+".token", func(file string) error { return d.createToken(file, role) }))

@@ -33,7 +33,7 @@ func AddLogin(cmd *cobra.Command, flag, name string) *Login {
 	return l
 }
 
-// addLoginFlags adds all flags but that for the name. The prefix tells those of a second cluster apart.
+// addLoginFlags adds all flags but that for the name. The prefix distinguishes the flags for a second cluster, as in --hub-addr.
 func addLoginFlags(cmd *cobra.Command, prefix string) *Login {
 	l := &Login{prefix: prefix}
 	f := cmd.Flags()

@@ -13,7 +13,8 @@ import (
 	"gamed/internal/wait"
 )
 
-// recoverTimeout is how long gamed recover waits for the new cluster. A database's claim must have been unchanged for 15 s first.
+// recoverTimeout is how long gamed recover waits for the new cluster. With a database, the old cluster's lease on it must first go 15 s
+// without a renewal.
 const recoverTimeout = 45 * time.Second
 
 func newRecover(e *Env) *cobra.Command {
@@ -64,7 +65,7 @@ func AskForYes(ctx context.Context, e *Env, question string) bool {
 func awaitRecovery(ctx context.Context, e *Env, a *adminClient) error {
 	fmt.Fprintln(e.Stderr, "waiting for the new cluster")
 	hasRecovered := func() bool {
-		_, refusal := a.Recovery(ctx) // it is rejected when there is a majority
+		_, refusal := a.Recovery(ctx) // the request is rejected once the cluster has a majority again
 		r, err := a.Ready(ctx)
 		return refusal != nil && err == nil && r.Ready
 	}

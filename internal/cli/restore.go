@@ -98,7 +98,7 @@ func (b *backupSource) close() {
 	}
 	if b.spool != nil {
 		_ = b.spool.Close()
-		_ = os.Remove(b.spool.Name()) // only Windows still has it
+		_ = os.Remove(b.spool.Name()) // needed only on Windows; elsewhere the file was removed while open
 	}
 }
 
@@ -169,13 +169,13 @@ func (b *backupSource) createSpool(dir string) (err error) {
 
 	b.spool, err = os.CreateTemp(dir, "restore-")
 	if err == nil {
-		_ = os.Remove(b.spool.Name()) // so that a kill leaves no players' data behind. Windows refuses that
+		_ = os.Remove(b.spool.Name()) // so that a kill leaves no players' data behind. This fails on Windows
 	}
 	return err
 }
 
 func isRegularFile(file *os.File) bool {
-	info, err := file.Stat() // nil gives an error
+	info, err := file.Stat() // a nil file returns an error
 	return err == nil && info.Mode().IsRegular()
 }
 

@@ -29,7 +29,7 @@ func setDefaultLogger(logger *slog.Logger) {
 	log.SetFlags(flags)
 }
 
-// stackExpander moves the attribute stack of a log line in the text format to lines of its own. Each Write must be one line.
+// stackExpander prints the "stack" attribute of a text log line as separate lines, so that it is readable. Each Write must be one line.
 type stackExpander struct{ to io.Writer }
 
 func (s stackExpander) Write(line []byte) (int, error) {
@@ -42,7 +42,7 @@ func (s stackExpander) Write(line []byte) (int, error) {
 	stack, _ := strconv.Unquote(quoted) // QuotedPrefix has checked it
 	frames := strings.Split(strings.TrimSpace(stack), "\n")
 	if i := slices.IndexFunc(frames, func(frame string) bool { return strings.HasPrefix(frame, "panic(") }); i >= 0 {
-		frames = frames[min(i+2, len(frames)):] // what is above has only caught the panic
+		frames = frames[min(i+2, len(frames)):] // skip the frames that only recovered the panic
 	}
 
 	text := slices.Concat(before, after[len(quoted):])

@@ -130,7 +130,7 @@ func (c *storeCommand) withOpenStore(ctx context.Context, run func(context.Conte
 
 func (c *storeCommand) openFileStore(readOnly bool) (err error) {
 	c.raftLog, err = files.OpenLog(c.dataDir, readOnly)
-	if err != nil && !errors.Is(err, fs.ErrNotExist) { // entities can be read without a log
+	if err != nil && !errors.Is(err, fs.ErrNotExist) { // entities can be read without a Raft log
 		return err
 	}
 

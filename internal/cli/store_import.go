@@ -26,7 +26,7 @@ const (
 	importBytes = 8 << 20
 )
 
-// importer writes exported records into a store, as a cluster of its own that has no nodes.
+// importer writes exported records into a store. To the store it looks like a new cluster, although it has no nodes.
 type importer struct {
 	*storeCommand
 	claim        store.Claim
@@ -73,7 +73,7 @@ func (c *storeCommand) importFromStdin(ctx context.Context) error {
 
 func (im *importer) prepareStoreForImport(ctx context.Context) error {
 	for p := range uint16(shard.Partitions) {
-		if !im.heldPartitions.Has(p) { // as the beginning of a new cluster, it would lose the other partitions silently
+		if !im.heldPartitions.Has(p) { // a new cluster from this directory would silently lose the other partitions
 			return UsageError(fmt.Errorf("%s has only a part of its cluster's entities: export all data directories, and import into an empty one",
 				im.dataDir))
 		}
@@ -82,7 +82,7 @@ func (im *importer) prepareStoreForImport(ctx context.Context) error {
 	var err error
 	if db, ok := im.store.(store.Database); ok {
 		err = im.claimDatabaseForImport(ctx, db)
-	} else { // with the Raft log or the mark of an earlier cluster, a node would serve half of an import that was interrupted
+	} else { // clear the Raft log and any earlier import's digest, or a node would serve half of an interrupted import
 		err = im.raftLog.MarkImported(files.Import{})
 	}
 
@@ -111,7 +111,7 @@ func (im *importer) claimDatabaseForImport(ctx context.Context, db store.Databas
 		}
 	}
 
-	// No node takes a claim with HasDirs by itself. So no cluster begins with half of an import that was interrupted.
+	// A node never takes over a claim on the database by itself if HasDirs is set. So no cluster starts from half of an interrupted import.
 	next := store.Claim{Name: old.Name, Cluster: rand.Uint64()>>1 | 1, Counter: old.Counter + 1, IsReleased: true, HasDirs: true}
 	current, err := db.SwapClaim(ctx, old, next)
 	if err == nil && current != next {
@@ -152,8 +152,8 @@ func (im *importer) readRecordsFromStdin(ctx context.Context) (badLine, err erro
 	}
 }
 
-// queueRecord adds a record to the next batch, unless the input has had a newer one: the holders of a partition export the same entities.
-// It saves the batch when that is full.
+// queueRecord adds a record to the next batch, unless the input has had a newer version of it: all replicas of a partition export the same
+// entities. It saves the batch when that is full.
 func (im *importer) queueRecord(ctx context.Context, w store.Write, sizeBytes int) error {
 	switch {
 	case im.preexisting[w.Key] && !im.force:
@@ -189,7 +189,8 @@ func (im *importer) savePendingRecords(ctx context.Context) error {
 	return err
 }
 
-// finishImport makes the store the beginning of a new cluster. Directories with the same entities get the same digest.
+// finishImport marks the store as ready for a new cluster to start from. A data directory records a digest of its entities; directories
+// with the same entities get the same digest.
 func (im *importer) finishImport(ctx context.Context) error {
 	if db, ok := im.store.(store.Database); ok {
 		free := im.claim

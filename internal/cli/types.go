@@ -53,7 +53,7 @@ such as duel:ranks. Pushes have types if the game lists them in Game.Pushes.`,
 
 // typeGenerator builds a TypeScript or C# source file with the types of the games.
 type typeGenerator struct {
-	topics  []topicType // those with one id first, because the first match counts
+	topics  []topicType // exact topics come before prefixes, because the first match wins
 	structs []reflect.Type
 	names   map[reflect.Type]string
 	isTaken map[string]bool
@@ -135,7 +135,7 @@ func (gen *typeGenerator) registerStruct(t reflect.Type, fallbackName string) st
 	return gen.names[t]
 }
 
-// forEachStruct also visits the structs that visit finds.
+// forEachStruct calls visit for each registered struct, including those that visit itself registers.
 func (gen *typeGenerator) forEachStruct(visit func(name string, fields []codec.Field)) {
 	for i := 0; i < len(gen.structs); i++ { //nolint:intrange // the list grows
 		visit(gen.names[gen.structs[i]], codec.Fields(gen.structs[i]))

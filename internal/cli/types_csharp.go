@@ -66,7 +66,7 @@ func (gen *typeGenerator) writeCSharp() {
 	gen.emitLine("}")
 }
 
-// csharpInitializer returns the initial value of a field that must not be null, because the server wants every key.
+// csharpInitializer returns the initial value of a field that must not be null, because the server requires every key of a payload.
 func csharpInitializer(t reflect.Type, typeName string) (value string, ok bool) {
 	shape := wireKind(t)
 	if shape == reflect.String {
@@ -93,7 +93,7 @@ func (gen *typeGenerator) writeCSharpTopic(t *topicType) {
 
 	pushes := maps.Clone(t.pushes)
 	pushes["state"] = cmp.Or(t.Sync, t.View)
-	if pushes["lost"] == nil { // the library's own event
+	if pushes["lost"] == nil { // the client library sends this event itself
 		pushes["lost"] = reflect.TypeFor[struct{ Code string }]()
 	}
 

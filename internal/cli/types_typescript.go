@@ -113,7 +113,7 @@ func (t *topicType) narrowLobbyAnswer(event, answer string) string {
 	return answer
 }
 
-// typeScriptIntersectionSuffix adds a game's keys to those of the server.
+// typeScriptIntersectionSuffix returns " & (T)", which adds the fields of a game's type to the fields that the server sends.
 func (gen *typeGenerator) typeScriptIntersectionSuffix(t reflect.Type, fallbackName string) string {
 	if isEmptyMap(t) {
 		return ""

@@ -88,7 +88,8 @@ func moduleEdits(dir string, next *vendorCopy) (fileSet, error) {
 	return edits, nil
 }
 
-// verifyCopy returns the stamp of a copy, and an error if its files differ from it. A copy of 0.1.0 has no stamp, and passes.
+// verifyCopy returns the stamp (version and checksum) of a vendored copy of gamed, and an error if the files do not match the checksum. A
+// copy of version 0.1.0 has no stamp, and passes.
 func verifyCopy(dir string) (stamp vendorStamp, _ error) {
 	text, err := os.ReadFile(filepath.Join(dir, stampFile))
 	if errors.Is(err, fs.ErrNotExist) {
@@ -105,7 +106,8 @@ func verifyCopy(dir string) (stamp vendorStamp, _ error) {
 	return stamp, nil
 }
 
-// hasUnverifiedFiles reports whether a copy has files that no checksum covers: all if it has no stamp, or else added tests and the like.
+// hasUnverifiedFiles reports whether a vendored copy of gamed has files that no checksum covers. Without a stamp that is true of all files.
+// With one, it is true of files that the checksum skips, such as added tests.
 func hasUnverifiedFiles(dir string, stamp vendorStamp) bool {
 	verified := fileSet{stampFile: ""}
 	if stamp.SHA256 == "" || verified.readFrom(os.DirFS(dir), ".") != nil {
@@ -122,8 +124,8 @@ func hasUnverifiedFiles(dir string, stamp vendorStamp) bool {
 	return err != nil || count != len(verified)
 }
 
-// replaceDir writes the new files first, so that a full disk leaves the old ones intact. It returns the directory to which it has moved
-// those, or "" if there were none.
+// replaceDir writes the new files first, so that a full disk leaves the old ones intact. It returns the directory to which it has moved the
+// old files, or "" if there were none.
 func replaceDir(dir string, files fileSet) (backup string, _ error) {
 	parent := filepath.Dir(dir)
 	if err := os.MkdirAll(parent, 0o755); err != nil {

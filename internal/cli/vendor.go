@@ -31,14 +31,15 @@ const (
 var vendored = []string{"go.mod", "go.sum", "LICENSE", "README.md", "CHANGELOG.md", "SECURITY.md", "gamed.go", "client", "docs", "sdk",
 	"game", "games", "internal", "protocol", "show", "loadtest"}
 
-// notVendored are the directories below those that only gamed's own programs and tests need, and what building a library leaves behind.
+// notVendored are the subdirectories of vendored that are left out: those that only gamed's own programs and tests need, and the build
+// output of the client libraries.
 var notVendored = []string{"docs/adr", "internal/demo", "internal/loadtest/scenario", "internal/testkit", "loadtest/bench", "loadtest/cmd",
 	"sdk/csharp/bin", "sdk/csharp/obj", "sdk/js/node_modules", "sdk/python/__pycache__", "sdk/python/build", "sdk/python/gamed.egg-info"}
 
 // fileSet maps slash-separated paths to file contents.
 type fileSet map[string]string
 
-// readFrom adds the files below root, without tests, hidden files and the stamp.
+// readFrom adds the files below root, without tests, hidden files and stampFile.
 func (files fileSet) readFrom(checkout fs.FS, root string) error {
 	return fs.WalkDir(checkout, root, func(file string, entry fs.DirEntry, err error) error {
 		if err != nil || file == "." {
@@ -85,7 +86,7 @@ type vendorStamp struct {
 	SHA256  string `json:"sha256"`           // checksum of all other files of the copy
 }
 
-// vendorCopy is a checkout of gamed as a module gets it.
+// vendorCopy is the subset of a checkout of gamed that is copied into a studio's module.
 type vendorCopy struct {
 	vendorStamp
 
@@ -108,7 +109,7 @@ func readCheckout(ctx context.Context, source string) (*vendorCopy, error) {
 	c.Version = versionInChangelog(c.files["CHANGELOG.md"], c.SHA256)
 	git := exec.CommandContext(ctx, "git", "--git-dir=.git", "describe", "--tags", "--always")
 	git.Dir = source
-	commit, _ := git.Output() // a source archive has none
+	commit, _ := git.Output() // a source archive has no commit
 	c.Commit = strings.TrimSpace(string(commit))
 
 	stamp, _ := json.MarshalIndent(c.vendorStamp, "", "  ") // it has only strings
