@@ -116,12 +116,12 @@ func interfaceAddrs() []netip.Addr {
 	return append(first, last...)
 }
 
-// advertisedAddrs are the addresses that this node advertises to its peers. The loop owns them once the node runs.
+// advertisedAddrs are the addresses that this node advertises to its peers. The event loop owns them once the node runs.
 type advertisedAddrs struct {
-	host         string     // for the mesh and gossip
+	host         string     // the host for the mesh and for gossip
 	isGuess      bool       // host is a guess, which a link may correct
 	internetAddr netip.Addr // the address from which this machine reaches the internet
-	meshPort     int        // ports
+	meshPort     int        // the advertised port of the mesh
 	gossip       net.TCPAddr
 
 	players, admin string // as configured
@@ -231,8 +231,8 @@ func (l *eventLoop) updateAdvertisedHost() {
 	l.cluster.log.Info("advertised address changed to the local address of a mesh link", "mesh", m.Mesh, "players", m.Players)
 }
 
-// learnPlayersAddr takes a member's address for players from its link. Clients send their tokens to that address, so it must come from the
-// holder of the member's certificate. Whoever has the gossip key can claim anything about any node.
+// learnPlayersAddr takes the address on which a member accepts players from its mesh link, not from gossip. Clients send their tokens to
+// that address, so it must come from the holder of the member's certificate. Whoever has the gossip key can claim anything about any node.
 func (l *eventLoop) learnPlayersAddr(m *member) {
 	for _, p := range l.cluster.mesh.Peers() {
 		if p.Up && p.ID == m.id {

@@ -46,7 +46,7 @@ type Cluster struct {
 	inbox       *inbox
 	peerReports reportCache
 	seeds       *seedJoiner
-	machine     *consensus.Machine // only the loop uses it
+	machine     *consensus.Machine // only the event loop uses it
 
 	metaChanged chan struct{} // capacity 1: the metadata has changed
 	left        chan struct{} // closed when this node has left the cluster
@@ -61,7 +61,7 @@ type Cluster struct {
 	hasOthers    atomic.Bool                           // see HasOtherMembers
 	allowedPeers atomic.Pointer[map[shard.NodeID]bool] // see eventLoop.updateAllowedPeers
 
-	startedAt time.Time // zero point of the loop's clock
+	startedAt time.Time // zero point of the event loop's clock
 	clockSync clockSync
 	lease     Lease
 	rareLog   logging.Throttle // logs problems with what other nodes send
@@ -272,7 +272,7 @@ func (c *Cluster) announceMetaLoop(ctx context.Context) {
 // handleEnvelope handles the envelopes that come over the mesh. It runs on the reader of the peer's lane.
 func (c *Cluster) handleEnvelope(from mesh.NodeID, _ mesh.Lane, e *envelope.Envelope) {
 	if e.Kind != envelope.Table {
-		if !slices.Contains(*c.foreign.Load(), from) { // rule 7
+		if !slices.Contains(*c.foreign.Load(), from) { // rule 7: ignore nodes of other clusters
 			c.opt.Receive(from, e)
 		}
 		return
@@ -286,8 +286,9 @@ func (c *Cluster) handleEnvelope(from mesh.NodeID, _ mesh.Lane, e *envelope.Enve
 	c.inbox.putMessage(m)
 }
 
-// strandOf names the partition or socket that a message is for. Two of these may as well be on different nodes, so nothing can depend on
-// the order between them. A message for a whole node, such as a room's notice or push, stays in order with all others.
+// strandOf returns a message's strand, its ordering key: the partition or client socket that it is for. Two partitions or sockets may as
+// well be on different nodes, so nothing can depend on the order between their messages. A message for a whole node, such as a room's
+// notice or push, stays in order with all others.
 func strandOf(e *envelope.Envelope) (strand uint64, ok bool) {
 	switch {
 	case e.Kind == envelope.Out:

@@ -21,7 +21,7 @@ const (
 	duplicateProbeInterval = time.Second
 	duplicateProbeTimeout  = 2 * time.Second
 	maxDuplicateProbes     = 8                     // number of duplicates that are probed at the same time
-	firstGossipWait        = 50 * time.Millisecond // this long after its first node, gossip has reported all nodes it knows
+	firstGossipWait        = 50 * time.Millisecond // gossip reports all nodes that it knows within this time of the first one
 	maxDialDelay           = 10 * time.Second      // the longest that forged duplicates can delay startup
 	nameTakenGrace         = 4 * time.Second       // how long others may say that the name is taken; by then a dead node's link is down
 	nameTakenResetAfter    = 3 * time.Second

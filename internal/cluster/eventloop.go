@@ -28,10 +28,10 @@ type eventLoop struct {
 	peers     []mesh.Peer             // the list that was last given to the mesh
 	meta      nodeMeta                // the metadata that was last given to gossip
 
-	versionConflict string // as it was last given to the machine
+	versionConflict string // as it was last given to the consensus machine
 
 	mustProbe bool      // the report must be sent at once
-	tickedAt  time.Time // when the machine got its last Tick
+	tickedAt  time.Time // when the consensus machine got its last Tick
 
 	mustPublish      bool      // something has happened that must be published at once
 	publishedAt      time.Time // when publishStatus was last called
@@ -74,7 +74,7 @@ func (l *eventLoop) run() {
 
 func (l *eventLoop) nextTickAt() time.Time { return l.tickedAt.Add(l.machine.NextTickIn()) }
 
-// handleInboxBatch handles all reports in the inbox, lets the machine decide, and publishes what has changed.
+// handleInboxBatch handles all reports in the inbox, lets the consensus machine decide, and publishes what has changed.
 func (l *eventLoop) handleInboxBatch(in inboxBatch) {
 	now := time.Now()
 	l.cluster.metrics.overflow.Add(float64(in.overflow))
@@ -135,7 +135,7 @@ func (l *eventLoop) handleInboxBatch(in inboxBatch) {
 	}
 }
 
-// handlePeerReport gives the machine a peer's report. It returns false if that only repeats the peer's last one.
+// handlePeerReport gives the consensus machine a peer's report. It returns false if the report only repeats the peer's last one.
 func (l *eventLoop) handlePeerReport(r consensus.ReportReceived) (isNew bool) {
 	l.stepWithSuspendCheck(r)
 	m := l.members[r.From]
@@ -152,7 +152,7 @@ func (l *eventLoop) handlePeerReport(r consensus.ReportReceived) (isNew bool) {
 	return isNew
 }
 
-// handleConsensusEvent gives the machine an event from the inbox, and records what it means for the members.
+// handleConsensusEvent gives the consensus machine an event from the inbox, and records what it means for the members.
 func (l *eventLoop) handleConsensusEvent(ev consensus.Event, now time.Time) {
 	l.stepWithSuspendCheck(ev)
 	switch ev := ev.(type) {
@@ -180,7 +180,7 @@ func (l *eventLoop) handleConsensusEvent(ev consensus.Event, now time.Time) {
 // thousand arrive each second, and hardly any of them carries a change.
 const publishInterval = 50 * time.Millisecond
 
-// stepWithSuspendCheck gives an event to the machine. If the host was suspended, the machine learns that first.
+// stepWithSuspendCheck gives an event to the consensus machine. If the host was suspended, it sends consensus.Suspended first.
 func (l *eventLoop) stepWithSuspendCheck(ev consensus.Event) {
 	lease := &l.cluster.lease
 	now := time.Now()
@@ -191,7 +191,7 @@ func (l *eventLoop) stepWithSuspendCheck(ev consensus.Event) {
 	l.stepMachineAndRunActions(ev)
 }
 
-// stepMachineAndRunActions gives an event to the machine and carries out the actions that it returns.
+// stepMachineAndRunActions gives an event to the consensus machine and carries out the actions that it returns.
 func (l *eventLoop) stepMachineAndRunActions(ev consensus.Event) {
 	for _, a := range l.machine.Step(time.Since(l.startedAt), ev) {
 		switch a := a.(type) {
@@ -325,7 +325,7 @@ func (l *eventLoop) handleLinkEvent(id shard.NodeID, event linkEvent, now time.T
 	if event.downReason != "" {
 		m.isLinked = false
 		m.changedAt = now
-		if event.lastReport.Report != nil { // the mesh has acknowledged it, and so may have renewed a lease
+		if event.lastReport.Report != nil { // the mesh has acked that heartbeat, which may have renewed the peer's lease
 			l.stepWithSuspendCheck(event.lastReport)
 		}
 		ev := consensus.LinkDown{ID: id}
@@ -348,7 +348,7 @@ func (l *eventLoop) handleLinkEvent(id shard.NodeID, event linkEvent, now time.T
 	}
 }
 
-// leaveGossip tells gossip that this node leaves. The machine has told the linked nodes.
+// leaveGossip tells gossip that this node leaves. The consensus machine has already told the linked nodes.
 func (l *eventLoop) leaveGossip() {
 	if l.isLeaving {
 		return
@@ -383,7 +383,7 @@ func (l *eventLoop) publishStatus(now time.Time) {
 }
 
 // refreshMembership computes everything that depends on the list of members. It sorts, so a heartbeat without changes must not trigger it.
-// It runs twice a second even then, because members change with time alone.
+// It runs twice a second even then, because the states of members also depend on timeouts.
 func (l *eventLoop) refreshMembership(now time.Time) {
 	l.refreshedAt = now
 	l.pruneDeadMembers(now)

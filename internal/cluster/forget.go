@@ -55,7 +55,7 @@ func (c *Cluster) Forget(ctx context.Context, name string) error {
 
 	now := state()
 	dead := now == stateDead.String()
-	if now != "" && !dead && !c.isListedAsMissing(name) { // a live node may wait until its old data directory is forgotten
+	if now != "" && !dead && !c.isListedAsMissing(name) { // a live node may be waiting for the removal of its old member
 		return fmt.Errorf("forget %s: %w, as %s sees it %s; gamed decommission removes it without a loss", name, ErrLive, c.self.Name, now)
 	}
 	if !dead && !c.isListedAsMissing(name) {
@@ -107,7 +107,7 @@ func (c *Cluster) isListedAsMissing(name string) bool {
 	return slices.ContainsFunc(c.agreed.Load().Missing, func(m shard.Missing) bool { return m.ID.Name == name })
 }
 
-// forgetDeadMember removes a dead node from the member list after an operator has forgotten it.
+// forgetDeadMember removes a dead node from the member list after an operator has forcibly removed it with Forget.
 func (l *eventLoop) forgetDeadMember(name string) {
 	maps.DeleteFunc(l.members, func(id shard.NodeID, m *member) bool { return id.Name == name && m.state == stateDead })
 }
@@ -151,7 +151,7 @@ func (c *Cluster) Recovery() (Recovery, error) {
 	return r, nil
 }
 
-// Recover makes the reachable nodes continue as a new cluster, and forgets all others. It does not wait for completion.
+// Recover makes the reachable nodes continue as a new cluster, and removes all others. It does not wait for completion.
 func (c *Cluster) Recover() error {
 	_, err := c.Recovery()
 	if err == nil {

@@ -159,7 +159,7 @@ func (g *gossip) NotifyUpdate(n *memberlist.Node) { g.enqueueNodeEvent(n, true) 
 // NotifyLeave implements memberlist.EventDelegate. It is called after a crash as well as after a graceful leave.
 func (g *gossip) NotifyLeave(n *memberlist.Node) { g.enqueueNodeEvent(n, false) }
 
-// Bounds of NotifyAlive. A table has at most consensus.MaxMembers nodes. The rest is for processes that have just exited.
+// Bounds of NotifyAlive. A table has at most consensus.MaxMembers nodes. Gossip allows more, for processes that have just exited.
 const (
 	maxGossipNodes = 4 * consensus.MaxMembers
 	// longer than memberlist remembers dead nodes, and far longer than it takes until live ones are reported again

@@ -126,7 +126,7 @@ func isExpectedPacket(b []byte, allowCompound bool) bool {
 // memberlist must not see the stream. If hasLabel is set, the other side opened the stream, so the cluster's label comes first.
 func (i *gossipFilter) readAndValidateStream(r io.Reader, hasLabel bool) ([]byte, error) {
 	if i.ring == nil {
-		return nil, nil // such a message has no length; without keys there is no protection from outsiders anyway
+		return nil, nil // an unencrypted message has no length prefix; without keys there is no protection from outsiders anyway
 	}
 
 	head := make([]byte, 0, 512)

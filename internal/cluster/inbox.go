@@ -9,8 +9,8 @@ import (
 	"gamed/internal/wait"
 )
 
-// inbox collects what other goroutines report to the loop. It keeps only the latest report of each kind for each node. So a report never
-// blocks. Only messages between the machines queue up, and those may be lost.
+// inbox collects what other goroutines report to the event loop. It keeps only the latest report of each kind for each node. So a report
+// never blocks. Only consensus messages between nodes queue up, and those may be lost.
 type inbox struct {
 	wake chan struct{} // capacity 1
 
@@ -23,7 +23,7 @@ type inboxBatch struct {
 	gossip          map[string]gossipEvent // by gossip name
 	links           map[shard.NodeID]linkEvent
 	reports         map[shard.NodeID]consensus.ReportReceived
-	events          []consensus.Event // for the machine, in order
+	events          []consensus.Event // for the consensus machine, in order
 	messages        int               // how many of them came from other nodes
 	strangers       map[shard.NodeID]nodeMeta
 	refusals        map[refusal]bool
@@ -41,7 +41,7 @@ type gossipEvent struct {
 // linkEvent is the mesh's latest report about a link.
 type linkEvent struct {
 	isUp       bool
-	via        string // the third node, if it came up over a detour
+	via        string // the relaying node, if the link is not direct
 	downReason string // why it went down since the last batch; "" if it did not
 
 	lastReport consensus.ReportReceived // the report that was waiting when it went down; zero: none

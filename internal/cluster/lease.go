@@ -20,8 +20,9 @@ func (l *Lease) HeldAt(now time.Time) bool {
 	return int64(now.Sub(l.start)) < l.until.Load() && !l.wasSuspended(now)
 }
 
-// wasSuspended reports whether the wall clock has jumped ahead since the consensus machine's last step. The monotonic clock stops while a
-// machine is suspended, so only the wall clock shows that. If an operator has set the clock, the node needlessly asks its peers once.
+// wasSuspended reports whether the wall clock has jumped ahead since the consensus machine's last step. The monotonic clock stops while the
+// host is suspended, so only the wall clock shows that. If an operator has set the clock, the node needlessly renews its lease with its
+// peers once.
 func (l *Lease) wasSuspended(now time.Time) bool {
 	return l.wallClockSkewAt(now)-l.skew.Load() > int64(consensus.MaxGap)
 }

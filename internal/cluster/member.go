@@ -59,7 +59,7 @@ type member struct {
 	state           memberState
 	stateSince      time.Time
 
-	lastReport *consensus.Report // reportCache gives a repeated report the same address
+	lastReport *consensus.Report // reportCache returns the same pointer for a repeated report
 }
 
 const (
@@ -84,7 +84,8 @@ func (l *eventLoop) computeMemberState(m *member) memberState {
 	return stateDead
 }
 
-// splitDrainWait is how long a node that drains alone waits for nodes that have stopped responding.
+// splitDrainWait is how long a draining node that reaches no other member waits for the members that have stopped responding, as in a
+// network partition.
 const splitDrainWait = 20 * time.Second
 
 // isWorthDialing reports whether a node is worth dialling: gossip lists it, or did so a short time ago.
@@ -154,9 +155,9 @@ func (l *eventLoop) updateAllowedPeers(now time.Time) {
 	l.cluster.allowedPeers.Store(&set)
 }
 
-// pickProcessToDial chooses one process of a name. The mesh never returns to a process that it has abandoned. So the choice stays the same
-// while the chosen process may still come up. A process that had a link takes priority over one that only gossip knows: otherwise a forged
-// duplicate would keep a broken link down. A node that was really restarted dials this one by itself.
+// pickProcessToDial chooses one of the processes that have the same node name. The mesh never returns to a process that it has abandoned.
+// So the choice stays the same while the chosen process may still come up. A process that had a link takes priority over one that only
+// gossip knows: otherwise a forged duplicate would keep a broken link down. A node that was really restarted dials this one by itself.
 func (l *eventLoop) pickProcessToDial(name string, processes []*member, now time.Time) *member {
 	slices.SortFunc(processes, func(a, b *member) int {
 		return cmp.Or(compareBools(b.isLinked, a.isLinked), compareBools(b.isAliveInGossip, a.isAliveInGossip),

@@ -15,7 +15,7 @@ import (
 // nodeMeta is what a node publishes about itself in gossip (memberlist's NodeMeta).
 type nodeMeta struct {
 	Node      shard.NodeID
-	Mesh      string // addresses
+	Mesh      string // Mesh, Players and Admin are the addresses of its ports
 	Players   string
 	Admin     string
 	Version   string

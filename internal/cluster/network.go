@@ -40,8 +40,8 @@ func (systemNetwork) listenGossip(ip string, port int, logger *log.Logger) (goss
 	return memberlist.NewNetTransport(&memberlist.NetTransportConfig{BindAddrs: []string{ip}, BindPort: port, Logger: logger})
 }
 
-// pluggedNetwork is the real network for a node whose traffic can be blackholed. Gossip needs no plug, because it treats a closed port like
-// a timeout.
+// pluggedNetwork is the real network for a node whose traffic can be blackholed. Only the mesh is blackholed. Gossip need not be, because
+// it treats a closed port like a timeout.
 type pluggedNetwork struct {
 	systemNetwork
 	plug *blackhole.Plug

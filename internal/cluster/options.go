@@ -51,13 +51,13 @@ type Options struct {
 	PublicMeshPort, PublicGossipPort int // the ports at AdvertiseHost that lead to MeshAddr and GossipAddr; 0: the port listened on
 
 	Join   []string // gossip addresses of other nodes: host:port, or dns+name:port for all addresses of a name
-	Expect int      // number of blank nodes needed to bootstrap a cluster; 0: no fixed number
+	Expect int      // number of new nodes needed to bootstrap a cluster; 0: no fixed number
 	Policy string   // Quorum (default) or Available
 	Zone   string
-	Copies int // number of copies of each partition beside its owner; 0: one, or two for three members with files
+	Copies int // number of copies of each partition beside its owner; 0: one, or two with a file store and 3+ members
 
 	Store        store.Kind     // must be the same on all nodes
-	Database     store.Database // set if the store is a database; the cluster maintains a claim on it
+	Database     store.Database // set if the store is a database; the cluster holds an exclusive lease on it
 	Dir          Dir            // nil: the node has no data directory
 	Imported     uint64         // see consensus.Config
 	ImportedTerm uint64
@@ -126,7 +126,7 @@ const (
 	maxGossipKeys = 2  // memberlist can remove a key without a race only if it is the last one in its ring
 )
 
-// validate returns an error that names the first invalid field. Call it after defaults.
+// validate returns an error that names the first invalid field. Call it after applyDefaults.
 func (o *Options) validate() error {
 	switch {
 	case !protocol.ValidPlayer(o.Name):

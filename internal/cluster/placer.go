@@ -2,11 +2,11 @@ package cluster
 
 import "gamed/internal/cluster/placement"
 
-// placer computes placements on a separate goroutine. For 100 nodes that takes 0.26 s, and the loop must stay free to renew its lease.
-// Only the loop uses it.
+// placer computes placements on a separate goroutine. For 100 nodes that takes 0.26 s, and the event loop must stay free to renew the
+// node's lease. Only the event loop uses a placer.
 type placer struct {
 	cluster *Cluster
-	cache   [2]*placement.Assignment   // the latest first; a node that restarts needs two: without it, and with it
+	cache   [2]*placement.Assignment   // the latest first; a node's restart needs two: one without that node, one with it
 	running chan *placement.Assignment // gets the result; nil: nothing is being computed
 }
 

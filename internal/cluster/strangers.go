@@ -14,9 +14,10 @@ import (
 // other one remembers. If gossip took them for one, they would mistake each other's nodes for their own from then on.
 //
 // So gossip checks the cluster's id (rule 7). A node of another cluster, a stranger, does not get into memberlist's list, and is never
-// dialled. The machine only learns that it was seen, and decides whether this node is the one that is in the wrong place.
+// dialled. The consensus machine only learns that it was seen, and decides whether this node is the one that is in the wrong place.
 
-// clusterMeta is what a node publishes in gossip about its cluster. It is zero while the node is blank, or would yield to any cluster.
+// clusterMeta is what a node publishes in gossip about its cluster. It is zero while the node is in no cluster, or would leave its own to
+// join another one.
 type clusterMeta struct {
 	ID          shard.ClusterID `msgpack:"i"`
 	Parent      shard.ClusterID `msgpack:"p"`
@@ -53,8 +54,8 @@ func (g *gossip) refuseIfStranger(n *memberlist.Node) error {
 	return errStranger
 }
 
-// NotifyMerge implements memberlist.MergeDelegate. It rejects a peer that knows nodes of another cluster, and none of this cluster. The
-// error reaches the seedJoiner, if that has made the contact.
+// NotifyMerge implements memberlist.MergeDelegate. It rejects a peer that knows nodes of another cluster, and none of this cluster. If the
+// seedJoiner has made the contact, it gets the error.
 func (g *gossip) NotifyMerge(nodes []*memberlist.Node) (refusal error) {
 	own := g.cluster.Load().ID
 	for _, n := range nodes {
@@ -71,7 +72,7 @@ func (g *gossip) NotifyMerge(nodes []*memberlist.Node) (refusal error) {
 	return refusal
 }
 
-// handleStranger tells the machine and the operators about a node that gossip has rejected.
+// handleStranger tells the consensus machine and the operators about a node that gossip has rejected.
 func (l *eventLoop) handleStranger(m nodeMeta) {
 	c := m.Cluster
 	report := &consensus.Report{Cluster: c.ID, Parent: c.Parent, Stage: c.Stage, Members: c.Members, HasMajority: c.HasMajority,

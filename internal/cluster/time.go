@@ -18,7 +18,7 @@ type clockSync struct {
 	mu        sync.Mutex                    // guards what follows
 	reference shard.NodeID                  // the node to follow; zero: none, or this node is the first
 	mayJump   bool                          // this node has not adopted the time of its cluster yet
-	readings  map[shard.NodeID]clockReading // the last reading of each peer, in case the next table puts it first
+	readings  map[shard.NodeID]clockReading // the last reading of each peer, in case the next table makes it the reference
 }
 
 // clockReading is the time of a peer's clock, taken when the peer acknowledged a heartbeat.

@@ -6,8 +6,8 @@ import (
 	"gamed/internal/cluster/consensus"
 )
 
-// updateVersionConflict tells the machine whether a running node has an incompatible wire version. Such a node never gets a link, so the
-// machine would otherwise take it for absent.
+// updateVersionConflict tells the consensus machine whether a running node has an incompatible wire version. Such a node never gets a link,
+// so the machine would otherwise take it for absent.
 func (l *eventLoop) updateVersionConflict() {
 	text := ""
 	if m := l.findIncompatibleVersion(); m != nil {

@@ -20,7 +20,7 @@ type view struct {
 	members []Member
 	status  consensus.Status
 
-	sorted sync.Once // each login asks for addrs
+	sorted sync.Once // addrs is computed only once, because each login asks for it
 	addrs  []string
 }
 
@@ -121,7 +121,7 @@ func (c *Cluster) Members() []Member {
 func (c *Cluster) PlayersAddrs() []string {
 	v := c.view.Load()
 	v.sorted.Do(func() {
-		// the node that has been in the table longest comes first
+		// the table lists the longest-standing node first, so sort in reverse
 		members := slices.Clone(v.members)
 		order := c.table.Load().Nodes
 		slices.SortStableFunc(members, func(a, b Member) int { return cmp.Compare(slices.Index(order, b.Node), slices.Index(order, a.Node)) })
@@ -165,7 +165,7 @@ func (c *Cluster) Ready() (ok bool, reasons []string) {
 // Send queues a copy of e for a node, behind everything sent to it before. It does not block. After mesh.ErrBusy or mesh.ErrNoLink e was
 // not queued.
 func (c *Cluster) Send(to shard.NodeID, e *envelope.Envelope) error {
-	if e.Kind == envelope.Memory { // it is needed most when the data lane is full
+	if e.Kind == envelope.Memory { // a report of memory usage is needed most when the data lane is full
 		return c.mesh.SendControl(to, e)
 	}
 	return c.mesh.Send(to, e)

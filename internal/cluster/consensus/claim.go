@@ -15,10 +15,10 @@ const (
 	claimReadInterval     = time.Second
 	claimFastReadInterval = 100 * time.Millisecond // while a node waits for the claim to become its cluster's
 	claimRenewInterval    = 5 * time.Second
-	claimMismatchGrace    = 3 * time.Second // a read may be older than a bootstrap, and a rolled-back database is repaired within this time
+	claimMismatchGrace    = 3 * time.Second // a read may predate a bootstrap, and a rolled-back claim is repaired within this time
 )
 
-// claimState is what a node knows about its database's claim.
+// claimState is what a node knows about the claim: a cluster's exclusive lease on its database.
 type claimState struct {
 	last           store.Claim
 	isKnown        bool  // last is the result of the last query
@@ -30,9 +30,9 @@ type claimState struct {
 	lastResultQueriedAt time.Duration // when the last query that has had a result or an error was sent
 	renewedAt           time.Duration
 	newCluster          shard.ClusterID // the cluster for which this node has tried to take the claim
-	previousCluster     uint64          // the cluster that had it before
+	previousCluster     uint64          // the cluster that had the claim before newCluster
 
-	isRenewalDue        bool          // a node has linked, and must see a renewal
+	isRenewalDue        bool          // a peer has connected, and must see the claim renewed; see isMissingClaimRenewals
 	hasSeenRenewal      bool          // proves that this node uses its cluster's database
 	missingRenewalSince time.Duration // see isMissingClaimRenewals; 0: none is missing
 
@@ -96,7 +96,8 @@ func (m *Machine) mayHaveLostDatabaseClaim() bool {
 	return m.cfg.Store == store.InDatabase && (isOld || isOther)
 }
 
-// isMissingClaimRenewals reports whether another node of the cluster has read a later claim than this one, which has never seen a renewal.
+// isMissingClaimRenewals reports whether this node has never seen the database claim renewed, although another node of the cluster has read
+// a later claim.
 //
 // Example: a node is started with the URL of a copy of the database. The copy has the right claim, and old accounts. But the leader renews
 // the claim when the node's link comes up, and the copy never shows that.
@@ -123,7 +124,8 @@ func (m *Machine) stopIfClaimRenewalsMissing() {
 
 // isDatabaseRolledBack reports whether the database has an older claim than this node has seen, as after a failover to a lagging standby.
 //
-// A database that was restored from a backup has a low counter too, but the claim of a cluster that came after this one.
+// A database that was restored from a backup has a low counter too. It does not count as rolled back, because its claim names a cluster
+// that came after this one.
 func (m *Machine) isDatabaseRolledBack() bool {
 	c := &m.claim
 	earlier := []uint64{0, c.previousCluster, uint64(m.table.Parent), uint64(m.table.Cluster)}
@@ -145,7 +147,7 @@ func (m *Machine) mustReleaseDatabaseClaim() bool {
 	return m.isLeaving && isHeld && m.areAllMembersLeaving()
 }
 
-// mayTakeDatabaseClaim reports whether a blank node may take the claim.
+// mayTakeDatabaseClaim reports whether a blank node, which is in no cluster yet, may claim the database for a new cluster.
 func (m *Machine) mayTakeDatabaseClaim() bool {
 	c := &m.claim
 	isGone := c.last.IsReleased || m.now-c.unchangedSince >= store.ClaimTimeout
@@ -154,7 +156,8 @@ func (m *Machine) mayTakeDatabaseClaim() bool {
 	return c.isKnown && isFree
 }
 
-// whyCannotTakeDatabaseClaim explains why a blank node may not take the claim, if it may not.
+// whyCannotTakeDatabaseClaim explains why a node that is in no cluster yet may not claim the database. It returns "" if nothing prevents
+// that.
 func (m *Machine) whyCannotTakeDatabaseClaim() string {
 	switch c := &m.claim; {
 	case m.cfg.Store != store.InDatabase || m.mayTakeDatabaseClaim():
@@ -172,14 +175,15 @@ func (m *Machine) whyCannotTakeDatabaseClaim() string {
 		"after %v without a heartbeat this node takes the database over", store.ClaimTimeout)
 }
 
-// tryTakeDatabaseClaim tries to take the claim for a new cluster. A recovery takes it only from its own cluster.
+// tryTakeDatabaseClaim tries to take the claim for a new cluster. A node that recovers its cluster takes the claim only if that cluster
+// holds it.
 func (m *Machine) tryTakeDatabaseClaim() {
 	c := &m.claim
 	isForeign := m.log != nil && !m.clusterHoldsDatabaseClaim()
 	if c.isQuerying || !c.isKnown || isForeign {
 		return
 	}
-	if c.newCluster == 0 { // it stays the same, because an attempt that seemed to fail may have worked
+	if c.newCluster == 0 { // retries use the same id, because an attempt that seemed to fail may have worked
 		c.newCluster = shard.ClusterID(m.randomID())
 	}
 	if c.last.Cluster != uint64(c.newCluster) {
@@ -188,8 +192,9 @@ func (m *Machine) tryTakeDatabaseClaim() {
 	m.requestClaimCompareAndSwap(c.newCluster, m.table.Cluster, false)
 }
 
-// databaseAllowsJoining reports whether a blank node may join a cluster. While the database is down it may: its writes are rejected later
-// if it was the wrong one. A node that the database rejects would take partitions that it cannot serve.
+// databaseAllowsJoining reports whether the database's claim allows this node to join a cluster. While the database is down the node may
+// join: if it was the wrong cluster, its writes are rejected later. A node that the database rejects would take partitions that it cannot
+// serve.
 func (m *Machine) databaseAllowsJoining(cluster shard.ClusterID) bool {
 	c := &m.claim
 	if m.cfg.Store != store.InDatabase || c.err != nil {

@@ -12,14 +12,14 @@ import (
 // Report is the status that a node publishes. It is sent with a link's handshake, and with each heartbeat and heartbeat ack.
 type Report struct {
 	Member        shard.MemberID  `msgpack:"member"`
-	Cluster       shard.ClusterID `msgpack:"cluster"` // 0: the node is blank
+	Cluster       shard.ClusterID `msgpack:"cluster"` // 0: the node is blank, that is, in no cluster
 	Parent        shard.ClusterID `msgpack:"parent"`
 	WantedCluster shard.ClusterID `msgpack:"wants"` // the cluster that a blank node asks to join
 	Table         uint64          `msgpack:"table"` // the number of its last persisted table
 	Applied       uint64          `msgpack:"applied"`
 	Stage         shard.Stage     `msgpack:"stage"`
 	Members       int             `msgpack:"members"`  // number of members in its table
-	Imported      uint64          `msgpack:"imported"` // see shard.Table.Imported; of a blank node: that of its data directory
+	Imported      uint64          `msgpack:"imported"` // see shard.Table.Imported; a blank node reports Config.Imported
 	HasMajority   bool            `msgpack:"majority"` // it is linked with most voters of its cluster
 	Zone          string          `msgpack:"zone"`
 	Draining      bool            `msgpack:"draining"`
@@ -30,7 +30,7 @@ type Report struct {
 	Links      []uint32 `msgpack:"links"`    // the processes to which it has direct links, see ShortID
 	Lapsed     []uint32 `msgpack:"lapsed"`   // members that it has not heard from for a full lease duration
 	Refusing   []uint32 `msgpack:"refusing"` // members that have closed their link to it, and refuse connections
-	Filled     []byte   `msgpack:"filled"`   // a shard.PartitionSet: its partitions whose filling node has caught up
+	Filled     []byte   `msgpack:"filled"`   // a shard.PartitionSet: its partitions whose new replica has caught up
 	FilledTerm uint64   `msgpack:"filled_by"`
 
 	StoreBehind  int                  `msgpack:"store_behind"` // see health.Report
@@ -39,10 +39,10 @@ type Report struct {
 	IsOverloaded bool                 `msgpack:"overloaded,omitempty"` // see health.Report
 }
 
-// ShortID returns the upper half of a boot id by which reports name a process.
+// ShortID returns the short name of a process in a Report: the upper half of its boot id.
 func ShortID(id shard.NodeID) uint32 { return uint32(id.Boot >> 32) }
 
-// Message goes from one machine to another. It may be lost.
+// Message goes from one node's Machine to another's. It may be lost.
 type Message struct {
 	Raft    []byte          `msgpack:"raft"`    // a raftpb.Message
 	Cluster shard.ClusterID `msgpack:"cluster"` // the cluster that the Raft message belongs to
@@ -100,7 +100,7 @@ type (
 		Report          *Report
 		HeartbeatSentAt time.Duration // when we sent the heartbeat that it acks, on the clock of Step; 0: it is not an ack
 	}
-	// MessageReceived carries a message from another machine.
+	// MessageReceived carries a message from another node's Machine.
 	MessageReceived struct {
 		From shard.NodeID
 		Message
@@ -111,16 +111,16 @@ type (
 	// ClaimResult is the result of QueryClaim.
 	ClaimResult struct {
 		Claim store.Claim
-		Terms []uint64 // of the partitions, if they were asked for
+		Terms []uint64 // the partitions' terms in the database, if QueryClaim.WithTerms was set
 		Err   error
 	}
 
-	// Filled lists this node's partitions whose filling node has caught up, as of the table with this number.
+	// Filled lists this node's partitions whose new replica has caught up. Table is the term of the partition table to which the list applies.
 	Filled struct {
 		Table      uint64
 		Partitions shard.PartitionSet
 	}
-	// Load is the average number of entities in this node's partitions. It decides how many owners one table changes.
+	// Load is the average number of entities in this node's partitions. It limits how many partitions change their owner in one table.
 	Load struct{ Entities int }
 
 	// StoreHealth reports the condition of this node's store. It is valid until the next one.
@@ -158,9 +158,9 @@ type (
 	}
 	// Probe asks for an immediate heartbeat to all linked nodes, with the Report as it is after this step.
 	Probe struct{}
-	// Save asks to replace the log in the data directory. The shell retries until it succeeds, and then reports Saved.
+	// Save asks to replace the log in the data directory. The caller of Step retries until it succeeds, and then reports Saved.
 	Save struct{ Log []byte }
-	// QueryClaim asks to read the database's claim, or to swap it if Next is set. The shell replies with ClaimResult.
+	// QueryClaim asks to read the database's claim, or to swap it if Next is set. The caller of Step replies with ClaimResult.
 	QueryClaim struct {
 		Old, Next store.Claim
 		WithTerms bool
@@ -184,8 +184,8 @@ const (
 	Recovered NoticeKind = "recovered"
 	Yielded   NoticeKind = "gave_way"   // this node has dropped its state, to join another cluster
 	Forgotten NoticeKind = "forgotten"  // a member was forcibly removed
-	FromStore NoticeKind = "from_store" // partitions start from the store
-	Partial   NoticeKind = "partial"    // partitions resume from an older state, because all their holders were forgotten
+	FromStore NoticeKind = "from_store" // partitions are reloaded from the store
+	Partial   NoticeKind = "partial"    // partitions resume from an older state: all in-sync replicas were forcibly removed
 	Lost      NoticeKind = "lost"       // partitions begin empty
 	Ailing    NoticeKind = "ailing"     // a member is slow and loses its partitions, or gets them back
 	Malformed NoticeKind = "malformed"  // another node has sent invalid data, which was ignored

@@ -14,8 +14,8 @@ import (
 )
 
 // Every cluster is bootstrapped with one voter, its founder. The other nodes join it as they would join later. Until --expect of them have,
-// the cluster is forming: no partition has an owner. A blank node joins one cluster only, so two clusters cannot both get more than half of
-// all nodes.
+// the cluster is forming: no partition has an owner. A blank node, one that is in no cluster yet, joins one cluster only, so two clusters
+// cannot both get more than half of all nodes.
 //
 // A recovery is a bootstrap too. It begins with the newest table of the reachable nodes, instead of an empty one.
 
@@ -30,7 +30,7 @@ const (
 type joinState struct {
 	peersChangedAt    time.Duration   // when a link or a known node last changed
 	wantedCluster     shard.ClusterID // see Report.WantedCluster
-	hasYielded        bool            // once it has yielded, it never bootstraps a cluster alone
+	hasYielded        bool            // it has left its cluster for another one, so it never bootstraps one alone
 	wrongClusterSince time.Duration   // since when it seems to be in the wrong cluster; 0: it does not
 	recoverUntil      time.Duration   // when the operator's recovery request expires
 
@@ -55,7 +55,7 @@ func (m *Machine) reconcileClusterMembership() {
 	}
 }
 
-// joinOrFoundCluster lets a blank node ask to join the best known cluster, or bootstrap one.
+// joinOrFoundCluster lets a node that is in no cluster ask to join the best known cluster, or bootstrap one.
 func (m *Machine) joinOrFoundCluster() {
 	var best *Report
 	for _, p := range m.linkedPeers() {
@@ -95,8 +95,8 @@ func compareClusters(a, b *Report) int {
 		cmp.Compare(a.Cluster, b.Cluster))
 }
 
-// findOrCreateRaftLog returns the log that a Raft message is for, or nil. A message of the cluster that this node wants to join begins a
-// log. So does one of a cluster that was recovered from this node's own.
+// findOrCreateRaftLog returns the log that a Raft message is for, or nil. It creates a log if the message is from the cluster that this
+// node wants to join, or from a cluster that was recovered from this node's own.
 func (m *Machine) findOrCreateRaftLog(message *Message) *raftLog {
 	switch {
 	case m.log != nil && m.log.cluster == message.Cluster:
@@ -234,7 +234,7 @@ func (d *tableDraft) initFoundingTable() {
 	}
 }
 
-// initRecoveryTable forgets all members that are not linked. The next table finds owners for their partitions (rule 3).
+// initRecoveryTable removes all members to which this node has no link. The next table finds owners for their partitions (rule 3).
 func (d *tableDraft) initRecoveryTable(databaseTerms []uint64) {
 	m := d.machine
 	for _, member := range slices.Clone(d.Members) {
@@ -256,7 +256,7 @@ func (d *tableDraft) initRecoveryTable(databaseTerms []uint64) {
 
 	for p := range d.Assignments {
 		assignment := &d.Assignments[p]
-		if p < len(databaseTerms) && databaseTerms[p] > assignment.Term { // an owner has gone on without these holders
+		if p < len(databaseTerms) && databaseTerms[p] > assignment.Term { // a later owner has written without these replicas
 			assignment.Replicas = nil
 		}
 		assignment.Term = d.Term
@@ -329,7 +329,8 @@ func (m *Machine) isPeerInOtherCluster(r *Report) bool {
 }
 
 // resolveClusterConflict decides what happens when two clusters with one name meet. They never merge (rule 7). A node that has nothing to
-// lose becomes blank. One with a store exits if it is clearly in the wrong cluster. Otherwise both keep running, and report each other.
+// lose drops its state, to join the other cluster. One with a store exits if it is clearly in the wrong cluster. Otherwise both keep
+// running, and report each other.
 func (m *Machine) resolveClusterConflict() {
 	isMisplaced := false
 	for _, s := range m.listStrangers() {
@@ -361,7 +362,7 @@ func (m *Machine) isSelfInWrongCluster(own, other *Report) bool {
 		return false
 	case other.Parent == own.Cluster: // a recovery has removed this node, even if it is the only voter of its old table
 		return !own.HasMajority || !m.lease.hasServed || !m.hasLinkedClusterPeer()
-	case own.HasMajority && (own.Members > 1 || own.Started < other.Started): // a disk that reappears must not stop a node that was serving
+	case own.HasMajority && (own.Members > 1 || own.Started < other.Started): // a returning old disk must not stop a serving node
 		return false
 	}
 
@@ -396,7 +397,7 @@ func (m *Machine) shouldYieldToOtherCluster(own, other *Report) bool {
 		return other.Stage == shard.Formed || cmp.Or(cmp.Compare(own.Started, other.Started), cmp.Compare(own.Cluster, other.Cluster)) > 0
 	}
 
-	// After a recovery this node may be one of the survivors, and get the first message of their log in a moment.
+	// If the other cluster was recovered from this node's own, this node may be a member of it, and get its first Raft message in a moment.
 	mayBeAdopted := other.Parent == own.Cluster && m.now-m.join.peersChangedAt < wrongClusterGrace
 	isOtherServing := other.HasMajority && other.Stage == shard.Formed
 	return !own.HasMajority && isOtherServing && !mayBeAdopted

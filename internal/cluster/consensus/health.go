@@ -9,7 +9,8 @@ import (
 	"gamed/internal/store"
 )
 
-// This file connects rule 10 to the table. Package health decides which member is unhealthy (running, but much too slow).
+// This file applies rule 10 to the partition table: a slow node loses its partitions. Package health decides which member is unhealthy
+// (running, but much too slow).
 
 // transferInterval is the least time between two attempts to transfer leadership. Raft drops proposals during an attempt.
 const transferInterval = 5 * time.Second
@@ -118,13 +119,13 @@ func (d *tableDraft) transferLeadership() bool {
 	return m.log.node.BasicStatus().LeadTransferee != 0
 }
 
-// hasFailingDisk reports whether a member would block durable calls as a copy.
+// hasFailingDisk reports whether a member's file store is unhealthy. As a copy of a partition, that member would block durable calls.
 func (d *tableDraft) hasFailingDisk(id shard.MemberID) bool {
 	return d.machine.cfg.Store == store.InFiles && !d.health.Reports[id].HasHealthyStore()
 }
 
-// isTooSlowForTables reports whether a silent member has to stay out. The table that admits it would reach its disk too late, the next one
-// would remove it again, and each time its players would lose their rooms.
+// isTooSlowForTables reports whether a member that is not up must not be readmitted, because its store is still slow. It would persist the
+// table that admits it too late, the next table would remove it again, and each time its players would lose their rooms.
 func (d *tableDraft) isTooSlowForTables(p *peer) bool {
 	member := d.MemberOf(p.id)
 	isOut := member != nil && member.IsAiling && member.Presence != shard.Up

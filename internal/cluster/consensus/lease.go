@@ -30,7 +30,7 @@ type leaseState struct {
 	hasServed      bool
 }
 
-// heartbeatAck is an ack from a voter that had a newer table. It counts when this node has that table too.
+// heartbeatAck is an ack from a voter that had a newer table. It extends the lease only once this node has that table too.
 type heartbeatAck struct {
 	sentAt time.Duration
 	table  uint64
@@ -105,7 +105,7 @@ func (m *Machine) publishLease() {
 		until = m.now + MaxGap
 	default:
 		until = m.quorumLeaseExpiry()
-		if until <= m.now && m.now-l.probedAt >= raftTickInterval && l.noQuorumSince == 0 { // it need not wait for the next heartbeat
+		if until <= m.now && m.now-l.probedAt >= raftTickInterval && l.noQuorumSince == 0 { // renew the lease before the next heartbeat
 			l.probedAt = m.now
 			m.mustProbe = true
 		}
@@ -127,7 +127,8 @@ func (m *Machine) publishLease() {
 	l.publishedUntil = until
 }
 
-// installServingTable gives the caller the table to serve with: the agreed one, or that of a node which is cut off.
+// installServingTable gives the caller the table to serve with: the agreed one or, if this node serves while cut off from the majority, one
+// that uses only the nodes that it reaches.
 func (m *Machine) installServingTable() {
 	l := &m.lease
 	if m.isLinkedToQuorum() {
@@ -280,15 +281,16 @@ func (m *Machine) isDrainComplete() bool {
 	})
 }
 
-// mustHandOverVote reports whether this node has a vote that it is going to lose. Unless it leaves permanently, only a learner can take it.
+// mustHandOverVote reports whether this node has a vote that it is going to lose. Unless the node leaves permanently, it loses the vote
+// only if a Raft learner can take it over.
 func (m *Machine) mustHandOverVote(self *shard.Member) bool {
 	isLearner := func(other shard.Member) bool { return other.Presence == shard.Up && !other.Draining && !other.Voter }
 	willLose := self.IsLeaving() || !self.Voter || slices.ContainsFunc(m.table.Members, isLearner)
 	return willLose && m.log.isVoter(m.member)
 }
 
-// mustHandOverPartitions reports whether this node is a holder of a partition that can do without it. A node with files that stops stays a
-// copy if only the owner is left.
+// mustHandOverPartitions reports whether this node is still the owner or a copy of a partition that can do without it. With a file store, a
+// stopping node stays a copy if the owner would otherwise be the only replica.
 func (m *Machine) mustHandOverPartitions(self *shard.Member) bool {
 	available := 0
 	for i := range m.table.Members {
@@ -300,7 +302,7 @@ func (m *Machine) mustHandOverPartitions(self *shard.Member) bool {
 		isStaying := other.Presence == shard.Up && !other.Draining
 		return isStaying && other.IsAiling && reports[other.ID].HasHealthyStore()
 	}
-	if available == 1 && slices.ContainsFunc(m.table.Members, canCatchUp) { // it becomes the second holder, see chooseStandby
+	if available == 1 && slices.ContainsFunc(m.table.Members, canCatchUp) { // that member becomes the second replica, see chooseStandby
 		available++
 	}
 
@@ -310,7 +312,7 @@ func (m *Machine) mustHandOverPartitions(self *shard.Member) bool {
 	return holdsAnyPartition(m.table, m.member)
 }
 
-// holdsAnyPartition reports whether a member is a holder of any partition.
+// holdsAnyPartition reports whether a member is the owner or an in-sync copy of any partition.
 func holdsAnyPartition(t *shard.Table, id shard.MemberID) bool {
 	return slices.ContainsFunc(t.Assignments[:], func(a shard.Assignment) bool {
 		return slices.ContainsFunc(a.Replicas, func(r shard.Replica) bool { return r.Member == id && r.IsHolder() })

@@ -23,13 +23,13 @@ type Config struct {
 	Name             string // cluster name
 	Zone             string
 	Copies           int  // copies per partition, besides its owner; 0: see shard.Table.WantCopies
-	Expect           int  // number of blank nodes needed to bootstrap a cluster; 0: no fixed number
+	Expect           int  // number of new nodes needed to bootstrap a cluster; 0: no fixed number
 	HasSeeds         bool // there are other nodes to join: never bootstrap a cluster alone, unless Expect is 1
-	ServesWhenCutOff bool // without a majority the node is cut off, instead of serving nothing
+	ServesWhenCutOff bool // without a majority the node keeps serving from memory
 
 	Store        store.Kind
 	HasDir       bool   // the log is persisted in a data directory
-	Log          []byte // the log from the last Save; empty: the node is blank
+	Log          []byte // the log from the last Save; empty: the node is in no cluster yet
 	Imported     uint64 // identifies what was imported into the data directory; 0: nothing
 	ImportedTerm uint64 // the highest term in the imported data
 
@@ -60,7 +60,7 @@ type Machine struct {
 	mustProbe      bool
 
 	member      shard.MemberID
-	log         *raftLog      // nil: the node is blank
+	log         *raftLog      // nil: the node is blank, that is, in no cluster
 	joining     *raftLog      // the log of a cluster that has not sent its first table yet
 	saving      *pendingSave  // nil: the log is on disk
 	table       *shard.Table  // the last table that is on disk
@@ -208,7 +208,7 @@ func (ev Drain) apply(m *Machine) {
 		m.absence = 0
 	case !m.cfg.HasDir:
 		m.absence = shard.Leaving
-	case ev.IsStop && !wasDraining: // otherwise its partitions have moved already, and should not come back
+	case ev.IsStop && !wasDraining: // if it was drained before, its partitions have moved, and should not come back
 		m.absence = shard.Stopping
 	}
 	m.mustProbe = true
@@ -274,7 +274,8 @@ func (ev MessageReceived) apply(m *Machine) {
 
 func (m *Machine) handleRaftMessage(p *peer, message *Message) {
 	log := m.findOrCreateRaftLog(message)
-	// The leader of a new cluster may be heard before its report. Of two processes with copies of one data directory, only one counts.
+	// A Raft message from the leader of a new cluster may arrive before the leader's report. If two processes run on copies of one data
+	// directory, only the messages of one count.
 	if log == nil || m.isLogSaveStuck() {
 		return
 	}
@@ -400,8 +401,8 @@ const (
 	campaignBackoff = 150 * time.Millisecond
 )
 
-// campaignIfLeaderless starts an election as soon as the link to the leader is gone. Raft alone would wait two seconds, and players with
-// it. If the leader is alive, the other voters reject the request, and nothing happens (PreVote).
+// campaignIfLeaderless starts an election as soon as the link to the leader is gone. Raft alone would wait two seconds, and players would
+// wait as long. If the leader is alive, the other voters reject the request, and nothing happens (PreVote).
 func (m *Machine) campaignIfLeaderless() {
 	status := m.log.node.BasicStatus()
 	e := &m.election

@@ -58,7 +58,8 @@ func (d *tableDraft) planMembers() {
 	}
 }
 
-// planCopies sets the number of copies. With files, members leave only at an operator's request, so only that lowers it.
+// planCopies sets the number of copies per partition. With a file store, the default depends on the number of members. Members then leave
+// only at an operator's request, so a failure never lowers the number of copies.
 func (d *tableDraft) planCopies() {
 	staying := 0
 	for i := range d.Members {
@@ -96,10 +97,12 @@ func (d *tableDraft) applySwappedNodeNames(present []*peer) {
 	d.Members = renamed
 }
 
-// admitMember makes a linked process a member that is up. A blank process replaces the member with its name.
+// admitMember makes a linked process a member that is up. A process without the member's data directory replaces the old member of the same
+// name.
 //
-// With files, it waits until that member is no longer a holder, which needs an owner for each of its partitions. Until then the member's
-// directory may be the last one that is left, and may just be unmounted. Only an operator may abandon it (rule 3).
+// With a file store, the replacement waits until the old member is no longer an in-sync replica, which needs an owner for each of its
+// partitions. Until then the old member's directory may be the last one that is left, and may just be unmounted. Only an operator may
+// abandon it (rule 3).
 func (d *tableDraft) admitMember(node shard.NodeID, r *Report) {
 	if old := d.MemberByName(node.Name); old != nil && old.ID != r.Member {
 		if old.ID == d.machine.member || d.machine.cfg.Store == store.InFiles && holdsAnyPartition(d.Table, old.ID) {
@@ -140,7 +143,8 @@ func (d *tableDraft) moveMemberToEnd(id shard.MemberID) *shard.Member {
 	return &d.Members[len(d.Members)-1]
 }
 
-// presenceOfUnreached returns the presence of a member that the leader does not reach. It stays up while there is doubt.
+// presenceOfUnreached returns whether a member that the leader does not reach counts as up, silent or ended. It stays up while there is
+// doubt.
 func (d *tableDraft) presenceOfUnreached(member *shard.Member) shard.Presence {
 	m := d.machine
 	p := m.getOrAddPeer(member.Node)
@@ -240,7 +244,7 @@ func (d *tableDraft) planVoters() {
 		informed += boolToInt(d.memberHasTable(best.ID, 1))
 	}
 
-	if 2*informed <= len(chosen) { // they could not commit the change
+	if 2*informed <= len(chosen) { // too few of the new voters have a table, so they could not commit the change
 		return
 	}
 	for i := range d.Members {
@@ -248,7 +252,7 @@ func (d *tableDraft) planVoters() {
 	}
 }
 
-// memberHasTable reports whether a member is reachable, and has a table of this cluster or a later one.
+// memberHasTable reports whether a member is reachable, and has a table of this cluster whose term is at least minTerm.
 func (d *tableDraft) memberHasTable(id shard.MemberID, minTerm uint64) bool {
 	r := d.reached[id]
 	return r != nil && r.Cluster == d.Cluster && r.Table >= minTerm

@@ -20,7 +20,7 @@ type peer struct {
 	lastContact     time.Duration // when it was last heard from
 	report          *Report       // nil: none received over the current link
 
-	expectedTable uint64 // a table that it did not have at expectedSince
+	expectedTable uint64 // the term of the table that it must persist, see isLaggingBehindTable
 	expectedSince time.Duration
 
 	ackedSentAt time.Duration // when this node sent the last heartbeat whose ack backs its lease; 0: none
@@ -200,21 +200,21 @@ func (m *Machine) isLaggingBehindTable(p *peer) bool {
 	return !m.peerHasTable(p, p.expectedTable) && m.now-p.expectedSince > maxTableLag
 }
 
-// peerHasTable reports whether a linked peer has a table of this cluster, or a later one.
+// peerHasTable reports whether a linked peer has a table of this cluster whose term is at least minTerm.
 func (m *Machine) peerHasTable(p *peer, minTerm uint64) bool {
 	return minTerm == 0 || p.report.Cluster == m.table.Cluster && p.report.Table >= minTerm
 }
 
-// isReachableByOtherPeers reports whether another node of this cluster has a link to a process. One dead link between two live nodes moves
-// nothing.
+// isReachableByOtherPeers reports whether another node of this cluster has a link to a process. If so, its partitions stay: one dead link
+// between two live nodes is no reason to move them.
 func (m *Machine) isReachableByOtherPeers(id shard.NodeID) bool {
 	return slices.ContainsFunc(m.linkedPeers(), func(p *peer) bool {
 		return m.isInOrJoiningOurCluster(p.report) && slices.Contains(p.report.Links, ShortID(id))
 	})
 }
 
-// isRefusingConnections reports whether a process's port refuses connections. If the link to it was a detour, only other nodes can find
-// that out.
+// isRefusingConnections reports whether a process's port refuses connections. If the link to it was relayed through a third node, only
+// other nodes can find that out.
 func (m *Machine) isRefusingConnections(p *peer) bool {
 	reportsRefusal := func(o *peer) bool {
 		return m.isInOrJoiningOurCluster(o.report) && slices.Contains(o.report.Refusing, ShortID(p.id))
@@ -253,7 +253,7 @@ func (m *Machine) updatePeerLiveness() {
 	})
 }
 
-// silenceDuration returns for how long a peer has not been heard as a node of this cluster.
+// silenceDuration returns for how long a peer has not been heard from. It is 0 while the peer is linked.
 func (m *Machine) silenceDuration(p *peer) time.Duration {
 	if p.state == peerLinked {
 		return 0

@@ -29,7 +29,7 @@ const (
 	crashDelay       = 10 * time.Millisecond  // nodes that die together should leave in one table
 	joinDelay        = 100 * time.Millisecond // and those that start together should join in one
 	formingWait      = time.Second            // how long a cluster that is forming waits for more than the expected nodes
-	warmHolderWait   = 30 * time.Second       // how long a partition waits for a silent warm holder before it starts from the store
+	warmHolderWait   = 30 * time.Second       // wait for a silent replica that may have the state in memory, before using the store
 	returnWait       = 5 * time.Minute        // how long a member that has stopped or crashed keeps its place, see isExpectedBack
 
 	// Owners change in batches, because players wait while the old owner's workers release the entities.
@@ -160,8 +160,8 @@ func (d *tableDraft) computeTargetPlacement() {
 	}
 }
 
-// chooseStandby returns a drained or unhealthy member that has to hold copies, because a fault has left only one member available. A lone
-// holder would reject durable calls (rule 8), or lose its memory in the next crash.
+// chooseStandby returns a drained or unhealthy member that has to hold copies, because a fault has left only one member available. As the
+// only replica, the available member would reject durable calls (rule 8), or lose the state in its memory in the next crash.
 func (d *tableDraft) chooseStandby() shard.MemberID {
 	hasFailed := func(m shard.Member) bool { return m.Presence != shard.Up || m.IsAiling }
 	needsTwoDisks := d.machine.cfg.Store == store.InFiles && d.WantCopies >= 2
@@ -193,8 +193,9 @@ func (d *tableDraft) keepsCopies(id shard.MemberID) bool {
 	return !member.Draining && (!member.IsAiling || id == d.standby)
 }
 
-// isExpectedBack reports whether a member keeps its place although it is away (rule 9). Its files have nearly everything, so a restart
-// moves nothing. That takes two copies: with one, its partitions would be down to a single disk.
+// isExpectedBack reports whether a member keeps its place in the placement although it is away (rule 9). Its file store has nearly all the
+// state, so a restart need not move partitions. This requires two copies per partition: with one, its partitions would be down to a single
+// disk meanwhile.
 func (d *tableDraft) isExpectedBack(member *shard.Member) bool {
 	m := d.machine
 	hasFiles := m.cfg.Store == store.InFiles && d.WantCopies >= 2 && m.table.Stage != shard.Forming
@@ -205,8 +206,8 @@ func (d *tableDraft) isExpectedBack(member *shard.Member) bool {
 	return member.Presence == shard.Up || m.silenceDuration(m.getOrAddPeer(member.Node)) < returnWait
 }
 
-// targetHolders returns the members that should have a partition now, the owner first. A member that is expected back leaves a gap, as long
-// as two holders remain. It is empty while the placement is being computed.
+// targetHolders returns the members that should have a partition now, the owner first. A member that is away but expected back is not
+// replaced, as long as two replicas remain. The result is empty while the placement is being computed.
 func (d *tableDraft) targetHolders(partition int) (ids []shard.MemberID) {
 	if d.targets == nil {
 		return nil
@@ -253,10 +254,10 @@ func (d *tableDraft) assignInitialPartitions(haveMembersChanged bool) {
 		d.Stage = shard.Alone
 	}
 	if d.Imported != 0 {
-		return // the next table starts them from the founder's files
+		return // the next table loads the partitions from the imported files of the bootstrapping node
 	}
 
-	for p := range d.Assignments { // no node has state of its own yet, so every node has all of it
+	for p := range d.Assignments { // there is no state yet, so every replica is in sync from the start
 		assignment := shard.Assignment{Term: d.Term, OwnerTerm: d.Term, StartTerm: d.Term}
 		for _, id := range d.targetHolders(p) {
 			assignment.Replicas = append(assignment.Replicas, shard.Replica{Member: id, Role: shard.Copy})
@@ -351,7 +352,8 @@ func (a *assignmentDraft) assignRole(id shard.MemberID, role shard.Role) {
 	}
 }
 
-// demoteOrRemoveReplicas removes the matching replicas. Unless there is a database they stay as spares, and so keep their data (rule 6).
+// demoteOrRemoveReplicas removes the matching replicas. Unless there is a database they stay as spares: replicas that get no updates, but
+// keep their data (rule 6).
 func (a *assignmentDraft) demoteOrRemoveReplicas(matches func(shard.Replica) bool) {
 	if a.machine.cfg.Store == store.InDatabase {
 		a.replicas = slices.DeleteFunc(a.replicas, matches)
@@ -373,7 +375,8 @@ func (a *assignmentDraft) hasLostMemoryOrIsDown(s shard.Replica) bool {
 	return s.Cold || a.members[s.Member].Presence != shard.Up
 }
 
-// repairAfterFailures enforces rule 3: the next owner is a warm holder, and a copy is removed only while the owner is reachable.
+// repairAfterFailures enforces rule 3: the next owner is an in-sync replica that has the state in memory, and a copy is removed only while
+// the owner is reachable.
 func (a *assignmentDraft) repairAfterFailures() {
 	if s := a.replicaOf(ownerOf(a.replicas)); s != nil && a.hasLostMemoryOrIsDown(*s) {
 		s.Role = shard.Copy
@@ -426,7 +429,7 @@ func (a *assignmentDraft) chooseNewOwner() {
 	}
 }
 
-// promoteFreshestSpareToCopy turns the spare that was a holder most recently back into a copy.
+// promoteFreshestSpareToCopy turns the spare (inactive) replica that was in sync most recently back into a copy.
 func (a *assignmentDraft) promoteFreshestSpareToCopy() {
 	if len(a.replicas) == 0 {
 		return
@@ -439,7 +442,8 @@ func (a *assignmentDraft) promoteFreshestSpareToCopy() {
 	}
 }
 
-// mayReturnWithMemoryIntact reports whether a partition should wait for a replica's memory.
+// mayReturnWithMemoryIntact reports whether an in-sync replica may come back with the state still in its memory, so that the partition
+// should wait for it.
 func (a *assignmentDraft) mayReturnWithMemoryIntact(s shard.Replica) bool {
 	if !s.IsHolder() || s.Cold {
 		return false
@@ -512,8 +516,8 @@ func (a *assignmentDraft) areAllTargetsHolders() bool {
 	return !slices.ContainsFunc(a.targetIDs, func(id shard.MemberID) bool { return !a.isHolder(id) })
 }
 
-// matchesTargetsIgnoringSpares reports whether a partition is on its target nodes, but keeps spares because there are too few nodes for its
-// copies.
+// matchesTargetsIgnoringSpares reports whether a partition is on its target nodes, but keeps spare (inactive) replicas because there are
+// too few nodes for its copies.
 func (a *assignmentDraft) matchesTargetsIgnoringSpares() bool {
 	active := len(a.replicas) - (&shard.Assignment{Replicas: a.replicas}).Count(shard.Spare)
 	isInPlace := ownerOf(a.replicas) == a.targetIDs[0] && active == len(a.targetIDs) && a.areAllTargetsHolders()
@@ -528,7 +532,8 @@ func (a *assignmentDraft) countNonDrainingCopies() (n int) {
 	return n
 }
 
-// preferCurrentHoldersAsTargets makes the holders the targets, and adds others only until there are enough.
+// preferCurrentHoldersAsTargets makes the partition's current owner and copies its target nodes, and adds other nodes only until there are
+// enough.
 func (a *assignmentDraft) preferCurrentHoldersAsTargets() {
 	targets := []shard.MemberID{ownerOf(a.replicas)}
 	for _, s := range a.replicas {
@@ -545,7 +550,7 @@ func (a *assignmentDraft) preferCurrentHoldersAsTargets() {
 	a.targetIDs = targets
 }
 
-// ownerReportsReplicaCaughtUp reports whether the owner has reported in the current term that the filling node has caught up.
+// ownerReportsReplicaCaughtUp reports whether the owner has reported in the current term that the partition's new replica has caught up.
 func (a *assignmentDraft) ownerReportsReplicaCaughtUp(owner shard.MemberID) bool {
 	r := a.reached[owner]
 	var filled shard.PartitionSet
@@ -574,8 +579,8 @@ func (a *assignmentDraft) tryHandOverOwnership(owner shard.MemberID) (isHandover
 	return true
 }
 
-// dropSurplusCopies removes surplus copies, as soon as others can do without them. Those must know that they are holders: if the cluster is
-// recovered from their table, a node that believes it is still catching up would not count.
+// dropSurplusCopies removes surplus copies as soon as the partition can do without them. The remaining replicas must first have the table
+// that lists them as in sync: if the cluster is recovered from their table, a node that believes it is still catching up would not count.
 func (a *assignmentDraft) dropSurplusCopies() {
 	isUnaware := func(s shard.Replica) bool {
 		return s.IsHolder() && a.keepsCopies(s.Member) && !a.memberHasTable(s.Member, a.old.Term)
@@ -601,7 +606,7 @@ func (a *assignmentDraft) dropSurplusCopies() {
 		case member.IsAiling && !member.Draining:
 			return isComplete
 		case member.Draining && member.Absence == shard.Stopping && a.machine.cfg.Store == store.InFiles:
-			return copies > 0 // otherwise its disk is the second one, when all nodes start again
+			return copies > 0 // the last copy stays: it is the second disk when all nodes start again
 		case isComplete:
 			return true
 		case member.Draining:
@@ -612,7 +617,8 @@ func (a *assignmentDraft) dropSurplusCopies() {
 	})
 }
 
-// chooseNextReplicaToFill names the next target as the filling node. A transfer to a node that is no longer a target stops.
+// chooseNextReplicaToFill chooses the next target node that has to catch up on the partition. A transfer to a node that is no longer a
+// target stops.
 func (a *assignmentDraft) chooseNextReplicaToFill() {
 	a.demoteOrRemoveReplicas(func(s shard.Replica) bool { return s.Role == shard.Filling && !slices.Contains(a.targetIDs, s.Member) })
 	next := slices.IndexFunc(a.targetIDs, func(id shard.MemberID) bool { return !a.isHolder(id) && a.reached[id] != nil })

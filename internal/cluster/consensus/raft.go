@@ -217,7 +217,7 @@ func (l *raftLog) hasQuorum(matches func(shard.MemberID) bool) bool {
 }
 
 // proposeTable appends a table to the log. If it has other members or voters than the last one, it travels inside a change of Raft's
-// configuration. So the two can never differ.
+// configuration. So the table and the configuration can never differ.
 func (l *raftLog) proposeTable(t *shard.Table) {
 	var changes []*raftpb.ConfChangeSingle
 	change := func(kind raftpb.ConfChangeType, id shard.MemberID) {
@@ -260,7 +260,7 @@ func (l *raftLog) stepMessage(from shard.MemberID, encoded []byte) error {
 		return errMalformedMessage
 	}
 	if m.GetTo() != uint64(l.self) {
-		return nil // it is for the member that this node was before it became blank
+		return nil // it is for the member id that this node had before it left its last cluster
 	}
 
 	isCurrentTerm := m.GetTerm() >= l.node.BasicStatus().GetTerm()
@@ -314,8 +314,8 @@ func (l *raftLog) drainReady() (messages []*raftpb.Message, mustSave bool) {
 	return messages, mustSave
 }
 
-// applyEntry applies a committed entry. A table that does not follow the last one was planned by a leader that did not know it, and is
-// ignored.
+// applyEntry applies a committed entry. A table whose term does not follow that of the last table is ignored: the leader that planned it
+// did not know the last table.
 func (l *raftLog) applyEntry(e *raftpb.Entry) {
 	l.applied = e.GetIndex()
 	encoded := e.GetData()

@@ -8,7 +8,7 @@ import (
 )
 
 const (
-	strangerTTL  = 6 * time.Second // discovery sees a stranger again within this time, if an address still leads to it
+	strangerTTL  = 6 * time.Second // a node of another cluster is seen again within this time, if an address still leads to it
 	maxStrangers = 16
 )
 
@@ -35,8 +35,8 @@ func (SeedIsStranger) apply(m *Machine) { m.join.seedIsStrangerUntil = m.now + s
 
 func (ev VersionConflict) apply(m *Machine) { m.versionConflict = ev.Text }
 
-// listStrangers returns the nodes of other clusters that were seen lately. Those that have a link got it before their cluster or this one
-// was formed, or come from a recovery.
+// listStrangers returns the nodes of other clusters that were seen lately. Such a node can have a link to this one only if they connected
+// before one of the two clusters was formed, or if a recovery has separated them.
 func (m *Machine) listStrangers() (strangers []stranger) {
 	for _, p := range m.linkedPeers() {
 		if m.isPeerInOtherCluster(p.report) {

@@ -28,7 +28,7 @@ type storedTable struct {
 	Settled  bool            `msgpack:"settled"`
 	Members  []storedMember  `msgpack:"members"`
 	// Assignments has unsigned varints. For each partition: its three terms as distances to Term, and the number of its replicas. For each
-	// replica: the member's index, its role, 1 if it is cold, and HeldUntil.
+	// replica: the member's index, its role, 1 if it is cold (its member has restarted), and HeldUntil.
 	Assignments []byte `msgpack:"lines"`
 }
 

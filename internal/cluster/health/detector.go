@@ -17,7 +17,7 @@ const (
 
 const (
 	minWitnesses    = 2 // one observer cannot tell a slow peer from a slow link
-	maxAilingCount  = 5 // its probation is 16 minutes
+	maxAilingCount  = 5 // at this count, Probation is 16 minutes
 	resetCountAfter = time.Hour
 )
 
@@ -48,7 +48,8 @@ type View struct {
 	Reports map[shard.MemberID]Report // of the members that the node reaches, including itself
 }
 
-// Evidence tells operators why a member is slow, also if that is not enough to mark it. It is empty if the member is not slow.
+// Evidence tells operators why a member is slow, even if the evidence is not enough to mark it as unhealthy. It is empty if the member is
+// not slow.
 func (v View) Evidence(m *shard.Member) string { return v.evidence(m, 1) }
 
 func (v View) evidence(m *shard.Member, requiredWitnesses int) string {
@@ -128,10 +129,11 @@ func (v View) canReplace(m, suspect *shard.Member) bool {
 	return isBetter && m.ID != suspect.ID
 }
 
-// mayMark reports whether another member can take over a suspect's partitions, and no unhealthy member is as bad as the suspect.
+// mayMark reports whether a suspect may be marked as unhealthy: another member can take over its partitions, and no unhealthy member is as
+// bad as the suspect.
 //
 // In an overloaded cluster some member is always the slowest. Moving its partitions would add load and make the next one slow, again and
-// again. So only a failed store is marked there.
+// again. So in such a cluster a member is marked only if its store has failed.
 func (v View) mayMark(suspect *shard.Member) (hasSuccessor bool) {
 	if !v.failsAlone(suspect) && !v.holdsForMostOthers(suspect, Report.hasSpareCapacity) {
 		return false
@@ -149,8 +151,8 @@ func (v View) mayMark(suspect *shard.Member) (hasSuccessor bool) {
 	return hasSuccessor
 }
 
-// isNeeded reports whether an unhealthy member must return early, because another one is worse. Otherwise load that follows the partitions
-// could mark all members in turn.
+// isNeeded reports whether an unhealthy member must get partitions back before its probation ends, because another member is worse.
+// Otherwise load that moves with the partitions could get all members marked as unhealthy in turn.
 func (v View) isNeeded(m *shard.Member) bool {
 	return slices.ContainsFunc(v.Members, func(other shard.Member) bool {
 		isStillSlow := other.IsAiling && other.Presence == shard.Up && !v.isHealthy(&other)
@@ -158,10 +160,10 @@ func (v View) isNeeded(m *shard.Member) bool {
 	})
 }
 
-// Detector decides which members are unhealthy. The zero value is ready to use. A new leader starts with a new one, so an election can only
-// lengthen a probation.
+// Detector decides which members are unhealthy. The zero value is ready to use. A new Raft leader starts with a new Detector, so an
+// election can only lengthen the time for which a member must prove healthy (see Probation).
 type Detector struct {
-	healthySince map[shard.MemberID]time.Duration // of the members that have been unhealthy
+	healthySince map[shard.MemberID]time.Duration // for members that have been unhealthy: since when they are healthy
 }
 
 // Step updates IsAiling and AilingCount of v.Members in place, and describes the changes for operators. The caller may discard the result;

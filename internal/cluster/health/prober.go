@@ -1,5 +1,5 @@
 // Package health detects gray failures: a node that is much slower than the others (rule 10 of docs/how-it-works/architecture.md). Every
-// change waits for all holders, so such a node is worse than a dead one.
+// change waits for all in-sync replicas, so such a node is worse than a dead one.
 //
 // Each node runs a [Prober], which times probes to a few peers. Its observations travel with the heartbeats. Raft's leader gives them to a
 // [Detector], which marks members as unhealthy in the next table.
@@ -40,7 +40,7 @@ type Observation struct {
 	Member      shard.MemberID `msgpack:"member"`
 	SlowSeconds int            `msgpack:"slow_seconds"`
 	Latency     time.Duration  `msgpack:"latency"`  // the highest in the last slow second
-	Baseline    time.Duration  `msgpack:"baseline"` // of the observer's other peers in that second
+	Baseline    time.Duration  `msgpack:"baseline"` // the median latency of the observer's other peers in that second
 }
 
 // Target is a peer to probe.
@@ -50,8 +50,8 @@ type Target struct {
 	Link   uint64 // the number of the link to it; 0: there is none
 }
 
-// Targets returns the peers that a node probes, without their links. They are its neighbours in the ring of the members that are up, and
-// the silent members between those. So up to five nodes all probe each other.
+// Targets returns the peers that a node probes, with Link unset. They are its neighbours in the ring of the members that are up, and the
+// silent members between those. So up to five nodes all probe each other.
 func Targets(members []shard.Member, self shard.NodeID) (targets []Target) {
 	at := slices.IndexFunc(members, func(m shard.Member) bool { return m.Node == self })
 	if at < 0 {
@@ -104,7 +104,7 @@ type peer struct {
 	pending        []time.Duration // when the probes without a reply were sent, the oldest first
 	worst          time.Duration   // the highest latency in the current second
 	worstRoundTrip time.Duration   // like worst, but without the time of the peer's store
-	bestRoundTrip  time.Duration   // on this link: the part of a round trip that is distance. 0: unknown
+	bestRoundTrip  time.Duration   // the shortest on this link, taken as the network's own delay; 0: unknown
 	slow           history
 
 	latency, baseline time.Duration // of the last slow second
@@ -222,7 +222,7 @@ func (p *Prober) Observations() (list []Observation) {
 }
 
 // IsOverloaded reports whether the probes to most peers have waited in queues, in 5 or more of the last 20 seconds. Then this node or most
-// of its peers have no spare CPU or bandwidth. Distance and the time of the stores do not count.
+// of its peers have no spare CPU or bandwidth. The network's own delay and the latency of the stores do not count.
 func (p *Prober) IsOverloaded() bool {
 	return p.congested.count(overloadSeconds)*100/overloadSeconds > healthyPercent
 }

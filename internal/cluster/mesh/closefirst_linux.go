@@ -13,7 +13,8 @@ const maxDescriptor = 1 << 18
 // stays open even if it was closed. Further calls do nothing.
 //
 // Linux closes the sockets of a dead process from the highest descriptor down, and takes about 0.1 ms for each. A node's links are old, so
-// they have low numbers: with 50,000 players its peers would learn of the crash seconds late. So the socket gets a high duplicate.
+// they have low numbers: with 50,000 players its peers would learn of the crash seconds late. So closeFirst duplicates the socket's
+// descriptor to a high number.
 func closeFirst(socket any, rank uint64) (release func()) {
 	if secure, ok := socket.(*tls.Conn); ok {
 		socket = secure.NetConn()

@@ -13,12 +13,13 @@ import (
 )
 
 const (
-	maxTunnels = 512 // connections that this node forwards for other nodes; a detour takes two
+	maxTunnels = 512 // connections that this node relays for other nodes; a relayed link takes two
 
 	detourProbeTimeout = 50 * time.Millisecond // the longest time by which a slow third node can delay the detection of a killed peer
 
-	// A detour ends after minDirectChecks successful checks of the direct route in a row. Each further detour to the same peer doubles that
-	// number, up to maxDirectChecks, until a direct link has lived for stableLinkAge. So a link that flaps stays on its detour.
+	// A detour, a link that is relayed through a third node, ends after minDirectChecks successful checks of the direct route in a row. Each
+	// further detour to the same peer doubles that number, up to maxDirectChecks, until a direct link has lived for stableLinkAge. So a link
+	// that flaps stays on its detour.
 	directCheckInterval = time.Second
 	minDirectChecks     = 3
 	maxDirectChecks     = 48
@@ -32,8 +33,8 @@ type route struct {
 	timeout time.Duration // for connecting
 }
 
-// liveDirectLink returns the link to a node and the route to it. The link is nil unless it is direct and was heard a moment ago. Mesh.mu
-// must be held.
+// liveDirectLink returns the link to a node and the route to it. The link is nil unless it is direct and the peer was heard on it a moment
+// ago. Mesh.mu must be held.
 func (m *Mesh) liveDirectLink(id NodeID) (*link, route) {
 	l := (*m.links.Load())[id]
 	if isDirect := l != nil && l.via == "" && l.peer.id == id; !isDirect || !l.wasHeardWithin(m.opt.Heartbeat*3/2) {
@@ -98,8 +99,8 @@ func (m *Mesh) canConnect(ctx context.Context, to NodeID, r route, timeout time.
 	return err == nil
 }
 
-// serveTunnel connects the sender of a hello to the hello's target, and copies bytes in both directions. Both nodes must be neighbours. The
-// tunnel ends with this node's link to either of them, so it needs no heartbeats of its own.
+// serveTunnel connects the sender of a hello to the hello's target, and copies bytes in both directions. This node must have direct links
+// to both. The tunnel ends with this node's link to either of them, so it needs no heartbeats of its own.
 func (m *Mesh) serveTunnel(h *hello, c, raw net.Conn, wireVersion uint16) {
 	defer func() { _ = raw.Close() }()
 

@@ -16,8 +16,8 @@ import (
 // pause.
 const redialAtOnceAge = 2 * time.Second
 
-// If there is a detour, the direct route gets only half a heartbeat to connect, because players wait. One attempt in fullTimeoutEvery gets
-// the full time: the network may just be slow.
+// If a third node can relay the link, the direct route gets only half a heartbeat interval to connect, because players wait. One attempt in
+// fullTimeoutEvery gets the full time: the network may just be slow.
 const fullTimeoutEvery = 4
 
 // startDialLoop starts the dial loop of a wanted peer, if the mesh runs and there is none yet. Mesh.mu must be held.
@@ -92,8 +92,8 @@ func (m *Mesh) dialLoop(ctx context.Context, p *peer) {
 	}
 }
 
-// dialDirectOrDetour tries the direct route, and then a detour. It returns true when there is a link, made by this attempt or by the
-// peer's.
+// dialDirectOrDetour tries the direct route, and then a detour through a third node. It returns true when there is a link, made by this
+// attempt or by the peer's.
 func (m *Mesh) dialDirectOrDetour(ctx context.Context, p *peer, id NodeID, addr string, useFullTimeout bool) (isLinked bool) {
 	direct := route{addr: addr, timeout: m.opt.Handshake}
 	detour, hasDetour := m.findDetour(id)
@@ -106,8 +106,8 @@ func (m *Mesh) dialDirectOrDetour(ctx context.Context, p *peer, id NodeID, addr 
 		return true
 	}
 
-	// A firewall can reset a link and refuse connections, just as the host of a killed peer does. So a refusal counts only if the third
-	// node does not reach the peer either.
+	// A firewall can reset a link and refuse connections, just as the host of a killed peer does. So a refused connection counts only if the
+	// relaying node does not reach the peer either.
 	if !hasDetour || !errors.Is(err, syscall.ECONNREFUSED) || !m.canConnect(ctx, id, detour, detourProbeTimeout) {
 		m.recordDialFailure(ctx, p, id, err)
 	}

@@ -63,7 +63,7 @@ func (l *liveness) isSilentFor(now, limit time.Duration) bool {
 	return now-max(time.Duration(l.lastReadAt.Load()), l.resumedAt) >= limit
 }
 
-// hasOverduePing reports whether a ping has had no pong for at least limit.
+// hasOverduePing reports whether a ping has had no pong for at least timeout.
 func (l *liveness) hasOverduePing(now, timeout time.Duration) bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()

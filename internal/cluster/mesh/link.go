@@ -92,7 +92,8 @@ func (l *link) close(why CloseReason, cause error) {
 	close(l.closing)
 }
 
-// closeConns closes the connections of a link that has ended. Only the link's goroutine may wait for that: a reader would wait for itself.
+// closeConns closes the connections of a link that has ended. Only the link's goroutine may call it: Close waits for the connection's
+// reader, so a reader would wait for itself.
 func (l *link) closeConns() {
 	for _, c := range l.conns {
 		_ = c.Close()

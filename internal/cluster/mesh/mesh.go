@@ -29,7 +29,8 @@ type Mesh struct {
 	links          atomic.Pointer[map[NodeID]*link] // the links that are up; the map is replaced, never changed
 	logOnce        logDeduper
 	load           loadMeter
-	// cores is the number of cores that one reader may use: half of the total. With only two, sharing a read costs 10% and gains nothing.
+	// cores is the number of cores that one reader may use: half of the total. With only two cores, spreading the envelopes of a read over
+	// both costs 10% and gains nothing.
 	cores     int
 	dialSeq   atomic.Uint64 // counts the dials
 	linkCount atomic.Uint64 // counts the links
@@ -53,7 +54,7 @@ type peer struct {
 	wakeDial      chan struct{}      // wakes the dial loop
 	current       *link              // the link that is being dialed or is up; nil: none
 	lastLinkEnded <-chan struct{}    // closed when the newest link has ended completely
-	seenSeq       uint64             // the largest Seq of the dials of seenOf that was accepted
+	seenSeq       uint64             // the largest hello.Seq that was accepted from the process seenOf
 	seenOf        NodeID
 	dialErr       string // error of the last attempt, "" after a success
 	metrics       *peerMetrics
@@ -92,9 +93,9 @@ func New(opt Options) (*Mesh, error) {
 	return m, nil
 }
 
-// Ranks for closeFirst: how far below the highest descriptor a duplicate goes.
+// Ranks for closeFirst: how far below the highest file descriptor a socket's duplicate goes. After a crash, a lower rank is closed earlier.
 const (
-	portRank = 16  // the port must already refuse connections when a peer dials, after its link has ended
+	portRank = 16  // the port closes first, so that a peer that redials after its link has ended is refused
 	linkRank = 512 // room for a link to each member
 )
 

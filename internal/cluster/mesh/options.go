@@ -50,11 +50,12 @@ type Options struct {
 	// Receive gets every envelope, in order for each peer and lane. It is called only between OnLink "up" and OnLink "down" of the
 	// link. The two lanes of a peer may call it at the same time. The envelope and its bytes are valid only during the call.
 	Receive func(from NodeID, lane Lane, e *envelope.Envelope)
-	// Strand relaxes that order: envelopes of different strands may be received at the same time, and overtake each other. An envelope
-	// without a strand (ok is false) neither overtakes nor is overtaken. Default: none has a strand.
+	// Strand relaxes the order of Receive. It returns an envelope's strand, an ordering key: envelopes of different strands may be received at
+	// the same time, and overtake each other. An envelope without a strand (ok is false) neither overtakes nor is overtaken. Default: none has
+	// a strand.
 	Strand func(e *envelope.Envelope) (strand uint64, ok bool)
 	// OnLink reports that a link came up or went down. why is the name of a CloseReason, if it went down. If it came up, why is the name of
-	// the third node of its detour, or "". For each name, up and down alternate.
+	// the node that relays it, or "" for a direct link. For each name, up and down alternate.
 	OnLink func(peer NodeID, up bool, why string)
 	// PlayersAddr returns this node's address for players, which each handshake carries. nil: it has none.
 	PlayersAddr func() string
@@ -67,8 +68,8 @@ type Options struct {
 	// OnHeartbeatAck gets the peer's state with its ack of one of our control heartbeats. sent is the time when we sent that heartbeat. The
 	// bytes are valid only during the call.
 	OnHeartbeatAck func(peer NodeID, state []byte, sent time.Time)
-	// HasDirectLink reports whether a peer with this state has a direct link to a node. Only such peers are asked for detours. It must not
-	// call the mesh. Default: no peer has.
+	// HasDirectLink reports whether a peer with this state has a direct link to a node. Only such peers are asked to relay a link to that
+	// node. It must not call the mesh. Default: no peer has.
 	HasDirectLink func(state []byte, to NodeID) bool
 	// OnRefused reports that a hello was rejected, by the peer or by this node. In the second case peer is what the other side claimed to
 	// be, or zero.
@@ -91,7 +92,7 @@ const (
 	maxHandshakesPerAddr = 64
 )
 
-// validate returns an error that names the first invalid field. Call it after defaults.
+// validate returns an error that names the first invalid field. Call it after applyDefaults.
 func (o *Options) validate() error {
 	switch {
 	case !protocol.ValidPlayer(o.Self.Name):

@@ -93,8 +93,8 @@ func (t *socketIO) readOrWrite(syscallName string, b []byte, poll func(func(uint
 
 func (r *rawConn) Read(b []byte) (int, error) { return r.in.readOrWrite("read", b, r.poll) }
 
-// readOnReadiness implements nonblockingConn. It stays inside one call of the poller, which would otherwise forget the bytes that came
-// meanwhile.
+// readOnReadiness implements nonblockingConn. All reads happen inside one call of RawConn.Read, because Go's poller would forget that bytes
+// have arrived between two calls.
 func (r *rawConn) readOnReadiness(read func() (isOver bool), expectsMore func() bool) error {
 	socket := uintptr(0)
 	isDrained := false

@@ -36,7 +36,7 @@ type Node struct {
 	Zone string // nodes of one zone may fail together; "" is a zone like any other
 }
 
-// Assignment names the wanted holders of each partition. It is immutable.
+// Assignment names the nodes that should be the owner and the copies of each partition. It is immutable.
 type Assignment struct {
 	Nodes   []Node                     // sorted by name
 	Holders [shard.Partitions][]uint16 // indexes into Nodes: the owner, then the copies
@@ -86,7 +86,7 @@ func (a *Assignment) IsFor(nodes []Node, copies int) bool {
 
 // addCopies chooses the copies of a partition. successor is the node that would own it without its owner. The order of preference:
 //
-//  1. nodes in the zone that has the fewest holders so far;
+//  1. nodes in the zone that has the fewest replicas of the partition so far;
 //  2. the successor;
 //  3. the highest weight, by rendezvous hashing (Thaler and Ravishankar, 1998).
 func (a *Assignment) addCopies(partition int, successor uint16, copies int) {
