@@ -122,7 +122,8 @@ type reader struct {
 func (r *reader) isAtBin() bool { return r.Peek() >= 0xc4 && r.Peek() <= 0xc6 }
 
 // Read decodes one value into *v, which must be zero. An error names the field and what is expected there. unknown counts the keys that
-// have no field. Outside a State, those with a zero value do not count: nothing is lost with them. But see Explicit.
+// have no field. Unless the codec is for a State or the mode is Explicit, keys with a zero value do not count, because nothing is lost with
+// them.
 func Read[T any](c *Codec, b []byte, v *T, mode Mode) (unknown int, err error) {
 	return c.decodeAndValidate(b, unsafe.Pointer(v), mode)
 }

@@ -109,7 +109,7 @@ func (c *Codec) readElements(cur *reader, p unsafe.Pointer, n int, elemSize uint
 
 // readElement reads a value of a list or map. JavaScript sends null for a misspelt variable there, which must not arrive as 0.
 func (c *Codec) readElement(cur *reader, p unsafe.Pointer) error {
-	if c.init != nil { // the value may be older than one of its maps
+	if c.init != nil { // the encoded value may be older than a map field of its type, which must not stay nil
 		c.init(p)
 	}
 	if !cur.Nil() {

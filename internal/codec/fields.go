@@ -117,7 +117,8 @@ func (m *compiler) compileStruct(c *Codec, t reflect.Type) error {
 		}
 	}
 
-	// Functions that have nothing to do must cost nothing. In a recursive type, a field without write is not compiled yet.
+	// Drop check and init if no field needs them, so that they cost nothing. In a recursive type, a field without write is not compiled yet,
+	// so it may need check.
 	if !slices.ContainsFunc(list, func(f field) bool { return f.limit != nil || f.check != nil || f.write == nil }) {
 		c.check = nil
 	}
@@ -127,8 +128,8 @@ func (m *compiler) compileStruct(c *Codec, t reflect.Type) error {
 	return nil
 }
 
-// embeddedPrefix and the name of its type are the key of an embedded struct that has a marshaler. It differs from the keys of the
-// struct's own fields, which a value that was written without the marshaler has in its place.
+// embeddedPrefix, followed by the name of the type, is the key of an embedded struct that has a marshaler. The prefix keeps this key apart
+// from the keys of the struct's own fields, which appear in its place in a value that was written without the marshaler.
 const embeddedPrefix = "+"
 
 // collectFields returns the fields to encode. Those of an embedded struct count as fields of the struct around it, as in Go.
@@ -188,7 +189,7 @@ func (m *compiler) compileField(f reflect.StructField, tag fieldTags) (next fiel
 
 	isPointer := f.Type.Kind() == reflect.Pointer
 	next.key = protocol.AppendStr(nil, next.name)
-	if tag.option == "omitempty" && (isPointer || m.use != State) { // Merge would mistake a saved 0 for the field of another version
+	if tag.option == "omitempty" && (isPointer || m.use != State) { // without zeros, Merge would take a saved 0 for an unknown field
 		next.isEmpty = isEmptyFunc(f.Type)
 	}
 

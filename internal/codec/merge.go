@@ -200,7 +200,7 @@ func (c *Codec) CutVersion(b []byte) (rest []byte, version int) {
 	return append(protocol.AppendMap(nil, fields-1), cur.Rest()...), int(n)
 }
 
-// WithoutChanged removes the keys of those fields of old from a saved struct that c lacks, or has with another type.
+// WithoutChanged returns the saved struct b without the fields that old has, and that c is missing or has with another type.
 func (c *Codec) WithoutChanged(b []byte, old *Codec) []byte {
 	return appendPairs(nil, slices.DeleteFunc(pairsOf(b), func(p pair) bool {
 		before := old.fieldIndex([]byte(p.key), 0)

@@ -29,7 +29,8 @@ func tagsOf(f reflect.StructField) fieldTags {
 
 var knownTags = regexp.MustCompile(`(^| )(msgpack|json|limit|was):"[^"]*"`)
 
-// validate returns an error for a tag that would have no effect. Its author relies on it, for example to keep a hand of cards secret.
+// validate returns an error for a tag that would have no effect. The game's author may rely on the tag, for example to keep a hand of cards
+// secret.
 func (t fieldTags) validate(f reflect.StructField) error {
 	if rest := strings.TrimSpace(knownTags.ReplaceAllString(string(f.Tag), "")); rest != "" {
 		return fmt.Errorf("the tag %s would be ignored: there are msgpack, limit, was and json:\"-\"", rest)

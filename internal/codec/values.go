@@ -94,7 +94,8 @@ func (c *Codec) compileUint(t reflect.Type) {
 	}
 }
 
-// float32Overflow is the smallest number that rounds to infinity. The short text of math.MaxFloat32 lies between the two.
+// float32Overflow is the smallest number that rounds to infinity as a float32. The limit cannot be math.MaxFloat32, because the shortest
+// decimal form of that value is slightly larger than the value itself.
 const float32Overflow = 1<<128 - 1<<103
 
 func (c *Codec) compileFloat(t reflect.Type, use Use) {
@@ -235,8 +236,8 @@ func (c *Codec) compileDuration(use Use) {
 	}
 }
 
-// appendMillis writes milliseconds. A state also keeps the nanoseconds that exact has beyond them. Otherwise a step of 1/60 s would be 16
-// ms after the first rejected call.
+// appendMillis writes a time or duration in milliseconds. In a saved state it also writes the nanoseconds that exact has beyond them. A
+// rejected call is rolled back by restoring the saved state, which would otherwise truncate a step of 1/60 s to 16 ms.
 func appendMillis(b []byte, use Use, ms int64, exact time.Duration) []byte {
 	if rest := exact % time.Millisecond; use == State && rest != 0 {
 		b = protocol.AppendInt(protocol.AppendArray(b, 2), int64(rest))
