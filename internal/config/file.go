@@ -63,7 +63,7 @@ func (l *Loaded) applyYAMLMapping(path string, body ast.Node) error {
 		if !ok {
 			return settingErrorf("config", "%s: unknown key %q%s", where, key, didYouMean(key, settingKeys()))
 		}
-		if l.origin[f.Key] != "" { // the file is the first source
+		if l.origin[f.Key] != "" { // the file is read first, so only the file itself can have set this key
 			return settingErrorf("config", "%s: key %q appears twice (%s)", where, key, l.origin[f.Key])
 		}
 

@@ -91,7 +91,8 @@ var platformVariable = regexp.MustCompile(
 	`^GAMED_(.+_)?(SERVICE_HOST|SERVICE_PORT(_.+)?|PORT(_[0-9]+(_(TCP|UDP|SCTP)(_(PROTO|PORT|ADDR))?)?)` +
 		`?|ENV_.+)$`)
 
-// isSetByPlatform reports whether a container platform has set the variable. For a link, Docker also sets GAMED_NAME=/this-container/gamed.
+// isSetByPlatform reports whether a container platform has set the variable. For a linked container, Docker also sets
+// GAMED_NAME=/this-container/gamed.
 func isSetByPlatform(name, value string) bool {
 	return platformVariable.MatchString(name) || strings.HasSuffix(name, "_NAME") && strings.HasPrefix(value, "/")
 }
@@ -110,7 +111,7 @@ func (l *Loaded) applyEnv(env []string) error {
 		known = append(known, f.Env)
 		v, ok := values[f.Env]
 		delete(values, f.Env)
-		if platformVariable.MatchString(f.Env) && strings.Contains(v, "://") { // a service's tcp://HOST:PORT, and no port of ours
+		if platformVariable.MatchString(f.Env) && strings.Contains(v, "://") { // a container platform's tcp://HOST:PORT, not a setting
 			continue
 		}
 
