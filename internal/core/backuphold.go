@@ -39,7 +39,7 @@ func (h *backupHold) holdIfDurableMessage(e *envelope.Envelope) (isHeld bool) {
 	return h.backups > 0
 }
 
-// HoldDelivers makes the messages of Deliver and their outcomes wait on this node, until release is called once.
+// HoldDelivers holds back the durable messages (Deliver) and their outcomes on this node, until release is called. Call release once.
 func (c *Core) HoldDelivers() (release func()) {
 	h := &c.backupHold
 	h.mu.Lock()

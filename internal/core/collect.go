@@ -14,9 +14,9 @@ import (
 	"gamed/internal/shard"
 )
 
-// startTallyCollection replies to a room that collects the tallies of a round. It closes the round for all partitions of this node and
-// sends the sum to the room. It first waits until all members here have received the room's earlier notices, and until everything in the
-// sum is replicated.
+// startTallyCollection replies to a room that collects the tallies of a round, such as the answers to one question. It closes the round for
+// all partitions of this node and sends the sum to the room. It first waits until all members here have received the room's earlier notices
+// (its state updates for them), and until everything in the sum is replicated.
 func (l localNode) startTallyCollection(m *tally.Collect) {
 	c := &tallyCollection{Core: l.Core, Attempt: m.Attempt, lastNotice: m.Notice, deadline: time.Now().Add(max(collectTimeout, m.Wait))}
 	if c.query = part.ParseQuery(c.Round); c.query == nil {
@@ -25,12 +25,12 @@ func (l localNode) startTallyCollection(m *tally.Collect) {
 	sched.AfterFunc(0, c.closeRoundOnceMembersNotified) // on another goroutine: this one may hold a partition's lock
 }
 
-// tallyCollection is the work on one Collect. The sum must count each partition once, so it is made with one table. If the table changes
-// meanwhile, the node does not reply, and the room retries.
+// tallyCollection is this node's work on one tally.Collect request. The sum must count each partition once, so it is based on one partition
+// table. If the table changes meanwhile, the node does not reply, and the room retries.
 type tallyCollection struct {
 	*Core
 	tally.Attempt
-	query       *part.Query // nil for a round
+	query       *part.Query // nil if the room collects a round and does not run a query
 	lastNotice  uint64
 	deadline    time.Time
 	table       *shard.Table
@@ -64,7 +64,7 @@ func (c *tallyCollection) closeRoundOnceMembersNotified() {
 		return
 	}
 
-	if c.query.IsScan() { // it checks only the parts that it reads, or an export would walk all of them twice for each page
+	if c.query.IsScan() { // a scan checks notices only for the players that it reads, or an export would walk all twice for each page
 		(&nodeQuery{tallyCollection: c}).start()
 		return
 	}

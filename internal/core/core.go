@@ -56,13 +56,13 @@ type Cluster interface {
 	Submit(ev consensus.Event)
 }
 
-// Options configures a Core. Only Store may be nil, if StoreKind is store.InMemory.
+// Options configures a Core. Store may be nil if StoreKind is store.InMemory. Other fields may be nil only where their comments say so.
 type Options struct {
 	Name        string // cluster name
 	Cluster     Cluster
 	Store       store.Store
 	StoreKind   store.Kind
-	Eager       bool // after a start from the store all entities are built, not only those with work
+	Eager       bool // after a start from the store, load all entities into memory, not only those with pending work
 	PlaysCutOff bool // see player.Deps
 	IsIsland    bool // see part.Cluster
 	Games       map[string]*part.Game
@@ -117,7 +117,7 @@ type Core struct {
 	recoveredAt     atomic.Pointer[time.Time] // when degraded last became false; nil: never
 	isCutOff        atomic.Bool
 	sent            atomic.Uint64
-	ownersTable     atomic.Pointer[shard.Table] // the last table that changed an owner; nil while the workers are told of it
+	ownersTable     atomic.Pointer[shard.Table] // the last table that changed an owner; nil while it is being installed
 	failoverEnd     atomic.Pointer[time.Time]   // when the last failover ends, see beginFailoverGracePeriod; nil: there was none
 
 	partitionsGained, partitionsLost prometheus.Counter
@@ -181,7 +181,7 @@ func New(opt Options) *Core {
 	return c
 }
 
-// isNeededInMemory reports whether an entity is built after a start from the store.
+// isNeededInMemory reports whether a stored entity must be loaded into memory at once when its partition starts from the store.
 func (c *Core) isNeededInMemory(key string, s state.Sections) bool {
 	return c.opt.Eager && c.opt.Memory.Level() == budget.Ample || hasDeadline(key, s)
 }
@@ -292,8 +292,8 @@ func (c *Core) ConnClosed(conn gateway.Conn) {
 	c.Relays.RemoveConn(conn.ID(), wasSentAway)
 }
 
-// IsDegraded reports whether this node is degraded. It becomes so when a table is, or the store fails. It stays so until all copies are
-// back. A join or a drain alone does not make it degraded.
+// IsDegraded reports whether this node is degraded. It becomes degraded when the partition table is degraded or the store fails, and stays
+// so until all partitions are fully replicated again. A node that joins or is drained does not by itself make it degraded.
 func (c *Core) IsDegraded() bool { return c.degraded.Load() }
 
 // SentMessages returns the number of messages that entities and sockets have sent to other nodes.

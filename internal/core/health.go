@@ -11,13 +11,13 @@ import (
 	"gamed/internal/shard"
 )
 
-// peerHealth drives this node's health.Prober (rule 10).
+// peerHealth drives this node's health.Prober, which detects slow peers (rule 10 of docs/how-it-works/architecture.md).
 type peerHealth struct {
 	epoch time.Time // the zero of the prober's clock
 
 	mu       sync.Mutex // guards what follows
 	prober   health.Prober
-	reported consensus.PeerHealth // the last one
+	reported consensus.PeerHealth // the last report that was submitted to the consensus
 }
 
 // probePadding fills three Ethernet packets, so that a link with a wrong MTU fails even while it is idle.
@@ -54,7 +54,8 @@ func (c *Core) probePeers() {
 	}
 }
 
-// handleHealthProbe replies from a worker. One busy worker does not delay the reply: a hot room would be just as slow on another node.
+// handleHealthProbe replies from the first worker that is free. One busy worker therefore does not make the node look slow: the room that
+// keeps it busy would be just as slow on another node.
 func (c *Core) handleHealthProbe(from shard.NodeID, m *healthProbe) {
 	reply := &healthReply{SentAt: m.SentAt, StoreLatency: c.StoreWriter.Latency()}
 	c.Workers.OnFirstFree(func() { _ = c.opt.Cluster.Send(from, envelope.Pack("", reply)) })

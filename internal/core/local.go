@@ -49,8 +49,9 @@ func (l localNode) Post(e *envelope.Envelope) error {
 	return l.Workers.Post(e)
 }
 
-// isDurableMessageWhileCutOff reports whether a message of Deliver must wait in its sender, because this node is cut off. The state of its
-// sender or of its receiver may be overwritten afterwards, and then the message would count twice or not at all.
+// isDurableMessageWhileCutOff reports whether e is a durable message (Deliver) or its outcome, and this node is cut off from the majority.
+// The message must then wait in its sender: the state of the sender or the receiver may be overwritten when the network heals, and the
+// message would count twice or not at all.
 func (c *Core) isDurableMessageWhileCutOff(e *envelope.Envelope) bool {
 	return (e.Kind == envelope.Deliver || e.Kind == envelope.Delivered) && c.isCutOff.Load()
 }
@@ -107,7 +108,7 @@ func (l localNode) HandleForNode(from envelope.NodeID, e *envelope.Envelope) {
 		if e.Topic == "" || len(e.Payload) > 0 || e.Flags.Has(envelope.FlagInPlay|envelope.FlagNotInPlay) {
 			l.Gateway.Write(e)
 		}
-		if e.Topic != "" { // the room's stream was waiting for this reply
+		if e.Topic != "" { // the relay has held back the room's pushes until this reply
 			l.Relays.ReleaseStream(e.Conn, e.Topic, e.Offset)
 		}
 	case envelope.AskSeen, envelope.AskOpen:
@@ -142,7 +143,7 @@ func (l localNode) HandleForNode(from envelope.NodeID, e *envelope.Envelope) {
 		envelope.Open(e, l.tasks.Stop)
 	case envelope.WatchWorker:
 		envelope.Open(e, l.handleWatchWorker)
-	default: // the other kinds are for entities, or were taken before the router
+	default: // the other kinds are for entities, or were handled before they reached the router
 	}
 }
 
@@ -158,7 +159,7 @@ func (l localNode) HandleRefused(from envelope.NodeID, e *envelope.Envelope, rea
 			})
 		}
 	case envelope.RollCall:
-		if errors.Is(reason, shard.ErrBusy) { // otherwise the next link begins with a roll call
+		if errors.Is(reason, shard.ErrBusy) { // after other errors, the room resends its member list on the next link
 			l.notifyRoomOfFailedRelaySend(*e)
 		}
 	case envelope.Push, envelope.Position, envelope.Skip, envelope.Attach, envelope.Detach:

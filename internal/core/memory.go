@@ -22,9 +22,9 @@ const (
 	usageStep     = 50
 	// A sweep looks at all entities. The next one comes after minSweepPause, or so that sweeps take one sweepShare-th of a worker's time.
 	minSweepPause = 250 * time.Millisecond
-	maxShortPause = time.Second // while memory is short, a new census is worth more than that
+	maxShortPause = time.Second // while memory is short, fresh numbers matter more than the sweepShare limit
 	sweepShare    = 20
-	// While memory is ample, a sweep only counts. It comes when the usage has grown by one censusStep-th of the limit.
+	// While memory is ample, a sweep only measures and evicts nothing. It runs when the usage has grown by one censusStep-th of the limit.
 	censusStep = 8
 	// The first sweep evicts what has been idle for firstIdleLimit. Each further one halves that, so the oldest entities go first.
 	firstIdleLimit = 2 * time.Minute
@@ -89,7 +89,8 @@ func (c *Core) keepMemoryBudget(ctx context.Context) {
 	}
 }
 
-// sendMemoryUsageIfDue also sends for a node without a limit, but seldom: an earlier process of this name may have had one.
+// sendMemoryUsageIfDue reports this node's memory usage to the other nodes. A node without a limit reports too, but seldom: the others may
+// still remember the limit of an earlier process with the same name.
 func (c *Core) sendMemoryUsageIfDue(keeper *memoryKeeper, now time.Time) {
 	usage := c.opt.Memory.Usage()
 	interval := usageInterval
@@ -165,8 +166,9 @@ func (c *Core) finishMemorySweep(keeper *memoryKeeper) {
 	keeper.sweepCost = max(longest, time.Since(began))
 }
 
-// isSweepDue also asks for a census while the memory is still filling. Nobody is rejected without one, and a flooded worker needs seconds
-// for it. If the first one began when memory is tight, the flood could take the other half meanwhile.
+// isSweepDue reports whether to start a sweep. Sweeps also run while memory is still ample but usage grows: no consumer can be rejected
+// before a sweep has measured it, and a flooded worker needs seconds for a sweep. If the first sweep began only when memory is tight, the
+// flood could take the remaining memory meanwhile.
 func (k *memoryKeeper) isSweepDue(now time.Time, level budget.Level, usage budget.Usage) bool {
 	if level == budget.Ample {
 		hasGrown := usage.Limit > 0 && usage.Used >= k.lowestUsed+usage.Limit/censusStep
@@ -180,7 +182,8 @@ func (k *memoryKeeper) isSweepDue(now time.Time, level budget.Level, usage budge
 	return k.sweep == nil && now.Sub(k.sweptAt) >= pause
 }
 
-// sendToOtherNodes bypasses the router, because these messages are not the work of players, and must not count as that.
+// sendToOtherNodes sends m to all other nodes. It bypasses the router, because these messages are not player traffic and must not be
+// counted in SentMessages.
 func (c *Core) sendToOtherNodes(m envelope.Message) {
 	e := envelope.Pack("", m)
 	for _, node := range c.Router.Table().Nodes {

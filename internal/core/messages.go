@@ -8,7 +8,7 @@ import (
 	"gamed/protocol"
 )
 
-// healthProbe is a health.Probe. It waits in the same queue as the changes for copies.
+// healthProbe is a health.Probe. It waits in the same send queue as replication traffic.
 type healthProbe struct {
 	SentAt  time.Duration `msgpack:"sent_at"`
 	Padding []byte        `msgpack:"padding"`
@@ -26,7 +26,7 @@ type healthReply struct {
 // Kind implements envelope.Message.
 func (*healthReply) Kind() envelope.Kind { return envelope.HealthReply }
 
-// memoryUsage is a budget.Usage. A node with a limit sends it to all others. It goes ahead of the players' messages.
+// memoryUsage is a budget.Usage. Each node sends it to all others, with priority over the players' messages.
 type memoryUsage struct {
 	Limit uint64 `msgpack:"limit"`
 	Used  uint64 `msgpack:"used"`
@@ -56,7 +56,7 @@ func (m *memoryReport) toReport() budget.Report {
 		InRooms: decodeConsumers(m.InRooms)}
 }
 
-// encodeConsumers writes pairs of name and bytes. A list would have more values than a message may.
+// encodeConsumers packs pairs of name and byte count into one byte string. A msgpack list would exceed the limit on values in a message.
 func encodeConsumers(list []budget.Consumer) (b []byte) {
 	for _, c := range list {
 		b = protocol.AppendInt(protocol.AppendStr(b, c.Name), c.Bytes)

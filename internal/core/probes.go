@@ -11,12 +11,13 @@ import (
 	"gamed/internal/wait"
 )
 
-// A probe asks whether this node is behind with a room's input or pushes. It takes the same path as they do, and the reply is sent at the
-// end:
+// A room sends a probe to learn whether this node is behind with the room's input or pushes. The probe passes through the same queues as
+// they do, and the reply is sent at the end:
 //
 //	the loops that read the sockets → all workers → the room's relay
 //
-// The first two steps are the same for all rooms. So probes share a pass, and ten thousand rooms cost them no more than one.
+// The first two steps are the same for all rooms. So the waiting probes make one pass through them together, and ten thousand rooms cost no
+// more than one.
 
 // probeQueue holds the probes that wait for the next pass.
 type probeQueue struct {
@@ -42,7 +43,8 @@ func (c *Core) queueProbe(m *stoppage.Probe) {
 	c.scheduleProbePass()
 }
 
-// scheduleProbePass starts a pass soon, on another goroutine: the caller may hold a partition's lock. It also holds the queue's.
+// scheduleProbePass starts a pass soon, on another goroutine: the caller may hold a partition's lock. The caller must hold the queue's
+// mutex.
 func (c *Core) scheduleProbePass() {
 	queue := &c.probes
 	if !queue.isPassing && len(queue.byTopic) > 0 && !c.closed.Load() {
@@ -62,7 +64,8 @@ func (c *Core) runProbePass() {
 	passWorkers := func() {
 		readUntil := time.Now()
 		var once sync.Once
-		// A blocked worker does not stop every clock. The urgent calls that it has stay open, and the reply reports them.
+		// Blocked workers are not awaited, or one would stop the play clock of every room. Their urgent calls stay open, and the reply reports
+		// them.
 		c.Workers.EachUnlessStuck((*shard.Worker).KeepPrompt, func([]*shard.Worker) {
 			once.Do(func() { sched.AfterFunc(0, func() { c.finishProbePass(probes, readUntil) }) })
 		})

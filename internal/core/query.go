@@ -16,7 +16,7 @@ type nodeQuery struct {
 
 	mu      sync.Mutex
 	sum     part.Tally
-	pending []replica.Checkpoint // a show must not close early for an answer that a crash could still undo
+	pending []replica.Checkpoint // states in the sum that a crash could still undo; a show must not close early because of them
 	running int                  // the workers that are still reading, plus 1 until all have started
 }
 

@@ -15,8 +15,8 @@ import (
 	"gamed/internal/wait"
 )
 
-// A guest entity in memory expires by itself. Those in the store need a scan, so each owner reads its partitions in turn: once a day for
-// 30-day tokens. The same sweep wakes the players who have parts that expire with their rooms.
+// A guest's entity in memory expires by itself. Those in the store need a scan, so each node reads its partitions in turn: once a day if
+// guest tokens last 30 days. The same sweep wakes the players who have game state that is deleted when its room closes.
 
 const (
 	minSweepPeriod = 5 * time.Second
@@ -36,7 +36,7 @@ func (c *Core) sweepStore(ctx context.Context) {
 		period = maxSweepPeriod
 	}
 	turnLength := period / shard.Partitions
-	turnAt := func(now time.Time) int64 { return now.UnixNano() / int64(turnLength) } // so a node that restarts daily misses few
+	turnAt := func(now time.Time) int64 { return now.UnixNano() / int64(turnLength) } // by wall time, so restarts skip few turns
 
 	last := turnAt(time.Now())
 	for range wait.Ticks(ctx, max(turnLength, tickInterval)) {
@@ -49,7 +49,8 @@ func (c *Core) sweepStore(ctx context.Context) {
 	}
 }
 
-// wakeEndedEntities only sends a message. The entity decides, because it may have a renewal that is not persisted yet.
+// wakeEndedEntities wakes the stored entities of a partition that seem to have expired, and deletes nothing itself. Each entity decides,
+// because its expiry time may have been extended without being persisted yet.
 func (c *Core) wakeEndedEntities(ctx context.Context, partition uint16, checksRooms bool) {
 	if !c.Partitions.Owns(partition) {
 		return

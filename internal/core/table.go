@@ -56,7 +56,8 @@ func (c *Core) Install(t *shard.Table) {
 	}
 }
 
-// releaseLostPartitions makes the workers drop the entities that this node does not own any more, and tell the others of the new table.
+// releaseLostPartitions makes the workers drop the entities that this node does not own any more, and notify the remaining entities of the
+// new table.
 func (c *Core) releaseLostPartitions(t *shard.Table, lost []uint16, nodesChanged bool) {
 	c.partitionsLost.Add(float64(len(lost)))
 	var stopped shard.PartitionSet // a partition that starts from the store is lost, even if this node gets it again
@@ -103,9 +104,9 @@ func (c *Core) activateGainedPartitions(t *shard.Table, change replica.TableChan
 // maxFailover is the longest time for which a failover holds other work back.
 const maxFailover = time.Second
 
-// beginFailoverGracePeriod holds back new copies and the push "degraded", because players wait for the entities of a lost node. That lasts
-// until each queue has called done, and then as long again: the calls that have piled up come next. With few entities it is over in
-// milliseconds.
+// beginFailoverGracePeriod delays the creation of new replicas and the push "degraded", because players are waiting for the entities of a
+// lost node. The period lasts until workerDone has been called for each worker, and then as long again, for the calls that have piled up.
+// With few entities it is over in milliseconds.
 func (c *Core) beginFailoverGracePeriod(workerCount int) (workerDone func()) {
 	began := time.Now()
 	built := new(atomic.Int64)
@@ -146,7 +147,7 @@ func (c *Core) activateRooms(partitions []uint16, done func()) {
 	c.Workers.Activate(rooms, func() { c.activateRooms(partitions[1:], done) })
 }
 
-// activatePlayers completes the partitions whose rooms are built.
+// activatePlayers builds the players of partitions whose rooms are already built, and records each partition as complete.
 func (c *Core) activatePlayers(partitions []uint16, term uint64, done func()) {
 	if len(partitions) == 0 {
 		done()
@@ -165,7 +166,7 @@ func (c *Core) activatePlayers(partitions []uint16, term uint64, done func()) {
 
 // Building returns the partitions of this node whose entities are not all built yet.
 func (c *Core) Building() map[uint16]bool {
-	// a partition that has been read has all its entities built, or waiting in the workers' mailboxes
+	// Once a partition has been read from the store, all its entities are built or are waiting in the workers' mailboxes.
 	partitions := c.Partitions.UnrestoredPartitions()
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -235,8 +236,9 @@ func degradedPush(isDegraded bool) []byte {
 	return protocol.AppendPush(nil, "", 0, "degraded", part.NewMap().Bool("on", isDegraded).Payload())
 }
 
-// correctDegradedStatus pushes this node's status to a new connection that may assume another one. WELCOME has the status of the player's
-// owner, which may recover later than this node; no broadcast would follow then. A client that resumes may have missed the last broadcast.
+// correctDegradedStatus pushes this node's status to a new connection whose client may assume a different status. WELCOME has the status of
+// the player's owner, which may recover later than this node; no broadcast would follow then. A client that resumes may have missed the
+// last broadcast.
 func (c *Core) correctDegradedStatus(conn gateway.Conn, welcome protocol.Welcome) {
 	recoveredAt := c.recoveredAt.Load()
 	mayHaveMissedRecovery := welcome.Resumed && recoveredAt != nil && time.Since(*recoveredAt) < c.opt.SessionTTL
