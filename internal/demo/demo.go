@@ -22,7 +22,7 @@ import (
 	"gamed/internal/wait"
 )
 
-// showTopic returns the room in which the bots play. Islands need one with branches.
+// showTopic returns the room in which the bots play. With island clusters, the topic must be that of a show with branch rooms.
 func (d *demo) showTopic() string {
 	if d.opt.islands > 0 {
 		return "trivia:demo..2"
@@ -30,7 +30,7 @@ func (d *demo) showTopic() string {
 	return "trivia:demo"
 }
 
-// showName returns the name that the pages need.
+// showName returns the show's topic without the game's name, as the web pages expect it.
 func (d *demo) showName() string { return strings.TrimPrefix(d.showTopic(), "trivia:") }
 
 func newDemo(e *cli.Env) *cobra.Command {
@@ -102,12 +102,12 @@ type demo struct {
 	env            *cli.Env
 	opt            demoOptions
 	log            *slog.Logger
-	bots           []*bot    // of the hub
-	totals         botTotals // of these bots
+	bots           []*bot    // the bots of the main cluster, without those of the islands
+	totals         botTotals // summed over bots
 	islands        []*island
 	correctAnswers map[string]int // index of the right answer, by the question's text
 
-	sides [][]*demoNode // the groups of the present split; used by the prompt's goroutine alone
+	sides [][]*demoNode // the sides of the current network partition; used by the prompt's goroutine alone
 
 	unplugRequests   chan *demoNode // nodes whose plug a visitor of the quiz page pulls, for the prompt's goroutine
 	loadToolCommands chan string    // commands from gamed-load, for the same goroutine
@@ -368,7 +368,7 @@ func (d *demo) hostShowsInLoop(ctx, allowNextShow context.Context) {
 	for i := 0; i == 0 || allowNextShow.Err() == nil; i++ {
 		show := d.randomShow()
 		d.printLine("— show %d: %s, prize %d", i+1, admin.Plural(len(show.Questions), "question"), show.Prize)
-		enough := min(d.opt.bots, 1) + d.opt.bots*d.opt.islands // then each island has one. An island that comes later would only watch
+		enough := min(d.opt.bots, 1) + d.opt.bots*d.opt.islands // so each island has a bot in the show; a late island would only watch
 		h := &autohost.Host{Addrs: d.playerAddrs(i), Topic: d.showTopic(), Show: show, MinPlayers: enough, WaitTimeout: 10 * time.Second,
 			Logf:    func(string, ...any) {},
 			OnEvent: func(event string, p client.Payload) { d.printLine("%s", d.env.DescribePush(d.showTopic(), event, p)) }}

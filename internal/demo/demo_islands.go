@@ -11,7 +11,7 @@ import (
 	"gamed/internal/cli"
 )
 
-// island is a cluster of one node, whose bots play in the demo's show. The demo's own nodes are the hub.
+// island is a separate cluster of one node, whose bots play in the demo's show. The demo's main cluster, the hub, runs that show.
 type island struct {
 	*demoNode
 	stopBridge context.CancelFunc // ends its bridge; nil: it is cut off
@@ -39,7 +39,7 @@ func (d *demo) startBridge(ctx context.Context, to *island) {
 	go func() { _ = b.Run(ctx) }() // it fails only when its session is ended, which the results then show
 }
 
-// setIslandCutOff stops an island's bridge, or starts it again.
+// setIslandCutOff stops or restarts the bridge that connects an island cluster to the demo's main cluster.
 func (d *demo) setIslandCutOff(ctx context.Context, islandNumber int, isCut bool) {
 	if islandNumber < 1 || islandNumber > len(d.islands) {
 		d.printLine("which island? this demo has %d; start it with --islands 3, and try: cut 2", len(d.islands))

@@ -13,7 +13,7 @@ import (
 const powerCutTime = 10 * time.Second
 
 // relayPlayers passes the connections of a port on to a node's player port, until the port is closed. The node's poll loops use their
-// sockets directly, so a plug can only stand in front of them.
+// sockets directly, so a power cut can be simulated only by a proxy in front of the node.
 func relayPlayers(port net.Listener, nodeAddr string) {
 	for {
 		player, err := port.Accept()
@@ -25,7 +25,7 @@ func relayPlayers(port net.Listener, nodeAddr string) {
 	}
 }
 
-// relayPlayer copies in both directions until the node ends the connection. Any error is such an end.
+// relayPlayer copies in both directions until the node ends the connection. Any error counts as the end of the connection.
 func relayPlayer(player net.Conn, nodeAddr string) {
 	defer player.Close()
 	node, err := net.Dial("tcp", nodeAddr)
@@ -76,7 +76,7 @@ func (d *demo) cutPowerForAWhile(ctx context.Context, n *demoNode) {
 	if n.endReason != "" {
 		return
 	}
-	if len(d.runningNodes()) == 1 { // the demo has no store, so the last node would take the show with it
+	if len(d.runningNodes()) == 1 { // the demo has no store, so the show would be lost with the last node
 		d.addNodeAndReport(ctx)
 	}
 

@@ -98,7 +98,7 @@ func (n *demoNode) ownedPartitionCount() int {
 	return countOccurrences(n.partitionOwners(), n.addrs.Node)
 }
 
-// listsAsMissing reports whether the other node was in this one's table, and is neither drained nor forgotten.
+// listsAsMissing reports whether n's table lists the other node as missing: it was a member, and was neither drained nor forgotten.
 func (n *demoNode) listsAsMissing(other *demoNode) bool {
 	return slices.ContainsFunc(n.partitionTable().Missing, func(m shard.Missing) bool { return m.ID.Name == other.addrs.Node })
 }
