@@ -8,16 +8,17 @@ import (
 	"gamed/internal/shard"
 )
 
-// AccountTopic is the sender and the receiver of the messages that link two players. No game can have this topic.
+// AccountTopic is the sending and receiving topic of the messages that link a guest to an account. No game can have this topic.
 const AccountTopic = "player:account"
 
 // AccountHost is the Host of a player, which can be linked and erased.
 type AccountHost interface {
-	// InterceptDelivery returns the outcome of a message of Deliver that no part may get, and otherwise nil.
+	// InterceptDelivery returns the outcome of a durable message (Deliver) that must not reach game code. It returns nil for all others.
 	InterceptDelivery(w *shard.Worker, m *deliver.Incoming) *part.Answer
 	// AccountDelivered gets the outcome of DeliverToAccount, once.
 	AccountDelivered(m *deliver.Sent)
-	// IsDrained reports whether an erasure has stopped waiting for replies and tasks. A late result must not create its part again.
+	// IsDrained reports whether the player is being erased, and the erasure no longer waits for replies and tasks. A late result must then be
+	// dropped, or it would recreate the erased game state.
 	IsDrained() bool
 }
 
@@ -27,7 +28,8 @@ func (r *Runtime) DeliverToAccount(w *shard.Worker, player, event string, payloa
 	r.ensureDeliveryEndpoint().Add(&r.local.Change, w.Now(), AccountTopic, &effect, deliver.Terms{IsDurable: true})
 }
 
-// MarkAllDurable makes the change of the current message durable. Whatever any part sends waits until the store has it.
+// MarkAllDurable makes the current message's state change durable. The output of all the entity's parts waits until the change is
+// persisted.
 func (r *Runtime) MarkAllDurable() { r.markDurable(anyPart) }
 
 // IsDelivering reports whether a Deliver message has no outcome yet.

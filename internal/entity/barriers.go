@@ -8,12 +8,12 @@ import (
 )
 
 // After a durable change, only output that depends on it waits for the store (rule 1 of docs/how-it-works/architecture.md). Example: Ann's
-// deposit waits for a database that hangs, and she keeps chatting. So a player remembers which parts have such a change. A room has one
-// part, and always waits.
+// deposit waits for a database that hangs, and she keeps chatting. So a player remembers which of its parts (one for each topic) have such
+// a change. A room has one part, so all its output waits.
 
 // Entries of Runtime.unstored that are not topics.
 const (
-	anyPart = "*" // the entity has found a durable change that it did not make itself
+	anyPart = "*" // all parts: a durable change is pending that belongs to no known part
 	// OwnStream stands for the player's own stream. Its pushes are ordered, so those behind a durable one wait too.
 	OwnStream = ""
 )
@@ -33,7 +33,7 @@ func (r *Runtime) resetBarrier() {
 	r.Outbox.Barrier = replica.AfterCopies
 }
 
-// IsUnstored reports whether what a part sends has to wait for the store.
+// IsUnstored reports whether the output of a topic's part has to wait until earlier durable changes are persisted.
 func (r *Runtime) IsUnstored(topic string) bool {
 	return r.isRoom || slices.Contains(r.unstored, anyPart) || slices.Contains(r.unstored, topic)
 }
@@ -55,7 +55,8 @@ func (r *Runtime) DependOn(topic string) {
 	}
 }
 
-// MarkDependent says that what the entity does now becomes part of something else, which has to wait as long as it does.
+// MarkDependent records that the current message affects the part of topic. If the message's output has to wait for the store, that part's
+// later output has to wait too.
 func (r *Runtime) MarkDependent(topic string) {
 	if r.Outbox.Barrier != replica.AfterCopies && !r.IsUnstored(topic) {
 		r.unstored = append(r.unstored, topic)
@@ -63,14 +64,14 @@ func (r *Runtime) MarkDependent(topic string) {
 	r.DependOn(topic)
 }
 
-// markDurable makes the change of the message being handled a durable one of a part.
+// markDurable makes the current message's state change durable, and attributes it to the part of topic.
 func (r *Runtime) markDurable(topic string) {
 	r.Outbox.MarkDurable()
 	r.Outbox.Barrier = replica.AfterDurable
 	r.MarkDependent(topic)
 }
 
-// Checkpoint returns what a message that shows the state of a part would wait for now, see replica.Outbox.Checkpoint.
+// Checkpoint returns the state that must be committed before a message may reveal the topic's part; see replica.Outbox.Checkpoint.
 func (r *Runtime) Checkpoint(topic string) replica.Checkpoint {
 	return r.Outbox.Checkpoint(r.barrierOf(topic))
 }

@@ -20,7 +20,7 @@ func (r *Runtime) ensureDeliveryEndpoint() *deliver.Endpoint {
 	return r.deliveries
 }
 
-// queueDurableMessage queues the message of an EffectDeliver, on the terms of this version of the game.
+// queueDurableMessage queues the message of an EffectDeliver, and records what this version of the game expects of it (deliver.Terms).
 func (r *Runtime) queueDurableMessage(w *shard.Worker, p *Part, e *part.Effect, isDurable bool) {
 	terms := r.receiverCompatibilityTerms(e)
 	ignored, hasHandler := hasOutcomeHandler(p, e.Event, e.Payload)
@@ -112,7 +112,8 @@ func (r *Runtime) receiveDurableMessages(w *shard.Worker, batch *deliver.Batch, 
 	})
 }
 
-// executeIncomingMessage executes one message. isUnknown says that another version of the game might not reject it.
+// executeIncomingMessage executes one message. isUnknown reports that the message was rejected only because this version of the game does
+// not know its topic, event or keys, or cannot read the state. Another version might accept it.
 func (r *Runtime) executeIncomingMessage(w *shard.Worker, m *deliver.Incoming, isUnsaved bool) (a part.Answer, isUnknown bool) {
 	if !r.isRoom {
 		if outcome := r.host.(AccountHost).InterceptDelivery(w, m); outcome != nil {
@@ -129,7 +130,7 @@ func (r *Runtime) executeIncomingMessage(w *shard.Worker, m *deliver.Incoming, i
 	}
 
 	origin := part.ThisVersion
-	if m.MayWait { // only an older version has a reason to leave out a key
+	if m.MayWait { // the sender's version could decode it, so a missing key means that the sender is older
 		origin = part.AnyVersion
 	}
 
@@ -149,7 +150,7 @@ func (r *Runtime) executeIncomingMessage(w *shard.Worker, m *deliver.Incoming, i
 	f.Message = &m.Message
 	f.Delivery = m.ID
 	f.IsUnsaved = isUnsaved && !m.IsDurable // a durable message has waited for the store
-	if m.IsDurable {                        // otherwise the sender could forget what the receiver then loses
+	if m.IsDurable {                        // otherwise a crash could undo a message that the sender has already deleted
 		r.local.Context.Durable()
 	}
 
@@ -238,7 +239,7 @@ func (r *Runtime) runOutcomeHandler(w *shard.Worker, m *deliver.Sent) deliver.Di
 		return deliver.RetrySoon
 	case isKept && m.Code != protocol.CodeOK:
 		return deliver.DeadLetter
-	case hasRunOnClose && isTakenBack: // into a state that is about to be deleted
+	case hasRunOnClose && isTakenBack: // the refund went into a state that is about to be deleted
 		return deliver.DeadLetter
 	}
 	return deliver.Handled

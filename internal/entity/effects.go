@@ -12,7 +12,7 @@ import (
 // Execute applies a handler's effects, in order.
 func (r *Runtime) Execute(w *shard.Worker, p *Part, out *part.Outcome) {
 	for i := range out.Effects {
-		switch e := &out.Effects[i]; e.Kind { // the host executes the others
+		switch e := &out.Effects[i]; e.Kind { // the default case leaves the other kinds to the player or room
 		case part.EffectTimer:
 			r.Timers.Set(p.Scope(), e.Name, w.Now().Add(e.After))
 			r.dirty |= dirtyTimers

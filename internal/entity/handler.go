@@ -17,7 +17,8 @@ import (
 // HandlerFailed is the reply to a call whose handler panicked.
 var HandlerFailed = part.Failed(protocol.CodeInternal, 100*time.Millisecond, "the handler failed; nothing was changed")
 
-// Begin resets the context for one handler of a part, and returns its frame. The caller adds the message.
+// Begin resets the context for one handler of a part, and returns its frame: the server's data about the message being handled. The caller
+// adds the message itself.
 func (r *Runtime) Begin(w *shard.Worker, p *Part) *part.Frame {
 	r.CloseIfAsked(w)
 	if r.local.Rand == nil {
@@ -69,8 +70,8 @@ func (r *Runtime) nextHandlerRetryTime(w *shard.Worker) time.Time {
 	return w.Now().Add(max(RetryEvery, r.Quarantine.Remaining(w.Now())))
 }
 
-// Call lets a part handle the message of the frame, and commits what it changed. The caller sends the reply and calls Execute. If the
-// handler was rolled back, the outcome has only a reply. The outcome is valid until the next handler.
+// Call runs a part's handler for the message that was set after Begin, and commits the handler's changes. The caller sends the reply and
+// calls Execute. If the handler was rolled back, the outcome has only a reply. The outcome is valid until the next handler.
 func (r *Runtime) Call(w *shard.Worker, p *Part) *part.Outcome {
 	r.local.supervisor.begin(r, p, handlerOf(r.local.Context.Message))
 	out := r.runAndCommitCall(w, p)
@@ -170,8 +171,9 @@ func (r *Runtime) errorReplyIfRollbackNeeded(out *part.Outcome) *part.Answer {
 	return nil
 }
 
-// isRefusalInDoubt reports whether a handler has rejected a call that the majority may have committed. Example: Ann sends a deposit and a
-// transfer, and the majority executes both. She retries them on a node that is cut off, which finds too few coins for the transfer.
+// isRefusalInDoubt reports whether a handler on a node that is cut off has rejected a call that the majority of nodes may have committed.
+// Example: Ann sends a deposit and a transfer, and the majority executes both. She retries them on a node that is cut off, which finds too
+// few coins for the transfer.
 func (r *Runtime) isRefusalInDoubt(out *part.Outcome) bool {
 	isRefusal := out.MayChange && out.Answer.Set && out.Answer.Code != protocol.CodeOK
 	usesStore := r.hasDurableState || r.wasDeniedStore
@@ -201,7 +203,7 @@ func (r *Runtime) invoke(w *shard.Worker, p *Part, h part.Handler, handle func(*
 		return resultDone
 	}
 	r.CloseIfAsked(w)
-	if r.isClosing(p) { // OnClose pays out. A member who leaves now must not be paid again
+	if r.isClosing(p) { // OnClose pays out any prizes, so a member who leaves now must not be paid again by a later handler
 		return resultDone
 	}
 	return r.invokeEvenIfClosing(w, p, h, handle)
@@ -290,10 +292,10 @@ func (r *Runtime) runGuarded(w *shard.Worker, p *Part, handle func(c *part.Conte
 		return new(part.Failed(protocol.CodeInvalid, -1, err.Error()))
 	}
 	if c.IsInput && !c.HasOnlyPushed() {
-		c.Changed() // its effects may follow from earlier inputs
+		c.Changed() // its effects may depend on earlier inputs, whose changes are not in the snapshot yet
 	}
 	if c.Entries != nil && c.Entries.HasEdits() {
-		c.Changed() // a room with entries has state, and a call that changed them must not be executed again
+		c.Changed() // table edits count as state, so a call that made them must not be executed again
 	}
 	if r.deps.Audit != nil {
 		r.deps.Audit(p, c)

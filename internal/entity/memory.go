@@ -31,8 +31,8 @@ func (r *Runtime) stateBytes(snapshot []byte) int {
 	return len(snapshot)
 }
 
-// vetoHandler returns the reply if the handler of a call takes more than its caller may have, and otherwise nil. bytesBefore is stateBytes
-// before the handler.
+// vetoHandler returns a rejection if the handler of a call has exceeded a limit, such as the memory budget, and otherwise nil. bytesBefore
+// is stateBytes before the handler.
 func (r *Runtime) vetoHandler(p *Part, out *part.Outcome, bytesBefore int) *part.Answer {
 	if !out.Changed && !out.Forward && len(out.Effects) == 0 {
 		return nil
@@ -47,7 +47,7 @@ func (r *Runtime) vetoHandler(p *Part, out *part.Outcome, bytesBefore int) *part
 	}
 
 	m := r.local.Context.Message
-	isSmallMessage := growth <= budget.SmallGrowth && !m.Client // such as a prize. It would wait in its sender, and take memory there
+	isSmallMessage := growth <= budget.SmallGrowth && !m.Client // such as a prize. If rejected, it would take memory in its sender
 	switch {
 	case growth <= 0 || isSmallMessage || IsPrivileged(m.Role):
 		return nil

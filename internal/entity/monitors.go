@@ -27,7 +27,7 @@ func (r *Runtime) answerWatchProbe(w *shard.Worker, m *monitor.Watch) {
 	}
 }
 
-// ReportEnd tells the watchers that the entity's current life has ended.
+// ReportEnd tells the watchers that the entity's current incarnation has ended.
 func (r *Runtime) ReportEnd(why part.DownReason) {
 	if life := r.host.Life(false); life != 0 {
 		r.Monitors.ReportEnd(&r.local.Change, life, why, r.Outbox.Route)

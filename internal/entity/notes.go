@@ -24,8 +24,8 @@ var (
 	UsedRef = part.Failed(protocol.CodeConflict, -1, "this ref was used for another call")
 )
 
-// IsFromFormerOwner reports whether the sender of a request or Ack has been replaced. Such a message must be dropped: the new owner may
-// have acknowledged its outcome.
+// IsFromFormerOwner reports whether a request or Ack comes from a node that no longer owns the sending entity. Such a message must be
+// dropped: the new owner may have acknowledged the outcome, so a duplicate could no longer be detected.
 func (r *Runtime) IsFromFormerOwner(e *envelope.Envelope) bool {
 	return e.FromTerm != 0 && e.FromTerm < r.deps.Replica.Router.Table().PartitionTerm[shard.PartitionOf(e.From)]
 }
@@ -35,8 +35,8 @@ func (r *Runtime) IsLedgerFullFor(call *envelope.Envelope) bool {
 	return call.Kind == envelope.Call && r.ledger.IsFullFor(call.From)
 }
 
-// FindNote returns the cached outcome of a call that was executed before, or nil. isConflict says that the note belongs to a different call
-// with this name.
+// FindNote returns the cached outcome of a call that was executed before, or nil. isConflict says that the outcome belongs to a different
+// call with the same session and ref.
 func (r *Runtime) FindNote(call *envelope.Envelope) (note *outcome.Note, isConflict bool) {
 	note = r.ledger.Find(call.From, outcome.NameOf(call))
 	if note == nil || call.Kind != envelope.Call {
@@ -55,7 +55,8 @@ func (r *Runtime) FindNote(call *envelope.Envelope) (note *outcome.Note, isConfl
 	return note, true
 }
 
-// fingerprintOf returns 0 for a call that a player part has rewritten: another attempt may have another payload.
+// fingerprintOf returns the hash that tells a retry from a different call with the same ref. It returns 0 for a call that the game's player
+// part has rewritten, because a retry of that call may have another payload.
 func fingerprintOf(call *envelope.Envelope) uint64 {
 	if strings.HasPrefix(call.Event, ".") {
 		return 0
@@ -63,7 +64,8 @@ func fingerprintOf(call *envelope.Envelope) uint64 {
 	return actor.Fingerprint(call.Topic, call.Event, call.Payload)
 }
 
-// NoteFor returns the note for a call whose handler has run, and whether it is needed. Call it before Execute, which may run others.
+// NoteFor returns the deduplication record for a call whose handler has run, and whether it is needed. Call it before Execute, which may
+// run other handlers and so overwrite out.
 func NoteFor(call *envelope.Envelope, out *part.Outcome) (note outcome.Note, isNeeded bool) {
 	hasEffect := out.Changed || out.Deferred || len(out.Effects) > 0
 	isFinal := out.Deferred || out.Answer.Code.Class() != protocol.ClassRetry
@@ -113,7 +115,7 @@ func (r *Runtime) AnswerDeferredCall(now time.Time, to part.ReplyTo, a part.Answ
 	r.host.Reply(&reply)
 }
 
-// The acknowledgements arrive in the entity's mailbox. So it asks only a few callers at a time.
+// An entity asks only a few callers at a time to acknowledge their outcomes, because all acknowledgements arrive in its mailbox.
 const (
 	maxAsksAtOnce = 64
 	askPause      = 5 * time.Millisecond
@@ -168,7 +170,7 @@ func (r *Runtime) acknowledgeOutcomes(ask *outcome.AskAck) {
 		return // the receiver retries
 	case ask.IsDurable:
 		barrier = replica.AfterStore
-	case r.hasHeldRequests: // an attempt must not arrive after its Ack
+	case r.hasHeldRequests: // a request may still wait for the store, and its Ack must not overtake it
 		barrier = replica.AfterDurable
 	}
 

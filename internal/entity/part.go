@@ -22,17 +22,17 @@ type Part struct {
 
 	isRoom          bool
 	HasExpired      bool // it is being deleted because it was idle
-	HasStanding     bool // only players: the topic's room has a standing
+	HasStanding     bool // only players: the topic's room publishes a Standing
 	EndsWithRoom    bool // only players
-	IsBindingStored bool // only players: the state has Incarnation
+	IsBindingStored bool // only players: the Incarnation field is persisted
 	isUnreadable    bool // this version of the game cannot read the snapshot, or lacks the part. No handler runs, and nothing is deleted
-	awaitsRelease   bool // it is unreadable only because its decoding is quarantined
+	awaitsRelease   bool // it is unreadable only because the code that decodes its state is quarantined
 	game            *part.Game
 
 	// Only players use these.
 	Incarnation    part.Incarnation // of the room that the part belongs to; 0 if it has met none
 	Standing       *Standing        // nil until the room has sent one. It is never persisted
-	PushedStanding *Standing        // the client has the derived pushes up to this one; nil if it may have missed some
+	PushedStanding *Standing        // the last Standing whose pushes the client got; nil if it may have missed some
 	CheckedAt      int64            // when the room last replied to a background check, in Unix nanoseconds
 	CaughtUpAt     int64            // when the part last asked for the standing, in Unix nanoseconds
 }
@@ -207,20 +207,20 @@ func (r *Runtime) Inspect(topic string) (snapshot []byte, timers []string) {
 	return snapshot, r.Timers.Names(p.Scope())
 }
 
-// CloseIfAsked deletes the part that the last handler has closed. It must run before the next handler, or an auction would take a bid
-// after the sale. It cannot run among the effects, because the part's last handler needs the context that they are in.
+// CloseIfAsked deletes the part that the last handler has closed. It must run before the next handler, or an auction would take a bid after
+// the sale. It cannot run while effects are being applied, because OnClose reuses the context that holds them.
 func (r *Runtime) CloseIfAsked(w *shard.Worker) {
 	if p := r.closing; p != nil && r.closeAndDeletePart(w, p) != resultDone {
 		r.Timers.Set(p.Scope(), actor.Expiry, r.nextHandlerRetryTime(w))
 	}
 }
 
-// closeAndDeletePart runs the part's last handler, and then deletes it. If that handler fails, the part stays, and the caller retries
-// later. Otherwise a bug in that handler would destroy what it had to pay out.
+// closeAndDeletePart runs the part's OnClose handler, and then deletes the part. If that handler fails, the part stays, and the caller
+// retries later. Otherwise a bug in that handler would destroy what it had to pay out.
 //
 // OnClose waits for the outcomes of earlier messages. Otherwise a stake that is in flight would arrive after the pot was paid out.
 func (r *Runtime) closeAndDeletePart(w *shard.Worker, p *Part) handlerResult {
-	r.closing = nil // or the last handler would come back here
+	r.closing = nil // otherwise running OnClose would call this function again
 	r.dirty |= dirtyTimers
 	switch {
 	case r.isClosing(p):
@@ -253,7 +253,8 @@ func (r *Runtime) updateNeedsOnCloseMarker(w *shard.Worker, p *Part) {
 	}
 }
 
-// isClosing reports whether the part has been closed. It runs no other handlers than those of outcomes, and OnClose.
+// isClosing reports whether the part has been closed. A closed part runs only OnClose and the handlers for the outcomes of its Deliver
+// messages.
 func (r *Runtime) isClosing(p *Part) bool {
 	return r.Timers.Len() > 0 && r.Timers.Has(p.Scope(), actor.Closing)
 }

@@ -43,7 +43,8 @@ func (t *ProblemRegistry) updateProblemOf(key string, change func(*Problem)) {
 	}
 }
 
-// Current returns the problems by the key of their entity. It first forgets those of entities that other nodes own now.
+// Current returns the problems by the key of their entity. It first forgets the entities that other nodes own now, unless they have stuck
+// messages.
 func (t *ProblemRegistry) Current(isMine func(key string) bool) map[string]Problem {
 	t.mu.Lock()
 	defer t.mu.Unlock()

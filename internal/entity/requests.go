@@ -20,7 +20,7 @@ import (
 type Request struct {
 	envelope.Envelope
 
-	// GiveUpAt is when the request fails with unavailable, unless it may have arrived and is not a read; zero: never.
+	// GiveUpAt is when the request fails with unavailable; zero: never. A request that may have arrived does not fail, unless it is a read.
 	GiveUpAt time.Time
 	IsRead   bool
 	IsStored bool // it is part of the entity's state, and the next owner resumes it
@@ -49,7 +49,7 @@ func (q *Request) mayBeGivenUp() bool {
 type Requester interface {
 	// Refresh brings the envelope up to date before each attempt.
 	Refresh(w *shard.Worker, q *Request)
-	// RetryDelay returns the delay before retrying a request whose reply is of class retry. 0 makes that reply the final outcome.
+	// RetryDelay returns the delay before retrying a request whose reply has a retryable code. 0 makes that reply the final outcome.
 	RetryDelay(w *shard.Worker, q *Request, a part.Answer) time.Duration
 	// Answered gets the outcome, with the flags of its envelope.
 	Answered(w *shard.Worker, q *Request, a part.Answer, flags envelope.Flags)
@@ -73,7 +73,7 @@ type requestQueue struct {
 // Retry delays for requests.
 const (
 	unreachableDelay = 250 * time.Millisecond
-	repeatDelay      = 3 * time.Second // without a reply: it or the request may have met a full queue
+	repeatDelay      = 3 * time.Second // without a reply: a full queue may have dropped the request or its reply
 )
 
 var unreachable = part.Failed(protocol.CodeUnavailable, 500*time.Millisecond, "its owner cannot be reached")
@@ -168,7 +168,7 @@ func (r *Runtime) routeTo(key string) route {
 	return route{owner: owner, term: t.PartitionTerm[partition], link: r.deps.Link(owner)}
 }
 
-// addressByRoute makes an envelope valid for one route and for this owner only. If either changes, it is dropped.
+// addressByRoute ties an envelope to one route and to the sending entity's current owner. If either changes, the envelope is dropped.
 func (r *Runtime) addressByRoute(e *envelope.Envelope, by route) {
 	e.Term = by.term
 	e.Link = uint32(by.link) + 1
@@ -228,7 +228,7 @@ func (r *Runtime) repeatRequests(w *shard.Worker, hasNewRoutes bool) {
 		if q.GiveUpAt.After(w.Now()) {
 			r.scheduleRequests(q.GiveUpAt)
 		}
-		if blocked[q.Key] { // the earlier request brings the entity here again
+		if blocked[q.Key] { // the earlier request has scheduled another run of this function
 			continue
 		}
 
@@ -314,7 +314,7 @@ func (r *Runtime) retryDelayOf(w *shard.Worker, q *Request, a part.Answer) time.
 	switch {
 	case q.isOfPart() && a.Code == protocol.CodeBusy:
 		return unreachableDelay
-	case q.isOfPart(): // the reply waits with the receiver until the part can take it
+	case q.isOfPart(): // during a quarantine the reply stays cached at the receiver, and is fetched afterwards
 		return r.Quarantine.Remaining(w.Now())
 	case a.Code.Class() == protocol.ClassRetry:
 		return r.host.(Requester).RetryDelay(w, q, a)
@@ -354,7 +354,7 @@ func (r *Runtime) sendCallOfPart(w *shard.Worker, p *Part, effect *part.Effect) 
 
 func (r *Runtime) envelopeForEffect(kind envelope.Kind, p *Part, effect *part.Effect) envelope.Envelope {
 	e := envelope.NewCall(kind, r.Key, p.Topic, effect.Address, effect.Event, ToMsgpack(effect.Payload))
-	if r.isRoom && e.IsRuntimeCall() { // a flood of a branch must not cut it off from its lead
+	if r.isRoom && e.IsRuntimeCall() { // a flood of client calls must not cut a branch room off from its lead room
 		e.Flags |= envelope.FlagUrgent
 	}
 	if r.sendsForGuests(p) {

@@ -14,23 +14,24 @@ import (
 	"gamed/protocol"
 )
 
-// awaitedAnswer is a task of a part, or a call whose reply the part has not taken.
+// awaitedAnswer is a task or call of a part whose result the part has not handled yet.
 type awaitedAnswer struct {
 	topic string // of the part
 	tag   string
 	task  string       // the name of the task; "": it is a call
 	arg   []byte       // the argument of a task that the next owner starts again
-	held  *part.Answer // it has arrived, but its handler is quarantined. It is not saved
+	held  *part.Answer // a result that has arrived while its handler is quarantined. It is not persisted
 	ref   uint64       // of a task that runs
 }
 
-// scheduledFailure is reported to its part at a time: as unavailable, unless it has a held answer.
+// scheduledFailure is a result that is reported to its part at a set time: awaited.held if that is set, and otherwise unavailable.
 type scheduledFailure struct {
 	at      time.Time
 	awaited *awaitedAnswer
 }
 
-// upgradeRetryDelay is the retry delay for a reply that this version of the game has no handler for. The next owner does not wait it out.
+// upgradeRetryDelay is the retry delay for a reply that this version of the game has no handler for. The entity's next owner, which may run
+// another version, retries at once.
 const upgradeRetryDelay = 24 * time.Hour
 
 var timedOut = part.Failed(protocol.CodeUnavailable, -1, "no reply before the deadline")
@@ -82,8 +83,8 @@ func (r *Runtime) stopTasks(topic, tag string) {
 	})
 }
 
-// sendToTaskPool waits for the store while it is available. A task's external side effects cannot be undone, so a power cut must not undo
-// its cause.
+// sendToTaskPool sends m once the entity's state is persisted, unless the store is unavailable. A task's external side effects cannot be
+// undone, so a power cut must not undo its cause.
 func (r *Runtime) sendToTaskPool(m envelope.Message) {
 	barrier := r.Outbox.Barrier
 	if r.deps.Replica.CheckStorable(r.Key) == nil {
@@ -100,8 +101,8 @@ func (r *Runtime) completeTask(w *shard.Worker, ref uint64, a part.Answer) {
 	}
 }
 
-// reportAnswerToPart gives a reply to the part that waits for it. If the entity is in quarantine, the part is told later, and then only
-// that there was none.
+// reportAnswerToPart gives a reply to the part that waits for it. If the entity is in quarantine, the reply is dropped, and the part gets a
+// timeout when the quarantine ends.
 func (r *Runtime) reportAnswerToPart(w *shard.Worker, awaited *awaitedAnswer, a part.Answer) {
 	if !r.isRoom && r.host.(AccountHost).IsDrained() {
 		return
@@ -130,7 +131,8 @@ func (r *Runtime) reportAnswerToPart(w *shard.Worker, awaited *awaitedAnswer, a 
 	}
 }
 
-// handler reads the name from a tag of package game: the kind of handler, a space, the name, NUL, and the argument.
+// handler returns the result's handler, whose name it parses from the tag. Package game builds a tag from the kind of handler, a space, the
+// name, NUL, and the argument.
 func (c *awaitedAnswer) handler() part.Handler {
 	head, _, _ := strings.Cut(c.tag, "\x00")
 	_, name, _ := strings.Cut(head, " ")

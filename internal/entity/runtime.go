@@ -82,14 +82,14 @@ type Local struct {
 type Host interface {
 	// Part returns the part of a topic, and creates it if it is not in memory. If there can be none, refusal says why.
 	Part(topic string) (p *Part, refusal *part.Answer)
-	// Prepare adds the host's own fields to the frame of the next handler.
+	// Prepare fills in the parts of the next handler's context that only a player or only a room has, such as a room's member list.
 	Prepare(w *shard.Worker, f *part.Frame)
 	// Veto returns the reply if the handler of a call has to be rolled back because of a limit. growth is the bytes that it adds to the
 	// state.
 	Veto(p *Part, out *part.Outcome, growth int) *part.Answer
 	// StateBytes returns the size of what the games keep in the entity.
 	StateBytes() int
-	// Undo reverts what the handler did through that frame.
+	// Undo reverts what the handler changed through the fields that Prepare set, such as a room's member list.
 	Undo()
 	// Commit records what the handler changed. snapshot is the part's new state if out.Changed is set.
 	Commit(w *shard.Worker, p *Part, out *part.Outcome, snapshot []byte)
@@ -101,7 +101,7 @@ type Host interface {
 	Reply(e *envelope.Envelope)
 	// Deleted drops what the host keeps for a part that is being deleted.
 	Deleted(w *shard.Worker, p *Part)
-	// Life returns the number by which watchers know the entity; 0: it is not there. isWatched is set when a watcher asks.
+	// Life returns the incarnation number by which watchers know the entity; 0: it does not exist. isWatched is set when a watcher asks.
 	Life(isWatched bool) uint64
 	// Record writes the entity's whole state, including that of Runtime.Record.
 	Record(c *state.Change)
@@ -124,7 +124,7 @@ type Runtime struct {
 	failures          []scheduledFailure
 	deliveries        *deliver.Endpoint // nil: the entity has neither sent nor received a message of Deliver
 	closing           *Part             // see CloseIfAsked
-	deniedRestore     *handlers.Info    // the quarantined decoding of a part; usually nil
+	deniedRestore     *handlers.Info    // the handler that decodes a part's state, if it is quarantined; usually nil
 	unstored          []string          // the topics of a player's parts with a durable change that may not be persisted yet
 	endsAt            int64             // the expiry time in Unix seconds; 0: never. See lifetime.go
 	senderQuarantines actor.Quarantines // of a room, by player; see sendingPlayer
@@ -132,7 +132,7 @@ type Runtime struct {
 	isRoom            bool
 	isTicking         bool // the next handler is a tick
 
-	hasHeldRequests bool // an attempt of a request may wait for the store
+	hasHeldRequests bool // a sent request may still be in the outbox, waiting for the store
 	hasDurableState bool // a part has ever made a durable change
 	wasDeniedStore  bool // a durable change was undone here, because it could not be stored
 }
@@ -235,8 +235,8 @@ var (
 	storeIsBehind = part.Failed(protocol.CodeUnavailable, time.Second, replica.ErrUnstored.Error())
 )
 
-// Refusal returns the reply to all commands while the copies, the store or the receivers of Deliver are far behind. Usually it is nil. Call
-// DependOn first. The reply must not go through the outbox.
+// Refusal returns the rejection for all commands while the replicas, the store or the receivers of durable messages are far behind. Usually
+// it is nil. Call DependOn first. The reply must not go through the outbox.
 func (r *Runtime) Refusal() *part.Answer {
 	switch err := r.Outbox.Refusal(); {
 	case err == replica.ErrUnstored:
@@ -256,7 +256,7 @@ func (r *Runtime) HasWork() bool {
 	return pending > 0 || r.Outbox.MustHold() || !r.deliveries.IsEmpty()
 }
 
-// HasHistory reports whether the entity remembers a panic or a message of Deliver, which a new one would not know.
+// HasHistory reports whether the entity remembers a panic or a durable message (Deliver). A newly created entity would not know of them.
 func (r *Runtime) HasHistory() bool { return r.deliveries != nil || r.HasPanicked() }
 
 // HasPanicked reports whether any panic is remembered. Then the entity must stay in memory, or no quarantine would ever be reached.
@@ -271,7 +271,8 @@ func (r *Runtime) TableChanged(w *shard.Worker) {
 	r.deliveries.TableChanged()
 }
 
-// Moved implements shard.Entity: another entity continues from this one's state, and restarts the tasks that ask for it.
+// Moved is called when another instance of the entity continues from this one's state. It cancels the running tasks; the new instance
+// restarts those that have RestartOnFailover.
 func (r *Runtime) Moved(*shard.Worker) {
 	r.deps.Problems.updateProblemOf(r.Key, func(t *Problem) { *t = Problem{} })
 	if r.tasks.Len() > 0 {

@@ -95,8 +95,8 @@ func (r *Runtime) loadRequests(w *shard.Worker, sections state.Sections) {
 	}
 }
 
-// sectionFlag returns the flag of the section in which a part's call is saved. Tasks that run again have a section of their own, because
-// their arguments are large.
+// sectionFlag returns the flag of the section in which a part's call is saved. Tasks that restart after a failover have a section of their
+// own, because their arguments are large.
 func (c *awaitedAnswer) sectionFlag() sectionFlags {
 	if c.arg != nil {
 		return dirtyTasks
@@ -146,7 +146,8 @@ func (r *Runtime) Record(c *state.Change) {
 	}
 }
 
-// RecordReplacement adds what is needed only by an entity that replaces this one on the same worker.
+// RecordReplacement adds the watchers and quarantines. They are needed only by an instance that replaces this entity on the same worker,
+// for example after a panic.
 func (r *Runtime) RecordReplacement(c *state.Change) {
 	r.Monitors.RecordReplacement(c)
 	if b := r.Quarantine.Append(r.senderQuarantines.Append(nil, time.Now()), time.Now()); len(b) > 0 {
@@ -154,7 +155,7 @@ func (r *Runtime) RecordReplacement(c *state.Change) {
 	}
 }
 
-// Load continues from a saved state. The host must have loaded its own sections, because the copies may get the whole state now.
+// Load continues from a saved state. The host must have loaded its own sections, because Load may send the whole state to the replicas.
 func (r *Runtime) Load(w *shard.Worker, sections state.Sections) {
 	now := w.Now()
 	senders, own := actor.ParseQuarantines(sections[state.QuarantineSection], now)
@@ -170,7 +171,7 @@ func (r *Runtime) Load(w *shard.Worker, sections state.Sections) {
 
 	r.Timers = actor.ParseTimers(sections[state.TimersSection], now, r.deps.Clock)
 	r.hasDurableState = len(sections[state.DurableSection]) > 0
-	r.Outbox.Barrier = replica.AfterDurable // nobody knows yet what the store has
+	r.Outbox.Barrier = replica.AfterDurable // it is not known yet whether this state is persisted
 	r.loadRequests(w, sections)
 	for _, k := range r.decodeStoredCalls(sections[state.CallsSection]) {
 		r.failures = append(r.failures, scheduledFailure{now, &awaitedAnswer{topic: k.Topic, tag: k.Tag}})

@@ -24,7 +24,7 @@ var (
 // notAdmitted is the panic that aborts a handler from inside.
 type notAdmitted struct{ reply *part.Answer }
 
-// supervisor accompanies the handler that a worker is running. It implements part.Supervisor.
+// supervisor guards, times and traces the handler that a worker is running. It implements part.Supervisor.
 type supervisor struct {
 	runtime *Runtime // nil between two handlers
 	part    *Part
@@ -114,7 +114,7 @@ func (s *supervisor) Logger(player string) *slog.Logger {
 	return cmp.Or(s.runtime.deps.GameLog, s.runtime.deps.Log).With(attributes...)
 }
 
-// describe returns nil outside a node.
+// describe returns the registry entry of a handler. It returns nil if there is no registry, which is the case outside a node.
 func (r *Runtime) describe(p *Part, h part.Handler) *handlers.Info {
 	if r.deps.Handlers == nil {
 		return nil
@@ -159,13 +159,14 @@ func (r *Runtime) admit(handler *handlers.Info) (_ poison.Pass, refusal *part.An
 	return pass, nil
 }
 
-// IsHeld reports whether a failure of Run means that the handler was not admitted, and may be later.
+// IsHeld reports whether a failure of Run means that the handler did not run because it is quarantined or paused. It may run later.
 func IsHeld(failure *part.Answer) bool {
 	return failure == &handlerQuarantined || failure == &handlerPaused
 }
 
-// isPaused reports whether a handler that runs without a message must wait for a missing node. If another one of those was fatal, the
-// cause is in the entity's state. A tick, a timer and a view that share a helper would kill one node each.
+// isPaused reports whether a tick, timer or room view must wait until the cluster has all its nodes again. That is the case if another
+// handler of these kinds has killed a node in this entity. They take no message, so the cause is in the entity's state, and a tick, a timer
+// and a view that share a helper would kill one node each.
 func (r *Runtime) isPaused(kind part.HandlerKind) bool {
 	isRoomView := kind == part.OnView && r.isRoom
 	if kind != part.OnTick && kind != part.OnTimer && !isRoomView {
@@ -178,14 +179,14 @@ func (r *Runtime) isPaused(kind part.HandlerKind) bool {
 	return hasFatalState && !r.deps.Replica.Router.Table().IsComplete()
 }
 
-// restartIfReleased builds the entity again when the quarantine of its decoding has ended.
+// restartIfReleased rebuilds the entity once the code that decodes its state has been released from quarantine.
 func (r *Runtime) restartIfReleased(w *shard.Worker) {
 	if r.deniedRestore != nil && !r.deps.Guard.Denies(poison.Site{Handler: r.deniedRestore.Name, Entity: r.Key}) {
 		w.RestartLater()
 	}
 }
 
-// ReadStatus calls read, which asks a part about its state outside a handler. It does nothing if that is quarantined.
+// ReadStatus calls read, which asks a part about its state outside a handler. It does nothing if the part's status hook is quarantined.
 func (r *Runtime) ReadStatus(p *Part, read func()) {
 	if !p.Caps.HasStatus {
 		read()

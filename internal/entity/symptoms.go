@@ -32,7 +32,8 @@ const (
 // notableCount is the count from which a symptom is logged and listed. Any machine drops a tick now and then.
 var notableCount = map[SymptomKind]int{RefusedCasts: 1, Panics: actor.MaxPanics, DroppedTicks: 10}
 
-// Symptom is one occurrence, or the sum of those that followed each other within symptomTTL. The texts of a sum are those of an example.
+// Symptom is one occurrence of a failure in a game, or the aggregate of occurrences that followed each other within symptomTTL. The texts
+// of an aggregate come from one of its occurrences.
 type Symptom struct {
 	Kind                SymptomKind
 	Game                string // "?": the server has no such game
@@ -46,7 +47,7 @@ type Symptom struct {
 
 const (
 	symptomTTL  = time.Minute // a sum expires this long after its last occurrence. It is logged once in that time
-	maxSymptoms = 64          // with so many sums, further events share one for each game and code
+	maxSymptoms = 64          // from this many sums on, further events share one sum for each game and code
 )
 
 type symptomKey struct {
@@ -66,7 +67,7 @@ func (s *symptomSum) isOver(now time.Time) bool {
 }
 
 // SymptomRegistry aggregates the symptoms of a node's games for the log, the metrics and gamed check. Clients choose topics and events, so
-// these are never labels. It is safe for concurrent use.
+// these are never used as metric labels. It is safe for concurrent use.
 type SymptomRegistry struct {
 	log      *slog.Logger
 	counters map[SymptomKind]*prometheus.CounterVec
@@ -120,7 +121,7 @@ func (r *SymptomRegistry) findOrAddSum(now time.Time, s *Symptom) *symptomSum {
 	}
 
 	key := symptomKey{kind: s.Kind, game: s.Game, code: s.Code}
-	if s.IsMalformed && s.Code == protocol.CodeInvalid { // the everyday rejections of a game must not hide the inputs of an old app
+	if s.IsMalformed && s.Code == protocol.CodeInvalid { // count by event, so routine rejections do not hide an outdated client app
 		key.event = s.Event[:min(len(s.Event), 64)]
 	}
 	if r.sums[key] == nil && len(r.sums) >= maxSymptoms {
@@ -140,7 +141,7 @@ func (r *SymptomRegistry) findOrAddSum(now time.Time, s *Symptom) *symptomSum {
 	return sum
 }
 
-// Current returns the notable sums: loops first, and then the most frequent.
+// Current returns the aggregated symptoms that have reached notableCount: crash loops first, and then the most frequent.
 func (r *SymptomRegistry) Current(now time.Time) (list []Symptom) {
 	r.mu.Lock()
 	defer r.mu.Unlock()

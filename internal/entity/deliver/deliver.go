@@ -27,8 +27,9 @@
 //
 // # Aliases
 //
-// A linked account executes nothing, and replies with [CodeRedirect]. The sender moves the message to the queue of the former guest. The
-// sending part sees only the final outcome, under the address that it has used.
+// An account that was linked to a guest is an alias for that guest's player. It executes nothing, and replies with [CodeRedirect]. The
+// sender then moves the message to its queue for that player. The sending game code sees only the final outcome, under the address that it
+// has used.
 //
 // # Dead letters
 //
@@ -67,7 +68,7 @@ type Endpoint struct {
 	bytes      int                   // bytes of their payloads
 	lastNumber uint64                // the largest number that a message got
 
-	parked          map[uint64]*parkedMessage // by the id of their message. They count in waiting and bytes
+	parked          map[uint64]*parkedMessage // messages with an unhandled outcome, by id. They count in waiting and bytes
 	hasStuckChanged bool                      // the result of StuckMessages has changed
 
 	// IsClosing says that a part of the entity waits for outcomes before it is deleted. Receivers learn it, see Incoming.IsFromClosing.
@@ -100,7 +101,7 @@ var (
 
 // Times.
 const (
-	freshWindow      = time.Minute     // a message that was numbered within this time and is not known was not executed before
+	freshWindow      = time.Minute     // an unknown message whose number (a timestamp) is this recent was not executed before
 	historyTTL       = 2 * time.Minute // how long a sender is remembered; longer than freshWindow, by more than the clocks of nodes differ
 	minCheckInterval = time.Second     // the pause between two checks of all histories, because there may be many
 )

@@ -28,7 +28,7 @@ type outcomeChunk struct {
 	list  []outcome // oldest first
 }
 
-// Of the messages whose outcomes the sender has confirmed, a history keeps keptChunks chunks of chunkSize messages.
+// A history retains keptChunks chunks of chunkSize messages each, even if the sender has acknowledged their outcomes.
 const (
 	chunkSize  = 16
 	keptChunks = 2
@@ -48,7 +48,7 @@ type Incoming struct {
 }
 
 // Receive executes the messages of a batch that were not executed before, and sends the outcomes to the sender. If execute returns
-// CodeUnknown or a code of class retry, except internal, it must have changed nothing: the sender retries the message.
+// CodeUnknown or a retryable code other than CodeInternal, it must have changed nothing: the sender retries the message.
 func (p *Endpoint) Receive(c *state.Change, now time.Time, ownKey string, b *Batch, out Outbox, execute func(m *Incoming) part.Answer) {
 	h := p.histories[b.Sender]
 	if len(b.Messages) == 0 { // without messages: the sender has all outcomes

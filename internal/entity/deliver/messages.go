@@ -40,18 +40,20 @@ type message struct {
 	Payload   []byte `msgpack:"payload"`
 	Terms
 
-	RedirectedTo string `msgpack:"redirected,omitempty"` // the player who gets the message, because Player is an alias
+	RedirectedTo string `msgpack:"redirected,omitempty"` // the player who gets the message, because Player is a linked account
 	IsRecalled   bool   `msgpack:"recalled,omitempty"`   // an operator has canceled it: the receiver rejects it, unless it has executed it
 }
 
-// Terms say what the version of the game that sent a message expected of it. Another version may have to handle the message or its outcome.
+// Terms record what the sending version of the game expected of a message. During an upgrade, another version may have to handle the
+// message or its outcome.
 type Terms struct {
 	IsDurable           bool `msgpack:"durable,omitempty"`  // sent in a durable change: it is executed and reported durably too
-	MayWait             bool `msgpack:"may_wait,omitempty"` // that version has a handler that can read the message
-	LacksOutcomeHandler bool `msgpack:"unheard,omitempty"`  // that version has none for the outcome. Also marks a dead letter
+	MayWait             bool `msgpack:"may_wait,omitempty"` // the sending version can handle it, so it may wait for an upgrade
+	LacksOutcomeHandler bool `msgpack:"unheard,omitempty"`  // the sending version has no outcome handler. Also marks a dead letter
 	IsOfGuests          bool `msgpack:"guests,omitempty"`   // see part.Message.IsFromGuests
 
-	// The keys of the payload that these two handlers ignore. A version that ignores more of them would lose something.
+	// The number of payload keys that the sending version's message handler and outcome handler ignore. A version that ignores more keys would
+	// lose data.
 	ReceiverIgnores int `msgpack:"receiver_ignores,omitempty"`
 	SenderIgnores   int `msgpack:"sender_ignores,omitempty"`
 }
@@ -82,7 +84,8 @@ type outcome struct {
 // CodeUnknown is the outcome of a message that has to wait for another version of its receiver. Only senders see it.
 const CodeUnknown protocol.Code = "unknown"
 
-// CodeRedirect is the outcome of a message to an alias. Its text names the player to whom the sender sends it instead.
+// CodeRedirect is the outcome of a message to an account that is linked to another player. Its text names that player, to whom the sender
+// sends the message instead.
 const CodeRedirect protocol.Code = ".redirect"
 
 // isFinal reports whether the outcome is final. Otherwise nothing was changed, and the sender retries.

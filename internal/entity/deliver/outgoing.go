@@ -176,7 +176,7 @@ type Disposition uint8
 const (
 	Handled    Disposition = iota // the message has ended
 	RetrySoon                     // the handler cannot run now, or has failed. It gets the outcome again soon
-	Postponed                     // this version of the game cannot handle the outcome. The next one gets it, see Endpoint.RetryPostponed
+	Postponed                     // this version of the game cannot handle the outcome. A later one retries it: Endpoint.RetryPostponed
 	DeadLetter                    // the message is a dead letter
 	Redirected                    // the message goes to the player that CodeRedirect names
 )

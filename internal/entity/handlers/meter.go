@@ -52,14 +52,14 @@ func (m *meter) counterOf(code protocol.Code) prometheus.Counter {
 		}
 	}
 	added := &codeCounter{Counter: m.byCode.WithLabelValues(string(code)), code: code, next: head}
-	m.recent.CompareAndSwap(head, added) // otherwise the next run adds it
+	m.recent.CompareAndSwap(head, added) // if this fails, the next run adds the counter
 	return added.Counter
 }
 
 // Stopwatch measures the runs of one goroutine, one at a time. The zero value is ready.
 type Stopwatch struct {
 	began    time.Time
-	weight   float64 // the number of runs for which this one stands; 0: it is not timed
+	weight   float64 // the number of runs that this sample represents; 0: the run is not timed
 	fastRuns uint
 }
 

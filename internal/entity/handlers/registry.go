@@ -17,7 +17,7 @@ import (
 // Undeclared replaces the name of an event that a game does not declare. Clients choose such names.
 const Undeclared = "(other)"
 
-// ID identifies a handler. Its name is a declared one, Undeclared or "", so a node has a bounded number of IDs.
+// ID identifies a handler. Its name is one that the game declares, Undeclared or "", so a node has a bounded number of IDs.
 type ID struct {
 	part.Handler
 	Game   string

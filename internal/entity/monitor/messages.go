@@ -9,7 +9,7 @@ import (
 type Watch struct {
 	Watcher string `msgpack:"watcher"` // its key
 	Ref     uint64 `msgpack:"ref"`     // the watcher's number of the monitor
-	Life    uint64 `msgpack:"life"`    // the watched life; 0 before the first reply
+	Life    uint64 `msgpack:"life"`    // the watched incarnation (see Set.Life); 0 before the first reply
 	IsOver  bool   `msgpack:"over"`    // the watcher cancels the watch, and gets no reply
 }
 
@@ -25,7 +25,7 @@ type WatchWorker struct {
 // Kind implements envelope.Message.
 func (*WatchWorker) Kind() envelope.Kind { return envelope.WatchWorker }
 
-// Down replies to a Watch, or reports the end of the watched life.
+// Down replies to a Watch, or reports that the watched incarnation of an entity or worker has ended.
 type Down struct {
 	Ref    uint64          `msgpack:"ref"`
 	Life   uint64          `msgpack:"life"`

@@ -43,7 +43,7 @@ type watch struct {
 	timer retry.Timer  // delays the next probe or report; if it is stopped, that happens at once
 }
 
-// storedWatch is the section of a watch.
+// storedWatch is the persisted form of a watch.
 type storedWatch struct {
 	Scope    string          `msgpack:"scope"`
 	Player   string          `msgpack:"player"`
@@ -52,7 +52,7 @@ type storedWatch struct {
 	Worker   int             `msgpack:"worker"`
 	OnWorker bool            `msgpack:"on_worker"` // a worker is watched, not the node itself
 	Reason   part.DownReason `msgpack:"reason"`    // not empty: the watch is over, and the game part still has to be told
-	Life     uint64          `msgpack:"life"`      // the life of the watched entity or worker; 0: it has not answered yet
+	Life     uint64          `msgpack:"life"`      // the incarnation of the watched entity or worker; 0: it has not replied yet
 }
 
 func (w *watch) targetAddress() part.Address { return part.Address{Player: w.Player, Topic: w.Topic} }
@@ -217,7 +217,7 @@ func (s *Set) HandleDown(c *state.Change, now time.Time, tables TableSource, m *
 	w := s.watches[i]
 	t := tables.Table()
 	switch reason := m.Reason; {
-	case w.Life != 0 && m.Life != w.Life: // the reply is about another life than the watched one
+	case w.Life != 0 && m.Life != w.Life: // the reply is about another incarnation than the watched one
 	case reason != "":
 		isOwnerGone := !w.owner.IsZero() && !t.Has(w.owner)
 		if isOwnerGone && (reason == part.DownNoProc || reason == part.DownEnded) {
@@ -287,8 +287,8 @@ func (s *Set) TableChanged(c *state.Change, t *shard.Table) {
 	s.nextDue = time.Time{}
 }
 
-// Life returns the number of the entity's current life. The first call creates it, and records it in the entity's state. The life ends with
-// ReportEnd.
+// Life returns the number that identifies the entity's current life (incarnation). The first call creates it, and records it in the
+// entity's state. The life ends with ReportEnd.
 func (s *Set) Life(c *state.Change) uint64 {
 	if s.incarnation == 0 {
 		s.incarnation = 1 + sched.Rand().Uint64N(1<<62)
@@ -297,11 +297,12 @@ func (s *Set) Life(c *state.Change) uint64 {
 	return s.incarnation
 }
 
-// HasLife reports whether Life has created a number whose life has not ended.
+// HasLife reports whether the entity has an incarnation number: Life has created one, and ReportEnd has not cleared it.
 func (s *Set) HasLife() bool { return s != nil && s.incarnation != 0 }
 
-// HandleWatch handles the probe of an entity that watches this one, and returns the reply. life is the current life; 0: the entity is not
-// there. If down is not empty, the entity counts as down for this reason although it is there. ok is false if no reply is needed.
+// HandleWatch handles the probe of an entity that watches this one, and returns the reply. life is the entity's incarnation number; 0: the
+// entity is not there. If down is not empty, the entity counts as down for this reason although it is there. ok is false if no reply is
+// needed.
 func (s *Set) HandleWatch(now time.Time, m *Watch, life uint64, down part.DownReason) (answer Down, ok bool) {
 	i := slices.IndexFunc(s.watchers, func(w watcher) bool { return w.Ref == m.Ref && w.Key == m.Watcher })
 	if m.IsOver {
@@ -336,7 +337,8 @@ func (s *Set) HandleWatch(now time.Time, m *Watch, life uint64, down part.DownRe
 	return answer, true
 }
 
-// ReportEnd tells the watchers that the entity is down, and ends its life. life is the number that the caller gives to HandleWatch.
+// ReportEnd tells the watchers that the entity is down, and ends its incarnation. life is the incarnation number that the caller gives to
+// HandleWatch.
 func (s *Set) ReportEnd(c *state.Change, life uint64, reason part.DownReason, send func(*envelope.Envelope)) {
 	if s == nil {
 		return
@@ -352,7 +354,8 @@ func (s *Set) ReportEnd(c *state.Change, life uint64, reason part.DownReason, se
 	}
 }
 
-// ReportQuarantine tells the watchers that the entity is down because of its quarantine. Its life does not end: the entity continues later.
+// ReportQuarantine tells the watchers that the entity is down because of its quarantine. Its incarnation does not end: the entity continues
+// later.
 func (s *Set) ReportQuarantine(life uint64, send func(*envelope.Envelope)) {
 	if s != nil {
 		savedLife := s.incarnation

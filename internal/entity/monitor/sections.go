@@ -22,7 +22,7 @@ func (s *Set) writeIncarnationSection(c *state.Change) {
 	c.Put(state.IncarnationSection, protocol.AppendUint(nil, s.incarnation))
 }
 
-// Record adds all watches and the life to a change.
+// Record adds all watches and the incarnation number to a change.
 func (s *Set) Record(c *state.Change) {
 	if s == nil {
 		return
@@ -35,8 +35,8 @@ func (s *Set) Record(c *state.Change) {
 	}
 }
 
-// RecordReplacement adds what a replacement on the same worker needs beyond Record: the watchers. It leaves out those that watch a life of
-// another side; they ask again by themselves.
+// RecordReplacement adds the list of watchers, which Record leaves out. It is for the instance that replaces the entity on the same worker,
+// for example after a panic.
 func (s *Set) RecordReplacement(c *state.Change) {
 	if s == nil || len(s.watchers) == 0 {
 		return

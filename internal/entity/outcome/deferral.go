@@ -29,7 +29,8 @@ func (d *Deferral) Extend(now time.Time, isWorking bool) bool {
 // Unanswered is the outcome of a deferred call whose game did not reply.
 var Unanswered = part.Failed(protocol.CodeAborted, -1, "the game deferred the call and never replied")
 
-// Finalize returns the outcome for the reply to a deferred call. A code of class retry would promise that nothing was done.
+// Finalize returns the outcome for the reply to a deferred call. It replaces a retryable code with CodeAborted, because a retryable code
+// would promise that nothing was done.
 func Finalize(a part.Answer) part.Answer {
 	if a.Code.Class() == protocol.ClassRetry {
 		return part.Failed(protocol.CodeAborted, -1, a.Text)

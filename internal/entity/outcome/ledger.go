@@ -43,7 +43,7 @@ type Phase uint8
 const (
 	Done    Phase = iota // Answer is its outcome
 	Running              // its reply is deferred
-	Joined               // it was a join, whose reply may be long. Reply has only the offset; a member can be shown the room again
+	Joined               // a join. Its reply may be long, so Answer has only the stream offset; a member can get the state again
 )
 
 // Note is a ledger's record of one call.
@@ -60,12 +60,12 @@ type Note struct {
 
 func (n *Note) sizeInBytes() int { return len(n.Answer.Payload) + len(n.Answer.Text) }
 
-// caller has the notes of one entity.
+// caller holds the cached outcomes of the calls from one entity.
 type caller struct {
 	key       string
 	notes     []*Note // oldest first
 	bytes     int
-	unasked   int         // notes that were added since the caller was asked
+	unasked   int         // notes added since the caller was last asked for an acknowledgement
 	timer     retry.Timer // when to ask the caller; its Ack resets the backoff
 	heapIndex int
 }
@@ -93,7 +93,7 @@ const (
 	askEvery    = 64
 )
 
-// Len returns the number of notes.
+// Len returns the number of recorded calls.
 func (l *Ledger) Len() int {
 	if l == nil {
 		return 0
@@ -111,7 +111,7 @@ func (l *Ledger) IsFullFor(callerKey string) bool {
 	return isCallerFull || l.count >= MaxNotes || l.bytes >= maxBytes
 }
 
-// Find returns the note of a call, or nil.
+// Find returns the record of a call, or nil.
 func (l *Ledger) Find(callerKey string, name Name) *Note {
 	if l == nil || l.callers[callerKey] == nil {
 		return nil
@@ -124,7 +124,7 @@ func (l *Ledger) Find(callerKey string, name Name) *Note {
 	return nil
 }
 
-// Add records a call, and replaces an earlier note of its name. It copies the reply.
+// Add records a call, and replaces an earlier record with the same Name. It copies the reply.
 func (l *Ledger) Add(change *state.Change, now time.Time, callerKey string, note Note) {
 	if l.Find(callerKey, note.Name) != nil {
 		l.removeNotes(change, l.callers[callerKey], func(n *Note) bool { return n.Name == note.Name })

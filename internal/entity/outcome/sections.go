@@ -30,7 +30,7 @@ func putSection(c *state.Change, callerKey string, n *Note) {
 	c.Put(sectionName(callerKey, n.Name), b)
 }
 
-// Record adds all notes to the entity's whole state.
+// Record adds all cached outcomes to a snapshot of the entity's whole state.
 func (l *Ledger) Record(c *state.Change) {
 	for i := 0; l != nil && i < len(l.due); i++ {
 		for _, n := range l.due[i].notes {

@@ -31,20 +31,20 @@ const (
 	LongStall = 3 * time.Second
 	// RetryGrace is how long an outage lasts beyond a LongStall, for clients to retry the calls that have failed.
 	RetryGrace = 2 * time.Second
-	// InputTimeout is how long a countdown waits for the calls from before its cut-off. It exceeds the 30 s after which the players of a
-	// blocked worker are served elsewhere.
+	// InputTimeout is how long a countdown waits for the calls that were received before its cut-off (deadline). It exceeds the 30 s after
+	// which the players of a blocked worker are served elsewhere.
 	InputTimeout = 45 * time.Second
 
-	returnGrace    = 500 * time.Millisecond // for the last player who is back to get the state, and send an answer again
+	returnGrace    = 500 * time.Millisecond // lets the last player who reconnects get the state and resend an answer
 	settleInterval = 25 * time.Millisecond  // between two probes while a countdown waits only for open calls
 )
 
 // Clock is the play clock of one room. The zero value runs, and has no countdown.
 type Clock struct {
 	countdowns   []*Countdown
-	bookedUntil  time.Time // when the last probe completed. All earlier time is booked, as played or as stoppage
+	bookedUntil  time.Time // when the last probe completed. All earlier time is accounted for, as played or as stoppage
 	stoppedSince time.Time // the beginning of the outage; zero if there is none
-	graceEndsAt  time.Time // only a probe that leaves later can end the outage
+	graceEndsAt  time.Time // only a probe that is sent after this time can end the outage
 	returnWait   returnWait
 	isBlocked    bool // see SetBlocked
 
@@ -74,9 +74,9 @@ type Countdown struct {
 	Key
 	StartedAt        time.Time
 	Length           time.Duration
-	Played, Stoppage time.Duration      // up to the time that the clock has booked
+	Played, Stoppage time.Duration      // up to Clock.bookedUntil
 	Excused          shard.PartitionSet // partitions that had no owner while time was played
-	CutOff           time.Time          // calls that a gateway has read later do not count; zero if there is no cut-off in force
+	CutOff           time.Time          // calls that a gateway reads after this time do not count; zero if none is in force
 	WasCutOff        bool               // it has had a cut-off, so nodes may still enforce one that was canceled
 
 	phase                  countdownPhase
@@ -86,7 +86,7 @@ type Countdown struct {
 type countdownPhase uint8
 
 const (
-	started countdownPhase = iota // no probe has left since
+	started countdownPhase = iota // no probe has been sent since the start
 	opening                       // the first probe is in flight
 	running
 	closing  // the time is up, and the probe that sets the cut-off is in flight
@@ -100,7 +100,7 @@ func (cd *Countdown) IsExpired() bool { return cd.phase == expired }
 // CutOffMS returns CutOff in the unit of envelope.Envelope.Received, or 0.
 func (cd *Countdown) CutOffMS() uint64 { return uint64(max(cd.CutOff.UnixMilli(), 0)) }
 
-// play books time without an outage, of which lag was spent waiting for a probe.
+// play accounts for elapsed time without an outage, of which lag was spent waiting for a probe.
 func (cd *Countdown) play(elapsed, lag time.Duration) {
 	before := cd.openingLag + cd.slowestLag
 	switch cd.phase {
@@ -116,7 +116,7 @@ func (cd *Countdown) play(elapsed, lag time.Duration) {
 	cd.Played += elapsed - added
 }
 
-// advance takes the findings of a probe that met no outage.
+// advance moves the countdown to its next phase after a probe that completed without an outage.
 func (cd *Countdown) advance(now time.Time, found *Findings) {
 	cd.Excused.AddAll(&found.Ownerless)
 	if cd.phase == opening {
@@ -237,8 +237,8 @@ func (c *Clock) RecordOutage(now time.Time) {
 	}
 }
 
-// AwaitPlayers stops the clock until PlayersAreBack, or until the players have had ReturnTimeout to reconnect. The time of the next
-// probe, and that of the slowest later one, come on top.
+// AwaitPlayers stops the clock until PlayersAreBack, or until the players have had ReturnTimeout to reconnect. The timeout is extended by
+// the duration of the next probe, and by that of the slowest later one.
 func (c *Clock) AwaitPlayers(now time.Time) {
 	c.returnWait = newReturnWait(now)
 	c.RecordOutage(now)
@@ -270,7 +270,7 @@ func (c *Clock) SetBlocked(now time.Time, isBlocked bool) {
 // IsWaiting reports whether the clock is stopped by AwaitPlayers or SetBlocked.
 func (c *Clock) IsWaiting() bool { return c.isBlocked || c.IsAwaitingPlayers() }
 
-// stop begins an outage, and cancels the cut-offs: players who reconnect resend their answers.
+// stop begins an outage. It cancels the countdowns' cut-offs (deadlines for calls), because players who reconnect resend their answers.
 func (c *Clock) stop(now time.Time) {
 	if !c.stoppedSince.IsZero() {
 		return
@@ -290,14 +290,15 @@ func (c *Clock) extendGrace(until time.Time) {
 	}
 }
 
-// Watch makes the clock ask for probes, although it may have no countdown. So it knows of a stoppage before the next one begins.
+// Watch makes the clock schedule probes of the nodes even if no countdown is running. So it detects an outage that begins before the next
+// countdown starts.
 func (c *Clock) Watch(now time.Time) {
 	if c.phase == idle {
 		c.probeAtOnce(now)
 	}
 }
 
-// StopWatching ends the probes, unless a countdown or a stoppage needs them.
+// StopWatching ends the probes, unless a countdown or an ongoing outage needs them.
 func (c *Clock) StopWatching() {
 	if c.phase == scheduled && len(c.countdowns) == 0 && c.stoppedSince.IsZero() {
 		c.phase = idle
@@ -337,7 +338,8 @@ func (c *Clock) BeginProbe(now time.Time) (wantsCalls bool) {
 	return wantsCalls
 }
 
-// CutOffs returns what a probe has to tell the nodes about the rounds that have had a cut-off, and are not being collected.
+// CutOffs returns the encoded CutOff list for a probe. It covers the rounds that have had a cut-off (a deadline for calls), and whose sums
+// are not being collected yet.
 func (c *Clock) CutOffs() (list []byte) {
 	for _, cd := range c.countdowns {
 		if cd.IsRound && cd.WasCutOff && cd.phase != expired {
@@ -350,12 +352,13 @@ func (c *Clock) CutOffs() (list []byte) {
 // Findings are the combined replies of all nodes to a probe.
 type Findings struct {
 	ReadUntil      time.Time          // the latest moment at which a node had read all its sockets
-	OldestOpenCall time.Time          // when it came; zero: there is none, or the probe did not ask
+	OldestOpenCall time.Time          // when that call was received; zero: none is open, or the probe did not ask
 	Ownerless      shard.PartitionSet // the partitions that no node could answer for
 }
 
 // Confirm records that all nodes have replied to the open probe, and schedules the next one, at most interval later. It returns the
-// countdowns that have expired, in the order of their cut-offs: every call from before has its outcome. They stay until Remove.
+// countdowns that have expired, ordered by cut-off time. Every call that was received before the cut-off has its outcome. The countdowns
+// stay until Remove.
 func (c *Clock) Confirm(now time.Time, found *Findings, interval time.Duration) (due []*Countdown) {
 	c.returnWait.confirm(now, c.sentAt, c.Delay(now))
 	if !c.IsWaiting() && c.sentAt.After(c.graceEndsAt) {

@@ -14,12 +14,13 @@ type Probe struct {
 	Number     uint64           `msgpack:"number"`
 	Offset     uint64           `msgpack:"offset"`
 	WantsCalls bool             `msgpack:"wants_calls"` // see Probed.OldestOpenCall
-	EndedAfter uint64           `msgpack:"ended_after"` // the room has the node's ended sockets up to this number
+	EndedAfter uint64           `msgpack:"ended_after"` // the room knows the node's closed sockets up to this number
 	CutOffs    []byte           `msgpack:"cut_offs"`    // see envelope.Items and CutOff
 	Room       part.Incarnation `msgpack:"room"`
 }
 
-// CutOff tells a node which calls may still add to a round. Every probe repeats it, so a lost one needs no repair.
+// CutOff tells a node the deadline of a round: calls that were received later do not count for it. Every probe repeats it, so a lost one
+// needs no repair.
 type CutOff struct {
 	Round string `msgpack:"round"`
 	At    uint64 `msgpack:"at"` // in the unit of envelope.Envelope.Received; 0 if an outage has canceled it
@@ -28,7 +29,7 @@ type CutOff struct {
 // Kind implements envelope.Message.
 func (*Probe) Kind() envelope.Kind { return envelope.Probe }
 
-// Gate enforces cut-offs on a node; tally.Gate implements it.
+// Gate enforces the deadlines (cut-offs) of rounds on a node; tally.Gate implements it.
 type Gate interface {
 	SetCutOff(now time.Time, topic, round string, number, cutOff uint64)
 }
@@ -51,7 +52,7 @@ type Probed struct {
 
 	Ended     []byte `msgpack:"ended"`       // members' sockets that have ended, see envelope.Items and EndedSocket
 	EndedUpTo uint64 `msgpack:"ended_up_to"` // the number of the last of them
-	HasMore   bool   `msgpack:"more"`        // further ones follow, so the probe is not answered yet
+	HasMore   bool   `msgpack:"more"`        // more closed sockets follow, so the reply is not complete yet
 }
 
 // Kind implements envelope.Message.

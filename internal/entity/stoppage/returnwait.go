@@ -4,8 +4,9 @@ import "time"
 
 // returnWait is the time for which the clock waits for players to reconnect. The zero value does not wait.
 //
-// The players get ReturnTimeout in which the servers are not in the way. A resume waits in the same queues as a probe, so lag counts as it
-// does for a countdown: the first probe, and the slowest later one. Clients that cause steady lag therefore cannot keep the wait open.
+// The players get ReturnTimeout, not counting delays that the servers cause. A resume waits in the same queues as a probe, so the wait is
+// extended by the delay of the first probe, and by that of the slowest later one. Clients that cause steady lag therefore cannot keep the
+// wait open.
 type returnWait struct {
 	deadline      time.Time
 	isFailingOver bool          // no probe has completed yet, so the nodes may still be taking over

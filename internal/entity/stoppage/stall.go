@@ -6,7 +6,7 @@ import (
 )
 
 // StallDetector detects that its node has stalled for LongStall: the process was paused, or had no lease. Long queues do not trigger it, so
-// clients cannot. The zero value is ready, and safe for concurrent use.
+// clients cannot provoke it. The zero value is ready, and safe for concurrent use.
 type StallDetector struct {
 	mu           sync.Mutex
 	healthyAt    time.Time // zero until the node has had its first lease

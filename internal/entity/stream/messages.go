@@ -6,7 +6,8 @@ import (
 	"gamed/protocol"
 )
 
-// Source creates the messages of a room to its relays. Each join or push needs one, so they use the envelope's own fields.
+// Source creates a room's messages to its relays, which fan pushes out to the sockets of each node. Each join or push needs a message, so
+// the messages use the envelope's own fields and need no encoding.
 type Source struct {
 	Topic string
 	Term  uint64 // of the room's owner. A relay obeys the owner with the largest term
@@ -38,7 +39,7 @@ func (s Source) Attach(member string, conn, offset uint64, replay []byte, flags 
 		From: member, Conn: conn, Offset: offset, Payload: replay, Flags: flags}
 }
 
-// AttachAll is an Attach with FlagHold for each of several members. It travels as a page of the roll call.
+// AttachAll is an Attach with FlagHold for each of several members. It is encoded as a RollCall message with AreNew set.
 func (s Source) AttachAll(node envelope.NodeID, conns map[string]uint64, offset uint64) *envelope.Envelope {
 	return s.RollCall(node, &RollCall{Conns: conns, Offset: offset, AreNew: true})
 }
@@ -48,7 +49,7 @@ func (s Source) Detach(member string, node envelope.NodeID, conn uint64) envelop
 	return envelope.Envelope{Kind: envelope.Detach, Topic: s.Topic, Term: s.Term, From: member, Node: node, Conn: conn}
 }
 
-// RollCall carries a page of the roll call to a node.
+// RollCall carries one page of the room's member list to a node.
 func (s Source) RollCall(node envelope.NodeID, page *RollCall) *envelope.Envelope {
 	e := envelope.Pack("", page)
 	e.Topic = s.Topic
@@ -94,7 +95,7 @@ type Resend struct {
 // Kind implements envelope.Message.
 func (*Resend) Kind() envelope.Kind { return envelope.Resend }
 
-// AskAttach asks a room for a member that the roll call has named and the relay is missing. The reply is Attach or Detach.
+// AskAttach asks a room to attach a member that its RollCall has listed but the relay does not have. The reply is Attach or Detach.
 type AskAttach struct {
 	Member string          `msgpack:"member"`
 	Node   envelope.NodeID `msgpack:"node"`

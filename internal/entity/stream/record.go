@@ -47,7 +47,7 @@ func (s *Stream) ClearHistory(c Change) {
 	s.bytes = 0
 }
 
-// Skip counts a push that nobody can get.
+// Skip advances the offset for a push that no client can get, and clears the history.
 func (s *Stream) Skip(c Change) {
 	s.ClearHistory(c)
 	s.offset++
@@ -88,8 +88,8 @@ type DetachPoint struct{ next, undone uint64 }
 // DetachPoint returns the detach point of a reader that gets no further push.
 func (s *Stream) DetachPoint() DetachPoint { return DetachPoint{next: s.offset + 1} }
 
-// IsUndone reports whether a reader that resumes at seen has such pushes. WELCOME may be lost, so it returns the same result for the same
-// seen.
+// IsUndone reports whether a reader that resumes at offset seen has pushes that a power cut undid. The client may miss WELCOME and resume
+// again, so repeated calls with the same seen return the same result.
 func (p *DetachPoint) IsUndone(seen uint64) bool {
 	if p.next != 0 && seen >= p.next {
 		p.undone = seen

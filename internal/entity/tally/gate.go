@@ -7,7 +7,8 @@ import (
 	"time"
 )
 
-// Gate tracks which rounds are closed on a node. Every Add checks it, so reading is cheap. It is safe for concurrent use.
+// Gate tracks which rounds are closed on a node, so that their sums accept no more additions. Every Add checks it, so reading is cheap. It
+// is safe for concurrent use.
 //
 // A round is closed for the partitions that the node had when it replied to the collector. Example: a partition moves to the node later,
 // because its old owner died. What its players had added may be lost with the old owner, and they have to add it again. So the partition
@@ -23,7 +24,7 @@ type Gate struct {
 type roundStatus struct {
 	attempt    uint64          // the newest attempt that has begun
 	isClosed   bool            // an attempt closed it
-	isReopened bool            // the attempt has begun and is not closed yet: partitions that came since the last Close may add
+	isReopened bool            // an attempt has begun but not closed it: partitions gained since the last Close may add
 	term       uint64          // the term of the table by which the round was closed
 	incoming   map[uint16]bool // partitions that were on their way to this node when the round was closed
 	isFinal    bool            // see MarkFinal
@@ -31,7 +32,7 @@ type roundStatus struct {
 	usedAt     time.Time
 }
 
-// Origin is a partition with its fencing token, according to the table in force.
+// Origin identifies where an addition to a round comes from: the player's partition, with its fencing token in the current table.
 type Origin struct {
 	Partition uint16
 	Term      uint64
@@ -41,8 +42,9 @@ type Origin struct {
 // NewGate creates a gate with every round open.
 func NewGate() *Gate { return &Gate{rounds: map[roundKey]*roundStatus{}} }
 
-// Begin announces another attempt to collect a round. Until the attempt closes the round, partitions that have come since the last Close
-// may add. Earlier attempts cannot close the round any more. An attempt that is older than a known one changes nothing.
+// Begin announces another attempt of the room to collect the sum of a round. Until the attempt closes the round, players in partitions that
+// have moved to this node since the last Close may add to the sum. Earlier attempts cannot close the round any more. An attempt that is
+// older than a known one changes nothing.
 func (g *Gate) Begin(now time.Time, topic, name string, attempt uint64) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
@@ -54,7 +56,7 @@ func (g *Gate) Begin(now time.Time, topic, name string, attempt uint64) {
 }
 
 // SetCutOff makes a round reject the calls that a gateway has read after cutOff, in milliseconds of the cluster's clock. 0 cancels the
-// cut-off and opens the round again. number orders it among the attempts: an older one changes nothing.
+// cut-off and opens the round again. number is in the same sequence as the attempt numbers: a call with an outdated number changes nothing.
 func (g *Gate) SetCutOff(now time.Time, topic, name string, number, cutOff uint64) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
@@ -80,7 +82,7 @@ func (g *Gate) Close(now time.Time, topic, name string, attempt, term uint64, in
 	return true
 }
 
-// Accepts reports whether a player of a partition may add to a round.
+// Accepts reports whether a player of a partition may still add to the sum of a round.
 func (g *Gate) Accepts(topic, name string, from Origin) bool {
 	g.mu.RLock()
 	defer g.mu.RUnlock()

@@ -9,10 +9,10 @@ import (
 	"gamed/internal/shard"
 )
 
-// A room that collects a round sends Collect to all nodes. If the sums are not complete in time, it sends Reopen, its notices, and Collect
-// again.
+// To collect the sum of a round, a room sends Collect to all nodes. If the replies are not complete in time, it sends Reopen, its current
+// membership.Notice, and Collect again.
 
-// Attempt identifies one attempt of a room to collect a round.
+// Attempt identifies one attempt of a room to collect the sum of a round from all nodes.
 type Attempt struct {
 	Topic  string           `msgpack:"topic"`
 	Round  string           `msgpack:"round"`
@@ -23,7 +23,8 @@ type Attempt struct {
 // Key returns the round's name for a Gate or a Set.
 func (a Attempt) Key() string { return a.Room.Qualify(a.Round) }
 
-// Reopen announces another attempt. Players that have moved to the node since the last one may add to the round again.
+// Reopen announces another attempt to collect a round's sum. Players that have moved to the node since the last attempt may add to the sum
+// again.
 type Reopen Attempt
 
 // Kind implements envelope.Message.
@@ -33,8 +34,8 @@ func (*Reopen) Kind() envelope.Kind { return envelope.Reopen }
 type Collect struct {
 	Attempt Attempt       `msgpack:"attempt"`
 	Wait    time.Duration `msgpack:"wait"`
-	Notice  uint64        `msgpack:"notice"`  // the node's members must have handled the notice of this number first
-	CutOff  uint64        `msgpack:"cut_off"` // see Gate.SetCutOff; 0 for a peek
+	Notice  uint64        `msgpack:"notice"`  // the node's members must first have handled this membership.Notice number
+	CutOff  uint64        `msgpack:"cut_off"` // see Gate.SetCutOff; 0 if the sum is only read and the round stays open
 }
 
 // Kind implements envelope.Message.

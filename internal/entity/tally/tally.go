@@ -164,7 +164,8 @@ func (s *Set) Sum(now time.Time, topic, name string) part.Tally {
 	return r.sum
 }
 
-// IsOver reports whether no collector will ask for a round any more. It decides that for a player that has been idle for the given time.
+// IsOver reports whether the sum of a round will never be collected again, so that a player may forget its contribution. idle is how long
+// that player has been idle.
 func (s *Set) IsOver(now time.Time, topic, name string, idle time.Duration) bool {
 	r := s.rounds[roundKey{topic, name}]
 	return r == nil || idle > RoundTTL && now.Sub(r.addedAt) > RoundTTL

@@ -43,7 +43,7 @@ const (
 	maxRunning   = 64
 	maxWait      = 30 * time.Second // the longest wait for a turn; a task that would wait longer is rejected
 	abandonGrace = time.Second      // a task that has not returned this long after its timeout is abandoned: its slot goes to another task
-	maxAbandoned = 1000             // tasks that are abandoned; further ones keep their slots
+	maxAbandoned = 1000             // limit on abandoned tasks; further overdue tasks keep their slots
 	closeWait    = 5 * time.Second  // how long Close waits for tasks that ignore their context
 	sendTries    = 20               // attempts to deliver a reply to an entity whose mailbox is full
 	sendPause    = 100 * time.Millisecond
@@ -58,7 +58,7 @@ type Options struct {
 	Log          *slog.Logger
 	// Registerer receives the metrics; nil: there are none.
 	Registerer prometheus.Registerer
-	Handlers   *handlers.Registry // nil: one of its own
+	Handlers   *handlers.Registry // nil: the pool creates its own registry
 	Guard      *poison.Guard      // may be nil
 }
 
@@ -254,7 +254,7 @@ func (q *queue) enqueueAt(j *job, at time.Time) {
 // startDueJobs starts the jobs that are due, and sets the timer for the next one. mu is held.
 func (p *Pool) startDueJobs(q *queue) {
 	now := time.Now()
-	next := 0 // the jobs before it wait until one that runs has ended
+	next := 0 // the jobs before this index are skipped: their entities hold their share of slots
 	for next < len(q.waiting) && len(q.running) < maxRunning && !q.waiting[next].startAt.After(now) {
 		j := q.waiting[next]
 		if hasItsShare(j.Key, q.running, maxRunning) {
@@ -388,7 +388,8 @@ var (
 )
 
 // Try calls the game's function once. It returns the function's error, after which the task may be retried. After a panic it calls
-// reportDeadLetter instead. The reply has the text of a part.TaskRefusal only: other errors often contain a URL with a key.
+// reportDeadLetter instead. The reply includes the error's text only for a part.TaskRefusal, because other errors often contain a URL with
+// a secret key.
 func Try(ctx context.Context, t *part.Task, arg part.Payload, reportDeadLetter func(cause, stack string)) (a part.Answer, _ error) {
 	defer func() {
 		if !a.Set {
