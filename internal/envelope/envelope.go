@@ -51,18 +51,18 @@ const (
 	FlagJoined                       // Reply: the player is a member
 	FlagLeft                         // Reply: the membership ended
 	FlagNoted                        // Reply: the receiver has cached this reply, and repeats it until it is acknowledged
-	FlagAttached                     // Reply: the call attached the socket to the room's stream, which waits until this reply has passed
+	FlagAttached                     // Reply: the call attached the socket to the room's stream, whose pushes wait for this reply
 	FlagMissed                       // Reply to Resume, Attach: the client missed more than the room's history has, and gets the state
 	FlagHold                         // Attach: hold the stream back until an Out opens the topic
 	FlagInterleave                   // Out: the session is in several rooms, which must not delay each other on a slow socket
-	FlagInPlay                       // Out: the player is in play, see game.InPlay
-	FlagNotInPlay                    // Out: the player is not. An Out with neither flag changes nothing
+	FlagInPlay                       // Out: the player is in active play, see game.InPlay
+	FlagNotInPlay                    // Out: the player is not in active play. An Out with neither flag changes nothing
 	FlagUrgent                       // Frames, Call, Cast, Reply: it is never shed
 	FlagHeavy                        // Call, Cast: it is shed first, because the client sends at a high rate
 	FlagGuests                       // Hello, Call, Cast: the sender is a guest, or a room that only guests have changed
 	FlagSpectator                    // Reply with FlagJoined: the member has no seat
 	FlagStanding                     // Reply: the payload is a membership.JoinReply
-	FlagRedirect                     // Out: the player is an alias, and the payload is the name that it stands for
+	FlagRedirect                     // Out: the login's name is an alias of another player, whose name is the payload
 )
 
 // Has reports whether any of these flags is set.
@@ -76,7 +76,7 @@ type Envelope struct {
 	Flags     Flags
 	Partition uint16 // the partition of Key
 	Link      uint32 // not encoded. If not 0, the envelope may leave only over the link of this number
-	Term      uint64 // the term of the receiving entity's partition, or of the sending room's, by the sender's table
+	Term      uint64 // fencing token from the sender's table: the term of the receiver's partition, or of the sending room's
 	Key       string // the entity that the message is for or about. It aliases the decoded bytes
 	Payload   []byte // aliases the decoded bytes
 
@@ -100,7 +100,7 @@ type Envelope struct {
 	Session string // the client's session
 }
 
-// NewestTerm returns the number of the table that a node needs to validate the message.
+// NewestTerm returns the term (version) of the cluster's table that a node must have to validate the message.
 func (e *Envelope) NewestTerm() uint64 { return max(e.Term, e.FromTerm) }
 
 // An encoded envelope is an array: the elements that each envelope has, then numbers, then strings, each in the order of their use on the

@@ -24,7 +24,7 @@ func (e *Envelope) Identity() part.Identity {
 		Topics: e.Topic, Network: network}
 }
 
-// SetAlias records in a Hello which account has redirected it.
+// SetAlias records in a Hello the account that the client logged in as, before it was redirected to the account's linked player.
 func (e *Envelope) SetAlias(account string) { e.FromTopic = account }
 
 // Alias returns the account that has redirected a Hello, or that sends a redirect. It is "" for a direct login.

@@ -28,7 +28,7 @@ func NewGone(player string, conn uint64, flags Flags) Envelope {
 	return Envelope{Kind: Gone, Key: player, Conn: conn, Flags: flags}
 }
 
-// NewSeen reports that a socket of this age has the player's own stream up to offset, and wants the rest.
+// NewSeen reports that a socket has received the player's own push stream up to offset, and wants the rest. age is the socket's age.
 func NewSeen(player string, conn, offset uint64, age time.Duration) Envelope {
 	return Envelope{Kind: Seen, Key: player, Conn: conn, Offset: offset, Age: age}
 }
@@ -59,7 +59,7 @@ func (e *Envelope) OpenTopic(topic string, offset uint64) {
 	e.Offset = offset
 }
 
-// NewAskSeen asks what a socket has of the player's own stream. The reply is Seen.
+// NewAskSeen asks how far a socket has received the player's own push stream. The reply is Seen.
 func NewAskSeen(player string, conn uint64) Envelope {
 	return Envelope{Kind: AskSeen, Key: player, Conn: conn}
 }
@@ -108,7 +108,7 @@ func (e *Envelope) Reply(a part.Answer) Envelope {
 	return r
 }
 
-// IsRuntimeCall reports whether a Call has an event of the runtime, not of a game. Rounds wait for the replies to these.
+// IsRuntimeCall reports whether a Call has an event of the runtime, not of a game. A tally's round may wait for the reply to such a call.
 func (e *Envelope) IsRuntimeCall() bool { return strings.HasPrefix(e.Event, ".") }
 
 // Answer returns the answer in a Reply.

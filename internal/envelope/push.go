@@ -4,8 +4,8 @@ import (
 	"gamed/internal/part"
 )
 
-// Mark marks some bytes among frames as one push outside a stream. If the client does not read, its gateway may drop or replace such a
-// push, according to its class. A mark of part.ClassKept names the topic of a reply.
+// Mark identifies a range of bytes in a batch of frames as one push outside a stream. If the client does not read, its gateway may drop or
+// replace such a push, according to its class. A Mark of part.ClassKept names the topic of a reply instead.
 type Mark struct {
 	Start, End int // the bytes
 	Class      part.Class
