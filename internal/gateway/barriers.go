@@ -10,15 +10,16 @@ import (
 	"gamed/protocol"
 )
 
-// barrierDelay is the age at which an open call gets a barrier. Most calls have their reply sooner. Barriers can be lost, so it gets
-// another one in each barrierInterval.
+// barrierDelay is the age at which a barrier (see stoppage.Barrier) is sent behind an open call, to learn whether the call has reached its
+// handler. Most calls have their reply sooner. Barriers can be lost, so another one is sent every barrierInterval.
 const (
 	barrierDelay    = 200 * time.Millisecond
 	barrierInterval = time.Second
 )
 
-// OldestOpenCalls returns, for each chosen topic, when the oldest call was received that may not have reached its handler. It sends
-// barriers behind such calls, so repeated use makes progress whatever the clients do. It skips players without an owner.
+// OldestOpenCalls returns, for each chosen topic, when the oldest call was received that may not have reached its handler. It sends a
+// barrier message behind such calls, and a call no longer counts once its barrier has returned. So a client cannot keep the result old by
+// keeping a call open. It skips players without an owner.
 func (g *Gateway) OldestOpenCalls(isChosen func(topic string) bool) map[string]time.Time {
 	oldest := map[string]time.Time{}
 	include := func(topic string, received time.Time) {
@@ -91,7 +92,7 @@ func (g *Gateway) HandleBarrierPassed(m *stoppage.BarrierPassed) {
 	}
 }
 
-// unhandled yields the open calls that a countdown may have to wait for, with their topics.
+// unhandled yields the open calls that may not have reached their handlers, with their topics. A room's deadline may have to wait for them.
 func (c *openCalls) unhandled() iter.Seq2[string, *openCall] {
 	return func(yield func(string, *openCall) bool) {
 		for i := range c.open {

@@ -16,9 +16,9 @@ import (
 type openCalls struct {
 	open         []openCall  // a subslice of buf.list
 	hasResent    bool        // an open call may have been sent twice
-	hasPostponed bool        // an open call may have a client that was told unavailable
+	hasPostponed bool        // the client may have been told unavailable for an open call
 	hasUnsent    bool        // an open call may be unsent
-	hasAgedRetry bool        // the last read had a retry, which has kept the age of its first attempt
+	hasAgedRetry bool        // the last read contained a retry that inherits the age of its first attempt
 	hasRejoined  bool        // the last read retried a postponed call
 	buf          *callBuffer // nil if no call is open
 	bytes        int
@@ -26,7 +26,7 @@ type openCalls struct {
 }
 
 // closedCall is a slow call that is no longer open. If its client got unavailable, it retries the call, and the retry inherits the call's
-// age. Example: Ann answers a question in time, but her owner stalls until the question has closed.
+// age. Example: Ann answers a question in time, but the node that runs her player stalls until the question has closed.
 type closedCall struct {
 	ref, hash          uint64 // hash of the frame, so that a different call with the same ref does not inherit the age
 	received           time.Time
@@ -34,8 +34,9 @@ type closedCall struct {
 	retryExpectedUntil time.Time // until then it still counts as open for that topic
 }
 
-// ageForRetry returns 0 unless the call expired because there was no owner. A client can provoke any other rejection. It could then prepare
-// an early answer for each choice, and retry the right one later.
+// ageForRetry returns the age that a retry of the call inherits. It is 0 unless the call expired because the player had no owner. A client
+// can provoke any other rejection, and could use that to cheat in a quiz: send every choice early, have all rejected, and retry the correct
+// one later with its early time.
 func (call *closedCall) ageForRetry(now time.Time) time.Duration {
 	if call.retryExpectedUntil.IsZero() {
 		return 0
@@ -47,7 +48,7 @@ type openCall struct {
 	ref            uint64
 	arrivedAt      time.Duration // when the call came, as time after buf.epoch
 	inheritedAge   time.Duration // how long before that the client sent it for the first time
-	nextBarrierAge time.Duration // the age from which it gets another barrier
+	nextBarrierAge time.Duration // the age at which another stoppage.Barrier is sent behind it
 	frameStart     uint32        // where the call's frame begins in buf.frames
 	size           uint32        // length of the frame
 	wasResent      bool          // it was sent more than once
@@ -173,7 +174,8 @@ func (c *openCalls) admitCalls(now time.Time, batch []byte, refuse func([]byte))
 			continue
 		}
 
-		// The owner replies once to a call that is repeated while it runs. A second entry would stay open, and so would its topic's round.
+		// The owner replies only once to a call that is repeated while it runs. A second entry would stay open, and the topic's round would wait
+		// for it.
 		if c.isOpen(ref) {
 			continue
 		}
@@ -233,8 +235,8 @@ func (c *openCalls) joinPostponedCall(sinceEpoch time.Duration, ref uint64, fram
 	return true
 }
 
-// resetAges makes the open calls count as received now, at WELCOME. A client can delay its own login. It could otherwise leave an early
-// answer for each choice on a socket of its own, and later let the right one log in.
+// resetAges makes the open calls count as received now. It is called at WELCOME, because a client can delay its own login. Otherwise a quiz
+// player could cheat: send each choice early on a separate socket, and complete the login only on the socket with the correct one.
 func (c *openCalls) resetAges(now time.Time) {
 	for i := range c.open {
 		c.open[i].inheritedAge = -c.ageOf(now, i)
@@ -356,7 +358,8 @@ func (c *openCalls) expireOldCalls(now time.Time, maxAge time.Duration, onExpire
 	return needsResend
 }
 
-// expectAgain closes the call at an index, whose client was told unavailable. For a moment it still counts as open for its topic.
+// expectAgain closes the call at an index, whose client was told unavailable. For retryWindow it still counts in OldestOpenCalls, so that
+// the room waits for the retry.
 func (c *openCalls) expectAgain(now time.Time, index int) {
 	call := &c.open[index]
 	call.wasResent = true
@@ -412,8 +415,8 @@ func (c *openCalls) closeAnsweredCalls(frames []byte) (forClient []byte) {
 	return out
 }
 
-// isBusyReplyForResentCall reports whether a reply is busy for a call that was sent twice. The first one may be running in a slow handler,
-// so the client must not conclude that the call was rejected.
+// isBusyReplyForResentCall reports whether a reply has the code busy and is for a call that was sent twice. The first attempt may be
+// running in a slow handler, so the client must not conclude that the call was rejected.
 func (c *openCalls) isBusyReplyForResentCall(ref uint64, frame []byte) bool {
 	if i := slices.IndexFunc(c.open, func(call openCall) bool { return call.ref == ref && call.isAwaited() }); i < 0 ||
 		!c.open[i].wasResent {

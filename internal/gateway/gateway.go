@@ -136,7 +136,8 @@ func (g *Gateway) Hello(c Conn, h protocol.Hello) {
 		g.resumedAt.Store(int64(now.Sub(g.createdAt)))
 	}
 
-	// If this process was paused, the HELLO has waited in the kernel, and its client may have logged in elsewhere since. That login is later.
+	// If this process was paused, the HELLO has waited in the kernel, and its client may have logged in elsewhere since. The time of arrival
+	// keeps this HELLO from counting as the newer login.
 	e.Received = g.clusterMillis(lastReceivedAt(c))
 	if c.Text() {
 		e.Flags |= envelope.FlagText
@@ -321,7 +322,8 @@ func (g *Gateway) Write(e *envelope.Envelope) {
 			sock.conn.Interleave()
 		}
 
-		// The promise of heartbeats goes first. If the node froze between the two writes, a player who has joined would wait without one.
+		// Announce heartbeats before sending the reply. Otherwise, if the node froze between the two writes, a player who has joined would expect
+		// no heartbeat and would not notice the freeze.
 		if e.Flags.Has(envelope.FlagInPlay|envelope.FlagNotInPlay) && sock.hello == nil {
 			sock.setInPlay(e.Flags.Has(envelope.FlagInPlay))
 		}
@@ -341,7 +343,8 @@ func (g *Gateway) Write(e *envelope.Envelope) {
 	}
 }
 
-// redirect gives a socket that has logged in with a linked account to the former guest, and resends its HELLO and calls there.
+// redirect handles a login with an account that was linked to a guest. It assigns the socket to that guest's player, and resends its HELLO
+// and calls there.
 func (g *Gateway) redirect(sock *socket, alias, player string) {
 	sock.mu.Lock()
 	defer sock.mu.Unlock()
@@ -390,8 +393,8 @@ func (sock *socket) sendRepliesTaggedWithTopic(frames []byte) (sent []byte) {
 	return frames
 }
 
-// AcceptStateOnce reports whether a connection is to get the state of a topic. That is true only once. Each repeated HELLO causes another
-// state, and the topic's stream waits only for the first one. A later one could overtake pushes, or undo them.
+// AcceptStateOnce reports whether a connection is to get the state of a topic. That is true only once. Each repeated HELLO makes the owner
+// send the state again, but the topic's pushes are held back only for the first state. A later state could overtake pushes, or undo them.
 func (g *Gateway) AcceptStateOnce(conn uint64, topic string) (isFirst bool) {
 	sock := g.findSocket(conn)
 	if sock == nil {

@@ -74,12 +74,12 @@ func (g *Gateway) Frames(c Conn, frames []byte) {
 	g.busy.add(sock)
 
 	switch {
-	case sock.calls.hasRejoined: // that call has kept its place among the open ones, and may have been lost
+	case sock.calls.hasRejoined: // a retry was merged with its open call, which may have been lost, so resend all
 		sock.sentRoute = route{}
 		sock.queueRefusalsForOwner(shard.Refusals(frames))
 		g.resendIfRouteChanged(sock)
 	case sock.calls.hasAgedRetry:
-		// The other open calls must not be sent again. In an overload they would be rejected, and their retries would do the same.
+		// Do not resend the other open calls. In an overload they would be rejected, and each of their retries would trigger another resend.
 		for _, b := range sock.calls.splitByAge(now, frames, earlier) {
 			g.sendToOwner(sock, b.frames, b.received)
 		}
@@ -154,7 +154,7 @@ func (g *Gateway) resendOrExpireOpenCalls(sock *socket, now time.Time) {
 	g.resendIfRouteChanged(sock)
 	limit := callTimeout
 	if sock.sentRoute.term == 0 && sock.calls.hasWaitedFor(now, noOwnerTimeout) {
-		limit = -1 // the younger calls fail with the oldest. Otherwise the next owner would execute them before its retry
+		limit = -1 // newer calls fail with the oldest, or the next owner would execute them before the oldest is retried
 	}
 
 	needsResend := sock.calls.expireOldCalls(now, limit, func(ref uint64) {

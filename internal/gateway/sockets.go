@@ -107,8 +107,9 @@ func (g *Gateway) Conn(id uint64) Conn {
 	return nil
 }
 
-// SendAll sends frames that are not urgent to every client, until ctx is done. Unlike the other methods it blocks: it writes for a fifth of
-// the time, so that a node which is taking over players has time for them. giveWay is called in each pause, and may extend it.
+// SendAll sends frames that are not urgent to every client, until ctx is done. Unlike the other methods it blocks: it pauses so that it
+// writes only a fifth of the time, so that a node which is taking over players has time for them. giveWay is called in each pause, and may
+// extend it.
 func (g *Gateway) SendAll(ctx context.Context, frames []byte, giveWay func()) {
 	sent := 0
 	began := time.Now()

@@ -12,7 +12,7 @@ import (
 
 const (
 	socketsPerWriter = 256 // waking another core pays off for this many sockets: about 2 ms of work
-	socketsPerYield  = 32  // sockets that a goroutine writes to before it yields. A reply waits for one chunk at each of its hops
+	socketsPerYield  = 32  // sockets that a goroutine writes to before it yields. A reply may wait that long at each hop
 )
 
 // flushBatch sends a batch to every member. All get the same bytes, except those who must not get some push.
@@ -53,7 +53,7 @@ func (batch *pushBatch) writeParallel(rl *topicRelay, writers int) {
 			for n := int(taken.Add(1)); n <= chunks; n = int(taken.Add(1)) {
 				from := (first + n) % chunks * socketsPerYield
 				local.writeToMembers(rl.topic, rl.order[from:min(from+socketsPerYield, len(rl.order))])
-				runtime.Gosched() // all cores write, and the first members answer already
+				runtime.Gosched() // all cores are busy writing, and the first members' calls are already arriving
 			}
 		})
 	}

@@ -11,7 +11,7 @@ import (
 	"gamed/protocol"
 )
 
-// A client that joins learns from the reply to join the stream's offset. A client that missed too much learns it from the push "state".
+// A client that joins learns the stream's offset from the reply to its join. A client that missed too much learns it from the push "state".
 // Both come from the player's owner, while the stream comes directly from the room and may be faster. Therefore the relay holds the stream
 // back until the reply or the state has passed. Clients need not reorder the two.
 
@@ -25,7 +25,7 @@ type heldPushes struct {
 const (
 	// After this timeout the reply was probably lost in a node failure. The client will retry, and the stream resumes.
 	holdTimeout  = 3 * time.Second
-	maxHeldBytes = 192 << 10 // bytes of one stream, for one client: the first 150 ms of a large view, and less than a socket's queue
+	maxHeldBytes = 192 << 10 // per stream and client: 150 ms of a large state transfer, and less than a socket's send queue
 )
 
 // String identifies a subscriber whose stream is held back.

@@ -31,7 +31,7 @@ type endedSocket struct {
 	wasSentAway bool
 }
 
-// Bounds of endedSockets. A room that cannot probe for endedSocketsTTL is stopped for another reason.
+// Bounds of endedSockets. If a room cannot probe for endedSocketsTTL, its play clock is stopped anyway, for another reason.
 const (
 	endedSocketsTTL = 10 * time.Minute
 	maxEndedSockets = 1 << 20

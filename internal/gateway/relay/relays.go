@@ -132,8 +132,8 @@ func (rs *Relays) enqueueGapNotice(box *actor.Mailbox[relayItem], topic string, 
 	}
 }
 
-// notifyRoomOfLostTargetedPushes is called for each Position. The loss of a push that names its receivers shows in no offset, so the room
-// is told.
+// notifyRoomOfLostTargetedPushes is called for each Position message. A push to named receivers has no offset, so its loss leaves no gap in
+// the stream, and the room has to be told explicitly.
 func (r *relayWorker) notifyRoomOfLostTargetedPushes(topic string) {
 	r.relays.mu.Lock()
 	hasLostNamed := r.relays.gaps[topic]

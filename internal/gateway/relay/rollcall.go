@@ -17,7 +17,7 @@ type absentMember struct {
 	conn        uint64
 }
 
-// reconcileMembers compares a page of the roll call with the members that the relay has.
+// reconcileMembers compares a page of the room's member list with the members that the relay has.
 func (r *relayWorker) reconcileMembers(source stream.Source, page *stream.RollCall) {
 	topic := source.Topic
 	rl := r.topics[source.Topic]
@@ -29,7 +29,7 @@ func (r *relayWorker) reconcileMembers(source stream.Source, page *stream.RollCa
 		return
 	}
 
-	// no socket here is a member's, and the room's stream is behind the one that the relay knows
+	// The room lists no member on this node, and its offset is behind the relay's. So the room's stream has restarted.
 	if rl != nil && len(named) == 0 && page.Offset < rl.deliveredOffset && page.After == "" {
 		rl.disconnectAllAfterStreamReset()
 	}

@@ -47,7 +47,7 @@ func (rl *topicRelay) String() string { return rl.topic }
 
 type subscriber struct {
 	name            string
-	index           int // in relay.order
+	index           int // in topicRelay.order
 	conn            uint64
 	sink            Sink
 	hasUpTo         uint64      // the client has the pushes up to this offset
@@ -82,7 +82,7 @@ func (r *relayWorker) run(box *actor.Mailbox[relayItem]) {
 	}
 }
 
-// A push to a large room waits for the pushes that follow it, such as the other lines of a chat's window. A push that comes a moment too
+// A push to a large room waits for the pushes that follow it, such as further chat lines of the same burst. A push that comes a moment too
 // late costs another write to every socket, and writing to so many takes 50 ms or more.
 const (
 	largeRoomMembers = 4096                  // members on this node
@@ -210,7 +210,7 @@ func (r *relayWorker) attachMember(e *envelope.Envelope) {
 	}
 
 	name := strings.Clone(e.Member())
-	// a state that came before the Attach contains pushes too
+	// If the client got the topic's state before this Attach came, the state already includes some pushes. They are not replayed.
 	replay := framesAfter(e.Payload, max(r.offsetAlreadySent(rl, name, e), r.earlyReleases[e.Conn][e.Topic]))
 	if old := rl.members[name]; old != nil {
 		r.removeSubscription(old.conn, rl.topic)
@@ -250,8 +250,8 @@ func (r *relayWorker) offsetAlreadySent(rl *topicRelay, member string, attach *e
 	return offset
 }
 
-// framesAfter returns the frames after an offset, of frames of one stream. Pushes without an offset stay if they follow the last push that
-// is cut off. The room may have sent them after its reply to join.
+// framesAfter drops the frames of one stream up to an offset, and returns the rest. Pushes without an offset are kept if they follow the
+// last dropped push. The room may have sent them after its reply to join.
 func framesAfter(frames []byte, offset uint64) []byte {
 	for frame, rest := envelope.CutFrame(frames); offset > 0 && frame != nil; frame, rest = envelope.CutFrame(rest) {
 		f, ok := protocol.ParsePush(frame[protocol.LengthSize:])
@@ -411,7 +411,7 @@ type batchedPush struct {
 	key        string
 }
 
-// dropPolicyMarkAt returns the mark of a push that begins at start.
+// dropPolicyMarkAt returns the envelope.Mark that lets a slow socket drop or replace the push, whose bytes begin at start.
 func (p *batchedPush) dropPolicyMarkAt(topic string, start int) envelope.Mark {
 	return envelope.Mark{Start: start, End: start + p.end - p.start, Class: p.class, Topic: topic, Key: p.key}
 }
