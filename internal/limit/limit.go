@@ -1,7 +1,8 @@
 package limit
 
-// Limit is a limit of the node. Its name contains the unit; 0 means no limit. Used is -1 if the limit counts for each client alone. If By
-// is set, Used is the number of the player or address that uses most, and says nothing about how full the node is.
+// Limit is a limit of the node. Its name contains the unit; 0 means no limit. Used is -1 if the limit applies to each client separately. If
+// By is set, it names the player or address that uses most. Used is then that consumer's usage, and says nothing about how full the node
+// is.
 type Limit struct {
 	Name  string `json:"name"`
 	Limit int64  `json:"limit"`

@@ -79,7 +79,7 @@ func (s *Slots) addAndEvictIfFull(slot *Slot) (evicted *Slot) {
 		crowded = s.busiestAddr()
 	}
 
-	// there is one: slot is not protected
+	// the search succeeds, because at least the new slot is not protected
 	i := slices.IndexFunc(s.taken, func(o *Slot) bool { return o.addr == crowded && o.protections == 0 })
 	oldest := s.taken[i]
 	s.taken = slices.Delete(s.taken, i, i+1)
@@ -133,7 +133,8 @@ func (s *Slot) SetProtected(isProtected bool) {
 // WasEvicted reports whether the connection was closed to make room.
 func (s *Slot) WasEvicted() bool { return s.evicted.Load() }
 
-// remoteAddrKey is the remote address as it counts: an IPv6 client owns a whole /64.
+// remoteAddrKey returns the remote address under which a connection is counted. For IPv6 that is the /64, because one client owns all of
+// it.
 func remoteAddrKey(c net.Conn) netip.Addr {
 	from, _ := netip.ParseAddrPort(c.RemoteAddr().String()) // all connections without an address count as one
 	return AddrKey(from.Addr().Unmap())
