@@ -18,7 +18,7 @@ const (
 	acceptPauseMax     = time.Second
 	acceptBurstDivisor = 100 // AcceptRate is per second; the burst is a hundredth of it
 	acceptsPerYield    = 8   // acceptLoop yields after this many connections in a row
-	maxAcceptLead      = 512 // new connections in a loop that do not delay acceptLoop: on a busy node, each wait takes a time slice
+	maxAcceptLead      = 512 // unserved connections per poll loop before acceptLoop waits; a wait can cost a time slice
 )
 
 // acceptLoop accepts connections until the port is closed. After an error, such as running out of file descriptors, it retries with a
@@ -58,8 +58,9 @@ func (s *Server) acceptLoop(ctx context.Context) error {
 	}
 }
 
-// waitForPollLoopCatchUp keeps acceptLoop from running far ahead of the loops. It waits for each in turn. Otherwise, on a busy node, the
-// HELLOs of a burst of clients would wait for longer than HelloTimeout. Each client would retry, and no login would succeed.
+// waitForPollLoopCatchUp keeps acceptLoop from running far ahead of the poll loops, which read the accepted sockets. Each call waits for
+// one loop, in round-robin order. Otherwise, on a busy node, the HELLOs of a burst of clients would wait for longer than HelloTimeout. Each
+// client would retry, and no login would succeed.
 func (s *Server) waitForPollLoopCatchUp(roundRobinIndex uint64) {
 	if len(s.loops) > 0 {
 		lead := min(maxAcceptLead, s.opt.MaxPreHello/(2*len(s.loops))) // beyond MaxPreHello, connections with an unread HELLO are closed
@@ -68,9 +69,9 @@ func (s *Server) waitForPollLoopCatchUp(roundRobinIndex uint64) {
 }
 
 // fairYielder lets a goroutine yield often, and still get its share of a busy node. Other goroutines run for 10 ms at a time. A loop that
-// yielded to them after every 32 sockets would read a crowd's answers seconds late, and clients without a PONG would consider the node
-// dead. So after a long yield it stops yielding for several times as long, and the runtime preempts it like the others.
-type fairYielder struct{ skipUntil time.Duration } // it does not yield before this time since started
+// yielded to them after every 32 sockets would read the input of a large audience seconds late, and clients without a PONG would consider
+// the node dead. So after a long yield it stops yielding for several times as long, and the runtime preempts it like the others.
+type fairYielder struct{ skipUntil time.Duration } // it does not yield before this time, measured from processStart
 
 var processStart = time.Now()
 

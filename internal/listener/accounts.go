@@ -95,7 +95,8 @@ func (s *Server) runAccountRequest(r *http.Request) (player string, err error) {
 	return s.opt.Accounts.EraseSelf(ctx, in.Token)
 }
 
-// VerifyToken checks a token as a login does. Unlike Options.Authenticate it waits for an undecided token, until ctx is done.
+// VerifyToken checks a token as a login does. Unlike Options.Authenticate it blocks, until ctx is done, if the token cannot be checked yet;
+// see [Undecided].
 func (s *Server) VerifyToken(ctx context.Context, token string) (Identity, protocol.Code, error) {
 	switch {
 	case token == "":

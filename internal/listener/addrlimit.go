@@ -59,8 +59,8 @@ func (l *addrLimiter) allowRequest(a netip.Addr, now int64) bool {
 	return l.getOrCreateUsage(a, now).bucket.Take(now, l.rate)
 }
 
-// hasRoomForIdleConn reports whether the address uses at most half of its connections. Beyond that, idle HTTP connections would take the
-// places of its players.
+// hasRoomForIdleConn reports whether the address uses at most half of its connection limit. Beyond that, idle HTTP connections would use up
+// the slots that players at this address need.
 func (l *addrLimiter) hasRoomForIdleConn(a netip.Addr) bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()

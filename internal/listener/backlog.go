@@ -8,17 +8,18 @@ import (
 )
 
 // sendBacklog holds bytes that wait behind those in sendQueue.writing, because the client does not read fast enough. They are in the
-// client's dialect but not encrypted yet.
+// client's encoding (its dialect) but not encrypted yet.
 //
-// A marked push is an entry of its own, so that it can be removed again. Everything else is joined into entries of about chunkSize bytes.
+// A marked push, one that may be dropped or replaced by a newer one, is an entry of its own, so that it can be removed again. Everything
+// else is joined into entries of about chunkSize bytes.
 type sendBacklog struct {
-	// bytes without a topic. They leave first, because a reply to join among them must precede the topic's pushes
+	// bytes without a topic. They are sent first, because they may include the reply to a join, which must precede that topic's pushes
 	common    topicQueue
-	topics    []*topicQueue // one for each topic, in the order of their turns; only after Conn.Interleave
-	size      int           // number of bytes, plus markCost for each marked entry
+	topics    []*topicQueue // one for each topic, in round-robin order; only after Conn.Interleave
+	size      int           // number of bytes, plus markCost for each droppable or replaceable entry
 	droppable int           // number of droppable entries
 	latest    map[latestID]*queueEntry
-	// number of the current deadline, see Conn.resetWriteDeadline: entries with another number were waiting when it was set
+	// counts the write deadlines, see Conn.resetWriteDeadline. Entries with an older epoch were queued before the current deadline was set
 	deadlineEpoch uint32
 }
 
@@ -29,7 +30,7 @@ type topicQueue struct {
 	size       int
 }
 
-// queueEntry is one marked push, or a run of unmarked bytes.
+// queueEntry is one push that may be dropped or replaced, or a run of bytes that must all be sent.
 type queueEntry struct {
 	queue         *topicQueue
 	prev, next    *queueEntry
@@ -43,7 +44,7 @@ type queueEntry struct {
 type latestID struct{ topic, key string }
 
 const (
-	chunkSize      = 8 << 10 // one turn of a topic queue: an eighth of a second at 512 kbit/s
+	chunkSize      = 8 << 10 // bytes that a topic queue sends per round-robin turn: an eighth of a second at 512 kbit/s
 	maxTopicQueues = 256     // bounds the search in getOrCreateQueue; further topics use the common queue
 	markCost       = 256     // about how much memory an entry of its own costs, in bytes
 )
@@ -92,8 +93,8 @@ func (q *sendBacklog) appendReliable(tq *topicQueue, b []byte) {
 	q.linkAtTail(tq, &queueEntry{bytes: append([]byte(nil), b...), deadlineEpoch: q.deadlineEpoch})
 }
 
-// appendDroppableOrReplaceable appends a marked push. The queue must have no other push with the same topic and key. reuse is a removed
-// entry, or nil.
+// appendDroppableOrReplaceable appends a push that may be dropped or replaced, as m says. The queue must have no other push with the same
+// topic and key. reuse is a removed entry, or nil.
 func (q *sendBacklog) appendDroppableOrReplaceable(tq *topicQueue, reuse *queueEntry, b []byte, m *envelope.Mark) {
 	if reuse == nil {
 		reuse = &queueEntry{}
@@ -191,8 +192,8 @@ func (q *sendBacklog) removeDroppable() (removed, bytesUnderDeadline int) {
 	return removed, bytesUnderDeadline
 }
 
-// discardQueuesOverOneChunk empties the topic queues that need more than one turn. Nothing may be added afterwards: the client would see a
-// gap.
+// discardQueuesOverOneChunk empties the topic queues that hold more than chunkSize bytes. Nothing may be added afterwards: the client would
+// see a gap.
 func (q *sendBacklog) discardQueuesOverOneChunk() {
 	for _, tq := range q.topics {
 		for isLong := tq.size > chunkSize; isLong && tq.head != nil; {
@@ -201,8 +202,9 @@ func (q *sendBacklog) discardQueuesOverOneChunk() {
 	}
 }
 
-// popChunk moves about chunkSize bytes from the front of the next topic queue to dst, or one longer entry. overheadUnderDeadline is the sum
-// of markCost for the marked entries among them that were waiting when the current deadline was set.
+// popChunk moves about chunkSize bytes from the front of the next topic queue to dst, or one longer entry. overheadUnderDeadline is the
+// accounting overhead (markCost each) of the moved droppable or replaceable entries that were already queued when the current write
+// deadline was set.
 func (q *sendBacklog) popChunk(dst []byte) (chunk []byte, overheadUnderDeadline int) {
 	tq := q.rotateToNextQueue()
 	for entry := tq.head; entry != nil && (len(dst) == 0 || len(dst)+len(entry.bytes) <= chunkSize); entry = tq.head {

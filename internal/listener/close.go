@@ -21,7 +21,7 @@ type closeInfo struct {
 	code            protocol.Code // "": no GOAWAY
 	text            string
 	retryMS         int64
-	status          ws.StatusCode // status of a WebSocket's Close frame, if the one that belongs to code does not fit, see webSocketStatus
+	status          ws.StatusCode // status of a WebSocket's Close frame; 0: webSocketStatus derives it from reason and code
 	lingerBytesLeft int32         // input that is still read and ignored before the socket closes, in bytes; used by the reader alone
 }
 

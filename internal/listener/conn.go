@@ -19,7 +19,7 @@ const (
 	dialectBinary                   // length and msgpack
 	dialectJSON                     // JSON, one frame per line
 	dialectWords                    // commands that people type
-	dialectHTTP                     // an HTTP request; one of the two below if it starts a WebSocket
+	dialectHTTP                     // an HTTP request; after a WebSocket upgrade the dialect becomes one of the two below
 	dialectWebJSON                  // WebSocket, text messages
 	dialectWebBinary                // WebSocket, binary messages
 )
@@ -59,7 +59,7 @@ type Conn struct {
 	gotBye        bool       // the client said BYE: reading has stopped, but earlier calls have no reply yet
 	isByeReported bool       // the handler knows of BYE and will close the connection
 	proxy         proxyState // whether the connection came through a load balancer; does not change after its first bytes were read
-	wastedFrames  uint16     // how many wasted frames the last read had: dropped, rejected, or free of charge; see maxWastedFrames
+	wastedFrames  uint16     // frames of the last read that were dropped, rejected or not rate-limited; see maxWastedFrames
 	pollState
 	attachment any    // nil, a *pendingLogin or an *httpExchange
 	partial    []byte // the start of an incomplete frame
@@ -70,13 +70,13 @@ type Conn struct {
 	limiter            frameLimiter
 	inheritedRateUsage atomic.Int64 // rate limit usage of the player's earlier connections; the reader adds it to limiter
 
-	pingedFor uint32      // used by the clock alone: the low half of lastFrameAt at the time of the last PING
+	pingedFor uint32      // used by the timer wheel alone: the low 32 bits of lastFrameAt at the time of the last PING
 	remote    compactAddr // does not change after the first bytes were read
-	wheelSlot uint16      // slot in the clock's wheel; guarded by timerWheel.mu, like checkTick
+	wheelSlot uint16      // slot in the timer wheel; guarded by timerWheel.mu, like checkTick
 	checkTick uint32      // the low bits of the tick of that slot
 	pulse     pulseState
 
-	// Written by the reader, read by the clock.
+	// Written by the connection's reader goroutine, read by the timer wheel.
 	partialSince   atomic.Int64 // when the first bytes of the frame in partial came; 0: partial is empty
 	readerWakeupAt atomic.Int64 // when the reader's wait expires (for a closing client, or a read pause); 0: it is not waiting
 
@@ -86,7 +86,7 @@ type Conn struct {
 	player string
 	token  *Identity // nil without authentication
 
-	words     *textCommandSession // nil in other dialects
+	words     *textCommandSession // nil unless the client types text commands (dialectWords)
 	web       *webSocket          // nil unless this is a WebSocket; written by the reader with mu held
 	sendQueue *sendQueue          // nil when nothing waits
 	closeInfo *closeInfo          // nil until the connection closes
@@ -133,7 +133,7 @@ func (c *Conn) Identity() part.Identity {
 	return identity
 }
 
-// Text reports whether the client speaks a text dialect: JSON or words.
+// Text reports whether the client uses a text encoding: JSON, or commands typed by a person.
 func (c *Conn) Text() bool {
 	return c.dialect == dialectJSON || c.dialect == dialectWebJSON || c.dialect == dialectWords
 }
@@ -156,8 +156,8 @@ const backlogFactor = 3
 // connection has ended, the frames are dropped.
 func (c *Conn) Send(frames []byte) { c.Push(frames, nil) }
 
-// Push is Send for frames that may have marks. marks must be in the order of the frames. Marks matter only while bytes are queued for the
-// client:
+// Push is Send with marks, each of which says that a frame may be dropped or replaced. marks must be in the order of the frames. Marks
+// matter only while bytes are queued for the client:
 //   - part.ClassLatest: a newer push of the same topic and key replaces the queued one. It goes to the end of the queue.
 //   - part.ClassDroppable: these pushes are dropped when more than half of SendQueueBytes would be queued.
 //
@@ -190,8 +190,9 @@ func (c *Conn) Push(frames []byte, marks []envelope.Mark) {
 	}
 }
 
-// Interleave keeps one topic from delaying another when the client reads slowly. From now on the kernel takes only a few unsent bytes.
-// The rest waits in the send queue, where the topics take turns. Frames without a topic go first. Word mode stays in order.
+// Interleave keeps one topic from delaying another when the client reads slowly. From now on the kernel takes only a few unsent bytes. The
+// rest waits in the send queue, where the topics take turns. Frames without a topic go first. It has no effect on a client that types text
+// commands (word mode), whose output stays in order.
 func (c *Conn) Interleave() {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -230,8 +231,8 @@ func (c *Conn) Welcome(frame []byte) {
 	c.srv.clock.scheduleCheck(c, c.lastFrameAt.Load()+min(int64(c.srv.opt.Heartbeat), int64(c.srv.opt.FrameTimeout)))
 }
 
-// HungUp reports whether the client has closed the connection, even if earlier input of the client has not been read yet. A client in word
-// mode may close only its sending side and still wait for replies; it has not hung up.
+// HungUp reports whether the client has closed the connection, even if earlier input of the client has not been read yet. A client that
+// sends text commands (word mode) may close only its sending side and still wait for replies; it has not hung up.
 func (c *Conn) HungUp() bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()

@@ -7,7 +7,7 @@ type listKind uint8
 const (
 	inAll      listKind = iota // every open connection
 	inPreHello                 // connections whose HELLO is not complete, oldest first
-	inWheel                    // one slot of the clock's wheel
+	inWheel                    // one slot of the timer wheel
 	numListKinds
 )
 

@@ -20,9 +20,9 @@ import (
 
 const (
 	deflateMin = 1 << 10 // shorter messages, in bytes, are sent as they are: compressing costs more than it saves
-	// A malicious message can inflate a thousandfold, so the read size does not bound a connection's turn. The turn ends with the message
-	// that reaches this many inflated bytes, and the rest of the read is postponed. Reads have the same limit, so little input has to be
-	// buffered.
+	// A malicious message can inflate a thousandfold, so limiting the read size does not limit how long one connection keeps its reader busy.
+	// So a connection's turn ends with the message that reaches this many inflated bytes, and the rest of the read is postponed. Reads have
+	// the same limit, so little input has to be buffered.
 	inflatedBytesPerTurn = 4 << 10
 	minInflatedBytes     = 128 // the minimum charge for a message, which covers the inflater's setup cost
 )
@@ -31,15 +31,15 @@ const (
 type inflation struct {
 	bytesInTurn int    // bytes inflated in the current or most recent turn
 	postponed   []byte // input that has been read, and waits for the next turn
-	behindSince int64  // since when each read has left postponed input, on the server's clock; 0: the last one has not
+	behindSince int64  // since when every read has left input postponed, on the server's clock; 0: the last read left none
 }
 
 func (c *Conn) allowsCompression() bool { return c.web != nil && c.web.allowsCompression() }
 
 func (c *Conn) hasPostponedInput() bool { return c.web != nil && len(c.web.inflation.postponed) > 0 }
 
-// postponeInput buffers input for the next turn. A client that stays behind is disconnected: in a moment it can fill the kernel's buffer
-// with an hour's work.
+// postponeInput buffers input for the next turn. A client whose input keeps being postponed for rateSustained is disconnected: in a moment
+// it can fill the kernel's buffer with compressed messages that take an hour to process.
 func (c *Conn) postponeInput(in *readState, input []byte) {
 	state := &c.web.inflation
 	state.behindSince = cmp.Or(state.behindSince, in.now)

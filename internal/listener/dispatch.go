@@ -79,7 +79,8 @@ func (c *Conn) chargeRateLimit(in *readState, kind protocol.Kind, ref uint64) (i
 	return false
 }
 
-// maxRefusedBytes bounds the buffered rejections, in bytes. That is enough for more than the 256 refs that a session remembers as open.
+// maxRefusedBytes bounds the buffered rejections, in bytes. That is enough for more than 256 calls, the number of request ids (refs) that a
+// session remembers as retryable.
 const maxRefusedBytes = 16 << 10
 
 // notifyHandlerOfRateLimitedCalls tells the handler which calls were rejected by the rate limiter. It does so only together with the next

@@ -7,7 +7,7 @@ import (
 )
 
 const (
-	ratePause     = int64(time.Second)      // a client without a rejection for this long is not over the rate any more
+	ratePause     = int64(time.Second)      // a client without a rejection for this long no longer counts as over its rate limit
 	rateSustained = int64(10 * time.Second) // a client that is over the rate for this long is disconnected
 )
 

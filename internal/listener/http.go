@@ -14,9 +14,9 @@ import (
 	"gamed/internal/wait"
 )
 
-// This file serves HTTP requests that do not start a WebSocket. The socket stays with its reader, so all limits of the port apply to it.
-// net/http sees an in-memory connection, which carries one request. The socket may carry more, one after the other. Between them it has no
-// goroutine and no buffer, and the listener reads each header itself.
+// This file serves HTTP requests that do not start a WebSocket. The listener still reads the socket itself, so all limits of the player
+// port apply to it. net/http sees an in-memory connection, which carries one request. The socket may carry more, one after the other.
+// Between them it has no goroutine and no buffer, and the listener reads each header itself.
 
 const (
 	maxExchanges    = 512              // concurrent requests; one more evicts the oldest request of the address that has the most
@@ -83,7 +83,7 @@ func (c *Conn) mayKeepAlive(r *http.Request) bool {
 	switch {
 	case r.Close, r.ContentLength != 0, r.Header.Get("Upgrade") != "": // the listener does not know where a body ends
 		return false
-	case c.proxy == proxyHTTP: // the connection has taken the address of this client, and the proxy would send another client's request
+	case c.proxy == proxyHTTP: // the connection now has this client's address, but the proxy would reuse it for other clients
 		return false
 	}
 	return c.Age() < maxKeepAliveAge && c.srv.connLimiter.hasRoomForIdleConn(c.RemoteAddr().Addr())
@@ -138,7 +138,7 @@ func (c *Conn) awaitNextHTTPRequest() {
 	c.srv.clock.scheduleCheck(c, now+int64(c.srv.opt.HelloTimeout))
 
 	if len(e.nextRequest) > 0 {
-		c.dispatchInputByDialect(e.nextRequest) // if it says to stop, the connection is closing
+		c.dispatchInputByDialect(e.nextRequest) // the result can be ignored: if it is false, the connection is closing
 	}
 }
 
@@ -229,7 +229,7 @@ func (e *httpExchange) Write(b []byte) (n int, err error) {
 	return n, nil
 }
 
-// writeHTTPChunk writes b. If bytes wait for the client then, it returns a channel that is closed when they have left.
+// writeHTTPChunk writes b. If some bytes had to be queued, it returns a channel that is closed when the send queue is empty.
 func (c *Conn) writeHTTPChunk(b []byte) (drained <-chan struct{}, ok bool) {
 	c.mu.Lock()
 	defer c.mu.Unlock()

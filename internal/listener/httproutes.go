@@ -31,7 +31,7 @@ func (s *Server) newHTTPHandler() http.Handler {
 
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		w.Header().Set("X-Content-Type-Options", "nosniff")
-		w.Header().Set("Referrer-Policy", "no-referrer") // the address of a page may have a show's code
+		w.Header().Set("Referrer-Policy", "no-referrer") // the URL of a page may contain the access code of a show
 		if exchangeOf(r).isSecure && isPublicName(s.requestedHost(r)) {
 			w.Header().Set("Strict-Transport-Security", "max-age=15552000") // 180 days
 		}
@@ -92,8 +92,9 @@ func (s *Server) serveHealth(w http.ResponseWriter, okText string) {
 	_, _ = fmt.Fprintln(w, okText)
 }
 
-// servePageConfig tells the page of a game where to connect: to the address from which it was loaded. With is_node, fetchConfig of gamed.js
-// takes that address from the browser. nodes is for other pages, and is wrong under a path or behind a proxy that is not trusted.
+// servePageConfig tells the page of a game where to connect: to the address from which it was loaded. The key "is_node" makes fetchConfig
+// of gamed.js take that address from the browser. The key "nodes" is for pages that do not use fetchConfig. It is wrong if the node is
+// served under a path prefix, or behind a proxy that is not trusted.
 func servePageConfig(w http.ResponseWriter, r *http.Request) {
 	scheme := "ws://"
 	if exchangeOf(r).isSecure {

@@ -12,7 +12,7 @@ import (
 type readState struct {
 	now          int64
 	frames       int     // number of complete frames
-	wastedFrames int     // number of wasted frames: dropped, rejected, or free of charge
+	wastedFrames int     // number of frames that were dropped, rejected, or not counted by the rate limit
 	replies      *buffer // replies that the listener gives itself
 	pongs        []byte  // replies to the pings of a WebSocket
 	mustStop     bool    // read no more; gotBye or closeInfo say why
@@ -73,7 +73,7 @@ func (c *Conn) dispatchInputByDialect(plaintext []byte) (keepReading bool) {
 		if plaintext, ok = c.handleHTTPHeaderBytes(plaintext); !ok || c.web == nil {
 			return ok
 		}
-		if !c.enforceTLSOnly() { // only here, because a browser's script can read a GOAWAY, but not the response to a rejected HTTP request
+		if !c.enforceTLSOnly() { // only after the upgrade: a browser's script can read a GOAWAY, but not the response to a rejected upgrade
 			return false
 		}
 	}
@@ -200,7 +200,7 @@ func (c *Conn) maxFrameBytes() int {
 	return protocol.MaxFrameHello
 }
 
-// bufferPartialFrame stores the beginning of a frame. The clock closes the connection if the rest does not come in time.
+// bufferPartialFrame stores the beginning of a frame. The timer wheel closes the connection if the rest does not come in time.
 func (c *Conn) bufferPartialFrame(in *readState, rest []byte) {
 	if in.mustStop || len(rest) == 0 {
 		return
@@ -329,7 +329,7 @@ var payloadErrorTexts = map[error]string{
 }
 
 // rejectMalformedFrame handles a frame that failed validation. An invalid payload is a bug in a game's client and fails this call alone.
-// Anything else closes the connection: the program at the other close does not speak the protocol.
+// Anything else closes the connection: the program at the other end does not speak the protocol.
 func (c *Conn) rejectMalformedFrame(in *readState, err error, ref uint64, isCall bool) {
 	fault, isPayload := payloadErrorTexts[err]
 	if !c.hasHello || !isCall || !isPayload {

@@ -9,8 +9,8 @@ import (
 // serveOnce does all work that a connection has at this moment, and never blocks. The reader calls it when there is something to read and
 // when it was woken.
 //
-// If a read does not fill buf, serveOnce assumes that there is nothing more to read now; the kernel reports new input, and the end, again.
-// With readUntilEmpty set, it reads until the kernel has no more.
+// If a read does not fill buf, serveOnce assumes that there is nothing more to read now; the kernel will report further input, or the end
+// of the stream, with a new event. With readUntilEmpty set, it reads until the kernel has no more.
 func (c *Conn) serveOnce(buf []byte, readUntilEmpty bool) serveResult {
 	if c.web != nil {
 		c.web.inflation.bytesInTurn = 0
@@ -63,7 +63,7 @@ func (c *Conn) serveOnce(buf []byte, readUntilEmpty bool) serveResult {
 		case err == nil && c.wastedFrames >= maxWastedFrames && c.srv.rate.IsLimited():
 			c.scheduleReaderWakeup(int64(tick))
 			return serveWait
-		case isPostponed && (err == nil || err == io.EOF): // TLS may report its end early. The socket's end follows
+		case isPostponed && (err == nil || err == io.EOF): // postponed input first, even at a TLS EOF: the socket's EOF follows
 			return serveAgain
 		case err == nil && (n == len(readBuf) || wasPostponed):
 			return serveAgain
@@ -85,9 +85,9 @@ func (c *Conn) serveOnce(buf []byte, readUntilEmpty bool) serveResult {
 	return serveWait
 }
 
-// Wasted frames (dropped, rejected, or free of charge) cost time although the client stays within its rate, or is not over it long enough
-// to be closed. If one read has maxWastedFrames of them, the reader does not read from this client for one tick of the clock. After that,
-// one read takes at most throttledReadSize bytes.
+// Wasted frames are those that are dropped, rejected, or not counted by the rate limit. They cost CPU time even if the client stays within
+// its rate limit, or is not over it long enough to be disconnected. If one read has maxWastedFrames of them, the reader does not read from
+// this client for one tick of the timer wheel. After that, one read takes at most throttledReadSize bytes.
 const (
 	maxWastedFrames   = 128
 	throttledReadSize = 16 << 10
@@ -108,7 +108,7 @@ func (c *Conn) countFramesTowardReadThrottle(n int) {
 	c.wastedFrames = uint16(min(int(c.wastedFrames)+n, maxWastedFrames))
 }
 
-// isReadingPaused reports whether the reader must not read from the client yet. The clock wakes the reader when the pause is over.
+// isReadingPaused reports whether the reader must not read from the client yet. The timer wheel wakes the reader when the pause is over.
 func (c *Conn) isReadingPaused() bool {
 	if !c.isReaderWakeupDue() {
 		return true
@@ -136,7 +136,7 @@ func (c *Conn) handleRawInput(b []byte) error {
 	return nil
 }
 
-// scheduleReaderWakeup makes the clock wake the reader after afterNanos.
+// scheduleReaderWakeup makes the timer wheel wake the connection's reader after afterNanos.
 func (c *Conn) scheduleReaderWakeup(afterNanos int64) {
 	by := c.srv.clock.now() + afterNanos
 	c.readerWakeupAt.Store(by)
@@ -147,7 +147,7 @@ func (c *Conn) isReaderWakeupDue() bool { return c.srv.clock.now() >= c.readerWa
 
 // awaitRepliesBeforeClose is called when the client has sent its last frame. It reports whether the client still waits for replies, for at
 // most WriteTimeout:
-//   - A script in word mode closes its sending side and reads the replies to its commands.
+//   - A script that sends text commands closes its sending side and reads the replies.
 //   - The same holds for a script that sends an HTTP request.
 //   - After BYE, the handler first replies to the earlier calls and then closes.
 func (c *Conn) awaitRepliesBeforeClose() (isAwaiting bool) {

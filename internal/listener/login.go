@@ -17,8 +17,8 @@ type Undecided interface {
 	Await(decided func())
 }
 
-// pendingLogin is a HELLO whose token is undecided, with the calls that followed it. The handler knows nothing of the connection yet.
-// HelloTimeout bounds the wait.
+// pendingLogin is a HELLO whose token cannot be checked yet (see [Undecided]), with the calls that followed it. The handler knows nothing
+// of the connection yet. HelloTimeout bounds the wait.
 type pendingLogin struct {
 	hello     protocol.Hello
 	calls     []byte

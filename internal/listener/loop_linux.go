@@ -37,8 +37,8 @@ type pollLoop struct {
 	batch     []readyConn
 	yielder   fairYielder
 	readAgain []*Conn       // connections that filled the buffer in this batch, so there may be more to read
-	bulk      []*Conn       // players over their allowance, waiting for a turn; their events are in pollState.deferredEvents
-	usedUntil []int64       // by slot: when the connection's allowance is fully refilled, on the server's clock
+	bulk      []*Conn       // players over their input allowance, waiting for a turn; see pollState.deferredEvents
+	usedUntil []int64       // by slot: when the connection's input allowance is fully refilled, on the server's clock
 	now       int64         // when the batch began, on the server's clock
 	bytesRead int           // bytes read in the current turn; compressed messages count with their inflated size
 	barrier   *inputBarrier // the barrier that is queued in epoll's ready list; nil: none
@@ -49,7 +49,7 @@ type pollLoop struct {
 	freeSlots   []int32
 	woken       []*Conn
 	nextBarrier *inputBarrier // see afterInput
-	// connections that are not players, or not any more, waiting for a turn; their events are in pollState.deferredEvents
+	// connections that are not logged in yet, or are closing, waiting for a turn; their events are in pollState.deferredEvents
 	lowPriority      []*Conn
 	isParked         bool // the loop waits for events, or is about to
 	isStopping       bool
@@ -67,7 +67,8 @@ type readyConn struct {
 type pollState struct {
 	fd   int32
 	slot int32
-	// used by the loop alone: the events while the connection is in pollLoop.lowPriority or bulk, which all fit in 16 bits; 0: it is not
+	// used by the loop alone: the epoll events, which all fit in 16 bits, of a connection that waits in pollLoop.lowPriority or pollLoop.bulk;
+	// 0: the connection is in neither list
 	deferredEvents uint16
 	loop           uint8 // index in Server.loops
 	hungUp         bool  // used by the loop alone: the client has closed its sending side
@@ -82,25 +83,26 @@ const (
 	readEvents          = syscall.EPOLLIN | syscall.EPOLLRDHUP | 1<<31 // 1<<31 is EPOLLET, which package syscall declares as a negative number
 	hangupEvents        = syscall.EPOLLRDHUP | syscall.EPOLLHUP | syscall.EPOLLERR
 	batchSize           = 32                  // small enough that the sockets are still in the CPU's cache when the replies are written
-	lowPriorityPerBatch = 4                   // turns per batch for connections that are not players: closing a socket takes 0.1 ms
-	maxAwaited          = 4 * acceptsPerYield // a connection needs up to three turns with low priority
+	lowPriorityPerBatch = 4                   // turns per batch for connections that are not logged in: closing one takes 0.1 ms
+	maxAwaited          = 4 * acceptsPerYield // most low-priority turns that acceptLoop waits for; a connection needs up to three
 	wakeSlot            = -1
 	markSlot            = -2
 	pollPause           = 10 * time.Millisecond
 	eventfdOpt          = syscall.O_NONBLOCK | syscall.O_CLOEXEC
 )
 
-// The allowance of a player that is not bulk: 8 KiB or 20 reads a second, with a burst of two seconds' worth.
+// A player's input allowance is 8 KiB or 20 reads a second, with a burst of two seconds' worth. A player who sends more counts as bulk, and
+// is read after the other players.
 const (
 	costPerByte       = int64(time.Second) / (8 << 10)
 	minCostPerRead    = int64(time.Second) / 20
 	maxUsedAhead      = int64(2 * time.Second)
-	promptReadSize    = 4 << 10  // the read limit for a turn that runs before the bulk connections
-	bulkBytesPerBatch = 64 << 10 // the turn that exceeds this limit is the batch's last
+	promptReadSize    = 4 << 10  // the most bytes per turn that are read from a player within the allowance
+	bulkBytesPerBatch = 64 << 10 // a batch serves no more bulk connections once it has read this much from them
 )
 
-// defaultLoopCount returns a little more than half of the processors. A saturated node gives each busy goroutine the same time, and one
-// loop among the workers and links of two cores would get too little to read its sockets.
+// defaultLoopCount returns a little more than half of the processors. A saturated node gives each busy goroutine the same time, so on two
+// cores a single poll loop, competing with the workers and the links to other nodes, would get too little CPU time to read its sockets.
 func defaultLoopCount() int { return runtime.GOMAXPROCS(0)/2 + 1 }
 
 // newPollLoop opens the epoll descriptor of a loop, and an eventfd to wake it.
@@ -172,13 +174,14 @@ func (l *pollLoop) run() {
 func (l *pollLoop) serveUntilIdle() (isStopped bool) {
 	turns := 0
 	for batches := 0; ; batches++ {
-		// When it is quiet, there is rarely another event. If there is, Go's poller reports it.
+		// If the first batch served only one connection, another event is unlikely, so skip polling the kernel. Go's poller reports one that does
+		// come.
 		isQuiet := batches == 1 && turns == 1 && l.barrier == nil
 		isDone, isIdle := l.collectBatch(!isQuiet)
 		if isIdle {
 			return isDone
 		}
-		if batches > 0 { // the workers have just got messages, and run first. Not after the last batch: yielding wakes another thread
+		if batches > 0 { // let the workers handle the last batch's messages. Only if work is left: a yield wakes another thread
 			l.yielder.maybeYield()
 		}
 		l.srv.clock.waitWhileLate()
@@ -198,7 +201,7 @@ func (l *pollLoop) serveUntilIdle() (isStopped bool) {
 	}
 }
 
-// serveBulk gives the first connections in bulk their turns, and returns how many had one.
+// serveBulk serves the first connections in l.bulk, the players who are over their input allowance. It returns how many it served.
 func (l *pollLoop) serveBulk() (turns int) {
 	bytes := 0
 	for ; turns < min(len(l.bulk), batchSize) && bytes < bulkBytesPerBatch; turns++ {
@@ -210,14 +213,15 @@ func (l *pollLoop) serveBulk() (turns int) {
 	}
 	l.bulk = slices.Delete(l.bulk, 0, turns)
 
-	// Loops that are busy with bulk would occupy all processors, and each other goroutine would wait 10 ms for its turn.
+	// Without a yield, loops that are busy with flooding clients would occupy all processors, and each other goroutine would wait 10 ms for
+	// its turn.
 	if isCrowdWaiting := len(l.batch) >= batchSize; bytes >= bulkBytesPerBatch && !isCrowdWaiting {
 		runtime.Gosched()
 	}
 	return turns
 }
 
-// chargeTurn counts a turn against the allowance of a player.
+// chargeTurn charges the bytes that were just read to the player's input allowance.
 func (l *pollLoop) chargeTurn(c *Conn) {
 	if missing := int(c.slot) + 1 - len(l.usedUntil); missing > 0 {
 		l.usedUntil = append(l.usedUntil, make([]int64, missing)...)
@@ -240,8 +244,8 @@ func (b *inputBarrier) finish() {
 	}
 }
 
-// afterInput calls done on the loop's goroutine, when the loop has read every player's socket that has input now, except for the bulk. It
-// is safe for concurrent use.
+// afterInput calls done on the loop's goroutine, when the loop has read every player's socket that has input now, except for players over
+// their input allowance. It is safe for concurrent use.
 func (l *pollLoop) afterInput(done func()) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -252,7 +256,7 @@ func (l *pollLoop) afterInput(done func()) {
 	l.wakeIfParked()
 }
 
-// sendNextBarrier puts the next barrier at the end of epoll's list, unless one is pending. l.mu is held.
+// sendNextBarrier puts the next inputBarrier at the end of epoll's ready list, by writing to markFD, unless one is pending. l.mu is held.
 func (l *pollLoop) sendNextBarrier() {
 	if l.barrier == nil && l.nextBarrier != nil {
 		l.barrier = l.nextBarrier
@@ -325,7 +329,8 @@ func (l *pollLoop) enqueueEvents(events []syscall.EpollEvent) {
 	}
 }
 
-// enqueueByPriority adds a player to this batch, or to the end of bulk. Other connections go to the end of lowPriority.
+// enqueueByPriority adds a player to this batch or, if the player is over its input allowance, to the end of l.bulk. Other connections go
+// to the end of lowPriority.
 func (l *pollLoop) enqueueByPriority(c *Conn, events uint32) {
 	isPlayer := phase(c.phase.Load()) == phaseLive
 	switch {
@@ -451,8 +456,8 @@ func signalEventFD(fd int) {
 // epollTransport is the transport of a connection in a loop.
 type epollTransport Conn
 
-// read and write make the first system call themselves. In a profile, each function on the stack of a system call costs about 0.3 % of
-// an echo, probably because the processor mispredicts its return.
+// read and write make the first system call themselves. In a profile, each function on the stack of a system call adds about 0.3 % to the
+// cost of echoing a message, probably because the processor mispredicts its return.
 func (p *epollTransport) read(b []byte) (int, error) {
 	n, _, errno := syscall.RawSyscall6(syscall.SYS_RECVFROM, uintptr(p.fd), uintptr(unsafe.Pointer(unsafe.SliceData(b))), uintptr(len(b)), 0,
 		0, 0)

@@ -81,8 +81,8 @@ func (c *Conn) UnsentBytes() int {
 	return c.queuedBytes() + c.transport.queryTCPState().unsentBytes
 }
 
-// CountAndLimitBuffers adds each socket's memory usage to a census. Under memory pressure, it closes the sockets whose buffers the budget
-// rejects. It makes one system call for each socket.
+// CountAndLimitBuffers adds each socket's memory usage to census, the memory budget's count of who uses how much. Under memory pressure, it
+// closes the sockets whose buffers the budget rejects. It makes one system call for each socket.
 func (s *Server) CountAndLimitBuffers(census *budget.Census) {
 	for _, c := range s.listConns() {
 		c.countAndLimitBuffers(census)
@@ -93,7 +93,7 @@ func (c *Conn) countAndLimitBuffers(census *budget.Census) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 
-	hasAddress := phase(c.phase.Load()) > phaseHello || c.partialSince.Load() != 0 // before that the reader may still change it
+	hasAddress := phase(c.phase.Load()) > phaseHello || c.partialSince.Load() != 0 // until then the reader may change the address
 	if c.isClosing() || !hasAddress {
 		return
 	}
@@ -103,7 +103,7 @@ func (c *Conn) countAndLimitBuffers(census *budget.Census) {
 		bytes += len(c.sendQueue.beforeWelcome)
 	}
 	if since := c.partialSince.Load(); since != 0 && c.srv.clock.now()-since > ratePause {
-		bytes += protocol.MaxFrameIn // only the reader knows how much has come
+		bytes += protocol.MaxFrameIn // assume the maximum: only the reader knows the size of the partial frame
 	}
 
 	address := c.RemoteAddr().Addr()

@@ -45,9 +45,9 @@ type Options struct {
 	// TLSOnly rejects clients without TLS. Clients on this machine and behind ProxyNetworks may still connect without it.
 	TLSOnly bool
 
-	// ProxyNetworks are the networks of load balancers. A connection from there must begin with a PROXY protocol header (version 1 or 2),
-	// or be HTTP with X-Forwarded-For. The client's address is taken from there. From other addresses the first is rejected, the second
-	// ignored.
+	// ProxyNetworks are the networks of load balancers. A connection from there must begin with a PROXY protocol header (version 1 or 2), or
+	// be HTTP with X-Forwarded-For. The client's address is taken from there. From other addresses, a PROXY header is rejected and
+	// X-Forwarded-For is ignored.
 	ProxyNetworks []netip.Prefix
 
 	// WebOrigins are the web pages that may connect by WebSocket, in the form that browsers send: https://play.example.com. "*" allows
@@ -64,9 +64,9 @@ type Options struct {
 	Authenticate func(token string) (Identity, protocol.Code, error)
 	AnyName      bool // with Authenticate: players may still choose any name, and only a HELLO without a name needs a token
 
-	// Routes serves the HTTP requests that start no WebSocket, except /healthz, /guest and /config.json; nil: there are no routes. Each
-	// request has a goroutine, a body of at most 64 KiB, and 30 s for its response. Request.RemoteAddr is the client's, also behind a
-	// proxy.
+	// Routes serves the HTTP requests that start no WebSocket, except /healthz, /guest, /config.json, /account/link and /account/erase; nil:
+	// there are no routes. Each request has a goroutine, a body of at most 64 KiB, and 30 s for its response. Request.RemoteAddr is the
+	// client's, also behind a proxy.
 	Routes *http.ServeMux
 
 	Ready     func() bool           // decides the result of /healthz; nil: always ready
@@ -83,13 +83,13 @@ type Options struct {
 	WelcomeTimeout time.Duration // from HELLO to WELCOME; after that the client gets GOAWAY unavailable
 	Heartbeat      time.Duration // after this idle time the server sends PING; after twice as long it closes the connection
 	WriteTimeout   time.Duration // how long bytes may wait in the send queue
-	IdleWord       time.Duration // idle timeout in word mode
+	IdleWord       time.Duration // idle timeout for clients that type text commands (word mode)
 	FrameTimeout   time.Duration // from the first byte of a frame to its last
 
-	SendQueueBytes int // limit of a connection's send queue, or of one topic queue in it; a marked push counts 256 bytes more than its length
+	SendQueueBytes int // limit of a send queue, or of one topic queue in it; a droppable or replaceable push counts 256 bytes extra
 	SendBuffer     int // size of the kernel's send buffer for each socket, in bytes; negative: the kernel decides
 
-	Rate, Burst int // rate limit (frames per second) and burst for each player, across all connections; 0: no limit
+	Rate, Burst int // rate limit (frames per second) and burst for each player, across all connections; Rate 0: no limit; Burst 0: twice Rate
 
 	MaxConns     int // open connections; the default is what the limit of open files allows
 	MaxPreHello  int // connections that have not completed HELLO, at most half of MaxConns; one more closes the oldest of them
@@ -101,9 +101,9 @@ type Options struct {
 	// negative, on other systems, and if Listener is not a *net.TCPListener, each connection has a goroutine instead.
 	Loops int
 
-	Words []part.Word                // a game's commands for word mode, besides the built-in ones
+	Words []part.Word                // the games' commands for clients that type text, besides the built-in ones
 	Addrs func() []string            // returns the player addresses of other nodes, for WELCOME and GOAWAY; nil: none
-	Owner func(player string) string // returns the address of a player's owner, for WELCOME; "" or nil: none
+	Owner func(player string) string // returns the address of the node that runs a player, for WELCOME; "" or nil: none
 
 	Logger     *slog.Logger          // nil: no log
 	Registerer prometheus.Registerer // nil: metrics are counted but not registered

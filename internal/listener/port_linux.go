@@ -18,7 +18,8 @@ import (
 
 // rawPort accepts plain file descriptors, so that Go's poller does not need an entry for each connection.
 //
-// The system calls in this file never block, and bypass Go's scheduler. An ordinary one wakes the runtime's monitor thread on a quiet node.
+// The system calls in this file never block, and bypass Go's scheduler. On a quiet node, a call through syscall.Syscall would wake the
+// runtime's monitor thread.
 type rawPort struct {
 	file     *os.File
 	raw      syscall.RawConn
@@ -95,7 +96,8 @@ func setSocketOptions(fd, sendBuffer int) {
 	}
 }
 
-// limitUnsentBytes shortens the kernel's queue, and not its buffer: bytes that wait for their ACK do not count, so a fast link stays fast.
+// limitUnsentBytes limits how many unsent bytes the kernel accepts, without shrinking the send buffer. Bytes that wait for their ACK do not
+// count, so a fast link stays fast.
 func limitUnsentBytes(fd int) {
 	setSocketOption(fd, syscall.IPPROTO_TCP, unix.TCP_NOTSENT_LOWAT, chunkSize)
 }
@@ -114,5 +116,5 @@ func queryTCPState(fd int) tcpState {
 }
 
 func discardUnsentOnClose(fd int) {
-	_ = unix.SetsockoptLinger(fd, unix.SOL_SOCKET, unix.SO_LINGER, &unix.Linger{Onoff: 1}) // otherwise the kernel frees it later
+	_ = unix.SetsockoptLinger(fd, unix.SOL_SOCKET, unix.SO_LINGER, &unix.Linger{Onoff: 1}) // on failure the kernel frees the bytes later
 }

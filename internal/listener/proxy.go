@@ -34,7 +34,7 @@ const (
 	proxyMaxLineLen = 107 // longest line of version 1, in bytes, with its end
 )
 
-// addressSizes has the families TCP over IPv4 and TCP over IPv6.
+// addressSizes maps the PROXY protocol's family byte, for TCP over IPv4 and TCP over IPv6, to the size of an address in bytes.
 var addressSizes = map[byte]int{0x11: 4, 0x21: 16}
 
 var errProxy = errors.New("no PROXY protocol header")
@@ -134,7 +134,8 @@ func (c *Conn) consumeProxyHeader(b []byte) (rest []byte, ok bool) {
 	return b[n:], true
 }
 
-// enforceProxyHeader rejects a load balancer's connection that has no way to name its client. The dialect is known only inside TLS.
+// enforceProxyHeader rejects a load balancer's connection that has no way to name its client. Without a PROXY header only HTTP can do so.
+// With TLS, the check must wait until the first decrypted bytes show whether the client speaks HTTP.
 func (c *Conn) enforceProxyHeader() (isAllowed bool) {
 	if c.proxy != proxyHTTP || c.dialect == dialectNone || c.dialect == dialectHTTP {
 		return true

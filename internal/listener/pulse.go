@@ -7,17 +7,18 @@ import (
 )
 
 // A machine that loses power does not close its connections, so a client can detect the failure only by a timeout. The node therefore
-// promises a frame every pulseInterval to each player who is in play. Any frame counts. PULSE is the heartbeat that is sent when there is
-// no other traffic, and it gets no reply. See docs/adr/0092.
+// promises a frame every pulseInterval to each player who is in play, that is, whose game asks for fast failure detection. Any frame
+// counts. PULSE is the heartbeat that is sent when there is no other traffic, and it gets no reply. See docs/adr/0092.
 const (
 	pulseInterval = 4 * time.Second
 	// After a broadcast, all members' heartbeats would be due in the same tick. Jitter makes each one early by fewer than this many ticks.
 	pulseSpreadTicks = 8
-	// If WELCOME takes longer, PULSE tells the client that this node is alive, and that another one would not be faster.
+	// If WELCOME takes longer, PULSE tells the client that this node is alive, and that another node would not be faster.
 	loginPulseDelay = 500 * time.Millisecond
 
-	// An overloaded node promises a longer interval, and writes early: clients that timed out would all log in again, and so overload the
-	// next node too. The promise must still expire within the 15 s for which a room waits for its members.
+	// An overloaded node announces a longer heartbeat interval (overloadedPulsePromise), and sends each PULSE well before it is due (after
+	// overloadedPulseInterval). Otherwise its clients would time out, all log in again, and overload the next node too. The announced interval
+	// must stay below the 15 s for which a room waits for members who have lost their connection.
 	overloadedPulsePromise  = 14 * time.Second
 	overloadedPulseInterval = 9 * time.Second
 )
@@ -28,22 +29,22 @@ var (
 	overloadedPulseFrame = protocol.AppendPulse(nil, overloadedPulsePromise.Milliseconds())
 )
 
-// pulseMode is the heartbeat promise that a client currently has.
+// pulseMode says whether the node has promised the client a heartbeat: at least one frame in each announced interval.
 type pulseMode uint8
 
 const (
 	pulseUnwanted pulseMode = iota // HELLO did not ask for PULSE
-	pulseLogin                     // no promise, and the client has got no frame yet
-	pulseOff                       // no promise
+	pulseLogin                     // no heartbeat is promised, and the client has received no frame yet
+	pulseOff                       // no heartbeat is promised
 	pulseOn
-	pulseEnding // the player is not in play any more. The next PULSE withdraws the promise
+	pulseEnding // the player no longer needs fast failure detection. The next PULSE turns the heartbeat off
 )
 
 // pulseState is guarded by Conn.mu.
 type pulseState struct {
-	writtenTick uint16 // the low bits of the clock's tick at the last write, while there is a promise
+	writtenTick uint16 // the low bits of the timer wheel's tick at the last write, while a heartbeat is promised
 	mode        pulseMode
-	isLong      bool // the promise is overloadedPulsePromise
+	isLong      bool // the announced heartbeat interval is overloadedPulsePromise
 }
 
 func (p pulseState) isPromised() bool { return p.mode >= pulseOn }
@@ -62,7 +63,7 @@ func (c *Conn) SetInPlay(isInPlay bool) {
 		c.srv.clock.scheduleCheck(c, c.nextPulseAt(c.srv.clock.now()))
 	case isInPlay:
 		c.pulse.mode = pulseOn
-	case c.pulse.isPromised(): // no write now: a question can eliminate a million players at once
+	case c.pulse.isPromised(): // send nothing now: one quiz question can eliminate a million players at once
 		c.pulse.mode = pulseEnding
 	}
 }
@@ -75,7 +76,7 @@ func (c *Conn) enablePulse(now int64) {
 	c.srv.clock.scheduleCheck(c, now+int64(loginPulseDelay))
 }
 
-// sendPulseIfDue is called by the clock. It returns when to call it again, or 0 for never.
+// sendPulseIfDue is called by the timer wheel, and sends a PULSE heartbeat if one is due. It returns when to call it again, or 0 for never.
 func (c *Conn) sendPulseIfDue() (nextCheck int64) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -105,7 +106,8 @@ func (c *Conn) sendPulseIfDue() (nextCheck int64) {
 	return c.nextPulseAt(now)
 }
 
-// writePromise writes a PULSE with the promise that the node can keep. c.mu is held.
+// writePromise writes a PULSE that announces the heartbeat interval: the normal one, or the longer one if the node is overloaded. c.mu is
+// held.
 func (c *Conn) writePromise(now int64) {
 	c.pulse.isLong = c.srv.clock.isOverloaded(now)
 	if c.pulse.isLong {

@@ -16,14 +16,14 @@ const (
 	ReasonBye          Reason = "bye"           // the client sent BYE
 	ReasonClosed       Reason = "closed"        // Conn.Close was called
 	ReasonStopped      Reason = "stopped"       // the server stopped without waiting
-	ReasonGarbage      Reason = "garbage"       // the first byte belongs to no dialect
+	ReasonGarbage      Reason = "garbage"       // the first byte belongs to no supported encoding
 	ReasonUpgrade      Reason = "upgrade"       // an HTTP request was rejected, for example because of its origin
 	ReasonHTTP         Reason = "http"          // a plain HTTP request was answered, or took too long
 	ReasonTLS          Reason = "tls"           // the TLS handshake or stream failed
 	ReasonProxy        Reason = "proxy"         // a load balancer did not send a PROXY header
 	ReasonPlain        Reason = "plain"         // the client must use TLS and does not; it gets GOAWAY forbidden
 	ReasonShed         Reason = "shed"          // rejected under memory pressure; the client gets GOAWAY unavailable
-	ReasonCrowded      Reason = "crowded"       // too many connections had not sent HELLO, and this was the oldest
+	ReasonCrowded      Reason = "crowded"       // evicted: too many connections were awaiting HELLO, a TLS handshake or an HTTP response
 	ReasonSlowConsumer Reason = "slow_consumer" // the client did not read; it gets a GOAWAY with this code
 	ReasonOther        Reason = "other"         // a GOAWAY whose code is not among the reasons
 )

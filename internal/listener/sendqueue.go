@@ -69,8 +69,9 @@ func (c *Conn) appendInDialect(dst, frames []byte) []byte {
 	return dst
 }
 
-// writeOrEnqueue gives bytes in the client's dialect to the kernel. What the kernel does not take goes to the send queue. Two writes may
-// exceed the send queue's limit: one into an empty send queue, because a replay can be long, and the connection's last one. c.mu is held.
+// writeOrEnqueue gives bytes in the client's dialect to the kernel. What the kernel does not take goes to the send queue. Two kinds of
+// write may exceed the send queue's limit: a write into an empty queue, because the replay of missed pushes can be long, and the
+// connection's final write. c.mu is held.
 func (c *Conn) writeOrEnqueue(b []byte, isFinal bool) {
 	if c.blocked.Load() {
 		if o := c.sendQueue; isFinal {
@@ -97,8 +98,8 @@ func (c *Conn) writeOrEnqueue(b []byte, isFinal bool) {
 	c.writeRaw(s.bytes)
 }
 
-// enqueueFrames puts frames into the send queue, each into its topic queue and with its mark; see Push. c.mu is held, and bytes wait
-// already.
+// enqueueFrames puts frames into the send queue, each into its topic queue. marks say which frames may be dropped or replaced; see Push.
+// c.mu is held, and bytes wait already.
 func (c *Conn) enqueueFrames(frames []byte, marks []envelope.Mark) {
 	s := getBuffer()
 	q := &c.sendQueue.backlog
@@ -188,7 +189,7 @@ func (c *Conn) makeRoomOrClose(tq *topicQueue, newBytes int) (fits bool) {
 	}
 
 	e := newGoawayClose(protocol.CodeSlowConsumer, "the client reads too slowly")
-	if c.isInterleaved { // the quiet topics wait until the client has resumed, so neither the backlog nor a pause may delay that
+	if c.isInterleaved { // the other topics stall until the client resumes, so drop the long queues and let it reconnect at once
 		q.discardQueuesOverOneChunk()
 		e.retryMS = 0
 	}
@@ -225,7 +226,7 @@ type sendQueue struct {
 	final            []byte      // GOAWAY and the Close frame, which are written after all topic queues
 	needsCloseNotify bool        // end the TLS stream after everything else
 	dueBytes         int         // this many queued bytes must be written by the deadline; otherwise the client is too slow
-	deadline         int64       // a time on the clock
+	deadline         int64       // for dueBytes, on the server's clock
 	chargedBytes     int         // what the queue counts for in Server.queueMemory
 
 	drained chan struct{} // if set, it is closed when nothing waits any more
@@ -320,7 +321,7 @@ func (c *Conn) flushSendQueue() (isDone bool) {
 // refillWriteBuffer takes the next chunk of the backlog to be written. False: the backlog is empty. c.mu is held.
 func (c *Conn) refillWriteBuffer() (hasMore bool) {
 	o := c.sendQueue
-	if cap(o.writing) > 2*chunkSize { // it was a long replay: do not keep so much memory
+	if cap(o.writing) > 2*chunkSize { // the buffer grew for a long replay of missed pushes: do not keep so much memory
 		o.writing = nil
 	}
 

@@ -27,8 +27,8 @@ type Handler interface {
 	// Frames delivers one or more complete, validated CALL frames, each with a length prefix. They may arrive before WELCOME. batch is
 	// valid only during the call.
 	//
-	// Calls over the client's rate limit are not delivered. Later the handler gets the REPLY frames that rejected them, because the client
-	// may reuse their refs.
+	// Calls over the client's rate limit are not delivered. Instead, a later batch holds the REPLY frames that rejected them. The handler
+	// needs to know, because the client may retry those calls with the same request ids (refs).
 	Frames(c *Conn, batch []byte)
 	// Bye reports that the player is ending the session. Call Close when all replies have been sent; otherwise the connection closes after
 	// WriteTimeout. Closed follows.
@@ -140,7 +140,7 @@ func (s *Server) Run(ctx context.Context) error {
 		s.running.Go(l.run)
 	}
 
-	ticking, stop := context.WithCancel(context.Background()) // the clock must outlive ctx: connections need it to close
+	ticking, stop := context.WithCancel(context.Background()) // the timer wheel must outlive ctx: closing connections needs it
 	s.running.Go(func() { s.clock.run(ticking, s.enforceDeadlines) })
 	release := context.AfterFunc(ctx, func() { _ = s.port.Close() })
 	err := s.acceptLoop(ctx)
@@ -195,9 +195,9 @@ func (s *Server) Shutdown(ctx context.Context, code protocol.Code, reason string
 func (s *Server) Reopen() { s.shutdownClose.Store(nil) }
 
 // AfterInput calls done when the server has read the input that is now pending on the players' sockets, and has given it to the handler.
-// Sockets with a goroutine of their own are not waited for: nothing queues in front of them. Neither are those that send more than 8 KiB or
-// 20 writes a second, or a client could make it take long. done runs on any goroutine and must not block. It may never run if the server
-// stops.
+// Sockets with a goroutine of their own are not waited for: nothing queues in front of them. Neither are clients that send more than 8 KiB
+// or 20 writes a second, because a flooding client could otherwise delay done for long. done runs on any goroutine and must not block. It
+// may never run if the server stops.
 func (s *Server) AfterInput(done func()) {
 	var left atomic.Int64
 	left.Store(int64(len(s.loops)) + 1)
@@ -231,7 +231,7 @@ func (s *Server) listConns() []*Conn {
 	return out
 }
 
-// enforceDeadlines is called by the clock. It enforces the deadlines of a connection and returns when to check again.
+// enforceDeadlines is called by the timer wheel. It enforces the deadlines of a connection and returns when to check again.
 func (s *Server) enforceDeadlines(c *Conn, now int64) (nextCheck int64) {
 	next := s.enforcePhaseDeadline(c, now)
 	if by := c.enforceWriteDeadline(now); by > 0 && next > 0 {
@@ -251,7 +251,8 @@ func (s *Server) enforceDeadlines(c *Conn, now int64) (nextCheck int64) {
 	return next
 }
 
-// enforcePhaseDeadline enforces the deadlines of the connection's phase and returns when to check again; 0: not because of the phase.
+// enforcePhaseDeadline enforces the deadlines of the connection's phase and returns when to check again; 0: the phase needs no further
+// check.
 func (s *Server) enforcePhaseDeadline(c *Conn, now int64) (nextCheck int64) {
 	lastFrameAt := c.lastFrameAt.Load()
 	switch phase(c.phase.Load()) {

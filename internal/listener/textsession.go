@@ -8,14 +8,14 @@ import (
 )
 
 const (
-	emptyTopic            = "-"       // how people write the topic "" in word mode
+	emptyTopic            = "-"       // how a typed command names the topic "", the player's own
 	maxPendingCommands    = 128       // commands that may wait for their replies
 	maxCachedPayloads     = 64        // number of pushes and replies in the cache
 	maxCacheBytes         = 128 << 10 // their size in total, in bytes
 	maxWaitingAnswerBytes = 128 << 10 // size of all replies that wait for their turn, in bytes
 )
 
-// textCommandSession is the state of a connection in word mode. Conn.mu guards it.
+// textCommandSession is the state of a connection in word mode, in which a person types commands as lines of text. Conn.mu guards it.
 type textCommandSession struct {
 	topic              string           // the topic that was joined last
 	ref                uint64           // the ref of the last command
@@ -114,7 +114,7 @@ func (w *textCommandSession) appendFrameAsText(dst, body []byte) ([]byte, error)
 		text, err := formatWelcome(welcome)
 		return w.appendAnswersInCommandOrder(dst, i, text), err
 	}
-	return dst, nil // PING and PONG do not exist in word mode
+	return dst, nil // PING and PONG are not shown to people who type commands
 }
 
 // appendReplyAsText appends the reply to a command when its turn has come.

@@ -16,9 +16,10 @@ const (
 	wheelSlots = 512 // 25.6 s; for a later deadline the connection is checked once on the way and put into the wheel again
 )
 
-// The node is overloaded when the clock is more than maxLateness late for many connections, and for overloadMemory after that.
+// The node counts as overloaded when the timer wheel is more than maxLateness late with the checks of at least minLateCrowd connections,
+// and for overloadMemory after that.
 const (
-	maxLateness    = 400 * time.Millisecond // clients send a PING then
+	maxLateness    = 400 * time.Millisecond // a client sends a PING when its heartbeat is this late
 	minLateCrowd   = 1000                   // this many reconnects would add to the load
 	overloadMemory = 30 * time.Second
 )
@@ -42,7 +43,7 @@ type timerWheel struct {
 	source timeSource
 
 	overloadedUntil atomic.Int64
-	caughtUp        atomic.Pointer[chan struct{}] // set while the clock is late for many connections; it is closed afterwards
+	caughtUp        atomic.Pointer[chan struct{}] // set while many connections' checks are overdue; closed when they are done
 
 	mu       sync.Mutex // guards the fields below and the wheel fields of every Conn
 	slots    [wheelSlots]connList
@@ -145,7 +146,8 @@ func (w *timerWheel) checkConns(due []*Conn, dueSince int64, checkDeadlines func
 
 func (w *timerWheel) isOverloaded(now int64) bool { return now < w.overloadedUntil.Load() }
 
-// waitWhileLate gives the clock priority while it is late for many connections. Otherwise input would starve the promised heartbeats.
+// waitWhileLate blocks a poll loop while the timer wheel is late with the checks of many connections. Otherwise handling input would starve
+// the wheel, which sends the PULSE heartbeats.
 func (w *timerWheel) waitWhileLate() {
 	if caughtUp := w.caughtUp.Load(); caughtUp != nil {
 		<-*caughtUp

@@ -29,12 +29,13 @@ type tlsLayer struct {
 	out        []byte        // encrypted bytes to write; reading adds to them too (key updates)
 	in         []byte        // bytes read and not decrypted yet; used by the reader alone once isEstablished is set
 	inputReady chan struct{} // wakes the handshake; nil before it starts
-	isBusy     bool          // the handshake works on input; the reader reads no more until it asks for more or ends
+	isBusy     bool          // the handshake is processing input; reading pauses until the handshake needs more or ends
 	isDone     bool          // the handshake has ended
 	err        error         // why the handshake failed
 	isCanceled bool          // the handshake must end
 
-	// crypto/tls gets the input record by record, so that records without data can be counted. Guarded like in.
+	// crypto/tls gets the input record by record, so that records without data can be counted. These fields are guarded like the field named
+	// in.
 	recordBytesLeft int  // bytes remaining in the current record
 	hasWholeRecord  bool // crypto/tls has a whole record; it gets no more until decryptAndHandle continues
 	emptyRecords    int  // number of records without data
@@ -56,7 +57,8 @@ const (
 const (
 	recordHeaderLen = 5
 	recordOverhead  = 64 // a TLS record adds 22 bytes, and the first records are short
-	// for one connection: an honest client changes its keys only every 2²⁴ records, and each change costs as much as a hundred calls
+	// the most TLS records without data, such as key updates, on one connection. An honest client updates its keys only every 2²⁴ records, and
+	// each update costs as much as a hundred calls
 	maxEmptyRecords = 256
 )
 
@@ -228,7 +230,7 @@ func (l *tlsLayer) cancelHandshake() {
 }
 
 // decryptAndHandle decrypts the bytes of one read and handles them as input. After an error nothing more is read; errStopped means that the
-// input asked for it.
+// decrypted input ended the connection, for example with BYE or an invalid frame.
 func (c *Conn) decryptAndHandle(ciphertext []byte) error {
 	l := c.tls
 	switch {

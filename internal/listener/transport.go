@@ -16,7 +16,7 @@ type transport interface {
 	// flushWhenWritable arranges for Conn.flushSendQueue to be called soon, and again each time the kernel can take more, until it returns
 	// true.
 	flushWhenWritable()
-	// limitUnsentBytes makes the kernel refuse writes while it has a chunk that it could not send yet. Only Linux does that.
+	// limitUnsentBytes makes the kernel refuse writes while it holds about chunkSize bytes that it could not send yet. Only Linux does that.
 	limitUnsentBytes()
 	// wakeReader makes the reader call serveOnce soon.
 	wakeReader()

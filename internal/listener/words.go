@@ -12,8 +12,8 @@ import (
 	"gamed/protocol"
 )
 
-// textCommand is a command of word mode. run gets the rest of the line. It returns the call that the command makes, or nil if it has
-// answered the command itself.
+// textCommand is a command of word mode, in which a person types lines of text instead of sending frames. run gets the rest of the line. It
+// returns the call that the command makes, or nil if it has answered the command itself.
 type textCommand struct {
 	name, usage, help  string
 	allowedBeforeHello bool // allowed before hello
@@ -75,7 +75,7 @@ func (c *Conn) runHelpCommand(in *readState, _ string) *commandCall {
 	return c.replyUnlessRateLimited(in, c.srv.helpText)
 }
 
-// formatHelp is called once and its result is cached. Otherwise five bytes from a client would cost the server a hundred times as much as
+// formatHelp is called once and its result is cached. Otherwise the five bytes of "help\n" would cost the server a hundred times as much as
 // other input.
 func formatHelp(commands []textCommand) string {
 	var text strings.Builder
@@ -85,8 +85,8 @@ func formatHelp(commands []textCommand) string {
 	return "+ok commands:" + text.String()
 }
 
-// runHelloCommand logs in. With authentication, args is the token, otherwise the name.
-// Where both are allowed, a token is too long for a name.
+// runHelloCommand logs in. With authentication, args is the token, otherwise the name. If the server accepts both, they cannot be confused:
+// a token is too long to be a valid name.
 func (c *Conn) runHelloCommand(in *readState, args string) *commandCall {
 	if c.hasHello {
 		in.stopWithGoaway(protocol.CodeBadFrame, "you have said hello already")
