@@ -41,7 +41,7 @@ type Saying struct {
 	Sent, Done   time.Time
 }
 
-// Heard is a push of the room's stream, or one of two marks.
+// Heard is a push of the room's stream, or a marker that has Start or Missed set.
 type Heard struct {
 	Offset uint64
 	From   string
@@ -57,8 +57,8 @@ type messageID struct {
 	number int
 }
 
-// JudgeChat lists every guarantee that was violated in a chat scenario. It uses nothing but the record. Messages that were said in a lossy
-// time may be missing, together with their offsets. Nothing else may be missing.
+// JudgeChat lists every guarantee that was violated in a chat scenario. It uses nothing but the record. Messages that were sent during a
+// period in r.Lossy may be missing, together with their offsets. Nothing else may be missing.
 func JudgeChat(r *ChatRecord) []Violation {
 	j := &chatJudge{ChatRecord: r}
 	rooms := map[string][]*TalkerRecord{}
@@ -149,7 +149,7 @@ func (j *chatJudge) checkRoomMessages(room string, members []*TalkerRecord) {
 	}
 	at := map[uint64]firstHeard{}
 	heard := map[messageID][]uint64{}
-	heardLate := map[messageID]bool{} // said before a lossy time, perhaps, but heard in it
+	heardLate := map[messageID]bool{} // heard during a Lossy period, even if sent before it
 	for _, t := range members {
 		for _, h := range t.Heard {
 			if h.Start || h.Missed {
@@ -218,14 +218,14 @@ func (j *chatJudge) checkLastMessagesHeard(room string, t *TalkerRecord, members
 	}
 }
 
-// HasHeard reports whether a player heard a message, or got a state of the room that is later.
+// HasHeard reports whether a player heard a message, or got a snapshot of the room that is newer than the message.
 func (t *TalkerRecord) HasHeard(from string, s *Saying) bool {
 	return slices.ContainsFunc(t.Heard, func(h Heard) bool {
 		return !h.Start && !h.Missed && h.From == from && h.N == s.N || h.Start && h.Offset >= s.Offset && h.At.After(s.Sent)
 	})
 }
 
-// describeStreamAround lists the last three pushes and marks that a player got before a moment, and the first three after it.
+// describeStreamAround lists the last three pushes and markers that a player got before a moment, and the first three after it.
 func (t *TalkerRecord) describeStreamAround(at time.Time) string {
 	next := slices.IndexFunc(t.Heard, func(h Heard) bool { return h.At.After(at) })
 	if next < 0 {

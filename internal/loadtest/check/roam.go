@@ -5,7 +5,7 @@ import (
 	"time"
 )
 
-// RoamRecord is everything that the players saw in a roam scenario.
+// RoamRecord is everything that the players saw in a roam scenario, in which they keep reconnecting to other nodes.
 type RoamRecord struct {
 	Bank     *BankRecord
 	Chat     *ChatRecord
@@ -48,7 +48,7 @@ func JudgeRoam(r *RoamRecord) []Violation {
 	return f.List()
 }
 
-// resumeDurations returns how long the resumes took, sorted. It adds those on another node than before to onOtherNode.
+// resumeDurations returns how long the resumes took, sorted. It counts in onOtherNode the resumes in which the player changed nodes.
 func (r *RoamRecord) resumeDurations(onOtherNode *int64) (all []time.Duration) {
 	for _, t := range r.Chat.Talkers {
 		for i, c := range t.Connections {
@@ -66,7 +66,7 @@ func (r *RoamRecord) resumeDurations(onOtherNode *int64) (all []time.Duration) {
 	return all
 }
 
-// Summary counts the resumes on another node than before, and the messages that a listener got in a replay.
+// Summary counts the resumes in which the player changed nodes, and the messages that a listener got in a replay.
 func (r *RoamRecord) Summary() (elsewhere, replayed int64) {
 	r.resumeDurations(&elsewhere)
 	acknowledged := map[messageID]time.Time{}

@@ -11,13 +11,13 @@ import (
 
 // Tolerances for clocks and busy machines, and the longest times that a player may wait after a kill.
 const (
-	earlyTolerance       = 500 * time.Millisecond // a bot may get a question a little later than the player's owner
+	earlyTolerance       = 500 * time.Millisecond // a bot may get a question a little after the node that runs its player
 	recoveryP99          = 5 * time.Second
 	recoveryWorst        = 10 * time.Second
 	overloadedLatenessMS = 100 // ms; a generator that is so late (p99) cannot tell a slow cluster from its own delay
 )
 
-// The checks that a late generator can make impossible, by their names in reports.
+// The checks that may be skipped when the load generator itself lags, by their names in reports.
 const (
 	checkLives    = "lives"
 	checkPoints   = "points"
@@ -84,7 +84,7 @@ type showJudge struct {
 	players     []*playerState
 	stream      []*showPush       // pushes of the room's stream, in order
 	results     []*showPush       // results by question
-	winnersPush *showPush         // the push winners
+	winnersPush *showPush         // the push with the event "winners"
 	closeTimes  map[int]time.Time // when each question closes
 	excused     int64
 	notJudged   map[string]int64
@@ -159,12 +159,13 @@ func (j *showJudge) collectAnswers(p *playerState) {
 	}
 }
 
-// collectVerdicts collects a player's verdicts, and the questions that the player was excused from.
+// collectVerdicts collects the pushes that told a player whether an answer was correct. It also collects the questions that the player was
+// excused from, that is, not scored in because of a fault.
 func (j *showJudge) collectVerdicts(p *playerState) {
 	n := len(j.Show.Questions)
 	p.verdicts = make([][]bool, n+1)
 	p.isExcused = make([]bool, n+1)
-	unexplained := p.Excused // the server has said how many, but not which
+	unexplained := p.Excused // the server reported from how many questions the player was excused, but not from which
 
 	for _, v := range p.Pushes {
 		f := v.Payload.Fields()
@@ -238,7 +239,7 @@ func (j *showJudge) checkQuestion(question int) {
 	}
 
 	if result == nil {
-		return // events reports it
+		return // the checks of the room's stream report the missing result
 	}
 
 	for c, got := range result.counts {
@@ -265,7 +266,7 @@ func (j *showJudge) doubtfulChoices(p *playerState, q int) []int64 {
 		return p.inDoubt[q]
 	case p.isExcused[q] || j.mayBeLate(p, q):
 		return []int64{p.accepted[q]}
-	case j.hasUncounted(q) && p.accepted[q] != int64(j.Show.Questions[q-1].Answer): // an uncounted wrong answer is not excused
+	case j.hasUncounted(q) && p.accepted[q] != int64(j.Show.Questions[q-1].Answer): // it may be uncounted, yet not excused
 		return []int64{p.accepted[q]}
 	}
 	return nil
@@ -276,7 +277,8 @@ func (j *showJudge) hasUncounted(q int) bool {
 	return q <= len(j.results) && j.results[q-1] != nil && j.results[q-1].uncounted > 0
 }
 
-// survives reports whether a player is in after a question, and whether its result must say so.
+// survives reports whether a player is still in the show after a question. isCertain is false if the question's result may or may not count
+// the player as alive.
 func (j *showJudge) survives(p *playerState, q int, isCorrect, isInDoubt bool) (isIn, isCertain bool) {
 	told, hasVerdict := p.lastVerdict(q)
 	switch {
@@ -377,7 +379,7 @@ func (j *showJudge) keepBestPlayers(contenders []*playerState) {
 
 // checkWinnersAndBalances checks who won, and what the accounts contain.
 func (j *showJudge) checkWinnersAndBalances(contenders []*playerState) {
-	if j.winnersPush == nil && (!j.HasPowerCut || !j.Ended) { // after a power cut all players may learn of the end from a state
+	if j.winnersPush == nil && (!j.HasPowerCut || !j.Ended) { // after a power cut, a snapshot may replace the winners push
 		return
 	}
 
@@ -399,7 +401,7 @@ func (j *showJudge) checkWinnersAndBalances(contenders []*playerState) {
 	j.checkBalances(contenders, share)
 }
 
-// maxExcused is the number of questions from which the winner of an elimination may have been excused.
+// maxExcused is how many questions the winner of an elimination show may have been excused from because of faults.
 const maxExcused = 2
 
 func (j *showJudge) checkWinnersPush(names map[string]bool, share int64) {

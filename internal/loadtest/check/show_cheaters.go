@@ -13,7 +13,7 @@ const (
 	outageLead = time.Second
 	// outageTail is how long a player who stays away may prolong an outage.
 	outageTail = 15 * time.Second
-	// probeTolerance is how much slower a probe of the room may be than the slowest call that was sampled.
+	// probeTolerance is how much slower the room's own latency probes may be than the slowest call that the test sampled.
 	probeTolerance = 500 * time.Millisecond
 )
 
@@ -74,14 +74,15 @@ type questionTiming struct {
 	opened, closed time.Time     // when the first of them got the question, and the result
 	stoppage       time.Duration // as the result reports it
 	outage         time.Duration // the most that the injected faults explain
-	probe          time.Duration // the longest that a probe can have taken outside the faults
+	probe          time.Duration // the longest that a latency probe of the room can have taken, apart from faults
 }
 
-// maxStoppage returns the stoppage time that faults and lag explain. Lag counts once in each direction.
+// maxStoppage returns the longest extension of the question's deadline (stoppage time) that faults and lag explain. Lag counts once in each
+// direction.
 func (t questionTiming) maxStoppage() time.Duration { return t.outage + 2*t.probe }
 
-// explainDelay returns how long the servers can have been unavailable during a span, and how slow a probe can have been apart from that.
-// It uses nothing that the servers report, because a cheater may have misled them.
+// explainDelay returns how long the servers can have been unavailable during a span, and how slow the room's latency probes can have been
+// apart from that. It uses nothing that the servers report, because a cheater may have misled them.
 func (r *ShowRecord) explainDelay(during Span) (outage, probe time.Duration) {
 	var faults Span
 	if r.Faults != nil {
@@ -119,7 +120,8 @@ func (j *showJudge) countCheaters(q int, counts, doubts []int64) (maybeAlive int
 	return maybeAlive
 }
 
-// maySurvive reports whether a cheater may be in an elimination after question q. Being excused never makes up for a wrong answer.
+// maySurvive reports whether a cheater may still be in an elimination show after question q. Being excused from a question makes up for a
+// missing answer, but never for a wrong one.
 func (j *showJudge) maySurvive(c *CheaterRecord, q int) bool {
 	missing := q
 	for _, a := range c.Answers {
@@ -170,8 +172,8 @@ func (j *showJudge) checkCheating() {
 	}
 }
 
-// timingsInBranch moves each opening to when the question reached a branch, because each branch starts its own clock. Without an honest
-// player there, it takes the latest time that faults and lag explain.
+// timingsInBranch returns the timings for one branch room of a show. A question opens there when it reaches that room, because each branch
+// room starts its own clock. Without an honest player in the room, it takes the latest time that faults and lag explain.
 func (r *ShowRecord) timingsInBranch(branch string, timings map[int]questionTiming) map[int]questionTiming {
 	members := *r
 	members.Bots = slices.DeleteFunc(slices.Clone(r.Bots), func(b *BotRecord) bool { return b.Branch != branch })

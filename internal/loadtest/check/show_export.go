@@ -72,8 +72,8 @@ func (j *showJudge) checkExportRow(p *playerState, header, row []string) {
 	}
 }
 
-// doubtsStoredAnswer reports whether the replies leave open which answer the server has stored. A power cut may undo an answer that is too
-// late to be sent again.
+// doubtsStoredAnswer reports whether the replies leave open which answer the server has stored. A power cut may undo an accepted answer
+// when it is too late to send it again.
 func (j *showJudge) doubtsStoredAnswer(p *playerState, q int) bool {
 	if p.accepted[q] == noChoice {
 		return len(p.inDoubt[q]) > 0

@@ -6,7 +6,8 @@ import (
 	"time"
 )
 
-// This file checks what the players did, whatever the server has acknowledged. See docs/adr/0091.
+// This file checks that each player's outcome is fair, judging by what the player pressed and when, not by what the server acknowledged.
+// See docs/adr/0091.
 
 // pressTolerance is how far the server's time for an answer may differ from the player's own. It is the server's allowance for the network.
 const pressTolerance = 300 * time.Millisecond
@@ -40,7 +41,7 @@ func (j *showJudge) mayBeLate(p *playerState, q int) bool {
 	return turn.pressTime()+turn.GeneratorLag > j.questionTime(q)-pressTolerance
 }
 
-// meritOf says what a player has earned. A press that the server prevented counts as made.
+// meritOf says what a player has earned. An answer that the player planned, but could not give because of the server, counts as given.
 func (j *showJudge) meritOf(p *playerState, q int) merit {
 	turn := p.Turns[q-1]
 	right := int64(j.Show.Questions[q-1].Answer)
@@ -78,7 +79,7 @@ func (j *showJudge) checkFairness() {
 	}
 }
 
-// checkSurvival follows a player through an elimination. Where verdicts are missing, the player's role at the end decides.
+// checkSurvival follows a player through an elimination show. Where verdicts are missing, the player's role at the end decides.
 func (j *showJudge) checkSurvival(p *playerState) {
 	mustWin := true
 	mayWin := true
@@ -119,7 +120,7 @@ func (j *showJudge) checkSurvival(p *playerState) {
 	}
 }
 
-// checkPoints compares a player's points with those that the player's own times give.
+// checkPoints compares a player's points with the points that the player's own answer times are worth.
 func (j *showJudge) checkPoints(p *playerState) {
 	var least, leastWithLag, most float64
 	reason := "all answers were correct and in time"
@@ -165,7 +166,7 @@ func (j *showJudge) checkPoints(p *playerState) {
 	}
 }
 
-// checkPrize checks that a player who has earned a share has got one. Its size is the subject of checkWinnersAndBalances.
+// checkPrize checks that a player who has earned a share of the prize has got one. checkWinnersAndBalances checks the amount.
 func (j *showJudge) checkPrize(p *playerState) {
 	isUnpaid := p.HasBalance && p.Balance == 0 && j.Show.Prize >= int64(len(j.players))
 	if p.Role != roleWinner || isUnpaid {

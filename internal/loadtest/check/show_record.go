@@ -15,13 +15,13 @@ type ShowRecord struct {
 	Bots  []*BotRecord
 	Ended bool    // every bot got the winners
 	Kill  *Killed // nil: no node was killed
-	// HasPowerCut means that all holders of some partitions died, and started from the store. That may roll back the last second, so pushes
-	// may be missing or come again, and new sessions may be lost. It excuses nothing else.
+	// HasPowerCut means that all replicas of some partitions died, and these partitions restarted from the store. That may roll back the last
+	// second, so pushes may be missing or come again, and new sessions may be lost. It excuses nothing else.
 	HasPowerCut bool
-	Resumes     int // how often the host resumed the show after a long stoppage
+	Resumes     int // how often the host resumed the show after a long outage had paused it
 	// Stopped contains the nodes that were paused for a while.
 	Stopped []string
-	// Late is how late the generators woke up. When they are late, the times in the record are late too.
+	// Late is how late the load generators woke up for scheduled calls. When they are late, the times in the record are late too.
 	Late   measure.Latency
 	Export *Export // nil: the host has not asked for it
 
@@ -43,7 +43,7 @@ type BotRecord struct {
 	Name    string
 	Nick    string // "": the player has not entered one
 	Problem string // why the player could not take part; "": it did
-	Branch  string // the island and the topic that the player joined
+	Branch  string // the name of the player's island cluster, if any, and the topic that it joined
 	Joined  uint64 // offset of the stream when the player joined
 	Pushes  []Received
 	Answers []Answer
@@ -76,7 +76,7 @@ const (
 	rolePlaced = "placed"
 )
 
-// Turn is what a player who is still in wants to do in one question, and what came of it. Times count from when the question appeared.
+// Turn is what a player who is not eliminated plans to do in one question, and what happened. Times count from when the question appeared.
 type Turn struct {
 	Choices []int64       // what the player presses first: nothing, one choice, or two at the same moment
 	Planned time.Duration // how long the player needs
@@ -140,7 +140,7 @@ func (a *Answer) isInDoubt() bool {
 // Stoppage says how much a question was delayed. Times are in ms.
 type Stoppage struct {
 	Question int   `json:"q"`
-	Stopped  int64 `json:"stoppage_ms"` // as the result says
+	Stopped  int64 `json:"stoppage_ms"` // the extension of the deadline, as the result reports it
 	Longer   int64 `json:"longer_ms"`   // from the first player who got the question to the first who got the result, less the question's time
 }
 

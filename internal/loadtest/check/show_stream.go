@@ -22,12 +22,12 @@ type showPush struct {
 	count     int64
 	share     int64
 	names     []string
-	phase     string // of a stage
+	phase     string // set for the event "stage", which tells the pages what to show
 	repeats   string // the result or the winners that a stage shows, formatted with fmt.Sprint
 	err       error
 }
 
-// repeatedInPhase names the push whose content a stage repeats.
+// repeatedInPhase maps a phase of the show to the earlier push whose content the "stage" push of that phase repeats.
 var repeatedInPhase = map[string]string{"result": "result", "over": "winners"}
 
 func decodeShowPush(event string, p client.Payload) *showPush {
@@ -82,7 +82,7 @@ func (j *showJudge) checkAndMergeStreams() {
 		next := map[string]uint64{"": 1, j.Topic: p.Joined + 1}
 		for _, v := range p.Pushes {
 			want, known := next[v.Topic]
-			if v.Offset == 0 || !known || v.Event == "state" { // a state repeats the last offset. If it replaces pushes, the next shows the gap
+			if v.Offset == 0 || !known || v.Event == "state" { // "state" repeats an offset; the next push reveals any gap
 				continue
 			}
 
@@ -128,7 +128,7 @@ func (j *showJudge) checkAndMergeStreams() {
 func (j *showJudge) checkEventSequence() {
 	q := 0
 	open := false
-	var last showPush // that was not a stage
+	var last showPush // the last push other than "stage"
 	for _, t := range j.stream {
 		if t.event != "stage" {
 			last = *t
@@ -149,7 +149,7 @@ func (j *showJudge) checkEventSequence() {
 			open = true
 			j.results = append(j.results, nil)
 			j.checkQuestionContent(t)
-		case t.event == "question" && open && int(t.question) == q: // it comes again with more time
+		case t.event == "question" && open && int(t.question) == q: // the question is repeated with a later deadline
 			j.checkQuestionContent(t)
 		case t.event == "result" && open && int(t.question) == q:
 			open = false
@@ -187,8 +187,8 @@ func (j *showJudge) checkAndKeepResult(t *showPush) {
 	j.results[t.question-1] = t
 }
 
-// checkPushesAcrossPowerCut checks the room's pushes without their offsets and order, which a start from the store may change. A result and
-// the winners may come twice, but must say the same: players have seen them.
+// checkPushesAcrossPowerCut checks the room's pushes without their offsets and order, which a restart from the store may change. A result
+// and the winners may come twice, but must say the same: players have seen them.
 func (j *showJudge) checkPushesAcrossPowerCut() {
 	isChecked := map[string]bool{}  // by payload
 	contents := map[string]string{} // by event and question
@@ -201,7 +201,7 @@ func (j *showJudge) checkPushesAcrossPowerCut() {
 			isChecked[string(v.Payload)] = true
 			t := decodeShowPush(v.Event, v.Payload)
 			if t.event == "stage" && t.err == nil && j.Show.HasPages {
-				continue // a question has several stages
+				continue // one question has several different "stage" pushes
 			}
 
 			name := fmt.Sprint(t.event, " ", t.question)

@@ -48,8 +48,8 @@ const (
 	WrongedPrize    Kind = "wronged_prize"    // … has earned a share of the prize, and got none
 	Unearned        Kind = "unearned"         // a wrong, late or missing answer kept a player in, or gave points
 
-	ClockStopped        Kind = "clock_stopped"         // a question has more stoppage time than faults and lag explain
-	HeldOpen            Kind = "held_open"             // a question took longer than they explain
+	ClockStopped        Kind = "clock_stopped"         // a deadline was extended more than faults and lag explain
+	HeldOpen            Kind = "held_open"             // a question took longer than faults and lag explain
 	ExcusedWithoutFault Kind = "excused_without_fault" // a result leaves players out although no fault was injected
 	CheaterGained       Kind = "cheater_gained"        // a cheater got a life, points or a prize beyond the documented limits
 )
@@ -66,7 +66,7 @@ const (
 	Wronged
 )
 
-// Class returns the effect of the kind.
+// Class returns the class that this kind of violation belongs to, such as Lost or Doubled.
 func (k Kind) Class() Class {
 	switch k {
 	case LoginFailed, ScenarioFailed, NodeDied, Stalled, SlowRecovery, SlowResume:

@@ -28,7 +28,7 @@ const (
 	recoveryTimeout = time.Minute // from the last fault until the cluster has recovered
 )
 
-// errDrain is a finding about the cluster, so it does not end the test.
+// errDrain means that a drain failed. That is a defect of the cluster, not of the test, so it is reported and the test continues.
 var errDrain = errors.New("a drain failed")
 
 // Faults is a schedule of faults to inject while the players play.
@@ -145,7 +145,7 @@ func (f *Faults) FirstAt() (at time.Duration, ok bool) {
 // recopyTime is how long a cluster may need to replace the copies of a dead node.
 const recopyTime = 5 * time.Second
 
-// HasPowerCut reports whether the faults kill all holders of some partitions: the only node, or two nodes at about the same time. f may be
+// HasPowerCut reports whether the faults kill all replicas of some partitions: the only node, or two nodes at about the same time. f may be
 // nil.
 func (f *Faults) HasPowerCut(nodes int) bool {
 	if f == nil {

@@ -11,10 +11,12 @@ import (
 	"gamed/internal/subprocess"
 )
 
-// IslandName returns the name of an island, counted from 1. Its nodes have the names of the hub's, with this as a prefix.
+// IslandName returns the name of the nth cluster that AddIsland starts, counted from 1. That cluster's nodes are named like those of the
+// main cluster, with this name as a prefix.
 func IslandName(n int) string { return fmt.Sprint("i", n) }
 
-// AddIsland starts one more cluster like this one, without a bridge. Dial and Ports know its nodes, and Close stops them.
+// AddIsland starts a separate cluster like this one, with --island. Call Bridge to connect the two. Dial and Ports know its nodes, and
+// Close stops them.
 func (n *Nodes) AddIsland(ctx context.Context) (*Nodes, error) {
 	if n.opt.Lab != nil {
 		return nil, errors.New("islands run on loopback, where no fault can split them")
@@ -35,7 +37,7 @@ func (n *Nodes) AddIsland(ctx context.Context) (*Nodes, error) {
 	return island, err
 }
 
-// Bridge starts gamed bridge between these nodes and an island. It exits when ctx is cancelled.
+// Bridge starts gamed bridge between this cluster and an island cluster from AddIsland. It exits when ctx is cancelled.
 func (n *Nodes) Bridge(ctx context.Context, island *Nodes, topic string, flags ...string) (*exec.Cmd, error) {
 	cmd := exec.CommandContext(ctx, n.opt.Binary, append([]string{"bridge", topic, "--hub-addr", strings.Join(n.playerPortAddrs(), ","),
 		"--addr", strings.Join(island.playerPortAddrs(), ",")}, flags...)...)

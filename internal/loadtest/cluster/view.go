@@ -140,7 +140,8 @@ func CheckHealthy(views []NodeView) error {
 	return checkPartitionHolders(views, len(views) > 1)
 }
 
-// checkPartitionHolders checks the table of the first node.
+// checkPartitionHolders checks, in the first node's table, that each partition has its owner among these nodes. If withCopies is set, its
+// first copy must be on another one of them.
 func checkPartitionHolders(views []NodeView, withCopies bool) error {
 	isAmongNodes := func(name string) bool {
 		return slices.ContainsFunc(views, func(s NodeView) bool { return s.Node == name })

@@ -85,7 +85,7 @@ func (p Program) serveAgent(ctx context.Context, l *net.TCPListener, key []byte,
 
 	slots := make(chan struct{}, maxGenerators)
 	for {
-		slots <- struct{}{} // every holder ends with ctx
+		slots <- struct{}{} // cannot block forever: all slots are released when ctx ends
 		conn, err := l.AcceptTCP()
 		if errors.Is(err, net.ErrClosed) {
 			return nil
@@ -102,7 +102,8 @@ func (p Program) serveAgent(ctx context.Context, l *net.TCPListener, key []byte,
 	}
 }
 
-// serveLeader checks that the leader has the key, and hands the connection to a new generator.
+// serveLeader checks that the leader, the process that coordinates a load test, has the key. It then hands the connection to a new
+// generator process.
 func (p Program) serveLeader(ctx context.Context, conn *net.TCPConn, key []byte) error {
 	defer conn.Close()
 

@@ -23,7 +23,7 @@ type generatorFleet struct {
 	count   int
 	agents  []string
 	keyFile string
-	args    []string // make this executable a generator
+	args    []string // the arguments that make this executable run as a generator
 
 	conns    []net.Conn
 	children []*exec.Cmd
@@ -66,7 +66,7 @@ func (f *generatorFleet) startGenerators(ctx context.Context, n int, lab *netlab
 		}
 	}
 
-	// The kernel is fair to threads, so many generators would leave the nodes beside them less time than they need.
+	// The kernel shares the CPU evenly among threads. At normal priority, many generators would starve the nodes on the same machine.
 	for i := 0; i < len(f.children) && n > runtime.NumCPU(); i++ {
 		lowerPriority(f.children[i].Process)
 	}
@@ -120,7 +120,7 @@ func (f *generatorFleet) close() {
 	}
 	for _, child := range f.children {
 		_ = child.Process.Kill() // can fail only when the process has exited
-		_ = child.Wait()         // the leader has reported what went wrong
+		_ = child.Wait()         // crowd.Lead has already reported any failure
 	}
 }
 

@@ -229,7 +229,7 @@ func (o *nodeOptions) registerFlags(f *pflag.FlagSet) {
 	f.StringVar(&o.logDir, "log-dir", "", "keep the nodes' logs in this `FOLDER`")
 }
 
-// findOrStartNodes finds or starts the nodes, and adds them to the site. Call close, also after an error.
+// findOrStartNodes finds or starts the nodes, and adds them to site. Call close, also after an error.
 func (o *nodeOptions) findOrStartNodes(ctx context.Context, site *crowd.Site) error {
 	switch {
 	case len(o.addrs) > 0 && site.Faults != nil:

@@ -15,13 +15,13 @@ func openFileLimit() uint64 {
 }
 
 func lowerPriority(p *os.Process) {
-	_ = syscall.Setpriority(syscall.PRIO_PGRP, p.Pid, 2) // after an error the test is only harder
+	_ = syscall.Setpriority(syscall.PRIO_PGRP, p.Pid, 2) // if this fails, the nodes only get less CPU time
 }
 
 func leaveProcessGroup(cmd *exec.Cmd) { cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true} }
 
 func newSocketPair() (ours, theirs *os.File, err error) {
-	syscall.ForkLock.RLock() // a process that inherited our end would hide from the generator that we are gone
+	syscall.ForkLock.RLock() // if a child inherited our end, the generator would not notice when this process exits
 	defer syscall.ForkLock.RUnlock()
 
 	pair, err := syscall.Socketpair(syscall.AF_UNIX, syscall.SOCK_STREAM, 0)

@@ -125,7 +125,7 @@ func (p Program) newRootCommand(args []string, stdout, stderr io.Writer, play fu
 	root.SilenceUsage = true
 	root.SilenceErrors = true
 	root.CompletionOptions.DisableDefaultCmd = p.IsServer
-	root.SetArgs(append([]string{}, args...)) // for nil, cobra would take those of the process
+	root.SetArgs(append([]string{}, args...)) // if args is nil, cobra would use os.Args
 	root.SetOut(stdout)
 	root.SetErr(stderr)
 

@@ -13,7 +13,7 @@ import (
 )
 
 // Scenario is one command of a [Program]. [ScenarioOf] builds one from a loadtest.Scenario. Fill it in yourself to add to the report, or to
-// change the site before the players come.
+// change the crowd.Site before the players log in.
 type Scenario struct {
 	Name    string
 	Short   string // one line of help

@@ -14,7 +14,7 @@ import (
 	"gamed/internal/wait"
 )
 
-// Job is what one of several generators plays.
+// Job is the share of a load test that the leader process assigns to one generator process.
 type Job struct {
 	Version int      // report.Version of the leader
 	Args    []string // the leader's command line
@@ -43,12 +43,12 @@ type faultUpdate struct {
 	Text   string        // a fault begins now, or
 	Killed *check.Killed // a node is dead, or
 	Over   bool          // all faults are over
-	Splits []check.Span  // with Over
+	Splits []check.Span  // set with Over: the periods of network partitions
 }
 
 // generatorMessage is a message from a generator to the leader. An empty one is a heartbeat.
 type generatorMessage struct {
-	Clock   time.Time        `json:",omitzero"`  // the reply to the job
+	Clock   time.Time        `json:",omitzero"`  // the generator's time, sent in reply to the job
 	Waiting bool             `json:",omitempty"` // at a barrier
 	Disturb bool             `json:",omitempty"` // the players play, so the schedule of faults may begin
 	Second  *measure.Second  `json:",omitempty"`

@@ -50,8 +50,8 @@ type Site struct {
 	Faults *cluster.Faults
 	// InjectFaults replaces Faults by a function. Players act until it returns. If it returns an error, the scenario ends.
 	InjectFaults func(context.Context) error
-	// Lossy returns the periods in which the faults may lose changes that are not durable: a node was cut off, or all holders died. It is
-	// called at the end. nil: there were none.
+	// Lossy returns the periods in which the faults may lose changes that are not durable: a node was cut off, or all replicas of a partition
+	// died. It is called at the end. nil: there were none.
 	Lossy func() []check.Span
 
 	Role string // in the tokens that are made for the players; "": none
@@ -75,7 +75,7 @@ type Crowd struct {
 	PlayStart time.Time // when the stages began
 
 	began  time.Time
-	splits []check.Span // of Faults
+	splits []check.Span // the periods in which Faults partitioned the network
 }
 
 // newCrowd validates a site and fills in the defaults.
@@ -134,7 +134,8 @@ func New(ctx context.Context, s Site, namePrefix string) (*Crowd, error) {
 	return c, first.Close()
 }
 
-// RunFaults runs the site's faults, or lets the leader run them. onKill is called for each killed node.
+// RunFaults injects c.Faults. In a generator process, it lets the leader process inject them and waits until they are over. onKill is
+// called for each killed node.
 func (c *Crowd) RunFaults(ctx context.Context, onKill func(node string, at time.Time)) (err error) {
 	if g := c.Load.generator; g != nil {
 		c.splits, err = g.awaitFaults(ctx, onKill)
@@ -147,7 +148,8 @@ func (c *Crowd) RunFaults(ctx context.Context, onKill func(node string, at time.
 	return err
 }
 
-// HasPowerCut reports whether the site's faults kill all holders of some partitions. Only the leader knows the nodes of a generator.
+// HasPowerCut reports whether the scheduled faults kill all replicas of some partitions. That depends on the number of nodes, which only
+// the leader process knows, so a generator process takes the answer from its job.
 func (c *Crowd) HasPowerCut() bool {
 	if g := c.Load.generator; g != nil {
 		return g.HasPowerCut
@@ -192,7 +194,7 @@ func (c *Crowd) NewRandom(stream uint64) *rand.Rand {
 }
 
 // PlayStages runs play until the time is over and InjectFaults has returned. Then it closes stop, and play has FinishTimeout until its ctx
-// ends. When play has returned, after runs, which is still measured. The error is that of InjectFaults.
+// ends. When play has returned, PlayStages calls after, while the meter still runs. The error is that of InjectFaults.
 func (c *Crowd) PlayStages(ctx context.Context, play func(ctx context.Context, stop <-chan struct{}), after func()) error {
 	finishing, abort := context.WithCancel(ctx) // finishing limits how long players may finish what they have begun
 	defer abort()

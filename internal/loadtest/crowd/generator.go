@@ -93,7 +93,7 @@ func (g *Generator) handleLeaderMessages() {
 		case err != nil:
 			return
 		case o.Go:
-			wait.TrySignal(g.barrierOpened) // an interrupted show has not waited for the last one
+			wait.TrySignal(g.barrierOpened) // must not block: after an interrupt, the last signal may be unread
 		case o.Ports != nil:
 			g.ports.Store(&o.Ports)
 		case o.Fault != nil && o.Fault.Text != "":
@@ -106,7 +106,7 @@ func (g *Generator) handleLeaderMessages() {
 	}
 }
 
-// Share reduces a site to this generator's share of the players, the rate and the tokens.
+// Share reduces the load that s describes to this generator's share of the players, the rate and the tokens.
 func (g *Generator) Share(s *Site) {
 	s.Addrs = g.Addrs
 	s.Players = g.Players
@@ -148,7 +148,7 @@ func (g *Generator) dial(ctx context.Context, addr string) (net.Conn, error) {
 	return d.DialContext(ctx, "tcp", addr)
 }
 
-// awaitFaults lets the leader run the faults. It returns when they are over, with the times of the splits.
+// awaitFaults lets the leader process inject the faults. It returns when they are over, with the periods of the network partitions.
 func (g *Generator) awaitFaults(ctx context.Context, onKill func(node string, at time.Time)) ([]check.Span, error) {
 	g.control.send(generatorMessage{Disturb: true})
 	for {

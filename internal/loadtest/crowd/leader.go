@@ -27,20 +27,20 @@ type leader struct {
 	mu              sync.Mutex // guards the fields below, and seconds and result of the generators
 	waiting         int        // generators at the barrier
 	timeline        measure.Timeline
-	reportedSeconds int // seconds that onSecond has got
+	reportedSeconds int // how many seconds of measurements were passed to onSecond
 }
 
 // remoteGenerator is a generator as the leader sees it.
 type remoteGenerator struct {
 	*controlConn
 	clockOffset time.Duration // how far its clock is ahead of the leader's
-	seconds     int           // how many it has sent
+	seconds     int           // how many seconds of measurements it has sent
 	result      *generatorResult
 }
 
-// Lead lets generators play a scenario together, runs the site's faults, and merges the results. [Follow] runs at the other end of each
-// connection, and finds args in its job. onSecond gets the sum of each second. If one generator fails, all stop and Lead returns an error.
-// Lead closes the connections.
+// Lead lets generators play a scenario together, injects site.Faults, and merges the results. [Follow] runs at the other end of each
+// connection, and finds args in its job. onSecond gets each second's measurements, summed over all generators. If one generator fails, all
+// stop and Lead returns an error. Lead closes the connections.
 func Lead(ctx context.Context, site Site, conns []net.Conn, args []string, onSecond func(measure.Second)) (*report.Report, error) {
 	l := &leader{onSecond: onSecond}
 	var background sync.WaitGroup
@@ -106,7 +106,7 @@ func (l *leader) assignJobs(players int, args []string) error {
 			}
 		}
 		if g.conn.RemoteAddr().Network() != "unix" { // a process on this machine has the same clock
-			g.clockOffset = time.Until(s.Clock) // too small by the time of one way, which is far below the checker's tolerance
+			g.clockOffset = time.Until(s.Clock) // off by the one-way latency, which is far below the checker's tolerance
 		}
 	}
 	return nil
@@ -152,7 +152,7 @@ func (l *leader) receiveUntilResult(g *remoteGenerator) error {
 	}
 }
 
-// handleGeneratorMessage counts the generators at the barrier and adds their seconds.
+// handleGeneratorMessage counts the generators at the barrier and adds their per-second measurements to the timeline.
 func (l *leader) handleGeneratorMessage(g *remoteGenerator, message *generatorMessage) {
 	l.mu.Lock()
 	defer l.mu.Unlock()

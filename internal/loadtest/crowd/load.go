@@ -16,7 +16,7 @@ import (
 )
 
 // Load says when players act, how they connect and what measures them. The zero value means: they pause after each reply, use plain TCP and
-// log in with their names, and the scenario measures alone.
+// log in with their names, and the scenario creates its own Meter.
 type Load struct {
 	Stages  measure.Stages  // calls per second of all players together; empty: each player pauses after a reply
 	Payload int             // bytes to add to each call, where the game allows it

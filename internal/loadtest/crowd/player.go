@@ -21,7 +21,7 @@ type VirtualPlayer struct {
 	*client.Client // nil before the first login
 	Name           string
 	Number         int    // in this process, from 0
-	Island         string // "": the player is on the site's own cluster
+	Island         string // the island cluster that the player connects to; "": the main cluster
 
 	crowd  *Crowd
 	token  string
@@ -69,7 +69,7 @@ func (v *VirtualPlayer) recordConnection(w client.Connected) {
 	defer v.mu.Unlock()
 
 	now := time.Now()
-	took := now.Sub(cmp.Or(v.dialingSince, now)) // it is zero if the call for the WELCOME before came after this connection had begun
+	took := now.Sub(cmp.Or(v.dialingSince, now)) // zero if the previous WELCOME's callback ran after this dial began
 	v.dialingSince = time.Time{}
 	v.crowd.Meter.RecordWelcome(took, w.Resumed)
 	v.connections = append(v.connections, check.Connection{At: now, Node: w.Node, Resumed: w.Resumed, Missed: w.Missed, Took: took})
@@ -110,8 +110,8 @@ func (v *VirtualPlayer) Logout() {
 	}
 }
 
-// Probe returns nil if the cluster serves a client's player. It works whichever games the server has: the rejection of a server without the
-// game echo comes from the player's entity too.
+// Probe returns nil if the cluster serves a client's player. It works whichever games the server has: a server without the game "echo"
+// rejects the call, but that rejection also comes from the player's entity.
 func Probe(ctx context.Context, c *client.Client) error {
 	_, err := c.Call(ctx, "echo:", "probe", nil)
 	if report.IsError(OutcomeCode(err)) {
@@ -120,7 +120,7 @@ func Probe(ctx context.Context, c *client.Client) error {
 	return nil
 }
 
-// OutcomeCode is the code of a call for the record.
+// OutcomeCode returns the code to record for a call that returned err: "ok", the server's code, or check.Unknown.
 func OutcomeCode(err error) string {
 	if err == nil {
 		return string(protocol.CodeOK)

@@ -14,7 +14,7 @@ import (
 type Limits struct {
 	P99    time.Duration // call latency; 0: no limit
 	Errors float64       // in percent of the calls; below 0: any
-	Lost   int64         // how many things may be lost
+	Lost   int64         // how many violations of the class check.Lost are allowed
 
 	isErrorsChosen bool // the user has set Errors
 }
@@ -36,8 +36,8 @@ func (l *Limits) SetErrors(text string) (err error) {
 
 // CheckLimits compares the report with the limits. If one is exceeded, the report is not OK.
 //
-// Turns that were never sent count as failed calls. If the generator itself was late, they say nothing about the cluster, and the verdict
-// says that the speed is not judged. But a limit that the user has set can only be met by a run at full load.
+// Calls that were due but never sent count as failed calls. If the generator itself was late, they say nothing about the cluster, and the
+// verdict says that the speed is not judged. But a limit that the user has set can only be met by a run at full load.
 func (r *Report) CheckLimits(l Limits) {
 	r.Exceeded = nil
 	r.TooSlow = r.findWhoWasTooSlow()
@@ -84,8 +84,9 @@ func (r *Report) ExplainUnsentTurns() string {
 	return ""
 }
 
-// failedPercent returns the share of the calls that failed: of those in the stages or of all, whichever is greater. Only the first has the
-// calls that were never sent, and only the second has logins and the calls before and after the stages. The excused ones are left out.
+// failedPercent returns the share of the calls that failed: of those in the stages or of all, whichever is greater. Only the former
+// includes the calls that were never sent, and only the latter includes logins and the calls before and after the stages. excused is the
+// number of unsent calls to leave out.
 func (r *Report) failedPercent(excused int64) float64 {
 	var failed, all int64
 	for _, e := range r.Events {

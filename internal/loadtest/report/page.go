@@ -27,7 +27,7 @@ func (r *Report) WritePageFile(name string) error {
 	uplot, uplotStyle, licence := admin.Charts()
 	err := page.Execute(&b, map[string]any{
 		"Report": r, "Verdict": r.Verdict(),
-		"Licence": template.HTML("<!-- uPlot:\n" + licence + "-->"), // a template drops comments of its own
+		"Licence": template.HTML("<!-- uPlot:\n" + licence + "-->"), // html/template would strip a comment in the template
 		"Style":   template.CSS(uplotStyle + style),
 		"Charts":  template.JS(uplot), "Script": template.JS(script),
 	})

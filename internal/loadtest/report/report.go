@@ -57,7 +57,7 @@ type Report struct {
 	ExportMS  int64            `json:"export_ms,omitempty"`   // for the host's download of the results
 	Stoppages []check.Stoppage `json:"stoppages,omitempty"`
 	Cheating  *check.Cheating  `json:"cheating,omitempty"`
-	Resumes   int              `json:"host_resumes,omitempty"` // how often the show paused after a long stoppage
+	Resumes   int              `json:"host_resumes,omitempty"` // how often the show paused after a long outage
 	Excused   int64            `json:"excused,omitempty"`      // players that the server excused from a question
 	NotJudged map[string]int64 `json:"not_judged,omitempty"`   // by check: cases that were skipped because the generator was late
 
@@ -143,11 +143,11 @@ type Deposits struct {
 // Words is the summary of a chat scenario.
 type Words struct {
 	Slow  int64 `json:"slow_closed,omitempty"` // how often the server closed the connection of a member who did not read
-	Said  int64 `json:"said"`                  // acknowledged words
+	Said  int64 `json:"said"`                  // acknowledged messages
 	Heard int64 `json:"heard"`                 // pushes received by all members
 }
 
-// Roamed is the summary of a roam scenario.
+// Roamed is the summary of a roam scenario, in which players keep reconnecting to other nodes.
 type Roamed struct {
 	Closed    int64 `json:"closed"`          // connections that the test closed normally
 	Reset     int64 `json:"reset"`           // … closed with a reset
@@ -155,7 +155,7 @@ type Roamed struct {
 	InAnswer  int64 `json:"cut_in_answer"`   // … reset in the middle of a reply
 	Elsewhere int64 `json:"on_another_node"` // resumes on another node than before
 	Resent    int64 `json:"calls_resent"`    // calls that the client resent after a resume, with the same ref
-	// words that the server acknowledged before the listener's connection began, so they were replayed
+	// messages that the server acknowledged before the listener's connection began, so they were replayed
 	Replayed int64 `json:"words_replayed"`
 }
 
@@ -163,7 +163,7 @@ type Roamed struct {
 type Outage struct {
 	At      int             `json:"t"` // seconds since the start
 	Fault   string          `json:"fault"`
-	Players int64           `json:"players"`  // players who waited for a reply or a push longer than noticeable
+	Players int64           `json:"players"`  // players who waited for a reply or a push longer than noticeableWait
 	Waited  measure.Latency `json:"unserved"` // the longest wait of each of them
 }
 
@@ -232,7 +232,7 @@ func (r *Report) AddMeasurements(t *measure.Timeline, waits []measure.Bins) {
 	r.Calls = 0
 	r.Errors = 0
 
-	var fullSeconds, callsInFullSeconds int64 // seconds between the first and the last call, both left out, and their calls
+	var fullSeconds, callsInFullSeconds int64 // excludes the first second with calls and the last second, which are partial
 	for i := range t.Seconds {
 		row := NewRow(&t.Seconds[i])
 		r.Timeline = append(r.Timeline, row)

@@ -209,7 +209,8 @@ func (r *Report) writeScenarioDetails(writeLine func(name, format string, args .
 	}
 }
 
-// writeStoppages writes how long a show waited, by question, and for whom it did not.
+// writeStoppages writes how much each question of a show was extended. It also writes the lines about cheaters, pauses, and players who
+// were excused from a question.
 func (r *Report) writeStoppages(writeLine func(name, format string, args ...any)) {
 	var stopped, longer []string
 	for _, s := range r.Stoppages {

@@ -90,7 +90,7 @@ type depositor struct {
 	*loadtest.Player
 	dialer            playerDialer
 	meanBreakInterval time.Duration  // mean time between two breaks of the connection; 0: none breaks, and no session is abandoned
-	withoutID         bool           // only the call's ref prevents a second execution
+	withoutID         bool           // send no deposit id, so only the call's sequence number prevents a second execution
 	background        sync.WaitGroup // the other goroutines
 
 	// Only the depositing goroutine uses these fields.
@@ -126,7 +126,7 @@ func (d *depositor) login(ctx context.Context) error {
 	return err
 }
 
-// depositInTurns makes one deposit in each turn. After one that was never acknowledged, the player lets its turns pass.
+// depositInTurns makes one deposit in each turn. After a deposit that was never acknowledged, the player skips its remaining turns.
 func (d *depositor) depositInTurns(ctx context.Context) {
 	d.rec.Name = d.Name
 	for turn := range d.Turns(ctx) {
@@ -229,5 +229,5 @@ func parseBalance(answer client.Payload, err error) (int64, error) {
 	return balance, cmp.Or(err, f.Err())
 }
 
-// forkRandom returns a generator for another goroutine.
+// forkRandom returns a random number generator for another goroutine.
 func forkRandom(r *rand.Rand) *rand.Rand { return rand.New(rand.NewPCG(r.Uint64(), r.Uint64())) }

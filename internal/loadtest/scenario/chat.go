@@ -52,7 +52,7 @@ func PlayChat(ctx context.Context, site Site, members, slow int) (*report.Report
 
 	site.Pause = cmp.Or(site.Pause, messagePause)
 	site.Players = rooms * (members + slow)
-	site.Load.Stages = site.Load.Stages.Scale(float64(members+slow) / float64(members)) // the slow members let their turns pass
+	site.Load.Stages = site.Load.Stages.Scale(float64(members+slow) / float64(members)) // the slow members skip their turns
 	play := func(ctx context.Context, p *loadtest.Player) error {
 		i := p.Number - site.FirstPlayer()
 		if i >= talkers {
@@ -104,7 +104,8 @@ func newChatScenario(players, rooms, payloadBytes int) *chatScenario {
 	return s
 }
 
-// hearingTimeout is how long the last messages may take. It leaves a player the time to leave before the run gives it up.
+// hearingTimeout is how long the last messages may take. It is shorter than crowd.FinishTimeout, so that a player can log out before the
+// run abandons it.
 const hearingTimeout = crowd.FinishTimeout - 5*time.Second
 
 // finish lets a player say a last message, which shows that the room works again after all faults. The player leaves when it has heard the
@@ -211,7 +212,7 @@ func (t *talker) recordPush(p client.Push) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 
-	if p.Event == "state" { // it follows after missed, and replaces everything up to its offset
+	if p.Event == "state" { // a snapshot after missed pushes; it replaces everything up to its offset
 		t.rec.Heard = append(t.rec.Heard, check.Heard{Offset: p.Offset, Start: true, At: time.Now()})
 		return
 	}

@@ -48,7 +48,7 @@ func (s *duelScenario) play(ctx context.Context, p *loadtest.Player) error {
 		return err
 	}
 
-	var moves, unanswered int64 // acknowledged, and without a reply since then
+	var moves, unanswered int64 // moves acknowledged, and moves without a reply since the last acknowledgement
 	for turn := range p.Turns(ctx) {
 		s.isPlaying.Store(true)
 		var got struct{ Moves int64 }
@@ -96,7 +96,7 @@ func (s *duelScenario) handleTickPush(p *loadtest.Player, push client.Push, tick
 		p.Observe("tick to player", now.Sub(time.UnixMicro(fields.Int("at_us"))))
 	}
 
-	if ticks.Add(1)%10 != 0 { // decoding all would make the generator the bottleneck
+	if ticks.Add(1)%10 != 0 { // decoding every tick would make the generator the bottleneck
 		return
 	}
 

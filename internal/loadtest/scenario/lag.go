@@ -16,11 +16,11 @@ import (
 
 const (
 	lagProbeEvery = 20 * time.Millisecond
-	lagWindow     = 100 * time.Millisecond // a delay so near to a moment may have hit a bot at that moment
+	lagWindow     = 100 * time.Millisecond // a delay within this time of a moment may have affected a bot at that moment
 )
 
 // lagProbe measures how late this process is at each moment. It sends itself messages over a socket, so that they wait in the same queues
-// as the bots' pushes and presses. A timer alone would pass those queues. It is safe for concurrent use.
+// as the bots' pushes and presses. A timer alone would bypass those queues. It is safe for concurrent use.
 type lagProbe struct {
 	began time.Time
 

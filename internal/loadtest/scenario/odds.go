@@ -40,8 +40,8 @@ type bettor struct {
 
 	mu               sync.Mutex // guards what follows
 	quote            odds.Quote
-	gains            map[int]int64 // by bet: what it changes if it stands. Home always wins
-	stands           map[int]bool  // by bet: the verdict
+	gains            map[int]int64 // by bet: the change in chips if the bet is valid. The home team always wins
+	stands           map[int]bool  // by bet: whether the server declared it valid
 	hasUnansweredBet bool          // a bet got no reply
 }
 

@@ -15,7 +15,7 @@ import (
 	"gamed/protocol"
 )
 
-// Site says where a scenario is played.
+// Site says on which cluster a scenario is played, and with which load.
 type Site = crowd.Site
 
 // All returns the scenarios in the order of the help.

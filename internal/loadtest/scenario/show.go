@@ -72,22 +72,24 @@ type ShowOptions struct {
 	Seconds   float64 // how long each question is open, default 1.5
 	Pause     float64 // pause after a result, default 0.1 s; below 0: none
 	Prize     int64   // default 1,000,000
-	Branches  int     // default none, or 1 with islands
-	Islands   int     // the site must have them, see command.Scenario.Prepare
-	IsBare    bool    // without what gamed show start adds, see addHostedRules
+	Branches  int     // number of branch rooms; default none, or 1 with islands
+	Islands   int     // number of island clusters, which must be started first; see command.Scenario.Prepare
+	IsBare    bool    // omit the options that `gamed show start` adds; see addHostedRules
 
 	Grace    float64  // the grace period, default 0.3 s
-	Cheaters int      // how many of the site's players are hostile, at most half
+	Cheaters int      // how many of the players are hostile, at most half
 	Attacks  []string // the names of their attacks; default all
 
-	// injectFaults replaces the site's faults by a function that follows the show. Both begin with the first question.
+	// injectFaults replaces Site.Faults by a function that can react to the show's progress. Either way, the faults begin with the first
+	// question.
 	injectFaults func(context.Context, *showScenario) error
 }
 
 // defaultGrace is the shortest grace period, in seconds. A longer one could hide that the servers have delayed an answer.
 const defaultGrace = 0.3
 
-// topic returns the show's topic. Bridges must know it before the run has a name.
+// topic returns the show's topic. With island clusters the topic does not contain runID, because their bridge processes start before the
+// run has an id.
 func (o ShowOptions) topic(runID string) string {
 	switch {
 	case o.Islands > 0:
@@ -158,8 +160,8 @@ func (o ShowOptions) buildShow() (trivia.Show, error) {
 	return show, nil
 }
 
-// PlayShow plays a quiz show and checks it. The questions decide when players answer, so the site's stages do not matter. PlayShow returns
-// an error when the show could not be played. Violations are in the report.
+// PlayShow plays a quiz show and checks it. The questions decide when players answer, so site.Load.Stages is ignored. PlayShow returns an
+// error when the show could not be played. Violations are in the report.
 func PlayShow(ctx context.Context, site Site, o ShowOptions) (*report.Report, error) {
 	show, err := o.buildShow()
 	if err != nil {
@@ -228,7 +230,7 @@ type showScenario struct {
 	firstPushMu  sync.Mutex                  // guards the closing of the channels in firstPush
 	progress     chan struct{}               // gets a value when a channel in firstPush is closed
 	hasPowerCut  bool                        // see check.ShowRecord
-	approvalDue  chan struct{}               // gets a value when the stage asks the host for approval
+	approvalDue  chan struct{}               // gets a value when the show waits for the host to approve the prize
 	payloads     sharedPayloads
 	export       *check.Export
 	lag          *lagProbe
@@ -251,7 +253,7 @@ type showScenario struct {
 }
 
 // stepTimeout is how long the logins, each question and the last calls may take once the faults are over. The show as a whole has no limit,
-// because it waits during stoppages. A large show gets 5 ms more for each player.
+// because it waits during outages. A large show gets 5 ms more for each player.
 func (s *showScenario) stepTimeout() time.Duration {
 	question := questionTime(s.show.Questions[0]) + time.Duration(s.show.Pause*float64(time.Second))
 	return 90*time.Second + question + time.Duration(s.TotalPlayers())*5*time.Millisecond
@@ -290,7 +292,7 @@ func (s *showScenario) run(ctx context.Context) error {
 	if s.host != nil && s.show.HasExport && s.hasEnded {
 		s.export = s.downloadExport(ctx)
 	}
-	s.AwaitGenerators(ctx) // players who leave are load, which must not fall into the show of another generator
+	s.AwaitGenerators(ctx) // logging out causes load, so wait until all generators have finished the show
 	return nil
 }
 
@@ -384,7 +386,7 @@ func (s *showScenario) runFaultsFromFirstQuestion(ctx context.Context) error {
 		return s.injectFaults(ctx, s)
 	}
 	return s.RunFaults(ctx, func(node string, at time.Time) {
-		if !s.hasPowerCut { // then the recovery depends on when the nodes are started again
+		if !s.hasPowerCut { // after a power cut, the recovery depends on when the nodes are restarted
 			s.startRecoveryProbes(ctx, check.Killed{Node: node, At: at})
 		}
 	})
@@ -400,7 +402,7 @@ func (s *showScenario) awaitFirstPush(ctx context.Context, event showEvent) erro
 	}
 }
 
-// openShow logs the host in and opens the show. Of several generators only the first does.
+// openShow logs the host in and opens the show. With several generator processes, only the first one does this.
 func (s *showScenario) openShow(ctx context.Context) error {
 	if s.FirstPlayer() > 0 {
 		return nil
@@ -422,15 +424,15 @@ func (s *showScenario) openShow(ctx context.Context) error {
 	return nil
 }
 
-// keepShowGoing acts as an attentive host, until ctx ends. It resumes the show after a long stoppage, approves the prize, and starts again
-// if a power cut has undone the start. After a failed call it retries a second later.
+// keepShowGoing acts as an attentive host, until ctx ends. It resumes the show after a long outage has paused it, approves the prize, and
+// starts again if a power cut has undone the start. After a failed call it retries a second later.
 func (s *showScenario) keepShowGoing(ctx context.Context) {
 	approvalDue := s.approvalDue
 	for {
 		select {
 		case <-time.After(time.Second):
 		case <-approvalDue:
-			approvalDue = nil // every player signals it
+			approvalDue = nil // react only once, because every player signals it
 		case <-ctx.Done():
 			return
 		}
@@ -513,7 +515,7 @@ func (s *showScenario) buildShowReport() *report.Report {
 	return r
 }
 
-// joinBots lets this process's players log in and join the show. answering limits their answers.
+// joinBots lets this process's players log in and join the show. The context answering applies to the answers that they send later.
 func (s *showScenario) joinBots(ctx, answering context.Context) {
 	ctx, stop := context.WithTimeout(ctx, s.stepTimeout())
 	defer stop()

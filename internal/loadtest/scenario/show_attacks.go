@@ -58,7 +58,8 @@ func selectAttacks(names []string) ([]attack, error) {
 	return selected, nil
 }
 
-// repeatRef keeps sending copies of one call. A gateway that tracks each copy waits for replies that never come.
+// repeatRef keeps sending duplicates of one call, all with the same ref. A gateway that tracked each duplicate would wait for replies that
+// never come.
 func (c *cheater) repeatRef(ctx context.Context) {
 	c.send(ctx, bytes.Repeat(protocol.AppendCall(nil, c.ref+1, c.topic, "stage", nil), pick(c, 2, 4, 30)))
 }
@@ -104,8 +105,8 @@ func (c *cheater) stopReading(ctx context.Context) {
 	c.send(ctx, c.appendCall(protocol.AppendCall(nil, c.ref, "echo:", "say", padding), "stage", nil))
 }
 
-// sendRandomFrame sends a call with any ref, or a frame that breaks the protocol. It leaves out the host's events, because a server without
-// authentication lets everybody call them.
+// sendRandomFrame sends a call with an arbitrary sequence number (ref), or a frame that breaks the protocol. It leaves out the host's
+// events, because a server without authentication lets everybody call them.
 func (c *cheater) sendRandomFrame(ctx context.Context) {
 	c.ref++
 	ref := pick(c, 0, c.ref, c.random.Uint64N(c.ref))

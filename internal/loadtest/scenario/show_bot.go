@@ -25,7 +25,7 @@ type bot struct {
 	show        trivia.Show
 	grace       time.Duration
 	topic       string
-	branchTopic string // the topic of the bot's branch; without branches the same
+	branchTopic string // the topic of the bot's branch room; equal to topic in a show without branches
 	plan        botPlan
 	onPush      func(event string, q int) // called for each push of the room
 	done        chan struct{}             // closed when the winners are known, or the bot cannot continue
@@ -55,20 +55,22 @@ type questionScreen struct {
 	pressed   *press // nil: not yet
 }
 
-// press is an answer as the page keeps it, to send it again.
+// press is an answer that the bot has given. The bot keeps it to resend it, as the player's web page does.
 type press struct {
 	question int
 	choice   int64
 	took     time.Duration
 }
 
-// How much later than by the show's own times a push may come before the player counts as waiting. Counting takes time, and paying more.
+// How far behind the show's schedule a push may arrive before the player counts as waiting. The server needs time to count the answers, and
+// more to pay the prize.
 const (
 	countingTime = 500 * time.Millisecond
 	payingTime   = time.Second
 )
 
-// loginAndJoin logs in and joins the room. If that fails, the record says why. answering limits the bot's later attempts.
+// loginAndJoin logs in and joins the room. If that fails, the record says why. The context answering applies to the answers that the bot
+// sends later.
 func (b *bot) loginAndJoin(ctx, answering context.Context) {
 	o := b.ClientOptions()
 	o.CallTimeout = 24 * time.Hour // a call stays open through a fault of any length; its context ends it
@@ -130,7 +132,7 @@ func (b *bot) stopAnswering() {
 // handlePush is the client's callback. It runs for one push at a time.
 func (b *bot) handlePush(ctx context.Context, p client.Push) {
 	at := time.Now()
-	if strings.HasPrefix(p.Topic, b.topic) { // all branches must have the same stream
+	if strings.HasPrefix(p.Topic, b.topic) { // all branch rooms must send the same pushes, so record them under one topic
 		p.Topic = b.topic
 	}
 
@@ -244,7 +246,7 @@ func (b *bot) showState(ctx context.Context, state client.Payload, at time.Time)
 // scheduleAnswer plans the answer to a question. The caller holds the mutex.
 //
 // It starts no goroutine before the first attempt is due. All bots get a question at the same moment, and their new stacks took a fifth of
-// the generator's time just when it is shortest.
+// the generator's time just when it is busiest.
 func (b *bot) scheduleAnswer(ctx context.Context, q int, appeared time.Time) {
 	question := b.show.Questions[q-1]
 	attempts := b.plan.attemptsForQuestion(q, int64(question.Answer), len(question.Choices), questionTime(question), b.isEliminated)

@@ -22,7 +22,8 @@ import (
 const (
 	// cheaterTimeout limits a cheater's dials, logins and writes.
 	cheaterTimeout = 2 * time.Second
-	// maxAttackTime is how long an attack continues after a question's time. A show that it has stalled then ends, and can be checked.
+	// maxAttackTime is how long an attack continues after a question's time. If the attack has stalled the show, the show then ends, and can
+	// be checked.
 	maxAttackTime = 45 * time.Second
 )
 
@@ -34,7 +35,7 @@ type cheater struct {
 	index    int // among the cheaters of all generators
 	random   *rand.Rand
 
-	topic  string     // of its branch
+	topic  string     // the topic of its branch room, or of the show if that has no branches
 	socket *rawSocket // nil: not connected
 	ref    uint64     // the highest ref used
 	rec    check.CheaterRecord
@@ -60,9 +61,9 @@ func (c *cheater) join(ctx context.Context) (err error) {
 	return err
 }
 
-// play attacks until ctx ends. Each attack lasts from one result to the next, and the last one hits the count of the winners.
+// play attacks until ctx ends. Each attack lasts from one result to the next, and the last one runs while the winners are counted.
 func (c *cheater) play(ctx context.Context) {
-	c.Abort() // the session stays, for the raw sockets
+	c.Abort() // the session stays open, so that the raw sockets can resume it
 	c.connect(ctx)
 
 	s := c.scenario
@@ -113,7 +114,7 @@ func (c *cheater) planAnswer(q int) (choice int64, after time.Duration) {
 	span := questionTime(question)
 
 	switch c.random.IntN(6) {
-	case 0: // wrong, in the hope of being excused
+	case 0: // a wrong answer, in the hope that the question will not be scored
 		return (choice + 1) % int64(len(question.Choices)), randomDuration(c.random, span)
 	case 1: // around the cut-off
 		return choice, span + c.scenario.grace - 200*time.Millisecond + randomDuration(c.random, time.Second)

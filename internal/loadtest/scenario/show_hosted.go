@@ -91,7 +91,7 @@ func (s *showScenario) readExportPages(ctx context.Context) (string, error) {
 	return text.String(), nil
 }
 
-// sharedPayloads stores each broadcast once for all bots. Otherwise the stages of 100,000 bots would take a gigabyte.
+// sharedPayloads stores each broadcast once for all bots. Otherwise the "stage" pushes of 100,000 bots would take a gigabyte.
 type sharedPayloads struct {
 	mu        sync.Mutex
 	byContent map[string]client.Payload

@@ -53,8 +53,8 @@ func (s *slowReader) Read(p []byte) (int, error) {
 	}
 }
 
-// playSlowReader plays a member who joins a room and then reads almost nothing. The server must close its connection before much waits
-// for it.
+// playSlowReader plays a member who joins a room and then reads almost nothing. The server must close its connection before much data is
+// queued for it.
 func (s *chatScenario) playSlowReader(ctx context.Context, p *loadtest.Player, room string) error {
 	var slow atomic.Bool
 	stop := make(chan struct{})

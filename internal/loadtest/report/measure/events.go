@@ -57,7 +57,7 @@ type eventMeter struct {
 	took *Histogram
 }
 
-// RecordEvent counts a sample. Events have no time line, so they also count before and after the stages.
+// RecordEvent counts a sample. Unlike the per-second timeline, events are also counted before and after the load stages.
 func (m *Meter) RecordEvent(s Sample) {
 	game, _, _ := strings.Cut(s.Topic, ":")
 	m.eventsMu.Lock()

@@ -15,7 +15,7 @@ const maxDuration = 10 * time.Minute
 
 // Histogram counts durations from 1 µs to 10 min, with an error of at most 1 %. It is safe for concurrent use.
 type Histogram struct {
-	mu     sync.Mutex // guards h
+	mu     sync.Mutex // guards values
 	values *hdrhistogram.Histogram
 }
 
@@ -67,7 +67,7 @@ type Bin [2]int64
 // Bins are the counts of a histogram, sorted by duration. They are small enough to be sent each second.
 type Bins []Bin
 
-// Histogram adds several counts.
+// Histogram returns a histogram with the counts of all bins.
 func (b Bins) Histogram() *Histogram {
 	h := NewHistogram()
 	h.addBins(b...)

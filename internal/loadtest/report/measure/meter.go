@@ -30,7 +30,7 @@ type Meter struct {
 	timeline Timeline
 	players  []*Player
 	faults   []time.Time
-	// newFaults describes the last of faults: those that are in no second yet.
+	// newFaults has the texts of the newest entries of faults, which are not assigned to a Second yet.
 	newFaults []string
 }
 
@@ -54,7 +54,7 @@ func (m *Meter) Start() (stop func()) {
 		for secondEnd := time.Second; ; {
 			select {
 			case <-tick.C:
-				// a busy process misses ticks, and its seconds must stay those of the others
+				// A busy process misses ticks. Catch up, so that its seconds stay aligned with those of the other processes.
 				for ; secondEnd <= time.Since(began); secondEnd += time.Second {
 					m.finishSecond(began.Add(secondEnd))
 				}
@@ -85,7 +85,7 @@ func (m *Meter) finishSecond(end time.Time) {
 }
 
 // takeFaultsBefore removes the faults before end from newFaults, and returns them. A fault at 5 s races with the tick that ends second 4,
-// so its own time decides. The caller holds mu.
+// so the fault's timestamp decides which second it belongs to. The caller holds mu.
 func (m *Meter) takeFaultsBefore(end time.Time) (texts []string) {
 	for _, at := range m.faults[len(m.faults)-len(m.newFaults):] {
 		if !at.Before(end) {
