@@ -20,7 +20,7 @@ func (h unfilteredHandler) WithAttrs(attrs []slog.Attr) slog.Handler {
 	return unfilteredHandler{h.Handler.WithAttrs(attrs)}
 }
 
-// RoleCall is a client's call that needs a role. It has no payload, because that may be a secret, such as the correct answers of a show.
+// RoleCall is a client's call that needs a role. It omits the call's payload, which may be a secret, such as the correct answers of a show.
 type RoleCall struct {
 	Player, Role string
 	Topic, Event string
@@ -77,7 +77,7 @@ func (a *Audit) markLogged(c RoleCall) (isDue bool) {
 	if at, ok := a.loggedAt[c]; ok && time.Since(at) < routineInterval {
 		return false
 	}
-	if len(a.loggedAt) == maxRoutineCalls { // a flood must cause more lines, and hide none
+	if len(a.loggedAt) == maxRoutineCalls { // when full, forget all: a flood may cause duplicate lines, but must not suppress any
 		clear(a.loggedAt)
 	}
 	a.loggedAt[c] = time.Now()
