@@ -13,10 +13,12 @@ import (
 // authenticator is the type of listener.Options.Authenticate.
 type authenticator = func(token string) (listener.Identity, protocol.Code, error)
 
-// revocationsWait is how long a login waits for the revoked tokens. A node has them some milliseconds after its first table.
+// revocationsWait is how long a login waits for the list of revoked tokens. A node has that list some milliseconds after it receives its
+// first cluster table (the shard map).
 const revocationsWait = 2 * time.Second
 
-// pendingRevocations is the error for a valid token on a node that has just started. It implements listener.Undecided.
+// pendingRevocations is the error for a valid token on a node that has just started, and does not know yet which tokens are revoked. It
+// implements listener.Undecided.
 type pendingRevocations struct{ node *Node }
 
 func (pendingRevocations) Error() string {

@@ -10,7 +10,8 @@ import (
 	"gamed/internal/store/files"
 )
 
-// A disk is nearly full when its free space is below both low limits, or below the last one. The alert DiskNearlyFull has the same ones.
+// A disk is nearly full when its free space is below both lowDiskPercent and lowDiskBytes, or below lastDiskPercent. The alert
+// DiskNearlyFull uses the same limits.
 const (
 	lowDiskPercent  = 5
 	lowDiskBytes    = 2 << 30

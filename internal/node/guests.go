@@ -19,7 +19,8 @@ func (n *Node) guestRules() entity.Guests {
 	return entity.Guests{}
 }
 
-// renewGuestAndState issues a new token only when the guest's state will last as long.
+// renewGuestAndState renews a guest's token. It first extends the retention of the guest's state, so that the state does not expire before
+// the new token.
 func (n *Node) renewGuestAndState(old string) (listener.Guest, protocol.Code, error) {
 	guest, code, err := n.secrets.RenewGuest(old)
 	rules := n.guestRules()

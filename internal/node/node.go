@@ -65,10 +65,11 @@ type Options struct {
 	CheckToken TokenCheck              // for tokens that are not the cluster's own; may be nil
 	Plug       *blackhole.Plug         // lets the demo blackhole the links to other nodes; may be nil
 
-	// NodeRoutes returns more Routes, which need the node. It runs during New, when only HasGame works. May be nil.
+	// NodeRoutes returns further Routes whose handlers need the Node. It runs during New, when HasGame is the only method of the Node that
+	// works. May be nil.
 	NodeRoutes func(*Node) map[string]http.Handler
 
-	OwnsProcess bool // the process is there only for this node, which then starts a crash reporter
+	OwnsProcess bool // the process runs nothing but this node, so the node may start a crash reporter
 
 	LogDropped func() uint64 // the number of log lines that were lost because they could not be written in time; may be nil
 }
@@ -220,7 +221,7 @@ func (n *Node) createCore(games map[string]*part.Game, reg prometheus.Registerer
 		SessionTTL: cfg.SessionTTL, Heartbeat: cfg.Heartbeat,
 		Limits: protocol.Limits{Frame: protocol.MaxFrameIn, Rate: int64(cfg.RateLimit), Burst: int64(2 * cfg.RateLimit),
 			Outstanding: player.MaxOpenCalls},
-		AfterInput: func(done func()) { n.listener.AfterInput(done) }, // the listener is made later
+		AfterInput: func(done func()) { n.listener.AfterInput(done) },
 		Banned:     n.ops.RecordQuarantine, Log: n.log, GameLog: n.opt.GameLog, AuditLog: n.audit, Registerer: reg,
 		Memory: n.memory.Budget(), CountSockets: n.listener.CountAndLimitBuffers, Guests: n.guestRules(), Guard: n.guard,
 		Workers: shard.Options{Dispatch: shard.Dispatch(cfg.Dispatch), Workers: cmp.Or(cfg.Workers, shard.DefaultOptions().Workers),
@@ -260,7 +261,7 @@ func (n *Node) handleMeshMessage(from shard.NodeID, e *envelope.Envelope) {
 	}
 }
 
-// installTable applies a table. One goroutine calls it for all tables in order.
+// installTable applies a new cluster table, which assigns the partitions to nodes. One goroutine calls it for all tables in order.
 func (n *Node) installTable(t *shard.Table) {
 	old := n.router.Table()
 	if len(t.Nodes) < len(old.Nodes) {
@@ -371,14 +372,14 @@ func (n *Node) drainAndLeaveCluster(timeout time.Duration) error {
 
 	err := n.drain(ctx)
 	n.warnIfLastCopyUnstored()
-	err = errors.Join(err, n.flushStore(), n.cluster.Leave(ctx)) // a database gets only what the copies have, so the links are still needed
+	err = errors.Join(err, n.flushStore(), n.cluster.Leave(ctx)) // flush first: a database write waits for the replicas
 	n.log.Info("stopped", "players", players, "partitions", partitions, "moved", hasOthers && err == nil, "took",
 		time.Since(begun).Round(time.Millisecond))
 	return err
 }
 
-// warnIfLastCopyUnstored logs how much state is lost with this node: it is the last one, or its drain has timed out before all partitions
-// had a copy.
+// warnIfLastCopyUnstored logs how much state is lost when this node, which has no store, exits. State is lost if this is the last node, or
+// if its drain has timed out before all partitions had a replica on another node.
 func (n *Node) warnIfLastCopyUnstored() {
 	if n.storage.store != nil {
 		return
@@ -400,7 +401,7 @@ func (n *Node) drain(ctx context.Context) error {
 
 	done, isNew := n.beginDrain(cancel)
 	if !isNew {
-		select { // an operator, or a worker that died too often, has started a drain: wait until it has finished
+		select { // a drain is in progress, started by an operator or because a worker died too often: wait until it has finished
 		case <-done:
 			return nil
 		case <-ctx.Done():
@@ -523,8 +524,9 @@ func (n *Node) sharedSettings() map[string]string {
 	return settings
 }
 
-// hasReturned reports whether this process has once had all partitions that its files had. A rolling restart must not stop the next node
-// before that (rule 9). Partitions that wait for nodes which do not come keep it from being ready only for a while.
+// hasReturned reports whether this node, restarted with a file store, has at some point been an in-sync replica again of all partitions
+// that it had before. A rolling restart must not stop the next node before that (rule 9 in docs/how-it-works/architecture.md). Partitions
+// that cannot start because other nodes are missing keep it false for at most replica.StartWait.
 func (n *Node) hasReturned() bool {
 	if n.storage.kind != store.InFiles || n.isBack.Load() {
 		return true
@@ -555,7 +557,7 @@ func (n *Node) ReadRoom(ctx context.Context, topic, rowKey string) (admin.RoomSt
 // Cluster returns the node's cluster component, for tools and tests that cut links.
 func (n *Node) Cluster() *cluster.Cluster { return n.cluster }
 
-// handleClusterEvent handles an event of the cluster. Over a new link, lost messages are retried.
+// handleClusterEvent handles an event of the cluster. When a link to another node comes up, messages that may have been lost are retried.
 func (n *Node) handleClusterEvent(e cluster.Event) {
 	if e.Kind == cluster.EventLinkUp {
 		n.core.Linked(e.Node)

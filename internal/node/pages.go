@@ -34,7 +34,8 @@ func MountPages(mux *http.ServeMux, games []part.Game, hasAuthentication bool) (
 	return paths
 }
 
-// newPageHandler lets other sites embed only index.html, the players' page. Embedding the others would allow clickjacking of a host.
+// newPageHandler lets other sites embed only index.html, the players' page. Embedding the others would allow clickjacking of the person who
+// hosts a show.
 func newPageHandler(g *part.Game, isEnforced bool) http.Handler {
 	files, _ := fs.Sub(g.Page, "page") // fails only for a malformed name
 	server := newFileServer(files)

@@ -78,7 +78,8 @@ func (n *Node) openPlayerPort(words []part.Word, reg prometheus.Registerer) (*li
 	return listener.New(o, socketHandler{n})
 }
 
-// mountRoutes adds the routes of a server's author. http.ServeMux reports a malformed or conflicting pattern only by a panic.
+// mountRoutes adds the custom HTTP routes of the program that embeds gamed. http.ServeMux reports a malformed or conflicting pattern only
+// by a panic.
 func mountRoutes(mux *http.ServeMux, routes map[string]http.Handler) (err error) {
 	defer func() {
 		if cause := recover(); cause != nil {
@@ -99,7 +100,7 @@ func (n *Node) playerPortAddrsOfPeers() []string {
 	return n.cluster.PlayersAddrs()
 }
 
-// ownerAddrForPlayer returns the player address of a player's owner, if that is another node.
+// ownerAddrForPlayer returns the player port address of the node that runs a player, if that is another node.
 func (n *Node) ownerAddrForPlayer(player string) string {
 	owner, _ := n.router.Table().OwnerOf(shard.PartitionOf(envelope.PlayerPrefix + player))
 	return n.cluster.PlayersAddr(owner)

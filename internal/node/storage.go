@@ -54,10 +54,11 @@ func (s *storage) openDatabase(url string) error {
 	return err
 }
 
-// cacheShare is the fraction of the node's memory that the files' cache may use: a 16th.
+// cacheShare is the fraction of the node's memory that the file store's cache may use: a 16th.
 const cacheShare = 16
 
-// openFiles rejects entities that nothing accounts for. A blank node would erase them when it joins a cluster.
+// openFiles opens the file store. It rejects a directory that has entities but neither a Raft log nor a finished import: the node would
+// count as new, and would erase those entities when it joins a cluster.
 func (s *storage) openFiles(dir string, memory *budget.Budget, log *slog.Logger) error {
 	opt := files.Options{Log: log, CacheBytes: memory.Share(cacheShare), MustExist: len(s.raftLog.Read()) > 0}
 	if table, _, err := consensus.ReadLog(s.raftLog.Read()); opt.MustExist && err == nil { // the cluster reports a damaged log

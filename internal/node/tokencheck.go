@@ -21,7 +21,7 @@ const (
 	checkResultTTL = 2 * time.Second // how long a result is cached for the listener, and for other logins with the same token
 )
 
-// tokenChecker runs a TokenCheck beside the listener's loops, which must not block.
+// tokenChecker runs a TokenCheck on separate goroutines, because the listener's poll loops must not block.
 type tokenChecker struct {
 	node    *Node
 	builtIn func(token string) (listener.Identity, protocol.Code, error) // nil: the cluster has no tokens of its own
@@ -41,7 +41,8 @@ func newTokenChecker(n *Node, builtIn func(string) (listener.Identity, protocol.
 	return &tokenChecker{node: n, builtIn: builtIn, running: make(chan struct{}, maxChecks)}
 }
 
-// authenticate is listener.Options.Authenticate. The cluster's own tokens come first, so that `gamed token` still issues tokens for hosts.
+// authenticate is listener.Options.Authenticate. The cluster's own tokens come first, so that `gamed token` can still issue tokens, for
+// example for the host of a show.
 func (c *tokenChecker) authenticate(token string) (listener.Identity, protocol.Code, error) {
 	if c.builtIn != nil {
 		identity, code, err := c.builtIn(token)

@@ -7,10 +7,10 @@ import (
 )
 
 const (
-	// gcPercent replaces Go's default GOGC of 100. A node's heap is mostly players that stay, so it needs less room for garbage. That saves
-	// a fifth of the heap, and costs 1 to 2 % of the CPU time.
+	// gcPercent replaces Go's default GOGC of 100. A node's heap is mostly long-lived player state, so it needs less room for garbage. That
+	// saves a fifth of the heap, and costs 1 to 2 % of the CPU time.
 	gcPercent = 60
-	// failoverGCPercent adds room for the players of a lost node. In a cluster of three, they are half as many as a node had.
+	// failoverGCPercent adds room for the players of a lost node. In a cluster of three, each surviving node gets 50 % more players.
 	failoverGCPercent = gcPercent + 50
 )
 

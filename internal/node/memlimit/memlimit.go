@@ -22,8 +22,9 @@ import (
 
 const measureInterval = 100 * time.Millisecond
 
-// goLimitWithin returns Go's own limit inside a control group's, so that the garbage collector works harder before the kernel kills the
-// process. The rest is for the program's code and the kernel: a tenth, or up to 15 % if that is less than 32 MiB.
+// goLimitWithin returns the Go runtime's memory limit for a control group whose limit is ofGroup. It is lower, so that the garbage
+// collector works harder before the kernel kills the process. The rest is for the program's code and the kernel: a tenth of ofGroup or
+// 32 MiB, whichever is more, but at most 15 %.
 func goLimitWithin(ofGroup uint64) uint64 {
 	return ofGroup - min(max(ofGroup/10, 32<<20), ofGroup/100*15)
 }
@@ -38,8 +39,8 @@ type Watcher struct {
 }
 
 // applyLimit returns the smaller of GOMEMLIMIT and the control group's limit, in bytes; 0: there is none. It keeps Go's own limit below
-// that of the group, which Go does not read by itself. A second node in the process must not mistake that for GOMEMLIMIT, so it runs only
-// once.
+// that of the group, which Go does not read by itself. It runs only once, so that a second node in the process does not mistake the lowered
+// limit for GOMEMLIMIT.
 var applyLimit = sync.OnceValues(func() (uint64, controlGroup) {
 	ofGo := uint64(debug.SetMemoryLimit(-1)) //nolint:gosec // never negative
 	ofGroup, group := findMemoryLimit("/")
@@ -126,8 +127,8 @@ const (
 	collectShare    = 50
 )
 
-// collectGarbageWhileTight makes sure that the measurement sees memory that was freed. A quiet node collects only every two minutes, and
-// would keep evicting and shedding load until then.
+// collectGarbageWhileTight forces garbage collections while memory is short, so that the measurement sees memory that was freed. A quiet
+// node collects only every two minutes, and would keep evicting and shedding load until then.
 func (w *Watcher) collectGarbageWhileTight(ctx context.Context) {
 	cycles := []metrics.Sample{{Name: "/gc/cycles/total:gc-cycles"}}
 	var lastCycle uint64

@@ -19,7 +19,7 @@ type certificate struct {
 	notAfter func() time.Time
 }
 
-// renewalPeriod is how long before it expires a certificate becomes a finding. The alert CertificateEnds uses the same period.
+// renewalPeriod is how long before it expires gamed check reports a certificate. The alert CertificateEnds uses the same period.
 const renewalPeriod = 30 * 24 * time.Hour
 
 // Findings returns the problems with the secrets that gamed check reports.

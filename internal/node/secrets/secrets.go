@@ -53,7 +53,7 @@ type Set struct {
 	domain                              *acme.Manager // nil without --domain
 
 	reads        *prometheus.CounterVec
-	certificates []certificate // only Load adds to it, and to files
+	certificates []certificate // only Load appends to certificates and to files
 
 	mu    sync.Mutex // serializes reloads; guards the stamps in files
 	files []*secretFile
@@ -210,7 +210,7 @@ func (s *Set) loadMeshTLS(cfg *config.Config) error {
 	s.meshRoots = roots
 	s.Mesh = func() *tls.Config { return c.MutualConfig(roots) }
 
-	// This comes first: a new CA file must accept the new certificate.
+	// The certificate is reloaded before the CA file, because a new CA file is rejected unless it verifies the certificate in use.
 	s.registerCertificateReload(meshCertificateName, c.Reload, c.NotAfter, cfg.MeshCert, cfg.MeshKey)
 	s.registerCertificateReload("mesh_ca", func() error {
 		err := roots.Reload()

@@ -1,7 +1,7 @@
 // Package acme obtains the certificate of a domain from a certificate authority (CA) such as Let's Encrypt, and renews it (RFC 8555).
 //
 // The CA validates the domain by a TLS handshake with the player port (TLS-ALPN-01). No handshake ever waits for the CA: it would hold one
-// of the listener's few slots, which the CA's own handshake needs.
+// of the listener's few handshake slots, which the CA's own handshake needs.
 package acme
 
 import (
@@ -63,7 +63,7 @@ type Manager struct {
 // New loads the certificate cached by an earlier run, if there is one. It fails if the directory cannot be created.
 func New(opt Options) (*Manager, error) {
 	authority := sha256.Sum256([]byte(opt.DirectoryURL))
-	opt.Dir = filepath.Join(opt.Dir, fmt.Sprintf("%x", authority[:6])) // the certificate of a rehearsal must not serve the real show
+	opt.Dir = filepath.Join(opt.Dir, fmt.Sprintf("%x", authority[:6])) // per CA: a staging certificate must not serve production
 	m := &Manager{opt: opt}
 
 	stored, err := tls.LoadX509KeyPair(m.certificatePath(), m.certificatePath())
@@ -148,7 +148,7 @@ func (m *Manager) orderCertificate(ctx context.Context) error {
 	if err != nil {
 		return fmt.Errorf("the account's key in %s: %w", m.opt.Dir, err)
 	}
-	account, err := client.NewAccount(ctx, acme.Account{PrivateKey: accountKey, TermsOfServiceAgreed: true}) // or the key's old account
+	account, err := client.NewAccount(ctx, acme.Account{PrivateKey: accountKey, TermsOfServiceAgreed: true}) // finds an existing one too
 	if err != nil {
 		return err
 	}
