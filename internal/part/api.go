@@ -12,7 +12,7 @@ type API struct {
 	Join, View reflect.Type // the payload of join, and its reply
 	Sync       reflect.Type // nil: the room has no synchronized state
 	IsLobby    bool         // find, create and list return topics of the same game
-	IsOpen     bool         // it also accepts events that Calls does not list
+	IsOpen     bool         // the topic also accepts events that Calls does not list
 }
 
 // Signature has the types of a call's payload and reply.

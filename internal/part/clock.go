@@ -18,13 +18,13 @@ type Countdown struct {
 
 // PlayClock is a room's clock that stops while a server fault affects the players.
 type PlayClock interface {
-	// Now returns the time on the cluster's clock, which in a branch is not Frame.At.
+	// Now returns the time on the cluster's clock. In a branch room, that differs from Frame.At.
 	Now() time.Time
 	// Read returns a countdown as it was before this handler. ok is false if there is none.
 	Read(name string, isRound bool) (_ Countdown, ok bool)
 }
 
-// Stoppage reports that the play clock has stopped or resumed.
+// Stoppage reports that a room's play clock has stopped because of a server fault, or has resumed.
 type Stoppage struct {
 	IsOver   bool
 	Duration time.Duration // so far
@@ -36,7 +36,7 @@ func (c *Context) AfterPlay(name string, d time.Duration) {
 	c.addEffect(Effect{Kind: EffectPlayTimer, Name: name, After: d})
 }
 
-// OpenRound (room part) is Collect after d on the play clock.
+// OpenRound (room part) opens a round of a tally, and runs Collect for it after d on the play clock.
 func (c *Context) OpenRound(round string, d time.Duration) {
 	c.addEffect(Effect{Kind: EffectOpenRound, Name: round, After: d})
 }

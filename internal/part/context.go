@@ -39,7 +39,7 @@ type Frame struct {
 	IsErased   bool // player parts: the player is being erased
 	HasState   bool // the part has a committed state
 	IsTick     bool // the handler is Room.Tick
-	IsInput    bool // the message is a client's cast to a room that ticks. The part's state may be ahead of its snapshot
+	IsInput    bool // the message is a client's cast to a room that ticks. The part's state may be newer than its snapshot
 	IsUnsaved  bool // the change that sent the Deliver message may not be persisted yet
 	Cluster    Cluster
 	Watches    int // monitors that the entity has already
@@ -76,9 +76,9 @@ type Tallies interface {
 type Cluster interface {
 	// Where returns the name of the owner, or "" when the entity has none now, and whether the owner is this node.
 	Where(a Address) (node string, here bool)
-	// Island returns the cluster's name, and whether its policy is quorum.
+	// Island returns the name of this cluster, and whether its policy for network partitions is quorum.
 	Island() (name string, hasQuorum bool)
-	// IsIsland reports whether the operator has configured this cluster as an island, so that other clusters have the rest of the players.
+	// IsIsland reports whether the operator has configured this cluster as an island: one of several clusters that share a show's players.
 	IsIsland() bool
 }
 
@@ -172,11 +172,11 @@ func (c *Context) ForwardAs(event string, p Payload) {
 	c.out.Rewritten = &Message{Event: event, Payload: p}
 }
 
-// StandingEvent is the event with which a player's entity asks a room for its standing.
+// StandingEvent is the event with which a player's entity asks a room for its standing, the state that it publishes to player parts.
 const StandingEvent = ".standing"
 
-// CatchUp (player part) makes a client's call run again with the room's current standing, and reports whether it will. The runtime then
-// drops the handler's reply. It works once a second.
+// CatchUp (player part) makes a client's call run again after the part has fetched the state that its room publishes (the standing). It
+// reports whether the call will run again. The runtime then drops the handler's reply. CatchUp succeeds at most once a second.
 func (c *Context) CatchUp() bool {
 	if c.Message == nil || !c.Message.Client || !c.Membership.MayCatchUp(c.Me.Topic) {
 		return false

@@ -81,7 +81,7 @@ type Outcome struct {
 	Answer       Answer
 	Deferred     bool
 	Forward      bool
-	IsParked     bool     // a round must hear from the room first, so the handler is rolled back and runs again later
+	IsParked     bool     // the handler is rolled back, and runs again later: its addition to a tally needs a reply from the room
 	CatchUp      bool     // with Forward: the room gets StandingEvent instead of the call
 	Rewritten    *Message // with Forward: the room gets this event and payload; nil: those of the call
 	Changed      bool
@@ -177,8 +177,8 @@ func (c *Context) Deliver(to Address, event string, v any) {
 	c.out.HasDelivered = true
 }
 
-// PublishStanding (room part) sends the result of Room.Standing to the player parts, not to their clients. It has no order relative to the
-// pushes of Broadcast. A later Collect includes everything that the parts did when they got it.
+// PublishStanding (room part) sends the result of Room.Standing to the player parts, not to their clients. It is not ordered relative to
+// the pushes of Broadcast. A later Collect includes everything that the parts added to tallies when they got the standing.
 func (c *Context) PublishStanding(standing Payload) {
 	c.addEffect(Effect{Kind: EffectStanding, Payload: standing})
 }
@@ -189,16 +189,16 @@ func (c *Context) Tally(round string, slot int, n int64) bool {
 	return c.Tallies.Add(c.Me.Topic, round, slot, n)
 }
 
-// Collect (room part) closes a round on every partition, adds up the counters and passes the sum to Collected. It first waits for the end
-// of a stoppage, and for the calls that the nodes have received.
+// Collect (room part) closes a round of a tally on every partition, adds up the counters and passes the sum to Collected. It first waits
+// until the play clock runs, and until the calls that the nodes have already received are handled.
 func (c *Context) Collect(round string) {
 	c.addEffect(Effect{Kind: EffectCollect, Name: round})
 }
 
-// PeekPrefix before the name of a round makes Collect leave the round open.
+// PeekPrefix before the name of a round makes Collect read the current sum without closing the round. This is called a peek.
 const PeekPrefix = "\xff"
 
-// Peeked returns the round that a Collect with this name adds up.
+// Peeked removes PeekPrefix from a name that was passed to Collect, and reports whether the prefix was there.
 func Peeked(name string) (round string, isPeek bool) { return strings.CutPrefix(name, PeekPrefix) }
 
 // After sets the part's timer with that name. If the timer is set already, the new time replaces the old one.

@@ -91,7 +91,7 @@ type TaskRefusal string
 
 func (r TaskRefusal) Error() string { return string(r) }
 
-// Scope says which members are guaranteed to have the same view as the one for whom it was made.
+// Scope says which members of a room are guaranteed to have the same view as the member for whom the view was computed.
 type Scope uint8
 
 // The scopes, from wide to narrow.
@@ -150,8 +150,8 @@ type Origin uint8
 // The origins.
 const (
 	AnyVersion  Origin = iota // any version of the game; an older one may omit keys
-	ThisVersion               // it writes all keys, also those whose values are zero
-	Backend                   // it writes only the keys that it means, so their zeros are values
+	ThisVersion               // the running version, which writes all keys, also those whose values are zero
+	Backend                   // the backend API, whose callers choose each key, so a zero is a deliberate value
 )
 
 // HasRole reports whether the sender may act as role.

@@ -32,7 +32,7 @@ const (
 	OnView
 	OnReplay
 	OnStanding
-	OnPushes // the pushes derived from a standing
+	OnPushes // derives pushes from the state that a room has published
 	OnQuery
 	OnRestore // the decoding of a saved state
 	OnStatus  // see Capabilities.HasStatus
@@ -76,7 +76,7 @@ func (c *Context) EnterShared(kind HandlerKind) {
 	}
 }
 
-// LeaveShared must be called after the function announced by EnterShared, unless that panics.
+// LeaveShared must be called after the function announced by EnterShared, unless that function panics.
 func (c *Context) LeaveShared() {
 	if c.Supervisor != nil {
 		c.Supervisor.LeaveShared()

@@ -77,7 +77,7 @@ func (m *Message) MaxPrize() int64 {
 type Audit struct {
 	IsOn      bool // the node has an audit log. The runtime sets it, and the handler sets the others
 	IsWanted  bool // the call needs a role
-	IsRoutine bool // it is a read, or a program repeats it all the time. Equal calls share a line
+	IsRoutine bool // the call is a read, or a program repeats it all the time. Equal calls share a line of the log
 	Note      string
 }
 

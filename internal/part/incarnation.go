@@ -6,10 +6,10 @@ import "strconv"
 // state or member, and loses it when it closes. 0 means that there is no room. Only games with player parts have incarnations.
 type Incarnation uint64
 
-// LegacyIncarnation is that of rooms and player parts that were stored without one.
+// LegacyIncarnation is the incarnation of rooms and player parts that were stored without one.
 const LegacyIncarnation Incarnation = 1
 
-// Qualify returns the name under which nodes and players know a round of this incarnation.
+// Qualify appends the incarnation to the name of a tally's round. Nodes and players know the round under the resulting name.
 func (i Incarnation) Qualify(round string) string {
 	if i <= LegacyIncarnation {
 		return round

@@ -12,11 +12,12 @@ type Capabilities struct {
 	HasStatus bool
 	// Tasks are the tasks that Context.Go can start, by name.
 	Tasks map[string]*Task
-	// CheckDelivery reports whether this version of the part can read a message of Context.Deliver. ignored counts the keys whose values
-	// it would lose. The error is ErrNoEvent, or names a wrong value or a missing key. If it is nil, Part.Call gets every message.
+	// CheckDelivery reports whether this version of the part can read a message of Context.Deliver. ignored counts the payload's keys whose
+	// values would be lost in decoding. The error is ErrNoEvent, or names a wrong value or a missing key. If CheckDelivery is nil, Part.Call
+	// gets every message.
 	CheckDelivery func(event string, p Payload, origin Origin) (ignored int, err error)
-	// CheckOutcome reports whether Part.Delivered handles the outcome of a message that the part sent, and how many keys it would lose.
-	// If it is nil or reports false, a rejected message becomes a dead letter.
+	// CheckOutcome reports whether Part.Delivered handles the outcome of a message that the part sent. ignored counts the keys of the sent
+	// payload that this version of the part cannot decode. If CheckOutcome is nil or reports false, a rejected message becomes a dead letter.
 	CheckOutcome func(event string, sent Payload) (ignored int, ok bool)
 	// HasOnClose means that Part.Expiring may pay out, so it must wait for the outcomes of earlier messages.
 	HasOnClose bool
@@ -27,7 +28,7 @@ type Capabilities struct {
 
 	// AmendsView means that Player.Joined may replace the reply to join, so the room cannot send its view to the client directly.
 	AmendsView bool
-	// FollowsRoom means that a part with a timer still gets standings and queries after its membership has ended.
+	// FollowsRoom means that a part with a timer still gets its room's published state and queries after its membership has ended.
 	FollowsRoom bool
 	// DerivesPushes enables Player.DerivePushes.
 	DerivesPushes bool
@@ -42,19 +43,19 @@ type Capabilities struct {
 	OpensRooms bool
 	// OpenedByLobby means that a room exists only when a lobby or matchmaker has opened it.
 	OpenedByLobby bool
-	// IsBranched marks a lead, head or branch.
+	// IsBranched marks one of the rooms over which a large show is spread: the lead room, a head room or a branch room.
 	IsBranched bool
 	// WatchesConnections enables Room.Connected. Each broken connection then costs a message to the room.
 	WatchesConnections bool
-	// WatchesStoppages enables Room.Stoppage. The room then also probes its nodes between two countdowns.
+	// WatchesStoppages enables Room.Stoppage. The room then probes its members' nodes for faults even while no countdown is running.
 	WatchesStoppages bool
-	// HasView means that Room.View has more than the offset.
+	// HasView means that Room.View returns more than the offset of the room's stream.
 	HasView bool
 	// HasStanding enables Room.Standing.
 	HasStanding bool
 	// SyncInterval is the shortest time between two ticks whose views are sent.
 	SyncInterval time.Duration
-	// TallyTimeout is how long a sum waits for partitions without an owner. With 0 it waits forever.
+	// TallyTimeout is how long the collection of a tally waits for partitions without an owner. With 0 it waits forever.
 	TallyTimeout time.Duration
 }
 

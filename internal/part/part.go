@@ -9,7 +9,8 @@ type Part interface {
 	Snapshot(dst []byte) []byte
 	// Restore replaces the state with one that Snapshot returned. It must not retain b.
 	Restore(b []byte) error
-	// Upgrade creates the state, or migrates one of an older version. Other hooks do that by themselves, but views cannot.
+	// Upgrade creates the state, or migrates the state of an older version. Other hooks do so by themselves, but a view is read-only, so it
+	// relies on Upgrade.
 	Upgrade(c *Context)
 
 	// Call handles a call or cast from a client (m.Client) or from another entity. If it does not reply, fail, forward or defer, the
@@ -23,7 +24,8 @@ type Part interface {
 	Delivered(c *Context, d *Delivery)
 	// Timer handles a timer of Context.After or Context.AfterPlay.
 	Timer(c *Context, name string)
-	// Down runs once for each monitor whose target is down. After a network partition, the state that is discarded may have seen it too.
+	// Down runs once for each monitor whose target is down. During a network partition it may also have run on the other side, whose state is
+	// later discarded.
 	Down(c *Context, d Down)
 	// Left runs when a membership has ended. In a room it does not run after the room's own Context.Leave, only when the player's
 	// session ends or an operator closes the room.
@@ -44,13 +46,13 @@ type Player interface {
 	Session(c *Context, isOnline bool)
 	// Joined sees the room's reply to the client's join. With Capabilities.AmendsView it may reply in the room's place.
 	Joined(c *Context, view Payload)
-	// Notice runs when the part has got a standing of its room; see Membership.Standing.
+	// Notice runs when the part has received the state that its room publishes; see Membership.Standing.
 	Notice(c *Context)
 
 	// The methods below must not change the state.
 
-	// DerivePushes pushes what follows from the standing. since is the standing of the last run whose pushes the client is known to get,
-	// or nil. It runs only with Capabilities.DerivesPushes, and its other effects are dropped.
+	// DerivePushes computes pushes for the client from the room's published state (its standing). since is the standing of the last run whose
+	// pushes the client is known to get, or nil. DerivePushes runs only with Capabilities.DerivesPushes, and its other effects are dropped.
 	DerivePushes(c *Context, since *SharedValue)
 	// Query adds the player to the result of a query. Its effects are dropped.
 	Query(c *Context, q *Query, result *QueryResult)
@@ -69,7 +71,8 @@ type Room interface {
 	Connected(c *Context, player string, isConnected bool)
 	// Collected handles the result of Context.Collect: the exact sum over all partitions. After a panic it is retried.
 	Collected(c *Context, round string, t Tally, missing Uncounted)
-	// Stoppage runs when a stoppage that players notice begins or ends. It runs only with Capabilities.WatchesStoppages.
+	// Stoppage runs when the play clock stops for long enough that players notice, and when it resumes. It runs only with
+	// Capabilities.WatchesStoppages.
 	Stoppage(c *Context, s Stoppage)
 
 	// The methods below must not change the state, and their effects are dropped.

@@ -10,8 +10,8 @@ import (
 	"github.com/cespare/xxhash/v2"
 )
 
-// Query is a scatter-gather read over the player parts of a room. It is collected like a peek, and its round's name encodes it. So it
-// needs no messages, retries or branch logic of its own. A query with a range is a scan.
+// Query is a scatter-gather read over the player parts of a room. It is encoded in the name of a tally's round, and collected like a round
+// that stays open (see PeekPrefix). So it needs no messages, retries or logic for branch rooms of its own. A query with a range is a scan.
 type Query struct {
 	Event    string
 	Arg      SharedValue
@@ -20,13 +20,13 @@ type Query struct {
 
 // Limits of a scan.
 const (
-	ScanEnd      = 1 << 48  // above all positions. Clients whose numbers are floats can hold it
+	ScanEnd      = 1 << 48  // above all positions, and small enough for clients whose numbers are floats
 	MaxPageBytes = 96 << 10 // total size of the rows in a page
 	MaxRowBytes  = 64 << 10
 	maxPageRows  = 2000
 )
 
-// QueryPrefix begins the names of the rounds that are queries.
+// QueryPrefix begins the name of each tally round that encodes a Query.
 const QueryPrefix = ".query "
 
 // Round returns the name for Context.Collect.
@@ -80,7 +80,7 @@ type Page struct {
 	CutAt uint64 // the rows from this position on did not fit; 0 if all did
 }
 
-// merged returns the first rows of two pages, as far as both are complete and a page has room.
+// merged returns the first rows of two pages in order. It stops where either page was cut, or when the result is full.
 func (p Page) merged(o Page) Page {
 	sum := Page{Rows: slices.Concat(p.Rows, o.Rows), CutAt: min(cmp.Or(p.CutAt, o.CutAt), cmp.Or(o.CutAt, p.CutAt))}
 	slices.SortFunc(sum.Rows, func(a, b Row) int { return cmp.Or(cmp.Compare(a.Position, b.Position), cmp.Compare(a.Text, b.Text)) })

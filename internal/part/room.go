@@ -162,19 +162,19 @@ func (c *Context) SkipPushes() {
 	c.addEffect(Effect{Kind: EffectSkip})
 }
 
-// Island is a cluster that plays in a room with branches.
+// Island describes a cluster with its own players and store that takes part in a show with branch rooms.
 type Island struct {
 	Name      string
 	Players   int
 	Delay     time.Duration // round-trip time of the last request for a sum
-	Seen      time.Time     // time of the last contact from the island's bridge
+	Seen      time.Time     // time of the last contact from the bridge, the process that connects the island
 	IsCounted bool
 }
 
-// IsConnected reports whether the island's bridge has made contact recently. A healthy bridge does so every second.
+// IsConnected reports whether the island's bridge process has made contact recently. A healthy bridge does so every second.
 func (i Island) IsConnected(now time.Time) bool { return now.Sub(i.Seen) < 3*time.Second }
 
-// Status is what operators see of a room that is large, has islands, or waits.
+// Status is what operators see of a room that is large, spans several clusters, or is waiting for something.
 type Status struct {
 	Members      int
 	WaitingSince time.Time // when the room stopped making progress; zero if it is not waiting

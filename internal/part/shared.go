@@ -12,11 +12,12 @@ type Membership interface {
 	IsSpectator(topic string) bool
 	// Shared returns the last value that the room shared with this node; nil: there is none.
 	Shared(topic string) *SharedValue
-	// Standing returns the room's standing as the part knows it, or nil.
+	// Standing returns the state that the room publishes to its player parts, as this part last received it, or nil.
 	Standing(topic string) *SharedValue
 	// OfflineSince returns when the session's last socket closed, on the cluster's clock. It is zero if there is a socket, or no session.
 	OfflineSince() time.Time
-	// MayCatchUp returns true at most once a second, so that a client cannot make its part flood the room.
+	// MayCatchUp reports whether Context.CatchUp may ask the room now. It returns true at most once a second, so that a client cannot make its
+	// part flood the room.
 	MayCatchUp(topic string) bool
 }
 

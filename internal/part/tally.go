@@ -13,7 +13,7 @@ const (
 	TallySlots    = 32
 	TallyBest     = 100
 	MaxTallyLabel = 128    // bytes
-	MaxRanked     = 12_000 // distinct scores. A Ranking and the best then fit into one shared value
+	MaxRanked     = 12_000 // distinct scores. With this limit, a Ranking and Tally.Best fit into one shared value
 )
 
 // Tally is the sum of everything that player parts counted in one round.
@@ -22,7 +22,7 @@ type Tally struct {
 	Best    []Scored // the first TallyBest, by CompareScored
 	Ranking Ranking
 
-	Stoppage time.Duration `msgpack:",omitempty"` // while the round was open; over branches the longest
+	Stoppage time.Duration `msgpack:",omitempty"` // how long the play clock was stopped during the round; the maximum of all branch rooms
 
 	Failed int  `msgpack:",omitempty"` // queries only: the parts whose handler failed
 	Page   Page // scans only
@@ -47,13 +47,13 @@ type Uncounted struct {
 	Players    int
 	Partitions []byte // in a room without branches: a bit for each partition that had no owner; nil: none
 
-	// Islands names the clusters that were counted, with spaces between them; "": the room has no branches. A list of the others could
-	// not name an island that the room does not know yet.
+	// Islands names the clusters that were counted, with spaces between them; "": the room has no branches. It does not list the missing
+	// clusters instead, because the room may not know all of them yet.
 	Islands string `msgpack:",omitempty"`
 	Holes   []Hole `msgpack:",omitempty"`
 }
 
-// Hole describes the part of one cluster that is missing from a sum over branches.
+// Hole describes the branch rooms and partitions of one cluster that are missing from the sum of a tally.
 type Hole struct {
 	Island     string
 	Branches   []int
