@@ -10,8 +10,8 @@ import (
 	"gamed/protocol/delta"
 )
 
-// isWithinScope reports whether a login may resume the session. With a token for other topics it would get the session's pushes and
-// replies.
+// isWithinScope reports whether a login may resume the session. A login whose token is for other topics may not, because it would get the
+// session's pushes and replies.
 func (s *session) isWithinScope(hello *envelope.Envelope) bool {
 	topics := hello.Identity().Topics
 	return topics == "" || topics == s.identity.Topics

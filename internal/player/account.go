@@ -12,13 +12,13 @@ import (
 	"gamed/protocol"
 )
 
-// account holds a player's account state: its link, its erasure and its ban. Most players have none. See docs/adr/0137.
+// account holds a player's link between a guest and an account, its erasure and its ban. Most players have none. See docs/adr/0137.
 type account struct {
 	Account
 
 	player *Entity
-	// linkID is the command that began the last link, and linkRejection is why the other side has rejected it. A new owner knows neither,
-	// so it retries the link.
+	// linkID is the command that began the last link, and linkRejection is why the account rejected that link. Neither is replicated, so a new
+	// owner retries the link.
 	linkID        uint64
 	linkRejection *part.Answer
 	drainUntil    time.Time // see isDraining
@@ -34,7 +34,8 @@ type Account struct {
 	Erasure   ErasurePhase `msgpack:"erasure"`
 	ErasedAt  int64        `msgpack:"erased_at"`  // when the last erasure began, in Unix seconds. Tokens up to then stay invalid
 	ErasureID uint64       `msgpack:"erasure_id"` // the command that began it
-	// FormerAccount is the account that was linked to an erased player. Bans follow it, because reports name the player.
+	// FormerAccount is the account that was linked to this player before its erasure. A ban of the player also applies to that account,
+	// because abuse reports name the player.
 	FormerAccount string `msgpack:"former_account"`
 
 	Ban Ban `msgpack:"ban"`
@@ -63,7 +64,7 @@ func (b Ban) goaway() protocol.Goaway {
 type Token struct {
 	IssuedAt    int64 `msgpack:"issued_at"` // see part.Identity
 	IsGuest     bool  `msgpack:"guest"`     // it has the role guest
-	IsRenewable bool  `msgpack:"renewable"` // its holder can exchange it for a newer one, so IssuedAt proves nothing
+	IsRenewable bool  `msgpack:"renewable"` // the token can be exchanged for a newer one, so IssuedAt proves nothing
 }
 
 // TokenOf returns the token of a login.
@@ -163,7 +164,8 @@ func (a *account) interceptLogin(w *shard.Worker, hello *envelope.Envelope) bool
 	p := a.player
 	a.dropExpiredBan(w)
 	token := TokenOf(hello.Role, hello.Identity())
-	// A library that reconnects by itself may have fetched a new token. At a former alias, it names a session of the guest.
+	// A client library that reconnects by itself may have fetched a new token, but it still names its old session. If this player is an
+	// account that was linked to a guest, that session is the guest's.
 	isReconnect := hello.Session != "" && hello.Session != protocol.LastSession
 
 	var goaway protocol.Goaway

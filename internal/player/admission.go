@@ -89,8 +89,8 @@ func (a *admission) checkBackpressure() bool {
 	return true
 }
 
-// checkOverload sets the call's priority, and sheds the call if the worker is overloaded. Calls of a player who is in play are not shed,
-// up to shard.HandRate. Without that bound, everybody who enters a show could flood it.
+// checkOverload sets the call's priority, and sheds the call if the worker is overloaded. Calls of a player in active play (game.InPlay)
+// are not shed, up to shard.HandRate. Without that bound, everybody who enters a show could flood it.
 func (a *admission) checkOverload() bool {
 	p := a.player
 	p.local.priority = 0
@@ -144,8 +144,8 @@ func (a *admission) checkGuestAccess() bool {
 		fmt.Sprintf("guests may not send %.64q. To allow it, add it to the field Guests of the game.Game %q", a.call.Event, g.Name)))
 }
 
-// checkVetoPause rejects a call that ignores the retry delay of a memory veto. To run and undo its handler would cost as much CPU time as
-// the call itself. The player's other rooms are not affected.
+// checkVetoPause rejects a call that comes before the retry delay of an earlier rejection for memory has passed. To run and undo its
+// handler would cost as much CPU time as an accepted call. The player's other rooms are not affected.
 func (a *admission) checkVetoPause() bool {
 	p := a.player
 	f := p.footprint
@@ -187,7 +187,7 @@ func (a *admission) resolveTarget() bool {
 
 	a.part = pt
 	a.event = p.internEventName(a.call.Event)
-	if pt == nil && (g.Room == nil || strings.HasPrefix(a.event, ".")) { // such events come only from player parts
+	if pt == nil && (g.Room == nil || strings.HasPrefix(a.event, ".")) { // runtime events come only from player parts
 		return a.reject(noEvent)
 	}
 
@@ -231,7 +231,7 @@ func (a *admission) checkJoinLimit() bool {
 	if occupied >= maxTopics {
 		return a.reject(part.Failed(protocol.CodeBusy, wait, "you were in 128 topics within 10 s: wait before you join another"))
 	}
-	if a.call.Ref == 0 { // a cast is not an open call, so nothing else would count its room
+	if a.call.Ref == 0 { // a cast is not among the open calls, so nothing else would count its room toward the limit
 		p.rememberLeftTopic(now, topic)
 	}
 	return true

@@ -13,7 +13,8 @@ import (
 	"gamed/protocol"
 )
 
-// A player part is bound to one incarnation of its room. It gets only that room's standings and queries, and adds only to its rounds.
+// A player part is bound to one incarnation of its room, which is one lifetime of the room until it closes. The part gets published state
+// and queries only from that incarnation, and adds only to that incarnation's tallies.
 
 var stillEnding = part.Failed(protocol.CodeBusy, time.Second, "your part of an earlier room with this id is still closing")
 
@@ -24,8 +25,8 @@ func (p *Entity) incarnationOf(topic string) part.Incarnation {
 	return 0
 }
 
-// bindToRoom handles the room's report of its incarnation, which is 0 if it is closed. A part that ends with an earlier room is closed
-// first. bindToRoom returns false while that is not finished.
+// bindToRoom handles the room's report of its incarnation, which is 0 if the room is closed. A part that ends with its room, and is bound
+// to an earlier incarnation, is closed first. bindToRoom returns false until that is finished.
 func (p *Entity) bindToRoom(w *shard.Worker, pt *entity.Part, room part.Incarnation) bool {
 	if pt.Incarnation == room {
 		return true
@@ -43,7 +44,8 @@ func (p *Entity) awaitsLastMessage(pt *entity.Part, reply *membership.Notice) bo
 	return reply.IsDelivering && isRoomGone && p.mayHaveOutlivedRoom(pt)
 }
 
-// joinRoom is bindToRoom for a room that has made the player a member, which cannot wait.
+// joinRoom is bindToRoom for a room that has already made the player a member. It cannot wait, so it binds the part even if the part has
+// not finished closing.
 func (p *Entity) joinRoom(w *shard.Worker, pt *entity.Part, room part.Incarnation) {
 	isLateReply := room < pt.Incarnation && p.session.isMemberOf(pt.Topic)
 	if !isLateReply && !p.bindToRoom(w, pt, room) {
@@ -71,8 +73,8 @@ func (p *Entity) setBinding(pt *entity.Part, room part.Incarnation) {
 	p.storeBinding(pt)
 }
 
-// bindAtFirstUse is called before a part without a stored binding commits. A blank part may still remember a room that is long gone, whose
-// end must not delete the new state.
+// bindAtFirstUse is called before a part without a stored binding commits. A part without state may still be bound to a room that closed
+// long ago. That binding is cleared, because the end of that room must not delete the new state.
 func (p *Entity) bindAtFirstUse(pt *entity.Part) {
 	isCurrent := p.local.hasCaughtUp || p.session.isMemberOf(pt.Topic)
 	if pt.EndsWithRoom && !isCurrent && !p.isPartInUse(pt) {
@@ -82,7 +84,7 @@ func (p *Entity) bindAtFirstUse(pt *entity.Part) {
 	p.setBindingStored(pt, true)
 }
 
-// mayHaveOutlivedRoom reports whether a part would not have been told that its room has closed.
+// mayHaveOutlivedRoom reports whether a part ends with its room, but would not learn of the room's end because the player is no member.
 func (p *Entity) mayHaveOutlivedRoom(pt *entity.Part) bool {
 	return pt.EndsWithRoom && p.isPartInUse(pt) && !p.session.isMemberOf(pt.Topic)
 }
@@ -94,7 +96,7 @@ func (p *Entity) storeBinding(pt *entity.Part) {
 	}
 }
 
-// setBindingStored stores no section where its absence means the same.
+// setBindingStored stores or deletes a part's binding to its room. A binding that Restore would assume anyway is not stored.
 func (p *Entity) setBindingStored(pt *entity.Part, isStored bool) {
 	needsSection := pt.Incarnation > part.LegacyIncarnation || pt.Incarnation == 0 && pt.Game().Room != nil
 	switch {

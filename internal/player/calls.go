@@ -115,7 +115,7 @@ func (p *Entity) handleClientCall(w *shard.Worker, c *protocol.Call) {
 		p.chooseBarrier(string(c.Topic))
 	}
 
-	if ref>>48 == stateRefBase>>48 || isCastRef(ref) { // it would get no reply, so its gateway would retry it with its first age
+	if ref>>48 == stateRefBase>>48 || isCastRef(ref) { // such a call would get no reply, so its gateway would retry it with its original age
 		p.refuseWithoutCaching(ref, reservedRef)
 		return
 	}
@@ -128,7 +128,8 @@ func (p *Entity) handleClientCall(w *shard.Worker, c *protocol.Call) {
 	p.dispatchCall(w, c, true)
 }
 
-// chooseBarrier lets a call wait for the store only if its own part has to, whatever came before it in the same read.
+// chooseBarrier makes the next output wait for the store only if the topic's own part has unpersisted changes. Earlier calls in the same
+// socket read do not matter.
 func (p *Entity) chooseBarrier(topic string) {
 	if p.IsUnstored(topic) == (p.Outbox.Barrier == replica.AfterDurable) {
 		return
@@ -346,8 +347,8 @@ func (p *Entity) addPart(pt *entity.Part) bool {
 // hasID reports whether anything follows the colon of a topic.
 func hasID(topic string) bool { return strings.IndexByte(topic, ':') != len(topic)-1 }
 
-// findPart returns the part of a topic, or nil. It skips a placeholder, which only keeps a state and must not hide the room from the
-// player.
+// findPart returns the part of a topic, or nil. It skips a placeholder, which only preserves the stored state of a part that the game does
+// not have. Calls to that topic must still reach the room.
 func (p *Entity) findPart(topic string) *entity.Part {
 	for _, pt := range p.parts {
 		if pt.Topic == topic && pt.Game().Player != nil {

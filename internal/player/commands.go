@@ -41,8 +41,8 @@ type Result struct {
 // IsFinal reports whether the command has succeeded or failed permanently.
 func (r *Result) IsFinal() bool { return r.Code != protocol.CodeUnavailable }
 
-// Attempt runs the command once, and follows an alias. apply calls Entity.Apply on the owner of its argument's Player.
-// The ban of an erased player also goes to its former account.
+// Attempt runs the command once. If the player is an alias of another player, it runs the command there. apply calls Entity.Apply on the
+// owner of its argument's Player. The ban of an erased player also goes to its former account.
 func (c Command) Attempt(apply func(Command) (Result, error)) (Result, error) {
 	result, err := c.applyThroughAlias(apply)
 	isBanStored := err == nil && c.Action == ActionBan && result.Code == protocol.CodeOK
@@ -71,7 +71,8 @@ var (
 	notStored = part.Failed(protocol.CodeUnavailable, -1, "the change waits for the store or a copy")
 )
 
-// Apply executes one attempt of a command, as a message of its own. A change is reported only when it is replicated and persisted.
+// Apply executes one attempt of a command, outside the handling of any message. A change is reported only when it is replicated and
+// persisted.
 func (p *Entity) Apply(w *shard.Worker, c Command) Result {
 	p.beginMessage()
 	reply := p.ensureAccount().apply(w, &c)
@@ -91,7 +92,7 @@ func (a *account) apply(w *shard.Worker, c *Command) *part.Answer {
 		return &beingErased
 	case c.Action == ActionLink:
 		return a.link(w, c)
-	case c.Action == ActionErase && c.ID == a.ErasureID: // a repetition must not erase the player's next life
+	case c.Action == ActionErase && c.ID == a.ErasureID: // a retry must not erase data that was created after the erasure
 		return a.erasureProgress()
 	case c.Action == ActionErase && invalid == &tokenErased && a.Erasure != NotErased: // the client has repeated its request
 		return a.erasureProgress()
@@ -116,7 +117,7 @@ func (a *account) setBan(w *shard.Worker, ban Ban) *part.Answer {
 	switch {
 	case ban == a.Ban:
 		return &succeeded
-	case a.Erasure == Unlinking: // the alias has been sent the old ban already
+	case a.Erasure == Unlinking: // the linked account was already sent the old ban
 		return &beingErased
 	}
 

@@ -10,16 +10,17 @@ import (
 	"gamed/internal/shard"
 )
 
-// A client's call that adds to a round after its cut-off is rolled back and parked, because an outage may still cancel the cut-off. The
-// player polls the room. The call runs again when the round has reopened, or when its sum is stored, and only then can it be too late.
+// A client's call that adds to a tally's round after the round's cut-off is rolled back and parked, because an outage may still extend the
+// round. The player's entity polls the room. The call runs again when the round has reopened, or when its sum is stored. Only in the second
+// case is the call too late.
 
-// isRoundReopened reports whether a request polls for a round that now accepts its call.
+// isRoundReopened reports whether q is the poll of a parked call, and the tally's round would now accept that call.
 func (p *Entity) isRoundReopened(q *entity.Request) bool {
 	round, isPoll := tally.ParsePollEvent(q.Event)
 	return isPoll && p.local.Tallies.Gate().Accepts(q.Topic, p.incarnationOf(q.Topic).Qualify(round), p.tallyOrigin(q.Received))
 }
 
-// runCallsParkedWith runs all calls that wait for the same round as poll, in their order.
+// runCallsParkedWith runs all parked calls that wait for the same round of a tally as poll does, in their order.
 func (p *Entity) runCallsParkedWith(w *shard.Worker, poll *forwardedCall) {
 	for _, o := range slices.Clone(p.session.openCalls) {
 		if o.isParkedIn(poll.Topic) && o.forwarded.Event == poll.Event && p.session != nil {
@@ -29,8 +30,9 @@ func (p *Entity) runCallsParkedWith(w *shard.Worker, poll *forwardedCall) {
 	}
 }
 
-// passBarrier forwards a barrier, behind the calls that it covers. It stops covering at the first call that still waits in this entity.
-// Calls beyond a person's rate are not waited for: a client could queue seconds of them.
+// passBarrier forwards a barrier, which confirms that the client's calls up to some time have reached their handlers. If a call still waits
+// in this entity, the barrier's time is lowered to that call's. Calls above shard.HandRate are ignored: a client could queue seconds of
+// them.
 func (p *Entity) passBarrier(barrier *stoppage.Barrier) {
 	p.DependOn(barrier.Topic)
 	hasCallsAtRoom := false

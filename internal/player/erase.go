@@ -22,7 +22,7 @@ const (
 	Draining                   // the parts await the outcomes of what they have begun
 	ClosingTopics              // the parts whose topics have an id close. They may still pay into the others, such as "bank:"
 	ClosingAll                 // the remaining parts close
-	Unlinking                  // the player's alias, if any, becomes a tombstone
+	Unlinking                  // the account that is linked to the player, if any, becomes a tombstone
 	Erased                     // only the tombstone is left
 )
 
@@ -38,7 +38,7 @@ var (
 
 func (a *account) erase(w *shard.Worker, commandID uint64) *part.Answer {
 	if a.Erasure == NotErased {
-		a.IsClaimed = a.isClaimed() // before the state that shows it is deleted
+		a.IsClaimed = a.isClaimed() // record the claim before the game state from which it is inferred is deleted
 		a.Erasure = Draining
 		a.ErasedAt = a.now(w)
 		a.ErasureID = commandID
@@ -102,14 +102,15 @@ func (a *account) runErasurePhase(w *shard.Worker) bool {
 		p.updateEndOfAbsentGuest(w)
 		return true
 	case Erased:
-		a.closeParts(w, isAnyTopic) // an outcome that has waited for another version of its game may have created state
+		a.closeParts(w, isAnyTopic) // the outcome of a Deliver may have waited for another version of its game, and created state since
 	case NotErased:
 	}
 	return false
 }
 
-// maxDrainTime is how long an erasure waits for replies and tasks on one owner. It covers every Ask that was open at its start. There
-// must be a limit, because a part may begin the next task whenever one ends. Outcomes of Deliver are awaited without a limit.
+// maxDrainTime is how long an erasure waits for replies and tasks on one owner. It is long enough for every game.Context.Ask that was
+// pending when the erasure began. There must be a limit, because a part may begin the next task whenever one ends. Outcomes of Deliver are
+// awaited without a limit.
 const maxDrainTime = 2 * part.CallTimeout
 
 func (a *account) isDraining(w *shard.Worker) bool {

@@ -39,7 +39,8 @@ func (list *farewells) deleteIf(c *state.Change, matches func(farewell) bool) {
 	})
 }
 
-// replay returns what a resuming client has missed of the rooms whose end it is about to learn. It deletes the other farewells.
+// replay returns the last pushes of closed rooms that a resuming client has missed. ended lists the rooms whose end the client is about to
+// learn. The pushes of other rooms are deleted.
 func (list *farewells) replay(c *state.Change, ended []string, seen []protocol.Seen) (frames []byte) {
 	list.deleteIf(c, func(f farewell) bool { return !slices.Contains(ended, f.topic) })
 	for _, f := range *list {

@@ -73,7 +73,7 @@ func (p *Entity) forwardToRoom(w *shard.Worker, ref uint64, topic, event string,
 		call.IsFence = true // one poll at a time is enough
 		call.Flags &^= envelope.FlagUrgent
 	}
-	if event == part.StandingEvent || call.IsFence { // the client's ref is the name of the call that follows
+	if event == part.StandingEvent || call.IsFence { // the client's ref is reserved for the parked call, which runs later
 		s.internalRefs++
 		call.Ref = stateRefBase + s.internalRefs
 	}
@@ -181,7 +181,7 @@ func (p *Entity) handleRoomAnswer(w *shard.Worker, o openCall, a part.Answer, is
 			p.runParkedCall(w, o)
 			return
 		}
-		if a.Code.Class() == protocol.ClassRetry { // the client retries soon, and the part must not validate that call by what it knew before
+		if a.Code.Class() == protocol.ClassRetry { // the client retries soon, and the part must be allowed to fetch the room's state then
 			pt.CaughtUpAt = 0
 		}
 	case o.forwarded.Event == joinEvent && a.Code == protocol.CodeOK:

@@ -10,11 +10,12 @@ import (
 	"gamed/internal/shard/actor"
 )
 
-// Whether a player is in play is derived from the states of the parts, so it is not persisted, and a new owner comes to the same result.
-// Each Out at the end of a message has it as a flag. That repairs a lost one, and most changes need no message of their own.
+// Whether a player is in active play (game.InPlay) is derived from the states of the parts, so it is not persisted, and a new owner comes
+// to the same result. Each Out envelope at the end of a message carries it as a flag. So the next Out makes up for a lost one, and most
+// changes need no message of their own.
 
-// inPlayFlag returns the flag for the Out at the end of a message. isNews says that the gateway does not know it yet, so the Out has to be
-// sent even without frames.
+// inPlayFlag returns FlagInPlay or FlagNotInPlay for the Out envelope at the end of a message. isNews means that the gateway does not know
+// this value yet, so the Out has to be sent even without frames.
 func (p *Entity) inPlayFlag(w *shard.Worker) (flag envelope.Flags, isNews bool) {
 	s := p.session
 	if s.resume != nil || s.offsetQuery.IsSet() { // the socket is not ready, or may be gone

@@ -11,8 +11,8 @@ import (
 	"gamed/protocol"
 )
 
-// updateEndAtLogin sets a guest's expiry time, and clears it for anybody else. The first login does not rely on its own token, because that
-// may have been renewed while the guest had no state that could record it.
+// updateEndAtLogin sets a guest's expiry time, and clears it for anybody else. At the first login, the guest lives at least until all
+// existing guest tokens have expired. The login's own token is not enough: a renewed one may exist, which the guest had no state to record.
 func (p *Entity) updateEndAtLogin(w *shard.Worker, alias string) {
 	switch identity := &p.session.identity; {
 	case !identity.IsGuest:
@@ -54,7 +54,8 @@ func (p *Entity) isGuest() bool {
 	return p.deps.Guests.TokenTTL > 0 && p.deps.Guests.IsName(p.Name())
 }
 
-// isClaimed is IsClaimed, also for a claim under version 0.1.0. That has only left state without an end.
+// isClaimed reports whether a guest's name has logged in with a regular token. Version 0.1.0 did not set IsClaimed, so game state without
+// an expiry time counts too.
 func (a *account) isClaimed() bool {
 	p := a.player
 	hasStateWithoutEnd := p.hasCommittedGameState() && !p.HasEnd()

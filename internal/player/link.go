@@ -11,8 +11,8 @@ import (
 	"gamed/protocol"
 )
 
-// A link moves no state. The player keeps the guest's name, and the account becomes an alias of it. There are three durable steps,
-// which one message of Deliver connects:
+// A link connects a guest to an account, and moves no state. The player keeps the guest's name, and the account becomes an alias that
+// redirects to it. There are three durable steps, which one message of Deliver connects:
 //
 //	guest    link        reserves the account, and stops expiring
 //	account  acceptLink  becomes an alias if it is empty
@@ -35,7 +35,7 @@ const (
 	unlinkEvent = "unlink"
 )
 
-// peerMessage is the payload of both.
+// peerMessage is the payload of linkEvent and unlinkEvent.
 type peerMessage struct {
 	Token     Token   `msgpack:"token"`     // link: the account's token
 	Tombstone Account `msgpack:"tombstone"` // unlink: what replaces the alias
@@ -48,7 +48,7 @@ var (
 	accountBanned = part.Failed(protocol.CodeBanned, -1, "the account is banned")
 )
 
-// link is the first step.
+// link is the first step of linking: the guest reserves the account, and asks it to become an alias.
 func (a *account) link(w *shard.Worker, c *Command) *part.Answer {
 	switch {
 	case a.Erasure != NotErased, a.CheckToken(c.Token) == &tokenErased:
@@ -95,7 +95,7 @@ func (a *account) handlePeerMessage(w *shard.Worker, m *deliver.Incoming) *part.
 	return &succeeded
 }
 
-// acceptLink is the second step.
+// acceptLink is the second step of linking: the account becomes an alias of the guest, unless it is banned or in use.
 func (a *account) acceptLink(w *shard.Worker, guest string, token Token) *part.Answer {
 	p := a.player
 	a.dropExpiredBan(w)
@@ -122,14 +122,15 @@ func (a *account) acceptLink(w *shard.Worker, guest string, token Token) *part.A
 	return &succeeded
 }
 
-// isEmpty reports whether an alias would hide nothing.
+// isEmpty reports whether the account has no game state, link or running erasure. Only then may it become an alias of a guest, because the
+// redirect would make its own state unreachable.
 func (a *account) isEmpty() bool {
 	p := a.player
 	hasGameState := slices.ContainsFunc(p.parts, p.isPartInUse) || p.IsAwaitingResults()
 	return a.Link == NotLinked && !a.Erasure.IsRunning() && !hasGameState
 }
 
-// finishLink is the third step.
+// finishLink is the third step of linking: the guest completes the link, or undoes its reservation if the account has rejected it.
 func (a *account) finishLink(outcome *deliver.Sent) {
 	if outcome.Code == protocol.CodeOK {
 		a.markLinked(outcome.To.Player)
@@ -161,7 +162,8 @@ func (a *account) closeGuestSocket(w *shard.Worker) {
 	}
 }
 
-// confirmAlias reports whether a login or command that an alias has redirected belongs to this player. alias is "" without a redirect.
+// confirmAlias reports whether a login or command that a linked account has redirected belongs to this player. alias is the name of that
+// account, or "" without a redirect.
 //
 // It also repairs a link of which only the alias is left, for example after the guest's record was damaged and erased. Otherwise the
 // account could neither log in nor be erased.
@@ -195,7 +197,7 @@ func (a *account) forward(e *envelope.Envelope) {
 	a.player.Outbox.Route(&forwarded)
 }
 
-// AliasTarget returns the former guest for which a stored player stands, or "" if it is not an alias.
+// AliasTarget returns the former guest to which a stored player redirects, or "" if the player is not an alias.
 func AliasTarget(s state.Sections) string {
 	var a Account
 	if envelope.Unmarshal(s[state.AccountSection], &a) != nil || a.Link != Alias {

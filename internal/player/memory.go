@@ -21,11 +21,11 @@ const (
 	smallPartBytes  = 4 << 10 // a member's part may always grow to this size
 )
 
-// manyTopics is the number of memberships that fill the allowance of a player.
+// manyTopics is the number of room memberships that use up a player's budget.Allowance.
 const manyTopics = budget.Allowance / membershipBytes
 
-// touchHalfLife is the decay rate of the charge for the entities that a player has touched. The receiver of a Deliver stays for two
-// minutes.
+// touchHalfLife is the half-life of the memory charged to a player for the entities that its messages have loaded. The receiver of a
+// Deliver stays in memory for two minutes.
 const touchHalfLife = time.Minute
 
 // footprint is what a player holds outside its own state. Most players have none.
@@ -104,7 +104,8 @@ func (p *Entity) CountMemory(w *shard.Worker, census *budget.Census) {
 	census.AddPlayer(address, p.heldBytes(w.Now()))
 }
 
-// CanEvictEarly implements shard.EarlyEvicter. A player without state has nowhere to keep what it has added to a round.
+// CanEvictEarly implements shard.EarlyEvicter. A player who has added to a tally but has no game state must stay, because it would not be
+// stored, and its additions would be lost.
 func (p *Entity) CanEvictEarly(w *shard.Worker) bool {
 	keepsItsContributions := len(p.contributions) == 0 || p.hasCommittedGameState()
 	return len(p.pendingHellos) == 0 && keepsItsContributions && p.CanEvict(w)
@@ -141,7 +142,7 @@ func (p *Entity) vetoCallToRoom(now time.Time, topic, event string) *part.Answer
 		p.deps.Memory.CountRefusal()
 		return &entity.HoldsTooMuch
 	}
-	if !isMember && event != joinEvent { // a membership counts by itself
+	if !isMember && event != joinEvent { // a membership is charged separately
 		p.chargeTouch(now, 0)
 	}
 	return nil
@@ -186,7 +187,8 @@ func (h host) Veto(pt *entity.Part, out *part.Outcome, growth int) *part.Answer 
 	return nil
 }
 
-// pauseIfVetoed is called after the handler of a client's call. A rejected call to a room has cost little, and needs no pause.
+// pauseIfVetoed runs after the handler of a client's call. If the call was rejected for memory, it starts the pause that checkVetoPause
+// enforces. A rejected call to a room has cost little, and needs no pause.
 func (p *Entity) pauseIfVetoed(now time.Time, pt *entity.Part, answer *part.Answer) {
 	if entity.IsMemoryRefusal(answer) && !p.local.Context.Outcome().Forward {
 		f := p.ensureFootprint()

@@ -21,8 +21,8 @@ type pendingNotice struct {
 	members  map[*Entity]struct{}
 }
 
-// Notify gives a room's standing to this worker's members of the topic, a batch at a time. In one piece, a notice to 80,000 members would
-// keep all other players of the worker waiting for most of a second. Notify runs on the worker.
+// Notify gives a room's published state to this worker's members of the topic, a batch at a time. In one piece, a notice to 80,000 members
+// would keep all other players of the worker waiting for most of a second. Notify runs on the worker.
 func (l *Local) Notify(w *shard.Worker, topic string, standing *entity.Standing) {
 	recipients := l.findRecipients(topic, standing)
 	if len(recipients) == 0 {

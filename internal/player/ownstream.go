@@ -78,8 +78,8 @@ func (p *Entity) rememberEndings(s *session) {
 	}
 }
 
-// repeatUnseenEndings is for a client that has tried to resume a session that is over. It would otherwise rejoin all its rooms, including
-// one that has removed it meanwhile.
+// repeatUnseenEndings pushes the "ended" events of an expired session again, for a client that has tried to resume that session. The client
+// would otherwise rejoin all its rooms, including one that has removed it meanwhile.
 func (p *Entity) repeatUnseenEndings(lostSession string, seen []protocol.Seen) {
 	endings := p.lastEndings
 	p.lastEndings = nil
@@ -112,7 +112,7 @@ func (p *Entity) resendPushesAfterGatewayOffset(w *shard.Worker, e *envelope.Env
 		p.sendSessionUnknown(e)
 		return
 	case !p.isFromSessionConn(e) && w.Now().Sub(s.socketOpenedAt) > e.Age:
-		p.sendSessionUnknown(e) // an older socket has not replaced this one: a node that was cut off has welcomed it. The client may come back
+		p.sendSessionUnknown(e) // e's socket is the older one, so it was welcomed by a node that was cut off. The client may reconnect
 		return
 	case !p.isFromSessionConn(e): // the player has connected elsewhere meanwhile
 		f := protocol.AppendGoaway(nil, protocol.Goaway{Code: protocol.CodeReplaced, Reason: "the player logged in on another connection",
@@ -134,7 +134,7 @@ func (p *Entity) resendPushesAfterGatewayOffset(w *shard.Worker, e *envelope.Env
 
 	s.offsetQuery.Stop()
 	p.repeatUnsavedPushes()
-	s.isGatewayInPlay = false // that message may be lost too
+	s.isGatewayInPlay = false // the in-play flag may have been lost too
 	p.bufferOwnPushesForClient(frames)
 }
 

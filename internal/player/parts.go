@@ -111,7 +111,7 @@ func (h host) Deleted(_ *shard.Worker, pt *entity.Part) {
 	}
 }
 
-// Life implements entity.Host. Watchers watch the session; the number does not reveal its id.
+// Life implements entity.Host. A monitor of a player watches its session, so Life returns a hash that does not reveal the session's id.
 func (h host) Life(bool) uint64 {
 	if h.player.session == nil {
 		return 0

@@ -26,7 +26,7 @@ type pendingHello struct {
 const (
 	// while the session's connection is newer than this, a HELLO from before it may still be on its way
 	youngConnAge          = 10 * time.Second
-	probeDelay            = 100 * time.Millisecond // in that time a gateway has to confirm that the new socket is still open after this delay
+	probeDelay            = 100 * time.Millisecond // while the connection is young, the new socket must still be open after this delay
 	olderSocketProbeDelay = 2 * time.Second        // the same, if the socket of the HELLO was opened before that of the session
 	maxPendingHellos      = 8                      // pending HELLOs per player; gateways resend those that are dropped
 	maxPendingFrameBytes  = 64 << 10               // bytes of calls that are buffered for each pending HELLO

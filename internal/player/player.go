@@ -33,7 +33,7 @@ type Deps struct {
 	HeartbeatMS int64
 	Limits      protocol.Limits
 	Degraded    func() bool
-	PlaysCutOff bool // a node without a majority keeps its sockets: the split policy is "available"
+	PlaysCutOff bool // a node without a majority keeps its sockets: the policy for network partitions is "available"
 	Metrics     *Metrics
 	Shares      SharedValueCache
 	Standings   StandingCache
@@ -60,7 +60,7 @@ type Local struct {
 	// Players whose additions to a topic's tallies are not replicated yet.
 	unreplicated  map[*Entity]string
 	topicsMu      sync.Mutex                      // held while a topic is added to topics or removed, for HasMemberOf
-	topics        map[string]map[*Entity]struct{} // members with a player part, and followers, by topic
+	topics        map[string]map[*Entity]struct{} // by topic: members with a player part, and ex-members that get notices
 	eventNames    map[string]string               // interned event names, see internEventName
 	lastEventName string                          // the name that internEventName returned last
 	priority      envelope.Flags                  // of the call being handled: FlagUrgent, FlagHeavy or neither
@@ -180,7 +180,8 @@ func (p *Entity) Handle(w *shard.Worker, e *envelope.Envelope) {
 	isFromEntity := e.Kind == envelope.Call || e.Kind == envelope.Cast || isFromRoom
 	isFromGateway := e.Kind == envelope.Hello || e.Kind == envelope.Barrier
 
-	// clients choose the names that games ask about, and a login may have been rejected
+	// Evict an entity that exists only because of this message: clients choose the names that games ask about, and a login may have been
+	// rejected.
 	if (isFromEntity || isFromGateway) && p.isPristine() {
 		w.Evict()
 	}
@@ -348,7 +349,7 @@ func (p *Entity) OnQuarantined(w *shard.Worker) {
 	p.finishMessage(w)
 }
 
-// RetryOrDropMessage is entity.Runtime.RetryOrDropMessage as a message of its own.
+// RetryOrDropMessage runs entity.Runtime.RetryOrDropMessage, and commits its changes as at the end of a message.
 func (p *Entity) RetryOrDropMessage(w *shard.Worker, id uint64, isRetry bool) error {
 	p.beginMessage()
 	defer p.finishMessage(w)

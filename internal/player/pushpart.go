@@ -5,7 +5,7 @@ import (
 	"gamed/protocol"
 )
 
-// pushGame has the part of part.PushTopic. Its name is reserved.
+// pushGame is the built-in game that provides the player part of part.PushTopic. Its name is reserved.
 var pushGame = part.Game{Name: "player", Player: part.SingleKind(part.Capabilities{}, func() part.Player { return pusher{} })}
 
 // pusher pushes messages of Deliver to the player's client. So a room can tell a player something although the game has no player part.

@@ -15,7 +15,7 @@ const queryBatchSize = 512
 // QueryRun reads one worker's parts of a topic for a query, a batch at a time. It belongs to that worker.
 type QueryRun struct {
 	attempt  tally.Attempt
-	standing uint64 // the number that the parts must have
+	standing uint64 // the version of the room's published state that the parts must have
 	isStale  bool
 	query    *part.Query
 	pending  []string // the keys of the players
@@ -65,7 +65,8 @@ func (r *QueryRun) read(w *shard.Worker, p *Entity) {
 	}
 }
 
-// IsStale reports whether a part has missed the standing. Then the sum must not be sent: the room repeats both.
+// IsStale reports whether a part has missed the room's latest published state. Then the sum must not be sent, and the room repeats both the
+// state and the query.
 func (r *QueryRun) IsStale() bool { return r.isStale }
 
 // Tally returns the sum of the parts that have been read.

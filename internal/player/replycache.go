@@ -266,7 +266,7 @@ func (rc *replyCache) removeRetryRef(ref uint64) {
 // replaceAll replaces the cached replies by the given ones, which may be in any order. Their frames may alias the ring.
 func (rc *replyCache) replaceAll(replies []cachedReply) {
 	slices.SortFunc(replies, func(x, y cachedReply) int { return cmp.Compare(x.seq, y.seq) })
-	if extra := len(replies) - maxCachedReplies; extra > 0 { // they come from two sides of a split, whose seqs cannot be compared
+	if extra := len(replies) - maxCachedReplies; extra > 0 { // they come from both sides of a network partition, so seqs are unrelated
 		slices.SortFunc(replies, func(x, y cachedReply) int { return cmp.Compare(x.ref, y.ref) })
 		for i := range replies {
 			replies[i].seq = uint64(i) + 1

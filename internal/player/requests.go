@@ -61,7 +61,8 @@ func (h host) Answered(w *shard.Worker, q *entity.Request, a part.Answer, flags 
 	}
 }
 
-// MayRepeat implements entity.Requester. That holds until the session has the call's outcome, or would reject its ref.
+// MayRepeat implements entity.Requester. A client's call may be repeated until the session has cached its outcome, or would reject its ref
+// as stale.
 func (h host) MayRepeat(session string, ref uint64) bool {
 	s := h.player.session
 	if s == nil || s.id != session || ref >= stateRefBase {
@@ -74,7 +75,7 @@ func (h host) MayRepeat(session string, ref uint64) bool {
 // sendLeaveToRoom tells a room that a session has left it.
 func (p *Entity) sendLeaveToRoom(w *shard.Worker, topic, session string) {
 	leave := &entity.Request{Envelope: membership.NewCall(p.Key, topic, &membership.Leave{Session: session}), IsStored: true}
-	leave.IsFence = p.session != nil && p.session.id == session // otherwise an attempt could come after the session has joined again
+	leave.IsFence = p.session != nil && p.session.id == session // otherwise a retry of the leave could arrive after a new join
 	isSame := func(q *entity.Request) bool { return q.Key == leave.Key && bytes.Equal(q.Payload, leave.Payload) }
 	if !slices.ContainsFunc(p.Requests(), isSame) {
 		p.Send(w, leave)
@@ -124,7 +125,7 @@ func (p *Entity) handleReply(w *shard.Worker, e *envelope.Envelope) {
 	}
 
 	p.HandleReply(w, e, a)
-	if pt := p.findPart(e.FromTopic); pt != nil && e.Flags.Has(envelope.FlagStanding) { // after Joined, which knows more about a newcomer
+	if pt := p.findPart(e.FromTopic); pt != nil && e.Flags.Has(envelope.FlagStanding) { // after Joined, which knows more about a new member
 		p.adoptStanding(w, pt, pt.Standing)
 	}
 	if !isOnOldSocket || !p.session.isMemberOf(e.FromTopic) {

@@ -84,7 +84,7 @@ func (p *Entity) restoreSession(now time.Time, sections state.Sections) {
 	s.views = parseViews(sections[state.ViewsSection])
 	s.farewells = loadFarewells(sections)
 	s.helloAt = now
-	s.internalRefs = uint64(now.UnixMilli()) // rooms may remember those of the last owner
+	s.internalRefs = uint64(now.UnixMilli()) // rooms may still remember the refs that the last owner used
 	p.deps.Metrics.sessions.Add(1)
 
 	if s.conn == 0 {
@@ -166,7 +166,7 @@ func (p *Entity) restoreParts(sections state.Sections) {
 func (p *Entity) OnTableChanged(w *shard.Worker, alive func(envelope.NodeID) bool) (isAtRest bool) {
 	s := p.session
 	hasLostSocket := s != nil && s.conn != 0 && !alive(s.node)
-	if !hasLostSocket && !p.HasWork() { // most players. After a crash, all calls wait until the worker has been through them
+	if !hasLostSocket && !p.HasWork() { // true for most players. This must be fast: after a crash, calls wait until all players are checked
 		return true
 	}
 

@@ -26,18 +26,18 @@ type roomChecks struct {
 	wanted, running checkPass
 	lastPassAt      time.Time
 	sweepAt         time.Time
-	retry           retry.Timer // for parts that await a last message
+	retry           retry.Timer // for parts whose closed room may still deliver a message
 	retryDelay      time.Duration
 }
 
-// checkPass is the reason for checking all parts. A later one includes the earlier ones.
+// checkPass is the reason for checking whether the rooms of all player parts still exist. A higher value includes the work of lower ones.
 type checkPass uint8
 
 const (
 	noPass    checkPass = iota
 	loginPass           // also when the player nears maxParts
-	sweepPass           // without a session it also closes parts whose room has never existed
-	limitPass           // it always closes those
+	sweepPass           // if the player has no session, it also closes parts whose room has never existed
+	limitPass           // the player has maxParts. It always closes parts whose room has never existed
 )
 
 const (

@@ -24,7 +24,7 @@ type session struct {
 	node            envelope.NodeID
 	conn            uint64 // the number of the connection on node; 0: the client has no socket
 	isText          bool   // the client speaks JSON or words
-	isGatewayInPlay bool   // the gateway of conn was told that the player is in play
+	isGatewayInPlay bool   // the gateway of conn was told that the player is in active play
 	role            string
 	identity        part.Identity      // of the newest login
 	startOffset     uint64             // the position of the player's own stream when the session began
@@ -50,7 +50,7 @@ type session struct {
 	urgentBucket     limit.Bucket   // counts the urgent calls against shard.HandRate
 	startTerm        uint64         // see isSetBack
 	resume           *pendingResume // set while rooms still have to say what the client missed
-	offsetQuery      retry.Timer    // set while the gateway has not said which pushes of the own stream the socket has: when to ask again
+	offsetQuery      retry.Timer    // when to ask the gateway again for the socket's offset in the own stream; unset once it is known
 }
 
 // pendingResume collects the replies of the rooms. WELCOME is sent when all have replied.
@@ -139,7 +139,7 @@ func (p *Entity) handleHello(w *shard.Worker, e *envelope.Envelope) {
 	s.disconnectedAtMS = 0
 
 	if !isRepeat {
-		// a state for the old socket is too old for this one
+		// Drop the pending requests for topic states: a state requested for the old socket would be too old for the new one.
 		s.openCalls = slices.DeleteFunc(s.openCalls, func(o openCall) bool { return o.stateTopic != "" })
 		s.helloAt = w.Now()
 		s.socketOpenedAt = socketOpenedAt(w.Now(), e)
@@ -181,7 +181,8 @@ func (p *Entity) handleHello(w *shard.Worker, e *envelope.Envelope) {
 	}
 }
 
-// maxOpenResumes is how many rooms a session asks at a time. No mailbox rejects a resume, so one HELLO must cause only a few.
+// maxOpenResumes is how many rooms a session asks to resume at a time. The byte limit of a mailbox does not apply to resumes, so one HELLO
+// must cause only a few.
 const maxOpenResumes = 4
 
 // maxReplayBytes bounds what the rooms of a session may replay, because the connection keeps it in memory until WELCOME. It is enough for

@@ -15,8 +15,8 @@ import (
 	"gamed/protocol"
 )
 
-// StandingCache caches the latest standings that rooms have sent to this node, so that each is stored and decoded once. The zero value is
-// empty. It is safe for concurrent use.
+// StandingCache caches the latest state that each room has published to its player parts on this node, so that each such standing is stored
+// and decoded once. The zero value is empty. It is safe for concurrent use.
 type StandingCache struct {
 	mu      sync.Mutex
 	byTopic map[string]cachedStanding
@@ -29,10 +29,11 @@ type cachedStanding struct {
 	usedAt    time.Time
 }
 
-// standingTTL is how long the cache keeps a standing for parts that are yet to be restored. The others have their own pointer.
+// standingTTL is how long the cache keeps a room's published state for parts that are yet to be restored. Parts in memory have their own
+// pointer to it.
 const standingTTL = 5 * time.Minute
 
-// Intern returns the shared form of a notice's standing. It does not retain m.
+// Intern returns the room's published state in m, as a value that the parts of this node share. It does not retain m.
 func (c *StandingCache) Intern(now time.Time, m *membership.Notice) *entity.Standing {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -56,8 +57,9 @@ func (c *StandingCache) Intern(now time.Time, m *membership.Notice) *entity.Stan
 	return standing
 }
 
-// confirmed returns a topic's standing if the room has sent it since the owners last changed, and otherwise nil. An older one is unsafe for
-// a restored part: this node may have been cut off while the room closed a question and revealed the correct answer.
+// confirmed returns a room's published state if the room has sent it since any partition last changed its owner, and otherwise nil. An
+// older state is unsafe for a restored part: this node may have been cut off while the room closed a question and revealed the correct
+// answer.
 func (c *StandingCache) confirmed(topic string, ownerTerm uint64) *entity.Standing {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -67,7 +69,7 @@ func (c *StandingCache) confirmed(topic string, ownerTerm uint64) *entity.Standi
 	return nil
 }
 
-// HandleNotice gives the player's part a standing that its room has published.
+// HandleNotice gives the player's part the state that its room has published.
 func (p *Entity) HandleNotice(w *shard.Worker, topic string, standing *entity.Standing) {
 	if !p.isMissingNotice(topic, standing.Room, standing.Number) {
 		return
@@ -106,7 +108,8 @@ func (p *Entity) getsNotices(pt *entity.Part) bool {
 	return p.session.isMemberOf(pt.Topic) || pt.Caps.FollowsRoom && p.Timers.InScope(pt.Scope())
 }
 
-// restoreStandings subscribes the restored parts. If this node has no confirmed standing yet, the room's is on its way.
+// restoreStandings subscribes the restored parts to their rooms' published state. If this node has no confirmed state of a room yet, the
+// room is about to send it.
 func (p *Entity) restoreStandings(w *shard.Worker) {
 	for _, pt := range slices.Clone(p.parts) {
 		if p.getsNotices(pt) {
@@ -116,21 +119,21 @@ func (p *Entity) restoreStandings(w *shard.Worker) {
 	}
 }
 
-// unwrapJoinReply gives the part the standing of a membership.JoinReply, and returns the view.
+// unwrapJoinReply gives the part the room's published state from a membership.JoinReply, and returns the client's view from that reply.
 func (p *Entity) unwrapJoinReply(w *shard.Worker, topic string, payload part.Payload) (view part.Payload) {
 	var reply membership.JoinReply
 	pt := p.findPart(topic)
 	if envelope.Unmarshal(payload, &reply) == nil && pt != nil {
 		setStandingUnlessOlder(pt, p.deps.Standings.Intern(w.Now(), &reply.Notice))
-		if !p.session.isMemberOf(topic) { // the view is enough
+		if !p.session.isMemberOf(topic) { // a new member gets the view, and needs no derived pushes
 			pt.PushedStanding = pt.Standing
 		}
 	}
 	return reply.View
 }
 
-// sendDerivedPushes runs at the end of each message. The pushes are not persisted: whenever one may have been lost, the part derives
-// them again.
+// sendDerivedPushes sends the pushes that parts derive from their rooms' published state. It runs at the end of each message. The pushes
+// are not persisted: whenever one may have been lost, the part derives them again.
 func (p *Entity) sendDerivedPushes(w *shard.Worker) {
 	for _, pt := range p.parts {
 		isDue := pt.Standing != pt.PushedStanding && pt.Caps.DerivesPushes

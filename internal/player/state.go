@@ -28,7 +28,7 @@ func (p *Entity) putReplyAndWatermarkSections(ringOffset uint32) {
 	reply := cache.replyAtOffset(ringOffset)
 	p.putReplySection(&p.local.Change, reply)
 
-	// if the watermarks follow from the cached replies, the store has one section less to write
+	// the watermarks are written only if Restore cannot derive them from the cached replies
 	if cache.highestEvicted > 0 || cache.highestRef > reply.ref {
 		p.putRefWatermarksSection(&p.local.Change)
 	}

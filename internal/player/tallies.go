@@ -32,7 +32,7 @@ type addition struct {
 type tallyContribution struct {
 	*tallyRoundKey // shared with other players, see Local.internRoundKey
 	tally.Contribution
-	usedAt uint64 // Unix seconds. Version 0.1 has stored a small counter
+	usedAt uint64 // Unix seconds. Version 0.1 stored a small counter here instead
 }
 
 // A player's additions to a round are persisted until the room has its sum. These limits are for rounds that a game never closes.
@@ -76,11 +76,12 @@ func (ps *partServices) Score(topic, round string, s part.Scored) bool {
 	return true
 }
 
-// roomCheckTTL is how long a message of Deliver relies on the last roomChecks reply. It exceeds the sender's retry delay.
+// roomCheckTTL is how long a room's confirmation that it exists (see roomChecks) is trusted when a message of Deliver adds to a tally. It
+// exceeds the sender's retry delay, so that the retry finds the confirmation still valid.
 const roomCheckTTL = 10 * time.Second
 
-// resolveRound qualifies a round with the room's incarnation. It returns false if there is no room, or the message has to wait for it: only
-// a member is told when the room closes.
+// resolveRound qualifies the name of a tally's round with the room's incarnation. It returns false if there is no room, or if the message
+// has to wait until the room has confirmed that it still exists. That is necessary because only members are told when a room closes.
 func (ps *partServices) resolveRound(topic, round string) (key tallyRoundKey, ok bool) {
 	p := ps.player
 	pt := p.findPart(topic)
@@ -116,7 +117,8 @@ func (ps *partServices) isInClientCall() bool {
 	return m != nil && m.Client
 }
 
-// parkUnlessFinal is called when a round has rejected an addition, see cutoff.go.
+// parkUnlessFinal is called when a tally's round has rejected an addition. It parks the client's call if the round may still reopen, see
+// cutoff.go.
 func (ps *partServices) parkUnlessFinal(topic, round string) {
 	if local := ps.player.local; ps.isInClientCall() && local.Tallies.Gate().MayReopen(topic, ps.player.incarnationOf(topic).Qualify(round)) {
 		ps.park(tally.PollEvent(round))
@@ -279,8 +281,8 @@ func (p *Entity) deleteContributions(matches func(*tallyContribution) bool) {
 	})
 }
 
-// internRoundKey returns a copy of a round's name that must not be changed. The players of a crowd come one after the other, and get the
-// same one.
+// internRoundKey returns a shared copy of a round's key, which must not be changed. It caches only the last key, because the players of a
+// large show add to the same round one after the other.
 func (l *Local) internRoundKey(key tallyRoundKey) *tallyRoundKey {
 	if l.lastRound == nil || *l.lastRound != key {
 		l.lastRound = &tallyRoundKey{strings.Clone(key.topic), strings.Clone(key.round)}

@@ -148,7 +148,7 @@ func (p *Entity) pushMembershipEnd(topic string, reason part.EndReason) {
 	p.pushToOwnStream(protocol.EventEnded, part.NewMap().Text("topic", topic).Text("reason", string(reason)).Payload())
 }
 
-// cancelStateRequests makes sure that the entity does not ask a room for its state. That is a join, and would undo a removal.
+// cancelStateRequests cancels the entity's requests for a room's state. Such a request is a join, and would undo the player's removal.
 func (p *Entity) cancelStateRequests(topic string) {
 	s := p.session
 	if s.resume != nil {

@@ -21,8 +21,8 @@ const (
 	leaveEvent = "leave"
 )
 
-// These are added to the refs of the calls that the entity makes in its client's name: for requestTopicState, and for a cast that needs the
-// room's reply. A client's call with such a ref is rejected.
+// stateRefBase and castRefBase are added to the refs of the calls that the entity makes in its client's name: for requestTopicState, and
+// for a cast that needs the room's reply. A client's call with such a ref is rejected.
 const (
 	stateRefBase = membership.StateRefBase
 	castRefBase  = 0xf1a8 << 48
@@ -54,7 +54,8 @@ func (p *Entity) needsStateAfterSetBack(topic string) bool {
 	return p.findPart(topic) != nil && p.isSetBack()
 }
 
-// forceResumeIfSetBack is called for a restored entity. A client whose socket is still open has to resume, to get the states.
+// forceResumeIfSetBack is called for a restored entity. If the session may have lost acknowledged calls in a restart from the store, a
+// client whose socket is still open has to resume, to get the state of its topics.
 func (p *Entity) forceResumeIfSetBack() {
 	if !p.isSetBack() {
 		return
@@ -112,8 +113,8 @@ const (
 	shortenedKey       = ".short" // marks a reply to join of which only the offset was cached
 )
 
-// shortenJoinReply returns the frame to cache for a reply to join. Of a long reply that is only the offset. Otherwise each member of a
-// large chat would keep a thousand names, here, on the copies and in the store.
+// shortenJoinReply returns the frame to cache for a reply to join. Of a long reply, only the offset is cached. Otherwise each member of a
+// large chat would keep a list of a thousand names, on this node, on the copies and in the store.
 func shortenJoinReply(frame []byte, ref uint64, answer part.Payload) []byte {
 	if len(frame) <= maxCachedJoinBytes {
 		return frame

@@ -19,7 +19,7 @@ const (
 	unaskedBurstBytes = 32 << 10
 	unaskedPerSecond  = 4 << 10 // bytes
 	pushOverheadBytes = 64      // so that empty pushes are not free
-	awayPushBytes     = 2 << 10 // what a push costs while there is no socket. So unasked ones take a quarter of the history at most
+	awayPushBytes     = 2 << 10 // minimum cost of a push without a socket, so unasked pushes fill at most a quarter of the history
 	backlogQueryBytes = 2 << 10 // after this many bytes, the gateway is asked whether the socket is behind
 	backlogPause      = 3 * envelope.BacklogInterval
 )
@@ -31,7 +31,7 @@ var tooManyPushes = part.Failed(protocol.CodeBusy, time.Second, "the player gets
 // unaskedPushes limits the unasked pushes of one session. Most sessions have none.
 type unaskedPushes struct {
 	buckets     []pushBucket // one for each game, so that a flood in one does not hold back the messages of another
-	pausedUntil time.Time    // the socket is behind
+	pausedUntil time.Time    // set when the gateway reports a backlog on the socket
 	sinceQuery  int          // bytes pushed since the last backlog query
 }
 
@@ -124,5 +124,5 @@ func (p *Entity) hasAskedFor(sender part.Address) bool {
 		return true
 	}
 	pt := p.findPart(sender.Topic)
-	return pt != nil && pt.HasSnapshot && !strings.HasSuffix(sender.Topic, ":") // anybody can give a player state in a game's own topic
+	return pt != nil && pt.HasSnapshot && !strings.HasSuffix(sender.Topic, ":") // anybody can give a player state in a topic without an id
 }

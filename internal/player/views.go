@@ -109,7 +109,7 @@ func (p *Entity) sendDueViews(w *shard.Worker) {
 
 func (p *Entity) sendView(w *shard.Worker, view *ownView) {
 	pt := p.PartOf(view.topic)
-	if pt == nil || !hasOwnView(pt) { // another version of the game had it
+	if pt == nil || !hasOwnView(pt) { // the view is from another version of the game
 		return
 	}
 	if p.HasUnstoredParts() {
