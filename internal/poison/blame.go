@@ -9,19 +9,20 @@ import (
 	"strings"
 )
 
-// A death without proof looks like kill -9, so it only adds strikes to the sites that were running. A site that survives its probation
-// loses them all.
+// A node's death without a traceback that proves the cause looks like kill -9. So it only adds strikes to the sites (a handler in an
+// entity) that were running. A site that survives its probation loses all its strikes.
 const (
-	maxStrikes          = 5 // so many quarantine a site
-	handlerTrialStrikes = 4 // for a death during a suspect's first run, while no other suspect ran
-	weakTrialStrikes    = 2 // the same for a slow handler or a young task, which a second kill can hit by chance
+	maxStrikes          = 5 // a site with this many strikes is quarantined
+	handlerTrialStrikes = 4 // if a node dies in a suspect handler's first run, while no other suspect handler runs
+	weakTrialStrikes    = 2 // the same for a slow handler or a task that just began: an unrelated kill can hit these by chance
 
-	maxSuspects = 64 // of one death
+	maxSuspects = 64 // limit on the sites that are blamed for one death
 )
 
 const (
 	causeExits = "repeated exits while it ran (os.Exit, log.Fatal, a fatal error or out of memory)"
-	// Every kill hits all tasks that wait for a hanging service. So this cause never disables a task in other entities.
+	// Tasks that wait for a hanging service are running whenever the node is killed, so they are blamed by chance. This cause therefore never
+	// disables a task in other entities.
 	causeExitsInLongTask = "repeated exits or kills during a long attempt"
 )
 
@@ -38,7 +39,7 @@ type traceback struct {
 	source     string
 }
 
-// blame returns the marks that follow from a death.
+// blame returns the verdicts (marks) on the handlers and tasks that were running when the node died.
 func (d death) blame(running map[uint64]activity) (marks []Mark) {
 	if a, ok := running[d.goroutine]; ok && d.isOverflow {
 		return []Mark{d.mark(&a, maxStrikes, "stack overflow")}
@@ -72,7 +73,7 @@ func (d death) blame(running map[uint64]activity) (marks []Mark) {
 		if m := d.mark(&a, a.strikes+strikes, cause); a.isTask {
 			marks = append(marks, m)
 		} else {
-			marks = slices.Insert(marks, 0, m) // hundreds of waiting tasks must not displace it
+			marks = slices.Insert(marks, 0, m) // hundreds of waiting tasks must not displace a handler's mark
 		}
 	}
 	slices.SortStableFunc(marks, func(a, b Mark) int { return cmp.Compare(b.Strikes, a.Strikes) })

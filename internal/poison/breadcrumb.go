@@ -43,7 +43,7 @@ type breadcrumb struct {
 	handler, entity       [MaxHandlerBytes]byte
 }
 
-// history is what a witness needs to know of a site's mark.
+// history is the part of a site's Mark that a breadcrumb carries, so that whoever reads it after a crash can compute the next Mark.
 type history struct {
 	version    int64
 	releases   uint32
@@ -79,7 +79,7 @@ func (t *table) claim(thread *Thread, site Site, past *history) *slot {
 	}
 
 	for i := range uint64(slotsPerClass) {
-		s := &slots[(2*thread.goroutine+i)%slotsPerClass] // the gap is for a nested handler
+		s := &slots[(2*thread.goroutine+i)%slotsPerClass] // the factor 2 leaves a free slot for a nested handler
 		if s.run.CompareAndSwap(0, thread.runs) {
 			s.goroutine = thread.goroutine
 			s.history = *past
@@ -106,8 +106,8 @@ type activity struct {
 	isSlow     bool // it has been running for stuckAfter; see stopwatch.markSlow
 }
 
-// read copies a slot without stopping its writer. A breadcrumb that is being written may be torn. That names a site which does not exist,
-// or makes a healthy one suspect. Neither does harm.
+// read copies a slot without stopping its writer, so the copy may be torn. A torn breadcrumb names a handler and entity that do not exist,
+// or puts a healthy handler on probation. Neither does harm.
 //
 //go:norace
 //go:noinline

@@ -22,8 +22,8 @@ const (
 	journalFile = "breadcrumbs-" // + the build, which determines the layout
 )
 
-// journalTime is how long a node writes its breadcrumbs to a file too. It does so only after a crash, and only if no reporter will outlive
-// it, because a disk that hangs can block a write to a mapped file.
+// journalTime is how long a node also writes its breadcrumbs (the record of running handlers) to a file. It does so only after a crash, and
+// only if no reporter will outlive it, because a disk that hangs can block a write to a mapped file.
 const journalTime = 10 * time.Minute
 
 const tableBytes = int(unsafe.Sizeof(table{}))
@@ -43,7 +43,7 @@ func (g *Guard) load() {
 	g.save() // a fatal timer may run before persist does
 	g.warn(os.WriteFile(g.path(reportFile), nil, 0o600))
 
-	isInContainer := os.Getpid() < 100 // all its processes end with the first one
+	isInContainer := os.Getpid() < 100 // a container's processes, including the reporter, all end with its first one
 	if hasCrashed && (g.reporter == nil || isInContainer) {
 		g.warn(g.openJournal(journalPath))
 	}
@@ -69,7 +69,7 @@ func (g *Guard) openJournal(path string) error {
 	}
 	defer f.Close()
 
-	if _, err := f.Write(make([]byte, tableBytes)); err != nil { // a write to a hole would crash on a full disk
+	if _, err := f.Write(make([]byte, tableBytes)); err != nil { // a write to a sparse mapped file would crash on a full disk
 		return err
 	}
 	journal, err := mapTable(f)

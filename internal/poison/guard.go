@@ -34,7 +34,7 @@ type Guard struct {
 	holds    holds
 
 	marks           atomic.Pointer[markSet] // written under mu
-	unsent, unsaved chan struct{}           // capacity 1: the marks have changed
+	unsent, unsaved chan struct{}           // capacity 1: signaled when the marks change
 	handlerTurn     chan struct{}           // capacity 1: held during the first run of a suspect handler
 	taskTurn        chan struct{}           // the same for tasks
 
@@ -42,7 +42,7 @@ type Guard struct {
 	survivedAt map[Site]time.Time // when a site on probation first returned on this node
 }
 
-// New returns a guard with the marks that the data directory has. Call Run afterwards.
+// New returns a guard with the quarantines and suspicions (see Mark) that are saved in the data directory. Call Run afterwards.
 func New(opt Options) *Guard {
 	g := &Guard{opt: opt, build: buildID(), key: newKey(), survivedAt: map[Site]time.Time{},
 		unsent: make(chan struct{}, 1), unsaved: make(chan struct{}, 1),
@@ -68,8 +68,8 @@ type Pass struct {
 	endTrial          func()
 }
 
-// Enter must precede game code. If that is admitted, call Pass.Leave after it, also after a panic. Calls may nest. A nil Guard admits
-// everything. Enter blocks only before a suspect's first run, for at most maxTurnWait.
+// Enter must be called before game code runs. If the code is admitted, call Pass.Leave after it, also after a panic. Calls may nest. A nil
+// Guard admits everything. Enter blocks only before the first run of a handler that is on probation, for at most maxTurnWait.
 func (g *Guard) Enter(thread *Thread, site Site) (pass Pass, isAdmitted bool) {
 	if g == nil {
 		return pass, true
@@ -92,7 +92,8 @@ func (g *Guard) Enter(thread *Thread, site Site) (pass Pass, isAdmitted bool) {
 		thread.goroutine = currentGoroutine()
 	}
 	thread.runs++
-	// A write to the journal can block on the disk. That must not happen under a breadcrumb, or it would look like a loop.
+	// A write to the journal can block on the disk. So it comes before the in-memory breadcrumb is set, or the wait would look like an endless
+	// loop in the handler.
 	if journal := g.journal.Load(); journal != nil && thread.depth == 0 {
 		pass.journalSlot = journal.claim(thread, site, &past)
 	}
@@ -119,10 +120,11 @@ func (p Pass) Leave() {
 	}
 }
 
-// maxTurnWait keeps a slow suspect from blocking the workers of the others.
+// maxTurnWait limits how long a suspect handler waits for another suspect's first run, so that a slow one does not block other workers.
 const maxTurnWait = 500 * time.Millisecond
 
-// beginTrial lets the first runs of suspects take turns, so that another death points at one of them. It returns nil for a later run.
+// beginTrial serializes the first runs of handlers that are suspected of a crash, so that another crash points at exactly one of them. It
+// returns nil if the site has already survived a run.
 func (g *Guard) beginTrial(thread *Thread, site Site) (end func()) {
 	g.mu.Lock()
 	_, hasSurvived := g.survivedAt[site]
@@ -169,7 +171,7 @@ func (g *Guard) QuarantinedIn(entity string) []string {
 	return g.marks.Load().quarantinedIn[entity]
 }
 
-// Marks returns all marks, the quarantines first. The caller must not change them.
+// Marks returns the verdicts on all handlers that were suspected of killing a node, the quarantines first. The caller must not change them.
 func (g *Guard) Marks() []Mark { return g.marks.Load().list }
 
 // IsDisabled reports whether a handler is disabled in all entities.
@@ -177,13 +179,13 @@ func (g *Guard) IsDisabled(handler string) bool {
 	return g.marks.Load().killedIn[handler] >= disablingEntities
 }
 
-// Changed receives a value when there are marks that other nodes may not have.
+// Changed returns a channel that receives a value when this node has verdicts (see Mark) that other nodes may not have.
 func (g *Guard) Changed() <-chan struct{} { return g.unsent }
 
 // Build identifies this node's executable.
 func (g *Guard) Build() string { return g.build }
 
-// Merge adopts the marks that are later than this node's.
+// Merge adopts each verdict that supersedes this node's Mark for the same handler and entity.
 func (g *Guard) Merge(marks ...Mark) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
@@ -244,8 +246,8 @@ func (g *Guard) release(m Mark) {
 // releaseInterval gives a released timer or tick the time to run, and to crash or get stuck, before the next release.
 const releaseInterval = 5 * time.Second
 
-// AdvanceRelease releases one site that was quarantined under another build. A handler that has also killed this build stays quarantined.
-// One node calls it regularly, while no node is missing and all have the same build.
+// AdvanceRelease ends one quarantine that was imposed under another build of the executable. A handler that has also killed this build
+// stays quarantined. One node calls it regularly, while no node is missing and all have the same build.
 func (g *Guard) AdvanceRelease() {
 	marks := g.Marks()
 	isUndecided := func(m Mark) bool {
@@ -267,7 +269,7 @@ func (g *Guard) AdvanceRelease() {
 		case m.Phase == Quarantined:
 			g.release(m)
 			return
-		case m.Phase == Released: // nobody has called it. The other entities must not wait for ever
+		case m.Phase == Released: // the released handler has not run yet, and the other entities must not wait for it forever
 			g.Merge(m.withPhase(Suspect))
 		}
 	}

@@ -8,17 +8,17 @@ import (
 	"time"
 )
 
-// A handler that has been running for stuckAfter may be about to kill its node. If its entity moves meanwhile, the new owner must not
-// start it. So the node keeps renewing a hold with its peers.
+// A handler that has been running for stuckAfter may be about to kill its node. If its entity moves meanwhile, the new owner must not start
+// it. So the node keeps reporting the handler to its peers. Each report is a hold on the entity, which expires after holdTTL.
 const (
 	stuckAfter = 300 * time.Millisecond // far below the silence that causes a failover
 	holdTTL    = 3 * time.Second
-	maxHeld    = 8 // sites of one node
+	maxHeld    = 8 // limit on the stuck handlers in one node's report
 )
 
 // holds has each node's last report of its stuck handlers. The zero value is empty. It is safe for concurrent use.
 type holds struct {
-	active atomic.Pointer[[]hold] // those with sites; usually nil
+	active atomic.Pointer[[]hold] // the holds that name stuck handlers; usually nil
 
 	mu     sync.Mutex
 	byNode map[string]hold
@@ -45,7 +45,7 @@ func (h *holds) update(r report) (isNew bool) {
 	return isNew
 }
 
-// refresh lets old holds expire.
+// refresh expires old reports of stuck handlers.
 func (h *holds) refresh() {
 	h.mu.Lock()
 	defer h.mu.Unlock()

@@ -12,7 +12,7 @@ type Site struct {
 	Entity  string // the key
 }
 
-// Phase says whether a site may run. The numbers are stored and sent.
+// Phase says whether a site, which is one handler in one entity, may run. The numbers are stored and sent.
 type Phase uint8
 
 // The phases.
@@ -23,7 +23,7 @@ const (
 	Quarantined              // it does not run
 )
 
-// Mark is what the cluster knows about a site.
+// Mark is the cluster's verdict on a site (one handler in one entity) that is or was suspected of killing a node.
 type Mark struct {
 	Site     Site
 	Phase    Phase
@@ -42,7 +42,7 @@ const (
 	markTTL     = time.Hour
 	releasedTTL = 30 * 24 * time.Hour // a node that was switched off during a release must not bring the quarantine back
 
-	disablingEntities = 2 // a handler that has killed nodes from so many entities is disabled in all
+	disablingEntities = 2 // a handler that has killed nodes in this many entities is disabled in all entities
 )
 
 func nextVersion(previous int64) int64 { return max(previous+1, time.Now().UnixMilli()) }
@@ -54,7 +54,7 @@ func (m Mark) withPhase(phase Phase) Mark {
 	return m
 }
 
-// replaces orders the marks of one site. Only a release ends a quarantine, whatever the nodes' clocks say.
+// replaces reports whether m supersedes old, a mark of the same site. Only a release ends a quarantine, whatever the nodes' clocks say.
 func (m Mark) replaces(old Mark) bool {
 	return cmp.Or(cmp.Compare(m.Releases, old.Releases), compareImportance(m, old), cmp.Compare(m.Phase, old.Phase)) > 0
 }
@@ -118,7 +118,7 @@ func (s *markSet) get(site Site) Mark {
 }
 
 func (s *markSet) hasHandler(handler string) (isFound bool) {
-	if len(s.list) > 0 { // spares each handler a call
+	if len(s.list) > 0 { // usually the set is empty, which saves a map lookup in each handler run
 		_, isFound = s.killedIn[handler]
 	}
 	return isFound

@@ -21,8 +21,8 @@ import (
 	"gamed/internal/wait"
 )
 
-// The reporter is a child process of the same executable. Its standard input is the node's crash output. Its file 3 is shared memory with
-// the breadcrumbs, followed by a reporterConfig.
+// The reporter is a child process of the same executable. Its standard input is the node's crash output. Its file descriptor 3 is shared
+// memory with the breadcrumbs, followed by a reporterConfig.
 const reporterName = "gamed-crash-reporter"
 
 // init takes over before main, which may open ports or databases before it calls gamed.
@@ -148,7 +148,7 @@ func awaitDeathAndReport(crashOutput io.Reader, shared *os.File) {
 		return
 	}
 
-	last := newReport(config.Node, nil) // it ends the holds
+	last := newReport(config.Node, nil) // no stuck handlers, so the peers may start this node's entities
 	last.Source = trace.source
 	reports = append(reports, last)
 	send(config.Peers, reports...)
@@ -169,8 +169,8 @@ func awaitDeathAndReport(crashOutput io.Reader, shared *os.File) {
 	wait.ForClose(saved, time.Second)
 }
 
-// awaitDeath renews the node's holds meanwhile. The node may be unable to: while Go copies a huge stack, a garbage collection stops all
-// other goroutines.
+// awaitDeath waits until the node exits, and meanwhile reports the node's stuck handlers to its peers. The node itself may be unable to
+// report them: while Go copies a huge stack, a garbage collection stops all other goroutines.
 func awaitDeath(crashOutput io.Reader, crumbs *table, shared *os.File) (trace traceback, suspects map[uint64]activity) {
 	alive, stop := context.WithCancel(context.Background())
 	go func() {
@@ -182,7 +182,7 @@ func awaitDeath(crashOutput io.Reader, crumbs *table, shared *os.File) (trace tr
 	var isStopped bool
 	for range wait.Ticks(alive, watchInterval) {
 		running := crumbs.activities()
-		if isStopped = len(running) > 0 && isParentStopped(); isStopped { // its entities must continue elsewhere
+		if isStopped = len(running) > 0 && isParentStopped(); isStopped { // a paused node must not block a failover
 			running = nil
 		}
 		watch.observe(running)
@@ -191,7 +191,7 @@ func awaitDeath(crashOutput io.Reader, crumbs *table, shared *os.File) (trace tr
 			send(config.Peers, newReport(config.Node, watch.stuck))
 		}
 	}
-	if isStopped && trace == (traceback{}) { // a stopped process cannot end itself
+	if isStopped && trace == (traceback{}) { // it was killed while paused, so no handler is to blame
 		return trace, nil
 	}
 	return trace, watch.markSlow(crumbs.activities())
@@ -204,7 +204,7 @@ func isParentStopped() bool {
 }
 
 func readConfig(shared *os.File) (config reporterConfig) {
-	_ = json.NewDecoder(io.NewSectionReader(shared, int64(tableBytes), 1<<20)).Decode(&config) // an empty one tells nobody
+	_ = json.NewDecoder(io.NewSectionReader(shared, int64(tableBytes), 1<<20)).Decode(&config) // if it fails, no peer is notified
 	return config
 }
 

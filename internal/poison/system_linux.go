@@ -37,7 +37,8 @@ func startReporter(shared *os.File) (*exec.Cmd, error) {
 	defer input.Close()
 	defer crashOutput.Close()
 
-	// See awaitDeathAndReport. With a larger pipe the reporter is only very likely to be in time.
+	// A small pipe blocks the crashing node until the peers are notified; see awaitDeathAndReport. If this call fails, the reporter is still
+	// very likely to be in time.
 	_, _ = unix.FcntlInt(crashOutput.Fd(), unix.F_SETPIPE_SZ, 4096)
 	if err := debug.SetCrashOutput(crashOutput, debug.CrashOptions{}); err != nil {
 		return nil, err

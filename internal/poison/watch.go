@@ -17,12 +17,12 @@ const (
 	LoopTimeout = 30 * time.Second
 
 	watchInterval = 200 * time.Millisecond
-	// probation begins with a suspect's first return. It covers the retry of a fatal call that healthy ones have overtaken, and the ticks
-	// between the last replicated state and the fatal one.
+	// probation is how long a suspect handler stays under suspicion after it has first returned. That is long enough for the retry of a fatal
+	// call that harmless calls have overtaken, and for the ticks between the last replicated state and the fatal one.
 	probation = 3 * time.Second
 )
 
-// Run watches for loops, stores the marks and keeps the reporter running, until ctx ends.
+// Run watches for endless loops in handlers, saves the quarantines and suspicions, and keeps the reporter running, until ctx ends.
 func (g *Guard) Run(ctx context.Context) {
 	var background sync.WaitGroup
 	defer background.Wait()
@@ -53,7 +53,7 @@ func (g *Guard) Run(ctx context.Context) {
 	}
 }
 
-// expire deletes old marks. It returns the marks that clear the sites whose probation is over.
+// expire deletes expired verdicts (marks). It returns new marks that clear the handlers whose probation is over.
 func (g *Guard) expire() (cleared []Mark) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
