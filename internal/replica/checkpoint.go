@@ -8,7 +8,8 @@ type Checkpoint struct {
 	version, toStore store.Version
 }
 
-// Checkpoint returns the state that a message with this barrier would wait for now. Call it only while MustHold is true.
+// Checkpoint returns the state that must be committed before the entity could send a message with this barrier now. Call it only while
+// MustHold is true.
 func (o *Outbox) Checkpoint(b Barrier) Checkpoint {
 	o.partition.mu.Lock()
 	defer o.partition.mu.Unlock()

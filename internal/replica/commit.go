@@ -58,8 +58,8 @@ func (p *partition) commitChange(r *Record, c *state.Change, a action, isDurable
 	p.holdMessagesIfUncommitted(r)
 }
 
-// requireStoreWriteBeforeSending records that an entity may send nothing until its current state is persisted. Without a store, the copies
-// are the store.
+// requireStoreWriteBeforeSending records that an entity may send nothing until its current state is persisted. Without a store, a state
+// counts as persisted once the copies have it.
 func (p *partition) requireStoreWriteBeforeSending(r *Record) {
 	r.durable = r.version
 	if r.version.IsZero() {
@@ -101,7 +101,7 @@ func (p *partition) sendOrHoldMessage(r *Record, s *outgoingMessage) {
 		h.env.Payload = bytes.Clone(s.env.Payload)
 		shard.TTLToDeadline(&h.env)
 		r.held = append(r.held, h)
-		if !p.isAwaitingCopiesOrStore(h.version, h.durable) { // only other messages wait, so no confirmation may come that would release it
+		if !p.isAwaitingCopiesOrStore(h.version, h.durable) { // h is committed, and no later confirmation may come to release it
 			p.sendReadyHeldMessages(r)
 		}
 	}

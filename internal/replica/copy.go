@@ -22,7 +22,7 @@ type copyState struct {
 	urgent           uint64              // the owner waits until this position is persisted
 	awaitingSnapshot map[string]struct{} // entities that differ from the owner's: their changes are ignored until the snapshot has come
 	partial          *partialSnapshot
-	gapReportedIn    streamID // the last stream of which the owner was told that an update is missing
+	gapReportedIn    streamID // the last stream in which this node reported a missing update to the owner
 
 	hasReportedDiskFailure bool      // the last confirmation reported a disk failure
 	releasingSince         time.Time // since when the workers should release the entities of this partition; zero: they have
@@ -35,7 +35,8 @@ type partialSnapshot struct {
 	size     int
 }
 
-// pendingVersionCheck is a check that came before its table, or while the workers still had the partition's entities.
+// pendingVersionCheck is an owner's version check that this node cannot handle yet: it came before the partition table that it refers to,
+// or while this node's workers still had the partition's entities.
 type pendingVersionCheck struct {
 	from   envelope.NodeID
 	stream streamID
@@ -107,15 +108,16 @@ func (p *partition) acceptsUpdatesFrom(from envelope.NodeID, id streamID) bool {
 	return isFollower && from == p.ownerNode && id.OwnerTerm == p.assignment.OwnerTerm
 }
 
-// canAnswerVersionCheck reports whether a check can be handled now. It has to wait for its table: an older one that is still in flight may
-// take this node's replica away. The node would then delete the states that it has just confirmed.
+// canAnswerVersionCheck reports whether an owner's version check can be handled now. It has to wait for the partition table that it refers
+// to: an older table that is still in flight may take this node's replica away. The node would then delete the states that it has just
+// confirmed.
 func (p *partition) canAnswerVersionCheck(c *pendingVersionCheck) bool {
 	hasAllRecords := p.copy.releasingSince.IsZero() && !p.isPreloading
 	return p.acceptsUpdatesFrom(c.from, c.stream) && p.assignment.Term >= c.term && hasAllRecords
 }
 
-// askToRepeatVersionCheck tells the owner when an early check can be handled. Otherwise players would wait for the owner's timeout in every
-// move.
+// askToRepeatVersionCheck asks the owner to repeat a version check that came too early, once it can be handled. Otherwise players would
+// wait for the owner's timeout whenever a partition moves.
 func (p *partition) askToRepeatVersionCheck() {
 	if c := p.earlyCheck; c != nil && p.canAnswerVersionCheck(c) {
 		p.earlyCheck = nil

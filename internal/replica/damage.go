@@ -10,8 +10,8 @@ import (
 	"gamed/internal/store"
 )
 
-// This file handles an entity that the store cannot read. With files, it is restored from another replica. If none has it, it is rejected,
-// and reported until an operator replaces or erases it.
+// This file handles an entity that the store cannot read. With a file store, it is restored from another replica. If none has it, it is
+// rejected, and reported until an operator replaces or erases it.
 
 // unrepairableError means that no other replica has an intact version of a damaged entity.
 type unrepairableError struct{ *store.DamagedError }
@@ -19,7 +19,7 @@ type unrepairableError struct{ *store.DamagedError }
 func (e unrepairableError) Unwrap() error { return e.DamagedError }
 
 // repairEntity fetches an entity that the local files cannot read from another replica, and writes it. done is called once, under the
-// partition's lock. The error is damage, or an unrepairableError if all replicas have replied.
+// partition's lock. Its error is the argument damage, or an unrepairableError if all replicas have replied.
 //
 // isWanted must turn false when the entity comes into memory by another way: that state is newer.
 func (p *partition) repairEntity(damage *store.DamagedError, isWanted func() bool, done func(store.Record, error)) {
@@ -54,7 +54,8 @@ func (p *partition) repairEntity(damage *store.DamagedError, isWanted func() boo
 	askNext(p.otherReplicas())
 }
 
-// repairInBackground repairs an entity that nobody is waiting for. A node that is not a holder gets it when it catches up.
+// repairInBackground repairs an entity that nobody is waiting for. A node that is not an in-sync replica does nothing: it gets the entity
+// when it catches up.
 func (ps *Partitions) repairInBackground(damage *store.DamagedError) {
 	p := ps.lockPartition(shard.PartitionOf(damage.Key))
 	defer p.mu.Unlock()
@@ -108,8 +109,8 @@ func (sw *StoreWriter) ReportDamage(err error) {
 	}
 }
 
-// reportWrittenDamagedEntities reports the placeholders that this node has written: the node that found the damage may be gone soon. An
-// entity that was written whole is not damaged any more.
+// reportWrittenDamagedEntities reports the damaged entities for which this node has written a placeholder, because the node that found the
+// damage may be gone soon. An entity that was written whole is not damaged any more.
 func (sw *StoreWriter) reportWrittenDamagedEntities(batches []store.Batch) {
 	sw.mu.Lock()
 	hasDamaged := len(sw.damaged) > 0

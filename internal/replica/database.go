@@ -35,8 +35,8 @@ func (sw *StoreWriter) recordWriteResult(b *sealedBatch, refusal *store.Refusal)
 	}
 }
 
-// retryBatchesBlockedByLocks retries the batches that were blocked by a locked row. They keep their serials, because the lock may have been
-// that of an earlier attempt which has succeeded meanwhile.
+// retryBatchesBlockedByLocks retries the batches that were blocked by a locked row. They keep their serial numbers, because the lock may
+// have been that of an earlier attempt which has succeeded meanwhile.
 func (sw *StoreWriter) retryBatchesBlockedByLocks(ctx context.Context) {
 	sw.mu.Lock()
 	batches := sw.locked
@@ -49,8 +49,8 @@ func (sw *StoreWriter) retryBatchesBlockedByLocks(ctx context.Context) {
 	}
 }
 
-// checkDatabaseForLostWrites compares the database with what it had before. After a failover to a lagging standby, a partition that writes
-// nothing would never be rejected, and its lost changes would disappear with this process.
+// checkDatabaseForLostWrites compares the database with what it had before. After a failover to a lagging standby, an idle partition would
+// never have a write rejected, and so never notice the loss. Its lost changes would then disappear from memory too when this process exits.
 func (sw *StoreWriter) checkDatabaseForLostWrites(outer context.Context) error {
 	sw.watching.Lock()
 	defer sw.watching.Unlock()
@@ -63,7 +63,7 @@ func (sw *StoreWriter) checkDatabaseForLostWrites(outer context.Context) error {
 	defer cancel()
 
 	now, err := sw.opt.Store.(store.Database).LastBatches(ctx)
-	if err == nil || errors.Is(err, store.ErrRefused) { // probe reports the other errors, and sees sooner when they end
+	if err == nil || errors.Is(err, store.ErrRefused) { // probeStore reports the other errors, and sees sooner when they end
 		sw.setErrorAndUpdateHealth(&sw.rightsError, err)
 	}
 	if err != nil || !sw.detectLostBatches(before[:], now) {

@@ -10,7 +10,8 @@
 //
 // # Streams
 //
-// An owner has a replication stream to each of its followers, the copies and the filling node. A stream begins with a comparison:
+// An owner has a replication stream to each of its followers, the copies (in-sync replicas) and the filling node (a replica that is still
+// catching up). A stream begins with a comparison:
 //
 //	owner     versionCheck     the entities in my memory, with their versions
 //	follower  snapshotRequest  those that differ here
@@ -28,9 +29,9 @@
 //
 // # The store
 //
-// With files, each holder writes the changes that it has, and a change counts as persisted when all holders have it on disk. With a
-// database only the owner writes, and only what all copies have. So a new owner never finds a newer state there than its own.
+// With a file store, each replica writes the changes that it has, and a change counts as persisted when the owner and all copies have it on
+// disk. With a database only the owner writes, and only what all copies have. So a new owner never finds a newer state there than its own.
 //
-// With files no single disk is trusted. A partition that starts from files first takes the highest version of each entity from all replicas
-// (start.go), and an entity that cannot be read is restored from another replica (damage.go).
+// With a file store no single disk is trusted. A partition that no node has in memory first takes the highest version of each entity from
+// all replicas (start.go), and an entity that cannot be read is restored from another replica (damage.go).
 package replica

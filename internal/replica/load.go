@@ -39,7 +39,7 @@ type pendingLoad struct{ waiters []func(error) }
 
 const (
 	maxReads    = 1 << 15         // reads that may be queued for the store writer
-	readTimeout = 2 * time.Second // how long a read waits until it is allowed, and how long it may take
+	readTimeout = 2 * time.Second // how long a read from the store may take
 	pageSize    = 4096            // entities in one listing
 )
 
@@ -77,8 +77,8 @@ func (p *partition) unblockReads() {
 	}
 }
 
-// queueStoreRead gives a job to the store writer. A node that is cut off cannot raise the term in a database, so it asks the database to
-// compare it.
+// queueStoreRead gives a job to the store writer. With a database, a read normally waits until the owner has written its term there. A node
+// that is cut off from the majority cannot write its term, so it reads at once, and the database checks the term.
 func (p *partition) queueStoreRead(run func(context.Context, store.Store) error, done func(error)) {
 	r := readJob{partition: p, since: p.parent.opt.Now(), run: run, done: done}
 	leavesItToDatabase := p.parent.opt.Store == store.InDatabase && p.owner != nil && p.owner.isCutOff
@@ -259,11 +259,12 @@ func (ps *Partitions) ownerStateIfRestoreDue(partitionID uint16) *ownerState {
 	return p.owner
 }
 
-// UnrestoredPartitions returns the partitions of this node that have started from the store, and whose entities it has not all found yet.
+// UnrestoredPartitions returns the partitions of this node that have started from the store, and that it has not finished scanning for
+// entities with unfinished work.
 func (ps *Partitions) UnrestoredPartitions() map[uint16]bool {
 	unrestored := map[uint16]bool{}
 	for partitionID := range uint16(shard.Partitions) {
-		if ps.opt.Store != store.InMemory && ps.Owns(partitionID) { // a count asks every 2 ms, so this takes few locks
+		if ps.opt.Store != store.InMemory && ps.Owns(partitionID) { // a tally polls this every 2 ms, so lock only owned partitions
 			p := ps.lockPartition(partitionID)
 			if p.owner != nil && !p.owner.isCutOff && !p.isRestored {
 				unrestored[partitionID] = true
@@ -290,7 +291,7 @@ func (ps *Partitions) addRestoredRecord(partitionID uint16, owner *ownerState, f
 	}
 }
 
-// sendListingPage sends a filling node the next page of the entities in the owner's files, or only its digest.
+// sendListingPage sends a follower that is catching up the next page of the entities in the owner's files, or only its digest.
 func (p *partition) sendListingPage(f *follower, withEntries bool) {
 	id := f.id
 	after := f.listedUntil
@@ -333,7 +334,8 @@ func encodeListing(page []store.Entry) (entries []byte) {
 	return entries
 }
 
-// digestOf returns a hash of a page; 0: it has an entity that equals no other.
+// digestOf returns a hash of a listing page. It returns 0 if an entity is damaged or has no version, because such a page must never match
+// another one.
 func digestOf(page []store.Entry) uint64 {
 	if slices.ContainsFunc(page, func(e store.Entry) bool { return e.IsDamaged || e.Version.IsZero() }) {
 		return 0
@@ -393,7 +395,8 @@ func (p *partition) requestKeysDifferingFromListing(id streamID, l *keyListing) 
 }
 
 // preloadFromFiles reads the entities that the owner has in memory from the local files, where they have the same version. So a node that
-// returns receives only what differs. It reports whether it has begun to; the check is repeated then.
+// returns receives only what differs. It reports whether it has begun to read. If so, it asks the owner to repeat the version check
+// afterwards.
 func (p *partition) preloadFromFiles(ownerVersions map[string]store.Version) (isBegun bool) {
 	isReturning := p.role == shard.Filling && p.parent.opt.Store == store.InFiles && len(p.records) == 0
 	if !isReturning || len(ownerVersions) == 0 || p.preloadedIn == p.assignment.Term {

@@ -78,7 +78,7 @@ func (ps *Partitions) AwaitRestored(ctx context.Context, partitionID uint16) err
 	return ps.pollWhileOwner(ctx, partitionID, func(p *partition) bool { return p.isRestored || ps.opt.Store == store.InMemory })
 }
 
-// Snapshot returns a snapshot of the store that has every change which this node has made so far in some partitions.
+// Snapshot returns a snapshot of the store that has every change which this node has made so far in the chosen partitions.
 func (sw *StoreWriter) Snapshot(ctx context.Context, chosen shard.PartitionSet) (store.Scanner, error) {
 	began := time.Now()
 	var last [shard.Partitions]uint64

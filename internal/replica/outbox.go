@@ -34,7 +34,7 @@ type Outbox struct {
 
 	partition    *partition    // nil until the entity has handled something
 	record       *Record       // nil: the entity has no state
-	batch        *messageBatch // of the message being handled; nil: it has sent nothing
+	batch        *messageBatch // what the entity has sent while handling the current message; nil: nothing
 	isDurable    bool          // the message being handled has changed something durable
 	flushesFirst bool          // see FlushFirst
 	needsFlush   bool          // the message being handled has sent something with AfterStore
@@ -54,7 +54,8 @@ const (
 const (
 	// MaxHeld is how many messages of one entity may wait. Beyond it, calls are rejected.
 	MaxHeld = 1024
-	// maxHeldEver also bounds the messages that no call has caused. A count of a show sends a few to each node.
+	// maxHeldEver is the hard limit on an entity's held messages, including those that no call has caused. For example, a room that tallies
+	// the answers of a show sends a few to each node.
 	maxHeldEver = 64 * MaxHeld
 	// MaxState is the largest state that one entity should have, in bytes.
 	MaxState = 64 << 20
@@ -208,7 +209,8 @@ func (o *Outbox) attachToPartition(ps *Partitions, key string) {
 	}
 }
 
-// mayCommit reports whether the entity is the one that its owner runs under this key. The partition must be locked.
+// mayCommit reports whether this node owns the partition, and the outbox's entity is still the current one for the key. The partition must
+// be locked.
 func (o *Outbox) mayCommit(key string) bool {
 	p := o.partition
 	if o.record == nil { // with a store, every entity gets a record when it is loaded
@@ -310,7 +312,8 @@ func (o *Outbox) SendAfterCommit(policy *Policy, n envelope.NodeID, e *envelope.
 	}
 }
 
-// Restored is called when an entity has been built from the state s, before it changes anything. whole writes its whole state.
+// Restored is called when an entity has been built from the state s, before it changes anything. The function whole writes the entity's
+// whole state into a change.
 func (o *Outbox) Restored(policy *Policy, key string, s state.Sections, whole func(*state.Change)) {
 	p := policy.Partitions.lockPartition(shard.PartitionOf(key))
 	defer p.mu.Unlock()
@@ -326,7 +329,7 @@ func (o *Outbox) Restored(policy *Policy, key string, s state.Sections, whole fu
 		return
 	}
 
-	isOwnState := r.phase == building // otherwise the entity replaces one that has panicked, and may have changed something before
+	isOwnState := r.phase == building // otherwise it replaces an entity that panicked, perhaps after changing something
 	o.record = r
 	r.phase = running
 	r.sections = state.Packed{}
@@ -390,8 +393,8 @@ var (
 	errLoneHolder      = errors.New("this node is the only holder, and a durable change needs two disks")
 )
 
-// loneGrace is how long durable changes of a lone holder wait for a second one, before they are rejected. After a restart of all nodes that
-// is usually enough.
+// loneGrace is how long durable changes wait for a second replica, if the owner is the only one left, before they are rejected. After a
+// restart of all nodes that is usually enough.
 const loneGrace = 3 * time.Second
 
 // CheckStorable returns nil when durable changes of an entity are possible now. Otherwise a durable change must not be started, because it

@@ -15,8 +15,8 @@ import (
 
 // ownerState is what the owner of a partition knows, in addition to the records.
 type ownerState struct {
-	term             uint64 // the table that named this owner
-	firstPosition    uint64 // the position that stands for everything that it has inherited
+	term             uint64 // the term of the table that made this node the owner
+	firstPosition    uint64 // the position in the change sequence that stands for all inherited state
 	isCutOff         bool
 	confirmed        store.Version // all copies have every change up to this one
 	durable          store.Version // the last durable change
@@ -36,22 +36,23 @@ type streamPhase uint8
 
 const (
 	streamBroken     streamPhase = iota // the owner must start another stream
-	streamChecking                      // a check was sent
+	streamChecking                      // a version check was sent
 	streamCatchingUp                    // it needs snapshots
 	streamLive                          // it gets every change
 )
 
-// followerStatus determines whether commits wait for a follower. A filling node passes through the values in order (rule 4).
+// followerStatus determines whether commits wait for a follower. A follower that is catching up passes through the values in order (rule
+// 4).
 type followerStatus uint8
 
 const (
 	filling  followerStatus = iota // the owner does not wait for it
-	awaited                        // the owner waits for it too, and reports it when it has confirmed follower.promoteAt
+	awaited                        // commits wait for it too; it is reported as caught up once it has confirmed follower.promoteAt
 	reported                       // the next table may name it as a copy
 	fullCopy
 )
 
-// follower is a copy or the filling node, as the owner sees it.
+// follower is another replica, as the owner sees it: an in-sync copy, or a node that is catching up.
 type follower struct {
 	node      envelope.NodeID
 	status    followerStatus
@@ -97,13 +98,13 @@ const (
 
 // applyTableAsOwner applies a table that names this node as the owner. old is the partition's assignment in the table before.
 //
-// A new term with the same owner is not a failover: the copies that stay keep their streams. A filling node starts again, because a report
-// counts only in its term.
+// A new term with the same owner is not a failover: the copies that stay keep their streams. A follower that is still catching up gets a
+// new stream, because the owner's report that it has caught up is valid only in the term in which it was made.
 func (p *partition) applyTableAsOwner(t *shard.Table, old *shard.Assignment) {
 	if p.owner == nil || p.owner.term != p.assignment.OwnerTerm || p.owner.isCutOff != t.IsCutOff {
 		p.becomeOwner(t.IsCutOff)
 	} else if p.assignment.Term == old.Term {
-		if p.updateLoneState() { // the number of copies has changed
+		if p.updateLoneState() { // the wanted number of copies has changed
 			p.releaseCommittedMessages()
 		}
 		return
@@ -131,8 +132,9 @@ func (p *partition) applyTableAsOwner(t *shard.Table, old *shard.Assignment) {
 	p.releaseCommittedMessages()
 }
 
-// updateLoneState records whether this node is a lone holder, which acknowledges nothing durable (rule 8). A partition that has never had a
-// second holder is not lone: a single node keeps accepting durable calls while others join it.
+// updateLoneState records whether this node is the only in-sync replica left of a partition that needs two disks. It then acknowledges
+// nothing durable (rule 8). A partition that has never had a second replica is exempt: a single node keeps accepting durable calls while
+// others join it.
 func (p *partition) updateLoneState() (isChanged bool) {
 	hasLostHolder := slices.ContainsFunc(p.assignment.Replicas, func(r shard.Replica) bool { return r.HeldUntil > 0 })
 	isLone := p.needsTwoDisks() && hasLostHolder && p.assignment.Count(shard.Copy) == 0
@@ -195,16 +197,18 @@ func (p *partition) becomeOwner(isCutOff bool) {
 	}
 }
 
-// mayBeOutranked reports whether a new owner does not know that a state in its memory was acknowledged.
+// mayBeOutranked reports whether a state that a new owner has inherited may lose against a higher version on another disk, because the
+// owner does not know that it was acknowledged. See renewVersion.
 func (p *partition) mayBeOutranked(r *Record) bool {
 	isInherited := r.version.Term < p.owner.term && r.base == shared
 	isInDoubt := p.stored.Before(r.version) || r.version.Term < p.assignment.StartTerm
 	return p.parent.opt.Store == store.InFiles && isInherited && isInDoubt
 }
 
-// renewVersion gives a state a version of the owner's term, without changing it. A start from files takes the highest version. Example: an
-// owner in term 5 made a deposit, and died before it was acknowledged. The owner of term 6 never saw it, and died with another change on
-// its disk. The owner of term 7 has the deposit, and acknowledges it. Under its old version it would lose against that other change.
+// renewVersion gives a state a version of the owner's term, without changing it. When a partition is reloaded from the replicas' files, the
+// highest version wins. Example: an owner in term 5 made a deposit, and died before it was acknowledged. The owner of term 6 never saw it,
+// and died with another change on its disk. The owner of term 7 has the deposit, and acknowledges it. Under its old version it would lose
+// against that other change.
 func (p *partition) renewVersion(r *Record, version store.Version) {
 	follows := r.version
 	r.version = version
@@ -226,8 +230,8 @@ func (p *partition) moveWaitersToNewVersion(r *Record) {
 	}
 }
 
-// currentVersion returns the version of a state that an entity has at the last position.
-// A node that is cut off has no term of its own, so its versions are zero.
+// currentVersion returns the version of a state that an entity has at the last position. A node that is cut off from the majority has no
+// term of its own, so its versions are zero.
 func (p *partition) currentVersion() store.Version {
 	if p.owner.isCutOff {
 		return store.Version{}
@@ -325,7 +329,7 @@ func (p *partition) handleSilence(f *follower, now time.Time) {
 // needsProgressUpdate reports whether a follower should get an update although nothing has changed.
 func (p *partition) needsProgressUpdate(f *follower, silence time.Duration) bool {
 	hasNews := f.lastProgress.stored != p.stored || f.lastProgress.isRestored != p.isRestored
-	if hasNews && f.lastProgress.stored.Before(p.owner.durable) { // as the next owner, it would hold that entity back while the store is down
+	if hasNews && f.lastProgress.stored.Before(p.owner.durable) { // if it took over in a store outage, it would hold back replies needlessly
 		return true
 	}
 
@@ -341,7 +345,7 @@ func (p *partition) needsProgressUpdate(f *follower, silence time.Duration) bool
 }
 
 // isWaitingForDiskOf reports whether the owner needs a follower's persisted position now. Otherwise the owner learns that with the next
-// change. In a show, asking would take a third more messages.
+// change. During a live show, always asking for it would take a third more messages.
 func (p *partition) isWaitingForDiskOf(f *follower) bool {
 	holdsBack := p.stored.Before(p.owner.durable) || p.stored.Before(p.owner.evictionWaitsFor) || p.isFlushing()
 	return holdsBack || f.status == awaited || f.confirmed.isDiskFailing
@@ -431,7 +435,7 @@ func (p *partition) handleConfirmation(f *follower, c *confirmation) {
 	p.releaseCommittedMessages()
 }
 
-// promoteFillingFollower advances the status of a filling node that has just confirmed that it gets every change.
+// promoteFillingFollower advances the status of a follower that was catching up, and has just confirmed that it gets every change.
 func (p *partition) promoteFillingFollower(f *follower) {
 	if f.status == filling {
 		f.status = awaited
@@ -477,7 +481,7 @@ func (p *partition) sendUpdate(f *follower, u *update) {
 	}
 }
 
-// setNewReplicaCaughtUp records whether the partition's filling node has caught up.
+// setNewReplicaCaughtUp records whether the partition's new replica has caught up.
 func (p *partition) setNewReplicaCaughtUp(isCaughtUp bool) {
 	ps := p.parent
 	ps.mu.Lock()

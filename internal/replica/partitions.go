@@ -29,7 +29,7 @@ type Partitions struct {
 	epoch time.Time
 	now   atomic.Int64 // nanoseconds from epoch to the last Tick: cheaper than the clock, and exact enough for idle times
 
-	snapshotBudget  int          // bytes that SendSnapshots may still send to filling nodes
+	snapshotBudget  int          // bytes that SendSnapshots may still send to nodes that are catching up
 	budgetRenewedAt time.Time    // when the budget was last renewed
 	fetchedSize     atomic.Int64 // the typical size of the states that came from workers or the store recently
 	unpaidBytes     atomic.Int64 // by how much those states were larger than expected; SendSnapshots takes that off its budget
@@ -39,8 +39,8 @@ type Partitions struct {
 
 	mu            sync.Mutex         // guards what follows; locked after a partition's lock, never before it
 	needSnapshots shard.PartitionSet // partitions with followers that need snapshots
-	filled        shard.PartitionSet // partitions whose filling node has caught up
-	filledTerm    uint64             // the table for which filled is true; 0: one is being installed
+	filled        shard.PartitionSet // partitions whose new replica has caught up
+	filledTerm    uint64             // the term of the table to which filled applies; 0: a table is being installed
 	isReported    bool               // opt.Filled was called with filled and filledTerm
 }
 
@@ -60,7 +60,7 @@ type PartitionsOptions struct {
 	HasSendCapacity func(to envelope.NodeID) bool
 	// HasIncompleteFiles is store.Files.IsIncomplete. It may be nil.
 	HasIncompleteFiles func() bool
-	// IsBusy reports whether filling nodes have to wait for more urgent work. It may be nil.
+	// IsBusy reports whether the catch-up of new replicas has to wait for more urgent work. It may be nil.
 	IsBusy func() bool
 	// Memory throttles catch-up while either node is under memory pressure, and bounds the unpersisted changes. It may be nil.
 	Memory *budget.Budget
@@ -70,7 +70,8 @@ type PartitionsOptions struct {
 	Wake func()
 	// Now returns the time; nil: time.Now.
 	Now func() time.Time
-	// Filled gets all partitions of this node whose filling node has caught up, as of the table with this number.
+	// Filled receives all partitions of this node whose new replica has caught up. table is the term of the partition table to which the set
+	// applies.
 	Filled func(table uint64, partitions shard.PartitionSet)
 }
 
@@ -93,9 +94,9 @@ type partition struct {
 	lastPosition uint64 // the position of the last change that this node has made as an owner; it never decreases
 	streamCount  uint64 // how many streams and queries this node has started
 
-	start          *fileStart // nil: the partition is not starting from files on this node
+	start          *fileStart // nil: this node is not reloading the partition from the replicas' files
 	ownerlessSince time.Time  // since when this process has seen the partition without an owner; zero: it has one
-	termsAtStop    stopTerms  // zero: no node was stopping when the last process ended, or that was the owner
+	termsAtStop    stopTerms  // zero: this node's last process was the owner, or ended while no node was stopping
 	queries        map[uint64]pendingQuery
 	preloadedIn    uint64 // the term of the last preloadFromFiles
 	isPreloading   bool

@@ -13,7 +13,8 @@ import (
 	"gamed/internal/store"
 )
 
-// The replicas of a partition read each other's files for two reasons: for a start from files, and to repair an entity.
+// The replicas of a partition read each other's files for two reasons: to reload a partition that no node has in memory (start.go), and to
+// repair an entity.
 
 const (
 	queryTimeout   = 5 * time.Second
@@ -66,7 +67,8 @@ func (p *partition) failQueries(isChosen func(pendingQuery) bool) {
 	}
 }
 
-// answerFileQuery serves a query only in the requester's term. From then on no earlier owner can add anything to these files (rule 8).
+// answerFileQuery serves a query only if this node knows the same owner term as the requester. Once it does, no earlier owner can add
+// anything to this node's files (rule 8).
 func (p *partition) answerFileQuery(from envelope.NodeID, id streamID, query *fileQuery) {
 	answer := &fileAnswer{}
 	send := func(err error) {
@@ -175,12 +177,12 @@ func (p *partition) writeToOwnFiles(found *store.Record, isRepair bool) {
 type otherReplica struct {
 	shard.Replica
 	node envelope.NodeID // zero: its member is not up
-	// wasLastHolder means that no change was acknowledged without this replica. It is a holder or, if only one holder is left, one of the
-	// most recent former holders.
+	// wasLastHolder means that no change was acknowledged without this replica. It is in sync (the owner or a copy). If no other node is in
+	// sync, the replicas that were in sync most recently count instead.
 	wasLastHolder bool
 }
 
-// otherReplicas returns the other replicas of the partition, the most recent holders first.
+// otherReplicas returns the other replicas of the partition, those with wasLastHolder first.
 func (p *partition) otherReplicas() (others []otherReplica) {
 	table := p.parent.Table()
 	lastHeldUntil := uint64(0)

@@ -25,7 +25,7 @@ type Record struct {
 	unsaved        *unsavedChanges // changes that are not persisted yet; nil: none
 	isBeingWritten bool            // a batch with one of its changes is in flight
 	isEvicted      bool            // on a follower: evict it as soon as it is persisted
-	needsVersion   bool            // it was read from files with a version from before the last start, or without one
+	needsVersion   bool            // read from the file store with no version, or with one from before the partition's last reload
 	awaitsFlush    bool            // its messages wait until the partition is flushed, see Outbox.FlushFirst
 	isWaiting      bool            // it is in ownerState.waiting
 }
@@ -44,7 +44,7 @@ const (
 type followerBase uint8
 
 const (
-	shared     followerBase = iota // its state
+	shared     followerBase = iota // the entity's current state, which they have in memory
 	storedOnly                     // nothing in memory: the owner has just read it from the store
 	nowhere                        // nothing, and the store has nothing either. So its first change is its whole state
 )
@@ -68,7 +68,7 @@ func (r *Record) versionToStore(b Barrier) store.Version {
 // isEmpty reports whether the record stands for an entity without state.
 func (r *Record) isEmpty() bool { return r.phase != running && r.sections.IsEmpty() }
 
-// wholeState returns the state of a record that does not run, as the change that makes it.
+// wholeState returns the state of a record whose entity is not running, as a change that builds it from nothing.
 func (r *Record) wholeState() *state.Change { return r.sections.Sections().Change() }
 
 // addRecord makes the record of a key.
@@ -93,8 +93,9 @@ func (p *partition) removeRecord(r *Record) {
 // hasNoPendingWrites reports whether this node has nothing of a record left to write.
 func (r *Record) hasNoPendingWrites() bool { return r.unsaved == nil && !r.isBeingWritten }
 
-// isStoredAndEvictable reports whether this node and every later owner can reload a record's state from the store. Until the partition is
-// restored nothing counts as stored, because the scan may hold an older state. The owner checks this before it evicts a record.
+// isStoredAndEvictable reports whether this node and every later owner can reload a record's state from the store. Until the scan that
+// restores the partition from the store has finished, nothing counts as stored, because the scan may bring back an older state. The owner
+// checks this before it evicts a record.
 func (p *partition) isStoredAndEvictable(r *Record) bool {
 	if !p.isRestored || r.version.IsZero() {
 		return false

@@ -71,7 +71,7 @@ type unsavedKind uint8
 const (
 	someChanges unsavedKind = iota
 	allChanges              // they make the whole state from nothing
-	needsWhole              // they were not collected
+	needsWhole              // the changes were not buffered, so the whole state must be written
 	askedWhole              // as needsWhole, and the entity's worker has been asked
 )
 
@@ -98,7 +98,7 @@ type writeState struct {
 	urgency         urgency
 	erase           bool
 	position        uint64 // this node has written everything up to here
-	epoch           uint64 // changes whenever positions get another meaning
+	epoch           uint64 // incremented whenever the numbering of positions restarts, see resetWriteProgress
 	serial          uint64 // database: serial of the last accepted batch in this epoch; 0: none
 	isFenced        bool   // database: it knows a higher term. The owner keeps what it has, and waits for a table (rule 2)
 	isLocked        bool   // database: the sealed batch has waited for a locked row for too long
@@ -151,8 +151,9 @@ func (ps *Partitions) wakeStoreWriter(partitionID uint16, u urgency) {
 	}
 }
 
-// resetWriteProgress is called when positions get another meaning: for a new owner, and in a new stream. Files still get what was buffered.
-// A database does not, because a new owner rewrites every state that it does not know to be persisted.
+// resetWriteProgress is called when the positions (sequence numbers) of changes get another meaning: for a new owner, and in a new
+// replication stream. A file store still gets the buffered changes. A database does not, because a new owner rewrites every state that it
+// does not know to be persisted.
 func (p *partition) resetWriteProgress() {
 	s := &p.writes
 	s.epoch++
@@ -248,7 +249,8 @@ func (p *partition) discardUnsavedChanges(r *Record) {
 	}
 }
 
-// sealChangesIntoWriteBatch moves the buffered changes into a batch. A running entity that has to be written whole comes in a later one.
+// sealChangesIntoWriteBatch moves the buffered changes into a batch. A running entity whose whole state must first be requested from its
+// worker goes into a later batch.
 func (p *partition) sealChangesIntoWriteBatch() {
 	s := &p.writes
 	b := &sealedBatch{partitionID: p.number, erase: s.erase, position: p.copy.position, epoch: s.epoch, drops: p.reads.drops}
@@ -332,8 +334,8 @@ func (p *partition) mayWriteBatch(b *sealedBatch) bool {
 	return isConfirmed && !slices.ContainsFunc(o.followers, lags)
 }
 
-// batchNeedsWrite reports whether a batch has to go to the store at all. An owner's first one raises the term in a database, even without
-// writes.
+// batchNeedsWrite reports whether a batch has to go to the store at all. An owner's first batch does even if it is empty, because it raises
+// the partition's term in a database.
 func (p *partition) batchNeedsWrite(b *sealedBatch) bool {
 	needsTerm := p.parent.opt.Store == store.InDatabase && (p.writes.serial == 0 || p.writes.mustRewriteTerm)
 	return len(b.records) > 0 || b.erase || needsTerm

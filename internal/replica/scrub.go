@@ -50,7 +50,8 @@ func (sw *StoreWriter) maintainFiles(ctx context.Context) {
 	}
 }
 
-// scrubTurnAt derives the turn from the time of day, so that a node which restarts daily still reads all partitions.
+// scrubTurnAt returns the number of the time slot, which selects the partition to scrub. It depends on the time of day, so that a node
+// which restarts daily still reads all partitions.
 func scrubTurnAt(now time.Time) int64 { return now.UnixNano() / int64(scrubPeriod/shard.Partitions) }
 
 func (sw *StoreWriter) scrubPartition(ctx context.Context, partitionID uint16) {
@@ -80,7 +81,9 @@ func (sw *StoreWriter) rewriteDamagedFiles(ctx context.Context) {
 	}
 }
 
-// hasComparedAllFiles reports whether this process is a holder of all its partitions. It has then caught up on them, or has started them.
+// hasComparedAllFiles reports whether this node has compared its files with other replicas for all its partitions. That is so when it is
+// the owner or an in-sync copy of each: it has then either caught up from the owner, or compared the disks when it reloaded the partition
+// (start.go).
 func (ps *Partitions) hasComparedAllFiles() bool {
 	table := ps.Table()
 	if !table.Has(ps.opt.Self) || table.IsCutOff {

@@ -18,7 +18,7 @@ const (
 	pieceSize                = 64 << 10  // bytes in one piece of a whole state; a state that is not longer goes in one message
 	maxChange                = 1 << 20   // bytes; instead of a longer change the whole state is sent, in pieces
 	maxRequestedSnapshots    = 16        // states requested from workers or the store at one time, per follower
-	snapshotBytesPerInterval = 512 << 10 // bytes of whole states sent per SnapshotInterval, to all filling nodes together
+	snapshotBytesPerInterval = 512 << 10 // bytes of whole states sent per SnapshotInterval, to all catching-up nodes together
 	maxTransfer              = 4 << 20   // bytes of changes that may wait behind a large state; with more, the state is sent again instead
 )
 
@@ -57,7 +57,7 @@ func (p *partition) sendToFollowers(u *update) {
 func (p *partition) sendLoadedStateToFollowers(r *Record, all *state.Change) {
 	r.base = shared
 	if r.needsVersion {
-		// Like the states in renewVersion, it may never have been acknowledged, and may be on this disk alone.
+		// Like the states in renewVersion, this state may never have been acknowledged, and may be on this disk alone.
 		r.needsVersion = false
 		p.commitChange(r, all, whole, p.needsTwoDisks() && !p.owner.isCutOff)
 		return
@@ -164,12 +164,12 @@ func (p *partition) sendPendingSnapshots(f *follower) (hasMore bool) {
 	return f.phase == streamCatchingUp
 }
 
-// slowFillingWeight is the factor by which catch-up is throttled under memory pressure. The filling node keeps each state in memory until
-// it is persisted, and owners need time to evict what is idle.
+// slowFillingWeight is the factor by which catch-up is throttled under memory pressure. The node that catches up keeps each state in memory
+// until it is persisted, and owners need time to evict what is idle.
 const slowFillingWeight = 8
 
 // fillingCost returns the factor by which a follower's bytes count against snapshotBudget, and whether it must get nothing now. The factor
-// is 0 for a copy: players wait for it, so only its link limits it.
+// is 0 for a follower that commits wait for: players wait for it, so only its link limits it.
 func (ps *Partitions) fillingCost(f *follower) (weight int, isPaused bool) {
 	switch level := ps.opt.Memory.LevelOf(f.node.Name); {
 	case f.status != filling:
@@ -252,8 +252,8 @@ func (p *partition) beginSnapshotFetch(f *follower, key string) (onFetched func(
 	}
 }
 
-// requestStateFromWorker calls f with the whole state of a running entity, under the partition's lock. It gets nil if the record does not
-// run any more.
+// requestStateFromWorker calls onState with the whole state of a running entity, under the partition's lock. onState gets nil if the entity
+// no longer runs.
 func (p *partition) requestStateFromWorker(r *Record, onState func(all *state.Change)) {
 	p.parent.opt.ReadWholeState(r.key, func(all *state.Change) {
 		p.mu.Lock()
@@ -275,7 +275,7 @@ func (p *partition) startSnapshotTransfer(f *follower, r *Record, all *state.Cha
 	if all.Len() <= pieceSize {
 		p.sendSnapshotPiece(f)
 	}
-	if r.base != shared && r.phase == inactive { // it was read from the files only for this
+	if r.base != shared && r.phase == inactive { // it was loaded from the store only for this transfer
 		p.evictRecord(r)
 	}
 }

@@ -22,13 +22,16 @@ import (
 //
 // Until then it runs nothing and lets no follower catch up, because that would overwrite the good disks.
 
-// StartWait is how long a start from files waits for all other replicas. After that, one of the most recent holders is enough.
+// StartWait is how long an owner that reloads a partition from files waits to compare them with those of all other replicas. After that,
+// one of the replicas that were in sync most recently is enough.
 const StartWait = 30 * time.Second
 
-// fileStart is a start from files that is not finished.
+// fileStart is an unfinished start from files: the owner reloads a partition that no node has in memory, and first compares the replicas'
+// disks.
 type fileStart struct {
 	since time.Time
-	// absentSince begins the wait for members that are not up. The table may have waited for their memory already (rule 3).
+	// absentSince is when the wait for members that are not up began. It may be before since: the partition may already have had no owner
+	// while the cluster waited for those members to return with the state in memory (rule 3).
 	absentSince time.Time
 	sources     map[shard.MemberID]*startSource
 	isBusy      bool      // a page is being compared, or the last writes are awaited
@@ -48,12 +51,13 @@ type betterEntry struct {
 	isRepair bool // the local files should have had it
 }
 
-// stopTerms are a partition's terms when the last process of this node ended while nodes stopped, and another node was the owner.
+// stopTerms are the StartTerm and OwnerTerm that a partition had when this node's last process exited during a graceful shutdown of nodes.
+// They are recorded only if another node was the owner. See wasMissedByStop.
 type stopTerms struct{ start, owner uint64 }
 
 // trackLastProcess reports whether a table still lists this node's last process, while nodes shut down gracefully. It learns that process
-// from the first table, which comes from the data directory. So a directory that was restored from an earlier time is not excused by a
-// later stop.
+// from the first table, which comes from the data directory. So if the directory was restored from an earlier time, a later shutdown does
+// not count as the reason for its old versions (see wasMissedByStop).
 func (ps *Partitions) trackLastProcess(t, before *shard.Table) (isStopping bool) {
 	member := t.MemberByName(ps.opt.Self.Name)
 	if member == nil || member.Node == ps.opt.Self {
@@ -81,8 +85,8 @@ func (p *partition) wasMissedByStop(own, their store.Version) bool {
 
 var errStarting = errors.New("the partition starts from files, and waits for the disks of other nodes")
 
-// beginStartIfAlone is called when the partition starts from the store. When a cluster is bootstrapped there are several holders, and no
-// files.
+// beginStartIfAlone cancels any start from files, and begins a new one if this node is the only in-sync replica and there are other
+// replicas to compare with. A cluster that was just bootstrapped has several in-sync replicas and no files, so it begins none.
 func (p *partition) beginStartIfAlone() {
 	p.failStartWaiters(func(readJob) bool { return true })
 	p.start = nil
@@ -110,7 +114,7 @@ func (p *partition) failStartWaiters(isChosen func(readJob) bool) {
 	}
 }
 
-// continueStart takes the next step, unless one is under way.
+// continueStart takes the next step of a start from files, unless one is under way.
 func (p *partition) continueStart() {
 	start := p.start
 	if start == nil || start.isBusy || p.owner == nil {
@@ -162,7 +166,7 @@ func (p *partition) hasHeardEnoughDisks(others []otherReplica) bool {
 	return isWaitOver && hasIntactDisk && hasEnoughDisks
 }
 
-// needsTwoDisks reports whether no single disk is trusted.
+// needsTwoDisks reports whether a durable change must be on at least two disks, because no single disk is trusted (rule 8).
 func (p *partition) needsTwoDisks() bool {
 	return p.parent.opt.Store == store.InFiles && p.parent.Table().WantCopies >= 2
 }
@@ -222,7 +226,7 @@ func (p *partition) selectBetterEntries(own, theirs []store.Entry, until string,
 		switch mine, isKnown := ownByKey[their.Key]; {
 		case their.Key > until || shard.PartitionOf(their.Key) != p.number || !store.ValidKey(their.Key):
 			return false
-		case their.IsDamaged: // these files may have lost it, so at least reject it
+		case their.IsDamaged: // the local files may have lost the entity, so mark it as damaged here too
 			return !isKnown && p.parent.opt.HasIncompleteFiles()
 		case mine.IsDamaged:
 			return hasAllAcknowledged || !mine.Version.IsZero() && !their.Version.Before(mine.Version)
@@ -236,7 +240,7 @@ func (p *partition) selectBetterEntries(own, theirs []store.Entry, until string,
 			continue
 		}
 		mine, isKnown := ownByKey[their.Key]
-		isHarmless := their.IsDeleted // these files have no state either. Their tombstone may have expired
+		isHarmless := their.IsDeleted // the local files have no state either. Their tombstone may have expired
 		if isKnown {
 			isHarmless = !mine.IsDamaged && p.wasMissedByStop(mine.Version, their.Version)
 		}
@@ -272,7 +276,8 @@ func (p *partition) takeEntries(start *fileStart, from envelope.NodeID, entries 
 	done(true)
 }
 
-// finishStartOnceWritten completes the start when all fetched entities are persisted locally. A read waits for that.
+// finishStartOnceWritten completes the start when all fetched entities are persisted locally. It queues an empty read, because reads wait
+// for those writes.
 func (p *partition) finishStartOnceWritten() {
 	start := p.start
 	start.isBusy = true
@@ -302,7 +307,8 @@ func (ps *Partitions) CountLonePartitions() (count int) {
 	return count
 }
 
-// StartingPartitions returns how many partitions of this node start from files and wait for other disks, and the longest wait so far.
+// StartingPartitions returns how many partitions this node is reloading from files, and still has to compare with other nodes' disks, and
+// the longest wait so far.
 func (ps *Partitions) StartingPartitions() (count int, longest time.Duration) {
 	for p := range ps.allLocked {
 		if p.start != nil {

@@ -62,10 +62,10 @@ const (
 	writeInterval    = 600 * time.Millisecond // so that a change is on disk within a second
 	maxGather        = 5 * time.Millisecond   // see Run
 	probeInterval    = 250 * time.Millisecond
-	slowWrite        = time.Second     // a write is slow after this time and its allowance
-	latencyInterval  = time.Second     // files get a test write when their latency is older
-	smallWriteBytes  = 64 << 10        // the time of a larger write depends on the load
-	writeTimeout     = 5 * time.Second // an attempt times out after this time and its allowance
+	slowWrite        = time.Second     // a write is slow after this time plus allowanceFor its size
+	latencyInterval  = time.Second     // a file store gets a test write when its measured latency is older than this
+	smallWriteBytes  = 64 << 10        // larger writes do not count for Latency, because their time depends on the load
+	writeTimeout     = 5 * time.Second // an attempt times out after this time plus allowanceFor its size
 	scanTimeout      = 5 * time.Minute // for one partition
 	largeReadTimeout = time.Minute     // for one entity that has taken longer than readTimeout
 	readers          = 8
@@ -79,7 +79,7 @@ type pendingWrite struct {
 	allowance time.Duration // see allowanceFor
 }
 
-// exceeds reports whether the write has taken longer than a limit and its allowance. It is false for nil.
+// exceeds reports whether the write has taken longer than limit plus the extra time allowed for its size. It is false for nil.
 func (w *pendingWrite) exceeds(limit time.Duration) bool {
 	return w != nil && time.Since(w.began) > limit+w.allowance
 }
@@ -159,8 +159,8 @@ func (sw *StoreWriter) Run(ctx context.Context) {
 	}
 }
 
-// retestSlowFiles finds out whether files that have nothing to write are still slow. A node that has lost its partitions for that gets
-// them back only when they are not.
+// retestSlowFiles finds out whether a file store that has nothing to write is still slow. A node that has lost its partitions because of a
+// slow store gets them back only when the store is fast again.
 func (sw *StoreWriter) retestSlowFiles(ctx context.Context) {
 	began := time.Now()
 	works := sw.testWrite(ctx)
@@ -201,8 +201,9 @@ func (sw *StoreWriter) Latency() time.Duration {
 	return time.Duration(sw.latency.Load())
 }
 
-// Condition returns the state of this node's store for rule 10. Slow commits of a database do not count: only the nodes that write notice
-// them, and their successors would be as slow. A nil StoreWriter is healthy.
+// Condition returns the health of this node's store, which decides whether the node loses its partitions (rule 10). Slow commits of a
+// database do not count: only the nodes that write notice them, and the nodes that took over would be as slow. A nil StoreWriter is
+// healthy.
 func (sw *StoreWriter) Condition() store.Condition {
 	switch {
 	case sw == nil:

@@ -43,7 +43,7 @@ type update struct {
 	idle      time.Duration // since the entity's last change
 	body      []byte
 
-	position   uint64        // with this update the follower has everything up to here; 0: it is behind; ignore the next two fields
+	position   uint64        // the follower now has all changes up to here; 0: it is catching up, so ignore the next two fields
 	stored     store.Version // every change up to this one is persisted
 	isRestored bool          // see partition.isRestored
 }
@@ -114,7 +114,7 @@ type syncMessage struct {
 	Wants   *snapshotRequest `msgpack:"wants"`
 	Restart *restartRequest  `msgpack:"restart"`
 
-	// These do not belong to a stream. The number in Round is that of the query.
+	// Query and Answer do not belong to a stream. The number in Round is that of the query.
 	Query  *fileQuery  `msgpack:"query"`
 	Answer *fileAnswer `msgpack:"answer"`
 }
@@ -145,7 +145,8 @@ type fileAnswer struct {
 type versionCheck struct {
 	Term    uint64 `msgpack:"term"`    // of the partition's assignment. The follower waits until it has that table
 	Entries []byte `msgpack:"entries"` // the entities in the owner's memory, see appendEntry
-	// Renewed lists the entries to which the owner has only given a version of its term, with their previous versions. See renewVersion.
+	// Renewed lists the entities to which the owner has given a new version without changing their state, with their previous versions. See
+	// renewVersion.
 	Renewed []byte `msgpack:"renewed"`
 }
 

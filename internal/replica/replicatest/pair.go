@@ -15,7 +15,8 @@ import (
 	"gamed/internal/store"
 )
 
-// Pair is the owner of all partitions, and a node with the copy of one key. It works on goroutines that exit when nothing is left to do.
+// Pair is two nodes: the owner of all partitions, and a node with a copy of one key's partition. It works on goroutines that exit when
+// nothing is left to do.
 type Pair struct {
 	Owner, Copy *replica.Partitions
 
@@ -26,8 +27,8 @@ type Pair struct {
 	bytes   int
 }
 
-// NewPair returns a pair. With the key "", no partition has a copy. With a store, the caller runs a replica.StoreWriter.
-// For leave and whole see replica.PartitionsOptions.
+// NewPair returns a pair. With the key "", no partition has a copy. With a store, the caller runs a replica.StoreWriter. leave and whole
+// are the SendCommitted and ReadWholeState of replica.PartitionsOptions.
 func NewPair(key string, kind store.Kind, leave func(*envelope.Envelope, shard.NodeID), whole func(string, func(*state.Change))) *Pair {
 	p := &Pair{}
 	t := shard.TableOf(1, shard.NodeID{Name: "owner", Boot: 1}, shard.NodeID{Name: "copy", Boot: 2})
