@@ -51,7 +51,7 @@ func (r *Entity) handleCall(w *shard.Worker, e *envelope.Envelope) {
 }
 
 // admit runs the checks that precede a room's handler. If one fails, it sends the rejection and returns false. A client's call has already
-// passed the admission of its player.
+// passed the checks of its player's entity.
 func (r *Entity) admit(w *shard.Worker, e *envelope.Envelope, wasRemoved bool) bool {
 	refusal := r.QuarantineRefusal(w)
 	switch {
@@ -185,8 +185,9 @@ func (r *Entity) noteJoin(now time.Time, call *envelope.Envelope, isDurable bool
 	}
 }
 
-// noteJoinOfLeaver is called for a member who is removed while the session continues. Example: a client sends join and leave at once, and a
-// node dies before it sends either reply. If the join were executed again, the player would stay a member.
+// noteJoinOfLeaver records the join of a member who is removed while the session continues, so that a retry of the join is deduplicated.
+// Example: a client sends join and leave at once, and a node dies before it sends either reply. If the join were executed again, the player
+// would stay a member.
 //
 // If the server has ended the membership, a client that never got the reply must not believe that it is a member.
 func (r *Entity) noteJoinOfLeaver(now time.Time, m *member, reason part.EndReason) {
@@ -280,8 +281,8 @@ func (r *Entity) completeAndSendReply(reply *envelope.Envelope) *member {
 	return m
 }
 
-// refuseAsBusy rejects a call because the copy is far behind. The reply bypasses the outbox, which waits for the copy, and says nothing of
-// the membership.
+// refuseAsBusy rejects a call because replication is far behind. The reply bypasses the outbox, which waits for the replicas, and says
+// nothing of the membership.
 func (r *Entity) refuseAsBusy(call *envelope.Envelope) {
 	a := part.Failed(protocol.CodeBusy, 200*time.Millisecond, "the copy is behind")
 	r.reportIfRefusedCast(call, &a)

@@ -30,7 +30,7 @@ type tallyCollection struct {
 	term      uint64 // the OwnerTerm of the table by which all nodes were asked
 	covered   shard.PartitionSet
 	sum       part.Tally
-	leftOut   shard.PartitionSet // the partitions whose players the game must not evaluate with this sum
+	leftOut   shard.PartitionSet // partitions hit by an outage, whose players the game must not score with this sum
 	replies   int
 	startedAt time.Time
 	timeout   time.Duration // the time that the nodes have for their replies
@@ -82,8 +82,9 @@ func (co *collector) reportWaits(report func(since time.Time, waitsFor string)) 
 	}
 }
 
-// collectOrPeek begins a peek at once. A round that is to close first waits on the play clock, see stoppage.Clock.Confirm. Example: Ann
-// answers a question in time, but the node that owns her is paused, or died a moment ago. Her answer still has to count.
+// collectOrPeek collects the sum of a round. A peek, which reads the sum and leaves the round open, begins at once. A collection that
+// closes the round first waits for the play clock, see stoppage.Clock.Confirm. Example: Ann answers a question in time, but the node that
+// owns her is paused, or died a moment ago. Her answer still has to count.
 func (r *Entity) collectOrPeek(w *shard.Worker, round string) {
 	if _, isPeek := part.Peeked(round); isPeek {
 		r.collector.start(w, round)
@@ -102,7 +103,7 @@ func (co *collector) start(w *shard.Worker, round string) {
 	}
 }
 
-// restart is start for a new cut-off. It discards the sums from before a canceled cut-off.
+// restart is like start, for a round with a new cut-off (deadline). It discards the sums that were collected under a canceled cut-off.
 func (co *collector) restart(w *shard.Worker, round string) {
 	delete(co.byRound, round)
 	co.start(w, round)
@@ -129,9 +130,9 @@ func (co *collector) request(w *shard.Worker, round string, timeout time.Duratio
 	}
 }
 
-// retry begins another attempt for the rounds that are due, or for all rounds. First it resends the room's standing, because a player's
-// owner may have died or moved with a notice in flight, or with additions that were not replicated. The player part can then repair the
-// loss before the round closes.
+// retry begins another attempt for the rounds that are due, or for all rounds. First it resends the state that the room publishes to player
+// parts (its standing), because a player's node may have died or changed with that message in flight, or with additions to the sum that
+// were not replicated. The player part can then repair the loss before the round closes.
 func (co *collector) retry(w *shard.Worker, includeNotDue bool) {
 	if co.isEmpty() { // sorting allocates, and this runs on every tick
 		return
@@ -157,7 +158,8 @@ func (co *collector) retry(w *shard.Worker, includeNotDue bool) {
 			r.standing.republish(w)
 		}
 
-		// A new owner has not confirmed the round's end yet. And players who reconnect may have to resend their answers.
+		// The play clock has not confirmed the round's end yet, for example on a new owner, and players who reconnect may have to resend their
+		// answers. The clock restarts the collection later.
 		if cd := r.findRound(round); cd != nil && !cd.IsExpired() {
 			delete(co.byRound, round)
 			continue
@@ -171,7 +173,8 @@ func (co *collector) retry(w *shard.Worker, includeNotDue bool) {
 	}
 }
 
-// merge handles a node's sum. Only sums based on the room's own table count each player exactly once, so others are not used.
+// merge handles a node's sum. Only sums based on the same partition table as the room's count each player exactly once, so others are not
+// used.
 func (co *collector) merge(w *shard.Worker, m *tally.Tallied) {
 	r := co.room
 	round := m.Attempt.Round

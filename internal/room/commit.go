@@ -10,8 +10,9 @@ import (
 	"gamed/internal/state"
 )
 
-// A room may tick 60 times a second, and update its members on every third tick. The copies need a state only when something leaves the
-// room (rule 1). Until then the result of a tick stays in the room's snapshot, to which a failed handler rolls back.
+// A room may tick 60 times a second, and update its members on every third tick. The replicas need a state only when something leaves the
+// room (rule 1 of docs/how-it-works/architecture.md). Until then the result of a tick stays in the room's snapshot, to which a failed
+// handler rolls back.
 
 // lazyCommitDelay is how long replication may be delayed for ticks that have produced no output.
 const lazyCommitDelay = time.Second

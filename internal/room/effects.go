@@ -137,7 +137,7 @@ func (h host) Deleted(w *shard.Worker, game *entity.Part) {
 	}
 }
 
-// Life implements entity.Host. A life gets its number when the first watcher asks.
+// Life implements entity.Host. The room gets its incarnation number for monitors when the first watcher asks.
 func (h host) Life(isWatched bool) uint64 {
 	r := h.room
 	isAlive := r.Monitors.HasLife()

@@ -10,14 +10,16 @@ import (
 )
 
 // A member whose connection is broken when the room closes cannot resume its stream. The room does not know who that is, because a dead
-// socket looks open for a while. So each member's entity gets a farewell, and replays it if its client resumes.
+// socket looks open for a while. So each member's entity gets a farewell, the room's last pushes and final state, and replays it if its
+// client resumes.
 const (
 	farewellPushBytes  = 4 << 10  // limit for the last pushes; the very last one may use farewellViewBytes
 	farewellViewBytes  = 32 << 10 // limit for a member's final state, and for the synchronized view
 	maxFarewellViewers = 256      // a larger room sends only pushes, and does not persist them for each member
 )
 
-// farewellWriter builds the farewells of a room that is closing. The game's state must still exist.
+// farewellWriter builds each member's farewell: the last pushes and the final state of a room that is closing. The game's state must still
+// exist.
 type farewellWriter struct {
 	room   *Entity
 	pushes string // the end of the stream

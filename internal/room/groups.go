@@ -114,7 +114,8 @@ func splitIntoAudiences(members []*member) (list []audience) {
 	return list
 }
 
-// markMemberGotTargetedPush records that a member was sent a push that no resume replays. The room never learns whether it has arrived.
+// markMemberGotTargetedPush records that a member was sent a push by name or group, which is not replayed on resume. The room never learns
+// whether it has arrived.
 func (r *Entity) markMemberGotTargetedPush(m *member) {
 	if !m.gotTargetedPush && r.members.byName[m.name] == m {
 		m.gotTargetedPush = true
@@ -122,7 +123,7 @@ func (r *Entity) markMemberGotTargetedPush(m *member) {
 	}
 }
 
-// sendPushOutsideStream sends a push outside the stream.
+// sendPushOutsideStream sends an unnumbered push, which is never replayed, to one member, a group or all members.
 func (r *Entity) sendPushOutsideStream(f *part.Effect) {
 	from := len(r.local.frames)
 	r.local.frames = protocol.AppendPush(r.local.frames, r.topic, 0, f.Event, entity.ToMsgpack(f.Payload))

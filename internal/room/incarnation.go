@@ -8,7 +8,7 @@ import (
 	"gamed/protocol"
 )
 
-// incarnation is the part.Incarnation of a room's entity, which may outlive several rooms of its topic.
+// incarnation tracks the number that identifies one lifetime of a room. The entity may outlive several such lifetimes of its topic.
 type incarnation struct {
 	current part.Incarnation // 0 if no room exists
 	last    part.Incarnation

@@ -17,13 +17,14 @@ import (
 //
 // When a later input fails, the game rolls back to the snapshot, and the pending inputs are replayed. See docs/adr/0118.
 
-// Beyond these bounds the pending inputs are settled before the tick.
+// Beyond these bounds, the pending inputs are encoded into the snapshot and their pushes are sent without waiting for the tick.
 const (
 	maxPendingInputs     = 1024
 	maxPendingInputBytes = 64 << 10 // total size of their payloads and pushes
 )
 
-// maxInputDelay is the longest time for which an input is not shown. A room that ticks more slowly settles its inputs between the ticks.
+// maxInputDelay is the longest time before members see the effect of an input. A room that ticks more slowly publishes its pending inputs
+// between the ticks.
 const maxInputDelay = 100 * time.Millisecond
 
 // inputLog holds the pending inputs of a room.
@@ -44,8 +45,8 @@ func (r *Entity) tickPeriod() time.Duration { return r.Timers.Period("", actor.T
 
 func (r *Entity) hasPendingInputs() bool { return r.inputs != nil && len(r.inputs.casts) > 0 }
 
-// isInput reports whether a message may become a pending input. Only an encoded state has a size. So near a memory limit each cast is
-// encoded, and rejected if it takes too much.
+// isInput reports whether a message may become a pending input, whose change is not encoded until the next tick. The size of a state is
+// known only after encoding. So near a memory limit each cast is encoded at once, and rejected if it takes too much memory.
 func (r *Entity) isInput(e *envelope.Envelope) bool {
 	isClientCast := e.Kind == envelope.Cast && e.Flags.Has(envelope.FlagClient)
 	if !isClientCast || r.tickPeriod() == 0 || !r.game.HasSnapshot {
@@ -88,7 +89,7 @@ func appendCopy(buffer *[]byte, b []byte) []byte {
 	return slices.Clip((*buffer)[len(*buffer)-len(b):])
 }
 
-// settlePendingInputs brings the snapshot up to date, between two handlers.
+// settlePendingInputs encodes the changes of the pending inputs into the snapshot, and sends their pushes. It runs between two handlers.
 func (r *Entity) settlePendingInputs(w *shard.Worker) {
 	if !r.hasPendingInputs() {
 		return
@@ -137,7 +138,7 @@ func (r *Entity) undoPendingInputs() {
 	r.inputs.clearPending()
 }
 
-// finishInputs runs at the end of each message. It replays the undone inputs, and settles the pending ones if they are due.
+// finishInputs runs at the end of each message. It replays the inputs that were rolled back, and calls settlePendingInputs if that is due.
 func (r *Entity) finishInputs(w *shard.Worker) {
 	log := r.inputs
 	if log == nil {

@@ -12,8 +12,8 @@ import (
 	"gamed/protocol"
 )
 
-// lateCalls queues the clients' calls that were read after the cut-off of a play timer, so that they run after the timer. They are as safe
-// here as in the mailbox: their senders retry until they have a reply.
+// lateCalls queues the clients' calls that were received after the deadline (cut-off) of a timer on the play clock, so that they run after
+// the timer. They are as safe here as in the mailbox: their senders retry until they have a reply.
 type lateCalls struct {
 	queue []envelope.Envelope
 	bytes int
@@ -93,7 +93,8 @@ func (r *Entity) runLateCalls(w *shard.Worker) {
 	}
 }
 
-// replyToPoll tells a player with a parked call whether the sum of a round is final. The reply waits in the outbox until it is stored.
+// replyToPoll tells a player's entity whether the sum of a round is final; the entity has suspended a call until it knows. The reply waits
+// in the outbox until the sum is persisted.
 func (r *Entity) replyToPoll(poll *envelope.Envelope, round string) {
 	reply := part.Answer{Set: true, Code: protocol.CodeOK}
 	if r.findRound(round) != nil {

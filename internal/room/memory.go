@@ -15,7 +15,7 @@ import (
 
 const (
 	roomBytes  = 2 << 10 // about what an empty room holds
-	maxWriters = 1024    // further players write too little of the whole to matter
+	maxWriters = 1024    // limit on tracked players; further ones write too small a share to matter
 
 	// Under memory pressure, a room that has been idle for quietAfter keeps only shortHistoryBytes of its pushes. A client that has missed
 	// more gets the state.
@@ -77,8 +77,9 @@ func (r *Entity) CanEvictEarly(w *shard.Worker) bool { return r.hasCommittedStat
 // StateBytes implements entity.Host.
 func (h host) StateBytes() int { return len(h.room.game.Snapshot) + h.room.entries.Bytes() }
 
-// isFurtherRoomOfSender reports whether a client that is in many rooms brings this one into memory. The player has asked the budget, but
-// the call may have waited for seconds since then. A mailbox full of such calls creates rooms of many times its own size.
+// isFurtherRoomOfSender reports whether a client that is in many rooms brings this one into memory. The player's entity has checked the
+// memory budget, but the call may have waited for seconds since then. A mailbox full of such calls creates rooms of many times its own
+// size.
 func (r *Entity) isFurtherRoomOfSender(e *envelope.Envelope) bool {
 	isVacant := r.members.Len() == 0 && !r.hasCommittedState()
 	return isVacant && e.Flags.Has(envelope.FlagManyTopics) && !entity.IsPrivileged(e.Role)

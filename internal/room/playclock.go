@@ -28,7 +28,7 @@ type playClock struct {
 	late       lateCalls
 	tableTerm  uint64 // of the last table that was searched for partitions that start from the store
 
-	announcedSince time.Time // the beginning of the stoppage that the game knows of; zero: it knows of none
+	announcedSince time.Time // the start of the outage that the game was told of; zero: there is none
 }
 
 // openProbe is a probe that some nodes have not answered yet. The zero value is none.
@@ -47,7 +47,7 @@ const (
 	probeResendDelay         = 250 * time.Millisecond
 	probesPerSave            = 5 // the next owner counts the time since the last save as stoppage
 
-	// idleWatchTime is how long the nodes are watched after the room's last change, for a game that watches stoppages.
+	// idleWatchTime is how long the room keeps probing the nodes after its last change, if the game wants to be notified of outages.
 	idleWatchTime = 10 * time.Minute
 	// minNoticeDelay is how long an outage must last before the game is notified, unless the clock waits for something.
 	minNoticeDelay = time.Second
@@ -103,7 +103,7 @@ func (r *Entity) openRound(w *shard.Worker, round string, length time.Duration) 
 	}
 
 	r.startCountdown(w, key, length)
-	r.dirty |= dirtyRounds // the next owner must number its probes above ours, to cancel a cut-off
+	r.dirty |= dirtyRounds // saves lastAttempt: the next owner needs higher probe numbers to cancel a deadline on the nodes
 	if length > 0 {
 		r.Outbox.FlushFirst()
 	}
@@ -120,7 +120,7 @@ func (r *Entity) removeCountdown(key stoppage.Key) {
 	}
 }
 
-// findRound returns the countdown of a round, or nil. A peek has none.
+// findRound returns the countdown of a round, or nil. A name with part.PeekPrefix, which only reads a round's sum, has no countdown.
 func (r *Entity) findRound(round string) *stoppage.Countdown {
 	if r.clock == nil {
 		return nil
@@ -211,7 +211,7 @@ func (r *Entity) isClockHeldByGame() bool {
 func (r *Entity) describeClockBlock(now time.Time) string {
 	ownerlessWait := cmp.Or(r.collector.ownerlessTimeout(), ownerlessTimeout)
 	switch {
-	case r.deps.Replica.Router.Table().IsCutOff: // the majority plays on, and this side must not reveal a correct answer
+	case r.deps.Replica.Router.Table().IsCutOff: // the majority of nodes continues the game, so this side must not reveal a correct answer
 		return "a majority"
 	case r.ownerless.hasMembers && now.Sub(r.ownerless.since) < ownerlessWait:
 		return "partitions without an owner"
@@ -237,7 +237,7 @@ func (r *Entity) beginProbe(w *shard.Worker) {
 		findings: stoppage.Findings{Ownerless: ownerless},
 	}
 
-	if !table.IsCutOff { // the majority may have published the correct answer
+	if !table.IsCutOff { // a minority must not reopen a round whose correct answer the majority may have published
 		clock.probe.CutOffs = clock.CutOffs()
 	}
 
@@ -320,7 +320,7 @@ func (r *Entity) confirmProbe(w *shard.Worker) {
 	clock.probe = openProbe{}
 	clock.SetBlocked(now, r.describeClockBlock(w.Now()) != "")
 	expired := clock.Confirm(now, &probe.findings, r.probeInterval())
-	if !bytes.Equal(clock.CutOffs(), probe.CutOffs) { // the next owner has to cancel a cut-off that nodes know of
+	if !bytes.Equal(clock.CutOffs(), probe.CutOffs) { // save it: the next owner must cancel a deadline that nodes enforce
 		r.dirty |= dirtyClock
 	}
 	if !clock.IsAwaitingPlayers() {
@@ -477,7 +477,7 @@ func (r *Entity) describeStoppage(w *shard.Worker) (since time.Time, waitsFor st
 	return since, cmp.Or(r.describeClockBlock(w.Now()), strings.Join(names, ", "), "nodes that are behind")
 }
 
-// storedClock is the section of a room's clock.
+// storedClock is the persisted form of a room's play clock.
 type storedClock struct {
 	Clock          stoppage.Record `msgpack:"clock"`
 	TableTerm      uint64          `msgpack:"table_term"`

@@ -177,7 +177,7 @@ func (r *Entity) handleResume(w *shard.Worker, e *envelope.Envelope, request *me
 	reply.Node = request.Node
 
 	// A gateway resends HELLO until WELCOME comes. The socket keeps its stream then, and the reply stays the same. Otherwise a state could
-	// overtake pushes that are in flight. If the first Attach was lost, the roll call repairs that.
+	// overtake pushes that are in flight. If the first Attach was lost, the room's next member list (see rollCall) repairs that.
 	if m.isAttached && m.conn == request.Conn && m.node == request.Node {
 		if m.hasMissed {
 			reply.Flags = envelope.FlagMissed
@@ -235,7 +235,7 @@ func totalBytes(frames [][]byte) (size int) {
 }
 
 // resendPushesToRelay sends a relay the pushes after an offset, as far as the history reaches. If the node has no members' sockets any
-// more, its relay has missed that. It is told to forget those that it has.
+// more, its relay has missed their removal, and is told to drop all its members.
 func (r *Entity) resendPushesToRelay(w *shard.Worker, node envelope.NodeID, afterOffset uint64) {
 	if r.socketsByGateway[node] == 0 {
 		r.Outbox.ToNode(node, r.relayMessageBuilderAfterFlush().RollCall(node, &stream.RollCall{Offset: r.stream.Offset()}))
@@ -257,8 +257,8 @@ func (r *Entity) resendPushesToRelay(w *shard.Worker, node envelope.NodeID, afte
 	}
 }
 
-// HandleLinkUp is called when the link to a node is restored. It resends the room's requests and standing to that node, and sends a roll
-// call.
+// HandleLinkUp is called when the link to a node is restored. It resends the room's requests to that node, the state that it publishes to
+// player parts, and the list of its members' sockets on that node.
 func (r *Entity) HandleLinkUp(w *shard.Worker, nodeName string) {
 	if r.HasRequestsTo(nodeName) {
 		r.beginMessage()

@@ -23,7 +23,8 @@ const (
 // removals tells players that the room has ended their membership. It persists and retries each removal until the player's entity confirms
 // it. If a crash lost the message, that entity would assume that the room has lost a member, and would join again.
 //
-// A move between a seat and the spectators is announced in the same way. If it were lost, an eliminated player could go on voting.
+// A member's move from playing to spectating, or back, is announced in the same way. If it were lost, an eliminated player could go on
+// voting.
 type removals struct {
 	outbox *replica.Outbox
 	change *state.Change // the change of the message that the room is handling

@@ -15,7 +15,7 @@ import (
 	"gamed/internal/state"
 )
 
-// Restore implements shard.Entity: the room continues on this node, from a copy, from the store, or from the entity that it replaces.
+// Restore implements shard.Entity: the room continues on this node, from a replica, from the store, or from the entity that it replaces.
 func (r *Entity) Restore(w *shard.Worker, sections state.Sections) {
 	r.beginMessage()
 	if r.game == nil {

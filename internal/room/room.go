@@ -83,13 +83,13 @@ type Entity struct {
 	positionTimer    retry.Timer // when to tell the relays the stream's position; stopped: they know it
 	rollCall         rollCall
 	restorePoint     restorePoint
-	whispers         *whisperLimiter // nil: there has been none
+	whispers         *whisperLimiter // nil: no member has sent a push to a single other member yet
 	writers          *writers        // nil: no player has changed the room, or memory has no limit
 	listedStatus     *Status         // what Deps.Watchlist has; nil: nothing
 	dirty            dirtyFlags
 	// The current client call gets its reply immediately. If the player joins with it, the stream waits for the reply (FlagHold).
 	repliesAtOnce    bool
-	beginsInput      bool // the handler that is being prepared is that of an input
+	beginsInput      bool // the next handler is for a cast whose change may wait for the tick; see isInput
 	watchesStoppages bool // see part.Capabilities.WatchesStoppages
 }
 
@@ -182,8 +182,8 @@ func (r *Entity) finishMessage(w *shard.Worker) {
 	r.sendDueViews(w)
 	r.resendPushesIfBusyAfterRestore(w)
 	r.runClock(w)
-	r.runLateCalls(w) // an outage may have canceled their cut-off
-	r.CloseIfAsked(w) // the game may have heard of a stoppage
+	r.runLateCalls(w) // an outage may have canceled the deadline that made these calls wait
+	r.CloseIfAsked(w) // the game's outage handler may have closed the room
 	r.sendDueViews(w)
 	if r.dirty&dirtyClock != 0 && r.clock != nil {
 		r.clock.sinceSaved = 0
@@ -310,12 +310,13 @@ func (r *Entity) Summary() (topic string, members, stateBytes int, isLive bool) 
 // Members returns the members in the order in which they joined.
 func (r *Entity) Members() []string { return slices.Collect(r.members.Each) }
 
-// RetryOrDropMessage is entity.Runtime.RetryOrDropMessage as a message of its own.
+// RetryOrDropMessage resends or drops a stuck message at an operator's request. It wraps entity.Runtime.RetryOrDropMessage in beginMessage
+// and finishMessage, so that the change is committed.
 func (r *Entity) RetryOrDropMessage(w *shard.Worker, id uint64, isRetry bool) error {
 	r.beginMessage()
 	defer r.finishMessage(w)
 	return r.Runtime.RetryOrDropMessage(w, id, isRetry)
 }
 
-// Tables returns the room's tables and boards. The caller must not change them.
+// Tables returns the room's key-value tables and leaderboards. The caller must not change them.
 func (r *Entity) Tables() *keyed.Set { return &r.entries }

@@ -33,7 +33,7 @@ type member struct {
 	attendance      attendance
 	size            int         // bytes of the member's state
 	gotTargetedPush bool        // the member was sent a push by name or group. Such a push is not replayed, so a resume ends with "state"
-	view            *delta.View // what the client has when transfer is over; nil: nothing that the room can rely on
+	view            *delta.View // the client's view once transfer is complete; nil: unknown
 	transfer        *viewTransfer
 	joinRef         uint64 // of the client's join that began the membership; 0: there was none
 }
@@ -55,7 +55,7 @@ type roster struct {
 	order            []*member      // by member.index; nil where a member has left
 	countByPartition map[uint16]int // the number of members in each partition
 	lastSeq          uint64         // the largest member.seq so far
-	awaited          int            // the number of members with this attendance
+	awaited          int            // the number of members whose attendance is awaited
 	// the nodes of members' sockets. The copy has the same list, and members name their node by its index in it
 	nodes []envelope.NodeID
 	size  int // bytes of the members' states
@@ -151,8 +151,8 @@ func (r *roster) Join() bool {
 	return true
 }
 
-// maxRosterBytes is the limit for the bytes of all members' states: the room with its members must fit into what a copy accepts. It is
-// enough for a million players.
+// maxRosterBytes is the limit for the bytes of all members' states: the room with its members must fit into the largest state that a
+// replica accepts. It is enough for a million players.
 const maxRosterBytes = replica.MaxState / 8 * 7
 
 // updateMemberSize records the length of a member's state.

@@ -13,8 +13,9 @@ import (
 	"gamed/protocol"
 )
 
-// standingPublisher sends a room's standing to the nodes. It stores only a version number: whenever a node may have missed the standing,
-// the game computes it again. So a part that has just been restored never gets one in which a closed round is still open.
+// standingPublisher sends the nodes a room's standing: the read-only state that the room publishes to the game's player parts. It stores
+// only a version number: whenever a node may have missed the standing, the game computes it again. So a player part that has just been
+// restored never gets an outdated standing in which a closed round is still open.
 type standingPublisher struct {
 	room   *Entity
 	number uint64 // of the last publication; 0 if there was none
@@ -24,13 +25,15 @@ func (s *standingPublisher) isEnabled() bool {
 	return s.room.game != nil && s.room.game.Caps.HasStanding
 }
 
-// publish sends a new version. Each node gets it before a later request for a sum, so the sum has what the parts did in response.
+// publish sends a new version of the room's published state. Each node gets it before any later request for a round's sum, so the sum
+// includes what the player parts added in response.
 func (s *standingPublisher) publish(w *shard.Worker, payload part.Payload) {
 	s.advance(w)
 	s.sendToAllNodes(s.notice(payload))
 }
 
-// advance takes the next number from the clock. A power cut may have rolled the room back, while parts still have a later standing.
+// advance takes the next version number from the clock. A plain counter would not do: a power cut may have rolled the room back, while
+// player parts still have a later version.
 func (s *standingPublisher) advance(w *shard.Worker) {
 	s.number = max(s.number+1, uint64(s.room.clusterTime(w).UnixMicro()))
 	s.room.dirty |= dirtyStanding
@@ -44,7 +47,7 @@ func (s *standingPublisher) reset() {
 	}
 }
 
-// resend repeats the current version. Only the parts that have missed it run a handler.
+// resend repeats the current version. Only the player parts that have missed it run a handler.
 func (s *standingPublisher) resend(w *shard.Worker) {
 	if s.number == 0 {
 		return
@@ -54,7 +57,8 @@ func (s *standingPublisher) resend(w *shard.Worker) {
 	}
 }
 
-// republish makes all parts handle the standing again. One that came from a dead node may have got it while a round was closed for it.
+// republish makes all player parts handle the published state again, under a new version number. A player who has moved from a dead node
+// may have handled it while the round was closed to that player's additions.
 func (s *standingPublisher) republish(w *shard.Worker) {
 	if s.number != 0 {
 		s.advance(w)
@@ -62,7 +66,7 @@ func (s *standingPublisher) republish(w *shard.Worker) {
 	}
 }
 
-// current asks the game for its standing. It must not run among the effects of another handler.
+// current asks the game for the state to publish. It must not run while the effects of another handler are being applied.
 func (s *standingPublisher) current(w *shard.Worker) (notice membership.Notice, ok bool) {
 	r := s.room
 	ok = r.RunReadOnly(w, r.game, part.OnStanding, func(c *part.Context) { notice = s.notice(r.game.Room.Standing(c)) })
@@ -83,7 +87,7 @@ func (s *standingPublisher) sendToAllNodes(notice membership.Notice) {
 	}
 }
 
-// reply returns the reply to part.StandingEvent. A room without a standing only names its incarnation.
+// reply returns the reply to part.StandingEvent. If the room publishes no state, the reply only identifies the room's incarnation.
 func (s *standingPublisher) reply(w *shard.Worker, request *envelope.Envelope) part.Answer {
 	notice, ok := s.notice(nil), true
 	if s.isEnabled() {

@@ -70,8 +70,8 @@ func parseNodes(b []byte) (nodes []envelope.NodeID) {
 	return nodes
 }
 
-// appendEncoded encodes a member in about 35 bytes, so that a room with a million members fits into what a copy accepts. If the node is not
-// in the list, it is written out.
+// appendEncoded encodes a member in about 35 bytes, so that a room with a million members fits into the largest state that a replica
+// accepts. If the node is not in the list, it is written out.
 func (m *member) appendEncoded(b []byte, nodes []envelope.NodeID) []byte {
 	if raw, err := hex.DecodeString(m.session); err == nil && len(raw) == 16 {
 		b = protocol.AppendBin(b, raw)
@@ -209,8 +209,8 @@ func (r *Entity) putAllSections(c *state.Change) {
 	r.Record(c)
 }
 
-// Snapshot implements shard.Entity: it returns the whole state, for the entity that replaces this one after a panic.
-// It returns false if there is no state.
+// Snapshot implements shard.Entity: it writes the whole state to c, for the entity that replaces this one after a panic. It returns false
+// if there is no state.
 func (r *Entity) Snapshot(c *state.Change) bool {
 	if r.game == nil || r.hasNothingToReplicate() && r.stream.Offset() == 0 {
 		return false
@@ -220,7 +220,7 @@ func (r *Entity) Snapshot(c *state.Change) bool {
 	return true
 }
 
-// SnapshotCommitted implements shard.Entity: it returns the state that the copies of the room have.
+// SnapshotCommitted implements shard.Entity: it writes to c the state that the room's replicas have.
 func (r *Entity) SnapshotCommitted(c *state.Change) bool {
 	if r.game == nil {
 		return false

@@ -20,7 +20,7 @@ import (
 
 // viewSync tracks which members need a view update.
 type viewSync struct {
-	isSynced     bool          // the game has game.Sync
+	isSynced     bool          // the game synchronizes its state to clients with game.Sync
 	hasChanged   bool          // the view of any member may have changed
 	needFullView []*member     // their views were forgotten
 	resumed      []*member     // they may have missed a push outside the stream, and get "state"
@@ -29,7 +29,7 @@ type viewSync struct {
 	transfers    []*viewTransfer
 }
 
-// viewTransfer is the pushes that bring some members from one view to the next. The members get no other sync until it is over.
+// viewTransfer is the pushes that bring some members from one view to the next. The members get no other view update until it is complete.
 type viewTransfer struct {
 	members []*member
 	chunks  [][]byte  // the unsent chunks
@@ -64,10 +64,10 @@ func (r *Entity) isCastBeforeFastTick(out *part.Outcome) bool {
 	return c.To.Client && !c.Wants && period > 0 && period <= maxInputDelay && !changesTicks
 }
 
-// markViewsDirtyAtSendRate records a change that a later tick can send as well.
+// markViewsDirtyAtSendRate schedules a view update, unless the last one was too recent. A later tick then sends the change.
 //
-// For each view that is sent, the copies rebuild the whole snapshot. So that this garbage fits into their memory, a state of the largest
-// size is shown twice a second, and smaller ones more often in proportion.
+// For each view that is sent, the replicas rebuild the whole snapshot. To limit the garbage that this creates, views of a state of the
+// largest size are sent twice a second, and those of smaller states more often in proportion.
 func (r *Entity) markViewsDirtyAtSendRate(now time.Time) {
 	v := &r.views
 	intervalBySize := time.Second / 2 * time.Duration(len(r.game.Snapshot)) / time.Duration(max(r.deps.Memory.MaxStateBytes(true), 1))
@@ -183,7 +183,8 @@ func (r *Entity) sendDueViews(w *shard.Worker) {
 	}
 }
 
-// sendStatePush pushes the reply to join to a member who has resumed, behind the replay of the stream.
+// sendStatePush sends the push "state", with the same content as a reply to join, to a member who has resumed. It follows the replayed
+// pushes.
 func (r *Entity) sendStatePush(w *shard.Worker, m *member, state part.Payload) {
 	if err := protocol.CheckPayload(state, len(r.topic)+len("state")); err != nil {
 		r.reportViewError(w, err)
