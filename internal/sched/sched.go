@@ -24,8 +24,8 @@ import (
 
 // A Scheduler runs one goroutine at a time. A goroutine's turn ends when it blocks or exits.
 type Scheduler interface {
-	// Ticket is called by the goroutine whose turn it is, before it blocks or starts another one. The goroutine that wakes up or starts
-	// must call awaitTurn before it does anything else.
+	// Ticket is called by the running goroutine before it blocks or starts another goroutine. The goroutine that wakes up or starts must call
+	// awaitTurn before it does anything else.
 	Ticket() (awaitTurn func())
 	// Rand returns the source of all random choices.
 	Rand() *rand.Rand
