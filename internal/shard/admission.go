@@ -13,8 +13,9 @@ import (
 const (
 	// BatchBudget is the time budget of a batch.
 	BatchBudget = 400 * time.Millisecond
-	// PromptBudget replaces BatchBudget for heavy senders while a play clock probes the worker, because the clock counts a longer delay as
-	// a stoppage. A burst may use up the difference once. A tenth of the worker's idle time goes back into that reserve.
+	// PromptBudget replaces BatchBudget for clients with a high call rate while a room's play clock probes the worker, because that clock
+	// counts a longer delay as an outage. The difference to BatchBudget is a reserve that a burst may use up once. A tenth of the worker's
+	// idle time goes back into that reserve.
 	PromptBudget = 10 * time.Millisecond
 
 	// After burstBatches in a row have used up their budgets, there is a standing queue: it no longer absorbs a burst, and only adds
@@ -29,13 +30,13 @@ const (
 // HandBurst is the number of calls that a person may make at once.
 const HandBurst = 8
 
-// HandRate is the rate of calls that a person makes by hand. Within it, the calls of a player in play are never shed.
+// HandRate is the rate of calls that a person makes by hand. Within it, the calls of a player in active play (game.InPlay) are never shed.
 var HandRate = limit.PerSecond(2, HandBurst)
 
 // admission is the admission control state of one worker.
 type admission struct {
 	promptUntil time.Time
-	debt        time.Duration // how much of the reserve is used
+	debt        time.Duration // how much of the reserve above PromptBudget is used
 	overruns    int           // batches in a row that have used up their budgets, up to burstBatches
 	calls       uint32        // calls in the current batch
 	elapsed     time.Duration // duration of the current batch at the last clock read
@@ -74,11 +75,11 @@ func (a *admission) batchBudget(isHeavy bool) time.Duration {
 func (w *Worker) IsOverloaded(isHeavy bool) bool {
 	a := &w.admission
 	a.calls++
-	if a.calls%callsPerSample == 0 && w.mailbox != nil { // the time of a Stepper is not the machine's
+	if a.calls%callsPerSample == 0 && w.mailbox != nil { // a Stepper has no mailbox, and its time is simulated
 		a.elapsed = time.Since(w.now)
 	}
 	return a.elapsed > a.batchBudget(isHeavy)
 }
 
-// KeepPrompt tells the worker that a play clock probes it, see PromptBudget.
+// KeepPrompt tells the worker that a room's play clock is measuring its delay, so that PromptBudget applies for a while.
 func (w *Worker) KeepPrompt() { w.admission.promptUntil = w.now.Add(promptWindow) }

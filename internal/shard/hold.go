@@ -10,7 +10,7 @@ import (
 
 const holdPollInterval = 100 * time.Millisecond
 
-// holdIfNeeded postpones the creation of an entity while Options.IsHeld says so. To the entity that is only a slow failover.
+// holdIfNeeded postpones the creation of an entity while Options.IsHeld returns true. To the entity, this looks like a slow failover.
 func (w *Worker) holdIfNeeded(key string, partition uint16) (isHeld bool) {
 	if w.pool.opt.IsHeld == nil || !w.pool.opt.IsHeld(key) {
 		return false
@@ -19,7 +19,7 @@ func (w *Worker) holdIfNeeded(key string, partition uint16) (isHeld bool) {
 		return false
 	}
 
-	if w.loads[key] == nil { // otherwise it is held already, or its messages come here again after their load
+	if w.loads[key] == nil { // otherwise the entity is held already, or is being loaded and is checked again afterwards
 		h := &hold{key: strings.Clone(key), partition: partition}
 		w.loads[h.key] = &h.waiting
 		h.count(w.pool, 1)
@@ -28,7 +28,7 @@ func (w *Worker) holdIfNeeded(key string, partition uint16) (isHeld bool) {
 	return true
 }
 
-// hold is an entity that waits for Options.IsHeld.
+// hold is an entity whose creation is postponed until Options.IsHeld returns false.
 type hold struct {
 	key       string
 	partition uint16
@@ -59,5 +59,6 @@ func (h *hold) poll(w *Worker) {
 	w.handleMessagesAfterLoad(h.key, &h.waiting, nil)
 }
 
-// HasHeldPlayer reports whether a player of a partition waits for Options.IsHeld. Activate does not wait for those.
+// HasHeldPlayer reports whether Options.IsHeld is postponing the creation of a player of this partition. Activate does not wait for such
+// players.
 func (ws *Workers) HasHeldPlayer(partition uint16) bool { return ws.heldPlayers[partition].Load() > 0 }

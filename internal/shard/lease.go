@@ -114,7 +114,7 @@ func (w *Worker) rerouteParkedOfLostPartitions(isOwned func(partition uint16) bo
 // refuseExpiredLeaseWaiters rejects the messages that have been parked for longer than parkTimeout. A client's later calls are rejected
 // with them. Otherwise they would be executed before the client has retried the first one.
 //
-// A request of an entity stays for longer: its sender sends later ones until it learns of the rejection.
+// A call from another entity stays parked for longer, because its sender keeps sending later calls until it learns of the rejection.
 func (w *Worker) refuseExpiredLeaseWaiters() {
 	items := w.parked.items
 	if len(items) == 0 || w.now.Sub(items[0].parkedAt) <= parkTimeout {
@@ -139,7 +139,8 @@ func (w *Worker) refuseExpiredLeaseWaiters() {
 	w.parked.removeFinishedMessages()
 }
 
-// requestParkTimeout is longer than a cluster needs to replace an owner without a lease. Then the sender has another route.
+// requestParkTimeout is how long a call from another entity stays parked. It is longer than a cluster needs to replace an owner without a
+// lease, so by then the sender has a route to the new owner.
 const requestParkTimeout = 10 * time.Second
 
 func (w *Worker) refuseAndFree(it *mailboxItem, reason error) {

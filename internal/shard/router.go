@@ -34,8 +34,9 @@ type Local interface {
 // and do not block.
 //
 // Messages that one goroutine sends to one key arrive in order. A call or cast that reaches a node which no longer owns the key is dropped:
-// on a second route it could fall behind later ones. Callers retry their calls when they get the new table (rule 5). Messages whose order
-// does not matter, such as replies, come back to their sender's node and are routed again.
+// on a second route it could fall behind later ones. Callers retry their calls when they get the new table (rule 5 of
+// docs/how-it-works/architecture.md). Messages whose order does not matter, such as replies, come back to their sender's node and are
+// routed again.
 type Router struct {
 	self    NodeID
 	table   atomic.Pointer[Table]
@@ -174,7 +175,8 @@ func (r *Router) RetryLater(e *envelope.Envelope) {
 // Close rejects the messages that are queued for a retry. Nothing is retried afterwards.
 func (r *Router) Close() { r.retries.close() }
 
-// isResentBySender reports whether e belongs to calls. Their sender names the term, and retries them when it changes.
+// isResentBySender reports whether e is a call, or must stay in order with calls. The sender of such a message names the partition's term
+// in it, and retries when the term changes.
 func isResentBySender(e *envelope.Envelope) bool {
 	return e.Kind == envelope.Frames || e.Kind == envelope.Barrier || e.Kind == envelope.Ack || e.Kind.IsCall()
 }

@@ -40,14 +40,14 @@ func (id ClusterID) String() string { return fmt.Sprintf("%016x", uint64(id)) }
 // MemberID is a node's id in Raft. It belongs to the node's data directory, or to its process if it has none.
 type MemberID uint64
 
-// Table lists the members of a cluster and assigns each partition to its holders. It is immutable once published.
+// Table is the shard map. It lists the members of a cluster, and assigns each partition to its replicas. It is immutable once published.
 type Table struct {
 	Cluster     ClusterID
 	Parent      ClusterID // the cluster from which this one was recovered; 0: it was bootstrapped
 	Imported    uint64    // identifies the import with which the cluster began; 0: there was none
 	Term        uint64    // the number of the table in the cluster's history; 0 only in the empty table
 	Stage       Stage
-	WantCopies  int      // the leader's --copies; without it 1, or 2 for three members with files
+	WantCopies  int      // the leader's --copies; by default 1, or 2 for three members with a file store
 	Settled     bool     // every partition with an owner is on the nodes that should have it, so no move follows
 	Members     []Member // the longest-standing one first
 	Assignments [Partitions]Assignment
@@ -57,9 +57,9 @@ type Table struct {
 	Missing       []Missing          // the processes of the other members
 	Owner         [Partitions]uint16 // index into Nodes, or None: the partition is unavailable
 	PartitionTerm [Partitions]uint64 // Assignment.OwnerTerm. Callers retry their pending calls when it changes
-	OwnerTerm     uint64             // the last Term in which an owner changed. A running tally of a show survives all other tables
+	OwnerTerm     uint64             // the last Term in which any owner changed. Only such a change disturbs a running tally
 
-	IsCutOff bool // the table is not agreed: see CutOff
+	IsCutOff bool // a node without a majority has derived this table locally: see CutOff
 }
 
 // Stage is how far a cluster has progressed since its bootstrap.
@@ -81,18 +81,18 @@ type Member struct {
 	Voter    bool
 	Draining bool    // it has asked to hand off its partitions, or an operator has decommissioned it
 	Absence  Absence // while it is Draining: for how long
-	IsAiling bool    // it is slow, so the leader prefers other members for partitions (rule 10)
+	IsAiling bool    // it is slow, so the leader prefers other members for partitions
 
 	AilingCount uint8 // how often it has become unhealthy since its last healthy hour, at most 5
 }
 
-// Absence specifies for how long a draining member gives up its partitions (rule 9).
+// Absence specifies for how long a draining member gives up its partitions (rule 9 of docs/how-it-works/architecture.md).
 type Absence uint8
 
 // The values of Absence. A member without a data directory always leaves permanently.
 const (
 	Drained        Absence = iota // until an operator ends the drain, or it restarts. It keeps its vote, unless a learner takes it
-	Stopping                      // like Drained, but with files its partitions keep its place for a while
+	Stopping                      // like Drained, but with a file store its partitions wait a while for its return
 	Leaving                       // permanently: it also gives its vote up, and leaves the table when it exits
 	Decommissioned                // like Leaving, but requested by an operator; it survives a restart
 )
@@ -126,8 +126,8 @@ type Missing struct {
 type Assignment struct {
 	Term      uint64    // the table that last changed this assignment: the fencing token
 	OwnerTerm uint64    // the table that named the current owner
-	StartTerm uint64    // the table that last started the partition from the store. Older memory of it must be dropped
-	Replicas  []Replica // at most one owner and one filling node. Both are up and warm
+	StartTerm uint64    // the table that last started the partition from the store. Older state in memory must be dropped
+	Replicas  []Replica // at most one owner and one node that is catching up. Both are up, and neither is Cold
 }
 
 // Replica is what one member has of a partition.
@@ -135,7 +135,7 @@ type Replica struct {
 	Member    MemberID
 	Role      Role
 	Cold      bool   // the member has restarted since it got the replica, so only its files are left
-	HeldUntil uint64 // the table that removed it as a holder; 0: it is a holder, or never was one
+	HeldUntil uint64 // the table in which it stopped being the owner or a copy; 0: it still is one, or never was
 }
 
 // Role is a node's responsibility for a partition.
@@ -144,7 +144,7 @@ type Role uint8
 // The roles. Owner and copies are the holders.
 const (
 	Nothing Role = iota
-	Spare        // a filling node that receives nothing at the moment. It keeps what it has, in case all holders are lost
+	Spare        // not in sync, and receives nothing at the moment. It keeps its data, in case the owner and all copies are lost
 	Filling      // it is catching up, and does not count as a copy yet
 	Copy         // it has all acknowledged state
 	Owner        // it runs the entities
@@ -213,7 +213,8 @@ func (t *Table) Voters() []Member {
 	return slices.DeleteFunc(slices.Clone(t.Members), func(m Member) bool { return !m.Voter })
 }
 
-// Roles returns the role of a process for every partition. A cold holder runs nothing and confirms nothing, so its role is Spare.
+// Roles returns the role of a process for every partition. An owner or copy that has restarted (Replica.Cold) runs nothing and confirms
+// nothing, so its role is Spare.
 func (t *Table) Roles(node NodeID) (roles [Partitions]Role) {
 	m := t.MemberOf(node)
 	if m == nil {
@@ -232,7 +233,7 @@ func (t *Table) Roles(node NodeID) (roles [Partitions]Role) {
 	return roles
 }
 
-// NodesWithRole returns the latest processes of the members that have a role for a partition, cold or warm.
+// NodesWithRole returns the latest processes of the members that have a role for a partition, even if they have restarted since.
 func (t *Table) NodesWithRole(role Role, partition uint16) (nodes []NodeID) {
 	for _, r := range t.Assignments[partition].Replicas {
 		if r.Role == role {
@@ -275,7 +276,7 @@ func (t *Table) UnderReplicated() (short PartitionSet) {
 // IsFullyReplicated reports whether no partition is under-replicated.
 func (t *Table) IsFullyReplicated() bool { return t.UnderReplicated() == PartitionSet{} }
 
-// IsDegraded reports whether a member is missing or unhealthy, the cluster has too few nodes for its copies, or a removed holder is
+// IsDegraded reports whether a member is missing or unhealthy, the cluster has too few nodes for its copies, or a removed owner or copy is
 // not replaced yet. A single node is not a cluster yet, and a join alone degrades nothing.
 func (t *Table) IsDegraded() bool {
 	hasTooFewNodes := len(t.Nodes) > 1 && len(t.Nodes) <= t.WantCopies
@@ -293,8 +294,8 @@ func (t *Table) IsDegraded() bool {
 	return false
 }
 
-// HasReturned reports whether a process is a holder again of all partitions that its member had, and that wait for it. A partition that is
-// still starting from files counts only if waitsForStart is set.
+// HasReturned reports whether a restarted node is again the owner or a copy of every partition that still lists it as a former or cold
+// replica. A partition that has no owner yet, or has just started from the store and has no copy yet, counts only if waitsForStart is set.
 func (t *Table) HasReturned(node NodeID, waitsForStart bool) bool {
 	m := t.MemberOf(node)
 	if m == nil {
@@ -350,8 +351,9 @@ func (t *Table) Seal() *Table {
 	return t
 }
 
-// CutOff returns the table by which nodes without a majority keep serving from memory. Each partition runs on its first warm holder among
-// the reachable nodes. All other replicas become spares, so nothing is replicated and nothing is dropped.
+// CutOff returns the table by which nodes without a majority keep serving from memory. Each partition runs on its owner, or else on its
+// first copy, provided that this node is reachable and has not restarted. All other replicas become spares, so nothing is replicated and
+// nothing is dropped.
 func (t *Table) CutOff(reached []NodeID) *Table {
 	cut := *t
 	cut.IsCutOff = true

@@ -22,8 +22,8 @@ func (ws *Workers) Each(f func(w *Worker), done func()) {
 	}
 }
 
-// OnFirstFree offers f to two random workers, and runs it on the first that gets to it. So no single worker can delay f. If there is only
-// one numbered worker, the caller runs f.
+// OnFirstFree offers f to two random workers, and runs it on the first that gets to it. So no single worker can delay f. If the pool has
+// only one shared worker, the caller runs f.
 func (ws *Workers) OnFirstFree(f func()) {
 	count := len(ws.workers)
 	if count < 2 {

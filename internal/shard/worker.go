@@ -19,7 +19,7 @@ import (
 type Worker struct {
 	// Local is shared by the entities of this worker.
 	Local any
-	// Thread identifies the worker's goroutine in breadcrumbs.
+	// Thread identifies the worker's goroutine in the records of running handlers, which show the culprit after a crash.
 	Thread poison.Thread
 
 	pool          *Workers
@@ -134,7 +134,7 @@ func (w *Worker) run() {
 			alarmAt = at
 			alarm.Reset(time.Until(at))
 			if waker != nil {
-				_ = waker.SetReadDeadline(alarmAt) // without the poller WaitOnPoller does not wait either
+				_ = waker.SetReadDeadline(alarmAt) // if this fails, the file has no poller, and WaitOnPoller does not block
 			}
 		}
 
@@ -268,8 +268,8 @@ func (w *Worker) restoreSavedEntity(key string, partition uint16) *entitySlot {
 }
 
 // Release drops the entities of partitions that this node no longer owns, and gives the committed state of each to put. The remaining
-// entities get OnTableChanged. Those at rest only get it if the set of nodes has changed: a drain makes a dozen tables or more, and to
-// notify all entities of each would stall the worker for seconds.
+// entities get OnTableChanged. Entities that wait for no other entity (isAtRest) get it only if the set of nodes has changed: a drain
+// produces a dozen tables or more, and to notify all entities of each table would stall the worker for seconds.
 func (w *Worker) Release(isOwned func(partition uint16) bool, alive func(NodeID) bool, nodesChanged bool,
 	put func(key string, partition uint16, committed *state.Change)) {
 	for key, s := range sched.Range(w.slots) {

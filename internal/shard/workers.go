@@ -45,12 +45,13 @@ type Entity interface {
 
 	// Snapshot writes the entity's whole state to c. It returns false when the entity has no state.
 	Snapshot(c *state.Change) bool
-	// SnapshotCommitted is Snapshot for the copies. It leaves out what only a replacement on the same worker could use.
+	// SnapshotCommitted is Snapshot for the copies on other nodes. It leaves out state that is only of use when the entity is recreated on the
+	// same worker, as after a panic.
 	SnapshotCommitted(c *state.Change) bool
 	// Restore makes a new entity continue from a saved state.
 	Restore(w *Worker, s state.Sections)
-	// OnTableChanged reports a new table. Owners may have changed, and nodes for which alive returns false are gone. An entity is at
-	// rest if it waits for no other one, so that their owners do not matter to it.
+	// OnTableChanged reports a new table. Owners may have changed, and nodes for which alive returns false are gone. It returns isAtRest if
+	// the entity waits for no other entity, so that changes of owners do not matter to it.
 	OnTableChanged(w *Worker, alive func(NodeID) bool) (isAtRest bool)
 	// OnQuarantined reports that the entity panicked too often and is in quarantine now. Afterwards the entity is replaced by a new one with
 	// the same state.
@@ -73,8 +74,8 @@ type Options struct {
 	Panicked func(l actor.DeadLetter)
 	// Delayed reports messages that occupy their worker for long. It is called on the watchdog's goroutine.
 	Delayed func(d Delay)
-	// Died reports the death of a numbered worker, which continues afterwards. It is called on the worker's goroutine and must not
-	// block.
+	// Died reports that a shared worker has crashed, and is about to restart. worker is its index. Workers of a single entity are not
+	// reported. Died is called on the worker's goroutine and must not block.
 	Died func(worker int)
 	// Exhausted reports that a worker of many entities died repeatedly and now pauses until the given time. It must not block.
 	Exhausted   func(worker string, until time.Time)
@@ -224,7 +225,7 @@ func (ws *Workers) Post(e *envelope.Envelope) error {
 		if w.isRefusing.Load() && isSheddable(e) {
 			return actor.ErrFull
 		}
-		if e.Kind == envelope.Probed || e.Kind == envelope.Tallied { // the room has asked for each of these
+		if e.Kind == envelope.Probed || e.Kind == envelope.Tallied { // the room has requested these replies, so no quota applies
 			return w.mailbox.PutAlways(it)
 		}
 		bytes := cap(b.bytes) + int(unsafe.Sizeof(it))
@@ -249,8 +250,8 @@ const MaxUrgentBytes = 2 << 10
 // maxUrgentQueueBytes bounds the urgent messages that wait for one worker. Further ones are subject to the usual quotas.
 const maxUrgentQueueBytes = 128 << 20
 
-// isUrgent reports whether a play clock depends on a message. Such a message bypasses the quotas of a mailbox, or a flood could keep a
-// round open, or an honest answer out of it. The senders limit their rate.
+// isUrgent reports whether the timing of a room's round depends on a message. Such a message bypasses the quotas of a mailbox. Otherwise a
+// flood could keep a round open, or keep an honest answer out of it. The senders limit their rate.
 func isUrgent(e *envelope.Envelope) bool {
 	if e.Kind == envelope.Barrier {
 		return true
@@ -340,7 +341,7 @@ func (ws *Workers) stopDedicatedIfIdle(w *Worker) (isStopped bool) {
 	return true
 }
 
-// Len returns the number of numbered workers. Workers of a single entity have no number.
+// Len returns the number of shared workers. It does not count the workers of a single entity.
 func (ws *Workers) Len() int { return len(ws.workers) }
 
 // Entities returns how many entities are in memory, and how many messages wait for them.

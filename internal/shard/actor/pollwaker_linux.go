@@ -9,8 +9,9 @@ import (
 	"unsafe"
 )
 
-// PollWaker wakes a goroutine through Go's network poller. A channel would wake a second thread for it, which costs a quiet node more than
-// the message. With a PollWaker, the thread of the sender finds the goroutine as soon as the sender waits.
+// PollWaker wakes a goroutine through Go's network poller. A send on a channel would wake a second thread to run that goroutine, which
+// costs a quiet node more than handling the message. With a PollWaker, the sender's own thread runs the goroutine as soon as the sender
+// blocks.
 type PollWaker struct {
 	*os.File
 	raw        syscall.RawConn

@@ -17,12 +17,12 @@ type Timers struct{ list []Timer }
 type Timer struct {
 	Scope, Name string // Scope: the topic of the part it belongs to
 	At          time.Time
-	Period      time.Duration // of Expiry and Tick. Closing has one until the part's last handler has run
+	Period      time.Duration // of the Expiry and Tick timers. A Closing timer has a period until the part's last handler has run
 
 	isHeld bool // see Hold
 }
 
-// The names of the runtime's own timers. Games cannot use them, because their names are valid text.
+// The names of the runtime's own timers. They are not valid UTF-8, so they cannot collide with a game's timer names, which are valid text.
 const (
 	Expiry       = "\xff" // expires a part's state when the part has been idle for its period
 	Tick         = "\xfe" // fires once in each period
