@@ -16,7 +16,8 @@ const (
 	previewColumns = 40
 )
 
-// addedColumn has the cell "correct" that is made for a table with a column "right".
+// addedColumn is the index of a synthetic column. If a table has a column that holds the right choice ("right"), the importer adds a cell
+// there that names the correct choice ("correct").
 const addedColumn = -1
 
 // UnknownTableError says that a table has no header that gamed knows. Read it again with Defaults.Columns.
@@ -33,7 +34,8 @@ func (*UnknownTableError) Error() string {
 // mayBeQuestion reports whether a row has cells for a text and two choices.
 func mayBeQuestion(row sheetRow) bool { return len(row.cells) >= 3 }
 
-// rateTable is higher for the separator that gives more rows of the same width.
+// rateTable scores how much rows look like a table of questions: it returns the largest number of possible questions with the same width.
+// The right CSV separator scores highest.
 func rateTable(rows []sheetRow) (best int) {
 	rowsByWidth := map[int]int{}
 	for _, row := range rows {

@@ -215,7 +215,8 @@ func cutGIFTFormat(text, fallback string) (format, rest string) {
 	return fallback, text
 }
 
-// convertGIFTText returns what players see of a text, and its pictures. A text without a mark has the format of its question.
+// convertGIFTText returns what players see of a text, and its pictures. A text without a marker such as [html] has the format of its
+// question.
 func (d *draft) convertGIFTText(text, questionFormat string) (plain string, pictures []htmlPicture) {
 	format, text := cutGIFTFormat(text, questionFormat)
 	text = strings.TrimSpace(restoreEscapes.Replace(text))

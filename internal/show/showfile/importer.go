@@ -23,7 +23,7 @@ const (
 	maxExplanationBytes = 2000 // the limit of trivia.Question.Explanation
 	maxAltBytes         = 500  // the limit of trivia.Question.Alt
 
-	// One message opens a show. What the questions leave of it is for the title, the rules and the hosts.
+	// One message opens a show. These limits leave room in it for the title, the rules and the hosts.
 	maxQuestionsBytes  = maxShowBytes - 2048
 	maxQuestionsValues = protocol.MaxValues - 128
 
@@ -88,7 +88,7 @@ func newDraft() *draft { return &draft{} }
 var markup = regexp.MustCompile(`\$\$.+?\$\$|\$[^$]*[\\^_][^$]*\$|\\[(\[].+?\\[)\]]|</[a-zA-Z]\w*>|<(br|img)\b[^>]*>|` +
 	htmlEntity.String())
 
-// checkQuestion applies the rules that all formats of others share.
+// checkQuestion applies the rules that all third-party formats share.
 func (d *draft) checkQuestion() {
 	if len(d.Explanation) > maxExplanationBytes {
 		d.noteChange("the explanation is left out: it has %d bytes, and the limit is %d", len(d.Explanation), maxExplanationBytes)

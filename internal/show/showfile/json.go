@@ -13,7 +13,7 @@ import (
 	"gamed/games/trivia"
 )
 
-// jsonShow has the keys of the event open, and those of Open Trivia DB. A file may also be only the list of questions.
+// jsonShow has the keys of trivia's "open" event, and those of Open Trivia DB. A file may also be only the list of questions.
 type jsonShow struct {
 	Questions, Results       []json.RawMessage
 	Prize                    int64

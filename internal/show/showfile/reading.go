@@ -36,7 +36,7 @@ type ReadingError struct {
 // Candidate is a reading that fits at least one row.
 type Candidate struct {
 	Reading     Reading `json:"reading"`
-	Answer      string  `json:"answer"`  // to the example; "": it does not fit
+	Answer      string  `json:"answer"`  // its answer to the example question; "": it does not fit that row
 	Misfits     int     `json:"misfits"` // rows that only other readings fit
 	FirstMisfit string  `json:"-"`       // such as "line 7"
 
@@ -174,7 +174,7 @@ func (r Reading) apply(cells namedCells) (correct []int) {
 	return correct
 }
 
-// findText ignores case only if that leaves one choice.
+// findText returns the index of the choice with this text, or nil. It falls back to ignoring case if exactly one choice matches then.
 func findText(choices []string, text string) []int {
 	if i := slices.Index(choices, text); i >= 0 {
 		return []int{i}

@@ -26,12 +26,12 @@ const (
 	maxTextBytes = 2 << 20                   // of a text file, and of all cells of a spreadsheet
 	maxShowBytes = protocol.MaxFrameIn - 512 // the payload of the call "open". The rest of the frame needs little more
 
-	defaultSeconds = 20 // in the formats of others. Our JSON has always had 10
+	defaultSeconds = 20 // a question's time limit in third-party formats. Our JSON has always had 10
 )
 
-// Defaults are the options of a show whose file does not name them. The zero value has those of the protocol.
+// Defaults supplies the options that a show's file does not set. With the zero value, a show has the defaults of trivia's "open" event.
 type Defaults struct {
-	IsForHall bool    // the show has pages, a lobby with a word filter and HallReading, and closes a question when all have answered
+	IsForHall bool    // for a live audience: web pages, a lobby, a nickname filter, HallReading, and auto-close when all have answered
 	Seconds   float64 // of a question without a time limit; 0: 20, or 10 in gamed's own JSON
 
 	// Columns are the meanings of the columns, from the left, in a table without a known header: "question", "choice", "right" (a choice
@@ -40,9 +40,10 @@ type Defaults struct {
 	HasHeadings bool // the first row of such a table is no question
 
 	Draw    int     // take so many random questions from the file, which may then have more than a show holds; 0: all
-	Reading Reading // of a table's correct answers; "": the only one that fits all rows, or else a *ReadingError
+	Reading Reading // how to read the column of correct answers; "": the only one that fits all rows, or else a *ReadingError
 
-	// OnTemplate, if set, gets a ReadingError with IsTemplate and must tell the host. The table is then counted from 1.
+	// OnTemplate, if set, is called instead of failing with a ReadingError that has IsTemplate. The numbers of the correct answers are then
+	// counted from 1, and OnTemplate must tell the host so.
 	OnTemplate func(*ReadingError)
 }
 
@@ -56,7 +57,7 @@ func (d Defaults) NewShow() trivia.Show {
 	return show
 }
 
-// HallReading is the default time to read a question in a hall, in seconds.
+// HallReading is the default time that a live audience gets to read a question before its choices appear, in seconds.
 const HallReading = 3
 
 // File is a file of questions that is not parsed yet.

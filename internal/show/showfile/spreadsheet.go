@@ -67,7 +67,7 @@ func columnName(heading string) string {
 		if m[2] != "" {
 			number = int(m[2][0]-'a') + 1
 		}
-		if number > maxChoiceColumns || len(key) == 1 && key > "h" { // a column "Q" has numbers
+		if number > maxChoiceColumns || len(key) == 1 && key > "h" { // a column "Q" holds question numbers, not a choice
 			return ""
 		}
 		return choiceColumn(number)

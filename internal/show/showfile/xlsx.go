@@ -18,7 +18,7 @@ import (
 // other methods allocate every empty cell before the last one.
 
 const (
-	maxXMLBytes    = 4 << 20 // of all parts that are unpacked. Pictures are not
+	maxXMLBytes    = 4 << 20 // total of the archive's files that are unpacked; pictures are never unpacked
 	maxParts       = 10_000
 	maxFolderBytes = 100 // of a folder in the archive. Each link from a part in it repeats that name
 )

@@ -183,7 +183,7 @@ func unescapeXLSX(text string) string {
 	})
 }
 
-// Excel has the same limits.
+// These limit the number and length of a workbook's own number formats. Excel has the same limits.
 const maxFormats, maxFormatBytes = 250, 255
 
 // localDateFormats replace the built-in formats that look different in each country. 01/02 would be another day for some players.
