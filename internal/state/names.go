@@ -45,7 +45,7 @@ const (
 	GatewaysSection        = "n"   // the nodes of members' sockets; a member stores an index into this list
 	RemovalPrefix          = "rm/" // + player: an unconfirmed removal
 	NoticePrefix           = "x/"  // written by 0.1, and deleted on restore
-	LastNoticeSection      = "x"   // the number of the last standing
+	LastNoticeSection      = "x"   // the version of the state that the room last published to its player parts
 	RoomIncarnationSection = "i"   // see part.Incarnation
 	RoundsSection          = "c"   // the rounds that are being collected
 	ClockSection           = "ck"  // the play clock

@@ -56,7 +56,8 @@ func appendPatch(dst, old, value []byte) []byte {
 	covered := 0
 	shift := 0
 	for i := 0; i+blockSize <= len(value); {
-		// A range most likely continues the last one, behind a number that may have grown or shrunk. Or it ends where the value ends.
+		// The next match most likely continues the last one in the old value, shifted by a byte if a number between them changed its width. Or it
+		// is aligned with the end of the value.
 		from := 0
 		n := 0
 		for _, at := range [...]int{i + shift, i + shift - 1, i + shift + 1, i + len(old) - len(value), int(index[hashBlock(value[i:])])} {
