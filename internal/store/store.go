@@ -42,9 +42,10 @@ const (
 )
 
 // Version identifies one state of an entity, or its deletion. Between running nodes, versions are only equal or different: a higher one may
-// be a change that was never acknowledged. Only a start from files asks which is higher. The zero version equals no other.
+// be a change that was never acknowledged. Which is higher matters only when a partition that no node has in memory is reloaded from the
+// replicas' files. The zero version equals no other.
 type Version struct {
-	Term  uint64 // the table that named the owner which made the change
+	Term  uint64 // the term in which the node that made the change became the partition's owner
 	Count uint64 // the number of the change among those of that owner and partition
 }
 
@@ -71,15 +72,15 @@ type Entry struct {
 	IsDamaged bool    // the files have state.DamagedSection in place of the state
 }
 
-// TombstoneTTL is how long files retain the version of a deletion. Without it, a disk that has missed the deletion would resurrect the
-// entity at a start from files.
+// TombstoneTTL is how long a file store retains a tombstone, the version of a deletion. Without tombstones, a disk that has missed the
+// deletion would resurrect the entity when its partition is reloaded from the replicas' files.
 const TombstoneTTL = 14 * 24 * time.Hour
 
 // Write changes one entity.
 type Write struct {
 	Key     string
 	Version Version
-	Follows Version      // files, unless IsWhole: the version that the edits change. If the files have another one, the entity is damaged
+	Follows Version      // file store, unless IsWhole: the version that Edits apply to. A mismatch damages the entity
 	IsWhole bool         // the sections that Edits does not set are deleted. Without edits, the entity is deleted
 	Edits   []state.Edit // at most one for each section; they set or delete, and do not extend
 }
@@ -89,7 +90,7 @@ type Batch struct {
 	Partition uint16
 	Writes    []Write
 
-	Erase bool // files: delete the whole partition first
+	Erase bool // file store only: delete the whole partition first
 
 	Term   uint64 // database: the partition's term. A batch without writes only raises it
 	Serial uint64 // database: larger than that of the owner's earlier batches
@@ -118,8 +119,9 @@ type Store interface {
 	// Save writes batches of different partitions, each atomically, and returns when they are on disk. After an error a write may have
 	// happened, or may still happen. Retry with the same batches: Save is idempotent.
 	Save(ctx context.Context, cluster uint64, batches []Batch) ([]Refusal, error)
-	// Load returns an entity, without sections if there is none; files give it the version of its deletion, if they know one. A database
-	// returns ErrEarly while its term of the partition is below term. A *DamagedError concerns only this entity.
+	// Load returns an entity. If it does not exist, the record has no sections; a file store then sets the version of its deletion, if it has
+	// a tombstone. A database returns ErrEarly while the term that it has stored for the partition is below term. A *DamagedError concerns
+	// only this entity.
 	Load(ctx context.Context, partition uint16, key string, term uint64) (Record, error)
 	// Snapshot returns a point-in-time view of all entities. Later writes do not change it.
 	Snapshot(ctx context.Context) (Scanner, error)
@@ -140,8 +142,8 @@ type Files interface {
 	List(ctx context.Context, partition uint16, after string, limit int) ([]Entry, error)
 	// ExpireTombstones removes the tombstones of a partition that were written before a time.
 	ExpireTombstones(ctx context.Context, partition uint16, before time.Time) error
-	// IsIncomplete reports whether the files are known to have lost data that they cannot identify. Such a disk is not authoritative for a
-	// start from files. It must not block.
+	// IsIncomplete reports whether the files are known to have lost data that they cannot identify. Such a disk is not authoritative when a
+	// partition is reloaded from the replicas' files. It must not block.
 	IsIncomplete() bool
 	// MarkComplete clears IsIncomplete, when every partition has been compared with other nodes.
 	MarkComplete() error

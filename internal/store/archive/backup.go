@@ -33,7 +33,7 @@ type Note struct {
 	SHA256  string `json:"sha256,omitempty"`  // of all lines before this one, which is the last
 }
 
-// Writer writes a backup. Write takes the lines of entities, and notes of damage.
+// Writer writes a backup. Pass Write one line for each entity, and a Note for each damaged one.
 type Writer struct {
 	io.Writer
 	sum hash.Hash
@@ -104,7 +104,7 @@ func Read(from io.Reader, each func(line []byte) error) (Summary, error) {
 func (s *Summary) parseMetadataLine(line []byte) error {
 	var n Note
 	switch err := json.Unmarshal(line, &n); {
-	case len(line) == 1: // it comes before an error
+	case len(line) == 1: // Finish writes an empty line before an error
 	case err != nil || n == Note{}:
 		return errors.New("it is damaged")
 	case n.Error != "":

@@ -55,14 +55,15 @@ func ParseLine(text []byte) (store.Write, error) {
 		return store.Write{}, errors.New("key, partition, term, count or state is missing or wrong")
 	}
 
-	version := store.Version{Term: max(l.Term, 1), Count: l.Count} // a database keeps no versions, and zero would equal no other
+	version := store.Version{Term: max(l.Term, 1), Count: l.Count} // a database exports zero versions, which never match another replica's
 	return store.Write{Key: l.Key, Version: version, IsWhole: true, Edits: sections.Change().Edits()}, nil
 }
 
-// RoomPart is the name of a room's only part.
+// RoomPart is the name of the section that holds a room's game state.
 const RoomPart = state.RoomPartSection
 
-// Readable decodes the states of an entity's game parts. A player's parts are named by their topics.
+// Readable decodes the state of each game part of an entity, that is, what each game has stored in it. A player's parts are named by their
+// topics.
 func Readable(sections state.Sections) map[string]json.RawMessage {
 	parts := map[string]json.RawMessage{}
 	for name, b := range sections {

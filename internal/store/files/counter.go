@@ -82,7 +82,7 @@ func (c *commitCounter) commitAndCount(b *pebble.Batch) error {
 	c.count++
 	_, _ = c.file.WriteAt(binary.BigEndian.AppendUint64(nil, c.count), 0) // after an error it is behind
 
-	if c.mu.TryLock() { // otherwise a sync is running, and the next commit or the kernel makes up for it
+	if c.mu.TryLock() { // otherwise a sync is running, and the next commit or the kernel's writeback syncs this write
 		if c.syncTimer == nil {
 			c.syncTimer = time.AfterFunc(counterSyncDelay, c.syncFile)
 		}

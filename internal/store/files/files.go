@@ -67,7 +67,7 @@ const (
 // Options configures Open.
 type Options struct {
 	ReadOnly  bool // nothing is created or changed
-	MustExist bool // a directory that has lost its entities must not pass for a holder
+	MustExist bool // fail if entities/ is missing: such a directory must not pass for an in-sync replica
 	// HasPeers means that other nodes have the same entities. Open then reads everything, and repairs damaged files as Repair does.
 	HasPeers bool
 	// MayLose means that no single disk is trusted (rule 8 of docs/how-it-works/architecture.md). With HasPeers, Open then also accepts
@@ -111,7 +111,7 @@ func (s *Store) openEngine(dir string, opt Options) (*pebble.DB, error) {
 	options.FlushDelayDeleteRange = time.Second // otherwise an idle node would keep the space of partitions that have moved away
 	options.Levels[0].FilterPolicy = bloom.FilterPolicy(10)
 
-	// A bad page costs all entities in the blocks that it touches. The other levels inherit these sizes.
+	// Blocks are small, because a bad disk page destroys all entities in the blocks that it touches. The other levels inherit these sizes.
 	options.Levels[0].BlockSize = 1 << 10
 	options.Levels[0].IndexBlockSize = 16 << 10
 	options.Levels[0].BlockSizeThreshold = 1 // percent. So a large room does not share its block with the entities before it
@@ -200,7 +200,7 @@ func (s *Store) Close() error {
 		return err
 	}
 	err := s.checkFilesExist()
-	if err == nil && s.commits != nil { // a bad page costs a few entities in a table, but everything behind it in Pebble's log
+	if err == nil && s.commits != nil { // a bad page loses a few entities in an SSTable, but all that follows it in Pebble's log
 		err = s.db.Flush()
 	}
 	return errors.Join(err, s.closeEngine())
@@ -339,7 +339,7 @@ func splitBatches(batches []store.Batch) (chunks [][]store.Batch) {
 	return append(chunks, batches[from:])
 }
 
-// addWrites adds the writes of batches to a Pebble batch. That has no index, so it takes everything without an error.
+// addWrites adds the writes of batches to a Pebble batch. It ignores errors, because only an indexed Pebble batch can return one.
 func (s *Store) addWrites(out *pebble.Batch, batches []store.Batch) {
 	var key, value []byte
 	for _, b := range batches {

@@ -15,7 +15,8 @@ import (
 // changeMerger is the merge operator for the states of entities. A write adds a change to its key, and reads nothing. Pebble merges the
 // changes of a key when it reads or compacts them.
 //
-// Pebble records the name in the directory, and rejects one with another name. So a new name keeps old and new formats apart.
+// Pebble records the merger's name in the directory, and rejects a directory with another name. So a new name keeps old and new formats
+// apart.
 var changeMerger = &pebble.Merger{Name: "gamed.changes.2", Merge: func(_, change []byte) (pebble.ValueMerger, error) {
 	return &merger{bytes.Clone(change)}, nil
 }}

@@ -16,8 +16,8 @@ import (
 	bolterrors "go.etcd.io/bbolt/errors"
 )
 
-// Log is the file that persists a node's Raft log, or records that the directory was imported. The log is a few tables long, so it is one
-// value.
+// Log is the file that persists a node's Raft log, or records that the directory was imported. The log holds only a few partition tables,
+// so it is stored as one value.
 type Log struct {
 	db       *bolt.DB
 	isMarked atomic.Bool // Write has created the format marker
@@ -36,8 +36,8 @@ var (
 	reserveKey = []byte("reserve")
 )
 
-// reservedBytes is the space that a new file preallocates, in bytes. bbolt never gives space back, so a full disk does not block new
-// tables.
+// reservedBytes is the space that a new file preallocates, in bytes. bbolt never gives space back, so a full disk does not block the
+// writing of new partition tables.
 const reservedBytes = 1 << 20
 
 // OpenLog opens the log of a data directory, and creates both if needed.
@@ -162,7 +162,7 @@ func (l *Log) Import() Import {
 	return Import{}
 }
 
-// MarkImported records an import, and makes the directory blank.
+// MarkImported records an import, and clears the Raft log, so that the directory belongs to no cluster.
 func (l *Log) MarkImported(i Import) error {
 	if err := l.put(importKey, binary.BigEndian.AppendUint64(binary.BigEndian.AppendUint64(nil, i.Digest), i.Term)); err != nil {
 		return err

@@ -109,7 +109,7 @@ func isSameEntity(states, index *pebble.Iterator) bool {
 }
 
 // Repair rewrites damaged files, and returns how many entities it could not read. Writes block meanwhile. It changes nothing if it would
-// lose entities that it cannot identify: this node may be a holder, and would serve them as empty. Failure then reports that.
+// lose entities that it cannot identify: this node may be an in-sync replica, and would serve them as empty. Failure then reports that.
 func (s *Store) Repair(ctx context.Context) (marked int, err error) {
 	s.saving.Lock()
 	defer s.saving.Unlock()

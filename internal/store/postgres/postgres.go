@@ -6,8 +6,8 @@
 //	gamed_sections    for each section of each entity: its bytes and their checksum
 //
 // A write is one call of the function gamed_save. The server has all its arguments before it locks a row. So it holds no lock while it
-// waits for the rest from a node that has lost power. Nothing outlives a transaction, so a pooler may switch connections between
-// transactions.
+// waits for the rest of a request from a node that has lost power. Nothing outlives a transaction, so a pooler may switch connections
+// between transactions.
 package postgres
 
 import (

@@ -31,7 +31,7 @@ const (
 
 var (
 	raceCodes = []string{"23505", "42710", "42723", "42P07", "40001", "40P01"} // another node did the same at the same time
-	// a wrong role, password or database; the last is PgBouncer's
+	// refusalCodes mean a missing privilege, or a wrong role, password or database. The last code is PgBouncer's.
 	refusalCodes = []string{noRight, "28000", "28P01", "3D000", "08P01"}
 )
 

@@ -237,14 +237,14 @@ func (m *Memory) LoseSilently(isChosen func(key string) bool) {
 	m.forEachChosenRecord(isChosen, func(p *partition, r store.Record) { delete(p.records, r.Key) })
 }
 
-// Damage makes the chosen entities of files unreadable, as real files have them after their repair at the start.
+// Damage replaces the chosen entities of a file store with damage markers, as a real one does when it repairs its files at startup.
 func (m *Memory) Damage(isChosen func(key string) bool) {
 	m.forEachChosenRecord(isChosen, func(p *partition, r store.Record) {
 		p.applyBatch(&store.Batch{Writes: []store.Write{store.DamageMark(r.Key, r.Version)}}, false)
 	})
 }
 
-// LoseAll empties files, as real ones are after a repair that could read nothing.
+// LoseAll empties a file store and marks it as incomplete, like a real one after a repair that could read nothing.
 func (m *Memory) LoseAll() {
 	m.LoseSilently(func(string) bool { return true })
 	m.mu.Lock()

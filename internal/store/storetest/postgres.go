@@ -78,7 +78,7 @@ auth_type = trust
 auth_file = users
 pool_mode = transaction
 server_reset_query_always = 1
-`, p.port, b.port)) // the last line makes every transaction begin as on another connection
+`, p.port, b.port)) // the last setting resets the session after each transaction, as if the connection had changed
 
 	b.startAndAwaitReady(t, b.newCommand(t, "pgbouncer", "pgbouncer.ini"))
 	return strings.Replace(url, p.Addr(), b.Addr(), 1)
