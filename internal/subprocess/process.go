@@ -32,7 +32,8 @@ type Process struct {
 	// The node's name and addresses, from the first line that it prints.
 	Node, Players, Mesh, Gossip, Admin string
 
-	// Dial connects from the node's own host, if that is not this one. Set it before the first call of Client.
+	// Dial opens connections to the admin port. It is needed if the node runs on another host, and must connect from that host. Set it before
+	// the first call of Client.
 	Dial func(ctx context.Context, network, addr string) (net.Conn, error)
 
 	cmd  *exec.Cmd
@@ -88,8 +89,8 @@ func Serve(ctx context.Context, cmd *exec.Cmd) (*Process, error) {
 	}
 }
 
-// readOutput finds the line with the addresses, and passes on what a game prints before and after it. It closes first when the
-// process has ended. So a node that prints its addresses and ends at once always counts as started.
+// readOutput finds the line with the addresses, and passes on what a game prints before and after it. It closes the channel first only when
+// the process has ended. So a node that prints its addresses and ends at once always counts as started.
 func readOutput(out *bufio.Reader, first chan<- []byte, rest io.Writer) {
 	defer close(first)
 	for {
