@@ -113,8 +113,8 @@ func Must(t testing.TB, err error) {
 	}
 }
 
-// Within polls until a condition holds. It returns false when the limit has passed. A cheap condition is checked often, so that a test
-// can act in the middle of a move. An expensive one leaves the processors to the nodes.
+// Within polls until a condition holds. It returns false when the limit has passed. A cheap condition is checked often, so that a test can
+// act in the middle of a partition's move. An expensive one leaves the processors to the nodes.
 func Within(limit time.Duration, isTrue func() bool) bool {
 	for end := time.Now().Add(limit); ; {
 		began := time.Now()
@@ -174,7 +174,8 @@ func StartNodes(t testing.TB, o cluster.NodesOptions) *cluster.Nodes {
 	return nodes
 }
 
-// Exact prints the report of a scenario, and fails the test if a promise was broken. err is the scenario's error.
+// Exact prints the report of a scenario, and fails the test if a guarantee was violated or a limit was exceeded. err is the scenario's
+// error.
 func Exact(t testing.TB, r *report.Report, err error) {
 	t.Helper()
 	Must(t, err)

@@ -1,5 +1,5 @@
-// Package entitytest runs one player or room for a test, without sockets. The entity has a real worker, a real task pool and a real copy.
-// The test stands in for all other entities and nodes: it posts their messages, and inspects what the entity sent to them.
+// Package entitytest runs one player or room for a test, without sockets. The entity has a real worker, a real task pool and a real
+// replica. The test stands in for all other entities and nodes: it posts their messages, and inspects what the entity sent to them.
 //
 // Use a Harness only in fake time (tier.InFakeTime), because its methods wait until all goroutines are idle.
 package entitytest
@@ -241,7 +241,8 @@ func (h *Harness) PutBack(taken []Sent) {
 	h.sent = slices.Concat(taken, h.sent)
 }
 
-// Post sends the entity a message, and waits until it is idle. A reply without an attempt gets the last attempt of its request.
+// Post sends the entity a message, and waits until it is idle. If the message is a reply whose Attempt is 0, Post fills in the last attempt
+// number of the request.
 func (h *Harness) Post(e envelope.Envelope) {
 	h.tb.Helper()
 	e.Key = h.opt.Key
@@ -266,7 +267,7 @@ func (h *Harness) WithEntity(f func(*shard.Worker, shard.Entity)) {
 	}))
 }
 
-// Copy waits until the entity is idle, and returns the state that its copy has.
+// Copy waits until the entity is idle, and returns the state that its replica has.
 func (h *Harness) Copy() state.Sections {
 	synctest.Wait()
 	sections, _ := h.Pair.Copy.Peek(h.opt.Key)

@@ -27,7 +27,7 @@ type Network struct {
 	dark         map[netip.Addr]bool // hosts without power
 	ports        map[netip.AddrPort]*Port
 	listens      map[netip.AddrPort]*listener
-	conns        map[*conn]bool // connections whose other end may still hear of them
+	conns        map[*conn]bool // connections that may still send something to their other end
 	next         uint16         // ephemeral port
 	lost         int            // number of packets and segments that the weather has lost
 }
@@ -109,7 +109,7 @@ func (s *Network) passes(from, to netip.Addr, what Traffic) bool {
 	return s.cuts[path{from: from, to: to}]&what == 0 && !s.dark[from] && !s.dark[to]
 }
 
-// lose decides whether the weather loses a packet. Network.mu must be held.
+// lose decides at random whether a packet is lost, according to Weather.Loss. Network.mu must be held.
 func (s *Network) lose() bool {
 	if s.weather.Loss > 0 && s.rand.Float64() < s.weather.Loss {
 		s.lost++
@@ -118,7 +118,7 @@ func (s *Network) lose() bool {
 	return false
 }
 
-// Losses returns how many packets and segments the weather has lost.
+// Losses returns how many packets and segments were dropped because of Weather.Loss.
 func (s *Network) Losses() int {
 	s.mu.Lock()
 	defer s.mu.Unlock()

@@ -93,7 +93,7 @@ func SeedRapid(t testing.TB) {
 	})
 }
 
-// SoakTime returns how long the soak and the simulations are asked to run by GAMED_MINUTES. Without that it is 0.
+// SoakTime returns how long the soak test and the simulations should run, according to GAMED_MINUTES. It is 0 if that is not set.
 func SoakTime() time.Duration {
 	text := os.Getenv("GAMED_MINUTES")
 	length, err := time.ParseDuration(cmp.Or(text, "0") + "m")

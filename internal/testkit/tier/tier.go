@@ -4,7 +4,7 @@
 // calls the compiler. GAMED_TIER selects the sizes:
 //
 //   - quick, the default, has the smallest sizes.
-//   - ci has more seeds and cases. With the tag, it runs every test that a promise names.
+//   - ci has more seeds and cases. With the tag, it runs every test that docs/reference/promises.md names.
 //   - full has the large sizes. It is the only tier that asserts on wall-clock timing, so it needs an idle machine.
 //
 // GAMED_SEED is the seed of all random choices; the default is 1. GAMED_MINUTES sets the duration of the soak test and the simulations.
@@ -80,8 +80,8 @@ func IsFull() bool { return Current() == Full }
 // Pick returns the value for the tier of this run.
 func Pick[T any](quick, ci, full T) T { return []T{quick, ci, full}[Current()] }
 
-// Require skips a test in the tiers below lowest. Use it for Full: the build tag already separates the other two tiers.
-// A test that a promise names may leave some of its cases to Full, but not all.
+// Require skips a test in the tiers below lowest. Use it for Full: the build tag already separates the other two tiers. A test that
+// docs/reference/promises.md names may leave some of its cases to Full, but not all.
 func Require(t testing.TB, lowest Tier) {
 	t.Helper()
 	if Current() < lowest {
