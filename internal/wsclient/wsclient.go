@@ -17,8 +17,9 @@ import (
 	"gamed/protocol"
 )
 
-// webSocket is a WebSocket that reads and writes like a TCP connection of the binary dialect: each message gets its length in front.
-// The library's readers cannot go on after a timeout in the middle of a frame, and the client finds a silent server by such timeouts.
+// webSocket is a WebSocket that reads and writes like a TCP connection with gamed's binary protocol: Read puts a length prefix before each
+// message, and Write removes it. The library's readers cannot go on after a timeout in the middle of a frame, and the client finds a silent
+// server by such timeouts.
 type webSocket struct {
 	net.Conn
 	input   []byte // read from the socket, and not yet a whole WebSocket frame
