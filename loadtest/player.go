@@ -71,7 +71,7 @@ func (p *Player) Login(ctx context.Context, options client.Options) error {
 	// Thousands of logins at once would measure only each other. In a turn, the schedule says when they come.
 	arrival := p.arrival
 	if arrival == nil && turnOf(ctx) == nil {
-		p.run.logins <- struct{}{} // each holder ends with its DialTimeout or its context
+		p.run.logins <- struct{}{} // cannot block forever: each login ends with its DialTimeout or its context
 		defer func() { <-p.run.logins }()
 	}
 
@@ -160,7 +160,7 @@ func (p *Player) Cast(ctx context.Context, topic, event string, payload any, all
 		payload = part.PayloadOf(payload) // it may panic, which must not leave a slot taken
 	}
 
-	p.castSlots <- struct{}{} // each holder ends with its CallTimeout
+	p.castSlots <- struct{}{} // cannot block forever: each cast ends with its CallTimeout
 	outlivesTurn := context.WithValue(p.run.ctx, turnKey{}, turnOf(ctx))
 	awaitOutcome := p.startCall(outlivesTurn, measure.Cast, topic, event, payload, allowed)
 	go func() {
@@ -182,7 +182,7 @@ func (p *Player) awaitCasts() {
 	}
 }
 
-// startCall sends a call. The result waits for the outcome and records it.
+// startCall sends a call. The returned function waits for the outcome and records it.
 func (p *Player) startCall(
 	ctx context.Context, kind measure.EventKind, topic, event string, payload any, allowed []protocol.Code,
 ) func() (client.Payload, error) {

@@ -48,7 +48,7 @@ type run struct {
 	expectations []report.Expectation
 }
 
-// errNoGame aborts a run: it says nothing about the cluster.
+// errNoGame aborts a run, because calls to a game that the server does not have would test nothing.
 var errNoGame = errors.New("the server has no game")
 
 // Run plays the scenario in this process. It is exported for the load command, and is not for other modules. The site decides the number of

@@ -99,7 +99,7 @@ func (p *Player) awaitSignal(ctx context.Context, signal <-chan struct{}) bool {
 type turn struct {
 	schedule   *measure.Player
 	due        time.Time
-	isDueTaken atomic.Bool // a call that counts from due is running, or was answered
+	isDueTaken atomic.Bool // a call whose latency is measured from due is running, or was answered
 }
 
 type turnKey struct{}
@@ -121,7 +121,8 @@ func (t *turn) takeDueTime() time.Time {
 	return t.due
 }
 
-// countCall adds a call to the time line. If the first call has failed, the player still waits, so the next one counts from due too.
+// countCall adds a call to the time line. If the first call has failed, the player still waits, so the next call is also measured from the
+// turn's due time.
 func (t *turn) countCall(began time.Time, code string, c *client.Client) {
 	if t == nil {
 		return

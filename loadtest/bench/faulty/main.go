@@ -29,7 +29,7 @@ const (
 	players         = 200
 	callInterval    = 50 * time.Millisecond
 	probeDuration   = 2500 * time.Millisecond
-	faultDelay      = 500 * time.Millisecond // the fault begins
+	faultDelay      = 500 * time.Millisecond // when the calls to the broken game begin
 	blocksMS        = 1000
 	noticeableDelay = 100 * time.Millisecond
 )
