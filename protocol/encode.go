@@ -189,8 +189,8 @@ func AppendWelcome(dst []byte, w Welcome) []byte {
 	return finishFrame(appendAddrsAndOwner(dst, at, w.Addrs, w.Owner), at) // must be last: AppendWelcomeAddrs replaces them
 }
 
-// AppendWelcomeAddrs copies a WELCOME frame that AppendWelcome wrote without addresses, and adds addresses. The player's owner writes the
-// WELCOME, but only the gateway knows how its client can reach the other nodes.
+// AppendWelcomeAddrs copies a WELCOME frame that AppendWelcome wrote without addresses, and adds addresses. The node that runs the player
+// writes the WELCOME, but only the node that the client is connected to knows how that client can reach the other nodes.
 func AppendWelcomeAddrs(dst, frame []byte, addrs []string, owner string) []byte {
 	none := appendAddrs(nil, nil)
 	if len(addrs) == 0 || !bytes.HasSuffix(frame, none) {

@@ -31,7 +31,7 @@ type Welcome struct {
 	Player, Session, Node string
 	Resumed               bool
 	Missed                []Missed
-	Ended                 []string // the topics whose push EventEnded is among the missed pushes that follow
+	Ended                 []string // topics whose membership has ended; their EventEnded pushes are replayed after WELCOME
 	Degraded              bool
 	HeartbeatMS           int64
 	Limits                Limits
@@ -91,5 +91,5 @@ type Goaway struct {
 	Code    Code
 	Reason  string   // human-readable explanation
 	RetryMS int64    // milliseconds to wait before reconnecting; −1: do not reconnect
-	Addrs   []string // the player port addresses of all other known nodes
+	Addrs   []string // the player port addresses of some other nodes
 }

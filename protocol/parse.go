@@ -216,7 +216,7 @@ func parseHeartbeat(body []byte, kind Kind) (t []byte, ok bool) {
 // ParseHello reads a HELLO. Missing fields are zero. The caller must check version, name and token.
 func ParseHello(body []byte) (f Hello, ok bool) {
 	c, _, ok := openFrame(body, KindHello, 2)
-	ok = ok && readMap(&c, func(key []byte) bool { // each login comes here, and a map of fields would take twice as long
+	ok = ok && readMap(&c, func(key []byte) bool { // runs for every login; readInto with a fields map would take twice as long
 		switch string(key) {
 		case "v":
 			return readVersion(&c, &f.V)
@@ -298,7 +298,8 @@ func readMap(c *Cursor, read func(key []byte) bool) bool {
 	return ok
 }
 
-// fields has the variable for each key of a map. It is for frames that only clients read, and rarely.
+// fields maps each key of a msgpack map to the variable that receives its value. It is slow, so it is used only for the rare frames that
+// clients read.
 type fields map[string]any
 
 // readInto reads the next value into a variable. It skips the value if into is nil.
@@ -346,7 +347,8 @@ func readText(c *Cursor, v *string) bool {
 	return ok
 }
 
-// readVersion reads a number that is only compared. One that is too large for an int64 becomes the largest int64.
+// readVersion reads the protocol version of a HELLO. The version is only compared, so one that is too large for an int64 becomes the
+// largest int64.
 func readVersion(c *Cursor, v *int64) (ok bool) {
 	if *v, ok = c.Int(); !ok {
 		*v = math.MaxInt64

@@ -1,5 +1,5 @@
-// Package delta encodes and applies the payloads of the push "sync", which keep a client's copy of a room's view up to date.
-// docs/reference/protocol.md describes them.
+// Package delta encodes and applies the payloads of the push "sync", which keep a client's copy of a room's view (the state that the client
+// may see) up to date. docs/reference/protocol.md describes them.
 //
 //	chunks, err := differ.Diff(old, view) // in the room; old is nil for a client that has nothing
 //	changed, err := mirror.Take(chunk)    // in the client, for each chunk
@@ -17,8 +17,8 @@ import (
 	"gamed/protocol"
 )
 
-// Event is the event of the push, and of the call with which a client asks for the whole view. Marker is the key by which the reply to join
-// signals that such pushes follow.
+// Event is the event name of the pushes that carry deltas, and of the call with which a client asks for the whole view. Marker is a key in
+// the reply to "join": if it is present, such pushes follow.
 const (
 	Event  = "sync"
 	Marker = ".sync"
@@ -28,8 +28,8 @@ const (
 	maxView        = 4 << 20                  // bytes
 	maxChunkBytes  = 16 << 10                 // of the changes in one push, unless one text is longer
 	maxChunkValues = protocol.MaxValues - 100 // the rest is for the frame and the payload's other keys
-	manyEntries    = 16                       // a list or map with more entries gets rows; see Differ.addRowToGroup
-	minRowObjects  = 3                        // so does one in which so many objects have changed
+	manyEntries    = 16                       // changes in a list or map with more entries are encoded as rows; see rowGroup
+	minRowObjects  = 3                        // rows are also used if at least this many objects in a list or map have changed
 	maxGroupRows   = 128
 	maxRowBytes    = 128 // of the values in one row
 	maxRowValues   = 16
@@ -38,7 +38,8 @@ const (
 // View is an encoded value. Its bytes never change.
 type View struct {
 	Bytes []byte
-	// Version is a checksum, not a counter. So two owners of a room need not agree on numbers, and members with equal views share pushes.
+	// Version is a checksum, not a counter. So a node that takes over a room need not know the previous node's numbering, and members with
+	// equal views can share pushes.
 	Version uint32
 }
 
@@ -77,7 +78,7 @@ type changeEnd struct{ at, values int }
 // entry is an element of a list, whose key is nil, or a pair of a map.
 type entry struct{ key, value []byte }
 
-// compareKeys is the order in which rows count the keys of a map: short keys first.
+// compareKeys orders the keys of a map: short keys first. A row (see rowGroup) identifies a map entry by its position in this order.
 func compareKeys[T string | []byte](a, b T) int {
 	return cmp.Or(cmp.Compare(len(a), len(b)), bytes.Compare([]byte(a), []byte(b)))
 }
@@ -295,7 +296,7 @@ func (d *Differ) alignAndEmitDeletions(before, after []entry, isMap bool) []entr
 		d.path = at
 	}
 
-	if removed := len(before) - len(after); removed > 0 && !isMap { // a common suffix shifts, so it is not sent
+	if removed := len(before) - len(after); removed > 0 && !isMap { // the elements of a common suffix move up, and need not be sent
 		end := len(after)
 		for end > 0 && bytes.Equal(before[end-1+removed].value, after[end-1].value) {
 			end--
@@ -325,10 +326,11 @@ func (d *Differ) alignAndEmitDeletions(before, after []entry, isMap bool) []entr
 	return d.entries[first:]
 }
 
-// diffAlignedEntries compares aligned entries. The row groups come last, because their rows count the new entries too.
+// diffAlignedEntries compares aligned entries. It emits the row groups last, because a row identifies its entry by position, and the
+// positions include newly added entries.
 func (d *Differ) diffAlignedEntries(before, after []entry) {
 	at := d.path
-	// Languages differ in how they sort non-ASCII characters.
+	// Rows identify map entries by their sorted position, so they need ASCII keys: programming languages sort other characters differently.
 	hasRows := areRowsShorter(before, after) && !slices.ContainsFunc(after, func(e entry) bool {
 		return slices.ContainsFunc(e.key, func(c byte) bool { return c >= utf8.RuneSelf })
 	})
@@ -355,7 +357,8 @@ func (d *Differ) diffAlignedEntries(before, after []entry) {
 	}
 }
 
-// areRowsShorter reports whether a list or map is large, or several objects in it have changed. Each field of theirs would repeat its path.
+// areRowsShorter reports whether the changes in a list or map are shorter as rows (see rowGroup): it is large, or several objects in it
+// have changed. Without rows, each changed field would repeat its whole path.
 func areRowsShorter(before, after []entry) bool {
 	if len(after) > manyEntries {
 		return true
@@ -371,7 +374,7 @@ func areRowsShorter(before, after []entry) bool {
 	return changedObjects >= minRowObjects
 }
 
-// row is the small values that differ in one entry.
+// row holds the small values that have changed in one entry of a list or map, such as the x and y of one object.
 type row struct {
 	fields []byte // their paths from the entry
 	values []byte
@@ -379,7 +382,8 @@ type row struct {
 	path   []byte // memory for tryDiffAsRow
 }
 
-// rowGroup is rows with the same fields. It names the fields once, so an object that moves costs one byte more than its coordinates.
+// rowGroup encodes, as one change, the rows of several entries in which the same fields have changed. It names the fields once, so an
+// object that moves costs one byte more than its coordinates.
 type rowGroup struct {
 	row
 	rows, lastIndex int // lastIndex is the index of the last row's entry

@@ -52,7 +52,7 @@ func (p Payload) Decode(v any) error {
 	if malformed != nil {
 		return fmt.Errorf("payload: %w: decode it into a struct", malformed)
 	}
-	if err := msgpack.Unmarshal(b, v); err != nil { // into any, which has no type that a codec could be made for
+	if err := msgpack.Unmarshal(b, v); err != nil { // for targets such as any, for which package codec has no decoder
 		return fmt.Errorf("payload: %w", err)
 	}
 	return nil
