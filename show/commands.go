@@ -47,7 +47,8 @@ type loadedShow struct {
 	hasRandomCode bool
 }
 
-// hashSource identifies the file, its pictures and the flags. It omits the parsed questions, because an import may draw or mix them.
+// hashSource identifies the file, its pictures and the flags. It omits the parsed questions, because an import may pick questions or order
+// choices at random.
 func (s *loadedShow) hashSource(defaults showfile.Defaults) string {
 	settings := s.Show
 	settings.Questions = nil
@@ -61,7 +62,7 @@ func (s *loadedShow) hashSource(defaults showfile.Defaults) string {
 	return hex.EncodeToString(hash.Sum(nil))
 }
 
-// loadShow reads a file, and prints its warnings. A show for a hall needs none: its path may be "".
+// loadShow reads a file, and prints its warnings. A show that a host leads on the web pages (IsForHall) needs no file: path may then be "".
 func loadShow(e *cli.Env, path string, defaults showfile.Defaults) (s loadedShow, err error) {
 	s = loadedShow{Show: defaults.NewShow(), seconds: defaults.Seconds, pictures: map[string][]byte{}}
 	if path == "" && defaults.IsForHall {

@@ -36,7 +36,7 @@ type site struct {
 	node    servingNode
 	reads   *semaphore.Weighted
 	imports *semaphore.Weighted // one at a time, which bounds their memory
-	loads   singleflight.Group  // a whole hall asks for a picture in the same moment
+	loads   singleflight.Group  // the whole audience asks for a picture in the same moment
 
 	mu          sync.Mutex // guards the fields below
 	pictures    map[string][]byte
@@ -68,7 +68,8 @@ func (s *site) readRow(ctx context.Context, topic, table, key string, v any) err
 	return json.Unmarshal(rows[0].Value, v)
 }
 
-// readChunk treats a file of the other kind as missing.
+// readChunk returns one chunk of an uploaded file, and the number of its chunks. A picture counts as missing unless isPicture is set, and
+// any other file if it is set.
 func (s *site) readChunk(ctx context.Context, id string, index int, isPicture bool) (data []byte, count int, err error) {
 	topic, ok := trivia.FileTopic(id)
 	if !ok {
@@ -108,7 +109,7 @@ func (s *site) servePicture(w http.ResponseWriter, r *http.Request) {
 
 func (s *site) readPicture(ctx context.Context, id string) ([]byte, error) {
 	picture, err := s.readFile(ctx, id, true)
-	if err == nil && !isPicture(picture) { // a page of one host could read the tokens of others
+	if err == nil && !isPicture(picture) { // an HTML page uploaded by one host could read the tokens of others
 		return nil, admin.ErrNotFound
 	}
 	return picture, err

@@ -26,7 +26,7 @@ type importResult struct {
 // serveImport reads the questions of an uploaded file. It needs no token: only the host who uploaded the file knows its id.
 func (s *site) serveImport(w http.ResponseWriter, r *http.Request) {
 	id := r.PathValue("id")
-	_, _, err := s.readChunk(r.Context(), id, 0, false) // so a stranger never takes a host's turn
+	_, _, err := s.readChunk(r.Context(), id, 0, false) // check the id first, so that a stranger cannot occupy the import slot
 	if err == nil {
 		err = s.imports.Acquire(r.Context(), 1)
 	}

@@ -25,7 +25,7 @@ type localNode struct {
 	listenAddr string
 	domain     string
 	siteURL    string   // "": players use the node's own address
-	flags      []string // of serve; they override what the command chooses
+	flags      []string // flags of "gamed serve"; they override what the command chooses
 }
 
 // hallLimits let 1,000 phones behind one address join within a few seconds. Each makes twelve requests, on up to seven connections.
@@ -44,7 +44,8 @@ func (t *showTarget) buildNodeSettings(program cli.Program, local localNode) (co
 		return settings, err
 	}
 
-	// A tunnel may replace the Host header, so the node must be told the pages' origin. That turns off the default for its own address.
+	// A tunnel may replace the Host header, so the node must be told the pages' origin. Setting an origin turns off the default that allows
+	// the node's own address, so that is listed too.
 	_, port, _ := net.SplitHostPort(settings.Listen)
 	for _, addr := range []string{reachableAddr(settings.Listen), "localhost:" + port, "127.0.0.1:" + port} {
 		settings.WebOrigins = append(settings.WebOrigins, originOf(schemeOf(settings)+addr))

@@ -142,7 +142,7 @@ func (t *showTarget) prepareEditor(ctx context.Context, c *client.Client, prepar
 	return nil
 }
 
-// shortenWarnings returns what the room can keep of them.
+// shortenWarnings truncates the warnings to the number and length that the show's room accepts.
 func shortenWarnings(warnings []showfile.Warning) (texts []string) {
 	for i, warning := range warnings {
 		if i == trivia.MaxWarnings-1 && len(warnings) > trivia.MaxWarnings {

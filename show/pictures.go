@@ -105,7 +105,7 @@ func readPicture(dir, path string) (picture []byte, change string, err error) {
 // uploadPictures puts the pictures' addresses in the place of their names. An address is random: a name or a hash could tell the answer.
 func (t *showTarget) uploadPictures(ctx context.Context, c *client.Client, show *loadedShow) error {
 	base := ".."
-	if _, _, _, hasBranches := protocol.SplitBranch(t.showTopic()); hasBranches { // the nodes of an island do not have the hub's files
+	if _, _, _, hasBranches := protocol.SplitBranch(t.showTopic()); hasBranches { // other clusters do not have this one's files
 		base = strings.TrimSuffix(t.siteURL, "/")
 	}
 

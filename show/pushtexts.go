@@ -69,6 +69,6 @@ func describeVerdict(f *payload.Fields) string {
 }
 
 func decodeList[T any](f *payload.Fields, key string) (list []T) {
-	_ = f.Raw(key).Decode(&list) // the other keys show whether the push is the one that its name suggests
+	_ = f.Raw(key).Decode(&list) // no check needed: the other keys reveal a push that has an unexpected shape
 	return list
 }

@@ -13,8 +13,8 @@ import (
 	"gamed/games/trivia"
 )
 
-// This file makes the file of results from the rows of the event export. No room has all rows, so the reader sorts them.
-// The host's page does the same in results.js, and a test compares the two files.
+// This file makes the file of results from the rows that the "export" event returns. No room has all rows, so the reader sorts them. The
+// host's page does the same in results.js, and a test compares the two files.
 
 // The cells of a row after the nickname. Each question then has its answer, whether that was correct, its time and its points.
 const (
@@ -24,7 +24,7 @@ const (
 	firstAnswerCell
 
 	cellsPerAnswer   = 4
-	cellsPerQuestion = cellsPerAnswer + 1 // with its stoppage time, at the end
+	cellsPerQuestion = cellsPerAnswer + 1 // plus the time added for outages, at the end of the row
 )
 
 const (
@@ -89,7 +89,7 @@ func scoreOf(cells []string, questions int) int {
 		}
 	}
 
-	points, _ := strconv.Atoi(cells[pointsCell]) // an unreachable island has none
+	points, _ := strconv.Atoi(cells[pointsCell]) // the row for unreachable players has no points
 	switch cells[roleCell] {
 	case "banned", "unreachable":
 		return unranked

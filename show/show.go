@@ -44,7 +44,7 @@ type extension struct{ Options }
 
 // ExtendProgram implements cli.Extension.
 func (x extension) ExtendProgram(p *cli.Program) {
-	hasHomePage := routesHomePage(p.Routes) // then nothing would ask for a PIN
+	hasHomePage := routesHomePage(p.Routes) // the server's own home page replaces the one that asks for a PIN
 	p.Games = replaceTrivia(p.Games, trivia.Options{Prizes: x.Prizes, HasPINs: !hasHomePage})
 	switch prizesGame := findGame(p.Games, gameName).Needs[0]; {
 	case findGame(p.Games, prizesGame) != nil:

@@ -30,9 +30,9 @@ type showTarget struct {
 	login         *cli.Login
 	name, dataDir string
 	isOwnNode     bool     // dialAsHost has used the key in dataDir
-	code          string   // of the show that is open; openShow sets it
+	code          string   // the entry code of the open show; openShow sets it
 	siteURL       string   // under which players reach the pages
-	proxyNetworks []string // of the node that this command runs
+	proxyNetworks []string // the trusted proxies of the node that this command runs
 
 	mayReplace bool                                            // --replace
 	confirm    func(ctx context.Context, question string) bool // false without a terminal
@@ -40,7 +40,7 @@ type showTarget struct {
 
 const (
 	showCluster  = "show"
-	defaultShow  = "show" // the pages take it when their address names none
+	defaultShow  = "show" // the show that the pages use when their URL names none
 	pageHost     = "host" // the player of the host's page, on a node of this machine
 	hostTokenTTL = 7 * 24 * time.Hour
 )
@@ -67,8 +67,8 @@ func (t *showTarget) mintHostToken(player string) (string, error) {
 	return auth.Mint(keys[0], showCluster, claims, time.Now(), time.Now().Add(hostTokenTTL))
 }
 
-// dialAsHost logs in as a host. With the key of a node on this machine it takes another name than the host's page, which a login would
-// replace.
+// dialAsHost logs in as a host. With the key of a node on this machine, it logs in as a different player than the host's page does, because
+// a second login of that player would replace the page's session.
 func (t *showTarget) dialAsHost(ctx context.Context) (*client.Client, client.Options, error) {
 	opt, err := t.login.Options()
 	if err != nil {
@@ -262,7 +262,7 @@ func (t *showTarget) openShowOnLocalNode(ctx context.Context, out io.Writer, sho
 		return err
 	}
 	defer c.Close()
-	if err := t.openShow(ctx, c, out, show); errors.Is(err, errNotReplaced) { // its players need the node
+	if err := t.openShow(ctx, c, out, show); errors.Is(err, errNotReplaced) { // keep running: the old show's players need the node
 		fmt.Fprintf(out, "Warning: %v.\n", err)
 	} else if err != nil {
 		return err
