@@ -21,8 +21,8 @@
 // # Checking latency
 //
 // An attack must not change the other players' 99th percentile (p99). The tests measure it in pairs of short windows, one without and one
-// with the attack. The median of the p99 with the attack may be at most twice the median without it, plus the constant moved. If a
-// comparison fails, the test repeats it, up to three times in total: other work on the machine ends, a real effect of the attack stays.
+// with the attack. The median of the p99 with the attack may be at most twice the median without it, plus 10 ms (the constant "moved"). If
+// a comparison fails, the test repeats it, up to three times in total: other work on the machine ends, a real effect of the attack stays.
 // What the honest players receive is checked in every window.
 //
 // TestStorm and TestBadClient produce much load themselves. So the server's process has priority there, and the kernel measures the

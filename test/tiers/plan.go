@@ -103,7 +103,8 @@ func listPackages(ctx context.Context, root string) ([]testPackage, error) {
 	return packages, nil
 }
 
-// plan puts the selected tests into stages. The full tier begins with the promised times, because no other tier judges them.
+// plan puts the selected tests into stages. The full tier begins with the tests of documented time limits, because no other tier checks
+// these limits.
 func plan(level tier.Tier, packages []testPackage, selection *regexp.Regexp) []stage {
 	shared, alone := stage{width: sharedWidth}, stage{width: 1}
 	for _, p := range packages {

@@ -16,7 +16,8 @@ var promisePages = []string{"docs/reference/promises.md", "SECURITY.md"}
 
 var quotedTest = regexp.MustCompile("`((?:Test|Fuzz)[A-Z]\\w*)`")
 
-// readPromises returns the names of the promised tests. A name stands for the tests of that name in all packages.
+// readPromises returns the names of the tests that promisePages cite as proof of a guarantee. A name stands for the tests of that name in
+// all packages.
 func readPromises(root string, packages []testPackage) (map[string]bool, error) {
 	promised := map[string]bool{}
 	for _, page := range promisePages {
@@ -36,7 +37,7 @@ func readPromises(root string, packages []testPackage) (map[string]bool, error) 
 	return promised, nil
 }
 
-// findBrokenPromise returns why a promised test that did not fail still proves nothing, or "".
+// findBrokenPromise returns why a test that promisePages cite proves nothing although it did not fail, or "".
 //
 // A case may be left to the full tier by tier.Require, if another case of the same test has passed. Every other skip breaks the promise.
 func (l *testLog) findBrokenPromise(name string) string {

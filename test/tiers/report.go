@@ -73,7 +73,7 @@ func (r *runner) judgeTest(j job, log *testLog, name string) testResult {
 	}
 
 	result := testResult{name: name, status: family[0].status(), elapsed: family[0].elapsed}
-	for _, record := range append(slices.Clone(family[1:]), family[0]) { // the failure of a case says more than that of its test
+	for _, record := range append(slices.Clone(family[1:]), family[0]) { // subtests first: their failures say more
 		result.times = append(result.times, record.times...)
 		if record.needs != "" && record.name != name {
 			result.casesLeft++

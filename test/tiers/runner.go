@@ -66,7 +66,7 @@ func (r *runner) compile(ctx context.Context, stages []stage) {
 		batch = slices.DeleteFunc(batch, func(dir string) bool { return dir == "./." })
 		r.compileInto(ctx, filepath.Join(r.binaryDir, fmt.Sprint(i))+"/", batch)
 	}
-	if binary := r.binaries["."]; binary != "" { // its name would be that of the module
+	if binary := r.binaries["."]; binary != "" { // the root package, whose binary would be named after the module
 		r.compileInto(ctx, binary, []string{"."})
 	}
 }
