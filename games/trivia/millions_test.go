@@ -147,10 +147,19 @@ func simulate(t *testing.T, seed uint64, branches, size int) {
 		}
 	}
 
-	for _, event := range []string{"start", "next", "next", "next"} {
+	// During a stoppage the room defers the host's command, and still shows the previous result.
+	isAtResultOrOver := func(q int) bool {
+		stage := a.stage()
+		return stage.Text("phase") == "over" || stage.Text("phase") == "result" && stage.Int("q") == int64(q)
+	}
+
+	for step, event := range []string{"start", "next", "next", "next"} {
 		a.does(event, "{}")
-		for i := 0; !slices.Contains([]string{"result", "over"}, a.stage().Text("phase")); i++ {
+		for i := 0; !isAtResultOrOver(step + 1); i++ {
 			play()
+			if a.stage().Text("phase") == "approval" { // an island with finalists is cut off
+				a.does("approve", "{}")
+			}
 			if i > 3000 {
 				t.Fatalf("the show makes no progress; status: %s", a.does("status", "{}"))
 			}
