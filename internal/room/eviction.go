@@ -19,9 +19,6 @@ func (r *Entity) evictIfVacant(w *shard.Worker) {
 		w.Evict()
 	case w.Now().Before(r.changedAt.Add(vacantRoomTTL)):
 		r.members.releaseMemory()
-		if len(r.socketsByGateway) == 0 {
-			r.socketsByGateway = nil
-		}
 		w.WakeAt(r.changedAt.Add(vacantRoomTTL))
 	case r.hasNothingToReplicate() && len(r.relayRetries) == 0:
 		w.Evict()

@@ -149,7 +149,7 @@ func (r *Entity) sendPushOutsideStream(f *part.Effect) {
 			for _, m := range a.members {
 				r.markMemberGotTargetedPush(m)
 			}
-			if r.socketsByGateway[a.node] > 0 {
+			if r.gateways.has(a.node) {
 				e.SetReceivers(a.names)
 				r.Outbox.ToNode(a.node, &e)
 			}

@@ -244,7 +244,7 @@ func (r *Entity) beginProbe(w *shard.Worker) {
 	// A player need not be a member to add to a round, and may be connected to any node then.
 	asksAll := clock.probe.WantsCalls && r.hasOpenRound() || len(clock.probe.CutOffs) > 0
 	for _, node := range table.Nodes {
-		if asksAll || r.socketsByGateway[node] > 0 || node == r.deps.Replica.Router.Self() {
+		if asksAll || r.gateways.has(node) || node == r.deps.Replica.Router.Self() {
 			clock.probe.pending[node] = true
 		}
 	}

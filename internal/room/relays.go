@@ -9,7 +9,6 @@ import (
 	"gamed/internal/entity/stream"
 	"gamed/internal/envelope"
 	"gamed/internal/part"
-	"gamed/internal/sched"
 	"gamed/internal/shard"
 	"gamed/protocol"
 )
@@ -20,8 +19,8 @@ const positionDelay = time.Second
 
 // sendToRelays sends to every node that has members' sockets.
 func (r *Entity) sendToRelays(e *envelope.Envelope) {
-	for n := range sched.Range(r.socketsByGateway) {
-		r.Outbox.ToNode(n, e)
+	for _, g := range r.gateways {
+		r.Outbox.ToNode(g.node, e)
 	}
 }
 
@@ -64,11 +63,8 @@ func (r *Entity) attachSocketToStream(player string, replayFrames [][]byte, hold
 
 // markAttached records that a member's socket gets the stream.
 func (r *Entity) markAttached(m *member) {
-	if r.socketsByGateway == nil {
-		r.socketsByGateway = map[envelope.NodeID]int{}
-	}
 	m.isAttached = true
-	r.socketsByGateway[m.node]++
+	r.gateways.addSocket(m.node)
 	if g := r.members.groups[m.group]; g != nil {
 		g.audiences = nil
 	}
@@ -149,10 +145,7 @@ func (r *Entity) detachSocketFromStream(m *member) {
 		return
 	}
 	m.isAttached = false
-	r.socketsByGateway[m.node]--
-	if r.socketsByGateway[m.node] == 0 {
-		delete(r.socketsByGateway, m.node)
-	}
+	r.gateways.removeSocket(m.node)
 	r.sendDetach(m.node, m.name, m.conn)
 }
 
@@ -237,7 +230,7 @@ func totalBytes(frames [][]byte) (size int) {
 // resendPushesToRelay sends a relay the pushes after an offset, as far as the history reaches. If the node has no members' sockets any
 // more, its relay has missed their removal, and is told to drop all its members.
 func (r *Entity) resendPushesToRelay(w *shard.Worker, node envelope.NodeID, afterOffset uint64) {
-	if r.socketsByGateway[node] == 0 {
+	if !r.gateways.has(node) {
 		r.Outbox.ToNode(node, r.relayMessageBuilderAfterFlush().RollCall(node, &stream.RollCall{Offset: r.stream.Offset()}))
 		return
 	}
@@ -274,8 +267,8 @@ func (r *Entity) HandleLinkUp(w *shard.Worker, nodeName string) {
 	}
 
 	isLinkedNode := func(n envelope.NodeID) bool { return n.Name == nodeName }
-	for n := range sched.Range(r.socketsByGateway) {
-		if isLinkedNode(n) {
+	for _, g := range r.gateways {
+		if isLinkedNode(g.node) {
 			r.beginMessage()
 			defer r.finishMessage(w)
 			r.rollCall.send(isLinkedNode)

@@ -71,7 +71,7 @@ type Entity struct {
 	joinBatch        joinBatch
 	stream           stream.Stream
 	views            viewSync
-	socketsByGateway map[envelope.NodeID]int // the number of members' sockets on each gateway
+	gateways         gatewayList
 	collector        collector
 	clock            *playClock // nil: the room has not needed one
 	ownerless        ownerlessPartitions
