@@ -114,8 +114,9 @@ func addShowFlags(cmd *cobra.Command, e *cli.Env, isHostLed bool) func(path stri
 	places := f.Int("places", 0, "with points: the best `N` share the prize (default 1)")
 	prize := f.Int64("prize", 0, "what the winners share (default: the file's)")
 	pause := f.Duration("pause", 0, "continue this long after a result (default: "+pauseHelp+")")
-	delay := f.Duration("delay", 0, "the maximum delay of a player's video")
-	speed := f.Bool("speed", false, "with --delay: faster answers still get more points, although a client that lies gains the delay")
+	delay := f.Duration("delay", 0, "how far the show's video stream may lag for a player; questions stay open that much longer")
+	speed := f.Bool("speed", false,
+		"with --delay: faster answers still get more points, although a cheater can gain up to --delay by faking video lag")
 	entry := f.String("entry", "", "who may enter: anybody, code (those who have the show's code) or accounts (no guests); default anybody")
 	code := f.String("code", "", "the show's `CODE`, at least 6 characters; implies --entry code (default with that: a random one)")
 	hosts := f.StringSlice("hosts", nil, "`PLAYERS` with the role host who may lead this show too")

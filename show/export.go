@@ -26,8 +26,8 @@ func newShowExport(e *cli.Env) *cobra.Command {
 		Use:   "export",
 		Short: "Write every player's answers, times, points and prize as CSV",
 		Long: `Reads the results of a show from the running nodes, also while it is being played. They keep them for a week, or
-until the next show of that name is opened. There is one row for each player, the best first. If nodes or islands do not reply,
-the file has a row with the role "unreachable", and the command fails after writing it.
+until the next show of that name is opened. There is one row for each player, the best first. If a node or an island (another
+cluster in the show) does not reply, the file has a row with the role "unreachable", and the command fails after writing it.
 
 On a cluster, use a token of another player than the host's page has: a second login replaces the first.`,
 		Example: `  gamed show export > results.csv

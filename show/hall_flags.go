@@ -37,7 +37,8 @@ func addHallFlags(cmd *cobra.Command, isHostLed bool) *hallFlags {
 
 	f.IntVar(&h.defaults.Draw, "draw", 0, "play `N` random questions of the file (default: all)")
 	f.StringVar((*string)(&h.defaults.Reading), "answers", "",
-		"`READING` of a table's correct answers: from-1, from-0 or text (default: the only one that fits all rows)")
+		"`FORMAT` of the correct answers in a spreadsheet: from-1 (1 is the first choice), from-0 (0 is the first) "+
+			"or text (default: the only one that fits all rows)")
 	f.DurationVar(&h.timeLimit, "time", 0, "time limit of the questions that have none in the file (default 20s; in gamed's JSON 10s)")
 	f.DurationVar(&h.grace, "grace", trivia.DefaultGrace*time.Second, "how late an answer may arrive over a slow network, 0.3s to 2s")
 	f.BoolVar(&h.pace.ClosesWhenDone, "auto-close", isHostLed, "close a question when all have answered")

@@ -37,7 +37,7 @@ func (t *showTarget) openShow(ctx context.Context, c *client.Client, out io.Writ
 	var old existingShow
 	status, err := c.Call(ctx, t.showTopic(), "status", nil)
 	if err = errors.Join(err, status.Decode(&old)); err != nil {
-		return fmt.Errorf("%w; the token needs the role host (gamed token --role host), and --name a show of your own", err)
+		return fmt.Errorf("%w; the token needs the role host (gamed token --role host), and --name must not be another host's show", err)
 	}
 
 	t.code = old.Code

@@ -15,8 +15,9 @@ func newAccount(e *Env) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "account PLAYER",
 		Short: "Show whether a player is banned, erased, or a guest linked to an account",
-		Long:  "Takes either name of a linked player, who need not be online. It needs the role operator or backend, and is logged.",
-		Args:  ArgsFromUsage,
+		Long: `The player need not be online. For a guest who is linked to an account, PLAYER is the guest's name or the account's.
+It needs the role operator or backend, and is logged.`,
+		Args: ArgsFromUsage,
 	}
 	return queryCommand(e, cmd, (*adminClient).Account, printAccount)
 }
@@ -45,7 +46,8 @@ func newLink(e *Env) *cobra.Command {
 		Long: `The player keeps the guest's name and state, and stops expiring. The account's tokens then log in as that player, and guest
 tokens are rejected. The account must be empty: nothing is merged or overwritten. It is safe to repeat the command.
 
-Both tokens are required. Without authentication, give the names. It needs the role operator or backend, and is logged.`,
+Pass the guest's token and the account's token. On a cluster without authentication, pass their player names instead.
+It needs the role operator or backend, and is logged.`,
 		Example: `  gamed link "$GUEST_TOKEN" "$ACCOUNT_TOKEN"`,
 		Args:    cobra.ExactArgs(2),
 	}

@@ -36,11 +36,12 @@ func newBackup(e *Env) *cobra.Command {
 		Use:   "backup FILE",
 		Short: "Back up all accounts and rooms of a running cluster to one file",
 		Long: `Works through any node, and needs a token with the role backup or admin. The cluster must have a store: files or a database.
-Play continues. Money in transit is counted once. If a node dies meanwhile, the backup restarts.
+Play continues. A payment that is in transit between two accounts is neither lost nor doubled in the backup.
+If a node dies meanwhile, the backup restarts.
 FILE appears only when it is complete and its checksum is correct. It contains the players' data, so only its owner may read it.
 
-If FILE is a directory, the backup gets a timestamped name. If it is -, the backup goes to standard output. It can then restart
-only within its first 16 MiB. After that a failure gives exit code 1, and gamed restore rejects what was written.`,
+If FILE is a directory, the backup gets a timestamped name. If it is -, the backup goes to standard output. If a node dies then,
+the backup can restart only within its first 16 MiB. Later it fails with exit code 1, and gamed restore rejects what was written.`,
 		Example: `  gamed backup monday.gamed
   gamed backup /backups --keep 14
   gamed backup - | zstd >monday.zst

@@ -30,16 +30,18 @@ func newBridge(e *Env) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "bridge TOPIC",
 		Short: "Let the players of another cluster take part in a show",
-		Long: `Connects an island to the hub, for one topic with branches such as trivia:friday..8. The hub is the cluster on which the
-host leads the show. An island is any other cluster, with its own --cluster name. Its players use the same topic and pages.
+		Long: `Connects an island to the hub, for one show. The hub is the cluster on which the host leads the show. An island is any
+other cluster, with its own --cluster name. Its players use the same topic and pages. TOPIC must have branches, which are
+sub-rooms that share the players: the suffix ..8 in trivia:friday..8 means 8 branches in each cluster.
 
-A bridge is stateless, and runs until Ctrl-C. Run two for each island, on different machines. Each needs a token for the hub and one for
-the island, of a player that nobody else uses, not even the other bridge. A token's file is read at each login, so you can renew it:
+A bridge is stateless, and runs until Ctrl-C. Run two for each island, on different machines. A bridge logs in to both clusters as a
+player, so it needs a token for each. Give every bridge its own player name. A token's file is read at each login, so you can renew it:
 
   gamed token --auth-key-file hub-keys.json --cluster hub --role bridge --ttl 24h \
     --topic trivia:friday..8 --max-prize 1000 east-1 > hub.token
 
-An island pays the prizes that its bridge reports. With --topic and --max-prize a stolen token is valid for one show, up to that prize.`,
+An island trusts its bridge: it pays its players the prizes that the bridge reports from the hub. So limit the tokens with --topic
+and --max-prize. A stolen token is then valid for one show, up to that prize.`,
 		Example: `  gamed bridge trivia:friday..8 --hub-addr 10.0.0.1:7300,10.0.0.2:7300 --addr 10.1.0.1:7300,10.1.0.2:7300 --admin 127.0.0.1:7304
   gamed bridge trivia:friday..8 --hub-addr hub:443 --hub-tls --hub-token-file hub.token --addr east:443 --tls --token-file east.token`,
 		Args: ArgsFromUsage,

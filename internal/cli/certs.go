@@ -260,7 +260,7 @@ func newCertsRevoke(e *Env) *cobra.Command {
 		Args: cobra.MinimumNArgs(2),
 		Long: `Adds certificates to the revocation list in DIR/ca.pem. Then give ca.pem to all nodes, as their --mesh-ca file. They
 reload it within seconds, close their links to nodes that present a revoked certificate, and accept no new ones.
-Revocation is permanent. Issue a new certificate with gamed certs node only after this command, because that replaces the file.
+Revocation is permanent. Revoke first, and then issue a new certificate: gamed certs node overwrites the old one in DIR/NAME.pem.
 
 CERTIFICATE is a node's name (its certificate is DIR/NAME.pem), a file, or a serial number, as nodes log it with "mesh link up".
 The holder of a certificate may know the gossip key too: rotate it with gamed certs gossip-key.`,
@@ -354,7 +354,8 @@ func rotateGossipKeys(file string, add, use, drop bool) (auth.GossipKeys, error)
 	case err != nil:
 		return nil, err
 	case add && len(keys) == 2, !add && len(keys) == 1:
-		return nil, fmt.Errorf("%s has %s: the steps are --add, --use, --drop", file, admin.Plural(len(keys), "key"))
+		return nil, fmt.Errorf("%s has %s, so this step is out of order: the steps are --add, --use, --drop",
+			file, admin.Plural(len(keys), "key"))
 	case add:
 		return append(keys, auth.NewGossipKey()), nil
 	case use:

@@ -19,8 +19,9 @@ func newCheck(e *Env) *cobra.Command {
 		Use:   "check",
 		Short: "Check the cluster's health (exit code 1 if unhealthy)",
 		Long: `Asks a node whether the cluster is healthy, as the console does. If not, it lists the reasons and what to do: nodes that
-are dead or cannot be reached, partitions without an owner or a copy, limits that are nearly reached, a show whose count waits. Then it
-shows the largest rooms. --limits adds the limits of that node, and which player's connection has most data waiting.
+are dead or cannot be reached, partitions without an owner or a copy (replica), limits that are nearly reached, a show that is stuck
+counting answers. Then it shows the largest rooms. --limits adds the limits of that node, and which player's connection has most
+data waiting.
 
 It also gives early warnings:
   certificates   a certificate that expires within 30 days

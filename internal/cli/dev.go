@@ -45,8 +45,8 @@ It takes the flags of serve. The first line on standard output lists the address
 			return err
 		}
 		if l.DataDir != "" || len(l.Join) > 0 {
-			return UsageError(errors.New("dev runs a cluster of its own, and two versions cannot share a directory: " +
-				"leave out --data-dir and --join, or use serve"))
+			return UsageError(errors.New("dev runs a cluster of its own, in which the old and the new build of your game " +
+				"cannot share a data directory: leave out --data-dir and --join, or use serve"))
 		}
 		d := &devServer{env: e, settings: in}
 		if d.buildDir, err = os.MkdirTemp("", "gamed-dev-"); err != nil {

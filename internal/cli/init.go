@@ -54,7 +54,8 @@ replaces its own certificate for players if that lacks one of --hosts. compose.y
 gamed certs renew DIR.
 
 DIR/node gets what a node needs, with the settings in gamed.yaml. Give each node that directory, under the same path. Nodes can sign
-only the tokens of guests. Beyond loopback the stock server serves only shows and their bank; --games on the nodes chooses others.
+only the tokens of guests. Unless --bind is a loopback address, the settings of the standard gamed binary enable only the games trivia
+(quiz shows) and bank (the accounts that receive prizes). --games on the nodes chooses others.
 DIR/monitoring gets the viewer's token. Nobody else needs the rest: whoever has ca.key can add nodes.
 After you change a key or a token in DIR, run the command again. Nodes reload the new copies within seconds.`,
 		Example: `  gamed init /etc/gamed --hosts play.example.com
@@ -63,7 +64,8 @@ After you change a key or a token in DIR, run the command again. Nodes reload th
 		Args: ArgsFromUsage,
 	}
 
-	bind := cmd.Flags().String("bind", "0.0.0.0", "`ADDRESS` on which the players' port is published; on loopback the settings use no secret")
+	bind := cmd.Flags().String("bind", "0.0.0.0",
+		"`ADDRESS` on which the players' port is published; with a loopback address, gamed.yaml uses neither TLS nor tokens")
 	hosts := cmd.Flags().StringSlice("hosts", nil, "`NAMES` or addresses at which players reach the cluster, besides localhost")
 	certificate := cmd.Flags().String("players-certificate", "",
 		"`FILE` with your own certificate for players, its chain and its key; - is stdin")
@@ -156,7 +158,7 @@ func (d secretsDir) createIfMissing(name string, create func(file string) error)
 
 func (d secretsDir) createCA(string) error {
 	if _, err := os.Stat(d.file("nodes.pem")); err == nil {
-		return errors.New("it is missing, but its certificates are there: put it back, or use an empty directory")
+		return errors.New("the CA certificate is missing, but nodes.pem, which it signed, exists: restore ca.pem, or use an empty directory")
 	}
 
 	_, pair, err := auth.NewCA(config.Default().Cluster, initCAValidity)

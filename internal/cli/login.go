@@ -37,7 +37,8 @@ func AddLogin(cmd *cobra.Command, flag, name string) *Login {
 func addLoginFlags(cmd *cobra.Command, prefix string) *Login {
 	l := &Login{prefix: prefix}
 	f := cmd.Flags()
-	f.StringSliceVar(&l.Addrs, prefix+"addr", []string{"127.0.0.1:7300"}, "players' `HOST:PORT` of any node; several help when one is down")
+	f.StringSliceVar(&l.Addrs, prefix+"addr", []string{"127.0.0.1:7300"},
+		"`HOST:PORT` of the player port of any "+prefix+"cluster node; list several in case one is down")
 	f.StringVar(&l.token, prefix+"token", "",
 		"`TOKEN`, if the server requires one (visible to others in the process list: prefer --"+prefix+"token-file)")
 	f.StringVar(&l.tokenFile, prefix+"token-file", "", "`FILE` that holds the token")

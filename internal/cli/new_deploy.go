@@ -51,7 +51,7 @@ func addDeployFiles(checkout fs.FS, name, module string, files map[string]string
 
 	for _, edit := range deployEdits(name, module) {
 		if !strings.Contains(files[edit.file], edit.old) {
-			return fmt.Errorf("its %s does not contain %q, so its version differs from this program's", edit.file, edit.old)
+			return fmt.Errorf("%s does not contain %q, so the source is of another gamed version than this program", edit.file, edit.old)
 		}
 		files[edit.file] = strings.ReplaceAll(files[edit.file], edit.old, edit.replacement)
 	}

@@ -16,8 +16,9 @@ func newPlayer(e *Env) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "player ID",
 		Short: "Show one player",
-		Long:  "Shows a player's owner and connection, the queued messages, the latest refs and the topics.",
-		Args:  ArgsFromUsage,
+		Long: `Shows the node that runs a player (the owner), the player's connection, the number of queued messages,
+the sequence numbers of the latest calls (refs), and the topics.`,
+		Args: ArgsFromUsage,
 	}
 
 	return queryCommand(e, cmd, (*adminClient).Player, func(out io.Writer, p admin.Player) {
@@ -49,8 +50,8 @@ func newState(e *Env) *cobra.Command {
 			"It needs the role operator, and is logged.",
 		Example: `  gamed state ann bank:     # one game
   gamed state ann           # all games
-  gamed state duel:         # a room, with the first 100 rows of each table and board
-  gamed state race: ann     # a room, with Ann's rows`,
+  gamed state duel:         # a room, with the first 100 rows of each of its key-value tables and leaderboards
+  gamed state race: ann     # a room, with only the rows whose key is ann`,
 		Args: cobra.RangeArgs(1, 2),
 	}
 
@@ -75,7 +76,8 @@ func newState(e *Env) *cobra.Command {
 
 func newClose(e *Env) *cobra.Command {
 	return postCommand(e, "close TOPIC", "Close a room",
-		"Closes a room such as chat:lobby: its members leave it. Its state and timers stay: end a show on the host's page.",
+		"Closes a room such as chat:lobby: its members leave it. Its state and timers stay, so this does not end a show.\n"+
+			"To end a show, use the host's page.",
 		(*admin.Client).CloseRoom)
 }
 

@@ -62,8 +62,8 @@ state of each entity, in whatever order the exports come.`,
 In a cluster with files, start that node with an empty directory: it catches up from the others. Otherwise see docs/guides/storage.md.`,
 		accessRead, c.reportDamagedRecords)
 	sub("export", "Write all records to standard output, one JSON object per line",
-		`Each line has key, partition, term, count and state (base64), which import reads, and the
-games' parts in human-readable form. Progress goes to standard error.`, accessRead, c.exportRecords)
+		`Each line has the fields that import reads: key, partition, term and count (together the record's version), and state (base64).
+The field parts repeats each game's state in human-readable form. Progress goes to standard error.`, accessRead, c.exportRecords)
 	sub("import", "Read records from standard input, as export writes them",
 		`An import creates a new cluster, so stop all nodes first. With files, import into one empty data directory, and start
 the other nodes with empty ones: they catch up. Existing entities are kept, unless --force is given.`,

@@ -83,8 +83,9 @@ func newDeadLetters(e *Env) *cobra.Command {
 		Short: "List messages that were rejected, wait for an upgrade, or made a handler panic",
 		Long: `Lists messages that have failed, of one node or of all, with the size of the payload (it may hold secrets).
 
-Those with an id were sent with Deliver, and are kept in their sender's state. Either the receiver has rejected them and no handler took
-the rejection: fix the cause, then retry them. Or they wait for another version of a game, and are retried automatically after the upgrade.
+Those with an id are exactly-once messages, which game code sent with Deliver. They are kept in their sender's state. Either the
+receiver has rejected them and the sender's code did not handle the rejection: fix the cause, then retry them. Or they wait for
+another version of a game, and are retried automatically after the upgrade.
 
 The others made a handler panic, and changed nothing. Each node keeps its last 1,000 in memory; -o json has the stacks of the newest.`,
 		Example: `  gamed deadletters                             # of all nodes
@@ -101,8 +102,9 @@ The others made a handler panic, and changed nothing. Each node keeps its last 1
 		postCommand(e, "retry ID", "Retry a dead letter", "If the receiver rejects it again, it is listed with a new id.",
 			(*admin.Client).RetryLetter),
 		postCommand(e, "drop ID", "Give up a letter",
-			`A dead letter is deleted permanently, with the money in it. It needs the role admin, and is logged.
-A waiting message is rejected instead: it returns to its sender's handler, or becomes a dead letter.`, (*admin.Client).DropLetter))
+			`Deletes a dead letter permanently. If it carries a payment, that money is lost. It needs the role admin, and is logged.
+A message that waits for an upgrade is rejected instead: it returns to its sender's handler, or becomes a dead letter.`,
+			(*admin.Client).DropLetter))
 
 	cmd.RunE = Action(func(cmd *cobra.Command, args []string) error {
 		if *limit < 1 || *limit > 1000 {

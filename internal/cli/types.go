@@ -23,8 +23,9 @@ func newTypes(e *Env) *cobra.Command {
 		Use:   "types [TOPIC…]",
 		Short: "Generate TypeScript or C# types for the games' calls, replies, pushes and state",
 		Long: `Writes the types of this server's games to standard output. The compiler then finds a misspelt event or key in your client.
-Each game has one type for its topics with an id, and one for the topic without an id. Name a TOPIC whose room is of another kind,
-such as duel:ranks. Pushes have types if the game lists them in Game.Pushes.`,
+Each game gets one type for its topics with an id, such as chat:lobby, and one for its topic without an id, such as bank:.
+If a topic has other events than the rest of its game, such as duel:ranks, pass it as TOPIC to give it its own type.
+Pushes have types if the game lists them in Game.Pushes.`,
 		Example: `  gamed types --ts > games.d.ts        # const game = connect(…) as TypedClient
   gamed types --csharp > Games.cs      # var room = new Games.ChatTopic(client, "chat:lobby")`,
 	}

@@ -74,7 +74,7 @@ func moduleEdits(dir string, next *vendorCopy) (fileSet, error) {
 	}
 	requirement := regexp.MustCompile(`(?m)^((?:require)?\s+` + regexp.QuoteMeta(next.module) + ` )v\S+`)
 	if !requirement.Match(goMod) || !strings.Contains(string(goMod), "./"+vendorDir) {
-		return nil, fmt.Errorf("its go.mod does not take %s from ./%s", next.module, vendorDir)
+		return nil, fmt.Errorf("its go.mod must require %s, and replace it with ./%s", next.module, vendorDir)
 	}
 	edits := fileSet{"go.mod": requirement.ReplaceAllString(string(goMod), "${1}"+next.Version)}
 

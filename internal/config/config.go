@@ -31,12 +31,12 @@ type Config struct {
 	Gossip           string        `key:"gossip" arg:"HOST:PORT" default:"127.0.0.1:7302" port:"7302" doc:"membership, TCP and UDP; other nodes pass this address to --join"`
 	Admin            string        `key:"admin" arg:"HOST:PORT" default:"127.0.0.1:7303" port:"7303" doc:"console, metrics, health and API"`
 	AdminTokenFile   string        `key:"admin-token-file" arg:"FILE" doc:"bearer tokens that the admin port requires, lines of ROLE NAME TOKEN (needed beyond loopback)"`
-	Advertise        string        `key:"advertise" arg:"HOST" doc:"host at which other nodes reach --mesh and --gossip (default: the address listened on; with 0.0.0.0 or [::] the one that links use)"`
+	Advertise        string        `key:"advertise" arg:"HOST" doc:"host at which other nodes reach --mesh and --gossip (default: the address listened on; if that is 0.0.0.0 or [::], the local address of this node's connections to other nodes)"`
 	PublicMeshPort   int           `key:"advertise-mesh-port" arg:"PORT" default:"0" doc:"port at --advertise that leads to --mesh, if a NAT or docker run -p changes it (0: the port listened on)"`
 	PublicGossipPort int           `key:"advertise-gossip-port" arg:"PORT" default:"0" doc:"the same for --gossip, TCP and UDP; --join of other nodes names this port"`
 	AdvertisePlayers string        `key:"advertise-players" arg:"HOST:PORT|URL|off" doc:"address advertised to players (default: the address listened on; with 0.0.0.0 or [::] the one of the default route). Behind a web proxy give its URL, such as wss://play.example.com/game; off advertises none"`
 	Join             []string      `key:"join" arg:"HOST:PORT,…" doc:"gossip addresses of nodes to join, or dns+NAME:PORT for all addresses of a name; may be repeated"`
-	Expect           int           `key:"expect" arg:"N" default:"0" doc:"bootstrap a cluster when N empty nodes have met; N must be more than half of all nodes. Without it a node with --join only joins, or bootstraps a cluster together with the nodes it meets"`
+	Expect           int           `key:"expect" arg:"N" default:"0" doc:"bootstrap a cluster when N empty nodes have met; N must be more than half of all nodes. Without it, a node with --join that finds no cluster bootstraps one with the first nodes it meets, never alone"`
 	Games            []string      `key:"games" arg:"NAME,…" doc:"the games that this node serves, such as trivia,bank (default: all games in the program)"`
 	RateLimit        int           `key:"rate-limit" shared:"true" arg:"N|off" default:"60" off:"0" doc:"frames per second that each player may send; burst is twice that"`
 	AddressConns     int           `key:"connections-per-address" shared:"true" arg:"N|off" default:"1000" off:"0" doc:"connections that players may have open from one IP address (IPv6: one /64); raise it when many share one, as behind a NAT or Docker's port forwarding. Loopback has no limit"`
@@ -49,9 +49,9 @@ type Config struct {
 	Store            string        `key:"store" arg:"mem|files|postgres://…" default:"mem" secret:"url" doc:"where durable state is persisted; mem keeps nothing on disk"`
 	Idle             time.Duration `key:"idle" shared:"true" arg:"TIME" default:"10m" doc:"how long after its last message an idle entity is evicted from memory; entities with state are evicted only with a store"`
 	Policy           string        `key:"policy" arg:"quorum|available" default:"quorum" doc:"what a node without a majority does: serve nothing, or keep playing in memory and reject durable calls"`
-	IsIsland         bool          `key:"island" shared:"true" doc:"other clusters have the rest of the players: the bank rejects a transfer to a name that is not known here"`
+	IsIsland         bool          `key:"island" shared:"true" doc:"run as an island: a cluster that takes part in another cluster's shows (see gamed bridge). The bank game then rejects transfers to players unknown in this cluster"`
 	Zone             string        `key:"zone" arg:"NAME" doc:"nodes of one zone may fail together, so the holders of a partition and the voters are put into different ones"`
-	Copies           int           `key:"copies" shared:"true" arg:"N" doc:"copies of all state in addition to the owner's, 1 to 3: it survives the loss of that many nodes at once. 0: one, or two once three nodes keep their state in --data-dir"`
+	Copies           int           `key:"copies" shared:"true" arg:"N" doc:"replicas of all state in addition to the primary, 1 to 3: the state survives the loss of that many nodes at once. 0 is automatic: 1, or 2 once three nodes keep their state in --data-dir"`
 	Dispatch         string        `key:"dispatch" arg:"sharded|single|per-player" default:"sharded" doc:"how entities get goroutines: n workers, one, or one each"`
 	Workers          int           `key:"workers" arg:"N" default:"0" doc:"workers for --dispatch sharded (0: as many as CPUs)"`
 	Restore          string        `key:"restore" arg:"lazy|eager" default:"lazy" doc:"read entities from the store at their first message, or at start"`
@@ -61,8 +61,8 @@ type Config struct {
 	AuthIssuer       string        `key:"auth-issuer" shared:"true" arg:"TEXT" doc:"the iss that tokens of a login service must have; without it no login service is trusted"`
 	AuthAudience     string        `key:"auth-audience" shared:"true" arg:"TEXT" doc:"the aud that tokens of a login service must have (default: the name of the cluster)"`
 	AuthRoles        []string      `key:"auth-roles" shared:"true" arg:"ROLE,…" doc:"roles that a login service may grant, such as host (default: none)"`
-	Guests           bool          `key:"guests" shared:"true" doc:"POST /guest on the player port gives anybody a random name and a token. With --auth jwt a guest gets only the events that a game opens to guests"`
-	GuestKeyFile     string        `key:"guest-key-file" arg:"FILE" doc:"keys that sign only the tokens of guests, so that --auth-key-file needs none that signs (default: a key derived from one that does)"`
+	Guests           bool          `key:"guests" shared:"true" doc:"POST /guest on the player port gives anybody a random name and a token. With --auth jwt a guest may send only the events that a game lists in Game.Guests"`
+	GuestKeyFile     string        `key:"guest-key-file" arg:"FILE" doc:"keys that sign only the tokens of guests, so that --auth-key-file needs only public keys (default: a key derived from a signing key in --auth-key-file)"`
 	GuestTTL         time.Duration `key:"guest-ttl" shared:"true" arg:"TIME" default:"720h" doc:"how long a guest token is valid, unless it is renewed. With --auth jwt, the guest's state is deleted when it expires"`
 	GuestRate        int           `key:"guests-per-address" shared:"true" arg:"N|off" default:"10" off:"0" doc:"new guests per second for one IP address; burst is ten times that"`
 	SelfErase        bool          `key:"self-erase" shared:"true" doc:"let players erase themselves from inside the app. A player who comes back starts from scratch, and gets a game's welcome gifts again"`

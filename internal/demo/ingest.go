@@ -16,8 +16,8 @@ import (
 func newIngest(e *cli.Env) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "ingest",
-		Short: "Open a TCP port for the match events of the game odds",
-		Long: `Takes one event per line, passes it on to the cluster, and replies "ok SEQ" when it is safe:
+		Short: "Open a TCP port for the match events of the \"odds\" game",
+		Long: `Takes one event per line, passes it on to the cluster, and replies "ok SEQ" when the cluster has acknowledged it:
 
   {"match":"final","seq":1,"kind":"goal","team":0,"minute":23}
 

@@ -215,7 +215,7 @@ func (h *Host) joinAndReportQuestion(ctx context.Context, c *client.Client) erro
 		h.reportEvent(showEvent{"question", f.Raw("question")})
 	}
 	if f.Text("phase") == "over" {
-		return errors.New("the show finished while the host was away; see the bank for the prizes")
+		return errors.New("the show finished while the host was away; the winners' accounts in the bank game show any prizes paid")
 	}
 	return f.Err()
 }

@@ -104,7 +104,7 @@ func buildHeader(columns []string) (sheetHeader, error) {
 		case name == "choice" || name == "right":
 			name = choiceColumn(counts["choice"] + counts["right"])
 		case name != "" && (columnsByHeading[name] != name || counts[name] > 1):
-			return header, fmt.Errorf("column %d: the meaning %.20q is unknown, or another column has it", column+1, name)
+			return header, fmt.Errorf("column %d: the column type %.20q is unknown, or already assigned to another column", column+1, name)
 		}
 		header.names[column] = name
 	}
