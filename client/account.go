@@ -63,7 +63,7 @@ func (c *Client) tokens() tokenSource {
 	return c.opts.Tokens
 }
 
-var errLinked = errors.New("the guest was linked during the login")
+var errLinked = errors.New("the guest was linked to an account during the login, so the guest's token is no longer valid")
 
 // dialAndLoginUnlessLinked is dialAndLogin, but a guest token that Link has invalidated meanwhile does not close the client.
 func (c *Client) dialAndLoginUnlessLinked(addr string) (*link, error) {

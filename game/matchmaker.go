@@ -203,7 +203,7 @@ func (l *lobby) enqueuePlayer(c *part.Context, m *part.Message) error {
 	case len(party) > maxPartySize || slices.ContainsFunc(party, func(name string) bool { return !protocol.ValidPlayer(name) }):
 		return fmt.Errorf("party: want at most %d player names", maxPartySize)
 	case len(wish) > maxWishBytes:
-		return fmt.Errorf("the wish has %d bytes, the limit is %d", len(wish), maxWishBytes)
+		return fmt.Errorf("the matchmaking request (wish) has %d bytes, the limit is %d", len(wish), maxWishBytes)
 	case !isWaiting && seekers(c).Len() >= maxSeekers:
 		return Refuse(protocol.CodeBusy, "%d players are already waiting", maxSeekers)
 	case c.Join() || !isWaiting || old.Match != "":

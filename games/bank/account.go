@@ -42,7 +42,7 @@ func (a *account) applyOnce(op operation) (balance int64, repeated bool, err err
 			return 0, false, err
 		}
 	case op.Amount > a.Balance:
-		return 0, false, fmt.Errorf("amount: the account holds %d", a.Balance)
+		return 0, false, fmt.Errorf("amount: insufficient funds: the account holds %d", a.Balance)
 	default:
 		a.Balance -= op.Amount
 		if op.Kind == "transfer" {

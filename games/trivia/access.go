@@ -45,7 +45,7 @@ func (a *Access) validate() error {
 	case a.Entry == WithCode && len(strings.TrimSpace(a.Code)) < MinCodeLen:
 		return fmt.Errorf("code: want at least %d characters", MinCodeLen)
 	case a.Entry != WithCode && a.Code != "":
-		return fmt.Errorf("code: a show with the entry %s has none", a.Entry)
+		return fmt.Errorf("code: not allowed when entry is %q: remove the code, or set entry to \"code\"", a.Entry)
 	}
 	return nil
 }

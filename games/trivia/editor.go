@@ -163,7 +163,7 @@ func (e questionEdit) applyTo(list []Question) ([]Question, error) {
 	isRemoval := len(e.Question) == 0
 	switch {
 	case e.Q > len(list)+1, isRemoval && e.Q > len(list):
-		return nil, fmt.Errorf("q: the show has %d questions", len(list))
+		return nil, fmt.Errorf("q: the question number is out of range: the show has %d questions", len(list))
 	case isRemoval && len(list) == 1:
 		return nil, game.Refuse(protocol.CodeConflict, "a show needs a question: add another one first")
 	case isRemoval:

@@ -105,11 +105,11 @@ func (r *room) uploadChunk(c *game.RoomContext, in Chunk) (none game.None, _ err
 	known, isKnown := uploads(c).Get(in.File)
 	switch {
 	case !fileID.MatchString(in.File) || in.Index >= in.Count:
-		return none, errors.New("want 32 hexadecimal digits as file, and an index below count")
+		return none, errors.New(`invalid chunk: "file" must be 32 hexadecimal digits, and "index" must be less than "count"`)
 	case in.IsPicture && in.Count*ChunkBytes > MaxPictureBytes:
 		return none, errors.New("a picture may have 512 KiB: scale it down")
 	case isKnown && (known.Chunks != in.Count || known.IsPicture != in.IsPicture):
-		return none, errors.New("want the same count and picture in all chunks of a file")
+		return none, errors.New(`invalid chunk: "count" and "picture" must be the same in all chunks of a file`)
 	case !isKnown:
 		if err := r.reserveSpace(c, in); err != nil {
 			return none, err

@@ -111,15 +111,15 @@ func ReadShow(p game.Payload) (Show, error) {
 	case s.Kind == Points && s.Lives > 0:
 		return s, errors.New("lives: a show with points eliminates nobody")
 	case s.Kind != Points && s.RewardsSpeed:
-		return s, errors.New("speed: only a show with points rewards it")
+		return s, errors.New(`speed: only a show with points rewards fast answers: set "kind" to "points", or remove "speed"`)
 	case s.IsFlat && s.RewardsSpeed:
-		return s, errors.New("speed: flat points do not depend on it: leave one of them out")
+		return s, errors.New(`speed: cannot be combined with "flat", which gives all correct answers the same points: remove one of the two`)
 	case list.Grace != nil && !isValidGrace(*list.Grace):
 		return s, fmt.Errorf("grace is %v: want 0.3 to 2 seconds", s.Grace)
 	case s.Reading > 0 && !s.HasPages:
-		return s, errors.New("read: only a show with pages has a stage to read from")
+		return s, errors.New(`read: only the web pages show a question before its choices: set "pages", or remove "read"`)
 	case s.Kind != Points && s.Places > 0:
-		return s, errors.New("places: only a show with points has them")
+		return s, errors.New(`places: only a show with points ranks its winners: set "kind" to "points", or remove "places"`)
 	}
 
 	err := cmp.Or(s.validate(), s.checkColor())

@@ -247,7 +247,8 @@ func (m *compiler) compileKeys(mapType reflect.Type) (keyCodec, error) {
 
 	own, ok := marshalerOf(mapType.Key())
 	if !ok || m.use == Message {
-		return keyCodec{}, fmt.Errorf("%s cannot be encoded: the keys must be text or whole numbers, or in a state have a marshaler", mapType)
+		return keyCodec{}, fmt.Errorf("%s cannot be encoded: the keys must be text or whole numbers. "+
+			"Stored state, unlike a message, may also use a key type with a marshaler", mapType)
 	}
 	return keyCodec{
 		write: func(b []byte, key reflect.Value) []byte { return protocol.AppendStr(b, own.marshalText(key.Addr())) },

@@ -33,7 +33,7 @@ var knownTags = regexp.MustCompile(`(^| )(msgpack|json|limit|was):"[^"]*"`)
 // secret.
 func (t fieldTags) validate(f reflect.StructField) error {
 	if rest := strings.TrimSpace(knownTags.ReplaceAllString(string(f.Tag), "")); rest != "" {
-		return fmt.Errorf("the tag %s would be ignored: there are msgpack, limit, was and json:\"-\"", rest)
+		return fmt.Errorf(`the tag %s would be ignored: the supported tags are msgpack:"…", limit:"…", was:"…" and json:"-"`, rest)
 	}
 
 	switch json, hasJSON := f.Tag.Lookup("json"); {
@@ -42,7 +42,7 @@ func (t fieldTags) validate(f reflect.StructField) error {
 	case hasJSON && !t.isHidden && json != t.name:
 		return fmt.Errorf(`json:%q would be ignored: clients see the key %s; choose another one with msgpack:"name"`, json, t.name)
 	case strings.Contains(t.was, ","):
-		return fmt.Errorf("was:%q: name only the field's first name", t.was)
+		return fmt.Errorf("was:%q lists several names: give only the field's original name, from before any rename", t.was)
 	}
 
 	switch t.option {

@@ -40,7 +40,7 @@ func buildCommands(games []part.Word) ([]textCommand, error) {
 	words := slices.Clone(builtinCommands)
 	for _, g := range games {
 		if g.Name == "" || findCommand(words, g.Name) != nil {
-			return nil, fmt.Errorf("listener: Words: %q has no name, is built in, or comes twice", g.Name)
+			return nil, fmt.Errorf("listener: a game's text command %q: the name is empty, is that of a built-in command, or is used twice", g.Name)
 		}
 		words = append(words, textCommand{name: g.Name, usage: g.Usage, help: g.Help,
 			run: func(c *Conn, in *readState, args string) *commandCall { return c.runGameCommand(in, args, g) }})

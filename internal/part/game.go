@@ -102,7 +102,7 @@ const (
 )
 
 // ErrNoEvent is an error of Capabilities.CheckDelivery.
-var ErrNoEvent = errors.New("the receiver has no handler for it")
+var ErrNoEvent = errors.New("the receiver has no handler for this event")
 
 // Unreadable is the value of a handler's panic when this version of the game cannot read something that was saved.
 type Unreadable string

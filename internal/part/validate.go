@@ -18,7 +18,7 @@ func (g *Game) Validate() error {
 	case !protocol.ValidGame(g.Name) || g.Name == "player":
 		return fmt.Errorf("game %q: the name must be 1–32 of a-z, 0-9 and -, and not player", g.Name)
 	case g.Player == nil && g.Room == nil:
-		return fmt.Errorf("game %q has neither a player part nor a room part", g.Name)
+		return fmt.Errorf("game %q has neither a player part nor a room part, so it has no code to run: set Game.Player or Game.Room", g.Name)
 	}
 
 	for _, id := range sampleIDs {
@@ -30,10 +30,10 @@ func (g *Game) Validate() error {
 	hasBothParts := g.Player != nil && g.Room != nil
 	switch {
 	case hasBothParts && g.PlayerParts != EndWithRoom && g.PlayerParts != OutliveRoom:
-		return fmt.Errorf("game %q has rooms and player parts, so set Game.PlayerParts: game.EndWithRoom deletes a player's part after its "+
-			"room has closed, and game.OutliveRoom keeps it until it closes or expires itself", g.Name)
+		return fmt.Errorf("game %q has rooms and player parts (per-player state), so set Game.PlayerParts: game.EndWithRoom deletes "+
+			"a player's part after its room has closed, and game.OutliveRoom keeps it until it closes or expires itself", g.Name)
 	case g.Room == nil && g.PlayerParts == EndWithRoom:
-		return fmt.Errorf("game %q has no rooms with which its player parts could end: remove Game.PlayerParts", g.Name)
+		return fmt.Errorf("game %q has no rooms, so game.EndWithRoom cannot apply to its per-player state: remove Game.PlayerParts", g.Name)
 	}
 	return nil
 }
@@ -50,7 +50,7 @@ func (g *Game) validateTopic(id string) error {
 
 	switch {
 	case room.OpenedByLobby && room.IsBranched:
-		return errors.New("a Lobby or Matchmaker cannot open rooms with branches: " +
+		return errors.New("a Lobby or Matchmaker cannot open rooms with branches (sub-rooms, as in the id friday..8): " +
 			"remove Branched, or let HasTopic allow ids with branches only for other kinds of rooms")
 	case room.OpenedByLobby && (!hasRoot || !g.RoomCapabilities("").OpensRooms):
 		return errors.New(`a Lobby or Matchmaker runs in the topic without an id: allow the id "" in HasTopic, and use the same RoomOf for it`)
@@ -59,9 +59,10 @@ func (g *Game) validateTopic(id string) error {
 	case player.IsSynced && g.Room != nil && !hasRoot:
 		return errors.New(`in a game with rooms, a player part's Sync runs only in the topic without an id: allow the id "" in HasTopic`)
 	case needsRoom && g.Room == nil:
-		return errors.New("OnView, OnStanding and OnQuery need a room part: set Game.Room, or remove them")
+		return errors.New("OnView, OnStanding and OnQuery need a room part, but the game has no rooms: set Game.Room, or remove them")
 	case player.NeedsStanding && !room.HasStanding && !room.OpensRooms:
-		return errors.New("OnStanding and DerivedPushes need a room part with game.Standing")
+		return errors.New("OnStanding and DerivedPushes need a room part that publishes state to its player parts: " +
+			"add game.Standing to its RoomOf")
 	}
 	return nil
 }

@@ -143,7 +143,8 @@ func (p *Entity) bufferViewDiff(view *ownView, current *delta.View) error {
 		}
 	}
 	if total > maxOwnViewBytes {
-		return fmt.Errorf("the player's own views have %d bytes, the limit is %d: offer the rest with game.Read", total, maxOwnViewBytes)
+		return fmt.Errorf("the player's own views (the results of game.Sync) have %d bytes, the limit is %d: "+
+			"sync less, and let the client fetch the rest from a game.Read handler", total, maxOwnViewBytes)
 	}
 
 	chunks, err := p.local.differ.Diff(view.sent, current)

@@ -94,7 +94,7 @@ func (w *webSocket) consumeFrame() (hasFrame bool, err error) {
 	case err != nil || head.Masked || head.Rsv != 0:
 		return false, errors.New("invalid WebSocket frame from the server")
 	case head.Length > int64(protocol.MaxFrameOut-len(w.message)):
-		return false, fmt.Errorf("a WebSocket frame of %d bytes", head.Length)
+		return false, fmt.Errorf("a WebSocket frame of %d bytes makes the message from the server too large", head.Length)
 	case head.Length > int64(r.Len()):
 		return false, nil
 	}

@@ -86,7 +86,8 @@ func compareKeys[T string | []byte](a, b T) int {
 // Diff returns the payloads that turn the view old into now. If old is nil, they have the whole view.
 func (d *Differ) Diff(old, now *View) (chunks [][]byte, err error) {
 	if len(now.Bytes) > maxView {
-		return nil, fmt.Errorf("the view has %d bytes, the limit is %d: show a member only what is near", len(now.Bytes), maxView)
+		return nil, fmt.Errorf("the view (the state synced to a client) has %d bytes, the limit is %d: "+
+			"sync only what that player needs, such as nearby objects", len(now.Bytes), maxView)
 	}
 
 	d.changes = d.changes[:0]
@@ -102,7 +103,7 @@ func (d *Differ) Diff(old, now *View) (chunks [][]byte, err error) {
 		n, end := changesThatFit(ends, start)
 		chunk := append(protocol.AppendArray(payloadHeader(old, now, len(chunks), n < len(ends)), n), d.changes[start:end]...)
 		if err := protocol.CheckPayload(chunk, protocol.MaxGame+1+protocol.MaxID+len(Event)); err != nil {
-			return nil, fmt.Errorf("the view may have 12 levels, and texts of 120 KiB: %w", err)
+			return nil, fmt.Errorf("the view (the state synced to a client) is limited to 12 levels of nesting, and strings of 120 KiB: %w", err)
 		}
 		chunks = append(chunks, chunk)
 		start = end
