@@ -223,7 +223,7 @@ func (p *Player) startCall(
 func (p *Player) reportRefusal(topic string, err error) error {
 	if refusal, ok := errors.AsType[*client.Error](err); ok && refusal.Message == "no such game" {
 		name, _, _ := strings.Cut(topic, ":")
-		p.run.abort(fmt.Errorf("%w %q, which this scenario plays. A server with games of its own has its own command load: see "+
+		p.run.abort(fmt.Errorf("%w %q, which this scenario plays. To test your own games, run your server's \"load\" subcommand: see "+
 			"docs/guides/load-test.md", errNoGame, name))
 	}
 	p.Fail(string(check.CallRefused), "%v", err)

@@ -99,7 +99,8 @@ func (r *run) playPhases(players []*Player) error {
 
 	limit := setupTimeout + time.Duration(r.crowd.TotalPlayers())*setupTimeoutPerPlayer
 	if !awaitGroup(r.ctx, &r.inSetup, limit) {
-		return cmp.Or(r.ctx.Err(), fmt.Errorf("after %v, not all players have called Turns: is one waiting for another's turn?", limit))
+		return cmp.Or(r.ctx.Err(), fmt.Errorf("after %v, not all players have called Turns, which ends their setup: "+
+			"check that no player's setup waits for something that another does only in its Player.Turns loop", limit))
 	}
 	if r.failed.Load() == int64(len(players)) && !r.crowd.IsGenerator() { // no player is left for the stages and the faults
 		r.crowd.Duration = 0

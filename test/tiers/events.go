@@ -118,7 +118,8 @@ func (r *testRecord) addAttribute(key, value string) error {
 		took, errTook := time.ParseDuration(tookText)
 		promised, errPromised := time.ParseDuration(promisedText)
 		if errTook != nil || errPromised != nil {
-			return fmt.Errorf("%s reports the time %q, want TOOK PROMISED WHAT", r.name, value)
+			return fmt.Errorf("%s reports the time %q, want the measured duration, its limit and a description, such as \"1s 2s failover\"",
+				r.name, value)
 		}
 		r.times = append(r.times, measurement{what: what, took: took, promised: promised})
 	}

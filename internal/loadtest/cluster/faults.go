@@ -187,7 +187,7 @@ func (f *Faults) ResolveNodeNames(nodes []string) error {
 		for _, n := range named {
 			name, known := names[*n]
 			if !known {
-				return fmt.Errorf("fault %q: the nodes are %s", s.describe(), strings.Join(nodes, ", "))
+				return fmt.Errorf("fault %q names an unknown node: the nodes are %s", s.describe(), strings.Join(nodes, ", "))
 			}
 			*n = name
 		}

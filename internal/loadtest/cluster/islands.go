@@ -19,7 +19,7 @@ func IslandName(n int) string { return fmt.Sprint("i", n) }
 // Close stops them.
 func (n *Nodes) AddIsland(ctx context.Context) (*Nodes, error) {
 	if n.opt.Lab != nil {
-		return nil, errors.New("islands run on loopback, where no fault can split them")
+		return nil, errors.New("islands (additional clusters) run only on loopback, so they cannot be combined with network faults")
 	}
 
 	o := n.opt

@@ -100,7 +100,7 @@ func StartNodes(ctx context.Context, o NodesOptions) (*Nodes, error) {
 	o.Count = max(cmp.Or(o.Count, 3), 0)
 	o.Logger = cmp.Or(o.Logger, slog.New(slog.DiscardHandler))
 	if o.Binary == "" || o.Count > 26 || o.AtOnce && o.Lab == nil {
-		return nil, errors.New("start nodes: want a binary and at most 26 nodes; all at once needs a lab")
+		return nil, errors.New("start nodes: Binary is required, Count must be at most 26, and AtOnce needs a Lab (a simulated network)")
 	}
 
 	n := &Nodes{opt: o}
@@ -150,7 +150,7 @@ func (n *Nodes) Start(ctx context.Context, name string, extra StartOptions) erro
 	host := cmp.Or(extra.Host, name)
 	lab := n.opt.Lab
 	if lab != nil && lab.Addr(host) == "" {
-		return fmt.Errorf("start %s: the lab has no host %s", name, host)
+		return fmt.Errorf("start %s: the simulated network has no host %s", name, host)
 	}
 
 	args := slices.Concat([]string{"serve", "--node", name}, n.addressFlags(host, extra), n.opt.Args, extra.Args)

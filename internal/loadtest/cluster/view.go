@@ -113,7 +113,8 @@ func CheckSameTable(views []NodeView) error {
 			return s.Err
 		}
 		if s.Hash != views[0].Hash {
-			return fmt.Errorf("node %s has the table of term %d, node %s that of %d", views[0].Node, views[0].Term, s.Node, s.Term)
+			return fmt.Errorf("the nodes' partition tables differ: node %s has term %d, node %s has term %d",
+				views[0].Node, views[0].Term, s.Node, s.Term)
 		}
 	}
 	return checkPartitionHolders(views, false)
@@ -152,12 +153,13 @@ func checkPartitionHolders(views []NodeView, withCopies bool) error {
 
 	t := views[0]
 	if len(t.Owner) == 0 {
-		return fmt.Errorf("node %s has an empty table", t.Node)
+		return fmt.Errorf("node %s has an empty partition table", t.Node)
 	}
 
 	for i := range t.Owner {
 		if !isAmongNodes(t.Owner[i]) || withCopies && (!isAmongNodes(t.Copy[i]) || t.Copy[i] == t.Owner[i]) {
-			return fmt.Errorf("partition %d: owner %q, copy %q", i, t.Owner[i], t.Copy[i])
+			return fmt.Errorf("partition %d is missing a running owner, or a copy on another running node: owner %q, copy %q",
+				i, t.Owner[i], t.Copy[i])
 		}
 	}
 	return nil

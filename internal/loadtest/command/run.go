@@ -33,7 +33,7 @@ const (
 
 // Errors that only choose the exit code. The report has the details.
 var (
-	errBroken      = errors.New("a promise was broken, or a limit was exceeded")
+	errBroken      = errors.New("a correctness check failed, or a limit was exceeded: see the report")
 	errInterrupted = errors.New("interrupted")
 )
 

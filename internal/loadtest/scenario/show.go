@@ -102,7 +102,7 @@ func (o ShowOptions) topic(runID string) string {
 
 func (o ShowOptions) startIslands(ctx context.Context, hub *cluster.Nodes) error {
 	if o.Branches > branch.Max || o.Islands > 0 && hub == nil {
-		return errors.New("want at most 64 --branches, and --islands only with nodes that the tool starts")
+		return errors.New("--branches (sub-rooms) must be at most 64, and --islands (additional clusters) needs nodes that the tool starts")
 	}
 
 	for range o.Islands {
@@ -122,7 +122,7 @@ func (o ShowOptions) startIslands(ctx context.Context, hub *cluster.Nodes) error
 	return wait.Poll(ctx, time.Minute, func() error { // an island that comes after the start misses questions
 		v, err := hub.Admin(hub.Names()[0]).Verdict(ctx)
 		if err == nil && (len(v.Rooms) == 0 || len(v.Rooms[0].Islands) < o.Islands) {
-			err = errors.New("not all bridges have connected")
+			err = errors.New("not all islands (additional clusters) have connected to the show through their bridges")
 		}
 		return err
 	})
@@ -135,7 +135,7 @@ func (o ShowOptions) buildShow() (trivia.Show, error) {
 		return show, fmt.Errorf("questions: %w", err)
 	}
 	if o.Questions < 0 || o.Questions > len(show.Questions) {
-		return show, fmt.Errorf("questions: the set has 1 to %d", len(show.Questions))
+		return show, fmt.Errorf("questions: the number is out of range: want 1 to %d, the size of the question set", len(show.Questions))
 	}
 
 	switch o.Kind {
