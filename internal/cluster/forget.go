@@ -56,7 +56,8 @@ func (c *Cluster) Forget(ctx context.Context, name string) error {
 	now := state()
 	dead := now == stateDead.String()
 	if now != "" && !dead && !c.isListedAsMissing(name) { // a live node may be waiting for the removal of its old member
-		return fmt.Errorf("forget %s: %w, as %s sees it %s; gamed decommission removes it without a loss", name, ErrLive, c.self.Name, now)
+		return fmt.Errorf("forget %s: %w (node %s reports it as %s); gamed decommission removes it without a loss",
+			name, ErrLive, c.self.Name, now)
 	}
 	if !dead && !c.isListedAsMissing(name) {
 		return fmt.Errorf("forget %s: %w", name, ErrUnknown)

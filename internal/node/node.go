@@ -198,7 +198,7 @@ func New(opt Options) (_ *Node, err error) {
 
 	for _, own := range opt.Metrics {
 		if err := reg.Register(own); err != nil {
-			return nil, fmt.Errorf("metric of the program: %w", err)
+			return nil, fmt.Errorf("register a custom metric: %w", err)
 		}
 	}
 

@@ -30,7 +30,8 @@ func (ps *Partitions) pollWhileOwner(ctx context.Context, partitionID uint16, is
 			return errNotOwner
 		}
 		if !wait.Sleep(ctx, 2*time.Millisecond) {
-			return fmt.Errorf("partition %d waits for its store or a copy: %w", partitionID, errors.Join(ps.StoreFailure(), ctx.Err()))
+			return fmt.Errorf("partition %d is still waiting for its store, or for a replica on another node: %w",
+				partitionID, errors.Join(ps.StoreFailure(), ctx.Err()))
 		}
 	}
 }

@@ -161,7 +161,7 @@ func (o *Outbox) MayLackDurableChange() bool {
 // Errors with which an entity rejects calls.
 var (
 	ErrCopyBehind = errors.New("the copy is behind")
-	ErrUnstored   = errors.New("an earlier change must be in the store, which is not available")
+	ErrUnstored   = errors.New("an earlier change must be persisted first, but the store is not available")
 )
 
 // Refusal returns why the entity should reject calls at once, because their replies would wait for too long at the current barrier. Usually
@@ -389,8 +389,8 @@ var (
 	errCutOff          = errors.New("this node is cut off from the majority")
 	errFenced          = errors.New("the database knows a newer owner")
 	errLocked          = errors.New("another transaction has locked a row in the database")
-	errCopyDiskFailing = errors.New("the disk of a copy does not work")
-	errLoneHolder      = errors.New("this node is the only holder, and a durable change needs two disks")
+	errCopyDiskFailing = errors.New("the disk of a replica node is failing")
+	errLoneHolder      = errors.New("this node has the only replica of the partition, and a durable change needs two disks")
 )
 
 // loneGrace is how long durable changes wait for a second replica, if the owner is the only one left, before they are rejected. After a

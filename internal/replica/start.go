@@ -83,7 +83,7 @@ func (p *partition) wasMissedByStop(own, their store.Version) bool {
 	return terms.owner != 0 && their.Term == terms.owner && own.Term >= terms.start
 }
 
-var errStarting = errors.New("the partition starts from files, and waits for the disks of other nodes")
+var errStarting = errors.New("the partition is still starting: it waits to compare its files with those on other nodes")
 
 // beginStartIfAlone cancels any start from files, and begins a new one if this node is the only in-sync replica and there are other
 // replicas to compare with. A cluster that was just bootstrapped has several in-sync replicas and no files, so it begins none.

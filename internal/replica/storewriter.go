@@ -522,7 +522,7 @@ func (sw *StoreWriter) Flush(ctx context.Context) error {
 	sw.WriteWithoutDelay()
 	for sw.partitions.storeQueues.records.Load() > 0 {
 		if !wait.Sleep(ctx, 10*time.Millisecond) {
-			why := cmp.Or(sw.partitions.StoreFailure(), errors.New("a copy or a worker does not answer"))
+			why := cmp.Or(sw.partitions.StoreFailure(), errors.New("a replica node or a local worker does not respond"))
 			return fmt.Errorf("%d changed entities are not in the store: %w", sw.partitions.storeQueues.records.Load(), why)
 		}
 	}

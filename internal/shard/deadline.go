@@ -9,7 +9,7 @@ import (
 
 // ErrLate rejects a call whose deadline expired before its execution began. The caller does not wait any more, so executing it would be of
 // no use.
-var ErrLate = errors.New("its deadline expired before it started")
+var ErrLate = errors.New("the call's deadline expired before its execution started")
 
 // epoch is the zero point for the deadlines of waiting calls. See TTLToDeadline.
 var epoch = time.Now()

@@ -10,7 +10,7 @@ import (
 
 // ErrStore rejects messages for an entity whose state is in the store but cannot be read now. The entity is not created empty instead: a
 // player would find an empty account.
-var ErrStore = errors.New("its state cannot be read now")
+var ErrStore = errors.New("the state of the player or room cannot be read from the store now")
 
 // queueUntilEntityLoaded queues a message if its entity is being read from the store, or must be read first. It returns false when the
 // entity can handle the message now.

@@ -108,7 +108,7 @@ func commonPrefix(a, b []byte) (n int) {
 }
 
 // ErrPatches means that a change cannot be applied before [Packed.Resolve] has replaced its patches.
-var ErrPatches = errors.New("state: the change has patches")
+var ErrPatches = errors.New("state: the change cannot be applied: it has patches (byte-level diffs) that are not resolved yet")
 
 // maxResolved limits the bytes that the patches of one change expand to. A few bytes of a hostile patch could ask for terabytes.
 const maxResolved = 1 << 30

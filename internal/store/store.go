@@ -182,7 +182,7 @@ const ClaimTimeout = 15 * time.Second
 // Errors of stores.
 var (
 	ErrClaim  = errors.New("the database belongs to another cluster")
-	ErrEarly  = errors.New("the partition's owner has not taken over in the database yet")
+	ErrEarly  = errors.New("the partition's new owner has not recorded its ownership in the database yet")
 	ErrFormat = errors.New("another version of gamed has written the store")
 
 	// ErrRefused means that the database is reachable, but retrying will not help. Examples: a wrong password, a missing privilege.

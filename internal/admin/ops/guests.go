@@ -65,5 +65,6 @@ func (s *Service) handleExtendGuest(ctx context.Context, r extendRequest) (exten
 			return extendResponse{}, nil
 		}
 	}
-	return extendResponse{}, fmt.Errorf("%w: the guest's state is not extended: %w", admin.ErrUnavailable, errors.Join(err, ctx.Err()))
+	return extendResponse{}, fmt.Errorf("%w: the expiry of the guest's state could not be extended: %w",
+		admin.ErrUnavailable, errors.Join(err, ctx.Err()))
 }

@@ -136,7 +136,7 @@ type backupRequest struct {
 
 func (r backupRequest) validate() error {
 	if r.ID == "" || r.Ownership == "" {
-		return errors.New("a backup needs an ID and an Ownership")
+		return errors.New("the backup request is missing its ID, or its Ownership (the partitions' owners when the backup began)")
 	}
 	return nil
 }

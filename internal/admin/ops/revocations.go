@@ -348,7 +348,7 @@ func (s *Service) changeRevocations(ctx context.Context, r revokeRequest) error 
 		}
 	}
 	if len(late) > 0 {
-		return fmt.Errorf("%w: the change is stored, but %s did not confirm it. A node follows within a second when it is back",
+		return fmt.Errorf("%w: the change is stored, but %s did not confirm it. A node applies it within a second of being reachable again",
 			admin.ErrUnavailable, strings.Join(late, ", "))
 	}
 	return nil

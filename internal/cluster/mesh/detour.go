@@ -121,7 +121,7 @@ func (m *Mesh) serveTunnel(h *hello, c, raw net.Conn, wireVersion uint16) {
 	case m.tunnels.Add(1) > maxTunnels:
 		err = fmt.Errorf("this node already forwards %d connections", maxTunnels)
 	case from == nil || to == nil:
-		err = errors.New("this node has no direct link to one of the two")
+		err = errors.New("this node cannot relay the connection: it has no direct link to the source node or to the target node")
 	default:
 		far, err = m.openConn(m.ctx, h.Target, r)
 	}

@@ -251,7 +251,8 @@ func (m *Mesh) clientHandshake(c net.Conn, h hello) (net.Conn, *welcome, error) 
 		return nil, nil, err
 	}
 	if w.Node != h.To || w.Wire < m.opt.WireMin || w.Wire > m.opt.WireMax {
-		return nil, nil, fmt.Errorf("%w: welcome of %s, wire version %d", errFrame, w.Node, w.Wire)
+		return nil, nil, fmt.Errorf("%w: the handshake reply has the wrong node name or an unsupported version: node %s, wire version %d",
+			errFrame, w.Node, w.Wire)
 	}
 
 	_ = c.SetDeadline(time.Time{}) // fails only on a closed connection, and then the next read fails too
