@@ -62,6 +62,10 @@ type route struct {
 	owner envelope.NodeID
 	term  uint64 // the term of the receiver's partition; 0: no route
 	link  uint64
+
+	// fromTerm is the term of the sender's own partition. It can change although the sender stays on its node, for example after a network
+	// partition in which it had no owner. The receiver then drops the messages of the old term.
+	fromTerm uint64
 }
 
 // requestQueue holds an entity's open requests. It exists only while there are some.
@@ -165,14 +169,14 @@ func (r *Runtime) routeTo(key string) route {
 	if !ok {
 		return route{}
 	}
-	return route{owner: owner, term: t.PartitionTerm[partition], link: r.deps.Link(owner)}
+	return route{owner: owner, term: t.PartitionTerm[partition], link: r.deps.Link(owner), fromTerm: t.PartitionTerm[shard.PartitionOf(r.Key)]}
 }
 
 // addressByRoute ties an envelope to one route and to the sending entity's current owner. If either changes, the envelope is dropped.
 func (r *Runtime) addressByRoute(e *envelope.Envelope, by route) {
 	e.Term = by.term
 	e.Link = uint32(by.link) + 1
-	e.FromTerm = r.deps.Replica.Router.Table().PartitionTerm[shard.PartitionOf(r.Key)]
+	e.FromTerm = by.fromTerm
 }
 
 func (r *Runtime) sendAttempt(w *shard.Worker, q *Request, by route) {

@@ -74,6 +74,28 @@ func TestRoomCall_OrderedAcrossTableChange(t *testing.T) {
 	})
 }
 
+// The player's node was in the minority of a network partition. It has missed the table in which the player had no owner, and keeps the
+// entity in a new term. The room drops the call that was sent in the old term.
+func TestRoomCall_OrderedAcrossOwnNewTerm(t *testing.T) {
+	run(t, func(t *testing.T, r *rig) {
+		r.hello(1, "")
+		r.Drain()
+		r.send(1, frames{}.call(1, "rooms:a", "say", nil))
+		r.refs("rooms:a")
+
+		table := *r.Table()
+		table.Term += 2
+		table.PartitionTerm[shard.PartitionOf(ann)] = table.Term
+		r.SetTable(&table)
+		r.entity(func(w *shard.Worker, p *Entity) { p.OnTableChanged(w, func(envelope.NodeID) bool { return true }) })
+		r.send(1, frames{}.call(2, "rooms:a", "say", nil))
+
+		if got := r.refs("rooms:a"); !slices.Equal(got, []uint64{1, 2}) {
+			t.Errorf("refs sent in the new term = %v, want [1 2]", got)
+		}
+	})
+}
+
 // A link breaks with a call in flight. It reconnects before the player's entity is notified.
 func TestRoomCall_OrderedAcrossReconnect(t *testing.T) {
 	run(t, func(t *testing.T, r *rig) {
