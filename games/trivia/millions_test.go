@@ -199,12 +199,18 @@ func simulate(t *testing.T, seed uint64, branches, size int) {
 
 	var won winners
 	_ = a.stage().Value("winners").Payload.Decode(&won) // a decoding error fails the checks below
+	var counted []string // a player who was excused from all three questions cannot win
+	for _, r := range results {
+		counted = append(counted, r.Islands...)
+	}
+
 	paid := int64(0)
 	for s, here := range fans {
+		wantsShare := slices.Contains(won.Islands, s.name) && slices.Contains(counted, s.name)
 		for _, f := range here {
 			paid += f.balance()
-			if (f.balance() == won.Share) != slices.Contains(won.Islands, s.name) {
-				t.Errorf("balance of %s on island %s = %d, want a share exactly on the islands of %+v", f.Name(), s.name, f.balance(), won)
+			if (f.balance() == won.Share) != wantsShare {
+				t.Errorf("balance of %s on island %s = %d, want a share: %v; winners: %+v", f.Name(), s.name, f.balance(), wantsShare, won)
 			}
 		}
 	}
