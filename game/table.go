@@ -1,6 +1,7 @@
 package game
 
 import (
+	"bytes"
 	"fmt"
 	"iter"
 	"math"
@@ -67,7 +68,7 @@ func (t Table[V]) putWithScore(key string, score int64, v V) {
 			value = codec.Merge(nil, e.Value, codec.Append(t.codec, nil, &old), value)
 		}
 	}
-	t.entries.Put(t.name, part.Entry{Key: key, Score: score, Value: value})
+	t.entries.Put(t.name, part.Entry{Key: key, Score: score, Value: bytes.Clone(value)}) // without append's spare capacity
 }
 
 // Delete removes a key if it exists.
