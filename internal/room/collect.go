@@ -226,7 +226,7 @@ func (co *collector) finish(w *shard.Worker, round string, c *tallyCollection) {
 		missing.Partitions = c.leftOut[:]
 	}
 	for partition := range c.leftOut.All {
-		missing.Players += r.members.countByPartition[partition]
+		missing.Players += r.members.countByPartition.Get(partition)
 	}
 
 	if r.Invoke(w, r.game, part.Handler{Kind: part.OnTally}, func(ctx *part.Context) { r.game.Room.Collected(ctx, round, c.sum, missing) }) {

@@ -3,6 +3,8 @@ package room
 import (
 	"time"
 
+	"gamed/internal/envelope"
+	"gamed/internal/room/smallmap"
 	"gamed/internal/shard"
 )
 
@@ -19,6 +21,9 @@ func (r *Entity) evictIfVacant(w *shard.Worker) {
 		w.Evict()
 	case w.Now().Before(r.changedAt.Add(vacantRoomTTL)):
 		r.members.releaseMemory()
+		if r.socketsByGateway.Len() == 0 {
+			r.socketsByGateway = smallmap.Map[envelope.NodeID, int]{}
+		}
 		w.WakeAt(r.changedAt.Add(vacantRoomTTL))
 	case r.hasNothingToReplicate() && len(r.relayRetries) == 0:
 		w.Evict()

@@ -44,7 +44,7 @@ func (r *roster) Group(player string) string {
 
 // GroupLen implements part.Roster.
 func (r *roster) GroupLen(group string) int {
-	if g := r.groups[group]; g != nil {
+	if g := r.groups.Get(group); g != nil {
 		return g.size
 	}
 	return 0
@@ -73,20 +73,17 @@ func (r *roster) adjustGroupSize(group string, delta int) {
 	if group == "" {
 		return
 	}
-	if r.groups == nil {
-		r.groups = map[string]*memberGroup{}
-	}
 
 	if size := r.GroupLen(group) + delta; size == 0 {
-		delete(r.groups, group)
+		r.groups.Delete(group)
 	} else {
-		r.groups[group] = &memberGroup{size: size}
+		r.groups.Put(group, &memberGroup{size: size})
 	}
 }
 
 // groupMembersByNode returns the receivers of a push to a group. The result is cached, because ticks ask for it many times a second.
 func (r *roster) groupMembersByNode(group string) []audience {
-	g := r.groups[group]
+	g := r.groups.Get(group)
 	if g == nil {
 		return nil
 	}
@@ -149,7 +146,7 @@ func (r *Entity) sendPushOutsideStream(f *part.Effect) {
 			for _, m := range a.members {
 				r.markMemberGotTargetedPush(m)
 			}
-			if r.gateways.has(a.node) {
+			if r.socketsByGateway.Get(a.node) > 0 {
 				e.SetReceivers(a.names)
 				r.Outbox.ToNode(a.node, &e)
 			}

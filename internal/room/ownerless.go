@@ -20,7 +20,7 @@ func (o *ownerlessPartitions) update(now time.Time, table *shard.Table, members 
 	for p := range uint16(shard.Partitions) {
 		if table.Owner[p] == shard.None {
 			ownerless.Add(p)
-			o.hasMembers = o.hasMembers || members.countByPartition[p] > 0
+			o.hasMembers = o.hasMembers || members.countByPartition.Get(p) > 0
 		}
 	}
 

@@ -244,7 +244,7 @@ func (r *Entity) beginProbe(w *shard.Worker) {
 	// A player need not be a member to add to a round, and may be connected to any node then.
 	asksAll := clock.probe.WantsCalls && r.hasOpenRound() || len(clock.probe.CutOffs) > 0
 	for _, node := range table.Nodes {
-		if asksAll || r.gateways.has(node) || node == r.deps.Replica.Router.Self() {
+		if asksAll || r.socketsByGateway.Get(node) > 0 || node == r.deps.Replica.Router.Self() {
 			clock.probe.pending[node] = true
 		}
 	}
@@ -402,7 +402,7 @@ func (r *Entity) applyTableToClock(w *shard.Worker) {
 	r.ownerless.update(w.Now(), r.deps.Replica.Router.Table(), &r.members)
 	table := r.deps.Replica.Router.Table()
 	var restarted shard.PartitionSet
-	for partition := range sched.Range(r.members.countByPartition) {
+	for partition := range r.members.countByPartition.Keys() {
 		if table.Assignments[partition].StartTerm > clock.tableTerm {
 			restarted.Add(partition)
 		}
@@ -528,7 +528,7 @@ func hasStoredCountdowns(section []byte) bool {
 // nodesOwningMembers returns the nodes that own members.
 func (r *Entity) nodesOwningMembers(t *shard.Table) map[envelope.NodeID]bool {
 	all := map[envelope.NodeID]bool{}
-	for partition := range sched.Range(r.members.countByPartition) {
+	for partition := range r.members.countByPartition.Keys() {
 		if n, ok := t.OwnerOf(partition); ok {
 			all[n] = true
 		}

@@ -19,8 +19,8 @@ const positionDelay = time.Second
 
 // sendToRelays sends to every node that has members' sockets.
 func (r *Entity) sendToRelays(e *envelope.Envelope) {
-	for _, g := range r.gateways {
-		r.Outbox.ToNode(g.node, e)
+	for n := range r.socketsByGateway.Keys() {
+		r.Outbox.ToNode(n, e)
 	}
 }
 
@@ -64,8 +64,8 @@ func (r *Entity) attachSocketToStream(player string, replayFrames [][]byte, hold
 // markAttached records that a member's socket gets the stream.
 func (r *Entity) markAttached(m *member) {
 	m.isAttached = true
-	r.gateways.addSocket(m.node)
-	if g := r.members.groups[m.group]; g != nil {
+	r.socketsByGateway.Put(m.node, r.socketsByGateway.Get(m.node)+1)
+	if g := r.members.groups.Get(m.group); g != nil {
 		g.audiences = nil
 	}
 }
@@ -145,7 +145,10 @@ func (r *Entity) detachSocketFromStream(m *member) {
 		return
 	}
 	m.isAttached = false
-	r.gateways.removeSocket(m.node)
+	r.socketsByGateway.Put(m.node, r.socketsByGateway.Get(m.node)-1)
+	if r.socketsByGateway.Get(m.node) == 0 {
+		r.socketsByGateway.Delete(m.node)
+	}
 	r.sendDetach(m.node, m.name, m.conn)
 }
 
@@ -230,7 +233,7 @@ func totalBytes(frames [][]byte) (size int) {
 // resendPushesToRelay sends a relay the pushes after an offset, as far as the history reaches. If the node has no members' sockets any
 // more, its relay has missed their removal, and is told to drop all its members.
 func (r *Entity) resendPushesToRelay(w *shard.Worker, node envelope.NodeID, afterOffset uint64) {
-	if !r.gateways.has(node) {
+	if r.socketsByGateway.Get(node) == 0 {
 		r.Outbox.ToNode(node, r.relayMessageBuilderAfterFlush().RollCall(node, &stream.RollCall{Offset: r.stream.Offset()}))
 		return
 	}
@@ -267,8 +270,8 @@ func (r *Entity) HandleLinkUp(w *shard.Worker, nodeName string) {
 	}
 
 	isLinkedNode := func(n envelope.NodeID) bool { return n.Name == nodeName }
-	for _, g := range r.gateways {
-		if isLinkedNode(g.node) {
+	for n := range r.socketsByGateway.Keys() {
+		if isLinkedNode(n) {
 			r.beginMessage()
 			defer r.finishMessage(w)
 			r.rollCall.send(isLinkedNode)

@@ -87,8 +87,8 @@ func (r *Entity) resendPushesIfBusyAfterRestore(w *shard.Worker) {
 	}
 
 	r.restorePoint = restorePoint{}
-	for _, g := range r.gateways {
-		r.resendPushesToRelay(w, g.node, r.stream.First()-1)
+	for n := range r.socketsByGateway.Keys() {
+		r.resendPushesToRelay(w, n, r.stream.First()-1)
 	}
 }
 
@@ -125,13 +125,13 @@ func (r *Entity) restoreMembers(sections state.Sections) {
 // the stream again when they resume. Messages that were in flight to the old owners of partitions are resent.
 func (r *Entity) OnTableChanged(w *shard.Worker, alive func(envelope.NodeID) bool) (isAtRest bool) {
 	r.beginMessage()
-	for _, g := range r.gateways {
-		if alive(g.node) {
+	for n := range r.socketsByGateway.Keys() {
+		if alive(n) {
 			continue
 		}
-		r.gateways.removeNode(g.node)
+		r.socketsByGateway.Delete(n)
 		for _, m := range sched.Range(r.members.byName) {
-			if m.isAttached && m.node == g.node {
+			if m.isAttached && m.node == n {
 				m.isAttached = false
 				m.conn = 0
 				m.detachPoint = r.stream.DetachPoint()

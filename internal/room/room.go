@@ -24,6 +24,7 @@ import (
 	"gamed/internal/part"
 	"gamed/internal/retry"
 	"gamed/internal/room/keyed"
+	"gamed/internal/room/smallmap"
 	"gamed/internal/shard"
 	"gamed/protocol"
 	"gamed/protocol/delta"
@@ -71,7 +72,7 @@ type Entity struct {
 	joinBatch        joinBatch
 	stream           stream.Stream
 	views            viewSync
-	gateways         gatewayList
+	socketsByGateway smallmap.Map[envelope.NodeID, int] // the number of members' sockets on each gateway
 	collector        collector
 	clock            *playClock // nil: the room has not needed one
 	ownerless        ownerlessPartitions

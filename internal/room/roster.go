@@ -9,6 +9,7 @@ import (
 	"gamed/internal/envelope"
 	"gamed/internal/part"
 	"gamed/internal/replica"
+	"gamed/internal/room/smallmap"
 	"gamed/internal/shard"
 	"gamed/internal/state"
 	"gamed/protocol/delta"
@@ -52,15 +53,15 @@ const (
 // handled.
 type roster struct {
 	byName           map[string]*member
-	order            []*member      // by member.index; nil where a member has left
-	countByPartition map[uint16]int // the number of members in each partition
-	lastSeq          uint64         // the largest member.seq so far
-	awaited          int            // the number of members whose attendance is awaited
+	order            []*member                 // by member.index; nil where a member has left
+	countByPartition smallmap.Map[uint16, int] // the number of members in each partition
+	lastSeq          uint64                    // the largest member.seq so far
+	awaited          int                       // the number of members whose attendance is awaited
 	// the nodes of members' sockets. The copy has the same list, and members name their node by its index in it
 	nodes []envelope.NodeID
 	size  int // bytes of the members' states
 
-	groups map[string]*memberGroup // the non-empty groups
+	groups smallmap.Map[string, *memberGroup] // the non-empty groups
 
 	currentCall *envelope.Envelope // the call being handled
 	undoLog     []func()           // functions that undo what this message changed; the last one runs first
@@ -72,7 +73,6 @@ type roster struct {
 func (r *roster) resetPerMessageState(call *envelope.Envelope) {
 	if r.byName == nil {
 		r.byName = map[string]*member{}
-		r.countByPartition = map[uint16]int{}
 	}
 	if len(r.order) > 64 && len(r.order) > 2*len(r.byName) { // not in deleteMember: a handler may remove members while it loops over them
 		r.compactMemberList()
@@ -180,7 +180,7 @@ func (r *roster) add(m *member) {
 	m.index = len(r.order)
 	r.order = append(r.order, m)
 	r.byName[m.name] = m
-	r.countByPartition[m.partition]++
+	r.countByPartition.Put(m.partition, r.countByPartition.Get(m.partition)+1)
 	r.adjustGroupSize(m.group, 1)
 	r.size += m.size
 	if m.attendance == awaited {
@@ -223,9 +223,9 @@ func (r *roster) deleteMember(m *member) {
 	r.size -= m.size
 	r.adjustGroupSize(m.group, -1)
 	r.order[m.index] = nil
-	r.countByPartition[m.partition]--
-	if r.countByPartition[m.partition] == 0 {
-		delete(r.countByPartition, m.partition)
+	r.countByPartition.Put(m.partition, r.countByPartition.Get(m.partition)-1)
+	if r.countByPartition.Get(m.partition) == 0 {
+		r.countByPartition.Delete(m.partition)
 	}
 }
 

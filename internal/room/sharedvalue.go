@@ -8,7 +8,6 @@ import (
 	"gamed/internal/envelope"
 	"gamed/internal/part"
 	"gamed/internal/retry"
-	"gamed/internal/sched"
 )
 
 // sharedTable is the table whose only entry is the value of part.Context.Share.
@@ -33,7 +32,7 @@ func (r *Entity) sendSharedValueToAll(now time.Time) {
 	if r.entries.Len(sharedTable) == 0 {
 		return
 	}
-	for partition := range sched.Range(r.members.countByPartition) {
+	for partition := range r.members.countByPartition.Keys() {
 		r.sendSharedValueToPartitionOwner(now, partition)
 	}
 }

@@ -45,6 +45,7 @@ var families = map[string]int{
 	"internal/entity/stoppage":    9,
 	"internal/shard/actor":        7,
 	"internal/room/keyed":         7,
+	"internal/room/smallmap":      6,
 	"internal/store":              7,
 	"internal/shard":              8,
 	"internal/entity/deliver":     7,

@@ -12,6 +12,7 @@ import (
 	"strings"
 
 	"gamed/internal/part"
+	"gamed/internal/room/smallmap"
 	"gamed/internal/sched"
 	"gamed/internal/state"
 	"gamed/protocol"
@@ -19,7 +20,7 @@ import (
 
 // Set holds the tables of one room. It implements part.Entries. The zero value is empty. It is not safe for concurrent use.
 type Set struct {
-	tables map[string]*table
+	tables smallmap.Map[string, *table]
 	edits  []edit // the running handler's edits, oldest first
 	bytes  int
 }
@@ -33,8 +34,8 @@ type edit struct {
 
 // Get implements part.Entries.
 func (s *Set) Get(name, key string) (part.Entry, bool) {
-	if t := s.tables[name]; t != nil {
-		if e := t.byKey[key]; e != nil {
+	if t := s.tables.Get(name); t != nil {
+		if e := t.byKey.Get(key); e != nil {
 			return *e, true
 		}
 	}
@@ -56,8 +57,8 @@ func (s *Set) Delete(name, key string) {
 
 // Clear implements part.Entries.
 func (s *Set) Clear(name string) {
-	if t := s.tables[name]; t != nil {
-		delete(s.tables, name)
+	if t := s.tables.Get(name); t != nil {
+		s.tables.Delete(name)
 		s.edits = append(s.edits, edit{table: name, cleared: t})
 		s.bytes -= t.bytes
 	}
@@ -65,19 +66,19 @@ func (s *Set) Clear(name string) {
 
 // Range implements part.Entries.
 func (s *Set) Range(name string, rank, n int) []part.Entry {
-	if t := s.tables[name]; t != nil {
+	if t := s.tables.Get(name); t != nil {
 		return t.entriesInRange(rank-1, n)
 	}
 	return nil
 }
 
 // Names returns the names of the tables that have entries.
-func (s *Set) Names() iter.Seq[string] { return sched.Keys(s.tables) }
+func (s *Set) Names() iter.Seq[string] { return s.tables.Keys() }
 
 // Len implements part.Entries.
 func (s *Set) Len(name string) int {
-	if t := s.tables[name]; t != nil {
-		return len(t.byKey)
+	if t := s.tables.Get(name); t != nil {
+		return t.byKey.Len()
 	}
 	return 0
 }
@@ -87,11 +88,11 @@ func (s *Set) Bytes() int { return s.bytes }
 
 // Rank implements part.Entries.
 func (s *Set) Rank(name, key string) int {
-	t := s.tables[name]
-	if t == nil || t.byKey[key] == nil {
+	t := s.tables.Get(name)
+	if t == nil || t.byKey.Get(key) == nil {
 		return 0
 	}
-	page, rank, _ := t.findPosition(t.byKey[key])
+	page, rank, _ := t.findPosition(t.byKey.Get(key))
 	for _, p := range t.pages[:page] {
 		rank += len(p)
 	}
@@ -100,28 +101,25 @@ func (s *Set) Rank(name, key string) int {
 
 // Each implements part.Entries. It looks up the next entry at each step, so that f may change the table.
 func (s *Set) Each(name string, f func(part.Entry) bool) {
-	e := s.tables[name].entryAfter(nil)
+	e := s.tables.Get(name).entryAfter(nil)
 	for e != nil && f(*e) {
-		e = s.tables[name].entryAfter(e)
+		e = s.tables.Get(name).entryAfter(e)
 	}
 }
 
 // setOrDeleteEntry sets the entry of a key, or deletes it if e is nil. It returns the entry that was there.
 func (s *Set) setOrDeleteEntry(tableName, key string, e *part.Entry) (old *part.Entry) {
-	t := s.tables[tableName]
+	t := s.tables.Get(tableName)
 	if t == nil {
 		if e == nil {
 			return nil
 		}
-		if s.tables == nil {
-			s.tables = map[string]*table{}
-		}
-		t = &table{byKey: map[string]*part.Entry{}}
-		s.tables[tableName] = t
+		t = &table{}
+		s.tables.Put(tableName, t)
 	}
 
 	s.bytes -= t.bytes
-	old = t.byKey[key]
+	old = t.byKey.Get(key)
 	if old != nil {
 		t.remove(old)
 		t.bytes -= entryBytes(tableName, old)
@@ -132,8 +130,8 @@ func (s *Set) setOrDeleteEntry(tableName, key string, e *part.Entry) (old *part.
 	}
 
 	s.bytes += t.bytes
-	if len(t.byKey) == 0 {
-		delete(s.tables, tableName)
+	if t.byKey.Len() == 0 {
+		s.tables.Delete(tableName)
 	}
 	return old
 }
@@ -148,7 +146,7 @@ func (s *Set) HasEdits() bool { return len(s.edits) > 0 }
 func (s *Set) Undo() {
 	for _, e := range slices.Backward(s.edits) {
 		if e.cleared != nil { // the later edits are undone, so the table is empty again
-			s.tables[e.table] = e.cleared
+			s.tables.Put(e.table, e.cleared)
 			s.bytes += e.cleared.bytes
 		} else {
 			s.setOrDeleteEntry(e.table, e.key, e.old)
@@ -173,22 +171,22 @@ func (s *Set) Commit(c *state.Change) {
 
 // Reset deletes all tables, also on the copies.
 func (s *Set) Reset(c *state.Change) {
-	for name, t := range sched.Range(s.tables) {
+	for name, t := range s.tables.All() {
 		deleteTableSections(c, name, t)
 	}
 	*s = Set{}
 }
 
 func deleteTableSections(c *state.Change, name string, t *table) {
-	for key := range sched.Range(t.byKey) {
+	for key := range t.byKey.Keys() {
 		c.Delete(sectionName(name, key))
 	}
 }
 
 // Record adds all entries to a change.
 func (s *Set) Record(c *state.Change) {
-	for name, t := range sched.Range(s.tables) {
-		for _, e := range sched.Range(t.byKey) {
+	for name, t := range s.tables.All() {
+		for _, e := range t.byKey.All() {
 			recordEntry(c, name, e)
 		}
 	}

@@ -6,12 +6,13 @@ import (
 	"strings"
 
 	"gamed/internal/part"
+	"gamed/internal/room/smallmap"
 )
 
 // table keeps entries sorted: the highest score first, equal scores by key. The list is cut into pages, so that an insert moves 4 KB at
 // most. A rank is the sum of some hundred page lengths. That is as fast as a counted tree for the million entries that fit into a room.
 type table struct {
-	byKey map[string]*part.Entry
+	byKey smallmap.Map[string, *part.Entry]
 	pages [][]*part.Entry // none is empty
 	bytes int
 }
@@ -36,7 +37,7 @@ func (t *table) findPosition(e *part.Entry) (page, index int, found bool) {
 }
 
 func (t *table) insert(e *part.Entry) {
-	t.byKey[e.Key] = e
+	t.byKey.Put(e.Key, e)
 	if len(t.pages) == 0 {
 		t.pages = append(t.pages, []*part.Entry{e})
 		return
@@ -51,7 +52,7 @@ func (t *table) insert(e *part.Entry) {
 }
 
 func (t *table) remove(e *part.Entry) {
-	delete(t.byKey, e.Key)
+	t.byKey.Delete(e.Key)
 	page, i, _ := t.findPosition(e)
 	p := slices.Delete(t.pages[page], i, i+1)
 	t.pages[page] = p
@@ -67,7 +68,7 @@ func (t *table) remove(e *part.Entry) {
 
 // entriesInRange returns at most limit entries, without the first skip ones.
 func (t *table) entriesInRange(skip, limit int) []part.Entry {
-	entries := make([]part.Entry, 0, max(min(limit, len(t.byKey)-skip), 0))
+	entries := make([]part.Entry, 0, max(min(limit, t.byKey.Len()-skip), 0))
 	for _, p := range t.pages {
 		if len(entries) == cap(entries) {
 			break
