@@ -199,7 +199,7 @@ func simulate(t *testing.T, seed uint64, branches, size int) {
 
 	var won winners
 	_ = a.stage().Value("winners").Payload.Decode(&won) // a decoding error fails the checks below
-	var counted []string // a player who was excused from all three questions cannot win
+	var counted []string                                // a player who was excused from all three questions cannot win
 	for _, r := range results {
 		counted = append(counted, r.Islands...)
 	}
