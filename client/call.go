@@ -167,9 +167,9 @@ func (c *Client) dropStaleCast(topic, event string) {
 	}
 }
 
-// beginCastBatch is called before a cast is sent. From then on, the casts that are queued with it are not replaced by newer ones. A
-// replacement goes to the end of the queue, so an app that casts "move" and "aim" in each frame would otherwise always have "move" in
-// front, and never send "aim". The caller holds the mutex.
+// beginCastBatch is called before a cast is sent. It marks all queued casts as a batch, unless an earlier batch is still queued. Newer
+// casts do not replace those in a batch. A replacement goes to the end of the queue, so an app that casts "move" and "aim" in each frame
+// would otherwise always have "move" in front, and never send "aim". The caller holds the mutex.
 func (c *Client) beginCastBatch() {
 	if slices.ContainsFunc(c.calls, func(call *Pending) bool { return call.isInBatch }) {
 		return

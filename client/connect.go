@@ -63,8 +63,8 @@ func (c *Client) run() error {
 	}
 }
 
-// connectWithRetry tries the addresses of one pass, then backs off and retries, until a node accepts the player. It returns only permanent
-// errors. wasSilent means that the last connection ended because its node did not respond.
+// connectWithRetry tries each address of addressBook.dialCandidates, then backs off and starts over, until a node accepts the player. It
+// returns only permanent errors. wasSilent means that the last connection ended because its node did not respond.
 func (c *Client) connectWithRetry(pause *reconnectDelay, wasSilent bool) (*link, error) {
 	for ; ; wasSilent = false {
 		var requestedDelay time.Duration

@@ -10,8 +10,8 @@ import (
 // Payload is an encoded reply, push or state. Read it with [payload.Payload.Decode] or [payload.Payload.Fields].
 type Payload = payload.Payload
 
-// encodePayload makes the payload's bytes and checks the limits of the frame. The server would close the connection after a frame that it
-// does not accept.
+// encodePayload encodes v, and checks that the call's frame stays within the protocol's limits. The server would close the connection after
+// a frame that it does not accept.
 func encodePayload(topic, event string, v any) (body []byte, err error) {
 	defer func() {
 		if r := recover(); r != nil {
