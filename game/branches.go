@@ -11,8 +11,8 @@ import (
 // branches, in each cluster (the number may be 1 to 64). A client calls "branch" on that topic to find out which topic to join. Only calls
 // to "friday..8" itself may change the room, and its state should stay below 32 KiB. docs/guides/islands.md has the rules.
 //
-// Branched panics if the game has no room part. A [Lobby] or [Matchmaker] cannot open rooms with branches, and a server does not start with
-// that combination.
+// Branched panics if Game.Room is not set. A [Lobby] or [Matchmaker] cannot open rooms with branches, and a server does not start with that
+// combination.
 func Branched(g Game) Game {
 	if g.Room == nil {
 		panic("game: Branched needs a room part: set Game.Room of " + g.Name)
@@ -76,9 +76,9 @@ func (s Islands) All() []Island {
 	return convertEach(s.audience.Islands(s.ctx.Now()), func(i part.Island) Island { return Island(i) })
 }
 
-// SetCounted excludes an island (one of the clusters that play a show) from tallies, or includes it again in those that begin later. It
-// returns false if there is no such island. An island that has merely timed out is included again automatically when it recovers. A
-// reachable island never times out.
+// SetCounted leaves the players of an island (one of the clusters that play a show) out of the results that [OnTally] gets, or includes
+// them again in the counts that begin later. It returns false if there is no such island. An island that has merely timed out is included
+// again automatically when it recovers. A reachable island never times out.
 //
 // With the name of the room's own cluster, it applies only to the branches (sub-rooms) there whose counts are overdue.
 func (s Islands) SetCounted(island string, isCounted bool) bool {
@@ -89,15 +89,16 @@ func (s Islands) SetCounted(island string, isCounted bool) bool {
 	return true
 }
 
-// Ask is [Context.Ask] for a part in the named island cluster. [OnReply] gets unavailable if another island does not reply within 5 s.
+// Ask is [Context.Ask] for a player or room in the cluster named island (see [Island]). If that is a remote cluster and it does not reply
+// within 5 s, [OnReply] gets the error unavailable.
 func (s Islands) Ask(island string, to Address, event AnyName, v any) {
 	s.ctx.Ask(to, event, v)
 	effects := s.ctx.raw.Outcome().Effects
 	effects[len(effects)-1].Island = island
 }
 
-// Lag returns how far [Context.Now] is behind the clock that clients see. In a branch room, Now is set back by the delay with which the
-// last [Standing] arrived there. Elsewhere Lag is 0.
+// Lag returns how far [Context.Now] is behind the clock that clients see. In a branch (a sub-room of a [Branched] room), Now is set back by
+// the delay with which the room's last published state ([Standing]) arrived there. Elsewhere Lag is 0.
 func (s Islands) Lag() time.Duration {
 	if s.audience == nil {
 		return 0

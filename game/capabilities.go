@@ -8,7 +8,7 @@ import (
 	"gamed/internal/part"
 )
 
-// capabilities declares to the runtime what a part with these handlers can do.
+// capabilities tells the runtime which optional features the game's player or room code uses, according to its handlers.
 func (l *handlers[S, C]) capabilities() part.Capabilities {
 	names := map[string]bool{}
 	for h := range l.declared {

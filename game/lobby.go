@@ -12,8 +12,8 @@ import (
 	"gamed/protocol"
 )
 
-// lobby is the room that lists the other rooms of a game; see [Lobby]. It only proposes a room. The room itself grants the seat, because
-// players may also join without the lobby. The lobby also holds the tickets of a [Matchmaker].
+// lobby is the room that lists the other rooms of a game; see [Lobby]. It only proposes a room to a player. The proposed room itself grants
+// the seat, because players may also join without the lobby. The lobby also holds the tickets of a [Matchmaker].
 type lobby struct {
 	part.NoHooks
 

@@ -50,8 +50,8 @@ func Matchmaker[S, T any](
 	}}
 }
 
-// OnQueue lets the player part turn a client's call of queue into the wish. Use it to add values that a client must not choose, such as its
-// rating.
+// OnQueue lets a game's player part turn the payload of a client's call of queue into the preferences (the wish) that [Matchmaker] gets.
+// Use it to add values that a client must not choose, such as its rating.
 func OnQueue[S, In, T any](f func(S, *PlayerContext, In) (T, error)) Handler[S, *PlayerContext] {
 	mustBeWish[T]()
 	wish := mustEncoder[T](queueEvent, codec.Own)
@@ -127,7 +127,7 @@ func (m match) players() (all []string) {
 	return all
 }
 
-// matchmaker is the lobby's side of Matchmaker, without the type of the wishes.
+// matchmaker is the lobby's side of Matchmaker, without the type parameter of the players' preferences (wishes).
 type matchmaker struct {
 	readWish map[string]func(Payload) (Payload, error) // by event
 	rule     matchRule

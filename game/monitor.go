@@ -4,7 +4,7 @@ import (
 	"gamed/internal/part"
 )
 
-// Down tells a part that something it monitored has ended. The monitor is removed with it.
+// Down tells [OnDown] that a monitored player, room, node or worker has ended. The monitor is removed at the same time.
 type Down struct {
 	Monitor uint64  // the value that Watch, WatchNode or WatchWorker returned
 	Of      Address // set by Watch
@@ -28,11 +28,11 @@ func OnDown[S any, C AnyContext](f func(*S, C, Down)) Handler[S, C] {
 	return Handler[S, C]{handlerID{kind: "OnDown"}, func(l *handlers[S, C]) { l.onMonitorDown = f }}
 }
 
-// Monitors is a handle for a part's monitors, which report the end of a player, room, node or worker. The monitors survive crashes and
-// moves. The handle is valid only during the handler.
+// Monitors is a handle for the monitors that a room or a game's per-player code has set. They report the end of a player, room, node or
+// worker, and survive crashes and moves. The handle is valid only during the handler.
 type Monitors struct{ ctx *Context }
 
-// Monitors returns the handle for the part's monitors.
+// Monitors returns the handle for setting and removing monitors.
 func (c *Context) Monitors() Monitors { return Monitors{ctx: c} }
 
 // Watch calls [OnDown] when a player's session ends, or a room has neither members nor state left. A move or a failover does not trigger
@@ -51,11 +51,12 @@ func (m Monitors) WatchNode(name string) (monitor uint64, err error) {
 }
 
 // WatchWorker is Watch for one worker of a node, counted from 0. The worker is down when its node is, and when it has died outside a
-// handler. The node has then restarted it with its entities, and those are not down. A worker that does not exist is down at once.
+// handler. In the second case the node has restarted the worker with its players and rooms, which do not count as down. A worker that does
+// not exist is down at once.
 func (m Monitors) WatchWorker(node string, worker int) (monitor uint64, err error) {
 	m.ctx.requireHandler("OnDown", "")
 	return m.ctx.raw.MonitorWorker(node, worker)
 }
 
-// Unwatch removes a monitor of this part. [OnDown] does not run for it any more.
+// Unwatch removes a monitor that Watch, WatchNode or WatchWorker has returned. [OnDown] does not run for it any more.
 func (m Monitors) Unwatch(monitor uint64) { m.ctx.raw.Demonitor(monitor) }

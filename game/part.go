@@ -10,12 +10,12 @@ import (
 	"gamed/protocol"
 )
 
-// typedPart is what rooms and player parts have in common: a state, and handlers that change it.
+// typedPart is what a game's room logic and its per-player logic have in common: a state, and handlers that change it.
 type typedPart[S any, C AnyContext] struct {
 	*handlers[S, C]
 	state S
-	// stateHash is a hash of the state that the runtime has. The part compares it after each handler. A copy of the state would double the
-	// memory of each player.
+	// stateHash is a hash of the state that was last handed to the runtime. It is compared with the current state's hash after each handler,
+	// to detect changes. Keeping a copy of the state for that would double the memory of each player.
 	stateHash uint64
 	encoded   []byte              // the state as saveStateIfChanged encoded it, for the Snapshot that follows; otherwise nil
 	foreign   *foreignState[S, C] // usually nil
@@ -58,7 +58,8 @@ func (p *typedPart[S, C]) Restore(b []byte) error {
 	return err
 }
 
-// createOrUpgradeState runs OnCreate if the part is new, and Upgrade if its state is old. It comes before each of the author's functions.
+// createOrUpgradeState runs OnCreate if the state is new, and Upgrade if it was saved by an older version of the game. It is called before
+// each of the game's handlers.
 func (p *typedPart[S, C]) createOrUpgradeState(ctx C) {
 	if p.onCreate != nil && !p.isCreated {
 		// Force a save: not every caller of this function commits, and the next handler may change the state back to the zero state, which would
@@ -76,8 +77,8 @@ func (p *typedPart[S, C]) createOrUpgradeState(ctx C) {
 	}
 }
 
-// runShared calls a game's function that runs as a step of several handlers, such as OnCreate. If it crashes the node, it is quarantined on
-// its own; see part.Context.EnterShared.
+// runShared calls a game's function that runs as a step of several handlers, such as OnCreate. If the function crashes the node, the
+// function is quarantined rather than the handler that ran it; see part.Context.EnterShared.
 func (p *typedPart[S, C]) runShared(ctx C, kind part.HandlerKind, f func(*S, C)) {
 	c := ctx.baseContext().raw
 	c.EnterShared(kind)
@@ -137,8 +138,9 @@ func (p *typedPart[S, C]) runHandlerAndReply(ctx C, payload part.Payload, h *eve
 	return true
 }
 
-// answerWithError replies with an error. handlerHasRun means that game code may have changed the state. Otherwise the runtime need not
-// restore the state, unless the part was created or the player has joined.
+// answerWithError replies with an error, and tells the runtime whether to roll the state back. handlerHasRun means that the event's handler
+// may have changed the state. Otherwise a rollback is needed only if an earlier step has made changes, by creating the state or joining the
+// player.
 func answerWithError(c *part.Context, err error, handlerHasRun bool) {
 	out := c.Outcome()
 	out.Answer = errorAnswer(err)

@@ -8,8 +8,8 @@ import (
 	"gamed/protocol/delta"
 )
 
-// PlayerOf declares the player part, whose state is S. Client events that it does not handle are forwarded to the room. It panics like
-// [RoomOf].
+// PlayerOf declares the player part: the game's handlers and state S for each player in a topic. Client events that it does not handle are
+// forwarded to the room. It panics like [RoomOf].
 func PlayerOf[S any](list ...Handler[S, *PlayerContext]) func(id string) Player {
 	l := newHandlers(list)
 	var player Player = part.NewKind(l.capabilities(), func() part.Player { return &typedPlayer[S]{typedPart: newPart(l)} })

@@ -48,7 +48,8 @@ func createPrivateRoom(c *part.Context, m *part.Message) error {
 	return nil
 }
 
-// proposeCode asks the room of a random code to open. Only that room knows whether the code is in use, so the lobby stores no codes.
+// proposeCode picks a random code, and asks the room whose id is that code to open. Only that room knows whether the code is in use, so the
+// lobby stores no codes.
 func proposeCode(c *part.Context, r reservation) {
 	code := make([]byte, codeLength)
 	for i := range code {

@@ -5,8 +5,8 @@ import (
 	"gamed/protocol"
 )
 
-// RoomOf declares the room part. Its state S begins as the zero value, with its maps allocated. It panics if two handlers have the same
-// event, or a type cannot be encoded.
+// RoomOf declares a game's room part: the handlers and the state S of each of its rooms. S begins as the zero value, with its maps
+// allocated. RoomOf panics if two handlers have the same event, or a type cannot be encoded.
 func RoomOf[S any](list ...Handler[S, *RoomContext]) func(id string) Room {
 	l := newHandlers(list)
 	caps := l.capabilities()

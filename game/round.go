@@ -18,8 +18,9 @@ type Round struct {
 // Round returns the round of this name. The name must be valid UTF-8.
 func (c *RoomContext) Round(name string) Round { return Round{ctx: &c.Context, name: checkRound(name)} }
 
-// Open starts the round's countdown, and collects it after d of play time plus the [NetworkAllowance]. Call it before the pushes and the
-// [Standing] that announce the round. [PlayerRound.Add] succeeds until the round closes, so a player part needs no deadline of its own.
+// Open starts the round's countdown. After d of play time, which stops during server outages, plus the [NetworkAllowance], the round closes
+// and its counts go to [OnTally]. Call Open before the pushes and the [Standing] that announce the round. [PlayerRound.Add] succeeds until
+// the round closes, so the game's per-player handlers need no deadline of their own.
 //
 // Every call that a node has received in that time is executed before the round closes. With a healthy store, the opening is persisted
 // before the pushes are sent, and all additions are persisted before the pushes of [OnTally] are sent. In a [Branched] room, each branch
@@ -32,15 +33,15 @@ func (r Round) Open(d time.Duration) {
 // Shorten reduces the play time of an open round to d, counted from its opening. It never adds time.
 func (r Round) Shorten(d time.Duration) { r.ctx.raw.ShortenRound(r.name, max(d, 0)+NetworkAllowance) }
 
-// Collect closes the round on all nodes and passes the sum to [OnTally], even if nodes crash. It first waits until a server outage
-// ([Stoppage]) is over, and for the calls that the nodes have received. The round need not have been opened. Collect panics if the room has
-// no OnTally.
+// Collect closes the round on all nodes and passes the total of what the players have added to [OnTally], even if nodes crash. It first
+// waits until a server outage ([Stoppage]) is over, and until the calls that the nodes have received are executed. The round need not have
+// been opened. Collect panics if the room has no OnTally.
 func (r Round) Collect() {
 	r.ctx.requireHandler("OnTally", "")
 	r.ctx.raw.Collect(r.name)
 }
 
-// Peek passes the round's sum so far to [OnTally], and leaves the round open. It panics if the room has no OnTally.
+// Peek gives [OnTally] the total of what the players have added so far, and leaves the round open. It panics if the room has no OnTally.
 func (r Round) Peek() {
 	r.ctx.requireHandler("OnTally", "")
 	r.ctx.raw.Collect(part.PeekPrefix + r.name)
@@ -64,7 +65,8 @@ func (r Round) Status() RoundStatus {
 	return RoundStatus{IsOpen: true, OpenedAt: countdown.StartedAt, Left: countdown.Left - NetworkAllowance, Stoppage: countdown.Stoppage}
 }
 
-// PlayerRound is a player part's handle for a [Round] of its room. It is valid only during the handler.
+// PlayerRound is the handle with which a game's per-player code adds to a [Round], a count over the players of its room. It is valid only
+// during the handler.
 //
 // A round expires 10 min after its last use. A player's additions survive failovers until the round is closed, for at most a week. A player
 // can add to 256 open rounds across all topics; more are reported as dead letters.
@@ -79,8 +81,9 @@ func (c *PlayerContext) Round(name string) PlayerRound {
 }
 
 // Add adds n to one of the round's counters; see [Tally.Slots]. It returns false if the round is closed, or the room does not exist. It
-// panics unless slot is 0 to 31. If the player is not a member, a call or a Deliver message that adds first waits until the room confirms
-// that it still exists. Other handlers of a non-member add to the room that the part last saw under this topic.
+// panics unless slot is 0 to 31. If the player is not a member of the room, the handler of a call or of a Deliver message that uses Add
+// first waits until the room confirms that it still exists. A non-member's other handlers add to the room that the player last saw under
+// this topic.
 func (r PlayerRound) Add(slot int, n int64) bool { return r.ctx.raw.Tally(r.name, checkSlot(slot), n) }
 
 // SetScore replaces the player's score in the round; a negative score removes it. It returns false if the round is closed, and panics if
@@ -103,7 +106,8 @@ func checkRound(round string) string {
 	return round
 }
 
-// checkSlot panics if a slot is out of range. The runtime would only return false, which the game would mistake for a closed round.
+// checkSlot panics if the index of a counter is out of range. The runtime would only return false from Add, which the game would mistake
+// for a [Round] that is closed.
 func checkSlot(slot int) int {
 	if slot < 0 || slot >= part.TallySlots {
 		panic(fmt.Sprintf("game: slot %d of a tally: want 0 to %d", slot, part.TallySlots-1))

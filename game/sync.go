@@ -9,15 +9,15 @@ import (
 	"gamed/protocol/delta"
 )
 
-// Sync keeps room.state in clients equal to the result of f, a struct or map. After each handler the server sends a delta, and after a gap
-// the full state. f must be read-only.
+// Sync keeps room.state in clients equal to the result of f, a struct or map. After each handler the server sends a delta, and the full
+// state to a client that has missed one. f must be read-only.
 //
 // In a room each member gets a view of at most 4 MiB. f runs once for each member if it calls Player, once for each group if it calls only
 // OwnGroup, and otherwise once.
 //
-// In a player part, only the player's own client receives the view, once it has joined the topic. A session can join 16 such topics, with
-// 128 KiB in total. If the game also has rooms, this applies to the topic without an id, and the join is not forwarded to that topic's
-// room.
+// Among a game's per-player handlers, only the player's own client receives the view, once it has joined the topic. A session can join 16
+// such topics, with 128 KiB in total. If the game also has rooms, this applies to the topic without an id, and the join is not forwarded to
+// that topic's room.
 //
 // A view is limited to 12 levels of nesting, and strings of 120 KiB. A view that exceeds a limit is not sent. Sync panics unless Out is a
 // struct or a map.

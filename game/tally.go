@@ -7,9 +7,9 @@ import (
 	"gamed/internal/part"
 )
 
-// Share gives all members' player parts a value to read with [Shared]. It replaces the previous one, and clients do not get it. The value
-// has the limits of [RoomContext.Broadcast]. Sharing costs nothing per member, so it suits values that are large or change often. A value
-// that decides whether a player's call is valid belongs in the [Standing] instead.
+// Share publishes a value that the per-player code of all members can read with [Shared]. It replaces the previous one, and clients do not
+// get it. The value has the limits of [RoomContext.Broadcast]. Sharing costs nothing per member, so it suits values that are large or
+// change often. A value that decides whether a player's call is valid belongs in the [Standing] instead.
 func (c *RoomContext) Share(v any) { c.raw.Share(v) }
 
 // Shared returns the value set by [RoomContext.Share]. Do not modify it. The value is cached: it is typically a millisecond old, and can be
@@ -25,7 +25,7 @@ func Shared[T any](c *PlayerContext) (v T, ok bool) {
 	return *decodeShared[T](s), true
 }
 
-// decodeShared decodes a value once for all parts of a node.
+// decodeShared decodes a value that a room has published. It caches the result, so that a node decodes it once for all its players.
 func decodeShared[T any](s *part.SharedValue) *T {
 	if cached := s.Decoded.Load(); cached != nil {
 		if v, ok := (*cached).(*T); ok {
@@ -38,7 +38,7 @@ func decodeShared[T any](s *part.SharedValue) *T {
 	return v
 }
 
-// Tally is the exact sum of what player parts added to a round.
+// Tally is the result of a [Round], such as the vote counts for one question: the exact sum of what all players added with [PlayerRound].
 type Tally struct {
 	Round     string    // the name of the round
 	Slots     [32]int64 // the sums of [PlayerRound.Add], by slot
@@ -59,15 +59,15 @@ func newTally(name string, sum *part.Tally, missing part.Uncounted) Tally {
 		Stoppage: sum.Stoppage}
 }
 
-// Scored is a player's score in a round, as [PlayerRound.SetScore] has set it.
+// Scored is a player's score in a [Round], as [PlayerRound.SetScore] has set it.
 type Scored struct {
 	Player string
 	Label  string // such as a nickname; at most 128 bytes
 	Score  int32  // 0 or more
 }
 
-// Ranking is a histogram of the scores in a round. It is a field of [Tally]. It takes 8 bytes for each distinct score, and at most 96,000
-// bytes, so it fits into the value of [RoomContext.Share]. The zero value has no players.
+// Ranking is a histogram of the players' scores in a [Round]. It is a field of [Tally]. It takes 8 bytes for each distinct score, and at
+// most 96,000 bytes, so it fits into the value of [RoomContext.Share]. The zero value has no players.
 type Ranking []byte
 
 // Len returns the number of players with a score.
@@ -78,12 +78,12 @@ func (r Ranking) Len() int { return part.Ranking(r).Len() }
 func (r Ranking) Above(score int32) int { return part.Ranking(r).Above(score) }
 
 // Uncounted describes the members who are missing from a [Tally], because their nodes or their whole cluster (an [Island]) did not reply in
-// time. In the zero value nobody is missing. Who they are is opaque: store the value or send it to the player parts, which call
-// [Uncounted.Includes].
+// time. In the zero value nobody is missing. It does not list their names: store the value or send it to the game's per-player code, which
+// calls [Uncounted.Includes].
 type Uncounted struct {
 	// Players is the number of missing members.
 	Players int
-	// Islands names the clusters that were counted, separated by spaces. It is "" if the room has no branches.
+	// Islands names the clusters whose players were counted, separated by spaces. It is "" if the room is not split up by [Branched].
 	Islands string `msgpack:",omitempty"`
 
 	missingShards
@@ -95,7 +95,7 @@ type missingShards struct {
 	Holes      []part.Hole `msgpack:",omitempty"`
 }
 
-// Includes reports whether the part's player is missing from the tally. Do not count that round against the player.
+// Includes reports whether the player of c is missing from the [Tally]. If so, do not penalize the player for a missing answer.
 func (u Uncounted) Includes(c *PlayerContext) bool {
 	missing := part.Uncounted{Players: u.Players, Partitions: u.Partitions, Islands: u.Islands, Holes: u.Holes}
 	return c.raw.Tallies.WasLeftOut(missing) || branch.IsLeftOutOfSum(c.raw, missing)
@@ -105,14 +105,15 @@ func (u Uncounted) Includes(c *PlayerContext) bool {
 // missing as a whole does not make it true.
 func (u Uncounted) HasPartialCluster() bool { return len(u.Partitions)+len(u.Holes) > 0 }
 
-// OnTally gets the result of [Round.Open], [Round.Collect] and [Round.Peek]. A count waits until all members can be
-// counted; [OnPartialTally] limits that wait.
+// OnTally gets the result of [Round.Open], [Round.Collect] and [Round.Peek]. The result is delayed until the contributions of all members
+// can be counted; [OnPartialTally] limits that wait.
 func OnTally[S any](f func(*S, *RoomContext, Tally)) Handler[S, *RoomContext] {
 	return OnPartialTally(0, f)
 }
 
-// OnPartialTally is OnTally with a timeout for players whose replicas are all down. The timeout also limits how long the play clock waits
-// for them. After it, those players are reported in [Tally.Uncounted], even if they return before the round closes.
+// OnPartialTally is OnTally with a timeout for players whose replicas are all down. The timeout also limits how long the room's play clock
+// stays stopped for them. After the timeout, those players are reported in [Tally.Uncounted], even if they return before the [Round]
+// closes.
 func OnPartialTally[S any](wait time.Duration, f func(*S, *RoomContext, Tally)) Handler[S, *RoomContext] {
 	return Handler[S, *RoomContext]{handlerID{kind: "OnTally"}, func(l *handlers[S, *RoomContext]) {
 		l.onTally = f
