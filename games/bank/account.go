@@ -7,7 +7,8 @@ import (
 	"gamed/protocol"
 )
 
-// account is the state of a player's part, and the rules of money. It uses no context, clock or messages, so it is easy to test.
+// account is the bank's state for one player, and implements the rules of money. It uses no context, clock or messages, so it is easy to
+// test.
 type account struct {
 	Balance int64
 	Sent    int64   // sum of the pending transfers, which are refunded if the receiver rejects them
@@ -29,8 +30,8 @@ var (
 	errLimit    = fmt.Errorf("amount: an account holds at most %d", int64(Max))
 )
 
-// applyOnce executes an operation idempotently. If an operation with the same id was executed before, it returns the first balance and
-// changes nothing. A rejected operation changes nothing either.
+// applyOnce executes an operation idempotently. If an operation with the same id was executed before, it returns the balance after that
+// execution and changes nothing. A rejected operation changes nothing either.
 func (a *account) applyOnce(op operation) (balance int64, repeated bool, err error) {
 	if balance, repeated, err = a.IDs.findAnswer(op); repeated || err != nil {
 		return balance, repeated, err

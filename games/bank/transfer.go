@@ -21,8 +21,8 @@ func (p payment) deliverCredit(c *game.PlayerContext) {
 	c.Deliver(p.receiverAddress(), creditMessage, amount{Amount: p.Amount})
 }
 
-// sendPayment sends a payment. An account that has reached MaxOpened first asks whether the receiver exists, because a receiver would
-// remember even a rejected credit for minutes.
+// sendPayment sends a payment. An account that has reached MaxOpened first asks whether the receiver exists. Sending the credit and having
+// it rejected would still use memory, because the receiver would remember it for minutes.
 func (a *account) sendPayment(c *game.PlayerContext, p payment) {
 	if a.Opened < MaxOpened {
 		p.deliverCredit(c)

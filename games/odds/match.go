@@ -42,7 +42,7 @@ const (
 
 func quotes(c *game.RoomContext) game.Table[Quote] { return game.TableOf[Quote](c, "quotes") }
 
-// returns has what each player gets for each outcome.
+// returns is the table, by player, of what the player is paid for each of the three outcomes of the match.
 func returns(c *game.RoomContext) game.Table[[3]int64] { return game.TableOf[[3]int64](c, "returns") }
 
 func (m *match) applyFeedEvent(c *game.RoomContext, e Event) (game.None, error) {

@@ -25,7 +25,7 @@ import (
 // Chips is what each player has for each match.
 const Chips = 1000
 
-// retention is how long matches and slips are kept after their last message.
+// retention is how long a match, and each player's betting slip for it, are kept after their last message.
 const retention = 24 * time.Hour
 
 //go:embed page
@@ -57,7 +57,7 @@ func Game() game.Game {
 	}
 }
 
-// The pushes, and the messages between a slip and its match.
+// The pushes, and the messages between a player's betting slip and the match's room.
 const (
 	oddsPush        game.Event[Quote]     = "odds"
 	verdictPush     game.Event[Verdict]   = "verdict"

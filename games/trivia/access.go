@@ -72,7 +72,7 @@ func onHost[In, Out any](event string, f func(*room, *game.RoomContext, In) (Out
 	}, game.Role("host"))
 }
 
-// largestPrize is the most that the room's state can make a player's part pay.
+// largestPrize returns the most that one player can be paid on the basis of this state of the room.
 func (r room) largestPrize() int64 {
 	prize := r.Prize
 	for _, p := range r.Payouts {
@@ -87,7 +87,7 @@ type entryRequest struct {
 }
 
 // ticket holds the credentials that a player presented with join. A player may join before the show is opened, and stay for the next one.
-// So the player's part stores the ticket, and checks it against the entry requirements that the room publishes.
+// So the ticket is stored in the player's own state, and checked against the entry requirements that the room publishes.
 type ticket struct {
 	CodeHash string `msgpack:",omitempty"`
 	IsGuest  bool   `msgpack:",omitempty"`
@@ -132,8 +132,8 @@ func shortHash(text string, length int) string {
 	return base64.RawURLEncoding.EncodeToString(sum[:])[:length]
 }
 
-// The room stores two optional facts about a member in the name of the member's group: for a latecomer the run's round name "late", then a
-// space and the hash of the entry code that the member joined with.
+// memberGroup returns the name of a member's group, in which the room stores two optional facts, separated by a space. lateRound is
+// tallyRoundName("late") if the member joined the current show late. codeHash is the hash of the entry code that the member joined with.
 func memberGroup(lateRound, codeHash string) string {
 	return strings.TrimSuffix(lateRound+" "+codeHash, " ")
 }
@@ -147,8 +147,8 @@ func splitMemberGroup(c *game.RoomContext) (lateRound, codeHash string) {
 // nickname and the tag.
 const networkTagLen = 7
 
-// networkTag is a pseudonym for a player's address in one run, so that no room and no host gets the address itself. It is "" if that is not
-// known.
+// networkTag returns a pseudonym for a player's IP address during one run of a show, so that no room and no host gets the address itself.
+// It returns "" if the address is not known.
 func networkTag(run int64, network netip.Addr) string {
 	if !network.IsValid() {
 		return ""

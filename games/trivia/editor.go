@@ -109,7 +109,7 @@ type questionsPage struct {
 	Questions []Question
 }
 
-// questionsVersion changes with each open and edit.
+// questionsVersion identifies the current list of questions. It changes whenever a show is opened or a question is edited.
 func (r room) questionsVersion() string { return r.tallyRoundName(strconv.Itoa(r.Edits)) }
 
 func (r room) readQuestions(c *game.RoomContext, in questionsRequest) (questionsPage, error) {
@@ -128,8 +128,8 @@ type questionEdit struct {
 	Question game.Payload `msgpack:",omitempty"` // none: question Q is removed
 }
 
-// editQuestion changes a question that has not been asked. The parts learn the new number of questions when the room next publishes its
-// state.
+// editQuestion changes a question that has not been asked. The players' contestants learn the new number of questions when the room next
+// publishes its state.
 func (r *room) editQuestion(c *game.RoomContext, in questionEdit) (none game.None, _ error) {
 	c.Audit("question %d", in.Q)
 	switch {

@@ -13,15 +13,16 @@ const (
 	erasedName = "(erased)" // no player can have this name
 )
 
-// withdrawNameIfErased asks the room to forget an erased player's name. It sends nothing when the part merely expires: all parts of a show
-// expire at about the same time, and would flood the room.
+// withdrawNameIfErased asks the room to forget an erased player's name. It sends nothing when the contestant's state merely expires: all
+// contestants of a show expire at about the same time, and their messages would flood the room.
 func (*contestant) withdrawNameIfErased(c *game.PlayerContext) {
 	if c.IsErased() {
 		c.Deliver(game.Address{Topic: c.Topic()}, forgetMessage, game.None{})
 	}
 }
 
-// forgetSender removes an erased player's names from the lists. The score stays, so that nobody's rank or share changes after a count.
+// forgetSender removes the names of the erased player who sent the message from the room's name lists, winners and leaderboard. The score
+// stays, so that nobody's rank or share of the prize changes after it has been computed.
 func (r *room) forgetSender(c *game.RoomContext, _ game.None) error {
 	player := c.From().Player
 	isPlayer := func(n namedPlayer) bool { return n.Player == player }

@@ -13,8 +13,8 @@ import (
 	"gamed/protocol"
 )
 
-// This file implements the export. Nothing is stored for it: when the host asks for a page, the room scans the player parts, and each
-// derives its row of CSV.
+// This file implements the export of a show's results as CSV. Nothing is stored for it: when the host asks for a page, the room queries the
+// players, and each derives its row from its own state (see contestant).
 
 // cursor is a position in the export. The zero value is the beginning.
 type cursor struct {
@@ -23,7 +23,7 @@ type cursor struct {
 	HasGap  bool   `msgpack:"gap,omitempty"`          // an earlier page has said that rows are missing
 }
 
-// pageRequest is the argument of the scan for one page.
+// pageRequest is the argument of the query that collects the players' rows for one page of the export.
 type pageRequest struct {
 	Run       int64
 	Questions int

@@ -205,7 +205,8 @@ func (f *storedFile) storeChunk(c *game.RoomContext, in forwardedChunk) error {
 	return nil
 }
 
-// keepFile has nothing to do for a file that exists: each message restarts its expiry.
+// keepFile handles a request to keep the file for longer. That needs no work, because any message restarts the expiry of the file's room.
+// If the file does not exist, keepFile closes the empty room.
 func (f *storedFile) keepFile(c *game.RoomContext, _ game.None) error {
 	if f.Show == "" {
 		c.Close()

@@ -14,7 +14,8 @@ import (
 // This file implements the host's events. They need a token with the role host and the name of one of the show's hosts. Everything that
 // they change is in the room, so a host can continue from any device.
 
-// step is the payload of an event that depends on where the show is. With Q, a second press on a slow connection cannot skip a question.
+// step is the payload of a host's event that applies to the current question. If Q is set, it must be that question's number. So a host who
+// presses a button twice on a slow connection cannot skip a question.
 type step struct{ Q *int }
 
 func (r room) requireQuestionAndPhase(in step, p phase, refusal string) error {
@@ -73,8 +74,8 @@ func (r *room) startShow(c *game.RoomContext, _ game.None) (none game.None, _ er
 	return none, nil
 }
 
-// includeConnectedIslands includes all connected clusters in the tallies again, even those that were excluded in an earlier show or before
-// the start.
+// includeConnectedIslands makes the show count the players of all connected remote clusters (islands) again, even of clusters that were
+// excluded in an earlier show or before the start.
 func includeConnectedIslands(c *game.RoomContext) {
 	for _, island := range c.Islands().All() {
 		if island.IsConnected(c.Now()) {
@@ -83,8 +84,8 @@ func includeConnectedIslands(c *game.RoomContext) {
 	}
 }
 
-// excludeIsland lets the show continue without one of its remote clusters (islands). If half of them or more cannot be reached, none times
-// out, and the show waits until they return or the host excludes them.
+// excludeIsland lets the show continue without one of its remote clusters (islands). An unreachable cluster normally times out. But if half
+// of them or more are unreachable, none does, and the show waits until they return or the host excludes them.
 func (*room) excludeIsland(c *game.RoomContext, in struct{ Island string }) (none game.None, _ error) {
 	if !c.Islands().SetCounted(in.Island, false) {
 		return none, game.Refuse(protocol.CodeNotFound, "the show has no island %.70q that it could give up", in.Island)
@@ -99,7 +100,7 @@ func (r *room) advanceShow(c *game.RoomContext, in step) (none game.None, err er
 	return none, err
 }
 
-// closeQuestionEarly ends the open question now. Players with a late video may answer until they see that.
+// closeQuestionEarly ends the open question now. Players whose video stream lags may still answer for the length of that delay.
 func (r *room) closeQuestionEarly(c *game.RoomContext, in step) (none game.None, err error) {
 	if r.requireQuestionAndPhase(in, reading, "") == nil { // nobody could answer, so it must not count
 		c.Cancel("next")
@@ -148,8 +149,8 @@ type correction struct {
 	Answers []int // none: the question is void
 }
 
-// correctAnswerKey replaces the correct choices of a question, and all players are scored again. An elimination can only correct its last
-// result: the players that an earlier one eliminated have not answered since.
+// correctAnswerKey replaces the correct choices of a question, and all players are scored again. In an elimination show only the last
+// result can be corrected: the players that an earlier result eliminated have not answered the questions since.
 func (r *room) correctAnswerKey(c *game.RoomContext, in correction) (none game.None, err error) {
 	c.Audit("question %d", in.Q)
 	if err = r.requireQuestionAndPhase(step{}, showing, "correct follows a result"); err != nil {
@@ -169,7 +170,7 @@ func (r *room) correctAnswerKey(c *game.RoomContext, in correction) (none game.N
 	return none, err
 }
 
-// banPlayer removes a player from this run.
+// banPlayer removes a player from the current show.
 func (r *room) banPlayer(c *game.RoomContext, in struct{ Player string }) (none game.None, _ error) {
 	c.Audit("player %.64s", in.Player)
 	switch err := cmp.Or(checkPlayerName(in.Player), r.requireChangeablePlayers()); {
@@ -228,7 +229,7 @@ func (r *room) abortShow(c *game.RoomContext, _ game.None) (none game.None, _ er
 	return none, nil
 }
 
-// status is the stage with what only the host may know.
+// status is the host's view of the show: the stage, which the audience sees too, and what only the host may know.
 type status struct {
 	Stage     stage
 	Right     []int     // of the question asked last

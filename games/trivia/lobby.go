@@ -14,9 +14,9 @@ import (
 	"gamed/protocol"
 )
 
-// This file implements the list of names, what the host can do about them, and the winners' claim codes. Like an answer, a name never
-// travels to the room. The room gets the names with the query "names", in which each player reports a score with the nickname as its label.
-// The score is the time of naming, so the top scores are the newest names.
+// This file implements the list of nicknames, the host's moderation of them, and the winners' claim codes. Like an answer, a nickname is
+// not sent to the room when the player enters it. The room polls with the query "names", in which each player reports a score with the
+// nickname as its label. The score is the time of naming, so the top scores are the newest names.
 
 const (
 	namesOnStage = 40
@@ -49,12 +49,12 @@ type namedPlayer struct {
 	Claim        string `msgpack:",omitempty"` // only in the host's list of winners
 }
 
-// newestNames has the newest 100 under the key "".
+// newestNames returns the table that has the 100 newest nicknames, in one row with the key "".
 func newestNames(c *game.RoomContext) game.Table[[]namedPlayer] {
 	return game.TableOf[[]namedPlayer](c, "names")
 }
 
-// addName lists a member who has a nickname.
+// addName adds the player to the result of the query "names", if the player is a member with a nickname.
 func (p contestant) addName(c *game.PlayerContext, _ int64, sum game.Accumulator) {
 	s := game.ReadStanding[standing](c)
 	if isPresentable := p.Nick != "" && p.Role != banned; isPresentable && p.isAdmitted(s) && c.IsMember() {
@@ -63,8 +63,8 @@ func (p contestant) addName(c *game.PlayerContext, _ int64, sum game.Accumulator
 	}
 }
 
-// listsNames reports whether the room polls for the players' nicknames. A show with branch rooms stops polling when it starts: a query
-// between two questions would exclude an unresponsive cluster earlier than the next question does.
+// listsNames reports whether the room polls for the players' nicknames. A show that is sharded over several rooms stops polling when it
+// starts. A cluster that does not reply to a query is excluded, and polling between two questions would exclude it earlier than necessary.
 func (r room) listsNames(c *game.RoomContext) bool {
 	return r.HasLobby && (r.Phase == lobby || r.Phase < judging && !hasBranches(c))
 }
@@ -180,7 +180,7 @@ func (r *room) renamePlayer(c *game.RoomContext, in renaming) (none game.None, _
 	return none, nil
 }
 
-// lockShow keeps new players out. Their parts decide that: only a part knows whether its player is new, or comes back.
+// lockShow keeps new players out. Each player's contestant enforces the lock, because only it knows whether its player is new or returning.
 func (r *room) lockShow(c *game.RoomContext, in struct{ Locked bool }) (none game.None, _ error) {
 	if err := r.requireChangeablePlayers(); err != nil {
 		return none, err
@@ -216,7 +216,7 @@ func (r *room) openLobby(c *game.RoomContext) {
 	}
 }
 
-// claimCode is what a winner shows to get a real prize, such as "7KQ2-M9XD". No client gets the key.
+// claimCode returns the code, such as "7KQ2-M9XD", that a winner shows to get a real prize. key is a secret that no client gets.
 func claimCode(key, player string) string {
 	mac := hmac.New(sha256.New, []byte(key))
 	mac.Write([]byte(player))

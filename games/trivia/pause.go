@@ -7,7 +7,8 @@ import (
 	"gamed/protocol"
 )
 
-// pauseState says whether a show is held at its next result, and why.
+// pauseState says whether a show is paused, and why. A pause does not interrupt an open question: it takes effect at that question's
+// result.
 type pauseState struct {
 	IsPaused           bool
 	IsPausedByStoppage bool
@@ -38,7 +39,8 @@ func (p *pauseState) endOverdue(c *game.RoomContext) {
 	p.IsOverdue = false
 }
 
-// handleStoppage tells the pages why they wait.
+// handleStoppage runs when a server outage stops the show's clock, and when the clock resumes. It tells the clients' pages why they are
+// waiting.
 func (r *room) handleStoppage(c *game.RoomContext, s game.Stoppage) {
 	if r.Run == 0 {
 		return
@@ -60,8 +62,8 @@ func (r *room) pauseIfOverdue(c *game.RoomContext) {
 	}
 }
 
-// pauseShow holds the show at the next result, or before the choices. An open question keeps its time: a stopped clock would let players
-// look the answer up.
+// pauseShow holds the show at the next question result or, if a question is being read, before its choices appear. The clock of an open
+// question keeps running: stopping it would let players look the answer up.
 func (r *room) pauseShow(c *game.RoomContext, _ game.None) (game.None, error) {
 	return r.setPaused(c, true)
 }

@@ -8,8 +8,8 @@ import (
 	"gamed/game"
 )
 
-// This file implements the finale: the finalists' player parts add their scores to the round "win", the room publishes a payout, and each
-// winner's part pays itself.
+// This file implements the finale. Each finalist adds its score to a ranking across all nodes (the game.Round "win"). The room then
+// publishes a payout, and each winner's contestant sends the prize to that player's account.
 
 // Credit is the payload of the message that pays a prize. It is executed exactly once.
 type Credit struct {
@@ -17,7 +17,7 @@ type Credit struct {
 	Run    int64 // distinguishes the shows of one topic
 }
 
-// payout says which finalists of a run have won.
+// payout says which finalists have won in one playing (run) of a show.
 type payout struct {
 	Run, Share int64
 	Cutoff     int32 // the lowest score that wins. Before the host's approval: the lowest that may still win
@@ -27,7 +27,7 @@ type payout struct {
 	ClaimKey   string         `msgpack:",omitempty"` // see claimCode
 }
 
-// maxUnpaid is the number of earlier runs whose unreached winners are still paid when they come back.
+// maxUnpaid is for how many earlier playings of a show the room keeps the payout, so that winners who were unreachable are paid later.
 const maxUnpaid = 8
 
 // settlement tracks a room's payouts until the winners have their prizes.
@@ -76,7 +76,7 @@ func (r room) winningScore(b board) int32 {
 	return math.MaxInt32
 }
 
-// determineWinners finds the winners on the board. Without a prize there is nothing to approve.
+// determineWinners finds the winners on the leaderboard. It starts the payout, or waits for the host's approval if a prize needs it.
 func (r *room) determineWinners(c *game.RoomContext, isApproved bool) {
 	b, _ := boards(c).Get("")
 	cutoff := r.winningScore(b)
@@ -115,12 +115,13 @@ func (r *room) startPayout(c *game.RoomContext, p payout) {
 	}
 }
 
-// roundKeepAlive is how often the room reads the count of unpaid prizes (the round "owed") while it waits for the host's approval.
-// Otherwise the nodes would expire the round as unused.
+// roundKeepAlive is how often the room reads the count of unpaid prizes (the game.Round "owed") while it waits for the host's approval.
+// Otherwise the nodes would expire that count as unused.
 const roundKeepAlive = time.Minute
 
-// handleOwedPrizesTally announces the winners when their accounts have the prize. If partitions are unresponsive, it waits only for the
-// prizes of the others, and in any case only for payoutTimeout. After that it keeps checking, for the operators.
+// handleOwedPrizesTally receives the count of unpaid prizes, and announces the winners once all prizes have reached their accounts. It does
+// not wait for winners on unresponsive partitions, and never longer than payoutTimeout. After the announcement it keeps polling, so that
+// operators can see that prizes are outstanding.
 func (r *room) handleOwedPrizesTally(c *game.RoomContext, t game.Tally) {
 	if r.Phase == approving {
 		c.After("poll", roundKeepAlive)

@@ -9,10 +9,10 @@ import (
 	"gamed/protocol"
 )
 
-// This file implements a show's PIN: six digits that lead to it from a server's bare address. It is not secret, unlike Access.Code. Each
-// PIN is a room, so two shows cannot take the same one.
+// This file implements a show's PIN: six digits with which a player who knows only the server's address finds the show. The PIN is not
+// secret, unlike Access.Code. Each PIN has a room of its own that stores the show's name, so two shows cannot take the same PIN.
 
-// PINTable is the table in the room of a PIN. Its only row has the show's name.
+// PINTable names the key-value table in the room that reserves a PIN (see PINTopic). Its only row has the show's name.
 const PINTable = "show"
 
 const (
@@ -30,7 +30,7 @@ type pinRequest struct {
 
 var pinPattern = regexp.MustCompile(`^[1-9]\d{5}$`)
 
-// PINTopic returns the room of a PIN. ok is false unless that has six digits.
+// PINTopic returns the topic of the room that reserves a PIN. ok is false unless pin has six digits.
 func PINTopic(pin string) (topic string, ok bool) {
 	return "trivia:" + pinPrefix + pin, pinPattern.MatchString(pin)
 }

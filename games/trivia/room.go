@@ -69,7 +69,8 @@ type room struct {
 	settlement
 }
 
-// board is the outcome of the query "scores", or of the round "win". Parts read their ranks from it.
+// board is the leaderboard: the result of the query "scores", or the finalists' ranking (the game.Round "win"). Each contestant reads its
+// rank from it.
 type board struct {
 	Run       int64
 	Seq       int
@@ -80,7 +81,7 @@ type board struct {
 	Namesakes []int   `msgpack:",omitempty"` // indexes into Best of the nicknames that need a playerTag
 }
 
-// The questions and the board are in tables, so that a join does not encode them.
+// The questions and the leaderboard are in tables, not in the room's state, so that saving the state after a join does not encode them.
 func questions(c *game.RoomContext) game.Table[Question] {
 	return game.TableOf[Question](c, "questions")
 }
@@ -96,8 +97,8 @@ func (r room) tallyRoundName(suffix string) string { return roundName(r.Run, suf
 
 func (r room) questionRoundName() string { return r.tallyRoundName(strconv.Itoa(r.Asked.Q)) }
 
-// enterPhase begins a phase, and notifies the player parts and the pages. Decisions about a prize are durable: the parts cannot undo them,
-// so after a power cut the room must not decide again.
+// enterPhase begins a phase, and notifies the contestants and the web pages. Decisions about a prize are persisted first: contestants
+// cannot undo what they did in response, so after a power cut the room must not decide again.
 func (r *room) enterPhase(c *game.RoomContext, p phase) {
 	r.Phase = p
 	if p >= judging && r.JudgedAt.IsZero() {
@@ -158,7 +159,7 @@ func (r *room) startAnswering(c *game.RoomContext) {
 
 func hasBranches(c *game.RoomContext) bool { return c.Islands().All() != nil }
 
-// voidWithoutCount ends an overdue question. A void question changes nobody's score, so its result needs no sum.
+// voidWithoutCount cancels an overdue question. That changes nobody's score, so the result need not wait for the answers to be counted.
 func (r *room) voidWithoutCount(c *game.RoomContext) {
 	c.Round(r.questionRoundName()).Shorten(0)
 	r.Key = 0
@@ -179,7 +180,8 @@ func (r *room) pollTally(c *game.RoomContext) {
 	}
 }
 
-// handleTally ignores a sum that arrives in the wrong phase: the host has aborted the show, or an interim sum has arrived late.
+// handleTally receives a count over all players: of the answers, the finalists or the unpaid prizes. It ignores a count that arrives in the
+// wrong phase, because the host has aborted the show or an interim count is late.
 func (r *room) handleTally(c *game.RoomContext, t game.Tally) {
 	is := func(p phase, round string) bool { return r.Phase == p && t.Round == round }
 	switch {
@@ -227,7 +229,7 @@ func (r *room) handleFinalAnswerCount(c *game.RoomContext, t game.Tally) {
 	r.enterPhase(c, showing)
 }
 
-// countedIslands returns the clusters that the last count had, if the show has several.
+// countedIslands returns the clusters whose players were included in the last count, or nil unless the show spans several clusters.
 func (r room) countedIslands(c *game.RoomContext) []string {
 	if len(c.Islands().All()) < 2 {
 		return nil
@@ -235,7 +237,7 @@ func (r room) countedIslands(c *game.RoomContext) []string {
 	return strings.Fields(r.Islands)
 }
 
-// startRanking sends the parts the answer keys, and asks for their scores.
+// startRanking publishes the answer keys to the contestants, and queries their scores for the leaderboard.
 func (r *room) startRanking(c *game.RoomContext) {
 	c.Cancel("next")
 	r.enterPhase(c, ranking)
@@ -373,7 +375,8 @@ func (r room) buildStanding(c *game.RoomContext) standing {
 	return s
 }
 
-// openQuestion returns the round of the open question. Its field Left is the time left for a player whose video is not delayed.
+// openQuestion returns the status of the open question's countdown. Its field Left is the time left for a player whose video is not
+// delayed.
 func (r room) openQuestion(c *game.RoomContext) (round game.RoundStatus) {
 	if r.Phase == asking {
 		round = c.Round(r.questionRoundName()).Status()

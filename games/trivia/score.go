@@ -14,7 +14,7 @@ type answer struct {
 	arrival time.Duration // after the question opened
 }
 
-// answerSheet has 6 bytes for each question: the choice + 1, or 0 without an answer, and both times in milliseconds.
+// answerSheet has 6 bytes for each question: the choice + 1, or 0 without an answer, and answer.took and answer.arrival in milliseconds.
 type answerSheet []byte
 
 const (

@@ -8,13 +8,13 @@ import (
 	"gamed/protocol"
 )
 
-// This file has the host's search. The room knows only 100 names, so it queries the player parts.
+// This file has the host's search for players. The room knows only 100 names, so it runs a query over each player's own state (contestant).
 
 type searchRequest struct {
 	Text string `limit:"1..120"` // a part of a nickname, a tag such as #7KQ2, or a player's whole name
 }
 
-// search is the argument of the query.
+// search is the argument of searchQuery: what the host is looking for, and the call that waits for the matches.
 type search struct {
 	Text, Folded string
 	Caller       game.Caller

@@ -2,9 +2,9 @@ package trivia
 
 import "gamed/game"
 
-// This file has what a player is told about their own part.
+// This file has what a player is told about their own state in the show.
 
-// self is what a player may know about their own part.
+// self is what a player may know about their own state in the show, such as points, lives and rank.
 type self struct {
 	Nick, Role      string
 	Q               int  // the question that the player answered last, and the choice
@@ -108,8 +108,8 @@ func (p *contestant) hasNews(c *game.PlayerContext, since, now *standing) bool {
 // maxRepeatedVerdicts bounds what a resume costs for a player who has stopped answering.
 const maxRepeatedVerdicts = 16
 
-// pushVerdicts pushes the verdicts that the client may not have. A client that has answered a question was connected for the earlier
-// results, so the repetition after a resume starts there.
+// pushVerdicts pushes the verdicts (right or wrong, for each question) that the client may not have. A client that has answered a question
+// was connected for the earlier results, so after a resume the verdicts are repeated only from the last answered question on.
 func (p *contestant) pushVerdicts(c *game.PlayerContext, since, now *standing) {
 	cameLate := now.requiresFullAttendance() && len(p.Answers) == 0
 	isWatching := p.Role == watching && (!p.IsJudged || cameLate)

@@ -1,11 +1,12 @@
 // Package trivia is a live quiz show: a host asks, and everybody answers at the same time. The last players standing, or those with the
 // most points, share the prize. docs/guides/shows.md explains it to hosts, and README.md lists the events of the topic "trivia:<show>".
 //
-// An answer never travels to the room. The player's own part (contestant.go) checks it and adds it to a tally. The room (room.go) asks the
-// questions, publishes its state (the standing) to the parts, and collects the tallies. So a million answers are a million small messages
-// on all nodes. The server closes a question, by a clock that stops during server faults (game.Round.Open). A part stores only its choices
-// and times. Points and lives are derived from those and the standing (score.go), and the room reads ranks, names and the export with
-// queries.
+// An answer never travels to the room. The game's per-player code, the player part (contestant.go), checks it and adds it to a tally, a
+// count that each node keeps for its own players. The room (room.go) asks the questions, publishes a read-only summary of its state (the
+// standing) to the player parts, and adds up the nodes' counts. So a million answers are a million small messages, spread over all nodes.
+// The server closes a question, by a clock that stops during server faults (game.Round.Open). A player part stores only the player's
+// choices and response times. Points and lives are derived from those and the standing (score.go), and the room queries the player parts
+// for ranks, names and the rows of the export.
 package trivia
 
 import (
@@ -38,11 +39,12 @@ var page embed.FS
 
 // Options configure the game. Package show adds the game together with its routes and commands.
 type Options struct {
-	// Prizes is the topic whose player part gets a winner's [Credit], in the message "credit". The default is "bank:". A prize that is
-	// rejected, or whose game is not on the server, becomes a dead letter.
+	// Prizes is the topic that pays out prizes: its handler for the winning player gets a [Credit] in the message "credit". The default is
+	// "bank:". A prize that is rejected, or whose game is not on the server, becomes a dead letter.
 	Prizes string
 
-	// HasPages serves the pages. They need the routes of package show for QR codes, pictures and imports, so that package sets it.
+	// HasPages makes the game serve its web pages. They need the routes of package show for QR codes, pictures and imports, so it is package
+	// show that sets this option.
 	HasPages bool
 
 	// HasPINs gives each show with pages a PIN. The server needs the routes of package show for that.
@@ -176,7 +178,7 @@ const (
 	searchQuery   game.Event[search]      = "matches"
 )
 
-// standing is what the player parts must know about the room.
+// standing is the read-only state that the room publishes to the game's per-player code (see contestant).
 type standing struct {
 	Run            int64
 	At             int64 `msgpack:",omitempty"` // the server's time of the last result, see views.go
@@ -206,7 +208,7 @@ type announced struct {
 	RankedSeq  int    `msgpack:",omitempty"` // a leaderboard with a lower Seq is outdated
 }
 
-// durations has a time for each question. It may end early: the other questions have 0.
+// durations has one duration for each question. It may be shorter than the list of questions: the missing entries count as 0.
 type durations []time.Duration
 
 func (d durations) ofQuestion(q int) time.Duration {
@@ -216,11 +218,12 @@ func (d durations) ofQuestion(q int) time.Duration {
 	return d[q-1]
 }
 
-// gaps lists the players who are missing from the questions' counts. They are excused from these questions.
+// gaps lists the players whom a fault has left out of the questions' answer counts. They are excused: these questions do not count for
+// them.
 type gaps []gap
 
-// gap describes who is missing from the count of question Q. Its list of counted clusters, Uncounted.Islands, also applies to the later
-// questions, up to the next gap.
+// gap describes which players are missing from the answer counts of question Q. Its list of counted clusters, Uncounted.Islands, also
+// applies to the later questions, up to the next gap.
 type gap struct {
 	Q         int
 	Uncounted game.Uncounted
@@ -248,13 +251,14 @@ func (b banList) contains(player string) bool {
 
 func (b banList) names() []string { return strings.Fields(string(b)) }
 
-// A run has these tally rounds:
-//   - One for each question. The slot is the choice.
+// roundName returns the name of a game.Round, which is one count over all players. A run, one show from opening to payout, has these
+// rounds:
+//   - One for each question. It has a counter (slot) for each choice.
 //   - "win" has the scores of the finalists. Without points all scores are 0.
 //   - "owed" counts the finalists whose prize is not settled.
 func roundName(run int64, name string) string { return strconv.FormatInt(run, 36) + "/" + name }
 
-// The slots of the round "owed".
+// The counters (slots) of the game.Round "owed", which counts the finalists whose prize is not settled.
 const (
 	prizeSlot   = iota
 	_           // version 0.1 has counted rows here

@@ -8,8 +8,8 @@ import (
 	"gamed/game"
 )
 
-// This file has what clients see of the room. At is the server's time in ms at which a client without delay shows a push. It is sent only
-// in shows with pages or a delay.
+// This file has what clients see of the room. The At fields hold the server's time, in Unix milliseconds, at which a client shows a push if
+// its video is not delayed. They are sent only in shows with web pages or a video delay.
 
 type asked struct {
 	Q, Of   int
@@ -231,7 +231,7 @@ func (r room) broadcastStage(c *game.RoomContext) {
 	}
 }
 
-// view is what the room sends to the part of a player who joins.
+// view is the room's reply to a join. It goes to the game's per-player code of the player who joins.
 type view struct {
 	IsLate   bool `msgpack:",omitempty"` // the player came after the start and may only watch; see requiresFullAttendance
 	Players  int
