@@ -139,7 +139,7 @@ func (c *Client) PlayerState(ctx context.Context, name, topic string) (json.RawM
 	return getJSON[json.RawMessage](ctx, c, "/api/v1/players/"+url.PathEscape(name)+"/state?topic="+url.QueryEscape(topic))
 }
 
-// RoomState returns what a game has stored for a room. With a key it returns only those rows of the tables.
+// RoomState returns what a game has stored for a room. If key is not empty, it returns only the rows with that key from the room's tables.
 func (c *Client) RoomState(ctx context.Context, topic, key string) (RoomState, error) {
 	return getJSON[RoomState](ctx, c, "/api/v1/rooms/"+url.PathEscape(topic)+"/state?key="+url.QueryEscape(key))
 }
@@ -149,7 +149,7 @@ func (c *Client) Erase(ctx context.Context, player string) error {
 	return c.Do(ctx, http.MethodPost, "/api/v1/players/"+url.PathEscape(player)+"/erase", nil)
 }
 
-// Account reports whether a player is linked, erased or banned.
+// Account reports whether a player is linked to an account, has been erased, or is banned.
 func (c *Client) Account(ctx context.Context, player string) (Account, error) {
 	return getJSON[Account](ctx, c, "/api/v1/players/"+url.PathEscape(player)+"/account")
 }

@@ -9,7 +9,7 @@ import (
 
 // This file has the findings that compare nodes. They warn of problems before they occur.
 
-// FindingKind names the warnings that an operator may know of already, for example while a rolling restart changes a setting.
+// FindingKind is a category of warnings that an operator can choose to ignore, for example while a rolling restart changes a setting.
 type FindingKind string
 
 // The values of FindingKind. Other findings have none.

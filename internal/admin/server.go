@@ -23,7 +23,7 @@ import (
 const (
 	maxConns        = 128 // open connections; one more closes an idle one
 	maxConnsPerAddr = 96  // open connections from one address
-	// connections that are never evicted while their request is served; the rest is left for health checks
+	// how many connections may be protected from eviction while their request is served; the other slots are left for health checks
 	maxProtectedConns = 80
 	maxStreams        = 64               // open event streams
 	responseTimeout   = 10 * time.Second // for the Source to respond and for writing the response

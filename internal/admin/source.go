@@ -33,7 +33,8 @@ type Source interface {
 	Supervision(ctx context.Context) Supervision
 	// DeadLetters returns at most limit letters of a node, or of all nodes if node is "".
 	DeadLetters(ctx context.Context, node string, limit int) (DeadLettersPage, error)
-	// RetryLetter resends a dead letter. DropLetter deletes one; a message that waits for another version of its game is rejected instead.
+	// RetryLetter resends a dead letter. DropLetter deletes one. Given the id of a message that is waiting for another version of its game,
+	// DropLetter rejects that message instead.
 	RetryLetter(ctx context.Context, id string) error
 	DropLetter(ctx context.Context, id string) error
 	// Events returns the stored events whose Seq is larger than after, oldest first.
@@ -176,7 +177,7 @@ type Loss struct {
 }
 
 // Room is a room that operators should know of: it has 100 members or more, or has players in other clusters (islands), or is waiting
-// because a count over its members has to be retried.
+// because a count over its members, such as of their answers, has to be retried.
 type Room struct {
 	Topic          string   `json:"topic"`
 	Node           string   `json:"node"`

@@ -14,7 +14,7 @@ func (s *Server) writeAuditLog(r *http.Request, message, action string, err erro
 		"by", who.Name, "role", who.Role.String(), "remote", r.RemoteAddr, "err", err)
 }
 
-// readPlayerState returns all parts of a player, or the one that ?topic= names.
+// readPlayerState returns what the games have stored for a player: for all topics, or for the one that ?topic= names.
 func (s *Server) readPlayerState(ctx context.Context, r *http.Request) (any, error) {
 	parts, err := s.opt.Source.PlayerState(ctx, r.PathValue("id"))
 	s.writeAuditLog(r, "admin read", "state", err)

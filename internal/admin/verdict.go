@@ -266,7 +266,8 @@ func dropUnlinkedNewcomers(members []Member, addFinding func(Level, string, stri
 
 func (m *Member) isUp() bool { return m.State == "alive" || m.State == "draining" }
 
-// isRelieved reports whether the other nodes do this node's work on purpose, so that its problems affect no player.
+// isRelieved reports whether the node has handed off all its partitions because it is unhealthy, drained or leaving. Its problems then
+// affect no player.
 func (m *Member) isRelieved() bool { return m.Partitions == 0 && (m.IsAiling || m.Absence != "") }
 
 const adviceForSlowNode = "Check its disk, its CPU, its database connection and its network."

@@ -115,7 +115,7 @@ func (s *Service) Unban(ctx context.Context, name string) error {
 	return err
 }
 
-// verifyToken checks a token as a login does. field names it in the error.
+// verifyToken checks a token as a login does. field is the name by which an error refers to the token, such as "guest".
 func (s *Service) verifyToken(ctx context.Context, field, token string) (name string, _ player.Token, _ error) {
 	if !s.opt.Config.HasAuthentication() && protocol.ValidPlayer(token) {
 		return token, player.Token{}, nil

@@ -172,7 +172,8 @@ func (s *Service) Deliver(ctx context.Context, key string, m admin.Message) (out
 	return deliverQuery.askOwner(ctx, s, envelope.RoomKey(r.idempotencyRoomTopic()), r)
 }
 
-// deliverAndAwaitOutcome polls the room's tables for the outcome. The room cannot reply, because replies go to entities.
+// deliverAndAwaitOutcome sends a request to the room for its idempotency key, and polls that room's tables for the outcome. The room cannot
+// reply, because only players and rooms can receive replies.
 func (s *Service) deliverAndAwaitOutcome(ctx context.Context, r backendRequest) (out admin.Outcome, err error) {
 	ignored := s.core.Players.CountIgnoredKeys(r.To, r.Event, r.Payload)
 	r.IsLookup = ignored > 0

@@ -20,12 +20,12 @@ import (
 	"gamed/internal/wait"
 )
 
-// A backup is made of one local backup from each node that owns partitions. The node that an operator asks takes all owners through these
-// steps:
+// A backup is made of one local backup from each node that owns partitions. The node that receives the operator's request leads all owners
+// through these steps:
 //
-//	backup-hold   the owner holds back the messages of Deliver that come for its entities
+//	backup-hold   the owner holds back the Deliver messages that arrive for its entities
 //	backup-start  once all owners hold back, each writes its changes to the store, takes a snapshot, and lets the messages go on
-//	backup-read   it returns the next lines of its partitions
+//	backup-read   the owner returns the next lines of its snapshot
 //	backup-end
 //
 // This keeps the local backups consistent. Suppose that Bob's state in the backup has received a transfer from Ann. Then the transfer was

@@ -39,7 +39,8 @@ func (s *Service) ExtendGuest(ctx context.Context, name string, until time.Time)
 	return err
 }
 
-// handleExtendGuest polls the player's entity, because replies go only to entities.
+// handleExtendGuest tells the guest's entity to extend its lifetime, and polls the entity until it has done so. It cannot wait for a reply
+// instead, because only entities can receive replies.
 func (s *Service) handleExtendGuest(ctx context.Context, r extendRequest) (extendResponse, error) {
 	key := r.Guest.entityKey()
 	until := time.Unix(r.Until, 0)

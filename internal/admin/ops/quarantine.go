@@ -41,7 +41,8 @@ const (
 	memberListDelay = 20 * time.Millisecond // the member list is updated shortly after a new link is reported
 )
 
-// markExchange keeps the peers' quarantine marks up to date. Each peer has its own query, so that a dying peer delays no other.
+// markExchange sends the other nodes this node's quarantine marks, which say whether a handler that may have killed a node is allowed to
+// run. Each peer gets its own query, so that a dying peer delays no other.
 type markExchange struct {
 	service *Service
 	queries sync.WaitGroup
@@ -81,7 +82,8 @@ func (s *Service) exchangeMarks(ctx context.Context) {
 	}
 }
 
-// update sends this node's quarantine marks to the peers that have not confirmed them, and tells the crash reporter who the peers are.
+// update sends this node's verdicts on suspect handlers (poison.Mark) to the peers that have not confirmed them, and tells the crash
+// reporter who the peers are.
 func (x *markExchange) update(ctx context.Context, members []cluster.Member) {
 	x.mu.Lock()
 	defer x.mu.Unlock()
@@ -124,9 +126,9 @@ func (x *markExchange) send(ctx context.Context, node shard.NodeID, peer *markPe
 	}
 }
 
-// mayRelease reports whether this node may release handlers from quarantine now. Only the first node of the table does that, and only if
-// the cluster could afford to lose a node to a released handler. All nodes must also run the same build. In the middle of an upgrade, the
-// message that has just killed an old node would be released on a new one.
+// mayRelease reports whether this node may release handlers from quarantine now. Only the first node of the shard table does that, and only
+// if the cluster could afford to lose a node to a released handler. All nodes must also run the same build. In the middle of an upgrade, a
+// node with the new build would otherwise release a handler that has just killed a node with the old one.
 func (x *markExchange) mayRelease(t *shard.Table) bool {
 	self := x.service.router.Self()
 	if !t.IsComplete() || slices.Index(t.Nodes, self) != 0 {

@@ -107,7 +107,7 @@ type roomStateRequest struct {
 
 func (r roomStateRequest) validate() error { return r.Room.validate() }
 
-// letterRequest names a dead letter, or a durable message that waits.
+// letterRequest names a dead letter, or a durable message that is still waiting to be delivered.
 type letterRequest struct {
 	SenderKey string
 	Number    uint64

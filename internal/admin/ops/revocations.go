@@ -308,7 +308,7 @@ func (s *Service) handleRevoke(ctx context.Context, r revokeRequest) (none, erro
 	return none{}, fmt.Errorf("%w: %w", admin.ErrUnavailable, errors.Join(unknown, err, s.core.Partitions.StoreFailure()))
 }
 
-// handleRefreshRevocations makes this node ask the room's owner now.
+// handleRefreshRevocations makes this node fetch the list of revoked tokens now, from the owner of the room that stores it.
 func (s *Service) handleRefreshRevocations(ctx context.Context, _ none) (none, error) {
 	owner, _ := s.router.Table().OwnerOf(revocationsPartition())
 	return none{}, s.pullRevocations(ctx, owner)

@@ -18,7 +18,8 @@ var symptomAdvice = map[entity.SymptomKind]string{
 }
 
 // diagnoseSymptoms turns the symptoms of bugs in games into findings. Only a panic loop in a game without guests is a warning; the rest are
-// notes. An anonymous client can cause those, and must not be able to block an upgrade, which waits until there are no warnings.
+// notes. An anonymous client can cause the other symptoms. If they were warnings, it could block an upgrade, which waits until there are
+// none.
 func diagnoseSymptoms(symptoms []entity.Symptom, games map[string]*part.Game) (findings []admin.Finding) {
 	notes := map[entity.SymptomKind]int{}
 	for _, s := range symptoms {

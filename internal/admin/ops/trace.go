@@ -19,7 +19,7 @@ const (
 	maxTraceLines     = 4096 // lines buffered for the reader
 )
 
-// traceRequest opens or renews a trace on a node, and takes its records.
+// traceRequest asks a node to start or renew a trace, and to return the handler runs that it has traced since the last request.
 type traceRequest struct {
 	ID      uint64
 	Subject string // a topic or a player's name
