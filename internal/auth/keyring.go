@@ -262,7 +262,7 @@ func (r *Keyring) validateClaims(body *claims, signer *Key) (Claims, error) {
 	return c, nil
 }
 
-// validateServiceClaims completes the claims of a login service's token.
+// validateServiceClaims checks the issuer and audience of a login service's token, and returns c with the player's name and role added.
 func (r *Keyring) validateServiceClaims(body *claims, c Claims, role string) (Claims, error) {
 	switch {
 	case r.trust.Issuer == "" || body.Issuer != r.trust.Issuer:
