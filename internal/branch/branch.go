@@ -26,7 +26,7 @@ import (
 // Max is the largest number of branches in one cluster.
 const Max = protocol.MaxBranches
 
-// Location is a topic's position in the tree of a sharded room: the root (Lead), or one of the branch rooms.
+// Location is a topic's position in the tree of a sharded room: the root (Lead), or one of the rooms that share its players.
 type Location struct {
 	Lead     string // the root's topic: that of the lead room, and of the head room in each other cluster
 	Branches int

@@ -78,7 +78,8 @@ func (f *chunkLog) dropOldestChunks(c *part.Context, n int) {
 	}
 }
 
-// dropAckedChunks discards what the only reader has received, but never half a message: a restart begins at the oldest chunk.
+// dropAckedChunks discards the chunks that the log's only reader has received, but never half a message: a reader whose position is unknown
+// restarts at the oldest chunk, which must therefore begin a message.
 func (f *chunkLog) dropAckedChunks(c *part.Context, ackedPosition int64) {
 	if last, _ := loadFromTable[chunk](c, chunksTable, chunkKey(ackedPosition)); last.IsLast {
 		n, _ := f.countChunksUpTo(ackedPosition)

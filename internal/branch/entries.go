@@ -11,7 +11,8 @@ import (
 	"gamed/protocol"
 )
 
-// replicateHandlerEffects makes a log entry of what the game's handler did. The effects from firstEffect on are the handler's.
+// replicateHandlerEffects runs in the room that coordinates a sharded room (the lead). It turns the new state and the effects of the game's
+// handler into a log entry for the rooms that hold the players. The effects from firstEffect on are the handler's.
 func (r *Room) replicateHandlerEffects(c *part.Context, firstEffect int) {
 	out := c.Outcome()
 	var entry logEntry
@@ -61,7 +62,8 @@ func (r *Room) addEffectToEntry(c *part.Context, entry *logEntry, e *part.Effect
 	return true
 }
 
-// addRoundStepToEntry begins the sum of a round, or shortens a round whose sum has begun.
+// addRoundStepToEntry handles an effect on a count over all players (a round), such as the votes on a question. It starts collecting the
+// subtotals, or moves up the deadline of a running count, and adds a step to entry so that the rooms below this one do the same.
 func (r *Room) addRoundStepToEntry(c *part.Context, entry *logEntry, e *part.Effect) {
 	round, isPeek := part.Peeked(e.Name)
 	switch _, isRunning := c.Entries.Get(pendingSumsTable, e.Name); {
@@ -84,7 +86,8 @@ func mustFitInFrame(location Location, e *part.Effect) {
 	}
 }
 
-// appendLogEntry adds a log entry to the log that this room's followers read. The room is the lead, or the head room of an island cluster.
+// appendLogEntry adds an entry to the log that this room's children in the room tree read. This room either runs the game (the lead), or
+// forwards the lead's entries within a remote cluster.
 func (r *Room) appendLogEntry(c *part.Context, entry logEntry) {
 	if r.isLeadOfRoomTree() {
 		r.SentMembers = r.countSubtreeMembers(c)
@@ -104,7 +107,8 @@ func (r *Room) appendLogEntry(c *part.Context, entry logEntry) {
 	c.Changed()
 }
 
-// ensureSnapshotEntry makes the log end with a snapshot. It returns the position before it, where a follower continues after a gap.
+// ensureSnapshotEntry makes the log end with a snapshot. It returns the position before it, where a reader that has missed entries
+// continues.
 func (r *Room) ensureSnapshotEntry(c *part.Context) (positionBefore int64) {
 	if r.SnapshotRange[1] != r.EntryLog.endPosition() || len(r.EntryLog.IDs) == 0 {
 		entry := logEntry{IsSnapshot: true, State: r.inner.Snapshot(nil)}
@@ -123,9 +127,9 @@ func (r *Room) ensureSnapshotEntry(c *part.Context) (positionBefore int64) {
 	return r.SnapshotRange[0]
 }
 
-// applyEntryFromParent applies a log entry on a follower.
+// applyEntryFromParent applies a log entry that comes, directly or forwarded, from the room that runs the game (the lead).
 //
-// Whenever the lead room publishes a game.Standing, the follower sets the game's clock to the lead's time of that publication. In a cluster
+// Whenever the lead room publishes a game.Standing, this room sets the game's clock to the lead's time of that publication. In a cluster
 // that gets a question 5 s late, the game's clock is then 5 s behind the lead's. So a player who joins there gets the same time for the
 // question as the others in that cluster, and no two clocks need to agree.
 func (r *Room) applyEntryFromParent(c *part.Context, entry logEntry) error {
@@ -165,8 +169,8 @@ func (r *Room) applyEntryFromParent(c *part.Context, entry logEntry) error {
 	return nil
 }
 
-// forwardEntryToBranches runs in the head room of an island cluster. It adds an entry to the log that the branch rooms read, and starts the
-// entry's calls and sums that are for this cluster.
+// forwardEntryToBranches runs in the room that connects a remote cluster to the show. It adds an entry to the log that the rooms with this
+// cluster's players read. It also starts the calls and the counts (such as of votes) that the entry requests from this cluster.
 func (r *Room) forwardEntryToBranches(c *part.Context, entry logEntry) {
 	cluster, _ := c.Cluster.Island()
 	hadSteps := len(entry.Steps) > 0
@@ -229,8 +233,8 @@ func (r *Room) executeLogEntryEffects(c *part.Context, entry logEntry) {
 	}
 }
 
-// rejectRoomWideChangesOnFollower rolls back a follower's handler that affected more than its own members. The next log entry would
-// overwrite what it changed.
+// rejectRoomWideChangesOnFollower runs in a room that only mirrors the game's state from the coordinating room (the lead). It rolls back a
+// handler that affected more than this room's own members, because the lead's next log entry would overwrite the change.
 func (r *Room) rejectRoomWideChangesOnFollower(c *part.Context, firstEffect int) {
 	out := c.Outcome()
 	own := slices.DeleteFunc(out.Effects[firstEffect:], func(e part.Effect) bool { return e.Kind == part.EffectExpire })

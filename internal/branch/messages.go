@@ -23,7 +23,7 @@ type logEntry struct {
 	IsLast     bool   `msgpack:",omitempty"`            // the lead room has closed
 }
 
-// step is one effect of a handler that ran in the lead room. One of its fields is set.
+// step is one effect of a handler that ran in the lead room, which runs the game. One of its fields is set.
 type step struct {
 	Push       *push        `msgpack:",omitempty"`
 	IsStanding bool         `msgpack:",omitempty"` // each branch room computes and publishes its own game.Standing
@@ -48,7 +48,7 @@ type pushOptions struct {
 	Key                   string
 }
 
-// sumRequest asks for the sum of a round.
+// sumRequest asks the rooms below the sender for their players' totals in one count (a round), such as the answers to one question.
 type sumRequest struct {
 	ID      int64
 	Round   string
@@ -72,7 +72,7 @@ type islandCall struct {
 	Payload []byte
 }
 
-// report goes from a follower to its parent. At most one of its pointers is set.
+// report is a message from a room to its parent in the tree of rooms that share a game. At most one of its pointers is set.
 type report struct {
 	Members   int               // the follower's member count
 	IsStopped bool              `msgpack:",omitempty"` // its play clock is stopped
@@ -81,7 +81,7 @@ type report struct {
 	Message   *forwardedMessage `msgpack:"letter,omitempty"`
 }
 
-// roundSum is the reply to a sumRequest.
+// roundSum is the reply to a sumRequest: the totals of the players under one room, and who is missing from them.
 type roundSum struct {
 	Request sumRequest
 	Tally   part.Tally
@@ -137,7 +137,7 @@ func saveToTable[T any](c *part.Context, table, key string, v T) {
 	c.Entries.Put(table, part.Entry{Key: key, Value: encode(&v)})
 }
 
-// The tables. No game can have these names.
+// The names of the key-value tables that this package keeps in a room. No table of a game can have these names.
 const (
 	chunksTable      = ".chunks"   // the chunks of both logs, by id
 	partialsTable    = ".partials" // by peer: the beginning of a message whose last chunk has not come

@@ -11,7 +11,7 @@ import (
 	"gamed/protocol"
 )
 
-// queueReportToParent appends a report to the log that this room's parent reads.
+// queueReportToParent appends a report to the log that is read by this room's parent in the tree of rooms that share the game.
 func (r *Room) queueReportToParent(c *part.Context, m report) {
 	r.SentMembers = r.countSubtreeMembers(c)
 	m.Members = r.SentMembers
@@ -38,7 +38,8 @@ func (r *Room) handleFollowerReport(c *part.Context, followerName string, m repo
 	return nil
 }
 
-// forwardToLead sends a Deliver message on to the lead room, which runs the game. From now on its sender considers it delivered.
+// forwardToLead sends a Deliver message on to the lead room, which runs the game. The message's original sender considers it delivered from
+// now on, although the game has not handled it yet.
 func (r *Room) forwardToLead(c *part.Context, m *forwardedMessage) error {
 	if m.IsDurable { // only then does the number survive a power cut
 		m.Number = max(r.LastDurable+1, c.At.UnixNano()) // so the numbers also rise after this room has expired
@@ -59,7 +60,8 @@ func (r *Room) forwardToLead(c *part.Context, m *forwardedMessage) error {
 	return nil
 }
 
-// passForwardedMessageToGame gives the game a Deliver message that was sent to a follower room, and forwarded to this one.
+// passForwardedMessageToGame gives the game a Deliver message that was sent to a room below this one in the tree of rooms that share the
+// game, and was forwarded here.
 func (r *Room) passForwardedMessageToGame(c *part.Context, m *part.Message) error {
 	forwarded, err := decode[forwardedMessage](m.Payload)
 	if err == nil {
@@ -69,15 +71,15 @@ func (r *Room) passForwardedMessageToGame(c *part.Context, m *part.Message) erro
 	return err
 }
 
-// pendingIslandCall is an islandCall whose reply the game has not got yet.
+// pendingIslandCall is a call to another cluster (an islandCall) whose reply the game has not got yet.
 type pendingIslandCall struct {
 	Tag    []byte
 	Until  time.Time
 	Answer *islandReply `msgpack:",omitempty"` // it is on its way to the game
 }
 
-// queueIslandReplyForGame keeps the first reply to an islandCall. The game gets the reply in a separate message that the room sends to
-// itself, as with a forwardedMessage.
+// queueIslandReplyForGame stores the first reply to a call to another cluster (an islandCall), and ignores later ones. The game gets the
+// reply in a separate message that the room sends to itself, as with a forwardedMessage.
 func (r *Room) queueIslandReplyForGame(c *part.Context, a *islandReply) {
 	if call, isOpen := r.PendingCalls[a.ID]; isOpen && call.Answer == nil {
 		r.PendingCalls[a.ID] = pendingIslandCall{Tag: call.Tag, Until: call.Until, Answer: a}
@@ -122,7 +124,8 @@ func (a *Audience) Len() int { return max(a.room.TotalMembers, a.Roster.Len()) }
 // Lag returns how far the time that the game sees in this room is behind the cluster's clock.
 func (a *Audience) Lag() time.Duration { return a.room.Lag }
 
-// Islands returns this cluster. In the lead room, the other clusters that take part follow it.
+// Islands lists the clusters whose players take part in the room, beginning with this one. Only the room that runs the game also lists the
+// remote clusters.
 func (a *Audience) Islands(now time.Time) []part.Island {
 	own := part.Island{Seen: now, IsCounted: true}
 	own.Name, _ = a.cluster.Island()
@@ -135,7 +138,8 @@ func (a *Audience) Islands(now time.Time) []part.Island {
 	return append([]part.Island{own}, a.room.listIslands()...)
 }
 
-// SetIslandCounted decides whether sums wait for an island cluster and include it. It returns false if there is no such island.
+// SetIslandCounted sets whether counts over all players, such as vote counts, wait for the named cluster and include its players. It
+// returns false if no such cluster takes part.
 func (a *Audience) SetIslandCounted(name string, isCounted bool) bool {
 	if own, _ := a.cluster.Island(); name == own {
 		return a.room.setOwnBranchesCounted(isCounted)
@@ -149,8 +153,9 @@ func (a *Audience) SetIslandCounted(name string, isCounted bool) bool {
 	return true
 }
 
-// setOwnBranchesCounted stops waiting for this cluster's branch rooms whose sums are overdue or, with isCounted, includes all its branch
-// rooms again. It returns false if there is none to exclude.
+// setOwnBranchesCounted is SetIslandCounted for this cluster, whose players are sharded over branch rooms. With isCounted, counts over all
+// players include all these rooms again. Without it, they stop waiting for the rooms whose subtotals are overdue, and the result is false
+// if there is no such room.
 func (r *Room) setOwnBranchesCounted(isCounted bool) (ok bool) {
 	overdue := strings.Split(r.WaitsFor, ", ")
 	for name, p := range sched.Range(r.Followers) {

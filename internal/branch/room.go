@@ -10,13 +10,13 @@ import (
 	"gamed/protocol"
 )
 
-// RoomKind wraps a game's kind of room, for a topic with branches.
+// RoomKind wraps a game's part.RoomKind, for a topic whose room is sharded into several branch rooms.
 type RoomKind struct {
 	Inner    part.RoomKind
 	Location Location
 }
 
-// Capabilities implements part.Kind. It starts from a copy of the game's capabilities, so it cannot omit one.
+// Capabilities implements part.Kind. It starts from a copy of the game's capabilities, so that none of them can be forgotten here.
 func (k RoomKind) Capabilities() *part.Capabilities {
 	inner := k.Inner.Capabilities()
 	caps := *inner
@@ -46,8 +46,9 @@ func (k RoomKind) New() part.Room {
 	}
 }
 
-// Room is one room in the tree of a sharded room: the lead (the root), the head of another cluster, or a branch (a leaf, with members). The
-// topic says whether it is a branch. A call from a bridge process turns a lead that has not started into a head.
+// Room is one room in the tree that makes up a sharded room. The root, called the lead, runs the game. A head is its proxy in another
+// cluster. The leaves, called branches, have the members. Heads and branches are the lead's followers. The topic says whether a Room is a
+// branch. A lead that has not started becomes a head when it gets a call from a bridge, the process that connects two clusters.
 type Room struct {
 	inner     part.Room // not embedded, so that a new hook does not compile until Room handles it
 	innerCaps *part.Capabilities
@@ -84,7 +85,8 @@ type state struct {
 	HasGap          bool   // log entries were missed, and the snapshot that replaces them has not fully arrived
 }
 
-// peer is the other end of a pair of chunk logs.
+// peer is what a room knows about its parent or one of its children in the tree of rooms. Each of the two reads a chunk log that the other
+// writes.
 type peer struct {
 	Received     int64         `msgpack:"taken,omitempty"` // this room's position in the peer's log
 	Acked        int64         `msgpack:"sent,omitempty"`  // in a cluster: the peer's position in this room's log
@@ -99,7 +101,7 @@ type peer struct {
 	Seen         time.Time     // when it last replied, or the bridge process of its cluster last called
 }
 
-// Events, tags and timers. A game cannot have those that begin with a dot.
+// The names of this package's own events, call tags and timers. They begin with a dot, because a game cannot use such names.
 const (
 	batchEvent     = ".take"
 	forwardEvent   = ".letter"
@@ -131,7 +133,8 @@ func (r *Room) Restore(b []byte) (err error) {
 }
 
 // restoreGameState restores the game's state, and then restores it again from this version's own encoding. Another version may encode the
-// same state differently. A follower's next handler would then seem to have changed the state, and be rejected.
+// same state differently. The next handler would then seem to have changed the state. In any room but the root of the tree, such a handler
+// is rejected.
 func (r *Room) restoreGameState(snapshot []byte) error {
 	if err := r.inner.Restore(snapshot); err != nil {
 		return err
@@ -193,8 +196,8 @@ func refuseMessage(c *part.Context, err error) {
 	c.Outcome().Undo = true
 }
 
-// withGlobalRosterAndClock runs handle with a roster that counts the members of all branches, and in a follower room with the lead room's
-// time.
+// withGlobalRosterAndClock runs handle with a roster that counts the members of the whole tree of rooms. In a room below the root, handle
+// also sees the root room's time.
 func (r *Room) withGlobalRosterAndClock(c *part.Context, handle func()) {
 	roster := c.Roster
 	now := c.At
@@ -207,8 +210,8 @@ func (r *Room) withGlobalRosterAndClock(c *part.Context, handle func()) {
 	handle()
 }
 
-// runGameHandler runs a handler of the game. The lead room turns the handler's effects into a log entry. In a follower room, the handler
-// may affect only that room's members.
+// runGameHandler runs a handler of the game. The root of the tree of rooms turns the handler's effects into a log entry for the rooms below
+// it. In any other room, the handler may affect only that room's members.
 func (r *Room) runGameHandler(c *part.Context, handle func()) {
 	out := c.Outcome()
 	hadChanged := out.Changed
@@ -249,8 +252,8 @@ func (r *Room) Timer(c *part.Context, name string) {
 	r.flushToPeers(c)
 }
 
-// runPeriodicUpkeep runs once per beat (1 s). It retries overdue sums, expires calls to other clusters, and sends the number of members if
-// that has changed.
+// runPeriodicUpkeep runs when beatTimer fires, once a second. It asks the child rooms again for vote counts and other totals that are
+// overdue, expires calls to other clusters, and sends the number of members if that has changed.
 func (r *Room) runPeriodicUpkeep(c *part.Context) {
 	r.IsBeatScheduled = false
 	c.Changed()
@@ -267,7 +270,8 @@ func (r *Room) runPeriodicUpkeep(c *part.Context) {
 	r.answerLongPollingBridges(c, true)
 }
 
-// flushToPeers sends pending log chunks to the peers, and sets beatTimer if something waits for it. It runs at the end of each handler.
+// flushToPeers sends pending log chunks to this room's parent or children, and sets beatTimer if runPeriodicUpkeep has work to do. It runs
+// at the end of each handler.
 func (r *Room) flushToPeers(c *part.Context) {
 	if r.location.isBranch() {
 		r.sendBatchToPeer(c, r.location.Lead, &r.Parent)
@@ -280,7 +284,8 @@ func (r *Room) flushToPeers(c *part.Context) {
 	r.answerLongPollingBridges(c, false)
 	r.closeWhenDrained(c)
 	waiting := c.Entries.Len(pendingSumsTable) + len(r.PendingCalls) + len(r.Bridges)
-	// Clients may name any topic, and that must cost nothing. So a branch reports its members only after its first log entry.
+	// Clients may name any topic, and a room that no game uses must cause no traffic. So a leaf room (branch) reports its member count only
+	// after it has received its first log entry from its parent.
 	hasNewMemberCount := r.countSubtreeMembers(c) != r.SentMembers && (!r.location.isBranch() || r.Parent.Received != 0)
 	r.updateClockHold(c)
 	isStopped := r.IsStopped || r.IsHeld
@@ -292,12 +297,12 @@ func (r *Room) flushToPeers(c *part.Context) {
 	}
 }
 
-// maxDrainTime is how long a closed lead room waits for its followers to read the last log entry.
+// maxDrainTime is how long the closed root of a tree of rooms waits for the rooms below it to read the last log entry.
 const maxDrainTime = 5 * time.Second
 
 func (r *Room) isClosing() bool { return r.ClosingSince != 0 }
 
-// closeWhenDrained executes the game's Close once all branch rooms have acknowledged the whole log, or after maxDrainTime. Other clusters
+// closeWhenDrained executes the game's Close once all child rooms have acknowledged the whole log, or after maxDrainTime. Other clusters
 // send no acknowledgements, so a room that spans clusters always waits that long.
 func (r *Room) closeWhenDrained(c *part.Context) {
 	if !r.isClosing() {
@@ -328,8 +333,8 @@ func (r *Room) countSubtreeMembers(c *part.Context) int {
 	return n
 }
 
-// liveMemberCount returns the follower's members. An island cluster that has been silent for an hour counts as empty: it may never come
-// back.
+// liveMemberCount returns the number of members in and below the child room p. A remote cluster that has been silent for an hour counts as
+// empty: it may never come back.
 func (p *peer) liveMemberCount(now time.Time) int {
 	if p.Origin != 0 && now.Sub(p.Seen) > time.Hour {
 		return 0
@@ -373,7 +378,7 @@ func (r *Room) Connected(c *part.Context, player string, isConnected bool) {
 }
 
 // Expiring implements part.Room. Only the lead room, the root of the tree, runs the game's OnClose, which may pay out what the room owes.
-// The rooms below it close with it. Otherwise the next room of this topic would inherit their members and rounds.
+// The rooms below it close with it. Otherwise the next room of this topic would inherit their members and vote counts.
 func (r *Room) Expiring(c *part.Context) {
 	if r.isLeadOfRoomTree() {
 		r.runGameHandler(c, func() { r.inner.Expiring(c) })
@@ -394,7 +399,8 @@ func (r *Room) Expiring(c *part.Context) {
 	}
 }
 
-// Upgrade implements part.Room. A follower migrates its copy of the state, and leaves the migration's effects to the lead room.
+// Upgrade implements part.Room. A room below the root of the tree migrates its copy of the game's state, but discards the migration's
+// effects: only the root room executes them.
 func (r *Room) Upgrade(c *part.Context) {
 	if r.isLeadOfRoomTree() {
 		r.runGameHandlerAndFlush(c, func() { r.inner.Upgrade(c) })

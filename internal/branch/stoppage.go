@@ -7,12 +7,13 @@ import (
 	"gamed/internal/sched"
 )
 
-// Each branch room has its own play clock, which stops during an outage, and closes a round by it. So a remote cluster that gets a question
-// late still has the full time. A follower room whose clock is stopped reports that to its parent every second. The parent's clock then
-// stops too, and in the lead room, the root of the tree, the game learns of it.
+// A large show is a tree of rooms whose leaves, the branches, hold the players. Each branch has its own play clock, which stops during an
+// outage, and ends the time for answers by that clock. So a remote cluster that gets a question late still has the full time. A room whose
+// clock is stopped reports that to its parent every second. The parent's clock then stops too, and at the root of the tree the game learns
+// of it.
 
-// reportTTL is how long a parent room considers a follower's clock stopped after a report. The report expires because the follower may be
-// lost before it can report that its clock runs again.
+// reportTTL is how long a parent room considers a child room's play clock stopped after the child has reported that. The report expires
+// because the child may be lost before it can report that its clock runs again.
 const reportTTL = 3 * beatInterval
 
 // Stoppage implements part.Room.
@@ -29,8 +30,8 @@ func (r *Room) Stoppage(c *part.Context, s part.Stoppage) {
 	r.flushToPeers(c)
 }
 
-// HoldsClock implements part.Room. This room's play clock stops while that of a follower room is stopped, or while a sum waits for an
-// unresponsive follower.
+// HoldsClock implements part.Room. This room's play clock stops while that of a child room is stopped, or while this room waits for the
+// counts of a child that cannot be reached.
 func (r *Room) HoldsClock() bool { return r.IsHeld || r.inner.HoldsClock() }
 
 func (r *Room) updateClockHold(c *part.Context) {
@@ -44,7 +45,7 @@ func (r *Room) updateClockHold(c *part.Context) {
 	}
 }
 
-// noteClockState records what a follower's report says of its clock.
+// noteClockState records whether a child room's report says that its play clock is stopped.
 func (p *peer) noteClockState(now time.Time, m *report) {
 	p.StoppedUntil = time.Time{}
 	if m.IsStopped {
