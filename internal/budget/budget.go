@@ -57,7 +57,8 @@ type Budget struct {
 	peers map[string]nodeState // by the node's name
 }
 
-// New returns the budget of a node that may use limit bytes; 0: there is no limit. Such a node still acts for others that have one.
+// New returns the budget of a node that may use limit bytes; 0: there is no limit. A node without a limit still sheds load when another
+// node is under memory pressure.
 func New(limit uint64) *Budget {
 	b := &Budget{limit: limit, peers: map[string]nodeState{}}
 	b.ranking.Store(&ranking{})
@@ -107,7 +108,8 @@ func (b *Budget) OwnLevel() Level {
 	return Level(b.ownLevel.Load())
 }
 
-// Level returns the highest level of any node. Owners act on it, because only they can free the memory of a copy.
+// Level returns the highest memory pressure of any node. Every node acts on it, because only the owner of an entity can free the memory
+// that the entity's replicas take on other nodes.
 func (b *Budget) Level() Level {
 	if b == nil {
 		return Ample
@@ -133,7 +135,8 @@ func (b *Budget) LevelOf(node string) Level {
 	return b.peers[node].level()
 }
 
-// IsCounting reports whether entities have to record for whom they hold memory. Without any limit nobody will ask.
+// IsCounting reports whether entities have to record which player or address their memory is charged to. That is needed only if some node
+// has a memory limit.
 func (b *Budget) IsCounting() bool { return b != nil && b.smallestLimit.Load() > 0 }
 
 // Share returns one nth of the limit in bytes, as the bound of a queue or cache. Without a limit it returns math.MaxInt32.

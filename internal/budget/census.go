@@ -34,7 +34,8 @@ func (c *Census) AddSocket(address netip.Addr, bytes int) {
 	}
 }
 
-// AddRoomShare counts what a room holds for a player. The player's owner learns the sum, and counts it for the address in its next census.
+// AddRoomShare counts the bytes that a room holds for a player. The node that runs the player learns the total over all rooms, and
+// attributes it to the player's address in its next census.
 func (c *Census) AddRoomShare(player string, bytes int) {
 	c.inRooms = addTo(c.inRooms, player, int64(bytes))
 }
@@ -175,8 +176,9 @@ type ranking struct {
 	inRooms        map[string]int64
 }
 
-// An address is large if it holds an eighth of the total, and a 32nd of the smallest limit. Without the second condition, a school class
-// would be rejected on a node whose memory has gone elsewhere.
+// An address is large if its players hold an eighth of the memory counted on all nodes, and a 32nd of the smallest memory limit of any
+// node. Without the second condition, a school class behind one address would be rejected on a node whose memory is used up by something
+// else.
 const (
 	largeAddressOfTotal = 8
 	largeAddressOfLimit = 32
