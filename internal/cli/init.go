@@ -321,8 +321,8 @@ func (d secretsDir) copyInto(subdir, name string, mode os.FileMode) error {
 	return replaceIfChanged(d.file(subdir+"/"+name), content, mode)
 }
 
-// readCheckingKeys returns a key file without its private keys, so that a compromised node cannot issue host tokens. HS256 keys are
-// symmetric and have no public key.
+// readCheckingKeys returns a key file without its private keys, so that a compromised node cannot issue tokens for a show's host. HS256
+// keys are returned unchanged, because they are symmetric and have no public key.
 func readCheckingKeys(file string) ([]byte, error) {
 	keys, err := auth.ReadKeys(file)
 	if err != nil {

@@ -13,8 +13,8 @@ import (
 	"gamed/internal/wait"
 )
 
-// recoverTimeout is how long gamed recover waits for the new cluster. With a database, the old cluster's lease on it must first go 15 s
-// without a renewal.
+// recoverTimeout is how long gamed recover waits for the new cluster. With a database, the new cluster must first wait for the old
+// cluster's lease on the database to expire, 15 s after its last renewal.
 const recoverTimeout = 45 * time.Second
 
 func newRecover(e *Env) *cobra.Command {

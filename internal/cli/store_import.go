@@ -111,7 +111,8 @@ func (im *importer) claimDatabaseForImport(ctx context.Context, db store.Databas
 		}
 	}
 
-	// A node never takes over a claim on the database by itself if HasDirs is set. So no cluster starts from half of an interrupted import.
+	// HasDirs tells nodes that the cluster which holds this lease on the database may come back, so they never take the lease over by
+	// themselves. Thus no cluster starts from half of an interrupted import.
 	next := store.Claim{Name: old.Name, Cluster: rand.Uint64()>>1 | 1, Counter: old.Counter + 1, IsReleased: true, HasDirs: true}
 	current, err := db.SwapClaim(ctx, old, next)
 	if err == nil && current != next {
