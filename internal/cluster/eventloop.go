@@ -241,7 +241,8 @@ func (l *eventLoop) installTable(t *shard.Table) {
 	l.emitEvent(EventTable, shard.NodeID{Name: l.status.Leader}, fmt.Sprintf("term %d with %d nodes", t.Term, len(t.Nodes)))
 }
 
-// logAndEmitNotice notifies operators of a cluster bootstrap or of data loss. Only the node that created the table does so.
+// logAndEmitNotice tells operators of an event that the consensus machine reports, such as a cluster bootstrap or data loss. Only the node
+// that created the new shard table does so.
 func (l *eventLoop) logAndEmitNotice(n consensus.Notice) {
 	level := slog.LevelWarn
 	switch n.Kind {
@@ -362,7 +363,8 @@ func (l *eventLoop) leaveGossip() {
 	})
 }
 
-// publishStatus passes on what has changed: to the mesh, to gossip, to the seedJoiner, and to the readers of the views.
+// publishStatus passes changes of the cluster's state on to the mesh, to gossip, to the seedJoiner, and to the goroutines that read
+// Cluster.view.
 func (l *eventLoop) publishStatus(now time.Time) {
 	before := l.status
 	l.status = l.machine.Status()

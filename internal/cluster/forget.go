@@ -103,7 +103,7 @@ func (c *Cluster) Decommission(ctx context.Context, name string) error {
 	}
 }
 
-// isListedAsMissing reports whether the table waits for a node with this name.
+// isListedAsMissing reports whether the agreed partition table lists a member with this name that is not up.
 func (c *Cluster) isListedAsMissing(name string) bool {
 	return slices.ContainsFunc(c.agreed.Load().Missing, func(m shard.Missing) bool { return m.ID.Name == name })
 }

@@ -103,8 +103,8 @@ func (i *inbox) putLinkEvent(id shard.NodeID, isUp bool, viaOrReason string) {
 	})
 }
 
-// putReport stores a node's latest report. If that is not a heartbeat ack but the one before was, it inherits the time when that heartbeat
-// was sent. That is safe, because the later report was also made after that heartbeat.
+// putReport stores a node's latest report. If the report that it replaces acknowledged a heartbeat and the new one does not, the new one
+// inherits HeartbeatSentAt. That is safe, because the later report was also made after that heartbeat.
 func (i *inbox) putReport(from shard.NodeID, r consensus.ReportReceived) {
 	i.updateAndWake(func(in *inboxBatch) {
 		r.HeartbeatSentAt = cmp.Or(r.HeartbeatSentAt, in.reports[from].HeartbeatSentAt)

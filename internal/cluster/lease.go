@@ -7,8 +7,9 @@ import (
 	"gamed/internal/cluster/consensus"
 )
 
-// Lease is this node's right to act as an owner: to handle messages of entities, and to release their output. It expires by itself when the
-// node was paused, or does not hear from most voters. Its methods may be called from any goroutine.
+// Lease is this node's right to act as the owner of its partitions: to handle the messages of their entities, and to send what those
+// entities produce. It expires by itself when the node was paused, or does not hear from a majority of the Raft voters. Its methods may be
+// called from any goroutine.
 type Lease struct {
 	start time.Time
 	until atomic.Int64 // expiry time, as nanoseconds since start
@@ -21,8 +22,8 @@ func (l *Lease) HeldAt(now time.Time) bool {
 }
 
 // wasSuspended reports whether the wall clock has jumped ahead since the consensus machine's last step. The monotonic clock stops while the
-// host is suspended, so only the wall clock shows that. If an operator has set the clock, the node needlessly renews its lease with its
-// peers once.
+// host is suspended, so only the wall clock shows that. An operator who sets the clock forward causes a false alarm, which only makes the
+// node renew its lease with its peers once.
 func (l *Lease) wasSuspended(now time.Time) bool {
 	return l.wallClockSkewAt(now)-l.skew.Load() > int64(consensus.MaxGap)
 }

@@ -10,8 +10,8 @@ import (
 	"gamed/internal/store"
 )
 
-// Two clusters that were made from one file have the same name, node names and keys. They meet when a node of one gets an address that the
-// other one remembers. If gossip took them for one, they would mistake each other's nodes for their own from then on.
+// Two clusters that were deployed from one configuration file have the same name, node names and keys. They meet when a node of one gets an
+// address that the other one remembers. If gossip took them for one, they would mistake each other's nodes for their own from then on.
 //
 // So gossip checks the cluster's id (rule 7). A node of another cluster, a stranger, does not get into memberlist's list, and is never
 // dialled. The consensus machine only learns that it was seen, and decides whether this node is the one that is in the wrong place.
@@ -43,7 +43,7 @@ func (c clusterMeta) isStrangerTo(other clusterMeta) bool {
 
 var errStranger = errors.New("it belongs to another cluster with the same name")
 
-// refuseIfStranger returns errStranger for a node of another cluster, and tells the inbox about it.
+// refuseIfStranger returns errStranger for a node of another cluster, and queues a report of it for the event loop.
 func (g *gossip) refuseIfStranger(n *memberlist.Node) error {
 	m, err := parseMeta(n.Meta)
 	if err != nil || n.Name == g.conf.Name || !m.Cluster.isStrangerTo(*g.cluster.Load()) {

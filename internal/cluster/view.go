@@ -198,7 +198,8 @@ func (c *Cluster) SetDraining(on bool) {
 	c.Submit(consensus.Drain{On: on})
 }
 
-// BeginStop is SetDraining for a node whose process is about to exit. With a data directory it is expected back (rule 9).
+// BeginStop is SetDraining for a node whose process is about to exit. If the node has a data directory, it stays a member and the cluster
+// expects it to return (rule 9 of docs/how-it-works/architecture.md).
 func (c *Cluster) BeginStop() { c.Submit(consensus.Drain{On: true, IsStop: true}) }
 
 // Submit gives an event to the consensus machine. It does not block.
@@ -237,8 +238,9 @@ func (c *Cluster) Leave(ctx context.Context) error {
 
 	select {
 	case <-c.left:
-		// Gossip is done at once if it knows no live node, as just after a network partition. The goodbye may then still be in the mesh's
-		// queue, and the others would report a crash. A node that has read the goodbye closes the link.
+		// Leaving the gossip finishes at once if gossip knows no live node, as just after a network partition. This node's goodbye message may
+		// then still be in the mesh's queue, and if it exited now, the others would report a crash. So wait for the links to close: a peer closes
+		// its link when it has read the goodbye.
 		for !c.Status().HasLeft && goodbyeCtx.Err() == nil {
 			wait.Sleep(goodbyeCtx, pollInterval)
 		}

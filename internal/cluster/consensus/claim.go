@@ -54,7 +54,8 @@ func (m *Machine) requestClaimCompareAndSwap(cluster, parent shard.ClusterID, is
 	m.emitClaimQuery(QueryClaim{Old: c.last, Next: next, WithTerms: cluster == c.newCluster})
 }
 
-// pollRenewOrReleaseClaim reads the claim regularly. The leader renews it, and the last node releases it.
+// pollRenewOrReleaseClaim regularly reads the claim, the cluster's exclusive lease on its database. Raft's leader renews the claim, and the
+// last node to stop releases it.
 func (m *Machine) pollRenewOrReleaseClaim() {
 	c := &m.claim
 	t := m.table
@@ -99,8 +100,9 @@ func (m *Machine) mayHaveLostDatabaseClaim() bool {
 // isMissingClaimRenewals reports whether this node has never seen the database claim renewed, although another node of the cluster has read
 // a later claim.
 //
-// Example: a node is started with the URL of a copy of the database. The copy has the right claim, and old accounts. But the leader renews
-// the claim when the node's link comes up, and the copy never shows that.
+// Example: a node is started with the URL of a copy of the database. The copy's claim names the right cluster, but its player data is
+// stale. The leader renews the claim in the real database when the node's link comes up. The copy never shows that renewal, which exposes
+// the mistake.
 func (m *Machine) isMissingClaimRenewals() bool {
 	c := &m.claim
 	isAhead := func(p *peer) bool {
@@ -109,7 +111,8 @@ func (m *Machine) isMissingClaimRenewals() bool {
 	return c.isKnown && !c.hasSeenRenewal && slices.ContainsFunc(m.linkedPeers(), isAhead)
 }
 
-// stopIfClaimRenewalsMissing stops a node whose database does not show the renewals of its cluster.
+// stopIfClaimRenewalsMissing stops this node if its database does not show the cluster's renewals of the claim (the lease on the database).
+// The node is then connected to another database than its peers.
 func (m *Machine) stopIfClaimRenewalsMissing() {
 	switch c := &m.claim; {
 	case m.isLeaving || !m.isMissingClaimRenewals():
@@ -122,10 +125,11 @@ func (m *Machine) stopIfClaimRenewalsMissing() {
 	}
 }
 
-// isDatabaseRolledBack reports whether the database has an older claim than this node has seen, as after a failover to a lagging standby.
+// isDatabaseRolledBack reports whether the database has an older claim (a cluster's lease on it) than this node has seen, as after a
+// failover to a lagging standby.
 //
-// A database that was restored from a backup has a low counter too. It does not count as rolled back, because its claim names a cluster
-// that came after this one.
+// A database that was restored from a backup has a low claim counter too. It does not count as rolled back, because its claim names a
+// cluster that came after this one.
 func (m *Machine) isDatabaseRolledBack() bool {
 	c := &m.claim
 	earlier := []uint64{0, c.previousCluster, uint64(m.table.Parent), uint64(m.table.Cluster)}
@@ -175,8 +179,8 @@ func (m *Machine) whyCannotTakeDatabaseClaim() string {
 		"after %v without a heartbeat this node takes the database over", store.ClaimTimeout)
 }
 
-// tryTakeDatabaseClaim tries to take the claim for a new cluster. A node that recovers its cluster takes the claim only if that cluster
-// holds it.
+// tryTakeDatabaseClaim tries to take the claim, the exclusive lease on the database, for a new cluster. A node that forms the new cluster
+// to recover its old one tries only if the old cluster holds the claim.
 func (m *Machine) tryTakeDatabaseClaim() {
 	c := &m.claim
 	isForeign := m.log != nil && !m.clusterHoldsDatabaseClaim()
@@ -192,9 +196,9 @@ func (m *Machine) tryTakeDatabaseClaim() {
 	m.requestClaimCompareAndSwap(c.newCluster, m.table.Cluster, false)
 }
 
-// databaseAllowsJoining reports whether the database's claim allows this node to join a cluster. While the database is down the node may
-// join: if it was the wrong cluster, its writes are rejected later. A node that the database rejects would take partitions that it cannot
-// serve.
+// databaseAllowsJoining reports whether the claim, which names the cluster that may use the database, allows this node to join a cluster.
+// While the database is down the node may join: if it was the wrong cluster, its writes are rejected later. A node that the database
+// rejects may not join, because it would take partitions that it cannot serve.
 func (m *Machine) databaseAllowsJoining(cluster shard.ClusterID) bool {
 	c := &m.claim
 	if m.cfg.Store != store.InDatabase || c.err != nil {

@@ -120,7 +120,8 @@ type (
 		Table      uint64
 		Partitions shard.PartitionSet
 	}
-	// Load is the average number of entities in this node's partitions. It limits how many partitions change their owner in one table.
+	// Load is the average number of entities per partition on this node. It limits how many partitions change their owner from one partition
+	// table to the next.
 	Load struct{ Entities int }
 
 	// StoreHealth reports the condition of this node's store. It is valid until the next one.

@@ -191,7 +191,8 @@ func (m *Machine) whyNotInCluster() string {
 	return "forming: no node named by --join was found yet, and this node does not bootstrap a cluster alone"
 }
 
-// foundOrRecoverCluster bootstraps a cluster, or recovers this node's own. With a database, it takes the claim first.
+// foundOrRecoverCluster bootstraps a cluster, or recovers this node's own. With a database, it first takes the exclusive lease (claim) on
+// that database.
 func (m *Machine) foundOrRecoverCluster() {
 	if m.cfg.Store == store.InDatabase {
 		m.tryTakeDatabaseClaim()
@@ -234,7 +235,8 @@ func (d *tableDraft) initFoundingTable() {
 	}
 }
 
-// initRecoveryTable removes all members to which this node has no link. The next table finds owners for their partitions (rule 3).
+// initRecoveryTable removes all members to which this node has no link. The next table finds owners for their partitions (rule 3 of
+// docs/how-it-works/architecture.md).
 func (d *tableDraft) initRecoveryTable(databaseTerms []uint64) {
 	m := d.machine
 	for _, member := range slices.Clone(d.Members) {
@@ -264,7 +266,7 @@ func (d *tableDraft) initRecoveryTable(databaseTerms []uint64) {
 	}
 }
 
-// apply forwards an operator's request to the node that has to recover.
+// apply passes an operator's request for a recovery to the reachable node with the newest table, which may be this one.
 func (Recover) apply(m *Machine) {
 	if p := m.peerWithNewestTable(); p != nil && m.log != nil {
 		m.actions = append(m.actions, Send{p.id, Message{Recover: true}})

@@ -65,7 +65,8 @@ func (r *Report) health() health.Report {
 	return health.Report{StoreBehind: r.StoreBehind, StoreFailed: r.StoreFailed, SlowPeers: r.SlowPeers, IsOverloaded: r.IsOverloaded}
 }
 
-// healthView includes the reports of members that lag behind the table: a slow disk is slow with tables too.
+// healthView gathers the members' health reports. It includes members that have not persisted the latest partition table yet, because a
+// slow disk, which the reports should reveal, also delays that.
 func (m *Machine) healthView(t *shard.Table) health.View {
 	own := health.Report{StoreBehind: m.health.behind.percent(), StoreFailed: m.health.failed.percent(), SlowPeers: m.health.peers.SlowPeers,
 		IsOverloaded: m.health.peers.IsOverloaded}
@@ -103,8 +104,8 @@ func (d *tableDraft) planHealth() {
 	}
 }
 
-// transferLeadership lets another voter lead if the draft marks this node as unhealthy. Moving its partitions takes several tables, and
-// each would wait for the slow leader. It reports whether a transfer is in progress.
+// transferLeadership hands Raft leadership to another voter if the draft table marks this node as unhealthy. Moving this node's partitions
+// takes several successive tables, and each would wait for the slow leader. It reports whether a transfer is in progress.
 func (d *tableDraft) transferLeadership() bool {
 	m := d.machine
 	if self := d.Member(m.member); self != nil && self.IsAiling && m.now >= m.health.nextTransferAt {

@@ -17,7 +17,8 @@ import (
 const (
 	leaseDuration     = 3 * time.Second
 	minLeaseExtension = 100 * time.Millisecond // the caller is told of a longer lease only if it is longer by at least this
-	// minLinkAgeForLease is how old a link must be before its acks grant a lease. A table that removes this node may be in flight.
+	// minLinkAgeForLease is how old a link must be before its acks grant a lease. When a link is new, a shard table that removes this node may
+	// still be in flight.
 	minLinkAgeForLease = 300 * time.Millisecond
 	cutOffAfter        = 500 * time.Millisecond // without a majority; a link that was reset is back sooner
 )
@@ -95,7 +96,7 @@ func (m *Machine) isActiveMember() bool {
 	return m.log != nil && m.table.Has(m.cfg.Self) && m.table.Stage != shard.Forming
 }
 
-// publishLease tells the caller how long the lease is after this step.
+// publishLease emits a Lease action if this step has shortened the lease, or extended it by at least minLeaseExtension.
 func (m *Machine) publishLease() {
 	l := &m.lease
 	var until time.Duration
@@ -127,8 +128,8 @@ func (m *Machine) publishLease() {
 	l.publishedUntil = until
 }
 
-// installServingTable gives the caller the table to serve with: the agreed one or, if this node serves while cut off from the majority, one
-// that uses only the nodes that it reaches.
+// installServingTable emits an Install action if the shard table to serve with has changed. That is the table agreed through Raft or, if
+// this node keeps serving although it cannot reach a majority, one that uses only the nodes that it reaches.
 func (m *Machine) installServingTable() {
 	l := &m.lease
 	if m.isLinkedToQuorum() {
@@ -261,8 +262,9 @@ func (m *Machine) whyNoQuorum() string {
 		len(m.table.Voters()), missing)
 }
 
-// isDrainComplete reports whether this draining node may stop. It must have handed over what others can take, and they must know that.
-// Without a majority nothing can move, so there is no use in waiting if a store persists the state.
+// isDrainComplete reports whether this draining node may stop. It must have handed over the partitions and the Raft vote that other nodes
+// can take, and the linked voters must have applied that change. Without a majority nothing can move, so there is no use in waiting if a
+// store persists the state.
 func (m *Machine) isDrainComplete() bool {
 	self := m.table.Member(m.member)
 	switch {
@@ -289,8 +291,8 @@ func (m *Machine) mustHandOverVote(self *shard.Member) bool {
 	return willLose && m.log.isVoter(m.member)
 }
 
-// mustHandOverPartitions reports whether this node is still the owner or a copy of a partition that can do without it. With a file store, a
-// stopping node stays a copy if the owner would otherwise be the only replica.
+// mustHandOverPartitions reports whether this node is still the owner or an in-sync replica of a partition that can do without it. With a
+// file store, a stopping node stays an in-sync replica if the owner would otherwise be the only replica.
 func (m *Machine) mustHandOverPartitions(self *shard.Member) bool {
 	available := 0
 	for i := range m.table.Members {

@@ -274,8 +274,9 @@ func (ev MessageReceived) apply(m *Machine) {
 
 func (m *Machine) handleRaftMessage(p *peer, message *Message) {
 	log := m.findOrCreateRaftLog(message)
-	// A Raft message from the leader of a new cluster may arrive before the leader's report. If two processes run on copies of one data
-	// directory, only the messages of one count.
+	// The sender check below applies only to the current log, because a Raft message from the leader of a new cluster may arrive before that
+	// leader's Report. If two processes run on copies of one data directory, they claim the same member id, and the check accepts the messages
+	// of only one.
 	if log == nil || m.isLogSaveStuck() {
 		return
 	}
@@ -327,7 +328,8 @@ func (m *Machine) processRaftReady() {
 	}
 
 	if j := m.joining; j != nil {
-		// Until the first table nothing is saved. That is safe: after a crash, the node's id is gone too, or belongs to its old cluster.
+		// While the node joins a cluster, nothing is saved until the first shard table arrives. That is safe: after a crash, the node's member id
+		// is gone too, or belongs to its old cluster.
 		messages, _ := j.drainReady()
 		if j.table.Term == 0 {
 			m.sendRaftMessages(j, messages)

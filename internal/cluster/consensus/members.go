@@ -97,8 +97,8 @@ func (d *tableDraft) applySwappedNodeNames(present []*peer) {
 	d.Members = renamed
 }
 
-// admitMember makes a linked process a member that is up. A process without the member's data directory replaces the old member of the same
-// name.
+// admitMember adds a node that the leader has a link to, or marks it as up. If the node has the name of an existing member but another data
+// directory, it replaces that member.
 //
 // With a file store, the replacement waits until the old member is no longer an in-sync replica, which needs an owner for each of its
 // partitions. Until then the old member's directory may be the last one that is left, and may just be unmounted. Only an operator may
@@ -136,7 +136,8 @@ func (d *tableDraft) admitMember(node shard.NodeID, r *Report) {
 	}
 }
 
-// moveMemberToEnd makes a member the newest one. Clients prefer the newest, so a rolling restart moves each of them at most twice.
+// moveMemberToEnd makes a member the newest one. Clients prefer to reconnect to the newest member, which a rolling restart has already
+// passed. So such a restart moves each client at most twice.
 func (d *tableDraft) moveMemberToEnd(id shard.MemberID) *shard.Member {
 	moved := *d.Member(id)
 	d.Members = append(slices.DeleteFunc(d.Members, func(m shard.Member) bool { return m.ID == id }), moved)
@@ -190,7 +191,7 @@ func (d *tableDraft) shouldRemoveMember(member *shard.Member, p *peer) bool {
 	return m.silenceDuration(p) > removeSilentAfter && !slices.ContainsFunc(d.Assignments[:], hasReplica)
 }
 
-// markReplicasMemoryLost marks the replicas of a member whose process has exited.
+// markReplicasMemoryLost records that a member's process has exited, so that only the files of its replicas are left.
 func (d *tableDraft) markReplicasMemoryLost(id shard.MemberID) {
 	for p := range d.Assignments {
 		assignment := &d.Assignments[p]

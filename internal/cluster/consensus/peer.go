@@ -200,13 +200,13 @@ func (m *Machine) isLaggingBehindTable(p *peer) bool {
 	return !m.peerHasTable(p, p.expectedTable) && m.now-p.expectedSince > maxTableLag
 }
 
-// peerHasTable reports whether a linked peer has a table of this cluster whose term is at least minTerm.
+// peerHasTable reports whether a linked peer has a partition table of this cluster whose term is at least minTerm.
 func (m *Machine) peerHasTable(p *peer, minTerm uint64) bool {
 	return minTerm == 0 || p.report.Cluster == m.table.Cluster && p.report.Table >= minTerm
 }
 
-// isReachableByOtherPeers reports whether another node of this cluster has a link to a process. If so, its partitions stay: one dead link
-// between two live nodes is no reason to move them.
+// isReachableByOtherPeers reports whether another node of this cluster has a link to the process id. If so, that process keeps its
+// partitions: one dead link between two live nodes is no reason to move them.
 func (m *Machine) isReachableByOtherPeers(id shard.NodeID) bool {
 	return slices.ContainsFunc(m.linkedPeers(), func(p *peer) bool {
 		return m.isInOrJoiningOurCluster(p.report) && slices.Contains(p.report.Links, ShortID(id))

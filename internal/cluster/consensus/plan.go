@@ -13,8 +13,8 @@ import (
 	"gamed/internal/store"
 )
 
-// This file plans the assignments of the next table. A partition moves in four steps, each with a term of its own. Here c should become the
-// owner:
+// This file plans the next partition table: which nodes hold each partition. A partition moves in four steps, each in a table (term) of its
+// own. Copies are in-sync replicas, and a filling replica is still catching up. Here node c should replace node a as the owner:
 //
 //	owner a · copies b
 //	owner a · copies b · filling c     c receives the state
@@ -120,7 +120,7 @@ func (d *tableDraft) isUnchanged() bool {
 		!slices.ContainsFunc(d.Assignments[:], func(a shard.Assignment) bool { return a.Term == d.Term })
 }
 
-// memberPlacement is a placement, with the member of each of its nodes.
+// memberPlacement is a placement.Assignment together with the member ID of each of its nodes.
 type memberPlacement struct {
 	*placement.Assignment
 	members []shard.MemberID
@@ -160,8 +160,9 @@ func (d *tableDraft) computeTargetPlacement() {
 	}
 }
 
-// chooseStandby returns a drained or unhealthy member that has to hold copies, because a fault has left only one member available. As the
-// only replica, the available member would reject durable calls (rule 8), or lose the state in its memory in the next crash.
+// chooseStandby returns a drained or unhealthy member that has to hold replicas anyway, because a fault has left only one member available.
+// As the only replica, the available member would reject durable calls (they need two disks, rule 8), or lose the state in its memory in
+// the next crash.
 func (d *tableDraft) chooseStandby() shard.MemberID {
 	hasFailed := func(m shard.Member) bool { return m.Presence != shard.Up || m.IsAiling }
 	needsTwoDisks := d.machine.cfg.Store == store.InFiles && d.WantCopies >= 2
@@ -187,15 +188,15 @@ func (d *tableDraft) chooseStandby() shard.MemberID {
 	return 0
 }
 
-// keepsCopies reports whether the copies of a member will stay for now.
+// keepsCopies reports whether a member may keep its replicas for now: it is not draining, and it is healthy or the standby.
 func (d *tableDraft) keepsCopies(id shard.MemberID) bool {
 	member := d.members[id]
 	return !member.Draining && (!member.IsAiling || id == d.standby)
 }
 
-// isExpectedBack reports whether a member keeps its place in the placement although it is away (rule 9). Its file store has nearly all the
-// state, so a restart need not move partitions. This requires two copies per partition: with one, its partitions would be down to a single
-// disk meanwhile.
+// isExpectedBack reports whether a member remains a target for its partitions although it is away (rule 9). Its data directory has nearly
+// all the state, so a restart need not move partitions. This requires two copies per partition: with one, its partitions would be down to a
+// single disk meanwhile.
 func (d *tableDraft) isExpectedBack(member *shard.Member) bool {
 	m := d.machine
 	hasFiles := m.cfg.Store == store.InFiles && d.WantCopies >= 2 && m.table.Stage != shard.Forming
@@ -375,8 +376,8 @@ func (a *assignmentDraft) hasLostMemoryOrIsDown(s shard.Replica) bool {
 	return s.Cold || a.members[s.Member].Presence != shard.Up
 }
 
-// repairAfterFailures enforces rule 3: the next owner is an in-sync replica that has the state in memory, and a copy is removed only while
-// the owner is reachable.
+// repairAfterFailures handles replicas that are down or have restarted. It enforces rule 3 of docs/how-it-works/architecture.md: the next
+// owner is an in-sync replica that has the state in memory, and a copy is removed only while the owner is reachable.
 func (a *assignmentDraft) repairAfterFailures() {
 	if s := a.replicaOf(ownerOf(a.replicas)); s != nil && a.hasLostMemoryOrIsDown(*s) {
 		s.Role = shard.Copy
@@ -476,7 +477,8 @@ func (a *assignmentDraft) bestOwnerCandidate(matches func(shard.Replica) bool) s
 	return best
 }
 
-// stepTowardTargets takes a partition one step towards its targets (rule 4).
+// stepTowardTargets moves a partition one step towards the nodes that should hold it. A new replica must have caught up before the one that
+// it replaces is dropped (rule 4 of docs/how-it-works/architecture.md).
 func (a *assignmentDraft) stepTowardTargets() {
 	owner := ownerOf(a.replicas)
 	if owner == 0 {
@@ -524,7 +526,7 @@ func (a *assignmentDraft) matchesTargetsIgnoringSpares() bool {
 	return isInPlace && len(a.targetIDs) <= a.WantCopies
 }
 
-// countNonDrainingCopies returns the number of copies that will stay for now.
+// countNonDrainingCopies returns the number of the partition's in-sync copies whose members may keep them; see keepsCopies.
 func (a *assignmentDraft) countNonDrainingCopies() (n int) {
 	for _, s := range a.replicas {
 		n += boolToInt(s.Role == shard.Copy && a.keepsCopies(s.Member))
@@ -558,9 +560,9 @@ func (a *assignmentDraft) ownerReportsReplicaCaughtUp(owner shard.MemberID) bool
 	return r.Cluster == a.Cluster && r.FilledTerm >= a.old.Term && filled.Has(uint16(a.partition))
 }
 
-// tryHandOverOwnership lets the owner and a copy swap roles, if they should. A draining owner does not wait for the best successor: its
-// worker may be blocked, and no node could then catch up from it. isHandoverWanted is true even if the handover has to wait for a later
-// table.
+// tryHandOverOwnership lets the owner and an in-sync copy swap roles, if that copy should be the owner. A draining owner does not wait
+// until the best successor has caught up: one of the owner's workers may be blocked, and no node could then catch up from it.
+// isHandoverWanted is true even if the handover has to wait for a later table.
 func (a *assignmentDraft) tryHandOverOwnership(owner shard.MemberID) (isHandoverWanted bool) {
 	mustHandOver := a.members[owner].IsGivingAway() && !slices.Contains(a.targetIDs, owner)
 	successor := a.bestOwnerCandidate(func(s shard.Replica) bool {
@@ -579,8 +581,9 @@ func (a *assignmentDraft) tryHandOverOwnership(owner shard.MemberID) (isHandover
 	return true
 }
 
-// dropSurplusCopies removes surplus copies as soon as the partition can do without them. The remaining replicas must first have the table
-// that lists them as in sync: if the cluster is recovered from their table, a node that believes it is still catching up would not count.
+// dropSurplusCopies removes surplus copies as soon as the partition can do without them. The remaining replicas must first have received
+// the partition table that lists them as in sync. A recovery of the cluster may start from their own table, and would not count a replica
+// that this table still lists as catching up.
 func (a *assignmentDraft) dropSurplusCopies() {
 	isUnaware := func(s shard.Replica) bool {
 		return s.IsHolder() && a.keepsCopies(s.Member) && !a.memberHasTable(s.Member, a.old.Term)
@@ -597,7 +600,8 @@ func (a *assignmentDraft) dropSurplusCopies() {
 		case s.Role != shard.Copy || slices.Contains(a.targetIDs, s.Member):
 			return false
 		case !a.memberHasTable(s.Member, a.old.OwnerTerm):
-			// It may be the former owner, and still serve reads. As a copy it keeps the new one from acknowledging changes (rule 3).
+			// This member may be the former owner and, not having the new table, still serve reads. While it stays a copy, the new owner cannot
+			// acknowledge changes without it (rule 3).
 			return false
 		case member.IsAiling && hasTwoHolders:
 			return true

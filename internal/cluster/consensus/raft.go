@@ -20,7 +20,7 @@ import (
 )
 
 // raftLog is this node's member of one cluster's Raft group. Its storage is in memory; toSavedLog returns what has to be on disk before any
-// of its messages or tables may be used.
+// of its Raft messages is sent, or any shard table that it has committed is used.
 type raftLog struct {
 	cluster, parent shard.ClusterID
 	self            shard.MemberID
@@ -127,7 +127,8 @@ func (l *raftLog) toSavedLog() *savedLog {
 
 const checksumSize = 8
 
-// encode adds a checksum. Without one, a block of zeros would read as partitions that nobody holds, and their files would be erased.
+// encode serializes the log and appends a checksum. Without one, a block of zeros in a damaged file would read as partitions that have no
+// replicas, and the stored entities of those partitions would be erased.
 func (s *savedLog) encode() []byte {
 	b := envelope.Marshal(s)
 	return binary.BigEndian.AppendUint64(b, xxhash.Sum64(b))
@@ -169,7 +170,7 @@ func parseLog(b []byte) (*savedLog, *raftLog, error) {
 	return &s, l, nil
 }
 
-// ReadLog returns the last table in the log of a data directory, and the directory's member.
+// ReadLog parses the Raft log of a data directory. It returns the last shard table in it, and the member id of the directory's node.
 func ReadLog(b []byte) (*shard.Table, shard.MemberID, error) {
 	_, l, err := parseLog(b)
 	if err != nil {

@@ -12,7 +12,7 @@ const (
 	maxStrangers = 16
 )
 
-// stranger is a node of another cluster with the same name.
+// stranger is a node of another cluster that has the same cluster name as this one.
 type stranger struct {
 	id     shard.NodeID
 	report *Report

@@ -69,8 +69,8 @@ func (v View) evidence(m *shard.Member, requiredWitnesses int) string {
 	return ""
 }
 
-// witnesses describes the observations by which a member was slow for more than a percentage of the Window. It returns nil unless most
-// of the member's observers agree.
+// witnesses returns one description for each peer that has found m slow for more than percent of the Window. It returns nil unless most of
+// the peers that probe m and have sent a report agree.
 func (v View) witnesses(m *shard.Member, percent int) (accounts []string) {
 	observers := 0
 	for _, neighbour := range Targets(v.Members, m.Node) { // probing is mutual

@@ -50,8 +50,8 @@ type Target struct {
 	Link   uint64 // the number of the link to it; 0: there is none
 }
 
-// Targets returns the peers that a node probes, with Link unset. They are its neighbours in the ring of the members that are up, and the
-// silent members between those. So up to five nodes all probe each other.
+// Targets returns the peers that a node probes, with Link unset. The members form a ring. On each side, the node probes the two nearest
+// members that are up, and any members before those that are not up. So in a cluster of up to five nodes, all probe each other.
 func Targets(members []shard.Member, self shard.NodeID) (targets []Target) {
 	at := slices.IndexFunc(members, func(m shard.Member) bool { return m.Node == self })
 	if at < 0 {

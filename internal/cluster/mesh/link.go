@@ -46,7 +46,8 @@ func (m *Mesh) newLink(p *peer, id NodeID, isOutbound bool, dialSeq uint64, via 
 	return l
 }
 
-// attachLane makes a welcomed connection a lane of the link. It returns false when the link has ended or already has that lane.
+// attachLane makes a connection that has completed its handshake the link's data or control connection (lane), as kind says. It returns
+// false when the link has ended or already has that lane.
 func (l *link) attachLane(kind Lane, c net.Conn) (isAttached bool) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -181,7 +182,8 @@ func (l *link) run() {
 	l.mesh.reportLinkDown(l)
 }
 
-// cleanUp waits for the previous link, so that the ends of links are reported in order. Then the peer may dial again.
+// cleanUp closes the link. It then waits until the previous link to the same peer has ended, so that the ends of links are reported in
+// order. After that the peer may dial again.
 func (l *link) cleanUp() {
 	l.close(ClosedHello, nil)
 	l.closeConns()

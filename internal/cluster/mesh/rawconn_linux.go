@@ -12,8 +12,8 @@ import (
 	"unsafe"
 )
 
-// rawConn is a TCP connection whose system calls bypass Go's scheduler. They never block. An ordinary Read or Write wakes the runtime's
-// monitor thread on a quiet node, which then costs more than the message. Deadlines and Close work as usual.
+// rawConn is a TCP connection whose system calls bypass Go's scheduler. That is safe because they never block. On a quiet node, an ordinary
+// Read or Write wakes the runtime's monitor thread, and that wake-up costs more than the message itself. Deadlines and Close work as usual.
 //
 // One goroutine may read while another writes.
 type rawConn struct {

@@ -14,8 +14,8 @@ func winsDialTie(a, b NodeID) bool {
 	return a.Boot > b.Boot
 }
 
-// registerInboundLink decides on a control hello that validateHello has accepted. It returns the new current link of the peer, or a
-// refusal.
+// registerInboundLink accepts or rejects a peer's dial, given the hello of its control connection, which has passed validateHello. It
+// returns the new current link of the peer, or a refusal.
 func (m *Mesh) registerInboundLink(h *hello, wireVersion uint16) (l *link, reason Refusal, text string) {
 	m.mu.Lock()
 	var old *link
