@@ -18,7 +18,7 @@ const (
 	State Use = iota
 	// Message is what clients get and send. It omits the fields with the tag `json:"-"`, and its strings are valid UTF-8.
 	Message
-	// Own is what the parts of games send each other. It has all fields.
+	// Own is what game code in one player or room sends to another. It has all fields.
 	Own
 )
 
@@ -98,8 +98,8 @@ func (c *Codec) CanRead() bool { return !c.isWriteOnly }
 type Mode uint8
 
 const (
-	// Unchecked checks only the types. It is for what the game itself has written: a payment that its receiver rejects for a limit must
-	// still come back to its sender.
+	// Unchecked checks only the types, not the limits of fields. It is for what the game itself has written: if the receiver rejects a payment
+	// because it exceeds a limit, the sender must still be able to decode that payment when it gets the rejection.
 	Unchecked Mode = iota
 	// Lenient checks the limits, and that fields with the required option are present. The sender may be an older version.
 	Lenient
@@ -107,7 +107,8 @@ const (
 	Public
 	// Strict is Lenient that requires all keys, except those of pointers and of fields with the option optional.
 	Strict
-	// Explicit is Strict for a value whose writer has chosen each key. So a key without a field counts as unknown unless its value is nil.
+	// Explicit is Strict for a value in which even a zero is deliberate, such as one from the backend API. So a key without a field counts as
+	// unknown unless its value is nil.
 	Explicit
 )
 

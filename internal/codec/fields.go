@@ -117,8 +117,8 @@ func (m *compiler) compileStruct(c *Codec, t reflect.Type) error {
 		}
 	}
 
-	// Drop check and init if no field needs them, so that they cost nothing. In a recursive type, a field without write is not compiled yet,
-	// so it may need check.
+	// Drop check and init if no field needs them, so that they cost nothing. In a recursive type, a field whose write function is nil is not
+	// compiled yet, so it may still turn out to need check.
 	if !slices.ContainsFunc(list, func(f field) bool { return f.limit != nil || f.check != nil || f.write == nil }) {
 		c.check = nil
 	}

@@ -11,7 +11,7 @@ import (
 )
 
 // limitCheck validates a field against its tag `limit:"1..100"`. The tag limits a number, the bytes of a string, or the length of a list or
-// map. Either bound may be omitted. A field without a key is zero and is checked too.
+// map. Either bound may be omitted. A field that is missing from the payload is zero, and is checked too.
 type limitCheck func(p unsafe.Pointer) error
 
 func parseLimit(tag string, t reflect.Type) (limitCheck, error) {

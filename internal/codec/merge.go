@@ -177,7 +177,8 @@ func mayBeSameItem(before, after []byte) bool {
 	return !isName || bytes.Equal(identityValue(before), label.value)
 }
 
-// versionKey begins the saved state of a struct from its second version on. No field can have this name by accident.
+// versionKey is the first key in the saved state of a struct whose version is 2 or higher. Its value is the version. No field can have this
+// name by accident.
 const versionKey = ".version"
 
 // InsertVersion adds the number of its version to the saved struct at b[start:], in place.
@@ -200,7 +201,7 @@ func (c *Codec) CutVersion(b []byte) (rest []byte, version int) {
 	return append(protocol.AppendMap(nil, fields-1), cur.Rest()...), int(n)
 }
 
-// WithoutChanged returns the saved struct b without the fields that old has, and that c is missing or has with another type.
+// WithoutChanged returns the saved struct b without the fields that were removed or changed their type between the codecs old and c.
 func (c *Codec) WithoutChanged(b []byte, old *Codec) []byte {
 	return appendPairs(nil, slices.DeleteFunc(pairsOf(b), func(p pair) bool {
 		before := old.fieldIndex([]byte(p.key), 0)
