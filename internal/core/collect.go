@@ -14,9 +14,9 @@ import (
 	"gamed/internal/shard"
 )
 
-// startTallyCollection replies to a room that collects the tallies of a round, such as the answers to one question. It closes the round for
-// all partitions of this node and sends the sum to the room. It first waits until all members here have received the room's earlier notices
-// (its state updates for them), and until everything in the sum is replicated.
+// startTallyCollection replies to a room that collects the totals of a round, which is one count such as the answers to a question. It
+// stops the counting in all partitions of this node, and sends the node's totals to the room. It first waits until all members here have
+// received the state that the room has published to them, and until everything that was counted is replicated.
 func (l localNode) startTallyCollection(m *tally.Collect) {
 	c := &tallyCollection{Core: l.Core, Attempt: m.Attempt, lastNotice: m.Notice, deadline: time.Now().Add(max(collectTimeout, m.Wait))}
 	if c.query = part.ParseQuery(c.Round); c.query == nil {
@@ -25,8 +25,8 @@ func (l localNode) startTallyCollection(m *tally.Collect) {
 	sched.AfterFunc(0, c.closeRoundOnceMembersNotified) // on another goroutine: this one may hold a partition's lock
 }
 
-// tallyCollection is this node's work on one tally.Collect request. The sum must count each partition once, so it is based on one partition
-// table. If the table changes meanwhile, the node does not reply, and the room retries.
+// tallyCollection is this node's work on one tally.Collect request. The node's totals, such as its answer counts, must include each
+// partition once, so they are based on one partition table. If the table changes meanwhile, the node does not reply, and the room retries.
 type tallyCollection struct {
 	*Core
 	tally.Attempt
@@ -39,8 +39,9 @@ type tallyCollection struct {
 	unbuilt     map[uint16]bool      // partitions that were still being built at the beginning; the sum does not contain them
 }
 
-// collectTimeout is how long a node waits for its members and copies, unless the room allows more. After that it does not reply, and the
-// room retries. collectInterval is the time between two checks.
+// collectTimeout is how long a node waits for a room's members to receive its published state, and for their counted answers to be
+// replicated, unless the room allows more. After that it does not reply, and the room retries. collectInterval is the time between two
+// checks.
 const (
 	collectTimeout  = 900 * time.Millisecond
 	collectInterval = 2 * time.Millisecond
@@ -50,8 +51,8 @@ func (c *tallyCollection) isExpiredOrTableChanged() bool {
 	return c.ownersTable.Load() != c.table && c.table != nil || time.Now().After(c.deadline) || c.closed.Load()
 }
 
-// closeRoundOnceMembersNotified waits until all members have received the room's notices. Then it closes the round, so that no worker adds
-// to it any more, and continues with sumWorkerTalliesAndSend.
+// closeRoundOnceMembersNotified waits until the room's members on this node have received the state that the room has published to them.
+// Then it stops the counting, so that no worker adds to the totals any more, and continues with sumWorkerTalliesAndSend.
 func (c *tallyCollection) closeRoundOnceMembersNotified() {
 	if c.isExpiredOrTableChanged() {
 		return
@@ -93,8 +94,8 @@ func (c *tallyCollection) closeRoundOnceMembersNotified() {
 	})
 }
 
-// anyHasTallyOrMembers reports whether one of these blocked workers may have something for the sum. Only then does the sum have to wait for
-// it.
+// anyHasTallyOrMembers reports whether one of these blocked workers has members of the room, or counts that the room is collecting. Only
+// then does the collection have to wait for that worker.
 func (c *tallyCollection) anyHasTallyOrMembers(stuck []*shard.Worker) bool {
 	return slices.ContainsFunc(stuck, func(w *shard.Worker) bool {
 		l := w.Local.(*workerState)
@@ -102,7 +103,7 @@ func (c *tallyCollection) anyHasTallyOrMembers(stuck []*shard.Worker) bool {
 	})
 }
 
-// sumWorkerTalliesAndSend adds the tallies of all workers and sends the sum.
+// sumWorkerTalliesAndSend adds up the counts of all workers, and sends the node's totals to the room.
 func (c *tallyCollection) sumWorkerTalliesAndSend() {
 	if c.isExpiredOrTableChanged() {
 		return
@@ -132,8 +133,9 @@ func (c *tallyCollection) sumWorkerTalliesAndSend() {
 	})
 }
 
-// sendSumOnceFlushed replies once everything in the sum of a closed round is persisted. Otherwise a power cut could undo a player's answer
-// after the correct answer was revealed, when the player can no longer resubmit it.
+// sendSumOnceFlushed sends the node's totals to the room. If the counting has ended, it first waits until all counted answers are
+// persisted. Otherwise a power cut could undo a player's answer after the correct answer was revealed, when the player can no longer
+// resubmit it.
 func (c *tallyCollection) sendSumOnceFlushed(sum *part.Tally) {
 	_, isPeek := part.Peeked(c.Round)
 	if c.flush == nil && !isPeek {
@@ -153,7 +155,7 @@ func (c *tallyCollection) sendSumOnceFlushed(sum *part.Tally) {
 	}
 }
 
-// sendSumToRoom sends the sum to the room, with the list of partitions that it contains.
+// sendSumToRoom sends the node's totals to the room, with the list of the partitions whose players they include.
 func (c *tallyCollection) sendSumToRoom(sum *part.Tally) {
 	var covered shard.PartitionSet
 	for p := range uint16(shard.Partitions) {

@@ -204,8 +204,8 @@ func (c *Core) registerMetrics(reg prometheus.Registerer) {
 		func() uint64 { return c.Partitions.StreamRestarts() })
 }
 
-// fillWindow is how many bytes may be queued for a node before the next snapshots are sent to it. Players' messages queue up behind these
-// snapshots.
+// fillWindow throttles the snapshots for a replica that is catching up: the next ones are sent only while fewer bytes than this are queued
+// for its node. The limit is needed because players' messages queue up behind these snapshots.
 const fillWindow = 256 << 10
 
 func (c *Core) partitionsOptions() replica.PartitionsOptions {

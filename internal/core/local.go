@@ -147,7 +147,8 @@ func (l localNode) HandleForNode(from envelope.NodeID, e *envelope.Envelope) {
 	}
 }
 
-// HandleRefused implements shard.Local. A closed worker ignores WithEntity; the entity's next owner repairs what was lost.
+// HandleRefused implements shard.Local. If the entity's worker has closed, the entity is not told that its message was lost. Its next owner
+// then repairs the loss.
 func (l localNode) HandleRefused(from envelope.NodeID, e *envelope.Envelope, reason error) {
 	switch e.Kind {
 	case envelope.Out:
@@ -205,7 +206,7 @@ func (l localNode) sendRefusalToCaller(from envelope.NodeID, e *envelope.Envelop
 	_ = l.Router.ToNode(from, &refusal) // if this fails, the gateway is gone, and the client's socket with it
 }
 
-// deliverNoticeToMembers delivers a room's notice to the members on this node that have not received it yet.
+// deliverNoticeToMembers delivers a room's published state (game.Standing) to the members on this node that do not have it yet.
 func (l localNode) deliverNoticeToMembers(m *membership.Notice) {
 	standing := l.Players.Standings.Intern(time.Now(), m)
 	l.Workers.Each(func(w *shard.Worker) {

@@ -15,8 +15,9 @@ import (
 	"gamed/internal/wait"
 )
 
-// A guest's entity in memory expires by itself. Those in the store need a scan, so each node reads its partitions in turn: once a day if
-// guest tokens last 30 days. The same sweep wakes the players who have game state that is deleted when its room closes.
+// A guest's entity in memory expires by itself. Guests that are only in the store must be found by a scan, so each node reads its
+// partitions in turn: once a day if guest tokens last 30 days. The same sweep wakes stored players whose state for a game must be deleted
+// when that game's room closes.
 
 const (
 	minSweepPeriod = 5 * time.Second

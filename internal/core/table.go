@@ -76,9 +76,10 @@ func (c *Core) releaseLostPartitions(t *shard.Table, lost []uint16, nodesChanged
 	}, func() { c.Partitions.Released(lost) })
 }
 
-// activateGainedPartitions builds the entities of partitions that this node has just gained. Their timers have to run, and a tally needs
-// all players. It goes through the partitions of each worker one after the other. An entity that gets a message meanwhile is built at once.
-// Rooms come first: all members wait for a room, and only one person for a player.
+// activateGainedPartitions builds the entities of partitions that this node has just gained, from their saved states. It cannot wait for
+// their next messages: their timers have to run, and a count over a room's members needs all players in memory. It goes through the
+// partitions of each worker one after the other. An entity that gets a message meanwhile is built at once. Rooms come first: a room that is
+// not built yet delays all its members, but a player's entity delays only that player.
 func (c *Core) activateGainedPartitions(t *shard.Table, change replica.TableChange, nodesChanged bool) {
 	c.partitionsGained.Add(float64(len(change.Gained)))
 	queues := make([][]uint16, c.Workers.Len())
@@ -101,7 +102,7 @@ func (c *Core) activateGainedPartitions(t *shard.Table, change replica.TableChan
 	}
 }
 
-// maxFailover is the longest time for which a failover holds other work back.
+// maxFailover is the longest grace period after a failover; see beginFailoverGracePeriod.
 const maxFailover = time.Second
 
 // beginFailoverGracePeriod delays the creation of new replicas and the push "degraded", because players are waiting for the entities of a
@@ -119,8 +120,8 @@ func (c *Core) beginFailoverGracePeriod(workerCount int) (workerDone func()) {
 	}
 }
 
-// After a failover, the players of the lost node's sockets keep reconnecting for a while. They have priority too, for at most
-// maxResumeWave.
+// After a failover, the clients that were connected to the lost node keep reconnecting for a while. That extends the grace period of
+// beginFailoverGracePeriod, by at most maxResumeWave.
 const (
 	maxResumeWave = 10 * time.Second
 	resumeWaveGap = 200 * time.Millisecond // without a resume: the wave is over
@@ -147,7 +148,8 @@ func (c *Core) activateRooms(partitions []uint16, done func()) {
 	c.Workers.Activate(rooms, func() { c.activateRooms(partitions[1:], done) })
 }
 
-// activatePlayers builds the players of partitions whose rooms are already built, and records each partition as complete.
+// activatePlayers builds the player entities of partitions whose rooms are already built, and removes each finished partition from
+// c.building.
 func (c *Core) activatePlayers(partitions []uint16, term uint64, done func()) {
 	if len(partitions) == 0 {
 		done()
@@ -181,7 +183,8 @@ func (c *Core) Building() map[uint16]bool {
 	return partitions
 }
 
-// runPeriodicChecks does what is due.
+// runPeriodicChecks runs the periodic work of the gateway and the partitions, reports changes in load and store health to the consensus,
+// and updates whether this node is degraded.
 func (c *Core) runPeriodicChecks(now time.Time) {
 	c.Gateway.Sweep(now)
 	c.installing.Lock()
@@ -216,8 +219,8 @@ func (c *Core) setDegraded(isDegraded bool) {
 	}
 }
 
-// broadcastDegradedStatusLoop tells the clients of this node when it becomes degraded, and when that ends. The gateway sends it, because a
-// new owner does not know yet which players are connected.
+// broadcastDegradedStatusLoop tells the clients of this node when it becomes degraded, and when that ends. The gateway sends these pushes,
+// not the players' entities, because a node that has just taken over a partition does not know yet which of its players are connected.
 //
 // It needs its own goroutine. Writing to all sockets can take a second, and the goroutine that installs tables also renews the lease.
 func (c *Core) broadcastDegradedStatusLoop(ctx context.Context) {
@@ -236,9 +239,9 @@ func degradedPush(isDegraded bool) []byte {
 	return protocol.AppendPush(nil, "", 0, "degraded", part.NewMap().Bool("on", isDegraded).Payload())
 }
 
-// correctDegradedStatus pushes this node's status to a new connection whose client may assume a different status. WELCOME has the status of
-// the player's owner, which may recover later than this node; no broadcast would follow then. A client that resumes may have missed the
-// last broadcast.
+// correctDegradedStatus pushes whether this node is degraded to a new connection whose client may assume otherwise. That happens in two
+// cases. WELCOME has the status of the node that owns the player, which may recover later than this node, and no broadcast would then
+// correct it. And a client that resumes may have missed the last broadcast.
 func (c *Core) correctDegradedStatus(conn gateway.Conn, welcome protocol.Welcome) {
 	recoveredAt := c.recoveredAt.Load()
 	mayHaveMissedRecovery := welcome.Resumed && recoveredAt != nil && time.Since(*recoveredAt) < c.opt.SessionTTL
@@ -250,9 +253,9 @@ func (c *Core) correctDegradedStatus(conn gateway.Conn, welcome protocol.Welcome
 }
 
 // Linked is called when there is a new link to a node. It repairs what the old link may have lost:
-//   - Changes, HELLOs and calls without a reply are retried.
-//   - Players' own streams and rooms' streams that come from that node continue where they stopped.
-//   - Rooms and players on this node check their sockets on that node.
+//   - Replicated state changes, HELLOs and calls that have no reply yet are retried.
+//   - The streams of pushes from the players and rooms on that node continue where they stopped.
+//   - Rooms and players on this node check the client sockets that they have on that node.
 func (c *Core) Linked(nodeName string) {
 	t := c.Router.Table()
 	c.Partitions.LinkOpened(nodeName)
