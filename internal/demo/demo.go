@@ -22,7 +22,8 @@ import (
 	"gamed/internal/wait"
 )
 
-// showTopic returns the room in which the bots play. With island clusters, the topic must be that of a show with branch rooms.
+// showTopic returns the room in which the bots play. If further clusters (islands) take part in the show, the topic must be that of a show
+// whose players are spread over several rooms (branches).
 func (d *demo) showTopic() string {
 	if d.opt.islands > 0 {
 		return "trivia:demo..2"
@@ -246,7 +247,7 @@ func (d *demo) run(ctx context.Context) error {
 	}
 }
 
-// addHubNode starts a node. expectedNodes is the number of nodes that a new cluster waits for.
+// addHubNode starts a node of the demo's main cluster. expectedNodes is the number of nodes that a new cluster waits for.
 func (d *demo) addHubNode(expectedNodes int) (*demoNode, error) {
 	node, err := d.startNode("demo", fmt.Sprint("demo-", len(d.nodes)+1), anyPorts, expectedNodes, d.gossipAddrs())
 	if err != nil {
