@@ -8,13 +8,14 @@ import (
 )
 
 // After a durable change, only output that depends on it waits for the store (rule 1 of docs/how-it-works/architecture.md). Example: Ann's
-// deposit waits for a database that hangs, and she keeps chatting. So a player remembers which of its parts (one for each topic) have such
-// a change. A room has one part, so all its output waits.
+// deposit waits for a database that hangs, and she keeps chatting. A player has separate game state for each topic (a Part), and remembers
+// which of them have such a change. A room has only one Part, so all its output waits.
 
 // Entries of Runtime.unstored that are not topics.
 const (
 	anyPart = "*" // all parts: a durable change is pending that belongs to no known part
-	// OwnStream stands for the player's own stream. Its pushes are ordered, so those behind a durable one wait too.
+	// OwnStream stands for the stream of pushes that the player's entity sends itself, as opposed to a room's. They are ordered, so those
+	// behind a push that waits for the store wait too.
 	OwnStream = ""
 )
 
@@ -33,12 +34,12 @@ func (r *Runtime) resetBarrier() {
 	r.Outbox.Barrier = replica.AfterCopies
 }
 
-// IsUnstored reports whether the output of a topic's part has to wait until earlier durable changes are persisted.
+// IsUnstored reports whether output that depends on the game state of topic has to wait until earlier durable changes are persisted.
 func (r *Runtime) IsUnstored(topic string) bool {
 	return r.isRoom || slices.Contains(r.unstored, anyPart) || slices.Contains(r.unstored, topic)
 }
 
-// HasUnstoredParts reports whether IsUnstored holds for any part of a player.
+// HasUnstoredParts reports whether IsUnstored holds for any topic of a player.
 func (r *Runtime) HasUnstoredParts() bool { return len(r.unstored) > 0 }
 
 func (r *Runtime) barrierOf(topic string) replica.Barrier {
@@ -48,15 +49,16 @@ func (r *Runtime) barrierOf(topic string) replica.Barrier {
 	return replica.AfterCopies
 }
 
-// DependOn declares that what the entity sends from now on, until the end of the message, may reveal the state of a part.
+// DependOn declares that what the entity sends from now on, until the end of the message, may reveal the game state of topic. If that state
+// has an unpersisted durable change, the output waits for the store.
 func (r *Runtime) DependOn(topic string) {
 	if r.IsUnstored(topic) {
 		r.Outbox.Barrier = replica.AfterDurable
 	}
 }
 
-// MarkDependent records that the current message affects the part of topic. If the message's output has to wait for the store, that part's
-// later output has to wait too.
+// MarkDependent records that the current message affects the game state of topic. If the message's output has to wait for the store, that
+// topic's later output has to wait too.
 func (r *Runtime) MarkDependent(topic string) {
 	if r.Outbox.Barrier != replica.AfterCopies && !r.IsUnstored(topic) {
 		r.unstored = append(r.unstored, topic)
@@ -64,21 +66,21 @@ func (r *Runtime) MarkDependent(topic string) {
 	r.DependOn(topic)
 }
 
-// markDurable makes the current message's state change durable, and attributes it to the part of topic.
+// markDurable makes the current message's state change durable, and attributes it to topic, whose later output then waits for the store.
 func (r *Runtime) markDurable(topic string) {
 	r.Outbox.MarkDurable()
 	r.Outbox.Barrier = replica.AfterDurable
 	r.MarkDependent(topic)
 }
 
-// Checkpoint returns the state that must be committed before a message may reveal the topic's part; see replica.Outbox.Checkpoint.
+// Checkpoint returns the state that must be committed before a message may reveal the game state of topic; see replica.Outbox.Checkpoint.
 func (r *Runtime) Checkpoint(topic string) replica.Checkpoint {
 	return r.Outbox.Checkpoint(r.barrierOf(topic))
 }
 
-// deliveryOutbox sends the envelopes of Deliver. They are sent once the entity's state is persisted: the other side may make a durable
-// change because of them, which must not outlive its cause. While the store is unavailable they are sent without waiting, and are flagged
-// accordingly.
+// deliveryOutbox sends the envelopes of Deliver once the entity's state is persisted. Otherwise the receiver could make a durable change
+// because of them, and a crash could lose the sender's change that caused it. While the store is unavailable they are sent without waiting,
+// and are flagged accordingly.
 type deliveryOutbox struct {
 	*Runtime
 	isAnswer bool // the outcomes that it sends belong to the message being handled

@@ -20,7 +20,8 @@ func (r *Runtime) ensureDeliveryEndpoint() *deliver.Endpoint {
 	return r.deliveries
 }
 
-// queueDurableMessage queues the message of an EffectDeliver, and records what this version of the game expects of it (deliver.Terms).
+// queueDurableMessage queues the message of an EffectDeliver. It records whether this version of the game can handle the message and its
+// outcome (deliver.Terms), because another version may get them during an upgrade.
 func (r *Runtime) queueDurableMessage(w *shard.Worker, p *Part, e *part.Effect, isDurable bool) {
 	terms := r.receiverCompatibilityTerms(e)
 	ignored, hasHandler := hasOutcomeHandler(p, e.Event, e.Payload)
@@ -41,7 +42,8 @@ func (r *Runtime) receiverCompatibilityTerms(e *part.Effect) deliver.Terms {
 	return deliver.Terms{MayWait: receiver != nil && err == nil, ReceiverIgnores: ignored}
 }
 
-// capabilitiesAt returns the capabilities of the part at an address, or nil if this version of the game has no part there.
+// capabilitiesAt returns the capabilities of the game code, of a room or a player, that handles an address. It returns nil if this version
+// of the game has no such code.
 func (d *Deps) capabilitiesAt(a part.Address) *part.Capabilities {
 	name, id, _ := protocol.SplitTopic(a.Topic)
 	switch g := d.Games[name]; {
@@ -54,7 +56,8 @@ func (d *Deps) capabilitiesAt(a part.Address) *part.Capabilities {
 	return nil
 }
 
-// CountIgnoredKeys returns how many keys in the payload of a message of Deliver would be lost if this version of the game executed it.
+// CountIgnoredKeys returns how many keys in the payload of a Deliver message the receiving handler would ignore in this version of the
+// game.
 func (d *Deps) CountIgnoredKeys(to part.Address, event string, payload part.Payload) int {
 	ignored, err := checkReceivable(d.capabilitiesAt(to), event, payload, part.Backend)
 	if err != nil { // it would be rejected
@@ -92,8 +95,8 @@ func (r *Runtime) flushDurableMessages(w *shard.Worker) {
 	}
 }
 
-// receiveDurableMessages lets the parts execute messages that other entities sent with Deliver. isUnsaved says that the change that caused
-// them may not be persisted.
+// receiveDurableMessages runs the games' handlers for messages that other entities sent with Deliver. isUnsaved means that the sender's
+// change that caused the messages may not be persisted.
 func (r *Runtime) receiveDurableMessages(w *shard.Worker, batch *deliver.Batch, isUnsaved bool) {
 	for i := range batch.Messages {
 		r.DependOn(batch.Messages[i].Topic)
@@ -163,14 +166,15 @@ func (r *Runtime) executeIncomingMessage(w *shard.Worker, m *deliver.Incoming, i
 	return out.Answer, r.local.Context.Outcome().IsUnknown
 }
 
-// handleDeliveryOutcomes tells the parts the outcomes of the messages that they sent with Deliver.
+// handleDeliveryOutcomes reports the outcomes of Deliver messages to the game code that sent them.
 func (r *Runtime) handleDeliveryOutcomes(w *shard.Worker, outcomes *deliver.Outcomes) {
 	report := func(m *deliver.Sent) deliver.Disposition { return r.reportOutcomeOrDeadLetter(w, m) }
 	r.ensureDeliveryEndpoint().HandleOutcomes(&r.local.Change, w.Now(), r.Key, outcomes, deliveryOutbox{Runtime: r}, report)
 	r.Timers.Release(actor.Closing)
 }
 
-// retryPostponedOutcomes tells the parts the outcomes that an earlier owner's version of the game could not handle.
+// retryPostponedOutcomes reports to the game the outcomes of Deliver messages that were postponed, because an earlier owner of the entity
+// ran a version of the game that could not handle them.
 func (r *Runtime) retryPostponedOutcomes(w *shard.Worker) {
 	if r.deliveries == nil || r.deliveries.RetryPostponedAt.IsZero() || r.deliveries.RetryPostponedAt.After(w.Now()) {
 		return
@@ -182,8 +186,8 @@ func (r *Runtime) retryPostponedOutcomes(w *shard.Worker) {
 	r.Timers.Release(actor.Closing)
 }
 
-// reportOutcomeOrDeadLetter gives the part the outcome of one message. If the message was durable, so is this change: the receiver may
-// forget the outcome once the sender has it.
+// reportOutcomeOrDeadLetter reports the outcome of one Deliver message to the game code that sent it. If the message was durable, the
+// resulting change is durable too, because the receiver may forget the outcome once the sender has it.
 func (r *Runtime) reportOutcomeOrDeadLetter(w *shard.Worker, m *deliver.Sent) deliver.Disposition {
 	if m.IsDurable && r.deps.Replica.CheckStorable(r.Key) != nil {
 		return deliver.RetrySoon
@@ -251,8 +255,8 @@ var (
 	ErrNotDeadLetter  = errors.New("there is no such dead letter; a waiting message is retried automatically")
 )
 
-// RetryOrDropMessage executes an operator's request: it resends a dead letter, or drops a stuck message. The host calls Start before and
-// Finish after.
+// RetryOrDropMessage executes an operator's request: it resends a dead letter, or drops a stuck message. The caller must call Runtime.Start
+// before it, and Runtime.Finish after it.
 func (r *Runtime) RetryOrDropMessage(w *shard.Worker, id uint64, isRetry bool) error {
 	if err := r.deps.Replica.CheckStorable(r.Key); err != nil {
 		return err

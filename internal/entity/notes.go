@@ -25,7 +25,8 @@ var (
 )
 
 // IsFromFormerOwner reports whether a request or Ack comes from a node that no longer owns the sending entity. Such a message must be
-// dropped: the new owner may have acknowledged the outcome, so a duplicate could no longer be detected.
+// dropped: the sender's new owner may have acknowledged the call's reply already. The cached reply is then gone, so a duplicate could no
+// longer be detected.
 func (r *Runtime) IsFromFormerOwner(e *envelope.Envelope) bool {
 	return e.FromTerm != 0 && e.FromTerm < r.deps.Replica.Router.Table().PartitionTerm[shard.PartitionOf(e.From)]
 }
@@ -91,8 +92,8 @@ func (r *Runtime) AddNote(now time.Time, callerKey string, note outcome.Note) {
 	r.ledger.Add(&r.local.Change, now, callerKey, note)
 }
 
-// AnswerDeferredCall completes a call of another entity that is recorded as running. It ignores any other. isDurable says that the reply
-// follows from a durable change.
+// AnswerDeferredCall replies to another entity's call whose handler has deferred its reply. It does nothing unless the ledger lists the
+// call as still running. isDurable says that the reply follows from a durable change.
 func (r *Runtime) AnswerDeferredCall(now time.Time, to part.ReplyTo, a part.Answer, isDurable bool) {
 	name := outcome.Name{Ref: to.Ref}
 	if to.Client {
@@ -149,12 +150,13 @@ func (r *Runtime) serveDueCallers(w *shard.Worker) {
 	}
 }
 
-// IsAwaitingResults reports whether a part waits for a task, a call or a message of Deliver.
+// IsAwaitingResults reports whether a game in this entity waits for the result of a task, a call or a Deliver message.
 func (r *Runtime) IsAwaitingResults() bool {
 	return r.tasks.Len() > 0 || r.deliveries.IsSending() || slices.ContainsFunc(r.Requests(), (*Request).isOfPart)
 }
 
-// acknowledgeOutcomes tells a receiver which of the calls that it asks about will never be retried.
+// acknowledgeOutcomes answers an entity that has cached its replies to this entity's calls. It tells that entity which of the calls in ask
+// will never be retried, so that their replies can be dropped.
 func (r *Runtime) acknowledgeOutcomes(ask *outcome.AskAck) {
 	requester, hasClient := r.host.(Requester)
 	refs := slices.DeleteFunc(ask.Refs, func(ref uint64) bool {

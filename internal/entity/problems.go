@@ -52,7 +52,8 @@ func (t *ProblemRegistry) Current(isMine func(key string) bool) map[string]Probl
 	return maps.Clone(t.byKey)
 }
 
-// reportUnreadableState makes `gamed check` fail, so that an upgrade stops at its first node.
+// reportUnreadableState reports that this version of the game cannot read p's saved state. That makes `gamed check` fail, so that a rolling
+// upgrade stops after the first node.
 func (r *Runtime) reportUnreadableState(p *Part, errorText string) {
 	r.deps.Log.Error("this version of the game cannot read a saved state", "key", r.Key, "topic", p.Topic, "err", errorText)
 	r.deps.Problems.updateProblemOf(r.Key, func(t *Problem) { t.Unreadable = p.Topic + " " + errorText })

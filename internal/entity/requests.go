@@ -13,10 +13,12 @@ import (
 	"gamed/protocol"
 )
 
-// This file is the sender's half of rule 5 in docs/how-it-works/architecture.md; notes.go is the receiver's. An entity keeps each request
-// until it has the outcome. When the route to a receiver changes, it resends all of them, in order.
+// This file is the sender's half of the rule that a call has exactly one outcome (rule 5 in docs/how-it-works/architecture.md); notes.go is
+// the receiver's. An entity keeps each request until it has the outcome. When the route to a receiver changes, it resends all of them, in
+// order.
 
-// Request is a message to another entity that needs a reply: a client's call to a room, a part's call, a resume or a leave.
+// Request is a message to another entity that needs a reply: a client's call to a room, a call from game code, or a player's request to
+// resume or leave a room.
 type Request struct {
 	envelope.Envelope
 
@@ -45,7 +47,7 @@ func (q *Request) mayBeGivenUp() bool {
 	return !q.GiveUpAt.IsZero() && (q.IsRead || !q.MayHaveArrived())
 }
 
-// Requester is a Host that sends requests of its own. The Runtime handles those of parts.
+// Requester is a Host that sends requests of its own. The Runtime itself handles the requests that game code makes.
 type Requester interface {
 	// Refresh brings the envelope up to date before each attempt.
 	Refresh(w *shard.Worker, q *Request)
@@ -53,7 +55,7 @@ type Requester interface {
 	RetryDelay(w *shard.Worker, q *Request, a part.Answer) time.Duration
 	// Answered gets the outcome, with the flags of its envelope.
 	Answered(w *shard.Worker, q *Request, a part.Answer, flags envelope.Flags)
-	// MayRepeat reports whether the client of a session may still make the entity send this call.
+	// MayRepeat reports whether the client of a session may still retry its call ref, which would make the entity send that call again.
 	MayRepeat(session string, ref uint64) bool
 }
 
@@ -291,7 +293,8 @@ func (r *Runtime) handleReturnedAttempt(w *shard.Worker, m *shard.Returned) {
 	}
 }
 
-// HandleReply handles the reply to a request, or the result of a task. a is the reply in e, unless the host has a better one.
+// HandleReply handles the reply to a request, or the result of a task. a is the reply in e, or what the host has made of it, such as an
+// error for a join that exceeds the player's limit of topics.
 func (r *Runtime) HandleReply(w *shard.Worker, e *envelope.Envelope, a part.Answer) {
 	if e.Attempt == 0 {
 		r.completeTask(w, e.Ref, a)
@@ -339,7 +342,7 @@ func (r *Runtime) completeRequest(w *shard.Worker, q *Request, a part.Answer, fl
 	}
 }
 
-// sendCallOfPart carries out an EffectCall.
+// sendCallOfPart sends the request that p's game code has asked for with an EffectCall.
 func (r *Runtime) sendCallOfPart(w *shard.Worker, p *Part, effect *part.Effect) {
 	if !r.HasRoomForRequest() {
 		r.deps.Log.Warn("too many pending calls from one entity", "key", r.Key)

@@ -19,7 +19,8 @@ import (
 	"gamed/internal/state"
 )
 
-// sectionFlags says which sections a message has changed. Finish records them; all other sections are recorded at once.
+// sectionFlags says which sections of the entity's state a message has changed. Finish adds those to the message's state change. Sections
+// without a flag are added as soon as they change.
 type sectionFlags uint8
 
 const (
@@ -95,8 +96,8 @@ func (r *Runtime) loadRequests(w *shard.Worker, sections state.Sections) {
 	}
 }
 
-// sectionFlag returns the flag of the section in which a part's call is saved. Tasks that restart after a failover have a section of their
-// own, because their arguments are large.
+// sectionFlag returns the flag of the state section in which this pending call or task of a game is saved. Tasks that restart after a
+// failover have a section of their own, because their arguments are large.
 func (c *awaitedAnswer) sectionFlag() sectionFlags {
 	if c.arg != nil {
 		return dirtyTasks
@@ -146,8 +147,8 @@ func (r *Runtime) Record(c *state.Change) {
 	}
 }
 
-// RecordReplacement adds the watchers and quarantines. They are needed only by an instance that replaces this entity on the same worker,
-// for example after a panic.
+// RecordReplacement adds to c the quarantines, and the list of those who monitor this entity. They are needed only by an instance that
+// replaces this entity on the same worker, for example after a panic.
 func (r *Runtime) RecordReplacement(c *state.Change) {
 	r.Monitors.RecordReplacement(c)
 	if b := r.Quarantine.Append(r.senderQuarantines.Append(nil, time.Now()), time.Now()); len(b) > 0 {

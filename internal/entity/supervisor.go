@@ -164,9 +164,9 @@ func IsHeld(failure *part.Answer) bool {
 	return failure == &handlerQuarantined || failure == &handlerPaused
 }
 
-// isPaused reports whether a tick, timer or room view must wait until the cluster has all its nodes again. That is the case if another
-// handler of these kinds has killed a node in this entity. They take no message, so the cause is in the entity's state, and a tick, a timer
-// and a view that share a helper would kill one node each.
+// isPaused reports whether a tick, timer or room view must wait until the cluster has all its nodes again. That is the case if another of
+// this entity's handlers of these kinds has killed a node. Such handlers take no message, so the cause is in the entity's state. Without
+// the pause, a tick, a timer and a view that share a helper would kill one node each.
 func (r *Runtime) isPaused(kind part.HandlerKind) bool {
 	isRoomView := kind == part.OnView && r.isRoom
 	if kind != part.OnTick && kind != part.OnTimer && !isRoomView {

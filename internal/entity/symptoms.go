@@ -41,7 +41,8 @@ type Symptom struct {
 	Code                protocol.Code // of a rejected cast
 	Count               int
 	IsMalformed         bool // the cast fits no handler
-	// LoopsUntil is the end of a quarantine that a handler without a caller has caused, such as a tick. That handler runs again then.
+	// LoopsUntil is when the entity's suspension (quarantine) ends, if panics in a handler without a caller, such as a tick, have caused it.
+	// That handler runs again at that time.
 	LoopsUntil time.Time
 }
 

@@ -178,8 +178,8 @@ func (p *Endpoint) scheduleHistoryCheck(h *senderHistory) {
 	}
 }
 
-// resendOrExpireDueHistories checks the histories. If a sender has not acknowledged the outcomes, it resends them. It expires the histories
-// of idle senders.
+// resendOrExpireDueHistories goes through the senders' deduplication histories whose check is due. It resends the outcomes that a sender
+// has not acknowledged, and deletes the histories of idle senders.
 func (p *Endpoint) resendOrExpireDueHistories(c *state.Change, now time.Time, ownKey string, out Outbox) {
 	p.nextCheck = now.Add(historyTTL)
 	for _, h := range sched.Range(p.histories) {

@@ -58,7 +58,8 @@ type Terms struct {
 	SenderIgnores   int `msgpack:"sender_ignores,omitempty"`
 }
 
-// parkedMessage is a message whose outcome no handler has taken. It is a section of the sender's state.
+// parkedMessage is a sent message together with its outcome, which none of the sender's handlers has processed: the outcome is postponed,
+// or the message is a dead letter. It is a section of the sender's state.
 type parkedMessage struct {
 	Message message       `msgpack:"message"`
 	Code    protocol.Code `msgpack:"code"`

@@ -52,7 +52,7 @@ func (p *Endpoint) IsFullFor(effects []part.Effect, isDelivered bool) bool {
 	return false
 }
 
-// Add adds a message to the queue of its receiver. topic is that of the part that sends it. effect is an EffectDeliver.
+// Add adds a message to the queue of its receiver. topic identifies the game code that sends it. effect is an EffectDeliver.
 func (p *Endpoint) Add(c *state.Change, now time.Time, topic string, effect *part.Effect, terms Terms) {
 	p.enqueue(c, now, message{
 		ID:        sched.Rand().Uint64(),
@@ -169,7 +169,7 @@ func (l *parkedMessage) toSent() *Sent {
 	}
 }
 
-// Disposition says what the sending part has done with an outcome.
+// Disposition says what the game code that sent a message has done with its outcome.
 type Disposition uint8
 
 // The dispositions.
@@ -181,8 +181,8 @@ const (
 	Redirected                    // the message goes to the player that CodeRedirect names
 )
 
-// HandleOutcomes handles the outcomes that a receiver sent. report gives one outcome to the part that sent the message. ownKey is the
-// entity's key.
+// HandleOutcomes handles the outcomes that a receiver sent. report gives one outcome to the game code that sent the message. ownKey is the
+// sending entity's key.
 func (p *Endpoint) HandleOutcomes(c *state.Change, now time.Time, ownKey string, outcomes *Outcomes, out Outbox,
 	report func(*Sent) Disposition) {
 	q := p.queues[outcomes.Receiver]
@@ -199,8 +199,8 @@ func (p *Endpoint) HandleOutcomes(c *state.Change, now time.Time, ownKey string,
 			continue // a duplicate outcome
 		}
 
-		// The receiver must first see the message's new number. Otherwise it may forget the message, and execute a late copy with that
-		// number.
+		// This outcome is from before the message was renumbered, so ignore it. The receiver must first see the new number. Otherwise it may
+		// forget the message, and execute it again when a delayed duplicate with the new number arrives.
 		if o.Number < q.list[0].Number {
 			continue
 		}
@@ -252,7 +252,7 @@ func (p *Endpoint) HandleOutcomes(c *state.Change, now time.Time, ownKey string,
 	}
 }
 
-// backOffQueue schedules a retry with backoff, because the receiver or the sending part was busy.
+// backOffQueue schedules a retry with backoff, because the receiver or the sender's handler for the outcome was busy.
 func (p *Endpoint) backOffQueue(q *sendQueue, now time.Time) {
 	q.resend.BackOff(now, busyBackoff)
 	p.scheduleResend(q)

@@ -37,7 +37,7 @@ func (p *Endpoint) writeMaxExpiredNumberSection(c *state.Change) {
 	c.Put(state.ExpiredNumberSection, protocol.AppendUint(nil, p.maxExpiredNumber))
 }
 
-// Record puts everything into a change.
+// Record adds the Endpoint's whole persistent state to c: its queued and parked messages, and what it has executed for each sender.
 func (p *Endpoint) Record(c *state.Change) {
 	if p == nil {
 		return
@@ -133,7 +133,7 @@ func (p *Endpoint) loadHistoryChunk(now time.Time, name string, encoded []byte) 
 	return true
 }
 
-// HasPending reports whether a state has messages without an outcome, or parked ones.
+// HasPending reports whether an entity's state has Deliver messages that await their outcome, or whose outcome no handler has taken.
 func HasPending(s state.Sections) bool {
 	return s.HasPrefix(state.DeliveryPrefix) || s.HasPrefix(state.ParkedDeliveryPrefix)
 }

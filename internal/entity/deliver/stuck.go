@@ -102,7 +102,7 @@ func (p *Endpoint) removeParked(c *state.Change, l *parkedMessage) {
 	p.hasStuckChanged = true
 }
 
-// RetryPostponed gives the postponed outcomes to report, oldest first. It returns true if one of them got RetrySoon.
+// RetryPostponed calls report for each postponed outcome, oldest first. It stops and returns true if report returns RetrySoon.
 func (p *Endpoint) RetryPostponed(c *state.Change, report func(*Sent) Disposition) (mustRepeat bool) {
 	byNumber := func(a, b *parkedMessage) int { return cmp.Compare(a.Message.Number, b.Message.Number) }
 	for _, l := range slices.SortedFunc(maps.Values(p.parked), byNumber) {
@@ -123,7 +123,7 @@ func (p *Endpoint) RetryPostponed(c *state.Change, report func(*Sent) Dispositio
 	return false
 }
 
-// AwaitsOutcome reports whether a handler of the topic's part still has to get an outcome.
+// AwaitsOutcome reports whether the game's code for a topic has sent a message whose outcome its handler has yet to get.
 func (p *Endpoint) AwaitsOutcome(topic string) bool {
 	if p == nil {
 		return false

@@ -33,7 +33,8 @@ type Record struct {
 	Text    string // the reason for a rejection
 }
 
-// Traces buffers the records that operators have asked for. The zero value has no trace. It is safe for concurrent use.
+// Traces buffers a Record of each handler run in the rooms and players that operators are tracing. The zero value has no trace. It is safe
+// for concurrent use.
 type Traces struct {
 	mu   sync.Mutex               // guards the traces' contents, and is held to replace open
 	open atomic.Pointer[[]*trace] // usually nil
@@ -48,7 +49,7 @@ type trace struct {
 	total    uint64
 }
 
-// Subject says whom a run concerns. Either may be "".
+// Subject names the room and the player that a run of a handler concerns. Either may be "".
 type Subject struct{ Room, Player string }
 
 func (s Subject) matches(t *trace) bool { return t.subject == s.Room || t.subject == s.Player }

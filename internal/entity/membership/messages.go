@@ -100,7 +100,8 @@ func IsStandingRequest(call *envelope.Envelope) bool {
 	return call.Event == part.StandingEvent && call.Ref>>48 == StateRefBase>>48
 }
 
-// AskMember asks a player whether it is a member. A member makes its client resume. Others reply with NoMember.
+// AskMember asks a player's entity whether the player is a member of the room. If so, the entity makes its client reconnect and resume the
+// session. Otherwise it replies with NoMember.
 type AskMember struct {
 	Topic   string `msgpack:"topic"`
 	Session string `msgpack:"session"`
@@ -118,8 +119,8 @@ type NoMember struct {
 // Kind implements envelope.Message.
 func (*NoMember) Kind() envelope.Kind { return envelope.NoMember }
 
-// Notice carries a room's standing, the read-only state that it publishes to its player parts. It goes to all nodes, or to one player in a
-// reply.
+// Notice carries a room's standing, the read-only state that it publishes to the game's per-player code. It goes to all nodes, or to one
+// player in a reply.
 type Notice struct {
 	Topic     string           `msgpack:"topic"`
 	Number    uint64           `msgpack:"number"` // grows each time the game publishes; 0 if it never has
@@ -141,7 +142,7 @@ type JoinReply struct {
 // Kind implements envelope.Message.
 func (*Notice) Kind() envelope.Kind { return envelope.Notice }
 
-// Share goes to each node that owns members, with the value of part.Context.Share.
+// Share carries the value of part.Context.Share from a room to each node that runs the entity of one of its members.
 type Share struct {
 	Topic string           `msgpack:"topic"`
 	Term  uint64           `msgpack:"term"` // of the room's owner

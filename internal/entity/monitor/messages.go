@@ -5,7 +5,7 @@ import (
 	"gamed/internal/part"
 )
 
-// Watch asks an entity whether it is alive, and to report its end. The reply is Down.
+// Watch asks an entity whether it is alive, and asks it to notify the watcher when it ends. The reply is Down.
 type Watch struct {
 	Watcher string `msgpack:"watcher"` // its key
 	Ref     uint64 `msgpack:"ref"`     // the watcher's number of the monitor

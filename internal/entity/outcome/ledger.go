@@ -1,11 +1,11 @@
 // Package outcome deduplicates calls between entities. It caches each reply until the caller acknowledges it. It is the receiver's half of
-// rule 5 in docs/how-it-works/architecture.md.
+// rule 5 in docs/how-it-works/architecture.md. In this example, the player Ann calls a room:
 //
-//	room:  Add      in the same change as the handler's work
+//	room:  Add      caches the outcome, in the same change as the handler's work
 //	room:  Find     the call comes again, and gets the same outcome
-//	room:  PopDue   → ask-ack   a second later, for all outcomes of that caller
-//	ann:            → ack       those that she has, and that her copies have. If one is durable, her store has them too
-//	room:  Forget
+//	room:  PopDue   → ask-ack   a second later, the room asks Ann to acknowledge all her outcomes
+//	ann:            → ack       the outcomes that she and her replicas have. If one is durable, her store has them too
+//	room:  Forget   drops the acknowledged outcomes
 //
 // A ledger never evicts by age or count. When it is full, it rejects further calls. It is a pure state machine.
 package outcome
@@ -86,7 +86,8 @@ const (
 	maxBytes          = 16 << 20
 )
 
-// A caller is asked for an acknowledgement after AskDelay, or as soon as it has askEvery new notes. Retries use exponential backoff.
+// A caller is asked to acknowledge its cached replies after AskDelay, or as soon as askEvery new calls of it are recorded. Retries use
+// exponential backoff.
 const (
 	AskDelay    = time.Second
 	maxAskDelay = time.Minute
@@ -198,7 +199,7 @@ func (l *Ledger) removeNotes(change *state.Change, c *caller, matches func(*Note
 	}
 }
 
-// Next returns when PopDue has something; ok is false if the ledger is empty.
+// Next returns the time at which PopDue next has a caller to return; ok is false if the ledger is empty.
 func (l *Ledger) Next() (at time.Time, ok bool) {
 	if l.Len() == 0 {
 		return at, false
@@ -206,14 +207,15 @@ func (l *Ledger) Next() (at time.Time, ok bool) {
 	return l.due[0].timer.Deadline(), true
 }
 
-// Due is what has to be done for one caller.
+// Due is the work that is due for one caller: requests to acknowledge its cached replies, and its deferred calls that have timed out.
 type Due struct {
 	Caller     string   // its key
 	Questions  []AskAck // one for each session. Receiver is not set
 	Unanswered []Name   // deferred calls that have timed out. They have to be given an outcome
 }
 
-// PopDue returns the next caller that is due, and reschedules it. For isWorking see Deferral.Extend.
+// PopDue returns the work for the next caller whose timer has expired, and restarts that timer. isWorking means that the entity waits for
+// something that may bring a deferred reply; see Deferral.Extend.
 func (l *Ledger) PopDue(now time.Time, isWorking bool) (due Due, ok bool) {
 	if at, hasNotes := l.Next(); !hasNotes || at.After(now) {
 		return due, false

@@ -39,7 +39,8 @@ func (l *Ledger) Record(c *state.Change) {
 	}
 }
 
-// Load returns the ledger in an entity's state; nil if it has no note. damaged counts the sections that cannot be read.
+// Load reads the ledger from an entity's saved state. It returns nil if the state records no call. damaged counts the sections that cannot
+// be read.
 func Load(now time.Time, sections state.Sections) (l *Ledger, damaged int) {
 	var names []string // a room has a section for each member too, so only these are sorted
 	for section := range sched.Range(sections) {

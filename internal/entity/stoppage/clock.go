@@ -4,8 +4,9 @@
 // The room probes the nodes of its members, one probe at a time. A node replies when it has read its sockets and written the room's earlier
 // pushes. Stoppage time has two parts:
 //
-//   - Outages stop the clock, and add up. Only the table and a node's own [StallDetector] are evidence of one.
-//   - Any other delay is lag. Clients can cause it, so it counts only twice: the probe behind the opening, and the slowest later one.
+//   - Outages stop the clock, and add up. Only the cluster's shard table and a node's own [StallDetector] are evidence of one.
+//   - Any other delay is lag. Clients can cause it, so only two probes' delays count for a countdown: that of the first probe after
+//     its start, and that of the slowest later one.
 //
 // A [Clock] is a state machine without goroutines, for one room. All its times are on the cluster's clock.
 package stoppage
@@ -63,7 +64,8 @@ const (
 	open
 )
 
-// Key names a countdown. Timers and rounds have separate names.
+// Key names a countdown. It belongs either to a timer or to a round, in which the room counts its players' input, such as the answers to
+// one question. A timer and a round may have the same name.
 type Key struct {
 	Name    string `msgpack:"name"`
 	IsRound bool   `msgpack:"round"`
@@ -204,7 +206,8 @@ func (c *Clock) lag(now time.Time) time.Duration {
 // StoppedSince returns when the current outage began, or zero.
 func (c *Clock) StoppedSince() time.Time { return c.stoppedSince }
 
-// WaitingSince returns since when the clock has waited for a probe, or for the calls from before a cut-off. Otherwise it returns now.
+// WaitingSince returns since when the clock has waited for the reply to a probe, or for the outcomes of calls that were received before a
+// countdown's deadline. If it waits for neither, it returns now.
 func (c *Clock) WaitingSince(now time.Time) time.Time {
 	since := now.Add(-c.Delay(now))
 	for _, cd := range c.countdowns {
@@ -323,7 +326,8 @@ func (c *Clock) probeAtOnce(now time.Time) {
 // NextProbe returns when BeginProbe has to be called. ok is false while a probe is open, or none is needed.
 func (c *Clock) NextProbe() (at time.Time, ok bool) { return c.dueAt, c.phase == scheduled }
 
-// BeginProbe records that a probe is sent, in place of an open one. It reports whether the nodes have to report which calls are open.
+// BeginProbe records that a probe is sent. It replaces any probe that is still unanswered. BeginProbe reports whether the nodes have to
+// include their clients' open calls in their replies.
 func (c *Clock) BeginProbe(now time.Time) (wantsCalls bool) {
 	c.sentAt = now
 	c.hasNews = false
@@ -338,8 +342,8 @@ func (c *Clock) BeginProbe(now time.Time) (wantsCalls bool) {
 	return wantsCalls
 }
 
-// CutOffs returns the encoded CutOff list for a probe. It covers the rounds that have had a cut-off (a deadline for calls), and whose sums
-// are not being collected yet.
+// CutOffs returns the encoded CutOff list for a probe. It covers each round (a count of players' input, such as the answers to one
+// question) that has had a deadline for calls, and whose counts the room is not collecting yet.
 func (c *Clock) CutOffs() (list []byte) {
 	for _, cd := range c.countdowns {
 		if cd.IsRound && cd.WasCutOff && cd.phase != expired {
@@ -357,8 +361,8 @@ type Findings struct {
 }
 
 // Confirm records that all nodes have replied to the open probe, and schedules the next one, at most interval later. It returns the
-// countdowns that have expired, ordered by cut-off time. Every call that was received before the cut-off has its outcome. The countdowns
-// stay until Remove.
+// countdowns that have expired, ordered by their deadline for calls (Countdown.CutOff). Every call that was received before that deadline
+// has its outcome. The countdowns stay until Remove.
 func (c *Clock) Confirm(now time.Time, found *Findings, interval time.Duration) (due []*Countdown) {
 	c.returnWait.confirm(now, c.sentAt, c.Delay(now))
 	if !c.IsWaiting() && c.sentAt.After(c.graceEndsAt) {

@@ -7,8 +7,8 @@ import (
 	"gamed/internal/part"
 )
 
-// Probe asks a node to reply with Probed when it has nothing left for a room: it has read its sockets, its workers have handled what was
-// waiting, and it has written the room's pushes up to Offset. The room retries a Probe until it has the reply.
+// Probe asks a node to reply with Probed once it has no pending work for a room: the node has read its sockets, its workers have handled
+// what was waiting, and it has written the room's pushes up to Offset. The room retries a Probe until it has the reply.
 type Probe struct {
 	Topic      string           `msgpack:"topic"`
 	Number     uint64           `msgpack:"number"`
@@ -19,8 +19,8 @@ type Probe struct {
 	Room       part.Incarnation `msgpack:"room"`
 }
 
-// CutOff tells a node the deadline of a round: calls that were received later do not count for it. Every probe repeats it, so a lost one
-// needs no repair.
+// CutOff tells a node the deadline of a round, which is one count such as the answers to a question. Calls that were received later are not
+// counted. Every Probe repeats the deadline, so the loss of one needs no repair.
 type CutOff struct {
 	Round string `msgpack:"round"`
 	At    uint64 `msgpack:"at"` // in the unit of envelope.Envelope.Received; 0 if an outage has canceled it
@@ -29,12 +29,12 @@ type CutOff struct {
 // Kind implements envelope.Message.
 func (*Probe) Kind() envelope.Kind { return envelope.Probe }
 
-// Gate enforces the deadlines (cut-offs) of rounds on a node; tally.Gate implements it.
+// Gate enforces on a node the deadlines after which players' answers are no longer counted; see CutOff. tally.Gate implements it.
 type Gate interface {
 	SetCutOff(now time.Time, topic, round string, number, cutOff uint64)
 }
 
-// ApplyCutOffs passes the probe's cut-offs to the gate of the node that has received it.
+// ApplyCutOffs passes the deadlines in p.CutOffs to the gate of the node that has received it.
 func (p *Probe) ApplyCutOffs(now time.Time, gate Gate) {
 	cutOffs, _ := envelope.Items[CutOff](p.CutOffs) // the next probe repeats a damaged list
 	for _, cutOff := range cutOffs {
@@ -83,7 +83,7 @@ type Barrier struct {
 // Kind implements envelope.Message.
 func (*Barrier) Kind() envelope.Kind { return envelope.Barrier }
 
-// BarrierPassed tells the gateway that no countdown has to wait for the calls that a Barrier covers.
+// BarrierPassed is the reply to Barrier. It tells the gateway that no room has to delay a deadline for the calls that the Barrier covers.
 type BarrierPassed Barrier
 
 // Kind implements envelope.Message.

@@ -52,9 +52,9 @@ func (c *Clock) Record() (r Record) {
 	return r
 }
 
-// Restore continues from a Record. Nobody knows what happened since it was made, so that time counts as an outage. A countdown that had
-// expired waits for the players' calls once more: a power cut may have undone them. After an error the clock has the countdowns before the
-// corrupt entry.
+// Restore continues from a Record. Nobody knows what happened since the Record was made, so that time counts as an outage. A countdown that
+// had already expired waits once more for the players' outstanding calls, because a power cut may have undone their effects. After an error
+// the clock has only the countdowns that precede the corrupt entry.
 func (c *Clock) Restore(now time.Time, r *Record) error {
 	*c = Clock{}
 	list, err := envelope.Items[countdownRecord](r.Countdowns)

@@ -39,7 +39,8 @@ func (s Source) Attach(member string, conn, offset uint64, replay []byte, flags 
 		From: member, Conn: conn, Offset: offset, Payload: replay, Flags: flags}
 }
 
-// AttachAll is an Attach with FlagHold for each of several members. It is encoded as a RollCall message with AreNew set.
+// AttachAll is an Attach for several members. As with FlagHold, each socket's pushes are held back until an Out opens the topic. It is
+// encoded as a RollCall message with AreNew set.
 func (s Source) AttachAll(node envelope.NodeID, conns map[string]uint64, offset uint64) *envelope.Envelope {
 	return s.RollCall(node, &RollCall{Conns: conns, Offset: offset, AreNew: true})
 }

@@ -8,7 +8,7 @@ import (
 	"gamed/protocol"
 )
 
-// Change receives the sections. A state.Change is one.
+// Change receives the updates to the sections in which a stream is stored in an entity's state. state.Change implements it.
 type Change interface {
 	Put(name string, value []byte)
 	Delete(name string)
@@ -81,8 +81,8 @@ func (s *Stream) Load(sections map[string][]byte) {
 
 func pushSectionName(offset uint64) string { return state.PushPrefix + strconv.FormatUint(offset, 10) }
 
-// DetachPoint is a stream's offset when a reader's gateway was lost. A reader that resumes from a later offset has pushes that a power cut
-// undid, and newer pushes reuse their numbers. The zero value means that no gateway was lost.
+// DetachPoint is the offset that a stream had when a client's gateway node was lost. If that client resumes from a later offset, it has
+// received pushes that a power cut undid, and whose offsets newer pushes reuse. The zero value means that no gateway was lost.
 type DetachPoint struct{ next, undone uint64 }
 
 // DetachPoint returns the detach point of a reader that gets no further push.

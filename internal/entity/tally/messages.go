@@ -9,10 +9,10 @@ import (
 	"gamed/internal/shard"
 )
 
-// To collect the sum of a round, a room sends Collect to all nodes. If the replies are not complete in time, it sends Reopen, its current
-// membership.Notice, and Collect again.
+// A round is one count over a room's members, such as the answers to a question. To get its totals, the room sends Collect to all nodes. If
+// the replies are not complete in time, it sends Reopen, its current membership.Notice, and Collect again.
 
-// Attempt identifies one attempt of a room to collect the sum of a round from all nodes.
+// Attempt identifies one attempt of a room to collect the totals of a round, such as the answer counts of one question, from all nodes.
 type Attempt struct {
 	Topic  string           `msgpack:"topic"`
 	Round  string           `msgpack:"round"`
@@ -20,17 +20,17 @@ type Attempt struct {
 	Room   part.Incarnation `msgpack:"room"`
 }
 
-// Key returns the round's name for a Gate or a Set.
+// Key returns the name under which a Gate or a Set knows the count: Round, qualified with the room's incarnation.
 func (a Attempt) Key() string { return a.Room.Qualify(a.Round) }
 
-// Reopen announces another attempt to collect a round's sum. Players that have moved to the node since the last attempt may add to the sum
-// again.
+// Reopen announces another attempt to collect the totals of a round, such as the answer counts of one question. Players that have moved to
+// the node since the last attempt may add to these totals again.
 type Reopen Attempt
 
 // Kind implements envelope.Message.
 func (*Reopen) Kind() envelope.Kind { return envelope.Reopen }
 
-// Collect closes the round on a node, and asks for its sum.
+// Collect makes a node stop counting for a round, such as the answers to one question, and asks for the totals of the node's players.
 type Collect struct {
 	Attempt Attempt       `msgpack:"attempt"`
 	Wait    time.Duration `msgpack:"wait"`
@@ -41,7 +41,7 @@ type Collect struct {
 // Kind implements envelope.Message.
 func (*Collect) Kind() envelope.Kind { return envelope.Collect }
 
-// Closed tells a node that this attempt has closed a round permanently.
+// Closed tells a node that this attempt has permanently ended a count (a round), so that no player may add to it any more.
 type Closed Attempt
 
 // Kind implements envelope.Message.
@@ -60,7 +60,8 @@ func (*Tallied) Kind() envelope.Kind { return envelope.Tallied }
 
 const pollPrefix = ".round "
 
-// PollEvent returns the event of the call with which a player asks a room whether the sum of a round is final.
+// PollEvent returns the event of the call with which a player asks a room whether the totals of a round, such as the answer counts of one
+// question, are final.
 func PollEvent(round string) string { return pollPrefix + round }
 
 // ParsePollEvent is the inverse of PollEvent.

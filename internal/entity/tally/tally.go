@@ -1,4 +1,5 @@
-// Package tally computes exact sums of what many players add to a topic's round, for example the answers to a quiz question.
+// Package tally computes exact sums over many players, for example how many chose each answer to a quiz question. Each such count is called
+// a round. A round has a name within its topic, and consists of numbered counters (slots) and of the players' scores.
 //
 //	set.Add(now, origin, "trivia:friday", "q1", 2, 1)               // Ann chose answer 2; false when the round is closed
 //	gate.Close(now, "trivia:friday", "q1", attempt, term, incoming) // nothing more counts on this node
@@ -21,7 +22,7 @@ import (
 	"gamed/internal/sched"
 )
 
-// Set holds the counters of one worker's partitions.
+// Set holds the counters and scores that the players of one worker have added, for each topic and round.
 type Set struct {
 	gate     *Gate
 	roundsMu sync.Mutex // held while a round is added or removed, for Has
@@ -40,7 +41,7 @@ type round struct {
 	addedAt time.Time // time of the last Add. Unlike usedAt, it does not change when a player moves
 }
 
-// undoRecord is what Undo needs: an amount that was added to a slot, or the score that a player had before.
+// undoRecord is what Undo needs: an amount that was added to a counter, or the score that a player had before.
 type undoRecord struct {
 	round  *round
 	slot   int
@@ -48,7 +49,7 @@ type undoRecord struct {
 	before part.Scored
 }
 
-// Contribution is everything that one player has added to a round.
+// Contribution is everything that one player has added to one count (a round), such as the answers to one question.
 type Contribution struct {
 	Slots []int64      // up to the last slot that was used
 	Score *part.Scored // nil: none
@@ -57,8 +58,8 @@ type Contribution struct {
 // NoScore is the score that removes a player from the ranking.
 const NoScore = -1
 
-// RoundTTL is how long a round is retained after its last use. No collector retries that late. Old rounds are removed at most once in
-// sweepEvery.
+// RoundTTL is how long the counters of a round are retained after their last use. No room retries collecting them that late. Expired rounds
+// are removed at most once in sweepEvery.
 const (
 	RoundTTL   = 10 * time.Minute
 	sweepEvery = RoundTTL / 20
@@ -84,8 +85,8 @@ func (s *Set) Undo() {
 	s.undo = s.undo[:0]
 }
 
-// Add adds n to a slot of a round. It returns false if the round is closed for the player's partition, or the slot is out of range. Then
-// nothing was added.
+// Add adds n to the counter number slot of the named round. It returns false, and adds nothing, if the Gate has closed the round for the
+// player's partition, or slot is out of range.
 func (s *Set) Add(now time.Time, from Origin, topic, name string, slot int, n int64) bool {
 	if slot < 0 || slot >= part.TallySlots || !s.gate.Accepts(topic, name, from) {
 		return false
@@ -97,7 +98,7 @@ func (s *Set) Add(now time.Time, from Origin, topic, name string, slot int, n in
 	return true
 }
 
-// Score replaces a player's score in a round. It returns false if the round is closed for the player's partition.
+// Score replaces a player's score in the named round. It returns false if the Gate has closed the round for the player's partition.
 func (s *Set) Score(now time.Time, from Origin, topic, name string, score part.Scored) bool {
 	if !s.gate.Accepts(topic, name, from) {
 		return false
@@ -125,7 +126,8 @@ func (r *round) setScore(s part.Scored) (before part.Scored) {
 	return before
 }
 
-// Restore adds what a player had added to a round on the node that owned the player before. It does so even if the round is closed.
+// Restore adds the counts and the score that a player had contributed on the node that owned the player before. It does so even if the Gate
+// has closed the named round.
 func (s *Set) Restore(now time.Time, topic, name string, c Contribution) {
 	r := s.ensureRound(now, topic, name)
 	for i, n := range c.Slots[:min(len(c.Slots), part.TallySlots)] {
@@ -147,8 +149,9 @@ func (s *Set) Remove(now time.Time, topic, name string, c Contribution) {
 	}
 }
 
-// Sum returns a round's sum; do not change its slices. After the round was closed, the sum changes only when players move here or away. The
-// name may have part.PeekPrefix. The Gate treats such a name as a different round, so the real one stays open.
+// Sum returns this worker's counters and scores for the named round; do not change the result's slices. After the Gate has closed the
+// round, they change only when players move here or away. The name may have part.PeekPrefix, to read an interim result. The Gate treats
+// such a name as a different round, so the real one stays open.
 func (s *Set) Sum(now time.Time, topic, name string) part.Tally {
 	name, _ = part.Peeked(name)
 	r := s.rounds[roundKey{topic, name}]
@@ -164,14 +167,14 @@ func (s *Set) Sum(now time.Time, topic, name string) part.Tally {
 	return r.sum
 }
 
-// IsOver reports whether the sum of a round will never be collected again, so that a player may forget its contribution. idle is how long
-// that player has been idle.
+// IsOver reports whether the room will never again collect the counters of the named round, so that a player may forget its Contribution.
+// idle is how long that player has been idle.
 func (s *Set) IsOver(now time.Time, topic, name string, idle time.Duration) bool {
 	r := s.rounds[roundKey{topic, name}]
 	return r == nil || idle > RoundTTL && now.Sub(r.addedAt) > RoundTTL
 }
 
-// Has reports whether anything was added to a round. Any goroutine may call it, even while the worker is blocked.
+// Has reports whether any player of this worker has added to the named round. Any goroutine may call it, even while the worker is blocked.
 func (s *Set) Has(topic, name string) bool {
 	name, _ = part.Peeked(name)
 	s.roundsMu.Lock()
