@@ -27,5 +27,6 @@ func (e *Envelope) Identity() part.Identity {
 // SetAlias records in a Hello the account that the client logged in as, before it was redirected to the account's linked player.
 func (e *Envelope) SetAlias(account string) { e.FromTopic = account }
 
-// Alias returns the account that has redirected a Hello, or that sends a redirect. It is "" for a direct login.
+// Alias returns the account that the client logged in as, if its login is redirected to the account's linked player. It is set in the
+// redirect and in the redirected Hello, and is "" for a direct login.
 func (e *Envelope) Alias() string { return e.FromTopic }

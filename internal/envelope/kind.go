@@ -23,7 +23,7 @@ const (
 	Cast
 	Reply
 
-	// Messages that missed their owner: package shard.
+	// About messages that did not reach the node that owns their receiver: package shard.
 	Moved
 	Returned
 
@@ -47,7 +47,7 @@ const (
 	Notice
 	Share
 
-	// Between a room and the nodes that add up its rounds: package tally.
+	// Between a room and the nodes that add up its players' counters, such as vote counts: package tally.
 	Reopen
 	Collect
 	Tallied
@@ -77,7 +77,7 @@ const (
 	Query
 	Answer
 
-	// Between a room and the nodes of its members: package stoppage.
+	// Between a room and the nodes of its members, to detect outages and lag: package stoppage.
 	Probe
 	Probed
 

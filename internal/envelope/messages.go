@@ -48,12 +48,14 @@ func NewOut(conn uint64, flags Flags, frames []byte) Envelope {
 	return Envelope{Kind: Out, Conn: conn, Flags: flags, Payload: frames}
 }
 
-// NewRedirect reports that a socket has logged in with an alias, and belongs to another player.
+// NewRedirect reports that a socket has logged in with the account name alias, which is linked to another player. The socket belongs to
+// that player.
 func NewRedirect(conn uint64, alias, player string) Envelope {
 	return Envelope{Kind: Out, Conn: conn, Flags: FlagRedirect, FromTopic: alias, Payload: []byte(player)}
 }
 
-// OpenTopic makes an Out continue a stream that the relay holds back (FlagHold). The client knows the topic's state up to offset.
+// OpenTopic makes an Out envelope release the topic's pushes, which the gateway's relay has held back since an Attach with FlagHold. The
+// client knows the topic's state up to offset.
 func (e *Envelope) OpenTopic(topic string, offset uint64) {
 	e.Topic = topic
 	e.Offset = offset
@@ -84,8 +86,8 @@ func (e *Envelope) LifetimeUntil() time.Time { return time.Unix(int64(e.Offset),
 
 // Between entities.
 
-// NewCall makes a Call or a Cast from the part fromTopic of the entity from. The caller sets Ref. For a player's own room it
-// adds Node, Conn, Session and Role, because the room may make the player a member.
+// NewCall makes a Call or a Cast that the entity with the key from sends on behalf of its topic fromTopic. The caller sets Ref. If a player
+// calls the room of that same topic, the caller also sets Node, Conn, Session and Role, because the room may make the player a member.
 func NewCall(kind Kind, from, fromTopic string, to part.Address, event string, payload []byte) Envelope {
 	return Envelope{Kind: kind, Key: KeyOf(to), Topic: to.Topic, Event: event, From: from, FromTopic: fromTopic, Payload: payload}
 }
@@ -108,7 +110,8 @@ func (e *Envelope) Reply(a part.Answer) Envelope {
 	return r
 }
 
-// IsRuntimeCall reports whether a Call has an event of the runtime, not of a game. A tally's round may wait for the reply to such a call.
+// IsRuntimeCall reports whether a Call has an event of the runtime, not of a game. The counting of players' answers may have to wait for
+// the reply to such a call.
 func (e *Envelope) IsRuntimeCall() bool { return strings.HasPrefix(e.Event, ".") }
 
 // Answer returns the answer in a Reply.

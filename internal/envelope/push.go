@@ -4,15 +4,15 @@ import (
 	"gamed/internal/part"
 )
 
-// Mark identifies a range of bytes in a batch of frames as one push outside a stream. If the client does not read, its gateway may drop or
-// replace such a push, according to its class. A Mark of part.ClassKept names the topic of a reply instead.
+// Mark identifies a range of bytes in a batch of frames as one push that has no offset in a topic's stream. If the client does not read,
+// its gateway may drop or replace such a push, according to its class. A Mark of part.ClassKept names the topic of a reply instead.
 type Mark struct {
 	Start, End int // the bytes
 	Class      part.Class
 	Topic, Key string // of part.ClassLatest: a newer push with the same topic and key replaces this one
 }
 
-// SetClass sets the class of a Push outside the stream.
+// SetClass sets whether the gateway may drop or replace a Push that has no offset in a topic's stream. See PushClass.
 func (e *Envelope) SetClass(class part.Class, key string) {
 	e.Class = class
 	e.Event = key
