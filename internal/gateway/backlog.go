@@ -8,7 +8,8 @@ import (
 // backlogReporter is a Conn that knows how far its client is behind.
 type backlogReporter interface{ UnsentBytes() int }
 
-// maxQuietBacklog is how many bytes may wait for a client before its player stops taking pushes from strangers.
+// maxQuietBacklog is how many unsent bytes may wait for a client before its player's entity rejects unsolicited pushes, such as those that
+// other players cause.
 const maxQuietBacklog = 4 << 10
 
 // WatchBacklog handles AskBacklog. If the socket is behind, it notifies the player's entity repeatedly until the client has caught up.

@@ -18,8 +18,8 @@ const (
 )
 
 // OldestOpenCalls returns, for each chosen topic, when the oldest call was received that may not have reached its handler. It sends a
-// barrier message behind such calls, and a call no longer counts once its barrier has returned. So a client cannot keep the result old by
-// keeping a call open. It skips players without an owner.
+// stoppage.Barrier through the same queues behind such calls, and a call no longer counts once its barrier has returned. So a client cannot
+// hold the returned time back by keeping a call open. It skips players whose partition has no owner.
 func (g *Gateway) OldestOpenCalls(isChosen func(topic string) bool) map[string]time.Time {
 	oldest := map[string]time.Time{}
 	include := func(topic string, received time.Time) {

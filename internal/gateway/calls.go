@@ -25,8 +25,9 @@ type openCalls struct {
 	closed       []closedCall // calls that were sent twice or have expired, oldest first. A further reply is not for the client
 }
 
-// closedCall is a slow call that is no longer open. If its client got unavailable, it retries the call, and the retry inherits the call's
-// age. Example: Ann answers a question in time, but the node that runs her player stalls until the question has closed.
+// closedCall is a slow call that is no longer open. If its client got the error unavailable, the client retries, and the retry counts as
+// received when the original call was. Example: Ann answers a question in time, but the node that runs her player stalls until the question
+// has closed. Her retry must still count as in time.
 type closedCall struct {
 	ref, hash          uint64 // hash of the frame, so that a different call with the same ref does not inherit the age
 	received           time.Time
@@ -57,8 +58,9 @@ type openCall struct {
 	phase          callPhase
 }
 
-// callPhase says who waits for an open call. A forwarded call never expires: unavailable only means "not yet". The call keeps its place,
-// and the client's retry is merged with it.
+// callPhase says whether an open call was forwarded to the player's owner, and whether its client is waiting. A forwarded call never
+// expires: the error unavailable only tells the client that there is no reply yet. The call stays open, and the client's retry is merged
+// with it.
 type callPhase uint8
 
 const (
@@ -174,8 +176,8 @@ func (c *openCalls) admitCalls(now time.Time, batch []byte, refuse func([]byte))
 			continue
 		}
 
-		// The owner replies only once to a call that is repeated while it runs. A second entry would stay open, and the topic's round would wait
-		// for it.
+		// The player's owner replies only once to a call that is repeated while it runs. A second entry would stay open, and the topic's room
+		// would wait for it before it counts the players' answers.
 		if c.isOpen(ref) {
 			continue
 		}
@@ -358,8 +360,8 @@ func (c *openCalls) expireOldCalls(now time.Time, maxAge time.Duration, onExpire
 	return needsResend
 }
 
-// expectAgain closes the call at an index, whose client was told unavailable. For retryWindow it still counts in OldestOpenCalls, so that
-// the room waits for the retry.
+// expectAgain closes the call at an index, whose client got the error unavailable. For retryWindow the call still counts in
+// OldestOpenCalls, so that a room whose deadline has passed waits for the retry.
 func (c *openCalls) expectAgain(now time.Time, index int) {
 	call := &c.open[index]
 	call.wasResent = true

@@ -109,8 +109,8 @@ const (
 	retryInterval    = 50 * time.Millisecond // delay between attempts to notify an owner about a socket
 )
 
-// lastReceivedAt returns when the client's last bytes came. A stall between reading the clock and asking the kernel would make that too
-// early.
+// lastReceivedAt returns when the client's last bytes arrived. It retries if the process stalled between reading the clock and asking the
+// kernel how long the socket has been silent, because the result would be too early.
 func lastReceivedAt(c Conn) time.Time {
 	for {
 		now := time.Now()
@@ -204,7 +204,7 @@ func (g *Gateway) notifyOwnerOfSocketEnd(sock *socket, flags envelope.Flags) {
 // TableChanged resends pending requests to the new owners. One goroutine calls it, after each new table.
 //
 // It also asks some owners to check this node's sockets. Example: an owner's table did not contain this node for a while, so the owner
-// believes that its sockets are gone. Only the owner knows whether these sockets still belong to their sessions.
+// believes that this node's sockets are gone. Only the owner knows whether these sockets still belong to their sessions.
 func (g *Gateway) TableChanged() {
 	g.Sweep(time.Now())
 	t := g.router.Table()
@@ -229,7 +229,7 @@ func (g *Gateway) Linked(name string) {
 	g.reportStreamOffsetsToOwners(func(owner envelope.NodeID) bool { return owner.Name == name })
 }
 
-// reportStreamOffsetsToOwners calls reportStreamOffsetWithRetry for the sockets whose players are on some nodes.
+// reportStreamOffsetsToOwners calls reportStreamOffsetWithRetry for each socket whose player's owner satisfies matches.
 func (g *Gateway) reportStreamOffsetsToOwners(matches func(owner envelope.NodeID) bool) {
 	t := g.router.Table()
 	until := time.Now().Add(notifyTimeout)
@@ -393,8 +393,9 @@ func (sock *socket) sendRepliesTaggedWithTopic(frames []byte) (sent []byte) {
 	return frames
 }
 
-// AcceptStateOnce reports whether a connection is to get the state of a topic. That is true only once. Each repeated HELLO makes the owner
-// send the state again, but the topic's pushes are held back only for the first state. A later state could overtake pushes, or undo them.
+// AcceptStateOnce reports whether a room's state should be sent to a connection, which is true only once for each topic. Each repeated
+// HELLO makes the player's owner send the state again, but the topic's pushes are held back only until the first state. A later state could
+// overtake pushes, or undo them.
 func (g *Gateway) AcceptStateOnce(conn uint64, topic string) (isFirst bool) {
 	sock := g.findSocket(conn)
 	if sock == nil {

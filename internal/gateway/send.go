@@ -177,7 +177,7 @@ func (g *Gateway) resendOrExpireOpenCalls(sock *socket, now time.Time) {
 }
 
 // refuseCalls tells the client that its calls were not executed. The player's entity must know that too, because the client may reuse their
-// refs. It gets the rejections with the next calls. The caller holds the socket's mutex.
+// refs (call numbers). The entity gets the rejections together with the client's next calls. The caller holds the socket's mutex.
 func (sock *socket) refuseCalls(frames []byte, cause error) {
 	sock.queueRefusalsForOwner(shard.Refusals(frames))
 	sock.sendRefusalsToClient(shard.RefuseFrames(nil, frames, cause))
@@ -195,9 +195,10 @@ func (sock *socket) queueRefusalsForOwner(replies []byte) {
 	}
 }
 
-// maxRefusalBytes bounds the rejections that are kept for one connection, in bytes. That is enough for more refs than a session remembers
-// as open.
+// maxRefusalBytes bounds the rejections that one connection buffers for the player's entity, in bytes. That is enough for more calls than a
+// session tracks as open.
 const maxRefusalBytes = 32 << 10
 
-// envelopes recycles envelopes: each read needs one. It can be reused as soon as it has been sent, because the receiver copies it.
+// envelopes recycles envelopes: each read from a socket needs one. An envelope can be reused as soon as it has been sent, because the
+// receiver copies it.
 var envelopes = sync.Pool{New: func() any { return new(envelope.Envelope) }}

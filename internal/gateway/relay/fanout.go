@@ -47,7 +47,7 @@ func (batch *pushBatch) writeParallel(rl *topicRelay, writers int) {
 	for range writers {
 		all.Go(func() {
 			local := *batch
-			// pushBatch.framesForMember writes to these
+			// pushBatch.framesForMember writes to these buffers, so each goroutine needs its own.
 			local.filtered = nil
 			local.filteredMarks = nil
 			for n := int(taken.Add(1)); n <= chunks; n = int(taken.Add(1)) {

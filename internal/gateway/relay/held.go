@@ -44,8 +44,8 @@ func (sub *subscriber) sendOrHold(frames []byte, marks []envelope.Mark) {
 	}
 }
 
-// holdPushesUntilJoinReply begins to hold a stream back if the room says so. If the reply has already passed, the stream continues behind
-// it at once.
+// holdPushesUntilJoinReply begins to buffer a subscriber's pushes if the room's Attach message e has FlagHold. If the reply to join has
+// already gone to the client, nothing is buffered, and the pushes continue after the offset in that reply.
 func (r *relayWorker) holdPushesUntilJoinReply(sub *subscriber, e *envelope.Envelope) {
 	offset, wasReleased := r.earlyReleases[e.Conn][e.Topic]
 	if wasReleased {
@@ -54,7 +54,7 @@ func (r *relayWorker) holdPushesUntilJoinReply(sub *subscriber, e *envelope.Enve
 			delete(r.earlyReleases, e.Conn)
 		}
 		if sub.startsWithState && len(e.Payload) == 0 && offset != 0 && offset < e.Offset {
-			// the state belongs to an earlier Attach, which was lost
+			// The state that the client got was for an earlier Attach, which was lost, so the pushes since that state are missing.
 			sub.sink.Goaway(protocol.CodeUnavailable, "pushes of "+e.Topic+" were lost in transit: resume", 0)
 		}
 		sub.hasUpTo = max(sub.hasUpTo, offset)
@@ -89,8 +89,8 @@ func (r *relayWorker) releaseHoldOrRememberOffset(conn uint64, topic string, off
 	}
 }
 
-// releaseHeldPushes sends the held pushes after afterOffset. They include what a late Attach has replayed, which may lie before
-// sub.hasUpTo.
+// releaseHeldPushes sends the buffered pushes with offsets after afterOffset. It does not filter by sub.hasUpTo, because the buffer also
+// has the pushes that a late Attach has replayed, and their offsets may be lower than that.
 func (r *relayWorker) releaseHeldPushes(sub *subscriber, afterOffset uint64) {
 	frames := framesAfter(sub.held.frames, afterOffset)
 	sub.hasUpTo = max(sub.hasUpTo, afterOffset)

@@ -10,14 +10,14 @@ import (
 	"gamed/internal/envelope"
 )
 
-// pendingProbe is a probe with its partial reply.
+// pendingProbe is a room's check of whether this node is behind (stoppage.Probe), with the reply that the relay has yet to complete.
 type pendingProbe struct {
 	*stoppage.Probe
 	answer *stoppage.Probed
 }
 
-// endedSockets are the recently closed sockets of one topic's members. They are retained after the room has been notified, for its next
-// owner.
+// endedSockets are the recently closed sockets of one topic's members. They are retained after the room has been notified, because the room
+// may move to another node, which then needs them too.
 type endedSockets struct {
 	list       []endedSocket // oldest first
 	lastNumber uint64        // of the last one
@@ -31,7 +31,8 @@ type endedSocket struct {
 	wasSentAway bool
 }
 
-// Bounds of endedSockets. If a room cannot probe for endedSocketsTTL, its play clock is stopped anyway, for another reason.
+// Bounds of endedSockets. Dropping older entries is harmless: a room that cannot probe this node for endedSocketsTTL has stopped its clock
+// for an outage anyway.
 const (
 	endedSocketsTTL = 10 * time.Minute
 	maxEndedSockets = 1 << 20

@@ -119,8 +119,8 @@ func (rs *Relays) ReleaseStream(conn uint64, topic string, offset uint64) {
 	_ = box.PutAlways(it) // if the mailbox is closed, the connections are closed too
 }
 
-// enqueueGapNotice tells the relay that a push was lost because its mailbox was full. The relay then asks the room for it, even if no
-// later push shows the gap. There is one such message for each topic until the relay has read it.
+// enqueueGapNotice tells the relay that a push was lost because the relay's mailbox was full. The relay then asks the room to resend the
+// push, even if no later push shows the gap. At most one such message is queued for each topic.
 func (rs *Relays) enqueueGapNotice(box *actor.Mailbox[relayItem], topic string, offset, term uint64, isTargeted bool) {
 	rs.mu.Lock()
 	defer rs.mu.Unlock()

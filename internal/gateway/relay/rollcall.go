@@ -39,7 +39,7 @@ func (r *relayWorker) reconcileMembers(source stream.Source, page *stream.RollCa
 			if name <= page.After || page.UpTo != "" && name > page.UpTo || named[name] == sub.conn {
 				continue
 			}
-			// the next owner may attach it again, and must replay nothing twice
+			// The room does not list this socket. Its next owner may attach the member again, and must then replay no push twice.
 			r.detachMember(topic, name, sub.conn)
 		}
 	}
@@ -52,7 +52,8 @@ func (r *relayWorker) reconcileMembers(source stream.Source, page *stream.RollCa
 	r.attachRequestedAt = time.Time{}
 }
 
-// requestAttachOfMissingMembers asks the rooms for absent members until they are attached, or the room says that they are not members.
+// requestAttachOfMissingMembers asks the rooms to attach the members that they list but the relay does not have. It repeats each request
+// until the member is attached, or the room says that the player is not a member.
 func (r *relayWorker) requestAttachOfMissingMembers() {
 	if len(r.absent) == 0 || time.Since(r.attachRequestedAt) < requestInterval {
 		return

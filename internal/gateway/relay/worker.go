@@ -210,7 +210,7 @@ func (r *relayWorker) attachMember(e *envelope.Envelope) {
 	}
 
 	name := strings.Clone(e.Member())
-	// If the client got the topic's state before this Attach came, the state already includes some pushes. They are not replayed.
+	// If the client got the topic's state before this Attach came, that state already reflects some pushes. Those are not replayed.
 	replay := framesAfter(e.Payload, max(r.offsetAlreadySent(rl, name, e), r.earlyReleases[e.Conn][e.Topic]))
 	if old := rl.members[name]; old != nil {
 		r.removeSubscription(old.conn, rl.topic)
