@@ -156,8 +156,8 @@ const backlogFactor = 3
 // connection has ended, the frames are dropped.
 func (c *Conn) Send(frames []byte) { c.Push(frames, nil) }
 
-// Push is Send with marks, each of which says that a frame may be dropped or replaced. marks must be in the order of the frames. Marks
-// matter only while bytes are queued for the client:
+// Push is like Send, but each envelope.Mark in marks labels one frame as one that may be dropped or replaced. marks must be in the order of
+// the frames. Marks matter only while bytes are queued for the client:
 //   - part.ClassLatest: a newer push of the same topic and key replaces the queued one. It goes to the end of the queue.
 //   - part.ClassDroppable: these pushes are dropped when more than half of SendQueueBytes would be queued.
 //

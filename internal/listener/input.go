@@ -178,8 +178,8 @@ func (c *Conn) detectDialect(firstBytes []byte) (keepReading bool) {
 	return true
 }
 
-// warnOfUnexpectedProxyOrTLS logs first bytes that point to a missing setting. Otherwise no player could connect, and nothing would say
-// why.
+// warnOfUnexpectedProxyOrTLS logs a warning if a connection begins with a PROXY protocol header or a TLS handshake that the listener is not
+// configured for. With such a setting missing, no player can connect, and only this warning says why.
 func (c *Conn) warnOfUnexpectedProxyOrTLS(firstBytes []byte) {
 	switch {
 	case bytes.HasPrefix(firstBytes, proxyText), bytes.HasPrefix(firstBytes, proxySignature):

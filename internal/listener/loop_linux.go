@@ -407,8 +407,8 @@ func (l *pollLoop) registerWithEpoll(c *Conn) {
 	}
 }
 
-// waitUntilLowPriorityConnsServed returns at once while lowPriority has at most lead connections. Otherwise it waits for up to maxAwaited
-// turns, and no longer, because unauthenticated clients can make that list long.
+// waitUntilLowPriorityConnsServed blocks until the loop has served as many connections as l.lowPriority has in excess of the argument lead.
+// It waits for at most maxAwaited of them, because unauthenticated clients can make that list long.
 func (l *pollLoop) waitUntilLowPriorityConnsServed(lead int) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -456,8 +456,8 @@ func signalEventFD(fd int) {
 // epollTransport is the transport of a connection in a loop.
 type epollTransport Conn
 
-// read and write make the first system call themselves. In a profile, each function on the stack of a system call adds about 0.3 % to the
-// cost of echoing a message, probably because the processor mispredicts its return.
+// read and write make their first system call directly, not through a helper such as readFD. In a profile, each function on the stack of a
+// system call adds about 0.3 % to the cost of echoing a message, probably because the processor mispredicts its return.
 func (p *epollTransport) read(b []byte) (int, error) {
 	n, _, errno := syscall.RawSyscall6(syscall.SYS_RECVFROM, uintptr(p.fd), uintptr(unsafe.Pointer(unsafe.SliceData(b))), uintptr(len(b)), 0,
 		0, 0)

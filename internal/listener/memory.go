@@ -63,8 +63,8 @@ func (c *Conn) abortToSaveMemory() {
 	c.abortLocked(ReasonSlowConsumer)
 }
 
-// freeKernelBufferIfTight is called before the socket is closed. The kernel would keep the unsent bytes for minutes, and a cgroup counts
-// them. c.mu is held.
+// freeKernelBufferIfTight is called before the socket is closed. Under memory pressure, it makes the kernel discard a large backlog of
+// unsent bytes. The kernel would otherwise keep them for minutes, and they count against the cgroup's memory limit. c.mu is held.
 func (c *Conn) freeKernelBufferIfTight() {
 	if c.srv.opt.Memory.OwnLevel() >= budget.Tight && c.transport.queryTCPState().unsentBytes > smallBufferBytes {
 		c.transport.discardUnsentOnClose()

@@ -99,7 +99,7 @@ func (c *Conn) writeOrEnqueue(b []byte, isFinal bool) {
 }
 
 // enqueueFrames puts frames into the send queue, each into its topic queue. marks say which frames may be dropped or replaced; see Push.
-// c.mu is held, and bytes wait already.
+// c.mu is held, and the send queue is not empty.
 func (c *Conn) enqueueFrames(frames []byte, marks []envelope.Mark) {
 	s := getBuffer()
 	q := &c.sendQueue.backlog

@@ -206,8 +206,8 @@ var (
 	errEmptyRecords = errors.New("too many TLS records without data")
 )
 
-// tlsHandshakeState reports whether the handshake works on its input, and whether it has ended without the reader having noticed. Only the
-// reader calls it.
+// tlsHandshakeState reports whether the handshake's goroutine is still processing input, and whether the handshake has ended without the
+// connection's reader having noticed. Only the reader calls it.
 //
 // A client of TLS 1.3 sends its data, and may close, right after its last handshake message. All that stays in the kernel while the
 // handshake is busy. So the input that waits here is at most one read and one record.

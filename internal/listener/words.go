@@ -135,7 +135,8 @@ func (c *Conn) runCallCommand(in *readState, args string) *commandCall {
 	return &commandCall{pendingCommand{topic: topic, event: event}, payload}
 }
 
-// runGameCommand executes a command of a game. It goes to the topic that was joined last, unless the command has its own.
+// runGameCommand executes a command of a game. Its call goes to the topic that the client joined last, unless the command has a topic of
+// its own.
 func (c *Conn) runGameCommand(in *readState, args string, w part.Word) *commandCall {
 	c.mu.Lock()
 	topic := cmp.Or(w.Topic, c.words.topic)
