@@ -57,8 +57,8 @@ type messageID struct {
 	number int
 }
 
-// JudgeChat lists every guarantee that was violated in a chat scenario. It uses nothing but the record. Messages that were sent during a
-// period in r.Lossy may be missing, together with their offsets. Nothing else may be missing.
+// JudgeChat lists every guarantee that was violated in a chat scenario. It uses only what the players saw, as recorded in r. Messages that
+// were sent during a period in r.Lossy may be missing, together with their offsets. Nothing else may be missing.
 func JudgeChat(r *ChatRecord) []Violation {
 	j := &chatJudge{ChatRecord: r}
 	rooms := map[string][]*TalkerRecord{}

@@ -32,7 +32,7 @@ type ShowVerdict struct {
 	NotJudged  map[string]int64 // by check: the cases that were skipped because the generator was late
 }
 
-// JudgeShow lists every guarantee that was violated in a show. It uses nothing but the record.
+// JudgeShow lists every guarantee that was violated in a show. It uses nothing but r, which is what the players saw.
 func JudgeShow(r *ShowRecord) ShowVerdict {
 	j := &showJudge{ShowRecord: r, closeTimes: map[int]time.Time{}, notJudged: map[string]int64{}}
 	if !r.Ended {
@@ -90,7 +90,7 @@ type showJudge struct {
 	notJudged   map[string]int64
 }
 
-// playerState is a bot's record with what the checker has found out about it.
+// playerState is what one bot saw during the show, together with what the checker has concluded about that bot.
 type playerState struct {
 	*BotRecord
 	accepted  []int64   // by question: the choice that counts, or none
@@ -256,8 +256,8 @@ func (j *showJudge) checkQuestion(question int) {
 	}
 }
 
-// doubtfulChoices returns the choices of a player that a question's result may or may not count. The server decides only at the result
-// whether an accepted answer was in time.
+// doubtfulChoices returns the choices of a player that the result of question q may or may not count. Even an accepted answer can be
+// doubtful, because the server decides whether it was in time only when it computes the result.
 func (j *showJudge) doubtfulChoices(p *playerState, q int) []int64 {
 	switch {
 	case !p.isAlive:
@@ -440,7 +440,7 @@ func (j *showJudge) checkBalances(contenders []*playerState, share int64) {
 	}
 }
 
-// checkRecoveryTimes checks how soon all players could continue after the kill.
+// checkRecoveryTimes checks how soon all players could continue after the test killed a node.
 func (j *showJudge) checkRecoveryTimes() {
 	if j.Kill == nil {
 		return

@@ -9,9 +9,10 @@ import (
 // This file checks that cheaters gain no more than the documented limits. See docs/adr/0130.
 
 const (
-	// outageLead is how long before a fault its outage may begin, because that is when the node was last known to be healthy.
+	// outageLead is how long before an injected fault the servers may consider the outage to have begun: they date it from when the failed
+	// node was last known to be healthy.
 	outageLead = time.Second
-	// outageTail is how long a player who stays away may prolong an outage.
+	// outageTail is how long after the injected faults an outage may last, because a player who does not reconnect can prolong it.
 	outageTail = 15 * time.Second
 	// probeTolerance is how much slower the room's own latency probes may be than the slowest call that the test sampled.
 	probeTolerance = 500 * time.Millisecond
@@ -101,7 +102,8 @@ func overlap(a, b Span) time.Duration {
 	return max(min(a.To.Sub(a.From), a.To.Sub(b.From), b.To.Sub(a.From), b.To.Sub(b.From)), 0)
 }
 
-// countCheaters adds the cheaters' stored answers to the expected counts of a question. It returns how many of them may still be in.
+// countCheaters adds the cheaters' stored answers to the expected counts of a question. It returns how many cheaters may not have been
+// eliminated yet.
 func (j *showJudge) countCheaters(q int, counts, doubts []int64) (maybeAlive int64) {
 	for _, c := range j.Cheaters {
 		if j.Show.IsForPoints || j.maySurvive(c, q) {
@@ -137,7 +139,7 @@ func (j *showJudge) maySurvive(c *CheaterRecord, q int) bool {
 }
 
 // contenders returns the honest players and the cheaters, who compete for the same prize. A cheater may have forfeited its place by
-// leaving, so its role says whether it is in. checkCheater verifies that role.
+// leaving, so its final role in the show (such as winner) decides whether it still competes. checkCheater verifies that role.
 func (j *showJudge) contenders() []*playerState {
 	all := slices.Clone(j.players)
 	for _, c := range j.Cheaters {
@@ -172,8 +174,9 @@ func (j *showJudge) checkCheating() {
 	}
 }
 
-// timingsInBranch returns the timings for one branch room of a show. A question opens there when it reaches that room, because each branch
-// room starts its own clock. Without an honest player in the room, it takes the latest time that faults and lag explain.
+// timingsInBranch returns the questions' timings for one branch, a sub-room with a share of the show's players. Each branch starts its own
+// clock, so a question opens there when it arrives. If no honest player in the branch saw a question, the opening is assumed to be as late
+// as faults and lag can explain.
 func (r *ShowRecord) timingsInBranch(branch string, timings map[int]questionTiming) map[int]questionTiming {
 	members := *r
 	members.Bots = slices.DeleteFunc(slices.Clone(r.Bots), func(b *BotRecord) bool { return b.Branch != branch })
@@ -232,7 +235,8 @@ func (j *showJudge) checkCheater(c *CheaterRecord, timings map[int]questionTimin
 	}
 }
 
-// checkAnswerTime checks that a stored answer was sent before the cut-off. It returns the shortest time that may count for points.
+// checkAnswerTime checks that a stored answer was sent before the question's deadline, with allowances for outages and lag. It returns the
+// shortest response time that the server may have used to compute the answer's points.
 func (j *showJudge) checkAnswerTime(c *CheaterRecord, a CheaterAnswer, t questionTiming) time.Duration {
 	stoppage := min(t.stoppage, t.maxStoppage())
 	if j.HasPowerCut { // the question may have opened a second time, with a new clock

@@ -8,7 +8,7 @@ import (
 	"time"
 )
 
-// Export is what the host has downloaded after a show.
+// Export is the CSV file of results that the show's host has downloaded after the show.
 type Export struct {
 	CSV     string
 	Problem string // why the download failed; "": it succeeded

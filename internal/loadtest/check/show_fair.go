@@ -35,7 +35,7 @@ func (r *ShowRecord) pointsAt(q int, took time.Duration) float64 {
 	return 1000 - 500*min(max(took.Seconds()/r.questionTime(q).Seconds(), 0), 1)
 }
 
-// mayBeLate reports whether a fair server may treat an answer as late, because of the player or because of the generator.
+// mayBeLate reports whether a fair server may treat an answer as late, because the player pressed late or the load generator lagged.
 func (j *showJudge) mayBeLate(p *playerState, q int) bool {
 	turn := p.Turns[q-1]
 	return turn.pressTime()+turn.GeneratorLag > j.questionTime(q)-pressTolerance
@@ -79,7 +79,8 @@ func (j *showJudge) checkFairness() {
 	}
 }
 
-// checkSurvival follows a player through an elimination show. Where verdicts are missing, the player's role at the end decides.
+// checkSurvival checks that a player in an elimination show was eliminated, or has won, as the player's answers deserve. If the player got
+// no verdict for some questions, it judges by the player's role at the end of the show.
 func (j *showJudge) checkSurvival(p *playerState) {
 	mustWin := true
 	mayWin := true

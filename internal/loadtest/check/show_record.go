@@ -137,7 +137,7 @@ func (a *Answer) isInDoubt() bool {
 	return a.Code == Unknown || a.Code == string(protocol.CodeUnavailable)
 }
 
-// Stoppage says how much a question was delayed. Times are in ms.
+// Stoppage says how much a question was delayed by server outages and lag. Times are in ms.
 type Stoppage struct {
 	Question int   `json:"q"`
 	Stopped  int64 `json:"stoppage_ms"` // the extension of the deadline, as the result reports it

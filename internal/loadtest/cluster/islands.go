@@ -15,8 +15,8 @@ import (
 // main cluster, with this name as a prefix.
 func IslandName(n int) string { return fmt.Sprint("i", n) }
 
-// AddIsland starts a separate cluster like this one, with --island. Call Bridge to connect the two. Dial and Ports know its nodes, and
-// Close stops them.
+// AddIsland starts a separate cluster like this one, with --island, so that its players can take part in this cluster's show. Call Bridge
+// to connect the two. n's Dial and Ports know the new cluster's nodes, and n's Close stops them.
 func (n *Nodes) AddIsland(ctx context.Context) (*Nodes, error) {
 	if n.opt.Lab != nil {
 		return nil, errors.New("islands (additional clusters) run only on loopback, so they cannot be combined with network faults")
@@ -37,7 +37,8 @@ func (n *Nodes) AddIsland(ctx context.Context) (*Nodes, error) {
 	return island, err
 }
 
-// Bridge starts gamed bridge between this cluster and an island cluster from AddIsland. It exits when ctx is cancelled.
+// Bridge starts the process "gamed bridge", which connects a cluster from AddIsland to this cluster's show in topic. The process exits when
+// ctx is cancelled.
 func (n *Nodes) Bridge(ctx context.Context, island *Nodes, topic string, flags ...string) (*exec.Cmd, error) {
 	cmd := exec.CommandContext(ctx, n.opt.Binary, append([]string{"bridge", topic, "--hub-addr", strings.Join(n.playerPortAddrs(), ","),
 		"--addr", strings.Join(island.playerPortAddrs(), ",")}, flags...)...)

@@ -77,7 +77,7 @@ func readAgentKey(file string) ([]byte, error) {
 	return key, nil
 }
 
-// serveAgent starts one generator for each connection, until ctx ends.
+// serveAgent starts one load generator process for each connection from a load test's coordinator, until ctx ends.
 func (p Program) serveAgent(ctx context.Context, l *net.TCPListener, key []byte, stderr io.Writer) error {
 	context.AfterFunc(ctx, func() { l.Close() })
 	var all sync.WaitGroup

@@ -89,7 +89,8 @@ func (f *generatorFleet) startLocalGenerator(lab *netlab.Lab) (net.Conn, error) 
 	return net.FileConn(ours)
 }
 
-// startGenerator starts this program again, with the connection to the leader as its standard input. It closes the file.
+// startGenerator starts this program again as a load generator. Its standard input is leader, the connection to the coordinating process.
+// startGenerator closes that file.
 func startGenerator(args []string, leader *os.File, lab *netlab.Lab) (*exec.Cmd, error) {
 	defer leader.Close()
 
@@ -124,8 +125,8 @@ func (f *generatorFleet) close() {
 	}
 }
 
-// newGeneratorCommand returns the command that a generator's process runs. It parses the leader's command line, so scenarios need no code
-// for it.
+// newGeneratorCommand returns the command that a generator's process runs. It parses the command line of the coordinating process, so
+// scenarios need no code to pass their settings to generators.
 func (p Program) newGeneratorCommand(stderr io.Writer) *cobra.Command {
 	return &cobra.Command{Use: "generator", Hidden: true, Args: cobra.NoArgs, RunE: func(cmd *cobra.Command, _ []string) error {
 		conn, err := net.FileConn(os.Stdin)

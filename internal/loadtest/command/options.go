@@ -229,7 +229,7 @@ func (o *nodeOptions) registerFlags(f *pflag.FlagSet) {
 	f.StringVar(&o.logDir, "log-dir", "", "keep the nodes' logs in this `FOLDER`")
 }
 
-// findOrStartNodes finds or starts the nodes, and adds them to site. Call close, also after an error.
+// findOrStartNodes finds or starts the nodes to test, and stores in site how to reach them. Call o.close afterwards, also after an error.
 func (o *nodeOptions) findOrStartNodes(ctx context.Context, site *crowd.Site) error {
 	switch {
 	case len(o.addrs) > 0 && site.Faults != nil:
@@ -274,7 +274,7 @@ func (o *nodeOptions) findOrStartNodes(ctx context.Context, site *crowd.Site) er
 // maxNodes protects the machine from a typo.
 const maxNodes = 26
 
-// startLocalNodes starts nodes of its own. When a fault splits the network, the nodes run in a network of their own.
+// startLocalNodes starts nodes on this machine. If the faults include a network partition, the nodes run in a network of their own.
 func (o *nodeOptions) startLocalNodes(ctx context.Context, log *slog.Logger, faults *cluster.Faults) (nodes *cluster.Nodes, err error) {
 	if o.count < 1 || o.count > maxNodes {
 		return nil, fmt.Errorf("--nodes %d: want 1 to %d", o.count, maxNodes)

@@ -113,7 +113,7 @@ type packedShow struct {
 	Heard  [][][2]int64 // by bot: the index in Pushes, and the time of arrival in Unix microseconds
 }
 
-// packShow moves the pushes out of the record.
+// packShow moves the pushes that the bots have received out of r, into a list that has each distinct push once.
 func packShow(r *check.ShowRecord) *packedShow {
 	type key struct {
 		topic, event, payload string

@@ -57,8 +57,8 @@ type Site struct {
 	Role string // in the tokens that are made for the players; "": none
 }
 
-// FirstPlayer returns how many players the generators before this one have. Add it to a VirtualPlayer's number to get one that no other
-// process has.
+// FirstPlayer returns how many players the load generator processes before this one have. Add it to a VirtualPlayer's number to get a
+// number that no other process has.
 func (s *Site) FirstPlayer() int {
 	if s.Load.generator == nil {
 		return 0
@@ -78,7 +78,7 @@ type Crowd struct {
 	splits []check.Span // the periods in which Faults partitioned the network
 }
 
-// newCrowd validates a site and fills in the defaults.
+// newCrowd validates the settings in s, and returns a Crowd with the defaults filled in.
 func newCrowd(s Site) (*Crowd, error) {
 	switch {
 	case s.Players < 1:
@@ -179,7 +179,8 @@ func (c *Crowd) IsGenerator() bool { return c.Load.generator != nil }
 // AwaitGenerators waits until all generators have come to the same point, or ctx ends. A process that plays alone does not wait.
 func (c *Crowd) AwaitGenerators(ctx context.Context) { c.Load.generator.waitAtBarrier(ctx) }
 
-// NewCallSchedule returns the schedule and the measurements of one of several players. Call it after the stages have begun.
+// NewCallSchedule returns the measure.Player that schedules and measures the calls of one player, out of players in total. Call it after
+// PlayStages has begun.
 func (c *Crowd) NewCallSchedule(playerNumber, players int) *measure.Player {
 	random := c.NewRandom(1<<41 | uint64(playerNumber))
 	if len(c.Load.Stages) == 0 {
@@ -193,8 +194,8 @@ func (c *Crowd) NewRandom(stream uint64) *rand.Rand {
 	return rand.New(rand.NewPCG(c.Seed+uint64(c.FirstPlayer()), stream))
 }
 
-// PlayStages runs play until the time is over and InjectFaults has returned. Then it closes stop, and play has FinishTimeout until its ctx
-// ends. When play has returned, PlayStages calls after, while the meter still runs. The error is that of InjectFaults.
+// PlayStages runs play until c.Duration has passed and InjectFaults has returned. Then it closes stop, and cancels play's ctx FinishTimeout
+// later. When play has returned, PlayStages calls after, while c.Meter is still measuring. The error is that of InjectFaults.
 func (c *Crowd) PlayStages(ctx context.Context, play func(ctx context.Context, stop <-chan struct{}), after func()) error {
 	finishing, abort := context.WithCancel(ctx) // finishing limits how long players may finish what they have begun
 	defer abort()

@@ -17,7 +17,8 @@ import (
 	"gamed/internal/wait"
 )
 
-// leader coordinates generators. It has no players, so it injects the faults on time even when the generators are overloaded.
+// leader coordinates the load generator processes. It simulates no players itself, so it injects the faults on time even when the
+// generators are overloaded.
 type leader struct {
 	*Crowd
 	onSecond    func(measure.Second)

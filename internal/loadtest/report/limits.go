@@ -71,8 +71,8 @@ func (r *Report) findWhoWasTooSlow() string {
 	return ClusterTooSlow
 }
 
-// ExplainUnsentTurns says why the players have not made all their turns, and what to do. It returns "" if they have.
-// Call CheckLimits first.
+// ExplainUnsentTurns says why the simulated players have not sent all calls that were due, and what to do. It returns "" if they have. Call
+// CheckLimits first.
 func (r *Report) ExplainUnsentTurns() string {
 	unsent := fmt.Sprintf("%s of %s calls were never sent", formatCount(r.Codes[measure.Unsent]), formatCount(r.Calls))
 	switch r.TooSlow {

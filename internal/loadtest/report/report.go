@@ -86,7 +86,8 @@ type Report struct {
 	Timeline    []Row                `json:"timeline,omitempty"`
 }
 
-// Event is one row of the table of events. It also counts what happened before and after the stages.
+// Event is one row of the report's table of events: the totals for one kind of sample, game and event name. It also counts what happened
+// before and after the load stages.
 type Event struct {
 	measure.Event                 // without its bins
 	Latency       measure.Latency `json:"latency"`

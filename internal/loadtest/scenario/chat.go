@@ -166,7 +166,7 @@ func (t *talker) enter(ctx context.Context, p *loadtest.Player, dialer *playerDi
 	t.loginAndJoin(ctx)
 }
 
-// loginAndJoin logs in and joins the room. If that fails, the record says why.
+// loginAndJoin retries the login until it succeeds or ctx ends, and then tries once to join the room.
 func (t *talker) loginAndJoin(ctx context.Context) {
 	o := client.Options{Dialer: t.dialer.dial, BackoffMin: t.minBackoff, OnPush: t.recordPush, OnGap: t.recordGap, OnConnect: t.handleWelcome}
 	for ctx.Err() == nil {
@@ -330,7 +330,7 @@ func (t *talker) hasHeardAllLastMessages() bool {
 	return len(last) == 0
 }
 
-// logoutAndRecordStats ends the session and completes the record.
+// logoutAndRecordStats ends the session, and adds the client's connections and statistics to t.rec for the checker.
 func (t *talker) logoutAndRecordStats() {
 	c := t.Client()
 	if c == nil {

@@ -96,7 +96,8 @@ func PlayRoam(ctx context.Context, site Site, every time.Duration, inAnswer bool
 	return r, nil
 }
 
-// roam lets a player deposit in its turns. Meanwhile it talks, and its connections break.
+// roam makes one deposit in each of a player's scheduled turns. Meanwhile the player sends chat messages, and its connections are broken
+// periodically.
 func roam(ctx context.Context, t *talker, d *depositor, every time.Duration, inAnswer bool) {
 	roaming, stop := context.WithCancel(ctx)
 	var background sync.WaitGroup

@@ -53,7 +53,8 @@ func startLagProbe(ctx context.Context) (*lagProbe, error) {
 	return p, nil
 }
 
-// sendMessages sends the number of messages that are due, so that a late sender catches up with one write.
+// sendMessages writes to out every lagProbeEvery. Each write holds the count of probe messages that are due so far, so that a sender that
+// is late catches up with one write.
 func (p *lagProbe) sendMessages(ctx context.Context, out net.Conn) {
 	defer out.Close()
 	for {

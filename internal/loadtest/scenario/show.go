@@ -88,8 +88,8 @@ type ShowOptions struct {
 // defaultGrace is the shortest grace period, in seconds. A longer one could hide that the servers have delayed an answer.
 const defaultGrace = 0.3
 
-// topic returns the show's topic. With island clusters the topic does not contain runID, because their bridge processes start before the
-// run has an id.
+// topic returns the show's topic. If remote clusters take part, it does not contain runID: the processes that connect those clusters need
+// the topic, and start before the run has an id.
 func (o ShowOptions) topic(runID string) string {
 	switch {
 	case o.Islands > 0:
@@ -501,7 +501,8 @@ func describeShow(show trivia.Show) check.Show {
 	return described
 }
 
-// buildShowReport returns the report. A generator has only a part of the record, so it leaves the verdict to the leader.
+// buildShowReport returns the report. In a test with several processes, each generator has seen only its own players, so it leaves the
+// verdict to the leader process.
 func (s *showScenario) buildShowReport() *report.Report {
 	r := s.BuildReport("show")
 	if r.Interrupted {

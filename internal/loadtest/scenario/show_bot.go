@@ -19,7 +19,7 @@ import (
 	"gamed/internal/wait"
 )
 
-// bot is one player of a show. Its plan decides what it does, and its record stores the results.
+// bot is one player of a show. plan decides what it does, and rec stores the results for the checker.
 type bot struct {
 	*crowd.VirtualPlayer
 	show        trivia.Show
@@ -69,8 +69,8 @@ const (
 	payingTime   = time.Second
 )
 
-// loginAndJoin logs in and joins the room. If that fails, the record says why. The context answering applies to the answers that the bot
-// sends later.
+// loginAndJoin logs in and joins the room. If that fails, it stores the reason in b.rec. The context answering applies to the answers that
+// the bot sends later.
 func (b *bot) loginAndJoin(ctx, answering context.Context) {
 	o := b.ClientOptions()
 	o.CallTimeout = 24 * time.Hour // a call stays open through a fault of any length; its context ends it
@@ -369,7 +369,8 @@ func (b *bot) recordFinalStatus(ctx context.Context) {
 	b.rec.HasStatus = err == nil && f.Err() == nil
 }
 
-// completeTurns adds the countdowns and the generator's lag to the record. The caller holds the mutex.
+// completeTurns adds to b.rec, for each question, how long the bot had to answer and how much the load generator lagged. The caller holds
+// the mutex.
 func (b *bot) completeTurns(lag *lagProbe) {
 	for i, screen := range b.screens {
 		if screen.appeared.IsZero() {

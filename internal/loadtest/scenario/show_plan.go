@@ -48,7 +48,8 @@ type answerAttempt struct {
 // botPlan decides what a bot does. It depends only on the seed of the run and the bot's number, so a run can be repeated.
 type botPlan struct {
 	seed, bot uint64
-	// hasOneChoice leaves out second choices. If a power cut undoes the first answer, the second would count, by the bot's own fault.
+	// hasOneChoice keeps the bot from sending a second, different answer to a question. If a power cut undoes the first answer, the second
+	// would count, by the bot's own fault.
 	hasOneChoice bool
 }
 
@@ -68,7 +69,8 @@ func questionTime(q trivia.Question) time.Duration {
 	return time.Duration(q.Seconds * float64(time.Second))
 }
 
-// attemptsForQuestion returns the calls for a question. openFor is its whole time, so that no fault changes the plan.
+// attemptsForQuestion returns the calls that the bot makes to answer a question. openFor is the question's whole duration, not the time
+// that is left, so that no fault changes the plan.
 func (p botPlan) attemptsForQuestion(q int, rightChoice int64, choices int, openFor time.Duration, isEliminated bool) []answerAttempt {
 	r := rand.New(rand.NewPCG(p.seed, p.bot<<20|uint64(q)))
 	at := randomDuration(r, openFor*8/10)
