@@ -18,7 +18,7 @@ const (
 	lastDiskPercent = 1
 )
 
-// collectFindings returns the problems that only this package knows.
+// collectFindings returns the problems that only this package can diagnose: those of the node's secrets and of its disk space.
 func (n *Node) collectFindings() []admin.Finding {
 	findings := n.secrets.Findings()
 	if dir := n.opt.Config.DataDir; dir != "" {

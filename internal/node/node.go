@@ -548,8 +548,8 @@ func (n *Node) HasGame(name string) bool {
 	return slices.ContainsFunc(n.opt.Games, func(g part.Game) bool { return g.Name == name })
 }
 
-// ReadRoom returns a room's state and its rows with this key, from whichever node owns it. It creates nothing: the error for a room
-// without state is admin.ErrNotFound.
+// ReadRoom returns a room's state and the rows of its tables that have the key rowKey, from whichever node owns the room. It creates
+// nothing: the error for a room without state is admin.ErrNotFound.
 func (n *Node) ReadRoom(ctx context.Context, topic, rowKey string) (admin.RoomState, error) {
 	return n.ops.RoomState(ctx, topic, rowKey)
 }

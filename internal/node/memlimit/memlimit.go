@@ -78,7 +78,7 @@ func New(reg prometheus.Registerer) *Watcher {
 	return w
 }
 
-// Budget returns the budget that gets the measurements.
+// Budget returns the node's memory budget, which Watch updates with the measured usage.
 func (w *Watcher) Budget() *budget.Budget { return w.budget }
 
 // Limit returns the limit in bytes, or 0 if there is none.
@@ -106,7 +106,7 @@ func (w *Watcher) Watch(ctx context.Context) {
 		ofSockets := w.group.readSocketMemory()
 		w.budget.SetUsed(memoryUsed() + ofSockets)
 
-		// Garbage must not take the room that the kernel has given to sockets.
+		// Socket buffers count against the control group's limit too. Lower Go's limit by their size, so that garbage leaves room for them.
 		if needed := roundSocketReserve(int64(ofSockets), goLimit); needed != reserved { //nolint:gosec // below noLimit
 			reserved = needed
 			debug.SetMemoryLimit(goLimit - reserved)
