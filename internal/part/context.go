@@ -19,7 +19,7 @@ type Context struct {
 	Typed        any        // belongs to package game, which keeps its own contexts here between messages
 }
 
-// Frame is the runtime's part of a Context: what the server knows about the message that is being handled.
+// Frame holds the fields of a Context that the runtime fills in: what the server knows about the message that is being handled.
 type Frame struct {
 	At         time.Time     // now, on the entity's clock
 	Age        time.Duration // since a node first received the client's call
@@ -65,7 +65,8 @@ type Roster interface {
 	SetGroup(player, group string) bool
 }
 
-// Tallies adds up what player parts count. If the handler panics, the runtime rolls back what it added.
+// Tallies adds up the counts and scores that a game's per-player code contributes to a room's Tally, such as the answers to one question.
+// If the handler panics, the runtime rolls back what the handler added.
 type Tallies interface {
 	Add(topic, round string, slot int, n int64) bool
 	Score(topic, round string, s Scored) bool // a negative score removes the player's score
@@ -84,7 +85,7 @@ type Cluster interface {
 
 // Tasks runs the tasks that handlers start with Context.Go.
 type Tasks interface {
-	// Room reports whether the node accepts one more task of this part: nil, ErrNoTask or ErrTasks.
+	// Room reports whether the node has capacity for one more task of owner: it returns nil, ErrNoTask or ErrTasks.
 	Room(owner Address, task string) error
 }
 
@@ -162,8 +163,8 @@ func (c *Context) FailTo(to ReplyTo, code protocol.Code, text string) {
 	c.addEffect(Effect{Kind: EffectAnswer, To: to, Answer: Answer{Set: true, Code: code, Text: text, Retry: -1}})
 }
 
-// Forward (player part) passes the message on to the topic's room. The room then replies to the client. The room executes the call once,
-// but this handler may run again if a node fails before the reply. So do not charge a fee here: use Deliver for that.
+// Forward lets a game's per-player code pass the message on to the topic's room. The room then replies to the client. The room executes the
+// call once, but this handler may run again if a node fails before the reply. So do not charge a fee here: use Deliver for that.
 func (c *Context) Forward() { c.out.Forward = true }
 
 // ForwardAs is Forward with another event and payload.
@@ -172,11 +173,11 @@ func (c *Context) ForwardAs(event string, p Payload) {
 	c.out.Rewritten = &Message{Event: event, Payload: p}
 }
 
-// StandingEvent is the event with which a player's entity asks a room for its standing, the state that it publishes to player parts.
+// StandingEvent is the event with which a player's entity asks a room for the state that the room publishes to the game's per-player code.
 const StandingEvent = ".standing"
 
-// CatchUp (player part) makes a client's call run again after the part has fetched the state that its room publishes (the standing). It
-// reports whether the call will run again. The runtime then drops the handler's reply. CatchUp succeeds at most once a second.
+// CatchUp lets a game's per-player code fetch the current state that its room publishes, and then run the client's call again. It reports
+// whether the call will run again. The runtime then drops the handler's reply. CatchUp succeeds at most once a second.
 func (c *Context) CatchUp() bool {
 	if c.Message == nil || !c.Message.Client || !c.Membership.MayCatchUp(c.Me.Topic) {
 		return false

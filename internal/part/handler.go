@@ -50,7 +50,7 @@ var handlerKindNames = [HandlerKinds]string{
 
 func (k HandlerKind) String() string { return handlerKindNames[k] }
 
-// Declares reports whether the part's code declares an event, timer or task with this name. Any other name may be arbitrary client input.
+// Declares reports whether the game's code declares an event, timer or task with this name. Any other name may be arbitrary client input.
 func (c *Capabilities) Declares(name string) bool {
 	if c.Names[name] || name == JoinEvent || name == "leave" {
 		return true
@@ -59,7 +59,7 @@ func (c *Capabilities) Declares(name string) bool {
 	return isCall
 }
 
-// Supervisor is the runtime's side of the handler that is running.
+// Supervisor provides the running handler with the runtime's services for crash isolation (see Context.EnterShared) and logging.
 type Supervisor interface {
 	EnterShared(kind HandlerKind)
 	LeaveShared()

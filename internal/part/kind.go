@@ -19,20 +19,21 @@ type Capabilities struct {
 	// CheckOutcome reports whether Part.Delivered handles the outcome of a message that the part sent. ignored counts the keys of the sent
 	// payload that this version of the part cannot decode. If CheckOutcome is nil or reports false, a rejected message becomes a dead letter.
 	CheckOutcome func(event string, sent Payload) (ignored int, ok bool)
-	// HasOnClose means that Part.Expiring may pay out, so it must wait for the outcomes of earlier messages.
+	// HasOnClose means that Part.Expiring may pay out money, so it runs only after the messages sent earlier have their outcomes.
 	HasOnClose bool
 	// IsSynced enables Part.AppendSync.
 	IsSynced bool
 
 	// Player parts only.
 
-	// AmendsView means that Player.Joined may replace the reply to join, so the room cannot send its view to the client directly.
+	// AmendsView means that Player.Joined may replace the room's reply to join, so the room cannot send that reply to the client directly.
 	AmendsView bool
-	// FollowsRoom means that a part with a timer still gets its room's published state and queries after its membership has ended.
+	// FollowsRoom means that a game's per-player code still gets its room's published state and queries after the player's membership has
+	// ended, as long as it has a timer set.
 	FollowsRoom bool
 	// DerivesPushes enables Player.DerivePushes.
 	DerivesPushes bool
-	// NeedsStanding means that the part has hooks that run only in a room with HasStanding.
+	// NeedsStanding means that some hooks run only if the room publishes state to the game's per-player code (HasStanding).
 	NeedsStanding bool
 	// WatchesSession enables Player.Session. The runtime then creates the part at each login.
 	WatchesSession bool
@@ -43,19 +44,22 @@ type Capabilities struct {
 	OpensRooms bool
 	// OpenedByLobby means that a room exists only when a lobby or matchmaker has opened it.
 	OpenedByLobby bool
-	// IsBranched marks one of the rooms over which a large show is spread: the lead room, a head room or a branch room.
+	// IsBranched marks one of the rooms over which a large show is spread: the room that coordinates the show (lead), one that aggregates a
+	// cluster's rooms (head), or one that holds a share of the players (branch).
 	IsBranched bool
 	// WatchesConnections enables Room.Connected. Each broken connection then costs a message to the room.
 	WatchesConnections bool
-	// WatchesStoppages enables Room.Stoppage. The room then probes its members' nodes for faults even while no countdown is running.
+	// WatchesStoppages enables Room.Stoppage, the hook that runs when an outage stops the room's play clock. The room then probes its members'
+	// nodes for faults even while no countdown is running.
 	WatchesStoppages bool
 	// HasView means that Room.View returns more than the offset of the room's stream.
 	HasView bool
 	// HasStanding enables Room.Standing.
 	HasStanding bool
-	// SyncInterval is the shortest time between two ticks whose views are sent.
+	// SyncInterval is the shortest time between two ticks after which the room sends its synchronized state to the members.
 	SyncInterval time.Duration
-	// TallyTimeout is how long the collection of a tally waits for partitions without an owner. With 0 it waits forever.
+	// TallyTimeout is how long a room that collects its members' counts (a Tally) waits for partitions without an owner. With 0 it waits
+	// forever.
 	TallyTimeout time.Duration
 }
 

@@ -2,15 +2,15 @@ package part
 
 import "gamed/protocol"
 
-// Part has the methods that player parts and room parts share.
+// Part is one game's code and state inside a player or a room. It has the methods that [Player] and [Room] share.
 type Part interface {
 	// Snapshot appends the state to dst and returns the result. It must not retain dst. The runtime replicates and stores the state,
 	// and restores it after a panic.
 	Snapshot(dst []byte) []byte
 	// Restore replaces the state with one that Snapshot returned. It must not retain b.
 	Restore(b []byte) error
-	// Upgrade creates the state, or migrates the state of an older version. Other hooks do so by themselves, but a view is read-only, so it
-	// relies on Upgrade.
+	// Upgrade creates the state, or migrates the state of an older version. Other hooks do so by themselves, but those that compute a view for
+	// clients must not change the state, so the runtime calls Upgrade before them.
 	Upgrade(c *Context)
 
 	// Call handles a call or cast from a client (m.Client) or from another entity. If it does not reply, fail, forward or defer, the
@@ -38,7 +38,7 @@ type Part interface {
 	AppendSync(dst []byte, c *Context, player string) ([]byte, Scope)
 }
 
-// Player is a game's part in one player's entity, for one topic.
+// Player is a game's code and state inside one player's entity, for one topic.
 type Player interface {
 	Part
 
@@ -46,13 +46,14 @@ type Player interface {
 	Session(c *Context, isOnline bool)
 	// Joined sees the room's reply to the client's join. With Capabilities.AmendsView it may reply in the room's place.
 	Joined(c *Context, view Payload)
-	// Notice runs when the part has received the state that its room publishes; see Membership.Standing.
+	// Notice runs when the player has received the state that the topic's room publishes; see Membership.Standing.
 	Notice(c *Context)
 
 	// The methods below must not change the state.
 
-	// DerivePushes computes pushes for the client from the room's published state (its standing). since is the standing of the last run whose
-	// pushes the client is known to get, or nil. DerivePushes runs only with Capabilities.DerivesPushes, and its other effects are dropped.
+	// DerivePushes computes pushes for the client from the state that the room has published. since is the published state at the last run of
+	// DerivePushes whose pushes the client is known to get, or nil. DerivePushes runs only with Capabilities.DerivesPushes, and its other
+	// effects are dropped.
 	DerivePushes(c *Context, since *SharedValue)
 	// Query adds the player to the result of a query. Its effects are dropped.
 	Query(c *Context, q *Query, result *QueryResult)
@@ -69,7 +70,8 @@ type Room interface {
 	// Connected runs when a member's connection breaks while the session continues, and when the client is back. It runs only with
 	// Capabilities.WatchesConnections. The event is lost if its node dies, or if the client reconnects first.
 	Connected(c *Context, player string, isConnected bool)
-	// Collected handles the result of Context.Collect: the exact sum over all partitions. After a panic it is retried.
+	// Collected handles the result of Context.Collect: the exact total of what the players on all partitions have added to the named count
+	// (round). After a panic it is retried.
 	Collected(c *Context, round string, t Tally, missing Uncounted)
 	// Stoppage runs when the play clock stops for long enough that players notice, and when it resumes. It runs only with
 	// Capabilities.WatchesStoppages.
@@ -81,9 +83,10 @@ type Room interface {
 	View(c *Context, player string) Payload
 	// Replay updates a push that a reconnecting member gets late, such as the seconds left for a question. It may return p itself.
 	Replay(c *Context, offset uint64, event string, p Payload) Payload
-	// Standing returns all that the player parts must know now. It runs only with Capabilities.HasStanding.
+	// Standing returns the state that the room publishes to the game's per-player code: all that this code must know now. It runs only with
+	// Capabilities.HasStanding.
 	Standing(c *Context) Payload
-	// HoldsClock reports whether the part stops the play clock. The runtime asks after each message.
+	// HoldsClock reports whether the game keeps the room's play clock stopped, as an outage does. The runtime calls it after each message.
 	HoldsClock() bool
 	// Status returns what the part adds to the status that operators see.
 	Status() Status

@@ -10,8 +10,9 @@ import (
 	"github.com/cespare/xxhash/v2"
 )
 
-// Query is a scatter-gather read over the player parts of a room. It is encoded in the name of a tally's round, and collected like a round
-// that stays open (see PeekPrefix). So it needs no messages, retries or logic for branch rooms of its own. A query with a range is a scan.
+// Query is a scatter-gather read over the per-player states of a room's players. It reuses Context.Collect, which sums named counters over
+// all players: the query is encoded in that name, and collected without closing the count (see PeekPrefix). So it needs no messages or
+// retries of its own, and no logic for rooms that are sharded into branch rooms. A query with a range is a scan.
 type Query struct {
 	Event    string
 	Arg      SharedValue
@@ -26,15 +27,15 @@ const (
 	maxPageRows  = 2000
 )
 
-// QueryPrefix begins the name of each tally round that encodes a Query.
+// QueryPrefix marks a name passed to Context.Collect as an encoded Query, rather than the name of an ordinary count.
 const QueryPrefix = ".query "
 
-// Round returns the name for Context.Collect.
+// Round encodes the query as a name to pass to Context.Collect.
 func (q *Query) Round() string {
 	return fmt.Sprintf("%s%s%x %x %q %s", PeekPrefix, QueryPrefix, q.From, q.To, q.Event, base64.RawStdEncoding.EncodeToString(q.Arg.Payload))
 }
 
-// ParseQuery is the inverse of Round, with or without PeekPrefix. It returns nil for an ordinary round.
+// ParseQuery is the inverse of Round, with or without PeekPrefix. It returns nil if the name does not encode a query.
 func ParseQuery(round string) *Query {
 	round, _ = Peeked(round)
 	text, isQuery := strings.CutPrefix(round, QueryPrefix)
@@ -56,7 +57,7 @@ func ParseQuery(round string) *Query {
 // IsScan reports whether q is a query with a range. q may be nil.
 func (q *Query) IsScan() bool { return q != nil && q.To != 0 }
 
-// Selects reports whether the query reads a player's part.
+// Selects reports whether the query covers a player. Only a scan leaves players out.
 func (q *Query) Selects(player string) bool {
 	if !q.IsScan() {
 		return true
@@ -99,7 +100,7 @@ func (p Page) merged(o Page) Page {
 	return sum
 }
 
-// QueryResult accumulates what the parts of one worker add to a query.
+// QueryResult accumulates what the players of one worker add to a query.
 type QueryResult struct {
 	Slots  [TallySlots]int64
 	Scores []Scored
@@ -107,7 +108,7 @@ type QueryResult struct {
 	Failed int
 }
 
-// Tally returns the sum.
+// Tally returns the accumulated counters, scores and rows as a Tally.
 func (r *QueryResult) Tally() Tally {
 	t := Tally{Slots: r.Slots, Failed: r.Failed, Page: Page{Rows: r.Rows}.merged(Page{})}
 	t.SetScores(r.Scores)

@@ -8,7 +8,7 @@ import (
 	"time"
 )
 
-// Limits of a tally.
+// Size limits of a Tally.
 const (
 	TallySlots    = 32
 	TallyBest     = 100
@@ -16,7 +16,8 @@ const (
 	MaxRanked     = 12_000 // distinct scores. With this limit, a Ranking and Tally.Best fit into one shared value
 )
 
-// Tally is the sum of everything that player parts counted in one round.
+// Tally is the total of the counts and scores that a game's per-player code has contributed for all members of a room. It covers one round:
+// a single count, such as that of the answers to one question.
 type Tally struct {
 	Slots   [TallySlots]int64
 	Best    []Scored // the first TallyBest, by CompareScored
@@ -28,7 +29,7 @@ type Tally struct {
 	Page   Page // scans only
 }
 
-// Scored is a player's score in a round.
+// Scored is one player's score in a Tally.
 type Scored struct {
 	Player, Label string
 	Score         int32
@@ -42,18 +43,18 @@ func CompareScored(a, b Scored) int {
 	return cmp.Compare(a.Player, b.Player)
 }
 
-// Uncounted describes the members who are missing from a sum.
+// Uncounted describes the members whose counts are missing from a Tally.
 type Uncounted struct {
 	Players    int
 	Partitions []byte // in a room without branches: a bit for each partition that had no owner; nil: none
 
-	// Islands names the clusters that were counted, with spaces between them; "": the room has no branches. It does not list the missing
-	// clusters instead, because the room may not know all of them yet.
+	// Islands names the clusters that were counted, with spaces between them. It is "" unless the show is spread over several rooms
+	// (branches). It does not list the missing clusters instead, because the room may not know all of them yet.
 	Islands string `msgpack:",omitempty"`
 	Holes   []Hole `msgpack:",omitempty"`
 }
 
-// Hole describes the branch rooms and partitions of one cluster that are missing from the sum of a tally.
+// Hole describes what is missing from a Tally in one cluster: rooms that hold a share of the show's players (branches), and partitions.
 type Hole struct {
 	Island     string
 	Branches   []int
@@ -106,7 +107,7 @@ func (t *Tally) SetScores(all []Scored) {
 	}
 }
 
-// Merge adds the sum of other players. It changes no slice of either sum.
+// Merge adds o, the Tally of other players, to t. It does not modify the contents of any slice of t or o.
 func (t *Tally) Merge(o Tally) {
 	for i, n := range o.Slots {
 		t.Slots[i] += n
