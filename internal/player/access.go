@@ -17,7 +17,7 @@ func (s *session) isWithinScope(hello *envelope.Envelope) bool {
 	return topics == "" || topics == s.identity.Topics
 }
 
-// sessionIdentity returns nil without a session.
+// sessionIdentity returns the identity of the session's newest login, or nil without a session.
 func (p *Entity) sessionIdentity() *part.Identity {
 	if p.session == nil {
 		return nil

@@ -12,7 +12,8 @@ import (
 	"gamed/protocol"
 )
 
-// account holds a player's link between a guest and an account, its erasure and its ban. Most players have none. See docs/adr/0137.
+// account holds the state of a player's life cycle: the link between a guest and an account, the progress of an erasure, and a ban. Most
+// players have none of these. See docs/adr/0137.
 type account struct {
 	Account
 
@@ -139,7 +140,8 @@ func (a *account) dropExpiredBan(w *shard.Worker) {
 	}
 }
 
-// intercept handles a message that must not reach the player's session or parts, and reports whether it was one.
+// intercept handles a message that must not reach the player's session or games because of a link, an erasure or a ban. It reports whether
+// e was such a message.
 func (a *account) intercept(w *shard.Worker, e *envelope.Envelope) bool {
 	p := a.player
 	p.DependOn(entity.AccountTopic)

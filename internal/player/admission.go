@@ -20,7 +20,8 @@ type admission struct {
 	player *Entity
 	worker *shard.Worker
 	call   *protocol.Call
-	// isNew is false for a call that was parked, and for one that the entity makes for its client. Such a call is never shed.
+	// isNew is false for a call that had to wait (see parkCall) and now runs again, and for one that the entity makes for its client. Such a
+	// call is never shed.
 	isNew bool
 
 	// resolveTarget sets these fields.
@@ -144,8 +145,8 @@ func (a *admission) checkGuestAccess() bool {
 		fmt.Sprintf("guests may not send %.64q. To allow it, add it to the field Guests of the game.Game %q", a.call.Event, g.Name)))
 }
 
-// checkVetoPause rejects a call that comes before the retry delay of an earlier rejection for memory has passed. To run and undo its
-// handler would cost as much CPU time as an accepted call. The player's other rooms are not affected.
+// checkVetoPause rejects a call if an earlier call was rejected for exceeding the memory budget, and its retry delay has not passed yet. To
+// run and undo the handler would cost as much CPU time as an accepted call. The player's other rooms are not affected.
 func (a *admission) checkVetoPause() bool {
 	p := a.player
 	f := p.footprint
@@ -161,8 +162,8 @@ func (a *admission) checkVetoPause() bool {
 	return a.reject(part.Failed(protocol.CodeBusy, f.vetoedUntil.Sub(a.worker.Now()), entity.HoldsTooMuch.Text))
 }
 
-// checkTopicMemory rejects a new topic while the player is over the memory budget. A topic's part takes memory even if its handler only
-// reads, or is undone.
+// checkTopicMemory rejects a new topic while the player is over the memory budget. The game's per-player state for a topic takes memory
+// even if the handler only reads, or is undone.
 func (a *admission) checkTopicMemory() bool {
 	p := a.player
 	if !p.isRefusedByBudget(a.worker.Now()) && !p.hoardsMemberships() {
@@ -177,7 +178,8 @@ func (a *admission) checkTopicMemory() bool {
 	return a.reject(entity.HoldsTooMuch)
 }
 
-// resolveTarget finds or creates the topic's part. It rejects a call that neither a part nor a room can handle.
+// resolveTarget finds or creates the game's per-player state for the call's topic. It rejects a call that neither the game's per-player
+// code nor a room can handle.
 func (a *admission) resolveTarget() bool {
 	p := a.player
 	pt, g, reply := p.findOrCreatePart(a.call.Topic)
@@ -237,8 +239,8 @@ func (a *admission) checkJoinLimit() bool {
 	return true
 }
 
-// checkLobbyTopic rejects a call to a part whose topic only a lobby may open, unless the player is a member or has state there. Otherwise
-// a client would get a new wallet for each id that it invents.
+// checkLobbyTopic rejects a call to a game's per-player code in a topic that only a lobby may open, unless the player is a member or has
+// state there. Otherwise a client would get a new wallet for each topic id that it invents.
 func (a *admission) checkLobbyTopic() bool {
 	pt := a.part
 	s := a.player.session
@@ -252,7 +254,8 @@ func (a *admission) checkLobbyTopic() bool {
 	return a.reject(part.Failed(protocol.CodeNotFound, -1, "you are not in this room: join one that the lobby has opened"))
 }
 
-// checkRoomMemory applies the memory budget to a call that goes straight to a room. host.Veto does so for one that a part forwards.
+// checkRoomMemory applies the memory budget to a call that goes straight to a room. host.Veto does so for a call that the game's per-player
+// code forwards.
 func (a *admission) checkRoomMemory() bool {
 	if reply := a.player.vetoCallToRoom(a.worker.Now(), string(a.call.Topic), a.event); reply != nil {
 		return a.reject(*reply)

@@ -13,8 +13,9 @@ import (
 	"gamed/protocol"
 )
 
-// A player part is bound to one incarnation of its room, which is one lifetime of the room until it closes. The part gets published state
-// and queries only from that incarnation, and adds only to that incarnation's tallies.
+// A player part, which is a game's code and state for one player and topic, is bound to one incarnation of its room: one lifetime of the
+// room until it closes. The part gets published state and queries only from that incarnation. What it adds to counts, such as votes, also
+// goes only to that incarnation.
 
 var stillEnding = part.Failed(protocol.CodeBusy, time.Second, "your part of an earlier room with this id is still closing")
 
@@ -25,8 +26,9 @@ func (p *Entity) incarnationOf(topic string) part.Incarnation {
 	return 0
 }
 
-// bindToRoom handles the room's report of its incarnation, which is 0 if the room is closed. A part that ends with its room, and is bound
-// to an earlier incarnation, is closed first. bindToRoom returns false until that is finished.
+// bindToRoom binds pt, the player's game state for a topic, to the lifetime (incarnation) that the room has reported; 0: the room is
+// closed. If pt ends with its room and is bound to an earlier lifetime, it is closed first. bindToRoom returns false until that is
+// finished.
 func (p *Entity) bindToRoom(w *shard.Worker, pt *entity.Part, room part.Incarnation) bool {
 	if pt.Incarnation == room {
 		return true
@@ -38,14 +40,15 @@ func (p *Entity) bindToRoom(w *shard.Worker, pt *entity.Part, room part.Incarnat
 	return true
 }
 
-// awaitsLastMessage reports whether a part would end while its room may still be delivering to it.
+// awaitsLastMessage reports whether pt is due to be closed because its room has closed, while a Deliver message from that room may still be
+// on its way to the player.
 func (p *Entity) awaitsLastMessage(pt *entity.Part, reply *membership.Notice) bool {
 	isRoomGone := reply.Room == 0 || pt.Incarnation != 0 && pt.Incarnation != reply.Room
 	return reply.IsDelivering && isRoomGone && p.mayHaveOutlivedRoom(pt)
 }
 
-// joinRoom is bindToRoom for a room that has already made the player a member. It cannot wait, so it binds the part even if the part has
-// not finished closing.
+// joinRoom is bindToRoom for a room that has already made the player a member. The join cannot wait, so pt is bound to the room's new
+// lifetime even if pt has not finished closing for the old one.
 func (p *Entity) joinRoom(w *shard.Worker, pt *entity.Part, room part.Incarnation) {
 	isLateReply := room < pt.Incarnation && p.session.isMemberOf(pt.Topic)
 	if !isLateReply && !p.bindToRoom(w, pt, room) {
@@ -53,7 +56,8 @@ func (p *Entity) joinRoom(w *shard.Worker, pt *entity.Part, room part.Incarnatio
 	}
 }
 
-// endPart closes a part whose room is gone, and reports whether it is deleted. A node that is cut off cannot know that a room is gone.
+// endPart closes pt, the player's game state for a room that is gone, and reports whether that state is deleted. A node that cannot reach
+// the majority closes nothing, because it cannot know that the room is gone.
 func (p *Entity) endPart(w *shard.Worker, pt *entity.Part) (isDeleted bool) {
 	if p.isPartInUse(pt) && !p.deps.Replica.Router.Table().IsCutOff {
 		p.ClosePart(w, pt)
@@ -73,8 +77,9 @@ func (p *Entity) setBinding(pt *entity.Part, room part.Incarnation) {
 	p.storeBinding(pt)
 }
 
-// bindAtFirstUse is called before a part without a stored binding commits. A part without state may still be bound to a room that closed
-// long ago. That binding is cleared, because the end of that room must not delete the new state.
+// bindAtFirstUse is called before pt commits a change, if it is not yet stored which lifetime of its room pt belongs to. While pt has no
+// state, it may still be bound to a room that closed long ago. That binding is cleared, because the end of that room must not delete the
+// new state.
 func (p *Entity) bindAtFirstUse(pt *entity.Part) {
 	isCurrent := p.local.hasCaughtUp || p.session.isMemberOf(pt.Topic)
 	if pt.EndsWithRoom && !isCurrent && !p.isPartInUse(pt) {
@@ -84,19 +89,22 @@ func (p *Entity) bindAtFirstUse(pt *entity.Part) {
 	p.setBindingStored(pt, true)
 }
 
-// mayHaveOutlivedRoom reports whether a part ends with its room, but would not learn of the room's end because the player is no member.
+// mayHaveOutlivedRoom reports whether pt must be closed when its room closes, but would not learn of that because the player is not a
+// member.
 func (p *Entity) mayHaveOutlivedRoom(pt *entity.Part) bool {
 	return pt.EndsWithRoom && p.isPartInUse(pt) && !p.session.isMemberOf(pt.Topic)
 }
 
-// storeBinding persists the binding of a part that is in use, and deletes that of any other. pt may be nil.
+// storeBinding persists which lifetime of its room pt belongs to, if pt has state or a timer, or the player is a member. Otherwise it
+// deletes the stored value. pt may be nil.
 func (p *Entity) storeBinding(pt *entity.Part) {
 	if pt != nil {
 		p.setBindingStored(pt, p.isPartInUse(pt) || p.session.isMemberOf(pt.Topic))
 	}
 }
 
-// setBindingStored stores or deletes a part's binding to its room. A binding that Restore would assume anyway is not stored.
+// setBindingStored stores or deletes the section that says which lifetime of its room pt belongs to. A value that Restore would assume
+// anyway is not stored.
 func (p *Entity) setBindingStored(pt *entity.Part, isStored bool) {
 	needsSection := pt.Incarnation > part.LegacyIncarnation || pt.Incarnation == 0 && pt.Game().Room != nil
 	switch {

@@ -25,8 +25,8 @@ type openCall struct {
 	stateTopic  string           // a topic: the call was not made by the client but by requestTopicState
 }
 
-// isReplicated reports whether the copies know the call. The next owner must not execute a deferred call again. A forwarded one is
-// deduplicated by its room.
+// isReplicated reports whether the open call is recorded in the player's replicated state. A call whose reply the game has deferred is,
+// because the next owner must not execute it again. A call that was forwarded to a room is not, because the room deduplicates it.
 func (o *openCall) isReplicated() bool { return o.forwarded == nil && o.stateTopic == "" }
 
 func (o *openCall) isParkedIn(topic string) bool {
@@ -48,8 +48,8 @@ func (p *Entity) handleClientFrames(w *shard.Worker, e *envelope.Envelope) {
 		if b := shard.RefuseFrames(nil, e.Payload, errNotHere); len(b) > 0 {
 			p.sendToConn(p.gatewayOf(e), e.Conn, 0, b)
 		}
-		// Query the gateway about the connection. If its client has received WELCOME, the gateway replies, and
-		// resendPushesAfterGatewayOffset closes the connection.
+		// Ask the gateway which pushes this connection has received. The gateway replies if the client has received WELCOME. The socket was
+		// replaced then, and resendPushesAfterGatewayOffset closes it.
 		p.Outbox.ToNode(p.gatewayOf(e), new(envelope.NewAskSeen(p.Key, e.Conn)))
 		return
 	}
@@ -128,8 +128,8 @@ func (p *Entity) handleClientCall(w *shard.Worker, c *protocol.Call) {
 	p.dispatchCall(w, c, true)
 }
 
-// chooseBarrier makes the next output wait for the store only if the topic's own part has unpersisted changes. Earlier calls in the same
-// socket read do not matter.
+// chooseBarrier makes the next output to the client wait for the store only if the player's game state for this topic has unpersisted
+// changes. What earlier calls in the same socket read have changed in other topics does not matter.
 func (p *Entity) chooseBarrier(topic string) {
 	if p.IsUnstored(topic) == (p.Outbox.Barrier == replica.AfterDurable) {
 		return
@@ -187,7 +187,7 @@ func (p *Entity) handleIfDuplicateCall(c *protocol.Call) (isHandled bool) {
 	return true
 }
 
-// dispatchCall admits a call, and passes it to the topic's part or room. For isNew see [admission].
+// dispatchCall admits a call, and passes it to the game's per-player code for the topic, or to the topic's room. For isNew see [admission].
 func (p *Entity) dispatchCall(w *shard.Worker, c *protocol.Call, isNew bool) {
 	a := admission{player: p, worker: w, call: c, isNew: isNew}
 	switch {
@@ -202,7 +202,7 @@ func (p *Entity) dispatchCall(w *shard.Worker, c *protocol.Call, isNew bool) {
 	}
 }
 
-// callPart runs the handler of an admitted call, and executes its outcome.
+// callPart runs the game's per-player handler for an admitted call, and applies the handler's effects.
 func (p *Entity) callPart(w *shard.Worker, c *protocol.Call, pt *entity.Part, event string) {
 	s := p.session
 	ref := c.Ref
@@ -288,8 +288,8 @@ var (
 	tooManyParts = part.Failed(protocol.CodeBusy, time.Second, "you are in too many topics")
 )
 
-// findOrCreatePart finds the game part that handles a topic's calls, and creates it if there is none. pt is nil if the game has only a
-// room. rejection is nil, or the reply that rejects the call.
+// findOrCreatePart returns the player's instance of the game that handles a topic's calls, and creates it if there is none. pt is nil if
+// the game has only a room. refusal is nil, or the reply that rejects the call.
 func (p *Entity) findOrCreatePart(topic []byte) (pt *entity.Part, g *part.Game, refusal *part.Answer) {
 	for _, pt := range p.parts {
 		if pt.Topic == string(topic) && pt.Game().Player != nil { // see findPart
@@ -324,8 +324,9 @@ func (p *Entity) findOrCreatePart(topic []byte) (pt *entity.Part, g *part.Game, 
 	return pt, g, nil
 }
 
-// addPart adds a part. If there are maxParts, it evicts one that has no state and waits for nothing. So a client cannot fill the memory by
-// naming topics. Topics without an id do not count: each game has only one, and a Deliver to "bank:" must not wait forever.
+// addPart adds pt, the player's instance of a game for one topic. If the player has maxParts of them, it evicts one that has no state and
+// waits for nothing. So a client cannot fill the memory by naming topics. Topics without an id do not count toward the limit: each game has
+// only one, and a Deliver to "bank:" must not wait forever.
 func (p *Entity) addPart(pt *entity.Part) bool {
 	isFixed := func(pt *entity.Part) bool { return !hasID(pt.Topic) }
 	if len(p.parts) < maxParts || isFixed(pt) || len(slices.DeleteFunc(slices.Clone(p.parts), isFixed)) < maxParts {
@@ -347,8 +348,8 @@ func (p *Entity) addPart(pt *entity.Part) bool {
 // hasID reports whether anything follows the colon of a topic.
 func hasID(topic string) bool { return strings.IndexByte(topic, ':') != len(topic)-1 }
 
-// findPart returns the part of a topic, or nil. It skips a placeholder, which only preserves the stored state of a part that the game does
-// not have. Calls to that topic must still reach the room.
+// findPart returns the player's instance of the game for a topic, or nil. It skips a placeholder, which only preserves stored state for a
+// game that has no per-player code. Calls to that topic must still reach the room.
 func (p *Entity) findPart(topic string) *entity.Part {
 	for _, pt := range p.parts {
 		if pt.Topic == topic && pt.Game().Player != nil {
@@ -377,9 +378,9 @@ func (p *Entity) failClientCall(ref uint64, code protocol.Code, retryAfter time.
 	p.completeClientCall(ref, &a, false)
 }
 
-// completeClientCall replies to the client's call. If the call may have changed something, here or in a room, it also caches the reply: the
-// client may have lost it and retry. It caches a final rejection too. Otherwise a second attempt could succeed while "not enough money" is
-// still on its way to the client.
+// completeClientCall replies to the client's call. If the call may have changed something, here or in a room, it also caches the reply,
+// because the client may miss the reply and retry. It caches a final rejection too. Otherwise a second attempt could succeed while "not
+// enough money" is still on its way to the client.
 func (p *Entity) completeClientCall(ref uint64, a *part.Answer, isNotedByRoom bool) {
 	s := p.session
 	if ref == 0 && a.Code != protocol.CodeOK { // a cast is rejected at once, so it is still in p.local.call

@@ -10,17 +10,18 @@ import (
 	"gamed/internal/shard"
 )
 
-// A client's call that adds to a tally's round after the round's cut-off is rolled back and parked, because an outage may still extend the
-// round. The player's entity polls the room. The call runs again when the round has reopened, or when its sum is stored. Only in the second
-// case is the call too late.
+// This file handles answers that arrive after the deadline (cut-off) of a round, which is one count such as the answers to a question. The
+// client's call is rolled back and parked, because an outage may still extend the deadline. The player's entity polls the room for the
+// round's fate. The call runs again when the round has reopened, or when its result is stored. Only in the second case is the call too
+// late.
 
-// isRoundReopened reports whether q is the poll of a parked call, and the tally's round would now accept that call.
+// isRoundReopened reports whether q polls the room on behalf of a call that missed a deadline, and that call would now be counted.
 func (p *Entity) isRoundReopened(q *entity.Request) bool {
 	round, isPoll := tally.ParsePollEvent(q.Event)
 	return isPoll && p.local.Tallies.Gate().Accepts(q.Topic, p.incarnationOf(q.Topic).Qualify(round), p.tallyOrigin(q.Received))
 }
 
-// runCallsParkedWith runs all parked calls that wait for the same round of a tally as poll does, in their order.
+// runCallsParkedWith runs, in their order, all parked calls that missed the same deadline in the same topic as the call behind poll.
 func (p *Entity) runCallsParkedWith(w *shard.Worker, poll *forwardedCall) {
 	for _, o := range slices.Clone(p.session.openCalls) {
 		if o.isParkedIn(poll.Topic) && o.forwarded.Event == poll.Event && p.session != nil {
@@ -30,9 +31,9 @@ func (p *Entity) runCallsParkedWith(w *shard.Worker, poll *forwardedCall) {
 	}
 }
 
-// passBarrier forwards a barrier, which confirms that the client's calls up to some time have reached their handlers. If a call still waits
-// in this entity, the barrier's time is lowered to that call's. Calls above shard.HandRate are ignored: a client could queue seconds of
-// them.
+// passBarrier forwards a stoppage.Barrier, which confirms that the client's calls up to some time have reached their handlers. If a call
+// still waits in this entity, the barrier's time is lowered to when that call was received. Calls above shard.HandRate do not lower it,
+// because a client could queue seconds' worth of them.
 func (p *Entity) passBarrier(barrier *stoppage.Barrier) {
 	p.DependOn(barrier.Topic)
 	hasCallsAtRoom := false

@@ -57,7 +57,7 @@ func (a *account) erasureProgress() *part.Answer {
 	return &succeeded
 }
 
-// rejectDelivery returns the outcome of a message for an erased player, or nil if its part must still execute it.
+// rejectDelivery returns the outcome of a Deliver message for a player whose erasure has begun, or nil if the game must still execute it.
 func (a *account) rejectDelivery(m *deliver.Incoming) *part.Answer {
 	isPartOpen := a.Erasure == Draining || a.Erasure == ClosingTopics && !hasID(m.Topic)
 	switch {
@@ -108,9 +108,9 @@ func (a *account) runErasurePhase(w *shard.Worker) bool {
 	return false
 }
 
-// maxDrainTime is how long an erasure waits for replies and tasks on one owner. It is long enough for every game.Context.Ask that was
-// pending when the erasure began. There must be a limit, because a part may begin the next task whenever one ends. Outcomes of Deliver are
-// awaited without a limit.
+// maxDrainTime is how long an erasure waits for pending replies and tasks. The time starts again if the player moves to another node. It is
+// long enough for every game.Context.Ask that was pending when the erasure began. There must be a limit, because a game may begin the next
+// task whenever one ends. Outcomes of Deliver are awaited without a limit.
 const maxDrainTime = 2 * part.CallTimeout
 
 func (a *account) isDraining(w *shard.Worker) bool {
@@ -126,7 +126,8 @@ func (a *account) isDraining(w *shard.Worker) bool {
 
 func isAnyTopic(string) bool { return true }
 
-// closeParts closes the parts of some topics. It reports whether they are deleted, and all their messages have an outcome.
+// closeParts closes the player's per-topic game states (parts) whose topics match. It reports whether they are deleted, and every message
+// sent with Deliver has been executed or rejected.
 func (a *account) closeParts(w *shard.Worker, matches func(topic string) bool) bool {
 	p := a.player
 	isLeft := func(pt *entity.Part) bool { return matches(pt.Topic) && p.isPartInUse(pt) }
@@ -145,7 +146,8 @@ func (a *account) unlink(w *shard.Worker) {
 	}
 }
 
-// deleteHistory deletes what the runtime has kept for the parts, which are closed: their pushes and scores.
+// deleteHistory deletes what the runtime has kept for the player's games, which are closed by now: the history of pushes, and the player's
+// contributions to rooms' counters and scores.
 func (p *Entity) deleteHistory(w *shard.Worker) {
 	change := &p.local.Change
 	p.ownStream.ClearHistory(change)

@@ -10,7 +10,8 @@ import (
 	"gamed/protocol"
 )
 
-// farewells has the last pushes of the rooms that have closed during a session, oldest first; see membership.Removed.
+// farewells holds the last pushes of the rooms that have closed during a session, oldest first, for a client that was disconnected then and
+// resumes; see membership.Removed.
 type farewells []farewell
 
 type farewell struct{ topic, frames string }

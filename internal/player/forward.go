@@ -82,7 +82,8 @@ func (p *Entity) forwardToRoom(w *shard.Worker, ref uint64, topic, event string,
 	p.Send(w, &call.Request)
 }
 
-// openCallOf returns the client's call that waits for a request; nil: there is none, for example because the session has ended.
+// openCallOf returns the client's call that waits for the room's reply to q. It returns nil if there is none, for example because the
+// session has ended.
 func (s *session) openCallOf(q *entity.Request) *openCall {
 	for i := 0; s != nil && i < len(s.openCalls); i++ {
 		if o := &s.openCalls[i]; o.forwarded != nil && &o.forwarded.Request == q {
@@ -92,7 +93,8 @@ func (s *session) openCallOf(q *entity.Request) *openCall {
 	return nil
 }
 
-// forwardRewrittenCall forwards something else under the ref of a client's call. It returns the open call; nil: there is none.
+// forwardRewrittenCall sends event and payload to the room in place of the client's original call, under that call's number (ref). It
+// returns the call that now waits for the reply, or nil if there is none.
 func (p *Entity) forwardRewrittenCall(w *shard.Worker, original *protocol.Call, event string, payload []byte) *openCall {
 	p.forwardToRoom(w, original.Ref, string(original.Topic), event, payload)
 	i := p.session.openCallIndex(original.Ref)
@@ -103,7 +105,8 @@ func (p *Entity) forwardRewrittenCall(w *shard.Worker, original *protocol.Call, 
 	return &p.session.openCalls[i]
 }
 
-// parkCall keeps a client's call until the room has replied to an event: part.StandingEvent or a tally.PollEvent.
+// parkCall holds a client's call back, and first sends event to the room. part.StandingEvent asks for the state that the room publishes to
+// its players, and a tally.PollEvent asks whether a count over the players is final. The call waits for the room's reply.
 func (p *Entity) parkCall(w *shard.Worker, blockedCall *protocol.Call, event string) {
 	ref := blockedCall.Ref
 	if !p.giveRefToCast(blockedCall) {
@@ -116,8 +119,9 @@ func (p *Entity) parkCall(w *shard.Worker, blockedCall *protocol.Call, event str
 	}
 }
 
-// eventToAwait returns the event for parkCall if a client's call cannot run yet, and otherwise "". A new call follows one that is parked.
-// For example, after a crash the gateway retries two answers to a question. The second must not overtake the first.
+// eventToAwait returns the event for parkCall if a client's call cannot run yet, and otherwise "". A new call also waits if an earlier call
+// to the same topic is parked. For example, after a crash the gateway retries two answers to a question. The second must not overtake the
+// first.
 func (p *Entity) eventToAwait(pt *entity.Part, event string) string {
 	lacksStanding := pt.HasStanding && pt.Standing == nil && p.session.isMemberOf(pt.Topic)
 	if lacksStanding && event != joinEvent {
@@ -145,8 +149,8 @@ func (p *Entity) runParkedCall(w *shard.Worker, o openCall) {
 	p.dispatchCall(w, &p.local.call, false)
 }
 
-// handleRoomAnswer handles the room's reply to an open call of the client. The player part may act on it, or change it, before the client
-// gets it.
+// handleRoomAnswer handles the room's reply to an open call of the client. The game's per-player code may act on the reply, or change it,
+// before the client gets it.
 func (p *Entity) handleRoomAnswer(w *shard.Worker, o openCall, a part.Answer, isNoted bool) {
 	p.DependOn(o.forwarded.Topic)
 	round, isPoll := tally.ParsePollEvent(o.forwarded.Event)
@@ -190,7 +194,7 @@ func (p *Entity) handleRoomAnswer(w *shard.Worker, o openCall, a part.Answer, is
 	p.completeClientCall(o.ref, &a, isNoted)
 }
 
-// letPartAmendJoinAnswer returns the reply to join as the player part wants it, see part.Player.Joined.
+// letPartAmendJoinAnswer lets the game's per-player code change the room's reply to join, and returns the result; see part.Player.Joined.
 func (p *Entity) letPartAmendJoinAnswer(w *shard.Worker, pt *entity.Part, roomAnswer part.Answer) part.Answer {
 	var partAnswer part.Answer
 	isDone := p.Invoke(w, pt, part.Handler{Kind: part.OnView}, func(c *part.Context) {
@@ -229,7 +233,8 @@ func (p *Entity) newRoomEnvelope(w *shard.Worker, kind envelope.Kind, topic, eve
 	return e
 }
 
-// HandleNewLink is called when there is a new link to a node that has requests of the entity. The old one may have lost them.
+// HandleNewLink is called when there is a new link to a node from which the entity awaits replies. It resends the requests, because the old
+// link may have lost them.
 func (p *Entity) HandleNewLink(w *shard.Worker) {
 	p.beginMessage()
 	p.RepeatRequests(w)
@@ -279,7 +284,7 @@ func (p *Entity) handleMembershipQuery(m *membership.AskMember) {
 }
 
 // forceClientResume makes the client resume, because a room's stream does not reach its socket. The session keeps the socket until the
-// gateway reports that it has closed: this message may be lost, and is then resent.
+// gateway reports that it has closed: the request to close it may be lost, and is then resent.
 func (p *Entity) forceClientResume(topic string) {
 	if p.session.conn != 0 && p.session.resume == nil { // otherwise it is resuming already, or will
 		e := envelope.NewOut(p.session.conn, envelope.FlagClose, protocol.AppendGoaway(nil, protocol.Goaway{

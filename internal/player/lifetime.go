@@ -12,7 +12,8 @@ import (
 )
 
 // updateEndAtLogin sets a guest's expiry time, and clears it for anybody else. At the first login, the guest lives at least until all
-// existing guest tokens have expired. The login's own token is not enough: a renewed one may exist, which the guest had no state to record.
+// existing guest tokens have expired. The expiry of the login's own token is not enough: the token may have been renewed while the guest
+// had no state in which to record the later expiry.
 func (p *Entity) updateEndAtLogin(w *shard.Worker, alias string) {
 	switch identity := &p.session.identity; {
 	case !identity.IsGuest:
@@ -62,8 +63,8 @@ func (a *account) isClaimed() bool {
 	return a.IsClaimed || p.isGuest() && hasStateWithoutEnd
 }
 
-// updateEndBeforeCommit sets an expiry time on the state that others create for an absent guest. Nobody knows whether its token is still
-// valid.
+// updateEndBeforeCommit sets an expiry time on the state that others create for an absent guest. The guest's tokens are not known here, so
+// the state must last as long as any token could.
 func (p *Entity) updateEndBeforeCommit(w *shard.Worker, out *part.Outcome) {
 	if p.session != nil || !out.Changed || p.local.Context.Message == nil {
 		return
@@ -71,7 +72,8 @@ func (p *Entity) updateEndBeforeCommit(w *shard.Worker, out *part.Outcome) {
 	p.updateEndOfAbsentGuest(w)
 }
 
-// updateEndOfAbsentGuest lets a guest's first state, ban or tombstone last as long as any token that exists now.
+// updateEndOfAbsentGuest is for a guest who has no game state yet. It makes the state, ban or tombstone that is being created last until
+// all existing guest tokens have expired.
 func (p *Entity) updateEndOfAbsentGuest(w *shard.Worker) {
 	if !p.hasCommittedGameState() && p.isGuest() {
 		p.ExtendLifeForGuests(w)
@@ -80,7 +82,8 @@ func (p *Entity) updateEndOfAbsentGuest(w *shard.Worker) {
 
 var unknownToGuests = part.Failed(protocol.CodeNotFound, -1, "there is no such player, and a guest cannot create one")
 
-// wouldGuestsCreatePlayer reports whether the handler of a message from guests would leave state for a name that has none.
+// wouldGuestsCreatePlayer reports whether handling m would create state for an absent player who has none, when m comes from a guest or
+// from a room that only guests have changed.
 func (p *Entity) wouldGuestsCreatePlayer(m *part.Message, out *part.Outcome) bool {
 	if !m.IsFromGuests || p.session != nil || !out.Changed {
 		return false

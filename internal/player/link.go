@@ -181,13 +181,14 @@ func (a *account) confirmAlias(alias string) bool {
 	return a.Link != Alias && a.Peer == alias
 }
 
-// redirectSocket tells the gateway to send a socket's HELLO and calls to the former guest.
+// redirectSocket tells the gateway to send a socket's HELLO and calls to the former guest player that this account is linked to.
 func (a *account) redirectSocket(e *envelope.Envelope) {
 	p := a.player
 	p.Outbox.ToNode(p.gatewayOf(e), new(envelope.NewRedirect(e.Conn, p.Name(), a.Peer)))
 }
 
-// forward passes another entity's call or cast to the former guest, which replies to the caller.
+// forward passes another entity's call or cast on to the former guest player that this account is linked to. That player replies to the
+// caller.
 func (a *account) forward(e *envelope.Envelope) {
 	forwarded := *e
 	forwarded.Key = envelope.PlayerPrefix + a.Peer
@@ -197,7 +198,8 @@ func (a *account) forward(e *envelope.Envelope) {
 	a.player.Outbox.Route(&forwarded)
 }
 
-// AliasTarget returns the former guest to which a stored player redirects, or "" if the player is not an alias.
+// AliasTarget returns the name of the former guest player to which a stored account is linked, and redirects. It returns "" if s is not the
+// state of such an account.
 func AliasTarget(s state.Sections) string {
 	var a Account
 	if envelope.Unmarshal(s[state.AccountSection], &a) != nil || a.Link != Alias {

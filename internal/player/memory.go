@@ -64,7 +64,8 @@ func (p *Entity) chargeTouch(now time.Time, payloadBytes int) {
 	}
 }
 
-// rememberAddress is called before the session ends. Without a store, the state stays in memory, and must still be charged to its address.
+// rememberAddress saves the client's IP address before the session ends. Without a store, the player's state stays in memory, and must
+// still be charged to that address.
 func (p *Entity) rememberAddress() {
 	if p.deps.Memory.IsCounting() && p.hasCommittedGameState() {
 		p.ensureFootprint().lastAddress = p.session.identity.Network
@@ -92,7 +93,7 @@ func (p *Entity) heldBytes(now time.Time) int {
 	return bytes
 }
 
-// CountMemory adds the player to a census.
+// CountMemory adds the player's memory usage to the node's census, under the IP address of its client.
 func (p *Entity) CountMemory(w *shard.Worker, census *budget.Census) {
 	var address netip.Addr
 	switch {
@@ -104,8 +105,8 @@ func (p *Entity) CountMemory(w *shard.Worker, census *budget.Census) {
 	census.AddPlayer(address, p.heldBytes(w.Now()))
 }
 
-// CanEvictEarly implements shard.EarlyEvicter. A player who has added to a tally but has no game state must stay, because it would not be
-// stored, and its additions would be lost.
+// CanEvictEarly implements shard.EarlyEvicter. A player who has contributed to a room's counters (a tally, such as a vote count) but has no
+// game state must stay in memory: it would not be stored, so its contributions would be lost.
 func (p *Entity) CanEvictEarly(w *shard.Worker) bool {
 	keepsItsContributions := len(p.contributions) == 0 || p.hasCommittedGameState()
 	return len(p.pendingHellos) == 0 && keepsItsContributions && p.CanEvict(w)
@@ -130,8 +131,9 @@ func (p *Entity) hoardsMemberships() bool {
 	return p.deps.Memory.Level() >= budget.Tight && p.deps.Memory.IsLargeAddress(s.identity.Network)
 }
 
-// vetoCallToRoom returns the reply if the client may not call a room now, and otherwise nil. The room does not know who is over budget, so
-// the player decides. Such a player keeps playing in its rooms as long as it holds little there.
+// vetoCallToRoom returns a rejection if the memory budget forbids the client to call a room now, and otherwise nil. The room does not know
+// who is over budget, so the player's entity decides. A player who is over budget may still call the rooms that it has joined, as long as
+// other entities hold little memory for it.
 func (p *Entity) vetoCallToRoom(now time.Time, topic, event string) *part.Answer {
 	if !p.deps.Memory.IsCounting() || event == "leave" {
 		return nil
@@ -188,7 +190,7 @@ func (h host) Veto(pt *entity.Part, out *part.Outcome, growth int) *part.Answer 
 }
 
 // pauseIfVetoed runs after the handler of a client's call. If the call was rejected for memory, it starts the pause that checkVetoPause
-// enforces. A rejected call to a room has cost little, and needs no pause.
+// enforces. A call that was to be forwarded to a room has cost little when it is rejected, and needs no pause.
 func (p *Entity) pauseIfVetoed(now time.Time, pt *entity.Part, answer *part.Answer) {
 	if entity.IsMemoryRefusal(answer) && !p.local.Context.Outcome().Forward {
 		f := p.ensureFootprint()

@@ -14,15 +14,15 @@ const (
 	maxPendingNotices = 64  // notices that wait in a worker; beyond that it finishes the oldest one without a pause
 )
 
-// pendingNotice is a room's notice that some members on this worker have not received yet.
+// pendingNotice is an update of a room's published state that some members on this worker have not received yet.
 type pendingNotice struct {
 	topic    string
 	standing *entity.Standing
 	members  map[*Entity]struct{}
 }
 
-// Notify gives a room's published state to this worker's members of the topic, a batch at a time. In one piece, a notice to 80,000 members
-// would keep all other players of the worker waiting for most of a second. Notify runs on the worker.
+// Notify gives a room's published state to this worker's members of the topic, a batch at a time. Updating 80,000 members at once would
+// keep all other players of the worker waiting for most of a second. Notify runs on the worker.
 func (l *Local) Notify(w *shard.Worker, topic string, standing *entity.Standing) {
 	recipients := l.findRecipients(topic, standing)
 	if len(recipients) == 0 {
@@ -61,7 +61,7 @@ func (l *Local) scheduleNoticeBatch(w *shard.Worker) {
 	})
 }
 
-// deliverNoticeBatch continues with the oldest notice. There must be one.
+// deliverNoticeBatch gives the oldest pending update of a room's published state to the next batch of members. l.notices must not be empty.
 func (l *Local) deliverNoticeBatch(w *shard.Worker) {
 	remaining := noticeBatchSize
 	for p := range sched.Range(l.notices[0].members) {
@@ -74,8 +74,8 @@ func (l *Local) deliverNoticeBatch(w *shard.Worker) {
 	l.notices = slices.Delete(l.notices, 0, 1)
 }
 
-// deliverPendingNotices gives a player the notices that wait for it, oldest first. It also runs before each message to the player.
-// Otherwise the answer to a question could overtake the notice that opens the question.
+// deliverPendingNotices gives a player the pending updates of its rooms' published state, oldest first. It also runs before each message to
+// the player. Otherwise the answer to a question could overtake the update that opens the question.
 func (l *Local) deliverPendingNotices(w *shard.Worker, p *Entity) {
 	for _, n := range l.notices {
 		if _, isPending := n.members[p]; !isPending {

@@ -59,7 +59,8 @@ func endedTopicsIn(frames [][]byte) (topics []string) {
 	return topics
 }
 
-// sessionEndings has the pushes "ended" of a session that is over. It is not persisted.
+// sessionEndings holds the "ended" pushes of a session that is over. Each tells the client of the end of a membership in a room. It is not
+// persisted.
 type sessionEndings struct {
 	session string
 	pushes  []protocol.Push

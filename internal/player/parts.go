@@ -52,8 +52,8 @@ func (h host) Undo() {
 	p.local.additions = p.local.additions[:0]
 }
 
-// Commit implements entity.Host. If the handler did anything that others can notice, or might have, its reply must be recorded too, so that
-// a retried call is not executed again.
+// Commit implements entity.Host. If the handler did anything that others can notice, or might have, its reply must be cached too, so that a
+// retried call is not executed again.
 func (h host) Commit(w *shard.Worker, pt *entity.Part, out *part.Outcome, snapshot []byte) {
 	p := h.player
 	p.updateEndBeforeCommit(w, out)
@@ -89,7 +89,8 @@ func (h host) Execute(w *shard.Worker, _ *entity.Part, e *part.Effect) bool {
 	return true
 }
 
-// Address implements entity.Host. The room of the part's own topic needs the client's connection to make the player a member.
+// Address implements entity.Host. If a game's per-player handler sends a message to the room of its own topic, Address adds the client's
+// connection and session. The room needs them to make the player a member.
 func (h host) Address(e *envelope.Envelope) {
 	if s := h.player.session; s != nil && e.Key == envelope.RoomKey(e.FromTopic) {
 		e.Conn = s.conn
@@ -122,8 +123,8 @@ func (h host) Life(bool) uint64 {
 // Record implements entity.Host.
 func (h host) Record(c *state.Change) { h.player.putAllSections(c) }
 
-// prepareHandlerContext is Begin for a call of the client. It reuses the frame if the call before it in the same read went to the same
-// part.
+// prepareHandlerContext is Begin for a call of the client. It reuses the part.Frame of the previous call, if that call came in the same
+// socket read and went to the same topic.
 func (p *Entity) prepareHandlerContext(w *shard.Worker, pt *entity.Part) *part.Frame {
 	if p.local.framePart == pt {
 		p.setTallyUndoPoint()

@@ -24,7 +24,7 @@ type pendingHello struct {
 }
 
 const (
-	// while the session's connection is newer than this, a HELLO from before it may still be on its way
+	// while the session's connection is younger than this, a HELLO that was sent before that connection's own may still be on its way
 	youngConnAge          = 10 * time.Second
 	probeDelay            = 100 * time.Millisecond // while the connection is young, the new socket must still be open after this delay
 	olderSocketProbeDelay = 2 * time.Second        // the same, if the socket of the HELLO was opened before that of the session
@@ -33,7 +33,7 @@ const (
 )
 
 // rejectIfOutdatedHello rejects a HELLO that was overtaken by a later HELLO of the same client. Both name the session, and the client
-// counts its attempts, so their order is known. The client may retry: a restarted app counts from 1.
+// numbers its attempts, so their order is known. The rejection allows a retry, because a restarted app numbers its attempts from 1 again.
 func (p *Entity) rejectIfOutdatedHello(e *envelope.Envelope, h *protocol.Hello) bool {
 	s := p.session
 	if s == nil || s.conn == 0 || p.isFromSessionConn(e) || e.Session != s.id || h.Attempt == 0 || h.Attempt >= s.attempt {
@@ -69,7 +69,7 @@ func (p *Entity) deferHelloIfUnconfirmed(w *shard.Worker, e *envelope.Envelope, 
 	switch now := w.Now(); {
 	case now.Sub(s.helloAt) >= youngConnAge:
 	case socketOpenedAt(now, e).Before(s.socketOpenedAt):
-		// its HELLO may be a delayed packet. olderSocketProbeDelay covers two retransmissions
+		// This socket is older than the session's, so its HELLO may be a delayed packet. olderSocketProbeDelay covers two retransmissions.
 		delay = olderSocketProbeDelay
 	default:
 		delay = probeDelay

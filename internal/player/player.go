@@ -1,9 +1,10 @@
-// Package player implements the player entity: the session, the player's own push stream, and the player's part of each game.
+// Package player implements the player entity: the session, the player's own push stream, and each game's per-player code and state (its
+// player part).
 //
 // The worker gives the player's [Entity] one message at a time. A typical session:
 //
 //	Hello   the client connected. The player gets a session, or resumes the one it has; the client gets WELCOME
-//	Frames  the client's calls. The game's part executes each of them. If a call changed something, its reply is cached under its ref
+//	Frames  the client's calls. The player part executes each of them. If a call changed something, its reply is cached under its ref
 //	Frames  the client lost an answer and sends the call again. It gets the cached reply; the call is not executed a second time
 //	Gone    the socket ended. The session waits for the client for SessionTTL, then it ends
 //
@@ -57,15 +58,17 @@ type Local struct {
 	partServices  partServices
 	lastRound     *tallyRoundKey // see internRoundKey
 	additions     []addition     // the current message's additions to tallies
-	// Players whose additions to a topic's tallies are not replicated yet.
+	// Players that have added to a room's cluster-wide counters (tallies), and whose additions are not replicated yet. The value is the room's
+	// topic.
 	unreplicated  map[*Entity]string
 	topicsMu      sync.Mutex                      // held while a topic is added to topics or removed, for HasMemberOf
-	topics        map[string]map[*Entity]struct{} // by topic: members with a player part, and ex-members that get notices
+	topics        map[string]map[*Entity]struct{} // by topic: members with per-player game code, and ex-members that still listen
 	eventNames    map[string]string               // interned event names, see internEventName
 	lastEventName string                          // the name that internEventName returned last
 	priority      envelope.Flags                  // of the call being handled: FlagUrgent, FlagHeavy or neither
 	callAge       time.Duration                   // of the calls being handled, see part.Frame.Age
-	// the part whose frame is in Context, for the calls of one read; nil: it has another frame
+	// the game code and state whose handler context is still set up in Context, so that further calls from the same socket read can reuse it;
+	// nil: Context must be set up anew
 	framePart *entity.Part
 	// the envelope that leaves at the end of a message, kept to avoid an allocation; unused fields are zero
 	outEnvelope envelope.Envelope
@@ -89,7 +92,8 @@ func (l *Local) GamesChanged() {
 // Bounds of one player.
 const (
 	maxParts = 256 // game parts in memory, each for one topic
-	// beyond this many topics, a room in which the player is alone keeps a short history; see envelope.FlagManyTopics
+	// if the session is in more topics than this, a room whose only member is this player keeps only a short history of pushes; see
+	// envelope.FlagManyTopics
 	fewTopics     = 4
 	maxTopics     = 128             // topics whose room has the session as a member; see also admission.checkJoinLimit
 	resumeTimeout = 5 * time.Second // how long a resume retries rooms that are busy or cannot be reached
@@ -286,8 +290,8 @@ func (p *Entity) flushToClient() {
 	}
 }
 
-// flagIfHasOwnPushes marks an Out that has pushes of the own stream. Its key names the entity whose method HandleUnsentPushes is called if
-// it is not sent.
+// flagIfHasOwnPushes flags an Out envelope that has pushes of the player's own stream. It also puts the player's key into the envelope, so
+// that this player's HandleUnsentPushes is called if the envelope cannot be sent.
 func (p *Entity) flagIfHasOwnPushes(out *envelope.Envelope) {
 	if p.local.hasOwnPushes {
 		out.Key = p.Key

@@ -5,10 +5,11 @@ import (
 	"gamed/protocol"
 )
 
-// pushGame is the built-in game that provides the player part of part.PushTopic. Its name is reserved.
+// pushGame is the built-in game that handles the topic part.PushTopic in every player. Its name is reserved.
 var pushGame = part.Game{Name: "player", Player: part.SingleKind(part.Capabilities{}, func() part.Player { return pusher{} })}
 
-// pusher pushes messages of Deliver to the player's client. So a room can tell a player something although the game has no player part.
+// pusher pushes the messages sent to it with Deliver to the player's client. So a room can tell a player something although its game has no
+// per-player code of its own.
 type pusher struct{ part.Stateless }
 
 // Call implements part.Player.

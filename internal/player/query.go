@@ -9,10 +9,11 @@ import (
 	"gamed/internal/shard"
 )
 
-// queryBatchSize is the number of parts that a query reads before the worker turns to its mailbox again: about a millisecond.
+// queryBatchSize is the number of players' game states that a query reads before the worker turns to its mailbox again: about a
+// millisecond.
 const queryBatchSize = 512
 
-// QueryRun reads one worker's parts of a topic for a query, a batch at a time. It belongs to that worker.
+// QueryRun runs a room's query over the game states of one worker's players, a batch at a time. It belongs to that worker.
 type QueryRun struct {
 	attempt  tally.Attempt
 	standing uint64 // the version of the room's published state that the parts must have
@@ -38,7 +39,7 @@ func (r *QueryRun) Skip(matches func(key string) bool) {
 	r.pending = slices.DeleteFunc(r.pending, matches)
 }
 
-// Step reads the next batch, and reports whether all parts have been read.
+// Step reads the next batch, and reports whether all selected players have been read.
 func (r *QueryRun) Step(w *shard.Worker) (isDone bool) {
 	batch := r.pending[:min(len(r.pending), queryBatchSize)]
 	r.pending = r.pending[len(batch):]
@@ -65,9 +66,9 @@ func (r *QueryRun) read(w *shard.Worker, p *Entity) {
 	}
 }
 
-// IsStale reports whether a part has missed the room's latest published state. Then the sum must not be sent, and the room repeats both the
-// state and the query.
+// IsStale reports whether a player that was read has missed the latest state that the room has published to its players. Then the query's
+// result must not be sent, and the room repeats both the state and the query.
 func (r *QueryRun) IsStale() bool { return r.isStale }
 
-// Tally returns the sum of the parts that have been read.
+// Tally returns the query's combined result for the players that have been read.
 func (r *QueryRun) Tally() part.Tally { return r.result.Tally() }

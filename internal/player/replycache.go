@@ -34,7 +34,8 @@ type replyCache struct {
 	lastSeq        uint64 // the number of the reply cached last; counts up
 	highestRef     uint64 // the highest ref that the client has used
 	highestEvicted uint64 // the highest ref whose reply was evicted from the ring
-	// refs that were answered with a retry code, are in doubt, or were rejected. The client may reuse them, however old they are
+	// refs of calls that were answered with a retry code, have an unknown outcome, or were rejected. The client may reuse them, however old
+	// they are
 	retryRefs      []uint64
 	pendingDeletes []uint64 // refs of evicted replies that the copy still has
 }

@@ -82,7 +82,7 @@ func (p *Entity) sendLeaveToRoom(w *shard.Worker, topic, session string) {
 	}
 }
 
-// endResume drops what is left of a resume.
+// endResume clears the session's resume in progress, and cancels the resume requests that rooms have not answered yet.
 func (p *Entity) endResume(s *session) {
 	s.resume = nil
 	p.CancelRequests(func(q *entity.Request) bool { return q.Kind == envelope.Resume })
@@ -147,8 +147,9 @@ func (p *Entity) handleReply(w *shard.Worker, e *envelope.Envelope) {
 	p.forceClientResume(e.FromTopic)
 }
 
-// isResumeReplyForOldSocket reports whether a room has given its stream to an old socket, after it had given it to the current one.
-// Example: the old socket's resume waited on a paused node. The client would stay connected and receive nothing from the room.
+// isResumeReplyForOldSocket reports whether a room has redirected the player's pushes to an old socket, after the current socket had
+// already resumed. Example: the old socket's resume request was delayed on a paused node. The client would stay connected and receive
+// nothing from the room.
 func (p *Entity) isResumeReplyForOldSocket(e *envelope.Envelope) bool {
 	s := p.session
 	if e.Conn == 0 || e.Answer().Code != protocol.CodeOK || s == nil || s.conn == 0 || p.isFromSessionConn(e) || !s.isMemberOf(e.FromTopic) {

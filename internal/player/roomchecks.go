@@ -16,8 +16,8 @@ import (
 	"gamed/protocol"
 )
 
-// roomChecks asks rooms in the background whether they still exist, and closes the player parts of those that do not. A room that does
-// not reply closes nothing. All methods but run and handleReply accept a nil receiver.
+// roomChecks asks rooms in the background whether they still exist, and deletes the player's game state (part) for each room that does not.
+// Nothing is deleted for a room that does not reply. All methods but run and handleReply accept a nil receiver.
 type roomChecks struct {
 	player *Entity
 	queue  []string // topics
@@ -30,7 +30,8 @@ type roomChecks struct {
 	retryDelay      time.Duration
 }
 
-// checkPass is the reason for checking whether the rooms of all player parts still exist. A higher value includes the work of lower ones.
+// checkPass is the reason for checking whether the rooms for which a player has game state still exist. A higher value includes the work of
+// lower ones.
 type checkPass uint8
 
 const (
@@ -48,7 +49,8 @@ const (
 
 var retryBackoff = retry.Backoff{Min: 250 * time.Millisecond, Max: time.Hour}
 
-// withNewPart is called before a player gets another part. It returns the player's roomChecks.
+// withNewPart is called before a player gets pt, its game state for another topic. It requests a check of the rooms if the number of such
+// states nears maxParts, and returns the player's roomChecks.
 func (c *roomChecks) withNewPart(p *Entity, pt *entity.Part) *roomChecks {
 	if c == nil && pt.EndsWithRoom {
 		c = &roomChecks{player: p}
@@ -168,7 +170,7 @@ func (c *roomChecks) handleReply(w *shard.Worker, topic string, a part.Answer) {
 	p.bindToRoom(w, pt, notice.Room)
 }
 
-// HasPartThatEnds reports whether a stored player has a part that ends with its room.
+// HasPartThatEnds reports whether a stored player has game state (a part) that must be deleted when its room closes.
 func HasPartThatEnds(s state.Sections, games map[string]*part.Game) bool {
 	for section := range sched.Range(s) {
 		topic, isPart := strings.CutPrefix(section, state.PlayerPartPrefix)

@@ -29,7 +29,8 @@ type session struct {
 	identity        part.Identity      // of the newest login
 	startOffset     uint64             // the position of the player's own stream when the session began
 	detachPoint     stream.DetachPoint // where the last socket was detached from the own stream
-	// the highest ref that the client used in an earlier, lost session. Calls up to it are rejected: they may have been executed
+	// the highest call number (ref) that the client used in an earlier, lost session. Calls up to that number are rejected, because they may
+	// have been executed
 	highestLostRef uint64
 	// how many connections the client has tried, by its own count; 0: it does not count, or did not name this session
 	attempt          uint64
@@ -53,7 +54,7 @@ type session struct {
 	offsetQuery      retry.Timer    // when to ask the gateway again for the socket's offset in the own stream; unset once it is known
 }
 
-// pendingResume collects the replies of the rooms. WELCOME is sent when all have replied.
+// pendingResume collects the replies of the joined rooms while a session resumes. WELCOME is sent when all rooms have replied.
 type pendingResume struct {
 	ownOffset    uint64   // the client has the own stream up to this offset
 	pendingRooms int      // rooms that have not replied
@@ -181,8 +182,8 @@ func (p *Entity) handleHello(w *shard.Worker, e *envelope.Envelope) {
 	}
 }
 
-// maxOpenResumes is how many rooms a session asks to resume at a time. The byte limit of a mailbox does not apply to resumes, so one HELLO
-// must cause only a few.
+// maxOpenResumes is how many rooms a session asks at a time to resume their pushes. These requests are exempt from the byte limit of a
+// mailbox, so one HELLO must cause only a few.
 const maxOpenResumes = 4
 
 // maxReplayBytes bounds what the rooms of a session may replay, because the connection keeps it in memory until WELCOME. It is enough for
@@ -392,7 +393,8 @@ func (p *Entity) endSession(w *shard.Worker, reason part.DownReason) {
 	p.notifyPartsOfSession(w, false)
 }
 
-// notifyPartsOfSession tells the parts that watch the session that it has begun or ended.
+// notifyPartsOfSession tells the games that have a session handler (part.Capabilities.WatchesSession) that the player's session has begun
+// or ended.
 func (p *Entity) notifyPartsOfSession(w *shard.Worker, isOnline bool) {
 	if p.local.sessionTopics == nil {
 		p.local.sessionTopics = findSessionTopics(p.deps.Games)
@@ -403,7 +405,7 @@ func (p *Entity) notifyPartsOfSession(w *shard.Worker, isOnline bool) {
 	}
 }
 
-// findSessionTopics returns the topics whose player parts watch the session, sorted.
+// findSessionTopics returns the sorted topics, such as "friends:", whose per-player game code must be told when a session begins or ends.
 func findSessionTopics(games map[string]*part.Game) []string {
 	topics := []string{}
 	for name, g := range sched.Range(games) {
@@ -454,7 +456,7 @@ func (p *Entity) Kick(w *shard.Worker, reason string) bool {
 
 // closeSession ends the session, if there is one, and closes its socket.
 func (p *Entity) closeSession(w *shard.Worker, goaway protocol.Goaway) {
-	p.pendingHellos = nil // their gateways repeat them, so they are checked again
+	p.pendingHellos = nil // the gateways resend these HELLOs, so the logins are checked again
 	if p.session == nil {
 		return
 	}

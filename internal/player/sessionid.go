@@ -23,8 +23,8 @@ const (
 	sessionIDSize = 16
 )
 
-// maxClockSkewMS is how far the clocks of two gateways may differ, in milliseconds. Logins that are closer count in the order of their
-// arrival.
+// maxClockSkewMS is how far the clocks of two gateways may differ, in milliseconds. Two logins whose timestamps are closer than that are
+// ordered by their arrival instead.
 const maxClockSkewMS = 100
 
 func newSessionID(key string, loginMS uint64) string {
@@ -52,8 +52,8 @@ func loginTimeOf(key, id string) (loginMS uint64, ok bool) {
 
 // nextSessionID returns the id of the session that a HELLO begins.
 //
-// A resume that comes too late is not a new login, so the new session keeps the old time. If its WELCOME is lost, the client names the old
-// session again, and must not be told that it was replaced.
+// A resume that comes after its session has expired is not a new login, so the new id keeps the old login time. If the new session's
+// WELCOME is lost, the client tries to resume the old session again, and must not be told that a later login has replaced it.
 func (p *Entity) nextSessionID(w *shard.Worker, hello *envelope.Envelope) string {
 	if login, ok := loginTimeOf(p.Key, hello.Session); ok {
 		return newSessionID(p.Key, login)

@@ -78,8 +78,8 @@ func (ps *partServices) MayCatchUp(topic string) bool {
 	return true
 }
 
-// Shared implements part.Membership. Only members get the value. Otherwise it would depend on whether some member happens to live on the
-// same node.
+// Shared implements part.Membership. Only the room's members get the value. The room sends it only to nodes with members, so the result for
+// any other player would depend on whether some member happens to live on the same node.
 func (ps *partServices) Shared(topic string) *part.SharedValue {
 	v := ps.player.deps.Shares.unexpiredValue(ps.now, topic)
 	if v != nil && ps.IsMember(topic) && v.room == ps.player.incarnationOf(topic) {

@@ -15,8 +15,8 @@ import (
 	"gamed/protocol"
 )
 
-// StandingCache caches the latest state that each room has published to its player parts on this node, so that each such standing is stored
-// and decoded once. The zero value is empty. It is safe for concurrent use.
+// StandingCache caches each room's latest standing: the read-only state that the room publishes to the game's per-player code. So a node
+// stores and decodes it once for all its players. The zero value is empty. It is safe for concurrent use.
 type StandingCache struct {
 	mu      sync.Mutex
 	byTopic map[string]cachedStanding
@@ -29,11 +29,11 @@ type cachedStanding struct {
 	usedAt    time.Time
 }
 
-// standingTTL is how long the cache keeps a room's published state for parts that are yet to be restored. Parts in memory have their own
-// pointer to it.
+// standingTTL is how long the cache keeps a room's published state for players that are yet to be restored on this node. Players in memory
+// have their own pointer to it.
 const standingTTL = 5 * time.Minute
 
-// Intern returns the room's published state in m, as a value that the parts of this node share. It does not retain m.
+// Intern returns the room's published state in m, as a value that the players of this node share. It does not retain m.
 func (c *StandingCache) Intern(now time.Time, m *membership.Notice) *entity.Standing {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -58,8 +58,8 @@ func (c *StandingCache) Intern(now time.Time, m *membership.Notice) *entity.Stan
 }
 
 // confirmed returns a room's published state if the room has sent it since any partition last changed its owner, and otherwise nil. An
-// older state is unsafe for a restored part: this node may have been cut off while the room closed a question and revealed the correct
-// answer.
+// older state is unsafe for a restored player: this node may have been unreachable while the room closed a question and revealed the
+// correct answer.
 func (c *StandingCache) confirmed(topic string, ownerTerm uint64) *entity.Standing {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -69,7 +69,7 @@ func (c *StandingCache) confirmed(topic string, ownerTerm uint64) *entity.Standi
 	return nil
 }
 
-// HandleNotice gives the player's part the state that its room has published.
+// HandleNotice passes the state that a topic's room has published to the game's per-player code for that topic.
 func (p *Entity) HandleNotice(w *shard.Worker, topic string, standing *entity.Standing) {
 	if !p.isMissingNotice(topic, standing.Room, standing.Number) {
 		return
@@ -102,14 +102,14 @@ func setStandingUnlessOlder(pt *entity.Part, standing *entity.Standing) bool {
 	return true
 }
 
-// getsNotices reports whether a part belongs to its room's audience. A former member's part needs a timer, such as its expiry: only then
-// does it stay in memory, and get restored after a restart.
+// getsNotices reports whether pt should receive the state that its room publishes. After the player has left the room, pt needs a timer,
+// such as its expiry: only then does it stay in memory, and get restored after a restart.
 func (p *Entity) getsNotices(pt *entity.Part) bool {
 	return p.session.isMemberOf(pt.Topic) || pt.Caps.FollowsRoom && p.Timers.InScope(pt.Scope())
 }
 
-// restoreStandings subscribes the restored parts to their rooms' published state. If this node has no confirmed state of a room yet, the
-// room is about to send it.
+// restoreStandings subscribes a restored player to the state that its rooms publish. If this node has no up-to-date state of a room yet
+// (see StandingCache.confirmed), the room is about to send it.
 func (p *Entity) restoreStandings(w *shard.Worker) {
 	for _, pt := range slices.Clone(p.parts) {
 		if p.getsNotices(pt) {
@@ -119,7 +119,8 @@ func (p *Entity) restoreStandings(w *shard.Worker) {
 	}
 }
 
-// unwrapJoinReply gives the part the room's published state from a membership.JoinReply, and returns the client's view from that reply.
+// unwrapJoinReply decodes a membership.JoinReply. It passes the room's published state to the game's per-player code, and returns the view
+// of the room that is meant for the client.
 func (p *Entity) unwrapJoinReply(w *shard.Worker, topic string, payload part.Payload) (view part.Payload) {
 	var reply membership.JoinReply
 	pt := p.findPart(topic)
@@ -132,8 +133,8 @@ func (p *Entity) unwrapJoinReply(w *shard.Worker, topic string, payload part.Pay
 	return reply.View
 }
 
-// sendDerivedPushes sends the pushes that parts derive from their rooms' published state. It runs at the end of each message. The pushes
-// are not persisted: whenever one may have been lost, the part derives them again.
+// sendDerivedPushes sends the pushes that the games' per-player code derives from the state that rooms publish. It runs at the end of each
+// message. The pushes are not persisted: whenever one may have been lost, the game derives them again.
 func (p *Entity) sendDerivedPushes(w *shard.Worker) {
 	for _, pt := range p.parts {
 		isDue := pt.Standing != pt.PushedStanding && pt.Caps.DerivesPushes
@@ -158,7 +159,8 @@ func (p *Entity) sendDerivedPushes(w *shard.Worker) {
 	}
 }
 
-// repeatUnsavedPushes is called when views or derived pushes may have been lost.
+// repeatUnsavedPushes schedules resending the client's full views and the pushes of sendDerivedPushes. Neither is persisted, so it is
+// called whenever they may have been lost.
 func (p *Entity) repeatUnsavedPushes() {
 	p.session.scheduleFullViews()
 	for _, pt := range p.parts {

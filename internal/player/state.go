@@ -9,7 +9,8 @@ import (
 	"gamed/protocol"
 )
 
-// dirtyFlags records which sections a message changed, except those that are written immediately.
+// dirtyFlags records which sections of the player's state a message has changed. It does not cover the sections that are added to the
+// state.Change immediately.
 type dirtyFlags uint8
 
 const (
@@ -39,7 +40,7 @@ func (p *Entity) putReplySection(c *state.Change, reply cachedReply) {
 	c.Put(replySectionName(reply.ref), p.local.Scratch)
 }
 
-// deleteEvictedReplySections deletes evicted replies from the copy.
+// deleteEvictedReplySections deletes the replies that the reply cache has evicted from the player's replicated state.
 func (p *Entity) deleteEvictedReplySections() {
 	cache := &p.session.replies
 	for _, ref := range cache.pendingDeletes {
@@ -55,8 +56,8 @@ func (p *Entity) putRefWatermarksSection(c *state.Change) {
 	c.Put(state.RefsSection, p.local.Scratch)
 }
 
-// appendOldRefsStillRetryable appends the refs up to replyCache.highestEvicted that are not stale, because the client has no final reply to
-// them.
+// appendOldRefsStillRetryable appends the call numbers (refs) up to replyCache.highestEvicted that the client may still retry, because it
+// has no final reply to them. The other refs in that range are stale.
 func (p *Entity) appendOldRefsStillRetryable(b []byte) []byte {
 	cache := &p.session.replies
 	for _, ref := range cache.retryRefs {
@@ -84,7 +85,7 @@ func (p *Entity) putOpenCallsSection(c *state.Change) {
 	c.Put(state.DeferredCallsSection, b)
 }
 
-// deleteReplySections deletes the replies of a session that ended from the copy.
+// deleteReplySections deletes the cached replies of an ended session from the player's replicated state.
 func (p *Entity) deleteReplySections(ended *session) {
 	c := &p.local.Change
 	for _, a := range ended.replies.all() {
@@ -252,5 +253,5 @@ func parseSession(b []byte) (*session, bool) {
 	return s, good && len(s.id) >= 6 && !slices.Contains(s.topics, "")
 }
 
-// HasSession reports whether a player's state has a session. It must expire on time, even if its client never reconnects.
+// HasSession reports whether a player's state has a session. That session must expire on time, even if its client never reconnects.
 func HasSession(s state.Sections) bool { return s[state.SessionSection] != nil }

@@ -17,10 +17,10 @@ import (
 	"gamed/protocol"
 )
 
-// tallyRoundKey names a round that the player added to.
+// tallyRoundKey names a round that the player added to. A round is one count over a room's players, such as the votes on one question.
 type tallyRoundKey struct{ topic, round string }
 
-// addition is one addition to a round.
+// addition is an amount or a score that a handler adds to a round: a count over a room's players, such as the votes on one question.
 type addition struct {
 	tallyRoundKey
 	slot   int
@@ -28,14 +28,15 @@ type addition struct {
 	score  *part.Scored // nil: the amount goes into the slot
 }
 
-// tallyContribution is everything that the player added to one round.
+// tallyContribution is everything that the player added to one count over a room's players, such as the votes on one question.
 type tallyContribution struct {
 	*tallyRoundKey // shared with other players, see Local.internRoundKey
 	tally.Contribution
 	usedAt uint64 // Unix seconds. Version 0.1 stored a small counter here instead
 }
 
-// A player's additions to a round are persisted until the room has its sum. These limits are for rounds that a game never closes.
+// What a player adds to a count over a room's players (a round) is persisted until the room has the total. These limits are for rounds that
+// a game never closes.
 const (
 	maxContributions = 256 // across all topics
 	contributionTTL  = 7 * 24 * time.Hour
@@ -76,12 +77,13 @@ func (ps *partServices) Score(topic, round string, s part.Scored) bool {
 	return true
 }
 
-// roomCheckTTL is how long a room's confirmation that it exists (see roomChecks) is trusted when a message of Deliver adds to a tally. It
-// exceeds the sender's retry delay, so that the retry finds the confirmation still valid.
+// roomCheckTTL is how long a room's confirmation that it exists (see roomChecks) is trusted when the handler of a durable message (Deliver)
+// adds to one of the room's counts. It exceeds the sender's retry delay, so that the retry finds the confirmation still valid.
 const roomCheckTTL = 10 * time.Second
 
-// resolveRound qualifies the name of a tally's round with the room's incarnation. It returns false if there is no room, or if the message
-// has to wait until the room has confirmed that it still exists. That is necessary because only members are told when a room closes.
+// resolveRound returns the key of a round (one count over a room's players). The key includes the room's incarnation, which tells apart
+// successive rooms of one topic. It returns false if there is no room, or if the message has to wait until the room has confirmed that it
+// still exists. A player who is not a member needs that confirmation, because only members are told when a room closes.
 func (ps *partServices) resolveRound(topic, round string) (key tallyRoundKey, ok bool) {
 	p := ps.player
 	pt := p.findPart(topic)
@@ -100,7 +102,7 @@ func (ps *partServices) resolveRound(topic, round string) (key tallyRoundKey, ok
 	return tallyRoundKey{topic: topic, round: pt.Incarnation.Qualify(round)}, pt.Incarnation != 0
 }
 
-// park rolls the client's call back, to run it again when the room has replied to an event.
+// park rolls back the client's current call. The call runs again when the room has replied to a request with the given event.
 func (ps *partServices) park(event string) {
 	ps.awaitedEvent = event
 	ps.player.local.Context.Outcome().IsParked = true
@@ -117,8 +119,8 @@ func (ps *partServices) isInClientCall() bool {
 	return m != nil && m.Client
 }
 
-// parkUnlessFinal is called when a tally's round has rejected an addition. It parks the client's call if the round may still reopen, see
-// cutoff.go.
+// parkUnlessFinal is called when a count over a room's players (a round) has rejected an addition. If an outage may still extend the
+// round's deadline, it rolls back the client's call, to run it again later. See cutoff.go.
 func (ps *partServices) parkUnlessFinal(topic, round string) {
 	if local := ps.player.local; ps.isInClientCall() && local.Tallies.Gate().MayReopen(topic, ps.player.incarnationOf(topic).Qualify(round)) {
 		ps.park(tally.PollEvent(round))
@@ -148,8 +150,8 @@ func (p *Entity) setTallyUndoPoint() {
 	p.local.additions = p.local.additions[:0]
 }
 
-// commitTallyAdditions records in the player's state what the handler added to tallies. If the player's partition gets a new owner, that
-// owner counts it there.
+// commitTallyAdditions saves in the player's state what the handler added to rooms' counts, such as a vote. If the player's partition
+// moves, the new owner restores these additions to its own counters.
 func (p *Entity) commitTallyAdditions(now time.Time) {
 	for _, c := range p.local.additions {
 		total := p.findOrAddTallyContribution(now, c.tallyRoundKey)
@@ -173,8 +175,8 @@ func (p *Entity) commitTallyAdditions(now time.Time) {
 // allTopics stands for several topics. No topic has this name.
 const allTopics = "*"
 
-// trackUnreplicatedTallies records which players have additions that are not replicated yet. A sum that includes them waits: a crash could
-// lose them.
+// trackUnreplicatedTallies records whether the player has added to a room's counts in a change that is not replicated yet. The node does
+// not report its total to the room until then, because a crash could still lose the addition.
 func (p *Entity) trackUnreplicatedTallies() {
 	switch {
 	case !p.Outbox.MustHold():
@@ -188,7 +190,8 @@ func (p *Entity) trackUnreplicatedTallies() {
 	p.addedTopic = ""
 }
 
-// UncommittedTallies returns the states that have to be committed before this worker's current sums of a topic are safe from a crash.
+// UncommittedTallies returns the changes of this worker's players that have added to a topic's counts, and are not committed yet. Until
+// they are, a crash could invalidate the worker's totals.
 func (l *Local) UncommittedTallies(topic string) (pending []replica.Checkpoint) {
 	for p, t := range sched.Range(l.unreplicated) {
 		if !p.Outbox.MustHold() {
@@ -204,7 +207,8 @@ func (l *Local) UncommittedTallies(topic string) (pending []replica.Checkpoint) 
 	return pending
 }
 
-// HaveMembersReceivedNotice reports whether this worker's members of a topic have received the room's notices up to this number.
+// HaveMembersReceivedNotice reports whether all of this worker's members of a topic have the state that the room publishes to its players
+// (game.Standing), in the version with this number or a later one.
 func (l *Local) HaveMembersReceivedNotice(topic string, room part.Incarnation, number uint64) bool {
 	for p := range sched.Range(l.topics[topic]) {
 		if p.isMissingNotice(topic, room, number) {
@@ -221,8 +225,8 @@ func (l *Local) HasMemberOf(topic string) bool {
 	return l.topics[topic] != nil
 }
 
-// MembersMissingNotice returns the keys of this worker's members of a topic that have a player part and have not received the notice of
-// this number. If the number is 0, it returns all members with a player part.
+// MembersMissingNotice returns the keys of this worker's members of a topic that have per-player game state there, and are missing the
+// version with this number of the room's published state (game.Standing). If the number is 0, it returns all members with per-player state.
 func (l *Local) MembersMissingNotice(topic string, room part.Incarnation, number uint64) (keys []string) {
 	for p := range sched.Range(l.topics[topic]) {
 		if number == 0 || p.isMissingNotice(topic, room, number) {
@@ -238,7 +242,7 @@ func (p *Entity) isMissingNotice(topic string, room part.Incarnation, number uin
 	return isExpected && (pt.Standing == nil || pt.Standing.Number < number)
 }
 
-// findOrAddTallyContribution returns what the player added to a round, and makes it the last in the list.
+// findOrAddTallyContribution returns what the player added to the count that key names, and moves it to the end of p.contributions.
 func (p *Entity) findOrAddTallyContribution(now time.Time, key tallyRoundKey) *tallyContribution {
 	var total *tallyContribution
 	if i := slices.IndexFunc(p.contributions, func(total *tallyContribution) bool { return *total.tallyRoundKey == key }); i >= 0 {
@@ -254,7 +258,8 @@ func (p *Entity) findOrAddTallyContribution(now time.Time, key tallyRoundKey) *t
 	return total
 }
 
-// pruneContributions deletes the contributions that no sum needs any more, and makes room for another one.
+// pruneContributions deletes the player's saved additions to counts that are finished or expired. If the list is still full, it also
+// deletes the least recently used entry.
 func (p *Entity) pruneContributions(now time.Time) {
 	tallies := p.local.Tallies
 	p.deleteContributions(func(total *tallyContribution) bool {
@@ -281,8 +286,8 @@ func (p *Entity) deleteContributions(matches func(*tallyContribution) bool) {
 	})
 }
 
-// internRoundKey returns a shared copy of a round's key, which must not be changed. It caches only the last key, because the players of a
-// large show add to the same round one after the other.
+// internRoundKey returns a shared copy of key, which must not be changed. It caches only the last key, because the players of a large show
+// add to the same count, such as the votes on one question, one after the other.
 func (l *Local) internRoundKey(key tallyRoundKey) *tallyRoundKey {
 	if l.lastRound == nil || *l.lastRound != key {
 		l.lastRound = &tallyRoundKey{strings.Clone(key.topic), strings.Clone(key.round)}
@@ -290,7 +295,7 @@ func (l *Local) internRoundKey(key tallyRoundKey) *tallyRoundKey {
 	return l.lastRound
 }
 
-// Contribution returns what the player has added to a round.
+// Contribution returns what the player has added to one count over a room's players (a round), such as the votes on one question.
 func (p *Entity) Contribution(topic, round string) tally.Contribution {
 	isOfRound := func(total *tallyContribution) bool { return *total.tallyRoundKey == tallyRoundKey{topic, round} }
 	if i := slices.IndexFunc(p.contributions, isOfRound); i >= 0 {
@@ -303,8 +308,8 @@ func (t *tallyContribution) sectionName() string {
 	return state.TallyPrefix + t.topic + "\x00" + t.round
 }
 
-// encodeTallyContribution encodes into the worker's scratch buffer: usedAt, the list of slots, and the score with its label if there is
-// one.
+// encodeTallyContribution encodes total into the worker's scratch buffer: usedAt, the amount added to each counter, and the score with its
+// label if there is one.
 func (p *Entity) encodeTallyContribution(total *tallyContribution) []byte {
 	b := protocol.AppendArray(protocol.AppendUint(p.local.Scratch[:0], total.usedAt), len(total.Slots))
 	for _, n := range total.Slots {
@@ -317,7 +322,7 @@ func (p *Entity) encodeTallyContribution(total *tallyContribution) []byte {
 	return b
 }
 
-// restoreTallyContribution loads what the player added to one round, and adds it to this worker's tallies.
+// restoreTallyContribution loads what the player added to one count over a room's players, and adds it to this worker's counters.
 func (p *Entity) restoreTallyContribution(now time.Time, key string, section []byte) {
 	topic, round, hasRound := strings.Cut(key, "\x00")
 	total := &tallyContribution{tallyRoundKey: p.local.internRoundKey(tallyRoundKey{topic, round})}

@@ -25,7 +25,8 @@ type leftTopic struct {
 // tooManyTopics is the reply to a join beyond maxTopics.
 var tooManyTopics = part.Failed(protocol.CodeForbidden, -1, "you are in 128 topics: leave one first")
 
-// pendingJoinsAndLeaves returns the topics that the session enters with its open calls, and those that it has left after them.
+// pendingJoinsAndLeaves looks at the session's calls that still await a room's reply. It returns the topics that these calls join, and the
+// topics that the player will have left once all of them are executed.
 func (s *session) pendingJoinsAndLeaves() (joining, leaving []string) {
 	for i := range s.openCalls {
 		call := s.openCalls[i].forwarded
@@ -81,7 +82,8 @@ func (p *Entity) setSpectator(topic string, isSpectator bool) {
 	p.dirty |= dirtySession | dirtyState
 }
 
-// subscribeToNotices adds the player to the worker's list of members of a topic, so that the player part receives the room's notices.
+// subscribeToNotices adds the player to the worker's list of members of a topic. The game's per-player code then receives each update of
+// the state that the room publishes (game.Standing).
 func (p *Entity) subscribeToNotices(topic string) {
 	if p.findPart(topic) == nil {
 		return

@@ -41,8 +41,8 @@ func (p *Entity) giveRefToCast(c *protocol.Call) bool {
 	return len(p.session.openCalls) < MaxOpenCalls
 }
 
-// A partition that starts from the store may be missing the last second before a power cut. The session is then "set back": its player
-// parts may have lost calls that were acknowledged. So the client gets the state of these topics.
+// A partition that starts from the store may be missing the last second before a power cut. The session is then "set back": the games'
+// per-player state may have lost calls that were acknowledged. So the client gets the current state of each topic that has such state.
 
 func (p *Entity) startTerm() uint64 {
 	return p.deps.Replica.Router.Table().Assignments[shard.PartitionOf(p.Key)].StartTerm
@@ -135,8 +135,8 @@ func (s *session) canReexecuteJoin(c *protocol.Call, cached cachedReply) bool {
 	return fields.Has(shortenedKey) && !slices.Contains(leaving, string(c.Topic))
 }
 
-// releaseHeldPushesAfterReply lets the gateway continue a topic's stream after it has sent this message's frames. joinAnswer is the reply
-// to join; its field offset says from where the stream continues.
+// releaseHeldPushesAfterReply tells the gateway to send the topic's pushes that it holds back, after it has sent the frames that the
+// current message produces. joinAnswer is the reply to join; its field offset says from where the topic's stream continues.
 func (p *Entity) releaseHeldPushesAfterReply(topic string, joinAnswer part.Payload) {
 	if p.local.topicToOpen != "" && p.local.topicToOpen != topic { // the replies for several topics came at once
 		p.flushAndReleaseHeldPushes()
@@ -150,7 +150,8 @@ func streamOffsetOf(answer part.Payload) uint64 {
 	return uint64(max(f.IntOr("offset", 0), 0))
 }
 
-// flushAndReleaseHeldPushes sends what was written so far and opens its topic, so that another topic can be opened.
+// flushAndReleaseHeldPushes sends the buffered frames to the client, and tells the gateway to release the pushes of topicToOpen that it
+// holds back. That frees topicToOpen for another topic.
 func (p *Entity) flushAndReleaseHeldPushes() {
 	p.flushToClient()
 	e := envelope.NewOut(p.session.conn, 0, nil)

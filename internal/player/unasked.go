@@ -52,7 +52,7 @@ func (u *unaskedPushes) bucketOf(game string, now time.Time) *pushBucket {
 	return &u.buckets[i]
 }
 
-// admitUnaskedPush reports whether a part of senderTopic may cause a push of this size now. The player must have a session.
+// admitUnaskedPush reports whether a sender in senderTopic may cause an unsolicited push of this size now. The player must have a session.
 func (p *Entity) admitUnaskedPush(now time.Time, senderTopic string, bytes int) bool {
 	s := p.session
 	if s.unasked == nil {
@@ -96,8 +96,9 @@ func (p *Entity) pushInvitation(now time.Time, e *envelope.Envelope) {
 	}
 }
 
-// vetoUnaskedPushes returns the reply if the handler of another entity's message pushes more than the player accepts. The handler is undone
-// then: a Deliver waits in its sender, a call gets busy, and a cast is lost.
+// vetoUnaskedPushes returns a rejection if the handler of another entity's message pushes more to the client than the player's limit
+// allows, and otherwise nil. The handler is then rolled back: a Deliver message waits at its sender, a call fails with the code busy, and a
+// cast is lost.
 func (p *Entity) vetoUnaskedPushes(now time.Time, m *part.Message, out *part.Outcome) *part.Answer {
 	bytes := 0
 	for i := range out.Effects {
