@@ -9,8 +9,9 @@ import (
 	"strings"
 )
 
-// A node's death without a traceback that proves the cause looks like kill -9. So it only adds strikes to the sites (a handler in an
-// entity) that were running. A site that survives its probation loses all its strikes.
+// If a node dies without a traceback that proves the cause, the death cannot be told from kill -9. So nothing is quarantined outright: the
+// death only adds strikes to each site that was running. A site is one handler in one entity. A site with strikes runs on probation, and
+// loses all its strikes if the node survives that period.
 const (
 	maxStrikes          = 5 // a site with this many strikes is quarantined
 	handlerTrialStrikes = 4 // if a node dies in a suspect handler's first run, while no other suspect handler runs
@@ -21,8 +22,8 @@ const (
 
 const (
 	causeExits = "repeated exits while it ran (os.Exit, log.Fatal, a fatal error or out of memory)"
-	// Tasks that wait for a hanging service are running whenever the node is killed, so they are blamed by chance. This cause therefore never
-	// disables a task in other entities.
+	// Tasks that wait for a hanging service are running whenever the node is killed, so they are blamed by chance. So a verdict with this
+	// cause affects only its own entity, and never counts toward disabling the task in other entities.
 	causeExitsInLongTask = "repeated exits or kills during a long attempt"
 )
 
@@ -97,7 +98,7 @@ func (d death) mark(a *activity, strikes uint8, cause string) Mark {
 // maxFrames is below the 50 frames after which Go pauses to count the rest of a deep stack.
 const maxFrames = 48
 
-// readTraceback reads up to the first goroutine's innermost frames.
+// readTraceback parses Go's crash output. It stops after the innermost frames of the first goroutine.
 func readTraceback(r io.Reader) (t traceback) {
 	lines := bufio.NewScanner(r)
 	var previous string
@@ -126,7 +127,8 @@ func readTraceback(r io.Reader) (t traceback) {
 	return t
 }
 
-// chooseFrame prefers the innermost frame of the program's own code. In an overflow it must also recur.
+// chooseFrame picks the stack frame to report as the source of a crash. It prefers the innermost frame of the program's own code. With
+// mustRecur, for a stack overflow, that frame must also appear again further out in the stack.
 func chooseFrame(frames []string, mustRecur bool) string {
 	for i, frame := range frames {
 		if !isStandardLibrary(frame) && (!mustRecur || slices.Contains(frames[i+1:], frame)) {

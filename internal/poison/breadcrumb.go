@@ -43,7 +43,8 @@ type breadcrumb struct {
 	handler, entity       [MaxHandlerBytes]byte
 }
 
-// history is the part of a site's Mark that a breadcrumb carries, so that whoever reads it after a crash can compute the next Mark.
+// history holds fields of the Mark, the cluster's verdict on one handler in one entity. They are stored in shared memory while the handler
+// runs, so that whoever reads them after a crash can compute the next Mark.
 type history struct {
 	version    int64
 	releases   uint32
@@ -65,13 +66,14 @@ type slot struct {
 	breadcrumb
 }
 
-// slotsPerClass limits the handlers that have a breadcrumb at one time, and likewise the tasks. Further ones run without.
+// slotsPerClass limits how many running handlers are recorded in shared memory at one time, and likewise how many tasks. Further ones run
+// unrecorded.
 const slotsPerClass = 512
 
 // table has the slots of handlers, and then those of tasks.
 type table [2 * slotsPerClass]slot
 
-// claim writes a breadcrumb. It returns nil if no slot is free.
+// claim records in a free slot which handler the thread is running, and in which entity. It returns nil if no slot is free.
 func (t *table) claim(thread *Thread, site Site, past *history) *slot {
 	slots := t[:slotsPerClass]
 	if thread.IsTask {
@@ -106,8 +108,8 @@ type activity struct {
 	isSlow     bool // it has been running for stuckAfter; see stopwatch.markSlow
 }
 
-// read copies a slot without stopping its writer, so the copy may be torn. A torn breadcrumb names a handler and entity that do not exist,
-// or puts a healthy handler on probation. Neither does harm.
+// read copies a slot without stopping its writer, so the copy may be torn. A torn copy names a handler and entity that do not exist, or
+// makes a healthy handler a Suspect, which still runs. Neither does harm.
 //
 //go:norace
 //go:noinline

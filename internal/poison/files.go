@@ -22,8 +22,8 @@ const (
 	journalFile = "breadcrumbs-" // + the build, which determines the layout
 )
 
-// journalTime is how long a node also writes its breadcrumbs (the record of running handlers) to a file. It does so only after a crash, and
-// only if no reporter will outlive it, because a disk that hangs can block a write to a mapped file.
+// journalTime is how long a node also writes the list of its running handlers to a memory-mapped file, the journal. It does so only after a
+// crash, and only if no crash reporter process will outlive the node, because a disk that hangs can block a write to a mapped file.
 const journalTime = 10 * time.Minute
 
 const tableBytes = int(unsafe.Sizeof(table{}))
@@ -77,7 +77,8 @@ func (g *Guard) openJournal(path string) error {
 	return err
 }
 
-// closeJournal also deletes the journals of other builds. The memory stays mapped, because a handler may still hold a slot.
+// closeJournal stops writing the list of running handlers to the journal file. It deletes that file, and those of other builds. The memory
+// stays mapped, because a running handler may still have its entry there.
 func (g *Guard) closeJournal() {
 	g.journal.Store(nil)
 	names, _ := fs.Glob(os.DirFS(g.opt.Dir), journalFile+"*") // the pattern is valid

@@ -15,8 +15,8 @@ type Options struct {
 	Node string
 	Dir  string // the data directory
 	Log  *slog.Logger
-	// HasReporter starts the reporter process. That takes over debug.SetCrashOutput and lowers Go's limit for stacks, so the node must be
-	// the only one in its process.
+	// HasReporter starts the crash reporter, a separate process. That takes over debug.SetCrashOutput and lowers Go's limit for stacks, so the
+	// node must be the only one in its process.
 	HasReporter bool
 
 	OnLoop func(Mark) // a handler of this node has not returned for LoopTimeout. It must not block
@@ -69,7 +69,8 @@ type Pass struct {
 }
 
 // Enter must be called before game code runs. If the code is admitted, call Pass.Leave after it, also after a panic. Calls may nest. A nil
-// Guard admits everything. Enter blocks only before the first run of a handler that is on probation, for at most maxTurnWait.
+// Guard admits everything. Enter blocks only before the first run of a handler that is suspected of a crash or was released from
+// quarantine, for at most maxTurnWait.
 func (g *Guard) Enter(thread *Thread, site Site) (pass Pass, isAdmitted bool) {
 	if g == nil {
 		return pass, true
@@ -92,8 +93,8 @@ func (g *Guard) Enter(thread *Thread, site Site) (pass Pass, isAdmitted bool) {
 		thread.goroutine = currentGoroutine()
 	}
 	thread.runs++
-	// A write to the journal can block on the disk. So it comes before the in-memory breadcrumb is set, or the wait would look like an endless
-	// loop in the handler.
+	// A write to the journal can block on the disk. So it comes before the handler is marked as running in memory (g.crumbs), or the wait
+	// would look like an endless loop in the handler.
 	if journal := g.journal.Load(); journal != nil && thread.depth == 0 {
 		pass.journalSlot = journal.claim(thread, site, &past)
 	}
@@ -124,7 +125,7 @@ func (p Pass) Leave() {
 const maxTurnWait = 500 * time.Millisecond
 
 // beginTrial serializes the first runs of handlers that are suspected of a crash, so that another crash points at exactly one of them. It
-// returns nil if the site has already survived a run.
+// returns nil if the handler has already survived a run in this entity.
 func (g *Guard) beginTrial(thread *Thread, site Site) (end func()) {
 	g.mu.Lock()
 	_, hasSurvived := g.survivedAt[site]
@@ -157,7 +158,7 @@ func (g *Guard) beginTrial(thread *Thread, site Site) (end func()) {
 // IsHeld reports whether another node is still in a handler of an entity, which may be a loop. The entity must not start here meanwhile.
 func (g *Guard) IsHeld(entity string) bool { return g != nil && g.holds.has(entity, g.opt.Node) }
 
-// Denies reports whether Enter would reject a site.
+// Denies reports whether Enter would reject this handler in this entity.
 func (g *Guard) Denies(site Site) bool {
 	marks := g.marks.Load()
 	return marks.denies(marks.get(site))
@@ -243,7 +244,8 @@ func (g *Guard) release(m Mark) {
 	g.Merge(m.withPhase(Released))
 }
 
-// releaseInterval gives a released timer or tick the time to run, and to crash or get stuck, before the next release.
+// releaseInterval is the pause between two releases from quarantine. It lets a released timer or tick run, and crash or get stuck, before
+// the next handler is released.
 const releaseInterval = 5 * time.Second
 
 // AdvanceRelease ends one quarantine that was imposed under another build of the executable. A handler that has also killed this build

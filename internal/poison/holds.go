@@ -29,7 +29,7 @@ type hold struct {
 	receivedAt time.Time
 }
 
-// update returns false for a report that is repeated or overtaken.
+// update stores a node's report of its stuck handlers. It returns false if that report, or a newer one, is stored already.
 func (h *holds) update(r report) (isNew bool) {
 	h.mu.Lock()
 	if h.byNode == nil {

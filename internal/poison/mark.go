@@ -47,14 +47,15 @@ const (
 
 func nextVersion(previous int64) int64 { return max(previous+1, time.Now().UnixMilli()) }
 
-// withPhase returns the mark that replaces m.
+// withPhase returns a newer version of m that has the given phase.
 func (m Mark) withPhase(phase Phase) Mark {
 	m.Phase = phase
 	m.Version = nextVersion(m.Version)
 	return m
 }
 
-// replaces reports whether m supersedes old, a mark of the same site. Only a release ends a quarantine, whatever the nodes' clocks say.
+// replaces reports whether m supersedes old, a verdict on the same handler in the same entity. The number of releases is compared first, so
+// only a release ends a quarantine, whatever the nodes' clocks say.
 func (m Mark) replaces(old Mark) bool {
 	return cmp.Or(cmp.Compare(m.Releases, old.Releases), compareImportance(m, old), cmp.Compare(m.Phase, old.Phase)) > 0
 }
@@ -109,7 +110,7 @@ func newMarkSet(list []Mark) *markSet {
 	return s
 }
 
-// get returns the mark of a site, or a blank one.
+// get returns the verdict on one handler in one entity, or a blank Mark if there is none.
 func (s *markSet) get(site Site) Mark {
 	if m := s.bySite[site]; m != nil {
 		return *m
@@ -128,7 +129,7 @@ func (s *markSet) denies(m Mark) bool {
 	return m.Phase == Quarantined || s.killedIn[m.Site.Handler] >= disablingEntities && m.Phase != Released
 }
 
-// with returns the set in which m replaces its site's mark.
+// with returns a copy of the set in which m replaces any verdict on the same handler in the same entity.
 func (s *markSet) with(m Mark) *markSet {
 	others := slices.DeleteFunc(slices.Clone(s.list), func(old Mark) bool { return old.Site == m.Site })
 	return newMarkSet(append(others, m))

@@ -9,8 +9,8 @@ import (
 	"time"
 )
 
-// A report is one UDP packet from a node or its reporter to a peer's gossip port. It is encrypted with a key that the peer has handed out
-// over the mesh, so the gossip key is not enough to forge one.
+// A report tells a peer about crashed or stuck handlers. It is one UDP packet from a node or its crash reporter process to the peer's
+// gossip port. It is encrypted with a key that the peer has handed out over the mesh, so the gossip key is not enough to forge one.
 type report struct {
 	Marks []Mark // at most one, so that the packet is not fragmented. Then the other fields are empty
 

@@ -21,8 +21,8 @@ import (
 	"gamed/internal/wait"
 )
 
-// The reporter is a child process of the same executable. Its standard input is the node's crash output. Its file descriptor 3 is shared
-// memory with the breadcrumbs, followed by a reporterConfig.
+// The crash reporter is a child process of the same executable. Its standard input is the node's crash output. Its file descriptor 3 is
+// shared memory that holds the table of the node's running handlers, followed by a reporterConfig.
 const reporterName = "gamed-crash-reporter"
 
 // init takes over before main, which may open ports or databases before it calls gamed.
@@ -51,7 +51,8 @@ type reporter struct {
 	isRunning atomic.Bool
 }
 
-// With Go's own limit, a recursion would exhaust a container's memory before it overflows, and leave no traceback.
+// With Go's default stack limit, an endless recursion would exhaust a container's memory before the stack overflows, and leave no
+// traceback.
 const (
 	goMaxStackBytes = 1_000_000_000
 	maxStackBytes   = 32 << 20
@@ -86,7 +87,7 @@ const noReporter = "the crash reporter is not running: a stack overflow in a gam
 // IsReporterDown reports whether the node should have a reporter process, and has none.
 func (g *Guard) IsReporterDown() bool { return g.reporter != nil && !g.reporter.isRunning.Load() }
 
-// SetPeers says who gets the reports. Calls must not overlap.
+// SetPeers sets the nodes that get this node's crash reports. Calls must not overlap.
 func (g *Guard) SetPeers(peers []Peer) {
 	g.peers.Store(&peers)
 	r := g.reporter
@@ -129,8 +130,8 @@ func (r *reporter) supervise(ctx context.Context) {
 	}
 }
 
-// awaitDeathAndReport is the reporter's main function. It leaves most of a traceback unread. So the node blocks on the full pipe, and
-// its sockets and its container stay until the peers know.
+// awaitDeathAndReport is the main function of the crash reporter process. It leaves most of a traceback unread, so the dying node blocks on
+// the full pipe. That keeps the node's sockets and its container alive until the peers have been told of the crash.
 func awaitDeathAndReport(crashOutput io.Reader, shared *os.File) {
 	crumbs, err := mapTable(shared)
 	if err != nil {

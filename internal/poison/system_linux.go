@@ -37,8 +37,8 @@ func startReporter(shared *os.File) (*exec.Cmd, error) {
 	defer input.Close()
 	defer crashOutput.Close()
 
-	// A small pipe blocks the crashing node until the peers are notified; see awaitDeathAndReport. If this call fails, the reporter is still
-	// very likely to be in time.
+	// Shrink the pipe, so that a crashing node blocks on writing its traceback until the crash reporter has notified the peers; see
+	// awaitDeathAndReport. If this call fails, the reporter is still very likely to be in time.
 	_, _ = unix.FcntlInt(crashOutput.Fd(), unix.F_SETPIPE_SZ, 4096)
 	if err := debug.SetCrashOutput(crashOutput, debug.CrashOptions{}); err != nil {
 		return nil, err

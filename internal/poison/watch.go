@@ -17,8 +17,9 @@ const (
 	LoopTimeout = 30 * time.Second
 
 	watchInterval = 200 * time.Millisecond
-	// probation is how long a suspect handler stays under suspicion after it has first returned. That is long enough for the retry of a fatal
-	// call that harmless calls have overtaken, and for the ticks between the last replicated state and the fatal one.
+	// probation is how long a handler that is suspected of killing a node stays under suspicion after it has first returned. One harmless run
+	// does not clear it: other calls may have overtaken the retry of the fatal call, or several ticks may lie between the last replicated
+	// state and the fatal one. probation is long enough for both.
 	probation = 3 * time.Second
 )
 
@@ -53,7 +54,8 @@ func (g *Guard) Run(ctx context.Context) {
 	}
 }
 
-// expire deletes expired verdicts (marks). It returns new marks that clear the handlers whose probation is over.
+// expire deletes the expired verdicts (Mark) on handlers that were suspected of killing a node. It returns new verdicts that clear the
+// handlers whose probation is over.
 func (g *Guard) expire() (cleared []Mark) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
