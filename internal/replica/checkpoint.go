@@ -8,8 +8,8 @@ type Checkpoint struct {
 	version, toStore store.Version
 }
 
-// Checkpoint returns the state that must be committed before the entity could send a message with this barrier now. Call it only while
-// MustHold is true.
+// Checkpoint returns the state that must be committed before a message that the entity produced now, with the barrier b, could leave the
+// outbox. Call it only while MustHold is true.
 func (o *Outbox) Checkpoint(b Barrier) Checkpoint {
 	o.partition.mu.Lock()
 	defer o.partition.mu.Unlock()
@@ -19,8 +19,8 @@ func (o *Outbox) Checkpoint(b Barrier) Checkpoint {
 	return Checkpoint{partition: o.partition, version: o.record.version, toStore: o.record.versionToStore(b)}
 }
 
-// IsCommitted reports whether the copies have the state, and the store its durable changes. The result is only valid while the partition
-// has not changed its owner.
+// IsCommitted reports whether the in-sync replicas have the checkpoint's state, and the store has persisted the durable changes in it. The
+// result is only valid while the partition has not changed its owner.
 func (c Checkpoint) IsCommitted() bool {
 	if c.partition == nil {
 		return false

@@ -10,7 +10,8 @@ import (
 	"gamed/internal/store"
 )
 
-// heldMessage is a message that is held until one version of its entity is replicated, and another is persisted.
+// heldMessage is an entity's outgoing message. It is held until the entity's state is replicated up to version, and persisted up to
+// durable.
 type heldMessage struct {
 	outgoingMessage
 	version, durable store.Version
@@ -19,7 +20,7 @@ type heldMessage struct {
 // buffers are for encoded changes, which are needed only until they are sent.
 var buffers = sync.Pool{New: func() any { return new([]byte) }}
 
-// commitChange makes a change part of the committed state of a record, and passes it on to the followers and the store.
+// commitChange commits a change of an entity's state under a new version, and passes it on to the followers and the store.
 func (p *partition) commitChange(r *Record, c *state.Change, a action, isDurable bool) {
 	o := p.owner
 	if r.base == nowhere {
@@ -107,7 +108,7 @@ func (p *partition) sendOrHoldMessage(r *Record, s *outgoingMessage) {
 	}
 }
 
-// advanceCommitPositions updates the replicated and the persisted position.
+// advanceCommitPositions recomputes up to which of the partition's changes everything is replicated, and up to which it is persisted.
 func (p *partition) advanceCommitPositions() {
 	o := p.owner
 	if o.isCutOff {
@@ -197,14 +198,14 @@ func (p *partition) releaseRecord(r *Record) (isDoneWaiting bool) {
 	return true
 }
 
-// evictRecord evicts a record from memory, here and on the followers. The store is unchanged.
+// evictRecord evicts an entity's state from memory, here and on the followers. The store is unchanged.
 func (p *partition) evictRecord(r *Record) {
 	p.removeRecord(r)
 	p.sendToFollowers(&update{action: evict, key: r.key})
 }
 
-// evictCrashedEntity evicts the record of an entity that has stopped without releasing its state. The next entity starts from the persisted
-// state.
+// evictCrashedEntity evicts the Record of an entity that has stopped without handing its state back to the Record. When the entity is next
+// loaded, it starts from the persisted state.
 func (p *partition) evictCrashedEntity(r *Record) {
 	if p.owner == nil {
 		p.removeRecord(r)
@@ -214,7 +215,8 @@ func (p *partition) evictCrashedEntity(r *Record) {
 	p.blockReadsUntilWritten()
 }
 
-// deleteEntityState deletes the state of an entity. Its record stays until the deletion is persisted, or a load would bring the state back.
+// deleteEntityState deletes the state of an entity. Its Record stays in memory until the deletion is persisted. Otherwise a load from the
+// store would bring the state back.
 func (p *partition) deleteEntityState(r *Record, isDurable bool) {
 	r.phase = inactive
 	r.sections = state.Packed{}

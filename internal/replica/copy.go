@@ -14,7 +14,7 @@ import (
 	"gamed/protocol"
 )
 
-// copyState is what a follower knows, in addition to the records.
+// copyState is the replication state of a partition on a node that does not own it. The entities' states are in partition.records.
 type copyState struct {
 	stream           streamID            // zero: no version check received yet
 	applied          uint64              // the number of the last update of the stream that was applied
@@ -101,16 +101,16 @@ func (p *partition) applyTableAsNonOwner(old *shard.Assignment) {
 	p.askToRepeatVersionCheck()
 }
 
-// acceptsUpdatesFrom reports whether this node accepts the state of the partition from another node (rule 2). Suppose that an owner was
-// paused, and another node has replaced it. However late it wakes up, no copy confirms its changes, so it cannot acknowledge anything.
+// acceptsUpdatesFrom reports whether this node accepts the partition's state from a node, which must be the current owner (rule 2). This
+// fences off an owner that was paused and replaced: when it wakes up, no replica confirms its changes, so it cannot acknowledge anything.
 func (p *partition) acceptsUpdatesFrom(from envelope.NodeID, id streamID) bool {
 	isFollower := p.role == shard.Copy || p.role == shard.Filling
 	return isFollower && from == p.ownerNode && id.OwnerTerm == p.assignment.OwnerTerm
 }
 
-// canAnswerVersionCheck reports whether an owner's version check can be handled now. It has to wait for the partition table that it refers
-// to: an older table that is still in flight may take this node's replica away. The node would then delete the states that it has just
-// confirmed.
+// canAnswerVersionCheck reports whether this node can now compare its entities' versions with those that the owner has sent. It must first
+// have the partition table that the owner refers to. Otherwise an older table that is still in flight could take this node's replica away,
+// and the node would delete the states that it has just confirmed.
 func (p *partition) canAnswerVersionCheck(c *pendingVersionCheck) bool {
 	hasAllRecords := p.copy.releasingSince.IsZero() && !p.isPreloading
 	return p.acceptsUpdatesFrom(c.from, c.stream) && p.assignment.Term >= c.term && hasAllRecords
@@ -186,7 +186,7 @@ func (r *Record) hasVersion(v store.Version) bool {
 	return r.version == v && !v.IsZero() && r.phase != running
 }
 
-// handleUpdate handles the next update of a stream.
+// handleUpdate applies and confirms an update from the partition's owner. After a gap, it asks the owner to restart the stream.
 func (p *partition) handleUpdate(u *update) {
 	c := &p.copy
 	if u.stream == c.stream && u.number <= c.applied {
@@ -218,7 +218,7 @@ func (p *partition) handleUpdate(u *update) {
 	p.sendConfirmation()
 }
 
-// isDiskFailing reports whether a follower has changes that it cannot write.
+// isDiskFailing reports whether this node has received changes from the partition's owner that it cannot write to its disk.
 func (p *partition) isDiskFailing() bool {
 	return p.parent.opt.Store == store.InFiles && p.writes.position < p.copy.position && p.parent.StoreFailure() != nil
 }
@@ -233,7 +233,8 @@ func (p *partition) sendConfirmation() {
 	_ = p.sendPooledEnvelope(p.ownerNode, e) // if it is lost, the owner asks again
 }
 
-// applyUpdate applies an update to the records. It returns false when the update is corrupt, or does not fit what this node has.
+// applyUpdate applies an update to this node's replica of the partition. It returns false when the update is corrupt, or does not fit what
+// this node has.
 func (p *partition) applyUpdate(u *update) bool {
 	if u.action == progressOnly {
 		return true

@@ -18,8 +18,9 @@ type unrepairableError struct{ *store.DamagedError }
 
 func (e unrepairableError) Unwrap() error { return e.DamagedError }
 
-// repairEntity fetches an entity that the local files cannot read from another replica, and writes it. done is called once, under the
-// partition's lock. Its error is the argument damage, or an unrepairableError if all replicas have replied.
+// repairEntity fetches an entity that is damaged in this node's file store from another replica, and writes it to that store. done is
+// called once, under the partition's lock. If the repair fails, done gets the argument damage as its error, or an unrepairableError if all
+// replicas have replied.
 //
 // isWanted must turn false when the entity comes into memory by another way: that state is newer.
 func (p *partition) repairEntity(damage *store.DamagedError, isWanted func() bool, done func(store.Record, error)) {
@@ -80,15 +81,15 @@ func (ps *Partitions) repairInBackground(damage *store.DamagedError) {
 	}
 }
 
-// sendDamagedPlaceholder gives a follower state.DamagedSection in place of an entity that no replica has. So one entity does not keep its
-// partition from being copied and moved.
+// sendDamagedPlaceholder sends the replica f a placeholder (state.DamagedSection) for an entity of which no replica has an intact state. So
+// one damaged entity does not keep its partition from being copied and moved.
 func (p *partition) sendDamagedPlaceholder(f *follower, damage *store.DamagedError) {
 	mark := &Record{key: damage.Key, version: cmp.Or(damage.Version, p.currentVersion())}
 	p.startSnapshotTransfer(f, mark, state.Sections{state.DamagedSection: {1}}.Change())
 	p.sendUpdate(f, &update{action: evict, key: damage.Key})
 }
 
-// isDamaged reports whether a record is only the placeholder for a damaged entity.
+// isDamaged reports whether r holds only the placeholder for a damaged entity, instead of the entity's state.
 func (r *Record) isDamaged() bool { return r.sections.Get(state.DamagedSection) != nil }
 
 // maxDamaged bounds the damaged entities that a StoreWriter remembers. It learns of the others again when somebody asks for them.

@@ -35,8 +35,8 @@ func (sw *StoreWriter) recordWriteResult(b *sealedBatch, refusal *store.Refusal)
 	}
 }
 
-// retryBatchesBlockedByLocks retries the batches that were blocked by a locked row. They keep their serial numbers, because the lock may
-// have been that of an earlier attempt which has succeeded meanwhile.
+// retryBatchesBlockedByLocks retries the batches that were blocked by a locked row. They keep their serial numbers, because an earlier
+// attempt to write the same batch may have held the lock, and may have succeeded meanwhile.
 func (sw *StoreWriter) retryBatchesBlockedByLocks(ctx context.Context) {
 	sw.mu.Lock()
 	batches := sw.locked
@@ -49,8 +49,9 @@ func (sw *StoreWriter) retryBatchesBlockedByLocks(ctx context.Context) {
 	}
 }
 
-// checkDatabaseForLostWrites compares the database with what it had before. After a failover to a lagging standby, an idle partition would
-// never have a write rejected, and so never notice the loss. Its lost changes would then disappear from memory too when this process exits.
+// checkDatabaseForLostWrites checks that the database still has the batches that it had before, and otherwise writes the state in memory
+// again. After a failover to a lagging standby, a busy partition notices the loss because its next write is rejected. An idle partition
+// would never notice, and the changes that the database lost would be gone for good when this process exits.
 func (sw *StoreWriter) checkDatabaseForLostWrites(outer context.Context) error {
 	sw.watching.Lock()
 	defer sw.watching.Unlock()
@@ -82,7 +83,8 @@ func (sw *StoreWriter) checkDatabaseForLostWrites(outer context.Context) error {
 	return errWentBack
 }
 
-// detectLostBatches compares two query results, and reports whether the database is missing batches that it had before.
+// detectLostBatches compares two results of store.Database.LastBatches, and reports whether the database is missing batches that it had
+// before.
 func (sw *StoreWriter) detectLostBatches(before, now []store.Version) bool {
 	sw.mu.Lock()
 	defer sw.mu.Unlock()

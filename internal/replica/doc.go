@@ -10,12 +10,12 @@
 //
 // # Streams
 //
-// An owner has a replication stream to each of its followers, the copies (in-sync replicas) and the filling node (a replica that is still
-// catching up). A stream begins with a comparison:
+// A partition's owner (its primary) has a replication stream to each of its followers. These are the copies (in-sync replicas) and the
+// filling node (a replica that is still catching up). A stream begins with a comparison:
 //
 //	owner     versionCheck     the entities in my memory, with their versions
 //	follower  snapshotRequest  those that differ here
-//	owner     listing          with files, to a filling node: the entities on my disk, page by page. The reply is a snapshotRequest
+//	owner     listing          with a file store, to a filling node: the entities on my disk, page by page. The reply is a snapshotRequest
 //	owner     update           a snapshot (the whole state) of each requested entity, then every change as it is committed
 //	follower  confirmation     the positions that I have applied and persisted
 //

@@ -58,8 +58,8 @@ var (
 	errBadKey    = errors.New("the key is not valid for a store")
 )
 
-// blockReadsUntilWritten blocks reads until the writes in flight have completed, because the records behind those writes are no longer in
-// memory.
+// blockReadsUntilWritten blocks store reads until the writes in flight have completed. The entities being written are no longer in memory,
+// so an earlier read could return a stale state.
 func (p *partition) blockReadsUntilWritten() {
 	p.reads.isAllowed = false
 	p.reads.drops++
@@ -167,7 +167,8 @@ func (p *partition) dropLoadedRecordIfNoMemory(key string) error {
 	return errNoMemory
 }
 
-// reserveRecordForWorker keeps the record of a key in memory for the worker that is about to take it. It reports whether there is one.
+// reserveRecordForWorker keeps an entity's Record in memory for the worker that is about to run the entity. It reports whether there is
+// such a Record.
 func (p *partition) reserveRecordForWorker(key string) bool {
 	r := p.records[key]
 	if r != nil && r.phase == inactive {
@@ -176,8 +177,8 @@ func (p *partition) reserveRecordForWorker(key string) bool {
 	return r != nil
 }
 
-// loadFromStore reads an entity into a record, which is empty if the store does not have it. done is called under the partition's lock.
-// Without an error the record may still be missing, if the partition has changed owners meanwhile.
+// loadFromStore reads an entity into an in-memory Record, which is empty if the store does not have the entity. done is called under the
+// partition's lock. Without an error the Record may still be missing, if the partition has changed owners meanwhile.
 func (p *partition) loadFromStore(key string, done func(error)) {
 	if !store.ValidKey(key) {
 		done(errBadKey)
@@ -223,7 +224,7 @@ func (p *partition) loadFromStore(key string, done func(error)) {
 	})
 }
 
-// addLoadedRecord makes a record of what was read from the store. If there is one already, that is newer.
+// addLoadedRecord creates the in-memory Record of an entity that was read from the store. If there is one already, it is newer and stays.
 func (p *partition) addLoadedRecord(found *store.Record) {
 	if p.records[found.Key] != nil {
 		return
@@ -275,7 +276,8 @@ func (ps *Partitions) UnrestoredPartitions() map[uint16]bool {
 	return unrestored
 }
 
-// addRestoredRecord brings an entity into memory that a scan has found, here and on the followers. A nil record ends the scan.
+// addRestoredRecord loads an entity that the scan of the store has found into memory, here and on the followers. If found is nil, the scan
+// is complete.
 func (ps *Partitions) addRestoredRecord(partitionID uint16, owner *ownerState, found *store.Record) {
 	p := ps.lockPartition(partitionID)
 	defer p.mu.Unlock()
@@ -291,7 +293,8 @@ func (ps *Partitions) addRestoredRecord(partitionID uint16, owner *ownerState, f
 	}
 }
 
-// sendListingPage sends a follower that is catching up the next page of the entities in the owner's files, or only its digest.
+// sendListingPage sends a follower that is catching up the next page of keys and versions in the owner's file store, or only a hash of that
+// page.
 func (p *partition) sendListingPage(f *follower, withEntries bool) {
 	id := f.id
 	after := f.listedUntil
@@ -351,8 +354,8 @@ func lastKeyOfPage(page []store.Entry) string {
 	return page[len(page)-1].Key
 }
 
-// requestKeysDifferingFromListing replies to a listing: it asks for the entities that differ in this node's files, or that the owner does
-// not have. It leaves out those in memory, because the updates of the stream take care of them.
+// requestKeysDifferingFromListing replies to a page of the owner's keys and versions. It asks the owner for the entities that differ in
+// this node's file store, or that the owner does not have. It leaves out those in memory, because the replication stream updates them.
 func (p *partition) requestKeysDifferingFromListing(id streamID, l *keyListing) {
 	differing, ok := parseEntries(l.Entries)
 	if !ok || p.parent.opt.Store != store.InFiles {
@@ -394,9 +397,9 @@ func (p *partition) requestKeysDifferingFromListing(id streamID, l *keyListing) 
 	})
 }
 
-// preloadFromFiles reads the entities that the owner has in memory from the local files, where they have the same version. So a node that
-// returns receives only what differs. It reports whether it has begun to read. If so, it asks the owner to repeat the version check
-// afterwards.
+// preloadFromFiles loads those entities from this node's file store that the owner has in memory with the same version. So a node that
+// rejoins needs to receive only the entities that differ. It reports whether it has begun to read. If so, it asks the owner to repeat the
+// version check afterwards.
 func (p *partition) preloadFromFiles(ownerVersions map[string]store.Version) (isBegun bool) {
 	isReturning := p.role == shard.Filling && p.parent.opt.Store == store.InFiles && len(p.records) == 0
 	if !isReturning || len(ownerVersions) == 0 || p.preloadedIn == p.assignment.Term {

@@ -16,7 +16,8 @@ import (
 
 var errNotOwner = errors.New("the partition has another owner now")
 
-// pollWhileOwner polls isDone under a partition's lock until it returns true. It fails if this node is not the owner, or is cut off.
+// pollWhileOwner polls isDone under a partition's lock until it returns true. It fails if this node does not own the partition, or has lost
+// contact with the cluster's majority.
 func (ps *Partitions) pollWhileOwner(ctx context.Context, partitionID uint16, isDone func(*partition) bool) error {
 	for {
 		p := ps.lockPartition(partitionID)

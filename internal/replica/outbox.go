@@ -54,8 +54,8 @@ const (
 const (
 	// MaxHeld is how many messages of one entity may wait. Beyond it, calls are rejected.
 	MaxHeld = 1024
-	// maxHeldEver is the hard limit on an entity's held messages, including those that no call has caused. For example, a room that tallies
-	// the answers of a show sends a few to each node.
+	// maxHeldEver is the hard limit on an entity's held messages, including those that no call has caused. For example, a room that counts the
+	// answers of a show sends a few messages to each node.
 	maxHeldEver = 64 * MaxHeld
 	// MaxState is the largest state that one entity should have, in bytes.
 	MaxState = 64 << 20
@@ -198,7 +198,8 @@ func (o *Outbox) CanHoldUrgent() bool {
 	return len(o.record.held) < maxHeldEver/2
 }
 
-// attachToPartition connects the outbox of a new entity to its partition, and to the empty record that waits for it, if there is one.
+// attachToPartition connects the outbox of a new entity to its partition. If the partition already has an empty record (its entry for an
+// entity's state) from which this entity is being built, the outbox takes that over.
 func (o *Outbox) attachToPartition(ps *Partitions, key string) {
 	p := ps.lockPartition(shard.PartitionOf(key))
 	defer p.mu.Unlock()

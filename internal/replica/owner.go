@@ -13,7 +13,7 @@ import (
 	"gamed/protocol"
 )
 
-// ownerState is what the owner of a partition knows, in addition to the records.
+// ownerState is the replication state of a partition on the node that owns it. The entities' states are in partition.records.
 type ownerState struct {
 	term             uint64 // the term of the table that made this node the owner
 	firstPosition    uint64 // the position in the change sequence that stands for all inherited state
@@ -82,7 +82,7 @@ type stream struct {
 	sentBeforePage uint64 // the number of the last update before the listing that was sent
 }
 
-// pageState is the state of the next listing page.
+// pageState tracks the next page of the listing: the list of entities on the owner's disk, sent to a replica that is catching up.
 type pageState uint8
 
 const (
@@ -155,8 +155,8 @@ func (p *partition) addFollower(node envelope.NodeID, s followerStatus) {
 	p.restartReplicationStream(f)
 }
 
-// becomeOwner makes this node the owner, or lets it continue in another term or after it was cut off. It has all acknowledged state, but
-// counts nothing as confirmed, and as persisted only what it knows to be (rule 1).
+// becomeOwner makes this node the owner, or lets it continue in another term or after it was cut off from the majority. The node has all
+// acknowledged state. But it treats no change as confirmed by the other replicas, and as persisted only those that it knows to be (rule 1).
 func (p *partition) becomeOwner(isCutOff bool) {
 	if p.owner == nil {
 		p.owner = &ownerState{}
@@ -197,8 +197,8 @@ func (p *partition) becomeOwner(isCutOff bool) {
 	}
 }
 
-// mayBeOutranked reports whether a state that a new owner has inherited may lose against a higher version on another disk, because the
-// owner does not know that it was acknowledged. See renewVersion.
+// mayBeOutranked reports whether a state that a new owner has inherited could be replaced by a higher version from another node's disk,
+// when the partition is reloaded from the replicas' files. That is possible unless the state is known to be acknowledged. See renewVersion.
 func (p *partition) mayBeOutranked(r *Record) bool {
 	isInherited := r.version.Term < p.owner.term && r.base == shared
 	isInDoubt := p.stored.Before(r.version) || r.version.Term < p.assignment.StartTerm
@@ -230,8 +230,8 @@ func (p *partition) moveWaitersToNewVersion(r *Record) {
 	}
 }
 
-// currentVersion returns the version of a state that an entity has at the last position. A node that is cut off from the majority has no
-// term of its own, so its versions are zero.
+// currentVersion returns the version for the partition's latest change: the owner's term and the change's position. A node that is cut off
+// from the majority has no term of its own, so its versions are zero.
 func (p *partition) currentVersion() store.Version {
 	if p.owner.isCutOff {
 		return store.Version{}
@@ -314,8 +314,9 @@ func (p *partition) retryOrUpdateFollowers(now time.Time) {
 	}
 }
 
-// handleSilence probes a follower with an empty update. A busy follower confirms it after the others, and one that has missed a message
-// asks for a new stream. A restart would discard the confirmations in flight, and add load to a node that is overloaded already.
+// handleSilence probes an unresponsive replica with an empty update. A replica that is only busy confirms it after the earlier updates, and
+// one that has missed a message asks for a new stream. Restarting the stream at once would discard the confirmations in flight, and add
+// load to a node that is overloaded already.
 func (p *partition) handleSilence(f *follower, now time.Time) {
 	f.retries = min(f.retries+1, maxRetries)
 	if isListingLost := f.page == pageSent && f.acked > f.sentBeforePage; isListingLost {
@@ -361,7 +362,7 @@ func (p *partition) findFollower(from envelope.NodeID, id streamID) *follower {
 	return nil
 }
 
-// handleSnapshotRequest handles the reply to a version check or a listing.
+// handleSnapshotRequest queues the entities' states that a replica has requested after comparing its versions with the owner's.
 func (p *partition) handleSnapshotRequest(f *follower, request *snapshotRequest) {
 	switch {
 	case f.phase == streamChecking && request.Until == "":
@@ -414,8 +415,8 @@ func (p *partition) handleConfirmation(f *follower, c *confirmation) {
 		return
 	}
 	if c.number > f.acked {
-		// Updates that were sent after a listing must not extend its timeout. If the listing is lost, a busy partition would never catch
-		// up.
+		// The reply to a listing (a page of the entities on the owner's disk) has a timeout, which confirmations of later updates must not
+		// extend. Otherwise a busy partition would never notice that the page was lost, and the replica would never catch up.
 		if f.page != pageSent || f.acked < f.sentBeforePage {
 			f.waitingSince = p.parent.opt.Now()
 		}

@@ -56,7 +56,7 @@ type PartitionsOptions struct {
 	// ReadWholeState calls f on the worker of an entity, with the entity's whole state, or with nil if it is not in memory. f calls back into
 	// Partitions.
 	ReadWholeState func(key string, f func(whole *state.Change))
-	// HasSendCapacity reports whether a node's queue has room for states that no player waits for.
+	// HasSendCapacity reports whether the send queue to a node has room for background transfers of entities' states, as in a catch-up.
 	HasSendCapacity func(to envelope.NodeID) bool
 	// HasIncompleteFiles is store.Files.IsIncomplete. It may be nil.
 	HasIncompleteFiles func() bool
@@ -70,8 +70,8 @@ type PartitionsOptions struct {
 	Wake func()
 	// Now returns the time; nil: time.Now.
 	Now func() time.Time
-	// Filled receives all partitions of this node whose new replica has caught up. table is the term of the partition table to which the set
-	// applies.
+	// Filled receives all partitions that this node owns and whose new replica has caught up. table is the term of the partition table to
+	// which the set applies.
 	Filled func(table uint64, partitions shard.PartitionSet)
 }
 
@@ -156,7 +156,8 @@ func (ps *Partitions) Owns(partitionID uint16) bool {
 	return int(partitionID) < shard.Partitions && ps.partitions[partitionID].isOwned.Load()
 }
 
-// TableChange describes what a new table means for this node. A partition that starts from the store on its current owner is in both lists.
+// TableChange describes what a new partition table means for this node. A partition that stays on this node, but must be reloaded from the
+// store, is in both lists.
 type TableChange struct {
 	Lost   []uint16 // the entities of these partitions must stop: give each one's state to Put, then call Released
 	Gained []uint16 // this node runs the entities of these partitions from now on: see Keys and Take
@@ -186,7 +187,8 @@ func (ps *Partitions) Install(t *shard.Table) (c TableChange) {
 			p.giveUpOwnership()
 		}
 
-		// A table that does not list this process may still name its data directory (rule 6).
+		// Delete a partition's files only if the table lists this process and gives it no role there. A table that does not list this process may
+		// still count on its data directory (rule 6 in docs/how-it-works/architecture.md).
 		isChanged := was != shard.Nothing || !wasListed
 		isUnnamed := p.role == shard.Nothing && isListed && isChanged
 		if startsFromStore || isUnnamed {
@@ -269,8 +271,8 @@ func (ps *Partitions) Put(key string, partitionID uint16, s state.Sections) {
 	}
 }
 
-// Released reports that the workers have released all entities of partitions that this node lost. Now all their state is in the records,
-// and the new owner can compare it with its own.
+// Released reports that the workers have released all entities of partitions that this node lost. Now Partitions holds the whole state of
+// those entities, and the new owner can compare its own state with it.
 func (ps *Partitions) Released(partitionIDs []uint16) {
 	for _, partitionID := range partitionIDs {
 		p := ps.lockPartition(partitionID)

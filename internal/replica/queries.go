@@ -67,8 +67,8 @@ func (p *partition) failQueries(isChosen func(pendingQuery) bool) {
 	}
 }
 
-// answerFileQuery serves a query only if this node knows the same owner term as the requester. Once it does, no earlier owner can add
-// anything to this node's files (rule 8).
+// answerFileQuery serves another replica's read of this node's file store, but only if both know the same owner term. Once this node knows
+// that term, no earlier owner can add anything to its file store (rule 8).
 func (p *partition) answerFileQuery(from envelope.NodeID, id streamID, query *fileQuery) {
 	answer := &fileAnswer{}
 	send := func(err error) {

@@ -30,7 +30,7 @@ type Record struct {
 	isWaiting      bool            // it is in ownerState.waiting
 }
 
-// phase says where the state of a record is.
+// phase says where the state of a Record's entity currently is: in the Record, or in the running entity.
 type phase uint8
 
 const (
@@ -40,7 +40,7 @@ const (
 	removed               // the record is not in its partition any more. If a worker still has the entity, it may send nothing
 )
 
-// followerBase describes the base state to which followers apply an entity's next change.
+// followerBase describes the base state to which the partition's other replicas apply an entity's next change.
 type followerBase uint8
 
 const (
@@ -52,7 +52,7 @@ const (
 // maxVersion comes after all versions.
 var maxVersion = store.Version{Term: math.MaxUint64}
 
-// versionToStore returns the version that must be persisted before a new message with this barrier is sent.
+// versionToStore returns the version of the entity's state that must be persisted before the entity may send a new message with barrier b.
 func (r *Record) versionToStore(b Barrier) store.Version {
 	switch {
 	case b == AfterCopies:
@@ -65,13 +65,13 @@ func (r *Record) versionToStore(b Barrier) store.Version {
 	return r.version
 }
 
-// isEmpty reports whether the record stands for an entity without state.
+// isEmpty reports whether r belongs to an entity that is not running and has no state.
 func (r *Record) isEmpty() bool { return r.phase != running && r.sections.IsEmpty() }
 
 // wholeState returns the state of a record whose entity is not running, as a change that builds it from nothing.
 func (r *Record) wholeState() *state.Change { return r.sections.Sections().Change() }
 
-// addRecord makes the record of a key.
+// addRecord adds an empty Record for the entity with this key to the partition.
 func (p *partition) addRecord(key string) *Record {
 	r := &Record{key: strings.Clone(key), changedAt: p.parent.now.Load()}
 	if p.records == nil {
@@ -82,7 +82,7 @@ func (p *partition) addRecord(key string) *Record {
 	return r
 }
 
-// removeRecord removes a record, with its unpersisted changes.
+// removeRecord removes an entity's Record from the partition, and discards its unpersisted changes.
 func (p *partition) removeRecord(r *Record) {
 	delete(p.records, r.key)
 	r.phase = removed
@@ -90,12 +90,12 @@ func (p *partition) removeRecord(r *Record) {
 	p.discardUnsavedChanges(r)
 }
 
-// hasNoPendingWrites reports whether this node has nothing of a record left to write.
+// hasNoPendingWrites reports whether this node has no change of the entity left to write to the store.
 func (r *Record) hasNoPendingWrites() bool { return r.unsaved == nil && !r.isBeingWritten }
 
-// isStoredAndEvictable reports whether this node and every later owner can reload a record's state from the store. Until the scan that
+// isStoredAndEvictable reports whether this node and every later owner can reload an entity's state from the store. Until the scan that
 // restores the partition from the store has finished, nothing counts as stored, because the scan may bring back an older state. The owner
-// checks this before it evicts a record.
+// checks this before it evicts the entity's Record from memory.
 func (p *partition) isStoredAndEvictable(r *Record) bool {
 	if !p.isRestored || r.version.IsZero() {
 		return false

@@ -13,8 +13,8 @@ import (
 	"gamed/internal/wait"
 )
 
-// This file decides what is written to the store. Changes accumulate in their records. The store writer seals them into one batch for each
-// partition, and writes it as soon as that is allowed. A partition has one batch at a time, so its batches arrive in order.
+// This file decides what is written to the store. An entity's changes accumulate in its Record. The store writer seals them into one batch
+// for each partition, and writes it as soon as that is allowed. A partition has one batch at a time, so its batches arrive in order.
 
 // storeQueues is what the partitions of a node share with its store writer.
 type storeQueues struct {
@@ -33,8 +33,8 @@ type storeQueues struct {
 	postponed   shard.PartitionSet // partitions that wait until mayAskForWholeState
 }
 
-// maxUnsaved bounds the changes that a node buffers, in bytes. Beyond it, a record is only marked for a full write. So an outage of the
-// store costs no further memory, however long it lasts.
+// maxUnsaved bounds the changes that a node buffers, in bytes. Beyond it, a change is not buffered, and its entity is only marked to be
+// written in full later. So an outage of the store costs no further memory, however long it lasts.
 const (
 	maxUnsaved   = 128 << 20
 	unsavedShare = 16 // and at most this fraction of the node's memory
@@ -44,11 +44,12 @@ func (ps *Partitions) unsavedLimit() int64 {
 	return int64(min(maxUnsaved, ps.opt.Memory.Share(unsavedShare)))
 }
 
-// askedShare limits the whole states that are requested at one time, as a fraction of the node's memory.
+// askedShare limits the full entity states that are requested from workers at one time, to be written to the store. Together they may take
+// 1/askedShare of the node's memory.
 const askedShare = 128
 
-// mayAskForWholeState reports whether there is memory for another whole state. A store that has fallen behind needs many of them. If all
-// were requested at once, the node would have each entity twice.
+// mayAskForWholeState reports whether there is memory to request another entity's full state from its worker. A store that has fallen
+// behind needs many of them. If all were requested at once, the node would have each entity in memory twice.
 func (ps *Partitions) mayAskForWholeState() bool {
 	if !ps.opt.Memory.IsCounting() {
 		return true
@@ -58,7 +59,7 @@ func (ps *Partitions) mayAskForWholeState() bool {
 	return hasRoom && asked*ps.fetchedSize.Load() <= int64(ps.opt.Memory.Share(askedShare))
 }
 
-// unsavedChanges holds a record's changes that are not persisted yet.
+// unsavedChanges holds an entity's changes that are not persisted yet.
 type unsavedChanges struct {
 	kind    unsavedKind
 	changes state.Change
@@ -151,9 +152,9 @@ func (ps *Partitions) wakeStoreWriter(partitionID uint16, u urgency) {
 	}
 }
 
-// resetWriteProgress is called when the positions (sequence numbers) of changes get another meaning: for a new owner, and in a new
-// replication stream. A file store still gets the buffered changes. A database does not, because a new owner rewrites every state that it
-// does not know to be persisted.
+// resetWriteProgress is called when the positions (sequence numbers) of changes start anew: for a new owner, and in a new replication
+// stream. A file store still gets the buffered changes. A database does not, because a new owner rewrites every state that it does not know
+// to be persisted.
 func (p *partition) resetWriteProgress() {
 	s := &p.writes
 	s.epoch++
@@ -177,7 +178,8 @@ func (p *partition) resetWriteProgress() {
 	}
 }
 
-// queueChangeForWrite buffers an encoded change of a record. follows is the record's version before the change.
+// queueChangeForWrite buffers an encoded change of an entity until it is written to the store. follows is the entity's version before the
+// change.
 func (p *partition) queueChangeForWrite(r *Record, follows store.Version, change []byte, isWhole bool) {
 	if !p.isPersistedByThisNode() {
 		return
@@ -207,11 +209,11 @@ func (p *partition) queueChangeForWrite(r *Record, follows store.Version, change
 	}
 }
 
-// minCompactedChange is the size in bytes from which a change replaces the older values in the queue. Otherwise a ticking room would queue
-// its state 20 times for each write.
+// minCompactedChange is the size in bytes from which a change triggers a compaction of its entity's buffered changes, which drops
+// overwritten values. Otherwise a ticking room would queue its state 20 times for each write.
 const minCompactedChange = 4 << 10
 
-// queueWholeStateForWrite records that the whole state of a record has to be written.
+// queueWholeStateForWrite records that an entity's full state, not only its changes, has to be written to the store.
 func (p *partition) queueWholeStateForWrite(r *Record) {
 	if !p.isPersistedByThisNode() || r.base == nowhere {
 		return
@@ -277,8 +279,8 @@ func (p *partition) sealChangesIntoWriteBatch() {
 	s.erase = false
 }
 
-// prepareOrRequestUnsavedChanges reports whether the unsaved changes of a record can be written. If not, it asks the entity's worker for
-// them.
+// prepareOrRequestUnsavedChanges reports whether an entity's unsaved changes are ready to be written. They are not if the full state of a
+// running entity is needed. It then requests that state from the entity's worker, if memory allows.
 func (p *partition) prepareOrRequestUnsavedChanges(r *Record) bool {
 	u := r.unsaved
 	queues := &p.parent.storeQueues
@@ -319,8 +321,9 @@ func (p *partition) clearSealedBatch() {
 	p.writes.isLocked = false
 }
 
-// mayWriteBatch reports whether a batch may go to the store. A database gets only what all copies have (rule 1), and only in a term in
-// which they have replied (rule 2). A copy that survives alone can then tell by the database's term whether it has missed something.
+// mayWriteBatch reports whether a batch may go to the store. A database gets only the changes that all in-sync followers have, and only in
+// a term in which these have replied (rules 1 and 2 in docs/how-it-works/architecture.md). A follower that survives alone can then tell by
+// the database's term whether it has missed something.
 func (p *partition) mayWriteBatch(b *sealedBatch) bool {
 	if p.parent.opt.Store == store.InFiles {
 		return true

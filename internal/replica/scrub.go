@@ -11,7 +11,8 @@ import (
 	"gamed/internal/wait"
 )
 
-// A bad block in an idle account would stay unnoticed until the other disks have one too. So a node scrubs all its files once a day.
+// Nothing reads the state of an idle player, so a bad disk block in it could stay unnoticed until the other replicas are damaged too. A
+// node therefore scrubs (reads and verifies) all its files once a day.
 
 const (
 	scrubPeriod      = 24 * time.Hour
@@ -64,7 +65,8 @@ func (sw *StoreWriter) scrubPartition(ctx context.Context, partitionID uint16) {
 	})
 }
 
-// rewriteDamagedFiles gets rid of damaged blocks. A single node keeps them: they are all that is left of their entities.
+// rewriteDamagedFiles gets rid of damaged blocks. A cluster of one node keeps them: without another replica, they are all that is left of
+// the entities stored in them.
 func (sw *StoreWriter) rewriteDamagedFiles(ctx context.Context) {
 	files, isRepairable := sw.opt.Store.(repairableFiles)
 	if !isRepairable || !files.IsDamaged() || len(sw.partitions.Table().Members) < 2 {
@@ -81,9 +83,9 @@ func (sw *StoreWriter) rewriteDamagedFiles(ctx context.Context) {
 	}
 }
 
-// hasComparedAllFiles reports whether this node has compared its files with other replicas for all its partitions. That is so when it is
-// the owner or an in-sync copy of each: it has then either caught up from the owner, or compared the disks when it reloaded the partition
-// (start.go).
+// hasComparedAllFiles reports whether this node has compared its stored data with the other replicas, for all its partitions. That is so
+// when it is the owner or an in-sync copy of each. To get there, it has either caught up from the owner, or compared its disk with the
+// other replicas' disks when it reloaded the partition (start.go).
 func (ps *Partitions) hasComparedAllFiles() bool {
 	table := ps.Table()
 	if !table.Has(ps.opt.Self) || table.IsCutOff {

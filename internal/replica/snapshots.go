@@ -57,7 +57,7 @@ func (p *partition) sendToFollowers(u *update) {
 func (p *partition) sendLoadedStateToFollowers(r *Record, all *state.Change) {
 	r.base = shared
 	if r.needsVersion {
-		// Like the states in renewVersion, this state may never have been acknowledged, and may be on this disk alone.
+		// This state may never have been acknowledged, and may be on this disk alone. So it gets a new version, as in renewVersion.
 		r.needsVersion = false
 		p.commitChange(r, all, whole, p.needsTwoDisks() && !p.owner.isCutOff)
 		return
@@ -168,8 +168,8 @@ func (p *partition) sendPendingSnapshots(f *follower) (hasMore bool) {
 // until it is persisted, and owners need time to evict what is idle.
 const slowFillingWeight = 8
 
-// fillingCost returns the factor by which a follower's bytes count against snapshotBudget, and whether it must get nothing now. The factor
-// is 0 for a follower that commits wait for: players wait for it, so only its link limits it.
+// fillingCost returns the factor by which the bytes sent to a follower count against snapshotBudget, and whether sending to it must pause.
+// The factor is 0 for a follower whose acknowledgment commits need: players are waiting for it, so only its link limits the rate.
 func (ps *Partitions) fillingCost(f *follower) (weight int, isPaused bool) {
 	switch level := ps.opt.Memory.LevelOf(f.node.Name); {
 	case f.status != filling:
@@ -180,13 +180,15 @@ func (ps *Partitions) fillingCost(f *follower) (weight int, isPaused bool) {
 	return 1, false
 }
 
-// Bounds of Partitions.fetchedSize, in bytes. It begins high: a thousand large states that are requested at once would fill the memory.
+// Bounds of Partitions.fetchedSize, the estimated size in bytes of an entity's state. The estimate begins high: with a low one, a thousand
+// large states could be requested at once, and would fill the memory.
 const (
 	minFetchedSize   = 512
 	firstFetchedSize = 16 << 10
 )
 
-// recordFetchedSize corrects the estimate of a state that had to be requested.
+// recordFetchedSize takes the actual size of a state that has come from a worker or the store. It charges any excess over the estimate to
+// the budget of SendSnapshots, and updates the estimate.
 func (ps *Partitions) recordFetchedSize(bytes int) {
 	ps.unpaidBytes.Add(max(int64(min(bytes, pieceSize))-ps.fetchedSize.Load(), 0)) // further pieces count when they are sent
 	ps.updateFetchedSize(bytes)
@@ -196,7 +198,8 @@ func (ps *Partitions) updateFetchedSize(bytes int) {
 	ps.fetchedSize.Store(max((7*ps.fetchedSize.Load()+int64(min(bytes, snapshotBytesPerInterval)))/8, minFetchedSize))
 }
 
-// sendOrFetchSnapshot sends the state of an entity, or requests it from where it is. It returns about how many bytes that costs.
+// sendOrFetchSnapshot sends the state of an entity to a follower, or first requests it from the entity's worker or the store. It returns
+// about how many bytes that costs.
 func (p *partition) sendOrFetchSnapshot(f *follower, key string) (estimatedBytes int) {
 	guess := int(p.parent.fetchedSize.Load())
 	r := p.records[key]
@@ -223,8 +226,8 @@ func (p *partition) sendOrFetchSnapshot(f *follower, key string) (estimatedBytes
 	return guess
 }
 
-// beginSnapshotFetch counts a state as requested. It returns the function to call when the state has come: from its worker, or into its
-// record.
+// beginSnapshotFetch counts one more pending request for an entity's state that the follower f needs. It returns the function to call when
+// the request has completed: with the state if the entity's worker has sent it, or with nil after a load from the store into p.records.
 func (p *partition) beginSnapshotFetch(f *follower, key string) (onFetched func(all *state.Change, err error)) {
 	id := f.id
 	f.requested++

@@ -13,14 +13,16 @@ import (
 	"gamed/internal/store"
 )
 
-// This file implements a partition's start from files (rule 8). No node has the partition in memory, and the new owner's disk may silently
-// be missing entities, or have stale ones. So the owner first compares its files with those of all other replicas, one after the other:
+// This file implements reloading a partition from the file store, which is called a start from files (rule 8). No node has the partition in
+// memory, and the new owner's disk may silently be missing entities, or have stale ones. So the owner first compares its files with those
+// of all other replicas, one after the other:
 //
 //	owner    the next page of your files?
 //	other    the entities with their versions
 //	owner    fetches those that are higher there, or damaged here, and writes them
 //
-// Until then it runs nothing and lets no follower catch up, because that would overwrite the good disks.
+// Until the comparison is complete, the owner runs no entity and lets no follower catch up. Catching up would overwrite a follower's good
+// data with the owner's possibly stale data.
 
 // StartWait is how long an owner that reloads a partition from files waits to compare them with those of all other replicas. After that,
 // one of the replicas that were in sync most recently is enough.
@@ -39,7 +41,7 @@ type fileStart struct {
 	waiters     []readJob // loads; only since and done are set
 }
 
-// startSource is the progress with another replica's files.
+// startSource tracks how far the owner has compared its file store with that of one other replica.
 type startSource struct {
 	comparedUpTo string // lastKey: all is compared
 	isIncomplete bool   // see store.Files
@@ -51,13 +53,13 @@ type betterEntry struct {
 	isRepair bool // the local files should have had it
 }
 
-// stopTerms are the StartTerm and OwnerTerm that a partition had when this node's last process exited during a graceful shutdown of nodes.
-// They are recorded only if another node was the owner. See wasMissedByStop.
+// stopTerms are the StartTerm and OwnerTerm that a partition had when this node's previous process exited during a graceful shutdown of
+// nodes. They are recorded only if another node was the owner. See wasMissedByStop.
 type stopTerms struct{ start, owner uint64 }
 
-// trackLastProcess reports whether a table still lists this node's last process, while nodes shut down gracefully. It learns that process
-// from the first table, which comes from the data directory. So if the directory was restored from an earlier time, a later shutdown does
-// not count as the reason for its old versions (see wasMissedByStop).
+// trackLastProcess reports whether the shard table t still lists this node's previous process, while nodes shut down gracefully. It learns
+// the id of that process from the first table, which comes from the data directory. So if the directory was restored from an earlier time,
+// the ids differ, and a later shutdown is not taken as the reason for the directory's outdated entities (see wasMissedByStop).
 func (ps *Partitions) trackLastProcess(t, before *shard.Table) (isStopping bool) {
 	member := t.MemberByName(ps.opt.Self.Name)
 	if member == nil || member.Node == ps.opt.Self {
@@ -76,8 +78,9 @@ func (p *partition) rememberTermsAtStop() {
 	}
 }
 
-// wasMissedByStop reports whether a graceful shutdown explains why the local version is older. When all nodes stop, the first one still
-// hands its partitions over. The new owners give the entities new versions, and copies exit before they have those. Their disks are intact.
+// wasMissedByStop reports whether a graceful shutdown explains why the local version of an entity is older than another replica's. When all
+// nodes stop, the first one still hands its partitions over. The new owners give the entities new versions, and the other replicas exit
+// before they have received those versions. Such a replica is behind, but its disk is intact.
 func (p *partition) wasMissedByStop(own, their store.Version) bool {
 	terms := p.termsAtStop
 	return terms.owner != 0 && their.Term == terms.owner && own.Term >= terms.start
@@ -171,7 +174,8 @@ func (p *partition) needsTwoDisks() bool {
 	return p.parent.opt.Store == store.InFiles && p.parent.Table().WantCopies >= 2
 }
 
-// compareNextPage gets the next page of another replica's files, and takes what is better there.
+// compareNextPage fetches the next page of the list of entities in another replica's file store, and copies those that are newer there, or
+// missing or damaged here.
 func (p *partition) compareNextPage(other otherReplica) {
 	start := p.start
 	source := start.sources[other.Member]
@@ -214,8 +218,9 @@ func (p *partition) compareNextPage(other otherReplica) {
 	})
 }
 
-// selectBetterEntries returns the remote entries, up to a key, that must replace the local ones. hasAllAcknowledged means that the remote
-// disk has every acknowledged state: a higher version that cannot be read here was then never acknowledged.
+// selectBetterEntries returns the entries of another replica's file store, up to the key until, that must replace the local ones.
+// hasAllAcknowledged means that the remote disk has every acknowledged change. A damaged local entity may then be replaced even by a lower
+// version, because the higher one was never acknowledged.
 func (p *partition) selectBetterEntries(own, theirs []store.Entry, until string, hasAllAcknowledged bool) (better []betterEntry) {
 	ownByKey := make(map[string]store.Entry, len(own))
 	for _, e := range own {

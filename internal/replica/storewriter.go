@@ -52,7 +52,7 @@ type StoreWriterOptions struct {
 	Store store.Store
 	// IsNeeded reports whether an entity must be in memory after a start from the store, although no message has come for it.
 	IsNeeded func(key string, s state.Sections) bool
-	// Build builds such an entity from its record. It must not block.
+	// Build brings an entity for which IsNeeded is true into memory, from its stored state. It must not block.
 	Build      func(key string)
 	Log        *slog.Logger
 	Registerer prometheus.Registerer
@@ -101,8 +101,8 @@ func NewStoreWriter(partitions *Partitions, opt StoreWriterOptions) *StoreWriter
 
 // Run reads and writes until ctx is done. It may return later, because a disk that hangs cannot be interrupted.
 //
-// A sync costs as much CPU as dozens of changes. So under load, writes begin up to maxGather apart, and more changes share one. A lone
-// client never waits for that.
+// An fsync costs as much CPU as dozens of changes. So under load, writes begin up to maxGather apart, and more changes share one fsync. A
+// lone client never waits for that delay.
 func (sw *StoreWriter) Run(ctx context.Context) {
 	var wg sched.WaitGroup
 	defer wg.Wait()
@@ -167,7 +167,8 @@ func (sw *StoreWriter) retestSlowFiles(ctx context.Context) {
 	sw.isSlow.Store(!works || time.Since(began) > slowWrite)
 }
 
-// isTestWriteDue reports whether peers need a newer value of Latency.
+// isTestWriteDue reports whether it is time to measure the file store's Latency again, for the other nodes that use it to judge this one's
+// health.
 func (sw *StoreWriter) isTestWriteDue() bool {
 	hasPeers := len(sw.partitions.table.Load().Members) > 1
 	return sw.partitions.opt.Store == store.InFiles && hasPeers && time.Since(sw.measuredAt) >= latencyInterval
@@ -202,8 +203,8 @@ func (sw *StoreWriter) Latency() time.Duration {
 }
 
 // Condition returns the health of this node's store, which decides whether the node loses its partitions (rule 10). Slow commits of a
-// database do not count: only the nodes that write notice them, and the nodes that took over would be as slow. A nil StoreWriter is
-// healthy.
+// database do not count: only the nodes that write notice them, and any node that took over the partitions would write to the same slow
+// database. A nil StoreWriter is healthy.
 func (sw *StoreWriter) Condition() store.Condition {
 	switch {
 	case sw == nil:
@@ -367,7 +368,7 @@ func (sw *StoreWriter) probeStore(outer context.Context) (works bool) {
 	return err == nil
 }
 
-// setErrorAndUpdateHealth sets one of the errors.
+// setErrorAndUpdateHealth stores err in one of sw's error fields, such as writeError, and re-evaluates the store's health.
 func (sw *StoreWriter) setErrorAndUpdateHealth(field *error, err error) {
 	sw.mu.Lock()
 	*field = err

@@ -12,7 +12,7 @@ import (
 // This file defines the messages between an owner and its followers. Each is the payload of an envelope that names the partition. Updates
 // and confirmations are on the path of every command, so they are encoded by hand. A later version may add fields at their ends.
 
-// streamID identifies a stream.
+// streamID identifies a replication stream: the numbered updates that a partition's owner sends to one other replica.
 type streamID struct {
 	OwnerTerm uint64 `msgpack:"term"`
 	Number    uint64 `msgpack:"number"`
@@ -114,12 +114,12 @@ type syncMessage struct {
 	Wants   *snapshotRequest `msgpack:"wants"`
 	Restart *restartRequest  `msgpack:"restart"`
 
-	// Query and Answer do not belong to a stream. The number in Round is that of the query.
+	// Query and Answer do not belong to a replication stream. With them, Round.Number identifies the query.
 	Query  *fileQuery  `msgpack:"query"`
 	Answer *fileAnswer `msgpack:"answer"`
 }
 
-// fileQuery asks another replica for something in its files.
+// fileQuery asks another replica for data from its on-disk store: a piece of one entity's state, or a page of the list of entities.
 type fileQuery struct {
 	Key    string `msgpack:"key"`    // of an entity; "": a page of the listing
 	Offset int    `msgpack:"offset"` // in the entity's encoded state
@@ -141,7 +141,7 @@ type fileAnswer struct {
 	Piece     []byte `msgpack:"piece"`
 }
 
-// versionCheck begins a stream.
+// versionCheck begins a replication stream: the owner lists the versions of its entities, and the other replica compares them with its own.
 type versionCheck struct {
 	Term    uint64 `msgpack:"term"`    // of the partition's assignment. The follower waits until it has that table
 	Entries []byte `msgpack:"entries"` // the entities in the owner's memory, see appendEntry
@@ -161,14 +161,15 @@ type keyListing struct {
 // lastKey sorts after all keys.
 const lastKey = "\x7f"
 
-// snapshotRequest is the reply to a version check or a listing.
+// snapshotRequest is a replica's reply to a versionCheck or a keyListing. It asks the owner for the whole state of the entities that
+// differ.
 type snapshotRequest struct {
 	Keys         []byte `msgpack:"keys"`          // msgpack strings, one after the other
 	Until        string `msgpack:"until"`         // for a listing: the last key that was compared
 	NeedsEntries bool   `msgpack:"needs_entries"` // for a listing: its digest differs, so nothing was compared
 }
 
-// restartRequest asks for a new stream.
+// restartRequest asks a partition's owner to begin a new replication stream.
 type restartRequest struct {
 	IsReady bool `msgpack:"ready"` // a check came too early, and can be handled now. Otherwise an update is missing
 }
