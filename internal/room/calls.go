@@ -176,8 +176,9 @@ func (r *Entity) executeCall(w *shard.Worker, e *envelope.Envelope,
 	return answer, flags, out.Deferred
 }
 
-// noteJoin records a successful join for deduplication. The join that began the membership is stored in the member's record, so a large
-// audience needs no ledger entries. Its ref moves to the ledger when the membership ends, see noteJoinOfLeaver.
+// noteJoin records a successful join for deduplication. The ref of the join that began the membership is stored in member.joinRef, so a
+// large audience needs no entries in the reply cache (outcome.Ledger). That ref moves to the cache when the membership ends, see
+// noteJoinOfLeaver.
 func (r *Entity) noteJoin(now time.Time, call *envelope.Envelope, isDurable bool) {
 	m := r.findMember(call.From, call.Session)
 	if m != nil && (m.joinRef != call.Ref || isDurable) {
@@ -189,7 +190,8 @@ func (r *Entity) noteJoin(now time.Time, call *envelope.Envelope, isDurable bool
 // Example: a client sends join and leave at once, and a node dies before it sends either reply. If the join were executed again, the player
 // would stay a member.
 //
-// If the server has ended the membership, a client that never got the reply must not believe that it is a member.
+// If the server has ended the membership, the retry gets an error, so that a client that never got the first reply does not believe that it
+// is a member.
 func (r *Entity) noteJoinOfLeaver(now time.Time, m *member, reason part.EndReason) {
 	if m.joinRef == 0 {
 		return
@@ -230,8 +232,8 @@ func (r *Entity) trimPushHistoryIfSoleMember(playerKey, session string) {
 	}
 }
 
-// withStreamOffset completes the reply to join. Without an offset the client cannot say where to resume, and loses the pushes sent in
-// between.
+// withStreamOffset adds the client's position in the room's stream of pushes to the reply to join. Without that offset the client cannot
+// say where to resume after a reconnect, and loses the pushes sent in between.
 func (r *Entity) withStreamOffset(joinAnswer part.Payload, player string, isNewMember bool) part.Payload {
 	if f := joinAnswer.Fields(); f.Has("offset") {
 		return joinAnswer
@@ -263,8 +265,8 @@ func (r *Entity) sendReply(call *envelope.Envelope, a part.Answer, flags envelop
 	}
 }
 
-// completeAndSendReply adds to a reply whether the player is a member, and which socket gets the stream: the player may have another socket
-// by now. It returns the member, or nil.
+// completeAndSendReply adds to a reply whether the player is a member, and to which socket the room sends its pushes, because the player
+// may have another socket by now. It sends the reply, and returns the member or nil.
 func (r *Entity) completeAndSendReply(reply *envelope.Envelope) *member {
 	reply.FromTopic = r.topic
 	reply.Room = r.incarnation.current

@@ -16,15 +16,17 @@ import (
 	"gamed/internal/shard"
 )
 
-// collector collects the sums of a room's rounds from all nodes, and retries until each is complete. It does not decide when a round
-// ends: the play clock does, and then calls start.
+// collector gathers the results of a room's rounds. A round is one count over the room's players, such as the answers to a question. Each
+// node adds up its own players, and the collector merges these sums, retrying until the total is complete. It does not decide when a round
+// ends: the room's play clock, which stops during outages, does that and then calls start.
 type collector struct {
 	room    *Entity
 	byRound map[string]*tallyCollection
 	closed  closedRounds
 }
 
-// tallyCollection is the collection of one round's sum from all nodes. It is complete when the sum contains every partition exactly once.
+// tallyCollection is the progress of merging the nodes' counts for one round (such as the answers to a question). It is complete when the
+// total contains the players of every partition exactly once.
 type tallyCollection struct {
 	attempt   uint64
 	term      uint64 // the OwnerTerm of the table by which all nodes were asked
@@ -40,7 +42,7 @@ type tallyCollection struct {
 	waitsFor string
 }
 
-// How long a room waits for the nodes' sums before it retries.
+// How long a room waits for the nodes to report their players' counts before it asks them again.
 const (
 	collectTimeout    = time.Second // for the first attempt; doubles after an attempt times out
 	maxCollectTimeout = 32 * time.Second
@@ -57,7 +59,8 @@ func (co *collector) attempt(round string, number uint64) tally.Attempt {
 	return tally.Attempt{Topic: co.room.topic, Room: co.room.incarnation.current, Round: round, Number: number}
 }
 
-// add registers a round for which no node has been asked yet.
+// add registers a round (one count over the room's players) whose counts the nodes have not been asked for yet. The request is due at
+// dueAt.
 func (co *collector) add(round string, dueAt time.Time) {
 	if co.byRound == nil {
 		co.byRound = map[string]*tallyCollection{}
@@ -75,16 +78,18 @@ func (co *collector) schedule(w retry.Waker) {
 	}
 }
 
-// reportWaits reports since when each collection has been overdue, and what it waits for. The time is zero if it is not overdue.
+// reportWaits calls report for each count that is being collected from the nodes, with the time since which it has been overdue and the
+// nodes or partitions that are missing. The time is zero if the count is not overdue.
 func (co *collector) reportWaits(report func(since time.Time, waitsFor string)) {
 	for _, c := range sched.Range(co.byRound) {
 		report(c.failedAt, c.waitsFor)
 	}
 }
 
-// collectOrPeek collects the sum of a round. A peek, which reads the sum and leaves the round open, begins at once. A collection that
-// closes the round first waits for the play clock, see stoppage.Clock.Confirm. Example: Ann answers a question in time, but the node that
-// owns her is paused, or died a moment ago. Her answer still has to count.
+// collectOrPeek collects the players' counts for a round (such as the answers to a question) from all nodes. A peek, which reads the counts
+// and leaves the round open, begins at once. A collection that closes the round first waits until the play clock has ruled out an outage,
+// see stoppage.Clock.Confirm. Example: Ann answers a question in time, but the node that owns her is paused, or died a moment ago. Her
+// answer still has to count.
 func (r *Entity) collectOrPeek(w *shard.Worker, round string) {
 	if _, isPeek := part.Peeked(round); isPeek {
 		r.collector.start(w, round)
@@ -103,14 +108,15 @@ func (co *collector) start(w *shard.Worker, round string) {
 	}
 }
 
-// restart is like start, for a round with a new cut-off (deadline). It discards the sums that were collected under a canceled cut-off.
+// restart is like start, for a round whose deadline has changed. It discards the counts that the nodes reported for the canceled deadline.
 func (co *collector) restart(w *shard.Worker, round string) {
 	delete(co.byRound, round)
 	co.start(w, round)
 }
 
-// request begins a new attempt: it asks every node for its sum. A node closes the round when it is asked for the first time. If an attempt
-// times out, its sums are discarded and all nodes are asked again.
+// request begins a new attempt: it asks every node for its players' counts in a round (such as the answers to a question). When a node is
+// first asked, it stops accepting additions to these counts. If an attempt times out, its replies are discarded and all nodes are asked
+// again.
 func (co *collector) request(w *shard.Worker, round string, timeout time.Duration) {
 	r := co.room
 	r.lastAttempt++
@@ -130,9 +136,9 @@ func (co *collector) request(w *shard.Worker, round string, timeout time.Duratio
 	}
 }
 
-// retry begins another attempt for the rounds that are due, or for all rounds. First it resends the state that the room publishes to player
-// parts (its standing), because a player's node may have died or changed with that message in flight, or with additions to the sum that
-// were not replicated. The player part can then repair the loss before the round closes.
+// retry asks the nodes for their counts again, for the collections that are due or, with includeNotDue, for all. First it resends the state
+// that the room publishes to its players (game.Standing). A player's node may have died or changed with that message in flight, or before
+// the player's additions to the counts were replicated. The game's per-player code can then repair the loss before counting ends.
 func (co *collector) retry(w *shard.Worker, includeNotDue bool) {
 	if co.isEmpty() { // sorting allocates, and this runs on every tick
 		return
@@ -158,8 +164,8 @@ func (co *collector) retry(w *shard.Worker, includeNotDue bool) {
 			r.standing.republish(w)
 		}
 
-		// The play clock has not confirmed the round's end yet, for example on a new owner, and players who reconnect may have to resend their
-		// answers. The clock restarts the collection later.
+		// The play clock has not confirmed yet that the time for answers is over, for example on a new owner, and players who reconnect may have
+		// to resend their answers. The clock restarts the collection later.
 		if cd := r.findRound(round); cd != nil && !cd.IsExpired() {
 			delete(co.byRound, round)
 			continue
@@ -173,8 +179,8 @@ func (co *collector) retry(w *shard.Worker, includeNotDue bool) {
 	}
 }
 
-// merge handles a node's sum. Only sums based on the same partition table as the room's count each player exactly once, so others are not
-// used.
+// merge adds the counts that one node has reported to the total. It ignores counts that are based on another partition table than the
+// room's, because a player could then be counted twice or not at all.
 func (co *collector) merge(w *shard.Worker, m *tally.Tallied) {
 	r := co.room
 	round := m.Attempt.Round
@@ -207,8 +213,8 @@ func (co *collector) merge(w *shard.Worker, m *tally.Tallied) {
 	co.finish(w, round, c)
 }
 
-// finish ends a collection. The game's output for a closed round, such as the correct answer, is sent only once a power failure cannot
-// reopen the round.
+// finish passes the complete counts of a round (such as the answers to a question) to the game. If the round is closed, the game's output,
+// such as the correct answer, is sent only once a power failure cannot reopen the round.
 func (co *collector) finish(w *shard.Worker, round string, c *tallyCollection) {
 	r := co.room
 	delete(co.byRound, round)
@@ -237,15 +243,16 @@ func (co *collector) finish(w *shard.Worker, round string, c *tallyCollection) {
 		return
 	}
 
-	// The game has not received the sum, so another attempt may replace it.
+	// The game's handler has not taken the counts, so they may be collected again.
 	co.add(round, w.Now().Add(entity.RetryEvery))
 	if cd != nil {
 		r.clock.PutBack(cd)
 	}
 }
 
-// isComplete reports whether the game gets the sum now. It does if the sum has all partitions. A game with a TallyTimeout also gets a sum
-// that is missing only partitions without an owner, and learns who was not counted. A node that is merely slow is always waited for.
+// isComplete reports whether the collected counts can go to the game now. They can if they cover the players of all partitions. A game with
+// a TallyTimeout also gets counts that are missing only partitions without an owner, and learns who was not counted. A node that is merely
+// slow is always waited for.
 func (co *collector) isComplete(now time.Time, c *tallyCollection) bool {
 	r := co.room
 	ownerless := r.ownerless.update(now, r.deps.Replica.Router.Table(), &r.members)
@@ -260,7 +267,7 @@ func (co *collector) isComplete(now time.Time, c *tallyCollection) bool {
 	return ownerless.Empty() || timeout > 0 && now.Sub(r.ownerless.since) >= timeout
 }
 
-// ownerlessTimeout returns how long a sum waits for partitions without an owner. 0 means forever.
+// ownerlessTimeout returns how long the collector waits for the counts of players whose partitions have no owner. 0 means forever.
 func (co *collector) ownerlessTimeout() time.Duration {
 	if co.room.game != nil {
 		return co.room.game.Caps.TallyTimeout
@@ -268,7 +275,7 @@ func (co *collector) ownerlessTimeout() time.Duration {
 	return 0
 }
 
-// load restores the rounds that the previous owner was collecting. They are due at once.
+// load restores the counts (rounds) that the room's previous owner had not finished collecting from the nodes. They are due at once.
 func (co *collector) load(w *shard.Worker, section []byte) {
 	if section == nil {
 		return

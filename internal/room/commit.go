@@ -61,8 +61,9 @@ func (r *Entity) deferCommit(now time.Time, snapshot []byte) {
 	r.game.SetSnapshot(snapshot)
 }
 
-// commitDeferredSnapshotIfNeeded runs at the end of each message. Whatever the room sends or records may depend on the snapshot. Example: a
-// tick pays the winner. If the copies had the payment without the state, the next owner would pay again.
+// commitDeferredSnapshotIfNeeded runs at the end of each message. It replicates the game state that ticks have left unreplicated, if that
+// is due, or if the room sends or saves anything, which may depend on that state. Example: a tick pays the winner. If the replicas had the
+// payment without the state, the next owner would pay again.
 func (r *Entity) commitDeferredSnapshotIfNeeded(now time.Time) {
 	if r.commitAt.IsZero() {
 		return

@@ -153,7 +153,7 @@ func (h host) Life(isWatched bool) uint64 {
 // Record implements entity.Host.
 func (h host) Record(c *state.Change) { h.room.putAllSections(c) }
 
-// completeMemberRemoval finishes the end of a membership that the handler has asked for.
+// completeMemberRemoval cleans up after a member whom the game's handler has removed from the room, and tells the player if necessary.
 func (r *Entity) completeMemberRemoval(now time.Time, player string, reason part.EndReason) {
 	m := r.members.takeRemovedMember(player)
 	if m == nil {
@@ -168,7 +168,7 @@ func (r *Entity) completeMemberRemoval(now time.Time, player string, reason part
 	r.local.callChanges.left = player
 }
 
-// attachNewMemberToStream gives a new member the stream from here on.
+// attachNewMemberToStream subscribes a new member's socket to the room's pushes from the current offset on.
 func (r *Entity) attachNewMemberToStream(now time.Time, player string) {
 	for {
 		old := r.members.takeRemovedMember(player) // the player was a member in an earlier session, or left and joined again in the same handler

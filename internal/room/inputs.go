@@ -167,8 +167,8 @@ func (r *Entity) finishInputs(w *shard.Worker) {
 	}
 }
 
-// runTickIfOverdue lets a tick go before the messages that wait in the worker's batch. The messages get half a period between two such
-// ticks. Otherwise a tick that takes longer than its period would run once for each of them.
+// runTickIfOverdue runs a tick that is due ahead of the messages that wait in the worker's batch. At least half a tick period is left for
+// messages between two such ticks. Otherwise a tick that takes longer than its period would run before every single message.
 func (r *Entity) runTickIfOverdue(w *shard.Worker) {
 	period := r.tickPeriod()
 	if period == 0 {

@@ -26,8 +26,8 @@ type joinBatch struct {
 const (
 	minMembersForBatching = 128 // a smaller room does not batch joins
 	joinBatchSize         = 32  // the number of joins that are executed together
-	// If fewer joins arrive within Deps.JoinBatchWait, there is no burst, or the next players are waiting for these replies. Batching is
-	// then disabled for this long.
+	// If a batch does not fill within Deps.JoinBatchWait, either there is no burst, or the next joins are sent only after the replies to the
+	// queued ones. Batching is then disabled for this long.
 	batchingPause = time.Second
 )
 
@@ -88,7 +88,8 @@ func (b *joinBatch) queueAttach(m *member) {
 	b.unattached[m.node][m.name] = m.conn
 }
 
-// flushQueuedAttaches sends one message to each relay with new members. It must leave before any other message to a relay.
+// flushQueuedAttaches tells the relays, which fan the room's pushes out to the sockets of one node each, about their new members, in one
+// message per relay. That message must be sent before any other message to the relay.
 func (r *Entity) flushQueuedAttaches() {
 	for node, connByMember := range sched.Range(r.joinBatch.unattached) {
 		r.Outbox.ToNode(node, stream.Source{Topic: r.topic, Term: r.ownerTerm()}.AttachAll(node, connByMember, r.joinBatch.offset))

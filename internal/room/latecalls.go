@@ -71,14 +71,15 @@ func (l *lateCalls) take(isLate func(*envelope.Envelope) bool) (ready []envelope
 	return ready
 }
 
-// isLate reports whether a call was read after the cut-off of a timer that has not fired yet. The clock may be nil.
+// isLate reports whether a gateway received the call after the deadline of a play timer that has not fired yet. The clock may be nil.
 func (c *playClock) isLate(call *envelope.Envelope) bool {
 	return c != nil && slices.ContainsFunc(c.Countdowns(), func(cd *stoppage.Countdown) bool {
 		return !cd.IsRound && !cd.CutOff.IsZero() && call.Received > cd.CutOffMS()
 	})
 }
 
-// runLateCalls runs the calls whose timer has fired, was canceled, or has lost its cut-off in an outage.
+// runLateCalls runs the queued calls that no longer have to wait for a play timer: the timer has fired, was canceled, or an outage has
+// lifted its deadline.
 func (r *Entity) runLateCalls(w *shard.Worker) {
 	if r.clock == nil {
 		return
@@ -93,8 +94,8 @@ func (r *Entity) runLateCalls(w *shard.Worker) {
 	}
 }
 
-// replyToPoll tells a player's entity whether the sum of a round is final; the entity has suspended a call until it knows. The reply waits
-// in the outbox until the sum is persisted.
+// replyToPoll tells a player's entity whether the result of a round (a count over the room's players) is final; the entity has suspended a
+// call until it knows. The reply waits in the outbox until the result is persisted.
 func (r *Entity) replyToPoll(poll *envelope.Envelope, round string) {
 	reply := part.Answer{Set: true, Code: protocol.CodeOK}
 	if r.findRound(round) != nil {

@@ -5,8 +5,8 @@ import (
 	"gamed/internal/shard"
 )
 
-// updateEndBeforeCommit sets an expiry time on a room whose state only guests have written. Each of their changes extends it. The room
-// becomes permanent as soon as anybody else acts in it.
+// updateEndBeforeCommit sets an expiry time on a room whose state only guests have written. Each change by a guest postpones the expiry.
+// The room becomes permanent as soon as anybody else acts in it.
 func (r *Entity) updateEndBeforeCommit(w *shard.Worker, out *part.Outcome) {
 	switch m := r.local.Context.Message; {
 	case m == nil || !out.Changed && len(out.Effects) == 0:

@@ -46,7 +46,7 @@ func (r *Entity) chargeSender(e *envelope.Envelope) {
 	}
 }
 
-// CountMemory adds the room to a census.
+// CountMemory adds the room's memory to census, divided among the players who have written to the room.
 func (r *Entity) CountMemory(_ *shard.Worker, census *budget.Census) {
 	if r.writers == nil || r.game == nil {
 		return
@@ -77,9 +77,9 @@ func (r *Entity) CanEvictEarly(w *shard.Worker) bool { return r.hasCommittedStat
 // StateBytes implements entity.Host.
 func (h host) StateBytes() int { return len(h.room.game.Snapshot) + h.room.entries.Bytes() }
 
-// isFurtherRoomOfSender reports whether a client that is in many rooms brings this one into memory. The player's entity has checked the
-// memory budget, but the call may have waited for seconds since then. A mailbox full of such calls creates rooms of many times its own
-// size.
+// isFurtherRoomOfSender reports whether e would create this room for a client that is already in many rooms. If so, the memory budget must
+// be checked again: the player's entity has checked it, but the call may have waited for seconds since then. The rooms that a mailbox full
+// of such calls creates take many times the memory of the calls.
 func (r *Entity) isFurtherRoomOfSender(e *envelope.Envelope) bool {
 	isVacant := r.members.Len() == 0 && !r.hasCommittedState()
 	return isVacant && e.Flags.Has(envelope.FlagManyTopics) && !entity.IsPrivileged(e.Role)

@@ -16,7 +16,8 @@ import (
 	"gamed/internal/shard"
 )
 
-// This file drives a room's stoppage.Clock. It sends the probes, tracks which members the room waits for, and notifies the game.
+// This file drives a room's play clock (stoppage.Clock), which does not count the time that players lose to outages and lag. It sends the
+// probes that measure the delay of the members' nodes, tracks which disconnected members the room waits for, and notifies the game.
 
 // playClock is the state of a room's play clock. Only rooms that use the clock have one.
 type playClock struct {
@@ -40,8 +41,8 @@ type openProbe struct {
 }
 
 const (
-	// A small room is probed less often, so that probes cost each member about the same: ten thousand card tables must not fill the mesh.
-	// A delay may then count from earlier than it began, which gives the players more time.
+	// A small room probes its members' nodes less often, so that the cost per member is about the same in all rooms: ten thousand card tables
+	// must not saturate the links between nodes. A delay may then count from earlier than it began, which gives the players more time.
 	probeIntervalOfOneMember = 4 * time.Second
 	maxProbeInterval         = 2 * time.Second
 	probeResendDelay         = 250 * time.Millisecond
@@ -49,9 +50,11 @@ const (
 
 	// idleWatchTime is how long the room keeps probing the nodes after its last change, if the game wants to be notified of outages.
 	idleWatchTime = 10 * time.Minute
-	// minNoticeDelay is how long an outage must last before the game is notified, unless the clock waits for something.
+	// minNoticeDelay is how long an outage must last before the game is notified. The game is notified at once if the clock is blocked or
+	// waits for players to reconnect (see stoppage.Clock.IsWaiting).
 	minNoticeDelay = time.Second
-	// ownerlessTimeout is how long the clock waits for partitions without an owner, unless the game has a timeout for its tallies.
+	// ownerlessTimeout is how long the clock waits for members whose partitions have no owner, unless the game sets its own timeout with
+	// game.OnPartialTally.
 	ownerlessTimeout = time.Minute
 )
 
@@ -94,8 +97,9 @@ func (r *Entity) startCountdown(w *shard.Worker, key stoppage.Key, length time.D
 	r.dirty |= dirtyClock
 }
 
-// openRound begins the countdown of a round, unless it is already running. The players must not see a round that a power cut could undo:
-// their answers would reach a room that has not asked the question.
+// openRound starts the countdown of a round, such as the time to answer a question, unless it is already running. The room's further
+// messages wait until the opening is persisted. Otherwise a power cut could undo it, and the players' answers would reach a room that has
+// not asked the question.
 func (r *Entity) openRound(w *shard.Worker, round string, length time.Duration) {
 	key := stoppage.Key{Name: round, IsRound: true}
 	if r.ensureClock().Find(key) != nil {
@@ -120,7 +124,8 @@ func (r *Entity) removeCountdown(key stoppage.Key) {
 	}
 }
 
-// findRound returns the countdown of a round, or nil. A name with part.PeekPrefix, which only reads a round's sum, has no countdown.
+// findRound returns the countdown that openRound has started for a name, or nil. A name with part.PeekPrefix has no countdown: it only
+// reads the counts so far.
 func (r *Entity) findRound(round string) *stoppage.Countdown {
 	if r.clock == nil {
 		return nil
@@ -128,7 +133,8 @@ func (r *Entity) findRound(round string) *stoppage.Countdown {
 	return r.clock.Find(stoppage.Key{Name: round, IsRound: true})
 }
 
-// roundsWithoutTimeLeft returns the rounds that nodes may have closed already.
+// roundsWithoutTimeLeft returns the names of the rounds (see openRound) for which nodes may already reject answers: the time is up, or a
+// deadline has been set for the nodes to enforce.
 func (r *Entity) roundsWithoutTimeLeft() (rounds []string) {
 	if r.clock == nil {
 		return nil
@@ -157,8 +163,8 @@ func (r *Entity) Inspect(topic string) (snapshot []byte, timers []string) {
 	return snapshot, timers
 }
 
-// runClock does what the clock needs after a message. A probe is sent after the message's pushes, so its reply confirms that they were
-// written.
+// runClock updates the play clock after a message, and sends the members' nodes a probe if one is due. The probe follows the message's
+// pushes, so its reply confirms that they were written to the sockets.
 func (r *Entity) runClock(w *shard.Worker) {
 	isWatched := r.isWatchedWhileIdle(w.Now())
 	if r.clock == nil && !isWatched && !r.isClockHeldByGame() {
@@ -207,7 +213,7 @@ func (r *Entity) isClockHeldByGame() bool {
 	return r.game != nil && r.game.Room.HoldsClock()
 }
 
-// describeClockBlock returns what stops the clock although all nodes may reply; "": nothing does.
+// describeClockBlock returns what the play clock waits for, even if all nodes reply to its probes; "": nothing.
 func (r *Entity) describeClockBlock(now time.Time) string {
 	ownerlessWait := cmp.Or(r.collector.ownerlessTimeout(), ownerlessTimeout)
 	switch {
@@ -221,7 +227,7 @@ func (r *Entity) describeClockBlock(now time.Time) string {
 	return ""
 }
 
-// beginProbe sends a probe, in place of one that is open.
+// beginProbe sends a new stoppage.Probe to the members' nodes. It replaces a probe that is still waiting for replies.
 func (r *Entity) beginProbe(w *shard.Worker) {
 	clock := r.clock
 	now := r.clusterTime(w)
@@ -241,7 +247,7 @@ func (r *Entity) beginProbe(w *shard.Worker) {
 		clock.probe.CutOffs = clock.CutOffs()
 	}
 
-	// A player need not be a member to add to a round, and may be connected to any node then.
+	// A player who is not a member may also answer in a round, such as a vote, and may be connected to any node.
 	asksAll := clock.probe.WantsCalls && r.hasOpenRound() || len(clock.probe.CutOffs) > 0
 	for _, node := range table.Nodes {
 		if asksAll || r.socketsByGateway.Get(node) > 0 || node == r.deps.Replica.Router.Self() {
@@ -280,7 +286,8 @@ func (r *Entity) sendProbe(node envelope.NodeID) {
 	r.Outbox.ToNode(node, envelope.Pack("", &probe))
 }
 
-// handleProbeAnswer handles one node's reply. The last one confirms the time since the previous probe.
+// handleProbeAnswer handles one node's reply to a probe. When all nodes have replied, the clock accounts for the time since the previous
+// probe, as played or as lost.
 func (r *Entity) handleProbeAnswer(w *shard.Worker, m *stoppage.Probed) {
 	if r.clock == nil || r.clock.probe.Number != m.Number || !r.clock.probe.pending[m.Node] {
 		return
@@ -355,8 +362,9 @@ func (r *Entity) probeInterval() time.Duration {
 	return min(max(interval, stoppage.FineInterval), maxProbeInterval)
 }
 
-// handleEndedSockets makes the clock wait for the members who were disconnected by the servers. It marks the others as absent, so that the
-// clock does not wait for them if their node dies later. isNews is false if the reply is a duplicate.
+// handleEndedSockets handles the closed sockets that a node lists in its reply to a probe. The clock waits for the members whom the servers
+// have disconnected. The other listed members are marked as absent, so that the clock does not wait for them if their node dies later.
+// isNews is false if the reply is a duplicate.
 func (r *Entity) handleEndedSockets(w *shard.Worker, answer *stoppage.Probed) (isNews bool) {
 	clock := r.clock
 	if answer.EndedUpTo <= clock.endedUpTo[answer.Node] {
@@ -382,7 +390,7 @@ func (r *Entity) handleEndedSockets(w *shard.Worker, answer *stoppage.Probed) (i
 	return true
 }
 
-// awaitMember stops the clock until a member has resumed, unless the member had gone before.
+// awaitMember stops the play clock until a member has reconnected, unless the member was already absent or awaited.
 func (r *Entity) awaitMember(w *shard.Worker, m *member) {
 	if r.clock != nil && m.attendance == present {
 		r.members.setAttendance(m, awaited)
@@ -430,8 +438,8 @@ func (r *Entity) applyTableToClock(w *shard.Worker) {
 	}
 }
 
-// announceStoppage tells the game of an outage that players notice, and of its end. Lag is never announced: the pushes about it would
-// add to it.
+// announceStoppage tells the game of an outage that players notice, and of its end. Mere lag is never announced, because the game's pushes
+// about it would increase the lag.
 func (r *Entity) announceStoppage(w *shard.Worker) {
 	clock := r.clock
 	now := r.clusterTime(w)

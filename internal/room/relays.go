@@ -13,8 +13,8 @@ import (
 	"gamed/protocol"
 )
 
-// positionDelay is the time between a push and the message that tells the relays the stream's position. If the last push was lost, no later
-// push shows the gap; this message does.
+// positionDelay is how long after a push the room sends the offset of its latest push to the relays, which fan pushes out to each node's
+// sockets. If that push was lost, no later push reveals the gap; this message does.
 const positionDelay = time.Second
 
 // sendToRelays sends to every node that has members' sockets.
@@ -24,8 +24,8 @@ func (r *Entity) sendToRelays(e *envelope.Envelope) {
 	}
 }
 
-// attachSocketToStream tells the relay on the member's gateway to give the stream from here on to the member's socket, after replayFrames.
-// hold is 0 or envelope.FlagHold.
+// attachSocketToStream tells the relay on the member's gateway to send replayFrames to the member's socket, and then all the room's pushes
+// from now on. hold is 0, or envelope.FlagHold to make the relay hold the pushes back until the topic is opened on that socket.
 func (r *Entity) attachSocketToStream(player string, replayFrames [][]byte, hold envelope.Flags) {
 	m := r.members.byName[player]
 	if m == nil || m.conn == 0 {
@@ -172,8 +172,9 @@ func (r *Entity) handleResume(w *shard.Worker, e *envelope.Envelope, request *me
 	reply.Conn = request.Conn
 	reply.Node = request.Node
 
-	// A gateway resends HELLO until WELCOME comes. The socket keeps its stream then, and the reply stays the same. Otherwise a state could
-	// overtake pushes that are in flight. If the first Attach was lost, the room's next member list (see rollCall) repairs that.
+	// A gateway resends HELLO until WELCOME comes, so this request may be a duplicate. The socket then stays attached to the stream, and the
+	// reply stays the same. Otherwise the room's current state could reach the client before older pushes that are still in flight. If the
+	// first Attach was lost, the next member list that the room sends to the relay (see rollCall) repairs that.
 	if m.isAttached && m.conn == request.Conn && m.node == request.Node {
 		if m.hasMissed {
 			reply.Flags = envelope.FlagMissed
@@ -219,8 +220,8 @@ func (r *Entity) handleResume(w *shard.Worker, e *envelope.Envelope, request *me
 	}
 }
 
-// mayPlayerPartAmendJoinAnswer reports whether the game's player part may change the reply to join. Then the room cannot push "state" by
-// itself.
+// mayPlayerPartAmendJoinAnswer reports whether the game's per-player code may change the room's reply to join. The push "state" has the
+// same content as that reply, so the room then cannot send it by itself.
 func (r *Entity) mayPlayerPartAmendJoinAnswer() bool { return r.game.PlayerCaps().AmendsView }
 
 func totalBytes(frames [][]byte) (size int) {
@@ -253,8 +254,8 @@ func (r *Entity) resendPushesToRelay(w *shard.Worker, node envelope.NodeID, afte
 	}
 }
 
-// HandleLinkUp is called when the link to a node is restored. It resends the room's requests to that node, the state that it publishes to
-// player parts, and the list of its members' sockets on that node.
+// HandleLinkUp is called when the link to a node is restored. It resends the room's requests to that node, the read-only state that it
+// publishes to its players' entities, and the list of its members' sockets on that node.
 func (r *Entity) HandleLinkUp(w *shard.Worker, nodeName string) {
 	if r.HasRequestsTo(nodeName) {
 		r.beginMessage()
@@ -286,7 +287,8 @@ func (r *Entity) ownerTerm() uint64 {
 	return r.deps.Replica.Router.Table().PartitionTerm[shard.PartitionOf(r.Key)]
 }
 
-// relayMessageBuilderAfterFlush returns the builder of the next message to a relay. The queued attaches must leave before that message.
+// relayMessageBuilderAfterFlush returns the builder of the next message to a relay. It first sends the queued requests to attach sockets to
+// the stream, because that message must not overtake them.
 func (r *Entity) relayMessageBuilderAfterFlush() stream.Source {
 	r.flushQueuedAttaches()
 	return stream.Source{Topic: r.topic, Term: r.ownerTerm()}

@@ -78,8 +78,8 @@ func (rs *removals) send(player string) {
 	}
 }
 
-// remind resends a session's removal, and reports whether there is one. Call it before replying to a player's entity, so that the entity
-// knows why the player is not a member.
+// remind resends the message that the room has removed this session's player, and reports whether such a removal is unconfirmed. Call it
+// before replying to a player's entity, so that the entity knows why the player is not a member.
 func (rs *removals) remind(playerKey, session string) (wasRemoved bool) {
 	player, _ := envelope.PlayerOf(playerKey)
 	removal := rs.byPlayer[player]
@@ -108,7 +108,8 @@ func (rs *removals) forget(player string) {
 	}
 }
 
-// retry sends the next batch if it is due. A busy room skips the attempt, because the previous batch has not left its outbox.
+// retry resends the next batch of unconfirmed removals if it is due. It skips the attempt while the room is busy, because the previous
+// batch is then still in the room's outbox.
 func (rs *removals) retry(now time.Time, isBusy func() bool) {
 	if !rs.timer.IsDue(now) {
 		return

@@ -10,7 +10,8 @@ import (
 // rewritePushesForReplay lets the game rewrite pushes that are replayed. frames are those after afterOffset. Example: a quiz replays an old
 // question with the time that is left now. The history keeps the pushes as they were.
 //
-// The caller must have settled the pending inputs before it read the frames. Their pushes would move the stream now.
+// The caller must call settlePendingInputs before it reads the frames. Otherwise the pushes of pending casts would be sent during this
+// call, and advance the stream past the frames.
 func (r *Entity) rewritePushesForReplay(w *shard.Worker, frames [][]byte, afterOffset uint64) [][]byte {
 	if len(frames) == 0 || r.QuarantineRefusal(w) != nil {
 		return frames

@@ -71,10 +71,12 @@ type restorePoint struct {
 // A restored room is busy if it fills a quarter of its history within busyAfterRestoreWindow.
 const busyAfterRestoreWindow = 2 * time.Second
 
-// resendPushesIfBusyAfterRestore sends the history to all relays, once, if the room is busy right after it was restored.
+// resendPushesIfBusyAfterRestore sends the room's recent pushes (its history) once to the relays on all its members' nodes, if the room is
+// busy right after it was restored.
 //
-// The last pushes of the old owner may never have left it. A relay notices that and requests them. But if a hundred speakers retry their
-// open calls, the history has moved on before the request arrives, and all members on that node would have to reconnect.
+// The last pushes of the old owner may never have left it. A relay notices that and requests them. But if a hundred members retry their
+// open calls, the new pushes displace the missed ones from the history before the request arrives, and all members on that node would have
+// to reconnect.
 func (r *Entity) resendPushesIfBusyAfterRestore(w *shard.Worker) {
 	if r.restorePoint.offset == 0 || w.Now().Sub(r.restorePoint.at) > busyAfterRestoreWindow {
 		r.restorePoint = restorePoint{}
@@ -92,7 +94,8 @@ func (r *Entity) resendPushesIfBusyAfterRestore(w *shard.Worker) {
 	}
 }
 
-// restoreMembers loads the members. Their relays are still there, and continue from where they are.
+// restoreMembers loads the members. The relays that fan the room's pushes out to their sockets are still running, and continue from their
+// current offsets.
 func (r *Entity) restoreMembers(sections state.Sections) {
 	r.members.resetPerMessageState(nil)
 	list := make([]*member, 0, len(sections))

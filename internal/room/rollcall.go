@@ -13,12 +13,13 @@ import (
 	"gamed/internal/shard"
 )
 
-// rollCall makes a room and its relays agree on who is a member. They can disagree in two cases:
-//   - The old owner died. Its copy had a join of which the gateway had not heard yet.
+// rollCall makes a room and its relays, which fan its pushes out to the sockets of each node, agree on who is a member. They can disagree
+// in two cases:
+//   - The room's old owner died. The replica that took over had a join of which the gateway had not heard yet.
 //   - The link to a gateway's node broke with an Attach or Detach in flight.
 //
-// So the room tells each node with members' sockets who they are. The relay asks for members that it is missing, and removes those that are
-// not listed. For a member without a socket, the room queries the player's entity instead.
+// So the room sends each node the list of members whose sockets are on that node. The relay asks the room to attach those that it is
+// missing, and removes those that are not listed. For a member without a socket, the room queries the player's entity instead.
 type rollCall struct {
 	room       *Entity
 	socketless retry.Timer // the next query about members without a socket whose gateway is alive
@@ -28,7 +29,7 @@ type rollCall struct {
 // rollCallPageSize is the number of members in one message. Each takes two of its protocol.MaxValues values.
 const rollCallPageSize = 2000
 
-// send tells each of the chosen nodes which of its sockets are members', in pages sorted by name.
+// send tells each of the chosen nodes which of its sockets belong to members, in pages sorted by name.
 func (rc *rollCall) send(includesNode func(envelope.NodeID) bool) {
 	r := rc.room
 	byNode := map[envelope.NodeID][]*member{}
@@ -57,7 +58,7 @@ func (rc *rollCall) send(includesNode func(envelope.NodeID) bool) {
 	}
 }
 
-// handleUnsent records a page that was dropped by a full queue.
+// handleUnsent schedules a retry for a page of the member list that was not sent to a node because a queue was full.
 func (rc *rollCall) handleUnsent(node envelope.NodeID, unsentPage *stream.RollCall) {
 	r := rc.room
 	if unsentPage.AreNew {
@@ -134,8 +135,9 @@ func (rc *rollCall) awaitAbsent(now time.Time) {
 	}
 }
 
-// queryAbsent asks the entities of the members that have neither resumed nor left in that time. Example: before a power cut, the room's
-// disk got Ann's join, and the disk of her entity did not. She has no session that could end, and would keep her seat forever.
+// queryAbsent asks the entity of each member who has neither resumed nor left in the time that awaitAbsent gave, whether the player is
+// still a member. Example: before a power cut, the room's disk got Ann's join, and the disk of her entity did not. She has no session that
+// could end, and would keep her seat forever.
 func (rc *rollCall) queryAbsent(now time.Time) {
 	rc.absent.Stop()
 	for _, m := range rc.room.members.order {

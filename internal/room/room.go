@@ -88,7 +88,7 @@ type Entity struct {
 	writers          *writers        // nil: no player has changed the room, or memory has no limit
 	listedStatus     *Status         // what Deps.Watchlist has; nil: nothing
 	dirty            dirtyFlags
-	// The current client call gets its reply immediately. If the player joins with it, the stream waits for the reply (FlagHold).
+	// The current client call gets its reply immediately. If the player joins with it, the room's pushes wait for the reply (FlagHold).
 	repliesAtOnce    bool
 	beginsInput      bool // the next handler is for a cast whose change may wait for the tick; see isInput
 	watchesStoppages bool // see part.Capabilities.WatchesStoppages
@@ -288,7 +288,8 @@ func (r *Entity) OnMoved(w *shard.Worker) {
 // hasCommittedState reports whether the game has committed state.
 func (r *Entity) hasCommittedState() bool { return r.game != nil && r.game.HasSnapshot }
 
-// isAliveForMonitors reports whether the room exists for its watchers: it has members, state, timers or rounds.
+// isAliveForMonitors reports whether the room exists for those who monitor it: it has members, state, timers, or running counts over its
+// players (game.Round).
 func (r *Entity) isAliveForMonitors() bool {
 	return r.hasCommittedState() || r.hasCountdowns() || r.members.Len()+r.Timers.Len() > 0 || !r.collector.isEmpty()
 }

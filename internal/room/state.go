@@ -46,8 +46,8 @@ func (r *roster) addNodeIfNew(n envelope.NodeID) (wasAdded bool) {
 	return true
 }
 
-// nodeSlotReuseThreshold is the length from which a new node takes the slot of one that no member uses. Each restart of a gateway is a new
-// node.
+// nodeSlotReuseThreshold is the length of roster.nodes from which a new node replaces an entry that no member uses. Otherwise the list
+// would keep growing, because a gateway counts as a new node after each restart.
 const nodeSlotReuseThreshold = 32
 
 func (r *roster) appendEncodedNodes(b []byte) []byte {
@@ -71,7 +71,7 @@ func parseNodes(b []byte) (nodes []envelope.NodeID) {
 }
 
 // appendEncoded encodes a member in about 35 bytes, so that a room with a million members fits into the largest state that a replica
-// accepts. If the node is not in the list, it is written out.
+// accepts. The member's node is encoded as its index in nodes or, if it is not there, in full.
 func (m *member) appendEncoded(b []byte, nodes []envelope.NodeID) []byte {
 	if raw, err := hex.DecodeString(m.session); err == nil && len(raw) == 16 {
 		b = protocol.AppendBin(b, raw)
@@ -229,8 +229,8 @@ func (r *Entity) SnapshotCommitted(c *state.Change) bool {
 	return true
 }
 
-// IsActive reports whether a room's state has members, unconfirmed removals, countdowns, or a round that is being collected. Such a room
-// must run without a message.
+// IsActive reports whether a room's saved state has members, unconfirmed removals of members, countdowns, or a count over all players (a
+// round) that is being collected. Such a room must be loaded and run even if no message arrives for it.
 func IsActive(s state.Sections) bool {
 	var stored storedRounds
 	hasRounds := s[state.RoundsSection] != nil && envelope.Unmarshal(s[state.RoundsSection], &stored) == nil && len(stored.Rounds) > 0

@@ -55,8 +55,8 @@ func (r *Entity) markViewsDirtyIfChanged(now time.Time, out *part.Outcome) {
 	}
 }
 
-// isCastBeforeFastTick reports whether the views of a cast can wait for the next tick. Otherwise 100 players who each steer 20 times a
-// second would make the room compute 200,000 views a second.
+// isCastBeforeFastTick reports whether the view updates that a cast (a client's message without a reply) causes can wait for the room's
+// next tick. Otherwise 100 players who each steer 20 times a second would make the room compute 200,000 views a second.
 func (r *Entity) isCastBeforeFastTick(out *part.Outcome) bool {
 	c := &r.local.Context
 	period := r.tickPeriod()
@@ -66,8 +66,8 @@ func (r *Entity) isCastBeforeFastTick(out *part.Outcome) bool {
 
 // markViewsDirtyAtSendRate schedules a view update, unless the last one was too recent. A later tick then sends the change.
 //
-// For each view that is sent, the replicas rebuild the whole snapshot. To limit the garbage that this creates, views of a state of the
-// largest size are sent twice a second, and those of smaller states more often in proportion.
+// For each view that is sent, the room's replicas rebuild the whole snapshot of its state. To limit the garbage that this creates, a room
+// whose state has the maximum size sends views twice a second, and a room with a smaller state proportionally more often.
 func (r *Entity) markViewsDirtyAtSendRate(now time.Time) {
 	v := &r.views
 	intervalBySize := time.Second / 2 * time.Duration(len(r.game.Snapshot)) / time.Duration(max(r.deps.Memory.MaxStateBytes(true), 1))
@@ -97,8 +97,8 @@ func (r *Entity) scheduleFullViewsOnNodes(includesNode func(envelope.NodeID) boo
 	r.views.hasChanged = r.views.isSynced
 }
 
-// scheduleDelayedFullViews handles a push that could not be sent. Its receivers get the whole view after a pause, because the link is
-// still full.
+// scheduleDelayedFullViews handles a view update that could not be sent. The members that it was for get their whole view instead, but only
+// after a pause, because the link to their node is still full.
 func (r *Entity) scheduleDelayedFullViews(now time.Time, memberNames string) {
 	pause := &viewTransfer{nextAt: now.Add(relayRetryDelay)}
 	for name := range strings.SplitSeq(memberNames, " ") {
@@ -114,7 +114,7 @@ func (r *Entity) scheduleDelayedFullViews(now time.Time, memberNames string) {
 	}
 }
 
-// handleFullViewRequest handles the call of a client that has noticed a gap.
+// handleFullViewRequest handles the call of a client that has missed a view update, and so asks for its whole view.
 func (r *Entity) handleFullViewRequest(e *envelope.Envelope) part.Answer {
 	m := r.findMember(e.From, e.Session)
 	if m == nil {

@@ -31,7 +31,8 @@ type whisperLimiter struct {
 	prunedAt time.Time
 }
 
-// Veto implements entity.Host. The callers' own entities check the memory budget.
+// Veto implements entity.Host. It rejects a client's call whose push to one other member exceeds that member's rate limit. It does not
+// check the memory budget, because the calling player's entity does that.
 func (h host) Veto(_ *entity.Part, out *part.Outcome, _ int) *part.Answer {
 	r := h.room
 	c := &r.local.Context
