@@ -13,9 +13,9 @@ import (
 const (
 	// BatchBudget is the time budget of a batch.
 	BatchBudget = 400 * time.Millisecond
-	// PromptBudget replaces BatchBudget for clients with a high call rate while a room's play clock probes the worker, because that clock
-	// counts a longer delay as an outage. The difference to BatchBudget is a reserve that a burst may use up once. A tenth of the worker's
-	// idle time goes back into that reserve.
+	// PromptBudget replaces BatchBudget for clients with a high call rate while a room measures the worker's delay (see KeepPrompt), because
+	// the room's play clock counts a longer delay as time that its players have lost. The difference to BatchBudget is a reserve that a burst
+	// may use up once. A tenth of the worker's idle time goes back into that reserve.
 	PromptBudget = 10 * time.Millisecond
 
 	// After burstBatches in a row have used up their budgets, there is a standing queue: it no longer absorbs a burst, and only adds

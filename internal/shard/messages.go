@@ -2,7 +2,7 @@ package shard
 
 import "gamed/internal/envelope"
 
-// newMoved sends an envelope back that came to a node which does not own its key. The first node routes it again.
+// newMoved wraps an envelope that came to a node which does not own its key, to return it to the sending node. That node routes it again.
 func newMoved(e *envelope.Envelope) *envelope.Envelope {
 	return &envelope.Envelope{Kind: envelope.Moved, Payload: e.Append(nil)}
 }

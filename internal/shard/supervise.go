@@ -18,8 +18,9 @@ import (
 // workerLabel is the goroutine label of workers. It tells them apart in profiles, and the watchdog finds their stacks by it.
 const workerLabel = "worker"
 
-// supervise runs a worker until it exits. A worker that dies continues immediately with its entities, after the message that killed it. A
-// worker that dies repeatedly pauses with exponential backoff. During the pause its callers get "busy".
+// supervise runs a worker until it exits. A worker that dies is restarted immediately. It keeps its entities, and continues with the
+// message after the one that killed it. A worker that dies repeatedly pauses with exponential backoff. During the pause its callers get
+// "busy".
 func (ws *Workers) supervise(w *Worker) {
 	pprof.SetGoroutineLabels(pprof.WithLabels(context.Background(), pprof.Labels(workerLabel, w.profileLabel())))
 	w.Thread = poison.Thread{}

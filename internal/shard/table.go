@@ -141,7 +141,7 @@ type Replica struct {
 // Role is a node's responsibility for a partition.
 type Role uint8
 
-// The roles. Owner and copies are the holders.
+// The roles. The owner and the copies, which have all acknowledged state of a partition, are together called its holders.
 const (
 	Nothing Role = iota
 	Spare        // not in sync, and receives nothing at the moment. It keeps its data, in case the owner and all copies are lost
@@ -213,8 +213,8 @@ func (t *Table) Voters() []Member {
 	return slices.DeleteFunc(slices.Clone(t.Members), func(m Member) bool { return !m.Voter })
 }
 
-// Roles returns the role of a process for every partition. An owner or copy that has restarted (Replica.Cold) runs nothing and confirms
-// nothing, so its role is Spare.
+// Roles returns the role of a process for every partition. An owner or copy that has restarted (Replica.Cold) runs no entities and confirms
+// no replicated changes, so its role is Spare.
 func (t *Table) Roles(node NodeID) (roles [Partitions]Role) {
 	m := t.MemberOf(node)
 	if m == nil {
@@ -294,8 +294,9 @@ func (t *Table) IsDegraded() bool {
 	return false
 }
 
-// HasReturned reports whether a restarted node is again the owner or a copy of every partition that still lists it as a former or cold
-// replica. A partition that has no owner yet, or has just started from the store and has no copy yet, counts only if waitsForStart is set.
+// HasReturned reports whether a restarted node has got its partitions back: it is again the owner or an in-sync copy of every partition
+// that lists it as a former one, or as one that has restarted (Replica.Cold). A partition that has no owner yet, or has just started from
+// the store and has no copy yet, counts only if waitsForStart is set.
 func (t *Table) HasReturned(node NodeID, waitsForStart bool) bool {
 	m := t.MemberOf(node)
 	if m == nil {
@@ -351,8 +352,8 @@ func (t *Table) Seal() *Table {
 	return t
 }
 
-// CutOff returns the table by which nodes without a majority keep serving from memory. Each partition runs on its owner, or else on its
-// first copy, provided that this node is reachable and has not restarted. All other replicas become spares, so nothing is replicated and
+// CutOff returns the table by which nodes without a majority keep serving from memory. Each partition runs on the first of its owner and
+// its in-sync copies that is among the reached nodes and has not restarted. All other replicas become spares, so nothing is replicated and
 // nothing is dropped.
 func (t *Table) CutOff(reached []NodeID) *Table {
 	cut := *t

@@ -23,7 +23,7 @@ func (ws *Workers) Each(f func(w *Worker), done func()) {
 }
 
 // OnFirstFree offers f to two random workers, and runs it on the first that gets to it. So no single worker can delay f. If the pool has
-// only one shared worker, the caller runs f.
+// only one shared worker, f runs on the calling goroutine instead.
 func (ws *Workers) OnFirstFree(f func()) {
 	count := len(ws.workers)
 	if count < 2 {

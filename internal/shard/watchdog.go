@@ -96,7 +96,8 @@ func (ws *Workers) allWorkers() []*Worker {
 	return slices.AppendSeq(slices.Clone(ws.workers), sched.Values(ws.dedicated))
 }
 
-// checkWorker reports a new level of a worker, and acts when the worker is stuck.
+// checkWorker reports when a worker's actor.Level changes, which says how long it has been busy with one message. If the worker is stuck,
+// it rejects the calls that are queued for it.
 func (d *watchdog) checkWorker(now time.Time, w *Worker) {
 	position, isIdle := w.cursor.position()
 	lasted, was, level := w.observation.Observe(now, position, isIdle)
@@ -132,7 +133,8 @@ func (d *watchdog) checkWorker(now time.Time, w *Worker) {
 	}
 }
 
-// diagnoseSlowWorkerAndShedCalls acts on a worker that has reached a higher level, and adds to delay what it finds.
+// diagnoseSlowWorkerAndShedCalls acts on a worker that has been busy with one message for long enough to reach a higher actor.Level. It
+// adds to delay what the worker is doing, and rejects the calls that a stuck worker holds up.
 func (d *watchdog) diagnoseSlowWorkerAndShedCalls(now time.Time, w *Worker, position uint64, delay *Delay) {
 	if delay.Level >= actor.Stuck {
 		w.isRefusing.Store(true)
@@ -160,8 +162,9 @@ type inspection struct {
 	removedCalls  []mailboxItem      // items taken out of the worker's batch whose callers wait for a reply
 }
 
-// inspectAndRemoveBlockedCalls finds out what the worker is doing. From actor.Stuck on, it also takes the messages behind the running one
-// out of the batch, if their callers wait. At actor.Blocked the caller of the running message is to be told, too, so that it can retry.
+// inspectAndRemoveBlockedCalls finds out what the worker is doing. From actor.Stuck on, it also removes from the worker's batch the
+// messages that are queued behind the running one, if their senders wait for a reply. At actor.Blocked it also returns a copy of the
+// running message, so that its sender can be told to retry.
 func (w *Worker) inspectAndRemoveBlockedCalls(cursorPosition uint64, level actor.Level) (found inspection) {
 	w.cursor.pauseWorkerAndRun(cursorPosition, func(running *mailboxItem, rest []mailboxItem) {
 		switch s := w.waking.Load(); {

@@ -19,7 +19,7 @@ import (
 type Worker struct {
 	// Local is shared by the entities of this worker.
 	Local any
-	// Thread identifies the worker's goroutine in the records of running handlers, which show the culprit after a crash.
+	// Thread identifies the worker's goroutine in the node's list of running handlers. After a crash, that list shows which handler caused it.
 	Thread poison.Thread
 
 	pool          *Workers

@@ -50,8 +50,8 @@ type Entity interface {
 	SnapshotCommitted(c *state.Change) bool
 	// Restore makes a new entity continue from a saved state.
 	Restore(w *Worker, s state.Sections)
-	// OnTableChanged reports a new table. Owners may have changed, and nodes for which alive returns false are gone. It returns isAtRest if
-	// the entity waits for no other entity, so that changes of owners do not matter to it.
+	// OnTableChanged reports a new shard table. Partitions may have new owners, and nodes for which alive returns false are gone. It returns
+	// isAtRest if the entity waits for no other entity, so that changes of owners do not matter to it.
 	OnTableChanged(w *Worker, alive func(NodeID) bool) (isAtRest bool)
 	// OnQuarantined reports that the entity panicked too often and is in quarantine now. Afterwards the entity is replaced by a new one with
 	// the same state.
@@ -233,7 +233,8 @@ func (ws *Workers) Post(e *envelope.Envelope) error {
 			return nil
 		}
 		if e.Kind == envelope.Resume {
-			// All members of a dead gateway resume at once. Each counts for its player, so that they do not fill the room's share.
+			// When a gateway node dies, all room members that were connected to it resume at once. Each Resume is charged to the quota of the player
+			// who sent it, so that together they do not use up the room's quota in the mailbox.
 			return w.mailbox.Put(it, xxhash.Sum64String(e.From))
 		}
 		return w.mailbox.PutSized(it, xxhash.Sum64String(e.Key), bytes, ws.mailboxBytesFor(e))
@@ -250,8 +251,9 @@ const MaxUrgentBytes = 2 << 10
 // maxUrgentQueueBytes bounds the urgent messages that wait for one worker. Further ones are subject to the usual quotas.
 const maxUrgentQueueBytes = 128 << 20
 
-// isUrgent reports whether the timing of a room's round depends on a message. Such a message bypasses the quotas of a mailbox. Otherwise a
-// flood could keep a round open, or keep an honest answer out of it. The senders limit their rate.
+// isUrgent reports whether a message affects the timing of a room's round, such as the time in which players may answer a question. Such a
+// message bypasses the quotas of a mailbox. Otherwise a flood could keep a round open, or keep an honest answer out of it. The senders of
+// urgent messages limit their rate.
 func isUrgent(e *envelope.Envelope) bool {
 	if e.Kind == envelope.Barrier {
 		return true
@@ -260,12 +262,12 @@ func isUrgent(e *envelope.Envelope) bool {
 	return e.Flags.Has(envelope.FlagUrgent) && (!isClientCall || len(e.Payload) <= MaxUrgentBytes)
 }
 
-// longReplyBytes is the size from which the reply to a request can be rejected like the request itself, which is then retried. Short calls
-// can ask for replies that are a hundred times as long.
+// longReplyBytes is the size above which a full mailbox may reject the reply to a request, as it may reject the request itself. The request
+// is then retried. Replies need this limit because short calls can ask for replies that are a hundred times as long.
 const longReplyBytes = 2 << 10
 
-// mailboxBytesFor returns how full a mailbox may be for a message. Only what clients can cause in any amount is rejected. The rest finishes
-// work that has begun.
+// mailboxBytesFor returns how many bytes a mailbox may hold before it rejects this message. Only messages that clients can cause in any
+// amount have a limit. The others finish work that has already begun.
 func (ws *Workers) mailboxBytesFor(e *envelope.Envelope) int {
 	isNewWork := e.Kind == envelope.Frames || e.Kind == envelope.Call || e.Kind == envelope.Cast
 	isLongReply := e.Kind == envelope.Reply && e.Attempt != 0 && len(e.Payload) > longReplyBytes

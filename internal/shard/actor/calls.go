@@ -76,8 +76,8 @@ func (c *Calls[T]) Expired(now time.Time) []uint64 {
 	return refs
 }
 
-// Next returns when to call Expired: at the earliest deadline, or before it if that call was taken meanwhile. Expired then makes the time
-// exact. ok is false if no call is pending. Next runs in constant time.
+// Next returns when to call Expired: at the earliest deadline, or before it if that call was taken meanwhile. In that case, calling Expired
+// recomputes the earliest deadline. ok is false if no call is pending. Next runs in constant time.
 func (c *Calls[T]) Next() (at time.Time, ok bool) { return c.earliestDeadline, len(c.open) > 0 }
 
 // Each calls f with every pending call, in no particular order.

@@ -79,8 +79,8 @@ const (
 	fewItems       = 4
 )
 
-// PutSized is Put for an item of the given size. If the items hold more than maxBytes together, the mailbox is full for the receivers that
-// fill it. The others still get their few small items in.
+// PutSized is Put for an item of the given size. If the mailbox holds more than maxBytes, it accepts only items of up to smallItemBytes,
+// and only for receivers with fewer than fewItems queued. So the receivers that fill it do not lock out the others.
 func (m *Mailbox[T]) PutSized(item T, hash uint64, bytes, maxBytes int) error {
 	return m.enqueue(&item, uint16(hash%uint64(len(m.waiting))), bytes, maxBytes)
 }

@@ -71,8 +71,8 @@ func (t *Timers) Repeat(due Timer, now time.Time) {
 	}
 }
 
-// Touch postpones the expiry of a scope, because a message has arrived. It reports whether the timers have to be persisted. It adds a
-// sixteenth of the period, so that most messages need no write.
+// Touch postpones the Expiry timer of a scope (a topic), because a message has arrived. It reports whether the timers have to be persisted.
+// It postpones the timer by a sixteenth more than its period, so that the messages that follow soon after need no write.
 func (t *Timers) Touch(scope string, now time.Time) bool {
 	for i := range t.list {
 		e := &t.list[i]
