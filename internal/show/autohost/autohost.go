@@ -87,8 +87,8 @@ func (h *Host) Run(ctx context.Context) error {
 	return err
 }
 
-// approveIfAsked approves the payout of a show that waits for its host because a fault has left some finalists out of the count. No person
-// is there to decide.
+// approveIfAsked approves the payout of a show that waits for its host because a fault has left some finalists out of the count. An
+// automatically hosted show has no human host who could decide.
 func (h *Host) approveIfAsked(ctx context.Context, c *client.Client) bool {
 	if h.Show.NeedsApproval {
 		return false

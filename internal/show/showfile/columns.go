@@ -16,8 +16,8 @@ const (
 	previewColumns = 40
 )
 
-// addedColumn is the index of a synthetic column. If a table has a column that holds the right choice ("right"), the importer adds a cell
-// there that names the correct choice ("correct").
+// addedColumn is the index of a synthetic column named "correct". In a table with a column "right", which holds the text of the correct
+// choice, the importer moves that text to a random choice column, and adds a cell in addedColumn that names that column.
 const addedColumn = -1
 
 // UnknownTableError says that a table has no header that gamed knows. Read it again with Defaults.Columns.

@@ -8,8 +8,8 @@ import (
 	"strings"
 )
 
-// In GIFT a backslash takes the meaning from the next character. While a question is parsed, such characters are replaced by some that
-// Unicode reserves for that purpose.
+// In Moodle's GIFT format, a backslash escapes the next character. While a question is parsed, the escape sequences are replaced by Unicode
+// noncharacters, which are reserved for such internal use.
 var (
 	hideEscapes = strings.NewReplacer(`\\`, "\ufdd0", `\~`, "\ufdd1", `\=`, "\ufdd2", `\#`, "\ufdd3", `\{`, "\ufdd4", `\}`, "\ufdd5",
 		`\:`, "\ufdd6", `\n`, "\ufdd7")
@@ -207,7 +207,7 @@ func (d *draft) addGIFTChoice(choice, format string) (weight float64) {
 	return weight
 }
 
-// cutGIFTFormat takes a mark such as [html] from the beginning of a text.
+// cutGIFTFormat removes a format marker such as [html] from the beginning of a text. Without a marker, the format is fallback.
 func cutGIFTFormat(text, fallback string) (format, rest string) {
 	if m := giftFormat.FindStringSubmatch(text); m != nil {
 		return m[1], text[len(m[0]):]

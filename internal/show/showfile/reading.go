@@ -11,7 +11,8 @@ import (
 // Reading is an interpretation of a table's column of correct answers. "2" can be the second choice, the third, or the one with that text.
 type Reading string
 
-// The readings. A letter, or a heading such as "Option 2", names the same column in FromOne and FromZero.
+// The readings. FromOne and FromZero differ only for plain numbers: a letter, or a heading such as "Option 2", names the same choice in
+// both.
 const (
 	FromOne  Reading = "from-1"
 	FromZero Reading = "from-0"
@@ -29,7 +30,8 @@ type ReadingError struct {
 	Cell       string      `json:"cell"`
 	Candidates []Candidate `json:"candidates"`
 
-	// IsTemplate is true if the table has the headings of a template that counts from 1, and no row suggests otherwise.
+	// IsTemplate is true if the table has the headings of a known spreadsheet template, which numbers the choices from 1, and no row suggests
+	// another reading.
 	IsTemplate bool `json:"-"`
 }
 
@@ -112,7 +114,7 @@ func detectReading(header sheetHeader, table []sheetRow) (Reading, error) {
 	return fitting[0].Reading, nil
 }
 
-// newReadingError takes the row with the most different answers as its example.
+// newReadingError builds the error. As its example it takes the row for which the candidates give the most different answers.
 func newReadingError(rows []answerRow, candidates []Candidate) *ReadingError {
 	var example, most int
 	for i := range rows {

@@ -42,8 +42,8 @@ type Defaults struct {
 	Draw    int     // take so many random questions from the file, which may then have more than a show holds; 0: all
 	Reading Reading // how to read the column of correct answers; "": the only one that fits all rows, or else a *ReadingError
 
-	// OnTemplate, if set, is called instead of failing with a ReadingError that has IsTemplate. The numbers of the correct answers are then
-	// counted from 1, and OnTemplate must tell the host so.
+	// OnTemplate, if set, is called instead of failing with a ReadingError that has IsTemplate. The import then assumes that the table numbers
+	// its correct answers from 1, as the template with these headings does. OnTemplate must tell the host about this assumption.
 	OnTemplate func(*ReadingError)
 }
 
