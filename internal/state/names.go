@@ -51,7 +51,7 @@ const (
 	ClockSection           = "ck"  // the play clock
 )
 
-// Sections that exist only while an entity is replaced on its worker after a panic. The copies do not get them.
+// Sections that exist only while an entity is replaced on its worker after a panic. They are not replicated.
 const (
 	QuarantineSection = "qq" // the quarantines of the entity's senders, and then its own
 	WatchersSection   = "uh" // the entities that monitor this one

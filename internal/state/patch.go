@@ -17,8 +17,8 @@ const (
 	blockSize  = 16  // the shortest range that a step takes from the old value
 )
 
-// Replace is Put for a section whose value is old on the followers. If the new value is similar, AppendPatched has only a patch for it. The
-// store always gets the whole value.
+// Replace is like Put, for a section whose previous value, old, the other replicas already have. If the new value is similar, AppendPatched
+// encodes only a patch for it. The store always gets the whole value.
 func (c *Change) Replace(name string, old, value []byte) {
 	start := len(c.pairs)
 	c.Put(name, value)
