@@ -161,8 +161,8 @@ type Database interface {
 	Claim(ctx context.Context) (Claim, error)
 	// SwapClaim is a compare-and-swap: it replaces the claim if it still equals old, and returns the claim that holds afterwards.
 	SwapClaim(ctx context.Context, old, next Claim) (Claim, error)
-	// LastBatches returns for each partition the term of its last batch, and its serial as the count. They never decrease, unless the
-	// database was rolled back. It returns ErrRefused if the database would reject a write.
+	// LastBatches returns a Version for each partition, with the Term of its last batch, and that batch's Serial as the Count. The versions
+	// never decrease, unless the database was rolled back. It returns ErrRefused if the database would reject a write.
 	LastBatches(ctx context.Context) ([]Version, error)
 }
 

@@ -38,7 +38,7 @@ func LineOf(r store.Record) Line {
 		State: r.Sections.Change().Append([]byte{stateFormat})}
 }
 
-// maxVersion bounds terms and counts. They grow after an import.
+// maxVersion bounds Line.Term and Line.Count. It leaves headroom, because both keep growing after an import.
 const maxVersion = 1 << 61
 
 // ParseLine returns the write that restores the entity of a line.

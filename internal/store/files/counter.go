@@ -16,7 +16,7 @@ import (
 // commitCounter detects lost commits. Pebble mistakes corruption near the end of its log or MANIFEST for a torn write, and silently
 // discards what follows.
 //
-//   - Each commit adds its number to a key, as a change that follows the number before. So a gap in the middle is detected.
+//   - Each commit merges its number into one key, together with the previous number. So a commit missing in the middle is detected.
 //   - Afterwards the number is also written to a file of its own, which may be behind, but never ahead. So a lost tail is detected.
 type commitCounter struct {
 	file  vfs.File
@@ -26,7 +26,8 @@ type commitCounter struct {
 	syncTimer *time.Timer // nil: the file is synced, or closed
 }
 
-// counterSyncDelay is the time for which a power cut may set the counter's file back. A sync with each commit would double their cost.
+// counterSyncDelay is how long the counter's file may stay unsynced, so a power cut may undo its updates of this long. A sync with each
+// commit would double the cost of commits.
 const counterSyncDelay = 500 * time.Millisecond
 
 var (

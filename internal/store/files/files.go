@@ -34,8 +34,8 @@ import (
 
 // Store implements store.Files. Its keys are:
 //
-//	's' partition key  → the entity's state, as the change that makes it; see storedChange
-//	'v' partition key  → its version, see appendIndexEntry. A list reads only these, and they can name the entities of a damaged block
+//	's' partition key  → the entity's state, encoded as a change that builds it from nothing; see storedChange
+//	'v' partition key  → its version, see appendIndexEntry. List reads only these. They also name entities whose state is damaged
 //	'z'                → the number of commits, see commitCounter
 type Store struct {
 	dir  string // directory of the entities
@@ -542,8 +542,8 @@ func (s snapshot) Scan(ctx context.Context, partition uint16, f func(store.Recor
 	return errors.Join(err, listErr)
 }
 
-// forEachEntity calls f for the entities after a key, until it returns false. It finds them by their versions. Where those are damaged, it
-// finds them by their states.
+// forEachEntity calls f for the entities after a key, until f returns false. It iterates over the version index ('v' keys). If that is
+// damaged, it continues with the entities' states ('s' keys).
 func forEachEntity(from pebble.Reader, partition uint16, after string, f func(store.Entry) bool) error {
 	wantsMore := true
 	err := forEachKey(from, versionKeys, partition, after, func(key string, value []byte) bool {

@@ -21,9 +21,9 @@ var changeMerger = &pebble.Merger{Name: "gamed.changes.2", Merge: func(_, change
 	return &merger{bytes.Clone(change)}, nil
 }}
 
-// storedChange is a value under a state's key. It names the version that it follows. Pebble mistakes a bad record in its MANIFEST for a
-// torn write, and opens without the tables behind it. A later change would then be applied to an older state, and produce one that never
-// existed.
+// storedChange is one change of an entity's state, as a value in Pebble. It names the version that it follows, so that a missing change is
+// detected. Changes can get lost: Pebble mistakes a bad record in its MANIFEST for a torn write, and opens without the tables listed after
+// it. A later change would then be applied to an older state, and produce a state that never existed.
 type storedChange struct {
 	isWhole          bool
 	follows, version store.Version

@@ -16,8 +16,8 @@ import (
 	bolterrors "go.etcd.io/bbolt/errors"
 )
 
-// Log is the file that persists a node's Raft log, or records that the directory was imported. The log holds only a few partition tables,
-// so it is stored as one value.
+// Log is the file that persists a node's Raft log. It also records whether gamed store import has filled the data directory. The Raft log
+// holds only a few partition tables, so it is stored as one value.
 type Log struct {
 	db       *bolt.DB
 	isMarked atomic.Bool // Write has created the format marker
@@ -142,8 +142,9 @@ func (l *Log) Read() []byte { return l.get(logKey) }
 
 // Write replaces the log, and returns when it is on disk.
 //
-// The first write also marks the directory, so that older versions reject it. A node writes its log before it serves, but not while it is
-// cut off from the majority. So a single node that was upgraded by mistake can return to the version of its cluster.
+// The first write also creates the directory's format marker, which makes older versions reject the directory. A node writes its log before
+// it serves, but not while it cannot reach the majority of nodes. So a single node that was upgraded by mistake has no new marker yet, and
+// can be downgraded to the version of its cluster.
 func (l *Log) Write(log []byte) error {
 	if !l.isMarked.Load() {
 		if err := markFormat(filepath.Dir(l.db.Path())); err != nil {

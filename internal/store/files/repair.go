@@ -75,7 +75,8 @@ func (s *Store) repairAtStart(openErr error) error {
 	return s.switchToNewFiles(marked)
 }
 
-// verifyAll reads both kinds of keys side by side, and reports whether each entity has a whole state of the version that the index names.
+// verifyAll scans the entities' states and the index of their versions side by side. It reports whether each entity has a complete state of
+// the version that the index names.
 func (s *Store) verifyAll() (isIntact bool, err error) {
 	states, err := s.db.NewIter(&pebble.IterOptions{LowerBound: []byte{stateKeys}, UpperBound: []byte{stateKeys + 1}})
 	if err != nil {
@@ -109,7 +110,8 @@ func isSameEntity(states, index *pebble.Iterator) bool {
 }
 
 // Repair rewrites damaged files, and returns how many entities it could not read. Writes block meanwhile. It changes nothing if it would
-// lose entities that it cannot identify: this node may be an in-sync replica, and would serve them as empty. Failure then reports that.
+// lose entities whose keys are unreadable too: this node may be an in-sync replica, and would serve them as empty. Store.Failure then
+// returns that error.
 func (s *Store) Repair(ctx context.Context) (marked int, err error) {
 	s.saving.Lock()
 	defer s.saving.Unlock()
@@ -138,7 +140,7 @@ func (s *Store) Repair(ctx context.Context) (marked int, err error) {
 	return marked, err
 }
 
-// writeNewFiles copies what can be read into a new directory. s.db is nil if nothing can.
+// writeNewFiles copies all readable entities into a new directory. s.db is nil if nothing can be read.
 func (s *Store) writeNewFiles(ctx context.Context, isIncomplete, mayLose bool) (marked int, err error) {
 	dir := s.dir + newSuffix
 	if err = s.opt.FS.RemoveAll(dir); err != nil {
@@ -248,7 +250,7 @@ func (s *Store) switchToNewFiles(marked int) error {
 	return nil
 }
 
-// finishInterruptedRepair gives the new files their name, if the old ones have been put aside.
+// finishInterruptedRepair renames entities.new/ to entities/, if a repair was interrupted after it had moved the damaged directory aside.
 func (s *Store) finishInterruptedRepair() error {
 	_, oldErr := s.opt.FS.Stat(s.dir)
 	_, newErr := s.opt.FS.Stat(s.dir + newSuffix)

@@ -15,7 +15,8 @@ func (s *Store) Claim(ctx context.Context) (store.Claim, error) {
 	return s.execAndReadClaim(ctx, new(pgx.Batch))
 }
 
-// SwapClaim implements store.Database. Each partition's row names the cluster too, so a write need not lock the row of the claim.
+// SwapClaim implements store.Database. It also copies the id of the cluster that holds the claim (the lease on the database) into each
+// partition's row. A write to a partition can check it there, and need not lock the claim's row.
 func (s *Store) SwapClaim(ctx context.Context, old, next store.Claim) (store.Claim, error) {
 	var statements pgx.Batch
 	statements.Queue(`SELECT set_config('lock_timeout', '1s', true)`) // a transaction that waits keeps the locks that it has

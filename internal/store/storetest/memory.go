@@ -43,7 +43,8 @@ func NewDatabase() *Memory { return &Memory{isDatabase: true} }
 
 var errDown = errors.New("the simulated store is down")
 
-// SetDown starts or ends an outage. A database gets the writes that failed meanwhile when it is back.
+// SetDown starts or ends an outage. When a database's outage ends, it applies the writes that had failed for their callers meanwhile, as if
+// they had only been delayed.
 func (m *Memory) SetDown(isDown bool) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
