@@ -234,7 +234,7 @@ func (h *Harness) Take(matches func(Sent) bool) (taken []Sent) {
 // Drain takes all recorded messages.
 func (h *Harness) Drain() []Sent { return h.Take(func(Sent) bool { return true }) }
 
-// PutBack returns taken messages to the front of the record.
+// PutBack undoes Take: it puts the messages back in front of the other recorded messages.
 func (h *Harness) PutBack(taken []Sent) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
