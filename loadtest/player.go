@@ -68,7 +68,8 @@ func (p *Player) Login(ctx context.Context, options client.Options) error {
 		old.Abort()
 	}
 
-	// Thousands of logins at once would measure only each other. In a turn, the schedule says when they come.
+	// Limit concurrent logins: thousands at once would measure only how they delay each other. A login in an iteration of Turns, or with
+	// MeasuresArrivals, is not limited, because the test's schedule says when it is due.
 	arrival := p.arrival
 	if arrival == nil && turnOf(ctx) == nil {
 		p.run.logins <- struct{}{} // cannot block forever: each login ends with its DialTimeout or its context
@@ -140,8 +141,9 @@ func chainCallbacks[T any](first, second func(T)) func(T) {
 // Call is [client.Client.Call], with its latency measured and its result checked. A rejection fails the run, unless its code is in allowed.
 // List the codes that your game's rules may return, such as [protocol.CodeTooLate]. An allowed rejection is still returned as an error.
 //
-// With the context of a turn, the first call is timed from when the turn was due, and so are its retries after a cluster failure. All other
-// calls are timed from their start. A call to a game that the server does not have ends the run with the exit code 2.
+// With the context of a turn, which is one iteration of [Player.Turns], the first call is timed from when the turn was due, and so are its
+// retries after a cluster failure. All other calls are timed from their start. A call to a game that the server does not have ends the run
+// with the exit code 2.
 func (p *Player) Call(ctx context.Context, topic, event string, payload any, allowed ...protocol.Code) (client.Payload, error) {
 	return p.startCall(ctx, measure.Call, topic, event, payload, allowed)()
 }

@@ -51,8 +51,8 @@ type run struct {
 // errNoGame aborts a run, because calls to a game that the server does not have would test nothing.
 var errNoGame = errors.New("the server has no game")
 
-// Run plays the scenario in this process. It is exported for the load command, and is not for other modules. The site decides the number of
-// players and the stages. An error means that the test could not run. Test failures are in the report.
+// Run plays the scenario in this process. It is exported for the load command, and is not for other modules. The argument site names the
+// cluster, the number of players and the stages of the load. An error means that the test could not run. Test failures are in the report.
 func (s Scenario) Run(ctx context.Context, site crowd.Site) (*report.Report, error) {
 	c, err := crowd.New(ctx, site, "player")
 	if err != nil {

@@ -37,8 +37,9 @@ func (p *Player) Turns(ctx context.Context) iter.Seq[context.Context] {
 	}
 }
 
-// TurnsAt is Turns for a player with a script. Turn i is due times[i] after the stages began; the times must be sorted. The rates of the
-// stages do not matter. Their length does not end the script: only an interrupt does, or a script that runs a minute longer.
+// TurnsAt is Turns for a player with a fixed schedule. Turn i is due times[i] after the stages of --stages began; the times must be sorted.
+// The rates of the stages do not matter, and their end does not end the loop. It ends early only on an interrupt, or when it is still
+// running a minute after the last stage.
 func (p *Player) TurnsAt(ctx context.Context, times []time.Duration) iter.Seq2[int, context.Context] {
 	return func(yield func(int, context.Context) bool) {
 		p.runLoop(ctx, func(ctx context.Context) bool {
@@ -121,8 +122,8 @@ func (t *turn) takeDueTime() time.Time {
 	return t.due
 }
 
-// countCall adds a call to the time line. If the first call has failed, the player still waits, so the next call is also measured from the
-// turn's due time.
+// countCall records a call's latency and result for the report's time line. If the turn's first call has failed, the player is still
+// waiting for a result, so the next call is also measured from the turn's due time.
 func (t *turn) countCall(began time.Time, code string, c *client.Client) {
 	if t == nil {
 		return
