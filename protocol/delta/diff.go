@@ -125,7 +125,7 @@ func changesThatFit(ends []changeEnd, start int) (n, end int) {
 	return n, end
 }
 
-// payloadHeader returns a payload up to the value of its last key, changes.
+// payloadHeader returns the beginning of a push's payload, up to and including its last key, "changes". The caller appends the value.
 func payloadHeader(old, now *View, chunkIndex int, hasMore bool) []byte {
 	b := append(make([]byte, 0, 128), 0x82) // a short map has the number of its keys in its first byte
 	key := func(name string) []byte {
@@ -286,7 +286,8 @@ func (d *Differ) diffValues(old, now []byte) {
 	}
 }
 
-// alignAndEmitDeletions deletes the entries that are gone. It returns the old entry for each one in after, with a nil value if that is new.
+// alignAndEmitDeletions emits a deletion for each entry of before that is gone. It returns the old entries, aligned so that each is at the
+// index of its counterpart in after. An entry that is new in after gets a nil value.
 func (d *Differ) alignAndEmitDeletions(before, after []entry, isMap bool) []entry {
 	at := d.path
 	first := len(d.entries)
@@ -390,7 +391,8 @@ type rowGroup struct {
 	rows, lastIndex int // lastIndex is the index of the last row's entry
 }
 
-// tryDiffAsRow puts the differences into d.row. It returns false unless they are a few small values that have replaced others.
+// tryDiffAsRow puts the differences between old and now into d.row. It returns false unless only a few small values have changed, and none
+// was added or removed.
 func (d *Differ) tryDiffAsRow(old, now []byte, at path) (fitsInRow bool) {
 	if bytes.Equal(old, now) {
 		return true
