@@ -89,7 +89,8 @@ func exportResults(ctx context.Context, c *client.Client, topic string, out io.W
 
 var errIncomplete = errors.New(`the export is incomplete: its last rows say who is missing. Export again when "gamed check" is green`)
 
-// readClaimCodes returns the winners' codes by player. The next show replaces them, and a winner may come for the prize after that.
+// readClaimCodes returns, by player, the codes with which the winners claim their prizes. The export includes them because the next show
+// replaces the codes on the server, and a winner may come for the prize after that.
 func readClaimCodes(ctx context.Context, c *client.Client, topic string) (map[string]string, error) {
 	var status struct {
 		Claims []struct{ Player, Claim string }

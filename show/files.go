@@ -31,7 +31,7 @@ type servingNode interface {
 	Ready() (bool, []string)
 }
 
-// site has the routes of one node that read the rooms of the game.
+// site serves the HTTP routes of one node for shows, such as the landing page, pictures and imports. They read their data from rooms.
 type site struct {
 	node    servingNode
 	reads   *semaphore.Weighted

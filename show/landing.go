@@ -84,7 +84,7 @@ func chooseLanguage(r *http.Request) string {
 	return "en"
 }
 
-// redirectToShow leads to the players' page. It does not add the show's code: the page asks for that.
+// redirectToShow redirects to the players' page. It does not add the entry code that a show may require: the page asks the player for it.
 func redirectToShow(w http.ResponseWriter, r *http.Request, name string) {
 	query := r.URL.Query()
 	query.Del("pin")

@@ -32,7 +32,8 @@ type existingShow struct {
 	}
 }
 
-// openShow opens the show, or continues the existing one. It returns errNotReplaced if the host has not agreed to replace that.
+// openShow opens the show, or continues the existing one. It returns errNotReplaced if the existing show would have to be replaced, and the
+// host has not agreed to that.
 func (t *showTarget) openShow(ctx context.Context, c *client.Client, out io.Writer, show loadedShow) error {
 	var old existingShow
 	status, err := c.Call(ctx, t.showTopic(), "status", nil)

@@ -102,7 +102,8 @@ func readPicture(dir, path string) (picture []byte, change string, err error) {
 	return scalePicture(content)
 }
 
-// uploadPictures puts the pictures' addresses in the place of their names. An address is random: a name or a hash could tell the answer.
+// uploadPictures uploads the show's pictures, and replaces their names in the show by their URLs. The URLs are random, because a file name
+// or a content hash could give away the answer.
 func (t *showTarget) uploadPictures(ctx context.Context, c *client.Client, show *loadedShow) error {
 	base := ".."
 	if _, _, _, hasBranches := protocol.SplitBranch(t.showTopic()); hasBranches { // other clusters do not have this one's files

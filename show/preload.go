@@ -13,7 +13,8 @@ import (
 // checkBytes is the number of zeros before an encrypted picture. They tell a page whether its key is the right one.
 const checkBytes = 8
 
-// serveEncryptedPicture lets pages load a picture before its question. They know only the hash of its id, and the id is the key.
+// serveEncryptedPicture lets browsers preload a question's picture without being able to see it. Until the question is asked, they know
+// only the hash of the picture's id, and the id itself is the decryption key.
 func (s *site) serveEncryptedPicture(w http.ResponseWriter, r *http.Request) {
 	hash := r.PathValue("hash")
 	s.serveCached(w, r, "encrypted "+hash, func() ([]byte, error) { return s.readEncryptedPicture(r.Context(), hash) })

@@ -13,8 +13,8 @@ import (
 	"gamed/games/trivia"
 )
 
-// This file makes the file of results from the rows that the "export" event returns. No room has all rows, so the reader sorts them. The
-// host's page does the same in results.js, and a test compares the two files.
+// This file makes the file of results from the rows that the "export" event returns. No room holds all rows, so they arrive unsorted, and
+// the client has to sort them. The host's page does the same in results.js, and a test checks that both produce the same file.
 
 // The cells of a row after the nickname. Each question then has its answer, whether that was correct, its time and its points.
 const (

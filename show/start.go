@@ -276,7 +276,7 @@ func (t *showTarget) openShowOnLocalNode(ctx context.Context, out io.Writer, sho
 	return err
 }
 
-// printPageLinks prints the addresses of the three pages.
+// printPageLinks prints the addresses of the pages for the players, the big screen and the host.
 func (t *showTarget) printPageLinks(out io.Writer, hostToken string) error {
 	pages := strings.TrimSuffix(t.siteURL, "/") + "/trivia/"
 	query := url.Values{}
