@@ -25,8 +25,8 @@
 // a comparison fails, the test repeats it, up to three times in total: other work on the machine ends, a real effect of the attack stays.
 // What the honest players receive is checked in every window.
 //
-// TestStorm and TestBadClient produce much load themselves. So the server's process has priority there, and the kernel measures the
-// times of the replies (see probe). TestBadClient allows a tenth more and the noise that it measures.
+// TestStorm and TestBadClient produce much load themselves. So the server's process has priority there, and the kernel measures the times
+// of the replies (see probe). TestBadClient allows 10% more latency than without the attack, plus the noise that it measures.
 //
 // # Running
 //

@@ -11,7 +11,7 @@ import (
 	"gamed/internal/testkit/tier"
 )
 
-// promisePages name the tests that must run.
+// promisePages are the documents that cite tests as proof of a guarantee. These tests must not be skipped.
 var promisePages = []string{"docs/reference/promises.md", "SECURITY.md"}
 
 var quotedTest = regexp.MustCompile("`((?:Test|Fuzz)[A-Z]\\w*)`")
@@ -39,7 +39,8 @@ func readPromises(root string, packages []testPackage) (map[string]bool, error) 
 
 // findBrokenPromise returns why a test that promisePages cite proves nothing although it did not fail, or "".
 //
-// A case may be left to the full tier by tier.Require, if another case of the same test has passed. Every other skip breaks the promise.
+// A subtest may be skipped because it runs only in the full test tier (see tier.Require), if another subtest of the same test has passed.
+// After any other skip, the test does not count as proof.
 func (l *testLog) findBrokenPromise(name string) string {
 	for _, record := range l.family(name) {
 		if record.status() != skipped {
