@@ -220,7 +220,7 @@ func (c *Client) handleFrame(l *link, body []byte) error {
 	}
 
 	if !ok {
-		return fmt.Errorf("frame from server: malformed, kind %d", kind)
+		return fmt.Errorf("frame from server: malformed, kind %d: its fields do not match that frame kind", kind)
 	}
 	return nil
 }

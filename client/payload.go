@@ -25,7 +25,7 @@ func encodePayload(topic, event string, v any) (body []byte, err error) {
 
 	frame := protocol.AppendCall(nil, 1<<63, topic, event, body)[4:]
 	if len(frame) > protocol.MaxFrameIn {
-		return nil, fmt.Errorf("frame of %d bytes, the limit is %d", len(frame), protocol.MaxFrameIn)
+		return nil, fmt.Errorf("the call is too large: it needs a frame of %d bytes, the limit is %d", len(frame), protocol.MaxFrameIn)
 	}
 	if err := protocol.CheckFrame(frame); err != nil {
 		return nil, fmt.Errorf("encode payload: %w", err)

@@ -8,13 +8,13 @@ import (
 // Errors of Check. In a call's payload, the server rejects ErrDepth, ErrValues and ErrExt as invalid. Everything else is bad_frame.
 var (
 	ErrTruncated = errors.New("protocol: a value is longer than the remaining bytes")
-	ErrTrailing  = errors.New("protocol: bytes after the value")
+	ErrTrailing  = errors.New("protocol: unexpected bytes after the value")
 	ErrDepth     = errors.New("protocol: more than 16 nested arrays and maps")
 	ErrValues    = errors.New("protocol: more than 4096 values")
-	ErrLength    = errors.New("protocol: longer than a frame of 128 KiB")
+	ErrLength    = errors.New("protocol: the encoded value is longer than a frame of 128 KiB")
 	ErrExt       = errors.New("protocol: ext type")
 	ErrCode      = errors.New("protocol: 0xc1 is not a msgpack value")
-	ErrFrame     = errors.New("protocol: a frame is an array that begins with an integer")
+	ErrFrame     = errors.New("protocol: invalid frame: a frame is an array that begins with an integer")
 )
 
 // Check validates the structure of untrusted bytes, before any other code reads them. The bytes must be exactly one msgpack value, with

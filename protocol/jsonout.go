@@ -10,7 +10,7 @@ import (
 )
 
 // ErrKey means that a map's key is an array, a map or an ext. JSON allows only strings.
-var ErrKey = errors.New("protocol: a map key that JSON cannot have")
+var ErrKey = errors.New("protocol: a map key that JSON cannot have: the key is an array, a map or an ext")
 
 // AppendJSON converts one msgpack value to JSON text and appends it:
 //

@@ -44,7 +44,7 @@ func writeRankedResults(out io.Writer, exported string, questions []trivia.Quest
 	for _, line := range lines[1:] {
 		cells := splitCells(line, len(questions))
 		if cells == nil {
-			return fmt.Errorf("the row %.60q does not fit %d questions: export again", line, len(questions))
+			return fmt.Errorf("the exported row %.60q does not fit %d questions (too few columns): export again", line, len(questions))
 		}
 		rows = append(rows, scoredRow{line: line, score: scoreOf(cells, len(questions))})
 	}

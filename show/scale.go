@@ -28,7 +28,7 @@ const (
 // small drawing stays as it is. A JPEG never does, because its metadata may reveal what it shows and where it was taken.
 func scalePicture(content []byte) (picture []byte, change string, err error) {
 	if !isPicture(content) {
-		return nil, "", errors.New("want PNG, JPEG, GIF or WebP")
+		return nil, "", errors.New("unsupported picture format: want PNG, JPEG, GIF or WebP")
 	}
 
 	size, format, _ := image.DecodeConfig(bytes.NewReader(content)) // browsers read more than Go does

@@ -162,7 +162,7 @@ Flags after -- go to the node on this machine: see "gamed serve --help".`,
 // checkShowStartArgs allows the flags of a node after "--", if the command starts one.
 func checkShowStartArgs(cmd *cobra.Command, args []string) error {
 	if cmd.ArgsLenAtDash() >= 0 && cmd.Flags().Changed("addr") {
-		return cli.UsageError(errors.New("with --addr no node is started: give the flags after -- to the cluster's nodes"))
+		return cli.UsageError(errors.New("with --addr no node is started, so flags after -- are not allowed: give those to the cluster's nodes"))
 	}
 	if files, _ := splitArgsAtDash(cmd, args); len(files) > 0 {
 		return cli.ArgsFromUsage(cmd, files)

@@ -226,7 +226,7 @@ type victory struct {
 func (m *match) strikeNearestEnemy(c *game.RoomContext, _ game.None) (struck, error) {
 	f := m.callersFighter(c)
 	if m.Tick < f.Ready {
-		return struck{}, errors.New("you can strike twice a second")
+		return struck{}, errors.New("too soon after your last strike: you can strike twice a second")
 	}
 
 	f.Ready = m.Tick + reloadTicks

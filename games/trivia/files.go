@@ -107,7 +107,7 @@ func (r *room) uploadChunk(c *game.RoomContext, in Chunk) (none game.None, _ err
 	case !fileID.MatchString(in.File) || in.Index >= in.Count:
 		return none, errors.New(`invalid chunk: "file" must be 32 hexadecimal digits, and "index" must be less than "count"`)
 	case in.IsPicture && in.Count*ChunkBytes > MaxPictureBytes:
-		return none, errors.New("a picture may have 512 KiB: scale it down")
+		return none, errors.New("the picture is too large: a picture may have 512 KiB at most: scale it down")
 	case isKnown && (known.Chunks != in.Count || known.IsPicture != in.IsPicture):
 		return none, errors.New(`invalid chunk: "count" and "picture" must be the same in all chunks of a file`)
 	case !isKnown:

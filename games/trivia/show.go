@@ -109,7 +109,7 @@ func ReadShow(p game.Payload) (Show, error) {
 	case s.Kind != "" && s.Kind != Elimination && s.Kind != Points:
 		return s, fmt.Errorf("kind %.20q: want %s or %s", s.Kind, Elimination, Points)
 	case s.Kind == Points && s.Lives > 0:
-		return s, errors.New("lives: a show with points eliminates nobody")
+		return s, errors.New("lives: a show with points eliminates nobody, so it cannot have lives: remove lives, or change kind")
 	case s.Kind != Points && s.RewardsSpeed:
 		return s, errors.New(`speed: only a show with points rewards fast answers: set "kind" to "points", or remove "speed"`)
 	case s.IsFlat && s.RewardsSpeed:

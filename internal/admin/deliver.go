@@ -80,7 +80,7 @@ func readMessage(r *http.Request, key string) (m Message, err error) {
 	case m.Topic == "" || !protocol.ValidTopic(m.Topic):
 		return m, fmt.Errorf("topic %.80q: want GAME:ID, such as shop:main", m.Topic)
 	case m.Event == "" || len(m.Event) > maxNameBytes || m.Event[0] == '.': // events with a dot are reserved for the server
-		return m, fmt.Errorf("event %.80q: want the name of a game.OnDeliver", m.Event)
+		return m, fmt.Errorf("event %.80q: want the name of a game.OnDeliver handler, without a leading dot", m.Event)
 	case len(m.Payload) > 0:
 		m.Payload, err = sortKeys(m.Payload)
 	}

@@ -33,7 +33,7 @@ func (r *Keyring) NewGuest() (player, token string, err error) {
 	return player, token, err
 }
 
-var errNoGuest = errors.New("only a guest token can be renewed")
+var errNoGuest = errors.New("only a guest token can be renewed, and this token is not a guest's")
 
 // RenewGuest exchanges a valid guest token for a new one. It rejects tokens as [Keyring.Check] does.
 func (r *Keyring) RenewGuest(old string) (player, token string, code protocol.Code, err error) {

@@ -108,7 +108,7 @@ func ParseKeys(text []byte) ([]*Key, error) {
 // parseKeySet also returns the number of each key that was ignored, with the reason.
 func parseKeySet(text []byte) (keys []*Key, ignored []error, err error) {
 	if len(text) > maxFileBytes {
-		return nil, nil, fmt.Errorf("a key file has at most %d bytes", maxFileBytes)
+		return nil, nil, fmt.Errorf("the file is too large: a key file has at most %d bytes", maxFileBytes)
 	}
 
 	var set struct {
@@ -153,7 +153,7 @@ func parseKey(raw []byte) (*Key, error) {
 		Ops                     []string `json:"key_ops"`
 	}
 	if json.Unmarshal(raw, &head) != nil {
-		return nil, errors.New("want an object with text for kty, kid and alg")
+		return nil, errors.New("not a JSON Web Key: want an object with text for kty, kid and alg")
 	}
 
 	var parsed jose.JSONWebKey

@@ -122,7 +122,7 @@ func (r *Keyring) ServiceError() error {
 // checkRedirect follows a few redirects, but none from https to http.
 func checkRedirect(next *http.Request, before []*http.Request) error {
 	if len(before) > 3 || before[0].URL.Scheme == "https" && next.URL.Scheme != "https" {
-		return errors.New("too many redirects, or one to http")
+		return errors.New("too many redirects, or one to http from https: set --auth-jwks-url to the final URL")
 	}
 	return nil
 }

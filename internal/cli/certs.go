@@ -151,7 +151,7 @@ ca.pem. Other clients need a certificate from a public CA.`}
 	o := AddOutput(cmd)
 	cmd.RunE = withCA(func(ca *auth.CA, args []string) error {
 		if !protocol.ValidPlayer(args[1]) || args[1] == "ca" {
-			return UsageError(fmt.Errorf("%q is not a valid file name here", args[1]))
+			return UsageError(fmt.Errorf("%q is not a valid file name here: want 1 to 64 of A-Z a-z 0-9 _ . - and not ca", args[1]))
 		}
 		p, err := ca.IssueServer(time.Duration(*days)*day, args[2:]...)
 		if err != nil {
@@ -311,7 +311,7 @@ func resolveSerial(ca *auth.CA, dir, arg string) (*big.Int, error) {
 	if serial, ok := new(big.Int).SetString(arg, 16); ok && serial.Sign() > 0 && len(arg) >= 8 {
 		return serial, nil
 	}
-	return nil, fmt.Errorf("%q is not a node with a certificate in %s, a file or a serial number", arg, dir)
+	return nil, fmt.Errorf("%q is not a node with a certificate in %s, nor a file or a serial number (8 or more hex digits)", arg, dir)
 }
 
 func newGossipKey(e *Env) *cobra.Command {

@@ -127,7 +127,7 @@ func serve(e *Env, in config.Input, l *config.Loaded, isDev bool) error {
 			case err == nil:
 				return nil
 			case isStopping:
-				return ProblemError(fmt.Errorf("stopped before everything was moved: %w", err))
+				return ProblemError(fmt.Errorf("stopped before everything was moved to other nodes: %w", err))
 			case errors.Is(err, cluster.ErrDuplicate):
 				return UsageError(err)
 			}
@@ -140,7 +140,7 @@ func serve(e *Env, in config.Input, l *config.Loaded, isDev bool) error {
 			case isStopping:
 				log.Warn("stopping now", "signal", s.String())
 				n.Kill()
-				return ProblemError(errors.New("stopped at once: a second signal came before everything was moved"))
+				return ProblemError(errors.New("stopped at once: a second signal came before everything was moved to other nodes"))
 			default:
 				log.Info("stopping", "signal", s.String(), "drain_timeout", cfg.DrainTimeout)
 				isStopping = true

@@ -126,7 +126,7 @@ func (o *tokenOptions) addOrDropKey(e *Env, out *Output) error {
 		before := len(keys)
 		keys = slices.DeleteFunc(keys, func(k *auth.Key) bool { return k.ID == o.dropKey })
 		if len(keys) == before || len(keys) == 0 {
-			return UsageError(fmt.Errorf("%s has no key %q, or it is the only key", o.file, o.dropKey))
+			return UsageError(fmt.Errorf("%s has no key %q, or it is the only key, which --drop-key cannot remove", o.file, o.dropKey))
 		}
 	}
 

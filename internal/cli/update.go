@@ -37,7 +37,7 @@ go -C ~/src/gamed run ./cmd/gamed update "$PWD"`,
 		}
 		edits, err := moduleEdits(dir, next)
 		if err != nil {
-			return UsageError(fmt.Errorf("%s is not a module of gamed new: %w", dir, err))
+			return UsageError(fmt.Errorf("%s is not a Go module created by \"gamed new\": %w", dir, err))
 		}
 
 		target := filepath.Join(dir, vendorDir)

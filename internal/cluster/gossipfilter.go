@@ -49,7 +49,7 @@ const (
 
 var (
 	errNoKey             = errors.New("no installed keys could decrypt the message")
-	errUnexpectedMessage = errors.New("a message that gamed nodes never send")
+	errUnexpectedMessage = errors.New("rejected a gossip stream: it has a message that gamed nodes never send")
 )
 
 // decrypt decrypts a message with the matching key.

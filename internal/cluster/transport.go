@@ -147,7 +147,7 @@ type stream struct {
 	isValidated bool
 }
 
-var errTooLong = fmt.Errorf("a gossip stream is limited to %d bytes", maxStreamBytes)
+var errTooLong = fmt.Errorf("the incoming message is too large: a gossip stream is limited to %d bytes", maxStreamBytes)
 
 // Read implements net.Conn.
 func (s *stream) Read(b []byte) (int, error) {

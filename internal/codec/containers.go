@@ -164,7 +164,7 @@ func (c *Codec) compilePointer(t reflect.Type, elem *Codec) {
 // compileInterface compiles an interface, for example any. What is in it can be written, but nothing says into which type to read it.
 func (m *compiler) compileInterface(c *Codec, t reflect.Type) error {
 	if m.use == State {
-		return fmt.Errorf("%s can be saved but not restored: use a struct", t)
+		return fmt.Errorf("%s can be saved but not restored, because it is an interface type: use a struct", t)
 	}
 
 	c.isWriteOnly = true

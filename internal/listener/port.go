@@ -57,7 +57,7 @@ func (s *Server) attachTransport(c *Conn, a acceptedSocket) (start func(), err e
 
 	tcp, ok := a.conn.(*net.TCPConn)
 	if !ok {
-		return nil, fmt.Errorf("listener: a connection that is not TCP but %T", a.conn)
+		return nil, fmt.Errorf("listener: cannot serve a connection that is not TCP but %T", a.conn)
 	}
 	if s.opt.SendBuffer > 0 {
 		_ = tcp.SetWriteBuffer(s.opt.SendBuffer)

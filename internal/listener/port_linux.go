@@ -31,7 +31,7 @@ type rawPort struct {
 func newRawPort(ln *net.TCPListener) (port, error) {
 	f, err := ln.File()
 	if err != nil {
-		return nil, fmt.Errorf("listener: take the player port over: %w", err)
+		return nil, fmt.Errorf("listener: take the player port over (duplicate its socket): %w", err)
 	}
 	_ = ln.Close()            // f has its own descriptor for the socket
 	raw, _ := f.SyscallConn() // fails only for a nil file

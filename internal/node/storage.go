@@ -134,7 +134,7 @@ func (s *storage) startWriter(writer *replica.StoreWriter) (stop func() error) {
 		case err := <-closed:
 			return err
 		case <-time.After(storeTimeout):
-			return errors.New("the store was not closed in time")
+			return errors.New("the store was not closed in time during shutdown: its last writes may not be persisted")
 		}
 	}
 }

@@ -16,7 +16,7 @@ import (
 )
 
 // errNotHere is the reason for rejecting calls of a connection that is not the session's.
-var errNotHere = errors.New("the session does not belong to this connection")
+var errNotHere = errors.New("the session does not belong to this connection: the connection was replaced, or its login is not complete")
 
 // host is the player as its entity.Runtime sees it.
 type host struct{ player *Entity }

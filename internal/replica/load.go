@@ -54,7 +54,7 @@ func readQueueSize(kind store.Kind) int {
 var (
 	errManyReads = errors.New("too many store reads are queued")
 	errReadLate  = errors.New("the store has not persisted this node's earlier writes yet")
-	errNoMemory  = errors.New("there is no memory for this state now")
+	errNoMemory  = errors.New("there is no memory for this state now: the node cannot load the player or room from the store")
 	errBadKey    = errors.New("the key is not valid for a store")
 )
 

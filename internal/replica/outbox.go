@@ -387,8 +387,8 @@ func (o *Outbox) Drop(policy *Policy, key string, hasState bool) {
 
 // Errors of CheckStorable.
 var (
-	errCutOff          = errors.New("this node is cut off from the majority")
-	errFenced          = errors.New("the database knows a newer owner")
+	errCutOff          = errors.New("this node is cut off from the majority of the cluster's nodes")
+	errFenced          = errors.New("the database knows a newer owner of the partition, and rejects writes from this node")
 	errLocked          = errors.New("another transaction has locked a row in the database")
 	errCopyDiskFailing = errors.New("the disk of a replica node is failing")
 	errLoneHolder      = errors.New("this node has the only replica of the partition, and a durable change needs two disks")

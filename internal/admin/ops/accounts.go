@@ -27,7 +27,7 @@ func (r accountRequest) entityKey() string { return envelope.PlayerPrefix + r.Co
 func (r accountRequest) validate() error {
 	switch c := &r.Command; {
 	case c.ID == 0 || c.Action > player.ActionBan:
-		return fmt.Errorf("command %d with the action %d is unknown", c.ID, c.Action)
+		return fmt.Errorf("account command %d with the action %d is unknown: the ID is 0, or the action is unsupported", c.ID, c.Action)
 	case c.Action == player.ActionLink && !protocol.ValidPlayer(c.Account):
 		return fmt.Errorf("account %.80q is not a player's name", c.Account)
 	case len(c.Ban.Reason) > player.MaxBanReason:

@@ -172,7 +172,7 @@ func (s *Service) prepareLocalBackup(id backupRequest) error {
 	defer s.backups.mu.Unlock()
 
 	if len(s.backups.byID) >= maxLocalBackups || s.core.StoreWriter == nil {
-		return fmt.Errorf("%w: node %s is busy with %d backups", admin.ErrUnavailable, s.router.Self().Name, len(s.backups.byID))
+		return fmt.Errorf("%w: node %s is busy with %d backups, or has no store", admin.ErrUnavailable, s.router.Self().Name, len(s.backups.byID))
 	}
 	if s.backups.byID == nil {
 		s.backups.byID = map[backupRequest]*localBackup{}
@@ -208,7 +208,7 @@ func (s *Service) endLocalBackup(id backupRequest) {
 	}
 }
 
-var errMoved = errors.New("partitions have changed their owner")
+var errMoved = errors.New("partitions have changed their owner node during the request: try again")
 
 // snapshotOnceStarted waits for backup-start, and returns a snapshot with the partitions that this node owns.
 func (s *Service) snapshotOnceStarted(backup *localBackup, id backupRequest) (snapshot store.Scanner, owned shard.PartitionSet, err error) {
@@ -218,7 +218,7 @@ func (s *Service) snapshotOnceStarted(backup *localBackup, id backupRequest) (sn
 	select {
 	case <-backup.start:
 	case <-ctx.Done():
-		return nil, owned, errors.New("the backup was not started in time")
+		return nil, owned, errors.New("the backup was not started in time: this node prepared it, but received no request to start it")
 	}
 
 	t := s.router.Table()

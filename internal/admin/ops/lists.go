@@ -137,7 +137,7 @@ func listNode[Row, E any](ctx context.Context, s *Service, r listRequest, visit 
 			result.Errors = []string{fmt.Sprintf("%s: the entities of %d blocked workers are not shown", s.router.Self().Name, n)}
 		}
 	case <-ctx.Done():
-		return result, fmt.Errorf("%w: a worker does not respond", admin.ErrUnavailable)
+		return result, fmt.Errorf("%w: a worker does not respond, so this node cannot list its players or rooms", admin.ErrUnavailable)
 	}
 
 	mu.Lock()

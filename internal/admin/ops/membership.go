@@ -139,7 +139,7 @@ func (s *Service) Loss(node string) (admin.Loss, error) {
 	table := s.router.Table()
 	member := table.MemberByName(node)
 	if member == nil {
-		return admin.Loss{}, fmt.Errorf("%w: the table lists no node %.80q", admin.ErrNotFound, node)
+		return admin.Loss{}, fmt.Errorf("%w: the cluster's partition table lists no node %.80q", admin.ErrNotFound, node)
 	}
 	if store.IsDatabase(s.opt.Config.Store) {
 		return admin.Loss{Node: node, Text: "nothing that is in the database"}, nil

@@ -37,7 +37,7 @@ func (p *peers) roundTrip(ctx context.Context, to shard.NodeID, name string, req
 		return p.runHandler(ctx, &q).unpack()
 	}
 	if !wait.TrySignal(p.outgoingSlots) {
-		return nil, fmt.Errorf("%w: too many queries are pending", admin.ErrUnavailable)
+		return nil, fmt.Errorf("%w: too many queries are pending from this node to other nodes: try again", admin.ErrUnavailable)
 	}
 	defer func() { <-p.outgoingSlots }()
 

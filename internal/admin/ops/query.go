@@ -101,7 +101,7 @@ func (q query[Request, Response]) askOwner(ctx context.Context, s *Service, key 
 	}
 
 	for reason := error(nil); ; {
-		err = fmt.Errorf("%w: nobody owns the partition", admin.ErrUnavailable)
+		err = fmt.Errorf("%w: nobody owns the partition of this player or room now: see gamed check", admin.ErrUnavailable)
 		if owner, ok := s.router.Table().OwnerOf(shard.PartitionOf(key)); ok {
 			asking, stop := context.WithTimeout(ctx, queryTimeout+queryTimeout/8) // the owner's reason for a timeout must still arrive
 			response, err = q.ask(asking, s, owner, request)

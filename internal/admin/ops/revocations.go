@@ -193,7 +193,7 @@ func revocationsPartition() uint16 { return shard.PartitionOf(envelope.RoomKey(R
 // pullRevocations asks a node, which may be this one, for a newer list.
 func (s *Service) pullRevocations(ctx context.Context, from shard.NodeID) error {
 	if from.IsZero() {
-		return fmt.Errorf("%w: nobody owns the room %s", admin.ErrUnavailable, RevocationsTopic)
+		return fmt.Errorf("%w: nobody owns the room %s, which stores the token revocations", admin.ErrUnavailable, RevocationsTopic)
 	}
 
 	ctx, cancel := context.WithTimeout(ctx, queryTimeout)
@@ -256,7 +256,7 @@ func (s *Service) readRevocationsRoom(ctx context.Context) (*revocationList, err
 		return nil, err
 	}
 	if !isStored {
-		return nil, fmt.Errorf("%w: the store does not have the last revocation yet", admin.ErrUnavailable)
+		return nil, fmt.Errorf("%w: the store does not have the last revocation yet: it is not persisted", admin.ErrUnavailable)
 	}
 
 	var state revocationsRoom

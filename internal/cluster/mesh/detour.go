@@ -119,7 +119,7 @@ func (m *Mesh) serveTunnel(h *hello, c, raw net.Conn, wireVersion uint16) {
 	var err error
 	switch {
 	case m.tunnels.Add(1) > maxTunnels:
-		err = fmt.Errorf("this node already forwards %d connections", maxTunnels)
+		err = fmt.Errorf("this node cannot relay the connection: it already forwards %d connections, which is the limit", maxTunnels)
 	case from == nil || to == nil:
 		err = errors.New("this node cannot relay the connection: it has no direct link to the source node or to the target node")
 	default:

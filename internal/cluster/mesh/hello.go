@@ -33,7 +33,7 @@ func (h *hello) appendTo(dst []byte) []byte {
 
 func parseHello(body []byte) (*hello, error) {
 	if body[0] != frameHello {
-		return nil, fmt.Errorf("%w: type %d where a hello is expected", errFrame, body[0])
+		return nil, fmt.Errorf("%w: type %d where a hello is expected (the first frame of the mesh handshake)", errFrame, body[0])
 	}
 
 	f := newFieldReader(body)

@@ -15,7 +15,7 @@ func checkTLS(c *tls.Config) error {
 	case c.RootCAs == nil:
 		return errors.New("mesh: TLS.RootCAs is nil: the mesh trusts its own CA only")
 	case len(c.Certificates) == 0 && (c.GetCertificate == nil || c.GetClientCertificate == nil):
-		return errors.New("mesh: TLS has no certificate for both server and client side")
+		return errors.New("mesh: TLS has no certificate for both server and client side: TLS.Certificates is empty, and a callback is nil")
 	}
 	return nil
 }
@@ -55,10 +55,10 @@ func clientTLS(base *tls.Config, name string) *tls.Config {
 func verifyNodeCertificate(state tls.ConnectionState, name string, roots *x509.CertPool) error {
 	certs := state.PeerCertificates
 	if len(certs) == 0 {
-		return fmt.Errorf("no certificate for node %s", name)
+		return fmt.Errorf("the peer presented no certificate for node %s", name)
 	}
 	if err := auth.VerifyNodeChain(certs, roots); err != nil {
-		return fmt.Errorf("no certificate of a node: %w", err)
+		return fmt.Errorf("the peer presented no certificate of a node that this node trusts: %w", err)
 	}
 	if !auth.IsForNode(certs[0], name) {
 		return fmt.Errorf("the certificate is for %q, not for node %s", certs[0].DNSNames, name)

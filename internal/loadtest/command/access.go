@@ -91,7 +91,7 @@ func (o *accessOptions) useTokensFromFile(l *crowd.Load, players int) error {
 
 	tokens := strings.Fields(string(text))
 	if len(tokens) < players {
-		return fmt.Errorf("--token-file: %s has %d tokens for %d players", o.tokenFile, len(tokens), players)
+		return fmt.Errorf("--token-file: %s has %d tokens for %d players: want one token for each player", o.tokenFile, len(tokens), players)
 	}
 
 	names := make([]string, len(tokens))

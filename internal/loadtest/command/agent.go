@@ -117,7 +117,7 @@ func (p Program) serveLeader(ctx context.Context, conn *net.TCPConn, key []byte)
 		return err
 	}
 	if !hmac.Equal(answer[:], signChallenge(key, challenge[:])) {
-		return errors.New("rejected: it has a different --agent-key-file")
+		return errors.New("the load test's leader was rejected: it has a different --agent-key-file than this agent")
 	}
 	if _, err := conn.Write([]byte{1}); err != nil {
 		return err

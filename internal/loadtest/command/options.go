@@ -305,7 +305,7 @@ func (o *nodeOptions) startLocalNodes(ctx context.Context, log *slog.Logger, fau
 	nodesOptions := cluster.NodesOptions{Binary: binary, Names: names, Args: o.args, LogDir: o.logDir, Logger: log}
 	if faults != nil && faults.Has("split") {
 		if err := netlab.Check(); err != nil {
-			return nil, fmt.Errorf("--fault: a split needs a network of its own: %w", err)
+			return nil, fmt.Errorf("--fault: a split needs a network of its own (Linux network namespaces): %w", err)
 		}
 		if o.lab, err = netlab.New(ctx, names...); err != nil {
 			return nil, err

@@ -90,7 +90,7 @@ func newVerifyScenario() Scenario {
 		},
 		Play: func(ctx context.Context, site crowd.Site) (*report.Report, error) {
 			if site.FirstPlayer()+site.Players > len(names) {
-				return nil, fmt.Errorf("--players: the file has only %d", len(names))
+				return nil, fmt.Errorf("--players: the file has only %d players with saved checks: lower --players", len(names))
 			}
 			site.Names = names
 			site.Load.Stages = measure.Stages{{For: time.Millisecond}}

@@ -86,7 +86,7 @@ func newCrowd(s Site) (*Crowd, error) {
 	case s.Duration < 0 || s.Pause < 0:
 		return nil, errors.New("duration and pause must not be negative")
 	case s.Nodes == nil && len(s.Addrs) == 0:
-		return nil, errors.New("want nodes or addresses to play against")
+		return nil, errors.New("the load test has no target: want nodes or addresses to play against")
 	}
 
 	c := &Crowd{Site: s, began: time.Now(), RunID: strconv.FormatUint(rand.Uint64(), 36)}

@@ -68,7 +68,7 @@ func (g *Generator) playAndSendResult(ctx context.Context, play func(context.Con
 	if g.Version == report.Version {
 		res.Report, err = play(ctx, g)
 	} else {
-		err = fmt.Errorf("it has version %d, the leader has %d: use the same program on all machines", report.Version, g.Version)
+		err = fmt.Errorf("the generator has version %d, the leader has %d: use the same program on all machines", report.Version, g.Version)
 	}
 
 	if err != nil {

@@ -188,7 +188,7 @@ func (w *workbook) readRelationships(part string) ([]relationship, error) {
 	}
 	folder, name := path.Split(part)
 	if len(folder) > maxFolderBytes {
-		return nil, fmt.Errorf("the name %.60q is too long: save the file again", part)
+		return nil, fmt.Errorf("the name %.60q is too long for a part inside an XLSX file: save the file again", part)
 	}
 
 	err := w.decodePart(folder+"_rels/"+name+".rels", &list)

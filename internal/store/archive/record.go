@@ -52,7 +52,7 @@ func ParseLine(text []byte) (store.Write, error) {
 	encoded, hasFormat := bytes.CutPrefix(l.State, []byte{stateFormat})
 	isValid := store.ValidKey(l.Key) && shard.PartitionOf(l.Key) == l.Partition && max(l.Term, l.Count) <= maxVersion
 	if !isValid || !hasFormat || sections.Apply(encoded) != nil {
-		return store.Write{}, errors.New("key, partition, term, count or state is missing or wrong")
+		return store.Write{}, errors.New("the record's key, partition, term, count or state is missing or wrong")
 	}
 
 	version := store.Version{Term: max(l.Term, 1), Count: l.Count} // a database exports zero versions, which never match another replica's

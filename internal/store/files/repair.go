@@ -31,7 +31,7 @@ const (
 
 // Errors of Repair.
 var (
-	errInUse    = errors.New("a backup or a scan is reading the files")
+	errInUse    = errors.New("the store's files cannot be repaired now: a backup or a scan is reading the files")
 	errUnlisted = errors.New("damaged blocks hide entities whose names are not known. Restart the node, and it repairs its files")
 )
 

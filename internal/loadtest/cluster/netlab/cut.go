@@ -98,7 +98,7 @@ func (l *Lab) dropRulesScript(cuts []Cut) (string, error) {
 		from := l.addrs[c.From]
 		to := l.addrs[c.To]
 		if from == "" || to == "" || c.From == c.To {
-			return "", fmt.Errorf("from %q to %q: want two hosts", c.From, c.To)
+			return "", fmt.Errorf("from %q to %q: want two hosts of the simulated network that differ", c.From, c.To)
 		}
 
 		fmt.Fprintf(&b, "ip saddr %s ip daddr %s", from, to)

@@ -81,7 +81,7 @@ func parseCall(line []byte) (Call, error) {
 		return c, err
 	}
 	if c.Event == "" || c.AtMS < 0 {
-		return c, errors.New("no event, or a negative time")
+		return c, errors.New("the recorded call has no event, or a negative time")
 	}
 
 	_, err := protocol.AppendFromJSON(nil, c.Payload)

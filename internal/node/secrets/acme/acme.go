@@ -161,7 +161,7 @@ func (m *Manager) orderCertificate(ctx context.Context) error {
 	if err != nil {
 		return err
 	} else if len(chains) == 0 {
-		return errors.New("the authority has sent no certificate")
+		return errors.New("the ACME certificate authority has sent no certificate")
 	}
 	return m.installCertificate(slices.Concat(keyPEM, chains[0].ChainPEM))
 }
