@@ -6,9 +6,10 @@ import (
 )
 
 // FrameFromJSON appends one JSON line (with or without its newline) as a binary frame, length included. The payload of a CALL becomes
-// tagged JSON: the same bytes as in the line. Everything else becomes plain msgpack. Further elements after the payload are dropped.
+// a msgpack extension value that wraps its JSON text unchanged (see TaggedJSON). Everything else becomes plain msgpack. Further elements
+// after the payload are dropped.
 //
-// The result needs no CheckFrame, and would not pass it if the payload is tagged. An error means bad_frame, and dst is returned
+// The result needs no CheckFrame, which would reject that extension value. An error means bad_frame, and dst is returned
 // unchanged.
 func FrameFromJSON(dst, line []byte) ([]byte, error) {
 	line = bytes.TrimSuffix(line, []byte("\n"))

@@ -106,8 +106,9 @@ Questions that had to be skipped or changed are listed on standard error, with t
 Without --addr this starts a node for your local network, without TLS, and runs until Ctrl-C. After a crash the same command continues the
 show. With --addr it opens the show on that cluster, whose nodes serve the pages, and ends. The cluster needs --guests.
 
-A show in its lobby continues too, with its code and your edits. If FILE or the flags have changed, the command asks before it replaces
-the show. It saves the questions and results of a replaced show in the current directory.
+If you run the command again, it keeps a show that is still in its lobby, with its join code and the edits from the browser.
+If FILE or the flags have changed, it asks before it replaces the show.
+It saves the questions and results of a replaced show in the current directory.
 
 With --domain the node serves the internet on port 443. It gets a certificate from Let's Encrypt, whose terms you accept by that.
 
