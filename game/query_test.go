@@ -54,3 +54,34 @@ func TestScan_HasEachPlayerOnce(t *testing.T) {
 		}
 	}
 }
+
+// A node's page is one message to the room, and a message has at most protocol.MaxValues values. The rows must not count as such.
+func TestScan_OneNodeFillsPageWithShortRows(t *testing.T) {
+	const players = 2100
+	var pageSizes []int
+	w := gametest.New(t, game.Game{
+		Name: "x",
+		Room: game.RoomOf(
+			act("scan", func(c *game.RoomContext) { c.Scan("rows", 0, game.Cursor{Width: math.MaxUint64}) }),
+			game.OnQueryResult("rows", func(_ *counter, c *game.RoomContext, _ int, page game.QueryResult) {
+				pageSizes = append(pageSizes, len(page.Rows))
+				if page.Next != nil {
+					c.Scan("rows", 0, *page.Next)
+				}
+			}),
+		),
+		PlayerParts: game.OutliveRoom,
+		Player: game.PlayerOf(game.OnQuery("rows", func(_ counter, c *game.PlayerContext, _ int, sum game.Accumulator) {
+			sum.AddRow(c.Player())
+		})),
+	})
+
+	for i := range players {
+		w.Player(fmt.Sprint("p", i)).OK("x:a", "join", nil)
+	}
+	w.Player("host").OK("x:a", "scan", nil)
+	w.Advance(time.Second)
+	if want := []int{2000, 100}; !slices.Equal(pageSizes, want) {
+		t.Errorf("rows on each page = %v, want %v", pageSizes, want)
+	}
+}
