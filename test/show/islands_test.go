@@ -161,12 +161,13 @@ func TestIslands(t *testing.T) {
 	signal(syscall.SIGCONT, 1)
 
 	var file string
+	var exportErr error // until the island is back, the export is incomplete and the command fails
 	if !testkit.Within(time.Minute, func() bool {
-		file = gamed(t, "", "show", "export", "--name", "show..8", "--addr", strings.Join(players(hub), ","), "--as", "producer")
-		return strings.Count(file, ",winner,") == int(won.Count) && strings.Count(file, "\n") == islanders+1
+		file, exportErr = tryGamed(t, "", "show", "export", "--name", "show..8", "--addr", strings.Join(players(hub), ","), "--as", "producer")
+		return exportErr == nil && strings.Count(file, ",winner,") == int(won.Count) && strings.Count(file, "\n") == islanders+1
 	}) {
-		t.Errorf("export has %d lines and %d winners, want all players and %+v",
-			strings.Count(file, "\n"), strings.Count(file, ",winner,"), won)
+		t.Errorf("export has %d lines and %d winners (error: %v), want all players and %+v",
+			strings.Count(file, "\n"), strings.Count(file, ",winner,"), exportErr, won)
 	}
 
 	for _, name := range hub.Alive() { // the accounts do not need the hub

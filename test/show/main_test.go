@@ -3,6 +3,7 @@
 package show
 
 import (
+	"fmt"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -39,15 +40,23 @@ func blockSize(t *testing.T) int {
 // gamed runs a command in a folder and returns its output.
 func gamed(t *testing.T, dir string, args ...string) string {
 	t.Helper()
+	out, err := tryGamed(t, dir, args...)
+	testkit.Must(t, err)
+	return out
+}
+
+// tryGamed is gamed for a command that may fail.
+func tryGamed(t *testing.T, dir string, args ...string) (string, error) {
+	t.Helper()
 	var stderr strings.Builder
 	cmd := exec.CommandContext(t.Context(), testkit.Gamed(t), args...)
 	cmd.Dir = dir
 	cmd.Stderr = &stderr
 	out, err := cmd.Output()
 	if err != nil {
-		t.Fatalf("gamed %v: %v: %s", args, err, &stderr)
+		err = fmt.Errorf("gamed %v: %w: %s", args, err, &stderr)
 	}
-	return string(out)
+	return string(out), err
 }
 
 func write(t *testing.T, dir, name, text string) {
