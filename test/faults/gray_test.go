@@ -49,11 +49,12 @@ func TestSlowNode_LatencyRecovers(t *testing.T) {
 func (w *world) measureDeposits(length time.Duration) time.Duration {
 	ctx := w.t.Context()
 	end := time.Now().Add(length)
+	healthy := []string{"a", "b"}
 	latencies := make([][]time.Duration, 20)
 	var players errgroup.Group
 	for i := range latencies {
 		players.Go(func() error {
-			c, err := client.Dial(ctx, []string{w.nodes.Names()[i%2]}, client.Options{Name: fmt.Sprint("timed-", i), Dialer: w.nodes.Dial})
+			c, err := client.Dial(ctx, []string{healthy[i%2]}, client.Options{Name: fmt.Sprint("timed-", i), Dialer: w.nodes.Dial})
 			if err != nil {
 				return err
 			}
