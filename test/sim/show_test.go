@@ -69,6 +69,8 @@ type shown struct {
 	IsStopped  bool   `msgpack:"stopped"`
 	Phase      string `msgpack:"phase"`
 	Question   *shown `msgpack:"question"`
+	Stage      *shown `msgpack:"stage"` // only in "state"
+	Result     *shown `msgpack:"result"`
 	Answer     *int   `msgpack:"answer"`
 }
 
@@ -188,6 +190,10 @@ func (c *contestant) handlePush(event string, payload part.Payload) {
 	s.isOver = s.isOver || push.Phase == "over"
 	if push.IsStopped && s.outages == 0 {
 		c.w.fail("%s was notified of a stoppage without a fault", c.name)
+	}
+
+	if stage := push.Stage; stage != nil && stage.Result != nil { // a power cut may have lost the push of the result
+		s.questions[stage.Result.Q].counts = stage.Result.Counts
 	}
 
 	switch {
