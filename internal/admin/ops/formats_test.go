@@ -4,11 +4,12 @@ import (
 	"testing"
 
 	"gamed/internal/envelope/envelopetest"
+	"gamed/internal/poison"
 )
 
 func TestFormats(t *testing.T) {
 	envelopetest.Golden(t, &queryMessage{}, &answerMessage{}, &idempotencyEntry{},
-		&marksRequest{}, &traceRequest{},
+		&marksRequest{}, &poison.Mark{}, &traceRequest{},
 		&statsRequest{}, &listRequest{}, &deadLettersRequest{}, &playerRequest{}, &roomRequest{}, &roomStateRequest{}, &letterRequest{},
 		&revokeRequest{}, &revocationsRequest{}, &backupRequest{}, &backendRequest{}, &extendRequest{})
 }

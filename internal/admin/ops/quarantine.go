@@ -19,7 +19,16 @@ import (
 )
 
 // marksRequest gives a peer all quarantine marks of this node. A mark says whether a handler that may have killed a node is allowed to run.
-type marksRequest struct{ Marks []poison.Mark }
+type marksRequest struct {
+	Marks []byte // see envelope.Items. As a list, 200 marks would have more values than a message may
+}
+
+func newMarksRequest(marks []poison.Mark) (r marksRequest) {
+	for i := range marks {
+		r.Marks = envelope.AppendItem(r.Marks, &marks[i])
+	}
+	return r
+}
 
 func (marksRequest) validate() error { return nil } // Guard.Merge checks each mark
 
@@ -29,7 +38,12 @@ type marksResponse struct {
 }
 
 func (s *Service) handleMarks(_ context.Context, r marksRequest) (marksResponse, error) {
-	s.guard.Merge(r.Marks...)
+	marks, err := envelope.Items[poison.Mark](r.Marks)
+	if err != nil {
+		return marksResponse{}, err
+	}
+
+	s.guard.Merge(marks...)
 	return marksResponse{Build: s.guard.Build(), ReportKey: s.guard.Key()}, nil
 }
 
@@ -113,7 +127,7 @@ func (x *markExchange) update(ctx context.Context, members []cluster.Member) {
 func (x *markExchange) send(ctx context.Context, node shard.NodeID, peer *markPeer, marks []poison.Mark) {
 	ctx, cancel := context.WithTimeout(ctx, queryTimeout)
 	defer cancel()
-	response, err := marksQuery.ask(ctx, x.service, node, marksRequest{Marks: marks})
+	response, err := marksQuery.ask(ctx, x.service, node, newMarksRequest(marks))
 
 	x.mu.Lock()
 	defer x.mu.Unlock()

@@ -1,0 +1,23 @@
+package ops
+
+import (
+	"slices"
+	"testing"
+
+	"gamed/internal/envelope"
+	"gamed/internal/poison"
+)
+
+func TestMarksRequest_HoldsAllMarksOfNode(t *testing.T) {
+	mark := poison.Mark{Site: poison.Site{Handler: "h", Entity: "e"}, Phase: poison.Suspect, Releases: 1, Version: 1, Strikes: 1,
+		Node: "n", Build: "b", Cause: "c", Source: "s"}
+	want := slices.Repeat([]poison.Mark{mark}, 256)
+
+	var received marksRequest
+	if err := envelope.Unmarshal(envelope.Marshal(newMarksRequest(want)), &received); err != nil {
+		t.Fatal(err)
+	}
+	if got, err := envelope.Items[poison.Mark](received.Marks); err != nil || !slices.Equal(got, want) {
+		t.Errorf("the request has %d marks, %v; want the %d that were sent", len(got), err, len(want))
+	}
+}
