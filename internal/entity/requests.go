@@ -97,7 +97,8 @@ func (r *Runtime) HasRoomForRequest() bool { return len(r.Requests()) < actor.Ma
 
 // Send records a request, and sends it unless it would overtake an earlier one.
 func (r *Runtime) Send(w *shard.Worker, q *Request) {
-	mustWait := r.WouldOvertake(q.Key)
+	by := r.routeTo(q.Key) // read once, because another goroutine may install a table at any moment
+	mustWait := r.wouldOvertakeOn(by, q.Key)
 	r.enqueueRequest(w, q)
 	if q.IsStored {
 		q.putSection(&r.local.Change)
@@ -105,29 +106,28 @@ func (r *Runtime) Send(w *shard.Worker, q *Request) {
 	if mustWait {
 		r.scheduleRequests(w.Now())
 	} else {
-		r.sendAttempt(w, q, r.routeTo(q.Key))
+		r.sendAttempt(w, q, by)
 	}
 	r.scheduleRequests(q.GiveUpAt)
 }
 
 // WouldOvertake reports whether a message to an entity could arrive before an open request to it.
 func (r *Runtime) WouldOvertake(key string) bool {
-	return slices.ContainsFunc(r.Requests(), func(q *Request) bool {
-		if q.Key != key {
-			return false
-		}
-		return q.IsFence || !r.IsUnderWay(q)
-	})
+	return r.requests != nil && r.wouldOvertakeOn(r.routeTo(key), key)
+}
+
+func (r *Runtime) wouldOvertakeOn(by route, key string) bool {
+	return slices.ContainsFunc(r.Requests(), func(q *Request) bool { return q.Key == key && (q.IsFence || !q.isUnderWayOn(by)) })
 }
 
 // IsUnderWay reports whether a request was sent along the current route to its receiver.
-func (r *Runtime) IsUnderWay(q *Request) bool {
-	return q.route != route{} && q.route == r.routeTo(q.Key)
-}
+func (r *Runtime) IsUnderWay(q *Request) bool { return q.isUnderWayOn(r.routeTo(q.Key)) }
 
-// SendBehindRequests sends a message that arrives after the requests that are in flight to its receiver, or not at all.
-func (r *Runtime) SendBehindRequests(e *envelope.Envelope) {
-	r.addressByRoute(e, r.routeTo(e.Key))
+func (q *Request) isUnderWayOn(by route) bool { return q.route != route{} && q.route == by }
+
+// SendBehind sends a message to the receiver of q, which must be under way. The message arrives after q, or not at all.
+func (r *Runtime) SendBehind(q *Request, e *envelope.Envelope) {
+	r.addressByRoute(e, q.route)
 	r.Outbox.Route(e)
 }
 
@@ -230,6 +230,7 @@ func (r *Runtime) repeatRequests(w *shard.Worker, hasNewRoutes bool) {
 
 	r.requests.dueAt = time.Time{}
 	blocked := map[string]bool{} // receivers
+	routes := map[string]route{} // by receiver. If a route changed during the loop, a request could overtake an earlier one
 	for _, q := range r.requests.list {
 		if q.GiveUpAt.After(w.Now()) {
 			r.scheduleRequests(q.GiveUpAt)
@@ -238,7 +239,10 @@ func (r *Runtime) repeatRequests(w *shard.Worker, hasNewRoutes bool) {
 			continue
 		}
 
-		current := r.routeTo(q.Key)
+		if _, isKnown := routes[q.Key]; !isKnown {
+			routes[q.Key] = r.routeTo(q.Key)
+		}
+		current := routes[q.Key]
 		isPostponed := q.route == route{}
 		hasLostItsRoute := q.route != current && (hasNewRoutes || !isPostponed)
 		if hasLostItsRoute || !q.repeatAt.After(w.Now()) {

@@ -36,19 +36,19 @@ func (p *Entity) runCallsParkedWith(w *shard.Worker, poll *forwardedCall) {
 // because a client could queue seconds' worth of them.
 func (p *Entity) passBarrier(barrier *stoppage.Barrier) {
 	p.DependOn(barrier.Topic)
-	hasCallsAtRoom := false
+	var lastAtRoom *entity.Request
 	for i := 0; p.session != nil && i < len(p.session.openCalls); i++ {
 		switch call := p.session.openCalls[i].forwarded; {
 		case call == nil || call.Topic != barrier.Topic:
 		case call.blockedCall == nil && p.IsUnderWay(&call.Request):
-			hasCallsAtRoom = true
+			lastAtRoom = &call.Request
 		case !call.Flags.Has(envelope.FlagHeavy):
 			barrier.Before = min(barrier.Before, call.Received)
 		}
 	}
 
-	if hasCallsAtRoom {
-		p.SendBehindRequests(envelope.Pack(envelope.RoomKey(barrier.Topic), barrier))
+	if lastAtRoom != nil {
+		p.SendBehind(lastAtRoom, envelope.Pack(envelope.RoomKey(barrier.Topic), barrier))
 	} else {
 		p.Outbox.ToNode(barrier.Gateway, envelope.Pack("", (*stoppage.BarrierPassed)(barrier)))
 	}
