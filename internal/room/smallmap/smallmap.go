@@ -36,7 +36,7 @@ func (m *Map[K, V]) Get(key K) V {
 func (m *Map[K, V]) Put(key K, value V) {
 	switch {
 	case m.Len() == 0, m.hasInline && m.key == key:
-		m.key, m.value, m.hasInline = key, value, true
+		*m = Map[K, V]{key: key, hasInline: true, value: value, others: m.others}
 	case m.others == nil:
 		m.others = map[K]V{key: value}
 	default:
