@@ -5,8 +5,8 @@
 // pushes. Stoppage time has two parts:
 //
 //   - Outages stop the clock, and add up. Only the cluster's shard table and a node's own [StallDetector] are evidence of one.
-//   - Any other delay is lag. Clients can cause it, so only two probes' delays count for a countdown: that of the first probe after
-//     its start, and that of the slowest later one.
+//   - Any other delay is lag. Clients can cause it, so only two delays count for a countdown: the time from its start until its first
+//     probe is back, and that of the slowest later probe.
 //
 // A [Clock] is a state machine without goroutines, for one room. All its times are on the cluster's clock.
 package stoppage
@@ -106,8 +106,8 @@ func (cd *Countdown) CutOffMS() uint64 { return uint64(max(cd.CutOff.UnixMilli()
 func (cd *Countdown) play(elapsed, lag time.Duration) {
 	before := cd.openingLag + cd.slowestLag
 	switch cd.phase {
-	case started, opening:
-		cd.openingLag = max(cd.openingLag, min(lag, elapsed))
+	case started, opening: // the first probe may have to wait for an earlier one, and the question may be delayed for both times
+		cd.openingLag += min(lag, elapsed)
 	case running, closing:
 		cd.slowestLag = max(cd.slowestLag, min(lag, elapsed))
 	case settling, expired: // no answer that counts can be delayed any more
@@ -138,6 +138,12 @@ func (cd *Countdown) advance(now time.Time, found *Findings) {
 
 // Start begins a countdown, in place of one with the same key.
 func (c *Clock) Start(now time.Time, key Key, length time.Duration) {
+	// A round's first probe leaves right behind its question, and replaces an open probe that no countdown needs. That of a timer waits its
+	// turn: if a client could restart the timer again and again, no probe would ever complete.
+	if key.IsRound && c.phase == open && len(c.countdowns) == 0 {
+		c.phase = scheduled
+	}
+
 	c.Remove(key)
 	c.countdowns = append(c.countdowns, &Countdown{Key: key, StartedAt: now, Length: max(length, 0)})
 	c.probeAtOnce(now)

@@ -324,3 +324,51 @@ func TestStallDetector_NeedsLongStall(t *testing.T) {
 		}
 	}
 }
+
+// A branch gets its question from the lead at any moment, so on busy nodes an earlier probe is usually still in flight.
+func TestCountdown_OpeningLagLastsUntilFirstProbeIsBack(t *testing.T) {
+	const lag = 2 * time.Second
+	startBehindProbe := func(t *testing.T, key Key) *rig {
+		r := newRig(t, 0)
+		r.Remove(question)
+		r.BeginProbe(r.now)
+		r.now = r.now.Add(time.Second)
+		r.Start(r.now, key, time.Minute)
+		return r
+	}
+	expectStoppage := func(r *rig, want time.Duration) {
+		r.t.Helper()
+		if got := r.Countdowns()[0].Stoppage; got != want {
+			r.t.Errorf("Stoppage = %v, want %v", got, want)
+		}
+	}
+
+	t.Run("a round replaces the earlier probe", func(t *testing.T) {
+		r := startBehindProbe(t, question)
+		r.probe(lag)
+		expectStoppage(r, lag)
+	})
+
+	t.Run("a timer waits for it", func(t *testing.T) {
+		r := startBehindProbe(t, Key{Name: "turn"})
+		if _, isScheduled := r.NextProbe(); isScheduled {
+			t.Fatal("the timer has replaced the open probe")
+		}
+		r.now = r.now.Add(lag)
+		r.Confirm(r.now, &r.found, FineInterval)
+		r.probe(lag)
+		expectStoppage(r, 2*lag)
+	})
+
+	t.Run("and a move does not repeat it", func(t *testing.T) {
+		r := newRig(t, time.Minute)
+		r.probe(lag)
+		r.probe(lag)
+		if err := r.Restore(r.now, new(r.Record())); err != nil {
+			t.Fatal(err)
+		}
+		r.probe(0)
+		r.probe(lag / 2)
+		expectStoppage(r, 2*lag)
+	})
+}

@@ -76,8 +76,12 @@ func (c *Clock) Restore(now time.Time, r *Record) error {
 	for _, saved := range list {
 		var excused shard.PartitionSet
 		copy(excused[:], saved.Excused)
+		phase := started
+		if saved.OpeningLag > 0 { // it must not count again after each move
+			phase = running
+		}
 		c.countdowns = append(c.countdowns, &Countdown{Key: saved.Key, StartedAt: earlier(time.Unix(0, saved.StartedAt), now),
-			Length: saved.Length, Played: saved.Played, Stoppage: saved.Stoppage, Excused: excused,
+			Length: saved.Length, Played: saved.Played, Stoppage: saved.Stoppage, Excused: excused, phase: phase,
 			openingLag: saved.OpeningLag, slowestLag: saved.SlowestLag, WasCutOff: saved.WasCutOff})
 	}
 	return err
