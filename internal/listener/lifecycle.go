@@ -323,6 +323,7 @@ func (c *Conn) closeSocket() serveResult {
 	c.freeKernelBufferIfTight()
 	c.phase.Store(uint32(phaseClosed))
 	e := *c.closeInfo
+	c.stopPulse()
 	c.clearBlockedSendQueue()
 	c.sendQueue = nil
 	c.words = nil

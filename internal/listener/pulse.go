@@ -59,6 +59,7 @@ func (c *Conn) SetInPlay(isInPlay bool) {
 	case c.pulse.mode == pulseUnwanted || phase(c.phase.Load()) != phaseLive:
 	case isInPlay && !c.pulse.isPromised():
 		c.pulse.mode = pulseOn
+		c.srv.clock.overload.promised.Add(1)
 		c.writePromise(c.srv.clock.now())
 		c.srv.clock.scheduleCheck(c, c.nextPulseAt(c.srv.clock.now()))
 	case isInPlay:
@@ -91,13 +92,13 @@ func (c *Conn) sendPulseIfDue() (nextCheck int64) {
 	if !isAwaitingWelcome {
 		due = c.nextPulseAt(now)
 	}
-	isPromiseOutdated := c.pulse.isPromised() && c.pulse.isLong != c.srv.clock.isOverloaded(now)
+	isPromiseOutdated := c.pulse.isPromised() && c.pulse.isLong != c.srv.clock.overload.isOverloaded(now)
 	if now < due && !isPromiseOutdated {
 		return due
 	}
 
 	if c.pulse.mode != pulseOn {
-		c.pulse.mode = pulseOff
+		c.stopPulse()
 		c.writePulse(noPulseFrame)
 		return 0
 	}
@@ -106,10 +107,18 @@ func (c *Conn) sendPulseIfDue() (nextCheck int64) {
 	return c.nextPulseAt(now)
 }
 
+// stopPulse ends the heartbeats, without telling the client. c.mu is held.
+func (c *Conn) stopPulse() {
+	if c.pulse.isPromised() {
+		c.srv.clock.overload.promised.Add(-1)
+	}
+	c.pulse.mode = pulseOff
+}
+
 // writePromise writes a PULSE that announces the heartbeat interval: the normal one, or the longer one if the node is overloaded. c.mu is
 // held.
 func (c *Conn) writePromise(now int64) {
-	c.pulse.isLong = c.srv.clock.isOverloaded(now)
+	c.pulse.isLong = c.srv.clock.overload.isOverloaded(now)
 	if c.pulse.isLong {
 		c.writePulse(overloadedPulseFrame)
 	} else {

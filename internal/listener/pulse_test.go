@@ -5,6 +5,8 @@ import (
 	"testing"
 	"time"
 
+	"gamed/internal/testkit"
+	"gamed/internal/testkit/tier"
 	"gamed/protocol"
 )
 
@@ -108,38 +110,72 @@ func TestHeartbeat_SlowsUnderOverload(t *testing.T) {
 	c.SetInPlay(true)
 	p.expectPulse(4000)
 
-	clock.overloadedUntil.Store(clock.now() + int64(time.Hour))
+	clock.overload.until.Store(clock.now() + int64(time.Hour))
 	next := c.sendPulseIfDue() // the announced interval has not expired, but the client must learn the new one before it does
 	p.expectPulse(14000)
 	if margin := overloadedPulsePromise - time.Duration(next-clock.now()); margin < 5*time.Second {
 		t.Errorf("the next PULSE is scheduled %v before it is overdue, want at least 5s", margin)
 	}
 
-	clock.overloadedUntil.Store(0)
+	clock.overload.until.Store(0)
 	c.sendPulseIfDue()
 	p.expectPulse(4000)
 }
 
-func TestOverload_NeedsManyLateClients(t *testing.T) {
+func TestOverload_DetectedBeforeHeartbeatsAreLate(t *testing.T) {
 	t.Parallel()
 	for _, c := range []struct {
-		due          int
-		late         time.Duration
-		isOverloaded bool
+		name                      string
+		promised                  int64
+		due                       int
+		late                      time.Duration
+		isOverloaded, pausesInput bool
 	}{
-		{due: minLateCrowd, late: time.Second, isOverloaded: true},
-		{due: minLateCrowd - 1, late: time.Minute}, // a small node that was paused
-		{due: minLateCrowd, late: -time.Minute},
+		{name: "a crowd, with few heartbeats due", promised: 14_000, due: 1, late: 200 * time.Millisecond, isOverloaded: true},
+		{name: "a crowd, all late", promised: 14_000, due: minLateCrowd, late: time.Second, isOverloaded: true, pausesInput: true},
+		{name: "a punctual node", promised: 100_000, due: minLateCrowd, late: 2 * tick},
+		{name: "an audience that is served in time", promised: 3000, due: minLateCrowd, late: maxLateness},
+		{name: "a small node that was paused", promised: 999, due: 999, late: time.Minute},
 	} {
-		w := newTimerWheel()
-		holdsInput := false
-		w.checkConns(make([]*Conn, c.due), w.now()-int64(c.late), func(*Conn, int64) int64 {
-			holdsInput = w.caughtUp.Load() != nil
-			return 0
+		t.Run(c.name, func(t *testing.T) {
+			tier.InFakeTime(t, func(t *testing.T) {
+				w := newTimerWheel()
+				w.overload.promised.Store(c.promised)
+				var isOverloaded, pausesInput bool
+				w.checkConns(make([]*Conn, c.due), w.now()-int64(c.late), func(*Conn, int64) int64 {
+					isOverloaded = w.overload.isOverloaded(w.now())
+					pausesInput = w.caughtUp.Load() != nil
+					return 0
+				})
+				w.waitWhileLate()
+
+				if isOverloaded != c.isOverloaded || pausesInput != c.pausesInput {
+					t.Errorf("isOverloaded = %v, input paused = %v; want %v, %v", isOverloaded, pausesInput, c.isOverloaded, c.pausesInput)
+				}
+				if w.overload.isOverloaded(w.now() + int64(overloadMemory)) {
+					t.Errorf("isOverloaded = true after %v, want false", overloadMemory)
+				}
+			})
 		})
-		w.waitWhileLate()
-		if w.isOverloaded(w.now()) != c.isOverloaded || holdsInput != c.isOverloaded || w.isOverloaded(w.now()+int64(overloadMemory)) {
-			t.Errorf("%+v: isOverloaded = %v, input paused = %v", c, w.isOverloaded(w.now()), holdsInput)
+	}
+}
+
+func TestOverload_CountsOnlyClientsWithHeartbeats(t *testing.T) {
+	h := newEcho()
+	p := dial(t, start(t, h, nil))
+	p.send(protocol.AppendHello(nil, protocol.Hello{V: 1, Name: "ann", HasName: true, WantsPulse: true}))
+	p.frame()
+	c := h.only(t)
+	promised := &c.srv.clock.overload.promised
+
+	for _, isInPlay := range []bool{true, true, false, true} {
+		c.SetInPlay(isInPlay)
+		c.srv.clock.advance(pulseInterval)
+		if got := promised.Load(); got > 1 || (got == 1) != isInPlay {
+			t.Fatalf("after SetInPlay(%v), %d connections are counted", isInPlay, got)
 		}
 	}
+
+	c.abort(ReasonReset)
+	testkit.Await(t, "the closed connection is not counted", func() bool { return promised.Load() == 0 })
 }

@@ -16,12 +16,10 @@ const (
 	wheelSlots = 512 // 25.6 s; for a later deadline the connection is checked once on the way and put into the wheel again
 )
 
-// The node counts as overloaded when the timer wheel is more than maxLateness late with the checks of at least minLateCrowd connections,
-// and for overloadMemory after that.
+// Input waits while the timer wheel is more than maxLateness late with the checks of at least minLateCrowd connections.
 const (
-	maxLateness    = 400 * time.Millisecond // a client sends a PING when its heartbeat is this late
-	minLateCrowd   = 1000                   // this many reconnects would add to the load
-	overloadMemory = 30 * time.Second
+	maxLateness  = 400 * time.Millisecond // a client sends a PING when its heartbeat is this late
+	minLateCrowd = 1000                   // this many reconnects would add to the load
 )
 
 // timeSource drives the timerWheel. Tests replace it, because package synctest cannot fake the time of goroutines that wait for sockets.
@@ -42,8 +40,8 @@ func (*systemTime) ticks(ctx context.Context) iter.Seq[time.Time] { return wait.
 type timerWheel struct {
 	source timeSource
 
-	overloadedUntil atomic.Int64
-	caughtUp        atomic.Pointer[chan struct{}] // set while many connections' checks are overdue; closed when they are done
+	overload overloadDetector
+	caughtUp atomic.Pointer[chan struct{}] // set while many connections' checks are overdue; closed when they are done
 
 	mu       sync.Mutex // guards the fields below and the wheel fields of every Conn
 	slots    [wheelSlots]connList
@@ -129,9 +127,11 @@ func (w *timerWheel) checkConns(due []*Conn, dueSince int64, checkDeadlines func
 	began := w.now()
 	isLate := false
 	for _, c := range due {
-		if !isLate && len(due) >= minLateCrowd && w.now()-dueSince > int64(maxLateness) {
+		now := w.now()
+		lateness := time.Duration(now - dueSince)
+		w.overload.observe(now, lateness)
+		if !isLate && len(due) >= minLateCrowd && lateness > maxLateness {
 			isLate = true
-			w.overloadedUntil.Store(w.now() + int64(overloadMemory))
 			w.caughtUp.Store(new(make(chan struct{})))
 		}
 		if at := checkDeadlines(c, began); at > 0 {
@@ -143,8 +143,6 @@ func (w *timerWheel) checkConns(due []*Conn, dueSince int64, checkDeadlines func
 		close(*w.caughtUp.Swap(nil))
 	}
 }
-
-func (w *timerWheel) isOverloaded(now int64) bool { return now < w.overloadedUntil.Load() }
 
 // waitWhileLate blocks a poll loop while the timer wheel is late with the checks of many connections. Otherwise handling input would starve
 // the wheel, which sends the PULSE heartbeats.
