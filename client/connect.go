@@ -142,7 +142,8 @@ func (c *Client) login(l *link, token string) error {
 	for deadline := earlierDeadline(welcomeBy, c.firstFrameDeadline()); ; deadline = welcomeBy {
 		_ = l.conn.SetReadDeadline(deadline)
 		body, err := l.readFrame()
-		if errors.Is(err, os.ErrDeadlineExceeded) && l.extendDeadlineIfLate(deadline) {
+		if errors.Is(err, os.ErrDeadlineExceeded) {
+			l.allowLastRead(deadline)
 			body, err = l.readFrame()
 		}
 		if errors.Is(err, os.ErrDeadlineExceeded) && deadline.Before(welcomeBy) {

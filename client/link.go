@@ -135,7 +135,7 @@ func (c *Client) readLoop(l *link) error {
 		}
 		c.mu.Unlock()
 		body, err := l.readFrame()
-		if errors.Is(err, os.ErrDeadlineExceeded) && c.extendSilenceIfLate(l) {
+		if errors.Is(err, os.ErrDeadlineExceeded) && c.allowLastRead(l) {
 			body, err = l.readFrame()
 		}
 		if err == nil {
@@ -150,11 +150,14 @@ func (c *Client) readLoop(l *link) error {
 	}
 }
 
-// extendSilenceIfLate is link.extendDeadlineIfLate for a connection that is logged in.
-func (c *Client) extendSilenceIfLate(l *link) (isExtended bool) {
+// allowLastRead is link.allowLastRead for a connection that is logged in.
+func (c *Client) allowLastRead(l *link) (isAllowed bool) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	return !c.isClosing && l.extendDeadlineIfLate(l.readDeadline)
+	if !c.isClosing {
+		l.allowLastRead(l.readDeadline)
+	}
+	return !c.isClosing
 }
 
 // handleReadTimeout sends a PING when the server is silent, unless the connection must be closed.

@@ -24,9 +24,8 @@ const pulsePingAfter, pulsePongTimeout = 400 * time.Millisecond, 1200 * time.Mil
 // because the network may be slow.
 const firstFrameTimeout = 2 * time.Second
 
-// If the reading goroutine notices its read deadline more than maxPunctualDelay late, it was not running, for example because the process
-// was suspended. The deadline is then extended by that delay, but by at least minGrace and at most maxGrace.
-const maxPunctualDelay, minGrace, maxGrace = 10 * time.Millisecond, 100 * time.Millisecond, 5 * time.Second
+// After a timeout the client reads once more. It waits for as long as it was late itself, but for at least minGrace and at most maxGrace.
+const minGrace, maxGrace = 10 * time.Millisecond, 5 * time.Second
 
 // readTimeout is how long the server may be silent before the client sends a PING, or gives up. The caller holds the client's mutex.
 func (l *link) readTimeout() time.Duration {
@@ -58,15 +57,10 @@ func (l *link) setReadTimeout(now time.Time) {
 	_ = l.conn.SetReadDeadline(l.readDeadline)
 }
 
-// extendDeadlineIfLate extends the deadline by the reader's own delay. A read after its deadline fails even if frames wait in the socket.
-// Without this, a process that was suspended or saturated would ping and drop all its healthy connections.
-func (l *link) extendDeadlineIfLate(deadline time.Time) (isExtended bool) {
-	late := time.Since(deadline)
-	if late <= maxPunctualDelay {
-		return false
-	}
-	_ = l.conn.SetReadDeadline(time.Now().Add(min(max(late, minGrace), maxGrace)))
-	return true
+// allowLastRead extends a deadline that has passed. A read can time out although frames wait in the socket: a suspended process has not
+// looked yet, and a saturated one runs its timers before it polls its sockets. It would then drop all its healthy connections.
+func (l *link) allowLastRead(deadline time.Time) {
+	_ = l.conn.SetReadDeadline(time.Now().Add(min(max(time.Since(deadline), minGrace), maxGrace)))
 }
 
 // firstFrameDeadline returns the deadline for the first frame after a HELLO sent now, or zero if only HelloTimeout applies.

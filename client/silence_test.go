@@ -2,6 +2,7 @@ package client
 
 import (
 	"context"
+	"io"
 	"net"
 	"os"
 	"sync/atomic"
@@ -29,8 +30,8 @@ func TestInPlay_LeavesSilentNodeQuickly(t *testing.T) {
 				p = s.accept()
 				began = time.Now()
 				p.ended()
-				if took := time.Since(began); took != want {
-					t.Errorf("HELLO timed out after %v, want %v", took, want)
+				if took := time.Since(began); took != want+minGrace {
+					t.Errorf("HELLO timed out after %v, want %v", took, want+minGrace)
 				}
 			}
 		})
@@ -72,6 +73,48 @@ func TestClient_ReadsBeforeTimingOutAfterSuspend(t *testing.T) {
 		p.send(protocol.AppendPulse(nil, 0)) // fails if the client closes the connection instead of reading
 		if n := timeouts.Load(); n != 3 {
 			t.Errorf("%d reads timed out, want 3: two before the PING, and one after it", n)
+		}
+	})
+}
+
+// unpolledConn is the connection of a saturated process, whose timers are punctual while its sockets wait to be polled. Once isBehind is
+// set, the next frame is not noticed before the read has timed out.
+type unpolledConn struct {
+	net.Conn
+	isBehind bool
+	unread   []byte
+}
+
+func (c *unpolledConn) Read(b []byte) (int, error) {
+	if len(c.unread) > 0 {
+		n := copy(b, c.unread)
+		c.unread = c.unread[n:]
+		return n, nil
+	}
+	if !c.isBehind {
+		return c.Conn.Read(b)
+	}
+
+	var err error
+	c.isBehind = false
+	c.unread, err = io.ReadAll(c.Conn) // until the deadline
+	return 0, err
+}
+
+func TestClient_ReadsBeforeTimingOutWhenSaturated(t *testing.T) {
+	tier.InFakeTime(t, func(t *testing.T) {
+		s, dialer := servePipe(t)
+		got := dial(t, Options{HelloTimeout: time.Second, Dialer: func(ctx context.Context, addr string) (net.Conn, error) {
+			conn, err := dialer(ctx, addr)
+			return &unpolledConn{Conn: conn, isBehind: true}, err
+		}}, s.addr)
+		s.accept().welcome("s1", false)
+
+		select {
+		case c := <-got:
+			c.Abort()
+		case <-time.After(2 * time.Second):
+			t.Fatal("the login has timed out, although WELCOME was in the socket")
 		}
 	})
 }

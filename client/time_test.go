@@ -115,18 +115,18 @@ func TestPing_RepliesAndDetectsSilence(t *testing.T) {
 
 		begin := time.Now()
 		sent, ok := protocol.ParsePing(p.read())
-		if !ok || time.Since(begin) != 15*time.Second {
+		if !ok || time.Since(begin) != 15*time.Second+minGrace {
 			t.Fatalf("the client sent a frame after %v, want a PING after 15s", time.Since(begin))
 		}
 
 		p.send(protocol.AppendPong(nil, sent)) // the server is alive, so the client resets its timer
 		begin = time.Now()
-		if _, ok := protocol.ParsePing(p.read()); !ok || time.Since(begin) != 15*time.Second {
+		if _, ok := protocol.ParsePing(p.read()); !ok || time.Since(begin) != 15*time.Second+minGrace {
 			t.Fatalf("the client sent a frame after %v, want a second PING after 15s", time.Since(begin))
 		}
 
 		p.ended()
-		if d := time.Since(begin); d != 30*time.Second {
+		if d := time.Since(begin); d != 30*time.Second+2*minGrace {
 			t.Fatalf("the client disconnected after %v, want 30s (two heartbeats)", d)
 		}
 		s.accept().welcome("s1", true)
@@ -335,6 +335,7 @@ func TestPing_SparesSlowNode(t *testing.T) {
 	bubble(t, Options{}, func(t *testing.T, c *Client, _ *fakeServer, p *peer) {
 		pingAfter := func(want time.Duration) []byte {
 			t.Helper()
+			want += minGrace
 			begin := time.Now()
 			sent, ok := protocol.ParsePing(p.read())
 			if took := time.Since(begin); !ok || took != want {
@@ -358,8 +359,8 @@ func TestPing_SparesSlowNode(t *testing.T) {
 		begin := time.Now()
 		p.ended()
 
-		if time.Since(begin) != slowReplyTimeout {
-			t.Errorf("the client disconnected %v after its PING, want %v", time.Since(begin), slowReplyTimeout)
+		if time.Since(begin) != slowReplyTimeout+minGrace {
+			t.Errorf("the client disconnected %v after its PING, want %v", time.Since(begin), slowReplyTimeout+minGrace)
 		}
 	})
 }
