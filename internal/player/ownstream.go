@@ -7,6 +7,7 @@ import (
 	"gamed/internal/entity"
 	"gamed/internal/envelope"
 	"gamed/internal/part"
+	"gamed/internal/retry"
 	"gamed/internal/shard"
 	"gamed/protocol"
 )
@@ -17,8 +18,12 @@ import (
 // A new owner first asks the gateway which pushes the socket has. The old owner may have died with pushes in flight, and nothing else would
 // show that they are missing.
 
-// offsetQueryInterval is the retry interval for querying a gateway about its socket's offset in the player's own stream.
+// offsetQueryInterval is the delay before the first retry of querying a gateway about its socket's offset in the player's own stream.
 const offsetQueryInterval = 500 * time.Millisecond
+
+// offsetQueryBackoff spares a busy cluster. After a failover all players of the lost node query at once, and each reply makes a player
+// repeat its derived pushes.
+var offsetQueryBackoff = retry.Backoff{Min: offsetQueryInterval, Max: 4 * time.Second}
 
 // pushToOwnStream appends a push to the player's own stream.
 func (p *Entity) pushToOwnStream(event string, payload part.Payload) {
@@ -100,7 +105,7 @@ func (p *Entity) repeatUnseenEndings(lostSession string, seen []protocol.Seen) {
 // for the reply.
 func (p *Entity) askGatewayForPushOffset(now time.Time) {
 	s := p.session
-	s.offsetQuery.Set(now.Add(offsetQueryInterval))
+	s.offsetQuery.BackOff(now, offsetQueryBackoff)
 	p.Outbox.ToNode(s.node, new(envelope.NewAskSeen(p.Key, s.conn)))
 }
 
@@ -160,6 +165,7 @@ func (p *Entity) HandleLinkUp(w *shard.Worker) {
 		return
 	}
 	p.beginMessage()
+	p.session.offsetQuery.ResetAttempts()
 	p.askGatewayForPushOffset(w.Now())
 	p.finishMessage(w)
 }

@@ -89,12 +89,12 @@ func TestGateway_RetriedUntilReply(t *testing.T) {
 		pushed(t, r, 1)
 		next := r.successor(r.Copy())
 		defer next.Close()
-		time.Sleep(4*offsetQueryInterval + offsetQueryInterval/2)
+		time.Sleep(10 * time.Second)
 		if h := next.conn(1); h.probes != 5 {
-			t.Fatalf("probes = %d, want 5", h.probes)
+			t.Fatalf("probes = %d, want 5: after 0, 0.5, 1.5, 3.5 and 7.5 s", h.probes)
 		}
 		wantPushes(t, next.says(1, 0), 1)
-		time.Sleep(4 * offsetQueryInterval)
+		time.Sleep(2 * offsetQueryBackoff.Max)
 		if h := next.conn(1); h.probes != 0 {
 			t.Fatalf("probes after the reply = %d, want 0", h.probes)
 		}
@@ -250,11 +250,11 @@ func TestSocket_CloseAfterLinkFailure(t *testing.T) {
 			p.HandleLinkUp(w)
 		})
 
-		for range 3 { // the probe or its reply may be lost too
+		for attempt := range 3 { // the probe or its reply may be lost too
 			if h := r.conn(1); h.probes != 1 {
 				t.Fatalf("probes = %d, want 1", h.probes)
 			}
-			time.Sleep(offsetQueryInterval)
+			time.Sleep(offsetQueryBackoff.Delay(attempt))
 		}
 
 		r.Post(envelope.Envelope{Kind: envelope.Gone, Conn: 1, Node: far})
