@@ -33,7 +33,7 @@ type Load struct {
 
 // dialNode connects to a node in the way that the load asks for. An address is a node's name, HOST:PORT, or a URL that a node sent to a
 // WebSocket client.
-func (c *Crowd) dialNode(ctx context.Context, addr string) (net.Conn, error) {
+func (c *Crowd) dialNode(ctx context.Context, addr string, lag *SocketLag) (net.Conn, error) {
 	if _, rest, isURL := strings.Cut(addr, "://"); isURL {
 		addr, _, _ = strings.Cut(rest, "/")
 	}
@@ -50,8 +50,9 @@ func (c *Crowd) dialNode(ctx context.Context, addr string) (net.Conn, error) {
 		return nil, err
 	}
 
+	lag.recordDial(conn)
 	conn = mesh.WithRawCalls(conn) // saves a sixth of a generator's time
-	conn = &meteredConn{Conn: conn, meter: c.Meter, uncount: sync.OnceFunc(c.Meter.AddConnection())}
+	conn = &meteredConn{Conn: conn, meter: c.Meter, lag: lag, uncount: sync.OnceFunc(c.Meter.AddConnection())}
 	if config := c.Load.TLS; config != nil {
 		if config.ServerName == "" {
 			config = config.Clone()
@@ -79,6 +80,7 @@ func (c *Crowd) dialNode(ctx context.Context, addr string) (net.Conn, error) {
 type meteredConn struct {
 	net.Conn
 	meter   *measure.Meter
+	lag     *SocketLag
 	uncount func()
 }
 
@@ -89,6 +91,7 @@ func (c *meteredConn) Read(p []byte) (int, error) {
 }
 
 func (c *meteredConn) Write(p []byte) (int, error) {
+	c.lag.recordWrite()
 	n, err := c.Conn.Write(p)
 	c.meter.RecordSent(n)
 	return n, err

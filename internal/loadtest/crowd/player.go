@@ -22,6 +22,7 @@ type VirtualPlayer struct {
 	Name           string
 	Number         int    // in this process, from 0
 	Island         string // the island cluster that the player connects to; "": the main cluster
+	Lag            SocketLag
 
 	crowd  *Crowd
 	token  string
@@ -60,7 +61,7 @@ func (v *VirtualPlayer) Dial(ctx context.Context, addr string) (net.Conn, error)
 	}
 	v.mu.Unlock()
 
-	return v.crowd.dialNode(ctx, addr)
+	return v.crowd.dialNode(ctx, addr, &v.Lag)
 }
 
 // recordConnection records a WELCOME.
@@ -71,6 +72,7 @@ func (v *VirtualPlayer) recordConnection(w client.Connected) {
 	now := time.Now()
 	took := now.Sub(cmp.Or(v.dialingSince, now)) // zero if the previous WELCOME's callback ran after this dial began
 	v.dialingSince = time.Time{}
+	v.Lag.recordLogin()
 	v.crowd.Meter.RecordWelcome(took, w.Resumed)
 	v.connections = append(v.connections, check.Connection{At: now, Node: w.Node, Resumed: w.Resumed, Missed: w.Missed, Took: took})
 }

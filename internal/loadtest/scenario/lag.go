@@ -24,8 +24,9 @@ const (
 type lagProbe struct {
 	began time.Time
 
-	mu      sync.Mutex
-	arrived []time.Duration // since began; message i was due at i*lagProbeEvery
+	mu       sync.Mutex
+	arrived  []time.Duration // since began; message i was due at i*lagProbeEvery
+	pushLags []time.Duration // for each lagWindow since began, the longest lag that recordPush got
 }
 
 // startLagProbe measures until ctx ends.
@@ -90,4 +91,31 @@ func (p *lagProbe) lagAround(moment time.Time) time.Duration {
 		longest = max(longest, p.arrived[i]-time.Duration(i)*lagProbeEvery)
 	}
 	return 2 * longest
+}
+
+// recordPush records that a bot got a push at a moment, which had been in its socket for lag.
+func (p *lagProbe) recordPush(moment time.Time, lag time.Duration) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+
+	window := int(moment.Sub(p.began) / lagWindow)
+	for len(p.pushLags) <= window {
+		p.pushLags = append(p.pushLags, 0)
+	}
+	p.pushLags[window] = max(p.pushLags[window], lag)
+}
+
+// lagOfPush returns how long the process may have held up a push that a bot got at a moment. A broadcast can wait seconds longer than the
+// probe's one socket does. And the bot's own socket shows only when its last frame came, which may be a later heartbeat. So the pushes
+// that other bots got at the same moment count too.
+func (p *lagProbe) lagOfPush(moment time.Time) time.Duration {
+	longest := p.lagAround(moment)
+	p.mu.Lock()
+	defer p.mu.Unlock()
+
+	window := int(moment.Sub(p.began) / lagWindow)
+	for i := max(window-1, 0); i <= window+1 && i < len(p.pushLags); i++ {
+		longest = max(longest, p.pushLags[i])
+	}
+	return longest
 }

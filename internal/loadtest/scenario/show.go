@@ -477,7 +477,7 @@ func (s *showScenario) buildRecord() *check.ShowRecord {
 	}
 	for _, b := range s.bots {
 		b.mu.Lock()
-		b.completeTurns(s.lag)
+		b.completeTurns()
 		rec := b.rec
 		rec.Name = b.Name
 		rec.Branch = b.Island + b.branchTopic
@@ -532,6 +532,7 @@ func (s *showScenario) joinBots(ctx, answering context.Context) {
 		b := &bot{VirtualPlayer: v, show: s.show, grace: s.grace, topic: s.topic, onPush: onPush, done: make(chan struct{}),
 			meter: s.Meter, schedule: s.Meter.NewPlayer(nil), stop: s.Load.Stop, approvalDue: s.approvalDue, payloads: &s.payloads,
 			plan:    botPlan{seed: s.Seed, bot: uint64(s.FirstPlayer() + v.Number), hasOneChoice: s.hasPowerCut},
+			lag:     s.lag,
 			screens: make([]questionScreen, len(s.show.Questions))}
 		for i, question := range s.show.Questions {
 			b.rec.Turns = append(b.rec.Turns, b.plan.planTurn(i+1, question))

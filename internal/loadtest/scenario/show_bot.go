@@ -31,6 +31,7 @@ type bot struct {
 	done        chan struct{}             // closed when the winners are known, or the bot cannot continue
 	approvalDue chan struct{}             // see showScenario
 	payloads    *sharedPayloads
+	lag         *lagProbe
 
 	meter    *measure.Meter
 	schedule *measure.Player
@@ -53,6 +54,10 @@ type questionScreen struct {
 	closes    time.Time // the end of the countdown
 	hasResult bool
 	pressed   *press // nil: not yet
+
+	// How long the generator has held up the question and the answer; see crowd.SocketLag.
+	questionLag time.Duration
+	answerLag   func() time.Duration // nil until the press
 }
 
 // press is an answer that the bot has given. The bot keeps it to resend it, as the player's web page does.
@@ -192,11 +197,16 @@ func (b *bot) showQuestion(ctx context.Context, question client.Payload, at time
 		return nil
 	}
 
+	// A phone would have shown the question when it arrived. So the time that it has waited for the generator is part of the player's time.
+	lag := b.Lag.OfPush(at)
+	at = at.Add(-lag)
 	if left > 0 && at.Add(left).After(screen.closes) {
 		screen.closes = at.Add(left)
 	}
 	if left > 0 && screen.appeared.IsZero() {
 		screen.appeared = at
+		screen.questionLag = lag
+		b.lag.recordPush(at.Add(lag), lag)
 		b.recordPushWait(screen.closes.Add(b.grace + countingTime))
 		b.scheduleAnswer(ctx, q, at)
 	}
@@ -276,6 +286,7 @@ func (b *bot) pressIfOpen(q int, attempts []answerAttempt) (isPressed bool) {
 		return false
 	}
 
+	screen.answerLag = b.Lag.OfCall()
 	isValid := func(a answerAttempt) bool { return a.choice < int64(len(b.show.Questions[q-1].Choices)) }
 	screen.pressed = &press{question: q, choice: attempts[slices.IndexFunc(attempts, isValid)].choice, took: turn.Took}
 	return true
@@ -371,14 +382,20 @@ func (b *bot) recordFinalStatus(ctx context.Context) {
 
 // completeTurns adds to b.rec, for each question, how long the bot had to answer and how much the load generator lagged. The caller holds
 // the mutex.
-func (b *bot) completeTurns(lag *lagProbe) {
+func (b *bot) completeTurns() {
 	for i, screen := range b.screens {
 		if screen.appeared.IsZero() {
 			continue
 		}
 		turn := &b.rec.Turns[i]
 		turn.Offered = screen.closes.Sub(screen.appeared)
-		turn.GeneratorLag = lag.lagAround(screen.appeared) + lag.lagAround(screen.appeared.Add(max(turn.Took, turn.Planned)))
+
+		unmeasuredLag := b.lag.lagOfPush(screen.appeared.Add(screen.questionLag)) - screen.questionLag
+		answerLag := b.lag.lagAround(screen.appeared.Add(max(turn.Took, turn.Planned)))
+		if screen.answerLag != nil {
+			answerLag = max(answerLag, screen.answerLag())
+		}
+		turn.GeneratorLag = unmeasuredLag + answerLag
 	}
 }
 

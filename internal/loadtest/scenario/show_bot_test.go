@@ -18,9 +18,9 @@ func TestBot_PressesOnlyDuringCountdown(t *testing.T) {
 	tier.InFakeTime(t, func(t *testing.T) {
 		meter := measure.NewMeter(nil)
 		b := &bot{VirtualPlayer: &crowd.VirtualPlayer{}, schedule: meter.NewPlayer(nil), topic: "trivia:t", onPush: func(string, int) {},
-			payloads: &sharedPayloads{},
-			show:     trivia.Show{Questions: []trivia.Question{{Choices: []string{"a", "b"}, Seconds: 10}}},
-			screens:  make([]questionScreen, 1), rec: check.BotRecord{Turns: make([]check.Turn, 1)}, isEliminated: true}
+			payloads: &sharedPayloads{}, lag: &lagProbe{began: time.Now()},
+			show:    trivia.Show{Questions: []trivia.Question{{Choices: []string{"a", "b"}, Seconds: 10}}},
+			screens: make([]questionScreen, 1), rec: check.BotRecord{Turns: make([]check.Turn, 1)}, isEliminated: true}
 		for len(b.plan.attemptsForQuestion(1, 0, 2, 10*time.Second, true)) > 0 { // the test presses, not the plan
 			b.plan.seed++
 		}
@@ -68,6 +68,18 @@ func TestLagProbe_CountsOnlyNearbyLag(t *testing.T) {
 	for at, want := range map[time.Duration]time.Duration{500 * time.Millisecond: 0, 2 * time.Second: 2 * time.Second, 3 * time.Second: 0} {
 		if got := p.lagAround(p.began.Add(at)); got != want {
 			t.Errorf("lagAround(%v) = %v, want %v", at, got, want)
+		}
+	}
+}
+
+func TestLagProbe_CountsPushesOfOtherBots(t *testing.T) {
+	p := &lagProbe{began: time.Now()}
+	p.recordPush(p.began.Add(6*time.Second), 5*time.Second)
+	p.recordPush(p.began.Add(6*time.Second), time.Second)
+
+	for at, want := range map[time.Duration]time.Duration{5 * time.Second: 0, 6*time.Second + lagWindow: 5 * time.Second, 7 * time.Second: 0} {
+		if got := p.lagOfPush(p.began.Add(at)); got != want {
+			t.Errorf("lagOfPush(%v) = %v, want %v", at, got, want)
 		}
 	}
 }
