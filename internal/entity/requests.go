@@ -195,7 +195,7 @@ func (r *Runtime) sendAttempt(w *shard.Worker, q *Request, by route) {
 
 	q.route = by
 	q.Attempt++
-	q.repeatAt = w.Now().Add(repeatDelay + q.TTL)
+	q.repeatAt = w.Now().Add(repeatDelay)
 	q.unreturned++
 	r.addressByRoute(&q.Envelope, by)
 	r.scheduleRequests(q.repeatAt)

@@ -83,7 +83,7 @@ type Envelope struct {
 	Ref      uint64           // the id of a call or request. Its reply echoes it
 	Attempt  uint64           // distinguishes the retries of one request. The Reply echoes it
 	FromTerm uint64           // of a request or Ack: the term of the sender's partition; 0: it has none
-	TTL      time.Duration    // the time left for a Resume. It is relative, so clocks need not agree. Encoded in milliseconds, rounded up
+	TTL      time.Duration    // AskOpen: for how long the socket must stay open. Encoded in milliseconds, rounded up
 	Age      time.Duration    // of a client's call, or of the socket in Hello and Seen. Encoded in milliseconds, rounded down
 	Received uint64           // when the gateway read Frames, Hello or a client's call, in milliseconds of the cluster's clock
 	Offset   uint64           // a position in the stream of Topic; for Topic "" in the player's own stream
@@ -154,7 +154,7 @@ func trimZeros[T comparable](list []T) []T {
 // maxTTL is the longest encoded TTL, in milliseconds: 34 years.
 const maxTTL = 1 << 40
 
-// wireTTL returns a TTL in milliseconds, rounded up. Rounded down, a call with less than 1 ms left would get 0, which means no limit.
+// wireTTL returns a TTL in milliseconds, rounded up. Rounded down, less than 1 ms would become 0, which means none.
 func wireTTL(ttl time.Duration) uint64 {
 	if ttl <= 0 {
 		return 0

@@ -30,7 +30,7 @@ func panics(t testing.TB, n *running, times int) (kept []time.Duration) {
 	for len(kept) < times {
 		before := n.deadLetters()
 		key := playerKey("p" + strconv.FormatUint(before, 10)) // a new player each time, because one that panics repeatedly is quarantined
-		boom := envelope.Envelope{Kind: envelope.Call, Key: key, Partition: shard.PartitionOf(key), From: bob, Ref: 1, TTL: time.Minute,
+		boom := envelope.Envelope{Kind: envelope.Call, Key: key, Partition: shard.PartitionOf(key), From: bob, Ref: 1,
 			Topic: "tower:", Event: "boom"}
 		began := time.Now()
 

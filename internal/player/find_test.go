@@ -14,7 +14,7 @@ func TestFind_PlayerWithSession(t *testing.T) {
 		want := func(code protocol.Code, socket bool) {
 			t.Helper()
 			r.Drain()
-			r.Post(envelope.Envelope{Kind: envelope.Call, From: "player/zoe", FromTopic: "probe:a", Ref: 5, Event: "find", TTL: time.Second})
+			r.Post(envelope.Envelope{Kind: envelope.Call, From: "player/zoe", FromTopic: "probe:a", Ref: 5, Event: "find"})
 			list := r.routed()
 			if len(list) != 1 || list[0].Kind != envelope.Reply || list[0].Key != "player/zoe" || list[0].Event != string(code) {
 				t.Fatalf("replies = %+v, want one with %s", list, code)

@@ -201,9 +201,8 @@ func (p *Entity) sendResumeToRoom(w *shard.Worker, topic string) {
 		m.MaxReplay = maxReplayBytes / n
 	}
 
-	q := &entity.Request{Envelope: membership.NewCall(p.Key, topic, &m), GiveUpAt: w.Now().Add(resumeTimeout)}
-	q.TTL = resumeTimeout
-	p.Send(w, q)
+	// Once sent, the request does not expire. If a busy room dropped it, the client would only log in again and queue another one.
+	p.Send(w, &entity.Request{Envelope: membership.NewCall(p.Key, topic, &m), GiveUpAt: w.Now().Add(resumeTimeout)})
 }
 
 // handleResumeAnswer handles a room's reply to a resume.

@@ -5,7 +5,6 @@ import (
 	"slices"
 	"sync"
 
-	"gamed/internal/shard"
 	"gamed/internal/state"
 	"gamed/internal/store"
 )
@@ -100,7 +99,6 @@ func (p *partition) sendOrHoldMessage(r *Record, s *outgoingMessage) {
 	case len(r.held) < maxHeldEver: // beyond that it is lost, as on a full link
 		h := heldMessage{outgoingMessage: *s, version: r.version, durable: r.versionToStore(s.barrier)}
 		h.env.Payload = bytes.Clone(s.env.Payload)
-		shard.TTLToDeadline(&h.env)
 		r.held = append(r.held, h)
 		if !p.isAwaitingCopiesOrStore(h.version, h.durable) { // h is committed, and no later confirmation may come to release it
 			p.sendReadyHeldMessages(r)
@@ -167,7 +165,6 @@ func (p *partition) sendReadyHeldMessages(r *Record) {
 	for ; seen < len(r.held) && !p.owner.confirmed.Before(r.held[seen].version); seen++ {
 		h := &r.held[seen]
 		if !p.stored.Before(h.durable) {
-			shard.DeadlineToTTL(&h.env)
 			p.parent.opt.SendCommitted(&h.env, h.node)
 			continue
 		}

@@ -19,8 +19,6 @@ func refusalFor(err error) part.Answer {
 		return part.Failed(protocol.CodeUnavailable, time.Second, ErrQuarantined.Error())
 	case errors.Is(err, ErrStore):
 		return part.Failed(protocol.CodeUnavailable, 500*time.Millisecond, ErrStore.Error())
-	case errors.Is(err, ErrLate):
-		return part.Failed(protocol.CodeUnavailable, -1, ErrLate.Error())
 	case errors.Is(err, ErrPanic):
 		return part.Failed(protocol.CodeInternal, 100*time.Millisecond, "the handler failed; nothing was changed")
 	}

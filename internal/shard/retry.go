@@ -44,10 +44,6 @@ func (q *retryQueue) add(encoded []byte) {
 	}
 
 	delay := retryDelay*time.Duration(min(max(e.Hops, 1), maxHops)) + sched.Jitter(retryJitter)
-	if e.TTL > 0 {
-		e.TTL = max(e.TTL-delay, 1)
-	}
-
 	due := time.Now().Add(delay)
 	q.mu.Lock()
 	if q.closed || len(q.queue) >= maxRetries || q.bytes+len(encoded) > maxRetryBytes {

@@ -30,11 +30,10 @@ type Worker struct {
 	slots         map[string]*entitySlot
 	wakes         wakeHeap
 	now           time.Time
-	running       *entitySlot       // the entity that is running; nil: none
-	handlerExited bool              // a handler ended the goroutine with runtime.Goexit: not the worker's fault, so it gets a new goroutine
-	call          envelope.Envelope // the call being handled, with what is left of its TTL
-	entityCount   atomic.Int64      // len(slots)
-	dedicatedKey  string            // PerPlayer: the key of its only entity
+	running       *entitySlot  // the entity that is running; nil: none
+	handlerExited bool         // a handler ended the goroutine with runtime.Goexit: not the worker's fault, so it gets a new goroutine
+	entityCount   atomic.Int64 // len(slots)
+	dedicatedKey  string       // PerPlayer: the key of its only entity
 	parked        leaseWaitQueue
 	loads         map[string]*[]mailboxItem // the messages that wait for entities that are being read from the store
 	lastSweepAt   time.Time
@@ -197,15 +196,6 @@ func (w *Worker) handleItem(it *mailboxItem, indexInBatch int) {
 // dispatchToEntity lets an entity handle a message. The caller frees the message's memory afterwards.
 func (w *Worker) dispatchToEntity(it *mailboxItem) {
 	e := &it.env
-	if e.Kind.IsCall() && e.TTL != 0 {
-		w.call = *e // a copy, because the watchdog may be reading the item
-		e = &w.call
-		if !DeadlineToTTL(e) {
-			w.pool.notifySenderOfRefusal(e, ErrLate)
-			return
-		}
-	}
-
 	if len(w.quarantines) > 0 && w.quarantines.Until(e.Key).After(w.now) {
 		w.pool.notifySenderOfRefusal(e, ErrQuarantined)
 		return
@@ -232,7 +222,6 @@ func (w *Worker) ownsPartition(partition uint16) bool {
 // rerouteToOwner forwards a message to the new owner of a partition that this node has lost.
 func (w *Worker) rerouteToOwner(it *mailboxItem) {
 	if w.pool.opt.Reroute != nil {
-		DeadlineToTTL(&it.env)
 		w.runTaskCatchingPanic(func(*Worker) { w.pool.opt.Reroute(&it.env) })
 	}
 	it.freeBuffer()

@@ -217,7 +217,6 @@ func (ws *Workers) Post(e *envelope.Envelope) error {
 	b := bufferPoolFor(len(e.Payload) + len(e.Key)).Get().(*pooledBuffer)
 	b.bytes = append(append(slices.Grow(b.bytes[:0], len(e.Payload)+len(e.Key)), e.Payload...), e.Key...)
 	it := mailboxItem{env: *e, buf: b}
-	TTLToDeadline(&it.env)
 	it.env.Payload = b.bytes[:len(e.Payload):len(e.Payload)]
 	it.env.Key = unsafe.String(unsafe.SliceData(b.bytes[len(e.Payload):]), len(e.Key))
 
@@ -355,7 +354,7 @@ func (ws *Workers) Entities() (entities, waiting int) {
 	return entities, waiting
 }
 
-// mailboxItem is a message (whose TTL is a deadline, see TTLToDeadline) or a function. An item that has neither is skipped.
+// mailboxItem is a message or a function. An item that has neither is skipped.
 type mailboxItem struct {
 	env envelope.Envelope
 	buf *pooledBuffer // memory of the message; nil: already freed
