@@ -345,22 +345,22 @@ func TestResume_SparesBusyRoom(t *testing.T) {
 	})
 }
 
+// The reply to the first attempt counts, although the request has been retried since.
 func TestResume_WaitsForSlowRoom(t *testing.T) {
-	run(t, func(t *testing.T, r *rig) {
-		w := r.hello(1, "")
-		r.joinRoom(1, 1, w.Session, "rooms:a")
-		r.sayHello(envelope.Envelope{Kind: envelope.Hello, Conn: 2, Node: far, Session: w.Session})
-		request := r.routed()[0]
-		if request.TTL != 0 {
-			t.Errorf("the Resume request expires after %v, want never", request.TTL)
-		}
+	for _, code := range []protocol.Code{protocol.CodeOK, protocol.CodeNotFound} {
+		run(t, func(t *testing.T, r *rig) {
+			w := r.hello(1, "")
+			r.joinRoom(1, 1, w.Session, "rooms:a")
+			r.sayHello(envelope.Envelope{Kind: envelope.Hello, Conn: 2, Node: far, Session: w.Session})
+			request := r.routed()[0]
 
-		time.Sleep(2*resumeTimeout - time.Second)
-		r.Post(request.Reply(part.Answer{Set: true, Code: protocol.CodeOK}))
-		if h := r.conn(2); h.welcome == nil || !h.welcome.Resumed || h.goaway != nil {
-			t.Fatalf("client output = %+v, want a resume", h)
-		}
-	})
+			time.Sleep(2*resumeTimeout - time.Second)
+			r.Post(request.Reply(part.Answer{Set: true, Code: code}))
+			if h := r.conn(2); h.welcome == nil || !h.welcome.Resumed || h.goaway != nil {
+				t.Fatalf("client output after a late %s = %+v, want a resume", code, h)
+			}
+		})
+	}
 }
 
 func TestSession_OutlivesSocketByTTL(t *testing.T) {
