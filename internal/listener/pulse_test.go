@@ -127,27 +127,32 @@ func TestOverload_DetectedBeforeHeartbeatsAreLate(t *testing.T) {
 	for _, c := range []struct {
 		name                      string
 		promised                  int64
-		due                       int
-		late                      time.Duration
+		due, ticks                int
+		late, gap                 time.Duration
 		isOverloaded, pausesInput bool
 	}{
-		{name: "a crowd, with few heartbeats due", promised: 14_000, due: 1, late: 200 * time.Millisecond, isOverloaded: true},
-		{name: "a crowd, all late", promised: 14_000, due: minLateCrowd, late: time.Second, isOverloaded: true, pausesInput: true},
-		{name: "a punctual node", promised: 100_000, due: minLateCrowd, late: 2 * tick},
-		{name: "an audience that is served in time", promised: 3000, due: minLateCrowd, late: maxLateness},
-		{name: "a small node that was paused", promised: 999, due: 999, late: time.Minute},
+		{name: "a busy node with few heartbeats due", promised: 14_000, due: 1, late: 4 * tick, ticks: 3, isOverloaded: true},
+		{name: "one short pause", promised: 14_000, due: 1, late: 4 * tick, ticks: 1},
+		{name: "rare pauses", promised: 14_000, due: 1, late: 4 * tick, ticks: 9, gap: 2 * maxLateTickGap},
+		{name: "many late heartbeats", promised: 1000, due: minLateCrowd, late: time.Second, ticks: 1, isOverloaded: true, pausesInput: true},
+		{name: "a punctual node", promised: 100_000, due: minLateCrowd, late: 2 * tick, ticks: 9},
+		{name: "an audience that is served in time", promised: 3000, due: minLateCrowd, late: maxLateness, ticks: 9},
+		{name: "a small node that was paused", promised: 999, due: 999, late: time.Minute, ticks: 9},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			tier.InFakeTime(t, func(t *testing.T) {
 				w := newTimerWheel()
 				w.overload.promised.Store(c.promised)
 				var isOverloaded, pausesInput bool
-				w.checkConns(make([]*Conn, c.due), w.now()-int64(c.late), func(*Conn, int64) int64 {
-					isOverloaded = w.overload.isOverloaded(w.now())
-					pausesInput = w.caughtUp.Load() != nil
-					return 0
-				})
-				w.waitWhileLate()
+				for range c.ticks {
+					time.Sleep(c.gap)
+					w.checkConns(make([]*Conn, c.due), w.now()-int64(c.late), func(*Conn, int64) int64 {
+						isOverloaded = w.overload.isOverloaded(w.now())
+						pausesInput = w.caughtUp.Load() != nil
+						return 0
+					})
+					w.waitWhileLate()
+				}
 
 				if isOverloaded != c.isOverloaded || pausesInput != c.pausesInput {
 					t.Errorf("isOverloaded = %v, input paused = %v; want %v, %v", isOverloaded, pausesInput, c.isOverloaded, c.pausesInput)

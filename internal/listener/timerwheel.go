@@ -16,7 +16,8 @@ const (
 	wheelSlots = 512 // 25.6 s; for a later deadline the connection is checked once on the way and put into the wheel again
 )
 
-// Input waits while the timer wheel is more than maxLateness late with the checks of at least minLateCrowd connections.
+// When the timer wheel is more than maxLateness late with the checks of at least minLateCrowd connections, input waits for it, and the
+// node counts as overloaded at once.
 const (
 	maxLateness  = 400 * time.Millisecond // a client sends a PING when its heartbeat is this late
 	minLateCrowd = 1000                   // this many reconnects would add to the load
@@ -125,13 +126,13 @@ func (w *timerWheel) run(ctx context.Context, checkDeadlines func(*Conn, int64) 
 // checkConns checks connections of which the first were due at dueSince.
 func (w *timerWheel) checkConns(due []*Conn, dueSince int64, checkDeadlines func(*Conn, int64) int64) {
 	began := w.now()
+	w.overload.observe(began, time.Duration(began-dueSince))
+
 	isLate := false
 	for _, c := range due {
-		now := w.now()
-		lateness := time.Duration(now - dueSince)
-		w.overload.observe(now, lateness)
-		if !isLate && len(due) >= minLateCrowd && lateness > maxLateness {
+		if !isLate && len(due) >= minLateCrowd && w.now()-dueSince > int64(maxLateness) {
 			isLate = true
+			w.overload.markOverloaded(w.now())
 			w.caughtUp.Store(new(make(chan struct{})))
 		}
 		if at := checkDeadlines(c, began); at > 0 {
