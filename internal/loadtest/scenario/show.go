@@ -531,8 +531,8 @@ func (s *showScenario) joinBots(ctx, answering context.Context) {
 
 		b := &bot{VirtualPlayer: v, show: s.show, grace: s.grace, topic: s.topic, onPush: onPush, done: make(chan struct{}),
 			meter: s.Meter, schedule: s.Meter.NewPlayer(nil), stop: s.Load.Stop, approvalDue: s.approvalDue, payloads: &s.payloads,
-			plan:    botPlan{seed: s.Seed, bot: uint64(s.FirstPlayer() + v.Number), hasOneChoice: s.hasPowerCut},
-			lag:     s.lag,
+			plan: botPlan{seed: s.Seed, bot: uint64(s.FirstPlayer() + v.Number), hasOneChoice: s.hasPowerCut},
+			lag:  s.lag, socketLag: &v.Lag,
 			screens: make([]questionScreen, len(s.show.Questions))}
 		for i, question := range s.show.Questions {
 			b.rec.Turns = append(b.rec.Turns, b.plan.planTurn(i+1, question))

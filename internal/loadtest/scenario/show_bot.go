@@ -32,6 +32,7 @@ type bot struct {
 	approvalDue chan struct{}             // see showScenario
 	payloads    *sharedPayloads
 	lag         *lagProbe
+	socketLag   socketLag
 
 	meter    *measure.Meter
 	schedule *measure.Player
@@ -46,6 +47,12 @@ type bot struct {
 	nextPushDue  time.Time        // when the room's next push is expected without faults; zero: unknown
 	isEliminated bool
 	isFinished   bool
+}
+
+// socketLag is implemented by crowd.SocketLag.
+type socketLag interface {
+	OfPush(gotAt time.Time) time.Duration
+	OfCall() (result func() time.Duration)
 }
 
 // questionScreen is what a bot's page knows about one question.
@@ -198,7 +205,7 @@ func (b *bot) showQuestion(ctx context.Context, question client.Payload, at time
 	}
 
 	// A phone would have shown the question when it arrived. So the time that it has waited for the generator is part of the player's time.
-	lag := b.Lag.OfPush(at)
+	lag := b.socketLag.OfPush(at)
 	at = at.Add(-lag)
 	if left > 0 && at.Add(left).After(screen.closes) {
 		screen.closes = at.Add(left)
@@ -286,7 +293,7 @@ func (b *bot) pressIfOpen(q int, attempts []answerAttempt) (isPressed bool) {
 		return false
 	}
 
-	screen.answerLag = b.Lag.OfCall()
+	screen.answerLag = b.socketLag.OfCall()
 	isValid := func(a answerAttempt) bool { return a.choice < int64(len(b.show.Questions[q-1].Choices)) }
 	screen.pressed = &press{question: q, choice: attempts[slices.IndexFunc(attempts, isValid)].choice, took: turn.Took}
 	return true

@@ -13,17 +13,44 @@ import (
 	"gamed/internal/testkit/tier"
 )
 
+type fixedLag struct{ push, call time.Duration }
+
+func (l fixedLag) OfPush(time.Time) time.Duration { return l.push }
+func (l fixedLag) OfCall() func() time.Duration   { return func() time.Duration { return l.call } }
+
+// newManualBot returns a bot for one question of 10 s.
+func newManualBot(meter *measure.Meter, lag fixedLag) *bot {
+	b := &bot{VirtualPlayer: &crowd.VirtualPlayer{}, schedule: meter.NewPlayer(nil), topic: "trivia:t", onPush: func(string, int) {},
+		payloads: &sharedPayloads{}, lag: &lagProbe{began: time.Now()}, socketLag: lag,
+		show:    trivia.Show{Questions: []trivia.Question{{Choices: []string{"a", "b"}, Seconds: 10}}},
+		screens: make([]questionScreen, 1), rec: check.BotRecord{Turns: make([]check.Turn, 1)}, isEliminated: true}
+	for len(b.plan.attemptsForQuestion(1, 0, 2, 10*time.Second, true)) > 0 { // the test presses, not the plan
+		b.plan.seed++
+	}
+	return b
+}
+
+// The time that a question has waited in the socket is the player's own, and excuses no loss of points.
+func TestBot_TimeCountsFromArrival(t *testing.T) {
+	tier.InFakeTime(t, func(t *testing.T) {
+		b := newManualBot(measure.NewMeter(nil), fixedLag{push: 5 * time.Second, call: time.Second})
+		question := part.PayloadOf(part.NewMap().Int("q", 1).Int("closes_in_ms", 10_000))
+		b.handlePush(t.Context(), client.Push{Topic: b.topic, Event: "question", Payload: question})
+		time.Sleep(2 * time.Second)
+		b.pressIfOpen(1, []answerAttempt{{}})
+		b.completeTurns()
+
+		if turn := b.rec.Turns[0]; turn.Took != 7*time.Second || turn.Offered != 10*time.Second || turn.GeneratorLag != time.Second {
+			t.Errorf("turn = %+v, want Took 7s, Offered 10s and GeneratorLag 1s", turn)
+		}
+	})
+}
+
 // A bot's countdown is the latest that it was given, and ends with the result. Its time counts from when the question first appeared.
 func TestBot_PressesOnlyDuringCountdown(t *testing.T) {
 	tier.InFakeTime(t, func(t *testing.T) {
 		meter := measure.NewMeter(nil)
-		b := &bot{VirtualPlayer: &crowd.VirtualPlayer{}, schedule: meter.NewPlayer(nil), topic: "trivia:t", onPush: func(string, int) {},
-			payloads: &sharedPayloads{}, lag: &lagProbe{began: time.Now()},
-			show:    trivia.Show{Questions: []trivia.Question{{Choices: []string{"a", "b"}, Seconds: 10}}},
-			screens: make([]questionScreen, 1), rec: check.BotRecord{Turns: make([]check.Turn, 1)}, isEliminated: true}
-		for len(b.plan.attemptsForQuestion(1, 0, 2, 10*time.Second, true)) > 0 { // the test presses, not the plan
-			b.plan.seed++
-		}
+		b := newManualBot(meter, fixedLag{})
 
 		push := func(event string, closesInMS int64) {
 			payload := part.PayloadOf(part.NewMap().Int("q", 1).Int("closes_in_ms", closesInMS))
