@@ -21,6 +21,7 @@ const (
 const (
 	checkLives    = "lives"
 	checkPoints   = "points"
+	checkPresses  = "presses" // the bot woke up after the end of the question
 	checkRefusals = "refusals"
 	checkRecovery = "recovery"
 )

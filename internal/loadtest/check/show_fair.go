@@ -133,7 +133,7 @@ func (j *showJudge) checkPoints(p *playerState) {
 			return
 		}
 		if earned == earnedTooLate {
-			j.notJudged[checkPoints]++
+			j.notJudged[checkPresses]++
 		}
 		if !earned.mayCount() || earned == earnedEither && hasVerdict && !isCorrect {
 			continue

@@ -118,6 +118,8 @@ func TestJudgeShow_Fairness(t *testing.T) {
 		{"0.4 s fewer", score(880, counted(pressed(0, 2*s))), []Kind{WrongedPoints}, ""},
 		{"0.4 s more", score(920, counted(pressed(0, 2*s))), []Kind{Unearned}, ""},
 		{"fewer by the generator's lag", score(850, counted(lagged(pressed(0, 2*s), s))), nil, checkPoints},
+		{"none, because the bot pressed late", score(0, fate{turn: Turn{Choices: []int64{0}, Planned: 7 * s, Took: 11 * s, Offered: 10 * s}}),
+			nil, checkPresses},
 		{"fewer than its lag explains", score(800, counted(lagged(pressed(0, 2*s), s))), []Kind{WrongedPoints}, ""},
 		{"one of two questions unseen", score(900, counted(pressed(0, 2*s)), fate{turn: unseen}), []Kind{WrongedPoints}, ""},
 		{"excused, which costs points", score(0, excused), []Kind{WrongedPoints}, ""},
