@@ -30,8 +30,8 @@ type overloadDetector struct {
 
 // observe records how late a tick of the timer wheel begins. On a busy node the wheel waits about that long for each of its time slices.
 func (d *overloadDetector) observe(now int64, lateness time.Duration) {
-	slices := time.Duration(d.promised.Load() / pulsesPerSlice)
-	if lateness <= normalLateness || lateness*slices <= pulseSlack {
+	slices := d.promised.Load() / pulsesPerSlice
+	if lateness <= normalLateness || lateness*time.Duration(slices) <= pulseSlack {
 		return
 	}
 
