@@ -312,7 +312,8 @@ func (r *Runtime) HandleReply(w *shard.Worker, e *envelope.Envelope, a part.Answ
 
 	// A rejection that is not cached applies only to its own attempt. A later one may be executed, but no Resume brings a member back.
 	isNoMember := q.Kind == envelope.Resume && a.Code == protocol.CodeNotFound
-	if isOutcome := a.Code == protocol.CodeOK || e.Flags.Has(envelope.FlagNoted) || isNoMember; !isOutcome && e.Attempt != q.Attempt {
+	isOutcome := a.Code == protocol.CodeOK || e.Flags.Has(envelope.FlagNoted) || isNoMember
+	if !isOutcome && e.Attempt != q.Attempt {
 		return
 	}
 	if delay := r.retryDelayOf(w, q, a); delay > 0 {
