@@ -18,8 +18,9 @@
 //   - No late messages: after OnLink has reported the end of a link, nothing of that link is delivered. So old messages never follow the
 //     first one of the next link.
 //   - Send never blocks. It encodes into the lane's bounded buffer, or returns [ErrBusy].
-//   - Timeouts: a link whose peer does not respond is closed after three and a half to five heartbeats (default 500 ms). Each side
-//     detects that by itself. A connection that is closed or reset closes the link at once.
+//   - Timeouts: a link whose peer does not respond is closed after three and a half heartbeats (default 500 ms) of silence, or
+//     when a ping has had no pong for five. Time in which this node did not run does not count. Each side detects that by itself. A
+//     connection that is closed or reset closes the link at once.
 //   - A frame that is not a valid envelope closes the link that it came on, but never crashes the process.
 //
 // # Two dials at the same time

@@ -9,8 +9,12 @@ import (
 	"gamed/internal/wait"
 )
 
-// maxMissedHeartbeats is the number of heartbeats that may go unacknowledged.
-const maxMissedHeartbeats = 3
+const (
+	maxMissedHeartbeats = 3 // in a row, while nothing else arrives either
+	// maxRoundTrip is how many heartbeat intervals a peer that keeps sending may take for a pong. A round trip adds up the delays of two busy
+	// nodes, and one of this length still renews the lease in time.
+	maxRoundTrip = 5
+)
 
 // liveness contains what one lane knows about whether its peer is alive.
 type liveness struct {
@@ -18,7 +22,8 @@ type liveness struct {
 	isInCallback atomic.Bool  // the reader is inside a callback, so silence means nothing
 	rtt          atomic.Int64 // round trip of the last acknowledged ping, in nanoseconds
 
-	resumedAt time.Duration // when the reader was last known not to read; only the goroutine of heartbeatLoop uses it
+	// Only the goroutine of heartbeatLoop uses these.
+	silence, pongDelay waitTimer
 
 	mu          sync.Mutex // guards what follows
 	lastPingSeq uint64     // seq of the last ping
@@ -54,61 +59,62 @@ func (l *liveness) recordPong(seq uint64, now time.Duration) (pingSentAt time.Du
 	return pingSentAt, true
 }
 
-// isSilentFor reports whether nothing was read for at least limit.
-func (l *liveness) isSilentFor(now, limit time.Duration) bool {
-	if l.isInCallback.Load() {
-		l.resumedAt = now
-		return false
-	}
-	return now-max(time.Duration(l.lastReadAt.Load()), l.resumedAt) >= limit
-}
-
-// hasOverduePing reports whether a ping has had no pong for at least timeout.
-func (l *liveness) hasOverduePing(now, timeout time.Duration) bool {
+// oldestPingAt returns when the oldest ping without a pong was sent, or now if there is none.
+func (l *liveness) oldestPingAt(now time.Duration) time.Duration {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	if l.lastPongSeq == l.lastPingSeq {
-		return false
+	switch outstanding := l.lastPingSeq - l.lastPongSeq; {
+	case outstanding == 0:
+		return now
+	case outstanding > uint64(len(l.pingTimes)):
+		return 0 // its time was overwritten
 	}
-	oldest := l.lastPongSeq + 1
-	if l.lastPingSeq-oldest >= uint64(len(l.pingTimes)) {
-		return true
-	}
-	return now-max(l.pingTimes[oldest%uint64(len(l.pingTimes))], l.resumedAt) >= timeout
+	return l.pingTimes[(l.lastPongSeq+1)%uint64(len(l.pingTimes))]
 }
 
-// hasTimedOut reports whether a lane must be considered dead. On the data lane a pong may have to wait behind megabytes of data, so only
-// complete silence counts there. That is enough: in whatever direction a connection is cut, one side reads nothing and closes it.
-func (l *lane) hasTimedOut(now, timeout time.Duration) bool {
-	return l.isSilentFor(now, timeout) || l.kind == Control && l.hasOverduePing(now, timeout)
+// waitTimer measures a wait for the peer, without the time by which the checks were late. A node that is paused or short of CPU has not
+// read its sockets either, so that time says nothing about the peer. The idea is Lifeguard's local health (Dadgar et al., 2018).
+type waitTimer struct{ waited time.Duration }
+
+// advance adds the planned time between two checks. actual is the wait by the real clock, which drops when the peer responds.
+func (t *waitTimer) advance(planned, actual time.Duration) time.Duration {
+	t.waited = min(t.waited+planned, max(actual, 0))
+	return t.waited
+}
+
+// checkTimeout reports whether a lane must be considered dead. Call it twice in each heartbeat period. On the data lane a pong may have to
+// wait behind megabytes of data, so only complete silence counts there. That is enough: in whatever direction a connection is cut, one side
+// reads nothing and closes it.
+func (l *lane) checkTimeout(now, period time.Duration) (hasTimedOut bool) {
+	if l.isInCallback.Load() {
+		l.silence = waitTimer{}
+		l.pongDelay = waitTimer{}
+		return false
+	}
+
+	silence := l.silence.advance(period/2, now-time.Duration(l.lastReadAt.Load()))
+	pongDelay := l.pongDelay.advance(period/2, now-l.oldestPingAt(now))
+	return silence >= maxMissedHeartbeats*period+period/2 || l.kind == Control && pongDelay >= maxRoundTrip*period
 }
 
 // heartbeatLoop sends the heartbeats of a link and watches those of the peer, until the link closes.
 func (l *link) heartbeatLoop() {
 	period := l.mesh.opt.Heartbeat
-	limit := maxMissedHeartbeats*period + period/2
 	tick := time.NewTimer(period / 2)
 	defer tick.Stop()
 
-	last := l.mesh.sinceStart()
 	for n := 0; ; n++ {
 		now := l.mesh.sinceStart()
-		if now-last > 2*period { // this process was paused, so it heard nothing; that says nothing about the peer
-			for _, a := range l.lanes {
-				a.liveness.resumedAt = now
-			}
+		if l.lanes[Control].checkTimeout(now, period) {
+			l.close(ClosedSilent, nil)
+			return
+		}
+		if l.lanes[Data].checkTimeout(now, period) {
+			l.close(ClosedStalled, nil)
+			return
 		}
 
-		last = now
 		for _, a := range l.lanes {
-			if a.hasTimedOut(now, limit) {
-				why := ClosedSilent
-				if !l.lanes[Control].hasTimedOut(now, limit) {
-					why = ClosedStalled
-				}
-				l.close(why, nil)
-				return
-			}
 			if n%2 == 0 {
 				a.sendPing(now)
 			}
