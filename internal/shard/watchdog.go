@@ -23,7 +23,7 @@ type Delay struct {
 	Key    string        // the entity; "" when no entity is running
 	What   string        // the message's kind, topic and event
 	For    time.Duration // the time so far, or the whole time once the message has ended; the true time may be watchInterval longer
-	Stack  string        // stack of the worker when it became slow; "" if the last stack was taken less than a second before
+	Stack  string        // stack of the worker when it became slow; "" if stack traces are being rate-limited
 }
 
 // WorkerStatus describes a worker as the watchdog sees it, without asking the worker.
@@ -39,11 +39,17 @@ type WorkerStatus struct {
 }
 
 // watchInterval is the time between two checks of a worker, with up to workersPerInterval workers. With more workers the time is longer.
-// minStackInterval is the minimum time between two stack traces, because taking one costs some milliseconds.
 const (
 	watchInterval      = actor.CheckInterval
 	workersPerInterval = 256
-	minStackInterval   = time.Second
+)
+
+// Taking a stack trace stops all goroutines twice. That usually costs milliseconds, but up to a second on a machine that is short of CPU,
+// where every handler looks slow. So traces are at least minStackInterval apart, and take at most one stackShare-th of the time.
+const (
+	minStackInterval = time.Second
+	maxStackInterval = time.Minute // in case the process was paused during a trace
+	stackShare       = 200
 )
 
 // watchdog checks all workers from outside and finds those that are stuck. This costs the workers nothing beyond advancing their
@@ -53,7 +59,7 @@ const (
 // for that.
 type watchdog struct {
 	clock       time.Time
-	lastStackAt time.Time // when the last stack was taken
+	nextStackAt time.Time // the earliest time for the next stack trace
 }
 
 // observation is what the watchdog knows of a worker that is handling something.
@@ -149,10 +155,15 @@ func (d *watchdog) diagnoseSlowWorkerAndShedCalls(now time.Time, w *Worker, posi
 	for i := range found.removedCalls {
 		w.refuseAndFree(&found.removedCalls[i], actor.ErrFull)
 	}
-	if delay.Was == actor.Fine && now.Sub(d.lastStackAt) >= minStackInterval {
-		d.lastStackAt = now
+	if delay.Was == actor.Fine && !now.Before(d.nextStackAt) {
+		began := time.Now()
 		delay.Stack = stackOf(w.profileLabel())
+		d.nextStackAt = now.Add(stackInterval(time.Since(began)))
 	}
+}
+
+func stackInterval(cost time.Duration) time.Duration {
+	return min(max(stackShare*cost, minStackInterval), maxStackInterval)
 }
 
 // inspection is what a worker was doing when the watchdog stopped it.

@@ -245,3 +245,13 @@ func TestWatchdog_RateLimitsStacks(t *testing.T) {
 		}
 	})
 }
+
+func TestWatchdog_TakesExpensiveStacksRarely(t *testing.T) {
+	for cost, want := range map[time.Duration]time.Duration{
+		time.Millisecond: time.Second, 250 * time.Millisecond: 50 * time.Second, time.Hour: time.Minute,
+	} {
+		if got := stackInterval(cost); got != want {
+			t.Errorf("stackInterval(%v) = %v, want %v", cost, got, want)
+		}
+	}
+}
