@@ -111,6 +111,7 @@ type Core struct {
 	peerHealth      peerHealth
 	backupHold      backupHold
 	snapshotsDue    chan struct{} // capacity 1: there are snapshots to send
+	resyncs         resyncQueue
 	degradedChanged chan struct{} // capacity 1: degraded has changed
 	closed          atomic.Bool
 	degraded        atomic.Bool
@@ -123,9 +124,9 @@ type Core struct {
 	partitionsGained, partitionsLost prometheus.Counter
 	evictedEarly                     prometheus.Counter
 
-	installing     sync.Mutex      // held by Install and by runPeriodicChecks
-	entities       int             // the last value of consensus.Load; guarded by installing
-	storeCondition store.Condition // the last value of consensus.StoreHealth; guarded by installing
+	installing     sync.Mutex      // held by Install, and while runPeriodicChecks derives degraded from the table
+	entities       int             // the last value of consensus.Load; used by Run alone
+	storeCondition store.Condition // the last value of consensus.StoreHealth; used by Run alone
 
 	mu       sync.Mutex        // guards building
 	building map[uint16]uint64 // partitions of this node whose entities are not all built yet, with the term in which it got them
@@ -134,7 +135,7 @@ type Core struct {
 // New starts the workers of a node that has no table yet.
 func New(opt Options) *Core {
 	c := &Core{opt: opt, gate: tally.NewGate(), snapshotsDue: make(chan struct{}, 1), degradedChanged: make(chan struct{}, 1),
-		building: map[uint16]uint64{}, peerHealth: peerHealth{epoch: time.Now()}}
+		building: map[uint16]uint64{}, peerHealth: peerHealth{epoch: time.Now()}, resyncs: resyncQueue{wake: make(chan struct{}, 1)}}
 	reg := opt.Registerer
 	reportPanic := opt.Workers.Panicked
 	c.registerMetrics(reg)
@@ -245,6 +246,7 @@ func (c *Core) Run(ctx context.Context) {
 	var wg sched.WaitGroup
 	defer wg.Wait()
 
+	wg.Go(func() { c.resyncLoop(ctx) })
 	wg.Go(func() { c.watchForStalls(ctx) })
 	wg.Go(func() { c.broadcastDegradedStatusLoop(ctx) })
 	if c.opt.Store != nil && c.needsSweep() {

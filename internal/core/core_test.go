@@ -27,6 +27,7 @@ type fakeCluster struct {
 	link, nextLink uint64     // nextLink replaces link right after the next call of Link
 	refs           []uint64
 	replies        chan protocol.Code
+	hellos         chan struct{} // if not nil, sending a HELLO blocks until the test takes it
 }
 
 func (*fakeCluster) Self() shard.NodeID { return shard.NodeID{Name: "gateway", Boot: 1} }
@@ -44,6 +45,9 @@ func (f *fakeCluster) Send(_ shard.NodeID, e *envelope.Envelope) error {
 	if e.Kind == envelope.Frames {
 		ref, _ := protocol.Ref(e.Payload[protocol.LengthSize:], protocol.KindCall)
 		f.refs = append(f.refs, ref)
+	}
+	if e.Kind == envelope.Hello && f.hellos != nil {
+		f.hellos <- struct{}{}
 	}
 	if e.Kind == envelope.Out {
 		reply, _ := protocol.ParseReply(e.Payload[protocol.LengthSize:])
@@ -95,6 +99,7 @@ func TestCall_StaysOrderedOnNewLink(t *testing.T) {
 		cluster.refs = nil
 		c.Gateway.Frames(conn, protocol.AppendCall(nil, 2, "bank:", "deposit", part.EmptyMap))
 		c.Linked("owner")
+		synctest.Wait()
 		if !slices.Equal(cluster.refs, []uint64{1, 2}) {
 			t.Errorf("the new link carried calls %v, want 1 and 2", cluster.refs)
 		}
@@ -122,6 +127,33 @@ func TestInstall_DoesNotBlockOnSockets(t *testing.T) {
 		default:
 			t.Error("the client received no degraded push")
 		}
+	})
+}
+
+// Resending for all sockets takes seconds on a busy node. The caller of Install and Linked must go on renewing the lease meanwhile.
+func TestResync_DoesNotBlockConsensus(t *testing.T) {
+	tier.InFakeTime(t, func(t *testing.T) {
+		cluster := &fakeCluster{hellos: make(chan struct{})}
+		c, _, table := newGateway(t, cluster)
+		check := func(name string, notify func()) {
+			cluster.link++
+			cluster.nextLink++
+			returned := make(chan bool, 1)
+			go func() { notify(); returned <- true }()
+			synctest.Wait()
+			if len(returned) == 0 {
+				t.Errorf("%s blocked while a HELLO was being resent", name)
+			}
+
+			select {
+			case <-cluster.hellos:
+			default:
+				t.Errorf("the pending HELLO was not resent at once after %s", name)
+			}
+			synctest.Wait()
+		}
+		check("Install", func() { c.Install(table.Seal()) })
+		check("Linked", func() { c.Linked("owner") })
 	})
 }
 

@@ -11,9 +11,7 @@ import (
 	"gamed/internal/envelope"
 	"gamed/internal/gateway"
 	"gamed/internal/part"
-	"gamed/internal/player"
 	"gamed/internal/replica"
-	"gamed/internal/room"
 	"gamed/internal/sched"
 	"gamed/internal/shard"
 	"gamed/internal/state"
@@ -21,7 +19,8 @@ import (
 	"gamed/protocol"
 )
 
-// Install applies a table. One goroutine calls it for all tables, in order. It does not wait for any worker.
+// Install applies a table. One goroutine calls it for all tables, in order. It does not wait for any worker, and leaves the
+// resending of pending requests to [Core.Run].
 func (c *Core) Install(t *shard.Table) {
 	c.installing.Lock()
 	defer c.installing.Unlock()
@@ -49,8 +48,7 @@ func (c *Core) Install(t *shard.Table) {
 		c.Gateway.GoawayAll(protocol.CodeMoved, "a network partition has healed: resume", 50)
 	}
 
-	c.early.deliverReadyOrExpire(c, time.Now())
-	c.Gateway.TableChanged()
+	c.resyncs.add(resync{partitions: partitionsOfRejoinedOwners(old, t, c.Router.Self())})
 	if t.IsDegraded() || t.IsCutOff {
 		c.setDegraded(true)
 	}
@@ -187,9 +185,6 @@ func (c *Core) Building() map[uint16]bool {
 // and updates whether this node is degraded.
 func (c *Core) runPeriodicChecks(now time.Time) {
 	c.Gateway.Sweep(now)
-	c.installing.Lock()
-	defer c.installing.Unlock()
-
 	if entities := c.Partitions.Tick(now); entities != c.entities {
 		c.entities = entities
 		c.opt.Cluster.Submit(consensus.Load{Entities: entities})
@@ -201,6 +196,9 @@ func (c *Core) runPeriodicChecks(now time.Time) {
 	}
 
 	c.early.deliverReadyOrExpire(c, now)
+
+	c.installing.Lock()
+	defer c.installing.Unlock()
 	switch t := c.Router.Table(); {
 	case c.Partitions.StoreFailure() != nil || c.StoreWriter.IsWriteOverdue():
 		c.setDegraded(true)
@@ -250,35 +248,4 @@ func (c *Core) correctDegradedStatus(conn gateway.Conn, welcome protocol.Welcome
 		assumed = !assumed
 		conn.Send(degradedPush(assumed))
 	}
-}
-
-// Linked is called when there is a new link to a node. It repairs what the old link may have lost:
-//   - Replicated state changes, HELLOs and calls that have no reply yet are retried.
-//   - The streams of pushes from the players and rooms on that node continue where they stopped.
-//   - Rooms and players on this node check the client sockets that they have on that node.
-func (c *Core) Linked(nodeName string) {
-	t := c.Router.Table()
-	c.Partitions.LinkOpened(nodeName)
-	c.Gateway.Linked(nodeName)
-	c.Relays.Linked(func(topic string) bool {
-		owner, _ := t.OwnerOf(shard.PartitionOf(envelope.RoomKey(topic)))
-		return owner.Name == nodeName
-	})
-
-	c.Workers.Each(func(w *shard.Worker) {
-		w.EachEntity(func(key string, e shard.Entity) bool {
-			switch e := e.(type) {
-			case *room.Entity:
-				w.WithEntity(key, func(shard.Entity) { e.HandleLinkUp(w, nodeName) })
-			case *player.Entity:
-				if e.HasRequestsTo(nodeName) {
-					w.WithEntity(key, func(shard.Entity) { e.HandleNewLink(w) })
-				}
-				if e.IsConnectedVia(nodeName) {
-					w.WithEntity(key, func(shard.Entity) { e.HandleLinkUp(w) })
-				}
-			}
-			return true
-		})
-	}, nil)
 }

@@ -6,7 +6,7 @@
 //
 //	g.Hello(conn, hello)   // a client has connected
 //	g.Frames(conn, calls)  // the calls go to the player's owner
-//	g.TableChanged()       // that owner has died: they go to the next one
+//	g.Sweep(now)           // that owner has died: they go to the next one
 //	g.Write(answers)       // the client gets the answers, and the gateway forgets the calls
 //	g.Closed(conn)
 package gateway
@@ -60,8 +60,7 @@ type Gateway struct {
 	busy        socketsWithOpenCalls
 	resumedAt   atomic.Int64 // when a client last named a session in its HELLO, as time since createdAt
 	createdAt   time.Time
-	isLeaving   atomic.Bool  // see MarkLeaving
-	lastTable   *shard.Table // the newest table that had this node in it; used by TableChanged alone
+	isLeaving   atomic.Bool // see MarkLeaving
 }
 
 // socket is one connection and its pending requests.
@@ -201,43 +200,15 @@ func (g *Gateway) notifyOwnerOfSocketEnd(sock *socket, flags envelope.Flags) {
 	g.sendSocketEndedWithRetry(envelope.NewGone(sock.key, sock.id, flags), time.Now().Add(notifyTimeout))
 }
 
-// TableChanged resends pending requests to the new owners. One goroutine calls it, after each new table.
-//
-// It also asks some owners to check this node's sockets. Example: an owner's table did not contain this node for a while, so the owner
-// believes that this node's sockets are gone. Only the owner knows whether these sockets still belong to their sessions.
-func (g *Gateway) TableChanged() {
-	g.Sweep(time.Now())
-	t := g.router.Table()
-	last := g.lastTable
-	if !t.Has(g.router.Self()) {
-		return
-	}
-
-	g.lastTable = t
-	switch {
-	case last == nil:
-	case t.Term != last.Term+1: // this node missed a table, or was not in it
-		g.reportStreamOffsetsToOwners(func(envelope.NodeID) bool { return true })
-	case !slices.Equal(t.Nodes, last.Nodes):
-		g.reportStreamOffsetsToOwners(func(owner envelope.NodeID) bool { return !last.Has(owner) })
-	}
-}
-
-// Linked is called when the link to a node is replaced. It recovers the messages that the old link may have lost.
-func (g *Gateway) Linked(name string) {
-	g.Sweep(time.Now())
-	g.reportStreamOffsetsToOwners(func(owner envelope.NodeID) bool { return owner.Name == name })
-}
-
-// reportStreamOffsetsToOwners calls reportStreamOffsetWithRetry for each socket whose player's owner satisfies matches.
-func (g *Gateway) reportStreamOffsetsToOwners(matches func(owner envelope.NodeID) bool) {
-	t := g.router.Table()
+// ReportSockets asks the owners of some partitions to check whether their players' sockets on this node still belong to their sessions, and
+// to resend the pushes that those sockets have missed. It visits every socket.
+func (g *Gateway) ReportSockets(partitions shard.PartitionSet) {
 	until := time.Now().Add(notifyTimeout)
 	for sock := range g.allSockets {
 		sock.mu.Lock()
-		owner, ok := t.OwnerOf(sock.partition)
+		isChosen := partitions.Has(sock.partition)
 		sock.mu.Unlock()
-		if ok && matches(owner) {
+		if isChosen {
 			g.reportStreamOffsetWithRetry(sock, until)
 		}
 	}

@@ -88,7 +88,7 @@ func TestOpenCalls_FollowRouteChanges(t *testing.T) {
 	g.Frames(r, calls(1))
 	r.want("no owner yet", "")
 	r.owner(ownerA)
-	g.TableChanged()
+	g.Sweep(time.Now())
 	r.want("the first owner", "a:hello a:1")
 	g.Sweep(time.Now().Add(helloResendAfter + time.Millisecond))
 	r.want("HELLO has no reply", "a:hello a:1")
@@ -102,7 +102,7 @@ func TestOpenCalls_FollowRouteChanges(t *testing.T) {
 	g.Write(&envelope.Envelope{Conn: 1, Payload: replies(1, 1)})
 	r.want("both owners reply", "client:1=ok")
 	r.owner(ownerB)
-	g.TableChanged()
+	g.Sweep(time.Now())
 	r.want("the same owner with a new term", "b:2 b:3")
 	r.link++
 	g.Frames(r, calls(4))

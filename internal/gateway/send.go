@@ -135,7 +135,8 @@ func (g *Gateway) sendToOwner(sock *socket, frames []byte, received time.Time) {
 	}
 }
 
-// Sweep retries failed sends and expires requests that have timed out. Call it about ten times a second.
+// Sweep retries failed sends and expires requests that have timed out. Call it about ten times a second, and after each new
+// table or link.
 func (g *Gateway) Sweep(now time.Time) {
 	for _, sock := range g.busy.list() {
 		g.resendOrExpireOpenCalls(sock, now)
