@@ -455,15 +455,18 @@ func (s *showScenario) keepShowGoing(ctx context.Context) {
 
 // signalFirstPush wakes the callers of awaitFirstPush. Every player calls it for every push of the room.
 func (s *showScenario) signalFirstPush(event showEvent) {
-	s.firstPushMu.Lock()
-	defer s.firstPushMu.Unlock()
 	c, known := s.firstPush[event]
 	if !known || wait.IsClosed(c) {
 		return // nobody waits for it. If its number is wrong, the checker will report that
 	}
-	close(c)
-	wait.TrySignal(s.progress)
-	s.Logger.Info("heard", "event", event.event, "q", event.question)
+
+	s.firstPushMu.Lock() // only now, or all bots would queue for it at each broadcast
+	defer s.firstPushMu.Unlock()
+	if !wait.IsClosed(c) {
+		close(c)
+		wait.TrySignal(s.progress)
+		s.Logger.Info("heard", "event", event.event, "q", event.question)
+	}
 }
 
 // buildRecord collects everything that the checker may see.

@@ -1,11 +1,14 @@
 package scenario
 
 import (
+	"bytes"
 	"context"
 	"fmt"
 	"strings"
 	"sync"
 	"time"
+
+	"github.com/cespare/xxhash/v2"
 
 	"gamed/client"
 	"gamed/games/trivia"
@@ -92,21 +95,14 @@ func (s *showScenario) readExportPages(ctx context.Context) (string, error) {
 }
 
 // sharedPayloads stores each broadcast once for all bots. Otherwise the "stage" pushes of 100,000 bots would take a gigabyte.
-type sharedPayloads struct {
-	mu        sync.Mutex
-	byContent map[string]client.Payload
-}
+//
+// It has no mutex: all bots call it at the same moment, and on a saturated machine they would queue for seconds.
+type sharedPayloads struct{ byHash sync.Map }
 
 func (s *sharedPayloads) intern(p client.Payload) client.Payload {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	if shared, ok := s.byContent[string(p)]; ok {
+	stored, _ := s.byHash.LoadOrStore(xxhash.Sum64(p), p)
+	if shared := stored.(client.Payload); bytes.Equal(shared, p) {
 		return shared
 	}
-
-	if s.byContent == nil {
-		s.byContent = map[string]client.Payload{}
-	}
-	s.byContent[string(p)] = p
 	return p
 }
