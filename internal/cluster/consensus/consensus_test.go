@@ -410,6 +410,40 @@ func TestHealth_OverloadedClusterDropsOnlyFailedStore(t *testing.T) {
 	}
 }
 
+func TestRebalance_SlowsDownInOverload(t *testing.T) {
+	for name, c := range map[string]struct {
+		entitiesPerPartition            int
+		isOverloaded, drains, wantsSlow bool
+	}{
+		"many players, overloaded": {entitiesPerPartition: 100, isOverloaded: true, wantsSlow: true},
+		"many players":             {entitiesPerPartition: 100},
+		"few players, overloaded":  {entitiesPerPartition: 1, isOverloaded: true},
+		"drain, overloaded":        {entitiesPerPartition: 100, isOverloaded: true, drains: true},
+	} {
+		t.Run(name, func(t *testing.T) {
+			w := newWorld(t, withFiles)
+			nodes := w.form("", "", "", "")
+			for _, n := range nodes {
+				w.step(n, PeerHealth{IsOverloaded: c.isOverloaded})
+				w.step(n, Load{Entities: c.entitiesPerPartition})
+			}
+
+			isDone := func() bool { return len(nodes[0].table.Nodes) == 5 && w.isSettled() }
+			if c.drains {
+				w.step(nodes[3], Drain{On: true})
+				isDone = func() bool { return !holdsAnyPartition(nodes[0].table, nodes[3].member) }
+			} else {
+				w.start("new", "", nil)
+				w.within(2*time.Second, "the node to be admitted", func() bool { return len(nodes[0].table.Nodes) == 5 })
+			}
+			if isSlow := !w.run(10*time.Second, isDone); isSlow != c.wantsSlow {
+				t.Errorf("still moving partitions after 10s = %v, want %v", isSlow, c.wantsSlow)
+			}
+			w.within(2*time.Minute, "the partitions to move", isDone)
+		})
+	}
+}
+
 // A failed store blocks all durable calls, so slow nodes must take over from it, including one that is already marked unhealthy.
 func TestHealth_FailedStoreLeavesBesideSlowOnes(t *testing.T) {
 	for _, c := range []struct {

@@ -32,6 +32,11 @@ const (
 	warmHolderWait   = 30 * time.Second       // wait for a silent replica that may have the state in memory, before using the store
 	returnWait       = 5 * time.Minute        // how long a member that has stopped or crashed keeps its place, see isExpectedBack
 
+	// Each table makes all nodes visit their partitions, and all rooms repeat their open requests. In an overload, a quick series of tables
+	// would take the CPU time that reconnecting players need. Rebalancing only slows down, because a new node may be what ends the overload.
+	overloadedIntervalPerEntity = 50 * time.Microsecond
+	maxOverloadedInterval       = 5 * time.Second
+
 	// Owners change in batches, because players wait while the old owner's workers release the entities.
 	entitiesMovedPerTable = 6000
 	minMovesPerTable      = 16
@@ -91,7 +96,8 @@ func (m *Machine) proposeNextTable() {
 
 	planner.plannedAt = m.now
 	planner.isIdle = false
-	isQuiet := m.now-m.installedAt >= minTableInterval && (m.now-m.join.peersChangedAt >= joinDelay || m.now-m.installedAt >= formingWait)
+	tableAge := m.now - m.installedAt
+	isQuiet := tableAge >= d.rebalanceInterval() && (m.now-m.join.peersChangedAt >= joinDelay || tableAge >= formingWait)
 	if d.Stage == shard.Forming {
 		d.assignInitialPartitions(haveMembersChanged)
 	} else if !d.repairOrRebalanceAssignments(isQuiet) {
@@ -111,6 +117,20 @@ func (m *Machine) proposeNextTable() {
 		}
 		m.actions = append(m.actions, n)
 	}
+}
+
+// rebalanceInterval returns the minimum time between the last table and one that moves partitions a step on. An overload delays neither a
+// change of the members, nor the handover of a member that is draining or slow.
+func (d *tableDraft) rebalanceInterval() time.Duration {
+	m := d.machine
+	isHandingOver := func(member shard.Member) bool {
+		return member.Presence == shard.Up && member.IsGivingAway() && holdsAnyPartition(d.Table, member.ID)
+	}
+	if m.areMostPeersOverloaded() && slices.Equal(d.Members, m.table.Members) && !slices.ContainsFunc(d.Members, isHandingOver) {
+		entities := m.entitiesPerPartition * shard.Partitions
+		return min(max(time.Duration(entities)*overloadedIntervalPerEntity, minTableInterval), maxOverloadedInterval)
+	}
+	return minTableInterval
 }
 
 func (d *tableDraft) isUnchanged() bool {
