@@ -15,7 +15,7 @@ type batchCursor struct {
 	state       atomic.Uint64
 	mu          sync.Mutex
 	batch       []mailboxItem // belongs to the worker, and to the holder of mu while the worker is stopped
-	batchNumber uint64        // number of batches begun; belongs to the worker
+	batchNumber uint64        // counts the calls of beginBatch and markProgress; belongs to the worker
 }
 
 // Bits of batchCursor.state. The lower 32 bits count the begun items. The bits between them and idleBit are the number of the batch.
@@ -44,6 +44,16 @@ func (c *batchCursor) markIdle() {
 // advance moves to the next item. After the last item it moves one step past the batch.
 func (c *batchCursor) advance() {
 	if c.state.Add(1)&stoppedBit != 0 {
+		c.waitWhileWatchdogInspects()
+	}
+}
+
+// markProgress changes the position without leaving the item. A task that visits all entities may take seconds on a busy node, and the
+// watchdog must not take it for one handler that is stuck.
+func (c *batchCursor) markProgress() {
+	before := c.state.Load() >> batchShift & batchMask
+	c.batchNumber++
+	if c.state.Add((c.batchNumber&batchMask-before)<<batchShift)&stoppedBit != 0 {
 		c.waitWhileWatchdogInspects()
 	}
 }

@@ -173,6 +173,33 @@ func TestWatchdog_IgnoresLongBatch(t *testing.T) {
 	})
 }
 
+// A task that visits all entities is not stuck while it gets from one to the next.
+func TestWatchdog_IgnoresTaskThatMakesProgress(t *testing.T) {
+	tier.InFakeTime(t, func(t *testing.T) {
+		tr := newTrace()
+		ws := NewWorkers(tr.options(Single))
+		defer ws.Close()
+		for i := range 100 {
+			_ = ws.Post(message(keyIn(uint16(i), "p")))
+		}
+
+		ws.Each(func(w *Worker) {
+			w.EachEntity(func(key string, _ Entity) bool {
+				w.WithEntity(key, func(Entity) { time.Sleep(60 * time.Millisecond) })
+				return true
+			})
+			isOwned := func(uint16) bool { time.Sleep(60 * time.Millisecond); return true }
+			w.Release(isOwned, func(NodeID) bool { return true }, true, nil)
+		}, nil)
+		_ = ws.Post(asks("player/ann", 1))
+
+		time.Sleep(time.Minute)
+		if l := tr.late(); len(l) != 0 || len(tr.refusals()) != 0 || tr.all(tr.handled) != 101 {
+			t.Fatalf("reports = %+v, rejections = %v, handled = %d; want none, none and 101", l, tr.refusals(), tr.all(tr.handled))
+		}
+	})
+}
+
 // Timers and tasks that block are reported, too.
 func TestWatchdog_ReportsBlockedTimersAndTasks(t *testing.T) {
 	tier.InFakeTime(t, func(t *testing.T) {

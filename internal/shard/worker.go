@@ -262,6 +262,7 @@ func (w *Worker) restoreSavedEntity(key string, partition uint16) *entitySlot {
 func (w *Worker) Release(isOwned func(partition uint16) bool, alive func(NodeID) bool, nodesChanged bool,
 	put func(key string, partition uint16, committed *state.Change)) {
 	for key, s := range sched.Range(w.slots) {
+		w.cursor.markProgress()
 		if isOwned(s.partition) {
 			if nodesChanged || !s.isAtRest {
 				w.notifyTableChanged(s, alive)
@@ -311,6 +312,7 @@ func (w *Worker) restoreEntity(key string, sections state.Sections) *entitySlot 
 // enough, even if nodes come and go all day.
 func (w *Worker) WithEntity(key string, f func(e Entity)) {
 	if s := w.slots[key]; s != nil {
+		w.cursor.markProgress()
 		w.runAndRestartOnPanic(s, "notice", func() { f(s.entity) })
 	}
 }
