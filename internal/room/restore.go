@@ -147,7 +147,7 @@ func (r *Entity) OnTableChanged(w *shard.Worker, alive func(envelope.NodeID) boo
 	r.applyTableToClock(w)
 	r.collector.closed.announce(r.clusterTime(w), r)
 	r.sendSharedValueToAll(w.Now())
-	r.rollCall.restartQueries(w.Now(), alive)
+	r.rollCall.handleTable(w.Now(), alive)
 	r.standing.resend(w)
 	r.collector.retry(w, true)
 

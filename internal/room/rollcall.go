@@ -22,8 +22,9 @@ import (
 // missing, and removes those that are not listed. For a member without a socket, the room queries the player's entity instead.
 type rollCall struct {
 	room       *Entity
-	socketless retry.Timer // the next query about members without a socket whose gateway is alive
-	absent     retry.Timer // the next query about members whose gateway is gone
+	socketless retry.Timer       // the next query about members without a socket whose gateway is alive
+	absent     retry.Timer       // the next query about members whose gateway is gone
+	liveNodes  []envelope.NodeID // at the last table
 }
 
 // rollCallPageSize is the number of members in one message. Each takes two of its protocol.MaxValues values.
@@ -89,6 +90,16 @@ var memberQueryBackoff = retry.Backoff{Min: time.Second, Max: time.Minute}
 func (rc *rollCall) restartQueries(now time.Time, isAlive func(envelope.NodeID) bool) {
 	rc.socketless.ResetAttempts()
 	rc.querySocketless(now, isAlive)
+}
+
+// handleTable restarts the queries, unless they are being retried and the table has only moved partitions. A node that returns causes dozens
+// of such tables, while thousands of its members have no socket.
+func (rc *rollCall) handleTable(now time.Time, isAlive func(envelope.NodeID) bool) {
+	live := slices.DeleteFunc(slices.Clone(rc.room.deps.Replica.Router.Table().Nodes), func(n envelope.NodeID) bool { return !isAlive(n) })
+	if !rc.socketless.IsSet() || !slices.Equal(live, rc.liveNodes) {
+		rc.restartQueries(now, isAlive)
+	}
+	rc.liveNodes = live
 }
 
 // retry repeats the queries that are due.

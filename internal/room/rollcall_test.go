@@ -182,7 +182,7 @@ func TestMember_QueriedWhenGatewayReturns(t *testing.T) {
 		for i, c := range []struct {
 			back bool
 			want int
-		}{{true, 0}, {false, 0}, {false, 0}, {true, 1}, {true, 1}} {
+		}{{true, 0}, {false, 0}, {false, 0}, {true, 1}, {true, 0}, {false, 0}, {true, 1}} { // the same nodes again: the backoff goes on
 			table(c.back)
 			if asked() != c.want {
 				t.Errorf("table %d: wrong number of AskMember messages, want %d", i, c.want)
