@@ -7,6 +7,7 @@ import (
 	"gamed/internal/envelope"
 	"gamed/internal/part"
 	"gamed/internal/replica"
+	"gamed/internal/retry"
 	"gamed/internal/sched"
 	"gamed/internal/shard"
 	"gamed/internal/shard/actor"
@@ -34,6 +35,7 @@ type Request struct {
 	firstAttempt uint64 // a random number, so that no reply to another request or owner is mistaken for its own
 	unreturned   int    // attempts that may have arrived
 	repeatAt     time.Time
+	repeatDelay  time.Duration // after the last attempt
 }
 
 // MayHaveArrived returns false if the receiver has certainly not received the request from this owner.
@@ -76,11 +78,12 @@ type requestQueue struct {
 	dueAt time.Time  // when to run repeatRequests, or earlier
 }
 
-// Retry delays for requests.
-const (
-	unreachableDelay = 250 * time.Millisecond
-	repeatDelay      = 3 * time.Second // without a reply: a full queue may have dropped the request or its reply
-)
+// unreachableDelay is the retry delay of a request without a route.
+const unreachableDelay = 250 * time.Millisecond
+
+// repeatBackoff spaces the attempts on one route that get no reply. A full queue may have dropped the request or its reply. More often the
+// receiver is busy, and each repeat makes its queue longer.
+var repeatBackoff = retry.Backoff{Min: 3 * time.Second, Max: 12 * time.Second}
 
 var unreachable = part.Failed(protocol.CodeUnavailable, 500*time.Millisecond, "its owner cannot be reached")
 
@@ -193,9 +196,13 @@ func (r *Runtime) sendAttempt(w *shard.Worker, q *Request, by route) {
 		r.host.(Requester).Refresh(w, q)
 	}
 
+	if q.route != by {
+		q.repeatDelay = 0
+	}
 	q.route = by
 	q.Attempt++
-	q.repeatAt = w.Now().Add(repeatDelay)
+	q.repeatDelay = repeatBackoff.Next(q.repeatDelay)
+	q.repeatAt = w.Now().Add(q.repeatDelay)
 	q.unreturned++
 	r.addressByRoute(&q.Envelope, by)
 	r.scheduleRequests(q.repeatAt)
