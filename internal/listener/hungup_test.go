@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"gamed/internal/testkit"
+	"gamed/protocol"
 )
 
 // TestHungUp: the listener knows that a client has closed the connection even before it has read the client's last input. Otherwise a
@@ -48,6 +49,31 @@ func TestHungUp(t *testing.T) {
 			<-seen
 		})
 	}
+}
+
+func TestHello_AbandonedResumeIsDropped(t *testing.T) {
+	plainOnly(t)
+	h := newEcho()
+	h.mute = func(*Conn) bool { t.Error("the handler got the HELLO of a closed socket"); return false }
+	step := make(chan bool)
+	s := start(t, h, func(o *Options) {
+		o.Authenticate = func(string) (Identity, protocol.Code, error) {
+			step <- true
+			<-step
+			return Identity{Player: "ann"}, "", nil
+		}
+	})
+
+	p := dial(t, s)
+	p.send(protocol.AppendHello(nil, protocol.Hello{V: 1, Token: "t", HasToken: true, Session: "last", Attempt: 2}))
+	<-step
+	s.mu.Lock()
+	c := s.all.head
+	s.mu.Unlock()
+	_ = p.tcp.Close()
+	testkit.Await(t, "HungUp returns true", c.HungUp)
+	step <- true
+	testkit.Await(t, "the connection is closed", func() bool { return s.Count() == 0 })
 }
 
 // A login counts from the moment at which it reached the machine, also if the process reads it much later.

@@ -140,6 +140,13 @@ func (c *Conn) acceptOrRefuseLogin(in *readState, h protocol.Hello, code protoco
 		return
 	}
 
+	// In a reconnect storm, a HELLO can wait in the kernel until its client has moved on. Resuming it would only delay the next attempt.
+	if isReconnect := h.Session != "" && h.Attempt > 0; isReconnect && c.HungUp() {
+		in.mustStop = true
+		in.closeInfo = closeInfo{reason: ReasonPeer}
+		return
+	}
+
 	c.lastFrameAt.Store(in.now)
 	if !c.changePhase(phaseHello, phaseLogin) {
 		return
