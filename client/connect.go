@@ -158,6 +158,10 @@ func (c *Client) login(l *link, token string) error {
 			if err := c.handleFrame(l, body); err != nil {
 				return err
 			}
+			if kind == protocol.KindPulse { // the login is queued, and another one would queue behind it
+				welcomeBy = time.Now().Add(c.opts.HelloTimeout)
+				_ = l.conn.SetWriteDeadline(welcomeBy)
+			}
 			continue
 		}
 

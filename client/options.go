@@ -41,7 +41,7 @@ type Options struct {
 
 	DialTimeout    time.Duration // for Dial as a whole, default 15 s
 	ConnectTimeout time.Duration // for one address: connecting, TLS and WebSocket, default 3 s
-	HelloTimeout   time.Duration // from HELLO to WELCOME, default 10 s (during a failover a server may take 5 s)
+	HelloTimeout   time.Duration // from HELLO to WELCOME, default 10 s; each heartbeat of a busy server restarts it
 	CallTimeout    time.Duration // for a call with all its retries and reconnects, default 30 s
 	WriteTimeout   time.Duration // for one write to the socket, default 5 s
 	BackoffMin     time.Duration // initial reconnect backoff, default 50 ms

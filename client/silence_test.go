@@ -38,6 +38,25 @@ func TestInPlay_LeavesSilentNodeQuickly(t *testing.T) {
 	}
 }
 
+func TestLogin_WaitsWhileServerSendsHeartbeats(t *testing.T) {
+	bubble(t, Options{}, func(t *testing.T, _ *Client, s *fakeServer, p *peer) {
+		<-p.greeting
+		p.send(protocol.AppendPulse(nil, 4000))
+		p.ended()
+
+		p = s.accept()
+		for range 6 {
+			p.send(protocol.AppendPulse(nil, 0))
+			time.Sleep(4 * time.Second)
+		}
+		began := time.Now()
+		p.ended()
+		if took, want := time.Since(began), 6*time.Second+minGrace; took != want {
+			t.Errorf("the client gave up after another %v, want %v: 10s after the last heartbeat", took, want)
+		}
+	})
+}
+
 // lateConn is the connection of a process that is suspended whenever a read times out.
 type lateConn struct {
 	net.Conn

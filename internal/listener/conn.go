@@ -215,6 +215,7 @@ func (c *Conn) Welcome(frame []byte) {
 		return
 	}
 
+	c.lastFrameAt.Store(c.srv.clock.now()) // a client that has waited for WELCOME was not idle
 	c.phase.Store(uint32(phaseLive))
 	owner := c.srv.opt.Owner(c.player)
 	b := protocol.AppendWelcomeAddrs(make([]byte, 0, 2*len(frame)), frame, c.sampleOtherNodeAddrs(), c.formatAddrForClient(owner))

@@ -118,7 +118,7 @@ func (o *Options) maxDroppableBytes() int { return o.SendQueueBytes / 2 }
 // DefaultOptions returns the defaults of the player port. Addr is empty.
 func DefaultOptions() Options {
 	return Options{
-		HelloTimeout: 5 * time.Second, WelcomeTimeout: 10 * time.Second, Heartbeat: 15 * time.Second, WriteTimeout: 5 * time.Second,
+		HelloTimeout: 5 * time.Second, WelcomeTimeout: 30 * time.Second, Heartbeat: 15 * time.Second, WriteTimeout: 5 * time.Second,
 		IdleWord: 10 * time.Minute, FrameTimeout: 10 * time.Second, SendQueueBytes: 256 << 10, SendBuffer: 256 << 10, Rate: 60, Burst: 120,
 		MaxConns: defaultMaxConns(), MaxPreHello: 8192, PerAddrConns: 1000, PerAddrRate: 200, Loops: defaultLoopCount(),
 		AcceptRate: max(10_000, 2500*runtime.GOMAXPROCS(0)), GuestRate: 10,

@@ -13,7 +13,8 @@ const (
 	pulseInterval = 4 * time.Second
 	// After a broadcast, all members' heartbeats would be due in the same tick. Jitter makes each one early by fewer than this many ticks.
 	pulseSpreadTicks = 8
-	// If WELCOME takes longer, PULSE tells the client that this node is alive, and that another node would not be faster.
+	// If WELCOME takes longer, PULSE tells the client that this node is alive, and that another node would not be faster. It is
+	// repeated until WELCOME: clients that gave up and logged in again would keep a busy cluster working for sockets that are closed.
 	loginPulseDelay = 500 * time.Millisecond
 
 	// An overloaded node announces a longer heartbeat interval (overloadedPulsePromise), and sends each PULSE well before it is due (after
@@ -42,7 +43,7 @@ const (
 
 // pulseState is guarded by Conn.mu.
 type pulseState struct {
-	writtenTick uint16 // the low bits of the timer wheel's tick at the last write, while a heartbeat is promised
+	writtenTick uint16 // the low bits of the timer wheel's tick at the last PULSE, or any later write while one is promised
 	mode        pulseMode
 	isLong      bool // the announced heartbeat interval is overloadedPulsePromise
 }
@@ -82,14 +83,14 @@ func (c *Conn) sendPulseIfDue() (nextCheck int64) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 
-	isAwaitingWelcome := c.pulse.mode == pulseLogin && phase(c.phase.Load()) == phaseLogin
+	isAwaitingWelcome := c.pulse.mode != pulseUnwanted && phase(c.phase.Load()) == phaseLogin
 	if c.isClosing() || !isAwaitingWelcome && !c.pulse.isPromised() {
 		return 0
 	}
 
 	now := c.srv.clock.now() // not the time of the tick, which may be before the last write
 	due := c.lastFrameAt.Load() + int64(loginPulseDelay)
-	if !isAwaitingWelcome {
+	if c.pulse.mode != pulseLogin {
 		due = c.nextPulseAt(now)
 	}
 	isPromiseOutdated := c.pulse.isPromised() && c.pulse.isLong != c.srv.clock.overload.isOverloaded(now)
@@ -97,13 +98,12 @@ func (c *Conn) sendPulseIfDue() (nextCheck int64) {
 		return due
 	}
 
-	if c.pulse.mode != pulseOn {
+	if c.pulse.mode == pulseOn {
+		c.writePromise(now)
+	} else {
 		c.stopPulse()
 		c.writePulse(noPulseFrame)
-		return 0
 	}
-
-	c.writePromise(now)
 	return c.nextPulseAt(now)
 }
 
@@ -140,7 +140,7 @@ func (c *Conn) nextPulseAt(now int64) int64 {
 
 // writePulse writes a PULSE frame. c.mu is held.
 func (c *Conn) writePulse(frame []byte) {
-	c.recordWriteForPulse() // also if the frame has to wait in the send queue
+	c.pulse.writtenTick = c.currentTick() // also if the frame has to wait in the send queue
 	c.srv.metrics.pulses.Inc()
 	c.writeInClientDialect(frame)
 }
@@ -148,6 +148,8 @@ func (c *Conn) writePulse(frame []byte) {
 // recordWriteForPulse postpones the next PULSE. c.mu is held.
 func (c *Conn) recordWriteForPulse() {
 	if c.pulse.isPromised() {
-		c.pulse.writtenTick = uint16(c.srv.clock.now() / int64(tick))
+		c.pulse.writtenTick = c.currentTick()
 	}
 }
+
+func (c *Conn) currentTick() uint16 { return uint16(c.srv.clock.now() / int64(tick)) }

@@ -254,8 +254,9 @@ func (s *Server) enforceDeadlines(c *Conn, now int64) (nextCheck int64) {
 // enforcePhaseDeadline enforces the deadlines of the connection's phase and returns when to check again; 0: the phase needs no further
 // check.
 func (s *Server) enforcePhaseDeadline(c *Conn, now int64) (nextCheck int64) {
+	current := phase(c.phase.Load()) // first, because lastFrameAt is reset before the phase changes
 	lastFrameAt := c.lastFrameAt.Load()
-	switch phase(c.phase.Load()) {
+	switch current {
 	case phaseHello:
 		return c.closeIfOverdue(lastFrameAt+int64(s.opt.HelloTimeout), now, protocol.CodeHelloTimeout, "timed out waiting for HELLO")
 	case phaseLogin:

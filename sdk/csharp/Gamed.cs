@@ -38,7 +38,7 @@ namespace Gamed {
 
     /// <summary>One player's session. All methods belong to the thread that calls Poll.</summary>
     public sealed class Client {
-        const long ConnectMs = 8000;       // from dialling to WELCOME; the server may need 5 s of it while a node fails
+        const long ConnectMs = 8000;       // from dialling to WELCOME; each PULSE of a busy server restarts it
         const long LearnedMs = 3000;       // to open a socket to an address that the server named; a firewall may drop the attempt
         const long SilenceMs = 2000;       // a server that is silent for so long while a call is open gets a PING …
         const long PatienceMs = 3000;      // … and so much time to answer it
@@ -503,7 +503,7 @@ namespace Gamed {
             bool isBlocked = isOpening && !book.IsGiven(link.Address) && Now - link.OpeningSince > LearnedMs;
             bool awaitsFrame = wasInPlay && link.Opening != null && link.Received == 0;
             if (awaitsFrame && Now - link.OpeningSince > FirstFrameMs << silentAttempts) silentAttempts++;
-            else if (!isBlocked && Now - link.Dialled <= ConnectMs) return;
+            else if (!isBlocked && Now - Math.Max(link.Dialled, link.Received) <= ConnectMs) return;
             if (link.Opening != null) Reconnect(new GamedException("connect", link.Address + ": no answer in time"));
             else Reconnect(new GamedException("token", "no token came in time"));
         }

@@ -13,7 +13,7 @@ const MAX_RENEWAL_INTERVAL_MS = 86400000;
 const RENEW_TIMEOUT_MS = 2000;
 const ACCOUNT_RETRY_MS = 1000; // the pause before a link or an erasure is sent again
 const TIMEOUT_MS = 30000; // for a call, unless the app says otherwise
-const CONNECT_MS = 8000; // from dialling to WELCOME; the server may need 5 s of it while a node fails
+const CONNECT_MS = 8000; // from dialling to WELCOME; each PULSE of a busy server restarts it
 const LEARNED_MS = 3000; // to open a socket to an address that the server named; a firewall may drop the attempt
 const SILENCE_MS = 2000; // a server that is silent for so long while a call is open gets a PING …
 const PATIENCE_MS = 3000; // … and so much time to answer it
@@ -342,7 +342,7 @@ export class Client {
     const isBlocked = link.opening && !this._book.isGiven(link.address) && now() - link.opening > LEARNED_MS;
     const isSilent = this._wasInPlay && !link.received && now() - link.begun > FIRST_FRAME_MS * 2 ** this._silentAttempts;
     if (isSilent) this._silentAttempts++;
-    if (!isBlocked && !isSilent && now() - link.dialled <= CONNECT_MS) return;
+    if (!isBlocked && !isSilent && now() - (link.received || link.dialled) <= CONNECT_MS) return;
     if (link.socket) this._reconnect(new GamedError("connect", `${link.address}: no answer in time`));
     else this._reconnect(new GamedError("token", "no token came in time"));
   }

@@ -26,7 +26,7 @@ __all__ = ["Client", "GamedError", "Room", "connect"]
 
 HELLO, WELCOME, CALL, REPLY, PUSH, PING, PONG, GOAWAY, BYE, PULSE = range(1, 11)
 
-CONNECT = 8.0  # seconds from dialling to WELCOME; the server may need 5 s of it while a node fails
+CONNECT = 8.0  # seconds from dialling to WELCOME; each PULSE of a busy server restarts it
 LEARNED = 3.0  # to open a socket to an address that the server named; a firewall may drop the attempt
 SILENCE = 2.0  # a server that is silent for so long while a call is open gets a PING …
 PATIENCE = 3.0  # … and so much time to answer it
@@ -387,7 +387,7 @@ class Client:
         awaits_frame = self._was_in_play and link.begun and not link.received
         if awaits_frame and _now() - link.begun > FIRST_FRAME * 2**self._silent_attempts:
             self._silent_attempts += 1
-        elif not is_blocked and _now() - link.dialled <= CONNECT:
+        elif not is_blocked and _now() - (link.received or link.dialled) <= CONNECT:
             return
         if link.opening or link.socket:
             self._reconnect(GamedError("connect", f"{link.address}: no answer in time"))
