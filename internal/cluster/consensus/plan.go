@@ -119,18 +119,24 @@ func (m *Machine) proposeNextTable() {
 	}
 }
 
-// rebalanceInterval returns the minimum time between the last table and one that moves partitions a step on. An overload delays neither a
-// change of the members, nor the handover of a member that is draining or slow.
+// rebalanceInterval returns the minimum time between the last table and one that moves partitions a step on.
 func (d *tableDraft) rebalanceInterval() time.Duration {
-	m := d.machine
+	if !d.machine.areMostPeersOverloaded() || d.hasPressingChanges() {
+		return minTableInterval
+	}
+	entities := d.machine.entitiesPerPartition * shard.Partitions
+	return min(max(time.Duration(entities)*overloadedIntervalPerEntity, minTableInterval), maxOverloadedInterval)
+}
+
+// hasPressingChanges reports whether the members change, a draining or slow member has partitions to hand over, or a partition has no copy.
+// Clients can cause an overload, so it must not delay these.
+func (d *tableDraft) hasPressingChanges() bool {
 	isHandingOver := func(member shard.Member) bool {
 		return member.Presence == shard.Up && member.IsGivingAway() && holdsAnyPartition(d.Table, member.ID)
 	}
-	if m.areMostPeersOverloaded() && slices.Equal(d.Members, m.table.Members) && !slices.ContainsFunc(d.Members, isHandingOver) {
-		entities := m.entitiesPerPartition * shard.Partitions
-		return min(max(time.Duration(entities)*overloadedIntervalPerEntity, minTableInterval), maxOverloadedInterval)
-	}
-	return minTableInterval
+	hasNoCopy := func(a shard.Assignment) bool { return a.Count(shard.Copy) == 0 }
+	return !slices.Equal(d.Members, d.machine.table.Members) || slices.ContainsFunc(d.Members, isHandingOver) ||
+		slices.ContainsFunc(d.Assignments[:], hasNoCopy)
 }
 
 func (d *tableDraft) isUnchanged() bool {
