@@ -444,6 +444,46 @@ func TestRebalance_SlowsDownInOverload(t *testing.T) {
 	}
 }
 
+func TestRebalance_RestoresLastCopyInOverload(t *testing.T) {
+	w := newWorld(t, withFiles)
+	nodes := slices.Clone(w.form("", "", "", "", ""))
+	for _, n := range nodes {
+		w.step(n, PeerHealth{IsOverloaded: true})
+		w.step(n, Load{Entities: 100})
+	}
+
+	isCopyMissing := func() bool {
+		return slices.ContainsFunc(nodes[0].table.Assignments[:], func(a shard.Assignment) bool { return a.Count(shard.Copy) == 0 })
+	}
+	w.kill(nodes[3], nodes[4])
+	w.within(10*time.Second, "the failover", isCopyMissing)
+	w.within(2*time.Second, "a copy of each partition", func() bool { return !isCopyMissing() })
+}
+
+// A busy node handles reports late. Only one that was made after the deadline shows that a peer has missed it.
+func TestTableLag_NeedsRecentReport(t *testing.T) {
+	w := newWorld(t, withFiles)
+	nodes := w.form("", "", "")
+	observer := nodes[0]
+	p := observer.peers[nodes[1].cfg.Self]
+	behind := *nodes[1].Report()
+	behind.Table = 1
+	isLagging := func(now, heartbeatSentAt time.Duration) bool {
+		observer.Step(now, ReportReceived{From: p.id, Report: &behind, HeartbeatSentAt: heartbeatSentAt})
+		return observer.isLaggingBehindTable(p)
+	}
+
+	late := w.now + maxTableLag + time.Second
+	for now := w.now; now <= late; now += time.Second {
+		if isLagging(now, w.now) {
+			t.Fatalf("isLaggingBehindTable = true by a report that is %v old, want false", now-w.now)
+		}
+	}
+	if !isLagging(late, late) {
+		t.Error("isLaggingBehindTable = false by a report from after the deadline, want true")
+	}
+}
+
 // A failed store blocks all durable calls, so slow nodes must take over from it, including one that is already marked unhealthy.
 func TestHealth_FailedStoreLeavesBesideSlowOnes(t *testing.T) {
 	for _, c := range []struct {

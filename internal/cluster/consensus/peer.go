@@ -22,6 +22,7 @@ type peer struct {
 
 	expectedTable uint64 // the term of the table that it must persist, see isLaggingBehindTable
 	expectedSince time.Duration
+	reportedAfter time.Duration // report was made after this time: it came with the ack of a heartbeat sent then, or later
 
 	ackedSentAt time.Duration // when this node sent the last heartbeat whose ack backs its lease; 0: none
 	pendingAck  heartbeatAck
@@ -109,6 +110,7 @@ func (ev ReportReceived) apply(m *Machine) {
 
 	m.needsReconcile = m.needsReconcile || p.report == nil || p.report.hasUrgentChange(r)
 	p.report = r
+	p.reportedAfter = max(p.reportedAfter, ev.HeartbeatSentAt)
 	m.recordHeartbeatAck(p, ev.HeartbeatSentAt)
 }
 
@@ -195,9 +197,10 @@ func (m *Machine) isLinkedToQuorum() bool {
 	return m.log != nil && m.log.hasQuorum(m.isMemberReachable)
 }
 
-// isLaggingBehindTable reports whether a linked peer has not persisted a table in time.
+// isLaggingBehindTable reports whether a linked peer has not persisted a table in time. An old report is no evidence of that: on a busy
+// leader, a newer one can wait in the inbox for seconds.
 func (m *Machine) isLaggingBehindTable(p *peer) bool {
-	return !m.peerHasTable(p, p.expectedTable) && m.now-p.expectedSince > maxTableLag
+	return !m.peerHasTable(p, p.expectedTable) && p.reportedAfter-p.expectedSince > maxTableLag
 }
 
 // peerHasTable reports whether a linked peer has a partition table of this cluster whose term is at least minTerm.

@@ -12,7 +12,7 @@ import (
 const (
 	maxMissedHeartbeats = 3 // in a row, while nothing else arrives either
 	// maxRoundTrip is how many heartbeat intervals a peer that keeps sending may take for a pong. A round trip adds up the delays of two busy
-	// nodes, and one of this length still renews the lease in time.
+	// nodes, and a shorter one can still renew the lease before it expires.
 	maxRoundTrip = 5
 )
 
