@@ -11,14 +11,14 @@ import (
 // the holder of mu may read the item that is being handled: its memory is not reused before the next advance. The holder may also change
 // the items after it.
 type batchCursor struct {
-	// state packs stoppedBit, idleBit, the number of the batch, and how many of its items were begun. No two steps have the same value.
+	// state packs stoppedBit, idleBit, batchNumber, and how many items of the batch were begun. No two steps have the same value.
 	state       atomic.Uint64
 	mu          sync.Mutex
 	batch       []mailboxItem // belongs to the worker, and to the holder of mu while the worker is stopped
 	batchNumber uint64        // counts the calls of beginBatch and markProgress; belongs to the worker
 }
 
-// Bits of batchCursor.state. The lower 32 bits count the begun items. The bits between them and idleBit are the number of the batch.
+// Bits of batchCursor.state. The lower 32 bits count the begun items. The bits between them and idleBit are batchNumber.
 const (
 	stoppedBit = 1 << 63
 	idleBit    = 1 << 62

@@ -23,7 +23,7 @@ type Delay struct {
 	Key    string        // the entity; "" when no entity is running
 	What   string        // the message's kind, topic and event
 	For    time.Duration // the time so far, or the whole time once the message has ended; the true time may be watchInterval longer
-	Stack  string        // stack of the worker when it became slow; "" if stack traces are being rate-limited
+	Stack  string        // stack of the worker when it became slow or blocked; "" if stack traces are being rate-limited
 }
 
 // WorkerStatus describes a worker as the watchdog sees it, without asking the worker.
@@ -45,7 +45,8 @@ const (
 )
 
 // Taking a stack trace stops all goroutines twice. That usually costs milliseconds, but up to a second on a machine that is short of CPU,
-// where every handler looks slow. So traces are at least minStackInterval apart, and take at most one stackShare-th of the time.
+// where every handler looks slow. So traces are at least minStackInterval apart, and take at most one stackShare-th of the time unless a
+// worker is blocked.
 const (
 	minStackInterval = time.Second
 	maxStackInterval = time.Minute // in case the process was paused during a trace
@@ -58,8 +59,9 @@ const (
 // It has its own clock. That clock does not advance while the process is stopped or gets no processor time, because no handler is to blame
 // for that.
 type watchdog struct {
-	clock       time.Time
-	nextStackAt time.Time // the earliest time for the next stack trace
+	clock         time.Time
+	lastStackAt   time.Time // when the last stack was taken
+	lastStackCost time.Duration
 }
 
 // observation is what the watchdog knows of a worker that is handling something.
@@ -155,15 +157,18 @@ func (d *watchdog) diagnoseSlowWorkerAndShedCalls(now time.Time, w *Worker, posi
 	for i := range found.removedCalls {
 		w.refuseAndFree(&found.removedCalls[i], actor.ErrFull)
 	}
-	if delay.Was == actor.Fine && !now.Before(d.nextStackAt) {
+	if d.shouldTakeStack(now, delay) {
 		began := time.Now()
 		delay.Stack = stackOf(w.profileLabel())
-		d.nextStackAt = now.Add(stackInterval(time.Since(began)))
+		d.lastStackAt = now
+		d.lastStackCost = time.Since(began)
 	}
 }
 
-func stackInterval(cost time.Duration) time.Duration {
-	return min(max(stackShare*cost, minStackInterval), maxStackInterval)
+func (d *watchdog) shouldTakeStack(now time.Time, delay *Delay) bool {
+	age := now.Sub(d.lastStackAt)
+	isAffordable := delay.Was == actor.Fine && age >= min(stackShare*d.lastStackCost, maxStackInterval)
+	return age >= minStackInterval && (isAffordable || delay.Level == actor.Blocked)
 }
 
 // inspection is what a worker was doing when the watchdog stopped it.

@@ -25,7 +25,7 @@ func sleepy(_ *Worker, _ *probe, e *envelope.Envelope) {
 	time.Sleep(time.Duration(e.Ref) * time.Millisecond)
 }
 
-// A handler that blocks is reported once at each level. Every report has the key of its entity, and the first one also has the stack.
+// A handler that blocks is reported once at each level. Every report has the key of its entity, and two also have the stack.
 // Callers that wait for the worker are rejected, even if their messages are already in its batch. Casts and tasks are kept. Other workers
 // continue.
 func TestWatchdog_ReportsBlockedHandlerAndRejectsCalls(t *testing.T) {
@@ -97,8 +97,8 @@ func TestWatchdog_ReportsBlockedHandlerAndRejectsCalls(t *testing.T) {
 			var levels []string
 			for i, l := range tr.late() {
 				levels = append(levels, l.Level.String())
-				if l.Key != "player/ann" || (l.Stack != "") != (i == 0) {
-					t.Errorf("report = %+v, want key player/ann, and a stack only in the first report", l)
+				if l.Key != "player/ann" || (l.Stack != "") != (i == 0 || l.Level == actor.Blocked) {
+					t.Errorf("report = %+v, want key player/ann, and a stack only when slow or blocked", l)
 				}
 			}
 
@@ -274,11 +274,19 @@ func TestWatchdog_RateLimitsStacks(t *testing.T) {
 }
 
 func TestWatchdog_TakesExpensiveStacksRarely(t *testing.T) {
-	for cost, want := range map[time.Duration]time.Duration{
-		time.Millisecond: time.Second, 250 * time.Millisecond: 50 * time.Second, time.Hour: time.Minute,
+	for _, c := range []struct {
+		cost, age time.Duration
+		level     actor.Level
+		want      bool
+	}{
+		{cost: time.Millisecond, age: time.Second, level: actor.Slow, want: true},
+		{cost: 250 * time.Millisecond, age: 49 * time.Second, level: actor.Slow},
+		{cost: 250 * time.Millisecond, age: time.Second, level: actor.Blocked, want: true},
+		{cost: time.Hour, age: time.Minute, level: actor.Slow, want: true},
 	} {
-		if got := stackInterval(cost); got != want {
-			t.Errorf("stackInterval(%v) = %v, want %v", cost, got, want)
+		d := watchdog{lastStackAt: time.Now(), lastStackCost: c.cost}
+		if got := d.shouldTakeStack(d.lastStackAt.Add(c.age), &Delay{Was: c.level - 1, Level: c.level}); got != c.want {
+			t.Errorf("shouldTakeStack(%v) %v after one that took %v = %v, want %v", c.level, c.age, c.cost, got, c.want)
 		}
 	}
 }

@@ -312,7 +312,6 @@ func (w *Worker) restoreEntity(key string, sections state.Sections) *entitySlot 
 // enough, even if nodes come and go all day.
 func (w *Worker) WithEntity(key string, f func(e Entity)) {
 	if s := w.slots[key]; s != nil {
-		w.cursor.markProgress()
 		w.runAndRestartOnPanic(s, "notice", func() { f(s.entity) })
 	}
 }
@@ -331,6 +330,7 @@ func (w *Worker) MailboxLen() int { return w.mailbox.Len() }
 // EachEntity calls f for every entity in memory until f returns false. f must not change anything.
 func (w *Worker) EachEntity(f func(key string, e Entity) bool) {
 	for k, s := range sched.Range(w.slots) {
+		w.cursor.markProgress()
 		if !f(k, s.entity) {
 			return
 		}

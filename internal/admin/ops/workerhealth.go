@@ -107,7 +107,7 @@ func (s *Service) HandleDelay(d shard.Delay) {
 	case actor.Stuck:
 		s.opt.Log.Warn("a worker is stuck: its callers are told that it is busy", args...)
 	case actor.Blocked:
-		s.opt.Log.Error("a worker is blocked: the node is not ready", args...)
+		s.opt.Log.Error("a worker is blocked: the node is not ready", append(args, "stack", d.Stack)...)
 		s.RecordEvent("worker_blocked", s.router.Self().Name, fmt.Sprintf("worker %s is blocked by %s (%s)", d.Worker, d.Key, d.What))
 	}
 }
