@@ -24,7 +24,7 @@ type rollCall struct {
 	room       *Entity
 	socketless retry.Timer       // the next query about members without a socket whose gateway is alive
 	absent     retry.Timer       // the next query about members whose gateway is gone
-	liveNodes  []envelope.NodeID // at the last table
+	liveNodes  []envelope.NodeID // when a table last restarted the queries
 }
 
 // rollCallPageSize is the number of members in one message. Each takes two of its protocol.MaxValues values.
@@ -95,11 +95,27 @@ func (rc *rollCall) restartQueries(now time.Time, isAlive func(envelope.NodeID) 
 // handleTable restarts the queries, unless they are being retried and the table has only moved partitions. A node that returns causes dozens
 // of such tables, while thousands of its members have no socket.
 func (rc *rollCall) handleTable(now time.Time, isAlive func(envelope.NodeID) bool) {
-	live := slices.DeleteFunc(slices.Clone(rc.room.deps.Replica.Router.Table().Nodes), func(n envelope.NodeID) bool { return !isAlive(n) })
-	if !rc.socketless.IsSet() || !slices.Equal(live, rc.liveNodes) {
-		rc.restartQueries(now, isAlive)
+	if !rc.socketless.IsSet() {
+		rc.liveNodes = nil
+	} else if live := rc.liveNodesIfAllOwned(isAlive); live != nil && slices.Equal(live, rc.liveNodes) {
+		return
 	}
-	rc.liveNodes = live
+
+	rc.restartQueries(now, isAlive)
+	if rc.socketless.IsSet() {
+		rc.liveNodes = rc.liveNodesIfAllOwned(isAlive)
+	}
+}
+
+// liveNodesIfAllOwned returns nil if a partition has no owner, because the queries to its players are lost.
+func (rc *rollCall) liveNodesIfAllOwned(isAlive func(envelope.NodeID) bool) []envelope.NodeID {
+	t := rc.room.deps.Replica.Router.Table()
+	for partition := range rc.room.members.countByPartition.Keys() {
+		if _, isOwned := t.OwnerOf(partition); !isOwned {
+			return nil
+		}
+	}
+	return slices.DeleteFunc(slices.Clone(t.Nodes), func(n envelope.NodeID) bool { return !isAlive(n) })
 }
 
 // retry repeats the queries that are due.
