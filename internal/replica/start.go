@@ -123,6 +123,9 @@ func (p *partition) continueStart() {
 	if start == nil || start.isBusy || p.owner == nil {
 		return
 	}
+	if p.parent.Table().Assignments[p.number].Term != p.assignment.Term { // Install is about to get here, and continues with the new replicas
+		return
+	}
 
 	others := p.otherReplicas()
 	var reachable []otherReplica
