@@ -83,7 +83,7 @@ const unreachableDelay = 250 * time.Millisecond
 
 // repeatBackoff spaces the attempts on one route that get no reply. A full queue may have dropped the request or its reply. More often the
 // receiver is busy, and each repeat makes its queue longer.
-var repeatBackoff = retry.Backoff{Min: 3 * time.Second, Max: 12 * time.Second}
+var repeatBackoff = retry.Backoff{Min: 3 * time.Second, Max: 6 * time.Second}
 
 var unreachable = part.Failed(protocol.CodeUnavailable, 500*time.Millisecond, "its owner cannot be reached")
 

@@ -354,7 +354,10 @@ func TestResume_WaitsForSlowRoom(t *testing.T) {
 			r.sayHello(envelope.Envelope{Kind: envelope.Hello, Conn: 2, Node: far, Session: w.Session})
 			request := r.routed()[0]
 
-			time.Sleep(2*resumeTimeout - time.Second)
+			time.Sleep(2 * resumeTimeout)
+			if repeats := len(r.routed()); repeats != 2 {
+				t.Errorf("the request was repeated %d times in 10s, want twice: after 3s and 9s", repeats)
+			}
 			r.Post(request.Reply(part.Answer{Set: true, Code: code}))
 			if h := r.conn(2); h.welcome == nil || !h.welcome.Resumed || h.goaway != nil {
 				t.Fatalf("client output after a late %s = %+v, want a resume", code, h)
