@@ -23,10 +23,12 @@ const (
 // as the bots' pushes and presses. A timer alone would bypass those queues. It is safe for concurrent use.
 type lagProbe struct {
 	began time.Time
+	// pushLags maps the number of a lagWindow since began to the longest lag that recordPush got. All bots record at the same moment, and must
+	// not queue for a mutex.
+	pushLags sync.Map
 
-	mu       sync.Mutex
-	arrived  []time.Duration // since began; message i was due at i*lagProbeEvery
-	pushLags []time.Duration // for each lagWindow since began, the longest lag that recordPush got
+	mu      sync.Mutex
+	arrived []time.Duration // since began; message i was due at i*lagProbeEvery
 }
 
 // startLagProbe measures until ctx ends.
@@ -95,14 +97,13 @@ func (p *lagProbe) lagAround(moment time.Time) time.Duration {
 
 // recordPush records that a bot got a push at a moment, which had been in its socket for lag.
 func (p *lagProbe) recordPush(moment time.Time, lag time.Duration) {
-	p.mu.Lock()
-	defer p.mu.Unlock()
-
 	window := int(moment.Sub(p.began) / lagWindow)
-	for len(p.pushLags) <= window {
-		p.pushLags = append(p.pushLags, 0)
+	for {
+		longest, _ := p.pushLags.LoadOrStore(window, lag)
+		if longest.(time.Duration) >= lag || p.pushLags.CompareAndSwap(window, longest, lag) {
+			return
+		}
 	}
-	p.pushLags[window] = max(p.pushLags[window], lag)
 }
 
 // lagOfPush returns how long the process may have held up a push that a bot got at a moment. A broadcast can wait seconds longer than the
@@ -110,12 +111,11 @@ func (p *lagProbe) recordPush(moment time.Time, lag time.Duration) {
 // that other bots got at the same moment count too.
 func (p *lagProbe) lagOfPush(moment time.Time) time.Duration {
 	longest := p.lagAround(moment)
-	p.mu.Lock()
-	defer p.mu.Unlock()
-
 	window := int(moment.Sub(p.began) / lagWindow)
-	for i := max(window-1, 0); i <= window+1 && i < len(p.pushLags); i++ {
-		longest = max(longest, p.pushLags[i])
+	for i := window - 1; i <= window+1; i++ {
+		if lag, ok := p.pushLags.Load(i); ok {
+			longest = max(longest, lag.(time.Duration))
+		}
 	}
 	return longest
 }

@@ -22,6 +22,8 @@ type Meter struct {
 	took, late, logins, resumes *Histogram
 	sent, received              atomic.Int64 // bytes of the current second
 
+	faults atomic.Pointer[[]time.Time] // when each was injected; replaced under mu
+
 	eventsMu sync.Mutex // guards events and their fields
 	events   map[eventKey]*eventMeter
 
@@ -29,7 +31,6 @@ type Meter struct {
 	current  Second     // the current second, without its histograms
 	timeline Timeline
 	players  []*Player
-	faults   []time.Time
 	// newFaults has the texts of the newest entries of faults, which are not assigned to a Second yet.
 	newFaults []string
 }
@@ -87,7 +88,8 @@ func (m *Meter) finishSecond(end time.Time) {
 // takeFaultsBefore removes the faults before end from newFaults, and returns them. A fault at 5 s races with the tick that ends second 4,
 // so the fault's timestamp decides which second it belongs to. The caller holds mu.
 func (m *Meter) takeFaultsBefore(end time.Time) (texts []string) {
-	for _, at := range m.faults[len(m.faults)-len(m.newFaults):] {
+	faults := m.faultTimes()
+	for _, at := range faults[len(faults)-len(m.newFaults):] {
 		if !at.Before(end) {
 			break
 		}
@@ -135,7 +137,14 @@ func (m *Meter) RecordFault(text string) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	m.newFaults = append(m.newFaults, text)
-	m.faults = append(m.faults, time.Now())
+	m.faults.Store(new(append(m.faultTimes(), time.Now())))
+}
+
+func (m *Meter) faultTimes() []time.Time {
+	if faults := m.faults.Load(); faults != nil {
+		return *faults
+	}
+	return nil
 }
 
 // FaultWaits returns for each fault how long players waited for a reply or a push after it: for each player the longest time.
@@ -143,13 +152,15 @@ func (m *Meter) FaultWaits() []Bins {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 
-	out := make([]Bins, len(m.faults))
+	out := make([]Bins, len(m.faultTimes()))
 	for i := range out {
 		h := NewHistogram()
 		for _, p := range m.players {
+			p.mu.Lock()
 			if i < len(p.faultWaits) && p.faultWaits[i] > 0 {
 				h.Add(p.faultWaits[i])
 			}
+			p.mu.Unlock()
 		}
 		out[i] = h.Take()
 	}
@@ -167,9 +178,11 @@ func (m *Meter) NewPlayer(schedule *Schedule) *Player {
 
 // Player tells one player when to call, and measures its calls. Only one goroutine may call Next. Done may be called from any goroutine.
 type Player struct {
-	meter      *Meter
-	schedule   *Schedule
-	faultWaits []time.Duration // by fault; guarded by the meter's mutex
+	meter    *Meter
+	schedule *Schedule
+
+	mu         sync.Mutex      // not the meter's: after a broadcast all players would queue for that one, and get their next push seconds late
+	faultWaits []time.Duration // by fault
 }
 
 // Next waits until the player's next call is due. It returns false when the stages are over, ctx ends or stop is closed.
@@ -224,33 +237,28 @@ func (p *Player) Done(due time.Time, code, node string) {
 	m := p.meter
 	if code == "ok" {
 		m.took.Add(now.Sub(due))
+		p.recordFaultWait(due, now)
 	}
 
 	m.mu.Lock()
 	defer m.mu.Unlock()
-
 	m.current.countCall(code, node)
-	if code == "ok" {
-		p.recordFaultWait(due, now)
-	}
 }
 
 // RecordPush records that a push came now, which the player has expected since due.
 func (p *Player) RecordPush(due time.Time) {
-	now := time.Now()
-	if now.Before(due) {
-		return
+	if now := time.Now(); !now.Before(due) {
+		p.recordFaultWait(due, now)
 	}
-
-	p.meter.mu.Lock()
-	defer p.meter.mu.Unlock()
-	p.recordFaultWait(due, now)
 }
 
 // recordFaultWait records that the player waited. The wait counts for every fault that happened meanwhile, and if there was
-// none, for the last one before. The caller holds the meter's mutex.
+// none, for the last one before.
 func (p *Player) recordFaultWait(due, now time.Time) {
-	faults := p.meter.faults
+	p.mu.Lock()
+	defer p.mu.Unlock()
+
+	faults := p.meter.faultTimes()
 	p.faultWaits = append(p.faultWaits, make([]time.Duration, len(faults)-len(p.faultWaits))...)
 	for i := len(faults) - 1; i >= 0; i-- {
 		if faults[i].Before(due) {
