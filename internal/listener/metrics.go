@@ -31,7 +31,7 @@ func newMetrics(reg prometheus.Registerer) *metrics {
 		bytesIn:     group.Counter("received_bytes_total", "Bytes received from clients, without the overhead of TLS."),
 		bytesOut:    group.Counter("sent_bytes_total", "Bytes sent or about to be sent to clients, with the overhead of TLS."),
 		rateLimited: group.Counter("calls_rate_limited_total", "Calls answered rate_limited."),
-		pulses:      group.Counter("pulses_total", "PULSE frames written, to players who are in play and got nothing else."),
+		pulses:      group.Counter("pulses_total", "PULSE frames written, to players who got nothing else while in play or logging in."),
 	}
 
 	refused := group.Counters("refused_total", "Connections, browser origins and new guests that the player port rejected.", "reason")

@@ -37,7 +37,7 @@ func TestHeartbeat_SentOnlyWhenIdle(t *testing.T) {
 	clock := c.srv.clock
 	clock.advance(loginPulseDelay + tick)
 	p.expectPulse(0) // WELCOME is late
-	for range 4 { // the client must go on waiting
+	for range 4 {    // the client must go on waiting
 		sent := value(t, c.srv.metrics.pulses)
 		for waited := time.Duration(0); waited < pulseInterval && value(t, c.srv.metrics.pulses) == sent; waited += tick {
 			clock.advance(tick)

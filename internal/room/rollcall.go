@@ -92,8 +92,8 @@ func (rc *rollCall) restartQueries(now time.Time, isAlive func(envelope.NodeID) 
 	rc.querySocketless(now, isAlive)
 }
 
-// handleTable restarts the queries, unless they are being retried and the table has only moved partitions. A node that returns causes dozens
-// of such tables, while thousands of its members have no socket.
+// handleTable restarts the queries, unless they are being retried and the table has only moved partitions. A node that returns causes
+// dozens of such tables, while thousands of its members have no socket.
 func (rc *rollCall) handleTable(now time.Time, isAlive func(envelope.NodeID) bool) {
 	if !rc.socketless.IsSet() {
 		rc.liveNodes = nil
