@@ -165,6 +165,10 @@ func (b *bot) handlePush(ctx context.Context, p client.Push) {
 	case p.Topic != b.topic:
 	case p.Event == "question":
 		b.showQuestion(ctx, p.Payload, at)
+	case p.Event == "stage" && f.Text("phase") == "question": // it precedes the push "question", and the player's page shows it
+		if screen := b.screenOf(q); screen != nil && screen.appeared.IsZero() {
+			b.showQuestion(ctx, f.Raw("question"), at)
+		}
 	case p.Event == "result":
 		b.showResult(q, at)
 	case p.Event == "state":

@@ -46,6 +46,22 @@ func TestBot_TimeCountsFromArrival(t *testing.T) {
 	})
 }
 
+func TestBot_SeesQuestionOnStage(t *testing.T) {
+	tier.InFakeTime(t, func(t *testing.T) {
+		b := newManualBot(measure.NewMeter(nil), fixedLag{})
+		question := part.PayloadOf(part.NewMap().Int("q", 1).Int("closes_in_ms", 10_000))
+		stage := part.PayloadOf(part.NewMap().Text("phase", "question").Int("q", 1).Raw("question", question))
+		b.handlePush(t.Context(), client.Push{Topic: b.topic, Event: "stage", Payload: stage})
+		time.Sleep(3 * time.Second)
+		b.handlePush(t.Context(), client.Push{Topic: b.topic, Event: "question", Payload: question})
+		b.pressIfOpen(1, []answerAttempt{{}})
+
+		if took := b.rec.Turns[0].Took; took != 3*time.Second {
+			t.Errorf("Took = %v, want the 3s since the stage", took)
+		}
+	})
+}
+
 // A bot's countdown is the latest that it was given, and ends with the result. Its time counts from when the question first appeared.
 func TestBot_PressesOnlyDuringCountdown(t *testing.T) {
 	tier.InFakeTime(t, func(t *testing.T) {
