@@ -22,7 +22,7 @@ type peer struct {
 
 	expectedTable uint64 // the term of the table that it must persist, see isLaggingBehindTable
 	expectedSince time.Duration
-	reportedAfter time.Duration // report was made after this time: it came with the ack of a heartbeat sent then, or later
+	reportedAfter time.Duration // when this node sent the last heartbeat that the peer has acked; report is newer than that
 
 	ackedSentAt time.Duration // when this node sent the last heartbeat whose ack backs its lease; 0: none
 	pendingAck  heartbeatAck
