@@ -8,7 +8,6 @@ import (
 	"net"
 	"os"
 	"os/exec"
-	"runtime"
 
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
@@ -64,11 +63,6 @@ func (f *generatorFleet) startGenerators(ctx context.Context, n int, lab *netlab
 		if err == nil {
 			f.conns = append(f.conns, conn)
 		}
-	}
-
-	// The kernel shares the CPU evenly among threads. At normal priority, many generators would starve the nodes on the same machine.
-	for i := 0; i < len(f.children) && n > runtime.NumCPU(); i++ {
-		lowerPriority(f.children[i].Process)
 	}
 	return err
 }

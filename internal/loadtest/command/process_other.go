@@ -10,8 +10,6 @@ import (
 
 func openFileLimit() uint64 { return 20_000 }
 
-func lowerPriority(*os.Process) {}
-
 func leaveProcessGroup(*exec.Cmd) {}
 
 func newSocketPair() (ours, theirs *os.File, err error) {

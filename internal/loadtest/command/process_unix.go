@@ -14,10 +14,6 @@ func openFileLimit() uint64 {
 	return files.Cur
 }
 
-func lowerPriority(p *os.Process) {
-	_ = syscall.Setpriority(syscall.PRIO_PGRP, p.Pid, 2) // if this fails, the nodes only get less CPU time
-}
-
 func leaveProcessGroup(cmd *exec.Cmd) { cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true} }
 
 func newSocketPair() (ours, theirs *os.File, err error) {
