@@ -80,6 +80,15 @@ func TestVerdict_ShowsEvidenceForSlowNode(t *testing.T) {
 	}
 }
 
+func TestVerdict_ShowsDrainOfSlowNode(t *testing.T) {
+	for _, isAiling := range []bool{true, false} {
+		v := verdictOf(Member{Node: "a", State: "alive"}, Member{Node: "b", State: "draining", IsAiling: isAiling, Slow: "800 ms"})
+		if text := fmt.Sprint(v.Findings); !strings.Contains(text, "gamed undrain b") || !strings.Contains(text, "800 ms") {
+			t.Errorf("IsAiling=%v: findings = %s, want the drain and the evidence", isAiling, text)
+		}
+	}
+}
+
 // An unhealthy node causes only a warning, whichever node is queried, because the other nodes take over its work.
 func TestVerdict_NamesUnhealthyNode(t *testing.T) {
 	table := Table{Partitions: []Partition{{Owner: "a", Copies: []string{"b"}}}}

@@ -287,14 +287,17 @@ func addMemberFindings(members []Member, addFinding func(Level, string, string, 
 			addFinding(Warning, adviceForMissingNode(m.Node), "node %s was stopped, and is not back", m.Node)
 		case m.State == "dead": // addDeadNodesFinding handles it
 			dead = append(dead, m.Node)
+		case m.State == "draining":
+			addFinding(Warning, "It can be stopped when it has no partitions left. To use it again: gamed undrain "+m.Node,
+				"node %s is draining", m.Node)
+			if m.Slow != "" {
+				addFinding(Warning, adviceForSlowNode, "node %s is slow: %s", m.Node, m.Slow)
+			}
 		case m.IsAiling:
 			addFinding(Warning, adviceForSlowNode+" It gets its partitions back after a healthy minute, or up to 16 after relapses.",
 				"node %s is unhealthy, so the others take its partitions: %s", m.Node, cmp.Or(m.Slow, "it was slow, and is on probation"))
 		case m.Slow != "":
 			addFinding(Warning, adviceForSlowNode, "node %s is slow, and cannot be taken out automatically: %s", m.Node, m.Slow)
-		case m.State == "draining":
-			addFinding(Warning, "It can be stopped when it has no partitions left. To use it again: gamed undrain "+m.Node,
-				"node %s is draining", m.Node)
 		case m.State == "suspect":
 			addFinding(Warning, "Check that it runs, and that its mesh port can be reached, also by large packets (MTU).",
 				"node %s is suspect: its link is down", m.Node)

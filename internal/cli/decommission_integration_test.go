@@ -25,8 +25,8 @@ func TestDrain_Undo(t *testing.T) {
 	for range 2 { // the second drain must start from scratch
 		nodes[1].ask(t, exitOK, "drain", "n0")
 		testkit.Await(t, "n0 to be drained", func() bool { return nodes[1].members(t)[0].IsEmpty })
-		if !nodes[1].says("gamed undrain n0") {
-			t.Error("gamed check does not suggest gamed undrain n0")
+		if said := nodes[1].ask(t, exitProblem, "check"); !strings.Contains(said, "gamed undrain n0") {
+			t.Errorf("gamed check does not suggest gamed undrain n0:\n%s", said)
 		}
 
 		nodes[1].ask(t, exitOK, "undrain", "n0")
