@@ -229,8 +229,7 @@ func visit(s *Server, name string, how int) error {
 // Thousands of connections get GOAWAY and are closed, without a goroutine for each.
 func TestShutdownOfThousands(t *testing.T) {
 	const n = 3000
-	h := newEcho()
-	s := start(t, h, nil)
+	s := start(t, newEcho(), nil)
 	before := runtime.NumGoroutine()
 
 	conns := make([]net.Conn, n)
@@ -247,7 +246,13 @@ func TestShutdownOfThousands(t *testing.T) {
 		conns[i] = conn
 	}
 
-	testkit.Await(t, "all clients have logged in", func() bool { h.mu.Lock(); defer h.mu.Unlock(); return len(h.hellos) == n })
+	for _, conn := range conns { // wait for WELCOME, which a shutdown during the login would replace
+		header := make([]byte, 4)
+		_, err := io.ReadFull(conn, header)
+		testkit.Must(t, err)
+		_, err = io.ReadFull(conn, make([]byte, frameLen(header)))
+		testkit.Must(t, err)
+	}
 	if g := runtime.NumGoroutine() - before; (g > 100) != (len(s.loops) == 0) {
 		t.Fatalf("%d new goroutines with %d connections and %d loops, want over 100 only without loops", g, n, len(s.loops))
 	}
@@ -264,7 +269,6 @@ func TestShutdownOfThousands(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		b = b[4+frameLen(b):]
 		if g, ok := protocol.ParseGoaway(b[4:]); !ok || g.Code != protocol.CodeShutdown || g.RetryMS != 5 {
 			t.Fatalf("GOAWAY = %+v, want shutdown with RetryMS 5", g)
 		}
