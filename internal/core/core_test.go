@@ -93,6 +93,7 @@ func TestCall_StaysOrderedOnNewLink(t *testing.T) {
 		cluster := &fakeCluster{link: 1, nextLink: 1}
 		c, conn, table := newGateway(t, cluster)
 		c.Install(table.Seal())
+		synctest.Wait() // for the resync after the table, which uses the fake cluster too
 		c.Gateway.Frames(conn, protocol.AppendCall(nil, 1, "bank:", "deposit", part.EmptyMap))
 		time.Sleep(time.Millisecond) // calls of different ages get an envelope each
 		cluster.nextLink = 2
