@@ -353,3 +353,22 @@ func TestSecrets_RedactedAnywhereInURL(t *testing.T) {
 		}
 	}
 }
+
+func TestSecrets_RedactedInErrorsOfAllSettings(t *testing.T) {
+	for _, value := range []string{"wss://u:hunter2@db/x", "u:hunter2@db", "hunter2@", `u:a"b @hunter2@db:1`} {
+		for _, f := range Fields() {
+			if _, err := Load(flags(f.Key + "=" + value)); err != nil && strings.Contains(err.Error(), "hunter2") {
+				t.Errorf("Load = %v, want the password redacted", err)
+			}
+		}
+	}
+
+	for flag, want := range map[string]string{
+		"listen=hunter2@db": `--listen: "xxxxx@db:7300": host "xxxxx@db": want a name or an IP address`,
+		"store=pg":          "--store: want mem, files or postgres://USER@HOST/DATABASE",
+	} {
+		if _, err := Load(flags(flag)); err == nil || err.Error() != want {
+			t.Errorf("Load(--%s) = %v, want %s", flag, err, want)
+		}
+	}
+}

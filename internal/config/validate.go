@@ -2,6 +2,7 @@ package config
 
 import (
 	"fmt"
+	"regexp"
 	"slices"
 	"strings"
 	"time"
@@ -14,8 +15,9 @@ type Error struct {
 	Reason string
 }
 
+// Error returns the message. Credentials in the values that Reason quotes are redacted.
 func (e *Error) Error() string {
-	text := e.Reason
+	text := quotedValue.ReplaceAllStringFunc(e.Reason, redactUserinfo)
 	switch {
 	case e.Origin != "" && !strings.HasPrefix(e.Origin, "flag --"):
 		text = fmt.Sprintf("--%s (%s): %s", e.Key, e.Origin, text)
@@ -24,6 +26,17 @@ func (e *Error) Error() string {
 	}
 	// one line, whatever a configuration file contains
 	return strings.Join(strings.FieldsFunc(text, func(r rune) bool { return r < ' ' || r == 0x7f }), " ")
+}
+
+// quotedValue matches a string as %q formats it.
+var quotedValue = regexp.MustCompile(`"(?:[^"\\]|\\.)*"`)
+
+// redactUserinfo hides what precedes the last @ of a quoted value, as in "USER:PASSWORD@HOST". The value need not be a valid URL.
+func redactUserinfo(quoted string) string {
+	if at := strings.LastIndex(quoted, "@"); at >= 0 {
+		return `"xxxxx` + quoted[at:]
+	}
+	return quoted
 }
 
 func settingErrorf(key, format string, args ...any) error {
