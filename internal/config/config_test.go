@@ -354,8 +354,16 @@ func TestSecrets_RedactedAnywhereInURL(t *testing.T) {
 	}
 }
 
+func TestSecrets_URLInFileVariable(t *testing.T) {
+	_, err := Load(Input{Env: []string{"GAMED_STORE_FILE=postgres://u:hunter2@db/x"}})
+	if want := "--store (env GAMED_STORE_FILE): want the path of a file: put a URL in GAMED_STORE"; err == nil || err.Error() != want {
+		t.Errorf("Load = %v, want %s", err, want)
+	}
+}
+
 func TestSecrets_RedactedInErrorsOfAllSettings(t *testing.T) {
-	for _, value := range []string{"wss://u:hunter2@db/x", "u:hunter2@db", "hunter2@", `u:a"b @hunter2@db:1`} {
+	for _, value := range []string{"wss://u:hunter2@db/x", "u:hunter2@db", "hunter2@", `u:a"b @hunter2@db:1`,
+		"postgres://db/x?password=hunter2", "postgres://db/x?password=a@hunter2", "u:hunter2?@db"} {
 		for _, f := range Fields() {
 			if _, err := Load(flags(f.Key + "=" + value)); err != nil && strings.Contains(err.Error(), "hunter2") {
 				t.Errorf("Load = %v, want the password redacted", err)
@@ -364,8 +372,9 @@ func TestSecrets_RedactedInErrorsOfAllSettings(t *testing.T) {
 	}
 
 	for flag, want := range map[string]string{
-		"listen=hunter2@db": `--listen: "xxxxx@db:7300": host "xxxxx@db": want a name or an IP address`,
-		"store=pg":          "--store: want mem, files or postgres://USER@HOST/DATABASE",
+		"listen=hunter2@db":               `--listen: "xxxxx@db:7300": host "xxxxx@db": want a name or an IP address`,
+		"workers=http://u:hunter2@db/x?y": `--workers: want a whole number, not "http://xxxxx@db/x?xxxxx"`,
+		"store=pg":                        "--store: want mem, files or postgres://USER@HOST/DATABASE",
 	} {
 		if _, err := Load(flags(flag)); err == nil || err.Error() != want {
 			t.Errorf("Load(--%s) = %v, want %s", flag, err, want)

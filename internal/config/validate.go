@@ -17,7 +17,7 @@ type Error struct {
 
 // Error returns the message. Credentials in the values that Reason quotes are redacted.
 func (e *Error) Error() string {
-	text := quotedValue.ReplaceAllStringFunc(e.Reason, redactUserinfo)
+	text := quotedValue.ReplaceAllStringFunc(e.Reason, redactQuoted)
 	switch {
 	case e.Origin != "" && !strings.HasPrefix(e.Origin, "flag --"):
 		text = fmt.Sprintf("--%s (%s): %s", e.Key, e.Origin, text)
@@ -31,12 +31,25 @@ func (e *Error) Error() string {
 // quotedValue matches a string as %q formats it.
 var quotedValue = regexp.MustCompile(`"(?:[^"\\]|\\.)*"`)
 
-// redactUserinfo hides what precedes the last @ of a quoted value, as in "USER:PASSWORD@HOST". The value need not be a valid URL.
-func redactUserinfo(quoted string) string {
-	if at := strings.LastIndex(quoted, "@"); at >= 0 {
-		return `"xxxxx` + quoted[at:]
+// urlScheme matches the beginning of a URL.
+var urlScheme = regexp.MustCompile(`^[a-z]+://`)
+
+// redactQuoted hides the userinfo and the query of a quoted value such as "SCHEME://USER:PASSWORD@HOST?QUERY". It need not be a valid URL.
+func redactQuoted(quoted string) string {
+	value := quoted[1 : len(quoted)-1]
+	scheme := urlScheme.FindString(value)
+	rest, query, hasQuery := strings.Cut(value[len(scheme):], "?")
+	if strings.Contains(query, "@") { // either the ? or the @ may be part of a password
+		return `"` + scheme + `xxxxx"`
 	}
-	return quoted
+
+	if at := strings.LastIndex(rest, "@"); at >= 0 {
+		rest = "xxxxx" + rest[at:]
+	}
+	if hasQuery {
+		rest += "?xxxxx"
+	}
+	return `"` + scheme + rest + `"`
 }
 
 func settingErrorf(key, format string, args ...any) error {
