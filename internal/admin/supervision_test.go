@@ -89,6 +89,13 @@ func TestVerdict_ShowsDrainOfSlowNode(t *testing.T) {
 	}
 }
 
+func TestVerdict_ShowsProbationOfDrainingNode(t *testing.T) {
+	v := verdictOf(Member{Node: "a", State: "alive"}, Member{Node: "b", State: "draining", IsAiling: true})
+	if text := fmt.Sprint(v.Findings); !strings.Contains(text, "gamed undrain b") || !strings.Contains(text, "on probation") {
+		t.Errorf("findings = %s, want the drain and the probation", text)
+	}
+}
+
 // An unhealthy node causes only a warning, whichever node is queried, because the other nodes take over its work.
 func TestVerdict_NamesUnhealthyNode(t *testing.T) {
 	table := Table{Partitions: []Partition{{Owner: "a", Copies: []string{"b"}}}}

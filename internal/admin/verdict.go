@@ -292,6 +292,9 @@ func addMemberFindings(members []Member, addFinding func(Level, string, string, 
 				"node %s is draining", m.Node)
 			if m.Slow != "" {
 				addFinding(Warning, adviceForSlowNode, "node %s is slow: %s", m.Node, m.Slow)
+			} else if m.IsAiling {
+				addFinding(Warning, "Probation ends after a healthy minute, or up to 16 after relapses.",
+					"node %s was slow, and is on probation", m.Node)
 			}
 		case m.IsAiling:
 			addFinding(Warning, adviceForSlowNode+" It gets its partitions back after a healthy minute, or up to 16 after relapses.",
