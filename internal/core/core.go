@@ -32,6 +32,7 @@ import (
 	"gamed/internal/envelope"
 	"gamed/internal/gateway"
 	"gamed/internal/gateway/relay"
+	"gamed/internal/knob"
 	"gamed/internal/logging"
 	"gamed/internal/logging/metric"
 	"gamed/internal/part"
@@ -207,7 +208,7 @@ func (c *Core) registerMetrics(reg prometheus.Registerer) {
 
 // fillWindow throttles the snapshots for a replica that is catching up: the next ones are sent only while fewer bytes than this are queued
 // for its node. The limit is needed because players' messages queue up behind these snapshots.
-const fillWindow = 256 << 10
+var fillWindow = knob.New("replica: bytes in a lane before a snapshot", 256<<10, 256)
 
 func (c *Core) partitionsOptions() replica.PartitionsOptions {
 	cluster := c.opt.Cluster
@@ -232,7 +233,7 @@ func (c *Core) partitionsOptions() replica.PartitionsOptions {
 		IsBusy:         c.isFailingOver,
 		HasSendCapacity: func(to shard.NodeID) bool {
 			queuedBytes, up := cluster.Backlog(to)
-			return up && queuedBytes < fillWindow
+			return up && !fillWindow.IsReached(queuedBytes)
 		},
 		Wake: func() { wait.TrySignal(c.snapshotsDue) },
 	}

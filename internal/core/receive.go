@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"gamed/internal/envelope"
+	"gamed/internal/knob"
 	"gamed/internal/sched"
 	"gamed/internal/shard"
 )
@@ -45,11 +46,10 @@ type earlyMessage struct {
 
 func (m *earlyMessage) memoryBytes() int64 { return int64(len(m.Payload)) + 512 }
 
-// Bounds of the messages that wait for a table.
-const (
-	earlyTimeout  = 4 * time.Second
-	maxEarlyBytes = 32 << 20
-)
+// earlyTimeout is how long a message may wait for a table.
+const earlyTimeout = 4 * time.Second
+
+var maxEarlyBytes = knob.New("core: bytes that wait for a table", 32<<20, 512)
 
 // deliverOrQueueUntilTable queues a message, delivers it if the table has arrived meanwhile, or rejects it if too many are queued.
 func (early *earlyMessages) deliverOrQueueUntilTable(c *Core, from shard.NodeID, e *envelope.Envelope) {
@@ -60,7 +60,7 @@ func (early *earlyMessages) deliverOrQueueUntilTable(c *Core, from shard.NodeID,
 	switch {
 	case early.queues[k] == nil && e.NewestTerm() <= c.Router.Table().Term:
 		c.Router.Receive(from, e)
-	case early.bytes.Load() >= maxEarlyBytes:
+	case maxEarlyBytes.IsReached(int(early.bytes.Load())):
 		localNode{c}.HandleRefused(from, e, shard.ErrBusy)
 	default:
 		m := earlyMessage{*e, time.Now()}

@@ -96,7 +96,7 @@ func (r *Runtime) Requests() []*Request {
 }
 
 // HasRoomForRequest reports whether the entity may take on more work that needs a request.
-func (r *Runtime) HasRoomForRequest() bool { return len(r.Requests()) < actor.MaxCalls }
+func (r *Runtime) HasRoomForRequest() bool { return !actor.MaxCalls.IsReached(len(r.Requests())) }
 
 // Send records a request, and sends it unless it would overtake an earlier one.
 func (r *Runtime) Send(w *shard.Worker, q *Request) {

@@ -261,7 +261,7 @@ func TestCall_RoomUnreachable(t *testing.T) {
 func TestRoomCall_BoundsForwardedBytes(t *testing.T) {
 	run(t, func(t *testing.T, r *rig) {
 		r.hello(1, "")
-		large := protocol.AppendBin(nil, make([]byte, maxForwardedBytes/5))
+		large := protocol.AppendBin(nil, make([]byte, maxForwardedBytes.Value()/5))
 		var f frames
 		for ref := uint64(1); ref <= 5; ref++ {
 			f = f.call(ref, "rooms:a", "say", large)

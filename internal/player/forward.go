@@ -8,6 +8,7 @@ import (
 	"gamed/internal/entity/membership"
 	"gamed/internal/entity/tally"
 	"gamed/internal/envelope"
+	"gamed/internal/knob"
 	"gamed/internal/part"
 	"gamed/internal/shard"
 	"gamed/internal/shard/actor"
@@ -30,8 +31,10 @@ func (f *forwardedCall) ageAt(now time.Time) time.Duration {
 const (
 	unreachableRoomTimeout = 4 * time.Second        // a call that could not be sent for this long fails with unavailable
 	roomRetryDelay         = 250 * time.Millisecond // the pause before a busy room is asked for its snapshot again
-	maxForwardedBytes      = 256 << 10              // bytes of payload that a session may have at rooms
 )
+
+// maxForwardedBytes limits the bytes of payload that a session may have at rooms.
+var maxForwardedBytes = knob.New("player: bytes of calls to rooms", 256<<10, 512)
 
 var castCannotWait = part.Failed(protocol.CodeBusy, 0, "an earlier call is waiting for the room, and casts are not queued")
 
@@ -60,7 +63,7 @@ func (p *Entity) forwardToRoom(w *shard.Worker, ref uint64, topic, event string,
 			bytes += len(call.blockedCall.Payload)
 		}
 	}
-	if bytes > maxForwardedBytes || !p.HasRoomForRequest() {
+	if maxForwardedBytes.IsExceeded(bytes) || !p.HasRoomForRequest() {
 		p.failClientCall(ref, protocol.CodeBusy, 100*time.Millisecond, "too many calls are queued for rooms")
 		return
 	}

@@ -5,14 +5,16 @@ import (
 	"slices"
 
 	"gamed/internal/entity"
+	"gamed/internal/knob"
 	"gamed/internal/sched"
 	"gamed/internal/shard"
 )
 
-const (
-	noticeBatchSize   = 128 // members notified before the worker returns to its mailbox: about a millisecond
-	maxPendingNotices = 64  // notices that wait in a worker; beyond that it finishes the oldest one without a pause
-)
+// maxPendingNotices limits the notices that wait in a worker. Beyond it, the worker finishes the oldest one without a pause.
+var maxPendingNotices = knob.New("player: queued standings", 64, 1)
+
+// noticeBatchSize is how many members are notified before the worker returns to its mailbox: about a millisecond.
+var noticeBatchSize = knob.New("player: batch of a standing", 128, 1)
 
 // pendingNotice is an update of a room's published state that some members on this worker have not received yet.
 type pendingNotice struct {
@@ -28,12 +30,12 @@ func (l *Local) Notify(w *shard.Worker, topic string, standing *entity.Standing)
 	if len(recipients) == 0 {
 		return
 	}
-	for len(l.notices) >= maxPendingNotices {
+	for maxPendingNotices.IsReached(len(l.notices)) {
 		l.deliverNoticeBatch(w)
 	}
 
 	l.notices = append(l.notices, &pendingNotice{topic: topic, standing: standing, members: recipients})
-	if len(l.topics[topic]) <= noticeBatchSize { // a small room does not wait behind a large one
+	if !noticeBatchSize.IsExceeded(len(l.topics[topic])) { // a small room does not wait behind a large one
 		for p := range sched.Range(l.notices[len(l.notices)-1].members) {
 			l.deliverPendingNotices(w, p)
 		}
@@ -63,7 +65,7 @@ func (l *Local) scheduleNoticeBatch(w *shard.Worker) {
 
 // deliverNoticeBatch gives the oldest pending update of a room's published state to the next batch of members. l.notices must not be empty.
 func (l *Local) deliverNoticeBatch(w *shard.Worker) {
-	remaining := noticeBatchSize
+	remaining := noticeBatchSize.Value()
 	for p := range sched.Range(l.notices[0].members) {
 		remaining--
 		if remaining < 0 {

@@ -59,7 +59,7 @@ func TestNotice_BatchedInLargeRoom(t *testing.T) {
 		var member state.Change
 		r.entity(func(_ *shard.Worker, p *Entity) { p.Snapshot(&member) })
 
-		const others = 3 * noticeBatchSize
+		others := 3 * noticeBatchSize.Value()
 		for i := range others {
 			if err := r.Workers.Restore(fmt.Sprint("player/", i), member.Sections()); err != nil {
 				t.Fatal(err)
@@ -78,7 +78,7 @@ func TestNotice_BatchedInLargeRoom(t *testing.T) {
 			r.local.Notify(w, "quiz:a", &entity.Standing{Room: 7, Number: 5})
 			p.Handle(w, &envelope.Envelope{Kind: envelope.Gone, Conn: 99})
 			want(5, others)
-			w.Later(func(*shard.Worker) { want(4, others-noticeBatchSize) })
+			w.Later(func(*shard.Worker) { want(4, others-noticeBatchSize.Value()) })
 		})
 
 		synctest.Wait()

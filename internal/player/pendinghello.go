@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"gamed/internal/envelope"
+	"gamed/internal/knob"
 	"gamed/internal/shard"
 	"gamed/protocol"
 )
@@ -28,9 +29,11 @@ const (
 	youngConnAge          = 10 * time.Second
 	probeDelay            = 100 * time.Millisecond // while the connection is young, the new socket must still be open after this delay
 	olderSocketProbeDelay = 2 * time.Second        // the same, if the socket of the HELLO was opened before that of the session
-	maxPendingHellos      = 8                      // pending HELLOs per player; gateways resend those that are dropped
 	maxPendingFrameBytes  = 64 << 10               // bytes of calls that are buffered for each pending HELLO
 )
+
+// maxPendingHellos limits the pending HELLOs of a player. Gateways resend those that are dropped.
+var maxPendingHellos = knob.New("player: pending logins", 8, 1)
 
 // rejectIfOutdatedHello rejects a HELLO that was overtaken by a later HELLO of the same client. Both name the session, and the client
 // numbers its attempts, so their order is known. The rejection allows a retry, because a restarted app numbers its attempts from 1 again.
@@ -56,7 +59,7 @@ func (p *Entity) deferHelloIfUnconfirmed(w *shard.Worker, e *envelope.Envelope, 
 	case i >= 0 && e.Flags.Has(envelope.FlagConfirm) && e.Ref >= p.pendingHellos[i].firstProbe:
 		return false
 	case i < 0: // otherwise the HELLO is a duplicate of a pending one: the probe or its reply may be lost, so it is resent below
-		if len(p.pendingHellos) == maxPendingHellos {
+		if maxPendingHellos.IsReached(len(p.pendingHellos)) {
 			p.pendingHellos = slices.Delete(p.pendingHellos, 0, 1)
 		}
 		hello := *e

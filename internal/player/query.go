@@ -4,6 +4,7 @@ import (
 	"slices"
 
 	"gamed/internal/entity/tally"
+	"gamed/internal/knob"
 	"gamed/internal/part"
 	"gamed/internal/sched"
 	"gamed/internal/shard"
@@ -11,7 +12,7 @@ import (
 
 // queryBatchSize is the number of players' game states that a query reads before the worker turns to its mailbox again: about a
 // millisecond.
-const queryBatchSize = 512
+var queryBatchSize = knob.New("player: batch of a query", 512, 1)
 
 // QueryRun runs a room's query over the game states of one worker's players, a batch at a time. It belongs to that worker.
 type QueryRun struct {
@@ -41,7 +42,7 @@ func (r *QueryRun) Skip(matches func(key string) bool) {
 
 // Step reads the next batch, and reports whether all selected players have been read.
 func (r *QueryRun) Step(w *shard.Worker) (isDone bool) {
-	batch := r.pending[:min(len(r.pending), queryBatchSize)]
+	batch := r.pending[:queryBatchSize.Clamp(len(r.pending))]
 	r.pending = r.pending[len(batch):]
 	for _, key := range batch {
 		w.WithEntity(key, func(e shard.Entity) { r.read(w, e.(*Entity)) })

@@ -8,6 +8,7 @@ import (
 	"gamed/internal/entity"
 	"gamed/internal/entity/membership"
 	"gamed/internal/envelope"
+	"gamed/internal/knob"
 	"gamed/internal/part"
 	"gamed/internal/retry"
 	"gamed/internal/sched"
@@ -42,10 +43,12 @@ const (
 )
 
 const (
-	maxOpenRoomChecks = 4           // so that a login causes only a few calls at a time
-	minPassInterval   = time.Second // clients can cause passes
-	sweepInterval     = 24 * time.Hour
+	minPassInterval = time.Second // clients can cause passes
+	sweepInterval   = 24 * time.Hour
 )
+
+// maxOpenRoomChecks lets a login cause only a few calls at a time.
+var maxOpenRoomChecks = knob.New("player: open room checks", 4, 1)
 
 var retryBackoff = retry.Backoff{Min: 250 * time.Millisecond, Max: time.Hour}
 
@@ -126,7 +129,7 @@ func (c *roomChecks) startWantedPass(w *shard.Worker) {
 
 func (c *roomChecks) sendQueued(w *shard.Worker) {
 	p := c.player
-	for ; len(c.queue) > 0 && c.open < maxOpenRoomChecks; c.queue = c.queue[1:] {
+	for ; len(c.queue) > 0 && !maxOpenRoomChecks.IsReached(c.open); c.queue = c.queue[1:] {
 		pt := p.findPart(c.queue[0])
 		if pt == nil || p.session.isMemberOf(pt.Topic) {
 			continue

@@ -9,6 +9,7 @@ import (
 	"gamed/internal/entity/outcome"
 	"gamed/internal/entity/stream"
 	"gamed/internal/envelope"
+	"gamed/internal/knob"
 	"gamed/internal/limit"
 	"gamed/internal/part"
 	"gamed/internal/replica"
@@ -171,7 +172,7 @@ func (p *Entity) handleHello(w *shard.Worker, e *envelope.Envelope) {
 	if from, named := seenOffset(h.Seen, ""); named {
 		s.resume.ownOffset = from
 	}
-	first := min(len(s.topics), maxOpenResumes)
+	first := maxOpenResumes.Clamp(len(s.topics))
 	s.resume.pendingRooms = len(s.topics)
 	s.resume.unaskedRooms = slices.Clone(s.topics[first:])
 	for _, topic := range s.topics[:first] {
@@ -184,7 +185,7 @@ func (p *Entity) handleHello(w *shard.Worker, e *envelope.Envelope) {
 
 // maxOpenResumes is how many rooms a session asks at a time to resume their pushes. These requests are exempt from the byte limit of a
 // mailbox, so one HELLO must cause only a few.
-const maxOpenResumes = 4
+var maxOpenResumes = knob.New("player: open resumes", 4, 1)
 
 // maxReplayBytes bounds what the rooms of a session may replay, because the connection keeps it in memory until WELCOME. It is enough for
 // the whole histories of ten rooms. If the session has more rooms, each gets an equal share.

@@ -221,7 +221,7 @@ func TestResume_QueriesRooms(t *testing.T) {
 
 func TestResume_LimitsConcurrentRooms(t *testing.T) {
 	run(t, func(t *testing.T, r *rig) {
-		const topics = 3*maxOpenResumes + 1
+		topics := 3*maxOpenResumes.Value() + 1
 		w := r.hello(1, "")
 		for i := range uint64(topics) {
 			r.joinRoom(1, i+1, w.Session, fmt.Sprint("rooms:", i))
@@ -232,7 +232,7 @@ func TestResume_LimitsConcurrentRooms(t *testing.T) {
 		r.sayHello(envelope.Envelope{Kind: envelope.Hello, Conn: 2, Node: far, Session: w.Session, Payload: helloPayload(protocol.Hello{})})
 		answered := map[string]bool{}
 		for asked := r.routed(); len(asked) > 0; asked = r.routed() {
-			if len(asked) > maxOpenResumes {
+			if len(asked) > maxOpenResumes.Value() {
 				t.Fatalf("concurrent Resume requests = %d, want at most maxOpenResumes", len(asked))
 			}
 			for _, s := range asked {

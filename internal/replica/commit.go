@@ -96,7 +96,7 @@ func (p *partition) sendOrHoldMessage(r *Record, s *outgoingMessage) {
 	switch {
 	case r == nil || !r.isWaiting:
 		p.parent.opt.SendCommitted(&s.env, s.node)
-	case len(r.held) < maxHeldEver: // beyond that it is lost, as on a full link
+	case !maxHeldEver.IsReached(len(r.held)): // beyond that it is lost, as on a full link
 		h := heldMessage{outgoingMessage: *s, version: r.version, durable: r.versionToStore(s.barrier)}
 		h.env.Payload = bytes.Clone(s.env.Payload)
 		r.held = append(r.held, h)

@@ -11,6 +11,7 @@ import (
 	"github.com/cespare/xxhash/v2"
 
 	"gamed/internal/budget"
+	"gamed/internal/knob"
 	"gamed/internal/shard"
 	"gamed/internal/state"
 	"gamed/internal/store"
@@ -40,8 +41,10 @@ type pendingLoad struct{ waiters []func(error) }
 const (
 	maxReads    = 1 << 15         // reads that may be queued for the store writer
 	readTimeout = 2 * time.Second // how long a read from the store may take
-	pageSize    = 4096            // entities in one listing
 )
+
+// pageSize is the number of entities in one listing.
+var pageSize = knob.New("replica: page of a listing", 4096, 1)
 
 func readQueueSize(kind store.Kind) int {
 	if kind == store.InMemory {
@@ -302,7 +305,7 @@ func (p *partition) sendListingPage(f *follower, withEntries bool) {
 
 	var page []store.Entry
 	p.queueStoreRead(func(ctx context.Context, s store.Store) (err error) {
-		page, err = s.(store.Files).List(ctx, p.number, after, pageSize)
+		page, err = s.(store.Files).List(ctx, p.number, after, pageSize.Value())
 		return err
 	}, func(err error) {
 		if p.findFollower(f.node, id) != f {
@@ -348,7 +351,7 @@ func digestOf(page []store.Entry) uint64 {
 
 // lastKeyOfPage returns the last key that a page covers.
 func lastKeyOfPage(page []store.Entry) string {
-	if len(page) < pageSize {
+	if !pageSize.IsReached(len(page)) {
 		return lastKey
 	}
 	return page[len(page)-1].Key
@@ -364,7 +367,7 @@ func (p *partition) requestKeysDifferingFromListing(id streamID, l *keyListing) 
 
 	var page []store.Entry
 	p.queueStoreRead(func(ctx context.Context, s store.Store) (err error) {
-		page, err = s.(store.Files).List(ctx, p.number, l.After, pageSize)
+		page, err = s.(store.Files).List(ctx, p.number, l.After, pageSize.Value())
 		return err
 	}, func(err error) {
 		if err != nil || p.copy.stream != id {

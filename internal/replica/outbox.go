@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"gamed/internal/envelope"
+	"gamed/internal/knob"
 	"gamed/internal/shard"
 	"gamed/internal/state"
 	"gamed/internal/store"
@@ -52,16 +53,18 @@ const (
 )
 
 const (
-	// MaxHeld is how many messages of one entity may wait. Beyond it, calls are rejected.
-	MaxHeld = 1024
-	// maxHeldEver is the hard limit on an entity's held messages, including those that no call has caused. For example, a room that counts the
-	// answers of a show sends a few messages to each node.
-	maxHeldEver = 64 * MaxHeld
 	// MaxState is the largest state that one entity should have, in bytes.
 	MaxState = 64 << 20
 	// maxWhole is the largest state that a copy accepts. It is far above MaxState, because a rejected state blocks its whole partition.
 	maxWhole = 16 * MaxState
 )
+
+// maxHeldEver is the hard limit on an entity's held messages, including those that no call has caused. For example, a room that counts the
+// answers of a show sends a few messages to each node.
+var maxHeldEver = knob.New("outbox: all messages", 64<<10, 32)
+
+// MaxHeld is how many messages of one entity may wait. Beyond it, calls are rejected.
+var MaxHeld = knob.New("outbox: messages before calls are rejected", 1024, 4)
 
 type outgoingMessage struct {
 	env     envelope.Envelope
@@ -181,7 +184,7 @@ func (o *Outbox) Refusal() error {
 	case p.owner == nil:
 	case isUnstored && p.checkDurableChangesPossible() != nil:
 		return ErrUnstored
-	case len(held) >= MaxHeld && (isUnstored || p.owner.confirmed.Before(held[len(held)-MaxHeld].version)):
+	case MaxHeld.IsReached(len(held)) && (isUnstored || p.owner.confirmed.Before(held[len(held)-MaxHeld.Value()].version)):
 		return ErrCopyBehind
 	}
 	return nil
@@ -195,7 +198,7 @@ func (o *Outbox) CanHoldUrgent() bool {
 	}
 	o.partition.mu.Lock()
 	defer o.partition.mu.Unlock()
-	return len(o.record.held) < maxHeldEver/2
+	return len(o.record.held) < maxHeldEver.Value()/2
 }
 
 // attachToPartition connects the outbox of a new entity to its partition. If the partition already has an empty record (its entry for an

@@ -94,7 +94,7 @@ func (e *partEntity) whole(c *state.Change) {
 		b = protocol.AppendUint(b, n)
 	}
 	c.Put("done", b)
-	c.Put("pad", make([]byte, len(e.done)%8/7*pieceSize)) // sometimes the state is so large that it is sent in pieces
+	c.Put("pad", make([]byte, len(e.done)%8/7*pieceSize.Value())) // sometimes the state is so large that it is sent in pieces
 }
 
 func parseDone(s state.Sections) (done []uint64) {

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"gamed/internal/envelope"
+	"gamed/internal/knob"
 	"gamed/internal/shard"
 	"gamed/internal/state"
 	"gamed/internal/store"
@@ -16,10 +17,9 @@ import (
 // The replicas of a partition read each other's files for two reasons: to reload a partition that no node has in memory (start.go), and to
 // repair an entity.
 
-const (
-	queryTimeout   = 5 * time.Second
-	queryPieceSize = 256 << 10 // bytes
-)
+const queryTimeout = 5 * time.Second
+
+var queryPieceSize = knob.New("replica: bytes in a piece of a repair", 256<<10, 128)
 
 // pendingQuery is a fileQuery that awaits its reply.
 type pendingQuery struct {
@@ -94,7 +94,7 @@ func (p *partition) answerFileQuery(from envelope.NodeID, id streamID, query *fi
 }
 
 func (a *fileAnswer) readListing(ctx context.Context, files store.Files, partitionID uint16, after string) error {
-	page, err := files.List(ctx, partitionID, after, pageSize)
+	page, err := files.List(ctx, partitionID, after, pageSize.Value())
 	a.Until = lastKeyOfPage(page)
 	for _, e := range page {
 		a.Entries = appendFileEntry(a.Entries, e)
@@ -116,7 +116,7 @@ func (a *fileAnswer) readPiece(ctx context.Context, s store.Store, partitionID u
 	a.Term = r.Version.Term
 	a.Count = r.Version.Count
 	a.Size = len(encoded)
-	a.Piece = rest[:min(len(rest), queryPieceSize)]
+	a.Piece = rest[:queryPieceSize.Clamp(len(rest))]
 	return nil
 }
 

@@ -6,6 +6,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"gamed/internal/knob"
 	"gamed/internal/sched"
 	"gamed/internal/shard"
 	"gamed/internal/state"
@@ -35,13 +36,13 @@ type storeQueues struct {
 
 // maxUnsaved bounds the changes that a node buffers, in bytes. Beyond it, a change is not buffered, and its entity is only marked to be
 // written in full later. So an outage of the store costs no further memory, however long it lasts.
-const (
-	maxUnsaved   = 128 << 20
-	unsavedShare = 16 // and at most this fraction of the node's memory
-)
+var maxUnsaved = knob.New("store: unsaved bytes", 128<<20, 256)
+
+// unsavedShare also limits those changes to a fraction of the node's memory.
+const unsavedShare = 16
 
 func (ps *Partitions) unsavedLimit() int64 {
-	return int64(min(maxUnsaved, ps.opt.Memory.Share(unsavedShare)))
+	return int64(min(maxUnsaved.Value(), ps.opt.Memory.Share(unsavedShare)))
 }
 
 // askedShare limits the full entity states that are requested from workers at one time, to be written to the store. Together they may take
@@ -184,7 +185,7 @@ func (p *partition) queueChangeForWrite(r *Record, follows store.Version, change
 	if !p.isPersistedByThisNode() {
 		return
 	}
-	if p.parent.storeQueues.bytes.Load() > p.parent.unsavedLimit() {
+	if bytes := int(p.parent.storeQueues.bytes.Load()); maxUnsaved.IsExceeded(bytes) || bytes > p.parent.opt.Memory.Share(unsavedShare) {
 		p.queueWholeStateForWrite(r)
 		return
 	}
@@ -346,10 +347,11 @@ func (p *partition) batchNeedsWrite(b *sealedBatch) bool {
 
 // One call of Store.Save gets whole partitions, until one of these limits is reached.
 const (
-	saveRecords = 4096
-	saveBytes   = 8 << 20
-	saveShare   = 128 // or this fraction of the node's memory: a batch is in memory several times while it is written
+	saveBytes = 8 << 20
+	saveShare = 128 // or this fraction of the node's memory: a batch is in memory several times while it is written
 )
+
+var saveRecords = knob.New("store: batch of records", 4096, 1)
 
 // takeBatchesToWrite returns the batches to write next: those of the urgent partitions, or of all that have changed. It starts after
 // afterPartition.
@@ -377,7 +379,7 @@ func (ps *Partitions) takeBatchesToWrite(includeNonUrgent bool, afterPartition u
 		if !chosen.Has(partitionID) {
 			continue
 		}
-		if records >= saveRecords || bytes >= min(saveBytes, ps.opt.Memory.Share(saveShare)) {
+		if saveRecords.IsReached(records) || bytes >= min(saveBytes, ps.opt.Memory.Share(saveShare)) {
 			ps.wakeStoreWriter(partitionID, atOnce)
 		} else if b := ps.takeBatchToWrite(partitionID); b != nil {
 			batches = append(batches, b)

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"gamed/internal/budget"
+	"gamed/internal/knob"
 	"gamed/internal/shard"
 	"gamed/internal/state"
 	"gamed/internal/store"
@@ -14,13 +15,19 @@ import (
 // SnapshotInterval is how often SendSnapshots must be called while it returns true.
 const SnapshotInterval = 20 * time.Millisecond
 
-const (
-	pieceSize                = 64 << 10  // bytes in one piece of a whole state; a state that is not longer goes in one message
-	maxChange                = 1 << 20   // bytes; instead of a longer change the whole state is sent, in pieces
-	maxRequestedSnapshots    = 16        // states requested from workers or the store at one time, per follower
-	snapshotBytesPerInterval = 512 << 10 // bytes of whole states sent per SnapshotInterval, to all catching-up nodes together
-	maxTransfer              = 4 << 20   // bytes of changes that may wait behind a large state; with more, the state is sent again instead
-)
+const snapshotBytesPerInterval = 512 << 10 // bytes of whole states sent per SnapshotInterval, to all catching-up nodes together
+
+// maxTransfer limits the bytes of changes that wait behind a large state. With more, the state is sent again instead.
+var maxTransfer = knob.New("replica: bytes behind a snapshot", 4<<20, 256)
+
+// maxRequestedSnapshots limits the states that are requested from workers or the store at one time, for each follower.
+var maxRequestedSnapshots = knob.New("replica: requested snapshots", 16, 1)
+
+// maxChange is the longest change, in bytes. Instead of a longer one the whole state is sent, in pieces.
+var maxChange = knob.New("replica: bytes of a change", 1<<20, 512)
+
+// pieceSize is the bytes in one piece of a whole state. A state that is not longer goes in one message.
+var pieceSize = knob.New("replica: bytes in a piece of a snapshot", 64<<10, 256)
 
 // transfer is a large state that is being sent in pieces. Changes made in the meantime follow it.
 type transfer struct {
@@ -33,7 +40,7 @@ type transfer struct {
 // sendToFollowers sends an update of an entity to all followers. One that still waits for the entity's whole state gets the update as part
 // of it.
 func (p *partition) sendToFollowers(u *update) {
-	isTooLong := len(u.body) > maxChange
+	isTooLong := maxChange.IsExceeded(len(u.body))
 	for _, f := range p.owner.followers {
 		_, isMissing := f.missing[u.key]
 		switch t := f.transfer; {
@@ -44,7 +51,7 @@ func (p *partition) sendToFollowers(u *update) {
 			t.queued = append(t.queued, *u)
 			t.queued[len(t.queued)-1].body = bytes.Clone(u.body)
 			t.bytes += len(u.body)
-			if t.bytes > maxTransfer {
+			if maxTransfer.IsExceeded(t.bytes) {
 				f.phase = streamBroken
 			}
 		default:
@@ -142,7 +149,7 @@ func (p *partition) sendPendingSnapshots(f *follower) (hasMore bool) {
 	weight, isPaused := ps.fillingCost(f)
 	for f.phase == streamCatchingUp && (f.transfer != nil || len(f.unrequested) > 0) {
 		isPaced := isPaused || ps.snapshotBudget <= 0 && weight > 0
-		if isPaced || f.requested >= maxRequestedSnapshots || !ps.opt.HasSendCapacity(f.node) {
+		if isPaced || maxRequestedSnapshots.IsReached(f.requested) || !ps.opt.HasSendCapacity(f.node) {
 			return true
 		}
 		if f.transfer != nil {
@@ -190,7 +197,7 @@ const (
 // recordFetchedSize takes the actual size of a state that has come from a worker or the store. It charges any excess over the estimate to
 // the budget of SendSnapshots, and updates the estimate.
 func (ps *Partitions) recordFetchedSize(bytes int) {
-	ps.unpaidBytes.Add(max(int64(min(bytes, pieceSize))-ps.fetchedSize.Load(), 0)) // further pieces count when they are sent
+	ps.unpaidBytes.Add(max(int64(min(bytes, pieceSize.Value()))-ps.fetchedSize.Load(), 0)) // further pieces count when they are sent
 	ps.updateFetchedSize(bytes)
 }
 
@@ -274,8 +281,8 @@ func (p *partition) requestStateFromWorker(r *Record, onState func(all *state.Ch
 // startSnapshotTransfer sends a whole state in one message, or starts to send it in pieces.
 func (p *partition) startSnapshotTransfer(f *follower, r *Record, all *state.Change) {
 	delete(f.missing, r.key)
-	f.transfer = &transfer{next: p.newSnapshotUpdate(r), cutter: all.Cut(pieceSize)}
-	if all.Len() <= pieceSize {
+	f.transfer = &transfer{next: p.newSnapshotUpdate(r), cutter: all.Cut(pieceSize.Value())}
+	if !pieceSize.IsExceeded(all.Len()) {
 		p.sendSnapshotPiece(f)
 	}
 	if r.base != shared && r.phase == inactive { // it was loaded from the store only for this transfer

@@ -198,7 +198,7 @@ func (p *partition) compareNextPage(other otherReplica) {
 		source.isIncomplete = answer.IsIncomplete
 		var own []store.Entry
 		p.queueStoreRead(func(ctx context.Context, s store.Store) (err error) {
-			own, err = s.(store.Files).List(ctx, p.number, source.comparedUpTo, pageSize)
+			own, err = s.(store.Files).List(ctx, p.number, source.comparedUpTo, pageSize.Value())
 			return err
 		}, func(err error) {
 			if err != nil || !isParsed || p.start != start {

@@ -18,7 +18,7 @@ func TestReplicationLag_MakesRoomBusy(t *testing.T) {
 		refused := sent{}
 		for refused.Kind == 0 {
 			said++
-			if said > replica.MaxHeld+1 {
+			if said > replica.MaxHeld.Value()+1 {
 				t.Fatal("no call was rejected after MaxHeld unreplicated changes")
 			}
 			r.ref++

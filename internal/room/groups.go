@@ -6,6 +6,7 @@ import (
 
 	"gamed/internal/entity"
 	"gamed/internal/envelope"
+	"gamed/internal/knob"
 	"gamed/internal/part"
 	"gamed/internal/sched"
 	"gamed/protocol"
@@ -27,7 +28,7 @@ type audience struct {
 }
 
 // maxAudienceNames is the number of names in one envelope.
-const maxAudienceNames = 1024
+var maxAudienceNames = knob.New("room: receivers of one push", 1024, 1)
 
 // Group implements part.Roster.
 func (r *roster) Group(player string) string {
@@ -100,7 +101,7 @@ func splitIntoAudiences(members []*member) (list []audience) {
 	}
 
 	for node, members := range sched.Range(byNode) {
-		for page := range slices.Chunk(members, maxAudienceNames) {
+		for page := range slices.Chunk(members, max(maxAudienceNames.Clamp(len(members)), 1)) {
 			names := make([]string, len(page))
 			for i, m := range page {
 				names[i] = m.name

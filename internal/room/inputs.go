@@ -6,6 +6,7 @@ import (
 
 	"gamed/internal/budget"
 	"gamed/internal/envelope"
+	"gamed/internal/knob"
 	"gamed/internal/part"
 	"gamed/internal/shard"
 	"gamed/internal/shard/actor"
@@ -18,10 +19,9 @@ import (
 // When a later input fails, the game rolls back to the snapshot, and the pending inputs are replayed. See docs/adr/0118.
 
 // Beyond these bounds, the pending inputs are encoded into the snapshot and their pushes are sent without waiting for the tick.
-const (
-	maxPendingInputs     = 1024
-	maxPendingInputBytes = 64 << 10 // total size of their payloads and pushes
-)
+const maxPendingInputBytes = 64 << 10 // total size of their payloads and pushes
+
+var maxPendingInputs = knob.New("room: casts between ticks", 1024, 2)
 
 // maxInputDelay is the longest time before members see the effect of an input. A room that ticks more slowly publishes its pending inputs
 // between the ticks.
@@ -155,7 +155,7 @@ func (r *Entity) finishInputs(w *shard.Worker) {
 	log.undone = nil
 	log.isReplaying = false
 
-	isFull := len(log.casts) >= maxPendingInputs || len(log.castBytes)+len(log.pushBytes) >= maxPendingInputBytes
+	isFull := maxPendingInputs.IsReached(len(log.casts)) || len(log.castBytes)+len(log.pushBytes) >= maxPendingInputBytes
 	isVisible := r.views.isSynced || len(log.pushes) > 0
 	mayWaitForTick := r.tickPeriod() <= maxInputDelay || !isVisible
 	switch dueAt := log.settledAt.Add(maxInputDelay); {

@@ -6,6 +6,7 @@ import (
 
 	"gamed/internal/entity/stream"
 	"gamed/internal/envelope"
+	"gamed/internal/knob"
 	"gamed/internal/part"
 	"gamed/internal/sched"
 	"gamed/internal/shard"
@@ -23,18 +24,19 @@ type joinBatch struct {
 	offset     uint64
 }
 
-const (
-	minMembersForBatching = 128 // a smaller room does not batch joins
-	joinBatchSize         = 32  // the number of joins that are executed together
-	// If a batch does not fill within Deps.JoinBatchWait, either there is no burst, or the next joins are sent only after the replies to the
-	// queued ones. Batching is then disabled for this long.
-	batchingPause = time.Second
-)
+// If a batch does not fill within Deps.JoinBatchWait, either there is no burst, or the next joins are sent only after the replies to the
+// queued ones. Batching is then disabled for this long.
+const batchingPause = time.Second
+
+// joinBatchSize is the number of joins that are executed together.
+var joinBatchSize = knob.New("room: batch of joins", 32, 2)
+
+var minMembersForBatching = knob.New("room: members before joins are batched", 128, 1)
 
 // tryQueueJoinForBatch adds a client's join to the batch, if batching applies.
 func (r *Entity) tryQueueJoinForBatch(w *shard.Worker, e *envelope.Envelope) bool {
 	isJoin := e.Kind == envelope.Call && e.Event == part.JoinEvent && e.Flags.Has(envelope.FlagClient)
-	isCrowd := r.deps.JoinBatchWait > 0 && r.members.Len() >= minMembersForBatching
+	isCrowd := r.deps.JoinBatchWait > 0 && minMembersForBatching.IsReached(r.members.Len())
 	batch := &r.joinBatch
 	if !isJoin || !isCrowd || w.Now().Before(batch.disabledUntil) {
 		return false
@@ -45,11 +47,11 @@ func (r *Entity) tryQueueJoinForBatch(w *shard.Worker, e *envelope.Envelope) boo
 	join.Payload = bytes.Clone(e.Payload)
 	batch.joins = append(batch.joins, join)
 
-	switch len(batch.joins) {
-	case 1:
+	switch {
+	case len(batch.joins) == 1:
 		batch.firstAt = w.Now()
 		w.WakeAt(batch.firstAt.Add(r.deps.JoinBatchWait))
-	case joinBatchSize:
+	case joinBatchSize.IsReached(len(batch.joins)):
 		r.executeBatchedJoins(w)
 	}
 	return true

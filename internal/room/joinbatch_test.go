@@ -29,9 +29,9 @@ func TestJoinBatch_CoalescesBurst(t *testing.T) {
 
 		join(1, 1, "the first member")
 		r.home(func(_ *shard.Worker, h *Entity) { h.deps.JoinBatchWait = wait })
-		join(minMembersForBatching-1, minMembersForBatching-1, "a small room")
-		join(joinBatchSize-1, 0, "a burst of joins")
-		join(1, joinBatchSize, "a full batch")
+		join(minMembersForBatching.Value()-1, minMembersForBatching.Value()-1, "a small room")
+		join(joinBatchSize.Value()-1, 0, "a burst of joins")
+		join(1, joinBatchSize.Value(), "a full batch")
 
 		if r.Copy()[state.MemberPrefix+fmt.Sprint("p", players-1)] == nil {
 			t.Error("a member is missing on the copy")
@@ -54,8 +54,8 @@ func TestJoinBatch_CoalescesBurst(t *testing.T) {
 // In this game each join is announced to the others. So each new member must be attached before the next push.
 func TestJoinBatch_NotOvertakenByPush(t *testing.T) {
 	run(t, func(t *testing.T, r *rig) {
-		for i := range minMembersForBatching + joinBatchSize {
-			if i == minMembersForBatching {
+		for i := range minMembersForBatching.Value() + joinBatchSize.Value() {
+			if i == minMembersForBatching.Value() {
 				r.home(func(_ *shard.Worker, h *Entity) { h.deps.JoinBatchWait = time.Minute })
 				r.Drain()
 			}
@@ -67,12 +67,12 @@ func TestJoinBatch_NotOvertakenByPush(t *testing.T) {
 			if s.Kind == envelope.RollCall {
 				envelope.Open(&s.Envelope, func(page *stream.RollCall) { attached += len(page.Conns) })
 			}
-			if s.Kind == envelope.Push && s.Member() != fmt.Sprint("p", minMembersForBatching+attached-1) {
+			if s.Kind == envelope.Push && s.Member() != fmt.Sprint("p", minMembersForBatching.Value()+attached-1) {
 				t.Fatalf("the join of %s is announced after %d were attached", s.Member(), attached)
 			}
 		}
 
-		if attached != joinBatchSize {
+		if attached != joinBatchSize.Value() {
 			t.Errorf("attached members = %d, want joinBatchSize", attached)
 		}
 	})

@@ -134,7 +134,7 @@ func TestRejection_IsCached(t *testing.T) {
 
 func TestLedger_FullReturnsBusy(t *testing.T) {
 	run(t, func(t *testing.T, r *rig) {
-		for ref := range uint64(outcome.MaxPerCaller) {
+		for ref := range uint64(outcome.MaxPerCaller.Value()) {
 			r.Post(call("ann", 1001+ref, "step", nil))
 		}
 		oneMore := call("ann", 5000, "step", nil)
@@ -148,7 +148,7 @@ func TestLedger_FullReturnsBusy(t *testing.T) {
 		r.ok("zed", "step", nil)
 		r.Post(ack("ann", 1001))
 		r.Post(oneMore)
-		r.wantExecutions(outcome.MaxPerCaller + 2)
+		r.wantExecutions(outcome.MaxPerCaller.Value() + 2)
 	})
 }
 

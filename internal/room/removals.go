@@ -8,6 +8,7 @@ import (
 
 	"gamed/internal/entity/membership"
 	"gamed/internal/envelope"
+	"gamed/internal/knob"
 	"gamed/internal/part"
 	"gamed/internal/replica"
 	"gamed/internal/retry"
@@ -15,10 +16,10 @@ import (
 	"gamed/internal/state"
 )
 
-const (
-	removalRetryDelay    = time.Second
-	maxRemovalsPerRepeat = 1000 // their confirmations have to fit into the room's mailbox
-)
+const removalRetryDelay = time.Second
+
+// maxRemovalsPerRepeat lets the confirmations fit into the room's mailbox.
+var maxRemovalsPerRepeat = knob.New("room: batch of removals", 1000, 1)
 
 // removals tells players that the room has ended their membership. It persists and retries each removal until the player's entity confirms
 // it. If a crash lost the message, that entity would assume that the room has lost a member, and would join again.
@@ -123,7 +124,7 @@ func (rs *removals) retry(now time.Time, isBusy func() bool) {
 		rs.queue = slices.Sorted(maps.Keys(rs.byPlayer))
 	}
 
-	count := min(len(rs.queue), maxRemovalsPerRepeat)
+	count := maxRemovalsPerRepeat.Clamp(len(rs.queue))
 	for _, player := range rs.queue[:count] {
 		rs.send(player)
 	}

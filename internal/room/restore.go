@@ -84,7 +84,7 @@ func (r *Entity) resendPushesIfBusyAfterRestore(w *shard.Worker) {
 	}
 
 	frames, _ := r.stream.Since(r.restorePoint.offset)
-	if len(frames) < stream.MaxPushes/4 && totalBytes(frames) < stream.MaxBytes/4 {
+	if len(frames) < stream.MaxPushes.Value()/4 && totalBytes(frames) < stream.MaxBytes/4 {
 		return
 	}
 

@@ -8,6 +8,7 @@ import (
 	"gamed/internal/entity/membership"
 	"gamed/internal/entity/stream"
 	"gamed/internal/envelope"
+	"gamed/internal/knob"
 	"gamed/internal/retry"
 	"gamed/internal/sched"
 	"gamed/internal/shard"
@@ -28,7 +29,7 @@ type rollCall struct {
 }
 
 // rollCallPageSize is the number of members in one message. Each takes two of its protocol.MaxValues values.
-const rollCallPageSize = 2000
+var rollCallPageSize = knob.New("room: page of a roll call", 2000, 1)
 
 // send tells each of the chosen nodes which of its sockets belong to members, in pages sorted by name.
 func (rc *rollCall) send(includesNode func(envelope.NodeID) bool) {
@@ -41,11 +42,11 @@ func (rc *rollCall) send(includesNode func(envelope.NodeID) bool) {
 	}
 
 	for n, list := range sched.Range(byNode) {
-		if len(list) > rollCallPageSize { // a single page covers all names
+		if rollCallPageSize.IsExceeded(len(list)) { // a single page covers all names
 			slices.SortFunc(list, func(a, b *member) int { return strings.Compare(a.name, b.name) })
 		}
 		after := ""
-		for page := range slices.Chunk(list, rollCallPageSize) {
+		for page := range slices.Chunk(list, rollCallPageSize.Value()) {
 			roll := stream.RollCall{After: after, Conns: make(map[string]uint64, len(page))}
 			for _, m := range page {
 				roll.Conns[m.name] = m.conn

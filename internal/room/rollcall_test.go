@@ -86,7 +86,7 @@ func TestRollCall_AfterReconnect(t *testing.T) {
 
 func TestRollCall_IsPaginated(t *testing.T) {
 	run(t, func(t *testing.T, r *rig) {
-		const n = rollCallPageSize + 5
+		n := rollCallPageSize.Value() + 5
 		for i := range n {
 			r.Post(call(fmt.Sprintf("p%05d", i), 1, "join", nil))
 		}
@@ -94,7 +94,7 @@ func TestRollCall_IsPaginated(t *testing.T) {
 		defer next.Close()
 		pages := next.of(envelope.RollCall)
 		slices.SortFunc(pages, func(a, b sent) int { return len(b.Payload) - len(a.Payload) })
-		last := fmt.Sprintf("p%05d", rollCallPageSize-1)
+		last := fmt.Sprintf("p%05d", rollCallPageSize.Value()-1)
 		if len(pages) != 2 || pageOf(pages[0]).After != "" || pageOf(pages[0]).UpTo != last || pageOf(pages[1]).After != last ||
 			pageOf(pages[1]).UpTo != "" {
 			t.Fatalf("roll call pages = %d, want 2 that split at %s", len(pages), last)
@@ -143,7 +143,7 @@ func TestNewOwner_ResendsPushesWhenBusy(t *testing.T) {
 		times := 0
 		defer next.Close()
 
-		for ref := range uint64(2 * stream.MaxPushes) {
+		for ref := range uint64(2 * stream.MaxPushes.Value()) {
 			next.Post(call("ann", 100+ref, "say", text("new")))
 		}
 

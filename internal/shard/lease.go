@@ -72,7 +72,7 @@ func (w *Worker) stillHasLease(indexInBatch int) bool {
 // parkUntilLease parks a message. The parked queue owns its memory from now on.
 func (w *Worker) parkUntilLease(it *mailboxItem) {
 	p := &w.parked
-	if len(p.items) >= actor.PerMailbox || p.countByKey[it.env.Key] >= actor.PerReceiver {
+	if actor.PerMailbox.IsReached(len(p.items)) || actor.PerReceiver.IsReached(p.countByKey[it.env.Key]) {
 		w.refuseAndFree(it, actor.ErrFull)
 		return
 	}

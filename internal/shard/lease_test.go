@@ -199,21 +199,21 @@ func TestParkedMessages_AreBoundedAndExpire(t *testing.T) {
 		l := startLeased(t)
 		defer l.Close()
 
-		for ref := range uint64(actor.PerReceiver + 1) {
+		for ref := range uint64(actor.PerReceiver.Value() + 1) {
 			l.post("chat/a", ref)
 			synctest.Wait() // wait until they are out of the mailbox, which has its own limits
 		}
 
 		l.post("chat/b", 5000)
 		synctest.Wait()
-		if got := l.refusals(); len(got) != 1 || !errors.Is(got[actor.PerReceiver], actor.ErrFull) {
+		if got := l.refusals(); len(got) != 1 || !errors.Is(got[actor.PerReceiver.Value()], actor.ErrFull) {
 			t.Fatalf("rejections = %v, want only ErrFull for the message beyond the quota", got)
 		}
 
 		time.Sleep(parkTimeout + 2*leaseRetryInterval)
 		synctest.Wait()
-		if got := l.refusals(); len(got) != actor.PerReceiver+2 || !errors.Is(got[0], ErrNoOwner) {
-			t.Fatalf("rejections after parkTimeout = %d, want %d, the first with ErrNoOwner", len(got), actor.PerReceiver+2)
+		if got := l.refusals(); len(got) != actor.PerReceiver.Value()+2 || !errors.Is(got[0], ErrNoOwner) {
+			t.Fatalf("rejections after parkTimeout = %d, want %d, the first with ErrNoOwner", len(got), actor.PerReceiver.Value()+2)
 		}
 
 		l.grant(time.Hour)

@@ -39,7 +39,7 @@ func (w *Worker) queueUntilEntityLoaded(it *mailboxItem) (isTaken bool) {
 		w.loads[key] = waiting
 	}
 
-	if len(*waiting) >= actor.PerReceiver {
+	if actor.PerReceiver.IsReached(len(*waiting)) {
 		w.refuseAndFree(it, actor.ErrFull)
 		return true
 	}

@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"gamed/internal/envelope"
+	"gamed/internal/knob"
 	"gamed/internal/sched"
 )
 
@@ -29,11 +30,12 @@ type pendingRetry struct {
 
 // maxRetries and maxRetryBytes bound the queue. retryDelay is the delay after the first hop; it grows with each hop.
 const (
-	maxRetries    = 4096
 	maxRetryBytes = 16 << 20
 	retryDelay    = 50 * time.Millisecond
 	retryJitter   = 10 * time.Millisecond
 )
+
+var maxRetries = knob.New("router: returned messages", 4096, 1)
 
 // add queues an encoded envelope. When the queue is full the message is rejected immediately. An envelope that is not for an entity is
 // dropped.
@@ -46,7 +48,7 @@ func (q *retryQueue) add(encoded []byte) {
 	delay := retryDelay*time.Duration(min(max(e.Hops, 1), maxHops)) + sched.Jitter(retryJitter)
 	due := time.Now().Add(delay)
 	q.mu.Lock()
-	if q.closed || len(q.queue) >= maxRetries || q.bytes+len(encoded) > maxRetryBytes {
+	if q.closed || maxRetries.IsReached(len(q.queue)) || q.bytes+len(encoded) > maxRetryBytes {
 		q.mu.Unlock()
 		q.router.notifySenderOfRefusal(&e, ErrBusy)
 		return

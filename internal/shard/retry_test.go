@@ -80,7 +80,7 @@ func TestRetry_QueueIsBounded(t *testing.T) {
 		e := cast("player/ann", 1)
 		e.Hops = 1
 		moved := envelope.Envelope{Kind: envelope.Moved, Payload: e.Append(nil)}
-		for range maxRetries {
+		for range maxRetries.Value() {
 			d[0].router.Receive(d[1].id, &moved)
 		}
 		if len(d[0].refusals()) != 0 {
@@ -93,12 +93,12 @@ func TestRetry_QueueIsBounded(t *testing.T) {
 		}
 
 		d[0].router.Close()
-		if len(d[0].refusals()) != maxRetries+1 {
-			t.Fatalf("rejections after Close = %d, want %d", len(d[0].refusals()), maxRetries+1)
+		if len(d[0].refusals()) != maxRetries.Value()+1 {
+			t.Fatalf("rejections after Close = %d, want %d", len(d[0].refusals()), maxRetries.Value()+1)
 		}
 
 		d[0].router.Receive(d[1].id, &moved)
-		if len(d[0].refusals()) != maxRetries+2 {
+		if len(d[0].refusals()) != maxRetries.Value()+2 {
 			t.Fatal("a closed router queued a message, want it rejected")
 		}
 

@@ -81,8 +81,8 @@ func TestFullReceiver_NeverBlocksSender(t *testing.T) {
 			}
 		}
 
-		if !errors.Is(err, actor.ErrFull) || taken != actor.PerReceiver {
-			t.Fatalf("Post accepted %d messages, then returned %v; want %d, then ErrFull", taken, err, actor.PerReceiver)
+		if !errors.Is(err, actor.ErrFull) || taken != actor.PerReceiver.Value() {
+			t.Fatalf("Post accepted %d messages, then returned %v; want %d, then ErrFull", taken, err, actor.PerReceiver.Value())
 		}
 		if err := ws.Post(message("player/other")); err != nil {
 			t.Fatalf("Post to another receiver = %v, want nil", err)

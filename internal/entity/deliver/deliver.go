@@ -53,6 +53,7 @@ import (
 	"time"
 
 	"gamed/internal/envelope"
+	"gamed/internal/knob"
 	"gamed/internal/part"
 	"gamed/internal/retry"
 	"gamed/internal/state"
@@ -84,12 +85,13 @@ type Endpoint struct {
 
 // Bounds of one entity. They are checked before a handler's messages are added, so one handler may exceed them.
 const (
-	maxPerReceiver      = part.MaxDeliveries
 	maxBytesPerReceiver = 1 << 20  // bytes of their payloads
 	maxWaiting          = 16 << 10 // messages to all receivers together
 	maxBytes            = 16 << 20 // bytes of their payloads
 	maxHistories        = 64 << 10 // senders whose messages are remembered
 )
+
+var maxPerReceiver = knob.New("deliver: messages for one receiver", part.MaxDeliveries, 2)
 
 var (
 	// resendBackoff applies to an envelope that got no reply.

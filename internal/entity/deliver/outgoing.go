@@ -4,6 +4,7 @@ import (
 	"time"
 
 	"gamed/internal/envelope"
+	"gamed/internal/knob"
 	"gamed/internal/part"
 	"gamed/internal/retry"
 	"gamed/internal/sched"
@@ -22,11 +23,11 @@ type sendQueue struct {
 	blockedReason string // why the receiver's version cannot execute the first message; "": it has not said so
 }
 
-// Limits of one batch. Only its last message may exceed batchBytes.
-const (
-	batchBytes    = 64 << 10 // of the payloads
-	batchMessages = 128      // so that a batch stays below protocol.MaxValues
-)
+// batchBytes limits the payloads of one batch. Only its last message may exceed it.
+const batchBytes = 64 << 10
+
+// batchMessages keeps a batch below protocol.MaxValues.
+var batchMessages = knob.New("deliver: batch of messages", 128, 1)
 
 // IsFullFor reports whether a handler's effects would add to a queue that is full. isDelivered is set for the handler of a delivered
 // message, which may add four times as much. Otherwise two entities that reply to each other with Deliver could deadlock.
@@ -35,16 +36,15 @@ func (p *Endpoint) IsFullFor(effects []part.Effect, isDelivered bool) bool {
 		return false
 	}
 
-	limit := maxPerReceiver
-	byteLimit := maxBytesPerReceiver
+	factor := 1
 	if isDelivered {
-		limit = 4 * limit
-		byteLimit = 4 * byteLimit
+		factor = 4
 	}
 
 	for i := range effects {
 		if effect := &effects[i]; effect.Kind == part.EffectDeliver {
-			if q := p.queues[envelope.KeyOf(effect.Address)]; q != nil && (len(q.list) >= limit || q.bytes >= byteLimit) {
+			q := p.queues[envelope.KeyOf(effect.Address)]
+			if q != nil && (maxPerReceiver.IsReached(len(q.list)/factor) || q.bytes/factor >= maxBytesPerReceiver) {
 				return true
 			}
 		}
@@ -133,7 +133,7 @@ func (p *Endpoint) scheduleResend(q *sendQueue) {
 // sendBatch sends the oldest messages of a queue in one envelope.
 func (p *Endpoint) sendBatch(q *sendQueue, now time.Time, ownKey string, out Outbox) {
 	n := 0
-	for size := 0; n < min(len(q.list), batchMessages) && size < batchBytes; n++ {
+	for size := 0; n < batchMessages.Clamp(len(q.list)) && size < batchBytes; n++ {
 		size += len(q.list[n].Payload)
 	}
 	out.Route(envelope.Pack(q.key, &Batch{Sender: ownKey, Messages: q.list[:n], AckedBelow: q.list[0].Number, IsClosing: p.IsClosing}))

@@ -17,6 +17,7 @@ import (
 	"time"
 
 	"gamed/internal/envelope"
+	"gamed/internal/knob"
 	"gamed/internal/part"
 	"gamed/internal/retry"
 	"gamed/internal/state"
@@ -80,11 +81,13 @@ type Ledger struct {
 
 // Bounds. They are checked before a call is executed, so one call may exceed them.
 const (
-	MaxPerCaller      = 1024
 	maxBytesPerCaller = 1 << 20
 	MaxNotes          = 1 << 17
 	maxBytes          = 16 << 20
 )
+
+// MaxPerCaller limits the cached replies for one caller.
+var MaxPerCaller = knob.New("outcome: replies for one caller", 1024, 4)
 
 // A caller is asked to acknowledge its cached replies after AskDelay, or as soon as askEvery new calls of it are recorded. Retries use
 // exponential backoff.
@@ -108,7 +111,7 @@ func (l *Ledger) IsFullFor(callerKey string) bool {
 		return false
 	}
 	c := l.callers[callerKey]
-	isCallerFull := c != nil && (len(c.notes) >= MaxPerCaller || c.bytes >= maxBytesPerCaller)
+	isCallerFull := c != nil && (MaxPerCaller.IsReached(len(c.notes)) || c.bytes >= maxBytesPerCaller)
 	return isCallerFull || l.count >= MaxNotes || l.bytes >= maxBytes
 }
 

@@ -67,7 +67,7 @@ func (s *Stream) Load(sections map[string][]byte) {
 	c := protocol.NewCursor(sections[state.OffsetSection])
 	offset, _ := c.Uint()
 	var frames [][]byte
-	for at := offset; at > 0 && len(frames) < MaxPushes; at-- {
+	for at := offset; at > 0 && !MaxPushes.IsReached(len(frames)); at-- {
 		f := sections[pushSectionName(at)]
 		if f == nil {
 			break

@@ -6,11 +6,13 @@
 // A [Stream] is a pure structure for one goroutine. It never copies frames, so neither the caller nor a reader may change them.
 package stream
 
-// Bounds of a history. The one that is reached first counts.
-const (
-	MaxPushes = 64
-	MaxBytes  = 64 << 10
-)
+import "gamed/internal/knob"
+
+// MaxBytes limits the size of a history.
+const MaxBytes = 64 << 10
+
+// MaxPushes limits the length of a history.
+var MaxPushes = knob.New("stream: pushes in the history", 64, 4)
 
 // Stream numbers pushes from 1 without gaps, and keeps the last ones as whole frames. The zero value is a new stream.
 type Stream struct {
@@ -38,7 +40,7 @@ func (s *Stream) Restore(offset uint64, frames [][]byte) {
 	for _, f := range frames {
 		s.bytes += len(f)
 	}
-	for uint64(len(s.frames)) > min(offset, MaxPushes) || s.bytes > MaxBytes {
+	for uint64(len(s.frames)) > min(offset, uint64(MaxPushes.Value())) || s.bytes > MaxBytes {
 		s.dropOldestFrame()
 	}
 }
@@ -47,7 +49,7 @@ func (s *Stream) Restore(offset uint64, frames [][]byte) {
 // counted, but not kept.
 func (s *Stream) Append(frame []byte) {
 	s.offset++
-	for len(s.frames) > 0 && (len(s.frames) == MaxPushes || s.bytes+len(frame) > MaxBytes) {
+	for len(s.frames) > 0 && (MaxPushes.IsReached(len(s.frames)) || s.bytes+len(frame) > MaxBytes) {
 		s.dropOldestFrame()
 	}
 	if len(frame) > MaxBytes {

@@ -51,10 +51,10 @@ func TestStreamModel(t *testing.T) {
 					}
 				}
 
-				if kept > MaxPushes || sum > MaxBytes {
+				if kept > MaxPushes.Value() || sum > MaxBytes {
 					t.Fatalf("history = %d frames, %d bytes; want at most MaxPushes and MaxBytes", kept, sum)
 				}
-				if next := len(all) - kept - 1; next >= 0 && kept < MaxPushes && sum+len(all[next]) <= MaxBytes && !oversized(all[next:]) {
+				if next := len(all) - kept - 1; next >= 0 && kept < MaxPushes.Value() && sum+len(all[next]) <= MaxBytes && !oversized(all[next:]) {
 					t.Fatalf("history = %d frames, %d bytes; an evicted frame would still fit", kept, sum)
 				}
 

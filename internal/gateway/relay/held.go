@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"gamed/internal/envelope"
+	"gamed/internal/knob"
 	"gamed/internal/sched"
 	"gamed/protocol"
 )
@@ -22,11 +23,11 @@ type heldPushes struct {
 	until  time.Time
 }
 
-const (
-	// After this timeout the reply was probably lost in a node failure. The client will retry, and the stream resumes.
-	holdTimeout  = 3 * time.Second
-	maxHeldBytes = 192 << 10 // per stream and client: 150 ms of a large state transfer, and less than a socket's send queue
-)
+// After this timeout the reply was probably lost in a node failure. The client will retry, and the stream resumes.
+const holdTimeout = 3 * time.Second
+
+// maxHeldBytes applies to each stream and client. It is 150 ms of a large state transfer, and less than a socket's send queue.
+var maxHeldBytes = knob.New("relay: bytes behind a join", 192<<10, 256)
 
 // String identifies a subscriber whose stream is held back.
 func (sub *subscriber) String() string { return fmt.Sprint(sub.held.topic, " ", sub.conn) }
@@ -37,7 +38,7 @@ func (sub *subscriber) sendOrHold(frames []byte, marks []envelope.Mark) {
 	switch {
 	case h == nil:
 		sub.sink.Push(frames, marks)
-	case len(h.frames)+len(frames) > maxHeldBytes:
+	case maxHeldBytes.IsExceeded(len(h.frames) + len(frames)):
 		sub.sink.Goaway(protocol.CodeUnavailable, "too much came before the topic's state: resume", 0)
 	default:
 		h.frames = append(h.frames, frames...)

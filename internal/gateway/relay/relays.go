@@ -20,6 +20,7 @@ import (
 
 	"gamed/internal/entity/stream"
 	"gamed/internal/envelope"
+	"gamed/internal/knob"
 	"gamed/internal/part"
 	"gamed/internal/sched"
 	"gamed/internal/shard/actor"
@@ -66,11 +67,14 @@ type relayItem struct {
 	resendFilter func(topic string) bool // not nil: selects the topics whose rooms are asked for missing pushes
 }
 
+var maxQueuedPushes = knob.New("relay: queued pushes of one topic", 1024, 2)
+
 // New starts n relay goroutines. Close stops them. countLost counts the messages that could not be queued or sent.
 func New(n int, lookup func(conn uint64) Sink, router Router, countLost func()) *Relays {
 	rs := &Relays{lookup: lookup, router: router, countLost: countLost, cores: runtime.GOMAXPROCS(0), gaps: map[string]bool{}}
 	for range max(n, 1) {
 		box := actor.NewMailbox[relayItem]()
+		box.Quota = maxQueuedPushes
 		rs.mailboxes = append(rs.mailboxes, box)
 		r := &relayWorker{relays: rs, topics: map[string]*topicRelay{}, conns: map[uint64][]subscription{},
 			detachedOffsets: map[uint64]map[string]uint64{},

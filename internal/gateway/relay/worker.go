@@ -7,6 +7,7 @@ import (
 
 	"gamed/internal/entity/stream"
 	"gamed/internal/envelope"
+	"gamed/internal/knob"
 	"gamed/internal/part"
 	"gamed/internal/sched"
 	"gamed/internal/shard/actor"
@@ -342,7 +343,7 @@ func (r *relayWorker) markDeliveredUpTo(rl *topicRelay, offset uint64) {
 }
 
 // maxBatchBytes is the number of bytes after which collected pushes are written to the sockets.
-const maxBatchBytes = 32 << 10
+var maxBatchBytes = knob.New("relay: bytes in one write", 32<<10, 32)
 
 // deliverPushes handles pushes of one topic that came together. Each socket gets them in one write.
 func (r *relayWorker) deliverPushes(items []relayItem) {
@@ -384,7 +385,7 @@ func (r *relayWorker) deliverPushes(items []relayItem) {
 		batch.pushes = append(batch.pushes, p)
 		batch.hasExceptions = batch.hasExceptions || e.Member() != ""
 		batch.bytes = append(batch.bytes, e.Payload...)
-		if len(batch.bytes) > maxBatchBytes {
+		if maxBatchBytes.IsExceeded(len(batch.bytes)) {
 			r.flushBatch(rl, batch)
 		}
 	}

@@ -4,6 +4,7 @@ import (
 	"slices"
 	"time"
 
+	"gamed/internal/knob"
 	"gamed/internal/sched"
 )
 
@@ -23,11 +24,11 @@ type pendingCall[T any] struct {
 }
 
 // MaxCalls is the largest number of calls that one entity may wait for at a time.
-const MaxCalls = 4096
+var MaxCalls = knob.New("entity: open calls", 4096, 4)
 
 // Add registers a call and returns its reference, which is never 0. ok is false if too many calls are pending.
 func (c *Calls[T]) Add(value T, deadline time.Time) (ref uint64, ok bool) {
-	if len(c.open) >= MaxCalls {
+	if MaxCalls.IsReached(len(c.open)) {
 		return 0, false
 	}
 	if c.open == nil {

@@ -12,7 +12,7 @@ import (
 
 func TestCalls_AreBounded(t *testing.T) {
 	var c Calls[int]
-	for i := range MaxCalls {
+	for i := range MaxCalls.Value() {
 		if _, ok := c.Add(i, time.Unix(1, 0)); !ok {
 			t.Fatalf("Add of call %d = false, want true", i)
 		}

@@ -18,6 +18,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"gamed/internal/knob"
 	"gamed/internal/sched"
 )
 
@@ -27,11 +28,11 @@ var ErrFull = errors.New("mailbox full")
 // ErrClosed is returned by Put after Close.
 var ErrClosed = errors.New("mailbox closed")
 
-// Bounds of a mailbox, in items.
-const (
-	PerReceiver = 1024    // items that wait for one receiver
-	PerMailbox  = 1 << 17 // items that wait for all receivers of one worker
-)
+// PerMailbox limits the items that wait for all receivers of one worker.
+var PerMailbox = knob.New("mailbox: all messages", 1<<17, 16)
+
+// PerReceiver limits the items that wait for one receiver.
+var PerReceiver = knob.New("mailbox: messages for one entity", 1024, 4)
 
 // sharedCounters is the number of counters in a mailbox for many receivers. If the hashes of two receivers fall on the same counter, they
 // share one quota of PerReceiver.
@@ -43,6 +44,9 @@ const uncounted = ^uint16(0)
 // Mailbox is a bounded multi-producer, single-consumer queue. It preserves the order of each sender, and hands out a batch at a time. Use
 // NewMailbox; the zero value does not work.
 type Mailbox[T any] struct {
+	// Quota limits the items for one receiver. It is PerReceiver, unless it is replaced before the first use.
+	Quota *knob.Bound
+
 	ready       chan struct{}             // has one token while items wait
 	waker       atomic.Pointer[PollWaker] // set during WaitOnPoller
 	urgentBytes atomic.Int64              // offered to PutUrgent since the last Take
@@ -64,7 +68,7 @@ func NewMailbox[T any]() *Mailbox[T] { return newMailbox[T](sharedCounters) }
 func NewPrivateMailbox[T any]() *Mailbox[T] { return newMailbox[T](1) }
 
 func newMailbox[T any](counters int) *Mailbox[T] {
-	return &Mailbox[T]{ready: make(chan struct{}, 1), waiting: make([]uint16, counters)}
+	return &Mailbox[T]{Quota: PerReceiver, ready: make(chan struct{}, 1), waiting: make([]uint16, counters)}
 }
 
 // Put appends an item for the receiver with this hash. It returns ErrFull or ErrClosed if it did not. An item counts for its receiver
@@ -104,7 +108,7 @@ func (m *Mailbox[T]) enqueue(item *T, quotaIndex uint16, bytes, maxBytes int) er
 		m.mu.Unlock()
 		return ErrClosed
 	case quotaIndex == uncounted:
-	case m.waiting[quotaIndex] >= PerReceiver || len(m.items) >= PerMailbox:
+	case m.Quota.IsReached(int(m.waiting[quotaIndex])) || PerMailbox.IsReached(len(m.items)):
 		m.mu.Unlock()
 		return ErrFull
 	case m.bytes+m.takenBytes > maxBytes && (bytes > smallItemBytes || m.waiting[quotaIndex] >= fewItems):

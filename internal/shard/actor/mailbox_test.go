@@ -14,7 +14,7 @@ import (
 
 func TestMailbox_Holds1024PerReceiver(t *testing.T) {
 	m := NewMailbox[int]()
-	for i := range PerReceiver {
+	for i := range PerReceiver.Value() {
 		if err := m.Put(i, 7); err != nil {
 			t.Fatalf("Put of item %d = %v, want nil", i, err)
 		}
@@ -55,8 +55,8 @@ func TestMailbox_BoundedAcrossReceivers(t *testing.T) {
 		taken++
 	}
 
-	if taken != PerMailbox || m.Len() != PerMailbox {
-		t.Fatalf("accepted = %d, Len = %d; want %d", taken, m.Len(), PerMailbox)
+	if taken != PerMailbox.Value() || m.Len() != PerMailbox.Value() {
+		t.Fatalf("accepted = %d, Len = %d; want %d", taken, m.Len(), PerMailbox.Value())
 	}
 	if err := m.PutAlways(struct{}{}); err != nil {
 		t.Fatalf("PutAlways on a full mailbox = %v, want nil", err)
@@ -72,7 +72,7 @@ func TestMailbox_InternalItemsUseNoQuota(t *testing.T) {
 		}
 	}
 
-	for range PerReceiver {
+	for range PerReceiver.Value() {
 		if err := m.Put(2, 0); err != nil {
 			t.Fatal(err)
 		}
@@ -83,14 +83,14 @@ func TestMailbox_InternalItemsUseNoQuota(t *testing.T) {
 	}
 
 	batch, _ := m.Take(nil, nil)
-	if len(batch) != 1<<16+5+PerReceiver {
-		t.Fatalf("batch size = %d, want %d", len(batch), 1<<16+5+PerReceiver)
+	if len(batch) != 1<<16+5+PerReceiver.Value() {
+		t.Fatalf("batch size = %d, want %d", len(batch), 1<<16+5+PerReceiver.Value())
 	}
 }
 
 func TestMailbox_PrivateHasOneQuota(t *testing.T) {
 	m := NewPrivateMailbox[int]()
-	for i := range PerReceiver {
+	for i := range PerReceiver.Value() {
 		if err := m.Put(i, uint64(i)); err != nil {
 			t.Fatal(err)
 		}

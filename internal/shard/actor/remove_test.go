@@ -8,7 +8,7 @@ import (
 
 func TestMailbox_RemoveFreesQuota(t *testing.T) {
 	m := NewMailbox[int]()
-	for i := range PerReceiver {
+	for i := range PerReceiver.Value() {
 		if err := m.Put(i, 7); err != nil {
 			t.Fatal(err)
 		}
@@ -20,12 +20,12 @@ func TestMailbox_RemoveFreesQuota(t *testing.T) {
 	}
 
 	odd := m.Remove(func(i *int) bool { return *i%2 == 1 })
-	if len(odd) != PerReceiver/2 || !slices.IsSorted(odd) {
-		t.Fatalf("Remove = %d items, sorted %v; want %d, true", len(odd), slices.IsSorted(odd), PerReceiver/2)
+	if len(odd) != PerReceiver.Value()/2 || !slices.IsSorted(odd) {
+		t.Fatalf("Remove = %d items, sorted %v; want %d, true", len(odd), slices.IsSorted(odd), PerReceiver.Value()/2)
 	}
 
-	for i := range PerReceiver / 2 {
-		if err := m.Put(PerReceiver+2*i, 7); err != nil {
+	for i := range PerReceiver.Value() / 2 {
+		if err := m.Put(PerReceiver.Value()+2*i, 7); err != nil {
 			t.Fatalf("Put %d after Remove = %v, want nil", i, err)
 		}
 	}
@@ -35,7 +35,7 @@ func TestMailbox_RemoveFreesQuota(t *testing.T) {
 	}
 
 	batch, ok := m.Take(nil, nil)
-	if !ok || len(batch) != PerReceiver+1 || batch[0] != 0 || batch[1] != 2 || batch[PerReceiver/2] != -1 {
-		t.Fatalf("Take = %d items starting with %v, want %d in their original order", len(batch), batch[:4], PerReceiver+1)
+	if !ok || len(batch) != PerReceiver.Value()+1 || batch[0] != 0 || batch[1] != 2 || batch[PerReceiver.Value()/2] != -1 {
+		t.Fatalf("Take = %d items starting with %v, want %d in their original order", len(batch), batch[:4], PerReceiver.Value()+1)
 	}
 }
