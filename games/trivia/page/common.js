@@ -16,7 +16,7 @@ const isQuiet = matchMedia("(prefers-reduced-motion: reduce)").matches;
 // ---- texts ----
 
 const wanted = [params.get("lang") || "", ...navigator.languages].flatMap((tag) => [tag, tag.split("-")[0]]);
-const language = wanted.find((tag) => Object.hasOwn(languages, tag)) || "en";
+const language = wanted.find((tag) => Object.keys(languages).includes(tag)) || "en";
 const texts = { ...languages.en, ...languages[language] };
 const plurals = new Intl.PluralRules(language);
 
