@@ -1,19 +1,18 @@
 // Lets the conformance suite (test/conformance) play with the JavaScript client, in Node and in a browser.
-import { connect } from "./gamed.js";
 
 const PLANNED = new Error("the transcript makes this handler fail");
 
 /** Returns the function that takes the suite's commands. `report` sends a line to the suite. See the suite's README. */
-export function driver(report) {
+export function driver(connect, report) {
   const apps = {};
   return ([name, verb, ...args]) => {
-    apps[name] = apps[name] || app((...what) => report([name, ...what]));
+    apps[name] = apps[name] || app(connect, (...what) => report([name, ...what]));
     apps[name][verb](...args);
   };
 }
 
 // Returns the commands of one client.
-function app(report) {
+function app(connect, report) {
   let client;
   const planned = {}; // report → the commands to run inside the callback that makes it next
   const see = (kind, ...what) => {
@@ -74,8 +73,9 @@ function app(report) {
 
 if (typeof process === "object") {
   const { createInterface } = await import("node:readline");
+  const { connect } = await import("./gamed-node.js");
   globalThis.reportError = (error) => error === PLANNED || console.error(error);
-  const command = driver((what) => process.stdout.write(JSON.stringify(what) + "\n"));
+  const command = driver(connect, (what) => process.stdout.write(JSON.stringify(what) + "\n"));
   createInterface({ input: process.stdin })
     .on("line", (line) => command(JSON.parse(line)))
     .on("close", () => process.exit());

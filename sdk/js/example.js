@@ -1,6 +1,6 @@
 // A chat for the terminal: node example.js ann
 import { createInterface } from "node:readline";
-import { connect } from "./gamed.js";
+import { connect } from "./gamed-node.js";
 
 const game = connect("localhost:7300", { name: process.argv[2] || "ann" });
 game.on("reconnecting", () => console.log("(looking for another node)"));

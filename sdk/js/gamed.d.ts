@@ -31,7 +31,8 @@ export interface Events {
   push: { topic: string; event: string; payload: Payload };
 }
 
-/** Connects a player. Addresses: "ws://HOST:PORT" or "wss://…"; in Node also "HOST:PORT" or "tls://HOST:PORT". */
+/** Connects a player. Addresses: "ws://HOST:PORT" or "wss://…". "HOST:PORT" and "tls://HOST:PORT" use TCP in Node,
+ * and WebSocket elsewhere. */
 export function connect(addresses: string | string[], options: Options): Client;
 
 /** For a page that gamed serves: loads "../config.json". `nodes` are the addresses for {@link connect},

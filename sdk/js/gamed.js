@@ -1,4 +1,5 @@
-// The JavaScript client of gamed: one file, no dependencies. It speaks WebSocket, and in Node also TCP.
+// The JavaScript client of gamed: one file, no dependencies. It speaks WebSocket; gamed-node.js adds TCP for Node.
+// It uses only ES2020 and the globals that README.md lists under "Platform baseline".
 //
 //   const game = connect("ws://localhost:7300", { name: "ann" });
 //   const room = await game.join("chat:lobby", { said: ({ from, text }) => console.log(from, text) });
@@ -48,9 +49,9 @@ export class GamedError extends Error {
   }
 }
 
-/** Connects a player. `addresses` is one address or a list: "ws://HOST:PORT", "wss://…"; in Node also "HOST:PORT", "tls://…". */
+/** Connects a player. `addresses` is one address or a list: "ws://HOST:PORT", "wss://…", "HOST:PORT" or "tls://HOST:PORT". */
 export function connect(addresses, options) {
-  return new Client([].concat(addresses), options || {});
+  return new Client([].concat(addresses).map(webAddress), options || {});
 }
 
 /** For a page that gamed serves: loads its `config.json`. The result's `nodes` are the addresses for `connect`. */
@@ -59,16 +60,18 @@ export async function fetchConfig(url) {
   if (!answer.ok) throw new GamedError("connect", `GET ${answer.url}: ${answer.status}`);
   const config = await answer.json();
   // A node cannot know the scheme, host and path that a proxy or tunnel gives it. The browser has just used them.
-  if (config.is_node) config.nodes = [new URL(".", answer.url).href.replace(/^http/, "ws")];
+  if (config.is_node) config.nodes = [answer.url.replace(/[^/?]*(\?.*)?$/, "").replace(/^http/, "ws")];
   return config;
 }
 
 export class Client {
-  constructor(addresses, options) {
+  constructor(addresses, options, dialTCP) {
     if (!addresses.length) throw new Error("connect: no address");
-    for (const address of addresses) {
-      if (isWeb(address) ? typeof WebSocket === "function" : typeof process === "object") continue;
-      throw new Error(`connect: ${address}: browsers need ws:// or wss://, Node before 22 needs HOST:PORT or tls://HOST:PORT`);
+    if (addresses.some(isWeb) && typeof WebSocket !== "function") {
+      throw new Error('connect: WebSocket is missing; in Node before 22, import "gamed" or gamed-node.js, and use HOST:PORT');
+    }
+    if (options.msgpack && (typeof TextEncoder !== "function" || typeof TextDecoder !== "function")) {
+      throw new Error("connect: msgpack needs TextEncoder and TextDecoder; add a polyfill, or use JSON");
     }
     if (Boolean(options.name) === Boolean(options.token || options.guest)) {
       throw new Error("connect: give a name, a token, or guest: true with or without a token");
@@ -80,6 +83,7 @@ export class Client {
     this.latency = NaN; // of the last PING, in ms
     this.staleCasts = 0; // how many waiting casts were dropped for newer ones
     this._options = options;
+    this._dialTCP = dialTCP;
     this._codec = options.msgpack ? msgpack : json;
     this._book = new AddressBook(addresses);
     this._pace = new Pace();
@@ -192,9 +196,8 @@ export class Client {
     const deadline = now() + (this._options.timeout || TIMEOUT_MS);
     for (let attempt = 0; ; attempt++) {
       const address = this.state === "connected" ? this._link.address : this._book.given(attempt);
-      const request = { method: "POST", body: JSON.stringify(fields), signal: AbortSignal.timeout(CONNECT_MS) };
-      const response = await fetch(httpURL(address, `/account/${action}`), request)
-        .then((answer) => answer.json())
+      const response = await post(address, `/account/${action}`, { body: JSON.stringify(fields) }, CONNECT_MS)
+        .then(({ status, text }) => (text.startsWith("{") ? JSON.parse(text) : { message: `${status} ${text.slice(0, 200)}` }))
         .catch((cause) => ({ message: describe(cause) }));
       if (response.player) return response;
       if (![undefined, "unavailable", "rate_limited"].includes(response.code)) throw new GamedError(response.code, response.message);
@@ -220,10 +223,8 @@ export class Client {
     }
     this.token = identity.token || "";
     try {
-      const dialer = isWeb(link.address) ? dialWebSocket : await nodeDialer(link.address);
-      if (this._link !== link) return;
       link.opening = link.begun = now();
-      link.socket = dialer(link.address, this._codec, {
+      link.socket = this._openSocket(link.address, {
         open: ifCurrent(() => this._sayHello(identity)),
         frame: ifCurrent((data) => this._receive(data)),
         close: fail("connect"),
@@ -231,6 +232,11 @@ export class Client {
     } catch (error) {
       fail("connect")(error);
     }
+  }
+
+  _openSocket(address, on) {
+    if (isWeb(address) || !this._dialTCP) return dialWebSocket(webAddress(address), on);
+    return this._dialTCP({ ...parse(address), isSecure: isSecure(address), isText: this._codec === json }, on);
   }
 
   async _identity(address) {
@@ -868,20 +874,39 @@ const isSecure = (address) => /^(wss|tls):\/\//.test(address);
 
 // Returns the parts of an address. Without a port, TCP uses gamed's, and WebSocket that of HTTP.
 function parse(address) {
-  if (isWeb(address)) return new URL(address);
-  const url = new URL(address.includes("://") ? address : "tcp://" + address);
-  url.port = url.port || 7300;
-  return url;
+  const parts = /^(?:\w+:\/\/)?(?:[^/?#]*@)?(\[[^\]]+\]|[^:/?#]+)(?::(\d+))?(\/[^?#]*)?(?:[?#].*)?$/.exec(address);
+  if (!parts) throw new Error(`invalid address "${address}": use HOST:PORT, ws://HOST:PORT or wss://HOST/PATH`);
+  const [, host, port = isWeb(address) ? "" : "7300", path = ""] = parts;
+  return { host, port, path };
 }
 
-function httpURL(address, path) {
-  const { host, pathname } = parse(address);
-  return `${isSecure(address) ? "https" : "http"}://${host}${pathname.replace(/\/$/, "")}${path}`;
+// A node accepts WebSocket on its TCP port, so HOST:PORT and tls://HOST:PORT also work on a platform without TCP.
+function webAddress(address) {
+  if (isWeb(address)) return address;
+  const { host, port } = parse(address);
+  return `${isSecure(address) ? "wss" : "ws"}://${host}:${port}`;
+}
+
+// Sends an HTTP request to the player port. The timeout, in ms, includes reading the response.
+async function post(address, route, request, timeout) {
+  const { host, port, path } = parse(address);
+  const url = `${isSecure(address) ? "https" : "http"}://${host}${port && ":" + port}${path.replace(/\/$/, "")}${route}`;
+  const controller = new AbortController();
+  const timer = setTimeout(() => controller.abort(), timeout);
+  try {
+    const response = await fetch(url, { method: "POST", signal: controller.signal, ...request });
+    return { status: response.status, text: await response.text() };
+  } catch (error) {
+    throw controller.signal.aborted ? new Error(`POST ${route}: timed out after ${timeout} ms`) : error;
+  } finally {
+    clearTimeout(timer);
+  }
 }
 
 function claimsOf(token) {
+  const text = fromBase64URL(String(token).split(".")[1] || "");
   try {
-    return JSON.parse(atob(token.split(".")[1].replace(/-/g, "+").replace(/_/g, "/"))) || {};
+    return JSON.parse(text) || {};
   } catch {
     return {}; // it is no JWT
   }
@@ -900,53 +925,63 @@ function isOldGuestToken(token) {
 
 // Returns the token of a new guest, or a new token for the guest who has the old one.
 async function fetchGuest(address, old) {
-  const renewal = old && { headers: { Authorization: `Bearer ${old}` }, signal: AbortSignal.timeout(RENEW_TIMEOUT_MS) };
-  const answer = await fetch(httpURL(address, "/guest"), { method: "POST", ...renewal });
-  if (!answer.ok) throw new Error(`POST /guest: ${answer.status} ${(await answer.text()).slice(0, 200)}`);
-  return (await answer.json()).token;
+  const request = old ? { headers: { Authorization: `Bearer ${old}` } } : {};
+  const { status, text } = await post(address, "/guest", request, old ? RENEW_TIMEOUT_MS : CONNECT_MS);
+  if (status !== 200) throw new Error(`POST /guest: ${status} ${text.slice(0, 200)}`);
+  return JSON.parse(text).token;
 }
 
-function dialWebSocket(url, _codec, on) {
+function dialWebSocket(url, on) {
   const socket = new WebSocket(url);
   socket.binaryType = "arraybuffer";
   socket.onopen = () => on.open();
   socket.onmessage = ({ data }) => on.frame(typeof data === "string" ? data : new Uint8Array(data));
-  socket.onerror = (event) => on.close(event.error || "the WebSocket failed; the browser's console and the server's log say why");
+  socket.onerror = (event) => on.close(event.error || event.message || "the WebSocket failed; see the console and the server's log");
   socket.onclose = (event) => on.close(`the WebSocket was closed with status ${event.code}`);
   return { write: (data) => socket.readyState === 1 && socket.send(data), close: () => socket.close() };
-}
-
-async function nodeDialer(address) {
-  const secure = isSecure(address);
-  const builtin = ["node", secure ? "tls" : "net"].join(":"); // a bundler for browsers must not find the name
-  const { connect } = await import(/* webpackIgnore: true */ /* @vite-ignore */ builtin);
-  const url = parse(address);
-  const host = url.hostname.replace(/^\[|\]$/g, ""); // IPv6
-  return (_, codec, on) => {
-    const socket = connect({ host, port: +url.port, servername: secure ? host : undefined });
-    let rest = Buffer.alloc(0); // a frame may come in pieces
-    socket.setNoDelay(true);
-    socket.on(secure ? "secureConnect" : "connect", () => on.open());
-    socket.on("data", (bytes) => {
-      rest = Buffer.concat([rest, bytes]);
-      for (let cut; (cut = codec.cut(rest)); rest = rest.subarray(cut.end)) on.frame(cut.frame);
-      if (rest.length > MAX_INPUT) on.close("a frame is too long");
-    });
-    socket.on("error", (error) => on.close(error));
-    socket.on("close", () => on.close("the connection was closed"));
-    const close = () => (socket.connecting ? socket.destroy() : socket.end().unref());
-    return { write: (data) => socket.write(codec.delimit(data)), close };
-  };
 }
 
 // ---- codecs ----
 //
 // `body` encodes what follows a call's ref, and `call` puts the ref in front. So the app may change its payload after the call.
-// `delimit` and `cut` are for TCP, where frames follow each other in one stream.
 
-const MAX_INPUT = 1 << 20; // bytes of one frame from the server
 const toUTF8 = (text) => new TextEncoder().encode(text);
-const byteLength = (data) => (typeof data === "string" ? toUTF8(data) : data).length;
+
+// Returns the size of bytes, or of a text in UTF-8.
+function byteLength(data) {
+  if (typeof data !== "string") return data.length;
+  let length = 0;
+  for (const character of data) {
+    const code = character.codePointAt(0);
+    length += code < 0x80 ? 1 : code < 0x800 ? 2 : code < 0x10000 ? 3 : 4;
+  }
+  return length;
+}
+
+// Older versions of React Native have neither atob nor btoa.
+const ALPHANUMERIC = "ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789";
+const BASE64 = ALPHANUMERIC + "+/";
+const BASE64_URL = ALPHANUMERIC + "-_";
+
+function toBase64(bytes) {
+  let text = "";
+  for (let bit = 0; bit < 8 * bytes.length; bit += 6) {
+    const pair = (bytes[bit >> 3] << 8) | (bytes[(bit >> 3) + 1] || 0);
+    text += BASE64[(pair >> (10 - (bit % 8))) & 63];
+  }
+  return text.padEnd(4 * Math.ceil(text.length / 4), "=");
+}
+
+// Decodes unpadded base64url, as in a JWT. The result has one character for each byte.
+function fromBase64URL(digits) {
+  let text = "";
+  for (let bit = 0; bit + 8 <= 6 * digits.length; bit += 8) {
+    const i = Math.floor(bit / 6);
+    const pair = (BASE64_URL.indexOf(digits[i]) << 6) | BASE64_URL.indexOf(digits[i + 1]);
+    text += String.fromCharCode((pair >> (4 - (bit % 6))) & 255);
+  }
+  return text;
+}
 
 // A number holds every integer up to here. Larger ones are a BigInt.
 const MAX_EXACT = 2 ** 53;
@@ -967,7 +1002,7 @@ function parseJSON(text) {
 // The replacer for JSON.stringify. A large number may have been rounded, so it goes as a float, which the server takes for no integer.
 function replaceForJSON(key, value) {
   const original = this[key]; // before toJSON, which Node's Buffer has
-  if (original instanceof Uint8Array) return btoa(Array.from(original, (byte) => String.fromCharCode(byte)).join(""));
+  if (original instanceof Uint8Array) return toBase64(original);
   if (typeof original === "bigint") return DIGITS_MARK + original;
   return Number.isFinite(value) && Math.abs(value) > MAX_EXACT ? DIGITS_MARK + value.toExponential() : value;
 }
@@ -977,11 +1012,6 @@ const json = {
   decode: parseJSON,
   body: (...fields) => JSON.stringify(fields, replaceForJSON).replace(MARKED_DIGITS, "$1").slice(1),
   call: (ref, body) => `[${CALL},${ref},${body}`,
-  delimit: (text) => text + "\n",
-  cut(bytes) {
-    const end = bytes.indexOf(10) + 1;
-    return end && { frame: bytes.toString("utf8", 0, end), end };
-  },
 };
 
 const msgpack = {
@@ -989,14 +1019,6 @@ const msgpack = {
   decode: (bytes) => new Unpacker(bytes).value(),
   body: (...fields) => Uint8Array.from(fields.reduce(pack, [])),
   call: (ref, body) => Uint8Array.from([...pack([0x95, CALL], ref), ...body]),
-  delimit: (bytes) => Buffer.concat([Uint8Array.from(packNumber([], "Uint32", 4, bytes.length)), bytes]),
-  cut(bytes) {
-    if (bytes.length < 4) return null;
-    // A length beyond the limit gives an empty frame, which fails at once.
-    if (bytes.readUInt32BE(0) > MAX_INPUT) return { frame: bytes.subarray(0, 0), end: bytes.length };
-    const end = 4 + bytes.readUInt32BE(0);
-    return end <= bytes.length && { frame: bytes.subarray(4, end), end };
-  },
 };
 
 // Appends a value as msgpack to a list of bytes. It takes what JSON.stringify takes, a BigInt, and a Uint8Array as binary data.

@@ -85,7 +85,7 @@ func TestJavaScript_GuestSurvivesReload(t *testing.T) {
 	t.Parallel()
 	const script = `
 		import assert from "node:assert";
-		import { connect } from "../../sdk/js/gamed.js";
+		import { connect } from "../../sdk/js/gamed-node.js";
 		const [address, expiredGuest, expiredAccount, account] = process.argv.slice(1);
 		async function load(token) {
 			const game = connect(address, { guest: true, token });

@@ -18,13 +18,8 @@ import (
 	"gamed/internal/testkit/tier"
 )
 
-// browserPage runs the JavaScript driver in a web page. A WebSocket carries commands and reports between the page and the test.
-const browserPage = `<!doctype html><script type="module">
-import { driver } from "./driver.js";
-const control = new WebSocket("ws://" + location.host + "/control");
-const command = driver((what) => control.send(JSON.stringify(what)));
-control.onmessage = (message) => command(JSON.parse(message.data));
-</script>`
+// browserPage runs the JavaScript driver with only the globals of the library's platform baseline.
+const browserPage = `<!doctype html><script>const worker = new Worker("/baseline.js", { type: "module" });</script>`
 
 // browser starts a headless Chromium with the driver in it.
 func browser(t *testing.T) *Driver {
@@ -33,6 +28,7 @@ func browser(t *testing.T) *Driver {
 	connected := make(chan net.Conn, 1)
 	files := http.NewServeMux()
 	files.Handle("/", http.FileServer(http.Dir("../../sdk/js")))
+	files.Handle("/baseline.js", http.FileServer(http.Dir("testdata")))
 	files.HandleFunc("/page", func(w http.ResponseWriter, _ *http.Request) {
 		w.Header().Set("Content-Type", "text/html")
 		_, _ = io.WriteString(w, browserPage)

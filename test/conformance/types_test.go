@@ -6,6 +6,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"regexp"
 	"testing"
 
 	"gamed/internal/testkit"
@@ -70,5 +71,22 @@ func TestJavaScript_PreservesLargeIntegersAndBytes(t *testing.T) {
 
 func TestJavaScript_BundlesWithoutFlags(t *testing.T) {
 	t.Parallel()
-	runIn(t, "../../sdk/js", tier.RequireProgram(t, "esbuild", "esbuild"), "gamed.js", "--bundle")
+	esbuild := tier.RequireProgram(t, "esbuild", "esbuild")
+	dir := newJavaScriptApp(t, "app.js", `export * from "gamed";`)
+
+	bundle := runIn(t, dir, esbuild, "app.js", "--bundle")
+	if found := regexp.MustCompile(`\b(import|require)\(|\bBuffer\.`).FindString(bundle); found != "" {
+		t.Errorf("the bundle for browsers contains %q, want no imports and nothing of Node", found)
+	}
+	if runIn(t, dir, esbuild, "app.js", "--bundle", "--target=es2020") != bundle {
+		t.Error("esbuild rewrote gamed.js for ES2020, want no newer syntax")
+	}
+}
+
+// newJavaScriptApp returns a new directory with one source file, in which the library's package is installed.
+func newJavaScriptApp(t *testing.T, file, source string) (dir string) {
+	dir = t.TempDir()
+	testkit.Must(t, os.CopyFS(filepath.Join(dir, "node_modules", "gamed"), os.DirFS("../../sdk/js")))
+	testkit.Must(t, os.WriteFile(filepath.Join(dir, file), []byte(source), 0o600))
+	return dir
 }
