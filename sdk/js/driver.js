@@ -31,6 +31,16 @@ function app(connect, report) {
     if (token === null) throw new Error("the login service is down");
     return token;
   };
+  const handlers = {}; // topic → the one object for all its joins, so that each event is reported once
+  const handlersOf = (topic) => {
+    const handler = (event) => (value) => {
+      if (event === "state") see("state", topic, value);
+      else if (event === "lost") see("left", topic, value.code);
+      else if (value.topic !== topic) see("push", topic, event, value); // the others are in the player's own stream
+    };
+    handlers[topic] = handlers[topic] || new Proxy({}, { get: (_, event) => handler(event) });
+    return handlers[topic];
+  };
   const commands = {
     connect({ addresses, tokens, timeout, errors, ...options }) {
       if (tokens) options.token = () => nextToken(tokens);
@@ -44,14 +54,8 @@ function app(connect, report) {
     call: (number, ...args) => answer(number, client.call(...args)),
     cast: (...args) => client.cast(...args),
     join(number, topic, payload) {
-      let first;
-      const handler = (event) => (value) => {
-        if (event === "state") see("state", topic, (first = value));
-        else if (event === "lost") see("left", topic, value.code);
-        else if (value.topic !== topic) see("push", topic, event, value); // the others are in the player's own stream
-      };
-      const handlers = new Proxy({}, { get: (_, event) => handler(event) });
-      answer(number, client.join(topic, handlers, payload).then(() => first || {}));
+      const joined = client.join(topic, handlersOf(topic), payload);
+      answer(number, joined.then((room) => room.state || {}));
     },
     link: (number, token) => answer(number, client.link(token)),
     erase: (number) => answer(number, client.erase()),

@@ -54,13 +54,19 @@ export class Client {
   /** The server's time in ms since 1970. */
   serverTime(): number;
   on<E extends keyof Events>(event: E, listener: (detail: Events[E]) => void): this;
+  /** Removes a listener that {@link on} has added. */
+  off<E extends keyof Events>(event: E, listener: (detail: Events[E]) => void): this;
   /** Resolves with the reply; rejects with a GamedError. The server executes the call once, even across retries and failovers. */
   call(topic: string, event: string, payload?: Payload, timeout?: number): Promise<Payload>;
   /** Sends an event that gets no reply and may be lost. While it is queued, a newer cast of the same topic and event replaces it.
    * Returns false if it was dropped because the client is reconnecting or 1,024 calls are queued. */
   cast(topic: string, event: string, payload?: Payload): boolean;
-  /** Joins a topic. Each handler is named after its event; see {@link Handlers}. After a lost session the client repeats the join. */
+  /** Joins a topic. Each handler is named after its event; see {@link Handlers}. After a lost session the client repeats the join.
+   * A second join of the topic adds its handlers to those of the first. */
   join(topic: string, handlers?: Handlers, payload?: Payload): Promise<Room>;
+  /** Removes the handlers of one join at once, even if that join is pending. The player leaves the topic when no other join remains.
+   * Without `handlers` it ends all joins of the topic. */
+  leave(topic: string, handlers?: object): Promise<void>;
   /** Links this guest, after its first login, to an account. The player keeps its name, state and session, and reconnects with `token`.
    * Rejects with "conflict" if the account has a player already; nothing has changed then. After "timeout" it is safe to retry. */
   link(token: string | (() => string | Promise<string>)): Promise<void>;
@@ -85,10 +91,12 @@ export interface Handlers {
 export class Room {
   private constructor();
   readonly topic: string;
-  /** The synchronized state, which the client changes in place. In other games: the payload of the last `state` event. */
+  /** The synchronized state. A change gives new objects along its path, and shares the rest. Do not modify it.
+   * In other games: the payload of the last `state` event. */
   readonly state: Payload;
   call(event: string, payload?: Payload): Promise<Payload>;
   cast(event: string, payload?: Payload): boolean;
+  /** Leaves the topic, and so ends all its joins. To end only one, use {@link Client.leave}. */
   leave(): Promise<Payload>;
 }
 

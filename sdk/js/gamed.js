@@ -38,6 +38,8 @@ const MAX_ENDED_ROOMS = 16; // so many rooms still get their last pushes after t
 // the chat goes on.
 const HOLDS_ALL = ["rate_limited", "busy", "moved"];
 
+const NO_HANDLERS = {}; // a join without handlers keeps the player in the topic like any other
+
 const now = () => performance.now(); // unlike Date.now, it does not jump when somebody sets the clock
 
 /** A failure. `code` is the server's ("invalid", "too_late", "session_lost", …), or "timeout", "closed", "connect" or "token". */
@@ -115,6 +117,12 @@ export class Client {
     return this;
   }
 
+  /** Removes a listener that `on` has added. */
+  off(event, listener) {
+    this._listeners.set(event, (this._listeners.get(event) || []).filter((other) => other !== listener));
+    return this;
+  }
+
   /** The server's time in ms since 1970, as well as the last PING could tell. */
   serverTime() {
     return now() + this._clock;
@@ -122,13 +130,7 @@ export class Client {
 
   /** Sends an event to a topic and resolves with the answer. The call survives reconnects; it fails after `timeout` ms. */
   call(topic, event, payload, timeout) {
-    return new Promise((resolve, reject) => {
-      const call = this._prepare(topic, event, payload, timeout);
-      Object.assign(call, { resolve, reject });
-      if (event === "join" || event === "leave") this._noteWish(call, payload !== undefined);
-      this._calls.push(call);
-      this._flush();
-    });
+    return this._begin(topic, event, payload, { timeout });
   }
 
   /** Sends an event that gets no answer. It keeps its place among the calls, and is lost if the connection breaks. If it has to wait, a
@@ -146,13 +148,23 @@ export class Client {
 
   /** Joins a topic. `handlers` has a function for each event of the topic. `state` is called with the topic's whole state: after
    * the join, and again whenever pushes were missed. When the session was lost, the client repeats the join with its payload.
-   * If the game synchronizes its state, `room.state` follows it, and `sync` is called with { state, changes } after each change. */
+   * If the game synchronizes its state, `room.state` follows it, and `sync` is called with { state, changes } after each change.
+   * A second join of the topic adds its handlers to those of the first. */
   async join(topic, handlers, payload) {
-    const answer = this.call(topic, "join", payload);
+    const answer = this._begin(topic, "join", payload, { handlers: handlers || NO_HANDLERS });
     const room = this._rooms.get(topic);
-    if (room) room._handlers = handlers || {};
     if (isSynced(await answer)) await room._awaitView(this._options.timeout || TIMEOUT_MS);
     return room;
+  }
+
+  /** Removes the handlers of one join at once, even if that join is pending. The player leaves the topic when no other join remains.
+   * Without `handlers` it ends all joins of the topic. */
+  async leave(topic, handlers) {
+    const room = this._rooms.get(topic) || this._endedRooms.get(topic);
+    if (!room) return;
+    if (handlers) room._listeners.delete(handlers);
+    else room._listeners.clear();
+    if (!room._listeners.size && room._isWanted && !room._ending) await room.leave();
   }
 
   /** Links this guest to an account that has no state yet, and continues the session with `token`: a JWT, or a function that returns one. */
@@ -481,6 +493,16 @@ export class Client {
 
   // ---- calls ----
 
+  _begin(topic, event, payload, { timeout, handlers }) {
+    return new Promise((resolve, reject) => {
+      const call = this._prepare(topic, event, payload, timeout);
+      Object.assign(call, { resolve, reject, handlers });
+      if (event === "join" || event === "leave") this._noteWish(call, payload !== undefined);
+      this._calls.push(call);
+      this._flush();
+    });
+  }
+
   _prepare(topic, event, payload = {}, timeout = this._options.timeout || TIMEOUT_MS) {
     if (this._hasEnded()) throw new GamedError("closed", "the client has ended");
     // The server ends the session of a client that sends such frames.
@@ -577,13 +599,16 @@ export class Client {
     if (!room) return;
     if (!isJoin) room._join = null;
     else if (!hasPayload && room._join) Object.assign(call, room._join);
+    if (isJoin && !room._isWanted) room._listeners.clear(); // a leave has ended the earlier joins
+    if (call.handlers) room._listeners.add(call);
     room._isWanted = isJoin;
   }
 
   _noteOutcome(call, error, answer) {
     const room = call.room;
     const hasJoined = !error && call.event === "join";
-    if (!error) room._isMember = hasJoined;
+    if (error) room._listeners.undo(call);
+    else room._isMember = hasJoined;
     if (!room._isMember) this._seen.delete(room.topic);
     if (hasJoined && room._isWanted) room._join = { body: call.body, size: call.size };
     if (hasJoined && !call.isOutdated) {
@@ -592,7 +617,8 @@ export class Client {
     } else if (!room._isMember && !this._calls.some((other) => other.room === room)) {
       this._rooms.delete(room.topic);
       room._endWaits(error);
-      if (call.isRejoin) room._deliver("lost", error);
+      room._listeners.delete(call.handlers); // their join reports the error
+      if (error && room._isWanted) room._deliver("lost", error);
     }
   }
 
@@ -636,7 +662,7 @@ export class Room {
     this.topic = topic;
     this.state = null; // the synchronized state; in other games what join or the last `state` event said
     this._client = client;
-    this._handlers = {};
+    this._listeners = new TopicListeners();
     this._isWanted = true; // the app's last word was join, not leave
     this._isMember = false; // as far as the server has answered
     this._join = null; // the join that the server accepted, to be repeated in a new session
@@ -661,7 +687,7 @@ export class Room {
   _deliver(event, payload) {
     if (event === "state" && isSynced(payload)) return; // the whole view follows
     if (event === "state") this.state = payload;
-    if (this._handlers[event]) guard((value) => this._handlers[event](value), payload);
+    this._listeners.notify(event, payload);
   }
 
   _sync(push) {
@@ -700,17 +726,58 @@ export class Room {
   }
 }
 
+// The handlers of a topic's joins. An object that was passed to several joins gets each event once.
+class TopicListeners {
+  constructor() {
+    this._entries = new Map(); // handlers → { joins }, the number of their joins that have not failed
+  }
+
+  get size() {
+    return this._entries.size;
+  }
+
+  add(join) {
+    join.listener = this._entries.get(join.handlers) || { joins: 0 };
+    join.listener.joins++;
+    this._entries.set(join.handlers, join.listener);
+  }
+
+  // Reverts `add` for a join that has failed.
+  undo({ handlers, listener }) {
+    if (!listener || this._entries.get(handlers) !== listener) return;
+    listener.joins--;
+    if (!listener.joins) this.delete(handlers);
+  }
+
+  delete(handlers) {
+    this._entries.delete(handlers);
+  }
+
+  clear() {
+    this._entries.clear();
+  }
+
+  // A handler may add or remove others. Neither kind gets the current event.
+  notify(event, payload) {
+    for (const handlers of [...this._entries.keys()]) {
+      if (this._entries.has(handlers) && handlers[event]) guard((value) => handlers[event](value), payload);
+    }
+  }
+}
+
 // ---- synchronized state: see docs/reference/protocol.md ----
 
 const isSynced = (answer) => Boolean(answer && answer[".sync"]);
 const isSyncPush = (event, payload) => event === "sync" && payload && Array.isArray(payload.changes) && "to" in payload;
 
-// The client's copy of a room's view.
+// The client's copy of a room's view. A sync copies the objects along each changed path and shares the rest, because frameworks such as
+// React detect changes by identity.
 class Mirror {
   constructor() {
     this.view = null;
     this._version = null;
     this._parts = []; // the pushes of a sync whose last part has not come yet
+    this._copies = new Set(); // the objects that the current sync has made; the app has not seen them, so they may be changed
   }
 
   fits({ from, to, part }) {
@@ -725,6 +792,7 @@ class Mirror {
     if (push.more) return null;
     const changes = this._parts.splice(0).flatMap((part) => part.changes);
     const paths = changes.flatMap((change) => (change.length === 3 ? this._putRows(...change) : [this._put(...change)]));
+    this._copies.clear();
     this._version = push.to;
     return push.from === undefined ? [[]] : paths;
   }
@@ -735,14 +803,25 @@ class Mirror {
 
   // Sets a value, or deletes it if there is none.
   _put(path, value) {
-    const parent = this._at(path.slice(0, -1));
-    const step = path[path.length - 1];
-    if (!path.length) this.view = value;
-    else if (value === undefined && Array.isArray(parent)) parent.splice(step, 1);
+    this.view = path.length ? this._withValue(this.view, path, value) : value;
+    return path;
+  }
+
+  _withValue(original, [step, ...rest], leaf) {
+    const parent = this._writable(original);
+    const value = rest.length ? this._withValue(parent[step], rest, leaf) : leaf;
+    if (value === undefined && Array.isArray(parent)) parent.splice(step, 1);
     else if (value === undefined) delete parent[step];
     // An assignment would not do: a player may have the name __proto__.
     else Object.defineProperty(parent, step, { value, writable: true, enumerable: true, configurable: true });
-    return path;
+    return parent;
+  }
+
+  _writable(original) {
+    if (this._copies.has(original)) return original;
+    const copy = Array.isArray(original) ? original.slice() : Object.fromEntries(Object.entries(original));
+    this._copies.add(copy);
+    return copy;
   }
 
   _putRows(path, fields, rows) {

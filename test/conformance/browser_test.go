@@ -3,6 +3,7 @@
 package conformance
 
 import (
+	"context"
 	"io"
 	"net"
 	"net/http"
@@ -24,7 +25,6 @@ const browserPage = `<!doctype html><script>const worker = new Worker("/baseline
 // browser starts a headless Chromium with the driver in it.
 func browser(t *testing.T) *Driver {
 	t.Helper()
-	chromium := tier.RequireProgram(t, "chromium", "chromium")
 	connected := make(chan net.Conn, 1)
 	files := http.NewServeMux()
 	files.Handle("/", http.FileServer(http.Dir("../../sdk/js")))
@@ -42,14 +42,7 @@ func browser(t *testing.T) *Driver {
 
 	server := httptest.NewServer(files)
 	t.Cleanup(server.Close)
-	ctx, cancel := chromedp.NewContext(t.Context(),
-		chromedp.WithAllocatorOptions(chromedp.ExecPath(chromium), chromedp.NoSandbox, chromedp.DisableGPU,
-			chromedp.WSURLReadTimeout(testkit.Timeout)))
-	t.Cleanup(cancel)
-
-	if err := chromedp.Do(ctx, chromedp.Navigate(server.URL+"/page")); err != nil {
-		t.Fatal(err)
-	}
+	openPage(t, server.URL+"/page")
 
 	select {
 	case conn := <-connected:
@@ -71,6 +64,21 @@ func browser(t *testing.T) *Driver {
 		t.Fatal("timed out waiting for the page to load in Chromium")
 		return nil
 	}
+}
+
+// openPage loads a page in a new headless Chromium.
+func openPage(t *testing.T, url string) context.Context {
+	t.Helper()
+	chromium := tier.RequireProgram(t, "chromium", "chromium")
+	ctx, cancel := chromedp.NewContext(t.Context(),
+		chromedp.WithAllocatorOptions(chromedp.ExecPath(chromium), chromedp.NoSandbox, chromedp.DisableGPU,
+			chromedp.WSURLReadTimeout(testkit.Timeout)))
+	t.Cleanup(cancel)
+
+	if err := chromedp.Do(ctx, chromedp.Navigate(url)); err != nil {
+		t.Fatal(err)
+	}
+	return ctx
 }
 
 // pageInput sends each line as one WebSocket message.

@@ -12,6 +12,7 @@ const SUITS = [["♣", "clubs"], ["♦", "diamonds"], ["♠", "spades"], ["♥",
 sessionStorage.name ||= "guest-" + Math.random().toString(36).slice(2, 6);
 const { nodes } = await fetchConfig("../config.json");
 const client = connect(nodes, { name: sessionStorage.name });
+const handlers = { sync: ({ state }) => draw(state), lost: () => location.assign("./") };
 let room;
 
 client.on("reconnecting", () => say("The connection broke. Looking for another node…"));
@@ -43,8 +44,7 @@ async function showWallet() {
 }
 
 async function sit(topic, spectator = false) {
-  const lost = () => location.assign("./");
-  room = await client.join(topic, { sync: ({ state }) => draw(state), lost }, { spectator });
+  room = await client.join(topic, handlers, { spectator });
   $("#watch a").href = "?watch=" + encodeURIComponent(topic);
   showQueue(false);
 }

@@ -1,0 +1,82 @@
+//go:build integration
+
+package conformance
+
+import (
+	"net/http"
+	"net/http/httptest"
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+
+	"github.com/chromedp/chromedp"
+
+	"gamed"
+	"gamed/game"
+	"gamed/internal/testkit"
+	"gamed/internal/testkit/tier"
+)
+
+type fish struct{ X int }
+
+// pond is a room with synchronized state.
+type pond struct{ Fish map[string]fish }
+
+func (p *pond) swim(_ *game.RoomContext, in struct{ Name string }) (game.None, error) {
+	p.Fish[in.Name] = fish{X: p.Fish[in.Name].X + 1}
+	return game.None{}, nil
+}
+
+func viewPond(p pond, _ *game.RoomContext) pond {
+	return pond{Fish: map[string]fish{"carp": p.Fish["carp"], "pike": p.Fish["pike"]}}
+}
+
+func servePond(t *testing.T) (addr string) {
+	ponds := game.Game{Name: "pond", Room: game.RoomOf(game.Sync(viewPond), game.On("swim", (*pond).swim))}
+	node, err := gamed.New(gamed.Options{Games: []game.Game{ponds}},
+		"--listen=127.0.0.1:0", "--mesh=127.0.0.1:0", "--gossip=127.0.0.1:0", "--admin=127.0.0.1:0")
+	testkit.Must(t, err)
+
+	done := make(chan error)
+	go func() { done <- node.Run(t.Context()) }()
+	t.Cleanup(func() { testkit.Must(t, <-done) })
+	testkit.Must(t, node.WaitReady(t.Context()))
+	return node.Addrs().Players
+}
+
+// bundleReactApp bundles testdata/react.jsx with Debian's React and the hook from the library's README.
+func bundleReactApp(t *testing.T) (dir string) {
+	app, err := os.ReadFile("testdata/react.jsx")
+	testkit.Must(t, err)
+	readme, err := os.ReadFile("../../sdk/js/README.md")
+	testkit.Must(t, err)
+	_, hook, _ := strings.Cut(string(readme), "```jsx\n")
+	hook, _, _ = strings.Cut(hook, "```")
+
+	dir = newJavaScriptApp(t, "app.jsx", string(app))
+	const page = `<!doctype html><main></main><script src="bundle.js"></script>`
+	testkit.Must(t, os.WriteFile(filepath.Join(dir, "index.html"), []byte(page), 0o600))
+	testkit.Must(t, os.WriteFile(filepath.Join(dir, "hook.js"), []byte(hook), 0o600))
+	runIn(t, dir, "env", "NODE_PATH=/usr/share/nodejs", tier.RequireProgram(t, "esbuild", "esbuild"),
+		"app.jsx", "--bundle", "--outfile=bundle.js")
+	return dir
+}
+
+func TestJavaScript_ReactComponentsShareATopic(t *testing.T) {
+	t.Parallel()
+	server := httptest.NewServer(http.FileServer(http.Dir(bundleReactApp(t))))
+	t.Cleanup(server.Close)
+	page := openPage(t, server.URL+"/#"+servePond(t))
+
+	var result string
+	testkit.Within(testkit.Timeout, func() bool {
+		var err error
+		result, err = chromedp.Run(page, chromedp.Evaluate[string]("document.title"))
+		testkit.Must(t, err)
+		return result == "ok" || strings.HasPrefix(result, "failed")
+	})
+	if result != "ok" {
+		t.Errorf("the page reports %q, want ok", result)
+	}
+}
