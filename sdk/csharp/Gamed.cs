@@ -1,4 +1,4 @@
-// The C# client of gamed, for Unity, Godot and .NET: one file, C# 7, no reflection.
+// The C# client of gamed, for Unity, Godot's .NET edition and .NET: one file, C# 7, no reflection.
 //
 //     client = new Gamed.Client("localhost:7300") { Name = "ann" };
 //     await client.Join("chat:lobby", (e, payload) => Debug.Log(e + " " + payload.Text("text")));
@@ -19,6 +19,7 @@ using System.Linq;
 using System.Net.Security;
 using System.Net.Sockets;
 using System.Net.WebSockets;
+using System.Runtime.CompilerServices;
 using System.Runtime.ExceptionServices;
 using System.Text;
 using System.Threading;
@@ -35,6 +36,34 @@ namespace Gamed {
     }
 
     public enum State { Connecting, Connected, Reconnecting, Lost, Closed }
+
+    /// <summary>The client's access to the network. Implement it where .NET's sockets are missing, as in Unity's WebGL.
+    /// The client calls it on the thread that calls Poll, and enforces all timeouts itself. No method may block.</summary>
+    public interface ITransport {
+        /// <summary>Opens a connection. The scheme is that of the client's address: ws, wss, tcp or tls. If isText is true, frames are
+        /// UTF-8 and a WebSocket must send them as text messages.</summary>
+        Task<ISocket> Open(Uri url, bool isText);
+        /// <summary>Sends an HTTP POST, for guests, Link and Erase. Unless bearer is null, it goes into the header
+        /// "Authorization: Bearer …". The task fails only if there is no response.</summary>
+        Task<PostResponse> Post(Uri url, string bearer, string body);
+    }
+
+    /// <summary>A connection that carries whole frames. On a WebSocket, a frame is one message.</summary>
+    public interface ISocket {
+        /// <summary>Returns the next frame, or false if none is waiting. waitedMs is the time since it arrived, or 0 if that is unknown.
+        /// When the connection has ended and all its frames are read, it throws the reason.</summary>
+        bool TryRead(out byte[] frame, out long waitedMs);
+        /// <summary>Queues a frame. If it throws, the client reconnects.</summary>
+        void Write(byte[] frame);
+        /// <summary>Closes the connection. If flush is true, the queued frames should still be sent.</summary>
+        void Close(bool flush);
+    }
+
+    /// <summary>An HTTP response.</summary>
+    public struct PostResponse {
+        public int Status;
+        public string Body;
+    }
 
     /// <summary>One player's session. All methods belong to the thread that calls Poll.</summary>
     public sealed class Client {
@@ -88,7 +117,7 @@ namespace Gamed {
             public readonly Mirror Mirror = new Mirror();
         }
 
-        // A link or an erasure. It runs in the background, and Poll applies its result.
+        // A link or an erasure. Poll applies its result.
         sealed class AccountRequest {
             public Task<Map> Response;
             public Action<Map> Apply;
@@ -99,8 +128,9 @@ namespace Gamed {
         sealed class Connection {
             public string Address;
             public Task<string> Token;
-            public Task<Transport> Opening;
-            public Transport Socket;
+            public Task<ISocket> Opening;
+            public ISocket Socket;
+            public Exception WriteFailure;
             public long Dialled, OpeningSince, Welcomed, Heard, Received, Pinged;
             public long Pulse; // the longest silence that the last PULSE has promised; 0: no promise
             public long Heartbeat, Outstanding;
@@ -121,6 +151,8 @@ namespace Gamed {
         public bool Msgpack;
         /// <summary>How long a call may take, reconnects included.</summary>
         public TimeSpan Timeout = TimeSpan.FromSeconds(30);
+        /// <summary>The default uses .NET's sockets. The client itself needs neither threads nor timers.</summary>
+        public ITransport Transport = new DotNetTransport();
 
         public event Action<bool> Connected;             // the argument says whether the session was resumed
         public event Action Reconnecting;                // the connection broke, see LastError; the client looks for another node
@@ -147,6 +179,7 @@ namespace Gamed {
 
         readonly AddressBook book;
         readonly Pace pace = new Pace();
+        readonly PollScheduler scheduler = new PollScheduler();
         readonly Random random = new Random(Guid.NewGuid().GetHashCode());
         readonly List<Pending> calls = new List<Pending>(); // calls without a final answer and casts that wait, in the app's order
         readonly List<Pending> joins = new List<Pending>(); // those that are answered, and wait for the room's first view
@@ -245,7 +278,7 @@ namespace Gamed {
         public void Close() {
             if (State == State.Connected) {
                 Send(Kind.Bye);
-                link.Socket.AwaitWrites(400);
+                HangUp(flush: true);
             }
             End(State.Closed, new GamedException("closed", "the client was closed"));
             RunCallbacks()?.Throw();
@@ -255,10 +288,10 @@ namespace Gamed {
         /// finishes its work and then throws the first exception.</summary>
         public void Poll() {
             var first = RunCallbacks();
+            scheduler.Resume();
             if (accountRequests.Count > 0) FinishAccountRequests();
             if (!HasEnded) Dial();
-            while (link?.Socket != null && link.Socket.TryRead(out var frame)) {
-                Receive(frame);
+            while (link?.Socket != null && TryReceive()) {
                 var thrown = RunCallbacks();
                 first = first ?? thrown;
             }
@@ -297,7 +330,7 @@ namespace Gamed {
         Task BeginAccountRequest(string action, Dictionary<string, Task<string>> tokens, Action<Map> apply) {
             var urls = book.Given.Select(Url).ToList();
             if (State == State.Connected) urls.Insert(0, Url(link.Address));
-            var request = new AccountRequest { Response = PostAccount(urls, action, tokens, Timeout), Apply = apply };
+            var request = new AccountRequest { Response = PostAccount(urls, action, tokens), Apply = apply };
             accountRequests.Add(request);
             return request.Done.Task;
         }
@@ -315,31 +348,49 @@ namespace Gamed {
         }
 
         // Repeats a request, which is idempotent, until its response is final.
-        static async Task<Map> PostAccount(List<Uri> urls, string action, Dictionary<string, Task<string>> tokens, TimeSpan timeout) {
+        async Task<Map> PostAccount(List<Uri> urls, string action, Dictionary<string, Task<string>> tokens) {
+            long deadline = Now + (long)Timeout.TotalMilliseconds;
             var fields = new Map();
-            foreach (var token in tokens) fields[token.Key] = await token.Value.ConfigureAwait(false);
+            foreach (var token in tokens) {
+                await scheduler.Until(() => token.Value.IsCompleted || Now > deadline);
+                if (!token.Value.IsCompleted) throw new GamedException("timeout", "no token came in time");
+                fields[token.Key] = token.Value.GetAwaiter().GetResult();
+            }
             var body = new StringBuilder();
             Json.Write(body, fields);
 
-            long deadline = Now + (long)timeout.TotalMilliseconds;
             for (int turn = 0; ; turn++) {
-                var response = await PostAccountOnce(urls[turn % urls.Count], action, body.ToString()).ConfigureAwait(false);
+                var response = await scheduler.Await(PostAccountOnce(urls[turn % urls.Count], action, body.ToString()));
                 string code = response.Text("code"), message = response.Text("message");
                 if (response.ContainsKey("player")) return response;
                 if (code != "" && code != "unavailable" && code != "rate_limited") throw new GamedException(code, message);
-                if (Now + AccountRetryMs > deadline) throw new GamedException("timeout", "no answer to " + action + ": " + message);
-                await Task.Delay(AccountRetryMs).ConfigureAwait(false);
+                long retryAt = Now + AccountRetryMs;
+                if (retryAt > deadline) throw new GamedException("timeout", "no answer to " + action + ": " + message);
+                await scheduler.Until(() => Now >= retryAt);
             }
         }
 
-        static async Task<Map> PostAccountOnce(Uri url, string action, string body) {
+        async Task<Map> PostAccountOnce(Uri url, string action, string body) {
             try {
-                var post = Transport.Post(url, "/account/" + action, "", body);
-                if (await Task.WhenAny(post, Task.Delay((int)ConnectMs)).ConfigureAwait(false) != post) throw new TimeoutException();
-                return Map.Of(new Json(post.Result.Body).Value());
+                var response = await scheduler.Await(Transport.Post(HttpUrl(url, "/account/" + action), null, body), ConnectMs);
+                if (!response.Body.StartsWith("{")) throw new IOException(response.Status + " " + response.Body);
+                return Map.Of(new Json(response.Body).Value());
             } catch (Exception error) { // the socket failed, or a proxy has answered
                 return new Map { { "message", error.GetBaseException().Message } };
             }
+        }
+
+        // Returns the token of a new guest, or a new token for the guest who has the old one.
+        async Task<string> FetchGuest(string address, string oldToken = null) {
+            var post = Transport.Post(HttpUrl(Url(address), "/guest"), oldToken, "");
+            var response = await scheduler.Await(post, oldToken == null ? ConnectMs : RenewTimeoutMs);
+            if (response.Status != 200) throw new IOException("POST /guest: " + response.Status + " " + response.Body);
+            return Map.Of(new Json(response.Body).Value()).Text("token");
+        }
+
+        static Uri HttpUrl(Uri node, string route) {
+            string scheme = node.Scheme == "tls" || node.Scheme == "wss" ? "https" : "http";
+            return new UriBuilder(scheme, node.Host, node.Port, node.AbsolutePath.TrimEnd('/') + route).Uri;
         }
 
         // ---- connection ----
@@ -358,7 +409,7 @@ namespace Gamed {
                     End(State.Lost, new GamedException("expired_token", "the token function returned the expired token again"));
                 } else if (link.Opening == null) {
                     link.OpeningSince = Now;
-                    link.Opening = Transport.Open(Url(link.Address), Codec);
+                    link.Opening = Transport.Open(Url(link.Address), isText: !Msgpack);
                 } else if (link.Opening.IsCompleted) {
                     link.Socket = link.Opening.GetAwaiter().GetResult();
                     SayHello();
@@ -368,15 +419,18 @@ namespace Gamed {
             }
         }
 
-        Uri Url(string address) => new Uri(address.Contains("://") ? address : (Tls ? "tls://" : "tcp://") + address);
+        Uri Url(string address) {
+            var url = new Uri(address.Contains("://") ? address : (Tls ? "tls://" : "tcp://") + address);
+            return url.Port > 0 ? url : new UriBuilder(url) { Port = 7300 }.Uri;
+        }
 
         async Task<string> FetchToken(string address) {
             if (Name != null) return null;
             if (Token == null && !Guest) throw new InvalidOperationException("set one of Name, Token and Guest");
-            var fetch = Token != null ? Token() : LastToken != null ? Task.FromResult(LastToken) : Transport.FetchGuest(Url(address));
-            var token = await fetch.ConfigureAwait(false); // Token began on the caller's thread, so it may use the engine
+            var fetch = Token != null ? Token() : LastToken != null ? Task.FromResult(LastToken) : FetchGuest(address);
+            var token = await scheduler.Await(fetch, ConnectMs);
             if (string.IsNullOrEmpty(token)) throw new InvalidOperationException("the token function returned no text");
-            return await Renewed(token, address).ConfigureAwait(false);
+            return await scheduler.Await(Renewed(token, address));
         }
 
         const long MaxRenewalIntervalSeconds = 86400;
@@ -392,9 +446,8 @@ namespace Gamed {
                 bool isOld = claims.Text("role") == "guest" && !claims.ContainsKey("iss") && now - claims.Int("iat") > interval;
                 if (!isOld || now - renewalTriedAt < interval) return token;
                 renewalTriedAt = now;
-                var fetch = Transport.FetchGuest(Url(address), token);
-                if (await Task.WhenAny(fetch, Task.Delay(RenewTimeoutMs)).ConfigureAwait(false) != fetch) return token;
-                return ClaimsOf(fetch.Result).Text("sub") == claims.Text("sub") ? fetch.Result : token; // an older server makes another guest
+                string fresh = await scheduler.Await(FetchGuest(address, token));
+                return ClaimsOf(fresh).Text("sub") == claims.Text("sub") ? fresh : token; // an older server makes another guest
             } catch (Exception) {
                 return token; // it is no JWT, or the login tells whether it is still good
             }
@@ -429,7 +482,16 @@ namespace Gamed {
             Send(Kind.Hello, hello);
         }
 
-        void Send(params object[] frame) => link.Socket.Write(Codec.Encode(frame));
+        void Send(params object[] frame) => Write(Codec.Encode(frame));
+
+        // The next Poll reports a failure, after the frames that have arrived: a GOAWAY among them explains more.
+        void Write(byte[] frame) {
+            try {
+                if (link.WriteFailure == null) link.Socket.Write(frame);
+            } catch (Exception error) {
+                link.WriteFailure = error;
+            }
+        }
 
         void Fail(string code, Exception cause) {
             Reconnect(new GamedException(code, link.Address + ": " + cause.GetBaseException().Message, cause));
@@ -460,9 +522,15 @@ namespace Gamed {
             Raise(Reconnecting, handler => handler());
         }
 
-        void HangUp() {
-            if (link?.Socket != null) link.Socket.Close();
-            else link?.Opening?.ContinueWith(late => late.Result.Close(), TaskContinuationOptions.OnlyOnRanToCompletion);
+        void HangUp(bool flush = false) {
+            const TaskContinuationOptions OnceOpen =
+                TaskContinuationOptions.OnlyOnRanToCompletion | TaskContinuationOptions.ExecuteSynchronously;
+            try {
+                if (link?.Socket != null) link.Socket.Close(flush);
+                else link?.Opening?.ContinueWith(late => late.Result.Close(flush: false), OnceOpen);
+            } catch (Exception error) { // the app's transport has failed, so Poll throws it like a handler's exception
+                callbacks.Enqueue(ExceptionDispatchInfo.Capture(error).Throw);
+            }
             link = null;
         }
 
@@ -544,25 +612,30 @@ namespace Gamed {
 
         // ---- frames ----
 
-        void Receive(Transport.Frame frame) {
-            link.Heard = link.Received = Now;
-            link.Pinged = 0;
+        // Handles the next frame, or the end of the connection. Returns false if neither is waiting.
+        bool TryReceive() {
             try {
-                frame.Failure?.Throw();
+                if (!link.Socket.TryRead(out var frame, out long waitedMs)) {
+                    if (link.WriteFailure != null) throw new IOException("a write failed", link.WriteFailure);
+                    return false;
+                }
+                link.Heard = link.Received = Now;
+                link.Pinged = 0;
                 silentAttempts = 0;
-                var fields = (List<object>)Codec.Decode(frame.Bytes);
+                var fields = (List<object>)Codec.Decode(frame);
                 switch ((long)fields[0]) {
                     case Kind.Welcome: Welcome((Map)fields[1]); break;
                     case Kind.Reply: Reply((long)fields[1], (string)fields[2], Map.Of(fields[3])); break;
                     case Kind.Push: Push((string)fields[1], (long)fields[2], (string)fields[3], Map.Of(fields[4])); break;
                     case Kind.Ping: Send(Kind.Pong, fields.ElementAtOrDefault(1)); break;
-                    case Kind.Pong: Pong((long)fields[1], fields.ElementAtOrDefault(2) as long?, frame.Arrived); break;
+                    case Kind.Pong: Pong((long)fields[1], fields.ElementAtOrDefault(2) as long?, link.Received - waitedMs); break;
                     case Kind.Pulse: link.Pulse = (long)fields[1]; break;
                     case Kind.Goaway: Goaway((Map)fields[1]); break;
                 }
             } catch (Exception error) { // the socket failed, or something else than gamed answers there
                 Fail("connect", error);
             }
+            return true;
         }
 
         void Goaway(Map goaway) {
@@ -718,7 +791,7 @@ namespace Gamed {
             }
             call.IsSent = true;
             pace.Charge();
-            link.Socket.Write(Codec.Call(call.Ref, call.Body));
+            Write(Codec.Call(call.Ref, call.Body));
         }
 
         // Only answers that may be retried have retry_ms. After "internal" the same call would very likely fail again.
@@ -985,14 +1058,96 @@ namespace Gamed {
         public void Exhaust() => usedUntil = Math.Max(usedUntil, Client.Now + window + interval);
     }
 
-    // ---- transports: each carries whole frames ----
+    // Resumes the client's async methods inside Poll. A plain await or Task.Delay may need the thread pool, which WebGL does not have.
+    sealed class PollScheduler {
+        readonly List<Func<bool>> waiting = new List<Func<bool>>(); // each tries to resume one method
+
+        public sealed class Awaiter<T> : INotifyCompletion {
+            public PollScheduler Scheduler;
+            public Func<bool> IsReady;
+            public Func<T> Result;
+
+            public Awaiter<T> GetAwaiter() => this;
+            public bool IsCompleted => IsReady();
+            public T GetResult() => Result();
+
+            public void OnCompleted(Action resume) => Scheduler.waiting.Add(() => {
+                if (!IsReady()) return false;
+                resume();
+                return true;
+            });
+        }
+
+        public Awaiter<bool> Until(Func<bool> condition) => new Awaiter<bool> { Scheduler = this, IsReady = condition, Result = condition };
+
+        public Awaiter<T> Await<T>(Task<T> task, long timeoutMs = long.MaxValue) {
+            long began = Client.Now;
+            return new Awaiter<T> {
+                Scheduler = this,
+                IsReady = () => task.IsCompleted || Client.Now - began > timeoutMs,
+                Result = () => {
+                    if (!task.IsCompleted) throw new TimeoutException("timed out after " + timeoutMs + " ms");
+                    return task.GetAwaiter().GetResult();
+                },
+            };
+        }
+
+        public void Resume() {
+            for (int i = 0; i < waiting.Count; i++) {
+                if (waiting[i]()) waiting.RemoveAt(i--);
+            }
+        }
+    }
+
+    // ---- the default transport ----
+
+    sealed class DotNetTransport : ITransport {
+        public async Task<ISocket> Open(Uri url, bool isText) {
+            ReadAheadSocket socket;
+            if (url.Scheme == "ws" || url.Scheme == "wss") socket = await MessageSocket.Connect(url, isText).ConfigureAwait(false);
+            else socket = new StreamSocket(await OpenStream(url).ConfigureAwait(false), isText);
+            socket.ReadAhead();
+            return socket;
+        }
+
+        // A response in HTTP/1.0 has no chunks, and ends with its connection.
+        public async Task<PostResponse> Post(Uri url, string bearer, string body) {
+            using (var stream = await OpenStream(url).ConfigureAwait(false)) {
+                string head = "POST " + url.AbsolutePath + " HTTP/1.0\r\nHost: " + url.Authority + "\r\n";
+                if (bearer != null) head += "Authorization: Bearer " + bearer + "\r\n";
+                var request = Encoding.UTF8.GetBytes(head + "Content-Length: " + Encoding.UTF8.GetByteCount(body) + "\r\n\r\n" + body);
+                await stream.WriteAsync(request, 0, request.Length).ConfigureAwait(false);
+
+                string response = await new StreamReader(stream).ReadToEndAsync().ConfigureAwait(false);
+                var parts = response.Split(new[] { "\r\n\r\n" }, 2, StringSplitOptions.None);
+                if (!int.TryParse(parts[0].Split(' ', '\r').ElementAtOrDefault(1), out int status)) throw new IOException("no HTTP response");
+                return new PostResponse { Status = status, Body = parts.Last().Trim() };
+            }
+        }
+
+        static async Task<Stream> OpenStream(Uri url) {
+            var tcp = url.HostNameType == UriHostNameType.IPv6 ? new TcpClient(AddressFamily.InterNetworkV6) : new TcpClient();
+            try {
+                tcp.NoDelay = true;
+                await tcp.ConnectAsync(url.DnsSafeHost, url.Port).ConfigureAwait(false);
+                if (url.Scheme != "tls" && url.Scheme != "https") return tcp.GetStream();
+                var secure = new SslStream(tcp.GetStream());
+                await secure.AuthenticateAsClientAsync(url.DnsSafeHost).ConfigureAwait(false);
+                return secure;
+            } catch {
+                tcp.Close();
+                throw;
+            }
+        }
+    }
 
     // Reads ahead in the background, so a slow frame of the game does not delay the time at which a frame counts as arrived.
-    abstract class Transport {
+    abstract class ReadAheadSocket : ISocket {
         protected const int MaxInput = 1 << 20; // bytes of one frame from the server
         const int MaxUnread = 1024;             // frames that wait for Poll
+        const int FlushMs = 400;                // how long Close waits for the last frames; the app may exit right after it
 
-        public struct Frame {
+        struct Frame {
             public byte[] Bytes;
             public long Arrived;
             public ExceptionDispatchInfo Failure; // set instead of Bytes when the connection has ended
@@ -1002,60 +1157,12 @@ namespace Gamed {
         readonly SemaphoreSlim space = new SemaphoreSlim(MaxUnread);
         Task writing = Task.CompletedTask;
         volatile bool isClosed;
-        bool isLingering;
 
         protected abstract Task<byte[]> ReadFrame();
         protected abstract Task WriteFrame(byte[] frame);
         protected abstract void Dispose();
 
-        public static async Task<Transport> Open(Uri url, Codec codec) {
-            bool isText = codec == Codec.Json;
-            Transport transport;
-            if (url.Scheme == "ws" || url.Scheme == "wss") transport = await WebTransport.Connect(url, isText).ConfigureAwait(false);
-            else transport = new StreamTransport(await OpenStream(url).ConfigureAwait(false), isText);
-            transport.ReadAhead();
-            return transport;
-        }
-
-        static async Task<Stream> OpenStream(Uri url) {
-            var tcp = url.HostNameType == UriHostNameType.IPv6 ? new TcpClient(AddressFamily.InterNetworkV6) : new TcpClient();
-            try {
-                tcp.NoDelay = true;
-                await tcp.ConnectAsync(url.DnsSafeHost, url.Port > 0 ? url.Port : 7300).ConfigureAwait(false);
-                if (url.Scheme != "tls" && url.Scheme != "wss") return tcp.GetStream();
-                var secure = new SslStream(tcp.GetStream());
-                await secure.AuthenticateAsClientAsync(url.DnsSafeHost).ConfigureAwait(false);
-                return secure;
-            } catch {
-                tcp.Close();
-                throw;
-            }
-        }
-
-        public static async Task<string> FetchGuest(Uri url, string oldToken = null) {
-            string renewal = oldToken == null ? "" : "Authorization: Bearer " + oldToken + "\r\n";
-            var response = await Post(url, "/guest", renewal, "").ConfigureAwait(false);
-            if (!response.Status.Contains(" 200")) throw new IOException("POST /guest: " + response.Status + ": " + response.Body);
-            return Map.Of(new Json(response.Body).Value()).Text("token");
-        }
-
-        public struct Response {
-            public string Status, Body;
-        }
-
-        // An answer in HTTP/1.0 has no chunks, and ends with its connection.
-        public static async Task<Response> Post(Uri url, string path, string headers, string body) {
-            using (var stream = await OpenStream(url).ConfigureAwait(false)) {
-                string head = "POST " + url.AbsolutePath.TrimEnd('/') + path + " HTTP/1.0\r\nHost: " + url.Authority + "\r\n" + headers;
-                var request = Encoding.UTF8.GetBytes(head + "Content-Length: " + Encoding.UTF8.GetByteCount(body) + "\r\n\r\n" + body);
-                await stream.WriteAsync(request, 0, request.Length).ConfigureAwait(false);
-                string answer = await new StreamReader(stream).ReadToEndAsync().ConfigureAwait(false);
-                var parts = answer.Split(new[] { "\r\n\r\n" }, 2, StringSplitOptions.None);
-                return new Response { Status = answer.Split('\r')[0], Body = parts.Last().Trim() };
-            }
-        }
-
-        async void ReadAhead() {
+        public async void ReadAhead() {
             try {
                 while (!isClosed) {
                     var bytes = await ReadFrame().ConfigureAwait(false);
@@ -1067,8 +1174,12 @@ namespace Gamed {
             }
         }
 
-        public bool TryRead(out Frame frame) {
-            if (!unread.TryDequeue(out frame)) return false;
+        public bool TryRead(out byte[] frame, out long waitedMs) {
+            bool hasNext = unread.TryDequeue(out var next);
+            frame = next.Bytes;
+            waitedMs = Client.Now - next.Arrived;
+            if (!hasNext) return false;
+            next.Failure?.Throw();
             space.Release();
             return true;
         }
@@ -1085,9 +1196,8 @@ namespace Gamed {
         }
 
         // Writes need the thread pool. If that is busy for longer, Close leaves the connection open for them, or the BYE would be lost.
-        public void AwaitWrites(int ms) => isLingering = !writing.Wait(ms);
-
-        public void Close() {
+        public void Close(bool flush) {
+            bool isLingering = flush && !writing.Wait(FlushMs);
             isClosed = true;
             space.Release();
             if (isLingering) Task.WhenAny(writing, Task.Delay(10000)).ContinueWith(_ => DisposeQuietly(), TaskScheduler.Default);
@@ -1103,13 +1213,13 @@ namespace Gamed {
         }
     }
 
-    sealed class StreamTransport : Transport {
+    sealed class StreamSocket : ReadAheadSocket {
         readonly Stream stream;
         readonly bool isText;
         byte[] input = new byte[4096];
         int start, end; // of the bytes that are read and not yet returned
 
-        public StreamTransport(Stream connection, bool text) {
+        public StreamSocket(Stream connection, bool text) {
             stream = connection;
             isText = text;
         }
@@ -1151,16 +1261,16 @@ namespace Gamed {
         protected override void Dispose() => stream.Dispose();
     }
 
-    sealed class WebTransport : Transport {
+    sealed class MessageSocket : ReadAheadSocket {
         readonly ClientWebSocket socket = new ClientWebSocket();
         readonly byte[] piece = new byte[4096];
         WebSocketMessageType type;
 
-        public static async Task<Transport> Connect(Uri url, bool isText) {
-            var transport = new WebTransport { type = isText ? WebSocketMessageType.Text : WebSocketMessageType.Binary };
-            transport.socket.Options.KeepAliveInterval = TimeSpan.Zero; // the protocol has its own heartbeat
-            await transport.socket.ConnectAsync(url, CancellationToken.None).ConfigureAwait(false);
-            return transport;
+        public static async Task<ReadAheadSocket> Connect(Uri url, bool isText) {
+            var opened = new MessageSocket { type = isText ? WebSocketMessageType.Text : WebSocketMessageType.Binary };
+            opened.socket.Options.KeepAliveInterval = TimeSpan.Zero; // the protocol has its own heartbeat
+            await opened.socket.ConnectAsync(url, CancellationToken.None).ConfigureAwait(false);
+            return opened;
         }
 
         protected override async Task<byte[]> ReadFrame() {
