@@ -202,6 +202,6 @@ func (c *Client) post(ctx context.Context, addr, path, bearer string, content []
 	}
 	defer answer.Body.Close()
 
-	body, _ = io.ReadAll(io.LimitReader(answer.Body, 16<<10)) // after an error the body is not valid JSON
-	return answer.StatusCode, bytes.TrimSpace(body), nil
+	body, err = io.ReadAll(io.LimitReader(answer.Body, 16<<10))
+	return answer.StatusCode, bytes.TrimSpace(body), err
 }

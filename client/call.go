@@ -26,6 +26,7 @@ const (
 	byApp    callOrigin = iota
 	byCast              // it has no ref and gets no reply
 	byRejoin            // the client joins a topic again by itself
+	byResync            // the client requests a room's whole state after a missed delta
 )
 
 // Pending is a call that has been started. See [Client.Start].
@@ -392,6 +393,10 @@ func (c *Client) completeCall(call *Pending, answer []byte, err error) {
 	call.stopDeadlineTimer()
 	c.callbacks.adjustOpenCalls(-1)
 	close(call.done)
+
+	if err != nil && call.origin == byResync && !c.isClosing {
+		c.callbacks.report(fmt.Errorf("resynchronize %s: %w", call.topic, err))
+	}
 }
 
 // rateLimiter keeps the client below the server's rate. It uses half of the burst, because the network may deliver frames closer together.

@@ -97,6 +97,18 @@ func (q *callbackQueue) enqueueOrDrop(callback queuedCallback) {
 	q.appendAndStartRunner(callback)
 }
 
+// report queues a failure that no call of the app would return. Without OnError it is logged.
+func (q *callbackQueue) report(err error) {
+	onError := q.opts.OnError
+	if onError == nil {
+		onError = logError
+	}
+	q.enqueueOrDrop(queuedCallback{deliver: func() { onError(err) }, isError: true})
+}
+
+// logError uses the default logger, as net/http does, because Options.Logger is silent by default.
+func logError(err error) { log.Print("gamed client: ", err) }
+
 func (q *callbackQueue) appendAndStartRunner(callback queuedCallback) {
 	q.queue = append(q.queue, callback)
 	if !q.isRunning {
@@ -143,7 +155,7 @@ func (q *callbackQueue) runCallback(callback *queuedCallback) {
 		err = catchPanic(func() { q.opts.OnError(err) })
 	}
 	if err != nil {
-		log.Print("gamed client: ", err) // as net/http does: Options.Logger is silent by default, and a panic must be seen
+		logError(err)
 	}
 }
 

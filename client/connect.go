@@ -297,6 +297,10 @@ func (c *Client) handleDisconnect(l *link, cause error) (fatal error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 
+	if l.writeErr != nil && errors.Is(cause, net.ErrClosed) {
+		cause = fmt.Errorf("write frame: %w", l.writeErr)
+	}
+
 	c.link = nil
 	c.lastConnError = cause
 	c.dropConnectionBoundCalls()

@@ -4,6 +4,8 @@ import (
 	"context"
 	"encoding/base64"
 	"encoding/json"
+	"errors"
+	"fmt"
 	"strings"
 	"time"
 )
@@ -35,13 +37,14 @@ func readClaims(token string) (claims tokenClaims) {
 	return claims
 }
 
-// renewIfOldGuestToken returns the token to log in with. It tries to renew an old guest token at most once per renewal interval, so that a
-// dead node does not slow down every login.
+// renewIfOldGuestToken returns the token to log in with. Each attempt at the first login tries to renew an old guest token, because the
+// first address may be dead every day. Reconnects try once per renewal interval, so that a dead node does not slow them down.
 func (c *Client) renewIfOldGuestToken(ctx context.Context, addr, token string) string {
 	claims := readClaims(token)
 	interval := claims.renewalInterval()
 	isOld := claims.Role == "guest" && claims.Iss == "" && time.Since(time.Unix(claims.Iat, 0)) > interval
-	if !isOld || time.Since(time.Unix(c.renewalTriedAt.Load(), 0)) < interval {
+	isDue := c.Stats().Connects == 0 || time.Since(time.Unix(c.renewalTriedAt.Load(), 0)) >= interval
+	if !isOld || !isDue {
 		return token
 	}
 	c.renewalTriedAt.Store(time.Now().Unix())
@@ -49,9 +52,13 @@ func (c *Client) renewIfOldGuestToken(ctx context.Context, addr, token string) s
 	ctx, stop := context.WithTimeout(ctx, renewTimeout)
 	defer stop()
 
-	fresh, _ := c.fetchGuestToken(ctx, addr, token) // after an error, the login tells whether the old token is still valid
-	if readClaims(fresh).Sub != claims.Sub {        // the renewal failed, or an older server has issued a token for another guest
-		return token
+	fresh, err := c.fetchGuestToken(ctx, addr, token)
+	if err == nil && readClaims(fresh).Sub != claims.Sub {
+		err = errors.New("the server returned another guest's token")
+	}
+	if err != nil {
+		c.callbacks.report(fmt.Errorf("renew the guest's token at %s: %w", addr, err))
+		return token // the login tells whether it is still valid
 	}
 	return fresh
 }

@@ -33,6 +33,7 @@ type link struct {
 
 	out       []byte // bytes to be written
 	isWriting bool
+	writeErr  error // why the writer has closed the connection
 
 	openCalls, maxOpenCalls int  // pending calls, and the server's limit on them
 	openBytes               int  // total payload size of the pending calls
@@ -72,7 +73,9 @@ func (c *Client) writeLoop(l *link) {
 
 		_ = l.conn.SetWriteDeadline(time.Now().Add(c.opts.WriteTimeout))
 		if _, err := l.conn.Write(batch); err != nil {
-			c.opts.Logger.Debug("write failed", "addr", l.addr, "err", err)
+			c.mu.Lock()
+			l.writeErr = err
+			c.mu.Unlock()
 			l.conn.Close()
 			return // isWriting stays true, so that no writer starts again for a dead connection
 		}

@@ -35,7 +35,7 @@ type Options struct {
 	OnDisconnect func(error)     // after the connection ended; the client reconnects, unless the error is a final *GoawayError
 	OnGap        func(Gap)       // pushes are missing and will not come any more; called before the next push of the topic
 	OnTopicLost  func(TopicLost) // the membership in a topic has ended, and the client does not rejoin
-	OnError      func(error)     // a connection attempt failed and will be retried, or a callback panicked (ErrPanic)
+	OnError      func(error)     // a connection attempt, token renewal or resynchronization failed, or a callback panicked (ErrPanic)
 
 	NoRetry bool // return codes of class retry to the caller instead of retrying
 

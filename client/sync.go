@@ -68,7 +68,8 @@ func (c *Client) applySyncDelta(topic string, payload []byte) *Sync {
 	hadView := r.mirror.HasView()
 	changes, err := r.mirror.Take(payload)
 	if err != nil && r.ending == nil && !slices.Contains(c.calls, r.viewRequest) {
-		r.viewRequest = &Pending{topic: topic, event: delta.Event, payload: protocol.AppendMap(nil, 0), done: make(chan struct{})}
+		r.viewRequest = &Pending{topic: topic, event: delta.Event, payload: protocol.AppendMap(nil, 0), origin: byResync,
+			done: make(chan struct{})}
 		c.enqueueCall(c.ctx, r.viewRequest, len(c.calls))
 		c.sendQueuedCalls()
 	}

@@ -39,6 +39,8 @@ sealed class Driver {
                     app.client?.Poll();
                 } catch (PlannedException) {
                     // An engine would log it and go on.
+                } catch (AggregateException several) {
+                    several.Handle(error => error is PlannedException);
                 }
             }
         }

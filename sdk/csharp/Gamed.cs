@@ -156,7 +156,7 @@ namespace Gamed {
 
         public event Action<bool> Connected;             // the argument says whether the session was resumed
         public event Action Reconnecting;                // the connection broke, see LastError; the client looks for another node
-        public event Action<GamedException> Error;       // an attempt to connect failed; the client tries again
+        public event Action<GamedException> Error;       // a connection attempt, a token's renewal or a resynchronization failed
         public event Action<GamedException> Lost;        // the server ended the session, and the client does not come back
         public event Action<string, string, Map> Pushed; // topic, event, payload of any push, also of topics not joined here
 
@@ -189,6 +189,7 @@ namespace Gamed {
         readonly Queue<Action> callbacks = new Queue<Action>(); // the app's code runs only when the client's state is in order
         readonly List<AccountRequest> accountRequests = new List<AccountRequest>();
         Connection link;
+        GamedException ending; // why the client has ended
         string expiredToken;
         long attempt, lastRef, nextDial;
         long lastPoll, graceUntil;
@@ -281,37 +282,40 @@ namespace Gamed {
                 HangUp(flush: true);
             }
             End(State.Closed, new GamedException("closed", "the client was closed"));
-            RunCallbacks()?.Throw();
+            Rethrow(RunCallbacks(null));
         }
 
         /// <summary>Does what there is to do, and returns at once. Call it in each frame, or every 10 ms. If handlers throw, Poll
-        /// finishes its work and then throws the first exception.</summary>
+        /// finishes its work and then throws the exception, or an AggregateException if there are several.</summary>
         public void Poll() {
-            var first = RunCallbacks();
+            var thrown = RunCallbacks(null);
             scheduler.Resume();
             if (accountRequests.Count > 0) FinishAccountRequests();
             if (!HasEnded) Dial();
-            while (link?.Socket != null && TryReceive()) {
-                var thrown = RunCallbacks();
-                first = first ?? thrown;
-            }
+            while (link?.Socket != null && TryReceive()) thrown = RunCallbacks(thrown);
             ExpireCalls();
             WatchConnection();
             Flush();
-            var last = RunCallbacks();
-            (first ?? last)?.Throw();
+            Rethrow(RunCallbacks(thrown));
         }
 
-        ExceptionDispatchInfo RunCallbacks() {
-            ExceptionDispatchInfo first = null;
+        // Returns thrown with the callbacks' exceptions added. It is null while there are none.
+        List<Exception> RunCallbacks(List<Exception> thrown) {
             while (callbacks.Count > 0) {
                 try {
                     callbacks.Dequeue()();
                 } catch (Exception error) {
-                    first = first ?? ExceptionDispatchInfo.Capture(error);
+                    thrown = thrown ?? new List<Exception>();
+                    thrown.Add(error);
                 }
             }
-            return first;
+            return thrown;
+        }
+
+        static void Rethrow(List<Exception> thrown) {
+            if (thrown == null) return;
+            if (thrown.Count > 1) throw new AggregateException(thrown);
+            ExceptionDispatchInfo.Capture(thrown[0]).Throw();
         }
 
         // Queues each handler of an event by itself, so that one that throws does not silence the others.
@@ -321,6 +325,13 @@ namespace Gamed {
                     if (State != State.Closed) invoke(handler as T);
                 });
             }
+        }
+
+        // Reports a failure that no call of the app would return.
+        void Report(GamedException error) {
+            if (HasEnded) return;
+            if (Error != null) Raise(Error, handler => handler(error));
+            else Console.Error.WriteLine("gamed: " + error.Message);
         }
 
         // ---- account ----
@@ -437,19 +448,24 @@ namespace Gamed {
         const int RenewTimeoutMs = 2000;
         long renewalTriedAt; // in Unix seconds
 
-        // Renews a guest's token that is old. It tries once per interval, so that a dead node does not slow down every reconnect.
+        // Renews a guest's token that is old. Each attempt at the first login tries, because the first address may be dead every day.
+        // Reconnects try once per interval, so that a dead node does not slow them down.
         async Task<string> Renewed(string token, string address) {
+            var claims = ClaimsOf(token);
+            if (claims.Text("role") != "guest" || claims.ContainsKey("iss")) return token;
             long now = DateTimeOffset.UtcNow.ToUnixTimeSeconds();
+            long interval = RenewalInterval(claims);
+            bool isDue = State == State.Connecting || now - renewalTriedAt >= interval;
+            if (!isDue || now - claims.Int("iat") <= interval) return token;
+
+            renewalTriedAt = now;
             try {
-                var claims = ClaimsOf(token);
-                long interval = RenewalInterval(claims);
-                bool isOld = claims.Text("role") == "guest" && !claims.ContainsKey("iss") && now - claims.Int("iat") > interval;
-                if (!isOld || now - renewalTriedAt < interval) return token;
-                renewalTriedAt = now;
                 string fresh = await scheduler.Await(FetchGuest(address, token));
-                return ClaimsOf(fresh).Text("sub") == claims.Text("sub") ? fresh : token; // an older server makes another guest
-            } catch (Exception) {
-                return token; // it is no JWT, or the login tells whether it is still good
+                if (ClaimsOf(fresh).Text("sub") != claims.Text("sub")) throw new IOException("the server returned another guest's token");
+                return fresh;
+            } catch (Exception error) {
+                Report(new GamedException("token", "renew the guest's token at " + address + ": " + error.Message, error));
+                return token; // the login tells whether it is still valid
             }
         }
 
@@ -463,7 +479,12 @@ namespace Gamed {
             var parts = token.Split('.');
             if (parts.Length != 3) return new Map();
             string body = parts[1].Replace('-', '+').Replace('_', '/');
-            return Map.Of(new Json(Encoding.UTF8.GetString(Convert.FromBase64String(body.PadRight((body.Length + 3) / 4 * 4, '=')))).Value());
+            try {
+                var bytes = Convert.FromBase64String(body.PadRight((body.Length + 3) / 4 * 4, '='));
+                return Map.Of(new Json(Encoding.UTF8.GetString(bytes)).Value());
+            } catch (Exception) {
+                return new Map(); // it is no JWT, and the server decides whether it is valid
+            }
         }
 
         void SayHello() {
@@ -537,6 +558,7 @@ namespace Gamed {
         void End(State state, GamedException why) {
             if (HasEnded) return;
             State = state;
+            ending = why;
             HangUp();
             rooms.Clear();
             endedRooms.Clear();
@@ -734,7 +756,7 @@ namespace Gamed {
         // ---- calls ----
 
         Pending Prepare(string topic, string name, Map payload) {
-            if (HasEnded) throw new GamedException("closed", "the client has ended");
+            if (HasEnded) throw new GamedException("closed", "the client has ended: " + ending.Message, ending);
             // The server ends the session of a client that sends such frames.
             if (topic == null || name == null) throw new GamedException("invalid", "topic and event must not be null");
             var body = Codec.Body(topic, name, payload ?? new Map());
@@ -807,6 +829,10 @@ namespace Gamed {
         void Settle(Pending call, GamedException error, Map answer = null) {
             calls.Remove(call);
             if (call.Room != null) NoteOutcome(call, error, answer);
+            bool isViewRequest = call.Answer == null && call.Room == null && !call.IsCast;
+            if (isViewRequest && error != null) {
+                Report(new GamedException(error.Code, "resynchronize " + call.Topic + ": " + error.Message, error));
+            }
             bool awaitsView = error == null && call.Room != null && call.Room.IsWanted && answer.Flag(".sync");
             if (awaitsView && call.Room.Mirror.View == null) {
                 call.Joined = answer;

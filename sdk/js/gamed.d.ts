@@ -23,7 +23,8 @@ export interface Events {
   connected: { resumed: boolean; node: string; degraded: boolean };
   /** The connection dropped, or its node stopped responding (detected within 6 s for a player in play). The client tries another node. */
   reconnecting: GamedError;
-  /** A connection attempt failed, and the client retries: `code` is "connect", "token" or the server's. */
+  /** A connection attempt, the renewal of a guest's token or a room's resynchronization failed. The client continues.
+   * `code` is "connect", "token" or the server's. */
   error: GamedError;
   /** The server ended the session, and the client does not reconnect: `code` is "replaced", "kicked", "banned", "bad_token", … */
   lost: GamedError;

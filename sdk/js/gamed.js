@@ -90,7 +90,7 @@ export class Client {
     this._book = new AddressBook(addresses);
     this._pace = new Pace();
     this._link = null; // the connection, from dialling to its end
-    this._failure = null; // why the last attempt to connect failed
+    this._failure = null; // why the last attempt to connect failed, or why the client has ended
     this._renewalTriedAt = 0;
     this._openLinks = 0; // calls of link() that have not ended
     this._expired = null; // the token that the server called expired
@@ -261,12 +261,20 @@ export class Client {
     return { token: await this._renewed(text, address) };
   }
 
-  // Renews a guest's token that is old. It tries once per interval, so that a dead node does not slow down every reconnect.
+  // Renews a guest's token that is old. Each attempt at the first login tries, because the first address may be dead every day.
+  // Reconnects try once per interval, so that a dead node does not slow them down.
   async _renewed(token, address) {
-    if (Date.now() - this._renewalTriedAt < renewalInterval(token) || !isOldGuestToken(token)) return token;
+    const isDue = this.state === "connecting" || Date.now() - this._renewalTriedAt >= renewalInterval(token);
+    if (!isDue || !isOldGuestToken(token)) return token;
     this._renewalTriedAt = Date.now();
-    const fresh = await fetchGuest(address, token).catch(() => ""); // the login tells whether the old one is still good
-    return claimsOf(fresh).sub === claimsOf(token).sub ? fresh : token; // an older server answers with another guest
+    try {
+      const fresh = await fetchGuest(address, token);
+      if (claimsOf(fresh).sub !== claimsOf(token).sub) throw new Error("the server returned another guest's token");
+      return fresh;
+    } catch (cause) {
+      this._report(new GamedError("token", `renew the guest's token at ${address}: ${describe(cause)}`));
+      return token; // the login tells whether it is still valid
+    }
   }
 
   _sayHello(identity) {
@@ -321,6 +329,7 @@ export class Client {
   _end(state, error) {
     if (this._hasEnded()) return;
     this.state = state;
+    this._failure = error;
     clearInterval(this._tickTimer);
     clearTimeout(this._dialTimer);
     clearTimeout(this._flushTimer);
@@ -491,6 +500,13 @@ export class Client {
     for (const listener of this._listeners.get(event) || []) guard(listener, detail);
   }
 
+  // Reports a failure that no call of the app would return.
+  _report(error) {
+    if (this._hasEnded()) return;
+    if ((this._listeners.get("error") || []).length) this._emit("error", error);
+    else console.error("gamed:", error);
+  }
+
   // ---- calls ----
 
   _begin(topic, event, payload, { timeout, handlers }) {
@@ -504,7 +520,7 @@ export class Client {
   }
 
   _prepare(topic, event, payload = {}, timeout = this._options.timeout || TIMEOUT_MS) {
-    if (this._hasEnded()) throw new GamedError("closed", "the client has ended");
+    if (this._hasEnded()) throw new GamedError("closed", `the client has ended: ${this._failure.message}`);
     // The server ends the session of a client that sends such frames.
     if (typeof topic !== "string" || typeof event !== "string") throw new GamedError("invalid", "topic and event must be strings");
     const body = this._codec.body(topic, event, payload);
@@ -704,8 +720,10 @@ export class Room {
   _askForView() {
     if (this._isAsking || this._ending) return;
     this._isAsking = true;
-    const done = () => (this._isAsking = false);
-    this.call("sync").then(done, done);
+    const report = ({ code, message }) => this._client._report(new GamedError(code, `resynchronize ${this.topic}: ${message}`));
+    this.call("sync")
+      .catch(report)
+      .then(() => (this._isAsking = false));
   }
 
   _awaitView(timeout) {

@@ -77,7 +77,7 @@ def connect(*addresses, **options):
     msgpack    True: speak msgpack instead of JSON. Frames are smaller, and bytes arrive as bytes, not as base64
     timeout    seconds that a call may take, reconnects included; also the limit of the first connect (asyncio.TimeoutError)
     on_status  called with ("connected", {"resumed": …, "node": …}), ("reconnecting", GamedError) and ("lost", GamedError)
-    on_error   called with a GamedError when an attempt to connect has failed; the client tries again
+    on_error   called with a GamedError when a connection attempt, a token's renewal or a resynchronization has failed
     on_push    called with (topic, event, payload) for every push, also those of topics that were not joined here
     """
     return Client(addresses, **options)
@@ -107,7 +107,7 @@ class Client:
         self._book = _AddressBook([address if "://" in address or not tls else "tls://" + address for address in addresses])
         self._pace = _Pace()
         self._link = None  # the connection, from dialling to its end
-        self._failure = None  # why the last attempt to connect failed
+        self._failure = None  # why the last attempt to connect failed, or why the client has ended
         self._expired = None  # the token that the server called expired
         self._attempt = self._failures = self._ref = 0
         self._was_in_play = False  # the last connection had the promise of a PULSE
@@ -244,6 +244,7 @@ class Client:
         task = asyncio.ensure_future(coroutine)
         self._tasks.add(task)
         task.add_done_callback(self._tasks.discard)
+        task.add_done_callback(_log_if_failed)
         return task
 
     def _dial_after(self, pause):
@@ -281,15 +282,27 @@ class Client:
         return {"token": await self._renewed(await self._own_token(), address)}
 
     async def _renewed(self, token, address):
-        """Renews a guest's token that is old. It tries once per interval, so that a dead node does not slow down every reconnect."""
-        if not _is_old_guest_token(token) or time.time() - self._renewal_tried_at < _renewal_interval(_claims_of(token)):
+        """Renews a guest's token that is old. Each attempt at the first login tries, because the first address may be dead every day.
+
+        Reconnects try once per interval, so that a dead node does not slow them down.
+        """
+        if not _is_old_guest_token(token):
+            return token
+        if self.state != "connecting" and time.time() - self._renewal_tried_at < _renewal_interval(_claims_of(token)):
             return token
         self._renewal_tried_at = time.time()
         try:
             fresh = await asyncio.wait_for(_fetch_guest(address, self._tls, token), RENEW_TIMEOUT)
-        except Exception:  # the login tells whether the old one is still good
-            return token
-        return fresh if _claims_of(fresh).get("sub") == _claims_of(token).get("sub") else token  # an older server makes another guest
+            if _claims_of(fresh).get("sub") != _claims_of(token).get("sub"):
+                raise ValueError("the server returned another guest's token")
+            return fresh
+        except Exception as error:
+            self._report(GamedError("token", f"renew the guest's token at {address}: {error!r}"))
+            return token  # the login tells whether it is still valid
+
+    def _report(self, error):
+        """Reports a failure that no call of the app would return."""
+        _guard(self._on_error or _log, error)
 
     def _say_hello(self, identity):
         hello = {"v": 1, **identity, "attempt": self._attempt, "pulse": True}
@@ -341,6 +354,7 @@ class Client:
         if self._has_ended():
             return
         self.state = state
+        self._failure = error
         self._hang_up()
         for task in self._tasks:
             task.cancel()
@@ -520,7 +534,7 @@ class Client:
 
     def _prepare(self, topic, event, payload=None, timeout=None):
         if self._has_ended():
-            raise GamedError("closed", "the client has ended")
+            raise GamedError("closed", f"the client has ended: {self._failure}")
         if not isinstance(topic, str) or not isinstance(event, str):  # the server would end the session
             raise GamedError("invalid", "topic and event must be strings")
         body = self._codec.body(topic, event, {} if payload is None else payload)
@@ -627,6 +641,8 @@ class Client:
         call.finish(error, answer)
         if call.room:
             self._note_outcome(call, error, answer)
+        elif error and not call.answer and not call.is_cast:  # the client's own request for the whole view
+            self._report(GamedError(error.code, f"resynchronize {call.topic}: {error}"))
 
     # ---- rooms ----
 
@@ -944,8 +960,18 @@ def _guard(callback, *args):
             task = asyncio.ensure_future(result)
             _handler_tasks.add(task)
             task.add_done_callback(_handler_tasks.discard)
+            task.add_done_callback(_log_if_failed)
     except (Exception, asyncio.CancelledError) as error:
-        asyncio.get_running_loop().call_exception_handler({"message": "gamed: a handler failed", "exception": error})
+        _log(error, "a handler failed")
+
+
+def _log(error, what="a background task failed"):
+    asyncio.get_running_loop().call_exception_handler({"message": "gamed: " + what, "exception": error})
+
+
+def _log_if_failed(task):
+    if not task.cancelled() and task.exception():
+        _log(task.exception())
 
 
 def _field(payload, key):

@@ -75,6 +75,7 @@ func (s *Server) serve(raw net.Conn, address string) {
 }
 
 // admitGuest responds to POST /guest with the tokens "guest 1", "guest 2" and so on. It renews a token by adding "-renewed".
+// If the token ends in ".flaky", the first request fails.
 func (s *Server) admitGuest(c *conn) {
 	r, err := http.ReadRequest(c.reader)
 	if err != nil || r.URL.Path != "/guest" {
@@ -86,7 +87,13 @@ func (s *Server) admitGuest(c *conn) {
 		return
 	}
 
-	body := fmt.Sprintf(`{"player":"ann","token":"guest %d"}`, s.guests.Add(1))
+	number := s.guests.Add(1)
+	if number == 1 && strings.HasSuffix(r.Header.Get("Authorization"), ".flaky") {
+		_, _ = fmt.Fprint(c.raw, "HTTP/1.1 503 Service Unavailable\r\nConnection: close\r\nAccess-Control-Allow-Origin: *\r\n\r\nstore is down")
+		return
+	}
+
+	body := fmt.Sprintf(`{"player":"ann","token":"guest %d"}`, number)
 	if old, isRenewal := strings.CutPrefix(r.Header.Get("Authorization"), "Bearer "); isRenewal {
 		body = fmt.Sprintf(`{"player":"ann","token":"%s-renewed"}`, old)
 	}

@@ -22,7 +22,7 @@ func TestCSharp_OwnTransportNeedsNoThreads(t *testing.T) {
 
 	addr, mint := startSecureNode(t)
 	got := runIn(t, dir, mono, "app.exe", addr, mint(auth.Claims{Player: "guest-old", Role: "guest"}, time.Hour))
-	if want := "login\nresume\nerase\nrenewal timeout\n"; got != want {
+	if want := "login\nresume\nerase\nerror token\nrenewal timeout\n2 exceptions\n"; got != want {
 		t.Errorf("the program printed %q, want %q", got, want)
 	}
 }

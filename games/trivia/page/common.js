@@ -125,7 +125,7 @@ export async function login(store, key, { mayBeGuest = true } = {}) {
     signal(true);
   });
   game.on("reconnecting", () => signal(false));
-  game.on("error", () => explainLoading(t("noSocket")));
+  game.on("error", (error) => (error.code === "token" ? console.error(error) : explainLoading(t("noSocket"))));
   game.on("lost", (error) => {
     const isExpired = error.code.endsWith("_token");
     if (isExpired && isStored(token)) {

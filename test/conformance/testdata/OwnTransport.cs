@@ -95,7 +95,17 @@ sealed class OwnTransport : ITransport {
 
         var returning = new Client("wss://game.invalid/play") { Token = () => Later(args[1]), Transport = new OwnTransport() };
         ignoresNextPost = true;
+        returning.Error += error => Console.WriteLine("error " + error.Code);
         Run(returning, "renewal timeout", returning.Call("bank:", "balance"));
+
+        returning.Reconnecting += () => { throw new Exception("first"); };
+        returning.Reconnecting += () => { throw new Exception("second"); };
+        failsNextWrite = true;
+        try {
+            Run(returning, "no exception", returning.Call("bank:", "balance"));
+        } catch (AggregateException several) {
+            Console.WriteLine(several.InnerExceptions.Count + " exceptions");
+        }
         returning.Close();
     }
 }
