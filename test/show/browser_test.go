@@ -28,6 +28,8 @@ type device struct {
 	t    *testing.T
 	ctx  context.Context
 	name string
+
+	evaluate func(expression string) (string, error)
 }
 
 func startBrowser(t *testing.T) context.Context {
@@ -58,7 +60,10 @@ func visit(browser context.Context, t *testing.T, name, url string, width, heigh
 	}()
 
 	testkit.Must(t, chromedp.Do(ctx, chromedp.Navigate(url)))
-	return &device{t, ctx, name}
+	evaluate := func(expression string) (string, error) {
+		return chromedp.Run(ctx, chromedp.Evaluate[string](expression))
+	}
+	return &device{t: t, ctx: ctx, name: name, evaluate: evaluate}
 }
 
 func (d *device) do(steps ...chromedp.Action[chromedp.Void]) {
@@ -71,7 +76,7 @@ func (d *device) do(steps ...chromedp.Action[chromedp.Void]) {
 }
 
 func (d *device) text(expression string) string {
-	text, _ := chromedp.Run(d.ctx, chromedp.Evaluate[string]("String("+expression+")")) // it fails while the page loads
+	text, _ := d.evaluate("String(" + expression + ")") // it fails while the page loads
 	return text
 }
 
