@@ -11,7 +11,7 @@ import (
 )
 
 // maxPendingNotices limits the notices that wait in a worker. Beyond it, the worker finishes the oldest one without a pause.
-var maxPendingNotices = knob.New("player: queued standings", 64, 1)
+var maxPendingNotices = knob.New("player: queued standings", 64, 2)
 
 // noticeBatchSize is how many members are notified before the worker returns to its mailbox: about a millisecond.
 var noticeBatchSize = knob.New("player: batch of a standing", 128, 1)

@@ -187,7 +187,7 @@ func TestReplicationLag_MakesPlayerBusy(t *testing.T) {
 		ref := uint64(0)
 		for len(refused) == 0 {
 			ref++
-			if ref > 2*replica.MaxHeld.Value() {
+			if int(ref) > 2*replica.MaxHeld.Value() {
 				t.Fatal("no call was rejected after 2*MaxHeld unreplicated changes")
 			}
 			refused = r.send(1, frames{}.call(ref, "probe:a", "push", text)).replies

@@ -148,7 +148,7 @@ func TestLedger_FullReturnsBusy(t *testing.T) {
 		r.ok("zed", "step", nil)
 		r.Post(ack("ann", 1001))
 		r.Post(oneMore)
-		r.wantExecutions(outcome.MaxPerCaller.Value() + 2)
+		r.wantExecutions(int64(outcome.MaxPerCaller.Value()) + 2)
 	})
 }
 

@@ -206,7 +206,7 @@ func TestParkedMessages_AreBoundedAndExpire(t *testing.T) {
 
 		l.post("chat/b", 5000)
 		synctest.Wait()
-		if got := l.refusals(); len(got) != 1 || !errors.Is(got[actor.PerReceiver.Value()], actor.ErrFull) {
+		if got := l.refusals(); len(got) != 1 || !errors.Is(got[uint64(actor.PerReceiver.Value())], actor.ErrFull) {
 			t.Fatalf("rejections = %v, want only ErrFull for the message beyond the quota", got)
 		}
 
