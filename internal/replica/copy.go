@@ -162,7 +162,7 @@ func (p *partition) handleVersionCheck(c pendingVersionCheck, check *versionChec
 		if r != nil && r.hasVersion(renewed[key]) {
 			p.renewVersion(r, version)
 		}
-		if r != nil && r.hasVersion(version) && !r.needsVersion {
+		if r != nil && r.hasVersion(version) {
 			r.base = shared
 			r.isEvicted = false
 		} else {
@@ -182,8 +182,9 @@ func (p *partition) handleVersionCheck(c pendingVersionCheck, check *versionChec
 	_ = p.sendSyncMessage(c.from, &syncMessage{Round: c.stream, Wants: &snapshotRequest{Keys: keys}})
 }
 
+// hasVersion reports whether the changes that follow v can be applied to this replica, in memory and in its files.
 func (r *Record) hasVersion(v store.Version) bool {
-	return r.version == v && !v.IsZero() && r.phase != running
+	return r.version == v && r.hasCommittedVersion() && r.phase != running
 }
 
 // handleUpdate applies and confirms an update from the partition's owner. After a gap, it asks the owner to restart the stream.

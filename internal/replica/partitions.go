@@ -267,7 +267,9 @@ func (ps *Partitions) Put(key string, partitionID uint16, s state.Sections) {
 	defer p.mu.Unlock()
 	if r := p.records[key]; r != nil && r.phase == running {
 		r.phase = inactive
-		r.sections = state.Pack(s)
+		if r.base != nowhere { // an entity that has committed nothing has no state, whatever defaults its snapshot contains
+			r.sections = state.Pack(s)
+		}
 	}
 }
 

@@ -65,6 +65,13 @@ func (r *Record) versionToStore(b Barrier) store.Version {
 	return r.version
 }
 
+// hasCommittedVersion reports whether r.version is that of a change which this node has written, or will write. An owner also gives a
+// provisional version to an entity that its store does not have, or has without a valid one. No file has that version, so no change may
+// follow it.
+func (r *Record) hasCommittedVersion() bool {
+	return !r.version.IsZero() && r.base != nowhere && !r.needsVersion
+}
+
 // isEmpty reports whether r belongs to an entity that is not running and has no state.
 func (r *Record) isEmpty() bool { return r.phase != running && r.sections.IsEmpty() }
 

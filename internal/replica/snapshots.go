@@ -222,7 +222,7 @@ func (p *partition) sendOrFetchSnapshot(f *follower, key string) (estimatedBytes
 	case r == nil:
 		delete(f.missing, key)
 		p.sendUpdate(f, &update{action: evict, key: key})
-	case r.phase == running:
+	case r.phase == running && r.base != nowhere: // otherwise its committed state is in the record, or is empty
 		onFetched := p.beginSnapshotFetch(f, key)
 		p.requestStateFromWorker(r, func(all *state.Change) { onFetched(all, nil) })
 	default:
