@@ -378,9 +378,7 @@ func (o *Outbox) Drop(policy *Policy, key string, hasState bool) {
 
 	switch {
 	case r == nil || !o.mayCommit(key):
-	case r.base == nowhere:
-		p.removeRecord(r)
-	case hasState || p.parent.opt.Store == store.InMemory:
+	case hasState || r.base == nowhere || p.parent.opt.Store == store.InMemory: // a follower may have a snapshot even of an empty state
 		p.evictRecord(r)
 	default:
 		p.deleteEntityState(r, false)
