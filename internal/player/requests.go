@@ -92,8 +92,11 @@ func (p *Entity) endResume(s *session) {
 func (p *Entity) handleReply(w *shard.Worker, e *envelope.Envelope) {
 	a := e.Answer()
 	isJoined := e.Flags.Has(envelope.FlagJoined) && p.session != nil && p.session.id == e.Session
-	if pt := p.findPart(e.FromTopic); pt != nil && isJoined {
-		p.joinRoom(w, pt, e.Room)
+	if isJoined {
+		// If the player has moved since the call, a part without state has stayed behind. A member without its part would get no standings.
+		if pt, _, _ := p.findOrCreatePart([]byte(e.FromTopic)); pt != nil {
+			p.joinRoom(w, pt, e.Room)
+		}
 	}
 	if e.Flags.Has(envelope.FlagStanding) {
 		a.Payload = p.unwrapJoinReply(w, e.FromTopic, a.Payload)
