@@ -59,7 +59,7 @@ func (r *Entity) admit(w *shard.Worker, e *envelope.Envelope, wasRemoved bool) b
 		refusal = &noTopic
 	case wasRemoved && membership.IsStateRequest(e):
 		refusal = &noMember
-	case r.IsLedgerFullFor(e):
+	case r.IsLedgerFullFor(e) && !isForParkedCall(e):
 		refusal = &entity.LedgerFull
 	case e.Flags.Has(envelope.FlagClient) && !e.Flags.Has(envelope.FlagUrgent) && w.IsOverloaded(e.Flags.Has(envelope.FlagHeavy)):
 		refusal = &entity.Overloaded
@@ -77,6 +77,13 @@ func (r *Entity) admit(w *shard.Worker, e *envelope.Envelope, wasRemoved bool) b
 		return false
 	}
 	return true
+}
+
+// isForParkedCall reports whether a player's entity needs the reply to e before it forwards its client's calls. Such a reply is not cached.
+// A full ledger must not reject e, because it empties only when those calls have fetched their outcomes.
+func isForParkedCall(e *envelope.Envelope) bool {
+	_, isPoll := tally.ParsePollEvent(e.Event)
+	return isPoll || membership.IsStandingRequest(e)
 }
 
 func (r *Entity) executeAndAnswerCall(w *shard.Worker, e *envelope.Envelope) {
