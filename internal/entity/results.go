@@ -3,6 +3,7 @@ package entity
 import (
 	"bytes"
 	"cmp"
+	"slices"
 	"strings"
 	"time"
 
@@ -73,8 +74,15 @@ func (r *Runtime) startTask(w *shard.Worker, t *awaitedAnswer, arg []byte) {
 	r.sendToTaskPool(&tasks.Start{Key: r.Key, Ref: t.ref, Topic: t.topic, Name: t.task, Arg: arg})
 }
 
-// stopTasks cancels the tasks that the game code of a topic began with this tag.
+// stopTasks cancels the tasks that the game code of a topic began with this tag, also those whose failure is not reported yet.
 func (r *Runtime) stopTasks(topic, tag string) {
+	r.failures = slices.DeleteFunc(r.failures, func(f scheduledFailure) bool {
+		isStopped := f.awaited.topic == topic && f.awaited.tag == tag
+		if isStopped {
+			r.dirty |= f.awaited.sectionFlag()
+		}
+		return isStopped
+	})
 	r.tasks.Each(func(t *awaitedAnswer) {
 		if t.topic == topic && t.tag == tag {
 			r.tasks.Take(t.ref)
