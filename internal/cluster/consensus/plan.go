@@ -235,11 +235,12 @@ func (d *tableDraft) isExpectedBack(member *shard.Member) bool {
 
 // targetHolders returns the members that should have a partition now, the owner first. A member that is away but expected back is not
 // replaced, as long as two replicas remain. The result is empty while the placement is being computed.
-func (d *tableDraft) targetHolders(partition int) (ids []shard.MemberID) {
+func (d *tableDraft) targetHolders(partition int, spare []shard.MemberID) []shard.MemberID {
 	if d.targets == nil {
 		return nil
 	}
 
+	ids := spare[:0]
 	hasGaps := len(d.available) < len(d.targets.members)
 	for _, i := range d.targets.Holders[partition] {
 		if id := d.targets.members[i]; !hasGaps || slices.Contains(d.available, id) {
@@ -286,7 +287,7 @@ func (d *tableDraft) assignInitialPartitions(haveMembersChanged bool) {
 
 	for p := range d.Assignments { // there is no state yet, so every replica is in sync from the start
 		assignment := shard.Assignment{Term: d.Term, OwnerTerm: d.Term, StartTerm: d.Term}
-		for _, id := range d.targetHolders(p) {
+		for _, id := range d.targetHolders(p, nil) {
 			assignment.Replicas = append(assignment.Replicas, shard.Replica{Member: id, Role: shard.Copy})
 		}
 		assignment.Replicas[0].Role = shard.Owner
@@ -330,7 +331,7 @@ func (d *tableDraft) updateAssignments(update func(*assignmentDraft)) (isChanged
 	for p := range d.Assignments {
 		assignment := &d.Assignments[p]
 		*draft = assignmentDraft{tableDraft: d, partition: p, old: &d.machine.table.Assignments[p],
-			replicas: append(draft.replicas[:0], assignment.Replicas...), targetIDs: d.targetHolders(p)}
+			replicas: append(draft.replicas[:0], assignment.Replicas...), targetIDs: d.targetHolders(p, draft.targetIDs)}
 		update(draft)
 		if slices.Equal(draft.replicas, draft.old.Replicas) && !draft.startsFromStore {
 			continue
