@@ -166,6 +166,7 @@ func (j *showJudge) collectVerdicts(p *playerState) {
 	n := len(j.Show.Questions)
 	p.verdicts = make([][]bool, n+1)
 	p.isExcused = make([]bool, n+1)
+	revised := make([][]verdict, n+1)
 	unexplained := p.Excused // the server reported from how many questions the player was excused, but not from which
 
 	for _, v := range p.Pushes {
@@ -178,8 +179,11 @@ func (j *showJudge) collectVerdicts(p *playerState) {
 		alive := f.Bool("alive")
 		isExcused := f.Has("uncounted") && f.Bool("uncounted")
 		isConsistent := isExcused || alive == (correct || j.Show.IsForPoints)
+		isValid := f.Err() == nil && q >= 1 && q <= int64(n)
 		switch {
-		case f.Err() != nil || q < 1 || q > int64(n) || !isConsistent:
+		case isValid && !isExcused && j.Show.Questions[q-1].Retracted != nil:
+			revised[q] = append(revised[q], verdict{isCorrect: correct, isAlive: alive})
+		case !isValid || !isConsistent:
 			j.Add(VerdictWrong, "%s: verdict on question %d: correct %v, alive %v (%v)", p.Name, q, correct, alive, f.Err())
 		case !isExcused && v.Offset == 0 && slices.Contains(p.verdicts[q], correct): // repeated after a resume or a failover
 		case !isExcused:
@@ -190,6 +194,11 @@ func (j *showJudge) collectVerdicts(p *playerState) {
 		}
 	}
 
+	for q, told := range revised {
+		if told != nil {
+			j.checkRevisedVerdicts(p, q, told)
+		}
+	}
 	for q := 1; q <= len(j.results) && unexplained > 0; q++ {
 		if len(p.verdicts[q]) == 0 && !p.isExcused[q] {
 			p.isExcused[q] = true
@@ -226,7 +235,7 @@ func (j *showJudge) checkQuestion(question int) {
 			}
 		}
 
-		isCorrect := p.isAlive && choice == int64(asked.Answer)
+		isCorrect := p.isAlive && j.verdictFor(choice, asked.Answer).isCorrect
 		j.checkVerdict(p, question, isCorrect, doubtful)
 		survives, isCertain := j.survives(p, question, isCorrect, doubtful != nil)
 		j.checkRefusedAnswers(p, question, survives)
@@ -243,6 +252,9 @@ func (j *showJudge) checkQuestion(question int) {
 		return // the checks of the room's stream report the missing result
 	}
 
+	if result.answer != int64(asked.Answer) {
+		j.Add(EventWrong, "the last result of question %d has the answer %d, want %d", question, result.answer, asked.Answer)
+	}
 	for c, got := range result.counts {
 		switch least, most := counts[c], counts[c]+doubts[c]; {
 		case got < least:
@@ -283,11 +295,11 @@ func (j *showJudge) hasUncounted(q int) bool {
 func (j *showJudge) survives(p *playerState, q int, isCorrect, isInDoubt bool) (isIn, isCertain bool) {
 	told, hasVerdict := p.lastVerdict(q)
 	switch {
-	case !p.isAlive:
+	case !p.isAlive, p.RemovedAfter == q:
 		return false, true
 	case p.isExcused[q]:
 		return true, false
-	case j.Show.IsForPoints:
+	case j.Show.IsForPoints, j.isVoid(q):
 		return true, true
 	case !isInDoubt:
 		return isCorrect, true
@@ -309,6 +321,7 @@ func (j *showJudge) checkVerdict(p *playerState, q int, isCorrect bool, doubtful
 	case !p.isAlive && len(got) > 0:
 		j.Add(VerdictStray, "%s, question %d: the player was already eliminated", p.Name, q)
 	case !p.isAlive, len(got) == 0 && (p.isExcused[q] || j.HasPowerCut):
+	case len(got) == 0 && (j.isVoid(q) || p.RemovedAfter == q): // the ruling has overtaken the verdict
 	case len(got) == 0:
 		j.Add(VerdictLost, "%s, question %d", p.Name, q)
 	case len(got) > 1:
@@ -367,6 +380,7 @@ func (j *showJudge) recordQuestionCloseTimes(b *BotRecord) {
 
 // keepBestPlayers keeps only the players who must win a show with points.
 func (j *showJudge) keepBestPlayers(contenders []*playerState) {
+	contenders = slices.DeleteFunc(slices.Clone(contenders), func(p *playerState) bool { return p.RemovedAfter > 0 })
 	var points []int64
 	for _, p := range contenders {
 		points = append(points, p.Points)

@@ -125,9 +125,14 @@ func (j *showJudge) countCheaters(q int, counts, doubts []int64) (maybeAlive int
 // maySurvive reports whether a cheater may still be in an elimination show after question q. Being excused from a question makes up for a
 // missing answer, but never for a wrong one.
 func (j *showJudge) maySurvive(c *CheaterRecord, q int) bool {
-	missing := q
+	missing := 0
+	for asked := 1; asked <= q; asked++ {
+		if !j.isVoid(asked) {
+			missing++
+		}
+	}
 	for _, a := range c.Answers {
-		if a.Q > q || !a.IsStored {
+		if a.Q > q || !a.IsStored || j.isVoid(a.Q) {
 			continue
 		}
 		if a.Choice != int64(j.Show.Questions[a.Q-1].Answer) {

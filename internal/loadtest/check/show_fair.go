@@ -38,7 +38,15 @@ func (r *ShowRecord) pointsAt(q int, took time.Duration) float64 {
 // mayBeLate reports whether a fair server may treat an answer as late, because the player pressed late or the load generator lagged.
 func (j *showJudge) mayBeLate(p *playerState, q int) bool {
 	turn := p.Turns[q-1]
-	return turn.pressTime()+turn.GeneratorLag > j.questionTime(q)-pressTolerance
+	return !j.HasExactTimes && turn.pressTime()+turn.GeneratorLag > j.questionTime(q)-pressTolerance
+}
+
+// allowedLoss returns how much time a fair server may add to a player's own.
+func (j *showJudge) allowedLoss() time.Duration {
+	if j.HasExactTimes {
+		return 0
+	}
+	return pressTolerance
 }
 
 // meritOf says what a player has earned. An answer that the player planned, but could not give because of the server, counts as given.
@@ -55,7 +63,7 @@ func (j *showJudge) meritOf(p *playerState, q int) merit {
 		return earnedNothing
 	case turn.Took > j.questionTime(q)+pressTolerance:
 		return earnedTooLate
-	case len(choices) > 1, turn.Planned > j.questionTime(q)-pressTolerance:
+	case len(choices) > 1, turn.Planned > j.questionTime(q)-j.allowedLoss():
 		return earnedEither
 	}
 	return earnedCredit
@@ -71,9 +79,12 @@ func (j *showJudge) checkFairness() {
 			j.Add(CallUnanswered, "%s: the status could not be read", p.Name)
 		}
 
-		if j.Show.IsForPoints {
+		switch {
+		case p.RemovedAfter > 0:
+			j.checkRemoval(p)
+		case j.Show.IsForPoints:
 			j.checkPoints(p)
-		} else {
+		default:
 			j.checkSurvival(p)
 		}
 	}
@@ -89,6 +100,7 @@ func (j *showJudge) checkSurvival(p *playerState) {
 		earned := j.meritOf(p, q)
 		isCorrect, hasVerdict := p.lastVerdict(q)
 		switch {
+		case j.isVoid(q):
 		case p.isExcused[q]:
 			mustWin = mustWin && earned == earnedCredit
 		case !hasVerdict:
@@ -145,9 +157,9 @@ func (j *showJudge) checkPoints(p *playerState) {
 			continue
 		}
 
-		least += j.pointsAt(q, turn.pressTime()+pressTolerance) - 1
+		least += j.pointsAt(q, turn.pressTime()+j.allowedLoss()) - 1
 		if isCorrect || !j.mayBeLate(p, q) {
-			leastWithLag += j.pointsAt(q, turn.pressTime()+pressTolerance+turn.GeneratorLag) - 1
+			leastWithLag += j.pointsAt(q, turn.pressTime()+j.allowedLoss()+turn.GeneratorLag) - 1
 		}
 		if !isCorrect {
 			reason = j.describeTurn(p, q)

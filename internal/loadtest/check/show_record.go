@@ -25,6 +25,10 @@ type ShowRecord struct {
 	Late   measure.Latency
 	Export *Export // nil: the host has not asked for it
 
+	// HasExactTimes means that the record comes from a simulation. Even a press in the last moment must then count, and only
+	// Turn.GeneratorLag may cost points.
+	HasExactTimes bool
+
 	Cheaters   []*CheaterRecord // they are not among Bots
 	Faults     *Span            // from the first injected fault until the cluster had recovered from the last; nil: there was none
 	LagSamples []Span           // calls of honest players, from when each was due until its reply; only in a show with cheaters
@@ -49,7 +53,8 @@ type BotRecord struct {
 	Answers []Answer
 	Turns   []Turn // one for each question of the show, also for those that the player never saw
 
-	Connections []Connection
+	Connections  []Connection
+	RemovedAfter int // the host removed the player after the result of this question; 0: never
 
 	Sessions   uint64 // sessions begun; more than one means that one was lost
 	Duplicates uint64 // duplicate pushes
@@ -269,6 +274,8 @@ type Show struct {
 type Question struct {
 	Text    string
 	Choices []string
-	Answer  int     // index of the correct choice, from 0
+	Answer  int     // index of the correct choice, from 0, or Void
 	Seconds float64 // how long it is open
+
+	Retracted []int // earlier values of Answer, which the host has replaced before the next question
 }

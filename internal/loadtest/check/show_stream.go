@@ -128,6 +128,7 @@ func (j *showJudge) checkAndMergeStreams() {
 func (j *showJudge) checkEventSequence() {
 	q := 0
 	open := false
+	repeats := 0      // of the last result
 	var last showPush // the last push other than "stage"
 	for _, t := range j.stream {
 		if t.event != "stage" {
@@ -153,6 +154,10 @@ func (j *showJudge) checkEventSequence() {
 			j.checkQuestionContent(t)
 		case t.event == "result" && open && int(t.question) == q:
 			open = false
+			repeats = 0
+			j.checkAndKeepResult(t)
+		case t.event == "result" && q > 0 && int(t.question) == q && repeats < j.rulingsOn(q):
+			repeats++
 			j.checkAndKeepResult(t)
 		case t.event == "winners" && !open:
 			j.winnersPush = t
@@ -180,7 +185,7 @@ func (j *showJudge) checkQuestionContent(t *showPush) {
 }
 
 func (j *showJudge) checkAndKeepResult(t *showPush) {
-	if s := j.Show.Questions[t.question-1]; int64(s.Answer) != t.answer || len(t.counts) != len(s.Choices) {
+	if s := j.Show.Questions[t.question-1]; !s.wasAnnounced(t.answer) || len(t.counts) != len(s.Choices) {
 		j.Add(EventWrong, "result of question %d: answer %d, %d counts", t.question, t.answer, len(t.counts))
 		return
 	}
