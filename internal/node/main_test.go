@@ -16,6 +16,7 @@ import (
 	"gamed/games"
 	"gamed/internal/catalog"
 	"gamed/internal/config"
+	processes "gamed/internal/loadtest/cluster"
 	"gamed/internal/shard"
 	"gamed/internal/testkit"
 	"gamed/internal/testkit/tier"
@@ -64,6 +65,7 @@ func startTelling(t testing.TB, name string, log slog.Handler, change func(*conf
 		change(&cfg)
 	}
 
+	log = slog.NewMultiHandler(log, slog.NewTextHandler(diskChecker{t: t}, &slog.HandlerOptions{Level: slog.LevelError}))
 	n, err := New(Options{Config: cfg, Games: append(catalog.Of(games.All()...), tower(), vigil(), gifts()), Version: "test",
 		Log: slog.New(log).With("node", name)})
 	if err != nil {
@@ -84,6 +86,14 @@ func startTelling(t testing.TB, name string, log slog.Handler, change func(*conf
 		}
 	})
 	return r
+}
+
+// diskChecker reads a node's log.
+type diskChecker struct{ t testing.TB }
+
+func (c diskChecker) Write(line []byte) (int, error) {
+	testkit.CheckDisks(c.t, processes.DamageIn(string(line)))
+	return len(line), nil
 }
 
 // startCluster runs n nodes and waits until they have the same table.

@@ -145,6 +145,7 @@ func Serve(t testing.TB, cmd *exec.Cmd, args ...string) *subprocess.Process {
 		if err := p.Kill(); err != nil {
 			t.Error(err)
 		}
+		CheckDisks(t, cluster.DamageIn(p.Log()))
 		if t.Failed() {
 			t.Logf("the end of the log of %s:\n%s", p.Node, p.Log())
 		}
@@ -163,6 +164,7 @@ func StartNodes(t testing.TB, o cluster.NodesOptions) *cluster.Nodes {
 	nodes, err := cluster.StartNodes(t.Context(), o)
 	Must(t, err)
 	t.Cleanup(func() {
+		CheckDisks(t, nodes.DamageReports())
 		if t.Failed() {
 			text, _ := nodes.Logs(40)
 			t.Log(text)
@@ -172,6 +174,14 @@ func StartNodes(t testing.TB, o cluster.NodesOptions) *cluster.Nodes {
 		}
 	})
 	return nodes
+}
+
+// CheckDisks fails the test if one of a node's reports calls a disk damaged. The copies repair such a disk, so nothing else would notice.
+func CheckDisks(t testing.TB, reports []string) {
+	t.Helper()
+	for _, report := range reports {
+		t.Errorf("a healthy disk is reported as damaged: %s", report)
+	}
 }
 
 // Exact prints the report of a scenario, and fails the test if a guarantee was violated or a limit was exceeded. err is the scenario's

@@ -128,6 +128,7 @@ func overwriteByte(path string, at int, value byte) error {
 // startDamaged starts a node with a flipped bit in a file. The node repairs its entities by itself. With a damaged Raft log it must refuse
 // to start, and tell the operator to empty the directory. startDamaged then does that.
 func (s *stored) startDamaged(node, file string) error {
+	s.nodes.ExpectDamage()
 	err := s.nodes.Start(s.t.Context(), node, cluster.StartOptions{})
 	if err == nil || file != "raft.db" {
 		return err

@@ -273,6 +273,7 @@ func TestDamagedFiles(t *testing.T) {
 	if err != nil || len(files) == 0 {
 		t.Fatalf("no files to damage: %v", err)
 	}
+	s.nodes.ExpectDamage()
 
 	for _, file := range files {
 		b, err := os.ReadFile(file)

@@ -56,8 +56,11 @@ type Nodes struct {
 
 	islands []*Nodes // see AddIsland
 
-	mu    sync.Mutex // guards procs
+	mu    sync.Mutex // guards the fields below
 	procs []*process // by number; a process that has exited stays here until it is started again
+
+	damage           []string // see DamageReports; of the processes that were replaced
+	isDamageExpected bool
 }
 
 // process is one run of a node, with what the test has done to it.
@@ -182,6 +185,7 @@ func (n *Nodes) Start(ctx context.Context, name string, extra StartOptions) erro
 	defer n.mu.Unlock()
 
 	if i := slices.IndexFunc(n.procs, func(p *process) bool { return p.Node == name }); i >= 0 {
+		n.damage = append(n.damage, DamageIn(n.procs[i].Log())...)
 		n.procs[i] = &process{Process: p}
 	} else {
 		n.procs = append(n.procs, &process{Process: p})
