@@ -208,7 +208,7 @@ func (c *Core) registerMetrics(reg prometheus.Registerer) {
 
 // fillWindow throttles the snapshots for a replica that is catching up: the next ones are sent only while fewer bytes than this are queued
 // for its node. The limit is needed because players' messages queue up behind these snapshots.
-var fillWindow = knob.New("replica: bytes in a lane before a snapshot", 256<<10, 256)
+var fillWindow = knob.New("replica: bytes in a lane before a snapshot", 256<<10, 4<<10)
 
 func (c *Core) partitionsOptions() replica.PartitionsOptions {
 	cluster := c.opt.Cluster

@@ -7,6 +7,7 @@
 //	instead of               write
 //	go f()                   sched.Go(f)
 //	sync.WaitGroup           sched.WaitGroup
+//	sync.Pool                sched.Pool, if it matters whether a value is reused
 //	time.AfterFunc, Sleep    sched.AfterFunc, sched.Sleep
 //	a blocking select, <-c   sched.Select
 //	any other blocking call  sched.Block
@@ -29,6 +30,8 @@ type Scheduler interface {
 	Ticket() (awaitTurn func())
 	// Rand returns the source of all random choices.
 	Rand() *rand.Rand
+	// Work blocks the running goroutine for as long as its node needs to process one message.
+	Work()
 }
 
 // installed is nil outside a simulation.
@@ -66,6 +69,23 @@ func Block(f func()) {
 
 // Sleep is [time.Sleep].
 func Sleep(d time.Duration) { Block(func() { time.Sleep(d) }) }
+
+// Work marks the processing of one message. It does nothing in a server. In a simulation, where code takes no time, it may block.
+func Work() {
+	if installed != nil {
+		installed.Work()
+	}
+}
+
+// Pool is a [sync.Pool] that reuses nothing in a simulation, because the garbage collector empties a pool at random moments.
+type Pool struct{ sync.Pool }
+
+// Put offers a value for reuse.
+func (p *Pool) Put(value any) {
+	if installed == nil {
+		p.Pool.Put(value)
+	}
+}
 
 // WaitGroup is a [sync.WaitGroup].
 type WaitGroup struct{ group sync.WaitGroup }

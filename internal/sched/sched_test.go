@@ -9,6 +9,7 @@ import (
 // seeded is a Scheduler for a single goroutine.
 type seeded struct{ random *rand.Rand }
 
+func (seeded) Work()              {}
 func (seeded) Ticket() func()     { return func() {} }
 func (s seeded) Rand() *rand.Rand { return s.random }
 

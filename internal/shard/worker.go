@@ -165,6 +165,7 @@ func (w *Worker) handleBatchAndTimers() (hasEnded bool) {
 	for n := w.begun; n < len(w.batch); n++ {
 		w.begun = n + 1
 		w.handleItem(&w.batch[n], n)
+		sched.Work()
 		w.cursor.advance() // before the memory of this item is reused
 		w.batch[n].freeBuffer()
 	}

@@ -69,6 +69,7 @@ func (r *relayWorker) run(box *actor.Mailbox[relayItem]) {
 		batch = r.awaitEndOfBurst(box, batch)
 		for i := 0; i < len(batch); {
 			i += r.handleNextItems(batch[i:])
+			sched.Work()
 		}
 		for rl := range sched.Range(r.behind) { // keep retrying, because a request or its reply may be lost
 			r.requestResendFromRoom(rl)

@@ -21,6 +21,10 @@ type Memory struct {
 	isDatabase bool
 	Delay      time.Duration // set it before the first use
 
+	// OnGap is told of a change that does not follow the version in the files. Real files could not read the entity afterwards. The default
+	// panics: the faults of a simulated disk happen while its process is down, so a gap is a bug in the writer.
+	OnGap func(description string)
+
 	mu           sync.Mutex // guards what follows
 	isDown       bool
 	isIncomplete bool
@@ -36,7 +40,9 @@ type partition struct {
 }
 
 // NewFiles returns an empty data directory.
-func NewFiles() *Memory { return new(Memory) }
+func NewFiles() *Memory {
+	return &Memory{OnGap: func(description string) { panic("storetest: " + description) }}
+}
 
 // NewDatabase returns an empty database.
 func NewDatabase() *Memory { return &Memory{isDatabase: true} }
@@ -112,20 +118,20 @@ func (m *Memory) applyBatches(cluster uint64, batches []store.Batch) (refused []
 	for _, b := range batches {
 		switch p := &m.partitions[b.Partition]; {
 		case !m.isDatabase:
-			p.applyBatch(&b, false)
+			m.applyBatch(p, &b)
 		case b.Term < p.term:
 			refused = append(refused, store.Refusal{Partition: b.Partition})
 		case b.Term == p.term && b.Serial <= p.serial:
 		case b.After != 0 && b.After != p.serial:
 			refused = append(refused, store.Refusal{Partition: b.Partition, Reason: store.WentBack})
 		default:
-			p.applyBatch(&b, true)
+			m.applyBatch(p, &b)
 		}
 	}
 	return refused, nil
 }
 
-func (p *partition) applyBatch(b *store.Batch, isDatabase bool) {
+func (m *Memory) applyBatch(p *partition, b *store.Batch) {
 	p.term = b.Term
 	p.serial = b.Serial
 	if b.Erase || p.records == nil {
@@ -134,15 +140,14 @@ func (p *partition) applyBatch(b *store.Batch, isDatabase bool) {
 
 	for _, w := range b.Writes {
 		r := store.Record{Key: w.Key, Sections: state.Sections{}}
-		if !isDatabase {
+		if !m.isDatabase {
 			r.Version = w.Version
 		}
 		if !w.IsWhole {
 			old, exists := p.records[w.Key]
 			maps.Copy(r.Sections, old.Sections)
-			if isNext := exists && (old.Version == w.Follows || old.Version == w.Version); !isNext && !isDatabase {
-				// Faults of the simulated disk happen while its process is down. So this is a bug in the writer.
-				panic(fmt.Sprintf("storetest: the change %v of %s follows %v, but the files have %v", w.Version, w.Key, w.Follows, old.Version))
+			if isNext := exists && (old.Version == w.Follows || old.Version == w.Version); !isNext && !m.isDatabase {
+				m.OnGap(fmt.Sprintf("the change %v of %s follows %v, but the files have %v", w.Version, w.Key, w.Follows, old.Version))
 			}
 		}
 
@@ -154,7 +159,7 @@ func (p *partition) applyBatch(b *store.Batch, isDatabase bool) {
 		}
 
 		p.records[w.Key] = r
-		if len(r.Sections) == 0 && isDatabase {
+		if len(r.Sections) == 0 && m.isDatabase {
 			delete(p.records, w.Key)
 		}
 	}
@@ -241,7 +246,7 @@ func (m *Memory) LoseSilently(isChosen func(key string) bool) {
 // Damage replaces the chosen entities of a file store with damage markers, as a real one does when it repairs its files at startup.
 func (m *Memory) Damage(isChosen func(key string) bool) {
 	m.forEachChosenRecord(isChosen, func(p *partition, r store.Record) {
-		p.applyBatch(&store.Batch{Writes: []store.Write{store.DamageMark(r.Key, r.Version)}}, false)
+		m.applyBatch(p, &store.Batch{Writes: []store.Write{store.DamageMark(r.Key, r.Version)}})
 	})
 }
 
