@@ -29,39 +29,50 @@ var notSimulated = []string{"internal/sched", "internal/logging", "internal/auth
 // TestDeterminism_SimulatedCodeUsesSched finds the constructs that would keep a seed from replaying, also on paths that few seeds reach.
 func TestDeterminism_SimulatedCodeUsesSched(t *testing.T) {
 	packages := listWithExportData(t, simulatedRoots)
-	positions := token.NewFileSet()
-	config := types.Config{Importer: importer.ForCompiler(positions, "gc", func(path string) (io.ReadCloser, error) {
-		return os.Open(packages[path].Export)
-	})}
-
+	checker := newTypeChecker(packages)
 	for path, listed := range packages {
 		folder := strings.TrimPrefix(path, listed.Module.Path+"/")
 		if !listed.Module.Main || !strings.HasPrefix(folder, "internal/") || slices.Contains(notSimulated, folder) {
 			continue
 		}
 
-		var files []*ast.File
-		for _, name := range listed.GoFiles {
-			file, err := parser.ParseFile(positions, filepath.Join(listed.Dir, name), nil, 0)
-			if err != nil {
-				t.Fatal(err)
-			}
-			files = append(files, file)
-		}
-
-		info := &types.Info{Types: map[ast.Expr]types.TypeAndValue{}, Uses: map[*ast.Ident]types.Object{}}
-		if _, err := config.Check(path, positions, files, info); err != nil {
-			t.Fatal(err)
-		}
+		files, info := checker.check(t, listed)
 		for _, file := range files {
 			ast.PreorderStack(file, nil, func(node ast.Node, parents []ast.Node) bool {
 				if advice := nondeterminism(info, node, parents); advice != "" {
-					t.Errorf("%v: the simulator cannot replay this: %s", positions.Position(node.Pos()), advice)
+					t.Errorf("%v: the simulator cannot replay this: %s", checker.positions.Position(node.Pos()), advice)
 				}
 				return true
 			})
 		}
 	}
+}
+
+type typeChecker struct {
+	positions *token.FileSet
+	config    types.Config
+}
+
+func newTypeChecker(packages map[string]compiledPackage) *typeChecker {
+	positions := token.NewFileSet()
+	open := func(path string) (io.ReadCloser, error) { return os.Open(packages[path].Export) }
+	return &typeChecker{positions: positions, config: types.Config{Importer: importer.ForCompiler(positions, "gc", open)}}
+}
+
+func (c *typeChecker) check(t *testing.T, listed compiledPackage) (files []*ast.File, info *types.Info) {
+	for _, name := range listed.GoFiles {
+		file, err := parser.ParseFile(c.positions, filepath.Join(listed.Dir, name), nil, 0)
+		if err != nil {
+			t.Fatal(err)
+		}
+		files = append(files, file)
+	}
+
+	info = &types.Info{Types: map[ast.Expr]types.TypeAndValue{}, Uses: map[*ast.Ident]types.Object{}}
+	if _, err := c.config.Check(listed.ImportPath, c.positions, files, info); err != nil {
+		t.Fatal(err)
+	}
+	return files, info
 }
 
 type compiledPackage struct {

@@ -3,6 +3,7 @@ package sim
 import (
 	"fmt"
 	"slices"
+	"strings"
 	"testing"
 	"time"
 
@@ -17,6 +18,7 @@ var spoilings = []string{"loses", "damages", "empties", "goes-back"}
 func (w *world) spoilDisk(n *node, how string) {
 	n.kill(true)
 	d := w.disks[n.slot]
+	d.isSpoiled = true
 	isChosen := func(string) bool { return w.rnd.IntN(2) == 0 }
 	switch how {
 	case "loses":
@@ -29,6 +31,16 @@ func (w *world) spoilDisk(n *node, how string) {
 		d.restore()
 	default:
 		w.fail("unknown kind of disk corruption: %s", how)
+	}
+}
+
+// checkDisk fails the run if a node reports damage although no disk was corrupted. It runs before each process ends.
+func (n *node) checkDisk() {
+	isSpoiled := slices.ContainsFunc(n.w.disks, func(d *disk) bool { return d.isSpoiled })
+	for _, problem := range n.core.StoreWriter.Problems() {
+		if strings.Contains(problem, "damaged") && !isSpoiled {
+			n.w.fail("%s has a healthy disk, but reports: %s", n.id.Name, problem)
+		}
 	}
 }
 

@@ -9,4 +9,6 @@
 //
 // One seed gives one history, on the same commit and Go version. It fixes the faults, the delays, what clients do, and through package
 // sched the order of goroutines, selects and maps. A failure prints the command that replays it.
+//
+// docs/how-it-works/simulator.md describes the scenarios and the invariants.
 package sim

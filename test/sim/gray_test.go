@@ -19,7 +19,12 @@ type grayFault struct {
 	syncTime  time.Duration // added to each write of the files and of the Raft log
 	distance  time.Duration // added to each frame from or to the machine
 	isLossy   bool          // a fifth of its packets are lost
+	isJittery bool          // its process stands still for 0.35 s in every 2 s
+	lag       time.Duration // added to each envelope from or to the machine, but not to heartbeats
 	isStarved bool          // its process runs for a quarter of the time
+
+	messageCost   time.Duration // added to the CPU time of each message
+	leakedPercent int           // of the memory limit
 }
 
 var grayFaults = map[string]grayFault{
@@ -27,8 +32,10 @@ var grayFaults = map[string]grayFault{
 	"stalled": {syncTime: 1500 * time.Millisecond},
 	"lossy":   {isLossy: true},
 	"starved": {isStarved: true},
-	"swamped": {isStarved: true, syncTime: 4 * time.Second},
+	"swamped": {isStarved: true, lag: 4 * time.Second},
+	"jittery": {isJittery: true},
 	"distant": {distance: 30 * time.Millisecond},
+	"busy":    {messageCost: 3 * time.Millisecond},
 	"healthy": {},
 }
 
@@ -55,11 +62,14 @@ func (n *node) grayDelay() time.Duration {
 	return delay
 }
 
-// throttle pauses a starved node when it has used up its time slice.
+// throttle pauses a starved or jittery node when it has used up its time slice.
 func (n *node) throttle() {
 	const slice = 150 * time.Millisecond
 	if n.gray().isStarved && n.runs() && n.w.now() >= n.wakes+slice {
 		n.wakes = n.w.now() + 2*slice + time.Duration(n.w.noise.Int64N(int64(2*slice)))
+	}
+	if n.gray().isJittery && n.runs() && n.w.now()%(2*time.Second) < step {
+		n.wakes = n.w.now() + 350*time.Millisecond
 	}
 }
 

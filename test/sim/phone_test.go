@@ -1,50 +1,97 @@
 package sim
 
 import (
+	"fmt"
 	"slices"
 	"time"
 
+	"github.com/cespare/xxhash/v2"
+
 	"gamed/game"
+	"gamed/internal/branch"
 	"gamed/internal/envelope"
 	"gamed/internal/part"
+	"gamed/internal/sched"
 	"gamed/protocol"
 )
 
-// phone is a well-behaved client of one topic, behind a network with latency. It resumes its session and retries its calls.
+// phone is a well-behaved client behind a network with latency. It resumes its session and retries its calls.
 type phone struct {
 	w       *world
 	name    string
-	topic   string
+	topic   string        // the default for its calls
 	latency time.Duration // one way
-	onPush  func(event string, payload part.Payload)
+	onPush  func(protocol.Push)
 
 	conn     *conn
 	retryAt  time.Duration // when it reconnects
 	up, down []frame       // in flight on conn
 	session  string
-	offset   uint64
+	offsets  map[string]uint64 // the last offset of each stream
 	ref      uint64
 	open     []*phoneCall
 	retries  int // number of reconnects and retried calls
+
+	sessions    uint64
+	missedOwnAt int64 // when WELCOME last reported a gap in the own stream, in Unix nanoseconds
+	hasLeft     bool
 }
 
 type phoneCall struct {
-	ref     uint64
-	frame   []byte
-	due     time.Duration // when it is sent; 0 while it is in flight
-	onReply func(code protocol.Code, payload part.Payload)
+	ref          uint64
+	topic, event string
+	frame        []byte
+	due          time.Duration // when it is sent; 0 while it is in flight
+	onReply      func(code protocol.Code, payload part.Payload)
 }
 
 func (w *world) addPhone(name, topic string, latency time.Duration) *phone {
-	p := &phone{w: w, name: name, topic: topic, latency: latency, onPush: func(string, part.Payload) {}}
-	w.actors = append(w.actors, p.act)
+	p := &phone{w: w, name: name, topic: topic, latency: latency, onPush: func(protocol.Push) {}, offsets: map[string]uint64{"": 0}}
+	w.phones = append(w.phones, p)
 	return p
 }
 
 func (p *phone) call(event string, payload any, onReply func(protocol.Code, part.Payload)) {
+	p.callTopic(p.topic, event, payload, onReply)
+}
+
+func (p *phone) callTopic(topic, event string, payload any, onReply func(protocol.Code, part.Payload)) {
 	p.ref++
-	frame := protocol.AppendCall(nil, p.ref, p.topic, event, game.Encode(payload))
-	p.open = append(p.open, &phoneCall{ref: p.ref, frame: frame, due: 1, onReply: onReply})
+	p.w.calls++
+	frame := protocol.AppendCall(nil, p.ref, topic, event, game.Encode(payload))
+	p.open = append(p.open, &phoneCall{ref: p.ref, topic: topic, event: event, frame: frame, due: 1, onReply: onReply})
+}
+
+// cast does nothing without a connection.
+func (p *phone) cast(topic, event string, payload any) {
+	if p.conn != nil && p.conn.welcomed {
+		p.send(protocol.AppendCall(nil, 0, topic, event, game.Encode(payload)))
+	}
+}
+
+func (p *phone) send(frames []byte) {
+	k := p.conn
+	p.w.logFor(p.name, "sends %q", frames)
+	p.up = append(p.up, frame{at: p.w.now() + p.latency, do: func() { k.node.core.Gateway.Frames(k, frames) }})
+}
+
+// disconnect closes the socket, if there is one. The phone resumes after the pause.
+func (p *phone) disconnect(pause time.Duration) {
+	if p.conn != nil {
+		p.conn.hangUp()
+		p.conn, p.up, p.down = nil, nil, nil
+		p.retryAt = p.w.now() + pause
+		p.retries++
+	}
+}
+
+// leave switches the phone off for good.
+func (p *phone) leave(saysBye bool) {
+	if k := p.conn; saysBye && k != nil && k.node.runs() {
+		k.node.core.Gateway.Bye(k)
+	}
+	p.disconnect(0)
+	p.hasLeft = true
 }
 
 // callAll makes the same call on all phones, and waits for their replies, which must be ok.
@@ -88,17 +135,14 @@ func (p *phone) act() {
 
 	isClosed := k.closed.Load() || k.node.dead && !k.node.dark
 	if isClosed || w.now()-k.heard > silenceLimit {
-		k.hangUp()
-		p.conn, p.up, p.down = nil, nil, nil
-		p.retryAt = w.now() + 100*time.Millisecond + 4*p.latency // for the handshake too
-		p.retries++
+		p.disconnect(100*time.Millisecond + 4*p.latency) // for the handshake too
 		return
 	}
 
 	for _, c := range p.open {
 		if k.welcomed && c.due != 0 && c.due <= w.now() {
 			c.due = 0
-			p.up = append(p.up, frame{at: w.now() + p.latency, do: func() { k.node.core.Gateway.Frames(k, c.frame) }})
+			p.send(c.frame)
 		}
 	}
 }
@@ -115,9 +159,12 @@ func (p *phone) connect(n *node) {
 	p.conn = p.w.newConn(p.name, n)
 	hello := protocol.Hello{Session: p.session, Attempt: p.conn.id}
 	if p.session != "" {
-		hello.Seen = []protocol.Seen{{Topic: p.topic, Offset: p.offset}}
+		for topic, offset := range sched.Range(p.offsets) {
+			hello.Seen = append(hello.Seen, protocol.Seen{Topic: topic, Offset: offset})
+		}
 	}
 
+	p.w.logFor(p.name, "connects to %s with %v", n.id.Name, hello.Seen)
 	n.core.Gateway.Hello(p.conn, hello)
 	for _, c := range p.open {
 		c.due = 1
@@ -134,15 +181,40 @@ func (p *phone) receive() {
 	frames := k.frames
 	k.frames = nil
 	p.down = append(p.down, frame{at: p.w.now() + p.latency, do: func() {
-		k.welcomed = true
-		p.session = k.sessionID()
-		eachFrame(frames, p.handleReply, func(push protocol.Push) {
-			if string(push.Topic) == p.topic && push.Offset > 0 {
-				p.offset = push.Offset
-			}
-			p.onPush(string(push.Event), push.Payload)
-		})
+		if !k.welcomed {
+			k.welcomed = true
+			p.handleWelcome(k.welcome)
+		}
+		eachFrame(frames, p.handleReply, p.handlePush)
 	}})
+}
+
+func (p *phone) handleWelcome(frame []byte) {
+	welcome, _ := protocol.ParseWelcome(frame[protocol.LengthSize:])
+	p.w.logFor(p.name, "is welcomed: resumed %v, missed %v", welcome.Resumed, welcome.Missed)
+	if welcome.Session != p.session {
+		p.session = welcome.Session
+		p.sessions++
+	}
+	if slices.Contains(welcome.Missed, protocol.Missed{Topic: "", Missed: true}) {
+		p.missedOwnAt = time.Now().UnixNano()
+	}
+}
+
+func (p *phone) handlePush(push protocol.Push) {
+	p.w.logFor(p.name, "gets %q %d %s %.200q", push.Topic, push.Offset, push.Event, push.Payload)
+	if push.Offset > 0 {
+		p.offsets[string(push.Topic)] = push.Offset
+	}
+	p.onPush(push)
+}
+
+// branchOf returns the topic that a player joins: its branch, if the room has any.
+func branchOf(topic, player string) string {
+	if location, hasBranches := branch.ParseTopic(topic); hasBranches {
+		return fmt.Sprint(topic, ".", xxhash.Sum64String(player)%uint64(location.Branches))
+	}
+	return topic
 }
 
 func (p *phone) handleReply(reply protocol.Reply) {
@@ -152,12 +224,16 @@ func (p *phone) handleReply(reply protocol.Reply) {
 	}
 
 	c := p.open[i]
+	p.w.logFor(p.name, "%s %d returns %s %.200q", c.event, c.ref, reply.Status, reply.Payload)
 	if reply.Status.Class() == protocol.ClassRetry {
-		c.due = p.w.now() + 200*time.Millisecond
+		c.due = p.w.now() + 150*time.Millisecond + time.Duration(p.w.noise.Int64N(int64(50*time.Millisecond)))
 		p.retries++
 		return
 	}
 	p.open = slices.Delete(p.open, i, i+1)
+	if fields := part.Payload(reply.Payload).Fields(); c.event == "join" && reply.Status == protocol.CodeOK {
+		p.offsets[c.topic] = max(p.offsets[c.topic], uint64(fields.Int("offset")))
+	}
 	c.onReply(reply.Status, reply.Payload)
 }
 

@@ -22,8 +22,9 @@ func TestSimReplay_SeparateProcesses(t *testing.T) {
 }
 
 var (
-	replayedScenarios = []string{"TestSim", "TestSim", "TestSimOneBadDisk"}
-	traceLine         = regexp.MustCompile(`(?m)^ +\d+\.\d{3} .*`)
+	replayedScenarios = []string{"TestSim", "TestSimSwarm", "TestSimOneBadDisk", "TestSimSwarm", "TestSimShow_CheatersAndFaults",
+		"TestSimSwarm_SlowNodes"}
+	traceLine = regexp.MustCompile(`(?m)^ +\d+\.\d{3} .*`)
 )
 
 func traceInProcess(t *testing.T, scenario string, seed uint64, threads int) []string {

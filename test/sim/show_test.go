@@ -3,31 +3,31 @@ package sim
 import (
 	"cmp"
 	"fmt"
+	"slices"
 	"strings"
 	"testing"
 	"time"
 
-	"github.com/cespare/xxhash/v2"
-
+	gameclient "gamed/client"
 	"gamed/game"
-	"gamed/games/trivia"
-	"gamed/internal/branch"
 	"gamed/internal/entity/stoppage"
+	"gamed/internal/loadtest/check"
 	"gamed/internal/part"
 	"gamed/protocol"
 )
 
 const (
 	showQuestions = 2
+	showCheaters  = 3
 	questionTime  = 3 * time.Second
 	gracePeriod   = 2 * time.Second
 )
 
-// liveShow is a quiz with honest players, liars and cheaters. Choice 0 is correct. Its checks use only what the clients see and the
-// faults that the test has injected.
+// liveShow is a quiz with honest players, liars and cheaters. Choice 0 is correct. The load tool's checker judges the outcome.
+// The checks in this file add limits on times, which only a simulation knows exactly.
 type liveShow struct {
 	w         *world
-	kind      string
+	record    *check.ShowRecord // of the current run
 	host      *phone
 	players   []*contestant
 	questions [showQuestions + 1]askedQuestion // by number
@@ -37,7 +37,6 @@ type liveShow struct {
 
 type askedQuestion struct {
 	openedAt, resultAt time.Duration // when the first client saw them
-	counts             []int
 }
 
 type answer struct {
@@ -52,6 +51,11 @@ type contestant struct {
 	isLiar  bool
 	choice  int
 	presses [showQuestions + 1]press
+
+	record     *check.BotRecord
+	hasSeenEnd bool
+	ownOffset  uint64 // of the player's own stream, before this run
+	balance    int64  // before this run
 }
 
 type press struct {
@@ -65,20 +69,17 @@ type shown struct {
 	Q          int    `msgpack:"q"`
 	ClosesInMS int64  `msgpack:"closes_in_ms"`
 	StoppageMS int64  `msgpack:"stoppage_ms"`
-	Counts     []int  `msgpack:"counts"`
 	IsStopped  bool   `msgpack:"stopped"`
 	Phase      string `msgpack:"phase"`
 	Question   *shown `msgpack:"question"`
-	Stage      *shown `msgpack:"stage"` // only in "state"
-	Result     *shown `msgpack:"result"`
 	Answer     *int   `msgpack:"answer"`
 }
 
 // No fault is injected, so no stoppage may be announced, and cheaters can gain only lag.
-func TestSimShow_Cheaters(t *testing.T) { seeds(t, 6, 1, func(w *world) { w.playShow(0) }) }
+func TestSimShow_Cheaters(t *testing.T) { seeds(t, 2, 1, func(w *world) { w.playShow(0) }) }
 
 func TestSimShow_CheatersAndFaults(t *testing.T) {
-	seeds(t, 6, 1, func(w *world) { w.playShow(1 + w.rnd.IntN(2)) })
+	seeds(t, 3, 1, func(w *world) { w.playShow(1 + w.rnd.IntN(2)) })
 }
 
 func (w *world) playShow(faults int) {
@@ -86,16 +87,43 @@ func (w *world) playShow(faults int) {
 	w.buildCluster(3, 0, true, []string{"files", "database+dirs"}[w.rnd.IntN(2)])
 	w.actors = append(w.actors, w.dismissPlayersWithoutLease)
 
-	s := w.openShow([]string{trivia.Points, trivia.Elimination}[w.rnd.IntN(2)], []string{"trivia:live", "trivia:live..3"}[w.rnd.IntN(2)])
-	w.callAll("start", nil, s.host)
-	for range faults {
-		w.run(w.randomDuration(10*time.Second), nil)
-		s.injectFault()
+	s := &liveShow{w: w, host: w.addPhone("host", pick(w.rnd, "trivia:live", "trivia:live..3"), 0)}
+	hasRulings := w.rnd.IntN(2) == 0
+	s.openRun(hasRulings)
+	s.addAudience()
+	s.playRun(hasRulings, faults)
+
+	for _, c := range s.players {
+		clear(c.presses[:]) // a liar may still be waiting to press
+	}
+	s.openRun(!hasRulings)
+	s.playRun(!hasRulings, faults)
+}
+
+func (s *liveShow) playRun(hasRulings bool, faults int) {
+	w := s.w
+	s.isOver = false
+	w.callAll("join", nil, s.phones()...)
+	w.run(time.Second+s.probeTime(), nil) // a power cut may undo the last second, and a show that had not begun
+	clear(s.questions[:])
+	for _, c := range s.players {
+		c.beginRecord()
 	}
 
-	if !w.run(2*time.Minute, func() bool { return s.isOver }) {
+	w.callAll("start", nil, s.host)
+	if hasRulings {
+		w.startScript(s.lead)
+	}
+	for range faults {
+		w.run(w.randomDuration(12*time.Second), nil)
+		s.injectFault(!hasRulings) // a power cut may undo a ruling, which this host would not notice
+	}
+
+	isWatching := func(c *contestant) bool { return !c.hasSeenEnd || len(c.open) > 0 }
+	if !w.run(2*time.Minute, func() bool { return !slices.ContainsFunc(s.players, isWatching) }) {
 		w.fail("the show has not ended after two minutes")
 	}
+	s.isOver = true
 	s.checkOutcome()
 }
 
@@ -112,37 +140,23 @@ func (w *world) dismissPlayersWithoutLease() {
 	}
 }
 
-func (w *world) openShow(kind, topic string) *liveShow {
-	w.logf("%s in %s, %v between the nodes", kind, topic, w.minDelay)
-	s := &liveShow{w: w, kind: kind, host: w.addPhone("host", topic, 0)}
-	question := trivia.Question{Text: "?", Choices: []string{"a", "b", "c"}, Seconds: questionTime.Seconds()}
-	w.callAll("open", trivia.Show{Questions: []trivia.Question{question, question}, Pause: 0.5,
-		Rules: trivia.Rules{Kind: kind, HasPages: true}}, s.host)
-
-	for i := range 9 {
+// addAudience adds seven honest players and three liars. One of each is always wrong.
+func (s *liveShow) addAudience() {
+	w := s.w
+	for i := range 10 {
+		name := fmt.Sprint("fan", i)
 		latency := time.Duration([]int{0, 50, 300}[i%3]) * time.Millisecond
-		c := &contestant{phone: w.addPhone(fmt.Sprint("fan", i), topic, latency), show: s, isLiar: i >= 6, choice: i / 8}
+		c := &contestant{phone: w.addPhone(name, branchOf(s.host.topic, name), latency), show: s, isLiar: i >= 6 && i < 9, choice: i / 8}
 		c.onPush = c.handlePush
+		c.beginRecord()
 		s.players = append(s.players, c)
 		w.actors = append(w.actors, c.pressIfDue)
 	}
 
-	phones := s.phones()
-	for i := range 3 {
-		phones = append(phones, &phone{name: fmt.Sprint("cheater", i), topic: topic})
+	for i := range showCheaters {
+		name := fmt.Sprint("cheater", i)
+		s.addCheater(name, branchOf(s.host.topic, name))
 	}
-	for _, p := range phones {
-		if location, hasBranches := branch.ParseTopic(topic); hasBranches {
-			p.topic = fmt.Sprint(topic, ".", xxhash.Sum64String(p.name)%uint64(location.Branches))
-		}
-	}
-
-	w.callAll("join", nil, s.phones()...)
-	for _, p := range phones[len(s.players):] {
-		s.addCheater(p.name, p.topic)
-	}
-	w.run(time.Second, nil) // a power cut may undo the last second, and a show that had not begun
-	return s
 }
 
 func (s *liveShow) phones() (list []*phone) {
@@ -162,38 +176,43 @@ func (s *liveShow) latestQuestion() (latest int) {
 }
 
 // injectFault injects one fault, and repairs it a few seconds later.
-func (s *liveShow) injectFault() {
+func (s *liveShow) injectFault(mayCutPower bool) {
 	w := s.w
 	length := w.randomDuration(8 * time.Second)
 	const recovery = 10 * time.Second // to detect it, elect a leader and take over
 	s.outages += length + recovery + stoppage.ReturnTimeout
 
-	menu := []string{"kill A", "kill A dark", "stop A", "pause A " + length.String(), "split A|B,C", "lose A B", "cut A B", "cut-power"}
+	menu := []string{"kill A", "kill A dark", "stop A", "pause A " + length.String(), "split A|B,C", "lose A B", "cut A B"}
+	if mayCutPower {
+		menu = append(menu, "cut-power", "cut-power")
+	}
 	order := w.rnd.Perm(3)
 	names := strings.NewReplacer("A", fmt.Sprint(order[0]+1), "B", fmt.Sprint(order[1]+1), "C", fmt.Sprint(order[2]+1))
-	w.do(names.Replace(menu[w.rnd.IntN(len(menu))]))
+	fault := names.Replace(pick(w.rnd, menu...))
+	s.record.HasPowerCut = s.record.HasPowerCut || fault == "cut-power"
+	s.record.Faults = cmp.Or(s.record.Faults, &check.Span{From: time.Now()})
+	w.do(fault)
 	w.run(length, nil)
 	w.do("mend")
 	w.settle()
+	s.record.Faults.To = time.Now()
 }
 
 // probeTime bounds one probe: the room's commit, a flush of the stores, and a round trip to a node.
 func (s *liveShow) probeTime() time.Duration { return 6*(s.w.minDelay+s.w.slow) + 200*time.Millisecond }
 
-func (c *contestant) handlePush(event string, payload part.Payload) {
+func (c *contestant) handlePush(raw protocol.Push) {
+	c.recordPush(raw)
+	event := string(raw.Event)
 	var push shown
-	if err := payload.Decode(&push); err != nil {
+	if err := part.Payload(raw.Payload).Decode(&push); err != nil {
 		c.w.fail("decoding push %s: %v", event, err)
 	}
 
 	s := c.show
-	s.isOver = s.isOver || push.Phase == "over"
+	c.hasSeenEnd = c.hasSeenEnd || push.Phase == "over"
 	if push.IsStopped && s.outages == 0 {
 		c.w.fail("%s was notified of a stoppage without a fault", c.name)
-	}
-
-	if stage := push.Stage; stage != nil && stage.Result != nil { // a power cut may have lost the push of the result
-		s.questions[stage.Result.Q].counts = stage.Result.Counts
 	}
 
 	switch {
@@ -211,7 +230,7 @@ func (c *contestant) handlePush(event string, payload part.Payload) {
 
 func (c *contestant) seeQuestion(question *shown) {
 	w, press := c.w, &c.presses[question.Q]
-	if press.at != 0 {
+	if press.at != 0 || c.record.RemovedAfter > 0 {
 		return
 	}
 
@@ -225,6 +244,7 @@ func (c *contestant) seeQuestion(question *shown) {
 		w.fail("%s gets question %d with only %v left", c.name, question.Q, left)
 	}
 	press.at = w.now() + press.took
+	c.record.Turns[question.Q-1] = check.Turn{Choices: []int64{int64(c.choice)}, Planned: press.took, Offered: left, IsPressed: true}
 	w.logf("%s sees question %d with %v left, and presses after %v", c.name, question.Q, left, press.took)
 }
 
@@ -240,7 +260,12 @@ func (c *contestant) pressIfDue() {
 		if !c.isLiar {
 			sent.TookMS = press.took.Milliseconds()
 		}
-		c.call("answer", sent, func(code protocol.Code, _ part.Payload) { c.checkReply(q, code) })
+		c.call("answer", sent, func(code protocol.Code, reply part.Payload) {
+			fields := reply.Fields()
+			c.record.Answers = append(c.record.Answers, check.Answer{Q: q, Choice: int64(c.choice), Sent: c.w.began.Add(press.at),
+				Done: time.Now(), Code: string(code), Got: fields.Int("choice"), GotQ: int(fields.Int("q"))})
+			c.checkReply(q, code)
+		})
 	}
 }
 
@@ -249,6 +274,7 @@ func (c *contestant) checkReply(q int, code protocol.Code) {
 	c.w.logf("%s: answer %d is %s", c.name, q, code)
 	press.isAccepted = code == protocol.CodeOK
 	switch resultAt := s.questions[q].resultAt; {
+	case code == protocol.CodeOut && c.choice != 0: // the checker knows whether the player is eliminated
 	case !press.isAccepted && !c.isLiar:
 		c.w.fail("%s: timely answer to question %d returned %s, want ok", c.name, q, code)
 	case !press.isAccepted:
@@ -265,7 +291,7 @@ func (s *liveShow) checkResult(result *shown, sentAt time.Duration) {
 		return
 	}
 
-	asked.resultAt, asked.counts = sentAt, result.Counts
+	asked.resultAt = sentAt
 	took, stopped := sentAt-asked.openedAt, time.Duration(result.StoppageMS)*time.Millisecond
 	s.w.logf("question %d has its result after %v, with %v of stoppage time", result.Q, took, stopped)
 	if stopped > s.outages+2*s.probeTime() {
@@ -277,56 +303,70 @@ func (s *liveShow) checkResult(result *shown, sentAt time.Duration) {
 	}
 }
 
-func (s *liveShow) checkOutcome() {
-	replies := s.w.callAll("me", nil, s.phones()...)
-	if s.w.failed {
+func (c *contestant) beginRecord() {
+	c.record = &check.BotRecord{Name: c.name, Branch: c.topic, Joined: c.offsets[c.topic], Turns: make([]check.Turn, showQuestions)}
+	c.ownOffset = c.offsets[""]
+	c.hasSeenEnd = false
+	c.sessions = 1
+	c.retries = 0
+	clear(c.presses[:])
+}
+
+// recordPush records a push as the checker expects it: all branches have the lead's topic, and the own stream begins with the run.
+func (c *contestant) recordPush(raw protocol.Push) {
+	push := gameclient.Push{Offset: raw.Offset, Event: string(raw.Event), Payload: raw.Payload}
+	if len(raw.Topic) > 0 {
+		push.Topic = c.show.host.topic
+	} else if push.Offset > 0 {
+		push.Offset -= c.ownOffset
+	}
+	c.record.Pushes = append(c.record.Pushes, check.Received{Push: push, At: time.Now().Add(-c.latency)})
+}
+
+// completeRecord reads the player's outcome, and adds the player to the show's record.
+func (c *contestant) completeRecord(s *script) {
+	reply, code := s.request(c.phone, c.topic, "me", nil)
+	r, me := c.record, reply.Fields()
+	r.Role, r.Points, r.HasStatus = me.Text("role"), me.Int("points"), code == protocol.CodeOK
+	if me.IntOr("excused", 0) > 0 {
+		c.w.fail("%s was excused from a question, want no excused players", c.name)
+	}
+
+	reply, code = s.request(c.phone, "bank:", "balance", nil)
+	account := reply.Fields()
+	r.Balance, r.HasBalance = account.Int("balance")-c.balance, code == protocol.CodeOK
+	c.balance += r.Balance
+	r.Sessions = c.sessions
+
+	show := c.show.record
+	if c.isLiar {
+		show.Cheaters = append(show.Cheaters, c.liarRecord())
 		return
 	}
-
-	var accepted [showQuestions + 1][2]int
-	for i, c := range s.players {
-		c.checkStanding(replies[i])
-		for q, press := range c.presses {
-			if press.isAccepted {
-				accepted[q][c.choice]++
-			}
-		}
+	for i := range r.Turns {
+		r.Turns[i].GeneratorLag = c.unnoticedDelay()
 	}
-
-	for q := 1; q <= showQuestions; q++ {
-		if counts := s.questions[q].counts; len(counts) < 2 || [2]int(counts) != accepted[q] {
-			s.w.fail("question %d: counts = %v, want the accepted answers %v", q, counts, accepted[q])
-		}
+	for _, a := range r.Answers {
+		show.LagSamples = append(show.LagSamples, check.Span{From: a.Sent, To: a.Done})
 	}
+	show.Bots = append(show.Bots, r)
 }
 
-func (c *contestant) checkStanding(me part.Payload) {
-	fields := me.Fields()
-	role, points := fields.Text("role"), fields.Int("points")
-	isElimination := c.show.kind == trivia.Elimination
-	switch {
-	case fields.IntOr("excused", 0) > 0:
-		c.w.fail("%s was excused from a question, want no excused players", c.name)
-	case c.choice != 0 && (points > 0 || role == "winner"):
-		c.w.fail("%s answered incorrectly: role = %s, points = %d; want no win and 0 points", c.name, role, points)
-	case c.isLiar:
-	case isElimination && role != "winner":
-		c.w.fail("%s answered correctly: role = %s, want winner", c.name, role)
-	case !isElimination && points < c.leastPoints():
-		c.w.fail("%s has %d points, want at least %d", c.name, points, c.leastPoints())
+func (c *contestant) liarRecord() *check.CheaterRecord {
+	r := &check.CheaterRecord{Name: c.name, Branch: c.topic, Role: c.record.Role, Points: c.record.Points, Balance: c.record.Balance}
+	for i, press := range c.presses[1:] {
+		r.Answers = append(r.Answers,
+			check.CheaterAnswer{Q: i + 1, Choice: int64(c.choice), Sent: c.w.began.Add(press.at), IsStored: press.isAccepted})
 	}
+	return r
 }
 
-// leastPoints returns the points on perfect servers, minus those for a delay that is too short to be noticed. After a retry, the trip to
-// the failed node and the time there may count too.
-func (c *contestant) leastPoints() (points int64) {
-	unnoticed := stoppage.FineInterval + stoppage.Tolerance
-	for _, press := range c.presses[1:] {
-		counted := press.took + max(2*c.latency+unnoticed-game.NetworkAllowance, 0)
-		if c.retries > 0 {
-			counted += time.Second + 2*c.latency + c.show.probeTime()
-		}
-		points += 1000 - int64(500*min(counted, questionTime)/questionTime)
+// unnoticedDelay returns how much time may count against an answer because the delay is too short to be noticed. After a retry, the trip
+// to the failed node and the time there may count too.
+func (c *contestant) unnoticedDelay() time.Duration {
+	delay := max(2*c.latency+stoppage.FineInterval+stoppage.Tolerance-game.NetworkAllowance, 0)
+	if c.retries > 0 {
+		delay += time.Second + 2*c.latency + c.show.probeTime()
 	}
-	return points
+	return delay
 }

@@ -20,6 +20,7 @@ import (
 	"go.uber.org/goleak"
 
 	"gamed/internal/cluster/consensus"
+	"gamed/internal/envelope"
 	"gamed/internal/part"
 	"gamed/internal/shard"
 	"gamed/internal/store"
@@ -61,7 +62,9 @@ func seeds(t *testing.T, usual, share int, f func(w *world)) {
 func simulate(t *testing.T, seed uint64, scenario func(w *world)) *world {
 	stream := func(number uint64) *rand.Rand { return rand.New(rand.NewPCG(seed, number)) }
 	w := &world{rnd: stream(1), noise: stream(2), slow: 2 * step, cuts: map[[2]int]bool{}, digest: xxhash.New(),
-		sessionTTL: 10 * time.Minute}
+		sessionTTL: 10 * time.Minute, idleTimeout: time.Second, replyTimeout: 90 * time.Second, messages: map[envelope.Kind]int{},
+		reached: map[string]bool{}}
+	w.resetBounds()
 	tier.InFakeTime(t, func(t *testing.T) {
 		cryptotest.SetGlobalRandom(t, seed) // Raft's election timeouts, session ids and the games' generators
 		w.scheduler = startScheduler(stream(3))
@@ -70,6 +73,9 @@ func simulate(t *testing.T, seed uint64, scenario func(w *world)) *world {
 		w.began = time.Now()
 		scenario(w)
 		w.judge()
+		for _, cleanup := range w.cleanups {
+			cleanup()
+		}
 		w.logf("digest of all traffic: %016x, after %d context switches", w.digest.Sum64(), w.scheduler.tickets)
 		for _, n := range w.slots {
 			n.kill(false)
@@ -301,6 +307,12 @@ func (w *world) do(line string) {
 		w.spoilDisk(at(1), words[2])
 	case "gray":
 		w.setGrayFault(at(1).slot, words[2])
+	case "leak":
+		w.disks[at(1).slot].gray.leakedPercent = 10 + w.rnd.IntN(60)
+	case "move":
+		if n := at(1); n.runs() {
+			n.cordon(!n.isCordoned)
+		}
 	case "slow-disk":
 		w.disks[at(1).slot].files.SetSlow(3 * time.Second)
 	case "drain", "stop":
@@ -334,6 +346,9 @@ func (w *world) do(line string) {
 		}
 	case "mend":
 		clear(w.cuts)
+		for _, n := range w.slots {
+			n.cordon(false)
+		}
 		for _, d := range w.disks {
 			d.files.SetDown(false)
 			d.files.SetSlow(0)
@@ -345,6 +360,14 @@ func (w *world) do(line string) {
 		}
 	default:
 		w.fail("no such fault: %s", line)
+	}
+}
+
+// cordon drains a node that keeps running, or ends that.
+func (n *node) cordon(isOn bool) {
+	if n.isCordoned != isOn && !n.draining {
+		n.isCordoned = isOn
+		n.Submit(consensus.Drain{On: isOn})
 	}
 }
 
@@ -405,6 +428,8 @@ func (w *world) makeFaults(menu []string, faults int) {
 //	4s          start 2      it restarts
 //	4s          drain 2      it exits when it is drained
 //	4s          stop 2       the same, but the cluster expects it back
+//	4s          move 2       it is drained and keeps running; the second time it gets its partitions back
+//	4s          leak 2       it loses a random share of its memory, if that is limited
 //	4s          spoil 2 loses  it dies, and its files lose entities; see spoilings
 //	4s          slow-disk 2  each write of its files takes 3 s
 //	4s          gray 2 lossy its machine is slow in this way; see grayFaults

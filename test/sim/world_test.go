@@ -5,6 +5,7 @@ import (
 	"encoding/binary"
 	"fmt"
 	"log/slog"
+	"math"
 	"math/bits"
 	"math/rand/v2"
 	"slices"
@@ -15,7 +16,9 @@ import (
 	"github.com/cespare/xxhash/v2"
 	"github.com/prometheus/client_golang/prometheus"
 
+	"gamed/game"
 	"gamed/games"
+	"gamed/internal/budget"
 	"gamed/internal/catalog"
 	"gamed/internal/cluster/clock"
 	"gamed/internal/cluster/consensus"
@@ -63,6 +66,23 @@ type world struct {
 	workAnswers []workAnswer
 	quiet       bool // clients start no new calls
 
+	games       []game.Game // in addition to those of every node
+	idleTimeout time.Duration
+	messageCost time.Duration         // the CPU time of one message, on every node
+	memoryLimit uint64                // of each node, in bytes; 0: none
+	messages    map[envelope.Kind]int // how many were sent between nodes
+
+	reached map[string]bool // the names of the bounds, memory levels, verbs and expected failures that this run has met
+	calls   int             // that phones have made
+	handled int             // messages that workers and relays have processed
+
+	phones         []*phone
+	runningScripts int
+	isFaulty       bool // faults are being injected, so scripts wait without a timeout
+	healedAt       time.Duration
+	replyTimeout   time.Duration // how long a script waits for a healthy cluster
+	cleanups       []func()
+
 	scheduler *scheduler
 	digest    *xxhash.Digest // hash of every message and frame so far, with its time
 	trace     []string
@@ -75,12 +95,14 @@ type disk struct {
 	files *storetest.Memory
 	gray  grayFault // the gray fault of the disk's machine
 
-	restore func() // rolls the files back to the last start of their node
+	isSpoiled bool
+	restore   func() // rolls the files back to the last start of their node
 }
 
 func (w *world) newDisk() *disk {
 	d := &disk{files: storetest.NewFiles()}
 	d.files.Delay = time.Duration(w.noise.Int64N(int64(4 * step)))
+	d.files.OnGap = func(gap string) { w.fail("a healthy disk gets an unreadable entity: %s", gap) }
 	return d
 }
 
@@ -92,6 +114,9 @@ type node struct {
 	machine    *consensus.Machine
 	core       *core.Core
 	stop       func()
+	memory     *budget.Budget // nil: there is no limit
+	busyUntil  time.Duration  // when its core has done the work so far
+	isCordoned bool           // it is drained, but keeps running
 	ends       map[shard.NodeID]*end
 	events     []consensus.Event
 	lease      time.Duration // when the lease expires
@@ -119,7 +144,17 @@ type end struct {
 	delay  time.Duration
 	full   time.Duration // until then the queue to the other end accepts only half of the messages
 	tried  int
-	queue  []frame // in flight to this end
+	queue  []frame // in flight to this end, on the control lane
+
+	data                 []dataFrame   // the same on the data lane
+	dataCount, dataBytes int           // of the frames that are not free
+	readUntil            time.Duration // when the reader of the data lane has processed its last frame
+}
+
+type dataFrame struct {
+	at      time.Duration
+	encoded []byte
+	isFree  bool // see isOverhead
 }
 
 type frame struct {
@@ -134,8 +169,23 @@ func (w *world) logf(format string, args ...any) {
 }
 
 func (w *world) fail(format string, args ...any) {
-	w.logf("FAILED: "+format, args...)
+	if !w.failed { // later failures are only consequences
+		w.logf("FAILED: "+format, args...)
+		w.logFollowedState()
+	}
 	w.failed = true
+}
+
+// logFollowedState prints the state of the key of -follow, as each copy has it.
+func (w *world) logFollowedState() {
+	for _, n := range w.slots {
+		if *follow != "" && n != nil {
+			sched.Go(func() { // the caller may hold the partition's lock
+				sections, _ := n.core.Partitions.Peek(*follow)
+				w.logf("%s has %.100q", n.id.Name, sections)
+			})
+		}
+	}
 }
 
 // record adds bytes that were sent to the digest.
@@ -175,7 +225,7 @@ func (w *world) start(slot int) {
 	}
 
 	all := map[string]*part.Game{}
-	for _, g := range catalog.Of(append(games.All(), w.shop(), workGame, auctionGame, estateGame)...) {
+	for _, g := range catalog.Of(append(slices.Concat(games.All(), w.games), w.shop(), workGame, auctionGame, estateGame)...) {
 		all[g.Name] = &g
 	}
 
@@ -184,12 +234,16 @@ func (w *world) start(slot int) {
 		panic(err)
 	}
 
+	if w.memoryLimit > 0 {
+		n.memory = budget.New(w.memoryLimit)
+	}
+
 	stores := map[store.Kind]store.Store{store.InFiles: w.disks[slot].files, store.InDatabase: w.database}
 	n.core = core.New(core.Options{Cluster: n, Games: all, Clock: clock.New(), Store: stores[cfg.Store], StoreKind: cfg.Store,
-		SessionTTL: w.sessionTTL, Heartbeat: time.Minute,
+		SessionTTL: w.sessionTTL, Heartbeat: time.Minute, Memory: n.memory, Name: cfg.Name,
 		AfterInput: func(done func()) { n.afterInput = append(n.afterInput, done) },
 		Log:        slog.New(slog.DiscardHandler), Registerer: prometheus.NewRegistry(),
-		Workers: shard.Options{Dispatch: shard.Sharded, Workers: 2, IdleTimeout: time.Second,
+		Workers: shard.Options{Dispatch: shard.Sharded, Workers: 2, IdleTimeout: w.idleTimeout,
 			HasLease: func(time.Time) bool { return w.now() < n.lease },
 			Panicked: func(l actor.DeadLetter) { w.fail("panic in %s: %s\n%s", l.Key, l.Cause, l.Stack) }}})
 
@@ -209,14 +263,27 @@ func (n *node) kill(dark bool) {
 		return
 	}
 	n.w.logf("kill %s, dark %v", n.id.Name, dark)
+	n.checkDisk()
 	n.dead = true
 	n.dark = dark
 	n.ends = nil
 	n.stop()
 }
 
-func (n *node) Self() shard.NodeID                  { return n.id }
-func (n *node) Backlog(to shard.NodeID) (int, bool) { return 0, n.Link(to) != 0 }
+func (n *node) Self() shard.NodeID { return n.id }
+
+// Backlog reports a shrunk lane that is half full as endless. In a real lane, snapshots stop long before that.
+func (n *node) Backlog(to shard.NodeID) (bytes int, isUp bool) {
+	switch e := n.ends[to]; {
+	case e == nil:
+		return 0, false
+	case 2*e.other.dataCount >= laneEnvelopes.Value() || 2*e.other.dataBytes >= laneBytes.Value():
+		return math.MaxInt, true
+	default:
+		return e.other.dataBytes, true
+	}
+}
+
 func (n *node) Submit(ev consensus.Event) {
 	n.events = append(n.events, ev)
 }
@@ -229,23 +296,47 @@ func (n *node) Link(to shard.NodeID) uint64 {
 }
 
 func (n *node) Send(to shard.NodeID, e *envelope.Envelope) error {
-	if n.isClogged(to, e) {
+	link := n.ends[to]
+	if link == nil {
+		return mesh.ErrNoLink
+	}
+
+	encoded := e.Append(nil)
+	if e.Kind == envelope.Memory {
+		return n.carry(to, func(o *node) { o.receive(n.id, encoded) })
+	}
+
+	lane := link.other
+	isFull := laneEnvelopes.IsReached(lane.dataCount) || lane.dataCount > 0 && laneBytes.IsExceeded(lane.dataBytes+len(encoded))
+	if isFull || n.isClogged(to, e) {
+		n.w.logEnvelope(n.id.Name+" has a full lane to "+to.Name, e)
 		return mesh.ErrBusy
 	}
 
-	b := e.Append(nil)
-	n.w.record(n.id.Name, to.Name, b)
-	return n.carry(to, func(o *node) {
-		var e envelope.Envelope
-		if err := e.Decode(b); err != nil {
-			n.w.fail("decoding an envelope: %v", err)
-		}
-		if *follow != "" && (e.Key == *follow || e.From == *follow || envelope.PlayerPrefix+e.From == *follow) {
-			n.w.logf("  %s to %s: %v %s %s ref %d offset %d flags %x term %d", n.id.Name, to.Name, e.Kind, e.Key, e.Event, e.Ref, e.Offset, e.Flags,
-				e.Term)
-		}
-		o.core.Receive(n.id, &e)
-	})
+	n.w.record(n.id.Name, to.Name, encoded)
+	n.w.messages[e.Kind]++
+	f := dataFrame{at: link.arrivalTime() + n.gray().lag + lane.node.gray().lag, encoded: encoded, isFree: isOverhead(e)}
+	lane.data = append(lane.data, f)
+	if !f.isFree {
+		lane.dataCount++
+		lane.dataBytes += len(encoded)
+	}
+	return nil
+}
+
+func (n *node) receive(from shard.NodeID, encoded []byte) {
+	var e envelope.Envelope
+	if err := e.Decode(encoded); err != nil {
+		n.w.fail("decoding an envelope: %v", err)
+	}
+	n.w.logEnvelope(from.Name+" to "+n.id.Name, &e)
+	n.core.Receive(from, &e)
+}
+
+func (w *world) logEnvelope(route string, e *envelope.Envelope) {
+	if *follow != "" && slices.Contains([]string{e.Key, e.From, envelope.PlayerPrefix + e.From, envelope.RoomKey(e.Topic)}, *follow) {
+		w.logf("  %s: %v %s from %q %s ref %d offset %d flags %x term %d", route, e.Kind, e.Key, e.From, e.Event, e.Ref, e.Offset, e.Flags, e.Term)
+	}
 }
 
 func (n *node) isClogged(to shard.NodeID, m *envelope.Envelope) bool {
@@ -274,9 +365,31 @@ func (n *node) carry(to shard.NodeID, do func(o *node)) error {
 	if e == nil {
 		return mesh.ErrNoLink
 	}
-	delay := n.w.minDelay + e.delay + n.grayDelay() + e.other.node.grayDelay()
-	e.other.queue = append(e.other.queue, frame{n.w.now() + delay, func() { do(e.other.node) }})
+	e.other.queue = append(e.other.queue, frame{at: e.arrivalTime(), do: func() { do(e.other.node) }})
 	return nil
+}
+
+// arrivalTime returns when a frame that is sent now reaches the other end.
+func (e *end) arrivalTime() time.Duration {
+	w := e.node.w
+	return w.now() + w.minDelay + e.delay + e.node.grayDelay() + e.other.node.grayDelay()
+}
+
+// readData delivers as many of the envelopes that have arrived as the node has time for.
+func (e *end) readData() {
+	n := e.node
+	now := n.w.now()
+	for len(e.data) > 0 && e.data[0].at < now && e.readUntil <= now {
+		f := e.data[0]
+		e.data = e.data[1:]
+		e.heard = now
+		if !f.isFree {
+			e.dataCount--
+			e.dataBytes -= len(f.encoded)
+			e.readUntil = n.useCPU()
+		}
+		n.receive(e.other.node.id, f.encoded)
+	}
 }
 
 func (n *node) tell(to shard.NodeID, ev consensus.Event) {
@@ -436,13 +549,16 @@ func (e *end) receive() {
 		e.heard = w.now()
 		f.do()
 	}
+	if passes {
+		e.readData()
+	}
 
 	if silent := w.now() - max(e.heard, n.wakes); silent > silence {
 		e.close(consensus.LinkDown{})
 	} else if w.resets && !passes && w.noise.IntN(50) == 0 {
 		e.close(consensus.LinkDown{Closed: true})
 		n.step(consensus.ConnRefused{ID: o.id})
-	} else if passes && e.other.closed && !(o.dead && o.draining && len(e.queue) > 0) {
+	} else if passes && e.other.closed && !(o.dead && o.draining && len(e.queue)+len(e.data) > 0) {
 		e.close(consensus.LinkDown{Closed: true})
 		if o.dead && e.link.via == nil {
 			n.step(consensus.ConnRefused{ID: o.id})
@@ -466,6 +582,7 @@ func (n *node) act() {
 	if w.now() >= n.beats {
 		n.beats = w.now() + heartbeat
 		n.beat()
+		n.measureMemory()
 	}
 	if w.now() < n.ticks {
 		return
@@ -517,6 +634,10 @@ func (w *world) run(d time.Duration, done func() bool) bool {
 		w.scheduler.runUntilIdle()
 		for _, c := range w.clients {
 			c.act()
+		}
+		w.phones = slices.DeleteFunc(w.phones, func(p *phone) bool { return p.hasLeft })
+		for _, p := range w.phones {
+			p.act()
 		}
 		for _, act := range w.actors {
 			act()

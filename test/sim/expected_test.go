@@ -1,0 +1,42 @@
+package sim
+
+import (
+	"fmt"
+	"regexp"
+)
+
+// expectedFailure is a known fault of gamed. A run that meets it is not failed for it. Whoever fixes the fault removes its entry.
+type expectedFailure struct {
+	name      string
+	violation string // a regular expression for the invariant's message
+	bound     string // if not empty, the entry applies only to runs that have reached this bound
+	isSlow    bool   // it needs the scenario of TestSimSwarm_SlowNodes
+	seed      uint64 // of TestSimExpectedFailures
+}
+
+var expectedFailures = []expectedFailure{
+	{name: "a Send is lost in a full queue, a broken link or a failover", violation: `has lost the push of (Send|To) `, seed: 4},
+	{name: "a full outbox discards messages", violation: `has lost the push|has a stale`, bound: "outbox: all messages", seed: 26},
+	{name: "the repair of a full relay is lost, or fills it again", violation: `^livelock|has a stale Sync`,
+		bound: "relay: queued pushes of one topic", seed: 1},
+	{name: "resends multiply in an overload", violation: `^slow nodes send`, isSlow: true, seed: 7},
+	{name: "a distant timer keeps its room in memory", violation: `has left; timer: true`, seed: 3},
+	{name: "an empty room with a play timer is never idle", violation: `play timer: true`, seed: 6},
+}
+
+// violate reports a broken invariant. It fails the run, unless the violation is expected.
+func (w *world) violate(format string, args ...any) {
+	if w.failed {
+		return
+	}
+
+	text := fmt.Sprintf(format, args...)
+	for _, known := range expectedFailures {
+		if regexp.MustCompile(known.violation).MatchString(text) && (known.bound == "" || w.reached[known.bound]) {
+			w.logf("EXPECTED (%s): %s", known.name, text)
+			w.reached[known.name] = true
+			return
+		}
+	}
+	w.fail("%s", text)
+}

@@ -1,0 +1,96 @@
+package sim
+
+import (
+	"fmt"
+	"slices"
+	"testing"
+	"time"
+
+	"gamed/internal/entity/outcome"
+	"gamed/internal/envelope"
+	"gamed/internal/shard/actor"
+	"gamed/test/sim/swarm"
+)
+
+// Random seeds of TestSimSwarm have found these faults. A seed's history changes with the code, so each has a small scenario of its own.
+
+// newDrill starts a cluster for matches in plain rooms that use only the named verbs.
+func (w *world) newDrill(kind string, verbs ...string) *tournament {
+	w.games = swarm.Games()
+	w.buildCluster(3, 1, true, kind)
+	return &tournament{w: w, openings: []opening{byName}, endings: []swarm.Verb{swarm.Close}, thinkTime: step,
+		verbs: slices.DeleteFunc(slices.Clone(swarm.Verbs), func(v swarm.Verb) bool { return !slices.Contains(verbs, v.Name) })}
+}
+
+// Entities without state move. Half of them then get their first change, which must be readable on every disk. The copies must drop the rest.
+func TestSimMove_EntitiesWithoutState(t *testing.T) {
+	seeds(t, 1, 20, func(w *world) {
+		w.idleTimeout = time.Minute
+		w.newDrill("files")
+		w.do("move 1")
+		w.run(5*time.Second, nil)
+
+		var watched struct{ Players []string }
+		for i := range 60 {
+			watched.Players = append(watched.Players, playerName(0, i))
+		}
+		phones := []*phone{w.addPhone("friend", swarm.Profile+":", 0)}
+		w.do("move 1")
+		for range 60 {
+			w.callAll("watch", watched, phones[0])
+		}
+
+		for _, name := range watched.Players[:30] {
+			phones = append(phones, w.addPhone(name, "bank:", 0))
+		}
+		w.callAll("deposit", struct{ Amount int }{Amount: 1}, phones[1:]...)
+		for _, p := range phones {
+			p.leave(true)
+		}
+		w.awaitIdle(0, nil, nil)
+	})
+}
+
+// The reply to a join reaches a player's new owner, which has no player part for the topic yet. The player must still be ranked.
+func TestSimMove_DuringJoin(t *testing.T) {
+	seeds(t, 1, 20, func(w *world) {
+		w.minDelay = 30 * time.Millisecond
+		drill := w.newDrill("memory", "Query")
+		w.do("move 1")
+		for table := range uint64(40) {
+			drill.addTable(table)
+			w.run(10*time.Millisecond, nil)
+		}
+		w.finishScripts()
+	})
+}
+
+// A task fails at once because its entity has too many. It is stopped before OnResult has run, so that must not run.
+func TestSimTask_StoppedAfterItFailed(t *testing.T) {
+	seeds(t, 1, 20, func(w *world) {
+		w.setBound(actor.MaxCalls, actor.MaxCalls.Min)
+		w.newDrill("memory", "Task").addTable(1)
+		w.finishScripts()
+	})
+}
+
+// A player's owner dies while the room has all the outcomes that it may cache for her. Her retries wait for the standing, and must get it.
+func TestSimFailover_WithFullLedger(t *testing.T) {
+	seeds(t, 1, 20, func(w *world) {
+		w.setBound(outcome.MaxPerCaller, outcome.MaxPerCaller.Min)
+		w.newDrill("memory")
+		owner := w.nodesExcept(w.ownerOf(envelope.RoomKey(namedRoom(0))))[0]
+		p := w.addPhone(w.nameOwnedBy("ann", owner), namedRoom(0), 0)
+		p.connect(owner)
+		w.callAll("join", nil, p)
+		w.run(3*time.Second, nil)
+
+		w.minDelay = 50 * time.Millisecond
+		for id := range outcome.MaxPerCaller.Min {
+			p.call(swarm.InRoom.Event(), swarm.Call{ID: id, Verb: "Audit"}, ignoreReply)
+		}
+		w.run(100*time.Millisecond, nil)
+		w.do(fmt.Sprint("kill ", owner.slot+1))
+		w.callAll("room_ledger", nil, p)
+	})
+}
