@@ -190,6 +190,22 @@ func TestSimGray_NothingMovesWhileOverloaded(t *testing.T) {
 	})
 }
 
+// The short pauses of two nodes look like an overload. They must not protect a slow disk.
+func TestSimGray_SlowDiskBesideJitter(t *testing.T) {
+	for _, syncTime := range []time.Duration{800 * time.Millisecond, 3 * time.Second} {
+		seeds(t, 1, 20, func(w *world) {
+			w.buildCluster(3, 0, true, "files")
+			w.do("gray 2 jittery")
+			w.do("gray 3 jittery")
+			w.run(20*time.Second, nil)
+			w.disks[2].files.SetSlow(syncTime)
+			if !w.run(25*time.Second, func() bool { return w.slots[0].machine.Table().MemberByName("n3").IsAiling }) {
+				w.fail("a node whose disk needs %v for a sync is not marked unhealthy after 25 s", syncTime)
+			}
+		})
+	}
+}
+
 // Gray faults overlap with crashes, restarts and drains. Then all nodes are repaired, and one becomes slow or crashes.
 func TestSimGray_RandomFaults(t *testing.T) {
 	seeds(t, 1, 2, func(w *world) {

@@ -381,14 +381,17 @@ func TestSlowStore_OnAllNodesMovesNothing(t *testing.T) {
 	}
 }
 
-func TestHealth_OverloadedClusterDropsOnlyFailedStore(t *testing.T) {
+func TestHealth_OverloadedClusterDropsOnlyBadStore(t *testing.T) {
 	for name, c := range map[string]struct {
 		condition    store.Condition
+		neighbour    store.Condition
 		isOverloaded bool
 		wantsMove    bool
 	}{
-		"slow, overloaded":       {condition: store.Slow, isOverloaded: true},
-		"timing out, overloaded": {condition: store.TimingOut, isOverloaded: true},
+		"slow, overloaded":       {condition: store.Slow, isOverloaded: true, wantsMove: true},
+		"two slow, overloaded":   {condition: store.Slow, neighbour: store.Slow, isOverloaded: true},
+		"timing out, overloaded": {condition: store.TimingOut, isOverloaded: true, wantsMove: true},
+		"slowest, overloaded":    {condition: store.TimingOut, neighbour: store.Slow, isOverloaded: true},
 		"failing, overloaded":    {condition: store.Failing, isOverloaded: true, wantsMove: true},
 		"timing out":             {condition: store.TimingOut, wantsMove: true},
 	} {
@@ -400,6 +403,7 @@ func TestHealth_OverloadedClusterDropsOnlyFailedStore(t *testing.T) {
 			}
 
 			w.step(nodes[1], StoreHealth{Condition: c.condition})
+			w.step(nodes[2], StoreHealth{Condition: c.neighbour})
 			hasMoved := func() bool { return !holdsAnyPartition(nodes[0].table, nodes[1].member) }
 			if c.wantsMove {
 				w.within(15*time.Second, "the others to take over", hasMoved)

@@ -99,6 +99,21 @@ func (v View) failsAlone(m *shard.Member) bool {
 	return v.Reports[m.ID].StoreFailed > slowPercent && v.holdsForMostOthers(m, Report.hasWorkingStore)
 }
 
+// hasOnlyBadStore reports whether a member's store is the only one that fails or is slow. An overload cannot explain that.
+func (v View) hasOnlyBadStore(suspect *shard.Member) bool {
+	isAloneBehind := v.Reports[suspect.ID].StoreBehind > slowPercent
+	blamesStore := func(o Observation) bool { return o.Member == suspect.ID && o.HasSlowStore }
+	witnesses := 0
+	for _, m := range v.Members {
+		report := v.Reports[m.ID]
+		isAloneBehind = isAloneBehind && (m.ID == suspect.ID || report.HasHealthyStore())
+		if slices.ContainsFunc(report.SlowPeers, blamesStore) {
+			witnesses++
+		}
+	}
+	return v.failsAlone(suspect) || isAloneBehind || witnesses >= minWitnesses
+}
+
 func (v View) holdsForMostOthers(suspect *shard.Member, isHealthy func(Report) bool) bool {
 	others, healthy := 0, 0
 	for _, m := range v.Members {
@@ -133,9 +148,9 @@ func (v View) canReplace(m, suspect *shard.Member) bool {
 // bad as the suspect.
 //
 // In an overloaded cluster some member is always the slowest. Moving its partitions would add load and make the next one slow, again and
-// again. So in such a cluster a member is marked only if its store has failed.
+// again. So in such a cluster a member is marked only if its store alone is slow or fails.
 func (v View) mayMark(suspect *shard.Member) (hasSuccessor bool) {
-	if !v.failsAlone(suspect) && !v.holdsForMostOthers(suspect, Report.hasSpareCapacity) {
+	if !v.hasOnlyBadStore(suspect) && !v.holdsForMostOthers(suspect, Report.hasSpareCapacity) {
 		return false
 	}
 

@@ -19,6 +19,7 @@ type harness struct {
 	detector Detector
 
 	roundTrip time.Duration // of all probes. The latencies of run are added as the time of the stores
+	areQueues bool          // the latencies of run are added to the round trip instead
 }
 
 func newHarness(size int) *harness {
@@ -72,8 +73,12 @@ func (h *harness) probe(from int, latency latencies) Report {
 	}
 
 	p := &h.probers[from]
-	for _, probe := range p.Tick(h.now, targets, ms) {
-		p.HandleReply(h.now+h.roundTrip, probe.To, probe.SentAt, latency(from, int(probe.To.Boot)))
+	for _, probe := range p.Tick(h.now, targets, latency(from, from)) {
+		inStore, inQueue := latency(from, int(probe.To.Boot)), time.Duration(0)
+		if h.areQueues {
+			inStore, inQueue = inQueue, inStore
+		}
+		p.HandleReply(h.now+h.roundTrip+inQueue, probe.To, probe.SentAt, inStore)
 	}
 	return Report{SlowPeers: p.Observations(), IsOverloaded: p.IsOverloaded()}
 }
@@ -109,6 +114,7 @@ func TestDetector_WaitsUntilOverloadEnds(t *testing.T) {
 		h := newHarness(size)
 		h.run(Window, byNode())
 		h.roundTrip = 500 * ms
+		h.areQueues = true
 		if got := h.run(time.Minute, byNode(4*time.Second)); got != nil {
 			t.Errorf("%d members: unhealthy members = %v during the overload, want none", size, got)
 		}
@@ -119,6 +125,25 @@ func TestDetector_WaitsUntilOverloadEnds(t *testing.T) {
 		}
 		if got := h.run(Window, byNode(4*time.Second)); !slices.Equal(got, []int{0}) {
 			t.Errorf("%d members: unhealthy members = %v after the overload, want [0]", size, got)
+		}
+	}
+}
+
+func TestDetector_MarksOnlySlowStoreInOverload(t *testing.T) {
+	for name, c := range map[string]struct {
+		stores latencies
+		want   []int
+	}{
+		"very slow":            {stores: byNode(3 * time.Second), want: []int{0}},
+		"hidden by the queues": {stores: byNode(400 * ms), want: []int{0}},
+		"not the only one":     {stores: byNode(3*time.Second, time.Second)},
+	} {
+		h := newHarness(5)
+		h.run(Window, byNode())
+		h.roundTrip = 500 * ms
+		h.run(Window, byNode())
+		if got := h.run(Window, c.stores); !slices.Equal(got, c.want) {
+			t.Errorf("%s: unhealthy members = %v, want %v", name, got, c.want)
 		}
 	}
 }

@@ -41,6 +41,8 @@ type Observation struct {
 	SlowSeconds int            `msgpack:"slow_seconds"`
 	Latency     time.Duration  `msgpack:"latency"`  // the highest in the last slow second
 	Baseline    time.Duration  `msgpack:"baseline"` // the median latency of the observer's other peers in that second
+
+	HasSlowStore bool `msgpack:"slow_store"` // for most of the Window, its store was much slower than every other that the observer knows
 }
 
 // Target is a peer to probe.
@@ -101,11 +103,12 @@ func (h *history) count(seconds int) int { return bits.OnesCount64(uint64(*h) & 
 
 type peer struct {
 	Target
-	pending        []time.Duration // when the probes without a reply were sent, the oldest first
-	worst          time.Duration   // the highest latency in the current second
-	worstRoundTrip time.Duration   // like worst, but without the time of the peer's store
-	bestRoundTrip  time.Duration   // the shortest on this link, taken as the network's own delay; 0: unknown
-	slow           history
+	pending         []time.Duration // when the probes without a reply were sent, the oldest first
+	worst           time.Duration   // the highest latency in the current second
+	worstRoundTrip  time.Duration   // like worst, but without the time of the peer's store
+	bestRoundTrip   time.Duration   // the shortest on this link, taken as the network's own delay; 0: unknown
+	storeLatency    time.Duration   // from the last reply
+	slow, slowStore history
 
 	latency, baseline time.Duration // of the last slow second
 }
@@ -186,13 +189,29 @@ func (p *Prober) closeSecond(now time.Duration, peers []*peer, ownLatency time.D
 			baseline = others[len(others)/2]
 		}
 
-		isSlow := latencies[i] > max(SlowLatency, slowFactor*baseline)
+		hasSlowStore := isOutlier(peer.storeLatency, max(ownLatency, slowestStoreExcept(peer, peers)))
+		peer.slowStore.add(hasSlowStore)
+
+		isSlow := hasSlowStore || isOutlier(latencies[i], baseline)
 		peer.slow.add(isSlow)
 		if isSlow {
 			peer.latency = latencies[i]
 			peer.baseline = baseline
 		}
 	}
+}
+
+func isOutlier(latency, baseline time.Duration) bool {
+	return latency > max(SlowLatency, slowFactor*baseline)
+}
+
+func slowestStoreExcept(suspect *peer, peers []*peer) (latency time.Duration) {
+	for _, peer := range peers {
+		if peer != suspect {
+			latency = max(latency, peer.storeLatency)
+		}
+	}
+	return latency
 }
 
 // HandleReply records the reply to a probe. storeLatency is the time that the peer's store needs for a small write.
@@ -203,6 +222,7 @@ func (p *Prober) HandleReply(now time.Duration, from shard.NodeID, sentAt, store
 	}
 	if i := slices.Index(peer.pending, sentAt); i >= 0 {
 		peer.worst = max(peer.worst, now-sentAt+storeLatency)
+		peer.storeLatency = storeLatency
 		roundTrip := now - sentAt
 		peer.worstRoundTrip = max(peer.worstRoundTrip, roundTrip)
 		peer.bestRoundTrip = min(cmp.Or(peer.bestRoundTrip, roundTrip), roundTrip)
@@ -214,6 +234,7 @@ func (p *Prober) HandleReply(now time.Duration, from shard.NodeID, sentAt, store
 func (p *Prober) Observations() (list []Observation) {
 	for _, peer := range p.peers {
 		o := Observation{Member: peer.Member, SlowSeconds: peer.slow.count(windowSeconds), Latency: peer.latency, Baseline: peer.baseline}
+		o.HasSlowStore = peer.slowStore.count(windowSeconds)*100/windowSeconds > slowPercent
 		if o.SlowSeconds > 0 && len(list) < maxObservations {
 			list = append(list, o)
 		}
