@@ -50,6 +50,19 @@ func TestStanding_NoCallOvertakesParkedCall(t *testing.T) {
 	})
 }
 
+// The player has moved after her call to join, so her new entity has no player part when the reply arrives.
+func TestNotice_ReachesMemberWhoMovedDuringJoin(t *testing.T) {
+	run(t, func(t *testing.T, r *rig) {
+		id := r.hello(1, "").Session
+		r.Post(envelope.Envelope{Kind: envelope.Reply, Session: id, FromTopic: "quiz:a", Flags: envelope.FlagJoined, Room: 7, Event: "ok"})
+		r.entity(func(_ *shard.Worker, p *Entity) {
+			if got := p.local.findRecipients("quiz:a", &entity.Standing{Room: 7, Number: 1}); len(got) != 1 {
+				t.Errorf("recipients of the room's next standing = %d, want the new member", len(got))
+			}
+		})
+	})
+}
+
 // A notice to a large room lets other work pass, but no message to a member overtakes it.
 func TestNotice_BatchedInLargeRoom(t *testing.T) {
 	run(t, func(t *testing.T, r *rig) {

@@ -17,7 +17,7 @@ import (
 // newDrill starts a cluster for matches in plain rooms that use only the named verbs.
 func (w *world) newDrill(kind string, verbs ...string) *tournament {
 	w.games = swarm.Games()
-	w.buildCluster(3, 1, true, kind)
+	w.buildCluster(3, 0, true, kind)
 	return &tournament{w: w, openings: []opening{byName}, endings: []swarm.Verb{swarm.Close}, thinkTime: step,
 		verbs: slices.DeleteFunc(slices.Clone(swarm.Verbs), func(v swarm.Verb) bool { return !slices.Contains(verbs, v.Name) })}
 }
@@ -35,10 +35,12 @@ func TestSimMove_EntitiesWithoutState(t *testing.T) {
 			watched.Players = append(watched.Players, playerName(0, i))
 		}
 		phones := []*phone{w.addPhone("friend", swarm.Profile+":", 0)}
-		w.do("move 1")
-		for range 60 {
+		for range 3 {
 			w.callAll("watch", watched, phones[0])
+			w.run(2*time.Second, nil)
+			w.do("move 1")
 		}
+		w.run(3*time.Second, nil)
 
 		for _, name := range watched.Players[:30] {
 			phones = append(phones, w.addPhone(name, "bank:", 0))
@@ -48,20 +50,6 @@ func TestSimMove_EntitiesWithoutState(t *testing.T) {
 			p.leave(true)
 		}
 		w.awaitIdle(0, nil, nil)
-	})
-}
-
-// The reply to a join reaches a player's new owner, which has no player part for the topic yet. The player must still be ranked.
-func TestSimMove_DuringJoin(t *testing.T) {
-	seeds(t, 1, 20, func(w *world) {
-		w.minDelay = 30 * time.Millisecond
-		drill := w.newDrill("memory", "Query")
-		w.do("move 1")
-		for table := range uint64(40) {
-			drill.addTable(table)
-			w.run(10*time.Millisecond, nil)
-		}
-		w.finishScripts()
 	})
 }
 

@@ -13,6 +13,7 @@ import (
 
 	"gamed/internal/branch"
 	"gamed/internal/budget"
+	"gamed/internal/entity/outcome"
 	"gamed/internal/envelope"
 	"gamed/internal/knob"
 	"gamed/internal/shard"
@@ -151,6 +152,9 @@ func (w *world) checkLivelock() {
 func (w *world) endFaults() {
 	w.do("mend")
 	w.settle()
+	if w.forks { // a player may have lost replies that a room keeps until 128 further calls, and the real bound leaves room for those
+		w.setBound(outcome.MaxPerCaller, outcome.MaxPerCaller.Default)
+	}
 	w.isFaulty = false
 	w.healedAt = w.now()
 }
@@ -189,6 +193,12 @@ func (w *world) awaitIdle(idleRate float64, timers, playTimers map[string]bool) 
 		rate = min(rate, w.messagesPerSecond())
 		current := w.keysInMemory()
 		resident = slices.DeleteFunc(resident, func(key string) bool { return !slices.Contains(current, key) })
+	}
+
+	for range 5 { // what the sweep has loaded during the last step is evicted again
+		if rate > idleRate {
+			rate = w.messagesPerSecond()
+		}
 	}
 
 	for _, key := range resident {
