@@ -37,6 +37,9 @@ func (c *Core) Install(t *shard.Table) {
 	}
 
 	change := c.Partitions.Install(t)
+	if hasDiverged {
+		c.gate.ForgetAttempts()
+	}
 	c.Router.Install(t)
 	if moved {
 		c.releaseLostPartitions(t, change.Lost, nodesChanged || hasDiverged)

@@ -5,6 +5,8 @@ import (
 	"strings"
 	"sync"
 	"time"
+
+	"gamed/internal/sched"
 )
 
 // Gate tracks which rounds are closed on a node. A round is one count over a room's players, such as the answers to a question, and once it
@@ -150,4 +152,14 @@ func (g *Gate) expireIdleRounds(now time.Time) {
 	}
 	g.sweptAt = now
 	maps.DeleteFunc(g.rounds, func(_ roundKey, c *roundStatus) bool { return now.Sub(c.usedAt) > RoundTTL })
+}
+
+// ForgetAttempts makes the gate accept any attempt's number again. Call it when this node has run rooms whose state is now discarded, as on
+// the minority side of a network partition. Their numbers may be ahead of the real rooms', which could then never close their rounds.
+func (g *Gate) ForgetAttempts() {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	for _, round := range sched.Range(g.rounds) {
+		round.attempt = 0
+	}
 }
