@@ -290,6 +290,9 @@ func (r *Runtime) runGuarded(w *shard.Worker, p *Part, handle func(c *part.Conte
 	}
 	if err := c.Judge(); err != nil {
 		r.deps.OnDeadLetter(actor.DeadLetter{At: w.Now(), Key: r.Key, What: p.Topic, Cause: err.Error()})
+		if c.Message == nil { // no caller gets the rejection
+			r.reportSymptom(Symptom{Kind: UndoneHooks, Topic: p.Topic, Cause: err.Error(), Count: 1})
+		}
 		return new(part.Failed(protocol.CodeInvalid, -1, err.Error()))
 	}
 	if c.IsInput && !c.HasOnlyPushed() {

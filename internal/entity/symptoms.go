@@ -27,10 +27,11 @@ const (
 	RefusedCasts SymptomKind = "refused casts"
 	Panics       SymptomKind = "panics"
 	DroppedTicks SymptomKind = "dropped ticks"
+	UndoneHooks  SymptomKind = "undone hooks" // a handler without a caller has exceeded a limit, such as the size of a push
 )
 
 // notableCount is the count from which a symptom is logged and listed. Any machine drops a tick now and then.
-var notableCount = map[SymptomKind]int{RefusedCasts: 1, Panics: actor.MaxPanics, DroppedTicks: 10}
+var notableCount = map[SymptomKind]int{RefusedCasts: 1, Panics: actor.MaxPanics, DroppedTicks: 10, UndoneHooks: 1}
 
 // Symptom is one occurrence of a failure in a game, or the aggregate of occurrences that followed each other within symptomTTL. The texts
 // of an aggregate come from one of its occurrences.
@@ -86,6 +87,7 @@ func NewSymptomRegistry(log *slog.Logger, reg prometheus.Registerer) *SymptomReg
 			"Clients are not notified.", "game", "code"),
 		Panics:       group.Counters("panics_total", "Handlers that panicked.", "game"),
 		DroppedTicks: group.Counters("ticks_dropped_total", "Ticks skipped because a room's worker or copy was behind.", "game"),
+		UndoneHooks:  group.Counters("hooks_undone_total", "Timers and other hooks that were rolled back because they exceeded a limit.", "game"),
 	}}
 }
 

@@ -15,11 +15,11 @@ var symptomAdvice = map[entity.SymptomKind]string{
 	entity.RefusedCasts: "Clients are not notified. If a release has added a key to this input, make the key optional.",
 	entity.Panics:       "The log and gamed deadletters have the stack. Fix the game, or roll back.",
 	entity.DroppedTicks: "The game runs slow. Make its ticks cheaper or rarer, or add CPU; see gamed top.",
+	entity.UndoneHooks:  "Their changes and effects are lost, and gamed deadletters lists them. Make the value smaller, or send it in pages.",
 }
 
-// diagnoseSymptoms turns the symptoms of bugs in games into findings. Only a panic loop in a game without guests is a warning; the rest are
-// notes. An anonymous client can cause the other symptoms. If they were warnings, it could block an upgrade, which waits until there are
-// none.
+// diagnoseSymptoms turns the symptoms of bugs in games into findings. Only an undone hook, and a panic loop in a game without guests, are
+// warnings. The rest are notes: an anonymous client can cause them, and could block an upgrade, which waits until there are no warnings.
 func diagnoseSymptoms(symptoms []entity.Symptom, games map[string]*part.Game) (findings []admin.Finding) {
 	notes := map[entity.SymptomKind]int{}
 	for _, s := range symptoms {
@@ -28,7 +28,9 @@ func diagnoseSymptoms(symptoms []entity.Symptom, games map[string]*part.Game) (f
 		f := admin.Finding{Level: admin.Note, Text: text, Todo: symptomAdvice[s.Kind]}
 
 		notes[s.Kind]++
-		if g := games[s.Game]; g != nil && len(g.Guests) == 0 && !s.LoopsUntil.IsZero() {
+		g := games[s.Game]
+		isPanicLoop := g != nil && len(g.Guests) == 0 && !s.LoopsUntil.IsZero()
+		if isPanicLoop || s.Kind == entity.UndoneHooks {
 			f.Level = admin.Warning
 			f.Kind = admin.KindPanics
 		} else if notes[s.Kind] > maxNotesPerSymptomKind {
