@@ -18,6 +18,9 @@ var (
 	laneBytes     = knob.New("lane: bytes", 8<<20, 8<<10)
 )
 
+// sizeInLane shrinks a large envelope with its lane. A piece of a snapshot never fills a real one.
+func sizeInLane(encoded []byte) int { return min(len(encoded), laneBytes.Value()/8) }
+
 // periodicKinds are what nodes send at a fixed rate.
 var periodicKinds = []envelope.Kind{envelope.HealthProbe, envelope.HealthReply, envelope.Census}
 
@@ -48,7 +51,7 @@ func (w *world) shrinkBounds() {
 		}
 	}
 	if w.rnd.IntN(3) == 0 {
-		w.memoryLimit = 2 << (20 + w.rnd.IntN(3))
+		w.memoryLimit = 8 << (20 + w.rnd.IntN(2)) // with less, the log of a room's branches would exceed the largest state
 		w.logf("memory limit = %d", w.memoryLimit)
 	}
 }

@@ -307,7 +307,7 @@ func (n *node) Send(to shard.NodeID, e *envelope.Envelope) error {
 	}
 
 	lane := link.other
-	isFull := laneEnvelopes.IsReached(lane.dataCount) || lane.dataCount > 0 && laneBytes.IsExceeded(lane.dataBytes+len(encoded))
+	isFull := laneEnvelopes.IsReached(lane.dataCount) || laneBytes.IsExceeded(lane.dataBytes+sizeInLane(encoded))
 	if isFull || n.isClogged(to, e) {
 		n.w.logEnvelope(n.id.Name+" has a full lane to "+to.Name, e)
 		return mesh.ErrBusy
@@ -319,7 +319,7 @@ func (n *node) Send(to shard.NodeID, e *envelope.Envelope) error {
 	lane.data = append(lane.data, f)
 	if !f.isFree {
 		lane.dataCount++
-		lane.dataBytes += len(encoded)
+		lane.dataBytes += sizeInLane(encoded)
 	}
 	return nil
 }
@@ -385,7 +385,7 @@ func (e *end) readData() {
 		e.heard = now
 		if !f.isFree {
 			e.dataCount--
-			e.dataBytes -= len(f.encoded)
+			e.dataBytes -= sizeInLane(f.encoded)
 			e.readUntil = n.useCPU()
 		}
 		n.receive(e.other.node.id, f.encoded)

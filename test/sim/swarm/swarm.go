@@ -107,29 +107,39 @@ func Games() []game.Game {
 	}
 	wish := game.OnQueue(func(Ledger, *game.PlayerContext, game.None) (game.None, error) { return game.None{}, nil })
 	tally := game.OnTally((*Ledger).onTally)
-	player := game.PlayerOf(playerHandlers()...)
+	player := game.PlayerOf(append(playerHandlers(), game.OnView(func(_ *Ledger, _ *game.PlayerContext, in View) View { return in }))...)
 
 	return []game.Game{
 		game.Branched(game.Game{Name: Named, HasTopic: game.AnyTopic, Player: player, PlayerParts: game.OutliveRoom,
 			Room: roomWith(tally, game.Prize(func(Ledger) int64 { return 0 }))}),
-		{Name: Lobby, Player: player, PlayerParts: game.EndWithRoom, Room: roomWith(tally, game.Lobby(open), game.PrivateRooms(open))},
+		{Name: Lobby, Player: game.PlayerOf(playerHandlers()...), PlayerParts: game.EndWithRoom,
+			Room: roomWith(tally, game.Lobby(open), game.PrivateRooms(open))},
 		{Name: Matched, Player: game.PlayerOf(append(playerHandlers(), wish)...), PlayerParts: game.EndWithRoom,
 			Room: roomWith(game.OnPartialTally(time.Hour, (*Ledger).onTally), game.Matchmaker[Ledger](eachParty, nil))},
 		{Name: Profile, Player: game.PlayerOf(
-			game.OnOther(func(_ *bool, _ *game.PlayerContext, _ string, in game.Payload) (game.Payload, error) {
+			game.OnOther(func(_ *profile, _ *game.PlayerContext, _ string, in game.Payload) (game.Payload, error) {
 				return in.Clone(), nil
 			}),
-			game.On("watch", func(_ *bool, c *game.PlayerContext, in struct{ Players []string }) (game.None, error) {
-				for _, player := range in.Players {
-					if _, err := c.Monitors().Watch(game.Address{Player: player}); err != nil {
-						return game.None{}, err
-					}
-				}
-				return game.None{}, nil
-			}),
-			game.OnDown(func(*bool, *game.PlayerContext, game.Down) {}),
-			game.OnSession(func(state *bool, _ *game.PlayerContext, isOnline bool) { *state = isOnline }))},
+			game.On("watch", (*profile).watch),
+			game.OnDown(func(p *profile, _ *game.PlayerContext, _ game.Down) { p.Monitors-- }),
+			game.OnSession(func(p *profile, _ *game.PlayerContext, isOnline bool) { p.IsOnline = isOnline }))},
 	}
+}
+
+type profile struct {
+	IsOnline bool
+	Monitors int
+}
+
+// watch monitors players, unless many earlier monitors are still set.
+func (p *profile) watch(c *game.PlayerContext, in struct{ Players []string }) (game.None, error) {
+	for _, player := range in.Players[min(p.Monitors, len(in.Players)):] {
+		if _, err := c.Monitors().Watch(game.Address{Player: player}); err != nil {
+			return game.None{}, err
+		}
+		p.Monitors++
+	}
+	return game.None{}, nil
 }
 
 type (
@@ -279,7 +289,6 @@ func playerHandlers() []game.Handler[Ledger, *game.PlayerContext] {
 			return l, nil
 		}),
 		game.InPlay(func(l Ledger) bool { return len(l.Votes) > 0 }),
-		game.OnView(func(_ *Ledger, _ *game.PlayerContext, in View) View { return in }),
 		game.OnStanding(func(l *Ledger, _ *game.PlayerContext, standing *View) { l.Standing = standing.Calls }),
 		game.DerivedPushes(func(_ Ledger, c *game.PlayerContext, _, now *View) { c.Push("standing", *now) }),
 		game.OnQuery("count", func(_ Ledger, c *game.PlayerContext, _ census, sum game.Accumulator) {
