@@ -203,7 +203,8 @@ func (c *RoomContext) Broadcast(event AnyName, v any, options ...Option) {
 }
 
 // Send pushes an event to one member, in order with the room's other pushes. For a player who is not a member it does nothing. The push
-// is outside the stream: a member who may have missed it gets the [View] after reconnecting. It has the limits of Broadcast.
+// is outside the stream: a member who may have missed it gets the [View] as the push "state". That happens after a
+// reconnect, a failover, a move of the room, or an overload. It has the limits of Broadcast.
 func (c *RoomContext) Send(player string, event AnyName, v any, options ...Option) {
 	var buffer optionBuffer
 	c.raw.Send(player, eventName(event, v), v, buffer.toRuntime(options)...)

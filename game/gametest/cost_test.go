@@ -45,7 +45,11 @@ func TestTick_DoesNotAllocate(t *testing.T) {
 
 	w.Advance(time.Minute)
 	pushes := 0
-	w.sendCommitted = func(*envelope.Envelope, envelope.NodeID) { pushes++ }
+	w.sendCommitted = func(e *envelope.Envelope, _ envelope.NodeID) {
+		if e.Kind == envelope.Push {
+			pushes++
+		}
+	}
 
 	allocs := testing.AllocsPerRun(199, func() {
 		for before := pushes; pushes == before; {

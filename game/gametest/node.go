@@ -7,6 +7,7 @@ import (
 	"gamed/internal/entity/membership"
 	"gamed/internal/entity/monitor"
 	"gamed/internal/entity/stoppage"
+	"gamed/internal/entity/stream"
 	"gamed/internal/entity/tally"
 	"gamed/internal/entity/tasks"
 	"gamed/internal/envelope"
@@ -74,6 +75,15 @@ func overwriteWithGarbage(b []byte) {
 	}
 }
 
+func (w *World) relayPush(e *envelope.Envelope) {
+	only := strings.Fields(e.Receivers())
+	for conn, p := range w.streams[e.Topic] {
+		if p.conn == conn && p.name != e.Member() && (len(only) == 0 || slices.Contains(only, p.name)) {
+			p.handleServerFrames(e.Payload)
+		}
+	}
+}
+
 func (w *World) handleNodeMessage(to envelope.NodeID, e *envelope.Envelope) {
 	switch e.Kind {
 	case envelope.Out, envelope.AskSeen, envelope.AskOpen:
@@ -95,12 +105,11 @@ func (w *World) handleNodeMessage(to envelope.NodeID, e *envelope.Envelope) {
 			delete(w.streams, e.Topic)
 		}
 	case envelope.Push:
-		only := strings.Fields(e.Receivers())
-		for conn, p := range w.streams[e.Topic] {
-			if p.conn == conn && p.name != e.Member() && (len(only) == 0 || slices.Contains(only, p.name)) {
-				p.handleServerFrames(e.Payload)
-			}
+		for push := range e.Pushes {
+			w.relayPush(push)
 		}
+	case envelope.AskReceipt:
+		w.enqueueForEntity(envelope.Pack(envelope.RoomKey(e.Topic), &stream.Receipt{Node: to, Asked: e.Ref, Received: stream.Range{Last: e.Ref}}))
 	case envelope.Skip:
 		for _, p := range w.streams[e.Topic] {
 			if p.offsets[e.Topic] < e.Offset {

@@ -25,8 +25,8 @@ import (
 
 // The versions of the protocol between nodes that this build supports.
 const (
-	WireMin = 4
-	WireMax = 4
+	WireMin = 5
+	WireMax = 5
 )
 
 // Policies for network partitions.

@@ -8,6 +8,7 @@ import (
 
 	"gamed/internal/cluster/mesh"
 	"gamed/internal/entity/membership"
+	"gamed/internal/entity/stream"
 	"gamed/internal/entity/tally"
 	"gamed/internal/envelope"
 	"gamed/internal/part"
@@ -113,7 +114,10 @@ func (l localNode) HandleForNode(from envelope.NodeID, e *envelope.Envelope) {
 		}
 	case envelope.AskSeen, envelope.AskOpen:
 		l.Gateway.Write(e)
-	case envelope.Push, envelope.Position, envelope.Skip, envelope.Attach, envelope.Detach, envelope.RollCall:
+	case envelope.Push, envelope.Position, envelope.Skip, envelope.Attach, envelope.Detach, envelope.RollCall, envelope.AskReceipt:
+		if stream.IsRepair(e) {
+			l.Gateway.ExpectState(e.Conn, e.Topic)
+		}
 		l.Relays.Handle(e)
 	case envelope.AskBacklog:
 		l.Gateway.WatchBacklog(e.Conn)

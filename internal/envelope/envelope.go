@@ -63,6 +63,7 @@ const (
 	FlagSpectator                    // Reply with FlagJoined: the member has no seat
 	FlagStanding                     // Reply: the payload is a membership.JoinReply
 	FlagRedirect                     // Out: the login's name is an alias of another player, whose name is the payload
+	FlagBundle                       // Push: the payload has several pushes, see Envelope.Bundle
 )
 
 // Has reports whether any of these flags is set.

@@ -110,6 +110,10 @@ const (
 	// Package tally.
 	Closed
 
+	// Package stream.
+	AskReceipt
+	Receipt
+
 	kindCount // one past the last kind
 )
 
@@ -141,6 +145,7 @@ var kinds = [kindCount]struct {
 	AskBacklog: {"ask-backlog", false}, Backlog: {"backlog", true},
 	Lifetime: {"lifetime", true}, RemovalSeen: {"removal-seen", true},
 	Barrier: {"barrier", true}, BarrierPassed: {"barrier-passed", false},
+	AskReceipt: {"ask-receipt", false}, Receipt: {"receipt", true},
 	HealthProbe: {"health-probe", false}, HealthReply: {"health-reply", false},
 }
 

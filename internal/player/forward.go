@@ -278,7 +278,11 @@ const reconnectDelay = 50 * time.Millisecond
 
 // handleMembershipQuery replies to a room that does not know whether the player is a member, or where the player's socket is. If the player
 // is a member, the client has to resume. Otherwise the room is told that the player has left.
-func (p *Entity) handleMembershipQuery(m *membership.AskMember) {
+func (p *Entity) handleMembershipQuery(w *shard.Worker, m *membership.AskMember) {
+	if m.HeldConn != 0 {
+		p.repairTopic(w, m.Topic, m.HeldConn)
+		return
+	}
 	if !p.session.isMemberOf(m.Topic) {
 		p.Outbox.Route(envelope.Pack(envelope.RoomKey(m.Topic), &membership.NoMember{Player: p.Key, Session: m.Session}))
 		return

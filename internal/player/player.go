@@ -174,7 +174,7 @@ func (p *Entity) Handle(w *shard.Worker, e *envelope.Envelope) {
 	case envelope.Backlog:
 		p.pauseUnaskedPushes(w.Now(), e)
 	case envelope.AskMember:
-		envelope.Open(e, p.handleMembershipQuery)
+		envelope.Open(e, func(m *membership.AskMember) { p.handleMembershipQuery(w, m) })
 	default:
 		p.HandleCommon(w, e)
 	}

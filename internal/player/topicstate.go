@@ -85,6 +85,18 @@ func (p *Entity) requestTopicState(w *shard.Worker, topic string) {
 	p.local.stateTopic = ""
 }
 
+// repairTopic sends a topic's state to a socket that may have missed a push. The request for it is a join, which must not undo a leave. If
+// no state comes, the relay makes the client resume.
+func (p *Entity) repairTopic(w *shard.Worker, topic string, conn uint64) {
+	s := p.session
+	if !s.isMemberOf(topic) || s.conn != conn || s.resume != nil {
+		return
+	}
+	if _, leaving := s.pendingJoinsAndLeaves(); !slices.Contains(leaving, topic) {
+		p.requestTopicState(w, topic)
+	}
+}
+
 // sendTopicState sends a topic's state to the client. If the game cannot reply now, the client has to resume: without the state it would
 // not know what it missed.
 func (p *Entity) sendTopicState(topic string, a *part.Answer) {

@@ -239,6 +239,7 @@ func (o *Outbox) Finish(policy *Policy, key string, change *state.Change) {
 	o.isDurable = false
 	o.flushesFirst = false
 
+	b.bundlePushes()
 	needsStore := isDurable || needsFlush
 	if change.Empty() && !needsStore && !o.MustHold() { // fast path for reads
 		for i := 0; b != nil && i < len(b.list); i++ {

@@ -113,7 +113,7 @@ func splitIntoAudiences(members []*member) (list []audience) {
 }
 
 // markMemberGotTargetedPush records that a member was sent a push by name or group, which is not replayed on resume. The room never learns
-// whether it has arrived.
+// whether the client has read it.
 func (r *Entity) markMemberGotTargetedPush(m *member) {
 	if !m.gotTargetedPush && r.members.byName[m.name] == m {
 		m.gotTargetedPush = true
@@ -140,7 +140,7 @@ func (r *Entity) sendPushOutsideStream(f *part.Effect) {
 		r.markMemberGotTargetedPush(m)
 		if m.isAttached {
 			e.SetReceivers(m.name)
-			r.Outbox.ToNode(m.node, &e)
+			r.sendTargetedPush(m.node, &e, m)
 		}
 	case f.Group != "":
 		for _, a := range r.members.groupMembersByNode(f.Group) {
@@ -149,10 +149,18 @@ func (r *Entity) sendPushOutsideStream(f *part.Effect) {
 			}
 			if r.socketsByGateway.Get(a.node) > 0 {
 				e.SetReceivers(a.names)
-				r.Outbox.ToNode(a.node, &e)
+				r.sendTargetedPush(a.node, &e, a.members...)
 			}
 		}
 	default:
 		r.sendToRelays(&e)
 	}
+}
+
+func (r *Entity) sendTargetedPush(node envelope.NodeID, e *envelope.Envelope, receivers ...*member) {
+	if e.Class == part.ClassDroppable {
+		r.Outbox.ToNode(node, e)
+		return
+	}
+	r.receipts.send(node, e, receivers...)
 }

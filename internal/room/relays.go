@@ -47,7 +47,7 @@ func (r *Entity) attachSocketToStream(player string, replayFrames [][]byte, hold
 
 	r.scheduleFullView(m)
 	if replayFrames != nil && m.gotTargetedPush && !m.hasMissed {
-		r.views.resumed = append(r.views.resumed, m)
+		r.views.needState = append(r.views.needState, m)
 	}
 	if r.joinBatch.unattached != nil && replayFrames == nil && hold == envelope.FlagHold {
 		r.joinBatch.queueAttach(m)
@@ -78,12 +78,13 @@ func (r *Entity) HandleUnsent(w *shard.Worker, e *envelope.Envelope) {
 	case envelope.Push, envelope.Position, envelope.Skip:
 		if e.Offset != 0 {
 			r.positionTimer.SetIfEarlier(w.Now().Add(relayRetryDelay))
-		} else if e.Class == part.ClassKept {
-			r.scheduleDelayedFullViews(w.Now(), e.Receivers())
 		}
 	case envelope.RollCall:
 		envelope.Open(e, func(page *stream.RollCall) { r.rollCall.handleUnsent(e.Node, page) })
 	case envelope.Attach:
+		if stream.IsRepair(e) { // its receipt will be missing
+			break
+		}
 		replayed := uint64(0)
 		for b := e.Payload; len(b) >= protocol.LengthSize; replayed++ {
 			b = b[min(len(b), protocol.LengthSize+int(binary.BigEndian.Uint32(b))):]
@@ -145,6 +146,7 @@ func (r *Entity) detachSocketFromStream(m *member) {
 		return
 	}
 	m.isAttached = false
+	m.unconfirmed = unconfirmedPushes{} // a resume sends all that a repair would
 	r.socketsByGateway.Put(m.node, r.socketsByGateway.Get(m.node)-1)
 	if r.socketsByGateway.Get(m.node) == 0 {
 		r.socketsByGateway.Delete(m.node)
@@ -276,7 +278,7 @@ func (r *Entity) HandleLinkUp(w *shard.Worker, nodeName string) {
 			r.beginMessage()
 			defer r.finishMessage(w)
 			r.rollCall.send(isLinkedNode)
-			r.scheduleFullViewsOnNodes(isLinkedNode)
+			r.receipts.askSoon(w.Now(), n)
 			return
 		}
 	}

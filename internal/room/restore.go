@@ -47,6 +47,7 @@ func (r *Entity) Restore(w *shard.Worker, sections state.Sections) {
 	r.sendSharedValueToAll(w.Now())
 	r.rollCall.send(func(envelope.NodeID) bool { return true })
 	r.views.hasChanged = r.views.isSynced
+	r.receipts.takeOver()
 
 	if r.members.Len() > 0 || r.standing.number != 0 {
 		r.Invoke(w, r.game, part.Handler{Kind: part.OnUpgrade}, func(c *part.Context) { r.game.Room.Upgrade(c) })

@@ -81,6 +81,7 @@ type Entity struct {
 	standing         standingPublisher
 	relayRetries     []relayRetry
 	relayRetryTimer  retry.Timer
+	receipts         receipts
 	positionTimer    retry.Timer // when to tell the relays the stream's position; stopped: they know it
 	rollCall         rollCall
 	restorePoint     restorePoint
@@ -100,6 +101,7 @@ func New(d *Deps, l *Local, key string) *Entity {
 	r.Init(&d.Deps, &l.Local, key, host{r})
 	r.removals = removals{outbox: &r.Outbox, change: &l.Change}
 	r.rollCall = rollCall{room: r}
+	r.receipts = receipts{room: r}
 	r.collector = collector{room: r}
 	r.standing = standingPublisher{room: r}
 
@@ -133,12 +135,9 @@ func (r *Entity) Handle(w *shard.Worker, e *envelope.Envelope) {
 	case envelope.AskAttach:
 		envelope.Open(e, func(m *stream.AskAttach) { r.rollCall.handleAttachRequest(w, m) })
 	case envelope.Resend:
-		envelope.Open(e, func(m *stream.Resend) {
-			r.resendPushesToRelay(w, m.Node, m.After)
-			if m.HasLostNamed {
-				r.scheduleFullViewsOnNodes(func(n envelope.NodeID) bool { return n == m.Node })
-			}
-		})
+		envelope.Open(e, func(m *stream.Resend) { r.resendPushesToRelay(w, m.Node, m.After) })
+	case envelope.Receipt:
+		envelope.Open(e, r.receipts.confirm)
 	case envelope.Resume:
 		envelope.Open(e, func(m *membership.Resume) { r.handleResume(w, e, m) })
 	case envelope.Leave:
@@ -229,6 +228,7 @@ func (r *Entity) Wake(w *shard.Worker) {
 		r.sendToRelays(new(r.relayMessageBuilderAfterFlush().Position(r.stream.Offset())))
 	}
 	r.rollCall.retry(w.Now())
+	r.receipts.runDue(w.Now())
 
 	r.finishMessage(w)
 	r.evictIfVacant(w)
@@ -240,6 +240,7 @@ func (r *Entity) scheduleWakeUps(w *shard.Worker) {
 	r.sharedWith.resend.Schedule(w)
 	r.removals.schedule(w)
 	r.rollCall.schedule(w)
+	r.receipts.schedule(w.Now(), w)
 	r.collector.schedule(w)
 	for _, t := range r.views.transfers {
 		w.WakeAt(t.nextAt)

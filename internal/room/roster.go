@@ -32,8 +32,10 @@ type member struct {
 	isAway          bool   // the game was told that the member's socket closed
 	hasMissed       bool   // conn resumed too late for the history, so its stream begins with the topic's state
 	attendance      attendance
-	size            int         // bytes of the member's state
-	gotTargetedPush bool        // the member was sent a push by name or group. Such a push is not replayed, so a resume ends with "state"
+	size            int  // bytes of the member's state
+	gotTargetedPush bool // the member was sent a push by name or group. Such a push is not replayed, so a resume ends with "state"
+	needsRepair     bool // it is in receipts.repairs
+	unconfirmed     unconfirmedPushes
 	view            *delta.View // the client's view once transfer is complete; nil: unknown
 	transfer        *viewTransfer
 	joinRef         uint64 // of the client's join that began the membership; 0: there was none

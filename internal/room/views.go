@@ -3,7 +3,6 @@ package room
 import (
 	"bytes"
 	"slices"
-	"strings"
 	"time"
 
 	"gamed/internal/entity"
@@ -23,7 +22,7 @@ type viewSync struct {
 	isSynced     bool          // the game synchronizes its state to clients with game.Sync
 	hasChanged   bool          // the view of any member may have changed
 	needFullView []*member     // their views were forgotten
-	resumed      []*member     // they may have missed a push outside the stream, and get "state"
+	needState    []*member     // they may have missed a push outside the stream, and get "state"
 	interval     time.Duration // see part.Capabilities.SyncInterval
 	tickSentAt   time.Time     // when the views of a tick were last sent
 	transfers    []*viewTransfer
@@ -86,34 +85,6 @@ func (r *Entity) scheduleFullView(m *member) {
 	}
 }
 
-// scheduleFullViewsOnNodes is scheduleFullView for the members whose sockets are on some nodes.
-func (r *Entity) scheduleFullViewsOnNodes(includesNode func(envelope.NodeID) bool) {
-	for _, m := range r.members.order {
-		if m != nil && includesNode(m.node) {
-			m.view = nil
-			m.transfer = nil
-		}
-	}
-	r.views.hasChanged = r.views.isSynced
-}
-
-// scheduleDelayedFullViews handles a view update that could not be sent. The members that it was for get their whole view instead, but only
-// after a pause, because the link to their node is still full.
-func (r *Entity) scheduleDelayedFullViews(now time.Time, memberNames string) {
-	pause := &viewTransfer{nextAt: now.Add(relayRetryDelay)}
-	for name := range strings.SplitSeq(memberNames, " ") {
-		if m := r.members.byName[name]; m != nil && m.view != nil {
-			m.view = nil
-			m.transfer = pause
-			pause.members = append(pause.members, m)
-		}
-	}
-
-	if len(pause.members) > 0 {
-		r.views.transfers = append(r.views.transfers, pause)
-	}
-}
-
 // handleFullViewRequest handles the call of a client that has missed a view update, and so asks for its whole view.
 func (r *Entity) handleFullViewRequest(e *envelope.Envelope) part.Answer {
 	m := r.findMember(e.From, e.Session)
@@ -133,7 +104,7 @@ func (r *Entity) sendDueViews(w *shard.Worker) {
 		return isDone
 	})
 
-	isDue := v.hasChanged || len(v.needFullView)+len(v.resumed) > 0
+	isDue := v.hasChanged || len(v.needFullView)+len(v.needState) > 0
 	if !isDue {
 		return
 	}
@@ -144,21 +115,21 @@ func (r *Entity) sendDueViews(w *shard.Worker) {
 
 	r.Begin(w, r.game)
 	members := v.needFullView
-	resumed := v.resumed
+	needState := v.needState
 	if v.hasChanged {
 		members = r.members.order
 	}
 
 	v.hasChanged = false
 	v.needFullView = nil
-	v.resumed = nil
+	v.needState = nil
 	if r.members.Len() == 0 {
 		return
 	}
 
 	failure := r.Run(w, r.game, part.Handler{Kind: part.OnView}, func(c *part.Context) {
 		defer r.entries.Undo() // views are read-only
-		for _, m := range resumed {
+		for _, m := range needState {
 			if view := r.game.Room.View(c, m.name); view != nil {
 				r.sendStatePush(w, m, view)
 			}
@@ -173,18 +144,18 @@ func (r *Entity) sendDueViews(w *shard.Worker) {
 	if entity.IsHeld(failure) {
 		v.hasChanged = v.isSynced
 		isKept := map[*member]bool{}
-		for _, m := range resumed {
+		for _, m := range needState {
 			if !isKept[m] && r.members.byName[m.name] == m {
 				isKept[m] = true
-				v.resumed = append(v.resumed, m)
+				v.needState = append(v.needState, m)
 			}
 		}
 		w.WakeAt(w.Now().Add(entity.RetryEvery))
 	}
 }
 
-// sendStatePush sends the push "state", with the same content as a reply to join, to a member who has resumed. It follows the replayed
-// pushes.
+// sendStatePush sends the push "state", with the same content as a reply to join, to a member who may have missed a targeted
+// push. After a resume it follows the replayed pushes.
 func (r *Entity) sendStatePush(w *shard.Worker, m *member, state part.Payload) {
 	if err := protocol.CheckPayload(state, len(r.topic)+len("state")); err != nil {
 		r.reportViewError(w, err)
@@ -192,7 +163,7 @@ func (r *Entity) sendStatePush(w *shard.Worker, m *member, state part.Payload) {
 		e := r.relayMessageBuilderAfterFlush().Announce(protocol.AppendPush(nil, r.topic, r.stream.Offset(), "state",
 			entity.ToMsgpack(state)), "")
 		e.SetReceivers(m.name)
-		r.Outbox.ToNode(m.node, &e)
+		r.receipts.send(m.node, &e, m)
 	}
 }
 
@@ -284,7 +255,7 @@ func (r *Entity) sendNextViewChunks(now time.Time, t *viewTransfer) (isDone bool
 		sent += len(e.Payload)
 		for _, a := range to {
 			e.SetReceivers(a.names)
-			r.Outbox.ToNode(a.node, &e)
+			r.receipts.send(a.node, &e, a.members...)
 		}
 	}
 

@@ -11,7 +11,6 @@ import (
 	"gamed/internal/entity/stream"
 	"gamed/internal/envelope"
 	"gamed/internal/part"
-	"gamed/internal/shard"
 	"gamed/internal/state"
 	"gamed/protocol"
 	"gamed/protocol/delta"
@@ -115,19 +114,14 @@ func TestView_SentInFullAfterLoss(t *testing.T) {
 			step(r)
 			r.SetReachable(far.Name, true)
 		},
-		"the link breaks": func(r *rig) {
-			step(r)
-			r.home(func(w *shard.Worker, h *Entity) { h.HandleLinkUp(w, far.Name) })
-		},
-		"the relay is full": func(r *rig) {
-			step(r)
-			r.Post(*envelope.Pack(key, &stream.Resend{Node: far, HasLostNamed: true}))
-		},
+		"the link breaks, or the relay is full": step,
 	} {
 		run(t, func(t *testing.T, r *rig) {
 			r.games["club"].Room = forRuntime(worldOf(50, false))
 			r.ok("ann", "join", nil)
 			lose(r)
+			time.Sleep(receiptBackoff.Min)
+			r.Post(*envelope.Pack(key, &stream.Receipt{Node: far, Asked: r.of(envelope.AskReceipt)[0].Ref}))
 			time.Sleep(time.Second)
 			var mirror delta.Mirror
 			for _, e := range r.of(envelope.Push) {

@@ -15,10 +15,7 @@ type expectedFailure struct {
 }
 
 var expectedFailures = []expectedFailure{
-	{name: "a Send is lost in a full queue, a broken link or a failover", violation: `has lost the push of (Send|To) `, seed: 4},
 	{name: "a full outbox discards messages", violation: `has lost the push|has a stale`, bound: "outbox: all messages", seed: 26},
-	{name: "the repair of a full relay is lost, or fills it again", violation: `^livelock|has a stale Sync`,
-		bound: "relay: queued pushes of one topic", seed: 1},
 	{name: "resends multiply in an overload", violation: `^slow nodes send`, isSlow: true, seed: 7},
 	{name: "a distant timer keeps its room in memory", violation: `has left; timer: true`, seed: 3},
 	{name: "an empty room with a play timer is never idle", violation: `play timer: true`, seed: 6},

@@ -18,8 +18,11 @@ import (
 func (w *world) newDrill(kind string, verbs ...string) *tournament {
 	w.games = swarm.Games()
 	w.buildCluster(3, 0, true, kind)
-	return &tournament{w: w, openings: []opening{byName}, endings: []swarm.Verb{swarm.Close}, thinkTime: step,
-		verbs: slices.DeleteFunc(slices.Clone(swarm.Verbs), func(v swarm.Verb) bool { return !slices.Contains(verbs, v.Name) })}
+	return &tournament{w: w, openings: []opening{byName}, endings: []swarm.Verb{swarm.Close}, thinkTime: step, verbs: verbsNamed(verbs...)}
+}
+
+func verbsNamed(names ...string) []swarm.Verb {
+	return slices.DeleteFunc(slices.Clone(swarm.Verbs), func(v swarm.Verb) bool { return !slices.Contains(names, v.Name) })
 }
 
 // Entities without state move. Half of them then get their first change, which must be readable on every disk. The copies must drop the rest.
@@ -80,5 +83,55 @@ func TestSimFailover_WithFullLedger(t *testing.T) {
 		w.run(100*time.Millisecond, nil)
 		w.do(fmt.Sprint("kill ", owner.slot+1))
 		w.callAll("room_ledger", nil, p)
+	})
+}
+
+// Each member gets the pushes of Send and To, or "state" on the socket that it has.
+func TestSimSend_RepairedOnOpenSocket(t *testing.T) {
+	for _, fault := range []string{"clog 1", "lose 1 2", "move 1", "kill 1"} {
+		seeds(t, 1, 20, func(w *world) {
+			drill := w.newDrill("memory", "Send", "To")
+			drill.openings = []opening{byName, byLobby} // with and without OnView
+			drill.thinkTime = 200 * time.Millisecond
+			for table := range uint64(12) {
+				drill.addTable(table)
+			}
+			w.run(500*time.Millisecond, nil)
+			sockets := map[*phone]*conn{}
+			for _, m := range drill.matches {
+				for _, p := range m.phones() {
+					sockets[p] = p.conn
+				}
+			}
+
+			w.do(fault)
+			w.run(time.Minute, func() bool {
+				for _, p := range w.phones {
+					if k := sockets[p]; k != nil && !k.node.dead && p.conn != k && !p.hasLeft {
+						w.fail("%s had to reconnect", p.name)
+					}
+				}
+				return w.runningScripts == 0
+			})
+			w.finishScripts()
+		})
+	}
+}
+
+// The minority runs its own copy of a room that is counting. Afterwards the real room must still get that node's sum.
+func TestSimRound_ClosesAfterNetworkPartition(t *testing.T) {
+	seeds(t, 1, 20, func(w *world) {
+		w.games = swarm.Games()
+		w.buildCluster(2, 1, false, "database")
+		w.run(2*time.Second, nil)
+		drill := &tournament{w: w, openings: []opening{byName}, endings: []swarm.Verb{swarm.Close}, verbs: verbsNamed("Round")}
+		for table := range uint64(6) {
+			drill.addTable(table)
+		}
+		w.run(time.Second, nil)
+		w.do("split 1|2")
+		w.run(8*time.Second, nil)
+		w.endFaults()
+		w.finishScripts()
 	})
 }

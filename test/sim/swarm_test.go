@@ -144,8 +144,7 @@ func (w *world) playSwarm() {
 // checkLivelock ends a run in which messages only cause further messages. A call needs about 20, and a waiting match a few each second.
 func (w *world) checkLivelock() {
 	if w.handled > 100_000+100*w.calls {
-		w.violate("livelock: %d calls have caused %d messages; between nodes: %v", w.calls, w.handled, w.messages)
-		w.failed = true
+		w.fail("livelock: %d calls have caused %d messages; between nodes: %v", w.calls, w.handled, w.messages)
 	}
 }
 

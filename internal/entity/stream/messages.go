@@ -89,8 +89,6 @@ func (m MemberConns) MarshalMsgpack() ([]byte, error) {
 type Resend struct {
 	Node  envelope.NodeID `msgpack:"node"`
 	After uint64          `msgpack:"after"` // the relay has the stream up to this offset
-
-	HasLostNamed bool `msgpack:"lost_named"` // the relay has also lost a push that named its receivers, such as a sync
 }
 
 // Kind implements envelope.Message.
@@ -105,3 +103,38 @@ type AskAttach struct {
 
 // Kind implements envelope.Message.
 func (*AskAttach) Kind() envelope.Kind { return envelope.AskAttach }
+
+// AskReceipt asks a relay which of the room's numbered messages it has received. last is the Ref of the latest one.
+func (s Source) AskReceipt(last uint64) envelope.Envelope {
+	return envelope.Envelope{Kind: envelope.AskReceipt, Topic: s.Topic, Term: s.Term, Ref: last}
+}
+
+// IsRepair reports whether e attaches a member's socket again, because the member gets "state" after a lost push.
+func IsRepair(e *envelope.Envelope) bool { return e.Kind == envelope.Attach && e.Ref != 0 }
+
+// Range is a run of consecutive numbers, including both ends. The zero value is empty.
+type Range struct {
+	First uint64 `msgpack:"first"`
+	Last  uint64 `msgpack:"last"`
+}
+
+// Add extends the range by a number, or begins a new one if the number does not follow it. 0 is no number.
+func (r *Range) Add(number uint64) {
+	if number == 0 {
+		return
+	}
+	if number != r.Last+1 {
+		r.First = number
+	}
+	r.Last = number
+}
+
+// Receipt is the reply to AskReceipt.
+type Receipt struct {
+	Node     envelope.NodeID `msgpack:"node"`
+	Asked    uint64          `msgpack:"asked"`    // from the request
+	Received Range           `msgpack:"received"` // the latest numbers that have arrived without a gap
+}
+
+// Kind implements envelope.Message.
+func (*Receipt) Kind() envelope.Kind { return envelope.Receipt }

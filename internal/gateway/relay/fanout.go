@@ -16,11 +16,14 @@ const (
 )
 
 // flushBatch sends a batch to every member. All get the same bytes, except those who must not get some push.
-func (r *relayWorker) flushBatch(rl *topicRelay, batch *pushBatch) {
-	defer batch.reset()
-	if len(batch.bytes) == 0 {
+func (r *relayWorker) flushBatch() {
+	batch := &r.batch
+	rl := batch.relay
+	if rl == nil {
 		return
 	}
+
+	defer batch.reset()
 	r.relays.pushes.Add(uint64(len(batch.pushes) * len(rl.members)))
 	if writers := min(r.relays.cores, len(rl.members)/socketsPerWriter); writers > 1 {
 		batch.writeParallel(rl, writers)
@@ -31,9 +34,11 @@ func (r *relayWorker) flushBatch(rl *topicRelay, batch *pushBatch) {
 
 func (batch *pushBatch) writeToMembers(topic string, members []*subscriber) {
 	for _, sub := range members {
-		if b, marks := batch.framesForMember(topic, sub.name, sub.hasUpTo); len(b) > 0 {
+		if b, marks := batch.framesForMember(topic, sub); len(b) > 0 {
 			sub.sendOrHold(b, marks)
 		}
+		sub.batchStart = 0
+		sub.isExcepted = false
 	}
 }
 

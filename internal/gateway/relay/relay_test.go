@@ -107,7 +107,7 @@ type gate struct {
 	asked   []uint64 // the offsets from which the relay asked the room for pushes
 	absent  []string // the absent members that the relay asked for
 
-	hasLostNamed bool // HasLostNamed of the last Resend request
+	receipt stream.Receipt // the last one
 }
 
 func (batch *gate) Self() envelope.NodeID { return far }
@@ -117,15 +117,18 @@ func (batch *gate) Route(e *envelope.Envelope) error {
 	defer batch.mu.Unlock()
 
 	var node envelope.NodeID
-	if e.Kind == envelope.AskAttach {
+	switch e.Kind {
+	case envelope.Receipt:
+		envelope.Open(e, func(m *stream.Receipt) { batch.receipt = *m })
+		node = batch.receipt.Node
+	case envelope.AskAttach:
 		m := envelopetest.As[stream.AskAttach](e)
 		node = m.Node
 		batch.absent = append(batch.absent, envelope.PlayerPrefix+m.Member)
-	} else {
+	default:
 		m := envelopetest.As[stream.Resend](e)
 		node = m.Node
 		batch.asked = append(batch.asked, m.After)
-		batch.hasLostNamed = m.HasLostNamed
 	}
 
 	if e.Key != key || node != far {
@@ -434,13 +437,49 @@ func TestRelay_FullReportsLostPushWithoutOffset(t *testing.T) {
 		e.SetReceivers("ann")
 		resume := batch.stall()
 		for range 20_000 {
+			e.Ref++
 			batch.relays.Handle(&e)
 		}
 		resume()
-		if q := batch.questions(); len(q) != 1 || !batch.hasLostNamed {
-			t.Fatalf("Resend offsets = %v, HasLostNamed = %t, want one request with true", q, batch.hasLostNamed)
+		synctest.Wait()
+		batch.relays.Handle(new(stream.Source{Topic: topic}.AskReceipt(e.Ref)))
+		synctest.Wait()
+		if got := batch.receipt; got.Asked != e.Ref || got.Received.Last == 0 || got.Received.Last > uint64(maxQueuedPushes.Value()) {
+			t.Fatalf("receipt = %+v, want one for the pushes that fit into the mailbox", got)
 		}
 	})
+}
+
+// writeCounter is a socket that counts its writes and frames.
+type writeCounter struct {
+	Sink
+	writes, frames int
+}
+
+func (c *writeCounter) Push(frames []byte, _ []envelope.Mark) {
+	c.writes++
+	for frame, rest := envelope.CutFrame(frames); frame != nil; frame, rest = envelope.CutFrame(rest) {
+		c.frames++
+	}
+}
+
+func TestRelay_BacklogOfJoinsIsOneWrite(t *testing.T) {
+	var sockets [100]writeCounter
+	r := &relayWorker{relays: &Relays{lookup: func(conn uint64) Sink { return &sockets[conn] }},
+		topics: map[string]*topicRelay{}, conns: map[uint64][]subscription{}}
+	room := stream.Source{Topic: topic}
+	for conn := range uint64(len(sockets)) {
+		name := fmt.Sprint("p", conn)
+		r.handleItem(&relayItem{env: room.Attach(name, conn, 0, nil, 0)})
+		r.handleItem(&relayItem{env: room.Announce(protocol.AppendPush(nil, topic, 0, "joined", nil), name)})
+	}
+	r.flushBatch()
+
+	for i, got := range sockets {
+		if later := len(sockets) - 1 - i; got.writes > 1 || got.frames != later {
+			t.Fatalf("member %d got %d pushes in %d writes, want the %d later joins in one", i, got.frames, got.writes, later)
+		}
+	}
 }
 
 func TestRelay_NoRecipients(t *testing.T) {

@@ -21,7 +21,6 @@ import (
 	"gamed/internal/entity/stream"
 	"gamed/internal/envelope"
 	"gamed/internal/knob"
-	"gamed/internal/part"
 	"gamed/internal/sched"
 	"gamed/internal/shard/actor"
 	"gamed/protocol"
@@ -55,7 +54,7 @@ type Relays struct {
 	wg        sched.WaitGroup
 
 	mu   sync.Mutex      // guards gaps
-	gaps map[string]bool // by topic; true: one of the lost pushes named its receivers
+	gaps map[string]bool // the topics for which a notice of a gap is queued
 }
 
 type relayItem struct {
@@ -109,8 +108,8 @@ func (rs *Relays) Handle(e *envelope.Envelope) {
 	maxBytes := cmp.Or(rs.MailboxBytes, math.MaxInt) / len(rs.mailboxes)
 	if err := box.PutSized(it, hash, len(e.Payload)+int(unsafe.Sizeof(it)), maxBytes); err != nil {
 		rs.countLost()
-		if isNamed := e.Kind == envelope.Push && e.Receivers() != "" && e.Class == part.ClassKept; isNamed || e.Offset != 0 {
-			rs.enqueueGapNotice(box, strings.Clone(e.Topic), e.Offset, e.Term, isNamed)
+		if e.Offset != 0 {
+			rs.enqueueGapNotice(box, strings.Clone(e.Topic), e.Offset, e.Term)
 		}
 	}
 }
@@ -125,27 +124,30 @@ func (rs *Relays) ReleaseStream(conn uint64, topic string, offset uint64) {
 
 // enqueueGapNotice tells the relay that a push was lost because the relay's mailbox was full. The relay then asks the room to resend the
 // push, even if no later push shows the gap. At most one such message is queued for each topic.
-func (rs *Relays) enqueueGapNotice(box *actor.Mailbox[relayItem], topic string, offset, term uint64, isTargeted bool) {
+func (rs *Relays) enqueueGapNotice(box *actor.Mailbox[relayItem], topic string, offset, term uint64) {
 	rs.mu.Lock()
 	defer rs.mu.Unlock()
-	wasNamed, isQueued := rs.gaps[topic]
-	rs.gaps[topic] = wasNamed || isTargeted
-	if !isQueued {
+	if !rs.gaps[topic] {
+		rs.gaps[topic] = true
 		e := stream.Source{Topic: topic, Term: term}.Position(offset)
 		_ = box.PutAlways(relayItem{env: e}) // if the mailbox is closed, nobody listens any more
 	}
 }
 
-// notifyRoomOfLostTargetedPushes is called for each Position message. A push to named receivers has no offset, so its loss leaves no gap in
-// the stream, and the room has to be told explicitly.
-func (r *relayWorker) notifyRoomOfLostTargetedPushes(topic string) {
-	r.relays.mu.Lock()
-	hasLostNamed := r.relays.gaps[topic]
-	delete(r.relays.gaps, topic)
-	r.relays.mu.Unlock()
-	if rl := r.topics[topic]; rl != nil && hasLostNamed {
-		r.relays.sendToRoom(topic, &stream.Resend{Node: r.relays.router.Self(), After: rl.deliveredOffset, HasLostNamed: true})
+// allowGapNotice is called for each Position message.
+func (rs *Relays) allowGapNotice(topic string) {
+	rs.mu.Lock()
+	defer rs.mu.Unlock()
+	delete(rs.gaps, topic)
+}
+
+// sendReceipt replies to AskReceipt. Without a socket in the topic, nobody here has missed anything.
+func (r *relayWorker) sendReceipt(request *envelope.Envelope) {
+	receipt := stream.Receipt{Node: r.relays.router.Self(), Asked: request.Ref, Received: stream.Range{Last: request.Ref}}
+	if rl := r.topics[request.Topic]; rl != nil {
+		receipt.Received = rl.received
 	}
+	r.relays.sendToRoom(request.Topic, &receipt)
 }
 
 // sendToRoom sends a request to a room. The relay retries until the reply arrives.

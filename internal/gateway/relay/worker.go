@@ -35,9 +35,10 @@ type relayWorker struct {
 // topicRelay holds one topic's members on this node.
 type topicRelay struct {
 	topic             string
-	deliveredOffset   uint64 // the offset up to which the relay has all pushes
-	announcedOffset   uint64 // the largest offset that the room has mentioned
-	term              uint64 // the term of the room's newest owner. Messages of an older owner are ignored
+	deliveredOffset   uint64       // the offset up to which the relay has all pushes
+	announcedOffset   uint64       // the largest offset that the room has mentioned
+	term              uint64       // the term of the room's newest owner. Messages of an older owner are ignored
+	received          stream.Range // the numbers of the targeted pushes, see stream.Receipt
 	resendRequestedAt time.Time
 	members           map[string]*subscriber // by player
 	// The same members, roughly in order of arrival. That matches their sockets' layout in memory, so writing in this order is faster.
@@ -51,8 +52,10 @@ type subscriber struct {
 	index           int // in topicRelay.order
 	conn            uint64
 	sink            Sink
+	batchStart      int         // so many pushes of the open batch came before the member was attached
 	hasUpTo         uint64      // the client has the pushes up to this offset
 	held            *heldPushes // nil: the stream is not held back
+	isExcepted      bool        // a push of the open batch is not for this member
 	startsWithState bool        // the stream begins with the topic's state, not with the reply to join or a replay
 }
 
@@ -67,10 +70,11 @@ func (r *relayWorker) run(box *actor.Mailbox[relayItem]) {
 			return
 		}
 		batch = r.awaitEndOfBurst(box, batch)
-		for i := 0; i < len(batch); {
-			i += r.handleNextItems(batch[i:])
+		for i := range batch {
+			r.handleItem(&batch[i])
 			sched.Work()
 		}
+		r.flushBatch()
 		for rl := range sched.Range(r.behind) { // keep retrying, because a request or its reply may be lost
 			r.requestResendFromRoom(rl)
 		}
@@ -116,11 +120,11 @@ func (r *relayWorker) hasLargeBroadcast(items []relayItem) bool {
 	return false
 }
 
-// handleNextItems handles the first item, together with the pushes of the same topic that follow it. It returns the number of items
-// handled.
-func (r *relayWorker) handleNextItems(items []relayItem) (handled int) {
-	it := &items[0]
-	n := 1
+func (r *relayWorker) handleItem(it *relayItem) {
+	if !r.keepsBatchOpen(it) {
+		r.flushBatch()
+	}
+
 	switch {
 	case it.closedConn != 0:
 		for _, s := range r.conns[it.closedConn] {
@@ -147,10 +151,15 @@ func (r *relayWorker) handleNextItems(items []relayItem) (handled int) {
 		})
 	case it.env.Kind == envelope.Attach:
 		r.attachMember(&it.env)
+		if rl := r.topics[it.env.Topic]; rl != nil {
+			rl.received.Add(it.env.Ref)
+		}
+	case it.env.Kind == envelope.AskReceipt:
+		r.sendReceipt(&it.env)
 	case it.env.Kind == envelope.Detach:
 		r.detachMember(it.env.Topic, it.env.Member(), it.env.Conn)
 	case it.env.Kind == envelope.Position:
-		r.notifyRoomOfLostTargetedPushes(it.env.Topic)
+		r.relays.allowGapNotice(it.env.Topic)
 		if rl := r.topics[it.env.Topic]; rl != nil {
 			r.requestMissingUpTo(rl, it.env.Offset)
 		}
@@ -159,12 +168,19 @@ func (r *relayWorker) handleNextItems(items []relayItem) (handled int) {
 			r.skipGapAndDisconnectMembers(rl, it.env.Offset)
 		}
 	case it.env.Kind == envelope.Push:
-		for n < len(items) && items[n].env.Kind == envelope.Push && items[n].env.Topic == it.env.Topic {
-			n++
+		if rl := r.topics[it.env.Topic]; rl != nil {
+			for push := range it.env.Pushes {
+				r.deliverPush(rl, push)
+			}
 		}
-		r.deliverPushes(items[:n])
 	}
-	return n
+}
+
+// keepsBatchOpen reports whether an item can be handled before the collected pushes are written. When a crowd enters a room, joins and
+// pushes alternate, and a write for each push would cost the square of the crowd.
+func (r *relayWorker) keepsBatchOpen(it *relayItem) bool {
+	isJoin := it.env.Kind == envelope.Attach || it.env.Kind == envelope.RollCall || it.releasedConn != 0
+	return r.batch.relay != nil && r.batch.relay.topic == it.env.Topic && (isJoin || it.env.Kind == envelope.Push)
 }
 
 // checkAndUpdateTerm records the term of a message, and reports whether it comes from a stale owner of the room. The old owner may be
@@ -177,7 +193,7 @@ func (r *relayWorker) checkAndUpdateTerm(e *envelope.Envelope) (isStale bool) {
 
 	if e.Term < rl.term {
 		if e.Kind == envelope.Position {
-			r.notifyRoomOfLostTargetedPushes(rl.topic)
+			r.relays.allowGapNotice(rl.topic)
 		}
 		return true
 	}
@@ -200,6 +216,9 @@ func (r *relayWorker) attachMember(e *envelope.Envelope) {
 		r.topics[rl.topic] = rl
 	}
 
+	if rl.members[e.Member()] != nil || e.Offset < rl.deliveredOffset {
+		r.flushBatch()
+	}
 	if e.Offset < rl.deliveredOffset {
 		rl.disconnectAllAfterStreamReset()
 		rl.deliveredOffset = e.Offset
@@ -207,7 +226,8 @@ func (r *relayWorker) attachMember(e *envelope.Envelope) {
 	}
 
 	startsWithState := e.Flags.Has(envelope.FlagMissed)
-	if sub := rl.members[e.Member()]; sub != nil && sub.conn == e.Conn && sub.startsWithState && startsWithState {
+	mayBeDuplicate := startsWithState && !stream.IsRepair(e)
+	if sub := rl.members[e.Member()]; sub != nil && sub.conn == e.Conn && sub.startsWithState && mayBeDuplicate {
 		return // the room has answered two requests for an absent member, and the state comes only once
 	}
 
@@ -219,7 +239,8 @@ func (r *relayWorker) attachMember(e *envelope.Envelope) {
 		r.removeSubscriber(rl, old)
 	}
 
-	sub := &subscriber{name: name, index: len(rl.order), conn: e.Conn, sink: sink, hasUpTo: e.Offset, startsWithState: startsWithState}
+	sub := &subscriber{name: name, index: len(rl.order), conn: e.Conn, sink: sink, hasUpTo: e.Offset, startsWithState: startsWithState,
+		batchStart: len(r.batch.pushes)}
 	rl.members[name] = sub
 	rl.order = append(rl.order, sub)
 	r.holdPushesUntilJoinReply(sub, e)
@@ -271,6 +292,7 @@ func framesAfter(frames []byte, offset uint64) []byte {
 const maxRememberedTopics = 256
 
 func (r *relayWorker) detachMember(topic, member string, conn uint64) {
+	r.flushBatch()
 	delete(r.absent, absentMember{topic: topic, name: member, conn: conn})
 	rl := r.topics[topic]
 	if rl == nil {
@@ -346,59 +368,51 @@ func (r *relayWorker) markDeliveredUpTo(rl *topicRelay, offset uint64) {
 // maxBatchBytes is the number of bytes after which collected pushes are written to the sockets.
 var maxBatchBytes = knob.New("relay: bytes in one write", 32<<10, 32)
 
-// deliverPushes handles pushes of one topic that came together. Each socket gets them in one write.
-func (r *relayWorker) deliverPushes(items []relayItem) {
-	rl := r.topics[items[0].env.Topic]
-	if rl == nil {
-		return
-	}
-
+// deliverPush adds a push to the batch that each socket gets in one write, or writes it to the members that it names.
+func (r *relayWorker) deliverPush(rl *topicRelay, e *envelope.Envelope) {
 	batch := &r.batch
-	batch.reset()
-	for i := range items {
-		e := &items[i].env
-		switch {
-		case i > 0 && r.checkAndUpdateTerm(e):
-			continue
-		case e.Receivers() != "":
-			r.flushBatch(rl, batch)
-			r.pushToNamedMembers(rl, e)
-			continue
-		case e.Offset == 0:
-		case e.Offset <= rl.deliveredOffset:
-			continue
-		case e.Offset > rl.deliveredOffset+1:
-			r.requestMissingUpTo(rl, e.Offset)
-			continue
-		default:
-			r.markDeliveredUpTo(rl, e.Offset)
-			if batch.firstOffset == 0 {
-				batch.firstOffset = e.Offset
-			}
-		}
-
-		p := batchedPush{offset: e.Offset, except: e.Member(), start: len(batch.bytes), end: len(batch.bytes) + len(e.Payload)}
-		p.class, p.key = e.PushClass()
-		if p.class != part.ClassKept {
-			batch.marks = append(batch.marks, p.dropPolicyMarkAt(rl.topic, p.start))
-		}
-
-		batch.pushes = append(batch.pushes, p)
-		batch.hasExceptions = batch.hasExceptions || e.Member() != ""
-		batch.bytes = append(batch.bytes, e.Payload...)
-		if maxBatchBytes.IsExceeded(len(batch.bytes)) {
-			r.flushBatch(rl, batch)
+	switch {
+	case e.Receivers() != "":
+		r.flushBatch()
+		rl.received.Add(e.Ref)
+		r.pushToNamedMembers(rl, e)
+		return
+	case e.Offset == 0:
+	case e.Offset <= rl.deliveredOffset:
+		return
+	case e.Offset > rl.deliveredOffset+1:
+		r.requestMissingUpTo(rl, e.Offset)
+		return
+	default:
+		r.markDeliveredUpTo(rl, e.Offset)
+		if batch.firstOffset == 0 {
+			batch.firstOffset = e.Offset
 		}
 	}
-	r.flushBatch(rl, batch)
+
+	p := batchedPush{offset: e.Offset, except: e.Member(), start: len(batch.bytes), end: len(batch.bytes) + len(e.Payload)}
+	p.class, p.key = e.PushClass()
+	if p.class != part.ClassKept {
+		batch.marks = append(batch.marks, p.dropPolicyMarkAt(rl.topic, p.start))
+	}
+	if sub := rl.members[p.except]; sub != nil {
+		sub.isExcepted = true
+	}
+
+	batch.relay = rl
+	batch.pushes = append(batch.pushes, p)
+	batch.bytes = append(batch.bytes, e.Payload...)
+	if maxBatchBytes.IsExceeded(len(batch.bytes)) {
+		r.flushBatch()
+	}
 }
 
 // pushBatch collects the pushes that go to each socket in one write.
 type pushBatch struct {
+	relay         *topicRelay // nil: the batch is empty
 	bytes         []byte
 	pushes        []batchedPush
 	firstOffset   uint64 // the offset of the first numbered push; 0: there is none
-	hasExceptions bool   // some pushes are not for all members
 	marks         []envelope.Mark
 	filtered      []byte // the bytes for one member who does not get all pushes; filteredMarks are their marks
 	filteredMarks []envelope.Mark
@@ -426,17 +440,18 @@ func (batch *pushBatch) reset() {
 		filtered: batch.filtered[:0], filteredMarks: batch.filteredMarks[:0]}
 }
 
-// framesForMember returns the pushes for a member that already has everything up to afterOffset.
-func (batch *pushBatch) framesForMember(topic, member string, afterOffset uint64) ([]byte, []envelope.Mark) {
-	if !batch.hasExceptions && (batch.firstOffset == 0 || afterOffset < batch.firstOffset) {
+// framesForMember returns the pushes that are for a member, and that it does not have yet.
+func (batch *pushBatch) framesForMember(topic string, sub *subscriber) ([]byte, []envelope.Mark) {
+	isNewToMember := batch.firstOffset == 0 || sub.hasUpTo < batch.firstOffset
+	if isNewToMember && !sub.isExcepted && sub.batchStart == 0 {
 		return batch.bytes, batch.marks
 	}
 
 	batch.filtered = batch.filtered[:0]
 	batch.filteredMarks = batch.filteredMarks[:0]
-	for i := range batch.pushes {
+	for i := sub.batchStart; i < len(batch.pushes); i++ {
 		p := &batch.pushes[i]
-		if p.offset > 0 && p.offset <= afterOffset || p.except != "" && p.except == member {
+		if p.offset > 0 && p.offset <= sub.hasUpTo || p.except == sub.name {
 			continue
 		}
 		if p.class != part.ClassKept {

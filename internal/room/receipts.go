@@ -1,0 +1,197 @@
+package room
+
+import (
+	"slices"
+	"time"
+
+	"gamed/internal/entity/membership"
+	"gamed/internal/entity/stream"
+	"gamed/internal/envelope"
+	"gamed/internal/knob"
+	"gamed/internal/retry"
+	"gamed/internal/sched"
+)
+
+// receipts makes sure that no targeted push is lost in silence. A targeted push names its receivers: Send, To, and the deltas of Sync. It
+// has no offset, so its loss leaves no gap in the stream.
+//
+// The room therefore numbers the targeted pushes to each relay, and asks for a receipt a moment later. A member whose pushes the receipt
+// does not cover gets "state" and the full view. Those are targeted pushes too, so a repair is repeated until it is confirmed. That handles
+// a full outbox, lane or relay and a broken link alike. Nothing is persisted: a new owner repairs everybody.
+type receipts struct {
+	room     *Entity
+	relays   []*relayAccount // those that have unconfirmed pushes
+	repairs  []*member       // they may have missed a push
+	repairAt retry.Timer
+}
+
+// relayAccount holds the unconfirmed pushes to one node.
+type relayAccount struct {
+	node    envelope.NodeID
+	first   uint64 // random, so that a receipt for an earlier account covers nothing of this one
+	last    uint64 // the number of the last push
+	members []*member
+	askAt   retry.Timer
+}
+
+// unconfirmedPushes is the range of numbers in which a member's unconfirmed pushes are. The zero value has none.
+type unconfirmedPushes struct {
+	account *relayAccount
+	stream.Range
+}
+
+var receiptBackoff = retry.Backoff{Min: positionDelay, Max: 8 * positionDelay}
+
+// repairBatchSize is how many members are repaired in each transferStepInterval. All at once would fill the queue again that lost the pushes.
+var repairBatchSize = knob.New("room: batch of repairs", 256, 1)
+
+// send numbers a message for some members on one node, and sends it.
+func (rs *receipts) send(node envelope.NodeID, e *envelope.Envelope, receivers ...*member) {
+	account := rs.accountOf(node)
+	if account == nil {
+		start := sched.Rand().Uint64N(1 << 31)
+		account = &relayAccount{node: node, first: start + 1, last: start}
+		rs.relays = append(rs.relays, account)
+	}
+
+	account.last++
+	for _, m := range receivers {
+		if m.unconfirmed.account != account {
+			m.unconfirmed = unconfirmedPushes{account: account, Range: stream.Range{First: account.last}}
+			account.members = append(account.members, m)
+		}
+		m.unconfirmed.Last = account.last
+	}
+	e.Ref = account.last
+	rs.room.Outbox.ToNode(node, e)
+}
+
+func (rs *receipts) accountOf(node envelope.NodeID) *relayAccount {
+	for _, account := range rs.relays {
+		if account.node == node {
+			return account
+		}
+	}
+	return nil
+}
+
+// confirm handles a relay's receipt. Pushes that were sent after the request stay unconfirmed.
+func (rs *receipts) confirm(receipt *stream.Receipt) {
+	account := rs.accountOf(receipt.Node)
+	if account == nil || receipt.Asked < account.first || receipt.Asked > account.last {
+		return
+	}
+
+	for _, m := range account.members {
+		switch pending := &m.unconfirmed; {
+		case pending.account != account || pending.First > receipt.Asked:
+		case pending.First < receipt.Received.First || min(pending.Last, receipt.Asked) > receipt.Received.Last:
+			rs.queueRepair(m)
+		case pending.Last > receipt.Asked:
+			pending.First = receipt.Asked + 1
+		default:
+			*pending = unconfirmedPushes{}
+		}
+	}
+	account.askAt.Stop()
+	rs.prune(account)
+}
+
+// prune drops the members who wait for nothing, and the account if none is left. A member who has resumed may be listed twice.
+func (rs *receipts) prune(account *relayAccount) {
+	account.members = slices.DeleteFunc(account.members, func(m *member) bool {
+		if m.unconfirmed.account != account {
+			return true
+		}
+		m.unconfirmed.account = nil
+		return !m.isAttached
+	})
+	for _, m := range account.members {
+		m.unconfirmed.account = account
+	}
+
+	if len(account.members) == 0 {
+		rs.relays = slices.DeleteFunc(rs.relays, func(other *relayAccount) bool { return other == account })
+	}
+}
+
+func (rs *receipts) queueRepair(m *member) {
+	m.unconfirmed = unconfirmedPushes{}
+	if !m.needsRepair {
+		m.needsRepair = true
+		rs.repairs = append(rs.repairs, m)
+	}
+}
+
+// takeOver is called for a restored room. Its last owner may have committed a change, and died before the pushes had left.
+func (rs *receipts) takeOver() {
+	for _, m := range rs.room.members.order {
+		if m != nil && m.gotTargetedPush {
+			rs.queueRepair(m)
+		}
+	}
+}
+
+// askSoon skips the backoff after a new link to a node.
+func (rs *receipts) askSoon(now time.Time, node envelope.NodeID) {
+	if account := rs.accountOf(node); account != nil {
+		account.askAt.Set(now)
+	}
+}
+
+// runDue asks for the receipts that are due, and repairs the next batch of members.
+func (rs *receipts) runDue(now time.Time) {
+	r := rs.room
+	for _, account := range slices.Backward(rs.relays) {
+		if !account.askAt.IsDue(now) {
+			continue
+		}
+		rs.prune(account)
+		if len(account.members) > 0 {
+			account.askAt.BackOff(now, receiptBackoff)
+			r.Outbox.ToNode(account.node, new(r.relayMessageBuilderAfterFlush().AskReceipt(account.last)))
+		}
+	}
+
+	if !rs.repairAt.IsDue(now) {
+		return
+	}
+	rs.repairAt.Stop()
+	count := repairBatchSize.Clamp(len(rs.repairs))
+	for _, m := range rs.repairs[:count] {
+		rs.repair(m)
+	}
+	rs.repairs = slices.Delete(rs.repairs, 0, count)
+}
+
+func (rs *receipts) repair(m *member) {
+	r := rs.room
+	m.needsRepair = false
+	if !m.isAttached {
+		return
+	}
+
+	r.scheduleFullView(m)
+	switch {
+	case !m.gotTargetedPush:
+	case r.mayPlayerPartAmendJoinAnswer(): // the state has to pass through the player's entity, and the relay holds the stream meanwhile
+		hold := r.relayMessageBuilderAfterFlush().Attach(m.name, m.conn, r.stream.Offset(), nil, envelope.FlagHold|envelope.FlagMissed)
+		rs.send(m.node, &hold, m)
+		r.Outbox.Route(envelope.Pack(envelope.PlayerPrefix+m.name, &membership.AskMember{Topic: r.topic, Session: m.session, HeldConn: m.conn}))
+	default:
+		r.views.needState = append(r.views.needState, m)
+	}
+}
+
+func (rs *receipts) schedule(now time.Time, w retry.Waker) {
+	for _, account := range rs.relays {
+		if !account.askAt.IsSet() {
+			account.askAt.Set(now.Add(receiptBackoff.Min))
+		}
+		account.askAt.Schedule(w)
+	}
+	if len(rs.repairs) > 0 {
+		rs.repairAt.SetIfEarlier(now.Add(transferStepInterval))
+		rs.repairAt.Schedule(w)
+	}
+}
