@@ -28,6 +28,7 @@ type ownerState struct {
 
 	waiting     []*Record // records whose messages wait for the copies or the store
 	deleted     []*Record // records without state; they stay until the store has deleted them too
+	fetched     []*Record // records that were read from the files only for a follower
 	commitTimer commitLatencyTimer
 }
 

@@ -330,6 +330,7 @@ func (ps *Partitions) Tick(now time.Time) (entities int) {
 		if p.owner != nil {
 			p.retryOrUpdateFollowers(now)
 			p.evictDeletedRecords()
+			p.evictFetchedRecords()
 			p.giveUpFlushIfStoreFails()
 		} else if since := p.copy.releasingSince; !since.IsZero() && now.Sub(since) >= answerTimeout {
 			p.copy.releasingSince = time.Time{} // a worker is blocked: get its states from the new owner

@@ -3,6 +3,7 @@ package replica
 import (
 	"bytes"
 	"errors"
+	"slices"
 	"time"
 
 	"gamed/internal/budget"
@@ -214,7 +215,8 @@ func (p *partition) sendOrFetchSnapshot(f *follower, key string) (estimatedBytes
 	case r == nil && p.parent.opt.Store == store.InFiles:
 		onFetched := p.beginSnapshotFetch(f, key)
 		p.loadFromStore(key, func(err error) {
-			if loaded := p.records[key]; loaded != nil {
+			if loaded := p.records[key]; loaded != nil && p.owner != nil {
+				p.owner.fetched = append(p.owner.fetched, loaded)
 				p.parent.recordFetchedSize(loaded.sections.Size())
 			}
 			onFetched(nil, err)
@@ -231,6 +233,27 @@ func (p *partition) sendOrFetchSnapshot(f *follower, key string) (estimatedBytes
 		return all.Len() + 64
 	}
 	return guess
+}
+
+// evictFetchedRecords evicts what was read for a stream that has ended before it was sent. No worker would ever evict such a record.
+func (p *partition) evictFetchedRecords() {
+	p.owner.fetched = slices.DeleteFunc(p.owner.fetched, func(r *Record) bool {
+		isWaiting := func(f *follower) bool {
+			_, isMissing := f.missing[r.key]
+			return isMissing
+		}
+		if slices.ContainsFunc(p.owner.followers, isWaiting) {
+			return false
+		}
+		p.evictIfOnlyFetched(r)
+		return true
+	})
+}
+
+func (p *partition) evictIfOnlyFetched(r *Record) {
+	if r.base != shared && r.phase == inactive {
+		p.evictRecord(r)
+	}
 }
 
 // beginSnapshotFetch counts one more pending request for an entity's state that the follower f needs. It returns the function to call when
@@ -285,9 +308,7 @@ func (p *partition) startSnapshotTransfer(f *follower, r *Record, all *state.Cha
 	if !pieceSize.IsExceeded(all.Len()) {
 		p.sendSnapshotPiece(f)
 	}
-	if r.base != shared && r.phase == inactive { // it was loaded from the store only for this transfer
-		p.evictRecord(r)
-	}
+	p.evictIfOnlyFetched(r)
 }
 
 // sendSnapshotPiece sends the next piece of a state. After the last piece it sends the updates made since the first one. It returns the
