@@ -6,6 +6,8 @@ import (
 	"testing"
 	"time"
 
+	"gamed/game"
+	"gamed/internal/entity"
 	"gamed/internal/entity/outcome"
 	"gamed/internal/envelope"
 	"gamed/internal/shard/actor"
@@ -133,5 +135,27 @@ func TestSimRound_ClosesAfterNetworkPartition(t *testing.T) {
 		w.run(8*time.Second, nil)
 		w.endFaults()
 		w.finishScripts()
+	})
+}
+
+// No caller learns that a timer's push is too large, so gamed check has to.
+func TestSimTimer_UndoneIsReported(t *testing.T) {
+	announce := func(_ *int, c *game.RoomContext) {
+		c.Broadcast("ranking", struct{ Scores []int }{Scores: make([]int, 5000)})
+	}
+	begin := func(_ *int, c *game.RoomContext, _ game.None) (game.None, error) {
+		c.After("end", time.Second)
+		return game.None{}, nil
+	}
+
+	seeds(t, 1, 100, func(w *world) {
+		w.games = []game.Game{{Name: "cup", Room: game.RoomOf(game.On("begin", begin, game.Anyone), game.OnTimer("end", announce))}}
+		w.expectsDeadLetters = true
+		w.buildCluster(1, 0, true, "memory")
+		w.callAll("begin", nil, w.addPhone("host", "cup:final", 0))
+		w.run(2*time.Second, nil)
+		if got := w.slots[0].core.Symptoms.Current(time.Now()); len(got) != 1 || got[0].Kind != entity.UndoneHooks {
+			w.fail("symptoms = %+v, want the undone hook", got)
+		}
 	})
 }

@@ -83,6 +83,8 @@ type world struct {
 	replyTimeout   time.Duration // how long a script waits for a healthy cluster
 	cleanups       []func()
 
+	expectsDeadLetters bool
+
 	scheduler *scheduler
 	digest    *xxhash.Digest // hash of every message and frame so far, with its time
 	trace     []string
@@ -245,7 +247,7 @@ func (w *world) start(slot int) {
 		Log:        slog.New(slog.DiscardHandler), Registerer: prometheus.NewRegistry(),
 		Workers: shard.Options{Dispatch: shard.Sharded, Workers: 2, IdleTimeout: w.idleTimeout,
 			HasLease: func(time.Time) bool { return w.now() < n.lease },
-			Panicked: func(l actor.DeadLetter) { w.fail("panic in %s: %s\n%s", l.Key, l.Cause, l.Stack) }}})
+			Panicked: w.handleDeadLetter}})
 
 	ctx, cancel := context.WithCancel(context.Background())
 	var wg sched.WaitGroup
@@ -256,6 +258,12 @@ func (w *world) start(slot int) {
 
 	n.stop = func() { cancel(); wg.Wait(); n.core.Close() }
 	w.slots[slot] = n
+}
+
+func (w *world) handleDeadLetter(l actor.DeadLetter) {
+	if !w.expectsDeadLetters {
+		w.fail("panic in %s: %s\n%s", l.Key, l.Cause, l.Stack)
+	}
 }
 
 func (n *node) kill(dark bool) {

@@ -53,3 +53,10 @@ func TestSymptoms_OnlyLoopWithoutGuestsWarns(t *testing.T) {
 		}
 	}
 }
+
+func TestSymptoms_UndoneHookWarns(t *testing.T) {
+	findings := diagnoseSymptoms([]entity.Symptom{{Kind: entity.UndoneHooks, Game: "cup", Topic: "cup:final", Count: 1}}, nil)
+	if len(findings) != 1 || findings[0].Level != admin.Warning || !strings.Contains(findings[0].Text, "cup:final") {
+		t.Errorf("findings = %v, want a warning that names the room", findings)
+	}
+}
