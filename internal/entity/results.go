@@ -154,9 +154,9 @@ func (r *Runtime) reportDueFailures(w *shard.Worker) {
 		r.completeTask(w, ref, timedOut)
 	}
 
-	list := r.failures
-	r.failures = nil
-	for _, next := range list {
+	for left := len(r.failures); left > 0 && len(r.failures) > 0; left-- { // a handler may stop tasks that are in the list, or add some
+		next := r.failures[0]
+		r.failures = r.failures[1:]
 		if next.at.After(w.Now()) {
 			r.failures = append(r.failures, next)
 			continue

@@ -384,15 +384,6 @@ func (g *Gateway) AcceptStateOnce(conn uint64, topic string) (isFirst bool) {
 	return true
 }
 
-// ExpectState lets AcceptStateOnce accept another state of a topic. The caller holds the topic's stream back until that has passed.
-func (g *Gateway) ExpectState(conn uint64, topic string) {
-	if sock := g.findSocket(conn); sock != nil {
-		sock.mu.Lock()
-		defer sock.mu.Unlock()
-		sock.topicsWithState = slices.DeleteFunc(sock.topicsWithState, func(other string) bool { return other == topic })
-	}
-}
-
 // resendHelloIfStillOpen replies to an owner that asks whether a socket is still open: it resends HELLO. If the client has closed the
 // socket, it does not, even when the EOF has not been read yet. The client may have connected to another node.
 func (g *Gateway) resendHelloIfStillOpen(sock *socket, ref uint64) {
