@@ -37,6 +37,7 @@ type liveShow struct {
 
 type askedQuestion struct {
 	openedAt, resultAt time.Duration // when the first client saw them
+	hasCounts          bool          // the checker gets its result
 }
 
 type answer struct {
@@ -106,6 +107,7 @@ func (s *liveShow) playRun(hasRulings bool, faults int) {
 	w.callAll("join", nil, s.phones()...)
 	w.run(time.Second+s.probeTime(), nil) // a power cut may undo the last second, and a show that had not begun
 	clear(s.questions[:])
+	s.outages = 0
 	for _, c := range s.players {
 		c.beginRecord()
 	}
@@ -321,6 +323,15 @@ func (c *contestant) recordPush(raw protocol.Push) {
 		push.Offset -= c.ownOffset
 	}
 	c.record.Pushes = append(c.record.Pushes, check.Received{Push: push, At: time.Now().Add(-c.latency)})
+
+	var state struct{ Stage struct{ Result game.Payload } }
+	_ = game.Payload(raw.Payload).Decode(&state)                                    // handlePush reports an error
+	if result := state.Stage.Result; len(result) > 0 && c.show.record.HasPowerCut { // that may have lost the push of the result
+		c.recordPush(protocol.Push{Topic: raw.Topic, Event: []byte("result"), Payload: result})
+	}
+	if fields := push.Payload.Fields(); push.Event == "result" {
+		c.show.questions[fields.Int("q")].hasCounts = true
+	}
 }
 
 // completeRecord reads the player's outcome, and adds the player to the show's record.

@@ -97,6 +97,9 @@ func (s *liveShow) checkOutcome() {
 		return
 	}
 
+	if slices.ContainsFunc(s.questions[1:], func(q askedQuestion) bool { return !q.hasCounts }) {
+		w.fail("no player has seen the result of a question")
+	}
 	s.recordCheaters()
 	for _, violation := range check.JudgeShow(s.record).Violations {
 		w.fail("%+v", violation)
