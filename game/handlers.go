@@ -104,8 +104,8 @@ func newJoinHandler[S, In any](f func(*S, *RoomContext, In) error) *eventHandler
 	return newEventHandler(joinEvent, fromClients, func(s *S, c *RoomContext, in In) (None, error) { return None{}, f(s, c, in) })
 }
 
-// View builds the reply to "join", and the push "state" for a client that missed too many pushes. The server adds the key "offset" to the
-// result: the client's position in the room's stream of pushes.
+// View builds the reply to "join", and the push "state" for a client that missed too many pushes, or may have missed one of
+// [RoomContext.Send]. The server adds the key "offset" to the result: the client's position in the room's stream of pushes.
 //
 // f must be read-only. View panics unless Out is a struct or a map.
 func View[S, Out any](f func(S, *RoomContext) Out) Handler[S, *RoomContext] {

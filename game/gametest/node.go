@@ -108,6 +108,8 @@ func (w *World) handleNodeMessage(to envelope.NodeID, e *envelope.Envelope) {
 		for push := range e.Pushes {
 			w.relayPush(push)
 		}
+	case envelope.Repair:
+		w.enqueueForEntity(envelope.Pack(envelope.PlayerPrefix+e.Member(), &membership.AskMember{Topic: e.Topic, HeldConn: e.Conn}))
 	case envelope.AskReceipt:
 		w.enqueueForEntity(envelope.Pack(envelope.RoomKey(e.Topic), &stream.Receipt{Node: to, Asked: e.Ref, Received: stream.Range{Last: e.Ref}}))
 	case envelope.Skip:

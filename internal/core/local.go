@@ -8,7 +8,6 @@ import (
 
 	"gamed/internal/cluster/mesh"
 	"gamed/internal/entity/membership"
-	"gamed/internal/entity/stream"
 	"gamed/internal/entity/tally"
 	"gamed/internal/envelope"
 	"gamed/internal/part"
@@ -104,6 +103,7 @@ func (l localNode) HandleForNode(from envelope.NodeID, e *envelope.Envelope) {
 	switch e.Kind {
 	case envelope.Out:
 		if e.Flags.Has(envelope.FlagState) && !l.Gateway.AcceptStateOnce(e.Conn, e.Topic) {
+			l.Relays.Handle(e) // it is a duplicate, unless the relay has asked for it
 			return
 		}
 		if e.Topic == "" || len(e.Payload) > 0 || e.Flags.Has(envelope.FlagInPlay|envelope.FlagNotInPlay) {
@@ -115,9 +115,9 @@ func (l localNode) HandleForNode(from envelope.NodeID, e *envelope.Envelope) {
 	case envelope.AskSeen, envelope.AskOpen:
 		l.Gateway.Write(e)
 	case envelope.Push, envelope.Position, envelope.Skip, envelope.Attach, envelope.Detach, envelope.RollCall, envelope.AskReceipt:
-		if stream.IsRepair(e) {
-			l.Gateway.ExpectState(e.Conn, e.Topic)
-		}
+		l.Relays.Handle(e)
+	case envelope.Repair:
+		l.Gateway.AcceptStateOnce(e.Conn, e.Topic) // so the state that follows goes to the relay
 		l.Relays.Handle(e)
 	case envelope.AskBacklog:
 		l.Gateway.WatchBacklog(e.Conn)

@@ -113,6 +113,7 @@ const (
 	// Package stream.
 	AskReceipt
 	Receipt
+	Repair
 
 	kindCount // one past the last kind
 )
@@ -145,7 +146,7 @@ var kinds = [kindCount]struct {
 	AskBacklog: {"ask-backlog", false}, Backlog: {"backlog", true},
 	Lifetime: {"lifetime", true}, RemovalSeen: {"removal-seen", true},
 	Barrier: {"barrier", true}, BarrierPassed: {"barrier-passed", false},
-	AskReceipt: {"ask-receipt", false}, Receipt: {"receipt", true},
+	AskReceipt: {"ask-receipt", false}, Receipt: {"receipt", true}, Repair: {"repair", false},
 	HealthProbe: {"health-probe", false}, HealthReply: {"health-reply", false},
 }
 

@@ -86,7 +86,7 @@ func (p *Entity) requestTopicState(w *shard.Worker, topic string) {
 }
 
 // repairTopic sends a topic's state to a socket that may have missed a push. The request for it is a join, which must not undo a leave. If
-// no state comes, the relay makes the client resume.
+// no state comes, the room repairs again.
 func (p *Entity) repairTopic(w *shard.Worker, topic string, conn uint64) {
 	s := p.session
 	if !s.isMemberOf(topic) || s.conn != conn || s.resume != nil {

@@ -4,7 +4,6 @@ import (
 	"slices"
 	"time"
 
-	"gamed/internal/entity/membership"
 	"gamed/internal/entity/stream"
 	"gamed/internal/envelope"
 	"gamed/internal/knob"
@@ -19,10 +18,12 @@ import (
 // does not cover gets "state" and the full view. Those are targeted pushes too, so a repair is repeated until it is confirmed. That handles
 // a full outbox, lane or relay and a broken link alike. Nothing is persisted: a new owner repairs everybody.
 type receipts struct {
-	room     *Entity
-	relays   []*relayAccount // those that have unconfirmed pushes
-	repairs  []*member       // they may have missed a push
-	repairAt retry.Timer
+	room      *Entity
+	relays    []*relayAccount // those that have unconfirmed pushes
+	repairs   []*member       // they may have missed a push
+	repairAt  retry.Timer
+	lastBatch int // members
+	sentBytes int // since the last batch
 }
 
 // relayAccount holds the unconfirmed pushes to one node.
@@ -42,8 +43,11 @@ type unconfirmedPushes struct {
 
 var receiptBackoff = retry.Backoff{Min: positionDelay, Max: 8 * positionDelay}
 
-// repairBatchSize is how many members are repaired in each transferStepInterval. All at once would fill the queue again that lost the pushes.
+// Members are repaired in batches, one in each transferStepInterval. All at once would fill the queue again that lost the pushes. As in
+// TCP's slow start, a batch is twice as large as the last one, unless that took more than repairStepBytes. A loss starts over.
 var repairBatchSize = knob.New("room: batch of repairs", 256, 1)
+
+const repairStepBytes = 256 << 10
 
 // send numbers a message for some members on one node, and sends it.
 func (rs *receipts) send(node envelope.NodeID, e *envelope.Envelope, receivers ...*member) {
@@ -63,6 +67,7 @@ func (rs *receipts) send(node envelope.NodeID, e *envelope.Envelope, receivers .
 		m.unconfirmed.Last = account.last
 	}
 	e.Ref = account.last
+	rs.sentBytes += len(e.Payload)
 	rs.room.Outbox.ToNode(node, e)
 }
 
@@ -117,6 +122,7 @@ func (rs *receipts) prune(account *relayAccount) {
 
 func (rs *receipts) queueRepair(m *member) {
 	m.unconfirmed = unconfirmedPushes{}
+	rs.lastBatch = 0
 	if !m.needsRepair {
 		m.needsRepair = true
 		rs.repairs = append(rs.repairs, m)
@@ -157,7 +163,13 @@ func (rs *receipts) runDue(now time.Time) {
 		return
 	}
 	rs.repairAt.Stop()
-	count := repairBatchSize.Clamp(len(rs.repairs))
+	count := 2 * rs.lastBatch
+	if rs.sentBytes > repairStepBytes {
+		count = rs.lastBatch / 2
+	}
+	count = repairBatchSize.Clamp(min(max(count, 1), len(rs.repairs)))
+	rs.lastBatch = count
+	rs.sentBytes = 0
 	for _, m := range rs.repairs[:count] {
 		rs.repair(m)
 	}
@@ -175,9 +187,7 @@ func (rs *receipts) repair(m *member) {
 	switch {
 	case !m.gotTargetedPush:
 	case r.mayPlayerPartAmendJoinAnswer(): // the state has to pass through the player's entity, and the relay holds the stream meanwhile
-		hold := r.relayMessageBuilderAfterFlush().Attach(m.name, m.conn, r.stream.Offset(), nil, envelope.FlagHold|envelope.FlagMissed)
-		rs.send(m.node, &hold, m)
-		r.Outbox.Route(envelope.Pack(envelope.PlayerPrefix+m.name, &membership.AskMember{Topic: r.topic, Session: m.session, HeldConn: m.conn}))
+		rs.send(m.node, new(r.relayMessageBuilderAfterFlush().Repair(m.name, m.conn)), m)
 	default:
 		r.views.needState = append(r.views.needState, m)
 	}

@@ -82,9 +82,6 @@ func (r *Entity) HandleUnsent(w *shard.Worker, e *envelope.Envelope) {
 	case envelope.RollCall:
 		envelope.Open(e, func(page *stream.RollCall) { r.rollCall.handleUnsent(e.Node, page) })
 	case envelope.Attach:
-		if stream.IsRepair(e) { // its receipt will be missing
-			break
-		}
 		replayed := uint64(0)
 		for b := e.Payload; len(b) >= protocol.LengthSize; replayed++ {
 			b = b[min(len(b), protocol.LengthSize+int(binary.BigEndian.Uint32(b))):]

@@ -163,6 +163,7 @@ func (r *Entity) sendStatePush(w *shard.Worker, m *member, state part.Payload) {
 		e := r.relayMessageBuilderAfterFlush().Announce(protocol.AppendPush(nil, r.topic, r.stream.Offset(), "state",
 			entity.ToMsgpack(state)), "")
 		e.SetReceivers(m.name)
+		e.Offset = r.stream.Offset() // it must not overtake the stream
 		r.receipts.send(m.node, &e, m)
 	}
 }

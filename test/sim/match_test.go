@@ -249,6 +249,7 @@ func (m *match) recordCall(caller *member, verb swarm.Verb, call swarm.Call, rec
 }
 
 func (p *member) handlePush(push protocol.Push) {
+	p.checkOffset(push)
 	fields := part.Payload(push.Payload).Fields()
 	switch string(push.Event) {
 	case "matched":
@@ -263,6 +264,18 @@ func (p *member) handlePush(push protocol.Push) {
 		}
 	case string(swarm.NotePush):
 		p.notes[swarm.Note{ID: int(fields.Int("id")), Index: int(fields.Int("index"))}] = true
+	}
+}
+
+// checkOffset checks that the room's stream has no gap and no duplicate on the first socket, also where "state" is inserted.
+func (p *member) checkOffset(push protocol.Push) {
+	want, hasJoined := p.offsets[p.topic]
+	if string(push.Event) != "state" {
+		want++
+	}
+	isChecked := hasJoined && p.sockets == 1 && !p.w.forks
+	if isChecked && string(push.Topic) == p.topic && push.Offset != 0 && push.Offset != want {
+		p.w.fail("%s got %s with offset %d, want %d", p.name, push.Event, push.Offset, want)
 	}
 }
 

@@ -34,6 +34,7 @@ type phone struct {
 
 	sessions    uint64
 	missedOwnAt int64 // when WELCOME last reported a gap in the own stream, in Unix nanoseconds
+	sockets     int
 	hasLeft     bool
 }
 
@@ -157,6 +158,7 @@ func (w *world) deliverDue(queue *[]frame) {
 
 func (p *phone) connect(n *node) {
 	p.conn = p.w.newConn(p.name, n)
+	p.sockets++
 	hello := protocol.Hello{Session: p.session, Attempt: p.conn.id}
 	if p.session != "" {
 		for topic, offset := range sched.Range(p.offsets) {
@@ -203,10 +205,10 @@ func (p *phone) handleWelcome(frame []byte) {
 
 func (p *phone) handlePush(push protocol.Push) {
 	p.w.logFor(p.name, "gets %q %d %s %.200q", push.Topic, push.Offset, push.Event, push.Payload)
+	p.onPush(push)
 	if push.Offset > 0 {
 		p.offsets[string(push.Topic)] = push.Offset
 	}
-	p.onPush(push)
 }
 
 // branchOf returns the topic that a player joins: its branch, if the room has any.

@@ -92,7 +92,7 @@ func TestSimFailover_WithFullLedger(t *testing.T) {
 func TestSimSend_RepairedOnOpenSocket(t *testing.T) {
 	for _, fault := range []string{"clog 1", "lose 1 2", "move 1", "kill 1"} {
 		seeds(t, 1, 20, func(w *world) {
-			drill := w.newDrill("memory", "Send", "To")
+			drill := w.newDrill("memory", "Send", "To", "Broadcast")
 			drill.openings = []opening{byName, byLobby} // with and without OnView
 			drill.thinkTime = 200 * time.Millisecond
 			for table := range uint64(12) {

@@ -99,7 +99,7 @@ func (v View) failsAlone(m *shard.Member) bool {
 	return v.Reports[m.ID].StoreFailed > slowPercent && v.holdsForMostOthers(m, Report.hasWorkingStore)
 }
 
-// hasOnlyBadStore reports whether a member's store is the only one that fails or is slow. An overload cannot explain that.
+// hasOnlyBadStore reports whether a member's store is the only one that fails or is slow.
 func (v View) hasOnlyBadStore(suspect *shard.Member) bool {
 	isAloneBehind := v.Reports[suspect.ID].StoreBehind > slowPercent
 	blamesStore := func(o Observation) bool { return o.Member == suspect.ID && o.HasSlowStore }

@@ -109,8 +109,10 @@ func (s Source) AskReceipt(last uint64) envelope.Envelope {
 	return envelope.Envelope{Kind: envelope.AskReceipt, Topic: s.Topic, Term: s.Term, Ref: last}
 }
 
-// IsRepair reports whether e attaches a member's socket again, because the member gets "state" after a lost push.
-func IsRepair(e *envelope.Envelope) bool { return e.Kind == envelope.Attach && e.Ref != 0 }
+// Repair asks a relay to get the topic's state from a member's entity, and to insert it into the member's stream.
+func (s Source) Repair(member string, conn uint64) envelope.Envelope {
+	return envelope.Envelope{Kind: envelope.Repair, Topic: s.Topic, Term: s.Term, From: member, Conn: conn}
+}
 
 // Range is a run of consecutive numbers, including both ends. The zero value is empty.
 type Range struct {

@@ -18,9 +18,10 @@ import (
 
 // heldPushes buffers the pushes of a stream that is held back for one client.
 type heldPushes struct {
-	topic  string
-	frames []byte
-	until  time.Time
+	topic    string
+	frames   []byte
+	until    time.Time
+	isRepair bool // the client has the stream up to the first of the frames
 }
 
 // After this timeout the reply was probably lost in a node failure. The client will retry, and the stream resumes.
@@ -71,8 +72,8 @@ func (r *relayWorker) holdPushesUntilJoinReply(sub *subscriber, e *envelope.Enve
 // releaseHoldOrRememberOffset releases a held stream: the client knows everything up to offset. If the Attach has not arrived yet, it
 // remembers the offset.
 func (r *relayWorker) releaseHoldOrRememberOffset(conn uint64, topic string, offset uint64) {
-	i := slices.IndexFunc(r.conns[conn], func(s subscription) bool { return s.topic == topic })
-	if i < 0 {
+	sub := r.subscriberOf(conn, topic)
+	if sub == nil {
 		if r.relays.lookup(conn) == nil {
 			return
 		}
@@ -85,9 +86,18 @@ func (r *relayWorker) releaseHoldOrRememberOffset(conn uint64, topic string, off
 		return
 	}
 
-	if sub := r.topics[topic].members[r.conns[conn][i].name]; sub != nil && sub.held != nil {
+	if sub.held != nil && !sub.held.isRepair {
 		r.releaseHeldPushes(sub, offset)
 	}
+}
+
+// subscriberOf returns nil if the connection does not get the topic.
+func (r *relayWorker) subscriberOf(conn uint64, topic string) *subscriber {
+	i := slices.IndexFunc(r.conns[conn], func(s subscription) bool { return s.topic == topic })
+	if i < 0 {
+		return nil
+	}
+	return r.topics[topic].members[r.conns[conn][i].name]
 }
 
 // releaseHeldPushes sends the buffered pushes with offsets after afterOffset. It does not filter by sub.hasUpTo, because the buffer also
@@ -112,6 +122,10 @@ func (r *relayWorker) releaseOverdueHeldPushes() {
 	now := time.Now()
 	for sub := range sched.Range(r.holds) {
 		if now.Before(sub.held.until) {
+			continue
+		}
+		if sub.held.isRepair {
+			r.abortRepair(sub)
 			continue
 		}
 		if sub.startsWithState {

@@ -100,7 +100,7 @@ func (rs *Relays) Handle(e *envelope.Envelope) {
 	it.env.Payload = append([]byte(nil), e.Payload...)
 
 	box := rs.mailboxes[hash%uint64(len(rs.mailboxes))]
-	if e.Kind == envelope.Attach || e.Kind == envelope.Detach || e.Kind == envelope.RollCall {
+	if e.Kind == envelope.Attach || e.Kind == envelope.Detach || e.Kind == envelope.RollCall || e.Kind == envelope.Out {
 		_ = box.PutAlways(it) // there is at most one for each connection and topic; if the mailbox is closed, the connections are closed too
 		return
 	}
@@ -139,15 +139,6 @@ func (rs *Relays) allowGapNotice(topic string) {
 	rs.mu.Lock()
 	defer rs.mu.Unlock()
 	delete(rs.gaps, topic)
-}
-
-// sendReceipt replies to AskReceipt. Without a socket in the topic, nobody here has missed anything.
-func (r *relayWorker) sendReceipt(request *envelope.Envelope) {
-	receipt := stream.Receipt{Node: r.relays.router.Self(), Asked: request.Ref, Received: stream.Range{Last: request.Ref}}
-	if rl := r.topics[request.Topic]; rl != nil {
-		receipt.Received = rl.received
-	}
-	r.relays.sendToRoom(request.Topic, &receipt)
 }
 
 // sendToRoom sends a request to a room. The relay retries until the reply arrives.

@@ -144,6 +144,10 @@ func (r *relayWorker) handleItem(it *relayItem) {
 				r.requestResendFromRoom(rl)
 			}
 		}
+	case it.env.Kind == envelope.Out:
+		if rl := r.topics[it.env.Topic]; rl != nil {
+			r.insertState(rl, &it.env)
+		}
 	case r.checkAndUpdateTerm(&it.env):
 	case it.env.Kind == envelope.RollCall:
 		envelope.Open(&it.env, func(page *stream.RollCall) {
@@ -151,8 +155,9 @@ func (r *relayWorker) handleItem(it *relayItem) {
 		})
 	case it.env.Kind == envelope.Attach:
 		r.attachMember(&it.env)
+	case it.env.Kind == envelope.Repair:
 		if rl := r.topics[it.env.Topic]; rl != nil {
-			rl.received.Add(it.env.Ref)
+			r.beginRepair(rl, &it.env)
 		}
 	case it.env.Kind == envelope.AskReceipt:
 		r.sendReceipt(&it.env)
@@ -226,8 +231,7 @@ func (r *relayWorker) attachMember(e *envelope.Envelope) {
 	}
 
 	startsWithState := e.Flags.Has(envelope.FlagMissed)
-	mayBeDuplicate := startsWithState && !stream.IsRepair(e)
-	if sub := rl.members[e.Member()]; sub != nil && sub.conn == e.Conn && sub.startsWithState && mayBeDuplicate {
+	if sub := rl.members[e.Member()]; sub != nil && sub.conn == e.Conn && sub.startsWithState && startsWithState {
 		return // the room has answered two requests for an absent member, and the state comes only once
 	}
 
@@ -372,6 +376,9 @@ var maxBatchBytes = knob.New("relay: bytes in one write", 32<<10, 32)
 func (r *relayWorker) deliverPush(rl *topicRelay, e *envelope.Envelope) {
 	batch := &r.batch
 	switch {
+	case e.Receivers() != "" && e.Offset > rl.deliveredOffset: // after this "state", the client would discard the missing pushes
+		r.requestMissingUpTo(rl, e.Offset)
+		return
 	case e.Receivers() != "":
 		r.flushBatch()
 		rl.received.Add(e.Ref)

@@ -1,0 +1,65 @@
+package relay
+
+import (
+	"time"
+
+	"gamed/internal/entity/membership"
+	"gamed/internal/entity/stream"
+	"gamed/internal/envelope"
+	"gamed/internal/sched"
+)
+
+// This file is the relay's side of a room's receipts, see docs/adr/0147. Whatever goes wrong here shows as a gap in the next receipt, and
+// the room then repairs again.
+
+// sendReceipt replies to AskReceipt, unless a repair is still open. Without a socket in the topic, nobody here has missed anything.
+func (r *relayWorker) sendReceipt(request *envelope.Envelope) {
+	for sub := range sched.Range(r.holds) {
+		if sub.held.isRepair && sub.held.topic == request.Topic {
+			return
+		}
+	}
+
+	receipt := stream.Receipt{Node: r.relays.router.Self(), Asked: request.Ref, Received: stream.Range{Last: request.Ref}}
+	if rl := r.topics[request.Topic]; rl != nil {
+		receipt.Received = rl.received
+	}
+	r.relays.sendToRoom(request.Topic, &receipt)
+}
+
+// beginRepair holds a member's stream back, and asks the player's entity for the topic's state.
+func (r *relayWorker) beginRepair(rl *topicRelay, e *envelope.Envelope) {
+	if sub := rl.members[e.Member()]; sub != nil {
+		if sub.held != nil {
+			return
+		}
+		sub.held = &heldPushes{topic: rl.topic, until: time.Now().Add(holdTimeout), isRepair: true}
+		r.holds[sub] = true
+		ask := envelope.Pack(envelope.PlayerPrefix+sub.name, &membership.AskMember{Topic: rl.topic, HeldConn: sub.conn})
+		_ = r.relays.router.Route(ask) // otherwise the hold times out
+	}
+	rl.received.Add(e.Ref)
+}
+
+// insertState writes the push "state" at its offset among the pushes that are held back. Without a hold it is a duplicate.
+func (r *relayWorker) insertState(rl *topicRelay, state *envelope.Envelope) {
+	sub := r.subscriberOf(state.Conn, rl.topic)
+	switch {
+	case sub == nil || sub.held == nil:
+	case !sub.held.isRepair: // the socket has resumed, and its stream begins with this state
+		sub.sink.Push(state.Payload, nil)
+		r.releaseHeldPushes(sub, state.Offset)
+	case state.Offset > rl.deliveredOffset: // the client would discard the pushes that are still on their way
+		r.abortRepair(sub)
+	default:
+		held := sub.held.frames
+		before := len(held) - len(framesAfter(held, state.Offset))
+		sub.sink.Push(append(held[:before:before], state.Payload...), nil)
+		r.releaseHeldPushes(sub, state.Offset)
+	}
+}
+
+func (r *relayWorker) abortRepair(sub *subscriber) {
+	r.topics[sub.held.topic].received = stream.Range{}
+	r.releaseHeldPushes(sub, 0)
+}
