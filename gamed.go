@@ -169,7 +169,7 @@ func New(opt Options, flags ...string) (*Node, error) {
 	}
 	server, err := node.New(program.NodeOptions(settings, slog.Default()))
 	if err != nil {
-		return nil, err
+		return nil, settings.RedactError(err)
 	}
 	return &Node{server}, nil
 }

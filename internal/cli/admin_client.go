@@ -84,7 +84,7 @@ func adminURL(addr string) (string, error) {
 	}
 
 	host, port, err := net.SplitHostPort(addr)
-	if err != nil || port == "" || strings.ContainsAny(addr, "/ ?#") || scheme != "http" && scheme != "https" {
+	if err != nil || port == "" || strings.ContainsAny(addr, "/ ?#@") || scheme != "http" && scheme != "https" {
 		return "", fmt.Errorf("--admin %q: want HOST:PORT, such as 127.0.0.1:7303", addr)
 	}
 

@@ -19,6 +19,7 @@ import (
 	"reflect"
 	"regexp"
 	"runtime/debug"
+	"slices"
 	"strings"
 	"syscall"
 	"time"
@@ -86,6 +87,13 @@ type Env struct {
 	newServer   func(node.Options) (Server, error) // nil: a real node
 	ownsProcess bool                               // false in tests, which run many commands in one process
 	atExit      func()                             // writes buffered output
+	settings    config.Config                      // what loadConfig has read
+}
+
+// redact hides the passwords that a command was given, in its arguments, its environment or its configuration file.
+func (e *Env) redact(err error, args []string) string {
+	variables := slices.DeleteFunc(slices.Clone(e.Environ), func(v string) bool { return !strings.HasPrefix(v, "GAMED_") })
+	return e.settings.RedactError(err, slices.Concat(args, variables)...).Error()
 }
 
 func (e *Env) programName() string { return cmp.Or(e.Name, "gamed") }
@@ -181,7 +189,7 @@ func Run(args []string, e *Env) int {
 		ex = &exitError{exitUsage, fmt.Errorf("%w; see %s --help", err, cmd.CommandPath())}
 	}
 	if ex.err != nil {
-		fmt.Fprintln(e.Stderr, e.programName()+": "+Printable(strings.Join(strings.Fields(ex.err.Error()), " ")))
+		fmt.Fprintln(e.Stderr, e.programName()+": "+Printable(strings.Join(strings.Fields(e.redact(ex.err, args)), " ")))
 	}
 	return ex.code
 }

@@ -1,6 +1,7 @@
 package cli
 
 import (
+	"errors"
 	"fmt"
 	"slices"
 	"strings"
@@ -58,6 +59,7 @@ func loadConfig(cmd *cobra.Command, e *Env) (config.Input, *config.Loaded, error
 	if err != nil {
 		return in, nil, UsageError(err)
 	}
+	e.settings = l.Config
 	return in, l, nil
 }
 
@@ -66,10 +68,10 @@ func (p Program) ParseFlags(flags []string) (config.Config, error) {
 	cmd := &cobra.Command{}
 	addConfigFlags(cmd)
 	if err := cmd.ParseFlags(flags); err != nil {
-		return config.Config{}, err
+		return config.Config{}, errors.New(config.Redact(err.Error(), flags...))
 	}
 	if rest := cmd.Flags().Args(); len(rest) > 0 {
-		return config.Config{}, fmt.Errorf("%q is not a flag: want flags of serve, such as --listen", rest[0])
+		return config.Config{}, fmt.Errorf("%q is not a flag: want flags of serve, such as --listen", config.Redact(rest[0], flags...))
 	}
 
 	_, loaded, err := loadConfig(cmd, &Env{Program: p})

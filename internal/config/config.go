@@ -17,7 +17,7 @@ import "time"
 //   - key: the flag is --key, the environment variable GAMED_KEY, the YAML key is key. A field without it is not a setting.
 //   - arg: placeholder for the value in the help text.
 //   - default, doc: the default value and the help text.
-//   - secret: the value is shown redacted, and GAMED_KEY_FILE may name a file that contains it.
+//   - secret: GAMED_KEY_FILE may name a file that contains the value. Credentials are redacted in all settings.
 //   - shared: all nodes of a cluster should have the same value. gamed check warns if they differ.
 //   - off: the number that the word "off" stands for.
 //   - port: the port that the address may leave out.

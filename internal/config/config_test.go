@@ -356,7 +356,7 @@ func TestSecrets_RedactedAnywhereInURL(t *testing.T) {
 
 func TestSecrets_URLInFileVariable(t *testing.T) {
 	_, err := Load(Input{Env: []string{"GAMED_STORE_FILE=postgres://u:hunter2@db/x"}})
-	if want := "--store (env GAMED_STORE_FILE): want the path of a file: put a URL in GAMED_STORE"; err == nil || err.Error() != want {
+	if want := "postgres://u:xxxxx@db/x"; err == nil || !strings.Contains(err.Error(), want) {
 		t.Errorf("Load = %v, want %s", err, want)
 	}
 }

@@ -3,7 +3,6 @@ package config
 import (
 	"errors"
 	"fmt"
-	"net/url"
 	"reflect"
 	"slices"
 	"strconv"
@@ -88,21 +87,7 @@ func (c *Config) SharedSettings() map[string]string {
 // RedactedText returns the setting's value in c as text. Secrets are redacted.
 func (f Field) RedactedText(c *Config) string {
 	v := f.unredactedText(c)
-	if !f.isSecret {
-		return v
-	}
-
-	v, _, hasQuery := strings.Cut(v, "?") // several parameters can contain passwords, so none is shown
-	if u, err := url.Parse(v); err == nil && u.User != nil {
-		v = u.Redacted()
-	} else if strings.Contains(f.unredactedText(c), "@") { // it may be a URL with a password that cannot be parsed, so hide all of it
-		return "xxxxx"
-	}
-
-	if hasQuery {
-		v += "?xxxxx"
-	}
-	return v
+	return Redact(v, v)
 }
 
 // Value returns the setting's value in c as a string, int, bool or []string. Durations become text, and secrets are redacted.
@@ -170,6 +155,9 @@ func (f Field) parseAndSet(c *Config, values []string) error {
 		}
 		v.SetInt(int64(d))
 	case []string:
+		if whole := strings.Trim(strings.Join(values, ","), ","); hasCredentials(whole) { // a password that is split cannot be redacted
+			return fmt.Errorf("want a list without credentials, not %q", whole)
+		}
 		list := []string{}
 		for _, s := range values {
 			for item := range strings.SplitSeq(s, ",") {

@@ -22,7 +22,7 @@ const formatHint = `: want lines such as "listen: 127.0.0.1:7300"`
 func (l *Loaded) applyYAMLFile(path string) error {
 	b, err := textfile.Read(path, maxFile)
 	if err != nil {
-		return settingErrorf("config", "read configuration: %v", err)
+		return settingErrorf("config", "read configuration: %s", Redact(err.Error(), path))
 	}
 
 	file, err := parser.ParseBytes(b, 0)

@@ -121,12 +121,9 @@ func (l *Loaded) applyEnv(env []string) error {
 				if ok && v != "" {
 					return &Error{Key: f.Key, Reason: fmt.Sprintf("both %s and %s are set: use one", f.Env, f.EnvFile)}
 				}
-				if urlScheme.MatchString(path) { // the error of ReadSecret would show its password
-					return &Error{Key: f.Key, Origin: "env " + f.EnvFile, Reason: "want the path of a file: put a URL in " + f.Env}
-				}
 				secret, err := ReadSecret(path)
 				if err != nil {
-					return &Error{Key: f.Key, Origin: "env " + f.EnvFile, Reason: err.Error()}
+					return &Error{Key: f.Key, Origin: "env " + f.EnvFile, Reason: Redact(err.Error(), path)}
 				}
 				if err := l.setWithOrigin(f, []string{secret}, "env "+f.EnvFile); err != nil {
 					return err

@@ -2,7 +2,6 @@ package config
 
 import (
 	"fmt"
-	"regexp"
 	"slices"
 	"strings"
 	"time"
@@ -17,7 +16,7 @@ type Error struct {
 
 // Error returns the message. Credentials in the values that Reason quotes are redacted.
 func (e *Error) Error() string {
-	text := quotedValue.ReplaceAllStringFunc(e.Reason, redactQuoted)
+	text := quotedValue.ReplaceAllStringFunc(e.Reason, func(quoted string) string { return hideCredentials(quoted, quoted[1:len(quoted)-1]) })
 	switch {
 	case e.Origin != "" && !strings.HasPrefix(e.Origin, "flag --"):
 		text = fmt.Sprintf("--%s (%s): %s", e.Key, e.Origin, text)
@@ -26,30 +25,6 @@ func (e *Error) Error() string {
 	}
 	// one line, whatever a configuration file contains
 	return strings.Join(strings.FieldsFunc(text, func(r rune) bool { return r < ' ' || r == 0x7f }), " ")
-}
-
-// quotedValue matches a string as %q formats it.
-var quotedValue = regexp.MustCompile(`"(?:[^"\\]|\\.)*"`)
-
-// urlScheme matches the beginning of a URL.
-var urlScheme = regexp.MustCompile(`^[a-z]+://`)
-
-// redactQuoted hides the userinfo and the query of a quoted value such as "SCHEME://USER:PASSWORD@HOST?QUERY". It need not be a valid URL.
-func redactQuoted(quoted string) string {
-	value := quoted[1 : len(quoted)-1]
-	scheme := urlScheme.FindString(value)
-	rest, query, hasQuery := strings.Cut(value[len(scheme):], "?")
-	if strings.Contains(query, "@") { // either the ? or the @ may be part of a password
-		return `"` + scheme + `xxxxx"`
-	}
-
-	if at := strings.LastIndex(rest, "@"); at >= 0 {
-		rest = "xxxxx" + rest[at:]
-	}
-	if hasQuery {
-		rest += "?xxxxx"
-	}
-	return `"` + scheme + rest + `"`
 }
 
 func settingErrorf(key, format string, args ...any) error {
