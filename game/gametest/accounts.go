@@ -3,10 +3,8 @@ package gametest
 import (
 	"time"
 
-	"gamed/internal/envelope"
 	"gamed/internal/part"
 	"gamed/internal/player"
-	"gamed/internal/shard"
 	"gamed/protocol"
 )
 
@@ -65,11 +63,10 @@ func (w *World) runCommand(c player.Command) protocol.Code {
 	}
 }
 
-func (w *World) applyCommand(c player.Command) (result player.Result, _ error) {
-	key := envelope.PlayerPrefix + c.Player
+func (w *World) applyCommand(c player.Command) (player.Result, error) {
 	w.runUntilIdle()
-	w.deliverToEntity(envelope.NewLifetime(key, time.Time{}))
-	w.worker.WithEntity(key, func(e shard.Entity) { result = e.(*player.Entity).Apply(w.worker.Worker, c) })
+	w.nodeReply = part.Answer{}
+	w.deliverToEntity(c.NodeCall(0))
 	w.runUntilIdle()
-	return result, nil
+	return player.ResultOf(w.nodeReply), nil
 }

@@ -118,6 +118,8 @@ func (w *World) handleNodeMessage(to envelope.NodeID, e *envelope.Envelope) {
 				w.scheduleAfter(0, func() { p.Drop(); p.Resume() })
 			}
 		}
+	case envelope.NodeReply:
+		w.nodeReply = e.Answer()
 	case envelope.Notice:
 		envelope.Open(e, w.deliverNotice)
 	case envelope.Share:

@@ -107,6 +107,7 @@ type Core struct {
 	gate            *tally.Gate
 	workerMonitors  workerMonitors
 	early           earlyMessages
+	calls           nodeCalls
 	probes          probeQueue
 	stalls          stoppage.StallDetector
 	peerHealth      peerHealth

@@ -119,6 +119,8 @@ func (l localNode) HandleForNode(from envelope.NodeID, e *envelope.Envelope) {
 	case envelope.Repair:
 		l.Gateway.AcceptStateOnce(e.Conn, e.Topic) // so the state that follows goes to the relay
 		l.Relays.Handle(e)
+	case envelope.NodeReply:
+		l.calls.complete(e)
 	case envelope.AskBacklog:
 		l.Gateway.WatchBacklog(e.Conn)
 	case envelope.Memory, envelope.Census:

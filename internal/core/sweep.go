@@ -70,6 +70,6 @@ func (c *Core) wakeEndedEntities(ctx context.Context, partition uint16, checksRo
 	})
 
 	for i := 0; i < len(ended) && wait.Sleep(ctx, sweepPause); i++ {
-		_ = c.Router.Route(new(envelope.NewLifetime(ended[i], time.Time{})))
+		_ = c.Router.Route(new(envelope.NewLifetime(ended[i])))
 	}
 }

@@ -95,6 +95,11 @@ func (r *Runtime) AddNote(now time.Time, callerKey string, note outcome.Note) {
 // AnswerDeferredCall replies to another entity's call whose handler has deferred its reply. It does nothing unless the ledger lists the
 // call as still running. isDurable says that the reply follows from a durable change.
 func (r *Runtime) AnswerDeferredCall(now time.Time, to part.ReplyTo, a part.Answer, isDurable bool) {
+	if to.Key == "" && to.Ref != 0 { // the caller is the node
+		r.ReplyToNode(to.Ref, a)
+		return
+	}
+
 	name := outcome.Name{Ref: to.Ref}
 	if to.Client {
 		name.Session = to.Session

@@ -39,6 +39,6 @@ func TestFormats(t *testing.T) {
 		envelope.NewFrames(ann, 5, frames), envelope.NewHello(ann, node, 5, "host", protocol.Hello{Session: "session", Ref: 3}),
 		envelope.NewGone(ann, 5, envelope.FlagBye), envelope.NewSeen(ann, 5, 7, time.Second),
 		envelope.NewOut(5, envelope.FlagClose, frames), envelope.NewAskSeen(ann, 5), envelope.NewAskOpen(ann, 5, 3, time.Second),
-		envelope.NewAskBacklog(5), envelope.NewBacklog(ann, 5), envelope.NewLifetime(ann, time.Unix(9, 0)),
+		envelope.NewAskBacklog(5), envelope.NewBacklog(ann, 5), envelope.NewLifetime(ann),
 		call, call.Reply(part.Failed(protocol.CodeBusy, time.Second, "text")))
 }

@@ -115,6 +115,10 @@ const (
 	Receipt
 	Repair
 
+	// Between a node and an entity that it owns: messages.go of this package.
+	NodeCall
+	NodeReply
+
 	kindCount // one past the last kind
 )
 
@@ -148,6 +152,7 @@ var kinds = [kindCount]struct {
 	Barrier: {"barrier", true}, BarrierPassed: {"barrier-passed", false},
 	AskReceipt: {"ask-receipt", false}, Receipt: {"receipt", true}, Repair: {"repair", false},
 	HealthProbe: {"health-probe", false}, HealthReply: {"health-reply", false},
+	NodeCall: {"node-call", true}, NodeReply: {"node-reply", false},
 }
 
 func (k Kind) String() string {

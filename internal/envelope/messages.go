@@ -76,13 +76,18 @@ func NewAskOpen(player string, conn, ref uint64, after time.Duration) Envelope {
 
 // From a node to an entity.
 
-// NewLifetime loads a guest entity, so that it expires if it is due. It also extends a guest's lifetime to at least until.
-func NewLifetime(key string, until time.Time) Envelope {
-	return Envelope{Kind: Lifetime, Key: key, Offset: uint64(max(until.Unix(), 0))}
+// NewLifetime loads an entity, so that it expires if it is due.
+func NewLifetime(key string) Envelope { return Envelope{Kind: Lifetime, Key: key} }
+
+// NewNodeCall makes a node's call to an entity that it owns. The caller sets Ref, and may set TTL.
+func NewNodeCall(to part.Address, event string, payload []byte) Envelope {
+	return NewCall(NodeCall, "", "", to, event, payload)
 }
 
-// LifetimeUntil returns the time in a Lifetime.
-func (e *Envelope) LifetimeUntil() time.Time { return time.Unix(int64(e.Offset), 0) }
+// NewNodeReply builds the reply to the NodeCall ref.
+func NewNodeReply(ref uint64, a part.Answer) Envelope {
+	return Envelope{Kind: NodeReply, Ref: ref, Event: string(a.Code), Payload: AnswerPayload(a)}
+}
 
 // Between entities.
 

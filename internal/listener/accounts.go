@@ -68,7 +68,7 @@ func (s *Server) serveAccountRequest(w http.ResponseWriter, r *http.Request) {
 	rejection, isPublic := errors.AsType[*Rejection](err)
 	if !isPublic {
 		s.rareLog.Warn("account", "cannot link or erase a player", "err", err)
-		rejection = &Rejection{Code: protocol.CodeUnavailable, Message: "the player's owner cannot be reached: try again"}
+		rejection = &Rejection{Code: protocol.CodeUnavailable, Message: "the outcome is not known yet: try again"}
 	}
 	w.Header().Set("Content-Type", "application/json")
 	w.WriteHeader(rejection.httpStatus())

@@ -23,6 +23,7 @@ type account struct {
 	linkID        uint64
 	linkRejection *part.Answer
 	drainUntil    time.Time // see isDraining
+	commands      []openCommand
 }
 
 // Account is the stored state of a player's life cycle. It is zero for an ordinary player.

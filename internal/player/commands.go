@@ -41,8 +41,8 @@ type Result struct {
 // IsFinal reports whether the command has succeeded or failed permanently.
 func (r *Result) IsFinal() bool { return r.Code != protocol.CodeUnavailable }
 
-// Attempt runs the command once. If the player is an alias of another player, it runs the command there. apply calls Entity.Apply on the
-// owner of its argument's Player. The ban of an erased player also goes to its former account.
+// Attempt runs the command once. If the player is an alias of another player, it runs the command there. apply sends its argument's
+// NodeCall. The ban of an erased player also goes to its former account.
 func (c Command) Attempt(apply func(Command) (Result, error)) (Result, error) {
 	result, err := c.applyThroughAlias(apply)
 	isBanStored := err == nil && c.Action == ActionBan && result.Code == protocol.CodeOK
@@ -70,18 +70,6 @@ var (
 	isAlias   = part.Failed(protocol.CodeMoved, -1, "the player is an alias")
 	notStored = part.Failed(protocol.CodeUnavailable, -1, "the change waits for the store or a copy")
 )
-
-// Apply executes one attempt of a command, outside the handling of any message. A change is reported only when it is replicated and
-// persisted.
-func (p *Entity) Apply(w *shard.Worker, c Command) Result {
-	p.beginMessage()
-	reply := p.ensureAccount().apply(w, &c)
-	p.finishMessage(w)
-	if c.Action != ActionInspect && p.Outbox.MustHold() {
-		reply = &notStored
-	}
-	return Result{Code: reply.Code, Reason: reply.Text, Player: p.Name(), Account: p.Account()}
-}
 
 func (a *account) apply(w *shard.Worker, c *Command) *part.Answer {
 	a.dropExpiredBan(w)

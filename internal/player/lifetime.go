@@ -5,8 +5,8 @@ import (
 	"time"
 
 	"gamed/internal/entity"
-	"gamed/internal/envelope"
 	"gamed/internal/part"
+	"gamed/internal/replica"
 	"gamed/internal/shard"
 	"gamed/protocol"
 )
@@ -30,19 +30,21 @@ func (p *Entity) updateEndAtLogin(w *shard.Worker, alias string) {
 	}
 }
 
-// handleLifetime records a renewed token. The change is durable, because the guest relies on it for weeks.
-func (p *Entity) handleLifetime(e *envelope.Envelope) {
-	until := e.LifetimeUntil()
-	if !p.LastsUntil(until) && p.CheckRenewal() == nil && p.deps.Replica.CheckStorable(p.Key) == nil {
+// renew records the expiry of a guest's renewed token. The change is durable, because the guest relies on it for weeks.
+func (p *Entity) renew(until time.Time) *part.Answer {
+	a := p.Account()
+	switch invalid := a.CheckToken(Token{IsGuest: true, IsRenewable: true}); {
+	case invalid != nil:
+		return invalid
+	case p.LastsUntil(until):
+	case p.deps.Replica.CheckStorable(p.Key) != nil:
+		return &notStored
+	default:
 		p.ExtendLife(until)
 		p.Outbox.MarkDurable()
 	}
-}
-
-// CheckRenewal returns why the token of a guest must not be renewed, or nil.
-func (p *Entity) CheckRenewal() *part.Answer {
-	a := p.Account()
-	return a.CheckToken(Token{IsGuest: true, IsRenewable: true})
+	p.Outbox.Barrier = replica.AfterDurable
+	return &succeeded
 }
 
 // isGuest reports whether only a guest can log in as this player. The name alone does not say so.

@@ -40,7 +40,10 @@ func (r *rig) visit(conn uint64, isGuest bool) bool {
 func (r *rig) apply(c Command) (result Result) {
 	c.ID = max(c.ID, 1)
 	c.Player = "ann"
-	r.entity(func(w *shard.Worker, p *Entity) { result = p.Apply(w, c) })
+	r.Post(c.NodeCall(0))
+	for _, reply := range r.Take(isNodeReply) {
+		result = ResultOf(reply.Answer())
+	}
 	return result
 }
 
@@ -156,6 +159,23 @@ func TestLink_ClosesGuestSocketAndKeepsSession(t *testing.T) {
 		}
 		if !r.hello(2, session).Resumed {
 			t.Error("the account cannot resume the session")
+		}
+	})
+}
+
+func isNodeReply(s sent) bool { return s.Kind == envelope.NodeReply }
+
+func TestNodeCall_ReplyWaitsForCopy(t *testing.T) {
+	run(t, func(t *testing.T, r *rig) {
+		r.hush()
+		for range 2 { // the retry changes nothing, and must wait too
+			if got := r.apply(Command{Action: ActionBan, Ban: Ban{Reason: "spam"}}); got.Code != "" {
+				t.Errorf("reply before the copy has the ban = %+v, want none", got)
+			}
+		}
+		r.speak()
+		if got := r.Take(isNodeReply); len(got) != 2 {
+			t.Errorf("got %d replies, want 2", len(got))
 		}
 	})
 }

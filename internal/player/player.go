@@ -168,8 +168,9 @@ func (p *Entity) Handle(w *shard.Worker, e *envelope.Envelope) {
 		envelope.Open(e, func(m *membership.Removed) { p.handleRemovedFromRoom(w, m, e.Hops > 0) })
 	case envelope.Barrier:
 		envelope.Open(e, p.passBarrier)
+	case envelope.NodeCall:
+		p.handleNodeCall(w, e)
 	case envelope.Lifetime:
-		p.handleLifetime(e)
 		p.roomChecks.requestPass(sweepPass)
 	case envelope.Backlog:
 		p.pauseUnaskedPushes(w.Now(), e)
@@ -182,11 +183,11 @@ func (p *Entity) Handle(w *shard.Worker, e *envelope.Envelope) {
 	p.finishMessage(w)
 	isFromRoom := e.Kind == envelope.Removed || e.Kind == envelope.AskMember || e.Kind == envelope.AskAck
 	isFromEntity := e.Kind == envelope.Call || e.Kind == envelope.Cast || isFromRoom
-	isFromGateway := e.Kind == envelope.Hello || e.Kind == envelope.Barrier
+	isFromNode := e.Kind == envelope.Hello || e.Kind == envelope.Barrier || e.Kind == envelope.NodeCall
 
 	// Evict an entity that exists only because of this message: clients choose the names that games ask about, and a login may have been
 	// rejected.
-	if (isFromEntity || isFromGateway) && p.isPristine() {
+	if (isFromEntity || isFromNode) && p.isPristine() {
 		w.Evict()
 	}
 }
@@ -226,8 +227,9 @@ func (p *Entity) beginMessage() {
 func (p *Entity) finishMessage(w *shard.Worker) {
 	p.CloseIfAsked(w)
 	if p.account != nil {
-		p.account.closeGuestSocket(w)
 		p.account.continueErasure(w)
+		p.account.continueCommands(w)
+		p.account.closeGuestSocket(w)
 	}
 	p.closePartsIfEnded(w)
 	if p.roomChecks != nil {

@@ -19,7 +19,7 @@ import (
 // it gets the full state.
 const soleMemberHistoryBytes = 1 << 10
 
-// handleCall handles a call or cast of a player, or of another room.
+// handleCall handles a call or cast of a player, of another room, or of the node.
 func (r *Entity) handleCall(w *shard.Worker, e *envelope.Envelope) {
 	wasRemoved := !r.removals.isEmpty() && e.Kind == envelope.Call && r.removals.remind(e.From, e.Session)
 	if r.answerIfNoted(e) || r.clock != nil && r.clock.late.absorbRetry(e) {
@@ -225,7 +225,7 @@ func (r *Entity) prepareHandlerContext(w *shard.Worker, e *envelope.Envelope, m 
 	r.members.currentCall = e
 	f.Message = m
 	f.To = part.ReplyTo{Key: strings.Clone(e.From), Ref: e.Ref, Session: e.Session, Client: m.Client}
-	f.Wants = e.Kind == envelope.Call
+	f.Wants = e.Kind != envelope.Cast
 
 	if m.Client {
 		f.Age = e.Age
@@ -259,6 +259,11 @@ func (r *Entity) withStreamOffset(joinAnswer part.Payload, player string, isNewM
 // sendReply replies to a call. The reply goes to the player's entity, which knows the client, and reports whether the player is a member. A
 // cast gets a reply only if it changed the membership.
 func (r *Entity) sendReply(call *envelope.Envelope, a part.Answer, flags envelope.Flags) {
+	if call.Kind == envelope.NodeCall {
+		r.ReplyToNode(call.Ref, a)
+		return
+	}
+
 	r.reportIfRefusedCast(call, &a)
 	if call.Kind != envelope.Call && flags == 0 || call.From == "" {
 		return

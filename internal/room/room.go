@@ -130,7 +130,7 @@ func (r *Entity) Handle(w *shard.Worker, e *envelope.Envelope) {
 	r.runTickIfOverdue(w)
 	r.beginMessage()
 	switch e.Kind {
-	case envelope.Call, envelope.Cast:
+	case envelope.Call, envelope.Cast, envelope.NodeCall:
 		r.handleCall(w, e)
 	case envelope.AskAttach:
 		envelope.Open(e, func(m *stream.AskAttach) { r.rollCall.handleAttachRequest(w, m) })

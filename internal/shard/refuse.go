@@ -37,6 +37,8 @@ func Refuse(e *envelope.Envelope, reason error) (refusal envelope.Envelope, toNo
 	case e.Kind == envelope.Hello:
 		f := protocol.AppendGoaway(nil, protocol.Goaway{Code: a.Code, Reason: a.Text, RetryMS: envelope.RetryMS(a)})
 		return envelope.NewOut(e.Conn, envelope.FlagClose, f), true, true
+	case e.Kind == envelope.NodeCall:
+		return envelope.NewNodeReply(e.Ref, a), true, true
 	case e.Kind.IsCall() && isUnreached:
 		return *envelope.Pack(e.From, &Returned{Attempt: e.Attempt}), false, true
 	case e.Kind.IsCall():

@@ -183,5 +183,5 @@ func isResentBySender(e *envelope.Envelope) bool {
 
 // canReroute reports whether a message that missed its owner may be forwarded to the new one.
 func canReroute(e *envelope.Envelope) bool {
-	return !isResentBySender(e) && e.Kind != envelope.Hello && e.Kind != envelope.Cast
+	return !isResentBySender(e) && e.Kind != envelope.Hello && e.Kind != envelope.Cast && e.Kind != envelope.NodeCall
 }

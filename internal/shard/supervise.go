@@ -101,7 +101,7 @@ func (w *Worker) refuseQueuedCalls() {
 
 // isSheddable reports whether a blocked worker rejects a message, because its sender waits for a reply.
 func isSheddable(e *envelope.Envelope) bool {
-	expectsReply := e.Kind == envelope.Frames || e.Kind == envelope.Hello || e.Kind.IsCall()
+	expectsReply := e.Kind == envelope.Frames || e.Kind == envelope.Hello || e.Kind == envelope.NodeCall || e.Kind.IsCall()
 	return expectsReply && !isUrgent(e)
 }
 

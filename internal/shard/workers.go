@@ -268,7 +268,7 @@ const longReplyBytes = 2 << 10
 // mailboxBytesFor returns how many bytes a mailbox may hold before it rejects this message. Only messages that clients can cause in any
 // amount have a limit. The others finish work that has already begun.
 func (ws *Workers) mailboxBytesFor(e *envelope.Envelope) int {
-	isNewWork := e.Kind == envelope.Frames || e.Kind == envelope.Call || e.Kind == envelope.Cast
+	isNewWork := e.Kind == envelope.Frames || e.Kind == envelope.Call || e.Kind == envelope.Cast || e.Kind == envelope.NodeCall
 	isLongReply := e.Kind == envelope.Reply && e.Attempt != 0 && len(e.Payload) > longReplyBytes
 	if !isNewWork && !isLongReply {
 		return math.MaxInt

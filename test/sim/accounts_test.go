@@ -80,14 +80,12 @@ func (w *world) applyCommand(c player.Command) (player.Result, error) {
 		if !n.runs() || w.now() >= n.lease || !n.core.Partitions.Owns(shard.PartitionOf(key)) {
 			continue
 		}
-		_ = n.core.Workers.WithEntity(key, func(worker *shard.Worker, e shard.Entity) {
-			if p, isLoaded := e.(*player.Entity); isLoaded {
-				result = p.Apply(worker, c)
-			} else {
-				_ = n.core.Router.Route(new(envelope.NewLifetime(key, time.Time{})))
-			}
-		})
+		reply, done := n.core.Call(c.NodeCall(0))
 		w.scheduler.runUntilIdle()
+		done()
+		if len(reply) > 0 {
+			result = player.ResultOf(<-reply)
+		}
 	}
 	return result, nil
 }

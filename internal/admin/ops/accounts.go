@@ -11,7 +11,6 @@ import (
 	"gamed/internal/envelope"
 	"gamed/internal/listener"
 	"gamed/internal/player"
-	"gamed/internal/retry"
 	"gamed/internal/shard"
 	"gamed/internal/state"
 	"gamed/internal/store"
@@ -146,22 +145,17 @@ func newRejection(code protocol.Code, reason string) error {
 // runCommand retries a command until its result is final, or ctx is done.
 func (s *Service) runCommand(ctx context.Context, c player.Command) (admin.Account, error) {
 	c.ID = max(rand.Uint64(), 1)
-	askOwner := func(c player.Command) (player.Result, error) {
+	result, err := c.Attempt(func(c player.Command) (player.Result, error) {
 		request := accountRequest{Command: c}
 		return accountQuery.askOwner(ctx, s, request.entityKey(), request)
+	})
+	switch {
+	case err != nil:
+		return admin.Account{}, err
+	case result.Code != protocol.CodeOK:
+		return admin.Account{}, newRejection(result.Code, result.Reason)
 	}
-
-	backoff := retry.Backoff{Min: 2 * time.Millisecond, Max: 200 * time.Millisecond}
-	for pause := backoff.Min; ; pause = backoff.Next(pause) {
-		switch result, err := c.Attempt(askOwner); {
-		case err != nil:
-			return admin.Account{}, err
-		case result.Code == protocol.CodeOK:
-			return describeAccount(&result), nil
-		case result.IsFinal() || !wait.Sleep(ctx, pause):
-			return admin.Account{}, newRejection(result.Code, result.Reason)
-		}
-	}
+	return describeAccount(&result), nil
 }
 
 func describeAccount(result *player.Result) admin.Account {
@@ -190,30 +184,20 @@ func timeOrZero(unixSeconds int64) time.Time {
 	return time.Unix(unixSeconds, 0).UTC()
 }
 
-// handleAccountCommand applies a command to a player in memory. If the player is not in memory, it starts loading the player, so that the
-// caller's next attempt can succeed.
+// handleAccountCommand returns a command's final result, or an error.
 func (s *Service) handleAccountCommand(ctx context.Context, r accountRequest) (player.Result, error) {
-	key := r.entityKey()
-	var result *player.Result
-	err := s.withOwnedEntity(key, func(w *shard.Worker, e shard.Entity) {
-		if p, isLoaded := e.(*player.Entity); isLoaded {
-			result = new(p.Apply(w, r.Command))
+	if r.Command.Action == player.ActionErase && r.Command.Token == (player.Token{}) {
+		if err := s.deleteIfDamaged(ctx, r.entityKey()); err != nil {
+			return player.Result{}, err
 		}
-	})
-	switch {
-	case err != nil:
-		return player.Result{}, err
-	case result != nil:
-		return *result, nil
 	}
 
-	if r.Command.Action == player.ActionErase && r.Command.Token == (player.Token{}) {
-		err = s.deleteIfDamaged(ctx, key)
+	reply, err := s.callEntity(ctx, r.Command.NodeCall(callTimeout/2))
+	result := player.ResultOf(reply)
+	if err == nil && !result.IsFinal() {
+		err = fmt.Errorf("%w: %s", admin.ErrUnavailable, result.Reason)
 	}
-	if err == nil {
-		err = wrapUnavailable(s.router.Route(new(envelope.NewLifetime(key, time.Time{}))))
-	}
-	return player.Result{Code: protocol.CodeUnavailable, Reason: "the player cannot be loaded from the store"}, err
+	return result, err
 }
 
 // deleteIfDamaged deletes a record that cannot be read, so that an operator can erase its player.

@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"math"
+	"slices"
 	"time"
 
 	"github.com/cespare/xxhash/v2"
@@ -13,9 +14,6 @@ import (
 	"gamed/internal/admin"
 	"gamed/internal/envelope"
 	"gamed/internal/part"
-	"gamed/internal/retry"
-	"gamed/internal/room"
-	"gamed/internal/shard"
 	"gamed/protocol"
 )
 
@@ -24,8 +22,7 @@ import (
 //
 //	any node    asks the room's owner, until the outcome is known or the time is over
 //	the room    records the key, and sends the message in the same durable change. A key that it knows changes nothing
-//	the room    records the outcome under the key
-//	its owner   replies with the recorded outcome, once it is persisted
+//	the room    records the outcome under the key, and replies once that is persisted
 //
 // If this version of the game would ignore fields of the payload, the room records and sends nothing. The backend is told to retry, and
 // succeeds with the same idempotency key once a version runs that knows these fields.
@@ -42,7 +39,7 @@ var BackendAPIGame = part.Game{Name: part.BackendGame, Room: func(id string) par
 }}
 
 var (
-	backendKind     = part.NewKind(part.Capabilities{CheckOutcome: part.AllOutcomes}, func() part.Room { return backendRoom{} })
+	backendKind     = part.NewKind(part.Capabilities{CheckOutcome: part.AllOutcomes}, func() part.Room { return &backendRoom{} })
 	revocationsKind = part.NewKind(part.Capabilities{}, func() part.Room { return &revocationsRoom{} })
 )
 
@@ -65,7 +62,7 @@ type backendRequest struct {
 	Event   string
 	Payload []byte
 
-	IsLookup bool `json:",omitempty"` // only load the room, and send no message
+	IsLookup bool `json:",omitempty"` // only look the key up, and send no message
 }
 
 // idempotencyEntry is a room's record of an idempotency key.
@@ -107,19 +104,45 @@ func findIdempotencyEntry(tables part.Entries, key string) (entry idempotencyEnt
 	return entry, false
 }
 
-type backendRoom struct{ part.Stateless }
+// backendRoom replies to each call with the idempotencyEntry of its key.
+type backendRoom struct {
+	part.Stateless
+	waiting []waitingCall // not part of the state, because callers retry
+}
+
+// waitingCall is a call whose key has no outcome yet.
+type waitingCall struct {
+	key    string
+	caller part.ReplyTo
+	since  time.Time
+}
 
 // Call implements part.Room.
-func (backendRoom) Call(c *part.Context, m *part.Message) {
+func (b *backendRoom) Call(c *part.Context, m *part.Message) {
 	var r backendRequest
 	if m.Client || m.From != (part.Address{}) || json.Unmarshal(m.Payload, &r) != nil {
 		c.Fail(protocol.CodeNotFound, "no such topic")
 		return
 	}
-	if _, isKnown := findIdempotencyEntry(c.Entries, r.Key); isKnown || r.IsLookup {
+
+	digest := messageDigest(r.To, r.Event, r.Payload)
+	known, isKnown := findIdempotencyEntry(c.Entries, r.Key)
+	switch {
+	case !isKnown && r.IsLookup:
+		c.Fail(protocol.CodeNotFound, "the key is unused")
+		return
+	case !isKnown:
+		r.recordAndSend(c)
+	case known.Status != "" || known.Digest != digest:
+		c.Reply(part.Payload(envelope.Marshal(&known)))
 		return
 	}
 
+	b.waiting = slices.DeleteFunc(b.waiting, func(w waitingCall) bool { return c.Now().Sub(w.since) > callTimeout })
+	b.waiting = append(b.waiting, waitingCall{key: r.Key, caller: c.Defer(), since: c.Now()})
+}
+
+func (r backendRequest) recordAndSend(c *part.Context) {
 	now := c.Now().UnixMicro()
 	for _, old := range c.Entries.Range(doneKeysTable, 1, 16) {
 		if now+old.Score > keyRetention.Microseconds() {
@@ -140,7 +163,7 @@ func (backendRoom) Call(c *part.Context, m *part.Message) {
 
 // Delivered implements part.Room. Several idempotency keys may be pending for identical messages. Their outcomes arrive in order, so this
 // outcome belongs to the oldest of these keys.
-func (backendRoom) Delivered(c *part.Context, d *part.Delivery) {
+func (b *backendRoom) Delivered(c *part.Context, d *part.Delivery) {
 	done := idempotencyEntry{Digest: messageDigest(d.To, d.Event, d.Payload), Status: d.Code, Reason: d.Text}
 	c.Entries.Each(pendingKeysTable, func(e part.Entry) bool {
 		if open, _ := findIdempotencyEntry(c.Entries, e.Key); open.Digest != done.Digest {
@@ -149,6 +172,12 @@ func (backendRoom) Delivered(c *part.Context, d *part.Delivery) {
 		c.Entries.Delete(pendingKeysTable, e.Key)
 		c.Entries.Put(doneKeysTable, part.Entry{Key: e.Key, Score: -c.Now().UnixMicro(), Value: envelope.Marshal(&done)})
 		c.Durable()
+		b.waiting = slices.DeleteFunc(b.waiting, func(w waitingCall) bool {
+			if w.key == e.Key {
+				c.ReplyTo(w.caller, part.Payload(envelope.Marshal(&done)))
+			}
+			return w.key == e.Key
+		})
 		return false
 	})
 }
@@ -172,50 +201,23 @@ func (s *Service) Deliver(ctx context.Context, key string, m admin.Message) (out
 	return deliverQuery.askOwner(ctx, s, envelope.RoomKey(r.idempotencyRoomTopic()), r)
 }
 
-// deliverAndAwaitOutcome sends a request to the room for its idempotency key, and polls that room's tables for the outcome. The room cannot
-// reply, because only players and rooms can receive replies.
-func (s *Service) deliverAndAwaitOutcome(ctx context.Context, r backendRequest) (out admin.Outcome, err error) {
+// handleDeliver calls the room for a request's idempotency key.
+func (s *Service) handleDeliver(ctx context.Context, r backendRequest) (out admin.Outcome, err error) {
 	ignored := s.core.Players.CountIgnoredKeys(r.To, r.Event, r.Payload)
 	r.IsLookup = ignored > 0
 	request, _ := json.Marshal(&r) // it has only strings and bytes
-	key := envelope.RoomKey(r.idempotencyRoomTopic())
-	ctx, cancel := context.WithTimeout(ctx, queryTimeout/2)
-	defer cancel()
-
-	err = s.router.Route(new(envelope.NewCall(envelope.Cast, "", "", part.Address{Topic: r.idempotencyRoomTopic()}, "", request)))
-	backoff := retry.Backoff{Min: time.Millisecond, Max: 20 * time.Millisecond}
-	for pause := backoff.Min; err == nil && ctx.Err() == nil; pause = backoff.Next(pause) {
-		time.Sleep(pause)
-		entry, isKnown, lookErr := s.storedIdempotencyEntry(key, r.Key)
-		err = lookErr
-		switch {
-		case !isKnown:
-		case entry.Digest != messageDigest(r.To, r.Event, r.Payload):
-			return out, fmt.Errorf("%w: this Idempotency-Key was used for another message", admin.ErrConflict)
-		case entry.Status != "":
-			return admin.Outcome{Status: string(entry.Status), Reason: entry.Reason}, nil
-		}
+	reply, err := s.callEntity(ctx, envelope.NewNodeCall(part.Address{Topic: r.idempotencyRoomTopic()}, "", request))
+	if r.IsLookup && reply.Code == protocol.CodeNotFound {
+		return out, fmt.Errorf("%w: this version of the game does not know %d of the payload's keys, and would lose them: "+
+			"send the request again when a version runs that knows them, or leave them out", admin.ErrUnavailable, ignored)
+	}
+	if err := requireOK(reply, err); err != nil {
+		return out, err
 	}
 
-	unknown := errors.New("the outcome is not known yet")
-	if r.IsLookup {
-		unknown = fmt.Errorf("this version of the game does not know %d of the payload's keys, and would lose them: send the request again "+
-			"when a version runs that knows them, or leave them out", ignored)
-	}
-	return out, fmt.Errorf("%w: %w", admin.ErrUnavailable, errors.Join(unknown, err, s.core.Partitions.StoreFailure()))
-}
-
-// storedIdempotencyEntry returns a backendRoom's entry for a key. It finds nothing while the room has changes that are not persisted.
-func (s *Service) storedIdempotencyEntry(roomKey, idempotencyKey string) (idempotencyEntry, bool, error) {
 	var entry idempotencyEntry
-	var isKnown bool
-	err := s.workers.WithEntitySync(roomKey, queryTimeout/2, func(_ *shard.Worker, e shard.Entity) {
-		if h, ok := e.(*room.Entity); ok && !h.Outbox.MustHold() {
-			entry, isKnown = findIdempotencyEntry(h.Tables(), idempotencyKey)
-		}
-	})
-	if err != nil { // after a timeout the worker may still write entry and isKnown
-		return idempotencyEntry{}, false, err
+	if envelope.Unmarshal(reply.Payload, &entry) != nil || entry.Digest != messageDigest(r.To, r.Event, r.Payload) {
+		return out, fmt.Errorf("%w: this Idempotency-Key was used for another message", admin.ErrConflict)
 	}
-	return entry, isKnown, nil
+	return admin.Outcome{Status: string(entry.Status), Reason: entry.Reason}, nil
 }

@@ -2,18 +2,10 @@ package ops
 
 import (
 	"context"
-	"errors"
-	"fmt"
 	"time"
 
-	"gamed/internal/admin"
-	"gamed/internal/envelope"
 	"gamed/internal/listener"
-	"gamed/internal/part"
 	"gamed/internal/player"
-	"gamed/internal/retry"
-	"gamed/internal/shard"
-	"gamed/internal/wait"
 	"gamed/protocol"
 )
 
@@ -39,33 +31,10 @@ func (s *Service) ExtendGuest(ctx context.Context, name string, until time.Time)
 	return err
 }
 
-// handleExtendGuest tells the guest's entity to extend its lifetime, and polls the entity until it has done so. It cannot wait for a reply
-// instead, because only entities can receive replies.
 func (s *Service) handleExtendGuest(ctx context.Context, r extendRequest) (extendResponse, error) {
-	key := r.Guest.entityKey()
-	until := time.Unix(r.Until, 0)
-	ctx, cancel := context.WithTimeout(ctx, queryTimeout/2)
-	defer cancel()
-
-	err := s.router.Route(new(envelope.NewLifetime(key, until)))
-	backoff := retry.Backoff{Min: time.Millisecond, Max: 50 * time.Millisecond}
-	for pause := backoff.Min; err == nil && wait.Sleep(ctx, pause); pause = backoff.Next(pause) {
-		isExtended := false
-		var invalid *part.Answer
-		err = s.workers.WithEntitySync(key, queryTimeout/2, func(_ *shard.Worker, e shard.Entity) {
-			p, isLoaded := e.(*player.Entity)
-			if isLoaded {
-				invalid = p.CheckRenewal()
-			}
-			isExtended = isLoaded && p.LastsUntil(until) && !p.Outbox.MustHold()
-		})
-		if err == nil && invalid != nil {
-			return extendResponse{Rejection: invalid.Text}, nil
-		}
-		if err == nil && isExtended {
-			return extendResponse{}, nil
-		}
+	reply, err := s.callEntity(ctx, player.NewRenewal(r.Guest.Player, time.Unix(r.Until, 0)))
+	if reply.Code == protocol.CodeBadToken {
+		return extendResponse{Rejection: reply.Text}, nil
 	}
-	return extendResponse{}, fmt.Errorf("%w: the expiry of the guest's state could not be extended: %w",
-		admin.ErrUnavailable, errors.Join(err, ctx.Err()))
+	return extendResponse{}, requireOK(reply, err)
 }

@@ -35,7 +35,7 @@ var (
 	roomStateQuery   = newQuery("room-state", (*Service).handleRoomState)
 	closeRoomQuery   = newQuery("close", (*Service).handleCloseRoom)
 
-	deliverQuery     = newQuery("deliver", (*Service).deliverAndAwaitOutcome)
+	deliverQuery     = newQuery("deliver", (*Service).handleDeliver)
 	deadLettersQuery = newQuery("deadletters", (*Service).handleListDeadLetters)
 	retryLetterQuery = newQuery("letter-retry", (*Service).handleRetryDeadLetter)
 	dropLetterQuery  = newQuery("letter-drop", (*Service).handleDropDeadLetter)

@@ -95,10 +95,12 @@ func (r *revocationsRoom) Call(c *part.Context, m *part.Message) {
 		c.Fail(protocol.CodeNotFound, "no such topic")
 		return
 	}
-	if update.Follows >= r.list.Version {
-		r.list = *update.List
-		c.Durable()
+	if update.Follows < r.list.Version {
+		c.Fail(protocol.CodeUnavailable, "the list has changed meanwhile")
+		return
 	}
+	r.list = *update.List
+	c.Durable()
 }
 
 // Snapshot implements part.Room.
@@ -297,15 +299,11 @@ func (s *Service) handleRevoke(ctx context.Context, r revokeRequest) (none, erro
 	s.revocations.sentVersion.Store(next.Version)
 	s.revocations.readTerm.Store(0)
 	update, _ := json.Marshal(revocationsUpdate{Follows: base.Version, List: next}) // it has only strings and numbers
-	err = s.router.Route(new(envelope.NewCall(envelope.Cast, "", "", part.Address{Topic: RevocationsTopic}, "", update)))
-	for err == nil && wait.Sleep(ctx, 10*time.Millisecond) {
-		if stored, _ := s.readRevocationsRoom(ctx); stored != nil && stored.Version == next.Version {
-			return none{}, nil
-		}
+	if err := requireOK(s.callEntity(ctx, envelope.NewNodeCall(part.Address{Topic: RevocationsTopic}, "", update))); err != nil {
+		return none{}, err
 	}
-
-	unknown := errors.New("the change is not persisted yet, and may be lost")
-	return none{}, fmt.Errorf("%w: %w", admin.ErrUnavailable, errors.Join(unknown, err, s.core.Partitions.StoreFailure()))
+	s.adoptRevocations(next)
+	return none{}, nil
 }
 
 // handleRefreshRevocations makes this node fetch the list of revoked tokens now, from the owner of the room that stores it.

@@ -3,6 +3,7 @@ package ops
 import (
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"slices"
 	"strconv"
@@ -11,10 +12,13 @@ import (
 
 	"gamed/internal/admin"
 	"gamed/internal/cluster"
+	"gamed/internal/envelope"
+	"gamed/internal/part"
 	"gamed/internal/player"
 	"gamed/internal/room"
 	"gamed/internal/shard"
 	"gamed/internal/store"
+	"gamed/protocol"
 )
 
 // Live implements admin.Source.
@@ -190,6 +194,37 @@ func (s *Service) handleCloseRoom(_ context.Context, r roomRequest) (none, error
 		e.CloseRoom(w)
 		return true
 	})
+}
+
+// callTimeout is how long a node waits for its own entity. It leaves time to report the reason before the query times out.
+const callTimeout = queryTimeout * 3 / 4
+
+// callEntity calls an entity that this node owns, and waits for its reply. If that does not come, or asks for a retry, the error wraps
+// admin.ErrUnavailable.
+func (s *Service) callEntity(ctx context.Context, call envelope.Envelope) (part.Answer, error) {
+	ctx, cancel := context.WithTimeout(ctx, callTimeout)
+	defer cancel()
+	replies, done := s.core.Call(call)
+	defer done()
+
+	reason := "the outcome is not known yet"
+	select {
+	case reply := <-replies:
+		if reply.Code != protocol.CodeUnavailable && reply.Code != protocol.CodeBusy {
+			return reply, nil
+		}
+		reason = reply.Text
+	case <-ctx.Done():
+	}
+	return part.Answer{}, wrapUnavailable(errors.Join(errors.New(reason), s.core.Partitions.StoreFailure()))
+}
+
+// requireOK turns any rejection of callEntity into a temporary error.
+func requireOK(reply part.Answer, err error) error {
+	if err == nil && reply.Code != protocol.CodeOK {
+		return fmt.Errorf("%w: %s", admin.ErrUnavailable, reply.Text)
+	}
+	return err
 }
 
 // withOwnedEntity calls f on the worker of key, with the entity or nil. It fails unless this node is the owner: another node would report
