@@ -17,11 +17,11 @@ import (
 // tokenSource is the type of Options.Tokens.
 type tokenSource = func(ctx context.Context) (string, error)
 
-// Link links this guest to an account, which must have no state yet. The player keeps its name, state and session. The client then
+// Link links this guest to an account, which must be unused so far. The player keeps its name, state and session. The client then
 // reconnects, and uses accountTokens as Options.Tokens. On a server without authentication, accountTokens returns the account's name.
 //
-// If the account has a player already, [CodeOf] returns conflict, and nothing has changed. Link retries until ctx is done or CallTimeout
-// expires. The outcome is unknown then, and it is safe to call Link again.
+// If the account has logged in or has state, [CodeOf] returns conflict, and nothing has changed. Link retries until ctx is done or
+// CallTimeout expires. The outcome is unknown then, and it is safe to call Link again.
 func (c *Client) Link(ctx context.Context, accountTokens func(ctx context.Context) (string, error)) error {
 	c.openLinks.Add(1)
 	defer c.openLinks.Add(-1)

@@ -133,6 +133,7 @@ func (y *year) linkOrErase() {
 		y.prizes -= y.balance(y.players[i])
 		code = y.Erase(y.names[i])
 		y.names[i] = guest
+		y.players[i] = y.Player(guest) // if the account logged in again, it could not be linked
 	}
 	if code != protocol.CodeOK {
 		y.t.Fatalf("day %d: linking or erasing %s = %s, want ok", y.day, guest, code)

@@ -11,8 +11,8 @@ import (
 // Link links a guest to an account, as a client does with both tokens. The player keeps the guest's name and state. Afterwards
 // w.Player(account) logs in as that player, and a login with the role guest is rejected. Any name can be the guest.
 //
-// Link returns CodeOK, CodeConflict if the account has state or either already has another link, CodeBanned for a banned account, or
-// CodeBadToken for an erased guest. Like [World.Erase], it may advance the clock.
+// Link returns CodeOK, CodeConflict if the account has logged in or has state, or if either already has another link, CodeBanned for a
+// banned account, or CodeBadToken for an erased guest. Like [World.Erase], it may advance the clock.
 func (w *World) Link(guest, account string) protocol.Code {
 	w.tb.Helper()
 	return w.runCommand(player.Command{Action: player.ActionLink, Player: guest, Account: account})

@@ -103,7 +103,6 @@ func faultFor(w *gametest.World, d time.Duration, event string, fate gametest.Fa
 
 func TestLink_RedirectsLoginsAndSenders(t *testing.T) {
 	w := newEstateWorld(t, "guest-a", "bob")
-	w.Player("ann") // an empty account may be online
 	wantCode(t, w.Link("guest-a", "ann"), protocol.CodeOK)
 	w.Restart()
 	wantCode(t, w.Link("guest-a", "ann"), protocol.CodeOK)
@@ -122,6 +121,16 @@ func TestLink_RedirectsLoginsAndSenders(t *testing.T) {
 
 	w.Player("guest-a").SetRole("guest")
 	w.Player("guest-a").Refused(protocol.CodeBadToken, estateTopic, "coins", nil)
+}
+
+func TestLink_RejectsAccountThatHasLoggedIn(t *testing.T) {
+	w := newEstateWorld(t, "guest-a")
+	w.Player("ann")
+	w.Restart()
+	wantCode(t, w.Link("guest-a", "ann"), protocol.CodeConflict)
+	wantCode(t, w.Erase("ann"), protocol.CodeOK)
+	w.Restart()
+	wantCode(t, w.Link("guest-a", "ann"), protocol.CodeOK)
 }
 
 func TestLink_OverwritesNothing(t *testing.T) {

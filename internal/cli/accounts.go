@@ -44,7 +44,7 @@ func newLink(e *Env) *cobra.Command {
 		Use:   "link GUEST_TOKEN ACCOUNT_TOKEN",
 		Short: "Link a guest to an account",
 		Long: `The player keeps the guest's name and state, and stops expiring. The account's tokens then log in as that player, and guest
-tokens are rejected. The account must be empty: nothing is merged or overwritten. It is safe to repeat the command.
+tokens are rejected. The account must have no state, and must never have logged in. It is safe to repeat the command.
 
 Pass the guest's token and the account's token. On a cluster without authentication, pass their player names instead.
 It needs the role operator or backend, and is logged.`,

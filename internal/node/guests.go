@@ -16,7 +16,7 @@ func (n *Node) guestRules() entity.Guests {
 	if cfg := &n.opt.Config; cfg.Guests && cfg.Auth != "none" {
 		return entity.Guests{TokenTTL: cfg.GuestTTL, IsName: auth.IsGuestName}
 	}
-	return entity.Guests{}
+	return entity.Guests{IsName: auth.IsGuestName}
 }
 
 // renewGuestAndState renews a guest's token. It first extends the retention of the guest's state, so that the state does not expire before

@@ -8,6 +8,7 @@ import (
 	"gamed/internal/envelope"
 	"gamed/internal/part"
 	"gamed/internal/shard"
+	"gamed/internal/state"
 	"gamed/protocol"
 )
 
@@ -160,6 +161,8 @@ func (p *Entity) deleteHistory(w *shard.Worker) {
 		p.setBindingStored(pt, false)
 	}
 	p.unsubscribeFromAllNotices()
+	change.Delete(state.LoggedInSection)
+	p.hasLoggedIn = false
 	p.contributions = nil
 	p.parts = nil
 	p.lastEndings = nil

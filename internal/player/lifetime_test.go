@@ -179,3 +179,20 @@ func TestNodeCall_ReplyWaitsForCopy(t *testing.T) {
 		}
 	})
 }
+
+func TestLogin_MarksOnlyAccountsAndKeepsNobodyInMemory(t *testing.T) {
+	for _, role := range []string{"", part.GuestRole} {
+		run(t, func(t *testing.T, r *rig) {
+			r.sayHello(envelope.Envelope{Kind: envelope.Hello, Conn: 1, Node: far, Role: role})
+			r.Post(envelope.Envelope{Kind: envelope.Gone, Conn: 1, Node: far, Flags: envelope.FlagBye})
+			if isMarked := r.Copy()[state.LoggedInSection] != nil; isMarked != (role == "") {
+				t.Errorf("role %q: marked = %v, want a mark only for an account", role, isMarked)
+			}
+			r.entity(func(w *shard.Worker, p *Entity) {
+				if !p.CanEvict(w) {
+					t.Errorf("role %q: CanEvict = false, want true", role)
+				}
+			})
+		})
+	}
+}

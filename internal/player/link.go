@@ -44,7 +44,7 @@ type peerMessage struct {
 var (
 	linkPending   = part.Failed(protocol.CodeUnavailable, -1, "the account has not replied yet")
 	guestTaken    = part.Failed(protocol.CodeConflict, -1, "the guest is linked to another account")
-	accountInUse  = part.Failed(protocol.CodeConflict, -1, "the account has a player already: sign in with it, or erase it first")
+	accountInUse  = part.Failed(protocol.CodeConflict, -1, "the account is in use: sign in with it. The guest is unchanged")
 	accountBanned = part.Failed(protocol.CodeBanned, -1, "the account is banned")
 )
 
@@ -122,12 +122,26 @@ func (a *account) acceptLink(w *shard.Worker, guest string, token Token) *part.A
 	return &succeeded
 }
 
-// isEmpty reports whether the account has no game state, link or running erasure. Only then may it become an alias of a guest, because the
-// redirect would make its own state unreachable.
+var loggedInMark = protocol.AppendBool(nil, true)
+
+// markLoggedIn records that rooms may know the player's name from now on, for example on a board. The mark is saved with the session, so
+// the login does not wait for the store. Guests get none, because all their state must expire.
+func (p *Entity) markLoggedIn() {
+	isGuestName := p.deps.Guests.IsName != nil && p.deps.Guests.IsName(p.Name())
+	isOpenGuest := p.session.role == part.AnyRole && isGuestName // without authentication, guests have all roles
+	isGuest := p.session.role == part.GuestRole || p.session.identity.IsGuest || isOpenGuest
+	if !p.hasLoggedIn && !isGuest {
+		p.hasLoggedIn = true
+		p.local.Change.Put(state.LoggedInSection, loggedInMark)
+	}
+}
+
+// isEmpty reports whether the account has no login, game state, link or running erasure. Only then may it become an alias of a guest,
+// because the redirect would make everything under its own name unreachable.
 func (a *account) isEmpty() bool {
 	p := a.player
 	hasGameState := slices.ContainsFunc(p.parts, p.isPartInUse) || p.IsAwaitingResults()
-	return a.Link == NotLinked && !a.Erasure.IsRunning() && !hasGameState
+	return a.Link == NotLinked && !a.Erasure.IsRunning() && !hasGameState && !p.hasLoggedIn
 }
 
 // finishLink is the third step of linking: the guest completes the link, or undoes its reservation if the account has rejected it.

@@ -113,6 +113,7 @@ type Entity struct {
 	pendingHellos []pendingHello // connections whose HELLO waits for their gateway's confirmation, in the order of arrival
 	dirty         dirtyFlags
 	isRestored    bool
+	hasLoggedIn   bool        // see markLoggedIn
 	roomChecks    *roomChecks // nil if no part ends with its room
 	footprint     *footprint
 	account       *account             // nil: the player is neither linked, erased nor banned
@@ -330,7 +331,10 @@ func (p *Entity) hasCommittedGameState() bool {
 }
 
 // hasLastingState reports whether the store must keep the player when it is evicted.
-func (p *Entity) hasLastingState() bool { return p.hasCommittedGameState() || p.account.hasState() }
+// Without a store, a login alone does not count: it would keep every visitor in memory.
+func (p *Entity) hasLastingState() bool {
+	return p.hasCommittedGameState() || p.account.hasState() || p.hasLoggedIn && p.deps.Replica.HasStore()
+}
 
 // OnEvicted implements shard.Entity.
 func (p *Entity) OnEvicted(w *shard.Worker) {

@@ -23,6 +23,7 @@ func (p *Entity) Restore(w *shard.Worker, sections state.Sections) {
 	now := w.Now()
 	p.ownStream.Load(sections)
 	p.restoreAccount(sections[state.AccountSection])
+	p.hasLoggedIn = sections[state.LoggedInSection] != nil
 	p.restoreSession(now, sections)
 	p.restoreParts(sections)
 	p.loadBindings(sections)

@@ -137,6 +137,7 @@ func (p *Entity) handleHello(w *shard.Worker, e *envelope.Envelope) {
 	s.role = e.Role
 	s.identity = e.Identity()
 	p.updateEndAtLogin(w, e.Alias())
+	p.markLoggedIn()
 	s.expiresAt = time.Time{}
 	s.disconnectedAtMS = 0
 

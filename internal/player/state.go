@@ -121,6 +121,9 @@ func (p *Entity) putDirtySections(c *state.Change, d dirtyFlags) {
 func (p *Entity) putAllSections(c *state.Change) {
 	p.putDirtySections(c, dirtySession|dirtyOpenCalls)
 	p.Record(c)
+	if p.hasLoggedIn {
+		c.Put(state.LoggedInSection, loggedInMark)
+	}
 	if p.account.hasState() {
 		p.account.record(c)
 	}
@@ -148,7 +151,9 @@ func (p *Entity) putAllSections(c *state.Change) {
 }
 
 // hasStateToReplicate reports whether there is state that the copy should have.
-func (p *Entity) hasStateToReplicate() bool { return p.hasSessionOrWork() || p.hasLastingState() }
+func (p *Entity) hasStateToReplicate() bool {
+	return p.hasSessionOrWork() || p.hasLastingState() || p.hasLoggedIn
+}
 
 // Snapshot implements shard.Entity: it returns the whole state, for the entity that replaces this one after a panic.
 // It returns false if there is no state.

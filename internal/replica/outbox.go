@@ -27,6 +27,9 @@ type Policy struct {
 	Partitions *Partitions
 }
 
+// HasStore reports whether the state of an evicted entity can be loaded again.
+func (policy *Policy) HasStore() bool { return policy.Partitions.opt.Store != store.InMemory }
+
 // Outbox holds back an entity's outgoing messages until the state behind them is replicated to every copy, and its durable changes are
 // persisted. It belongs to one entity, and so to one goroutine. The zero value is ready to use.
 type Outbox struct {

@@ -32,6 +32,7 @@ const (
 	SeenNoticePrefix     = "n/" // written by 0.1, and deleted on restore
 	TallyPrefix          = "y/" // + topic, NUL, round: the player's contribution
 	AccountSection       = "ac" // the link, the erasure and the ban
+	LoggedInSection      = "li" // present if the player has logged in, other than as a guest, since its last erasure
 	RoomOfPartPrefix     = "i/" // + topic: the incarnation of the room that a player part belongs to
 	FarewellPrefix       = "f/" // + topic: the last pushes of a room that has closed
 	ViewsSection         = "v"  // the topics whose player part is synchronized, separated by spaces

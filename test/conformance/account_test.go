@@ -4,8 +4,10 @@ package conformance
 
 import (
 	"fmt"
+	"os"
 	"os/exec"
 	"path/filepath"
+	"regexp"
 	"testing"
 	"time"
 
@@ -104,6 +106,51 @@ func TestJavaScript_GuestSurvivesReload(t *testing.T) {
 	out, err := exec.CommandContext(t.Context(), tier.RequireProgram(t, "node", "nodejs"), "--input-type=module", "-e", script, addr,
 		mint(auth.Claims{Player: "guest-old", Role: "guest"}, -time.Hour), mint(auth.Claims{Player: "ann"}, -time.Hour),
 		mint(auth.Claims{Player: "ann"}, time.Hour)).CombinedOutput()
+	if err != nil {
+		t.Errorf("script failed: %v\n%s", err, out)
+	}
+}
+
+func TestJavaScript_SignInFlowOfGuide(t *testing.T) {
+	t.Parallel()
+	const script = `
+		import assert from "node:assert";
+		import { connect } from "../../sdk/js/gamed.js";
+		const [address, today, tomorrow, bob] = process.argv.slice(1);
+		async function nameOf(game) {
+			await game.call("bank:", "balance");
+			return game.player;
+		}
+		async function install(token) {
+			const saved = {};
+			const first = start(address, saved, () => token);
+			const guest = await nameOf(first);
+			const interrupted = { ...saved, phase: "linking" };
+			const game = await signIn(first, address, saved, () => token);
+			return { saved, guest, interrupted, player: await nameOf(game) };
+		}
+
+		const phone = await install(today);
+		assert.equal(phone.player, phone.guest);
+		assert.equal(await nameOf(start(address, phone.saved, () => tomorrow)), phone.guest);
+		const reopened = start(address, phone.interrupted, () => tomorrow);
+		assert.equal(await nameOf(await signIn(reopened, address, phone.interrupted, () => tomorrow)), phone.guest);
+
+		const tablet = await install(tomorrow);
+		assert.equal(tablet.player, phone.guest);
+		assert.equal(await nameOf(connect(address, { token: tablet.saved.unlinkedGuestToken })), tablet.guest);
+
+		await nameOf(connect(address, { token: bob }));
+		assert.equal((await install(bob)).player, "bob");
+		process.exit(0);`
+	page, err := os.ReadFile("../../docs/guides/player-data.md")
+	testkit.Must(t, err)
+	example := regexp.MustCompile("(?s)```js\n(.*?)```").FindStringSubmatch(string(page))[1]
+
+	addr, mint := startSecureNode(t)
+	out, err := exec.CommandContext(t.Context(), tier.RequireProgram(t, "node", "nodejs"), "--experimental-websocket", "--input-type=module",
+		"-e", example+script, "ws://"+addr, mint(auth.Claims{Player: "ann"}, time.Hour), mint(auth.Claims{Player: "ann"}, 25*time.Hour),
+		mint(auth.Claims{Player: "bob"}, time.Hour)).CombinedOutput()
 	if err != nil {
 		t.Errorf("script failed: %v\n%s", err, out)
 	}
