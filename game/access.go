@@ -3,6 +3,7 @@ package game
 import (
 	"fmt"
 	"net/netip"
+	"net/url"
 
 	"gamed/internal/part"
 	"gamed/protocol"
@@ -27,6 +28,17 @@ func (c *Context) Audit(format string, args ...any) {
 		c.raw.Audit.IsWanted = true
 		c.raw.Audit.Note = fmt.Sprintf(format, args...)
 	}
+}
+
+// Claim returns a claim of the token of the player's latest login, such as "name". A claim that is not a string is returned as JSON.
+// The result is "" if --auth-claims does not list the claim, the token does not have it, or there is no session. Users can often edit their
+// profile at a login service, so check a display name like any other input.
+func (c *PlayerContext) Claim(name string) string {
+	if c.raw.Identity == nil {
+		return ""
+	}
+	claims, _ := url.ParseQuery(c.raw.Identity.Claims) // the server has encoded them
+	return claims.Get(name)
 }
 
 // Network returns the client's IPv4 address, or the first 64 bits of its IPv6 address. The address is invalid if there is no session. It is

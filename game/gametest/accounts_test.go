@@ -307,3 +307,15 @@ func TestErase_RunsOnCloseOnce(t *testing.T) {
 		t.Errorf("%d panics, then OnClose ran with IsErased = %v; want [true], and no state", w.Panics(), closes)
 	}
 }
+
+func TestClaim_SurvivesRestart(t *testing.T) {
+	w := gametest.New(t, game.Game{Name: "me", Player: game.PlayerOf(
+		game.Read("name", func(_ game.None, c *game.PlayerContext, _ game.None) (map[string]string, error) {
+			return map[string]string{"name": c.Claim("name")}, nil
+		}))})
+	w.Player("ann").SetClaim("name", "Ann & Zoë")
+	w.Restart()
+	if name := w.Player("ann").OK("me:", "name", nil).Text("name"); name != "Ann & Zoë" {
+		t.Errorf("Claim = %q, want Ann & Zoë", name)
+	}
+}

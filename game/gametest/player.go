@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"fmt"
 	"net/netip"
+	"net/url"
 	"strings"
 	"time"
 
@@ -69,6 +70,14 @@ func (p *Player) SetRole(role string) {
 func (p *Player) SetScope(maxPrize int64, topics ...string) {
 	p.identity.Topics = strings.Join(topics, " ")
 	p.SetRole(part.LimitRole(part.RoleName(p.role), maxPrize))
+}
+
+// SetClaim sets a claim of the player's token; see [game.PlayerContext.Claim].
+func (p *Player) SetClaim(name, value string) {
+	claims, _ := url.ParseQuery(p.identity.Claims) // only this method writes them
+	claims.Set(name, value)
+	p.identity.Claims = claims.Encode()
+	p.SetRole(p.role)
 }
 
 // SetNetwork sets the address from which the client connects; see [game.PlayerContext.Network].

@@ -8,6 +8,7 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"net/url"
 	"slices"
 	"strings"
 	"sync/atomic"
@@ -33,8 +34,9 @@ type Claims struct {
 	MaxPrize *int64 // the largest prize that the player may award, such as in a quiz show; nil: any
 
 	// [Keyring.Check] sets these, and [Mint] ignores them.
-	IsGuest             bool  // the cluster issued the token for a guest
-	IssuedAt, ExpiresAt int64 // in Unix seconds; 0: the claim is absent
+	IsGuest             bool   // the cluster issued the token for a guest
+	IssuedAt, ExpiresAt int64  // in Unix seconds; 0: the claim is absent
+	Listed              string // the claims of Trust.Claims, encoded as a URL query; "": the token has none of them
 }
 
 // Trust says whose tokens a Keyring accepts. At least one of KeyFile, GuestKeyFile and KeysURL is set.
@@ -47,6 +49,7 @@ type Trust struct {
 	Issuer       string        // the iss of a login service's tokens; "": no login service is trusted
 	Audience     string        // the aud of a login service's tokens; "": Cluster
 	Roles        []string      // the roles that the login service may grant
+	Claims       []string      // the claims that games may read
 
 	// Ignored is called at each reading of KeyFile for each key that gamed does not use, with its number and the reason. It may be nil.
 	Ignored func(why error)
@@ -131,6 +134,23 @@ type claims struct {
 	Topics   []string `json:"gamed_topics,omitempty"`
 	MaxPrize *int64   `json:"gamed_max_prize,omitempty"`
 	jwt.RegisteredClaims
+
+	all map[string]json.RawMessage
+}
+
+// encodeListed returns the value of Claims.Listed. A claim that is not a string keeps its JSON text.
+func (c *claims) encodeListed(names []string) string {
+	listed := url.Values{}
+	for _, name := range names {
+		var text string
+		if json.Unmarshal(c.all[name], &text) != nil {
+			text = string(c.all[name])
+		}
+		if text != "" {
+			listed.Set(name, text)
+		}
+	}
+	return listed.Encode()
 }
 
 // claimNames are the names of the claims that gamed reads.
@@ -147,7 +167,7 @@ func (c *claims) UnmarshalJSON(b []byte) error {
 		return errBadToken
 	}
 
-	seen := map[string]bool{}
+	c.all = map[string]json.RawMessage{}
 	for dec.More() {
 		key, err := dec.Token()
 		if err != nil {
@@ -155,14 +175,14 @@ func (c *claims) UnmarshalJSON(b []byte) error {
 		}
 		name, _ := key.(string)
 		isLookalike := slices.ContainsFunc(claimNames, func(n string) bool { return n != name && strings.EqualFold(n, name) })
-		if seen[name] || isLookalike {
+		if c.all[name] != nil || isLookalike {
 			return errBadToken
 		}
-		seen[name] = true
 		var value json.RawMessage
 		if err := dec.Decode(&value); err != nil {
 			return err
 		}
+		c.all[name] = value
 	}
 
 	type plain claims
@@ -235,6 +255,7 @@ func (r *Keyring) validateClaims(body *claims, signer *Key) (Claims, error) {
 	}
 
 	c := Claims{Player: body.Subject, Topics: strings.Join(body.Topics, " "), MaxPrize: body.MaxPrize, ExpiresAt: body.ExpiresAt.Unix()}
+	c.Listed = body.encodeListed(r.trust.Claims)
 	if body.IssuedAt != nil {
 		c.IssuedAt = body.IssuedAt.Unix()
 	}

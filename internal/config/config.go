@@ -61,6 +61,7 @@ type Config struct {
 	AuthIssuer       string        `key:"auth-issuer" shared:"true" arg:"TEXT" doc:"the iss that tokens of a login service must have; without it no login service is trusted"`
 	AuthAudience     string        `key:"auth-audience" shared:"true" arg:"TEXT" doc:"the aud that tokens of a login service must have (default: the name of the cluster)"`
 	AuthRoles        []string      `key:"auth-roles" shared:"true" arg:"ROLE,…" doc:"roles that a login service may grant, such as host (default: none)"`
+	AuthClaims       []string      `key:"auth-claims" shared:"true" arg:"CLAIM,…" doc:"claims of a token that game code may read, such as name (default: none)"`
 	Guests           bool          `key:"guests" shared:"true" doc:"POST /guest on the player port gives anybody a random name and a token. With --auth jwt a guest may send only the events that a game lists in Game.Guests"`
 	GuestKeyFile     string        `key:"guest-key-file" arg:"FILE" doc:"keys that sign only the tokens of guests, so that --auth-key-file needs only public keys (default: a key derived from a signing key in --auth-key-file)"`
 	GuestTTL         time.Duration `key:"guest-ttl" shared:"true" arg:"TIME" default:"720h" doc:"how long a guest token is valid, unless it is renewed. With --auth jwt, the guest's state is deleted when it expires"`

@@ -94,7 +94,7 @@ func checkAuth(c *Config) error {
 		}
 		for _, s := range []struct{ key, value string }{
 			{"auth-key-file", c.AuthKeyFile}, {"auth-jwks-url", c.AuthJWKSURL}, {"auth-issuer", c.AuthIssuer}, {"auth-audience", c.AuthAudience},
-			{"auth-roles", strings.Join(c.AuthRoles, ",")}, {"guest-key-file", c.GuestKeyFile},
+			{"auth-roles", strings.Join(c.AuthRoles, ",")}, {"auth-claims", strings.Join(c.AuthClaims, ",")}, {"guest-key-file", c.GuestKeyFile},
 		} {
 			if s.value != "" {
 				return settingErrorf(s.key, "has no effect with --auth none: add --auth jwt or leave it out")

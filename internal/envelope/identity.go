@@ -9,6 +9,7 @@ import (
 // SetIdentity adds the client's identity to a Hello. It uses fields that a Hello does not need otherwise.
 func (e *Envelope) SetIdentity(i part.Identity) {
 	e.Topic = i.Topics
+	e.From = i.Claims
 	e.Event = string(i.Network.AsSlice())
 	e.Offset = uint64(max(i.ExpiresAt, 0))
 	e.Attempt = uint64(max(i.IssuedAt, 0))
@@ -21,7 +22,7 @@ func (e *Envelope) SetIdentity(i part.Identity) {
 func (e *Envelope) Identity() part.Identity {
 	network, _ := netip.AddrFromSlice([]byte(e.Event))
 	return part.Identity{IsGuest: e.Flags.Has(FlagGuests), ExpiresAt: int64(e.Offset), IssuedAt: int64(e.Attempt),
-		Topics: e.Topic, Network: network}
+		Topics: e.Topic, Claims: e.From, Network: network}
 }
 
 // SetAlias records in a Hello the account that the client logged in as, before it was redirected to the account's linked player.

@@ -24,7 +24,8 @@ import (
 type Identity struct {
 	Player    string
 	Role      string // "" if the token has none; see part.LimitRole
-	Topics    string // Topics and the next two fields are described at part.Identity
+	Topics    string // Topics and the next three fields are described at part.Identity
+	Claims    string
 	IsGuest   bool
 	ExpiresAt int64
 	IssuedAt  int64 // in Unix seconds; 0: not known
@@ -32,7 +33,7 @@ type Identity struct {
 
 // ForEntity returns what the player's entity needs to know about the token.
 func (i *Identity) ForEntity() part.Identity {
-	return part.Identity{IsGuest: i.IsGuest, ExpiresAt: i.ExpiresAt, IssuedAt: max(i.IssuedAt, 1), Topics: i.Topics}
+	return part.Identity{IsGuest: i.IsGuest, ExpiresAt: i.ExpiresAt, IssuedAt: max(i.IssuedAt, 1), Topics: i.Topics, Claims: i.Claims}
 }
 
 // Options are the settings of a Server. For durations, sizes and limits, 0 means the value in DefaultOptions. Rate 0 means no limit.

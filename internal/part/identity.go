@@ -20,6 +20,8 @@ type Identity struct {
 	IssuedAt int64
 	// Topics are the only topics that the client may call, separated by spaces; "": all. One that ends with * is a prefix.
 	Topics string
+	// Claims are the token's claims that games may read, encoded as a URL query; "": none.
+	Claims string
 	// Network is the client's IPv4 address, or the first 64 bits of its IPv6 address. It is not valid if the address is not known.
 	Network netip.Addr
 }

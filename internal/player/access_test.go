@@ -31,3 +31,10 @@ func TestIdentity_ReachesNextOwner(t *testing.T) {
 		}
 	}
 }
+
+func TestSession_StoresClaims(t *testing.T) {
+	s := session{id: "session", identity: part.Identity{Claims: "name=Ann"}}
+	if got, ok := parseSession(s.appendEncoded(nil)); !ok || got.identity != s.identity {
+		t.Errorf("parseSession = %+v, %v, want the identity %+v", got, ok, s.identity)
+	}
+}

@@ -197,8 +197,11 @@ func (s *session) appendEncoded(b []byte) []byte {
 	if needsIdentity {
 		b = appendIdentity(b, &s.identity)
 	}
-	if len(s.spectating) > 0 {
+	if len(s.spectating) > 0 || s.identity.Claims != "" {
 		b = appendTopics(b, s.spectating)
+	}
+	if s.identity.Claims != "" {
+		b = protocol.AppendStr(b, s.identity.Claims)
 	}
 	return b
 }
@@ -255,6 +258,8 @@ func parseSession(b []byte) (*session, bool) {
 	for left, _ := c.Array(); left > 0 && good; left-- {
 		s.spectating = append(s.spectating, text())
 	}
+	claims, _ := c.Text()
+	s.identity.Claims = string(claims)
 	return s, good && len(s.id) >= 6 && !slices.Contains(s.topics, "")
 }
 

@@ -128,7 +128,7 @@ func (s *Set) loadAuthKeys(cfg *config.Config) (err error) {
 	s.needsServiceKeys = !s.hasKeyFile && !cfg.HasTokenCheck
 	s.tokens, err = auth.LoadKeyring(auth.Trust{
 		Cluster: cfg.Cluster, KeyFile: cfg.AuthKeyFile, KeysURL: cfg.AuthJWKSURL, Issuer: cfg.AuthIssuer, Audience: cfg.AuthAudience,
-		GuestKeyFile: cfg.GuestKeyFile, GuestTTL: cfg.GuestTTL, Roles: cfg.AuthRoles,
+		GuestKeyFile: cfg.GuestKeyFile, GuestTTL: cfg.GuestTTL, Roles: cfg.AuthRoles, Claims: cfg.AuthClaims,
 		Ignored: func(reason error) {
 			s.log.Info("a key of another kind in the key file is not used", "file", cfg.AuthKeyFile, "err", reason)
 		},
@@ -333,7 +333,7 @@ func (s *Set) checkPlayerToken(token string) (listener.Identity, protocol.Code, 
 		c.Role = part.LimitRole(c.Role, *c.MaxPrize)
 	}
 	return listener.Identity{Player: c.Player, Role: c.Role, Topics: c.Topics, IsGuest: c.IsGuest, IssuedAt: c.IssuedAt,
-		ExpiresAt: c.ExpiresAt}, code, err
+		ExpiresAt: c.ExpiresAt, Claims: c.Listed}, code, err
 }
 
 // Reload reads keys, certificates and tokens again. If a file is invalid, the old secret stays in use, and the error names it.
