@@ -65,7 +65,8 @@ func (c *Context) Ask(to Address, event AnyName, v any) {
 	c.raw.Call(part.Address(to), name, p, encodeTag(handlerID{replyKind, name}, Payload(p)))
 }
 
-// OnAsk handles a request sent with [Context.Ask]. Clients cannot send such requests. f must be read-only.
+// OnAsk handles a request sent with [Context.Ask], or by a backend with POST /api/v1/ask. Clients cannot send such requests.
+// f must be read-only.
 func OnAsk[S any, C AnyContext, In, Out any, E Name[In]](event E, f func(S, C, In) (Out, error)) Handler[S, C] {
 	h := newReadOnlyHandler(string(event), fromParts, f)
 	return Handler[S, C]{handlerID{"OnAsk", h.event}, func(l *handlers[S, C]) { l.askHandlers[h.event] = h }}

@@ -71,6 +71,8 @@ func (r *typedRoom[S]) Call(c *part.Context, m *part.Message) {
 		r.handleDurableMessage(ctx, m)
 	case !m.Client && r.askHandlers[m.Event] != nil:
 		r.runHandlerAndReply(ctx, m.Payload, r.askHandlers[m.Event])
+	case m.IsBackendAsk:
+		c.Fail(protocol.CodeNotFound, "%s has no OnAsk for %q", c.Me.Topic, m.Event)
 	case m.From.Player == "" || m.From.Topic != c.Me.Topic:
 		c.Fail(protocol.CodeForbidden, "only players may do this")
 	case m.Event == joinEvent:

@@ -214,6 +214,17 @@ paths:
         "200": {description: "The message was executed.", content: {application/json: {schema: {$ref: "#/components/schemas/Outcome"}}}}
         "422": {description: "The message was rejected permanently.", content: {application/json: {schema: {$ref: "#/components/schemas/Outcome"}}}}
         default: {$ref: "#/components/responses/Failure"}
+  /api/v1/ask:
+    post:
+      operationId: Ask
+      summary: "Run a handler of game.OnAsk in a player or room, and return its reply. Needs the role backend or admin."
+      description: |
+        It changes nothing, so it is safe to retry. A part without state is rejected with not_found, and a panic with internal.
+      requestBody: {required: true, content: {application/json: {schema: {$ref: "#/components/schemas/Message"}}}}
+      responses:
+        "200": {description: "The handler has replied.", content: {application/json: {schema: {$ref: "#/components/schemas/Outcome"}}}}
+        "422": {description: "The request was rejected.", content: {application/json: {schema: {$ref: "#/components/schemas/Outcome"}}}}
+        default: {$ref: "#/components/responses/Failure"}
   /api/v1/backup:
     get:
       operationId: Backup
@@ -416,13 +427,14 @@ components:
       properties:
         player: {type: string, description: "without it, the message is for the room of the topic"}
         topic: {type: string, description: "such as shop:"}
-        event: {type: string, description: "the name of the game.OnDeliver"}
+        event: {type: string, description: "the name of the game.OnDeliver or game.OnAsk"}
         payload: {description: "the handler's argument. The whole body is limited to 64 KiB"}
     Outcome:
       type: object
       properties:
         status: {type: string, description: "ok, or the error code of the rejection"}
         reason: {type: string, description: "human-readable reason for a rejection"}
+        reply: {description: "what a game.OnAsk has returned"}
     Account:
       type: object
       properties:

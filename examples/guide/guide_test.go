@@ -555,7 +555,9 @@ func (b *backpack) grant(c *game.PlayerContext, in purchase) error {
 	return nil
 }
 
-var shop = game.Game{Name: "shop", Player: game.PlayerOf(game.OnDeliver("grant", (*backpack).grant))}
+func (b backpack) list(*game.PlayerContext, game.None) (backpack, error) { return b, nil }
+
+var shop = game.Game{Name: "shop", Player: game.PlayerOf(game.OnDeliver("grant", (*backpack).grant), game.OnAsk("list", backpack.list))}
 
 // paid returns the status for the payment service, which repeats its webhook until it gets 200.
 func paid(ctx context.Context, adminURL, token, orderID, player, item string) int {

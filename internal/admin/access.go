@@ -91,7 +91,7 @@ func requiredRole(r *http.Request) Role {
 		return Admin
 	case path == "/api/v1/backup":
 		return Backup
-	case path == deliverPath:
+	case path == deliverPath, path == askPath:
 		return Backend
 	case isReadOnly(r) && !showsPlayerData && !isAccountRequest(r):
 		return Viewer

@@ -84,6 +84,7 @@ func (s *Server) newHandler() http.Handler {
 	mux.HandleFunc("GET /api/v1/rooms/{id}/state", s.jsonHandler(s.readRoomState))
 	mux.HandleFunc("GET /api/v1/backup", s.serveBackup)
 	mux.HandleFunc("POST /api/v1/deliver", s.serveBackendMessage)
+	mux.HandleFunc("POST /api/v1/ask", s.serveAsk)
 	mux.HandleFunc("POST /api/v1/rooms/{id}/close", s.auditedActionHandler("close", http.StatusOK, s.opt.Source.CloseRoom))
 	mux.HandleFunc("POST /api/v1/entities/{id}/release", s.auditedActionHandler("release", http.StatusOK, s.opt.Source.Release))
 	mux.HandleFunc("/api/", func(w http.ResponseWriter, r *http.Request) {

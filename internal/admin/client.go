@@ -172,12 +172,21 @@ func (c *Client) Unban(ctx context.Context, player string) error {
 
 // Deliver runs a handler of game.OnDeliver once for each idempotency key, and returns its outcome, which may be a rejection. After
 // ErrUnreachable or the status 503, retry with the same key.
-func (c *Client) Deliver(ctx context.Context, key string, m Message) (out Outcome, err error) {
+func (c *Client) Deliver(ctx context.Context, key string, m Message) (Outcome, error) {
+	return c.postMessage(ctx, deliverPath, key, m)
+}
+
+// Ask runs a handler of game.OnAsk, and returns its reply or rejection. It changes nothing.
+func (c *Client) Ask(ctx context.Context, m Message) (Outcome, error) {
+	return c.postMessage(ctx, askPath, "", m)
+}
+
+func (c *Client) postMessage(ctx context.Context, path, key string, m Message) (out Outcome, err error) {
 	body, err := json.Marshal(m)
 	if err != nil {
 		return out, err
 	}
-	err = c.sendAndDecode(ctx, request{method: http.MethodPost, path: deliverPath, key: key, body: body}, &out)
+	err = c.sendAndDecode(ctx, request{method: http.MethodPost, path: path, key: key, body: body}, &out)
 	if refusal, ok := errors.AsType[*StatusError](err); ok && refusal.Status == http.StatusUnprocessableEntity {
 		err = c.wrapUnreachable(json.Unmarshal(refusal.Body, &out))
 	}

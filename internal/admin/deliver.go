@@ -14,7 +14,7 @@ import (
 	"gamed/protocol"
 )
 
-// Message is what a studio's backend sends to a handler of game.OnDeliver.
+// Message is what a studio's backend sends to a handler of game.OnDeliver or game.OnAsk.
 type Message struct {
 	Player  string          `json:"player,omitempty"` // "": the message is for the room of the topic
 	Topic   string          `json:"topic"`
@@ -24,21 +24,24 @@ type Message struct {
 
 // Outcome is what the handler did with a Message.
 type Outcome struct {
-	Status string `json:"status"`           // "ok", or the code with which it was rejected
-	Reason string `json:"reason,omitempty"` // the human-readable reason for a rejection
+	Status string          `json:"status"`           // "ok", or the code with which it was rejected
+	Reason string          `json:"reason,omitempty"` // the human-readable reason for a rejection
+	Reply  json.RawMessage `json:"reply,omitempty"`  // what an OnAsk has returned
 }
 
 const (
 	deliverPath  = "/api/v1/deliver"
+	askPath      = "/api/v1/ask"
 	keyHeader    = "Idempotency-Key"
 	maxNameBytes = 255 // bytes of an idempotency key, and of an event
 )
 
-// serveBackendMessage responds with 422 if the handler rejects the message, so that a backend which only looks at the status does not
-// mistake it for a success.
 func (s *Server) serveBackendMessage(w http.ResponseWriter, r *http.Request) {
 	key := strings.Trim(r.Header.Get(keyHeader), `"`)
-	m, err := readMessage(r, key)
+	m, err := readMessage(r)
+	if key == "" || len(key) > maxNameBytes || !utf8.ValidString(key) { // as JSON, two keys that are not UTF-8 would become one
+		err = fmt.Errorf("the header %s must have 1 to %d bytes of UTF-8", keyHeader, maxNameBytes)
+	}
 	if err != nil {
 		const hint = `send the header Idempotency-Key, and {"player", "topic", "event", "payload"}`
 		writeError(w, hintedError{error: fmt.Errorf("%w: %w", ErrInvalid, err), hint: hint})
@@ -57,6 +60,28 @@ func (s *Server) serveBackendMessage(w http.ResponseWriter, r *http.Request) {
 		writeError(w, hintedError{err, "use a unique key for each message"})
 	case errors.Is(err, ErrUnavailable):
 		writeError(w, hintedError{err, "retry the same request with the same key, on any node"})
+	default:
+		writeOutcome(w, out, err)
+	}
+}
+
+func (s *Server) serveAsk(w http.ResponseWriter, r *http.Request) {
+	m, err := readMessage(r)
+	if err != nil {
+		writeError(w, hintedError{error: fmt.Errorf("%w: %w", ErrInvalid, err), hint: `send {"player", "topic", "event", "payload"}`})
+		return
+	}
+
+	out, err := s.opt.Source.Ask(r.Context(), m)
+	r.SetPathValue("id", strings.TrimSpace(m.Player+" "+m.Topic))
+	s.writeAuditLog(r, "admin read", "ask", err, "event", m.Event, "status", out.Status)
+	writeOutcome(w, out, err)
+}
+
+// writeOutcome responds with 422 if the handler has rejected the message, so that a backend which only looks at the status does not
+// mistake it for a success.
+func writeOutcome(w http.ResponseWriter, out Outcome, err error) {
+	switch {
 	case err != nil:
 		writeError(w, err)
 	case out.Status == string(protocol.CodeOK):
@@ -66,13 +91,11 @@ func (s *Server) serveBackendMessage(w http.ResponseWriter, r *http.Request) {
 	}
 }
 
-func readMessage(r *http.Request, key string) (m Message, err error) {
+func readMessage(r *http.Request) (m Message, err error) {
 	in := json.NewDecoder(r.Body)
 	in.DisallowUnknownFields() // with a misspelt "player", the message would go to the room
 	err = in.Decode(&m)
 	switch {
-	case key == "" || len(key) > maxNameBytes || !utf8.ValidString(key): // as JSON, two keys that are not UTF-8 would become one
-		return m, fmt.Errorf("the header %s must have 1 to %d bytes of UTF-8", keyHeader, maxNameBytes)
 	case err != nil:
 		return m, fmt.Errorf("the body: %w", err)
 	case m.Player != "" && !protocol.ValidPlayer(m.Player):
@@ -80,7 +103,7 @@ func readMessage(r *http.Request, key string) (m Message, err error) {
 	case m.Topic == "" || !protocol.ValidTopic(m.Topic):
 		return m, fmt.Errorf("topic %.80q: want GAME:ID, such as shop:main", m.Topic)
 	case m.Event == "" || len(m.Event) > maxNameBytes || m.Event[0] == '.': // events with a dot are reserved for the server
-		return m, fmt.Errorf("event %.80q: want the name of a game.OnDeliver handler, without a leading dot", m.Event)
+		return m, fmt.Errorf("event %.80q: want the name of a handler, without a leading dot", m.Event)
 	case len(m.Payload) > 0:
 		m.Payload, err = sortKeys(m.Payload)
 	}

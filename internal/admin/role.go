@@ -7,7 +7,7 @@ type Role string
 
 // The roles.
 const (
-	Backend  Role = "backend"  // send messages to games; link, erase and ban players
+	Backend  Role = "backend"  // send messages to games, and ask them; link, erase and ban players
 	Backup   Role = "backup"   // take backups, and nothing else
 	Viewer   Role = "viewer"   // read
 	Operator Role = "operator" // also drain nodes, kick, link and ban players, close rooms, and read what games have stored

@@ -85,6 +85,8 @@ type Source interface {
 	// Deliver executes a message once for each idempotency key, and returns its outcome. It returns ErrConflict if the key was used for a
 	// different message.
 	Deliver(ctx context.Context, key string, m Message) (Outcome, error)
+	// Ask runs a handler of game.OnAsk, and changes nothing.
+	Ask(ctx context.Context, m Message) (Outcome, error)
 }
 
 // Revocation invalidates the tokens that were issued to a player up to a given time.

@@ -368,7 +368,7 @@ func newAdminToken(e *Env) *cobra.Command {
 	cmd := &cobra.Command{Use: "admin-token FILE", Short: "Create an operator's token for the admin port", Args: ArgsFromUsage,
 		Long: `Prints a new token and adds its line to FILE, the nodes' --admin-token-file. FILE stores only the token's hash. Commands
 take the token from the file named by their --admin-token-file or GAMED_ADMIN_TOKEN_FILE. Roles: a viewer is read-only, an operator can
-also drain, kick and close, a backend only sends messages to games (POST /api/v1/deliver), backup only takes backups, and an admin may
+also drain, kick and close, a backend only delivers to games, asks them and manages accounts, backup only takes backups, and an admin may
 do everything. To revoke a token, delete its line.`}
 
 	role := cmd.Flags().String("role", "viewer", "what the bearer may do: viewer, operator, admin, backend or backup (`ROLE`)")

@@ -312,16 +312,19 @@ func (r *Runtime) runGuarded(w *shard.Worker, p *Part, handle func(c *part.Conte
 
 func (r *Runtime) reportPanic(w *shard.Worker, p *Part, cause any) {
 	deadLetter := actor.DeadLetter{At: w.Now(), Key: r.Key, What: p.Topic, Cause: fmt.Sprint(cause), Stack: string(debug.Stack())}
-	if m := r.local.Context.Message; m != nil {
+	m := r.local.Context.Message
+	if m != nil {
 		deadLetter.What = p.Topic + " " + m.Event
 		deadLetter.Size = len(m.Payload)
 	}
 	if why, ok := cause.(part.Unreadable); ok {
 		r.reportUnreadableState(p, string(why))
 	}
-	if player := r.sendingPlayer(); player != "" {
+	switch player := r.sendingPlayer(); {
+	case m != nil && m.IsBackendAsk: // a shop that retries must not put its customer into quarantine
+	case player != "":
 		r.senderQuarantines.RecordPanic(player, w.Now())
-	} else if r.Quarantine.RecordPanic(w.Now()) {
+	case r.Quarantine.RecordPanic(w.Now()):
 		deadLetter.QuarantinedUntil = r.Quarantine.Until()
 		r.ReportQuarantine()
 	}

@@ -64,6 +64,7 @@ const (
 	FlagStanding                     // Reply: the payload is a membership.JoinReply
 	FlagRedirect                     // Out: the login's name is an alias of another player, whose name is the payload
 	FlagBundle                       // Push: the payload has several pushes, see Envelope.Bundle
+	FlagAsk                          // NodeCall: a backend's request for an OnAsk
 )
 
 // Has reports whether any of these flags is set.

@@ -132,6 +132,8 @@ type Message struct {
 	Once bool
 	// IsFromGuests reports whether the sender is a guest, or a room that only guests have changed.
 	IsFromGuests bool
+	// IsBackendAsk reports whether a backend asks through the admin API. Everything but the reply is discarded.
+	IsBackendAsk bool
 }
 
 // Delivery is a message that a game's handler sent with Context.Deliver, and its outcome.

@@ -41,7 +41,12 @@ func NewRenewal(guest string, until time.Time) envelope.Envelope {
 
 func (p *Entity) handleNodeCall(w *shard.Worker, e *envelope.Envelope) {
 	c := openCommand{ref: e.Ref, deadline: w.Now().Add(e.TTL)}
-	switch {
+	switch isAsk := e.Flags.Has(envelope.FlagAsk); {
+	case isAsk && p.Account().Erasure != NotErased:
+		p.DependOn(entity.AccountTopic)
+		p.ReplyToNode(e.Ref, playerErased)
+	case isAsk:
+		p.AnswerBackendAsk(w, p.findPart(e.Topic), e)
 	case e.Event == renewEvent:
 		p.ReplyToNode(e.Ref, *p.renew(time.Unix(int64(parseUint(e.Payload)), 0)))
 	case e.Event == commandEvent && envelope.Unmarshal(e.Payload, &c.Command) == nil:

@@ -21,6 +21,11 @@ const soleMemberHistoryBytes = 1 << 10
 
 // handleCall handles a call or cast of a player, of another room, or of the node.
 func (r *Entity) handleCall(w *shard.Worker, e *envelope.Envelope) {
+	if e.Flags.Has(envelope.FlagAsk) {
+		r.AnswerBackendAsk(w, r.game, e)
+		return
+	}
+
 	wasRemoved := !r.removals.isEmpty() && e.Kind == envelope.Call && r.removals.remind(e.From, e.Session)
 	if r.answerIfNoted(e) || r.clock != nil && r.clock.late.absorbRetry(e) {
 		return

@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"math"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/cespare/xxhash/v2"
@@ -55,6 +56,37 @@ const (
 	doneKeysTable    = "done"
 )
 
+// gameMessage is an admin.Message whose payload is msgpack.
+type gameMessage struct {
+	To      part.Address
+	Event   string
+	Payload []byte
+}
+
+func newGameMessage(in admin.Message) (m gameMessage, err error) {
+	m = gameMessage{To: part.Address{Player: in.Player, Topic: in.Topic}, Event: in.Event, Payload: part.EmptyMap}
+	if len(in.Payload) > 0 {
+		if m.Payload, err = protocol.AppendFromJSON(nil, in.Payload); err != nil {
+			return m, fmt.Errorf("%w: payload: %w", admin.ErrInvalid, err)
+		}
+	}
+	return m, nil
+}
+
+func (m gameMessage) validate() error {
+	switch {
+	case m.Event == "":
+		return errors.New("a message needs an Event")
+	case m.To.Player != "" && !protocol.ValidPlayer(m.To.Player):
+		return fmt.Errorf("player %.80q is not a player's name", m.To.Player)
+	case m.To.Topic == "" || !protocol.ValidTopic(m.To.Topic) || strings.HasPrefix(m.To.Topic, part.BackendGame+":"):
+		return fmt.Errorf("topic %.80q: want GAME:ID", m.To.Topic)
+	case len(m.Payload) > part.MaxDelivery:
+		return fmt.Errorf("the payload has %d bytes, the limit is %d", len(m.Payload), part.MaxDelivery)
+	}
+	return nil
+}
+
 // backendRequest is a request on its way to its room.
 type backendRequest struct {
 	Key     string
@@ -77,17 +109,10 @@ func messageDigest(to part.Address, event string, payload []byte) uint64 {
 }
 
 func (r backendRequest) validate() error {
-	switch {
-	case r.Key == "" || r.Event == "":
-		return errors.New("a message needs a Key and an Event")
-	case r.To.Player != "" && !protocol.ValidPlayer(r.To.Player):
-		return fmt.Errorf("player %.80q is not a player's name", r.To.Player)
-	case r.To.Topic == "" || !protocol.ValidTopic(r.To.Topic):
-		return fmt.Errorf("topic %.80q: want GAME:ID", r.To.Topic)
-	case len(r.Payload) > part.MaxDelivery:
-		return fmt.Errorf("the payload has %d bytes, the limit is %d", len(r.Payload), part.MaxDelivery)
+	if r.Key == "" {
+		return errors.New("a message needs a Key")
 	}
-	return nil
+	return gameMessage{To: r.To, Event: r.Event, Payload: r.Payload}.validate()
 }
 
 func (r backendRequest) idempotencyRoomTopic() string {
@@ -184,20 +209,15 @@ func (b *backendRoom) Delivered(c *part.Context, d *part.Delivery) {
 
 // Deliver implements admin.Source.
 func (s *Service) Deliver(ctx context.Context, key string, m admin.Message) (out admin.Outcome, err error) {
-	r := backendRequest{Key: key, To: part.Address{Player: m.Player, Topic: m.Topic}, Event: m.Event, Payload: part.EmptyMap}
-	if len(m.Payload) > 0 {
-		r.Payload, err = protocol.AppendFromJSON(nil, m.Payload)
-	}
-	if err == nil && len(r.Payload) > part.MaxDelivery {
-		err = fmt.Errorf("it has %d bytes, the limit is %d", len(r.Payload), part.MaxDelivery)
-	}
-	if err != nil {
-		return out, fmt.Errorf("%w: payload: %w", admin.ErrInvalid, err)
-	}
-
 	ctx, cancel := context.WithTimeout(ctx, outcomeTimeout)
 	defer cancel()
 
+	message, err := newGameMessage(m)
+	if err != nil {
+		return out, err
+	}
+
+	r := backendRequest{Key: key, To: message.To, Event: message.Event, Payload: message.Payload}
 	return deliverQuery.askOwner(ctx, s, envelope.RoomKey(r.idempotencyRoomTopic()), r)
 }
 

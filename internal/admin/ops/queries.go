@@ -36,6 +36,7 @@ var (
 	closeRoomQuery   = newQuery("close", (*Service).handleCloseRoom)
 
 	deliverQuery     = newQuery("deliver", (*Service).handleDeliver)
+	askQuery         = newQuery("ask", (*Service).handleAsk)
 	deadLettersQuery = newQuery("deadletters", (*Service).handleListDeadLetters)
 	retryLetterQuery = newQuery("letter-retry", (*Service).handleRetryDeadLetter)
 	dropLetterQuery  = newQuery("letter-drop", (*Service).handleDropDeadLetter)
