@@ -6,6 +6,7 @@ info:
     Any node answers for the whole cluster. Unless noted otherwise,
     GET needs the role viewer, POST the role operator, and everything under /debug the role admin.
     A node without admin tokens requires no token, and on loopback a viewer needs none. New versions may add fields.
+    A player is a name, a user id of the login service, name=NAME or user=ID. Links are followed.
     The port also serves the console at /, and Go's profiles at /debug/pprof/.
 servers:
   - url: http://127.0.0.1:7303
@@ -80,7 +81,7 @@ paths:
   /api/v1/players:
     get:
       operationId: Players
-      summary: "List players, with pagination."
+      summary: "List the players with a session, with pagination. A filter that names a player also finds one who is offline."
       parameters:
         - {name: filter, in: query, schema: {type: string}, description: "Only names that contain this text."}
         - {name: cursor, in: query, schema: {type: string}, description: "The cursor from the previous page."}
@@ -91,9 +92,9 @@ paths:
   /api/v1/players/{id}:
     get:
       operationId: Player
-      summary: "Get a player."
+      summary: "Get a player. One who is offline has no session."
       parameters:
-        - {name: id, in: path, required: true, schema: {type: string}, description: "The player's name."}
+        - {name: id, in: path, required: true, schema: {type: string}, description: "The player's name or user id."}
       responses:
         "200": {description: OK, content: {application/json: {schema: {$ref: "#/components/schemas/Player"}}}}
         default: {$ref: "#/components/responses/Failure"}
@@ -102,7 +103,7 @@ paths:
       operationId: Kick
       summary: "End a player's session."
       parameters:
-        - {name: id, in: path, required: true, schema: {type: string}, description: "The player's name."}
+        - {name: id, in: path, required: true, schema: {type: string}, description: "The player's name or user id."}
       responses:
         "200": {description: OK, content: {application/json: {schema: {$ref: "#/components/schemas/Done"}}}}
         default: {$ref: "#/components/responses/Failure"}
@@ -111,7 +112,7 @@ paths:
       operationId: Revoke
       summary: "Revoke a player's current tokens, and close their connections on all nodes."
       parameters:
-        - {name: id, in: path, required: true, schema: {type: string}, description: "The player's name."}
+        - {name: id, in: path, required: true, schema: {type: string}, description: "The player's name or user id."}
       responses:
         "200": {description: OK, content: {application/json: {schema: {$ref: "#/components/schemas/Done"}}}}
         default: {$ref: "#/components/responses/Failure"}
@@ -120,7 +121,7 @@ paths:
       operationId: Unrevoke
       summary: "Undo a revocation."
       parameters:
-        - {name: id, in: path, required: true, schema: {type: string}, description: "The player's name."}
+        - {name: id, in: path, required: true, schema: {type: string}, description: "The player's name or user id."}
       responses:
         "200": {description: OK, content: {application/json: {schema: {$ref: "#/components/schemas/Done"}}}}
         default: {$ref: "#/components/responses/Failure"}
@@ -138,7 +139,7 @@ paths:
       description: |
         Retry after a 503. An erasure that has begun continues by itself.
       parameters:
-        - {name: id, in: path, required: true, schema: {type: string}, description: "The player's name."}
+        - {name: id, in: path, required: true, schema: {type: string}, description: "The player's name or user id."}
       responses:
         "200": {description: OK, content: {application/json: {schema: {$ref: "#/components/schemas/Done"}}}}
         default: {$ref: "#/components/responses/Failure"}
@@ -147,7 +148,7 @@ paths:
       operationId: Ban
       summary: "End a player's session, and reject logins with any token. Needs the role operator or backend."
       parameters:
-        - {name: id, in: path, required: true, schema: {type: string}, description: "The player's name, or that of its linked account."}
+        - {name: id, in: path, required: true, schema: {type: string}, description: "The player's name or user id."}
       requestBody: {required: true, content: {application/json: {schema: {$ref: "#/components/schemas/Ban"}}}}
       responses:
         "200": {description: OK, content: {application/json: {schema: {$ref: "#/components/schemas/Done"}}}}
@@ -157,7 +158,7 @@ paths:
       operationId: Unban
       summary: "Lift a ban. Needs the role operator or backend."
       parameters:
-        - {name: id, in: path, required: true, schema: {type: string}, description: "The player's name, or that of its linked account."}
+        - {name: id, in: path, required: true, schema: {type: string}, description: "The player's name or user id."}
       responses:
         "200": {description: OK, content: {application/json: {schema: {$ref: "#/components/schemas/Done"}}}}
         default: {$ref: "#/components/responses/Failure"}
@@ -166,7 +167,7 @@ paths:
       operationId: Account
       summary: "Check whether a player is linked, erased or banned. Needs the role operator or backend."
       parameters:
-        - {name: id, in: path, required: true, schema: {type: string}, description: "The player's name, or that of its linked account."}
+        - {name: id, in: path, required: true, schema: {type: string}, description: "The player's name or user id."}
       responses:
         "200": {description: OK, content: {application/json: {schema: {$ref: "#/components/schemas/Account"}}}}
         default: {$ref: "#/components/responses/Failure"}
@@ -185,7 +186,7 @@ paths:
       operationId: PlayerState
       summary: "Get a player's stored state, by topic. Needs the role operator."
       parameters:
-        - {name: id, in: path, required: true, schema: {type: string}, description: "The player's name."}
+        - {name: id, in: path, required: true, schema: {type: string}, description: "The player's name or user id."}
         - {name: topic, in: query, schema: {type: string}, description: "Return only the state of this part."}
       responses:
         "200": {description: OK, content: {application/json: {schema: {}}}}
@@ -690,6 +691,7 @@ components:
       type: object
       properties:
         player: {type: string}
+        offline: {type: boolean, description: "the player has no session"}
         owner: {type: string}
         gateway: {type: string, description: "the node that the player is connected to; \"\" if there is no connection"}
         topics: {type: integer}

@@ -48,7 +48,7 @@ func (f *fake) Members(context.Context) []Member {
 func (f *fake) Table() Table {
 	return Table{Term: 7, Hash: "ab", Partitions: []Partition{{Owner: "a", Copies: []string{"b"}, Filling: []string{}, Term: 7}}}
 }
-func (f *fake) Locate(key string) (Location, error) {
+func (f *fake) Locate(_ context.Context, key string) (Location, error) {
 	if !strings.Contains(key, "/") {
 		return Location{}, fmt.Errorf("key %q: %w", key, ErrInvalid)
 	}

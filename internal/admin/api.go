@@ -127,12 +127,12 @@ func (s *Server) auditedActionHandler(action string, status int, apply func(cont
 	})
 }
 
-func (s *Server) locateEntityByKey(_ context.Context, r *http.Request) (any, error) {
+func (s *Server) locateEntityByKey(ctx context.Context, r *http.Request) (any, error) {
 	key := r.URL.Query().Get("key")
 	if key == "" {
 		return nil, hintedError{ErrInvalid, "the key is missing: locate?key=player/ann"}
 	}
-	return s.opt.Source.Locate(key)
+	return s.opt.Source.Locate(ctx, key)
 }
 
 func (s *Server) serveLiveness(w http.ResponseWriter, _ *http.Request) {

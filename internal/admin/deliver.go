@@ -57,7 +57,7 @@ func (s *Server) serveBackendMessage(w http.ResponseWriter, r *http.Request) {
 
 	switch {
 	case errors.Is(err, ErrConflict):
-		writeError(w, hintedError{err, "use a unique key for each message"})
+		writeError(w, hintedError{err, "use a unique key for each message, and name one player"})
 	case errors.Is(err, ErrUnavailable):
 		writeError(w, hintedError{err, "retry the same request with the same key, on any node"})
 	default:
@@ -98,8 +98,6 @@ func readMessage(r *http.Request) (m Message, err error) {
 	switch {
 	case err != nil:
 		return m, fmt.Errorf("the body: %w", err)
-	case m.Player != "" && !protocol.ValidPlayer(m.Player):
-		return m, fmt.Errorf("player %.80q is not a player's name", m.Player)
 	case m.Topic == "" || !protocol.ValidTopic(m.Topic):
 		return m, fmt.Errorf("topic %.80q: want GAME:ID, such as shop:main", m.Topic)
 	case m.Event == "" || len(m.Event) > maxNameBytes || m.Event[0] == '.': // events with a dot are reserved for the server

@@ -12,6 +12,8 @@ import (
 
 // Source gives the admin port its data and executes its commands. All methods must be safe for concurrent use. Methods with a context must
 // return before its deadline. The others must return immediately, from memory.
+//
+// Wherever a method takes a player, it accepts a name, the user id of a login service, or the name of a linked account.
 type Source interface {
 	// Live returns false if only a restart can help this process.
 	Live() bool
@@ -22,8 +24,9 @@ type Source interface {
 	Members(ctx context.Context) []Member
 	Table() Table
 	// Locate returns the nodes that hold a key. The entity need not exist.
-	Locate(key string) (Location, error)
-	// Players lists the players with a session, by name. Rooms lists the rooms in memory, by topic.
+	Locate(ctx context.Context, key string) (Location, error)
+	// Players lists the players with a session, by name, and the player that the filter names even if it is offline.
+	// Rooms lists the rooms in memory, by topic.
 	Players(ctx context.Context, query ListQuery) (PlayersPage, error)
 	Rooms(ctx context.Context, query ListQuery) (RoomsPage, error)
 	// Trace records the handlers of a room or player on all nodes, until ctx is done. take returns the lines since its last call.
@@ -74,8 +77,7 @@ type Source interface {
 	PlayerState(ctx context.Context, player string) (map[string]json.RawMessage, error)
 	// RoomState returns a room's state with the first rows of its tables. If key is not "", it has the rows with that key instead.
 	RoomState(ctx context.Context, topic, key string) (RoomState, error)
-	// Account describes the life cycle of a player. Like Erase, Ban and Unban, it accepts the guest's name or the account's name of a linked
-	// player.
+	// Account describes the life cycle of a player.
 	Account(ctx context.Context, player string) (Account, error)
 	// Link, Ban, Unban and Erase are idempotent, and return when the change is replicated and persisted.
 	Link(ctx context.Context, tokens Link) (Account, error)
@@ -240,10 +242,11 @@ type PlayersPage struct {
 
 // PlayerRow is a player in the list.
 type PlayerRow struct {
-	Player  string `json:"player"`
-	Owner   string `json:"owner"`
-	Gateway string `json:"gateway"` // the node that the player is connected to; "" if there is no connection
-	Topics  int    `json:"topics"`
+	Player    string `json:"player"`
+	Owner     string `json:"owner"`
+	Gateway   string `json:"gateway"` // the node that the player is connected to; "" if there is no connection
+	Topics    int    `json:"topics"`
+	IsOffline bool   `json:"offline,omitempty"` // the player has no session
 }
 
 // Player contains everything that is shown of one player.

@@ -266,7 +266,7 @@ func (s *source) Table() admin.Table {
 	}
 	return t
 }
-func (s *source) Locate(key string) (admin.Location, error) {
+func (s *source) Locate(_ context.Context, key string) (admin.Location, error) {
 	return admin.Location{Partition: 9, Owner: "a", Copies: []string{"b"}, Term: 4}, nil
 }
 func (s *source) Players(_ context.Context, query admin.ListQuery) (admin.PlayersPage, error) {

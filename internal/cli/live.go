@@ -73,6 +73,9 @@ func newPlayers(e *Env) *cobra.Command {
 	return queryCommand(e, cmd, ask, func(out io.Writer, page admin.PlayersPage) {
 		rows := make([]string, 0, len(page.Players))
 		for _, p := range page.Players {
+			if p.IsOffline {
+				p.Gateway = "(offline)"
+			}
 			rows = append(rows, FormatRow("%s\t%s\t%s\t%d", p.Player, p.Owner, cmp.Or(p.Gateway, "(away)"), p.Topics))
 		}
 		PrintColumns(out, "PLAYER\tOWNER\tGATEWAY\tTOPICS", rows)

@@ -10,6 +10,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"gamed/internal/admin"
+	"gamed/protocol"
 )
 
 func newPlayer(e *Env) *cobra.Command {
@@ -59,7 +60,7 @@ func newState(e *Env) *cobra.Command {
 	cmd.RunE = Action(func(cmd *cobra.Command, args []string) error {
 		var state any
 		var err error
-		if strings.Contains(args[0], ":") {
+		if protocol.ValidTopic(args[0]) {
 			state, err = a.RoomState(cmd.Context(), args[0], strings.Join(args[1:], ""))
 		} else {
 			state, err = a.PlayerState(cmd.Context(), args[0], strings.Join(args[1:], ""))

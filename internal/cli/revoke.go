@@ -19,7 +19,7 @@ func newRevoke(e *Env) *cobra.Command {
 		Short: "Revoke a player's tokens, such as a leaked host link",
 		Long: `Revokes all tokens that the player has now. Their sockets are closed on all nodes, and their logins get bad_token. A token
 or a host's link stands for its player. A token that you create afterwards is valid, so a host can continue with the same name and the
-same show.
+same show. For a linked player it covers the guest's name and the account's.
 
 The revocation is stored like a game's durable state. It lasts until --undo; that of a guest expires a day after the nodes'
 --guest-ttl. A cluster stores up to 2,000 revocations. It needs the role operator, and is logged.`,
@@ -66,6 +66,7 @@ The revocation is stored like a game's durable state. It lasts until --undo; tha
 		if err := send(cmd.Context(), player); err != nil {
 			return err
 		}
+		player = strings.TrimPrefix(player, auth.ByName)
 		return out.printJSONOrText(e.Stdout, map[string]any{"player": player, "revoked": !*isUndo}, func(w io.Writer) {
 			fmt.Fprintf(w, "The tokens of %s are %s.\n", player, state)
 		})
@@ -73,15 +74,16 @@ The revocation is stored like a game's durable state. It lasts until --undo; tha
 	return cmd
 }
 
-// playerNamedBy reads a name, a token, or a link with a token in its fragment. Its error does not repeat the text, which may be a secret.
+// playerNamedBy reads a player, a token, or a link with a token in its fragment. A damaged token or link must not pass for a user id.
+// The error does not repeat the text, which may be a secret.
 func playerNamedBy(text string) (string, error) {
-	if protocol.ValidPlayer(text) { // every token is longer than a name can be
-		return text, nil
+	if player, err := auth.PlayerNamedIn(text[strings.LastIndexByte(text, '#')+1:]); err == nil {
+		return auth.ByName + player, nil
 	}
 
-	player, err := auth.PlayerNamedIn(text[strings.LastIndexByte(text, '#')+1:])
-	if err != nil {
-		return "", errors.New("want a player's name, a token, or a link with a token after its #")
+	isTokenOrLink := strings.Contains(text, "eyJ") || strings.ContainsAny(text, "/#") // each part of a JWT is JSON in base64
+	if isTokenOrLink && !protocol.ValidPlayer(text) && !strings.HasPrefix(text, auth.ByUserID) {
+		return "", errors.New("want a player's name, user=ID, a token, or a link with a token after its #")
 	}
-	return player, nil
+	return text, nil
 }

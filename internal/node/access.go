@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"gamed/internal/admin/ops"
+	"gamed/internal/auth"
 	"gamed/internal/listener"
 	"gamed/internal/part"
 	"gamed/protocol"
@@ -72,4 +73,11 @@ func (n *Node) renewGuest(token string) (listener.Guest, protocol.Code, error) {
 		return listener.Guest{}, code, err
 	}
 	return n.renewGuestAndState(token)
+}
+
+// logins is ops.Options.Logins.
+func (n *Node) logins() auth.Logins {
+	cfg := &n.opt.Config
+	return auth.Logins{AnyName: cfg.Auth == "none" || cfg.HasTokenCheck, OwnTokens: n.secrets.AcceptsOwnTokens(),
+		Service: cfg.AuthIssuer != "", Guests: cfg.Guests}
 }

@@ -211,13 +211,3 @@ func (a *account) forward(e *envelope.Envelope) {
 	forwarded.Link = 0
 	a.player.Outbox.Route(&forwarded)
 }
-
-// AliasTarget returns the name of the former guest player to which a stored account is linked, and redirects. It returns "" if s is not the
-// state of such an account.
-func AliasTarget(s state.Sections) string {
-	var a Account
-	if envelope.Unmarshal(s[state.AccountSection], &a) != nil || a.Link != Alias {
-		return ""
-	}
-	return a.Peer
-}

@@ -208,6 +208,7 @@ func TestConsole_ShowsClusterState(t *testing.T) {
 
 	await(ctx, t, 5*time.Second, "the button for a ban", "(window.prompt = () => '2', document.getElementById('player-ban').click(), true)")
 	await(ctx, t, 30*time.Second, "the ban", "document.querySelector('#found pre').textContent.includes('until')")
+	await(ctx, t, 30*time.Second, "the banned player, who is offline", "$('found').textContent.includes('offline') || (showEntity(), false)")
 
 	// A refresh must not take the focus from a person who uses the keyboard.
 	await(ctx, t, 5*time.Second, "a button",

@@ -300,7 +300,8 @@ $("find").onsubmit = (e) => { e.preventDefault(); showEntity(); };
 
 // showEntity describes the player or room in the search field.
 async function showEntity({ withState = false } = {}) {
-  const key = $("key").value.trim().replace(/^([^/:]*):/, "$1/"), room = key.includes("/") && !key.startsWith("player/"), name = key.replace(/^player\//, "");
+  const text = $("key").value.trim(), name = text.replace(/^player\//, "");
+  const room = name === text && /^[a-z0-9_-]+[:/][\w.-]*$/.test(text), key = text.replace(":", "/"); // a user id may contain : and / too
   const list = (rows) => el("dl", {}, ...rows.flatMap(([k, v]) => [el("dt", {}, k), el("dd", {}, v)]));
   const tags = (all) => all.length ? el("span", {}, ...all.map((t) => el("span", { className: "tag" }, String(t)))) : "none";
   const place = (node) => el("span", {}, node ? el("i", { className: "dot", style: "--mine:" + colourOf(node) }) : null, " " + (node || "not connected"));
@@ -313,13 +314,13 @@ async function showEntity({ withState = false } = {}) {
       .then((text) => JSON.stringify(JSON.parse(text, exact), null, 2), (err) => err.message);
   };
   try {
-    const at = await get("api/v1/locate?key=" + encodeURIComponent(room ? key : "player/" + name));
     if (room) {
+      const at = await get("api/v1/locate?key=" + encodeURIComponent(key));
       $("found").replaceChildren(list([["owner", place(at.owner)], ["copies", tags(at.copies)], ["partition", at.partition]]));
       return;
     }
     const p = await get("api/v1/players/" + encodeURIComponent(name));
-    $("found").replaceChildren(list([["lives on", place(p.owner)], ["connected to", place(p.gateway)], ["copies", tags(p.copies)], ["waiting messages", p.mailbox], ["topics", tags(p.topics)], ["last commands", tags(p.commands || p.refs)]]),
+    $("found").replaceChildren(list([["player", p.player], ["lives on", place(p.owner)], ["connected to", p.session ? place(p.gateway) : "offline"], ["copies", tags(p.copies)], ["waiting messages", p.mailbox], ["topics", tags(p.topics)], ["last commands", tags(p.commands || p.refs)]]),
       el("button", { onclick: async () => { await post("api/v1/players/" + encodeURIComponent(name) + "/kick", `End the session of ${name}?`); $("find").requestSubmit(); } }, "Kick"));
   } catch (err) { $("found").replaceChildren(el("p", {}, err.message)); } finally {
     $("found").append(...(room ? [] : accountButtons(name, stored)), el("button", { onclick: showState }, "Stored state"), stored);
@@ -330,7 +331,7 @@ async function showEntity({ withState = false } = {}) {
 // liveList runs the list of rooms or players. It loads only on request, because each page makes the workers visit all their entities.
 function liveList(kind, cellsOf) {
   const part = (selector) => $("live-" + kind).querySelector(selector);
-  const link = (name) => el("a", { href: "#find", title: "show the state", onclick: () => { $("key").value = name; showEntity({ withState: true }); } }, name);
+  const link = (name) => el("a", { href: "#find", title: "show the state", onclick: () => { $("key").value = kind === "players" ? "name=" + name : name; showEntity({ withState: true }); } }, name);
   let newest = 0;
 
   // cursors has the cursor of each page up to the wanted one.
@@ -377,7 +378,7 @@ every(5000, looks);
     points.push(...h.map((p) => ({ t: Date.parse(p.time) / 1000, nodes: Object.fromEntries(p.nodes.map((n) => [n.node, n])) })));
   } catch { /* an hour of history is nice to have */ }
   liveList("rooms", (r) => [r.topic, r.owner, short(r.members), short(r.state_bytes)]);
-  liveList("players", (p) => [p.player, p.owner, p.gateway || "away"]);
+  liveList("players", (p) => [p.player, p.owner, p.offline ? "offline" : p.gateway || "away"]);
   setSpan(span);
   stream("api/v1/stats/stream", stats);
   stream("api/v1/events/stream", event);

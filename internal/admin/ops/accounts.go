@@ -37,7 +37,7 @@ func (r accountRequest) validate() error {
 
 // Account implements admin.Source.
 func (s *Service) Account(ctx context.Context, name string) (admin.Account, error) {
-	return s.runCommand(ctx, player.Command{Action: player.ActionInspect, Player: name})
+	return s.resolveAndRun(ctx, player.Command{Action: player.ActionInspect, Player: name})
 }
 
 // Link implements admin.Source.
@@ -66,6 +66,10 @@ func (s *Service) LinkGuest(ctx context.Context, guestToken, accountToken string
 
 // Erase implements admin.Source.
 func (s *Service) Erase(ctx context.Context, name string) error {
+	name, err := s.resolveLogin(ctx, name)
+	if err != nil {
+		return err
+	}
 	return s.erase(ctx, name, player.Token{})
 }
 
@@ -104,13 +108,13 @@ func (s *Service) Ban(ctx context.Context, name string, ban admin.Ban) error {
 		return fmt.Errorf("%w: until %s is in the past", admin.ErrInvalid, ban.Until.Format(time.RFC3339))
 	}
 
-	_, err := s.runCommand(ctx, c)
+	_, err := s.resolveAndRun(ctx, c)
 	return err
 }
 
 // Unban implements admin.Source.
 func (s *Service) Unban(ctx context.Context, name string) error {
-	_, err := s.runCommand(ctx, player.Command{Action: player.ActionBan, Player: name})
+	_, err := s.resolveAndRun(ctx, player.Command{Action: player.ActionBan, Player: name})
 	return err
 }
 
@@ -140,6 +144,14 @@ func newRejection(code protocol.Code, reason string) error {
 		status = admin.ErrConflict
 	}
 	return fmt.Errorf("%w: %w", status, &listener.Rejection{Code: code, Message: reason})
+}
+
+// resolveAndRun is runCommand for a Player that an operator or a backend has named.
+func (s *Service) resolveAndRun(ctx context.Context, c player.Command) (_ admin.Account, err error) {
+	if c.Player, err = s.resolveLogin(ctx, c.Player); err != nil {
+		return admin.Account{}, err
+	}
+	return s.runCommand(ctx, c)
 }
 
 // runCommand retries a command until its result is final, or ctx is done.
@@ -217,29 +229,4 @@ func (s *Service) deleteIfDamaged(ctx context.Context, key string) error {
 		return err
 	}
 	return wrapUnavailable(refusal)
-}
-
-// askPlayerOrItsGuest queries the node that owns a player. A linked account has its state under the name of its former guest, so if nothing
-// is found, the query is repeated for that guest.
-func askPlayerOrItsGuest[Response any](ctx context.Context, s *Service, q query[playerRequest, Response], name string) (Response, error) {
-	request := playerRequest{Player: name}
-	response, err := q.askOwner(ctx, s, request.entityKey(), request)
-	if !errors.Is(err, admin.ErrNotFound) {
-		return response, err
-	}
-
-	resolving, cancel := context.WithTimeout(ctx, queryTimeout)
-	defer cancel()
-	guest, _ := aliasQuery.askOwner(resolving, s, request.entityKey(), request) // on error, the first response is returned
-	if guest == "" {
-		return response, err
-	}
-	request.Player = guest
-	return q.askOwner(ctx, s, request.entityKey(), request)
-}
-
-// handleAlias returns the name of the former guest that an account is linked to, or "". It does not load the player.
-func (s *Service) handleAlias(ctx context.Context, r playerRequest) (string, error) {
-	sections, err := s.readPlayerSections(ctx, r.entityKey())
-	return player.AliasTarget(sections), err
 }

@@ -18,6 +18,14 @@ func (s *Service) Ask(ctx context.Context, m admin.Message) (out admin.Outcome, 
 		return out, err
 	}
 
+	if m.Player != "" {
+		p, err := s.resolvePlayer(ctx, m.Player)
+		if err != nil {
+			return out, err
+		}
+		message.To.Player = p.name
+	}
+
 	reply, err := askQuery.askOwner(ctx, s, envelope.KeyOf(message.To), message)
 	out = admin.Outcome{Status: string(reply.Code), Reason: reply.Reason}
 	if err == nil && reply.Code == protocol.CodeOK {

@@ -213,6 +213,9 @@ func (s *Service) Deliver(ctx context.Context, key string, m admin.Message) (out
 	defer cancel()
 
 	message, err := newGameMessage(m)
+	if err == nil && m.Player != "" {
+		message.To.Player, err = s.resolveLogin(ctx, m.Player)
+	}
 	if err != nil {
 		return out, err
 	}

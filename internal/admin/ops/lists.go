@@ -2,6 +2,7 @@ package ops
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"slices"
 	"strings"
@@ -57,8 +58,26 @@ func (l *listing[Row]) page(limit int) (rows []Row, cursor string) {
 // Players implements admin.Source.
 func (s *Service) Players(ctx context.Context, q admin.ListQuery) (admin.PlayersPage, error) {
 	all, err := listCluster(ctx, s, playersQuery, listRequest(q))
+	if err == nil && q.Filter != "" {
+		s.addNamedPlayer(ctx, &all, listRequest(q))
+	}
 	rows, cursor := all.page(q.Limit)
 	return admin.PlayersPage{Players: rows, Cursor: cursor, Errors: all.Errors}, err
+}
+
+// addNamedPlayer adds the player that the filter names, who may be offline.
+func (s *Service) addNamedPlayer(ctx context.Context, l *listing[admin.PlayerRow], r listRequest) {
+	ctx, cancel := context.WithTimeout(ctx, queryTimeout/2)
+	defer cancel()
+
+	switch p, err := s.Player(ctx, r.Filter); {
+	case errors.Is(err, admin.ErrNotFound), errors.Is(err, admin.ErrInvalid): // the filter is only a part of a name
+	case err != nil:
+		l.Errors = append(l.Errors, err.Error())
+	case p.Player > r.Cursor:
+		row := admin.PlayerRow{Player: p.Player, Owner: p.Owner, Gateway: p.Gateway, Topics: len(p.Topics), IsOffline: p.Session == ""}
+		l.add(r, namedRow[admin.PlayerRow]{Name: p.Player, Row: row})
+	}
 }
 
 // Rooms implements admin.Source.

@@ -9,6 +9,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 
 	"gamed/internal/admin"
+	"gamed/internal/auth"
 	"gamed/internal/cluster"
 	"gamed/internal/config"
 	"gamed/internal/core"
@@ -32,6 +33,7 @@ type Options struct {
 	Ready    func() (ok bool, reasons []string) // whether the node accepts players
 	Findings func() []admin.Finding             // problems that only the node knows
 	Settings func() map[string]string           // see admin.Member.Settings
+	Logins   func() auth.Logins
 	Draining func() bool
 	Drain    func(context.Context) error // drains the node, and returns when that is done
 	Undrain  func() error

@@ -171,7 +171,12 @@ func (s *Service) HandleLoop(m poison.Mark) {
 }
 
 // Release implements admin.Source.
-func (s *Service) Release(_ context.Context, topicOrPlayer string) error {
+func (s *Service) Release(ctx context.Context, topicOrPlayer string) error {
+	topicOrPlayer, err := s.resolveTopicOrPlayer(ctx, topicOrPlayer)
+	if err != nil {
+		return err
+	}
+
 	key, err := entityKeyOf(topicOrPlayer)
 	if err == nil && !s.guard.Release(key) {
 		return fmt.Errorf("%w: no handler of %s is quarantined; gamed check lists those that are", admin.ErrNotFound, topicOrPlayer)

@@ -3,6 +3,7 @@ package ops
 import (
 	"errors"
 	"fmt"
+	"slices"
 	"strings"
 
 	"gamed/internal/admin"
@@ -30,7 +31,7 @@ var (
 	playerStateQuery = newQuery("state", (*Service).handlePlayerState)
 	kickQuery        = newQuery("kick", (*Service).handleKick)
 	accountQuery     = newQuery("account", (*Service).handleAccountCommand)
-	aliasQuery       = newQuery("alias", (*Service).handleAlias)
+	summaryQuery     = newQuery("player-summary", (*Service).handlePlayerSummary)
 	extendQuery      = newQuery("extend-guest", (*Service).handleExtendGuest)
 	roomStateQuery   = newQuery("room-state", (*Service).handleRoomState)
 	closeRoomQuery   = newQuery("close", (*Service).handleCloseRoom)
@@ -118,11 +119,16 @@ func (r letterRequest) validate() error { return validateKey(r.SenderKey) }
 
 // revokeRequest revokes a player's tokens, or undoes a revocation.
 type revokeRequest struct {
-	Player string
+	Names  []string // all names of the player
 	IsUndo bool
 }
 
-func (r revokeRequest) validate() error { return validateKey(envelope.PlayerPrefix + r.Player) }
+func (r revokeRequest) validate() error {
+	if len(r.Names) == 0 || slices.ContainsFunc(r.Names, func(name string) bool { return !protocol.ValidPlayer(name) }) {
+		return fmt.Errorf("%.80q: want the names of a player", r.Names)
+	}
+	return nil
+}
 
 // revocationsRequest asks for a list of revoked tokens whose version is higher than After.
 type revocationsRequest struct{ After int64 }

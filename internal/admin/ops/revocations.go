@@ -63,12 +63,13 @@ func (l *revocationList) withChange(r revokeRequest, now time.Time, guestTTL tim
 		}
 	}
 
-	if r.IsUndo {
-		delete(next.Players, r.Player)
-		return next, nil
+	for _, name := range r.Names {
+		if r.IsUndo {
+			delete(next.Players, name)
+		} else {
+			next.Players[name] = max(now.Unix(), l.Players[name])
+		}
 	}
-
-	next.Players[r.Player] = max(now.Unix(), l.Players[r.Player])
 	if len(next.Players) > maxRevocations {
 		return nil, fmt.Errorf("%w: %d players are revoked, which is the limit: gamed revoke --undo those whose tokens have expired",
 			admin.ErrConflict, maxRevocations)
@@ -314,7 +315,7 @@ func (s *Service) handleRefreshRevocations(ctx context.Context, _ none) (none, e
 
 // Revoke implements admin.Source.
 func (s *Service) Revoke(ctx context.Context, player string) error {
-	err := s.changeRevocations(ctx, revokeRequest{Player: player})
+	err := s.changeRevocations(ctx, player, revokeRequest{})
 	if err == nil { // token times are whole seconds: wait for the next second, so that a new token for this player is valid
 		wait.Sleep(ctx, time.Until(time.Now().Truncate(time.Second).Add(time.Second)))
 	}
@@ -323,16 +324,24 @@ func (s *Service) Revoke(ctx context.Context, player string) error {
 
 // Unrevoke implements admin.Source.
 func (s *Service) Unrevoke(ctx context.Context, player string) error {
-	return s.changeRevocations(ctx, revokeRequest{Player: player, IsUndo: true})
+	return s.changeRevocations(ctx, player, revokeRequest{IsUndo: true})
 }
 
-func (s *Service) changeRevocations(ctx context.Context, r revokeRequest) error {
+func (s *Service) changeRevocations(ctx context.Context, player string, r revokeRequest) (err error) {
 	if !s.opt.Config.HasAuthentication() {
 		return fmt.Errorf("%w: this cluster has no authentication, so anybody may use any name: start it with --auth jwt", admin.ErrConflict)
 	}
 
 	storing, cancel := context.WithTimeout(ctx, outcomeTimeout)
 	defer cancel()
+	r.Names, err = s.resolveTokenNames(storing, player)
+	isListed := slices.ContainsFunc(s.Revocations(), func(listed admin.Revocation) bool { return listed.Player == player })
+	if r.IsUndo && isListed && !s.opt.Logins().CanProduce(player) { // the logins may have changed since the revocation
+		r.Names = append(r.Names, player)
+	}
+	if err != nil && (r.Names == nil || !errors.Is(err, admin.ErrNotFound)) {
+		return err
+	}
 	if _, err := revokeQuery.askOwner(storing, s, envelope.RoomKey(RevocationsTopic), r); err != nil {
 		return err
 	}

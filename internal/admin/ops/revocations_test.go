@@ -23,11 +23,11 @@ func TestRevocations_AreBounded(t *testing.T) {
 
 	const guestTTL = 366 * 24 * time.Hour
 	end := now.Add(guestTTL + guestRevocationMargin)
-	if _, err := list.withChange(revokeRequest{Player: "ann"}, end.Add(-time.Second), guestTTL); !errors.Is(err, admin.ErrConflict) {
+	if _, err := list.withChange(revokeRequest{Names: []string{"ann"}}, end.Add(-time.Second), guestTTL); !errors.Is(err, admin.ErrConflict) {
 		t.Errorf("withChange on a full list = %v, want ErrConflict", err)
 	}
 
-	next, err := list.withChange(revokeRequest{Player: "ann"}, end, guestTTL)
+	next, err := list.withChange(revokeRequest{Names: []string{"ann"}}, end, guestTTL)
 	if err != nil || len(next.Players) != maxRevocations || next.Players["guest-a"] != 0 {
 		t.Errorf("withChange after the guest's tokens expired: error = %v, want ann to replace the guest", err)
 	}

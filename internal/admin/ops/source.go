@@ -147,8 +147,16 @@ func copiesOf(t *shard.Table, p uint16) (copies, filling []string) {
 	return copies, filling
 }
 
-// Locate implements admin.Source.
-func (s *Service) Locate(key string) (admin.Location, error) {
+// Locate implements admin.Source. Without authentication a key is taken literally, so that fault tests can locate players whose
+// owner is down without a delay.
+func (s *Service) Locate(ctx context.Context, key string) (admin.Location, error) {
+	if text, isPlayer := envelope.PlayerOf(key); isPlayer && s.opt.Config.HasAuthentication() {
+		p, err := s.resolveForDiagnosis(ctx, text)
+		if err != nil {
+			return admin.Location{}, err
+		}
+		key = envelope.PlayerPrefix + p.name
+	}
 	if err := validateKey(key); err != nil {
 		return admin.Location{}, fmt.Errorf("%w: %w", admin.ErrInvalid, err)
 	}
@@ -162,13 +170,12 @@ func (s *Service) Locate(key string) (admin.Location, error) {
 
 // Player implements admin.Source.
 func (s *Service) Player(ctx context.Context, id string) (admin.Player, error) {
-	request := playerRequest{Player: id}
-	return playerQuery.askOwner(ctx, s, request.entityKey(), request)
+	return askOwnerOfPlayer(ctx, s, playerQuery, id)
 }
 
 // Kick implements admin.Source.
 func (s *Service) Kick(ctx context.Context, id string) error {
-	_, err := askPlayerOrItsGuest(ctx, s, kickQuery, id)
+	_, err := askOwnerOfPlayer(ctx, s, kickQuery, id)
 	return err
 }
 
@@ -317,12 +324,12 @@ func (s *Service) localStats() nodeStats {
 		LatencyMS: float64(s.probes.workerLatencyP99().Microseconds()) / 1000, Links: links, Detours: detours}
 }
 
-func (s *Service) handlePlayerSessionQuery(_ context.Context, r playerRequest) (admin.Player, error) {
+func (s *Service) handlePlayerSessionQuery(ctx context.Context, r playerRequest) (admin.Player, error) {
 	out := admin.Player{Player: r.Player, Owner: s.router.Self().Name, Topics: []string{}, Refs: []uint64{}}
 	t := s.router.Table()
 	out.Copies, _ = copiesOf(t, shard.PartitionOf(r.entityKey()))
 
-	err := withRunningEntity(s, r.entityKey(), "player "+r.Player+" is not in memory", func(w *shard.Worker, p *player.Entity) bool {
+	err := withRunningEntity(s, r.entityKey(), "player "+r.Player+" is not known", func(w *shard.Worker, p *player.Entity) bool {
 		st := p.Status()
 		out.Gateway = st.Gateway
 		out.Session = st.Session
@@ -332,6 +339,11 @@ func (s *Service) handlePlayerSessionQuery(_ context.Context, r playerRequest) (
 		out.Refs = append(out.Refs, st.Refs...)
 		return true
 	})
+	if errors.Is(err, admin.ErrNotFound) {
+		if stored, readErr := s.handlePlayerSummary(ctx, r); readErr != nil || stored.Presence != player.Unknown {
+			return out, readErr
+		}
+	}
 	if err != nil { // after a timeout the worker may still write to the variable out
 		return admin.Player{}, err
 	}

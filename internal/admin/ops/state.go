@@ -18,7 +18,7 @@ import (
 
 // PlayerState implements admin.Source.
 func (s *Service) PlayerState(ctx context.Context, name string) (parts map[string]json.RawMessage, err error) {
-	return askPlayerOrItsGuest(ctx, s, playerStateQuery, name)
+	return askOwnerOfPlayer(ctx, s, playerStateQuery, name)
 }
 
 // RoomState implements admin.Source.

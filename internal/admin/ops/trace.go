@@ -42,6 +42,10 @@ func (s *Service) handleTrace(_ context.Context, r traceRequest) (traceResponse,
 
 // Trace implements admin.Source. It traces on all nodes, so that no message is missed when the entity moves to another node.
 func (s *Service) Trace(ctx context.Context, topicOrPlayer string) (take func() []admin.TraceLine, err error) {
+	if topicOrPlayer, err = s.resolveTopicOrPlayer(ctx, topicOrPlayer); err != nil {
+		return nil, err
+	}
+
 	request := traceRequest{ID: rand.Uint64(), Subject: topicOrPlayer}
 	if err := request.validate(); err != nil {
 		return nil, err

@@ -323,6 +323,11 @@ func stampOf(paths []string) string {
 	return b.String()
 }
 
+// AcceptsOwnTokens reports whether players can log in with a token of the command gamed token.
+func (s *Set) AcceptsOwnTokens() bool {
+	return !s.isOpen && s.tokens != nil && s.tokens.AcceptsOwnTokens()
+}
+
 func (s *Set) checkPlayerToken(token string) (listener.Identity, protocol.Code, error) {
 	c, code, err := s.tokens.Check(token)
 	if s.isOpen {

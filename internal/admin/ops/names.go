@@ -1,0 +1,139 @@
+package ops
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+
+	"gamed/internal/admin"
+	"gamed/internal/player"
+	"gamed/internal/store"
+	"gamed/protocol"
+)
+
+// Every request that names a player is resolved in this file. See docs/adr/0150.
+
+// unknownPlayerError means that a text is not a certain name, and none of its candidates exists.
+type unknownPlayerError struct {
+	text       string
+	candidates []string
+}
+
+func (e *unknownPlayerError) Error() string {
+	return fmt.Sprintf("no player is known as %.80q: for somebody who has not logged in yet, write user=ID, "+
+		"or name=NAME with a name that a configured login can produce", e.text)
+}
+
+func (*unknownPlayerError) Unwrap() error { return admin.ErrNotFound }
+
+// resolveLogin returns the name in the tokens of the player that text means. It is for requests that a linked account redirects by itself,
+// so that a retry names the same receiver before and after a link.
+func (s *Service) resolveLogin(ctx context.Context, text string) (string, error) {
+	candidates, isCertain := s.opt.Logins().Candidates(text)
+	switch {
+	case len(candidates) == 0:
+		return "", fmt.Errorf("%w: no configured login can produce the player %.80q", admin.ErrInvalid, text)
+	case isCertain:
+		return candidates[0], nil
+	}
+
+	found := map[player.Presence][]string{}
+	best := player.Unknown
+	for _, name := range candidates {
+		summary, err := s.summarizePlayer(ctx, name)
+		if err != nil {
+			return "", err
+		}
+		found[summary.Presence] = append(found[summary.Presence], name)
+		best = max(best, summary.Presence)
+	}
+
+	switch names := found[best]; {
+	case best == player.Unknown:
+		return "", &unknownPlayerError{text: text, candidates: candidates}
+	case len(names) > 1:
+		return "", fmt.Errorf("%w: %q is both a player's name and a user id: write name=%[2]s or user=%[2]s", admin.ErrConflict, text)
+	}
+	return found[best][0], nil
+}
+
+// resolvedPlayer is a player after links were followed.
+type resolvedPlayer struct {
+	name    string // the name that games see
+	account string // the account that is linked to it, or was until its erasure
+}
+
+// resolvePlayer is resolveLogin, and follows a link.
+func (s *Service) resolvePlayer(ctx context.Context, text string) (resolvedPlayer, error) {
+	name, err := s.resolveLogin(ctx, text)
+	if err != nil {
+		return resolvedPlayer{}, err
+	}
+
+	summary, err := s.summarizePlayer(ctx, name)
+	a := &summary.Account
+	if a.Link == player.Alias {
+		return resolvedPlayer{name: a.Peer, account: name}, nil
+	}
+	return resolvedPlayer{name: name, account: cmp.Or(a.Peer, a.FormerAccount)}, err
+}
+
+// resolveForDiagnosis is resolvePlayer for the tools that must work while the player's owner or the store does not respond. It follows no
+// link then.
+func (s *Service) resolveForDiagnosis(ctx context.Context, text string) (resolvedPlayer, error) {
+	ctx, cancel := context.WithTimeout(ctx, queryTimeout/2)
+	defer cancel()
+	p, err := s.resolvePlayer(ctx, text)
+	if p.name != "" {
+		return p, nil
+	}
+	return p, err
+}
+
+// resolveTopicOrPlayer returns a topic as it is.
+func (s *Service) resolveTopicOrPlayer(ctx context.Context, text string) (string, error) {
+	if protocol.ValidTopic(text) {
+		return text, nil
+	}
+	p, err := s.resolveForDiagnosis(ctx, text)
+	return p.name, err
+}
+
+// resolveTokenNames returns all names under which the tokens of a player log in. A leaked token may not have been used yet, so for an
+// unknown player these are all candidates that a login can produce.
+func (s *Service) resolveTokenNames(ctx context.Context, text string) ([]string, error) {
+	p, err := s.resolvePlayer(ctx, text)
+	if unknown, ok := errors.AsType[*unknownPlayerError](err); ok && s.opt.Logins().CanProduce(text) {
+		return unknown.candidates, nil
+	}
+	if err != nil {
+		return nil, err
+	}
+	return slices.Compact([]string{p.name, cmp.Or(p.account, p.name)}), nil
+}
+
+// askOwnerOfPlayer resolves a player, and queries the node that owns it.
+func askOwnerOfPlayer[Response any](ctx context.Context, s *Service, q query[playerRequest, Response], text string) (r Response, _ error) {
+	p, err := s.resolvePlayer(ctx, text)
+	if err != nil {
+		return r, err
+	}
+	request := playerRequest{Player: p.name}
+	return q.askOwner(ctx, s, request.entityKey(), request)
+}
+
+func (s *Service) summarizePlayer(ctx context.Context, name string) (player.Summary, error) {
+	request := playerRequest{Player: name}
+	return summaryQuery.askOwner(ctx, s, request.entityKey(), request)
+}
+
+// handlePlayerSummary does not load the player.
+func (s *Service) handlePlayerSummary(ctx context.Context, r playerRequest) (player.Summary, error) {
+	sections, err := s.readPlayerSections(ctx, r.entityKey())
+	if errors.As(err, new(*store.DamagedError)) {
+		return player.Summary{Presence: player.HasState}, nil
+	}
+	return player.SummaryOf(sections), err
+}
