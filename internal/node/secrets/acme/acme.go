@@ -27,6 +27,7 @@ import (
 	"github.com/mholt/acmez/v3"
 	"github.com/mholt/acmez/v3/acme"
 
+	"gamed/internal/config"
 	"gamed/internal/config/textfile"
 	"gamed/internal/retry"
 	"gamed/internal/wait"
@@ -112,7 +113,8 @@ func (m *Manager) Run(ctx context.Context) {
 		err := m.orderCertificate(ctx)
 		m.isFailing.Store(err != nil)
 		if err != nil && ctx.Err() == nil {
-			m.opt.Log.Error("cannot get a certificate. "+Advice, "domain", m.opt.Domain, "retry_in", retryPause, "err", err)
+			m.opt.Log.Error("cannot get a certificate. "+Advice, "domain", m.opt.Domain, "retry_in", retryPause,
+				"err", config.Redact(err.Error(), m.opt.DirectoryURL))
 		}
 
 		if m.timeUntilRenewal() > 0 {
