@@ -111,7 +111,8 @@ func (w *World) handleNodeMessage(to envelope.NodeID, e *envelope.Envelope) {
 	case envelope.Repair:
 		w.enqueueForEntity(envelope.Pack(envelope.PlayerPrefix+e.Member(), &membership.AskMember{Topic: e.Topic, HeldConn: e.Conn}))
 	case envelope.AskReceipt:
-		w.enqueueForEntity(envelope.Pack(envelope.RoomKey(e.Topic), &stream.Receipt{Node: to, Asked: e.Ref, Received: stream.Range{Last: e.Ref}}))
+		receipt := stream.Receipt{Node: to, Asked: e.Ref, Received: stream.Ranges{{Last: e.Ref}}}
+		w.enqueueForEntity(envelope.Pack(envelope.RoomKey(e.Topic), &receipt))
 	case envelope.Skip:
 		for _, p := range w.streams[e.Topic] {
 			if p.offsets[e.Topic] < e.Offset {

@@ -1,5 +1,5 @@
-// Package knob declares the bounds of queues and batches that the simulator may shrink, so that a dozen players reach them. The idea and the
-// name are FoundationDB's. In a server a bound never changes, and users cannot set it.
+// Package knob declares the bounds of queues and batches that the simulator may shrink, so that a dozen players reach them. The idea and
+// the name are FoundationDB's. In a server a bound never changes, and users cannot set it.
 //
 //	var maxQueued = knob.New("relay: queued pushes", 1024, 4)
 //

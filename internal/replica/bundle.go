@@ -7,7 +7,8 @@ import (
 	"gamed/internal/knob"
 )
 
-// Queues count messages, so a room that sends each of 3,000 members a push would fill them. Its pushes to a node therefore travel in bundles.
+// Queues count messages, so a room that sends each of 3,000 members a push would fill them. Its pushes to a node therefore travel in
+// bundles.
 var (
 	minMessagesForBundles = knob.New("outbox: messages before pushes are bundled", 64, 2)
 	maxBundleBytes        = knob.New("outbox: bytes of a bundle", 64<<10, 256) // only the last push may exceed it

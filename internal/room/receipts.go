@@ -90,7 +90,7 @@ func (rs *receipts) confirm(receipt *stream.Receipt) {
 	for _, m := range account.members {
 		switch pending := &m.unconfirmed; {
 		case pending.account != account || pending.First > receipt.Asked:
-		case pending.First < receipt.Received.First || min(pending.Last, receipt.Asked) > receipt.Received.Last:
+		case !receipt.Received.Cover(pending.First, min(pending.Last, receipt.Asked)):
 			rs.queueRepair(m)
 		case pending.Last > receipt.Asked:
 			pending.First = receipt.Asked + 1

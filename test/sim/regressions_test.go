@@ -27,7 +27,8 @@ func verbsNamed(names ...string) []swarm.Verb {
 	return slices.DeleteFunc(slices.Clone(swarm.Verbs), func(v swarm.Verb) bool { return !slices.Contains(names, v.Name) })
 }
 
-// Entities without state move. Half of them then get their first change, which must be readable on every disk. The copies must drop the rest.
+// Entities without state move. Half of them then get their first change, which must be readable on every disk. The copies must drop the
+// rest.
 func TestSimMove_EntitiesWithoutState(t *testing.T) {
 	seeds(t, 1, 20, func(w *world) {
 		w.idleTimeout = time.Minute

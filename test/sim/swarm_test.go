@@ -258,8 +258,8 @@ func (w *world) countMessages(alsoExcept ...envelope.Kind) (sum int) {
 	return sum
 }
 
-// playOnSlowNodes checks the invariant on resends: when nodes are only slow, messages per call stay bounded. It plays the same matches twice.
-// No message is lost in either run, so none has to be resent.
+// playOnSlowNodes checks the invariant on resends: when nodes are only slow, messages per call stay bounded. It plays the same matches
+// twice. No message is lost in either run, so none has to be resent.
 func (w *world) playOnSlowNodes() {
 	const maxGrowth = 2
 	w.games = swarm.Games()

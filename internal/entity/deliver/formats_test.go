@@ -17,5 +17,6 @@ func TestBatch_LargestDecodes(t *testing.T) {
 	m := message{1, 2, "from:", "ann", "to:", "event", []byte{1}, Terms{true, true, true, true, 1, 1}, "guest-a", true}
 	o := outcome{1, 2, "code", "text"}
 	envelopetest.As[Batch](envelope.Pack("", &Batch{"sender", slices.Repeat([]message{m}, batchMessages.Value()), 1, true}))
-	envelopetest.As[Outcomes](envelope.Pack("", &Outcomes{"receiver", slices.Repeat([]outcome{o}, batchMessages.Value()+(keptChunks+1)*chunkSize), 1}))
+	most := batchMessages.Value() + (keptChunks+1)*chunkSize
+	envelopetest.As[Outcomes](envelope.Pack("", &Outcomes{"receiver", slices.Repeat([]outcome{o}, most), 1}))
 }

@@ -1,6 +1,8 @@
 package stream
 
 import (
+	"slices"
+
 	"gamed/internal/envelope"
 	"gamed/internal/sched"
 	"gamed/protocol"
@@ -116,26 +118,35 @@ func (s Source) Repair(member string, conn uint64) envelope.Envelope {
 
 // Range is a run of consecutive numbers, including both ends. The zero value is empty.
 type Range struct {
-	First uint64 `msgpack:"first"`
-	Last  uint64 `msgpack:"last"`
+	First uint64 `msgpack:"first,omitempty"`
+	Last  uint64 `msgpack:"last,omitempty"`
 }
 
-// Add extends the range by a number, or begins a new one if the number does not follow it. 0 is no number.
-func (r *Range) Add(number uint64) {
+// Ranges are the latest runs of numbers that a relay has received, as in TCP's selective acknowledgements. The newest comes first.
+type Ranges [8]Range
+
+// Add extends the newest range by a number, or begins a new one and drops the oldest. 0 is no number.
+func (rs *Ranges) Add(number uint64) {
 	if number == 0 {
 		return
 	}
-	if number != r.Last+1 {
-		r.First = number
+	if number != rs[0].Last+1 {
+		copy(rs[1:], rs[:])
+		rs[0].First = number
 	}
-	r.Last = number
+	rs[0].Last = number
+}
+
+// Cover reports whether all numbers from first to last have been received.
+func (rs *Ranges) Cover(first, last uint64) bool {
+	return slices.ContainsFunc(rs[:], func(r Range) bool { return r.First <= first && last <= r.Last })
 }
 
 // Receipt is the reply to AskReceipt.
 type Receipt struct {
 	Node     envelope.NodeID `msgpack:"node"`
-	Asked    uint64          `msgpack:"asked"`    // from the request
-	Received Range           `msgpack:"received"` // the latest numbers that have arrived without a gap
+	Asked    uint64          `msgpack:"asked"` // from the request
+	Received Ranges          `msgpack:"received"`
 }
 
 // Kind implements envelope.Message.

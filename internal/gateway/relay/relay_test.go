@@ -444,7 +444,7 @@ func TestRelay_FullReportsLostPushWithoutOffset(t *testing.T) {
 		synctest.Wait()
 		batch.relays.Handle(new(stream.Source{Topic: topic}.AskReceipt(e.Ref)))
 		synctest.Wait()
-		if got := batch.receipt; got.Asked != e.Ref || got.Received.Last == 0 || got.Received.Last > uint64(maxQueuedPushes.Value()) {
+		if got := batch.receipt; got.Asked != e.Ref || !got.Received.Cover(1, 1000) || got.Received.Cover(1, 2000) {
 			t.Fatalf("receipt = %+v, want one for the pushes that fit into the mailbox", got)
 		}
 	})

@@ -20,7 +20,7 @@ func (r *relayWorker) sendReceipt(request *envelope.Envelope) {
 		}
 	}
 
-	receipt := stream.Receipt{Node: r.relays.router.Self(), Asked: request.Ref, Received: stream.Range{Last: request.Ref}}
+	receipt := stream.Receipt{Node: r.relays.router.Self(), Asked: request.Ref, Received: stream.Ranges{{Last: request.Ref}}}
 	if rl := r.topics[request.Topic]; rl != nil {
 		receipt.Received = rl.received
 	}
@@ -60,6 +60,6 @@ func (r *relayWorker) insertState(rl *topicRelay, state *envelope.Envelope) {
 }
 
 func (r *relayWorker) abortRepair(sub *subscriber) {
-	r.topics[sub.held.topic].received = stream.Range{}
+	r.topics[sub.held.topic].received = stream.Ranges{}
 	r.releaseHeldPushes(sub, 0)
 }

@@ -35,10 +35,10 @@ type relayWorker struct {
 // topicRelay holds one topic's members on this node.
 type topicRelay struct {
 	topic             string
-	deliveredOffset   uint64       // the offset up to which the relay has all pushes
-	announcedOffset   uint64       // the largest offset that the room has mentioned
-	term              uint64       // the term of the room's newest owner. Messages of an older owner are ignored
-	received          stream.Range // the numbers of the targeted pushes, see stream.Receipt
+	deliveredOffset   uint64        // the offset up to which the relay has all pushes
+	announcedOffset   uint64        // the largest offset that the room has mentioned
+	term              uint64        // the term of the room's newest owner. Messages of an older owner are ignored
+	received          stream.Ranges // the numbers of the targeted pushes, see stream.Receipt
 	resendRequestedAt time.Time
 	members           map[string]*subscriber // by player
 	// The same members, roughly in order of arrival. That matches their sockets' layout in memory, so writing in this order is faster.

@@ -1,9 +1,9 @@
 // Package swarm is the simulator's test game. It uses all of the game API, and a test in test/arch fails when the API gets a function that
 // it does not use.
 //
-// A client names a [Verb] in each [Call]. Every part keeps a [Ledger] of what it has started, and of what has arrived. The ledger is part of
-// the state, so a handler that is rolled back leaves no trace. At the end of a match the simulator reads the ledgers, and compares them with
-// each other and with what its clients have received.
+// A client names a [Verb] in each [Call]. Every part keeps a [Ledger] of what it has started, and of what has arrived. The ledger is
+// part of the state, so a handler that is rolled back leaves no trace. At the end of a match the simulator reads the ledgers, and
+// compares them with each other and with what its clients have received.
 package swarm
 
 import (
