@@ -201,13 +201,31 @@ func refuseMessage(c *part.Context, err error) {
 func (r *Room) withGlobalRosterAndClock(c *part.Context, handle func()) {
 	roster := c.Roster
 	now := c.At
+	clock := c.Clock
+	if r.isLeadOfRoomTree() {
+		c.Clock = leadClock{PlayClock: clock, context: c}
+	}
 	c.Roster = &Audience{Roster: roster, room: r, cluster: c.Cluster}
 	c.At = now.Add(-r.Lag)
 	defer func() {
 		c.Roster = roster
 		c.At = now
+		c.Clock = clock
 	}()
 	handle()
+}
+
+// leadClock shows a round as closed once the lead has its tally. The lead's own countdown may run for longer than those of the branches.
+type leadClock struct {
+	part.PlayClock
+	context *part.Context
+}
+
+func (l leadClock) Read(name string, isRound bool) (part.Countdown, bool) {
+	if _, isCounting := l.context.Entries.Get(pendingSumsTable, name); isRound && !isCounting {
+		return part.Countdown{}, false
+	}
+	return l.PlayClock.Read(name, isRound)
 }
 
 // runGameHandler runs a handler of the game. The root of the tree of rooms turns the handler's effects into a log entry for the rooms below

@@ -250,9 +250,10 @@ func (l *Ledger) onTick(c *game.RoomContext) {
 	}
 }
 
-func (l *Ledger) onTally(_ *game.RoomContext, t game.Tally) {
+func (l *Ledger) onTally(c *game.RoomContext, t game.Tally) {
 	if t.IsFinal {
 		l.arrive("Round", t.Round)
+		l.require(!c.Round(t.Round).Status().IsOpen, "round %s is open after its tally", t.Round)
 		l.Votes[t.Round] = t.Slots[0]
 	}
 }
