@@ -15,9 +15,11 @@ const (
 )
 
 var (
-	serviceName    = regexp.MustCompile(`^id(\..+|-[0-9a-f]{32})$`) // a result of PlayerOf
-	guestName      = regexp.MustCompile(`^guest-[a-z2-7]{20}$`)     // a result of Keyring.NewGuest
-	reservedPrefix = regexp.MustCompile(`^(id[.-]|guest-)`)
+	serviceName = regexp.MustCompile(`^id(\..+|-[0-9a-f]{32})$`) // a result of PlayerOf
+	guestName   = regexp.MustCompile(`^guest-[a-z2-7]{20}$`)     // a result of Keyring.NewGuest
+
+	// unlikelyUserID matches what is probably a mistake: a malformed name, an entity's key, a token, or a text with whitespace around it.
+	unlikelyUserID = regexp.MustCompile(`^(id[.-]|guest-|player/|\s)|\s$|\.eyJ`)
 )
 
 // Logins says how players can log in to a cluster, and so which names can exist.
@@ -45,7 +47,7 @@ func (l Logins) Candidates(text string) (names []string, isCertain bool) {
 	}
 
 	names = l.playersOfSubject(text)
-	if l.CanProduce(text) || reservedPrefix.MatchString(text) { // such as "id.auth0|123", or a guest after guests were turned off
+	if l.CanProduce(text) || unlikelyUserID.MatchString(text) { // such as "id.auth0|123", or a guest after guests were turned off
 		return slices.Compact(append(ifValid(text), names...)), false
 	}
 	return names, len(names) == 1
