@@ -146,6 +146,16 @@ func TestNames_FollowLinksAndRejectAmbiguity(t *testing.T) {
 	s.expect("[]", func() (any, error) { return s.operator.Revocations(t.Context()) })
 }
 
+// Anybody can give a name state, for example by a payment. That must not divert a revocation.
+func TestRevoke_CoversBothMeaningsWithoutLogin(t *testing.T) {
+	s := startStudio(t, shop)
+	s.buy("user=host", "hat", http.StatusOK)
+	s.expect("null", func() (any, error) { return nil, s.operator.Revoke(t.Context(), "host") })
+	for _, name := range []string{`"host"`, `"id.host"`} {
+		s.expect(name, func() (any, error) { return s.operator.Revocations(t.Context()) })
+	}
+}
+
 type carelessContext interface {
 	game.AnyContext
 	Close()

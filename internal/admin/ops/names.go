@@ -15,19 +15,6 @@ import (
 
 // Every request that names a player is resolved in this file. See docs/adr/0150.
 
-// unknownPlayerError means that a text is not a certain name, and none of its candidates exists.
-type unknownPlayerError struct {
-	text       string
-	candidates []string
-}
-
-func (e *unknownPlayerError) Error() string {
-	return fmt.Sprintf("no player is known as %.80q: for somebody who has not logged in yet, write user=ID, "+
-		"or name=NAME with a name that a configured login can produce", e.text)
-}
-
-func (*unknownPlayerError) Unwrap() error { return admin.ErrNotFound }
-
 // resolveLogin returns the name in the tokens of the player that text means. It is for requests that a linked account redirects by itself,
 // so that a retry names the same receiver before and after a link.
 func (s *Service) resolveLogin(ctx context.Context, text string) (string, error) {
@@ -39,24 +26,31 @@ func (s *Service) resolveLogin(ctx context.Context, text string) (string, error)
 		return candidates[0], nil
 	}
 
+	names, presence, err := s.mostPresent(ctx, candidates)
+	switch {
+	case err != nil:
+		return "", err
+	case presence == player.Unknown:
+		return "", fmt.Errorf("%w: no player is known as %.80q: for somebody who has not logged in yet, write user=ID, "+
+			"or name=NAME with a name that a configured login can produce", admin.ErrNotFound, text)
+	case len(names) > 1:
+		return "", fmt.Errorf("%w: %q is both a player's name and a user id: write name=%[2]s or user=%[2]s", admin.ErrConflict, text)
+	}
+	return names[0], nil
+}
+
+// mostPresent returns the candidates that have the highest presence.
+func (s *Service) mostPresent(ctx context.Context, candidates []string) (names []string, best player.Presence, _ error) {
 	found := map[player.Presence][]string{}
-	best := player.Unknown
 	for _, name := range candidates {
 		summary, err := s.summarizePlayer(ctx, name)
 		if err != nil {
-			return "", err
+			return nil, player.Unknown, err
 		}
 		found[summary.Presence] = append(found[summary.Presence], name)
 		best = max(best, summary.Presence)
 	}
-
-	switch names := found[best]; {
-	case best == player.Unknown:
-		return "", &unknownPlayerError{text: text, candidates: candidates}
-	case len(names) > 1:
-		return "", fmt.Errorf("%w: %q is both a player's name and a user id: write name=%[2]s or user=%[2]s", admin.ErrConflict, text)
-	}
-	return found[best][0], nil
+	return found[best], best, nil
 }
 
 // resolvedPlayer is a player after links were followed.
@@ -101,13 +95,19 @@ func (s *Service) resolveTopicOrPlayer(ctx context.Context, text string) (string
 	return p.name, err
 }
 
-// resolveTokenNames returns all names under which the tokens of a player log in. A leaked token may not have been used yet, so for an
-// unknown player these are all candidates that a login can produce.
+// resolveTokenNames returns all names under which the tokens of a player log in. A leaked token may not have been used yet, so an
+// ambiguous text means all its candidates, unless one of them has logged in.
 func (s *Service) resolveTokenNames(ctx context.Context, text string) ([]string, error) {
-	p, err := s.resolvePlayer(ctx, text)
-	if unknown, ok := errors.AsType[*unknownPlayerError](err); ok && s.opt.Logins().CanProduce(text) {
-		return unknown.candidates, nil
+	logins := s.opt.Logins()
+	if candidates, isCertain := logins.Candidates(text); !isCertain && logins.CanProduce(text) {
+		if _, presence, err := s.mostPresent(ctx, candidates); err != nil {
+			return nil, err
+		} else if presence < player.HasLoggedIn {
+			return candidates, nil
+		}
 	}
+
+	p, err := s.resolvePlayer(ctx, text)
 	if err != nil {
 		return nil, err
 	}
