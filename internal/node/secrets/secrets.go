@@ -172,7 +172,8 @@ func (s *Set) pollLoginServiceKeys(ctx context.Context) {
 			return
 		}
 		bad.Inc()
-		rare.Warn("jwks", "cannot fetch the keys of the login service; the old keys stay in use. Check --auth-jwks-url", "err", err)
+		rare.Warn("jwks", "cannot fetch the keys of the login service; the old keys stay in use. Check --auth-jwks-url",
+			"err", config.Redact(err.Error(), s.keysURL))
 	})
 }
 
