@@ -66,7 +66,7 @@ type relayItem struct {
 	resendFilter func(topic string) bool // not nil: selects the topics whose rooms are asked for missing pushes
 }
 
-var maxQueuedPushes = knob.New("relay: queued pushes of one topic", 1024, 2)
+var maxQueuedPushes = knob.New("relay: queued pushes of one topic", 1024, 4) // the pushes that repair one member must fit
 
 // New starts n relay goroutines. Close stops them. countLost counts the messages that could not be queued or sent.
 func New(n int, lookup func(conn uint64) Sink, router Router, countLost func()) *Relays {
