@@ -59,8 +59,7 @@ func (s *Server) acceptLoop(ctx context.Context) error {
 }
 
 // waitForPollLoopCatchUp keeps acceptLoop from running far ahead of the poll loops, which read the accepted sockets. Each call waits for
-// one loop, in round-robin order. Otherwise, on a busy node, the HELLOs of a burst of clients would wait for longer than HelloTimeout. Each
-// client would retry, and no login would succeed.
+// one loop, in round-robin order. Otherwise, on a busy node, the HELLOs of a burst of clients would be evicted before they are read.
 func (s *Server) waitForPollLoopCatchUp(roundRobinIndex uint64) {
 	if len(s.loops) > 0 {
 		lead := min(maxAcceptLead, s.opt.MaxPreHello/(2*len(s.loops))) // beyond MaxPreHello, connections with an unread HELLO are closed
@@ -132,40 +131,22 @@ func (s *Server) startConn(a acceptedSocket, isProxied bool) error {
 	c.lastFrameAt.Store(now)
 	s.mu.Lock()
 	s.all.add(c)
-	s.preHello.add(c)
 	s.open.Add(1)
-
-	var oldest *Conn
-	if s.preHello.count > s.opt.MaxPreHello {
-		oldest = s.preHello.head
-		s.preHello.remove(oldest)
-		s.metrics.preHello.Dec()
-	}
 	s.mu.Unlock()
 
 	s.metrics.accepted.Inc()
 	s.metrics.conns.Inc()
-	s.metrics.preHello.Inc()
-	if oldest != nil {
-		oldest.requestClose(closeInfo{reason: ReasonCrowded})
+	evicted := s.arrivals.add(c)
+	s.clock.scheduleCheck(c, now+int64(min(stallTimeout, s.opt.HelloTimeout)))
+	serve()
+	if evicted != nil { // only now, because it may be c, whose descriptor serve needs
+		evicted.abort(ReasonCrowded)
 	}
 
-	s.clock.scheduleCheck(c, now+int64(s.opt.HelloTimeout))
-	serve()
 	if c.id%acceptsPerYield == 0 {
 		s.waitForPollLoopCatchUp(c.id / acceptsPerYield)
 	}
 	return nil
-}
-
-// removeFromPreHelloList removes c from the list of connections that have not sent HELLO, after its HELLO or when it closes.
-func (s *Server) removeFromPreHelloList(c *Conn) {
-	s.mu.Lock()
-	if s.preHello.contains(c) {
-		s.preHello.remove(c)
-		s.metrics.preHello.Dec()
-	}
-	s.mu.Unlock()
 }
 
 // unregisterConn removes a closed connection from the lists and counters.

@@ -86,10 +86,11 @@ type Conn struct {
 	player string
 	token  *Identity // nil without authentication
 
-	words     *textCommandSession // nil unless the client types text commands (dialectWords)
-	web       *webSocket          // nil unless this is a WebSocket; written by the reader with mu held
-	sendQueue *sendQueue          // nil when nothing waits
-	closeInfo *closeInfo          // nil until the connection closes
+	arrival   atomic.Pointer[arrival] // nil after HELLO
+	words     *textCommandSession     // nil unless the client types text commands (dialectWords)
+	web       *webSocket              // nil unless this is a WebSocket; written by the reader with mu held
+	sendQueue *sendQueue              // nil when nothing waits
+	closeInfo *closeInfo              // nil until the connection closes
 }
 
 // compactAddr is a netip.AddrPort without a zone. It needs only 18 bytes.

@@ -1,13 +1,12 @@
 package listener
 
-// listKind is a list that a connection can be in. It can be in all three at a time. The links are in the connection itself, so a list
+// listKind is a list that a connection can be in. It can be in both at a time. The links are in the connection itself, so a list
 // costs no allocation.
 type listKind uint8
 
 const (
-	inAll      listKind = iota // every open connection
-	inPreHello                 // connections whose HELLO is not complete, oldest first
-	inWheel                    // one slot of the timer wheel
+	inAll   listKind = iota // every open connection
+	inWheel                 // one slot of the timer wheel
 	numListKinds
 )
 

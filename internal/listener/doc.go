@@ -26,11 +26,11 @@
 // # Goroutines
 //
 // One goroutine accepts connections. One is the clock: it keeps the time for all connections and checks their deadlines, which are in a
-// timer wheel.
+// timer wheel. When many are due, as heartbeats are after a broadcast, it divides them among all processors.
 //
 // Every connection has one reader, the goroutine that runs [Conn.serveOnce]. On Linux (amd64, arm64) the reader is a poll loop that serves
 // thousands of connections. On other systems each connection has its own goroutine, and a second one while the socket is blocked. A TLS
-// handshake has a goroutine from the client's first complete message until the handshake ends. A plain HTTP request has the goroutines
+// handshake has a goroutine from its turn in a [workQueue] until the handshake ends. A plain HTTP request has the goroutines
 // of net/http and one that passes the input to them; see http.go.
 //
 // Only the reader reads, ends the connection and closes its socket; all other goroutines only wake it. The reason: when a descriptor is

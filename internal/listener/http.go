@@ -3,6 +3,7 @@ package listener
 import (
 	"context"
 	"log/slog"
+	"math"
 	"net"
 	"net/http"
 	"slices"
@@ -10,7 +11,6 @@ import (
 	"sync/atomic"
 	"time"
 
-	"gamed/internal/limit"
 	"gamed/internal/wait"
 )
 
@@ -19,31 +19,26 @@ import (
 // Between them it has no goroutine and no buffer, and the listener reads each header itself.
 
 const (
-	maxExchanges    = 512              // concurrent requests; one more evicts the oldest request of the address that has the most
 	maxBody         = 64 << 10         // longest body of a request, in bytes
 	exchangeTimeout = 30 * time.Second // from the end of a request's header to the end of its response
 	maxKeepAliveAge = 30 * time.Second // a connection of this age is closed after its next response
 )
 
-// Concurrent requests may use 1/exchangeShare of the node's memory. Each uses up to exchangeBytes.
+// Concurrent requests may use 1/exchangeShare of the node's memory. Each uses up to exchangeBytes. Further requests wait.
 const (
 	exchangeShare = 16
 	exchangeBytes = 128 << 10
 	minExchanges  = 64
 )
 
-// exchangeLimit returns how many requests may be in progress.
-func (s *Server) exchangeLimit() int {
-	return min(max(s.opt.Memory.Share(exchangeShare)/exchangeBytes, minExchanges), maxExchanges)
-}
-
 // httpExchange is one HTTP request and its response. It is the net.Conn of net/http.
 type httpExchange struct {
 	net.Conn            // reads what pumpInputToPipe writes to pipeWriter; it provides the read deadlines
 	pipeWriter net.Conn // the other end of the pipe
 	conn       *Conn
-	isSecure   bool // the client used https, here or at a proxy
-	slot       *limit.Slot
+	isSecure   bool          // the client used https, here or at a proxy
+	job        *job          // nil for a health check
+	bodyLeft   int64         // bytes of the body that have not arrived; used by the reader alone
 	wake       chan struct{} // tells pumpInputToPipe that there is input
 	ended      chan struct{} // closed when the connection ends, or goes on to the next request
 
@@ -90,23 +85,43 @@ func (c *Conn) mayKeepAlive(r *http.Request) bool {
 }
 
 // startHTTPExchange hands a request to net/http. rest is the input after its header.
-func (c *Conn) startHTTPExchange(header, rest []byte, isSecure, keepsAlive bool) {
+func (c *Conn) startHTTPExchange(r *http.Request, header, rest []byte, keepsAlive bool) {
+	c.restartWait()
 	if !c.changePhase(phaseHello, phaseHTTP) {
 		return
 	}
 
-	e := &httpExchange{conn: c, isSecure: isSecure, keepsAlive: keepsAlive, wake: make(chan struct{}, 1), ended: make(chan struct{})}
+	e := &httpExchange{conn: c, isSecure: c.clientUsedTLS(r), keepsAlive: keepsAlive, bodyLeft: r.ContentLength,
+		wake: make(chan struct{}, 1), ended: make(chan struct{})}
+	if r.ContentLength < 0 { // the listener does not know where a chunked body ends
+		e.bodyLeft = math.MaxInt64
+	}
 	e.Conn, e.pipeWriter = net.Pipe()
-	e.slot = c.srv.exchanges.Take(evictableExchange{e})
 	c.attachment = e
-	c.lastFrameAt.Store(c.srv.clock.now())
 	e.queueForPipe(header)
 	e.bufferInput(rest)
-	c.srv.running.Go(e.pumpInputToPipe)
 
-	server := c.srv.closingHTTP
-	if keepsAlive {
-		server = c.srv.keepAliveHTTP
+	// A health check does not queue. Otherwise the proxy would remove a busy node, and send its crowd to the next one.
+	if r.Method == http.MethodGet && r.URL.Path == "/healthz" && r.ContentLength == 0 {
+		c.srv.arrivals.setProgress(c, served)
+		e.serve()
+		return
+	}
+
+	e.job = c.newJob(c.srv.exchanges, func() {
+		e.serve()
+		c.wakeReader()
+	})
+	e.job.submit()
+}
+
+func (e *httpExchange) serve() {
+	s := e.conn.srv
+	s.running.Go(e.pumpInputToPipe)
+
+	server := s.closingHTTP
+	if e.keepsAlive {
+		server = s.keepAliveHTTP
 	}
 	_ = server.Serve(&singleListener{e}) // starts a goroutine for the request, and returns at once
 }
@@ -130,12 +145,10 @@ func (c *Conn) awaitNextHTTPRequest() {
 	e.releaseResources()
 	c.attachment = nil
 
-	now := c.srv.clock.now()
-	c.lastFrameAt.Store(now)
+	c.restartWait()
 	if !c.changePhase(phaseHTTP, phaseHTTPIdle) {
 		return
 	}
-	c.srv.clock.scheduleCheck(c, now+int64(c.srv.opt.HelloTimeout))
 
 	if len(e.nextRequest) > 0 {
 		c.dispatchInputByDialect(e.nextRequest) // the result can be ignored: if it is false, the connection is closing
@@ -150,9 +163,8 @@ func (c *Conn) admitRequestAfterIdle() (isAllowed bool) {
 	}
 
 	from := c.RemoteAddr().Addr()
-	now := c.srv.clock.now()
-	c.lastFrameAt.Store(now)
-	if isExempt(from) || c.srv.connLimiter.allowRequest(from, now) {
+	c.restartWait()
+	if isExempt(from) || c.srv.connLimiter.allowRequest(from, c.srv.clock.now()) {
 		return true
 	}
 
@@ -162,6 +174,11 @@ func (c *Conn) admitRequestAfterIdle() (isAllowed bool) {
 
 // bufferInput takes the input after the request's header from the reader. It never blocks.
 func (e *httpExchange) bufferInput(b []byte) {
+	e.bodyLeft -= int64(len(b))
+	if a := e.conn.arrival.Load(); a != nil {
+		a.awaitsBody.Store(e.bodyLeft > 0)
+	}
+
 	switch {
 	case len(b) == 0:
 	case !e.keepsAlive:
@@ -208,7 +225,7 @@ func (e *httpExchange) pumpInputToPipe() {
 func (e *httpExchange) releaseResources() {
 	close(e.ended)
 	_ = e.pipeWriter.Close()
-	e.slot.Release()
+	e.job.finish()
 }
 
 // Write sends a piece of the response. It waits while the client does not read, so a long response needs little memory.
@@ -257,15 +274,6 @@ func (e *httpExchange) Close() error {
 
 // RemoteAddr returns the client's address, also behind a proxy.
 func (e *httpExchange) RemoteAddr() net.Addr { return net.TCPAddrFromAddrPort(e.conn.RemoteAddr()) }
-
-// evictableExchange is an httpExchange whose Close makes room for another one.
-type evictableExchange struct{ *httpExchange }
-
-// Close closes the connection without waiting for the client.
-func (e evictableExchange) Close() error {
-	e.conn.abort(ReasonCrowded)
-	return nil
-}
 
 // singleListener is a net.Listener with one connection.
 type singleListener struct{ conn net.Conn }

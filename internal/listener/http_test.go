@@ -9,6 +9,7 @@ import (
 	"strings"
 	"sync/atomic"
 	"testing"
+	"time"
 
 	"gamed/internal/testkit"
 	"gamed/protocol"
@@ -130,30 +131,40 @@ func TestHTTP_LongResponses(t *testing.T) {
 	}
 }
 
-// Requests that hang block neither players nor health checks.
+// Slow requests block neither players nor health checks, and yield their slots to other requests.
 func TestSlowHTTPClients(t *testing.T) {
 	t.Parallel()
-	plainOnly(t)
-	var running, begun atomic.Int64
-	s := start(t, newEcho(), withRoute("/slow", func(_ http.ResponseWriter, r *http.Request) {
-		begun.Add(1)
-		running.Add(1)
-		defer running.Add(-1)
-		<-r.Context().Done()
-	}))
+	var begun atomic.Int64
+	s := start(t, newEcho(), func(o *Options) {
+		o.FrameTimeout = time.Hour
+		withRoute("/slow", func(_ http.ResponseWriter, r *http.Request) {
+			begun.Add(1)
+			_, _ = io.Copy(io.Discard, r.Body)
+		})(o)
+	})
+	s.exchanges.mu.Lock()
+	s.exchanges.slots = 1
+	s.exchanges.mu.Unlock()
 
-	for i := range int64(maxExchanges + 20) {
-		dial(t, s).send([]byte("GET /slow HTTP/1.0\r\n\r\n"))
-		if i == 20 || i == maxExchanges+19 {
-			testkit.Await(t, "the handlers have started", func() bool { return begun.Load() == i+1 })
-		}
-	}
+	slow := dial(t, s)
+	slow.send([]byte("POST /slow HTTP/1.0\r\nContent-Length: 9\r\n\r\n1"))
+	testkit.Await(t, "the handler has started", func() bool { return begun.Load() == 1 })
+	honest := dial(t, s)
+	honest.send([]byte("GET /slow HTTP/1.0\r\n\r\n"))
+	testkit.Await(t, "the second request is queued", func() bool {
+		_, hasBacklog := s.exchanges.usage()
+		return hasBacklog
+	})
 
-	testkit.Await(t, "the oldest requests are evicted", func() bool { return running.Load() == maxExchanges })
 	if r, _ := ask(t, s, "GET", "/healthz"); r.StatusCode != http.StatusOK {
 		t.Fatalf("GET /healthz = %s, want 200", r.Status)
 	}
 	dial(t, s).hello("ann")
+
+	s.clock.advance(stallTimeout + 2*stallRecheck)
+	if r, _ := honest.answer("GET"); r.StatusCode != http.StatusOK {
+		t.Fatalf("the queued request got %s, want 200", r.Status)
+	}
 }
 
 func TestHTTP_IncompleteRequestTimesOut(t *testing.T) {

@@ -48,7 +48,10 @@ func TestKeepAlive_RequestsThenWebSocket(t *testing.T) {
 	p.expectKeptAlive("/second")
 	p.send(third[9:])
 	p.expectKeptAlive("/third")
-	testkit.Await(t, "the idle connection has no exchange", func() bool { return s.exchanges.InUse() == 0 })
+	testkit.Await(t, "the idle connection has no exchange", func() bool {
+		running, _ := s.exchanges.usage()
+		return running == 0
+	})
 
 	p.send(webRequest())
 	if r, _ := p.nextAnswer("GET"); r.StatusCode != http.StatusSwitchingProtocols {

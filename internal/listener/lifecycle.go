@@ -31,6 +31,10 @@ func (c *Conn) serveOnce(buf []byte, readUntilEmpty bool) serveResult {
 		if c.readerWakeupAt.Load() > 0 && c.isReadingPaused() {
 			return serveWait
 		}
+		if c.isQueued() {
+			c.closeIfHandshakeAbandoned()
+			return serveWait
+		}
 
 		// if the handshake has just ended, first handle the input that has been read already
 		isBusy, hasBufferedInput := c.tlsHandshakeState()
@@ -98,7 +102,7 @@ func (c *Conn) maxReadSize() int {
 	switch {
 	case c.allowsCompression():
 		return inflatedBytesPerTurn
-	case c.wastedFrames >= maxWastedFrames:
+	case c.wastedFrames >= maxWastedFrames, c.arrival.Load() != nil: // see arrivalBytes
 		return throttledReadSize
 	}
 	return readBufferSize
@@ -221,7 +225,7 @@ func (c *Conn) beginClose(readErr error, buf []byte) serveResult {
 	e := *c.closeInfo
 	c.mu.Unlock()
 
-	c.srv.removeFromPreHelloList(c)
+	c.srv.arrivals.remove(c)
 	if c.hasHello {
 		c.srv.loggedIn.Add(-1)
 		if c.srv.rate.IsLimited() {
@@ -323,7 +327,6 @@ func (c *Conn) closeSocket() serveResult {
 	c.freeKernelBufferIfTight()
 	c.phase.Store(uint32(phaseClosed))
 	e := *c.closeInfo
-	c.stopPulse()
 	c.clearBlockedSendQueue()
 	c.sendQueue = nil
 	c.words = nil

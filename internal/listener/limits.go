@@ -10,10 +10,7 @@ import (
 
 // Limits returns the limits in force. A limit of 0 means none. Only logged-in connections count as used.
 func (s *Server) Limits() []limit.Limit {
-	s.mu.Lock()
-	preHello := int64(s.preHello.count)
-	s.mu.Unlock()
-
+	handshakes, _ := s.handshakes.usage()
 	slowest, queuedBytes := findSlowestPlayer(slices.DeleteFunc(s.listConns(), func(c *Conn) bool { return !c.IsBlocked() }))
 	busiest, conns := s.connLimiter.busiestAddr()
 	const each = -1
@@ -26,7 +23,7 @@ func (s *Server) Limits() []limit.Limit {
 
 	limits := []limit.Limit{
 		{Name: "connections", Limit: int64(s.opt.MaxConns), Used: s.loggedIn.Load(), Refusing: s.recentRefusalAdvice(refuseFull)},
-		{Name: "connections_before_hello", Limit: int64(s.opt.MaxPreHello), Used: preHello},
+		{Name: "connections_before_hello", Limit: int64(s.opt.MaxPreHello), Used: int64(s.arrivals.count())},
 		{Name: "connections_per_address", Limit: perAddress(s.opt.PerAddrConns), Used: conns, By: busiest,
 			Refusing: s.recentRefusalAdvice(refuseAddr)},
 		{Name: "new_connections_per_address_per_second", Limit: perAddress(s.opt.PerAddrRate), Used: each,
@@ -39,8 +36,8 @@ func (s *Server) Limits() []limit.Limit {
 		{Name: "hello_milliseconds", Limit: s.opt.HelloTimeout.Milliseconds(), Used: each},
 		{Name: "frame_milliseconds", Limit: s.opt.FrameTimeout.Milliseconds(), Used: each},
 		{Name: "write_milliseconds", Limit: s.opt.WriteTimeout.Milliseconds(), Used: each},
-		{Name: "tls_handshakes", Limit: maxHandshakes, Used: int64(s.handshakes.count())},
-		{Name: "http_requests", Limit: int64(s.exchangeLimit()), Used: each},
+		{Name: "tls_handshakes", Limit: int64(s.handshakes.slots), Used: int64(handshakes)},
+		{Name: "http_requests", Limit: int64(s.exchanges.slots), Used: each},
 		{Name: "guests_per_address_per_second", Limit: perAddress(s.opt.GuestRate), Used: each, Refusing: s.recentRefusalAdvice(refuseGuest)},
 	}
 

@@ -162,7 +162,7 @@ func (c *Conn) acceptOrRefuseLogin(in *readState, h protocol.Hello, code protoco
 		c.enablePulse(in.now)
 	}
 
-	c.srv.removeFromPreHelloList(c)
+	c.srv.arrivals.remove(c)
 	c.srv.clock.scheduleCheck(c, in.now+int64(c.srv.opt.WelcomeTimeout))
 	c.srv.handler.Hello(c, h)
 }

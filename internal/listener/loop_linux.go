@@ -297,6 +297,9 @@ func (l *pollLoop) collectBatch(pollKernel bool) (isStopped, isIdle bool) {
 	for _, c := range l.lowPriority[:few] {
 		l.batch = append(l.batch, readyConn{c, uint32(c.deferredEvents)})
 		c.deferredEvents = 0
+		if a := c.arrival.Load(); a != nil {
+			a.wait.resume(l.now)
+		}
 	}
 
 	l.lowPriority = slices.Delete(l.lowPriority, 0, few)
@@ -342,6 +345,9 @@ func (l *pollLoop) enqueueByPriority(c *Conn, events uint32) {
 		l.bulk = append(l.bulk, c)
 	default:
 		l.lowPriority = append(l.lowPriority, c)
+		if a := c.arrival.Load(); a != nil {
+			a.wait.pause(l.now)
+		}
 	}
 	c.deferredEvents |= uint16(events)
 }

@@ -11,6 +11,7 @@ import (
 type metrics struct {
 	conns, preHello, blocked prometheus.Gauge
 	accepted, acceptErrs     prometheus.Counter
+	handshakes               prometheus.Counter
 	framesIn                 prometheus.Counter
 	bytesIn, bytesOut        prometheus.Counter
 	rateLimited, pulses      prometheus.Counter
@@ -27,6 +28,7 @@ func newMetrics(reg prometheus.Registerer) *metrics {
 		blocked:     group.Gauge("connections_blocked", "Connections whose client reads too slowly, so that data waits in the send queue."),
 		accepted:    group.Counter("accepted_total", "Connections accepted."),
 		acceptErrs:  group.Counter("accept_errors_total", "Failed accepts, for example because no file descriptor was free."),
+		handshakes:  group.Counter("tls_handshakes_total", "TLS handshakes that the node has computed, whether or not they finished."),
 		framesIn:    group.Counter("frames_received_total", "Frames received from clients."),
 		bytesIn:     group.Counter("received_bytes_total", "Bytes received from clients, without the overhead of TLS."),
 		bytesOut:    group.Counter("sent_bytes_total", "Bytes sent or about to be sent to clients, with the overhead of TLS."),

@@ -80,7 +80,7 @@ type Options struct {
 	// Accounts serves POST /account/link and /account/erase, which count against GuestRate. nil: both are forbidden.
 	Accounts Accounts
 
-	HelloTimeout   time.Duration // from accept to the end of HELLO, TLS handshake included
+	HelloTimeout   time.Duration // from accept to the end of HELLO, TLS handshake included, without the time in the node's queues
 	WelcomeTimeout time.Duration // from HELLO to WELCOME; after that the client gets GOAWAY unavailable
 	Heartbeat      time.Duration // after this idle time the server sends PING; after twice as long it closes the connection
 	WriteTimeout   time.Duration // how long bytes may wait in the send queue
@@ -93,7 +93,7 @@ type Options struct {
 	Rate, Burst int // rate limit (frames per second) and burst for each player, across all connections; Rate 0: no limit; Burst 0: twice Rate
 
 	MaxConns     int // open connections; the default is what the limit of open files allows
-	MaxPreHello  int // connections that have not completed HELLO, at most half of MaxConns; one more closes the oldest of them
+	MaxPreHello  int // connections that have not completed HELLO, at most half of MaxConns; the default is what Memory allows
 	PerAddrConns int // open connections from one address (IPv6: one /64), not for loopback; NoLimit: no limit
 	PerAddrRate  int // new connections per second from one address, not for loopback; NoLimit: no limit
 	AcceptRate   int // new connections per second in total; the others wait in the kernel's accept queue
@@ -121,7 +121,7 @@ func DefaultOptions() Options {
 	return Options{
 		HelloTimeout: 5 * time.Second, WelcomeTimeout: 30 * time.Second, Heartbeat: 15 * time.Second, WriteTimeout: 5 * time.Second,
 		IdleWord: 10 * time.Minute, FrameTimeout: 10 * time.Second, SendQueueBytes: 256 << 10, SendBuffer: 256 << 10, Rate: 60, Burst: 120,
-		MaxConns: defaultMaxConns(), MaxPreHello: 8192, PerAddrConns: 1000, PerAddrRate: 200, Loops: defaultLoopCount(),
+		MaxConns: defaultMaxConns(), PerAddrConns: 1000, PerAddrRate: 200, Loops: defaultLoopCount(),
 		AcceptRate: max(10_000, 2500*runtime.GOMAXPROCS(0)), GuestRate: 10,
 	}
 }
@@ -189,7 +189,7 @@ func (o *Options) applyDefaults() {
 	o.Burst = cmp.Or(o.Burst, 2*o.Rate)
 	o.Loops = min(cmp.Or(o.Loops, d.Loops), 256)
 	o.MaxConns = cmp.Or(o.MaxConns, d.MaxConns)
-	o.MaxPreHello = cmp.Or(o.MaxPreHello, d.MaxPreHello)
+	o.MaxPreHello = cmp.Or(o.MaxPreHello, max(o.Memory.Share(arrivalShare)/arrivalBytes, 1))
 	o.MaxPreHello = min(o.MaxPreHello, max(o.MaxConns/2, 1)) // so that silent sockets never take more than half of all slots
 	o.Routes = cmp.Or(o.Routes, http.NewServeMux())
 	o.Logger = cmp.Or(o.Logger, slog.New(slog.DiscardHandler))

@@ -158,6 +158,7 @@ func (c *Conn) adoptClientAddrIfAllowed(client netip.AddrPort) (isAllowed bool) 
 		return false
 	}
 	c.remote = newCompactAddr(client)
+	c.srv.arrivals.adoptAddr(c)
 	return true
 }
 

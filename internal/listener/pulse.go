@@ -12,22 +12,15 @@ import (
 const (
 	pulseInterval = 4 * time.Second
 	// After a broadcast, all members' heartbeats would be due in the same tick. Jitter makes each one early by fewer than this many ticks.
-	pulseSpreadTicks = 8
+	pulseSpreadTicks = 20
 	// If WELCOME takes longer, PULSE tells the client that this node is alive, and that another node would not be faster. It is
 	// repeated until WELCOME: clients that gave up and logged in again would keep a busy cluster working for sockets that are closed.
 	loginPulseDelay = 500 * time.Millisecond
-
-	// An overloaded node announces a longer heartbeat interval (overloadedPulsePromise), and sends each PULSE well before it is due (after
-	// overloadedPulseInterval). Otherwise its clients would time out, all log in again, and overload the next node too. The announced interval
-	// must stay below the 15 s for which a room waits for members who have lost their connection.
-	overloadedPulsePromise  = 14 * time.Second
-	overloadedPulseInterval = 9 * time.Second
 )
 
 var (
-	pulseFrame           = protocol.AppendPulse(nil, pulseInterval.Milliseconds())
-	noPulseFrame         = protocol.AppendPulse(nil, 0)
-	overloadedPulseFrame = protocol.AppendPulse(nil, overloadedPulsePromise.Milliseconds())
+	pulseFrame   = protocol.AppendPulse(nil, pulseInterval.Milliseconds())
+	noPulseFrame = protocol.AppendPulse(nil, 0)
 )
 
 // pulseMode says whether the node has promised the client a heartbeat: at least one frame in each announced interval.
@@ -45,7 +38,6 @@ const (
 type pulseState struct {
 	writtenTick uint16 // the low bits of the timer wheel's tick at the last PULSE, or any later write while one is promised
 	mode        pulseMode
-	isLong      bool // the announced heartbeat interval is overloadedPulsePromise
 }
 
 func (p pulseState) isPromised() bool { return p.mode >= pulseOn }
@@ -60,8 +52,7 @@ func (c *Conn) SetInPlay(isInPlay bool) {
 	case c.pulse.mode == pulseUnwanted || phase(c.phase.Load()) != phaseLive:
 	case isInPlay && !c.pulse.isPromised():
 		c.pulse.mode = pulseOn
-		c.srv.clock.overload.promised.Add(1)
-		c.writePromise(c.srv.clock.now())
+		c.writePulse(pulseFrame)
 		c.srv.clock.scheduleCheck(c, c.nextPulseAt(c.srv.clock.now()))
 	case isInPlay:
 		c.pulse.mode = pulseOn
@@ -93,37 +84,17 @@ func (c *Conn) sendPulseIfDue() (nextCheck int64) {
 	if c.pulse.mode != pulseLogin {
 		due = c.nextPulseAt(now)
 	}
-	isPromiseOutdated := c.pulse.isPromised() && c.pulse.isLong != c.srv.clock.overload.isOverloaded(now)
-	if now < due && !isPromiseOutdated {
+	if now < due {
 		return due
 	}
 
 	if c.pulse.mode == pulseOn {
-		c.writePromise(now)
+		c.writePulse(pulseFrame)
 	} else {
-		c.stopPulse()
+		c.pulse.mode = pulseOff
 		c.writePulse(noPulseFrame)
 	}
 	return c.nextPulseAt(now)
-}
-
-// stopPulse ends the heartbeats, without telling the client. c.mu is held.
-func (c *Conn) stopPulse() {
-	if c.pulse.isPromised() {
-		c.srv.clock.overload.promised.Add(-1)
-	}
-	c.pulse.mode = pulseOff
-}
-
-// writePromise writes a PULSE that announces the heartbeat interval: the normal one, or the longer one if the node is overloaded. c.mu is
-// held.
-func (c *Conn) writePromise(now int64) {
-	c.pulse.isLong = c.srv.clock.overload.isOverloaded(now)
-	if c.pulse.isLong {
-		c.writePulse(overloadedPulseFrame)
-	} else {
-		c.writePulse(pulseFrame)
-	}
 }
 
 // nextPulseAt returns when a promised PULSE is due, unless something else is written first. c.mu is held.
@@ -131,11 +102,7 @@ func (c *Conn) nextPulseAt(now int64) int64 {
 	nowTick := now / int64(tick)
 	writtenTick := nowTick - int64(int16(uint16(nowTick)-c.pulse.writtenTick))
 	earlyTicks := 1 + int64(c.id%pulseSpreadTicks) // the wheel is up to one tick late
-	interval := pulseInterval
-	if c.pulse.isLong {
-		interval = overloadedPulseInterval
-	}
-	return (writtenTick-earlyTicks)*int64(tick) + int64(interval)
+	return (writtenTick-earlyTicks)*int64(tick) + int64(pulseInterval)
 }
 
 // writePulse writes a PULSE frame. c.mu is held.

@@ -1,11 +1,12 @@
 package listener
 
 import (
+	"context"
 	"io"
+	"sync/atomic"
 	"testing"
 	"time"
 
-	"gamed/internal/testkit"
 	"gamed/internal/testkit/tier"
 	"gamed/protocol"
 )
@@ -100,94 +101,68 @@ func BenchmarkPulse(b *testing.B) {
 	}
 }
 
-func TestHeartbeat_SlowsUnderOverload(t *testing.T) {
-	firstTransportOnly(t)
-	plainOnly(t)
-	t.Parallel()
-	h := slowLogin{newEcho(), make(chan *Conn, 1)}
-	p := dial(t, start(t, h, nil))
-	p.send(protocol.AppendHello(nil, protocol.Hello{V: 1, Name: "ann", HasName: true, WantsPulse: true}))
-	c := <-h.hellos
-	clock := c.srv.clock
-	clock.advance(loginPulseDelay + tick)
-	p.expectPulse(0)
-
-	c.Welcome(welcomeFrame("ann"))
-	p.frame()
-	c.SetInPlay(true)
-	p.expectPulse(4000)
-
-	clock.overload.until.Store(clock.now() + int64(time.Hour))
-	next := c.sendPulseIfDue() // the announced interval has not expired, but the client must learn the new one before it does
-	p.expectPulse(14000)
-	if margin := overloadedPulsePromise - time.Duration(next-clock.now()); margin < 5*time.Second {
-		t.Errorf("the next PULSE is scheduled %v before it is overdue, want at least 5s", margin)
-	}
-
-	clock.overload.until.Store(0)
-	c.sendPulseIfDue()
-	p.expectPulse(4000)
-}
-
-func TestOverload_DetectedBeforeHeartbeatsAreLate(t *testing.T) {
-	t.Parallel()
-	for _, c := range []struct {
-		name                      string
-		promised                  int64
-		due, ticks                int
-		late, gap                 time.Duration
-		isOverloaded, pausesInput bool
-	}{
-		{name: "a busy node with few heartbeats due", promised: 14_000, due: 1, late: 4 * tick, ticks: 3, isOverloaded: true},
-		{name: "one short pause", promised: 14_000, due: 1, late: 4 * tick, ticks: 1},
-		{name: "rare pauses", promised: 14_000, due: 1, late: 4 * tick, ticks: 9, gap: 2 * maxLateTickGap},
-		{name: "many late heartbeats", promised: 1000, due: minLateCrowd, late: time.Second, ticks: 1, isOverloaded: true, pausesInput: true},
-		{name: "a punctual node", promised: 100_000, due: minLateCrowd, late: 2 * tick, ticks: 9},
-		{name: "an audience that is served in time", promised: 3000, due: minLateCrowd, late: maxLateness, ticks: 9},
-		{name: "a small node that was paused", promised: 999, due: 999, late: time.Minute, ticks: 9},
-	} {
-		t.Run(c.name, func(t *testing.T) {
-			tier.InFakeTime(t, func(t *testing.T) {
-				w := newTimerWheel()
-				w.overload.promised.Store(c.promised)
-				var isOverloaded, pausesInput bool
-				for range c.ticks {
-					time.Sleep(c.gap)
-					w.checkConns(make([]*Conn, c.due), w.now()-int64(c.late), func(*Conn, int64) int64 {
-						isOverloaded = w.overload.isOverloaded(w.now())
-						pausesInput = w.caughtUp.Load() != nil
-						return 0
-					})
-					w.waitWhileLate()
-				}
-
-				if isOverloaded != c.isOverloaded || pausesInput != c.pausesInput {
-					t.Errorf("isOverloaded = %v, input paused = %v; want %v, %v", isOverloaded, pausesInput, c.isOverloaded, c.pausesInput)
-				}
-				if w.overload.isOverloaded(w.now() + int64(overloadMemory)) {
-					t.Errorf("isOverloaded = true after %v, want false", overloadMemory)
-				}
+func TestHeartbeat_GoesBeforeInputWhenLate(t *testing.T) {
+	for late, wantsPause := range map[time.Duration]bool{maxLateness: false, time.Second: true} {
+		tier.InFakeTime(t, func(t *testing.T) {
+			w := newTimerWheel()
+			var checks atomic.Int64
+			var isPaused atomic.Bool
+			w.checkConns(make([]*Conn, 1000), w.now()-int64(late), func(*Conn, int64) int64 {
+				checks.Add(1)
+				isPaused.Store(w.caughtUp.Load() != nil)
+				return 0
 			})
+			w.waitWhileLate()
+
+			if checks.Load() != 1000 || isPaused.Load() != wantsPause {
+				t.Errorf("%v late: %d checks, input paused = %v; want 1000, %v", late, checks.Load(), isPaused.Load(), wantsPause)
+			}
 		})
 	}
 }
 
-func TestOverload_CountsOnlyClientsWithHeartbeats(t *testing.T) {
-	h := newEcho()
-	p := dial(t, start(t, h, nil))
-	p.send(protocol.AppendHello(nil, protocol.Hello{V: 1, Name: "ann", HasName: true, WantsPulse: true}))
-	p.frame()
-	c := h.only(t)
-	promised := &c.srv.clock.overload.promised
+// costlySocket is a fake socket whose writes take as much processor time as real ones.
+type costlySocket struct {
+	tape
+	writtenAt time.Time
+	silence   time.Duration // the longest
+}
 
-	for _, isInPlay := range []bool{true, true, false, true} {
-		c.SetInPlay(isInPlay)
-		c.srv.clock.advance(pulseInterval)
-		if got := promised.Load(); got > 1 || (got == 1) != isInPlay {
-			t.Fatalf("after SetInPlay(%v), %d connections are counted", isInPlay, got)
+func (s *costlySocket) write(b []byte) (int, error) {
+	began := time.Now()
+	s.silence = max(s.silence, began.Sub(s.writtenAt))
+	for s.writtenAt.Sub(began) < 10*time.Microsecond {
+		s.writtenAt = time.Now()
+	}
+	return len(b), nil
+}
+
+// BenchmarkHeartbeats reports the longest silence among 200,000 players whose last frames all left at the same moment. Clients open another
+// connection after 5.6 s.
+func BenchmarkHeartbeats(b *testing.B) {
+	firstTransportOnly(b)
+	var longest time.Duration
+	for b.Loop() {
+		s, err := New(Options{Listener: noListener{}}, &mirror{})
+		if err != nil {
+			b.Fatal(err)
+		}
+
+		began := time.Now()
+		sockets := make([]costlySocket, 200_000)
+		for i := range sockets {
+			sockets[i].writtenAt = began
+			c := &Conn{id: uint64(i), srv: s, transport: &sockets[i], dialect: dialectBinary, pulse: pulseState{mode: pulseOn}}
+			c.phase.Store(uint32(phaseLive))
+			s.clock.scheduleCheck(c, c.nextPulseAt(0))
+		}
+
+		ctx, stop := context.WithTimeout(b.Context(), 3*pulseInterval)
+		s.clock.run(ctx, s.enforceDeadlines)
+		stop()
+		for i := range sockets {
+			longest = max(longest, sockets[i].silence, time.Since(sockets[i].writtenAt))
 		}
 	}
-
-	c.abort(ReasonReset)
-	testkit.Await(t, "the closed connection is not counted", func() bool { return promised.Load() == 0 })
+	b.ReportMetric(longest.Seconds(), "s-silence")
 }

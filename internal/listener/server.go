@@ -6,6 +6,8 @@ import (
 	"log/slog"
 	"net"
 	"net/http"
+	"net/netip"
+	"runtime"
 	"slices"
 	"sync"
 	"sync/atomic"
@@ -55,7 +57,8 @@ type Server struct {
 	acceptLimiter   *limit.Limiter
 	connLimiter     *addrLimiter
 	playerRateUsage playerRateUsage
-	handshakes      handshakeLimiter
+	handshakes      *workQueue
+	arrivals        arrivals
 	commands        []textCommand
 	frameCache      frameCache
 	helpText        string
@@ -63,7 +66,7 @@ type Server struct {
 
 	closingHTTP   *http.Server // for the last request of a connection
 	keepAliveHTTP *http.Server // for the others
-	exchanges     *limit.Slots
+	exchanges     *workQueue
 	guestLimiter  *addrLimiter
 
 	shutdownClose atomic.Pointer[func() closeInfo] // set by Shutdown: how HELLO is rejected since then
@@ -71,9 +74,8 @@ type Server struct {
 	open    sync.WaitGroup // counts open connections
 	running sync.WaitGroup // counts the goroutines of Run, and those that write blocked send queues
 
-	mu       sync.Mutex // guards the fields below
-	all      connList
-	preHello connList
+	mu  sync.Mutex // guards all
+	all connList
 }
 
 // lastConnID is the last number given to a connection in this process.
@@ -104,17 +106,17 @@ func New(o Options, h Handler) (*Server, error) {
 	s.helpText = formatHelp(words)
 	s.closingHTTP = s.newHTTPServer(false)
 	s.keepAliveHTTP = s.newHTTPServer(true)
-	s.exchanges = limit.NewSlots(s.exchangeLimit(), s.exchangeLimit())
+	s.exchanges = newWorkQueue(max(o.Memory.Share(exchangeShare)/exchangeBytes, minExchanges))
 	s.playerRateUsage.init()
-	s.handshakes.init()
+	s.handshakes = newWorkQueue(max(runtime.GOMAXPROCS(0)/2, 1)) // the other half serves the players who are in
 	s.all.kind = inAll
-	s.preHello.kind = inPreHello
 	if err := s.openLoops(); err != nil {
 		s.Close()
 		return nil, err
 	}
 
 	s.metrics = newMetrics(o.Registerer)
+	s.arrivals = arrivals{limit: o.MaxPreHello, gauge: s.metrics.preHello, byAddr: map[netip.Addr]*arrivalGroup{}}
 	s.exportLimitMetrics()
 	return s, nil
 }
@@ -257,23 +259,13 @@ func (s *Server) enforcePhaseDeadline(c *Conn, now int64) (nextCheck int64) {
 	current := phase(c.phase.Load()) // first, because lastFrameAt is reset before the phase changes
 	lastFrameAt := c.lastFrameAt.Load()
 	switch current {
-	case phaseHello:
-		return c.closeIfOverdue(lastFrameAt+int64(s.opt.HelloTimeout), now, protocol.CodeHelloTimeout, "timed out waiting for HELLO")
+	case phaseHello, phaseHTTP, phaseHTTPIdle:
+		return s.enforceArrivalDeadlines(c, current, now)
 	case phaseLogin:
 		return c.closeIfOverdue(lastFrameAt+int64(s.opt.WelcomeTimeout), now, protocol.CodeUnavailable, "the player's owner "+
 			"did not respond")
 	case phaseLive:
 		return s.pingOrCloseIfIdle(c, now, lastFrameAt)
-	case phaseHTTP:
-		if at := lastFrameAt + int64(exchangeTimeout); now < at {
-			return at
-		}
-		c.abort(ReasonHTTP)
-	case phaseHTTPIdle:
-		if at := lastFrameAt + int64(s.opt.HelloTimeout); now < at {
-			return at
-		}
-		c.requestClose(closeInfo{reason: ReasonHTTP})
 	case phaseClosing, phaseClosed:
 	}
 	return 0

@@ -3,6 +3,8 @@ package listener
 import (
 	"context"
 	"iter"
+	"runtime"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -16,11 +18,12 @@ const (
 	wheelSlots = 512 // 25.6 s; for a later deadline the connection is checked once on the way and put into the wheel again
 )
 
-// When the timer wheel is more than maxLateness late with the checks of at least minLateCrowd connections, input waits for it, and the
-// node counts as overloaded at once.
+// Heartbeats go before other work. Go has no priorities, and gives each busy goroutine the same time. So the timer wheel uses several
+// goroutines for each processor. If it is late nevertheless, input and TLS handshakes wait for it.
 const (
-	maxLateness  = 400 * time.Millisecond // a client sends a PING when its heartbeat is this late
-	minLateCrowd = 1000                   // this many reconnects would add to the load
+	checksPerBatch  = 64 // take under 1 ms if each one writes a heartbeat
+	checkersPerProc = 4
+	maxLateness     = 200 * time.Millisecond
 )
 
 // timeSource drives the timerWheel. Tests replace it, because package synctest cannot fake the time of goroutines that wait for sockets.
@@ -41,7 +44,6 @@ func (*systemTime) ticks(ctx context.Context) iter.Seq[time.Time] { return wait.
 type timerWheel struct {
 	source timeSource
 
-	overload overloadDetector
 	caughtUp atomic.Pointer[chan struct{}] // set while many connections' checks are overdue; closed when they are done
 
 	mu       sync.Mutex // guards the fields below and the wheel fields of every Conn
@@ -109,7 +111,7 @@ func (w *timerWheel) collectDue(now time.Duration, due []*Conn) []*Conn {
 }
 
 // run ticks until ctx is done. For each connection that is due it calls checkDeadlines, which returns the time of the next check, or 0 for
-// never.
+// never. checkDeadlines must be safe for concurrent use with different connections.
 func (w *timerWheel) run(ctx context.Context, checkDeadlines func(*Conn, int64) int64) {
 	var due []*Conn
 	for range w.source.ticks(ctx) {
@@ -126,26 +128,43 @@ func (w *timerWheel) run(ctx context.Context, checkDeadlines func(*Conn, int64) 
 // checkConns checks connections of which the first were due at dueSince.
 func (w *timerWheel) checkConns(due []*Conn, dueSince int64, checkDeadlines func(*Conn, int64) int64) {
 	began := w.now()
-	w.overload.observe(began, time.Duration(began-dueSince))
-
-	isLate := false
-	for _, c := range due {
-		if !isLate && len(due) >= minLateCrowd && w.now()-dueSince > int64(maxLateness) {
-			isLate = true
-			w.overload.markOverloaded(w.now())
-			w.caughtUp.Store(new(make(chan struct{})))
-		}
-		if at := checkDeadlines(c, began); at > 0 {
-			w.scheduleCheck(c, at)
+	check := func(batch []*Conn) {
+		for _, c := range batch {
+			if at := checkDeadlines(c, began); at > 0 {
+				w.scheduleCheck(c, at)
+			}
 		}
 	}
-
-	if isLate {
-		close(*w.caughtUp.Swap(nil))
+	if len(due) <= checksPerBatch {
+		check(due)
+		return
 	}
+
+	batches := make(chan []*Conn, len(due)/checksPerBatch+1)
+	for batch := range slices.Chunk(due, checksPerBatch) {
+		batches <- batch
+	}
+	close(batches)
+
+	caughtUp := make(chan struct{})
+	var checkers sync.WaitGroup
+	for range min(len(batches), checkersPerProc*runtime.GOMAXPROCS(0)) {
+		checkers.Go(func() {
+			for batch := range batches {
+				if w.now()-dueSince > int64(maxLateness) {
+					w.caughtUp.Store(&caughtUp)
+				}
+				check(batch)
+			}
+		})
+	}
+
+	checkers.Wait()
+	w.caughtUp.Store(nil)
+	close(caughtUp)
 }
 
-// waitWhileLate blocks a poll loop while the timer wheel is late with the checks of many connections. Otherwise handling input would starve
+// waitWhileLate blocks while the timer wheel is late with the checks of many connections. Otherwise handling input would starve
 // the wheel, which sends the PULSE heartbeats.
 func (w *timerWheel) waitWhileLate() {
 	if caughtUp := w.caughtUp.Load(); caughtUp != nil {

@@ -9,7 +9,6 @@ import (
 	"io"
 	"net"
 	"os"
-	"runtime"
 	"slices"
 	"sync"
 	"time"
@@ -19,7 +18,7 @@ import (
 
 // tlsLayer encrypts and decrypts the bytes of a connection. crypto/tls expects a blocking connection, but the reader must never block. So
 // crypto/tls gets an in-memory connection: the reader puts in what it has read and takes out what must be written. Only the handshake
-// blocks. It has a goroutine of its own, from the client's first complete message until it ends.
+// blocks. It has a goroutine of its own, from its turn in Server.handshakes until it ends.
 type tlsLayer struct {
 	conn            *tls.Conn // nil during the handshake
 	isEstablished   bool      // the handshake has succeeded; used by the reader, which sets it with Conn.mu held
@@ -32,6 +31,8 @@ type tlsLayer struct {
 	isBusy     bool          // the handshake is processing input; reading pauses until the handshake needs more or ends
 	isDone     bool          // the handshake has ended
 	err        error         // why the handshake failed
+	job        *job          // lets the handshake compute; nil while it waits for the client
+	isComputed bool          // ServerHello has been written, so little is left to compute
 	isCanceled bool          // the handshake must end
 
 	// crypto/tls gets the input record by record, so that records without data can be counted. These fields are guarded like the field named
@@ -48,11 +49,8 @@ var playerCiphers = []uint16{
 	tls.TLS_ECDHE_ECDSA_WITH_CHACHA20_POLY1305_SHA256, tls.TLS_ECDHE_RSA_WITH_CHACHA20_POLY1305_SHA256,
 }
 
-// Limits for handshakes.
-const (
-	maxClientHello = 6 << 10 // longest first message, in bytes; those of browsers have about 2,000
-	maxHandshakes  = 512     // handshakes that wait for the client's response; one more evicts the oldest
-)
+// maxClientHello is the longest first message, in bytes. Those of browsers have about 2,000.
+const maxClientHello = 6 << 10
 
 const (
 	recordHeaderLen = 5
@@ -62,62 +60,35 @@ const (
 	maxEmptyRecords = 256
 )
 
-// handshakeLimiter limits two things: how many handshakes wait for their clients, and how many compute at the same time. Half of the
-// processors may compute handshakes.
-type handshakeLimiter struct {
-	cpuSlots chan struct{}
-	// Semaphores, indexed by a hash of the address. A handshake takes one of these before it waits for cpuSlots, so addresses take turns.
-	// Otherwise a thousand clients of one address who reconnect all the time would starve everybody else.
-	addrSlots [64]chan struct{}
-
-	mu      sync.Mutex // guards running
-	running []*Conn    // the oldest first
-}
-
-func (h *handshakeLimiter) init() {
-	h.cpuSlots = make(chan struct{}, max(runtime.GOMAXPROCS(0)/2, 1))
-	for i := range h.addrSlots {
-		h.addrSlots[i] = make(chan struct{}, cap(h.cpuSlots))
+// closeIfHandshakeAbandoned closes a connection whose client has hung up before its handshake was computed.
+func (c *Conn) closeIfHandshakeAbandoned() (isClosed bool) {
+	if phase(c.phase.Load()) == phaseHTTP || !c.HungUp() { // an HTTP client may close its sending side and still read
+		return false
 	}
+	c.requestClose(closeInfo{reason: ReasonPeer})
+	return true
 }
 
-// add records a handshake. If there are too many then, it returns the oldest one, which must be canceled.
-func (h *handshakeLimiter) add(c *Conn) (oldest *Conn) {
-	h.mu.Lock()
-	defer h.mu.Unlock()
-	h.running = append(h.running, c)
-	if len(h.running) > maxHandshakes {
-		oldest = h.running[0]
-		h.running = h.running[1:]
-	}
-	return oldest
-}
-
-func (h *handshakeLimiter) remove(c *Conn) {
-	h.mu.Lock()
-	defer h.mu.Unlock()
-	h.running = slices.DeleteFunc(h.running, func(other *Conn) bool { return other == c })
-}
-
-func (h *handshakeLimiter) count() int {
-	h.mu.Lock()
-	defer h.mu.Unlock()
-	return len(h.running)
+// finishJob lets the next handshake compute.
+func (l *tlsLayer) finishJob() {
+	l.mu.Lock()
+	finished := l.job
+	l.job = nil
+	l.mu.Unlock()
+	finished.finish()
 }
 
 // runTLSHandshake does the TLS handshake, on a goroutine of its own.
 func (c *Conn) runTLSHandshake(l *tlsLayer) {
-	h := &c.srv.handshakes
-	if oldest := h.add(c); oldest != nil {
-		oldest.requestClose(closeInfo{reason: ReasonCrowded})
+	defer l.finishJob()
+	c.srv.clock.waitWhileLate()
+	if c.closeIfHandshakeAbandoned() {
+		return
 	}
 
 	w := &tlsAdapter{client: c, tlsLayer: l}
-	w.acquireCPUSlot()
 	conn := tls.Server(w, c.srv.opt.TLS)
 	err := conn.Handshake()
-	w.releaseCPUSlot()
-	h.remove(c)
 
 	if errors.Is(err, errStopped) { // a client that does not trust the certificate often just closes the socket
 		err = errUnfinished
@@ -146,6 +117,12 @@ func hasWholeRecord(b []byte) bool {
 	}
 	n := recordLen(b)
 	return len(b) >= recordHeaderLen+n || b[1] != 3 || n > maxClientHello
+}
+
+// isServerHello reports whether b begins with a ServerHello. A HelloRetryRequest differs only in its fixed random (RFC 8446, 4.1.3).
+func isServerHello(b []byte) bool {
+	const handshakeRecord, randomAt, retryRandom = 22, 11, "\xcf\x21\xad\x74\xe5\x9a\x61\x11"
+	return len(b) > randomAt && b[0] == handshakeRecord && !bytes.HasPrefix(b[randomAt:], []byte(retryRandom))
 }
 
 func recordLen(b []byte) int { return int(binary.BigEndian.Uint16(b[recordHeaderLen-2:])) }
@@ -177,17 +154,27 @@ func (c *Conn) advanceTLSHandshake(input []byte) error {
 	isDone := l.isDone
 	err := l.err
 
+	var next *job
 	switch {
 	case isDone:
-	case l.inputReady != nil:
+	case l.isComputed:
 		l.isBusy = true
 		wait.TrySignal(l.inputReady)
+	case l.inputReady != nil: // otherwise a client could bypass the queue by splitting its ClientHello
+		next = c.newJob(c.srv.handshakes, func() { wait.TrySignal(l.inputReady) })
 	case hasWholeRecord(l.in):
-		l.isBusy = true
 		l.inputReady = make(chan struct{}, 1)
-		c.srv.running.Go(func() { c.runTLSHandshake(l) })
+		next = c.newJob(c.srv.handshakes, func() { c.srv.running.Go(func() { c.runTLSHandshake(l) }) })
+	}
+	if next != nil {
+		l.isBusy = true
+		l.job = next
 	}
 	l.mu.Unlock()
+
+	if next != nil {
+		next.submit()
+	}
 
 	switch {
 	case err != nil:
@@ -223,6 +210,7 @@ func (c *Conn) tlsHandshakeState() (isBusy, hasJustFinished bool) {
 
 // cancelHandshake aborts a handshake that may still be running.
 func (l *tlsLayer) cancelHandshake() {
+	l.finishJob()
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	l.isCanceled = true
@@ -306,28 +294,7 @@ var errNoInput = os.ErrDeadlineExceeded
 // both use memory only.
 type tlsAdapter struct {
 	*tlsLayer
-	client     *Conn // nil after the handshake
-	hasCPUSlot bool  // this handshake may compute now
-}
-
-// acquireCPUSlot waits until this handshake may compute. releaseCPUSlot ends its turn, so that another one can.
-func (w *tlsAdapter) acquireCPUSlot() {
-	w.addrSlots() <- struct{}{}
-	w.client.srv.handshakes.cpuSlots <- struct{}{}
-	w.hasCPUSlot = true
-}
-
-func (w *tlsAdapter) releaseCPUSlot() {
-	if w.hasCPUSlot {
-		w.hasCPUSlot = false
-		<-w.client.srv.handshakes.cpuSlots
-		<-w.addrSlots()
-	}
-}
-
-func (w *tlsAdapter) addrSlots() chan struct{} {
-	slots := &w.client.srv.handshakes.addrSlots
-	return slots[w.client.hashAddr()%uint64(len(slots))]
+	client *Conn // nil after the handshake
 }
 
 func (w *tlsAdapter) Read(b []byte) (int, error) {
@@ -346,7 +313,6 @@ func (w *tlsAdapter) Read(b []byte) (int, error) {
 	for {
 		w.mu.Lock()
 		n := w.readRecordBytes(b)
-		w.isBusy = n > 0
 		isCanceled := w.isCanceled
 		w.mu.Unlock()
 		switch {
@@ -355,7 +321,11 @@ func (w *tlsAdapter) Read(b []byte) (int, error) {
 		case n > 0:
 			return n, nil
 		}
-		w.releaseCPUSlot() // do not hold the CPU slot while waiting for the client; little is left to compute after its response
+
+		w.finishJob() // before the reader may continue, and submit the next job
+		w.mu.Lock()
+		w.isBusy = false
+		w.mu.Unlock()
 		w.client.wakeReader()
 		<-w.inputReady
 	}
@@ -368,6 +338,13 @@ func (w *tlsAdapter) Write(b []byte) (int, error) {
 		w.mu.Unlock()
 		return len(b), nil
 	}
+
+	w.mu.Lock()
+	if !w.isComputed && isServerHello(b) {
+		w.isComputed = true
+		w.client.srv.metrics.handshakes.Inc()
+	}
+	w.mu.Unlock()
 
 	w.client.mu.Lock()
 	defer w.client.mu.Unlock()

@@ -276,36 +276,26 @@ func TestTLS_ReleasesBuffers(t *testing.T) {
 	}
 }
 
-// Only a limited number of handshakes may wait for their clients.
-func TestTLS_BoundsHandshakes(t *testing.T) {
+// At the limit a computed handshake stays, until its client has kept the node waiting.
+func TestTLS_EvictsOnlyStalledHandshakes(t *testing.T) {
 	plainOnly(t)
-	s, _ := startTLS(t, newEcho(), nil)
+	const limit = 20
+	s, _ := startTLS(t, newEcho(), func(o *Options) { o.MaxPreHello = limit })
 	hello := clientHello(t)
-	var all []*peer
-	for range maxHandshakes + 10 {
-		p := dial(t, s)
-		p.send(hello[:len(hello)-1])
-		all = append(all, p)
+	for range limit {
+		dial(t, s).send(hello)
 	}
+	testkit.Await(t, "all handshakes are computed", func() bool { return value(t, s.metrics.handshakes) == limit })
+	dial(t, s).expectClosed()
 
-	if n := s.handshakes.count(); n != 0 {
-		t.Fatalf("handshakes = %d after partial ClientHellos, want 0", n)
-	}
-	for _, p := range all {
-		p.send(hello[len(hello)-1:])
-	}
-
-	testkit.Await(t, "ten handshakes are evicted", func() bool { return value(t, s.metrics.closed[ReasonCrowded]) == 10 })
-	if n := s.handshakes.count(); n != maxHandshakes {
-		t.Fatalf("handshakes = %d, want maxHandshakes", n)
-	}
-
+	s.clock.advanceUntil(t, "a client has stalled", func() bool {
+		s.arrivals.mu.Lock()
+		defer s.arrivals.mu.Unlock()
+		return s.arrivals.all.oldest(stalled) != nil
+	})
 	p, _ := dialTLS(t, s, nil)
 	p.hello("ann")
-	for _, p := range all {
-		_ = p.Close()
-	}
-	testkit.Await(t, "no handshake remains", func() bool { return s.handshakes.count() == 0 })
+	testkit.Await(t, "two connections are evicted", func() bool { return value(t, s.metrics.closed[ReasonCrowded]) == 2 })
 }
 
 // clientHello returns the first message of a TLS client.

@@ -93,7 +93,7 @@ func (c *Conn) handleHTTPHeaderBytes(b []byte) (rest []byte, ok bool) {
 	}
 
 	isOneRequest := header.Buffered() == 0 // net/http also ends a header at "\n\n", and would take what follows for more requests
-	c.startHTTPExchange(input[:end], input[end:], c.clientUsedTLS(r), isOneRequest && c.mayKeepAlive(r))
+	c.startHTTPExchange(r, input[:end], input[end:], isOneRequest && c.mayKeepAlive(r))
 	return nil, !c.isClosing()
 }
 
@@ -122,6 +122,7 @@ func (c *Conn) upgradeToWebSocket(r *http.Request, rawHeader []byte) (ok bool) {
 		return c.respondAndClose(handshake.response.Bytes(), closeInfo{reason: ReasonUpgrade, text: err.Error()})
 	}
 
+	c.srv.arrivals.setProgress(c, served)
 	c.mu.Lock()
 	defer c.mu.Unlock()
 

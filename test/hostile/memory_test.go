@@ -41,7 +41,7 @@ func (n *node) resident() int {
 //
 //   - A silent connection costs at most 8 KiB, with and without TLS.
 //   - A connection that sends the longest HELLO without its end costs at most 1.5 times what it has sent.
-//   - A TLS handshake that does not continue costs more. So the server keeps only a few of them, at most 12 MiB in total.
+//   - A TLS handshake that does not continue costs at most the 40 KiB that the listener budgets for a connection.
 func TestMemoryBeforeWelcome(t *testing.T) {
 	cert, key := certificate(t)
 	begins := clientHello(t)
@@ -50,21 +50,20 @@ func TestMemoryBeforeWelcome(t *testing.T) {
 		first []byte
 		tls   bool
 		most  int // limit in KiB per connection
-		kept  int // how many of them the server keeps; 0: all
 	}{
 		{name: "silent", most: 8},
-		{"all of a HELLO but its end", append([]byte{0, 0, 0x40, 0}, make([]byte, 16<<10-1)...), false, 24, 0},
-		{"a line without its end", append([]byte("["), bytes.Repeat([]byte(" "), 16_000)...), false, 24, 0},
-		{"a request for a WebSocket without its end", []byte("GET / HTTP/1.1\r\nHost: x\r\nUpgrade: websocket\r\n"), false, 8, 0},
-		{"silent inside TLS", nil, true, 8, 0},
-		{"a TLS handshake whose first message lacks its end", begins[:len(begins)-1], false, 8, 0},
-		{"a TLS handshake that is not gone on with", begins, false, 24, 512},
+		{"all of a HELLO but its end", append([]byte{0, 0, 0x40, 0}, make([]byte, 16<<10-1)...), false, 24},
+		{"a line without its end", append([]byte("["), bytes.Repeat([]byte(" "), 16_000)...), false, 24},
+		{"a request for a WebSocket without its end", []byte("GET / HTTP/1.1\r\nHost: x\r\nUpgrade: websocket\r\n"), false, 8},
+		{"silent inside TLS", nil, true, 8},
+		{"a TLS handshake whose first message lacks its end", begins[:len(begins)-1], false, 8},
+		{"a TLS handshake that is not gone on with", begins, false, 40},
 	} {
 		t.Run(tc.name, func(t *testing.T) {
 			var all []int
 			for range 3 { // the amount of garbage is random, so there are three attempts
 				n := start(t, "--tls-cert", cert, "--tls-key", key)
-				each, isMeasured := n.growth(t, tc.first, tc.tls, tc.kept)
+				each, isMeasured := n.growth(t, tc.first, tc.tls)
 				if !isMeasured {
 					continue
 				}
@@ -79,14 +78,15 @@ func TestMemoryBeforeWelcome(t *testing.T) {
 	}
 }
 
-// growth returns how much memory a new server needs for each of many connections that send only first. kept is how many of them the
-// server keeps; 0: all. There is no measurement if the machine is too slow to open them all before the first ones time out.
-func (n *node) growth(t *testing.T, first []byte, inTLS bool, kept int) (bytesEach int, isMeasured bool) {
+// growth returns how much memory a new server needs for each of many connections that send only first.
+// There is no measurement if the machine is too slow to open them all before the first ones time out.
+func (n *node) growth(t *testing.T, first []byte, inTLS bool) (bytesEach int, isMeasured bool) {
+	isHandshake := len(first) > 5 && first[0] == 22 && len(first) == 5+int(first[3])<<8+int(first[4])
 	count := 5000
 	if !tier.IsFull() {
 		count = 2000
 	}
-	if inTLS || kept > 0 {
+	if inTLS || isHandshake {
 		count = 1000
 	}
 
@@ -121,15 +121,15 @@ func (n *node) growth(t *testing.T, first []byte, inTLS bool, kept int) (bytesEa
 	}
 
 	testkit.Await(t, "the warm-up connections are closed", func() bool { return n.metric("gamed_listener_connections") == 0 })
+	computed := n.metric("gamed_listener_tls_handshakes_total")
 	begun := time.Now()
 	before := n.resident()
 	open(count)
 
-	if kept > 0 {
-		testkit.Await(t, "the oldest connections are evicted", func() bool {
-			return time.Since(begun) > 5*time.Second || n.metric(closedBy("crowded")) >= float64(count-kept)
+	if isHandshake {
+		testkit.Await(t, "the handshakes are computed", func() bool {
+			return time.Since(begun) > 5*time.Second || n.metric("gamed_listener_tls_handshakes_total") >= computed+float64(count)
 		})
-		count = kept
 	}
 
 	testkit.Await(t, "the server has accepted the connections", func() bool {

@@ -1,0 +1,133 @@
+package listener
+
+import (
+	"sync"
+	"time"
+
+	"gamed/internal/limit"
+	"gamed/protocol"
+)
+
+// clientWait is a stopwatch for the time that a client has kept the node waiting for HELLO, or in an HTTP request. It pauses while the
+// connection is in one of the node's queues, so a busy node does not time clients out for its own delay. It is safe for concurrent use.
+type clientWait struct {
+	mu       sync.Mutex
+	since    int64 // moves forward by the length of each pause
+	pausedAt int64
+	pauses   int // a connection can be in two queues
+}
+
+func (w *clientWait) pause(now int64) {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	if w.pauses == 0 {
+		w.pausedAt = now
+	}
+	w.pauses++
+}
+
+func (w *clientWait) resume(now int64) {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	w.pauses--
+	if w.pauses == 0 {
+		w.since += now - w.pausedAt
+	}
+}
+
+func (w *clientWait) restart(now int64) {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	w.since = now
+	w.pausedAt = now
+}
+
+func (w *clientWait) elapsed(now int64) time.Duration {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	if w.pauses > 0 {
+		now = w.pausedAt
+	}
+	return time.Duration(now - w.since)
+}
+
+// restartWait begins the next step of an HTTP connection: a request, or the wait for one.
+func (c *Conn) restartWait() {
+	now := c.srv.clock.now()
+	c.lastFrameAt.Store(now)
+	if a := c.arrival.Load(); a != nil {
+		a.wait.restart(now)
+	}
+	c.srv.clock.scheduleCheck(c, now+int64(min(stallTimeout, c.srv.opt.HelloTimeout)))
+}
+
+// newJob returns a job that the caller must submit. Until it starts, the connection's clientWait pauses and its input stays in the kernel.
+func (c *Conn) newJob(queue *workQueue, start func()) *job {
+	j := &job{queue: queue, addr: limit.AddrKey(c.RemoteAddr().Addr()), start: start}
+	a := c.arrival.Load()
+	if a == nil { // it has just been evicted
+		return j
+	}
+
+	a.wait.pause(c.srv.clock.now())
+	a.isQueued.Store(true)
+	j.start = func() {
+		c.srv.arrivals.setProgress(c, served)
+		a.wait.resume(c.srv.clock.now())
+		a.isQueued.Store(false)
+		start()
+	}
+	return j
+}
+
+func (c *Conn) isQueued() bool {
+	a := c.arrival.Load()
+	return a != nil && a.isQueued.Load()
+}
+
+// enforceArrivalDeadlines enforces the deadlines of a connection before HELLO. It returns when to check again, or 0 for never.
+func (s *Server) enforceArrivalDeadlines(c *Conn, current phase, now int64) (nextCheck int64) {
+	a := c.arrival.Load()
+	if a == nil { // the phase has just changed
+		return now
+	}
+	if current == phaseHTTP {
+		return s.enforceExchangeDeadlines(a, now)
+	}
+
+	waited := a.wait.elapsed(now)
+	switch {
+	case waited >= s.opt.HelloTimeout && current == phaseHTTPIdle:
+		c.requestClose(closeInfo{reason: ReasonHTTP})
+	case waited >= s.opt.HelloTimeout:
+		c.closeWithGoaway(protocol.CodeHelloTimeout, "timed out waiting for HELLO")
+	case time.Duration(now-c.lastFrameAt.Load())-waited >= maxQueueTime:
+		c.requestClose(closeInfo{reason: ReasonCrowded})
+	case waited >= stallTimeout:
+		s.arrivals.setProgress(c, stalled)
+		return now + int64(s.opt.HelloTimeout-waited)
+	default:
+		return now + int64(min(stallTimeout, s.opt.HelloTimeout)-waited)
+	}
+	return 0
+}
+
+// enforceExchangeDeadlines times an HTTP request out. If its client sends or reads slowly, it must also yield its slot to a waiting request.
+func (s *Server) enforceExchangeDeadlines(a *arrival, now int64) (nextCheck int64) {
+	c := a.conn
+	if now >= c.lastFrameAt.Load()+int64(exchangeTimeout) {
+		c.abort(ReasonHTTP)
+		return 0
+	}
+	if left := stallTimeout - a.wait.elapsed(now); left > 0 {
+		return now + int64(left)
+	}
+
+	if a.awaitsBody.Load() || c.IsBlocked() {
+		s.arrivals.setProgress(c, stalled)
+		if _, hasBacklog := s.exchanges.usage(); hasBacklog {
+			c.abort(ReasonCrowded)
+		}
+	}
+	return now + int64(stallRecheck)
+}
