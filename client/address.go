@@ -14,6 +14,7 @@ import (
 	"net/url"
 	"slices"
 	"strings"
+	"time"
 
 	"gamed/internal/wsclient"
 )
@@ -132,7 +133,10 @@ func (c *Client) dialTCPOrTLS(ctx context.Context, u *url.URL) (net.Conn, error)
 		host = net.JoinHostPort(u.Hostname(), cmp.Or(u.Port(), port))
 	}
 
-	conn, err := c.opts.Dialer(ctx, host)
+	dialCtx, stop := context.WithTimeout(ctx, c.opts.ConnectTimeout)
+	defer stop()
+
+	conn, err := c.opts.Dialer(dialCtx, host)
 	if err != nil || !isSecure(u.Scheme+"://") {
 		return conn, err
 	}
@@ -154,14 +158,17 @@ func (c *Client) dialTransport(addr string) (net.Conn, error) {
 		return nil, err
 	}
 
-	ctx, stop := context.WithTimeout(c.ctx, c.opts.ConnectTimeout)
+	ctx, stop := context.WithTimeout(c.attemptContext(), c.handshakeTimeout(addr))
 	defer stop()
 
 	conn, err := c.dialTCPOrTLS(ctx, u)
-	if err != nil || u.Scheme != "ws" && u.Scheme != "wss" {
-		return conn, err
+	if err == nil && (u.Scheme == "ws" || u.Scheme == "wss") {
+		conn, err = wsclient.Upgrade(ctx, conn, u)
 	}
-	return wsclient.Upgrade(ctx, conn, u)
+	if deadline, _ := ctx.Deadline(); !time.Now().Before(deadline) {
+		c.slowHandshakes[addr]++
+	}
+	return conn, err
 }
 
 // fetchGuestToken asks the node at addr for the token of a new guest, or renews the token old for the same guest.

@@ -32,9 +32,12 @@ type Client struct {
 
 	// Only the run goroutine uses these.
 	book              addressBook
-	expiredTokenError *GoawayError // the GOAWAY expired_token, until Options.Tokens returns another token
-	wasInPlay         bool         // the last connection had PULSE heartbeats
-	silentAttempts    int          // consecutive connection attempts that hit firstFrameDeadline
+	expiredTokenError *GoawayError   // the GOAWAY expired_token, until Options.Tokens returns another token
+	wasInPlay         bool           // the last connection had PULSE heartbeats
+	wasSilent         bool           // the last connection's node stopped responding
+	silent            *silentLink    // that connection, while it is still open
+	slowHandshakes    map[string]int // by address: the attempts since the last connection that hit handshakeTimeout
+	silentAttempts    int            // consecutive connection attempts that hit firstFrameDeadline
 
 	mu            sync.Mutex // guards the fields below; nothing blocks while holding it
 	link          *link      // the connection; nil between connections

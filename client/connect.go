@@ -39,60 +39,73 @@ func (d *reconnectDelay) reset() { d.last = 0 }
 // run is the client's main loop: connect, serve until the connection ends, back off, repeat. It returns why the client shut down.
 func (c *Client) run() error {
 	pause := &reconnectDelay{backoff: retry.Backoff{Min: c.opts.BackoffMin, Max: c.opts.BackoffMax}}
-	wasSilent := false
 	for {
-		l, err := c.connectWithRetry(pause, wasSilent)
+		l, err := c.connectWithRetry(pause)
 		if err != nil {
+			_ = c.dropSilentLink() // the client ends anyway
 			return err
 		}
 
 		err = c.readLoop(l)
 		c.wasInPlay = l.pulse > 0
-		wasSilent = errors.Is(err, errSilent)
-		if final := c.handleDisconnect(l, err); final != nil {
-			return final
+		c.wasSilent = errors.Is(err, errSilent)
+		if isKept := c.wasSilent && c.keepSilentLink(l); !isKept {
+			if final := c.handleDisconnect(l, err); final != nil {
+				return final
+			}
 		}
 
 		// On a slow network, one busy topic can cause slow_consumer every few seconds. A growing backoff would then delay all other topics.
 		if code, _ := CodeOf(err); code == protocol.CodeSlowConsumer || time.Since(l.connectedAt) > c.opts.BackoffMax {
 			pause.reset()
 		}
-		if !wait.Sleep(c.ctx, max(pause.next(), goawayRetryDelay(err))) {
-			return ErrClosed
-		}
+		wait.Sleep(c.attemptContext(), max(pause.next(), goawayRetryDelay(err)))
 	}
 }
 
-// connectWithRetry tries each address of addressBook.dialCandidates, then backs off and starts over, until a node accepts the player. It
-// returns only permanent errors. wasSilent means that the last connection ended because its node did not respond.
-func (c *Client) connectWithRetry(pause *reconnectDelay, wasSilent bool) (*link, error) {
-	for ; ; wasSilent = false {
-		var requestedDelay time.Duration
-		for addr := range c.book.dialCandidates(wasSilent) {
-			l, err := c.dialAndLoginUnlessLinked(addr)
-			if err == nil {
-				return l, nil
+// connectWithRetry dials and backs off until a node accepts the player, or the silentLink works again. It returns only permanent errors.
+func (c *Client) connectWithRetry(pause *reconnectDelay) (*link, error) {
+	c.slowHandshakes = map[string]int{}
+	for skipLast := c.wasSilent; ; skipLast = false {
+		if c.attemptContext().Err() != nil {
+			if l, err := c.settleSilentLink(); l != nil || err != nil {
+				return l, err
 			}
-			if c.ctx.Err() != nil || errors.Is(err, ErrClosed) {
-				return nil, ErrClosed
-			}
-
-			c.opts.Logger.Debug("log in failed", "addr", addr, "err", err)
-			if g, ok := errors.AsType[*GoawayError](err); ok && g.Final() && !c.allowTokenRenewal(g) {
-				return nil, g
-			}
-
-			requestedDelay = max(requestedDelay, goawayRetryDelay(err))
-			c.mu.Lock()
-			c.lastConnError = err
-			c.mu.Unlock()
-			c.callbacks.enqueueOrDrop(queuedCallback{deliver: bindCallback(c.opts.OnError, err).deliver, isError: true})
 		}
 
-		if !wait.Sleep(c.ctx, max(pause.next(), requestedDelay)) {
-			return nil, ErrClosed
+		l, requestedDelay, err := c.tryCandidates(skipLast)
+		if l != nil || err != nil {
+			return l, err
 		}
+		wait.Sleep(c.attemptContext(), max(pause.next(), requestedDelay))
 	}
+}
+
+// tryCandidates tries each address of addressBook.dialCandidates. If all fail, it returns the longest delay that a node has requested.
+func (c *Client) tryCandidates(skipLast bool) (_ *link, requestedDelay time.Duration, fatal error) {
+	for addr := range c.book.dialCandidates(skipLast) {
+		l, err := c.dialAndLoginUnlessLinked(addr)
+		switch {
+		case err == nil:
+			return l, 0, nil
+		case errors.Is(err, ErrClosed):
+			return nil, 0, ErrClosed
+		case c.attemptContext().Err() != nil:
+			return nil, 0, nil
+		}
+
+		c.opts.Logger.Debug("log in failed", "addr", addr, "err", err)
+		if g, ok := errors.AsType[*GoawayError](err); ok && g.Final() && !c.allowTokenRenewal(g) {
+			return nil, 0, g
+		}
+
+		requestedDelay = max(requestedDelay, goawayRetryDelay(err))
+		c.mu.Lock()
+		c.lastConnError = err
+		c.mu.Unlock()
+		c.callbacks.enqueueOrDrop(queuedCallback{deliver: bindCallback(c.opts.OnError, err).deliver, isError: true})
+	}
+	return nil, requestedDelay, nil
 }
 
 // goawayRetryDelay returns the delay that a GOAWAY requests, plus jitter.
@@ -131,6 +144,12 @@ func (c *Client) dialAndLogin(addr string) (*link, error) {
 
 // login sends HELLO and waits for WELCOME.
 func (c *Client) login(l *link, token string) error {
+	if err := c.attemptContext().Err(); err != nil {
+		return err
+	}
+	if err := c.dropSilentLink(); err != nil {
+		return err
+	}
 	defer closeOnCancel(c.ctx, l.conn)()
 
 	welcomeBy := time.Now().Add(c.opts.HelloTimeout)
@@ -181,7 +200,7 @@ func (c *Client) login(l *link, token string) error {
 
 // fetchToken returns the token for a login at addr; "" if the player logs in by name.
 func (c *Client) fetchToken(addr string) (string, error) {
-	ctx, stop := context.WithTimeout(c.ctx, c.opts.HelloTimeout)
+	ctx, stop := context.WithTimeout(c.attemptContext(), c.opts.HelloTimeout)
 	defer stop()
 
 	switch {

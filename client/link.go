@@ -39,6 +39,8 @@ type link struct {
 	openBytes               int  // total payload size of the pending calls
 	isSlow                  bool // a PING was sent because a reply was overdue, and no call was answered since
 
+	heardAt       time.Time // when the last frame came
+	isSilent      bool      // it is a silentLink, which has a deadline of its own
 	readDeadline  time.Time
 	pulseDeadline time.Time // upper bound for readDeadline, from the PULSE heartbeat interval; zero: none
 }

@@ -16,7 +16,7 @@ var errSilent = errors.New("server is silent, and does not answer a ping")
 // make a slow node even slower.
 const replyTimeout, slowReplyTimeout = 1500 * time.Millisecond, 2500 * time.Millisecond
 
-// When the heartbeat announced by PULSE is overdue by pulsePingAfter, the client sends a PING, and gives up pulsePongTimeout later.
+// When the heartbeat announced by PULSE is overdue by pulsePingAfter, the client sends a PING, and opens a spare pulsePongTimeout later.
 const pulsePingAfter, pulsePongTimeout = 400 * time.Millisecond, 1200 * time.Millisecond
 
 // firstFrameTimeout is how long the client waits for any frame after HELLO if its last connection had PULSE heartbeats, that is, if the
@@ -30,7 +30,7 @@ const minGrace, maxGrace = 10 * time.Millisecond, 5 * time.Second
 // readTimeout is how long the server may be silent before the client sends a PING, or gives up. The caller holds the client's mutex.
 func (l *link) readTimeout() time.Duration {
 	switch {
-	case l.openCalls == 0 || l.pulse > 0: // with PULSE, pulseDeadline applies too: the node sets that interval by its load
+	case l.openCalls == 0 || l.pulse > 0: // with PULSE, pulseDeadline applies too
 		return l.heartbeat
 	case l.isSlow:
 		return min(slowReplyTimeout, l.heartbeat)
@@ -40,6 +40,11 @@ func (l *link) readTimeout() time.Duration {
 
 // restartSilence sets the read deadline after a frame, or after the PING that a silence has caused. The caller holds the client's mutex.
 func (l *link) restartSilence(now time.Time, hasPinged bool) {
+	l.isSilent = false
+	if !hasPinged {
+		l.heardAt = now
+	}
+
 	switch {
 	case l.pulse == 0:
 		l.pulseDeadline = time.Time{}
@@ -53,6 +58,9 @@ func (l *link) restartSilence(now time.Time, hasPinged bool) {
 
 // setReadTimeout restarts readTimeout. That does not postpone the heartbeat deadline. The caller holds the client's mutex.
 func (l *link) setReadTimeout(now time.Time) {
+	if l.isSilent {
+		return
+	}
 	l.readDeadline = earlierDeadline(now.Add(l.readTimeout()), l.pulseDeadline)
 	_ = l.conn.SetReadDeadline(l.readDeadline)
 }
@@ -70,6 +78,17 @@ func (c *Client) firstFrameDeadline() time.Time {
 	}
 	backoff := retry.Backoff{Min: firstFrameTimeout, Max: 256 * firstFrameTimeout}
 	return time.Now().Add(backoff.Delay(c.silentAttempts))
+}
+
+// handshakeTimeout limits connecting to addr, with TLS and WebSocket. It starts short, because the node may be frozen. It doubles after
+// each timeout there, because the node may have a crowd to let in. A dead node accepts no connection. So if the last connection broke and
+// its address accepts another, that is a proxy or a live node, and gets the full time at once.
+func (c *Client) handshakeTimeout(addr string) time.Duration {
+	longest := max(c.opts.ConnectTimeout, c.opts.HelloTimeout)
+	if addr == c.book.last && !c.wasSilent {
+		return longest
+	}
+	return retry.Backoff{Min: c.opts.ConnectTimeout, Max: longest}.Delay(c.slowHandshakes[addr])
 }
 
 // earlierDeadline returns the earlier of two deadlines. optional is zero if there is none.

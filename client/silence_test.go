@@ -137,3 +137,41 @@ func TestClient_ReadsBeforeTimingOutWhenSaturated(t *testing.T) {
 		}
 	})
 }
+
+func TestInPlay_KeepsBusyNodeUntilSpareIsReady(t *testing.T) {
+	tier.InFakeTime(t, func(t *testing.T) {
+		s, dialer := servePipe(t)
+		var dials, hanging atomic.Int32
+		got := dial(t, Options{Dialer: func(ctx context.Context, addr string) (net.Conn, error) {
+			if dials.Add(1) == 1 {
+				return dialer(ctx, addr)
+			}
+			hanging.Add(1)
+			defer hanging.Add(-1)
+			<-ctx.Done()
+			return nil, ctx.Err()
+		}}, s.addr)
+		p := s.accept()
+		p.welcome("s1", false)
+		c := <-got
+		defer c.Abort()
+
+		<-p.greeting
+		p.send(protocol.AppendPulse(nil, 4000))
+		time.Sleep(6 * time.Second)
+		c.Start(t.Context(), "echo:", "x", nil)
+		p.call()
+		time.Sleep(4 * time.Second)
+		if dials.Load() != 3 || hanging.Load() != 1 {
+			t.Fatalf("%d dials, of which %d are open, want 3 and 1", dials.Load(), hanging.Load())
+		}
+
+		p.send(protocol.AppendPulse(nil, 4000))
+		time.Sleep(time.Second)
+		if hanging.Load() != 0 {
+			t.Error("the spare is still open after the node has spoken")
+		}
+		c.Start(t.Context(), "echo:", "y", nil)
+		p.call()
+	})
+}

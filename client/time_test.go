@@ -359,8 +359,8 @@ func TestPing_SparesSlowNode(t *testing.T) {
 		begin := time.Now()
 		p.ended()
 
-		if time.Since(begin) != slowReplyTimeout+minGrace {
-			t.Errorf("the client disconnected %v after its PING, want %v", time.Since(begin), slowReplyTimeout+minGrace)
+		if late := time.Since(begin) - slowReplyTimeout; late < 0 || late > 200*time.Millisecond { // the backoff before the spare
+			t.Errorf("the client disconnected %v after its PING, want about %v", time.Since(begin), slowReplyTimeout)
 		}
 	})
 }
