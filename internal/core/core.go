@@ -292,7 +292,7 @@ func (c *Core) Close() {
 
 // ConnClosed reports that a player's connection has closed.
 func (c *Core) ConnClosed(conn gateway.Conn) {
-	wasSentAway := c.Gateway.Closed(conn) || c.observeStall()
+	wasSentAway := c.Gateway.Closed(conn, c.observeStall())
 	c.Relays.RemoveConn(conn.ID(), wasSentAway)
 }
 

@@ -65,6 +65,7 @@ const (
 	FlagRedirect                     // Out: the login's name is an alias of another player, whose name is the payload
 	FlagBundle                       // Push: the payload has several pushes, see Envelope.Bundle
 	FlagAsk                          // NodeCall: a backend's request for an OnAsk
+	FlagDisplaced                    // Gone: a drain or an outage of the gateway has closed the socket
 )
 
 // Has reports whether any of these flags is set.

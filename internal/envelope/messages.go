@@ -23,7 +23,7 @@ func NewHello(player string, node NodeID, conn uint64, role string, h protocol.H
 	return Envelope{Kind: Hello, Key: player, Node: node, Conn: conn, Role: role, Session: h.Session, Payload: rest}
 }
 
-// NewGone reports that a socket has closed. flags is 0 or FlagBye.
+// NewGone reports that a socket has closed. flags is 0, FlagBye or FlagDisplaced.
 func NewGone(player string, conn uint64, flags Flags) Envelope {
 	return Envelope{Kind: Gone, Key: player, Conn: conn, Flags: flags}
 }

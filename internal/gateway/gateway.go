@@ -8,7 +8,7 @@
 //	g.Frames(conn, calls)  // the calls go to the player's owner
 //	g.Sweep(now)           // that owner has died: they go to the next one
 //	g.Write(answers)       // the client gets the answers, and the gateway forgets the calls
-//	g.Closed(conn)
+//	g.Closed(conn, hasStalled)
 package gateway
 
 import (
@@ -171,15 +171,20 @@ func (g *Gateway) HasResumedWithin(d time.Duration) bool {
 // Bye reports that the player is ending the session.
 func (g *Gateway) Bye(c Conn) { g.notifyOwnerOfSocketEnd(g.findSocket(c.ID()), envelope.FlagBye) }
 
-// Closed is the last call for a connection. It reports whether this node has disconnected the client together with all other clients.
-func (g *Gateway) Closed(c Conn) (wasSentAway bool) {
+// Closed is the last call for a connection. It reports whether the node is to blame: it has stalled, or has disconnected all its clients.
+func (g *Gateway) Closed(c Conn, hasStalled bool) (wasSentAway bool) {
 	sock := g.findSocket(c.ID())
-	g.notifyOwnerOfSocketEnd(sock, 0)
-	g.removeSocket(sock)
-
 	sock.mu.Lock()
-	defer sock.mu.Unlock()
-	return sock.wasSentAway || g.isLeaving.Load()
+	wasSentAway = hasStalled || sock.wasSentAway || g.isLeaving.Load()
+	sock.mu.Unlock()
+
+	var flags envelope.Flags
+	if wasSentAway {
+		flags = envelope.FlagDisplaced
+	}
+	g.notifyOwnerOfSocketEnd(sock, flags)
+	g.removeSocket(sock)
+	return wasSentAway
 }
 
 // MarkLeaving records that the node is about to disconnect all clients and leave.

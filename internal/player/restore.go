@@ -131,7 +131,7 @@ func (p *Entity) restoreSession(now time.Time, sections state.Sections) {
 // remainingSessionTTL returns how long a restored session without a socket still waits. A move does not restart the TTL. But the client
 // could not resume while the player had no owner, so it gets at least a quarter of the TTL.
 func (p *Entity) remainingSessionTTL(now time.Time, s *session) time.Duration {
-	ttl := p.deps.SessionTTL
+	ttl := p.sessionTTL(s)
 	if s.disconnectedAtMS == 0 {
 		return ttl
 	}
@@ -174,6 +174,7 @@ func (p *Entity) OnTableChanged(w *shard.Worker, alive func(envelope.NodeID) boo
 	p.beginMessage()
 	if hasLostSocket {
 		s.detachPoint = p.ownStream.DetachPoint()
+		s.isDisplaced = true
 		p.markDisconnected(w)
 	}
 

@@ -324,6 +324,13 @@ func TestSession_ExpiresOnDeadGateway(t *testing.T) {
 			}
 		})
 
+		time.Sleep(displacedGrace)
+		r.entity(func(_ *shard.Worker, p *Entity) {
+			if saved, ok := parseSession(p.session.appendEncoded(nil)); !ok || !saved.isDisplaced {
+				t.Error("the saved session is not displaced")
+			}
+		})
+
 		time.Sleep(2 * time.Minute)
 		if r.metrics.Live() != 0 {
 			t.Fatal("the session of a dead gateway did not expire")

@@ -39,6 +39,7 @@ type session struct {
 	socketOpenedAt   time.Time // when the socket of conn was opened
 	expiresAt        time.Time
 	disconnectedAtMS int64 // when the last socket ended, in Unix milliseconds of the cluster's clock; 0: unknown
+	isDisplaced      bool  // an outage has taken its socket, and no resume has succeeded since
 	replies          replyCache
 	openCalls        []openCall
 	history          commandHistory
@@ -238,6 +239,17 @@ func (p *Entity) handleResumeAnswer(w *shard.Worker, topic string, a part.Answer
 	}
 }
 
+// displacedGrace is how much longer a session lives after an outage. Its client may have to queue behind a crowd.
+const displacedGrace = 2 * time.Minute
+
+// sessionTTL returns how long s outlives its socket.
+func (p *Entity) sessionTTL(s *session) time.Duration {
+	if s.isDisplaced {
+		return p.deps.SessionTTL + displacedGrace
+	}
+	return p.deps.SessionTTL
+}
+
 // markDisconnected records that the session has no socket any more. It tells the rooms that want to know.
 func (p *Entity) markDisconnected(w *shard.Worker) {
 	s := p.session
@@ -248,7 +260,7 @@ func (p *Entity) markDisconnected(w *shard.Worker) {
 	s.conn = 0
 	p.endResume(s)
 	s.offsetQuery.Stop()
-	s.expiresAt = w.Now().Add(p.deps.SessionTTL)
+	s.expiresAt = w.Now().Add(p.sessionTTL(s))
 	s.disconnectedAtMS = p.deps.Clock.Of(w.Now()).UnixMilli()
 	p.dirty |= dirtySession
 }
@@ -270,6 +282,7 @@ func (p *Entity) roomWantsConnEvents(topic string) bool {
 // client missed more of a topic than the room's history has, it also gets the topic's state.
 func (p *Entity) sendWelcome(w *shard.Worker, isResumed bool) {
 	s := p.session
+	s.isDisplaced = false
 	from := s.resume.ownOffset
 	missedByTopic := s.resume.missed
 
@@ -344,6 +357,7 @@ func (p *Entity) handleSocketClosed(w *shard.Worker, e *envelope.Envelope) {
 		p.probeSocket(w, a.node, a.conn, 0)
 	}
 	if !bye {
+		s.isDisplaced = s.isDisplaced || e.Flags.Has(envelope.FlagDisplaced)
 		p.markDisconnected(w)
 		return
 	}

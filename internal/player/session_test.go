@@ -560,7 +560,7 @@ func TestSession_SilentGatewayExpiresUnderQuorum(t *testing.T) {
 			p.deps.PlaysCutOff = false
 			p.OnTableChanged(w, func(n envelope.NodeID) bool { return n != far })
 		})
-		time.Sleep(time.Minute + time.Second)
+		time.Sleep(time.Minute + displacedGrace + time.Second)
 		if r.metrics.Live() != 0 {
 			t.Error("the session did not expire after its TTL")
 		}

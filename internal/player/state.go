@@ -190,18 +190,24 @@ func (s *session) appendEncoded(b []byte) []byte {
 	}
 
 	// Each of the remaining values is omitted if it and all later ones are zero.
-	needsIdentity := s.identity != (part.Identity{}) || len(s.spectating) > 0
+	isDisplaced := s.isDisplaced && s.conn == 0
+	needsClaims := s.identity.Claims != "" || isDisplaced
+	needsSpectating := len(s.spectating) > 0 || needsClaims
+	needsIdentity := s.identity != (part.Identity{}) || needsSpectating
 	if s.startTerm != 0 || needsIdentity {
 		b = protocol.AppendUint(b, s.startTerm)
 	}
 	if needsIdentity {
 		b = appendIdentity(b, &s.identity)
 	}
-	if len(s.spectating) > 0 || s.identity.Claims != "" {
+	if needsSpectating {
 		b = appendTopics(b, s.spectating)
 	}
-	if s.identity.Claims != "" {
+	if needsClaims {
 		b = protocol.AppendStr(b, s.identity.Claims)
+	}
+	if isDisplaced {
+		b = protocol.AppendBool(b, true)
 	}
 	return b
 }
@@ -260,6 +266,7 @@ func parseSession(b []byte) (*session, bool) {
 	}
 	claims, _ := c.Text()
 	s.identity.Claims = string(claims)
+	s.isDisplaced, _ = c.Bool()
 	return s, good && len(s.id) >= 6 && !slices.Contains(s.topics, "")
 }
 

@@ -145,6 +145,7 @@ func (s *stored) awaitSaved() (err error) {
 // TestPowerCut_AbandonedSessionsExpire cuts the power of all nodes, and one machine stays silent. The players of a chat and of a match
 // never return. Their sessions must expire, and the rooms must be notified.
 func TestPowerCut_AbandonedSessionsExpire(t *testing.T) {
+	tier.Require(t, tier.Full)
 	bothStores(t, func(t *testing.T, kind string) {
 		s := withStore(t, strings.Replace(kind, "postgres", "both", 1), 3, 0, "--session-ttl", "2s")
 		call := func(c *client.Client, topic, event string) string {
@@ -174,6 +175,7 @@ func TestPowerCut_AbandonedSessionsExpire(t *testing.T) {
 		defer ann.Abort()
 
 		call(ann, "chat:lobby", "join")
+		time.Sleep(2 * time.Minute) // sessions that an outage has displaced live this much longer
 		s.must(s.await(func() error {
 			who := call(ann, "chat:lobby", "who")
 			matches := call(ann, "duel:", "list")

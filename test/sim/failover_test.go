@@ -234,7 +234,7 @@ func TestSimFailover_SessionsOfLostGatewayExpire(t *testing.T) {
 		w.addMembers(w.slots[1])
 		w.do("kill 2")
 		w.clients = staying
-		w.run(2*w.sessionTTL, nil)
+		w.run(2*w.sessionTTL+2*time.Minute, nil) // an outage has displaced them
 
 		staying[0].call(lobby, "who", nil, 0, nil)
 		w.settle()
