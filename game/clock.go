@@ -43,6 +43,15 @@ type Stoppage struct {
 	Duration time.Duration // time since all nodes were last known to be healthy
 }
 
+// Displaced counts the members of a room whom server outages have disconnected.
+type Displaced struct {
+	Returning int // the play clock waits for them now
+	GivenUp   int // it has stopped waiting for them; a total over the room's life
+}
+
+// Displaced returns the room's counts. They include all branches, whose counts are about a second old.
+func (c *RoomContext) Displaced() Displaced { return Displaced(c.raw.Clock.Displaced()) }
+
 // OnStoppage runs when a server outage has stopped the room's play clock (see [RoomContext.AfterPlay]) for a second, or makes that clock
 // wait for players to reconnect. It runs again when the clock resumes. Use it to tell the players why they are waiting. It never runs for
 // lag, which only extends deadlines. A room with this hook also monitors its nodes for ten minutes after each change, so that it detects an

@@ -19,8 +19,8 @@ func (w *World) Stall(d time.Duration) {
 }
 
 // LoseSockets disconnects these players through a server fault, as a drain or a crash of their node does. The play clocks of their rooms
-// stop until all of them have called [Player.Resume] or anything else, or for 15 s. After [Player.Drop], which is the client's own fault,
-// the clocks keep running.
+// stop until all of them have called [Player.Resume] or anything else, or for 15 s, or up to a minute while they keep returning.
+// After [Player.Drop], which is the client's own fault, the clocks keep running.
 func (w *World) LoseSockets(players ...string) {
 	for _, name := range players {
 		p := w.Player(name)

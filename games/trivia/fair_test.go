@@ -300,6 +300,24 @@ func TestStoppage_WaitForPlayerIsBounded(t *testing.T) {
 	}
 }
 
+func TestStoppage_WaitsWhilePlayersReturn(t *testing.T) {
+	names := strings.Fields("a b c d e f g h")
+	h := open(t, three, names...)
+	h.start()
+	h.LoseSockets(names...)
+	for _, name := range names[:3] {
+		h.Advance(9 * time.Second)
+		h.Player(name).Resume()
+	}
+	h.Advance(9 * time.Second)
+	h.status(`"returning":5`)
+
+	h.Player("a").Drop() // a player counts once
+	h.Player("a").Resume()
+	h.Advance(2 * time.Second)
+	h.status(`"given_up":5`)
+}
+
 func TestStoppage_LateQuestionUsesStoppedClock(t *testing.T) {
 	h := open(t, with(Rules{HasPages: true, HasExport: true}), "ann", "bob")
 	h.start()

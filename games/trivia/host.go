@@ -47,6 +47,7 @@ func (r *room) openShow(c *game.RoomContext, in game.Payload) (out struct{ Quest
 		Run: max(r.Run+1, c.Now().UnixNano()), Title: show.Title, Rules: show.Rules, Of: len(show.Questions),
 		Prize: show.Prize, Pause: seconds(show.Pause), settlement: r.carryOver(r.Run),
 		IsStopped: r.IsStopped, Owner: cmp.Or(r.Owner, c.Player()), Access: show.Access, Pace: show.Pace, Style: show.Style,
+		GivenUpBefore: c.Displaced().GivenUp,
 	}
 	c.ExpireAfter(0) // cancels the expiry that expireIfUnopened has set
 	c.Cancel("next") // cancels a start that waits for the end of an outage
@@ -239,6 +240,8 @@ type status struct {
 	Winners   winners   // before the approval: as they would be
 	HasExport bool      `msgpack:"export"`
 	Stoppages durations `msgpack:"stoppages_ms,omitempty"` // by question
+	Returning int       `msgpack:",omitempty"`             // players for whom the show waits after an outage
+	GivenUp   int       `msgpack:",omitempty"`             // players who did not return in time
 	Islands   []island  `msgpack:",omitempty"`             // with branch rooms: this cluster, then the others
 
 	Code            string          `msgpack:",omitempty"`
@@ -271,6 +274,8 @@ func (r room) readHostStatus(c *game.RoomContext, _ game.None) (status, error) {
 		Winners:         r.Winners,
 		HasExport:       r.HasExport,
 		Stoppages:       nil,
+		Returning:       c.Displaced().Returning,
+		GivenUp:         max(c.Displaced().GivenUp-r.GivenUpBefore, 0),
 		Islands:         nil,
 		Code:            r.Code,
 		SharedAddresses: nil,

@@ -47,6 +47,8 @@ type room struct {
 	OpenFor  time.Duration // Span, unless the host has closed it early
 	Answered int64
 
+	GivenUpBefore int `msgpack:",omitempty"` // game.Displaced.GivenUp when this run was opened
+
 	AwaitsAll   bool `msgpack:",omitempty"` // the room polls for players who may still answer
 	SkipsGrace  bool `msgpack:",omitempty"` // the open question is void, or all have answered it
 	IsFinishing bool `msgpack:",omitempty"` // the host has left out the remaining questions

@@ -76,6 +76,8 @@ type islandCall struct {
 type report struct {
 	Members   int               // the follower's member count
 	IsStopped bool              `msgpack:",omitempty"` // its play clock is stopped
+	Returning int               `msgpack:",omitempty"` // see part.Displaced
+	GivenUp   int               `msgpack:"players_given_up,omitempty"`
 	Sum       *roundSum         `msgpack:",omitempty"`
 	Answer    *islandReply      `msgpack:",omitempty"`
 	Message   *forwardedMessage `msgpack:"letter,omitempty"`

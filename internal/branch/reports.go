@@ -16,6 +16,9 @@ func (r *Room) queueReportToParent(c *part.Context, m report) {
 	r.SentMembers = r.countSubtreeMembers(c)
 	m.Members = r.SentMembers
 	m.IsStopped = r.IsStopped
+	displaced := (&subtreeClock{PlayClock: c.Clock, room: r}).Displaced()
+	m.Returning = displaced.Returning
+	m.GivenUp = displaced.GivenUp
 	r.ReportLog.appendMessage(c, encode(&m))
 	c.Changed()
 }

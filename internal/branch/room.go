@@ -94,6 +94,8 @@ type peer struct {
 	Members      int           `msgpack:",omitempty"`
 	IsExcluded   bool          `msgpack:"is_out,omitempty"` // it has timed out, and sums do not wait for it until it is back
 	IsGivenUp    bool          `msgpack:",omitempty"`       // sums do not wait for it until the game says so
+	Returning    int           `msgpack:",omitempty"`       // see part.Displaced
+	GivenUp      int           `msgpack:"players_given_up,omitempty"`
 	StoppedUntil time.Time     `msgpack:",omitempty"`       // its clock counts as stopped until then, unless it reports again
 	Delay        time.Duration `msgpack:",omitempty"`       // the latency of its last sum
 	LastDurable  int64         `msgpack:"letter,omitempty"` // the number of its last durable message
@@ -200,10 +202,11 @@ func refuseMessage(c *part.Context, err error) {
 // also sees the root room's time.
 func (r *Room) withGlobalRosterAndClock(c *part.Context, handle func()) {
 	roster := c.Roster
-	now := c.At
 	clock := c.Clock
+	now := c.At
+	c.Clock = &subtreeClock{PlayClock: clock, room: r}
 	if r.isLeadOfRoomTree() {
-		c.Clock = leadClock{PlayClock: clock, context: c}
+		c.Clock = leadClock{PlayClock: c.Clock, context: c}
 	}
 	c.Roster = &Audience{Roster: roster, room: r, cluster: c.Cluster}
 	c.At = now.Add(-r.Lag)

@@ -47,8 +47,28 @@ func (r *Room) updateClockHold(c *part.Context) {
 
 // noteClockState records whether a child room's report says that its play clock is stopped.
 func (p *peer) noteClockState(now time.Time, m *report) {
+	p.Returning = m.Returning
+	p.GivenUp = m.GivenUp
 	p.StoppedUntil = time.Time{}
 	if m.IsStopped {
 		p.StoppedUntil = now.Add(reportTTL)
 	}
+}
+
+// subtreeClock is a room's play clock that also counts the displaced members of the rooms below it.
+type subtreeClock struct {
+	part.PlayClock
+	room *Room
+}
+
+// Displaced implements part.PlayClock.
+func (c *subtreeClock) Displaced() part.Displaced {
+	sum := c.PlayClock.Displaced()
+	for _, p := range sched.Range(c.room.Followers) {
+		sum.GivenUp += p.GivenUp
+		if p.StoppedUntil.After(c.Now()) {
+			sum.Returning += p.Returning
+		}
+	}
+	return sum
 }

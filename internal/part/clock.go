@@ -22,6 +22,14 @@ type PlayClock interface {
 	Now() time.Time
 	// Read returns a countdown as it was before this handler. ok is false if there is none.
 	Read(name string, isRound bool) (_ Countdown, ok bool)
+	// Displaced counts the members whom outages have disconnected.
+	Displaced() Displaced
+}
+
+// Displaced counts the members of a room whom outages have disconnected.
+type Displaced struct {
+	Returning int // the play clock waits for them now
+	GivenUp   int // it has stopped waiting for them; a total over the room's life
 }
 
 // Stoppage reports that a room's play clock has stopped because of a server fault, or has resumed.

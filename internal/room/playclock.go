@@ -27,6 +27,7 @@ type playClock struct {
 	endedUpTo  map[envelope.NodeID]uint64 // see stoppage.Probe.EndedAfter
 	sinceSaved int                        // probes since the clock was last replicated
 	late       lateCalls
+	givenUp    int    // see part.Displaced
 	tableTerm  uint64 // of the last table that was searched for partitions that start from the store
 
 	announcedSince time.Time // the start of the outage that the game was told of; zero: there is none
@@ -77,6 +78,14 @@ type clockReader struct {
 
 // Now implements part.PlayClock.
 func (c *clockReader) Now() time.Time { return c.now }
+
+// Displaced implements part.PlayClock.
+func (c *clockReader) Displaced() part.Displaced {
+	if c.room.clock == nil {
+		return part.Displaced{}
+	}
+	return part.Displaced{Returning: c.room.members.awaited, GivenUp: c.room.clock.givenUp}
+}
 
 // Read implements part.PlayClock.
 func (c *clockReader) Read(name string, isRound bool) (_ part.Countdown, ok bool) {
@@ -331,7 +340,7 @@ func (r *Entity) confirmProbe(w *shard.Worker) {
 		r.dirty |= dirtyClock
 	}
 	if !clock.IsAwaitingPlayers() {
-		r.members.stopAwaitingAll()
+		r.giveUpAwaitedMembers()
 	}
 
 	clock.sinceSaved++
@@ -396,6 +405,33 @@ func (r *Entity) awaitMember(w *shard.Worker, m *member) {
 		r.members.setAttendance(m, awaited)
 		r.clock.AwaitPlayers(r.clusterTime(w))
 		r.dirty |= dirtyClock
+	}
+}
+
+// markPresent records that a member has resumed its session.
+func (r *Entity) markPresent(w *shard.Worker, m *member) {
+	wasAwaited := m.attendance == awaited
+	r.members.setAttendance(m, present)
+	if wasAwaited && r.clock != nil {
+		r.clock.PlayerReturned(r.clusterTime(w), r.members.awaited)
+	}
+}
+
+func (r *Entity) giveUpAwaitedMembers() {
+	if r.members.awaited == 0 {
+		return
+	}
+	r.clock.givenUp += r.members.awaited
+	r.deps.Metrics.GivenUp.Add(float64(r.members.awaited))
+	r.members.stopAwaitingAll()
+	r.dirty |= dirtyClock
+}
+
+// exportReturning sets this room's share of Metrics.Returning.
+func (r *Entity) exportReturning(members int) {
+	if members != r.exportedReturning {
+		r.deps.Metrics.Returning.Add(float64(members - r.exportedReturning))
+		r.exportedReturning = members
 	}
 }
 
@@ -490,10 +526,11 @@ type storedClock struct {
 	Clock          stoppage.Record `msgpack:"clock"`
 	TableTerm      uint64          `msgpack:"table_term"`
 	AnnouncedSince int64           `msgpack:"announced_since"` // Unix nanoseconds; 0: see playClock
+	GivenUp        int             `msgpack:"given_up,omitempty"`
 }
 
 func (c *playClock) encode() []byte {
-	stored := storedClock{Clock: c.Record(), TableTerm: c.tableTerm}
+	stored := storedClock{Clock: c.Record(), TableTerm: c.tableTerm, GivenUp: c.givenUp}
 	if !c.announcedSince.IsZero() {
 		stored.AnnouncedSince = c.announcedSince.UnixNano()
 	}
@@ -520,6 +557,7 @@ func (r *Entity) restoreClock(w *shard.Worker, section []byte) {
 		}
 	}
 
+	clock.givenUp = stored.GivenUp
 	if len(clock.Countdowns()) > 0 {
 		clock.tableTerm = stored.TableTerm
 	}

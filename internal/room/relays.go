@@ -189,7 +189,7 @@ func (r *Entity) handleResume(w *shard.Worker, e *envelope.Envelope, request *me
 	m.conn = request.Conn
 	m.attachOffset = r.stream.Offset()
 	m.isAway = false
-	r.members.setAttendance(m, present)
+	r.markPresent(w, m)
 
 	replay := [][]byte{} // not nil, because attachSocketToStream takes nil for a join
 	missed := request.Seen == nil || m.detachPoint.IsUndone(*request.Seen) || m.gotTargetedPush && r.mayPlayerPartAmendJoinAnswer()

@@ -65,30 +65,31 @@ type Entity struct {
 
 	replicatedSnapshot []byte // while commitAt is set: the snapshot that the copies have; nil: it is not known
 
-	members          roster
-	inputs           *inputLog // nil: the room has had none
-	earlyTickEndedAt time.Time // see runTickIfOverdue
-	removals         removals
-	joinBatch        joinBatch
-	stream           stream.Stream
-	views            viewSync
-	socketsByGateway smallmap.Map[envelope.NodeID, int] // the number of members' sockets on each gateway
-	collector        collector
-	clock            *playClock // nil: the room has not needed one
-	ownerless        ownerlessPartitions
-	lastAttempt      uint64 // the number of the last probe or attempt to collect
-	incarnation      incarnation
-	standing         standingPublisher
-	relayRetries     []relayRetry
-	relayRetryTimer  retry.Timer
-	receipts         receipts
-	positionTimer    retry.Timer // when to tell the relays the stream's position; stopped: they know it
-	rollCall         rollCall
-	restorePoint     restorePoint
-	whispers         *whisperLimiter // nil: no member has sent a push to a single other member yet
-	writers          *writers        // nil: no player has changed the room, or memory has no limit
-	listedStatus     *Status         // what Deps.Watchlist has; nil: nothing
-	dirty            dirtyFlags
+	members           roster
+	inputs            *inputLog // nil: the room has had none
+	earlyTickEndedAt  time.Time // see runTickIfOverdue
+	removals          removals
+	joinBatch         joinBatch
+	stream            stream.Stream
+	views             viewSync
+	socketsByGateway  smallmap.Map[envelope.NodeID, int] // the number of members' sockets on each gateway
+	collector         collector
+	clock             *playClock // nil: the room has not needed one
+	ownerless         ownerlessPartitions
+	lastAttempt       uint64 // the number of the last probe or attempt to collect
+	incarnation       incarnation
+	standing          standingPublisher
+	relayRetries      []relayRetry
+	relayRetryTimer   retry.Timer
+	receipts          receipts
+	positionTimer     retry.Timer // when to tell the relays the stream's position; stopped: they know it
+	rollCall          rollCall
+	restorePoint      restorePoint
+	whispers          *whisperLimiter // nil: no member has sent a push to a single other member yet
+	writers           *writers        // nil: no player has changed the room, or memory has no limit
+	exportedReturning int             // see exportReturning
+	listedStatus      *Status         // what Deps.Watchlist has; nil: nothing
+	dirty             dirtyFlags
 	// The current client call gets its reply immediately. If the player joins with it, the room's pushes wait for the reply (FlagHold).
 	repliesAtOnce    bool
 	beginsInput      bool // the next handler is for a cast whose change may wait for the tick; see isInput
@@ -204,6 +205,7 @@ func (r *Entity) finishMessage(w *shard.Worker) {
 
 	r.Finish(w)
 	r.publishStatusForOperators(r.currentStatus(w))
+	r.exportReturning(r.members.awaited)
 	r.scheduleWakeUps(w)
 	r.members.currentCall = nil // otherwise an idle room keeps its last payload in memory
 }
@@ -283,6 +285,7 @@ func (r *Entity) OnEvicted(*shard.Worker) {
 // OnMoved implements shard.Entity.
 func (r *Entity) OnMoved(w *shard.Worker) {
 	r.publishStatusForOperators(Status{})
+	r.exportReturning(0)
 	r.Runtime.Moved(w)
 }
 

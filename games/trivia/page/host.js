@@ -41,7 +41,7 @@ function draw(now) {
   else drawSummary(stage);
   drawControls(stage);
   drawIslands(status.islands || [], stage.paused_by_stoppage && stage.phase === "counting");
-  drawStoppages(status.stoppages_ms || []);
+  drawStoppages(status);
   explainWaiting(stage, t("decide", { n: secondsOf(stage.stoppage_ms || 0) }));
   keepAwake(stage.phase !== "over");
   $("coming").hidden = !next || !$("reveal").checked;
@@ -162,8 +162,9 @@ function secondsOf(ms) {
   return Math.ceil(ms / 100) / 10;
 }
 
-function drawStoppages(stoppagesMS) {
-  $("stoppage").hidden = !stoppagesMS.some(Boolean);
+function drawStoppages({ stoppages_ms: stoppagesMS = [], returning, given_up }) {
+  $("stoppage").hidden = !stoppagesMS.some(Boolean) && !returning && !given_up;
+  write("displaced", returning && t("returning", { n: returning }), given_up && t("givenUp", { n: given_up }));
   if (!isNew("stoppages", stoppagesMS)) return;
   $("stoppages").replaceChildren(...stoppagesMS.flatMap((ms, i) => (ms ? element("li", t("stoppageOf", { q: i + 1, n: secondsOf(ms) })) : [])));
 }

@@ -256,6 +256,13 @@ func (c *Clock) AwaitPlayers(now time.Time) {
 // IsAwaitingPlayers reports whether AwaitPlayers is in force.
 func (c *Clock) IsAwaitingPlayers() bool { return c.returnWait.isActive() }
 
+// PlayerReturned records the return of an awaited player. The clock waits beyond ReturnTimeout while enough of them are returning.
+func (c *Clock) PlayerReturned(now time.Time, stillAwaited int) {
+	if c.IsAwaitingPlayers() {
+		c.returnWait.countReturn(now, stillAwaited)
+	}
+}
+
 // PlayersAreBack ends AwaitPlayers.
 func (c *Clock) PlayersAreBack(now time.Time) {
 	if c.IsAwaitingPlayers() {

@@ -372,3 +372,19 @@ func TestCountdown_OpeningLagLastsUntilFirstProbeIsBack(t *testing.T) {
 		expectStoppage(r, 2*lag)
 	})
 }
+
+func TestClock_WaitsWhilePlayersReturn(t *testing.T) {
+	for perSecond, want := range map[int]time.Duration{4: ReturnTimeout, 6: maxReturnTime} {
+		r := newRig(t, time.Hour)
+		r.AwaitPlayers(r.now)
+		for awaited := 1000; r.IsAwaitingPlayers() && awaited > 0; awaited-- {
+			r.PlayerReturned(r.now, awaited-1)
+			if awaited%perSecond == 0 {
+				r.playFor(time.Second)
+			}
+		}
+		if waited := r.now.Sub(r.began); waited < want || waited > want+time.Second {
+			t.Errorf("with %d of 1000 players returning each second, the clock waited for %v, want %v", perSecond, waited, want)
+		}
+	}
+}

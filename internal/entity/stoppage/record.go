@@ -35,7 +35,7 @@ func (c *Clock) Record() (r Record) {
 		r.StoppedSince = c.stoppedSince.UnixNano()
 	}
 	if c.IsAwaitingPlayers() {
-		r.ReturnTimeLeft = c.returnWait.deadline.Sub(c.bookedUntil)
+		r.ReturnTimeLeft = c.returnWait.end().Sub(c.bookedUntil)
 	}
 	if len(c.countdowns) > 0 || r.StoppedSince != 0 {
 		r.BookedUntil = c.bookedUntil.UnixNano()
