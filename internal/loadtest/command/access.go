@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"os"
+	"path/filepath"
 	"slices"
 	"strings"
 	"time"
@@ -18,10 +19,15 @@ import (
 // tokenLifetime is how long the players' tokens are valid: longer than any test.
 const tokenLifetime = 7 * 24 * time.Hour
 
+// certificateLifetime is long enough that the nodes do not warn of the expiry.
+const certificateLifetime = 365 * 24 * time.Hour
+
 // accessOptions configure how players authenticate to a secured cluster.
 type accessOptions struct {
 	keyFile, cluster, tokenFile string
 	tls, webSocket              bool
+	isSecure                    bool
+	roundTrip                   time.Duration
 	caFile                      string
 }
 
@@ -34,10 +40,39 @@ func (o *accessOptions) registerFlags(f *pflag.FlagSet) {
 	f.StringVar(&o.caFile, "ca", "", "verify the nodes' certificates with the CAs in this PEM `FILE`; implies --tls (default: "+
 		"those of the system)")
 	f.BoolVar(&o.webSocket, "websocket", false, "connect by WebSocket instead of plain TCP")
+	f.BoolVar(&o.isSecure, "secure", false, "give the nodes that the tool starts a certificate and a key, and connect with TLS and tokens")
+	f.DurationVar(&o.roundTrip, "round-trip", 0, "delay each step of connecting (TCP, TLS, WebSocket) by 0.5 to 1.5 times this `TIME`")
+}
+
+// createSecrets writes the files of --secure into dir, and makes the players use them. It returns the flags for nodes and generators.
+func (o *accessOptions) createSecrets(dir string) (nodeArgs, generatorArgs []string, _ error) {
+	ca, caPair, err := auth.NewCA(o.cluster, 2*certificateLifetime)
+	if err != nil {
+		return nil, nil, err
+	}
+	server, err := ca.IssueServer(certificateLifetime, "localhost", "127.0.0.1")
+	if err != nil {
+		return nil, nil, err
+	}
+	key, err := auth.NewKey(auth.EdDSA, "load")
+	if err != nil {
+		return nil, nil, err
+	}
+
+	o.caFile = filepath.Join(dir, "ca.pem")
+	o.keyFile = filepath.Join(dir, "tokens.json")
+	certFile := filepath.Join(dir, "players.pem")
+	certKeyFile := filepath.Join(dir, "players.key")
+	err = errors.Join(auth.WriteFile(o.caFile, caPair.Cert), auth.WriteKeys(o.keyFile, []*auth.Key{key}),
+		auth.WriteFile(certFile, server.Cert), auth.WriteFile(certKeyFile, server.Key))
+
+	nodeArgs = []string{"--tls-cert", certFile, "--tls-key", certKeyFile, "--auth", "jwt", "--auth-key-file", o.keyFile}
+	return nodeArgs, []string{"--ca", o.caFile, "--auth-key-file", o.keyFile}, err
 }
 
 // applyToLoad adds the options to the load.
 func (o *accessOptions) applyToLoad(l *crowd.Load, players int) error {
+	l.RoundTrip = o.roundTrip
 	l.WebSocket = o.webSocket
 	if o.tls || o.caFile != "" {
 		l.TLS = &tls.Config{}

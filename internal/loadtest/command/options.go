@@ -7,6 +7,7 @@ import (
 	"io"
 	"log/slog"
 	"os"
+	"slices"
 	"time"
 
 	"github.com/spf13/pflag"
@@ -85,8 +86,8 @@ func (o *options) registerFlags(f *pflag.FlagSet) {
 
 // buildSite returns what the flags say about players, load and faults. It starts nothing.
 func (o *options) buildSite() (site crowd.Site, err error) {
-	if o.players < 1 || o.think < 0 || o.payload < 0 {
-		return site, errors.New("want at least 1 for --players, and no negative --think or --payload")
+	if o.players < 1 || o.think < 0 || o.payload < 0 || o.access.roundTrip < 0 {
+		return site, errors.New("want at least 1 for --players, and no negative --think, --round-trip or --payload")
 	}
 
 	level := slog.LevelWarn
@@ -142,6 +143,21 @@ func (o *options) playScenario(ctx context.Context, site crowd.Site, commandLine
 
 // playAndReport plays the scenario and writes the reports. commandLine is for the generators.
 func (o *options) playAndReport(ctx context.Context, commandLine []string, stop <-chan struct{}) (err error) {
+	if o.access.isSecure {
+		dir, err := os.MkdirTemp("", "gamed-load")
+		if err != nil {
+			return fmt.Errorf("--secure: %w", err)
+		}
+		defer os.RemoveAll(dir)
+
+		nodeArgs, generatorArgs, err := o.access.createSecrets(dir)
+		if err != nil {
+			return fmt.Errorf("--secure: %w", err)
+		}
+		o.nodes.args = append(nodeArgs, o.nodes.args...)
+		commandLine = slices.Concat(commandLine, generatorArgs)
+	}
+
 	site, err := o.buildSite()
 	if err != nil {
 		return err

@@ -154,6 +154,9 @@ func newScenarioCommand(o *options, play func(context.Context, *options) error) 
 
 	o.registerFlags(cmd.Flags())
 	cmd.MarkFlagsMutuallyExclusive("addr", "compose", "demo")
+	for _, other := range []string{"addr", "compose", "demo"} {
+		cmd.MarkFlagsMutuallyExclusive("secure", other)
+	}
 	if s.Flags != nil {
 		s.Flags(cmd.Flags())
 	}

@@ -239,10 +239,13 @@ func (c *Crowd) PlayStages(ctx context.Context, play func(ctx context.Context, s
 const MaxConcurrentLogins = 64
 
 // ForEachParallel runs do for all values, a limited number in parallel.
-func ForEachParallel[T any](all []T, do func(T)) {
+func ForEachParallel[T any](all []T, do func(T)) { ForEachWithLimit(all, MaxConcurrentLogins, do) }
+
+// ForEachWithLimit runs do for all values, at most limit in parallel.
+func ForEachWithLimit[T any](all []T, limit int, do func(T)) {
 	var next atomic.Int64
 	var doing sync.WaitGroup
-	for range MaxConcurrentLogins {
+	for range limit {
 		doing.Go(func() {
 			for i := next.Add(1) - 1; i < int64(len(all)); i = next.Add(1) - 1 {
 				do(all[i])

@@ -1,17 +1,21 @@
 package crowd
 
 import (
+	"cmp"
 	"context"
 	"crypto/tls"
 	"errors"
+	"math/rand/v2"
 	"net"
 	"net/url"
 	"strings"
 	"sync"
+	"time"
 
 	"gamed/internal/cluster/mesh"
 	"gamed/internal/loadtest/cluster"
 	"gamed/internal/loadtest/report/measure"
+	"gamed/internal/wait"
 	"gamed/internal/wsclient"
 )
 
@@ -23,8 +27,9 @@ type Load struct {
 	Meter   *measure.Meter  // gets all calls; nil: a new one
 	Stop    <-chan struct{} // closed: players begin nothing new, and the report contains the results so far
 
-	TLS       *tls.Config // nil: without TLS
-	WebSocket bool        // connect by WebSocket, in binary messages
+	TLS       *tls.Config   // nil: without TLS
+	WebSocket bool          // connect by WebSocket, in binary messages
+	RoundTrip time.Duration // the mean delay of each step of connecting; see distantConn
 	// Identify returns the name and token of a player, from its number and the name that the scenario suggests. nil: no tokens.
 	Identify func(number int, name, role string) (player, token string)
 
@@ -45,33 +50,45 @@ func (c *Crowd) dialNode(ctx context.Context, addr string, lag *SocketLag) (net.
 		dial = g.dial
 	}
 
-	conn, err := dial(ctx, addr)
+	roundTrip := c.Load.RoundTrip/2 + rand.N(c.Load.RoundTrip+1)
+	if roundTrip > 0 && !wait.Sleep(ctx, roundTrip) {
+		return nil, ctx.Err()
+	}
+	socket, err := dial(ctx, addr)
 	if err != nil {
 		return nil, err
 	}
 
-	lag.recordDial(conn)
-	conn = mesh.WithRawCalls(conn) // saves a sixth of a generator's time
+	conn := mesh.WithRawCalls(socket) // saves a sixth of a generator's time
 	conn = &meteredConn{Conn: conn, meter: c.Meter, lag: lag, uncount: sync.OnceFunc(c.Meter.AddConnection())}
-	if config := c.Load.TLS; config != nil {
-		if config.ServerName == "" {
-			config = config.Clone()
-			config.ServerName, _, _ = net.SplitHostPort(addr)
+	if c.Load.TLS != nil || c.Load.WebSocket {
+		distant := &distantConn{Conn: conn, roundTrip: roundTrip}
+		if conn, err = c.Load.handshake(ctx, distant, addr); err != nil {
+			distant.Close()
+			return nil, err
 		}
+		distant.endHandshakes()
+	}
+
+	lag.recordDial(socket) // not earlier: until now the client may still use its previous connection
+	return conn, nil
+}
+
+// handshake starts TLS and WebSocket, if the load asks for them.
+func (l *Load) handshake(ctx context.Context, conn net.Conn, addr string) (net.Conn, error) {
+	if l.TLS != nil {
+		host, _, _ := net.SplitHostPort(addr) // fails for the name of a node that the tool has started
+		config := l.TLS.Clone()
+		config.ServerName = cmp.Or(config.ServerName, host, "localhost")
 		secure := tls.Client(conn, config)
 		if err := secure.HandshakeContext(ctx); err != nil {
-			conn.Close()
 			return nil, err
 		}
 		conn = secure
 	}
 
-	if c.Load.WebSocket {
-		upgraded, err := wsclient.Upgrade(ctx, conn, &url.URL{Scheme: "ws", Host: addr, Path: "/"})
-		if err != nil {
-			conn.Close()
-		}
-		return upgraded, err
+	if l.WebSocket {
+		return wsclient.Upgrade(ctx, conn, &url.URL{Scheme: "ws", Host: addr, Path: "/"})
 	}
 	return conn, nil
 }

@@ -3,6 +3,7 @@ package crowd
 import (
 	"cmp"
 	"context"
+	"errors"
 	"math/rand/v2"
 	"net"
 	"reflect"
@@ -61,7 +62,13 @@ func (v *VirtualPlayer) Dial(ctx context.Context, addr string) (net.Conn, error)
 	}
 	v.mu.Unlock()
 
-	return v.crowd.dialNode(ctx, addr, &v.Lag)
+	conn, err := v.crowd.dialNode(ctx, addr, &v.Lag)
+	if errors.Is(ctx.Err(), context.Canceled) { // this was a spare, and the client stays with its node
+		v.mu.Lock()
+		v.dialingSince = time.Time{}
+		v.mu.Unlock()
+	}
+	return conn, err
 }
 
 // recordConnection records a WELCOME.

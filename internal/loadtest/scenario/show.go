@@ -35,6 +35,7 @@ func Show() command.Scenario {
 			f.StringVar(&o.Set, "set", "general", "built-in `SET` of questions")
 			f.StringVar(&o.Kind, "kind", trivia.Points, "`KIND` of show: points, where the best ten share the prize, or elimination")
 			f.BoolVar(&o.IsBare, "bare", false, "play as gamed show run does: without pages, lobby, nicknames, approval and export")
+			f.BoolVar(&o.ArrivesAtOnce, "at-once", false, "all players connect at the same moment, instead of 64 at a time")
 			f.IntVar(&o.Questions, "questions", 10, "number of questions")
 			f.Float64Var(&o.Seconds, "seconds", 1.5, "how long each question is open")
 			f.Float64Var(&o.Pause, "pause", 0.1, "seconds between a result and the next question")
@@ -75,6 +76,8 @@ type ShowOptions struct {
 	Branches  int     // number of branch rooms; default none, or 1 with islands
 	Islands   int     // number of island clusters, which must be started first; see command.Scenario.Prepare
 	IsBare    bool    // omit the options that `gamed show start` adds; see addHostedRules
+
+	ArrivesAtOnce bool // all players connect at the same moment
 
 	Grace    float64  // the grace period, default 0.3 s
 	Cheaters int      // how many of the players are hostile, at most half
@@ -182,17 +185,18 @@ func PlayShow(ctx context.Context, site Site, o ShowOptions) (*report.Report, er
 	}
 
 	running := &showScenario{
-		Crowd:        c,
-		injectFaults: o.injectFaults,
-		show:         show,
-		grace:        time.Duration(show.Grace * float64(time.Second)),
-		cheaterCount: o.Cheaters,
-		attacks:      selected,
-		topic:        o.topic(c.SharedRunID()), // all generators play in one room
-		firstPush:    map[showEvent]chan struct{}{},
-		progress:     make(chan struct{}, 1),
-		approvalDue:  make(chan struct{}, 1),
-		hasPowerCut:  c.HasPowerCut(),
+		Crowd:         c,
+		injectFaults:  o.injectFaults,
+		show:          show,
+		grace:         time.Duration(show.Grace * float64(time.Second)),
+		arrivesAtOnce: o.ArrivesAtOnce,
+		cheaterCount:  o.Cheaters,
+		attacks:       selected,
+		topic:         o.topic(c.SharedRunID()), // all generators play in one room
+		firstPush:     map[showEvent]chan struct{}{},
+		progress:      make(chan struct{}, 1),
+		approvalDue:   make(chan struct{}, 1),
+		hasPowerCut:   c.HasPowerCut(),
 	}
 	for i := 0; o.Islands > 0 && i < len(c.All); i++ {
 		c.All[i].Island = cluster.IslandName(1 + (c.FirstPlayer()+i)%o.Islands)
@@ -237,6 +241,7 @@ type showScenario struct {
 	host         *crowd.VirtualPlayer // nil in all generators but the first
 	resumes      int                  // how often the host resumed the show
 
+	arrivesAtOnce bool
 	probing       sync.WaitGroup
 	loginDuration time.Duration
 	kill          *check.Killed
@@ -543,7 +548,11 @@ func (s *showScenario) joinBots(ctx, answering context.Context) {
 		s.bots = append(s.bots, b)
 	}
 
-	crowd.ForEachParallel(s.bots, func(b *bot) { b.loginAndJoin(ctx, answering) })
+	width := crowd.MaxConcurrentLogins
+	if s.arrivesAtOnce {
+		width = len(s.bots)
+	}
+	crowd.ForEachWithLimit(s.bots, width, func(b *bot) { b.loginAndJoin(ctx, answering) })
 	crowd.ForEachParallel(s.cheaters, func(c *cheater) {
 		if err := c.join(ctx); err != nil {
 			c.rec.Problem = "join: " + err.Error()

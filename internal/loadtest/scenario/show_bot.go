@@ -86,6 +86,7 @@ const (
 func (b *bot) loginAndJoin(ctx, answering context.Context) {
 	o := b.ClientOptions()
 	o.CallTimeout = 24 * time.Hour // a call stays open through a fault of any length; its context ends it
+	o.DialTimeout = o.CallTimeout  // a login may queue behind the whole audience
 	o.OnPush = func(p client.Push) { b.handlePush(answering, p) }
 	if err := b.Login(ctx, o); err != nil {
 		b.recordFailure("log in: %v", err)
