@@ -16,9 +16,8 @@ import (
 const (
 	acceptPauseMin     = 5 * time.Millisecond
 	acceptPauseMax     = time.Second
-	acceptBurstDivisor = 100 // AcceptRate is per second; the burst is a hundredth of it
-	acceptsPerYield    = 8   // acceptLoop yields after this many connections in a row
-	maxAcceptLead      = 512 // unserved connections per poll loop before acceptLoop waits; a wait can cost a time slice
+	acceptBurstDivisor = 10 // the burst is a tenth of AcceptRate. On a busy node each wait for the limiter costs a round of the scheduler
+	acceptsPerYield    = 8  // acceptLoop yields after this many connections in a row
 )
 
 // acceptLoop accepts connections until the port is closed. After an error, such as running out of file descriptors, it retries with a
@@ -62,7 +61,7 @@ func (s *Server) acceptLoop(ctx context.Context) error {
 // one loop, in round-robin order. Otherwise, on a busy node, the HELLOs of a burst of clients would be evicted before they are read.
 func (s *Server) waitForPollLoopCatchUp(roundRobinIndex uint64) {
 	if len(s.loops) > 0 {
-		lead := min(maxAcceptLead, s.opt.MaxPreHello/(2*len(s.loops))) // beyond MaxPreHello, connections with an unread HELLO are closed
+		lead := s.opt.MaxPreHello / (2 * len(s.loops)) // beyond MaxPreHello, connections with an unread HELLO are closed
 		s.loops[roundRobinIndex%uint64(len(s.loops))].waitUntilLowPriorityConnsServed(lead)
 	}
 }

@@ -5,6 +5,7 @@ import (
 	"net/netip"
 	"slices"
 	"testing"
+	"time"
 
 	"gamed/internal/testkit"
 )
@@ -132,4 +133,24 @@ func TestTLS_SplitClientHelloQueuesAgain(t *testing.T) {
 	testkit.Await(t, "the second part is queued", c.isQueued)
 	release()
 	testkit.Await(t, "the handshake is computed", func() bool { return value(t, s.metrics.handshakes) == 1 })
+}
+
+// unreadSocket has had input since it was accepted.
+type unreadSocket struct{ tape }
+
+func (*unreadSocket) hasUnreadInput() bool    { return true }
+func (*unreadSocket) queryTCPState() tcpState { return tcpState{silence: time.Hour} }
+
+func TestPreHello_UnreadInputDoesNotTimeOut(t *testing.T) {
+	s, err := New(Options{Listener: noListener{}}, newEcho())
+	testkit.Must(t, err)
+	c := &Conn{srv: s, transport: &unreadSocket{}}
+	s.arrivals.add(c)
+
+	for _, now := range []time.Duration{2 * s.opt.HelloTimeout, maxQueueTime} {
+		s.enforceDeadlines(c, int64(now))
+		if want := now == maxQueueTime; c.isClosing() != want {
+			t.Errorf("isClosing = %v after %v, want %v", !want, now, want)
+		}
+	}
 }

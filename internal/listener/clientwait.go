@@ -11,10 +11,11 @@ import (
 // clientWait is a stopwatch for the time that a client has kept the node waiting for HELLO, or in an HTTP request. It pauses while the
 // connection is in one of the node's queues, so a busy node does not time clients out for its own delay. It is safe for concurrent use.
 type clientWait struct {
-	mu       sync.Mutex
-	since    int64 // moves forward by the length of each pause
-	pausedAt int64
-	pauses   int // a connection can be in two queues
+	mu        sync.Mutex
+	since     int64 // moves forward by the length of each pause
+	pausedAt  int64
+	resumedAt int64 // no earlier time can be refunded
+	pauses    int   // a connection can be in two queues
 }
 
 func (w *clientWait) pause(now int64) {
@@ -32,6 +33,17 @@ func (w *clientWait) resume(now int64) {
 	w.pauses--
 	if w.pauses == 0 {
 		w.since += now - w.pausedAt
+		w.resumedAt = now
+	}
+}
+
+// refund turns the last d into a pause.
+func (w *clientWait) refund(now int64, d time.Duration) {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	if from := max(now-int64(d), w.resumedAt, w.since); w.pauses == 0 && from < now {
+		w.since += now - from
+		w.resumedAt = now
 	}
 }
 
@@ -49,6 +61,19 @@ func (w *clientWait) elapsed(now int64) time.Duration {
 		now = w.pausedAt
 	}
 	return time.Duration(now - w.since)
+}
+
+// pauseWait and resumeWait enclose a time in which it is the node's turn. After HELLO they do nothing.
+func (c *Conn) pauseWait() {
+	if a := c.arrival.Load(); a != nil {
+		a.wait.pause(c.srv.clock.now())
+	}
+}
+
+func (c *Conn) resumeWait() {
+	if a := c.arrival.Load(); a != nil {
+		a.wait.resume(c.srv.clock.now())
+	}
 }
 
 // restartWait begins the next step of an HTTP connection: a request, or the wait for one.
@@ -69,11 +94,11 @@ func (c *Conn) newJob(queue *workQueue, start func()) *job {
 		return j
 	}
 
-	a.wait.pause(c.srv.clock.now())
+	c.pauseWait()
 	a.isQueued.Store(true)
 	j.start = func() {
 		c.srv.arrivals.setProgress(c, served)
-		a.wait.resume(c.srv.clock.now())
+		c.resumeWait()
 		a.isQueued.Store(false)
 		start()
 	}
@@ -85,11 +110,36 @@ func (c *Conn) isQueued() bool {
 	return a != nil && a.isQueued.Load()
 }
 
+// minReadDelay is the shortest delay that readDelay reports. A flooding client always has unread input, but it is never that old.
+const minReadDelay = time.Second
+
+// readDelay returns for how long the client's last input has waited in the kernel, because the reader is behind. Otherwise it returns 0.
+func (c *Conn) readDelay() time.Duration {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+
+	isThrottled := c.readerWakeupAt.Load() != 0
+	if c.isClosing() || isThrottled || !c.transport.hasUnreadInput() {
+		return 0
+	}
+	if silence := c.transport.queryTCPState().silence; silence >= minReadDelay {
+		return silence
+	}
+	return 0
+}
+
 // enforceArrivalDeadlines enforces the deadlines of a connection before HELLO. It returns when to check again, or 0 for never.
 func (s *Server) enforceArrivalDeadlines(c *Conn, current phase, now int64) (nextCheck int64) {
 	a := c.arrival.Load()
 	if a == nil { // the phase has just changed
 		return now
+	}
+
+	if a.wait.elapsed(now) >= minReadDelay {
+		if delay := c.readDelay(); delay > 0 {
+			a.wait.refund(now, delay)
+			c.wakeReader() // the poll loop then queues it, which pauses the wait
+		}
 	}
 	if current == phaseHTTP {
 		return s.enforceExchangeDeadlines(a, now)
@@ -112,7 +162,7 @@ func (s *Server) enforceArrivalDeadlines(c *Conn, current phase, now int64) (nex
 	return 0
 }
 
-// enforceExchangeDeadlines times an HTTP request out. If its client sends or reads slowly, it must also yield its slot to a waiting request.
+// enforceExchangeDeadlines times an HTTP request out. If its client sends or reads slowly, it also yields its slot to a waiting one.
 func (s *Server) enforceExchangeDeadlines(a *arrival, now int64) (nextCheck int64) {
 	c := a.conn
 	if now >= c.lastFrameAt.Load()+int64(exchangeTimeout) {

@@ -41,6 +41,7 @@ func (p *tape) discardUnsentOnClose()       {}
 func (p *tape) limitUnsentBytes()           {}
 func (p *tape) wakeReader()                 {}
 func (p *tape) queryTCPState() tcpState     { return tcpState{} }
+func (*tape) hasUnreadInput() bool          { return false }
 func (p *tape) closeWrite()                 {}
 func (p *tape) close()                      { p.closed = true }
 

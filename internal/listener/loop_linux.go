@@ -59,8 +59,9 @@ type pollLoop struct {
 
 // readyConn is a connection that has a turn in this batch, with the events that epoll reported for it.
 type readyConn struct {
-	conn   *Conn
-	events uint32
+	conn          *Conn
+	events        uint32
+	isLowPriority bool
 }
 
 // pollState is a poll loop's state for one connection. Its transport is (*epollTransport)(c).
@@ -83,7 +84,7 @@ const (
 	readEvents          = syscall.EPOLLIN | syscall.EPOLLRDHUP | 1<<31 // 1<<31 is EPOLLET, which package syscall declares as a negative number
 	hangupEvents        = syscall.EPOLLRDHUP | syscall.EPOLLHUP | syscall.EPOLLERR
 	batchSize           = 32                  // small enough that the sockets are still in the CPU's cache when the replies are written
-	lowPriorityPerBatch = 4                   // turns per batch for connections that are not logged in: closing one takes 0.1 ms
+	lowPriorityPerBatch = 16                  // turns per batch for connections that are not logged in: closing one takes 0.1 ms
 	maxAwaited          = 4 * acceptsPerYield // most low-priority turns that acceptLoop waits for; a connection needs up to three
 	wakeSlot            = -1
 	markSlot            = -2
@@ -191,6 +192,9 @@ func (l *pollLoop) serveUntilIdle() (isStopped bool) {
 				buf = buf[:promptReadSize]
 			}
 			l.serveConn(r.conn, r.events, buf)
+			if r.isLowPriority {
+				r.conn.resumeWait()
+			}
 		}
 		clear(l.batch)
 		if l.passed != nil {
@@ -293,24 +297,34 @@ func (l *pollLoop) collectBatch(pollKernel bool) (isStopped, isIdle bool) {
 
 	clear(l.woken)
 	l.woken = l.woken[:0]
-	few := min(len(l.lowPriority), lowPriorityPerBatch)
-	for _, c := range l.lowPriority[:few] {
-		l.batch = append(l.batch, readyConn{c, uint32(c.deferredEvents)})
-		c.deferredEvents = 0
-		if a := c.arrival.Load(); a != nil {
-			a.wait.resume(l.now)
-		}
-	}
-
-	l.lowPriority = slices.Delete(l.lowPriority, 0, few)
-	if few > 0 {
-		l.lowPriorityTurns += few
-		l.turnTaken.Broadcast()
-	}
+	l.takeLowPriority()
 
 	l.sendNextBarrier()
 	l.isParked = len(l.batch)+len(l.bulk) == 0 && l.barrier == nil && l.passed == nil
 	return l.isStopping && len(l.freeSlots) == len(l.slots), l.isParked
+}
+
+// takeLowPriority moves a few connections from both ends of l.lowPriority into the batch. The newest ones include health checks and the
+// next steps of handshakes that have begun, which must not wait for a whole crowd. l.mu is held.
+func (l *pollLoop) takeLowPriority() {
+	few := min(len(l.lowPriority), lowPriorityPerBatch)
+	if few == 0 {
+		return
+	}
+
+	oldest := few / 2
+	newestFrom := len(l.lowPriority) - (few - oldest)
+	for _, end := range [...][]*Conn{l.lowPriority[:oldest], l.lowPriority[newestFrom:]} {
+		for _, c := range end {
+			l.batch = append(l.batch, readyConn{conn: c, events: uint32(c.deferredEvents), isLowPriority: true})
+			c.deferredEvents = 0
+		}
+		clear(end)
+	}
+
+	l.lowPriority = slices.Delete(l.lowPriority[:newestFrom], 0, oldest)
+	l.lowPriorityTurns += few
+	l.turnTaken.Broadcast()
 }
 
 // enqueueEvents puts the connections that epoll reported into the batch or into lowPriority.
@@ -338,16 +352,14 @@ func (l *pollLoop) enqueueByPriority(c *Conn, events uint32) {
 	isPlayer := phase(c.phase.Load()) == phaseLive
 	switch {
 	case isPlayer && !l.isBulk(c):
-		l.batch = append(l.batch, readyConn{c, events})
+		l.batch = append(l.batch, readyConn{conn: c, events: events})
 		return
 	case c.deferredEvents != 0:
 	case isPlayer:
 		l.bulk = append(l.bulk, c)
 	default:
 		l.lowPriority = append(l.lowPriority, c)
-		if a := c.arrival.Load(); a != nil {
-			a.wait.pause(l.now)
-		}
+		c.pauseWait()
 	}
 	c.deferredEvents |= uint16(events)
 }
@@ -495,6 +507,7 @@ func (p *epollTransport) write(b []byte) (int, error) {
 }
 
 func (p *epollTransport) queryTCPState() tcpState { return queryTCPState(int(p.fd)) }
+func (p *epollTransport) hasUnreadInput() bool    { return hasUnreadInput(int(p.fd)) }
 func (p *epollTransport) limitUnsentBytes()       { limitUnsentBytes(int(p.fd)) }
 func (p *epollTransport) discardUnsentOnClose()   { discardUnsentOnClose(int(p.fd)) }
 func (p *epollTransport) closeWrite() {

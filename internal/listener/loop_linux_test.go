@@ -210,13 +210,14 @@ func TestLoop_PrioritizesPlayers(t *testing.T) {
 // When no file descriptor is free, accept pauses. It continues when there is one.
 // On a busy node, each wait for the loop costs the acceptor a time slice. The players of a dead node would time out in the kernel's queue.
 func TestAccept_WaitsOnlyForLongBacklog(t *testing.T) {
-	for backlog, wantsWait := range map[int]bool{acceptsPerYield: false, maxAcceptLead: false, 2 * maxAcceptLead: true} {
+	const lead = 512
+	for backlog, wantsWait := range map[int]bool{acceptsPerYield: false, lead: false, 2 * lead: true} {
 		tier.InFakeTime(t, func(t *testing.T) {
 			l := &pollLoop{lowPriority: make([]*Conn, backlog)}
 			l.turnTaken.L = &l.mu
 			var hasReturned atomic.Bool
 			go func() {
-				l.waitUntilLowPriorityConnsServed(maxAcceptLead)
+				l.waitUntilLowPriorityConnsServed(lead)
 				hasReturned.Store(true)
 			}()
 

@@ -33,6 +33,8 @@ func limitUnsentBytes(int)                              {}
 
 func discardUnsentOnClose(int) {}
 
+func hasUnreadInput(int) bool { return false }
+
 func queryTCPState(int) tcpState { return tcpState{} }
 
 func toErrno(n int, err error) (int, syscall.Errno) {

@@ -105,6 +105,7 @@ func (p *sink) discardUnsentOnClose()       {}
 func (p *sink) limitUnsentBytes()           {}
 func (p *sink) wakeReader()                 {}
 func (p *sink) queryTCPState() tcpState     { return tcpState{} }
+func (*sink) hasUnreadInput() bool          { return false }
 func (p *sink) closeWrite()                 {}
 func (p *sink) close()                      { p.over = true }
 

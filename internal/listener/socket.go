@@ -71,6 +71,8 @@ func (s *goroutineTransport) flushWhenWritable() {
 
 func (s *goroutineTransport) queryTCPState() tcpState { return queryTCPState(s.fd) }
 
+func (s *goroutineTransport) hasUnreadInput() bool { return hasUnreadInput(s.fd) }
+
 func (s *goroutineTransport) limitUnsentBytes() { limitUnsentBytes(s.fd) }
 
 func (s *goroutineTransport) discardUnsentOnClose() { discardUnsentOnClose(s.fd) }

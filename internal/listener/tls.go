@@ -60,7 +60,7 @@ const (
 	maxEmptyRecords = 256
 )
 
-// closeIfHandshakeAbandoned closes a connection whose client has hung up before its handshake was computed.
+// closeIfHandshakeAbandoned closes a connection whose client has hung up before its TLS or WebSocket handshake.
 func (c *Conn) closeIfHandshakeAbandoned() (isClosed bool) {
 	if phase(c.phase.Load()) == phaseHTTP || !c.HungUp() { // an HTTP client may close its sending side and still read
 		return false
@@ -99,6 +99,7 @@ func (c *Conn) runTLSHandshake(l *tlsLayer) {
 				"and must trust the certificate", "addr", c.RemoteAddr().String(), "err", err)
 	}
 
+	c.resumeWait()
 	w.client = nil
 	l.mu.Lock()
 	l.conn = conn
@@ -169,6 +170,9 @@ func (c *Conn) advanceTLSHandshake(input []byte) error {
 	if next != nil {
 		l.isBusy = true
 		l.job = next
+	}
+	if l.isBusy {
+		c.pauseWait()
 	}
 	l.mu.Unlock()
 
@@ -322,6 +326,7 @@ func (w *tlsAdapter) Read(b []byte) (int, error) {
 			return n, nil
 		}
 
+		w.client.resumeWait()
 		w.finishJob() // before the reader may continue, and submit the next job
 		w.mu.Lock()
 		w.isBusy = false

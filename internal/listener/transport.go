@@ -6,8 +6,8 @@ import (
 )
 
 // transport reads and writes the bytes of one connection. The reader, which runs Conn.serveOnce, calls read, closeWrite and close. write,
-// flushWhenWritable, limitUnsentBytes, queryTCPState and wakeReader may be called from any goroutine that holds Conn.mu, and only before
-// close.
+// flushWhenWritable, limitUnsentBytes, queryTCPState, hasUnreadInput and wakeReader may be called from any goroutine that holds Conn.mu,
+// and only before close.
 type transport interface {
 	// read returns what has arrived. errAgain: nothing now. io.EOF: the client will send no more.
 	read(b []byte) (int, error)
@@ -22,6 +22,8 @@ type transport interface {
 	wakeReader()
 	// queryTCPState returns what the kernel knows about the connection.
 	queryTCPState() tcpState
+	// hasUnreadInput reports whether the kernel holds input. Only Linux knows that.
+	hasUnreadInput() bool
 	// discardUnsentOnClose makes close reset the connection, so that the kernel frees what it could not send. Only Linux does that.
 	discardUnsentOnClose()
 	// closeWrite tells the client that nothing more will be sent.

@@ -106,8 +106,12 @@ func (c *Conn) upgradeToWebSocket(r *http.Request, rawHeader []byte) (ok bool) {
 		return c.closeWithHTTPError(http.StatusServiceUnavailable, "this node is draining")
 	}
 
+	if c.Age() > stallTimeout && c.closeIfHandshakeAbandoned() {
+		return false
+	}
+
 	web := &webSocket{isSecure: c.clientUsedTLS(r)}
-	upgrader := ws.Upgrader{ReadBufferSize: maxRequest, Negotiate: func(offer httphead.Option) (answer httphead.Option, _ error) {
+	upgrader := ws.Upgrader{ReadBufferSize: len(rawHeader), Negotiate: func(offer httphead.Option) (answer httphead.Option, _ error) {
 		if !web.allowsCompression() { // the client's first offer is the one that it prefers
 			answer, web.window = negotiateDeflate(offer)
 		}
