@@ -166,7 +166,7 @@ func (c *Client) dialTransport(addr string) (net.Conn, error) {
 		conn, err = wsclient.Upgrade(ctx, conn, u)
 	}
 	if deadline, _ := ctx.Deadline(); !time.Now().Before(deadline) {
-		c.slowHandshakes[addr]++
+		c.timeouts[addr]++
 	}
 	return conn, err
 }

@@ -36,7 +36,7 @@ type Client struct {
 	wasInPlay         bool           // the last connection had PULSE heartbeats
 	wasSilent         bool           // the last connection's node stopped responding
 	silent            *silentLink    // that connection, while it is still open
-	slowHandshakes    map[string]int // by address: the attempts since the last connection that hit handshakeTimeout
+	timeouts          map[string]int // by address: the attempts since the last connection that timed out
 	silentAttempts    int            // consecutive connection attempts that hit firstFrameDeadline
 
 	mu            sync.Mutex // guards the fields below; nothing blocks while holding it

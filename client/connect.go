@@ -65,7 +65,7 @@ func (c *Client) run() error {
 
 // connectWithRetry dials and backs off until a node accepts the player, or the silentLink works again. It returns only permanent errors.
 func (c *Client) connectWithRetry(pause *reconnectDelay) (*link, error) {
-	c.slowHandshakes = map[string]int{}
+	c.timeouts = map[string]int{}
 	for skipLast := c.wasSilent; ; skipLast = false {
 		if c.attemptContext().Err() != nil {
 			if l, err := c.settleSilentLink(); l != nil || err != nil {
@@ -152,21 +152,24 @@ func (c *Client) login(l *link, token string) error {
 	}
 	defer closeOnCancel(c.ctx, l.conn)()
 
-	welcomeBy := time.Now().Add(c.opts.HelloTimeout)
+	welcomeBy := time.Now().Add(c.helloTimeout(l.addr))
 	_ = l.conn.SetDeadline(welcomeBy)
 	if _, err := l.conn.Write(c.buildHelloFrame(token)); err != nil {
 		return fmt.Errorf("write hello: %w", err)
 	}
 
-	for deadline := earlierDeadline(welcomeBy, c.firstFrameDeadline()); ; deadline = welcomeBy {
+	for deadline := earlierDeadline(welcomeBy, c.firstFrameDeadline(l.addr)); ; deadline = welcomeBy {
 		_ = l.conn.SetReadDeadline(deadline)
 		body, err := l.readFrame()
 		if errors.Is(err, os.ErrDeadlineExceeded) {
 			l.allowLastRead(deadline)
 			body, err = l.readFrame()
 		}
-		if errors.Is(err, os.ErrDeadlineExceeded) && deadline.Before(welcomeBy) {
-			c.silentAttempts++
+		if errors.Is(err, os.ErrDeadlineExceeded) {
+			c.timeouts[l.addr]++
+			if deadline.Before(welcomeBy) {
+				c.silentAttempts++
+			}
 		}
 		if err != nil {
 			return fmt.Errorf("wait for welcome: %w", err)

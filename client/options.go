@@ -40,7 +40,7 @@ type Options struct {
 	NoRetry bool // return codes of class retry to the caller instead of retrying
 
 	DialTimeout    time.Duration // for Dial as a whole, default 15 s
-	ConnectTimeout time.Duration // for one address, default 3 s; TLS and WebSocket with a busy node get up to HelloTimeout
+	ConnectTimeout time.Duration // for one address, default 3 s; TLS and WebSocket with a busy node get longer
 	HelloTimeout   time.Duration // from HELLO to WELCOME, default 10 s; each heartbeat of a busy server restarts it
 	CallTimeout    time.Duration // for a call with all its retries and reconnects, default 30 s
 	WriteTimeout   time.Duration // for one write to the socket, default 5 s

@@ -72,23 +72,34 @@ func (l *link) allowLastRead(deadline time.Time) {
 }
 
 // firstFrameDeadline returns the deadline for the first frame after a HELLO sent now, or zero if only HelloTimeout applies.
-func (c *Client) firstFrameDeadline() time.Time {
-	if !c.wasInPlay {
+func (c *Client) firstFrameDeadline(addr string) time.Time {
+	if !c.wasInPlay || c.isProbablyBusy(addr) {
 		return time.Time{}
 	}
 	backoff := retry.Backoff{Min: firstFrameTimeout, Max: 256 * firstFrameTimeout}
 	return time.Now().Add(backoff.Delay(c.silentAttempts))
 }
 
-// handshakeTimeout limits connecting to addr, with TLS and WebSocket. It starts short, because the node may be frozen. It doubles after
-// each timeout there, because the node may have a crowd to let in. A dead node accepts no connection. So if the last connection broke and
-// its address accepts another, that is a proxy or a live node, and gets the full time at once.
+// isProbablyBusy reports whether a delay at addr is more likely a queue than a frozen node. That is so if the last connection went there
+// and broke. A dead node would refuse the next one, so addr is a proxy or a live node, with a crowd to let in.
+func (c *Client) isProbablyBusy(addr string) bool { return addr == c.book.last && !c.wasSilent }
+
+// handshakeTimeout limits connecting to addr, with TLS and WebSocket. It starts short, because the node may be frozen, and doubles after
+// each timeout there.
 func (c *Client) handshakeTimeout(addr string) time.Duration {
-	longest := max(c.opts.ConnectTimeout, c.opts.HelloTimeout)
-	if addr == c.book.last && !c.wasSilent {
-		return longest
+	if c.isProbablyBusy(addr) {
+		return max(c.opts.ConnectTimeout, c.helloTimeout(addr))
 	}
-	return retry.Backoff{Min: c.opts.ConnectTimeout, Max: longest}.Delay(c.slowHandshakes[addr])
+	return retry.Backoff{Min: c.opts.ConnectTimeout, Max: max(c.opts.ConnectTimeout, c.opts.HelloTimeout)}.Delay(c.timeouts[addr])
+}
+
+// helloTimeout limits the wait for a frame after HELLO. At a busy address the first attempt ends while a show still waits, because the
+// proxy may have chosen a frozen node. Later ones wait about as long as a node queues them.
+func (c *Client) helloTimeout(addr string) time.Duration {
+	if c.isProbablyBusy(addr) && c.timeouts[addr] > 0 {
+		return 3 * c.opts.HelloTimeout
+	}
+	return c.opts.HelloTimeout
 }
 
 // earlierDeadline returns the earlier of two deadlines. optional is zero if there is none.
