@@ -67,14 +67,14 @@ namespace Gamed {
 
     /// <summary>One player's session. All methods belong to the thread that calls Poll.</summary>
     public sealed class Client {
-        const long ConnectMs = 8000;       // from dialling to WELCOME; each PULSE of a busy server restarts it
+        const long ConnectMs = 8000;       // to open a socket, and again from HELLO to WELCOME; each PULSE of a busy server restarts it
         const long LearnedMs = 3000;       // to open a socket to an address that the server named; a firewall may drop the attempt
         const long SilenceMs = 2000;       // a server that is silent for so long while a call is open gets a PING …
         const long PatienceMs = 3000;      // … and so much time to answer it
         const long PulsePingMs = 250;      // when the frame that PULSE has promised is overdue by so much, the server gets a PING …
         const long PulsePongMs = 1000;     // … and at least so much time to answer it …
         const long PulseLimitMs = 1700;    // … until the frame is overdue by so much
-        const long FirstFrameMs = 2000;    // for a player in play, from opening a socket to its first frame; doubles after a silent address
+        const long FirstFrameMs = 2000;    // for a player in play, to open a socket, and again for its first frame; doubles after a timeout
         const long StallMs = 1000;         // a longer gap between two Polls means that the app has blocked, or was suspended …
         const long GraceMs = 250;          // … and then the socket gets so much time to deliver what waits in it
         const long StableMs = 5000;        // a connection that lived so long was a good one: the next reconnect starts without a pause
@@ -130,6 +130,7 @@ namespace Gamed {
             public Task<string> Token;
             public Task<ISocket> Opening;
             public ISocket Socket;
+            public GamedException Silence; // the error to report, while the node is silent
             public Exception WriteFailure;
             public long Dialled, OpeningSince, Welcomed, Heard, Received, Pinged;
             public long Pulse; // the longest silence that the last PULSE has promised; 0: no promise
@@ -188,7 +189,9 @@ namespace Gamed {
         readonly List<Room> endedRooms = new List<Room>(); // the oldest first
         readonly Queue<Action> callbacks = new Queue<Action>(); // the app's code runs only when the client's state is in order
         readonly List<AccountRequest> accountRequests = new List<AccountRequest>();
-        Connection link;
+        Connection link; // from HELLO to its end
+        Connection next; // is being opened. While link is silent, it is the spare
+        string brokenAt; // the address of the last connection, unless that fell silent
         GamedException ending; // why the client has ended
         string expiredToken;
         long attempt, lastRef, nextDial;
@@ -264,7 +267,8 @@ namespace Gamed {
                 if (response.Flag("keep_login")) return;
                 Token = accountToken;
                 LastToken = account.Result;
-                if (link != null) Reconnect(new GamedException("connect", "the guest was linked, and logs in with the account"));
+                var reason = new GamedException("connect", "the guest was linked, and logs in with the account");
+                if (link != null || next != null) Reconnect(link ?? next, reason);
             });
         }
 
@@ -279,7 +283,7 @@ namespace Gamed {
         public void Close() {
             if (State == State.Connected) {
                 Send(Kind.Bye);
-                HangUp(flush: true);
+                HangUp(ref link, flush: true);
             }
             End(State.Closed, new GamedException("closed", "the client was closed"));
             Rethrow(RunCallbacks(null));
@@ -291,8 +295,8 @@ namespace Gamed {
             var thrown = RunCallbacks(null);
             scheduler.Resume();
             if (accountRequests.Count > 0) FinishAccountRequests();
-            if (!HasEnded) Dial();
             while (link?.Socket != null && TryReceive()) thrown = RunCallbacks(thrown);
+            if (!HasEnded) Dial();
             ExpireCalls();
             WatchConnection();
             Flush();
@@ -408,25 +412,24 @@ namespace Gamed {
 
         // Takes the next steps towards a connection: the token, the socket, HELLO.
         void Dial() {
-            if (link == null && Now >= nextDial) {
-                attempt++;
-                var fresh = link = new Connection { Address = book.Next(), Dialled = Now };
+            if (next == null && (link == null || link.Silence != null) && Now >= nextDial) {
+                var fresh = next = new Connection { Address = book.Next(), Dialled = Now };
                 fresh.Token = FetchToken(fresh.Address);
             }
-            if (link?.Token == null || !link.Token.IsCompleted || link.Socket != null) return;
+            if (next?.Token == null || !next.Token.IsCompleted) return;
             try {
-                LastToken = link.Token.GetAwaiter().GetResult();
+                LastToken = next.Token.GetAwaiter().GetResult();
                 if (LastToken != null && LastToken == expiredToken) {
                     End(State.Lost, new GamedException("expired_token", "the token function returned the expired token again"));
-                } else if (link.Opening == null) {
-                    link.OpeningSince = Now;
-                    link.Opening = Transport.Open(Url(link.Address), isText: !Msgpack);
-                } else if (link.Opening.IsCompleted) {
-                    link.Socket = link.Opening.GetAwaiter().GetResult();
-                    SayHello();
+                } else if (next.Opening == null) {
+                    next.OpeningSince = Now;
+                    next.Opening = Transport.Open(Url(next.Address), isText: !Msgpack);
+                } else if (next.Opening.IsCompleted) {
+                    next.Socket = next.Opening.GetAwaiter().GetResult();
+                    Adopt();
                 }
             } catch (Exception error) {
-                Fail(link.OpeningSince == 0 ? "token" : "connect", error);
+                Fail(next ?? link, next?.OpeningSince == 0 ? "token" : "connect", error);
             }
         }
 
@@ -487,7 +490,18 @@ namespace Gamed {
             }
         }
 
+        // Logs in on the socket that has opened. Only now is a silent connection dropped: its node may just be busy (make before break).
+        void Adopt() {
+            if (link != null) MarkDisconnected(link.Silence);
+            HangUp(ref link);
+            link = next;
+            next = null;
+            link.Dialled = link.OpeningSince = Now;
+            SayHello();
+        }
+
         void SayHello() {
+            attempt++;
             var hello = new Map { { "v", 1 }, { "attempt", attempt }, { "pulse", true }, { Name != null ? "name" : "token", Name ?? LastToken } };
             if (Session != null) {
                 int room = HelloBytes - (LastToken ?? "").Length;
@@ -514,52 +528,60 @@ namespace Gamed {
             }
         }
 
-        void Fail(string code, Exception cause) {
-            Reconnect(new GamedException(code, link.Address + ": " + cause.GetBaseException().Message, cause));
+        void Fail(Connection failed, string code, Exception cause) {
+            Reconnect(failed, new GamedException(code, failed.Address + ": " + cause.GetBaseException().Message, cause));
         }
 
-        // Drops the connection and plans the next one. wait is the pause that the server asked for, in ms.
-        void Reconnect(GamedException reason, long wait = 0, bool isSilent = false) {
-            var ended = link;
-            HangUp();
+        // Drops a connection and plans the next one. wait is the pause that the server asked for, in ms.
+        void Reconnect(Connection ended, GamedException reason, long wait = 0) {
+            HangUp(ref next);
+            if (ended == link) HangUp(ref link);
+            PlanDial(ended, reason, wait);
+            LastError = reason;
+            if (ended.Welcomed > 0) MarkDisconnected(reason);
+            else Raise(Error, handler => handler(reason));
+        }
+
+        void PlanDial(Connection ended, GamedException reason, long wait = 0) {
             if (ended.Welcomed > 0) {
+                brokenAt = ended.Silence == null ? ended.Address : null;
                 wasInPlay = ended.Pulse > 0;
                 if (Now - ended.Welcomed > StableMs || reason.Code == "slow_consumer") failures = 0;
-                book.StartOver(ended.Address, isSilent);
+                book.StartOver(ended.Address, ended.Silence != null);
             } else if (book.Peek() != ended.Address) {
                 wait = 0; // a node that refuses a login speaks only for itself
             }
             double pause = failures == 0 ? 0 : Math.Min(MaxPauseMs, 50 << failures) * (0.5 + random.NextDouble() / 2);
             failures = Math.Min(failures + 1, 10);
             nextDial = Now + Math.Max(wait, (long)pause);
+        }
+
+        void MarkDisconnected(GamedException reason) {
             LastError = reason;
-            if (ended.Welcomed == 0) {
-                Raise(Error, handler => handler(reason));
-                return;
-            }
             calls.RemoveAll(call => call.Answer == null); // the next WELCOME says which joins are needed
             foreach (var call in calls) call.IsSent = false;
             State = State.Reconnecting;
             Raise(Reconnecting, handler => handler());
         }
 
-        void HangUp(bool flush = false) {
+        void HangUp(ref Connection ended, bool flush = false) {
             const TaskContinuationOptions OnceOpen =
                 TaskContinuationOptions.OnlyOnRanToCompletion | TaskContinuationOptions.ExecuteSynchronously;
             try {
-                if (link?.Socket != null) link.Socket.Close(flush);
-                else link?.Opening?.ContinueWith(late => late.Result.Close(flush: false), OnceOpen);
+                if (ended?.Socket != null) ended.Socket.Close(flush);
+                else ended?.Opening?.ContinueWith(late => late.Result.Close(flush: false), OnceOpen);
             } catch (Exception error) { // the app's transport has failed, so Poll throws it like a handler's exception
                 callbacks.Enqueue(ExceptionDispatchInfo.Capture(error).Throw);
             }
-            link = null;
+            ended = null;
         }
 
         void End(State state, GamedException why) {
             if (HasEnded) return;
             State = state;
             ending = why;
-            HangUp();
+            HangUp(ref next);
+            HangUp(ref link);
             rooms.Clear();
             endedRooms.Clear();
             EndJoins(_ => true, why);
@@ -585,17 +607,20 @@ namespace Gamed {
             lastPoll = Now;
             if (lastPoll < graceUntil) return;
             if (State == State.Connected) WatchSilence();
-            else if (link != null) WatchLogin();
+            else if (link != null) WatchLogin(link);
+            if (next != null) WatchLogin(next);
         }
 
-        void WatchLogin() {
-            bool isOpening = link.Opening != null && !link.Opening.IsCompleted;
-            bool isBlocked = isOpening && !book.IsGiven(link.Address) && Now - link.OpeningSince > LearnedMs;
-            bool awaitsFrame = wasInPlay && link.Opening != null && link.Received == 0;
-            if (awaitsFrame && Now - link.OpeningSince > FirstFrameMs << silentAttempts) silentAttempts++;
-            else if (!isBlocked && Now - Math.Max(link.Dialled, link.Received) <= ConnectMs) return;
-            if (link.Opening != null) Reconnect(new GamedException("connect", link.Address + ": no answer in time"));
-            else Reconnect(new GamedException("token", "no token came in time"));
+        void WatchLogin(Connection login) {
+            bool isOpening = login.Opening != null && login.Socket == null;
+            if (isOpening && login.Opening.IsCompleted) return; // the next Poll sends HELLO
+            bool isBlocked = isOpening && !book.IsGiven(login.Address) && Now - login.OpeningSince > LearnedMs;
+            bool isQueued = login.Address == brokenAt; // a dead node would refuse, so this is a proxy or a busy node
+            bool awaitsFrame = wasInPlay && !isQueued && login.Opening != null && login.Received == 0;
+            if (awaitsFrame && Now - login.OpeningSince > FirstFrameMs << silentAttempts) silentAttempts++;
+            else if (!isBlocked && Now - Math.Max(login.Dialled, login.Received) <= ConnectMs) return;
+            if (login.Opening != null) Reconnect(login, new GamedException("connect", login.Address + ": no answer in time"));
+            else Reconnect(login, new GamedException("token", "no token came in time"));
         }
 
         void WatchSilence() {
@@ -604,10 +629,13 @@ namespace Gamed {
             wallClock = WallClock;
             long overdue = link.Pulse > 0 ? Now - link.Received - link.Pulse : 0;
             long pongLimit = overdue > PulseLimitMs ? PulsePongMs : isWaiting ? PatienceMs : link.Heartbeat;
-            if (link.Pinged == 0) {
+            if (link.Silence != null) {
+                if (Now - link.Received > 2 * link.Heartbeat) Reconnect(link, link.Silence);
+            } else if (link.Pinged == 0) {
                 if (hasClockJumped || overdue > PulsePingMs || Now - link.Heard > (isWaiting ? SilenceMs : link.Heartbeat)) Ping();
             } else if (Now - link.Pinged > pongLimit) {
-                Reconnect(new GamedException("connect", link.Address + ": the server is silent"), isSilent: true);
+                link.Silence = new GamedException("connect", link.Address + ": the server is silent");
+                PlanDial(link, link.Silence);
             }
         }
 
@@ -641,6 +669,8 @@ namespace Gamed {
                     if (link.WriteFailure != null) throw new IOException("a write failed", link.WriteFailure);
                     return false;
                 }
+                HangUp(ref next);
+                link.Silence = null;
                 link.Heard = link.Received = Now;
                 link.Pinged = 0;
                 silentAttempts = 0;
@@ -655,7 +685,7 @@ namespace Gamed {
                     case Kind.Goaway: Goaway((Map)fields[1]); break;
                 }
             } catch (Exception error) { // the socket failed, or something else than gamed answers there
-                Fail("connect", error);
+                Fail(link, "connect", error);
             }
             return true;
         }
@@ -670,7 +700,7 @@ namespace Gamed {
                 return;
             }
             book.Learn(goaway.List("addrs"), link.Address);
-            Reconnect(error, goaway.Int("retry_ms"));
+            Reconnect(link, error, goaway.Int("retry_ms"));
         }
 
         void Welcome(Map welcome) {

@@ -14,14 +14,14 @@ const MAX_RENEWAL_INTERVAL_MS = 86400000;
 const RENEW_TIMEOUT_MS = 2000;
 const ACCOUNT_RETRY_MS = 1000; // the pause before a link or an erasure is sent again
 const TIMEOUT_MS = 30000; // for a call, unless the app says otherwise
-const CONNECT_MS = 8000; // from dialling to WELCOME; each PULSE of a busy server restarts it
+const CONNECT_MS = 8000; // to open a socket, and again from HELLO to WELCOME; each PULSE of a busy server restarts it
 const LEARNED_MS = 3000; // to open a socket to an address that the server named; a firewall may drop the attempt
 const SILENCE_MS = 2000; // a server that is silent for so long while a call is open gets a PING …
 const PATIENCE_MS = 3000; // … and so much time to answer it
 const PULSE_PING_MS = 250; // when the frame that PULSE has promised is overdue by so much, the server gets a PING …
 const PULSE_PONG_MS = 1000; // … and at least so much time to answer it …
 const PULSE_LIMIT_MS = 1500; // … until the frame is overdue by so much
-const FIRST_FRAME_MS = 2000; // for a player in play, from opening a socket to its first frame; it doubles after each silent address
+const FIRST_FRAME_MS = 2000; // for a player in play, to open a socket, and again for its first frame; doubles after each timeout
 const STABLE_MS = 5000; // a connection that lived so long was a good one: the next reconnect starts without a pause
 const MAX_PAUSE_MS = 5000; // the longest pause between two attempts
 const TICK_MS = 250; // how often deadlines are checked
@@ -89,7 +89,9 @@ export class Client {
     this._codec = options.msgpack ? msgpack : json;
     this._book = new AddressBook(addresses);
     this._pace = new Pace();
-    this._link = null; // the connection, from dialling to its end
+    this._link = null; // the connection, from HELLO to its end
+    this._next = null; // the connection that is being opened. While _link is silent, it is the spare
+    this._brokenAt = ""; // the address of the last connection, unless that fell silent
     this._failure = null; // why the last attempt to connect failed, or why the client has ended
     this._renewalTriedAt = 0;
     this._openLinks = 0; // calls of link() that have not ended
@@ -176,7 +178,8 @@ export class Client {
       if (response.keep_login) return;
       this._options = { ...this._options, guest: false, token };
       this.token = account;
-      if (this._link) this._reconnect(new GamedError("connect", "the guest was linked, and logs in with the account"));
+      const link = this._link || this._next;
+      if (link) this._reconnect(link, new GamedError("connect", "the guest was linked, and logs in with the account"));
     } finally {
       this._openLinks--;
     }
@@ -225,19 +228,19 @@ export class Client {
   }
 
   async _dial() {
-    const link = (this._link = { address: this._book.next(), attempt: ++this._attempt, dialled: now() });
-    const ifCurrent = (handle) => (value) => this._link === link && handle(value);
-    const fail = (code) => ifCurrent((cause) => this._reconnect(new GamedError(code, `${link.address}: ${describe(cause)}`)));
+    const link = (this._next = { address: this._book.next(), dialled: now() });
+    const ifCurrent = (handle) => (value) => (this._link === link || this._next === link) && handle(value);
+    const fail = (code) => ifCurrent((cause) => this._reconnect(link, new GamedError(code, `${link.address}: ${describe(cause)}`)));
     const identity = await this._identity(link.address).catch(fail("token"));
-    if (this._link !== link) return;
+    if (this._next !== link) return;
     if (identity.token && identity.token === this._expired) {
       return this._end("lost", new GamedError("expired_token", "the token function returned the expired token again"));
     }
     this.token = identity.token || "";
     try {
-      link.opening = link.begun = now();
+      link.begun = now();
       link.socket = this._openSocket(link.address, {
-        open: ifCurrent(() => this._sayHello(identity)),
+        open: ifCurrent(() => this._adopt(link, identity)),
         frame: ifCurrent((data) => this._receive(data)),
         close: fail("connect"),
       });
@@ -277,9 +280,19 @@ export class Client {
     }
   }
 
+  // Logs in on a socket that has opened. Only now is a silent connection dropped: its node may just be busy (make before break).
+  _adopt(link, identity) {
+    const silent = this._link;
+    if (silent) this._hangUp();
+    this._link = link;
+    this._next = null;
+    link.dialled = link.begun = now();
+    this._sayHello(identity);
+    if (silent) this._markDisconnected(silent.silence);
+  }
+
   _sayHello(identity) {
-    this._link.opening = 0;
-    const hello = { v: 1, ...identity, attempt: this._attempt, pulse: true };
+    const hello = { v: 1, ...identity, attempt: ++this._attempt, pulse: true };
     if (this._session) {
       hello.session = this._session;
       if (this._ref) hello.ref = this._ref; // should the session be lost, calls up to this one are not executed again
@@ -297,22 +310,39 @@ export class Client {
     this._link.socket.write(this._codec.encode(frame));
   }
 
-  // Drops the connection and plans the next one. `wait` is the pause that the server asked for, in ms.
-  _reconnect(reason, { wait = 0, isSilent = false } = {}) {
-    const { address, welcomed, pulse } = this._link;
-    this._hangUp();
+  // Drops a connection and plans the next one. `wait` is the pause that the server asked for, in ms.
+  _reconnect(link, reason, wait = 0) {
+    this._cancelDial();
+    if (link === this._link) this._hangUp();
+    this._planDial(link, reason, wait);
+    if (link.welcomed) return this._markDisconnected(reason);
+    this._failure = reason;
+    this._emit("error", reason);
+  }
+
+  _planDial({ address, welcomed, pulse, silence }, reason, wait = 0) {
     if (welcomed) {
       this._wasInPlay = pulse > 0;
+      this._brokenAt = silence ? "" : address;
       if (now() - welcomed > STABLE_MS || reason.code === "slow_consumer") this._failures = 0;
-      this._book.startOver(address, isSilent);
+      this._book.startOver(address, Boolean(silence));
     } else if (this._book.peek() !== address) {
       wait = 0; // a node that refuses a login speaks only for itself
     }
     const pause = this._failures && Math.min(MAX_PAUSE_MS, 50 * 2 ** this._failures) * (0.5 + Math.random() / 2);
     this._failures++;
     this._dialTimer = setTimeout(() => this._dial(), Math.max(wait, pause));
+  }
+
+  _cancelDial() {
+    const next = this._next;
+    this._next = null;
+    clearTimeout(this._dialTimer);
+    if (next && next.socket) next.socket.close();
+  }
+
+  _markDisconnected(reason) {
     this._failure = reason;
-    if (!welcomed) return this._emit("error", reason);
     this._calls = this._calls.filter((call) => !call.isCast && !call.isRejoin); // the next WELCOME says which joins are needed
     for (const call of this._calls) call.isSent = false;
     this.state = "reconnecting";
@@ -331,8 +361,8 @@ export class Client {
     this.state = state;
     this._failure = error;
     clearInterval(this._tickTimer);
-    clearTimeout(this._dialTimer);
     clearTimeout(this._flushTimer);
+    this._cancelDial();
     this._hangUp();
     for (const room of this._rooms.values()) room._endWaits(error);
     this._rooms.clear();
@@ -355,6 +385,7 @@ export class Client {
     this._expireCalls();
     if (this.state === "connected") this._watchSilence(this._link);
     else if (this._link) this._watchLogin(this._link);
+    if (this._next) this._watchLogin(this._next);
   }
 
   _expireCalls() {
@@ -366,22 +397,27 @@ export class Client {
   }
 
   _watchLogin(link) {
-    const isBlocked = link.opening && !this._book.isGiven(link.address) && now() - link.opening > LEARNED_MS;
-    const isSilent = this._wasInPlay && !link.received && now() - link.begun > FIRST_FRAME_MS * 2 ** this._silentAttempts;
+    const isOpening = link === this._next;
+    const isBlocked = isOpening && !this._book.isGiven(link.address) && now() - link.begun > LEARNED_MS;
+    const isQueued = link.address === this._brokenAt; // a dead node would refuse, so this is a proxy or a busy node
+    const isSilent = this._wasInPlay && !isQueued && !link.received && now() - link.begun > FIRST_FRAME_MS * 2 ** this._silentAttempts;
     if (isSilent) this._silentAttempts++;
     if (!isBlocked && !isSilent && now() - (link.received || link.dialled) <= CONNECT_MS) return;
-    if (link.socket) this._reconnect(new GamedError("connect", `${link.address}: no answer in time`));
-    else this._reconnect(new GamedError("token", "no token came in time"));
+    if (link.socket) this._reconnect(link, new GamedError("connect", `${link.address}: no answer in time`));
+    else this._reconnect(link, new GamedError("token", "no token came in time"));
   }
 
   _watchSilence(link) {
     const isWaiting = !(link.pulse > 0) && this._calls.some((call) => call.isSent); // a promise decides alone
     const overdue = link.pulse > 0 ? now() - link.received - link.pulse : 0;
     const hasBrokenPromise = overdue > PULSE_LIMIT_MS && now() - link.pinged > PULSE_PONG_MS;
-    if (!link.pinged) {
+    if (link.silence) {
+      if (now() - link.received > 2 * link.heartbeat) this._reconnect(link, link.silence);
+    } else if (!link.pinged) {
       if (overdue > PULSE_PING_MS || now() - link.heard > (isWaiting ? SILENCE_MS : link.heartbeat)) this._ping();
     } else if (hasBrokenPromise || now() - link.pinged > (isWaiting ? PATIENCE_MS : link.heartbeat)) {
-      this._reconnect(new GamedError("connect", `${link.address}: the server is silent`), { isSilent: true });
+      link.silence = new GamedError("connect", `${link.address}: the server is silent`);
+      this._planDial(link, link.silence);
     }
   }
 
@@ -411,6 +447,8 @@ export class Client {
 
   _receive(data) {
     const link = this._link;
+    if (link.silence) this._cancelDial();
+    link.silence = null;
     link.heard = link.received = now();
     link.pinged = this._silentAttempts = 0;
     try {
@@ -423,7 +461,8 @@ export class Client {
       else if (kind === PULSE) link.pulse = fields[0];
       else if (kind === GOAWAY) this._goaway(fields[0]);
     } catch (error) {
-      if (this._link === link) this._reconnect(new GamedError("connect", `${link.address} does not speak gamed: ${describe(error)}`));
+      if (this._link !== link) return;
+      this._reconnect(link, new GamedError("connect", `${link.address} does not speak gamed: ${describe(error)}`));
     }
   }
 
@@ -436,7 +475,7 @@ export class Client {
     if (code === "expired_token" && hasNextToken) this._expired = this.token;
     else if (wait < 0 && !mayBeLinked) return this._end("lost", error);
     this._book.learn(addrs, this._link.address);
-    this._reconnect(error, { wait });
+    this._reconnect(this._link, error, wait);
   }
 
   _welcome(welcome) {

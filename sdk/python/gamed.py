@@ -26,14 +26,14 @@ __all__ = ["Client", "GamedError", "Room", "connect"]
 
 HELLO, WELCOME, CALL, REPLY, PUSH, PING, PONG, GOAWAY, BYE, PULSE = range(1, 11)
 
-CONNECT = 8.0  # seconds from dialling to WELCOME; each PULSE of a busy server restarts it
+CONNECT = 8.0  # seconds to open a socket, and again from HELLO to WELCOME; each PULSE of a busy server restarts it
 LEARNED = 3.0  # to open a socket to an address that the server named; a firewall may drop the attempt
 SILENCE = 2.0  # a server that is silent for so long while a call is open gets a PING …
 PATIENCE = 3.0  # … and so much time to answer it
 PULSE_PING = 0.25  # when the frame that PULSE has promised is overdue by so much, the server gets a PING …
 PULSE_PONG = 1.0  # … and at least so much time to answer it …
 PULSE_LIMIT = 1.5  # … until the frame is overdue by so much
-FIRST_FRAME = 2.0  # for a player in play, from opening a socket to its first frame; it doubles after each silent address
+FIRST_FRAME = 2.0  # for a player in play, to open a socket, and again for its first frame; doubles after each timeout
 STABLE = 5.0  # a connection that lived so long was a good one: the next reconnect starts without a pause
 MAX_PAUSE = 5.0  # the longest pause between two attempts
 TICK = 0.25  # how often deadlines are checked
@@ -106,7 +106,9 @@ class Client:
         self._codec = _Msgpack if msgpack else _Json
         self._book = _AddressBook([address if "://" in address or not tls else "tls://" + address for address in addresses])
         self._pace = _Pace()
-        self._link = None  # the connection, from dialling to its end
+        self._link = None  # the connection, from HELLO to its end
+        self._next = None  # the connection that is being opened. While _link is silent, it is the spare
+        self._broken_at = None  # the address of the last connection, unless that fell silent
         self._failure = None  # why the last attempt to connect failed, or why the client has ended
         self._expired = None  # the token that the server called expired
         self._attempt = self._failures = self._ref = 0
@@ -201,8 +203,8 @@ class Client:
         if response.get("keep_login"):
             return
         self._token, self.token = token, account
-        if self._link:
-            self._reconnect(GamedError("connect", "the guest was linked, and logs in with the account"))
+        if self._link or self._next:
+            self._reconnect(self._link or self._next, GamedError("connect", "the guest was linked, and logs in with the account"))
 
     async def erase(self):
         """Deletes the player in all games. The client ends as "lost". It also works after that, for example for a banned player.
@@ -248,8 +250,7 @@ class Client:
         return task
 
     def _dial_after(self, pause):
-        self._attempt += 1
-        self._link = link = _Link(self._book.next(), _now() + pause)
+        self._next = link = _Link(self._book.next(), _now() + pause)
         link.task = self._start(self._serve(link, pause))
 
     async def _serve(self, link, pause):
@@ -261,18 +262,16 @@ class Client:
             self.token = identity.get("token", "")
             if self.token == self._expired:
                 return self._end("lost", GamedError("expired_token", "the token function returned the expired token again"))
-            code, link.opening = "connect", _now()
-            link.begun = link.opening
+            code, link.begun = "connect", _now()
             link.socket = await _dial(link.address, self._tls, self._codec)
-            link.opening = None
-            self._say_hello(identity)
+            self._adopt(link, identity)
             while self._link is link:
                 self._receive(self._codec.decode(await link.socket.read()))
         except Exception as error:  # the token function failed, or the socket, or something else than gamed answers there
-            if self._link is link:
+            if link in (self._link, self._next):
                 reason = GamedError(code, f"{link.address}: {error!r}")
                 reason.__cause__ = error
-                self._reconnect(reason)
+                self._reconnect(link, reason)
 
     async def _identity(self, address):
         if self._name:
@@ -304,7 +303,18 @@ class Client:
         """Reports a failure that no call of the app would return."""
         _guard(self._on_error or _log, error)
 
+    def _adopt(self, link, identity):
+        """Logs in on a socket that has opened. Only now is a silent connection dropped: its node may just be busy (make before break)."""
+        silent = self._link
+        self._hang_up()
+        self._link, self._next = link, None
+        link.dialled = link.begun = _now()
+        if silent:
+            self._mark_disconnected(silent.silence)
+        self._say_hello(identity)
+
     def _say_hello(self, identity):
+        self._attempt += 1
         hello = {"v": 1, **identity, "attempt": self._attempt, "pulse": True}
         if self._session:
             hello["session"] = self._session
@@ -320,23 +330,37 @@ class Client:
     def _send(self, frame):
         self._link.socket.write(self._codec.encode(frame))
 
-    def _reconnect(self, reason, wait=0.0, is_silent=False):
-        """Drops the connection and plans the next one. `wait` is the pause that the server asked for."""
-        link = self._link
-        self._hang_up()
+    def _reconnect(self, link, reason, wait=0.0):
+        """Drops a connection and plans the next one. `wait` is the pause that the server asked for."""
+        self._cancel_dial()
+        if link is self._link:
+            self._hang_up()
+        self._plan_dial(link, reason, wait)
         if link.welcomed:
+            return self._mark_disconnected(reason)
+        self._failure = reason
+        _guard(self._on_error, reason)
+
+    def _plan_dial(self, link, reason, wait=0.0):
+        if link.welcomed:
+            self._broken_at = None if link.silence else link.address
             self._was_in_play = link.pulse > 0
             if _now() - link.welcomed > STABLE or reason.code == "slow_consumer":
                 self._failures = 0
-            self._book.start_over(link.address, is_silent)
+            self._book.start_over(link.address, bool(link.silence))
         elif self._book.peek() != link.address:
             wait = 0.0  # a node that refuses a login speaks only for itself
         pause = min(MAX_PAUSE, 0.05 * 2**self._failures) * random.uniform(0.5, 1) if self._failures else 0.0
         self._failures = min(self._failures + 1, 10)
         self._dial_after(max(wait, pause))
+
+    def _cancel_dial(self):
+        link, self._next = self._next, None
+        if link:
+            link.task.cancel()
+
+    def _mark_disconnected(self, reason):
         self._failure = reason
-        if not link.welcomed:
-            return _guard(self._on_error, reason)
         self._calls = [call for call in self._calls if call.answer]  # the next WELCOME says which joins are needed
         for call in self._calls:
             call.is_sent = False
@@ -355,6 +379,7 @@ class Client:
             return
         self.state = state
         self._failure = error
+        self._cancel_dial()
         self._hang_up()
         for task in self._tasks:
             task.cancel()
@@ -389,6 +414,8 @@ class Client:
                 self._watch_silence(self._link)
             elif self._link:
                 self._watch_login(self._link)
+            if self._next:
+                self._watch_login(self._next)
 
     def _expire_calls(self):
         why = f"; the last connection failed: {self._failure}" if self._failure else ""
@@ -397,26 +424,32 @@ class Client:
         self._flush()
 
     def _watch_login(self, link):
-        is_blocked = link.opening and not self._book.is_given(link.address) and _now() - link.opening > LEARNED
-        awaits_frame = self._was_in_play and link.begun and not link.received
+        is_opening = link.begun and not link.socket
+        is_blocked = is_opening and not self._book.is_given(link.address) and _now() - link.begun > LEARNED
+        is_queued = link.address == self._broken_at  # a dead node would refuse, so this is a proxy or a busy node
+        awaits_frame = self._was_in_play and link.begun and not is_queued and not link.received
         if awaits_frame and _now() - link.begun > FIRST_FRAME * 2**self._silent_attempts:
             self._silent_attempts += 1
         elif not is_blocked and _now() - (link.received or link.dialled) <= CONNECT:
             return
-        if link.opening or link.socket:
-            self._reconnect(GamedError("connect", f"{link.address}: no answer in time"))
+        if link.begun:
+            self._reconnect(link, GamedError("connect", f"{link.address}: no answer in time"))
         else:
-            self._reconnect(GamedError("token", "no token came in time"))
+            self._reconnect(link, GamedError("token", "no token came in time"))
 
     def _watch_silence(self, link):
         is_waiting = link.pulse <= 0 and any(call.is_sent for call in self._calls)  # a promise decides alone
         overdue = _now() - link.received - link.pulse if link.pulse > 0 else 0
         pong_limit = PULSE_PONG if overdue > PULSE_LIMIT else PATIENCE if is_waiting else link.heartbeat
-        if not link.pinged:
+        if link.silence:
+            if _now() - link.received > 2 * link.heartbeat:
+                self._reconnect(link, link.silence)
+        elif not link.pinged:
             if overdue > PULSE_PING or _now() - link.heard > (SILENCE if is_waiting else link.heartbeat):
                 self._ping()
         elif _now() - link.pinged > pong_limit:
-            self._reconnect(GamedError("connect", f"{link.address}: the server is silent"), is_silent=True)
+            link.silence = GamedError("connect", f"{link.address}: the server is silent")
+            self._plan_dial(link, link.silence)
 
     def _ping(self):
         self._link.pinged = _now()
@@ -446,6 +479,8 @@ class Client:
     # ---- frames ----
 
     def _receive(self, frame):
+        self._cancel_dial()
+        self._link.silence = None
         self._link.heard, self._link.pinged = _now(), None
         self._link.received = self._link.heard
         self._silent_attempts = 0
@@ -472,7 +507,7 @@ class Client:
         elif goaway["retry_ms"] < 0 and not (error.code == "bad_token" and self._open_links):  # link() may have made it invalid
             return self._end("lost", error)
         self._book.learn(goaway.get("addrs"), self._link.address)
-        self._reconnect(error, wait=goaway["retry_ms"] / 1000)
+        self._reconnect(self._link, error, wait=goaway["retry_ms"] / 1000)
 
     def _welcome(self, welcome):
         link, resumed, missed, limits = self._link, welcome["resumed"], welcome["missed"], welcome.get("limits", {})
@@ -864,9 +899,10 @@ class _Link:
     def __init__(self, address, dialled):
         self.address, self.dialled = address, dialled
         self.task = self.socket = None
-        self.begun = self.opening = self.welcomed = self.heard = self.received = self.pinged = None
+        self.begun = self.welcomed = self.heard = self.received = self.pinged = None
         self.heartbeat = self.outstanding = 0
         self.pulse = 0  # the longest silence that the last PULSE has promised; 0: no promise
+        self.silence = None  # the error to report, while the node is silent
         self.is_in_doubt = False  # the last PONG was slow
 
 

@@ -39,12 +39,15 @@ type Dialect struct {
 	Msgpack bool   // connect gets the option msgpack
 }
 
+// listenCount gives servers different addresses, so that none gets the port of one that refuses connections.
+var listenCount atomic.Int64
+
 // Listen opens the server on two free loopback ports.
 func Listen() (*Server, error) {
 	s := &Server{conns: make(chan *conn, 64)}
 	for _, name := range []string{"A", "B"} {
 		// On 127.0.0.1 the port may have belonged to another test's server, whose clients still dial it.
-		l, err := net.Listen("tcp", "127.0.73.1:0")
+		l, err := net.Listen("tcp", fmt.Sprintf("127.0.73.%d:0", 1+listenCount.Add(1)%250))
 		if err != nil { // macOS has only one loopback address
 			l, err = net.Listen("tcp", "127.0.0.1:0")
 		}
@@ -172,6 +175,8 @@ func (p *play) step(ctx context.Context, s Step) error {
 		return p.conn.write([]byte("HTTP/1.1 400 Bad Request\r\n\r\n"))
 	case "many":
 		return p.many(ctx, s.Arg)
+	case "refuse":
+		p.Close()
 	case "hang":
 		p.conn.hung.Store(true)
 	case "within":

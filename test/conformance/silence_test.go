@@ -3,8 +3,10 @@
 package conformance
 
 import (
+	"context"
 	"crypto/tls"
 	"fmt"
+	"net"
 	"slices"
 	"sync"
 	"testing"
@@ -21,7 +23,7 @@ type waitingPlayer struct {
 	*client.Client
 
 	mu                sync.Mutex
-	noticed, returned time.Time // when it last disconnected, and when it reconnected
+	noticed, returned time.Time // when it began to dial another node, and when it reconnected
 }
 
 func joinLobby(t *testing.T, name string, addrs []string, config *tls.Config) *waitingPlayer {
@@ -33,8 +35,17 @@ func joinLobby(t *testing.T, name string, addrs []string, config *tls.Config) *w
 		*at = time.Now()
 	}
 
+	dial := func(ctx context.Context, addr string) (net.Conn, error) {
+		p.mu.Lock()
+		if !p.noticed.After(p.returned) {
+			p.noticed = time.Now()
+		}
+		p.mu.Unlock()
+		return cluster.Dial(ctx, addr)
+	}
+
 	c, err := client.Dial(t.Context(), addrs, client.Options{Name: name, TLS: config,
-		OnDisconnect: func(error) { record(&p.noticed) }, OnConnect: func(client.Connected) { record(&p.returned) }})
+		Dialer: dial, OnConnect: func(client.Connected) { record(&p.returned) }})
 	testkit.Must(t, err)
 	t.Cleanup(c.Abort)
 	p.Client = c
