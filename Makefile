@@ -102,9 +102,10 @@ loadtest: bin/gamed-load ## short load tests: a show and deposits with a kill, c
 
 # ALONE runs a command in a new network, where that is allowed. Otherwise Docker's firewall remembers each connection, and its table fills up.
 ALONE = $(if $(shell unshare -rn ip link set lo up 2>/dev/null && echo works),unshare -rn sh -c 'ip link set lo up && exec "$$@"' --)
-big-show: bin/gamed-load ## 100,000 players on 8 nodes, one of them killed; writes bin/big-show.html
+big-show: bin/gamed-load ## 12,000 players with TLS on 4 nodes, one of them killed; writes bin/big-show.html
 	rm -rf bin/big-show
-	$(ALONE) $(LOAD) show --gamed bin/gamed --players 100000 --branches 8 --nodes 8 --node-arg=--heartbeat=60s --node-arg='--data-dir=bin/big-show/{node}' \
+	$(ALONE) $(LOAD) show --gamed bin/gamed --players 12000 --branches 4 --nodes 4 --node-arg='--data-dir=bin/big-show/{node}' \
+		--secure --websocket --round-trip 100ms --at-once \
 		--questions 2 --seconds 20 --pause 5 --fault '7s:kill n2' --max-errors 0% --html bin/big-show.html $(LOAD_FLAGS)
 	rm -rf bin/big-show
 

@@ -14,6 +14,7 @@ import (
 	"gamed/client"
 	"gamed/internal/loadtest/check"
 	"gamed/internal/loadtest/report"
+	"gamed/internal/retry"
 	"gamed/protocol"
 )
 
@@ -31,6 +32,7 @@ type VirtualPlayer struct {
 
 	mu           sync.Mutex // guards the fields below
 	connections  []check.Connection
+	timeouts     int       // of Dial, since the last WELCOME
 	dialingSince time.Time // when the first attempt after the last WELCOME began; zero: there was none
 }
 
@@ -46,7 +48,8 @@ func (c *Crowd) NewPlayer(number int, name, role string) *VirtualPlayer {
 // ClientOptions returns the options of the player's client.
 func (v *VirtualPlayer) ClientOptions() client.Options {
 	o := client.Options{Name: v.Name, Dialer: v.Dial, OnConnect: v.recordConnection,
-		CallTimeout: 15 * time.Second, DialTimeout: 30 * time.Second, BackoffMax: 500 * time.Millisecond}
+		ConnectTimeout: dialTimeouts.Max, // see Dial
+		CallTimeout:    15 * time.Second, DialTimeout: 30 * time.Second, BackoffMax: 500 * time.Millisecond}
 	if v.token != "" {
 		o.Name = ""
 		o.Token = v.token
@@ -54,19 +57,36 @@ func (v *VirtualPlayer) ClientOptions() client.Options {
 	return o
 }
 
+// dialTimeouts limit Dial, which includes the handshakes. As in the client library they start short, because a node may be frozen, and grow
+// with each timeout. A first login gets the longest, like a browser that loads a page.
+var dialTimeouts = retry.Backoff{Min: 3 * time.Second, Max: 30 * time.Second}
+
 // Dial opens a connection for the player's client.
 func (v *VirtualPlayer) Dial(ctx context.Context, addr string) (net.Conn, error) {
 	v.mu.Lock()
 	if v.dialingSince.IsZero() {
 		v.dialingSince = time.Now()
 	}
+	timeout := dialTimeouts.Min
+	if load := &v.crowd.Load; load.TLS != nil || load.WebSocket {
+		timeout = dialTimeouts.Delay(v.timeouts)
+		if len(v.connections) == 0 {
+			timeout = dialTimeouts.Max
+		}
+	}
 	v.mu.Unlock()
 
+	ctx, stop := context.WithTimeout(ctx, timeout)
+	defer stop()
 	conn, err := v.crowd.dialNode(ctx, addr, &v.Lag)
-	if errors.Is(ctx.Err(), context.Canceled) { // this was a spare, and the client stays with its node
-		v.mu.Lock()
+
+	v.mu.Lock()
+	defer v.mu.Unlock()
+	switch {
+	case errors.Is(ctx.Err(), context.Canceled): // this was a spare, and the client stays with its node
 		v.dialingSince = time.Time{}
-		v.mu.Unlock()
+	case ctx.Err() != nil:
+		v.timeouts++
 	}
 	return conn, err
 }
@@ -79,6 +99,7 @@ func (v *VirtualPlayer) recordConnection(w client.Connected) {
 	now := time.Now()
 	took := now.Sub(cmp.Or(v.dialingSince, now)) // zero if the previous WELCOME's callback ran after this dial began
 	v.dialingSince = time.Time{}
+	v.timeouts = 0
 	v.Lag.recordLogin()
 	v.crowd.Meter.RecordWelcome(took, w.Resumed)
 	v.connections = append(v.connections, check.Connection{At: now, Node: w.Node, Resumed: w.Resumed, Missed: w.Missed, Took: took})

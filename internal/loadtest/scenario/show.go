@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"os"
+	"runtime"
 	"slices"
 	"sync"
 	"time"
@@ -35,7 +36,7 @@ func Show() command.Scenario {
 			f.StringVar(&o.Set, "set", "general", "built-in `SET` of questions")
 			f.StringVar(&o.Kind, "kind", trivia.Points, "`KIND` of show: points, where the best ten share the prize, or elimination")
 			f.BoolVar(&o.IsBare, "bare", false, "play as gamed show run does: without pages, lobby, nicknames, approval and export")
-			f.BoolVar(&o.ArrivesAtOnce, "at-once", false, "all players connect at the same moment, instead of 64 at a time")
+			f.BoolVar(&o.ArrivesAtOnce, "at-once", false, "the audience arrives at once: 500 concurrent logins for each core, instead of 64")
 			f.IntVar(&o.Questions, "questions", 10, "number of questions")
 			f.Float64Var(&o.Seconds, "seconds", 1.5, "how long each question is open")
 			f.Float64Var(&o.Pause, "pause", 0.1, "seconds between a result and the next question")
@@ -77,7 +78,7 @@ type ShowOptions struct {
 	Islands   int     // number of island clusters, which must be started first; see command.Scenario.Prepare
 	IsBare    bool    // omit the options that `gamed show start` adds; see addHostedRules
 
-	ArrivesAtOnce bool // all players connect at the same moment
+	ArrivesAtOnce bool // as many players log in at the same time as this machine can play
 
 	Grace    float64  // the grace period, default 0.3 s
 	Cheaters int      // how many of the players are hostile, at most half
@@ -550,7 +551,8 @@ func (s *showScenario) joinBots(ctx, answering context.Context) {
 
 	width := crowd.MaxConcurrentLogins
 	if s.arrivesAtOnce {
-		width = len(s.bots)
+		// One process computes the handshakes of all its phones. With more of them open, it would miss the nodes' timeout for HELLO.
+		width = 500 * runtime.GOMAXPROCS(0)
 	}
 	crowd.ForEachWithLimit(s.bots, width, func(b *bot) { b.loginAndJoin(ctx, answering) })
 	crowd.ForEachParallel(s.cheaters, func(c *cheater) {
