@@ -18,22 +18,22 @@ type clientWait struct {
 	pauses    int   // a connection can be in two queues
 }
 
-func (w *clientWait) pause(now int64) {
+func (w *clientWait) pause(clock *timerWheel) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	if w.pauses == 0 {
-		w.pausedAt = now
+		w.pausedAt = clock.now()
 	}
 	w.pauses++
 }
 
-func (w *clientWait) resume(now int64) {
+func (w *clientWait) resume(clock *timerWheel) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	w.pauses--
 	if w.pauses == 0 {
-		w.since += now - w.pausedAt
-		w.resumedAt = now
+		w.resumedAt = clock.now()
+		w.since += w.resumedAt - w.pausedAt
 	}
 }
 
@@ -66,13 +66,13 @@ func (w *clientWait) elapsed(now int64) time.Duration {
 // pauseWait and resumeWait enclose a time in which it is the node's turn. After HELLO they do nothing.
 func (c *Conn) pauseWait() {
 	if a := c.arrival.Load(); a != nil {
-		a.wait.pause(c.srv.clock.now())
+		a.wait.pause(c.srv.clock)
 	}
 }
 
 func (c *Conn) resumeWait() {
 	if a := c.arrival.Load(); a != nil {
-		a.wait.resume(c.srv.clock.now())
+		a.wait.resume(c.srv.clock)
 	}
 }
 

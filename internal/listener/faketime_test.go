@@ -12,6 +12,7 @@ import (
 
 // fakeTime stands still until a test advances it. So no deadline expires because the machine is slow.
 type fakeTime struct {
+	server            *Server
 	nanos             atomic.Int64
 	tickDue, tickDone chan struct{}
 }
@@ -36,13 +37,33 @@ func (f *fakeTime) ticks(ctx context.Context) iter.Seq[time.Time] {
 func newInFakeTime(o Options, h Handler) (*Server, error) {
 	s, err := New(o, h)
 	if err == nil {
-		s.clock.source = &fakeTime{tickDue: make(chan struct{}), tickDone: make(chan struct{})}
+		s.clock.source = &fakeTime{server: s, tickDue: make(chan struct{}), tickDone: make(chan struct{})}
 	}
 	return s, err
 }
 
-// skip moves the fake time forward without checking any deadline.
-func (w *timerWheel) skip(d time.Duration) { w.source.(*fakeTime).nanos.Add(int64(d)) }
+// skip moves the fake time forward without checking any deadline. The node's own work takes no fake time, so a connection that
+// happens to be served just now gets no credit for it.
+func (w *timerWheel) skip(d time.Duration) {
+	fake := w.source.(*fakeTime)
+	var held []*clientWait
+	if fake.server != nil {
+		fake.server.arrivals.mu.Lock()
+		defer fake.server.arrivals.mu.Unlock()
+		for _, c := range fake.server.listConns() {
+			if a := c.arrival.Load(); a != nil && !a.isQueued.Load() {
+				a.wait.mu.Lock()
+				held = append(held, &a.wait)
+			}
+		}
+	}
+
+	fake.nanos.Add(int64(d))
+	for _, wait := range held {
+		wait.pausedAt += int64(d)
+		wait.mu.Unlock()
+	}
+}
 
 // advance moves the fake time of a running server forward, tick by tick. It returns when the due deadlines have been enforced.
 func (w *timerWheel) advance(d time.Duration) {
