@@ -87,7 +87,10 @@ func TestTLS_QueuedHandshakeDoesNotTimeOut(t *testing.T) {
 	release := occupy(s.handshakes)
 	conn := tls.Client(dial(t, s).Conn, &tls.Config{InsecureSkipVerify: true})
 	go func() { _ = conn.Handshake() }() // hello reports the error
-	testkit.Await(t, "the handshake is queued", awaitConn(t, s).isQueued)
+	testkit.Await(t, "the handshake is queued", func() bool {
+		_, hasBacklog := s.handshakes.usage()
+		return hasBacklog
+	})
 
 	s.clock.advance(2 * s.opt.HelloTimeout)
 	release()

@@ -50,8 +50,10 @@ func (w *timerWheel) skip(d time.Duration) {
 	if fake.server != nil {
 		fake.server.arrivals.mu.Lock()
 		defer fake.server.arrivals.mu.Unlock()
+		running, hasBacklog := fake.server.handshakes.usage()
+		isSaturated := hasBacklog && running == fake.server.handshakes.slots
 		for _, c := range fake.server.listConns() {
-			if a := c.arrival.Load(); a != nil && !a.isQueued.Load() {
+			if a := c.arrival.Load(); a != nil && (!isSaturated || !a.isQueued.Load()) {
 				a.wait.mu.Lock()
 				held = append(held, &a.wait)
 			}
