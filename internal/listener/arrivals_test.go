@@ -157,3 +157,15 @@ func TestPreHello_UnreadInputDoesNotTimeOut(t *testing.T) {
 		}
 	}
 }
+
+func TestTLS_RejectsLongHandshake(t *testing.T) {
+	plainOnly(t)
+	s, _ := startTLS(t, newEcho(), func(o *Options) { o.HelloTimeout = time.Hour })
+	p := dial(t, s)
+	p.send([]byte{22, 3, 1, 0, 4, 1, 0, 0xff, 0xff}) // a ClientHello of 64 KiB begins
+	awaitConn(t, s)
+
+	record := append([]byte{22, 3, 1, 4, 0}, make([]byte, 1<<10)...)
+	p.send(slices.Repeat(record, maxHandshakeInput>>10))
+	testkit.Await(t, "the connection is closed", func() bool { return s.Count() == 0 })
+}

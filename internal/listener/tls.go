@@ -52,6 +52,9 @@ var playerCiphers = []uint16{
 // maxClientHello is the longest first message, in bytes. Those of browsers have about 2,000.
 const maxClientHello = 6 << 10
 
+// maxHandshakeInput limits all bytes that a client sends in a handshake. crypto/tls alone would buffer a message of 256 KiB.
+const maxHandshakeInput = 8 << 10
+
 const (
 	recordHeaderLen = 5
 	recordOverhead  = 64 // a TLS record adds 22 bytes, and the first records are short
@@ -193,8 +196,9 @@ func (c *Conn) advanceTLSHandshake(input []byte) error {
 }
 
 var (
-	errUnfinished   = errors.New("the connection closed during the handshake")
-	errEmptyRecords = errors.New("too many TLS records without data")
+	errUnfinished    = errors.New("the connection closed during the handshake")
+	errLongHandshake = errors.New("the handshake is too long")
+	errEmptyRecords  = errors.New("too many TLS records without data")
 )
 
 // tlsHandshakeState reports whether the handshake's goroutine is still processing input, and whether the handshake has ended without the
@@ -298,7 +302,8 @@ var errNoInput = os.ErrDeadlineExceeded
 // both use memory only.
 type tlsAdapter struct {
 	*tlsLayer
-	client *Conn // nil after the handshake
+	client         *Conn // nil after the handshake
+	handshakeBytes int   // read so far
 }
 
 func (w *tlsAdapter) Read(b []byte) (int, error) {
@@ -317,11 +322,15 @@ func (w *tlsAdapter) Read(b []byte) (int, error) {
 	for {
 		w.mu.Lock()
 		n := w.readRecordBytes(b)
+		w.handshakeBytes += n
+		isTooLong := w.handshakeBytes+w.recordBytesLeft > maxHandshakeInput
 		isCanceled := w.isCanceled
 		w.mu.Unlock()
 		switch {
 		case isCanceled:
 			return 0, errStopped
+		case isTooLong:
+			return 0, errLongHandshake
 		case n > 0:
 			return n, nil
 		}
