@@ -50,7 +50,7 @@ func TestArrivals_ChooseVictim(t *testing.T) {
 }
 
 func TestWorkQueue_NewestFirstAndAddressesTakeTurns(t *testing.T) {
-	q := newWorkQueue(1)
+	q := newWorkQueue(1, 2)
 	var jobs []*job
 	var order []int
 	for i, host := range []byte{1, 2, 3, 4, 1, 1, 1} {
@@ -64,6 +64,45 @@ func TestWorkQueue_NewestFirstAndAddressesTakeTurns(t *testing.T) {
 	}
 	if want := []int{0, 6, 3, 1, 5, 4}; !slices.Equal(order, want) || len(q.byAddr) != 0 {
 		t.Errorf("order = %v with %d addresses left, want %v and none", order, len(q.byAddr), want)
+	}
+}
+
+func TestWorkQueue_FloodersCannotKeepTheFront(t *testing.T) {
+	q := newWorkQueue(1, 2)
+	var running *job
+	submit := func(host byte) *job {
+		j := &job{queue: q, addr: addrOf(host)}
+		j.start = func() { running = j }
+		j.submit()
+		return j
+	}
+
+	submit(1)
+	honest := submit(9)
+	for turn := 0; running != honest; turn++ {
+		if turn > 3*floodLead {
+			t.Fatalf("the honest job still waits after %d turns of three other addresses", turn)
+		}
+		submit(byte(1 + turn%3))
+		running.finish()
+	}
+}
+
+func TestWorkQueue_OneAddressCannotHoldAllSlots(t *testing.T) {
+	q := newWorkQueue(3, 2)
+	var jobs []*job
+	var order []int
+	for i, host := range []byte{1, 1, 1, 2} {
+		jobs = append(jobs, &job{queue: q, addr: addrOf(host), start: func() { order = append(order, i) }})
+		jobs[i].submit()
+	}
+	if !q.isSlotWanted(addrOf(1)) || q.isSlotWanted(addrOf(2)) {
+		t.Error("a slow request must yield at the flooding address, and only there")
+	}
+
+	jobs[0].finish()
+	if want := []int{0, 1, 3, 2}; !slices.Equal(order, want) {
+		t.Errorf("order = %v, want %v", order, want)
 	}
 }
 

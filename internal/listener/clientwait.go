@@ -175,7 +175,7 @@ func (s *Server) enforceExchangeDeadlines(a *arrival, now int64) (nextCheck int6
 
 	if a.awaitsBody.Load() || c.IsBlocked() {
 		s.arrivals.setProgress(c, stalled)
-		if _, hasBacklog := s.exchanges.usage(); hasBacklog {
+		if s.exchanges.isSlotWanted(limit.AddrKey(c.RemoteAddr().Addr())) {
 			c.abort(ReasonCrowded)
 		}
 	}

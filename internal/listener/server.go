@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"log/slog"
+	"math"
 	"net"
 	"net/http"
 	"net/netip"
@@ -106,9 +107,10 @@ func New(o Options, h Handler) (*Server, error) {
 	s.helpText = formatHelp(words)
 	s.closingHTTP = s.newHTTPServer(false)
 	s.keepAliveHTTP = s.newHTTPServer(true)
-	s.exchanges = newWorkQueue(max(o.Memory.Share(exchangeShare)/exchangeBytes, minExchanges))
+	exchanges := max(o.Memory.Share(exchangeShare)/exchangeBytes, minExchanges)
+	s.exchanges = newWorkQueue(exchanges, max(exchanges/16, minExchanges/2))
 	s.playerRateUsage.init()
-	s.handshakes = newWorkQueue(max(runtime.GOMAXPROCS(0)/2, 1)) // the other half serves the players who are in
+	s.handshakes = newWorkQueue(max(runtime.GOMAXPROCS(0)/2, 1), math.MaxInt) // the other half serves the players who are in
 	s.all.kind = inAll
 	if err := s.openLoops(); err != nil {
 		s.Close()
