@@ -199,12 +199,29 @@ func TestPreHello_UnreadInputDoesNotTimeOut(t *testing.T) {
 
 func TestTLS_RejectsLongHandshake(t *testing.T) {
 	plainOnly(t)
-	s, _ := startTLS(t, newEcho(), func(o *Options) { o.HelloTimeout = time.Hour })
+	s, _ := startTLS(t, newEcho(), nil)
 	p := dial(t, s)
 	p.send([]byte{22, 3, 1, 0, 4, 1, 0, 0xff, 0xff}) // a ClientHello of 64 KiB begins
-	awaitConn(t, s)
+	c := awaitConn(t, s)
 
 	record := append([]byte{22, 3, 1, 4, 0}, make([]byte, 1<<10)...)
 	p.send(slices.Repeat(record, maxHandshakeInput>>10))
-	testkit.Await(t, "the connection is closed", func() bool { return s.Count() == 0 })
+	testkit.Await(t, "the connection closes", c.isClosing)
+}
+
+func TestArrivals_WaitsBetweenRequestsAddUp(t *testing.T) {
+	s, err := New(Options{Listener: noListener{}}, newEcho())
+	testkit.Must(t, err)
+	c := &Conn{srv: s, transport: &tape{}}
+	s.arrivals.add(c)
+	a := c.arrival.Load()
+
+	for _, want := range []progress{served, stalled} {
+		s.arrivals.setProgress(c, served)
+		a.wait.since = s.clock.now() - int64(stallTimeout/2)
+		c.restartWait()
+		if a.progress != want {
+			t.Errorf("progress = %d after %v in total, want %d", a.progress, a.wait.earlier, want)
+		}
+	}
 }

@@ -14,8 +14,9 @@ type clientWait struct {
 	mu        sync.Mutex
 	since     int64 // moves forward by the length of each pause
 	pausedAt  int64
-	resumedAt int64 // no earlier time can be refunded
-	pauses    int   // a connection can be in two queues
+	resumedAt int64         // no earlier time can be refunded
+	earlier   time.Duration // the sum of the waits before the last restart
+	pauses    int           // a connection can be in two queues
 }
 
 func (w *clientWait) pause(clock *timerWheel) {
@@ -47,11 +48,15 @@ func (w *clientWait) refund(now int64, d time.Duration) {
 	}
 }
 
-func (w *clientWait) restart(now int64) {
+// restart begins the next wait, and returns the sum of all earlier ones.
+func (w *clientWait) restart(now int64) time.Duration {
+	last := w.elapsed(now)
 	w.mu.Lock()
 	defer w.mu.Unlock()
+	w.earlier += last
 	w.since = now
 	w.pausedAt = now
+	return w.earlier
 }
 
 func (w *clientWait) elapsed(now int64) time.Duration {
@@ -76,12 +81,13 @@ func (c *Conn) resumeWait() {
 	}
 }
 
-// restartWait begins the next step of an HTTP connection: a request, or the wait for one.
+// restartWait begins the next step of an HTTP connection: a request, or the wait for one. The waits add up to stallTimeout. Otherwise a
+// client could keep its place with a tiny request now and then.
 func (c *Conn) restartWait() {
 	now := c.srv.clock.now()
 	c.lastFrameAt.Store(now)
-	if a := c.arrival.Load(); a != nil {
-		a.wait.restart(now)
+	if a := c.arrival.Load(); a != nil && a.wait.restart(now) >= stallTimeout {
+		c.srv.arrivals.setProgress(c, stalled)
 	}
 	c.srv.clock.scheduleCheck(c, now+int64(min(stallTimeout, c.srv.opt.HelloTimeout)))
 }

@@ -101,9 +101,12 @@ func (c *Conn) startHTTPExchange(r *http.Request, header, rest []byte, keepsAliv
 	e.queueForPipe(header)
 	e.bufferInput(rest)
 
+	if e.bodyLeft <= 0 { // it is the node's turn
+		c.srv.arrivals.setProgress(c, served)
+	}
+
 	// A health check does not queue. Otherwise the proxy would remove a busy node, and send its crowd to the next one.
 	if r.Method == http.MethodGet && r.URL.Path == "/healthz" && r.ContentLength == 0 {
-		c.srv.arrivals.setProgress(c, served)
 		e.serve()
 		return
 	}

@@ -203,7 +203,7 @@ func TestTLSSilence(t *testing.T) {
 	s, _ := startTLS(t, newEcho(), nil)
 	p := dial(t, s)
 	c := awaitConn(t, s)
-	p.sendAndAwaitRead(s, []byte{0x16, 3, 1, 0x3f, 0})
+	p.sendAndAwaitRead(s, []byte{0x16, 3, 1, 0x1f, 0})
 	for range s.opt.HelloTimeout/time.Second - 1 {
 		s.clock.advance(time.Second)
 		p.send([]byte("x"))
