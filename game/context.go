@@ -235,7 +235,11 @@ func (c *RoomContext) HasMember(player string) bool { return c.raw.Roster.Has(pl
 
 // Remove ends a membership. The player gets the push "ended" with the reason "removed", and the client libraries do not rejoin. To keep the
 // player out, return an error from [OnJoin]. Remove returns false if the player was not a member. The room's OnLeave does not run.
-func (c *RoomContext) Remove(player string) bool { return c.raw.Remove(player, part.EndRemoved) }
+// A player who is away loses the right to return; see [Seats].
+func (c *RoomContext) Remove(player string) bool {
+	c.absentees().remove(player)
+	return c.raw.Remove(player, part.EndRemoved)
+}
 
 // SetGroup puts a member into a group, such as a team. A member is in one group at most; "" is none. For a player who is not a member
 // it does nothing.

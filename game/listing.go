@@ -40,6 +40,7 @@ func (l Labels) containsAll(wanted Labels) bool {
 // If no room has a free seat, find opens one and runs open in it, which may reject the request. Rooms of this kind can only be created this
 // way, and other ids are not_found. After its last player leaves, a room waits 30 s for somebody to return, and then closes. A room that
 // has run an OnDeliver, awaited an OnDelivered or called Durable may hold money, so it closes only if it has [OnClose].
+// Once somebody has joined, a positive [Context.ExpireAfter] replaces the 30 s.
 func Lobby[S any](open func(*S, *RoomContext, Labels) error) Handler[S, *RoomContext] {
 	return Handler[S, *RoomContext]{handlerID{kind: "Lobby"}, func(l *handlers[S, *RoomContext]) { l.onLobbyOpen = open }}
 }
@@ -110,6 +111,7 @@ type ownListing struct {
 	IsSent     bool
 	HadPlayers bool
 	IsVacant   bool // it has neither players nor reservations
+	IsExpiring bool `msgpack:",omitempty"` // it is vacant, and ExpireAfter replaces the vacancyTimeout
 }
 
 func (c *RoomContext) listingTable() Table[ownListing] {
@@ -196,6 +198,9 @@ func (c *RoomContext) syncListingToLobby() {
 	sent := int64(players+1)<<32 | int64(free)
 	if isEmpty {
 		sent = vacantScore
+		if c.raw.WillExpire() {
+			sent = expiringScore
+		}
 	}
 	if e.Score == sent {
 		return
@@ -213,22 +218,28 @@ func (c *RoomContext) syncListingToLobby() {
 	}
 
 	wasVacant := own.IsVacant
+	wasExpiring := own.IsExpiring
 	own.IsVacant = isEmpty
 	own.HadPlayers = own.HadPlayers || players > 0
+	awaitsReturn := own.ByLobby && own.HadPlayers
+	own.IsExpiring = awaitsReturn && sent == expiringScore
 	c.listingTable().putWithScore("", sent, own)
 	switch {
-	case isEmpty == wasVacant:
-	case !isEmpty:
+	case isEmpty == wasVacant && wasExpiring == own.IsExpiring:
+	case !isEmpty || own.IsExpiring:
 		c.raw.Cancel(vacancyTimer)
-	case own.ByLobby && own.HadPlayers:
+	case awaitsReturn:
 		c.raw.After(vacancyTimer, vacancyTimeout)
 	default: // no need to wait: the room has already waited for its reservations
 		c.endListedRoom()
 	}
 }
 
-// vacantScore is the score of an empty room's listing.
-const vacantScore = -1
+// The scores of an empty room's listing, without and with ExpireAfter.
+const (
+	vacantScore   = -1
+	expiringScore = -2
+)
 
 // endListedRoom removes the listing of an empty room, and closes the room if the lobby has opened it.
 func (c *RoomContext) endListedRoom() {

@@ -115,7 +115,7 @@ func (r *typedRoom[S]) handleJoin(ctx *RoomContext, payload part.Payload) {
 	oldGroup := ctx.Group(ctx.player)
 	if c.Join() {
 		if wasMember { // a new session has overtaken the end of the old one
-			r.runOnLeaveUnlessSpectator(ctx, oldGroup)
+			r.handleSessionEnd(ctx, oldGroup)
 		}
 		if err := ctx.assignSeatOrRefuse(fields.Has("spectator") && fields.Bool("spectator")); err != nil {
 			answerWithError(c, err, true)
@@ -141,15 +141,27 @@ func (r *typedRoom[S]) joinHandlerFor(group string) *eventHandler[S, *RoomContex
 
 // handleLeave handles the event leave.
 func (r *typedRoom[S]) handleLeave(ctx *RoomContext, payload part.Payload) {
+	isMember := ctx.HasMember(ctx.player)
+	wasAbsent := ctx.absentees().remove(ctx.player)
 	switch fields := payload.Fields(); {
-	case !ctx.HasMember(ctx.player):
+	case !isMember && !wasAbsent:
 		answerWithError(ctx.raw, errJoinFirst, false)
 	case fields.Err() != nil:
-		answerWithError(ctx.raw, fields.Err(), false)
-	default:
+		answerWithError(ctx.raw, fields.Err(), wasAbsent)
+	case isMember:
 		ctx.raw.Leave(ctx.player)
 		r.runOnLeaveUnlessSpectator(ctx, ctx.Group(ctx.player))
 	}
+}
+
+// handleSessionEnd keeps the player's seat before it runs OnLeave, which may call Remove. A room without state keeps no seats: otherwise
+// every room that a client has ever joined would be stored. Neither does a branch, which cannot change the room.
+func (r *typedRoom[S]) handleSessionEnd(ctx *RoomContext, group string) {
+	keepsSeats := r.seating != nil && ctx.raw.HasState && ctx.Islands().audience == nil
+	if keepsSeats && group != Spectators {
+		ctx.absentees().add(ctx.player, ctx.Now())
+	}
+	r.runOnLeaveUnlessSpectator(ctx, group)
 }
 
 func (r *typedRoom[S]) runOnLeaveUnlessSpectator(ctx *RoomContext, group string) {
@@ -161,7 +173,7 @@ func (r *typedRoom[S]) runOnLeaveUnlessSpectator(ctx *RoomContext, group string)
 // Left implements part.Room.
 func (r *typedRoom[S]) Left(c *part.Context, player string) {
 	ctx := r.prepareContext(c, player)
-	r.runOnLeaveUnlessSpectator(ctx, ctx.Group(player))
+	r.handleSessionEnd(ctx, ctx.Group(player))
 	ctx.syncListingToLobby()
 }
 

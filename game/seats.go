@@ -35,6 +35,9 @@ type Seating struct {
 }
 
 // Seats declares who may join in the current state. Without it a room accepts any number of players and no spectators.
+//
+// In a room that has state, a player whose session has ended may return without an invitation. That ends when the player calls "leave",
+// with [RoomContext.Remove], or when the room admits a newcomer who needs the seat. The player who has been absent longest loses it first.
 func Seats[S any](f func(S) Seating) Handler[S, *RoomContext] {
 	return Handler[S, *RoomContext]{handlerID{kind: "Seats"}, func(l *handlers[S, *RoomContext]) { l.seating = f }}
 }
@@ -121,13 +124,49 @@ func (c *RoomContext) assignSeatOrRefuse(isSpectator bool) error {
 
 	_, isInvited := c.raw.Entries.Get(invitationsTable, c.Player())
 	_, isMatched := c.raw.Entries.Get(matchedTable, c.Player()) // a matched player may rejoin, even in another session
+	isReturning := c.absentees().remove(c.Player())
 	switch isClosed := seats.InviteOnly || c.raw.Entries.Len(matchedTable) > 0; {
 	case isInvited:
 		c.raw.Entries.Delete(invitationsTable, c.Player())
-	case isClosed && !isMatched:
+	case isClosed && !isMatched && !isReturning:
 		return Refuse(protocol.CodeForbidden, "you need an invitation")
 	case c.freeSeatCount() < 0:
 		return errNoSeat
 	}
+
+	if !isReturning {
+		c.absentees().trim(seats.capacity() - c.seatedCount())
+	}
 	return nil
+}
+
+// absentTable names the table of the absentees. An entry's score is the negated time in microseconds at which the session ended, so the
+// first entry is the longest absent.
+const absentTable = ".absent"
+
+const maxAbsentees = 256
+
+// absentees are the players who had a seat when their sessions ended. Their seats count as free.
+type absentees struct{ entries part.Entries }
+
+func (c *RoomContext) absentees() absentees { return absentees{entries: c.raw.Entries} }
+
+func (a absentees) add(player string, now time.Time) {
+	a.trim(maxAbsentees - 1)
+	a.entries.Put(absentTable, part.Entry{Key: player, Score: -now.UnixMicro()})
+}
+
+func (a absentees) remove(player string) (wasAbsent bool) {
+	_, wasAbsent = a.entries.Get(absentTable, player)
+	if wasAbsent {
+		a.entries.Delete(absentTable, player)
+	}
+	return wasAbsent
+}
+
+// trim removes the longest absent players, until at most limit are left.
+func (a absentees) trim(limit int) {
+	for a.entries.Len(absentTable) > max(limit, 0) {
+		a.entries.Delete(absentTable, a.entries.Range(absentTable, 1, 1)[0].Key)
+	}
 }

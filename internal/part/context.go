@@ -38,6 +38,7 @@ type Frame struct {
 	HasSession bool // player parts: the player is logged in
 	IsErased   bool // player parts: the player is being erased
 	HasState   bool // the part has a committed state
+	HasExpiry  bool // rooms: an earlier handler has set a positive ExpireAfter
 	IsTick     bool // the handler is Room.Tick
 	IsInput    bool // the message is a client's cast to a room that ticks. The part's state may be newer than its snapshot
 	IsUnsaved  bool // the change that sent the Deliver message may not be persisted yet

@@ -221,6 +221,17 @@ func (c *Context) Cancel(name string) { c.addEffect(Effect{Kind: EffectCancel, N
 // part.
 func (c *Context) ExpireAfter(d time.Duration) { c.addEffect(Effect{Kind: EffectExpire, After: d}) }
 
+// WillExpire reports whether a room has a positive ExpireAfter, including the running handler's changes.
+func (c *Context) WillExpire() bool {
+	willExpire := c.HasExpiry
+	for i := range c.out.Effects {
+		if e := &c.out.Effects[i]; e.Kind == EffectExpire {
+			willExpire = e.After > 0
+		}
+	}
+	return willExpire
+}
+
 // Errors of Go.
 var (
 	ErrNoTask  = errors.New("the game has no such task")

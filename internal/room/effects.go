@@ -10,6 +10,7 @@ import (
 	"gamed/internal/envelope"
 	"gamed/internal/part"
 	"gamed/internal/shard"
+	"gamed/internal/shard/actor"
 	"gamed/internal/state"
 	"gamed/protocol"
 )
@@ -43,6 +44,7 @@ func (h host) Prepare(w *shard.Worker, f *part.Frame) {
 	if r.inputs != nil {
 		f.Offset += r.inputs.streamPushes
 	}
+	f.HasExpiry = r.Timers.Period("", actor.Expiry) > 0
 	f.Roster = &r.members
 	f.Entries = &r.entries
 	r.local.clock = clockReader{room: r, now: f.At}
