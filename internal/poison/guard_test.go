@@ -311,3 +311,25 @@ func TestJournal_IsNotWrittenInsideAHandler(t *testing.T) {
 		outer.Leave()
 	}
 }
+
+func TestRestore_IsDisabledOnlyWithProof(t *testing.T) {
+	for _, c := range []struct {
+		handler string
+		death   death
+		want    bool
+	}{
+		{handler: "paint room restore", want: admitted},
+		{handler: "paint room restore", death: overflowIn(""), want: denied},
+		{handler: "paint room call restore", want: denied},
+	} {
+		g := newGuard("")
+		for _, entity := range []string{cat.Entity, dog.Entity} {
+			site := Site{Handler: c.handler, Entity: entity}
+			for range maxStrikes {
+				dieIn(g, c.death, site)
+			}
+			expect(t, g, denied, site)
+		}
+		expect(t, g, c.want, Site{Handler: c.handler, Entity: fox.Entity})
+	}
+}

@@ -3,6 +3,7 @@ package poison
 import (
 	"cmp"
 	"slices"
+	"strings"
 	"time"
 )
 
@@ -78,6 +79,15 @@ func (m Mark) isExpired() bool {
 
 func (m Mark) isOnProbation() bool { return m.Phase == Suspect || m.Phase == Released }
 
+// blamesHandler reports whether m counts toward disabling its handler in all entities. A node with too little memory is usually killed
+// while it restores a large state, which says nothing about the game's other entities.
+func (m Mark) blamesHandler() bool {
+	words := strings.Fields(m.Site.Handler)
+	isRestore := len(words) == 3 && words[2] == "restore"
+	isExitInRestore := isRestore && m.Cause == causeExits
+	return !isExitInRestore && m.Cause != causeExitsInLongTask
+}
+
 func (m Mark) isValid() bool {
 	textBytes := len(m.Site.Handler) + len(m.Site.Entity) + len(m.Node) + len(m.Build) + len(m.Cause) + len(m.Source)
 	return m.Phase <= Quarantined && m.Site.Handler != "" && textBytes <= 1024
@@ -99,7 +109,7 @@ func newMarkSet(list []Mark) *markSet {
 	for i, m := range s.list {
 		s.bySite[m.Site] = &s.list[i]
 		count := s.killedIn[m.Site.Handler]
-		if m.Phase >= Released && m.Cause != causeExitsInLongTask {
+		if m.Phase >= Released && m.blamesHandler() {
 			count++
 		}
 		s.killedIn[m.Site.Handler] = count
