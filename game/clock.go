@@ -23,7 +23,7 @@ func CountedTime(took, arrival, extra time.Duration) time.Duration {
 
 // AfterPlay is [Context.After] on the play clock, which stops during server outages. Use it where a player loses something when the time is
 // up. Calls that any node has received before the time is up run before the timer's handler, and later calls run after it. After, AfterPlay
-// and Cancel share one namespace.
+// and Cancel share one namespace. While the room has no members and no open round, the timer runs like one of After.
 //
 // AfterPlay panics if the room has no [OnTimer] of this name.
 func (c *RoomContext) AfterPlay(name string, d time.Duration) {

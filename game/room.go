@@ -232,6 +232,9 @@ func (r *typedRoom[S]) Collected(c *part.Context, name string, t part.Tally, mis
 	ctx.syncListingToLobby()
 }
 
+// HasBranchMembers implements part.Room.
+func (*typedRoom[S]) HasBranchMembers() bool { return false }
+
 // HoldsClock implements part.Room. A game's own room code cannot stop the play clock.
 func (*typedRoom[S]) HoldsClock() bool { return false }
 

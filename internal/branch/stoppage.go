@@ -34,6 +34,16 @@ func (r *Room) Stoppage(c *part.Context, s part.Stoppage) {
 // counts of a child that cannot be reached.
 func (r *Room) HoldsClock() bool { return r.IsHeld || r.inner.HoldsClock() }
 
+// HasBranchMembers implements part.Room.
+func (r *Room) HasBranchMembers() bool {
+	for _, p := range sched.Range(r.Followers) {
+		if p.Members > 0 {
+			return true
+		}
+	}
+	return false
+}
+
 func (r *Room) updateClockHold(c *part.Context) {
 	isHeld := false
 	for _, p := range sched.Range(r.Followers) {

@@ -14,6 +14,7 @@ func (r *Runtime) Execute(w *shard.Worker, p *Part, out *part.Outcome) {
 	for i := range out.Effects {
 		switch e := &out.Effects[i]; e.Kind { // the default case leaves the other kinds to the player or room
 		case part.EffectTimer:
+			r.Timers.Cancel(p.Scope(), e.Name) // Set would keep it parked
 			r.Timers.Set(p.Scope(), e.Name, w.Now().Add(e.After))
 			r.dirty |= dirtyTimers
 			r.host.Execute(w, p, e) // a room may have a timer of this name on its play clock
@@ -61,6 +62,22 @@ func (r *Runtime) Execute(w *shard.Worker, p *Part, out *part.Outcome) {
 func (r *Runtime) FireTimer(w *shard.Worker, p *Part, name string) {
 	r.Timers.Set(p.Scope(), name, w.Now())
 	r.runDueTimers(w)
+}
+
+// ParkTimer sets an ordinary timer in place of a room's play timer. left must be positive.
+func (r *Runtime) ParkTimer(now time.Time, name string, left time.Duration) {
+	r.Timers.SetPeriod("", name, now, left)
+	r.dirty |= dirtyTimers
+}
+
+// UnparkTimers removes and returns the timers of ParkTimer.
+func (r *Runtime) UnparkTimers() []actor.Timer {
+	parked := r.Timers.Parked()
+	for _, t := range parked {
+		r.Timers.Cancel(t.Scope, t.Name)
+		r.dirty |= dirtyTimers
+	}
+	return parked
 }
 
 // RunTick runs the periodic tick handler of p, and no other timer. The tick must be due.

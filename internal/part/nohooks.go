@@ -82,6 +82,9 @@ func (NoHooks) Replay(_ *Context, _ uint64, _ string, p Payload) Payload { retur
 // Standing returns nil.
 func (NoHooks) Standing(*Context) Payload { return nil }
 
+// HasBranchMembers returns false.
+func (NoHooks) HasBranchMembers() bool { return false }
+
 // HoldsClock returns false.
 func (NoHooks) HoldsClock() bool { return false }
 

@@ -88,6 +88,8 @@ type Room interface {
 	Standing(c *Context) Payload
 	// HoldsClock reports whether the game keeps the room's play clock stopped, as an outage does. The runtime calls it after each message.
 	HoldsClock() bool
+	// HasBranchMembers reports whether players take part through the room's branches. The play clock treats them as members.
+	HasBranchMembers() bool
 	// Status returns what the part adds to the status that operators see.
 	Status() Status
 	// Prize returns the maximum payout for the current state.

@@ -89,6 +89,10 @@ func (c *clockReader) Displaced() part.Displaced {
 
 // Read implements part.PlayClock.
 func (c *clockReader) Read(name string, isRound bool) (_ part.Countdown, ok bool) {
+	if parked, isParked := c.readParked(name); isParked && !isRound {
+		return parked, true
+	}
+
 	clock := c.room.clock
 	if clock == nil {
 		return part.Countdown{}, false
@@ -175,6 +179,7 @@ func (r *Entity) Inspect(topic string) (snapshot []byte, timers []string) {
 // runClock updates the play clock after a message, and sends the members' nodes a probe if one is due. The probe follows the message's
 // pushes, so its reply confirms that they were written to the sockets.
 func (r *Entity) runClock(w *shard.Worker) {
+	r.unparkPlayTimers(w)
 	isWatched := r.isWatchedWhileIdle(w.Now())
 	if r.clock == nil && !isWatched && !r.isClockHeldByGame() {
 		return
@@ -188,6 +193,7 @@ func (r *Entity) runClock(w *shard.Worker) {
 	clock.SetBlocked(now, r.describeClockBlock(w.Now()) != "")
 
 	r.announceStoppage(w)
+	r.parkPlayTimers(w)
 	if isWatched {
 		clock.Watch(now)
 	} else {

@@ -22,6 +22,9 @@ type Timer struct {
 	isHeld bool // see Hold
 }
 
+// IsParked reports whether t stands in for a play timer of an empty room. No other timer of a game has a period.
+func (t Timer) IsParked() bool { return t.Period > 0 && utf8.ValidString(t.Name) }
+
 // The names of the runtime's own timers. They are not valid UTF-8, so they cannot collide with a game's timer names, which are valid text.
 const (
 	Expiry       = "\xff" // expires a part's state when the part has been idle for its period
@@ -36,6 +39,16 @@ func (t *Timers) SetPeriod(scope, name string, now time.Time, period time.Durati
 	if period > 0 {
 		t.list = append(t.list, Timer{Scope: scope, Name: name, At: now.Add(period), Period: period})
 	}
+}
+
+// Parked returns the timers that stand in for play timers.
+func (t *Timers) Parked() (parked []Timer) {
+	for _, e := range t.list {
+		if e.IsParked() {
+			parked = append(parked, e)
+		}
+	}
+	return parked
 }
 
 // Period returns the period of a timer; 0: it has none, or is not set.
