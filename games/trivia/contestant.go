@@ -135,8 +135,13 @@ func (p *contestant) applyStanding(c *game.PlayerContext, s *standing, prizesTop
 	retention := p.retention()
 	wasJudged := p.IsJudged
 	if s.Run > p.Run {
+		mayBeOwed := p.Role == finalist
 		p.applyPayout(c, s.Payouts, prizesTopic)
 		p.beginRun(c, s)
+		if !c.IsMember() && !mayBeOwed && p.Claim == "" {
+			c.Close()
+			return
+		}
 	}
 	if s.Run != 0 && p.isInRun(s) {
 		p.applyHostDecisions(c, s)
@@ -228,6 +233,11 @@ func (p *contestant) enterAndBuildWelcome(c *game.PlayerContext, v view, prizesT
 
 func (p *contestant) handleLeave(c *game.PlayerContext) {
 	s := game.ReadStanding[standing](c)
+	if s.Run == 0 && p.Run == 0 && p.Claim == "" { // a client can invent any number of shows, and each part would stay in memory
+		c.Close()
+		return
+	}
+
 	p.IsAbsent = p.Run == s.Run && s.Phase == lobby && len(p.Answers) == 0
 	p.LeftAt = cmp.Or(c.OfflineSince(), c.Now()).UnixMilli()
 	c.ExpireAfter(p.retention())

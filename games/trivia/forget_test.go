@@ -79,3 +79,19 @@ func TestExpiry_DeletesUnattendedShow(t *testing.T) {
 	h.Advance(partExpiry)
 	h.stateless(room0, part0("p0"), part0("p1"), part0("p2"))
 }
+
+func TestLeave_KeepsNothingOfAnUnopenedShow(t *testing.T) {
+	h := open(t, three)
+	h.Player("ann").OK("trivia:invented", "join", nil)
+	h.Player("ann").End()
+	h.stateless(game.Address{Topic: "trivia:invented"}, game.Address{Player: "ann", Topic: "trivia:invented"})
+}
+
+func TestOpen_FreesTheLastShowsLeavers(t *testing.T) {
+	h := toWinners(t, 100, "ann", "bob")
+	h.Player("ann").End()
+	h.Advance(time.Minute)
+	h.host.OK(friday, "open", three.Payload())
+	h.stateless(part0("ann"))
+	h.holds("ann", 50)
+}
