@@ -115,6 +115,8 @@ func (c *Context) Rand() *rand.Rand { return c.raw.Rand }
 
 // After runs the [OnTimer] of this name once, after d. If the timer is set already, the new time replaces the old one. Timers survive
 // crashes and moves. After panics if the part has no such OnTimer.
+//
+// With a store, a distant timer does not keep its player or room in memory. It may then fire late, but before the next message is handled.
 func (c *Context) After(name string, d time.Duration) {
 	c.requireHandler("OnTimer", name)
 	c.raw.After(name, d)

@@ -124,7 +124,7 @@ type Core struct {
 	failoverEnd     atomic.Pointer[time.Time]   // when the last failover ends, see beginFailoverGracePeriod; nil: there was none
 
 	partitionsGained, partitionsLost prometheus.Counter
-	evictedEarly                     prometheus.Counter
+	evictedEarly, wakeUps            prometheus.Counter
 
 	installing     sync.Mutex      // held by Install, and while runPeriodicChecks derives degraded from the table
 	entities       int             // the last value of consensus.Load; used by Run alone
@@ -177,6 +177,7 @@ func New(opt Options) *Core {
 		o.Load = c.Partitions.Load
 		c.StoreWriter = replica.NewStoreWriter(c.Partitions, replica.StoreWriterOptions{Store: opt.Store, Log: opt.Log, Registerer: reg,
 			IsNeeded: c.isNeededInMemory,
+			AlarmOf:  entity.AlarmOf,
 			Build:    func(key string) { c.Workers.Activate([]string{key}, func() {}) }})
 	}
 
@@ -186,13 +187,13 @@ func New(opt Options) *Core {
 
 // isNeededInMemory reports whether a stored entity must be loaded into memory at once when its partition starts from the store.
 func (c *Core) isNeededInMemory(key string, s state.Sections) bool {
-	return c.opt.Eager && c.opt.Memory.Level() == budget.Ample || hasDeadline(key, s)
+	return c.opt.Eager && c.opt.Memory.Level() == budget.Ample || c.hasWork(key, s)
 }
 
-// hasDeadline reports whether something must happen to a stored entity although no message comes for it.
-func hasDeadline(key string, s state.Sections) bool {
+// hasWork reports whether a stored entity has more to do than to wait for a message or a timer.
+func (c *Core) hasWork(key string, s state.Sections) bool {
 	if _, isPlayer := envelope.PlayerOf(key); isPlayer {
-		return player.HasSession(s) || entity.HasWork(s)
+		return player.HasSession(s) || player.IsNeededByRoom(s, c.opt.Games) || entity.HasWork(s)
 	}
 	return room.IsActive(s) || entity.HasWork(s)
 }
@@ -202,6 +203,9 @@ func (c *Core) registerMetrics(reg prometheus.Registerer) {
 	c.partitionsGained = group.Counter("partitions_taken_total", "Partitions of which this node became the owner.")
 	c.partitionsLost = group.Counter("partitions_given_total", "Partitions of which this node stopped being the owner.")
 	c.evictedEarly = metric.Of(reg, "node").Counter("memory_evictions_total", "Idle players and rooms evicted early to free memory.")
+	c.wakeUps = metric.Of(reg, "replica").Counter("wake_ups_total", "Evicted players and rooms that were loaded because a timer was due.")
+	metric.Of(reg, "replica").GaugeFunc("alarms", "Players and rooms that were evicted with a timer, including those of copies.",
+		func() float64 { return float64(c.Partitions.CountAlarms()) })
 	metric.Of(reg, "replica").CounterFunc("stream_restarts_total",
 		"Replication streams that were restarted, for example after a lost message. Each restart compares a partition with its copy.",
 		func() uint64 { return c.Partitions.StreamRestarts() })
@@ -251,6 +255,9 @@ func (c *Core) Run(ctx context.Context) {
 	wg.Go(func() { c.resyncLoop(ctx) })
 	wg.Go(func() { c.watchForStalls(ctx) })
 	wg.Go(func() { c.broadcastDegradedStatusLoop(ctx) })
+	if c.opt.Store != nil {
+		wg.Go(func() { (&waker{core: c}).run(ctx) })
+	}
 	if c.opt.Store != nil && c.needsSweep() {
 		wg.Go(func() { c.sweepStore(ctx) })
 	}

@@ -2,7 +2,6 @@ package entity
 
 import (
 	"fmt"
-	"time"
 
 	"gamed/internal/part"
 	"gamed/internal/shard"
@@ -246,7 +245,6 @@ func (r *Runtime) closeAndDeletePart(w *shard.Worker, p *Part) handlerResult {
 // OnClose handler. After a rollback to a version of the game without OnClose, the flag keeps p from being deleted. Otherwise p would expire
 // without OnClose, and never pay out what it owes.
 func (r *Runtime) updateNeedsOnCloseMarker(w *shard.Worker, p *Part) {
-	const never = 100 * 365 * 24 * time.Hour
 	switch expires, hasMarker := r.Timers.Has(p.Scope(), actor.Expiry), r.Timers.Has(p.Scope(), actor.NeedsOnClose); {
 	case expires && !hasMarker && p.Caps.HasOnClose:
 		r.Timers.Set(p.Scope(), actor.NeedsOnClose, w.Now().Add(never))

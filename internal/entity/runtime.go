@@ -133,9 +133,10 @@ type Runtime struct {
 	isRoom            bool
 	isTicking         bool // the next handler is a tick
 
-	hasHeldRequests bool // a sent request may still be in the outbox, waiting for the store
-	hasDurableState bool // a part has ever made a durable change
-	wasDeniedStore  bool // a durable change was undone here, because it could not be stored
+	hasOverdueTimers bool // see HasOverdueTimers
+	hasHeldRequests  bool // a sent request may still be in the outbox, waiting for the store
+	hasDurableState  bool // a part has ever made a durable change
+	wasDeniedStore   bool // a durable change was undone here, because it could not be stored
 }
 
 // RetryEvery is the minimum delay before a failed handler is retried, for example that of a timer.
@@ -183,6 +184,7 @@ func (r *Runtime) HandleCommon(w *shard.Worker, e *envelope.Envelope) {
 
 // RunDue runs all work that is due.
 func (r *Runtime) RunDue(w *shard.Worker) {
+	r.hasOverdueTimers = false
 	r.restartIfReleased(w)
 	r.runDueTimers(w)
 	r.retryPostponedOutcomes(w)
@@ -251,9 +253,9 @@ func (r *Runtime) Refusal() *part.Answer {
 // IsBusy reports whether Refusal has a reply.
 func (r *Runtime) IsBusy() bool { return r.Refusal() != nil }
 
-// HasWork reports whether work is pending, so that the entity must stay in memory.
+// HasWork reports whether work is pending, so that the entity must stay in memory. Timers do not count; see NeedsMemoryForTimers.
 func (r *Runtime) HasWork() bool {
-	pending := r.Timers.Len() + r.tasks.Len() + len(r.failures) + len(r.Requests()) + r.ledger.Len() + r.Monitors.Len()
+	pending := r.tasks.Len() + len(r.failures) + len(r.Requests()) + r.ledger.Len() + r.Monitors.Len()
 	return pending > 0 || r.Outbox.MustHold() || !r.deliveries.IsEmpty()
 }
 

@@ -171,6 +171,8 @@ func (r *Runtime) Load(w *shard.Worker, sections state.Sections) {
 	}
 
 	r.Timers = actor.ParseTimers(sections[state.TimersSection], now, r.deps.Clock)
+	next, hasTimer := r.Timers.Next()
+	r.hasOverdueTimers = hasTimer && !next.After(now)
 	r.hasDurableState = len(sections[state.DurableSection]) > 0
 	r.Outbox.Barrier = replica.AfterDurable // it is not known yet whether this state is persisted
 	r.loadRequests(w, sections)
@@ -209,9 +211,10 @@ func (r *Runtime) decodeStoredCalls(section []byte) []storedCall {
 	return list
 }
 
-// HasWork reports whether an entity with this state has something to do although no message comes for it.
+// HasWork reports whether an entity with this state has more to do than to wait for a message or a timer.
 func HasWork(s state.Sections) bool {
-	waiting := len(s[state.TimersSection]) + len(s[state.TasksSection]) + len(s[state.CallsSection])
+	waiting := len(s[state.TasksSection]) + len(s[state.CallsSection])
 	hasCalls := waiting > 0 || s.HasPrefix(state.RequestPrefix) || s.HasPrefix(state.OutcomePrefix)
-	return hasCalls || deliver.HasPending(s) || monitor.HasWatches(s)
+	awaitsOthers := hasCalls || deliver.HasPending(s) || monitor.HasWatches(s)
+	return awaitsOthers || StoredTimers(s).HasTickOrClosing()
 }

@@ -14,7 +14,7 @@ import (
 
 // ErasurePhase is the progress of a player's erasure. The numbers are persisted.
 //
-// A phase lasts only while a message, a task or a timer is pending. That keeps the entity in memory, and brings it back after a restart.
+// A phase lasts only while a message, a task or a timer is pending. Each of them brings the entity back after a restart.
 type ErasurePhase uint8
 
 // The phases, in their order. All but the first reject logins and the messages of others.

@@ -142,6 +142,9 @@ func (p *Entity) Handle(w *shard.Worker, e *envelope.Envelope) {
 	if len(p.local.notices) > 0 {
 		p.local.deliverPendingNotices(w, p)
 	}
+	if p.HasOverdueTimers() {
+		p.Wake(w)
+	}
 
 	p.beginMessage()
 	if e.Kind == envelope.Hello && e.Alias() != "" {
@@ -317,7 +320,7 @@ func (p *Entity) CanEvict(w *shard.Worker) bool {
 		return !p.local.Tallies.IsOver(w.Now(), total.topic, total.round, w.IdleFor())
 	}
 	switch {
-	case p.hasSessionOrWork():
+	case p.hasSessionOrWork() || p.NeedsMemoryForTimers(w.Now()) || slices.ContainsFunc(p.parts, p.getsNotices):
 		return false
 	case p.hasLastingState():
 		return !slices.ContainsFunc(p.contributions, isStillCounted) && p.Outbox.IsStored()
@@ -333,7 +336,7 @@ func (p *Entity) hasCommittedGameState() bool {
 // hasLastingState reports whether the store must keep the player when it is evicted.
 // Without a store, a login alone does not count: it would keep every visitor in memory.
 func (p *Entity) hasLastingState() bool {
-	return p.hasCommittedGameState() || p.account.hasState() || p.hasLoggedIn && p.deps.Replica.HasStore()
+	return p.hasCommittedGameState() || p.Timers.Len() > 0 || p.account.hasState() || p.hasLoggedIn && p.deps.Replica.HasStore()
 }
 
 // OnEvicted implements shard.Entity.
@@ -345,7 +348,7 @@ func (p *Entity) OnEvicted(w *shard.Worker) {
 	}
 
 	delete(p.local.unreplicated, p)
-	p.Outbox.Drop(p.deps.Replica, p.Key, p.hasLastingState())
+	p.Evict(w, p.hasLastingState())
 	p.unsubscribeFromAllNotices()
 }
 

@@ -12,6 +12,7 @@ import (
 	"gamed/internal/envelope"
 	"gamed/internal/sched"
 	"gamed/internal/shard"
+	"gamed/internal/shard/actor"
 	"gamed/internal/state"
 	"gamed/protocol"
 )
@@ -38,7 +39,8 @@ func (p *Entity) Restore(w *shard.Worker, sections state.Sections) {
 
 	slices.SortFunc(p.contributions, func(a, b *tallyContribution) int { return cmp.Compare(a.usedAt, b.usedAt) })
 	p.Load(w, sections)
-	if p.session != nil && p.session.conn != 0 { // if the socket has ended, its gateway says so
+	p.Timers.Each(func(t actor.Timer) { p.PartOf(t.Scope) }) // a part may have timers, and no state
+	if p.session != nil && p.session.conn != 0 {             // if the socket has ended, its gateway says so
 		p.askGatewayForPushOffset(now)
 	}
 

@@ -12,6 +12,8 @@ import (
 	"gamed/internal/envelope"
 	"gamed/internal/part"
 	"gamed/internal/shard"
+	"gamed/internal/shard/actor"
+	"gamed/internal/state"
 	"gamed/protocol"
 )
 
@@ -106,6 +108,18 @@ func setStandingUnlessOlder(pt *entity.Part, standing *entity.Standing) bool {
 // such as its expiry: only then does it stay in memory, and get restored after a restart.
 func (p *Entity) getsNotices(pt *entity.Part) bool {
 	return p.session.isMemberOf(pt.Topic) || pt.Caps.FollowsRoom && p.Timers.InScope(pt.Scope())
+}
+
+// IsNeededByRoom reports whether a stored player has a timer in a part that follows its room, or that has added to a tally. Standings,
+// queries and tallies reach only players in memory.
+func IsNeededByRoom(s state.Sections, games map[string]*part.Game) (isNeeded bool) {
+	entity.StoredTimers(s).Each(func(t actor.Timer) {
+		name, id, _ := protocol.SplitTopic(t.Scope)
+		g := games[name]
+		followsRoom := g != nil && g.TopicExists(id) && g.PlayerCapabilities(id).FollowsRoom
+		isNeeded = isNeeded || followsRoom || s.HasPrefix(state.TallyPrefix+t.Scope)
+	})
+	return isNeeded
 }
 
 // restoreStandings subscribes a restored player to the state that its rooms publish. If this node has no up-to-date state of a room yet

@@ -10,6 +10,7 @@ import (
 
 	"gamed/game"
 	"gamed/internal/catalog"
+	"gamed/internal/entity"
 	"gamed/internal/entity/deliver"
 	"gamed/internal/envelope"
 	"gamed/internal/envelope/envelopetest"
@@ -37,6 +38,7 @@ func runStored(t *testing.T, stored state.Sections, f func(t *testing.T, r *rig,
 			t.Fatal(err)
 		}
 		go replica.NewStoreWriter(r.Pair.Owner, replica.StoreWriterOptions{Store: db,
+			AlarmOf:  entity.AlarmOf,
 			IsNeeded: func(string, state.Sections) bool { return false },
 			Log:      r.deps.Log, Registerer: prometheus.NewRegistry()}).Run(t.Context())
 		time.Sleep(time.Second)

@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"slices"
 	"sync"
+	"time"
 
 	"gamed/internal/state"
 	"gamed/internal/store"
@@ -207,6 +208,9 @@ func (p *partition) evictCrashedEntity(r *Record) {
 	if p.owner == nil {
 		p.removeRecord(r)
 	} else {
+		if p.parent.opt.Store != store.InMemory {
+			p.setAlarm(r.key, NewAlarm(time.Time{}, false)) // its timers are unknown
+		}
 		p.evictRecord(r)
 	}
 	p.blockReadsUntilWritten()
@@ -230,6 +234,7 @@ func (p *partition) evictDeletedRecords() {
 		if p.parent.opt.Store != store.InMemory && !p.isStoredAndEvictable(r) {
 			return false
 		}
+		p.setAlarm(r.key, 0)
 		p.evictRecord(r)
 		return true
 	})

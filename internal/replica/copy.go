@@ -179,7 +179,13 @@ func (p *partition) handleVersionCheck(c pendingVersionCheck, check *versionChec
 			p.removeRecord(r)
 		}
 	}
-	_ = p.sendSyncMessage(c.from, &syncMessage{Round: c.stream, Wants: &snapshotRequest{Keys: keys}})
+
+	needsAlarms := p.alarms.digest != check.Alarms
+	if needsAlarms {
+		p.alarms = alarmSet{}
+		p.isRestored = false // if this node takes over before it has caught up, it has to scan the store
+	}
+	_ = p.sendSyncMessage(c.from, &syncMessage{Round: c.stream, Wants: &snapshotRequest{Keys: keys, NeedsAlarms: needsAlarms}})
 }
 
 // hasVersion reports whether the changes that follow v can be applied to this replica, in memory and in its files.
@@ -239,6 +245,9 @@ func (p *partition) sendConfirmation() {
 func (p *partition) applyUpdate(u *update) bool {
 	if u.action == progressOnly {
 		return true
+	}
+	if u.action == setAlarms {
+		return p.alarms.apply(u.body)
 	}
 	if shard.PartitionOf(u.key) != p.number {
 		return false

@@ -27,6 +27,10 @@
 // An owner numbers the changes of a partition. A follower that confirms position 7 has every change up to the seventh. A new owner uses up
 // one position for everything that it has inherited. An entity's version is the owner's term and the position of its last change.
 //
+// # Alarms
+//
+// An evicted entity that has timers leaves an [Alarm], which the streams replicate too (alarms.go).
+//
 // # The store
 //
 // With a file store, each replica writes the changes that it has, and a change counts as persisted when the owner and all copies have it on

@@ -279,20 +279,25 @@ func (ps *Partitions) UnrestoredPartitions() map[uint16]bool {
 	return unrestored
 }
 
-// addRestoredRecord loads an entity that the scan of the store has found into memory, here and on the followers. If found is nil, the scan
-// is complete.
+// addRestoredRecord loads an entity that the scan of the store has found into memory, here and on the followers.
 func (ps *Partitions) addRestoredRecord(partitionID uint16, owner *ownerState, found *store.Record) {
 	p := ps.lockPartition(partitionID)
 	defer p.mu.Unlock()
-	switch {
-	case p.owner != owner:
-	case found == nil:
-		p.isRestored = true
-	default:
+	if p.owner == owner {
 		p.addLoadedRecord(found)
 		if r := p.records[found.Key]; r.base == storedOnly {
 			p.sendLoadedStateToFollowers(r, r.wholeState())
 		}
+	}
+}
+
+// finishRestore records that the scan of the store is complete. alarms are those of the entities that it has not loaded.
+func (ps *Partitions) finishRestore(partitionID uint16, owner *ownerState, alarms map[string]Alarm) {
+	p := ps.lockPartition(partitionID)
+	defer p.mu.Unlock()
+	if p.owner == owner {
+		p.addScannedAlarms(alarms)
+		p.isRestored = true
 	}
 }
 

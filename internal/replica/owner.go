@@ -29,6 +29,7 @@ type ownerState struct {
 	waiting     []*Record // records whose messages wait for the copies or the store
 	deleted     []*Record // records without state; they stay until the store has deleted them too
 	fetched     []*Record // records that were read from the files only for a follower
+	wakeUps     wakeUpQueue
 	commitTimer commitLatencyTimer
 }
 
@@ -80,7 +81,8 @@ type stream struct {
 	listedUntil string // the follower has compared its files up to this key; lastKey: nothing is left to compare
 	page        pageState
 
-	sentBeforePage uint64 // the number of the last update before the listing that was sent
+	unsentAlarms   []string // the keys whose alarms the follower needs
+	sentBeforePage uint64   // the number of the last update before the listing that was sent
 }
 
 // pageState tracks the next page of the listing: the list of entities on the owner's disk, sent to a replica that is catching up.
@@ -276,7 +278,7 @@ func (p *partition) restartReplicationStream(f *follower) {
 		return
 	}
 
-	check := versionCheck{Term: p.assignment.Term, Entries: make([]byte, 0, 32*len(p.records))}
+	check := versionCheck{Term: p.assignment.Term, Alarms: p.alarms.digest, Entries: make([]byte, 0, 32*len(p.records))}
 	inherited := store.Version{Term: p.owner.term, Count: p.owner.firstPosition}
 	for _, key := range slices.Sorted(maps.Keys(p.records)) { // sorted, so that simulations are deterministic
 		version := p.records[key].version
@@ -368,6 +370,9 @@ func (p *partition) handleSnapshotRequest(f *follower, request *snapshotRequest)
 	switch {
 	case f.phase == streamChecking && request.Until == "":
 		f.phase = streamCatchingUp
+		if request.NeedsAlarms {
+			p.queueAllAlarms(f)
+		}
 	case f.page == pageSent && request.NeedsEntries:
 		p.sendListingPage(f, true)
 		return
@@ -398,7 +403,7 @@ func (p *partition) handleSnapshotRequest(f *follower, request *snapshotRequest)
 // true.
 func (p *partition) finishCatchUpIfDone(f *follower) bool {
 	lacksStates := len(f.missing) > 0 || f.transfer != nil || f.listedUntil != lastKey
-	if f.phase != streamCatchingUp || lacksStates {
+	if f.phase != streamCatchingUp || lacksStates || len(f.unsentAlarms) > 0 {
 		return false
 	}
 	f.phase = streamLive

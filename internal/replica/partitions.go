@@ -86,9 +86,11 @@ type partition struct {
 	assignment shard.Assignment
 	ownerNode  envelope.NodeID // the owner by this node's table; zero: there is none
 	records    map[string]*Record
+	alarms     alarmSet
 	stored     store.Version // every change up to this one is persisted, as far as this node knows
 
-	// isRestored means that all entities with unfinished work are in memory. After a start from the store the owner has to look for them.
+	// isRestored means that all entities with unfinished work are in memory, or have an alarm. After a start from the store the owner has
+	// to look for them.
 	isRestored bool
 
 	lastPosition uint64 // the position of the last change that this node has made as an owner; it never decreases
@@ -219,6 +221,7 @@ func (p *partition) dropAllRecords(alsoFromFiles bool) {
 		p.removeRecord(r)
 	}
 	p.records = nil
+	p.alarms = alarmSet{}
 	p.stored = store.Version{}
 	p.isRestored = false
 	p.copy = copyState{releasingSince: p.copy.releasingSince}

@@ -103,7 +103,7 @@ func TestEntity_EvictedWhileStateIsAwaited(t *testing.T) {
 	owner.ps.LinkOpened(copy.id.Name)
 	w.pass(owner, copy)
 	w.pass(copy, owner)
-	owner.entities[simKeys[0]].o.Drop(owner.pol, simKeys[0], false)
+	owner.entities[simKeys[0]].o.Drop(owner.pol, simKeys[0], false, 0)
 	clear(owner.entities)
 	clear(w.open)
 	w.send(owner, 2)
@@ -330,4 +330,26 @@ func FuzzReceive(f *testing.F) {
 		owner.ps.Receive(copy.id, &e)
 		clear(owner.w.links)
 	})
+}
+
+// The copy has lost an alarm with its link. Until it has them all again, it must not take over without a scan of the store.
+func TestAlarms_AreResentAfterALoss(t *testing.T) {
+	w, owner, copy := copied()
+	own, other := &owner.ps.partitions[simPart], &copy.ps.partitions[simPart]
+	own.isRestored = true
+	own.setAlarm(simKeys[0], NewAlarm(w.now, false))
+	w.feed(owner, copy)
+	own.setAlarm(simKeys[1], NewAlarm(w.now, false))
+	clear(w.links)
+
+	owner.ps.LinkOpened(copy.id.Name)
+	w.pass(owner, copy)
+	if other.isRestored {
+		t.Error("isRestored = true while alarms are missing, want false")
+	}
+
+	w.feed(owner, copy)
+	if got := copy.ps.CountAlarms(); got != 2 || !other.isRestored {
+		t.Errorf("CountAlarms, isRestored = %d, %v; want 2, true", got, other.isRestored)
+	}
 }

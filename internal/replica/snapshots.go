@@ -89,6 +89,11 @@ func (p *partition) queueSnapshot(f *follower, key string) {
 	}
 	f.missing[key] = struct{}{}
 	f.unrequested = append(f.unrequested, key)
+	p.resumeCatchUp(f)
+}
+
+// resumeCatchUp stops telling a live follower its position, until it has been sent all that was queued for it.
+func (p *partition) resumeCatchUp(f *follower) {
 	if f.phase == streamLive {
 		f.phase = streamCatchingUp
 		p.scheduleSnapshots()
@@ -148,13 +153,17 @@ func (ps *Partitions) SendSnapshots() (more bool) {
 func (p *partition) sendPendingSnapshots(f *follower) (hasMore bool) {
 	ps := p.parent
 	weight, isPaused := ps.fillingCost(f)
-	for f.phase == streamCatchingUp && (f.transfer != nil || len(f.unrequested) > 0) {
+	for f.phase == streamCatchingUp && (f.transfer != nil || len(f.unrequested)+len(f.unsentAlarms) > 0) {
 		isPaced := isPaused || ps.snapshotBudget <= 0 && weight > 0
 		if isPaced || maxRequestedSnapshots.IsReached(f.requested) || !ps.opt.HasSendCapacity(f.node) {
 			return true
 		}
 		if f.transfer != nil {
 			ps.snapshotBudget -= weight * p.sendSnapshotPiece(f)
+			continue
+		}
+		if len(f.unsentAlarms) > 0 {
+			ps.snapshotBudget -= weight * p.sendAlarmPage(f)
 			continue
 		}
 		key := f.unrequested[len(f.unrequested)-1]

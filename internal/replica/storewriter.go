@@ -52,6 +52,8 @@ type StoreWriterOptions struct {
 	Store store.Store
 	// IsNeeded reports whether an entity must be in memory after a start from the store, although no message has come for it.
 	IsNeeded func(key string, s state.Sections) bool
+	// AlarmOf returns the alarm of a stored entity that is not needed yet.
+	AlarmOf func(s state.Sections) Alarm
 	// Build brings an entity for which IsNeeded is true into memory, from its stored state. It must not block.
 	Build      func(key string)
 	Log        *slog.Logger
@@ -434,10 +436,17 @@ func (sw *StoreWriter) restorePartitions(ctx context.Context) {
 			continue
 		}
 
+		alarms := map[string]Alarm{}
 		scan, cancel := context.WithTimeout(ctx, scanTimeout)
 		err := sw.opt.Store.Scan(scan, partitionID, func(r store.Record, damage error) error {
 			sw.ReportDamage(damage)
-			if damage != nil || !sw.opt.IsNeeded(r.Key, r.Sections) {
+			if damage != nil {
+				return nil
+			}
+			if !sw.opt.IsNeeded(r.Key, r.Sections) {
+				if alarm := sw.opt.AlarmOf(r.Sections); alarm != 0 {
+					alarms[r.Key] = alarm
+				}
 				return nil
 			}
 			entities++
@@ -452,7 +461,7 @@ func (sw *StoreWriter) restorePartitions(ctx context.Context) {
 			continue
 		}
 
-		sw.partitions.addRestoredRecord(partitionID, owner, nil)
+		sw.partitions.finishRestore(partitionID, owner, alarms)
 		if entities > 0 && time.Since(loggedAt) >= time.Second {
 			loggedAt = time.Now()
 			sw.opt.Log.Info("restoring entities from the store", "entities", entities, "percent", 100*int(partitionID)/shard.Partitions)

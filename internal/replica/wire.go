@@ -27,6 +27,7 @@ const (
 	piece                      // body is the next piece
 	evict                      // the owner has evicted the entity
 	progressOnly               // nothing happens to an entity; only position, stored and isRestored count
+	setAlarms                  // body has keys with their alarms, see alarmSet.encode
 	actions
 )
 
@@ -148,6 +149,7 @@ type versionCheck struct {
 	// Renewed lists the entities to which the owner has given a new version without changing their state, with their previous versions. See
 	// renewVersion.
 	Renewed []byte `msgpack:"renewed"`
+	Alarms  uint64 `msgpack:"alarms"` // see alarmSet.digest
 }
 
 // keyListing names the entities in the owner's files whose keys are in a range.
@@ -167,6 +169,7 @@ type snapshotRequest struct {
 	Keys         []byte `msgpack:"keys"`          // msgpack strings, one after the other
 	Until        string `msgpack:"until"`         // for a listing: the last key that was compared
 	NeedsEntries bool   `msgpack:"needs_entries"` // for a listing: its digest differs, so nothing was compared
+	NeedsAlarms  bool   `msgpack:"needs_alarms"`  // for a check: the digest of the alarms differs
 }
 
 // restartRequest asks a partition's owner to begin a new replication stream.

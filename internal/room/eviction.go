@@ -15,7 +15,7 @@ const vacantRoomTTL = 10 * time.Second
 // ten minutes, one client would occupy 47 MiB.
 func (r *Entity) evictIfVacant(w *shard.Worker) {
 	switch {
-	case r.members.Len() > 0 || r.hasCommittedState():
+	case r.members.Len() > 0 || r.hasLastingState():
 	case r.HasPanicked():
 	case r.changedAt.IsZero() && r.hasNothingToReplicate():
 		w.Evict()
@@ -30,6 +30,18 @@ func (r *Entity) evictIfVacant(w *shard.Worker) {
 	default:
 		w.WakeAt(w.Now().Add(vacantRoomTTL))
 	}
+}
+
+// mayOweStanding reports whether the room has published a standing, while some partition has no owner. An absent winner in that partition
+// is paid only if the room is in memory to resend the standing when the partition is back.
+func (r *Entity) mayOweStanding() bool {
+	table := r.deps.Replica.Router.Table()
+	for partition := uint16(0); r.standing.number != 0 && partition < shard.Partitions; partition++ {
+		if _, hasOwner := table.OwnerOf(partition); !hasOwner {
+			return true
+		}
+	}
+	return false
 }
 
 // releaseMemory frees the memory of an empty roster.

@@ -72,7 +72,7 @@ func (r *Entity) TrimHistory(w *shard.Worker) {
 }
 
 // CanEvictEarly implements shard.EarlyEvicter. A room without state evicts itself as soon as nobody needs its last replies.
-func (r *Entity) CanEvictEarly(w *shard.Worker) bool { return r.hasCommittedState() && r.CanEvict(w) }
+func (r *Entity) CanEvictEarly(w *shard.Worker) bool { return r.hasLastingState() && r.CanEvict(w) }
 
 // StateBytes implements entity.Host.
 func (h host) StateBytes() int { return len(h.room.game.Snapshot) + h.room.entries.Bytes() }

@@ -123,6 +123,11 @@ func New(d *Deps, l *Local, key string) *Entity {
 
 // Handle implements shard.Entity.
 func (r *Entity) Handle(w *shard.Worker, e *envelope.Envelope) {
+	if r.HasOverdueTimers() {
+		r.beginMessage()
+		r.RunDue(w)
+		r.finishMessage(w)
+	}
 	if r.IsFromFormerOwner(e) || r.tryQueueJoinForBatch(w, e) {
 		return
 	}
@@ -261,11 +266,14 @@ func (r *Entity) scheduleWakeUps(w *shard.Worker) {
 
 // CanEvict implements shard.Entity: it reports whether the room can be evicted without losing anything.
 func (r *Entity) CanEvict(w *shard.Worker) bool {
-	if r.hasCommittedState() {
-		return !r.hasMembersOrWork() && r.Outbox.IsStored()
+	if r.hasMembersOrWork() || r.NeedsMemoryForTimers(w.Now()) || r.mayOweStanding() {
+		return false
 	}
-	return !r.hasMembersOrWork()
+	return !r.hasLastingState() || r.Outbox.IsStored()
 }
+
+// hasLastingState reports whether the store must keep the room when it is evicted.
+func (r *Entity) hasLastingState() bool { return r.hasCommittedState() || r.Timers.Len() > 0 }
 
 // hasMembersOrWork reports whether the room has members, or something still has to happen in it.
 func (r *Entity) hasMembersOrWork() bool {
@@ -275,11 +283,11 @@ func (r *Entity) hasMembersOrWork() bool {
 }
 
 // hasNothingToReplicate reports whether the room has no state to replicate.
-func (r *Entity) hasNothingToReplicate() bool { return !r.hasMembersOrWork() && !r.hasCommittedState() }
+func (r *Entity) hasNothingToReplicate() bool { return !r.hasMembersOrWork() && !r.hasLastingState() }
 
 // OnEvicted implements shard.Entity.
-func (r *Entity) OnEvicted(*shard.Worker) {
-	r.Outbox.Drop(r.deps.Replica, r.Key, r.hasCommittedState())
+func (r *Entity) OnEvicted(w *shard.Worker) {
+	r.Evict(w, r.hasLastingState())
 }
 
 // OnMoved implements shard.Entity.

@@ -17,8 +17,6 @@ type expectedFailure struct {
 var expectedFailures = []expectedFailure{
 	{name: "a full outbox discards messages", violation: `has lost the push|has a stale`, bound: "outbox: all messages", seed: 26},
 	{name: "resends multiply in an overload", violation: `^slow nodes send`, isSlow: true, seed: 7},
-	{name: "a distant timer keeps its room in memory", violation: `has left; timer: true`, seed: 3},
-	{name: "an empty room with a play timer is never idle", violation: `play timer: true`, seed: 6},
 }
 
 // violate reports a broken invariant. It fails the run, unless the violation is expected.

@@ -55,7 +55,7 @@ func TestSimMove_EntitiesWithoutState(t *testing.T) {
 		for _, p := range phones {
 			p.leave(true)
 		}
-		w.awaitIdle(0, nil, nil)
+		w.awaitIdle(0)
 	})
 }
 

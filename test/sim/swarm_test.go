@@ -1,7 +1,6 @@
 package sim
 
 import (
-	"fmt"
 	"iter"
 	"maps"
 	"math"
@@ -11,7 +10,6 @@ import (
 	"testing"
 	"time"
 
-	"gamed/internal/branch"
 	"gamed/internal/budget"
 	"gamed/internal/entity/outcome"
 	"gamed/internal/envelope"
@@ -162,29 +160,17 @@ func (w *world) endFaults() {
 // level. Then it lets the distant timers fire, and checks again.
 func (t *tournament) checkIdle(idleRate float64) {
 	w := t.w
-	timers, playTimers := map[string]bool{}, map[string]bool{} // by the key of the room
-	for _, m := range t.matches {
-		timers[envelope.RoomKey(m.room)] = m.ending == swarm.Wait.Name || m.ending == swarm.Expire.Name
-		if m.ending == swarm.WaitToPlay.Name {
-			playTimers[envelope.RoomKey(m.room)] = true
-		}
-		location, _ := branch.ParseTopic(m.room)
-		for i := range location.Branches { // a branch expires after a week
-			timers[envelope.RoomKey(fmt.Sprint(m.room, ".", i))] = true
-		}
-	}
-
-	w.awaitIdle(idleRate, timers, playTimers)
+	w.awaitIdle(idleRate)
 	w.skip(swarm.Absence)
 	w.skip(8 * 24 * time.Hour)
-	w.awaitIdle(idleRate, nil, playTimers)
+	w.awaitIdle(idleRate)
 	w.startScript(t.checkDistantTimers)
 	w.finishScripts()
 }
 
 // awaitIdle lets up to two hours pass, in steps: a session expires, then its room is vacant, and then both are idle. The daily sweep may
 // load an entity again, so it is enough that each has left memory once.
-func (w *world) awaitIdle(idleRate float64, timers, playTimers map[string]bool) {
+func (w *world) awaitIdle(idleRate float64) {
 	rate := math.Inf(1)
 	resident := w.keysInMemory()
 	for hops := 0; hops < 8 && !w.failed && (rate > idleRate || len(resident) > 0); hops++ {
@@ -201,11 +187,10 @@ func (w *world) awaitIdle(idleRate float64, timers, playTimers map[string]bool) 
 	}
 
 	for _, key := range resident {
-		w.violate("%s is in memory hours after everybody has left; timer: %v, play timer: %v", key, timers[key], playTimers[key])
+		w.violate("%s is in memory hours after everybody has left", key)
 	}
 	if rate > idleRate {
-		w.violate("%.1f messages per second after everybody has left, and %.1f before they came: %v; play timer: %v",
-			rate, idleRate, w.messages, len(playTimers) > 0)
+		w.violate("%.1f messages per second after everybody has left, and %.1f before they came: %v", rate, idleRate, w.messages)
 	}
 }
 
@@ -227,14 +212,14 @@ func (w *world) keysInMemory() (keys []string) {
 func (t *tournament) checkDistantTimers(s *script) {
 	reader := t.w.addPhone("reader", "", 0)
 	for _, m := range t.matches {
-		if !m.hasOwnName() || m.ending != swarm.Expire.Name && m.ending != swarm.Wait.Name {
+		if !m.hasOwnName() || !slices.Contains([]string{swarm.Expire.Name, swarm.Wait.Name, swarm.WaitToPlay.Name}, m.ending) {
 			continue
 		}
 
 		m.script = s
 		ledger := m.readLedger(reader, m.room, "room_ledger")
 		isDeleted := len(ledger.Executed) == 0
-		hasFiredOnce := !ledger.Pending["[After]"] && len(ledger.Faults) == 0
+		hasFiredOnce := !ledger.Pending["[After]"] && !ledger.Pending["[AfterPlay]"] && len(ledger.Faults) == 0
 		if !hasFiredOnce || ledger.DeadLetters == 0 && isDeleted != (m.ending == swarm.Expire.Name) {
 			m.failUnlessForked("days after %s, %s has the ledger %+v", m.ending, m.room, ledger)
 		}

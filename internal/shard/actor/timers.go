@@ -130,6 +130,16 @@ func (t *Timers) Release(name string) {
 	}
 }
 
+// HasHeld reports whether any timer is held.
+func (t *Timers) HasHeld() bool {
+	return slices.ContainsFunc(t.list, func(e Timer) bool { return e.isHeld })
+}
+
+// HasTickOrClosing reports whether any scope ticks, or is being closed.
+func (t *Timers) HasTickOrClosing() bool {
+	return slices.ContainsFunc(t.list, func(e Timer) bool { return e.Name == Tick || e.Name == Closing })
+}
+
 // Has reports whether a timer is set.
 func (t *Timers) Has(scope, name string) bool { return t.indexOf(scope, name) >= 0 }
 

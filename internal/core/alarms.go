@@ -1,0 +1,72 @@
+package core
+
+import (
+	"context"
+	"sync/atomic"
+	"time"
+
+	"gamed/internal/budget"
+	"gamed/internal/shard"
+	"gamed/internal/wait"
+)
+
+// A million timers may be due at midnight. Their entities are loaded in small batches, so that the calls of online players never queue
+// behind many of them.
+const (
+	wakeUpBatch    = 8
+	wakeUpPause    = 4 * time.Millisecond // after each batch, so a node loads at most 2,000 entities a second
+	maxOpenWakeUps = 32                   // a slow store or a busy worker slows the wake-ups down
+)
+
+// waker loads the evicted entities whose alarms are due.
+type waker struct {
+	core      *Core
+	partition uint16       // where the next batch begins
+	open      atomic.Int64 // entities that wait for the store or for their worker
+}
+
+func (k *waker) run(ctx context.Context) {
+	for pause := tickInterval; wait.Sleep(ctx, pause); {
+		pause = k.wakeBatch()
+	}
+}
+
+// wakeBatch starts the next wake-ups. Memory pressure slows them down but never stops them, because a timer may be what frees the memory.
+func (k *waker) wakeBatch() (pause time.Duration) {
+	c := k.core
+	if c.isFailingOver() || c.Partitions.StoreFailure() != nil { // without a store, nothing could be evicted again
+		return wait.AlignToGrid(tickInterval)
+	}
+	if k.open.Load() >= maxOpenWakeUps {
+		return wakeUpPause
+	}
+
+	now := c.opt.Clock.Of(time.Now())
+	activate := k.activate
+	count := 0
+	for range shard.Partitions {
+		count += c.Partitions.LoadDue(k.partition, now, wakeUpBatch-count, activate)
+		k.partition = (k.partition + 1) % shard.Partitions
+		if count == wakeUpBatch {
+			break
+		}
+	}
+	k.open.Add(int64(count))
+
+	switch level := c.opt.Memory.Level(); {
+	case count < wakeUpBatch || level >= budget.Short:
+		return wait.AlignToGrid(tickInterval)
+	case level == budget.Tight:
+		return 5 * wakeUpPause
+	}
+	return wakeUpPause
+}
+
+func (k *waker) activate(key string, isLoaded bool) {
+	if !isLoaded {
+		k.open.Add(-1)
+		return
+	}
+	k.core.wakeUps.Inc()
+	k.core.Workers.Activate([]string{key}, func() { k.open.Add(-1) })
+}

@@ -1,0 +1,59 @@
+package entity
+
+import (
+	"time"
+
+	"gamed/internal/replica"
+	"gamed/internal/shard"
+	"gamed/internal/shard/actor"
+	"gamed/internal/state"
+)
+
+const (
+	// timerHorizon is how soon a timer must be due to keep its entity in memory. Evicting and loading it would cost more than waiting.
+	timerHorizon = time.Minute
+
+	never = 100 * 365 * 24 * time.Hour
+)
+
+// NeedsMemoryForTimers reports whether an alarm cannot stand in for the entity's timers.
+func (r *Runtime) NeedsMemoryForTimers(now time.Time) bool {
+	if r.Timers.Len() == 0 {
+		return false
+	}
+
+	next, hasNext := r.Timers.Next()
+	isNear := hasNext && next.Sub(now) < timerHorizon
+	awaitsRelease := r.deniedRestore != nil || r.Quarantine.Remaining(now) > 0
+	return isNear || awaitsRelease || r.Timers.HasTickOrClosing()
+}
+
+// Evict tells the copies that the entity has left memory, and leaves an alarm for its timers. Without state, the store deletes it too.
+func (r *Runtime) Evict(w *shard.Worker, hasState bool) {
+	var alarm replica.Alarm
+	if r.Timers.Len() > 0 {
+		next, hasNext := r.Timers.Next()
+		if !hasNext {
+			next = w.Now().Add(never)
+		}
+		alarm = replica.NewAlarm(r.deps.Clock.Of(next), r.Timers.HasHeld())
+	}
+	r.Outbox.Drop(r.deps.Replica, r.Key, hasState, alarm)
+}
+
+// HasOverdueTimers reports whether a timer was due when the entity was restored, and RunDue has not run since. Call RunDue before the next
+// message then. Otherwise a move could overtake the timeout of its turn.
+func (r *Runtime) HasOverdueTimers() bool { return r.hasOverdueTimers }
+
+// StoredTimers returns the timers of a stored entity, with their times on the cluster's clock.
+func StoredTimers(s state.Sections) *actor.Timers {
+	return new(actor.ParseTimers(s[state.TimersSection], time.Unix(0, 0), nil))
+}
+
+// AlarmOf returns the alarm for the timers of a stored entity.
+func AlarmOf(s state.Sections) replica.Alarm {
+	if next, ok := StoredTimers(s).Next(); ok {
+		return replica.NewAlarm(next, false)
+	}
+	return 0
+}

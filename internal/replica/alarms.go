@@ -1,0 +1,240 @@
+package replica
+
+import (
+	"cmp"
+	"math"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/cespare/xxhash/v2"
+
+	"gamed/internal/knob"
+	"gamed/internal/sched"
+	"gamed/protocol"
+)
+
+// An entity that only waits for distant timers is evicted, and leaves an alarm on the owner and the followers. Alarms are not persisted:
+// the scan after a start from the store derives them from the stored timers.
+//
+// An alarm only loads its entity, whose state decides which timers fire. So an alarm that is early or stale is harmless. It stays while its
+// entity is in memory, and is replaced at the next eviction, because only then is the entity's newer state known to be persisted.
+
+// Alarm says when an evicted entity must be loaded. The zero value means never.
+type Alarm uint64
+
+// NewAlarm returns an alarm for a time on the cluster's clock. With awaitsBuild, each new owner of the partition also loads the entity
+// once, because it may run a build that has the handler of an overdue timer.
+func NewAlarm(at time.Time, awaitsBuild bool) Alarm {
+	a := Alarm(max(at.UnixMilli(), 1)) << 1
+	if awaitsBuild {
+		a |= 1
+	}
+	return a
+}
+
+func (a Alarm) unixMilli() int64  { return int64(a >> 1) }
+func (a Alarm) awaitsBuild() bool { return a&1 != 0 }
+
+// alarmSet holds the alarms of one partition. The zero value is empty.
+type alarmSet struct {
+	byKey  map[string]Alarm
+	digest uint64 // equal sets have equal digests, so a new stream usually transfers no alarms
+}
+
+func (s *alarmSet) set(key string, a Alarm) (isChanged bool) {
+	old := s.byKey[key]
+	if a == old {
+		return false
+	}
+
+	s.digest ^= hashAlarm(key, old) ^ hashAlarm(key, a)
+	if s.byKey == nil {
+		s.byKey = map[string]Alarm{}
+	}
+	if a == 0 {
+		delete(s.byKey, key)
+	} else {
+		s.byKey[strings.Clone(key)] = a
+	}
+	return true
+}
+
+func hashAlarm(key string, a Alarm) uint64 {
+	if a == 0 {
+		return 0
+	}
+
+	var hash xxhash.Digest
+	hash.ResetWithSeed(uint64(a))
+	_, _ = hash.WriteString(key) // it never fails
+	return hash.Sum64()
+}
+
+func (s *alarmSet) encode(keys []string) (body []byte) {
+	for _, key := range keys {
+		body = protocol.AppendUint(protocol.AppendStr(body, key), uint64(s.byKey[key]))
+	}
+	return body
+}
+
+// apply sets the alarms that encode has written. It returns false if they are corrupt.
+func (s *alarmSet) apply(body []byte) bool {
+	for r := (wireReader{Cursor: protocol.NewCursor(body)}); len(r.Rest()) > 0; {
+		key := string(r.readBytes())
+		a := Alarm(r.readUint())
+		if r.isBad {
+			return false
+		}
+		s.set(key, a)
+	}
+	return true
+}
+
+// alarmPageSize is the number of alarms in one update.
+var alarmPageSize = knob.New("replica: page of alarms", 512, 1)
+
+// setAlarm sets or clears an entity's alarm, here and on the followers. Call it before the eviction, so that a follower always has the
+// entity or its alarm.
+func (p *partition) setAlarm(key string, a Alarm) {
+	p.owner.wakeUps.schedule(key, a)
+	if !p.alarms.set(key, a) {
+		return
+	}
+
+	u := update{action: setAlarms, body: p.alarms.encode([]string{key})}
+	for _, f := range p.owner.followers {
+		p.sendUpdate(f, &u)
+	}
+}
+
+// addScannedAlarms sets the alarms that the scan of the store has found. The followers learn that the scan is complete only when they have
+// caught up with these.
+func (p *partition) addScannedAlarms(found map[string]Alarm) {
+	for key, a := range sched.Range(found) {
+		p.alarms.set(key, a)
+	}
+	for i := 0; len(found) > 0 && i < len(p.owner.followers); i++ {
+		p.queueAllAlarms(p.owner.followers[i])
+	}
+}
+
+func (p *partition) queueAllAlarms(f *follower) {
+	f.unsentAlarms = nil
+	for key := range sched.Range(p.alarms.byKey) {
+		f.unsentAlarms = append(f.unsentAlarms, key)
+	}
+	p.resumeCatchUp(f)
+}
+
+func (p *partition) sendAlarmPage(f *follower) (sentBytes int) {
+	count := alarmPageSize.Clamp(len(f.unsentAlarms))
+	body := p.alarms.encode(f.unsentAlarms[:count])
+	f.unsentAlarms = f.unsentAlarms[count:]
+	if len(f.unsentAlarms) == 0 {
+		f.unsentAlarms = nil
+	}
+	p.sendUpdate(f, &update{action: setAlarms, body: body})
+	return len(body)
+}
+
+// wakeUpRetryDelay is how long an owner waits before it loads an entity again that has not come into memory.
+const wakeUpRetryDelay = 5 * time.Second
+
+// wakeUpQueue finds the due alarms for one owner of a partition. A partition has a thousandth of all alarms, so a linear search is cheap,
+// and saves the memory of a heap.
+type wakeUpQueue struct {
+	due      []string
+	searchAt int64           // no further alarm is due before this time, in Unix milliseconds
+	tried    map[string]bool // the entities that await a build, and have run under this owner
+}
+
+func (q *wakeUpQueue) schedule(key string, a Alarm) {
+	if a != 0 {
+		q.searchAt = min(q.searchAt, a.unixMilli())
+	}
+	if !a.awaitsBuild() {
+		delete(q.tried, key)
+		return
+	}
+
+	if q.tried == nil {
+		q.tried = map[string]bool{}
+	}
+	q.tried[key] = true
+}
+
+// search queues the entities that are due and not running, the earliest first.
+func (q *wakeUpQueue) search(now time.Time, alarms map[string]Alarm, records map[string]*Record) {
+	q.due = nil
+	q.searchAt = math.MaxInt64
+	for key, a := range sched.Range(alarms) {
+		isUntried := a.awaitsBuild() && !q.tried[key]
+		if a.unixMilli() > now.UnixMilli() && !isUntried {
+			q.searchAt = min(q.searchAt, a.unixMilli())
+		} else if r := records[key]; r == nil || r.phase != running {
+			q.due = append(q.due, key)
+		}
+	}
+
+	if len(q.due) > 0 {
+		q.searchAt = min(q.searchAt, now.Add(wakeUpRetryDelay).UnixMilli())
+	}
+	slices.SortStableFunc(q.due, func(a, b string) int { return cmp.Compare(alarms[a], alarms[b]) })
+}
+
+// LoadDue starts to load up to limit entities of a partition whose alarms are due, and returns their number. now is on the cluster's clock.
+// done is called once for each, under the partition's lock. If isLoaded is true, the caller must activate the entity.
+func (ps *Partitions) LoadDue(partitionID uint16, now time.Time, limit int, done func(key string, isLoaded bool)) (count int) {
+	if !ps.Owns(partitionID) {
+		return 0
+	}
+
+	p := ps.lockPartition(partitionID)
+	defer p.mu.Unlock()
+	if p.owner == nil || p.owner.isCutOff || !p.isRestored {
+		return 0
+	}
+
+	q := &p.owner.wakeUps
+	if len(q.due) == 0 && q.searchAt <= now.UnixMilli() {
+		q.search(now, p.alarms.byKey, p.records)
+	}
+
+	count = min(limit, len(q.due))
+	for _, key := range q.due[:count] {
+		if p.records[key] != nil {
+			done(key, p.reserveForWakeUp(key))
+		} else {
+			p.loadFromStore(key, func(err error) { done(key, err == nil && p.reserveForWakeUp(key)) })
+		}
+	}
+	q.due = q.due[count:]
+	return count
+}
+
+// reserveForWakeUp reports whether a loaded entity can be activated, and keeps its Record in memory for that.
+func (p *partition) reserveForWakeUp(key string) bool {
+	r := p.records[key]
+	switch {
+	case r == nil || p.owner == nil:
+		return false
+	case r.phase == inactive && r.base == nowhere: // the entity no longer exists
+		p.setAlarm(key, 0)
+		p.evictRecord(r)
+		return false
+	case r.isEmpty() || r.isDamaged() || p.dropLoadedRecordIfNoMemory(key) != nil:
+		return false
+	case r.base == storedOnly: // a timer is not a message, so the entity is still idle, and the next sweep may evict it
+		r.changedAt = p.parent.now.Load() - int64(maxIdle)
+	}
+	return p.reserveRecordForWorker(key)
+}
+
+// CountAlarms returns how many alarms this node has, as an owner or a follower.
+func (ps *Partitions) CountAlarms() (count int) {
+	for p := range ps.allLocked {
+		count += len(p.alarms.byKey)
+	}
+	return count
+}

@@ -1,0 +1,151 @@
+package sim
+
+import (
+	"errors"
+	"fmt"
+	"testing"
+	"time"
+
+	"gamed/game"
+)
+
+// sleeper records when its timer has fired.
+type sleeper struct{ DueAt, FiredAt []time.Time }
+
+type nap struct{ Seconds int }
+
+func (s *sleeper) sleep(c *game.Context, in nap, after func(string, time.Duration)) (game.None, error) {
+	d := time.Duration(in.Seconds) * time.Second
+	s.DueAt = append(s.DueAt, c.Now().Add(d))
+	after("ring", d)
+	c.Durable()
+	return game.None{}, nil
+}
+
+func sleeperGames(hasHandler bool) []game.Game {
+	player := []game.Handler[sleeper, *game.PlayerContext]{
+		game.On("sleep", func(s *sleeper, c *game.PlayerContext, in nap) (game.None, error) { return s.sleep(&c.Context, in, c.After) }),
+		game.Read("read", func(s sleeper, _ *game.PlayerContext, _ game.None) (sleeper, error) { return s, nil }),
+	}
+	if hasHandler {
+		player = append(player, game.OnTimer("ring", func(s *sleeper, c *game.PlayerContext) { s.FiredAt = append(s.FiredAt, c.Now()) }))
+	}
+
+	room := game.RoomOf(
+		game.On("sleep", func(s *sleeper, c *game.RoomContext, in nap) (game.None, error) {
+			return s.sleep(&c.Context, in, c.AfterPlay)
+		}, game.Anyone),
+		game.Read("read", func(s sleeper, _ *game.RoomContext, _ game.None) (sleeper, error) { return s, nil }, game.Anyone),
+		game.OnTimer("ring", func(s *sleeper, c *game.RoomContext) { s.FiredAt = append(s.FiredAt, c.Now()) }))
+	return []game.Game{{Name: "bed", Player: game.PlayerOf(player...)}, {Name: "inn", Room: room}}
+}
+
+// addSleepers adds clients of 20 player parts and 20 rooms.
+func (w *world) addSleepers() (phones []*phone) {
+	for i := range 20 {
+		phones = append(phones, w.addPhone(fmt.Sprint("p", i), "bed:", 0), w.addPhone(fmt.Sprint("g", i), fmt.Sprint("inn:", i), 0))
+	}
+	return phones
+}
+
+// startSleepers sets timers that are due within a few seconds from dueAt, and waits until all entities are evicted.
+func (w *world) startSleepers(kind string) (dueAt time.Duration) {
+	const seconds = 6 * 3600
+	w.games = sleeperGames(true)
+	w.idleTimeout = time.Second
+	w.buildCluster(3+w.rnd.IntN(2), w.rnd.IntN(2), true, kind)
+	dueAt = w.now() + seconds*time.Second
+	for i, p := range w.addSleepers() {
+		w.callAll("sleep", nap{Seconds: seconds + i/8}, p)
+		p.leave(true)
+	}
+	w.awaitIdle(0)
+	return dueAt
+}
+
+// checkSleepers checks that each timer has fired once, between its due time and latest.
+func (w *world) checkSleepers(latest time.Time) {
+	phones := w.addSleepers()
+	for i, reply := range w.callAll("read", nil, phones...) {
+		var s sleeper
+		err := reply.Decode(&s)
+		if err != nil || len(s.FiredAt) != 1 || s.FiredAt[0].Before(s.DueAt[0].Add(-time.Second)) || s.FiredAt[0].After(latest) {
+			w.fail("%s of %s is %+v (%v), want one firing by %v", phones[i].topic, phones[i].name, s, err, latest)
+		}
+	}
+}
+
+// checkSleepersWokeAlone is checkSleepers for timers that must fire before any message loads their entities.
+func (w *world) checkSleepersWokeAlone() {
+	w.run(8*time.Second, nil)
+	w.awaitIdle(0)
+	latest := time.Now().Add(time.Hour)
+	w.skip(2 * time.Hour)
+	w.checkSleepers(latest)
+}
+
+// Faults strike while the entities are evicted, and again while their timers are due.
+func TestSimAlarms_FireOnceThroughFaults(t *testing.T) {
+	seeds(t, 2, 1, func(w *world) {
+		menu := []string{"kill A", "kill A dark", "wipe A", "stop A", "move A", "move A", "pause", "lose A B", "clog A", "split",
+			"cut-power", "store-down A", "mend"}
+		dueAt := w.startSleepers(pick(w.rnd, "files", "database"))
+		w.makeFaults(menu, 4)
+		w.endFaults()
+		w.awaitIdle(0)
+
+		w.skip(dueAt - w.now() - 3*time.Second)
+		w.makeFaults(menu, 4)
+		w.endFaults()
+		w.checkSleepersWokeAlone()
+	})
+}
+
+func TestSimAlarms_WaitForABuildWithTheHandler(t *testing.T) {
+	seeds(t, 1, 20, func(w *world) {
+		rollOut := func(hasHandler bool) {
+			w.games = sleeperGames(hasHandler)
+			for slot := range w.slots {
+				w.do(fmt.Sprint("kill ", slot+1))
+				w.settle()
+			}
+		}
+
+		dueAt := w.startSleepers("files")
+		rollOut(false)
+		w.skip(dueAt - w.now() + time.Minute)
+		w.run(5*time.Second, nil)
+		w.awaitIdle(0)
+		rollOut(true)
+		w.checkSleepersWokeAlone()
+	})
+}
+
+func TestSimAlarms_AreRebuiltFromTheStore(t *testing.T) {
+	seeds(t, 1, 20, func(w *world) {
+		dueAt := w.startSleepers("files")
+		w.do("cut-power")
+		w.settle()
+		w.run(3*time.Second, nil)
+		w.do("kill 1")
+		w.settle()
+		w.skip(dueAt - w.now())
+		w.checkSleepersWokeAlone()
+	})
+}
+
+// The nodes take their stores for broken, so they wake nothing, although they can still read.
+func TestSimAlarms_RunBeforeTheNextMessage(t *testing.T) {
+	seeds(t, 1, 20, func(w *world) {
+		dueAt := w.startSleepers("files")
+		w.skip(dueAt - w.now() - 5*time.Second)
+		w.actors = append(w.actors, func() {
+			for _, n := range w.slots {
+				n.core.Partitions.SetStoreFailure(errors.New("the disk is full"))
+			}
+		})
+		w.run(20*time.Second, nil)
+		w.checkSleepers(time.Now().Add(time.Hour))
+		w.actors = w.actors[:len(w.actors)-1]
+	})
+}
