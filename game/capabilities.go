@@ -2,6 +2,7 @@ package game
 
 import (
 	"math"
+	"reflect"
 	"strings"
 
 	"gamed/internal/codec"
@@ -16,6 +17,7 @@ func (l *handlers[S, C]) capabilities() part.Capabilities {
 	}
 
 	return part.Capabilities{
+		StateType:     reflect.TypeFor[S](),
 		Names:         names,
 		HasStatus:     l.isInPlay != nil || l.describeWait != nil,
 		API:           l.describe(),

@@ -184,7 +184,7 @@ paths:
   /api/v1/players/{id}/state:
     get:
       operationId: PlayerState
-      summary: "Get a player's stored state, by topic. Needs the role operator."
+      summary: "Get a player's stored state by topic, and any timers under the key timers. Needs the role operator."
       parameters:
         - {name: id, in: path, required: true, schema: {type: string}, description: "The player's name or user id."}
         - {name: topic, in: query, schema: {type: string}, description: "Return only the state of this part."}
@@ -469,6 +469,14 @@ components:
           type: object
           description: "tables and boards, by name. Names that begin with a dot belong to the server"
           additionalProperties: {$ref: "#/components/schemas/StoredTable"}
+        timers: {type: array, items: {$ref: "#/components/schemas/Timer"}}
+    Timer:
+      type: object
+      properties:
+        topic: {type: string, description: "only for a player part"}
+        kind: {type: string, description: "After, AfterPlay, ExpireAfter, SetTickInterval or Close"}
+        name: {type: string}
+        due: {type: string, format: date-time}
     StoredTable:
       type: object
       properties:
@@ -531,6 +539,7 @@ components:
         node: {type: string}
         topic: {type: string}
         player: {type: string}
+        from: {type: string, description: "the sender of a Deliver: a topic, after the player's name if it is a player part"}
         handler: {type: string, description: "missing in a remark about the trace itself"}
         duration_ms: {type: number}
         result: {type: string, description: "a code, forwarded or deferred"}

@@ -41,6 +41,7 @@ func (w *World) recordSymptom(s entity.Symptom) {
 		if s.IsMalformed {
 			w.symptoms.unseenCast = text
 		}
+	case entity.Lockouts: // the test sees the rejection
 	case entity.Panics:
 		if !s.LoopsUntil.IsZero() {
 			w.symptoms.unseenLoop = s.Topic + ": " + s.Cause

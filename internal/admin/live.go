@@ -67,6 +67,7 @@ type TraceLine struct {
 	Topic      string    `json:"topic,omitempty"`
 	Player     string    `json:"player,omitempty"`
 	Handler    string    `json:"handler,omitempty"`
+	From       string    `json:"from,omitempty"` // the sender of a Deliver
 	DurationMS float64   `json:"duration_ms,omitempty"`
 	Result     string    `json:"result,omitempty"` // a result code, "forwarded" or "deferred"
 	Text       string    `json:"text,omitempty"`

@@ -101,6 +101,15 @@ type Revocation struct {
 type RoomState struct {
 	State  json.RawMessage        `json:"state,omitempty"`
 	Tables map[string]StoredTable `json:"tables"` // tables and boards by name. Names that start with a dot belong to the server
+	Timers []Timer                `json:"timers,omitempty"`
+}
+
+// Timer is a pending timer of a room or a player part.
+type Timer struct {
+	Topic string    `json:"topic,omitempty"` // only for a player part
+	Kind  string    `json:"kind"`            // the function that has set it, such as After
+	Name  string    `json:"name,omitempty"`
+	Due   time.Time `json:"due"`
 }
 
 // StoredTable holds some rows of a room's key-value table or leaderboard.

@@ -21,6 +21,7 @@ func (k RoomKind) Capabilities() *part.Capabilities {
 	inner := k.Inner.Capabilities()
 	caps := *inner
 	caps.IsBranched = true
+	caps.StateType = nil         // the game's state is wrapped
 	caps.WatchesStoppages = true // a follower reports to its parent when its play clock stops
 	caps.HasOnClose = inner.HasOnClose && !k.Location.isBranch()
 	caps.CheckOutcome = func(event string, sent part.Payload) (ignored int, ok bool) {

@@ -145,5 +145,8 @@ func printTraceLine(out io.Writer, l admin.TraceLine) {
 		text = fmt.Sprintf("%s  %s  %-8s %-28s %8.3f ms  %s  %s",
 			l.Node, l.Topic, cmp.Or(l.Player, "-"), l.Handler, l.DurationMS, l.Result, l.Text)
 	}
+	if l.From != "" {
+		text = strings.TrimSpace(text) + "  from " + l.From
+	}
 	fmt.Fprintf(out, "%s  %s\n", l.Time.Local().Format("15:04:05.000"), Printable(strings.TrimSpace(text)))
 }

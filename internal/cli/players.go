@@ -4,6 +4,7 @@ import (
 	"context"
 	"encoding/json"
 	"io"
+	"maps"
 	"strconv"
 	"strings"
 
@@ -61,7 +62,10 @@ func newState(e *Env) *cobra.Command {
 		var state any
 		var err error
 		if protocol.ValidTopic(args[0]) {
-			state, err = a.RoomState(cmd.Context(), args[0], strings.Join(args[1:], ""))
+			var room admin.RoomState
+			room, err = a.RoomState(cmd.Context(), args[0], strings.Join(args[1:], ""))
+			maps.DeleteFunc(room.Tables, func(name string, _ admin.StoredTable) bool { return strings.HasPrefix(name, ".") }) // the server's own
+			state = room
 		} else {
 			state, err = a.PlayerState(cmd.Context(), args[0], strings.Join(args[1:], ""))
 		}

@@ -55,6 +55,9 @@ func (s *supervisor) end(code protocol.Code, text string) {
 		took := s.stopwatch.Stop(s.info, code)
 		if s.isTraced {
 			record := handlers.Record{Handler: s.info.Name, Topic: s.part.Topic, Took: took, Code: code, Text: text}
+			if m := s.runtime.local.Context.Message; m != nil && m.Once {
+				record.From = strings.TrimSpace(m.From.Player + " " + m.From.Topic)
+			}
 			s.runtime.deps.Handlers.Traces.Add(s.subject(), record)
 		}
 	}

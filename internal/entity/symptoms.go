@@ -28,10 +28,11 @@ const (
 	Panics       SymptomKind = "panics"
 	DroppedTicks SymptomKind = "dropped ticks"
 	UndoneHooks  SymptomKind = "undone hooks" // a handler without a caller has exceeded a limit, such as the size of a push
+	Lockouts     SymptomKind = "players locked out by the limit of parts"
 )
 
 // notableCount is the count from which a symptom is logged and listed. Any machine drops a tick now and then.
-var notableCount = map[SymptomKind]int{RefusedCasts: 1, Panics: actor.MaxPanics, DroppedTicks: 10, UndoneHooks: 1}
+var notableCount = map[SymptomKind]int{RefusedCasts: 1, Panics: actor.MaxPanics, DroppedTicks: 10, UndoneHooks: 1, Lockouts: 1}
 
 // Symptom is one occurrence of a failure in a game, or the aggregate of occurrences that followed each other within symptomTTL. The texts
 // of an aggregate come from one of its occurrences.
@@ -88,6 +89,7 @@ func NewSymptomRegistry(log *slog.Logger, reg prometheus.Registerer) *SymptomReg
 		Panics:       group.Counters("panics_total", "Handlers that panicked.", "game"),
 		DroppedTicks: group.Counters("ticks_dropped_total", "Ticks skipped because a room's worker or copy was behind.", "game"),
 		UndoneHooks:  group.Counters("hooks_undone_total", "Timers and other hooks that were rolled back because they exceeded a limit.", "game"),
+		Lockouts:     group.Counters("lockouts_total", "Messages rejected because their player has reached the limit of parts.", "game"),
 	}}
 }
 
@@ -186,6 +188,11 @@ func (r *Runtime) ReportCastAnswer(topic, event string, a *part.Answer) {
 	isUndecodable := a.Code == protocol.CodeInvalid && !r.local.Context.Outcome().MayChange
 	r.reportSymptom(Symptom{Kind: RefusedCasts, Topic: topic, Event: event, Code: a.Code, Cause: a.Text, Count: 1,
 		IsMalformed: isUndecodable || a.Code == protocol.CodeNotFound})
+}
+
+// ReportLockout reports that a player cannot use a topic, because it has the maximum number of parts. example is one of their topics.
+func (r *Runtime) ReportLockout(topic string, parts int, example string) {
+	r.reportSymptom(Symptom{Kind: Lockouts, Topic: topic, Cause: fmt.Sprintf("%s has %d parts, such as %s", r.Key, parts, example), Count: 1})
 }
 
 // reportDroppedTicks is called for a tick that is due.

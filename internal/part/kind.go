@@ -1,9 +1,15 @@
 package part
 
-import "time"
+import (
+	"reflect"
+	"time"
+)
 
 // Capabilities declares what all parts of one [Kind] can do. It is read-only, and all workers share it.
 type Capabilities struct {
+	// StateType is the type of the saved state, or nil if it is unknown.
+	StateType reflect.Type
+
 	// API lists the events that the part handles for clients.
 	API API
 	// Names has the events, timers and tasks for which the part has a handler. See Declares.

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"gamed/internal/budget"
+	"gamed/internal/entity"
 	"gamed/internal/entity/membership"
 	"gamed/internal/envelope"
 	"gamed/internal/envelope/envelopetest"
@@ -360,7 +361,12 @@ func TestParts_AreBounded(t *testing.T) {
 		for i := range maxParts {
 			wantN(t, r.call(1, uint64(1000+i), topic(i), "add", nil), 1)
 		}
+		var reported entity.SymptomKind
+		r.deps.OnSymptom = func(s entity.Symptom) { reported = s.Kind }
 		wantCode(t, r.call(1, 5000, topic(maxParts), "add", nil), protocol.CodeBusy)
+		if reported != entity.Lockouts {
+			t.Errorf("symptom = %q, want %q", reported, entity.Lockouts)
+		}
 		wantN(t, r.call(1, 5001, topic(3), "add", nil), 2)
 	})
 }

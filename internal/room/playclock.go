@@ -8,12 +8,15 @@ import (
 	"strings"
 	"time"
 
+	"gamed/internal/entity"
 	"gamed/internal/entity/stoppage"
 	"gamed/internal/envelope"
 	"gamed/internal/part"
 	"gamed/internal/retry"
 	"gamed/internal/sched"
 	"gamed/internal/shard"
+	"gamed/internal/shard/actor"
+	"gamed/internal/state"
 )
 
 // This file drives a room's play clock (stoppage.Clock), which does not count the time that players lose to outages and lag. It sends the
@@ -174,6 +177,22 @@ func (r *Entity) Inspect(topic string) (snapshot []byte, timers []string) {
 	}
 	slices.Sort(timers)
 	return snapshot, timers
+}
+
+// PendingTimers returns the room's timers, with their times on the cluster's clock. Play timers are listed as if they were parked now.
+func (r *Entity) PendingTimers(now time.Time) *actor.Timers {
+	timers := entity.StoredTimers(state.Sections{state.TimersSection: r.Timers.Append(nil, r.deps.Clock)})
+	if r.clock == nil {
+		return timers
+	}
+
+	now = r.deps.Clock.Of(now)
+	for _, cd := range r.clock.Countdowns() {
+		if !cd.IsRound {
+			timers.SetPeriod("", cd.Name, now, max(r.clock.Read(now, cd).Left, 1))
+		}
+	}
+	return timers
 }
 
 // runClock updates the play clock after a message, and sends the members' nodes a probe if one is due. The probe follows the message's

@@ -5,15 +5,22 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"reflect"
 	"slices"
+	"time"
 
 	"gamed/internal/admin"
+	"gamed/internal/codec"
+	"gamed/internal/entity"
+	"gamed/internal/part"
 	"gamed/internal/room"
 	"gamed/internal/room/keyed"
 	"gamed/internal/shard"
+	"gamed/internal/shard/actor"
 	"gamed/internal/state"
 	"gamed/internal/store"
 	"gamed/internal/store/archive"
+	"gamed/protocol"
 )
 
 // PlayerState implements admin.Source.
@@ -64,7 +71,16 @@ func (s *Service) handlePlayerState(ctx context.Context, r playerRequest) (map[s
 	if err != nil {
 		return nil, err
 	}
-	if parts := archive.Readable(sections); len(parts) > 0 {
+
+	parts := archive.Readable(sections)
+	for topic := range parts {
+		stateType := s.stateTypeOf(topic, (*part.Game).PlayerCapabilities)
+		parts[topic] = archive.Decode(codec.FormatTimes(stateType, sections[state.PlayerPartPrefix+topic]))
+	}
+	if timers := describeTimers(entity.StoredTimers(sections)); len(timers) > 0 {
+		parts["timers"], _ = json.Marshal(timers) // a topic has a colon, so this key is free
+	}
+	if len(parts) > 0 {
 		return parts, nil
 	}
 	return nil, newNothingStoredError(key)
@@ -82,11 +98,13 @@ func (s *Service) readPlayerSections(ctx context.Context, key string) (state.Sec
 func (s *Service) handleRoomState(ctx context.Context, r roomStateRequest) (admin.RoomState, error) {
 	key := r.Room.entityKey()
 	row := r.RowKey
+	stateType := s.stateTypeOf(r.Room.Topic, (*part.Game).RoomCapabilities)
 	var out *admin.RoomState
 	sections, err := s.visitEntityOrReadState(ctx, key, func(e shard.Entity) {
 		if h, ok := e.(*room.Entity); ok {
 			snapshot, _ := h.Inspect("")
-			out = buildRoomState(snapshot, h.Tables(), row)
+			out = buildRoomState(codec.FormatTimes(stateType, snapshot), h.Tables(), row)
+			out.Timers = describeTimers(h.PendingTimers(time.Now()))
 		}
 	})
 	if err != nil {
@@ -96,13 +114,43 @@ func (s *Service) handleRoomState(ctx context.Context, r roomStateRequest) (admi
 	if out == nil {
 		var tables keyed.Set
 		tables.Load(sections)
-		out = buildRoomState(sections[archive.RoomPart], &tables, row)
+		out = buildRoomState(codec.FormatTimes(stateType, sections[archive.RoomPart]), &tables, row)
+		out.Timers = describeTimers(entity.StoredTimers(sections))
 	}
 
-	if out.State == nil && len(out.Tables) == 0 {
+	if out.State == nil && len(out.Tables)+len(out.Timers) == 0 {
 		return admin.RoomState{}, newNothingStoredError(key)
 	}
 	return *out, nil
+}
+
+func (s *Service) stateTypeOf(topic string, capabilities func(g *part.Game, id string) *part.Capabilities) reflect.Type {
+	name, id, _ := protocol.SplitTopic(topic)
+	if g := s.core.Players.Games[name]; g != nil && g.TopicExists(id) {
+		return capabilities(g, id).StateType
+	}
+	return nil
+}
+
+var runtimeTimerKinds = map[string]string{actor.Expiry: "ExpireAfter", actor.Tick: "SetTickInterval", actor.Closing: "Close"}
+
+// describeTimers lists timers, the earliest first.
+func describeTimers(timers *actor.Timers) (list []admin.Timer) {
+	timers.Each(func(t actor.Timer) {
+		shown := admin.Timer{Topic: t.Scope, Kind: "After", Name: t.Name, Due: t.At.UTC().Round(time.Millisecond)}
+		switch {
+		case t.Name == actor.NeedsOnClose:
+			return
+		case t.IsParked():
+			shown.Kind = "AfterPlay"
+		case runtimeTimerKinds[t.Name] != "":
+			shown.Kind = runtimeTimerKinds[t.Name]
+			shown.Name = ""
+		}
+		list = append(list, shown)
+	})
+	slices.SortStableFunc(list, func(a, b admin.Timer) int { return a.Due.Compare(b.Due) })
+	return list
 }
 
 // The rows that are shown of a room must fit into one message between nodes.
@@ -128,7 +176,8 @@ func buildRoomState(snapshot []byte, tables *keyed.Set, rowKey string) *admin.Ro
 			for i, e := range tables.Range(name, rank, n) {
 				bytes += len(e.Key) + len(e.Value) + 32
 				if bytes < maxShownBytes {
-					table.Rows = append(table.Rows, admin.Row{Rank: rank + i, Key: e.Key, Score: e.Score, Value: archive.Decode(e.Value)})
+					value := archive.Decode(codec.FormatTimes(nil, e.Value))
+					table.Rows = append(table.Rows, admin.Row{Rank: rank + i, Key: e.Key, Score: e.Score, Value: value})
 				}
 			}
 		}

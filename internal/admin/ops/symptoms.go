@@ -16,6 +16,7 @@ var symptomAdvice = map[entity.SymptomKind]string{
 	entity.Panics:       "The log and gamed deadletters have the stack. Fix the game, or roll back.",
 	entity.DroppedTicks: "The game runs slow. Make its ticks cheaper or rarer, or add CPU; see gamed top.",
 	entity.UndoneHooks:  "Their changes and effects are lost, and gamed deadletters lists them. Make the value smaller, or send it in pages.",
+	entity.Lockouts:     "gamed state PLAYER lists the parts. End old ones with EndWithRoom, Close or ExpireAfter.",
 }
 
 // diagnoseSymptoms turns the symptoms of bugs in games into findings. Only an undone hook, and a panic loop in a game without guests, are

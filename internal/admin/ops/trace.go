@@ -104,7 +104,7 @@ func (t *traceReader) merge(nodes []shard.NodeID, responses []traceResponse, err
 		next[node] = tracedNode{total: responses[i].Total}
 		for _, r := range responses[i].Records {
 			lines = append(lines, admin.TraceLine{Time: r.At, Node: node.Name, Topic: r.Topic, Player: r.Player, Handler: r.Handler,
-				DurationMS: float64(r.Took) / float64(time.Millisecond), Result: string(r.Code), Text: r.Text})
+				DurationMS: float64(r.Took) / float64(time.Millisecond), Result: string(r.Code), Text: r.Text, From: r.From})
 		}
 		if seen := before.total + uint64(len(responses[i].Records)); responses[i].Total > seen {
 			lines = append(lines, lostLines(responses[i].Total-seen, "they came too fast"))

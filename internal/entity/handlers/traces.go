@@ -28,6 +28,7 @@ type Record struct {
 	Handler string
 	Topic   string
 	Player  string // whose part ran, or who sent the message to the room
+	From    string // the sender of a Deliver
 	Took    time.Duration
 	Code    protocol.Code
 	Text    string // the reason for a rejection
