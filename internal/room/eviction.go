@@ -6,6 +6,7 @@ import (
 	"gamed/internal/envelope"
 	"gamed/internal/room/smallmap"
 	"gamed/internal/shard"
+	"gamed/protocol"
 )
 
 // vacantRoomTTL is how long a room without members and state stays in memory. A player who comes back finds its stream where it was.
@@ -32,16 +33,14 @@ func (r *Entity) evictIfVacant(w *shard.Worker) {
 	}
 }
 
-// mayOweStanding reports whether the room has published a standing, while some partition has no owner. An absent winner in that partition
-// is paid only if the room is in memory to resend the standing when the partition is back.
-func (r *Entity) mayOweStanding() bool {
-	table := r.deps.Replica.Router.Table()
-	for partition := uint16(0); r.standing.number != 0 && partition < shard.Partitions; partition++ {
-		if _, hasOwner := table.OwnerOf(partition); !hasOwner {
-			return true
-		}
+// mayHaveFollowers reports whether players who have left may still need the room's standing. After a move they get it only from a room
+// in memory, and an absent winner would otherwise not be paid.
+func (r *Entity) mayHaveFollowers() bool {
+	if r.standing.number == 0 || r.Timers.Len() == 0 || r.game == nil {
+		return false
 	}
-	return false
+	_, id, _ := protocol.SplitTopic(r.topic)
+	return r.game.Game().PlayerCapabilities(id).FollowsRoom
 }
 
 // releaseMemory frees the memory of an empty roster.

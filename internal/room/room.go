@@ -266,7 +266,7 @@ func (r *Entity) scheduleWakeUps(w *shard.Worker) {
 
 // CanEvict implements shard.Entity: it reports whether the room can be evicted without losing anything.
 func (r *Entity) CanEvict(w *shard.Worker) bool {
-	if r.hasMembersOrWork() || r.NeedsMemoryForTimers(w.Now()) || r.mayOweStanding() {
+	if r.hasMembersOrWork() || r.NeedsMemoryForTimers(w.Now()) || r.mayHaveFollowers() {
 		return false
 	}
 	return !r.hasLastingState() || r.Outbox.IsStored()

@@ -24,7 +24,9 @@ func (s *sleeper) sleep(c *game.Context, in nap, after func(string, time.Duratio
 
 func sleeperGames(hasHandler bool) []game.Game {
 	player := []game.Handler[sleeper, *game.PlayerContext]{
-		game.On("sleep", func(s *sleeper, c *game.PlayerContext, in nap) (game.None, error) { return s.sleep(&c.Context, in, c.After) }),
+		game.On("sleep", func(s *sleeper, c *game.PlayerContext, in nap) (game.None, error) {
+			return s.sleep(&c.Context, in, c.After)
+		}),
 		game.Read("read", func(s sleeper, _ *game.PlayerContext, _ game.None) (sleeper, error) { return s, nil }),
 	}
 	if hasHandler {
@@ -147,5 +149,51 @@ func TestSimAlarms_RunBeforeTheNextMessage(t *testing.T) {
 		w.run(20*time.Second, nil)
 		w.checkSleepers(time.Now().Add(time.Hour))
 		w.actors = w.actors[:len(w.actors)-1]
+	})
+}
+
+// A player who has moved gets the standing from its room, which must therefore be in memory.
+func TestSimAlarms_LeaverKeepsTheStanding(t *testing.T) {
+	type prize struct{ Coins int }
+	room := game.RoomOf(
+		game.Standing(func(s prize, _ *game.RoomContext) prize { return s }),
+		game.On("end", func(s *prize, c *game.RoomContext, _ game.None) (game.None, error) {
+			s.Coins = 7
+			c.PublishStanding()
+			c.ExpireAfter(24 * time.Hour)
+			return game.None{}, nil
+		}))
+	player := game.PlayerOf(
+		game.OnStanding(func(*prize, *game.PlayerContext, *prize) {}),
+		game.On("wait", func(_ *prize, c *game.PlayerContext, _ game.None) (game.None, error) {
+			c.After("settle", 3*time.Hour)
+			return game.None{}, nil
+		}),
+		game.OnTimer("settle", func(s *prize, c *game.PlayerContext) { *s = *game.ReadStanding[prize](c) }),
+		game.Read("read", func(s prize, _ *game.PlayerContext, _ game.None) (prize, error) { return s, nil }))
+
+	seeds(t, 1, 20, func(w *world) {
+		w.games = []game.Game{{Name: "quiz", Room: room, Player: player}}
+		w.idleTimeout = time.Second
+		w.buildCluster(3, 1, true, "files")
+		ann := w.addPhone("ann", "quiz:1", 0)
+		for _, event := range []string{"join", "wait", "end"} {
+			w.callAll(event, nil, ann)
+		}
+		ann.leave(true)
+		w.run(30*time.Second, nil)
+
+		for slot := range w.slots {
+			w.do(fmt.Sprint("kill ", slot+1))
+			w.settle()
+		}
+		w.run(3*time.Second, nil)
+		w.skip(4 * time.Hour)
+		w.run(3*time.Second, nil)
+
+		reply := w.callAll("read", nil, w.addPhone("ann", "quiz:1", 0))[0].Fields()
+		if got := reply.Int("coins"); got != 7 {
+			w.fail("the leaver has %d coins, want 7", got)
+		}
 	})
 }

@@ -39,6 +39,8 @@ type match struct {
 	visitor *phone
 	calls   []int  // the acknowledged calls that the room's ledger must have
 	ending  string // the name of the last verb
+
+	hasStanding bool // a call may have published one
 }
 
 // member is a player who stays until the end of a match.
@@ -201,6 +203,7 @@ func (m *match) act() {
 func (m *match) nextNumber() int { return len(m.matches) + m.rnd.IntN(2) }
 
 func (m *match) callVerb(p *member, verb swarm.Verb) {
+	m.hasStanding = m.hasStanding || verb.Name == "PublishStanding"
 	hasLobby := m.opening == byLobby || m.opening == byCode
 	if verb.Place == swarm.InPlainRoom && m.opening == withBranches || verb.Place == swarm.InLobbyRoom && !hasLobby {
 		return

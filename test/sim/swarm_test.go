@@ -1,6 +1,7 @@
 package sim
 
 import (
+	"fmt"
 	"iter"
 	"maps"
 	"math"
@@ -10,6 +11,7 @@ import (
 	"testing"
 	"time"
 
+	"gamed/internal/branch"
 	"gamed/internal/budget"
 	"gamed/internal/entity/outcome"
 	"gamed/internal/envelope"
@@ -160,17 +162,28 @@ func (w *world) endFaults() {
 // level. Then it lets the distant timers fire, and checks again.
 func (t *tournament) checkIdle(idleRate float64) {
 	w := t.w
-	w.awaitIdle(idleRate)
+	var followed, branches []string
+	for _, m := range t.matches {
+		if m.hasStanding && m.hasDistantTimer() {
+			followed = append(followed, envelope.RoomKey(m.room))
+		}
+		location, _ := branch.ParseTopic(m.room)
+		for i := range location.Branches { // a branch expires a week after the last entry of its lead
+			branches = append(branches, envelope.RoomKey(fmt.Sprint(m.room, ".", i)))
+		}
+	}
+
+	w.awaitIdle(idleRate, append(followed, branches...)...)
 	w.skip(swarm.Absence)
 	w.skip(8 * 24 * time.Hour)
-	w.awaitIdle(idleRate)
+	w.awaitIdle(idleRate, branches...)
 	w.startScript(t.checkDistantTimers)
 	w.finishScripts()
 }
 
 // awaitIdle lets up to two hours pass, in steps: a session expires, then its room is vacant, and then both are idle. The daily sweep may
-// load an entity again, so it is enough that each has left memory once.
-func (w *world) awaitIdle(idleRate float64) {
+// load an entity again, so it is enough that each has left memory once. followed are the rooms with a standing and a distant timer.
+func (w *world) awaitIdle(idleRate float64, followed ...string) {
 	rate := math.Inf(1)
 	resident := w.keysInMemory()
 	for hops := 0; hops < 8 && !w.failed && (rate > idleRate || len(resident) > 0); hops++ {
@@ -187,7 +200,7 @@ func (w *world) awaitIdle(idleRate float64) {
 	}
 
 	for _, key := range resident {
-		w.violate("%s is in memory hours after everybody has left", key)
+		w.violate("%s is in memory hours after everybody has left; standing and timer: %v", key, slices.Contains(followed, key))
 	}
 	if rate > idleRate {
 		w.violate("%.1f messages per second after everybody has left, and %.1f before they came: %v", rate, idleRate, w.messages)
@@ -209,10 +222,14 @@ func (w *world) keysInMemory() (keys []string) {
 	return slices.DeleteFunc(slices.Compact(keys), func(key string) bool { return w.cfg.Store == store.InMemory || w.isReported(key) })
 }
 
+func (m *match) hasDistantTimer() bool {
+	return slices.Contains([]string{swarm.Expire.Name, swarm.Wait.Name, swarm.WaitToPlay.Name}, m.ending)
+}
+
 func (t *tournament) checkDistantTimers(s *script) {
 	reader := t.w.addPhone("reader", "", 0)
 	for _, m := range t.matches {
-		if !m.hasOwnName() || !slices.Contains([]string{swarm.Expire.Name, swarm.Wait.Name, swarm.WaitToPlay.Name}, m.ending) {
+		if !m.hasOwnName() || !m.hasDistantTimer() {
 			continue
 		}
 
