@@ -121,6 +121,10 @@ func (r *typedRoom[S]) handleJoin(ctx *RoomContext, payload part.Payload) {
 			answerWithError(c, err, true)
 			return
 		}
+		if wasMember && !ctx.HasMember(ctx.player) { // OnLeave has called Remove, which was meant for the old session
+			answerWithError(c, Refuse(protocol.CodeBusy, "your last session is still ending; join again"), true)
+			return
+		}
 		if h := r.joinHandlerFor(ctx.Group(ctx.player)); h != nil && !r.runHandlerAndReply(ctx, payload, h) {
 			return
 		}

@@ -157,3 +157,18 @@ func TestState_ResetToZeroIsPersisted(t *testing.T) {
 func forRuntime(create func(string) game.Room) func(string) part.RoomKind {
 	return catalog.Of(game.Game{Room: create})[0].Room
 }
+
+// Otherwise the game would seat a player who is not a member.
+func TestJoin_IsRefusedIfOnLeaveRemovesTheNewSession(t *testing.T) {
+	run(t, func(t *testing.T, r *rig) {
+		r.games["club"].Room = forRuntime(game.RoomOf(game.OnLeave(func(_ *int, c *game.RoomContext) { c.Remove(c.Player()) })))
+		r.ok("ann", "join", nil)
+
+		reload := call("ann", 9, "join", nil)
+		reload.Session = "after-a-reload"
+		r.Post(reload)
+		if replies := r.of(envelope.Reply); len(replies) != 1 || replies[0].Event != string(protocol.CodeBusy) {
+			t.Errorf("replies = %+v, want one with busy", replies)
+		}
+	})
+}
