@@ -41,6 +41,8 @@ func (w *World) recordSymptom(s entity.Symptom) {
 		if s.IsMalformed {
 			w.symptoms.unseenCast = text
 		}
+	case entity.UndoneHooks:
+		w.tb.Logf("gametest: a hook in %s was rolled back: %s", s.Topic, s.Cause)
 	case entity.Lockouts: // the test sees the rejection
 	case entity.Panics:
 		if !s.LoopsUntil.IsZero() {
