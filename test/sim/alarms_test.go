@@ -1,12 +1,12 @@
 package sim
 
 import (
-	"errors"
 	"fmt"
 	"testing"
 	"time"
 
 	"gamed/game"
+	"gamed/internal/shard"
 )
 
 // sleeper records when its timer has fired.
@@ -136,19 +136,19 @@ func TestSimAlarms_AreRebuiltFromTheStore(t *testing.T) {
 	})
 }
 
-// The nodes take their stores for broken, so they wake nothing, although they can still read.
+// The test takes the due alarms away from the nodes' wakers, so that a call is what starts each entity.
 func TestSimAlarms_RunBeforeTheNextMessage(t *testing.T) {
 	seeds(t, 1, 20, func(w *world) {
 		dueAt := w.startSleepers("files")
-		w.skip(dueAt - w.now() - 5*time.Second)
-		w.actors = append(w.actors, func() {
-			for _, n := range w.slots {
-				n.core.Partitions.SetStoreFailure(errors.New("the disk is full"))
+		later := time.Now().Add(24 * time.Hour)
+		for _, n := range w.slots {
+			for partition := range uint16(shard.Partitions) {
+				n.core.Partitions.LoadDue(partition, later, 100, func(string, bool) {})
 			}
-		})
-		w.run(20*time.Second, nil)
-		w.checkSleepers(time.Now().Add(time.Hour))
-		w.actors = w.actors[:len(w.actors)-1]
+		}
+		w.run(time.Second, nil)
+		w.skip(dueAt - w.now() + time.Minute)
+		w.checkSleepers(later)
 	})
 }
 
