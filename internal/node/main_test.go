@@ -65,7 +65,7 @@ func startTelling(t testing.TB, name string, log slog.Handler, change func(*conf
 		change(&cfg)
 	}
 
-	log = slog.NewMultiHandler(log, slog.NewTextHandler(diskChecker{t: t}, &slog.HandlerOptions{Level: slog.LevelError}))
+	log = teeErrors{Handler: log, errors: slog.NewTextHandler(diskChecker{t: t}, nil)}
 	n, err := New(Options{Config: cfg, Games: append(catalog.Of(games.All()...), tower(), vigil(), gifts()), Version: "test",
 		Log: slog.New(log).With("node", name)})
 	if err != nil {
@@ -132,4 +132,25 @@ func firstCopy(t *shard.Table, partition uint16) (id shard.NodeID, ok bool) {
 		return copies[0], true
 	}
 	return id, false
+}
+
+// teeErrors also passes errors to a second handler. slog.MultiHandler would drop the audit records, which bypass the level.
+type teeErrors struct {
+	slog.Handler
+	errors slog.Handler
+}
+
+func (h teeErrors) Enabled(ctx context.Context, level slog.Level) bool {
+	return level >= slog.LevelError || h.Handler.Enabled(ctx, level)
+}
+
+func (h teeErrors) Handle(ctx context.Context, r slog.Record) error {
+	if r.Level >= slog.LevelError {
+		_ = h.errors.Handle(ctx, r) // diskChecker never fails
+	}
+	return h.Handler.Handle(ctx, r)
+}
+
+func (h teeErrors) WithAttrs(attrs []slog.Attr) slog.Handler {
+	return teeErrors{Handler: h.Handler.WithAttrs(attrs), errors: h.errors.WithAttrs(attrs)}
 }
