@@ -239,6 +239,11 @@ func (t *turn) readContext() {
 	t.require(strings.HasSuffix(c.Topic(), ":"+c.ID()), "ID = %q in %s", c.ID(), c.Topic())
 	t.require(c.HasRole("host") && !c.IsGuest() && c.CheckPrize(0) == nil, "a caller is restricted, although there is no authentication")
 	t.require(c.Age() >= 0 && !c.Cluster().IsIsland(), "Age = %v, IsIsland = %v", c.Age(), c.Cluster().IsIsland())
+	if t.player != nil {
+		t.require(t.player.Claim("name") == "", "a player has a claim, although there are no tokens")
+	} else {
+		t.require(t.room.Displaced().Returning >= 0, "Displaced = %+v", t.room.Displaced())
+	}
 	c.Audit("call %d", t.in.ID)
 	c.Log().Debug("called", "at", c.Now(), "node", c.Cluster().Locate(t.in.Other))
 }
