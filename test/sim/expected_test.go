@@ -15,9 +15,9 @@ type expectedFailure struct {
 }
 
 var expectedFailures = []expectedFailure{
-	{name: "a full outbox discards messages", violation: `has lost the push|has a stale`, bound: "outbox: all messages", seed: 26},
+	{name: "a full outbox discards messages", violation: `has lost the push|has a stale`, bound: "outbox: all messages", seed: 77},
 	{name: "resends multiply in an overload", violation: `^slow nodes send`, isSlow: true, seed: 7},
-	{name: "a standing and a distant timer keep a room in memory", violation: `has left; standing and timer: true`, seed: 1},
+	{name: "a standing and a distant timer keep a room in memory", violation: `has left; standing and timer: true`, seed: 6},
 }
 
 // violate reports a broken invariant. It fails the run, unless the violation is expected.
