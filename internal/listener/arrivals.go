@@ -87,11 +87,11 @@ func (as *arrivals) add(c *Conn) (evicted *Conn) {
 
 	a := &arrival{conn: c, wait: clientWait{since: c.acceptedAt}}
 	a.inAll = as.all.lists[unserved].PushBack(a)
-	c.arrival.Store(a)
 	as.gauge.Inc()
 	if c.proxy != proxyAwaited {
 		as.joinGroup(a)
 	}
+	c.arrival.Store(a) // after the reads of c: its poll loop loads this before it changes the address
 	if as.all.size() <= as.limit {
 		return nil
 	}
