@@ -1,6 +1,7 @@
 package game_test
 
 import (
+	"fmt"
 	"testing"
 	"time"
 
@@ -89,4 +90,25 @@ func TestVacancy_ClosesARoomThatNobodyJoined(t *testing.T) {
 	set(seatRules{Hours: 48})
 	w.Advance(time.Minute)
 	w.Player("ann").Refused(protocol.CodeNotFound, topic, "join", nil)
+}
+
+func TestSeats_KeepOnlyTheLatestAbsentees(t *testing.T) {
+	const kept = 256
+	w := gametest.New(t, game.Game{Name: "hall", Room: game.RoomOf(
+		game.Seats(func(s seatRules) game.Seating { return game.Seating{Players: 2 * kept, InviteOnly: s.IsClosed} }),
+		game.On("set", func(s *seatRules, _ *game.RoomContext, in seatRules) (game.None, error) {
+			*s = in
+			return game.None{}, nil
+		}, game.Anyone))})
+	w.Player("referee").OK("hall:a", "set", seatRules{Hours: 1}) // only a room with state keeps seats
+	for i := range kept + 1 {
+		p := w.Player(fmt.Sprint("p", i))
+		p.OK("hall:a", "join", nil)
+		p.End()
+		w.Advance(time.Millisecond)
+	}
+	w.Player("referee").OK("hall:a", "set", seatRules{IsClosed: true})
+
+	w.Player("p0").Refused(protocol.CodeForbidden, "hall:a", "join", nil)
+	w.Player("p1").OK("hall:a", "join", nil)
 }
