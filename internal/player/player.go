@@ -336,7 +336,8 @@ func (p *Entity) hasCommittedGameState() bool {
 // hasLastingState reports whether the store must keep the player when it is evicted.
 // Without a store, a login alone does not count: it would keep every visitor in memory.
 func (p *Entity) hasLastingState() bool {
-	return p.hasCommittedGameState() || p.Timers.Len() > 0 || p.account.hasState() || p.hasLoggedIn && p.deps.Replica.HasStore()
+	hasAccount := p.account.hasState() || p.hasLoggedIn && p.deps.Replica.HasStore()
+	return p.hasCommittedGameState() || p.Timers.Len() > 0 || hasAccount
 }
 
 // OnEvicted implements shard.Entity.
