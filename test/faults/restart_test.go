@@ -15,6 +15,7 @@ import (
 	"gamed/internal/loadtest/cluster"
 	"gamed/internal/testkit"
 	"gamed/internal/testkit/tier"
+	"gamed/internal/wait"
 	"gamed/protocol"
 )
 
@@ -175,15 +176,16 @@ func TestPowerCut_AbandonedSessionsExpire(t *testing.T) {
 		defer ann.Abort()
 
 		call(ann, "chat:lobby", "join")
-		time.Sleep(2 * time.Minute) // sessions that an outage has displaced live this much longer
-		s.must(s.await(func() error {
+		checkExpired := func() error {
 			who := call(ann, "chat:lobby", "who")
 			matches := call(ann, "duel:", "list")
 			if strings.Contains(who, `"p`) || strings.Contains(matches, "duel:") {
 				return fmt.Errorf("chat members = %s, matches = %s, want no expired players and no matches", who, matches)
 			}
 			return nil
-		}))
+		}
+		const displacedGrace = 2 * time.Minute // sessions that an outage has displaced live this much longer
+		s.must(wait.Poll(t.Context(), displacedGrace+time.Minute, checkExpired))
 	})
 }
 
