@@ -39,6 +39,7 @@ import (
 	"gamed/internal/player"
 	"gamed/internal/poison"
 	"gamed/internal/replica"
+	"gamed/internal/resend"
 	"gamed/internal/room"
 	"gamed/internal/sched"
 	"gamed/internal/shard"
@@ -90,6 +91,7 @@ type Options struct {
 // Core runs the entities of one node. Any goroutine may call its methods, unless their comments say otherwise.
 type Core struct {
 	Router      *shard.Router
+	Prober      *resend.Prober
 	Workers     *shard.Workers
 	Partitions  *replica.Partitions
 	StoreWriter *replica.StoreWriter // nil without a store. The caller runs it, and stops it last
@@ -108,7 +110,9 @@ type Core struct {
 	workerMonitors  workerMonitors
 	early           earlyMessages
 	calls           nodeCalls
-	probes          probeQueue
+	clockProbes     probeQueue[string, *stoppage.Probe] // by topic
+	lossProbes      *lossProbes
+	received        envelope.KindCounts
 	stalls          stoppage.StallDetector
 	peerHealth      peerHealth
 	backupHold      backupHold
@@ -140,10 +144,14 @@ func New(opt Options) *Core {
 		building: map[uint16]uint64{}, peerHealth: peerHealth{epoch: time.Now()}, resyncs: resyncQueue{wake: make(chan struct{}, 1)}}
 	reg := opt.Registerer
 	reportPanic := opt.Workers.Panicked
-	c.registerMetrics(reg)
 	c.Handlers = handlers.NewRegistry(reg)
 	c.Router = shard.NewRouter(opt.Cluster.Self(), localNode{c}, localNode{c})
+	c.Prober = resend.NewProber(c.Router, opt.Cluster.Link)
+	c.lossProbes = newLossProbes(c)
+	c.clockProbes.pass = c.passClockProbes
+	c.registerMetrics(reg)
 	c.Gateway = gateway.New(c.Router, opt.Clock, opt.Cluster.Link)
+	c.Gateway.Sender.Prober = c.Prober
 	c.Gateway.AfterWelcome = c.correctDegradedStatus
 	c.Partitions = replica.NewPartitions(c.partitionsOptions())
 	policy := &replica.Policy{Router: c.Router, Partitions: c.Partitions}
@@ -152,7 +160,7 @@ func New(opt Options) *Core {
 	c.Symptoms = entity.NewSymptomRegistry(opt.Log, reg)
 	common := entity.Deps{Replica: policy, Clock: opt.Clock, Games: opt.Games, Tasks: c.tasks, Cluster: clusterInfo{c.Router, &c.opt},
 		OnDeadLetter: reportPanic, OnQuarantined: opt.Banned, Log: opt.Log, Problems: &c.Problems, AuditLog: opt.AuditLog,
-		Handlers: c.Handlers, Guard: opt.Guard, GameLog: opt.GameLog,
+		Handlers: c.Handlers, Guard: opt.Guard, GameLog: opt.GameLog, Prober: c.Prober,
 		Link: opt.Cluster.Link, Memory: opt.Memory, Guests: opt.Guests, OnSymptom: func(s entity.Symptom) { c.Symptoms.Record(time.Now(), s) }}
 	c.Players = &player.Deps{Deps: common, Metrics: player.NewMetrics(reg),
 		SessionTTL: opt.SessionTTL, HeartbeatMS: opt.Heartbeat.Milliseconds(), Limits: opt.Limits, Degraded: c.IsDegraded,
@@ -161,6 +169,7 @@ func New(opt Options) *Core {
 		JoinBatchWait: 100 * time.Millisecond}
 	o := opt.Workers
 	c.Relays = relay.New(min(o.Workers, 4), func(id uint64) relay.Sink { return c.Gateway.Conn(id) }, c.Router, c.rooms.Metrics.Lost.Inc)
+	c.Relays.Sender.Prober = c.Prober
 	c.Relays.MailboxBytes = opt.Memory.Share(mailboxShare)
 	o.MailboxBytes = opt.Memory.Share(mailboxShare)
 	o.New = c.newEntity
@@ -209,6 +218,10 @@ func (c *Core) registerMetrics(reg prometheus.Registerer) {
 	metric.Of(reg, "replica").CounterFunc("stream_restarts_total",
 		"Replication streams that were restarted, for example after a lost message. Each restart compares a partition with its copy.",
 		func() uint64 { return c.Partitions.StreamRestarts() })
+	mesh := metric.Of(reg, "mesh")
+	mesh.CountersFunc("messages_total", "Messages of players, rooms and copies received from other nodes.", "kind", c.received.All)
+	mesh.CountersFunc("resends_total", "Messages sent again after a loss, a rejection or a failover. A batch counts once.", "kind",
+		c.Prober.Resends.All)
 }
 
 // fillWindow throttles the snapshots for a replica that is catching up: the next ones are sent only while fewer bytes than this are queued
@@ -228,7 +241,7 @@ func (c *Core) partitionsOptions() replica.PartitionsOptions {
 	}
 
 	return replica.PartitionsOptions{HasIncompleteFiles: hasIncompleteFiles, Self: cluster.Self(), Store: c.opt.StoreKind,
-		Send: cluster.Send, SendCommitted: c.sendToNodeOrEntity,
+		Send: cluster.Send, SendCommitted: c.sendToNodeOrEntity, Reject: c.handleUndeliverable,
 		Filled: func(table uint64, partitions shard.PartitionSet) {
 			cluster.Submit(consensus.Filled{Table: table, Partitions: partitions})
 		},

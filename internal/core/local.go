@@ -12,6 +12,7 @@ import (
 	"gamed/internal/envelope"
 	"gamed/internal/part"
 	"gamed/internal/player"
+	"gamed/internal/resend"
 	"gamed/internal/room"
 	"gamed/internal/shard"
 )
@@ -135,6 +136,8 @@ func (l localNode) HandleForNode(from envelope.NodeID, e *envelope.Envelope) {
 		envelope.Open(e, func(m *membership.Share) { l.Players.Shares.Put(time.Now(), m) })
 	case envelope.Probe:
 		envelope.Open(e, l.queueProbe)
+	case envelope.LossProbe:
+		envelope.Open(e, func(m *resend.Probe) { l.lossProbes.receive(from, m) })
 	case envelope.BarrierPassed:
 		envelope.Open(e, l.Gateway.HandleBarrierPassed)
 	case envelope.Closed:

@@ -19,55 +19,19 @@ import (
 // The first two steps are the same for all rooms. So the waiting probes make one pass through them together, and ten thousand rooms cost no
 // more than one.
 
-// probeQueue holds the probes that wait for the next pass.
-type probeQueue struct {
-	mu        sync.Mutex                 // guards what follows
-	byTopic   map[string]*stoppage.Probe // a room's newer probe replaces its older one
-	isPassing bool                       // a pass runs, or is scheduled
-	beganAt   time.Time                  // start of the last pass
-}
-
-// minPassInterval is the shortest time from one pass to the next. Each wakes all workers.
-const minPassInterval = 5 * time.Millisecond
-
 func (c *Core) queueProbe(m *stoppage.Probe) {
 	m.ApplyCutOffs(time.Now(), c.gate)
-
-	queue := &c.probes
-	queue.mu.Lock()
-	defer queue.mu.Unlock()
-	if queue.byTopic == nil {
-		queue.byTopic = map[string]*stoppage.Probe{}
-	}
-	queue.byTopic[m.Topic] = m
-	c.scheduleProbePass()
+	c.clockProbes.add(m.Topic, m)
 }
 
-// scheduleProbePass starts a pass soon, on another goroutine: the caller may hold a partition's lock. The caller must hold the queue's
-// mutex.
-func (c *Core) scheduleProbePass() {
-	queue := &c.probes
-	if !queue.isPassing && len(queue.byTopic) > 0 && !c.closed.Load() {
-		queue.isPassing = true
-		sched.AfterFunc(minPassInterval-time.Since(queue.beganAt), c.runProbePass)
-	}
-}
-
-func (c *Core) runProbePass() {
-	queue := &c.probes
-	queue.mu.Lock()
-	probes := queue.byTopic
-	queue.byTopic = nil
-	queue.beganAt = time.Now()
-	queue.mu.Unlock()
-
+func (c *Core) passClockProbes(probes map[string]*stoppage.Probe, done func()) {
 	passWorkers := func() {
 		readUntil := time.Now()
 		var once sync.Once
 		// Blocked workers are not awaited. Otherwise one of them would delay all replies, and every room would stop its clock as in an outage.
 		// The urgent calls that wait for such a worker stay unanswered, and the reply reports that in Probed.OldestOpenCall.
 		c.Workers.EachUnlessStuck((*shard.Worker).KeepPrompt, func([]*shard.Worker) {
-			once.Do(func() { sched.AfterFunc(0, func() { c.finishProbePass(probes, readUntil) }) })
+			once.Do(func() { sched.AfterFunc(0, func() { c.answerClockProbes(probes, readUntil, done) }) })
 		})
 	}
 
@@ -78,7 +42,8 @@ func (c *Core) runProbePass() {
 	c.opt.AfterInput(func() { sched.AfterFunc(0, passWorkers) })
 }
 
-func (c *Core) finishProbePass(probes map[string]*stoppage.Probe, readUntil time.Time) {
+func (c *Core) answerClockProbes(probes map[string]*stoppage.Probe, readUntil time.Time, done func()) {
+	defer done()
 	var oldestCalls map[string]time.Time
 	for topic, probe := range sched.Range(probes) {
 		if probe.WantsCalls && oldestCalls == nil {
@@ -92,11 +57,6 @@ func (c *Core) finishProbePass(probes map[string]*stoppage.Probe, readUntil time
 		}
 		c.Relays.AnswerProbe(probe, answer)
 	}
-
-	c.probes.mu.Lock()
-	defer c.probes.mu.Unlock()
-	c.probes.isPassing = false
-	c.scheduleProbePass()
 }
 
 // observeStall reports whether this node has an outage, see stoppage.StallDetector.

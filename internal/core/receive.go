@@ -15,6 +15,7 @@ import (
 
 // Receive handles a message from another node. e and its bytes are valid only during the call.
 func (c *Core) Receive(from shard.NodeID, e *envelope.Envelope) {
+	c.received.Add(e.Kind)
 	switch {
 	case e.Kind == envelope.Replicate, e.Kind == envelope.Confirm, e.Kind == envelope.Sync:
 		c.Partitions.Receive(from, e)
@@ -93,4 +94,14 @@ func (early *earlyMessages) deliverReadyOrExpire(c *Core, now time.Time) {
 			delete(early.queues, k)
 		}
 	}
+}
+
+// partitions returns the partitions for which messages wait.
+func (early *earlyMessages) partitions() (set shard.PartitionSet) {
+	early.mu.Lock()
+	defer early.mu.Unlock()
+	for k := range sched.Range(early.queues) {
+		set.Add(k.partition)
+	}
+	return set
 }

@@ -29,6 +29,7 @@ import (
 	"gamed/internal/part"
 	"gamed/internal/poison"
 	"gamed/internal/replica"
+	"gamed/internal/resend"
 	"gamed/internal/shard"
 	"gamed/internal/shard/actor"
 	"gamed/internal/state"
@@ -48,6 +49,7 @@ type Deps struct {
 	Log           *slog.Logger
 	GameLog       *slog.Logger // for the games' own lines; nil: Log
 	Problems      *ProblemRegistry
+	Prober        *resend.Prober // may be nil in tests
 	// Link returns the number of the link to a node. If it has changed, messages that were sent before may be lost.
 	Link     func(envelope.NodeID) uint64
 	AuditLog *logging.Audit // nil without authentication
@@ -150,6 +152,11 @@ func (r *Runtime) Init(d *Deps, l *Local, key string, host Host) {
 	r.host = host
 	_, isPlayer := envelope.PlayerOf(key)
 	r.isRoom = !isPlayer
+}
+
+// Sender returns the source of the paths for the entity's resend timers.
+func (r *Runtime) Sender() resend.Sender {
+	return resend.Sender{Prober: r.deps.Prober, Outbox: &r.Outbox}
 }
 
 // Start prepares for one message.

@@ -1,6 +1,9 @@
 package envelope
 
-import "fmt"
+import (
+	"fmt"
+	"sync/atomic"
+)
 
 // Kind is the type of a message. The numbers are on the wire: add a new kind at the end, and never reuse a number.
 type Kind uint8
@@ -119,6 +122,9 @@ const (
 	NodeCall
 	NodeReply
 
+	// Package resend.
+	LossProbe
+
 	kindCount // one past the last kind
 )
 
@@ -153,6 +159,7 @@ var kinds = [kindCount]struct {
 	AskReceipt: {"ask-receipt", false}, Receipt: {"receipt", true}, Repair: {"repair", false},
 	HealthProbe: {"health-probe", false}, HealthReply: {"health-reply", false},
 	NodeCall: {"node-call", true}, NodeReply: {"node-reply", false},
+	LossProbe: {"loss-probe", false},
 }
 
 func (k Kind) String() string {
@@ -167,3 +174,24 @@ func (k Kind) ToEntity() bool { return k < kindCount && kinds[k].isToEntity }
 
 // IsCall reports whether the entity From retries such a message until it has a Reply.
 func (k Kind) IsCall() bool { return k == Call || k == Resume || k == Leave }
+
+// UsesReserve reports whether such a message may fill a lane to twice its limit. Otherwise a flood of calls would keep out the probes, and
+// would break the replication streams, each of which then has to compare a whole partition.
+func (k Kind) UsesReserve() bool {
+	return k == LossProbe || k == Replicate || k == Confirm || k == Sync
+}
+
+// KindCounts counts messages by kind. The zero value is ready, and safe for concurrent use.
+type KindCounts [kindCount]atomic.Uint64
+
+// Add counts one message.
+func (c *KindCounts) Add(k Kind) { c[k].Add(1) }
+
+// All yields the name and count of each kind that has occurred.
+func (c *KindCounts) All(yield func(string, uint64) bool) {
+	for k := range kindCount {
+		if n := c[k].Load(); n > 0 && !yield(k.String(), n) {
+			return
+		}
+	}
+}

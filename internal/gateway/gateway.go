@@ -22,6 +22,7 @@ import (
 	"gamed/internal/envelope"
 	"gamed/internal/limit"
 	"gamed/internal/part"
+	"gamed/internal/resend"
 	"gamed/internal/sched"
 	"gamed/internal/shard"
 	"gamed/protocol"
@@ -51,6 +52,8 @@ type Conn interface {
 type Gateway struct {
 	// AfterWelcome, if not nil, is called when a connection has received its WELCOME. It must not block. Set it before the first Hello.
 	AfterWelcome func(c Conn, w protocol.Welcome)
+	// Sender decides about resends. Set it before the first Hello.
+	Sender resend.Sender
 
 	router      *shard.Router
 	clock       *clock.Clock

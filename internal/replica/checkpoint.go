@@ -1,6 +1,11 @@
 package replica
 
-import "gamed/internal/store"
+import (
+	"slices"
+
+	"gamed/internal/shard"
+	"gamed/internal/store"
+)
 
 // Checkpoint is the state that an entity had at some moment. Later changes of the entity do not delay its commit. Any goroutine may use it.
 type Checkpoint struct {
@@ -28,4 +33,19 @@ func (c Checkpoint) IsCommitted() bool {
 	c.partition.mu.Lock()
 	defer c.partition.mu.Unlock()
 	return c.partition.owner != nil && !c.partition.isAwaitingCopiesOrStore(c.version, c.toStore)
+}
+
+// IsSettled reports whether the checkpoint is committed, or this node no longer owns its partition.
+func (c Checkpoint) IsSettled() bool { return c.IsCommitted() || !c.partition.isOwned.Load() }
+
+// Unreplicated returns a checkpoint for each partition in which messages wait for the copies. The checkpoints ignore the store.
+func (ps *Partitions) Unreplicated() (list []Checkpoint) {
+	for number := range uint16(shard.Partitions) {
+		p := ps.lockPartition(number)
+		if p.owner != nil && slices.ContainsFunc(p.owner.waiting, func(r *Record) bool { return len(r.held) > 0 }) {
+			list = append(list, Checkpoint{partition: p, version: p.currentVersion()})
+		}
+		p.mu.Unlock()
+	}
+	return list
 }

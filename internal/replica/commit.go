@@ -6,6 +6,7 @@ import (
 	"sync"
 	"time"
 
+	"gamed/internal/shard"
 	"gamed/internal/state"
 	"gamed/internal/store"
 )
@@ -15,6 +16,7 @@ import (
 type heldMessage struct {
 	outgoingMessage
 	version, durable store.Version
+	number           uint64 // see Outbox.Mark
 }
 
 // buffers are for encoded changes, which are needed only until they are sent.
@@ -97,8 +99,12 @@ func (p *partition) sendOrHoldMessage(r *Record, s *outgoingMessage) {
 	switch {
 	case r == nil || !r.isWaiting:
 		p.parent.opt.SendCommitted(&s.env, s.node)
-	case !maxHeldEver.IsReached(len(r.held)): // beyond that it is lost, as on a full link
-		h := heldMessage{outgoingMessage: *s, version: r.version, durable: r.versionToStore(s.barrier)}
+	case maxHeldEver.IsReached(len(r.held)):
+		if reject := p.parent.opt.Reject; reject != nil {
+			reject(&s.env, shard.ErrBusy)
+		}
+	default:
+		h := heldMessage{outgoingMessage: *s, version: r.version, durable: r.versionToStore(s.barrier), number: p.lastHeld.Add(1)}
 		h.env.Payload = bytes.Clone(s.env.Payload)
 		r.held = append(r.held, h)
 		if !p.isAwaitingCopiesOrStore(h.version, h.durable) { // h is committed, and no later confirmation may come to release it

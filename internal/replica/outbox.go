@@ -154,6 +154,31 @@ func (o *Outbox) WouldHold(b Barrier) bool {
 	return r.awaitsFlush || p.isAwaitingCopiesOrStore(r.version, r.versionToStore(b))
 }
 
+// Mark implements resend.Outbox.
+func (o *Outbox) Mark() uint64 {
+	if o.partition == nil {
+		return 0
+	}
+	return o.partition.lastHeld.Load()
+}
+
+// Holds implements resend.Outbox. A room may have thousands of timers and held messages, so only the oldest ones are compared with key.
+func (o *Outbox) Holds(mark uint64, key string) bool {
+	const maxCompared = 64
+	if o.record == nil || !o.MustHold() {
+		return false
+	}
+
+	o.partition.mu.Lock()
+	defer o.partition.mu.Unlock()
+	for i := 0; i < len(o.record.held) && o.record.held[i].number <= mark; i++ {
+		if key == "" || o.record.held[i].env.Key == key || i == maxCompared {
+			return true
+		}
+	}
+	return false
+}
+
 // MayLackDurableChange reports whether the entity has an unpersisted durable change, or the outbox cannot know yet.
 func (o *Outbox) MayLackDurableChange() bool {
 	if o.record == nil || !o.MustHold() {

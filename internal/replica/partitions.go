@@ -53,6 +53,8 @@ type PartitionsOptions struct {
 	Send func(to envelope.NodeID, e *envelope.Envelope) error
 	// SendCommitted sends a message whose state is committed. It goes to node, or to the entity of its key if node is zero.
 	SendCommitted func(e *envelope.Envelope, node envelope.NodeID)
+	// Reject gets the messages that a full outbox cannot hold. Like SendCommitted, it runs while a partition is locked. It may be nil.
+	Reject func(e *envelope.Envelope, reason error)
 	// ReadWholeState calls f on the worker of an entity, with the entity's whole state, or with nil if it is not in memory. f calls back into
 	// Partitions.
 	ReadWholeState func(key string, f func(whole *state.Change))
@@ -77,9 +79,10 @@ type PartitionsOptions struct {
 
 // partition is this node's replica of one partition.
 type partition struct {
-	parent  *Partitions
-	number  uint16
-	isOwned atomic.Bool // owner is set
+	parent   *Partitions
+	number   uint16
+	isOwned  atomic.Bool   // owner is set
+	lastHeld atomic.Uint64 // the number of the last held message
 
 	mu         sync.Mutex // guards what follows
 	role       shard.Role

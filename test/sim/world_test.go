@@ -315,7 +315,11 @@ func (n *node) Send(to shard.NodeID, e *envelope.Envelope) error {
 	}
 
 	lane := link.other
-	isFull := laneEnvelopes.IsReached(lane.dataCount) || laneBytes.IsExceeded(lane.dataBytes+sizeInLane(encoded))
+	factor := 1
+	if e.Kind.UsesReserve() {
+		factor = 2
+	}
+	isFull := laneEnvelopes.IsReached(lane.dataCount/factor) || laneBytes.IsExceeded((lane.dataBytes+sizeInLane(encoded))/factor)
 	if isFull || n.isClogged(to, e) {
 		n.w.logEnvelope(n.id.Name+" has a full lane to "+to.Name, e)
 		return mesh.ErrBusy

@@ -104,9 +104,15 @@ func (l *lane) enqueueEnvelope(e *envelope.Envelope) error {
 		return l.unlockAndCountDrop(DropNoLink, ErrNoLink)
 	}
 
+	maxBytes, maxFrames := l.maxBytes, l.maxFrames
+	if e.Kind.UsesReserve() {
+		maxBytes *= 2
+		maxFrames *= 2
+	}
+
 	was := len(l.buf)
 	waiting := was + len(l.inFlight)
-	if waiting > 0 && waiting+len(e.Payload) > l.maxBytes || l.frames+l.inFlightFrames >= l.maxFrames {
+	if waiting > 0 && waiting+len(e.Payload) > maxBytes || l.frames+l.inFlightFrames >= maxFrames {
 		return l.unlockAndCountDrop(DropBusy, ErrBusy)
 	}
 
@@ -115,7 +121,7 @@ func (l *lane) enqueueEnvelope(e *envelope.Envelope) error {
 		l.buf = buf
 		return l.unlockAndCountDrop(DropTooLarge, ErrTooLarge)
 	}
-	if waiting > 0 && len(buf)+len(l.inFlight) > l.maxBytes {
+	if waiting > 0 && len(buf)+len(l.inFlight) > maxBytes {
 		l.buf = buf[:was]
 		return l.unlockAndCountDrop(DropBusy, ErrBusy)
 	}

@@ -21,6 +21,7 @@ import (
 	"gamed/internal/entity/stream"
 	"gamed/internal/envelope"
 	"gamed/internal/knob"
+	"gamed/internal/resend"
 	"gamed/internal/sched"
 	"gamed/internal/shard/actor"
 	"gamed/protocol"
@@ -44,6 +45,8 @@ type Sink interface {
 type Relays struct {
 	// MailboxBytes limits the memory for queued pushes; 0: no limit. Set it before the first Handle.
 	MailboxBytes int
+	// Sender decides about resends. Set it before the first Handle.
+	Sender resend.Sender
 
 	lookup    func(conn uint64) Sink // returns nil if the connection has ended
 	router    Router
@@ -62,6 +65,7 @@ type relayItem struct {
 	closedConn   uint64                  // not 0: the connection that ended
 	wasSentAway  bool                    // with closedConn, see stoppage.EndedSocket
 	probe        *pendingProbe           // not nil: a probe to reply to
+	reached      func()                  // not nil: see AfterQueued
 	releasedConn uint64                  // not 0: the connection for which the stream of env.Topic continues after env.Offset
 	resendFilter func(topic string) bool // not nil: selects the topics whose rooms are asked for missing pushes
 }
@@ -162,5 +166,18 @@ func (rs *Relays) Linked(matches func(topic string) bool) {
 func (rs *Relays) RemoveConn(conn uint64, wasSentAway bool) {
 	for _, b := range rs.mailboxes {
 		_ = b.PutAlways(relayItem{closedConn: conn, wasSentAway: wasSentAway}) // if the mailbox is closed, there is nothing to forget
+	}
+}
+
+// AfterQueued calls done on a new goroutine, when the relays have handled all that is queued now. After Close it never does.
+func (rs *Relays) AfterQueued(done func()) {
+	var count atomic.Int64
+	reached := func() {
+		if count.Add(1) == int64(len(rs.mailboxes)) {
+			sched.Go(done)
+		}
+	}
+	for _, b := range rs.mailboxes {
+		_ = b.PutAlways(relayItem{reached: reached})
 	}
 }

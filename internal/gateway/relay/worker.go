@@ -134,6 +134,8 @@ func (r *relayWorker) handleItem(it *relayItem) {
 		delete(r.conns, it.closedConn)
 		delete(r.detachedOffsets, it.closedConn)
 		delete(r.earlyReleases, it.closedConn)
+	case it.reached != nil:
+		it.reached()
 	case it.probe != nil:
 		r.answerProbe(it.probe)
 	case it.releasedConn != 0:

@@ -1,7 +1,11 @@
 // Package metric creates and registers Prometheus metrics in one step.
 package metric
 
-import "github.com/prometheus/client_golang/prometheus"
+import (
+	"iter"
+
+	"github.com/prometheus/client_golang/prometheus"
+)
 
 // Group creates the metrics of one subsystem. Its methods panic if a name is registered already.
 type Group struct {
@@ -45,6 +49,16 @@ func (g Group) Gauges(name, help string, labels ...string) *prometheus.GaugeVec 
 func (g Group) CounterFunc(name, help string, value func() uint64) {
 	read := func() float64 { return float64(value()) }
 	register(g, prometheus.NewCounterFunc(prometheus.CounterOpts{Name: g.prefix + name, Help: help}, read))
+}
+
+// CountersFunc creates a counter with one label that is read on each scrape.
+func (g Group) CountersFunc(name, help, label string, values iter.Seq2[string, uint64]) {
+	description := prometheus.NewDesc(g.prefix+name, help, []string{label}, nil)
+	register(g, Collector(func(to chan<- prometheus.Metric) {
+		for labelValue, count := range values {
+			to <- prometheus.MustNewConstMetric(description, prometheus.CounterValue, float64(count), labelValue)
+		}
+	}, description))
 }
 
 // GaugeFunc creates a gauge that is read on each scrape.

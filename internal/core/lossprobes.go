@@ -1,0 +1,77 @@
+package core
+
+import (
+	"slices"
+
+	"gamed/internal/envelope"
+	"gamed/internal/replica"
+	"gamed/internal/resend"
+	"gamed/internal/sched"
+	"gamed/internal/shard"
+)
+
+// lossProbes takes each resend.Probe through the queues in which a message, or its reply, can wait on this node:
+//
+//	a probe:   all workers → all relays → the outboxes, until the copies have confirmed
+//	its reply: all workers → all relays
+type lossProbes struct {
+	core            *Core
+	probes, replies probeQueue[shard.NodeID, *resend.Probe]
+}
+
+func newLossProbes(c *Core) *lossProbes {
+	l := &lossProbes{core: c}
+	l.probes.pass = l.passProbes
+	l.replies.pass = l.passReplies
+	return l
+}
+
+func (l *lossProbes) receive(from shard.NodeID, m *resend.Probe) {
+	if m.IsReply {
+		l.replies.add(from, m)
+	} else {
+		l.probes.add(from, m)
+	}
+}
+
+// afterQueued calls done on a goroutine of its own.
+func (l *lossProbes) afterQueued(done func(shard.Skipped)) {
+	c := l.core
+	early := c.early.partitions()
+	c.Workers.AfterQueued(func(skipped shard.Skipped) {
+		skipped.Partitions.AddAll(&early)
+		c.Relays.AfterQueued(func() { done(skipped) })
+	})
+}
+
+func (l *lossProbes) passProbes(probes map[shard.NodeID]*resend.Probe, done func()) {
+	c := l.core
+	l.afterQueued(func(skipped shard.Skipped) {
+		l.afterCommit(c.Partitions.Unreplicated(), func() {
+			for from, probe := range sched.Range(probes) {
+				probe.IsReply = true
+				probe.Skipped = skipped
+				_ = c.Router.ToNode(from, envelope.Pack("", probe)) // its sender repeats it
+			}
+			done()
+		})
+	})
+}
+
+func (l *lossProbes) afterCommit(pending []replica.Checkpoint, done func()) {
+	pending = slices.DeleteFunc(pending, replica.Checkpoint.IsSettled)
+	if len(pending) == 0 || l.core.closed.Load() {
+		done()
+		return
+	}
+	sched.AfterFunc(minPassInterval, func() { l.afterCommit(pending, done) })
+}
+
+func (l *lossProbes) passReplies(replies map[shard.NodeID]*resend.Probe, done func()) {
+	l.afterQueued(func(shard.Skipped) {
+		for from, reply := range sched.Range(replies) {
+			l.core.Prober.Returned(from, reply)
+		}
+		done()
+	})
+}

@@ -1,0 +1,111 @@
+package resend
+
+import (
+	"maps"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"gamed/internal/envelope"
+	"gamed/internal/shard"
+	"gamed/internal/timing"
+)
+
+// Probe passes all queues of a node, and then those of its sender. Its reply is the same message with IsReply.
+type Probe struct {
+	Number  uint64        `msgpack:"number"`
+	SentAt  time.Duration `msgpack:"sent_at"` // by its sender's clock
+	IsReply bool          `msgpack:"is_reply"`
+	Skipped shard.Skipped `msgpack:"skipped"` // of a reply
+}
+
+// Kind implements envelope.Message.
+func (*Probe) Kind() envelope.Kind { return envelope.LossProbe }
+
+// Router sends probes. shard.Router implements it.
+type Router interface {
+	Self() envelope.NodeID
+	Table() *shard.Table
+	ToNode(n envelope.NodeID, e *envelope.Envelope) error
+}
+
+// minProbeInterval limits the probes to one node. A client can make a call overdue, and each probe wakes all workers.
+const minProbeInterval = 50 * time.Millisecond
+
+// Prober sends the probes of one node, and remembers the last reply of each peer. It sends only while a timer waits, so a healthy cluster
+// has no probes. It is safe for concurrent use.
+type Prober struct {
+	// Resends counts the messages that were sent again. A batch counts once.
+	Resends envelope.KindCounts
+
+	router     Router
+	link       func(envelope.NodeID) uint64
+	epoch      time.Time
+	lastNumber atomic.Uint64
+
+	mu    sync.Mutex
+	peers map[envelope.NodeID]*peer
+}
+
+type peer struct {
+	sent      Probe
+	returned  Probe
+	roundTrip time.Duration
+}
+
+// NewProber creates a prober. link returns the number of the link to a node, or 0 if there is none.
+func NewProber(router Router, link func(envelope.NodeID) uint64) *Prober {
+	return &Prober{router: router, link: link, epoch: time.Now(), peers: map[envelope.NodeID]*peer{}}
+}
+
+func (p *Prober) nextNumber() uint64 {
+	if p == nil {
+		return 0
+	}
+	return p.lastNumber.Load() + 1
+}
+
+// check reports whether a probe with at least this number has returned from a node, and has not skipped the entity key.
+func (p *Prober) check(node envelope.NodeID, key string, number uint64) (roundTrip time.Duration, hasPassed bool) {
+	if node.IsZero() {
+		return 0, false
+	}
+
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	target := p.peerOf(node)
+	if target.returned.Number >= number && !target.returned.Skipped.Has(key) {
+		return target.roundTrip, true
+	}
+
+	interval := minProbeInterval
+	if target.sent.Number > target.returned.Number { // only probes repeat on time alone
+		interval = timing.Resend
+	}
+	if now := time.Since(p.epoch); target.sent.Number == 0 || now-target.sent.SentAt >= interval {
+		probe := Probe{Number: p.lastNumber.Add(1), SentAt: now}
+		if p.router.ToNode(node, envelope.Pack("", &probe)) == nil {
+			target.sent = probe
+		}
+	}
+	return 0, false
+}
+
+func (p *Prober) peerOf(node envelope.NodeID) *peer {
+	if p.peers[node] == nil {
+		table := p.router.Table()
+		maps.DeleteFunc(p.peers, func(id envelope.NodeID, _ *peer) bool { return !table.Has(id) && p.link(id) == 0 })
+		p.peers[node] = &peer{}
+	}
+	return p.peers[node]
+}
+
+// Returned records a reply that has passed this node's queues too. Do not call it from Router.ToNode.
+func (p *Prober) Returned(from envelope.NodeID, reply *Probe) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if target := p.peers[from]; target != nil && target.returned.Number < reply.Number && reply.Number <= target.sent.Number {
+		target.returned = *reply
+		target.roundTrip = time.Since(p.epoch) - reply.SentAt
+	}
+}
