@@ -8,6 +8,7 @@ import (
 
 	"gamed/internal/envelope"
 	"gamed/internal/knob"
+	"gamed/internal/resend"
 	"gamed/internal/sched"
 	"gamed/protocol"
 )
@@ -20,12 +21,19 @@ import (
 type heldPushes struct {
 	topic    string
 	frames   []byte
-	until    time.Time
-	isRepair bool // the client has the stream up to the first of the frames
+	release  resend.Timer // due when the reply or the state is lost
+	isRepair bool         // the client has the stream up to the first of the frames
 }
 
-// After this timeout the reply was probably lost in a node failure. The client will retry, and the stream resumes.
-const holdTimeout = 3 * time.Second
+// hold begins to buffer a subscriber's pushes.
+func (r *relayWorker) hold(sub *subscriber, held *heldPushes) {
+	held.release.Sent(time.Now(), resend.Call, r.pathOfRelease())
+	sub.held = held
+	r.holds[sub] = true
+}
+
+// pathOfRelease is the path of the reply or state that ends a hold. It passes the room and the player's entity.
+func (r *relayWorker) pathOfRelease() resend.Path { return r.relays.Sender.ToAll(envelope.Attach) }
 
 // maxHeldBytes applies to each stream and client. It is 150 ms of a large state transfer, and less than a socket's send queue.
 var maxHeldBytes = knob.New("relay: bytes behind a join", 192<<10, 256)
@@ -64,8 +72,7 @@ func (r *relayWorker) holdPushesUntilJoinReply(sub *subscriber, e *envelope.Enve
 	}
 
 	if e.Flags.Has(envelope.FlagHold) {
-		sub.held = &heldPushes{topic: e.Topic, until: time.Now().Add(holdTimeout)}
-		r.holds[sub] = true
+		r.hold(sub, &heldPushes{topic: e.Topic})
 	}
 }
 
@@ -112,7 +119,7 @@ func (r *relayWorker) releaseHeldPushes(sub *subscriber, afterOffset uint64) {
 	}
 }
 
-// releaseOverdueHeldPushes releases the streams that were held back for holdTimeout. A client that waited for a topic's state has to resume
+// releaseOverdueHeldPushes releases the streams whose reply or state was lost. A client that waited for a topic's state has to resume
 // to get it.
 func (r *relayWorker) releaseOverdueHeldPushes() {
 	if len(r.holds) == 0 {
@@ -121,7 +128,7 @@ func (r *relayWorker) releaseOverdueHeldPushes() {
 
 	now := time.Now()
 	for sub := range sched.Range(r.holds) {
-		if now.Before(sub.held.until) {
+		if !sub.held.release.IsDue(now, r.pathOfRelease()) {
 			continue
 		}
 		if sub.held.isRepair {

@@ -11,15 +11,14 @@ import (
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
-
 	"go.uber.org/goleak"
 
 	"gamed/internal/entity/stream"
+	"gamed/internal/envelope"
 	"gamed/internal/envelope/envelopetest"
 	"gamed/internal/part"
-
-	"gamed/internal/envelope"
 	"gamed/internal/testkit/tier"
+	"gamed/internal/timing"
 	"gamed/protocol"
 )
 
@@ -345,7 +344,7 @@ func TestRelay_FillsGap(t *testing.T) {
 			t.Fatalf("Resend offsets = %v, want [1]", q)
 		}
 
-		time.Sleep(3*requestInterval + time.Millisecond) // the reply is lost
+		time.Sleep((1+2+4)*timing.UrgentResend + time.Millisecond) // the reply is lost
 		if q := batch.questions(); len(q) != 3 {
 			t.Fatalf("Resend retries = %v, want three", q)
 		}

@@ -1,8 +1,6 @@
 package relay
 
 import (
-	"time"
-
 	"gamed/internal/entity/membership"
 	"gamed/internal/entity/stream"
 	"gamed/internal/envelope"
@@ -33,8 +31,7 @@ func (r *relayWorker) beginRepair(rl *topicRelay, e *envelope.Envelope) {
 		if sub.held != nil {
 			return
 		}
-		sub.held = &heldPushes{topic: rl.topic, until: time.Now().Add(holdTimeout), isRepair: true}
-		r.holds[sub] = true
+		r.hold(sub, &heldPushes{topic: rl.topic, isRepair: true})
 		ask := envelope.Pack(envelope.PlayerPrefix+sub.name, &membership.AskMember{Topic: rl.topic, HeldConn: sub.conn})
 		_ = r.relays.router.Route(ask) // otherwise the hold times out
 	}

@@ -6,6 +6,7 @@ import (
 
 	"gamed/internal/entity/stream"
 	"gamed/internal/envelope"
+	"gamed/internal/resend"
 	"gamed/internal/sched"
 )
 
@@ -47,19 +48,20 @@ func (r *relayWorker) reconcileMembers(source stream.Source, page *stream.RollCa
 	for name, conn := range sched.Range(named) {
 		if r.relays.lookup(conn) != nil && (rl == nil || rl.members[name] == nil) {
 			r.absent[absentMember{topic: strings.Clone(topic), name: name, conn: conn}] = true
+			r.attachRequest.Stop()
 		}
 	}
-	r.attachRequestedAt = time.Time{}
 }
 
 // requestAttachOfMissingMembers asks the rooms to attach the members that they list but the relay does not have. It repeats each request
 // until the member is attached, or the room says that the player is not a member.
 func (r *relayWorker) requestAttachOfMissingMembers() {
-	if len(r.absent) == 0 || time.Since(r.attachRequestedAt) < requestInterval {
+	path := r.relays.Sender.ToAll(envelope.AskAttach)
+	if len(r.absent) == 0 || r.attachRequest.IsSet() && !r.attachRequest.IsDue(time.Now(), path) {
 		return
 	}
 
-	r.attachRequestedAt = time.Now()
+	r.attachRequest.Sent(time.Now(), resend.Urgent, path)
 	for sub := range sched.Range(r.absent) {
 		if r.relays.lookup(sub.conn) == nil {
 			delete(r.absent, sub)

@@ -8,6 +8,8 @@ import (
 
 	"gamed/internal/entity/stream"
 	"gamed/internal/envelope"
+	"gamed/internal/resend"
+	"gamed/internal/timing"
 	"gamed/protocol"
 )
 
@@ -35,16 +37,16 @@ func TestRelay_RequestsMissingMembers(t *testing.T) {
 		batch.mu.Unlock()
 
 		batch.roll(1, "", "mia", map[string]uint64{"ann": 1, "bob": 2, "cyn": 3}) // cyn's socket is gone
-		for range 3 {
+		for attempt := range 3 {
 			if got := batch.askedFor(); !slices.Equal(got, []string{"player/bob"}) {
 				t.Fatalf("AskAttach members = %v, want [player/bob]", got)
 			}
-			time.Sleep(requestInterval)
+			time.Sleep(resend.Urgent.Delay(attempt))
 		}
 
 		batch.relays.Handle(&envelope.Envelope{Kind: envelope.Attach, Term: 1, Topic: topic, Conn: 2, From: "bob", Offset: 4})
 		batch.askedFor()
-		time.Sleep(3 * requestInterval)
+		time.Sleep(3 * timing.UrgentResend)
 		if got := batch.askedFor(); len(got) > 0 {
 			t.Fatalf("AskAttach members = %v, want none", got)
 		}
@@ -71,7 +73,7 @@ func TestRelay_StopsRequestingNonMembers(t *testing.T) {
 		batch.roll(1, "", "", map[string]uint64{"bob": 2})
 		batch.relays.Handle(&envelope.Envelope{Kind: envelope.Detach, Term: 1, Topic: topic, Conn: 2, From: "bob"})
 		batch.askedFor()
-		time.Sleep(3 * requestInterval)
+		time.Sleep(3 * timing.UrgentResend)
 		if got := batch.askedFor(); len(got) > 0 {
 			t.Fatalf("AskAttach members = %v, want none", got)
 		}

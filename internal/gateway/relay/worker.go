@@ -9,6 +9,7 @@ import (
 	"gamed/internal/envelope"
 	"gamed/internal/knob"
 	"gamed/internal/part"
+	"gamed/internal/resend"
 	"gamed/internal/sched"
 	"gamed/internal/shard/actor"
 	"gamed/protocol"
@@ -28,19 +29,19 @@ type relayWorker struct {
 	endedSweptAt    time.Time
 	batch           pushBatch
 
-	namedMark         [1]envelope.Mark // for pushToNamedMembers, so that it allocates nothing
-	attachRequestedAt time.Time        // when the rooms were last asked for absent members
+	namedMark     [1]envelope.Mark // for pushToNamedMembers, so that it allocates nothing
+	attachRequest resend.Timer     // for all absent members
 }
 
 // topicRelay holds one topic's members on this node.
 type topicRelay struct {
-	topic             string
-	deliveredOffset   uint64        // the offset up to which the relay has all pushes
-	announcedOffset   uint64        // the largest offset that the room has mentioned
-	term              uint64        // the term of the room's newest owner. Messages of an older owner are ignored
-	received          stream.Ranges // the numbers of the targeted pushes, see stream.Receipt
-	resendRequestedAt time.Time
-	members           map[string]*subscriber // by player
+	topic           string
+	deliveredOffset uint64        // the offset up to which the relay has all pushes
+	announcedOffset uint64        // the largest offset that the room has mentioned
+	term            uint64        // the term of the room's newest owner. Messages of an older owner are ignored
+	received        stream.Ranges // the numbers of the targeted pushes, see stream.Receipt
+	resendRequest   resend.Timer
+	members         map[string]*subscriber // by player
 	// The same members, roughly in order of arrival. That matches their sockets' layout in memory, so writing in this order is faster.
 	order []*subscriber
 }
@@ -83,7 +84,7 @@ func (r *relayWorker) run(box *actor.Mailbox[relayItem]) {
 		r.releaseOverdueHeldPushes()
 		timer.Reset(time.Hour)
 		if len(r.behind)+len(r.absent)+len(r.holds) > 0 {
-			timer.Reset(requestInterval)
+			timer.Reset(checkInterval)
 		}
 	}
 }
@@ -143,6 +144,7 @@ func (r *relayWorker) handleItem(it *relayItem) {
 	case it.resendFilter != nil:
 		for topic, rl := range sched.Range(r.topics) {
 			if it.resendFilter(topic) {
+				rl.resendRequest.Stop()
 				r.requestResendFromRoom(rl)
 			}
 		}
@@ -357,6 +359,9 @@ func (r *relayWorker) removeSubscriber(rl *topicRelay, sub *subscriber) {
 func (r *relayWorker) requestMissingUpTo(rl *topicRelay, offset uint64) {
 	rl.announcedOffset = max(rl.announcedOffset, offset)
 	if rl.announcedOffset > rl.deliveredOffset {
+		if !r.behind[rl] {
+			rl.resendRequest.Stop()
+		}
 		r.behind[rl] = true
 		r.requestResendFromRoom(rl)
 	}
@@ -365,6 +370,7 @@ func (r *relayWorker) requestMissingUpTo(rl *topicRelay, offset uint64) {
 // markDeliveredUpTo records that the relay has all pushes up to offset.
 func (r *relayWorker) markDeliveredUpTo(rl *topicRelay, offset uint64) {
 	rl.deliveredOffset = offset
+	rl.resendRequest.ResetBackoff()
 	if rl.announcedOffset <= offset {
 		rl.announcedOffset = offset
 		delete(r.behind, rl)
@@ -486,14 +492,16 @@ func (r *relayWorker) skipGapAndDisconnectMembers(rl *topicRelay, upTo uint64) {
 	}
 }
 
-// requestInterval is the retry interval of a relay's requests for missing pushes. A relay retries until it has them.
-const requestInterval = 100 * time.Millisecond
+// checkInterval is how often an idle relay checks its resend timers, while it has any.
+const checkInterval = 50 * time.Millisecond
 
+// requestResendFromRoom asks for the missing pushes, unless they may be on their way.
 func (r *relayWorker) requestResendFromRoom(rl *topicRelay) {
 	now := time.Now()
-	if now.Sub(rl.resendRequestedAt) < requestInterval {
+	path := r.relays.Sender.ToEntity(envelope.Resend, envelope.RoomKey(rl.topic))
+	if rl.resendRequest.IsSet() && !rl.resendRequest.IsDue(now, path) {
 		return
 	}
-	rl.resendRequestedAt = now
+	rl.resendRequest.Sent(now, resend.Urgent, path)
 	r.relays.sendToRoom(rl.topic, &stream.Resend{Node: r.relays.router.Self(), After: rl.deliveredOffset})
 }
