@@ -174,8 +174,6 @@ func (l localNode) HandleRefused(from envelope.NodeID, e *envelope.Envelope, rea
 		}
 	case envelope.Push, envelope.Position, envelope.Skip, envelope.Attach, envelope.Detach:
 		l.notifyRoomOfFailedRelaySend(*e)
-	case envelope.Gone, envelope.Dropped, envelope.NoMember: // these are sent only once, so they must arrive
-		l.Router.RetryLater(e)
 	case envelope.Reply, envelope.Returned:
 		if errors.Is(reason, shard.ErrNoLink) || errors.Is(reason, shard.ErrNoOwner) { // the caller may have a new owner soon
 			l.Router.RetryLater(e)

@@ -130,7 +130,7 @@ const (
 // serveDueCallers asks callers to acknowledge their outcomes, and times out the deferred calls that got no reply.
 func (r *Runtime) serveDueCallers(w *shard.Worker) {
 	for range maxAsksAtOnce {
-		due, ok := r.ledger.PopDue(w.Now(), r.IsAwaitingResults())
+		due, ok := r.ledger.PopDue(w.Now(), r.IsAwaitingResults(), r.Sender())
 		if !ok {
 			break
 		}

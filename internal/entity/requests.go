@@ -7,7 +7,7 @@ import (
 	"gamed/internal/envelope"
 	"gamed/internal/part"
 	"gamed/internal/replica"
-	"gamed/internal/retry"
+	"gamed/internal/resend"
 	"gamed/internal/sched"
 	"gamed/internal/shard"
 	"gamed/internal/shard/actor"
@@ -34,8 +34,7 @@ type Request struct {
 	route        route  // of the last attempt; zero: that attempt is not in flight
 	firstAttempt uint64 // a random number, so that no reply to another request or owner is mistaken for its own
 	unreturned   int    // attempts that may have arrived
-	repeatAt     time.Time
-	repeatDelay  time.Duration // after the last attempt
+	timer        resend.Timer
 }
 
 // MayHaveArrived returns false if the receiver has certainly not received the request from this owner.
@@ -53,8 +52,8 @@ func (q *Request) mayBeGivenUp() bool {
 type Requester interface {
 	// Refresh brings the envelope up to date before each attempt.
 	Refresh(w *shard.Worker, q *Request)
-	// RetryDelay returns the delay before retrying a request whose reply has a retryable code. 0 makes that reply the final outcome.
-	RetryDelay(w *shard.Worker, q *Request, a part.Answer) time.Duration
+	// ShouldRetry reports whether to retry a request whose reply has a retryable code. Otherwise that reply is the outcome.
+	ShouldRetry(w *shard.Worker, q *Request, a part.Answer) bool
 	// Answered gets the outcome, with the flags of its envelope.
 	Answered(w *shard.Worker, q *Request, a part.Answer, flags envelope.Flags)
 	// MayRepeat reports whether the client of a session may still retry its call ref, which would make the entity send that call again.
@@ -77,13 +76,6 @@ type requestQueue struct {
 	list  []*Request // oldest first
 	dueAt time.Time  // when to run repeatRequests, or earlier
 }
-
-// unreachableDelay is the retry delay of a request without a route.
-const unreachableDelay = 250 * time.Millisecond
-
-// repeatBackoff spaces the attempts on one route that get no reply. A full queue may have dropped the request or its reply. More often the
-// receiver is busy, and each repeat makes its queue longer.
-var repeatBackoff = retry.Backoff{Min: 3 * time.Second, Max: 6 * time.Second}
 
 var unreachable = part.Failed(protocol.CodeUnavailable, 500*time.Millisecond, "its owner cannot be reached")
 
@@ -143,7 +135,7 @@ func (r *Runtime) enqueueRequest(w *shard.Worker, q *Request) {
 	}
 	q.firstAttempt = 1 + sched.Rand().Uint64N(1<<62)
 	q.Attempt = q.firstAttempt - 1
-	q.repeatAt = w.Now()
+	q.timer.Set(w.Now())
 	r.requests.list = append(r.requests.list, q)
 }
 
@@ -184,9 +176,11 @@ func (r *Runtime) addressByRoute(e *envelope.Envelope, by route) {
 	e.FromTerm = by.fromTerm
 }
 
+func (r *Runtime) pathOf(q *Request) resend.Path { return r.Sender().ToEntity(q.Kind, q.Key) }
+
 func (r *Runtime) sendAttempt(w *shard.Worker, q *Request, by route) {
 	if by == (route{}) {
-		r.postponeRequest(w, q, unreachableDelay)
+		r.postponeRequest(w, q)
 		return
 	}
 
@@ -196,16 +190,12 @@ func (r *Runtime) sendAttempt(w *shard.Worker, q *Request, by route) {
 		r.host.(Requester).Refresh(w, q)
 	}
 
-	if q.route != by {
-		q.repeatDelay = 0
-	}
 	q.route = by
 	q.Attempt++
-	q.repeatDelay = repeatBackoff.Next(q.repeatDelay)
-	q.repeatAt = w.Now().Add(q.repeatDelay)
+	q.timer.Sent(w.Now(), resend.Call, r.pathOf(q))
 	q.unreturned++
 	r.addressByRoute(&q.Envelope, by)
-	r.scheduleRequests(q.repeatAt)
+	r.scheduleRequests(q.timer.Deadline())
 
 	barrier := r.barrierOf(q.FromTopic)
 	r.hasHeldRequests = r.hasHeldRequests || barrier != replica.AfterCopies
@@ -213,10 +203,10 @@ func (r *Runtime) sendAttempt(w *shard.Worker, q *Request, by route) {
 }
 
 // postponeRequest makes a request wait, and the later ones to its receiver behind it.
-func (r *Runtime) postponeRequest(w *shard.Worker, q *Request, delay time.Duration) {
+func (r *Runtime) postponeRequest(w *shard.Worker, q *Request) {
 	q.route = route{}
-	q.repeatAt = w.Now().Add(delay)
-	r.scheduleRequests(q.repeatAt)
+	q.timer.Rejected(w.Now())
+	r.scheduleRequests(q.timer.Deadline())
 }
 
 func (r *Runtime) scheduleRequests(at time.Time) {
@@ -225,8 +215,11 @@ func (r *Runtime) scheduleRequests(at time.Time) {
 	}
 }
 
-// RepeatRequests resends the requests that are due or whose route has changed, and fails those that have timed out.
-func (r *Runtime) RepeatRequests(w *shard.Worker) { r.repeatRequests(w, true) }
+// RepeatRequests resends the requests and durable messages whose route has changed, and fails the requests that have timed out.
+func (r *Runtime) RepeatRequests(w *shard.Worker) {
+	r.repeatRequests(w, true)
+	r.deliveries.CheckRoutes(w.Now())
+}
 
 // repeatRequests is RepeatRequests. Unless hasNewRoutes is set, a request that is postponed waits for its time.
 func (r *Runtime) repeatRequests(w *shard.Worker, hasNewRoutes bool) {
@@ -252,10 +245,10 @@ func (r *Runtime) repeatRequests(w *shard.Worker, hasNewRoutes bool) {
 		current := routes[q.Key]
 		isPostponed := q.route == route{}
 		hasLostItsRoute := q.route != current && (hasNewRoutes || !isPostponed)
-		if hasLostItsRoute || !q.repeatAt.After(w.Now()) {
+		if q.timer.IsDue(w.Now(), r.pathOf(q)) || hasLostItsRoute {
 			r.sendAttempt(w, q, current)
 		}
-		r.scheduleRequests(q.repeatAt)
+		r.scheduleRequests(q.timer.Deadline())
 		blocked[q.Key] = q.route == route{} || q.IsFence
 	}
 }
@@ -279,9 +272,10 @@ func (r *Runtime) giveUpRequests(w *shard.Worker) {
 	}
 }
 
-// HasRequestsTo reports whether a request is in flight to the node of this name.
+// HasRequestsTo reports whether a request or a durable message may be in flight to the node of this name.
 func (r *Runtime) HasRequestsTo(nodeName string) bool {
-	return slices.ContainsFunc(r.Requests(), func(q *Request) bool { return q.route.owner.Name == nodeName })
+	isToNode := func(q *Request) bool { return r.routeTo(q.Key).owner.Name == nodeName }
+	return r.deliveries.IsSending() || slices.ContainsFunc(r.Requests(), isToNode)
 }
 
 func (r *Runtime) findRequest(attempt uint64) *Request {
@@ -300,7 +294,7 @@ func (r *Runtime) handleReturnedAttempt(w *shard.Worker, m *shard.Returned) {
 	}
 	q.unreturned--
 	if m.Attempt == q.Attempt {
-		r.postponeRequest(w, q, unreachableDelay)
+		r.postponeRequest(w, q)
 	}
 }
 
@@ -323,23 +317,18 @@ func (r *Runtime) HandleReply(w *shard.Worker, e *envelope.Envelope, a part.Answ
 	if !isOutcome && e.Attempt != q.Attempt {
 		return
 	}
-	if delay := r.retryDelayOf(w, q, a); delay > 0 {
-		r.postponeRequest(w, q, delay)
+	if r.shouldRetry(w, q, a) {
+		r.postponeRequest(w, q)
 		return
 	}
 	r.completeRequest(w, q, a, e.Flags)
 }
 
-func (r *Runtime) retryDelayOf(w *shard.Worker, q *Request, a part.Answer) time.Duration {
-	switch {
-	case q.isOfPart() && a.Code == protocol.CodeBusy:
-		return unreachableDelay
-	case q.isOfPart(): // during a quarantine the reply stays cached at the receiver, and is fetched afterwards
-		return r.Quarantine.Remaining(w.Now())
-	case a.Code.Class() == protocol.ClassRetry:
-		return r.host.(Requester).RetryDelay(w, q, a)
+func (r *Runtime) shouldRetry(w *shard.Worker, q *Request, a part.Answer) bool {
+	if q.isOfPart() { // during a quarantine the reply stays cached at the receiver, and is fetched afterwards
+		return a.Code == protocol.CodeBusy || r.Quarantine.Remaining(w.Now()) > 0
 	}
-	return 0
+	return a.Code.Class() == protocol.ClassRetry && r.host.(Requester).ShouldRetry(w, q, a)
 }
 
 func (r *Runtime) completeRequest(w *shard.Worker, q *Request, a part.Answer, flags envelope.Flags) {

@@ -211,7 +211,7 @@ func (r *Runtime) Finish(w *shard.Worker) {
 	if r.dirty != 0 {
 		r.putDirtySections(change, r.dirty)
 	}
-	if at, ok := r.Monitors.SendDueProbes(change, w.Now(), r.deps.Replica.Router, r.Key, &r.Outbox); ok {
+	if at, ok := r.Monitors.SendDueProbes(change, w.Now(), r.deps.Replica.Router, r.Key, &r.Outbox, r.Sender()); ok {
 		w.WakeAt(at)
 	}
 	if r.deliveries != nil {
@@ -278,7 +278,6 @@ func (r *Runtime) HasPanicked() bool {
 func (r *Runtime) TableChanged(w *shard.Worker) {
 	r.RepeatRequests(w)
 	r.Monitors.TableChanged(&r.local.Change, r.deps.Replica.Router.Table())
-	r.deliveries.TableChanged()
 }
 
 // Moved is called when another instance of the entity continues from this one's state. It cancels the running tasks; the new instance

@@ -38,7 +38,7 @@ type Flags uint32
 // The flags, and the kinds that have them.
 const (
 	FlagText       Flags = 1 << iota // Hello: the client speaks JSON or plain words
-	FlagConfirm                      // Hello: it replies to the AskOpen with this Ref
+	FlagConfirm                      // Hello: it replies to the AskOpen with this Ref. Gone: it wants an Out with this flag
 	FlagBye                          // Gone: the client sent BYE
 	FlagUnsaved                      // Deliver: the sender's store is failing, and may be missing the change that sent the messages
 	FlagWelcome                      // Out: the payload is the WELCOME frame. The player's own stream continues after Offset

@@ -5,7 +5,8 @@ import (
 	"sync/atomic"
 )
 
-// Kind is the type of a message. The numbers are on the wire: add a new kind at the end, and never reuse a number.
+// Kind is the type of a message. The numbers are on the wire: within a wire version, add a new kind only at the end. Call and
+// Leave are also persisted, with an entity's open requests.
 type Kind uint8
 
 // The kinds, by conversation. The comments say where the messages are declared.
@@ -46,7 +47,11 @@ const (
 	Dropped
 	Removed
 	AskMember
-	NoMember
+
+	// Package resend.
+	LossProbe
+
+	// Package membership.
 	Notice
 	Share
 
@@ -122,9 +127,6 @@ const (
 	NodeCall
 	NodeReply
 
-	// Package resend.
-	LossProbe
-
 	kindCount // one past the last kind
 )
 
@@ -140,7 +142,7 @@ var kinds = [kindCount]struct {
 	Push: {"push", false}, Position: {"position", false}, Skip: {"skip", false}, Attach: {"attach", false},
 	Detach: {"detach", false}, RollCall: {"roll-call", false}, Resend: {"resend", true}, AskAttach: {"ask-attach", true},
 	Resume: {"resume", true}, Leave: {"leave", true}, Dropped: {"dropped", true},
-	Removed: {"removed", true}, AskMember: {"ask-member", true}, NoMember: {"no-member", true}, Notice: {"notice", false},
+	Removed: {"removed", true}, AskMember: {"ask-member", true}, Notice: {"notice", false},
 	Share:  {"share", false},
 	Reopen: {"reopen", false}, Collect: {"collect", false},
 	Tallied: {"tallied", true}, Closed: {"closed", false},
@@ -173,7 +175,7 @@ func (k Kind) String() string {
 func (k Kind) ToEntity() bool { return k < kindCount && kinds[k].isToEntity }
 
 // IsCall reports whether the entity From retries such a message until it has a Reply.
-func (k Kind) IsCall() bool { return k == Call || k == Resume || k == Leave }
+func (k Kind) IsCall() bool { return k == Call || k == Resume || k == Leave || k == Dropped }
 
 // UsesReserve reports whether such a message may fill a lane to twice its limit. Otherwise a flood of calls would keep out the probes, and
 // would break the replication streams, each of which then has to compare a whole partition.

@@ -7,14 +7,20 @@ import (
 
 	"gamed/internal/entity/stoppage"
 	"gamed/internal/envelope"
+	"gamed/internal/resend"
 	"gamed/protocol"
 )
 
 // barrierDelay is the age at which a barrier (see stoppage.Barrier) is sent behind an open call, to learn whether the call has reached its
-// handler. Most calls have their reply sooner. Barriers can be lost, so another one is sent every barrierInterval.
+// handler. Most calls have their reply sooner.
+const barrierDelay = 200 * time.Millisecond
+
+type barrierPhase uint8
+
 const (
-	barrierDelay    = 200 * time.Millisecond
-	barrierInterval = time.Second
+	noBarrier barrierPhase = iota
+	barrierSent
+	barrierPassed // the call has reached its handler
 )
 
 // OldestOpenCalls returns, for each chosen topic, when the oldest call was received that may not have reached its handler. It sends a
@@ -53,25 +59,37 @@ func (g *Gateway) OldestOpenCalls(isChosen func(topic string) bool) map[string]t
 
 // sendDueBarriers sends at most one barrier for each topic. The caller holds the socket's mutex.
 func (g *Gateway) sendDueBarriers(sock *socket, now time.Time, isChosen func(topic string) bool) {
-	if sock.sentRoute.term == 0 {
+	if sock.hasBacklog || len(sock.calls.open) == 0 {
 		return
 	}
 
+	timer := &sock.calls.buf.barrierTimer
+	path := g.pathOf(envelope.Barrier, sock)
+	isLost := timer.IsDue(now, path)
 	var topics []string
 	for topic, call := range sock.calls.unhandled() {
+		if isLost {
+			call.barrier = noBarrier
+		}
 		age := now.Sub(sock.calls.firstReceivedAt(call))
-		if age >= max(call.nextBarrierAge, barrierDelay) && isChosen(topic) {
-			call.nextBarrierAge = age + barrierInterval
+		if call.barrier == noBarrier && age >= barrierDelay && isChosen(topic) {
+			call.barrier = barrierSent
 			topics = append(topics, topic)
 		}
 	}
 
+	if isLost {
+		timer.Stop() // no backoff: a whole room may be waiting
+	}
+	if len(topics) > 0 && !timer.IsSet() {
+		timer.Sent(now, resend.Normal, path)
+	}
 	slices.Sort(topics)
 	for _, topic := range slices.Compact(topics) {
 		e := envelope.Pack(sock.key, &stoppage.Barrier{Gateway: g.router.Self(), Conn: sock.id, Topic: topic, Before: g.clusterMillis(now)})
-		e.Term = sock.sentRoute.term
-		e.Link = uint32(sock.sentRoute.link) + 1
-		_ = g.router.RouteToPartition(e, sock.partition) // see barrierDelay
+		e.Term = sock.route.term
+		e.Link = uint32(sock.route.link) + 1
+		_ = g.router.RouteToPartition(e, sock.partition) // the timer covers a loss
 	}
 }
 
@@ -86,8 +104,10 @@ func (g *Gateway) HandleBarrierPassed(m *stoppage.BarrierPassed) {
 	defer sock.mu.Unlock()
 	for topic, call := range sock.calls.unhandled() {
 		if topic == m.Topic {
-			call.isHandled = g.clusterMillis(sock.calls.firstReceivedAt(call)) < m.Before
-			call.nextBarrierAge = 0
+			call.barrier = noBarrier
+			if g.clusterMillis(sock.calls.firstReceivedAt(call)) < m.Before {
+				call.barrier = barrierPassed
+			}
 		}
 	}
 }
@@ -97,7 +117,7 @@ func (c *openCalls) unhandled() iter.Seq2[string, *openCall] {
 	return func(yield func(string, *openCall) bool) {
 		for i := range c.open {
 			call := &c.open[i]
-			if call.phase == abandoned || call.isHandled {
+			if call.phase == abandoned || call.barrier == barrierPassed {
 				continue
 			}
 			if parsed, ok := protocol.ParseCall(c.frameOf(call)[protocol.LengthSize:]); ok && !yield(string(parsed.Topic), call) {

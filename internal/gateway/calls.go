@@ -9,6 +9,7 @@ import (
 	"github.com/cespare/xxhash/v2"
 
 	"gamed/internal/envelope"
+	"gamed/internal/resend"
 	"gamed/protocol"
 )
 
@@ -17,9 +18,7 @@ type openCalls struct {
 	open         []openCall  // a subslice of buf.list
 	hasResent    bool        // an open call may have been sent twice
 	hasPostponed bool        // the client may have been told unavailable for an open call
-	hasUnsent    bool        // an open call may be unsent
 	hasAgedRetry bool        // the last read contained a retry that inherits the age of its first attempt
-	hasRejoined  bool        // the last read retried a postponed call
 	buf          *callBuffer // nil if no call is open
 	bytes        int
 	closed       []closedCall // calls that were sent twice or have expired, oldest first. A further reply is not for the client
@@ -46,16 +45,15 @@ func (call *closedCall) ageForRetry(now time.Time) time.Duration {
 }
 
 type openCall struct {
-	ref            uint64
-	arrivedAt      time.Duration // when the call came, as time after buf.epoch
-	inheritedAge   time.Duration // how long before that the client sent it for the first time
-	nextBarrierAge time.Duration // the age at which another stoppage.Barrier is sent behind it
-	frameStart     uint32        // where the call's frame begins in buf.frames
-	size           uint32        // length of the frame
-	wasResent      bool          // it was sent more than once
-	isOverdue      bool          // expireOldCalls has reported it
-	isHandled      bool          // a barrier has shown that it has reached its handler
-	phase          callPhase
+	ref          uint64
+	arrivedAt    time.Duration // when the call came, as time after buf.epoch
+	inheritedAge time.Duration // how long before that the client sent it for the first time
+	frameStart   uint32        // where the call's frame begins in buf.frames
+	size         uint32        // length of the frame
+	wasResent    bool          // it was sent more than once
+	transit      transit
+	barrier      barrierPhase
+	phase        callPhase
 }
 
 // callPhase says whether an open call was forwarded to the player's owner, and whether its client is waiting. A forwarded call never
@@ -70,21 +68,32 @@ const (
 	abandoned                  // the client has not retried
 )
 
+// transit says where the last attempt of an open call is.
+type transit uint8
+
+const (
+	justSent  transit = iota
+	timed             // it was sent before the probe of callBuffer.timer, so it is lost when that timer is due
+	inBacklog         // it has to be sent
+)
+
 func (call *openCall) isAwaited() bool { return call.phase <= unsent }
 
 // restartClock restarts a call's timeout. The call keeps its age.
 func (call *openCall) restartClock(sinceEpoch time.Duration) {
 	call.inheritedAge += sinceEpoch - call.arrivedAt
 	call.arrivedAt = sinceEpoch
-	call.isOverdue = false
 }
 
 // callBuffer holds the frames of a connection's open calls. After the last reply it returns to a pool, so idle connections hold none.
 type callBuffer struct {
-	epoch      time.Time
-	highestRef uint64 // no open call has a higher ref, so a new call needs no search
-	list       []openCall
-	frames     []byte // the frames of the calls in their order. Between them are frames that were answered meanwhile, or were no calls
+	epoch        time.Time
+	highestRef   uint64 // no open call has a higher ref, so a new call needs no search
+	timer        resend.Timer
+	timedRef     uint64 // the call for which timer was started
+	barrierTimer resend.Timer
+	list         []openCall
+	frames       []byte // the frames of the calls in their order. Between them are frames that were answered meanwhile, or were no calls
 }
 
 var callBuffers = sync.Pool{New: func() any { return new(callBuffer) }}
@@ -99,6 +108,8 @@ func (c *openCalls) ensureBuffer(now time.Time) (sinceEpoch time.Duration) {
 		c.buf = callBuffers.Get().(*callBuffer)
 		c.buf.epoch = now
 		c.buf.highestRef = 0
+		c.buf.timer.Stop()
+		c.buf.barrierTimer.Stop()
 		c.open = c.buf.list[:0]
 	}
 	return now.Sub(c.buf.epoch)
@@ -155,12 +166,11 @@ const (
 	noOwnerTimeout = 4 * time.Second  // without an owner, a client is told unavailable after this time
 	callTimeout    = 10 * time.Second // the same timeout for an owner that does not reply
 	retryWindow    = 2 * time.Second  // how long a retry of an expired call is expected
-	resendAfter    = 3 * time.Second  // a call without a reply is resent after this time, because a full queue may have dropped it
 )
 
 // admitCalls records the calls of a batch as open and rejects those over the limits. It returns the frames that may be sent.
 func (c *openCalls) admitCalls(now time.Time, batch []byte, refuse func([]byte)) (admitted []byte) {
-	var refused []uint64
+	var omitted []uint64
 	stored := -1
 	if len(c.closed) > 0 && now.Sub(c.closed[len(c.closed)-1].received) > 2*callTimeout { // by now no second reply can be on its way
 		c.closed = nil
@@ -172,7 +182,11 @@ func (c *openCalls) admitCalls(now time.Time, batch []byte, refuse func([]byte))
 		from := at
 		at += len(frame)
 		ref, _ := protocol.Ref(frame[protocol.LengthSize:], protocol.KindCall)
-		if ref == 0 || c.hasPostponed && c.joinPostponedCall(since, ref, frame) {
+		if ref == 0 {
+			continue
+		}
+		if c.hasPostponed && c.joinPostponedCall(since, ref, frame) { // the first attempt may still be queued
+			omitted = append(omitted, ref)
 			continue
 		}
 
@@ -184,7 +198,7 @@ func (c *openCalls) admitCalls(now time.Time, batch []byte, refuse func([]byte))
 
 		if len(c.open) >= maxOpenCalls || c.bytes+len(frame) > maxOpenBytes {
 			refuse(frame)
-			refused = append(refused, ref)
+			omitted = append(omitted, ref)
 			continue
 		}
 
@@ -211,13 +225,13 @@ func (c *openCalls) admitCalls(now time.Time, batch []byte, refuse func([]byte))
 	}
 
 	c.releaseBufferIfEmpty()
-	if refused == nil {
+	if omitted == nil {
 		return batch
 	}
 
 	return filterFrames(batch, func(body []byte) bool {
 		ref, _ := protocol.Ref(body, protocol.KindCall)
-		return slices.Contains(refused, ref)
+		return slices.Contains(omitted, ref)
 	})
 }
 
@@ -233,7 +247,6 @@ func (c *openCalls) joinPostponedCall(sinceEpoch time.Duration, ref uint64, fram
 	}
 	c.open[i].phase = awaited
 	c.open[i].restartClock(sinceEpoch)
-	c.hasRejoined = true
 	return true
 }
 
@@ -249,18 +262,61 @@ func (c *openCalls) resetAges(now time.Time) {
 func (c *openCalls) markUnsent(from int) {
 	for i := from; i < len(c.open); i++ {
 		c.open[i].phase = unsent
-		c.hasUnsent = true
+		c.open[i].transit = inBacklog
 	}
 }
 
-// markAllSent records that all open calls have been forwarded.
-func (c *openCalls) markAllSent() {
-	for i := 0; c.hasUnsent && i < len(c.open); i++ {
-		if c.open[i].phase == unsent {
-			c.open[i].phase = awaited
+// markSent records that a batch of collectBacklog has been forwarded.
+func (c *openCalls) markSent(frames []byte) {
+	for i := range c.open {
+		call := &c.open[i]
+		if rest, ok := bytes.CutPrefix(frames, c.frameOf(call)); ok {
+			frames = rest
+			call.transit = justSent
+			if call.phase == unsent {
+				call.phase = awaited
+			}
 		}
 	}
-	c.hasUnsent = false
+}
+
+func (c *openCalls) markAllLost() {
+	for i := range c.open {
+		c.open[i].transit = inBacklog
+	}
+}
+
+// detectLoss moves the lost calls to the backlog, and reports whether there are any. As in TCP, one timer runs for the oldest call. A sweep
+// starts it, so a call that gets its reply before the next sweep costs nothing.
+func (c *openCalls) detectLoss(now time.Time, path resend.Path) bool {
+	if len(c.open) == 0 {
+		return false
+	}
+
+	timer := &c.buf.timer
+	if oldest := &c.open[0]; oldest.ref != c.buf.timedRef || oldest.transit != timed {
+		if oldest.ref != c.buf.timedRef {
+			timer.ResetBackoff()
+		}
+		c.buf.timedRef = oldest.ref
+		timer.Sent(now, resend.Call, path)
+	}
+	if !timer.IsOverdue() { // the probe will leave after these calls too
+		c.changeTransit(justSent, timed)
+	}
+	if !timer.IsDue(now, path) {
+		return false
+	}
+	c.changeTransit(timed, inBacklog)
+	return true
+}
+
+func (c *openCalls) changeTransit(from, to transit) {
+	for i := range c.open {
+		if c.open[i].transit == from {
+			c.open[i].transit = to
+		}
+	}
 }
 
 // releaseBufferIfEmpty returns the buffer to the pool if no call is open.
@@ -284,13 +340,14 @@ type callBatch struct {
 	received time.Time
 }
 
-// collectForResend returns a copy of all open calls, in order, to be resent.
-func (c *openCalls) collectForResend() (all []callBatch) {
-	c.hasResent = len(c.open) > 0
+// collectBacklog returns a copy of the calls that have to be sent, in order.
+func (c *openCalls) collectBacklog() (all []callBatch) {
 	for i := range c.open {
-		call := &c.open[i]
-		all = appendToBatches(all, c.frameOf(call), c.firstReceivedAt(call))
-		call.wasResent = true
+		if call := &c.open[i]; call.transit == inBacklog {
+			all = appendToBatches(all, c.frameOf(call), c.firstReceivedAt(call))
+			call.wasResent = true
+			c.hasResent = true
+		}
 	}
 	return all
 }
@@ -328,10 +385,8 @@ func (c *openCalls) hasWaitedFor(now time.Time, d time.Duration) bool {
 	return false
 }
 
-// expireOldCalls calls onExpired for the calls whose client has waited for longer than maxAge, and drops the unsent ones among them. It
-// reports whether a call has had no reply for resendAfter, once for each wait. That includes a call that has followed its player to a new
-// owner, because it may have been lost on that route too.
-func (c *openCalls) expireOldCalls(now time.Time, maxAge time.Duration, onExpired func(ref uint64)) (needsResend bool) {
+// expireOldCalls calls onExpired for the calls whose client has waited for longer than maxAge, and drops the unsent ones among them.
+func (c *openCalls) expireOldCalls(now time.Time, maxAge time.Duration, onExpired func(ref uint64)) {
 	for i := 0; i < len(c.open); i++ {
 		call := &c.open[i]
 		switch age := c.ageOf(now, i); {
@@ -347,17 +402,8 @@ func (c *openCalls) expireOldCalls(now time.Time, maxAge time.Duration, onExpire
 			c.hasPostponed = true
 		case call.phase == postponed && age > retryWindow:
 			call.phase = abandoned
-		case call.phase == abandoned && age > callTimeout:
-			call.restartClock(now.Sub(c.buf.epoch))
-		case age > resendAfter && !call.isOverdue:
-			needsResend = true
 		}
 	}
-
-	for i := 0; needsResend && i < len(c.open); i++ { // all are sent again
-		c.open[i].isOverdue = true
-	}
-	return needsResend
 }
 
 // expectAgain closes the call at an index, whose client got the error unavailable. For retryWindow the call still counts in

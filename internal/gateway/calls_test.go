@@ -130,8 +130,8 @@ func TestOpenCalls_BoundsMemory(t *testing.T) {
 	}
 
 	want := string(calls(openRefs(&f)...))
-	if got := f.collectForResend()[0].frames; string(got) != want || len(want) == 0 {
-		t.Errorf("collectForResend = %q, want %q", got, want)
+	if got := f.collectAll()[0].frames; string(got) != want || len(want) == 0 {
+		t.Errorf("collectAll = %q, want %q", got, want)
 	}
 }
 
@@ -148,8 +148,8 @@ func TestCall_RetryKeepsAge(t *testing.T) {
 	}
 
 	c.admitCalls(now, protocol.AppendCall(calls(1), 2, "echo:", "another", nil), nil)
-	if all := c.collectForResend(); len(all) != 2 || !all[0].received.Equal(first) || !all[1].received.Equal(now) {
-		t.Errorf("collectForResend = %v, want the original time for the retry and a new time for the other call", all)
+	if all := c.collectAll(); len(all) != 2 || !all[0].received.Equal(first) || !all[1].received.Equal(now) {
+		t.Errorf("collectAll = %v, want the original time for the retry and a new time for the other call", all)
 	}
 }
 
@@ -174,7 +174,7 @@ func TestOpenCalls_ClientCannotBackdateCall(t *testing.T) {
 	for name, delay := range map[string]func(*openCalls){
 		"behind a slow login": func(c *openCalls) { c.resetAges(later) },
 		"by a retry after a reply": func(c *openCalls) {
-			c.collectForResend()
+			c.collectAll()
 			c.closeAnsweredCalls(replies(1))
 			c.admitCalls(later, calls(1), nil)
 		},
@@ -182,8 +182,13 @@ func TestOpenCalls_ClientCannotBackdateCall(t *testing.T) {
 		var open openCalls
 		open.admitCalls(first, calls(1), nil)
 		delay(&open)
-		if got := open.collectForResend()[0].received; !got.Equal(later) {
+		if got := open.collectAll()[0].received; !got.Equal(later) {
 			t.Errorf("%s: the call is backdated by %v, want 0", name, later.Sub(got))
 		}
 	}
+}
+
+func (c *openCalls) collectAll() []callBatch {
+	c.markAllLost()
+	return c.collectBacklog()
 }

@@ -61,6 +61,7 @@ type Gateway struct {
 	shards      [64]socketMap
 	socketCache [1 << 14]atomic.Pointer[socket] // cache of sockets found last, by the low bits of the connection's ID
 	busy        socketsWithOpenCalls
+	ended       endedSockets
 	resumedAt   atomic.Int64 // when a client last named a session in its HELLO, as time since createdAt
 	createdAt   time.Time
 	isLeaving   atomic.Bool // see MarkLeaving
@@ -78,13 +79,15 @@ type socket struct {
 	partition       uint16
 	isBusy          bool // it is in Gateway.busy
 	hasEnded        bool
+	hasBacklog      bool          // hello or a call has to be sent, and new calls wait behind it
+	owesOffset      bool          // reportStreamOffsetToOwner has failed
 	wasSentAway     bool          // GoawayAll has disconnected it
 	isInterleaved   bool          // see Conn.Interleave
 	isInPlay        bool          // see Conn.SetInPlay
 	hello           *pendingHello // nil once HELLO has been answered
 	urgentReads     limit.Bucket
 	calls           openCalls
-	sentRoute       route  // the route by which hello and calls were sent; zero: they have to be sent
+	route           route  // by which hello and calls were sent
 	refusals        []byte // to send before the next calls, see refuseCalls
 	own             playerPushStream
 	topicsWithState []string // the topics whose state the client has received
@@ -93,23 +96,22 @@ type socket struct {
 // pendingHello is a HELLO without a reply.
 type pendingHello struct {
 	envelope.Envelope
-	receivedAt, resendAt time.Time
+	receivedAt time.Time
+	timer      resend.Timer
 }
 
 // New returns a gateway without sockets. links returns the number of the current mesh link to a node.
 func New(router *shard.Router, clock *clock.Clock, links func(envelope.NodeID) uint64) *Gateway {
 	g := &Gateway{router: router, clock: clock, links: links, createdAt: time.Now(), busy: socketsWithOpenCalls{all: map[uint64]*socket{}}}
+	g.ended = endedSockets{gateway: g, byConn: map[uint64]*endedSocket{}}
 	for i := range g.shards {
 		g.shards[i].conns = map[uint64]*socket{}
 	}
 	return g
 }
 
-const (
-	helloTimeout     = 5 * time.Second       // how long HELLO waits for an owner
-	helloResendAfter = time.Second           // HELLO is resent after this time without a reply, because a full queue may have dropped it
-	retryInterval    = 50 * time.Millisecond // delay between attempts to notify an owner about a socket
-)
+// helloTimeout is how long HELLO waits for an owner.
+const helloTimeout = 5 * time.Second
 
 // lastReceivedAt returns when the client's last bytes arrived. It retries if the process stalled between reading the clock and asking the
 // kernel how long the socket has been silent, because the result would be too early.
@@ -146,11 +148,12 @@ func (g *Gateway) Hello(c Conn, h protocol.Hello) {
 	}
 
 	sock := &socket{
-		conn:      c,
-		id:        c.ID(),
-		key:       key,
-		partition: shard.PartitionOf(key),
-		hello:     &pendingHello{Envelope: e, receivedAt: now, resendAt: now.Add(helloResendAfter)},
+		conn:       c,
+		id:         c.ID(),
+		key:        key,
+		partition:  shard.PartitionOf(key),
+		hello:      &pendingHello{Envelope: e, receivedAt: now},
+		hasBacklog: true,
 	}
 
 	m := g.socketMapFor(sock.id)
@@ -162,7 +165,7 @@ func (g *Gateway) Hello(c Conn, h protocol.Hello) {
 	defer sock.mu.Unlock()
 
 	g.busy.add(sock)
-	g.resendIfRouteChanged(sock)
+	g.flush(sock)
 }
 
 // HasResumedWithin reports whether a client has connected to resume its session within the last d.
@@ -205,31 +208,18 @@ func (g *Gateway) notifyOwnerOfSocketEnd(sock *socket, flags envelope.Flags) {
 	}
 	sock.hasEnded = true
 	g.sendToOwner(sock, nil, time.Now()) // the last rejections
-	g.sendSocketEndedWithRetry(envelope.NewGone(sock.key, sock.id, flags), time.Now().Add(notifyTimeout))
+	g.ended.add(sock.key, sock.id, flags)
 }
 
 // ReportSockets asks the owners of some partitions to check whether their players' sockets on this node still belong to their sessions, and
 // to resend the pushes that those sockets have missed. It visits every socket.
 func (g *Gateway) ReportSockets(partitions shard.PartitionSet) {
-	until := time.Now().Add(notifyTimeout)
 	for sock := range g.allSockets {
 		sock.mu.Lock()
-		isChosen := partitions.Has(sock.partition)
-		sock.mu.Unlock()
-		if isChosen {
-			g.reportStreamOffsetWithRetry(sock, until)
+		if partitions.Has(sock.partition) {
+			g.reportStreamOffsetToOwner(sock)
 		}
-	}
-}
-
-// notifyTimeout is how long the gateway tries to tell an owner that a socket has ended. By default, sessions do not wait longer than that
-// either.
-const notifyTimeout = time.Minute
-
-// sendSocketEndedWithRetry tells the player's owner that the socket has closed. It retries until the owner can be reached.
-func (g *Gateway) sendSocketEndedWithRetry(e envelope.Envelope, deadline time.Time) {
-	if err := g.router.Route(&e); err != nil && time.Now().Before(deadline) {
-		sched.AfterFunc(retryInterval, func() { g.sendSocketEndedWithRetry(e, deadline) })
+		sock.mu.Unlock()
 	}
 }
 
@@ -245,11 +235,15 @@ func (g *Gateway) welcome(c Conn, frame []byte) {
 
 // Write handles a message of a player's entity to a connection: Out, AskSeen or AskOpen.
 func (g *Gateway) Write(e *envelope.Envelope) {
+	if e.Flags.Has(envelope.FlagConfirm) {
+		g.ended.confirm(e.Conn)
+	}
+
 	sock := g.findSocket(e.Conn)
 	switch {
 	case sock == nil:
 		if e.Key != "" { // tell the owner that the socket is gone
-			g.sendSocketEndedWithRetry(envelope.NewGone(strings.Clone(e.Key), e.Conn, 0), time.Now())
+			_ = g.router.Route(new(envelope.NewGone(e.Key, e.Conn, 0))) // otherwise it asks again
 		}
 	case e.Kind == envelope.AskOpen:
 		if e.TTL > 0 {
@@ -317,7 +311,7 @@ func (g *Gateway) Write(e *envelope.Envelope) {
 			sock.queueRefusalsForOwner(frames)
 		}
 		if hasGap || e.Kind == envelope.AskSeen { // a gap: pushes were lost on the way
-			_ = g.reportStreamOffsetToOwner(sock)
+			g.reportStreamOffsetToOwner(sock)
 		}
 	}
 }
@@ -337,8 +331,8 @@ func (g *Gateway) redirect(sock *socket, alias, player string) {
 		sock.partition = shard.PartitionOf(sock.key)
 		sock.hello.Key = sock.key
 		sock.hello.SetAlias(alias)
-		sock.sentRoute = route{}
-		g.resendIfRouteChanged(sock)
+		sock.markAllLost()
+		g.flush(sock)
 	}
 }
 
@@ -403,22 +397,15 @@ func (g *Gateway) resendHelloIfStillOpen(sock *socket, ref uint64) {
 	g.sendPendingHello(sock, envelope.FlagConfirm, ref)
 }
 
-// reportStreamOffsetWithRetry asks the player's owner to check whether a socket still belongs to the session. It retries until the owner
-// can be reached.
-func (g *Gateway) reportStreamOffsetWithRetry(sock *socket, deadline time.Time) {
-	sock.mu.Lock()
-	defer sock.mu.Unlock()
-	if err := g.reportStreamOffsetToOwner(sock); err != nil && time.Now().Before(deadline) {
-		sched.AfterFunc(retryInterval, func() { g.reportStreamOffsetWithRetry(sock, deadline) })
-	}
-}
-
 // reportStreamOffsetToOwner tells the player's owner how far the client has received the player's own stream. If the message is lost, the
 // owner asks again. The caller holds the socket's mutex.
-func (g *Gateway) reportStreamOffsetToOwner(sock *socket) error {
+func (g *Gateway) reportStreamOffsetToOwner(sock *socket) {
 	if !sock.own.isStarted || sock.hasEnded {
-		return nil
+		return
 	}
 	e := envelope.NewSeen(sock.key, sock.conn.ID(), sock.own.offset, sock.conn.Age())
-	return g.router.RouteToPartition(&e, sock.partition)
+	sock.owesOffset = g.router.RouteToPartition(&e, sock.partition) != nil
+	if sock.owesOffset {
+		g.busy.add(sock)
+	}
 }

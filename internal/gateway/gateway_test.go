@@ -10,6 +10,7 @@ import (
 	"gamed/internal/envelope"
 	"gamed/internal/part"
 	"gamed/internal/shard"
+	"gamed/internal/timing"
 	"gamed/protocol"
 )
 
@@ -90,11 +91,12 @@ func TestOpenCalls_FollowRouteChanges(t *testing.T) {
 	r.owner(ownerA)
 	g.Sweep(time.Now())
 	r.want("the first owner", "a:hello a:1")
-	g.Sweep(time.Now().Add(helloResendAfter + time.Millisecond))
+	g.Sweep(time.Now().Add(timing.Resend + time.Millisecond))
 	r.want("HELLO has no reply", "a:hello a:1")
 	g.Write(&envelope.Envelope{Conn: 1, Flags: envelope.FlagWelcome})
 	g.Frames(r, calls(0, 2))
-	g.Sweep(time.Now().Add(resendAfter + time.Millisecond))
+	g.Sweep(time.Now())
+	g.Sweep(time.Now().Add(timing.CallResend + time.Millisecond))
 	r.want("the owner is silent", "a:0 a:2 a:1 a:2")
 	r.owner(ownerB)
 	g.Frames(r, calls(3))
@@ -171,8 +173,8 @@ func TestCall_RetryIsCoalesced(t *testing.T) {
 	g.Frames(r, calls(2))
 	r.want("the next owner", "b:1=unavailable b:1 b:2")
 	g.Frames(r, calls(1))
-	g.Write(&envelope.Envelope{Conn: 1, Payload: replies(1, 2, 1, 2)})
-	r.want("the client retries its call", "b:1 b:2 client:1=ok client:2=ok")
+	g.Write(&envelope.Envelope{Conn: 1, Payload: replies(1, 2, 1)})
+	r.want("the client retries its call", "client:1=ok client:2=ok")
 }
 
 // Without an owner the oldest call fails after noOwnerTimeout. If a younger one went on waiting, it would pass the client's retry of the

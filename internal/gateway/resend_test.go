@@ -4,6 +4,7 @@ import (
 	"testing"
 	"time"
 
+	"gamed/internal/resend"
 	"gamed/protocol"
 )
 
@@ -11,11 +12,12 @@ func TestCall_RetriedAfterMove(t *testing.T) {
 	var c openCalls
 	now := time.Now()
 	c.admitCalls(now, protocol.AppendCall(nil, 1, "bank:", "deposit", nil), nil)
-	c.collectForResend()
+	c.markSent(c.collectAll()[0].frames)
+	c.detectLoss(now, resend.Path{})
 	for i, want := range []bool{false, true, false} {
 		after := time.Duration(i+1) * 2 * time.Second
-		if late := c.expireOldCalls(now.Add(after), callTimeout, nil); late != want {
-			t.Errorf("expireOldCalls after %v = %v, want %v", after, late, want)
+		if late := c.detectLoss(now.Add(after), resend.Path{}); late != want {
+			t.Errorf("detectLoss after %v = %v, want %v", after, late, want)
 		}
 	}
 }

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"gamed/internal/envelope"
+	"gamed/internal/resend"
 	"gamed/internal/shard"
 	"gamed/internal/shard/actor"
 	"gamed/protocol"
@@ -18,8 +19,9 @@ type route struct {
 	link uint64 // number of the mesh link to it
 }
 
-// resendIfRouteChanged resends all pending requests if the route has changed. The caller holds the socket's mutex.
-func (g *Gateway) resendIfRouteChanged(sock *socket) {
+// flush sends the HELLO and the calls that are not in flight, in order. After a change of the route, that is all of them. The caller holds
+// the socket's mutex.
+func (g *Gateway) flush(sock *socket) {
 	t := g.router.Table()
 	current := route{}
 	if owner, ok := t.OwnerOf(sock.partition); ok {
@@ -29,22 +31,42 @@ func (g *Gateway) resendIfRouteChanged(sock *socket) {
 		}
 	}
 
-	if current == sock.sentRoute || sock.hasEnded {
+	if current != sock.route {
+		if sock.route != (route{}) && len(sock.calls.open) > 0 {
+			g.pathOf(envelope.Frames, sock).CountResend()
+		}
+		sock.route = current
+		sock.markAllLost()
+	}
+	if !sock.hasBacklog || sock.hasEnded || current.term == 0 {
 		return
 	}
 
-	sock.sentRoute = current
-	if current.term == 0 {
+	sock.hasBacklog = false
+	if sock.hello != nil && !sock.hello.timer.IsInFlight() {
+		g.sendPendingHello(sock, 0, 0)
+	}
+	if sock.hasBacklog {
 		return
 	}
+	for _, b := range sock.calls.collectBacklog() {
+		if g.sendToOwner(sock, b.frames, b.received); sock.hasBacklog {
+			return
+		}
+		sock.calls.markSent(b.frames)
+	}
+}
 
-	g.sendPendingHello(sock, 0, 0)
-	for _, b := range sock.calls.collectForResend() {
-		g.sendToOwner(sock, b.frames, b.received)
+func (sock *socket) markAllLost() {
+	sock.hasBacklog = true
+	sock.calls.markAllLost()
+	if sock.hello != nil {
+		sock.hello.timer.Set(time.Time{})
 	}
-	if sock.sentRoute.term != 0 {
-		sock.calls.markAllSent()
-	}
+}
+
+func (g *Gateway) pathOf(kind envelope.Kind, sock *socket) resend.Path {
+	return g.Sender.ToEntity(kind, sock.key)
 }
 
 // sendPendingHello sends HELLO if it has not been answered. The owner deduplicates it. The caller holds the socket's mutex.
@@ -56,8 +78,9 @@ func (g *Gateway) sendPendingHello(sock *socket, flags envelope.Flags, ref uint6
 	e.Flags = e.Flags | flags
 	e.Ref = ref
 	e.Age = sock.conn.Age()
+	sock.hello.timer.Sent(time.Now(), resend.Normal, g.pathOf(envelope.Hello, sock))
 	if g.router.RouteToPartition(&e, sock.partition) != nil {
-		sock.sentRoute = route{}
+		sock.markAllLost()
 	}
 }
 
@@ -68,28 +91,22 @@ func (g *Gateway) Frames(c Conn, frames []byte) {
 	sock.mu.Lock()
 	defer sock.mu.Unlock()
 
-	g.resendIfRouteChanged(sock)
+	g.flush(sock)
 	earlier := len(sock.calls.open)
 	frames = sock.calls.admitCalls(now, frames, func(frame []byte) { sock.refuseCalls(frame, shard.ErrBusy) })
 	g.busy.add(sock)
 
-	switch {
-	case sock.calls.hasRejoined: // a retry was merged with its open call, which may have been lost, so resend all
-		sock.sentRoute = route{}
-		sock.queueRefusalsForOwner(shard.Refusals(frames))
-		g.resendIfRouteChanged(sock)
-	case sock.calls.hasAgedRetry:
+	if sock.calls.hasAgedRetry {
 		// Do not resend the other open calls. In an overload they would be rejected, and each of their retries would trigger another resend.
 		for _, b := range sock.calls.splitByAge(now, frames, earlier) {
 			g.sendToOwner(sock, b.frames, b.received)
 		}
-	default:
+	} else {
 		g.sendToOwner(sock, frames, now)
 	}
-	sock.calls.hasRejoined = false
 	sock.calls.hasAgedRetry = false
 
-	if sock.sentRoute.term == 0 {
+	if sock.hasBacklog {
 		sock.calls.markUnsent(earlier)
 	}
 }
@@ -109,11 +126,11 @@ func (g *Gateway) sendToOwner(sock *socket, frames []byte, received time.Time) {
 	}
 
 	err := shard.ErrNoOwner
-	if sock.sentRoute.term != 0 {
+	if !sock.hasBacklog {
 		e := envelopes.Get().(*envelope.Envelope)
 		*e = envelope.NewFrames(sock.key, sock.id, frames)
-		e.Term = sock.sentRoute.term
-		e.Link = uint32(sock.sentRoute.link) + 1
+		e.Term = sock.route.term
+		e.Link = uint32(sock.route.link) + 1
 		e.Received = g.clusterMillis(received)
 		if sock.isInPlay && len(frames) <= shard.MaxUrgentBytes && sock.urgentReads.Take(time.Now().UnixNano(), shard.HandRate) {
 			e.Flags |= envelope.FlagUrgent
@@ -131,13 +148,14 @@ func (g *Gateway) sendToOwner(sock *socket, frames []byte, received time.Time) {
 	if errors.Is(err, actor.ErrFull) { // the owner is this node; another owner would send the rejections itself
 		sock.sendRefusalsToClient(sock.calls.closeAnsweredCalls(shard.RefuseFrames(nil, frames, err)))
 	} else {
-		sock.sentRoute = route{}
+		sock.hasBacklog = true
 	}
 }
 
 // Sweep retries failed sends and expires requests that have timed out. Call it about ten times a second, and after each new
 // table or link.
 func (g *Gateway) Sweep(now time.Time) {
+	defer g.ended.resend(now)
 	for _, sock := range g.busy.list() {
 		g.resendOrExpireOpenCalls(sock, now)
 	}
@@ -147,34 +165,33 @@ func (g *Gateway) resendOrExpireOpenCalls(sock *socket, now time.Time) {
 	sock.mu.Lock()
 	defer sock.mu.Unlock()
 
-	if sock.hasEnded || sock.hello == nil && sock.calls.isIdle(now) {
+	if sock.owesOffset && !sock.hasEnded {
+		g.reportStreamOffsetToOwner(sock)
+	}
+	if sock.hasEnded || sock.hello == nil && !sock.owesOffset && sock.calls.isIdle(now) {
 		g.busy.remove(sock)
 		return
 	}
 
-	g.resendIfRouteChanged(sock)
+	g.flush(sock)
 	limit := callTimeout
-	if sock.sentRoute.term == 0 && sock.calls.hasWaitedFor(now, noOwnerTimeout) {
+	if sock.hasBacklog && sock.calls.hasWaitedFor(now, noOwnerTimeout) {
 		limit = -1 // newer calls fail with the oldest, or the next owner would execute them before the oldest is retried
 	}
 
-	needsResend := sock.calls.expireOldCalls(now, limit, func(ref uint64) {
+	sock.calls.expireOldCalls(now, limit, func(ref uint64) {
 		sock.sendRefusalsToClient(protocol.AppendReplyError(nil, ref, protocol.CodeUnavailable, "the player's owner does not respond", 500))
 	})
 	switch h := sock.hello; {
 	case h == nil:
-	case sock.sentRoute.term == 0 && now.Sub(h.receivedAt) > helloTimeout:
+		sock.hasBacklog = sock.hasBacklog || sock.calls.detectLoss(now, g.pathOf(envelope.Frames, sock))
+	case sock.hasBacklog && now.Sub(h.receivedAt) > helloTimeout:
 		sock.hello = nil
 		sock.conn.Goaway(protocol.CodeUnavailable, "the player's owner cannot be reached", 1000)
-	case now.After(h.resendAt):
-		needsResend = true
-		h.resendAt = now.Add(now.Sub(h.receivedAt))
+	case h.timer.IsDue(now, g.pathOf(envelope.Hello, sock)):
+		sock.markAllLost()
 	}
-
-	if needsResend {
-		sock.sentRoute = route{}
-		g.resendIfRouteChanged(sock)
-	}
+	g.flush(sock)
 }
 
 // refuseCalls tells the client that its calls were not executed. The player's entity must know that too, because the client may reuse their

@@ -9,6 +9,7 @@ import (
 	"gamed/internal/entity/outcome"
 	"gamed/internal/envelope"
 	"gamed/internal/part"
+	"gamed/internal/resend"
 	"gamed/internal/state"
 	"gamed/internal/store"
 	"gamed/internal/store/storetest"
@@ -106,3 +107,5 @@ func TestUnsavedMessage_CausesNoDurableChange(t *testing.T) {
 		wantN(t, r.call(1, 2, "solo:", "get", nil), 2)
 	})
 }
+
+func (outbox) Sender() resend.Sender { return resend.Sender{} }

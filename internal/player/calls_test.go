@@ -13,7 +13,9 @@ import (
 	"gamed/internal/envelope"
 	"gamed/internal/envelope/envelopetest"
 	"gamed/internal/part"
+	"gamed/internal/resend"
 	"gamed/internal/shard"
+	"gamed/internal/timing"
 	"gamed/protocol"
 )
 
@@ -217,7 +219,7 @@ func TestCall_RoomUnreachable(t *testing.T) {
 		r.Drain()
 		r.SetReachable("rooms/a", false)
 		r.send(1, frames{}.call(1, "rooms:a", "say", []byte{1}).call(2, "rooms:a", "say", []byte{2}))
-		time.Sleep(unreachableRoomTimeout/2 - roomRetryDelay/2)
+		time.Sleep(unreachableRoomTimeout/2 - timing.UrgentResend/2)
 		r.SetReachable("rooms/a", true)
 
 		if h := r.send(1, frames{}.call(3, "rooms:a", "say", []byte{3}).call(4, "rooms:b", "say", nil)); len(h.replies) != 0 {
@@ -227,7 +229,7 @@ func TestCall_RoomUnreachable(t *testing.T) {
 			t.Fatalf("routed calls = %+v, want only ref 4; ref 3 must not overtake the queued calls", out)
 		}
 
-		time.Sleep(roomRetryDelay)
+		time.Sleep(resend.Urgent.Delay(3))
 		out := r.routed()
 		if len(out) != 3 {
 			t.Fatalf("routed calls = %+v, want three", out)
@@ -241,12 +243,12 @@ func TestCall_RoomUnreachable(t *testing.T) {
 
 		r.SetReachable("rooms/c", false)
 		r.send(1, frames{}.call(11, "rooms:c", "say", nil))
-		time.Sleep(unreachableRoomTimeout - 2*roomRetryDelay)
+		time.Sleep(unreachableRoomTimeout - 2*timing.UrgentResend)
 		if h := r.conn(1); len(h.replies) != 0 {
 			t.Fatalf("replies before the timeout = %+v, want none", h.replies)
 		}
 
-		time.Sleep(3 * roomRetryDelay)
+		time.Sleep(3 * timing.UrgentResend)
 		h := r.conn(1)
 		wantCode(t, h.reply(t, 11), protocol.CodeUnavailable)
 		r.SetReachable("rooms/c", true)
@@ -469,7 +471,7 @@ func TestStatus_ListsRecentCommands(t *testing.T) {
 }
 
 // After a network partition, a room asks players whether they are members. A member's client resumes. Any other player replies with
-// NoMember.
+// Leave.
 func TestMembership_Query(t *testing.T) {
 	run(t, func(t *testing.T, r *rig) {
 		id := r.hello(1, "").Session
@@ -480,8 +482,8 @@ func TestMembership_Query(t *testing.T) {
 		ask("rooms:b")
 
 		if got := r.routed(); len(got) != 1 || got[0].Key != "rooms/b" ||
-			envelopetest.As[membership.NoMember](&got[0].Envelope) != (membership.NoMember{Player: ann}) {
-			t.Errorf("routed messages = %+v, want NoMember to rooms/b", got)
+			envelopetest.As[membership.Leave](&got[0].Envelope) != (membership.Leave{}) {
+			t.Errorf("routed messages = %+v, want Leave to rooms/b", got)
 		}
 
 		ask("rooms:a")

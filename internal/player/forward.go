@@ -28,10 +28,8 @@ func (f *forwardedCall) ageAt(now time.Time) time.Duration {
 	return max(f.firstAge+now.Sub(f.beganAt), 0)
 }
 
-const (
-	unreachableRoomTimeout = 4 * time.Second        // a call that could not be sent for this long fails with unavailable
-	roomRetryDelay         = 250 * time.Millisecond // the pause before a busy room is asked for its snapshot again
-)
+// A call that could not be sent for unreachableRoomTimeout fails with unavailable.
+const unreachableRoomTimeout = 4 * time.Second
 
 // maxForwardedBytes limits the bytes of payload that a session may have at rooms.
 var maxForwardedBytes = knob.New("player: bytes of calls to rooms", 256<<10, 512)
@@ -284,7 +282,7 @@ func (p *Entity) handleMembershipQuery(w *shard.Worker, m *membership.AskMember)
 		return
 	}
 	if !p.session.isMemberOf(m.Topic) {
-		p.Outbox.Route(envelope.Pack(envelope.RoomKey(m.Topic), &membership.NoMember{Player: p.Key, Session: m.Session}))
+		p.sendLeaveToRoom(w, m.Topic, m.Session)
 		return
 	}
 	p.forceClientResume(m.Topic)

@@ -12,8 +12,10 @@ import (
 	"gamed/internal/entity/tally"
 	"gamed/internal/envelope"
 	"gamed/internal/part"
+	"gamed/internal/resend"
 	"gamed/internal/shard"
 	"gamed/internal/state"
+	"gamed/internal/timing"
 	"gamed/protocol"
 )
 
@@ -24,11 +26,11 @@ func TestStanding_RequestIsRetried(t *testing.T) {
 		r.send(1, frames(protocol.AppendCall(nil, 1, "quiz:a", "catch up", part.EmptyMap)))
 		for i := range 3 {
 			asked := r.routed()
-			if len(asked) != 1 || asked[0].Event != part.StandingEvent || asked[0].Age != time.Duration(i)*roomRetryDelay {
+			if len(asked) != 1 || asked[0].Event != part.StandingEvent || asked[0].Age != (1<<i-1)*timing.UrgentResend {
 				t.Fatalf("requests to the room = %+v, want one for the standing, with the age of the call", asked)
 			}
 			r.Post(asked[0].Reply(part.Failed(protocol.CodeBusy, 0, "the mailbox is full")))
-			time.Sleep(roomRetryDelay)
+			time.Sleep(resend.Urgent.Delay(i))
 			synctest.Wait()
 		}
 	})

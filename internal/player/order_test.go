@@ -10,8 +10,10 @@ import (
 	"gamed/internal/catalog"
 	"gamed/internal/envelope"
 	"gamed/internal/part"
+	"gamed/internal/resend"
 	"gamed/internal/shard"
 	"gamed/internal/testkit/entitytest"
+	"gamed/internal/timing"
 	"gamed/protocol"
 )
 
@@ -34,7 +36,7 @@ func TestCast_StaysOrdered(t *testing.T) {
 		r.send(1, frames{}.call(1, "rooms:a", "say", nil))
 		r.SetReachable("rooms/a", true)
 		r.send(1, frames{}.call(0, "rooms:a", "say", nil))
-		time.Sleep(2 * roomRetryDelay)
+		time.Sleep(2 * timing.UrgentResend)
 		r.send(1, frames{}.call(0, "rooms:a", "say", nil))
 		if got := r.refs("rooms:a"); !slices.Equal(got, []uint64{1, 0}) {
 			t.Errorf("refs sent to the room = %v, want [1 0]", got)
@@ -65,7 +67,7 @@ func TestRoomCall_OrderedAcrossTableChange(t *testing.T) {
 		r.refs("rooms:a")
 		install(copyNode, 2)
 		r.send(1, frames{}.call(2, "rooms:a", "say", nil))
-		time.Sleep(2 * roomRetryDelay)
+		time.Sleep(2 * timing.UrgentResend)
 		r.entity(func(w *shard.Worker, p *Entity) { p.OnTableChanged(w, r.Table().Has) })
 
 		if got := r.refs("rooms:a"); !slices.Equal(got, []uint64{1, 2}) {
@@ -105,7 +107,7 @@ func TestRoomCall_OrderedAcrossReconnect(t *testing.T) {
 		r.refs("rooms:a")
 		r.BreakLinks()
 		r.send(1, frames{}.call(2, "rooms:a", "say", nil))
-		time.Sleep(2 * roomRetryDelay)
+		time.Sleep(2 * timing.UrgentResend)
 		if got := r.refs("rooms:a"); !slices.Equal(got, []uint64{1, 2}) {
 			t.Errorf("refs sent to the room = %v, want [1 2]", got)
 		}
@@ -231,7 +233,7 @@ func TestRoomCall_LastAttemptWins(t *testing.T) {
 	run(t, func(t *testing.T, r *rig) {
 		r.hello(1, "")
 		r.send(1, frames{}.call(1, "rooms:a", "say", nil))
-		time.Sleep(repeatDelay + roomRetryDelay)
+		time.Sleep(repeatDelay + timing.UrgentResend)
 		attempts := r.routed()
 		r.Post(attempts[0].Reply(part.Failed(protocol.CodeForbidden, -1, "")))
 		r.Post(attempts[1].Reply(okAnswer))
@@ -303,7 +305,7 @@ func TestCall_FailsOnlyAfterAllAttemptsReturn(t *testing.T) {
 				t.Fatalf("the call completed while attempt %d was still in flight", i+1)
 			}
 			r.Post(*envelope.Pack(ann, &shard.Returned{Attempt: attempt.Attempt}))
-			time.Sleep(roomRetryDelay)
+			time.Sleep(resend.Urgent.Delay(i))
 		}
 		wantCode(t, r.conn(1).reply(t, 1), protocol.CodeUnavailable)
 	})
@@ -355,7 +357,7 @@ func TestRoomCall_QueuedFailTogether(t *testing.T) {
 		r.SetReachable("rooms/a", false)
 		for ref := range uint64(2) {
 			r.send(1, frames{}.call(ref+1, "rooms:a", "say", nil))
-			time.Sleep(unreachableRoomTimeout/2 + roomRetryDelay)
+			time.Sleep(unreachableRoomTimeout/2 + timing.UrgentResend)
 		}
 		if h := r.conn(1); h.reply(t, 2).Status != protocol.CodeUnavailable {
 			t.Error("call 2 did not fail with unavailable, so it can overtake call 1")

@@ -7,7 +7,7 @@ import (
 	"gamed/internal/entity"
 	"gamed/internal/envelope"
 	"gamed/internal/part"
-	"gamed/internal/retry"
+	"gamed/internal/resend"
 	"gamed/internal/shard"
 	"gamed/protocol"
 )
@@ -17,13 +17,6 @@ import (
 //
 // A new owner first asks the gateway which pushes the socket has. The old owner may have died with pushes in flight, and nothing else would
 // show that they are missing.
-
-// offsetQueryInterval is the delay before the first retry of querying a gateway about its socket's offset in the player's own stream.
-const offsetQueryInterval = 500 * time.Millisecond
-
-// offsetQueryBackoff spares a busy cluster. After a failover all players of the lost node query at once, and each reply makes a player
-// repeat its derived pushes.
-var offsetQueryBackoff = retry.Backoff{Min: offsetQueryInterval, Max: 4 * time.Second}
 
 // pushToOwnStream appends a push to the player's own stream.
 func (p *Entity) pushToOwnStream(event string, payload part.Payload) {
@@ -105,8 +98,12 @@ func (p *Entity) repeatUnseenEndings(lostSession string, seen []protocol.Seen) {
 // for the reply.
 func (p *Entity) askGatewayForPushOffset(now time.Time) {
 	s := p.session
-	s.offsetQuery.BackOff(now, offsetQueryBackoff)
+	s.offsetQuery.Sent(now, resend.Normal, p.pathToGateway())
 	p.Outbox.ToNode(s.node, new(envelope.NewAskSeen(p.Key, s.conn)))
+}
+
+func (p *Entity) pathToGateway() resend.Path {
+	return p.Sender().ToNode(envelope.AskSeen, p.session.node)
 }
 
 // resendPushesAfterGatewayOffset handles the gateway's report of how far the socket has received the player's own stream, and sends the
@@ -134,7 +131,7 @@ func (p *Entity) resendPushesAfterGatewayOffset(w *shard.Worker, e *envelope.Env
 	if missed { // the gateway is asked again, in case this message is lost
 		p.sendToClient(envelope.FlagClose, protocol.AppendGoaway(nil,
 			protocol.Goaway{Code: protocol.CodeUnavailable, Reason: "pushes were lost in transit: resume the session", RetryMS: 0}))
-		s.offsetQuery.Set(w.Now().Add(offsetQueryInterval))
+		s.offsetQuery.Sent(w.Now(), resend.Normal, p.pathToGateway())
 		return
 	}
 
@@ -148,7 +145,7 @@ func (p *Entity) resendPushesAfterGatewayOffset(w *shard.Worker, e *envelope.Env
 // gets the rest then.
 func (p *Entity) HandleUnsentPushes(w *shard.Worker, conn uint64) {
 	if s := p.session; s != nil && s.conn == conn && s.resume == nil && !s.offsetQuery.IsSet() {
-		s.offsetQuery.Set(w.Now().Add(offsetQueryInterval))
+		s.offsetQuery.Rejected(w.Now())
 		s.offsetQuery.Schedule(w)
 	}
 }
@@ -165,7 +162,7 @@ func (p *Entity) HandleLinkUp(w *shard.Worker) {
 		return
 	}
 	p.beginMessage()
-	p.session.offsetQuery.ResetAttempts()
+	p.session.offsetQuery.ResetBackoff()
 	p.askGatewayForPushOffset(w.Now())
 	p.finishMessage(w)
 }

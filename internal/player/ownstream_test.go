@@ -8,7 +8,9 @@ import (
 	"gamed/internal/envelope"
 	"gamed/internal/part"
 	"gamed/internal/replica"
+	"gamed/internal/resend"
 	"gamed/internal/shard"
+	"gamed/internal/timing"
 	"gamed/protocol"
 )
 
@@ -90,11 +92,11 @@ func TestGateway_RetriedUntilReply(t *testing.T) {
 		next := r.successor(r.Copy())
 		defer next.Close()
 		time.Sleep(10 * time.Second)
-		if h := next.conn(1); h.probes != 5 {
-			t.Fatalf("probes = %d, want 5: after 0, 0.5, 1.5, 3.5 and 7.5 s", h.probes)
+		if h := next.conn(1); h.probes != 4 {
+			t.Fatalf("probes = %d, want 4: after 0, 1, 3 and 7 s", h.probes)
 		}
 		wantPushes(t, next.says(1, 0), 1)
-		time.Sleep(2 * offsetQueryBackoff.Max)
+		time.Sleep(2 * resend.Normal.Delay(9))
 		if h := next.conn(1); h.probes != 0 {
 			t.Fatalf("probes after the reply = %d, want 0", h.probes)
 		}
@@ -169,7 +171,7 @@ func TestOwnStream_RecoversUnsentPushes(t *testing.T) {
 		r.send(1, frames{}.call(5, "probe:a", "push", nil))
 		r.entity(func(w *shard.Worker, p *Entity) { p.HandleUnsentPushes(w, 1) })
 		r.SetReachable(far.Name, true)
-		time.Sleep(offsetQueryInterval)
+		time.Sleep(timing.Resend)
 		if h := r.conn(1); h.probes != 1 {
 			t.Fatalf("probes = %d, want 1", h.probes)
 		}
@@ -254,7 +256,7 @@ func TestSocket_CloseAfterLinkFailure(t *testing.T) {
 			if h := r.conn(1); h.probes != 1 {
 				t.Fatalf("probes = %d, want 1", h.probes)
 			}
-			time.Sleep(offsetQueryBackoff.Delay(attempt))
+			time.Sleep(resend.Normal.Delay(attempt))
 		}
 
 		r.Post(envelope.Envelope{Kind: envelope.Gone, Conn: 1, Node: far})
@@ -266,7 +268,7 @@ func TestSocket_CloseAfterLinkFailure(t *testing.T) {
 		})
 
 		r.Drain()
-		time.Sleep(10 * offsetQueryInterval)
+		time.Sleep(10 * timing.Resend)
 		if r.conn(1).probes != 0 {
 			t.Error("the gateway is still probed after the socket closed")
 		}

@@ -96,7 +96,7 @@ const (
 	// envelope.FlagManyTopics
 	fewTopics     = 4
 	maxTopics     = 128             // topics whose room has the session as a member; see also admission.checkJoinLimit
-	resumeTimeout = 5 * time.Second // how long a resume retries rooms that are busy or cannot be reached
+	resumeTimeout = 5 * time.Second // how long a resume retries rooms that cannot be reached
 )
 
 // Entity is one player.
@@ -208,7 +208,7 @@ func (p *Entity) Wake(w *shard.Worker) {
 	now := w.Now()
 	p.RunDue(w)
 	p.handleSessionTimeouts(w)
-	if s := p.session; s != nil && s.offsetQuery.IsDue(now) {
+	if s := p.session; s != nil && s.offsetQuery.IsDue(now, p.pathToGateway()) {
 		p.askGatewayForPushOffset(now)
 	}
 	p.finishMessage(w)

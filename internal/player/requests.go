@@ -14,12 +14,10 @@ import (
 	"gamed/protocol"
 )
 
-// Besides its client's calls, the player sends rooms two requests of its own: to resume their streams, and to say that a session has left.
+// Besides its client's calls, the player sends rooms requests of its own: to resume their streams, and to say that a session or its
+// socket has ended.
 
 var _ entity.Requester = host{}
-
-// resumeRetryDelay is the minimum delay before retrying a resume that a room has rejected.
-const resumeRetryDelay = 100 * time.Millisecond
 
 // Refresh implements entity.Requester.
 func (h host) Refresh(w *shard.Worker, q *entity.Request) {
@@ -31,22 +29,19 @@ func (h host) Refresh(w *shard.Worker, q *entity.Request) {
 	}
 }
 
-// RetryDelay implements entity.Requester.
-func (h host) RetryDelay(w *shard.Worker, q *entity.Request, a part.Answer) time.Duration {
-	remaining := q.GiveUpAt.Sub(w.Now())
+// ShouldRetry implements entity.Requester.
+func (h host) ShouldRetry(w *shard.Worker, q *entity.Request, a part.Answer) bool {
+	hasTime := q.GiveUpAt.After(w.Now())
 	_, isPoll := tally.ParsePollEvent(q.Event)
 	switch {
-	case isPoll && h.player.session.openCallOf(q) != nil && !h.player.isRoundReopened(q):
-		return min(max(roomRetryDelay, unreachableRoomTimeout-remaining), time.Second) // backs off with the time that it has waited
-	case q.Kind == envelope.Leave:
-		return entity.RetryEvery
-	case q.Kind == envelope.Resume && remaining > resumeRetryDelay:
-		pause := resumeTimeout - remaining // exponential backoff, because each rejection makes a busy room slower
-		return min(max(resumeRetryDelay, pause), remaining)
-	case q.Event == part.StandingEvent && a.Code == protocol.CodeBusy && remaining > 0:
-		return roomRetryDelay // if the client had to call again, its call would be that much later, and perhaps too late
+	case isPoll:
+		return h.player.session.openCallOf(q) != nil && !h.player.isRoundReopened(q)
+	case q.Kind == envelope.Resume: // to close the socket of a busy room's member would only cause another login
+		return a.Code == protocol.CodeBusy || hasTime
+	case q.Event == part.StandingEvent: // if the client had to call again, its call would be that much later, and perhaps too late
+		return a.Code == protocol.CodeBusy && hasTime
 	}
-	return 0
+	return q.Kind == envelope.Leave || q.Kind == envelope.Dropped
 }
 
 // Answered implements entity.Requester.
@@ -144,7 +139,7 @@ func (p *Entity) handleReply(w *shard.Worker, e *envelope.Envelope) {
 	}
 
 	if p.session.conn == 0 { // the socket ended before the player knew of this membership
-		p.tellRoomOfDroppedSocket(e.FromTopic, e.Node, e.Conn)
+		p.tellRoomOfDroppedSocket(w, e.FromTopic, e.Node, e.Conn)
 	}
 	p.flushToClient()
 	p.forceClientResume(e.FromTopic)

@@ -13,7 +13,7 @@ import (
 	"gamed/internal/limit"
 	"gamed/internal/part"
 	"gamed/internal/replica"
-	"gamed/internal/retry"
+	"gamed/internal/resend"
 	"gamed/internal/sched"
 	"gamed/internal/shard"
 	"gamed/protocol"
@@ -53,7 +53,7 @@ type session struct {
 	urgentBucket     limit.Bucket   // counts the urgent calls against shard.HandRate
 	startTerm        uint64         // see isSetBack
 	resume           *pendingResume // set while rooms still have to say what the client missed
-	offsetQuery      retry.Timer    // when to ask the gateway again for the socket's offset in the own stream; unset once it is known
+	offsetQuery      resend.Timer   // when to ask the gateway again for the socket's offset in the own stream; unset once it is known
 }
 
 // pendingResume collects the replies of the joined rooms while a session resumes. WELCOME is sent when all rooms have replied.
@@ -254,7 +254,7 @@ func (p *Entity) sessionTTL(s *session) time.Duration {
 func (p *Entity) markDisconnected(w *shard.Worker) {
 	s := p.session
 	for _, topic := range s.topics {
-		p.tellRoomOfDroppedSocket(topic, s.node, s.conn)
+		p.tellRoomOfDroppedSocket(w, topic, s.node, s.conn)
 	}
 
 	s.conn = 0
@@ -265,9 +265,10 @@ func (p *Entity) markDisconnected(w *shard.Worker) {
 	p.dirty |= dirtySession
 }
 
-func (p *Entity) tellRoomOfDroppedSocket(topic string, node envelope.NodeID, conn uint64) {
-	if p.roomWantsConnEvents(topic) {
-		p.Outbox.Route(envelope.Pack(envelope.RoomKey(topic), &membership.Dropped{Player: p.Key, Session: p.session.id, Node: node, Conn: conn}))
+func (p *Entity) tellRoomOfDroppedSocket(w *shard.Worker, topic string, node envelope.NodeID, conn uint64) {
+	if p.roomWantsConnEvents(topic) && p.HasRoomForRequest() {
+		dropped := &membership.Dropped{Player: p.Key, Session: p.session.id, Node: node, Conn: conn}
+		p.Send(w, &entity.Request{Envelope: membership.NewCall(p.Key, topic, dropped)})
 	}
 }
 
@@ -332,6 +333,9 @@ func (p *Entity) sendWelcome(w *shard.Worker, isResumed bool) {
 // handleSocketClosed handles the end of the client's socket, or the client's BYE.
 func (p *Entity) handleSocketClosed(w *shard.Worker, e *envelope.Envelope) {
 	bye := e.Flags.Has(envelope.FlagBye)
+	if !bye && e.Flags.Has(envelope.FlagConfirm) {
+		p.sendToConn(p.gatewayOf(e), e.Conn, envelope.FlagClose|envelope.FlagConfirm, nil)
+	}
 	if i := p.pendingHelloIndex(e); i >= 0 {
 		if !bye {
 			p.pendingHellos = slices.Delete(p.pendingHellos, i, i+1)
@@ -346,7 +350,7 @@ func (p *Entity) handleSocketClosed(w *shard.Worker, e *envelope.Envelope) {
 
 	if bye { // closes the connection after the replies that are in flight
 		p.Outbox.Barrier = replica.AfterDurable
-		p.sendToConn(p.gatewayOf(e), e.Conn, envelope.FlagClose, nil)
+		p.sendToConn(p.gatewayOf(e), e.Conn, envelope.FlagClose|envelope.FlagConfirm, nil)
 	}
 
 	s := p.session

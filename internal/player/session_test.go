@@ -14,6 +14,7 @@ import (
 	"gamed/internal/envelope"
 	"gamed/internal/envelope/envelopetest"
 	"gamed/internal/part"
+	"gamed/internal/resend"
 	"gamed/internal/shard"
 	"gamed/internal/state"
 	"gamed/internal/testkit/entitytest"
@@ -299,7 +300,7 @@ func TestResume_WaitsForRoomFailover(t *testing.T) {
 		}
 
 		r.SetReachable("rooms/a", true)
-		time.Sleep(roomRetryDelay)
+		time.Sleep(resend.Urgent.Delay(3))
 		asked := r.routed()
 		if len(asked) != 1 {
 			t.Fatalf("Resume requests = %+v, want one", asked)
@@ -327,7 +328,7 @@ func TestResume_SparesBusyRoom(t *testing.T) {
 		r.joinRoom(1, 1, w.Session, "rooms:a")
 		r.sayHello(envelope.Envelope{Kind: envelope.Hello, Conn: 2, Node: far, Session: w.Session})
 
-		for _, pause := range []int{100, 100, 200, 400, 800, 1600, 1800} {
+		for _, pause := range []int{250, 500, 1000, 1000, 1000, 1000, 1000, 1000} { // longer than resumeTimeout
 			asked := r.routed()
 			if len(asked) != 1 {
 				t.Fatalf("Resume requests before the backoff of %d ms = %+v, want one", pause, asked)

@@ -49,6 +49,7 @@ type Prober struct {
 
 type peer struct {
 	sent      Probe
+	link      uint64 // over which it was sent
 	returned  Probe
 	roundTrip time.Duration
 }
@@ -79,13 +80,15 @@ func (p *Prober) check(node envelope.NodeID, key string, number uint64) (roundTr
 	}
 
 	interval := minProbeInterval
-	if target.sent.Number > target.returned.Number { // only probes repeat on time alone
+	link := p.link(node)
+	if target.sent.Number > target.returned.Number && link == target.link { // only probes repeat on time alone
 		interval = timing.Resend
 	}
 	if now := time.Since(p.epoch); target.sent.Number == 0 || now-target.sent.SentAt >= interval {
 		probe := Probe{Number: p.lastNumber.Add(1), SentAt: now}
 		if p.router.ToNode(node, envelope.Pack("", &probe)) == nil {
 			target.sent = probe
+			target.link = link
 		}
 	}
 	return 0, false

@@ -12,7 +12,7 @@ import (
 	"gamed/internal/entity/stoppage"
 	"gamed/internal/envelope"
 	"gamed/internal/part"
-	"gamed/internal/retry"
+	"gamed/internal/resend"
 	"gamed/internal/sched"
 	"gamed/internal/shard"
 	"gamed/internal/shard/actor"
@@ -41,7 +41,7 @@ type openProbe struct {
 	stoppage.Probe
 	pending  map[envelope.NodeID]bool
 	findings stoppage.Findings
-	resend   retry.Timer
+	resend   resend.Timer
 }
 
 const (
@@ -49,7 +49,6 @@ const (
 	// must not saturate the links between nodes. A delay may then count from earlier than it began, which gives the players more time.
 	probeIntervalOfOneMember = 4 * time.Second
 	maxProbeInterval         = 2 * time.Second
-	probeResendDelay         = 250 * time.Millisecond
 	probesPerSave            = 5 // the next owner counts the time since the last save as stoppage
 
 	// idleWatchTime is how long the room keeps probing the nodes after its last change, if the game wants to be notified of outages.
@@ -222,8 +221,8 @@ func (r *Entity) runClock(w *shard.Worker) {
 	switch at, isScheduled := clock.NextProbe(); {
 	case isScheduled && !at.After(now):
 		r.beginProbe(w)
-	case clock.probe.pending != nil && clock.probe.resend.IsDue(w.Now()):
-		r.resendProbe(w)
+	case clock.probe.pending != nil && clock.probe.resend.IsDue(w.Now(), r.pathOfProbe()):
+		r.sendProbeToPendingNodes(w.Now())
 	}
 }
 
@@ -297,16 +296,11 @@ func (r *Entity) hasOpenRound() bool {
 	return slices.ContainsFunc(r.clock.Countdowns(), func(cd *stoppage.Countdown) bool { return cd.IsRound })
 }
 
-func (r *Entity) resendProbe(w *shard.Worker) {
-	if r.Outbox.WouldHold(r.Outbox.Barrier) { // further probes would only pile up behind the first
-		r.clock.probe.resend.Set(w.Now().Add(probeResendDelay))
-		return
-	}
-	r.sendProbeToPendingNodes(w.Now())
-}
+func (r *Entity) pathOfProbe() resend.Path { return r.Sender().ToAll(envelope.Probe) }
 
 func (r *Entity) sendProbeToPendingNodes(now time.Time) {
-	r.clock.probe.resend.Set(now.Add(probeResendDelay))
+	r.clock.probe.resend.Stop() // no backoff: the clock stands still meanwhile
+	r.clock.probe.resend.Sent(now, resend.Urgent, r.pathOfProbe())
 	for _, node := range r.deps.Replica.Router.Table().Nodes { // in this order, so that a simulation is deterministic
 		if r.clock.probe.pending[node] {
 			r.sendProbe(node)

@@ -7,6 +7,7 @@ import (
 	"gamed/internal/entity/stream"
 	"gamed/internal/envelope"
 	"gamed/internal/knob"
+	"gamed/internal/resend"
 	"gamed/internal/retry"
 	"gamed/internal/sched"
 )
@@ -32,7 +33,7 @@ type relayAccount struct {
 	first   uint64 // random, so that a receipt for an earlier account covers nothing of this one
 	last    uint64 // the number of the last push
 	members []*member
-	askAt   retry.Timer
+	askAt   resend.Timer
 }
 
 // unconfirmedPushes is the range of numbers in which a member's unconfirmed pushes are. The zero value has none.
@@ -40,8 +41,6 @@ type unconfirmedPushes struct {
 	account *relayAccount
 	stream.Range
 }
-
-var receiptBackoff = retry.Backoff{Min: positionDelay, Max: 8 * positionDelay}
 
 // Members are repaired in batches, one in each transferStepInterval. All at once would fill the queue again that lost the pushes. As in
 // TCP's slow start, a batch is twice as large as the last one, unless that took more than repairStepBytes. A loss starts over.
@@ -149,12 +148,13 @@ func (rs *receipts) askSoon(now time.Time, node envelope.NodeID) {
 func (rs *receipts) runDue(now time.Time) {
 	r := rs.room
 	for _, account := range slices.Backward(rs.relays) {
-		if !account.askAt.IsDue(now) {
+		path := r.Sender().ToNode(envelope.AskReceipt, account.node)
+		if r.socketsByGateway.Get(account.node) > 0 && !account.askAt.IsDue(now, path) {
 			continue
 		}
 		rs.prune(account)
 		if len(account.members) > 0 {
-			account.askAt.BackOff(now, receiptBackoff)
+			account.askAt.Sent(now, resend.Normal, path)
 			r.Outbox.ToNode(account.node, new(r.relayMessageBuilderAfterFlush().AskReceipt(account.last)))
 		}
 	}
@@ -196,7 +196,7 @@ func (rs *receipts) repair(m *member) {
 func (rs *receipts) schedule(now time.Time, w retry.Waker) {
 	for _, account := range rs.relays {
 		if !account.askAt.IsSet() {
-			account.askAt.Set(now.Add(receiptBackoff.Min))
+			account.askAt.Set(now.Add(positionDelay))
 		}
 		account.askAt.Schedule(w)
 	}

@@ -10,6 +10,7 @@ import (
 	"gamed/internal/envelope"
 	"gamed/internal/part"
 	"gamed/internal/shard"
+	"gamed/internal/timing"
 	"gamed/protocol"
 )
 
@@ -107,7 +108,7 @@ type relayRetry struct {
 }
 
 // relayRetryDelay is the pause between two runs of resendFailedRelayMessages.
-const relayRetryDelay = 200 * time.Millisecond
+const relayRetryDelay = timing.UrgentResend
 
 func (r *Entity) resendFailedRelayMessages(w *shard.Worker) {
 	r.settlePendingInputs(w)

@@ -11,12 +11,11 @@ import (
 	"gamed/internal/knob"
 	"gamed/internal/part"
 	"gamed/internal/replica"
+	"gamed/internal/resend"
 	"gamed/internal/retry"
 	"gamed/internal/sched"
 	"gamed/internal/state"
 )
-
-const removalRetryDelay = time.Second
 
 // maxRemovalsPerRepeat lets the confirmations fit into the room's mailbox.
 var maxRemovalsPerRepeat = knob.New("room: batch of removals", 1000, 1)
@@ -28,11 +27,12 @@ var maxRemovalsPerRepeat = knob.New("room: batch of removals", 1000, 1)
 // voting.
 type removals struct {
 	outbox *replica.Outbox
+	prober *resend.Prober
 	change *state.Change // the change of the message that the room is handling
 
 	byPlayer map[string]*membership.Removed
-	queue    []string    // the players whom the current pass of retries has not reached yet
-	timer    retry.Timer // set while any removal is unconfirmed
+	queue    []string     // the players whom the current pass of retries has not reached yet
+	timer    resend.Timer // set while any removal is unconfirmed
 }
 
 func (rs *removals) isEmpty() bool { return len(rs.byPlayer) == 0 }
@@ -52,7 +52,10 @@ func (rs *removals) announceMove(now time.Time, topic string, m *member) {
 }
 
 func (rs *removals) persistAndSend(now time.Time, m *member, removal *membership.Removed) {
-	rs.add(m.name, removal, now.Add(removalRetryDelay))
+	if rs.isEmpty() {
+		rs.timer.Sent(now, resend.Normal, rs.path())
+	}
+	rs.add(m.name, removal)
 	rs.change.Put(state.RemovalPrefix+m.name, rs.encode(*removal))
 	rs.send(m.name)
 }
@@ -64,10 +67,9 @@ func (rs *removals) encode(removal membership.Removed) []byte {
 	return envelope.Marshal(&removal)
 }
 
-func (rs *removals) add(player string, removal *membership.Removed, retryAt time.Time) {
+func (rs *removals) add(player string, removal *membership.Removed) {
 	if rs.isEmpty() {
 		rs.byPlayer = map[string]*membership.Removed{}
-		rs.timer.Set(retryAt)
 	}
 	rs.byPlayer[player] = removal
 }
@@ -93,6 +95,7 @@ func (rs *removals) remind(playerKey, session string) (wasRemoved bool) {
 
 func (rs *removals) confirm(m *membership.RemovalSeen) {
 	if removal := rs.byPlayer[m.Player]; removal != nil && removal.WithoutFarewell() == m.Removed {
+		rs.timer.ResetBackoff()
 		rs.forget(m.Player)
 	}
 }
@@ -105,21 +108,21 @@ func (rs *removals) forget(player string) {
 	rs.change.Delete(state.RemovalPrefix + player)
 	delete(rs.byPlayer, player)
 	if rs.isEmpty() {
-		*rs = removals{outbox: rs.outbox, change: rs.change}
+		*rs = removals{outbox: rs.outbox, change: rs.change, prober: rs.prober}
 	}
 }
 
-// retry resends the next batch of unconfirmed removals if it is due. It skips the attempt while the room is busy, because the previous
-// batch is then still in the room's outbox.
-func (rs *removals) retry(now time.Time, isBusy func() bool) {
-	if !rs.timer.IsDue(now) {
+func (rs *removals) path() resend.Path {
+	return resend.Sender{Prober: rs.prober, Outbox: rs.outbox}.ToAll(envelope.Removed)
+}
+
+// retry resends the next batch of unconfirmed removals if it is due.
+func (rs *removals) retry(now time.Time) {
+	if !rs.timer.IsDue(now, rs.path()) {
 		return
 	}
 
-	rs.timer.Set(now.Add(removalRetryDelay))
-	if isBusy() {
-		return
-	}
+	rs.timer.Sent(now, resend.Normal, rs.path())
 	if len(rs.queue) == 0 {
 		rs.queue = slices.Sorted(maps.Keys(rs.byPlayer))
 	}
@@ -153,7 +156,8 @@ func (rs *removals) load(now time.Time, sections state.Sections) (damaged []stri
 			damaged = append(damaged, player)
 			continue
 		}
-		rs.add(player, removal, now)
+		rs.add(player, removal)
+		rs.timer.Set(now)
 	}
 	return damaged
 }

@@ -7,6 +7,7 @@ import (
 	"gamed/internal/entity/membership"
 	"gamed/internal/envelope"
 	"gamed/internal/part"
+	"gamed/internal/timing"
 )
 
 func TestRemoval_RetriedUntilAcknowledged(t *testing.T) {
@@ -50,7 +51,7 @@ func TestRemovals_NewestMoveSurvivesFailover(t *testing.T) {
 		defer next.Close()
 
 		awaitRetry := func() (move membership.Removed) {
-			time.Sleep(removalRetryDelay)
+			time.Sleep(timing.Resend)
 			for _, sent := range next.of(envelope.Removed) {
 				envelope.Open(&sent.Envelope, func(m *membership.Removed) { move = *m })
 			}

@@ -9,6 +9,7 @@ import (
 	"gamed/internal/entity/stream"
 	"gamed/internal/envelope"
 	"gamed/internal/knob"
+	"gamed/internal/resend"
 	"gamed/internal/retry"
 	"gamed/internal/sched"
 	"gamed/internal/shard"
@@ -23,7 +24,7 @@ import (
 // missing, and removes those that are not listed. For a member without a socket, the room queries the player's entity instead.
 type rollCall struct {
 	room       *Entity
-	socketless retry.Timer       // the next query about members without a socket whose gateway is alive
+	socketless resend.Timer      // the next query about members without a socket whose gateway is alive
 	absent     retry.Timer       // the next query about members whose gateway is gone
 	liveNodes  []envelope.NodeID // when a table last restarted the queries
 }
@@ -84,12 +85,11 @@ func (rc *rollCall) handleAttachRequest(w *shard.Worker, request *stream.AskAtta
 	}
 }
 
-// memberQueryBackoff spaces the queries about members without a socket. A query or its reply may be lost.
-var memberQueryBackoff = retry.Backoff{Min: time.Second, Max: time.Minute}
+func (rc *rollCall) path() resend.Path { return rc.room.Sender().ToAll(envelope.AskMember) }
 
 // restartQueries queries the members without a socket now, and resets the backoff.
 func (rc *rollCall) restartQueries(now time.Time, isAlive func(envelope.NodeID) bool) {
-	rc.socketless.ResetAttempts()
+	rc.socketless.ResetBackoff()
 	rc.querySocketless(now, isAlive)
 }
 
@@ -121,7 +121,7 @@ func (rc *rollCall) liveNodesIfAllOwned(isAlive func(envelope.NodeID) bool) []en
 
 // retry repeats the queries that are due.
 func (rc *rollCall) retry(now time.Time) {
-	if rc.socketless.IsDue(now) {
+	if rc.socketless.IsDue(now, rc.path()) {
 		rc.querySocketless(now, rc.room.deps.Replica.Router.Table().Has)
 	}
 	if rc.absent.IsDue(now) {
@@ -129,7 +129,7 @@ func (rc *rollCall) retry(now time.Time) {
 	}
 }
 
-func (rc *rollCall) schedule(w retry.Waker) {
+func (rc *rollCall) schedule(now time.Time, w retry.Waker) {
 	rc.socketless.Schedule(w)
 	rc.absent.Schedule(w)
 }
@@ -150,7 +150,7 @@ func (rc *rollCall) querySocketless(now time.Time, isAlive func(envelope.NodeID)
 	}
 
 	if hasQueried {
-		rc.socketless.BackOff(now, memberQueryBackoff)
+		rc.socketless.Sent(now, resend.Background, rc.path())
 	} else {
 		rc.socketless.Stop()
 	}

@@ -100,7 +100,7 @@ type Entity struct {
 func New(d *Deps, l *Local, key string) *Entity {
 	r := &Entity{deps: d, local: l, topic: envelope.TopicOf(key)}
 	r.Init(&d.Deps, &l.Local, key, host{r})
-	r.removals = removals{outbox: &r.Outbox, change: &l.Change}
+	r.removals = removals{outbox: &r.Outbox, change: &l.Change, prober: d.Prober}
 	r.rollCall = rollCall{room: r}
 	r.receipts = receipts{room: r}
 	r.collector = collector{room: r}
@@ -151,12 +151,13 @@ func (r *Entity) Handle(w *shard.Worker, e *envelope.Envelope) {
 			r.removeMemberOfEndedSession(w, e.From, m.Session)
 			r.Outbox.Route(new(e.Reply(part.Answer{Set: true, Code: protocol.CodeOK})))
 		})
-	case envelope.NoMember:
-		envelope.Open(e, func(m *membership.NoMember) { r.removeMemberOfEndedSession(w, m.Player, m.Session) })
 	case envelope.RemovalSeen:
 		envelope.Open(e, r.removals.confirm)
 	case envelope.Dropped:
-		envelope.Open(e, func(m *membership.Dropped) { r.handleSocketClosed(w, m) })
+		envelope.Open(e, func(m *membership.Dropped) {
+			r.handleSocketClosed(w, m)
+			r.Outbox.Route(new(e.Reply(part.Answer{Set: true, Code: protocol.CodeOK})))
+		})
 	case envelope.Probed:
 		envelope.Open(e, func(m *stoppage.Probed) { r.handleProbeAnswer(w, m) })
 	case envelope.Barrier:
@@ -224,7 +225,7 @@ func (r *Entity) Wake(w *shard.Worker) {
 		r.sendSharedValueToAll(w.Now())
 	}
 
-	r.removals.retry(w.Now(), r.IsBusy)
+	r.removals.retry(w.Now())
 	r.collector.retry(w, false)
 	if len(r.relayRetries) > 0 && !r.relayRetryTimer.IsWaiting(w.Now()) {
 		r.resendFailedRelayMessages(w)
@@ -246,7 +247,7 @@ func (r *Entity) scheduleWakeUps(w *shard.Worker) {
 	r.positionTimer.Schedule(w)
 	r.sharedWith.resend.Schedule(w)
 	r.removals.schedule(w)
-	r.rollCall.schedule(w)
+	r.rollCall.schedule(w.Now(), w)
 	r.receipts.schedule(w.Now(), w)
 	r.collector.schedule(w)
 	for _, t := range r.views.transfers {

@@ -12,6 +12,7 @@ import (
 	"gamed/internal/envelope"
 	"gamed/internal/part"
 	"gamed/internal/state"
+	"gamed/internal/timing"
 	"gamed/protocol"
 	"gamed/protocol/delta"
 )
@@ -120,7 +121,7 @@ func TestView_SentInFullAfterLoss(t *testing.T) {
 			r.games["club"].Room = forRuntime(worldOf(50, false))
 			r.ok("ann", "join", nil)
 			lose(r)
-			time.Sleep(receiptBackoff.Min)
+			time.Sleep(timing.Resend)
 			r.Post(*envelope.Pack(key, &stream.Receipt{Node: far, Asked: r.of(envelope.AskReceipt)[0].Ref}))
 			time.Sleep(time.Second)
 			var mirror delta.Mirror

@@ -15,8 +15,6 @@ type expectedFailure struct {
 }
 
 var expectedFailures = []expectedFailure{
-	{name: "a full outbox discards messages", violation: `has lost the push|has a stale`, bound: "outbox: all messages", seed: 77},
-	{name: "resends multiply in an overload", violation: `^slow nodes send`, isSlow: true, seed: 7},
 	{name: "a standing and a distant timer keep a room in memory", violation: `has left; standing and timer: true`, seed: 6},
 }
 

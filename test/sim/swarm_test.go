@@ -287,7 +287,7 @@ func (w *world) playOnSlowNodes() {
 	w.messageCost = time.Duration(4+w.rnd.IntN(12)) * time.Millisecond
 	w.replyTimeout *= 4
 	play(maxGrowth * fast)
-	w.logf("%d messages, and %d when each takes %v", fast, count(), w.messageCost)
+	w.logf("%d messages, and %d when each takes %v: %v against %v", fast, count(), w.messageCost, fastKinds, w.messages)
 	if count() > maxGrowth*fast {
 		w.violate("slow nodes send over %d times the messages for the same calls: %v, against %v", maxGrowth, w.messages, fastKinds)
 	}

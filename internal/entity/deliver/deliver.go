@@ -55,7 +55,7 @@ import (
 	"gamed/internal/envelope"
 	"gamed/internal/knob"
 	"gamed/internal/part"
-	"gamed/internal/retry"
+	"gamed/internal/resend"
 	"gamed/internal/state"
 )
 
@@ -93,24 +93,19 @@ const (
 
 var maxPerReceiver = knob.New("deliver: messages for one receiver", part.MaxDeliveries, 2)
 
-var (
-	// resendBackoff applies to an envelope that got no reply.
-	resendBackoff = retry.Backoff{Min: time.Second, Max: 8 * time.Second}
-	// busyBackoff applies when the receiver was busy.
-	busyBackoff = retry.Backoff{Min: 100 * time.Millisecond, Max: 5 * time.Second}
-	// ackBackoff applies when a receiver asks a sender to acknowledge the outcomes.
-	ackBackoff = retry.Backoff{Min: 5 * time.Second, Max: time.Minute}
-)
-
 // Times.
 const (
+	ackDelay         = 5 * time.Second // how long a receiver waits before it asks a sender to acknowledge the outcomes
 	freshWindow      = time.Minute     // an unknown message whose number (a timestamp) is this recent was not executed before
 	historyTTL       = 2 * time.Minute // how long a sender is remembered; longer than freshWindow, by more than the clocks of nodes differ
 	minCheckInterval = time.Second     // the pause between two checks of all histories, because there may be many
 )
 
 // Outbox sends an envelope when the entity's state is committed.
-type Outbox interface{ Route(e *envelope.Envelope) }
+type Outbox interface {
+	Route(e *envelope.Envelope)
+	Sender() resend.Sender
+}
 
 // IsEmpty reports whether nothing would be lost if the entity were evicted.
 func (p *Endpoint) IsEmpty() bool {

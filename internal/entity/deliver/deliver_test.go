@@ -11,6 +11,7 @@ import (
 	"gamed/internal/envelope"
 	"gamed/internal/envelope/envelopetest"
 	"gamed/internal/part"
+	"gamed/internal/resend"
 	"gamed/internal/state"
 	"gamed/protocol"
 )
@@ -287,3 +288,5 @@ func TestLateDuplicate_RenumberedIsIgnored(t *testing.T) {
 		t.Fatalf("executed = %v, outcomes = %v; want one of each", w.executed[way], w.told[way])
 	}
 }
+
+func (*entity) Sender() resend.Sender { return resend.Sender{} }

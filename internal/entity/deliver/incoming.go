@@ -5,7 +5,7 @@ import (
 
 	"gamed/internal/envelope"
 	"gamed/internal/part"
-	"gamed/internal/retry"
+	"gamed/internal/resend"
 	"gamed/internal/sched"
 	"gamed/internal/state"
 	"gamed/protocol"
@@ -17,8 +17,8 @@ type senderHistory struct {
 	maxNumber  uint64 // a message numbered up to here that is not in the history may have been executed long ago
 	ackedBelow uint64 // the sender has the outcomes of all messages numbered below
 	chunks     []*outcomeChunk
-	check      retry.Timer // when to check this history again
-	keepUntil  time.Time   // the history does not expire before this time
+	check      resend.Timer // when to check this history again
+	keepUntil  time.Time    // the history does not expire before this time
 }
 
 // outcomeChunk has a few executed messages. Each chunk is a section of its own in the entity's state. So recording one more message writes
@@ -105,8 +105,8 @@ func (p *Endpoint) Receive(c *state.Change, now time.Time, ownKey string, b *Bat
 	h.ackedBelow = max(h.ackedBelow, b.AckedBelow)
 	h.dropAckedChunks(c)
 	if len(h.chunks) > 0 {
-		h.check.Set(now.Add(ackBackoff.Min))
-		h.check.ResetAttempts()
+		h.check.Set(now.Add(ackDelay))
+		h.check.ResetBackoff()
 		p.scheduleHistoryCheck(h)
 	}
 	out.Route(envelope.Pack(h.key, &reply))
@@ -183,7 +183,7 @@ func (p *Endpoint) scheduleHistoryCheck(h *senderHistory) {
 func (p *Endpoint) resendOrExpireDueHistories(c *state.Change, now time.Time, ownKey string, out Outbox) {
 	p.nextCheck = now.Add(historyTTL)
 	for _, h := range sched.Range(p.histories) {
-		if !h.check.IsWaiting(now) {
+		if !h.check.IsSet() || h.check.IsDue(now, out.Sender().ToEntity(envelope.Delivered, h.key)) {
 			p.resendOutcomesOrExpireHistory(c, h, now, ownKey, out)
 		}
 		if h.check.Deadline().Before(p.nextCheck) {
@@ -211,7 +211,7 @@ func (p *Endpoint) resendOutcomesOrExpireHistory(c *state.Change, h *senderHisto
 			}
 		}
 		out.Route(envelope.Pack(h.key, &reply))
-		h.check.BackOff(now, ackBackoff)
+		h.check.Sent(now, resend.Background, out.Sender().ToEntity(envelope.Delivered, h.key))
 	case h.keepUntil.After(now):
 		h.check.Set(now.Add(historyTTL / 4))
 	case h.maxNumber >= timeToNumber(now.Add(-historyTTL)):

@@ -6,7 +6,7 @@ import (
 	"gamed/internal/envelope"
 	"gamed/internal/knob"
 	"gamed/internal/part"
-	"gamed/internal/retry"
+	"gamed/internal/resend"
 	"gamed/internal/sched"
 	"gamed/internal/state"
 )
@@ -16,11 +16,15 @@ type sendQueue struct {
 	key        string
 	list       []message
 	bytes      int
-	resend     retry.Timer // when the queue is sent again; an outcome resets the backoff
-	isReady    bool        // the queue is in Endpoint.ready
-	isInFlight bool        // an envelope is in flight, and has no reply yet
+	resend     resend.Timer // when the queue is sent again; an outcome resets the backoff
+	isReady    bool         // the queue is in Endpoint.ready
+	isInFlight bool         // an envelope is in flight, and has no reply yet
 
 	blockedReason string // why the receiver's version cannot execute the first message; "": it has not said so
+}
+
+func (q *sendQueue) path(out Outbox) resend.Path {
+	return out.Sender().ToEntity(envelope.Deliver, q.key)
 }
 
 // batchBytes limits the payloads of one batch. Only its last message may exceed it.
@@ -113,11 +117,11 @@ func (p *Endpoint) sendReadyQueues(now time.Time, ownKey string, out Outbox) {
 	p.ready = p.ready[:0]
 }
 
-// resendOverdueQueues resends the queues whose backoff has elapsed, after no reply or a busy reply.
+// resendOverdueQueues resends the queues whose last batch was lost or rejected.
 func (p *Endpoint) resendOverdueQueues(now time.Time, ownKey string, out Outbox) {
-	p.nextResend = now.Add(resendBackoff.Max)
+	p.nextResend = time.Time{}
 	for _, q := range sched.Range(p.queues) {
-		if !q.resend.IsWaiting(now) {
+		if !q.resend.IsSet() || q.resend.IsDue(now, q.path(out)) {
 			p.sendBatch(q, now, ownKey, out)
 		}
 		p.scheduleResend(q)
@@ -138,18 +142,14 @@ func (p *Endpoint) sendBatch(q *sendQueue, now time.Time, ownKey string, out Out
 	}
 	out.Route(envelope.Pack(q.key, &Batch{Sender: ownKey, Messages: q.list[:n], AckedBelow: q.list[0].Number, IsClosing: p.IsClosing}))
 	q.isInFlight = true
-	q.resend.BackOff(now, resendBackoff)
+	q.resend.Sent(now, resend.Normal, q.path(out))
 	p.scheduleResend(q)
 }
 
-// TableChanged resends all queues. It is called when the table has changed: envelopes that were in flight to the old owners may be lost.
-func (p *Endpoint) TableChanged() {
-	if p == nil {
-		return
-	}
-	for _, q := range sched.Range(p.queues) {
-		q.resend.ResetAttempts()
-		p.markQueueReady(q)
+// CheckRoutes makes the next Flush resend the batches whose receivers have a new owner or link.
+func (p *Endpoint) CheckRoutes(now time.Time) {
+	if p != nil {
+		p.nextResend = now
 	}
 }
 
@@ -232,7 +232,7 @@ func (p *Endpoint) HandleOutcomes(c *state.Change, now time.Time, ownKey string,
 		q.bytes -= len(m.Payload)
 		p.waiting--
 		p.bytes -= len(m.Payload)
-		q.resend.ResetAttempts()
+		q.resend.ResetBackoff()
 	}
 
 	switch {
@@ -254,7 +254,9 @@ func (p *Endpoint) HandleOutcomes(c *state.Change, now time.Time, ownKey string,
 
 // backOffQueue schedules a retry with backoff, because the receiver or the sender's handler for the outcome was busy.
 func (p *Endpoint) backOffQueue(q *sendQueue, now time.Time) {
-	q.resend.BackOff(now, busyBackoff)
+	if q.blockedReason == "" { // otherwise it waits for an upgrade, with the longer backoff of a lost batch
+		q.resend.Rejected(now)
+	}
 	p.scheduleResend(q)
 }
 

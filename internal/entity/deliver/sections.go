@@ -123,7 +123,7 @@ func (p *Endpoint) loadHistoryChunk(now time.Time, name string, encoded []byte) 
 	h := p.histories[key]
 	if h == nil {
 		h = &senderHistory{key: strings.Clone(key), keepUntil: now.Add(historyTTL)}
-		h.check.Set(now.Add(ackBackoff.Min))
+		h.check.Set(now.Add(ackDelay))
 		p.addHistory(h)
 		p.nextCheck = h.check.Deadline()
 	}

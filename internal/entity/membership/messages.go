@@ -9,7 +9,7 @@ import (
 	"gamed/internal/part"
 )
 
-// NewCall makes the envelope of a Resume or a Leave, which the room answers with a Reply.
+// NewCall makes the envelope of a Resume, Leave or Dropped, which the room answers with a Reply.
 func NewCall(player, topic string, m envelope.Message) envelope.Envelope {
 	e := envelope.Pack(envelope.RoomKey(topic), m)
 	e.From = player
@@ -101,7 +101,7 @@ func IsStandingRequest(call *envelope.Envelope) bool {
 }
 
 // AskMember asks a player's entity whether the player is a member of the room. If so, the entity makes its client reconnect and resume the
-// session. Otherwise it replies with NoMember.
+// session. Otherwise it sends a Leave.
 type AskMember struct {
 	Topic   string `msgpack:"topic"`
 	Session string `msgpack:"session"`
@@ -112,15 +112,6 @@ type AskMember struct {
 
 // Kind implements envelope.Message.
 func (*AskMember) Kind() envelope.Kind { return envelope.AskMember }
-
-// NoMember is the reply to AskMember.
-type NoMember struct {
-	Player  string `msgpack:"player"` // the key
-	Session string `msgpack:"session"`
-}
-
-// Kind implements envelope.Message.
-func (*NoMember) Kind() envelope.Kind { return envelope.NoMember }
 
 // Notice carries a room's standing, the read-only state that it publishes to the game's per-player code. It goes to all nodes, or to one
 // player in a reply.

@@ -19,7 +19,7 @@ import (
 
 	"gamed/internal/envelope"
 	"gamed/internal/part"
-	"gamed/internal/retry"
+	"gamed/internal/resend"
 	"gamed/internal/sched"
 	"gamed/internal/shard"
 	"gamed/internal/state"
@@ -40,7 +40,7 @@ type watch struct {
 
 	owner shard.NodeID // the owner of the watched entity when it answered last, or when it was asked first; zero: not known
 	term  uint64       // the term of its partition when it was asked last
-	timer retry.Timer  // delays the next probe or report; if it is stopped, that happens at once
+	timer resend.Timer // delays the next probe or report; if it is stopped, that happens at once
 }
 
 // storedWatch is the persisted form of a watch.
@@ -68,10 +68,9 @@ type watcher struct {
 // A watch is retried with exponential backoff, starting at one second, until it gets a reply. After that it is renewed every renewEvery. A
 // watcher expires after watcherTTL without a renewal. An entity has at most maxWatchers.
 const (
-	minProbeDelay = time.Second
-	renewEvery    = 30 * time.Second
-	watcherTTL    = 100 * time.Second
-	maxWatchers   = 4096
+	renewEvery  = 30 * time.Second
+	watcherTTL  = 100 * time.Second
+	maxWatchers = 4096
 )
 
 // Len returns the number of watches.
@@ -156,7 +155,8 @@ type TableSource interface{ Table() *shard.Table }
 
 // SendDueProbes asks the watched entities and workers that are due whether they are still alive. next is when SendDueProbes and TakeDue
 // have something to do again; ok is false if they never do. key is the asking entity's.
-func (s *Set) SendDueProbes(c *state.Change, now time.Time, tables TableSource, key string, out Outbox) (next time.Time, ok bool) {
+func (s *Set) SendDueProbes(c *state.Change, now time.Time, tables TableSource, key string, out Outbox,
+	sender resend.Sender) (next time.Time, ok bool) {
 	if s.Len() == 0 {
 		return next, false
 	}
@@ -168,7 +168,8 @@ func (s *Set) SendDueProbes(c *state.Change, now time.Time, tables TableSource, 
 	s.nextDue = now.Add(renewEvery)
 	for _, w := range s.watches {
 		needsProbes := w.needsProbes()
-		if needsProbes && !w.timer.IsWaiting(now) {
+		if needsProbes && (!w.timer.IsSet() || w.timer.IsDue(now, w.path(sender))) {
+			w.timer.Sent(now, resend.Normal, w.path(sender))
 			w.probeTarget(c, now, t, key, out)
 		}
 		if (needsProbes || w.Reason != "") && w.timer.Deadline().Before(s.nextDue) {
@@ -176,6 +177,13 @@ func (s *Set) SendDueProbes(c *state.Change, now time.Time, tables TableSource, 
 		}
 	}
 	return s.nextDue, true
+}
+
+func (w *watch) path(sender resend.Sender) resend.Path {
+	if w.OnWorker {
+		return sender.ToNode(envelope.WatchWorker, w.Node)
+	}
+	return sender.ToEntity(envelope.Watch, envelope.KeyOf(w.targetAddress()))
 }
 
 func (w *watch) probeTarget(c *state.Change, now time.Time, t *shard.Table, watcherKey string, out Outbox) {
@@ -192,7 +200,6 @@ func (w *watch) probeTarget(c *state.Change, now time.Time, t *shard.Table, watc
 		w.term = t.PartitionTerm[w.targetPartition()]
 	}
 
-	w.timer.BackOff(now, retry.Backoff{Min: minProbeDelay, Max: renewEvery})
 	w.sendWatchMessage(watcherKey, false, out)
 }
 
@@ -226,7 +233,7 @@ func (s *Set) HandleDown(c *state.Change, now time.Time, tables TableSource, m *
 		w.markTargetDown(c, reason)
 		s.nextDue = time.Time{}
 	default:
-		w.timer.ResetAttempts()
+		w.timer.ResetBackoff()
 		w.timer.Set(now.Add(renewEvery))
 		if !w.OnWorker {
 			w.owner, _ = t.OwnerOf(w.targetPartition())
@@ -245,7 +252,7 @@ func (s *Set) TakeDue(c *state.Change, now time.Time) (scope string, d part.Down
 		return "", d, false
 	}
 	for i, w := range s.watches {
-		if w.Reason != "" && !w.timer.IsWaiting(now) {
+		if w.Reason != "" && !w.timer.Deadline().After(now) {
 			s.removeWatch(c, i)
 			return w.Scope, part.Down{Ref: w.ref, Of: w.targetAddress(), Node: w.Node.Name, Worker: w.Worker, Reason: w.Reason}, true
 		}

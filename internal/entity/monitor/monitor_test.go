@@ -10,6 +10,7 @@ import (
 	"gamed/internal/envelope"
 	"gamed/internal/envelope/envelopetest"
 	"gamed/internal/part"
+	"gamed/internal/resend"
 	"gamed/internal/shard"
 	"gamed/internal/state"
 )
@@ -94,7 +95,7 @@ func TestMonitor_Worker(t *testing.T) {
 	asked := func(s *Set, life uint64) {
 		t.Helper()
 		out = nil
-		s.SendDueProbes(&c, now, only{table}, "player/ann", &out)
+		s.SendDueProbes(&c, now, only{table}, "player/ann", &out, resend.Sender{})
 		want := WatchWorker{Watch{Watcher: "player/ann", Ref: 1, Life: life}, 2}
 		if len(out) != 1 || out[0].Node != node || envelopetest.As[WatchWorker](out[0]) != want {
 			t.Fatalf("probes = %+v, want only %+v", out, want)

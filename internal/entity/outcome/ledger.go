@@ -19,7 +19,7 @@ import (
 	"gamed/internal/envelope"
 	"gamed/internal/knob"
 	"gamed/internal/part"
-	"gamed/internal/retry"
+	"gamed/internal/resend"
 	"gamed/internal/state"
 )
 
@@ -66,8 +66,9 @@ type caller struct {
 	key       string
 	notes     []*Note // oldest first
 	bytes     int
-	unasked   int         // notes added since the caller was last asked for an acknowledgement
-	timer     retry.Timer // when to ask the caller; its Ack resets the backoff
+	unasked   int          // notes added since the caller was last asked for an acknowledgement
+	timer     resend.Timer // when to ask the caller
+	dueAt     time.Time    // the timer's deadline, or an earlier one of a deferred call
 	heapIndex int
 }
 
@@ -89,12 +90,10 @@ const (
 // MaxPerCaller limits the cached replies for one caller.
 var MaxPerCaller = knob.New("outcome: replies for one caller", 1024, 4)
 
-// A caller is asked to acknowledge its cached replies after AskDelay, or as soon as askEvery new calls of it are recorded. Retries use
-// exponential backoff.
+// A caller is asked to acknowledge its cached replies after AskDelay, or as soon as askEvery new calls of it are recorded.
 const (
-	AskDelay    = time.Second
-	maxAskDelay = time.Minute
-	askEvery    = 64
+	AskDelay = time.Second
+	askEvery = 64
 )
 
 // Len returns the number of recorded calls.
@@ -142,7 +141,7 @@ func (l *Ledger) insertNote(now time.Time, callerKey string, note *Note) {
 	c := l.callers[callerKey]
 	if c == nil {
 		c = &caller{key: strings.Clone(callerKey)}
-		c.timer.Set(now.Add(AskDelay))
+		c.dueAt = now.Add(AskDelay)
 		if l.callers == nil {
 			l.callers = map[string]*caller{}
 		}
@@ -163,8 +162,9 @@ func (l *Ledger) insertNote(now time.Time, callerKey string, note *Note) {
 	if c.unasked >= askEvery || c.bytes >= maxBytesPerCaller/4 {
 		dueAt = now
 	}
-	if dueAt.Before(c.timer.Deadline()) {
-		c.timer.Set(dueAt)
+	c.timer.SetIfEarlier(dueAt)
+	if dueAt.Before(c.dueAt) {
+		c.dueAt = dueAt
 		heap.Fix(&l.due, c.heapIndex)
 	}
 }
@@ -176,7 +176,7 @@ func (l *Ledger) Forget(change *state.Change, callerKey string, ack *Ack) {
 	}
 
 	c := l.callers[callerKey]
-	c.timer.ResetAttempts()
+	c.timer.ResetBackoff()
 	slices.Sort(ack.Refs)
 	l.removeNotes(change, c, func(n *Note) bool {
 		_, isNamed := slices.BinarySearch(ack.Refs, n.Ref)
@@ -207,7 +207,7 @@ func (l *Ledger) Next() (at time.Time, ok bool) {
 	if l.Len() == 0 {
 		return at, false
 	}
-	return l.due[0].timer.Deadline(), true
+	return l.due[0].dueAt, true
 }
 
 // Due is the work that is due for one caller: requests to acknowledge its cached replies, and its deferred calls that have timed out.
@@ -219,23 +219,31 @@ type Due struct {
 
 // PopDue returns the work for the next caller whose timer has expired, and restarts that timer. isWorking means that the entity waits for
 // something that may bring a deferred reply; see Deferral.Extend.
-func (l *Ledger) PopDue(now time.Time, isWorking bool) (due Due, ok bool) {
+func (l *Ledger) PopDue(now time.Time, isWorking bool, sender resend.Sender) (due Due, ok bool) {
 	if at, hasNotes := l.Next(); !hasNotes || at.After(now) {
 		return due, false
 	}
 
 	c := l.due[0]
 	due.Caller = c.key
-	c.unasked = 0
-	c.timer.BackOff(now, retry.Backoff{Min: AskDelay, Max: maxAskDelay})
+	path := sender.ToEntity(envelope.AskAck, c.key)
+	isAskDue := c.timer.IsDue(now, path)
+	if isAskDue {
+		c.unasked = 0
+		c.timer.Sent(now, resend.Background, path)
+	}
+
+	c.dueAt = c.timer.Deadline()
 	for _, n := range c.notes {
 		switch {
 		case n.Phase != Running:
-			due.addQuestion(n)
+			if isAskDue {
+				due.addQuestion(n)
+			}
 		case !n.deferral.Extend(now, isWorking):
 			due.Unanswered = append(due.Unanswered, n.Name)
-		case n.deferral.Until.Before(c.timer.Deadline()):
-			c.timer.Set(n.deferral.Until)
+		case n.deferral.Until.Before(c.dueAt):
+			c.dueAt = n.deferral.Until
 		}
 	}
 
@@ -258,7 +266,7 @@ func (d *Due) addQuestion(n *Note) {
 type callerHeap []*caller
 
 func (h callerHeap) Len() int           { return len(h) }
-func (h callerHeap) Less(i, j int) bool { return h[i].timer.Deadline().Before(h[j].timer.Deadline()) }
+func (h callerHeap) Less(i, j int) bool { return h[i].dueAt.Before(h[j].dueAt) }
 
 func (h callerHeap) Swap(i, j int) {
 	h[i], h[j] = h[j], h[i]

@@ -8,6 +8,7 @@ import (
 
 	"gamed/internal/envelope/envelopetest"
 	"gamed/internal/part"
+	"gamed/internal/resend"
 	"gamed/internal/state"
 	"gamed/protocol"
 )
@@ -67,7 +68,7 @@ func TestRunningCall_WaitsWhileWorkRemains(t *testing.T) {
 		now := start
 		for due := (Due{}); len(due.Unanswered) == 0 && now.Before(start.Add(time.Hour)); {
 			now, _ = l.Next()
-			due, _ = l.PopDue(now, isWorking)
+			due, _ = l.PopDue(now, isWorking, resend.Sender{})
 		}
 		if got := now.Sub(start); got != want {
 			t.Errorf("isWorking %v: the call timed out after %v, want %v", isWorking, got, want)
