@@ -39,7 +39,7 @@ func (w *World) answerProbe(node envelope.NodeID, probe *stoppage.Probe) {
 	answer := stoppage.Probed{Node: node, Number: probe.Number, ReadUntil: w.Now().UnixNano(), EndedUpTo: uint64(len(w.sentAway))}
 	answer.HasStalled = w.Now().Before(w.outageUntil)
 	for _, socket := range w.sentAway[probe.EndedAfter:] {
-		answer.Ended = envelope.AppendItem(answer.Ended, &socket)
+		answer.Ended = append(answer.Ended, socket)
 	}
 	w.enqueueForEntity(envelope.Pack(envelope.RoomKey(probe.Topic), &answer))
 }

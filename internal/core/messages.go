@@ -5,7 +5,6 @@ import (
 
 	"gamed/internal/budget"
 	"gamed/internal/envelope"
-	"gamed/protocol"
 )
 
 // healthProbe is a health.Probe. It waits in the same send queue as replication traffic.
@@ -37,41 +36,19 @@ func (*memoryUsage) Kind() envelope.Kind { return envelope.Memory }
 
 // memoryReport is a budget.Report. A node sends it to all others, while any node is under memory pressure.
 type memoryReport struct {
-	Players   int64  `msgpack:"players"`
-	Total     int64  `msgpack:"total"`
-	Addresses []byte `msgpack:"addresses"` // see encodeConsumers
-	InRooms   []byte `msgpack:"in_rooms"`
+	Players   int64             `msgpack:"players"`
+	Total     int64             `msgpack:"total"`
+	Addresses []budget.Consumer `msgpack:"addresses"`
+	InRooms   []budget.Consumer `msgpack:"in_rooms"`
 }
 
 // Kind implements envelope.Message.
 func (*memoryReport) Kind() envelope.Kind { return envelope.Census }
 
 func newMemoryReport(r budget.Report) *memoryReport {
-	return &memoryReport{Players: r.Players, Total: r.Total, Addresses: encodeConsumers(r.Addresses),
-		InRooms: encodeConsumers(r.InRooms)}
+	return &memoryReport{Players: r.Players, Total: r.Total, Addresses: r.Addresses, InRooms: r.InRooms}
 }
 
 func (m *memoryReport) toReport() budget.Report {
-	return budget.Report{Players: m.Players, Total: m.Total, Addresses: decodeConsumers(m.Addresses),
-		InRooms: decodeConsumers(m.InRooms)}
-}
-
-// encodeConsumers packs pairs of name and byte count into one byte string. A msgpack list would exceed the limit on values in a message.
-func encodeConsumers(list []budget.Consumer) (b []byte) {
-	for _, c := range list {
-		b = protocol.AppendInt(protocol.AppendStr(b, c.Name), c.Bytes)
-	}
-	return b
-}
-
-// decodeConsumers reads pairs up to the first malformed one.
-func decodeConsumers(b []byte) (list []budget.Consumer) {
-	for c := protocol.NewCursor(b); ; {
-		name, hasName := c.Text()
-		bytes, hasBytes := c.Int()
-		if !hasName || !hasBytes {
-			return list
-		}
-		list = append(list, budget.Consumer{Name: string(name), Bytes: bytes})
-	}
+	return budget.Report{Players: m.Players, Total: m.Total, Addresses: m.Addresses, InRooms: m.InRooms}
 }

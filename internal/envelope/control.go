@@ -26,9 +26,9 @@ func Marshal(v any) []byte {
 // Unmarshal decodes what Marshal has encoded. b may be untrusted input, and v does not alias it. Fields that v does not have are skipped
 // and counted, so a later version may add some.
 //
-// A message has at most protocol.MaxValues values: pack longer lists into bytes.
+// A message is bounded only by its bytes (MaxSize) and its depth (protocol.MaxDepth).
 func Unmarshal(b []byte, v any) error {
-	if err := protocol.Check(b); err != nil { // the library trusts every length that it reads
+	if err := protocol.CheckStructure(b); err != nil { // the library trusts every length that it reads
 		return fmt.Errorf("%w: %w", ErrFormat, err)
 	}
 
@@ -66,8 +66,8 @@ func Open[M any](e *Envelope, handle func(m *M)) {
 	handle(m)
 }
 
-// AppendItem adds a value, usually a tagged struct, to a list in a section of an entity's state. Such a list may have any length. An empty
-// one has no bytes.
+// AppendItem adds a value, usually a tagged struct, to a list in a section of an entity's state. Data directories have this format.
+// Messages use ordinary lists.
 func AppendItem(list []byte, item any) []byte { return protocol.AppendBin(list, Marshal(item)) }
 
 // Items decodes what AppendItem has made. After an error it returns the items decoded so far.

@@ -3,14 +3,11 @@ package part
 import (
 	"cmp"
 	"encoding/base64"
-	"errors"
 	"fmt"
 	"slices"
 	"strings"
 
 	"github.com/cespare/xxhash/v2"
-
-	"gamed/protocol"
 )
 
 // Query is a scatter-gather read over the per-player states of a room's players. It reuses Context.Collect, which sums named counters over
@@ -82,40 +79,6 @@ type Row struct {
 type Page struct {
 	Rows  []Row
 	CutAt uint64 // the rows from this position on did not fit; 0 if all did
-}
-
-// MarshalMsgpack implements msgpack.Marshaler. It packs the page into one binary value, because a message between nodes has at most
-// protocol.MaxValues values. As a list, the rows of a full page would exceed that.
-func (p Page) MarshalMsgpack() ([]byte, error) {
-	packed := protocol.AppendUint(nil, p.CutAt)
-	for _, row := range p.Rows {
-		packed = protocol.AppendStr(protocol.AppendUint(packed, row.Position), row.Text)
-	}
-	return protocol.AppendBin(nil, packed), nil
-}
-
-var errMalformedPage = errors.New("the page of a scan is malformed")
-
-// UnmarshalMsgpack implements msgpack.Unmarshaler. b may be untrusted input, and p does not alias it.
-func (p *Page) UnmarshalMsgpack(b []byte) error {
-	outer := protocol.NewCursor(b)
-	packed, _ := outer.Text() // without it, CutAt is missing
-	c := protocol.NewCursor(packed)
-	cutAt, ok := c.Uint()
-	if !ok {
-		return errMalformedPage
-	}
-
-	*p = Page{CutAt: cutAt}
-	for len(c.Rest()) > 0 {
-		position, hasPosition := c.Uint()
-		text, hasText := c.Text()
-		if !hasPosition || !hasText {
-			return errMalformedPage
-		}
-		p.Rows = append(p.Rows, Row{Position: position, Text: string(text)})
-	}
-	return nil
 }
 
 // merged returns the first rows of two pages in order. It stops where either page was cut, or when the result is full.

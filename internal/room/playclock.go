@@ -1,7 +1,6 @@
 package room
 
 import (
-	"bytes"
 	"cmp"
 	"maps"
 	"slices"
@@ -355,7 +354,7 @@ func (r *Entity) confirmProbe(w *shard.Worker) {
 	clock.probe = openProbe{}
 	clock.SetBlocked(now, r.describeClockBlock(w.Now()) != "")
 	expired := clock.Confirm(now, &probe.findings, r.probeInterval())
-	if !bytes.Equal(clock.CutOffs(), probe.CutOffs) { // save it: the next owner must cancel a deadline that nodes enforce
+	if !slices.Equal(clock.CutOffs(), probe.CutOffs) { // save it: the next owner must cancel a deadline that nodes enforce
 		r.dirty |= dirtyClock
 	}
 	if !clock.IsAwaitingPlayers() {
@@ -403,8 +402,7 @@ func (r *Entity) handleEndedSockets(w *shard.Worker, answer *stoppage.Probed) (i
 	}
 	clock.endedUpTo[answer.Node] = answer.EndedUpTo
 
-	sockets, _ := envelope.Items[stoppage.EndedSocket](answer.Ended) // if the list is corrupt, use the entries before the error
-	for _, socket := range sockets {
+	for _, socket := range answer.Ended {
 		m := r.members.byName[socket.Member]
 		isCurrent := m != nil && m.node == answer.Node && m.conn == socket.Conn
 		switch {

@@ -29,7 +29,7 @@ type rollCall struct {
 	liveNodes  []envelope.NodeID // when a table last restarted the queries
 }
 
-// rollCallPageSize is the number of members in one message. Each takes two of its protocol.MaxValues values.
+// rollCallPageSize is the number of members in one message.
 var rollCallPageSize = knob.New("room: page of a roll call", 2000, 1)
 
 // send tells each of the chosen nodes which of its sockets belong to members, in pages sorted by name.

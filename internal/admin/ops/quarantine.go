@@ -20,14 +20,7 @@ import (
 
 // marksRequest gives a peer all quarantine marks of this node. A mark says whether a handler that may have killed a node is allowed to run.
 type marksRequest struct {
-	Marks []byte // see envelope.Items. As a list, 200 marks would have more values than a message may
-}
-
-func newMarksRequest(marks []poison.Mark) (r marksRequest) {
-	for i := range marks {
-		r.Marks = envelope.AppendItem(r.Marks, &marks[i])
-	}
-	return r
+	Marks []poison.Mark
 }
 
 func (marksRequest) validate() error { return nil } // Guard.Merge checks each mark
@@ -38,12 +31,7 @@ type marksResponse struct {
 }
 
 func (s *Service) handleMarks(_ context.Context, r marksRequest) (marksResponse, error) {
-	marks, err := envelope.Items[poison.Mark](r.Marks)
-	if err != nil {
-		return marksResponse{}, err
-	}
-
-	s.guard.Merge(marks...)
+	s.guard.Merge(r.Marks...)
 	return marksResponse{Build: s.guard.Build(), ReportKey: s.guard.Key()}, nil
 }
 
@@ -127,7 +115,7 @@ func (x *markExchange) update(ctx context.Context, members []cluster.Member) {
 func (x *markExchange) send(ctx context.Context, node shard.NodeID, peer *markPeer, marks []poison.Mark) {
 	ctx, cancel := context.WithTimeout(ctx, queryTimeout)
 	defer cancel()
-	response, err := marksQuery.ask(ctx, x.service, node, newMarksRequest(marks))
+	response, err := marksQuery.ask(ctx, x.service, node, marksRequest{Marks: marks})
 
 	x.mu.Lock()
 	defer x.mu.Unlock()

@@ -14,10 +14,10 @@ func TestMarksRequest_HoldsAllMarksOfNode(t *testing.T) {
 	want := slices.Repeat([]poison.Mark{mark}, 256)
 
 	var received marksRequest
-	if err := envelope.Unmarshal(envelope.Marshal(newMarksRequest(want)), &received); err != nil {
+	if err := envelope.Unmarshal(envelope.Marshal(marksRequest{Marks: want}), &received); err != nil {
 		t.Fatal(err)
 	}
-	if got, err := envelope.Items[poison.Mark](received.Marks); err != nil || !slices.Equal(got, want) {
-		t.Errorf("the request has %d marks, %v; want the %d that were sent", len(got), err, len(want))
+	if got := received.Marks; !slices.Equal(got, want) {
+		t.Errorf("the request has %d marks, want the %d that were sent", len(got), len(want))
 	}
 }

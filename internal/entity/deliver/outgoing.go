@@ -30,7 +30,7 @@ func (q *sendQueue) path(out Outbox) resend.Path {
 // batchBytes limits the payloads of one batch. Only its last message may exceed it.
 const batchBytes = 64 << 10
 
-// batchMessages keeps a batch below protocol.MaxValues.
+// batchMessages limits the time for which a batch occupies its receiver.
 var batchMessages = knob.New("deliver: batch of messages", 128, 1)
 
 // IsFullFor reports whether a handler's effects would add to a queue that is full. isDelivered is set for the handler of a delivered

@@ -15,7 +15,6 @@ import (
 	"slices"
 	"time"
 
-	"gamed/internal/envelope"
 	"gamed/internal/part"
 	"gamed/internal/shard"
 )
@@ -355,12 +354,12 @@ func (c *Clock) BeginProbe(now time.Time) (wantsCalls bool) {
 	return wantsCalls
 }
 
-// CutOffs returns the encoded CutOff list for a probe. It covers each round (a count of players' input, such as the answers to one
+// CutOffs returns the CutOff list for a probe. It covers each round (a count of players' input, such as the answers to one
 // question) that has had a deadline for calls, and whose counts the room is not collecting yet.
-func (c *Clock) CutOffs() (list []byte) {
+func (c *Clock) CutOffs() (list []CutOff) {
 	for _, cd := range c.countdowns {
 		if cd.IsRound && cd.WasCutOff && cd.phase != expired {
-			list = envelope.AppendItem(list, &CutOff{Round: cd.Name, At: cd.CutOffMS()})
+			list = append(list, CutOff{Round: cd.Name, At: cd.CutOffMS()})
 		}
 	}
 	return list

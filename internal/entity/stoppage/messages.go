@@ -15,7 +15,7 @@ type Probe struct {
 	Offset     uint64           `msgpack:"offset"`
 	WantsCalls bool             `msgpack:"wants_calls"` // see Probed.OldestOpenCall
 	EndedAfter uint64           `msgpack:"ended_after"` // the room knows the node's closed sockets up to this number
-	CutOffs    []byte           `msgpack:"cut_offs"`    // see envelope.Items and CutOff
+	CutOffs    []CutOff         `msgpack:"cut_offs"`
 	Room       part.Incarnation `msgpack:"room"`
 }
 
@@ -36,8 +36,7 @@ type Gate interface {
 
 // ApplyCutOffs passes the deadlines in p.CutOffs to the gate of the node that has received it.
 func (p *Probe) ApplyCutOffs(now time.Time, gate Gate) {
-	cutOffs, _ := envelope.Items[CutOff](p.CutOffs) // the next probe repeats a damaged list
-	for _, cutOff := range cutOffs {
+	for _, cutOff := range p.CutOffs {
 		gate.SetCutOff(now, p.Topic, p.Room.Qualify(cutOff.Round), p.Number, cutOff.At)
 	}
 }
@@ -50,9 +49,9 @@ type Probed struct {
 	OldestOpenCall int64           `msgpack:"oldest_open_call"` // when the topic's oldest call without a reply came; 0: there is none
 	HasStalled     bool            `msgpack:"stalled"`          // see StallDetector
 
-	Ended     []byte `msgpack:"ended"`       // members' sockets that have ended, see envelope.Items and EndedSocket
-	EndedUpTo uint64 `msgpack:"ended_up_to"` // the number of the last of them
-	HasMore   bool   `msgpack:"more"`        // more closed sockets follow, so the reply is not complete yet
+	Ended     []EndedSocket `msgpack:"ended"`       // members' sockets that have ended
+	EndedUpTo uint64        `msgpack:"ended_up_to"` // the number of the last of them
+	HasMore   bool          `msgpack:"more"`        // more closed sockets follow, so the reply is not complete yet
 }
 
 // Kind implements envelope.Message.

@@ -7,7 +7,6 @@ import (
 	"github.com/cespare/xxhash/v2"
 
 	"gamed/internal/entity/stoppage"
-	"gamed/internal/envelope"
 )
 
 // pendingProbe is a room's check of whether this node is behind (stoppage.Probe), with the reply that the relay has yet to complete.
@@ -57,7 +56,7 @@ func (r *relayWorker) answerProbe(p *pendingProbe) {
 	page := unknown[:min(len(unknown), stoppage.MaxEndedSockets)]
 	for _, s := range page {
 		item := stoppage.EndedSocket{Member: s.member, Conn: s.conn, WasSentAway: s.wasSentAway}
-		p.answer.Ended = envelope.AppendItem(p.answer.Ended, &item)
+		p.answer.Ended = append(p.answer.Ended, item)
 	}
 
 	p.answer.EndedUpTo = ended.lastNumber - uint64(len(unknown)-len(page))
