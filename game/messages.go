@@ -55,7 +55,8 @@ func OnDelivered[S any, C AnyContext, In any, E Name[In]](event E, f func(s *S, 
 func (c *Context) KeepDeadLetter() { c.raw.KeepDeadLetter() }
 
 // Ask sends a request to an [OnAsk] in another part, that is, a game's code in a player or a room. [OnReply] gets the reply, even if either
-// side moves or its node dies meanwhile. It gets unavailable if the receiver cannot be reached for a minute.
+// side moves or its node dies meanwhile. It gets unavailable if the receiver cannot be reached for a minute, and at once if
+// 4,096 requests of the sender are open. A request or reply has at most 3 MiB; a handler that sends more is undone.
 //
 // Ask panics if the sender has no OnReply for the event.
 func (c *Context) Ask(to Address, event AnyName, v any) {

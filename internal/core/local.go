@@ -1,12 +1,15 @@
 package core
 
 import (
+	"cmp"
 	"errors"
+	"fmt"
 	"slices"
 	"strings"
 	"time"
 
 	"gamed/internal/cluster/mesh"
+	"gamed/internal/entity"
 	"gamed/internal/entity/membership"
 	"gamed/internal/entity/tally"
 	"gamed/internal/envelope"
@@ -72,6 +75,9 @@ func (l localNode) Send(to shard.NodeID, e *envelope.Envelope) error {
 		l.sent.Add(1)
 	case errors.Is(err, mesh.ErrBusy):
 		return shard.ErrBusy
+	case errors.Is(err, mesh.ErrTooLarge): // a value has escaped the checks of part.Context.Judge
+		l.Symptoms.Record(time.Now(), entity.Symptom{Kind: entity.Oversized, Game: "?", Topic: cmp.Or(e.Topic, e.Key), Event: e.Kind.String(),
+			Cause: fmt.Sprintf("%d bytes, the limit is %d", len(e.Payload), envelope.MaxSize), Count: 1})
 	case errors.Is(err, mesh.ErrNoLink):
 		return shard.ErrNoLink
 	}

@@ -79,6 +79,14 @@ type requestQueue struct {
 
 var unreachable = part.Failed(protocol.CodeUnavailable, 500*time.Millisecond, "its owner cannot be reached")
 
+// failure returns the outcome of a request that has timed out.
+func (q *Request) failure() part.Answer {
+	if q.isOfPart() && q.MayHaveArrived() {
+		return timedOut
+	}
+	return unreachable
+}
+
 // Requests returns the open requests, oldest first. The caller must not change the list.
 func (r *Runtime) Requests() []*Request {
 	if r.requests == nil {
@@ -267,7 +275,7 @@ func (r *Runtime) giveUpRequests(w *shard.Worker) {
 
 	for _, q := range over {
 		if slices.Contains(r.Requests(), q) { // the outcome of another one may have canceled it
-			r.completeRequest(w, q, unreachable, 0)
+			r.completeRequest(w, q, q.failure(), 0)
 		}
 	}
 }
@@ -347,8 +355,7 @@ func (r *Runtime) completeRequest(w *shard.Worker, q *Request, a part.Answer, fl
 // sendCallOfPart sends the request that p's game code has asked for with an EffectCall.
 func (r *Runtime) sendCallOfPart(w *shard.Worker, p *Part, effect *part.Effect) {
 	if !r.HasRoomForRequest() {
-		r.deps.Log.Warn("too many pending calls from one entity", "key", r.Key)
-		r.scheduleFailure(w.Now(), &awaitedAnswer{topic: p.Topic, tag: effect.Name})
+		r.scheduleFailure(w.Now(), &awaitedAnswer{topic: p.Topic, tag: effect.Name, held: tooManyOpen("requests")})
 		return
 	}
 

@@ -3,6 +3,7 @@ package entity
 import (
 	"bytes"
 	"cmp"
+	"fmt"
 	"slices"
 	"strings"
 	"time"
@@ -12,6 +13,7 @@ import (
 	"gamed/internal/part"
 	"gamed/internal/replica"
 	"gamed/internal/shard"
+	"gamed/internal/shard/actor"
 	"gamed/protocol"
 )
 
@@ -21,7 +23,7 @@ type awaitedAnswer struct {
 	tag   string
 	task  string       // the name of the task; "": it is a call
 	arg   []byte       // the argument of a task that the next owner starts again
-	held  *part.Answer // a result that has arrived while its handler is quarantined. It is not persisted
+	held  *part.Answer // a result whose handler has not run yet. It is not persisted
 	ref   uint64       // of a task that runs
 }
 
@@ -37,6 +39,11 @@ type scheduledFailure struct {
 const upgradeRetryDelay = 24 * time.Hour
 
 var timedOut = part.Failed(protocol.CodeUnavailable, -1, "no reply before the deadline")
+
+func tooManyOpen(what string) *part.Answer {
+	text := fmt.Sprintf("not sent: a player or room may have at most %d open %s; wait for their results", actor.MaxCalls.Value(), what)
+	return new(part.Failed(protocol.CodeUnavailable, -1, text))
+}
 
 func (r *Runtime) scheduleFailure(at time.Time, awaited *awaitedAnswer) {
 	r.dirty |= awaited.sectionFlag()
@@ -68,6 +75,7 @@ func (r *Runtime) startTask(w *shard.Worker, t *awaitedAnswer, arg []byte) {
 	r.dirty |= t.sectionFlag()
 	var ok bool
 	if t.ref, ok = r.tasks.Add(t, w.Now().Add(r.deps.Tasks.MaxDuration(t.topic, t.task))); !ok {
+		t.held = tooManyOpen("tasks")
 		r.scheduleFailure(w.Now(), t)
 		return
 	}

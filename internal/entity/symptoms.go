@@ -28,11 +28,13 @@ const (
 	Panics       SymptomKind = "panics"
 	DroppedTicks SymptomKind = "dropped ticks"
 	UndoneHooks  SymptomKind = "undone hooks" // a handler without a caller has exceeded a limit, such as the size of a push
+	Oversized    SymptomKind = "oversized messages"
 	Lockouts     SymptomKind = "players locked out by the limit of parts"
 )
 
 // notableCount is the count from which a symptom is logged and listed. Any machine drops a tick now and then.
-var notableCount = map[SymptomKind]int{RefusedCasts: 1, Panics: actor.MaxPanics, DroppedTicks: 10, UndoneHooks: 1, Lockouts: 1}
+var notableCount = map[SymptomKind]int{RefusedCasts: 1, Panics: actor.MaxPanics, DroppedTicks: 10, UndoneHooks: 1, Lockouts: 1,
+	Oversized: 1}
 
 // Symptom is one occurrence of a failure in a game, or the aggregate of occurrences that followed each other within symptomTTL. The texts
 // of an aggregate come from one of its occurrences.
@@ -89,6 +91,7 @@ func NewSymptomRegistry(log *slog.Logger, reg prometheus.Registerer) *SymptomReg
 		Panics:       group.Counters("panics_total", "Handlers that panicked.", "game"),
 		DroppedTicks: group.Counters("ticks_dropped_total", "Ticks skipped because a room's worker or copy was behind.", "game"),
 		UndoneHooks:  group.Counters("hooks_undone_total", "Timers and other hooks that were rolled back because they exceeded a limit.", "game"),
+		Oversized:    group.Counters("oversized_total", "Messages that were too large to be sent to another node.", "game"),
 		Lockouts:     group.Counters("lockouts_total", "Messages rejected because their player has reached the limit of parts.", "game"),
 	}}
 }

@@ -1,10 +1,18 @@
 package part
 
 import (
+	"cmp"
+	"errors"
 	"fmt"
 
 	"gamed/protocol"
 )
+
+// MaxMessage is the largest payload of a request, reply or standing between entities, in bytes. It leaves room in an envelope for a view.
+// It also applies within one node, so that a game does not begin to fail when a second node joins.
+const MaxMessage = 3 << 20
+
+var errMessageSize = errors.New("a message between players and rooms has at most 3 MiB")
 
 // Judge returns an error if the handler sends something that clients cannot read, or exceeds a limit. The runtime then rolls back the
 // handler.
@@ -18,6 +26,10 @@ func (c *Context) Judge() error {
 		}
 	}
 
+	if len(c.out.Answer.Payload) > MaxMessage {
+		return unsendableError("the answer", c.out.Answer.Payload, errMessageSize)
+	}
+
 	for i := range c.out.Effects {
 		switch e := &c.out.Effects[i]; e.Kind {
 		case EffectPush, EffectBroadcast, EffectAnnounce, EffectShare:
@@ -28,7 +40,14 @@ func (c *Context) Judge() error {
 			if err := protocol.CheckPayload(e.Answer.Payload, 0); err != nil && e.To.Client {
 				return unsendableError("the answer", e.Answer.Payload, err)
 			}
-		default: // the others carry nothing to a client
+			if len(e.Answer.Payload) > MaxMessage {
+				return unsendableError("the answer", e.Answer.Payload, errMessageSize)
+			}
+		case EffectCall, EffectCast, EffectStanding:
+			if len(e.Payload) > MaxMessage {
+				return unsendableError(fmt.Sprintf("%.64q", cmp.Or(e.Event, "Standing")), e.Payload, errMessageSize)
+			}
+		default: // the others have no payload, or have checked it
 		}
 	}
 

@@ -72,6 +72,7 @@ func (p *Entity) handleClientFrames(w *shard.Worker, e *envelope.Envelope) {
 		b = b[protocol.LengthSize+n:]
 		if p.local.call.Parse(body) {
 			p.handleClientCall(w, &p.local.call)
+			p.flushIfLarge()
 			calls++
 		} else if r, ok := protocol.ParseReply(body); ok && r.Ref > 0 {
 			// the gateway rejected the call; the client may retry it with this ref

@@ -39,6 +39,7 @@ func (p *Entity) bufferOwnPushesForClient(frames [][]byte) {
 	for _, f := range frames {
 		p.local.out = append(p.local.out, f...)
 		p.local.hasOwnPushes = true
+		p.flushIfLarge()
 	}
 }
 

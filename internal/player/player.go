@@ -296,6 +296,13 @@ func (p *Entity) flushToClient() {
 	}
 }
 
+// flushIfLarge splits the output of one message, which could otherwise exceed envelope.MaxSize.
+func (p *Entity) flushIfLarge() {
+	if len(p.local.out) > envelope.MaxSize/4 {
+		p.flushToClient()
+	}
+}
+
 // flagIfHasOwnPushes flags an Out envelope that has pushes of the player's own stream. It also puts the player's key into the envelope, so
 // that this player's HandleUnsentPushes is called if the envelope cannot be sent.
 func (p *Entity) flagIfHasOwnPushes(out *envelope.Envelope) {

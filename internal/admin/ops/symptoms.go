@@ -16,10 +16,11 @@ var symptomAdvice = map[entity.SymptomKind]string{
 	entity.Panics:       "The log and gamed deadletters have the stack. Fix the game, or roll back.",
 	entity.DroppedTicks: "The game runs slow. Make its ticks cheaper or rarer, or add CPU; see gamed top.",
 	entity.UndoneHooks:  "Their changes and effects are lost, and gamed deadletters lists them. Make the value smaller, or send it in pages.",
+	entity.Oversized:    "They do not reach other nodes. Make the value smaller, or send it in pages.",
 	entity.Lockouts:     "gamed state PLAYER lists the parts. End old ones with EndWithRoom, Close or ExpireAfter.",
 }
 
-// diagnoseSymptoms turns the symptoms of bugs in games into findings. Only an undone hook, and a panic loop in a game without guests, are
+// diagnoseSymptoms turns the symptoms of bugs in games into findings. Only lost work, and a panic loop in a game without guests, are
 // warnings. The rest are notes: an anonymous client can cause them, and could block an upgrade, which waits until there are no warnings.
 func diagnoseSymptoms(symptoms []entity.Symptom, games map[string]*part.Game) (findings []admin.Finding) {
 	notes := map[entity.SymptomKind]int{}
@@ -31,7 +32,7 @@ func diagnoseSymptoms(symptoms []entity.Symptom, games map[string]*part.Game) (f
 		notes[s.Kind]++
 		g := games[s.Game]
 		isPanicLoop := g != nil && len(g.Guests) == 0 && !s.LoopsUntil.IsZero()
-		if isPanicLoop || s.Kind == entity.UndoneHooks {
+		if isPanicLoop || s.Kind == entity.UndoneHooks || s.Kind == entity.Oversized {
 			f.Level = admin.Warning
 			f.Kind = admin.KindPanics
 		} else if notes[s.Kind] > maxNotesPerSymptomKind {
