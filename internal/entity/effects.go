@@ -1,10 +1,12 @@
 package entity
 
 import (
+	"math"
 	"time"
 
 	"gamed/internal/envelope"
 	"gamed/internal/part"
+	"gamed/internal/retry"
 	"gamed/internal/shard"
 	"gamed/internal/shard/actor"
 )
@@ -85,6 +87,9 @@ func (r *Runtime) RunTick(w *shard.Worker, p *Part) {
 	r.runAndRescheduleTick(w, p, r.Timers.Pop(p.Scope(), actor.Tick))
 }
 
+// failedTimerBackoff stays below symptomTTL, so that gamed check shows a failing timer without a gap.
+var failedTimerBackoff = retry.Backoff{Min: RetryEvery, Max: symptomTTL / 2}
+
 // runDueTimers calls the handlers of the timers that are due. If a handler fails, its timer fires again later. A timer for which this
 // version of the game has no handler is kept until a version that has one runs.
 func (r *Runtime) runDueTimers(w *shard.Worker) {
@@ -119,11 +124,16 @@ func (r *Runtime) runDueTimers(w *shard.Worker) {
 			result = r.invoke(w, p, part.Handler{Kind: part.OnTimer, Name: t.Name}, func(c *part.Context) { p.Impl().Timer(c, t.Name) })
 		}
 
+		retryAt := r.nextHandlerRetryTime(w)
+		if result == resultFailed {
+			retryAt = w.Now().Add(max(retryAt.Sub(w.Now()), failedTimerBackoff.Delay(int(t.Failures))))
+			t.Failures = min(t.Failures+1, math.MaxInt8)
+		}
 		if result != resultDone {
 			r.Timers.Hold(t)
 		}
 		if result == resultFailed || result == resultHeld { // the timer keeps its period
-			r.Timers.Set(t.Scope, t.Name, r.nextHandlerRetryTime(w))
+			r.Timers.Set(t.Scope, t.Name, retryAt)
 		}
 	}
 }

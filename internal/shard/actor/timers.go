@@ -20,6 +20,8 @@ type Timer struct {
 	Period      time.Duration // of the Expiry and Tick timers. A Closing timer has a period until the part's last handler has run
 
 	isHeld bool // see Hold
+
+	Failures uint8 // how often its handler has failed in a row. It is not persisted
 }
 
 // IsParked reports whether t stands in for a play timer of an empty room. No other timer of a game has a period.
