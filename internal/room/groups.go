@@ -153,7 +153,9 @@ func (r *Entity) sendPushOutsideStream(f *part.Effect) {
 			}
 		}
 	default:
-		r.sendToRelays(&e)
+		for node := range r.socketsByGateway.Keys() {
+			r.sendTargetedPush(node, &e)
+		}
 	}
 }
 

@@ -1,6 +1,7 @@
 package room
 
 import (
+	"cmp"
 	"slices"
 	"time"
 
@@ -13,7 +14,7 @@ import (
 )
 
 // receipts makes sure that no targeted push is lost in silence. A targeted push names its receivers: Send, To, and the deltas of Sync. It
-// has no offset, so its loss leaves no gap in the stream.
+// has no offset, so its loss leaves no gap in the stream. The same holds for a broadcast with Except or Latest.
 //
 // The room therefore numbers the targeted pushes to each relay, and asks for a receipt a moment later. A member whose pushes the receipt
 // does not cover gets "state" and the full view. Those are targeted pushes too, so a repair is repeated until it is confirmed. That handles
@@ -33,8 +34,11 @@ type relayAccount struct {
 	first   uint64 // random, so that a receipt for an earlier account covers nothing of this one
 	last    uint64 // the number of the last push
 	members []*member
+	toAll   stream.Range // in which the unconfirmed broadcasts are
 	askAt   resend.Timer
 }
+
+func (a *relayAccount) isEmpty() bool { return len(a.members) == 0 && a.toAll == stream.Range{} }
 
 // unconfirmedPushes is the range of numbers in which a member's unconfirmed pushes are. The zero value has none.
 type unconfirmedPushes struct {
@@ -48,7 +52,7 @@ var repairBatchSize = knob.New("room: batch of repairs", 256, 1)
 
 const repairStepBytes = 256 << 10
 
-// send numbers a message for some members on one node, and sends it.
+// send numbers a message for some members on one node, and sends it. Without receivers it is for all of them.
 func (rs *receipts) send(node envelope.NodeID, e *envelope.Envelope, receivers ...*member) {
 	account := rs.accountOf(node)
 	if account == nil {
@@ -58,6 +62,9 @@ func (rs *receipts) send(node envelope.NodeID, e *envelope.Envelope, receivers .
 	}
 
 	account.last++
+	if len(receivers) == 0 {
+		account.toAll = stream.Range{First: cmp.Or(account.toAll.First, account.last), Last: account.last}
+	}
 	for _, m := range receivers {
 		if m.unconfirmed.account != account {
 			m.unconfirmed = unconfirmedPushes{account: account, Range: stream.Range{First: account.last}}
@@ -86,15 +93,21 @@ func (rs *receipts) confirm(receipt *stream.Receipt) {
 		return
 	}
 
+	if !receipt.Settle(&account.toAll) {
+		for _, m := range rs.room.members.order {
+			if m != nil && m.isAttached && m.node == account.node {
+				m.gotTargetedPush = true // so that it gets "state"
+				rs.queueRepair(m)
+			}
+		}
+	}
 	for _, m := range account.members {
 		switch pending := &m.unconfirmed; {
-		case pending.account != account || pending.First > receipt.Asked:
-		case !receipt.Received.Cover(pending.First, min(pending.Last, receipt.Asked)):
+		case pending.account != account:
+		case !receipt.Settle(&pending.Range):
 			rs.queueRepair(m)
-		case pending.Last > receipt.Asked:
-			pending.First = receipt.Asked + 1
-		default:
-			*pending = unconfirmedPushes{}
+		case pending.Range == stream.Range{}:
+			pending.account = nil
 		}
 	}
 	account.askAt.Stop()
@@ -114,8 +127,8 @@ func (rs *receipts) prune(account *relayAccount) {
 		m.unconfirmed.account = account
 	}
 
-	if len(account.members) == 0 {
-		rs.relays = slices.DeleteFunc(rs.relays, func(other *relayAccount) bool { return other == account })
+	if account.isEmpty() {
+		rs.forget(account.node)
 	}
 }
 
@@ -126,6 +139,11 @@ func (rs *receipts) queueRepair(m *member) {
 		m.needsRepair = true
 		rs.repairs = append(rs.repairs, m)
 	}
+}
+
+// forget drops the account of a node that has no member's socket any more. Its relay has dropped the topic, with the received numbers.
+func (rs *receipts) forget(node envelope.NodeID) {
+	rs.relays = slices.DeleteFunc(rs.relays, func(account *relayAccount) bool { return account.node == node })
 }
 
 // takeOver is called for a restored room. Its last owner may have committed a change, and died before the pushes had left.
@@ -149,11 +167,11 @@ func (rs *receipts) runDue(now time.Time) {
 	r := rs.room
 	for _, account := range slices.Backward(rs.relays) {
 		path := r.Sender().ToNode(envelope.AskReceipt, account.node)
-		if r.socketsByGateway.Get(account.node) > 0 && !account.askAt.IsDue(now, path) {
+		if !account.askAt.IsDue(now, path) {
 			continue
 		}
 		rs.prune(account)
-		if len(account.members) > 0 {
+		if !account.isEmpty() {
 			account.askAt.Sent(now, resend.Normal, path)
 			r.Outbox.ToNode(account.node, new(r.relayMessageBuilderAfterFlush().AskReceipt(account.last)))
 		}

@@ -148,6 +148,7 @@ func (r *Entity) detachSocketFromStream(m *member) {
 	r.socketsByGateway.Put(m.node, r.socketsByGateway.Get(m.node)-1)
 	if r.socketsByGateway.Get(m.node) == 0 {
 		r.socketsByGateway.Delete(m.node)
+		r.receipts.forget(m.node)
 	}
 	r.sendDetach(m.node, m.name, m.conn)
 }

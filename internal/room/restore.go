@@ -134,6 +134,7 @@ func (r *Entity) OnTableChanged(w *shard.Worker, alive func(envelope.NodeID) boo
 			continue
 		}
 		r.socketsByGateway.Delete(n)
+		r.receipts.forget(n)
 		for _, m := range sched.Range(r.members.byName) {
 			if m.isAttached && m.node == n {
 				m.isAttached = false

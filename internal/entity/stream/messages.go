@@ -151,3 +151,19 @@ type Receipt struct {
 
 // Kind implements envelope.Message.
 func (*Receipt) Kind() envelope.Kind { return envelope.Receipt }
+
+// Settle removes from pending the numbers that the request has asked about. If one of them is missing, it empties pending and returns
+// false.
+func (r *Receipt) Settle(pending *Range) (isComplete bool) {
+	if pending.First == 0 || pending.First > r.Asked {
+		return true
+	}
+
+	isComplete = r.Received.Cover(pending.First, min(pending.Last, r.Asked))
+	if isComplete && pending.Last > r.Asked {
+		pending.First = r.Asked + 1
+	} else {
+		*pending = Range{}
+	}
+	return isComplete
+}

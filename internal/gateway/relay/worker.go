@@ -393,6 +393,7 @@ func (r *relayWorker) deliverPush(rl *topicRelay, e *envelope.Envelope) {
 		r.pushToNamedMembers(rl, e)
 		return
 	case e.Offset == 0:
+		rl.received.Add(e.Ref)
 	case e.Offset <= rl.deliveredOffset:
 		return
 	case e.Offset > rl.deliveredOffset+1:
