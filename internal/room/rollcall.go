@@ -26,14 +26,21 @@ type rollCall struct {
 	room       *Entity
 	socketless resend.Timer      // the next query about members without a socket whose gateway is alive
 	absent     retry.Timer       // the next query about members whose gateway is gone
+	audit      retry.Timer       // see auditInterval
 	liveNodes  []envelope.NodeID // when a table last restarted the queries
 }
+
+// auditInterval is the time between two roll calls that also look for closed sockets (anti-entropy). Example: Ann's entity joins the room
+// during a network partition, and is set back when that heals. It does not know the room any more, so it would never leave.
+const auditInterval = 10 * time.Minute
 
 // rollCallPageSize is the number of members in one message.
 var rollCallPageSize = knob.New("room: page of a roll call", 2000, 1)
 
 // send tells each of the chosen nodes which of its sockets belong to members, in pages sorted by name.
-func (rc *rollCall) send(includesNode func(envelope.NodeID) bool) {
+func (rc *rollCall) send(includesNode func(envelope.NodeID) bool) { rc.sendPages(includesNode, false) }
+
+func (rc *rollCall) sendPages(includesNode func(envelope.NodeID) bool, isAudit bool) {
 	r := rc.room
 	byNode := map[envelope.NodeID][]*member{}
 	for _, m := range r.members.order {
@@ -48,7 +55,7 @@ func (rc *rollCall) send(includesNode func(envelope.NodeID) bool) {
 		}
 		after := ""
 		for page := range slices.Chunk(list, rollCallPageSize.Value()) {
-			roll := stream.RollCall{After: after, Conns: make(map[string]uint64, len(page))}
+			roll := stream.RollCall{After: after, IsAudit: isAudit, Conns: make(map[string]uint64, len(page))}
 			for _, m := range page {
 				roll.Conns[m.name] = m.conn
 				after = m.name
@@ -79,6 +86,8 @@ func (rc *rollCall) handleAttachRequest(w *shard.Worker, request *stream.AskAtta
 	r := rc.room
 	if m := r.members.byName[request.Member]; m == nil || m.conn != request.Conn || m.node != request.Node {
 		r.sendDetach(request.Node, request.Member, request.Conn)
+	} else if request.IsClosed {
+		rc.query(m)
 	} else {
 		r.relayRetries = append(r.relayRetries, relayRetry{name: m.name, conn: m.conn, fromOffset: m.attachOffset})
 		r.resendFailedRelayMessages(w)
@@ -124,6 +133,10 @@ func (rc *rollCall) retry(now time.Time) {
 	if rc.socketless.IsDue(now, rc.path()) {
 		rc.querySocketless(now, rc.room.deps.Replica.Router.Table().Has)
 	}
+	if rc.audit.IsDue(now) {
+		rc.audit.Stop()
+		rc.sendPages(func(envelope.NodeID) bool { return true }, true)
+	}
 	if rc.absent.IsDue(now) {
 		rc.queryAbsent(now)
 	}
@@ -132,6 +145,10 @@ func (rc *rollCall) retry(now time.Time) {
 func (rc *rollCall) schedule(now time.Time, w retry.Waker) {
 	rc.socketless.Schedule(w)
 	rc.absent.Schedule(w)
+	if !rc.audit.IsSet() && rc.room.socketsByGateway.Len() > 0 && rc.room.deps.SessionTTL > 0 {
+		rc.audit.Set(now.Add(auditInterval))
+	}
+	rc.audit.Schedule(w)
 }
 
 // querySocketless queries the members without a socket whose gateway is alive. Example: the gateway was unreachable for a while, so the

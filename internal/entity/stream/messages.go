@@ -68,7 +68,8 @@ type RollCall struct {
 	Conns  MemberConns `msgpack:"conns"`  // the socket of each member
 	Offset uint64      `msgpack:"offset"` // the stream's offset, if the node has no members or they are new
 
-	AreNew bool `msgpack:"new,omitempty"` // see Source.AttachAll
+	AreNew  bool `msgpack:"new,omitempty"`   // see Source.AttachAll
+	IsAudit bool `msgpack:"audit,omitempty"` // the relay also reports the sockets that are closed
 }
 
 // Kind implements envelope.Message.
@@ -101,6 +102,8 @@ type AskAttach struct {
 	Member string          `msgpack:"member"`
 	Node   envelope.NodeID `msgpack:"node"`
 	Conn   uint64          `msgpack:"conn"`
+
+	IsClosed bool `msgpack:"closed,omitempty"` // the socket has ended, so the room asks the player's entity instead
 }
 
 // Kind implements envelope.Message.

@@ -46,7 +46,11 @@ func (r *relayWorker) reconcileMembers(source stream.Source, page *stream.RollCa
 	}
 
 	for name, conn := range sched.Range(named) {
-		if r.relays.lookup(conn) != nil && (rl == nil || rl.members[name] == nil) {
+		isOpen := r.relays.lookup(conn) != nil
+		if !isOpen && page.IsAudit {
+			r.relays.sendToRoom(topic, &stream.AskAttach{Member: name, Node: r.relays.router.Self(), Conn: conn, IsClosed: true})
+		}
+		if isOpen && (rl == nil || rl.members[name] == nil) {
 			r.absent[absentMember{topic: strings.Clone(topic), name: name, conn: conn}] = true
 			r.attachRequest.Stop()
 		}
