@@ -7,6 +7,7 @@ import (
 	"gamed/internal/entity/deliver"
 	"gamed/internal/envelope"
 	"gamed/internal/part"
+	"gamed/internal/resend"
 	"gamed/internal/state"
 	"gamed/protocol"
 )
@@ -95,3 +96,6 @@ func (w *World) Deliver(from, to game.Address, event string, payload any) protoc
 type routeFunc func(*envelope.Envelope)
 
 func (s routeFunc) Route(e *envelope.Envelope) { s(e) }
+
+// Sender implements deliver.Outbox.
+func (routeFunc) Sender() resend.Sender { return resend.Sender{} }

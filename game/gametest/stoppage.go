@@ -5,6 +5,7 @@ import (
 
 	"gamed/internal/entity/stoppage"
 	"gamed/internal/envelope"
+	"gamed/internal/timing"
 )
 
 // Stall simulates a stall of the members' node, as seen by the rooms, starting now and lasting d. A stall below 3 s counts as lag, and a
@@ -12,9 +13,9 @@ import (
 // detect both by probing the node, so both may count from one probe interval earlier: 0.1 s while a round is open, and at most 2 s
 // otherwise. Stall does not advance the clock, and calls are still served.
 func (w *World) Stall(d time.Duration) {
-	w.silentUntil = w.Now().Add(min(d, stoppage.LongStall))
-	if d >= stoppage.LongStall {
-		w.outageUntil = w.Now().Add(d + stoppage.RetryGrace)
+	w.silentUntil = w.Now().Add(min(d, timing.LongStall))
+	if d >= timing.LongStall {
+		w.outageUntil = w.Now().Add(d + timing.RetryGrace)
 	}
 }
 

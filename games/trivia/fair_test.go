@@ -9,8 +9,8 @@ import (
 
 	"gamed/game"
 	"gamed/game/gametest"
-	"gamed/internal/entity/stoppage"
 	"gamed/internal/testkit/tier"
+	"gamed/internal/timing"
 	"gamed/protocol"
 )
 
@@ -288,7 +288,7 @@ func TestStoppage_WaitForPlayerIsBounded(t *testing.T) {
 	h.start()
 	h.answer("ann", 1, 1)
 	h.LoseSockets("gone")
-	h.Advance(10*time.Second + stoppage.ReturnTimeout)
+	h.Advance(10*time.Second + timing.ReturnTimeout)
 	h.status(`"phase":"question"`)
 	h.Advance(time.Second)
 	h.has(h.last("ann", "result"), `"alive":1`, `"stoppage_ms":15`)

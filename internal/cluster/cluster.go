@@ -19,11 +19,11 @@ import (
 	"gamed/internal/envelope"
 	"gamed/internal/logging"
 	"gamed/internal/shard"
+	"gamed/internal/timing"
 	"gamed/internal/wait"
 )
 
 const (
-	heartbeatInterval  = 500 * time.Millisecond
 	gossipLeaveTimeout = 500 * time.Millisecond // time for gossip to spread the leave message
 	handoverTimeout    = 3 * time.Second        // time for the other nodes to take over what this node owned
 	// Gossip keeps spreading an update after this timeout. A longer wait would delay shutdown.
@@ -158,11 +158,11 @@ func (c *Cluster) initMeshAndSeeds() error {
 
 	c.mesh, err = mesh.New(mesh.Options{Self: c.self, Cluster: o.Cluster, ConfigHash: c.meta.Config,
 		WireMin: c.meta.WireMin, WireMax: c.meta.WireMax,
-		Listen: c.listener, Dial: o.network.dial, TLS: o.TLS, Heartbeat: heartbeatInterval, Log: o.Log, Registerer: o.Registerer,
+		Listen: c.listener, Dial: o.network.dial, TLS: o.TLS, Heartbeat: timing.Heartbeat, Log: o.Log, Registerer: o.Registerer,
 		Receive: c.handleEnvelope, OnLink: c.inbox.putLinkEvent, OnPeerState: c.handlePeerState,
 		LocalState:     func() []byte { return c.clockSync.prependTime(*c.report.Load()) },
 		PlayersAddr:    func() string { return *c.playersAddr.Load() },
-		OnHeartbeatAck: c.handleHeartbeatAck, HasDirectLink: listsDirectLink, Strand: strandOf,
+		OnHeartbeatAck: c.handleHeartbeatAck, HasDirectLink: listsDirectLink, Strand: strandOf, LocalHealth: o.LocalHealth,
 		IsKnownMember: func(id mesh.NodeID) bool { return o.TLS == nil || (*c.allowedPeers.Load())[id] },
 		OnRefused: func(peer mesh.NodeID, byPeer bool, why mesh.Refusal) {
 			c.inbox.updateAndWake(func(in *inboxBatch) {
@@ -230,6 +230,7 @@ func (c *Cluster) runTasks(ctx context.Context, cancel context.CancelCauseFunc) 
 	c.tasks.Go(func() { c.seeds.run(ctx) })
 	c.tasks.Go(func() { c.announceMetaLoop(ctx) })
 	c.tasks.Go(l.run)
+	c.tasks.Go(func() { l.installer.run(ctx) })
 	<-ctx.Done()
 	c.gossip.transport.stop() // closes the streams that a goroutine may be waiting for
 	c.tasks.Wait()

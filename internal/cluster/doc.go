@@ -24,8 +24,8 @@
 // report to it through the inbox: memberlist's callbacks, which run under memberlist's lock, and the readers of the mesh. The inbox keeps
 // only the latest report of each kind for each node. So it never blocks, and never grows beyond the number of nodes.
 //
-// The loop publishes immutable views. Table, Members and Ready read them from any goroutine without a lock. The loop calls OnTable and
-// OnEvent. The mesh's reader of a peer and lane calls Receive. None of these callbacks may block.
+// The loop publishes immutable views. Table, Members and Ready read them from any goroutine without a lock. The loop calls OnEvent, and its
+// installer calls OnTable. The mesh's reader of a peer and lane calls Receive. None of these callbacks may block.
 //
 // # Identity
 //

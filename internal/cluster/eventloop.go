@@ -12,6 +12,7 @@ import (
 	"gamed/internal/cluster/mesh"
 	"gamed/internal/envelope"
 	"gamed/internal/shard"
+	"gamed/internal/timing"
 	"gamed/internal/wait"
 )
 
@@ -22,6 +23,7 @@ type eventLoop struct {
 	self      shard.NodeID
 	startedAt time.Time
 	machine   *consensus.Machine
+	installer *installer
 	status    consensus.Status // as it was last published
 	members   map[shard.NodeID]*member
 	picked    map[string]shard.NodeID // for each name: the process of the node that the mesh dials
@@ -50,7 +52,7 @@ type eventLoop struct {
 
 func newEventLoop(ctx context.Context, c *Cluster) *eventLoop {
 	return &eventLoop{cluster: c, ctx: ctx, self: c.self, startedAt: c.startedAt, meta: c.meta, machine: c.machine,
-		members: map[shard.NodeID]*member{}, picked: map[string]shard.NodeID{}}
+		members: map[shard.NodeID]*member{}, picked: map[string]shard.NodeID{}, installer: newInstaller(&c.lease, c.opt.OnTable)}
 }
 
 func (l *eventLoop) run() {
@@ -198,9 +200,10 @@ func (l *eventLoop) stepMachineAndRunActions(ev consensus.Event) {
 		case consensus.Install:
 			l.installTable(a.Table)
 		case consensus.Lease:
-			if before := l.cluster.lease.until.Swap(int64(a.Until)); before == 0 || a.Until == 0 {
+			if l.cluster.lease.until.Load() == 0 || a.Until == 0 {
 				l.mustPublish = true
 			}
+			l.installer.setLease(a.Until)
 		case consensus.Send:
 			_ = l.cluster.mesh.SendControl(a.To, envelope.Pack("", &a.Message)) // it may be lost
 		case consensus.Probe:
@@ -227,7 +230,7 @@ func (c *Cluster) saveRaftLogWithRetry(ctx context.Context, log []byte) {
 			return
 		}
 		c.rareLog.Warn("log", "the table cannot be written to the data directory", "err", err)
-		wait.Sleep(ctx, heartbeatInterval)
+		wait.Sleep(ctx, timing.Heartbeat)
 	}
 }
 
@@ -237,7 +240,7 @@ func (l *eventLoop) installTable(t *shard.Table) {
 	l.cluster.log.Info("table installed", "cluster", t.Cluster, "term", t.Term, "nodes", len(t.Nodes), "cut_off", t.IsCutOff)
 	l.cluster.clockSync.selectReferenceNode(t, l.cluster.table.Load(), l.self)
 	l.cluster.table.Store(t)
-	l.cluster.opt.OnTable(t)
+	l.installer.add(l.ctx, t)
 	l.emitEvent(EventTable, shard.NodeID{Name: l.status.Leader}, fmt.Sprintf("term %d with %d nodes", t.Term, len(t.Nodes)))
 }
 
@@ -372,7 +375,7 @@ func (l *eventLoop) publishStatus(now time.Time) {
 	l.cluster.agreed.Store(l.machine.Table())
 	l.cluster.foreign.Store(new(l.status.Foreign))
 
-	if now.Sub(l.refreshedAt) >= heartbeatInterval || l.status.WhyNotServing != "" || l.status.Leader != before.Leader {
+	if now.Sub(l.refreshedAt) >= timing.Heartbeat || l.status.WhyNotServing != "" || l.status.Leader != before.Leader {
 		l.refreshMembership(now)
 	}
 

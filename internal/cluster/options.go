@@ -18,6 +18,7 @@ import (
 	"gamed/internal/cluster/clock"
 	"gamed/internal/cluster/placement"
 	"gamed/internal/envelope"
+	"gamed/internal/localhealth"
 	"gamed/internal/shard"
 	"gamed/internal/store"
 	"gamed/protocol"
@@ -70,9 +71,11 @@ type Options struct {
 	Registerer prometheus.Registerer // nil: the metrics are not registered
 
 	// Receive gets all envelopes, in order for each peer and lane; e is valid only during the call.
-	Receive func(from shard.NodeID, e *envelope.Envelope)
+	Receive     func(from shard.NodeID, e *envelope.Envelope)
+	LocalHealth *localhealth.Monitor // may be nil
+
 	OnTable func(*shard.Table) // gets every new table, in order, on one goroutine; may be nil
-	OnEvent func(Event)        // is called on the same goroutine as OnTable; may be nil
+	OnEvent func(Event)        // must not block; may be nil
 
 	Plug *blackhole.Plug // lets the demo blackhole the node's links; may be nil
 

@@ -13,6 +13,7 @@
 package core
 
 import (
+	"cmp"
 	"context"
 	"log/slog"
 	"sync"
@@ -33,6 +34,7 @@ import (
 	"gamed/internal/gateway"
 	"gamed/internal/gateway/relay"
 	"gamed/internal/knob"
+	"gamed/internal/localhealth"
 	"gamed/internal/logging"
 	"gamed/internal/logging/metric"
 	"gamed/internal/part"
@@ -82,7 +84,8 @@ type Options struct {
 	AuditLog   *logging.Audit // may be nil
 	Registerer prometheus.Registerer
 
-	Guard        *poison.Guard // may be nil
+	Guard        *poison.Guard        // may be nil
+	LocalHealth  *localhealth.Monitor // Run runs it; nil: a new one
 	Guests       entity.Guests
 	Memory       *budget.Budget              // nil: no memory budget
 	CountSockets func(census *budget.Census) // adds the sockets' buffers to a census; may be nil
@@ -113,7 +116,6 @@ type Core struct {
 	clockProbes     probeQueue[string, *stoppage.Probe] // by topic
 	lossProbes      *lossProbes
 	received        envelope.KindCounts
-	stalls          stoppage.StallDetector
 	peerHealth      peerHealth
 	backupHold      backupHold
 	snapshotsDue    chan struct{} // capacity 1: there are snapshots to send
@@ -140,6 +142,7 @@ type Core struct {
 
 // New starts the workers of a node that has no table yet.
 func New(opt Options) *Core {
+	opt.LocalHealth = cmp.Or(opt.LocalHealth, new(localhealth.Monitor))
 	c := &Core{opt: opt, gate: tally.NewGate(), snapshotsDue: make(chan struct{}, 1), degradedChanged: make(chan struct{}, 1),
 		building: map[uint16]uint64{}, peerHealth: peerHealth{epoch: time.Now()}, resyncs: resyncQueue{wake: make(chan struct{}, 1)}}
 	reg := opt.Registerer
@@ -172,6 +175,7 @@ func New(opt Options) *Core {
 	c.Relays.Sender.Prober = c.Prober
 	c.Relays.MailboxBytes = opt.Memory.Share(mailboxShare)
 	o.MailboxBytes = opt.Memory.Share(mailboxShare)
+	o.LocalHealth = opt.LocalHealth
 	o.New = c.newEntity
 	o.Local = c.newWorkerState
 	o.Owns = c.Partitions.Owns
@@ -218,6 +222,10 @@ func (c *Core) registerMetrics(reg prometheus.Registerer) {
 	metric.Of(reg, "replica").CounterFunc("stream_restarts_total",
 		"Replication streams that were restarted, for example after a lost message. Each restart compares a partition with its copy.",
 		func() uint64 { return c.Partitions.StreamRestarts() })
+	metric.Of(reg, "node").SecondsFunc("stalled_seconds_total", "Time in which this process was paused or got no CPU.",
+		c.opt.LocalHealth.Stalled)
+	metric.Of(reg, "node").GaugeFunc("queue_delay_seconds", "The longest time that a message may have waited for a worker, in the last 30 s.",
+		func() float64 { return c.opt.LocalHealth.QueueDelay().Seconds() })
 	mesh := metric.Of(reg, "mesh")
 	mesh.CountersFunc("messages_total", "Messages of players, rooms and copies received from other nodes.", "kind", c.received.All)
 	mesh.CountersFunc("resends_total", "Messages sent again after a loss, a rejection or a failover. A batch counts once.", "kind",
@@ -266,7 +274,7 @@ func (c *Core) Run(ctx context.Context) {
 	defer wg.Wait()
 
 	wg.Go(func() { c.resyncLoop(ctx) })
-	wg.Go(func() { c.watchForStalls(ctx) })
+	wg.Go(func() { c.opt.LocalHealth.Run(ctx, c.opt.Workers.HasLease) })
 	wg.Go(func() { c.broadcastDegradedStatusLoop(ctx) })
 	if c.opt.Store != nil {
 		wg.Go(func() { (&waker{core: c}).run(ctx) })
@@ -312,7 +320,7 @@ func (c *Core) Close() {
 
 // ConnClosed reports that a player's connection has closed.
 func (c *Core) ConnClosed(conn gateway.Conn) {
-	wasSentAway := c.Gateway.Closed(conn, c.observeStall())
+	wasSentAway := c.Gateway.Closed(conn, c.opt.LocalHealth.HasOutage())
 	c.Relays.RemoveConn(conn.ID(), wasSentAway)
 }
 

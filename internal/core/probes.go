@@ -1,14 +1,12 @@
 package core
 
 import (
-	"context"
 	"sync"
 	"time"
 
 	"gamed/internal/entity/stoppage"
 	"gamed/internal/sched"
 	"gamed/internal/shard"
-	"gamed/internal/wait"
 )
 
 // A room sends a probe to learn whether this node is behind with the room's input or pushes. The probe passes through the same queues as
@@ -51,24 +49,10 @@ func (c *Core) answerClockProbes(probes map[string]*stoppage.Probe, readUntil ti
 		}
 
 		answer := &stoppage.Probed{Node: c.Router.Self(), Number: probe.Number, ReadUntil: c.opt.Clock.Of(readUntil).UnixNano(),
-			HasStalled: c.observeStall()}
+			HasStalled: c.opt.LocalHealth.HasOutage()}
 		if at, isOpen := oldestCalls[topic]; isOpen {
 			answer.OldestOpenCall = c.opt.Clock.Of(at).UnixNano()
 		}
 		c.Relays.AnswerProbe(probe, answer)
-	}
-}
-
-// observeStall reports whether this node has an outage, see stoppage.StallDetector.
-func (c *Core) observeStall() bool {
-	now := time.Now()
-	hasLease := c.opt.Workers.HasLease
-	return c.stalls.Observe(now, hasLease == nil || hasLease(now))
-}
-
-// watchForStalls runs on a goroutine of its own, so that no work for clients delays it.
-func (c *Core) watchForStalls(ctx context.Context) {
-	for range wait.Ticks(ctx, stoppage.FineInterval) {
-		c.observeStall()
 	}
 }

@@ -11,6 +11,7 @@ import (
 	"gamed/internal/knob"
 	"gamed/internal/sched"
 	"gamed/internal/shard"
+	"gamed/internal/timing"
 )
 
 // Receive handles a message from another node. e and its bytes are valid only during the call.
@@ -47,9 +48,6 @@ type earlyMessage struct {
 
 func (m *earlyMessage) memoryBytes() int64 { return int64(len(m.Payload)) + 512 }
 
-// earlyTimeout is how long a message may wait for a table.
-const earlyTimeout = 4 * time.Second
-
 var maxEarlyBytes = knob.New("core: bytes that wait for a table", 32<<20, 512)
 
 // deliverOrQueueUntilTable queues a message, delivers it if the table has arrived meanwhile, or rejects it if too many are queued.
@@ -80,7 +78,7 @@ func (early *earlyMessages) deliverReadyOrExpire(c *Core, now time.Time) {
 	early.mu.Lock()
 	defer early.mu.Unlock()
 	for k, q := range sched.Range(early.queues) {
-		isExpired := q[0].NewestTerm() > c.Router.Table().Term && now.Sub(q[0].arrivedAt) > earlyTimeout
+		isExpired := q[0].NewestTerm() > c.Router.Table().Term && now.Sub(q[0].arrivedAt) > timing.CallWithoutOwner
 		for ; len(q) > 0 && (isExpired || q[0].NewestTerm() <= c.Router.Table().Term); q = q[1:] {
 			if isExpired {
 				localNode{c}.HandleRefused(k.from, &q[0].Envelope, shard.ErrNoOwner)

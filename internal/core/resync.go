@@ -15,7 +15,7 @@ import (
 )
 
 // resyncQueue holds the repairs that new tables and links require. They visit every socket and partition, which takes seconds on a busy
-// node. The goroutine that reports tables and links also runs Raft and renews the lease: if it did this work, the cluster would remove a
+// node. The goroutines that report tables and links also run Raft and renew the lease: if they did this work, the cluster would remove a
 // healthy node. Requests are merged, so the queue has at most one entry for each node. It is safe for concurrent use.
 type resyncQueue struct {
 	wake chan struct{} // capacity 1

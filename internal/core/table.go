@@ -223,7 +223,7 @@ func (c *Core) setDegraded(isDegraded bool) {
 // broadcastDegradedStatusLoop tells the clients of this node when it becomes degraded, and when that ends. The gateway sends these pushes,
 // not the players' entities, because a node that has just taken over a partition does not know yet which of its players are connected.
 //
-// It needs its own goroutine. Writing to all sockets can take a second, and the goroutine that installs tables also renews the lease.
+// It needs its own goroutine. Writing to all sockets can take a second, and the lease is not renewed while a table is being installed.
 func (c *Core) broadcastDegradedStatusLoop(ctx context.Context) {
 	awaitFailover := func() {
 		for c.isFailingOver() && wait.Sleep(ctx, replica.SnapshotInterval) {

@@ -10,6 +10,7 @@ import (
 
 	"gamed/internal/envelope"
 	"gamed/internal/resend"
+	"gamed/internal/timing"
 	"gamed/protocol"
 )
 
@@ -161,18 +162,15 @@ func (c *openCalls) frameOf(call *openCall) []byte {
 
 // Bounds for one connection.
 const (
-	maxOpenCalls   = 256
-	maxOpenBytes   = 256 << 10
-	noOwnerTimeout = 4 * time.Second  // without an owner, a client is told unavailable after this time
-	callTimeout    = 10 * time.Second // the same timeout for an owner that does not reply
-	retryWindow    = 2 * time.Second  // how long a retry of an expired call is expected
+	maxOpenCalls = 256
+	maxOpenBytes = 256 << 10
 )
 
 // admitCalls records the calls of a batch as open and rejects those over the limits. It returns the frames that may be sent.
 func (c *openCalls) admitCalls(now time.Time, batch []byte, refuse func([]byte)) (admitted []byte) {
 	var omitted []uint64
 	stored := -1
-	if len(c.closed) > 0 && now.Sub(c.closed[len(c.closed)-1].received) > 2*callTimeout { // by now no second reply can be on its way
+	if len(c.closed) > 0 && now.Sub(c.closed[len(c.closed)-1].received) > 2*timing.CallTimeout { // by now no second reply can be on its way
 		c.closed = nil
 	}
 
@@ -400,13 +398,13 @@ func (c *openCalls) expireOldCalls(now time.Time, maxAge time.Duration, onExpire
 			call.wasResent = true // so that a further reply is not for the client
 			call.restartClock(now.Sub(c.buf.epoch))
 			c.hasPostponed = true
-		case call.phase == postponed && age > retryWindow:
+		case call.phase == postponed && age > timing.RetryGrace:
 			call.phase = abandoned
 		}
 	}
 }
 
-// expectAgain closes the call at an index, whose client got the error unavailable. For retryWindow the call still counts in
+// expectAgain closes the call at an index, whose client got the error unavailable. For timing.RetryGrace the call still counts in
 // OldestOpenCalls, so that a room whose deadline has passed waits for the retry.
 func (c *openCalls) expectAgain(now time.Time, index int) {
 	call := &c.open[index]
@@ -416,7 +414,7 @@ func (c *openCalls) expectAgain(now time.Time, index int) {
 	c.removeCall(index)
 	last := &c.closed[len(c.closed)-1]
 	last.topic = topic
-	last.retryExpectedUntil = now.Add(retryWindow)
+	last.retryExpectedUntil = now.Add(timing.RetryGrace)
 }
 
 // ageOf returns for how long the call at index has been open.

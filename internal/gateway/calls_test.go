@@ -8,6 +8,7 @@ import (
 	"go.uber.org/goleak"
 
 	"gamed/internal/envelope"
+	"gamed/internal/timing"
 	"gamed/protocol"
 )
 
@@ -138,13 +139,13 @@ func TestOpenCalls_BoundsMemory(t *testing.T) {
 func TestCall_RetryKeepsAge(t *testing.T) {
 	var c openCalls
 	first := time.Now()
-	now := first.Add(noOwnerTimeout + time.Second)
+	now := first.Add(timing.CallWithoutOwner + time.Second)
 	c.admitCalls(first, calls(1, 2), nil)
 	c.markUnsent(0)
-	c.expireOldCalls(now, noOwnerTimeout, func(uint64) {})
+	c.expireOldCalls(now, timing.CallWithoutOwner, func(uint64) {})
 
-	if c.isIdle(now) || !c.isIdle(now.Add(retryWindow)) {
-		t.Error("isIdle is wrong after calls timed out, want false until retryWindow has passed")
+	if c.isIdle(now) || !c.isIdle(now.Add(timing.RetryGrace)) {
+		t.Error("isIdle is wrong after calls timed out, want false until timing.RetryGrace has passed")
 	}
 
 	c.admitCalls(now, protocol.AppendCall(calls(1), 2, "echo:", "another", nil), nil)

@@ -110,9 +110,6 @@ func New(router *shard.Router, clock *clock.Clock, links func(envelope.NodeID) u
 	return g
 }
 
-// helloTimeout is how long HELLO waits for an owner.
-const helloTimeout = 5 * time.Second
-
 // lastReceivedAt returns when the client's last bytes arrived. It retries if the process stalled between reading the clock and asking the
 // kernel how long the socket has been silent, because the result would be too early.
 func lastReceivedAt(c Conn) time.Time {

@@ -111,7 +111,7 @@ func TestOpenCalls_FollowRouteChanges(t *testing.T) {
 	r.want("a new link", "b:2 b:3 b:4")
 	r.link = 0
 	g.Frames(r, protocol.AppendReplyError(nil, 5, protocol.CodeRateLimited, "", 1))
-	g.Sweep(time.Now().Add(callTimeout + time.Millisecond))
+	g.Sweep(time.Now().Add(timing.CallTimeout + time.Millisecond))
 	g.Write(&envelope.Envelope{Conn: 1, Payload: replies(2)})
 	r.want("no link, then a late reply", "client:2=unavailable client:3=unavailable client:4=unavailable")
 	r.link = 3
@@ -157,16 +157,16 @@ func TestCall_RetryIsCoalesced(t *testing.T) {
 	g.Hello(r, protocol.Hello{})
 	g.Write(&envelope.Envelope{Conn: 1, Flags: envelope.FlagWelcome})
 	g.Frames(r, calls(1))
-	late := time.Now().Add(callTimeout + time.Millisecond)
+	late := time.Now().Add(timing.CallTimeout + time.Millisecond)
 	g.Sweep(late)
 	r.want("the owner is silent", "a:hello a:1 client:1=unavailable")
 	if len(g.OldestOpenCalls(func(string) bool { return true })) != 1 {
-		t.Error("OldestOpenCalls omits the timed-out call within retryWindow")
+		t.Error("OldestOpenCalls omits the timed-out call within timing.RetryGrace")
 	}
 
-	g.Sweep(late.Add(retryWindow + time.Millisecond))
+	g.Sweep(late.Add(timing.RetryGrace + time.Millisecond))
 	if len(g.OldestOpenCalls(func(string) bool { return true })) != 0 {
-		t.Error("OldestOpenCalls still has the timed-out call after retryWindow")
+		t.Error("OldestOpenCalls still has the timed-out call after timing.RetryGrace")
 	}
 
 	r.owner(ownerB)
@@ -177,15 +177,15 @@ func TestCall_RetryIsCoalesced(t *testing.T) {
 	r.want("the client retries its call", "client:1=ok client:2=ok")
 }
 
-// Without an owner the oldest call fails after noOwnerTimeout. If a younger one went on waiting, it would pass the client's retry of the
-// oldest.
+// Without an owner the oldest call fails after timing.CallWithoutOwner. If a younger one went on waiting, it would pass the client's retry
+// of the oldest.
 func TestOpenCalls_TimeOutWithOldest(t *testing.T) {
 	r := &rig{t: t}
 	r.g = New(shard.NewRouter(shard.NodeID{Name: "gateway", Boot: 9}, r, rigMesh{r}), clock.New(), func(shard.NodeID) uint64 { return r.link })
 	r.g.Hello(r, protocol.Hello{})
 	now := time.Now()
 	sock := r.g.findSocket(r.ID())
-	sock.calls.admitCalls(now.Add(-noOwnerTimeout), calls(1), nil)
+	sock.calls.admitCalls(now.Add(-timing.CallWithoutOwner), calls(1), nil)
 	sock.calls.admitCalls(now, calls(2), nil)
 	r.g.Sweep(now)
 	r.want("before the timeout", "")

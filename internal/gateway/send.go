@@ -9,6 +9,7 @@ import (
 	"gamed/internal/resend"
 	"gamed/internal/shard"
 	"gamed/internal/shard/actor"
+	"gamed/internal/timing"
 	"gamed/protocol"
 )
 
@@ -174,8 +175,8 @@ func (g *Gateway) resendOrExpireOpenCalls(sock *socket, now time.Time) {
 	}
 
 	g.flush(sock)
-	limit := callTimeout
-	if sock.hasBacklog && sock.calls.hasWaitedFor(now, noOwnerTimeout) {
+	limit := timing.CallTimeout
+	if sock.hasBacklog && sock.calls.hasWaitedFor(now, timing.CallWithoutOwner) {
 		limit = -1 // newer calls fail with the oldest, or the next owner would execute them before the oldest is retried
 	}
 
@@ -185,7 +186,7 @@ func (g *Gateway) resendOrExpireOpenCalls(sock *socket, now time.Time) {
 	switch h := sock.hello; {
 	case h == nil:
 		sock.hasBacklog = sock.hasBacklog || sock.calls.detectLoss(now, g.pathOf(envelope.Frames, sock))
-	case sock.hasBacklog && now.Sub(h.receivedAt) > helloTimeout:
+	case sock.hasBacklog && now.Sub(h.receivedAt) > timing.HelloWithoutOwner:
 		sock.hello = nil
 		sock.conn.Goaway(protocol.CodeUnavailable, "the player's owner cannot be reached", 1000)
 	case h.timer.IsDue(now, g.pathOf(envelope.Hello, sock)):

@@ -25,7 +25,7 @@ const (
 )
 
 // arrivals holds the connections that have not completed HELLO, HTTP connections included, and evicts one when there are too many. It is
-// safe for concurrent use. See docs/adr/0148.
+// safe for concurrent use. See docs/how-it-works/overload.md.
 type arrivals struct {
 	limit int
 	gauge prometheus.Gauge

@@ -3,14 +3,14 @@ package listener
 import (
 	"time"
 
+	"gamed/internal/timing"
 	"gamed/protocol"
 )
 
 // A machine that loses power does not close its connections, so a client can detect the failure only by a timeout. The node therefore
-// promises a frame every pulseInterval to each player who is in play, that is, whose game asks for fast failure detection. Any frame
-// counts. PULSE is the heartbeat that is sent when there is no other traffic, and it gets no reply. See docs/adr/0092.
+// promises a frame every timing.ClientHeartbeat to each player who is in play, that is, whose game asks for fast failure detection. Any
+// frame counts. PULSE is the heartbeat that is sent when there is no other traffic, and it gets no reply. See docs/adr/0092.
 const (
-	pulseInterval = 4 * time.Second
 	// After a broadcast, all members' heartbeats would be due in the same tick. Jitter makes each one early by fewer than this many ticks.
 	pulseSpreadTicks = 20
 	// If WELCOME takes longer, PULSE tells the client that this node is alive, and that another node would not be faster. It is
@@ -19,7 +19,7 @@ const (
 )
 
 var (
-	pulseFrame   = protocol.AppendPulse(nil, pulseInterval.Milliseconds())
+	pulseFrame   = protocol.AppendPulse(nil, timing.ClientHeartbeat.Milliseconds())
 	noPulseFrame = protocol.AppendPulse(nil, 0)
 )
 
@@ -102,7 +102,7 @@ func (c *Conn) nextPulseAt(now int64) int64 {
 	nowTick := now / int64(tick)
 	writtenTick := nowTick - int64(int16(uint16(nowTick)-c.pulse.writtenTick))
 	earlyTicks := 1 + int64(c.id%pulseSpreadTicks) // the wheel is up to one tick late
-	return (writtenTick-earlyTicks)*int64(tick) + int64(pulseInterval)
+	return (writtenTick-earlyTicks)*int64(tick) + int64(timing.ClientHeartbeat)
 }
 
 // writePulse writes a PULSE frame. c.mu is held.

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"gamed/internal/testkit/tier"
+	"gamed/internal/timing"
 	"gamed/protocol"
 )
 
@@ -40,7 +41,7 @@ func TestHeartbeat_SentOnlyWhenIdle(t *testing.T) {
 	p.expectPulse(0) // WELCOME is late
 	for range 4 {    // the client must go on waiting
 		sent := value(t, c.srv.metrics.pulses)
-		for waited := time.Duration(0); waited < pulseInterval && value(t, c.srv.metrics.pulses) == sent; waited += tick {
+		for waited := time.Duration(0); waited < timing.ClientHeartbeat && value(t, c.srv.metrics.pulses) == sent; waited += tick {
 			clock.advance(tick)
 		}
 		p.expectPulse(0)
@@ -57,15 +58,15 @@ func TestHeartbeat_SentOnlyWhenIdle(t *testing.T) {
 
 	const spread = (pulseSpreadTicks + 1) * tick
 	before := value(t, c.srv.metrics.pulses)
-	clock.advance(pulseInterval - spread)
+	clock.advance(timing.ClientHeartbeat - spread)
 	if value(t, c.srv.metrics.pulses) != before {
-		t.Errorf("PULSE came within %v of a reply", pulseInterval-spread)
+		t.Errorf("PULSE came within %v of a reply", timing.ClientHeartbeat-spread)
 	}
 	clock.advance(spread)
 	p.expectPulse(4000)
 
 	c.SetInPlay(false)
-	clock.advance(pulseInterval)
+	clock.advance(timing.ClientHeartbeat)
 	p.expectPulse(0)
 	if next := c.sendPulseIfDue(); next != 0 {
 		t.Error("another PULSE is scheduled for a player who is not in play")
@@ -95,7 +96,7 @@ func BenchmarkPulse(b *testing.B) {
 	b.ReportAllocs()
 	for b.Loop() {
 		c.mu.Lock()
-		c.pulse.writtenTick -= uint16(pulseInterval / tick)
+		c.pulse.writtenTick -= uint16(timing.ClientHeartbeat / tick)
 		c.mu.Unlock()
 		s.enforceDeadlines(c, s.clock.now())
 	}
@@ -157,7 +158,7 @@ func BenchmarkHeartbeats(b *testing.B) {
 			s.clock.scheduleCheck(c, c.nextPulseAt(0))
 		}
 
-		ctx, stop := context.WithTimeout(b.Context(), 3*pulseInterval)
+		ctx, stop := context.WithTimeout(b.Context(), 3*timing.ClientHeartbeat)
 		s.clock.run(ctx, s.enforceDeadlines)
 		stop()
 		for i := range sockets {

@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"gamed/internal/cluster"
+	"gamed/internal/timing"
 	"gamed/internal/wait"
 	"gamed/protocol"
 )
@@ -35,15 +36,11 @@ func (m *minorityDetector) shouldDisconnectPlayers(now time.Time, hasMajority bo
 	return false
 }
 
-// withoutLeaseAfter is how long a node must be without its lease, the cluster's time-limited permission to serve, before it disconnects its
-// players. A node that was only paused regains the lease sooner.
-const withoutLeaseAfter = 5 * time.Second
-
 // disconnectPlayersWhenNotServing disconnects the players whenever this node can no longer reach the majority, or has no lease for another
 // reason. The node may not know that the others have excluded it: if its disk hangs, it cannot install the cluster table that says so.
 func (n *Node) disconnectPlayersWhenNotServing(ctx context.Context) {
 	minority := minorityDetector{}
-	withoutLease := minorityDetector{extraDelay: withoutLeaseAfter - minorityAfter}
+	withoutLease := minorityDetector{extraDelay: timing.DisconnectWithoutLease - minorityAfter}
 	for now := range wait.Ticks(ctx, 100*time.Millisecond) {
 		if n.router.Table().Term == 0 || n.draining.Load() {
 			continue

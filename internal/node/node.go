@@ -35,6 +35,7 @@ import (
 	"gamed/internal/core"
 	"gamed/internal/envelope"
 	"gamed/internal/listener"
+	"gamed/internal/localhealth"
 	"gamed/internal/logging"
 	"gamed/internal/logging/metric"
 	"gamed/internal/node/memlimit"
@@ -98,6 +99,7 @@ type Node struct {
 	router    *shard.Router
 	ops       *ops.Service
 	guard     *poison.Guard
+	health    localhealth.Monitor
 	secrets   *secrets.Set
 	audit     *logging.Audit // nil without authentication
 	memory    *memlimit.Watcher
@@ -177,7 +179,7 @@ func New(opt Options) (_ *Node, err error) {
 		PlayersAddr: n.advertisedPlayerPortAddr(), AdminAddr: cfg.Admin, Join: cfg.Join, Expect: cfg.Expect, Policy: cfg.Policy,
 		Copies: cfg.Copies, Zone: cfg.Zone, Version: opt.Version, Log: opt.Log,
 		Registerer: reg, Clock: n.clock, TLS: n.secrets.Mesh, GossipKeys: n.secrets.GossipKeys,
-		Receive: n.handleMeshMessage,
+		Receive: n.handleMeshMessage, LocalHealth: &n.health,
 		OnTable: n.installTable, OnEvent: n.handleClusterEvent, Plug: opt.Plug,
 	}
 
@@ -190,7 +192,7 @@ func New(opt Options) (_ *Node, err error) {
 	n.secrets.OnGossipKeys = n.cluster.SetGossipKeys
 	n.secrets.OnRoots = n.cluster.RecheckCertificates
 	n.guard = poison.New(poison.Options{Node: n.cluster.Self().Name, Dir: cfg.DataDir, Log: n.log,
-		HasReporter: opt.OwnsProcess, OnLoop: n.ops.HandleLoop})
+		HasReporter: opt.OwnsProcess, OnLoop: n.ops.HandleLoop, LocalHealth: &n.health})
 	n.cluster.InterceptPackets(n.guard.HandlePacket)
 	n.createCore(games, reg)
 	n.ops.Attach(n.cluster, n.core, n.listener, n.guard)
@@ -218,7 +220,7 @@ func (n *Node) createCore(games map[string]*part.Game, reg prometheus.Registerer
 
 	o := core.Options{Cluster: n.cluster, Games: games, Clock: n.clock, Store: n.storage.store, StoreKind: n.storage.kind,
 		Name: cfg.Cluster, Eager: cfg.Restore == "eager", PlaysCutOff: cfg.Policy != cluster.Quorum, IsIsland: cfg.IsIsland,
-		SessionTTL: cfg.SessionTTL, Heartbeat: cfg.Heartbeat,
+		SessionTTL: cfg.SessionTTL, Heartbeat: cfg.Heartbeat, LocalHealth: &n.health,
 		Limits: protocol.Limits{Frame: protocol.MaxFrameIn, Rate: int64(cfg.RateLimit), Burst: int64(2 * cfg.RateLimit),
 			Outstanding: player.MaxOpenCalls},
 		AfterInput: func(done func()) { n.listener.AfterInput(done) },

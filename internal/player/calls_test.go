@@ -219,7 +219,7 @@ func TestCall_RoomUnreachable(t *testing.T) {
 		r.Drain()
 		r.SetReachable("rooms/a", false)
 		r.send(1, frames{}.call(1, "rooms:a", "say", []byte{1}).call(2, "rooms:a", "say", []byte{2}))
-		time.Sleep(unreachableRoomTimeout/2 - timing.UrgentResend/2)
+		time.Sleep(timing.CallWithoutOwner/2 - timing.UrgentResend/2)
 		r.SetReachable("rooms/a", true)
 
 		if h := r.send(1, frames{}.call(3, "rooms:a", "say", []byte{3}).call(4, "rooms:b", "say", nil)); len(h.replies) != 0 {
@@ -243,7 +243,7 @@ func TestCall_RoomUnreachable(t *testing.T) {
 
 		r.SetReachable("rooms/c", false)
 		r.send(1, frames{}.call(11, "rooms:c", "say", nil))
-		time.Sleep(unreachableRoomTimeout - 2*timing.UrgentResend)
+		time.Sleep(timing.CallWithoutOwner - 2*timing.UrgentResend)
 		if h := r.conn(1); len(h.replies) != 0 {
 			t.Fatalf("replies before the timeout = %+v, want none", h.replies)
 		}

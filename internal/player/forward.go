@@ -12,6 +12,7 @@ import (
 	"gamed/internal/part"
 	"gamed/internal/shard"
 	"gamed/internal/shard/actor"
+	"gamed/internal/timing"
 	"gamed/protocol"
 )
 
@@ -27,9 +28,6 @@ type forwardedCall struct {
 func (f *forwardedCall) ageAt(now time.Time) time.Duration {
 	return max(f.firstAge+now.Sub(f.beganAt), 0)
 }
-
-// A call that could not be sent for unreachableRoomTimeout fails with unavailable.
-const unreachableRoomTimeout = 4 * time.Second
 
 // maxForwardedBytes limits the bytes of payload that a session may have at rooms.
 var maxForwardedBytes = knob.New("player: bytes of calls to rooms", 256<<10, 512)
@@ -69,7 +67,7 @@ func (p *Entity) forwardToRoom(w *shard.Worker, ref uint64, topic, event string,
 	call := &forwardedCall{beganAt: w.Now(), firstAge: p.local.callAge}
 	call.Envelope = p.newRoomEnvelope(w, envelope.Call, topic, event, slices.Clone(payload))
 	call.Ref = ref
-	call.GiveUpAt = w.Now().Add(unreachableRoomTimeout)
+	call.GiveUpAt = w.Now().Add(timing.CallWithoutOwner)
 	if _, isPoll := tally.ParsePollEvent(event); isPoll {
 		call.IsFence = true // one poll at a time is enough
 		call.Flags &^= envelope.FlagUrgent

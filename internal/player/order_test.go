@@ -299,7 +299,7 @@ func TestCall_FailsOnlyAfterAllAttemptsReturn(t *testing.T) {
 	run(t, func(t *testing.T, r *rig) {
 		r.hello(1, "")
 		r.send(1, frames{}.call(1, "rooms:a", "say", nil))
-		time.Sleep(unreachableRoomTimeout + time.Second)
+		time.Sleep(timing.CallWithoutOwner + time.Second)
 		for i, attempt := range r.routed() {
 			if len(r.conn(1).replies) > 0 {
 				t.Fatalf("the call completed while attempt %d was still in flight", i+1)
@@ -357,7 +357,7 @@ func TestRoomCall_QueuedFailTogether(t *testing.T) {
 		r.SetReachable("rooms/a", false)
 		for ref := range uint64(2) {
 			r.send(1, frames{}.call(ref+1, "rooms:a", "say", nil))
-			time.Sleep(unreachableRoomTimeout/2 + timing.UrgentResend)
+			time.Sleep(timing.CallWithoutOwner/2 + timing.UrgentResend)
 		}
 		if h := r.conn(1); h.reply(t, 2).Status != protocol.CodeUnavailable {
 			t.Error("call 2 did not fail with unavailable, so it can overtake call 1")

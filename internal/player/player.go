@@ -94,9 +94,8 @@ const (
 	maxParts = 256 // game parts in memory, each for one topic
 	// if the session is in more topics than this, a room whose only member is this player keeps only a short history of pushes; see
 	// envelope.FlagManyTopics
-	fewTopics     = 4
-	maxTopics     = 128             // topics whose room has the session as a member; see also admission.checkJoinLimit
-	resumeTimeout = 5 * time.Second // how long a resume retries rooms that cannot be reached
+	fewTopics = 4
+	maxTopics = 128 // topics whose room has the session as a member; see also admission.checkJoinLimit
 )
 
 // Entity is one player.

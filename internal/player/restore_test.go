@@ -16,6 +16,7 @@ import (
 	"gamed/internal/shard"
 	"gamed/internal/state"
 	"gamed/internal/testkit/tier"
+	"gamed/internal/timing"
 	"gamed/protocol"
 )
 
@@ -324,7 +325,7 @@ func TestSession_ExpiresOnDeadGateway(t *testing.T) {
 			}
 		})
 
-		time.Sleep(displacedGrace)
+		time.Sleep(timing.DisplacedGrace)
 		r.entity(func(_ *shard.Worker, p *Entity) {
 			if saved, ok := parseSession(p.session.appendEncoded(nil)); !ok || !saved.isDisplaced {
 				t.Error("the saved session is not displaced")

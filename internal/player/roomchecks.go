@@ -14,6 +14,7 @@ import (
 	"gamed/internal/sched"
 	"gamed/internal/shard"
 	"gamed/internal/state"
+	"gamed/internal/timing"
 	"gamed/protocol"
 )
 
@@ -135,7 +136,7 @@ func (c *roomChecks) sendQueued(w *shard.Worker) {
 			continue
 		}
 
-		q := &entity.Request{GiveUpAt: w.Now().Add(unreachableRoomTimeout), IsRead: true}
+		q := &entity.Request{GiveUpAt: w.Now().Add(timing.CallWithoutOwner), IsRead: true}
 		q.Envelope = envelope.NewCall(envelope.Call, p.Key, pt.Topic, part.Address{Topic: pt.Topic}, part.StandingEvent, nil)
 		q.Flags = envelope.FlagClient | envelope.FlagHeavy // an overloaded room sheds it first
 		q.Ref = stateRefBase

@@ -16,6 +16,7 @@ import (
 	"gamed/internal/resend"
 	"gamed/internal/sched"
 	"gamed/internal/shard"
+	"gamed/internal/timing"
 	"gamed/protocol"
 )
 
@@ -205,7 +206,7 @@ func (p *Entity) sendResumeToRoom(w *shard.Worker, topic string) {
 	}
 
 	// Once sent, the request does not expire. If a busy room dropped it, the client would only log in again and queue another one.
-	p.Send(w, &entity.Request{Envelope: membership.NewCall(p.Key, topic, &m), GiveUpAt: w.Now().Add(resumeTimeout)})
+	p.Send(w, &entity.Request{Envelope: membership.NewCall(p.Key, topic, &m), GiveUpAt: w.Now().Add(timing.HelloWithoutOwner)})
 }
 
 // handleResumeAnswer handles a room's reply to a resume.
@@ -239,13 +240,10 @@ func (p *Entity) handleResumeAnswer(w *shard.Worker, topic string, a part.Answer
 	}
 }
 
-// displacedGrace is how much longer a session lives after an outage. Its client may have to queue behind a crowd.
-const displacedGrace = 2 * time.Minute
-
 // sessionTTL returns how long s outlives its socket.
 func (p *Entity) sessionTTL(s *session) time.Duration {
 	if s.isDisplaced {
-		return p.deps.SessionTTL + displacedGrace
+		return p.deps.SessionTTL + timing.DisplacedGrace
 	}
 	return p.deps.SessionTTL
 }

@@ -18,6 +18,7 @@ import (
 	"gamed/internal/shard"
 	"gamed/internal/state"
 	"gamed/internal/testkit/entitytest"
+	"gamed/internal/timing"
 	"gamed/protocol"
 )
 
@@ -314,7 +315,7 @@ func TestResume_WaitsForRoomFailover(t *testing.T) {
 		r.SetReachable("rooms/a", false)
 		e.Conn = 3
 		r.sayHello(e)
-		time.Sleep(resumeTimeout + time.Second)
+		time.Sleep(timing.HelloWithoutOwner + time.Second)
 
 		if h := r.conn(3); h.welcome != nil || h.goaway == nil || h.goaway.Code != protocol.CodeUnavailable || h.goaway.RetryMS < 0 {
 			t.Fatalf("client output with an unreachable room = %+v, want a retryable GOAWAY unavailable", h)
@@ -328,7 +329,7 @@ func TestResume_SparesBusyRoom(t *testing.T) {
 		r.joinRoom(1, 1, w.Session, "rooms:a")
 		r.sayHello(envelope.Envelope{Kind: envelope.Hello, Conn: 2, Node: far, Session: w.Session})
 
-		for _, pause := range []int{250, 500, 1000, 1000, 1000, 1000, 1000, 1000} { // longer than resumeTimeout
+		for _, pause := range []int{250, 500, 1000, 1000, 1000, 1000, 1000, 1000} { // longer than timing.HelloWithoutOwner
 			asked := r.routed()
 			if len(asked) != 1 {
 				t.Fatalf("Resume requests before the backoff of %d ms = %+v, want one", pause, asked)
@@ -338,7 +339,7 @@ func TestResume_SparesBusyRoom(t *testing.T) {
 		}
 
 		last := r.routed()
-		time.Sleep(resumeTimeout - time.Second) // the room has done the work, so a late reply is better than a new connection
+		time.Sleep(timing.HelloWithoutOwner - time.Second) // the room has done the work, so a late reply is better than a new connection
 		r.Post(envelope.Envelope{Kind: envelope.Reply, Ref: last[0].Ref, FromTopic: "rooms:a", Event: "ok"})
 		if h := r.conn(2); h.welcome == nil || !h.welcome.Resumed {
 			t.Fatalf("client output = %+v, want a resume", h)
@@ -355,7 +356,7 @@ func TestResume_WaitsForSlowRoom(t *testing.T) {
 			r.sayHello(envelope.Envelope{Kind: envelope.Hello, Conn: 2, Node: far, Session: w.Session})
 			request := r.routed()[0]
 
-			time.Sleep(2 * resumeTimeout)
+			time.Sleep(2 * timing.HelloWithoutOwner)
 			if repeats := len(r.routed()); repeats != 2 {
 				t.Errorf("the request was repeated %d times in 10s, want twice: after 3s and 9s", repeats)
 			}
@@ -561,7 +562,7 @@ func TestSession_SilentGatewayExpiresUnderQuorum(t *testing.T) {
 			p.deps.PlaysCutOff = false
 			p.OnTableChanged(w, func(n envelope.NodeID) bool { return n != far })
 		})
-		time.Sleep(time.Minute + displacedGrace + time.Second)
+		time.Sleep(time.Minute + timing.DisplacedGrace + time.Second)
 		if r.metrics.Live() != 0 {
 			t.Error("the session did not expire after its TTL")
 		}

@@ -105,7 +105,7 @@ type activity struct {
 	innerRun   uint64 // identifies that handler's run
 	outerRun   uint64
 	isTask     bool
-	isSlow     bool // it has been running for stuckAfter; see stopwatch.markSlow
+	isSlow     bool // it has been running for timing.HandlerSuspected; see stopwatch.markSlow
 }
 
 // read copies a slot without stopping its writer, so the copy may be torn. A torn copy names a handler and entity that do not exist, or

@@ -7,19 +7,21 @@ import (
 	"sync/atomic"
 	"time"
 
+	"gamed/internal/localhealth"
 	"gamed/internal/wait"
 )
 
 // Options configure a Guard. Only Dir and HasReporter are optional.
 type Options struct {
-	Node string
-	Dir  string // the data directory
-	Log  *slog.Logger
+	Node        string
+	Dir         string // the data directory
+	Log         *slog.Logger
+	LocalHealth *localhealth.Monitor // may be nil
 	// HasReporter starts the crash reporter, a separate process. That takes over debug.SetCrashOutput and lowers Go's limit for stacks, so the
 	// node must be the only one in its process.
 	HasReporter bool
 
-	OnLoop func(Mark) // a handler of this node has not returned for LoopTimeout. It must not block
+	OnLoop func(Mark) // a handler of this node has not returned for timing.HandlerLoops. It must not block
 }
 
 // Guard decides which handlers a node may run. It is safe for concurrent use.

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"gamed/internal/testkit/tier"
+	"gamed/internal/timing"
 )
 
 var (
@@ -127,7 +128,7 @@ func TestLoop_IsHeldAndThenQuarantined(t *testing.T) {
 		thread := new(Thread)
 		for range 3 { // slow handlers do not add up
 			pass, _ := g.Enter(thread, cat)
-			time.Sleep(LoopTimeout - time.Second)
+			time.Sleep(timing.HandlerLoops - time.Second)
 			if !g.holds.has(cat.Entity, "") {
 				t.Error("no hold on the entity of a slow handler, want one")
 			}
@@ -140,7 +141,7 @@ func TestLoop_IsHeldAndThenQuarantined(t *testing.T) {
 
 		g.Enter(thread, cat)
 		g.Enter(&Thread{IsTask: true, goroutine: 1 << 40}, other)
-		time.Sleep(LoopTimeout + time.Second)
+		time.Sleep(timing.HandlerLoops + time.Second)
 		expect(t, g, denied, cat)
 		expect(t, g, admitted, other)
 		if source := g.Marks()[0].Source; !strings.Contains(source, "guard_test.go:") {
@@ -287,7 +288,7 @@ func TestKills_CountLessInSlowRuns(t *testing.T) {
 				var watch stopwatch
 				for range 3 {
 					time.Sleep(watchInterval)
-					watch.observe(g.crumbs.activities())
+					watch.observe(time.Now(), g.crumbs.activities())
 				}
 				g.Merge(death{}.blame(watch.markSlow(g.crumbs.activities()))...)
 			}

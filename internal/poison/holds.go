@@ -8,12 +8,12 @@ import (
 	"time"
 )
 
-// A handler that has been running for stuckAfter may be about to kill its node. If its entity moves meanwhile, the new owner must not start
-// it. So the node keeps reporting the handler to its peers. Each report is a hold on the entity, which expires after holdTTL.
+// A handler that has been running for timing.HandlerSuspected may be about to kill its node. If its entity moves meanwhile, the new owner
+// must not start it. So the node keeps reporting the handler to its peers. Each report is a hold on the entity, which expires after
+// holdTTL.
 const (
-	stuckAfter = 300 * time.Millisecond // far below the silence that causes a failover
-	holdTTL    = 3 * time.Second
-	maxHeld    = 8 // limit on the stuck handlers in one node's report
+	holdTTL = 3 * time.Second
+	maxHeld = 8 // limit on the stuck handlers in one node's report
 )
 
 // holds has each node's last report of its stuck handlers. The zero value is empty. It is safe for concurrent use.

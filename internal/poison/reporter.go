@@ -17,6 +17,7 @@ import (
 	"syscall"
 	"time"
 
+	"gamed/internal/localhealth"
 	"gamed/internal/retry"
 	"gamed/internal/wait"
 )
@@ -179,6 +180,9 @@ func awaitDeath(crashOutput io.Reader, crumbs *table, shared *os.File) (trace tr
 		trace = readTraceback(crashOutput)
 	}()
 
+	var health localhealth.Monitor // the reporter is a process of its own
+	go health.Run(alive, nil)
+
 	var watch stopwatch
 	var isStopped bool
 	for range wait.Ticks(alive, watchInterval) {
@@ -186,7 +190,7 @@ func awaitDeath(crashOutput io.Reader, crumbs *table, shared *os.File) (trace tr
 		if isStopped = len(running) > 0 && isParentStopped(); isStopped { // a paused node must not block a failover
 			running = nil
 		}
-		watch.observe(running)
+		watch.observe(health.Now(), running)
 		if watch.hasNews {
 			config := readConfig(shared)
 			send(config.Peers, newReport(config.Node, watch.stuck))

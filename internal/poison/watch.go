@@ -9,13 +9,11 @@ import (
 	"sync"
 	"time"
 
+	"gamed/internal/timing"
 	"gamed/internal/wait"
 )
 
 const (
-	// LoopTimeout is how long a handler may run before it counts as an endless loop.
-	LoopTimeout = 30 * time.Second
-
 	watchInterval = 200 * time.Millisecond
 	// probation is how long a handler that is suspected of killing a node stays under suspicion after it has first returned. One harmless run
 	// does not clear it: other calls may have overtaken the retry of the fatal call, or several ticks may lie between the last replicated
@@ -37,9 +35,9 @@ func (g *Guard) Run(ctx context.Context) {
 
 	var watch stopwatch
 	for range wait.Ticks(ctx, watchInterval) {
-		for _, a := range watch.observe(g.crumbs.activities()) {
+		for _, a := range watch.observe(g.opt.LocalHealth.Now(), g.crumbs.activities()) {
 			end := death{node: g.opt.Node, build: g.build, traceback: tracebackOf(a.goroutine)}
-			m := end.mark(&a, maxStrikes, fmt.Sprintf("no return within %v", LoopTimeout))
+			m := end.mark(&a, maxStrikes, fmt.Sprintf("no return within %v", timing.HandlerLoops))
 			g.Merge(m)
 			g.opt.OnLoop(m)
 		}
@@ -87,10 +85,10 @@ type stopwatch struct {
 
 type runID struct{ goroutine, run uint64 }
 
-// observe returns the handlers that have just reached LoopTimeout. Call it every watchInterval.
-func (s *stopwatch) observe(running map[uint64]activity) (loops []activity) {
-	elapsed := min(time.Since(s.observedAt), 2*watchInterval) // no handler is to blame for the time in which the process stood still
-	next := stopwatch{observedAt: time.Now(), lasted: map[runID]time.Duration{}}
+// observe returns the handlers that have just reached timing.HandlerLoops. Call it every watchInterval.
+func (s *stopwatch) observe(now time.Time, running map[uint64]activity) (loops []activity) {
+	elapsed := now.Sub(s.observedAt)
+	next := stopwatch{observedAt: now, lasted: map[runID]time.Duration{}}
 	for goroutine, a := range running {
 		id := runID{goroutine: goroutine, run: a.outerRun}
 		before, isKnown := s.lasted[id]
@@ -103,10 +101,10 @@ func (s *stopwatch) observe(running map[uint64]activity) (loops []activity) {
 		if a.isTask {
 			continue
 		}
-		if next.lasted[id] >= stuckAfter && len(next.stuck) < maxHeld {
+		if next.lasted[id] >= timing.HandlerSuspected && len(next.stuck) < maxHeld {
 			next.stuck = append(next.stuck, a.site())
 		}
-		if before < LoopTimeout && next.lasted[id] >= LoopTimeout {
+		if before < timing.HandlerLoops && next.lasted[id] >= timing.HandlerLoops {
 			loops = append(loops, a)
 		}
 	}
@@ -119,7 +117,7 @@ func (s *stopwatch) observe(running map[uint64]activity) (loops []activity) {
 // markSlow sets activity.isSlow, and returns running.
 func (s *stopwatch) markSlow(running map[uint64]activity) map[uint64]activity {
 	for goroutine, a := range running {
-		a.isSlow = s.lasted[runID{goroutine: goroutine, run: a.outerRun}] >= stuckAfter
+		a.isSlow = s.lasted[runID{goroutine: goroutine, run: a.outerRun}] >= timing.HandlerSuspected
 		running[goroutine] = a
 	}
 	return running

@@ -8,7 +8,8 @@ import (
 
 // This file implements admission control based on queueing delay. A worker takes all queued messages as one batch, and each batch has a
 // time budget. When that is used up, the rest of the batch's ordinary work is shed, which takes almost no time. So no message waits much
-// longer than two budgets under any load, and the worker is never idle. Urgent work is never shed. See docs/adr/0102 for the reasons.
+// longer than two budgets under any load, and the worker is never idle. Urgent work is never shed. See docs/how-it-works/overload.md for
+// the reasons.
 
 const (
 	// BatchBudget is the time budget of a batch.

@@ -7,6 +7,7 @@ import (
 
 	"gamed/internal/envelope"
 	"gamed/internal/shard/actor"
+	"gamed/internal/timing"
 )
 
 // leaseWaitQueue holds a worker's messages while the node has no lease and so must not run entities. The messages keep their order. Tasks
@@ -22,10 +23,9 @@ type parkedMessage struct {
 	parkedAt time.Time
 }
 
-// parkTimeout is how long a message is parked before its sender is told that there is no owner. leaseRetryInterval is how often a worker
+// leaseRetryInterval is how often a worker
 // without a lease checks it again. messagesPerLeaseCheck is the number of messages after which the lease is checked again within a batch.
 const (
-	parkTimeout           = 4 * time.Second
 	leaseRetryInterval    = 20 * time.Millisecond
 	messagesPerLeaseCheck = 8
 )
@@ -111,22 +111,22 @@ func (w *Worker) rerouteParkedOfLostPartitions(isOwned func(partition uint16) bo
 	w.parked.removeFinishedMessages()
 }
 
-// refuseExpiredLeaseWaiters rejects the messages that have been parked for longer than parkTimeout. A client's later calls are rejected
-// with them. Otherwise they would be executed before the client has retried the first one.
+// refuseExpiredLeaseWaiters rejects the messages that have been parked for longer than timing.CallWithoutOwner. A client's later calls are
+// rejected with them. Otherwise they would be executed before the client has retried the first one.
 //
 // A call from another entity stays parked for longer, because its sender keeps sending later calls until it learns of the rejection.
 func (w *Worker) refuseExpiredLeaseWaiters() {
 	items := w.parked.items
-	if len(items) == 0 || w.now.Sub(items[0].parkedAt) <= parkTimeout {
+	if len(items) == 0 || w.now.Sub(items[0].parkedAt) <= timing.CallWithoutOwner {
 		return
 	}
 
 	refused := map[string]bool{} // players
 	for i := range items {
 		it := &items[i]
-		limit := parkTimeout
+		limit := timing.CallWithoutOwner
 		if it.env.Kind == envelope.Call {
-			limit = requestParkTimeout
+			limit = timing.CallTimeout
 		}
 		isClient := it.env.Kind == envelope.Frames
 		if w.now.Sub(it.parkedAt) > limit || isClient && refused[it.env.Key] {
@@ -138,10 +138,6 @@ func (w *Worker) refuseExpiredLeaseWaiters() {
 	}
 	w.parked.removeFinishedMessages()
 }
-
-// requestParkTimeout is how long a call from another entity stays parked. It is longer than a cluster needs to replace an owner without a
-// lease, so by then the sender has a route to the new owner.
-const requestParkTimeout = 10 * time.Second
 
 func (w *Worker) refuseAndFree(it *mailboxItem, reason error) {
 	w.pool.notifySenderOfRefusal(&it.env, reason)

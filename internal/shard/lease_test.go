@@ -15,6 +15,7 @@ import (
 	"gamed/internal/shard/actor"
 	"gamed/internal/state"
 	"gamed/internal/testkit/tier"
+	"gamed/internal/timing"
 )
 
 // leased is a set of workers whose lease the test revokes and renews.
@@ -210,10 +211,10 @@ func TestParkedMessages_AreBoundedAndExpire(t *testing.T) {
 			t.Fatalf("rejections = %v, want only ErrFull for the message beyond the quota", got)
 		}
 
-		time.Sleep(parkTimeout + 2*leaseRetryInterval)
+		time.Sleep(timing.CallWithoutOwner + 2*leaseRetryInterval)
 		synctest.Wait()
 		if got := l.refusals(); len(got) != actor.PerReceiver.Value()+2 || !errors.Is(got[0], ErrNoOwner) {
-			t.Fatalf("rejections after parkTimeout = %d, want %d, the first with ErrNoOwner", len(got), actor.PerReceiver.Value()+2)
+			t.Fatalf("rejections after timing.CallWithoutOwner = %d, want %d, the first with ErrNoOwner", len(got), actor.PerReceiver.Value()+2)
 		}
 
 		l.grant(time.Hour)
@@ -230,7 +231,7 @@ func TestParkedCalls_RejectedTogetherPerClient(t *testing.T) {
 			if err := l.Post(&envelope.Envelope{Kind: envelope.Frames, Key: key, Partition: PartitionOf(key), Ref: uint64(i + 1)}); err != nil {
 				t.Fatal(err)
 			}
-			time.Sleep(parkTimeout/3 + leaseRetryInterval)
+			time.Sleep(timing.CallWithoutOwner/3 + leaseRetryInterval)
 		}
 		l.grant(time.Hour)
 		time.Sleep(2 * leaseRetryInterval)

@@ -56,10 +56,8 @@ const (
 // watchdog checks all workers from outside and finds those that are stuck. This costs the workers nothing beyond advancing their
 // batchCursor.
 //
-// It has its own clock. That clock does not advance while the process is stopped or gets no processor time, because no handler is to blame
-// for that.
+// It uses the clock of Options.LocalHealth, because no handler is to blame for a stall of the process.
 type watchdog struct {
-	clock         time.Time
 	lastStackAt   time.Time // when the last stack was taken
 	lastStackCost time.Duration
 }
@@ -73,28 +71,17 @@ type observation struct {
 // run checks the workers until they are closed.
 func (d *watchdog) run(ws *Workers) {
 	interval := watchInterval
-	last := time.Now()
-	d.clock = last
-
 	for timer := time.NewTimer(interval); ; timer.Reset(wait.AlignToGrid(interval)) {
 		if sched.Await(ws.stop, nil, timer.C) == sched.Stopped {
 			return
 		}
-		now := time.Now()
-		d.advanceClock(now.Sub(last), interval)
-		last = now
+		now := ws.opt.LocalHealth.Now()
 		all := ws.allWorkers()
 		for _, w := range all {
-			d.checkWorker(d.clock, w)
+			d.checkWorker(now, w)
 		}
 		interval = watchInterval * time.Duration(1+len(all)/workersPerInterval)
 	}
-}
-
-// advanceClock moves the watchdog's clock forward by the time since the last pass. interval is the planned time between passes. At most
-// four times that counts: if more has passed, the process was stopped.
-func (d *watchdog) advanceClock(elapsed, interval time.Duration) {
-	d.clock = d.clock.Add(min(elapsed, 4*interval))
 }
 
 // allWorkers returns the workers that exist now.

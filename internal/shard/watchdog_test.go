@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"gamed/internal/envelope"
+	"gamed/internal/localhealth"
 	"gamed/internal/shard/actor"
 	"gamed/internal/testkit/tier"
 )
@@ -226,16 +227,18 @@ func TestWatchdog_IgnoresPausedProcess(t *testing.T) {
 		tr.handle = sleepy
 		ws := NewWorkers(tr.options(Single))
 		ws.Close() // its own watchdog is not needed
-		d := &watchdog{clock: time.Now()}
+		d := new(watchdog)
+		var health localhealth.Monitor
 		w := ws.workers[0]
 		w.cursor.beginBatch(nil)
 		w.cursor.advance()
 		for _, passed := range []time.Duration{watchInterval, 8 * time.Second, watchInterval} {
-			d.advanceClock(passed, watchInterval)
-			d.checkWorker(d.clock, w)
+			time.Sleep(passed)
+			health.Tick(time.Now(), true)
+			d.checkWorker(health.Now(), w)
 		}
-		if l := tr.late(); len(l) != 1 || l[0].Level != actor.Slow || l[0].For != 4*watchInterval {
-			t.Fatalf("reports = %+v, want one of level slow, for %v", l, 4*watchInterval)
+		if l := tr.late(); len(l) != 1 || l[0].Level != actor.Slow || l[0].For != localhealth.MaxGap {
+			t.Fatalf("reports = %+v, want one of level slow, for %v", l, localhealth.MaxGap)
 		}
 	})
 }

@@ -140,6 +140,7 @@ func (w *Worker) run() {
 		w.cursor.markIdle()
 		slept := began.Sub(idleSince)
 		idleSince = time.Now()
+		w.pool.opt.LocalHealth.ObserveQueueDelay(idleSince.Sub(began))
 		w.admission.finishBatch(idleSince, slept, idleSince.Sub(began))
 		if waker != nil && isQuiet(len(w.batch), slept, idleSince.Sub(began)) {
 			w.mailbox.WaitOnPoller(waker)

@@ -16,6 +16,7 @@ import (
 	"github.com/cespare/xxhash/v2"
 
 	"gamed/internal/envelope"
+	"gamed/internal/localhealth"
 	"gamed/internal/sched"
 	"gamed/internal/shard/actor"
 	"gamed/internal/state"
@@ -64,8 +65,9 @@ type Entity interface {
 // Options configures Workers. New is required. A zero Dispatch, Workers or IdleTimeout means the value in DefaultOptions.
 type Options struct {
 	Dispatch      Dispatch
-	Workers       int  // for Sharded
-	UsesPollWaker bool // a quiet worker waits on an actor.PollWaker, which needs a file descriptor and real time
+	Workers       int                  // for Sharded
+	UsesPollWaker bool                 // a quiet worker waits on an actor.PollWaker, which needs a file descriptor and real time
+	LocalHealth   *localhealth.Monitor // may be nil
 	// New creates the entity of a key when its first message arrives. It may keep key.
 	New func(w *Worker, key string) Entity
 	// Local creates the value that the entities of one worker share (Worker.Local).

@@ -13,6 +13,7 @@ import (
 	"gamed/internal/entity/stoppage"
 	"gamed/internal/loadtest/check"
 	"gamed/internal/part"
+	"gamed/internal/timing"
 	"gamed/protocol"
 )
 
@@ -182,7 +183,7 @@ func (s *liveShow) injectFault(mayCutPower bool) {
 	w := s.w
 	length := w.randomDuration(8 * time.Second)
 	const recovery = 10 * time.Second // to detect it, elect a leader and take over
-	s.outages += length + recovery + stoppage.ReturnTimeout
+	s.outages += length + recovery + timing.ReturnTimeout
 
 	menu := []string{"kill A", "kill A dark", "stop A", "pause A " + length.String(), "split A|B,C", "lose A B", "cut A B"}
 	if mayCutPower {

@@ -14,6 +14,7 @@ import (
 	"gamed/internal/envelope"
 	"gamed/internal/poison"
 	"gamed/internal/shard"
+	"gamed/internal/timing"
 	"gamed/internal/wait"
 	"gamed/protocol"
 )
@@ -153,7 +154,7 @@ func (s *Service) HandleLoop(m poison.Mark) {
 
 	select {
 	case s.poisoned <- fmt.Errorf("the handler %q of %s has not returned for %v, and is quarantined: restart the node, and fix the game",
-		m.Site.Handler, m.Site.Entity, poison.LoopTimeout):
+		m.Site.Handler, m.Site.Entity, timing.HandlerLoops):
 	default:
 	}
 }

@@ -8,14 +8,14 @@ import (
 	"gamed/internal/sched"
 	"gamed/internal/shard"
 	"gamed/internal/store"
+	"gamed/internal/timing"
 )
 
 // A lease prevents a replaced owner from serving stale reads. Writes do not need it: the copies reject them (rule 2).
 //
-// A node may act for leaseDuration after it sent a heartbeat that a majority of voters acknowledged. The leader removes an unresponsive
+// A node may act for timing.Lease after it sent a heartbeat that a majority of voters acknowledged. The leader removes an unresponsive
 // member only when a majority has not heard from it for as long. The two majorities share a voter, so the lease has expired by then.
 const (
-	leaseDuration     = 3 * time.Second
 	minLeaseExtension = 100 * time.Millisecond // the caller is told of a longer lease only if it is longer by at least this
 	// minLinkAgeForLease is how old a link must be before its acks grant a lease. When a link is new, a shard table that removes this node may
 	// still be in flight.
@@ -56,7 +56,7 @@ func (m *Machine) clearHeartbeatAcks() {
 
 // quorumLeaseExpiry returns the expiry of the lease that the voters have granted.
 func (m *Machine) quorumLeaseExpiry() time.Duration {
-	until := m.now + leaseDuration
+	until := m.now + timing.Lease
 	for _, voters := range m.log.voterSets() {
 		var ends []time.Duration
 		for _, id := range voters {
@@ -70,7 +70,7 @@ func (m *Machine) quorumLeaseExpiry() time.Duration {
 
 func (m *Machine) leaseExpiryFromVoter(id shard.MemberID) (until time.Duration) {
 	if id == m.member {
-		return m.now + leaseDuration
+		return m.now + timing.Lease
 	}
 
 	member := m.table.Member(id)
@@ -88,7 +88,7 @@ func (m *Machine) leaseExpiryFromVoter(id shard.MemberID) (until time.Duration) 
 	if p.ackedSentAt == 0 {
 		return 0
 	}
-	return p.ackedSentAt + leaseDuration
+	return p.ackedSentAt + timing.Lease
 }
 
 // isActiveMember reports whether the table lists this process, and has assigned the partitions.
@@ -169,7 +169,7 @@ func (m *Machine) shouldServeWithoutQuorum() bool {
 	if !m.cfg.ServesWhenCutOff || !lacksQuorum || !m.isActiveMember() {
 		return false
 	}
-	isAwake := l.resumedAt == 0 || m.now-l.resumedAt >= leaseDuration // after a pause the links need time to come back
+	isAwake := l.resumedAt == 0 || m.now-l.resumedAt >= timing.Lease // after a pause the links need time to come back
 	return m.serving.IsCutOff || isAwake && m.quorumLeaseExpiry() <= m.now
 }
 
@@ -273,7 +273,7 @@ func (m *Machine) isDrainComplete() bool {
 	case self == nil:
 		return true
 	case m.lease.noQuorumSince != 0:
-		return m.cfg.Store != store.InMemory && m.now-m.lease.noQuorumSince > leaseDuration
+		return m.cfg.Store != store.InMemory && m.now-m.lease.noQuorumSince > timing.Lease
 	case !self.Draining || m.mustHandOverVote(self) || m.mustHandOverPartitions(self):
 		return false
 	}

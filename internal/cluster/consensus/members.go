@@ -7,6 +7,7 @@ import (
 
 	"gamed/internal/shard"
 	"gamed/internal/store"
+	"gamed/internal/timing"
 )
 
 // This file plans the members and voters of the next table.
@@ -156,7 +157,7 @@ func (d *tableDraft) presenceOfUnreached(member *shard.Member) shard.Presence {
 	case member.Presence != shard.Up:
 		return member.Presence
 	case p.state == peerLinked && p.report != nil: // it lags or is in another cluster, so no voter has backed its lease lately
-		if m.isInOrJoiningOurCluster(p.report) || m.now-m.installedAt > leaseDuration {
+		if m.isInOrJoiningOurCluster(p.report) || m.now-m.installedAt > timing.Lease {
 			return shard.Silent
 		}
 	case m.isReachableByOtherPeers(p.id):

@@ -8,6 +8,7 @@ import (
 
 	"gamed/internal/sched"
 	"gamed/internal/shard"
+	"gamed/internal/timing"
 )
 
 // peer is what this node knows about one process of another node.
@@ -241,7 +242,7 @@ func (m *Machine) updatePeerLiveness() {
 		if member.Node == m.cfg.Self || member.Presence != shard.Up {
 			continue
 		}
-		if p := m.getOrAddPeer(member.Node); m.silenceDuration(p) >= leaseDuration {
+		if p := m.getOrAddPeer(member.Node); m.silenceDuration(p) >= timing.Lease {
 			lapsed = append(lapsed, ShortID(p.id))
 		} else if p.state == peerRefusing {
 			refuse = append(refuse, ShortID(p.id))

@@ -72,28 +72,28 @@ func (l *liveness) oldestPingAt(now time.Duration) time.Duration {
 	return l.pingTimes[(l.lastPongSeq+1)%uint64(len(l.pingTimes))]
 }
 
-// waitTimer measures a wait for the peer, without the time by which the checks were late. A node that is paused or short of CPU has not
-// read its sockets either, so that time says nothing about the peer. The idea is Lifeguard's local health (Dadgar et al., 2018).
+// waitTimer measures a wait for the peer, without this node's stalls, in which it has not read its sockets either.
 type waitTimer struct{ waited time.Duration }
 
-// advance adds the planned time between two checks. actual is the wait by the real clock, which drops when the peer responds.
-func (t *waitTimer) advance(planned, actual time.Duration) time.Duration {
-	t.waited = min(t.waited+planned, max(actual, 0))
+// advance adds the time that the node has run since the last check. actual is the wait by the real clock, which drops when the peer
+// responds.
+func (t *waitTimer) advance(ran, actual time.Duration) time.Duration {
+	t.waited = min(t.waited+ran, max(actual, 0))
 	return t.waited
 }
 
 // checkTimeout reports whether a lane must be considered dead. Call it twice in each heartbeat period. On the data lane a pong may have to
 // wait behind megabytes of data, so only complete silence counts there. That is enough: in whatever direction a connection is cut, one side
 // reads nothing and closes it.
-func (l *lane) checkTimeout(now, period time.Duration) (hasTimedOut bool) {
+func (l *lane) checkTimeout(now, ran, period time.Duration) (hasTimedOut bool) {
 	if l.isInCallback.Load() {
 		l.silence = waitTimer{}
 		l.pongDelay = waitTimer{}
 		return false
 	}
 
-	silence := l.silence.advance(period/2, now-time.Duration(l.lastReadAt.Load()))
-	pongDelay := l.pongDelay.advance(period/2, now-l.oldestPingAt(now))
+	silence := l.silence.advance(ran, now-time.Duration(l.lastReadAt.Load()))
+	pongDelay := l.pongDelay.advance(ran, now-l.oldestPingAt(now))
 	return silence >= maxMissedHeartbeats*period+period/2 || l.kind == Control && pongDelay >= maxRoundTrip*period
 }
 
@@ -103,13 +103,16 @@ func (l *link) heartbeatLoop() {
 	tick := time.NewTimer(period / 2)
 	defer tick.Stop()
 
+	checkedAt := l.mesh.opt.LocalHealth.Now()
 	for n := 0; ; n++ {
+		ran := l.mesh.opt.LocalHealth.Now().Sub(checkedAt)
+		checkedAt = checkedAt.Add(ran)
 		now := l.mesh.sinceStart()
-		if l.lanes[Control].checkTimeout(now, period) {
+		if l.lanes[Control].checkTimeout(now, ran, period) {
 			l.close(ClosedSilent, nil)
 			return
 		}
-		if l.lanes[Data].checkTimeout(now, period) {
+		if l.lanes[Data].checkTimeout(now, ran, period) {
 			l.close(ClosedStalled, nil)
 			return
 		}

@@ -29,7 +29,7 @@ func TestLane_TimesOutOnlyForPeersDelay(t *testing.T) {
 			if now >= c.pongAt {
 				l.recordPong(seq, now)
 			}
-			if l.checkTimeout(now, period) {
+			if l.checkTimeout(now, period/2, period) {
 				break
 			}
 		}

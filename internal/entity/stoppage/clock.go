@@ -17,6 +17,7 @@ import (
 
 	"gamed/internal/part"
 	"gamed/internal/shard"
+	"gamed/internal/timing"
 )
 
 const (
@@ -25,15 +26,6 @@ const (
 	// FineInterval is the shortest pause between two probes. A delay below FineInterval + Tolerance may go unnoticed, and
 	// part.NetworkAllowance covers it.
 	FineInterval = 100 * time.Millisecond
-	// ReturnTimeout is how long the clock waits for players whose sockets the servers have lost.
-	ReturnTimeout = 15 * time.Second
-	// LongStall is how long a node must stall to count as an outage. By then clients may have abandoned their sockets and calls.
-	LongStall = 3 * time.Second
-	// RetryGrace is how long an outage lasts beyond a LongStall, for clients to retry the calls that have failed.
-	RetryGrace = 2 * time.Second
-	// InputTimeout is how long a countdown waits for the calls that were received before its cut-off (deadline). It exceeds the 30 s after
-	// which the players of a blocked worker are served elsewhere.
-	InputTimeout = 45 * time.Second
 
 	returnGrace    = 500 * time.Millisecond // lets the last player who reconnects get the state and resend an answer
 	settleInterval = 25 * time.Millisecond  // between two probes while a countdown waits only for open calls
@@ -130,7 +122,7 @@ func (cd *Countdown) advance(now time.Time, found *Findings) {
 	}
 
 	hasOpenCall := !found.OldestOpenCall.IsZero() && !found.OldestOpenCall.After(cd.CutOff)
-	if cd.phase == settling && (!hasOpenCall || now.Sub(cd.CutOff) >= InputTimeout) {
+	if cd.phase == settling && (!hasOpenCall || now.Sub(cd.CutOff) >= timing.InputTimeout) {
 		cd.phase = expired
 	}
 }
@@ -235,18 +227,18 @@ func (c *Clock) Delay(now time.Time) time.Duration {
 func (c *Clock) RecordOutage(now time.Time) {
 	c.stop(now)
 	c.extendGrace(now)
-	if c.Delay(now) < LongStall {
+	if c.Delay(now) < timing.LongStall {
 		return
 	}
 
-	c.extendGrace(now.Add(RetryGrace))
+	c.extendGrace(now.Add(timing.RetryGrace))
 	if c.IsAwaitingPlayers() { // they could not return meanwhile
 		c.returnWait = newReturnWait(now)
 	}
 }
 
-// AwaitPlayers stops the clock until PlayersAreBack, or until the players have had ReturnTimeout to reconnect. The timeout is extended by
-// the duration of the next probe, and by that of the slowest later one.
+// AwaitPlayers stops the clock until PlayersAreBack, or until the players have had timing.ReturnTimeout to reconnect. The timeout is
+// extended by the duration of the next probe, and by that of the slowest later one.
 func (c *Clock) AwaitPlayers(now time.Time) {
 	c.returnWait = newReturnWait(now)
 	c.RecordOutage(now)
@@ -255,7 +247,7 @@ func (c *Clock) AwaitPlayers(now time.Time) {
 // IsAwaitingPlayers reports whether AwaitPlayers is in force.
 func (c *Clock) IsAwaitingPlayers() bool { return c.returnWait.isActive() }
 
-// PlayerReturned records the return of an awaited player. The clock waits beyond ReturnTimeout while enough of them are returning.
+// PlayerReturned records the return of an awaited player. The clock waits beyond timing.ReturnTimeout while enough of them are returning.
 func (c *Clock) PlayerReturned(now time.Time, stillAwaited int) {
 	if c.IsAwaitingPlayers() {
 		c.returnWait.countReturn(now, stillAwaited)

@@ -3,6 +3,8 @@ package stoppage
 import (
 	"testing"
 	"time"
+
+	"gamed/internal/timing"
 )
 
 var question = Key{Name: "q", IsRound: true}
@@ -87,7 +89,7 @@ func TestClock_WaitsForPlayers(t *testing.T) {
 	t.Run("not for ever", func(t *testing.T) {
 		r := newRig(t, time.Second)
 		r.AwaitPlayers(r.now)
-		r.expectExpiry(0, time.Second+ReturnTimeout, time.Second+ReturnTimeout+FineInterval)
+		r.expectExpiry(0, time.Second+timing.ReturnTimeout, time.Second+timing.ReturnTimeout+FineInterval)
 	})
 
 	t.Run("from the end of a slow failover, and steady lag counts once", func(t *testing.T) {
@@ -100,7 +102,7 @@ func TestClock_WaitsForPlayers(t *testing.T) {
 		}
 
 		// The wait ends with the first probe that leaves after the timeout.
-		earliest := lag + ReturnTimeout + lag + lag
+		earliest := lag + timing.ReturnTimeout + lag + lag
 		if waited := r.now.Sub(r.began); waited < earliest || waited > earliest+lag {
 			t.Errorf("the clock waited for %v, want %v to %v", waited, earliest, earliest+lag)
 		}
@@ -108,12 +110,12 @@ func TestClock_WaitsForPlayers(t *testing.T) {
 
 	// The resumes of a crowd make the nodes slow after the failover, and wait in the same queues as a probe.
 	t.Run("and one slow probe does not use their time up", func(t *testing.T) {
-		const lag = 2 * ReturnTimeout
+		const lag = 2 * timing.ReturnTimeout
 		r := newRig(t, time.Second)
 		r.AwaitPlayers(r.now)
 		r.probe(0)
 		r.probe(lag)
-		want := time.Second + lag + ReturnTimeout
+		want := time.Second + lag + timing.ReturnTimeout
 		r.expectExpiry(0, want, want+FineInterval)
 	})
 
@@ -121,7 +123,7 @@ func TestClock_WaitsForPlayers(t *testing.T) {
 		r := newRig(t, time.Second)
 		r.AwaitPlayers(r.now)
 		r.outage(time.Minute)
-		want := time.Second + time.Minute + ReturnTimeout
+		want := time.Second + time.Minute + timing.ReturnTimeout
 		r.expectExpiry(0, want, want+FineInterval)
 	})
 }
@@ -147,7 +149,7 @@ func TestCountdown_WaitsForTimelyCalls(t *testing.T) {
 	t.Run("but not for ever", func(t *testing.T) {
 		r := newRig(t, time.Second)
 		r.found.OldestOpenCall = r.began
-		r.expectExpiry(0, time.Second+InputTimeout, time.Second+InputTimeout+settleInterval)
+		r.expectExpiry(0, time.Second+timing.InputTimeout, time.Second+timing.InputTimeout+settleInterval)
 	})
 }
 
@@ -252,7 +254,7 @@ func (r *rig) expectStoppage(want time.Duration) {
 }
 
 func TestClock_LagCountsOnceInEachDirection(t *testing.T) {
-	for _, lag := range []time.Duration{300 * time.Millisecond, 2 * LongStall} {
+	for _, lag := range []time.Duration{300 * time.Millisecond, 2 * timing.LongStall} {
 		r := newRig(t, time.Minute)
 		r.expectExpiry(lag, time.Minute+2*lag, time.Minute+4*lag)
 		r.expectStoppage(2 * lag)
@@ -277,7 +279,7 @@ func TestClock_OutagesAddUp(t *testing.T) {
 		r.outage(4 * time.Second)
 		r.playFor(5 * time.Second)
 	}
-	r.expectStoppage(3 * (4*time.Second + RetryGrace))
+	r.expectStoppage(3 * (4*time.Second + timing.RetryGrace))
 }
 
 func TestClock_LagSurvivesFailover(t *testing.T) {
@@ -301,28 +303,6 @@ func TestClock_OutageCancelsCutOff(t *testing.T) {
 		t.Errorf("after an outage: %+v, want a cancellation for the nodes", cd)
 	}
 	r.expectExpiry(0, 2*time.Second, 2*time.Second+FineInterval)
-}
-
-func TestStallDetector_NeedsLongStall(t *testing.T) {
-	var detector StallDetector
-	now := time.Unix(1_000_000, 0)
-	for i, step := range []struct {
-		after          time.Duration
-		hasLease, want bool
-	}{
-		{after: 0},
-		{after: time.Minute, hasLease: true}, // the node has started
-		{after: LongStall - 1, hasLease: true},
-		{after: LongStall, hasLease: true, want: true},
-		{after: RetryGrace, hasLease: true},
-		{after: LongStall / 2},
-		{after: LongStall / 2, want: true},
-	} {
-		now = now.Add(step.after)
-		if got := detector.Observe(now, step.hasLease); got != step.want {
-			t.Errorf("step %d: Observe = %v, want %v", i, got, step.want)
-		}
-	}
 }
 
 // A branch gets its question from the lead at any moment, so on busy nodes an earlier probe is usually still in flight.
@@ -374,7 +354,7 @@ func TestCountdown_OpeningLagLastsUntilFirstProbeIsBack(t *testing.T) {
 }
 
 func TestClock_WaitsWhilePlayersReturn(t *testing.T) {
-	for perSecond, want := range map[int]time.Duration{4: ReturnTimeout, 6: maxReturnTime} {
+	for perSecond, want := range map[int]time.Duration{4: timing.ReturnTimeout, 6: timing.MaxReturnTime} {
 		r := newRig(t, time.Hour)
 		r.AwaitPlayers(r.now)
 		for awaited := 1000; r.IsAwaitingPlayers() && awaited > 0; awaited-- {

@@ -47,7 +47,7 @@ type Probed struct {
 	Number         uint64          `msgpack:"number"`
 	ReadUntil      int64           `msgpack:"read_until"`       // the node has read all that its sockets had then
 	OldestOpenCall int64           `msgpack:"oldest_open_call"` // when the topic's oldest call without a reply came; 0: there is none
-	HasStalled     bool            `msgpack:"stalled"`          // see StallDetector
+	HasStalled     bool            `msgpack:"stalled"`          // see localhealth.Monitor.HasOutage
 
 	Ended     []EndedSocket `msgpack:"ended"`       // members' sockets that have ended
 	EndedUpTo uint64        `msgpack:"ended_up_to"` // the number of the last of them

@@ -1,20 +1,23 @@
 package stoppage
 
-import "time"
+import (
+	"time"
 
-// After ReturnTimeout the clock waits on while 1/returningShare of the displaced players has returned within returningWindow. A few players
-// who return in turn could exploit that, so maxReturnTime limits the whole wait.
+	"gamed/internal/timing"
+)
+
+// After timing.ReturnTimeout the clock waits on while 1/returningShare of the displaced players has returned within returningWindow. A few
+// players who return in turn could exploit that, so timing.MaxReturnTime limits the whole wait.
 const (
 	returningShare  = 20
 	returningWindow = 10 * time.Second
-	maxReturnTime   = time.Minute
 )
 
 // returnWait is the time for which a room's play clock waits for players to reconnect. The zero value does not wait.
 //
-// The players get ReturnTimeout, not counting delays that the servers cause. A client's request to resume its session waits in the same
-// queues as the room's Probe, so a probe measures those delays. The wait is extended by the delay of the first probe, and by that of the
-// slowest later one. Delays do not add up beyond that, so clients that cause steady lag cannot keep the wait open.
+// The players get timing.ReturnTimeout, not counting delays that the servers cause. A client's request to resume its session waits in the
+// same queues as the room's Probe, so a probe measures those delays. The wait is extended by the delay of the first probe, and by that of
+// the slowest later one. Delays do not add up beyond that, so clients that cause steady lag cannot keep the wait open.
 type returnWait struct {
 	deadline      time.Time
 	isFailingOver bool          // no probe has completed yet, so the nodes may still be taking over
@@ -26,7 +29,7 @@ type returnWait struct {
 }
 
 func newReturnWait(now time.Time) returnWait {
-	return returnWait{deadline: now.Add(ReturnTimeout), isFailingOver: true}
+	return returnWait{deadline: now.Add(timing.ReturnTimeout), isFailingOver: true}
 }
 
 func (w *returnWait) isActive() bool { return !w.deadline.IsZero() }
@@ -34,7 +37,7 @@ func (w *returnWait) isActive() bool { return !w.deadline.IsZero() }
 // end returns when the wait is over, unless more players return.
 func (w *returnWait) end() time.Time {
 	if w.returningUntil.After(w.deadline) {
-		return earlier(w.returningUntil, w.deadline.Add(maxReturnTime-ReturnTimeout))
+		return earlier(w.returningUntil, w.deadline.Add(timing.MaxReturnTime-timing.ReturnTimeout))
 	}
 	return w.deadline
 }
@@ -55,7 +58,7 @@ func (w *returnWait) confirm(now, sentAt time.Time, delay time.Duration) {
 	switch {
 	case !w.isActive():
 	case w.isFailingOver:
-		w.deadline = now.Add(ReturnTimeout)
+		w.deadline = now.Add(timing.ReturnTimeout)
 		w.isFailingOver = false
 	case delay > w.slowestLag:
 		w.deadline = w.deadline.Add(delay - w.slowestLag)

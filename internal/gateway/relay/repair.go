@@ -7,8 +7,8 @@ import (
 	"gamed/internal/sched"
 )
 
-// This file is the relay's side of a room's receipts, see docs/adr/0147. Whatever goes wrong here shows as a gap in the next receipt, and
-// the room then repairs again.
+// This file is the relay's side of a room's receipts, see docs/how-it-works/overload.md. Whatever goes wrong here shows as a gap in the
+// next receipt, and the room then repairs again.
 
 // sendReceipt replies to AskReceipt, unless a repair is still open. Without a socket in the topic, nobody here has missed anything.
 func (r *relayWorker) sendReceipt(request *envelope.Envelope) {

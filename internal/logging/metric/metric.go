@@ -3,6 +3,7 @@ package metric
 
 import (
 	"iter"
+	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
 )
@@ -48,6 +49,12 @@ func (g Group) Gauges(name, help string, labels ...string) *prometheus.GaugeVec 
 // CounterFunc creates a counter that is read on each scrape.
 func (g Group) CounterFunc(name, help string, value func() uint64) {
 	read := func() float64 { return float64(value()) }
+	register(g, prometheus.NewCounterFunc(prometheus.CounterOpts{Name: g.prefix + name, Help: help}, read))
+}
+
+// SecondsFunc creates a counter of seconds that is read on each scrape.
+func (g Group) SecondsFunc(name, help string, value func() time.Duration) {
+	read := func() float64 { return value().Seconds() }
 	register(g, prometheus.NewCounterFunc(prometheus.CounterOpts{Name: g.prefix + name, Help: help}, read))
 }
 
