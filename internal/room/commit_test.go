@@ -31,6 +31,7 @@ func TestTick_ReplicatedBeforeVisible(t *testing.T) {
 		}
 
 		r.ok("ann", "join", nil)
+		time.Sleep(8 * time.Second) // requests for the receipt of her presence would commit the ticks
 		r.ok("ann", "tick", nil)
 		time.Sleep(260 * time.Millisecond)
 		want(0, "nobody has seen the ticks")
