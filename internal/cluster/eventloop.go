@@ -51,8 +51,12 @@ type eventLoop struct {
 }
 
 func newEventLoop(ctx context.Context, c *Cluster) *eventLoop {
+	install := func(t *shard.Table) {
+		c.opt.OnTable(t)
+		c.Submit(consensus.Installed{})
+	}
 	return &eventLoop{cluster: c, ctx: ctx, self: c.self, startedAt: c.startedAt, meta: c.meta, machine: c.machine,
-		members: map[shard.NodeID]*member{}, picked: map[string]shard.NodeID{}, installer: newInstaller(&c.lease, c.opt.OnTable)}
+		members: map[shard.NodeID]*member{}, picked: map[string]shard.NodeID{}, installer: newInstaller(&c.lease, install)}
 }
 
 func (l *eventLoop) run() {

@@ -490,6 +490,9 @@ func (n *Node) Ready() (bool, []string) {
 	if closed := n.whyNobodyCanLogIn(); len(closed) > 0 {
 		return false, append(reasons, closed...)
 	}
+	if ok && !n.router.Table().Has(n.router.Self()) {
+		return false, []string{"it is installing its table"}
+	}
 	if ok && !n.hasReturned() {
 		return false, []string{"its copies have not all caught up yet"}
 	}

@@ -42,6 +42,8 @@ const (
 
 // world is a cluster and its clients in a synctest bubble. The scheduler runs one goroutine at a time, so it needs no locks.
 type world struct {
+	rejects func(*envelope.Envelope) bool // selects envelopes for which all lanes are full; may be nil
+
 	rnd         *rand.Rand // for faults
 	noise       *rand.Rand // for delays
 	cfg         consensus.Config
@@ -320,7 +322,7 @@ func (n *node) Send(to shard.NodeID, e *envelope.Envelope) error {
 		factor = 2
 	}
 	isFull := laneEnvelopes.IsReached(lane.dataCount/factor) || laneBytes.IsExceeded((lane.dataBytes+sizeInLane(encoded))/factor)
-	if isFull || n.isClogged(to, e) {
+	if isFull || n.isClogged(to, e) || n.w.rejects != nil && n.w.rejects(e) {
 		n.w.logEnvelope(n.id.Name+" has a full lane to "+to.Name, e)
 		return mesh.ErrBusy
 	}
@@ -432,6 +434,7 @@ func (n *node) step(ev consensus.Event) {
 			n.w.logf("%s installs %s", n.id.Name, describe(a.Table))
 			n.w.forks = n.w.forks || a.Table.IsCutOff
 			n.core.Install(a.Table)
+			n.later(func() { n.step(consensus.Installed{}) })
 		case consensus.Send:
 			n.tell(a.To, consensus.MessageReceived{From: n.id, Message: a.Message})
 		case consensus.Lease:

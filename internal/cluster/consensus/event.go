@@ -14,8 +14,9 @@ type Report struct {
 	Member        shard.MemberID  `msgpack:"member"`
 	Cluster       shard.ClusterID `msgpack:"cluster"` // 0: the node is blank, that is, in no cluster
 	Parent        shard.ClusterID `msgpack:"parent"`
-	WantedCluster shard.ClusterID `msgpack:"wants"` // the cluster that a blank node asks to join
-	Table         uint64          `msgpack:"table"` // the number of its last persisted table
+	WantedCluster shard.ClusterID `msgpack:"wants"`      // the cluster that a blank node asks to join
+	Table         uint64          `msgpack:"table"`      // the number of its last persisted table
+	Installing    uint64          `msgpack:"installing"` // the first table that its entities do not obey yet; 0: none
 	Applied       uint64          `msgpack:"applied"`
 	Stage         shard.Stage     `msgpack:"stage"`
 	Members       int             `msgpack:"members"`  // number of members in its table
@@ -123,6 +124,8 @@ type (
 	// Load is the average number of entities per partition on this node. It limits how many partitions change their owner from one partition
 	// table to the next.
 	Load struct{ Entities int }
+	// Installed reports that the oldest pending Install has been carried out.
+	Installed struct{}
 
 	// StoreHealth reports the condition of this node's store. It is valid until the next one.
 	StoreHealth struct{ Condition store.Condition }

@@ -29,6 +29,7 @@ type leaseState struct {
 	noQuorumSince  time.Duration // since when no majority is linked; 0: one is
 	probedAt       time.Duration
 	hasServed      bool
+	installing     []uint64 // for each pending Install: the first term that it brings
 }
 
 // heartbeatAck is an ack from a voter that had a newer table. It extends the lease only once this node has that table too.
@@ -157,10 +158,21 @@ func (m *Machine) installServingTable() {
 	}
 
 	if next != m.serving {
+		l.installing = append(l.installing, min(m.serving.Term+1, next.Term))
 		m.serving = next
 		m.mustProbe = true
 		m.actions = append(m.actions, Install{next})
 	}
+}
+
+func (Installed) apply(m *Machine) {
+	m.lease.installing = m.lease.installing[1:]
+	m.mustProbe = true
+}
+
+// hasInstalled reports whether the node serves by a table of at least this term.
+func (r *Report) hasInstalled(term uint64) bool {
+	return r.Table >= term && (r.Installing == 0 || r.Installing > term)
 }
 
 func (m *Machine) shouldServeWithoutQuorum() bool {

@@ -471,6 +471,9 @@ func (m *Machine) Report() *Report {
 		Started: m.cfg.Started, Lapsed: m.lapsed, Refusing: m.refusing, Absence: m.absence,
 		StoreBehind: m.health.behind.percent(), StoreFailed: m.health.failed.percent(), SlowPeers: m.health.peers.SlowPeers,
 		IsOverloaded: m.health.peers.IsOverloaded}
+	if len(m.lease.installing) > 0 {
+		r.Installing = m.lease.installing[0]
+	}
 	if m.claim.isKnown {
 		r.ClaimCounter = m.claim.last.Counter
 	}

@@ -257,7 +257,7 @@ func (d *tableDraft) planVoters() {
 // memberHasTable reports whether a member is reachable, and has a table of this cluster whose term is at least minTerm.
 func (d *tableDraft) memberHasTable(id shard.MemberID, minTerm uint64) bool {
 	r := d.reached[id]
-	return r != nil && r.Cluster == d.Cluster && r.Table >= minTerm
+	return r != nil && r.Cluster == d.Cluster && r.hasInstalled(minTerm)
 }
 
 // plannerState is what a node keeps in case it is the leader.

@@ -206,7 +206,7 @@ func (m *Machine) isLaggingBehindTable(p *peer) bool {
 
 // peerHasTable reports whether a linked peer has a partition table of this cluster whose term is at least minTerm.
 func (m *Machine) peerHasTable(p *peer, minTerm uint64) bool {
-	return minTerm == 0 || p.report.Cluster == m.table.Cluster && p.report.Table >= minTerm
+	return minTerm == 0 || p.report.Cluster == m.table.Cluster && p.report.hasInstalled(minTerm)
 }
 
 // isReachableByOtherPeers reports whether another node of this cluster has a link to the process id. If so, that process keeps its

@@ -26,6 +26,8 @@ type node struct {
 	log      []byte
 	database store.Database
 	ended    error
+
+	isInstallerStuck bool
 }
 
 func newWorld(t *testing.T, cfg Config) *world {
@@ -105,6 +107,9 @@ func (w *world) do(n *node, a Action) {
 	case QueryClaim:
 		w.step(n, a.Execute(w.t.Context(), n.database))
 	case Install:
+		if !n.isInstallerStuck {
+			w.step(n, Installed{})
+		}
 		filled := Filled{Table: a.Table.Term}
 		for p := range uint16(shard.Partitions) {
 			filled.Partitions.Add(p)
