@@ -23,6 +23,7 @@ type rig struct {
 	link uint64   // 0 means that the link is down
 	log  []string // what was sent, to nodes and to the client
 
+	isFull   bool          // the lane
 	paused   time.Duration // how long the client's bytes have waited in the kernel
 	received uint64        // the time in the last HELLO
 }
@@ -57,6 +58,10 @@ func (r rigMesh) Send(to shard.NodeID, e *envelope.Envelope) error {
 	switch {
 	case r.link == 0:
 		return shard.ErrNoLink
+	case r.isFull:
+		return shard.ErrBusy
+	case e.Kind == envelope.Gone:
+		r.log = append(r.log, to.Name+":gone")
 	case e.Kind == envelope.Hello:
 		r.log = append(r.log, to.Name+":hello")
 		r.received = e.Received

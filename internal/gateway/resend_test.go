@@ -4,7 +4,11 @@ import (
 	"testing"
 	"time"
 
+	"gamed/internal/cluster/clock"
+	"gamed/internal/envelope"
 	"gamed/internal/resend"
+	"gamed/internal/shard"
+	"gamed/internal/timing"
 	"gamed/protocol"
 )
 
@@ -20,4 +24,35 @@ func TestCall_RetriedAfterMove(t *testing.T) {
 			t.Errorf("detectLoss after %v = %v, want %v", after, late, want)
 		}
 	}
+}
+
+func newWelcomedRig(t *testing.T) *rig {
+	r := &rig{t: t, link: 1}
+	r.g = New(shard.NewRouter(shard.NodeID{Name: "gateway", Boot: 9}, r, rigMesh{r}), clock.New(), func(shard.NodeID) uint64 { return r.link })
+	r.owner(ownerA)
+	r.g.Hello(r, protocol.Hello{})
+	r.g.Write(&envelope.Envelope{Conn: 1, Flags: envelope.FlagWelcome})
+	r.want("the login", "a:hello")
+	return r
+}
+
+func TestCall_FullLaneResendsNothingThatIsQueued(t *testing.T) {
+	r := newWelcomedRig(t)
+	r.g.Frames(r, calls(1))
+	r.isFull = true
+	r.g.Frames(r, calls(2))
+	r.isFull = false
+	r.g.Frames(r, calls(3))
+	r.g.Sweep(time.Now())
+	r.want("the lane has room again", "a:1 a:2 a:3")
+}
+
+func TestGone_IsResentUntilConfirmed(t *testing.T) {
+	r := newWelcomedRig(t)
+	r.g.Closed(r, false)
+	r.g.Sweep(time.Now().Add(timing.Resend))
+	r.want("the owner is silent", "a:gone a:gone")
+	r.g.Write(new(envelope.NewOut(1, envelope.FlagClose|envelope.FlagConfirm, nil)))
+	r.g.Sweep(time.Now().Add(time.Minute))
+	r.want("the owner has confirmed", "")
 }

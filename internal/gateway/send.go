@@ -20,9 +20,8 @@ type route struct {
 	link uint64 // number of the mesh link to it
 }
 
-// flush sends the HELLO and the calls that are not in flight, in order. After a change of the route, that is all of them. The caller holds
-// the socket's mutex.
-func (g *Gateway) flush(sock *socket) {
+// updateRoute moves all pending requests to the backlog if the route has changed. The caller holds the socket's mutex.
+func (g *Gateway) updateRoute(sock *socket) (hasChanged bool) {
 	t := g.router.Table()
 	current := route{}
 	if owner, ok := t.OwnerOf(sock.partition); ok {
@@ -32,14 +31,21 @@ func (g *Gateway) flush(sock *socket) {
 		}
 	}
 
-	if current != sock.route {
-		if sock.route != (route{}) && len(sock.calls.open) > 0 {
-			g.pathOf(envelope.Frames, sock).CountResend()
-		}
-		sock.route = current
-		sock.markAllLost()
+	if current == sock.route {
+		return false
 	}
-	if !sock.hasBacklog || sock.hasEnded || current.term == 0 {
+	if sock.route != (route{}) && len(sock.calls.open) > 0 {
+		g.pathOf(envelope.Frames, sock).CountResend()
+	}
+	sock.route = current
+	sock.markAllLost()
+	return true
+}
+
+// flush sends the HELLO and the calls that are not in flight, in order. The caller holds the socket's mutex.
+func (g *Gateway) flush(sock *socket) {
+	g.updateRoute(sock)
+	if !sock.hasBacklog || sock.hasEnded || sock.route.term == 0 {
 		return
 	}
 
@@ -51,7 +57,8 @@ func (g *Gateway) flush(sock *socket) {
 		return
 	}
 	for _, b := range sock.calls.collectBacklog() {
-		if g.sendToOwner(sock, b.frames, b.received); sock.hasBacklog {
+		g.sendToOwner(sock, b.frames, b.received)
+		if sock.hasBacklog {
 			return
 		}
 		sock.calls.markSent(b.frames)
@@ -92,7 +99,9 @@ func (g *Gateway) Frames(c Conn, frames []byte) {
 	sock.mu.Lock()
 	defer sock.mu.Unlock()
 
-	g.flush(sock)
+	if g.updateRoute(sock) { // any other backlog waits for Sweep, or each tiny read could cause a copy of it
+		g.flush(sock)
+	}
 	earlier := len(sock.calls.open)
 	frames = sock.calls.admitCalls(now, frames, func(frame []byte) { sock.refuseCalls(frame, shard.ErrBusy) })
 	g.busy.add(sock)
