@@ -174,8 +174,8 @@ func (l localNode) HandleRefused(from envelope.NodeID, e *envelope.Envelope, rea
 				}
 			})
 		}
-	case envelope.RollCall:
-		if errors.Is(reason, shard.ErrBusy) { // after other errors, the room resends its member list on the next link
+	case envelope.RollCall, envelope.Notice:
+		if errors.Is(reason, shard.ErrBusy) { // after other errors, the room resends it on the next link
 			l.notifyRoomOfFailedRelaySend(*e)
 		}
 	case envelope.Push, envelope.Position, envelope.Skip, envelope.Attach, envelope.Detach:

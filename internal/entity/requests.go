@@ -238,6 +238,7 @@ func (r *Runtime) repeatRequests(w *shard.Worker, hasNewRoutes bool) {
 
 	r.requests.dueAt = time.Time{}
 	blocked := map[string]bool{} // receivers
+	overdue := map[string]bool{} // receivers
 	routes := map[string]route{} // by receiver. If a route changed during the loop, a request could overtake an earlier one
 	for _, q := range r.requests.list {
 		if q.GiveUpAt.After(w.Now()) {
@@ -254,8 +255,12 @@ func (r *Runtime) repeatRequests(w *shard.Worker, hasNewRoutes bool) {
 		isPostponed := q.route == route{}
 		hasLostItsRoute := q.route != current && (hasNewRoutes || !isPostponed)
 		if q.timer.IsDue(w.Now(), r.pathOf(q)) || hasLostItsRoute {
+			if overdue[q.Key] { // it stays due, and must not overtake an earlier one that is probably lost too
+				continue
+			}
 			r.sendAttempt(w, q, current)
 		}
+		overdue[q.Key] = overdue[q.Key] || q.timer.IsOverdue()
 		r.scheduleRequests(q.timer.Deadline())
 		blocked[q.Key] = q.route == route{} || q.IsFence
 	}

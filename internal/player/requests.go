@@ -38,6 +38,8 @@ func (h host) ShouldRetry(w *shard.Worker, q *entity.Request, a part.Answer) boo
 		return h.player.session.openCallOf(q) != nil && !h.player.isRoundReopened(q)
 	case q.Kind == envelope.Resume: // to close the socket of a busy room's member would only cause another login
 		return a.Code == protocol.CodeBusy || hasTime
+	case membership.IsStateRequest(&q.Envelope): // otherwise the client has to resume
+		return a.Code == protocol.CodeBusy && hasTime && h.player.session.openCallOf(q) != nil
 	case q.Event == part.StandingEvent: // if the client had to call again, its call would be that much later, and perhaps too late
 		return a.Code == protocol.CodeBusy && hasTime
 	}

@@ -162,8 +162,8 @@ func (o *Outbox) Mark() uint64 {
 	return o.partition.lastHeld.Load()
 }
 
-// Holds implements resend.Outbox. A room may have thousands of timers and held messages, so only the oldest ones are compared with key.
-func (o *Outbox) Holds(mark uint64, key string) bool {
+// Holds implements resend.Outbox. A room may have thousands of timers and held messages, so only the oldest ones are compared.
+func (o *Outbox) Holds(mark uint64, kind envelope.Kind, key string) bool {
 	const maxCompared = 64
 	if o.record == nil || !o.MustHold() {
 		return false
@@ -172,7 +172,9 @@ func (o *Outbox) Holds(mark uint64, key string) bool {
 	o.partition.mu.Lock()
 	defer o.partition.mu.Unlock()
 	for i := 0; i < len(o.record.held) && o.record.held[i].number <= mark; i++ {
-		if key == "" || o.record.held[i].env.Key == key || i == maxCompared {
+		e := &o.record.held[i].env
+		matches := e.Kind == kind && (key == "" || e.Key == key)
+		if matches || i == maxCompared {
 			return true
 		}
 	}

@@ -49,7 +49,8 @@ type Prober struct {
 
 type peer struct {
 	sent      Probe
-	link      uint64 // over which it was sent
+	link      uint64        // over which it was sent
+	triedAt   time.Duration // of the last probe, even if it could not be sent
 	returned  Probe
 	roundTrip time.Duration
 }
@@ -84,7 +85,8 @@ func (p *Prober) check(node envelope.NodeID, key string, number uint64) (roundTr
 	if target.sent.Number > target.returned.Number && link == target.link { // only probes repeat on time alone
 		interval = timing.Resend
 	}
-	if now := time.Since(p.epoch); target.sent.Number == 0 || now-target.sent.SentAt >= interval {
+	if now := time.Since(p.epoch); now-target.triedAt >= interval {
+		target.triedAt = now
 		probe := Probe{Number: p.lastNumber.Add(1), SentAt: now}
 		if p.router.ToNode(node, envelope.Pack("", &probe)) == nil {
 			target.sent = probe
@@ -98,7 +100,7 @@ func (p *Prober) peerOf(node envelope.NodeID) *peer {
 	if p.peers[node] == nil {
 		table := p.router.Table()
 		maps.DeleteFunc(p.peers, func(id envelope.NodeID, _ *peer) bool { return !table.Has(id) && p.link(id) == 0 })
-		p.peers[node] = &peer{}
+		p.peers[node] = &peer{triedAt: -minProbeInterval}
 	}
 	return p.peers[node]
 }

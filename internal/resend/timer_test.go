@@ -29,10 +29,10 @@ type network struct {
 	path   Path
 }
 
-func (*network) Self() envelope.NodeID       { return self }
-func (n *network) Table() *shard.Table       { return n.table }
-func (*network) Mark() uint64                { return 0 }
-func (n *network) Holds(uint64, string) bool { return n.isHeld }
+func (*network) Self() envelope.NodeID                      { return self }
+func (n *network) Table() *shard.Table                      { return n.table }
+func (*network) Mark() uint64                               { return 0 }
+func (n *network) Holds(uint64, envelope.Kind, string) bool { return n.isHeld }
 
 func (n *network) ToNode(_ envelope.NodeID, e *envelope.Envelope) error {
 	envelope.Open(e, func(p *Probe) { n.probes = append(n.probes, p) })

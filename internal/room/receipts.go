@@ -93,6 +93,11 @@ func (rs *receipts) confirm(receipt *stream.Receipt) {
 		return
 	}
 
+	for _, name := range receipt.Unrepaired {
+		if m := rs.room.members.byName[name]; m != nil {
+			rs.queueRepair(m)
+		}
+	}
 	if !receipt.Settle(&account.toAll) {
 		for _, m := range rs.room.members.order {
 			if m != nil && m.isAttached && m.node == account.node {

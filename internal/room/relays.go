@@ -75,10 +75,11 @@ func (r *Entity) markAttached(m *member) {
 // told the stream's position, and asks for the push.
 func (r *Entity) HandleUnsent(w *shard.Worker, e *envelope.Envelope) {
 	r.deps.Metrics.Lost.Inc()
+	wasEmpty := len(r.relayRetries) == 0
 	switch e.Kind {
 	case envelope.Push, envelope.Position, envelope.Skip:
 		if e.Offset != 0 {
-			r.positionTimer.SetIfEarlier(w.Now().Add(relayRetryDelay))
+			r.positionTimer.SetIfEarlier(w.Now().Add(timing.UrgentResend))
 		}
 	case envelope.RollCall:
 		envelope.Open(e, func(page *stream.RollCall) { r.rollCall.handleUnsent(e.Node, page) })
@@ -92,7 +93,18 @@ func (r *Entity) HandleUnsent(w *shard.Worker, e *envelope.Envelope) {
 		if l := (relayRetry{name: e.Member(), conn: e.Conn, detachNode: e.Node}); !slices.Contains(r.relayRetries, l) {
 			r.relayRetries = append(r.relayRetries, l)
 		}
+	case envelope.Notice:
+		if l := (relayRetry{isStanding: true}); !slices.Contains(r.relayRetries, l) {
+			r.relayRetries = append(r.relayRetries, l)
+		}
 	default:
+	}
+
+	if wasEmpty && len(r.relayRetries) > 0 {
+		if r.relayRetryTimer.Deadline().Before(w.Now()) { // the last retries have got through
+			r.relayRetryTimer.ResetBackoff()
+		}
+		r.relayRetryTimer.Rejected(w.Now())
 	}
 	r.scheduleWakeUps(w)
 }
@@ -105,16 +117,18 @@ type relayRetry struct {
 	fromOffset   uint64
 	detachNode   envelope.NodeID // the gateway of a socket to detach; zero: attach the socket
 	rollCallNode envelope.NodeID // not zero: retry the roll call of this gateway, whose queue was full
+	isStanding   bool            // resend the standing to all nodes
 }
-
-// relayRetryDelay is the pause between two runs of resendFailedRelayMessages.
-const relayRetryDelay = timing.UrgentResend
 
 func (r *Entity) resendFailedRelayMessages(w *shard.Worker) {
 	r.settlePendingInputs(w)
 	list := r.relayRetries
 	r.relayRetries = nil
 	for _, retry := range list {
+		if retry.isStanding {
+			r.standing.resend(w)
+			continue
+		}
 		if !retry.rollCallNode.IsZero() {
 			r.rollCall.send(func(n envelope.NodeID) bool { return n == retry.rollCallNode })
 			continue

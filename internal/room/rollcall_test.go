@@ -12,6 +12,7 @@ import (
 	"gamed/internal/envelope/envelopetest"
 	"gamed/internal/shard"
 	"gamed/internal/testkit/entitytest"
+	"gamed/internal/timing"
 )
 
 func pageOf(s sent) stream.RollCall { return envelopetest.As[stream.RollCall](&s.Envelope) }
@@ -112,7 +113,7 @@ func TestLeave_StopsPushes(t *testing.T) {
 		_, _ = r.ok("bob", "leave", nil)
 		_, _ = r.ok("bob", "join", nil)
 		r.SetReachable(far.Name, true)
-		time.Sleep(relayRetryDelay)
+		time.Sleep(timing.UrgentResend)
 
 		if got := r.of(envelope.Detach); len(got) != 1 || got[0].From != "ann" || got[0].Conn != connOf("ann") || got[0].To != far {
 			t.Errorf("Detach messages = %+v, want one for ann", got)
@@ -230,7 +231,7 @@ func TestRollCall_RetriedAfterFullQueue(t *testing.T) {
 		r.home(func(w *shard.Worker, h *Entity) { h.HandleLinkUp(w, far.Name) })
 		first := r.of(envelope.RollCall)
 		r.home(func(w *shard.Worker, h *Entity) { h.HandleUnsent(w, &first[0].Envelope) })
-		time.Sleep(2 * relayRetryDelay)
+		time.Sleep(2 * timing.UrgentResend)
 		if got := r.of(envelope.RollCall); len(got) != 1 {
 			t.Errorf("retried roll calls = %+v, want one", got)
 		}

@@ -22,6 +22,7 @@ import (
 	"gamed/internal/entity/tally"
 	"gamed/internal/envelope"
 	"gamed/internal/part"
+	"gamed/internal/resend"
 	"gamed/internal/retry"
 	"gamed/internal/room/keyed"
 	"gamed/internal/room/smallmap"
@@ -80,7 +81,7 @@ type Entity struct {
 	incarnation       incarnation
 	standing          standingPublisher
 	relayRetries      []relayRetry
-	relayRetryTimer   retry.Timer
+	relayRetryTimer   resend.Timer
 	receipts          receipts
 	positionTimer     retry.Timer // when to tell the relays the stream's position; stopped: they know it
 	rollCall          rollCall
@@ -227,9 +228,9 @@ func (r *Entity) Wake(w *shard.Worker) {
 
 	r.removals.retry(w.Now())
 	r.collector.retry(w, false)
-	if len(r.relayRetries) > 0 && !r.relayRetryTimer.IsWaiting(w.Now()) {
+	if path := r.Sender().ToAll(envelope.Attach); len(r.relayRetries) > 0 && r.relayRetryTimer.IsDue(w.Now(), path) {
 		r.resendFailedRelayMessages(w)
-		r.relayRetryTimer.Set(w.Now().Add(relayRetryDelay))
+		r.relayRetryTimer.Sent(w.Now(), resend.Urgent, path)
 	}
 	if r.positionTimer.IsDue(w.Now()) {
 		r.positionTimer.Stop()
@@ -258,9 +259,6 @@ func (r *Entity) scheduleWakeUps(w *shard.Worker) {
 	}
 
 	if len(r.relayRetries) > 0 {
-		if !r.relayRetryTimer.IsWaiting(w.Now()) {
-			r.relayRetryTimer.Set(w.Now().Add(relayRetryDelay))
-		}
 		r.relayRetryTimer.Schedule(w)
 	}
 }

@@ -83,6 +83,7 @@ func (s *standingPublisher) notice(payload part.Payload) membership.Notice {
 // know where they are.
 func (s *standingPublisher) sendToAllNodes(notice membership.Notice) {
 	e := envelope.Pack("", &notice)
+	e.Topic = notice.Topic // for HandleUnsent
 	for _, node := range s.room.deps.Replica.Router.Table().Nodes {
 		s.room.Outbox.ToNode(node, e)
 	}

@@ -11,6 +11,7 @@ import (
 	"gamed/internal/envelope"
 	"gamed/internal/envelope/envelopetest"
 	"gamed/internal/part"
+	"gamed/internal/resend"
 	"gamed/internal/shard"
 	"gamed/internal/state"
 	"gamed/protocol"
@@ -121,7 +122,7 @@ func TestLateGateway_CatchesUp(t *testing.T) {
 		time.Sleep(time.Second)
 		r.Drain()
 		r.SetReachable(far.Name, true)
-		time.Sleep(2 * relayRetryDelay)
+		time.Sleep(resend.Urgent.Delay(3))
 
 		var at []sent
 		for _, s := range r.Drain() {
@@ -144,7 +145,7 @@ func TestLateGateway_DroppedWhenTooFarBehind(t *testing.T) {
 			r.ok("ann", "say", text("x"))
 		}
 		r.SetReachable(far.Name, true)
-		time.Sleep(2 * relayRetryDelay)
+		time.Sleep(resend.Urgent.Delay(3))
 		if out := r.of(envelope.Out); len(out) != 1 || out[0].Flags&envelope.FlagClose == 0 || out[0].Conn != connOf("bob") {
 			t.Fatalf("Out messages = %+v, want one that closes bob's connection", out)
 		}

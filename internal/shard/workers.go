@@ -233,7 +233,7 @@ func (ws *Workers) Post(e *envelope.Envelope) error {
 		if isUrgent(e) && w.mailbox.PutUrgent(it, bytes, min(ws.mailboxShare(), maxUrgentQueueBytes)) == nil {
 			return nil
 		}
-		if e.Kind == envelope.Resume {
+		if e.Kind == envelope.Resume || e.Kind == envelope.Dropped { // a Resume waits behind its player's Dropped
 			// When a gateway node dies, all room members that were connected to it resume at once. Each Resume is charged to the quota of the player
 			// who sent it, so that together they do not use up the room's quota in the mailbox.
 			return w.mailbox.Put(it, xxhash.Sum64String(e.From))

@@ -150,6 +150,8 @@ type Receipt struct {
 	Node     envelope.NodeID `msgpack:"node"`
 	Asked    uint64          `msgpack:"asked"` // from the request
 	Received Ranges          `msgpack:"received"`
+
+	Unrepaired []string `msgpack:"unrepaired"` // the members whose state has not come after a Repair
 }
 
 // Kind implements envelope.Message.

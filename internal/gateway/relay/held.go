@@ -27,13 +27,10 @@ type heldPushes struct {
 
 // hold begins to buffer a subscriber's pushes.
 func (r *relayWorker) hold(sub *subscriber, held *heldPushes) {
-	held.release.Sent(time.Now(), resend.Call, r.pathOfRelease())
+	held.release.Sent(time.Now(), resend.Call, resend.Path{})
 	sub.held = held
 	r.holds[sub] = true
 }
-
-// pathOfRelease is the path of the reply or state that ends a hold. It passes the room and the player's entity.
-func (r *relayWorker) pathOfRelease() resend.Path { return r.relays.Sender.ToAll(envelope.Attach) }
 
 // maxHeldBytes applies to each stream and client. It is 150 ms of a large state transfer, and less than a socket's send queue.
 var maxHeldBytes = knob.New("relay: bytes behind a join", 192<<10, 256)
@@ -128,7 +125,11 @@ func (r *relayWorker) releaseOverdueHeldPushes() {
 
 	now := time.Now()
 	for sub := range sched.Range(r.holds) {
-		if !sub.held.release.IsDue(now, r.pathOfRelease()) {
+		if sub.held.release.Deadline().After(now) { // spares the allocations below
+			continue
+		}
+		path := r.relays.Sender.Via(envelope.Attach, []string{envelope.RoomKey(sub.held.topic), envelope.PlayerPrefix + sub.name})
+		if !sub.held.release.IsDue(now, path) {
 			continue
 		}
 		if sub.held.isRepair {

@@ -1,13 +1,16 @@
 package relay
 
 import (
+	"maps"
+	"slices"
+
 	"gamed/internal/entity/membership"
 	"gamed/internal/entity/stream"
 	"gamed/internal/envelope"
 	"gamed/internal/sched"
 )
 
-// This file is the relay's side of a room's receipts, see docs/how-it-works/overload.md. Whatever goes wrong here shows as a gap in the
+// This file is the relay's side of a room's receipts, see docs/how-it-works/overload.md. Whatever goes wrong here shows in the
 // next receipt, and the room then repairs again.
 
 // sendReceipt replies to AskReceipt, unless a repair is still open. Without a socket in the topic, nobody here has missed anything.
@@ -21,6 +24,7 @@ func (r *relayWorker) sendReceipt(request *envelope.Envelope) {
 	receipt := stream.Receipt{Node: r.relays.router.Self(), Asked: request.Ref, Received: stream.Ranges{{Last: request.Ref}}}
 	if rl := r.topics[request.Topic]; rl != nil {
 		receipt.Received = rl.received
+		receipt.Unrepaired = slices.Sorted(maps.Keys(rl.unrepaired))
 	}
 	r.relays.sendToRoom(request.Topic, &receipt)
 }
@@ -31,6 +35,7 @@ func (r *relayWorker) beginRepair(rl *topicRelay, e *envelope.Envelope) {
 		if sub.held != nil {
 			return
 		}
+		delete(rl.unrepaired, sub.name)
 		r.hold(sub, &heldPushes{topic: rl.topic, isRepair: true})
 		ask := envelope.Pack(envelope.PlayerPrefix+sub.name, &membership.AskMember{Topic: rl.topic, HeldConn: sub.conn})
 		_ = r.relays.router.Route(ask) // otherwise the hold times out
@@ -57,6 +62,10 @@ func (r *relayWorker) insertState(rl *topicRelay, state *envelope.Envelope) {
 }
 
 func (r *relayWorker) abortRepair(sub *subscriber) {
-	r.topics[sub.held.topic].received = stream.Ranges{}
+	rl := r.topics[sub.held.topic]
+	if rl.unrepaired == nil {
+		rl.unrepaired = map[string]bool{}
+	}
+	rl.unrepaired[sub.name] = true
 	r.releaseHeldPushes(sub, 0)
 }

@@ -36,10 +36,11 @@ type relayWorker struct {
 // topicRelay holds one topic's members on this node.
 type topicRelay struct {
 	topic           string
-	deliveredOffset uint64        // the offset up to which the relay has all pushes
-	announcedOffset uint64        // the largest offset that the room has mentioned
-	term            uint64        // the term of the room's newest owner. Messages of an older owner are ignored
-	received        stream.Ranges // the numbers of the targeted pushes, see stream.Receipt
+	deliveredOffset uint64          // the offset up to which the relay has all pushes
+	announcedOffset uint64          // the largest offset that the room has mentioned
+	term            uint64          // the term of the room's newest owner. Messages of an older owner are ignored
+	received        stream.Ranges   // the numbers of the targeted pushes, see stream.Receipt
+	unrepaired      map[string]bool // the members whose last repair has failed
 	resendRequest   resend.Timer
 	members         map[string]*subscriber // by player
 	// The same members, roughly in order of arrival. That matches their sockets' layout in memory, so writing in this order is faster.
@@ -352,6 +353,7 @@ func (r *relayWorker) removeSubscriber(rl *topicRelay, sub *subscriber) {
 	rl.order[sub.index], rl.order[last].index = rl.order[last], sub.index
 	rl.order = slices.Delete(rl.order, last, last+1)
 	delete(rl.members, sub.name)
+	delete(rl.unrepaired, sub.name)
 	delete(r.holds, sub)
 }
 
