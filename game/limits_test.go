@@ -1,0 +1,67 @@
+package game_test
+
+import (
+	"fmt"
+	"strings"
+	"testing"
+	"time"
+
+	"gamed/game"
+	"gamed/game/gametest"
+	"gamed/protocol"
+)
+
+type askSize struct{ Count, Bytes int }
+
+type askBlob struct{ Data []byte }
+
+func askingGame(results map[string]int) game.Game {
+	return game.Game{Name: "asking", Room: game.RoomOf(
+		game.On("ask", func(_ *int, c *game.RoomContext, in askSize) (game.None, error) {
+			for range in.Count {
+				c.Ask(game.Address{Topic: "asking:b"}, "size", askBlob{Data: make([]byte, in.Bytes)})
+			}
+			return game.None{}, nil
+		}),
+		game.OnAsk("size", func(_ int, _ *game.RoomContext, in askBlob) (int, error) { return len(in.Data), nil }),
+		game.OnReply("size", func(_ *int, _ *game.RoomContext, _ askBlob, _ int, err error) { results[fmt.Sprint(err)]++ }))}
+}
+
+func TestAsk_TooLargeIsRejectedAtSender(t *testing.T) {
+	results := map[string]int{}
+	ann := gametest.New(t, askingGame(results)).Player("ann")
+	ann.OK("asking:a", "join", nil)
+	code, reply := ann.Call("asking:a", "ask", askSize{Count: 1, Bytes: 5 << 20})
+	if code != protocol.CodeInvalid || !strings.Contains(string(reply), "3 MiB") || len(results) > 0 {
+		t.Errorf("ask = %s %q with the results %v, want invalid with the limit, and none", code, reply, results)
+	}
+}
+
+func TestAsk_BeyondTheLimitSaysNotSent(t *testing.T) {
+	results := map[string]int{}
+	w := gametest.New(t, askingGame(results))
+	ann := w.Player("ann")
+	ann.OK("asking:a", "join", nil)
+	ann.OK("asking:a", "ask", askSize{Count: 4100})
+	w.Advance(time.Second)
+	for err, count := range results {
+		if len(results) != 2 || err != "<nil>" && (count != 4 || !strings.Contains(err, "not sent")) {
+			t.Errorf("results = %v, want 4096 replies, and 4 errors that say not sent", results)
+		}
+	}
+}
+
+func TestTimer_FailingBacksOff(t *testing.T) {
+	runs := 0
+	w := gametest.New(t, game.Game{Name: "failing", Room: game.RoomOf(
+		game.OnCreate(func(_ *int, c *game.RoomContext) { c.After("end", time.Second) }),
+		game.OnTimer("end", func(_ *int, c *game.RoomContext) {
+			runs++
+			c.Broadcast("ranking", make([]int, protocol.MaxValues))
+		}))})
+	w.Player("ann").OK("failing:a", "join", nil)
+	w.Advance(time.Minute)
+	if runs != 6 {
+		t.Errorf("the timer ran %d times in a minute, want 6: after 1, 2, 4, 8, 16 and 32 s", runs)
+	}
+}

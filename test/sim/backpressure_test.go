@@ -1,0 +1,115 @@
+package sim
+
+import (
+	"fmt"
+	"maps"
+	"slices"
+	"testing"
+	"time"
+
+	"gamed/game"
+	"gamed/internal/envelope"
+	"gamed/internal/part"
+	"gamed/internal/timing"
+	"gamed/protocol"
+)
+
+// tickerGame broadcasts outside the stream.
+var tickerGame = game.Game{Name: "ticker", Room: game.RoomOf(
+	game.View(func(n int, _ *game.RoomContext) tickerView { return tickerView{N: n} }),
+	game.On("tick", func(n *int, c *game.RoomContext, _ game.None) (game.None, error) {
+		*n++
+		c.Broadcast("tick", tickerView{N: *n}, game.Latest("tick"))
+		return game.None{}, nil
+	}))}
+
+type tickerView struct{ N int }
+
+func (w *world) joinTicker(members, rooms int) (phones []*phone) {
+	w.games = []game.Game{tickerGame}
+	w.buildCluster(3, 0, true, "files")
+	for i := range members {
+		phones = append(phones, w.addPhone(playerName(0, i), fmt.Sprint("ticker:", i%rooms), 0))
+	}
+	w.callAll("join", nil, phones...)
+	return phones
+}
+
+func (w *world) resends() map[string]uint64 {
+	sum := map[string]uint64{}
+	for _, n := range w.slots {
+		for kind, count := range n.core.Prober.Resends.All {
+			sum[kind] += count
+		}
+	}
+	return sum
+}
+
+// Calls take longer than every first backoff, but nothing is lost.
+func TestSimResend_NotWhileQueued(t *testing.T) {
+	seeds(t, 2, 20, func(w *world) {
+		phones := w.joinTicker(90, 90) // an even load, so that no partition moves
+		w.run(3*time.Second, nil)
+		before := w.resends()
+		var took [2]time.Duration
+		var messages [2]int
+		for i, cost := range []time.Duration{1500 * time.Microsecond, 15 * time.Millisecond} {
+			w.messageCost = cost
+			clear(w.messages)
+			began := w.now()
+			w.callAll("tick", nil, phones...)
+			took[i] = w.now() - began
+			w.run(10*time.Second, nil)
+			messages[i] = w.countMessages()
+		}
+
+		w.messageCost = 0
+		t.Logf("the calls took %v, and %v messages", took, messages)
+		if after := w.resends(); !maps.Equal(after, before) || took[1] < timing.CallResend {
+			w.fail("resends = %v after calls that took %v, want still %v", after, took[1], before)
+		}
+	})
+}
+
+func TestSimPush_LostLatestIsRepaired(t *testing.T) {
+	seeds(t, 2, 20, func(w *world) {
+		phones := w.joinTicker(9, 1)
+		seen := make([]int64, len(phones))
+		for i, p := range phones {
+			p.onPush = func(push protocol.Push) {
+				fields := part.Payload(push.Payload).Fields()
+				seen[i] = max(seen[i], fields.Int("n"))
+			}
+		}
+
+		w.rejects = func(e *envelope.Envelope) bool { return e.Kind == envelope.Push }
+		w.callAll("tick", nil, phones[0])
+		w.rejects = nil
+		if !slices.Contains(seen, 0) || !w.run(5*time.Second, func() bool { return !slices.Contains(seen, 0) }) {
+			w.fail("the members have seen %v, want a loss and then 1 for all", seen)
+		}
+	})
+}
+
+// A room has a member whose entity knows nothing of it, as after a network partition in which the entity was set back.
+func TestSimRollCall_RemovesUnknownMember(t *testing.T) {
+	seeds(t, 1, 20, func(w *world) {
+		w.joinTicker(0, 0)
+		join := envelope.NewCall(envelope.Call, "player/ann", "ticker:a", part.Address{Topic: "ticker:a"}, "join", part.EmptyMap)
+		join.Flags = envelope.FlagClient
+		join.Session = "lost"
+		join.Node = w.slots[0].id
+		join.Ref = 1
+		join.Conn = 99
+		w.rejects = func(e *envelope.Envelope) bool { return e.Kind == envelope.Reply }
+		if err := w.slots[0].core.Router.Route(&join); err != nil {
+			w.fail("Route: %v", err)
+		}
+		w.run(15*time.Second, nil)
+		w.rejects = nil
+		if !slices.Contains(w.keysInMemory(), "ticker/a") {
+			w.fail("the room has no member")
+		}
+		w.awaitIdle(0)
+	})
+}
