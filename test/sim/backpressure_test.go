@@ -55,16 +55,19 @@ func TestSimResend_NotWhileQueued(t *testing.T) {
 		var messages [2]int
 		for i, cost := range []time.Duration{1500 * time.Microsecond, 15 * time.Millisecond} {
 			w.messageCost = cost
-			clear(w.messages)
+			w.playerMessages = 0
 			began := w.now()
 			w.callAll("tick", nil, phones...)
 			took[i] = w.now() - began
 			w.run(10*time.Second, nil)
-			messages[i] = w.countMessages()
+			messages[i] = w.playerMessages
 		}
 
 		w.messageCost = 0
 		t.Logf("the calls took %v, and %v messages", took, messages)
+		if messages[1] > messages[0]*6/5 {
+			w.fail("messages = %v, want a growth of less than a fifth", messages)
+		}
 		if after := w.resends(); !maps.Equal(after, before) || took[1] < timing.CallResend {
 			w.fail("resends = %v after calls that took %v, want still %v", after, took[1], before)
 		}

@@ -42,7 +42,8 @@ const (
 
 // world is a cluster and its clients in a synctest bubble. The scheduler runs one goroutine at a time, so it needs no locks.
 type world struct {
-	rejects func(*envelope.Envelope) bool // selects envelopes for which all lanes are full; may be nil
+	rejects        func(*envelope.Envelope) bool // selects envelopes for which all lanes are full; may be nil
+	playerMessages int                           // the envelopes between nodes, without the overhead
 
 	rnd         *rand.Rand // for faults
 	noise       *rand.Rand // for delays
@@ -332,6 +333,7 @@ func (n *node) Send(to shard.NodeID, e *envelope.Envelope) error {
 	f := dataFrame{at: link.arrivalTime() + n.gray().lag + lane.node.gray().lag, encoded: encoded, isFree: isOverhead(e)}
 	lane.data = append(lane.data, f)
 	if !f.isFree {
+		n.w.playerMessages++
 		lane.dataCount++
 		lane.dataBytes += sizeInLane(encoded)
 	}
