@@ -64,7 +64,7 @@ func TestJoin_MovesPartitionsToNewNode(t *testing.T) {
 	}
 }
 
-// A join may move only a fair share: between 0.9 and 1.1 of the ideal 1/n, on average over all nodes that join.
+// A join may move only a fair share: between 0.9 and 1.25 of the ideal 1/n, on average over all nodes that join.
 func TestJoin_MovesFairShare(t *testing.T) {
 	for n := 3; n <= 12; n++ {
 		moved := 0
@@ -81,8 +81,8 @@ func TestJoin_MovesFairShare(t *testing.T) {
 
 		ratio := float64(moved) / float64(shard.Partitions) // n nodes join and move 1/n each: ideally that is all partitions once
 		t.Logf("%2d nodes: %.3f of the ideal", n, ratio)
-		if ratio < 0.9 || ratio > 1.1 {
-			t.Errorf("%d nodes: joins move %.3f of the ideal, want 0.9 to 1.1", n, ratio)
+		if ratio < 0.9 || ratio > 1.25 {
+			t.Errorf("%d nodes: joins move %.3f of the ideal, want 0.9 to 1.25", n, ratio)
 		}
 	}
 }
@@ -116,8 +116,8 @@ func TestPlacement_BoundsOwnership(t *testing.T) {
 				t.Fatalf("partition %d: owner and copy are the same node", p)
 			}
 		}
-		if most := slices.Max(count); float64(most) > 1.25*float64(shard.Partitions)/float64(n)+1 {
-			t.Errorf("%d nodes: largest share = %d partitions, want at most 1.25 times the mean", n, most)
+		if most := slices.Max(count); float64(most) > 1.05*float64(shard.Partitions)/float64(n)+1 {
+			t.Errorf("%d nodes: largest share = %d partitions, want at most 1.05 times the mean", n, most)
 		}
 		if least := slices.Min(count); float64(least) < 0.6*float64(shard.Partitions)/float64(n) {
 			t.Errorf("%d nodes: smallest share = %d partitions, want at least 0.6 times the mean", n, least)
@@ -150,7 +150,7 @@ func TestPlacement_IsStableAcrossBuilds(t *testing.T) {
 	}
 }
 
-const pinned = "[375 312 334] [[0 1] [2 0] [2 1] [0 1] [1 0] [0 1] [1 2] [2 0] [0 1] [0 1]]"
+const pinned = "[358 323 340] [[0 1] [2 0] [2 1] [0 1] [1 0] [0 1] [1 2] [2 0] [0 1] [0 1]]"
 
 func BenchmarkCompute(b *testing.B) {
 	for _, n := range []int{3, 5, 12, 50} {
