@@ -42,6 +42,7 @@ type arrival struct {
 	wait       clientWait
 	isQueued   atomic.Bool // it has a job that waits in a workQueue
 	awaitsBody atomic.Bool // the body of its HTTP request is incomplete
+	mayBeTyped atomic.Bool // it comes from loopback, and is silent or in word mode; see typingTimeout
 
 	// Guarded by arrivals.mu.
 	progress       progress
@@ -86,6 +87,7 @@ func (as *arrivals) add(c *Conn) (evicted *Conn) {
 	defer as.mu.Unlock()
 
 	a := &arrival{conn: c, wait: clientWait{since: c.acceptedAt}}
+	a.mayBeTyped.Store(c.proxy == proxyNone && c.RemoteAddr().Addr().IsLoopback())
 	a.inAll = as.all.lists[unserved].PushBack(a)
 	as.gauge.Inc()
 	if c.proxy != proxyAwaited {

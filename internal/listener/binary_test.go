@@ -172,7 +172,7 @@ func TestBinary_RejectsInvalidFrames(t *testing.T) {
 }
 
 func TestDialect_Missing(t *testing.T) {
-	for _, first := range []string{"\x01", "\x80abc", "\x16\x03\x01\x00\x05hello", "\n", "\xff"} {
+	for _, first := range []string{"\x01", "\x80abc", "\x16\x03\x01\x00\x05hello", "\n\x01", "\xff"} {
 		t.Run(fmt.Sprintf("%q", first), func(t *testing.T) {
 			s := start(t, newEcho(), nil)
 			p := dial(t, s)

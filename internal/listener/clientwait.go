@@ -92,6 +92,18 @@ func (c *Conn) restartWait() {
 	c.srv.clock.scheduleCheck(c, now+int64(min(stallTimeout, c.srv.opt.HelloTimeout)))
 }
 
+// typingTimeout replaces HelloTimeout for a person who tries nc on the node's own machine. Such a connection still counts as stalled
+// after stallTimeout, so a full node evicts it first.
+const typingTimeout = time.Minute
+
+// endTypingTimeout starts HelloTimeout for a connection on loopback, once its first bytes show that it is not in word mode.
+func (c *Conn) endTypingTimeout() {
+	if a := c.arrival.Load(); a != nil && a.mayBeTyped.Load() {
+		c.restartWait()
+		a.mayBeTyped.Store(false)
+	}
+}
+
 // newJob returns a job that the caller must submit. Until it starts, the connection's clientWait pauses and its input stays in the kernel.
 func (c *Conn) newJob(queue *workQueue, start func()) *job {
 	j := &job{queue: queue, addr: limit.AddrKey(c.RemoteAddr().Addr()), start: start}
@@ -151,19 +163,24 @@ func (s *Server) enforceArrivalDeadlines(c *Conn, current phase, now int64) (nex
 		return s.enforceExchangeDeadlines(a, now)
 	}
 
+	timeout := s.opt.HelloTimeout
+	if a.mayBeTyped.Load() {
+		timeout = max(timeout, typingTimeout)
+	}
+
 	waited := a.wait.elapsed(now)
 	switch {
-	case waited >= s.opt.HelloTimeout && current == phaseHTTPIdle:
+	case waited >= timeout && current == phaseHTTPIdle:
 		c.requestClose(closeInfo{reason: ReasonHTTP})
-	case waited >= s.opt.HelloTimeout:
+	case waited >= timeout:
 		c.closeWithGoaway(protocol.CodeHelloTimeout, "timed out waiting for HELLO")
 	case time.Duration(now-c.lastFrameAt.Load())-waited >= maxQueueTime:
 		c.requestClose(closeInfo{reason: ReasonCrowded})
 	case waited >= stallTimeout:
 		s.arrivals.setProgress(c, stalled)
-		return now + int64(s.opt.HelloTimeout-waited)
+		return now + int64(timeout-waited)
 	default:
-		return now + int64(min(stallTimeout, s.opt.HelloTimeout)-waited)
+		return now + int64(min(stallTimeout, timeout)-waited)
 	}
 	return 0
 }

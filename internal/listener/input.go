@@ -52,7 +52,7 @@ func (c *Conn) dispatchInputByDialect(plaintext []byte) (keepReading bool) {
 			}
 		}
 
-		plaintext = c.skipByteOrderMark(plaintext)
+		plaintext = c.skipByteOrderMark(c.skipEmptyLines(plaintext))
 		if len(plaintext) == 0 {
 			return true
 		}
@@ -133,6 +133,16 @@ func (c *Conn) flushRepliesAfterRead(in *readState) (keepReading bool) {
 	return phase(c.phase.Load()) < phaseClosing
 }
 
+// skipEmptyLines skips the input of a person who presses Enter first. It leaves a binary PROXY header intact, which begins the same way.
+func (c *Conn) skipEmptyLines(b []byte) (unread []byte) {
+	rest := bytes.TrimLeft(b, "\r\n\t")
+	if len(rest) == len(b) || bytes.HasPrefix(b, proxySignature) {
+		return b
+	}
+	c.countFramesTowardReadThrottle(len(b) - len(rest))
+	return rest
+}
+
 var byteOrderMark = []byte("\xef\xbb\xbf")
 
 // skipByteOrderMark skips a byte order mark; some editors and engines put one in front of every text. If b is too short to tell, it is
@@ -166,15 +176,19 @@ func (c *Conn) detectDialect(firstBytes []byte) (keepReading bool) {
 		c.dialect = dialectHTTP
 	case mayBeRequest: // too short to tell: wait for more
 		c.partial = bytes.Clone(firstBytes)
+		return true
 	case firstBytes[0] >= ' ' && firstBytes[0] <= '~':
 		c.dialect = dialectWords
 		c.mu.Lock()
 		c.words = &textCommandSession{}
 		c.mu.Unlock()
+		return true
 	default:
 		c.requestClose(closeInfo{reason: ReasonGarbage})
 		return false
 	}
+
+	c.endTypingTimeout()
 	return true
 }
 

@@ -21,7 +21,11 @@ func TestSilenceBeforeHello(t *testing.T) {
 			s := start(t, h, nil)
 			p := dial(t, s)
 			p.sendAndAwaitRead(s, []byte(first))
-			expectTimeout(t, awaitConn(t, s), s.opt.HelloTimeout)
+			timeout := s.opt.HelloTimeout
+			if isProgram := underTest != nil || strings.ContainsAny(first, "\x00["); !isProgram {
+				timeout = typingTimeout
+			}
+			expectTimeout(t, awaitConn(t, s), timeout)
 
 			got := p.frameOrEnd()
 			said := strings.Contains(string(got), string(protocol.CodeHelloTimeout))

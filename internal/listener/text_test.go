@@ -7,6 +7,7 @@ import (
 	"strconv"
 	"strings"
 	"testing"
+	"time"
 
 	"gamed/internal/part"
 	"gamed/protocol"
@@ -209,13 +210,8 @@ func TestJSON_AcceptsBOMAndFloats(t *testing.T) {
 
 func TestWords_RejectInvalidInput(t *testing.T) {
 	for sent, want := range map[string]string{
-		"join chat:x\n":            "-hello_required the first command must be: hello <name>",
-		"SSH-2.0-x\r\n":            "-hello_required the first command must be: hello <name>",
-		"hello a b\n":              "-bad_name a name is 1 to 64 of A-Z a-z 0-9 _ . -",
-		"hello\n":                  "-bad_name a name is 1 to 64 of A-Z a-z 0-9 _ . -",
 		strings.Repeat("x", 17000): "-frame_too_large a line over the limit",
 		"hello ann\nhello bob\n":   "-bad_frame you have said hello already",
-		"G\n":                      "-hello_required the first command must be: hello <name>",
 		"hello ann\nsay \xff\xfe ": "",
 	} {
 		p := words(t, newEcho(), nil)
@@ -228,6 +224,42 @@ func TestWords_RejectInvalidInput(t *testing.T) {
 		}
 		p.expectLine(want)
 		p.expectEnd()
+	}
+}
+
+func TestWords_AllowMistakesBeforeLogin(t *testing.T) {
+	for sent, want := range map[string]string{
+		"join chat:x\n": "-hello_required the first command must be: hello <name>",
+		"SSH-2.0-x\r\n": "-hello_required the first command must be: hello <name>",
+		"hello a b\n":   "-bad_name a name is 1 to 64 of A-Z a-z 0-9 _ . -",
+		"hello\n":       "-bad_name a name is 1 to 64 of A-Z a-z 0-9 _ . -",
+		"G\n":           "-hello_required the first command must be: hello <name>",
+	} {
+		person := words(t, newEcho(), nil)
+		person.send([]byte("\r\n\n" + strings.Repeat(sent, maxLoginMistakes-1) + "Hello Ann\n"))
+		for range maxLoginMistakes - 1 {
+			person.expectLine(want)
+		}
+		person.expectLine(`+ok {"player":"Ann","node":"n"}`)
+
+		scanner := words(t, newEcho(), nil)
+		scanner.send([]byte(strings.Repeat(sent, maxLoginMistakes) + "hello ann\n"))
+		for range maxLoginMistakes {
+			scanner.expectLine(want)
+		}
+		scanner.expectEnd()
+	}
+}
+
+func TestJSON_AcceptsLatePasteOnLoopback(t *testing.T) {
+	plainOnly(t)
+	s := start(t, newEcho(), nil)
+	p := dial(t, s)
+	p.sendAndAwaitRead(s, []byte("\n"))
+	s.clock.advance(typingTimeout - time.Second)
+	p.send([]byte(`[1,{"v":1,"name":"ann"}]` + "\n"))
+	if line := p.line(); !strings.HasPrefix(line, "[2,") {
+		t.Errorf("reply = %s, want WELCOME", line)
 	}
 }
 

@@ -9,6 +9,7 @@ import (
 
 const (
 	emptyTopic            = "-"       // how a typed command names the topic "", the player's own
+	maxLoginMistakes      = 5         // the last of these closes the connection
 	maxPendingCommands    = 128       // commands that may wait for their replies
 	maxCachedPayloads     = 64        // number of pushes and replies in the cache
 	maxCacheBytes         = 128 << 10 // their size in total, in bytes
@@ -18,6 +19,7 @@ const (
 // textCommandSession is the state of a connection in word mode, in which a person types commands as lines of text. Conn.mu guards it.
 type textCommandSession struct {
 	topic              string           // the topic that was joined last
+	loginMistakes      int              // rejected lines before hello
 	ref                uint64           // the ref of the last command
 	pending            []pendingCommand // commands without a reply, oldest first
 	cache              []cachedPayload  // newest last

@@ -20,7 +20,11 @@ func TestThrottle_DoesNotExtendDeadlines(t *testing.T) {
 	c := awaitConn(t, s)
 	p.sendAndAwaitRead(s, []byte("ping\n"))
 
-	for range s.opt.HelloTimeout/time.Second - 1 {
+	timeout := typingTimeout
+	if underTest != nil {
+		timeout = s.opt.HelloTimeout
+	}
+	for range timeout/time.Second - 1 {
 		s.clock.advance(time.Second)
 		p.send(bytes.Repeat([]byte("\n"), 2*maxWastedFrames))
 		testkit.Await(t, "reading is paused", func() bool { return c.readerWakeupAt.Load() > s.clock.now() })

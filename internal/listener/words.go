@@ -1,6 +1,7 @@
 package listener
 
 import (
+	"bytes"
 	"cmp"
 	"errors"
 	"fmt"
@@ -58,9 +59,11 @@ func findCommand(words []textCommand, name string) *textCommand {
 // handleCommandLine handles one command. If the command makes a call, its CALL frame is appended to calls.
 func (c *Conn) handleCommandLine(in *readState, calls, line []byte) (updatedCalls []byte) {
 	name, args, _ := strings.Cut(strings.TrimSpace(string(line)), " ")
-	switch w := findCommand(c.srv.commands, name); {
+	switch w := cmp.Or(findCommand(c.srv.commands, name), findCommand(c.srv.commands, strings.ToLower(name))); {
+	case !c.hasHello && bytes.HasPrefix(line, proxyText): // an unknown load balancer, whose clients would all share its address
+		in.stopWithGoaway(protocol.CodeHelloRequired, helloRequiredText)
 	case !c.hasHello && (w == nil || !w.allowedBeforeHello):
-		in.stopWithGoaway(protocol.CodeHelloRequired, `the first command must be: hello <name>`)
+		c.rejectLoginMistake(in, protocol.CodeHelloRequired, helloRequiredText)
 	case w == nil:
 		c.replyUsageError(in, fmt.Sprintf("unknown command %.40q, try: help", name))
 	default:
@@ -69,6 +72,23 @@ func (c *Conn) handleCommandLine(in *readState, calls, line []byte) (updatedCall
 		}
 	}
 	return calls
+}
+
+const helloRequiredText = "the first command must be: hello <name>"
+
+// rejectLoginMistake replies to a mistyped line before the login. After maxLoginMistakes it closes the connection, because the client
+// probably speaks another protocol.
+func (c *Conn) rejectLoginMistake(in *readState, code protocol.Code, text string) {
+	c.mu.Lock()
+	c.words.loginMistakes++
+	mayRetry := c.words.loginMistakes < maxLoginMistakes
+	c.mu.Unlock()
+
+	if mayRetry {
+		c.replyUnlessRateLimited(in, formatFailure(code, text))
+	} else {
+		in.stopWithGoaway(code, text)
+	}
 }
 
 func (c *Conn) runHelpCommand(in *readState, _ string) *commandCall {
@@ -94,8 +114,11 @@ func (c *Conn) runHelloCommand(in *readState, args string) *commandCall {
 	}
 
 	h := protocol.Hello{V: protocol.Version, Name: args, HasName: true}
-	if isName := c.srv.opt.AnyName && protocol.ValidPlayer(args); c.srv.opt.Authenticate != nil && !isName {
+	if isName := c.srv.opt.AnyName && len(args) <= protocol.MaxPlayer; c.srv.opt.Authenticate != nil && !isName {
 		h = protocol.Hello{V: protocol.Version, Token: args, HasToken: true}
+	} else if !protocol.ValidPlayer(args) {
+		c.rejectLoginMistake(in, protocol.CodeBadName, errName.Error())
+		return nil
 	}
 
 	c.mu.Lock()

@@ -36,6 +36,11 @@ func awaitEnd(t *testing.T, c net.Conn) {
 	}
 }
 
+// balancer stands in for clients on other machines. On loopback, a silent client has a minute to type its login.
+var balancer = net.Dialer{LocalAddr: &net.TCPAddr{IP: net.IPv4(127, 0, 0, 2)}}
+
+const trustBalancer = "--proxy-networks=127.0.0.2/32"
+
 // silent is a client that does not complete what it begins.
 type silent struct {
 	name  string
@@ -50,15 +55,24 @@ type silent struct {
 // begins, also with TLS. After the login it must close a client that does not complete a frame within ten seconds.
 func TestSlowloris_TimesOut(t *testing.T) {
 	t.Parallel()
-	n := start(t)
+	n := start(t, trustBalancer)
+	remote := func(t *testing.T) net.Conn {
+		c, err := balancer.Dial("tcp", n.Players)
+		testkit.Must(t, err)
+		t.Cleanup(func() { _ = c.Close() })
+		_ = c.SetDeadline(time.Now().Add(testkit.Timeout))
+		_, err = io.WriteString(c, "PROXY TCP4 203.0.113.7 127.0.0.1 4711 7300\r\n")
+		testkit.Must(t, err)
+		return c
+	}
 	cases := []silent{
-		{name: "nothing"},
+		{name: "nothing", open: remote},
 		{name: "half a length", first: "\x00\x00"},
 		{name: "a binary HELLO byte by byte", first: "\x00\x00\x04\x00", drip: "\x92\x01\x81", says: "hello_timeout"},
 		{name: "a JSON HELLO byte by byte", first: "[", drip: "1, ", says: "hello_timeout"},
-		{name: "a word byte by byte", first: "h", drip: "e", says: "hello_timeout"},
-		{name: "words, but no hello", first: "help\n", drip: "\n", says: "hello_timeout"},
-		{name: "a request byte by byte", first: "G", drip: "E"},
+		{name: "a word byte by byte", open: remote, first: "h", drip: "e", says: "hello_timeout"},
+		{name: "words, but no hello", open: remote, first: "help\n", drip: "\n", says: "hello_timeout"},
+		{name: "a request byte by byte", open: remote, first: "G", drip: "E"},
 	}
 
 	if tier.IsFull() {
@@ -157,7 +171,7 @@ func TestSilentCrowd(t *testing.T) {
 		t.Parallel()
 	}
 
-	n := start(t)
+	n := start(t, trustBalancer)
 	if got := openFiles(); got < size+1000 {
 		t.Fatalf("open file limit = %d, want at least %d", got, size+1000)
 	}
@@ -173,7 +187,7 @@ func TestSilentCrowd(t *testing.T) {
 	}()
 
 	for i := range size {
-		c, err := net.Dial("tcp", n.Players)
+		c, err := []*net.Dialer{&balancer, {}, {}}[i%3].Dial("tcp", n.Players)
 		if err != nil {
 			t.Fatalf("connection %d: %v", i, err)
 		}
