@@ -83,28 +83,25 @@ soak: ## MINUTES (10) of random faults under load; prints its seed and timeline
 	GAMED_TIER=full GAMED_MINUTES=$(MINUTES) GAMED_SEED=$${GAMED_SEED:-$$(date +%s)} \
 		go test -tags integration -count=1 -v -timeout 0 ./test/faults -run '^TestSoak$$/$(CASES)'
 
-bin/gamed-load: build FORCE
-	$(BUILD) -o $@ ./loadtest/cmd/gamed-load
-
 .PHONY: FORCE
 FORCE:
 
 # The limits are for two cores that the nodes, the players and other work share. They find a cluster that stalls, not one that got 10 % slower.
 # Like all times they are judged only with GAMED_TIER=full. LOAD_FLAGS overrides them.
 P99 = $(if $(filter full,$(GAMED_TIER)),--max-p99 $(1))
-LOAD := bin/gamed-load
-loadtest: bin/gamed-load ## short load tests: a show and deposits with a kill, chat, logins
-	$(LOAD) show --gamed bin/gamed --players 500 --generators 2 --questions 4 --fault '2s:kill n2' $(call P99,1s) --max-errors 0.1% $(LOAD_FLAGS)
-	$(LOAD) show --gamed bin/gamed --kind elimination --players 300 --islands 2 --branches 4 --questions 2 --fault '1s:kill n2' --max-errors 0.1% $(LOAD_FLAGS)
-	$(LOAD) bank --gamed bin/gamed --stages '1s:0-1000, 4s:1000' --fault '2s:kill n2' $(call P99,1s) --max-errors 0.1% $(LOAD_FLAGS)
-	$(LOAD) chat --gamed bin/gamed --stages 4s:200 $(call P99,250ms) --max-errors 0.1% $(LOAD_FLAGS)
-	$(LOAD) connect-storm --gamed bin/gamed --players 1000 --stages 2s:500 $(call P99,500ms) --max-errors 0.1% $(LOAD_FLAGS)
+LOAD := bin/gamed load
+loadtest: build ## short load tests: a show and deposits with a kill, chat, logins
+	$(LOAD) show --players 500 --generators 2 --questions 4 --fault '2s:kill n2' $(call P99,1s) --max-errors 0.1% $(LOAD_FLAGS)
+	$(LOAD) show --kind elimination --players 300 --islands 2 --branches 4 --questions 2 --fault '1s:kill n2' --max-errors 0.1% $(LOAD_FLAGS)
+	$(LOAD) bank --stages '1s:0-1000, 4s:1000' --fault '2s:kill n2' $(call P99,1s) --max-errors 0.1% $(LOAD_FLAGS)
+	$(LOAD) chat --stages 4s:200 $(call P99,250ms) --max-errors 0.1% $(LOAD_FLAGS)
+	$(LOAD) connect-storm --players 1000 --stages 2s:500 $(call P99,500ms) --max-errors 0.1% $(LOAD_FLAGS)
 
 # ALONE runs a command in a new network, where that is allowed. Otherwise Docker's firewall remembers each connection, and its table fills up.
 ALONE = $(if $(shell unshare -rn ip link set lo up 2>/dev/null && echo works),unshare -rn sh -c 'ip link set lo up && exec "$$@"' --)
-big-show: bin/gamed-load ## 12,000 players with TLS on 4 nodes, one of them killed; writes bin/big-show.html
+big-show: build ## 12,000 players with TLS on 4 nodes, one of them killed; writes bin/big-show.html
 	rm -rf bin/big-show
-	$(ALONE) $(LOAD) show --gamed bin/gamed --players 12000 --branches 4 --nodes 4 --node-arg='--data-dir=bin/big-show/{node}' \
+	$(ALONE) $(LOAD) show --players 12000 --branches 4 --nodes 4 --node-arg='--data-dir=bin/big-show/{node}' \
 		--secure --websocket --round-trip 100ms --at-once \
 		--questions 2 --seconds 20 --pause 5 --fault '7s:kill n2' --max-errors 0% --html bin/big-show.html $(LOAD_FLAGS)
 	rm -rf bin/big-show
@@ -130,19 +127,19 @@ fuzz:
 bench: build ## measure next to C, Redis, PostgreSQL and Erlang, into docs; 13 minutes, or FULL=1
 	$(MAKE) -s -C loadtest/bench
 	$(BUILD) -o bin/faulty ./loadtest/bench/faulty
-	loadtest/bench/performance.py --gamed bin/gamed --faulty bin/faulty --docs docs $(if $(FULL),--full)
+	loadtest/bench/performance.py --faulty bin/faulty --docs docs $(if $(FULL),--full)
 
 # The costs of a show, and RUNS (3) duels of each kind with C. It fails when a limit is missed. RUNS=0 checks only the counts, in 4 minutes.
 bench-check: build
 	$(MAKE) -s -C loadtest/bench
 	GAMED_TIER=full go test -tags integration -count=1 -v ./internal/player -run CostsLittle
-	loadtest/bench/performance.py --gamed bin/gamed --check $(RUNS)
+	loadtest/bench/performance.py --check $(RUNS)
 
 .PHONY: pgo
 # Records the profile with which build optimizes; half a minute on an idle machine.
 pgo: build
 	$(MAKE) -s -C loadtest/bench
-	loadtest/bench/pgo.py --gamed bin/gamed --out loadtest/bench/cpu.pgo
+	loadtest/bench/pgo.py --out loadtest/bench/cpu.pgo
 
 # The manifests, decoded strictly and tried with this binary; a module of its own.
 kubernetes-test: build

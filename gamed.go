@@ -119,9 +119,8 @@ func (o Options) addCommands(root *cobra.Command, e *cli.Env) {
 	}
 }
 
-// newLoadCommand returns the load command. It has flags, signals and exit codes of its own, which it shares with gamed-load.
 func newLoadCommand(name string, scenarios []loadtest.Scenario) *cobra.Command {
-	program := command.Program{Name: name, IsServer: true,
+	program := command.Program{Name: name,
 		Example: `  PROGRAM --players 2000 --fault '5s:kill n2; 10s:start n2'   # three nodes of this program; one dies and comes back
   PROGRAM --stages '30s:0-5000, 2m:5000' --html report.html   # up to 5,000 turns a second, and a page with charts
   PROGRAM --addr 10.0.0.1:7300 --max-p99 50ms                 # a cluster that is running; exit code 1 when it is slower
@@ -130,10 +129,7 @@ func newLoadCommand(name string, scenarios []loadtest.Scenario) *cobra.Command {
 	for _, s := range scenarios {
 		program.Scenarios = append(program.Scenarios, command.ScenarioOf(s))
 	}
-
-	return &cobra.Command{Use: "load", Short: "Play many players against a cluster, break its nodes, and check the outcome",
-		GroupID: "write", DisableFlagParsing: true,
-		RunE: func(_ *cobra.Command, args []string) error { return cli.ExitWith(program.Main(args)) }}
+	return program.Command()
 }
 
 var errBadToken = errors.New("the token is not accepted")

@@ -81,7 +81,7 @@ func TestScenario_FailureNeverPasses(t *testing.T) {
 			}
 
 			scenario := command.ScenarioOf(loadtest.Scenario{Name: "count", Players: 5, Stages: "500ms:60", Play: play})
-			program := command.Program{Name: "counter load", IsServer: true, Scenarios: []command.Scenario{scenario}}
+			program := command.Program{Name: "counter load", Scenarios: []command.Scenario{scenario}}
 			var out strings.Builder
 			code := program.Run(t.Context(), []string{"--addr", addr, "--seed", "1"}, nil, &out, &out)
 			if code != c.code || !strings.Contains(out.String(), c.says) {

@@ -19,6 +19,6 @@ func TestScenario_CannotShadowCommand(t *testing.T) {
 	}()
 
 	scenario := command.ScenarioOf(loadtest.Scenario{Name: "verify", Play: func(context.Context, *loadtest.Player) error { return nil }})
-	program := command.Program{IsServer: true, Scenarios: []command.Scenario{scenario}}
+	program := command.Program{Scenarios: []command.Scenario{scenario}}
 	program.Run(t.Context(), []string{"--help"}, nil, io.Discard, io.Discard)
 }

@@ -22,7 +22,7 @@ self=$(cd "$(dirname "$0")" && pwd)/drill.sh
 cd "${self%/*}/../.."
 players=${PLAYERS:-1000} hold=${HOLD:-40}
 
-# fault BEGIN END [FLAG…] lets players play through a fault. gamed-load undoes the fault also when it is interrupted.
+# fault BEGIN END [FLAG…] lets players play through a fault. gamed load undoes the fault also when it is interrupted.
 fault() { "${load[@]}" --stages "$((hold + 3))s:$players" --fault "1s:$1; $((hold + 1))s:$2" "${@:3}"; }
 crash() { fault "kill gamed-2" "start gamed-2"; }
 silent() { "${load[@]}" --stages "$((hold + 3))s:$players" --fault "1s:stop gamed-2 ${hold}s"; }
@@ -56,7 +56,7 @@ try_backup() (
 	bin/gamed serve --cluster drill --data-dir "$dir/data" --{listen,mesh,gossip,admin}=127.0.0.1:0 >"$dir/ready" 2>/dev/null &
 	await 20 grep -q '"admin"' "$dir/ready" || exit
 	admin=$(grep -o '"admin":"[^"]*' "$dir/ready" | cut -d'"' -f4)
-	# gamed-load also logs in a player "first-…", who has no account.
+	# gamed load also logs in a player "first-…", who has no account.
 	player=$(bin/gamed players --cursor saver --limit 1 -o json | grep -o '"player": *"[^"]*' | cut -d'"' -f4)
 	await 20 bin/gamed check --admin "$admin" && await 20 bin/gamed state "$player" bank: --admin "$admin"
 )
@@ -67,7 +67,7 @@ during() {
 	"${load[@]}" --stages "20m:$players" "${@:2}" &
 	local pid=$!
 	await 60 playing && "$1" && await 60 bin/gamed check || status=1
-	kill $pid # gamed-load then judges what has happened so far
+	kill $pid # gamed load then judges what has happened so far
 	wait $pid || :
 	grep -q '^verdict.*exact' "$report" && return $status
 }
@@ -134,9 +134,9 @@ read -r proxy project < <(docker ps --format '{{.ID}} {{.Label "com.docker.compo
 }
 GAMED_SERVER=$(docker port "$proxy" 7303)
 export GAMED_SERVER
-load=(bin/gamed-load bank --compose "$project" --players "$players")
+load=(bin/gamed load bank --compose "$project" --players "$players")
 
-make --silent bin/gamed-load
+make --silent build
 report=$(mktemp)
 trap 'rm -f "$report"' EXIT
 failed=0

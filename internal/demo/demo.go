@@ -111,7 +111,7 @@ type demo struct {
 	sides [][]*demoNode // the sides of the current network partition; used by the prompt's goroutine alone
 
 	unplugRequests   chan *demoNode // nodes whose plug a visitor of the quiz page pulls, for the prompt's goroutine
-	loadToolCommands chan string    // commands from gamed-load, for the same goroutine
+	loadToolCommands chan string    // commands from gamed load, for the same goroutine
 
 	outMu sync.Mutex // guards env.Stdout
 

@@ -66,7 +66,7 @@ func (d *demo) handleKillRequest(w http.ResponseWriter, r *http.Request) {
 	http.Error(w, "This node is gone already.", http.StatusNotFound)
 }
 
-// handleCommandRequest passes a command line to the demo's prompt, as if it were typed there. gamed-load injects its faults this way. The
+// handleCommandRequest passes a command line to the demo's prompt, as if it were typed there. gamed load injects its faults this way. The
 // response is sent when the prompt has taken the line, and lists the nodes that run at that moment.
 func (d *demo) handleCommandRequest(w http.ResponseWriter, r *http.Request) {
 	line := r.FormValue("line")

@@ -21,6 +21,7 @@ func Program() cli.Program {
 func addCommands(root *cobra.Command, e *cli.Env) {
 	root.Example = "  gamed demo                                   # see a cluster of three play, kill a node, split it\n" +
 		"  gamed show start questions.csv               # host a quiz show tonight\n" + root.Example
+	root.AddCommand(LoadTest().Command())
 	for _, cmd := range []*cobra.Command{newDemo(e), newIngest(e)} {
 		cmd.GroupID = "play"
 		root.AddCommand(cmd)

@@ -76,7 +76,7 @@ var families = map[string]int{
 	"internal/testkit":            20,
 	"test/reference":              22,
 	"cmd":                         20,
-	"internal/demo":               18,
+	"internal/demo":               19,
 	"internal/loadtest":           15,
 	"show":                        17,
 	"internal/show":               16,

@@ -50,7 +50,7 @@ func (k faultKind) drawTimeLine(random *rand.Rand, showTime time.Duration) strin
 	return strings.NewReplacer(words...).Replace(k.timeLine)
 }
 
-// This test plays shows on real processes, each with a fault at a random moment. The checker of gamed-load compares each
+// This test plays shows on real processes, each with a fault at a random moment. The checker of gamed load compares each
 // player's lives, points and prize with what the player did. The seeds cycle through the kinds of fault, with and without points.
 func TestShow_FairUnderRandomFaults(t *testing.T) {
 	long(t)

@@ -128,7 +128,7 @@ func (p Program) serveLeader(ctx context.Context, conn *net.TCPConn, key []byte)
 		return err
 	}
 
-	child, err := startGenerator(p.generatorArgs(), file, nil)
+	child, err := startGenerator(generatorArgs, file, nil)
 	if err != nil {
 		return err
 	}

@@ -58,14 +58,13 @@ func (o *options) registerFlags(f *pflag.FlagSet) {
 			"mean `TIME` between two turns of a player; it replaces the rates of --stages, whose length stays")
 	}
 
-	if !o.program.IsServer {
+	if o.program.HasPayloadFlag {
 		f.IntVar(&o.payload, "payload", 0, "`BYTES` in each call, where the game allows it")
 	}
 	f.Uint64Var(&o.seed, "seed", 0, "random seed, to repeat an earlier run (default: a new one each time)")
 	f.StringVar(&o.faults, "fault", "", "inject these faults, as `TIME:ACTION; …`: kill n2, start n2, drain n2, stop n2 8s, "+
 		"stop n2 (never resumes), split n1|n2,n3, heal")
-	o.nodes.isServer = o.program.IsServer
-	o.fleet.args = o.program.generatorArgs()
+	o.fleet.args = generatorArgs
 	o.nodes.registerFlags(f)
 	o.access.registerFlags(f)
 	o.fleet.registerFlags(f)
@@ -150,12 +149,12 @@ func (o *options) playAndReport(ctx context.Context, commandLine []string, stop 
 		}
 		defer os.RemoveAll(dir)
 
-		nodeArgs, generatorArgs, err := o.access.createSecrets(dir)
+		nodeArgs, secretArgs, err := o.access.createSecrets(dir)
 		if err != nil {
 			return fmt.Errorf("--secure: %w", err)
 		}
 		o.nodes.args = append(nodeArgs, o.nodes.args...)
-		commandLine = slices.Concat(commandLine, generatorArgs)
+		commandLine = slices.Concat(commandLine, secretArgs)
 	}
 
 	site, err := o.buildSite()
@@ -224,22 +223,16 @@ type nodeOptions struct {
 	binary, logDir string
 	compose, demo  string
 	count          int
-	isServer       bool // this executable can be a node
 
-	target   cluster.Target // nil: only addresses are known
-	buildDir string         // temporary folder with the binary; "": there is none
-	lab      *netlab.Lab
+	target cluster.Target // nil: only addresses are known
+	lab    *netlab.Lab
 }
 
 func (o *nodeOptions) registerFlags(f *pflag.FlagSet) {
 	f.StringSliceVar(&o.addrs, "addr", nil, "players' `HOST:PORT` of nodes that are running; default: start some on free ports of loopback")
 	f.StringVar(&o.compose, "compose", "", "play on the containers of this compose `PROJECT`, which is named after its directory")
 	f.StringVar(&o.demo, "demo", "", "play on the gamed demo that has its quiz page at this `URL`")
-	defaultBinary := "build it from the tree"
-	if o.isServer {
-		defaultBinary = "this program"
-	}
-	f.StringVar(&o.binary, "gamed", "", "start nodes from this `FILE` (default: "+defaultBinary+")")
+	f.StringVar(&o.binary, "gamed", "", "start nodes from this `FILE` (default: this program)")
 	f.IntVar(&o.count, "nodes", 3, "how many nodes to start; they are named n1, n2, …")
 	f.StringArrayVar(&o.args, "node-arg", nil, "extra `FLAG` for each node, such as --data-dir=data/{node}; repeat for more")
 	f.StringVar(&o.logDir, "log-dir", "", "keep the nodes' logs in this `FOLDER`")
@@ -302,19 +295,9 @@ func (o *nodeOptions) startLocalNodes(ctx context.Context, log *slog.Logger, fau
 	}
 
 	binary := o.binary
-	if binary == "" && o.isServer {
+	if binary == "" {
 		if binary, err = os.Executable(); err != nil {
 			return nil, fmt.Errorf("find this program: %w; name it with --gamed", err)
-		}
-	}
-	if binary == "" {
-		dir, err := os.MkdirTemp("", "gamed-load")
-		if err != nil {
-			return nil, fmt.Errorf("build gamed: %w", err)
-		}
-		o.buildDir = dir
-		if binary, err = cluster.Build(ctx, dir); err != nil {
-			return nil, fmt.Errorf("%w\nname a binary with --gamed, or running nodes with --addr", err)
 		}
 	}
 
@@ -338,9 +321,6 @@ func (o *nodeOptions) close() (err error) {
 	}
 	if o.lab != nil {
 		_ = o.lab.Close() // the next lab removes what is left
-	}
-	if o.buildDir != "" {
-		_ = os.RemoveAll(o.buildDir) // the system removes what is left
 	}
 	return err
 }

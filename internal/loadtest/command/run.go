@@ -1,5 +1,5 @@
-// Package command is the command line of a load test: of gamed-load, and of the load command in a server with scenarios. It starts or finds
-// the nodes, spreads the players over processes, and writes the reports.
+// Package command is the load command of a server. It starts or finds the nodes, spreads the players over processes, and writes the
+// reports.
 //
 // Exit codes: 0 success, 1 a guarantee was violated or a limit was exceeded, 2 usage error, 3 no node could be reached, 130 interrupted.
 package command
@@ -19,6 +19,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"gamed/internal/cli"
 	"gamed/internal/loadtest/cluster"
 )
 
@@ -37,17 +38,24 @@ var (
 	errInterrupted = errors.New("interrupted")
 )
 
-// Program is a load tool.
+// Program is a server's load command. It starts nodes and generators from its own executable. The first scenario is the default.
 type Program struct {
 	Name      string // in help and errors, such as "mygame load"
 	Example   string // for the help; PROGRAM stands for Name
 	Scenarios []Scenario
 
-	// IsServer means that the executable is a server, and this is its load command. The nodes are then started from it, and the first
-	// scenario is the default.
-	IsServer bool
+	HasPayloadFlag bool // the scenarios can vary the size of their calls
+
 	// Commands returns further commands; it may be nil. They must end when stop is closed.
 	Commands func(stop <-chan struct{}) []*cobra.Command
+}
+
+// Command returns the entry in the server's command tree. It passes its arguments to Main, which has its own flags, signals and exit codes.
+func (p Program) Command() *cobra.Command {
+	cmd := &cobra.Command{Use: "load", Short: "Run a load test, inject faults, and check the results", GroupID: "play",
+		Long: "For the scenarios and flags, run " + p.Name + " --help.", DisableFlagParsing: true}
+	cmd.RunE = func(_ *cobra.Command, args []string) error { return cli.ExitWith(p.Main(args)) }
+	return cmd
 }
 
 // Main runs the command line, and returns the exit code. The first SIGINT or SIGTERM ends the load, so that the results so far can be
@@ -113,18 +121,14 @@ func (p Program) newRootCommand(args []string, stdout, stderr io.Writer, play fu
 
 	scenarios := append(slices.Clone(p.Scenarios), newVerifyScenario())
 	const long = "Load test a cluster, and check what its players received. Without --addr or --compose it starts nodes of its own."
-	root := &cobra.Command{Long: long}
-	if p.IsServer {
-		root = newCommand(scenarios[0])
-		root.Long = long + "\nWithout a command it plays the scenario " + scenarios[0].Name + "."
-	}
-
+	root := newCommand(scenarios[0])
+	root.Long = long + "\nWithout a command it plays the scenario " + scenarios[0].Name + "."
 	root.Use = "load"
 	root.Annotations = map[string]string{cobra.CommandDisplayNameAnnotation: p.Name}
 	root.Example = strings.ReplaceAll(p.Example, "PROGRAM", p.Name)
 	root.SilenceUsage = true
 	root.SilenceErrors = true
-	root.CompletionOptions.DisableDefaultCmd = p.IsServer
+	root.CompletionOptions.DisableDefaultCmd = true
 	root.SetArgs(append([]string{}, args...)) // if args is nil, cobra would use os.Args
 	root.SetOut(stdout)
 	root.SetErr(stderr)
@@ -135,13 +139,8 @@ func (p Program) newRootCommand(args []string, stdout, stderr io.Writer, play fu
 	return root
 }
 
-// generatorArgs returns the arguments that make the executable a generator.
-func (p Program) generatorArgs() []string {
-	if p.IsServer {
-		return []string{"load", "generator"}
-	}
-	return []string{"generator"}
-}
+// generatorArgs make the executable a generator.
+var generatorArgs = []string{"load", "generator"}
 
 // newScenarioCommand returns the command of a scenario.
 func newScenarioCommand(o *options, play func(context.Context, *options) error) *cobra.Command {

@@ -1,4 +1,4 @@
-// Package scenario contains the scenarios of gamed-load. They use package loadtest, like those of any other game: echo.go is the shortest.
+// Package scenario contains the scenarios of gamed load. They use package loadtest, like those of any other game: echo.go is the shortest.
 // [PlayBank], [PlayChat] and [PlayRoam] also record what every player sent and received, for a checker of package check.
 //
 // Only [PlayShow] uses package crowd directly. A show has no turns: its questions set the time, and the players of all processes are

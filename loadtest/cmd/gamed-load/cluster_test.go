@@ -19,6 +19,7 @@ import (
 
 	"gamed/client"
 	"gamed/internal/config"
+	"gamed/internal/demo"
 	"gamed/internal/loadtest/command"
 	"gamed/internal/loadtest/report"
 	"gamed/internal/part"
@@ -42,7 +43,7 @@ func serve(t *testing.T, args ...string) (addr string, end func()) {
 	done := make(chan int, 1)
 	go func() {
 		defer in.Close()
-		done <- newProgram().Run(context.Background(), append(args, "--listen", "127.0.0.1:0"), stop, in, io.Discard)
+		done <- demo.LoadTest().Run(context.Background(), append(args, "--listen", "127.0.0.1:0"), stop, in, io.Discard)
 	}()
 
 	end = sync.OnceFunc(func() {
@@ -69,7 +70,7 @@ func write(t *testing.T, text string) string {
 // The players of three processes play one show. Its counts are correct only if the checker has the records of all three.
 func TestGenerators_ShareShowThroughKill(t *testing.T) {
 	t.Parallel()
-	r := exact(t, "show --players 91 --generators 3 --questions 1 --seconds 5 --gamed "+os.Args[0], "--fault", "500ms:kill n2")
+	r := exact(t, "show --players 91 --generators 3 --questions 1 --seconds 5", "--fault", "500ms:kill n2")
 	if r.Generators != 3 || r.Players != 91 || r.Winners == 0 || r.Recovery.Count != 91 || len(r.Faults) != 1 ||
 		r.Faults[0].Fault != "kill n2" {
 		t.Errorf("report = %+v, want 3 generators, 91 recovered players, winners and the fault kill n2", r)

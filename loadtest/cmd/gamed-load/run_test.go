@@ -32,10 +32,10 @@ func TestMain(m *testing.M) {
 	case len(os.Args) < 2 || strings.HasPrefix(os.Args[1], "-"):
 		_ = flag.Set("test.parallel", "8") // the tests mostly wait
 		goleak.VerifyTestMain(m)
-	case os.Args[1] == "generator":
-		main()
-	default:
+	case os.Args[1] == "certs" || os.Args[1] == "token" || os.Args[1] == "demo":
 		os.Exit(demo.Program().Main(os.Args[1:]))
+	default:
+		main()
 	}
 }
 
@@ -70,7 +70,7 @@ func load(t *testing.T, stop <-chan struct{}, args ...string) (code int, out, er
 	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 	defer cancel()
 	var o, e strings.Builder
-	code = newProgram().Run(ctx, args, stop, &o, &e)
+	code = demo.LoadTest().Run(ctx, args, stop, &o, &e)
 	return code, o.String(), e.String()
 }
 

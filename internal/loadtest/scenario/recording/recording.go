@@ -1,4 +1,4 @@
-// Package recording records the calls of real clients in a file, and reads such files for `gamed-load replay`.
+// Package recording records the calls of real clients in a file, and reads such files for `gamed load replay`.
 //
 //	err := recording.Record(ctx, listener, "127.0.0.1:7300", file) // clients connect to the listener instead of the node
 //	sessions, err := recording.ReadFile("sessions.jsonl")
@@ -65,7 +65,7 @@ func ReadFile(name string) ([]Session, error) {
 	}
 
 	if len(sessions) == 0 {
-		return nil, fmt.Errorf("%s has no calls: record some with gamed-load record", name)
+		return nil, fmt.Errorf("%s has no calls: record some with gamed load record", name)
 	}
 	for _, s := range sessions {
 		slices.SortStableFunc(s, func(a, b Call) int { return cmp.Compare(a.AtMS, b.AtMS) })
