@@ -32,7 +32,7 @@ func TestPage_RendersInBrowser(t *testing.T) {
 		t.Errorf("%d charts, want 6", n)
 	}
 
-	for _, want := range []string{"BROKEN", "<dd>20,030</dd>", "<td>kill b</td><td>0:10</td><td>40</td>",
+	for _, want := range []string{"FAILED", "<dd>20,030</dd>", "<td>kill b</td><td>0:10</td><td>40</td>",
 		"&lt;b&gt;ann", "<td>busy</td><td>30</td>"} {
 		if !strings.Contains(dom, want) {
 			t.Errorf("%q is missing in %s", want, dom)

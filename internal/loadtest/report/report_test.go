@@ -32,7 +32,8 @@ func TestReport(t *testing.T) {
 		t.Fatal(err)
 	}
 
-	for _, want := range []string{"BROKEN: lost 1, doubled 1, wrong 0", "money_extra: 1", "ann has 100, due are 50", "busy 1, ok 8"} {
+	for _, want := range []string{"FAILED: 1 result lost, 1 result duplicated.", "money_extra: 1", "ann has 100, due are 50",
+		"1 busy: failed calls"} {
 		if !strings.Contains(text.String(), want) {
 			t.Errorf("%q is missing in\n%s", want, text.String())
 		}
@@ -63,7 +64,8 @@ func TestReport_UnfairnessFailsShow(t *testing.T) {
 		t.Fatalf("OK = %v, write error = %v, want false and nil", r.OK, err)
 	}
 
-	for _, want := range []string{"BROKEN: lost 0, doubled 0, wrong 0, wronged 2; not judged 5", "not judged lives: 4", "excused    3 players",
+	for _, want := range []string{"FAILED: 2 players unfairly lost a life, points or a prize. 5 timing checks were skipped",
+		"4 checks of players' lives", "excused    3 players",
 		"0.0, 6.2 s; the questions took 0.3, 6.5 s longer", `"wronged": 2`, `"stoppage_ms": 6200`} {
 		if !strings.Contains(text.String(), want) {
 			t.Errorf("%q is missing in\n%s", want, text.String())
@@ -77,7 +79,7 @@ func TestReport_WarnsOfUnsentCalls(t *testing.T) {
 		t.Fatal(err)
 	}
 
-	const notJudged, slowCluster = "SPEED NOT JUDGED: the generator was too slow", "the cluster was too slow"
+	const notJudged, slowCluster = "speed was not measured", "The cluster was too slow"
 	for name, c := range map[string]struct {
 		lateMS  float64
 		refused int64

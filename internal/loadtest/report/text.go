@@ -9,6 +9,7 @@ import (
 	"text/tabwriter"
 
 	"gamed/internal/loadtest/report/measure"
+	"gamed/protocol"
 )
 
 // maxLatenessMS is how late the generator may begin calls. Above it, the latencies say more about the generator than about the cluster.
@@ -26,14 +27,7 @@ func (r *Report) WriteText(w io.Writer) error {
 	}
 
 	line("calls", "%s, %s a second; %v", formatCount(r.Calls), formatCount(int64(r.PerSecond)), r.Answer)
-	if len(r.Codes) > 1 || r.Errors > 0 {
-		var codes []string
-		for _, code := range slices.Sorted(maps.Keys(r.Codes)) {
-			codes = append(codes, code+" "+formatCount(r.Codes[code]))
-		}
-		line("", "%s", strings.Join(codes, ", "))
-	}
-
+	r.writeCodes(line)
 	line("offered", "%s scheduled, %s sent", formatCount(r.Calls), formatCount(r.Calls-r.Codes[measure.Unsent]))
 	line("bytes", "%s sent, %s received", formatBytes(r.Sent), formatBytes(r.Received))
 	r.writeEvents(line)
@@ -59,7 +53,8 @@ func (r *Report) WriteText(w io.Writer) error {
 		line("TOO SLOW", "%s", r.ExplainUnsentTurns())
 	}
 	for _, name := range slices.Sorted(maps.Keys(r.NotJudged)) {
-		line("not judged", "%s: %s, because the generator itself was late", name, formatCount(r.NotJudged[name]))
+		line("skipped", "%s checks of players' %s: the load generator ran late, which can explain the difference. "+
+			"Use fewer --players, or more machines (--agents)", formatCount(r.NotJudged[name]), name)
 	}
 	if r.LogErrors > 0 {
 		line("WARNING", "%d errors in the nodes' logs; use --log-dir to keep the logs", r.LogErrors)
@@ -83,41 +78,86 @@ func (r *Report) WriteText(w io.Writer) error {
 	return nil
 }
 
-// Verdict is the result in a few words.
+// Verdict is the result in plain words. It begins with PASSED, FAILED or INTERRUPTED.
 func (r *Report) Verdict() string {
-	counts := fmt.Sprintf("lost %d, doubled %d, wrong %d", r.Lost, r.Doubled, r.Wrong)
-	if r.Scenario == "show" {
-		counts += fmt.Sprintf(", wronged %d", r.Wronged)
+	var text string
+	switch {
+	case len(r.Violations) > 0 && !r.OK:
+		text = "FAILED: " + r.describeViolations()
+	case r.Interrupted && r.Scenario == "show":
+		return "INTERRUPTED: a show can only be checked at its end."
+	case len(r.Exceeded) > 0:
+		text = "FAILED: " + strings.Join(r.Exceeded, "; ")
+	case len(r.Violations) > 0:
+		text = "PASSED within --max-lost: " + r.describeViolations()
+	case r.Interrupted:
+		text = "INTERRUPTED: until then, nothing was lost, duplicated or wrong"
+	default:
+		text = "PASSED: the results are exact. Nothing was lost, duplicated or wrong"
 	}
 
-	notJudged := int64(0)
+	var skipped int64
 	for _, n := range r.NotJudged {
-		notJudged += n
+		skipped += n
 	}
-	if notJudged > 0 {
-		counts += fmt.Sprintf("; not judged %d", notJudged)
+	if skipped > 0 {
+		text += ". " + formatCount(skipped) + " timing checks were skipped, because the load generator ran late"
 	}
 
 	switch r.TooSlow {
 	case GeneratorTooSlow:
-		counts += "; SPEED NOT JUDGED: the generator was too slow"
+		text += ". The cluster's speed was not measured, because the load generator was too slow"
 	case ClusterTooSlow:
-		counts += "; the cluster was too slow for this load"
+		text += ". The cluster was too slow for this load"
 	}
+	return text + "."
+}
 
-	switch {
-	case len(r.Violations) > 0 && r.Lost+r.Doubled+r.Wrong+r.Wronged == 0:
-		return fmt.Sprintf("BROKEN: %v; %s", r.Violations[0].Kind, counts)
-	case len(r.Violations) > 0 && !r.OK:
-		return "BROKEN: " + counts
-	case r.Interrupted && r.Scenario == "show":
-		return "interrupted, not judged"
-	case len(r.Exceeded) > 0:
-		return "OVER THE LIMIT, but " + counts
-	case r.Interrupted:
-		return "interrupted; exact until then"
+// describeViolations counts the violations by their effect. There must be at least one.
+func (r *Report) describeViolations() string {
+	var parts []string
+	add := func(n int64, noun, effect string) {
+		if n > 1 {
+			noun += "s"
+		}
+		if n > 0 {
+			parts = append(parts, formatCount(n)+" "+noun+" "+effect)
+		}
 	}
-	return "exact: " + counts
+	add(r.Lost, "result", "lost")
+	add(r.Doubled, "result", "duplicated")
+	add(r.Wrong, "result", "wrong")
+	add(r.Wronged, "player", "unfairly lost a life, points or a prize")
+
+	if len(parts) == 0 {
+		return strings.ReplaceAll(string(r.Violations[0].Kind), "_", " ")
+	}
+	return strings.Join(parts, ", ")
+}
+
+// provokedInShow explains the rejections that the bots of a show provoke.
+var provokedInShow = map[protocol.Code]string{
+	protocol.CodeInvalid: "some bots send a choice that does not exist",
+	protocol.CodeTooLate: "some bots answer after the countdown",
+	protocol.CodeOut:     "some bots answer after their elimination",
+}
+
+// writeCodes explains each outcome of calls other than ok.
+func (r *Report) writeCodes(writeLine func(name, format string, args ...any)) {
+	for _, code := range slices.Sorted(maps.Keys(r.Codes)) {
+		meaning := "rejected by the game's rules"
+		switch reason := provokedInShow[protocol.Code(code)]; {
+		case code == string(protocol.CodeOK):
+			continue
+		case code == measure.Unsent:
+			meaning = "the test ended before they could be sent"
+		case IsError(code):
+			meaning = "failed calls, which count towards --max-errors"
+		case r.Scenario == "show" && reason != "":
+			meaning = "expected, because " + reason + " on purpose"
+		}
+		writeLine("", "%s %s: %s", formatCount(r.Codes[code]), code, meaning)
+	}
 }
 
 // writeEvents writes the table of events, and the first failure of each.

@@ -127,10 +127,10 @@ func TestExitCodes(t *testing.T) {
 		says string
 	}{
 		"too slow":     {nil, "echo --players 5 --stages 1s:50 --max-p99 1us --addr " + addr, command.ExitBroken, "the limit is 1µs"},
-		"interrupted":  {stopped, "bank --players 5 --stages 1h:10 --addr " + addr, command.ExitInterrupted, "verdict    interrupted"},
+		"interrupted":  {stopped, "bank --players 5 --stages 1h:10 --addr " + addr, command.ExitInterrupted, "verdict    INTERRUPTED"},
 		"nobody there": {nil, "bank --players 5 --addr 127.0.0.1:1", command.ExitConnect, "cannot connect to 127.0.0.1:1"},
 		"show interrupted": {stopped, "show --players 6 --generators 2 --seconds 60 --addr " + addr,
-			command.ExitInterrupted, "verdict    interrupted"},
+			command.ExitInterrupted, "verdict    INTERRUPTED"},
 		"generators find nobody": {nil, "bank --generators 2 --addr 127.0.0.1:1", command.ExitConnect, "cannot connect to 127.0.0.1:1"},
 		"agent without a key":    {nil, "agent --listen 0.0.0.0:0", command.ExitUsage, "--agent-key-file"},
 		"no recording":           {nil, "replay " + file, command.ExitUsage, "line 1"},
