@@ -40,7 +40,7 @@ func startPair(t *testing.T, onA, onB game.Game) *pair {
 func (p *pair) join(g game.Game) {
 	start(p.t, gamed.Options{Games: []game.Game{g}}, "--node=b", "--join="+p.addrs.Gossip)
 	testkit.Await(p.t, "node b to own partitions", func() bool {
-		table, err := p.Table(p.t.Context())
+		table, err := admin.GetTable.Call(p.t.Context(), p.Client, admin.None{})
 		isAlone := func(line admin.Partition) bool { return len(line.Copies) != 1 || len(line.Filling) > 0 }
 		isOfB := func(line admin.Partition) bool { return line.Owner == "b" }
 		return err == nil && table.Full && !slices.ContainsFunc(table.Partitions, isAlone) && slices.ContainsFunc(table.Partitions, isOfB)
@@ -50,7 +50,7 @@ func (p *pair) join(g game.Game) {
 // playerOn returns the name of a player whom a node owns.
 func (p *pair) playerOn(node string) string {
 	for i := 0; ; i++ {
-		place, err := p.Locate(p.t.Context(), fmt.Sprint("player/p", i))
+		place, err := admin.Locate.Call(p.t.Context(), p.Client, admin.LocateQuery{Key: fmt.Sprint("player/p", i)})
 		testkit.Must(p.t, err)
 		if place.Owner == node {
 			return fmt.Sprint("p", i)
@@ -73,7 +73,7 @@ func (p *pair) dial(name string) (call func(event string, payload any) (coins in
 // letter waits until there is exactly one dead letter, which is not the old one.
 func (p *pair) letter(old string) (l admin.DeadLetter) {
 	testkit.Await(p.t, "a new dead letter", func() bool {
-		page, _ := p.DeadLetters(p.t.Context(), "", 10)
+		page, _ := admin.ListDeadLetters.Call(p.t.Context(), p.Client, admin.DeadLettersQuery{Limit: 10})
 		if len(page.DeadLetters) == 1 {
 			l = page.DeadLetters[0]
 		}
@@ -83,7 +83,7 @@ func (p *pair) letter(old string) (l admin.DeadLetter) {
 }
 
 func (p *pair) findings() string {
-	verdict, err := p.Verdict(p.t.Context())
+	verdict, err := admin.GetVerdict.Call(p.t.Context(), p.Client, admin.None{})
 	testkit.Must(p.t, err)
 
 	var text strings.Builder
@@ -122,12 +122,13 @@ func TestOperator_ListsAndRetriesMessages(t *testing.T) {
 
 	call("give", struct{ To string }{p.playerOn("b")})
 	waiting := p.letter("")
-	if !waiting.IsWaiting || p.RetryLetter(t.Context(), waiting.ID) == nil || strings.Contains(p.findings(), "deadletters") {
+	if !waiting.IsWaiting || admin.RetryLetter.Call(t.Context(), p.Client, waiting.ID) == nil ||
+		strings.Contains(p.findings(), "deadletters") {
 		t.Fatalf("message to the old version = %+v, findings = %q; want it waiting, not retryable and not reported", waiting, p.findings())
 	}
 
-	testkit.Must(t, p.DropLetter(t.Context(), waiting.ID))
-	testkit.Must(t, p.DropLetter(t.Context(), p.letter(waiting.ID+"true").ID))
+	testkit.Must(t, admin.DropLetter.Call(t.Context(), p.Client, waiting.ID))
+	testkit.Must(t, admin.DropLetter.Call(t.Context(), p.Client, p.letter(waiting.ID+"true").ID))
 
 	call("give", struct{ To string }{giver})
 	dead := p.letter("")
@@ -136,8 +137,8 @@ func TestOperator_ListsAndRetriesMessages(t *testing.T) {
 	}
 
 	isOpen.Store(true)
-	testkit.Must(t, p.RetryLetter(t.Context(), dead.ID))
-	if p.RetryLetter(t.Context(), dead.ID) == nil {
+	testkit.Must(t, admin.RetryLetter.Call(t.Context(), p.Client, dead.ID))
+	if admin.RetryLetter.Call(t.Context(), p.Client, dead.ID) == nil {
 		t.Error("second RetryLetter of the same letter succeeded, want an error")
 	}
 

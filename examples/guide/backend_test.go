@@ -90,7 +90,7 @@ func (s *studio) expect(want string, request func() (any, error)) {
 func (s *studio) ask(player, topic, event, want string) {
 	s.t.Helper()
 	s.expect(want, func() (any, error) {
-		return s.backend.Ask(s.t.Context(), admin.Message{Player: player, Topic: topic, Event: event})
+		return admin.Ask.Call(s.t.Context(), s.backend, admin.AskRequest{Body: admin.Message{Player: player, Topic: topic, Event: event}})
 	})
 }
 
@@ -109,10 +109,12 @@ func TestShop_GrantsReadsAndErasesByUserID(t *testing.T) {
 		s.buy(user, "sword", http.StatusOK)
 		s.ask(user, "shop:", "list", `"reply":{"items":["sword"]}`)
 		s.ask(buyer.Player(), "shop:", "list", "sword")
-		s.expect("null", func() (any, error) { return nil, s.backend.Erase(t.Context(), user) })
+		s.expect("null", func() (any, error) { return nil, admin.ErasePlayer.Call(t.Context(), s.backend, user) })
 		s.ask(user, "shop:", "list", "not_found")
 	}
-	s.expect("needs backend", func() (any, error) { return s.operator.Ask(t.Context(), admin.Message{}) })
+	s.expect("needs backend", func() (any, error) {
+		return admin.Ask.Call(t.Context(), s.operator, admin.AskRequest{Body: admin.Message{}})
+	})
 }
 
 func TestNames_FollowLinksAndRejectAmbiguity(t *testing.T) {
@@ -121,38 +123,46 @@ func TestNames_FollowLinksAndRejectAmbiguity(t *testing.T) {
 	s.buy("id.auth0|1", "hat", http.StatusNotFound)
 	_ = s.login(client.Options{Token: s.token("login", "bob")}).Close()
 	testkit.Await(t, "bob to leave the memory", func() bool {
-		stats, err := s.operator.Stats(t.Context())
+		stats, err := admin.GetStats.Call(t.Context(), s.operator, admin.None{})
 		return err == nil && stats.Entities == 0
 	})
-	s.expect(`"offline":true`, func() (any, error) { return s.operator.Players(t.Context(), admin.ListQuery{Filter: "bob", Limit: 9}) })
+	s.expect(`"offline":true`, func() (any, error) {
+		return admin.ListPlayers.Call(t.Context(), s.operator, admin.ListQuery{Filter: "bob", Limit: 9})
+	})
 
 	guest := s.login(client.Options{Guest: true})
 	link := admin.Link{Guest: guest.Token(), Account: s.token("login", "bob")}
-	s.expect("in use", func() (any, error) { return s.backend.Link(t.Context(), link) })
+	s.expect("in use", func() (any, error) {
+		return admin.LinkGuest.Call(t.Context(), s.backend, admin.LinkRequest{Body: link})
+	})
 	s.login(client.Options{Token: s.token("", "bob")})
 	s.buy("bob", "hat", http.StatusConflict)
 	s.buy("user=bob", "hat", http.StatusOK)
 	s.ask("id.bob", "shop:", "list", "hat")
 
 	link.Account = s.token("login", "auth0|1")
-	s.expect(guest.Player(), func() (any, error) { return s.backend.Link(t.Context(), link) })
+	s.expect(guest.Player(), func() (any, error) {
+		return admin.LinkGuest.Call(t.Context(), s.backend, admin.LinkRequest{Body: link})
+	})
 	s.buy("auth0|1", "cape", http.StatusOK)
 	s.ask("auth0|1", "shop:", "list", "cape")
-	s.expect(guest.Player(), func() (any, error) { return s.operator.Player(t.Context(), "auth0|1") })
-	s.expect("null", func() (any, error) { return nil, s.operator.Revoke(t.Context(), guest.Player()) })
-	s.expect("revoked", func() (any, error) { return s.backend.Link(t.Context(), link) })
-	s.expect(auth.PlayerOf("auth0|1"), func() (any, error) { return s.operator.Revocations(t.Context()) })
-	s.expect("null", func() (any, error) { return nil, s.operator.Unrevoke(t.Context(), "auth0|1") })
-	s.expect("[]", func() (any, error) { return s.operator.Revocations(t.Context()) })
+	s.expect(guest.Player(), func() (any, error) { return admin.GetPlayer.Call(t.Context(), s.operator, "auth0|1") })
+	s.expect("null", func() (any, error) { return nil, admin.RevokeTokens.Call(t.Context(), s.operator, guest.Player()) })
+	s.expect("revoked", func() (any, error) {
+		return admin.LinkGuest.Call(t.Context(), s.backend, admin.LinkRequest{Body: link})
+	})
+	s.expect(auth.PlayerOf("auth0|1"), func() (any, error) { return admin.ListRevocations.Call(t.Context(), s.operator, admin.None{}) })
+	s.expect("null", func() (any, error) { return nil, admin.UnrevokeTokens.Call(t.Context(), s.operator, "auth0|1") })
+	s.expect("[]", func() (any, error) { return admin.ListRevocations.Call(t.Context(), s.operator, admin.None{}) })
 }
 
 // Anybody can give a name state, for example by a payment. That must not divert a revocation.
 func TestRevoke_CoversBothMeaningsWithoutLogin(t *testing.T) {
 	s := startStudio(t, shop)
 	s.buy("user=host", "hat", http.StatusOK)
-	s.expect("null", func() (any, error) { return nil, s.operator.Revoke(t.Context(), "host") })
+	s.expect("null", func() (any, error) { return nil, admin.RevokeTokens.Call(t.Context(), s.operator, "host") })
 	for _, name := range []string{`"host"`, `"id.host"`} {
-		s.expect(name, func() (any, error) { return s.operator.Revocations(t.Context()) })
+		s.expect(name, func() (any, error) { return admin.ListRevocations.Call(t.Context(), s.operator, admin.None{}) })
 	}
 }
 
@@ -188,7 +198,9 @@ func TestAsk_ChangesNothing(t *testing.T) {
 	for _, player := range []string{"user=ann", ""} {
 		message := func(event string) admin.Message { return admin.Message{Player: player, Topic: "bag:", Event: event} }
 		s.ask(player, "bag:", "take", "not_found")
-		s.expect(`"ok"`, func() (any, error) { return s.backend.Deliver(t.Context(), player+"1", message("fill")) })
+		s.expect(`"ok"`, func() (any, error) {
+			return admin.Deliver.Call(t.Context(), s.backend, admin.DeliverRequest{Key: player + "1", Body: message("fill")})
+		})
 		s.ask(player, "bag:", "fill", "not_found")
 		for range 20 {
 			s.ask(player, "bag:", "panic", "internal")
@@ -196,9 +208,11 @@ func TestAsk_ChangesNothing(t *testing.T) {
 			s.ask(player, "bag:", "take", "sword")
 		}
 
-		s.expect(`"ok"`, func() (any, error) { return s.backend.Deliver(t.Context(), player+"2", message("expire")) })
+		s.expect(`"ok"`, func() (any, error) {
+			return admin.Deliver.Call(t.Context(), s.backend, admin.DeliverRequest{Key: player + "2", Body: message("expire")})
+		})
 		testkit.Await(t, "the part to expire while it is asked", func() bool {
-			out, _ := s.backend.Ask(t.Context(), message("take"))
+			out, _ := admin.Ask.Call(t.Context(), s.backend, admin.AskRequest{Body: message("take")})
 			return out.Status == "not_found"
 		})
 	}

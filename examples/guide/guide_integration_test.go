@@ -25,7 +25,7 @@ func TestPurchase(t *testing.T) {
 	for _, order := range [][2]string{{"1", "sword"}, {"1", "sword"}, {"2", ""}} {
 		testkit.Await(t, "status 200", func() bool { return paid(t.Context(), url, "", order[0], "ann", order[1]) == http.StatusOK })
 	}
-	state, err := (&admin.Client{URL: url}).PlayerState(t.Context(), "ann", "shop:")
+	state, err := admin.GetPlayerState.Call(t.Context(), &admin.Client{URL: url}, admin.PlayerStateQuery{Player: "ann", Topic: "shop:"})
 	if err != nil || !strings.Contains(string(state), `["sword"]`) {
 		t.Errorf("PlayerState = %s, %v; want exactly one sword", state, err)
 	}

@@ -66,7 +66,7 @@ func TestMail_PageAndOperator(t *testing.T) {
 	ctx, cancel := context.WithTimeout(t.Context(), testkit.Timeout)
 	defer cancel()
 	var sender string
-	testkit.Must(t, operator.Trace(ctx, host, func(line admin.TraceLine) (bool, error) {
+	testkit.Must(t, admin.Trace.Watch(ctx, operator, host, func(line admin.TraceLine) (bool, error) {
 		if line.Text == "tracing "+host {
 			run(`document.querySelector("[value='3']").click()`)
 		}
@@ -82,9 +82,9 @@ func TestMail_PageAndOperator(t *testing.T) {
 	run(`document.querySelector("#claim").click()`)
 	await("Coins: 10")
 
-	room, err := operator.RoomState(t.Context(), "mail:"+code, "")
+	room, err := admin.GetRoomState.Call(t.Context(), operator, admin.RoomStateQuery{Topic: "mail:" + code})
 	testkit.Must(t, err)
-	player, err := operator.PlayerState(t.Context(), host, "")
+	player, err := admin.GetPlayerState.Call(t.Context(), operator, admin.PlayerStateQuery{Player: host})
 	testkit.Must(t, err)
 	shown, _ := json.Marshal([]any{room, player})
 	if want := `"deadline":"20.*"AfterPlay","name":"turn".*"ExpireAfter".*"After","name":"reward"`; !regexp.MustCompile(want).Match(shown) {

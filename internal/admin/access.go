@@ -67,49 +67,34 @@ func (s *Server) authorize(r *http.Request) (who Bearer, status int, hint string
 		who, isKnown = s.opt.Who(token)
 	}
 
-	need := requiredRole(r)
+	need := s.allowedRoles(r)
 	switch {
-	case isKnown && who.Role.includes(need), isPublic(r), s.opt.Who == nil, s.isLoopback && need == Viewer && !hasToken:
-		// a revoked token is rejected everywhere
+	case isKnown && slices.ContainsFunc(need, who.Role.includes), isPublic(r), s.opt.Who == nil:
 		return who, 0, ""
-	case isKnown && who.Role == Backend && isAccountRequest(r):
+	case s.isLoopback && slices.Contains(need, Viewer) && !hasToken: // a revoked token is rejected everywhere
 		return who, 0, ""
 	case isKnown:
-		return who, http.StatusForbidden, "the token's role is " + who.Role.String() + ", this needs " + need.String()
+		return who, http.StatusForbidden, "the token's role is " + who.Role.String() + ", this needs " + joinRoles(need)
 	}
 
 	return who, http.StatusUnauthorized,
 		"send the header Authorization: Bearer TOKEN; commands take it from the file named by GAMED_ADMIN_TOKEN_FILE"
 }
 
-// requiredRole returns the role that a request needs.
-func requiredRole(r *http.Request) Role {
-	deletes := strings.HasSuffix(r.URL.Path, "/erase") || strings.HasSuffix(r.URL.Path, "/drop")
-	showsPlayerData := strings.HasSuffix(r.URL.Path, "/state") || strings.HasPrefix(r.URL.Path, "/api/v1/entities/")
-	switch path := r.URL.Path; {
-	case strings.HasPrefix(path, "/debug/"), !isReadOnly(r) && deletes:
-		return Admin
-	case path == "/api/v1/backup":
-		return Backup
-	case path == deliverPath, path == askPath:
-		return Backend
-	case isReadOnly(r) && !showsPlayerData && !isAccountRequest(r):
-		return Viewer
+// allowedRoles returns the roles of which a request needs one. It asks the mux, so that no spelling of a path can reach an operation
+// with the roles of another.
+func (s *Server) allowedRoles(r *http.Request) []Role {
+	_, route := s.mux.Handler(r)
+	i := slices.IndexFunc(specs, func(spec *Spec) bool { return spec.Route == route })
+	switch {
+	case i >= 0:
+		return specs[i].Roles
+	case strings.HasPrefix(r.URL.Path, "/debug/"):
+		return []Role{Admin}
+	case isReadOnly(r):
+		return []Role{Viewer}
 	}
-	return Operator
-}
-
-// isAccountRequest reports whether a request is about a player's link, erasure or ban. It splits the path as http.ServeMux does.
-func isAccountRequest(r *http.Request) bool {
-	segments := strings.Split(r.URL.EscapedPath(), "/")
-	for i, escaped := range segments {
-		segments[i], _ = url.PathUnescape(escaped) // EscapedPath returns a valid encoding
-	}
-
-	if len(segments) == 6 && slices.Equal(segments[:4], []string{"", "api", "v1", "players"}) {
-		return slices.Contains([]string{"account", "erase", "ban", "unban"}, segments[5])
-	}
-	return r.URL.Path == linkPath
+	return []Role{Operator}
 }
 
 func isReadOnly(r *http.Request) bool {

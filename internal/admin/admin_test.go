@@ -48,7 +48,8 @@ func (f *fake) Members(context.Context) []Member {
 func (f *fake) Table() Table {
 	return Table{Term: 7, Hash: "ab", Partitions: []Partition{{Owner: "a", Copies: []string{"b"}, Filling: []string{}, Term: 7}}}
 }
-func (f *fake) Locate(_ context.Context, key string) (Location, error) {
+func (f *fake) Locate(_ context.Context, q LocateQuery) (Location, error) {
+	key := q.Key
 	if !strings.Contains(key, "/") {
 		return Location{}, fmt.Errorf("key %q: %w", key, ErrInvalid)
 	}
@@ -115,7 +116,7 @@ func start(t *testing.T, f *fake, change func(*Options)) string {
 func startStop(t *testing.T, f *fake, change func(*Options)) (url string, stop func()) {
 	t.Helper()
 	reg := prometheus.NewRegistry()
-	opt := Options{Addr: "127.0.0.1:0", Source: f, Gatherer: reg, Registerer: reg, Log: slog.New(slog.DiscardHandler),
+	opt := Options{Addr: "127.0.0.1:0", Source: f, Handlers: f.handlers(), Gatherer: reg, Registerer: reg, Log: slog.New(slog.DiscardHandler),
 		EventPoll: time.Millisecond, StatsEvery: time.Millisecond}
 	if change != nil {
 		change(&opt)
@@ -195,7 +196,8 @@ func TestAPI_Responses(t *testing.T) {
 			`{"cluster":"","term":7,"hash":"ab","full":false,"partitions":[{"owner":"a","copies":["b"],"filling":[],"term":7}]}`},
 		{"GET", "/api/v1/locate?key=player/ann", 200, `{"partition":12,"owner":"a","copies":["b"],"term":7}`},
 		{"GET", "/api/v1/locate?key=ann", 400, `{"error":"key \"ann\": invalid","hint":"check the request"}`},
-		{"GET", "/api/v1/locate", 400, `{"error":"invalid","hint":"the key is missing: locate?key=player/ann"}`},
+		{"GET", "/api/v1/locate", 400,
+			`{"error":"invalid","hint":"the key is missing from the query. A key such as player/ann or chat/lobby."}`},
 		{"GET", "/api/v1/players?limit=5", 200, `{"players":[{"player":"ann","owner":"a","gateway":"","topics":5}],"cursor":"end"}`},
 		{"GET", "/api/v1/players?cursor=end", 200, `{"players":[],"cursor":""}`},
 		{"GET", "/api/v1/players?limit=many", 400, `{"error":"invalid","hint":"limit: want a whole number up to 1000"}`},
@@ -506,8 +508,35 @@ func (l *locked) Write(b []byte) (int, error) {
 	return l.w.Write(b)
 }
 
-func (*fake) Recovery() (Recovery, error) { return Recovery{}, nil }
+func (*fake) Recovery(context.Context, None) (Recovery, error) { return Recovery{}, nil }
 
-func (f *fake) Recover(context.Context, string) error {
+func (f *fake) Recover(context.Context, None) error {
 	return f.note("recover", "")
+}
+
+func (f *fake) handlers() []Handler {
+	return []Handler{
+		Locate.HandledBy(f.Locate),
+		ListPlayers.HandledBy(f.Players),
+		GetPlayer.HandledBy(f.Player),
+		GetDebugFiles.HandledBy(f.Debug),
+		ForgetNode.HandledBy(f.Forget),
+		DrainNode.HandledBy(f.Drain),
+		KickPlayer.HandledBy(f.Kick),
+		RetryLetter.HandledBy(f.RetryLetter),
+		DropLetter.HandledBy(f.DropLetter),
+		CloseRoom.HandledBy(f.CloseRoom),
+		GetRecovery.HandledBy(f.Recovery),
+		Recover.HandledBy(f.Recover),
+		ErasePlayer.HandledBy(f.Erase),
+		GetAccount.HandledBy(f.Account),
+		LinkGuest.HandledBy(f.Link),
+		BanPlayer.HandledBy(f.Ban),
+		UnbanPlayer.HandledBy(f.Unban),
+		GetRoomState.HandledBy(f.RoomState),
+		GetPlayerState.HandledBy(f.PlayerState),
+		Deliver.HandledBy(f.Deliver),
+		GetSupervision.HandledBy(f.Supervision),
+		ListDeadLetters.HandledBy(f.DeadLetters),
+	}
 }

@@ -5,8 +5,8 @@
 //		Gatherer: registry, Registerer: registry, Log: log})
 //	err = s.Run(ctx) // serves until ctx ends
 //
-// The package knows neither clusters nor games. It gets all data from [Source] and sends all commands there. Players do not depend on it:
-// if the admin port fails, the node still serves them.
+// The package knows neither clusters nor games. It declares each operation once, as a [Spec], and is given a [Handler] for it.
+// Players do not depend on it: if the admin port fails, the node still serves them.
 //
 // # Access
 //

@@ -20,6 +20,7 @@ type Options struct {
 	Who        func(token string) (Bearer, bool)
 	Insecure   bool // allow an address beyond loopback although there are no tokens
 	Source     Source
+	Handlers   []Handler             // an operation without a handler responds with 404
 	Gatherer   prometheus.Gatherer   // for /metrics
 	Registerer prometheus.Registerer // for the admin port's own metrics
 	Log        *slog.Logger

@@ -1,6 +1,9 @@
 package admin
 
-import "cmp"
+import (
+	"cmp"
+	"strings"
+)
 
 // Role says what the holder of a token may do. It is the role's name in the token file.
 type Role string
@@ -21,6 +24,14 @@ func (r Role) String() string { return cmp.Or(string(r), "nobody") }
 func (r Role) includes(other Role) bool {
 	operatorReads := r == Operator && other == Viewer
 	return r == other || r == Admin || operatorReads
+}
+
+func joinRoles(roles []Role) string {
+	names := make([]string, len(roles))
+	for i, role := range roles {
+		names[i] = role.String()
+	}
+	return strings.Join(names, " or ")
 }
 
 // Bearer is the holder of a token. The zero value stands for a request without a known token.

@@ -118,17 +118,17 @@ func TestRoleNames(t *testing.T) {
 func (f *fake) Backup(context.Context, io.Writer) error { return nil }
 func (f *fake) Erase(context.Context, string) error     { return nil }
 
-func (f *fake) Account(context.Context, string) (Account, error) { return Account{}, nil }
-func (f *fake) Link(context.Context, Link) (Account, error)      { return Account{}, nil }
-func (f *fake) Ban(context.Context, string, Ban) error           { return nil }
-func (f *fake) Unban(context.Context, string) error              { return nil }
+func (f *fake) Account(context.Context, string) (Account, error)   { return Account{}, nil }
+func (f *fake) Link(context.Context, LinkRequest) (Account, error) { return Account{}, nil }
+func (f *fake) Ban(context.Context, BanRequest) error              { return nil }
+func (f *fake) Unban(context.Context, string) error                { return nil }
 
-func (f *fake) RoomState(context.Context, string, string) (RoomState, error) {
+func (f *fake) RoomState(context.Context, RoomStateQuery) (RoomState, error) {
 	return RoomState{}, nil
 }
 
-func (f *fake) PlayerState(context.Context, string) (map[string]json.RawMessage, error) {
-	return nil, nil
+func (f *fake) PlayerState(context.Context, PlayerStateQuery) (json.RawMessage, error) {
+	return []byte("{}"), nil
 }
 
 // A viewer needs no token on loopback. Player data requires one even there, and the audit log records each access.
@@ -162,4 +162,4 @@ func TestPlayerData_RequiresRole(t *testing.T) {
 	}
 }
 
-func (f *fake) Deliver(context.Context, string, Message) (Outcome, error) { return Outcome{}, nil }
+func (f *fake) Deliver(context.Context, DeliverRequest) (Outcome, error) { return Outcome{}, nil }

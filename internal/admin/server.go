@@ -37,6 +37,7 @@ type Server struct {
 	opt             Options
 	ln              net.Listener
 	http            *http.Server
+	mux             *http.ServeMux
 	isLoopback      bool
 	requests        *prometheus.CounterVec
 	streams         chan struct{} // contains one element for each open stream
@@ -82,8 +83,9 @@ func New(opt Options) (*Server, error) {
 	s.registerMetrics()
 	s.base, s.stop = context.WithCancel(context.Background())
 
+	s.mux = s.newMux()
 	s.http = &http.Server{
-		Handler:           s.newHandler(),
+		Handler:           s.withAccessControl(s.mux),
 		ReadHeaderTimeout: 5 * time.Second,
 		ReadTimeout:       10 * time.Second,
 		IdleTimeout:       time.Minute,

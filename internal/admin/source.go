@@ -10,10 +10,8 @@ import (
 	"gamed/internal/limit"
 )
 
-// Source gives the admin port its data and executes its commands. All methods must be safe for concurrent use. Methods with a context must
-// return before its deadline. The others must return immediately, from memory.
-//
-// Wherever a method takes a player, it accepts a name, the user id of a login service, or the name of a linked account.
+// Source provides what the server itself needs for its health checks, history and streams. Other operations have a [Handler] instead.
+// All methods must be safe for concurrent use. Those with a context must return before its deadline, and the others immediately.
 type Source interface {
 	// Live returns false if only a restart can help this process.
 	Live() bool
@@ -23,72 +21,15 @@ type Source interface {
 	// Members returns all known nodes. If a node does not respond, its Error is set.
 	Members(ctx context.Context) []Member
 	Table() Table
-	// Locate returns the nodes that hold a key. The entity need not exist.
-	Locate(ctx context.Context, key string) (Location, error)
-	// Players lists the players with a session, by name, and the player that the filter names even if it is offline.
-	// Rooms lists the rooms in memory, by topic.
-	Players(ctx context.Context, query ListQuery) (PlayersPage, error)
-	Rooms(ctx context.Context, query ListQuery) (RoomsPage, error)
 	// Trace records the handlers of a room or player on all nodes, until ctx is done. take returns the lines since its last call.
 	Trace(ctx context.Context, topicOrPlayer string) (take func() []TraceLine, err error)
-	Player(ctx context.Context, id string) (Player, error)
-	// Supervision queries all nodes. If a node does not respond, its Error is set.
-	Supervision(ctx context.Context) Supervision
-	// DeadLetters returns at most limit letters of a node, or of all nodes if node is "".
-	DeadLetters(ctx context.Context, node string, limit int) (DeadLettersPage, error)
-	// RetryLetter resends a dead letter. DropLetter deletes one. Given the id of a message that is waiting for another version of its game,
-	// DropLetter rejects that message instead.
-	RetryLetter(ctx context.Context, id string) error
-	DropLetter(ctx context.Context, id string) error
 	// Events returns the stored events whose Seq is larger than after, oldest first.
 	Events(after uint64) []Event
 	Stats() Stats
 	// Limits returns the limits of this node, and how much of each is used.
 	Limits() []Limit
-	// Debug returns one node's diagnostics for a bug report: text files without secrets, by file name.
-	Debug(ctx context.Context, node string) (map[string][]byte, error)
-	// Drain starts draining a node and returns at once. The process keeps running.
-	Drain(ctx context.Context, node string) error
-	// Undrain makes a drained node take partitions and players again.
-	Undrain(ctx context.Context, node string) error
-	// Decommission starts the permanent removal of a node, whether it is running or not. Nothing is lost.
-	Decommission(ctx context.Context, node string) error
-	// Loss reports what Forget would lose now.
-	Loss(node string) (Loss, error)
-	// Forget removes a missing node. The cluster stops waiting for it, and state that only it had is lost.
-	Forget(ctx context.Context, node string) error
-	// Recovery reports what Recover would do. Both return ErrConflict while the cluster has a majority.
-	Recovery() (Recovery, error)
-	// Recover forms a new cluster from the reachable nodes. It returns at once; its second argument is not used.
-	Recover(ctx context.Context, _ string) error
-	Kick(ctx context.Context, player string) error
-	// Revoke revokes all tokens issued to a player so far, and closes their sockets. It returns when the change is persisted and all
-	// reachable nodes have applied it.
-	Revoke(ctx context.Context, player string) error
-	// Unrevoke makes the player's tokens valid again, unless they have expired.
-	Unrevoke(ctx context.Context, player string) error
-	Revocations() []Revocation
-	CloseRoom(ctx context.Context, topic string) error
-	// Release lets the quarantined handlers of a room or player run again.
-	Release(ctx context.Context, topicOrPlayer string) error
 	// Backup writes a backup of the whole cluster. If it fails after its first write, the backup's last line has the reason.
 	Backup(ctx context.Context, to io.Writer) error
-	// PlayerState returns the state that each game has stored for a player, by topic.
-	PlayerState(ctx context.Context, player string) (map[string]json.RawMessage, error)
-	// RoomState returns a room's state with the first rows of its tables. If key is not "", it has the rows with that key instead.
-	RoomState(ctx context.Context, topic, key string) (RoomState, error)
-	// Account describes the life cycle of a player.
-	Account(ctx context.Context, player string) (Account, error)
-	// Link, Ban, Unban and Erase are idempotent, and return when the change is replicated and persisted.
-	Link(ctx context.Context, tokens Link) (Account, error)
-	Ban(ctx context.Context, player string, ban Ban) error
-	Unban(ctx context.Context, player string) error
-	Erase(ctx context.Context, player string) error
-	// Deliver executes a message once for each idempotency key, and returns its outcome. It returns ErrConflict if the key was used for a
-	// different message.
-	Deliver(ctx context.Context, key string, m Message) (Outcome, error)
-	// Ask runs a handler of game.OnAsk, and changes nothing.
-	Ask(ctx context.Context, m Message) (Outcome, error)
 }
 
 // Revocation invalidates the tokens that were issued to a player up to a given time.
@@ -107,7 +48,7 @@ type RoomState struct {
 // Timer is a pending timer of a room or a player part.
 type Timer struct {
 	Topic string    `json:"topic,omitempty"` // only for a player part
-	Kind  string    `json:"kind"`            // the function that has set it, such as After
+	Kind  string    `json:"kind"`            // After, AfterPlay, ExpireAfter, SetTickInterval or Close
 	Name  string    `json:"name,omitempty"`
 	Due   time.Time `json:"due"`
 }
@@ -126,7 +67,7 @@ type Row struct {
 	Value json.RawMessage `json:"value,omitempty"`
 }
 
-// Errors that a Source may wrap. Each one has its HTTP status. For any other error the status is 500.
+// Errors that a handler or a Source may wrap. Each one has its HTTP status. For any other error the status is 500.
 var (
 	ErrNotFound    = errors.New("not found")   // 404
 	ErrInvalid     = errors.New("invalid")     // 400
@@ -149,23 +90,23 @@ type Member struct {
 	Detours    []string `json:"detours,omitempty"` // its indirect links, each as "PEER via NODE"
 	Error      string   `json:"error,omitempty"`   // the node did not respond, so its stats are unknown
 
-	Holds    int     `json:"holds,omitempty"` // number of partitions of which it is the owner or a copy
-	Absence  Absence `json:"absence,omitempty"`
-	IsEmpty  bool    `json:"empty,omitempty"`  // it is draining, has handed everything over, and has no connections
-	IsAiling bool    `json:"ailing,omitempty"` // unhealthy: it hands off its partitions, because it is or was slow
-	Slow     string  `json:"slow,omitempty"`   // the evidence, while it is much slower than the other nodes
-	IsAsked  bool    `json:"asked,omitempty"`  // it is the node that served this request
+	Holds    int     `json:"holds,omitempty"`   // number of partitions of which it is the owner or a copy
+	Absence  Absence `json:"absence,omitempty"` // why it is assigned no partitions; remains set after the process exits
+	IsEmpty  bool    `json:"empty,omitempty"`   // it is draining, has handed everything over, and has no connections
+	IsAiling bool    `json:"ailing,omitempty"`  // unhealthy: it hands off its partitions, because it is or was slow
+	Slow     string  `json:"slow,omitempty"`    // the evidence, while it is much slower than the other nodes
+	IsAsked  bool    `json:"asked,omitempty"`   // it is the node that served this request
 
-	// IsLeftOut says that the partition table lists the node as unresponsive. Its process may still respond, for example when its disk hangs.
+	// The partition table lists the node as unresponsive. Its process may still respond, for example when its disk hangs.
 	IsLeftOut bool `json:"left_out,omitempty"`
 
 	Memory         uint64 `json:"memory,omitempty"`          // bytes that the process needs
 	MemoryCapacity uint64 `json:"memory_capacity,omitempty"` // its limit in bytes, or else the machine's memory; 0: not known
-	// Settings holds the values that should match on all nodes, as text: settings by their keys, SettingVersion and SettingGames.
+	// The values that should match on all nodes, as text: the shared settings, the version and the games.
 	Settings map[string]string `json:"settings,omitempty"`
 
-	Findings []Finding `json:"findings,omitempty"` // problems that only this node can see; see NodeFindings
-	Rooms    []Room    `json:"rooms,omitempty"`    // its largest or longest-waiting rooms; see NotableRooms
+	Findings []Finding `json:"findings,omitempty"` // problems that only this node can see
+	Rooms    []Room    `json:"rooms,omitempty"`    // at most five: those with a delayed count, then the largest
 }
 
 // Absence says why the cluster assigns no partitions to a node. It persists after the node's process has exited. "": there is no such
@@ -244,7 +185,7 @@ type Location struct {
 
 // PlayersPage is one page of the list of players.
 type PlayersPage struct {
-	Players []PlayerRow `json:"players"`
+	Players []PlayerRow `json:"players" required:"true"`
 	Cursor  string      `json:"cursor"`           // for the next page; "" on the last one
 	Errors  []string    `json:"errors,omitempty"` // nodes that did not respond; their players are missing
 }

@@ -54,20 +54,20 @@ func writeEventData(to *bytes.Buffer, v any) {
 
 // streamEvents sends the stored events that come after ?after= or Last-Event-ID, then each new one.
 func (s *Server) streamEvents(w http.ResponseWriter, r *http.Request) {
-	after, err := uintParam(r, "after", 0, 1<<63)
+	query, err := decodeRequest[EventsQuery](StreamEvents.Spec, r)
 	if err != nil {
 		writeError(w, err)
 		return
 	}
 	if id, err := strconv.ParseUint(r.Header.Get("Last-Event-ID"), 10, 64); err == nil {
-		after = id
+		query.After = id
 	}
 
 	s.serveEventStream(w, r, s.opt.EventPoll, responseTimeout, func(to *bytes.Buffer) {
-		for _, e := range s.opt.Source.Events(after) {
+		for _, e := range s.opt.Source.Events(query.After) {
 			fmt.Fprintf(to, "id: %d\n", e.Seq)
 			writeEventData(to, e)
-			after = e.Seq
+			query.After = e.Seq
 		}
 	})
 }

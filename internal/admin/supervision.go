@@ -1,10 +1,6 @@
 package admin
 
-import (
-	"context"
-	"net/http"
-	"time"
-)
+import "time"
 
 // Supervision shows all nodes with their workers, and the entities that are in quarantine because they kept panicking.
 type Supervision struct {
@@ -44,7 +40,7 @@ type QuarantinedEntity struct {
 
 // DeadLettersPage contains the undelivered durable messages and then the panics, newest first.
 type DeadLettersPage struct {
-	DeadLetters []DeadLetter `json:"dead_letters"`
+	DeadLetters []DeadLetter `json:"dead_letters" required:"true"`
 	Total       uint64       `json:"total"` // across all nodes that responded, since their processes started
 	Errors      []string     `json:"errors,omitempty"`
 }
@@ -62,14 +58,4 @@ type DeadLetter struct {
 	Cause       string     `json:"cause"`
 	Stack       string     `json:"stack,omitempty"`       // only for the newest letters of each node
 	Quarantined *time.Time `json:"quarantined,omitempty"` // end of the quarantine that the entity got for this panic
-}
-
-func (s *Server) listDeadLetters(ctx context.Context, r *http.Request) (any, error) {
-	limit, err := uintParam(r, "limit", 100, 1000)
-	if err != nil {
-		return nil, err
-	}
-	page, err := s.opt.Source.DeadLetters(ctx, r.URL.Query().Get("node"), int(max(limit, 1)))
-	page.DeadLetters = emptyIfNil(page.DeadLetters)
-	return page, err
 }

@@ -8,12 +8,13 @@ import (
 	"testing"
 )
 
-func (f *fake) Supervision(context.Context) Supervision {
+func (f *fake) Supervision(context.Context, None) (Supervision, error) {
 	return Supervision{Nodes: []SupervisedNode{{Node: "a", Workers: []SupervisedWorker{{Worker: "0", State: "fine"}},
-		Quarantined: []QuarantinedEntity{}}}}
+		Quarantined: []QuarantinedEntity{}}}}, nil
 }
 
-func (f *fake) DeadLetters(_ context.Context, node string, limit int) (DeadLettersPage, error) {
+func (f *fake) DeadLetters(_ context.Context, q DeadLettersQuery) (DeadLettersPage, error) {
+	node, limit := q.Node, q.Limit
 	if node != "" && node != "a" {
 		return DeadLettersPage{}, fmt.Errorf("%w: no live node is called %q", ErrNotFound, node)
 	}

@@ -2,7 +2,6 @@ package admin
 
 import (
 	"cmp"
-	"context"
 	"fmt"
 	"maps"
 	"net/http"
@@ -29,13 +28,13 @@ type Verdict struct {
 	Survives string    `json:"survives"`        // which node leads, and which further failures the cluster tolerates
 	Findings []Finding `json:"findings"`        // the worst first
 	Notes    []Finding `json:"notes,omitempty"` // they do not change Level
-	Rooms    []Room    `json:"rooms,omitempty"`
+	Rooms    []Room    `json:"rooms,omitempty"` // at most five: those with a delayed count, then the largest
 }
 
 // Finding is one problem, and what to do about it.
 type Finding struct {
 	Level Level       `json:"level"`
-	Kind  FindingKind `json:"kind,omitempty"`
+	Kind  FindingKind `json:"kind,omitempty"` // for gamed check --ignore; usually absent
 	Text  string      `json:"text"`
 	Todo  string      `json:"todo,omitempty"`
 }
@@ -58,9 +57,9 @@ func NotableRooms(rooms []Room) []Room {
 	return rooms[:min(len(rooms), 5)]
 }
 
-func (s *Server) computeHealthVerdict(ctx context.Context, r *http.Request) (any, error) {
+func (s *Server) computeHealthVerdict(r *http.Request, _ None) (Verdict, error) {
 	ok, reasons, degraded := s.opt.Source.Ready()
-	return NewVerdict(Readiness{Ready: ok, Reasons: reasons, Degraded: degraded}, s.opt.Source.Members(ctx), s.opt.Source.Table(),
+	return NewVerdict(Readiness{Ready: ok, Reasons: reasons, Degraded: degraded}, s.opt.Source.Members(r.Context()), s.opt.Source.Table(),
 		s.limits(r)), nil
 }
 

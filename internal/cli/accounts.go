@@ -19,7 +19,7 @@ func newAccount(e *Env) *cobra.Command {
 It needs the role operator or backend, and is logged.`,
 		Args: ArgsFromUsage,
 	}
-	return queryCommand(e, cmd, (*adminClient).Account, printAccount)
+	return queryCommand(e, cmd, admin.GetAccount.Call, printAccount)
 }
 
 func printAccount(out io.Writer, a admin.Account) {
@@ -55,7 +55,7 @@ It needs the role operator or backend, and is logged.`,
 	a := addAdminClient(cmd, e)
 	out := AddOutput(cmd)
 	cmd.RunE = Action(func(cmd *cobra.Command, args []string) error {
-		account, err := a.Link(cmd.Context(), admin.Link{Guest: args[0], Account: args[1]})
+		account, err := admin.LinkGuest.Call(cmd.Context(), a, admin.LinkRequest{Body: admin.Link{Guest: args[0], Account: args[1]}})
 		if err != nil {
 			return err
 		}
@@ -71,7 +71,7 @@ Messages to the player then get not_found, and only a token that is issued later
 
 An erasure that has begun continues after a timeout: repeat the command, or see gamed account. It needs the role admin or backend,
 and is logged.`,
-		(*admin.Client).Erase)
+		admin.ErasePlayer)
 }
 
 func newBan(e *Env) *cobra.Command {
@@ -98,13 +98,14 @@ It needs the role operator or backend, and is logged.`,
 		switch {
 		case *isUndo:
 			state = "not banned"
-			err = a.Unban(cmd.Context(), args[0])
+			err = admin.UnbanPlayer.Call(cmd.Context(), a, args[0])
 		case *duration > 0:
-			err = a.Ban(cmd.Context(), args[0], admin.Ban{Reason: *reason, Until: time.Now().Add(*duration)})
+			ban := admin.Ban{Reason: *reason, Until: time.Now().Add(*duration)}
+			err = admin.BanPlayer.Call(cmd.Context(), a, admin.BanRequest{Player: args[0], Body: ban})
 		case cmd.Flags().Changed("for"):
 			err = UsageError(errors.New("--for must be positive: leave it out for a permanent ban"))
 		default:
-			err = a.Ban(cmd.Context(), args[0], admin.Ban{Reason: *reason})
+			err = admin.BanPlayer.Call(cmd.Context(), a, admin.BanRequest{Player: args[0], Body: admin.Ban{Reason: *reason}})
 		}
 		if err != nil {
 			return err

@@ -22,10 +22,10 @@ type adminClient struct {
 }
 
 // addAdminClient adds the flags that select the node to query. The client is ready when the command runs.
-func addAdminClient(cmd *cobra.Command, e *Env) *adminClient {
+func addAdminClient(cmd *cobra.Command, e *Env) *admin.Client {
 	a := addLazyAdminClient(cmd, e)
 	addPreRunCheck(cmd, a.resolveURLAndToken)
-	return a
+	return &a.Client
 }
 
 // addLazyAdminClient is addAdminClient for a command that does not always query a node. The command calls resolveURLAndToken itself.

@@ -43,7 +43,7 @@ func gems(player string, n int) admin.Message {
 func (n *testNode) deliver(t *testing.T, key string, m admin.Message) string {
 	api := admin.Client{URL: "http://" + n.Addrs().Admin, HTTP: &http.Client{Transport: &http.Transport{DisableKeepAlives: true}}}
 	for range 10 {
-		out, err := api.Deliver(t.Context(), key, m)
+		out, err := admin.Deliver.Call(t.Context(), &api, admin.DeliverRequest{Key: key, Body: m})
 		refusal, isRefused := errors.AsType[*admin.StatusError](err)
 		switch {
 		case err == nil:
@@ -110,7 +110,7 @@ func TestBackendAPI_RetainsKeyOnUnknownFields(t *testing.T) {
 	api := admin.Client{URL: "http://" + n.Addrs().Admin, HTTP: &http.Client{Transport: &http.Transport{DisableKeepAlives: true}}}
 	newer := gems("ann", 5)
 	newer.Payload = json.RawMessage(`{"gems":5,"note":"","swords":0}`)
-	_, err := api.Deliver(t.Context(), "a", newer)
+	_, err := admin.Deliver.Call(t.Context(), &api, admin.DeliverRequest{Key: "a", Body: newer})
 	refusal, isRefused := errors.AsType[*admin.StatusError](err)
 	if !isRefused || refusal.Status != http.StatusServiceUnavailable || !strings.Contains(err.Error(), "does not know 1 of the") {
 		t.Fatalf("Deliver = %v, want 503 with a reason about the unknown field", err)

@@ -253,7 +253,7 @@ func (a *adminClient) downloadBackupOnce(ctx context.Context, to io.Writer) (s a
 	idleTimer := time.AfterFunc(backupIdleTimeout, cancel)
 	defer idleTimer.Stop()
 
-	body, err := a.Backup(ctx)
+	body, err := admin.GetBackup.Download(ctx, &a.Client)
 	if refusal, ok := errors.AsType[*admin.StatusError](err); ok && refusal.Status == http.StatusServiceUnavailable {
 		return s, true, err
 	}

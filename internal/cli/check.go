@@ -48,8 +48,8 @@ Lines with a dot are notes, such as repaired entities or rejected unknown nodes.
 		return nil
 	})
 
-	ask := func(a *adminClient, ctx context.Context, _ string) (checkResult, error) {
-		c, err := a.fetchHealthAndLimits(ctx)
+	ask := func(ctx context.Context, a *admin.Client, _ string) (checkResult, error) {
+		c, err := fetchHealthAndLimits(ctx, a)
 		c.IgnoreWarnings(ignored)
 		return c, err
 	}
@@ -78,9 +78,9 @@ func (c checkResult) MarshalJSON() ([]byte, error) {
 	return json.Marshal(fields)
 }
 
-func (a *adminClient) fetchHealthAndLimits(ctx context.Context) (c checkResult, err error) {
-	if c.Verdict, err = a.Verdict(ctx); err == nil {
-		c.limits, err = a.Limits(ctx)
+func fetchHealthAndLimits(ctx context.Context, a *admin.Client) (c checkResult, err error) {
+	if c.Verdict, err = admin.GetVerdict.Call(ctx, a, admin.None{}); err == nil {
+		c.limits, err = admin.ListLimits.Call(ctx, a, admin.None{})
 	}
 	return c, err
 }
@@ -117,8 +117,7 @@ func newHealth(e *Env) *cobra.Command {
 			"and 3 if it does not respond.",
 		Args: cobra.NoArgs,
 	}
-	ask := func(a *adminClient, ctx context.Context, _ string) (admin.Readiness, error) { return a.Ready(ctx) }
-	return checkCommand(e, cmd, ask, printHealth, func(r admin.Readiness) bool { return !r.Ready })
+	return checkCommand(e, cmd, withoutArgument(admin.GetReadiness), printHealth, func(r admin.Readiness) bool { return !r.Ready })
 }
 
 func printHealth(out io.Writer, r admin.Readiness) {

@@ -266,7 +266,7 @@ func (s *source) Table() admin.Table {
 	}
 	return t
 }
-func (s *source) Locate(_ context.Context, key string) (admin.Location, error) {
+func (s *source) Locate(_ context.Context, q admin.LocateQuery) (admin.Location, error) {
 	return admin.Location{Partition: 9, Owner: "a", Copies: []string{"b"}, Term: 4}, nil
 }
 func (s *source) Players(_ context.Context, query admin.ListQuery) (admin.PlayersPage, error) {
@@ -300,7 +300,7 @@ func (s *source) Drain(_ context.Context, node string) error {
 	s.done = append(s.done, "drain "+node)
 	return nil
 }
-func (*source) Loss(node string) (admin.Loss, error) {
+func (*source) Loss(_ context.Context, node string) (admin.Loss, error) {
 	return admin.Loss{Node: node, Text: "nothing"}, nil
 }
 func (s *source) Forget(_ context.Context, node string) error {
@@ -320,11 +320,17 @@ func (s *source) CloseRoom(_ context.Context, topic string) error {
 	return nil
 }
 
+type fakeNode interface {
+	admin.Source
+	handlers() []admin.Handler
+}
+
 // adminPort serves s until the test ends.
-func adminPort(t *testing.T, s admin.Source) string {
+func adminPort(t *testing.T, s fakeNode) string {
 	t.Helper()
 	reg := prometheus.NewRegistry()
-	srv, err := admin.New(admin.Options{Addr: "127.0.0.1:0", Source: s, Gatherer: reg, Registerer: reg, Log: slog.New(slog.DiscardHandler),
+	srv, err := admin.New(admin.Options{Addr: "127.0.0.1:0", Source: s, Handlers: s.handlers(),
+		Gatherer: reg, Registerer: reg, Log: slog.New(slog.DiscardHandler),
 		StatsEvery: time.Millisecond, EventPoll: time.Millisecond})
 	if err != nil {
 		t.Fatal(err)
@@ -502,7 +508,7 @@ func TestAdminToken_ReadFromFile(t *testing.T) {
 
 	reg := prometheus.NewRegistry()
 	s := &source{ready: true}
-	srv, err := admin.New(admin.Options{Addr: "127.0.0.1:0", Source: s,
+	srv, err := admin.New(admin.Options{Addr: "127.0.0.1:0", Source: s, Handlers: s.handlers(),
 		Who: func(token string) (admin.Bearer, bool) {
 			return admin.Bearer{Name: "ada", Role: admin.Admin}, token == "s3cret"
 		}, Gatherer: reg, Registerer: reg, Log: slog.New(slog.DiscardHandler)})
@@ -538,9 +544,31 @@ func (t *terminal) has(text string) func() bool {
 	return func() bool { return strings.Contains(t.out.String(), text) }
 }
 
-func (*source) Recovery() (admin.Recovery, error) { return admin.Recovery{}, nil }
+func (*source) Recovery(context.Context, admin.None) (admin.Recovery, error) {
+	return admin.Recovery{}, nil
+}
 
-func (s *source) Recover(context.Context, string) error {
+func (s *source) Recover(context.Context, admin.None) error {
 	s.done = append(s.done, "recover")
 	return nil
+}
+
+func (s *source) handlers() []admin.Handler {
+	return []admin.Handler{
+		admin.Locate.HandledBy(s.Locate),
+		admin.ListPlayers.HandledBy(s.Players),
+		admin.GetPlayer.HandledBy(s.Player),
+		admin.GetDebugFiles.HandledBy(s.Debug),
+		admin.DrainNode.HandledBy(s.Drain),
+		admin.GetLoss.HandledBy(s.Loss),
+		admin.ForgetNode.HandledBy(s.Forget),
+		admin.KickPlayer.HandledBy(s.Kick),
+		admin.RetryLetter.HandledBy(s.RetryLetter),
+		admin.DropLetter.HandledBy(s.DropLetter),
+		admin.CloseRoom.HandledBy(s.CloseRoom),
+		admin.GetRecovery.HandledBy(s.Recovery),
+		admin.Recover.HandledBy(s.Recover),
+		admin.GetSupervision.HandledBy(s.Supervision),
+		admin.ListDeadLetters.HandledBy(s.DeadLetters),
+	}
 }

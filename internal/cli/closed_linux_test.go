@@ -9,7 +9,6 @@ import (
 	"testing"
 	"unsafe"
 
-	"gamed/internal/admin"
 	"gamed/internal/logging"
 	"gamed/internal/testkit"
 )
@@ -71,7 +70,7 @@ func TestForget_PromptsOnTerminal(t *testing.T) {
 	for answer, code := range map[string]int{"yes\n": exitOK, "y\n": exitProblem, "no\n": exitProblem, "\n": exitProblem, "": exitProblem} {
 		lossy := &lossySource{}
 		harmless := &source{}
-		for s, done := range map[admin.Source]*[]string{lossy: &lossy.done, harmless: &harmless.done} {
+		for s, done := range map[fakeNode]*[]string{lossy: &lossy.done, harmless: &harmless.done} {
 			window, inside := openTerminal(t)
 			_, err := window.WriteString(answer + endOfInput)
 			testkit.Must(t, err)

@@ -98,7 +98,7 @@ func newVersion(e *Env) *cobra.Command {
 				return err
 			}
 			var err error
-			if nodes, err = a.Members(cmd.Context()); err != nil {
+			if nodes, err = admin.ListMembers.Call(cmd.Context(), &a.Client, admin.None{}); err != nil {
 				return err
 			}
 			versions := map[string]string{}

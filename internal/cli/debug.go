@@ -16,6 +16,8 @@ import (
 	"time"
 
 	"github.com/spf13/cobra"
+
+	"gamed/internal/admin"
 )
 
 func newDebug(e *Env) *cobra.Command {
@@ -41,7 +43,7 @@ role admin.`,
 			file = args[0]
 		}
 
-		files, missing, err := a.collectDebugFiles(cmd.Context())
+		files, missing, err := collectDebugFiles(cmd.Context(), a)
 		if err != nil {
 			return err
 		}
@@ -61,9 +63,9 @@ role admin.`,
 }
 
 // collectDebugFiles asks all nodes for their files. If a node does not respond, its files are missing, and the others are still collected.
-func (a *adminClient) collectDebugFiles(ctx context.Context) (files map[string][]byte, missing []string, err error) {
+func collectDebugFiles(ctx context.Context, a *admin.Client) (files map[string][]byte, missing []string, err error) {
 	files = map[string][]byte{}
-	members, err := a.Members(ctx)
+	members, err := admin.ListMembers.Call(ctx, a, admin.None{})
 	if err != nil {
 		return nil, nil, err
 	}
@@ -82,7 +84,7 @@ func (a *adminClient) collectDebugFiles(ctx context.Context) (files map[string][
 			missing = append(missing, m.Node+": it is dead")
 			continue
 		}
-		nodeFiles, err := a.Debug(ctx, m.Node)
+		nodeFiles, err := admin.GetDebugFiles.Call(ctx, a, m.Node)
 		if err != nil {
 			missing = append(missing, m.Node+": "+err.Error())
 			continue

@@ -33,7 +33,7 @@ Exit code 1 when it is not done within --timeout. The removal then continues, an
 	o := AddOutput(cmd)
 	timeout := cmd.Flags().Duration("timeout", 10*time.Minute, "how long to wait")
 	cmd.RunE = e.Interruptible(func(ctx context.Context, args []string) error {
-		if err := a.Decommission(ctx, args[0]); err != nil {
+		if err := admin.DecommissionNode.Call(ctx, a, args[0]); err != nil {
 			return err
 		}
 		return awaitRemoval(ctx, e, a, o, args[0], *timeout)
@@ -63,11 +63,11 @@ func newRemovalProgress(members []admin.Member, node string) removalProgress {
 	return p
 }
 
-func awaitRemoval(ctx context.Context, e *Env, a *adminClient, o *Output, node string, timeout time.Duration) error {
+func awaitRemoval(ctx context.Context, e *Env, a *admin.Client, o *Output, node string, timeout time.Duration) error {
 	start := time.Now()
 	var last removalProgress
 	for {
-		members, err := a.Members(ctx)
+		members, err := admin.ListMembers.Call(ctx, a, admin.None{})
 		if ctx.Err() != nil {
 			return ProblemError(fmt.Errorf("interrupted: the removal of %s continues", node))
 		} else if err != nil {
@@ -122,7 +122,7 @@ A node that can be reached cannot be forgotten. It needs a majority of the voter
 	o := AddOutput(cmd)
 	isSure := cmd.Flags().Bool("yes", false, "do not ask for confirmation, even if data is lost")
 	cmd.RunE = e.Interruptible(func(ctx context.Context, args []string) error {
-		loss, err := a.Loss(ctx, args[0])
+		loss, err := admin.GetLoss.Call(ctx, a, args[0])
 		if err != nil {
 			return err
 		}
@@ -134,7 +134,7 @@ A node that can be reached cannot be forgotten. It needs a majority of the voter
 		if !*isSure && !confirmLoss(ctx, e, loss) {
 			return ProblemError(errors.New("nothing was changed: answer yes in a terminal, or add --yes"))
 		}
-		return a.Forget(ctx, args[0])
+		return admin.ForgetNode.Call(ctx, a, args[0])
 	})
 	return cmd
 }

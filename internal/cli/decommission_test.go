@@ -1,6 +1,7 @@
 package cli
 
 import (
+	"context"
 	"slices"
 	"strings"
 	"testing"
@@ -10,7 +11,7 @@ import (
 
 type lossySource struct{ source }
 
-func (*lossySource) Loss(node string) (admin.Loss, error) {
+func (*lossySource) Loss(_ context.Context, node string) (admin.Loss, error) {
 	return admin.Loss{Node: node, Empty: 7, Text: "7 partitions"}, nil
 }
 
@@ -26,4 +27,8 @@ func TestForget_RequiresConfirmationForDataLoss(t *testing.T) {
 	if !slices.Equal(s.done, []string{"forget b"}) {
 		t.Errorf("forget --yes: actions = %q, want forget b", s.done)
 	}
+}
+
+func (s *lossySource) handlers() []admin.Handler {
+	return []admin.Handler{admin.GetLoss.HandledBy(s.Loss), admin.ForgetNode.HandledBy(s.Forget)}
 }

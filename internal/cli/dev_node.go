@@ -35,7 +35,7 @@ func (d *devServer) startNode(ctx context.Context, executable string) (*subproce
 
 	var state admin.Readiness
 	wait.Within(ctx, devNodeTimeout, func() bool {
-		state, _ = p.Client("").Ready(ctx) // without a response it is not ready
+		state, _ = admin.GetReadiness.Call(ctx, p.Client(""), admin.None{}) // without a response it is not ready
 		return state.Ready || !p.IsAlive()
 	})
 	if !state.Ready {

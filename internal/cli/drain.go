@@ -43,15 +43,15 @@ type drainProgress struct {
 	Done       bool    `json:"done"`
 }
 
-func drainAndWait(ctx context.Context, e *Env, a *adminClient, o *Output, node string, timeout time.Duration) error {
-	if err := a.Drain(ctx, node); err != nil {
+func drainAndWait(ctx context.Context, e *Env, a *admin.Client, o *Output, node string, timeout time.Duration) error {
+	if err := admin.DrainNode.Call(ctx, a, node); err != nil {
 		return err
 	}
 
 	start := time.Now()
 	last := drainProgress{Partitions: -1}
 	for {
-		members, err := a.Members(ctx)
+		members, err := admin.ListMembers.Call(ctx, a, admin.None{})
 		if ctx.Err() != nil {
 			return ProblemError(fmt.Errorf("interrupted: the drain of %s continues", node))
 		} else if err != nil {
@@ -95,5 +95,5 @@ func newUndrain(e *Env) *cobra.Command {
 	return postCommand(e, "undrain NODE", "Let a drained node take partitions and players again",
 		`Undoes gamed drain, whether that has finished or not. Players who were redirected stay where they are.
 It is rejected for a node that is stopping or decommissioned.`,
-		(*admin.Client).Undrain)
+		admin.UndrainNode)
 }

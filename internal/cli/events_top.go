@@ -26,11 +26,11 @@ func newEvents(e *Env) *cobra.Command {
 	after := cmd.Flags().Uint64("after", 0, "only events with a larger `NUMBER`")
 	cmd.RunE = e.Interruptible(func(ctx context.Context, _ []string) error {
 		if *follow {
-			return a.WatchEvents(ctx, *after, func(ev admin.Event) (bool, error) {
+			return admin.StreamEvents.Watch(ctx, a, admin.EventsQuery{After: *after}, func(ev admin.Event) (bool, error) {
 				return true, o.printJSONOrText(e.Stdout, ev, func(out io.Writer) { printEvent(out, ev) })
 			})
 		}
-		list, err := a.Events(ctx, *after)
+		list, err := admin.ListEvents.Call(ctx, a, admin.EventsQuery{After: *after})
 		if err != nil {
 			return err
 		}
@@ -70,7 +70,7 @@ interrupted; otherwise it prints once. With -o json it prints one object per lin
 			last = 1
 		}
 
-		return a.WatchStats(ctx, func(s admin.Stats) (bool, error) {
+		return admin.StreamStats.Watch(ctx, a, admin.None{}, func(s admin.Stats) (bool, error) {
 			if once && o.Format == "text" && before.Time.IsZero() { // rates need two readings
 				before = s
 				return true, nil

@@ -61,10 +61,10 @@ func newPlayers(e *Env) *cobra.Command {
 	}
 
 	flags := addListFlags(cmd)
-	ask := func(a *adminClient, ctx context.Context, _ string) (admin.PlayersPage, error) {
+	ask := func(ctx context.Context, a *admin.Client, _ string) (admin.PlayersPage, error) {
 		sum := admin.PlayersPage{Players: []admin.PlayerRow{}}
 		err := flags.eachPage(func(query admin.ListQuery) (string, error) {
-			page, err := a.Players(ctx, query)
+			page, err := admin.ListPlayers.Call(ctx, a, query)
 			sum = admin.PlayersPage{Players: append(sum.Players, page.Players...), Cursor: page.Cursor, Errors: append(sum.Errors, page.Errors...)}
 			return page.Cursor, err
 		})
@@ -95,10 +95,10 @@ but "gamed state TOPIC" still reads it.`,
 	}
 
 	flags := addListFlags(cmd)
-	ask := func(a *adminClient, ctx context.Context, _ string) (admin.RoomsPage, error) {
+	ask := func(ctx context.Context, a *admin.Client, _ string) (admin.RoomsPage, error) {
 		sum := admin.RoomsPage{Rooms: []admin.RoomRow{}}
 		err := flags.eachPage(func(query admin.ListQuery) (string, error) {
-			page, err := a.Rooms(ctx, query)
+			page, err := admin.ListRooms.Call(ctx, a, query)
 			sum = admin.RoomsPage{Rooms: append(sum.Rooms, page.Rooms...), Cursor: page.Cursor, Errors: append(sum.Errors, page.Errors...)}
 			return page.Cursor, err
 		})
@@ -132,7 +132,7 @@ It needs the role operator, and is logged.`,
 	a := addAdminClient(cmd, e)
 	o := AddOutput(cmd)
 	cmd.RunE = e.Interruptible(func(ctx context.Context, args []string) error {
-		return a.Trace(ctx, args[0], func(line admin.TraceLine) (bool, error) {
+		return admin.Trace.Watch(ctx, a, args[0], func(line admin.TraceLine) (bool, error) {
 			return true, o.printJSONOrText(e.Stdout, line, func(out io.Writer) { printTraceLine(out, line) })
 		})
 	})

@@ -23,8 +23,7 @@ func newMembers(e *Env) *cobra.Command {
   gamed members --admin 10.0.0.2:7303 -o json`,
 		Args: cobra.NoArgs,
 	}
-	ask := func(a *adminClient, ctx context.Context, _ string) ([]admin.Member, error) { return a.Members(ctx) }
-	return queryCommand(e, cmd, ask, printMembers)
+	return queryCommand(e, cmd, withoutArgument(admin.ListMembers), printMembers)
 }
 
 func printMembers(out io.Writer, list []admin.Member) {
@@ -60,8 +59,7 @@ func newTable(e *Env) *cobra.Command {
 		Args: cobra.NoArgs,
 	}
 	all := cmd.Flags().Bool("all", false, "every partition")
-	ask := func(a *adminClient, ctx context.Context, _ string) (admin.Table, error) { return a.Table(ctx) }
-	return queryCommand(e, cmd, ask, func(out io.Writer, t admin.Table) { printTable(out, t, *all) })
+	return queryCommand(e, cmd, withoutArgument(admin.GetTable), func(out io.Writer, t admin.Table) { printTable(out, t, *all) })
 }
 
 func printTable(out io.Writer, t admin.Table, showPartitions bool) {
@@ -118,7 +116,10 @@ func newLocate(e *Env) *cobra.Command {
 		Args: ArgsFromUsage,
 	}
 
-	return queryCommand(e, cmd, (*adminClient).Locate, func(out io.Writer, l admin.Location) {
+	ask := func(ctx context.Context, a *admin.Client, key string) (admin.Location, error) {
+		return admin.Locate.Call(ctx, a, admin.LocateQuery{Key: key})
+	}
+	return queryCommand(e, cmd, ask, func(out io.Writer, l admin.Location) {
 		PrintColumns(out, "PARTITION\tOWNER\tCOPIES\tTERM",
 			[]string{FormatRow("%d\t%s\t%s\t%d", l.Partition, formatNodes(l.Owner), formatNodes(l.Copies...), l.Term)})
 	})

@@ -18,6 +18,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"gamed/internal/admin"
 	"gamed/internal/logging"
 	"gamed/internal/wait"
 )
@@ -171,7 +172,12 @@ func runOrWatch(ctx context.Context, e *Env, o *Output, interval time.Duration, 
 }
 
 // queryFunc queries a node. arg is the argument of the command, if it has one.
-type queryFunc[T any] func(a *adminClient, ctx context.Context, arg string) (T, error)
+type queryFunc[T any] func(ctx context.Context, a *admin.Client, arg string) (T, error)
+
+// withoutArgument returns the query of a command that has no argument.
+func withoutArgument[T any](op admin.Operation[admin.None, T]) queryFunc[T] {
+	return func(ctx context.Context, a *admin.Client, _ string) (T, error) { return op.Call(ctx, a, admin.None{}) }
+}
 
 // queryCommand makes cmd a command that queries a node and shows the response, with the flags --admin, --output and --watch.
 func queryCommand[T any](e *Env, cmd *cobra.Command, query queryFunc[T], writeText func(io.Writer, T)) *cobra.Command {
@@ -188,7 +194,7 @@ func checkCommand[T any](e *Env, cmd *cobra.Command, query queryFunc[T], writeTe
 	cmd.RunE = e.Interruptible(func(ctx context.Context, args []string) error {
 		wasBad := false
 		err := runOrWatch(ctx, e, o, *every, func(out io.Writer) error {
-			v, err := query(a, ctx, strings.Join(args, ""))
+			v, err := query(ctx, a, strings.Join(args, ""))
 			if err != nil {
 				return err
 			}

@@ -1,7 +1,6 @@
 package cli
 
 import (
-	"context"
 	"encoding/json"
 	"io"
 	"maps"
@@ -23,7 +22,7 @@ the sequence numbers of the latest calls (refs), and the topics.`,
 		Args: ArgsFromUsage,
 	}
 
-	return queryCommand(e, cmd, (*adminClient).Player, func(out io.Writer, p admin.Player) {
+	return queryCommand(e, cmd, admin.GetPlayer.Call, func(out io.Writer, p admin.Player) {
 		refs := make([]string, len(p.Refs))
 		for i, r := range p.Refs {
 			refs[i] = strconv.FormatUint(r, 10)
@@ -41,7 +40,7 @@ the sequence numbers of the latest calls (refs), and the topics.`,
 func newKick(e *Env) *cobra.Command {
 	return postCommand(e, "kick PLAYER", "End a player's session",
 		"Ends the session: the player leaves all topics, the socket gets GOAWAY kicked.",
-		(*admin.Client).Kick)
+		admin.KickPlayer)
 }
 
 func newState(e *Env) *cobra.Command {
@@ -63,11 +62,11 @@ func newState(e *Env) *cobra.Command {
 		var err error
 		if protocol.ValidTopic(args[0]) {
 			var room admin.RoomState
-			room, err = a.RoomState(cmd.Context(), args[0], strings.Join(args[1:], ""))
+			room, err = admin.GetRoomState.Call(cmd.Context(), a, admin.RoomStateQuery{Topic: args[0], Key: strings.Join(args[1:], "")})
 			maps.DeleteFunc(room.Tables, func(name string, _ admin.StoredTable) bool { return strings.HasPrefix(name, ".") }) // the server's own
 			state = room
 		} else {
-			state, err = a.PlayerState(cmd.Context(), args[0], strings.Join(args[1:], ""))
+			state, err = admin.GetPlayerState.Call(cmd.Context(), a, admin.PlayerStateQuery{Player: args[0], Topic: strings.Join(args[1:], "")})
 		}
 		if err != nil {
 			return err
@@ -83,15 +82,15 @@ func newClose(e *Env) *cobra.Command {
 	return postCommand(e, "close TOPIC", "Close a room",
 		"Closes a room such as chat:lobby: its members leave it. Its state and timers stay, so this does not end a show.\n"+
 			"To end a show, use the host's page.",
-		(*admin.Client).CloseRoom)
+		admin.CloseRoom)
 }
 
 // postCommand returns a command that sends one POST request.
-func postCommand(e *Env, use, short, long string, send func(*admin.Client, context.Context, string) error) *cobra.Command {
+func postCommand(e *Env, use, short, long string, action admin.Action[string]) *cobra.Command {
 	cmd := &cobra.Command{Use: use, Short: short, Long: long, Args: ArgsFromUsage}
 	a := addAdminClient(cmd, e)
 	cmd.RunE = Action(func(cmd *cobra.Command, args []string) error {
-		return send(&a.Client, cmd.Context(), args[0])
+		return action.Call(cmd.Context(), a, args[0])
 	})
 	return cmd
 }

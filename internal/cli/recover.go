@@ -10,6 +10,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"gamed/internal/admin"
 	"gamed/internal/wait"
 )
 
@@ -34,7 +35,7 @@ with an empty data directory.`,
 	a := addAdminClient(cmd, e)
 	isSure := cmd.Flags().Bool("yes", false, "do not ask")
 	cmd.RunE = e.Interruptible(func(ctx context.Context, _ []string) error {
-		plan, err := a.Recovery(ctx)
+		plan, err := admin.GetRecovery.Call(ctx, a, admin.None{})
 		if err != nil {
 			return err
 		}
@@ -43,7 +44,7 @@ with an empty data directory.`,
 		if !*isSure && !AskForYes(ctx, e, "Are the other nodes permanently switched off? Type yes to recover: ") {
 			return ProblemError(errors.New("nothing was changed: answer yes, or add --yes"))
 		}
-		if err := a.Recover(ctx); err != nil {
+		if err := admin.Recover.Call(ctx, a, admin.None{}); err != nil {
 			return err
 		}
 		return awaitRecovery(ctx, e, a)
@@ -62,11 +63,11 @@ func AskForYes(ctx context.Context, e *Env, question string) bool {
 	}
 }
 
-func awaitRecovery(ctx context.Context, e *Env, a *adminClient) error {
+func awaitRecovery(ctx context.Context, e *Env, a *admin.Client) error {
 	fmt.Fprintln(e.Stderr, "waiting for the new cluster")
 	hasRecovered := func() bool {
-		_, refusal := a.Recovery(ctx) // the request is rejected once the cluster has a majority again
-		r, err := a.Ready(ctx)
+		_, refusal := admin.GetRecovery.Call(ctx, a, admin.None{}) // the request is rejected once the cluster has a majority again
+		r, err := admin.GetReadiness.Call(ctx, a, admin.None{})
 		return refusal != nil && err == nil && r.Ready
 	}
 	if !wait.Within(ctx, recoverTimeout, hasRecovered) {

@@ -9,6 +9,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"gamed/internal/admin"
 	"gamed/internal/auth"
 	"gamed/protocol"
 )
@@ -39,7 +40,7 @@ The revocation is stored like a game's durable state. It lasts until --undo; tha
 			return UsageError(errors.New("name a PLAYER, or use --list (see gamed revoke --help)"))
 		}
 		if *wantsList {
-			list, err := a.Revocations(cmd.Context())
+			list, err := admin.ListRevocations.Call(cmd.Context(), a, admin.None{})
 			if err != nil {
 				return err
 			}
@@ -57,13 +58,13 @@ The revocation is stored like a game's durable state. It lasts until --undo; tha
 			return UsageError(err)
 		}
 
-		send := a.Revoke
+		action := admin.RevokeTokens
 		state := "revoked"
 		if *isUndo {
-			send = a.Unrevoke
+			action = admin.UnrevokeTokens
 			state = "not revoked"
 		}
-		if err := send(cmd.Context(), player); err != nil {
+		if err := action.Call(cmd.Context(), a, player); err != nil {
 			return err
 		}
 		player = strings.TrimPrefix(player, auth.ByName)

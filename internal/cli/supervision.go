@@ -2,7 +2,6 @@ package cli
 
 import (
 	"cmp"
-	"context"
 	"fmt"
 	"io"
 	"slices"
@@ -36,10 +35,7 @@ With --dispatch per-player only workers that need attention are shown. Exit code
 		Args: cobra.NoArgs,
 	}
 
-	ask := func(a *adminClient, ctx context.Context, _ string) (admin.Supervision, error) {
-		return a.Supervision(ctx)
-	}
-	return checkCommand(e, cmd, ask, printSupervision,
+	return checkCommand(e, cmd, withoutArgument(admin.GetSupervision), printSupervision,
 		func(s admin.Supervision) bool { return needsAttention(s) && !cmd.Flags().Changed("watch") })
 }
 
@@ -100,17 +96,17 @@ The others made a handler panic, and changed nothing. Each node keeps its last 1
 
 	cmd.AddCommand(
 		postCommand(e, "retry ID", "Retry a dead letter", "If the receiver rejects it again, it is listed with a new id.",
-			(*admin.Client).RetryLetter),
+			admin.RetryLetter),
 		postCommand(e, "drop ID", "Give up a letter",
 			`Deletes a dead letter permanently. If it carries a payment, that money is lost. It needs the role admin, and is logged.
 A message that waits for an upgrade is rejected instead: it returns to its sender's handler, or becomes a dead letter.`,
-			(*admin.Client).DropLetter))
+			admin.DropLetter))
 
 	cmd.RunE = Action(func(cmd *cobra.Command, args []string) error {
 		if *limit < 1 || *limit > 1000 {
 			return UsageError(fmt.Errorf("--limit %d: want 1 to 1000", *limit))
 		}
-		page, err := a.DeadLetters(cmd.Context(), strings.Join(args, ""), *limit)
+		page, err := admin.ListDeadLetters.Call(cmd.Context(), a, admin.DeadLettersQuery{Node: strings.Join(args, ""), Limit: *limit})
 		if err != nil {
 			return err
 		}
@@ -149,7 +145,7 @@ nodes run that build and none is missing. Use this command if the cause was outs
 
 If the cause is still there, another node dies. So release one room or player at a time, and run gamed check in between.
 It needs the role operator, and is logged.`,
-		(*admin.Client).Release)
+		admin.Release)
 	cmd.Example = "  gamed release paint:cat\n  gamed release ann"
 	return cmd
 }

@@ -137,7 +137,7 @@ func TestRevocation_PropagatesAndPersists(t *testing.T) {
 		host := auth.Claims{Player: fmt.Sprint("host-", i), Role: "host"}
 		stolen = append(stolen, keys.mint(n, host))
 		thief := openSocket(t, n, stolen[i])
-		testkit.Must(t, (&admin.Client{URL: "http://" + nodes[0].Addrs().Admin}).Revoke(t.Context(), host.Player))
+		testkit.Must(t, admin.RevokeTokens.Call(t.Context(), &admin.Client{URL: "http://" + nodes[0].Addrs().Admin}, host.Player))
 		if got := thief.readFrame("[8,"); !strings.Contains(got, "bad_token") {
 			t.Errorf("frame on %s after the revocation = %s, want GOAWAY bad_token", n.name, got)
 		}

@@ -52,7 +52,8 @@ func TestAccounts_CheckEveryToken(t *testing.T) {
 		t.Helper()
 		var out admin.Outcome
 		testkit.Await(t, "an outcome", func() bool {
-			out, _ = operator.Deliver(t.Context(), key, admin.Message{Player: to, Topic: "bank:", Event: "credit", Payload: []byte(`{"amount":5}`)})
+			out, _ = admin.Deliver.Call(t.Context(), operator, admin.DeliverRequest{Key: key,
+				Body: admin.Message{Player: to, Topic: "bank:", Event: "credit", Payload: []byte(`{"amount":5}`)}})
 			return out.Status != ""
 		})
 		if out.Status != want {
@@ -82,13 +83,16 @@ func TestAccounts_CheckEveryToken(t *testing.T) {
 		_, status := postGuest(t, n, guest.Token)
 		return status == http.StatusUnauthorized
 	})
-	if state, err := operator.PlayerState(t.Context(), "ann", "bank:"); !strings.Contains(string(state), `"balance":10`) {
+	state, err := admin.GetPlayerState.Call(t.Context(), operator, admin.PlayerStateQuery{Player: "ann", Topic: "bank:"})
+	if !strings.Contains(string(state), `"balance":10`) {
 		t.Errorf("PlayerState = %s, %v, want a balance of 10", state, err)
 	}
 
 	socket := openSocket(t, n, ann)
 	socket.expect(t, "bank:", "balance", "{}", `"balance":10`)
-	testkit.Await(t, "Ban to succeed", func() bool { return operator.Ban(t.Context(), "ann", admin.Ban{Reason: "spam"}) == nil })
+	testkit.Await(t, "Ban to succeed", func() bool {
+		return admin.BanPlayer.Call(t.Context(), operator, admin.BanRequest{Player: "ann", Body: admin.Ban{Reason: "spam"}}) == nil
+	})
 	if got := socket.readFrame("[8,"); !strings.Contains(got, "banned") {
 		t.Errorf("frame after the ban = %s, want GOAWAY banned", got)
 	}
@@ -97,7 +101,7 @@ func TestAccounts_CheckEveryToken(t *testing.T) {
 	credit("third", "ann", "not_found")
 	later := keys.mint(n, auth.Claims{Player: "ann"})
 	wantLogin(t, n, later, "spam")
-	testkit.Await(t, "Unban to succeed", func() bool { return operator.Unban(t.Context(), "ann") == nil })
+	testkit.Await(t, "Unban to succeed", func() bool { return admin.UnbanPlayer.Call(t.Context(), operator, "ann") == nil })
 	wantLogin(t, n, ann, "bad_token")
 	postAccount(t, n, "link", map[string]string{"guest": other.Token, "account": ann}, "bad_token")
 

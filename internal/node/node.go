@@ -204,7 +204,8 @@ func New(opt Options) (_ *Node, err error) {
 		}
 	}
 
-	n.admin, err = admin.New(admin.Options{Addr: cfg.Admin, Who: n.secrets.IdentifyAdmin, Insecure: cfg.Insecure, Source: n.ops, Gatherer: reg,
+	n.admin, err = admin.New(admin.Options{Addr: cfg.Admin, Who: n.secrets.IdentifyAdmin, Insecure: cfg.Insecure,
+		Source: n.ops, Handlers: n.ops.Handlers(), Gatherer: reg,
 		Registerer: reg, Log: opt.Log, AuditLog: opt.AuditLog})
 	if err != nil {
 		return nil, err
@@ -556,7 +557,7 @@ func (n *Node) HasGame(name string) bool {
 // ReadRoom returns a room's state and the rows of its tables that have the key rowKey, from whichever node owns the room. It creates
 // nothing: the error for a room without state is admin.ErrNotFound.
 func (n *Node) ReadRoom(ctx context.Context, topic, rowKey string) (admin.RoomState, error) {
-	return n.ops.RoomState(ctx, topic, rowKey)
+	return n.ops.RoomState(ctx, admin.RoomStateQuery{Topic: topic, Key: rowKey})
 }
 
 // Cluster returns the node's cluster component, for tools and tests that cut links.

@@ -14,6 +14,7 @@ import (
 	"testing"
 	"time"
 
+	"gamed/internal/admin"
 	"gamed/internal/config"
 	"gamed/internal/envelope"
 	"gamed/internal/shard"
@@ -110,6 +111,6 @@ func TestPanic_StormIsSummarizedInLog(t *testing.T) {
 
 // deadLetters returns how many handlers have panicked on the node.
 func (r *running) deadLetters() uint64 {
-	page, _ := r.ops.DeadLetters(context.Background(), r.name, 1)
+	page, _ := r.ops.DeadLetters(context.Background(), admin.DeadLettersQuery{Node: r.name, Limit: 1})
 	return page.Total
 }

@@ -10,6 +10,7 @@ import (
 	"testing"
 	"time"
 
+	"gamed/internal/admin"
 	"gamed/internal/shard"
 	"gamed/internal/shard/actor"
 	"gamed/internal/testkit"
@@ -41,7 +42,7 @@ func TestWorker_CrashLoopDrainsNode(t *testing.T) {
 		t.Errorf("balance on the other node = %d, want 3", got)
 	}
 
-	all := nodes[1].ops.Supervision(t.Context())
+	all, _ := nodes[1].ops.Supervision(t.Context(), admin.None{})
 	if len(all.Nodes) != 2 || all.Nodes[0].Node != nodes[0].name || all.Nodes[0].DeadLetters != actor.MaxPanics {
 		t.Errorf("Supervision on the other node = %+v, want 2 nodes, the first with %d dead letters", all, actor.MaxPanics)
 	}
@@ -54,7 +55,7 @@ func TestWorker_CrashLoopDrainsNode(t *testing.T) {
 		t.Errorf("worker restarts = %d, want %d", restarts, actor.MaxPanics)
 	}
 
-	letters, err := nodes[1].ops.DeadLetters(t.Context(), nodes[0].name, 3)
+	letters, err := nodes[1].ops.DeadLetters(t.Context(), admin.DeadLettersQuery{Node: nodes[0].name, Limit: 3})
 	if err != nil || letters.Total != actor.MaxPanics || len(letters.DeadLetters) != 3 ||
 		!strings.Contains(letters.DeadLetters[0].Stack, "Goexit") {
 		t.Errorf("DeadLetters on the other node = %+v, %v, want 3 of %d, with Goexit in the stack", letters, err, actor.MaxPanics)
@@ -86,7 +87,7 @@ func TestSupervision_ListsUnresponsiveNode(t *testing.T) {
 	cut(true, nodes[:1], nodes[1:])
 	ctx, cancel := context.WithTimeout(t.Context(), 300*time.Millisecond)
 	defer cancel()
-	all := nodes[0].ops.Supervision(ctx)
+	all, _ := nodes[0].ops.Supervision(ctx, admin.None{})
 	if len(all.Nodes) != 2 || all.Nodes[0].Error != "" || all.Nodes[1].Error == "" {
 		t.Errorf("Supervision = %+v, want 2 nodes, only the second with an error", all)
 	}
@@ -100,7 +101,7 @@ func TestDeadLetters_ResponseIsBounded(t *testing.T) {
 	}
 
 	testkit.Await(t, "the node to report dead letters", func() bool { return n.deadLetters() > 0 })
-	page, err := n.ops.DeadLetters(t.Context(), "a", 1000)
+	page, err := n.ops.DeadLetters(t.Context(), admin.DeadLettersQuery{Node: "a", Limit: 1000})
 	if err != nil || page.Total != 2000 || len(page.DeadLetters) < 50 || page.DeadLetters[0].Stack == "" {
 		t.Fatalf("DeadLetters = %d of %d, %v, want at least 50 of 2000, with stacks", len(page.DeadLetters), page.Total, err)
 	}

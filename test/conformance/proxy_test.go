@@ -18,6 +18,7 @@ import (
 	"github.com/chromedp/chromedp"
 
 	"gamed/client"
+	"gamed/internal/admin"
 	"gamed/internal/auth"
 	"gamed/internal/loadtest/cluster"
 	"gamed/internal/subprocess"
@@ -132,7 +133,7 @@ func TestProxies(t *testing.T) {
 			var drained string
 			survive("drain", func(node string) error { // the node keeps running, so the proxy can still reach it
 				drained = node
-				return nodes.Admin(node).Drain(t.Context(), node)
+				return admin.DrainNode.Call(t.Context(), nodes.Admin(node), node)
 			})
 			_, _, err = nodes.Terminate(drained, testkit.Timeout)
 			testkit.Must(t, err)

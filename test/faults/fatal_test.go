@@ -19,6 +19,7 @@ import (
 	"time"
 
 	"gamed/game"
+	"gamed/internal/admin"
 	"gamed/internal/loadtest/cluster"
 	"gamed/internal/part"
 	"gamed/internal/testkit"
@@ -262,7 +263,7 @@ func (w *world) restartUntilQuarantine() (deaths int, finding string) {
 			deaths++
 		}
 
-		verdict, err := w.nodes.Admin("a").Verdict(ctx)
+		verdict, err := admin.GetVerdict.Call(ctx, w.nodes.Admin("a"), admin.None{})
 		for _, f := range verdict.Findings {
 			if deaths > 0 && strings.Contains(f.Text, "quarantined") {
 				finding = f.Text

@@ -98,7 +98,7 @@ func pairDies(t *testing.T, kind, end string) {
 
 	var events []admin.Event
 	for _, name := range s.nodes.Alive() {
-		some, err := s.nodes.Admin(name).Events(t.Context(), 0)
+		some, err := admin.ListEvents.Call(t.Context(), s.nodes.Admin(name), admin.EventsQuery{})
 		s.must(err)
 		events = append(events, some...)
 	}

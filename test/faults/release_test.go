@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"gamed/client"
+	"gamed/internal/admin"
 	"gamed/internal/loadtest/cluster"
 	"gamed/internal/testkit"
 	"gamed/internal/wait"
@@ -122,7 +123,8 @@ func TestGameUpgrade_MixedVersions(t *testing.T) {
 	start("c", one)
 
 	for _, name := range []string{"a", "b", "c"} {
-		if verdict, err := w.nodes.Admin(name).Verdict(ctx); err != nil || strings.Contains(fmt.Sprint(verdict), "letters") {
+		verdict, err := admin.GetVerdict.Call(ctx, w.nodes.Admin(name), admin.None{})
+		if err != nil || strings.Contains(fmt.Sprint(verdict), "letters") {
 			t.Errorf("gamed check would stop the upgrade: %v %v", verdict, err)
 		}
 		upgrade(name)

@@ -16,6 +16,7 @@ import (
 
 	"gamed/client"
 	"gamed/game"
+	"gamed/internal/admin"
 	"gamed/internal/part"
 	"gamed/internal/testkit"
 	"gamed/internal/testkit/tier"
@@ -33,7 +34,7 @@ func startSmallCluster(t *testing.T, v *vault, mibs ...int) (nodes []*node) {
 	}
 
 	testkit.Await(t, "the cluster has its copies", func() bool {
-		table, err := nodes[0].Client("").Table(t.Context())
+		table, err := admin.GetTable.Call(t.Context(), nodes[0].Client(""), admin.None{})
 		return err == nil && table.Full && len(table.Partitions[0].Copies) == len(mibs)-1
 	})
 	for i, n := range nodes {
@@ -215,7 +216,7 @@ func TestIdlePlayers_EvictedForFailover(t *testing.T) {
 	nodes[2] = startSmallNode(t, v, mib, "--node", "fresh", "--join", nodes[0].Gossip)
 	growAll(nodes[:2], 0, stateBytes)
 	testkit.Await(t, "the new node has caught up", func() bool {
-		table, err := nodes[0].Client("").Table(t.Context())
+		table, err := admin.GetTable.Call(t.Context(), nodes[0].Client(""), admin.None{})
 		return err == nil && strings.Contains(fmt.Sprint(table.Partitions), "fresh") &&
 			nodes[2].metric("gamed_ownership_partitions_taken_total") > 100
 	})

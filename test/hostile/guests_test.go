@@ -51,9 +51,9 @@ func (n *node) hasState(name string) bool {
 	n.t.Helper()
 	var err error
 	if strings.Contains(name, ":") {
-		_, err = n.Client("").RoomState(n.t.Context(), name, "")
+		_, err = admin.GetRoomState.Call(n.t.Context(), n.Client(""), admin.RoomStateQuery{Topic: name})
 	} else {
-		_, err = n.Client("").PlayerState(n.t.Context(), name, "hoard:")
+		_, err = admin.GetPlayerState.Call(n.t.Context(), n.Client(""), admin.PlayerStateQuery{Player: name, Topic: "hoard:"})
 	}
 
 	if refusal, ok := errors.AsType[*admin.StatusError](err); ok && refusal.Status == http.StatusNotFound {

@@ -261,7 +261,7 @@ func TestBlockedHandler(t *testing.T) {
 	}
 
 	testkit.Await(t, "the node is not ready", func() bool {
-		r, _ := n.Client("").Ready(t.Context())
+		r, _ := admin.GetReadiness.Call(t.Context(), n.Client(""), admin.None{})
 		return !r.Ready && strings.Contains(strings.Join(r.Reasons, " "), "worker 0 has been blocked by player/blocks-")
 	})
 	tier.CheckTime(t, "the node is not ready", time.Since(began), 10*time.Second+timerResolution)

@@ -2,50 +2,11 @@ package main
 
 import (
 	"cmp"
-	"fmt"
 	"maps"
-	"os"
 	"path"
 	"slices"
 	"strings"
-
-	"github.com/goccy/go-yaml"
 )
-
-// apiDescription is what the page needs of an OpenAPI 3.1 file.
-type apiDescription struct {
-	Info       struct{ Description string }
-	Paths      map[string]map[string]operation
-	Components struct {
-		Responses map[string]body
-		Schemas   map[string]*schema
-	}
-}
-
-type operation struct {
-	Summary, Description string
-	Parameters           []struct {
-		Name, In, Description string
-		Required              bool
-		Schema                *schema
-	}
-	RequestBody *body `yaml:"requestBody"`
-	Responses   map[string]body
-}
-
-type body struct {
-	Description string
-	Content     map[string]struct{ Schema *schema }
-}
-
-type schema struct {
-	Ref                 string `yaml:"$ref"`
-	Type                any
-	Format, Description string
-	Items               *schema
-	Values              *schema `yaml:"additionalProperties"`
-	Properties          map[string]*schema
-}
 
 func sortKeys[V any](m map[string]V) []string { return slices.Sorted(maps.Keys(m)) }
 
@@ -59,12 +20,10 @@ func (s *schema) describeType() string {
 		return "list of " + s.Items.describeType()
 	case s.Values != nil:
 		return "map of " + s.Values.describeType()
-	case len(s.Properties) > 0:
-		return quoteCode("{" + strings.Join(sortKeys(s.Properties), ", ") + "}")
-	case s.Type == nil:
+	case s.Type == "":
 		return "any"
 	}
-	return cmp.Or(s.Format, fmt.Sprint(s.Type))
+	return cmp.Or(s.Format, s.Type)
 }
 
 func (b body) describeType() string {
@@ -75,33 +34,23 @@ func (b body) describeType() string {
 	return strings.Join(types, ", ")
 }
 
-func writeAdminAPI(p *page, file string) error {
-	text, err := os.ReadFile(file)
-	if err != nil {
-		return err
-	}
-	var api apiDescription
-	if err := yaml.Unmarshal(text, &api); err != nil {
-		return err
-	}
-
+func (api *openAPI) writePage(p *page) error {
 	p.addBlock("# The admin API")
-	p.addBlock(api.Info.Description)
+	p.addBlock(apiIntroduction)
 	p.addBlock("Send a token as `Authorization: Bearer TOKEN`. [openapi.yaml](openapi.yaml) has this page for programs.")
-	failure := api.Components.Responses["Failure"]
-	p.addBlock("A request that fails gets a " + failure.describeType() + ".\n" + failure.Description)
+	p.addBlock("A request that fails gets a " + api.failure.describeType() + ".\n" + api.failure.Description)
 
 	p.addBlock("## Operations")
-	for _, route := range sortKeys(api.Paths) {
-		for _, method := range sortKeys(api.Paths[route]) {
+	for _, route := range sortKeys(api.paths) {
+		for _, method := range sortKeys(api.paths[route]) {
 			p.addBlock("### " + strings.ToUpper(method) + " " + route)
-			writeOperation(p, api.Paths[route][method])
+			writeOperation(p, api.paths[route][method])
 		}
 	}
 
 	p.addBlock("## Types")
-	for _, name := range sortKeys(api.Components.Schemas) {
-		s := api.Components.Schemas[name]
+	for _, name := range sortKeys(api.schemas) {
+		s := api.schemas[name]
 		p.addBlock("### " + name)
 		p.addBlock(s.Description)
 		p.beginTable("key", "type", "meaning")

@@ -18,6 +18,14 @@ import (
 	"gamed/protocol"
 )
 
+func init() {
+	implement(admin.GetAccount, (*Service).Account)
+	implement(admin.LinkGuest, (*Service).Link)
+	implementAction(admin.ErasePlayer, (*Service).Erase)
+	implementAction(admin.BanPlayer, (*Service).Ban)
+	implementAction(admin.UnbanPlayer, (*Service).Unban)
+}
+
 // accountRequest is one attempt of a command that links, erases or bans a player.
 type accountRequest struct{ Command player.Command }
 
@@ -35,13 +43,14 @@ func (r accountRequest) validate() error {
 	return validateKey(r.entityKey())
 }
 
-// Account implements admin.Source.
+// Account implements admin.GetAccount.
 func (s *Service) Account(ctx context.Context, name string) (admin.Account, error) {
 	return s.resolveAndRun(ctx, player.Command{Action: player.ActionInspect, Player: name})
 }
 
-// Link implements admin.Source.
-func (s *Service) Link(ctx context.Context, tokens admin.Link) (admin.Account, error) {
+// Link implements admin.LinkGuest.
+func (s *Service) Link(ctx context.Context, r admin.LinkRequest) (admin.Account, error) {
+	tokens := r.Body
 	guest, guestToken, err := s.verifyToken(ctx, "guest", tokens.Guest)
 	if err != nil {
 		return admin.Account{}, err
@@ -60,11 +69,11 @@ func (s *Service) Link(ctx context.Context, tokens admin.Link) (admin.Account, e
 
 // LinkGuest implements listener.Accounts.
 func (s *Service) LinkGuest(ctx context.Context, guestToken, accountToken string) (name string, err error) {
-	account, err := s.Link(ctx, admin.Link{Guest: guestToken, Account: accountToken})
+	account, err := s.Link(ctx, admin.LinkRequest{Body: admin.Link{Guest: guestToken, Account: accountToken}})
 	return account.Player, err
 }
 
-// Erase implements admin.Source.
+// Erase implements admin.ErasePlayer.
 func (s *Service) Erase(ctx context.Context, name string) error {
 	name, err := s.resolveLogin(ctx, name)
 	if err != nil {
@@ -96,9 +105,10 @@ func (s *Service) erase(ctx context.Context, name string, token player.Token) er
 	return err
 }
 
-// Ban implements admin.Source.
-func (s *Service) Ban(ctx context.Context, name string, ban admin.Ban) error {
-	c := player.Command{Action: player.ActionBan, Player: name, Ban: player.Ban{Reason: ban.Reason}}
+// Ban implements admin.BanPlayer.
+func (s *Service) Ban(ctx context.Context, r admin.BanRequest) error {
+	ban := r.Body
+	c := player.Command{Action: player.ActionBan, Player: r.Player, Ban: player.Ban{Reason: ban.Reason}}
 	switch {
 	case ban.Reason == "":
 		return fmt.Errorf("%w: a ban needs a reason, which the player will see", admin.ErrInvalid)
@@ -112,7 +122,7 @@ func (s *Service) Ban(ctx context.Context, name string, ban admin.Ban) error {
 	return err
 }
 
-// Unban implements admin.Source.
+// Unban implements admin.UnbanPlayer.
 func (s *Service) Unban(ctx context.Context, name string) error {
 	_, err := s.resolveAndRun(ctx, player.Command{Action: player.ActionBan, Player: name})
 	return err

@@ -8,11 +8,16 @@ import (
 	"gamed/protocol"
 )
 
-// Ask implements admin.Source.
-func (s *Service) Ask(ctx context.Context, m admin.Message) (out admin.Outcome, err error) {
+func init() {
+	implement(admin.Ask, (*Service).Ask)
+}
+
+// Ask implements admin.Ask.
+func (s *Service) Ask(ctx context.Context, r admin.AskRequest) (out admin.Outcome, err error) {
 	ctx, cancel := context.WithTimeout(ctx, outcomeTimeout)
 	defer cancel()
 
+	m := r.Body
 	message, err := newGameMessage(m)
 	if err != nil {
 		return out, err

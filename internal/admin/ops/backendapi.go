@@ -18,6 +18,10 @@ import (
 	"gamed/protocol"
 )
 
+func init() {
+	implement(admin.Deliver, (*Service).Deliver)
+}
+
 // The backend API lets a studio's backend send an exactly-once message, as a game does with Deliver. The API is a built-in game whose rooms
 // send the messages, and the idempotency key selects the room. A request takes these steps:
 //
@@ -207,8 +211,19 @@ func (b *backendRoom) Delivered(c *part.Context, d *part.Delivery) {
 	})
 }
 
-// Deliver implements admin.Source.
-func (s *Service) Deliver(ctx context.Context, key string, m admin.Message) (out admin.Outcome, err error) {
+// Deliver implements admin.Deliver.
+func (s *Service) Deliver(ctx context.Context, r admin.DeliverRequest) (admin.Outcome, error) {
+	out, err := s.deliverOnce(ctx, r.Key, r.Body)
+	switch {
+	case errors.Is(err, admin.ErrConflict):
+		err = admin.WithHint(err, "use a unique key for each message, and name one player")
+	case errors.Is(err, admin.ErrUnavailable):
+		err = admin.WithHint(err, "retry the same request with the same key, on any node")
+	}
+	return out, err
+}
+
+func (s *Service) deliverOnce(ctx context.Context, key string, m admin.Message) (out admin.Outcome, err error) {
 	ctx, cancel := context.WithTimeout(ctx, outcomeTimeout)
 	defer cancel()
 

@@ -14,6 +14,11 @@ import (
 	"gamed/internal/shard"
 )
 
+func init() {
+	implementAction(admin.RetryLetter, (*Service).RetryLetter)
+	implementAction(admin.DropLetter, (*Service).DropLetter)
+}
+
 func (s *Service) ownedEntityProblems() map[string]entity.Problem {
 	return s.core.Problems.Current(func(key string) bool { return s.core.Partitions.Owns(shard.PartitionOf(key)) })
 }
@@ -68,12 +73,12 @@ func (s *Service) diagnoseStatesAndDeliveries() (findings []admin.Finding) {
 	return findings
 }
 
-// RetryLetter implements admin.Source.
+// RetryLetter implements admin.RetryLetter.
 func (s *Service) RetryLetter(ctx context.Context, id string) error {
 	return s.askOwnerOfDeadLetter(ctx, retryLetterQuery, id)
 }
 
-// DropLetter implements admin.Source.
+// DropLetter implements admin.DropLetter.
 func (s *Service) DropLetter(ctx context.Context, id string) error {
 	return s.askOwnerOfDeadLetter(ctx, dropLetterQuery, id)
 }

@@ -9,10 +9,15 @@ import (
 
 	"github.com/prometheus/common/expfmt"
 
+	"gamed/internal/admin"
 	"gamed/internal/config"
 )
 
-// Debug implements admin.Source.
+func init() {
+	implement(admin.GetDebugFiles, (*Service).Debug)
+}
+
+// Debug implements admin.GetDebugFiles.
 func (s *Service) Debug(ctx context.Context, node string) (files map[string][]byte, err error) {
 	return debugQuery.askByName(ctx, s, node, none{})
 }

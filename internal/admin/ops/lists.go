@@ -15,6 +15,11 @@ import (
 	"gamed/internal/shard"
 )
 
+func init() {
+	implement(admin.ListPlayers, (*Service).Players)
+	implement(admin.ListRooms, (*Service).Rooms)
+}
+
 const maxFilterBytes = 200
 
 // listing collects the first rows of a list. It keeps one more than the limit, which shows that there is another page.
@@ -55,7 +60,7 @@ func (l *listing[Row]) page(limit int) (rows []Row, cursor string) {
 	return rows, ""
 }
 
-// Players implements admin.Source.
+// Players implements admin.ListPlayers.
 func (s *Service) Players(ctx context.Context, q admin.ListQuery) (admin.PlayersPage, error) {
 	all, err := listCluster(ctx, s, playersQuery, listRequest(q))
 	if err == nil && q.Filter != "" {
@@ -80,7 +85,7 @@ func (s *Service) addNamedPlayer(ctx context.Context, l *listing[admin.PlayerRow
 	}
 }
 
-// Rooms implements admin.Source.
+// Rooms implements admin.ListRooms.
 func (s *Service) Rooms(ctx context.Context, q admin.ListQuery) (admin.RoomsPage, error) {
 	all, err := listCluster(ctx, s, roomsQuery, listRequest(q))
 	rows, cursor := all.page(q.Limit)

@@ -14,6 +14,14 @@ import (
 	"gamed/internal/wait"
 )
 
+func init() {
+	implementAction(admin.DrainNode, (*Service).Drain)
+	implementAction(admin.UndrainNode, (*Service).Undrain)
+	implementAction(admin.DecommissionNode, (*Service).Decommission)
+	implementAction(admin.ForgetNode, (*Service).Forget)
+	implement(admin.GetLoss, (*Service).Loss)
+}
+
 // This file handles cluster membership, and the operator commands that change it (rule 9 of docs/how-it-works/architecture.md).
 
 // listMembers returns the nodes that the partition table lists, and the nodes that are about to join. Gossip alone would omit a node that
@@ -70,7 +78,7 @@ func countHeldPartitions(table *shard.Table, member shard.MemberID) (count int) 
 	return count
 }
 
-// Drain implements admin.Source.
+// Drain implements admin.DrainNode.
 func (s *Service) Drain(ctx context.Context, node string) error {
 	_, err := drainQuery.askByName(ctx, s, node, none{})
 	return err
@@ -82,7 +90,7 @@ func (s *Service) handleDrain(context.Context, none) (none, error) {
 	return none{}, nil
 }
 
-// Undrain implements admin.Source.
+// Undrain implements admin.UndrainNode.
 func (s *Service) Undrain(ctx context.Context, node string) error {
 	_, err := undrainQuery.askByName(ctx, s, node, none{})
 	return err
@@ -98,7 +106,7 @@ func (s *Service) handleUndrain(context.Context, none) (none, error) {
 	return none{}, s.opt.Undrain()
 }
 
-// Decommission implements admin.Source.
+// Decommission implements admin.DecommissionNode.
 func (s *Service) Decommission(ctx context.Context, node string) error {
 	return classifyClusterError(s.cluster.Decommission(ctx, node))
 }
@@ -119,7 +127,7 @@ func (s *Service) drainWhenDecommissioned(ctx context.Context) {
 	}
 }
 
-// Forget implements admin.Source.
+// Forget implements admin.ForgetNode.
 func (s *Service) Forget(ctx context.Context, node string) error {
 	return classifyClusterError(s.cluster.Forget(ctx, node))
 }
@@ -134,8 +142,8 @@ func classifyClusterError(err error) error {
 	return wrapUnavailable(err)
 }
 
-// Loss implements admin.Source.
-func (s *Service) Loss(node string) (admin.Loss, error) {
+// Loss implements admin.GetLoss.
+func (s *Service) Loss(_ context.Context, node string) (admin.Loss, error) {
 	table := s.router.Table()
 	member := table.MemberByName(node)
 	if member == nil {

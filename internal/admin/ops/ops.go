@@ -40,7 +40,7 @@ type Options struct {
 	Go       func(func()) // starts a goroutine for which the node waits when it stops
 }
 
-// Service implements admin.Source. Call New, then Attach. After that it is safe for concurrent use.
+// Service implements admin.Source and the admin operations. Call New, then Attach. After that it is safe for concurrent use.
 type Service struct {
 	opt Options
 	ctx context.Context

@@ -19,6 +19,10 @@ import (
 	"gamed/protocol"
 )
 
+func init() {
+	implementAction(admin.Release, (*Service).Release)
+}
+
 // marksRequest gives a peer all quarantine marks of this node. A mark says whether a handler that may have killed a node is allowed to run.
 type marksRequest struct {
 	Marks []poison.Mark
@@ -159,7 +163,7 @@ func (s *Service) HandleLoop(m poison.Mark) {
 	}
 }
 
-// Release implements admin.Source.
+// Release implements admin.Release.
 func (s *Service) Release(ctx context.Context, topicOrPlayer string) error {
 	topicOrPlayer, err := s.resolveTopicOrPlayer(ctx, topicOrPlayer)
 	if err != nil {

@@ -26,6 +26,12 @@ import (
 	"gamed/protocol"
 )
 
+func init() {
+	implementAction(admin.RevokeTokens, (*Service).Revoke)
+	implementAction(admin.UnrevokeTokens, (*Service).Unrevoke)
+	implement(admin.ListRevocations, (*Service).Revocations)
+}
+
 // The list of revoked tokens is the durable state of one room, so it is replicated, persisted and backed up like any other. Each node
 // caches the list in memory, because a login must not wait for the network:
 //
@@ -313,7 +319,7 @@ func (s *Service) handleRefreshRevocations(ctx context.Context, _ none) (none, e
 	return none{}, s.pullRevocations(ctx, owner)
 }
 
-// Revoke implements admin.Source.
+// Revoke implements admin.RevokeTokens.
 func (s *Service) Revoke(ctx context.Context, player string) error {
 	err := s.changeRevocations(ctx, player, revokeRequest{})
 	if err == nil { // token times are whole seconds: wait for the next second, so that a new token for this player is valid
@@ -322,7 +328,7 @@ func (s *Service) Revoke(ctx context.Context, player string) error {
 	return err
 }
 
-// Unrevoke implements admin.Source.
+// Unrevoke implements admin.UnrevokeTokens.
 func (s *Service) Unrevoke(ctx context.Context, player string) error {
 	return s.changeRevocations(ctx, player, revokeRequest{IsUndo: true})
 }
@@ -335,7 +341,7 @@ func (s *Service) changeRevocations(ctx context.Context, player string, r revoke
 	storing, cancel := context.WithTimeout(ctx, outcomeTimeout)
 	defer cancel()
 	r.Names, err = s.resolveTokenNames(storing, player)
-	isListed := slices.ContainsFunc(s.Revocations(), func(listed admin.Revocation) bool { return listed.Player == player })
+	isListed := slices.ContainsFunc(s.listRevocations(), func(listed admin.Revocation) bool { return listed.Player == player })
 	if r.IsUndo && isListed && !s.opt.Logins().CanProduce(player) { // the logins may have changed since the revocation
 		r.Names = append(r.Names, player)
 	}
@@ -361,8 +367,12 @@ func (s *Service) changeRevocations(ctx context.Context, player string, r revoke
 	return nil
 }
 
-// Revocations implements admin.Source.
-func (s *Service) Revocations() (out []admin.Revocation) {
+// Revocations implements admin.ListRevocations.
+func (s *Service) Revocations(context.Context, admin.None) ([]admin.Revocation, error) {
+	return s.listRevocations(), nil
+}
+
+func (s *Service) listRevocations() (out []admin.Revocation) {
 	list := s.revocations.list.Load()
 	if list == nil {
 		return nil

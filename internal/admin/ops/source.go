@@ -21,6 +21,15 @@ import (
 	"gamed/protocol"
 )
 
+func init() {
+	implement(admin.Locate, (*Service).Locate)
+	implement(admin.GetPlayer, (*Service).Player)
+	implementAction(admin.KickPlayer, (*Service).Kick)
+	implementAction(admin.CloseRoom, (*Service).CloseRoom)
+	implement(admin.GetRecovery, (*Service).Recovery)
+	implementAction(admin.Recover, (*Service).Recover)
+}
+
 // Live implements admin.Source.
 func (s *Service) Live() bool { return !s.health.isExhausted.Load() || !s.health.isDrained.Load() }
 
@@ -147,9 +156,10 @@ func copiesOf(t *shard.Table, p uint16) (copies, filling []string) {
 	return copies, filling
 }
 
-// Locate implements admin.Source. Without authentication a key is taken literally, so that fault tests can locate players whose
+// Locate implements admin.Locate. Without authentication a key is taken literally, so that fault tests can locate players whose
 // owner is down without a delay.
-func (s *Service) Locate(ctx context.Context, key string) (admin.Location, error) {
+func (s *Service) Locate(ctx context.Context, q admin.LocateQuery) (admin.Location, error) {
+	key := q.Key
 	if text, isPlayer := envelope.PlayerOf(key); isPlayer && s.opt.Config.HasAuthentication() {
 		p, err := s.resolveForDiagnosis(ctx, text)
 		if err != nil {
@@ -168,12 +178,12 @@ func (s *Service) Locate(ctx context.Context, key string) (admin.Location, error
 	return admin.Location{Partition: int(p), Owner: owner.Name, Copies: copies, Term: t.Assignments[p].Term}, nil
 }
 
-// Player implements admin.Source.
+// Player implements admin.GetPlayer.
 func (s *Service) Player(ctx context.Context, id string) (admin.Player, error) {
 	return askOwnerOfPlayer(ctx, s, playerQuery, id)
 }
 
-// Kick implements admin.Source.
+// Kick implements admin.KickPlayer.
 func (s *Service) Kick(ctx context.Context, id string) error {
 	_, err := askOwnerOfPlayer(ctx, s, kickQuery, id)
 	return err
@@ -185,7 +195,7 @@ func (s *Service) handleKick(_ context.Context, r playerRequest) (none, error) {
 	})
 }
 
-// CloseRoom implements admin.Source.
+// CloseRoom implements admin.CloseRoom.
 func (s *Service) CloseRoom(ctx context.Context, topic string) error {
 	request := roomRequest{Topic: topic}
 	if err := request.validate(); err != nil {
@@ -372,8 +382,8 @@ func (s *Service) degradedReasons() (why []string) {
 	return why
 }
 
-// Recovery implements admin.Source.
-func (s *Service) Recovery() (admin.Recovery, error) {
+// Recovery implements admin.GetRecovery.
+func (s *Service) Recovery(context.Context, admin.None) (admin.Recovery, error) {
 	r, err := s.cluster.Recovery()
 	if err != nil {
 		return admin.Recovery{}, fmt.Errorf("%w: %w", admin.ErrConflict, err)
@@ -389,8 +399,8 @@ func (s *Service) Recovery() (admin.Recovery, error) {
 	return admin.Recovery{Staying: r.Staying, GivenUp: append([]string{}, r.GivenUp...), Orphans: r.Orphans, Loss: loss}, nil
 }
 
-// Recover implements admin.Source.
-func (s *Service) Recover(context.Context, string) error {
+// Recover implements admin.Recover.
+func (s *Service) Recover(context.Context, admin.None) error {
 	if err := s.cluster.Recover(); err != nil {
 		return fmt.Errorf("%w: %w", admin.ErrConflict, err)
 	}

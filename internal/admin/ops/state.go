@@ -23,14 +23,29 @@ import (
 	"gamed/protocol"
 )
 
-// PlayerState implements admin.Source.
-func (s *Service) PlayerState(ctx context.Context, name string) (parts map[string]json.RawMessage, err error) {
-	return askOwnerOfPlayer(ctx, s, playerStateQuery, name)
+func init() {
+	implement(admin.GetPlayerState, (*Service).PlayerState)
+	implement(admin.GetRoomState, (*Service).RoomState)
 }
 
-// RoomState implements admin.Source.
-func (s *Service) RoomState(ctx context.Context, topic, row string) (out admin.RoomState, err error) {
-	request := roomStateRequest{Room: roomRequest{Topic: topic}, RowKey: row}
+// PlayerState implements admin.GetPlayerState.
+func (s *Service) PlayerState(ctx context.Context, q admin.PlayerStateQuery) (json.RawMessage, error) {
+	parts, err := askOwnerOfPlayer(ctx, s, playerStateQuery, q.Player)
+	switch {
+	case err != nil:
+		return nil, err
+	case q.Topic == "":
+		return json.Marshal(parts)
+	case parts[q.Topic] == nil:
+		err = fmt.Errorf("%w: the player has no state for %q", admin.ErrNotFound, q.Topic)
+		return nil, admin.WithHint(err, "leave the topic out to see all")
+	}
+	return parts[q.Topic], nil
+}
+
+// RoomState implements admin.GetRoomState.
+func (s *Service) RoomState(ctx context.Context, q admin.RoomStateQuery) (out admin.RoomState, err error) {
+	request := roomStateRequest{Room: roomRequest{Topic: q.Topic}, RowKey: q.Key}
 	if err := request.validate(); err != nil {
 		return out, fmt.Errorf("%w: %w", admin.ErrInvalid, err)
 	}

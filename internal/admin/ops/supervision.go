@@ -13,6 +13,11 @@ import (
 	"gamed/internal/shard/actor"
 )
 
+func init() {
+	implement(admin.GetSupervision, (*Service).Supervision)
+	implement(admin.ListDeadLetters, (*Service).DeadLetters)
+}
+
 // handleWorkerStatusQuery does not ask the workers: it has to show those that are blocked and would not respond.
 func (s *Service) handleWorkerStatusQuery(context.Context, none) (admin.SupervisedNode, error) {
 	now := time.Now()
@@ -102,8 +107,8 @@ func (s *Service) liveNodes(nameFilter string) (nodes []shard.NodeID, err error)
 	return nodes, nil
 }
 
-// Supervision implements admin.Source.
-func (s *Service) Supervision(ctx context.Context) (out admin.Supervision) {
+// Supervision implements admin.GetSupervision.
+func (s *Service) Supervision(ctx context.Context, _ admin.None) (out admin.Supervision, _ error) {
 	nodes, _ := s.liveNodes("") // this node is one of them
 	var errs []error
 	out.Nodes, errs = supervisionQuery.askEach(ctx, s, nodes, none{})
@@ -115,17 +120,17 @@ func (s *Service) Supervision(ctx context.Context) (out admin.Supervision) {
 	}
 
 	slices.SortFunc(out.Nodes, func(a, b admin.SupervisedNode) int { return strings.Compare(a.Node, b.Node) })
-	return out
+	return out, nil
 }
 
-// DeadLetters implements admin.Source.
-func (s *Service) DeadLetters(ctx context.Context, node string, limit int) (admin.DeadLettersPage, error) {
-	nodes, err := s.liveNodes(node)
+// DeadLetters implements admin.ListDeadLetters.
+func (s *Service) DeadLetters(ctx context.Context, q admin.DeadLettersQuery) (admin.DeadLettersPage, error) {
+	nodes, err := s.liveNodes(q.Node)
 	if err != nil {
 		return admin.DeadLettersPage{}, err
 	}
 
-	pages, errs := deadLettersQuery.askEach(ctx, s, nodes, deadLettersRequest{Limit: limit})
+	pages, errs := deadLettersQuery.askEach(ctx, s, nodes, deadLettersRequest{Limit: q.Limit})
 	var out admin.DeadLettersPage
 	for i, p := range pages {
 		if errs[i] != nil {
@@ -137,6 +142,6 @@ func (s *Service) DeadLetters(ctx context.Context, node string, limit int) (admi
 	}
 
 	slices.SortStableFunc(out.DeadLetters, compareByUrgency)
-	out.DeadLetters = out.DeadLetters[:min(len(out.DeadLetters), limit)]
+	out.DeadLetters = out.DeadLetters[:min(len(out.DeadLetters), q.Limit)]
 	return out, nil
 }

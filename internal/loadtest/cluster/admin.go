@@ -13,7 +13,7 @@ func (n *Nodes) Locate(ctx context.Context, key string) (owner, copyNode string,
 	if len(alive) == 0 {
 		return "", "", fmt.Errorf("locate %s: no node is running", key)
 	}
-	at, err := n.Admin(alive[0]).Locate(ctx, key)
+	at, err := admin.Locate.Call(ctx, n.Admin(alive[0]), admin.LocateQuery{Key: key})
 	if len(at.Copies) > 0 {
 		copyNode = at.Copies[0]
 	}

@@ -10,6 +10,7 @@ import (
 	"sync"
 	"time"
 
+	"gamed/internal/admin"
 	"gamed/internal/wait"
 )
 
@@ -44,7 +45,7 @@ func (n *Nodes) FetchViews(ctx context.Context, names ...string) []NodeView {
 func (n *Nodes) fetchView(ctx context.Context, node string) NodeView {
 	view := NodeView{Node: node}
 	client := n.Admin(node)
-	ready, err := client.Ready(ctx)
+	ready, err := admin.GetReadiness.Call(ctx, client, admin.None{})
 	if err != nil {
 		return NodeView{Node: node, Ready: err.Error(), Err: fmt.Errorf("ask node %s: %w", node, err)}
 	}
@@ -52,9 +53,9 @@ func (n *Nodes) fetchView(ctx context.Context, node string) NodeView {
 		view.Ready = "not ready: " + strings.Join(ready.Reasons, "; ")
 	}
 
-	stats, statsErr := client.Stats(ctx)
-	members, membersErr := client.Members(ctx)
-	table, tableErr := client.Table(ctx)
+	stats, statsErr := admin.GetStats.Call(ctx, client, admin.None{})
+	members, membersErr := admin.ListMembers.Call(ctx, client, admin.None{})
+	table, tableErr := admin.GetTable.Call(ctx, client, admin.None{})
 	if err := cmp.Or(statsErr, membersErr, tableErr); err != nil {
 		view.Err = fmt.Errorf("ask node %s: %w", node, err)
 		return view

@@ -15,6 +15,7 @@ import (
 
 	"gamed/games/quizzes"
 	"gamed/games/trivia"
+	"gamed/internal/admin"
 	"gamed/internal/branch"
 	"gamed/internal/loadtest/check"
 	"gamed/internal/loadtest/cluster"
@@ -124,7 +125,7 @@ func (o ShowOptions) startIslands(ctx context.Context, hub *cluster.Nodes) error
 	}
 
 	return wait.Poll(ctx, time.Minute, func() error { // an island that comes after the start misses questions
-		v, err := hub.Admin(hub.Names()[0]).Verdict(ctx)
+		v, err := admin.GetVerdict.Call(ctx, hub.Admin(hub.Names()[0]), admin.None{})
 		if err == nil && (len(v.Rooms) == 0 || len(v.Rooms[0].Islands) < o.Islands) {
 			err = errors.New("not all islands (additional clusters) have connected to the show through their bridges")
 		}
