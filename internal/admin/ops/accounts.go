@@ -18,6 +18,8 @@ import (
 	"gamed/protocol"
 )
 
+var accountQuery = newQuery("account", (*Service).handleAccountCommand)
+
 func init() {
 	implement(admin.GetAccount, (*Service).Account)
 	implement(admin.LinkGuest, (*Service).Link)

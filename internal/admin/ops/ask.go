@@ -8,6 +8,8 @@ import (
 	"gamed/protocol"
 )
 
+var askQuery = newQuery("ask", (*Service).handleAsk)
+
 func init() {
 	implement(admin.Ask, (*Service).Ask)
 }

@@ -18,6 +18,8 @@ import (
 	"gamed/protocol"
 )
 
+var deliverQuery = newQuery("deliver", (*Service).handleDeliver)
+
 func init() {
 	implement(admin.Deliver, (*Service).Deliver)
 }

@@ -20,6 +20,13 @@ import (
 	"gamed/internal/wait"
 )
 
+var (
+	backupHoldQuery  = newQuery("backup-hold", (*Service).handleBackupPrepare)
+	backupStartQuery = newQuery("backup-start", (*Service).handleBackupStartSnapshot)
+	backupReadQuery  = newQuery("backup-read", (*Service).handleBackupNextPage)
+	backupEndQuery   = newQuery("backup-end", (*Service).handleBackupEnd)
+)
+
 // A backup is made of one local backup from each node that owns partitions. The node that receives the operator's request leads all owners
 // through these steps:
 //

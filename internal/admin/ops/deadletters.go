@@ -14,6 +14,11 @@ import (
 	"gamed/internal/shard"
 )
 
+var (
+	retryLetterQuery = newQuery("letter-retry", (*Service).handleRetryDeadLetter)
+	dropLetterQuery  = newQuery("letter-drop", (*Service).handleDropDeadLetter)
+)
+
 func init() {
 	implementAction(admin.RetryLetter, (*Service).RetryLetter)
 	implementAction(admin.DropLetter, (*Service).DropLetter)

@@ -13,6 +13,8 @@ import (
 	"gamed/internal/config"
 )
 
+var debugQuery = newQuery("debug", (*Service).handleDebugFilesQuery)
+
 func init() {
 	implement(admin.GetDebugFiles, (*Service).Debug)
 }

@@ -9,6 +9,8 @@ import (
 	"gamed/protocol"
 )
 
+var extendQuery = newQuery("extend-guest", (*Service).handleExtendGuest)
+
 // extendRequest carries the expiry time of a guest's newest token.
 type extendRequest struct {
 	Guest playerRequest

@@ -15,6 +15,11 @@ import (
 	"gamed/internal/shard"
 )
 
+var (
+	roomsQuery   = newQuery("rooms", (*Service).handleListRooms)
+	playersQuery = newQuery("players", (*Service).handleListPlayers)
+)
+
 func init() {
 	implement(admin.ListPlayers, (*Service).Players)
 	implement(admin.ListRooms, (*Service).Rooms)

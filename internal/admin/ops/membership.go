@@ -14,6 +14,11 @@ import (
 	"gamed/internal/wait"
 )
 
+var (
+	drainQuery   = newQuery("drain", (*Service).handleDrain)
+	undrainQuery = newQuery("undrain", (*Service).handleUndrain)
+)
+
 func init() {
 	implementAction(admin.DrainNode, (*Service).Drain)
 	implementAction(admin.UndrainNode, (*Service).Undrain)

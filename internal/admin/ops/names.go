@@ -13,6 +13,8 @@ import (
 	"gamed/protocol"
 )
 
+var summaryQuery = newQuery("player-summary", (*Service).handlePlayerSummary)
+
 // Every request that names a player is resolved in this file. See docs/adr/0150.
 
 // resolveLogin returns the name in the tokens of the player that text means. It is for requests that a linked account redirects by itself,

@@ -18,6 +18,8 @@ import (
 	"gamed/internal/wait"
 )
 
+var pingQuery = newQuery("ping", (*Service).handlePing)
+
 // probes measures the latency of this node with test messages, four times a second. Measuring every call of a player instead would cost a
 // clock reading and a histogram update on the hot path. A test message waits in the same queues as players' messages. See ADR 0024.
 type probes struct {

@@ -19,6 +19,8 @@ import (
 	"gamed/protocol"
 )
 
+var marksQuery = newQuery("marks", (*Service).handleMarks)
+
 func init() {
 	implementAction(admin.Release, (*Service).Release)
 }

@@ -26,6 +26,12 @@ import (
 	"gamed/protocol"
 )
 
+var (
+	revokeQuery             = newQuery("revoke", (*Service).handleRevoke)
+	revocationsQuery        = newQuery("revocations", (*Service).handleRevocations)
+	refreshRevocationsQuery = newQuery("revocations-refresh", (*Service).handleRefreshRevocations)
+)
+
 func init() {
 	implementAction(admin.RevokeTokens, (*Service).Revoke)
 	implementAction(admin.UnrevokeTokens, (*Service).Unrevoke)

@@ -21,6 +21,13 @@ import (
 	"gamed/protocol"
 )
 
+var (
+	statsQuery     = newQuery("stats", (*Service).handleStats)
+	playerQuery    = newQuery("player", (*Service).handlePlayerSessionQuery)
+	kickQuery      = newQuery("kick", (*Service).handleKick)
+	closeRoomQuery = newQuery("close", (*Service).handleCloseRoom)
+)
+
 func init() {
 	implement(admin.Locate, (*Service).Locate)
 	implement(admin.GetPlayer, (*Service).Player)

@@ -23,6 +23,11 @@ import (
 	"gamed/protocol"
 )
 
+var (
+	playerStateQuery = newQuery("state", (*Service).handlePlayerState)
+	roomStateQuery   = newQuery("room-state", (*Service).handleRoomState)
+)
+
 func init() {
 	implement(admin.GetPlayerState, (*Service).PlayerState)
 	implement(admin.GetRoomState, (*Service).RoomState)

@@ -13,6 +13,11 @@ import (
 	"gamed/internal/shard/actor"
 )
 
+var (
+	supervisionQuery = newQuery("supervision", (*Service).handleWorkerStatusQuery)
+	deadLettersQuery = newQuery("deadletters", (*Service).handleListDeadLetters)
+)
+
 func init() {
 	implement(admin.GetSupervision, (*Service).Supervision)
 	implement(admin.ListDeadLetters, (*Service).DeadLetters)

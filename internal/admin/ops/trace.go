@@ -14,6 +14,8 @@ import (
 	"gamed/internal/wait"
 )
 
+var traceQuery = newQuery("trace", (*Service).handleTrace)
+
 const (
 	tracePollInterval = 100 * time.Millisecond
 	maxTraceLines     = 4096 // lines buffered for the reader

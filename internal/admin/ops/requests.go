@@ -11,47 +11,6 @@ import (
 	"gamed/protocol"
 )
 
-// The queries between nodes. The signature of a handler gives the types of the request and the response.
-//
-// The names of the queries and the field names of their requests (msgpack) and responses (JSON) are on the wire. During an upgrade,
-// gamed check needs the responses of older nodes, so add fields but do not rename them.
-var (
-	pingQuery        = newQuery("ping", (*Service).handlePing)
-	debugQuery       = newQuery("debug", (*Service).handleDebugFilesQuery)
-	statsQuery       = newQuery("stats", (*Service).handleStats)
-	supervisionQuery = newQuery("supervision", (*Service).handleWorkerStatusQuery)
-	drainQuery       = newQuery("drain", (*Service).handleDrain)
-	undrainQuery     = newQuery("undrain", (*Service).handleUndrain)
-	marksQuery       = newQuery("marks", (*Service).handleMarks)
-
-	traceQuery       = newQuery("trace", (*Service).handleTrace)
-	roomsQuery       = newQuery("rooms", (*Service).handleListRooms)
-	playersQuery     = newQuery("players", (*Service).handleListPlayers)
-	playerQuery      = newQuery("player", (*Service).handlePlayerSessionQuery)
-	playerStateQuery = newQuery("state", (*Service).handlePlayerState)
-	kickQuery        = newQuery("kick", (*Service).handleKick)
-	accountQuery     = newQuery("account", (*Service).handleAccountCommand)
-	summaryQuery     = newQuery("player-summary", (*Service).handlePlayerSummary)
-	extendQuery      = newQuery("extend-guest", (*Service).handleExtendGuest)
-	roomStateQuery   = newQuery("room-state", (*Service).handleRoomState)
-	closeRoomQuery   = newQuery("close", (*Service).handleCloseRoom)
-
-	deliverQuery     = newQuery("deliver", (*Service).handleDeliver)
-	askQuery         = newQuery("ask", (*Service).handleAsk)
-	deadLettersQuery = newQuery("deadletters", (*Service).handleListDeadLetters)
-	retryLetterQuery = newQuery("letter-retry", (*Service).handleRetryDeadLetter)
-	dropLetterQuery  = newQuery("letter-drop", (*Service).handleDropDeadLetter)
-
-	revokeQuery             = newQuery("revoke", (*Service).handleRevoke)
-	revocationsQuery        = newQuery("revocations", (*Service).handleRevocations)
-	refreshRevocationsQuery = newQuery("revocations-refresh", (*Service).handleRefreshRevocations)
-
-	backupHoldQuery  = newQuery("backup-hold", (*Service).handleBackupPrepare)
-	backupStartQuery = newQuery("backup-start", (*Service).handleBackupStartSnapshot)
-	backupReadQuery  = newQuery("backup-read", (*Service).handleBackupNextPage)
-	backupEndQuery   = newQuery("backup-end", (*Service).handleBackupEnd)
-)
-
 // none is the request or the response of a query that needs none.
 type none struct{}
 
