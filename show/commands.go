@@ -16,6 +16,7 @@ import (
 	"gamed/client"
 	"gamed/games/trivia"
 	"gamed/internal/cli"
+	"gamed/internal/cli/cmdkit"
 	"gamed/internal/show/autohost"
 	"gamed/internal/show/showfile"
 	"gamed/protocol"
@@ -26,9 +27,9 @@ func newShow(e *cli.Env, opt Options) *cobra.Command {
 		Use:     "show",
 		GroupID: "play",
 		Short:   "Host a quiz show",
-		Args:    cli.RejectUnknownCommand,
+		Args:    cmdkit.RejectUnknownCommand,
 		RunE: func(cmd *cobra.Command, _ []string) error {
-			return cli.UsageError(fmt.Errorf("a command is required: gamed show start FILE (see %s --help)", cmd.CommandPath()))
+			return cmdkit.UsageError(fmt.Errorf("a command is required: gamed show start FILE (see %s --help)", cmd.CommandPath()))
 		},
 	}
 	cmd.AddCommand(newShowStart(e, opt), newShowExport(e), newShowRun(e))
@@ -124,16 +125,16 @@ func addShowFlags(cmd *cobra.Command, e *cli.Env, isHostLed bool) func(path stri
 	return func(path string) (loadedShow, error) {
 		defaults, err := hall.buildDefaults()
 		if err != nil {
-			return loadedShow{}, cli.UsageError(err)
+			return loadedShow{}, cmdkit.UsageError(err)
 		}
 
 		s, err := loadShow(e, path, defaults)
 		if err != nil {
-			return s, cli.UsageError(err)
+			return s, cmdkit.UsageError(err)
 		}
 
 		if err := s.loadLogo(hall.style.Logo); err != nil {
-			return s, cli.UsageError(err)
+			return s, cmdkit.UsageError(err)
 		}
 
 		hall.overrideOptions(&s.Show)
@@ -167,7 +168,7 @@ func addShowFlags(cmd *cobra.Command, e *cli.Env, isHostLed bool) func(path stri
 			s.Code = rand.Text()[:8] // without 0, 1 and 8, which look like letters
 		}
 		if err := s.checkOptions(); err != nil {
-			return s, cli.UsageError(fmt.Errorf("--%w", err)) // the file was right, so it is a flag
+			return s, cmdkit.UsageError(fmt.Errorf("--%w", err)) // the file was right, so it is a flag
 		}
 		return s, nil
 	}
@@ -186,11 +187,11 @@ or only the list of questions. answer is the index of the correct choice, from 0
 results and winners as they come. It also reads the formats of "gamed show start".`,
 		Example: `  gamed show run friday questions.json --wait-players 2 --prize 1000
   gamed show run --addr 10.0.0.1:7300,10.0.0.2:7300 --token-file host.token friday questions.json -o json`,
-		Args: cli.ArgsFromUsage,
+		Args: cmdkit.ArgsFromUsage,
 	}
 
 	l := cli.AddLogin(cmd, "as", "host")
-	o := cli.AddOutput(cmd)
+	o := cmdkit.AddOutput(cmd)
 	readShow := addShowFlags(cmd, e, false)
 	wait := cmd.Flags().Int("wait-players", 0, "start when `N` players have joined")
 	timeout := cmd.Flags().Duration("wait-timeout", 0, "give up waiting for players after this (0: never)")
@@ -205,7 +206,7 @@ results and winners as they come. It also reads the formats of "gamed show start
 			topic = "trivia:" + topic
 		}
 		if !protocol.ValidTopic(topic) || *wait < 0 {
-			return cli.UsageError(fmt.Errorf("topic %q: want a name of A-Z a-z 0-9 _ . - such as friday, and --wait-players from 0", args[0]))
+			return cmdkit.UsageError(fmt.Errorf("topic %q: want a name of A-Z a-z 0-9 _ . - such as friday, and --wait-players from 0", args[0]))
 		}
 
 		show, err := readShow(args[1])
@@ -224,10 +225,10 @@ results and winners as they come. It also reads the formats of "gamed show start
 			Logf: func(format string, args ...any) { fmt.Fprintf(e.Stderr, format+"\n", args...) }}
 		h.OnEvent = func(event string, p client.Payload) {
 			if o.Format == "json" {
-				_ = cli.PrintJSON(e.Stdout, showLine{Topic: topic, Event: event, Payload: cli.JSONOf(p)})
+				_ = cmdkit.PrintJSON(e.Stdout, showLine{Topic: topic, Event: event, Payload: cli.JSONOf(p)})
 				return
 			}
-			fmt.Fprintln(cli.PlainWriter{Writer: e.Stdout}, e.DescribePush(topic, event, p))
+			fmt.Fprintln(cmdkit.PlainWriter{Writer: e.Stdout}, e.DescribePush(topic, event, p))
 		}
 		return h.Run(ctx)
 	})

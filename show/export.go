@@ -16,6 +16,7 @@ import (
 	"gamed/game"
 	"gamed/games/trivia"
 	"gamed/internal/cli"
+	"gamed/internal/cli/cmdkit"
 	"gamed/internal/config/textfile"
 	"gamed/protocol"
 	"gamed/protocol/payload"
@@ -32,7 +33,7 @@ cluster in the show) does not reply, the file has a row with the role "unreachab
 On a cluster, use a token of another player than the host's page has: a second login replaces the first.`,
 		Example: `  gamed show export > results.csv
   gamed show export --name friday --addr play.example.com:443 --tls --token-file host.token --file results.csv`,
-		Args: cli.ArgsFromUsage,
+		Args: cmdkit.ArgsFromUsage,
 	}
 
 	target := addShowTargetFlags(cmd)

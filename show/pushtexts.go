@@ -5,7 +5,7 @@ import (
 	"strings"
 
 	"gamed/internal/admin"
-	"gamed/internal/cli"
+	"gamed/internal/cli/cmdkit"
 	"gamed/protocol/payload"
 )
 
@@ -20,9 +20,9 @@ var pushTexts = map[string]func(*payload.Fields) string{
 func describeQuestion(f *payload.Fields) string {
 	var b strings.Builder
 	fmt.Fprintf(&b, "Question %d of %d (%.1f s): %s", f.Int("q"), f.Int("of"), float64(f.IntOr("closes_in_ms", 0))/1000,
-		cli.Printable(f.Text("text")))
+		cmdkit.Printable(f.Text("text")))
 	for i, choice := range decodeList[string](f, "choices") {
-		fmt.Fprintf(&b, "\n   %d) %s", i+1, cli.Printable(choice))
+		fmt.Fprintf(&b, "\n   %d) %s", i+1, cmdkit.Printable(choice))
 	}
 	return b.String()
 }
@@ -55,17 +55,17 @@ func describeWinners(f *payload.Fields) string {
 	case int64(len(names)) < count:
 		names = append(names, "…")
 	}
-	return fmt.Sprintf("The show is over: %s, %d each: %s", admin.Plural(count, "winner"), share, cli.Printable(strings.Join(names, ", ")))
+	return fmt.Sprintf("The show is over: %s, %d each: %s", admin.Plural(count, "winner"), share, cmdkit.Printable(strings.Join(names, ", ")))
 }
 
 func describeVerdict(f *payload.Fields) string {
 	switch {
 	case f.Bool("correct"):
-		return fmt.Sprintf("Right! You are still in %s", cli.Printable(f.Text("topic")))
+		return fmt.Sprintf("Right! You are still in %s", cmdkit.Printable(f.Text("topic")))
 	case f.Bool("alive"):
-		return "Wrong, but you are still in " + cli.Printable(f.Text("topic"))
+		return "Wrong, but you are still in " + cmdkit.Printable(f.Text("topic"))
 	}
-	return "You are out of " + cli.Printable(f.Text("topic"))
+	return "You are out of " + cmdkit.Printable(f.Text("topic"))
 }
 
 func decodeList[T any](f *payload.Fields, key string) (list []T) {

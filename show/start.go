@@ -18,6 +18,7 @@ import (
 	"gamed/client"
 	"gamed/internal/auth"
 	"gamed/internal/cli"
+	"gamed/internal/cli/cmdkit"
 	"gamed/internal/logging"
 	"gamed/internal/node"
 	"gamed/internal/wait"
@@ -133,7 +134,7 @@ Flags after -- go to the node on this machine: see "gamed serve --help".`,
 	cmd.Flags().BoolVar(&target.mayReplace, "replace", false,
 		"do not ask before replacing a show that is in its lobby, or whose results are incomplete")
 	target.confirm = func(ctx context.Context, question string) bool {
-		return logging.IsTerminal(e.Stdin) && cli.AskForYes(ctx, e, question)
+		return logging.IsTerminal(e.Stdin) && cmdkit.AskForYes(ctx, &e.Process, question)
 	}
 	cmd.MarkFlagsMutuallyExclusive("addr", "domain")
 	cmd.MarkFlagsMutuallyExclusive("addr", "listen")
@@ -144,9 +145,9 @@ Flags after -- go to the node on this machine: see "gamed serve --help".`,
 		if err != nil {
 			return err
 		} else if !protocol.ValidTopic(target.showTopic()) || target.name == "" {
-			return cli.UsageError(fmt.Errorf("--name %q: want a name of A-Z a-z 0-9 _ . - such as friday", target.name))
+			return cmdkit.UsageError(fmt.Errorf("--name %q: want a name of A-Z a-z 0-9 _ . - such as friday", target.name))
 		} else if *site != "" && originOf(*site) == "" {
-			return cli.UsageError(fmt.Errorf("--url %q: want an address such as https://play.example.com or https://example.com/quiz", *site))
+			return cmdkit.UsageError(fmt.Errorf("--url %q: want an address such as https://play.example.com or https://example.com/quiz", *site))
 		}
 
 		if cmd.Flags().Changed("addr") {
@@ -163,10 +164,11 @@ Flags after -- go to the node on this machine: see "gamed serve --help".`,
 // checkShowStartArgs allows the flags of a node after "--", if the command starts one.
 func checkShowStartArgs(cmd *cobra.Command, args []string) error {
 	if cmd.ArgsLenAtDash() >= 0 && cmd.Flags().Changed("addr") {
-		return cli.UsageError(errors.New("with --addr no node is started, so flags after -- are not allowed: give those to the cluster's nodes"))
+		return cmdkit.UsageError(errors.New("with --addr no node is started, so flags after -- are not allowed: give " +
+			"those to the cluster's nodes"))
 	}
 	if files, _ := splitArgsAtDash(cmd, args); len(files) > 0 {
-		return cli.ArgsFromUsage(cmd, files)
+		return cmdkit.ArgsFromUsage(cmd, files)
 	}
 	return nil
 }
@@ -204,7 +206,7 @@ func (t *showTarget) runLocalNode(ctx context.Context, e *cli.Env, show loadedSh
 	program := t.buildLocalProgram(e.Program, local.options)
 	settings, err := t.buildNodeSettings(program, local)
 	if err != nil {
-		return cli.UsageError(err)
+		return cmdkit.UsageError(err)
 	}
 
 	auditFile, err := os.OpenFile(filepath.Join(t.dataDir, "audit.log"), os.O_WRONLY|os.O_APPEND|os.O_CREATE, 0o600)

@@ -13,6 +13,7 @@ import (
 
 	"gamed/game"
 	"gamed/internal/admin"
+	"gamed/internal/cli/cmdkit"
 )
 
 type purse struct{ Gems int }
@@ -57,7 +58,7 @@ func (n *testNode) deliver(t *testing.T, key string, m admin.Message) string {
 
 func (n *testNode) wantGems(t *testing.T, who string, want int) {
 	t.Helper()
-	if got := n.ask(t, exitOK, "state", who); !strings.Contains(got, fmt.Sprintf("\"gems\": %d\n", want)) {
+	if got := n.ask(t, cmdkit.ExitOK, "state", who); !strings.Contains(got, fmt.Sprintf("\"gems\": %d\n", want)) {
 		t.Errorf("state of %s = %s, want %d gems", who, got, want)
 	}
 }

@@ -15,6 +15,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"gamed/internal/admin"
+	"gamed/internal/cli/cmdkit"
 	"gamed/internal/config/textfile"
 	"gamed/internal/logging"
 	"gamed/internal/store/archive"
@@ -31,6 +32,12 @@ const (
 // standardStream stands for standard output or input in the place of a file's name.
 const standardStream = "-"
 
+// backupClient downloads backups.
+type backupClient struct {
+	*cmdkit.AdminClient
+	env *Env
+}
+
 func newBackup(e *Env) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "backup FILE",
@@ -46,10 +53,10 @@ the backup can restart only within its first 16 MiB. Later it fails with exit co
   gamed backup /backups --keep 14
   gamed backup - | zstd >monday.zst
   gamed backup --check monday.gamed`,
-		Args: ArgsFromUsage,
+		Args: cmdkit.ArgsFromUsage,
 	}
 
-	a := addLazyAdminClient(cmd, e)
+	a := backupClient{AdminClient: cmdkit.AddLazyAdminClient(cmd, &e.Process), env: e}
 	isCheck := cmd.Flags().Bool("check", false, "verify FILE and summarize its contents, without contacting a node")
 	keep := cmd.Flags().Uint("keep", 0, "with a directory: after a complete backup, delete all but the newest `N` (default: keep all)")
 	cmd.MarkFlagsMutuallyExclusive("check", "keep")
@@ -59,7 +66,7 @@ the backup can restart only within its first 16 MiB. Later it fails with exit co
 		if *isCheck {
 			return checkBackup(ctx, e, path)
 		}
-		if err := a.resolveURLAndToken(); err != nil {
+		if err := a.ResolveURLAndToken(); err != nil {
 			return err
 		}
 
@@ -67,7 +74,7 @@ the backup can restart only within its first 16 MiB. Later it fails with exit co
 		case isDirectory(path):
 			return a.saveBackupInDirectory(ctx, path, int(*keep))
 		case *keep > 0:
-			return UsageError(fmt.Errorf("--keep needs an existing directory, and %s is not one", path))
+			return cmdkit.UsageError(fmt.Errorf("--keep needs an existing directory, and %s is not one", path))
 		case path == standardStream:
 			return a.streamBackup(ctx)
 		}
@@ -80,18 +87,18 @@ func printBackup(out io.Writer, s archive.Summary) error {
 	total := 0
 	var rows []string
 	for _, kind := range slices.Sorted(maps.Keys(s.Entities)) {
-		rows = append(rows, FormatRow("%s\t%d", kind, s.Entities[kind]))
+		rows = append(rows, cmdkit.FormatRow("%s\t%d", kind, s.Entities[kind]))
 		total = total + s.Entities[kind]
 	}
 
 	fmt.Fprintf(out, "✓ %d records of cluster %s, from %s, written by gamed %s\nsha256 %s\n",
-		total, Printable(s.Cluster), s.Time.Format(time.RFC3339), Printable(s.Version), s.SHA256)
-	PrintColumns(out, "KIND\tRECORDS", rows)
+		total, cmdkit.Printable(s.Cluster), s.Time.Format(time.RFC3339), cmdkit.Printable(s.Version), s.SHA256)
+	cmdkit.PrintColumns(out, "KIND\tRECORDS", rows)
 	for _, key := range s.Damaged {
-		fmt.Fprintf(out, "✗ %s was damaged in the store, and is missing\n", Printable(key))
+		fmt.Fprintf(out, "✗ %s was damaged in the store, and is missing\n", cmdkit.Printable(key))
 	}
 	if len(s.Damaged) > 0 {
-		return ProblemError(fmt.Errorf("the backup is missing %d damaged records: keep the previous backup too", len(s.Damaged)))
+		return cmdkit.ProblemError(fmt.Errorf("the backup is missing %d damaged records: keep the previous backup too", len(s.Damaged)))
 	}
 	return nil
 }
@@ -116,7 +123,7 @@ func listDatedBackups(dir string) (paths []string, err error) {
 }
 
 // saveBackupInDirectory deletes old backups only after a complete new one. If keep is 0, it deletes none.
-func (a *adminClient) saveBackupInDirectory(ctx context.Context, dir string, keep int) error {
+func (a backupClient) saveBackupInDirectory(ctx context.Context, dir string, keep int) error {
 	path := filepath.Join(dir, time.Now().UTC().Format(datedBackupName))
 	if err := a.saveBackup(ctx, path); err != nil {
 		return err
@@ -139,9 +146,9 @@ func (a *adminClient) saveBackupInDirectory(ctx context.Context, dir string, kee
 }
 
 // saveBackup downloads a backup beside the file, so that a failure does not destroy the last good one.
-func (a *adminClient) saveBackup(ctx context.Context, path string) error {
+func (a backupClient) saveBackup(ctx context.Context, path string) error {
 	if old, err := os.Lstat(path); err == nil && !old.Mode().IsRegular() {
-		return UsageError(fmt.Errorf("%s is not a regular file: use gamed backup - to write to a pipe", path))
+		return cmdkit.UsageError(fmt.Errorf("%s is not a regular file: use gamed backup - to write to a pipe", path))
 	}
 
 	var summary archive.Summary
@@ -154,7 +161,7 @@ func (a *adminClient) saveBackup(ctx context.Context, path string) error {
 
 	switch {
 	case !hasFile:
-		return UsageError(err)
+		return cmdkit.UsageError(err)
 	case err != nil:
 		return err
 	}
@@ -162,9 +169,9 @@ func (a *adminClient) saveBackup(ctx context.Context, path string) error {
 }
 
 // streamBackup writes a backup to standard output, and its summary to standard error.
-func (a *adminClient) streamBackup(ctx context.Context) error {
+func (a backupClient) streamBackup(ctx context.Context) error {
 	if logging.IsTerminal(a.env.Stdout) {
-		return UsageError(errors.New("cannot write a backup to a terminal: add >FILE. In a container, run it without one (exec -T)"))
+		return cmdkit.UsageError(errors.New("cannot write a backup to a terminal: add >FILE. In a container, run it without one (exec -T)"))
 	}
 
 	pipe := &backupPipe{out: a.env.Stdout}
@@ -226,27 +233,27 @@ func (p *backupPipe) rewind() error {
 	return nil
 }
 
-func (a *adminClient) downloadBackup(ctx context.Context, sink backupSink) (archive.Summary, error) {
+func (a backupClient) downloadBackup(ctx context.Context, sink backupSink) (archive.Summary, error) {
 	for attempt := 1; ; attempt++ {
 		summary, mayRetry, err := a.downloadBackupOnce(ctx, sink)
 		if err == nil {
 			return summary, nil
 		}
 		if notRewound := sink.rewind(); notRewound != nil {
-			return summary, fmt.Errorf("%s; %w", Printable(err.Error()), notRewound)
+			return summary, fmt.Errorf("%s; %w", cmdkit.Printable(err.Error()), notRewound)
 		}
 		if !mayRetry || attempt == maxBackupAttempts || ctx.Err() != nil {
 			return summary, err
 		}
 
-		fmt.Fprintln(a.env.Stderr, "beginning again:", Printable(err.Error()))
+		fmt.Fprintln(a.env.Stderr, "beginning again:", cmdkit.Printable(err.Error()))
 		if !wait.Sleep(ctx, backupRetryDelay) {
 			return summary, context.Cause(ctx)
 		}
 	}
 }
 
-func (a *adminClient) downloadBackupOnce(ctx context.Context, to io.Writer) (s archive.Summary, mayRetry bool, err error) {
+func (a backupClient) downloadBackupOnce(ctx context.Context, to io.Writer) (s archive.Summary, mayRetry bool, err error) {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 

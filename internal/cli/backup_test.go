@@ -20,6 +20,7 @@ import (
 	"gamed/client"
 	"gamed/games"
 	"gamed/internal/catalog"
+	"gamed/internal/cli/cmdkit"
 	"gamed/internal/config"
 	"gamed/internal/node"
 	"gamed/internal/part"
@@ -72,7 +73,7 @@ func runCluster(t *testing.T, size int, dir, url string) (nodes []*testNode) {
 
 func (n *testNode) awaitWell(t *testing.T) {
 	t.Helper()
-	testkit.Await(t, "a healthy cluster", func() bool { return newTerminal().run("check", "--admin", n.Addrs().Admin) == exitOK })
+	testkit.Await(t, "a healthy cluster", func() bool { return newTerminal().run("check", "--admin", n.Addrs().Admin) == cmdkit.ExitOK })
 }
 
 func (n *testNode) ask(t *testing.T, code int, args ...string) string {
@@ -142,7 +143,7 @@ func TestBackup_CountsMoneyOnce(t *testing.T) {
 			for i := range tier.Pick(1, 1, 3) {
 				victim, file := nodes[1+i%2], filepath.Join(t.TempDir(), "backup")
 				time.AfterFunc(rand.N(30*time.Millisecond), victim.kill)
-				nodes[0].ask(t, exitOK, "backup", file)
+				nodes[0].ask(t, cmdkit.ExitOK, "backup", file)
 				victim.kill()
 				nodes[1+i%2] = runNode(t, victim.cfg)
 				files = append(files, file)
@@ -157,7 +158,7 @@ func TestBackup_CountsMoneyOnce(t *testing.T) {
 					if url == "" {
 						into = db.URL(t)
 					}
-					expect(t, exitOK, "restore", file, "--data-dir", dir, "--store", into)
+					expect(t, cmdkit.ExitOK, "restore", file, "--data-dir", dir, "--store", into)
 					wantAllMoney(t, runCluster(t, 1+i%2, dir, into)[0])
 				})
 			}
@@ -188,8 +189,8 @@ func wantAllMoney(t *testing.T, n *testNode) {
 func TestRestore_RejectsPartialBackup(t *testing.T) {
 	n, file := runCluster(t, 1, t.TempDir(), "")[0], filepath.Join(t.TempDir(), "backup")
 	n.login(t, "ann").bank("deposit", "", 5)
-	n.ask(t, exitOK, "backup", file)
-	if got := expect(t, exitOK, "backup", "--check", file); !strings.Contains(got, "1 records of cluster "+n.cfg.Cluster) {
+	n.ask(t, cmdkit.ExitOK, "backup", file)
+	if got := expect(t, cmdkit.ExitOK, "backup", "--check", file); !strings.Contains(got, "1 records of cluster "+n.cfg.Cluster) {
 		t.Errorf("backup --check printed %q, want 1 record and the cluster's name", got)
 	}
 
@@ -203,22 +204,22 @@ func TestRestore_RejectsPartialBackup(t *testing.T) {
 		if err := os.WriteFile(file+".bad", bad, 0o600); err != nil {
 			t.Fatal(err)
 		}
-		expect(t, exitProblem, "restore", file+".bad", "--data-dir", dir)
+		expect(t, cmdkit.ExitProblem, "restore", file+".bad", "--data-dir", dir)
 		if _, err := os.Stat(dir); err == nil {
 			t.Fatalf("restore created the data directory for the invalid backup %q", bad)
 		}
 
 		piped := t.TempDir()
-		expectWithInput(t, exitProblem, string(bad), "restore", "-", "--data-dir", piped)
+		expectWithInput(t, cmdkit.ExitProblem, string(bad), "restore", "-", "--data-dir", piped)
 		if left, _ := os.ReadDir(piped); len(left) > 0 {
 			t.Fatalf("restore from a pipe left the files %v for the invalid backup %q", left, bad)
 		}
 	}
 
-	expect(t, exitOK, "restore", file, "--data-dir", dir)
-	expect(t, exitProblem, "restore", file, "--data-dir", dir)
-	runCluster(t, 1, "", "")[0].ask(t, exitProblem, "backup", file)
-	expect(t, exitOK, "backup", "--check", file) // the failed backup did not overwrite the file
+	expect(t, cmdkit.ExitOK, "restore", file, "--data-dir", dir)
+	expect(t, cmdkit.ExitProblem, "restore", file, "--data-dir", dir)
+	runCluster(t, 1, "", "")[0].ask(t, cmdkit.ExitProblem, "backup", file)
+	expect(t, cmdkit.ExitOK, "backup", "--check", file) // the failed backup did not overwrite the file
 }
 
 // The directory was used before, by a node without players. The restore is interrupted after its first batch.
@@ -246,9 +247,9 @@ func TestBackup_ReportsCorruption(t *testing.T) {
 	db := storetest.StartPostgres(t)
 	url := db.URL(t)
 	n := runCluster(t, 1, t.TempDir(), url)[0]
-	n.ask(t, exitOK, "erase", "ann") // waits for the startup scan, which would also find the corruption
+	n.ask(t, cmdkit.ExitOK, "erase", "ann") // waits for the startup scan, which would also find the corruption
 	db.SQL(t, url, fmt.Sprintf("INSERT INTO gamed_sections VALUES (%d, 'player/ann', 'g', 'mould', 0)", shard.PartitionOf("player/ann")))
-	n.ask(t, exitProblem, "backup", filepath.Join(t.TempDir(), "backup"))
+	n.ask(t, cmdkit.ExitProblem, "backup", filepath.Join(t.TempDir(), "backup"))
 	testkit.Await(t, "gamed check to report the corrupt record", func() bool { return n.says("player/ann") })
 }
 
@@ -257,26 +258,26 @@ func TestSupportCommands_InspectAndErase(t *testing.T) {
 	for _, name := range []string{"ann", "bob"} {
 		nodes[0].login(t, name).bank("deposit", "", 4711)
 	}
-	if got := nodes[1].ask(t, exitOK, "state", "ann", "bank:"); !strings.Contains(got, "4711") {
+	if got := nodes[1].ask(t, cmdkit.ExitOK, "state", "ann", "bank:"); !strings.Contains(got, "4711") {
 		t.Errorf("state of ann = %s, want a balance of 4711", got)
 	}
 
-	nodes[0].ask(t, exitProblem, "state", "ann", "chat:lobby")
-	nodes[0].ask(t, exitOK, "link", "bob", "robert")
-	nodes[0].ask(t, exitProblem, "link", "bob", "ann")
-	nodes[0].ask(t, exitOK, "ban", "robert", "--reason", "spam", "--for", "1h")
-	if got := nodes[1].ask(t, exitOK, "account", "bob"); !regexp.MustCompile(`(?s)robert.*spam.*until`).MatchString(got) {
+	nodes[0].ask(t, cmdkit.ExitProblem, "state", "ann", "chat:lobby")
+	nodes[0].ask(t, cmdkit.ExitOK, "link", "bob", "robert")
+	nodes[0].ask(t, cmdkit.ExitProblem, "link", "bob", "ann")
+	nodes[0].ask(t, cmdkit.ExitOK, "ban", "robert", "--reason", "spam", "--for", "1h")
+	if got := nodes[1].ask(t, cmdkit.ExitOK, "account", "bob"); !regexp.MustCompile(`(?s)robert.*spam.*until`).MatchString(got) {
 		t.Errorf("account of bob = %s, want the link to robert and the ban", got)
 	}
 
-	nodes[1].ask(t, exitOK, "erase", "ann")
-	nodes[0].ask(t, exitProblem, "state", "ann")
+	nodes[1].ask(t, cmdkit.ExitOK, "erase", "ann")
+	nodes[0].ask(t, cmdkit.ExitProblem, "state", "ann")
 	for _, n := range nodes {
 		n.kill()
 	}
 
 	for _, n := range nodes {
-		got := expect(t, exitOK, "store", "export", "--data-dir", n.cfg.DataDir)
+		got := expect(t, cmdkit.ExitOK, "store", "export", "--data-dir", n.cfg.DataDir)
 		if !regexp.MustCompile(`"player/ann".*"state":"[^"]{1,100}"}\n`).MatchString(got) { // only a tombstone is so short
 			t.Errorf("export of node %s = %s, want a tombstone for ann", n.cfg.Node, got)
 		}
@@ -290,7 +291,7 @@ func TestState_FollowsFailover(t *testing.T) {
 	}
 	nodes[2].kill()
 	for i := range traders {
-		if got := nodes[0].ask(t, exitOK, "state", trader(i), "bank:"); !strings.Contains(got, "4711") {
+		if got := nodes[0].ask(t, cmdkit.ExitOK, "state", trader(i), "bank:"); !strings.Contains(got, "4711") {
 			t.Errorf("state of %s = %s, want a balance of 4711", trader(i), got)
 		}
 	}
@@ -300,12 +301,12 @@ func TestExport_IsReadOnly(t *testing.T) {
 	t.Parallel()
 	db := storetest.StartPostgres(t)
 	url := db.URL(t)
-	runStore(t, exitUnreachable, "", "export", "--store", url)
-	runStore(t, exitOK, "", "migrate", "--store", url)
-	runStore(t, exitOK, exportLine("player/ann", 1, 1, storedState("hi")), "import", "--store", url)
+	runStore(t, cmdkit.ExitUnreachable, "", "export", "--store", url)
+	runStore(t, cmdkit.ExitOK, "", "migrate", "--store", url)
+	runStore(t, cmdkit.ExitOK, exportLine("player/ann", 1, 1, storedState("hi")), "import", "--store", url)
 
-	if got := runStore(t, exitOK, "", "export", "--store", strings.Replace(url, db.Addr(), db.Standby(t).Addr(), 1)); !strings.Contains(got,
-		"player/ann") {
+	got := runStore(t, cmdkit.ExitOK, "", "export", "--store", strings.Replace(url, db.Addr(), db.Standby(t).Addr(), 1))
+	if !strings.Contains(got, "player/ann") {
 		t.Errorf("export from the standby = %q, want player/ann", got)
 	}
 }
@@ -318,19 +319,19 @@ func TestMember_RemovedWithoutSession(t *testing.T) {
 		t.Fatal(err)
 	}
 
-	rooms := func(n *testNode) string { return n.ask(t, exitOK, "state", "duel:") }
+	rooms := func(n *testNode) string { return n.ask(t, cmdkit.ExitOK, "state", "duel:") }
 	topic := regexp.MustCompile(`duel:\w+`).FindString(rooms(old))
 	if _, err := old.login(t, "ann").Call(t.Context(), topic, "join", nil); err != nil {
 		t.Fatal(err)
 	}
 
-	old.ask(t, exitOK, "backup", file)
+	old.ask(t, cmdkit.ExitOK, "backup", file)
 	old.kill()
 	backup, _ := os.ReadFile(file)
 	cfg := old.cfg
 	cfg.DataDir = t.TempDir()
 	cfg.SessionTTL = 100 * time.Millisecond
-	runStore(t, exitOK, string(bytes.Join(regexp.MustCompile(`\{"key":"duel/.*\n`).FindAll(backup, -1), nil)),
+	runStore(t, cmdkit.ExitOK, string(bytes.Join(regexp.MustCompile(`\{"key":"duel/.*\n`).FindAll(backup, -1), nil)),
 		"import", "--data-dir", cfg.DataDir)
 	n := runNode(t, cfg)
 	n.awaitWell(t)

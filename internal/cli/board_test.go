@@ -10,6 +10,7 @@ import (
 
 	"gamed/game"
 	"gamed/internal/admin"
+	"gamed/internal/cli/cmdkit"
 	"gamed/internal/store/storetest"
 	"gamed/internal/testkit/tier"
 )
@@ -56,7 +57,7 @@ func TestBoard_IsPersisted(t *testing.T) {
 
 			wantRows := func(key string, texts ...string) {
 				t.Helper()
-				got := strings.Join(strings.Fields(n.ask(t, exitOK, "state", "league:", key)), "")
+				got := strings.Join(strings.Fields(n.ask(t, cmdkit.ExitOK, "state", "league:", key)), "")
 				for _, text := range texts {
 					if !strings.Contains(got, text) {
 						t.Errorf("room state is missing %s: %.300s", text, got)

@@ -20,6 +20,7 @@ import (
 	"gamed/client"
 	"gamed/internal/admin"
 	"gamed/internal/branch"
+	"gamed/internal/cli/cmdkit"
 	"gamed/internal/config"
 	"gamed/internal/logging/metric"
 	"gamed/internal/part"
@@ -44,7 +45,7 @@ An island trusts its bridge: it pays its players the prizes that the bridge repo
 and --max-prize. A stolen token is then valid for one show, up to that prize.`,
 		Example: `  gamed bridge trivia:friday..8 --hub-addr 10.0.0.1:7300,10.0.0.2:7300 --addr 10.1.0.1:7300,10.1.0.2:7300 --admin 127.0.0.1:7304
   gamed bridge trivia:friday..8 --hub-addr hub:443 --hub-tls --hub-token-file hub.token --addr east:443 --tls --token-file east.token`,
-		Args: ArgsFromUsage,
+		Args: cmdkit.ArgsFromUsage,
 	}
 
 	name := fmt.Sprintf("bridge-%x", part.NewRand().Uint32())
@@ -57,7 +58,7 @@ and --max-prize. A stolen token is then valid for one show, up to that prize.`,
 	_ = cmd.MarkFlagRequired("hub-addr") // the flag exists
 	cmd.RunE = e.Interruptible(func(ctx context.Context, args []string) (err error) {
 		if position, ok := branch.ParseTopic(args[0]); !ok || position.Lead != args[0] {
-			return UsageError(fmt.Errorf("topic %q: want one with 1 to %d branches (sub-rooms); trivia:friday..8 has 8", args[0], branch.Max))
+			return cmdkit.UsageError(fmt.Errorf("topic %q: want one with 1 to %d branches (sub-rooms); trivia:friday..8 has 8", args[0], branch.Max))
 		}
 
 		b := &Bridge{Topic: args[0], Log: NewLogger(e.Stderr, "text", slog.LevelInfo), Metrics: prometheus.NewRegistry()}
@@ -70,7 +71,7 @@ and --max-prize. A stolen token is then valid for one show, up to that prize.`,
 		if *listen != "" {
 			l, err := net.Listen("tcp", *listen)
 			if err != nil {
-				return UsageError(fmt.Errorf("--admin: %w", err))
+				return cmdkit.UsageError(fmt.Errorf("--admin: %w", err))
 			}
 			server := &http.Server{Handler: b.healthAndMetricsHandler(), ReadHeaderTimeout: 5 * time.Second}
 			defer server.Close()

@@ -17,6 +17,7 @@ import (
 
 	"gamed/internal/admin"
 	"gamed/internal/auth"
+	"gamed/internal/cli/cmdkit"
 	"gamed/internal/config"
 	"gamed/protocol"
 )
@@ -44,9 +45,9 @@ from the new CA; remove the old ca.pem from the file.`,
   gamed certs server certs players game.example 203.0.113.7
   gamed certs gossip-key certs/gossip.key
   gamed certs admin-token certs/admin.tokens --role operator --name ann > ann.token`,
-		Args: RejectUnknownCommand,
-		RunE: Action(func(cmd *cobra.Command, _ []string) error {
-			return UsageError(fmt.Errorf("a subcommand is required: see %s --help", cmd.CommandPath()))
+		Args: cmdkit.RejectUnknownCommand,
+		RunE: cmdkit.Action(func(cmd *cobra.Command, _ []string) error {
+			return cmdkit.UsageError(fmt.Errorf("a subcommand is required: see %s --help", cmd.CommandPath()))
 		}),
 	}
 
@@ -55,19 +56,19 @@ from the new CA; remove the old ca.pem from the file.`,
 }
 
 func newCertsCA(e *Env) *cobra.Command {
-	cmd := &cobra.Command{Use: "ca DIR", Short: "Create the CA that nodes trust", Args: ArgsFromUsage,
+	cmd := &cobra.Command{Use: "ca DIR", Short: "Create the CA that nodes trust", Args: cmdkit.ArgsFromUsage,
 		Long: "Creates DIR, DIR/ca.pem and DIR/ca.key. An existing CA is not replaced."}
 	days := cmd.Flags().Int("days", caDays, "validity in `DAYS`")
 	cluster := cmd.Flags().String("cluster", config.Default().Cluster, "display `NAME` of the cluster")
-	o := AddOutput(cmd)
-	cmd.RunE = Action(func(_ *cobra.Command, args []string) error {
+	o := cmdkit.AddOutput(cmd)
+	cmd.RunE = cmdkit.Action(func(_ *cobra.Command, args []string) error {
 		file := filepath.Join(args[0], "ca")
 		if _, err := os.Stat(file + ".key"); err == nil {
-			return UsageError(fmt.Errorf("%s.key already exists, and nodes with different CAs do not trust each other: "+
+			return cmdkit.UsageError(fmt.Errorf("%s.key already exists, and nodes with different CAs do not trust each other: "+
 				"use another directory", file))
 		}
 		if err := os.MkdirAll(args[0], 0o700); err != nil {
-			return UsageError(err)
+			return cmdkit.UsageError(err)
 		}
 		_, p, err := auth.NewCA(*cluster, time.Duration(*days)*day)
 		if err != nil {
@@ -79,7 +80,7 @@ func newCertsCA(e *Env) *cobra.Command {
 }
 
 // writeCertificates writes certificates with their keys and prints where. The map's keys are the names of the files without .pem and .key.
-func writeCertificates(e *Env, o *Output, pairs map[string]auth.Pair) error {
+func writeCertificates(e *Env, o *cmdkit.Output, pairs map[string]auth.Pair) error {
 	type row struct {
 		Certificate string `json:"certificate"`
 		Key         string `json:"key"`
@@ -87,12 +88,12 @@ func writeCertificates(e *Env, o *Output, pairs map[string]auth.Pair) error {
 	var rows []row
 	for _, file := range slices.Sorted(maps.Keys(pairs)) {
 		if err := pairs[file].Write(file); err != nil {
-			return UsageError(err)
+			return cmdkit.UsageError(err)
 		}
 		rows = append(rows, row{file + ".pem", file + ".key"})
 	}
 
-	return o.printJSONOrText(e.Stdout, rows, func(out io.Writer) {
+	return o.PrintJSONOrText(e.Stdout, rows, func(out io.Writer) {
 		for _, r := range rows {
 			fmt.Fprintln(out, r.Certificate, r.Key)
 		}
@@ -101,10 +102,10 @@ func writeCertificates(e *Env, o *Output, pairs map[string]auth.Pair) error {
 
 // withCA is Action for a command whose first argument is the directory of a CA.
 func withCA(run func(ca *auth.CA, args []string) error) func(*cobra.Command, []string) error {
-	return Action(func(_ *cobra.Command, args []string) error {
+	return cmdkit.Action(func(_ *cobra.Command, args []string) error {
 		ca, err := auth.ReadCA(filepath.Join(args[0], "ca"))
 		if err != nil {
-			return UsageError(fmt.Errorf("%w (gamed certs ca %s creates one)", err, args[0]))
+			return cmdkit.UsageError(fmt.Errorf("%w (gamed certs ca %s creates one)", err, args[0]))
 		}
 		return run(ca, args)
 	})
@@ -121,12 +122,12 @@ But if one machine is stolen, all nodes need a new one.`,
 
 	days := cmd.Flags().Int("days", 365, "validity in `DAYS`")
 	isShared := cmd.Flags().Bool("shared", false, "make the certificate valid for every node, whatever its name")
-	o := AddOutput(cmd)
+	o := cmdkit.AddOutput(cmd)
 	cmd.RunE = withCA(func(ca *auth.CA, args []string) error {
 		pairs := map[string]auth.Pair{}
 		for _, name := range args[1:] {
 			if !protocol.ValidPlayer(name) || name == "ca" {
-				return UsageError(fmt.Errorf("node name %q: want 1 to 64 of A-Z a-z 0-9 _ . - and not ca", name))
+				return cmdkit.UsageError(fmt.Errorf("node name %q: want 1 to 64 of A-Z a-z 0-9 _ . - and not ca", name))
 			}
 			node := name
 			if *isShared {
@@ -134,7 +135,7 @@ But if one machine is stolen, all nodes need a new one.`,
 			}
 			p, err := ca.IssueNode(node, time.Duration(*days)*day)
 			if err != nil {
-				return UsageError(err)
+				return cmdkit.UsageError(err)
 			}
 			pairs[filepath.Join(args[0], name)] = p
 		}
@@ -148,14 +149,14 @@ func newCertsServer(e *Env) *cobra.Command {
 		Long: `Creates DIR/NAME.pem and DIR/NAME.key for hosts, signed by the CA in DIR. Use it for tests, and for clients that bundle
 ca.pem. Other clients need a certificate from a public CA.`}
 	days := cmd.Flags().Int("days", 365, "validity in `DAYS`")
-	o := AddOutput(cmd)
+	o := cmdkit.AddOutput(cmd)
 	cmd.RunE = withCA(func(ca *auth.CA, args []string) error {
 		if !protocol.ValidPlayer(args[1]) || args[1] == "ca" {
-			return UsageError(fmt.Errorf("%q is not a valid file name here: want 1 to 64 of A-Z a-z 0-9 _ . - and not ca", args[1]))
+			return cmdkit.UsageError(fmt.Errorf("%q is not a valid file name here: want 1 to 64 of A-Z a-z 0-9 _ . - and not ca", args[1]))
 		}
 		p, err := ca.IssueServer(time.Duration(*days)*day, args[2:]...)
 		if err != nil {
-			return UsageError(err)
+			return cmdkit.UsageError(err)
 		}
 		return writeCertificates(e, o, map[string]auth.Pair{filepath.Join(args[0], args[1]): p})
 	})
@@ -163,7 +164,7 @@ ca.pem. Other clients need a certificate from a public CA.`}
 }
 
 func newCertsRenew(e *Env) *cobra.Command {
-	cmd := &cobra.Command{Use: "renew DIR", Short: "Renew all certificates that the CA in DIR has signed", Args: ArgsFromUsage,
+	cmd := &cobra.Command{Use: "renew DIR", Short: "Renew all certificates that the CA in DIR has signed", Args: cmdkit.ArgsFromUsage,
 		Long: `Replaces each DIR/NAME.pem and DIR/NAME.key with a new certificate for the same names, even if it has expired. It skips
 those that are revoked or from another CA. If the CA would expire before them, DIR/ca.pem is renewed too, for ten years
 and with the same key.
@@ -172,15 +173,15 @@ Then give the changed files to the nodes, in any order. They reload them within 
 In a directory of gamed init, the copies in DIR/node are replaced too.`}
 
 	days := cmd.Flags().Int("days", 365, "validity in `DAYS`")
-	o := AddOutput(cmd)
+	o := cmdkit.AddOutput(cmd)
 	cmd.RunE = withCA(func(ca *auth.CA, args []string) error {
 		if *days < 1 || *days > caDays {
-			return UsageError(fmt.Errorf("--days %d: want 1 to %d", *days, caDays))
+			return cmdkit.UsageError(fmt.Errorf("--days %d: want 1 to %d", *days, caDays))
 		}
 
 		pairs, err := renewCertificates(e, ca, args[0], time.Duration(*days)*day)
 		if err != nil {
-			return UsageError(err)
+			return cmdkit.UsageError(err)
 		}
 		if err := writeCertificates(e, o, pairs); err != nil {
 			return err
@@ -267,14 +268,14 @@ The holder of a certificate may know the gossip key too: rotate it with gamed ce
 		Example: `  gamed certs revoke certs gamed-3
   gamed certs revoke certs 5f0c9a7714e0b2d1a39c55d0e6f1a2b3`}
 
-	o := AddOutput(cmd)
+	o := cmdkit.AddOutput(cmd)
 	cmd.RunE = withCA(func(ca *auth.CA, args []string) error {
 		var serials []*big.Int
 		var rows []string
 		for _, arg := range args[1:] {
 			serial, err := resolveSerial(ca, args[0], arg)
 			if err != nil {
-				return UsageError(err)
+				return cmdkit.UsageError(err)
 			}
 			serials = append(serials, serial)
 			rows = append(rows, serial.Text(16))
@@ -282,10 +283,10 @@ The holder of a certificate may know the gossip key too: rotate it with gamed ce
 
 		file := filepath.Join(args[0], "ca.pem")
 		if err := ca.Revoke(file, serials...); err != nil {
-			return UsageError(err)
+			return cmdkit.UsageError(err)
 		}
 
-		return o.printJSONOrText(e.Stdout, map[string]any{"file": file, "revoked": rows}, func(out io.Writer) {
+		return o.PrintJSONOrText(e.Stdout, map[string]any{"file": file, "revoked": rows}, func(out io.Writer) {
 			fmt.Fprintf(out, "revoked: %s\nnow give %s to all nodes (--mesh-ca)\n", strings.Join(rows, " "), file)
 		})
 	})
@@ -315,7 +316,7 @@ func resolveSerial(ca *auth.CA, dir, arg string) (*big.Int, error) {
 }
 
 func newGossipKey(e *Env) *cobra.Command {
-	cmd := &cobra.Command{Use: "gossip-key FILE", Short: "Create or rotate the gossip encryption key", Args: ArgsFromUsage,
+	cmd := &cobra.Command{Use: "gossip-key FILE", Short: "Create or rotate the gossip encryption key", Args: cmdkit.ArgsFromUsage,
 		Long: `Creates FILE with a new key. To rotate the key of a running cluster, do each step, give the file to all nodes, and
 continue when all have reloaded it (gamed_node_secret_reads_total): --add adds a new key that only decrypts; --use makes it the key that
 encrypts; --drop removes the old key.`}
@@ -324,16 +325,16 @@ encrypts; --drop removes the old key.`}
 	drop := cmd.Flags().Bool("drop", false, "third step: keep only the key that encrypts")
 	cmd.MarkFlagsMutuallyExclusive("add", "use", "drop")
 
-	o := AddOutput(cmd)
-	cmd.RunE = Action(func(_ *cobra.Command, args []string) error {
+	o := cmdkit.AddOutput(cmd)
+	cmd.RunE = cmdkit.Action(func(_ *cobra.Command, args []string) error {
 		keys, err := rotateGossipKeys(args[0], *add, *use, *drop)
 		if err != nil {
-			return UsageError(err)
+			return cmdkit.UsageError(err)
 		}
 		if err := auth.WriteFile(args[0], []byte(keys.Text())); err != nil {
-			return UsageError(err)
+			return cmdkit.UsageError(err)
 		}
-		return o.printJSONOrText(e.Stdout, map[string]any{"file": args[0], "keys": len(keys)}, func(out io.Writer) {
+		return o.PrintJSONOrText(e.Stdout, map[string]any{"file": args[0], "keys": len(keys)}, func(out io.Writer) {
 			fmt.Fprintf(out, "%s: %s\n", args[0], admin.Plural(len(keys), "key"))
 		})
 	})
@@ -365,7 +366,7 @@ func rotateGossipKeys(file string, add, use, drop bool) (auth.GossipKeys, error)
 }
 
 func newAdminToken(e *Env) *cobra.Command {
-	cmd := &cobra.Command{Use: "admin-token FILE", Short: "Create an operator's token for the admin port", Args: ArgsFromUsage,
+	cmd := &cobra.Command{Use: "admin-token FILE", Short: "Create an operator's token for the admin port", Args: cmdkit.ArgsFromUsage,
 		Long: `Prints a new token and adds its line to FILE, the nodes' --admin-token-file. FILE stores only the token's hash. Commands
 take the token from the file named by their --admin-token-file or GAMED_ADMIN_TOKEN_FILE. Roles: a viewer is read-only, an operator can
 also drain, kick and close, a backend only delivers to games, asks them and manages accounts, backup only takes backups, and an admin may
@@ -374,27 +375,27 @@ do everything. To revoke a token, delete its line.`}
 	role := cmd.Flags().String("role", "viewer", "what the bearer may do: viewer, operator, admin, backend or backup (`ROLE`)")
 	name := cmd.Flags().String("name", "", "`NAME` of the bearer, for the audit log")
 	_ = cmd.RegisterFlagCompletionFunc("role", cobra.FixedCompletions(auth.OperatorRoles, cobra.ShellCompDirectiveNoFileComp))
-	o := AddOutput(cmd)
-	cmd.RunE = Action(func(_ *cobra.Command, args []string) error {
+	o := cmdkit.AddOutput(cmd)
+	cmd.RunE = cmdkit.Action(func(_ *cobra.Command, args []string) error {
 		if !protocol.ValidPlayer(*name) {
-			return UsageError(errors.New("--name NAME is missing, or not 1 to 64 of A-Z a-z 0-9 _ . -"))
+			return cmdkit.UsageError(errors.New("--name NAME is missing, or not 1 to 64 of A-Z a-z 0-9 _ . -"))
 		}
 
 		text, err := auth.ReadFile(args[0])
 		if err != nil && !errors.Is(err, os.ErrNotExist) {
-			return UsageError(err)
+			return cmdkit.UsageError(err)
 		}
 
 		token := auth.NewOperatorToken()
 		text = fmt.Appendln(text, auth.OperatorLine(*role, *name, token))
 		if _, err := auth.ParseOperators(string(text)); err != nil {
-			return UsageError(err)
+			return cmdkit.UsageError(err)
 		}
 		if err := auth.WriteFile(args[0], text); err != nil {
-			return UsageError(err)
+			return cmdkit.UsageError(err)
 		}
 
-		return o.printJSONOrText(e.Stdout, map[string]string{"token": token, "role": *role, "name": *name},
+		return o.PrintJSONOrText(e.Stdout, map[string]string{"token": token, "role": *role, "name": *name},
 			func(out io.Writer) { fmt.Fprintln(out, token) })
 	})
 	return cmd

@@ -7,6 +7,8 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
+
+	"gamed/internal/cli/cmdkit"
 )
 
 // TestPlay_UsesTLSAndToken: the commands for players work with a node that requires a token and TLS.
@@ -32,14 +34,14 @@ func TestPlay_UsesTLSAndToken(t *testing.T) {
 		return tm.out.String() + tm.err.String(), code
 	}
 
-	if text, code := play("--tls-ca", filepath.Join(dir, "ca.pem"), "--token-file", token); code != exitOK ||
+	if text, code := play("--tls-ca", filepath.Join(dir, "ca.pem"), "--token-file", token); code != cmdkit.ExitOK ||
 		!strings.Contains(text, `{"balance":0}`) {
 		t.Errorf("play: exit code %d, want 0 and a balance: %s", code, text)
 	}
-	if text, code := play("--tls", "--token-file", token); code == exitOK || !strings.Contains(text, "certificate") {
+	if text, code := play("--tls", "--token-file", token); code == cmdkit.ExitOK || !strings.Contains(text, "certificate") {
 		t.Errorf("play with the system's CAs: exit code %d, want a certificate error: %s", code, text)
 	}
-	if text, code := play("--tls-ca", filepath.Join(dir, "ca.pem"), "--as", "ann"); code == exitOK || !strings.Contains(text, "token") {
+	if text, code := play("--tls-ca", filepath.Join(dir, "ca.pem"), "--as", "ann"); code == cmdkit.ExitOK || !strings.Contains(text, "token") {
 		t.Errorf("play without a token: exit code %d, want a token error: %s", code, text)
 	}
 }

@@ -8,13 +8,14 @@ import (
 	"testing"
 
 	"gamed/internal/auth"
+	"gamed/internal/cli/cmdkit"
 )
 
 // ok runs a command that must succeed and returns its output.
 func ok(t *testing.T, args ...string) string {
 	t.Helper()
 	tm := newTerminal()
-	if code := tm.run(args...); code != exitOK {
+	if code := tm.run(args...); code != cmdkit.ExitOK {
 		t.Fatalf("%v: exit code %d, want 0: %s", args, code, tm.err.String())
 	}
 	return tm.out.String()
@@ -24,7 +25,7 @@ func ok(t *testing.T, args ...string) string {
 func refused(t *testing.T, args ...string) string {
 	t.Helper()
 	tm := newTerminal()
-	if code := tm.run(args...); code != exitUsage || strings.Count(tm.err.String(), "\n") != 1 || tm.out.String() != "" {
+	if code := tm.run(args...); code != cmdkit.ExitUsage || strings.Count(tm.err.String(), "\n") != 1 || tm.out.String() != "" {
 		t.Errorf("%v: exit code %d, stdout %q, stderr %q, want 2 and only one line on stderr", args, code, tm.out.String(), tm.err.String())
 	}
 	return tm.err.String()
@@ -51,7 +52,7 @@ func TestToken_MintsAndRotatesKeys(t *testing.T) {
 	}
 
 	tm := newTerminal("GAMED_AUTH_KEY_FILE="+sign, "GAMED_CLUSTER=show")
-	if code := tm.run("token", "bob"); code != exitOK {
+	if code := tm.run("token", "bob"); code != cmdkit.ExitOK {
 		t.Fatal(tm.err.String())
 	}
 	if c, _, err := ring.Check(strings.TrimSpace(tm.out.String())); err != nil || c.Player != "bob" {
@@ -180,8 +181,8 @@ func TestFirstPlainToken(t *testing.T) {
 		"a sha256:00\nb c d":  "d",
 		"one\ntwo":            "",
 	} {
-		if got := firstPlainToken(text); got != want {
-			t.Errorf("firstPlainToken(%q) = %q, want %q", text, got, want)
+		if got := cmdkit.FirstPlainToken(text); got != want {
+			t.Errorf("cmdkit.FirstPlainToken(%q) = %q, want %q", text, got, want)
 		}
 	}
 }

@@ -14,6 +14,7 @@ import (
 
 	"gamed/client"
 	"gamed/internal/admin"
+	"gamed/internal/cli/cmdkit"
 	"gamed/internal/testkit"
 	"gamed/internal/testkit/tier"
 )
@@ -44,12 +45,12 @@ func TestCheck_ReportsSettingsMismatch(t *testing.T) {
 	testkit.Await(t, "a --session-ttl mismatch", func() bool { return a.says(`differ in --session-ttl: "1h0m0s" on b; "1m0s" on a`) })
 	testkit.Await(t, "an --auth-key-file mismatch", func() bool { return b.says("differ in --auth-key-file") })
 	testkit.Await(t, "gamed check --ignore to pass", func() bool {
-		return newTerminal().run("check", "--ignore", "disk,settings", "--admin", a.Addrs().Admin) == exitOK
+		return newTerminal().run("check", "--ignore", "disk,settings", "--admin", a.Addrs().Admin) == cmdkit.ExitOK
 	})
 
 	testkit.Must(t, os.Rename(public, other)) // it accepts the same tokens as a's file
 	testkit.Must(t, b.Reload())
-	if said := a.ask(t, exitProblem, "check"); strings.Count(said, "differ in") != 1 {
+	if said := a.ask(t, cmdkit.ExitProblem, "check"); strings.Count(said, "differ in") != 1 {
 		t.Errorf("want exactly one settings mismatch, got:\n%s", said)
 	}
 
@@ -80,7 +81,7 @@ func awaitCommand(t *testing.T, code int, text string, args ...string) {
 func TestCheck_OnlyPlayersFillNode(t *testing.T) {
 	t.Parallel()
 	players, addr, _ := serveInShell(t, "ulimit -n 150")
-	awaitCommand(t, exitOK, "the cluster is healthy", "check", "--admin", addr)
+	awaitCommand(t, cmdkit.ExitOK, "the cluster is healthy", "check", "--admin", addr)
 	var crowd []*client.Client
 	addPlayers := func(count int) {
 		for range count {
@@ -98,23 +99,23 @@ func TestCheck_OnlyPlayersFillNode(t *testing.T) {
 		testkit.Must(t, err)
 		silent = append(silent, c)
 	}
-	awaitCommand(t, exitOK, "connections (100) refused", "check", "--admin", addr)
-	expect(t, exitOK, "health", "--admin", addr)
+	awaitCommand(t, cmdkit.ExitOK, "connections (100) refused", "check", "--admin", addr)
+	expect(t, cmdkit.ExitOK, "health", "--admin", addr)
 	for _, c := range silent {
 		_ = c.Close()
 	}
 
 	addPlayers(50)
-	awaitCommand(t, exitProblem, "players use all connections", "health", "--admin", addr)
+	awaitCommand(t, cmdkit.ExitProblem, "players use all connections", "health", "--admin", addr)
 	crowd[0].Abort()
-	awaitCommand(t, exitOK, "ready", "health", "--admin", addr)
-	awaitCommand(t, exitProblem, "! connections: 99 of 100", "check", "--admin", addr)
+	awaitCommand(t, cmdkit.ExitOK, "ready", "health", "--admin", addr)
+	awaitCommand(t, cmdkit.ExitProblem, "! connections: 99 of 100", "check", "--admin", addr)
 }
 
 func TestCheck_NotReadyWhenMemoryIsFull(t *testing.T) {
 	t.Parallel()
 	_, _, gossip := serveInShell(t, "true", "--node", "large")
 	_, small, _ := serveInShell(t, "export GOMEMLIMIT=4MiB", "--node", "small", "--join", gossip)
-	awaitCommand(t, exitProblem, "its memory is full", "health", "--admin", small)
-	awaitCommand(t, exitProblem, "node small: its memory would not hold a failover", "check", "--admin", small)
+	awaitCommand(t, cmdkit.ExitProblem, "its memory is full", "health", "--admin", small)
+	awaitCommand(t, cmdkit.ExitProblem, "node small: its memory would not hold a failover", "check", "--admin", small)
 }

@@ -12,7 +12,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"io"
 	"net/http"
 	"os"
 	"os/signal"
@@ -28,6 +27,11 @@ import (
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
 
+	"gamed/internal/cli/clustercmd"
+	"gamed/internal/cli/cmdkit"
+	"gamed/internal/cli/nodecmd"
+	"gamed/internal/cli/playercmd"
+	"gamed/internal/cli/roomcmd"
 	"gamed/internal/config"
 	"gamed/internal/node"
 	"gamed/internal/part"
@@ -37,14 +41,6 @@ import (
 // Version is the version that `gamed version` shows and that nodes report to each other. Set it before Main. If it is empty, the version of
 // the main module is used.
 var Version string
-
-// Exit codes.
-const (
-	exitOK          = 0
-	exitProblem     = 1
-	exitUsage       = 2
-	exitUnreachable = 3
-)
 
 // Program is one server: its games, and what its author adds to gamed. Package gamed explains the fields.
 type Program struct {
@@ -72,17 +68,17 @@ func (p Program) Main(args []string) int {
 	signals := make(chan os.Signal, 4)
 	signal.Notify(signals, syscall.SIGINT, syscall.SIGTERM, syscall.SIGHUP)
 	defer signal.Stop(signals)
-	return Run(args, &Env{Program: p, Stdin: os.Stdin, Stdout: os.Stdout, Stderr: os.Stderr, Environ: os.Environ(), Signals: signals,
+	return Run(args, &Env{Program: p,
+		Process:     cmdkit.Process{Stdin: os.Stdin, Stdout: os.Stdout, Stderr: os.Stderr, Environ: os.Environ()},
+		Signals:     signals,
 		ownsProcess: true})
 }
 
 // Env is a command's process environment. Tests replace it.
 type Env struct {
 	Program
-	Stdin          io.Reader
-	Stdout, Stderr io.Writer
-	Environ        []string
-	Signals        <-chan os.Signal
+	cmdkit.Process
+	Signals <-chan os.Signal
 
 	newServer   func(node.Options) (Server, error) // nil: a real node
 	ownsProcess bool                               // false in tests, which run many commands in one process
@@ -98,19 +94,6 @@ func (e *Env) redact(err error, args []string) string {
 
 func (e *Env) programName() string { return cmp.Or(e.Name, "gamed") }
 
-// getenv returns the value of a variable, or "" if it is not set.
-func (e *Env) getenv(key string) string {
-	for _, kv := range e.Environ {
-		if v, ok := strings.CutPrefix(kv, key+"="); ok {
-			return v
-		}
-	}
-	return ""
-}
-
-// ErrInterrupted is the cause of a context that a signal has canceled.
-var ErrInterrupted = errors.New("interrupted")
-
 // awaitInterrupt returns with the first SIGINT or SIGTERM, or when ctx is done.
 func (e *Env) awaitInterrupt(ctx context.Context) {
 	for {
@@ -125,43 +108,6 @@ func (e *Env) awaitInterrupt(ctx context.Context) {
 	}
 }
 
-// Interruptible is like Action, for a function that needs only the command's context. A signal cancels that context; see Run.
-func (e *Env) Interruptible(f func(ctx context.Context, args []string) error) func(*cobra.Command, []string) error {
-	return Action(func(cmd *cobra.Command, args []string) error { return f(cmd.Context(), args) })
-}
-
-// exitError is an error with an exit code. If err is nil, nothing is printed, because the command has already reported the problem.
-type exitError struct {
-	code int
-	err  error
-}
-
-func (e *exitError) Error() string {
-	if e.err == nil {
-		return fmt.Sprintf("exit code %d", e.code)
-	}
-	return e.err.Error()
-}
-
-func (e *exitError) Unwrap() error { return e.err }
-
-// UsageError gives an error the exit code 2.
-func UsageError(err error) error { return &exitError{exitUsage, err} }
-
-// UnreachableError gives an error the exit code 3.
-func UnreachableError(err error) error { return &exitError{exitUnreachable, err} }
-
-// ProblemError gives an error the exit code 1.
-func ProblemError(err error) error { return &exitError{exitProblem, err} }
-
-// ExitWith sets the exit code of a command that has already reported its problem. For 0 it returns nil.
-func ExitWith(code int) error {
-	if code == exitOK {
-		return nil
-	}
-	return &exitError{code: code}
-}
-
 // Run executes a command and returns its exit code. Tests call it with their own env. The first SIGINT or SIGTERM cancels the context of
 // every command but serve, with the cause ErrInterrupted.
 func Run(args []string, e *Env) int {
@@ -174,24 +120,24 @@ func Run(args []string, e *Env) int {
 	root := NewRoot(e)
 	root.PersistentPreRun = func(cmd *cobra.Command, _ []string) {
 		if cmd != root && cmd.Name() != "serve" { // serve reads the signals itself: SIGHUP and a second SIGTERM matter there
-			go func() { e.awaitInterrupt(ctx); cancel(ErrInterrupted) }()
+			go func() { e.awaitInterrupt(ctx); cancel(cmdkit.ErrInterrupted) }()
 		}
 	}
 
 	root.SetArgs(JoinWatchArg(args))
 	cmd, err := root.ExecuteContextC(ctx)
 	if err == nil {
-		return exitOK
+		return cmdkit.ExitOK
 	}
 
-	ex, ok := errors.AsType[*exitError](err)
+	ex, ok := errors.AsType[*cmdkit.ExitError](err)
 	if !ok { // cobra could not parse the arguments
-		ex = &exitError{exitUsage, fmt.Errorf("%w; see %s --help", err, cmd.CommandPath())}
+		ex = &cmdkit.ExitError{Code: cmdkit.ExitUsage, Err: fmt.Errorf("%w; see %s --help", err, cmd.CommandPath())}
 	}
-	if ex.err != nil {
-		fmt.Fprintln(e.Stderr, e.programName()+": "+Printable(strings.Join(strings.Fields(e.redact(ex.err, args)), " ")))
+	if ex.Err != nil {
+		fmt.Fprintln(e.Stderr, e.programName()+": "+cmdkit.Printable(strings.Join(strings.Fields(e.redact(ex.Err, args)), " ")))
 	}
-	return ex.code
+	return ex.Code
 }
 
 // JoinWatchArg changes "--watch 1s" to "--watch=1s". The flag also works without a value, so cobra would take 1s for an argument.
@@ -212,6 +158,7 @@ func JoinWatchArg(args []string) []string {
 
 // NewRoot returns the tree of all commands.
 func NewRoot(e *Env) *cobra.Command {
+	p := &e.Process
 	serve := newServe(e)
 	root := &cobra.Command{
 		Use:   e.programName(),
@@ -222,7 +169,7 @@ Without a command it serves: "gamed --listen 127.0.0.1:7300" is "gamed serve --l
   gamed --listen 127.0.0.1:7400 --mesh 127.0.0.1:7401 --gossip 127.0.0.1:7402 --admin 127.0.0.1:7403 --join 127.0.0.1:7302   # a second node
   gamed play --addr 127.0.0.1:7300 --as ann    # play in the terminal
   gamed members                                # the nodes of the cluster`,
-		Args:          RejectUnknownCommand,
+		Args:          cmdkit.RejectUnknownCommand,
 		RunE:          serve.RunE,
 		SilenceUsage:  true,
 		SilenceErrors: true,
@@ -243,10 +190,16 @@ Without a command it serves: "gamed --listen 127.0.0.1:7300" is "gamed serve --l
 		newStore(e), newVersion(e))
 	addToGroup(root, "play", newPlay(e))
 	addToGroup(root, "write", newNew(e), newUpdate(e), newDev(e), newTypes(e))
-	addToGroup(root, "look", newMembers(e), newTable(e), newLocate(e), newRooms(e), newPlayers(e), newPlayer(e), newAccount(e), newState(e),
-		newTrace(e), newEvents(e), newSupervision(e), newDeadLetters(e), newTop(e), newCheck(e), newHealth(e), newDebug(e))
-	addToGroup(root, "act", newDrain(e), newUndrain(e), newDecommission(e), newForget(e), newRecover(e), newKick(e), newRevoke(e),
-		newBan(e), newLink(e), newErase(e), newClose(e), newRelease(e))
+	addToGroup(root, "look", nodecmd.NewMembers(p), clustercmd.NewTable(p), clustercmd.NewLocate(p),
+		roomcmd.NewRooms(p), playercmd.NewPlayers(p), playercmd.NewPlayer(p),
+		playercmd.NewAccount(p), cmdkit.NewState(p),
+		cmdkit.NewTrace(p), clustercmd.NewEvents(p),
+		nodecmd.NewSupervision(p), clustercmd.NewDeadLetters(p), clustercmd.NewTop(p),
+		clustercmd.NewCheck(p), nodecmd.NewHealth(p), clustercmd.NewDebug(p))
+	addToGroup(root, "act", nodecmd.NewDrain(p), nodecmd.NewUndrain(p), nodecmd.NewDecommission(p), nodecmd.NewForget(p),
+		clustercmd.NewRecover(p), playercmd.NewKick(p), playercmd.NewRevoke(p),
+		playercmd.NewBan(p), playercmd.NewLink(p), playercmd.NewErase(p), roomcmd.NewClose(p),
+		cmdkit.NewRelease(p))
 
 	if e.Extend != nil {
 		e.Extend(root, e)
@@ -273,37 +226,6 @@ func addToGroup(root *cobra.Command, id string, cmds ...*cobra.Command) {
 	}
 }
 
-// RejectUnknownCommand rejects an argument where a command is expected.
-func RejectUnknownCommand(cmd *cobra.Command, args []string) error {
-	if len(args) == 0 {
-		return nil
-	}
-
-	var names []string
-	for _, c := range cmd.Commands() {
-		names = append(names, c.Name())
-	}
-
-	hint := ""
-	if s := config.Suggest(args[0], names); s != "" {
-		hint = fmt.Sprintf("; did you mean %s %s?", cmd.CommandPath(), s)
-	}
-	return UsageError(fmt.Errorf("unknown command %q%s (see %s --help)", args[0], hint, cmd.CommandPath()))
-}
-
-// ArgsFromUsage checks that there are as many arguments as the command's usage line names.
-func ArgsFromUsage(cmd *cobra.Command, args []string) error {
-	names := strings.Fields(cmd.Use)[1:]
-	usageLine := strings.TrimSuffix(cmd.UseLine(), " [flags]")
-	switch {
-	case len(args) < len(names):
-		return UsageError(fmt.Errorf("%s is missing: %s (see %s --help)", names[len(args)], usageLine, cmd.CommandPath()))
-	case len(args) > len(names):
-		return UsageError(fmt.Errorf("unexpected argument %q: %s (see %s --help)", args[len(names)], usageLine, cmd.CommandPath()))
-	}
-	return nil
-}
-
 // withFlagSuggestion adds a suggestion to the error about an unknown flag.
 func withFlagSuggestion(cmd *cobra.Command, err error) error {
 	hint := ""
@@ -314,23 +236,7 @@ func withFlagSuggestion(cmd *cobra.Command, err error) error {
 			hint = "; did you mean --" + s + "?"
 		}
 	}
-	return UsageError(fmt.Errorf("%w%s (see %s --help)", err, hint, cmd.CommandPath()))
-}
-
-// Action wraps a command's function. An error without an exit code gets the one for a problem (1).
-func Action(f func(cmd *cobra.Command, args []string) error) func(*cobra.Command, []string) error {
-	return func(cmd *cobra.Command, args []string) error { return withExitCode(f(cmd, args)) }
-}
-
-// addPreRunCheck adds a check that must pass before the command runs.
-func addPreRunCheck(cmd *cobra.Command, check func() error) {
-	earlier := cmd.PreRunE
-	cmd.PreRunE = func(cmd *cobra.Command, args []string) error {
-		if err := check(); err != nil || earlier == nil {
-			return err
-		}
-		return earlier(cmd, args)
-	}
+	return cmdkit.UsageError(fmt.Errorf("%w%s (see %s --help)", err, hint, cmd.CommandPath()))
 }
 
 // version returns the version of this program.

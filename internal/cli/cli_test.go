@@ -24,6 +24,7 @@ import (
 	"gamed/games"
 	"gamed/internal/admin"
 	"gamed/internal/catalog"
+	"gamed/internal/cli/cmdkit"
 	"gamed/internal/node"
 	"gamed/internal/testkit"
 )
@@ -71,8 +72,8 @@ type terminal struct {
 
 func newTerminal(environ ...string) *terminal {
 	t := &terminal{signals: make(chan os.Signal, 4)}
-	t.Env = Env{Program: Program{Games: catalog.Of(games.All()...)}, Stdin: strings.NewReader(""), Stdout: &t.out, Stderr: &t.err,
-		Environ: environ,
+	t.Env = Env{Program: Program{Games: catalog.Of(games.All()...)},
+		Process: cmdkit.Process{Stdin: strings.NewReader(""), Stdout: &t.out, Stderr: &t.err, Environ: environ},
 		Signals: t.signals, newServer: noNode}
 	return t
 }
@@ -110,7 +111,7 @@ func TestUsageErrors(t *testing.T) {
 		{"play --as ann --token x --token-file y", []string{"token"}},
 	} {
 		tm := newTerminal()
-		if code := tm.run(strings.Fields(tc.args)...); code != exitUsage {
+		if code := tm.run(strings.Fields(tc.args)...); code != cmdkit.ExitUsage {
 			t.Errorf("%s: exit code %d, want 2: %s", tc.args, code, tm.err.String())
 		}
 		text := tm.err.String()
@@ -130,7 +131,7 @@ func TestCommands_ReportUnreachableNode(t *testing.T) {
 	for _, args := range []string{"members", "table", "locate player/ann", "players", "player ann", "events", "events --watch", "top", "check",
 		"health", "drain a", "kick ann", "close chat:x"} {
 		tm := newTerminal("GAMED_SERVER=" + addr)
-		if code := tm.run(strings.Fields(args)...); code != exitUnreachable || !strings.Contains(tm.err.String(), "--admin HOST:PORT") {
+		if code := tm.run(strings.Fields(args)...); code != cmdkit.ExitUnreachable || !strings.Contains(tm.err.String(), "--admin HOST:PORT") {
 			t.Errorf("%s: exit code %d, stderr %q, want exitUnreachable and a hint about --admin", args, code, tm.err.String())
 		}
 	}
@@ -138,7 +139,7 @@ func TestCommands_ReportUnreachableNode(t *testing.T) {
 
 func TestHelp_MatchesGolden(t *testing.T) {
 	tm := newTerminal()
-	if code := tm.run("--help"); code != exitOK {
+	if code := tm.run("--help"); code != cmdkit.ExitOK {
 		t.Fatalf("--help: exit code %d, want 0: %s", code, tm.err.String())
 	}
 
@@ -159,7 +160,7 @@ func TestHelp_MatchesGolden(t *testing.T) {
 
 	for _, c := range NewRoot(&tm.Env).Commands() {
 		tm := newTerminal()
-		if code := tm.run(c.Name(), "--help"); code != exitOK || c.Short == "" {
+		if code := tm.run(c.Name(), "--help"); code != cmdkit.ExitOK || c.Short == "" {
 			t.Errorf("%s --help: exit code %d, want 0 and a short description", c.Name(), code)
 		}
 	}
@@ -196,7 +197,7 @@ func TestConfig_ShowsOrigins(t *testing.T) {
 
 	tm := newTerminal("GAMED_CONFIG="+file, "GAMED_EXPECT=3")
 	if code := tm.run("config", "--rate-limit", "off", "--insecure", "--join", "10.0.0.1:7302,10.0.0.2:7302", "--join", "10.0.0.3:7302", "-o",
-		"yaml"); code != exitOK {
+		"yaml"); code != cmdkit.ExitOK {
 		t.Fatalf("config: exit code %d, want 0: %s", code, tm.err.String())
 	}
 
@@ -217,7 +218,7 @@ func TestConfig_ShowsOrigins(t *testing.T) {
 	for i, args := range [][]string{{"config", "--rate-limit", "off", "--insecure", "--join", "10.0.0.1:7302,10.0.0.2:7302,10.0.0.3:7302"},
 		{"config", "--config", again}} {
 		tm := newTerminal("GAMED_CONFIG="+file, "GAMED_EXPECT=3")
-		if code := tm.run(args...); code != exitOK {
+		if code := tm.run(args...); code != cmdkit.ExitOK {
 			t.Fatalf("%v: exit code %d, want 0: %s", args, code, tm.err.String())
 		}
 		for line := range strings.Lines(tm.out.String()) {
@@ -415,7 +416,7 @@ func TestWatch(t *testing.T) {
 		go func() { done <- tm.run(append(strings.Fields(args), "-o", "json", watch)...) }()
 		testkit.Await(t, args+" to be shown twice", func() bool { return strings.Count(tm.out.String(), "\n") >= 2 })
 		tm.signals <- os.Interrupt
-		if code := <-done; code != exitOK {
+		if code := <-done; code != cmdkit.ExitOK {
 			t.Errorf("%s: exit code %d, want 0: %s", args, code, tm.err.String())
 		}
 	}
@@ -424,7 +425,7 @@ func TestWatch(t *testing.T) {
 func TestCheck_ReportsUnhealthyCluster(t *testing.T) {
 	addr := adminPort(t, &source{})
 	tm := newTerminal()
-	if code := tm.run("check", "--admin", addr); code != exitProblem {
+	if code := tm.run("check", "--admin", addr); code != cmdkit.ExitProblem {
 		t.Errorf("check: exit code %d, want 1", code)
 	}
 
@@ -436,7 +437,7 @@ func TestCheck_ReportsUnhealthyCluster(t *testing.T) {
 	}
 
 	tm = newTerminal()
-	if code := tm.run("health", "--admin", addr); code != exitProblem || !strings.Contains(tm.out.String(), "1 of 3 nodes met") {
+	if code := tm.run("health", "--admin", addr); code != cmdkit.ExitProblem || !strings.Contains(tm.out.String(), "1 of 3 nodes met") {
 		t.Errorf("health: exit code %d, want 1 and the reason: %s", code, tm.out.String())
 	}
 }
@@ -446,7 +447,7 @@ func TestCommands_ChangeCluster(t *testing.T) {
 	addr := adminPort(t, s)
 	for _, args := range []string{"drain b", "forget b", "kick ann", "close chat:lobby"} {
 		tm := newTerminal()
-		if code := tm.run(append(strings.Fields(args), "--admin", addr)...); code != exitOK {
+		if code := tm.run(append(strings.Fields(args), "--admin", addr)...); code != cmdkit.ExitOK {
 			t.Errorf("%s: exit code %d, want 0: %s", args, code, tm.err.String())
 		}
 		if strings.HasPrefix(args, "drain") && !strings.Contains(tm.out.String(), "b is empty") {
@@ -462,8 +463,9 @@ func TestCommands_ChangeCluster(t *testing.T) {
 // Ctrl-C cancels a command that waits for a response. The node must not be reported as unreachable.
 func TestInterrupt_CancelsRequest(t *testing.T) {
 	for args, want := range map[string]int{
-		"recover": exitProblem, "debug bundle": exitProblem, "state ann": exitProblem, "kick ann": exitProblem, "deadletters": exitProblem,
-		"version": exitProblem, "members": exitProblem, "drain b": exitProblem, "members --watch": exitOK,
+		"recover": cmdkit.ExitProblem, "debug bundle": cmdkit.ExitProblem, "state ann": cmdkit.ExitProblem, "kick ann": cmdkit.ExitProblem,
+		"deadletters": cmdkit.ExitProblem,
+		"version":     cmdkit.ExitProblem, "members": cmdkit.ExitProblem, "drain b": cmdkit.ExitProblem, "members --watch": cmdkit.ExitOK,
 	} {
 		tm := newTerminal()
 		silent := httptest.NewServer(http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) {
@@ -472,7 +474,7 @@ func TestInterrupt_CancelsRequest(t *testing.T) {
 		}))
 		code := tm.run(append(strings.Fields(args), "--admin", silent.URL)...)
 		silent.Close()
-		if code != want || want != exitOK && tm.err.String() != "gamed: interrupted\n" {
+		if code != want || want != cmdkit.ExitOK && tm.err.String() != "gamed: interrupted\n" {
 			t.Errorf("%s: exit code %d, want %d: %s", args, code, want, tm.err.String())
 		}
 	}
@@ -495,7 +497,7 @@ func TestWatch_RepeatsUntilInterrupted(t *testing.T) {
 	go func() { done <- tm.run("members", "--watch=100ms", "-o", "json") }()
 	testkit.Await(t, "two lines of output", func() bool { return strings.Count(tm.out.String(), "\n") >= 2 })
 	tm.signals <- syscall.SIGINT
-	if code := <-done; code != exitOK {
+	if code := <-done; code != cmdkit.ExitOK {
 		t.Errorf("exit code %d, want 0: %s", code, tm.err.String())
 	}
 }
@@ -522,12 +524,12 @@ func TestAdminToken_ReadFromFile(t *testing.T) {
 	defer func() { cancel(); <-done }()
 
 	tm := newTerminal("GAMED_SERVER=" + srv.Addr().String())
-	if code := tm.run("kick", "ann"); code != exitUsage || !strings.Contains(tm.err.String(), "GAMED_ADMIN_TOKEN_FILE") {
+	if code := tm.run("kick", "ann"); code != cmdkit.ExitUsage || !strings.Contains(tm.err.String(), "GAMED_ADMIN_TOKEN_FILE") {
 		t.Errorf("without a token: exit code %d, want 2 and a hint about the token file: %s", code, tm.err.String())
 	}
 
 	tm = newTerminal("GAMED_SERVER="+srv.Addr().String(), "GAMED_ADMIN_TOKEN_FILE="+file)
-	if code := tm.run("kick", "ann"); code != exitOK {
+	if code := tm.run("kick", "ann"); code != cmdkit.ExitOK {
 		t.Errorf("with a token: exit code %d, want 0: %s", code, tm.err.String())
 	}
 }
@@ -555,6 +557,7 @@ func (s *source) Recover(context.Context, admin.None) error {
 
 func (s *source) handlers() []admin.Handler {
 	return []admin.Handler{
+		admin.RevokeTokens.HandledBy(func(context.Context, string) error { return nil }),
 		admin.Locate.HandledBy(s.Locate),
 		admin.ListPlayers.HandledBy(s.Players),
 		admin.GetPlayer.HandledBy(s.Player),

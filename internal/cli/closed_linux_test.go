@@ -9,6 +9,7 @@ import (
 	"testing"
 	"unsafe"
 
+	"gamed/internal/cli/cmdkit"
 	"gamed/internal/logging"
 	"gamed/internal/testkit"
 )
@@ -42,12 +43,12 @@ func openTerminal(t *testing.T) (window, inside *os.File) {
 // Otherwise it would run on unnoticed, and its ports would stay in use.
 func TestTerminal_Closed(t *testing.T) {
 	window, inside := openTerminal(t)
-	if isClosedTerminal(inside) || isClosedTerminal(nil) {
+	if cmdkit.IsClosedTerminal(inside) || cmdkit.IsClosedTerminal(nil) {
 		t.Error("isClosedTerminal = true for an open terminal or nil, want false")
 	}
 
 	window.Close()
-	if !isClosedTerminal(inside) {
+	if !cmdkit.IsClosedTerminal(inside) {
 		t.Error("isClosedTerminal = false after the terminal closed, want true")
 	}
 }
@@ -67,7 +68,8 @@ func TestTerminal_ExcludesDevNull(t *testing.T) {
 // On a terminal, forget always asks for confirmation, even if nothing would be lost. Only "yes" confirms.
 func TestForget_PromptsOnTerminal(t *testing.T) {
 	const endOfInput = "\x04"
-	for answer, code := range map[string]int{"yes\n": exitOK, "y\n": exitProblem, "no\n": exitProblem, "\n": exitProblem, "": exitProblem} {
+	for answer, code := range map[string]int{"yes\n": cmdkit.ExitOK, "y\n": cmdkit.ExitProblem, "no\n": cmdkit.ExitProblem,
+		"\n": cmdkit.ExitProblem, "": cmdkit.ExitProblem} {
 		lossy := &lossySource{}
 		harmless := &source{}
 		for s, done := range map[fakeNode]*[]string{lossy: &lossy.done, harmless: &harmless.done} {
@@ -81,7 +83,7 @@ func TestForget_PromptsOnTerminal(t *testing.T) {
 			if !strings.Contains(tm.out.String(), "What is lost:") || !strings.Contains(tm.err.String(), "Type yes") {
 				t.Errorf("input %q: stdout %q, stderr %q, want the loss and a prompt", answer, tm.out.String(), tm.err.String())
 			}
-			if got != code || slices.Contains(*done, "forget b") != (code == exitOK) {
+			if got != code || slices.Contains(*done, "forget b") != (code == cmdkit.ExitOK) {
 				t.Errorf("input %q: exit code %d, actions %q, want %d, and forget only after yes", answer, got, *done, code)
 			}
 		}

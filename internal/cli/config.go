@@ -10,6 +10,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"gamed/internal/admin"
+	"gamed/internal/cli/cmdkit"
 	"gamed/internal/cluster"
 	"gamed/internal/config"
 	"gamed/protocol"
@@ -34,8 +35,8 @@ Secrets are redacted. With -o yaml the output can be used as --config FILE. Late
 	}
 
 	addConfigFlags(cmd)
-	o := AddOutput(cmd, "yaml")
-	cmd.RunE = Action(func(cmd *cobra.Command, _ []string) error {
+	o := cmdkit.AddOutput(cmd, "yaml")
+	cmd.RunE = cmdkit.Action(func(cmd *cobra.Command, _ []string) error {
 		_, l, err := loadConfig(cmd, e)
 		if err != nil {
 			return err
@@ -49,13 +50,13 @@ Secrets are redacted. With -o yaml the output can be used as --config FILE. Late
 			return printYAML(e.Stdout, list)
 		}
 
-		return o.printJSONOrText(e.Stdout, list, func(out io.Writer) {
+		return o.PrintJSONOrText(e.Stdout, list, func(out io.Writer) {
 			rows := make([]string, len(list))
 			for i, s := range list {
 				f, _ := config.Lookup(s.Key)
 				rows[i] = fmt.Sprintf("%s\t%s\t%s", s.Key, f.RedactedText(&l.Config), s.Origin)
 			}
-			PrintColumns(out, "SETTING\tVALUE\tFROM", rows)
+			cmdkit.PrintColumns(out, "SETTING\tVALUE\tFROM", rows)
 		})
 	})
 	return cmd
@@ -79,11 +80,11 @@ func printYAML(out io.Writer, list []setting) error {
 
 func newVersion(e *Env) *cobra.Command {
 	cmd := &cobra.Command{Use: "version", Short: "Print the version", Args: cobra.NoArgs}
-	a := addLazyAdminClient(cmd, e)
-	o := AddOutput(cmd)
+	a := cmdkit.AddLazyAdminClient(cmd, &e.Process)
+	o := cmdkit.AddOutput(cmd)
 	cmd.Flags().Lookup("admin").Usage = "also print the versions of a cluster's nodes: admin `HOST:PORT` of any node"
 
-	cmd.RunE = Action(func(cmd *cobra.Command, _ []string) error {
+	cmd.RunE = cmdkit.Action(func(cmd *cobra.Command, _ []string) error {
 		v := map[string]any{"version": version(), "go": runtime.Version(), "os": runtime.GOOS, "arch": runtime.GOARCH,
 			"protocol": protocol.Version, "wire_min": cluster.WireMin, "wire_max": cluster.WireMax}
 		builtOn := ""
@@ -94,7 +95,7 @@ func newVersion(e *Env) *cobra.Command {
 
 		var nodes []admin.Member
 		if cmd.Flags().Changed("admin") {
-			if err := a.resolveURLAndToken(); err != nil {
+			if err := a.ResolveURLAndToken(); err != nil {
 				return err
 			}
 			var err error
@@ -108,11 +109,11 @@ func newVersion(e *Env) *cobra.Command {
 			v["nodes"] = versions
 		}
 
-		return o.printJSONOrText(e.Stdout, v, func(out io.Writer) {
+		return o.PrintJSONOrText(e.Stdout, v, func(out io.Writer) {
 			fmt.Fprintf(out, "%s\nspeaks player protocol %d, and with other nodes wire versions %d to %d\n", versionLine()+builtOn, protocol.Version,
 				cluster.WireMin, cluster.WireMax) // in a single write: a reader that needs only the first line closes the pipe after it
 			for _, m := range nodes {
-				fmt.Fprintln(out, Printable(m.Node), Printable(m.Version))
+				fmt.Fprintln(out, cmdkit.Printable(m.Node), cmdkit.Printable(m.Version))
 			}
 		})
 	})

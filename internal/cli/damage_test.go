@@ -13,6 +13,7 @@ import (
 	"sync"
 	"testing"
 
+	"gamed/internal/cli/cmdkit"
 	"gamed/internal/shard"
 	"gamed/internal/store/files"
 	"gamed/internal/testkit"
@@ -33,7 +34,7 @@ func eachTrader(t *testing.T, n *testNode, f func(a account)) {
 
 func (n *testNode) says(text string) bool {
 	tm := newTerminal()
-	return tm.run("check", "--admin", n.Addrs().Admin) == exitProblem && strings.Contains(tm.out.String(), text)
+	return tm.run("check", "--admin", n.Addrs().Admin) == cmdkit.ExitProblem && strings.Contains(tm.out.String(), text)
 }
 
 // A node's data directory is deleted while it runs.
@@ -64,7 +65,7 @@ func damage(t *testing.T, dir string) {
 	if _, err := table.WriteAt([]byte("mould"), 100); errors.Join(err, table.Close()) != nil {
 		t.Fatal(err)
 	}
-	expect(t, exitProblem, "store", "check", "--data-dir", dir)
+	expect(t, cmdkit.ExitProblem, "store", "check", "--data-dir", dir)
 }
 
 func (n *testNode) hasSavedAll(t *testing.T) bool {
@@ -96,16 +97,16 @@ func TestDamage_NodeCatchesUp(t *testing.T) {
 	first.awaitWell(t)
 	testkit.Await(t, "gamed check to report the repair", func() bool {
 		tm := newTerminal()
-		return tm.run("check", "--admin", first.Addrs().Admin) == exitOK && strings.Contains(tm.out.String(), "repaired from other nodes")
+		return tm.run("check", "--admin", first.Addrs().Admin) == cmdkit.ExitOK && strings.Contains(tm.out.String(), "repaired from other nodes")
 	})
-	if events := second.ask(t, exitOK, "events"); !strings.Contains(events, "repaired") {
+	if events := second.ask(t, cmdkit.ExitOK, "events"); !strings.Contains(events, "repaired") {
 		t.Errorf("events = %s, want a repair event", events)
 	}
 	testkit.Await(t, "a copy of every partition", func() bool { return first.countParts(hasCopy) == shard.Partitions })
 	first.kill()
 	second.kill()
 
-	if got := expect(t, exitOK, "store", "export", "--data-dir", dir); strings.Count(got, `"bank:"`) != traders {
+	if got := expect(t, cmdkit.ExitOK, "store", "export", "--data-dir", dir); strings.Count(got, `"bank:"`) != traders {
 		t.Errorf("export of the repaired node = %s, want %d accounts", got, traders)
 	}
 }
@@ -158,7 +159,7 @@ func TestCheck_CriticalWithoutSecondDisk(t *testing.T) {
 func (n *testNode) hasCriticalFinding(text string) bool {
 	tm := newTerminal()
 	code := tm.run("check", "--admin", n.Addrs().Admin)
-	return code == exitProblem && regexp.MustCompile("✗ .*"+text).MatchString(tm.out.String())
+	return code == cmdkit.ExitProblem && regexp.MustCompile("✗ .*"+text).MatchString(tm.out.String())
 }
 
 // A single node has a corrupt block, and then a second node joins. All partitions are copied, and both reject the lost accounts.
@@ -180,14 +181,14 @@ func TestDamage_EntityDoesNotBlockPartition(t *testing.T) {
 	lost := 0
 	for i := range traders {
 		tm := newTerminal()
-		if tm.run("state", trader(i), "bank:", "--admin", second.Addrs().Admin) == exitOK {
+		if tm.run("state", trader(i), "bank:", "--admin", second.Addrs().Admin) == cmdkit.ExitOK {
 			continue
 		}
 		lost++
 		if !strings.Contains(tm.err.String(), "damaged") {
 			t.Fatalf("state %s failed with %s, want an error about damaged state", trader(i), &tm.err)
 		}
-		second.ask(t, exitOK, "erase", trader(i))
+		second.ask(t, cmdkit.ExitOK, "erase", trader(i))
 	}
 
 	if lost == 0 || lost > traders/2 {

@@ -9,13 +9,14 @@ import (
 	"testing"
 
 	"gamed/internal/admin"
+	"gamed/internal/cli/cmdkit"
 	"gamed/internal/shard"
 	"gamed/internal/testkit"
 )
 
 func (n *testNode) members(t *testing.T) (members []admin.Member) {
 	t.Helper()
-	testkit.Must(t, json.Unmarshal([]byte(n.ask(t, exitOK, "members", "-o", "json")), &members))
+	testkit.Must(t, json.Unmarshal([]byte(n.ask(t, cmdkit.ExitOK, "members", "-o", "json")), &members))
 	return members
 }
 
@@ -23,13 +24,13 @@ func TestDrain_Undo(t *testing.T) {
 	t.Parallel()
 	nodes := runCluster(t, 2, t.TempDir(), "")
 	for range 2 { // the second drain must start from scratch
-		nodes[1].ask(t, exitOK, "drain", "n0")
+		nodes[1].ask(t, cmdkit.ExitOK, "drain", "n0")
 		testkit.Await(t, "n0 to be drained", func() bool { return nodes[1].members(t)[0].IsEmpty })
-		if said := nodes[1].ask(t, exitProblem, "check"); !strings.Contains(said, "gamed undrain n0") {
+		if said := nodes[1].ask(t, cmdkit.ExitProblem, "check"); !strings.Contains(said, "gamed undrain n0") {
 			t.Errorf("gamed check does not suggest gamed undrain n0:\n%s", said)
 		}
 
-		nodes[1].ask(t, exitOK, "undrain", "n0")
+		nodes[1].ask(t, cmdkit.ExitOK, "undrain", "n0")
 		testkit.Await(t, "partitions for n0", func() bool { return nodes[1].countParts(isOwnedByN0) > shard.Partitions/3 })
 		nodes[0].awaitWell(t)
 		ann := nodes[0].login(t, "ann")
@@ -48,26 +49,26 @@ func TestDecommission_LosesNoData(t *testing.T) {
 	eachTrader(t, first, func(a account) { a.bank("deposit", "", 5) })
 	ann := nodes[3].login(t, "ann")
 
-	if said := first.ask(t, exitOK, "decommission", "n3"); !strings.Contains(said, "n3 can be switched off now") {
+	if said := first.ask(t, cmdkit.ExitOK, "decommission", "n3"); !strings.Contains(said, "n3 can be switched off now") {
 		t.Errorf("decommission printed %q, want a report that n3 can be switched off", said)
 	}
 	testkit.Await(t, "ann to reconnect to another node", func() bool { return ann.Node() != "n3" && ann.Node() != "" })
-	first.ask(t, exitProblem, "undrain", "n3")
+	first.ask(t, cmdkit.ExitProblem, "undrain", "n3")
 	nodes[3].kill()
 	first.awaitWell(t)
 
 	nodes[2].kill()
 	testkit.Await(t, "gamed check to suggest decommissioning n2", func() bool { return first.says("gamed decommission n2") })
-	if said := first.ask(t, exitOK, "decommission", "n2", "-o", "json"); !strings.Contains(said, `"done":true`) {
+	if said := first.ask(t, cmdkit.ExitOK, "decommission", "n2", "-o", "json"); !strings.Contains(said, `"done":true`) {
 		t.Errorf("decommission printed %s, want done to be true", said)
 	}
 	first.awaitWell(t)
 	// The table has dropped both. Gossip lists a killed process until it has found it dead.
 	testkit.Await(t, "two members", func() bool { return len(first.members(t)) == 2 })
 
-	first.ask(t, exitProblem, "decommission", "n2")
+	first.ask(t, cmdkit.ExitProblem, "decommission", "n2")
 	for i := range traders {
-		state := first.ask(t, exitOK, "state", trader(i), "bank:")
+		state := first.ask(t, cmdkit.ExitOK, "state", trader(i), "bank:")
 		if !regexp.MustCompile(`"balance":\s*5\b`).MatchString(state) {
 			t.Errorf("state of %s = %s, want a balance of 5", trader(i), state)
 		}

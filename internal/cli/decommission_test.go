@@ -7,6 +7,7 @@ import (
 	"testing"
 
 	"gamed/internal/admin"
+	"gamed/internal/cli/cmdkit"
 )
 
 type lossySource struct{ source }
@@ -18,12 +19,12 @@ func (*lossySource) Loss(_ context.Context, node string) (admin.Loss, error) {
 func TestForget_RequiresConfirmationForDataLoss(t *testing.T) {
 	s := &lossySource{}
 	addr := adminPort(t, s)
-	said := expect(t, exitProblem, "forget", "b", "--admin", addr)
+	said := expect(t, cmdkit.ExitProblem, "forget", "b", "--admin", addr)
 	if !strings.Contains(said, "7 partitions") || len(s.done) > 0 {
 		t.Errorf("forget without --yes: output %q, actions %q, want the loss and no action", said, s.done)
 	}
 
-	expect(t, exitOK, "forget", "b", "--yes", "--admin", addr)
+	expect(t, cmdkit.ExitOK, "forget", "b", "--yes", "--admin", addr)
 	if !slices.Equal(s.done, []string{"forget b"}) {
 		t.Errorf("forget --yes: actions = %q, want forget b", s.done)
 	}

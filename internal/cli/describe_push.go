@@ -6,6 +6,7 @@ import (
 	"fmt"
 
 	"gamed/client"
+	"gamed/internal/cli/cmdkit"
 	"gamed/protocol"
 )
 
@@ -18,7 +19,7 @@ func JSONOf(p []byte) json.RawMessage {
 	if err != nil || !json.Valid(b) {
 		return json.RawMessage(`"(unreadable)"`)
 	}
-	return escapeJSON(b)
+	return cmdkit.EscapeJSON(b)
 }
 
 // DescribePush returns a push as a human-readable sentence. An unknown event is formatted as "< TOPIC EVENT JSON".
@@ -27,9 +28,9 @@ func (p Program) DescribePush(topic, event string, payload client.Payload) strin
 	var text string
 	switch event {
 	case "said":
-		text = fmt.Sprintf("[%s] %s: %s", topic, Printable(f.Text("from")), Printable(f.Text("text")))
+		text = fmt.Sprintf("[%s] %s: %s", topic, cmdkit.Printable(f.Text("from")), cmdkit.Printable(f.Text("text")))
 	case "joined", "left":
-		text = fmt.Sprintf("[%s] %s %s", topic, Printable(f.Text("player")), event)
+		text = fmt.Sprintf("[%s] %s %s", topic, cmdkit.Printable(f.Text("player")), event)
 	case "count":
 		text = fmt.Sprintf("[%s] %d are here", topic, f.Int("count"))
 	case "degraded":
@@ -45,7 +46,7 @@ func (p Program) DescribePush(topic, event string, payload client.Payload) strin
 	}
 
 	if text == "" || f.Err() != nil {
-		return fmt.Sprintf("< %s %s %s", cmp.Or(topic, "-"), Printable(event), JSONOf(payload))
+		return fmt.Sprintf("< %s %s %s", cmp.Or(topic, "-"), cmdkit.Printable(event), JSONOf(payload))
 	}
 	return text
 }

@@ -17,6 +17,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"gamed/internal/cli/cmdkit"
 	"gamed/internal/config"
 	"gamed/internal/node"
 	"gamed/internal/subprocess"
@@ -45,12 +46,12 @@ It takes the flags of serve. The first line on standard output lists the address
 			return err
 		}
 		if l.DataDir != "" || len(l.Join) > 0 {
-			return UsageError(errors.New("dev runs a cluster of its own, in which the old and the new build of your game " +
+			return cmdkit.UsageError(errors.New("dev runs a cluster of its own, in which the old and the new build of your game " +
 				"cannot share a data directory: leave out --data-dir and --join, or use serve"))
 		}
 		d := &devServer{env: e, settings: in}
 		if d.buildDir, err = os.MkdirTemp("", "gamed-dev-"); err != nil {
-			return ProblemError(err)
+			return cmdkit.ProblemError(err)
 		}
 		defer os.RemoveAll(d.buildDir)
 		return d.run(ctx, l.Listen, l.Admin, *pages)
@@ -77,7 +78,7 @@ func (d *devServer) run(ctx context.Context, playersAddr, adminAddr, pagesAddr s
 	for _, addr := range []string{playersAddr, adminAddr, pagesAddr} {
 		l, err := net.Listen("tcp", addr)
 		if err != nil {
-			return UsageError(fmt.Errorf("%w: choose other ports with --listen, --admin and --pages", err))
+			return cmdkit.UsageError(fmt.Errorf("%w: choose other ports with --listen, --admin and --pages", err))
 		}
 		defer l.Close()
 		ports = append(ports, l)
@@ -90,7 +91,7 @@ func (d *devServer) run(ctx context.Context, playersAddr, adminAddr, pagesAddr s
 
 	self, err := os.Executable()
 	if err != nil {
-		return ProblemError(err)
+		return cmdkit.ProblemError(err)
 	}
 
 	built, saved := sourceFingerprint()
@@ -100,7 +101,7 @@ func (d *devServer) run(ctx context.Context, playersAddr, adminAddr, pagesAddr s
 
 	first, err := d.startNode(ctx, self)
 	if err != nil {
-		return ProblemError(err)
+		return cmdkit.ProblemError(err)
 	}
 
 	d.node.Store(first)
@@ -109,7 +110,7 @@ func (d *devServer) run(ctx context.Context, playersAddr, adminAddr, pagesAddr s
 	go proxyConnections(players, func() string { return d.node.Load().Players })
 	go proxyConnections(admin, func() string { return d.node.Load().Admin })
 	shown := node.Addrs{Node: first.Node, Players: d.playersAddr, Mesh: first.Mesh, Gossip: first.Gossip, Admin: admin.Addr().String()}
-	if err := PrintJSON(d.env.Stdout, readyLine{true, shown}); err != nil {
+	if err := cmdkit.PrintJSON(d.env.Stdout, readyLine{true, shown}); err != nil {
 		return err
 	}
 
@@ -142,7 +143,7 @@ func (d *devServer) rebuildOnChange(ctx context.Context, builtFingerprint string
 		case <-ctx.Done():
 			return nil
 		case <-d.node.Load().Done():
-			return ProblemError(errors.New("the node has exited: its log is above"))
+			return cmdkit.ProblemError(errors.New("the node has exited: its log is above"))
 		case <-time.After(100 * time.Millisecond):
 		}
 		current, _ := sourceFingerprint()

@@ -8,6 +8,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"gamed/internal/cli/cmdkit"
 	"gamed/internal/config"
 )
 
@@ -43,7 +44,7 @@ func addConfigFlags(cmd *cobra.Command) {
 
 // loadConfig reads the configuration from the flags, the environment and the configuration file.
 func loadConfig(cmd *cobra.Command, e *Env) (config.Input, *config.Loaded, error) {
-	in := config.Input{Env: e.Environ, Flags: map[string][]string{}, File: e.getenv("GAMED_CONFIG"),
+	in := config.Input{Env: e.Environ, Flags: map[string][]string{}, File: e.Getenv("GAMED_CONFIG"),
 		HasTokenCheck: e.CheckToken != nil}
 	if f := cmd.Flags().Lookup("config"); f.Changed {
 		in.File = f.Value.String()
@@ -57,7 +58,7 @@ func loadConfig(cmd *cobra.Command, e *Env) (config.Input, *config.Loaded, error
 
 	l, err := config.Load(in)
 	if err != nil {
-		return in, nil, UsageError(err)
+		return in, nil, cmdkit.UsageError(err)
 	}
 	e.settings = l.Config
 	return in, l, nil

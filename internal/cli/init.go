@@ -20,6 +20,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"gamed/internal/auth"
+	"gamed/internal/cli/cmdkit"
 	"gamed/internal/config"
 )
 
@@ -61,7 +62,7 @@ After you change a key or a token in DIR, run the command again. Nodes reload th
 		Example: `  gamed init /etc/gamed --hosts play.example.com
   gamed serve --config /etc/gamed/node/gamed.yaml --listen 0.0.0.0 --mesh 0.0.0.0 --gossip 0.0.0.0
   cat fullchain.pem privkey.pem | gamed init /etc/gamed --players-certificate -`,
-		Args: ArgsFromUsage,
+		Args: cmdkit.ArgsFromUsage,
 	}
 
 	bind := cmd.Flags().String("bind", "0.0.0.0",
@@ -69,10 +70,11 @@ After you change a key or a token in DIR, run the command again. Nodes reload th
 	hosts := cmd.Flags().StringSlice("hosts", nil, "`NAMES` or addresses at which players reach the cluster, besides localhost")
 	certificate := cmd.Flags().String("players-certificate", "",
 		"`FILE` with your own certificate for players, its chain and its key; - is stdin")
-	cmd.RunE = Action(func(_ *cobra.Command, args []string) error {
+	cmd.RunE = cmdkit.Action(func(_ *cobra.Command, args []string) error {
 		addr, err := netip.ParseAddr(strings.Trim(*bind, "[]"))
 		if err != nil {
-			return UsageError(fmt.Errorf("--bind %q: want an IP address, such as 127.0.0.1, or 0.0.0.0 for all; names belong in --hosts", *bind))
+			return cmdkit.UsageError(fmt.Errorf("--bind %q: want an IP address, such as 127.0.0.1, or 0.0.0.0 for all; names belong in --hosts",
+				*bind))
 		}
 
 		path, err := filepath.Abs(args[0])
@@ -86,7 +88,7 @@ After you change a key or a token in DIR, run the command again. Nodes reload th
 		}
 		if *certificate != "" {
 			if err := dir.importPlayersCertificate(*certificate, e.Stdin); err != nil {
-				return UsageError(fmt.Errorf("--players-certificate: %w", err))
+				return cmdkit.UsageError(fmt.Errorf("--players-certificate: %w", err))
 			}
 		}
 		return dir.writeServiceFiles(addr.IsLoopback(), e.PublicGames)

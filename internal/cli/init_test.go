@@ -9,6 +9,7 @@ import (
 	"testing"
 
 	"gamed/internal/auth"
+	"gamed/internal/cli/cmdkit"
 	"gamed/internal/config"
 )
 
@@ -84,7 +85,7 @@ func TestInit_PreservesValidFiles(t *testing.T) {
 		t.Fatal(err)
 	}
 	key := readText(t, dir+"/ca.key")
-	if code := newTerminal().run("init", dir); code == exitOK || readText(t, dir+"/ca.key") != key {
+	if code := newTerminal().run("init", dir); code == cmdkit.ExitOK || readText(t, dir+"/ca.key") != key {
 		t.Errorf("init without ca.pem: exit code %d, want a failure and an unchanged CA key", code)
 	}
 }

@@ -12,6 +12,7 @@ import (
 
 	"gamed/client"
 	"gamed/internal/auth"
+	"gamed/internal/cli/cmdkit"
 	"gamed/internal/config"
 	"gamed/protocol"
 )
@@ -62,14 +63,14 @@ func (l *Login) Options() (client.Options, error) {
 	if l.caFile != "" {
 		roots, err := auth.LoadRoots(l.caFile, nil)
 		if err != nil {
-			return client.Options{}, UsageError(fmt.Errorf("--%stls-ca: %w", l.prefix, err))
+			return client.Options{}, cmdkit.UsageError(fmt.Errorf("--%stls-ca: %w", l.prefix, err))
 		}
 		opt.TLS.RootCAs = roots.Pool()
 	} else if l.useTLS {
 		// Reading the system's CAs takes seconds on a busy machine. In the first handshake, that would use up the time for the login.
 		roots, err := x509.SystemCertPool()
 		if err != nil {
-			return client.Options{}, UsageError(fmt.Errorf("--%stls: read the system's CAs: %w; or use --%stls-ca", l.prefix, err, l.prefix))
+			return client.Options{}, cmdkit.UsageError(fmt.Errorf("--%stls: read the system's CAs: %w; or use --%stls-ca", l.prefix, err, l.prefix))
 		}
 		opt.TLS.RootCAs = roots
 	}
@@ -77,7 +78,7 @@ func (l *Login) Options() (client.Options, error) {
 	if l.tokenFile != "" {
 		token, err := config.ReadSecret(l.tokenFile)
 		if err != nil {
-			return client.Options{}, UsageError(fmt.Errorf("--%stoken-file: %w", l.prefix, err))
+			return client.Options{}, cmdkit.UsageError(fmt.Errorf("--%stoken-file: %w", l.prefix, err))
 		}
 		l.token = token
 	}
@@ -87,7 +88,7 @@ func (l *Login) Options() (client.Options, error) {
 		return opt, nil
 	}
 	if !protocol.ValidPlayer(l.name) {
-		return client.Options{}, UsageError(fmt.Errorf("player name %q: want 1 to 64 of A-Z a-z 0-9 _ . -", l.name))
+		return client.Options{}, cmdkit.UsageError(fmt.Errorf("player name %q: want 1 to 64 of A-Z a-z 0-9 _ . -", l.name))
 	}
 
 	opt.Name = l.name
@@ -101,8 +102,8 @@ func LoginError(addrs []string, err error) error {
 		if g.Code == protocol.CodeBadToken || g.Code == protocol.CodeExpiredToken {
 			hint = "; pass a valid token with --token-file FILE (gamed token creates them)"
 		}
-		return UsageError(fmt.Errorf("%s rejected the login: %s%s", strings.Join(addrs, ", "), g.Reason, hint))
+		return cmdkit.UsageError(fmt.Errorf("%s rejected the login: %s%s", strings.Join(addrs, ", "), g.Reason, hint))
 	}
-	return UnreachableError(fmt.Errorf("cannot log in at %s: %w; is gamed running? name another node with --addr HOST:PORT",
+	return cmdkit.UnreachableError(fmt.Errorf("cannot log in at %s: %w; is gamed running? name another node with --addr HOST:PORT",
 		strings.Join(addrs, ", "), err))
 }

@@ -10,6 +10,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"gamed/internal/cli/cmdkit"
 	"gamed/protocol"
 )
 
@@ -51,11 +52,11 @@ The copy has the manual and all client libraries. Its version is in go.mod, and 
 	}
 
 	source := cmd.Flags().String("source", ".", "`DIR` with a checkout of gamed")
-	cmd.RunE = Action(func(cmd *cobra.Command, args []string) error {
+	cmd.RunE = cmdkit.Action(func(cmd *cobra.Command, args []string) error {
 		dir := args[0]
 		name := filepath.Base(args[0])
 		if !protocol.ValidGame(name) || name == "player" || name[0] == '-' {
-			return UsageError(fmt.Errorf("name %q: want 1 to 32 of a-z, 0-9 and -, and not player", name))
+			return cmdkit.UsageError(fmt.Errorf("name %q: want 1 to 32 of a-z, 0-9 and -, and not player", name))
 		}
 
 		checkout, err := readCheckout(cmd.Context(), *source)
@@ -68,10 +69,10 @@ The copy has the manual and all client libraries. Its version is in go.mod, and 
 		}
 
 		if err := os.Mkdir(dir, 0o755); err != nil {
-			return UsageError(fmt.Errorf("%w: choose another name", err))
+			return cmdkit.UsageError(fmt.Errorf("%w: choose another name", err))
 		}
 		if err := errors.Join(files.writeTo(dir), checkout.files.writeTo(filepath.Join(dir, vendorDir))); err != nil {
-			return ProblemError(err)
+			return cmdkit.ProblemError(err)
 		}
 
 		tidyModule(cmd.Context(), e, dir)

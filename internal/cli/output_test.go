@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"gamed/internal/admin"
+	"gamed/internal/cli/cmdkit"
 )
 
 // hostile is a text that a player or a node may use as its name. It sets a terminal's title, changes colours and the direction of
@@ -88,7 +89,7 @@ func TestOutput_EscapesControlCharacters(t *testing.T) {
 			if !strings.Contains(out, "evil") {
 				t.Errorf("%s: output is missing the printable part of the string: %q", args, out)
 			}
-			if i := strings.IndexFunc(out, func(r rune) bool { return r != '\n' && isTerminalControl(r) }); i >= 0 {
+			if i := strings.IndexFunc(out, func(r rune) bool { return r != '\n' && cmdkit.IsTerminalControl(r) }); i >= 0 {
 				t.Errorf("%s: control character %q in %q", args, out[i:i+1], out)
 			}
 			if strings.Contains(out, "\nFORGED") {

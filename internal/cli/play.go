@@ -1,7 +1,6 @@
 package cli
 
 import (
-	"bufio"
 	"cmp"
 	"context"
 	"errors"
@@ -17,6 +16,7 @@ import (
 
 	"gamed/client"
 	"gamed/internal/admin"
+	"gamed/internal/cli/cmdkit"
 	"gamed/internal/part"
 	"gamed/internal/wait"
 	"gamed/protocol"
@@ -44,7 +44,7 @@ Exits on bye or at the end of the input.`,
 	topic := cmd.Flags().String("join", "", "`TOPIC` to join on start, such as trivia:demo")
 	cmd.RunE = e.Interruptible(func(ctx context.Context, _ []string) error {
 		if l.name == "" && l.token == "" && l.tokenFile == "" {
-			return UsageError(errors.New("a player is required: use --as NAME or --token-file FILE"))
+			return cmdkit.UsageError(errors.New("a player is required: use --as NAME or --token-file FILE"))
 		}
 		opt, err := l.Options()
 		if err != nil {
@@ -108,7 +108,7 @@ func play(ctx context.Context, e *Env, addrs []string, opt client.Options, topic
 		p.executeLine(ctx, "join "+topic)
 	}
 
-	lines := ReadLines(ctx, e.Stdin)
+	lines := cmdkit.ReadLines(ctx, e.Stdin)
 	for {
 		select {
 		case line, ok := <-lines:
@@ -120,7 +120,7 @@ func play(ctx context.Context, e *Env, addrs []string, opt client.Options, topic
 				return nil
 			}
 		case <-c.Done():
-			return ProblemError(fmt.Errorf("the server ended the session: %w", c.Err()))
+			return cmdkit.ProblemError(fmt.Errorf("the server ended the session: %w", c.Err()))
 		case <-ctx.Done():
 			return nil
 		}
@@ -140,28 +140,10 @@ func describeMissedTopics(missed map[string]bool) string {
 	return " except in " + strings.Join(topics, " ")
 }
 
-// ReadLines returns a channel with the lines of the input. It is closed at the end of the input. Reading from a terminal cannot be
-// interrupted, so after ctx has ended, the goroutine still waits for one more line.
-func ReadLines(ctx context.Context, in io.Reader) <-chan string {
-	lines := make(chan string)
-	go func() {
-		defer close(lines)
-		sc := bufio.NewScanner(in)
-		for sc.Scan() {
-			select {
-			case lines <- sc.Text():
-			case <-ctx.Done():
-				return
-			}
-		}
-	}()
-	return lines
-}
-
 func (p *terminalPlayer) printLine(format string, args ...any) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	fmt.Fprintf(PlainWriter{p.out}, format+"\n", args...)
+	fmt.Fprintf(cmdkit.PlainWriter{Writer: p.out}, format+"\n", args...)
 }
 
 // executeLine executes one line that the player has typed.
@@ -218,7 +200,7 @@ func (p *terminalPlayer) executeRawCall(ctx context.Context, args string) {
 func (p *terminalPlayer) executeGameCommand(ctx context.Context, name, args string) {
 	w, ok := p.words[name]
 	if !ok {
-		p.printLine("unknown command %q; help lists them", Printable(name))
+		p.printLine("unknown command %q; help lists them", cmdkit.Printable(name))
 		return
 	}
 

@@ -10,6 +10,7 @@ import (
 
 	"gamed/games"
 	"gamed/internal/catalog"
+	"gamed/internal/cli/cmdkit"
 	"gamed/internal/config"
 	"gamed/internal/node"
 	"gamed/internal/testkit"
@@ -60,7 +61,7 @@ func TestPlay_Interactive(t *testing.T) {
 
 	testkit.Await(t, "the push of ann's own message", tm.has("[chat:lobby] ann: hi there"))
 	say(t, in, "bye")
-	if c := <-code; c != exitOK {
+	if c := <-code; c != cmdkit.ExitOK {
 		t.Fatalf("exit code %d, want 0: %s", c, tm.err.String())
 	}
 
@@ -79,7 +80,7 @@ func TestPlay_ScriptReceivesPushes(t *testing.T) {
 	testkit.Await(t, "a push to be printed before play exits", func() bool {
 		tm := newTerminal()
 		tm.Stdin = strings.NewReader("join chat:lobby\nsay hi\n")
-		if code := tm.run("play", "--addr", a.Players, "--as", "bob"); code != exitOK {
+		if code := tm.run("play", "--addr", a.Players, "--as", "bob"); code != cmdkit.ExitOK {
 			t.Fatalf("exit code %d, want 0: %s%s", code, tm.out.String(), tm.err.String())
 		}
 		return tm.has("[chat:lobby] bob: hi")()

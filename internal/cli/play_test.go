@@ -6,6 +6,7 @@ import (
 	"strings"
 	"testing"
 
+	"gamed/internal/cli/cmdkit"
 	"gamed/internal/testkit"
 	"gamed/internal/testkit/tier"
 )
@@ -14,7 +15,8 @@ func TestPlay_ReportsUnreachableNode(t *testing.T) {
 	t.Parallel()
 	tier.SkipUnderRace(t, "it waits for a time-out")
 	tm := newTerminal()
-	if code := tm.run("play", "--addr", "127.0.0.1:1", "--as", "ann"); code != exitUnreachable || strings.Count(tm.err.String(), "\n") != 1 {
+	if code := tm.run("play", "--addr", "127.0.0.1:1", "--as", "ann"); code != cmdkit.ExitUnreachable ||
+		strings.Count(tm.err.String(), "\n") != 1 {
 		t.Errorf("exit code %d, want exitUnreachable and one line on stderr: %s", code, tm.err.String())
 	}
 }

@@ -14,6 +14,7 @@ import (
 	"syscall"
 	"testing"
 
+	"gamed/internal/cli/cmdkit"
 	"gamed/internal/subprocess"
 	"gamed/internal/testkit"
 	"gamed/internal/testkit/tier"
@@ -92,19 +93,19 @@ func TestProcesses_FormClusterAndExit(t *testing.T) {
 		}
 	}
 
-	if code, _, errs := gamed(t, "serve", "--listen", a.Players); code != exitUsage || strings.Count(errs, "\n") != 1 ||
+	if code, _, errs := gamed(t, "serve", "--listen", a.Players); code != cmdkit.ExitUsage || strings.Count(errs, "\n") != 1 ||
 		!strings.Contains(errs, a.Players) {
 		t.Errorf("port in use: exit code %d, want 2 and one line with the address: %s", code, errs)
 	}
 
 	twin := serveProcess(t, "--node", "b", "--join", a.Gossip)
-	if code := exitCode(t, twin); code != exitUsage || !strings.Contains(twin.Log(), "gamed: ") {
+	if code := exitCode(t, twin); code != cmdkit.ExitUsage || !strings.Contains(twin.Log(), "gamed: ") {
 		t.Errorf("duplicate node name: exit code %d, want 2 and an error message:\n%s", code, twin.Log())
 	}
 
 	for _, p := range []*subprocess.Process{b, a} {
 		testkit.Must(t, p.Signal(syscall.SIGTERM))
-		if code := exitCode(t, p); code != exitOK {
+		if code := exitCode(t, p); code != cmdkit.ExitOK {
 			t.Errorf("%s after SIGTERM: exit code %d, want 0", p.Node, code)
 		}
 	}

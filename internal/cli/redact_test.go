@@ -4,6 +4,7 @@ import (
 	"strings"
 	"testing"
 
+	"gamed/internal/cli/cmdkit"
 	"gamed/internal/config"
 )
 
@@ -16,7 +17,9 @@ func TestSecrets_RedactedInOutputOfCommands(t *testing.T) {
 		}
 		check := func(args []string, environ ...string) {
 			var out strings.Builder
-			Run(args, &Env{Stdout: &out, Stderr: &out, Environ: environ})
+			Run(args, &Env{
+				Process: cmdkit.Process{Stdout: &out, Stderr: &out, Environ: environ},
+			})
 			if strings.Contains(out.String(), "hunter") {
 				t.Errorf("%q %q printed %.300s, want the password redacted", environ, args, &out)
 			}

@@ -14,6 +14,7 @@ import (
 
 	"gamed/client"
 	"gamed/internal/auth"
+	"gamed/internal/cli/cmdkit"
 	"gamed/internal/config"
 	"gamed/internal/testkit"
 )
@@ -64,7 +65,7 @@ func TestCertsRenew_KeepsPlayersConnected(t *testing.T) {
 	if got := (account{ann, t}).bank("balance", "", 0); got != 5 || ann.Stats().Connects != 1 {
 		t.Errorf("balance = %d, connects = %d, want 5 and 1", got, ann.Stats().Connects)
 	}
-	if events := nodes[0].ask(t, exitOK, "events"); strings.Contains(events, "link_down") {
+	if events := nodes[0].ask(t, cmdkit.ExitOK, "events"); strings.Contains(events, "link_down") {
 		t.Errorf("a link went down during the renewal:\n%s", events)
 	}
 

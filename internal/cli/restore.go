@@ -10,6 +10,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"gamed/internal/cli/cmdkit"
 	"gamed/internal/logging"
 	"gamed/internal/shard"
 	"gamed/internal/store"
@@ -29,7 +30,7 @@ in a temporary file until it is verified: in the data directory, or else in TMPD
 		Example: `  gamed restore monday.gamed --data-dir /var/lib/gamed
   gamed restore monday.gamed --store postgres://gamed@db/gamed
   zstdcat monday.zst | gamed restore - --data-dir /var/lib/gamed`,
-		Args: ArgsFromUsage,
+		Args: cmdkit.ArgsFromUsage,
 	}
 
 	c := addStoreFlags(cmd, e)
@@ -44,7 +45,7 @@ in a temporary file until it is verified: in the data directory, or else in TMPD
 		}
 		defer backup.close()
 
-		summary, err := backup.verifyAndRewind(ctx, cmp.Or(c.dataDir, e.getenv("TMPDIR"), os.TempDir()))
+		summary, err := backup.verifyAndRewind(ctx, cmp.Or(c.dataDir, e.Getenv("TMPDIR"), os.TempDir()))
 		if err == nil {
 			err = c.withOpenStore(ctx, func(ctx context.Context) error { return c.restoreBackup(ctx, backup) }, accessWrite)
 		}
@@ -70,7 +71,7 @@ type backupSource struct {
 func openBackup(e *Env, path string) (*backupSource, error) {
 	if path == standardStream {
 		if logging.IsTerminal(e.Stdin) {
-			return nil, UsageError(errors.New("cannot read a backup from a terminal: add <FILE. In a container, " +
+			return nil, cmdkit.UsageError(errors.New("cannot read a backup from a terminal: add <FILE. In a container, " +
 				"run it without one (run -T)"))
 		}
 		return &backupSource{name: "on standard input", in: e.Stdin}, nil
@@ -79,7 +80,7 @@ func openBackup(e *Env, path string) (*backupSource, error) {
 	if isDirectory(path) {
 		backups, err := listDatedBackups(path)
 		if len(backups) == 0 {
-			return nil, UsageError(cmp.Or(err, fmt.Errorf("gamed backup has written no backup into the directory %s: name a file", path)))
+			return nil, cmdkit.UsageError(cmp.Or(err, fmt.Errorf("gamed backup has written no backup into the directory %s: name a file", path)))
 		}
 		path = backups[len(backups)-1]
 		fmt.Fprintf(e.Stderr, "the newest backup of %d is %s\n", len(backups), path)
@@ -87,7 +88,7 @@ func openBackup(e *Env, path string) (*backupSource, error) {
 
 	file, err := os.Open(path)
 	if err != nil {
-		return nil, UsageError(err)
+		return nil, cmdkit.UsageError(err)
 	}
 	return &backupSource{name: path, in: file, file: file}, nil
 }
@@ -112,7 +113,7 @@ func (b *backupSource) forEachRecord(visit func(w store.Write, sizeBytes int) er
 		return visit(w, len(line))
 	})
 	if err != nil {
-		return summary, ProblemError(fmt.Errorf("backup %s: %w", b.name, err))
+		return summary, cmdkit.ProblemError(fmt.Errorf("backup %s: %w", b.name, err))
 	}
 	return summary, nil
 }
@@ -142,7 +143,7 @@ func (b *backupSource) verifyAndRewind(ctx context.Context, spoolDir string) (ar
 	copied := &errorRecorder{}
 	if !isRegularFile(b.file) {
 		if err := b.createSpool(spoolDir); err != nil {
-			return archive.Summary{}, UsageError(fmt.Errorf("a backup from a pipe needs a temporary file in --data-dir or TMPDIR: %w", err))
+			return archive.Summary{}, cmdkit.UsageError(fmt.Errorf("a backup from a pipe needs a temporary file in --data-dir or TMPDIR: %w", err))
 		}
 		again = b.spool
 		copied.Writer = b.spool
@@ -197,9 +198,9 @@ func (c *storeCommand) restoreBackup(ctx context.Context, backup *backupSource) 
 	notEmpty := errors.New("the store is not empty, and a restore creates a new cluster: give it an empty directory or database")
 	for partition := range uint16(shard.Partitions) {
 		if err := c.store.Scan(ctx, partition, func(store.Record, error) error { return notEmpty }); errors.Is(err, notEmpty) {
-			return ProblemError(notEmpty)
+			return cmdkit.ProblemError(notEmpty)
 		} else if err != nil {
-			return UnreachableError(err)
+			return cmdkit.UnreachableError(err)
 		}
 	}
 
@@ -216,7 +217,7 @@ func (c *storeCommand) restoreBackup(ctx context.Context, backup *backupSource) 
 		err = im.finishImport(ctx)
 	}
 	if err != nil {
-		return UnreachableError(fmt.Errorf("the restore is incomplete; empty the store and retry: %w", err))
+		return cmdkit.UnreachableError(fmt.Errorf("the restore is incomplete; empty the store and retry: %w", err))
 	}
 	return nil
 }

@@ -9,6 +9,7 @@ import (
 	"sync/atomic"
 	"testing"
 
+	"gamed/internal/cli/cmdkit"
 	"gamed/internal/store/archive"
 )
 
@@ -33,10 +34,10 @@ func (s *flakyBackupSource) Backup(_ context.Context, to io.Writer) error {
 
 func TestBackup_ToPipeCompletesOrFails(t *testing.T) {
 	t.Parallel()
-	for sizeBytes, code := range map[int]int{1: exitOK, pipeBufferBytes + 1<<20: exitProblem} {
+	for sizeBytes, code := range map[int]int{1: cmdkit.ExitOK, pipeBufferBytes + 1<<20: cmdkit.ExitProblem} {
 		written := expect(t, code, "backup", "-", "--admin", adminPort(t, &flakyBackupSource{sizeBytes: sizeBytes}))
 		_, err := archive.Read(strings.NewReader(written), func([]byte) error { return nil })
-		if (err == nil) != (code == exitOK) {
+		if (err == nil) != (code == cmdkit.ExitOK) {
 			t.Errorf("%d bytes: exit code %d, archive.Read = %v, want both to succeed or both to fail", sizeBytes, code, err)
 		}
 	}

@@ -14,6 +14,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"gamed/internal/cli/cmdkit"
 	"gamed/internal/cluster"
 	"gamed/internal/config"
 	"gamed/internal/listener"
@@ -63,7 +64,7 @@ Each flag is also an environment variable (--log-level: GAMED_LOG_LEVEL) and a Y
 	addConfigFlags(cmd)
 	isDev := cmd.Flags().Bool(devLogFlag, false, "log for the author of a game")
 	cmd.Flags().Lookup(devLogFlag).Hidden = true
-	cmd.RunE = Action(func(cmd *cobra.Command, _ []string) error {
+	cmd.RunE = cmdkit.Action(func(cmd *cobra.Command, _ []string) error {
 		in, l, err := loadConfig(cmd, e)
 		if err != nil {
 			return err
@@ -104,12 +105,12 @@ func serve(e *Env, in config.Input, l *config.Loaded, isDev bool) error {
 	options.LogDropped = errs.Dropped
 	n, err := e.newServer(options)
 	if err != nil {
-		return UsageError(err)
+		return cmdkit.UsageError(err)
 	}
 	if n := listener.MaxFiles(); n > 0 { // each player's connection needs one
 		log.Info("limits", "open_files", n, "pid", os.Getpid())
 	}
-	if err := PrintJSON(out, readyLine{true, n.Addrs()}); err != nil {
+	if err := cmdkit.PrintJSON(out, readyLine{true, n.Addrs()}); err != nil {
 		n.Kill()
 		return err
 	}
@@ -127,20 +128,20 @@ func serve(e *Env, in config.Input, l *config.Loaded, isDev bool) error {
 			case err == nil:
 				return nil
 			case isStopping:
-				return ProblemError(fmt.Errorf("stopped before everything was moved to other nodes: %w", err))
+				return cmdkit.ProblemError(fmt.Errorf("stopped before everything was moved to other nodes: %w", err))
 			case errors.Is(err, cluster.ErrDuplicate):
-				return UsageError(err)
+				return cmdkit.UsageError(err)
 			}
-			return ProblemError(err)
+			return cmdkit.ProblemError(err)
 		case s := <-e.Signals:
 			switch {
-			case s == syscall.SIGHUP && !isClosedTerminal(e.Stdout):
+			case s == syscall.SIGHUP && !cmdkit.IsClosedTerminal(e.Stdout):
 				reloadSettings(log, level, in, l)
 				_ = n.Reload() // errors have been logged
 			case isStopping:
 				log.Warn("stopping now", "signal", s.String())
 				n.Kill()
-				return ProblemError(errors.New("stopped at once: a second signal came before everything was moved to other nodes"))
+				return cmdkit.ProblemError(errors.New("stopped at once: a second signal came before everything was moved to other nodes"))
 			default:
 				log.Info("stopping", "signal", s.String(), "drain_timeout", cfg.DrainTimeout)
 				isStopping = true

@@ -8,6 +8,8 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+
+	"gamed/internal/cli/cmdkit"
 )
 
 // devLogFlag is how gamed dev asks its nodes for a quiet log with readable stacks.
@@ -47,7 +49,7 @@ func (s stackExpander) Write(line []byte) (int, error) {
 
 	text := slices.Concat(before, after[len(quoted):])
 	for _, frame := range frames {
-		text = append(text, "    "+Printable(strings.ReplaceAll(frame, "\t", "    "))+"\n"...)
+		text = append(text, "    "+cmdkit.Printable(strings.ReplaceAll(frame, "\t", "    "))+"\n"...)
 	}
 	_, err = s.to.Write(text)
 	return len(line), err

@@ -13,6 +13,7 @@ import (
 	"syscall"
 	"testing"
 
+	"gamed/internal/cli/cmdkit"
 	"gamed/internal/cluster"
 	"gamed/internal/node"
 	"gamed/internal/testkit"
@@ -65,7 +66,7 @@ func serving(t *testing.T, p *puppet, args ...string) (tm *terminal, code chan i
 func TestServe_PrintsOnlyReadyLine(t *testing.T) {
 	tm, code := serving(t, newPuppet(), "serve", "--node", "a", "--listen", "127.0.0.1:0")
 	tm.signals <- syscall.SIGTERM
-	if c := <-code; c != exitOK {
+	if c := <-code; c != cmdkit.ExitOK {
 		t.Errorf("exit code %d, want 0: %s", c, tm.err.String())
 	}
 	want := `{"ready":true,"node":"a","players":"127.0.0.1:1","mesh":"127.0.0.1:2","gossip":"127.0.0.1:3","admin":"127.0.0.1:4"}` + "\n"
@@ -78,7 +79,7 @@ func TestServe_IsDefaultCommand(t *testing.T) {
 	p := newPuppet()
 	tm, code := serving(t, p, "--heartbeat", "3s", "--log-format", "json")
 	tm.signals <- syscall.SIGINT
-	if c := <-code; c != exitOK || p.opt.Config.Heartbeat.Seconds() != 3 || p.opt.Config.Node == "" {
+	if c := <-code; c != cmdkit.ExitOK || p.opt.Config.Heartbeat.Seconds() != 3 || p.opt.Config.Node == "" {
 		t.Errorf("exit code %d, config %+v, want 0, a heartbeat of 3s and a node name", c, p.opt.Config)
 	}
 
@@ -96,20 +97,20 @@ func TestServe_Exit(t *testing.T) {
 		code int
 		want string
 	}{
-		{"drained", func(p *puppet, tm *terminal) { tm.signals <- syscall.SIGTERM }, exitOK, ""},
+		{"drained", func(p *puppet, tm *terminal) { tm.signals <- syscall.SIGTERM }, cmdkit.ExitOK, ""},
 		{"not drained in time", func(p *puppet, tm *terminal) {
 			p.drain = func() error { return errors.New("3 players left") }
 			tm.signals <- syscall.SIGTERM
-		}, exitProblem, "3 players left"},
+		}, cmdkit.ExitProblem, "3 players left"},
 		{"two signals", func(p *puppet, tm *terminal) {
 			p.drain = func() error { <-p.killed; return nil }
 			tm.signals <- syscall.SIGTERM
 			tm.signals <- syscall.SIGTERM
-		}, exitProblem, "stopped at once"},
+		}, cmdkit.ExitProblem, "stopped at once"},
 		{"duplicate name", func(p *puppet, tm *terminal) {
 			p.fail <- fmt.Errorf("%w: a is at 127.0.0.1:9", cluster.ErrDuplicate)
-		}, exitUsage, "a is at 127.0.0.1:9"},
-		{"failed", func(p *puppet, tm *terminal) { p.fail <- errors.New("mesh broke") }, exitProblem, "mesh broke"},
+		}, cmdkit.ExitUsage, "a is at 127.0.0.1:9"},
+		{"failed", func(p *puppet, tm *terminal) { p.fail <- errors.New("mesh broke") }, cmdkit.ExitProblem, "mesh broke"},
 	} {
 		t.Run(tc.name, func(t *testing.T) {
 			p := newPuppet()
@@ -145,7 +146,7 @@ func TestServe_ReloadsLogLevelOnSIGHUP(t *testing.T) {
 	testkit.Await(t, "the typo to be rejected", func() bool { return strings.Contains(tm.err.String(), "did you mean log-level?") })
 	tm.signals <- syscall.SIGTERM
 
-	if c := <-code; c != exitOK {
+	if c := <-code; c != cmdkit.ExitOK {
 		t.Errorf("exit code %d, want 0", c)
 	}
 

@@ -13,6 +13,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"gamed/internal/cli/cmdkit"
 	"gamed/internal/cluster/consensus"
 	"gamed/internal/shard"
 	"gamed/internal/store"
@@ -45,7 +46,7 @@ state of each entity, in whatever order the exports come.`,
 		Example: `  gamed store check --data-dir /var/lib/gamed
   gamed store export --store postgres://gamed@db/gamed | zstd >backup.jsonl.zst
   zstdcat backup.jsonl.zst | gamed store import --data-dir /var/lib/gamed`,
-		Args: RejectUnknownCommand,
+		Args: cmdkit.RejectUnknownCommand,
 		RunE: func(cmd *cobra.Command, _ []string) error { return cmd.Help() },
 	}
 
@@ -90,11 +91,11 @@ const (
 // resolveLocation takes the store from the environment if no flag names it. It fails if nothing does.
 func (c *storeCommand) resolveLocation() error {
 	if c.url == "" && c.dataDir == "" {
-		c.url = c.env.getenv("GAMED_STORE")
-		c.dataDir = c.env.getenv("GAMED_DATA_DIR")
+		c.url = c.env.Getenv("GAMED_STORE")
+		c.dataDir = c.env.Getenv("GAMED_DATA_DIR")
 	}
 	if !store.IsDatabase(c.url) && c.dataDir == "" {
-		return UsageError(errors.New("a store is required: use --data-dir DIR of a stopped node, or --store postgres://…"))
+		return cmdkit.UsageError(errors.New("a store is required: use --data-dir DIR of a stopped node, or --store postgres://…"))
 	}
 	return nil
 }
@@ -114,7 +115,7 @@ func (c *storeCommand) withOpenStore(ctx context.Context, run func(context.Conte
 	case store.IsDatabase(c.url):
 		c.store, err = postgres.Open(c.url)
 	case access == accessWriteDatabase:
-		return UsageError(errors.New("a database is required: use --store postgres://…"))
+		return cmdkit.UsageError(errors.New("a database is required: use --store postgres://…"))
 	default:
 		err = c.openFileStore(access == accessRead) // a command that only reads creates nothing, so a typo produces no empty backup
 	}
@@ -123,7 +124,7 @@ func (c *storeCommand) withOpenStore(ctx context.Context, run func(context.Conte
 		defer c.raftLog.Close()
 	}
 	if err != nil {
-		return UnreachableError(err)
+		return cmdkit.UnreachableError(err)
 	}
 	return errors.Join(run(ctx), c.store.Close())
 }
@@ -160,7 +161,7 @@ func addStoreFlags(cmd *cobra.Command, e *Env) *storeCommand {
 
 func (c *storeCommand) migrateDatabase(ctx context.Context) error {
 	if err := c.store.(*postgres.Store).Migrate(ctx, c.roles); err != nil {
-		return UnreachableError(err)
+		return cmdkit.UnreachableError(err)
 	}
 	_, err := fmt.Fprintln(c.env.Stdout, "✓ the tables are up to date")
 	return err
@@ -170,13 +171,13 @@ func (c *storeCommand) migrateDatabase(ctx context.Context) error {
 func (c *storeCommand) forEachRecord(ctx context.Context, visit func(r store.Record, damage error) error) error {
 	snapshot, err := c.store.Snapshot(ctx)
 	if err != nil {
-		return UnreachableError(err)
+		return cmdkit.UnreachableError(err)
 	}
 	defer snapshot.Close()
 
 	for p := range c.heldPartitions.All {
 		if err := snapshot.Scan(ctx, p, visit); err != nil {
-			return UnreachableError(fmt.Errorf("read partition %d: %w", p, err))
+			return cmdkit.UnreachableError(fmt.Errorf("read partition %d: %w", p, err))
 		}
 	}
 	return nil
@@ -206,7 +207,7 @@ func (c *storeCommand) reportDamagedRecords(ctx context.Context) error {
 	err := c.forEachRecord(ctx, func(r store.Record, damage error) (err error) {
 		if damage != nil {
 			damaged++
-			_, err = fmt.Fprintf(c.env.Stdout, "✗ %s is damaged\n", Printable(r.Key))
+			_, err = fmt.Fprintf(c.env.Stdout, "✗ %s is damaged\n", cmdkit.Printable(r.Key))
 			return err
 		}
 		seen.incrementAndReport()
@@ -218,7 +219,7 @@ func (c *storeCommand) reportDamagedRecords(ctx context.Context) error {
 	case err != nil:
 		return err
 	case damaged > 0:
-		return ProblemError(fmt.Errorf("%d records are damaged, %d are intact: %s", damaged, seen.count, c.repairAdvice()))
+		return cmdkit.ProblemError(fmt.Errorf("%d records are damaged, %d are intact: %s", damaged, seen.count, c.repairAdvice()))
 	}
 
 	_, err = fmt.Fprintf(c.env.Stdout, "✓ %d records, %d bytes\n", seen.count, size)
@@ -255,7 +256,7 @@ func (c *storeCommand) exportRecords(ctx context.Context) error {
 
 	fmt.Fprintf(c.env.Stderr, "%d records exported\n", done.count)
 	if damaged > 0 {
-		return ProblemError(fmt.Errorf("%d damaged records are left out (see gamed store check)", damaged))
+		return cmdkit.ProblemError(fmt.Errorf("%d damaged records are left out (see gamed store check)", damaged))
 	}
 	return nil
 }

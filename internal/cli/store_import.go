@@ -13,6 +13,7 @@ import (
 
 	"github.com/cespare/xxhash/v2"
 
+	"gamed/internal/cli/cmdkit"
 	"gamed/internal/shard"
 	"gamed/internal/store"
 	"gamed/internal/store/archive"
@@ -59,14 +60,14 @@ func (c *storeCommand) importFromStdin(ctx context.Context) error {
 
 	switch {
 	case err != nil:
-		return UnreachableError(err)
+		return cmdkit.UnreachableError(err)
 	case badLine != nil:
-		return ProblemError(badLine)
+		return cmdkit.ProblemError(badLine)
 	}
 
 	fmt.Fprintf(c.env.Stdout, "✓ %d records read, %d imported\n", im.progress.count, len(im.imported))
 	if len(im.skipped) > 0 {
-		return ProblemError(fmt.Errorf("%d records are in the store already and stay; --force replaces them", len(im.skipped)))
+		return cmdkit.ProblemError(fmt.Errorf("%d records are in the store already and stay; --force replaces them", len(im.skipped)))
 	}
 	return nil
 }
@@ -74,7 +75,8 @@ func (c *storeCommand) importFromStdin(ctx context.Context) error {
 func (im *importer) prepareStoreForImport(ctx context.Context) error {
 	for p := range uint16(shard.Partitions) {
 		if !im.heldPartitions.Has(p) { // a new cluster from this directory would silently lose the other partitions
-			return UsageError(fmt.Errorf("%s has only a part of its cluster's entities: export all data directories, and import into an empty one",
+			return cmdkit.UsageError(fmt.Errorf("%s has only a part of its cluster's entities: export all data directories, "+
+				"and import into an empty one",
 				im.dataDir))
 		}
 	}
@@ -100,12 +102,12 @@ func (im *importer) prepareStoreForImport(ctx context.Context) error {
 func (im *importer) claimDatabaseForImport(ctx context.Context, db store.Database) error {
 	old, err := db.Claim(ctx)
 	if err != nil {
-		return UnreachableError(err)
+		return cmdkit.UnreachableError(err)
 	}
 
 	if old.Cluster != 0 && !old.IsReleased {
 		fmt.Fprintf(im.env.Stderr, "cluster %s did not shut down cleanly: waiting %v for a heartbeat\n",
-			Printable(old.Name), store.ClaimTimeout)
+			cmdkit.Printable(old.Name), store.ClaimTimeout)
 		if !wait.Sleep(ctx, store.ClaimTimeout) {
 			return context.Cause(ctx)
 		}
@@ -116,12 +118,12 @@ func (im *importer) claimDatabaseForImport(ctx context.Context, db store.Databas
 	next := store.Claim{Name: old.Name, Cluster: rand.Uint64()>>1 | 1, Counter: old.Counter + 1, IsReleased: true, HasDirs: true}
 	current, err := db.SwapClaim(ctx, old, next)
 	if err == nil && current != next {
-		return ProblemError(fmt.Errorf("cluster %s is using the database: stop all its nodes first", Printable(current.Name)))
+		return cmdkit.ProblemError(fmt.Errorf("cluster %s is using the database: stop all its nodes first", cmdkit.Printable(current.Name)))
 	}
 
 	last, lastErr := db.LastBatches(ctx)
 	if err := errors.Join(err, lastErr); err != nil {
-		return UnreachableError(err)
+		return cmdkit.UnreachableError(err)
 	}
 
 	im.claim = next

@@ -9,6 +9,7 @@ import (
 	"strings"
 	"testing"
 
+	"gamed/internal/cli/cmdkit"
 	"gamed/internal/shard"
 	"gamed/internal/state"
 	"gamed/internal/store"
@@ -22,27 +23,27 @@ func TestStoreCommands(t *testing.T) {
 	from := t.TempDir()
 	to := t.TempDir()
 	old := exportLine("player/ann", 5, 1, storedState("from the backup"))
-	runStore(t, exitOK, old+exportLine("chat/lobby", 5, 1, storedState("hi")), "import", "--data-dir", from)
+	runStore(t, cmdkit.ExitOK, old+exportLine("chat/lobby", 5, 1, storedState("hi")), "import", "--data-dir", from)
 
-	backup := runStore(t, exitOK, "", "export", "--data-dir", from)
+	backup := runStore(t, cmdkit.ExitOK, "", "export", "--data-dir", from)
 	if strings.Count(backup, "\n") != 2 || !strings.Contains(backup, `"key":"player/ann"`) {
 		t.Fatalf("export = %q, want 2 records including player/ann", backup)
 	}
 
-	runStore(t, exitOK, exportLine("player/ann", 5, 9, storedState("newer")), "import", "--data-dir", to)
-	runStore(t, exitProblem, backup, "import", "--data-dir", to)
-	if got := runStore(t, exitOK, "", "check", "--data-dir", to); !strings.Contains(got, "2 records") ||
+	runStore(t, cmdkit.ExitOK, exportLine("player/ann", 5, 9, storedState("newer")), "import", "--data-dir", to)
+	runStore(t, cmdkit.ExitProblem, backup, "import", "--data-dir", to)
+	if got := runStore(t, cmdkit.ExitOK, "", "check", "--data-dir", to); !strings.Contains(got, "2 records") ||
 		stateOf(t, to, "player/ann") != "newer" {
 		t.Errorf("a record was replaced without --force, or the other is missing: %s", got)
 	}
 
-	runStore(t, exitOK, old, "import", "--data-dir", to, "--force")
+	runStore(t, cmdkit.ExitOK, old, "import", "--data-dir", to, "--force")
 	if got := stateOf(t, to, "player/ann"); got != "from the backup" {
 		t.Errorf("state after import --force = %q, want the backup's", got)
 	}
 
-	runStore(t, exitProblem, "{\"key\":\"player/ann\"}\n", "import", "--data-dir", from+"/new")
-	runStore(t, exitUsage, "", "check")
+	runStore(t, cmdkit.ExitProblem, "{\"key\":\"player/ann\"}\n", "import", "--data-dir", from+"/new")
+	runStore(t, cmdkit.ExitUsage, "", "check")
 }
 
 func storedState(text string) string {
@@ -81,7 +82,7 @@ func TestImport_StopsAtInvalidLine(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			dir := t.TempDir()
-			runStore(t, exitProblem, good+bad, "import", "--data-dir", dir)
+			runStore(t, cmdkit.ExitProblem, good+bad, "import", "--data-dir", dir)
 			if got := stateOf(t, dir, ann); got != "newest" {
 				t.Errorf("imported state = %q, want newest", got)
 			}
@@ -107,8 +108,8 @@ func stateOf(t *testing.T, dir, key string) string {
 // A failing disk often becomes read-only, and then the operator needs an export most. Root ignores the files' modes, so bytes are compared.
 func TestStore_ExportAndCheckAreReadOnly(t *testing.T) {
 	dir := t.TempDir()
-	runStore(t, exitUnreachable, "", "export", "--data-dir", dir)
-	runStore(t, exitOK, exportLine("player/ann", 5, 1, storedState("good")), "import", "--data-dir", dir)
+	runStore(t, cmdkit.ExitUnreachable, "", "export", "--data-dir", dir)
+	runStore(t, cmdkit.ExitOK, exportLine("player/ann", 5, 1, storedState("good")), "import", "--data-dir", dir)
 
 	contents := func() (all []string) {
 		err := filepath.WalkDir(dir, func(path string, _ fs.DirEntry, err error) error {
@@ -123,8 +124,8 @@ func TestStore_ExportAndCheckAreReadOnly(t *testing.T) {
 	}
 
 	before := contents()
-	runStore(t, exitOK, "", "export", "--data-dir", dir)
-	runStore(t, exitOK, "", "check", "--data-dir", dir)
+	runStore(t, cmdkit.ExitOK, "", "export", "--data-dir", dir)
+	runStore(t, cmdkit.ExitOK, "", "check", "--data-dir", dir)
 	if !slices.Equal(before, contents()) {
 		t.Error("export or check modified the data directory")
 	}

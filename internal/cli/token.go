@@ -13,6 +13,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"gamed/internal/auth"
+	"gamed/internal/cli/cmdkit"
 	"gamed/internal/config"
 )
 
@@ -62,25 +63,25 @@ give the file to all nodes again.`,
 	f.StringVar(&o.public, "public", "", "with --new-key or --drop-key: write the public keys to this `FILE`")
 
 	_ = cmd.RegisterFlagCompletionFunc("new-key", cobra.FixedCompletions([]string{auth.HS256, auth.EdDSA}, cobra.ShellCompDirectiveNoFileComp))
-	out := AddOutput(cmd)
-	cmd.RunE = Action(func(_ *cobra.Command, args []string) error {
-		o.file = cmp.Or(o.file, e.getenv("GAMED_AUTH_KEY_FILE"))
-		o.cluster = cmp.Or(o.cluster, e.getenv("GAMED_CLUSTER"), config.Default().Cluster)
+	out := cmdkit.AddOutput(cmd)
+	cmd.RunE = cmdkit.Action(func(_ *cobra.Command, args []string) error {
+		o.file = cmp.Or(o.file, e.Getenv("GAMED_AUTH_KEY_FILE"))
+		o.cluster = cmp.Or(o.cluster, e.Getenv("GAMED_CLUSTER"), config.Default().Cluster)
 		o.hasMaxPrize = f.Changed("max-prize")
 		if f.Changed("topic") && strings.TrimSpace(strings.Join(o.topics, "")) == "" {
-			return UsageError(errors.New("--topic is empty: name a topic, or leave the flag out for all topics"))
+			return cmdkit.UsageError(errors.New("--topic is empty: name a topic, or leave the flag out for all topics"))
 		}
 
 		switch changes := o.newKey != "" || o.dropKey != ""; {
 		case o.file == "":
-			return UsageError(errors.New("--auth-key-file FILE is missing: it holds the signing keys; " +
+			return cmdkit.UsageError(errors.New("--auth-key-file FILE is missing: it holds the signing keys; " +
 				"gamed token --new-key EdDSA --auth-key-file FILE creates one"))
 		case changes && len(args) > 0:
-			return UsageError(errors.New("--new-key and --drop-key change the keys and create no token: omit PLAYER"))
+			return cmdkit.UsageError(errors.New("--new-key and --drop-key change the keys and create no token: omit PLAYER"))
 		case changes:
 			return o.addOrDropKey(e, out)
 		case len(args) == 0:
-			return UsageError(errors.New("PLAYER is missing: name the token's player (see gamed token --help)"))
+			return cmdkit.UsageError(errors.New("PLAYER is missing: name the token's player (see gamed token --help)"))
 		}
 		return o.mintAndPrintToken(e, out, args[0])
 	})
@@ -88,15 +89,15 @@ give the file to all nodes again.`,
 }
 
 // mintAndPrintToken creates and prints a token.
-func (o *tokenOptions) mintAndPrintToken(e *Env, out *Output, player string) error {
+func (o *tokenOptions) mintAndPrintToken(e *Env, out *cmdkit.Output, player string) error {
 	keys, err := auth.ReadKeys(o.file)
 	if err != nil {
-		return UsageError(err)
+		return cmdkit.UsageError(err)
 	}
 
 	i := slices.IndexFunc(keys, func(k *auth.Key) bool { return k.CanSign() && (o.kid == "" || k.ID == o.kid) })
 	if i < 0 {
-		return UsageError(fmt.Errorf("%s has no signing key %s: a public key can only verify tokens", o.file, o.kid))
+		return cmdkit.UsageError(fmt.Errorf("%s has no signing key %s: a public key can only verify tokens", o.file, o.kid))
 	}
 
 	claims := auth.Claims{Player: player, Role: o.role, Topics: strings.Join(o.topics, " ")}
@@ -107,39 +108,39 @@ func (o *tokenOptions) mintAndPrintToken(e *Env, out *Output, player string) err
 	now := time.Now()
 	token, err := auth.Mint(keys[i], o.cluster, claims, now, now.Add(o.ttl))
 	if err != nil {
-		return UsageError(err)
+		return cmdkit.UsageError(err)
 	}
 
 	v := map[string]any{"token": token, "player": player, "role": o.role, "cluster": o.cluster, "kid": keys[i].ID,
 		"expires": now.Add(o.ttl).UTC().Truncate(time.Second)}
-	return out.printJSONOrText(e.Stdout, v, func(w io.Writer) { fmt.Fprintln(w, token) })
+	return out.PrintJSONOrText(e.Stdout, v, func(w io.Writer) { fmt.Fprintln(w, token) })
 }
 
 // addOrDropKey creates or removes a key.
-func (o *tokenOptions) addOrDropKey(e *Env, out *Output) error {
+func (o *tokenOptions) addOrDropKey(e *Env, out *cmdkit.Output) error {
 	keys, err := auth.ReadOwnKeys(o.file)
 	if err != nil && !errors.Is(err, os.ErrNotExist) {
-		return UsageError(err)
+		return cmdkit.UsageError(err)
 	}
 
 	if o.dropKey != "" {
 		before := len(keys)
 		keys = slices.DeleteFunc(keys, func(k *auth.Key) bool { return k.ID == o.dropKey })
 		if len(keys) == before || len(keys) == 0 {
-			return UsageError(fmt.Errorf("%s has no key %q, or it is the only key, which --drop-key cannot remove", o.file, o.dropKey))
+			return cmdkit.UsageError(fmt.Errorf("%s has no key %q, or it is the only key, which --drop-key cannot remove", o.file, o.dropKey))
 		}
 	}
 
 	if o.newKey != "" {
 		k, err := auth.NewKey(o.newKey, o.kid)
 		if err != nil {
-			return UsageError(err)
+			return cmdkit.UsageError(err)
 		}
 		keys = append([]*auth.Key{k}, keys...)
 	}
 
 	if err := auth.WriteKeys(o.file, keys); err != nil {
-		return UsageError(err)
+		return cmdkit.UsageError(err)
 	}
 
 	if o.public != "" {
@@ -150,10 +151,10 @@ func (o *tokenOptions) addOrDropKey(e *Env, out *Output) error {
 			}
 		}
 		if len(public) < len(keys) {
-			return UsageError(errors.New("--public: HS256 keys are symmetric and have no public key; give nodes the file itself"))
+			return cmdkit.UsageError(errors.New("--public: HS256 keys are symmetric and have no public key; give nodes the file itself"))
 		}
 		if err := auth.WriteKeys(o.public, public); err != nil {
-			return UsageError(err)
+			return cmdkit.UsageError(err)
 		}
 	}
 
@@ -168,7 +169,7 @@ func (o *tokenOptions) addOrDropKey(e *Env, out *Output) error {
 		rows = append(rows, row{KID: k.ID, Alg: k.Alg, Signs: k.CanSign()})
 	}
 
-	return out.printJSONOrText(e.Stdout, rows, func(w io.Writer) {
+	return out.PrintJSONOrText(e.Stdout, rows, func(w io.Writer) {
 		for _, r := range rows {
 			fmt.Fprintln(w, r.KID, r.Alg)
 		}

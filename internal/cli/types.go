@@ -13,6 +13,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"gamed/internal/cli/cmdkit"
 	"gamed/internal/codec"
 	"gamed/internal/part"
 	"gamed/protocol"
@@ -33,14 +34,14 @@ Pushes have types if the game lists them in Game.Pushes.`,
 	isTypeScript := cmd.Flags().Bool("ts", false, "write TypeScript")
 	isCSharp := cmd.Flags().Bool("csharp", false, "write C#")
 	library := cmd.Flags().String("import", "gamed", "`MODULE` from which TypeScript imports the client library")
-	cmd.RunE = Action(func(_ *cobra.Command, args []string) error {
+	cmd.RunE = cmdkit.Action(func(_ *cobra.Command, args []string) error {
 		if *isTypeScript == *isCSharp {
-			return UsageError(errors.New("a language is required: use --ts or --csharp"))
+			return cmdkit.UsageError(errors.New("a language is required: use --ts or --csharp"))
 		}
 		gen, err := newTypeGenerator(e.Games, args)
 		switch {
 		case err != nil:
-			return UsageError(err)
+			return cmdkit.UsageError(err)
 		case *isTypeScript:
 			gen.writeTypeScript(*library)
 		default:

@@ -12,6 +12,8 @@ import (
 	"strings"
 
 	"github.com/spf13/cobra"
+
+	"gamed/internal/cli/cmdkit"
 )
 
 func newUpdate(e *Env) *cobra.Command {
@@ -29,7 +31,7 @@ go -C ~/src/gamed run ./cmd/gamed update "$PWD"`,
 
 	source := cmd.Flags().String("source", ".", "`DIR` with a checkout of gamed")
 	isForced := cmd.Flags().Bool("force", false, "discard edits in third_party/gamed")
-	cmd.RunE = Action(func(cmd *cobra.Command, args []string) error {
+	cmd.RunE = cmdkit.Action(func(cmd *cobra.Command, args []string) error {
 		dir := cmp.Or(strings.Join(args, ""), ".")
 		next, err := readCheckout(cmd.Context(), *source)
 		if err != nil {
@@ -37,25 +39,25 @@ go -C ~/src/gamed run ./cmd/gamed update "$PWD"`,
 		}
 		edits, err := moduleEdits(dir, next)
 		if err != nil {
-			return UsageError(fmt.Errorf("%s is not a Go module created by \"gamed new\": %w", dir, err))
+			return cmdkit.UsageError(fmt.Errorf("%s is not a Go module created by \"gamed new\": %w", dir, err))
 		}
 
 		target := filepath.Join(dir, vendorDir)
 		old, err := verifyCopy(target)
 		if err != nil && !*isForced {
-			return ProblemError(fmt.Errorf("%s: %w: save your changes as a patch, and repeat with --force", target, err))
+			return cmdkit.ProblemError(fmt.Errorf("%s: %w: save your changes as a patch, and repeat with --force", target, err))
 		}
 
 		mayHaveEdits := !*isForced && hasUnverifiedFiles(target, old)
 		switch backup, err := replaceDir(target, next.files); {
 		case err != nil:
-			return ProblemError(err)
+			return cmdkit.ProblemError(err)
 		case backup == "":
 		case mayHaveEdits || os.RemoveAll(backup) != nil:
 			fmt.Fprintf(e.Stdout, "The old copy is kept in %s. Take over any files or edits of yours, and delete it.\n", backup)
 		}
 		if err := edits.writeTo(dir); err != nil {
-			return ProblemError(err)
+			return cmdkit.ProblemError(err)
 		}
 
 		tidyModule(cmd.Context(), e, dir)

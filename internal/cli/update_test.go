@@ -9,6 +9,7 @@ import (
 	"strings"
 	"testing"
 
+	"gamed/internal/cli/cmdkit"
 	"gamed/internal/testkit"
 )
 
@@ -19,7 +20,7 @@ func TestUpdate_ReplacesOnlyAnUneditedCopy(t *testing.T) {
 		text, _ := os.ReadFile(filepath.Join(dir, file))
 		return string(text)
 	}
-	expect(t, exitOK, "new", dir, "--source", "../..")
+	expect(t, cmdkit.ExitOK, "new", dir, "--source", "../..")
 	stamp, err := verifyCopy(filepath.Join(dir, vendorDir))
 	testkit.Must(t, err)
 	for _, file := range []string{"README.md", vendorDir + "/sdk/csharp/Gamed.cs", vendorDir + "/sdk/python/gamed.py"} {
@@ -38,13 +39,13 @@ func TestUpdate_ReplacesOnlyAnUneditedCopy(t *testing.T) {
 	goMod := read("go.mod")
 	old := fileSet{patch: "package game\n", "go.mod": strings.Replace(goMod, stamp.Version, "v0.0.0", 1), ".gitattributes": "*.png binary"}
 	testkit.Must(t, old.writeTo(dir))
-	expect(t, exitUsage, "update", t.TempDir(), "--source", "../..")
-	expect(t, exitProblem, "update", dir, "--source", "../..")
+	expect(t, cmdkit.ExitUsage, "update", t.TempDir(), "--source", "../..")
+	expect(t, cmdkit.ExitProblem, "update", dir, "--source", "../..")
 	if read(patch) == "" {
 		t.Error("update without --force deleted a local edit")
 	}
 
-	expect(t, exitOK, "update", dir, "--source", "../..", "--force")
+	expect(t, cmdkit.ExitOK, "update", dir, "--source", "../..", "--force")
 	if read(patch) != "" || !strings.Contains(read("go.mod"), stamp.Version) || read(".gitattributes") != "*.png binary\n"+vendorAttributes {
 		t.Errorf("update --force: want no patch, the new version and merged attributes, got %q\n%s\n%s",
 			read(patch), read("go.mod"), read(".gitattributes"))
@@ -66,7 +67,7 @@ func TestUpdate_KeepsWhatNoChecksumCovers(t *testing.T) {
 			files[ownTest] = "package game\n"
 		}
 		testkit.Must(t, files.writeTo(dir))
-		expect(t, exitOK, "update", dir, "--source", "../..")
+		expect(t, cmdkit.ExitOK, "update", dir, "--source", "../..")
 
 		backups, _ := filepath.Glob(filepath.Join(dir, vendorDir+"-*"))
 		tests, _ := filepath.Glob(filepath.Join(dir, vendorDir+"-*.old/game/own_test.go"))

@@ -16,6 +16,8 @@ import (
 	"strconv"
 	"strings"
 	"time"
+
+	"gamed/internal/cli/cmdkit"
 )
 
 const (
@@ -118,7 +120,7 @@ func readCheckout(ctx context.Context, source string) (*vendorCopy, error) {
 }
 
 func notCheckoutError(source string, cause error) error {
-	return UsageError(fmt.Errorf("%s is not a checkout of gamed (%w): name one with --source DIR", source, cause))
+	return cmdkit.UsageError(fmt.Errorf("%s is not a checkout of gamed (%w): name one with --source DIR", source, cause))
 }
 
 var releaseHeading = regexp.MustCompile(`(?m)^## (\d+\.\d+)\.(\d+)`)

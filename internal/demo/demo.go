@@ -16,6 +16,7 @@ import (
 	"gamed/internal/admin"
 	"gamed/internal/blackhole"
 	"gamed/internal/cli"
+	"gamed/internal/cli/cmdkit"
 	"gamed/internal/config"
 	"gamed/internal/node"
 	"gamed/internal/show/autohost"
@@ -65,7 +66,7 @@ Commands are read from standard input even if it is not a terminal. At the end o
 
 	cmd.RunE = e.Interruptible(func(ctx context.Context, _ []string) error {
 		if err := opt.validate(); err != nil {
-			return cli.UsageError(err)
+			return cmdkit.UsageError(err)
 		}
 		return newDemoRun(e, opt).run(ctx)
 	})
@@ -170,7 +171,7 @@ func (d *demo) run(ctx context.Context) error {
 	}
 
 	if !wait.Within(ctx, readyTimeout, d.isClusterConverged) {
-		return cli.ProblemError(fmt.Errorf("the nodes did not become one cluster within %v%s", readyTimeout, d.notReadyReasons()))
+		return cmdkit.ProblemError(fmt.Errorf("the nodes did not become one cluster within %v%s", readyTimeout, d.notReadyReasons()))
 	}
 
 	d.printLine("%s ready in %s", admin.Plural(d.opt.nodes, "node"), secondsSince(start))
@@ -224,7 +225,7 @@ func (d *demo) run(ctx context.Context) error {
 		d.hostShowsInLoop(ctx, allowNextShow)
 		cancel()
 	})
-	lines := cli.ReadLines(ctx, d.env.Stdin)
+	lines := cmdkit.ReadLines(ctx, d.env.Stdin)
 	for {
 		select {
 		case <-ctx.Done():

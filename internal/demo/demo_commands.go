@@ -8,7 +8,7 @@ import (
 	"strings"
 	"time"
 
-	"gamed/internal/cli"
+	"gamed/internal/cli/cmdkit"
 	"gamed/internal/cluster"
 	"gamed/internal/shard"
 	"gamed/internal/wait"
@@ -19,19 +19,19 @@ func (d *demo) printStatus() {
 	rows := make([]string, 0, len(d.nodes))
 	for _, n := range d.nodes {
 		if n.endReason != "" {
-			rows = append(rows, cli.FormatRow("%d\t%s\t-\t-\t-\t-\t-", n.number, n.endReason))
+			rows = append(rows, cmdkit.FormatRow("%d\t%s\t-\t-\t-\t-\t-", n.number, n.endReason))
 			continue
 		}
 		state := "ready"
 		if ok, reasons := n.server.Ready(); !ok {
 			state = "not ready: " + strings.Join(reasons, "; ")
 		}
-		rows = append(rows, cli.FormatRow("%d\t%s\t%s\thttp://%s/\t%d\t%d\t%d", n.number, state, n.addrs.Players, n.addrs.Admin,
+		rows = append(rows, cmdkit.FormatRow("%d\t%s\t%s\thttp://%s/\t%d\t%d\t%d", n.number, state, n.addrs.Players, n.addrs.Admin,
 			n.partitionTable().Term, n.ownedPartitionCount(), countOccurrences(sockets, n.addrs.Node)))
 	}
 
 	var page strings.Builder
-	cli.PrintColumns(&page, "NODE\tSTATE\tPLAYERS\tCONSOLE\tTERM\tPARTITIONS\tBOTS", rows)
+	cmdkit.PrintColumns(&page, "NODE\tSTATE\tPLAYERS\tCONSOLE\tTERM\tPARTITIONS\tBOTS", rows)
 	if t := &d.totals; len(d.bots) > 0 {
 		fmt.Fprintf(&page, "bots: %d of %d connected; answers taken %d, refused %d (out, or too late), without outcome %d; "+
 			"reconnects %d, sessions lost %d\n", len(sockets)-countOccurrences(sockets, ""), len(sockets),

@@ -9,7 +9,7 @@ import (
 	"strings"
 	"time"
 
-	"gamed/internal/cli"
+	"gamed/internal/cli/cmdkit"
 	"gamed/internal/wait"
 )
 
@@ -60,7 +60,7 @@ func parseDemoCommand(line string, nodeCount int) (demoCommand, error) {
 		o.groups = groups
 		return o, err
 	}
-	return o, fmt.Errorf("unknown command %q; help lists them", cli.Printable(o.verb))
+	return o, fmt.Errorf("unknown command %q; help lists them", cmdkit.Printable(o.verb))
 }
 
 // parseGroups parses groups such as 1|23 or 1|2,3. Nodes that are not mentioned belong to the last group.
@@ -83,7 +83,7 @@ func parseGroups(text string, nodeCount int) ([][]int, error) {
 			node, err := strconv.Atoi(w)
 			switch {
 			case err != nil || node < 1 || node > nodeCount:
-				return nil, fmt.Errorf("%q is not a node: want 1 to %d, for example: split 1|23", cli.Printable(w), nodeCount)
+				return nil, fmt.Errorf("%q is not a node: want 1 to %d, for example: split 1|23", cmdkit.Printable(w), nodeCount)
 			case seen[node]:
 				return nil, fmt.Errorf("node %d is in two groups", node)
 			}

@@ -10,6 +10,7 @@ import (
 	"gamed/client"
 	"gamed/games/odds"
 	"gamed/internal/cli"
+	"gamed/internal/cli/cmdkit"
 	"gamed/internal/wait"
 )
 
@@ -38,12 +39,12 @@ keeps working when a node dies. The port itself has no authentication.`,
 
 		l, err := net.Listen("tcp", *listen)
 		if err != nil {
-			return cli.UsageError(fmt.Errorf("%w: choose another port with --listen", err))
+			return cmdkit.UsageError(fmt.Errorf("%w: choose another port with --listen", err))
 		}
 		defer l.Close()
 
 		if !l.Addr().(*net.TCPAddr).IP.IsLoopback() && !*insecure {
-			return cli.UsageError(
+			return cmdkit.UsageError(
 				fmt.Errorf("--listen %s: anybody who reaches it can decide matches; use a tunnel to 127.0.0.1, or --insecure", *listen))
 		}
 
@@ -58,10 +59,10 @@ keeps working when a node dies. The port itself has no authentication.`,
 
 		fmt.Fprintf(e.Stdout, `{"ready":true,"ingest":%q}`+"\n", l.Addr())
 		if err := odds.Ingest(ctx, l, c); err != nil {
-			return cli.ProblemError(err)
+			return cmdkit.ProblemError(err)
 		}
-		if context.Cause(ctx) != cli.ErrInterrupted {
-			return cli.UnreachableError(fmt.Errorf("the cluster has ended the feed's session: %w", c.Err()))
+		if context.Cause(ctx) != cmdkit.ErrInterrupted {
+			return cmdkit.UnreachableError(fmt.Errorf("the cluster has ended the feed's session: %w", c.Err()))
 		}
 		return nil
 	})

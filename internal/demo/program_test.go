@@ -12,6 +12,7 @@ import (
 	"github.com/rogpeppe/go-internal/testscript"
 
 	"gamed/internal/cli"
+	"gamed/internal/cli/cmdkit"
 	"gamed/internal/testkit"
 )
 
@@ -34,7 +35,9 @@ type terminal struct {
 
 func newTerminal() *terminal {
 	t := &terminal{}
-	t.Env = cli.Env{Program: Program(), Stdin: strings.NewReader(""), Stdout: &t.out, Stderr: &t.err}
+	t.Env = cli.Env{Program: Program(),
+		Process: cmdkit.Process{Stdin: strings.NewReader(""), Stdout: &t.out, Stderr: &t.err},
+	}
 	return t
 }
 

@@ -10,6 +10,7 @@ import (
 	"github.com/spf13/pflag"
 
 	"gamed/internal/cli"
+	"gamed/internal/cli/cmdkit"
 	"gamed/internal/config"
 	"gamed/internal/demo"
 )
@@ -22,7 +23,9 @@ func writeCommands(p *page) error {
 		extend(command, e)
 		root = command
 	}
-	if cli.Run([]string{"--help"}, &cli.Env{Program: program, Stdout: io.Discard, Stderr: io.Discard}) != 0 {
+	if cli.Run([]string{"--help"}, &cli.Env{Program: program,
+		Process: cmdkit.Process{Stdout: io.Discard, Stderr: io.Discard},
+	}) != 0 {
 		return errors.New("gamed --help has failed")
 	}
 

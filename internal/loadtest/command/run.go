@@ -19,7 +19,7 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"gamed/internal/cli"
+	"gamed/internal/cli/cmdkit"
 	"gamed/internal/loadtest/cluster"
 )
 
@@ -54,7 +54,7 @@ type Program struct {
 func (p Program) Command() *cobra.Command {
 	cmd := &cobra.Command{Use: "load", Short: "Run a load test, inject faults, and check the results", GroupID: "play",
 		Long: "For the scenarios and flags, run " + p.Name + " --help.", DisableFlagParsing: true}
-	cmd.RunE = func(_ *cobra.Command, args []string) error { return cli.ExitWith(p.Main(args)) }
+	cmd.RunE = func(_ *cobra.Command, args []string) error { return cmdkit.ExitWith(p.Main(args)) }
 	return cmd
 }
 

@@ -1,4 +1,4 @@
-package cli
+package clustercmd
 
 import (
 	"context"
@@ -7,14 +7,14 @@ import (
 	"io"
 	"slices"
 	"strconv"
-	"strings"
 
 	"github.com/spf13/cobra"
 
 	"gamed/internal/admin"
+	"gamed/internal/cli/cmdkit"
 )
 
-func newCheck(e *Env) *cobra.Command {
+func NewCheck(e *cmdkit.Process) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "check",
 		Short: "Check the cluster's health (exit code 1 if unhealthy)",
@@ -38,10 +38,10 @@ Lines with a dot are notes, such as repaired entities or rejected unknown nodes.
 	names := cmd.Flags().StringSlice("ignore", nil, "show warnings of these `KINDS` as notes: certificates, disk, memory, panics, settings")
 	showsLimits := cmd.Flags().Bool("limits", false, "also print the node's limits, and how much of each is used")
 	var ignored []admin.FindingKind
-	addPreRunCheck(cmd, func() error {
+	cmdkit.AddPreRunCheck(cmd, func() error {
 		for _, name := range *names {
 			if !slices.Contains(admin.FindingKinds, admin.FindingKind(name)) {
-				return UsageError(fmt.Errorf("--ignore %q: want certificates, disk, memory, panics or settings", name))
+				return cmdkit.UsageError(fmt.Errorf("--ignore %q: want certificates, disk, memory, panics or settings", name))
 			}
 			ignored = append(ignored, admin.FindingKind(name))
 		}
@@ -60,7 +60,7 @@ Lines with a dot are notes, such as repaired entities or rejected unknown nodes.
 			printLimits(out, c.limits)
 		}
 	}
-	return checkCommand(e, cmd, ask, printResult, func(c checkResult) bool { return c.Level != admin.Well })
+	return cmdkit.CheckCommand(e, cmd, ask, printResult, func(c checkResult) bool { return c.Level != admin.Well })
 }
 
 // checkResult is the output of gamed check. Scripts may search its JSON as text, so the keys keep their order.
@@ -93,41 +93,19 @@ func printCheck(out io.Writer, c checkResult) {
 
 	fmt.Fprintln(out, mark[c.Level], c.Title)
 	for _, f := range slices.Concat(c.Findings, c.Notes) {
-		fmt.Fprintln(out, " ", mark[f.Level], Printable(f.Text))
+		fmt.Fprintln(out, " ", mark[f.Level], cmdkit.Printable(f.Text))
 		if f.Todo != "" {
-			fmt.Fprintln(out, "     ", Printable(f.Todo))
+			fmt.Fprintln(out, "     ", cmdkit.Printable(f.Todo))
 		}
 	}
 
-	fmt.Fprintf(out, "  %s\n", Printable(c.Survives))
+	fmt.Fprintf(out, "  %s\n", cmdkit.Printable(c.Survives))
 	for _, r := range c.Rooms {
-		fmt.Fprintf(out, "  %s: %s, on %s\n", Printable(r.Topic), admin.Plural(r.Members, "member"), Printable(r.Node))
+		fmt.Fprintf(out, "  %s: %s, on %s\n", cmdkit.Printable(r.Topic), admin.Plural(r.Members, "member"), cmdkit.Printable(r.Node))
 		for _, i := range r.Islands {
-			fmt.Fprintf(out, "    island %s: %s, %d ms, connected: %t, counted: %t\n", Printable(i.Name), admin.Plural(i.Players, "player"),
+			fmt.Fprintf(out, "    island %s: %s, %d ms, connected: %t, counted: %t\n", cmdkit.Printable(i.Name), admin.Plural(i.Players, "player"),
 				i.DelayMS, i.IsConnected, i.IsCounted)
 		}
-	}
-}
-
-func newHealth(e *Env) *cobra.Command {
-	cmd := &cobra.Command{
-		Use:   "health",
-		Short: "Check that the local node accepts players (for container health checks)",
-		Long: "Queries /readyz. The exit code is 0 if the node accepts players, 1 (with the reasons) if not, " +
-			"and 3 if it does not respond.",
-		Args: cobra.NoArgs,
-	}
-	return checkCommand(e, cmd, withoutArgument(admin.GetReadiness), printHealth, func(r admin.Readiness) bool { return !r.Ready })
-}
-
-func printHealth(out io.Writer, r admin.Readiness) {
-	if r.Ready {
-		fmt.Fprintln(out, "ready")
-	} else {
-		fmt.Fprintln(out, "not ready:", Printable(strings.Join(r.Reasons, "; ")))
-	}
-	for _, d := range r.Degraded {
-		fmt.Fprintln(out, "degraded:", Printable(d))
 	}
 }
 
@@ -143,7 +121,7 @@ func printLimits(out io.Writer, limits []admin.Limit) {
 		if l.Used >= 0 {
 			used = strconv.FormatInt(l.Used, 10)
 		}
-		rows = append(rows, FormatRow("%s\t%s\t%s\t%s", l.Name, limit, used, l.By))
+		rows = append(rows, cmdkit.FormatRow("%s\t%s\t%s\t%s", l.Name, limit, used, l.By))
 	}
-	PrintColumns(out, "LIMIT\tVALUE\tTAKEN\tBY", rows)
+	cmdkit.PrintColumns(out, "LIMIT\tVALUE\tTAKEN\tBY", rows)
 }

@@ -1,4 +1,4 @@
-package cli
+package playercmd
 
 import (
 	"errors"
@@ -11,10 +11,11 @@ import (
 
 	"gamed/internal/admin"
 	"gamed/internal/auth"
+	"gamed/internal/cli/cmdkit"
 	"gamed/protocol"
 )
 
-func newRevoke(e *Env) *cobra.Command {
+func NewRevoke(e *cmdkit.Process) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "revoke PLAYER | TOKEN | LINK",
 		Short: "Revoke a player's tokens, such as a leaked host link",
@@ -33,29 +34,29 @@ The revocation is stored like a game's durable state. It lasts until --undo; tha
 	isUndo := cmd.Flags().Bool("undo", false, "undo the revocation: old tokens that have not expired are valid again")
 	wantsList := cmd.Flags().Bool("list", false, "show the players whose tokens are revoked")
 	cmd.MarkFlagsMutuallyExclusive("undo", "list")
-	a := addAdminClient(cmd, e)
-	out := AddOutput(cmd)
-	cmd.RunE = Action(func(cmd *cobra.Command, args []string) error {
+	a := cmdkit.AddAdminClient(cmd, e)
+	out := cmdkit.AddOutput(cmd)
+	cmd.RunE = cmdkit.Action(func(cmd *cobra.Command, args []string) error {
 		if *wantsList == (len(args) == 1) {
-			return UsageError(errors.New("name a PLAYER, or use --list (see gamed revoke --help)"))
+			return cmdkit.UsageError(errors.New("name a PLAYER, or use --list (see gamed revoke --help)"))
 		}
 		if *wantsList {
 			list, err := admin.ListRevocations.Call(cmd.Context(), a, admin.None{})
 			if err != nil {
 				return err
 			}
-			return out.printJSONOrText(e.Stdout, list, func(w io.Writer) {
+			return out.PrintJSONOrText(e.Stdout, list, func(w io.Writer) {
 				var rows []string
 				for _, r := range list {
-					rows = append(rows, FormatRow("%s\t%s", r.Player, r.Time.Format(time.RFC3339)))
+					rows = append(rows, cmdkit.FormatRow("%s\t%s", r.Player, r.Time.Format(time.RFC3339)))
 				}
-				PrintColumns(w, "PLAYER\tTOKENS ISSUED UP TO", rows)
+				cmdkit.PrintColumns(w, "PLAYER\tTOKENS ISSUED UP TO", rows)
 			})
 		}
 
 		player, err := playerNamedBy(args[0])
 		if err != nil {
-			return UsageError(err)
+			return cmdkit.UsageError(err)
 		}
 
 		action := admin.RevokeTokens
@@ -68,7 +69,7 @@ The revocation is stored like a game's durable state. It lasts until --undo; tha
 			return err
 		}
 		player = strings.TrimPrefix(player, auth.ByName)
-		return out.printJSONOrText(e.Stdout, map[string]any{"player": player, "revoked": !*isUndo}, func(w io.Writer) {
+		return out.PrintJSONOrText(e.Stdout, map[string]any{"player": player, "revoked": !*isUndo}, func(w io.Writer) {
 			fmt.Fprintf(w, "The tokens of %s are %s.\n", player, state)
 		})
 	})

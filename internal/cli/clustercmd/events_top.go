@@ -1,4 +1,4 @@
-package cli
+package clustercmd
 
 import (
 	"context"
@@ -9,10 +9,11 @@ import (
 	"github.com/spf13/cobra"
 
 	"gamed/internal/admin"
+	"gamed/internal/cli/cmdkit"
 	"gamed/internal/logging"
 )
 
-func newEvents(e *Env) *cobra.Command {
+func NewEvents(e *cmdkit.Process) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "events",
 		Short: "Show the cluster's recent events",
@@ -20,21 +21,21 @@ func newEvents(e *Env) *cobra.Command {
 		Args:  cobra.NoArgs,
 	}
 
-	a := addAdminClient(cmd, e)
-	o := AddOutput(cmd)
+	a := cmdkit.AddAdminClient(cmd, e)
+	o := cmdkit.AddOutput(cmd)
 	follow := cmd.Flags().BoolP("watch", "w", false, "stream new events until interrupted")
 	after := cmd.Flags().Uint64("after", 0, "only events with a larger `NUMBER`")
 	cmd.RunE = e.Interruptible(func(ctx context.Context, _ []string) error {
 		if *follow {
 			return admin.StreamEvents.Watch(ctx, a, admin.EventsQuery{After: *after}, func(ev admin.Event) (bool, error) {
-				return true, o.printJSONOrText(e.Stdout, ev, func(out io.Writer) { printEvent(out, ev) })
+				return true, o.PrintJSONOrText(e.Stdout, ev, func(out io.Writer) { printEvent(out, ev) })
 			})
 		}
 		list, err := admin.ListEvents.Call(ctx, a, admin.EventsQuery{After: *after})
 		if err != nil {
 			return err
 		}
-		return o.printJSONOrText(e.Stdout, list, func(out io.Writer) {
+		return o.PrintJSONOrText(e.Stdout, list, func(out io.Writer) {
 			for _, ev := range list {
 				printEvent(out, ev)
 			}
@@ -44,11 +45,12 @@ func newEvents(e *Env) *cobra.Command {
 }
 
 func printEvent(out io.Writer, ev admin.Event) {
-	fmt.Fprintf(out, "%6d  %s  %-18s %-12s %s\n", ev.Seq, ev.Time.Local().Format("15:04:05.000"), Printable(ev.Kind), Printable(ev.Node),
-		Printable(ev.Text))
+	fmt.Fprintf(out, "%6d  %s  %-18s %-12s %s\n", ev.Seq, ev.Time.Local().Format("15:04:05.000"), cmdkit.Printable(ev.Kind),
+		cmdkit.Printable(ev.Node),
+		cmdkit.Printable(ev.Text))
 }
 
-func newTop(e *Env) *cobra.Command {
+func NewTop(e *cmdkit.Process) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "top",
 		Short: "Show the cluster's load, live",
@@ -57,8 +59,8 @@ interrupted; otherwise it prints once. With -o json it prints one object per lin
 		Args: cobra.NoArgs,
 	}
 
-	a := addAdminClient(cmd, e)
-	o := AddOutput(cmd)
+	a := cmdkit.AddAdminClient(cmd, e)
+	o := cmdkit.AddOutput(cmd)
 	count := cmd.Flags().Int("count", 0, "end after `N` times")
 	follow := cmd.Flags().BoolP("watch", "w", false, "refresh until interrupted (always on in a terminal)")
 	cmd.RunE = e.Interruptible(func(ctx context.Context, _ []string) error {
@@ -76,9 +78,9 @@ interrupted; otherwise it prints once. With -o json it prints one object per lin
 				return true, nil
 			}
 			if o.Format == "text" && logging.IsTerminal(e.Stdout) {
-				_, _ = io.WriteString(e.Stdout, clearScreen)
+				_, _ = io.WriteString(e.Stdout, cmdkit.ClearScreen)
 			}
-			err := o.printJSONOrText(e.Stdout, s, func(out io.Writer) { printStats(out, before, s) })
+			err := o.PrintJSONOrText(e.Stdout, s, func(out io.Writer) { printStats(out, before, s) })
 			before = s
 			seen++
 			return err == nil && (last == 0 || seen < last), err
@@ -101,15 +103,15 @@ func printStats(out io.Writer, before, s admin.Stats) {
 		return fmt.Sprintf("%.0f/s", float64(is-was)*float64(time.Second)/float64(took))
 	}
 
-	fmt.Fprintf(out, "%s  %s  term %d%s\n", s.Time.Local().Format("15:04:05"), Printable(s.Node), s.Term, state)
+	fmt.Fprintf(out, "%s  %s  term %d%s\n", s.Time.Local().Format("15:04:05"), cmdkit.Printable(s.Node), s.Term, state)
 	fmt.Fprintf(out, "sockets %d  sessions %d  entities %d  calls %s  pushes %s  forwarded %s  failed %s\n\n", s.Connections, s.Sessions,
 		s.Entities,
 		rate(before.Calls, s.Calls), rate(before.Pushes, s.Pushes), rate(before.Forwarded, s.Forwarded), rate(before.Failed, s.Failed))
 	rows := make([]string, 0, len(s.Nodes))
 	for _, n := range s.Nodes {
-		rows = append(rows, FormatRow("%s\t%s\t%.2fms\t%d\t%d\t%d", n.Node, n.State, n.RTT, n.Partitions, n.Connections, n.Sessions))
+		rows = append(rows, cmdkit.FormatRow("%s\t%s\t%.2fms\t%d\t%d\t%d", n.Node, n.State, n.RTT, n.Partitions, n.Connections, n.Sessions))
 	}
 
-	PrintColumns(out, "NODE\tSTATE\tRTT\tPARTITIONS\tSOCKETS\tSESSIONS", rows)
+	cmdkit.PrintColumns(out, "NODE\tSTATE\tRTT\tPARTITIONS\tSOCKETS\tSESSIONS", rows)
 	fmt.Fprintln(out)
 }

@@ -1,16 +1,16 @@
-package cli
+package clustercmd
 
 import (
 	"cmp"
 	"context"
 	"errors"
 	"fmt"
-	"strings"
 	"time"
 
 	"github.com/spf13/cobra"
 
 	"gamed/internal/admin"
+	"gamed/internal/cli/cmdkit"
 	"gamed/internal/wait"
 )
 
@@ -18,7 +18,7 @@ import (
 // cluster's lease on the database to expire, 15 s after its last renewal.
 const recoverTimeout = 45 * time.Second
 
-func newRecover(e *Env) *cobra.Command {
+func NewRecover(e *cmdkit.Process) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "recover",
 		Short: "Recover a cluster that has permanently lost its majority",
@@ -32,7 +32,7 @@ with an empty data directory.`,
 		Args: cobra.NoArgs,
 	}
 
-	a := addAdminClient(cmd, e)
+	a := cmdkit.AddAdminClient(cmd, e)
 	isSure := cmd.Flags().Bool("yes", false, "do not ask")
 	cmd.RunE = e.Interruptible(func(ctx context.Context, _ []string) error {
 		plan, err := admin.GetRecovery.Call(ctx, a, admin.None{})
@@ -40,9 +40,10 @@ with an empty data directory.`,
 			return err
 		}
 		fmt.Fprintf(e.Stdout, "These nodes continue:   %s\nThese are given up:     %s\nWhat can be lost:       %s\n",
-			Printable(formatNodes(plan.Staying...)), Printable(formatNodes(plan.GivenUp...)), Printable(plan.Loss))
-		if !*isSure && !AskForYes(ctx, e, "Are the other nodes permanently switched off? Type yes to recover: ") {
-			return ProblemError(errors.New("nothing was changed: answer yes, or add --yes"))
+			cmdkit.Printable(cmdkit.FormatNodes(plan.Staying...)), cmdkit.Printable(cmdkit.FormatNodes(plan.GivenUp...)),
+			cmdkit.Printable(plan.Loss))
+		if !*isSure && !cmdkit.AskForYes(ctx, e, "Are the other nodes permanently switched off? Type yes to recover: ") {
+			return cmdkit.ProblemError(errors.New("nothing was changed: answer yes, or add --yes"))
 		}
 		if err := admin.Recover.Call(ctx, a, admin.None{}); err != nil {
 			return err
@@ -52,18 +53,7 @@ with an empty data directory.`,
 	return cmd
 }
 
-// AskForYes prints a question on standard error, and reports whether the next line of input is "yes".
-func AskForYes(ctx context.Context, e *Env, question string) bool {
-	fmt.Fprint(e.Stderr, question)
-	select {
-	case line := <-ReadLines(ctx, e.Stdin): // without input, the answer is no
-		return strings.TrimSpace(line) == "yes"
-	case <-ctx.Done():
-		return false
-	}
-}
-
-func awaitRecovery(ctx context.Context, e *Env, a *admin.Client) error {
+func awaitRecovery(ctx context.Context, e *cmdkit.Process, a *admin.Client) error {
 	fmt.Fprintln(e.Stderr, "waiting for the new cluster")
 	hasRecovered := func() bool {
 		_, refusal := admin.GetRecovery.Call(ctx, a, admin.None{}) // the request is rejected once the cluster has a majority again
@@ -72,7 +62,7 @@ func awaitRecovery(ctx context.Context, e *Env, a *admin.Client) error {
 	}
 	if !wait.Within(ctx, recoverTimeout, hasRecovered) {
 		late := fmt.Errorf("the node is not serving after %v: gamed health shows what it is waiting for", recoverTimeout)
-		return cmp.Or(context.Cause(ctx), ProblemError(late))
+		return cmp.Or(context.Cause(ctx), cmdkit.ProblemError(late))
 	}
 
 	fmt.Fprintln(e.Stdout, "✓ recovered; now see gamed check")

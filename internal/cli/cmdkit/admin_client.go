@@ -1,11 +1,9 @@
-package cli
+package cmdkit
 
 import (
 	"cmp"
-	"errors"
 	"fmt"
 	"net"
-	"net/http"
 	"strings"
 
 	"github.com/spf13/cobra"
@@ -14,32 +12,32 @@ import (
 	"gamed/internal/config"
 )
 
-// adminClient is the client of the admin port that the flags name. It can be used after resolveURLAndToken.
-type adminClient struct {
+// AdminClient is the client of the admin port that the flags name. It can be used after ResolveURLAndToken.
+type AdminClient struct {
 	admin.Client
 	addr, tokenFile string // values of the flags
-	env             *Env
+	env             *Process
 }
 
-// addAdminClient adds the flags that select the node to query. The client is ready when the command runs.
-func addAdminClient(cmd *cobra.Command, e *Env) *admin.Client {
-	a := addLazyAdminClient(cmd, e)
-	addPreRunCheck(cmd, a.resolveURLAndToken)
+// AddAdminClient adds the flags that select the node to query. The client is ready when the command runs.
+func AddAdminClient(cmd *cobra.Command, e *Process) *admin.Client {
+	a := AddLazyAdminClient(cmd, e)
+	AddPreRunCheck(cmd, a.ResolveURLAndToken)
 	return &a.Client
 }
 
-// addLazyAdminClient is addAdminClient for a command that does not always query a node. The command calls resolveURLAndToken itself.
-func addLazyAdminClient(cmd *cobra.Command, e *Env) *adminClient {
-	a := &adminClient{env: e}
+// AddLazyAdminClient is AddAdminClient for a command that does not always query a node. The command calls ResolveURLAndToken itself.
+func AddLazyAdminClient(cmd *cobra.Command, e *Process) *AdminClient {
+	a := &AdminClient{env: e}
 	cmd.Flags().StringVar(&a.addr, "admin", "", "admin `HOST:PORT` of any node (environment GAMED_SERVER; default 127.0.0.1:7303)")
 	cmd.Flags().StringVar(&a.tokenFile, "admin-token-file", "", "`FILE` with the admin port's token (environment GAMED_ADMIN_TOKEN_FILE)")
 	return a
 }
 
-// resolveURLAndToken decides which node to query, and reads the token.
-func (a *adminClient) resolveURLAndToken() error {
-	a.tokenFile = cmp.Or(a.tokenFile, a.env.getenv("GAMED_ADMIN_TOKEN_FILE"))
-	base, err := adminURL(cmp.Or(a.addr, a.env.getenv("GAMED_SERVER")))
+// ResolveURLAndToken decides which node to query, and reads the token.
+func (a *AdminClient) ResolveURLAndToken() error {
+	a.tokenFile = cmp.Or(a.tokenFile, a.env.Getenv("GAMED_ADMIN_TOKEN_FILE"))
+	base, err := adminURL(cmp.Or(a.addr, a.env.Getenv("GAMED_SERVER")))
 	if err != nil {
 		return UsageError(err)
 	}
@@ -50,15 +48,15 @@ func (a *adminClient) resolveURLAndToken() error {
 		if err != nil {
 			return UsageError(fmt.Errorf("--admin-token-file: %w", err))
 		}
-		a.Token = firstPlainToken(text)
+		a.Token = FirstPlainToken(text)
 	}
 	return nil
 }
 
-// firstPlainToken returns the token in a file. The file contains either just the token or a node's token list with ROLE NAME TOKEN in each
+// FirstPlainToken returns the token in a file. The file contains either just the token or a node's token list with ROLE NAME TOKEN in each
 // line. From a list it takes the first token that is not hashed. If there is none, it returns "", which is enough for requests that need no
 // token.
-func firstPlainToken(text string) string {
+func FirstPlainToken(text string) string {
 	for line := range strings.Lines(text) {
 		f := strings.Fields(line)
 		switch {
@@ -95,25 +93,4 @@ func adminURL(addr string) (string, error) {
 		host = "::1"
 	}
 	return scheme + "://" + net.JoinHostPort(host, port), nil
-}
-
-// withExitCode gives an error of a command its exit code, if it has none yet.
-func withExitCode(err error) error {
-	if _, hasCode := errors.AsType[*exitError](err); hasCode || err == nil {
-		return err
-	}
-	if errors.Is(err, ErrInterrupted) { // first, because an interrupted request also wraps admin.ErrUnreachable
-		return ProblemError(ErrInterrupted)
-	}
-	if errors.Is(err, admin.ErrUnreachable) {
-		return UnreachableError(fmt.Errorf("%w; is gamed running there? Name another node with --admin HOST:PORT or GAMED_SERVER", err))
-	}
-
-	if refusal, ok := errors.AsType[*admin.StatusError](err); ok {
-		switch refusal.Status {
-		case http.StatusUnauthorized, http.StatusForbidden, http.StatusMisdirectedRequest, http.StatusBadRequest:
-			return UsageError(err)
-		}
-	}
-	return ProblemError(err)
 }

@@ -1,4 +1,4 @@
-package cli
+package nodecmd
 
 import (
 	"context"
@@ -11,11 +11,12 @@ import (
 	"github.com/spf13/cobra"
 
 	"gamed/internal/admin"
+	"gamed/internal/cli/cmdkit"
 	"gamed/internal/logging"
 	"gamed/internal/wait"
 )
 
-func newDecommission(e *Env) *cobra.Command {
+func NewDecommission(e *cmdkit.Process) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "decommission NODE",
 		Short: "Remove a node permanently, without data loss",
@@ -26,11 +27,11 @@ voters.
 It works for a node that is gone too. Such a node stays a member while it has the only state of a partition: see gamed forget.
 Exit code 1 when it is not done within --timeout. The removal then continues, and the same command shows it again.`,
 		Example: `  gamed decommission gamed-4 && systemctl disable --now gamed   # on gamed-4`,
-		Args:    ArgsFromUsage,
+		Args:    cmdkit.ArgsFromUsage,
 	}
 
-	a := addAdminClient(cmd, e)
-	o := AddOutput(cmd)
+	a := cmdkit.AddAdminClient(cmd, e)
+	o := cmdkit.AddOutput(cmd)
 	timeout := cmd.Flags().Duration("timeout", 10*time.Minute, "how long to wait")
 	cmd.RunE = e.Interruptible(func(ctx context.Context, args []string) error {
 		if err := admin.DecommissionNode.Call(ctx, a, args[0]); err != nil {
@@ -63,13 +64,13 @@ func newRemovalProgress(members []admin.Member, node string) removalProgress {
 	return p
 }
 
-func awaitRemoval(ctx context.Context, e *Env, a *admin.Client, o *Output, node string, timeout time.Duration) error {
+func awaitRemoval(ctx context.Context, e *cmdkit.Process, a *admin.Client, o *cmdkit.Output, node string, timeout time.Duration) error {
 	start := time.Now()
 	var last removalProgress
 	for {
 		members, err := admin.ListMembers.Call(ctx, a, admin.None{})
 		if ctx.Err() != nil {
-			return ProblemError(fmt.Errorf("interrupted: the removal of %s continues", node))
+			return cmdkit.ProblemError(fmt.Errorf("interrupted: the removal of %s continues", node))
 		} else if err != nil {
 			return err
 		}
@@ -78,13 +79,13 @@ func awaitRemoval(ctx context.Context, e *Env, a *admin.Client, o *Output, node 
 		if p != last {
 			last = p
 			p.Seconds = time.Since(start).Seconds()
-			if err := o.printJSONOrText(e.Stdout, p, p.print); err != nil || p.Done {
+			if err := o.PrintJSONOrText(e.Stdout, p, p.print); err != nil || p.Done {
 				return err
 			}
 		}
 
 		if time.Since(start) > timeout {
-			return ProblemError(fmt.Errorf("%s still holds %d partitions after %v: the removal continues; gamed check shows what blocks it",
+			return cmdkit.ProblemError(fmt.Errorf("%s still holds %d partitions after %v: the removal continues; gamed check shows what blocks it",
 				node, p.Partitions, timeout))
 		}
 		wait.Sleep(ctx, 250*time.Millisecond)
@@ -106,7 +107,7 @@ func (p removalProgress) print(out io.Writer) {
 	fmt.Fprintf(out, "%6.1fs  %s\n", p.Seconds, text)
 }
 
-func newForget(e *Env) *cobra.Command {
+func NewForget(e *cmdkit.Process) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "forget NODE",
 		Short: "Give up a missing node, and any data that only it had",
@@ -115,11 +116,11 @@ from an older state, or empty. The command first shows what would be lost, and a
 prompt, and refuses if something would be lost, unless you pass --yes. Try gamed decommission first: it never loses anything.
 
 A node that can be reached cannot be forgotten. It needs a majority of the voters: without one, see gamed recover.`,
-		Args: ArgsFromUsage,
+		Args: cmdkit.ArgsFromUsage,
 	}
 
-	a := addAdminClient(cmd, e)
-	o := AddOutput(cmd)
+	a := cmdkit.AddAdminClient(cmd, e)
+	o := cmdkit.AddOutput(cmd)
 	isSure := cmd.Flags().Bool("yes", false, "do not ask for confirmation, even if data is lost")
 	cmd.RunE = e.Interruptible(func(ctx context.Context, args []string) error {
 		loss, err := admin.GetLoss.Call(ctx, a, args[0])
@@ -127,21 +128,21 @@ A node that can be reached cannot be forgotten. It needs a majority of the voter
 			return err
 		}
 
-		err = o.printJSONOrText(e.Stdout, loss, func(out io.Writer) { fmt.Fprintln(out, "What is lost:", Printable(loss.Text)) })
+		err = o.PrintJSONOrText(e.Stdout, loss, func(out io.Writer) { fmt.Fprintln(out, "What is lost:", cmdkit.Printable(loss.Text)) })
 		if err != nil {
 			return err
 		}
 		if !*isSure && !confirmLoss(ctx, e, loss) {
-			return ProblemError(errors.New("nothing was changed: answer yes in a terminal, or add --yes"))
+			return cmdkit.ProblemError(errors.New("nothing was changed: answer yes in a terminal, or add --yes"))
 		}
 		return admin.ForgetNode.Call(ctx, a, args[0])
 	})
 	return cmd
 }
 
-func confirmLoss(ctx context.Context, e *Env, loss admin.Loss) bool {
+func confirmLoss(ctx context.Context, e *cmdkit.Process, loss admin.Loss) bool {
 	if !logging.IsTerminal(e.Stdin) {
 		return loss.Empty+loss.Older == 0
 	}
-	return AskForYes(ctx, e, "Is its disk permanently lost? Type yes to give it up: ")
+	return cmdkit.AskForYes(ctx, e, "Is its disk permanently lost? Type yes to give it up: ")
 }

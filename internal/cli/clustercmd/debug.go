@@ -1,4 +1,4 @@
-package cli
+package clustercmd
 
 import (
 	"archive/tar"
@@ -18,11 +18,12 @@ import (
 	"github.com/spf13/cobra"
 
 	"gamed/internal/admin"
+	"gamed/internal/cli/cmdkit"
 )
 
-func newDebug(e *Env) *cobra.Command {
-	cmd := &cobra.Command{Use: "debug", Short: "Collect what a bug report needs", Args: RejectUnknownCommand,
-		RunE: Action(func(cmd *cobra.Command, _ []string) error { return cmd.Help() })}
+func NewDebug(e *cmdkit.Process) *cobra.Command {
+	cmd := &cobra.Command{Use: "debug", Short: "Collect what a bug report needs", Args: cmdkit.RejectUnknownCommand,
+		RunE: cmdkit.Action(func(cmd *cobra.Command, _ []string) error { return cmd.Help() })}
 	bundle := &cobra.Command{
 		Use:   "bundle [FILE]",
 		Short: "Write an archive with the state of all nodes, without secrets",
@@ -36,8 +37,8 @@ role admin.`,
 		Args: cobra.MaximumNArgs(1),
 	}
 
-	a := addAdminClient(bundle, e)
-	bundle.RunE = Action(func(cmd *cobra.Command, args []string) error {
+	a := cmdkit.AddAdminClient(bundle, e)
+	bundle.RunE = cmdkit.Action(func(cmd *cobra.Command, args []string) error {
 		file := "gamed-debug-" + time.Now().UTC().Format("20060102-150405") + ".tar.gz"
 		if len(args) > 0 {
 			file = args[0]
@@ -53,7 +54,7 @@ role admin.`,
 
 		fmt.Fprintf(e.Stdout, "%s: %d files\n", file, len(files))
 		for _, m := range missing {
-			fmt.Fprintln(e.Stdout, "missing:", Printable(m))
+			fmt.Fprintln(e.Stdout, "missing:", cmdkit.Printable(m))
 		}
 		return nil
 	})
@@ -100,7 +101,7 @@ func collectDebugFiles(ctx context.Context, a *admin.Client) (files map[string][
 func writeArchive(file string, files map[string][]byte) error {
 	f, err := os.OpenFile(file, os.O_WRONLY|os.O_CREATE|os.O_EXCL, 0o600)
 	if err != nil {
-		return UsageError(fmt.Errorf("write the archive: %w", err))
+		return cmdkit.UsageError(fmt.Errorf("write the archive: %w", err))
 	}
 
 	zip := gzip.NewWriter(f)

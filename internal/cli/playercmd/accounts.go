@@ -1,4 +1,4 @@
-package cli
+package playercmd
 
 import (
 	"errors"
@@ -9,37 +9,38 @@ import (
 	"github.com/spf13/cobra"
 
 	"gamed/internal/admin"
+	"gamed/internal/cli/cmdkit"
 )
 
-func newAccount(e *Env) *cobra.Command {
+func NewAccount(e *cmdkit.Process) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "account PLAYER",
 		Short: "Show whether a player is banned, erased, or a guest linked to an account",
 		Long: `The player need not be online. For a guest who is linked to an account, PLAYER is the guest's name or the account's.
 It needs the role operator or backend, and is logged.`,
-		Args: ArgsFromUsage,
+		Args: cmdkit.ArgsFromUsage,
 	}
-	return queryCommand(e, cmd, admin.GetAccount.Call, printAccount)
+	return cmdkit.QueryCommand(e, cmd, admin.GetAccount.Call, printAccount)
 }
 
 func printAccount(out io.Writer, a admin.Account) {
-	rows := []string{FormatRow("status\t%s", a.Status)}
+	rows := []string{cmdkit.FormatRow("status\t%s", a.Status)}
 	if a.Account != "" {
-		rows = append(rows, FormatRow("account\t%s", a.Account))
+		rows = append(rows, cmdkit.FormatRow("account\t%s", a.Account))
 	}
 	if !a.ErasedAt.IsZero() {
-		rows = append(rows, FormatRow("erased at\t%s", a.ErasedAt.Format(time.RFC3339)))
+		rows = append(rows, cmdkit.FormatRow("erased at\t%s", a.ErasedAt.Format(time.RFC3339)))
 	}
 	if a.Ban != nil {
-		rows = append(rows, FormatRow("banned\t%s", a.Ban.Reason))
+		rows = append(rows, cmdkit.FormatRow("banned\t%s", a.Ban.Reason))
 	}
 	if a.Ban != nil && !a.Ban.Until.IsZero() {
-		rows = append(rows, FormatRow("until\t%s", a.Ban.Until.Format(time.RFC3339)))
+		rows = append(rows, cmdkit.FormatRow("until\t%s", a.Ban.Until.Format(time.RFC3339)))
 	}
-	PrintColumns(out, FormatRow("player\t%s", a.Player), rows)
+	cmdkit.PrintColumns(out, cmdkit.FormatRow("player\t%s", a.Player), rows)
 }
 
-func newLink(e *Env) *cobra.Command {
+func NewLink(e *cmdkit.Process) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "link GUEST_TOKEN ACCOUNT_TOKEN",
 		Short: "Link a guest to an account",
@@ -52,20 +53,20 @@ It needs the role operator or backend, and is logged.`,
 		Args:    cobra.ExactArgs(2),
 	}
 
-	a := addAdminClient(cmd, e)
-	out := AddOutput(cmd)
-	cmd.RunE = Action(func(cmd *cobra.Command, args []string) error {
+	a := cmdkit.AddAdminClient(cmd, e)
+	out := cmdkit.AddOutput(cmd)
+	cmd.RunE = cmdkit.Action(func(cmd *cobra.Command, args []string) error {
 		account, err := admin.LinkGuest.Call(cmd.Context(), a, admin.LinkRequest{Body: admin.Link{Guest: args[0], Account: args[1]}})
 		if err != nil {
 			return err
 		}
-		return out.printJSONOrText(e.Stdout, account, func(w io.Writer) { printAccount(w, account) })
+		return out.PrintJSONOrText(e.Stdout, account, func(w io.Writer) { printAccount(w, account) })
 	})
 	return cmd
 }
 
-func newErase(e *Env) *cobra.Command {
-	return postCommand(e, "erase PLAYER", "Delete a player permanently",
+func NewErase(e *cmdkit.Process) *cobra.Command {
+	return cmdkit.PostCommand(e, "erase PLAYER", "Delete a player permanently",
 		`Ends the player's session, waits for open transfers, runs OnClose in each game, and deletes the state from memory, copies and store.
 Messages to the player then get not_found, and only a token that is issued later can log in. A ban stays. Backups do not change.
 
@@ -74,7 +75,7 @@ and is logged.`,
 		admin.ErasePlayer)
 }
 
-func newBan(e *Env) *cobra.Command {
+func NewBan(e *cmdkit.Process) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "ban PLAYER",
 		Short: "Prevent a player from logging in, with any token",
@@ -83,7 +84,7 @@ The ban replaces an earlier one, and survives erase and link. It cannot keep som
 It needs the role operator or backend, and is logged.`,
 		Example: `  gamed ban ann --reason insults --for 72h
   gamed ban ann --undo`,
-		Args: ArgsFromUsage,
+		Args: cmdkit.ArgsFromUsage,
 	}
 
 	reason := cmd.Flags().String("reason", "you are banned", "the `TEXT` that the player sees, up to 200 bytes")
@@ -91,9 +92,9 @@ It needs the role operator or backend, and is logged.`,
 	isUndo := cmd.Flags().Bool("undo", false, "lift the ban")
 	cmd.MarkFlagsMutuallyExclusive("undo", "reason")
 	cmd.MarkFlagsMutuallyExclusive("undo", "for")
-	a := addAdminClient(cmd, e)
-	out := AddOutput(cmd)
-	cmd.RunE = Action(func(cmd *cobra.Command, args []string) (err error) {
+	a := cmdkit.AddAdminClient(cmd, e)
+	out := cmdkit.AddOutput(cmd)
+	cmd.RunE = cmdkit.Action(func(cmd *cobra.Command, args []string) (err error) {
 		state := "banned"
 		switch {
 		case *isUndo:
@@ -103,7 +104,7 @@ It needs the role operator or backend, and is logged.`,
 			ban := admin.Ban{Reason: *reason, Until: time.Now().Add(*duration)}
 			err = admin.BanPlayer.Call(cmd.Context(), a, admin.BanRequest{Player: args[0], Body: ban})
 		case cmd.Flags().Changed("for"):
-			err = UsageError(errors.New("--for must be positive: leave it out for a permanent ban"))
+			err = cmdkit.UsageError(errors.New("--for must be positive: leave it out for a permanent ban"))
 		default:
 			err = admin.BanPlayer.Call(cmd.Context(), a, admin.BanRequest{Player: args[0], Body: admin.Ban{Reason: *reason}})
 		}
@@ -111,7 +112,7 @@ It needs the role operator or backend, and is logged.`,
 			return err
 		}
 
-		return out.printJSONOrText(e.Stdout, map[string]any{"player": args[0], "banned": !*isUndo}, func(w io.Writer) {
+		return out.PrintJSONOrText(e.Stdout, map[string]any{"player": args[0], "banned": !*isUndo}, func(w io.Writer) {
 			fmt.Fprintf(w, "%s is %s.\n", args[0], state)
 		})
 	})

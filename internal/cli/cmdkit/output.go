@@ -1,7 +1,8 @@
-package cli
+package cmdkit
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -34,7 +35,7 @@ func AddOutput(cmd *cobra.Command, extraFormats ...string) *Output {
 	o := &Output{formats: append([]string{"text", "json"}, extraFormats...)}
 	cmd.Flags().StringVarP(&o.Format, "output", "o", "text", "output format: `"+strings.Join(o.formats, "|")+"`")
 	_ = cmd.RegisterFlagCompletionFunc("output", cobra.FixedCompletions(o.formats, cobra.ShellCompDirectiveNoFileComp))
-	addPreRunCheck(cmd, func() error {
+	AddPreRunCheck(cmd, func() error {
 		if !slices.Contains(o.formats, o.Format) {
 			return UsageError(fmt.Errorf("--output %q: want %s", o.Format, strings.Join(o.formats, " or ")))
 		}
@@ -43,14 +44,14 @@ func AddOutput(cmd *cobra.Command, extraFormats ...string) *Output {
 	return o
 }
 
-// printJSONOrText writes v as JSON, or calls writeText to write it as text.
-func (o *Output) printJSONOrText(w io.Writer, v any, writeText func(io.Writer)) error {
+// PrintJSONOrText writes v as JSON, or calls writeText to write it as text.
+func (o *Output) PrintJSONOrText(w io.Writer, v any, writeText func(io.Writer)) error {
 	if o.Format == "json" {
 		return PrintJSON(w, v)
 	}
 	var page bytes.Buffer // one write, so that a terminal does not flicker
 	writeText(&page)
-	_, err := page.WriteTo(PlainWriter{w})
+	_, err := page.WriteTo(PlainWriter{Writer: w})
 	return err
 }
 
@@ -61,7 +62,7 @@ func PrintJSON(w io.Writer, v any) error {
 	enc.SetEscapeHTML(false)
 	err := enc.Encode(v)
 	if err == nil {
-		_, err = w.Write(escapeJSON(b.Bytes()))
+		_, err = w.Write(EscapeJSON(b.Bytes()))
 	}
 	if err != nil {
 		return fmt.Errorf("write answer: %w", err)
@@ -73,16 +74,16 @@ func PrintJSON(w io.Writer, v any) error {
 // versions. Control characters in them could move the cursor, change the window's title, and on some terminals even type commands. So they
 // are removed.
 
-// isTerminalControl reports whether a terminal may act on a character instead of showing it. That includes characters that change the
+// IsTerminalControl reports whether a terminal may act on a character instead of showing it. That includes characters that change the
 // direction of writing, because they make one text look like another.
-func isTerminalControl(r rune) bool {
+func IsTerminalControl(r rune) bool {
 	return unicode.IsControl(r) || unicode.Is(unicode.Bidi_Control, r) || r == '\u2028' || r == '\u2029'
 }
 
 // Printable replaces control characters by spaces, so that a text is harmless for a terminal and stays in its line.
 func Printable(s string) string {
 	return strings.Map(func(r rune) rune {
-		if isTerminalControl(r) {
+		if IsTerminalControl(r) {
 			return ' '
 		}
 		return r
@@ -104,7 +105,7 @@ type PlainWriter struct{ io.Writer }
 
 func (w PlainWriter) Write(b []byte) (int, error) {
 	clean := bytes.Map(func(r rune) rune {
-		if r != '\n' && r != '\t' && isTerminalControl(r) {
+		if r != '\n' && r != '\t' && IsTerminalControl(r) {
 			return ' '
 		}
 		return r
@@ -115,16 +116,16 @@ func (w PlainWriter) Write(b []byte) (int, error) {
 	return len(b), nil
 }
 
-// escapeJSON escapes the control characters that JSON allows in strings. For a program the JSON stays the same, and for a terminal it is
+// EscapeJSON escapes the control characters that JSON allows in strings. For a program the JSON stays the same, and for a terminal it is
 // harmless.
-func escapeJSON(b []byte) []byte {
-	if !bytes.ContainsFunc(b, func(r rune) bool { return r != '\n' && isTerminalControl(r) }) {
+func EscapeJSON(b []byte) []byte {
+	if !bytes.ContainsFunc(b, func(r rune) bool { return r != '\n' && IsTerminalControl(r) }) {
 		return b
 	}
 
 	var out []byte
 	for _, r := range string(b) {
-		if r != '\n' && isTerminalControl(r) {
+		if r != '\n' && IsTerminalControl(r) {
 			out = fmt.Appendf(out, "\\u%04x", r)
 			continue
 		}
@@ -144,7 +145,7 @@ func PrintColumns(w io.Writer, heading string, rows []string) {
 }
 
 // runOrWatch calls render once, or with --watch repeatedly until the first signal. A terminal is cleared before each call.
-func runOrWatch(ctx context.Context, e *Env, o *Output, interval time.Duration, render func(out io.Writer) error) error {
+func runOrWatch(ctx context.Context, e *Process, o *Output, interval time.Duration, render func(out io.Writer) error) error {
 	if interval == 0 {
 		return render(e.Stdout)
 	}
@@ -155,7 +156,7 @@ func runOrWatch(ctx context.Context, e *Env, o *Output, interval time.Duration, 
 	for {
 		var page strings.Builder
 		if o.Format == "text" && logging.IsTerminal(e.Stdout) {
-			page.WriteString(clearScreen)
+			page.WriteString(ClearScreen)
 		}
 		if err := render(&page); errors.Is(err, ErrInterrupted) {
 			return nil
@@ -171,22 +172,23 @@ func runOrWatch(ctx context.Context, e *Env, o *Output, interval time.Duration, 
 	}
 }
 
-// queryFunc queries a node. arg is the argument of the command, if it has one.
-type queryFunc[T any] func(ctx context.Context, a *admin.Client, arg string) (T, error)
+// QueryFunc queries a node. arg is the argument of the command, if it has one.
+type QueryFunc[T any] func(ctx context.Context, a *admin.Client, arg string) (T, error)
 
-// withoutArgument returns the query of a command that has no argument.
-func withoutArgument[T any](op admin.Operation[admin.None, T]) queryFunc[T] {
+// WithoutArgument returns the query of a command that has no argument.
+func WithoutArgument[T any](op admin.Operation[admin.None, T]) QueryFunc[T] {
 	return func(ctx context.Context, a *admin.Client, _ string) (T, error) { return op.Call(ctx, a, admin.None{}) }
 }
 
-// queryCommand makes cmd a command that queries a node and shows the response, with the flags --admin, --output and --watch.
-func queryCommand[T any](e *Env, cmd *cobra.Command, query queryFunc[T], writeText func(io.Writer, T)) *cobra.Command {
-	return checkCommand(e, cmd, query, writeText, func(T) bool { return false })
+// QueryCommand makes cmd a command that queries a node and shows the response, with the flags --admin, --output and --watch.
+func QueryCommand[T any](e *Process, cmd *cobra.Command, query QueryFunc[T], writeText func(io.Writer, T)) *cobra.Command {
+	return CheckCommand(e, cmd, query, writeText, func(T) bool { return false })
 }
 
-// checkCommand is like queryCommand, but the exit code is 1 if the last response was bad.
-func checkCommand[T any](e *Env, cmd *cobra.Command, query queryFunc[T], writeText func(io.Writer, T), isBad func(T) bool) *cobra.Command {
-	a := addAdminClient(cmd, e)
+// CheckCommand is like QueryCommand, but the exit code is 1 if the last response was bad.
+func CheckCommand[T any](e *Process, cmd *cobra.Command, query QueryFunc[T], writeText func(io.Writer, T),
+	isBad func(T) bool) *cobra.Command {
+	a := AddAdminClient(cmd, e)
 	o := AddOutput(cmd)
 	every := cmd.Flags().DurationP("watch", "w", 0, "refresh every `TIME` (without a value: 2s) until interrupted")
 	cmd.Flags().Lookup("watch").NoOptDefVal = "2s"
@@ -199,7 +201,7 @@ func checkCommand[T any](e *Env, cmd *cobra.Command, query queryFunc[T], writeTe
 				return err
 			}
 			wasBad = isBad(v)
-			return o.printJSONOrText(out, v, func(out io.Writer) { writeText(out, v) })
+			return o.PrintJSONOrText(out, v, func(out io.Writer) { writeText(out, v) })
 		})
 		if err == nil && wasBad {
 			return ProblemError(nil)
@@ -209,13 +211,19 @@ func checkCommand[T any](e *Env, cmd *cobra.Command, query queryFunc[T], writeTe
 	return cmd
 }
 
-const clearScreen = "\x1b[H\x1b[2J"
+// ClearScreen is the escape sequence that clears a terminal.
+const ClearScreen = "\x1b[H\x1b[2J"
 
-// isClosedTerminal reports whether w is a terminal that has been closed. A program that was started in it should then exit too.
-func isClosedTerminal(w any) bool {
+// IsClosedTerminal reports whether w is a terminal that has been closed. A program that was started in it should then exit too.
+func IsClosedTerminal(w any) bool {
 	if !logging.IsTerminal(w) {
 		return false
 	}
 	_, err := w.(*os.File).Write(nil)
 	return errors.Is(err, syscall.EIO)
+}
+
+// FormatNodes formats names of nodes. If there are none, it says so, because an empty cell would look like a mistake.
+func FormatNodes(nodes ...string) string {
+	return cmp.Or(strings.Join(nodes, " "), "(nobody)")
 }

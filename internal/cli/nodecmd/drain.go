@@ -1,4 +1,4 @@
-package cli
+package nodecmd
 
 import (
 	"context"
@@ -10,10 +10,11 @@ import (
 	"github.com/spf13/cobra"
 
 	"gamed/internal/admin"
+	"gamed/internal/cli/cmdkit"
 	"gamed/internal/wait"
 )
 
-func newDrain(e *Env) *cobra.Command {
+func NewDrain(e *cmdkit.Process) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "drain NODE",
 		Short: "Move all partitions and players off a node",
@@ -22,11 +23,11 @@ keeps running, and remains a member. Waits and shows progress; exit code 1 when 
 gamed undrain reverses it. A restart needs no drain: SIGTERM is enough. To remove a node, use gamed decommission.`,
 		Example: `  gamed drain gamed-2
   gamed undrain gamed-2`,
-		Args: ArgsFromUsage,
+		Args: cmdkit.ArgsFromUsage,
 	}
 
-	a := addAdminClient(cmd, e)
-	o := AddOutput(cmd)
+	a := cmdkit.AddAdminClient(cmd, e)
+	o := cmdkit.AddOutput(cmd)
 	timeout := cmd.Flags().Duration("timeout", 2*time.Minute, "how long to wait")
 	cmd.RunE = e.Interruptible(func(ctx context.Context, args []string) error {
 		return drainAndWait(ctx, e, a, o, args[0], *timeout)
@@ -43,7 +44,7 @@ type drainProgress struct {
 	Done       bool    `json:"done"`
 }
 
-func drainAndWait(ctx context.Context, e *Env, a *admin.Client, o *Output, node string, timeout time.Duration) error {
+func drainAndWait(ctx context.Context, e *cmdkit.Process, a *admin.Client, o *cmdkit.Output, node string, timeout time.Duration) error {
 	if err := admin.DrainNode.Call(ctx, a, node); err != nil {
 		return err
 	}
@@ -53,7 +54,7 @@ func drainAndWait(ctx context.Context, e *Env, a *admin.Client, o *Output, node 
 	for {
 		members, err := admin.ListMembers.Call(ctx, a, admin.None{})
 		if ctx.Err() != nil {
-			return ProblemError(fmt.Errorf("interrupted: the drain of %s continues", node))
+			return cmdkit.ProblemError(fmt.Errorf("interrupted: the drain of %s continues", node))
 		} else if err != nil {
 			return err
 		}
@@ -68,14 +69,14 @@ func drainAndWait(ctx context.Context, e *Env, a *admin.Client, o *Output, node 
 		}
 
 		if p.Done || p.Partitions != last.Partitions || p.Players != last.Players {
-			if err := o.printJSONOrText(e.Stdout, p, p.print); err != nil || p.Done {
+			if err := o.PrintJSONOrText(e.Stdout, p, p.print); err != nil || p.Done {
 				return err
 			}
 			last = p
 		}
 
 		if time.Since(start) > timeout {
-			return ProblemError(fmt.Errorf("%s still has %d partitions and %d players after %v: the drain continues; "+
+			return cmdkit.ProblemError(fmt.Errorf("%s still has %d partitions and %d players after %v: the drain continues; "+
 				"follow it with gamed members", node,
 				p.Partitions, p.Players, timeout))
 		}
@@ -91,8 +92,8 @@ func (p drainProgress) print(out io.Writer) {
 	}
 }
 
-func newUndrain(e *Env) *cobra.Command {
-	return postCommand(e, "undrain NODE", "Let a drained node take partitions and players again",
+func NewUndrain(e *cmdkit.Process) *cobra.Command {
+	return cmdkit.PostCommand(e, "undrain NODE", "Let a drained node take partitions and players again",
 		`Undoes gamed drain, whether that has finished or not. Players who were redirected stay where they are.
 It is rejected for a node that is stopping or decommissioned.`,
 		admin.UndrainNode)

@@ -1,0 +1,2 @@
+// Package clustercmd has the commands that inspect and change a cluster as a whole, through the admin API.
+package clustercmd
