@@ -6,7 +6,7 @@ usage() {
 	cat <<'END'
 Usage: ./cluster.sh COMMAND
 
-  check [--limits]            check the cluster's health. Any other command of the server works too: members, top, drain NODE, token PLAYER
+  check [--limits]            check the cluster's health. Any other command of the server works too: node list, player show NAME
   scale 5|3                   add two nodes, or move their state to the others and remove them
   upgrade [IMAGE]             build this directory, or take IMAGE, and replace one node after the other. If a node fails, all roll back
   rollback                    go back to the image before the last upgrade, also after an interrupted one

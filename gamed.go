@@ -72,7 +72,7 @@ type Identity struct {
 	Player string // 1 to 64 of A-Z a-z 0-9 _ . -
 	Role   string // for game.Role; "": none; "*": all; "guest": only the events in game.Game.Guests
 
-	// IssuedAt is when the token was issued. After "gamed revoke", only tokens issued later are valid, and the zero value is rejected.
+	// IssuedAt is when the token was issued. After "gamed player revoke", only tokens issued later are valid, and the zero value is rejected.
 	IssuedAt time.Time
 }
 

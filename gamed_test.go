@@ -154,7 +154,7 @@ func TestNew_RejectsInvalidOptions(t *testing.T) {
 func TestMainWith(t *testing.T) {
 	for args, want := range map[string]string{
 		"greet --loud ann": "hello [--loud ann]\n",
-		"--help":           "\n  arcade members ",
+		"node --help":      "\n  arcade node list\n",
 		"gret":             "arcade: unknown command \"gret\"; did you mean arcade greet?",
 		"demo":             "unknown command",
 	} {

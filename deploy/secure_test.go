@@ -144,11 +144,11 @@ func (s *secureStack) all(want int) func() error {
 func (s *secureStack) testMembers(t *testing.T) {
 	s.await(30*time.Second, "every node to see three live members", s.all(3))
 	if out, err := s.host("members", "--admin", s.admin[0]); err == nil || !strings.Contains(out, "GAMED_ADMIN_TOKEN_FILE") {
-		t.Errorf("gamed members without a token = %v, %q; want an error that names GAMED_ADMIN_TOKEN_FILE", err, out)
+		t.Errorf("gamed node list without a token = %v, %q; want an error that names GAMED_ADMIN_TOKEN_FILE", err, out)
 	}
 	if out, err := s.host("drain", "gamed-2", "--admin", s.admin[0], "--admin-token-file", s.file("viewer.token")); err == nil ||
 		!strings.Contains(out, "operator") {
-		t.Errorf("gamed drain as a viewer = %v, %q; want an error that names the operator role", err, out)
+		t.Errorf("gamed node drain as a viewer = %v, %q; want an error that names the operator role", err, out)
 	}
 }
 

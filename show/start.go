@@ -274,7 +274,7 @@ func (t *showTarget) openShowOnLocalNode(ctx context.Context, out io.Writer, sho
 	token, err := t.mintHostToken(pageHost)
 	if err = errors.Join(err, t.printPageLinks(out, token)); err == nil {
 		fmt.Fprintf(out, "The console is at http://%s. Ctrl-C stops the node; %s keeps the show.\n", addrs.Admin, t.dataDir)
-		fmt.Fprintf(out, "If the host's link leaks: gamed revoke %s --admin %s, and start this command again.\n", pageHost, addrs.Admin)
+		fmt.Fprintf(out, "If the host's link leaks: gamed player revoke %s --admin %s, and start this command again.\n", pageHost, addrs.Admin)
 	}
 	return err
 }

@@ -57,8 +57,8 @@ try_backup() (
 	await 20 grep -q '"admin"' "$dir/ready" || exit
 	admin=$(grep -o '"admin":"[^"]*' "$dir/ready" | cut -d'"' -f4)
 	# gamed load also logs in a player "first-…", who has no account.
-	player=$(bin/gamed players --cursor saver --limit 1 -o json | grep -o '"player": *"[^"]*' | cut -d'"' -f4)
-	await 20 bin/gamed check --admin "$admin" && await 20 bin/gamed state "$player" bank: --admin "$admin"
+	player=$(bin/gamed player list --cursor saver --limit 1 -o json | grep -o '"player": *"[^"]*' | cut -d'"' -f4)
+	await 20 bin/gamed check --admin "$admin" && await 20 bin/gamed player state "$player" bank: --admin "$admin"
 )
 
 # during COMMAND [FLAG…] lets players play while a command runs.
@@ -71,7 +71,7 @@ during() {
 	wait $pid || :
 	grep -q '^verdict.*exact' "$report" && return $status
 }
-playing() { (($(bin/gamed top -o json | grep -o '"connections":[0-9]*' | tail -n +2 | awk -F: '{n += $2} END {print n + 0}') >= players)); }
+playing() { (($(bin/gamed cluster top -o json | grep -o '"connections":[0-9]*' | tail -n +2 | awk -F: '{n += $2} END {print n + 0}') >= players)); }
 
 # await SECONDS COMMAND… repeats a command until it succeeds. If it never does, await prints what it said last.
 await() {

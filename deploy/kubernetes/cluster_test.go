@@ -149,7 +149,7 @@ func TestPlayer_SurvivesScalingAndRenewal(t *testing.T) {
 
 	said, err := k.runGamed("decommission", "gamed-3")
 	if err != nil {
-		t.Fatalf("gamed decommission: %v\n%s", err, said)
+		t.Fatalf("gamed node decommission: %v\n%s", err, said)
 	}
 	must(t, fourth.Process.Signal(syscall.SIGTERM))
 	must(t, fourth.Wait())

@@ -15,7 +15,7 @@
 #
 # Fewer nodes, one at a time from the highest number. A pod that only ends stays a member, and the cluster waits for it:
 #
-#   gamed decommission gamed-4 && kubectl scale statefulset gamed --replicas=4 && kubectl delete pvc data-gamed-4
+#   gamed node decommission gamed-4 && kubectl scale statefulset gamed --replicas=4 && kubectl delete pvc data-gamed-4
 apiVersion: v1
 kind: Service
 metadata:

@@ -1,4 +1,4 @@
-# /etc/gamed/gamed.yaml. `gamed config --config FILE` checks it, `gamed serve --help` explains every setting.
+# /etc/gamed/gamed.yaml. `gamed node config --config FILE` checks it, `gamed serve --help` explains every setting.
 cluster: production
 # All nodes can use the same list; a node skips itself.
 join: [10.0.0.1:7302, 10.0.0.2:7302, 10.0.0.3:7302]

@@ -82,8 +82,8 @@ paths:
   /api/v1/deadletters/{id}/drop:
     post:
       operationId: DropLetter
-      summary: Delete a dead letter, or reject a waiting message.
-      description: It needs the role admin, and is logged.
+      summary: Delete a dead letter.
+      description: "Deletes a dead letter permanently. If it carries a payment, that money is lost. A message that waits for an upgrade is rejected instead: it returns to its sender's handler, or becomes a dead letter. It needs the role admin, and is logged."
       parameters:
       - name: id
         in: path
@@ -104,7 +104,7 @@ paths:
     post:
       operationId: RetryLetter
       summary: Retry a dead letter.
-      description: It needs the role operator, and is logged.
+      description: If the receiver rejects it again, it is listed with a new id. It needs the role operator, and is logged.
       parameters:
       - name: id
         in: path
@@ -157,8 +157,8 @@ paths:
   /api/v1/entities/{id}/release:
     post:
       operationId: Release
-      summary: Release a room's or player's handlers that were quarantined for crashing a node.
-      description: 404 if there are none. It needs the role operator, and is logged.
+      summary: Let a quarantined handler run again.
+      description: A handler that has killed a node is quarantined, and gamed check names it. A new build releases it automatically, as soon as all nodes run that build and none is missing. Release it by hand if the cause was outside the code, such as too little memory. If the cause is still there, another node dies. So release one room or player at a time, and run gamed check in between. It fails with "not found" (404) if no handler is quarantined. It needs the role operator, and is logged.
       parameters:
       - name: id
         in: path
@@ -534,8 +534,8 @@ paths:
   /api/v1/players/{id}/erase:
     post:
       operationId: Erase
-      summary: Run OnClose in each of a player's games, and delete the player.
-      description: Retry after a 503. An erasure that has begun continues by itself. It needs the role admin or backend, and is logged.
+      summary: Delete a player permanently.
+      description: "Ends the player's session, waits for open transfers, runs OnClose in each game, and deletes the state from memory, copies and store. Messages to the player then get not_found, and only a token that is issued later can log in. A ban stays. Backups do not change. An erasure that has begun continues after a timeout (503): retry, or see gamed player show. It needs the role admin or backend, and is logged."
       parameters:
       - name: id
         in: path
@@ -556,7 +556,7 @@ paths:
     post:
       operationId: Kick
       summary: End a player's session.
-      description: It needs the role operator, and is logged.
+      description: The player leaves all topics, and the socket gets GOAWAY kicked. The player can log in again. It needs the role operator, and is logged.
       parameters:
       - name: id
         in: path
@@ -740,8 +740,8 @@ paths:
   /api/v1/rooms/{id}/close:
     post:
       operationId: CloseRoom
-      summary: End all memberships of a room.
-      description: It needs the role operator, and is logged.
+      summary: Close a room.
+      description: "Its members leave it. Its state and timers stay, so this does not end a show: use the host's page for that. It needs the role operator, and is logged."
       parameters:
       - name: id
         in: path

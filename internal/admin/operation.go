@@ -21,6 +21,10 @@ type Spec struct {
 	Summary     string // one line, without a period
 	Description string
 
+	// Commands are the usage lines of generated commands, such as "player kick PLAYER". An operation has none if its command is written
+	// by hand, to print a table or to wait for progress.
+	Commands []string
+
 	Roles      []Role // a token needs one of these, or a role that includes one. Only the public health checks have none
 	Audit      string // the action's name in the audit log; "": not logged, which only GET may be
 	IsReadOnly bool   // a POST that changes nothing

@@ -37,7 +37,9 @@ var (
 	})
 	KickPlayer = newAction[string](Spec{
 		ID: "Kick", Route: "POST /api/v1/players/{id}/kick", Target: playerTarget, Roles: []Role{Operator}, Audit: "kick",
-		Summary: "End a player's session",
+		Commands:    []string{"player kick PLAYER"},
+		Summary:     "End a player's session",
+		Description: "The player leaves all topics, and the socket gets GOAWAY kicked. The player can log in again.",
 	})
 	BanPlayer = newAction[BanRequest](Spec{
 		ID: "Ban", Route: "POST /api/v1/players/{id}/ban", Target: playerTarget, Roles: []Role{Operator, Backend}, Audit: "ban",
@@ -66,8 +68,11 @@ var (
 	})
 	ErasePlayer = newAction[string](Spec{
 		ID: "Erase", Route: "POST /api/v1/players/{id}/erase", Target: playerTarget, Roles: []Role{Admin, Backend}, Audit: "erase",
-		Summary:     "Run OnClose in each of a player's games, and delete the player",
-		Description: "Retry after a 503. An erasure that has begun continues by itself.",
+		Commands: []string{"player erase PLAYER"},
+		Summary:  "Delete a player permanently",
+		Description: `Ends the player's session, waits for open transfers, runs OnClose in each game, and deletes the state from memory,
+copies and store. Messages to the player then get not_found, and only a token that is issued later can log in. A ban stays.
+Backups do not change. An erasure that has begun continues after a timeout (503): retry, or see gamed player show.`,
 	})
 )
 
@@ -83,7 +88,9 @@ var (
 	})
 	CloseRoom = newAction[string](Spec{
 		ID: "CloseRoom", Route: "POST /api/v1/rooms/{id}/close", Target: roomTarget, Roles: []Role{Operator}, Audit: "close",
-		Summary: "End all memberships of a room",
+		Commands:    []string{"room close TOPIC"},
+		Summary:     "Close a room",
+		Description: "Its members leave it. Its state and timers stay, so this does not end a show: use the host's page for that.",
 	})
 	Trace = newStream[string, TraceLine](Spec{
 		ID: "Trace", Route: "GET /api/v1/entities/{id}/trace", Target: entityTarget, Roles: []Role{Operator}, Audit: "trace",
@@ -91,8 +98,13 @@ var (
 	})
 	Release = newAction[string](Spec{
 		ID: "Release", Route: "POST /api/v1/entities/{id}/release", Target: entityTarget, Roles: []Role{Operator}, Audit: "release",
-		Summary:     "Release a room's or player's handlers that were quarantined for crashing a node",
-		Description: "404 if there are none.",
+		Commands: []string{"player release PLAYER", "room release TOPIC"},
+		Summary:  "Let a quarantined handler run again",
+		Description: `A handler that has killed a node is quarantined, and gamed check names it. A new build releases it automatically, as
+soon as all nodes run that build and none is missing. Release it by hand if the cause was outside the code, such as too little memory.
+
+If the cause is still there, another node dies. So release one room or player at a time, and run gamed check in between.
+It fails with "not found" (404) if no handler is quarantined.`,
 	})
 	Deliver = newOperation[DeliverRequest, Outcome](Spec{
 		ID: "Deliver", Route: "POST /api/v1/deliver",
@@ -215,11 +227,16 @@ var (
 	})
 	RetryLetter = newAction[string](Spec{
 		ID: "RetryLetter", Route: "POST /api/v1/deadletters/{id}/retry", Target: letterTarget, Roles: []Role{Operator}, Audit: "retry",
-		Summary: "Retry a dead letter",
+		Commands:    []string{"cluster deadletters retry ID"},
+		Summary:     "Retry a dead letter",
+		Description: "If the receiver rejects it again, it is listed with a new id.",
 	})
 	DropLetter = newAction[string](Spec{
 		ID: "DropLetter", Route: "POST /api/v1/deadletters/{id}/drop", Target: letterTarget, Roles: []Role{Admin}, Audit: "drop",
-		Summary: "Delete a dead letter, or reject a waiting message",
+		Commands: []string{"cluster deadletters drop ID"},
+		Summary:  "Delete a dead letter",
+		Description: `Deletes a dead letter permanently. If it carries a payment, that money is lost.
+A message that waits for an upgrade is rejected instead: it returns to its sender's handler, or becomes a dead letter.`,
 	})
 	GetBackup = declare[None, None](Spec{
 		ID: "Backup", Route: "GET /api/v1/backup", Roles: []Role{Backup}, Audit: "backup", MediaType: "application/jsonl",

@@ -84,7 +84,7 @@ func TestVerdict_ShowsEvidenceForSlowNode(t *testing.T) {
 func TestVerdict_ShowsDrainOfSlowNode(t *testing.T) {
 	for _, isAiling := range []bool{true, false} {
 		v := verdictOf(Member{Node: "a", State: "alive"}, Member{Node: "b", State: "draining", IsAiling: isAiling, Slow: "800 ms"})
-		if text := fmt.Sprint(v.Findings); !strings.Contains(text, "gamed undrain b") || !strings.Contains(text, "800 ms") {
+		if text := fmt.Sprint(v.Findings); !strings.Contains(text, "gamed node drain --undo b") || !strings.Contains(text, "800 ms") {
 			t.Errorf("IsAiling=%v: findings = %s, want the drain and the evidence", isAiling, text)
 		}
 	}
@@ -92,7 +92,7 @@ func TestVerdict_ShowsDrainOfSlowNode(t *testing.T) {
 
 func TestVerdict_ShowsProbationOfDrainingNode(t *testing.T) {
 	v := verdictOf(Member{Node: "a", State: "alive"}, Member{Node: "b", State: "draining", IsAiling: true})
-	if text := fmt.Sprint(v.Findings); !strings.Contains(text, "gamed undrain b") || !strings.Contains(text, "on probation") {
+	if text := fmt.Sprint(v.Findings); !strings.Contains(text, "gamed node drain --undo b") || !strings.Contains(text, "on probation") {
 		t.Errorf("findings = %s, want the drain and the probation", text)
 	}
 }

@@ -113,7 +113,7 @@ func NewVerdict(ready Readiness, members []Member, table Table, limits []Limit) 
 
 	for _, r := range v.Rooms {
 		if r.WaitingSeconds >= stuckSeconds {
-			addFinding(Warning, "Its players are waiting. Start the missing nodes, bridges or database; for a slow node see gamed supervision.",
+			addFinding(Warning, "Its players are waiting. Start the missing nodes, bridges or database; for a slow node see gamed node supervision.",
 				"%s (%s) is stuck: it has waited %d s for %s", r.Topic, Plural(r.Members, "member"), r.WaitingSeconds, r.WaitsFor)
 		}
 	}
@@ -280,14 +280,14 @@ func addMemberFindings(members []Member, addFinding func(Level, string, string, 
 
 		switch {
 		case m.Absence == Decommissioned:
-			addFinding(Warning, "gamed decommission "+m.Node+" shows the progress, and says when it can be switched off.",
+			addFinding(Warning, "gamed node decommission "+m.Node+" shows the progress, and says when it can be switched off.",
 				"node %s is decommissioned, and still a member", m.Node)
 		case m.State == "dead" && m.Absence != "":
 			addFinding(Warning, adviceForMissingNode(m.Node), "node %s was stopped, and is not back", m.Node)
 		case m.State == "dead": // addDeadNodesFinding handles it
 			dead = append(dead, m.Node)
 		case m.State == "draining":
-			addFinding(Warning, "It can be stopped when it has no partitions left. To use it again: gamed undrain "+m.Node,
+			addFinding(Warning, "It can be stopped when it has no partitions left. To use it again: gamed node drain --undo "+m.Node,
 				"node %s is draining", m.Node)
 			if m.Slow != "" {
 				addFinding(Warning, adviceForSlowNode, "node %s is slow: %s", m.Node, m.Slow)
@@ -313,9 +313,9 @@ func addMemberFindings(members []Member, addFinding func(Level, string, string, 
 	return alive, dead
 }
 
-// adviceForMissingNode does not name gamed forget: decommission removes a node too, and never loses state.
+// adviceForMissingNode does not name gamed node forget: decommission removes a node too, and never loses state.
 func adviceForMissingNode(node string) string {
-	return "Start it again; it rejoins automatically. If it will never come back: gamed decommission " + node
+	return "Start it again; it rejoins automatically. If it will never come back: gamed node decommission " + node
 }
 
 // addDeadNodesFinding adds one finding for all dead nodes, because after a network partition there may be many.
@@ -326,7 +326,7 @@ func addDeadNodesFinding(dead []string, addFinding func(Level, string, string, .
 		addFinding(Warning, adviceForMissingNode(dead[0]), "node %s is dead", dead[0])
 	default:
 		addFinding(Warning, "Start them again; they rejoin automatically. "+
-			"Remove one that will never come back with gamed decommission NODE.",
+			"Remove one that will never come back with gamed node decommission NODE.",
 			"nodes %s are dead", strings.Join(dead, ", "))
 	}
 }
@@ -357,7 +357,7 @@ func addTableFindings(members []Member, table Table, alive int, addFinding func(
 	}
 
 	if unowned > 0 {
-		addFinding(Critical, "They are served again when a node that has their state is back. Only if its disk is lost: gamed forget NODE. "+
+		addFinding(Critical, "They are served again when a node that has their state is back. Only if its disk is lost: gamed node forget NODE. "+
 			"Without a database, their accounts and rooms are then lost, or go back to an older state.",
 			"%s without an owner", Plural(unowned, "partition"))
 	}

@@ -285,8 +285,8 @@ func (r *Room) handleSilentFollowers(c *part.Context, n *pendingSum) {
 	}
 }
 
-// isUnreachable reports whether the named child of this room is a remote cluster whose connecting process (gamed bridge) is out of contact,
-// or a sub-room that no node runs. A child that is merely slow is reachable.
+// isUnreachable reports whether the named child of this room is a remote cluster whose connecting process (gamed room bridge) is out of
+// contact, or a sub-room that no node runs. A child that is merely slow is reachable.
 func (r *Room) isUnreachable(c *part.Context, name string) bool {
 	if p := r.Followers[name]; p.Origin != 0 {
 		return !describeIsland(name, p).IsConnected(c.At)

@@ -43,8 +43,8 @@ player, so it needs a token for each. Give every bridge its own player name. A t
 
 An island trusts its bridge: it pays its players the prizes that the bridge reports from the hub. So limit the tokens with --topic
 and --max-prize. A stolen token is then valid for one show, up to that prize.`,
-		Example: `  gamed bridge trivia:friday..8 --hub-addr 10.0.0.1:7300,10.0.0.2:7300 --addr 10.1.0.1:7300,10.1.0.2:7300 --admin 127.0.0.1:7304
-  gamed bridge trivia:friday..8 --hub-addr hub:443 --hub-tls --hub-token-file hub.token --addr east:443 --tls --token-file east.token`,
+		Example: `  gamed room bridge trivia:friday..8 --hub-addr 10.0.0.1:7300,10.0.0.2:7300 --addr 10.1.0.1:7300 --admin 127.0.0.1:7304
+  gamed room bridge trivia:friday..8 --hub-addr hub:443 --hub-tls --hub-token-file hub.token --addr east:443 --tls --token-file east.token`,
 		Args: cmdkit.ArgsFromUsage,
 	}
 
@@ -206,6 +206,6 @@ func (b *Bridge) healthAndMetricsHandler() http.Handler {
 	}
 
 	mux.HandleFunc("GET /healthz", health)
-	mux.HandleFunc("GET /readyz", health) // for gamed health
+	mux.HandleFunc("GET /readyz", health) // for gamed node health
 	return mux
 }

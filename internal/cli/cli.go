@@ -1,4 +1,5 @@
-// Package cli is the command line of gamed: it parses the arguments and runs the command.
+// Package cli is the command line of gamed: it parses the arguments and runs the command. The operators' commands are in
+// playercmd, roomcmd, nodecmd and clustercmd, and what all commands share is in cmdkit.
 //
 // Results go to standard output, everything else to standard error. The exit codes are:
 //   - 0: success.
@@ -27,6 +28,7 @@ import (
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
 
+	"gamed/internal/admin"
 	"gamed/internal/cli/clustercmd"
 	"gamed/internal/cli/cmdkit"
 	"gamed/internal/cli/nodecmd"
@@ -124,7 +126,7 @@ func Run(args []string, e *Env) int {
 		}
 	}
 
-	root.SetArgs(JoinWatchArg(args))
+	root.SetArgs(expandAlias(root, JoinWatchArg(args)))
 	cmd, err := root.ExecuteContextC(ctx)
 	if err == nil {
 		return cmdkit.ExitOK
@@ -161,14 +163,9 @@ func NewRoot(e *Env) *cobra.Command {
 	p := &e.Process
 	serve := newServe(e)
 	root := &cobra.Command{
-		Use:   e.programName(),
-		Short: "A live-game server that is a cluster out of the box",
-		Long: `gamed is a live-game server that is a cluster out of the box: start it on one machine or on twenty, nothing else is needed.
-Without a command it serves: "gamed --listen 127.0.0.1:7300" is "gamed serve --listen 127.0.0.1:7300".`,
-		Example: `  gamed                                        # one node; players on 127.0.0.1:7300, console on http://127.0.0.1:7303
-  gamed --listen 127.0.0.1:7400 --mesh 127.0.0.1:7401 --gossip 127.0.0.1:7402 --admin 127.0.0.1:7403 --join 127.0.0.1:7302   # a second node
-  gamed play --addr 127.0.0.1:7300 --as ann    # play in the terminal
-  gamed members                                # the nodes of the cluster`,
+		Use:           e.programName(),
+		Short:         "A live-game server that is a cluster out of the box",
+		Long:          "A live-game server that is a cluster out of the box. Without a command, it runs a node.",
 		Args:          cmdkit.RejectUnknownCommand,
 		RunE:          serve.RunE,
 		SilenceUsage:  true,
@@ -183,28 +180,24 @@ Without a command it serves: "gamed --listen 127.0.0.1:7300" is "gamed serve --l
 	root.SetErr(e.Stderr)
 	root.SetFlagErrorFunc(withFlagSuggestion)
 	root.SetUsageTemplate(usageTemplate)
-	root.AddGroup(&cobra.Group{ID: "serve", Title: "Serve:"}, &cobra.Group{ID: "play", Title: "Play:"},
-		&cobra.Group{ID: "write", Title: "Write a game:"},
-		&cobra.Group{ID: "look", Title: "Inspect a cluster:"}, &cobra.Group{ID: "act", Title: "Change a cluster:"})
-	addToGroup(root, "serve", serve, newBridge(e), newConfig(e), newInit(e), newToken(e), newCerts(e), newBackup(e), newRestore(e),
-		newStore(e), newVersion(e))
-	addToGroup(root, "play", newPlay(e))
+
+	root.CompletionOptions.HiddenDefaultCmd = true // the last line of the help names it
+	root.SetHelpCommandGroupID("operate")          // unlisted, but without a group it would add an empty heading
+	root.AddGroup(&cobra.Group{ID: "play", Title: "Run and play:"}, &cobra.Group{ID: "write", Title: "Write a game:"},
+		&cobra.Group{ID: "setup", Title: "Set up and back up:"}, &cobra.Group{ID: "operate", Title: "Operate:"})
+	addToGroup(root, "play", serve, newPlay(e))
 	addToGroup(root, "write", newNew(e), newUpdate(e), newDev(e), newTypes(e))
-	addToGroup(root, "look", nodecmd.NewMembers(p), clustercmd.NewTable(p), clustercmd.NewLocate(p),
-		roomcmd.NewRooms(p), playercmd.NewPlayers(p), playercmd.NewPlayer(p),
-		playercmd.NewAccount(p), cmdkit.NewState(p),
-		cmdkit.NewTrace(p), clustercmd.NewEvents(p),
-		nodecmd.NewSupervision(p), clustercmd.NewDeadLetters(p), clustercmd.NewTop(p),
-		clustercmd.NewCheck(p), nodecmd.NewHealth(p), clustercmd.NewDebug(p))
-	addToGroup(root, "act", nodecmd.NewDrain(p), nodecmd.NewUndrain(p), nodecmd.NewDecommission(p), nodecmd.NewForget(p),
-		clustercmd.NewRecover(p), playercmd.NewKick(p), playercmd.NewRevoke(p),
-		playercmd.NewBan(p), playercmd.NewLink(p), playercmd.NewErase(p), roomcmd.NewClose(p),
-		cmdkit.NewRelease(p))
+	addToGroup(root, "setup", newInit(e), newToken(e), newCerts(e), newBackup(e), newRestore(e), newStore(e))
+	addToGroup(root, "operate", clustercmd.NewCheck(p), playercmd.New(p), roomcmd.New(p), nodecmd.New(p), clustercmd.New(p), newVersion(e))
+	cmdkit.Find(root, "room").AddCommand(newBridge(e))
+	cmdkit.Find(root, "node").AddCommand(newConfig(e))
+	cmdkit.AddOperations(root, p, admin.Specs())
 
 	if e.Extend != nil {
 		e.Extend(root, e)
 	}
 
+	addAliases(root)
 	renameExamples(root, e.programName())
 	return root
 }
@@ -268,7 +261,8 @@ func libraryVersion() string {
 // usageTemplate is cobra's template with one change: `gamed --help` lists the commands, and says where to find the flags instead of
 // listing forty of them.
 const usageTemplate = `Usage:
-  {{if .HasParent}}{{.UseLine}}{{else}}{{.Name}} [command] [flags]{{end}}
+  {{.UseLine}}{{if .HasAvailableSubCommands}}
+  {{.CommandPath}} COMMAND{{end}}
 {{if .HasExample}}
 Examples:
 {{.Example}}
@@ -282,5 +276,5 @@ Examples:
 Flags:
 {{.LocalFlags.FlagUsagesWrapped 120 | trimTrailingWhitespaces}}
 {{end}}{{else}}
-The flags of a node: {{.Name}} serve --help. Of a command: {{.Name}} COMMAND --help.
+More help: {{.Name}} COMMAND --help. Shell completion: {{.Name}} completion --help.
 {{end}}`

@@ -61,7 +61,7 @@ func TestTerminal_ExcludesDevNull(t *testing.T) {
 	}
 	defer null.Close()
 	if logging.IsTerminal(null) {
-		t.Error("IsTerminal(/dev/null) = true, want false: gamed top >/dev/null would never exit")
+		t.Error("IsTerminal(/dev/null) = true, want false: gamed cluster top >/dev/null would never exit")
 	}
 }
 

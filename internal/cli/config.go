@@ -16,7 +16,7 @@ import (
 	"gamed/protocol"
 )
 
-// setting is one row of `gamed config`.
+// setting is one row of `gamed node config`.
 type setting struct {
 	Key    string `json:"key"`
 	Value  any    `json:"value"`
@@ -29,8 +29,8 @@ func newConfig(e *Env) *cobra.Command {
 		Short: "Print a node's effective settings, and the source of each",
 		Long: `Reads the flags of "gamed serve", the environment and the file as serve does, validates them and prints the result.
 Secrets are redacted. With -o yaml the output can be used as --config FILE. Later sources win: default, file, environment, flag.`,
-		Example: `  GAMED_EXPECT=3 gamed config --config gamed.yaml --log-level debug
-  gamed config -o yaml > gamed.yaml`,
+		Example: `  GAMED_EXPECT=3 gamed node config --config gamed.yaml --log-level debug
+  gamed node config -o yaml > gamed.yaml`,
 		Args: cobra.NoArgs,
 	}
 

@@ -26,8 +26,8 @@ func TestDrain_Undo(t *testing.T) {
 	for range 2 { // the second drain must start from scratch
 		nodes[1].ask(t, cmdkit.ExitOK, "drain", "n0")
 		testkit.Await(t, "n0 to be drained", func() bool { return nodes[1].members(t)[0].IsEmpty })
-		if said := nodes[1].ask(t, cmdkit.ExitProblem, "check"); !strings.Contains(said, "gamed undrain n0") {
-			t.Errorf("gamed check does not suggest gamed undrain n0:\n%s", said)
+		if said := nodes[1].ask(t, cmdkit.ExitProblem, "check"); !strings.Contains(said, "gamed node drain --undo n0") {
+			t.Errorf("gamed check does not suggest gamed node drain --undo n0:\n%s", said)
 		}
 
 		nodes[1].ask(t, cmdkit.ExitOK, "undrain", "n0")
@@ -58,7 +58,7 @@ func TestDecommission_LosesNoData(t *testing.T) {
 	first.awaitWell(t)
 
 	nodes[2].kill()
-	testkit.Await(t, "gamed check to suggest decommissioning n2", func() bool { return first.says("gamed decommission n2") })
+	testkit.Await(t, "gamed check to suggest decommissioning n2", func() bool { return first.says("gamed node decommission n2") })
 	if said := first.ask(t, cmdkit.ExitOK, "decommission", "n2", "-o", "json"); !strings.Contains(said, `"done":true`) {
 		t.Errorf("decommission printed %s, want done to be true", said)
 	}

@@ -76,7 +76,7 @@ func TestOutput_EscapesControlCharacters(t *testing.T) {
 	defer node.Close()
 	for _, line := range []string{"members", "table", "table --all", "locate player/x", "players", "player x", "player none", "events",
 		"events --watch", "top --count 1",
-		"supervision", "deadletters", "check", "health", "version --admin", "kick x"} {
+		"player show x", "supervision", "deadletters", "check", "health", "version --admin", "kick x"} {
 		for _, form := range []string{"text", "json"} {
 			args := append(strings.Fields(strings.TrimSuffix(line, " --admin")), "--admin", strings.TrimPrefix(node.URL, "http://"))
 			if line != "kick x" {

@@ -54,7 +54,7 @@ second signal exits immediately. SIGHUP reloads the settings, of which --log-lev
 those are also reloaded within seconds when their files change.
 
 Each flag is also an environment variable (--log-level: GAMED_LOG_LEVEL) and a YAML key (log-level: debug) in the file named by
---config or GAMED_CONFIG. "gamed config" shows the result.`,
+--config or GAMED_CONFIG. "gamed node config" shows the result.`,
 		Example: `  gamed serve --listen 127.0.0.1:0 --admin 127.0.0.1:0
   gamed serve --node b --listen 127.0.0.1:7400 --mesh 127.0.0.1:7401 --gossip 127.0.0.1:7402 --admin 127.0.0.1:7403 --join 127.0.0.1:7302
   GAMED_JOIN=dns+gamed:7302 GAMED_EXPECT=3 GAMED_INSECURE=true gamed serve --listen 0.0.0.0 --mesh 0.0.0.0 --gossip 0.0.0.0`,

@@ -34,7 +34,7 @@ func newToken(e *Env) *cobra.Command {
 that can sign.
 
 A role is valid for every topic and any prize, unless --topic and --max-prize limit it. Limit every token that you hand out: whoever
-gets hold of it can do what it allows. gamed revoke revokes a player's tokens.
+gets hold of it can do what it allows. gamed player revoke revokes a player's tokens.
 
 With --new-key it generates a key and puts it first in the file, which is created if it does not exist. Nodes reload the file within
 seconds of a change, or on SIGHUP. EdDSA keys are asymmetric: --public FILE writes the public keys for the nodes, and the private keys

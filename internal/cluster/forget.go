@@ -56,7 +56,7 @@ func (c *Cluster) Forget(ctx context.Context, name string) error {
 	now := state()
 	dead := now == stateDead.String()
 	if now != "" && !dead && !c.isListedAsMissing(name) { // a live node may be waiting for the removal of its old member
-		return fmt.Errorf("forget %s: %w (node %s reports it as %s); gamed decommission removes it without a loss",
+		return fmt.Errorf("forget %s: %w (node %s reports it as %s); gamed node decommission removes it without a loss",
 			name, ErrLive, c.self.Name, now)
 	}
 	if !dead && !c.isListedAsMissing(name) {
@@ -67,7 +67,8 @@ func (c *Cluster) Forget(ctx context.Context, name string) error {
 	for c.isListedAsMissing(name) || state() == stateDead.String() {
 		wait.Sleep(ctx, pollInterval)
 		if ctx.Err() != nil {
-			return fmt.Errorf("forget %s: the leader has not done it yet. That needs a majority of the voters: without one, see gamed recover: %w",
+			return fmt.Errorf("forget %s: the leader has not done it yet. That needs a majority of the voters: without one, "+
+				"see gamed cluster recover: %w",
 				name, ctx.Err())
 		}
 	}

@@ -49,7 +49,7 @@ type Config struct {
 	Store            string        `key:"store" arg:"mem|files|postgres://…" default:"mem" secret:"url" doc:"where durable state is persisted; mem keeps nothing on disk"`
 	Idle             time.Duration `key:"idle" shared:"true" arg:"TIME" default:"10m" doc:"how long after its last message an idle entity is evicted from memory; entities with state are evicted only with a store"`
 	Policy           string        `key:"policy" arg:"quorum|available" default:"quorum" doc:"what a node without a majority does: serve nothing, or keep playing in memory and reject durable calls"`
-	IsIsland         bool          `key:"island" shared:"true" doc:"run as an island: a cluster that takes part in another cluster's shows (see gamed bridge). The bank game then rejects transfers to players unknown in this cluster"`
+	IsIsland         bool          `key:"island" shared:"true" doc:"run as an island: a cluster that takes part in another cluster's shows (see gamed room bridge). The bank game then rejects transfers to players unknown in this cluster"`
 	Zone             string        `key:"zone" arg:"NAME" doc:"nodes of one zone may fail together, so the holders of a partition and the voters are put into different ones"`
 	Copies           int           `key:"copies" shared:"true" arg:"N" doc:"replicas of all state in addition to the primary, 1 to 3: the state survives the loss of that many nodes at once. 0 is automatic: 1, or 2 once three nodes keep their state in --data-dir"`
 	Dispatch         string        `key:"dispatch" arg:"sharded|single|per-player" default:"sharded" doc:"how entities get goroutines: n workers, one, or one each"`

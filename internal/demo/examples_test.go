@@ -2,12 +2,14 @@ package demo
 
 import (
 	"regexp"
+	"slices"
 	"strings"
 	"testing"
 
-	"gamed/internal/cli"
-
 	"github.com/spf13/cobra"
+
+	"gamed/internal/cli"
+	"gamed/internal/cli/cmdkit"
 )
 
 // Every example in every --help can be pasted into a shell: its command exists and accepts its flags and arguments.
@@ -31,5 +33,16 @@ func TestExamplesInHelp(t *testing.T) {
 				t.Errorf("%s: %v", strings.TrimSpace(line), err)
 			}
 		}
+	}
+}
+
+func TestHelp_FitsOnAScreen(t *testing.T) {
+	const maxLines, maxColumns = 36, 100
+	var help strings.Builder
+	cli.Run([]string{"--help"}, &cli.Env{Program: Program(), Process: cmdkit.Process{Stdout: &help}})
+
+	lines := strings.Split(strings.TrimSpace(help.String()), "\n")
+	if len(lines) > maxLines || slices.ContainsFunc(lines, func(line string) bool { return len(line) > maxColumns }) {
+		t.Errorf("want at most %d lines of %d columns; put a new command into a group:\n%s", maxLines, maxColumns, help.String())
 	}
 }

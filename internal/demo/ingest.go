@@ -24,7 +24,7 @@ func newIngest(e *cli.Env) *cobra.Command {
 
 kind is clock, goal or end. seq grows within a match; old numbers are ignored. ingest logs in as a player with the role "feed", so it
 keeps working when a node dies. The port itself has no authentication.`,
-		Example: `  gamed ingest --listen 127.0.0.1:7310 --addr 127.0.0.1:7300`,
+		Example: `  gamed room ingest --listen 127.0.0.1:7310 --addr 127.0.0.1:7300`,
 		Args:    cobra.NoArgs,
 	}
 

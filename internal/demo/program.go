@@ -8,6 +8,7 @@ import (
 	"gamed/games"
 	"gamed/internal/catalog"
 	"gamed/internal/cli"
+	"gamed/internal/cli/cmdkit"
 	"gamed/show"
 )
 
@@ -19,11 +20,8 @@ func Program() cli.Program {
 }
 
 func addCommands(root *cobra.Command, e *cli.Env) {
-	root.Example = "  gamed demo                                   # see a cluster of three play, kill a node, split it\n" +
-		"  gamed show start questions.csv               # host a quiz show tonight\n" + root.Example
-	root.AddCommand(LoadTest().Command())
-	for _, cmd := range []*cobra.Command{newDemo(e), newIngest(e)} {
-		cmd.GroupID = "play"
-		root.AddCommand(cmd)
-	}
+	demo := newDemo(e)
+	demo.GroupID = "play"
+	root.AddCommand(demo, LoadTest().Command())
+	cmdkit.Find(root, "room").AddCommand(newIngest(e))
 }

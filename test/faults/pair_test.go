@@ -23,7 +23,7 @@ import (
 // that only these two had are never silently empty:
 //
 //   - A database has them.
-//   - Otherwise they are unavailable. They begin empty after gamed forget of both nodes or, without a store, when both are replaced.
+//   - Otherwise they are unavailable. They begin empty after gamed node forget of both nodes or, without a store, when both are replaced.
 func TestKill_OwnerAndCopy(t *testing.T) {
 	t.Parallel()
 	for _, name := range []string{"files forgotten", "memory forgotten", "memory replaced", "postgres read"} {
@@ -108,11 +108,11 @@ func pairDies(t *testing.T, kind, end string) {
 	}
 }
 
-// forget runs gamed forget, as soon as the cluster has noticed that the node is gone.
+// forget runs gamed node forget, as soon as the cluster has noticed that the node is gone.
 func (w *world) forget(via, node string) error {
 	return w.await(func() error {
 		if out, err := w.nodes.Command(via, "forget", "--yes", node).CombinedOutput(); err != nil {
-			return fmt.Errorf("gamed forget %s: %w: %s", node, err, out)
+			return fmt.Errorf("gamed node forget %s: %w: %s", node, err, out)
 		}
 		return nil
 	})

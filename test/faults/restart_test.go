@@ -248,14 +248,14 @@ func TestRestart_StaleNode(t *testing.T) {
 	}
 }
 
-// recover runs gamed recover on a node, as soon as the node has noticed that it has no majority.
+// recover runs gamed cluster recover on a node, as soon as the node has noticed that it has no majority.
 func (w *world) recover(node string) error {
 	return w.await(func() error {
 		out, err := w.nodes.Command(node, "recover", "--yes").CombinedOutput()
 		if err != nil {
-			return fmt.Errorf("gamed recover: %w: %s", err, out)
+			return fmt.Errorf("gamed cluster recover: %w: %s", err, out)
 		}
-		w.note("gamed recover: %s", out)
+		w.note("gamed cluster recover: %s", out)
 		return nil
 	})
 }
@@ -270,13 +270,13 @@ func TestRecover(t *testing.T) {
 			s := withStore(t, kind, 3, 0, "--copies", "2")
 			s.must(s.wake())
 			if out, err := s.nodes.Command("a", "recover", "--yes").CombinedOutput(); err == nil {
-				t.Fatalf("gamed recover succeeded on a cluster with a majority, want an error: %s", out)
+				t.Fatalf("gamed cluster recover succeeded on a cluster with a majority, want an error: %s", out)
 			}
 
 			s.must(s.cutPower("b", "c"))
 			s.must(s.side(t.Context(), []string{"a"}, false))
 			if out, err := s.nodes.Command("a", "recover").CombinedOutput(); err == nil {
-				t.Errorf("gamed recover succeeded without --yes, want an error: %s", out)
+				t.Errorf("gamed cluster recover succeeded without --yes, want an error: %s", out)
 			}
 
 			s.must(s.servesNobody("a"))

@@ -161,7 +161,7 @@ func (w *world) terminate(name string) error {
 func (w *world) decommission(name string) error {
 	w.note("%s is decommissioned", name)
 	if out, err := w.nodes.Command(name, "decommission", name).CombinedOutput(); err != nil {
-		return fmt.Errorf("gamed decommission %s: %w: %s", name, err, out)
+		return fmt.Errorf("gamed node decommission %s: %w: %s", name, err, out)
 	}
 	return w.terminate(name)
 }

@@ -331,7 +331,7 @@ func TestSupervision_CoversAllNodes(t *testing.T) {
 	w := tower(t, 3, cluster.NodesOptions{})
 	var tree admin.Supervision
 	if code := w.ask("c", &tree, "supervision"); code != 0 || len(tree.Nodes) != 3 {
-		t.Fatalf("gamed supervision = exit code %d, %+v, want 0 and 3 nodes", code, tree)
+		t.Fatalf("gamed node supervision = exit code %d, %+v, want 0 and 3 nodes", code, tree)
 	}
 
 	bad := w.watcher(w.named("bad", "a", "b", playerKey), "c")
@@ -351,13 +351,13 @@ func TestSupervision_CoversAllNodes(t *testing.T) {
 		tree.Nodes[0].Quarantined[0].Key != playerKey(bad.Player()) ||
 		tree.Nodes[0].Quarantines != 3 || tree.Nodes[0].DeadLetters != 15 ||
 		len(tree.Nodes[1].Quarantined)+len(tree.Nodes[2].Quarantined) > 0 {
-		t.Fatalf("gamed supervision = exit code %d, %+v, want 1, and only on a: 1 player, 3 quarantines, 15 dead letters", code, tree)
+		t.Fatalf("gamed node supervision = exit code %d, %+v, want 1, and only on a: 1 player, 3 quarantines, 15 dead letters", code, tree)
 	}
 
 	var letters admin.DeadLettersPage
 	w.ask("b", &letters, "deadletters")
 	if letters.Total != 15 || letters.DeadLetters[0].Node != "a" ||
 		letters.DeadLetters[0].Cause != "meant" || letters.DeadLetters[0].Quarantined == nil {
-		t.Fatalf("gamed deadletters = %+v, want 15, the first from node a with its cause and quarantine", letters)
+		t.Fatalf("gamed cluster deadletters = %+v, want 15, the first from node a with its cause and quarantine", letters)
 	}
 }

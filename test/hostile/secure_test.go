@@ -319,8 +319,8 @@ func TestSecrets_NeverInOutput(t *testing.T) {
 		t.Error("the dump has no stacks")
 	}
 
-	said["gamed config"] = v.gamed(append(append([]string{"config"}, v.cluster("a")...), v.players()...)...)
-	said["gamed config -o json"] = v.gamed(append(append([]string{"config", "-o", "json"}, v.cluster("a")...), v.players()...)...)
+	said["gamed node config"] = v.gamed(append(append([]string{"config"}, v.cluster("a")...), v.players()...)...)
+	said["gamed node config -o json"] = v.gamed(append(append([]string{"config", "-o", "json"}, v.cluster("a")...), v.players()...)...)
 	if len(secrets) < 9 || len(said["a log"]) < 1000 || len(said["b log"]) < 1000 {
 		t.Fatalf("got %d secrets and logs of %d and %d bytes, want at least 9 and 1000 each",
 			len(secrets), len(said["a log"]), len(said["b log"]))

@@ -30,7 +30,8 @@ func writeCommands(p *page) error {
 	}
 
 	p.addBlock("# Commands")
-	p.addBlock("`gamed COMMAND --help` prints the same. A server with your own games has these commands too, except `demo` and `ingest`.\n" +
+	p.addBlock("`gamed COMMAND --help` prints the same. A server with your own games has these commands too, " +
+		"except `demo` and `room ingest`.\n" +
 		"It has `show` if it adds that package.")
 	var all []*cobra.Command
 	for _, group := range root.Groups() {
@@ -100,7 +101,7 @@ func writeFlags(p *page) error {
 	p.addBlock("# The flags of a node")
 	p.addBlock("Each flag of `gamed serve` is also an environment variable, and a key in the YAML file that `--config` names:\n" +
 		"`--log-level debug`, `GAMED_LOG_LEVEL=debug` or `log-level: debug`. A flag wins over the environment, and that over the file.\n" +
-		"`gamed config` shows the outcome, and `--help` this list.")
+		"`gamed node config` shows the outcome, and `--help` this list.")
 	p.addBlock("All nodes should have the same value of a flag that is marked *shared*. `gamed check` warns if they differ.")
 
 	defaults := config.Default()

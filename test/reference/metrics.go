@@ -35,7 +35,7 @@ func writeMetrics(p *page) error {
 	p.addBlock("# Metrics")
 	p.addBlock("Each node serves these at `/metrics` of its admin port, beside Go's usual `go_` and `process_` metrics.\n" +
 		"A metric with labels may be missing until it has a value. No label is the name of a player or a room.\n" +
-		"Those under *bridge* come from `gamed bridge`.")
+		"Those under *bridge* come from `gamed room bridge`.")
 	section := ""
 	for _, m := range metrics {
 		if subsystem := strings.Split(m.name, "_")[1]; subsystem != section {

@@ -72,9 +72,9 @@ func (s *Service) diagnoseStatesAndDeliveries() (findings []admin.Finding) {
 
 	add(unreadable, admin.Critical, "saved states that this version of a game cannot read ("+example+")",
 		"They are kept as they are. Stop the upgrade, and roll back or add a game.Upgrade.")
-	add(dead, admin.Warning, "dead letters", "See gamed deadletters. Fix the cause, then retry or drop them.")
+	add(dead, admin.Warning, "dead letters", "See gamed cluster deadletters. Fix the cause, then retry or drop them.")
 	add(waiting, admin.Warning, "messages that have waited for more than an hour for another version of a game",
-		"See gamed deadletters. Finish the upgrade, or drop them.")
+		"See gamed cluster deadletters. Finish the upgrade, or drop them.")
 	return findings
 }
 
@@ -93,7 +93,7 @@ func (s *Service) askOwnerOfDeadLetter(ctx context.Context, q query[letterReques
 	key, digits, _ := strings.Cut(letterID, "@")
 	number, err := strconv.ParseUint(digits, 36, 64)
 	if err != nil {
-		return fmt.Errorf("%w: letter %q: want an id that gamed deadletters shows", admin.ErrInvalid, letterID)
+		return fmt.Errorf("%w: letter %q: want an id that gamed cluster deadletters shows", admin.ErrInvalid, letterID)
 	}
 
 	_, err = q.askOwner(ctx, s, key, letterRequest{SenderKey: key, Number: number})

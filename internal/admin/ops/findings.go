@@ -54,7 +54,7 @@ func (s *Service) diagnoseSecretsGamesAndCluster() []admin.Finding {
 	}
 	if s.router.Table().IsCutOff {
 		findings = append(findings, admin.Finding{Level: admin.Critical, Text: "it is cut off: it plays on in memory, and refuses durable calls",
-			Todo: "Start the missing voters, or repair the network. If they are permanently lost: gamed recover."})
+			Todo: "Start the missing voters, or repair the network. If they are permanently lost: gamed cluster recover."})
 	}
 	return findings
 }
@@ -67,7 +67,7 @@ func (s *Service) diagnoseMissingDisks() (findings []admin.Finding) {
 			Level: admin.Critical,
 			Text: fmt.Sprintf("%s start from files, and have waited %v for the disks of other nodes", admin.Plural(count, "partition"),
 				waited.Round(time.Second)),
-			Todo: "Start the missing nodes: they may have newer state. If one is permanently lost: gamed decommission NODE.",
+			Todo: "Start the missing nodes: they may have newer state. If one is permanently lost: gamed node decommission NODE.",
 		})
 	}
 

@@ -196,7 +196,9 @@ func (s *Service) diagnoseQuarantines() (findings []admin.Finding) {
 		}
 
 		entity, isPlayer := envelope.PlayerOf(m.Site.Entity)
+		release := "gamed player release "
 		if !isPlayer {
+			release = "gamed room release "
 			entity = envelope.TopicOf(m.Site.Entity)
 		}
 		text := fmt.Sprintf("the handler %q is quarantined in %s, because it took down node %s: %s", m.Site.Handler, entity, m.Node, m.Cause)
@@ -207,7 +209,7 @@ func (s *Service) diagnoseQuarantines() (findings []admin.Finding) {
 			text += ". It is disabled in all rooms and players"
 		}
 		findings = append(findings, admin.Finding{Level: admin.Warning, Kind: admin.KindPanics, Text: text,
-			Todo: "The state is kept. Deploy a fixed build to all nodes. If the cause was outside the code: gamed release " + entity})
+			Todo: "The state is kept. Deploy a fixed build to all nodes. If the cause was outside the code: " + release + entity})
 	}
 	return findings
 }

@@ -83,7 +83,7 @@ func (l *revocationList) withChange(r revokeRequest, now time.Time, guestTTL tim
 		}
 	}
 	if len(next.Players) > maxRevocations {
-		return nil, fmt.Errorf("%w: %d players are revoked, which is the limit: gamed revoke --undo those whose tokens have expired",
+		return nil, fmt.Errorf("%w: %d players are revoked, which is the limit: gamed player revoke --undo those whose tokens have expired",
 			admin.ErrConflict, maxRevocations)
 	}
 	return next, nil

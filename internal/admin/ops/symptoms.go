@@ -13,11 +13,12 @@ const maxNotesPerSymptomKind = 5
 
 var symptomAdvice = map[entity.SymptomKind]string{
 	entity.RefusedCasts: "Clients are not notified. If a release has added a key to this input, make the key optional.",
-	entity.Panics:       "The log and gamed deadletters have the stack. Fix the game, or roll back.",
-	entity.DroppedTicks: "The game runs slow. Make its ticks cheaper or rarer, or add CPU; see gamed top.",
-	entity.UndoneHooks:  "Their changes and effects are lost, and gamed deadletters lists them. Make the value smaller, or send it in pages.",
-	entity.Oversized:    "They do not reach other nodes. Make the value smaller, or send it in pages.",
-	entity.Lockouts:     "gamed state PLAYER lists the parts. End old ones with EndWithRoom, Close or ExpireAfter.",
+	entity.Panics:       "The log and gamed cluster deadletters have the stack. Fix the game, or roll back.",
+	entity.DroppedTicks: "The game runs slow. Make its ticks cheaper or rarer, or add CPU; see gamed cluster top.",
+	entity.UndoneHooks: "Their changes and effects are lost, and gamed cluster deadletters lists them. Make the " +
+		"value smaller, or send it in pages.",
+	entity.Oversized: "They do not reach other nodes. Make the value smaller, or send it in pages.",
+	entity.Lockouts:  "gamed player state PLAYER lists the parts. End old ones with EndWithRoom, Close or ExpireAfter.",
 }
 
 // diagnoseSymptoms turns the symptoms of bugs in games into findings. Only lost work, and a panic loop in a game without guests, are

@@ -14,6 +14,7 @@ import (
 	"gamed/internal/cli/cmdkit"
 )
 
+// NewCheck returns "gamed check".
 func NewCheck(e *cmdkit.Process) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "check",

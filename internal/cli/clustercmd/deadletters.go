@@ -13,7 +13,7 @@ import (
 	"gamed/internal/cli/cmdkit"
 )
 
-func NewDeadLetters(e *cmdkit.Process) *cobra.Command {
+func newDeadLetters(e *cmdkit.Process) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "deadletters [NODE]",
 		Short: "List messages that were rejected, wait for an upgrade, or made a handler panic",
@@ -24,23 +24,15 @@ receiver has rejected them and the sender's code did not handle the rejection: f
 another version of a game, and are retried automatically after the upgrade.
 
 The others made a handler panic, and changed nothing. Each node keeps its last 1,000 in memory; -o json has the stacks of the newest.`,
-		Example: `  gamed deadletters                             # of all nodes
-  gamed deadletters gamed-2 --limit 5 -o json   # of one, with stacks
-  gamed deadletters retry player/ann@2kq0x7     # retry one`,
+		Example: `  gamed cluster deadletters                             # of all nodes
+  gamed cluster deadletters gamed-2 --limit 5 -o json   # of one, with stacks
+  gamed cluster deadletters retry player/ann@2kq0x7     # retry one`,
 		Args: cobra.MaximumNArgs(1),
 	}
 
 	a := cmdkit.AddAdminClient(cmd, e)
 	o := cmdkit.AddOutput(cmd)
 	limit := cmd.Flags().Int("limit", 100, "rows, at most 1000")
-
-	cmd.AddCommand(
-		cmdkit.PostCommand(e, "retry ID", "Retry a dead letter", "If the receiver rejects it again, it is listed with a new id.",
-			admin.RetryLetter),
-		cmdkit.PostCommand(e, "drop ID", "Give up a letter",
-			`Deletes a dead letter permanently. If it carries a payment, that money is lost. It needs the role admin, and is logged.
-A message that waits for an upgrade is rejected instead: it returns to its sender's handler, or becomes a dead letter.`,
-			admin.DropLetter))
 
 	cmd.RunE = cmdkit.Action(func(cmd *cobra.Command, args []string) error {
 		if *limit < 1 || *limit > 1000 {

@@ -21,9 +21,7 @@ import (
 	"gamed/internal/cli/cmdkit"
 )
 
-func NewDebug(e *cmdkit.Process) *cobra.Command {
-	cmd := &cobra.Command{Use: "debug", Short: "Collect what a bug report needs", Args: cmdkit.RejectUnknownCommand,
-		RunE: cmdkit.Action(func(cmd *cobra.Command, _ []string) error { return cmd.Help() })}
+func newDebug(e *cmdkit.Process) *cobra.Command {
 	bundle := &cobra.Command{
 		Use:   "bundle [FILE]",
 		Short: "Write an archive with the state of all nodes, without secrets",
@@ -32,8 +30,8 @@ and failed messages. Writes them into one archive (default: gamed-debug-TIME.tar
 
 Keys, tokens and passwords are not in it. Names of players and rooms are: review it before you publish it. With tokens it needs the
 role admin.`,
-		Example: `  gamed debug bundle
-  gamed debug bundle /tmp/report.tar.gz --admin 10.0.0.2:7303`,
+		Example: `  gamed cluster debug bundle
+  gamed cluster debug bundle /tmp/report.tar.gz --admin 10.0.0.2:7303`,
 		Args: cobra.MaximumNArgs(1),
 	}
 
@@ -59,8 +57,7 @@ role admin.`,
 		return nil
 	})
 
-	cmd.AddCommand(bundle)
-	return cmd
+	return cmdkit.NewGroup("debug", "Collect what a bug report needs", bundle)
 }
 
 // collectDebugFiles asks all nodes for their files. If a node does not respond, its files are missing, and the others are still collected.

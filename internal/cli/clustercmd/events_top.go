@@ -13,7 +13,7 @@ import (
 	"gamed/internal/logging"
 )
 
-func NewEvents(e *cmdkit.Process) *cobra.Command {
+func newEvents(e *cmdkit.Process) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "events",
 		Short: "Show the cluster's recent events",
@@ -50,7 +50,7 @@ func printEvent(out io.Writer, ev admin.Event) {
 		cmdkit.Printable(ev.Text))
 }
 
-func NewTop(e *cmdkit.Process) *cobra.Command {
+func newTop(e *cmdkit.Process) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "top",
 		Short: "Show the cluster's load, live",

@@ -14,11 +14,11 @@ import (
 	"gamed/internal/wait"
 )
 
-// recoverTimeout is how long gamed recover waits for the new cluster. With a database, the new cluster must first wait for the old
+// recoverTimeout is how long gamed cluster recover waits for the new cluster. With a database, the new cluster must first wait for the old
 // cluster's lease on the database to expire, 15 s after its last renewal.
 const recoverTimeout = 45 * time.Second
 
-func NewRecover(e *cmdkit.Process) *cobra.Command {
+func newRecover(e *cmdkit.Process) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "recover",
 		Short: "Recover a cluster that has permanently lost its majority",
@@ -27,8 +27,8 @@ If their disks are gone, this command makes the remaining nodes continue as a ne
 
 Make sure that the other nodes are switched off, and start all nodes that you still have. A node that was given up can only come back
 with an empty data directory.`,
-		Example: `  gamed recover --admin 10.0.0.2:7303         # shows what would happen, and asks
-  gamed recover --admin 10.0.0.2:7303 --yes`,
+		Example: `  gamed cluster recover --admin 10.0.0.2:7303         # shows what would happen, and asks
+  gamed cluster recover --admin 10.0.0.2:7303 --yes`,
 		Args: cobra.NoArgs,
 	}
 
@@ -61,7 +61,7 @@ func awaitRecovery(ctx context.Context, e *cmdkit.Process, a *admin.Client) erro
 		return refusal != nil && err == nil && r.Ready
 	}
 	if !wait.Within(ctx, recoverTimeout, hasRecovered) {
-		late := fmt.Errorf("the node is not serving after %v: gamed health shows what it is waiting for", recoverTimeout)
+		late := fmt.Errorf("the node is not serving after %v: gamed node health shows what it is waiting for", recoverTimeout)
 		return cmp.Or(context.Cause(ctx), cmdkit.ProblemError(late))
 	}
 

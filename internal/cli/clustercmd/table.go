@@ -13,7 +13,7 @@ import (
 	"gamed/internal/cli/cmdkit"
 )
 
-func NewTable(e *cmdkit.Process) *cobra.Command {
+func newTable(e *cmdkit.Process) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "table",
 		Short: "Show which nodes own the partitions",
@@ -64,13 +64,13 @@ func printTable(out io.Writer, t admin.Table, showPartitions bool) {
 	cmdkit.PrintColumns(out, "NODE\tOWNS\tCOPIES\tFILLING", rows)
 }
 
-func NewLocate(e *cmdkit.Process) *cobra.Command {
+func newLocate(e *cmdkit.Process) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "locate KEY",
 		Short: "Show which node owns a player or a room",
 		Long:  "Shows partition, owner, copies and fencing token of a key. Keys are player/NAME and GAME/ID, such as trivia/friday.",
-		Example: `  gamed locate player/ann
-  gamed locate chat/lobby -o json`,
+		Example: `  gamed cluster locate player/ann
+  gamed cluster locate chat/lobby -o json`,
 		Args: cmdkit.ArgsFromUsage,
 	}
 

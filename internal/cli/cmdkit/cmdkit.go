@@ -3,6 +3,7 @@
 package cmdkit
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"io"
@@ -35,6 +36,25 @@ func (e *Process) Interruptible(f func(ctx context.Context, args []string) error
 	return Action(func(cmd *cobra.Command, args []string) error { return f(cmd.Context(), args) })
 }
 
+// NewGroup returns a command that only has subcommands. Without one it prints its help.
+func NewGroup(name, short string, commands ...*cobra.Command) *cobra.Command {
+	group := &cobra.Command{Use: name, Short: short, Args: RejectUnknownCommand,
+		RunE: Action(func(cmd *cobra.Command, _ []string) error { return cmd.Help() })}
+	group.AddCommand(commands...)
+	return group
+}
+
+// Find returns the command with exactly this path below root, or nil.
+func Find(root *cobra.Command, path ...string) *cobra.Command {
+	if cmd, rest, err := root.Find(path); err == nil && len(rest) == 0 {
+		return cmd
+	}
+	return nil
+}
+
+// ReplacedBy is the annotation of a hidden alias. Its value is the command line that the alias stands for.
+const ReplacedBy = "replaced-by"
+
 // RejectUnknownCommand rejects an argument where a command is expected.
 func RejectUnknownCommand(cmd *cobra.Command, args []string) error {
 	if len(args) == 0 {
@@ -48,7 +68,7 @@ func RejectUnknownCommand(cmd *cobra.Command, args []string) error {
 
 	hint := ""
 	if s := config.Suggest(args[0], names); s != "" {
-		hint = fmt.Sprintf("; did you mean %s %s?", cmd.CommandPath(), s)
+		hint = fmt.Sprintf("; did you mean %s %s?", cmd.CommandPath(), cmp.Or(Find(cmd, s).Annotations[ReplacedBy], s))
 	}
 	return UsageError(fmt.Errorf("unknown command %q%s (see %s --help)", args[0], hint, cmd.CommandPath()))
 }

@@ -1,17 +1,59 @@
 package cmdkit
 
 import (
+	"cmp"
+	"context"
+	"encoding/json"
+	"reflect"
+	"strings"
+
 	"github.com/spf13/cobra"
 
 	"gamed/internal/admin"
 )
 
-// PostCommand returns a command that sends one POST request.
-func PostCommand(e *Process, use, short, long string, action admin.Action[string]) *cobra.Command {
-	cmd := &cobra.Command{Use: use, Short: short, Long: long, Args: ArgsFromUsage}
-	a := AddAdminClient(cmd, e)
-	cmd.RunE = Action(func(cmd *cobra.Command, args []string) error {
-		return action.Call(cmd.Context(), a, args[0])
+// AddOperations adds the commands that operations declare in [admin.Spec.Commands]. It panics if the parent of one does not exist.
+func AddOperations(root *cobra.Command, e *Process, specs []*admin.Spec) {
+	for _, spec := range specs {
+		for _, usage := range spec.Commands {
+			words := strings.Fields(usage)
+			name := len(words) - 1 - strings.Count(spec.Route, "{")
+			Find(root, words[:name]...).AddCommand(newOperationCommand(e, spec, strings.Join(words[name:], " ")))
+		}
+	}
+}
+
+// newOperationCommand returns a command that sends one request. Its argument is the {id} of the path, and the other parameters and the
+// body are flags. It prints the response as JSON, unless that is only [admin.Done].
+func newOperationCommand(e *Process, spec *admin.Spec, use string) *cobra.Command {
+	cmd := &cobra.Command{Use: use, Short: spec.Summary, Args: ArgsFromUsage,
+		Long: cmp.Or(spec.Description, spec.Summary+".") + "\n" + spec.DescribeAccess()}
+	client := AddAdminClient(cmd, e)
+	output := AddOutput(cmd)
+
+	flags := map[string]*string{}
+	for _, p := range spec.Params() {
+		if p.In != "path" {
+			flags[p.Name] = cmd.Flags().String(strings.ToLower(p.Name), p.Default, p.Doc)
+		}
+	}
+	var body string
+	if field, ok := spec.Body(); ok {
+		cmd.Flags().StringVar(&body, "body", "", "the request as `JSON`: "+field.Tag.Get("hint"))
+	}
+
+	cmd.RunE = e.Interruptible(func(ctx context.Context, args []string) error {
+		request := admin.RawRequest{Params: map[string]string{"id": strings.Join(args, "")}, Body: []byte(body)}
+		for name, value := range flags {
+			request.Params[name] = *value
+		}
+
+		var response json.RawMessage
+		err := spec.Send(ctx, client, request, &response)
+		if err != nil || output.Format == "text" && spec.Response == reflect.TypeFor[admin.Done]() {
+			return err
+		}
+		return PrintJSON(e.Stdout, response)
 	})
 	return cmd
 }

@@ -16,7 +16,7 @@ import (
 	"gamed/internal/wait"
 )
 
-func NewDecommission(e *cmdkit.Process) *cobra.Command {
+func newDecommission(e *cmdkit.Process) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "decommission NODE",
 		Short: "Remove a node permanently, without data loss",
@@ -24,9 +24,9 @@ func NewDecommission(e *cmdkit.Process) *cobra.Command {
 the node can be switched off. The node leaves the table when its process has exited. This cannot be undone, and needs a majority of the
 voters.
 
-It works for a node that is gone too. Such a node stays a member while it has the only state of a partition: see gamed forget.
+It works for a node that is gone too. Such a node stays a member while it has the only state of a partition: see gamed node forget.
 Exit code 1 when it is not done within --timeout. The removal then continues, and the same command shows it again.`,
-		Example: `  gamed decommission gamed-4 && systemctl disable --now gamed   # on gamed-4`,
+		Example: `  gamed node decommission gamed-4 && systemctl disable --now gamed   # on gamed-4`,
 		Args:    cmdkit.ArgsFromUsage,
 	}
 
@@ -42,7 +42,7 @@ Exit code 1 when it is not done within --timeout. The removal then continues, an
 	return cmd
 }
 
-// removalProgress is one line of `gamed decommission -o json`.
+// removalProgress is one line of `gamed node decommission -o json`.
 type removalProgress struct {
 	Node       string  `json:"node"`
 	Partitions int     `json:"partitions"` // number of partitions of which the node is still the owner or a copy
@@ -107,15 +107,15 @@ func (p removalProgress) print(out io.Writer) {
 	fmt.Fprintf(out, "%6.1fs  %s\n", p.Seconds, text)
 }
 
-func NewForget(e *cmdkit.Process) *cobra.Command {
+func newForget(e *cmdkit.Process) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "forget NODE",
 		Short: "Give up a missing node, and any data that only it had",
 		Long: `The cluster stops waiting for a node whose disk is lost. A partition that only this node had restarts from the database,
 from an older state, or empty. The command first shows what would be lost, and asks for confirmation. Without a terminal it does not
-prompt, and refuses if something would be lost, unless you pass --yes. Try gamed decommission first: it never loses anything.
+prompt, and refuses if something would be lost, unless you pass --yes. Try gamed node decommission first: it never loses anything.
 
-A node that can be reached cannot be forgotten. It needs a majority of the voters: without one, see gamed recover.`,
+A node that can be reached cannot be forgotten. It needs a majority of the voters: without one, see gamed cluster recover.`,
 		Args: cmdkit.ArgsFromUsage,
 	}
 

@@ -14,28 +14,33 @@ import (
 	"gamed/internal/wait"
 )
 
-func NewDrain(e *cmdkit.Process) *cobra.Command {
+func newDrain(e *cmdkit.Process) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "drain NODE",
 		Short: "Move all partitions and players off a node",
 		Long: `Empties a node: it accepts no new players, its partitions move to the others and its players are redirected. The process
 keeps running, and remains a member. Waits and shows progress; exit code 1 when it is not empty within --timeout.
-gamed undrain reverses it. A restart needs no drain: SIGTERM is enough. To remove a node, use gamed decommission.`,
-		Example: `  gamed drain gamed-2
-  gamed undrain gamed-2`,
+After --undo, players who were redirected stay where they are. A node that is stopping or decommissioned rejects --undo.
+A restart needs no drain: SIGTERM is enough. To remove a node, use gamed node decommission.`,
+		Example: `  gamed node drain gamed-2
+  gamed node drain --undo gamed-2`,
 		Args: cmdkit.ArgsFromUsage,
 	}
 
 	a := cmdkit.AddAdminClient(cmd, e)
 	o := cmdkit.AddOutput(cmd)
 	timeout := cmd.Flags().Duration("timeout", 2*time.Minute, "how long to wait")
+	isUndo := cmd.Flags().Bool("undo", false, "let the node take partitions and players again")
 	cmd.RunE = e.Interruptible(func(ctx context.Context, args []string) error {
+		if *isUndo {
+			return admin.UndrainNode.Call(ctx, a, args[0])
+		}
 		return drainAndWait(ctx, e, a, o, args[0], *timeout)
 	})
 	return cmd
 }
 
-// drainProgress is one line of `gamed drain -o json`.
+// drainProgress is one line of `gamed node drain -o json`.
 type drainProgress struct {
 	Node       string  `json:"node"`
 	Partitions int     `json:"partitions"` // number of partitions that the node still owns
@@ -77,7 +82,7 @@ func drainAndWait(ctx context.Context, e *cmdkit.Process, a *admin.Client, o *cm
 
 		if time.Since(start) > timeout {
 			return cmdkit.ProblemError(fmt.Errorf("%s still has %d partitions and %d players after %v: the drain continues; "+
-				"follow it with gamed members", node,
+				"follow it with gamed node list", node,
 				p.Partitions, p.Players, timeout))
 		}
 		wait.Sleep(ctx, 250*time.Millisecond)
@@ -90,11 +95,4 @@ func (p drainProgress) print(out io.Writer) {
 	} else {
 		fmt.Fprintf(out, "%6.1fs  %d partitions, %d players left\n", p.Seconds, p.Partitions, p.Players)
 	}
-}
-
-func NewUndrain(e *cmdkit.Process) *cobra.Command {
-	return cmdkit.PostCommand(e, "undrain NODE", "Let a drained node take partitions and players again",
-		`Undoes gamed drain, whether that has finished or not. Players who were redirected stay where they are.
-It is rejected for a node that is stopping or decommissioned.`,
-		admin.UndrainNode)
 }

@@ -11,7 +11,7 @@ import (
 	"gamed/internal/cli/cmdkit"
 )
 
-func NewHealth(e *cmdkit.Process) *cobra.Command {
+func newHealth(e *cmdkit.Process) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "health",
 		Short: "Check that the local node accepts players (for container health checks)",

@@ -10,14 +10,14 @@ import (
 	"gamed/internal/cli/cmdkit"
 )
 
-func NewMembers(e *cmdkit.Process) *cobra.Command {
+func newList(e *cmdkit.Process) *cobra.Command {
 	cmd := &cobra.Command{
-		Use:   "members",
+		Use:   "list",
 		Short: "List the nodes of the cluster",
 		Long: "Shows every node: its state, its role in Raft, its player address, " +
 			"the round-trip time from the queried node, and its load.",
-		Example: `  gamed members --watch
-  gamed members --admin 10.0.0.2:7303 -o json`,
+		Example: `  gamed node list --watch
+  gamed node list --admin 10.0.0.2:7303 -o json`,
 		Args: cobra.NoArgs,
 	}
 	return cmdkit.QueryCommand(e, cmd, cmdkit.WithoutArgument(admin.ListMembers), printMembers)

@@ -12,7 +12,7 @@ import (
 	"gamed/internal/cli/cmdkit"
 )
 
-func NewSupervision(e *cmdkit.Process) *cobra.Command {
+func newSupervision(e *cmdkit.Process) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "supervision",
 		Short: "Show the workers of all nodes: restarts, blocking handlers, quarantined entities",
@@ -26,11 +26,11 @@ one that is blocked is shown, too:
   resting   it died too often: the node drains itself
 
 An entity that panics five times in ten seconds is quarantined for 1 s, then 2 s, 4 s, up to 5 min: its callers get unavailable.
-If one player's messages cause a room's panics, the room rejects only that player, and is not listed here. See gamed deadletters.
+If one player's messages cause a room's panics, the room rejects only that player, and is not listed here. See gamed cluster deadletters.
 With --dispatch per-player only workers that need attention are shown. Exit code 1: something needs attention.`,
-		Example: `  gamed supervision                 # the tree, once
-  gamed supervision --watch 1s      # refresh every second
-  gamed deadletters                 # which messages failed, and why`,
+		Example: `  gamed node supervision                 # the tree, once
+  gamed node supervision --watch 1s      # refresh every second
+  gamed cluster deadletters                 # which messages failed, and why`,
 		Args: cobra.NoArgs,
 	}
 

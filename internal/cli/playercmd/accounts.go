@@ -12,10 +12,11 @@ import (
 	"gamed/internal/cli/cmdkit"
 )
 
-func NewAccount(e *cmdkit.Process) *cobra.Command {
+func newAccount(e *cmdkit.Process) *cobra.Command {
 	cmd := &cobra.Command{
-		Use:   "account PLAYER",
-		Short: "Show whether a player is banned, erased, or a guest linked to an account",
+		Use:    "account PLAYER",
+		Hidden: true,
+		Short:  "Show whether a player is banned, erased, or a guest linked to an account",
 		Long: `The player need not be online. For a guest who is linked to an account, PLAYER is the guest's name or the account's.
 It needs the role operator or backend, and is logged.`,
 		Args: cmdkit.ArgsFromUsage,
@@ -24,6 +25,10 @@ It needs the role operator or backend, and is logged.`,
 }
 
 func printAccount(out io.Writer, a admin.Account) {
+	cmdkit.PrintColumns(out, cmdkit.FormatRow("player\t%s", a.Player), formatAccount(a))
+}
+
+func formatAccount(a admin.Account) []string {
 	rows := []string{cmdkit.FormatRow("status\t%s", a.Status)}
 	if a.Account != "" {
 		rows = append(rows, cmdkit.FormatRow("account\t%s", a.Account))
@@ -37,10 +42,10 @@ func printAccount(out io.Writer, a admin.Account) {
 	if a.Ban != nil && !a.Ban.Until.IsZero() {
 		rows = append(rows, cmdkit.FormatRow("until\t%s", a.Ban.Until.Format(time.RFC3339)))
 	}
-	cmdkit.PrintColumns(out, cmdkit.FormatRow("player\t%s", a.Player), rows)
+	return rows
 }
 
-func NewLink(e *cmdkit.Process) *cobra.Command {
+func newLink(e *cmdkit.Process) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "link GUEST_TOKEN ACCOUNT_TOKEN",
 		Short: "Link a guest to an account",
@@ -49,7 +54,7 @@ tokens are rejected. The account must have no state, and must never have logged 
 
 Pass the guest's token and the account's token. On a cluster without authentication, pass their player names instead.
 It needs the role operator or backend, and is logged.`,
-		Example: `  gamed link "$GUEST_TOKEN" "$ACCOUNT_TOKEN"`,
+		Example: `  gamed player link "$GUEST_TOKEN" "$ACCOUNT_TOKEN"`,
 		Args:    cobra.ExactArgs(2),
 	}
 
@@ -65,25 +70,15 @@ It needs the role operator or backend, and is logged.`,
 	return cmd
 }
 
-func NewErase(e *cmdkit.Process) *cobra.Command {
-	return cmdkit.PostCommand(e, "erase PLAYER", "Delete a player permanently",
-		`Ends the player's session, waits for open transfers, runs OnClose in each game, and deletes the state from memory, copies and store.
-Messages to the player then get not_found, and only a token that is issued later can log in. A ban stays. Backups do not change.
-
-An erasure that has begun continues after a timeout: repeat the command, or see gamed account. It needs the role admin or backend,
-and is logged.`,
-		admin.ErasePlayer)
-}
-
-func NewBan(e *cmdkit.Process) *cobra.Command {
+func newBan(e *cmdkit.Process) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "ban PLAYER",
 		Short: "Prevent a player from logging in, with any token",
 		Long: `Ends the player's session, and rejects logins with the code banned and your reason. The state stays, and payments still arrive.
 The ban replaces an earlier one, and survives erase and link. It cannot keep somebody from becoming a new guest.
 It needs the role operator or backend, and is logged.`,
-		Example: `  gamed ban ann --reason insults --for 72h
-  gamed ban ann --undo`,
+		Example: `  gamed player ban ann --reason insults --for 72h
+  gamed player ban ann --undo`,
 		Args: cmdkit.ArgsFromUsage,
 	}
 

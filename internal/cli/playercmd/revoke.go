@@ -15,7 +15,7 @@ import (
 	"gamed/protocol"
 )
 
-func NewRevoke(e *cmdkit.Process) *cobra.Command {
+func newRevoke(e *cmdkit.Process) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "revoke PLAYER | TOKEN | LINK",
 		Short: "Revoke a player's tokens, such as a leaked host link",
@@ -25,9 +25,9 @@ same show. For a linked player it covers the guest's name and the account's.
 
 The revocation is stored like a game's durable state. It lasts until --undo; that of a guest expires a day after the nodes'
 --guest-ttl. A cluster stores up to 2,000 revocations. It needs the role operator, and is logged.`,
-		Example: `  gamed revoke ann
+		Example: `  gamed player revoke ann
   gamed token --auth-key-file sign.json --role host --topic trivia:friday ann   # her new token
-  gamed revoke --list`,
+  gamed player revoke --list`,
 		Args: cobra.MaximumNArgs(1),
 	}
 
@@ -38,7 +38,7 @@ The revocation is stored like a game's durable state. It lasts until --undo; tha
 	out := cmdkit.AddOutput(cmd)
 	cmd.RunE = cmdkit.Action(func(cmd *cobra.Command, args []string) error {
 		if *wantsList == (len(args) == 1) {
-			return cmdkit.UsageError(errors.New("name a PLAYER, or use --list (see gamed revoke --help)"))
+			return cmdkit.UsageError(errors.New("name a PLAYER, or use --list (see gamed player revoke --help)"))
 		}
 		if *wantsList {
 			list, err := admin.ListRevocations.Call(cmd.Context(), a, admin.None{})

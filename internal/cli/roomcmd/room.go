@@ -11,14 +11,27 @@ import (
 	"gamed/internal/cli/cmdkit"
 )
 
-func NewRooms(e *cmdkit.Process) *cobra.Command {
+// New returns "gamed room". cmdkit.AddOperations adds its generated commands.
+func New(e *cmdkit.Process) *cobra.Command {
+	cmd := cmdkit.NewGroup("room", "List, inspect and close rooms",
+		newList(e),
+		cmdkit.NewTrace(e, "trace TOPIC", "  gamed room trace chat:lobby"),
+		cmdkit.NewState(e, "state TOPIC [KEY]", `  gamed room state duel:       # with the first 100 rows of each table and leaderboard
+  gamed room state race: ann   # with only the rows whose key is ann`))
+	cmd.Long = `A room is named by its TOPIC, which is GAME:ID.`
+	cmd.Example = `  gamed room list --filter chat:
+  gamed room state chat:lobby`
+	return cmd
+}
+
+func newList(e *cmdkit.Process) *cobra.Command {
 	cmd := &cobra.Command{
-		Use:   "rooms",
+		Use:   "list",
 		Short: "List the live rooms",
 		Long: `Lists the rooms that are running on any node, a page at a time. A room that has been idle for long may not be listed,
-but "gamed state TOPIC" still reads it.`,
-		Example: `  gamed rooms --filter duel:   # the rooms of one game
-  gamed rooms --all -o json`,
+but "gamed room state TOPIC" still reads it.`,
+		Example: `  gamed room list --filter duel:   # the rooms of one game
+  gamed room list --all -o json`,
 		Args: cobra.NoArgs,
 	}
 
@@ -40,11 +53,4 @@ but "gamed state TOPIC" still reads it.`,
 		cmdkit.PrintColumns(out, "TOPIC\tOWNER\tMEMBERS\tBYTES", rows)
 		flags.PrintFooter(out, cmd.CommandPath(), page.Cursor, page.Errors)
 	})
-}
-
-func NewClose(e *cmdkit.Process) *cobra.Command {
-	return cmdkit.PostCommand(e, "close TOPIC", "Close a room",
-		"Closes a room such as chat:lobby: its members leave it. Its state and timers stay, so this does not end a show.\n"+
-			"To end a show, use the host's page.",
-		admin.CloseRoom)
 }

@@ -171,7 +171,8 @@ func (m *Machine) whyCannotTakeDatabaseClaim() string {
 	case !c.isKnown:
 		return "waiting for the database"
 	case c.last.HasDirs:
-		return "the database belongs to another cluster of this name, whose nodes have data directories: start those, or see gamed recover. " +
+		return "the database belongs to another cluster of this name, whose nodes have data directories: start those, or " +
+			"see gamed cluster recover. " +
 			"If a restore or an import was interrupted, repeat that instead"
 	}
 

@@ -165,7 +165,7 @@ func TestStaleNode_DoesNotBlockRecovery(t *testing.T) {
 	w.never(10*time.Second, "a minority serves", w.serves)
 
 	if behind.Status().HasQuorum {
-		t.Error("HasQuorum = true on the stale node, want false so that gamed recover is accepted")
+		t.Error("HasQuorum = true on the stale node, want false so that gamed cluster recover is accepted")
 	}
 
 	w.step(behind, Recover{})

@@ -178,7 +178,7 @@ func (m *Machine) whyNotInCluster() string {
 	case m.join.wantedCluster != 0:
 		return fmt.Sprintf("waiting to be admitted to cluster %s. That needs a majority of its voters; and if a partition in this node's "+
 			"last data directory has no owner, it needs that directory, another holder, "+
-			"or gamed forget %s", m.join.wantedCluster, m.cfg.Self.Name)
+			"or gamed node forget %s", m.join.wantedCluster, m.cfg.Self.Name)
 	case m.versionConflict != "":
 		return m.versionConflict
 	case why != "":

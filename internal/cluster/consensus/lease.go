@@ -270,7 +270,7 @@ func (m *Machine) whyNoQuorum() string {
 			missing = append(missing, voter.Node.Name)
 		}
 	}
-	return fmt.Sprintf("no majority: of %d voters, %v cannot be reached. Start them; if they are permanently lost, see gamed recover",
+	return fmt.Sprintf("no majority: of %d voters, %v cannot be reached. Start them; if they are permanently lost, see gamed cluster recover",
 		len(m.table.Voters()), missing)
 }
 

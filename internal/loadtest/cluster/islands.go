@@ -37,8 +37,8 @@ func (n *Nodes) AddIsland(ctx context.Context) (*Nodes, error) {
 	return island, err
 }
 
-// Bridge starts the process "gamed bridge", which connects a cluster from AddIsland to this cluster's show in topic. The process exits when
-// ctx is cancelled.
+// Bridge starts the process "gamed room bridge", which connects a cluster from AddIsland to this cluster's show in topic. The process
+// exits when ctx is cancelled.
 func (n *Nodes) Bridge(ctx context.Context, island *Nodes, topic string, flags ...string) (*exec.Cmd, error) {
 	cmd := exec.CommandContext(ctx, n.opt.Binary, append([]string{"bridge", topic, "--hub-addr", strings.Join(n.playerPortAddrs(), ","),
 		"--addr", strings.Join(island.playerPortAddrs(), ",")}, flags...)...)
