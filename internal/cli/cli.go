@@ -272,9 +272,6 @@ Examples:
 {{end}}{{if not .AllChildCommandsHaveGroup}}
 {{if .HasParent}}Commands:{{else}}More:{{end}}{{range $cmds}}{{if (and (eq .GroupID "") .IsAvailableCommand)}}
   {{rpad .Name .NamePadding}} {{.Short}}{{end}}{{end}}
-{{end}}{{end}}{{if .HasParent}}{{if .HasAvailableLocalFlags}}
-Flags:
-{{.LocalFlags.FlagUsagesWrapped 120 | trimTrailingWhitespaces}}
-{{end}}{{else}}
+{{end}}{{end}}{{if .HasParent}}{{formatFlags .LocalFlags}}{{else}}
 More help: {{.Name}} COMMAND --help. Shell completion: {{.Name}} completion --help.
 {{end}}`

@@ -388,6 +388,7 @@ func TestCommands_InspectCluster(t *testing.T) {
 		{"version", 0, []string{"gamed ", "wire versions 5 to"}},
 		{"version -o json", 0, []string{`"version":`}},
 		{"version -o json --admin " + addr, 0, []string{`"nodes":{"a":`}},
+		{"serve --help", 0, []string{"\nCluster:\n      --node ", "\nStorage:\n      --data-dir "}},
 		{"--version", 0, []string{"gamed "}},
 		{"completion bash", 0, []string{"gamed"}},
 	} {

@@ -1,12 +1,14 @@
 package cli
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"slices"
 	"strings"
 
 	"github.com/spf13/cobra"
+	"github.com/spf13/pflag"
 
 	"gamed/internal/cli/cmdkit"
 	"gamed/internal/config"
@@ -33,6 +35,7 @@ func addConfigFlags(cmd *cobra.Command) {
 
 	for _, f := range config.Fields() {
 		flag := flags.VarPF(&rawFlagValue{field: f}, f.Key, "", f.Doc)
+		flag.Annotations = map[string][]string{headingAnnotation: {f.Heading}}
 		if f.Switch {
 			flag.NoOptDefVal = "true"
 		}
@@ -40,6 +43,30 @@ func addConfigFlags(cmd *cobra.Command) {
 			_ = cmd.RegisterFlagCompletionFunc(f.Key, cobra.FixedCompletions(words, cobra.ShellCompDirectiveNoFileComp))
 		}
 	}
+}
+
+const headingAnnotation = "heading"
+
+func init() { cobra.AddTemplateFunc("formatFlags", formatFlags) }
+
+// formatFlags returns the help of flags, with the settings of a node under their headings.
+func formatFlags(flags *pflag.FlagSet) string {
+	var headings []string
+	sections := map[string]*pflag.FlagSet{}
+	flags.VisitAll(func(f *pflag.Flag) {
+		heading := cmp.Or(strings.Join(f.Annotations[headingAnnotation], ""), "Flags")
+		if sections[heading] == nil {
+			sections[heading] = &pflag.FlagSet{}
+			headings = append(headings, heading)
+		}
+		sections[heading].AddFlag(f)
+	})
+
+	var text strings.Builder
+	for _, heading := range headings {
+		fmt.Fprintf(&text, "\n%s:\n%s", heading, sections[heading].FlagUsagesWrapped(120))
+	}
+	return text.String()
 }
 
 // loadConfig reads the configuration from the flags, the environment and the configuration file.

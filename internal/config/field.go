@@ -1,6 +1,7 @@
 package config
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"reflect"
@@ -19,8 +20,9 @@ type Field struct {
 	Arg      string // placeholder in the help text; "" for boolean flags
 	Default  string
 	Doc      string
-	List     bool // may be given more than once
-	Switch   bool // may be given without a value
+	Heading  string // its section in the help
+	List     bool   // may be given more than once
+	Switch   bool   // may be given without a value
 	off      string
 	port     string
 	isSecret bool
@@ -34,6 +36,7 @@ func Fields() []Field { return fields() }
 var fields = sync.OnceValue(func() []Field {
 	t := reflect.TypeFor[Config]()
 	out := make([]Field, 0, t.NumField())
+	heading := ""
 	for i := range t.NumField() {
 		tag := t.Field(i).Tag
 		f := Field{Key: tag.Get("key"), Arg: tag.Get("arg"), Default: tag.Get("default"), Doc: tag.Get("doc"), off: tag.Get("off"),
@@ -41,6 +44,9 @@ var fields = sync.OnceValue(func() []Field {
 		if f.Key == "" {
 			continue
 		}
+
+		heading = cmp.Or(tag.Get("heading"), heading)
+		f.Heading = heading
 		f.Env = "GAMED_" + strings.ToUpper(strings.ReplaceAll(f.Key, "-", "_"))
 		if f.isSecret {
 			f.EnvFile = f.Env + "_FILE"

@@ -106,8 +106,14 @@ func writeFlags(p *page) error {
 
 	defaults := config.Default()
 	shared := defaults.SharedSettings()
-	p.beginTable("flag", "default", "meaning")
+	heading := ""
 	for _, f := range config.Fields() {
+		if f.Heading != heading {
+			heading = f.Heading
+			p.addBlock("## " + heading)
+			p.beginTable("flag", "default", "meaning")
+		}
+
 		meaning := f.Doc
 		if f.EnvFile != "" {
 			meaning += ". " + quoteCode(f.EnvFile) + " may name a file with the value"
