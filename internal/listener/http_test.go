@@ -11,6 +11,7 @@ import (
 	"testing"
 	"time"
 
+	"gamed/internal/listener/routes"
 	"gamed/internal/testkit"
 	"gamed/protocol"
 )
@@ -54,7 +55,7 @@ func withRoute(pattern string, handler http.HandlerFunc) func(*Options) {
 }
 
 func withGuests(o *Options) {
-	o.NewGuest = func() (Guest, error) { return Guest{Player: "guest-1", Token: "t"}, nil }
+	o.NewGuest = func() (routes.Guest, error) { return routes.Guest{Player: "guest-1", Token: "t"}, nil }
 }
 
 func TestPlainHTTP(t *testing.T) {

@@ -1,6 +1,7 @@
 package listener
 
 import (
+	"context"
 	"errors"
 	"math/rand/v2"
 	"sync/atomic"
@@ -185,4 +186,27 @@ func (s *Server) shouldRefuseLogin(h protocol.Hello) (refusal closeInfo, mustRef
 	}
 	return closeInfo{reason: ReasonShed, code: protocol.CodeUnavailable, text: "the node is short of memory: reconnect to another one",
 		retryMS: 2*retrySoon + rand.Int64N(4*retrySoon)}, true
+}
+
+// VerifyToken checks a token as a login does. Unlike Options.Authenticate it blocks, until ctx is done, if the token cannot be checked yet;
+// see [Undecided].
+func (s *Server) VerifyToken(ctx context.Context, token string) (Identity, protocol.Code, error) {
+	switch {
+	case token == "":
+		return Identity{}, protocol.CodeBadToken, errNoToken
+	case s.opt.Authenticate == nil:
+		return Identity{}, protocol.CodeBadName, errName
+	}
+
+	identity, code, err := s.opt.Authenticate(token)
+	if undecided, ok := errors.AsType[Undecided](err); ok {
+		waiting, decided := context.WithCancel(ctx)
+		undecided.Await(decided)
+		<-waiting.Done()
+		identity, code, err = s.opt.Authenticate(token)
+	}
+	if err == nil && !protocol.ValidPlayer(identity.Player) {
+		return Identity{}, protocol.CodeBadToken, errSubject
+	}
+	return identity, code, err
 }

@@ -16,6 +16,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 
 	"gamed/internal/budget"
+	"gamed/internal/listener/routes"
 	"gamed/internal/part"
 	"gamed/protocol"
 )
@@ -70,15 +71,15 @@ type Options struct {
 	// client's, also behind a proxy.
 	Routes *http.ServeMux
 
-	Ready     func() bool           // decides the result of /healthz; nil: always ready
-	NewGuest  func() (Guest, error) // serves POST /guest; nil: guests are disabled
-	GuestRate int                   // guests per second for one address, with a burst of ten times as many; NoLimit: no limit
+	Ready     func() bool                  // decides the result of /healthz; nil: always ready
+	NewGuest  func() (routes.Guest, error) // serves POST /guest; nil: guests are disabled
+	GuestRate int                          // guests per second for one address, with a burst of ten times as many; NoLimit: no limit
 
 	// RenewGuest serves POST /guest with a token. It rejects tokens as Authenticate does. It is required if NewGuest is set.
-	RenewGuest func(token string) (Guest, protocol.Code, error)
+	RenewGuest func(token string) (routes.Guest, protocol.Code, error)
 
 	// Accounts serves POST /account/link and /account/erase, which count against GuestRate. nil: both are forbidden.
-	Accounts Accounts
+	Accounts routes.Accounts
 
 	HelloTimeout   time.Duration // from accept to the end of HELLO, TLS handshake included, without the time in the node's queues
 	WelcomeTimeout time.Duration // from HELLO to WELCOME; after that the client gets GOAWAY unavailable

@@ -7,6 +7,7 @@ import (
 	"gamed/internal/admin/ops"
 	"gamed/internal/auth"
 	"gamed/internal/listener"
+	"gamed/internal/listener/routes"
 	"gamed/internal/part"
 	"gamed/protocol"
 )
@@ -68,9 +69,9 @@ func (n *Node) reviewLogin(c *listener.Conn) {
 }
 
 // renewGuest is listener.Options.RenewGuest.
-func (n *Node) renewGuest(token string) (listener.Guest, protocol.Code, error) {
+func (n *Node) renewGuest(token string) (routes.Guest, protocol.Code, error) {
 	if _, code, err := n.withRevocations(n.secrets.Authenticate)(token); err != nil {
-		return listener.Guest{}, code, err
+		return routes.Guest{}, code, err
 	}
 	return n.renewGuestAndState(token)
 }

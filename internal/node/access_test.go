@@ -21,7 +21,7 @@ import (
 	"gamed/internal/auth"
 	"gamed/internal/catalog"
 	"gamed/internal/config"
-	"gamed/internal/listener"
+	"gamed/internal/listener/routes"
 	"gamed/internal/testkit"
 )
 
@@ -103,7 +103,7 @@ func (s *jsonSocket) expect(t *testing.T, topic, event, payload, want string) {
 	}
 }
 
-func postGuest(t *testing.T, n *running, oldToken string) (guest listener.Guest, status int) {
+func postGuest(t *testing.T, n *running, oldToken string) (guest routes.Guest, status int) {
 	t.Helper()
 	request, _ := http.NewRequestWithContext(t.Context(), http.MethodPost, "http://"+n.Addrs().Players+"/guest", nil)
 	if oldToken != "" {

@@ -6,7 +6,7 @@ import (
 
 	"gamed/internal/auth"
 	"gamed/internal/entity"
-	"gamed/internal/listener"
+	"gamed/internal/listener/routes"
 	"gamed/protocol"
 )
 
@@ -21,7 +21,7 @@ func (n *Node) guestRules() entity.Guests {
 
 // renewGuestAndState renews a guest's token. It first extends the retention of the guest's state, so that the state does not expire before
 // the new token.
-func (n *Node) renewGuestAndState(old string) (listener.Guest, protocol.Code, error) {
+func (n *Node) renewGuestAndState(old string) (routes.Guest, protocol.Code, error) {
 	guest, code, err := n.secrets.RenewGuest(old)
 	rules := n.guestRules()
 	if err != nil || rules.TokenTTL == 0 {
@@ -29,11 +29,11 @@ func (n *Node) renewGuestAndState(old string) (listener.Guest, protocol.Code, er
 	}
 
 	err = n.ops.ExtendGuest(n.ctx, guest.Player, rules.LatestExpiry(time.Now()))
-	if rejection, ok := errors.AsType[*listener.Rejection](err); ok {
-		return listener.Guest{}, rejection.Code, rejection
+	if rejection, ok := errors.AsType[*routes.Rejection](err); ok {
+		return routes.Guest{}, rejection.Code, rejection
 	}
 	if err != nil {
-		return listener.Guest{}, protocol.CodeUnavailable, err
+		return routes.Guest{}, protocol.CodeUnavailable, err
 	}
 	return guest, code, nil
 }

@@ -25,7 +25,7 @@ import (
 	"gamed/internal/auth"
 	"gamed/internal/config"
 	"gamed/internal/envelope"
-	"gamed/internal/listener"
+	"gamed/internal/listener/routes"
 	"gamed/internal/shard"
 	"gamed/internal/testkit"
 	"gamed/protocol"
@@ -164,7 +164,7 @@ func TestGuest_AcceptedByEveryNode(t *testing.T) {
 				c.Auth = mode
 				c.AuthKeyFile = keyFile
 			})
-			var guest listener.Guest
+			var guest routes.Guest
 			if _, body := fetch(t, nodes[0], "POST", "/guest"); json.Unmarshal(body, &guest) != nil {
 				t.Fatalf("POST /guest = %s, want a guest as JSON", body)
 			}

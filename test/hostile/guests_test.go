@@ -12,14 +12,14 @@ import (
 
 	"gamed/client"
 	"gamed/internal/admin"
-	"gamed/internal/listener"
+	"gamed/internal/listener/routes"
 	"gamed/internal/part"
 	"gamed/internal/testkit"
 	"gamed/protocol"
 )
 
 // guestToken asks for a new guest, or renews the token old.
-func (n *node) guestToken(old string) (guest listener.Guest) {
+func (n *node) guestToken(old string) (guest routes.Guest) {
 	n.t.Helper()
 	request, err := http.NewRequestWithContext(n.t.Context(), http.MethodPost, "http://"+n.Players+"/guest", nil)
 	testkit.Must(n.t, err)

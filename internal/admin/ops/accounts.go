@@ -9,7 +9,7 @@ import (
 
 	"gamed/internal/admin"
 	"gamed/internal/envelope"
-	"gamed/internal/listener"
+	"gamed/internal/listener/routes"
 	"gamed/internal/player"
 	"gamed/internal/shard"
 	"gamed/internal/state"
@@ -69,7 +69,7 @@ func (s *Service) Link(ctx context.Context, r admin.LinkRequest) (admin.Account,
 		player.Command{Action: player.ActionLink, Player: guest, Token: guestToken, Account: account, AccountToken: accountToken})
 }
 
-// LinkGuest implements listener.Accounts.
+// LinkGuest implements routes.Accounts.
 func (s *Service) LinkGuest(ctx context.Context, guestToken, accountToken string) (name string, err error) {
 	account, err := s.Link(ctx, admin.LinkRequest{Body: admin.Link{Guest: guestToken, Account: accountToken}})
 	return account.Player, err
@@ -84,7 +84,7 @@ func (s *Service) Erase(ctx context.Context, name string) error {
 	return s.erase(ctx, name, player.Token{})
 }
 
-// EraseSelf implements listener.Accounts.
+// EraseSelf implements routes.Accounts.
 func (s *Service) EraseSelf(ctx context.Context, token string) (name string, err error) {
 	if !s.opt.Config.SelfErase {
 		return "", newRejection(protocol.CodeForbidden, "players may not erase themselves here: start the server with --self-erase")
@@ -155,7 +155,7 @@ func newRejection(code protocol.Code, reason string) error {
 	} else if code == protocol.CodeConflict || code == protocol.CodeBanned {
 		status = admin.ErrConflict
 	}
-	return fmt.Errorf("%w: %w", status, &listener.Rejection{Code: code, Message: reason})
+	return fmt.Errorf("%w: %w", status, &routes.Rejection{Code: code, Message: reason})
 }
 
 // resolveAndRun is runCommand for a Player that an operator or a backend has named.

@@ -4,7 +4,7 @@ import (
 	"context"
 	"time"
 
-	"gamed/internal/listener"
+	"gamed/internal/listener/routes"
 	"gamed/internal/player"
 	"gamed/protocol"
 )
@@ -23,12 +23,12 @@ func (r extendRequest) validate() error { return r.Guest.validate() }
 type extendResponse struct{ Rejection string }
 
 // ExtendGuest makes sure that a guest's state is retained until the given time. It returns when that is persisted. After an error the guest
-// must not get a token that lasts so long. For a guest who was linked or erased, the error is a [*listener.Rejection].
+// must not get a token that lasts so long. For a guest who was linked or erased, the error is a [*routes.Rejection].
 func (s *Service) ExtendGuest(ctx context.Context, name string, until time.Time) error {
 	request := extendRequest{Guest: playerRequest{Player: name}, Until: until.Unix()}
 	response, err := extendQuery.askOwner(ctx, s, request.Guest.entityKey(), request)
 	if response.Rejection != "" {
-		return &listener.Rejection{Code: protocol.CodeBadToken, Message: response.Rejection}
+		return &routes.Rejection{Code: protocol.CodeBadToken, Message: response.Rejection}
 	}
 	return err
 }

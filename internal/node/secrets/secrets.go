@@ -20,6 +20,7 @@ import (
 	"gamed/internal/auth"
 	"gamed/internal/config"
 	"gamed/internal/listener"
+	"gamed/internal/listener/routes"
 	"gamed/internal/logging"
 	"gamed/internal/logging/metric"
 	"gamed/internal/node/secrets/acme"
@@ -150,15 +151,15 @@ func (s *Set) prepareGuestTokens(cfg *config.Config) error {
 }
 
 // NewGuest returns a new guest's name and token. It needs --guests.
-func (s *Set) NewGuest() (listener.Guest, error) {
+func (s *Set) NewGuest() (routes.Guest, error) {
 	player, token, err := s.tokens.NewGuest()
-	return listener.Guest{Player: player, Token: token}, err
+	return routes.Guest{Player: player, Token: token}, err
 }
 
 // RenewGuest returns a new token for a guest whose token is still valid. It needs --guests.
-func (s *Set) RenewGuest(old string) (listener.Guest, protocol.Code, error) {
+func (s *Set) RenewGuest(old string) (routes.Guest, protocol.Code, error) {
 	player, token, code, err := s.tokens.RenewGuest(old)
-	return listener.Guest{Player: player, Token: token}, code, err
+	return routes.Guest{Player: player, Token: token}, code, err
 }
 
 // pollLoginServiceKeys fetches the keys of the login service until ctx is done.

@@ -1,4 +1,6 @@
-package listener
+// Package routes serves the plain HTTP requests of the player port: health checks, guests, accounts and the games' own routes. It knows no
+// sockets. Package listener bounds the requests' number, size and time.
+package routes
 
 import (
 	"encoding/json"
@@ -7,8 +9,40 @@ import (
 	"net/url"
 	"strings"
 
+	"gamed/internal/logging"
 	"gamed/protocol"
 )
+
+// Options are the dependencies of the routes. Each is required unless it says otherwise.
+type Options struct {
+	ClientOf func(*http.Request) Client
+	Ready    func() bool    // decides the result of /healthz
+	Custom   *http.ServeMux // serves the paths that are not built in
+	Log      *logging.Throttle
+
+	NewGuest     func() (Guest, error) // nil: guests are disabled, and RenewGuest is not used
+	RenewGuest   func(token string) (Guest, protocol.Code, error)
+	Accounts     Accounts // nil: linking and erasing are forbidden
+	AcceptsNames bool     // players can log in without a token
+}
+
+// Client is what the listener knows about the sender of one request, also behind a proxy.
+type Client interface {
+	// IsSecure reports whether the client used TLS.
+	IsSecure() bool
+	// Host returns the host that the client has requested.
+	Host() string
+	// IsOriginAllowed reports whether the requesting page may use this node.
+	IsOriginAllowed() bool
+	// ReportOrigin tells the operator of a rejected origin, and returns the text for the client.
+	ReportOrigin() string
+	// AllowRequest charges the address's rate limit for guests and accounts.
+	AllowRequest() bool
+	// ReportGuestLimit tells the operator that this limit has rejected a guest.
+	ReportGuestLimit()
+}
+
+type server struct{ opt Options }
 
 // Guest is the response to POST /guest.
 type Guest struct {
@@ -16,14 +50,12 @@ type Guest struct {
 	Token  string `json:"token"`
 }
 
-// guestBurst is the burst size of an address's guest rate limit, as a multiple of Options.GuestRate.
-const guestBurst = 10
-
-// newHTTPHandler returns the handler for all plain HTTP requests.
-func (s *Server) newHTTPHandler() http.Handler {
+// New returns the handler for all plain HTTP requests.
+func New(opt Options) http.Handler {
+	s := &server{opt: opt}
 	mux := http.NewServeMux()
 	mux.HandleFunc("GET /healthz", func(w http.ResponseWriter, _ *http.Request) { s.serveHealth(w, "ok") })
-	mux.HandleFunc("GET /config.json", servePageConfig)
+	mux.HandleFunc("GET /config.json", s.servePageConfig)
 	mux.HandleFunc("/guest", s.serveGuestTokenRequest)
 	mux.HandleFunc(linkPath, s.serveAccountRequest)
 	mux.HandleFunc(erasePath, s.serveAccountRequest)
@@ -32,12 +64,12 @@ func (s *Server) newHTTPHandler() http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		w.Header().Set("X-Content-Type-Options", "nosniff")
 		w.Header().Set("Referrer-Policy", "no-referrer") // the URL of a page may contain the access code of a show
-		if exchangeOf(r).isSecure && isPublicName(s.requestedHost(r)) {
+		if s.opt.ClientOf(r).IsSecure() && isPublicName(s.opt.ClientOf(r).Host()) {
 			w.Header().Set("Strict-Transport-Security", "max-age=15552000") // 180 days
 		}
 
 		w.Header().Set("Vary", "Origin")
-		if origin := r.Header.Get("Origin"); origin != "" && s.acceptsOrigin(origin, s.requestedHost(r)) {
+		if origin := r.Header.Get("Origin"); origin != "" && s.opt.ClientOf(r).IsOriginAllowed() {
 			w.Header().Set("Access-Control-Allow-Origin", origin)
 		}
 		mux.ServeHTTP(w, r)
@@ -51,13 +83,13 @@ func isPublicName(hostAndPort string) bool {
 	return strings.Contains(host, ".") && !strings.HasSuffix(host, ".localhost")
 }
 
-// serveCustomRoute serves a request with Options.Routes. Requests without a route get responses that satisfy the default checks of load
+// serveCustomRoute serves a request with Options.Custom. Requests without a route get responses that satisfy the default checks of load
 // balancers.
-func (s *Server) serveCustomRoute(w http.ResponseWriter, r *http.Request) {
-	_, pattern := s.opt.Routes.Handler(r)
+func (s *server) serveCustomRoute(w http.ResponseWriter, r *http.Request) {
+	_, pattern := s.opt.Custom.Handler(r)
 	switch {
 	case pattern != "":
-		s.opt.Routes.ServeHTTP(w, r)
+		s.opt.Custom.ServeHTTP(w, r)
 	case strings.HasSuffix(r.URL.Path, "/guest"): // a proxy may pass on only the path of the WebSocket, and what is below it
 		s.serveGuestTokenRequest(w, r)
 	case strings.HasSuffix(r.URL.Path, linkPath), strings.HasSuffix(r.URL.Path, erasePath):
@@ -67,7 +99,7 @@ func (s *Server) serveCustomRoute(w http.ResponseWriter, r *http.Request) {
 	case r.URL.Path == "/" && (r.Method == http.MethodGet || r.Method == http.MethodHead):
 		s.serveHealth(w, "This port is for players: connect with WebSocket or TCP. The console is on the admin port.")
 	default:
-		s.opt.Routes.ServeHTTP(w, r) // 404 or 405
+		s.opt.Custom.ServeHTTP(w, r) // 404 or 405
 	}
 }
 
@@ -82,9 +114,9 @@ func servePreflight(w http.ResponseWriter, r *http.Request, methods string) {
 }
 
 // serveHealth responds with okText if the node accepts players. A failure gives no reason, because the endpoint is public.
-func (s *Server) serveHealth(w http.ResponseWriter, okText string) {
+func (s *server) serveHealth(w http.ResponseWriter, okText string) {
 	w.Header().Set("Cache-Control", "no-store")
-	if s.shutdownClose.Load() != nil || s.opt.Ready != nil && !s.opt.Ready() {
+	if !s.opt.Ready() {
 		http.Error(w, "This node is not accepting players now.", http.StatusServiceUnavailable)
 		return
 	}
@@ -95,19 +127,18 @@ func (s *Server) serveHealth(w http.ResponseWriter, okText string) {
 // servePageConfig tells the page of a game where to connect: to the address from which it was loaded. The key "is_node" makes fetchConfig
 // of gamed.js take that address from the browser. The key "nodes" is for pages that do not use fetchConfig. It is wrong if the node is
 // served under a path prefix, or behind a proxy that is not trusted.
-func servePageConfig(w http.ResponseWriter, r *http.Request) {
+func (s *server) servePageConfig(w http.ResponseWriter, r *http.Request) {
 	scheme := "ws://"
-	if exchangeOf(r).isSecure {
+	if s.opt.ClientOf(r).IsSecure() {
 		scheme = "wss://"
 	}
 	writeJSON(w, map[string]any{"is_node": true, "nodes": []string{scheme + r.Host}})
 }
 
 // serveGuestTokenRequest handles /guest.
-func (s *Server) serveGuestTokenRequest(w http.ResponseWriter, r *http.Request) {
+func (s *server) serveGuestTokenRequest(w http.ResponseWriter, r *http.Request) {
 	const methods = "POST, OPTIONS"
-	origin := r.Header.Get("Origin")
-	host := s.requestedHost(r)
+	client := s.opt.ClientOf(r)
 	switch {
 	case r.Method == http.MethodOptions:
 		servePreflight(w, r, methods)
@@ -116,8 +147,8 @@ func (s *Server) serveGuestTokenRequest(w http.ResponseWriter, r *http.Request) 
 	case r.Method != http.MethodPost:
 		w.Header().Set("Allow", methods)
 		http.Error(w, "Use POST to become a guest.", http.StatusMethodNotAllowed)
-	case !s.acceptsOrigin(origin, host):
-		http.Error(w, s.reportRefusedOrigin(origin, host), http.StatusForbidden)
+	case !client.IsOriginAllowed():
+		http.Error(w, client.ReportOrigin(), http.StatusForbidden)
 	case strings.HasPrefix(r.Header.Get("Authorization"), bearerPrefix):
 		s.renewGuestToken(w, r)
 	default:
@@ -127,8 +158,8 @@ func (s *Server) serveGuestTokenRequest(w http.ResponseWriter, r *http.Request) 
 
 const bearerPrefix = "Bearer "
 
-// renewGuestToken gives a guest a new token for the same name. That creates no new player, so it does not count against GuestRate.
-func (s *Server) renewGuestToken(w http.ResponseWriter, r *http.Request) {
+// renewGuestToken gives a guest a new token for the same name. That creates no new player, so it does not count against the rate limit.
+func (s *server) renewGuestToken(w http.ResponseWriter, r *http.Request) {
 	guest, code, err := s.opt.RenewGuest(strings.TrimPrefix(r.Header.Get("Authorization"), bearerPrefix))
 	switch {
 	case err == nil:
@@ -141,9 +172,9 @@ func (s *Server) renewGuestToken(w http.ResponseWriter, r *http.Request) {
 	}
 }
 
-func (s *Server) issueGuestToken(w http.ResponseWriter, r *http.Request) {
-	if from := exchangeOf(r).conn.RemoteAddr().Addr(); !s.guestLimiter.allowRequest(from, s.clock.now()) {
-		s.countAndLogRefusal(from, refuseGuest)
+func (s *server) issueGuestToken(w http.ResponseWriter, r *http.Request) {
+	if client := s.opt.ClientOf(r); !client.AllowRequest() {
+		client.ReportGuestLimit()
 		w.Header().Set("Retry-After", "1")
 		http.Error(w, "Too many guests come from your address: try again in a second.", http.StatusTooManyRequests)
 		return
@@ -151,7 +182,7 @@ func (s *Server) issueGuestToken(w http.ResponseWriter, r *http.Request) {
 
 	guest, err := s.opt.NewGuest()
 	if err != nil {
-		s.rareLog.Warn("guest", "cannot make a token for a guest", "err", err)
+		s.opt.Log.Warn("guest", "cannot make a token for a guest", "err", err)
 		http.Error(w, "This node cannot accept guests now.", http.StatusServiceUnavailable)
 		return
 	}
@@ -163,9 +194,3 @@ func writeJSON(w http.ResponseWriter, v any) {
 	w.Header().Set("Cache-Control", "no-store")
 	_ = json.NewEncoder(w).Encode(v) // an error means that the client is gone
 }
-
-func exchangeOf(r *http.Request) *httpExchange {
-	return r.Context().Value(exchangeKey{}).(*httpExchange)
-}
-
-func (s *Server) requestedHost(r *http.Request) string { return exchangeOf(r).conn.requestedHost(r) }

@@ -1,4 +1,4 @@
-package listener
+package routes
 
 import (
 	"context"
@@ -53,7 +53,7 @@ const (
 )
 
 // serveAccountRequest handles linkPath and erasePath.
-func (s *Server) serveAccountRequest(w http.ResponseWriter, r *http.Request) {
+func (s *server) serveAccountRequest(w http.ResponseWriter, r *http.Request) {
 	if r.Method == http.MethodOptions {
 		servePreflight(w, r, "POST, OPTIONS")
 		return
@@ -61,13 +61,13 @@ func (s *Server) serveAccountRequest(w http.ResponseWriter, r *http.Request) {
 
 	player, err := s.runAccountRequest(r)
 	if err == nil {
-		writeJSON(w, accountResponse{Player: player, KeepLogin: s.opt.Authenticate == nil || s.opt.AnyName})
+		writeJSON(w, accountResponse{Player: player, KeepLogin: s.opt.AcceptsNames})
 		return
 	}
 
 	rejection, isPublic := errors.AsType[*Rejection](err)
 	if !isPublic {
-		s.rareLog.Warn("account", "cannot link or erase a player", "err", err)
+		s.opt.Log.Warn("account", "cannot link or erase a player", "err", err)
 		rejection = &Rejection{Code: protocol.CodeUnavailable, Message: "the outcome is not known yet: try again"}
 	}
 	w.Header().Set("Content-Type", "application/json")
@@ -75,45 +75,22 @@ func (s *Server) serveAccountRequest(w http.ResponseWriter, r *http.Request) {
 	writeJSON(w, rejection)
 }
 
-func (s *Server) runAccountRequest(r *http.Request) (player string, err error) {
+func (s *server) runAccountRequest(r *http.Request) (player string, err error) {
 	ctx, cancel := context.WithTimeout(r.Context(), accountTimeout)
 	defer cancel()
 
 	var in struct{ Guest, Account, Token string }
-	switch origin, host := r.Header.Get("Origin"), s.requestedHost(r); {
+	switch client := s.opt.ClientOf(r); {
 	case s.opt.Accounts == nil:
 		return "", &Rejection{Code: protocol.CodeForbidden, Message: "this server has no accounts"}
-	case !s.acceptsOrigin(origin, host):
-		return "", &Rejection{Code: protocol.CodeForbidden, Message: s.reportRefusedOrigin(origin, host)}
+	case !client.IsOriginAllowed():
+		return "", &Rejection{Code: protocol.CodeForbidden, Message: client.ReportOrigin()}
 	case r.Method != http.MethodPost || json.NewDecoder(r.Body).Decode(&in) != nil:
 		return "", &Rejection{Code: protocol.CodeInvalid, Message: `POST the JSON {"guest", "account"} to link, or {"token"} to erase`}
-	case !s.guestLimiter.allowRequest(exchangeOf(r).conn.RemoteAddr().Addr(), s.clock.now()): // each request may cause durable writes
+	case !client.AllowRequest(): // each request may cause durable writes
 		return "", &Rejection{Code: protocol.CodeRateLimited, Message: "too many requests come from your address: try again in a second"}
 	case strings.HasSuffix(r.URL.Path, linkPath):
 		return s.opt.Accounts.LinkGuest(ctx, in.Guest, in.Account)
 	}
 	return s.opt.Accounts.EraseSelf(ctx, in.Token)
-}
-
-// VerifyToken checks a token as a login does. Unlike Options.Authenticate it blocks, until ctx is done, if the token cannot be checked yet;
-// see [Undecided].
-func (s *Server) VerifyToken(ctx context.Context, token string) (Identity, protocol.Code, error) {
-	switch {
-	case token == "":
-		return Identity{}, protocol.CodeBadToken, errNoToken
-	case s.opt.Authenticate == nil:
-		return Identity{}, protocol.CodeBadName, errName
-	}
-
-	identity, code, err := s.opt.Authenticate(token)
-	if undecided, ok := errors.AsType[Undecided](err); ok {
-		waiting, decided := context.WithCancel(ctx)
-		undecided.Await(decided)
-		<-waiting.Done()
-		identity, code, err = s.opt.Authenticate(token)
-	}
-	if err == nil && !protocol.ValidPlayer(identity.Player) {
-		return Identity{}, protocol.CodeBadToken, errSubject
-	}
-	return identity, code, err
 }
