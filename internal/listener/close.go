@@ -47,7 +47,7 @@ func (c *Conn) markClosing(e closeInfo) {
 		c.sendQueue.beforeWelcome = nil
 	}
 	if c.words != nil {
-		c.words.onAllAnswered = nil
+		c.words.OnAllAnswered(nil)
 	}
 }
 

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"gamed/internal/envelope"
+	"gamed/internal/listener/wordmode"
 	"gamed/internal/part"
 	"gamed/protocol"
 )
@@ -87,7 +88,7 @@ type Conn struct {
 	token  *Identity // nil without authentication
 
 	arrival   atomic.Pointer[arrival] // nil after HELLO
-	words     *textCommandSession     // nil unless the client types text commands (dialectWords)
+	words     *wordmode.Session       // nil unless the client types text commands (dialectWords); written by the reader
 	web       *webSocket              // nil unless this is a WebSocket; written by the reader with mu held
 	sendQueue *sendQueue              // nil when nothing waits
 	closeInfo *closeInfo              // nil until the connection closes

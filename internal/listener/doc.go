@@ -43,5 +43,6 @@
 //
 // [Conn] handles bytes; the sockets are behind the transport interface. The dialects (binary, JSON, words, WebSocket) differ only in how
 // bytes become binary frames and back: input.go, words.go, websocket.go. lifecycle.go implements a connection's life cycle, which its
-// reader drives. It is the same for both transports, and all tests run with both.
+// reader drives. It is the same for both transports, and all tests run with both. Package wordmode parses and formats words, and package
+// routes serves plain HTTP requests.
 package listener

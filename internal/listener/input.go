@@ -180,7 +180,7 @@ func (c *Conn) detectDialect(firstBytes []byte) (keepReading bool) {
 	case firstBytes[0] >= ' ' && firstBytes[0] <= '~':
 		c.dialect = dialectWords
 		c.mu.Lock()
-		c.words = &textCommandSession{}
+		c.words = c.srv.commands.NewSession()
 		c.mu.Unlock()
 		return true
 	default:

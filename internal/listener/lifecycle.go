@@ -170,8 +170,8 @@ func (c *Conn) awaitRepliesBeforeClose() (isAwaiting bool) {
 	case c.isClosing():
 		return false
 	case c.isByeReported, phase(c.phase.Load()) == phaseHTTP:
-	case c.words != nil && len(c.words.pending) > 0:
-		c.words.onAllAnswered = c.transport.wakeReader
+	case c.words != nil && c.words.IsWaiting():
+		c.words.OnAllAnswered(c.transport.wakeReader)
 	default:
 		return false
 	}
@@ -184,7 +184,7 @@ func (c *Conn) awaitRepliesBeforeClose() (isAwaiting bool) {
 func (c *Conn) canCloseAfterLastReplies() bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	wordsAreAnswered := !c.isByeReported && c.words != nil && len(c.words.pending) == 0
+	wordsAreAnswered := !c.isByeReported && c.words != nil && !c.words.IsWaiting()
 	return c.isClosing() || c.isReaderWakeupDue() || wordsAreAnswered || c.hasAnsweredHTTPRequest()
 }
 

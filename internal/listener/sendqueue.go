@@ -52,7 +52,7 @@ func (c *Conn) appendInDialect(dst, frames []byte) []byte {
 		case dialectJSON:
 			next, err = c.srv.frameCache.appendFrame(dst, body, wireFormat{dialect: dialectJSON})
 		case dialectWords:
-			next, err = c.words.appendFrameAsText(dst, body)
+			next, err = c.words.AppendFrame(dst, body)
 		case dialectWebJSON, dialectWebBinary:
 			next, err = c.srv.frameCache.appendFrame(dst, body, wireFormat{dialect: c.dialect, window: c.web.window})
 		default:

@@ -15,6 +15,7 @@ import (
 	"time"
 
 	"gamed/internal/limit"
+	"gamed/internal/listener/wordmode"
 	"gamed/internal/logging"
 	"gamed/internal/wait"
 	"gamed/protocol"
@@ -60,9 +61,8 @@ type Server struct {
 	playerRateUsage playerRateUsage
 	handshakes      *workQueue
 	arrivals        arrivals
-	commands        []textCommand
+	commands        *wordmode.Commands
 	frameCache      frameCache
-	helpText        string
 	queueMemory     queueMemory
 
 	closingHTTP   *http.Server // for the last request of a connection
@@ -89,7 +89,8 @@ func New(o Options, h Handler) (*Server, error) {
 	}
 
 	o.applyDefaults()
-	words, err := buildCommands(o.Words)
+	words, err := wordmode.NewCommands(wordmode.Options{Words: o.Words, Log: o.Logger,
+		AcceptsNames: o.Authenticate == nil || o.AnyName, AcceptsTokens: o.Authenticate != nil})
 	if err != nil {
 		return nil, err
 	}
@@ -104,7 +105,6 @@ func New(o Options, h Handler) (*Server, error) {
 		acceptLimiter: limit.NewLimiter(limit.PerSecond(o.AcceptRate, o.AcceptRate/acceptBurstDivisor)), commands: words}
 	s.connLimiter = newAddrLimiter(o.PerAddrConns, limit.PerSecond(o.PerAddrRate, o.PerAddrRate))
 	s.guestLimiter = newAddrLimiter(0, limit.PerSecond(o.GuestRate, guestBurst*min(o.GuestRate, NoLimit/guestBurst)))
-	s.helpText = formatHelp(words)
 	s.closingHTTP = s.newHTTPServer(false)
 	s.keepAliveHTTP = s.newHTTPServer(true)
 	exchanges := max(o.Memory.Share(exchangeShare)/exchangeBytes, minExchanges)

@@ -9,6 +9,7 @@ import (
 	"testing"
 	"time"
 
+	"gamed/internal/listener/wordmode"
 	"gamed/internal/part"
 	"gamed/protocol"
 )
@@ -177,8 +178,9 @@ func TestWords(t *testing.T) {
 		t.Fatalf("first line of help = %s, want +ok commands:", l)
 	}
 
+	const builtinCommands = 6
 	seen := map[string]bool{}
-	for range len(builtinCommands) + len(testWords) {
+	for range builtinCommands + len(testWords) {
 		seen[strings.Fields(p.line())[0]] = true
 	}
 	if !seen["hello"] || !seen["deposit"] {
@@ -236,15 +238,15 @@ func TestWords_AllowMistakesBeforeLogin(t *testing.T) {
 		"G\n":           "-hello_required the first command must be: hello <name>",
 	} {
 		person := words(t, newEcho(), nil)
-		person.send([]byte("\r\n\n" + strings.Repeat(sent, maxLoginMistakes-1) + "Hello Ann\n"))
-		for range maxLoginMistakes - 1 {
+		person.send([]byte("\r\n\n" + strings.Repeat(sent, wordmode.MaxLoginMistakes-1) + "Hello Ann\n"))
+		for range wordmode.MaxLoginMistakes - 1 {
 			person.expectLine(want)
 		}
 		person.expectLine(`+ok {"player":"Ann","node":"n"}`)
 
 		scanner := words(t, newEcho(), nil)
-		scanner.send([]byte(strings.Repeat(sent, maxLoginMistakes) + "hello ann\n"))
-		for range maxLoginMistakes {
+		scanner.send([]byte(strings.Repeat(sent, wordmode.MaxLoginMistakes) + "hello ann\n"))
+		for range wordmode.MaxLoginMistakes {
 			scanner.expectLine(want)
 		}
 		scanner.expectEnd()
@@ -389,87 +391,10 @@ func (h *collector) Frames(_ *Conn, batch []byte) {
 	}
 }
 
-func TestWords_CacheIsBounded(t *testing.T) {
-	w := &textCommandSession{}
-	big := make(part.Payload, maxCacheBytes/4)
-	for i := range 1000 {
-		w.cachePayload(cachedPayload{isPush: true, topic: strconv.Itoa(i), event: "e", payload: big})
-		w.cachePayload(cachedPayload{isPush: true, topic: "same", event: "e", payload: part.Payload{byte(i)}})
-	}
-	if w.cacheBytes > maxCacheBytes || len(w.cache) > maxCachedPayloads {
-		t.Fatalf("cache = %d bytes in %d payloads, want at most maxCacheBytes and maxCachedPayloads", w.cacheBytes, len(w.cache))
-	}
-
-	sum := 0
-	for _, m := range w.cache {
-		sum += len(m.payload)
-	}
-	if sum != w.cacheBytes {
-		t.Fatalf("cacheBytes = %d, want %d", w.cacheBytes, sum)
-	}
-}
-
 func TestWords_AreValidated(t *testing.T) {
 	for _, w := range [][]part.Word{{{Name: "join"}}, {{}}, {{Name: "x"}, {Name: "x"}}} {
 		if _, err := New(Options{Addr: "127.0.0.1:0", Words: w}, newEcho()); err == nil {
 			t.Errorf("New with words %v succeeded, want an error", w)
 		}
-	}
-}
-
-// TestWords_QueuedRepliesAreBounded: one command has no reply yet. The replies to later commands wait behind it, but only up to a
-// limit.
-func TestWords_QueuedRepliesAreBounded(t *testing.T) {
-	w := &textCommandSession{}
-	for ref := range uint64(maxPendingCommands) {
-		w.pending = append(w.pending, pendingCommand{ref: ref + 1})
-	}
-
-	answer := func(ref uint64, n int) []byte {
-		out, err := w.appendFrameAsText(nil,
-			protocol.AppendReply(nil, ref, protocol.AppendStr(nil, strings.Repeat("x", n)))[protocol.LengthSize:])
-		if err != nil {
-			t.Fatal(err)
-		}
-		return out
-	}
-
-	for ref := uint64(2); ref <= maxPendingCommands; ref++ {
-		answer(ref, 60_000)
-	}
-
-	out := answer(1, 60_000)
-	if len(out) > 60_000+maxWaitingAnswerBytes+maxPendingCommands*100 || bytes.Count(out, []byte("\n")) != maxPendingCommands ||
-		!bytes.Contains(out, []byte("\n-internal ")) {
-		t.Errorf("output = %d bytes in %d lines, want a bounded size, one line per command and an internal error",
-			len(out), bytes.Count(out, []byte("\n")))
-	}
-	if w.waitingAnswerBytes != 0 || w.pending != nil {
-		t.Errorf("waitingAnswerBytes = %d, want 0 and no pending commands", w.waitingAnswerBytes)
-	}
-}
-
-// deaf is a handler that never replies, like a game that replies later, or a player whose owner is being replaced.
-type deaf struct{ mirror }
-
-func (*deaf) Frames(*Conn, []byte) {}
-
-// Replies wait until earlier commands have theirs. A client that sends many commands meanwhile must not fill the memory.
-func TestWords_QueuedErrorsAreBounded(t *testing.T) {
-	s, err := newInFakeTime(Options{Listener: noListener{}}, &deaf{})
-	if err != nil {
-		t.Fatal(err)
-	}
-
-	c := &Conn{srv: s, transport: &tape{}}
-	c.dispatchInputByDialect([]byte("hello ann\ncall echo: x\n"))
-	for range 2 * maxPendingCommands {
-		c.dispatchInputByDialect([]byte("call x\n"))
-		c.writeAfterPendingAnswers(strings.Repeat("x", 10_000))
-		c.dispatchInputByDialect(append(bytes.Repeat([]byte{0xf3}, 60_000), '\n'))
-	}
-
-	if n := c.words.waitingAnswerBytes; n > maxWaitingAnswerBytes+maxPendingCommands*100 {
-		t.Errorf("waitingAnswerBytes = %d, want at most about maxWaitingAnswerBytes", n)
 	}
 }

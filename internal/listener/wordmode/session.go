@@ -1,7 +1,10 @@
-package listener
+// Package wordmode translates between the protocol's frames and the lines that a person types and reads, for example with nc. It does no
+// I/O: [Session.Execute] says what to do for a line, and [Session.AppendFrame] formats a frame. See docs/reference/protocol-words.md.
+package wordmode
 
 import (
 	"slices"
+	"sync"
 
 	"gamed/internal/part"
 	"gamed/protocol"
@@ -9,15 +12,17 @@ import (
 
 const (
 	emptyTopic            = "-"       // how a typed command names the topic "", the player's own
-	maxLoginMistakes      = 5         // the last of these closes the connection
 	maxPendingCommands    = 128       // commands that may wait for their replies
 	maxCachedPayloads     = 64        // number of pushes and replies in the cache
 	maxCacheBytes         = 128 << 10 // their size in total, in bytes
 	maxWaitingAnswerBytes = 128 << 10 // size of all replies that wait for their turn, in bytes
 )
 
-// textCommandSession is the state of a connection in word mode, in which a person types commands as lines of text. Conn.mu guards it.
-type textCommandSession struct {
+// Session is the state of a connection in word mode. It is safe for concurrent use.
+type Session struct {
+	commands *Commands
+
+	mu                 sync.Mutex       // guards the fields below
 	topic              string           // the topic that was joined last
 	loginMistakes      int              // rejected lines before hello
 	ref                uint64           // the ref of the last command
@@ -46,27 +51,39 @@ type cachedPayload struct {
 	payload      part.Payload
 }
 
-// writeAfterPendingAnswers replies to a command that makes no call, after the replies to earlier commands.
-func (c *Conn) writeAfterPendingAnswers(text string) {
-	c.mu.Lock()
-	defer c.mu.Unlock()
+// QueueReply queues the text of a [Reply] behind the replies to earlier commands. If there are none, or the queue is full, it returns
+// false, and the caller sends the text now.
+func (w *Session) QueueReply(text string) (isQueued bool) {
+	w.mu.Lock()
+	defer w.mu.Unlock()
 
-	if w := c.words; len(w.pending) > 0 && len(w.pending) < maxPendingCommands {
-		if w.waitingAnswerBytes+len(text) > maxWaitingAnswerBytes {
-			text = formatFailure(protocol.CodeBusy, "too many replies are queued")
-		}
-		w.pending = append(w.pending, pendingCommand{answer: text})
-		w.waitingAnswerBytes += len(text)
-		return
+	if len(w.pending) == 0 || len(w.pending) >= maxPendingCommands {
+		return false
 	}
+	if w.waitingAnswerBytes+len(text) > maxWaitingAnswerBytes {
+		text = formatFailure(protocol.CodeBusy, "too many replies are queued")
+	}
+	w.pending = append(w.pending, pendingCommand{answer: text})
+	w.waitingAnswerBytes += len(text)
+	return true
+}
 
-	if !c.isClosing() {
-		c.writeOrEnqueue(append([]byte(text), '\n'), false)
-	}
+// IsWaiting reports whether commands are awaiting replies.
+func (w *Session) IsWaiting() bool {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	return len(w.pending) > 0
+}
+
+// OnAllAnswered makes AppendFrame call f once, with the last pending reply. f must not use the session. nil cancels the call.
+func (w *Session) OnAllAnswered(f func()) {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	w.onAllAnswered = f
 }
 
 // appendAnswersInCommandOrder stores the reply to a command and appends all replies whose turn has come.
-func (w *textCommandSession) appendAnswersInCommandOrder(dst []byte, index int, answer string) []byte {
+func (w *Session) appendAnswersInCommandOrder(dst []byte, index int, answer string) []byte {
 	if index > 0 && w.waitingAnswerBytes+len(answer) > maxWaitingAnswerBytes {
 		answer = formatFailure(protocol.CodeInternal, "the reply is too long to be queued")
 	}
@@ -91,15 +108,11 @@ func (w *textCommandSession) appendAnswersInCommandOrder(dst []byte, index int, 
 	return dst
 }
 
-// hasUnansweredTextCommands reports whether commands are awaiting replies.
-func (c *Conn) hasUnansweredTextCommands() bool {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	return c.words != nil && len(c.words.pending) > 0
-}
+// AppendFrame appends a frame as text for people.
+func (w *Session) AppendFrame(dst, body []byte) ([]byte, error) {
+	w.mu.Lock()
+	defer w.mu.Unlock()
 
-// appendFrameAsText appends a frame as text for people.
-func (w *textCommandSession) appendFrameAsText(dst, body []byte) ([]byte, error) {
 	if r, ok := protocol.ParseReply(body); ok {
 		return w.appendReplyAsText(dst, r)
 	}
@@ -120,7 +133,7 @@ func (w *textCommandSession) appendFrameAsText(dst, body []byte) ([]byte, error)
 }
 
 // appendReplyAsText appends the reply to a command when its turn has come.
-func (w *textCommandSession) appendReplyAsText(dst []byte, r protocol.Reply) ([]byte, error) {
+func (w *Session) appendReplyAsText(dst []byte, r protocol.Reply) ([]byte, error) {
 	i := slices.IndexFunc(w.pending, func(q pendingCommand) bool { return q.ref == r.Ref && q.ref != 0 && q.answer == "" })
 	if i < 0 {
 		return dst, nil // it has been answered already
@@ -145,7 +158,7 @@ func (w *textCommandSession) appendReplyAsText(dst []byte, r protocol.Reply) ([]
 }
 
 // cachePayload stores a copy of m. If the cache is full, the oldest payloads are evicted.
-func (w *textCommandSession) cachePayload(m cachedPayload) {
+func (w *Session) cachePayload(m cachedPayload) {
 	if len(m.payload) > maxCacheBytes {
 		return
 	}
@@ -163,15 +176,15 @@ func (w *textCommandSession) cachePayload(m cachedPayload) {
 	}
 }
 
-func (w *textCommandSession) evictCachedPayload(index int) {
+func (w *Session) evictCachedPayload(index int) {
 	w.cacheBytes -= len(w.cache[index].payload)
 	w.cache = slices.Delete(w.cache, index, index+1)
 }
 
 // topicPayloadCache implements part.Memory for the commands of one topic.
 type topicPayloadCache struct {
-	conn  *Conn
-	topic string
+	session *Session
+	topic   string
 }
 
 // Pushed implements part.Memory.
@@ -181,14 +194,10 @@ func (m topicPayloadCache) Pushed(event string) part.Payload { return m.lastPayl
 func (m topicPayloadCache) Replied(event string) part.Payload { return m.lastPayload(false, event) }
 
 func (m topicPayloadCache) lastPayload(isPush bool, event string) part.Payload {
-	m.conn.mu.Lock()
-	defer m.conn.mu.Unlock()
+	m.session.mu.Lock()
+	defer m.session.mu.Unlock()
 
-	if m.conn.words == nil {
-		return nil
-	}
-
-	for _, o := range m.conn.words.cache {
+	for _, o := range m.session.cache {
 		if o.isPush == isPush && o.event == event && o.topic == m.topic {
 			return o.payload
 		}
