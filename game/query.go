@@ -15,7 +15,9 @@ import (
 // The result includes each player exactly once, even if nodes crash, and each player's handlers have seen the last [Standing] that was
 // published. For nodes that are down the query waits as [OnTally] or [OnPartialTally] does. Identical concurrent queries are coalesced.
 // Query panics if the room has no OnQueryResult for the event, or if the encoded argument exceeds 512 bytes.
-func (c *RoomContext) Query(event AnyName, arg any) { c.startQuery(&part.Query{}, event, arg) }
+func (c *RoomContext) Query(event AnyName, arg any) {
+	c.startQuery(part.TallyQuery, part.Query{}, event, arg)
+}
 
 // Scan is [RoomContext.Query] for one page of the players, who add rows with [Accumulator.AddRow]. Begin with the zero Cursor, and continue
 // with [QueryResult.Next]. The pages contain each player once, in no particular order, and are not a snapshot of one moment. In a show that
@@ -24,7 +26,7 @@ func (c *RoomContext) Query(event AnyName, arg any) { c.startQuery(&part.Query{}
 func (c *RoomContext) Scan(event AnyName, arg any, at Cursor) {
 	from := min(at.From, part.ScanEnd-1)
 	width := min(cmp.Or(at.Width, firstScanWidth), part.ScanEnd-from)
-	c.startQuery(&part.Query{From: from, To: from + width}, event, arg)
+	c.startQuery(part.TallyScan, part.Query{From: from, To: from + width}, event, arg)
 }
 
 const (
@@ -33,14 +35,14 @@ const (
 	maxScanGrowth    = 16
 )
 
-func (c *RoomContext) startQuery(q *part.Query, event AnyName, arg any) {
+func (c *RoomContext) startQuery(kind part.TallyKind, q part.Query, event AnyName, arg any) {
 	q.Event = eventName(event, arg)
-	q.Arg.Payload = part.OwnPayloadOf(arg)
+	q.Arg = string(part.OwnPayloadOf(arg))
 	c.requireHandler("OnQueryResult", q.Event)
-	if len(q.Arg.Payload) > maxQueryArgBytes {
-		panic(fmt.Sprintf("game: the argument of the query %s has %d bytes: want at most %d", q.Event, len(q.Arg.Payload), maxQueryArgBytes))
+	if len(q.Arg) > maxQueryArgBytes {
+		panic(fmt.Sprintf("game: the argument of the query %s has %d bytes: want at most %d", q.Event, len(q.Arg), maxQueryArgBytes))
 	}
-	c.raw.Collect(q.Round())
+	c.raw.Collect(part.TallyRequest{Kind: kind, Query: q})
 }
 
 // Cursor is a position in a [RoomContext.Scan]. The zero value is the beginning. Its fields are opaque, and a client may hold it.
@@ -56,17 +58,17 @@ type QueryResult struct {
 	Next *Cursor  // scans only: the next page, or nil after the last one
 }
 
-func newQueryResult(q *part.Query, sum *part.Tally, missing part.Uncounted) QueryResult {
-	result := QueryResult{Tally: newTally(part.PeekPrefix, sum, missing)}
+func newQueryResult(request part.TallyRequest, sum *part.Tally, missing part.Uncounted) QueryResult {
+	result := QueryResult{Tally: newTally(request, sum, missing)}
 	bytes := 1
 	for _, row := range sum.Page.Rows {
 		result.Rows = append(result.Rows, row.Text)
 		bytes += len(row.Text)
 	}
 
-	if end := cmp.Or(sum.Page.CutAt, q.To); q.IsScan() && end < part.ScanEnd {
+	if end := cmp.Or(sum.Page.CutAt, request.Query.To); request.Kind == part.TallyScan && end < part.ScanEnd {
 		growth := min(0.9*part.MaxPageBytes/float64(bytes), maxScanGrowth) // so that the next page is nearly full
-		result.Next = &Cursor{From: end, Width: 1 + uint64(growth*float64(end-q.From))}
+		result.Next = &Cursor{From: end, Width: 1 + uint64(growth*float64(end-request.Query.From))}
 	}
 	return result
 }
@@ -91,16 +93,16 @@ func OnQuery[S, In any, E Name[In]](event E, f func(S, *PlayerContext, In, Accum
 }
 
 // Query implements part.Player.
-func (p *typedPlayer[S]) Query(c *part.Context, q *part.Query, result *part.QueryResult) {
-	f := p.queries[q.Event]
+func (p *typedPlayer[S]) Query(c *part.Context, event string, arg *part.SharedValue, result *part.QueryResult) {
+	f := p.queries[event]
 	if f == nil { // another version of the game has asked
 		result.Failed++
 		return
 	}
 
-	f(&p.state, p.prepareContext(c), &q.Arg, Accumulator{result: result, player: c.Me.Player})
+	f(&p.state, p.prepareContext(c), arg, Accumulator{result: result, player: c.Me.Player})
 	if len(c.Outcome().Effects) > 0 {
-		panic("game: OnQuery " + q.Event + " may only read: use OnStanding for pushes, timers and messages")
+		panic("game: OnQuery " + event + " may only read: use OnStanding for pushes, timers and messages")
 	}
 }
 

@@ -224,14 +224,14 @@ func (r *typedRoom[S]) Down(c *part.Context, d part.Down) {
 }
 
 // Collected implements part.Room. The handler is missing if the code has changed since the collection began.
-func (r *typedRoom[S]) Collected(c *part.Context, name string, t part.Tally, missing part.Uncounted) {
+func (r *typedRoom[S]) Collected(c *part.Context, request part.TallyRequest, t part.Tally, missing part.Uncounted) {
 	ctx := r.prepareContext(c, "")
-	switch q := part.ParseQuery(name); {
-	case q == nil && r.onTally != nil:
-		r.runHandlerAndSave(ctx, func(s *S, ctx *RoomContext) { r.onTally(s, ctx, newTally(name, &t, missing)) })
-	case q != nil && r.queryResults[q.Event] != nil:
-		result := newQueryResult(q, &t, missing)
-		r.runHandlerAndSave(ctx, func(s *S, ctx *RoomContext) { r.queryResults[q.Event](s, ctx, Payload(q.Arg.Payload), result) })
+	switch q := request.Query; {
+	case !request.IsQuery() && r.onTally != nil:
+		r.runHandlerAndSave(ctx, func(s *S, ctx *RoomContext) { r.onTally(s, ctx, newTally(request, &t, missing)) })
+	case request.IsQuery() && r.queryResults[q.Event] != nil:
+		result := newQueryResult(request, &t, missing)
+		r.runHandlerAndSave(ctx, func(s *S, ctx *RoomContext) { r.queryResults[q.Event](s, ctx, Payload(q.Arg), result) })
 	}
 	ctx.syncListingToLobby()
 }

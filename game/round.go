@@ -2,8 +2,8 @@ package game
 
 import (
 	"fmt"
-	"strings"
 	"time"
+	"unicode/utf8"
 
 	"gamed/internal/part"
 )
@@ -38,13 +38,13 @@ func (r Round) Shorten(d time.Duration) { r.ctx.raw.ShortenRound(r.name, max(d, 
 // been opened. Collect panics if the room has no OnTally.
 func (r Round) Collect() {
 	r.ctx.requireHandler("OnTally", "")
-	r.ctx.raw.Collect(r.name)
+	r.ctx.raw.Collect(part.FinalTally(r.name))
 }
 
 // Peek gives [OnTally] the total of what the players have added so far, and leaves the round open. It panics if the room has no OnTally.
 func (r Round) Peek() {
 	r.ctx.requireHandler("OnTally", "")
-	r.ctx.raw.Collect(part.PeekPrefix + r.name)
+	r.ctx.raw.Collect(part.TallyRequest{Kind: part.TallyPeek, Round: r.name})
 }
 
 // RoundStatus describes the countdown that [Round.Open] has started. The zero value is a round that is not open.
@@ -100,8 +100,8 @@ func checkLabel(label string) string {
 }
 
 func checkRound(round string) string {
-	if _, isPeek := part.Peeked(round); isPeek || strings.HasPrefix(round, part.QueryPrefix) {
-		panic(fmt.Sprintf("game: round %q: choose a name that is valid text, and does not begin with a dot", round))
+	if !utf8.ValidString(round) {
+		panic(fmt.Sprintf("game: round %q: choose a name that is valid UTF-8", round))
 	}
 	return round
 }

@@ -50,13 +50,12 @@ type Tally struct {
 	Stoppage time.Duration // how long the play clock was stopped during the round; with branches, the maximum
 }
 
-func newTally(name string, sum *part.Tally, missing part.Uncounted) Tally {
-	round, isPeek := part.Peeked(name)
+func newTally(request part.TallyRequest, sum *part.Tally, missing part.Uncounted) Tally {
 	best := convertEach(sum.Best, func(s part.Scored) Scored { return Scored(s) })
 	shards := missingShards{Partitions: missing.Partitions, Holes: missing.Holes}
 	uncounted := Uncounted{Players: missing.Players, Islands: missing.Islands, missingShards: shards}
-	return Tally{Round: round, Slots: sum.Slots, Best: best, Ranking: Ranking(sum.Ranking), Uncounted: uncounted, IsFinal: !isPeek,
-		Stoppage: sum.Stoppage}
+	return Tally{Round: request.Round, Slots: sum.Slots, Best: best, Ranking: Ranking(sum.Ranking), Uncounted: uncounted,
+		IsFinal: request.IsFinal(), Stoppage: sum.Stoppage}
 }
 
 // Scored is a player's score in a [Round], as [PlayerRound.SetScore] has set it.

@@ -41,13 +41,17 @@ func (w *World) handleCollect(to envelope.NodeID, m *tally.Collect) {
 	a := m.Attempt
 	answer := tally.Tallied{Attempt: a, OwnerTerm: w.table.OwnerTerm}
 	if to == localNode {
-		w.gate.SetCutOff(w.Now(), a.Topic, a.Key(), a.Number, m.CutOff)
+		if a.IsFinal() {
+			w.gate.SetCutOff(w.Now(), a.Topic, a.Key(), a.Number, m.CutOff)
+		}
 		moving, attemptFails := w.injectCollectFault(a.Round)
 		isNoticeMissing := m.Notice > 0 && len(slices.DeleteFunc(w.local.MembersMissingNotice(a.Topic, a.Room, m.Notice), w.isSilenced)) > 0
 		if !attemptFails && isNoticeMissing { // the room then resends its game.Standing, and retries
 			return
 		}
-		w.gate.Close(w.Now(), a.Topic, a.Key(), a.Number, w.table.OwnerTerm, moving)
+		if a.IsFinal() {
+			w.gate.Close(w.Now(), a.Topic, a.Key(), a.Number, w.table.OwnerTerm, moving)
+		}
 		answer.Sum = w.sumWithoutSilencedPlayers(a)
 		for partition := uint16(0); partition < shard.Partitions && !attemptFails; partition++ {
 			if _, hasOwner := w.table.OwnerOf(partition); hasOwner {
@@ -89,8 +93,8 @@ func (w *World) isSilenced(entityKey string) bool {
 }
 
 func (w *World) sumWithoutSilencedPlayers(a tally.Attempt) part.Tally {
-	if query := part.ParseQuery(a.Round); query != nil {
-		run := w.local.StartQuery(a, 0, query)
+	if a.IsQuery() {
+		run := w.local.StartQuery(a, 0)
 		run.Skip(w.isSilenced)
 		for isDone := false; !isDone; {
 			isDone = run.Step(w.worker.Worker)
@@ -98,7 +102,7 @@ func (w *World) sumWithoutSilencedPlayers(a tally.Attempt) part.Tally {
 		return run.Tally()
 	}
 
-	round, _ := part.Peeked(a.Key())
+	round := a.Key()
 	for _, p := range w.players {
 		if w.isSilenced(p.entityKey()) {
 			var c tally.Contribution

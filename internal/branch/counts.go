@@ -2,6 +2,7 @@ package branch
 
 import (
 	"cmp"
+	"encoding/hex"
 	"maps"
 	"slices"
 	"strings"
@@ -26,14 +27,36 @@ type pendingSum struct {
 // may have missed the request in a gap of the log that its parent sends it, or a power cut may have rolled back its counts.
 const repeatEveryBeats = 3
 
+func newSumRequest(t part.TallyRequest) sumRequest {
+	q := sumRequest{Kind: t.Kind, Round: t.Round, IsPeek: !t.IsFinal()}
+	if t.IsQuery() {
+		q.Query = &t.Query
+	}
+	return q
+}
+
+func (q sumRequest) tallyRequest() part.TallyRequest {
+	switch {
+	case q.Kind == 0:
+		return part.TallyRequestOfV2(q.pendingSumKey())
+	case q.Query != nil:
+		return part.TallyRequest{Kind: q.Kind, Query: *q.Query}
+	}
+	return part.TallyRequest{Kind: q.Kind, Round: q.Round}
+}
+
+// pendingSumKey returns the request's key in pendingSumsTable. The keys are stored. They cannot collide, because a round's name is UTF-8.
 func (q sumRequest) pendingSumKey() string {
-	if q.IsPeek {
-		return part.PeekPrefix + q.Round
+	switch {
+	case q.Query != nil:
+		return "\xfe" + hex.EncodeToString(encode(q.Query))
+	case q.IsPeek:
+		return "\xff" + q.Round
 	}
 	return q.Round
 }
 
-func (q sumRequest) isScan() bool { return part.ParseQuery(q.Round).IsScan() }
+func (q sumRequest) isScan() bool { return q.tallyRequest().Kind == part.TallyScan }
 
 func (r *Room) beginTallySum(c *part.Context, request sumRequest) {
 	_, isRunning := c.Entries.Get(pendingSumsTable, request.pendingSumKey())
@@ -46,10 +69,10 @@ func (r *Room) beginTallySum(c *part.Context, request sumRequest) {
 	case request.OpenFor > 0:
 		c.OpenRound(request.Round, request.OpenFor)
 	default:
-		c.Collect(request.pendingSumKey())
+		c.Collect(request.tallyRequest())
 	}
 
-	if part.ParseQuery(request.Round) != nil { // a query has no counters on the nodes to keep alive
+	if request.tallyRequest().IsQuery() { // a query has no counters on the nodes to keep alive
 		return
 	}
 	c.Cancel(keepAliveTimer)
@@ -129,10 +152,18 @@ func (r *Room) handleSumRequest(c *part.Context, followerName string, request *s
 }
 
 // Collected implements part.Room.
-func (r *Room) Collected(c *part.Context, key string, t part.Tally, missing part.Uncounted) {
-	n, ok := loadFromTable[pendingSum](c, pendingSumsTable, key)
-	switch {
-	case !ok || !r.location.isBranch(): // the lead room has no members, so its own sum is ignored
+func (r *Room) Collected(c *part.Context, request part.TallyRequest, t part.Tally, missing part.Uncounted) {
+	eachPendingSum(c, func(n *pendingSum) {
+		if r.location.isBranch() && n.Request.tallyRequest() == request { // the lead room has no members, so its own sum is ignored
+			r.handleOwnSum(c, n, t, missing)
+		}
+	})
+	r.flushToPeers(c)
+}
+
+// handleOwnSum handles the tally of this branch's players.
+func (r *Room) handleOwnSum(c *part.Context, n *pendingSum, t part.Tally, missing part.Uncounted) {
+	switch key := n.Request.pendingSumKey(); {
 	case n.IsStale: // the sum is for an earlier request, and may lack what the parts did after the last game.Standing
 		c.Entries.Delete(pendingSumsTable, key)
 		r.beginTallySum(c, n.Request)
@@ -141,9 +172,8 @@ func (r *Room) Collected(c *part.Context, key string, t part.Tally, missing part
 	default:
 		n.Tally = t
 		n.Missing = missing
-		r.deliverFinishedSum(c, &n)
+		r.deliverFinishedSum(c, n)
 	}
-	r.flushToPeers(c)
 }
 
 // mergeFollowerSum adds the counts that a child room or remote cluster has reported to the pending total, at most once for each sender and
@@ -346,7 +376,7 @@ func (r *Room) deliverFinishedSum(c *part.Context, n *pendingSum) {
 	}
 	if r.isLeadOfRoomTree() {
 		r.TotalMembers = r.countSubtreeMembers(c)
-		r.runGameHandler(c, func() { r.inner.Collected(c, n.Request.pendingSumKey(), n.Tally, n.Missing) })
+		r.runGameHandler(c, func() { r.inner.Collected(c, n.Request.tallyRequest(), n.Tally, n.Missing) })
 		return
 	}
 	r.queueReportToParent(c, report{Sum: &n.roundSum})

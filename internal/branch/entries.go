@@ -65,14 +65,19 @@ func (r *Room) addEffectToEntry(c *part.Context, entry *logEntry, e *part.Effect
 // addRoundStepToEntry handles an effect on a count over all players (a round), such as the votes on a question. It starts collecting the
 // subtotals, or moves up the deadline of a running count, and adds a step to entry so that the rooms below this one do the same.
 func (r *Room) addRoundStepToEntry(c *part.Context, entry *logEntry, e *part.Effect) {
-	round, isPeek := part.Peeked(e.Name)
-	switch _, isRunning := c.Entries.Get(pendingSumsTable, e.Name); {
+	request := new(newSumRequest(part.FinalTally(e.Name)))
+	if e.Kind == part.EffectCollect {
+		*request = newSumRequest(*e.Tally)
+	}
+
+	switch _, isRunning := c.Entries.Get(pendingSumsTable, request.pendingSumKey()); {
 	case !isRunning && e.Kind != part.EffectShortenRound:
-		request := &sumRequest{ID: newID(c), Round: round, IsPeek: isPeek, OpenFor: e.After}
+		request.ID = newID(c)
+		request.OpenFor = e.After
 		r.beginTallySum(c, *request)
 		entry.Steps = append(entry.Steps, step{Count: request})
-	case isRunning && !isPeek && e.Kind != part.EffectOpenRound:
-		length := &roundLength{Round: round, OpenFor: e.After}
+	case isRunning && !request.IsPeek && e.Kind != part.EffectOpenRound:
+		length := &roundLength{Round: request.Round, OpenFor: e.After}
 		r.shortenRound(c, length)
 		entry.Steps = append(entry.Steps, step{Shorten: length})
 	}

@@ -55,6 +55,9 @@ type sumRequest struct {
 	IsPeek  bool
 	OpenFor time.Duration `msgpack:",omitempty"` // play time, which each branch counts on its own clock
 	Except  []string      `msgpack:",omitempty"` // in a retry: the followers that have already reported their sums
+
+	Kind  part.TallyKind `msgpack:",omitempty"` // 0 if gamed 0.2 has written the request
+	Query *part.Query    `msgpack:",omitempty"`
 }
 
 // roundLength has the arguments of part.Context.ShortenRound.

@@ -17,7 +17,7 @@ func TestFormats_AreStable(t *testing.T) {
 	b := []byte("b")
 	for _, got := range []part.Payload{
 		encode(&logEntry{1, 2, b, []step{{&push{"e", b, &pushOptions{"p", "g", "x", 1, "k"}}, true, b,
-			&sumRequest{3, "r", true, 0, []string{"i"}},
+			&sumRequest{3, "r", true, 0, []string{"i"}, 0, nil},
 			&islandCall{4, "i", part.Address{Player: "p", Topic: "t"}, "e", b}, nil, nil}}, true, false}),
 		encode(&report{Members: 1, Answer: &islandReply{2, protocol.CodeOK, b}, Message: &forwardedMessage{part.Address{}, "e", b, true, 3},
 			Sum: &roundSum{Tally: part.Tally{Best: []part.Scored{{}}}, Missing: part.Uncounted{Islands: "i", Holes: []part.Hole{{}}}}}),
@@ -25,6 +25,21 @@ func TestFormats_AreStable(t *testing.T) {
 	} {
 		if text, err := protocol.AppendJSON(nil, got); err != nil || !bytes.Contains(formats, text) {
 			t.Errorf("testdata/formats.jsonl is missing %s (%v)", text, err)
+		}
+	}
+}
+
+func TestSumRequest_OfVersion02(t *testing.T) {
+	query := part.Query{Event: "the best", Arg: "\x80"}
+	scan := part.Query{Event: "rows", Arg: "\x80", From: 16, To: 255}
+	for want, stored := range map[part.TallyRequest]sumRequest{
+		part.FinalTally("q1"):                 {Round: "q1"},
+		{Kind: part.TallyPeek, Round: "q1"}:   {Round: "q1", IsPeek: true},
+		{Kind: part.TallyQuery, Query: query}: {Round: `.query 0 0 "the best" gA`, IsPeek: true},
+		{Kind: part.TallyScan, Query: scan}:   {Round: `.query 10 ff "rows" gA`, IsPeek: true},
+	} {
+		if got := stored.tallyRequest(); got != want {
+			t.Errorf("%+v is read as %+v, want %+v", stored, got, want)
 		}
 	}
 }

@@ -95,8 +95,8 @@ func (p *Player) DerivePushes(c *part.Context, since *part.SharedValue) {
 }
 
 // Query implements part.Player.
-func (p *Player) Query(c *part.Context, q *part.Query, result *part.QueryResult) {
-	p.inner.Query(c, q, result)
+func (p *Player) Query(c *part.Context, event string, arg *part.SharedValue, result *part.QueryResult) {
+	p.inner.Query(c, event, arg, result)
 }
 
 // IsInPlay implements part.Player.

@@ -264,7 +264,7 @@ func (r *Room) Timer(c *part.Context, name string) {
 		eachPendingSum(c, func(n *pendingSum) { r.finishSumIfComplete(c, n) })
 	case keepAliveTimer:
 		c.Changed()
-		r.beginTallySum(c, sumRequest{Round: r.OpenRound, IsPeek: true})
+		r.beginTallySum(c, newSumRequest(part.TallyRequest{Kind: part.TallyPeek, Round: r.OpenRound}))
 	case retryTimer:
 	default:
 		if !r.isClosing() {

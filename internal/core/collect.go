@@ -19,7 +19,7 @@ import (
 // received the state that the room has published to them, and until everything that was counted is replicated.
 func (l localNode) startTallyCollection(m *tally.Collect) {
 	c := &tallyCollection{Core: l.Core, Attempt: m.Attempt, lastNotice: m.Notice, deadline: time.Now().Add(max(collectTimeout, m.Wait))}
-	if c.query = part.ParseQuery(c.Round); c.query == nil {
+	if c.IsFinal() {
 		l.gate.SetCutOff(time.Now(), c.Topic, c.Key(), c.Number, m.CutOff)
 	}
 	sched.AfterFunc(0, c.closeRoundOnceMembersNotified) // on another goroutine: this one may hold a partition's lock
@@ -30,7 +30,6 @@ func (l localNode) startTallyCollection(m *tally.Collect) {
 type tallyCollection struct {
 	*Core
 	tally.Attempt
-	query       *part.Query // nil if the room collects a round and does not run a query
 	lastNotice  uint64
 	deadline    time.Time
 	table       *shard.Table
@@ -65,7 +64,7 @@ func (c *tallyCollection) closeRoundOnceMembersNotified() {
 		return
 	}
 
-	if c.query.IsScan() { // a scan checks notices only for the players that it reads, or an export would walk all twice for each page
+	if c.Kind == part.TallyScan { // it checks notices only for the players that it reads, or an export would walk all twice for each page
 		(&nodeQuery{tallyCollection: c}).start()
 		return
 	}
@@ -85,9 +84,9 @@ func (c *tallyCollection) closeRoundOnceMembersNotified() {
 			case c.isExpiredOrTableChanged():
 			case lacksNotice.Load():
 				sched.AfterFunc(collectInterval, c.closeRoundOnceMembersNotified)
-			case c.query != nil:
+			case c.IsQuery():
 				sched.AfterFunc(0, (&nodeQuery{tallyCollection: c}).start)
-			case c.gate.Close(time.Now(), c.Topic, c.Key(), c.Number, c.table.OwnerTerm, c.unbuilt):
+			case !c.IsFinal() || c.gate.Close(time.Now(), c.Topic, c.Key(), c.Number, c.table.OwnerTerm, c.unbuilt):
 				sched.AfterFunc(0, c.sumWorkerTalliesAndSend) // on another goroutine: this one may hold a worker's lock
 			}
 		})
@@ -99,7 +98,7 @@ func (c *tallyCollection) closeRoundOnceMembersNotified() {
 func (c *tallyCollection) anyHasTallyOrMembers(stuck []*shard.Worker) bool {
 	return slices.ContainsFunc(stuck, func(w *shard.Worker) bool {
 		l := w.Local.(*workerState)
-		return l.player.HasMemberOf(c.Topic) || l.tallies.Has(c.Topic, c.Key())
+		return l.player.HasMemberOf(c.Topic) || !c.IsQuery() && l.tallies.Has(c.Topic, c.Key())
 	})
 }
 
@@ -137,8 +136,7 @@ func (c *tallyCollection) sumWorkerTalliesAndSend() {
 // persisted. Otherwise a power cut could undo a player's answer after the correct answer was revealed, when the player can no longer
 // resubmit it.
 func (c *tallyCollection) sendSumOnceFlushed(sum *part.Tally) {
-	_, isPeek := part.Peeked(c.Round)
-	if c.flush == nil && !isPeek {
+	if c.flush == nil && c.IsFinal() {
 		c.flush = c.Partitions.BeginFlush()
 	}
 
@@ -148,7 +146,7 @@ func (c *tallyCollection) sendSumOnceFlushed(sum *part.Tally) {
 
 	switch {
 	case c.isExpiredOrTableChanged():
-	case len(c.uncommitted) == 0 && (isPeek || c.flush.IsDone()):
+	case len(c.uncommitted) == 0 && (!c.IsFinal() || c.flush.IsDone()):
 		c.sendSumToRoom(sum)
 	default:
 		sched.AfterFunc(collectInterval, func() { c.sendSumOnceFlushed(sum) })

@@ -3,7 +3,6 @@ package part
 import (
 	"errors"
 	"fmt"
-	"strings"
 	"time"
 
 	"gamed/internal/sched"
@@ -24,7 +23,7 @@ const (
 	EffectStanding                            // Payload: send to the player parts
 	EffectTimer                               // Name, After
 	EffectCancel                              // Name
-	EffectCollect                             // Name (round)
+	EffectCollect                             // Tally
 	EffectJoined                              // Name: Roster.Join has added the member; the effect marks its position among the pushes
 	EffectLeft                                // Name, Event (the EndReason): the same for Roster.Remove
 	EffectMonitor                             // Ref, Address; or Name (node)
@@ -75,6 +74,7 @@ type Effect struct {
 	Ref     uint64
 	Worker  int
 	Island  string
+	Tally   *TallyRequest
 }
 
 // Outcome is everything that a handler asked for.
@@ -192,19 +192,12 @@ func (c *Context) Tally(round string, slot int, n int64) bool {
 	return c.Tallies.Add(c.Me.Topic, round, slot, n)
 }
 
-// Collect ends a count over all players (see Tally): it closes the named round on every partition, adds up the counters and passes the
-// totals to Collected. Only a room may call it. It first waits until the room's play clock, which stops during a server outage, is running,
-// and until the calls that the nodes have already received are handled.
-func (c *Context) Collect(round string) {
-	c.addEffect(Effect{Kind: EffectCollect, Name: round})
+// Collect sends a request to the player parts on all nodes, and passes the sum of their replies to Collected. Only a room may call it.
+// A request that closes a round first waits until the room's play clock is running, and until the calls that the nodes have already
+// received are handled.
+func (c *Context) Collect(request TallyRequest) {
+	c.addEffect(Effect{Kind: EffectCollect, Tally: &request})
 }
-
-// PeekPrefix before the name passed to Collect makes it read the current totals of the counters, while players can still add to them. This
-// is called a peek.
-const PeekPrefix = "\xff"
-
-// Peeked removes PeekPrefix from a name that was passed to Collect, and reports whether the prefix was there.
-func Peeked(name string) (round string, isPeek bool) { return strings.CutPrefix(name, PeekPrefix) }
 
 // After sets the timer with that name, which belongs to this game's part of the player or room. If the timer is set already, the new time
 // replaces the old one.

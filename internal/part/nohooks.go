@@ -56,7 +56,7 @@ func (NoHooks) Notice(*Context) {}
 func (NoHooks) DerivePushes(*Context, *SharedValue) {}
 
 // Query adds nothing.
-func (NoHooks) Query(*Context, *Query, *QueryResult) {}
+func (NoHooks) Query(*Context, string, *SharedValue, *QueryResult) {}
 
 // IsInPlay returns false.
 func (NoHooks) IsInPlay() bool { return false }
@@ -68,7 +68,7 @@ func (NoHooks) Tick(*Context) {}
 func (NoHooks) Connected(*Context, string, bool) {}
 
 // Collected does nothing.
-func (NoHooks) Collected(*Context, string, Tally, Uncounted) {}
+func (NoHooks) Collected(*Context, TallyRequest, Tally, Uncounted) {}
 
 // Stoppage does nothing.
 func (NoHooks) Stoppage(*Context, Stoppage) {}

@@ -56,7 +56,7 @@ type Player interface {
 	// effects are dropped.
 	DerivePushes(c *Context, since *SharedValue)
 	// Query adds the player to the result of a query. Its effects are dropped.
-	Query(c *Context, q *Query, result *QueryResult)
+	Query(c *Context, event string, arg *SharedValue, result *QueryResult)
 	// IsInPlay reports whether the client must detect an unresponsive node within seconds.
 	IsInPlay() bool
 }
@@ -70,9 +70,8 @@ type Room interface {
 	// Connected runs when a member's connection breaks while the session continues, and when the client is back. It runs only with
 	// Capabilities.WatchesConnections. The event is lost if its node dies, or if the client reconnects first.
 	Connected(c *Context, player string, isConnected bool)
-	// Collected handles the result of Context.Collect: the exact total of what the players on all partitions have added to the named count
-	// (round). After a panic it is retried.
-	Collected(c *Context, round string, t Tally, missing Uncounted)
+	// Collected handles the result of Context.Collect: the exact sum over the players of all partitions. After a panic it is retried.
+	Collected(c *Context, request TallyRequest, t Tally, missing Uncounted)
 	// Stoppage runs when the play clock stops for long enough that players notice, and when it resumes. It runs only with
 	// Capabilities.WatchesStoppages.
 	Stoppage(c *Context, s Stoppage)

@@ -2,21 +2,17 @@ package part
 
 import (
 	"cmp"
-	"encoding/base64"
-	"fmt"
 	"slices"
-	"strings"
 
 	"github.com/cespare/xxhash/v2"
 )
 
-// Query is a scatter-gather read over the per-player states of a room's players. It reuses Context.Collect, which sums named counters over
-// all players: the query is encoded in that name, and collected without closing the count (see PeekPrefix). So it needs no messages or
-// retries of its own, and no logic for rooms that are sharded into branch rooms. A query with a range is a scan.
+// Query has the arguments of a scatter-gather read over a room's player parts; see [TallyRequest].
 type Query struct {
-	Event    string
-	Arg      SharedValue
-	From, To uint64 // a scan reads the players whose position is in [From, To). Other queries have To == 0
+	Event string `msgpack:"event"`
+	Arg   string `msgpack:"arg"`  // a Payload, as a string so that queries are comparable
+	From  uint64 `msgpack:"from"` // a scan reads the players whose position is in [From, To)
+	To    uint64 `msgpack:"to"`
 }
 
 // Limits of a scan.
@@ -26,45 +22,6 @@ const (
 	MaxRowBytes  = 64 << 10
 	maxPageRows  = 2000
 )
-
-// QueryPrefix marks a name passed to Context.Collect as an encoded Query, rather than the name of an ordinary count.
-const QueryPrefix = ".query "
-
-// Round encodes the query as a name to pass to Context.Collect.
-func (q *Query) Round() string {
-	return fmt.Sprintf("%s%s%x %x %q %s", PeekPrefix, QueryPrefix, q.From, q.To, q.Event, base64.RawStdEncoding.EncodeToString(q.Arg.Payload))
-}
-
-// ParseQuery is the inverse of Round, with or without PeekPrefix. It returns nil if the name does not encode a query.
-func ParseQuery(round string) *Query {
-	round, _ = Peeked(round)
-	text, isQuery := strings.CutPrefix(round, QueryPrefix)
-	if !isQuery {
-		return nil
-	}
-
-	var q Query
-	var arg string
-	_, scanErr := fmt.Sscanf(text, "%x %x %q %s", &q.From, &q.To, &q.Event, &arg)
-	payload, err := base64.RawStdEncoding.DecodeString(arg)
-	if scanErr != nil || err != nil {
-		return nil
-	}
-	q.Arg.Payload = payload
-	return &q
-}
-
-// IsScan reports whether q is a query with a range. q may be nil.
-func (q *Query) IsScan() bool { return q != nil && q.To != 0 }
-
-// Selects reports whether the query covers a player. Only a scan leaves players out.
-func (q *Query) Selects(player string) bool {
-	if !q.IsScan() {
-		return true
-	}
-	position := ScanPosition(player)
-	return position >= q.From && position < q.To
-}
 
 // ScanPosition returns a player's place in a scan. It does not depend on partitions, so a scan survives moves.
 func ScanPosition(player string) uint64 { return xxhash.Sum64String(player) >> 16 }

@@ -140,7 +140,8 @@ func TestContributions_KeptUntilRoundIsFinal(t *testing.T) {
 		}
 
 		for round := range rounds {
-			r.local.Tallies.Gate().Finish(time.Now(), &tally.Closed{Topic: "probe:a", Round: fmt.Sprint(round + 1), Number: 1})
+			closed := tally.Closed{TallyRequest: part.FinalTally(fmt.Sprint(round + 1)), Topic: "probe:a", Number: 1}
+			r.local.Tallies.Gate().Finish(time.Now(), &closed)
 		}
 		add(rounds + 1)
 		if stored() != 1 {

@@ -19,16 +19,16 @@ type QueryRun struct {
 	attempt  tally.Attempt
 	standing uint64 // the version of the room's published state that the parts must have
 	isStale  bool
-	query    *part.Query
+	arg      part.SharedValue
 	pending  []string // the keys of the players
 	result   part.QueryResult
 }
 
 // StartQuery selects the members and former members that a query reads.
-func (l *Local) StartQuery(attempt tally.Attempt, standing uint64, query *part.Query) *QueryRun {
-	run := &QueryRun{attempt: attempt, standing: standing, query: query}
+func (l *Local) StartQuery(attempt tally.Attempt, standing uint64) *QueryRun {
+	run := &QueryRun{attempt: attempt, standing: standing, arg: part.SharedValue{Payload: part.Payload(attempt.Query.Arg)}}
 	for p := range sched.Range(l.topics[attempt.Topic]) {
-		if query.Selects(p.Name()) {
+		if attempt.Selects(p.Name()) {
 			run.pending = append(run.pending, p.Key)
 		}
 	}
@@ -60,7 +60,7 @@ func (r *QueryRun) read(w *shard.Worker, p *Entity) {
 
 	before := r.result
 	p.beginMessage()
-	if !p.RunReadOnly(w, pt, part.OnQuery, func(c *part.Context) { pt.Player.Query(c, r.query, &r.result) }) {
+	if !p.RunReadOnly(w, pt, part.OnQuery, func(c *part.Context) { pt.Player.Query(c, r.attempt.Query.Event, &r.arg, &r.result) }) {
 		r.result = before
 		r.result.Failed++
 		p.finishMessage(w) // a panic may have started a quarantine

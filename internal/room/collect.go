@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"gamed/internal/entity"
+	"gamed/internal/entity/stoppage"
 	"gamed/internal/entity/tally"
 	"gamed/internal/envelope"
 	"gamed/internal/part"
@@ -21,7 +22,7 @@ import (
 // ends: the room's play clock, which stops during outages, does that and then calls start.
 type collector struct {
 	room    *Entity
-	byRound map[string]*tallyCollection
+	running map[part.TallyRequest]*tallyCollection
 	closed  closedRounds
 }
 
@@ -53,27 +54,40 @@ const (
 // number of the old owner, so it skips far ahead.
 const attemptGap = 1 << 32
 
-func (co *collector) isEmpty() bool { return len(co.byRound) == 0 }
+func (co *collector) isEmpty() bool { return len(co.running) == 0 }
 
-func (co *collector) attempt(round string, number uint64) tally.Attempt {
-	return tally.Attempt{Topic: co.room.topic, Room: co.room.incarnation.current, Round: round, Number: number}
+func (co *collector) attempt(request part.TallyRequest, number uint64) tally.Attempt {
+	return tally.Attempt{Topic: co.room.topic, Room: co.room.incarnation.current, TallyRequest: request, Number: number}
 }
 
-// add registers a round (one count over the room's players) whose counts the nodes have not been asked for yet. The request is due at
-// dueAt.
-func (co *collector) add(round string, dueAt time.Time) {
-	if co.byRound == nil {
-		co.byRound = map[string]*tallyCollection{}
+// countdown returns the countdown of the round that a request closes, or nil.
+func (co *collector) countdown(request part.TallyRequest) *stoppage.Countdown {
+	if !request.IsFinal() {
+		return nil
 	}
-	co.byRound[round] = &tallyCollection{}
-	co.byRound[round].timer.Set(dueAt)
+	return co.room.findRound(request.Round)
+}
+
+// compareRequests orders retries, so that gametest is deterministic.
+func compareRequests(a, b part.TallyRequest) int {
+	return cmp.Or(cmp.Compare(a.Kind, b.Kind), cmp.Compare(a.Round, b.Round), cmp.Compare(a.Query.Event, b.Query.Event),
+		cmp.Compare(a.Query.Arg, b.Query.Arg), cmp.Compare(a.Query.From, b.Query.From), cmp.Compare(a.Query.To, b.Query.To))
+}
+
+// add registers a request that the nodes have not got yet. It is due at dueAt.
+func (co *collector) add(request part.TallyRequest, dueAt time.Time) {
+	if co.running == nil {
+		co.running = map[part.TallyRequest]*tallyCollection{}
+	}
+	co.running[request] = &tallyCollection{}
+	co.running[request].timer.Set(dueAt)
 }
 
 // clear abandons all collections.
 func (co *collector) clear() { *co = collector{room: co.room} }
 
 func (co *collector) schedule(w retry.Waker) {
-	for _, c := range sched.Range(co.byRound) {
+	for _, c := range sched.Range(co.running) {
 		c.timer.Schedule(w)
 	}
 }
@@ -81,54 +95,53 @@ func (co *collector) schedule(w retry.Waker) {
 // reportWaits calls report for each count that is being collected from the nodes, with the time since which it has been overdue and the
 // nodes or partitions that are missing. The time is zero if the count is not overdue.
 func (co *collector) reportWaits(report func(since time.Time, waitsFor string)) {
-	for _, c := range sched.Range(co.byRound) {
+	for _, c := range sched.Range(co.running) {
 		report(c.failedAt, c.waitsFor)
 	}
 }
 
-// collectOrPeek collects the players' counts for a round (such as the answers to a question) from all nodes. A peek, which reads the counts
-// and leaves the round open, begins at once. A collection that closes the round first waits until the play clock has ruled out an outage,
-// see stoppage.Clock.Confirm. Example: Ann answers a question in time, but the node that owns her is paused, or died a moment ago. Her
-// answer still has to count.
-func (r *Entity) collectOrPeek(w *shard.Worker, round string) {
-	if _, isPeek := part.Peeked(round); isPeek {
-		r.collector.start(w, round)
+// collect executes a game's request. One that only reads begins at once. One that closes a round first waits until the play clock has ruled
+// out an outage, see stoppage.Clock.Confirm. Example: Ann answers a question in time, but the node that owns her is paused, or died a
+// moment ago. Her answer still has to count.
+func (r *Entity) collect(w *shard.Worker, request part.TallyRequest) {
+	if !request.IsFinal() {
+		r.collector.start(w, request)
 		return
 	}
-	r.openRound(w, round, 0)
-	r.shortenRound(w, round, 0)
+	r.openRound(w, request.Round, 0)
+	r.shortenRound(w, request.Round, 0)
 }
 
-// start begins to collect a round, unless that is in progress.
-func (co *collector) start(w *shard.Worker, round string) {
-	if co.byRound[round] == nil {
-		co.add(round, w.Now())
+// start begins to collect a tally, unless that is in progress.
+func (co *collector) start(w *shard.Worker, request part.TallyRequest) {
+	if co.running[request] == nil {
+		co.add(request, w.Now())
 		co.room.dirty |= dirtyRounds
-		co.request(w, round, collectTimeout)
+		co.ask(w, request, collectTimeout)
 	}
 }
 
 // restart is like start, for a round whose deadline has changed. It discards the counts that the nodes reported for the canceled deadline.
-func (co *collector) restart(w *shard.Worker, round string) {
-	delete(co.byRound, round)
-	co.start(w, round)
+func (co *collector) restart(w *shard.Worker, request part.TallyRequest) {
+	delete(co.running, request)
+	co.start(w, request)
 }
 
-// request begins a new attempt: it asks every node for its players' counts in a round (such as the answers to a question). When a node is
+// ask begins a new attempt: it asks every node for its players' counts in a round (such as the answers to a question). When a node is
 // first asked, it stops accepting additions to these counts. If an attempt times out, its replies are discarded and all nodes are asked
 // again.
-func (co *collector) request(w *shard.Worker, round string, timeout time.Duration) {
+func (co *collector) ask(w *shard.Worker, request part.TallyRequest, timeout time.Duration) {
 	r := co.room
 	r.lastAttempt++
-	c := co.byRound[round]
+	c := co.running[request]
 	t := r.deps.Replica.Router.Table()
 	*c = tallyCollection{attempt: r.lastAttempt, term: t.OwnerTerm, startedAt: w.Now(), timeout: timeout,
 		failedAt: c.failedAt, waitsFor: c.waitsFor}
 	c.timer.Set(w.Now().Add(timeout))
 
 	for _, n := range t.Nodes {
-		m := tally.Collect{Attempt: co.attempt(round, c.attempt), Wait: timeout - timeout/10}
-		if cd := r.findRound(round); cd != nil {
+		m := tally.Collect{Attempt: co.attempt(request, c.attempt), Wait: timeout - timeout/10}
+		if cd := co.countdown(request); cd != nil {
 			m.CutOff = cd.CutOffMS()
 		}
 		m.Notice = r.standing.number
@@ -145,8 +158,8 @@ func (co *collector) retry(w *shard.Worker, includeNotDue bool) {
 	}
 
 	r := co.room
-	for _, round := range slices.Sorted(maps.Keys(co.byRound)) {
-		c := co.byRound[round]
+	for _, request := range slices.SortedFunc(maps.Keys(co.running), compareRequests) {
+		c := co.running[request]
 		if c == nil || !includeNotDue && c.timer.IsWaiting(w.Now()) {
 			continue
 		}
@@ -154,20 +167,20 @@ func (co *collector) retry(w *shard.Worker, includeNotDue bool) {
 			c.failedAt = cmp.Or(c.failedAt, w.Now())
 			c.waitsFor = describeMissingPartitions(&c.covered, r.deps.Replica.Router.Table())
 		}
-		for _, n := range r.deps.Replica.Router.Table().Nodes {
-			r.Outbox.ToNode(n, envelope.Pack("", new(tally.Reopen(co.attempt(round, r.lastAttempt+1)))))
-		}
 
-		if _, isPeek := part.Peeked(round); isPeek {
-			r.standing.resend(w)
-		} else {
+		if request.IsFinal() {
+			for _, n := range r.deps.Replica.Router.Table().Nodes {
+				r.Outbox.ToNode(n, envelope.Pack("", new(tally.Reopen(co.attempt(request, r.lastAttempt+1)))))
+			}
 			r.standing.republish(w)
+		} else {
+			r.standing.resend(w)
 		}
 
 		// The play clock has not confirmed yet that the time for answers is over, for example on a new owner, and players who reconnect may have
 		// to resend their answers. The clock restarts the collection later.
-		if cd := r.findRound(round); cd != nil && !cd.IsExpired() {
-			delete(co.byRound, round)
+		if cd := co.countdown(request); cd != nil && !cd.IsExpired() {
+			delete(co.running, request)
 			continue
 		}
 
@@ -175,7 +188,7 @@ func (co *collector) retry(w *shard.Worker, includeNotDue bool) {
 		if c.timeout > 0 && w.Now().Sub(c.startedAt) >= c.timeout {
 			timeout = retry.Backoff{Min: collectTimeout, Max: maxCollectTimeout}.Next(timeout)
 		}
-		co.request(w, round, timeout)
+		co.ask(w, request, timeout)
 	}
 }
 
@@ -183,12 +196,12 @@ func (co *collector) retry(w *shard.Worker, includeNotDue bool) {
 // room's, because a player could then be counted twice or not at all.
 func (co *collector) merge(w *shard.Worker, m *tally.Tallied) {
 	r := co.room
-	round := m.Attempt.Round
-	c := co.byRound[round]
-	if c == nil || m.Attempt != co.attempt(round, c.attempt) || r.Quarantine.Remaining(w.Now()) > 0 {
+	request := m.Attempt.TallyRequest
+	c := co.running[request]
+	if c == nil || m.Attempt != co.attempt(request, c.attempt) || r.Quarantine.Remaining(w.Now()) > 0 {
 		return
 	}
-	if cd := r.findRound(round); cd != nil && !cd.IsExpired() { // an outage has canceled the cut-off
+	if cd := co.countdown(request); cd != nil && !cd.IsExpired() { // an outage has canceled the cut-off
 		return
 	}
 	if m.OwnerTerm != c.term || r.deps.Replica.Router.Table().OwnerTerm != c.term {
@@ -210,16 +223,16 @@ func (co *collector) merge(w *shard.Worker, m *tally.Tallied) {
 		return
 	}
 
-	co.finish(w, round, c)
+	co.finish(w, request, c)
 }
 
 // finish passes the complete counts of a round (such as the answers to a question) to the game. If the round is closed, the game's output,
 // such as the correct answer, is sent only once a power failure cannot reopen the round.
-func (co *collector) finish(w *shard.Worker, round string, c *tallyCollection) {
+func (co *collector) finish(w *shard.Worker, request part.TallyRequest, c *tallyCollection) {
 	r := co.room
-	delete(co.byRound, round)
+	delete(co.running, request)
 	r.dirty |= dirtyRounds
-	cd := r.findRound(round)
+	cd := co.countdown(request)
 	if cd != nil {
 		c.sum.Stoppage = cd.Stoppage
 		c.leftOut.AddAll(&cd.Excused)
@@ -235,16 +248,17 @@ func (co *collector) finish(w *shard.Worker, round string, c *tallyCollection) {
 		missing.Players += r.members.countByPartition.Get(partition)
 	}
 
-	if r.Invoke(w, r.game, part.Handler{Kind: part.OnTally}, func(ctx *part.Context) { r.game.Room.Collected(ctx, round, c.sum, missing) }) {
+	handle := func(ctx *part.Context) { r.game.Room.Collected(ctx, request, c.sum, missing) }
+	if r.Invoke(w, r.game, part.Handler{Kind: part.OnTally}, handle) {
 		if cd != nil {
-			co.closed.add(r.clusterTime(w), co.attempt(round, c.attempt))
+			co.closed.add(r.clusterTime(w), co.attempt(request, c.attempt))
 			co.closed[len(co.closed)-1:].announce(r.clusterTime(w), r)
 		}
 		return
 	}
 
 	// The game's handler has not taken the counts, so they may be collected again.
-	co.add(round, w.Now().Add(entity.RetryEvery))
+	co.add(request, w.Now().Add(entity.RetryEvery))
 	if cd != nil {
 		r.clock.PutBack(cd)
 	}
@@ -284,7 +298,7 @@ func (co *collector) load(w *shard.Worker, section []byte) {
 	r := co.room
 	var stored storedRounds
 	err := envelope.Unmarshal(section, &stored)
-	rounds, listErr := envelope.Items[string](stored.Rounds)
+	requests, listErr := stored.requests()
 	closed, closedErr := envelope.Items[closedRound](stored.Closed)
 	co.closed = closed
 	if err = errors.Join(err, listErr, closedErr); err != nil {
@@ -293,24 +307,37 @@ func (co *collector) load(w *shard.Worker, section []byte) {
 
 	r.lastAttempt = stored.Attempt + attemptGap
 	r.dirty |= dirtyRounds
-	for _, round := range append(rounds, r.roundsWithoutTimeLeft()...) {
-		if _, isPeek := part.Peeked(round); !isPeek { // the clock begins the collection again, see retry
-			r.openRound(w, round, 0)
+	for _, round := range r.roundsWithoutTimeLeft() {
+		requests = append(requests, part.FinalTally(round))
+	}
+	for _, request := range requests {
+		if request.IsFinal() { // the clock begins the collection again, see retry
+			r.openRound(w, request.Round, 0)
 		}
-		co.add(round, w.Now())
+		co.add(request, w.Now())
 	}
 }
 
 type storedRounds struct {
-	Attempt uint64 `msgpack:"attempt"` // the number of the last attempt
-	Rounds  []byte `msgpack:"rounds"`  // the names of the rounds being collected, see envelope.Items
-	Closed  []byte `msgpack:"closed"`  // a list of closedRound
+	Attempt    uint64 `msgpack:"attempt"`  // the number of the last attempt
+	RequestsV2 []byte `msgpack:"rounds"`   // only read; see part.TallyRequestOfV2
+	Closed     []byte `msgpack:"closed"`   // a list of closedRound
+	Requests   []byte `msgpack:"requests"` // a list of the part.TallyRequest that are running
+}
+
+func (s *storedRounds) requests() ([]part.TallyRequest, error) {
+	requests, err := envelope.Items[part.TallyRequest](s.Requests)
+	old, oldErr := envelope.Items[string](s.RequestsV2)
+	for _, stored := range old {
+		requests = append(requests, part.TallyRequestOfV2(stored))
+	}
+	return requests, errors.Join(err, oldErr)
 }
 
 func (co *collector) encode() []byte {
 	stored := storedRounds{Attempt: co.room.lastAttempt}
-	for round := range sched.Range(co.byRound) {
-		stored.Rounds = envelope.AppendItem(stored.Rounds, round)
+	for request := range sched.Range(co.running) {
+		stored.Requests = envelope.AppendItem(stored.Requests, &request)
 	}
 	for _, round := range co.closed {
 		stored.Closed = envelope.AppendItem(stored.Closed, &round)

@@ -87,7 +87,7 @@ func (h host) Execute(w *shard.Worker, _ *entity.Part, e *part.Effect) bool {
 	case part.EffectStanding:
 		r.standing.publish(w, e.Payload)
 	case part.EffectCollect:
-		r.collectOrPeek(w, e.Name)
+		r.collect(w, *e.Tally)
 	case part.EffectOpenRound:
 		r.openRound(w, e.Name, e.After)
 	case part.EffectShortenRound:

@@ -138,8 +138,7 @@ func (r *Entity) removeCountdown(key stoppage.Key) {
 	}
 }
 
-// findRound returns the countdown that openRound has started for a name, or nil. A name with part.PeekPrefix has no countdown: it only
-// reads the counts so far.
+// findRound returns the countdown that openRound has started for a name, or nil.
 func (r *Entity) findRound(round string) *stoppage.Countdown {
 	if r.clock == nil {
 		return nil
@@ -372,7 +371,7 @@ func (r *Entity) confirmProbe(w *shard.Worker) {
 		}
 		if cd.IsRound {
 			r.dirty |= dirtyClock // see roundsWithoutTimeLeft
-			r.collector.restart(w, cd.Name)
+			r.collector.restart(w, part.FinalTally(cd.Name))
 		} else {
 			r.removeCountdown(cd.Key)
 			r.FireTimer(w, r.game, cd.Name)

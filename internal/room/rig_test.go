@@ -262,7 +262,7 @@ func (r *club) Call(c *part.Context, m *part.Message) {
 	case "news":
 		c.PublishStanding(r.Standing(c))
 	case "collect":
-		c.Collect("r")
+		c.Collect(part.FinalTally("r"))
 	case "ask":
 		for range f.Int("times") {
 			c.Call(part.Address{Player: "zoe", Topic: "bank:"}, "question", nil, "tag")
@@ -332,7 +332,7 @@ func (r *club) Down(c *part.Context, d part.Down) { c.Cast(d.Of, string(d.Reason
 
 func (*club) Standing(*part.Context) part.Payload { return part.EmptyMap }
 
-func (r *club) Collected(c *part.Context, round string, t part.Tally, missing part.Uncounted) {
+func (r *club) Collected(c *part.Context, _ part.TallyRequest, t part.Tally, missing part.Uncounted) {
 	if t.Slots[0] == 13 && r.n == 0 {
 		panic("not now")
 	}

@@ -234,7 +234,8 @@ func (r *Entity) SnapshotCommitted(c *state.Change) bool {
 // a standing, because its former members may not have persisted their reaction to that standing.
 func IsActive(s state.Sections) bool {
 	var stored storedRounds
-	hasRounds := s[state.RoundsSection] != nil && envelope.Unmarshal(s[state.RoundsSection], &stored) == nil && len(stored.Rounds) > 0
+	hasRounds := s[state.RoundsSection] != nil && envelope.Unmarshal(s[state.RoundsSection], &stored) == nil &&
+		len(stored.Requests)+len(stored.RequestsV2) > 0
 	hasMemberships := s.HasPrefix(state.MemberPrefix) || s.HasPrefix(state.RemovalPrefix)
 	lastNotice := protocol.NewCursor(s[state.LastNoticeSection])
 	standing, _ := lastNotice.Uint()

@@ -12,10 +12,11 @@ import (
 // A round is one count over a room's members, such as the answers to a question. To get its totals, the room sends Collect to all nodes. If
 // the replies are not complete in time, it sends Reopen, its current membership.Notice, and Collect again.
 
-// Attempt identifies one attempt of a room to collect the totals of a round, such as the answer counts of one question, from all nodes.
+// Attempt identifies one attempt of a room to collect a tally from all nodes.
 type Attempt struct {
+	part.TallyRequest `msgpack:",inline"`
+
 	Topic  string           `msgpack:"topic"`
-	Round  string           `msgpack:"round"`
 	Number uint64           `msgpack:"number"`
 	Room   part.Incarnation `msgpack:"room"`
 }
@@ -30,7 +31,7 @@ type Reopen Attempt
 // Kind implements envelope.Message.
 func (*Reopen) Kind() envelope.Kind { return envelope.Reopen }
 
-// Collect makes a node stop counting for a round, such as the answers to one question, and asks for the totals of the node's players.
+// Collect asks a node for the tally of its players. If the request is final, the node first closes the round.
 type Collect struct {
 	Attempt Attempt       `msgpack:"attempt"`
 	Wait    time.Duration `msgpack:"wait"`

@@ -150,10 +150,8 @@ func (s *Set) Remove(now time.Time, topic, name string, c Contribution) {
 }
 
 // Sum returns this worker's counters and scores for the named round; do not change the result's slices. After the Gate has closed the
-// round, they change only when players move here or away. The name may have part.PeekPrefix, to read an interim result. The Gate treats
-// such a name as a different round, so the real one stays open.
+// round, they change only when players move here or away.
 func (s *Set) Sum(now time.Time, topic, name string) part.Tally {
-	name, _ = part.Peeked(name)
 	r := s.rounds[roundKey{topic, name}]
 	if r == nil {
 		return part.Tally{}
@@ -176,7 +174,6 @@ func (s *Set) IsOver(now time.Time, topic, name string, idle time.Duration) bool
 
 // Has reports whether any player of this worker has added to the named round. Any goroutine may call it, even while the worker is blocked.
 func (s *Set) Has(topic, name string) bool {
-	name, _ = part.Peeked(name)
 	s.roundsMu.Lock()
 	defer s.roundsMu.Unlock()
 	return s.rounds[roundKey{topic, name}] != nil
