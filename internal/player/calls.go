@@ -207,7 +207,7 @@ func (p *Entity) dispatchCall(w *shard.Worker, c *protocol.Call, isNew bool) {
 func (p *Entity) callPart(w *shard.Worker, c *protocol.Call, pt *entity.Part, event string) {
 	s := p.session
 	ref := c.Ref
-	if awaited := p.eventToAwait(pt, event); awaited != "" {
+	if awaited := p.prerequisiteOf(pt, event); awaited.event != "" {
 		p.parkCall(w, c, awaited)
 		return
 	}
@@ -225,7 +225,7 @@ func (p *Entity) callPart(w *shard.Worker, c *protocol.Call, pt *entity.Part, ev
 	f.Wants = ref != 0
 	f.To.Ref = ref
 	f.Age = p.local.callAge
-	p.local.partServices.awaitedEvent = ""
+	p.local.partServices.awaited = prerequisite{}
 
 	out := p.Call(w, pt)
 	p.pauseIfVetoed(w.Now(), pt, &out.Answer)
@@ -233,9 +233,9 @@ func (p *Entity) callPart(w *shard.Worker, c *protocol.Call, pt *entity.Part, ev
 	case out.Forward && pt.Game().Room == nil:
 		p.completeClientCall(ref, &noEvent, false)
 	case out.CatchUp:
-		p.parkCall(w, c, part.StandingEvent)
-	case p.local.partServices.awaitedEvent != "":
-		p.parkCall(w, c, p.local.partServices.awaitedEvent)
+		p.parkCall(w, c, currentStanding)
+	case p.local.partServices.awaited.event != "":
+		p.parkCall(w, c, p.local.partServices.awaited)
 	case out.Rewritten != nil:
 		p.forwardRewrittenCall(w, c, out.Rewritten.Event, out.Rewritten.Payload)
 	case out.Forward && ref == 0 && event == joinEvent && pt.Caps.AmendsView:

@@ -17,14 +17,16 @@ import (
 
 // isRoundReopened reports whether q polls the room on behalf of a call that missed a deadline, and that call would now be counted.
 func (p *Entity) isRoundReopened(q *entity.Request) bool {
-	round, isPoll := tally.ParsePollEvent(q.Event)
-	return isPoll && p.local.Tallies.Gate().Accepts(q.Topic, p.incarnationOf(q.Topic).Qualify(round), p.tallyOrigin(q.Received))
+	if q.Event != tally.PollEvent {
+		return false
+	}
+	return p.local.Tallies.Gate().Accepts(q.Topic, p.incarnationOf(q.Topic).Qualify(string(q.Payload)), p.tallyOrigin(q.Received))
 }
 
 // runCallsParkedWith runs, in their order, all parked calls that missed the same deadline in the same topic as the call behind poll.
 func (p *Entity) runCallsParkedWith(w *shard.Worker, poll *forwardedCall) {
 	for _, o := range slices.Clone(p.session.openCalls) {
-		if o.isParkedIn(poll.Topic) && o.forwarded.Event == poll.Event && p.session != nil {
+		if o.isParkedIn(poll.Topic) && o.forwarded.prerequisite() == poll.prerequisite() && p.session != nil {
 			p.CancelRequests(func(q *entity.Request) bool { return q == &o.forwarded.Request })
 			p.runParkedCall(w, o)
 		}

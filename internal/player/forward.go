@@ -68,7 +68,7 @@ func (p *Entity) forwardToRoom(w *shard.Worker, ref uint64, topic, event string,
 	call.Envelope = p.newRoomEnvelope(w, envelope.Call, topic, event, slices.Clone(payload))
 	call.Ref = ref
 	call.GiveUpAt = w.Now().Add(timing.CallWithoutOwner)
-	if _, isPoll := tally.ParsePollEvent(event); isPoll {
+	if event == tally.PollEvent {
 		call.IsFence = true // one poll at a time is enough
 		call.Flags &^= envelope.FlagUrgent
 	}
@@ -104,39 +104,51 @@ func (p *Entity) forwardRewrittenCall(w *shard.Worker, original *protocol.Call, 
 	return &p.session.openCalls[i]
 }
 
-// parkCall holds a client's call back, and first sends event to the room. part.StandingEvent asks for the state that the room publishes to
-// its players, and a tally.PollEvent asks whether a count over the players is final. The call waits for the room's reply.
-func (p *Entity) parkCall(w *shard.Worker, blockedCall *protocol.Call, event string) {
+// prerequisite is a request to the room whose reply a parked call waits for. The zero value is none.
+type prerequisite struct {
+	event string // part.StandingEvent or tally.PollEvent
+	round string // the round that a poll asks about
+}
+
+var currentStanding = prerequisite{event: part.StandingEvent}
+
+// prerequisite returns what a parked call waits for.
+func (f *forwardedCall) prerequisite() prerequisite {
+	return prerequisite{event: f.Event, round: string(f.Payload)}
+}
+
+// parkCall holds a client's call back until the room has replied to awaited.
+func (p *Entity) parkCall(w *shard.Worker, blockedCall *protocol.Call, awaited prerequisite) {
 	ref := blockedCall.Ref
 	if !p.giveRefToCast(blockedCall) {
 		return
 	}
 
-	if o := p.forwardRewrittenCall(w, blockedCall, event, nil); o != nil {
+	if o := p.forwardRewrittenCall(w, blockedCall, awaited.event, []byte(awaited.round)); o != nil {
 		o.forwarded.blockedCall = &protocol.Call{Ref: ref, Topic: slices.Clone(blockedCall.Topic),
 			Event: slices.Clone(blockedCall.Event), Payload: slices.Clone(blockedCall.Payload)}
 	}
 }
 
-// eventToAwait returns the event for parkCall if a client's call cannot run yet, and otherwise "". A new call also waits if an earlier call
+// prerequisiteOf returns what a client's call must wait for, if anything. A new call also waits if an earlier call
 // to the same topic is parked. For example, after a crash the gateway retries two answers to a question. The second must not overtake the
 // first.
-func (p *Entity) eventToAwait(pt *entity.Part, event string) string {
+func (p *Entity) prerequisiteOf(pt *entity.Part, event string) prerequisite {
 	lacksStanding := pt.HasStanding && pt.Standing == nil && p.session.isMemberOf(pt.Topic)
 	if lacksStanding && event != joinEvent {
-		return part.StandingEvent
+		return currentStanding
 	}
 	if pt.EndsWithRoom && !p.local.hasCaughtUp && p.mayHaveOutlivedRoom(pt) {
-		return part.StandingEvent
+		return currentStanding
 	}
 
 	isNew := !p.local.hasCaughtUp && p.local.stateTopic == ""
 	for i := len(p.session.openCalls) - 1; i >= 0 && isNew; i-- {
 		if o := &p.session.openCalls[i]; o.isParkedIn(pt.Topic) {
-			return o.forwarded.Event
+			return o.forwarded.prerequisite()
 		}
 	}
-	return ""
+	return prerequisite{}
 }
 
 func (p *Entity) runParkedCall(w *shard.Worker, o openCall) {
@@ -152,15 +164,14 @@ func (p *Entity) runParkedCall(w *shard.Worker, o openCall) {
 // before the client gets it.
 func (p *Entity) handleRoomAnswer(w *shard.Worker, o openCall, a part.Answer, isNoted bool) {
 	p.DependOn(o.forwarded.Topic)
-	round, isPoll := tally.ParsePollEvent(o.forwarded.Event)
 	switch pt := p.findPart(o.forwarded.Topic); {
 	case a.Code == protocol.CodeConflict && !isNoted && o.ref < stateRefBase: // the other call with this ref may still be retried
 		p.session.removeOpenCall(o.ref)
 		p.refuseWithoutCaching(o.ref, a)
 		return
-	case isPoll && o.forwarded.blockedCall != nil:
+	case o.forwarded.Event == tally.PollEvent && o.forwarded.blockedCall != nil:
 		if a.Code == protocol.CodeOK {
-			p.local.Tallies.Gate().MarkFinal(w.Now(), o.forwarded.Topic, p.incarnationOf(o.forwarded.Topic).Qualify(round))
+			p.local.Tallies.Gate().MarkFinal(w.Now(), o.forwarded.Topic, p.incarnationOf(o.forwarded.Topic).Qualify(string(o.forwarded.Payload)))
 		} else if !p.isRoundReopened(&o.forwarded.Request) {
 			break
 		}

@@ -32,7 +32,7 @@ func (h host) Refresh(w *shard.Worker, q *entity.Request) {
 // ShouldRetry implements entity.Requester.
 func (h host) ShouldRetry(w *shard.Worker, q *entity.Request, a part.Answer) bool {
 	hasTime := q.GiveUpAt.After(w.Now())
-	_, isPoll := tally.ParsePollEvent(q.Event)
+	isPoll := q.Event == tally.PollEvent
 	switch {
 	case isPoll:
 		return h.player.session.openCallOf(q) != nil && !h.player.isRoundReopened(q)

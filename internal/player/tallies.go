@@ -44,9 +44,9 @@ const (
 
 // partServices implements part.Tallies and part.Membership for the player whose message the worker handles.
 type partServices struct {
-	player       *Entity
-	now          time.Time
-	awaitedEvent string // see park
+	player  *Entity
+	now     time.Time
+	awaited prerequisite // see park
 }
 
 // Add implements part.Tallies.
@@ -91,7 +91,7 @@ func (ps *partServices) resolveRound(topic, round string) (key tallyRoundKey, ok
 	switch m := p.local.Context.Message; {
 	case isCurrent || m == nil:
 	case m.Client:
-		ps.park(part.StandingEvent)
+		ps.park(currentStanding)
 		return key, false
 	case m.Once && ps.now.UnixNano()-pt.CheckedAt > int64(roomCheckTTL):
 		p.local.Context.Outcome().IsParked = true // the sender retries
@@ -102,9 +102,9 @@ func (ps *partServices) resolveRound(topic, round string) (key tallyRoundKey, ok
 	return tallyRoundKey{topic: topic, round: pt.Incarnation.Qualify(round)}, pt.Incarnation != 0
 }
 
-// park rolls back the client's current call. The call runs again when the room has replied to a request with the given event.
-func (ps *partServices) park(event string) {
-	ps.awaitedEvent = event
+// park rolls back the client's current call. The call runs again when the room has replied to awaited.
+func (ps *partServices) park(awaited prerequisite) {
+	ps.awaited = awaited
 	ps.player.local.Context.Outcome().IsParked = true
 }
 
@@ -123,7 +123,7 @@ func (ps *partServices) isInClientCall() bool {
 // round's deadline, it rolls back the client's call, to run it again later. See cutoff.go.
 func (ps *partServices) parkUnlessFinal(topic, round string) {
 	if local := ps.player.local; ps.isInClientCall() && local.Tallies.Gate().MayReopen(topic, ps.player.incarnationOf(topic).Qualify(round)) {
-		ps.park(tally.PollEvent(round))
+		ps.park(prerequisite{event: tally.PollEvent, round: round})
 	}
 }
 

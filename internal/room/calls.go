@@ -34,8 +34,8 @@ func (r *Entity) handleCall(w *shard.Worker, e *envelope.Envelope) {
 	if !r.admit(w, e, wasRemoved) {
 		return
 	}
-	if round, isPoll := tally.ParsePollEvent(e.Event); isPoll {
-		r.replyToPoll(e, round)
+	if e.Event == tally.PollEvent {
+		r.replyToPoll(e, string(e.Payload))
 		return
 	}
 	if membership.IsStandingRequest(e) {
@@ -87,8 +87,7 @@ func (r *Entity) admit(w *shard.Worker, e *envelope.Envelope, wasRemoved bool) b
 // isForParkedCall reports whether a player's entity needs the reply to e before it forwards its client's calls. Such a reply is not cached.
 // A full ledger must not reject e, because it empties only when those calls have fetched their outcomes.
 func isForParkedCall(e *envelope.Envelope) bool {
-	_, isPoll := tally.ParsePollEvent(e.Event)
-	return isPoll || membership.IsStandingRequest(e)
+	return e.Event == tally.PollEvent || membership.IsStandingRequest(e)
 }
 
 func (r *Entity) executeAndAnswerCall(w *shard.Worker, e *envelope.Envelope) {

@@ -1,7 +1,6 @@
 package tally
 
 import (
-	"strings"
 	"time"
 
 	"gamed/internal/envelope"
@@ -59,13 +58,5 @@ type Tallied struct {
 // Kind implements envelope.Message.
 func (*Tallied) Kind() envelope.Kind { return envelope.Tallied }
 
-const pollPrefix = ".round "
-
-// PollEvent returns the event of the call with which a player asks a room whether the totals of a round, such as the answer counts of one
-// question, are final.
-func PollEvent(round string) string { return pollPrefix + round }
-
-// ParsePollEvent is the inverse of PollEvent.
-func ParsePollEvent(event string) (round string, isPoll bool) {
-	return strings.CutPrefix(event, pollPrefix)
-}
+// PollEvent is the call with which a player asks a room whether the tally of a round is final. Its payload is the round's name, as is.
+const PollEvent = ".round"
