@@ -42,6 +42,7 @@ type Standing struct {
 	part.SharedValue
 	Room   part.Incarnation
 	Number uint64 // see membership.Notice
+	Digest uint64 // the membership.Digest of the payload
 }
 
 // Value returns the room's published state in the form that a game's handler reads. s may be nil.

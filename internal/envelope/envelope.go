@@ -89,7 +89,7 @@ type Envelope struct {
 	TTL      time.Duration    // AskOpen: how long the socket must stay open. NodeCall: how long it may wait. In ms, rounded up
 	Age      time.Duration    // of a client's call, or of the socket in Hello and Seen. Encoded in milliseconds, rounded down
 	Received uint64           // when the gateway read Frames, Hello or a client's call, in milliseconds of the cluster's clock
-	Offset   uint64           // a position in the stream of Topic; for Topic "" in the player's own stream
+	Offset   uint64           // a position in the stream of Topic; for Topic "" in the player's own stream. Call: see membership.Digest
 	Room     part.Incarnation // of a room, in its Reply
 
 	Topic     string // the topic that is called, or whose stream is meant

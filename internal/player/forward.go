@@ -20,9 +20,10 @@ import (
 // the gateway or the client retries the call. The room deduplicates it by session and ref, and returns the cached outcome.
 type forwardedCall struct {
 	entity.Request
-	beganAt     time.Time      // when the player's entity began it
-	firstAge    time.Duration  // the call's age at beganAt
-	blockedCall *protocol.Call // set by parkCall: the client's call to run again after the reply
+	beganAt     time.Time        // when the player's entity began it
+	firstAge    time.Duration    // the call's age at beganAt
+	blockedCall *protocol.Call   // set by parkCall: the client's call to run again after the reply
+	cached      *entity.Standing // the standing that the reply may omit; the cache may have replaced it by then
 }
 
 func (f *forwardedCall) ageAt(now time.Time) time.Duration {
@@ -75,6 +76,9 @@ func (p *Entity) forwardToRoom(w *shard.Worker, ref uint64, topic, event string,
 	if event == part.StandingEvent || call.IsFence { // the client's ref is reserved for the parked call, which runs later
 		s.internalRefs++
 		call.Ref = stateRefBase + s.internalRefs
+	}
+	if event == part.StandingEvent || event == joinEvent {
+		call.offerCached(p.deps.Standings.latest(topic))
 	}
 
 	p.addOpenCall(ref, openCall{fingerprint: actor.Fingerprint(topic, event, payload), forwarded: call})
@@ -190,7 +194,7 @@ func (p *Entity) handleRoomAnswer(w *shard.Worker, o openCall, a part.Answer, is
 				break
 			}
 			if pt.HasStanding {
-				p.adoptStanding(w, pt, p.deps.Standings.Intern(w.Now(), &notice))
+				p.adoptStanding(w, pt, p.standingOfReply(w, &notice))
 			}
 			p.runParkedCall(w, o)
 			return

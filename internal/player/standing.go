@@ -50,7 +50,8 @@ func (c *StandingCache) Intern(now time.Time, m *membership.Notice) *entity.Stan
 	old, isCached := c.byTopic[m.Topic]
 	standing := old.Standing
 	if isSameVersion := isCached && old.Number == m.Number && old.Room == m.Room; !isSameVersion || !bytes.Equal(old.Payload, m.Payload) {
-		standing = &entity.Standing{SharedValue: part.SharedValue{Payload: bytes.Clone(m.Payload)}, Room: m.Room, Number: m.Number}
+		standing = &entity.Standing{SharedValue: part.SharedValue{Payload: bytes.Clone(m.Payload)}, Room: m.Room, Number: m.Number,
+			Digest: membership.Digest(m.Payload)}
 	}
 	isLatest := !isCached || m.Number >= old.Number
 	if isLatest && m.Number != 0 { // clients can join any number of rooms that have published nothing
@@ -67,6 +68,32 @@ func (c *StandingCache) confirmed(topic string, ownerTerm uint64) *entity.Standi
 	defer c.mu.Unlock()
 	if s := c.byTopic[topic]; s.ownerTerm >= ownerTerm {
 		return s.Standing
+	}
+	return nil
+}
+
+// latest returns the cached standing of a topic, which may be outdated, or nil.
+func (c *StandingCache) latest(topic string) *entity.Standing { return c.confirmed(topic, 0) }
+
+// offerCached lets the room omit this standing from its reply. It may be nil.
+func (f *forwardedCall) offerCached(standing *entity.Standing) {
+	if standing != nil {
+		f.cached = standing
+		f.Offset = standing.Digest
+	}
+}
+
+// standingOfReply returns the standing in a room's reply. It returns nil if the reply omits the payload and its call is no longer open.
+func (p *Entity) standingOfReply(w *shard.Worker, notice *membership.Notice) *entity.Standing {
+	if notice.CachedAs == 0 {
+		return p.deps.Standings.Intern(w.Now(), notice)
+	}
+
+	for i := 0; p.session != nil && i < len(p.session.openCalls); i++ {
+		if call := p.session.openCalls[i].forwarded; call != nil && call.Offset == notice.CachedAs {
+			notice.Payload = call.cached.Payload
+			return p.deps.Standings.Intern(w.Now(), notice)
+		}
 	}
 	return nil
 }
@@ -139,7 +166,7 @@ func (p *Entity) unwrapJoinReply(w *shard.Worker, topic string, payload part.Pay
 	var reply membership.JoinReply
 	pt := p.findPart(topic)
 	if envelope.Unmarshal(payload, &reply) == nil && pt != nil {
-		setStandingUnlessOlder(pt, p.deps.Standings.Intern(w.Now(), &reply.Notice))
+		setStandingUnlessOlder(pt, p.standingOfReply(w, &reply.Notice))
 		if !p.session.isMemberOf(topic) { // a new member gets the view, and needs no derived pushes
 			pt.PushedStanding = pt.Standing
 		}

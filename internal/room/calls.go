@@ -97,7 +97,7 @@ func (r *Entity) executeAndAnswerCall(w *shard.Worker, e *envelope.Envelope) {
 		r.sendDueViews(w)
 	}
 	if r.standing.isEnabled() && isAcceptedJoin(e, answer) {
-		flags |= r.standing.attachToJoinReply(w, &answer)
+		flags |= r.standing.attachToJoinReply(w, e, &answer)
 	}
 	if !deferred {
 		r.sendReply(e, answer, flags)

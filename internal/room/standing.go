@@ -98,17 +98,19 @@ func (s *standingPublisher) reply(w *shard.Worker, request *envelope.Envelope) p
 	if !ok {
 		return entity.HandlerFailed
 	}
+	notice.OmitIfCached(request)
 	notice.IsDelivering = s.room.IsDeliveringTo(request.From)
 	return part.Answer{Set: true, Code: protocol.CodeOK, Payload: envelope.Marshal(&notice)}
 }
 
 // attachToJoinReply adds the published state to the reply to a join: it wraps that state and the reply's payload, the room's view, in a
 // membership.JoinReply. It returns the envelope flag that announces this format, or 0 if the game failed to compute the state.
-func (s *standingPublisher) attachToJoinReply(w *shard.Worker, answer *part.Answer) envelope.Flags {
+func (s *standingPublisher) attachToJoinReply(w *shard.Worker, join *envelope.Envelope, answer *part.Answer) envelope.Flags {
 	notice, ok := s.current(w)
 	if !ok {
 		return 0
 	}
+	notice.OmitIfCached(join)
 	answer.Payload = envelope.Marshal(&membership.JoinReply{View: answer.Payload, Notice: notice})
 	return envelope.FlagStanding
 }

@@ -5,6 +5,8 @@ package membership
 import (
 	"time"
 
+	"github.com/cespare/xxhash/v2"
+
 	"gamed/internal/envelope"
 	"gamed/internal/part"
 )
@@ -122,9 +124,24 @@ type Notice struct {
 	OwnerTerm uint64           `msgpack:"owner_term"` // of the partition table when the room computed the standing
 	Payload   []byte           `msgpack:"payload"`
 
+	// CachedAs replaces Payload in a reply if the caller has that payload already. It is the payload's Digest.
+	CachedAs uint64 `msgpack:"cached_as,omitempty"`
+
 	// IsDelivering is set in a reply if a durable message (Deliver) from the room to that player has no outcome yet. The player's state for
 	// this topic must not be deleted before then.
 	IsDelivering bool `msgpack:"is_delivering,omitempty"`
+}
+
+// Digest identifies the payload of a standing, like an ETag in HTTP. It is never 0. A join or a request for the standing has the digest of
+// its node's cached standing in Envelope.Offset. Otherwise each of 10,000 latecomers would be sent a leaderboard that their node has.
+func Digest(payload []byte) uint64 { return xxhash.Sum64(payload) | 1 }
+
+// OmitIfCached removes the payload from the reply to a call whose sender has it.
+func (n *Notice) OmitIfCached(call *envelope.Envelope) {
+	if call.Offset == Digest(n.Payload) {
+		n.Payload = nil
+		n.CachedAs = call.Offset
+	}
 }
 
 // JoinReply is the payload of a successful reply to a client's join, if the Reply has FlagStanding.
