@@ -41,6 +41,19 @@ func Branched(g Game) Game {
 	return g
 }
 
+// Mirror stores one large value beside the room's state, and replaces the previous one. In a [Branched] room, the state travels to all
+// branches with each change, and a [Table] never does. The mirrored value travels only when it is set. So use it for a leaderboard that
+// [Standing] or [View] needs. It has the limits of [RoomContext.Broadcast], and works without branches too.
+func (c *RoomContext) Mirror(v any) { c.raw.Mirror(part.OwnPayloadOf(v)) }
+
+// Mirrored returns a copy of the value of [RoomContext.Mirror], or the zero value if there is none. It panics if the value is not a T.
+func Mirrored[T any](c *RoomContext) (v T) {
+	if value, ok := c.raw.Mirrored(); ok {
+		v = mustDecoder[T]("the mirrored value")(Payload(value))
+	}
+	return v
+}
+
 // Island is one of the clusters whose players take part in a [Branched] room. A bridge process connects each remote island to the cluster
 // that runs the room; see docs/guides/islands.md.
 type Island struct {

@@ -1,17 +1,20 @@
 package game
 
 import (
+	"fmt"
 	"slices"
 
 	"gamed/internal/codec"
 	"gamed/internal/part"
 )
 
+const maxStandingBytes = 512 << 10
+
 // Standing declares the state that a room publishes to the game's per-player code (see [PlayerOf]), such as the open question. That code
 // reads it with [ReadStanding], and need not store it: each node holds and decodes it once. Clients do not get it.
 //
 // Call [RoomContext.PublishStanding] after each change. The server also calls f for a player who joins, and after a fault. f must be
-// read-only, and its result is the same for all members. Keep it to a few KiB.
+// read-only, and its result is the same for all members. A result above 512 KiB causes a panic.
 func Standing[S, T any](f func(S, *RoomContext) T) Handler[S, *RoomContext] {
 	out := mustCodec[T]("Standing", codec.Own)
 	return Handler[S, *RoomContext]{handlerID{kind: "Standing"}, func(l *handlers[S, *RoomContext]) {
@@ -28,7 +31,11 @@ func (c *RoomContext) PublishStanding() {
 }
 
 func (r *typedRoom[S]) currentStanding(c *RoomContext) part.Payload {
-	return part.Payload(r.encodeStanding(&r.state, c))
+	standing := r.encodeStanding(&r.state, c)
+	if len(standing) > maxStandingBytes {
+		panic(fmt.Sprintf("game: the standing has %d bytes: want at most %d", len(standing), maxStandingBytes))
+	}
+	return part.Payload(standing)
 }
 
 // Standing implements part.Room.

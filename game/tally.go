@@ -7,24 +7,6 @@ import (
 	"gamed/internal/part"
 )
 
-// Share publishes a value that the per-player code of all members can read with [Shared]. It replaces the previous one, and clients do not
-// get it. The value has the limits of [RoomContext.Broadcast]. Sharing costs nothing per member, so it suits values that are large or
-// change often. A value that decides whether a player's call is valid belongs in the [Standing] instead.
-func (c *RoomContext) Share(v any) { c.raw.Share(v) }
-
-// Shared returns the value set by [RoomContext.Share]. Do not modify it. The value is cached: it is typically a millisecond old, and can be
-// stale for up to 10 s after a fault. ok is false for non-members, and until the value has arrived.
-//
-// Shared panics if the value cannot be read as a T.
-func Shared[T any](c *PlayerContext) (v T, ok bool) {
-	s := c.raw.Membership.Shared(c.Topic())
-	if s == nil {
-		return v, false
-	}
-
-	return *decodeShared[T](s), true
-}
-
 // decodeShared decodes a value that a room has published. It caches the result, so that a node decodes it once for all its players.
 func decodeShared[T any](s *part.SharedValue) *T {
 	if cached := s.Decoded.Load(); cached != nil {
@@ -66,7 +48,7 @@ type Scored struct {
 }
 
 // Ranking is a histogram of the players' scores in a [Round]. It is a field of [Tally]. It takes 8 bytes for each distinct score, and at
-// most 96,000 bytes, so it fits into the value of [RoomContext.Share]. The zero value has no players.
+// most 96,000 bytes, so it fits into a [Standing]. The zero value has no players.
 type Ranking []byte
 
 // Len returns the number of players with a score.

@@ -129,16 +129,17 @@ type word struct {
 	Text string `limit:"1..30"`
 }
 
-func hide(_ *game.None, c *game.RoomContext, in word) (game.None, error) {
-	c.Share(in) // clients do not get it
+func (w *word) hide(c *game.RoomContext, in word) (game.None, error) {
+	*w = in
+	c.PublishStanding() // clients do not get it
 	return game.None{}, nil
 }
 
 type guesser struct{ Tries int }
 
 func (g *guesser) guess(c *game.PlayerContext, in word) (bool, error) {
-	secret, ok := game.Shared[word](c)
-	if !ok {
+	secret := *game.ReadStanding[word](c)
+	if secret.Text == "" {
 		return false, game.Refuse(protocol.CodeUnavailable, "there is no word yet")
 	}
 	g.Tries++
@@ -146,10 +147,13 @@ func (g *guesser) guess(c *game.PlayerContext, in word) (bool, error) {
 }
 
 var riddles = game.Game{
-	Name:        "riddle",
-	Room:        game.RoomOf(game.On("hide", hide, game.Role("host"))),
+	Name: "riddle",
+	Room: game.RoomOf(
+		game.On("hide", (*word).hide, game.Role("host")),
+		game.Standing(func(w word, _ *game.RoomContext) word { return w }),
+	),
 	PlayerParts: game.EndWithRoom,
-	Player:      game.PlayerOf(game.On("guess", (*guesser).guess)),
+	Player:      game.PlayerOf(game.On("guess", (*guesser).guess, game.Members)),
 }
 
 type account struct{ Balance int }

@@ -123,8 +123,6 @@ func (w *World) handleNodeMessage(to envelope.NodeID, e *envelope.Envelope) {
 		w.nodeReply = e.Answer()
 	case envelope.Notice:
 		envelope.Open(e, w.deliverNotice)
-	case envelope.Share:
-		envelope.Open(e, func(m *membership.Share) { w.playerDeps.Shares.Put(w.Now(), m) })
 	case envelope.Probe:
 		envelope.Open(e, func(m *stoppage.Probe) { w.answerProbe(to, m) })
 	case envelope.Closed:

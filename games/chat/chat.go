@@ -50,6 +50,7 @@ func Game() game.Game {
 			game.On("rules", (*room).setRules, game.Role("host")),
 			game.On("mute", (*room).mutePlayer, game.Role("host")),
 			game.OnTimer("poll", (*room).pollReactions),
+			game.Standing(func(r room, _ *game.RoomContext) string { return r.Round }),
 			game.OnTally((*room).broadcastReactionCounts),
 		),
 		TextCommands: []game.TextCommand{

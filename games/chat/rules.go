@@ -156,10 +156,10 @@ type reaction struct {
 
 type totals struct{ Counts []int64 }
 
-// react counts a reaction, and is the only handler of the player part. The room publishes, with Share, the name of the game.Round that
+// react counts a reaction, and is the only handler of the player part. The room's standing is the name of the game.Round that
 // counts reactions, or "" if they are off.
 func react(_ *game.None, c *game.PlayerContext, in reaction) (game.None, error) {
-	if round, _ := game.Shared[string](c); round == "" || !c.Round(round).Add(in.Kind, 1) {
+	if round := *game.ReadStanding[string](c); round == "" || !c.Round(round).Add(in.Kind, 1) {
 		return game.None{}, game.Refuse(protocol.CodeForbidden, "the host has not switched reactions on")
 	}
 	return game.None{}, nil
@@ -174,7 +174,7 @@ func (r *room) setReactionsEnabled(c *game.RoomContext, isOn bool) {
 		r.Counts = make([]int64, reactionKinds)
 		c.After("poll", countEvery)
 	}
-	c.Share(r.Round)
+	c.PublishStanding()
 }
 
 // pollReactions requests the current reaction counts of all members. In an empty room the polling ends, and handleJoin begins it again.

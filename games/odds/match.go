@@ -68,7 +68,7 @@ func (m *match) applyFeedEvent(c *game.RoomContext, e Event) (game.None, error) 
 		m.Odds = odds
 		quotes(c).Put(strconv.Itoa(m.Version), m.Quote)
 		quotes(c).Delete(strconv.Itoa(m.Version - keptQuotes))
-		c.Share(m.Quote)
+		c.PublishStanding()
 		c.ExpireAfter(retention)
 	}
 	return game.None{}, nil

@@ -48,6 +48,7 @@ func Game() game.Game {
 			game.On("event", (*match).applyFeedEvent, game.Role("feed")),
 			game.OnJoin((*match).handleJoin),
 			game.View(match.currentQuote),
+			game.Standing(match.currentQuote),
 			game.OnTick((*match).publishOdds),
 			game.OnDeliver(betMessage, (*match).acceptBet),
 			game.OnTimer("pay", (*match).queuePayoutBatch),
@@ -105,8 +106,8 @@ var errChanged = game.Refuse(protocol.CodeTooLate, "the odds have changed")
 func (s *slip) placeBet(c *game.PlayerContext, in Bet) (receipt, error) {
 	at := c.Now().Add(-c.Age()).UnixMilli()
 	// After a goal, thousands bet on the stale odds. Their own nodes reject them, so they do not queue up at the match.
-	switch q, ok := game.Shared[Quote](c); {
-	case !ok:
+	switch q := game.ReadStanding[Quote](c); {
+	case !c.IsMember():
 		return receipt{}, game.Refuse(protocol.CodeUnavailable, "this node has no odds for you yet: have you joined %s?", c.Topic())
 	case q.Version > in.Version && q.SinceMS <= at:
 		return receipt{}, errChanged

@@ -42,6 +42,7 @@ func (r *room) forgetSender(c *game.RoomContext, _ game.None) error {
 			b.Best[i].Player = erasedName
 		}
 		r.saveLeaderboard(c, b)
+		c.PublishStanding()
 	}
 	return nil
 }

@@ -720,9 +720,13 @@ func TestLead_ReceivesMessagesOnce(t *testing.T) {
 		Room: game.RoomOf(
 			game.On("open", func(*notes, *game.RoomContext, game.None) (game.None, error) { return game.None{}, nil }, game.Role("host")),
 			game.Read("read", func(s notes, _ *game.RoomContext, _ game.None) (notes, error) { return s, nil }, game.Anyone),
+			game.Standing(func(_ notes, c *game.RoomContext) struct{ Text string } {
+				return game.Mirrored[struct{ Text string }](c)
+			}),
 			game.OnDeliver(posted, func(s *notes, c *game.RoomContext, text string) error {
 				s.All = append(s.All, c.From().Player+text[:2])
-				c.Share(struct{ Text string }{strings.Repeat(text, 4)}) // three chunks
+				c.Mirror(struct{ Text string }{strings.Repeat(text, 4)}) // three chunks
+				c.PublishStanding()
 				return nil
 			})),
 		PlayerParts: game.OutliveRoom,
@@ -732,8 +736,7 @@ func TestLead_ReceivesMessagesOnce(t *testing.T) {
 				return game.None{}, nil
 			}),
 			game.Read("last", func(_ game.None, c *game.PlayerContext, _ game.None) (struct{ Text string }, error) {
-				last, _ := game.Shared[struct{ Text string }](c)
-				return last, nil
+				return *game.ReadStanding[struct{ Text string }](c), nil
 			})),
 	})
 
@@ -757,7 +760,7 @@ func TestLead_ReceivesMessagesOnce(t *testing.T) {
 	}
 
 	if last := ann.OK(ann.topic, "last", nil).Text("text"); len(last) != 120_008 || last[:2] != "29" {
-		t.Errorf("the shared value has %d bytes, want the 120008 of the last note", len(last))
+		t.Errorf("the standing has %d bytes, want the 120008 of the last note", len(last))
 	}
 }
 

@@ -260,11 +260,12 @@ func (r *room) handleScores(c *game.RoomContext, seq int, t game.QueryResult) {
 	r.enterPhase(c, showing)
 }
 
+// saveLeaderboard stores the leaderboard. The contestants get it with the next standing.
 func (r *room) saveLeaderboard(c *game.RoomContext, b board) {
 	r.editNames(&b, r.HasLobby)
 	boards(c).Put("", b)
 	if r.Kind == Points {
-		c.Share(b)
+		c.Mirror(b)
 	}
 	r.Top = firstN(10, b.rankedEntries())
 }
@@ -364,10 +365,13 @@ func (r room) buildStanding(c *game.RoomContext) standing {
 		Run: r.Run, At: r.Result.At, Phase: r.Phase, Q: r.Q, Of: r.Of, Choices: len(r.Asked.Choices), Spans: r.Spans,
 		Keys: r.Keys, Gaps: r.Gaps, Banned: r.Banned, Payouts: r.Payouts, IsAtStake: r.isPrizeAtStake(),
 		Gate: r.buildGate(), Renames: r.Renames, IsLocked: r.IsLocked, announced: r.announced, Rules: r.Rules,
-		HidesRanks: r.HidesLeaderboard && r.Phase < paying,
 	}
 	s.hideReading()
 
+	hidesRanks := r.HidesLeaderboard && r.Phase < paying
+	if b := game.Mirrored[board](c); b.Run == r.Run && b.Run != 0 && !hidesRanks {
+		s.Board = &b
+	}
 	if r.Kind == Points || r.HasExport {
 		s.Stoppages = r.Stoppages
 	}

@@ -67,8 +67,8 @@ func (p *contestant) describe(c *game.PlayerContext, s *standing) self {
 }
 
 func (p contestant) sharedLeaderboard(c *game.PlayerContext) board {
-	if b, _ := game.Shared[board](c); b.Run == p.Run && !game.ReadStanding[standing](c).HidesRanks {
-		return b
+	if b := game.ReadStanding[standing](c).Board; b != nil && b.Run == p.Run && c.IsMember() {
+		return *b
 	}
 	return board{}
 }

@@ -195,7 +195,7 @@ type standing struct {
 	Gate           gate
 	Renames        renameList `msgpack:",omitempty"`
 	IsLocked       bool       `msgpack:",omitempty"`
-	HidesRanks     bool       `msgpack:",omitempty"`
+	Board          *board     `msgpack:",omitempty"` // nil while there is none, or the host hides it
 	announced
 	Rules
 }

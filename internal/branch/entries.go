@@ -45,7 +45,7 @@ func (r *Room) addEffectToEntry(c *part.Context, entry *logEntry, e *part.Effect
 		r.ClosingSince = cmp.Or(r.ClosingSince, c.At.UnixNano())
 		entry.IsLast = true
 		return true
-	case e.Kind == part.EffectShare:
+	case e.Kind == part.EffectMirror:
 		mustFitInFrame(r.location, e)
 		s.Share = e.Payload
 	case e.Kind == part.EffectCollect || e.Kind == part.EffectOpenRound || e.Kind == part.EffectShortenRound:
@@ -156,6 +156,12 @@ func (r *Room) applyEntryFromParent(c *part.Context, entry logEntry) error {
 		}
 	}
 
+	for _, s := range entry.Steps {
+		if len(s.Share) > 0 {
+			c.StoreMirrored(s.Share)
+		}
+	}
+
 	r.TotalMembers = entry.Members
 	if entry.NoticeAt != r.NoticeAt {
 		r.NoticeAt = entry.NoticeAt
@@ -223,8 +229,6 @@ func (r *Room) executeLogEntryEffects(c *part.Context, entry logEntry) {
 			c.PublishStanding(r.Standing(c))
 		case s.Shorten != nil:
 			r.shortenRound(c, s.Shorten)
-		case len(s.Share) > 0:
-			c.Share(part.Payload(s.Share))
 		case s.Count != nil:
 			r.handleSumRequest(c, c.Me.Topic, s.Count)
 		}

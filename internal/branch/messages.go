@@ -27,7 +27,7 @@ type logEntry struct {
 type step struct {
 	Push       *push        `msgpack:",omitempty"`
 	IsStanding bool         `msgpack:",omitempty"` // each branch room computes and publishes its own game.Standing
-	Share      []byte       `msgpack:",omitempty"`
+	Share      []byte       `msgpack:",omitempty"` // the value of part.Context.Mirror
 	Count      *sumRequest  `msgpack:",omitempty"`
 	Call       *islandCall  `msgpack:"question,omitempty"`
 	Shorten    *roundLength `msgpack:",omitempty"`
@@ -147,7 +147,7 @@ const (
 	chunksTable      = ".chunks"   // the chunks of both logs, by id
 	partialsTable    = ".partials" // by peer: the beginning of a message whose last chunk has not come
 	pendingSumsTable = ".counts"   // by round
-	lastTable        = ".last"     // the last shared value, and the last sum of a closed round
+	lastTable        = ".last"     // the last mirrored value, and the last sum of a closed round
 )
 
 // newID returns a number that is not 0, and that clients in any language can hold.

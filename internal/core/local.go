@@ -138,8 +138,6 @@ func (l localNode) HandleForNode(from envelope.NodeID, e *envelope.Envelope) {
 		envelope.Open(e, func(m *healthReply) { l.peerHealth.handleReply(from, m) })
 	case envelope.Notice:
 		envelope.Open(e, l.deliverNoticeToMembers)
-	case envelope.Share:
-		envelope.Open(e, func(m *membership.Share) { l.Players.Shares.Put(time.Now(), m) })
 	case envelope.Probe:
 		envelope.Open(e, l.queueProbe)
 	case envelope.LossProbe:

@@ -47,13 +47,11 @@ const (
 	Dropped
 	Removed
 	AskMember
+	Notice
+	RemovalSeen
 
 	// Package resend.
 	LossProbe
-
-	// Package membership.
-	Notice
-	Share
 
 	// Between a room and the nodes that add up its players' counters, such as vote counts: package tally.
 	Reopen
@@ -104,9 +102,6 @@ const (
 	// Expiry of guest entities: messages.go of this package.
 	Lifetime
 
-	// Package membership.
-	RemovalSeen
-
 	// Package stoppage.
 	Barrier
 	BarrierPassed
@@ -143,7 +138,6 @@ var kinds = [kindCount]struct {
 	Detach: {"detach", false}, RollCall: {"roll-call", false}, Resend: {"resend", true}, AskAttach: {"ask-attach", true},
 	Resume: {"resume", true}, Leave: {"leave", true}, Dropped: {"dropped", true},
 	Removed: {"removed", true}, AskMember: {"ask-member", true}, Notice: {"notice", false},
-	Share:  {"share", false},
 	Reopen: {"reopen", false}, Collect: {"collect", false},
 	Tallied: {"tallied", true}, Closed: {"closed", false},
 	Watch: {"watch", true}, WatchWorker: {"watch-worker", false}, Down: {"down", true},

@@ -136,13 +136,13 @@ func TestRoom_PushesAndSharesOnlyToRecipients(t *testing.T) {
 	teams := game.Game{Name: "teams",
 		PlayerParts: game.OutliveRoom,
 		Player: game.PlayerOf(game.Read("shared", func(_ game.None, c *game.PlayerContext, _ game.None) (team, error) {
-			v, _ := game.Shared[team](c)
-			return v, nil
+			return *game.ReadStanding[team](c), nil
 		})),
 		Room: game.RoomOf(
+			game.Standing(func(game.None, *game.RoomContext) team { return team{"red"} }),
 			game.OnJoin(func(_ *game.None, c *game.RoomContext, in team) error { c.SetGroup(c.Player(), in.Team); return nil }),
 			game.On("go", func(_ *game.None, c *game.RoomContext, _ game.None) (game.None, error) {
-				c.Share(team{"red"})
+				c.PublishStanding()
 				c.Broadcast("first", nil)
 				c.Broadcast("red", nil, game.To("red"), game.Latest("k"))
 				c.Broadcast("mates", nil, game.To("red"), game.Except("ann"))
@@ -166,10 +166,10 @@ func TestRoom_PushesAndSharesOnlyToRecipients(t *testing.T) {
 		}
 	}
 
-	players["bob"].want(protocol.CodeOK, "teams:", "leave", nil)
-	for name, want := range map[string]string{"cat": "red", "bob": ""} {
+	players["stranger"] = &caller{raw: rawDial(t, n, protocol.Hello{Name: "stranger"})}
+	for name, want := range map[string]string{"cat": "red", "stranger": ""} {
 		if got := players[name].want(protocol.CodeOK, "teams:", "shared", nil).Text("team"); got != want {
-			t.Errorf("shared value for %s = %q, want %q", name, got, want)
+			t.Errorf("standing for %s = %q, want %q", name, got, want)
 		}
 	}
 }

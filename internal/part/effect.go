@@ -35,7 +35,7 @@ const (
 	EffectDeliver                             // Address, Event, Payload
 	EffectGroup                               // Name: the member is in another group
 	EffectEvery                               // After; 0 or less: no ticks
-	EffectShare                               // Payload
+	EffectMirror                              // Payload
 	EffectClose                               // delete the part after this handler
 	EffectSkip                                // leave a gap in the room's stream
 	EffectPlayTimer                           // Name, After

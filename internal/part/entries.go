@@ -33,3 +33,23 @@ type Entries interface {
 	// HasEdits reports whether the handler has changed an entry.
 	HasEdits() bool
 }
+
+// mirrorTable has one entry, the value of Context.Mirror. gamed 0.2 stored a room's shared value there, so games can still read that.
+const mirrorTable = ".shared"
+
+// Mirror stores a value beside the room's state. A lead also sends it to its branches. It has the limits of a push.
+func (c *Context) Mirror(value Payload) {
+	c.StoreMirrored(value)
+	c.addEffect(Effect{Kind: EffectMirror, Event: "Mirror", Payload: value})
+}
+
+// StoreMirrored sets what Mirrored returns in this room. It does not retain value.
+func (c *Context) StoreMirrored(value Payload) {
+	c.Entries.Put(mirrorTable, Entry{Value: value.Clone()})
+}
+
+// Mirrored returns the value of Mirror, which is read-only. ok is false if there is none.
+func (c *Context) Mirrored() (value Payload, ok bool) {
+	e, ok := c.Entries.Get(mirrorTable, "")
+	return e.Value, ok
+}

@@ -32,7 +32,7 @@ func (c *Context) Judge() error {
 
 	for i := range c.out.Effects {
 		switch e := &c.out.Effects[i]; e.Kind {
-		case EffectPush, EffectBroadcast, EffectAnnounce, EffectShare:
+		case EffectPush, EffectBroadcast, EffectAnnounce, EffectMirror:
 			if err := protocol.CheckPayload(e.Payload, len(c.Me.Topic)+len(e.Event)); err != nil {
 				return unsendableError(fmt.Sprintf("%.64q", e.Event), e.Payload, err)
 			}

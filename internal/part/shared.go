@@ -10,8 +10,6 @@ type Membership interface {
 	IsMember(topic string) bool
 	// IsSpectator reports whether the player is a member in SpectatorGroup.
 	IsSpectator(topic string) bool
-	// Shared returns the last value that the room shared with this node; nil: there is none.
-	Shared(topic string) *SharedValue
 	// Standing returns the state that the room publishes to the game's per-player code, as this player last received it, or nil.
 	Standing(topic string) *SharedValue
 	// OfflineSince returns when the session's last socket closed, on the cluster's clock. It is zero if there is a socket, or no session.
@@ -21,16 +19,8 @@ type Membership interface {
 	MayCatchUp(topic string) bool
 }
 
-// SharedValue is a value that many player parts read, such as that of [Context.Share]. It is safe for concurrent use.
+// SharedValue is a value that many player parts read, such as a standing. It is safe for concurrent use.
 type SharedValue struct {
 	Payload Payload             // read-only
 	Decoded atomic.Pointer[any] // the value as the last reader decoded it
-}
-
-// Share lets a room send a value to the game's per-player code of all its members, with one message for each node that runs any. The value
-// replaces the previous one, and has the limits of a push. A show with a million players shares its question this way, instead of sending a
-// million messages.
-func (c *Context) Share(v any) {
-	c.Changed() // the value is part of the room's state
-	c.addEffect(Effect{Kind: EffectShare, Event: "Share", Payload: OwnPayloadOf(v)})
 }

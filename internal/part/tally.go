@@ -13,7 +13,7 @@ const (
 	TallySlots    = 32
 	TallyBest     = 100
 	MaxTallyLabel = 128    // bytes
-	MaxRanked     = 12_000 // distinct scores. With this limit, a Ranking and Tally.Best fit into one shared value
+	MaxRanked     = 12_000 // distinct scores. With this limit, a Ranking and Tally.Best fit into one mirrored value
 )
 
 // Tally is the total of the counts and scores that a game's per-player code has contributed for all members of a room. It covers one round:

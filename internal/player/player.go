@@ -36,7 +36,6 @@ type Deps struct {
 	Degraded    func() bool
 	PlaysCutOff bool // a node without a majority keeps its sockets: the policy for network partitions is "available"
 	Metrics     *Metrics
-	Shares      SharedValueCache
 	Standings   StandingCache
 }
 

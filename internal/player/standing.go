@@ -224,3 +224,24 @@ func (ps *partServices) OfflineSince() time.Time {
 	}
 	return time.Time{}
 }
+
+// IsMember implements part.Membership.
+func (ps *partServices) IsMember(topic string) bool { return ps.player.session.isMemberOf(topic) }
+
+// IsSpectator implements part.Membership.
+func (ps *partServices) IsSpectator(topic string) bool { return ps.player.session.isSpectatorOf(topic) }
+
+// MayCatchUp implements part.Membership.
+func (ps *partServices) MayCatchUp(topic string) bool {
+	pt := ps.player.findPart(topic)
+	if !pt.HasStanding {
+		panic("game: CatchUp needs game.Standing in the room part")
+	}
+
+	now := ps.player.deps.Clock.Of(ps.now).UnixNano()
+	if ps.player.local.hasCaughtUp || now-pt.CaughtUpAt < int64(time.Second) {
+		return false
+	}
+	pt.CaughtUpAt = now
+	return true
+}

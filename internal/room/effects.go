@@ -62,7 +62,7 @@ func (h host) Undo() {
 func (h host) Execute(w *shard.Worker, _ *entity.Part, e *part.Effect) bool {
 	switch r := h.room; e.Kind { // the runtime executes the others, or only players have them
 	case part.EffectJoined:
-		r.attachNewMemberToStream(w.Now(), e.Name)
+		r.attachNewMemberToStream(e.Name)
 		r.local.callChanges.joined = e.Name
 	case part.EffectLeft:
 		r.completeMemberRemoval(w.Now(), e.Name, part.EndReason(e.Event))
@@ -82,8 +82,7 @@ func (h host) Execute(w *shard.Worker, _ *entity.Part, e *part.Effect) bool {
 		if m := r.members.byName[e.Name]; m != nil {
 			r.removals.announceMove(w.Now(), r.topic, m)
 		}
-	case part.EffectShare:
-		r.setSharedValue(w.Now(), e.Payload)
+	case part.EffectMirror: // the value is stored already, and there are no branches to send it to
 	case part.EffectStanding:
 		r.standing.publish(w, e.Payload)
 	case part.EffectCollect:
@@ -171,7 +170,7 @@ func (r *Entity) completeMemberRemoval(now time.Time, player string, reason part
 }
 
 // attachNewMemberToStream subscribes a new member's socket to the room's pushes from the current offset on.
-func (r *Entity) attachNewMemberToStream(now time.Time, player string) {
+func (r *Entity) attachNewMemberToStream(player string) {
 	for {
 		old := r.members.takeRemovedMember(player) // the player was a member in an earlier session, or left and joined again in the same handler
 		if old == nil {
@@ -188,7 +187,6 @@ func (r *Entity) attachNewMemberToStream(now time.Time, player string) {
 			hold = envelope.FlagHold
 		}
 		r.attachSocketToStream(player, nil, hold)
-		r.sendSharedValueToPartitionOwner(now, m.partition)
 		r.putMemberSection(m)
 	}
 }

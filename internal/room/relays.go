@@ -280,7 +280,6 @@ func (r *Entity) HandleLinkUp(w *shard.Worker, nodeName string) {
 
 	if r.standing.number != 0 {
 		r.beginMessage()
-		r.sendSharedValueToAll(w.Now())
 		r.standing.resend(w)
 		r.finishMessage(w)
 	}

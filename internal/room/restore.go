@@ -44,7 +44,6 @@ func (r *Entity) Restore(w *shard.Worker, sections state.Sections) {
 
 	r.rollCall.restartQueries(w.Now(), r.deps.Replica.Router.Table().Has)
 	r.sendToRelays(new(r.relayMessageBuilderAfterFlush().Position(r.stream.Offset()))) // relays that are behind ask for the rest
-	r.sendSharedValueToAll(w.Now())
 	r.rollCall.send(func(envelope.NodeID) bool { return true })
 	r.views.hasChanged = r.views.isSynced
 	r.receipts.takeOver()
@@ -148,7 +147,6 @@ func (r *Entity) OnTableChanged(w *shard.Worker, alive func(envelope.NodeID) boo
 	r.TableChanged(w)
 	r.applyTableToClock(w)
 	r.collector.closed.announce(r.clusterTime(w), r)
-	r.sendSharedValueToAll(w.Now())
 	r.rollCall.handleTable(w.Now(), alive)
 	r.standing.resend(w)
 	r.collector.retry(w, true)

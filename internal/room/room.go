@@ -55,14 +55,13 @@ type Local struct {
 type Entity struct {
 	entity.Runtime
 
-	deps       *Deps
-	local      *Local
-	topic      string
-	game       *entity.Part // nil: there is no such game, or the game does not have this topic
-	entries    keyed.Set
-	sharedWith sharedValueRecipients
-	commitAt   time.Time // when to replicate the snapshot; zero: it is replicated
-	changedAt  time.Time // when the room last changed or was restored; zero: never
+	deps      *Deps
+	local     *Local
+	topic     string
+	game      *entity.Part // nil: there is no such game, or the game does not have this topic
+	entries   keyed.Set
+	commitAt  time.Time // when to replicate the snapshot; zero: it is replicated
+	changedAt time.Time // when the room last changed or was restored; zero: never
 
 	replicatedSnapshot []byte // while commitAt is set: the snapshot that the copies have; nil: it is not known
 
@@ -222,9 +221,6 @@ func (r *Entity) Wake(w *shard.Worker) {
 	r.executeBatchedJoins(w)
 	r.beginMessage()
 	r.RunDue(w)
-	if r.sharedWith.resend.IsDue(w.Now()) {
-		r.sendSharedValueToAll(w.Now())
-	}
 
 	r.removals.retry(w.Now())
 	r.collector.retry(w, false)
@@ -246,7 +242,6 @@ func (r *Entity) Wake(w *shard.Worker) {
 func (r *Entity) scheduleWakeUps(w *shard.Worker) {
 	r.scheduleClockWakeUp(w)
 	r.positionTimer.Schedule(w)
-	r.sharedWith.resend.Schedule(w)
 	r.removals.schedule(w)
 	r.rollCall.schedule(w.Now(), w)
 	r.receipts.schedule(w.Now(), w)

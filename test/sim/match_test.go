@@ -203,7 +203,7 @@ func (m *match) act() {
 func (m *match) nextNumber() int { return len(m.matches) + m.rnd.IntN(2) }
 
 func (m *match) callVerb(p *member, verb swarm.Verb) {
-	m.hasStanding = m.hasStanding || verb.Name == "PublishStanding"
+	m.hasStanding = m.hasStanding || verb.Name == "PublishStanding" || verb.Name == "Mirror"
 	hasLobby := m.opening == byLobby || m.opening == byCode
 	if verb.Place == swarm.InPlainRoom && m.opening == withBranches || verb.Place == swarm.InLobbyRoom && !hasLobby {
 		return
@@ -390,7 +390,7 @@ func (p *member) missingPushes(room, own swarm.Ledger) (missing []string) {
 	compare("Sync", int(synced.Int("calls")), len(room.Executed))
 	compare("OnStanding", own.Standing, room.Standing)
 	compare("DerivedPushes", p.standing, room.Standing)
-	compare("Shared", own.Shared, room.Shared)
+	compare("Mirrored", own.Mirrored, room.Mirrored)
 	return missing
 }
 

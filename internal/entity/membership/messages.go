@@ -3,8 +3,6 @@
 package membership
 
 import (
-	"time"
-
 	"github.com/cespare/xxhash/v2"
 
 	"gamed/internal/envelope"
@@ -152,17 +150,3 @@ type JoinReply struct {
 
 // Kind implements envelope.Message.
 func (*Notice) Kind() envelope.Kind { return envelope.Notice }
-
-// Share carries the value of part.Context.Share from a room to each node that runs the entity of one of its members.
-type Share struct {
-	Topic string           `msgpack:"topic"`
-	Term  uint64           `msgpack:"term"` // of the room's owner
-	Value []byte           `msgpack:"value"`
-	Room  part.Incarnation `msgpack:"room"`
-}
-
-// Kind implements envelope.Message.
-func (*Share) Kind() envelope.Kind { return envelope.Share }
-
-// ShareEvery is how often a room resends its shared value.
-const ShareEvery = 10 * time.Second

@@ -51,8 +51,10 @@ type Note struct{ ID, Index int }
 // NotePush is the push that a Receipt promises.
 const NotePush game.Event[Note] = "note"
 
-// View is what a member sees of a room, and what its player part gets as the standing or the shared value.
+// View is what a member sees of a room, and what its player part gets as the standing.
 type View struct {
+	Mirrored int `msgpack:",omitempty"` // in a standing: the Calls of the mirrored value
+
 	Calls int   // the length of Ledger.Executed
 	At    int64 // as in Receipt; 0 outside the reply to "join" and the push "state"
 }
@@ -68,7 +70,7 @@ type Ledger struct {
 	Votes          map[string]int64 // by round: what a player has added, or the room's tally
 
 	// A room has the View.Calls that it has published last, and a player part those that it has got.
-	Standing, Shared int
+	Standing, Mirrored int
 
 	Entries  int                 // in the room's table and on its board
 	Ticks    int                 // until the room stops ticking
@@ -226,7 +228,9 @@ func roomWith(more ...game.Handler[Ledger, *game.RoomContext]) func(string) game
 		game.View(func(l Ledger, _ *game.RoomContext) View {
 			return View{Calls: len(l.Executed), At: time.Now().UnixNano()}
 		}),
-		game.Standing(func(l Ledger, _ *game.RoomContext) View { return View{Calls: l.Standing} }),
+		game.Standing(func(l Ledger, c *game.RoomContext) View {
+			return View{Calls: l.Standing, Mirrored: game.Mirrored[View](c).Calls}
+		}),
 		game.OnReplay(NotePush, func(_ Ledger, _ *game.RoomContext, old Note, _ bool) Note { return old }),
 		game.OnTick((*Ledger).onTick),
 		game.OnQueryResult("count", (*Ledger).onCount),
@@ -285,8 +289,7 @@ func playerHandlers() []game.Handler[Ledger, *game.PlayerContext] {
 	return append(commonHandlers(func(c *game.PlayerContext) *game.Context { return &c.Context }),
 		game.On(InPlayer.Event(), (*Ledger).runInPlayer),
 		game.Read("player_ledger", func(l Ledger, c *game.PlayerContext, _ game.None) (Ledger, error) {
-			shared, _ := game.Shared[View](c)
-			l.Shared = shared.Calls
+			l.Mirrored = game.ReadStanding[View](c).Mirrored
 			return l, nil
 		}),
 		game.InPlay(func(l Ledger) bool { return len(l.Votes) > 0 }),

@@ -109,7 +109,7 @@ var Verbs = slices.Concat(commonVerbs(InRoom), commonVerbs(InPlayer), []Verb{
 	{Name: "AfterPlay", Place: InRoom, run: func(t *turn) { t.afterPlay(t.soon()) }},
 	{Name: "SetTickInterval", Place: InRoom, run: (*turn).startTicks},
 	{Name: "PublishStanding", Place: InRoom, run: (*turn).publishStanding},
-	{Name: "Share", Place: InRoom, run: (*turn).share},
+	{Name: "Mirror", Place: InRoom, run: (*turn).mirror},
 	{Name: "Round", Place: InRoom, run: (*turn).openRound},
 	{Name: "Collect", Place: InRoom, run: (*turn).hurryRound},
 	{Name: "Query", Place: InRoom, run: (*turn).query},
@@ -283,9 +283,10 @@ func (t *turn) publishStanding() {
 	t.room.PublishStanding()
 }
 
-func (t *turn) share() {
-	t.Shared = len(t.Executed)
-	t.room.Share(t.view(t.room))
+func (t *turn) mirror() {
+	t.Mirrored = len(t.Executed)
+	t.room.Mirror(t.view(t.room))
+	t.publishStanding()
 }
 
 // openRound names the round after its call.
