@@ -19,7 +19,8 @@ import (
 )
 
 // roomChecks asks rooms in the background whether they still exist, and deletes the player's game state (part) for each room that does not.
-// Nothing is deleted for a room that does not reply. All methods but run and handleReply accept a nil receiver.
+// Nothing is deleted for a room that does not reply. It also fetches the standing for a part that follows a room from outside.
+// withNewPart, requestPass and enqueue accept a nil receiver.
 type roomChecks struct {
 	player *Entity
 	queue  []string // topics
@@ -28,7 +29,7 @@ type roomChecks struct {
 	wanted, running checkPass
 	lastPassAt      time.Time
 	sweepAt         time.Time
-	retry           retry.Timer // for parts whose closed room may still deliver a message
+	retry           retry.Timer // for parts whose closed room may still deliver a message, or whose standing is missing
 	retryDelay      time.Duration
 }
 
@@ -121,7 +122,7 @@ func (c *roomChecks) startWantedPass(w *shard.Worker) {
 	c.lastPassAt = w.Now()
 	c.queue = nil
 	for _, pt := range c.player.parts {
-		if c.player.mayHaveOutlivedRoom(pt) {
+		if c.player.mayHaveOutlivedRoom(pt) || c.player.mustFetchStanding(pt) {
 			c.queue = append(c.queue, pt.Topic)
 		}
 	}
@@ -140,6 +141,9 @@ func (c *roomChecks) sendQueued(w *shard.Worker) {
 		q.Envelope = envelope.NewCall(envelope.Call, p.Key, pt.Topic, part.Address{Topic: pt.Topic}, part.StandingEvent, nil)
 		q.Flags = envelope.FlagClient | envelope.FlagHeavy // an overloaded room sheds it first
 		q.Ref = stateRefBase
+		if cached := p.deps.Standings.latest(pt.Topic); cached != nil {
+			q.Offset = cached.Digest
+		}
 		c.open++
 		p.Send(w, q)
 	}
@@ -156,14 +160,34 @@ func (c *roomChecks) handleReply(w *shard.Worker, topic string, a part.Answer) {
 	}
 
 	var notice membership.Notice
-	if a.Code != protocol.CodeOK || envelope.Unmarshal(a.Payload, &notice) != nil {
+	if a.Code == protocol.CodeOK && envelope.Unmarshal(a.Payload, &notice) == nil {
+		c.applyNotice(w, pt, &notice)
+	}
+	if p.mustFetchStanding(pt) {
+		c.retryLater(w.Now())
+	}
+}
+
+// retryLater schedules another pass, with exponential backoff.
+func (c *roomChecks) retryLater(now time.Time) {
+	c.retryDelay = retryBackoff.Next(c.retryDelay)
+	c.retry.SetIfEarlier(now.Add(c.retryDelay))
+}
+
+func (c *roomChecks) applyNotice(w *shard.Worker, pt *entity.Part, notice *membership.Notice) {
+	p := c.player
+	switch {
+	case !p.mustFetchStanding(pt):
+	case notice.Room == pt.Incarnation:
+		p.adoptStanding(w, pt, p.standingOfReply(w, notice))
+	case !pt.EndsWithRoom: // its room has closed, and it must not follow a new one that the player has never joined
+		p.bindToRoom(w, pt, 0)
 		return
 	}
 
 	pt.CheckedAt = w.Now().UnixNano()
-	if p.awaitsLastMessage(pt, &notice) {
-		c.retryDelay = retryBackoff.Next(c.retryDelay)
-		c.retry.SetIfEarlier(w.Now().Add(c.retryDelay))
+	if p.awaitsLastMessage(pt, notice) {
+		c.retryLater(w.Now())
 		return
 	}
 

@@ -2,6 +2,7 @@ package player
 
 import (
 	"bytes"
+	"cmp"
 	"maps"
 	"slices"
 	"sync"
@@ -11,6 +12,7 @@ import (
 	"gamed/internal/entity/membership"
 	"gamed/internal/envelope"
 	"gamed/internal/part"
+	"gamed/internal/sched"
 	"gamed/internal/shard"
 	"gamed/internal/shard/actor"
 	"gamed/internal/state"
@@ -83,19 +85,24 @@ func (f *forwardedCall) offerCached(standing *entity.Standing) {
 	}
 }
 
-// standingOfReply returns the standing in a room's reply. It returns nil if the reply omits the payload and its call is no longer open.
+// standingOfReply returns the standing in a room's reply. It returns nil if the reply omits the payload and this node no longer has it.
 func (p *Entity) standingOfReply(w *shard.Worker, notice *membership.Notice) *entity.Standing {
 	if notice.CachedAs == 0 {
 		return p.deps.Standings.Intern(w.Now(), notice)
 	}
 
+	cached := p.deps.Standings.latest(notice.Topic)
 	for i := 0; p.session != nil && i < len(p.session.openCalls); i++ {
 		if call := p.session.openCalls[i].forwarded; call != nil && call.Offset == notice.CachedAs {
-			notice.Payload = call.cached.Payload
-			return p.deps.Standings.Intern(w.Now(), notice)
+			cached = call.cached
 		}
 	}
-	return nil
+	if cached == nil || cached.Digest != notice.CachedAs {
+		return nil
+	}
+
+	notice.Payload = cached.Payload
+	return p.deps.Standings.Intern(w.Now(), notice)
 }
 
 // HandleNotice passes the state that a topic's room has published to the game's per-player code for that topic.
@@ -150,7 +157,8 @@ func IsNeededByRoom(s state.Sections, games map[string]*part.Game) (isNeeded boo
 }
 
 // restoreStandings subscribes a restored player to the state that its rooms publish. If this node has no up-to-date state of a room yet
-// (see StandingCache.confirmed), the room is about to send it.
+// (see StandingCache.confirmed), a room in memory is about to send it. A room without members may have been evicted, so its
+// followers ask for it.
 func (p *Entity) restoreStandings(w *shard.Worker) {
 	for _, pt := range slices.Clone(p.parts) {
 		if p.getsNotices(pt) {
@@ -158,6 +166,20 @@ func (p *Entity) restoreStandings(w *shard.Worker) {
 			p.adoptStanding(w, pt, p.deps.Standings.confirmed(pt.Topic, p.deps.Replica.Router.Table().OwnerTerm))
 		}
 	}
+
+	if slices.ContainsFunc(p.parts, p.mustFetchStanding) {
+		p.roomChecks = cmp.Or(p.roomChecks, &roomChecks{player: p})
+		p.roomChecks.retryLater(w.Now().Add(time.Duration(sched.Rand().Int64N(int64(fetchJitter)))))
+	}
+}
+
+// fetchJitter spreads the requests of a room's followers. The first one loads the room, which then sends its standing to all the others.
+const fetchJitter = time.Second
+
+// mustFetchStanding reports whether pt follows a room that the player has left, and has no standing.
+func (p *Entity) mustFetchStanding(pt *entity.Part) bool {
+	isMissing := pt.HasStanding && pt.Standing == nil && pt.Incarnation != 0
+	return isMissing && !p.session.isMemberOf(pt.Topic) && p.getsNotices(pt)
 }
 
 // unwrapJoinReply decodes a membership.JoinReply. It passes the room's published state to the game's per-player code, and returns the view

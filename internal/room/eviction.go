@@ -6,7 +6,6 @@ import (
 	"gamed/internal/envelope"
 	"gamed/internal/room/smallmap"
 	"gamed/internal/shard"
-	"gamed/protocol"
 )
 
 // vacantRoomTTL is how long a room without members and state stays in memory. A player who comes back finds its stream where it was.
@@ -31,16 +30,6 @@ func (r *Entity) evictIfVacant(w *shard.Worker) {
 	default:
 		w.WakeAt(w.Now().Add(vacantRoomTTL))
 	}
-}
-
-// mayHaveFollowers reports whether players who have left may still need the room's standing. After a move they get it only from a room
-// in memory, and an absent winner would otherwise not be paid.
-func (r *Entity) mayHaveFollowers() bool {
-	if r.standing.number == 0 || r.Timers.Len() == 0 || r.game == nil {
-		return false
-	}
-	_, id, _ := protocol.SplitTopic(r.topic)
-	return r.game.Game().PlayerCapabilities(id).FollowsRoom
 }
 
 // releaseMemory frees the memory of an empty roster.

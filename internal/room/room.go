@@ -260,7 +260,7 @@ func (r *Entity) scheduleWakeUps(w *shard.Worker) {
 
 // CanEvict implements shard.Entity: it reports whether the room can be evicted without losing anything.
 func (r *Entity) CanEvict(w *shard.Worker) bool {
-	if r.hasMembersOrWork() || r.NeedsMemoryForTimers(w.Now()) || r.mayHaveFollowers() {
+	if r.hasMembersOrWork() || r.NeedsMemoryForTimers(w.Now()) {
 		return false
 	}
 	return !r.hasLastingState() || r.Outbox.IsStored()

@@ -2,10 +2,12 @@ package sim
 
 import (
 	"fmt"
+	"slices"
 	"testing"
 	"time"
 
 	"gamed/game"
+	"gamed/internal/envelope"
 	"gamed/internal/shard"
 )
 
@@ -152,7 +154,7 @@ func TestSimAlarms_RunBeforeTheNextMessage(t *testing.T) {
 	})
 }
 
-// A player who has moved gets the standing from its room, which must therefore be in memory.
+// A player who has moved fetches the standing from its room, which has left memory.
 func TestSimAlarms_LeaverKeepsTheStanding(t *testing.T) {
 	type prize struct{ Coins int }
 	room := game.RoomOf(
@@ -182,6 +184,9 @@ func TestSimAlarms_LeaverKeepsTheStanding(t *testing.T) {
 		}
 		ann.leave(true)
 		w.run(30*time.Second, nil)
+		if slices.Contains(w.keysInMemory(), envelope.RoomKey("quiz:1")) {
+			w.fail("the room is in memory after everybody has left")
+		}
 
 		for slot := range w.slots {
 			w.do(fmt.Sprint("kill ", slot+1))

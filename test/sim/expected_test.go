@@ -15,7 +15,6 @@ type expectedFailure struct {
 }
 
 var expectedFailures = []expectedFailure{
-	{name: "a standing and a distant timer keep a room in memory", violation: `has left; standing and timer: true`, seed: 6},
 }
 
 // violate reports a broken invariant. It fails the run, unless the violation is expected.

@@ -40,7 +40,6 @@ type match struct {
 	calls   []int  // the acknowledged calls that the room's ledger must have
 	ending  string // the name of the last verb
 
-	hasStanding bool // a call may have published one
 }
 
 // member is a player who stays until the end of a match.
@@ -203,7 +202,6 @@ func (m *match) act() {
 func (m *match) nextNumber() int { return len(m.matches) + m.rnd.IntN(2) }
 
 func (m *match) callVerb(p *member, verb swarm.Verb) {
-	m.hasStanding = m.hasStanding || verb.Name == "PublishStanding" || verb.Name == "Mirror"
 	hasLobby := m.opening == byLobby || m.opening == byCode
 	if verb.Place == swarm.InPlainRoom && m.opening == withBranches || verb.Place == swarm.InLobbyRoom && !hasLobby {
 		return

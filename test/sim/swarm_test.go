@@ -1,7 +1,6 @@
 package sim
 
 import (
-	"fmt"
 	"iter"
 	"maps"
 	"math"
@@ -11,7 +10,6 @@ import (
 	"testing"
 	"time"
 
-	"gamed/internal/branch"
 	"gamed/internal/budget"
 	"gamed/internal/entity/outcome"
 	"gamed/internal/envelope"
@@ -162,28 +160,17 @@ func (w *world) endFaults() {
 // level. Then it lets the distant timers fire, and checks again.
 func (t *tournament) checkIdle(idleRate float64) {
 	w := t.w
-	var followed, branches []string
-	for _, m := range t.matches {
-		if m.hasStanding && m.hasDistantTimer() {
-			followed = append(followed, envelope.RoomKey(m.room))
-		}
-		location, _ := branch.ParseTopic(m.room)
-		for i := range location.Branches { // a branch expires a week after the last entry of its lead
-			branches = append(branches, envelope.RoomKey(fmt.Sprint(m.room, ".", i)))
-		}
-	}
-
-	w.awaitIdle(idleRate, append(followed, branches...)...)
+	w.awaitIdle(idleRate)
 	w.skip(swarm.Absence)
 	w.skip(8 * 24 * time.Hour)
-	w.awaitIdle(idleRate, branches...)
+	w.awaitIdle(idleRate)
 	w.startScript(t.checkDistantTimers)
 	w.finishScripts()
 }
 
 // awaitIdle lets up to two hours pass, in steps: a session expires, then its room is vacant, and then both are idle. The daily sweep may
-// load an entity again, so it is enough that each has left memory once. followed are the rooms with a standing and a distant timer.
-func (w *world) awaitIdle(idleRate float64, followed ...string) {
+// load an entity again, so it is enough that each has left memory once.
+func (w *world) awaitIdle(idleRate float64) {
 	rate := math.Inf(1)
 	resident := w.keysInMemory()
 	for hops := 0; hops < 8 && !w.failed && (rate > idleRate || len(resident) > 0); hops++ {
@@ -200,7 +187,7 @@ func (w *world) awaitIdle(idleRate float64, followed ...string) {
 	}
 
 	for _, key := range resident {
-		w.violate("%s is in memory hours after everybody has left; standing and timer: %v", key, slices.Contains(followed, key))
+		w.violate("%s is in memory hours after everybody has left", key)
 	}
 	if rate > idleRate {
 		w.violate("%.1f messages per second after everybody has left, and %.1f before they came: %v", rate, idleRate, w.messages)
