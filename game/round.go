@@ -2,6 +2,7 @@ package game
 
 import (
 	"fmt"
+	"strconv"
 	"time"
 	"unicode/utf8"
 
@@ -15,8 +16,17 @@ type Round struct {
 	name string
 }
 
-// Round returns the round of this name. The name must be valid UTF-8.
+// NewRound returns a round with a random name, which the room has not used. Store its [Round.Name], and publish it in the [Standing].
+func (c *RoomContext) NewRound() Round { return c.Round(strconv.FormatUint(c.raw.Rand.Uint64(), 36)) }
+
+// Round returns the round of this name, which must be valid UTF-8. A name serves one round in the room's lifetime, so take it from
+// [RoomContext.NewRound]. The room detects the reuse of an open round, and of the last 1,024 that have closed within 30 days.
 func (c *RoomContext) Round(name string) Round { return Round{ctx: &c.Context, name: checkRound(name)} }
+
+// Name returns the name for [RoomContext.Round] and [PlayerContext.Round].
+func (r Round) Name() string { return r.name }
+
+func (r Round) hasClosed() bool { return part.UsedRounds{Entries: r.ctx.raw.Entries}.Has(r.name) }
 
 // Open starts the round's countdown. After d of play time, which stops during server outages, plus the [NetworkAllowance], the round closes
 // and its counts go to [OnTally]. Call Open before the pushes and the [Standing] that announce the round. [PlayerRound.Add] succeeds until
@@ -24,9 +34,12 @@ func (c *RoomContext) Round(name string) Round { return Round{ctx: &c.Context, n
 //
 // Every call that a node has received in that time is executed before the round closes. With a healthy store, the opening is persisted
 // before the pushes are sent, and all additions are persisted before the pushes of [OnTally] are sent. In a [Branched] room, each branch
-// room counts the time from when it got the round. Open does nothing if the round is open, and panics if the room has no OnTally.
+// room counts the time from when it got the round. Open panics if the round is open or has closed, or if the room has no OnTally.
 func (r Round) Open(d time.Duration) {
 	r.ctx.requireHandler("OnTally", "")
+	if r.Status().IsOpen || r.hasClosed() {
+		panic(part.UsedRoundError(r.name))
+	}
 	r.ctx.raw.OpenRound(r.name, max(d, 0)+NetworkAllowance)
 }
 
@@ -35,9 +48,12 @@ func (r Round) Shorten(d time.Duration) { r.ctx.raw.ShortenRound(r.name, max(d, 
 
 // Collect closes the round on all nodes and passes the total of what the players have added to [OnTally], even if nodes crash. It first
 // waits until a server outage ([Stoppage]) is over, and until the calls that the nodes have received are executed. The round need not have
-// been opened. Collect panics if the room has no OnTally.
+// been opened. Collect panics if OnTally has already got the round's result, or if the room has no OnTally.
 func (r Round) Collect() {
 	r.ctx.requireHandler("OnTally", "")
+	if !r.Status().IsOpen && r.hasClosed() {
+		panic(part.UsedRoundError(r.name))
+	}
 	r.ctx.raw.Collect(part.FinalTally(r.name))
 }
 

@@ -383,30 +383,31 @@ func TestKarts(t *testing.T) {
 	w.Player("dan").OK(w.Player("dan").Push("matched").Text("topic"), "join", nil)
 }
 
-type motion struct{ Number int }
+type motion struct{ Round string }
 
 func (m *motion) open(c *game.RoomContext, _ game.None) (motion, error) {
-	m.Number++
-	c.Round(strconv.Itoa(m.Number)).Open(10 * time.Second)
+	round := c.NewRound()
+	round.Open(10 * time.Second)
+	m.Round = round.Name()
 	c.PublishStanding()
 	return *m, nil
 }
 
 func (m *motion) counted(c *game.RoomContext, t game.Tally) { c.Broadcast("result", t.Slots[:2]) }
 
-type voter struct{ Voted int }
+type voter struct{ Voted string }
 
 type ballot struct {
-	Motion int
+	Round  string
 	Choice int `limit:"0..1"`
 }
 
 func (v *voter) vote(c *game.PlayerContext, in ballot) (game.None, error) {
-	open := game.ReadStanding[motion](c).Number
-	if in.Motion > open && c.CatchUp() {
+	open := game.ReadStanding[motion](c).Round
+	if in.Round != open && c.CatchUp() {
 		return game.None{}, nil // the server runs this call again with the current standing
 	}
-	if in.Motion != open || v.Voted == open || !c.Round(strconv.Itoa(open)).Add(in.Choice, 1) {
+	if open == "" || in.Round != open || v.Voted == open || !c.Round(open).Add(in.Choice, 1) {
 		return game.None{}, game.Refuse(protocol.CodeTooLate, "you have voted, or this motion is not open")
 	}
 	v.Voted = open
@@ -486,12 +487,12 @@ func TestVotes(t *testing.T) {
 	w := gametest.New(t, votes)
 	ann, bob := w.Player("ann"), w.Player("bob")
 	ann.OK("vote:", "join", nil)
-	ann.OK("vote:", "open", nil)
+	round := ann.OK("vote:", "open", nil).Text("round")
 	bob.OK("vote:", "join", nil) // joins after the standing was published
-	ann.OK("vote:", "vote", ballot{1, 1})
-	bob.OK("vote:", "vote", ballot{1, 1})
+	ann.OK("vote:", "vote", ballot{round, 1})
+	bob.OK("vote:", "vote", ballot{round, 1})
 	w.Crash(game.Address{Player: "bob", Topic: "vote:"})
-	bob.Refused(protocol.CodeTooLate, "vote:", "vote", ballot{1, 0})
+	bob.Refused(protocol.CodeTooLate, "vote:", "vote", ballot{round, 0})
 	w.Advance(10*time.Second + game.NetworkAllowance)
 	want(t, ann.Push("result").Value, "[0,2]")
 }
@@ -500,10 +501,10 @@ func TestVote_WaitsForVoters(t *testing.T) {
 	w := gametest.New(t, votes)
 	ann := w.Player("ann")
 	ann.OK("vote:", "join", nil)
-	ann.OK("vote:", "open", nil)
+	round := ann.OK("vote:", "open", nil).Text("round")
 	w.LoseSockets("ann")
 	w.Advance(12 * time.Second)
-	ann.OK("vote:", "vote", ballot{1, 1}) // still in time
+	ann.OK("vote:", "vote", ballot{round, 1}) // still in time
 }
 
 func TestWeather(t *testing.T) {

@@ -5,7 +5,6 @@ import (
 	"fmt"
 	"math"
 	"slices"
-	"strconv"
 	"strings"
 	"time"
 	"unicode"
@@ -170,7 +169,7 @@ func (r *room) setReactionsEnabled(c *game.RoomContext, isOn bool) {
 		r.Round = ""
 		r.Counts = nil
 	} else if r.Round == "" {
-		r.Round = strconv.FormatInt(c.Now().UnixMilli(), 36)
+		r.Round = c.NewRound().Name()
 		r.Counts = make([]int64, reactionKinds)
 		c.After("poll", countEvery)
 	}

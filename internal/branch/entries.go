@@ -76,7 +76,9 @@ func (r *Room) addRoundStepToEntry(c *part.Context, entry *logEntry, e *part.Eff
 		request.OpenFor = e.After
 		r.beginTallySum(c, *request)
 		entry.Steps = append(entry.Steps, step{Count: request})
-	case isRunning && !request.IsPeek && e.Kind != part.EffectOpenRound:
+	case e.Kind == part.EffectOpenRound: // the lead has no countdown any more, but the branches are still counting
+		panic(part.UsedRoundError(request.Round))
+	case isRunning && !request.IsPeek:
 		length := &roundLength{Round: request.Round, OpenFor: e.After}
 		r.shortenRound(c, length)
 		entry.Steps = append(entry.Steps, step{Shorten: length})

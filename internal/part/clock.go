@@ -77,6 +77,9 @@ func (c *Context) Round(round string) (cd Countdown, ok bool) {
 	cd, ok = c.Clock.Read(round, true)
 	for i := range c.out.Effects {
 		switch e := &c.out.Effects[i]; {
+		case e.Kind == EffectCollect && *e.Tally == FinalTally(round) && !ok:
+			cd = Countdown{StartedAt: c.Clock.Now()}
+			ok = true
 		case e.Name != round:
 		case e.Kind == EffectOpenRound && !ok:
 			cd = Countdown{StartedAt: c.Clock.Now(), Left: e.After}

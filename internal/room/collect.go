@@ -237,6 +237,7 @@ func (co *collector) finish(w *shard.Worker, request part.TallyRequest, c *tally
 		c.sum.Stoppage = cd.Stoppage
 		c.leftOut.AddAll(&cd.Excused)
 		r.removeCountdown(cd.Key)
+		co.markUsed(r.clusterTime(w), request.Round)
 		r.Outbox.FlushFirst()
 	}
 
@@ -261,6 +262,14 @@ func (co *collector) finish(w *shard.Worker, request part.TallyRequest, c *tally
 	co.add(request, w.Now().Add(entity.RetryEvery))
 	if cd != nil {
 		r.clock.PutBack(cd)
+	}
+}
+
+// markUsed records that a round's name cannot be used again. With branches the lead does that, once it has the sums of all of them.
+func (co *collector) markUsed(closedAt time.Time, round string) {
+	if r := co.room; !r.game.Caps.IsBranched {
+		part.UsedRounds{Entries: &r.entries}.Add(closedAt, round)
+		r.entries.Commit(&r.local.Change)
 	}
 }
 
@@ -301,6 +310,9 @@ func (co *collector) load(w *shard.Worker, section []byte) {
 	requests, listErr := stored.requests()
 	closed, closedErr := envelope.Items[closedRound](stored.Closed)
 	co.closed = closed
+	for _, round := range closed { // gamed 0.2 stored only this list
+		co.markUsed(time.Unix(round.At, 0), round.Attempt.Round)
+	}
 	if err = errors.Join(err, listErr, closedErr); err != nil {
 		r.deps.Log.Error("dropped corrupt rounds during restore", "key", r.Key, "err", err)
 	}

@@ -292,6 +292,8 @@ func (t *turn) mirror() {
 // openRound names the round after its call.
 func (t *turn) openRound() {
 	t.expect("Round", t.in.ID)
+	unused := t.room.NewRound()
+	t.require(!unused.Status().IsOpen, "NewRound returned the open round %s", unused.Name())
 	t.room.Round(fmt.Sprint(t.in.ID)).Open(t.soon())
 }
 
