@@ -13,6 +13,7 @@ import (
 	"gamed/internal/envelope/envelopetest"
 	"gamed/internal/part"
 	"gamed/internal/shard"
+	"gamed/internal/state"
 	"gamed/internal/testkit/entitytest"
 	"gamed/protocol"
 )
@@ -361,6 +362,37 @@ func TestCollect_ExtendsTimeout(t *testing.T) {
 		}
 		if n := r.summed(); n != 3 {
 			t.Fatalf("sum = %d, want 3", n)
+		}
+	})
+}
+
+func TestStanding_OmittedIfCached(t *testing.T) {
+	run(t, func(t *testing.T, r *rig) {
+		for player, cached := range map[string]part.Payload{"ann": part.EmptyMap, "bob": text("outdated")} {
+			join := call(player, 1, "join", nil)
+			join.Offset = membership.Digest(cached)
+			r.Post(join)
+
+			var reply membership.JoinReply
+			err := envelope.Unmarshal(r.of(envelope.Reply)[0].Payload, &reply)
+			if isOmitted := len(reply.Notice.Payload) == 0; err != nil || isOmitted != (player == "ann") {
+				t.Errorf("%s got %+v (%v), want a payload only if the cached one is outdated", player, reply.Notice, err)
+			}
+		}
+	})
+}
+
+func TestCollect_ResumesQueryOfVersion02(t *testing.T) {
+	run(t, func(t *testing.T, r *rig) {
+		r.ok("ann", "join", nil)
+		stored := r.Copy()
+		stored[state.RoundsSection] = envelope.Marshal(&storedRounds{RequestsV2: envelope.AppendItem(nil, "\xff.query 0 0 \"scores\" gA")})
+		next := r.successor(stored)
+		defer next.Close()
+
+		want := part.TallyRequest{Kind: part.TallyQuery, Query: part.Query{Event: "scores", Arg: "\x80"}}
+		if got := envelopetest.As[tally.Collect](&next.of(envelope.Collect)[0].Envelope).Attempt.TallyRequest; got != want {
+			t.Errorf("request = %+v, want %+v", got, want)
 		}
 	})
 }
