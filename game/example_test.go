@@ -167,3 +167,119 @@ func ExampleOnClose() {
 	fmt.Println(w.Player("ann").Push("coins"))
 	// Output: - coins 11
 }
+
+// A player asks whether a friend is online.
+func ExampleCluster_Find() {
+	find := func(_ *game.None, c *game.PlayerContext, friend string) (game.None, error) {
+		c.Cluster().Find(friend)
+		return game.None{}, nil
+	}
+	found := func(_ *game.None, c *game.PlayerContext, friend string, isConnected bool, _ error) {
+		c.Push("online", map[string]bool{friend: isConnected})
+	}
+
+	w := gametest.New(t, game.Game{Name: "friends", Player: game.PlayerOf(game.On("find", find), game.OnFound(found))})
+	w.Player("bob")
+	w.Player("ann").OK("friends:", "find", "bob")
+	fmt.Println(w.Player("ann").Push("online"))
+	// Output: - online {"bob":true}
+}
+
+// A status page reports the first failure on a node, whether of the whole node or of its first worker.
+func ExampleMonitors_WatchNode() {
+	type monitors struct{ Node, Worker uint64 }
+	watch := func(m *monitors, c *game.PlayerContext, node string) (_ game.None, err error) {
+		if m.Node, err = c.Monitors().WatchNode(node); err == nil {
+			m.Worker, err = c.Monitors().WatchWorker(node, 0)
+		}
+		return game.None{}, err
+	}
+	report := func(m *monitors, c *game.PlayerContext, d game.Down) {
+		c.Monitors().Unwatch(m.Node)
+		c.Monitors().Unwatch(m.Worker)
+		c.Push("down", d.Node+" "+d.Reason)
+	}
+
+	w := gametest.New(t, game.Game{Name: "status", Player: game.PlayerOf(game.On("watch", watch), game.OnDown(report))})
+	w.Player("ann").OK("status:", "watch", "n2")
+	w.WorkerDown("n2", 0)
+	w.NodeDown("n2")
+	fmt.Println(w.Player("ann").Pushes())
+	// Output: [- down "n2 crashed"]
+}
+
+// The others see whose connection has dropped.
+func ExampleOnConnection() {
+	announce := func(_ *game.None, c *game.RoomContext, isConnected bool) {
+		c.Broadcast("connected", map[string]bool{c.Player(): isConnected})
+	}
+
+	w := gametest.New(t, game.Game{Name: "table", Room: game.RoomOf(game.OnConnection(announce))})
+	w.Player("ann").OK("table:", "join", nil)
+	w.Player("bob").OK("table:", "join", nil)
+	w.Player("bob").Drop()
+	fmt.Println(w.Player("ann").Push("connected"))
+	// Output: table: connected {"bob":false}
+}
+
+// Spectators need a password, and only they get the commentary.
+func ExampleOnSpectate() {
+	seats := func(game.None) game.Seating { return game.Seating{Players: 2, Spectators: 100} }
+	admit := func(_ *game.None, _ *game.RoomContext, in struct{ Password string }) error {
+		if in.Password != "rook" {
+			return game.Refuse(protocol.CodeForbidden, "the password is wrong")
+		}
+		return nil
+	}
+	comment := func(_ game.None, c *game.PlayerContext, _ game.None) (string, error) {
+		if !c.IsSpectator() {
+			return "", game.Refuse(protocol.CodeForbidden, "the commentary is for spectators")
+		}
+		return "white can win in two moves", nil
+	}
+
+	w := gametest.New(t, game.Game{
+		Name:        "chess",
+		Room:        game.RoomOf(game.Seats(seats), game.OnSpectate(admit)),
+		PlayerParts: game.EndWithRoom,
+		Player:      game.PlayerOf(game.Read("comment", comment)),
+	})
+	w.Player("ann").OK("chess:final", "join", gametest.JSON(`{"spectator":true,"password":"rook"}`))
+	fmt.Println(w.Player("ann").OK("chess:final", "comment", nil))
+	// Output: "white can win in two moves"
+}
+
+// A race ticks 50 times a second, and updates its clients 10 times a second.
+func ExampleSyncEvery() {
+	type race struct{ Meters int }
+	w := gametest.New(t, game.Game{Name: "race", Room: game.RoomOf(
+		game.OnCreate(func(_ *race, c *game.RoomContext) { c.SetTickInterval(20 * time.Millisecond) }),
+		game.OnTick(func(r *race, _ *game.RoomContext) { r.Meters++ }),
+		game.SyncEvery(100*time.Millisecond, func(r race, _ *game.RoomContext) race { return r }),
+	)})
+
+	ann := w.Player("ann")
+	ann.OK("race:", "join", nil)
+	w.Advance(time.Second)
+	before := ann.State("race:").Int("meters")
+	w.Advance(100 * time.Millisecond)
+	fmt.Println(ann.State("race:").Int("meters") - before)
+	// Output: 5
+}
+
+// A match that has started leaves the lobby's list.
+func ExampleRoomContext_Unlist() {
+	open := func(*game.None, *game.RoomContext, game.Labels) error { return nil }
+	start := func(_ *game.None, c *game.RoomContext, _ game.None) (game.None, error) {
+		c.Unlist()
+		return game.None{}, nil
+	}
+
+	w := gametest.New(t, game.Game{Name: "race", Room: game.RoomOf(game.Lobby(open), game.On("start", start))})
+	ann := w.Player("ann")
+	topic := ann.OK("race:", "find", nil).Text("topic")
+	ann.OK(topic, "join", nil)
+	ann.OK(topic, "start", nil)
+	fmt.Println(ann.OK("race:", "list", nil))
+	// Output: {"rooms":[]}
+}
