@@ -23,10 +23,10 @@ func (p *Entity) isRoundReopened(q *entity.Request) bool {
 	return p.local.Tallies.Gate().Accepts(q.Topic, p.incarnationOf(q.Topic).Qualify(string(q.Payload)), p.tallyOrigin(q.Received))
 }
 
-// runCallsParkedWith runs, in their order, all parked calls that missed the same deadline in the same topic as the call behind poll.
-func (p *Entity) runCallsParkedWith(w *shard.Worker, poll *forwardedCall) {
-	for _, o := range slices.Clone(p.session.openCalls) {
-		if o.isParkedIn(poll.Topic) && o.forwarded.prerequisite() == poll.prerequisite() && p.session != nil {
+// runCallsParkedWith runs, in their order, those of calls that wait for the same prerequisite in the same topic as answered.
+func (p *Entity) runCallsParkedWith(w *shard.Worker, answered *forwardedCall, calls []openCall) {
+	for _, o := range slices.Clone(calls) {
+		if o.isParkedIn(answered.Topic) && o.forwarded.prerequisite() == answered.prerequisite() && p.session != nil {
 			p.CancelRequests(func(q *entity.Request) bool { return q == &o.forwarded.Request })
 			p.runParkedCall(w, o)
 		}

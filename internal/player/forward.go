@@ -179,7 +179,7 @@ func (p *Entity) handleRoomAnswer(w *shard.Worker, o openCall, a part.Answer, is
 		} else if !p.isRoundReopened(&o.forwarded.Request) {
 			break
 		}
-		p.runCallsParkedWith(w, o.forwarded)
+		p.runCallsParkedWith(w, o.forwarded, p.session.openCalls)
 		return
 	case pt == nil:
 	case o.forwarded.blockedCall != nil:
@@ -196,7 +196,8 @@ func (p *Entity) handleRoomAnswer(w *shard.Worker, o openCall, a part.Answer, is
 			if pt.HasStanding {
 				p.adoptStanding(w, pt, p.standingOfReply(w, &notice))
 			}
-			p.runParkedCall(w, o)
+			// The room may have been too busy for the requests of earlier calls. This reply serves them too, and they must run first.
+			p.runCallsParkedWith(w, o.forwarded, p.session.openCalls[:p.session.openCallIndex(o.ref)+1])
 			return
 		}
 		if a.Code.Class() == protocol.ClassRetry { // the client retries soon, and the part must be allowed to fetch the room's state then

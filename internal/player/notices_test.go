@@ -149,3 +149,16 @@ func TestContributions_KeptUntilRoundIsFinal(t *testing.T) {
 		}
 	})
 }
+
+func TestStanding_ParkedCallsKeepOrderIfRoomIsBusy(t *testing.T) {
+	run(t, func(t *testing.T, r *rig) {
+		r.hello(1, "")
+		r.send(1, frames(protocol.AppendCall(protocol.AppendCall(nil, 1, "quiz:a", "catch up", nil), 2, "quiz:a", "add", part.EmptyMap)))
+		asked := r.routed()
+		r.Post(asked[0].Reply(part.Failed(protocol.CodeBusy, 0, "the mailbox is full")))
+		r.Post(asked[1].Reply(part.Answer{Set: true, Code: protocol.CodeOK, Payload: envelope.Marshal(&membership.Notice{})}))
+		if got := r.conn(1).replies; len(got) != 2 || got[0].Ref != 1 {
+			t.Errorf("replies after the standing = %+v, want both in order", got)
+		}
+	})
+}
