@@ -146,3 +146,14 @@ func TestRound_NameIsOpaque(t *testing.T) {
 		p.wantTallies(t, "[0 false 1 true]")
 	})
 }
+
+func TestRound_LeavesNoTimerAfterPeek(t *testing.T) {
+	eachPoll(t, func(t *testing.T, p *poll) {
+		p.ann.OK(p.lead, "open", "1")
+		p.ann.OK(p.lead, "peek", "1")
+		p.Advance(10 * time.Minute)
+		if timers := p.Timers(game.Address{Topic: p.joined}); len(timers) > 0 {
+			t.Errorf("timers after the round has closed = %q, want none", timers)
+		}
+	})
+}

@@ -374,10 +374,10 @@ func (r *Room) deliverFinishedSum(c *part.Context, n *pendingSum) {
 	if r.isClosing() {
 		return
 	}
+	if !n.Request.IsPeek {
+		part.UsedRounds{Entries: c.Entries}.Add(c.At, n.Request.Round)
+	}
 	if r.isLeadOfRoomTree() {
-		if !n.Request.IsPeek {
-			part.UsedRounds{Entries: c.Entries}.Add(c.At, n.Request.Round)
-		}
 		r.TotalMembers = r.countSubtreeMembers(c)
 		r.runGameHandler(c, func() { r.inner.Collected(c, n.Request.tallyRequest(), n.Tally, n.Missing) })
 		return

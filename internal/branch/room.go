@@ -264,7 +264,9 @@ func (r *Room) Timer(c *part.Context, name string) {
 		eachPendingSum(c, func(n *pendingSum) { r.finishSumIfComplete(c, n) })
 	case keepAliveTimer:
 		c.Changed()
-		r.beginTallySum(c, newSumRequest(part.TallyRequest{Kind: part.TallyPeek, Round: r.OpenRound}))
+		if closed := (part.UsedRounds{Entries: c.Entries}); !closed.Has(r.OpenRound) {
+			r.beginTallySum(c, newSumRequest(part.TallyRequest{Kind: part.TallyPeek, Round: r.OpenRound}))
+		}
 	case retryTimer:
 	default:
 		if !r.isClosing() {

@@ -265,7 +265,7 @@ func (co *collector) finish(w *shard.Worker, request part.TallyRequest, c *tally
 	}
 }
 
-// markUsed records that a round's name cannot be used again. With branches the lead does that, once it has the sums of all of them.
+// markUsed records that a round's name cannot be used again. A room with branches does that itself, once its sum is complete.
 func (co *collector) markUsed(closedAt time.Time, round string) {
 	if r := co.room; !r.game.Caps.IsBranched {
 		part.UsedRounds{Entries: &r.entries}.Add(closedAt, round)
