@@ -292,7 +292,7 @@ func (m *match) audit() {
 		}
 		if m.hasTimedOut(began) {
 			for _, what := range missing {
-				m.w.violate("match %d in %s: %s", m.number, m.room, what)
+				m.w.fail("match %d in %s: %s", m.number, m.room, what)
 			}
 			return
 		}

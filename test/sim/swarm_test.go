@@ -31,9 +31,6 @@ func TestSimSwarm(t *testing.T) {
 			reached[name]++
 		}
 	})
-	for _, known := range expectedFailures {
-		t.Logf("expected in %d of %d seeds: %s", reached[known.name], runs, known.name)
-	}
 
 	var all []string
 	for _, b := range knob.All() {
@@ -47,7 +44,7 @@ func TestSimSwarm(t *testing.T) {
 	}
 	total := len(all)
 	never := slices.DeleteFunc(all, func(name string) bool { return reached[name] > 0 })
-	t.Logf("never reached, %d of %d:\n%s", len(never), total, strings.Join(never, "\n"))
+	t.Logf("never reached in %d seeds, %d of %d:\n%s", runs, len(never), total, strings.Join(never, "\n"))
 }
 
 func TestSimSwarm_SlowNodes(t *testing.T) { seeds(t, 1, 10, (*world).playOnSlowNodes) }
@@ -187,10 +184,10 @@ func (w *world) awaitIdle(idleRate float64) {
 	}
 
 	for _, key := range resident {
-		w.violate("%s is in memory hours after everybody has left", key)
+		w.fail("%s is in memory hours after everybody has left", key)
 	}
 	if rate > idleRate {
-		w.violate("%.1f messages per second after everybody has left, and %.1f before they came: %v", rate, idleRate, w.messages)
+		w.fail("%.1f messages per second after everybody has left, and %.1f before they came: %v", rate, idleRate, w.messages)
 	}
 }
 
@@ -276,7 +273,7 @@ func (w *world) playOnSlowNodes() {
 	play(maxGrowth * fast)
 	w.logf("%d messages, and %d when each takes %v: %v against %v", fast, count(), w.messageCost, fastKinds, w.messages)
 	if count() > maxGrowth*fast {
-		w.violate("slow nodes send over %d times the messages for the same calls: %v, against %v", maxGrowth, w.messages, fastKinds)
+		w.fail("slow nodes send over %d times the messages for the same calls: %v, against %v", maxGrowth, w.messages, fastKinds)
 	}
 
 	w.messageCost = 0

@@ -75,7 +75,7 @@ type world struct {
 	memoryLimit uint64                // of each node, in bytes; 0: none
 	messages    map[envelope.Kind]int // how many were sent between nodes
 
-	reached map[string]bool // the names of the bounds, memory levels, verbs and expected failures that this run has met
+	reached map[string]bool // the names of the bounds, memory levels and verbs that this run has met
 	calls   int             // that phones have made
 	handled int             // messages that workers and relays have processed
 
