@@ -18,7 +18,8 @@ import (
 // stops the counting in all partitions of this node, and sends the node's totals to the room. It first waits until all members here have
 // received the state that the room has published to them, and until everything that was counted is replicated.
 func (l localNode) startTallyCollection(m *tally.Collect) {
-	c := &tallyCollection{Core: l.Core, Attempt: m.Attempt, lastNotice: m.Notice, deadline: time.Now().Add(max(collectTimeout, m.Wait))}
+	c := &tallyCollection{Core: l.Core, Attempt: m.Attempt, lastNotice: m.Notice, deadline: time.Now().Add(maxCollectTime)}
+	l.collections.Store(c.identity(), c.Number)
 	if c.IsFinal() {
 		l.gate.SetCutOff(time.Now(), c.Topic, c.Key(), c.Number, m.CutOff)
 	}
@@ -38,22 +39,35 @@ type tallyCollection struct {
 	unbuilt     map[uint16]bool      // partitions that were still being built at the beginning; the sum does not contain them
 }
 
-// collectTimeout is how long a node waits for a room's members to receive its published state, and for their counted answers to be
-// replicated, unless the room allows more. After that it does not reply, and the room retries. collectInterval is the time between two
-// checks.
 const (
-	collectTimeout  = 900 * time.Millisecond
-	collectInterval = 2 * time.Millisecond
+	maxCollectTime  = time.Minute          // ends a collection whose room has gone
+	collectInterval = 2 * time.Millisecond // between two checks
 )
 
-func (c *tallyCollection) isExpiredOrTableChanged() bool {
-	return c.ownersTable.Load() != c.table && c.table != nil || time.Now().After(c.deadline) || c.closed.Load()
+// identity is the same for all attempts of one request.
+func (c *tallyCollection) identity() tally.Attempt {
+	id := c.Attempt
+	id.Number = 0
+	return id
+}
+
+func (c *tallyCollection) end() { c.collections.CompareAndDelete(c.identity(), c.Number) }
+
+// endIfObsolete ends a collection that a new attempt or table has replaced. One that is merely slow continues.
+func (c *tallyCollection) endIfObsolete() bool {
+	latest, _ := c.collections.Load(c.identity())
+	isReplaced := latest != c.Number || c.ownersTable.Load() != c.table && c.table != nil
+	if isReplaced || time.Now().After(c.deadline) || c.closed.Load() {
+		c.end()
+		return true
+	}
+	return false
 }
 
 // closeRoundOnceMembersNotified waits until the room's members on this node have received the state that the room has published to them.
 // Then it stops the counting, so that no worker adds to the totals any more, and continues with sumWorkerTalliesAndSend.
 func (c *tallyCollection) closeRoundOnceMembersNotified() {
-	if c.isExpiredOrTableChanged() {
+	if c.endIfObsolete() {
 		return
 	}
 
@@ -81,13 +95,15 @@ func (c *tallyCollection) closeRoundOnceMembersNotified() {
 		}
 		once.Do(func() {
 			switch {
-			case c.isExpiredOrTableChanged():
+			case c.endIfObsolete():
 			case lacksNotice.Load():
 				sched.AfterFunc(collectInterval, c.closeRoundOnceMembersNotified)
 			case c.IsQuery():
 				sched.AfterFunc(0, (&nodeQuery{tallyCollection: c}).start)
 			case !c.IsFinal() || c.gate.Close(time.Now(), c.Topic, c.Key(), c.Number, c.table.OwnerTerm, c.unbuilt):
 				sched.AfterFunc(0, c.sumWorkerTalliesAndSend) // on another goroutine: this one may hold a worker's lock
+			default:
+				c.end()
 			}
 		})
 	})
@@ -104,7 +120,7 @@ func (c *tallyCollection) anyHasTallyOrMembers(stuck []*shard.Worker) bool {
 
 // sumWorkerTalliesAndSend adds up the counts of all workers, and sends the node's totals to the room.
 func (c *tallyCollection) sumWorkerTalliesAndSend() {
-	if c.isExpiredOrTableChanged() {
+	if c.endIfObsolete() {
 		return
 	}
 
@@ -145,7 +161,7 @@ func (c *tallyCollection) sendSumOnceFlushed(sum *part.Tally) {
 	}
 
 	switch {
-	case c.isExpiredOrTableChanged():
+	case c.endIfObsolete():
 	case len(c.uncommitted) == 0 && (!c.IsFinal() || c.flush.IsDone()):
 		c.sendSumToRoom(sum)
 	default:
@@ -155,6 +171,7 @@ func (c *tallyCollection) sendSumOnceFlushed(sum *part.Tally) {
 
 // sendSumToRoom sends the node's totals to the room, with the list of the partitions whose players they include.
 func (c *tallyCollection) sendSumToRoom(sum *part.Tally) {
+	c.end()
 	var covered shard.PartitionSet
 	for p := range uint16(shard.Partitions) {
 		if owner, ok := c.table.OwnerOf(p); ok && owner == c.Router.Self() && !c.unbuilt[p] {

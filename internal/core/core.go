@@ -114,6 +114,7 @@ type Core struct {
 	early           earlyMessages
 	calls           nodeCalls
 	clockProbes     probeQueue[string, *stoppage.Probe] // by topic
+	collections     sync.Map                            // the number of the running attempt, by tallyCollection.identity
 	lossProbes      *lossProbes
 	received        envelope.KindCounts
 	peerHealth      peerHealth

@@ -41,10 +41,12 @@ func (q *nodeQuery) start() {
 
 func (q *nodeQuery) step(w *shard.Worker, run *player.QueryRun) {
 	switch {
-	case q.isExpiredOrTableChanged(): // the room retries
+	case q.endIfObsolete(): // the room retries
 	case !run.Step(w):
 		w.Later(func(w *shard.Worker) { q.step(w, run) })
-	case !run.IsStale():
+	case run.IsStale():
+		q.end()
+	default:
 		q.mu.Lock()
 		q.pending = append(q.pending, w.Local.(*workerState).player.UncommittedTallies(q.Topic)...)
 		q.mu.Unlock()

@@ -25,7 +25,7 @@ const (
 	Urgent     Pace = iota // a player's screen stands still meanwhile. It also applies after a rejection
 	Normal                 // the receiver replies at once
 	Call                   // the receiver may have to wait for another entity, a task or the store
-	Background             // nobody waits, and the receiver may stay silent for hours
+	Background             // the receiver may need many seconds, or stay silent for hours
 )
 
 var backoffs = [...]retry.Backoff{

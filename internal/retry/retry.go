@@ -1,5 +1,7 @@
 // Package retry schedules retries with backoff. [Backoff] computes the delays, and [Timer] holds the deadline of an entity's next attempt.
 //
+// Messages that wait for a reply use package resend instead.
+//
 // The package reads no clock and never blocks. A goroutine passes a delay to wait.Sleep. Where many callers could retry at the same
 // moment, add sched.Jitter.
 package retry
@@ -34,14 +36,13 @@ func (b Backoff) Delay(attempt int) time.Duration {
 	return delay
 }
 
-// Timer holds the deadline of the next attempt, and counts the attempts. It does not fire by itself: an entity calls [Timer.Schedule]
+// Timer holds the deadline of the next attempt. It does not fire by itself: an entity calls [Timer.Schedule]
 // after each message, and [Timer.IsDue] when it wakes up. The zero value is stopped. A Timer is not safe for concurrent use.
 type Timer struct {
 	deadline time.Time
-	attempts int
 }
 
-// Set replaces the deadline. It does not count as an attempt.
+// Set replaces the deadline.
 func (t *Timer) Set(deadline time.Time) { t.deadline = deadline }
 
 // SetIfEarlier sets the deadline, unless the timer has an earlier one.
@@ -51,16 +52,7 @@ func (t *Timer) SetIfEarlier(deadline time.Time) {
 	}
 }
 
-// BackOff counts an attempt, and sets the deadline for the next one.
-func (t *Timer) BackOff(now time.Time, backoff Backoff) {
-	t.deadline = now.Add(backoff.Delay(t.attempts))
-	t.attempts++
-}
-
-// ResetAttempts makes the next BackOff use the shortest delay. It keeps the deadline.
-func (t *Timer) ResetAttempts() { t.attempts = 0 }
-
-// Stop clears the deadline and the attempts.
+// Stop clears the deadline.
 func (t *Timer) Stop() { *t = Timer{} }
 
 // Deadline returns the time of the next attempt, or the zero time if the timer is stopped.
@@ -69,11 +61,8 @@ func (t *Timer) Deadline() time.Time { return t.deadline }
 // IsSet reports whether the timer has a deadline.
 func (t *Timer) IsSet() bool { return !t.deadline.IsZero() }
 
-// IsWaiting reports whether the deadline is in the future. A stopped timer is neither waiting nor due.
-func (t *Timer) IsWaiting(now time.Time) bool { return t.deadline.After(now) }
-
 // IsDue reports whether the deadline has been reached. The timer stays due until it is set again or stopped.
-func (t *Timer) IsDue(now time.Time) bool { return t.IsSet() && !t.IsWaiting(now) }
+func (t *Timer) IsDue(now time.Time) bool { return t.IsSet() && !t.deadline.After(now) }
 
 // A Waker wakes an entity at the earliest of the requested times. shard.Worker implements it.
 type Waker interface{ WakeAt(time.Time) }

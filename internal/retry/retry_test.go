@@ -2,7 +2,6 @@ package retry
 
 import (
 	"math"
-	"slices"
 	"testing"
 	"time"
 )
@@ -28,8 +27,8 @@ func TestBackoff_GrowsUpToMax(t *testing.T) {
 func TestTimer_IsDueFromItsDeadline(t *testing.T) {
 	now := time.Unix(1, 0)
 	var timer Timer
-	if timer.IsDue(now) || timer.IsWaiting(now) {
-		t.Error("a stopped timer is due or waiting, want neither")
+	if timer.IsDue(now) {
+		t.Error("a stopped timer is due")
 	}
 
 	for _, delay := range []time.Duration{7, 5, 9} {
@@ -37,23 +36,5 @@ func TestTimer_IsDueFromItsDeadline(t *testing.T) {
 	}
 	if timer.IsDue(now.Add(4)) || !timer.IsDue(now.Add(5)) {
 		t.Errorf("the timer is not due from exactly 5ns: its deadline is in %v", timer.Deadline().Sub(now))
-	}
-}
-
-type wakeUps []int64
-
-func (w *wakeUps) WakeAt(at time.Time) { *w = append(*w, at.UnixNano()) }
-
-func TestTimer_SchedulesWithBackoff(t *testing.T) {
-	var timer Timer
-	var got wakeUps
-	fail := func() { timer.BackOff(time.Unix(0, 0), Backoff{Min: 1, Max: 100}) }
-	for _, step := range []func(){fail, fail, fail, timer.ResetAttempts, fail, fail, timer.Stop, fail} {
-		step()
-		timer.Schedule(&got)
-	}
-
-	if want := (wakeUps{1, 2, 4, 4, 1, 2, 1}); !slices.Equal(got, want) {
-		t.Errorf("wake-ups at %v, want %v", got, want)
 	}
 }

@@ -12,6 +12,7 @@ import (
 	"gamed/internal/entity/tally"
 	"gamed/internal/envelope"
 	"gamed/internal/part"
+	"gamed/internal/resend"
 	"gamed/internal/retry"
 	"gamed/internal/sched"
 	"gamed/internal/shard"
@@ -29,26 +30,20 @@ type collector struct {
 // tallyCollection is the progress of merging the nodes' counts for one round (such as the answers to a question). It is complete when the
 // total contains the players of every partition exactly once.
 type tallyCollection struct {
-	attempt   uint64
-	term      uint64 // the OwnerTerm of the table by which all nodes were asked
-	covered   shard.PartitionSet
-	sum       part.Tally
-	leftOut   shard.PartitionSet // partitions hit by an outage, whose players the game must not score with this sum
-	replies   int
-	startedAt time.Time
-	timeout   time.Duration // the time that the nodes have for their replies
-	timer     retry.Timer   // when to retry with all nodes, unless the sum is complete
+	attempt uint64
+	term    uint64 // the OwnerTerm of the table by which all nodes were asked
+	covered shard.PartitionSet
+	sum     part.Tally
+	leftOut shard.PartitionSet // partitions hit by an outage, whose players the game must not score with this sum
+	replies int
+	timer   resend.Timer // when to retry with all nodes, unless the sum is complete
 
 	failedAt time.Time // see Status; both fields outlive an attempt
 	waitsFor string
 }
 
-// How long a room waits for the nodes to report their players' counts before it asks them again.
-const (
-	collectTimeout    = time.Second // for the first attempt; doubles after an attempt times out
-	maxCollectTimeout = 32 * time.Second
-	collectRetryDelay = 100 * time.Millisecond // when a node has a different table, or a partition is being moved
-)
+// collectRetryDelay applies when a node has a different table, or a partition is being moved.
+const collectRetryDelay = 100 * time.Millisecond
 
 // attemptGap is the distance between the attempt numbers of a room's owner and those of its successor. The successor may not know the last
 // number of the old owner, so it skips far ahead.
@@ -82,6 +77,8 @@ func (co *collector) add(request part.TallyRequest, dueAt time.Time) {
 	co.running[request] = &tallyCollection{}
 	co.running[request].timer.Set(dueAt)
 }
+
+func (co *collector) path() resend.Path { return co.room.Sender().ToAll(envelope.Collect) }
 
 // clear abandons all collections.
 func (co *collector) clear() { *co = collector{room: co.room} }
@@ -117,7 +114,7 @@ func (co *collector) start(w *shard.Worker, request part.TallyRequest) {
 	if co.running[request] == nil {
 		co.add(request, w.Now())
 		co.room.dirty |= dirtyRounds
-		co.ask(w, request, collectTimeout)
+		co.ask(w, request)
 	}
 }
 
@@ -128,19 +125,18 @@ func (co *collector) restart(w *shard.Worker, request part.TallyRequest) {
 }
 
 // ask begins a new attempt: it asks every node for its players' counts in a round (such as the answers to a question). When a node is
-// first asked, it stops accepting additions to these counts. If an attempt times out, its replies are discarded and all nodes are asked
+// first asked, it stops accepting additions to these counts. If an attempt is lost, its replies are discarded and all nodes are asked
 // again.
-func (co *collector) ask(w *shard.Worker, request part.TallyRequest, timeout time.Duration) {
+func (co *collector) ask(w *shard.Worker, request part.TallyRequest) {
 	r := co.room
 	r.lastAttempt++
 	c := co.running[request]
 	t := r.deps.Replica.Router.Table()
-	*c = tallyCollection{attempt: r.lastAttempt, term: t.OwnerTerm, startedAt: w.Now(), timeout: timeout,
-		failedAt: c.failedAt, waitsFor: c.waitsFor}
-	c.timer.Set(w.Now().Add(timeout))
+	*c = tallyCollection{attempt: r.lastAttempt, term: t.OwnerTerm, timer: c.timer, failedAt: c.failedAt, waitsFor: c.waitsFor}
+	c.timer.Sent(w.Now(), resend.Background, co.path())
 
 	for _, n := range t.Nodes {
-		m := tally.Collect{Attempt: co.attempt(request, c.attempt), Wait: timeout - timeout/10}
+		m := tally.Collect{Attempt: co.attempt(request, c.attempt)}
 		if cd := co.countdown(request); cd != nil {
 			m.CutOff = cd.CutOffMS()
 		}
@@ -160,12 +156,17 @@ func (co *collector) retry(w *shard.Worker, includeNotDue bool) {
 	r := co.room
 	for _, request := range slices.SortedFunc(maps.Keys(co.running), compareRequests) {
 		c := co.running[request]
-		if c == nil || !includeNotDue && c.timer.IsWaiting(w.Now()) {
+		if c == nil {
 			continue
 		}
-		if c.timeout > 0 { // otherwise this owner has not asked yet
+		isLost := c.timer.IsInFlight() && c.timer.IsDue(w.Now(), co.path())
+		isDue := includeNotDue || c.timer.IsDue(w.Now(), co.path())
+		if c.attempt != 0 && (isDue || c.timer.IsOverdue()) {
 			c.failedAt = cmp.Or(c.failedAt, w.Now())
 			c.waitsFor = describeMissingPartitions(&c.covered, r.deps.Replica.Router.Table())
+		}
+		if !isDue {
+			continue
 		}
 
 		if request.IsFinal() {
@@ -184,11 +185,10 @@ func (co *collector) retry(w *shard.Worker, includeNotDue bool) {
 			continue
 		}
 
-		timeout := max(c.timeout, collectTimeout)
-		if c.timeout > 0 && w.Now().Sub(c.startedAt) >= c.timeout {
-			timeout = retry.Backoff{Min: collectTimeout, Max: maxCollectTimeout}.Next(timeout)
+		if !isLost {
+			c.timer.ResetBackoff()
 		}
-		co.ask(w, request, timeout)
+		co.ask(w, request)
 	}
 }
 

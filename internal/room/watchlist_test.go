@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"gamed/internal/shard"
+	"gamed/internal/timing"
 )
 
 func (r *rig) watched() map[string]Status {
@@ -38,8 +39,8 @@ func TestWatchlist_ExplainsPendingCount(t *testing.T) {
 		asked := r.collects()
 		began := time.Now()
 		r.Post(tallied(asked[0], 1, third(0), 1, "a"))
-		r.answerProbesFor(4 * collectTimeout) // two attempts fail
-		if got := r.watched()[topic]; got.WaitsFor != "node here" || !got.WaitingSince.Equal(began.Add(collectTimeout)) {
+		r.answerProbesFor(4 * timing.Resend) // two attempts fail
+		if got := r.watched()[topic]; got.WaitsFor != "node here" || !got.WaitingSince.Equal(began.Add(timing.Resend)) {
 			t.Fatalf("status = %+v, want it to wait for node here since the first timeout", got)
 		}
 		asked = r.askedAgain()

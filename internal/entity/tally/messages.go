@@ -1,8 +1,6 @@
 package tally
 
 import (
-	"time"
-
 	"gamed/internal/envelope"
 	"gamed/internal/part"
 	"gamed/internal/shard"
@@ -32,10 +30,9 @@ func (*Reopen) Kind() envelope.Kind { return envelope.Reopen }
 
 // Collect asks a node for the tally of its players. If the request is final, the node first closes the round.
 type Collect struct {
-	Attempt Attempt       `msgpack:"attempt"`
-	Wait    time.Duration `msgpack:"wait"`
-	Notice  uint64        `msgpack:"notice"`  // the node's members must first have handled this membership.Notice number
-	CutOff  uint64        `msgpack:"cut_off"` // see Gate.SetCutOff; 0 if the sum is only read and the round stays open
+	Attempt Attempt `msgpack:"attempt"`
+	Notice  uint64  `msgpack:"notice"`  // the node's members must first have handled this membership.Notice number
+	CutOff  uint64  `msgpack:"cut_off"` // see Gate.SetCutOff; 0 if the sum is only read and the round stays open
 }
 
 // Kind implements envelope.Message.
