@@ -117,8 +117,9 @@ func (r *Room) appendLogEntry(c *part.Context, entry logEntry) {
 // ensureSnapshotEntry makes the log end with a snapshot. It returns the position before it, where a reader that has missed entries
 // continues.
 func (r *Room) ensureSnapshotEntry(c *part.Context) (positionBefore int64) {
-	if r.SnapshotRange[1] != r.EntryLog.endPosition() || len(r.EntryLog.IDs) == 0 {
-		entry := logEntry{IsSnapshot: true, State: r.inner.Snapshot(nil)}
+	_, hasBeginning := r.EntryLog.countChunksUpTo(r.SnapshotRange[0])
+	if !hasBeginning || r.SnapshotRange[1] != r.EntryLog.endPosition() || len(r.EntryLog.IDs) == 0 {
+		entry := logEntry{IsSnapshot: true, IsLast: r.isClosing(), State: r.inner.Snapshot(nil)}
 		if value, ok := loadFromTable[[]byte](c, lastTable, "share"); ok {
 			entry.Steps = []step{{Share: value}}
 		}

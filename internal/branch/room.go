@@ -90,7 +90,8 @@ type state struct {
 // writes.
 type peer struct {
 	Received     int64         `msgpack:"taken,omitempty"` // this room's position in the peer's log
-	Acked        int64         `msgpack:"sent,omitempty"`  // in a cluster: the peer's position in this room's log
+	Acked        int64         `msgpack:"sent,omitempty"`  // the peer's position in this room's log
+	Polled       int64         `msgpack:",omitempty"`      // islands: the position from which a bridge has last asked for entries
 	NextCall     time.Time     // in a cluster: no batch is sent before then, because a call is in flight or has failed
 	Members      int           `msgpack:",omitempty"`
 	IsExcluded   bool          `msgpack:"is_out,omitempty"` // it has timed out, and sums do not wait for it until it is back
@@ -114,6 +115,7 @@ const (
 	beatTimer      = ".beat"
 	retryTimer     = ".retry"
 	finishTimer    = ".finish"
+	trimTimer      = ".trim"
 	keepAliveTimer = ".touch"
 )
 
@@ -267,7 +269,7 @@ func (r *Room) Timer(c *part.Context, name string) {
 		if closed := (part.UsedRounds{Entries: c.Entries}); !closed.Has(r.OpenRound) {
 			r.beginTallySum(c, newSumRequest(part.TallyRequest{Kind: part.TallyPeek, Round: r.OpenRound}))
 		}
-	case retryTimer:
+	case retryTimer, trimTimer:
 	default:
 		if !r.isClosing() {
 			r.runGameHandler(c, func() { r.inner.Timer(c, name) })
@@ -283,6 +285,7 @@ func (r *Room) runPeriodicUpkeep(c *part.Context) {
 	c.Changed()
 	r.retryOrTimeOutSums(c)
 	r.expireIslandCalls(c)
+	r.ackIslandPositions(c)
 
 	switch isDelayed := !r.isLeadOfRoomTree() && r.IsStopped; {
 	case r.countSubtreeMembers(c) == r.SentMembers && !isDelayed:
@@ -306,6 +309,7 @@ func (r *Room) flushToPeers(c *part.Context) {
 	}
 
 	r.answerLongPollingBridges(c, false)
+	r.trimEntryLog(c)
 	r.closeWhenDrained(c)
 	waiting := c.Entries.Len(pendingSumsTable) + len(r.PendingCalls) + len(r.Bridges)
 	// Clients may name any topic, and a room that no game uses must cause no traffic. So a leaf room (branch) reports its member count only
@@ -326,8 +330,8 @@ const maxDrainTime = 5 * time.Second
 
 func (r *Room) isClosing() bool { return r.ClosingSince != 0 }
 
-// closeWhenDrained executes the game's Close once all child rooms have acknowledged the whole log, or after maxDrainTime. Other clusters
-// send no acknowledgements, so a room that spans clusters always waits that long.
+// closeWhenDrained executes the game's Close once all child rooms have acknowledged the whole log, or after maxDrainTime. A room with islands
+// always waits that long.
 func (r *Room) closeWhenDrained(c *part.Context) {
 	if !r.isClosing() {
 		return
@@ -360,7 +364,7 @@ func (r *Room) countSubtreeMembers(c *part.Context) int {
 // liveMemberCount returns the number of members in and below the child room p. A remote cluster that has been silent for an hour counts as
 // empty: it may never come back.
 func (p *peer) liveMemberCount(now time.Time) int {
-	if p.Origin != 0 && now.Sub(p.Seen) > time.Hour {
+	if p.isAbandoned(now) {
 		return 0
 	}
 	return p.Members

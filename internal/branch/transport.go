@@ -180,6 +180,9 @@ func (r *Room) handleBridgeCall(c *part.Context, m *part.Message) error {
 		return codedError{protocol.CodeBusy, "too many bridges wait"}
 	}
 
+	if m.Event == GetEntries {
+		r.Followers[b.Island].Polled = b.After
+	}
 	r.Bridges = append(r.Bridges, waitingBridge{c.Defer(), b.logPosition})
 	return nil
 }
