@@ -379,12 +379,17 @@ func (r *Room) deliverFinishedSum(c *part.Context, n *pendingSum) {
 	}
 	if r.isLeadOfRoomTree() {
 		r.TotalMembers = r.countSubtreeMembers(c)
+		logEnd := r.EntryLog.endPosition()
 		r.runGameHandler(c, func() { r.inner.Collected(c, n.Request.tallyRequest(), n.Tally, n.Missing) })
+		if !n.Request.IsPeek && logEnd == r.EntryLog.endPosition() { // any entry tells the followers that the round is over
+			r.appendLogEntry(c, logEntry{})
+		}
 		return
 	}
 	r.queueReportToParent(c, report{Sum: &n.roundSum})
 	if !n.Request.IsPeek {
 		saveToTable(c, lastTable, "sum", n.roundSum)
+		r.dropSettledSum(c) // the lead may have continued without this follower
 	}
 }
 

@@ -99,6 +99,7 @@ func (r *Room) appendLogEntry(c *part.Context, entry logEntry) {
 	if r.isLeadOfRoomTree() {
 		r.SentMembers = r.countSubtreeMembers(c)
 		r.TotalMembers = r.SentMembers
+		r.LeadRounds = listOpenRounds(c)
 	}
 
 	for _, s := range entry.Steps {
@@ -109,6 +110,7 @@ func (r *Room) appendLogEntry(c *part.Context, entry logEntry) {
 
 	entry.NoticeAt = r.NoticeAt
 	entry.Members = r.TotalMembers
+	entry.LeadRounds = r.LeadRounds
 	r.EntryLog.appendMessage(c, encode(&entry))
 	r.EntryLog.dropOldestChunks(c, len(r.EntryLog.IDs)-maxChunks)
 	c.Changed()
@@ -165,6 +167,8 @@ func (r *Room) applyEntryFromParent(c *part.Context, entry logEntry) error {
 		}
 	}
 
+	r.LeadRounds = entry.LeadRounds
+	r.dropSettledSum(c)
 	r.TotalMembers = entry.Members
 	if entry.NoticeAt != r.NoticeAt {
 		r.NoticeAt = entry.NoticeAt

@@ -21,6 +21,8 @@ type logEntry struct {
 	Steps      []step `msgpack:",omitempty"`
 	IsSnapshot bool   `msgpack:"is_keyframe,omitempty"` // has all that a follower needs after a gap in the log; others skip it
 	IsLast     bool   `msgpack:",omitempty"`            // the lead room has closed
+
+	LeadRounds *openRounds `msgpack:",omitempty"` // nil if the lead runs gamed 0.2
 }
 
 // step is one effect of a handler that ran in the lead room, which runs the game. One of its fields is set.

@@ -1,6 +1,7 @@
 package branch
 
 import (
+	"slices"
 	"time"
 
 	"gamed/internal/part"
@@ -45,5 +46,27 @@ func (r *Room) ackIslandPositions(c *part.Context) {
 	}
 	if wait > 0 { // without bridges, nothing else may wake this room
 		c.After(trimTimer, wait)
+	}
+}
+
+// openRounds lists the rounds whose final sums the lead is waiting for.
+type openRounds struct{ Names []string }
+
+func listOpenRounds(c *part.Context) *openRounds {
+	var open openRounds
+	eachPendingSum(c, func(n *pendingSum) {
+		if !n.Request.IsPeek {
+			open.Names = append(open.Names, n.Request.Round)
+		}
+	})
+	return &open
+}
+
+// dropSettledSum deletes a follower's saved sum if it names players, and the lead is no longer waiting for it.
+func (r *Room) dropSettledSum(c *part.Context) {
+	last, _ := loadFromTable[roundSum](c, lastTable, "sum")
+	isSettled := r.LeadRounds != nil && !slices.Contains(r.LeadRounds.Names, last.Request.Round)
+	if isSettled && len(last.Tally.Best) > 0 {
+		c.Entries.Delete(lastTable, "sum")
 	}
 }
