@@ -63,6 +63,9 @@ func (r *Room) beginTallySum(c *part.Context, request sumRequest) {
 	saveToTable(c, pendingSumsTable, request.pendingSumKey(),
 		pendingSum{roundSum: roundSum{Request: request}, Begun: c.Clock.Now(), Asked: r.chooseFollowersForSum(c, request), IsStale: isRunning})
 	switch {
+	case r.isHead() && request.OpenFor > 0: // it serves reads, such as those of a big screen, which show the countdown
+		c.OpenRound(request.Round, request.OpenFor)
+		return
 	case !r.location.isBranch():
 		return
 	case isRunning:
@@ -125,7 +128,7 @@ func (r *Room) shortenRound(c *part.Context, length *roundLength) {
 
 	n.Request.OpenFor = length.OpenFor
 	saveToTable(c, pendingSumsTable, length.Round, n)
-	if r.location.isBranch() {
+	if !r.isLeadOfRoomTree() {
 		c.ShortenRound(length.Round, length.OpenFor)
 	}
 }
@@ -154,7 +157,7 @@ func (r *Room) handleSumRequest(c *part.Context, followerName string, request *s
 // Collected implements part.Room.
 func (r *Room) Collected(c *part.Context, request part.TallyRequest, t part.Tally, missing part.Uncounted) {
 	eachPendingSum(c, func(n *pendingSum) {
-		if r.location.isBranch() && n.Request.tallyRequest() == request { // the lead room has no members, so its own sum is ignored
+		if r.location.isBranch() && n.Request.tallyRequest() == request { // leads and heads have no members, so their own sums are ignored
 			r.handleOwnSum(c, n, t, missing)
 		}
 	})

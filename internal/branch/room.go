@@ -151,6 +151,8 @@ func (r *Room) restoreGameState(snapshot []byte) error {
 
 func (r *Room) isLeadOfRoomTree() bool { return !r.location.isBranch() && r.Origin == 0 }
 
+func (r *Room) isHead() bool { return r.Origin != 0 }
+
 // Call implements part.Room.
 func (r *Room) Call(c *part.Context, m *part.Message) {
 	var err error
@@ -210,7 +212,7 @@ func (r *Room) withGlobalRosterAndClock(c *part.Context, handle func()) {
 	clock := c.Clock
 	now := c.At
 	c.Clock = &subtreeClock{PlayClock: clock, room: r}
-	if r.isLeadOfRoomTree() {
+	if !r.location.isBranch() {
 		c.Clock = leadClock{PlayClock: c.Clock, context: c}
 	}
 	c.Roster = &Audience{Roster: roster, room: r, cluster: c.Cluster}
@@ -223,7 +225,7 @@ func (r *Room) withGlobalRosterAndClock(c *part.Context, handle func()) {
 	handle()
 }
 
-// leadClock shows a round as closed once the lead has its tally. The lead's own countdown may run for longer than those of the branches.
+// leadClock shows a round as closed once a lead or head has its sum. Its own countdown may run for longer than those of the branches.
 type leadClock struct {
 	part.PlayClock
 	context *part.Context
