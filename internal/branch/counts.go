@@ -102,7 +102,7 @@ func (r *Room) chooseFollowersForSum(c *part.Context, request sumRequest) (names
 		}
 	}
 	if isScan {
-		names = slices.DeleteFunc(names, func(name string) bool { return r.isUnreachable(c, name) })
+		names = slices.DeleteFunc(names, func(name string) bool { return r.mayScanSkip(name) && r.isUnreachable(c, name) })
 	}
 	return names
 }
@@ -303,7 +303,9 @@ const maxScanBeats = 25
 // counts: a scan serves an export, which must neither change a show nor depend on it.
 func (r *Room) handleSilentFollowers(c *part.Context, n *pendingSum) {
 	if n.Request.isScan() {
-		n.Asked = slices.DeleteFunc(n.Asked, func(name string) bool { return n.Beats > maxScanBeats || r.isUnreachable(c, name) })
+		n.Asked = slices.DeleteFunc(n.Asked, func(name string) bool {
+			return r.mayScanSkip(name) && (n.Beats > maxScanBeats || r.isUnreachable(c, name))
+		})
 		return
 	}
 
@@ -316,6 +318,12 @@ func (r *Room) handleSilentFollowers(c *part.Context, n *pendingSum) {
 		n.Waited++
 		r.excludeTimedOutFollowers(c, n)
 	}
+}
+
+// mayScanSkip reports whether a scan may continue without a follower. As in a plain room, it waits for the players of its own cluster,
+// unless the game accepts partial results.
+func (r *Room) mayScanSkip(name string) bool {
+	return r.Followers[name].Origin != 0 || r.innerCaps.TallyTimeout > 0
 }
 
 // isUnreachable reports whether the named child of this room is a remote cluster whose connecting process (gamed room bridge) is out of
