@@ -11,6 +11,9 @@ import (
 // branches, in each cluster (the number may be 1 to 64). A client calls "branch" on that topic to find out which topic to join. Only calls
 // to "friday..8" itself may change the room, and its state should stay below 32 KiB. docs/guides/islands.md has the rules.
 //
+// Members are known only in their own branch, and tables, boards and play timers only on the lead. A handler that uses them elsewhere is
+// rolled back: its caller gets forbidden, and a hook without a caller panics.
+//
 // Branched panics if Game.Room is not set. A [Lobby] or [Matchmaker] cannot open rooms with branches, and a server does not start with that
 // combination.
 func Branched(g Game) Game {
@@ -80,8 +83,30 @@ func (c *RoomContext) Islands() Islands {
 	return Islands{ctx: &c.Context, audience: audience}
 }
 
+// requireLead fails a handler that runs in a branch or on an island. what names the thing that it needs.
+func (c *RoomContext) requireLead(what string) {
+	if audience := c.Islands().audience; audience != nil {
+		audience.RequireLead(what)
+	}
+}
+
+// requireBranch fails a handler of a room with branches that does not run in a branch.
+func (c *RoomContext) requireBranch(what string) {
+	if audience := c.Islands().audience; audience != nil {
+		audience.RequireBranch(what)
+	}
+}
+
+// ownRoster returns the members of this room alone, without those of other branches.
+func (c *RoomContext) ownRoster() part.Roster {
+	if audience := c.Islands().audience; audience != nil {
+		return audience.Roster
+	}
+	return c.raw.Roster
+}
+
 // All returns the room's own cluster, followed by the clusters that a bridge process connects to it. It returns nil in a room without
-// branches.
+// branches. Only the lead knows the other clusters.
 func (s Islands) All() []Island {
 	if s.audience == nil {
 		return nil

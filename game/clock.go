@@ -33,6 +33,7 @@ func (c *RoomContext) AfterPlay(name string, d time.Duration) {
 
 // PlayTimeLeft returns the play time until a timer of [RoomContext.AfterPlay] fires. It returns 0 if the timer is due or not set.
 func (c *RoomContext) PlayTimeLeft(name string) time.Duration {
+	c.requireLead("play timers")
 	cd, _ := c.raw.PlayTimer(name)
 	return max(cd.Left, 0)
 }

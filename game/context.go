@@ -213,7 +213,10 @@ func (c *RoomContext) Send(player string, event AnyName, v any, options ...Optio
 }
 
 // Offset returns the number of the last push in the stream.
-func (c *RoomContext) Offset() uint64 { return c.raw.StreamOffset() }
+func (c *RoomContext) Offset() uint64 {
+	c.requireBranch("a stream")
+	return c.raw.StreamOffset()
+}
 
 // SetTickInterval makes the room run [OnTick] every d, at most every 5 ms. 0 stops the ticks. They continue after a crash or a move. It
 // panics if the room has no OnTick.

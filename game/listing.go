@@ -122,6 +122,7 @@ func (c *RoomContext) listingTable() Table[ownListing] {
 // the players choose. If the game has no lobby, the listing is a dead letter. List panics if the labels are too large.
 // It does nothing in one of the [PrivateRooms].
 func (c *RoomContext) List(labels Labels) {
+	c.requireBranch("seats that a lobby could list")
 	if err := labels.validate(); err != nil {
 		panic("game: List: " + err.Error())
 	}

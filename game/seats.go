@@ -103,7 +103,9 @@ func (c *RoomContext) expireInvitations() {
 }
 
 // seatedCount is the number of members who are not spectators.
-func (c *RoomContext) seatedCount() int { return c.MemberCount() - c.GroupLen(Spectators) }
+func (c *RoomContext) seatedCount() int {
+	return c.ownRoster().Len() - c.ownRoster().GroupLen(Spectators)
+}
 
 func (c *RoomContext) freeSeatCount() int {
 	return c.room.currentSeating().capacity() - c.seatedCount() - c.raw.Entries.Len(invitationsTable)

@@ -29,6 +29,7 @@ type Table[V any] struct {
 // TableOf returns the room's table of this name, which is initially empty. Always use the same V with a name. TableOf panics if the name
 // begins with a dot or contains NUL, or if V cannot be encoded.
 func TableOf[V any](c *RoomContext, name string) Table[V] {
+	c.requireLead("tables")
 	return tableOf[V](c.raw, checkTableName(name))
 }
 
@@ -100,7 +101,10 @@ type Place struct {
 
 // Board returns the room's leaderboard of this name, which is initially empty. No table may have the same name. Board panics if the name
 // begins with a dot or contains NUL.
-func (c *RoomContext) Board(name string) Board { return Board{c.raw.Entries, checkTableName(name)} }
+func (c *RoomContext) Board(name string) Board {
+	c.requireLead("boards")
+	return Board{c.raw.Entries, checkTableName(name)}
+}
 
 // Add adds points, saturating at the limits of int64, and returns the new score.
 func (b Board) Add(name string, points int64) int64 {

@@ -139,6 +139,9 @@ func memberGroup(lateRound, codeHash string) string {
 }
 
 func splitMemberGroup(c *game.RoomContext) (lateRound, codeHash string) {
+	if hasBranches(c) && !isBranch(c) { // a lead or head has no members
+		return "", ""
+	}
 	lateRound, codeHash, _ = strings.Cut(c.Group(c.Player()), " ")
 	return lateRound, codeHash
 }

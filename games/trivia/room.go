@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"gamed/game"
+	"gamed/protocol"
 )
 
 type phase int
@@ -160,6 +161,11 @@ func (r *room) startAnswering(c *game.RoomContext) {
 }
 
 func hasBranches(c *game.RoomContext) bool { return c.Islands().All() != nil }
+
+func isBranch(c *game.RoomContext) bool {
+	_, _, branch, ok := protocol.SplitBranch(c.Topic())
+	return ok && branch >= 0
+}
 
 // voidWithoutCount cancels an overdue question. That changes nobody's score, so the result need not wait for the answers to be counted.
 func (r *room) voidWithoutCount(c *game.RoomContext) {
@@ -353,6 +359,7 @@ func (r *room) handleJoin(c *game.RoomContext, in entryRequest) error {
 func (r *room) updateExpiry(c *game.RoomContext) {
 	switch {
 	case r.Run == 0: // there is no state to forget
+	case isBranch(c): // it ends with its lead
 	case c.MemberCount() == 0 && !r.isRunning(), hasBranches(c): // with branch rooms, this room does not see members leave
 		c.ExpireAfter(roomExpiry)
 	case c.MemberCount() <= 1:

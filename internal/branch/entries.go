@@ -253,18 +253,9 @@ func (r *Room) executeLogEntryEffects(c *part.Context, entry logEntry) {
 // handler that affected more than this room's own members, because the lead's next log entry would overwrite the change.
 func (r *Room) rejectRoomWideChangesOnFollower(c *part.Context, firstEffect int) {
 	out := c.Outcome()
-	own := slices.DeleteFunc(out.Effects[firstEffect:], func(e part.Effect) bool { return e.Kind == part.EffectExpire })
-	out.Effects = out.Effects[:firstEffect+len(own)]
-	isLocal := !out.Changed && !c.Entries.HasEdits() && !slices.ContainsFunc(own, affectsWholeRoom)
-	if isLocal {
-		return
+	if out.Changed || c.Entries.HasEdits() || slices.ContainsFunc(out.Effects[firstEffect:], affectsWholeRoom) {
+		failHandler(c, "only the lead can change a room with branches: call "+r.location.Lead+" on the hub")
 	}
-
-	why := "only the lead can change a room with branches: call " + r.location.Lead + " on the hub"
-	if c.Message == nil {
-		panic("game: " + why)
-	}
-	refuseMessage(c, codedError{protocol.CodeForbidden, why})
 }
 
 func affectsWholeRoom(e part.Effect) bool {

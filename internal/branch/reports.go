@@ -114,10 +114,10 @@ func (r *Room) expireIslandCalls(c *part.Context) {
 }
 
 // Audience is the roster that the game sees in a room that is sharded into branch rooms. Len counts the members of all these rooms. The
-// other methods know only the members of this one.
+// other methods know only the members of this one, and fail the handler if it asks about others.
 type Audience struct {
 	part.Roster
-	room    *Room
+	scope
 	cluster part.Cluster
 }
 

@@ -206,8 +206,8 @@ func refuseMessage(c *part.Context, err error) {
 }
 
 // withGlobalRosterAndClock runs handle with a roster that counts the members of the whole tree of rooms. In a room below the root, handle
-// also sees the root room's time.
-func (r *Room) withGlobalRosterAndClock(c *part.Context, handle func()) {
+// also sees the root room's time. It returns what handle has used outside its [scope], or "".
+func (r *Room) withGlobalRosterAndClock(c *part.Context, handle func()) (violation string) {
 	roster := c.Roster
 	clock := c.Clock
 	now := c.At
@@ -215,14 +215,28 @@ func (r *Room) withGlobalRosterAndClock(c *part.Context, handle func()) {
 	if !r.location.isBranch() {
 		c.Clock = leadClock{PlayClock: c.Clock, context: c}
 	}
-	c.Roster = &Audience{Roster: roster, room: r, cluster: c.Cluster}
+	audience := &Audience{Roster: roster, scope: scope{room: r}, cluster: c.Cluster}
+	c.Roster = audience
 	c.At = now.Add(-r.Lag)
 	defer func() {
 		c.Roster = roster
 		c.At = now
 		c.Clock = clock
 	}()
+
+	firstEffect := len(c.Outcome().Effects)
 	handle()
+	if !r.isLeadOfRoomTree() {
+		audience.checkSends(c.Outcome().Effects[firstEffect:])
+	}
+	return audience.violation
+}
+
+// runReadOnlyHook runs a hook of the game that has no caller to reject.
+func (r *Room) runReadOnlyHook(c *part.Context, hook func()) {
+	if violation := r.withGlobalRosterAndClock(c, hook); violation != "" {
+		panic("game: " + violation)
+	}
 }
 
 // leadClock shows a round as closed once a lead or head has its sum. Its own countdown may run for longer than those of the branches.
@@ -245,11 +259,13 @@ func (r *Room) runGameHandler(c *part.Context, handle func()) {
 	hadChanged := out.Changed
 	firstEffect := len(out.Effects)
 	out.Changed = false
-	r.withGlobalRosterAndClock(c, handle)
 
-	if r.isLeadOfRoomTree() {
+	switch violation := r.withGlobalRosterAndClock(c, handle); {
+	case violation != "":
+		failHandler(c, violation)
+	case r.isLeadOfRoomTree():
 		r.replicateHandlerEffects(c, firstEffect)
-	} else {
+	default:
 		r.rejectRoomWideChangesOnFollower(c, firstEffect)
 	}
 	out.Changed = out.Changed || hadChanged
@@ -432,7 +448,7 @@ func (r *Room) Expiring(c *part.Context) {
 }
 
 // Upgrade implements part.Room. A room below the root of the tree migrates its copy of the game's state, but discards the migration's
-// effects: only the root room executes them.
+// effects: only the root room executes them. Its tables are empty.
 func (r *Room) Upgrade(c *part.Context) {
 	if r.isLeadOfRoomTree() {
 		r.runGameHandlerAndFlush(c, func() { r.inner.Upgrade(c) })
@@ -451,25 +467,25 @@ func (r *Room) Upgrade(c *part.Context) {
 
 // View implements part.Room.
 func (r *Room) View(c *part.Context, player string) (view part.Payload) {
-	r.withGlobalRosterAndClock(c, func() { view = r.inner.View(c, player) })
+	r.runReadOnlyHook(c, func() { view = r.inner.View(c, player) })
 	return view
 }
 
 // AppendSync implements part.Room.
 func (r *Room) AppendSync(dst []byte, c *part.Context, player string) (b []byte, scope part.Scope) {
-	r.withGlobalRosterAndClock(c, func() { b, scope = r.inner.AppendSync(dst, c, player) })
+	r.runReadOnlyHook(c, func() { b, scope = r.inner.AppendSync(dst, c, player) })
 	return b, scope
 }
 
 // Replay implements part.Room.
 func (r *Room) Replay(c *part.Context, offset uint64, event string, old part.Payload) (now part.Payload) {
-	r.withGlobalRosterAndClock(c, func() { now = r.inner.Replay(c, offset, event, old) })
+	r.runReadOnlyHook(c, func() { now = r.inner.Replay(c, offset, event, old) })
 	return now
 }
 
 // Standing implements part.Room.
 func (r *Room) Standing(c *part.Context) (standing part.Payload) {
-	r.withGlobalRosterAndClock(c, func() { standing = r.inner.Standing(c) })
+	r.runReadOnlyHook(c, func() { standing = r.inner.Standing(c) })
 	return standing
 }
 

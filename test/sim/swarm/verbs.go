@@ -102,7 +102,7 @@ var Verbs = slices.Concat(commonVerbs(InRoom), commonVerbs(InPlayer), []Verb{
 	{Name: "Except", Place: InRoom, run: func(t *turn) { t.broadcast(nil, game.Except(t.in.Other.Player)) }},
 	{Name: "To", Place: InPlainRoom, run: (*turn).sendToGroup},
 	{Name: "Send", Place: InBranch, run: (*turn).sendToEach},
-	{Name: "Remove", Place: InBranch, run: func(t *turn) { t.room.Remove(t.in.Visitor) }},
+	{Name: "Remove", Place: InBranch, run: (*turn).removeVisitor},
 	{Name: "Invite", Place: InPlainRoom, run: func(t *turn) { t.err = t.room.Invite(t.in.Visitor, t.soon()) }},
 	{Name: "List", Place: InLobbyRoom, run: func(t *turn) { t.room.List(game.Labels{"listed": "yes"}) }},
 	{Name: "Unlist", Place: InLobbyRoom, run: func(t *turn) { t.room.Unlist() }},
@@ -269,6 +269,13 @@ func (t *turn) sendToEach() {
 		for note := range t.notes {
 			t.room.Send(member, NotePush, note)
 		}
+	}
+}
+
+// removeVisitor leaves a visitor in another branch alone, because Remove would fail the handler.
+func (t *turn) removeVisitor() {
+	if t.room.Islands().All() == nil || slices.Contains(slices.Collect(t.room.Members()), t.in.Visitor) {
+		t.room.Remove(t.in.Visitor)
 	}
 }
 
