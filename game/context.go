@@ -259,6 +259,10 @@ func (c *RoomContext) GroupLen(group string) int { return c.raw.Roster.GroupLen(
 // IsErased reports whether the player is being erased. In [OnClose], it distinguishes an erasure from Close and from an expiry.
 func (c *PlayerContext) IsErased() bool { return c.raw.IsErased }
 
+// IsBanned reports whether an operator's ban of the player is in force. A banned player cannot log in, but the player's parts still get
+// timers, standings, queries and Deliver messages. Check it before you rank or pay a player.
+func (c *PlayerContext) IsBanned() bool { return c.raw.IsBanned }
+
 // HasSession reports whether the player is logged in.
 func (c *PlayerContext) HasSession() bool { return c.raw.HasSession }
 

@@ -37,6 +37,7 @@ type Frame struct {
 	Rand       *rand.Rand
 	HasSession bool // player parts: the player is logged in
 	IsErased   bool // player parts: the player is being erased
+	IsBanned   bool // player parts: an operator's ban is in force
 	HasState   bool // the part has a committed state
 	HasExpiry  bool // rooms: an earlier handler has set a positive ExpireAfter
 	IsTick     bool // the handler is Room.Tick

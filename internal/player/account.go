@@ -54,6 +54,8 @@ const MaxBanReason = 200
 
 func (b Ban) isSet() bool { return b.Reason != "" }
 
+func (b Ban) isInForce(now int64) bool { return b.isSet() && (b.Until == 0 || now < b.Until) }
+
 func (b Ban) goaway() protocol.Goaway {
 	reason := b.Reason
 	if b.Until != 0 {

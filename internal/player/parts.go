@@ -41,6 +41,7 @@ func (h host) Prepare(w *shard.Worker, f *part.Frame) {
 	f.Membership = &p.local.partServices
 	f.HasSession = p.session != nil
 	f.IsErased = p.account != nil && p.account.Erasure != NotErased
+	f.IsBanned = p.account != nil && p.account.Ban.isInForce(p.account.now(w))
 	f.Identity = p.sessionIdentity()
 	p.setTallyUndoPoint()
 }

@@ -383,6 +383,7 @@ func (t *turn) push() {
 func (t *turn) readPlayer() {
 	c := t.player
 	t.require(c.HasSession() && !c.IsErased(), "the caller from %v, offline since %v, has no session", c.Network(), c.OfflineSince())
+	t.require(!c.IsBanned(), "the caller is banned")
 	t.require(c.IsMember() && !c.IsSpectator(), "the player has lost its seat")
 	t.require(game.ReadStanding[View](c).Calls >= t.Standing, "ReadStanding is older than the last OnStanding")
 }
