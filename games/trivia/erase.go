@@ -8,22 +8,42 @@ import (
 )
 
 const (
-	forgetMessage game.Event[game.None] = "forget"
+	forgetMessage   game.Event[erasure] = "forget"
+	withheldMessage game.Event[int64]   = "withheld" // the payload is the run
 
-	erasedName = "(erased)" // no player can have this name
+	// No player can have these names. They replace an erased player's name on a leaderboard.
+	erasedName    = "(erased)"    // after the approval: the line keeps its rank and its share
+	withdrawnName = "(withdrawn)" // before the approval: the line is hidden, and wins nothing
 )
+
+// erasure tells the room that a player is being erased.
+type erasure struct {
+	FinalRound string `msgpack:",omitempty"` // the round that has the player's score, if the player is a finalist who awaits the payout
+	Points     int32  `msgpack:",omitempty"`
+}
+
+// earlyErasures returns the table of the erasures that have arrived while the finalists were being counted, by player.
+func earlyErasures(c *game.RoomContext) game.Table[erasure] {
+	return game.TableOf[erasure](c, "erasures")
+}
 
 // withdrawNameIfErased asks the room to forget an erased player's name. It sends nothing when the contestant's state merely expires: all
 // contestants of a show expire at about the same time, and their messages would flood the room.
-func (*contestant) withdrawNameIfErased(c *game.PlayerContext) {
-	if c.IsErased() {
-		c.Deliver(game.Address{Topic: c.Topic()}, forgetMessage, game.None{})
+func (p *contestant) withdrawNameIfErased(c *game.PlayerContext) {
+	if !c.IsErased() {
+		return
 	}
+
+	var e erasure
+	if p.Role == finalist {
+		e = erasure{FinalRound: roundName(p.Run, "win"), Points: p.Points}
+	}
+	c.Deliver(game.Address{Topic: c.Topic()}, forgetMessage, e)
 }
 
-// forgetSender removes the names of the erased player who sent the message from the room's name lists, winners and leaderboard. The score
-// stays, so that nobody's rank or share of the prize changes after it has been computed.
-func (r *room) forgetSender(c *game.RoomContext, _ game.None) error {
+// forgetSender removes an erased player from the room's name lists, winners and leaderboard. Before the approval the others move up.
+// Approved shares never change, so one that the player has not received is reported as unpaid.
+func (r *room) forgetSender(c *game.RoomContext, e erasure) error {
 	player := c.From().Player
 	isPlayer := func(n namedPlayer) bool { return n.Player == player }
 	r.Renames = r.Renames.without(player)
@@ -36,15 +56,61 @@ func (r *room) forgetSender(c *game.RoomContext, _ game.None) error {
 	}
 
 	b, _ := boards(c).Get("")
-	if i := slices.IndexFunc(b.Best, func(s game.Scored) bool { return s.Player == player }); i >= 0 {
-		b.Best[i].Label = ""
-		if !r.Banned.contains(player) { // a banned player's line is hidden by matching this name, so it must stay
-			b.Best[i].Player = erasedName
-		}
-		r.saveLeaderboard(c, b)
+	if r.Phase == judging && e.FinalRound != "" {
+		earlyErasures(c).Put(player, e)
+	} else {
+		r.forfeitShare(b, player, e)
+	}
+	if !r.eraseLine(&b, player) {
+		return nil
+	}
+	r.saveLeaderboard(c, b)
+	if r.Phase == approving {
+		r.determineWinners(c, false)
+	} else {
 		c.PublishStanding()
 	}
 	return nil
+}
+
+// applyEarlyErasures removes the finalists from b who were erased after their nodes had counted them.
+func (r *room) applyEarlyErasures(c *game.RoomContext, b *board) {
+	for player, e := range earlyErasures(c).All() {
+		r.forfeitShare(*b, player, e)
+		r.eraseLine(b, player)
+		earlyErasures(c).Delete(player)
+	}
+}
+
+// forfeitShare records an erased finalist who still has a share: it is approved already, or the finalist has no line that could be removed.
+func (r *room) forfeitShare(b board, player string, e erasure) {
+	if e.FinalRound != r.tallyRoundName("win") || r.Banned.contains(player) {
+		return
+	}
+
+	isUnlisted := b.indexOf(player) < 0
+	switch {
+	case isUnlisted && (!b.isTruncated() || e.Points != b.lowestListedScore()): // the player was not counted, or cannot win
+	case r.Phase >= paying && e.Points >= r.winningScore(b):
+		r.reportUnpaidShare()
+	case isUnlisted:
+		r.UnlistedErasures++
+	}
+}
+
+// eraseLine anonymizes the player's line of b, and reports whether there is one.
+func (r *room) eraseLine(b *board, player string) bool {
+	i := b.indexOf(player)
+	if i < 0 {
+		return false
+	}
+
+	b.Best[i].Label = ""
+	b.Best[i].Player = erasedName
+	if r.Phase < paying || r.Banned.contains(player) {
+		b.Best[i].Player = withdrawnName
+	}
+	return true
 }
 
 func (list renameList) without(player string) (rest renameList) {

@@ -47,7 +47,7 @@ func TestErase_OfFinalistDoesNotHoldThePayout(t *testing.T) {
 	h.host.OK(friday, "approve", nil)
 	h.Advance(5 * time.Second)
 	h.Player("bob").Push("winners")
-	h.holds("bob", 50)
+	h.holds("bob", 100)
 }
 
 func TestErase_LeavesNoRoomBehind(t *testing.T) {

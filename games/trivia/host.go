@@ -223,6 +223,7 @@ func (r *room) abortShow(c *game.RoomContext, _ game.None) (none game.None, _ er
 	c.Round(r.questionRoundName()).Shorten(0)
 	r.endOverdue(c)
 	c.Cancel("next")
+	r.applyEarlyErasures(c, &board{})
 	r.Winners = winners{IsAborted: true}
 	r.Top = nil
 	r.pauseState.setByHost(false)

@@ -232,7 +232,7 @@ func (r room) listClaims(b board) (claims []namedPlayer) {
 
 	cutoff := r.winningScore(b)
 	for _, e := range b.rankedEntries() {
-		if e.Points >= cutoff {
+		if e.Points >= cutoff && e.Player != erasedName {
 			claims = append(claims, namedPlayer{Player: e.Player, Nick: e.Nick, Claim: claimCode(r.ClaimKey, e.Player)})
 		}
 	}

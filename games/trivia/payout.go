@@ -36,6 +36,8 @@ type settlement struct {
 	HasUnpaid bool          // some winners of this run may not have their prize yet
 	OwedSince time.Time     // when the room began polling for those prizes; zero if it is not polling
 	Poll      time.Duration // the current interval
+
+	UnlistedErasures int64 `msgpack:",omitempty"` // erased finalists who are not among the best 100, but tie with the last of those
 }
 
 func (s *settlement) put(p payout) { s.Payouts = append(s.without(p.Run), p) }
@@ -84,7 +86,7 @@ func (r *room) determineWinners(c *game.RoomContext, isApproved bool) {
 	for _, s := range b.Best {
 		switch {
 		case s.Score < cutoff:
-		case r.Banned.contains(s.Player):
+		case b.hides(s):
 			r.Winners.Count--
 		case len(r.Winners.Names) < 20:
 			r.Winners.Names = append(r.Winners.Names, s.Player)
@@ -95,6 +97,9 @@ func (r *room) determineWinners(c *game.RoomContext, isApproved bool) {
 		r.Winners.Share = r.Prize / r.Winners.Count
 	}
 	if isApproved || r.Prize == 0 || r.Winners.Count == 0 {
+		if r.Winners.Share > 0 && b.lowestListedScore() >= cutoff {
+			r.Winners.Unpaid = r.UnlistedErasures
+		}
 		r.startPayout(c, payout{Run: r.Run, Share: r.Winners.Share, Cutoff: cutoff, IsApproved: true, Banned: r.Banned, Uncounted: b.Uncounted})
 		return
 	}
@@ -131,7 +136,7 @@ func (r *room) handleOwedPrizesTally(c *game.RoomContext, t game.Tally) {
 	isOwed := t.Uncounted.HasPartialCluster() || t.Slots[prizeSlot] > 0
 	r.HasUnpaid = isOwed || t.Uncounted.Islands != r.Islands // a cluster that reconnects still needs the published payout
 	if r.Phase == paying && (t.Slots[prizeSlot] <= 0 || c.Now().Sub(r.OwedSince) >= payoutTimeout) {
-		r.Winners.Unpaid = max(t.Slots[prizeSlot], 0) + t.Slots[refusedSlot]
+		r.Winners.Unpaid += max(t.Slots[prizeSlot], 0) + t.Slots[refusedSlot]
 		r.announceWinnersAndEnd(c)
 	}
 
@@ -161,6 +166,8 @@ func (p *contestant) storeOutcome(c *game.PlayerContext, s *standing) {
 	switch role := p.roleAt(sc); {
 	case role != playing:
 		p.Role = role
+	case c.IsBanned() || c.IsErased():
+		p.Role = banned
 	case s.Phase > judging || isIdle || isExcusedTooOften:
 		p.Role = watching
 	case !c.Round(roundName(p.Run, "win")).SetScore(sc.points, p.finalistLabel()):
@@ -188,7 +195,11 @@ func (p *contestant) applyPayout(c *game.PlayerContext, payouts []payout, prizes
 		p.Role = banned
 	case p.Points < pay.Cutoff || pay.Uncounted.Includes(c):
 		p.Role = placed
-	case !pay.IsApproved:
+	case !pay.IsApproved || c.IsErased(): // OnClose reports an erased player's share
+		return
+	case c.IsBanned():
+		p.Role = banned
+		c.Deliver(game.Address{Topic: c.Topic()}, withheldMessage, p.Run)
 		return
 	default:
 		p.Role = winner
@@ -212,4 +223,24 @@ func (p *contestant) onPrizeCredited(c *game.PlayerContext, sent Credit, refused
 		c.Round(roundName(sent.Run, "owed")).Add(refusedSlot, 1)
 	}
 	c.Round(roundName(sent.Run, "owed")).Add(prizeSlot, -1)
+}
+
+// onWithholdingReported settles a banned winner's prize only now, so that the announcement of the winners includes it as unpaid.
+func (*contestant) onWithholdingReported(c *game.PlayerContext, run int64, _ error) {
+	c.Round(roundName(run, "owed")).Add(prizeSlot, -1)
+}
+
+// handleWithheldShare handles the message of a winner whom an operator has banned since the finalists were counted.
+func (r *room) handleWithheldShare(c *game.RoomContext, run int64) error {
+	c.Log().Warn("a banned winner's prize is withheld", "winner", c.From().Player, "run", run)
+	if run == r.Run {
+		r.reportUnpaidShare()
+	}
+	return nil
+}
+
+func (r *room) reportUnpaidShare() {
+	if r.Winners.Share > 0 {
+		r.Winners.Unpaid++
+	}
 }

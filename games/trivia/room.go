@@ -198,7 +198,9 @@ func (r *room) handleTally(c *game.RoomContext, t game.Tally) {
 	case is(asking, r.questionRoundName()):
 		r.checkProgress(c, sumCounts(t.Slots[:MaxChoices]))
 	case is(judging, r.tallyRoundName("win")):
-		r.saveLeaderboard(c, board{Run: r.Run, Seq: r.Seq, Best: t.Best, Ranking: t.Ranking, Uncounted: t.Uncounted, Banned: ""})
+		b := board{Run: r.Run, Seq: r.Seq, Best: t.Best, Ranking: t.Ranking, Uncounted: t.Uncounted}
+		r.applyEarlyErasures(c, &b)
+		r.saveLeaderboard(c, b)
 		r.Islands = t.Uncounted.Islands
 		lacksFinalists := t.Uncounted.Players > 0 || t.Uncounted.HasPartialCluster()
 		r.determineWinners(c, !r.NeedsApproval && !lacksFinalists)

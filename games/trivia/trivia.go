@@ -100,6 +100,7 @@ func New(opt Options) game.Game {
 		game.OnQueryResult(progressQuery, (*room).handleProgress),
 		game.Read("stage", room.readStage, game.Anyone),
 		game.OnDeliver(forgetMessage, (*room).forgetSender),
+		game.OnDeliver(withheldMessage, (*room).handleWithheldShare),
 		game.OnJoin((*room).handleJoin),
 		game.OnLeave((*room).updateExpiry),
 		game.View(room.buildJoinView),
@@ -155,6 +156,7 @@ func New(opt Options) game.Game {
 			game.OnQuery(searchQuery, contestant.addMatch),
 			game.InPlay(func(p contestant) bool { return !p.IsJudged }), // eliminated players too: the clock waits for all members
 			game.OnDelivered(creditMessage, (*contestant).onPrizeCredited),
+			game.OnDelivered(withheldMessage, (*contestant).onWithholdingReported),
 			game.Upgrade(1, (*contestant).upgradeFromV1),
 		),
 		TextCommands: []game.TextCommand{{Name: "answer", Usage: "<n>", Help: "the n-th choice of the open question, counted from 1",

@@ -39,7 +39,7 @@ type winners struct {
 	Names        []string
 	Uncounted    int      `msgpack:",omitempty"`
 	Islands      []string `msgpack:",omitempty"`
-	Unpaid       int64    `msgpack:",omitempty"` // prizes that were rejected, or still in flight after payoutTimeout
+	Unpaid       int64    `msgpack:",omitempty"` // prizes that were withheld, rejected, or still in flight after payoutTimeout
 	IsAborted    bool     `msgpack:"aborted,omitempty"`
 	At           int64    `msgpack:",omitempty"`
 }
@@ -141,9 +141,23 @@ func rightChoicesOfKey(key byte) (right []int) {
 	return right
 }
 
+// hides reports whether a line belongs to a player who was removed or erased after the scores were collected.
+func (b board) hides(s game.Scored) bool {
+	return s.Player == withdrawnName || b.Banned.contains(s.Player)
+}
+
+func (b board) indexOf(player string) int {
+	return slices.IndexFunc(b.Best, func(s game.Scored) bool { return s.Player == player })
+}
+
+// isTruncated reports whether more players have a score than Best lists.
+func (b board) isTruncated() bool { return b.Ranking.Len() > len(b.Best) }
+
+func (b board) lowestListedScore() int32 { return b.Best[len(b.Best)-1].Score }
+
 func (b board) rankedEntries() (list []entry) {
 	for i, s := range b.Best {
-		if b.Banned.contains(s.Player) {
+		if b.hides(s) {
 			continue
 		}
 		e := entry{Rank: len(list) + 1, Player: s.Player, Nick: nickOf(s), Points: s.Score}
@@ -163,7 +177,7 @@ func (b board) rankOfScore(score int32) (rank, of int) {
 	rank = b.Ranking.Above(score) + 1
 	of = b.Ranking.Len()
 	for _, s := range b.Best {
-		if b.Banned.contains(s.Player) {
+		if b.hides(s) {
 			of--
 			if s.Score > score {
 				rank--
