@@ -37,6 +37,7 @@ type participation struct {
 	// The outcome is stored, because a winner whose node is down may be paid after the next run has replaced the answer keys.
 	IsJudged        bool    `msgpack:",omitempty"`
 	Points          int32   `msgpack:",omitempty"`
+	Recounts        int     `msgpack:",omitempty"` // identifies the last count that has included this finalist
 	Prize           int64   `msgpack:",omitempty"`
 	PlayedAs        *string `msgpack:",omitempty"` // the nickname in the export, if the player has changed it since
 	IsPrizeRejected bool    `msgpack:",omitempty"`
@@ -148,6 +149,9 @@ func (p *contestant) applyStanding(c *game.PlayerContext, s *standing, prizesTop
 		if s.Phase >= judging && !p.IsJudged {
 			p.storeOutcome(c, s)
 		}
+		if s.Phase == judging && p.Role == finalist && p.Recounts != s.Recounts {
+			p.enterRecount(c, s)
+		}
 		p.applyPayout(c, s.Payouts, prizesTopic)
 	}
 	if !c.IsMember() && (p.retention() != retention || p.IsJudged != wasJudged) { // results are kept from the end of the show
@@ -216,7 +220,7 @@ func (p *contestant) enterAndBuildWelcome(c *game.PlayerContext, v view, prizesT
 	if isEntering {
 		p.Missed = len(s.Keys)
 	}
-	if isEntering && v.IsLate && p.Role == playing {
+	if isEntering && (v.IsLate || s.Phase >= judging) && p.Role == playing {
 		p.Role = watching
 	}
 

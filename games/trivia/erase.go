@@ -36,7 +36,7 @@ func (p *contestant) withdrawNameIfErased(c *game.PlayerContext) {
 
 	var e erasure
 	if p.Role == finalist {
-		e = erasure{FinalRound: roundName(p.Run, "win"), Points: p.Points}
+		e = erasure{FinalRound: finalRoundName(p.Run, p.Recounts), Points: p.Points}
 	}
 	c.Deliver(game.Address{Topic: c.Topic()}, forgetMessage, e)
 }
@@ -84,7 +84,7 @@ func (r *room) applyEarlyErasures(c *game.RoomContext, b *board) {
 
 // forfeitShare records an erased finalist who still has a share: it is approved already, or the finalist has no line that could be removed.
 func (r *room) forfeitShare(b board, player string, e erasure) {
-	if e.FinalRound != r.tallyRoundName("win") || r.Banned.contains(player) {
+	if e.FinalRound != finalRoundName(r.Run, r.Recounts) || r.Banned.contains(player) {
 		return
 	}
 

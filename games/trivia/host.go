@@ -87,10 +87,11 @@ func includeConnectedIslands(c *game.RoomContext) {
 
 // excludeIsland lets the show continue without one of its remote clusters (islands). An unreachable cluster normally times out. But if half
 // of them or more are unreachable, none does, and the show waits until they return or the host excludes them.
-func (*room) excludeIsland(c *game.RoomContext, in struct{ Island string }) (none game.None, _ error) {
+func (r *room) excludeIsland(c *game.RoomContext, in struct{ Island string }) (none game.None, _ error) {
 	if !c.Islands().SetCounted(in.Island, false) {
 		return none, game.Refuse(protocol.CodeNotFound, "the show has no island %.70q that it could give up", in.Island)
 	}
+	r.noteExcludedIsland(c, in.Island)
 	return none, nil
 }
 
@@ -203,6 +204,9 @@ type approval struct {
 }
 
 func (r *room) approveWinners(c *game.RoomContext, in approval) (none game.None, err error) {
+	if r.Phase == judging && r.Recounts > 0 || r.Phase == approving && len(r.returnedIslands(c)) > 0 {
+		return none, game.Refuse(protocol.CodeBusy, "the finalists are being counted again")
+	}
 	if err = r.requireQuestionAndPhase(step{}, approving, "no winners wait for approval"); err != nil {
 		return none, err
 	}
@@ -211,7 +215,11 @@ func (r *room) approveWinners(c *game.RoomContext, in approval) (none game.None,
 	if err := c.CheckPrize(r.Prize); err != nil {
 		return none, err
 	}
-	r.determineWinners(c, true)
+	if r.UnlistedErasures > 0 && r.canRecount(c) {
+		r.recountFinalists(c, true)
+	} else {
+		r.determineWinners(c, true)
+	}
 	return none, nil
 }
 

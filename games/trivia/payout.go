@@ -20,11 +20,25 @@ type Credit struct {
 // payout says which finalists have won in one playing (run) of a show.
 type payout struct {
 	Run, Share int64
-	Cutoff     int32 // the lowest score that wins. Before the host's approval: the lowest that may still win
-	IsApproved bool
+	Cutoff     int32 // the lowest score that wins
+	IsApproved bool  // false only in a state that version 0.2 has stored during the approval
 	Banned     banList
 	Uncounted  game.Uncounted // these players have no share, because the prize was divided without them
 	ClaimKey   string         `msgpack:",omitempty"` // see claimCode
+
+	// After a recount, RecountCutoff replaces Cutoff, which is then unreachable. An island on version 0.2 takes no part in recounts, so it
+	// must pay nobody.
+	Recounts      int   `msgpack:",omitempty"`
+	RecountCutoff int32 `msgpack:",omitempty"`
+}
+
+// covers reports whether a finalist was in the count that has divided the prize, and has enough points.
+func (pay payout) covers(c *game.PlayerContext, p *contestant) bool {
+	cutoff := pay.Cutoff
+	if pay.Recounts > 0 {
+		cutoff = pay.RecountCutoff
+	}
+	return p.Points >= cutoff && p.Recounts == pay.Recounts && !pay.Uncounted.Includes(c)
 }
 
 // maxUnpaid is for how many earlier playings of a show the room keeps the payout, so that winners who were unreachable are paid later.
@@ -36,8 +50,6 @@ type settlement struct {
 	HasUnpaid bool          // some winners of this run may not have their prize yet
 	OwedSince time.Time     // when the room began polling for those prizes; zero if it is not polling
 	Poll      time.Duration // the current interval
-
-	UnlistedErasures int64 `msgpack:",omitempty"` // erased finalists who are not among the best 100, but tie with the last of those
 }
 
 func (s *settlement) put(p payout) { s.Payouts = append(s.without(p.Run), p) }
@@ -81,6 +93,12 @@ func (r room) winningScore(b board) int32 {
 // determineWinners finds the winners on the leaderboard. It starts the payout, or waits for the host's approval if a prize needs it.
 func (r *room) determineWinners(c *game.RoomContext, isApproved bool) {
 	b, _ := boards(c).Get("")
+	isExhausted := r.Kind == Points && b.isTruncated() && len(b.rankedEntries()) < min(max(r.Places, 1), len(b.Best))
+	if isExhausted && r.canRecount(c) { // the next winners are not among the best 100
+		r.recountFinalists(c, isApproved)
+		return
+	}
+
 	cutoff := r.winningScore(b)
 	r.Winners = winners{Count: int64(b.Ranking.Above(cutoff - 1)), Uncounted: b.Uncounted.Players, Islands: r.countedIslands(c)}
 	for _, s := range b.Best {
@@ -96,7 +114,7 @@ func (r *room) determineWinners(c *game.RoomContext, isApproved bool) {
 	if r.Winners.Count > 0 {
 		r.Winners.Share = r.Prize / r.Winners.Count
 	}
-	if isApproved || r.Prize == 0 || r.Winners.Count == 0 {
+	if isApproved || r.Prize == 0 || r.Winners.Count == 0 && !r.LacksFinalists {
 		if r.Winners.Share > 0 && b.lowestListedScore() >= cutoff {
 			r.Winners.Unpaid = r.UnlistedErasures
 		}
@@ -104,13 +122,17 @@ func (r *room) determineWinners(c *game.RoomContext, isApproved bool) {
 		return
 	}
 
-	r.settlement.put(payout{Run: r.Run, Cutoff: b.Best[len(b.Best)-1].Score}) // after bans, any listed finalist may win
 	r.enterPhase(c, approving)
-	c.After("poll", roundKeepAlive)
+	c.After("poll", r.approvalPollInterval())
 }
 
 func (r *room) startPayout(c *game.RoomContext, p payout) {
 	p.ClaimKey = r.ClaimKey
+	if r.Recounts > 0 {
+		p.Recounts = r.Recounts
+		p.RecountCutoff = p.Cutoff
+		p.Cutoff = math.MaxInt32
+	}
 	r.settlement.put(p)
 	r.enterPhase(c, paying)
 	if p.Share > 0 || r.HasPages || r.HasExport {
@@ -129,7 +151,7 @@ const roundKeepAlive = time.Minute
 // operators can see that prizes are outstanding.
 func (r *room) handleOwedPrizesTally(c *game.RoomContext, t game.Tally) {
 	if r.Phase == approving {
-		c.After("poll", roundKeepAlive)
+		r.recountOrKeepWaiting(c, t.Uncounted)
 		return
 	}
 
@@ -168,16 +190,13 @@ func (p *contestant) storeOutcome(c *game.PlayerContext, s *standing) {
 		p.Role = role
 	case c.IsBanned() || c.IsErased():
 		p.Role = banned
-	case s.Phase > judging || isIdle || isExcusedTooOften:
+	case s.Phase > approving || isIdle || isExcusedTooOften:
 		p.Role = watching
-	case !c.Round(roundName(p.Run, "win")).SetScore(sc.points, p.finalistLabel()):
-		return // if the room reopens the round for this part, it republishes its state, and this runs again
+	case s.Phase == approving || !p.enterFinalCount(c, s, sc.points): // a later attempt or a recount may include the player
+		return
 	default:
 		p.Role = finalist
 		c.Round(roundName(p.Run, "owed")).Add(prizeSlot, 1)
-		if s.IsAtStake { // otherwise a power cut could leave a counted winner unpaid, or pay one who was not counted
-			c.Durable()
-		}
 	}
 	p.IsJudged = true
 	p.Points = sc.points
@@ -186,16 +205,16 @@ func (p *contestant) storeOutcome(c *game.PlayerContext, s *standing) {
 // applyPayout pays a finalist who has won.
 func (p *contestant) applyPayout(c *game.PlayerContext, payouts []payout, prizesTopic string) {
 	i := slices.IndexFunc(payouts, func(pay payout) bool { return pay.Run == p.Run })
-	if i < 0 || p.Role != finalist {
+	if i < 0 || p.Role != finalist || !payouts[i].IsApproved {
 		return
 	}
 
 	switch pay := payouts[i]; {
 	case pay.Banned.contains(c.Player()):
 		p.Role = banned
-	case p.Points < pay.Cutoff || pay.Uncounted.Includes(c):
+	case !pay.covers(c, p):
 		p.Role = placed
-	case !pay.IsApproved || c.IsErased(): // OnClose reports an erased player's share
+	case c.IsErased(): // OnClose reports an erased player's share
 		return
 	case c.IsBanned():
 		p.Role = banned

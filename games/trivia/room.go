@@ -69,6 +69,7 @@ type room struct {
 	announced
 	lobbyState
 	pauseState
+	finalCount
 	settlement
 }
 
@@ -197,13 +198,8 @@ func (r *room) handleTally(c *game.RoomContext, t game.Tally) {
 		r.handleFinalAnswerCount(c, t)
 	case is(asking, r.questionRoundName()):
 		r.checkProgress(c, sumCounts(t.Slots[:MaxChoices]))
-	case is(judging, r.tallyRoundName("win")):
-		b := board{Run: r.Run, Seq: r.Seq, Best: t.Best, Ranking: t.Ranking, Uncounted: t.Uncounted}
-		r.applyEarlyErasures(c, &b)
-		r.saveLeaderboard(c, b)
-		r.Islands = t.Uncounted.Islands
-		lacksFinalists := t.Uncounted.Players > 0 || t.Uncounted.HasPartialCluster()
-		r.determineWinners(c, !r.NeedsApproval && !lacksFinalists)
+	case is(judging, finalRoundName(r.Run, r.Recounts)):
+		r.handleFinalCount(c, t)
 	case r.Phase >= approving && t.Round == r.tallyRoundName("owed"):
 		r.handleOwedPrizesTally(c, t)
 	}
@@ -331,8 +327,7 @@ func (r *room) askNextOrCountFinalists(c *game.RoomContext) {
 		r.askNextQuestion(c)
 		return
 	}
-	r.enterPhase(c, judging)
-	c.Round(r.tallyRoundName("win")).Collect()
+	r.countFinalists(c)
 }
 
 // handleJoin checks the player's entry code and account. It records the code's hash in the name of the member's group, and also whether the
@@ -374,6 +369,7 @@ func (r room) buildStanding(c *game.RoomContext) standing {
 		Run: r.Run, At: r.Result.At, Phase: r.Phase, Q: r.Q, Of: r.Of, Choices: len(r.Asked.Choices), Spans: r.Spans,
 		Keys: r.Keys, Gaps: r.Gaps, Banned: r.Banned, Payouts: r.Payouts, IsAtStake: r.isPrizeAtStake(),
 		Gate: r.buildGate(), Renames: r.Renames, IsLocked: r.IsLocked, announced: r.announced, Rules: r.Rules,
+		Recounts: r.Recounts,
 	}
 	s.hideReading()
 

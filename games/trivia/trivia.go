@@ -198,6 +198,7 @@ type standing struct {
 	Renames        renameList `msgpack:",omitempty"`
 	IsLocked       bool       `msgpack:",omitempty"`
 	Board          *board     `msgpack:",omitempty"` // nil while there is none, or the host hides it
+	Recounts       int        `msgpack:",omitempty"` // how often the count of the finalists was repeated
 	announced
 	Rules
 }
@@ -256,7 +257,7 @@ func (b banList) names() []string { return strings.Fields(string(b)) }
 // roundName returns the name of a game.Round, which is one count over all players. A run, one show from opening to payout, has these
 // rounds:
 //   - One for each question. It has a counter (slot) for each choice.
-//   - "win" has the scores of the finalists. Without points all scores are 0.
+//   - "win" has the scores of the finalists. Without points all scores are 0. Recounts are "win1", "win2" and so on.
 //   - "owed" counts the finalists whose prize is not settled.
 func roundName(run int64, name string) string { return strconv.FormatInt(run, 36) + "/" + name }
 

@@ -1,6 +1,8 @@
 package trivia
 
 import (
+	"fmt"
+	"slices"
 	"testing"
 	"time"
 )
@@ -73,4 +75,70 @@ func TestErase_DuringEachStepOfTheFinale(t *testing.T) {
 	a.pass(3 * time.Second)
 	a.has(a.stage(), `"count":10,"share":10`, `"unpaid":1`)
 	a.eachHolds(10, fans[0][3], fans[1][0])
+}
+
+func TestRecount_IncludesIslandThatMissedTheLastCount(t *testing.T) {
+	for _, islands := range []int{1, 3} {
+		for _, absence := range []time.Duration{time.Second, 80 * time.Second} { // after the longer one, the island gets a snapshot
+			a := newArchipelago(t, 2, islands)
+			fans := slices.Concat(a.toLastResult(Rules{})...)
+			a.islands[0].isCut = true
+			a.does("next", "{}")
+			a.pass(5 * time.Second)
+			if islands == 1 { // the only island never times out
+				a.does("give_up", `{"island":"a"}`)
+			}
+			a.await("approval")
+			a.does("ban", `{"player":"a0"}`)
+			a.pass(absence)
+
+			a.islands[0].isCut = false
+			a.pass(3 * time.Second)
+			a.reach("approve", "over")
+			a.eachHolds(0, fans[0])
+			a.eachHolds(int64(100/(len(fans)-1)), fans[1:]...)
+		}
+	}
+}
+
+func TestRecount_KeepsSharesOfIslandThatIsLostSince(t *testing.T) {
+	a := newArchipelago(t, 1, 4)
+	fans := a.toLastResult(Rules{})
+	a.islands[0].isCut = true
+	a.reach("next", "approval")
+	a.islands[1].isCut = true
+	a.pass(5 * time.Second)
+	a.islands[0].isCut = false
+	a.pass(30 * time.Second)
+	a.reach("approve", "over")
+	a.islands[1].isCut = false
+	a.pass(3 * time.Second)
+	a.eachHolds(0, fans[0]...)
+	a.eachHolds(100/12, slices.Concat(fans[1:]...)...)
+}
+
+func TestRecount_FindsWinnersBeyondTheBestHundred(t *testing.T) {
+	for kind, erased := range map[string][2]int{Elimination: {100, 101}, Points: {0, 100}} {
+		var names []string
+		for i := range 102 {
+			names = append(names, fmt.Sprintf("p%03d", i))
+		}
+		show := with(Rules{Kind: kind, NeedsApproval: true})
+		show.Questions = show.Questions[:1]
+		show.Prize = 10_100
+		h := open(t, show, names...)
+		h.start()
+		for _, name := range names {
+			h.answer(name, 1, 1)
+		}
+		h.Advance(time.Minute)
+
+		for _, name := range names[erased[0]:erased[1]] {
+			h.Erase(name)
+		}
+		h.Advance(time.Second)
+		h.host.OK(friday, "approve", nil)
+		h.Advance(5 * time.Second)
+		h.holds("p101", show.Prize/int64(len(names)-erased[1]+erased[0]))
+	}
 }

@@ -9,7 +9,6 @@ import (
 	"time"
 
 	"gamed/internal/part"
-	"gamed/internal/sched"
 )
 
 // pendingSum is a count over a show's players, such as the answers to one question, that this room has not finished adding up.
@@ -94,7 +93,6 @@ func (r *Room) chooseFollowersForSum(c *part.Context, request sumRequest) (names
 		r.ensureFollower(r.location.branchTopic(i))
 	}
 
-	r.readmitConnectedIslands(c)
 	isScan := request.isScan()
 	for _, name := range slices.Sorted(maps.Keys(r.Followers)) {
 		if r.Followers[name].isCounted() || isScan {
@@ -105,16 +103,6 @@ func (r *Room) chooseFollowersForSum(c *part.Context, request sumRequest) (names
 		names = slices.DeleteFunc(names, func(name string) bool { return r.mayScanSkip(name) && r.isUnreachable(c, name) })
 	}
 	return names
-}
-
-// readmitConnectedIslands makes this room wait again for the counts (such as answers) of the remote clusters in the show that were excluded
-// after a timeout and have reconnected since.
-func (r *Room) readmitConnectedIslands(c *part.Context) {
-	for name, p := range sched.Range(r.Followers) {
-		if p.Origin != 0 && describeIsland(name, p).IsConnected(c.At) {
-			p.IsExcluded = false
-		}
-	}
 }
 
 func (p *peer) isCounted() bool { return !p.IsExcluded && !p.IsGivenUp }
@@ -274,7 +262,6 @@ func (r *Room) retryOrTimeOutSums(c *part.Context) {
 		return
 	}
 
-	r.readmitConnectedIslands(c)
 	eachPendingSum(c, func(n *pendingSum) {
 		if c.At.Before(n.dueAt()) {
 			return

@@ -175,6 +175,7 @@ func (r *Room) handleBridgeCall(c *part.Context, m *part.Message) error {
 		return r.applyAndAckBatch(c, r.location.Lead, &b, b.logPosition)
 	case m.Event == TakeReports:
 		r.Followers[b.Island].Seen = c.At
+		r.Followers[b.Island].IsExcluded = false // an island that is back counts in the next sum
 		return r.applyAndAckBatch(c, b.Island, &b, b.logPosition)
 	case len(r.Bridges) >= 4*maxIslands:
 		return codedError{protocol.CodeBusy, "too many bridges wait"}
