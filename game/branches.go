@@ -144,6 +144,15 @@ func (s Islands) Lag() time.Duration {
 	return s.audience.Lag()
 }
 
+// ClockOffset returns what to add to a time that the lead has recorded, to compare it with the times of this cluster's player parts. It is
+// too large by the bridge's latency. Unlike [Islands.Lag], it does not grow while the island is cut off. It is 0 except on an island.
+func (s Islands) ClockOffset() time.Duration {
+	if s.audience == nil {
+		return 0
+	}
+	return s.audience.ClockOffset()
+}
+
 // Prize declares the maximum payout of a room with branches in a given state. A remote cluster (an [Island]) gets the room's state from a
 // bridge process and cannot verify it, so it rejects any state whose prize exceeds the limit in the bridge's token.
 func Prize[S any](f func(S) int64) Handler[S, *RoomContext] {

@@ -41,6 +41,7 @@ type chunkBatch struct {
 	Until     int64
 	Chunks    []chunk `msgpack:",omitempty"`
 	IsRestart bool    `msgpack:",omitempty"` // the log lacks the reader's position, so messages are missing before Chunks
+	SentAt    int64   `msgpack:",omitempty"` // between clusters: the writer's time, in Unix nanoseconds
 }
 
 func chunkKey(id int64) string { return strconv.FormatInt(id, 36) }

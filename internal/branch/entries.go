@@ -111,6 +111,7 @@ func (r *Room) appendLogEntry(c *part.Context, entry logEntry) {
 	entry.NoticeAt = r.NoticeAt
 	entry.Members = r.TotalMembers
 	entry.LeadRounds = r.LeadRounds
+	entry.ClockOffset = r.ClockOffset
 	r.EntryLog.appendMessage(c, encode(&entry))
 	r.EntryLog.dropOldestChunks(c, len(r.EntryLog.IDs)-maxChunks)
 	c.Changed()
@@ -180,6 +181,7 @@ func (r *Room) applyEntryFromParent(c *part.Context, entry logEntry) error {
 
 	r.HasGap = false
 	if r.location.isBranch() {
+		r.ClockOffset = entry.ClockOffset
 		r.executeLogEntryEffects(c, entry)
 	} else {
 		r.forwardEntryToBranches(c, entry)

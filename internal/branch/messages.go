@@ -23,6 +23,8 @@ type logEntry struct {
 	IsLast     bool   `msgpack:",omitempty"`            // the lead room has closed
 
 	LeadRounds *openRounds `msgpack:",omitempty"` // nil if the lead runs gamed 0.2
+	// ClockOffset is the island's clock minus the hub's, plus the transit time of the last batch. A head sets it for its branches.
+	ClockOffset time.Duration `msgpack:",omitempty"`
 }
 
 // step is one effect of a handler that ran in the lead room, which runs the game. One of its fields is set.

@@ -127,6 +127,9 @@ func (a *Audience) Len() int { return max(a.room.TotalMembers, a.Roster.Len()) }
 // Lag returns how far the time that the game sees in this room is behind the cluster's clock.
 func (a *Audience) Lag() time.Duration { return a.room.Lag }
 
+// ClockOffset returns an upper bound for this cluster's clock minus the hub's.
+func (a *Audience) ClockOffset() time.Duration { return a.room.ClockOffset }
+
 // Islands lists the clusters whose players take part in the room, beginning with this one. Only the room that runs the game also lists the
 // remote clusters.
 func (a *Audience) Islands(now time.Time) []part.Island {

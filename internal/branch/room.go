@@ -75,7 +75,8 @@ type state struct {
 	LastDurable   int64   `msgpack:"letter"` // the number of this room's last durable message
 	Retired       []int64 // the Origin of each island cluster that another of the same name has replaced
 
-	LeadRounds *openRounds `msgpack:",omitempty"` // as of the last log entry
+	LeadRounds  *openRounds   `msgpack:",omitempty"` // as of the last log entry
+	ClockOffset time.Duration `msgpack:",omitempty"` // see logEntry
 
 	PendingCalls    map[int64]pendingIslandCall `msgpack:"questions"`
 	WaitingSince    time.Time                   // start of the oldest sum that needed a retry

@@ -6,6 +6,7 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+	"time"
 
 	"gamed/internal/part"
 	"gamed/protocol"
@@ -172,6 +173,9 @@ func (r *Room) handleBridgeCall(c *part.Context, m *part.Message) error {
 	case err != nil:
 		return err
 	case m.Event == TakeEntries:
+		if b.SentAt != 0 {
+			r.ClockOffset = c.At.Sub(time.Unix(0, b.SentAt))
+		}
 		return r.applyAndAckBatch(c, r.location.Lead, &b, b.logPosition)
 	case m.Event == TakeReports:
 		r.Followers[b.Island].Seen = c.At
@@ -254,7 +258,9 @@ func (r *Room) answerLongPollingBridges(c *part.Context, evenWithoutNews bool) {
 		if !evenWithoutNews && b.At.After == r.outgoingLogForPeer(reader).endPosition() {
 			return false
 		}
-		c.ReplyTo(b.To, encode(new(r.nextBatchFor(c, reader, b.At))))
+		batch := r.nextBatchFor(c, reader, b.At)
+		batch.SentAt = c.At.UnixNano()
+		c.ReplyTo(b.To, encode(&batch))
 		c.Changed()
 		return true
 	})
