@@ -14,10 +14,11 @@ import (
 // contestant is one player's side of a show. It changes when the player acts, and at a few steps of a run (one playing of the show): its
 // opening, the count of the finalists and the payout. Questions and results change nothing.
 type contestant struct {
-	Nick    string
-	NamedAt int64   `msgpack:",omitempty"` // when Nick was set or the player last joined, in Unix seconds
-	Ticket  *ticket `msgpack:",omitempty"` // the credentials that the player joined with; see view
-	Claim   string  `msgpack:",omitempty"` // the claimCode of the last win. The next run may open before the prize is claimed
+	Nick      string
+	NamedAt   int64   `msgpack:",omitempty"` // when Nick was set or the player last joined, in Unix seconds
+	Ticket    *ticket `msgpack:",omitempty"` // the credentials that the player joined with; see view
+	Claim     string  `msgpack:",omitempty"` // the claimCode of the last win. The next run may open before the prize is claimed
+	EnteredAt int64   `msgpack:",omitempty"` // when the player joined without being in a running show, in Unix milliseconds
 	participation
 }
 
@@ -146,6 +147,7 @@ func (p *contestant) applyStanding(c *game.PlayerContext, s *standing, prizesTop
 	}
 	if s.Run != 0 && p.isInRun(s) {
 		p.applyHostDecisions(c, s)
+		p.detectLateEntry(c, s)
 		if s.Phase >= judging && !p.IsJudged {
 			p.storeOutcome(c, s)
 		}
@@ -170,12 +172,35 @@ func (p *contestant) beginRun(c *game.PlayerContext, s *standing) {
 	}
 
 	p.participation = participation{Run: s.Run, Missed: len(s.Keys), IsExported: s.HasExport && s.Phase < judging}
+	for p.Missed > 0 && s.hasMissedPlayer(c, p.Missed) && !p.hasEnteredAfter(s, p.Missed) { // the run has reached this island late
+		p.Missed--
+	}
 	if s.blocksNickname(p.Nick) { // it was chosen before this show was opened
 		p.Nick = ""
 	}
 	if s.Phase >= judging || s.requiresFullAttendance() && p.Missed > 0 {
 		p.Role = watching
 	}
+}
+
+// detectLateEntry handles a player who has joined an island that was cut off, when a correct answer was already known elsewhere. The island
+// could not tell at that time. Such a player has missed the question like any latecomer, and is not excused from it.
+func (p *contestant) detectLateEntry(c *game.PlayerContext, s *standing) {
+	for q := len(s.Closings); q > p.Missed && !p.IsJudged; q-- {
+		if !p.hasEnteredAfter(s, q) || !s.hasMissedPlayer(c, q) {
+			continue
+		}
+		p.Missed = q
+		if s.requiresFullAttendance() && p.Role == playing {
+			p.Role = watching
+		}
+	}
+}
+
+// hasEnteredAfter reports whether the player is known to have joined after question q was counted.
+func (p *contestant) hasEnteredAfter(s *standing, q int) bool {
+	closing := s.Closings.ofQuestion(q)
+	return closing > 0 && p.EnteredAt > time.Unix(0, s.Run).Add(closing+s.ClockOffset).UnixMilli()
 }
 
 func (p *contestant) applyHostDecisions(c *game.PlayerContext, s *standing) {
@@ -206,6 +231,10 @@ func (p *contestant) enterAndBuildWelcome(c *game.PlayerContext, v view, prizesT
 	isEntering := isNewToRun || p.IsAbsent
 	if p.LeftAt != 0 || isEntering {
 		p.NamedAt = c.Now().Unix()
+	}
+	isBetweenRuns := p.Run == 0 || p.IsJudged // an island that is cut off may not know the current run
+	if isEntering || isBetweenRuns && (p.EnteredAt == 0 || p.LeftAt != 0) {
+		p.EnteredAt = c.Now().UnixMilli()
 	}
 	if p.IsAbsent && s.Phase >= judging {
 		p.IsExported = false

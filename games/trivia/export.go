@@ -101,7 +101,7 @@ func (p contestant) addRow(c *game.PlayerContext, asked pageRequest, sum game.Ac
 	nick := *cmp.Or(p.PlayedAs, &p.Nick)
 	me := p.describe(c, s)
 	cells := []string{escapeFormula(c.Player()), escapeFormula(nick), me.Role, fmt.Sprint(me.Points), fmt.Sprint(p.Prize)}
-	sc := score{lives: s.Lives}
+	sc := p.initialScore(s)
 	for q := 1; q <= asked.Questions; q++ {
 		var key byte
 		if q <= len(s.Keys) {

@@ -58,7 +58,8 @@ type room struct {
 	Spans     durations `msgpack:",omitempty"` // the time limits of the questions that were asked
 	Stoppages durations
 	Gaps      gaps
-	Islands   string // the clusters included in the last tally, separated by spaces
+	Closings  durations `msgpack:",omitempty"` // from the first gap on: how long after the run's opening each question was counted
+	Islands   string    // the clusters included in the last tally, separated by spaces
 	Result    result
 	Top       []entry // the best ten
 	Banned    banList
@@ -221,6 +222,9 @@ func (r *room) handleFinalAnswerCount(c *game.RoomContext, t game.Tally) {
 	if t.Uncounted.HasPartialCluster() || t.Uncounted.Islands != r.Gaps.ofQuestion(r.Q).Islands {
 		r.Gaps = append(r.Gaps, gap{Q: r.Q, Uncounted: t.Uncounted})
 	}
+	if len(r.Gaps) > 0 {
+		r.Closings = setAt(r.Closings, r.Q-1, c.Now().Sub(time.Unix(0, r.Run)))
+	}
 
 	mayOthersBeIn := !r.requiresFullAttendance() || r.Key == 0 || t.Uncounted.HasPartialCluster()
 	if mayOthersBeIn || r.Banned != "" {
@@ -370,6 +374,7 @@ func (r room) buildStanding(c *game.RoomContext) standing {
 		Keys: r.Keys, Gaps: r.Gaps, Banned: r.Banned, Payouts: r.Payouts, IsAtStake: r.isPrizeAtStake(),
 		Gate: r.buildGate(), Renames: r.Renames, IsLocked: r.IsLocked, announced: r.announced, Rules: r.Rules,
 		Recounts: r.Recounts,
+		Closings: r.Closings, ClockOffset: c.Islands().ClockOffset(),
 	}
 	s.hideReading()
 

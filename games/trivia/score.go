@@ -83,7 +83,10 @@ type score struct {
 	gained, points int32
 	lives          int // negative: eliminated
 	excused        int // the number of questions so far whose tally has missed the player
+	missed         int // see participation.Missed; nobody is excused from these questions
 }
+
+func (p *contestant) initialScore(s *standing) score { return score{lives: s.Lives, missed: p.Missed} }
 
 // next returns the score after the following question. It is the one place where answers are scored.
 func (sc score) next(c *game.PlayerContext, s *standing, sheet answerSheet, key byte) score {
@@ -91,14 +94,15 @@ func (sc score) next(c *game.PlayerContext, s *standing, sheet answerSheet, key 
 	sc.gained = 0
 	a, hasAnswered := sheet.get(sc.question)
 	isWrong := hasAnswered && key&(1<<a.choice) == 0 // an accepted answer stands, even if the count has missed it
+	isUncounted := s.hasMissedPlayer(c, sc.question)
 
 	switch {
 	case key == 0 || sc.lives < 0:
 		sc.mark = markNone
-	case !isWrong && len(s.Gaps) > 0 && s.Gaps.ofQuestion(sc.question).Includes(c):
+	case !isWrong && isUncounted && sc.question > sc.missed:
 		sc.mark = markExcused
 		sc.excused++
-	case hasAnswered && !isWrong:
+	case hasAnswered && !isWrong && !isUncounted:
 		sc.mark = markCorrect
 		sc.gained = s.pointsForAnswer(s.countedTime(sc.question, a), s.Spans.ofQuestion(sc.question))
 		sc.points += sc.gained
@@ -113,11 +117,16 @@ func (sc score) next(c *game.PlayerContext, s *standing, sheet answerSheet, key 
 
 // scoreBy returns the player's score after the questions with these answer keys.
 func (p *contestant) scoreBy(c *game.PlayerContext, s *standing, keys []byte) score {
-	sc := score{lives: s.Lives}
+	sc := p.initialScore(s)
 	for _, key := range keys {
 		sc = sc.next(c, s, p.Answers, key)
 	}
 	return sc
+}
+
+// hasMissedPlayer reports whether a fault has left the player out of the count of question q.
+func (s *standing) hasMissedPlayer(c *game.PlayerContext, q int) bool {
+	return len(s.Gaps) > 0 && s.Gaps.ofQuestion(q).Includes(c)
 }
 
 // countedTime returns the time that counts for an answer. It is final once it is known how long outages have extended the question.

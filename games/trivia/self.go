@@ -124,7 +124,7 @@ func (p *contestant) pushVerdicts(c *game.PlayerContext, since, now *standing) {
 		told = len(since.ShownKeys)
 	}
 
-	sc := score{lives: now.Lives}
+	sc := p.initialScore(now)
 	for _, key := range keys {
 		sc = sc.next(c, now, p.Answers, key)
 		isNew := sc.question > max(told, p.Missed) && sc.mark != markNone

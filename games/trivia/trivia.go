@@ -199,6 +199,9 @@ type standing struct {
 	IsLocked       bool       `msgpack:",omitempty"`
 	Board          *board     `msgpack:",omitempty"` // nil while there is none, or the host hides it
 	Recounts       int        `msgpack:",omitempty"` // how often the count of the finalists was repeated
+
+	Closings    durations     `msgpack:",omitempty"` // see room
+	ClockOffset time.Duration `msgpack:",omitempty"` // from the clock of Run to that of the player parts
 	announced
 	Rules
 }

@@ -142,3 +142,30 @@ func TestRecount_FindsWinnersBeyondTheBestHundred(t *testing.T) {
 		h.holds("p101", show.Prize/int64(len(names)-erased[1]+erased[0]))
 	}
 }
+
+func TestIsland_ExcusesOnlyThoseWhoJoinedBeforeTheResult(t *testing.T) {
+	for _, knowsRun := range []bool{false, true} {
+		a := newArchipelago(t, 2, 3)
+		lost := a.islands[0]
+		a.pass(time.Second)
+		lost.isCut = !knowsRun
+		a.host.OK(a.topic, "open", with(Rules{IsManual: true}).Payload())
+		a.pass(time.Second)
+		lost.isCut = true
+		early := a.join(lost.World, "early")
+		other := a.join(a.hub, "other")
+		a.ask("start")
+		other.answer(1, 1)
+		a.await("result")
+		a.pass(time.Second)
+		late := a.join(lost.World, "late")
+		a.pass(10 * time.Second)
+
+		lost.isCut = false
+		a.pass(3 * time.Second)
+		a.has(late.me(), `"role":"watching"`)
+		a.playOn([]fan{early, other})
+		a.reach("next", "over")
+		a.eachHolds(50, early, other)
+	}
+}
