@@ -15,10 +15,11 @@ import (
 // opening, the count of the finalists and the payout. Questions and results change nothing.
 type contestant struct {
 	Nick      string
-	NamedAt   int64   `msgpack:",omitempty"` // when Nick was set or the player last joined, in Unix seconds
-	Ticket    *ticket `msgpack:",omitempty"` // the credentials that the player joined with; see view
-	Claim     string  `msgpack:",omitempty"` // the claimCode of the last win. The next run may open before the prize is claimed
-	EnteredAt int64   `msgpack:",omitempty"` // when the player joined without being in a running show, in Unix milliseconds
+	NamedAt   int64        `msgpack:",omitempty"` // when Nick was set or the player last joined, in Unix seconds
+	Ticket    *ticket      `msgpack:",omitempty"` // the credentials that the player joined with; see view
+	Claim     string       `msgpack:",omitempty"` // the claimCode of the last win. The next run may open before the prize is claimed
+	EnteredAt int64        `msgpack:",omitempty"` // when the player joined without being in a running show, in Unix milliseconds
+	Finished  finishedRuns `msgpack:",omitempty"`
 	participation
 }
 
@@ -34,6 +35,7 @@ type participation struct {
 	IsAbsent    bool `msgpack:",omitempty"` // the player left before the first question
 	IsAfterLock bool `msgpack:",omitempty"` // the player came when the host had locked the show, and it is still locked
 	IsExported  bool `msgpack:",omitempty"` // the host can export the answers, so the part outlives the show
+	IsRowLost   bool `msgpack:",omitempty"` // a later run has replaced the answers, and then the room returned to this one
 
 	// The outcome is stored, because a winner whose node is down may be paid after the next run has replaced the answer keys.
 	IsJudged        bool    `msgpack:",omitempty"`
@@ -136,7 +138,7 @@ func (in choice) isLateByOwnWord(s *standing) bool {
 func (p *contestant) applyStanding(c *game.PlayerContext, s *standing, prizesTopic string) {
 	retention := p.retention()
 	wasJudged := p.IsJudged
-	if s.Run > p.Run {
+	if p.mustBeginRun(s) {
 		mayBeOwed := p.Role == finalist
 		p.applyPayout(c, s.Payouts, prizesTopic)
 		p.beginRun(c, s)
@@ -166,19 +168,23 @@ func (p *contestant) beginRun(c *game.PlayerContext, s *standing) {
 	if wasBanned := p.Role == banned && s.HasLobby; wasBanned { // the name would be on the big screen again
 		p.Nick = ""
 	}
+	if p.IsJudged && len(p.Answers) > 0 {
+		p.Finished = p.Finished.with(p.Run)
+	}
+	isRowLost := s.Run < p.Run && len(s.Keys) > 0
 	p.participation = participation{}
 	if !c.IsMember() {
 		return
 	}
 
-	p.participation = participation{Run: s.Run, Missed: len(s.Keys), IsExported: s.HasExport && s.Phase < judging}
+	p.participation = participation{Run: s.Run, Missed: len(s.Keys), IsExported: s.HasExport && s.Phase < judging, IsRowLost: isRowLost}
 	for p.Missed > 0 && s.hasMissedPlayer(c, p.Missed) && !p.hasEnteredAfter(s, p.Missed) { // the run has reached this island late
 		p.Missed--
 	}
 	if s.blocksNickname(p.Nick) { // it was chosen before this show was opened
 		p.Nick = ""
 	}
-	if s.Phase >= judging || s.requiresFullAttendance() && p.Missed > 0 {
+	if s.Phase >= judging || p.Finished.mayContain(s.Run) || s.requiresFullAttendance() && p.Missed > 0 {
 		p.Role = watching
 	}
 }
@@ -227,7 +233,7 @@ type welcome struct {
 
 func (p *contestant) enterAndBuildWelcome(c *game.PlayerContext, v view, prizesTopic string) welcome {
 	s := game.ReadStanding[standing](c)
-	isNewToRun := s.Run > p.Run
+	isNewToRun := p.mustBeginRun(s)
 	isEntering := isNewToRun || p.IsAbsent
 	if p.LeftAt != 0 || isEntering {
 		p.NamedAt = c.Now().Unix()

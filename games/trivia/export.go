@@ -31,6 +31,9 @@ type pageRequest struct {
 	Caller    game.Caller
 }
 
+// lostRowsSlot counts the players of a page whose answers a later run has replaced.
+const lostRowsSlot = 0
+
 type csvPage struct {
 	CSV          string
 	Next         *cursor `msgpack:",omitempty"` // the payload for the next page; nil after the last
@@ -59,6 +62,9 @@ func (r *room) replyWithExportPage(c *game.RoomContext, asked pageRequest, resul
 	}
 
 	gaps := r.describeExportGaps(c, result.Uncounted)
+	if result.Slots[lostRowsSlot] > 0 && len(gaps) == 0 {
+		gaps = append(gaps, "players whose answers are no longer stored")
+	}
 	page := csvPage{CSV: strings.Join(result.Rows, ""), IsIncomplete: asked.At.HasGap || len(gaps) > 0}
 	if asked.At.From == 0 {
 		page.CSV = csvHeader(asked.Questions) + page.CSV
@@ -94,6 +100,9 @@ func (r room) describeExportGaps(c *game.RoomContext, missing game.Uncounted) (g
 // addRow adds the player's row. It leaves out the open question, whose times are not final.
 func (p contestant) addRow(c *game.PlayerContext, asked pageRequest, sum game.Accumulator) {
 	s := game.ReadStanding[standing](c)
+	if p.Run > asked.Run || p.IsRowLost {
+		sum.Add(lostRowsSlot, 1)
+	}
 	if !p.isInRun(s) || !p.IsExported {
 		return
 	}

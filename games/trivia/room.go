@@ -374,7 +374,7 @@ func (r room) buildStanding(c *game.RoomContext) standing {
 		Keys: r.Keys, Gaps: r.Gaps, Banned: r.Banned, Payouts: r.Payouts, IsAtStake: r.isPrizeAtStake(),
 		Gate: r.buildGate(), Renames: r.Renames, IsLocked: r.IsLocked, announced: r.announced, Rules: r.Rules,
 		Recounts: r.Recounts,
-		Closings: r.Closings, ClockOffset: c.Islands().ClockOffset(),
+		Seq:      r.Seq, Closings: r.Closings, ClockOffset: c.Islands().ClockOffset(),
 	}
 	s.hideReading()
 

@@ -184,6 +184,7 @@ const (
 type standing struct {
 	Run            int64
 	At             int64 `msgpack:",omitempty"` // the server's time of the last result, see views.go
+	Seq            int   // when the phase began, in Unix milliseconds on the clock of Run
 	Phase          phase
 	Q, Of, Choices int
 	OpenedAt       int64  // of question Q, in Unix milliseconds; 0: it is not open
