@@ -18,6 +18,7 @@ const (
 
 // erasure tells the room that a player is being erased.
 type erasure struct {
+	AnsweredIn int64  `msgpack:",omitempty"` // the run in which the player has answered, or 0
 	FinalRound string `msgpack:",omitempty"` // the round that has the player's score, if the player is a finalist who awaits the payout
 	Points     int32  `msgpack:",omitempty"`
 }
@@ -38,6 +39,9 @@ func (p *contestant) withdrawNameIfErased(c *game.PlayerContext) {
 	if p.Role == finalist {
 		e = erasure{FinalRound: finalRoundName(p.Run, p.Recounts), Points: p.Points}
 	}
+	if len(p.Answers) > 0 {
+		e.AnsweredIn = p.Run
+	}
 	c.Deliver(game.Address{Topic: c.Topic()}, forgetMessage, e)
 }
 
@@ -53,6 +57,10 @@ func (r *room) forgetSender(c *game.RoomContext, e erasure) error {
 	}
 	if i := slices.Index(r.Winners.Names, player); i >= 0 {
 		r.Winners.Names[i] = erasedName
+	}
+	if e.AnsweredIn == r.Run && r.Run != 0 {
+		r.Respondents--
+		r.ErasedRespondents++
 	}
 
 	b, _ := boards(c).Get("")

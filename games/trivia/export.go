@@ -21,6 +21,7 @@ type cursor struct {
 	game.Cursor
 	Version string `msgpack:",optional" limit:"..64"` // the version of the questions, because they determine the columns
 	HasGap  bool   `msgpack:"gap,omitempty"`          // an earlier page has said that rows are missing
+	Due     int64  `msgpack:",omitempty"`             // the remaining pages must have at least so many rows with an answer
 }
 
 // pageRequest is the argument of the query that collects the players' rows for one page of the export.
@@ -48,6 +49,9 @@ func (r *room) requestExportPage(c *game.RoomContext, in cursor) (csvPage, error
 		return csvPage{}, errExportOutdated
 	}
 
+	if in == (cursor{}) {
+		in.Due = r.Respondents
+	}
 	in.Version = r.questionsVersion()
 	c.Scan(rowsQuery, pageRequest{Run: r.Run, Questions: r.Of, At: in, Caller: c.Defer()}, in.Cursor)
 	return csvPage{}, nil
@@ -62,7 +66,9 @@ func (r *room) replyWithExportPage(c *game.RoomContext, asked pageRequest, resul
 	}
 
 	gaps := r.describeExportGaps(c, result.Uncounted)
-	if result.Slots[lostRowsSlot] > 0 && len(gaps) == 0 {
+	due := max(asked.At.Due-countRowsWithAnswer(result.Rows, asked.Questions), 0)
+	hasLostRows := result.Slots[lostRowsSlot] > 0 || result.Next == nil && due > 0
+	if hasLostRows && len(gaps) == 0 {
 		gaps = append(gaps, "players whose answers are no longer stored")
 	}
 	page := csvPage{CSV: strings.Join(result.Rows, ""), IsIncomplete: asked.At.HasGap || len(gaps) > 0}
@@ -73,9 +79,20 @@ func (r *room) replyWithExportPage(c *game.RoomContext, asked pageRequest, resul
 		page.CSV += csvLine(append([]string{"(" + gaps[i] + ")", "", "unreachable"}, make([]string, 2+5*asked.Questions)...))
 	}
 	if result.Next != nil {
-		page.Next = &cursor{Cursor: *result.Next, Version: asked.At.Version, HasGap: page.IsIncomplete}
+		page.Next = &cursor{Cursor: *result.Next, Version: asked.At.Version, HasGap: page.IsIncomplete, Due: due}
 	}
 	c.Reply(asked.Caller, page, nil)
+}
+
+func countRowsWithAnswer(rows []string, questions int) (n int64) {
+	for _, row := range rows {
+		cells := strings.Split(row, ",") // a nickname may contain commas, so the columns are counted from the end
+		answers := firstN(4*questions, cells[max(0, len(cells)-5*questions):])
+		if slices.ContainsFunc(answers, func(cell string) bool { return cell != "" }) {
+			n++
+		}
+	}
+	return n
 }
 
 // describeExportGaps names the groups of players whose rows may be missing. Each becomes a row, so that the file itself says so.

@@ -48,6 +48,10 @@ type room struct {
 	OpenFor  time.Duration // Span, unless the host has closed it early
 	Answered int64
 
+	// Respondents is a lower bound for the players who have answered and were not erased. An export with fewer is incomplete.
+	Respondents       int64 `msgpack:",omitempty"`
+	ErasedRespondents int64 `msgpack:",omitempty"`
+
 	GivenUpBefore int `msgpack:",omitempty"` // game.Displaced.GivenUp when this run was opened
 
 	AwaitsAll   bool `msgpack:",omitempty"` // the room polls for players who may still answer
@@ -210,6 +214,7 @@ func (r *room) handleFinalAnswerCount(c *game.RoomContext, t game.Tally) {
 	q, _ := questions(c).Get(strconv.Itoa(r.Q))
 	r.Keys = append(r.Keys, r.Key)
 	r.Answered = sumCounts(t.Slots[:MaxChoices])
+	r.Respondents = max(r.Respondents, r.Answered-r.ErasedRespondents)
 	r.Result = result{Q: r.Q, Counts: t.Slots[:len(q.Choices)], Explanation: q.Explanation, Uncounted: t.Uncounted.Players}
 	r.Result.Stoppage = t.Stoppage
 	r.Islands = t.Uncounted.Islands
