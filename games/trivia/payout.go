@@ -93,7 +93,7 @@ func (r room) winningScore(b board) int32 {
 // determineWinners finds the winners on the leaderboard. It starts the payout, or waits for the host's approval if a prize needs it.
 func (r *room) determineWinners(c *game.RoomContext, isApproved bool) {
 	b, _ := boards(c).Get("")
-	isExhausted := r.Kind == Points && b.isTruncated() && len(b.rankedEntries()) < min(max(r.Places, 1), len(b.Best))
+	isExhausted := r.Kind == Points && b.isTruncated() && len(b.rankedEntries()) < max(r.Places, 1)
 	if isExhausted && r.canRecount(c) { // the next winners are not among the best 100
 		r.recountFinalists(c, isApproved)
 		return
@@ -112,7 +112,7 @@ func (r *room) determineWinners(c *game.RoomContext, isApproved bool) {
 	}
 
 	if r.Winners.Count > 0 {
-		r.Winners.Share = r.Prize / r.Winners.Count
+		r.Winners.Share = max(r.Prize-r.AlreadyPaid, 0) / r.Winners.Count
 	}
 	if isApproved || r.Prize == 0 || r.Winners.Count == 0 && !r.LacksFinalists {
 		if r.Winners.Share > 0 && b.lowestListedScore() >= cutoff {
