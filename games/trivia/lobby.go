@@ -58,7 +58,7 @@ func newestNames(c *game.RoomContext) game.Table[[]namedPlayer] {
 func (p contestant) addName(c *game.PlayerContext, _ int64, sum game.Accumulator) {
 	s := game.ReadStanding[standing](c)
 	if isPresentable := p.Nick != "" && p.Role != banned; isPresentable && p.isAdmitted(s) && c.IsMember() {
-		sinceOpening := p.NamedAt - time.Unix(0, p.Run).Unix() // finer scores would make the ranking large
+		sinceOpening := p.NamedAt - time.Unix(0, p.Run).Add(s.ClockOffset).Unix() // finer scores would make the ranking large
 		sum.AddScore(int32(min(max(sinceOpening, 0), math.MaxInt32)), p.Nick)
 	}
 }
