@@ -59,6 +59,9 @@ func (r *room) openShow(c *game.RoomContext, in game.Payload) (out struct{ Quest
 	rememberSettings(c, show)
 	keepPictures(c, show)
 	boards(c).Delete("")
+	if game.Mirrored[board](c).Run != 0 { // an erasure would no longer find the names in it
+		c.Mirror(board{})
+	}
 	r.openLobby(c)
 	includeConnectedIslands(c)
 	r.enterPhase(c, lobby)
