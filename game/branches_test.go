@@ -1,0 +1,124 @@
+package game_test
+
+import (
+	"fmt"
+	"strings"
+	"testing"
+	"time"
+
+	"gamed/game"
+	"gamed/game/gametest"
+	"gamed/protocol"
+)
+
+var overIsland = layout{lead: "x:a..1", joined: "x:a..1.0", hasIsland: true}
+
+func (tr *tree) storedBytes() int {
+	tr.isCut = true
+	for _, w := range []*gametest.World{tr.hub, tr.members} {
+		w.Player("bridge").End() // its session caches the last replies
+		w.Advance(5 * time.Second)
+	}
+	_, onHub := tr.hub.Footprint()
+	_, onIsland := tr.members.Footprint()
+	return onHub + onIsland
+}
+
+func TestBranched_KeepsNoOldStates(t *testing.T) {
+	type note struct{ Text string }
+	const size = 20_000
+	for _, isIslandLost := range []bool{false, true} {
+		tr := newTree(t, overIsland, game.Branched(game.Game{Name: "x", Room: game.RoomOf(
+			game.On("set", func(s *note, _ *game.RoomContext, in note) (game.None, error) {
+				*s = in
+				return game.None{}, nil
+			}, game.Anyone))}))
+		tr.isCut = isIslandLost
+		tr.hub.Player("host").OK(tr.topic, "set", note{Text: strings.Repeat("x", size)})
+		tr.hub.Player("host").OK(tr.topic, "set", note{})
+		tr.pass(3 * time.Second)
+		if isIslandLost {
+			tr.hub.Advance(time.Hour)
+		}
+		if got := tr.storedBytes(); got > size {
+			t.Errorf("island lost = %v: %d bytes are stored, want less than the %d of the old state", isIslandLost, got, size)
+		}
+	}
+}
+
+func TestBranched_KeepsNoScoresAfterTally(t *testing.T) {
+	storedWith := func(label string) int {
+		tr := newTree(t, overIsland, game.Branched(game.Game{Name: "x", PlayerParts: game.OutliveRoom,
+			Room: game.RoomOf(
+				act("open", func(c *game.RoomContext) { c.Round("r").Open(2 * time.Second) }),
+				game.OnTally(func(*counter, *game.RoomContext, game.Tally) {})),
+			Player: game.PlayerOf(act("score", func(c *game.PlayerContext) { c.Round("r").SetScore(1, label) }))}))
+		tr.hub.Player("host").OK(tr.topic, "open", nil)
+		tr.pass(time.Second)
+		tr.members.Player("ann").OK(overIsland.joined, "join", nil)
+		tr.members.Player("ann").OK(overIsland.joined, "score", nil)
+		tr.pass(5 * time.Second)
+		tr.members.Erase("ann")
+		tr.pass(5 * time.Second)
+		return tr.storedBytes()
+	}
+	if growth := storedWith(strings.Repeat("x", 128)) - storedWith(""); growth > 100 {
+		t.Errorf("an erased player's label of 128 bytes leaves %d bytes behind, want none", growth)
+	}
+}
+
+func TestBranched_ScanWaitsForOwnBranch(t *testing.T) {
+	var seen string
+	w := gametest.New(t, loggedGame(roomContextCases()["Scan"].use, nil, func(values ...any) { seen = fmt.Sprint(values...) }))
+	w.Player("ann").OK("x:a..1.0", "join", nil)
+	w.Faults(func(d gametest.Delivery) gametest.Fate {
+		if d.To.Topic == "x:a..1.0" {
+			return gametest.Lose
+		}
+		return gametest.Deliver
+	})
+	w.Player("host").OK("x:a..1", "room", nil)
+	w.Advance(40 * time.Second)
+	w.Faults(nil)
+	w.Advance(time.Minute)
+	if seen != "rows[ann]" {
+		t.Errorf("the scan returned %q, want the row of ann", seen)
+	}
+}
+
+func TestBranched_RejectsMemberOfOtherBranch(t *testing.T) {
+	for _, name := range []string{"HasMember", "Remove", "Group", "SetGroup", "Send"} {
+		w := gametest.New(t, loggedGame(roomContextCases()[name].use, nil, t.Log))
+		branchOf := func(player string) string { return w.Player(player).OK("x:a..64", "branch", nil).Text("topic") }
+		w.Player("ann").OK(branchOf("ann"), "join", nil)
+		w.Player("bob").Refused(protocol.CodeForbidden, branchOf("bob"), "room", nil)
+	}
+}
+
+func TestBranched_ExpiresWhenLeadIsIdle(t *testing.T) {
+	hasClosed := false
+	tr := newTree(t, overIsland, game.Branched(game.Game{Name: "x", Room: game.RoomOf(
+		act("expire", func(c *game.RoomContext) { c.ExpireAfter(5 * time.Second) }),
+		game.OnClose(func(*counter, *game.RoomContext) { hasClosed = true }))}))
+	tr.hub.Player("host").OK(tr.topic, "expire", nil)
+	for _, tr.isCut = range []bool{false, true} {
+		tr.pass(10 * time.Second)
+		if hasClosed != tr.isCut {
+			t.Errorf("bridge has stopped = %v, room has expired = %v; want both the same", tr.isCut, hasClosed)
+		}
+	}
+}
+
+func TestBranched_CountsSeatsInEachBranch(t *testing.T) {
+	tr := newTree(t, overIsland, game.Branched(game.Game{Name: "x", Room: game.RoomOf(
+		act("open", func(*game.RoomContext) {}),
+		game.Seats(func(counter) game.Seating { return game.Seating{Players: 2} }))}))
+	tr.hub.Player("host").OK(tr.topic, "open", nil)
+	for _, w := range []*gametest.World{tr.hub, tr.members} {
+		for _, name := range []string{"ann", "bob"} {
+			w.Player(name).OK(overIsland.joined, "join", nil)
+			tr.pass(4 * time.Second)
+		}
+		w.Player("eve").Refused(protocol.CodeForbidden, overIsland.joined, "join", nil)
+	}
+}
