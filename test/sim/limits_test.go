@@ -51,7 +51,7 @@ func (w *world) shrinkBounds() {
 		}
 	}
 	if w.rnd.IntN(3) == 0 {
-		w.memoryLimit = 8 << (20 + w.rnd.IntN(2)) // with less, the log of a room's branches would exceed the largest state
+		w.memoryLimit = 2 << (20 + w.rnd.IntN(3))
 		w.logf("memory limit = %d", w.memoryLimit)
 	}
 }
