@@ -122,3 +122,13 @@ func TestBranched_CountsSeatsInEachBranch(t *testing.T) {
 		w.Player("eve").Refused(protocol.CodeForbidden, overIsland.joined, "join", nil)
 	}
 }
+
+func TestBranched_StopsPeekingAtClosedRound(t *testing.T) {
+	w := gametest.New(t, loggedGame(roomContextCases()["Round.Peek"].use, nil, t.Log))
+	w.Player("host").OK("x:a..1", "prepare", nil)
+	w.Player("host").OK("x:a..1", "room", nil)
+	w.Advance(5 * time.Minute)
+	if timers := w.Timers(game.Address{Topic: "x:a..1.0"}); len(timers) > 0 {
+		t.Errorf("timers of the branch = %q, want none", timers)
+	}
+}
