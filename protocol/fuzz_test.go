@@ -8,6 +8,8 @@ import (
 	"strings"
 	"testing"
 	"unicode/utf8"
+
+	"gamed/internal/testkit/tier"
 )
 
 func addSeeds(f *testing.F) {
@@ -23,7 +25,8 @@ func addSeeds(f *testing.F) {
 }
 
 // FuzzCheck checks that Check and Cursor agree with a simple model, and that no reader panics.
-func FuzzCheck(f *testing.F) {
+func FuzzCheck(base *testing.F) {
+	f := tier.NewFuzzer(base)
 	addSeeds(f)
 	f.Fuzz(func(t *testing.T, b []byte) {
 		want, ok := modelCheck(b)
@@ -53,7 +56,8 @@ func FuzzCheck(f *testing.F) {
 }
 
 // FuzzParse checks that a parsed frame is written back unchanged, and that unchecked bytes never cause a panic.
-func FuzzParse(f *testing.F) {
+func FuzzParse(base *testing.F) {
+	f := tier.NewFuzzer(base)
 	addSeeds(f)
 	f.Fuzz(func(t *testing.T, b []byte) {
 		checked := CheckFrame(b) == nil
@@ -134,7 +138,8 @@ func normalEmpty(v any) any {
 }
 
 // FuzzJSON checks that this package accepts the same JSON as encoding/json, within the limits, and decodes the same values.
-func FuzzJSON(f *testing.F) {
+func FuzzJSON(base *testing.F) {
+	f := tier.NewFuzzer(base)
 	for _, s := range []string{`[3,7,"bank:","deposit",{"amount":5}]`, `{"a":[1,2.5e3,-0,null,true,false,"\ud83d\ude00\n"]}`, `[9] `,
 		`"\ud800\u0041"`, `[3,"",0,"",{}]`,
 		`[1e400,18446744073709551616]`, "\"\xff\"", strings.Repeat("[",

@@ -17,6 +17,7 @@ import (
 	"github.com/golang-jwt/jwt/v5"
 	"go.uber.org/goleak"
 
+	"gamed/internal/testkit/tier"
 	"gamed/protocol"
 )
 
@@ -341,7 +342,8 @@ func TestMint_RejectsInvalidClaims(t *testing.T) {
 }
 
 // FuzzToken: nothing panics, and every accepted token has a correct signature.
-func FuzzToken(f *testing.F) {
+func FuzzToken(base *testing.F) {
+	f := tier.NewFuzzer(base)
 	secret := []byte("0123456789abcdef0123456789abcdef")
 	k := &Key{ID: "k", Alg: HS256, signer: secret, verifier: secret}
 	f.Add("", "")
@@ -380,7 +382,8 @@ func FuzzToken(f *testing.F) {
 }
 
 // FuzzKeyFile checks that parsing never panics, and that parsed keys survive a round trip.
-func FuzzKeyFile(f *testing.F) {
+func FuzzKeyFile(base *testing.F) {
+	f := tier.NewFuzzer(base)
 	f.Add([]byte(`{"keys":[{"kty":"oct","kid":"a","k":"MDEyMzQ1Njc4OWFiY2RlZjAxMjM0NTY3ODlhYmNkZWY"}]}`))
 	f.Add([]byte(`{"keys":[{"kty":"OKP","crv":"Ed25519","kid":"a","x":"11qYAYKxCrfVS_7TyWQHOg7hcvPapiMlrwIaaPcHURo",` +
 		`"d":"nWGxne_9WmC6hEr0kuwsxERJxWl7MmkZcDusAxyuf2A"}]}`))

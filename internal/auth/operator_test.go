@@ -4,6 +4,8 @@ import (
 	"bytes"
 	"strings"
 	"testing"
+
+	"gamed/internal/testkit/tier"
 )
 
 func TestOperators(t *testing.T) {
@@ -73,7 +75,8 @@ func TestGossipKeyFiles(t *testing.T) {
 }
 
 // FuzzLines checks that parsing gossip keys and operators never panics, and returns only valid results.
-func FuzzLines(f *testing.F) {
+func FuzzLines(base *testing.F) {
+	f := tier.NewFuzzer(base)
 	f.Add(GossipKeys{NewGossipKey()}.Text())
 	f.Add("admin ada sha256:" + strings.Repeat("0", 64))
 	f.Fuzz(func(t *testing.T, text string) {

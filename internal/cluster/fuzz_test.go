@@ -7,12 +7,14 @@ import (
 	"github.com/hashicorp/memberlist"
 
 	"gamed/internal/shard"
+	"gamed/internal/testkit/tier"
 	"gamed/protocol"
 )
 
 // FuzzMeta: a process with the gossip key can publish any bytes as a node's metadata. Nothing may panic, and metadata that can be decoded
 // must be encoded to the same bytes.
-func FuzzMeta(f *testing.F) {
+func FuzzMeta(base *testing.F) {
+	f := tier.NewFuzzer(base)
 	good := nodeMeta{Node: shard.NodeID{Name: "gamed-1", Boot: 7}, Mesh: "10.0.0.1:7301", Players: "10.0.0.1:7300", Admin: "10.0.0.1:7303",
 		Version: "v1",
 		WireMin: 1, WireMax: 2, Config: 9, HasServed: true, Draining: true, Started: 5}
@@ -36,7 +38,8 @@ func FuzzMeta(f *testing.F) {
 }
 
 // FuzzInspect checks any bytes as a packet or a stream of gossip. Nothing may panic, and a stream that passes must be handed on unchanged.
-func FuzzInspect(f *testing.F) {
+func FuzzInspect(base *testing.F) {
+	f := tier.NewFuzzer(base)
 	ring, err := memberlist.NewKeyring([][]byte{simGossipKey}, simGossipKey)
 	if err != nil {
 		f.Fatal(err)

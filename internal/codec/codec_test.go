@@ -234,7 +234,8 @@ func TestUnsupportedType_RejectedAtStartup(t *testing.T) {
 
 func of[T any](use Use) error { _, err := For(reflect.TypeFor[T](), use); return err }
 
-func FuzzRead(f *testing.F) {
+func FuzzRead(base *testing.F) {
+	f := tier.NewFuzzer(base)
 	c := forType[all](f, Message)
 	v := all{Text: "x", Scores: map[string]int{"a": 1}, Next: &all{Float: math.Pi}}
 	f.Add(Append(c, nil, &v))

@@ -5,10 +5,13 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
+
+	"gamed/internal/testkit/tier"
 )
 
 // FuzzFile: whatever a configuration file contains, Load returns valid settings, or an error of one line that says what is wrong.
-func FuzzFile(f *testing.F) {
+func FuzzFile(base *testing.F) {
+	f := tier.NewFuzzer(base)
 	for _, text := range []string{"", "listen: 127.0.0.1:7300\njoin: [a:1, b:2]\n", "listen: [", "a: &x [*x]", "? {}\n: {}",
 		"rate-limit: off\nexpect: 3 # three\n",
 		"listen: !!binary AAAA", "---\n---\n", "heartbeat: 1e999", "- a\n- b", "listen: |\n  127.0.0.1:1\n", "store: postgres://u:hidden@h/d\n" +

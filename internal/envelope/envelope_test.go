@@ -210,7 +210,8 @@ func TestKind_AllHaveNames(t *testing.T) {
 	}
 }
 
-func FuzzDecode(f *testing.F) {
+func FuzzDecode(base *testing.F) {
+	f := tier.NewFuzzer(base)
 	e := Envelope{Kind: Frames, Partition: 1020, Term: 7, Conn: 99, Key: "player/ann", Payload: []byte{1, 2, 3}}
 	f.Add(e.Append(nil))
 	e = Envelope{Kind: Call, Key: "chat/lobby", Session: "s", Node: NodeID{"a", 1 << 60}, TTL: time.Second, Flags: 1, Hops: 2}

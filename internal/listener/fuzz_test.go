@@ -7,6 +7,7 @@ import (
 	"testing"
 	"time"
 
+	"gamed/internal/testkit/tier"
 	"gamed/protocol"
 )
 
@@ -103,7 +104,8 @@ func (h *strict) Closed(*Conn, Reason) { h.move(1, 2); h.state = 3 }
 
 // FuzzBytes feeds bytes in random pieces. Nothing panics, the connection always ends, and the output consists of whole frames. The same
 // bytes in other pieces give the same calls.
-func FuzzBytes(f *testing.F) {
+func FuzzBytes(base *testing.F) {
+	f := tier.NewFuzzer(base)
 	hello := helloFrame("ann")
 	f.Add(uint64(1), append(append(append([]byte{}, hello...), call(1, "x")...), protocol.AppendBye(nil)...))
 	f.Add(uint64(2), append(append([]byte{}, hello...), raw(0x95, 3, 1, 0xa0, 0xa1, 'e', 0xdd, 0xff, 0xff, 0xff, 0xff)...))

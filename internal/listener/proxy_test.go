@@ -10,6 +10,7 @@ import (
 	"testing"
 
 	"gamed/internal/testkit"
+	"gamed/internal/testkit/tier"
 	"gamed/protocol"
 )
 
@@ -86,7 +87,8 @@ func TestParseProxy(t *testing.T) {
 }
 
 // FuzzProxy: nothing panics, and the result does not depend on where the bytes are cut.
-func FuzzProxy(f *testing.F) {
+func FuzzProxy(base *testing.F) {
+	f := tier.NewFuzzer(base)
 	f.Add(proxyHeader("203.0.113.7:4711"))
 	f.Add(proxyHeader("[2001:db8::1]:4711", 1, 2, 3))
 	f.Add([]byte("PROXY TCP4 203.0.113.7 10.0.0.1 4711 7300\r\nhello"))

@@ -8,6 +8,7 @@ import (
 	"gamed/internal/budget"
 	"gamed/internal/envelope"
 	"gamed/internal/state"
+	"gamed/internal/testkit/tier"
 )
 
 // copied returns a fault-free world in which node 0 owns the partition, and the node with its only copy.
@@ -316,7 +317,8 @@ func TestStream_RecoversFromAnyLoss(t *testing.T) {
 }
 
 // Whatever another node sends, neither an owner nor a copy panics.
-func FuzzReceive(f *testing.F) {
+func FuzzReceive(base *testing.F) {
+	f := tier.NewFuzzer(base)
 	_, owner, copy := copied()
 	round := copy.ps.partitions[simPart].copy.stream
 	f.Add(uint8(0), (&update{stream: round, number: 2, action: whole, body: state.Sections{"a": {1}}.Change().Append(nil)}).appendEncoded(nil))

@@ -163,7 +163,8 @@ func TestApply_CopiesSections(t *testing.T) {
 	}
 }
 
-func FuzzApply(f *testing.F) {
+func FuzzApply(base *testing.F) {
+	f := tier.NewFuzzer(base)
 	var c Change
 	c.Put("a", []byte("1"))
 	c.Delete("b")

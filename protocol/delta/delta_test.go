@@ -11,6 +11,7 @@ import (
 	"strings"
 	"testing"
 
+	"gamed/internal/testkit/tier"
 	"gamed/protocol"
 )
 
@@ -196,7 +197,8 @@ func TestDiff_RejectsViewsOverLimits(t *testing.T) {
 	}
 }
 
-func FuzzMirror(f *testing.F) {
+func FuzzMirror(base *testing.F) {
+	f := tier.NewFuzzer(base)
 	for _, changes := range []string{`[[["l",5],1]]`, `[[["m"],[["x"],[]],[1,2,3,-1,0,0]]]`, `[[[]],[["l",0,"x"]],7]`} {
 		f.Add(encode(nil, parse(f, `{"from":1,"to":2,"changes":`+changes+`}`)))
 	}

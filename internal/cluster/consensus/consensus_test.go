@@ -10,6 +10,7 @@ import (
 	"gamed/internal/shard"
 	"gamed/internal/store"
 	"gamed/internal/store/storetest"
+	"gamed/internal/testkit/tier"
 )
 
 var withFiles = Config{Store: store.InFiles, HasDir: true}
@@ -274,7 +275,8 @@ func TestDatabase_LowerCounter(t *testing.T) {
 }
 
 // FuzzTable decodes arbitrary bytes. An accepted table must survive a round trip.
-func FuzzTable(f *testing.F) {
+func FuzzTable(base *testing.F) {
+	f := tier.NewFuzzer(base)
 	good := shard.TableOf(3, shard.NodeID{Name: "a", Boot: 1}, shard.NodeID{Name: "b", Boot: 2})
 	good.Members[0].Voter = true
 	if _, err := decodeTable(encodeTable(good)); err != nil {

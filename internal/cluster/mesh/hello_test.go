@@ -5,6 +5,8 @@ import (
 	"errors"
 	"reflect"
 	"testing"
+
+	"gamed/internal/testkit/tier"
 )
 
 func TestHelloRoundTrip(t *testing.T) {
@@ -51,7 +53,8 @@ func TestHelloReply_RoundTrip(t *testing.T) {
 }
 
 // FuzzLinkFrames: no bytes before or after the welcome may make the parsers panic.
-func FuzzLinkFrames(f *testing.F) {
+func FuzzLinkFrames(base *testing.F) {
+	f := tier.NewFuzzer(base)
 	f.Add((&hello{Node: id("a", 1), Seq: 1}).appendTo(nil)[headerSize:])
 	f.Add((&welcome{Node: id("a", 1)}).appendTo(nil)[headerSize:])
 	f.Add(appendRefusal(nil, RefusedCluster, "x")[headerSize:])

@@ -133,7 +133,8 @@ func TestTimers_ExtremeTimesStayOrdered(t *testing.T) {
 	}
 }
 
-func FuzzParseTimers(f *testing.F) {
+func FuzzParseTimers(base *testing.F) {
+	f := tier.NewFuzzer(base)
 	now := time.Unix(1_700_000_000, 0)
 	var timers Timers
 	timers.Set("trivia:friday", "close", now.Add(time.Second))

@@ -10,6 +10,7 @@ import (
 
 	"gamed/games/trivia"
 	"gamed/internal/testkit"
+	"gamed/internal/testkit/tier"
 )
 
 // parse reads the answer numbers of a template as 1-based, as the commands do.
@@ -260,7 +261,8 @@ func TestImport_READMEExample(t *testing.T) {
 	}
 }
 
-func FuzzParse(f *testing.F) {
+func FuzzParse(base *testing.F) {
+	f := tier.NewFuzzer(base)
 	for text := range formats {
 		f.Add([]byte(text))
 	}

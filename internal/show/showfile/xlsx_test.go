@@ -147,7 +147,8 @@ func TestXLSX_BombsUseLittleMemory(t *testing.T) {
 }
 
 // A format and a number are untrusted input, and must neither hang nor crash the import.
-func FuzzFormatNumber(f *testing.F) {
+func FuzzFormatNumber(base *testing.F) {
+	f := tier.NewFuzzer(base)
 	f.Add("# ?/?", "Inf")
 	f.Add("# ?/?", "NaN")
 	f.Add("# ?/?", "1e300")
