@@ -12,7 +12,7 @@ import (
 	"gamed/internal/testkit/tier"
 )
 
-func addSeeds(f *testing.F) {
+func addSeeds(f *tier.Fuzzer) {
 	for _, g := range goldens() {
 		f.Add(g.frame[LengthSize:])
 	}
