@@ -11,6 +11,30 @@ import (
 	"gamed/protocol"
 )
 
+// errorCounter counts the errors that gametest reports for exceeded limits, and passes the others on.
+type errorCounter struct {
+	testing.TB
+	count int
+}
+
+func (c *errorCounter) Errorf(format string, args ...any) {
+	if text := fmt.Sprintf(format, args...); strings.Contains(text, " bytes") {
+		c.count++
+	} else {
+		c.Error(text)
+	}
+}
+
+func expectingErrors(t *testing.T) testing.TB {
+	c := &errorCounter{TB: t}
+	t.Cleanup(func() {
+		if c.count == 0 {
+			t.Error("gametest has not reported the exceeded limit")
+		}
+	})
+	return c
+}
+
 type askSize struct{ Count, Bytes int }
 
 type askBlob struct{ Data []byte }
@@ -29,7 +53,8 @@ func askingGame(results map[string]int) game.Game {
 
 func TestAsk_TooLargeIsRejectedAtSender(t *testing.T) {
 	results := map[string]int{}
-	ann := gametest.New(t, askingGame(results)).Player("ann")
+	w := gametest.New(expectingErrors(t), askingGame(results))
+	ann := w.Player("ann")
 	ann.OK("asking:a", "join", nil)
 	code, reply := ann.Call("asking:a", "ask", askSize{Count: 1, Bytes: 5 << 20})
 	if code != protocol.CodeInvalid || !strings.Contains(string(reply), "3 MiB") || len(results) > 0 {
@@ -53,7 +78,7 @@ func TestAsk_BeyondTheLimitSaysNotSent(t *testing.T) {
 
 func TestTimer_FailingBacksOff(t *testing.T) {
 	runs := 0
-	w := gametest.New(t, game.Game{Name: "failing", Room: game.RoomOf(
+	w := gametest.New(expectingErrors(t), game.Game{Name: "failing", Room: game.RoomOf(
 		game.OnCreate(func(_ *int, c *game.RoomContext) { c.After("end", time.Second) }),
 		game.OnTimer("end", func(_ *int, c *game.RoomContext) {
 			runs++
@@ -64,4 +89,18 @@ func TestTimer_FailingBacksOff(t *testing.T) {
 	if runs != 6 {
 		t.Errorf("the timer ran %d times in a minute, want 6: after 1, 2, 4, 8, 16 and 32 s", runs)
 	}
+}
+
+func TestStanding_TooLargeUndoesItsHandler(t *testing.T) {
+	w := gametest.New(expectingErrors(t), game.Game{Name: "large", Room: game.RoomOf(
+		game.Standing(func(size int, _ *game.RoomContext) askBlob { return askBlob{Data: make([]byte, size)} }),
+		game.On("grow", func(size *int, c *game.RoomContext, in askSize) (game.None, error) {
+			*size += in.Bytes
+			c.PublishStanding()
+			return game.None{}, nil
+		}))})
+	ann := w.Player("ann")
+	ann.OK("large:a", "join", nil)
+	ann.Refused(protocol.CodeInvalid, "large:a", "grow", askSize{Bytes: 5 << 20})
+	ann.OK("large:a", "grow", askSize{Bytes: 400 << 10})
 }

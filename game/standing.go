@@ -14,7 +14,7 @@ const maxStandingBytes = 512 << 10
 // reads it with [ReadStanding], and need not store it: each node holds and decodes it once. Clients do not get it.
 //
 // Call [RoomContext.PublishStanding] after each change. The server also calls f for a player who joins, and after a fault. f must be
-// read-only, and its result is the same for all members. A result above 512 KiB causes a panic.
+// read-only, and its result is the same for all members. A result above 512 KiB undoes the handler that publishes it.
 func Standing[S, T any](f func(S, *RoomContext) T) Handler[S, *RoomContext] {
 	out := mustCodec[T]("Standing", codec.Own)
 	return Handler[S, *RoomContext]{handlerID{kind: "Standing"}, func(l *handlers[S, *RoomContext]) {
@@ -33,7 +33,7 @@ func (c *RoomContext) PublishStanding() {
 func (r *typedRoom[S]) currentStanding(c *RoomContext) part.Payload {
 	standing := r.encodeStanding(&r.state, c)
 	if len(standing) > maxStandingBytes {
-		panic(fmt.Sprintf("game: the standing has %d bytes: want at most %d", len(standing), maxStandingBytes))
+		c.raw.Outcome().Exceeded = fmt.Errorf("the standing has %d bytes, the limit is %d: make it smaller", len(standing), maxStandingBytes)
 	}
 	return part.Payload(standing)
 }

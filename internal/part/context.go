@@ -219,6 +219,7 @@ func (c *Context) Again() *Frame {
 	o.FlushFirst = false
 	o.Rewritten = nil
 	o.Recovered = nil
+	o.Exceeded = nil
 	o.Deferred = false
 	o.Forward = false
 	o.CatchUp = false

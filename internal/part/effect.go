@@ -95,6 +95,7 @@ type Outcome struct {
 	HasDelivered bool // an effect is EffectDeliver
 	Effects      []Effect
 	Recovered    *Panic // a panic that the handler recovered from. It is reported, but causes no quarantine
+	Exceeded     error  // a limit that the handler has exceeded; see Context.Judge
 }
 
 // Panic describes a panic of a game's code.

@@ -1,14 +1,13 @@
 package part
 
 import (
-	"cmp"
 	"errors"
 	"fmt"
 
 	"gamed/protocol"
 )
 
-// MaxMessage is the largest payload of a request, reply or standing between entities, in bytes. It leaves room in an envelope for a view.
+// MaxMessage is the largest payload of a request or reply between entities, in bytes. It leaves room in an envelope for a standing.
 // It also applies within one node, so that a game does not begin to fail when a second node joins.
 const MaxMessage = 3 << 20
 
@@ -43,9 +42,9 @@ func (c *Context) Judge() error {
 			if len(e.Answer.Payload) > MaxMessage {
 				return unsendableError("the answer", e.Answer.Payload, errMessageSize)
 			}
-		case EffectCall, EffectCast, EffectStanding:
+		case EffectCall, EffectCast:
 			if len(e.Payload) > MaxMessage {
-				return unsendableError(fmt.Sprintf("%.64q", cmp.Or(e.Event, "Standing")), e.Payload, errMessageSize)
+				return unsendableError(fmt.Sprintf("%.64q", e.Event), e.Payload, errMessageSize)
 			}
 		default: // the others have no payload, or have checked it
 		}
@@ -55,7 +54,7 @@ func (c *Context) Judge() error {
 		return fmt.Errorf("the room's tables would have %d bytes, the limit is %d: delete entries, or use several rooms", c.Entries.Bytes(),
 			MaxEntryBytes)
 	}
-	return nil
+	return c.out.Exceeded
 }
 
 // isRequestPayload reports whether p is the payload that the client sent. The listener has checked that already.
