@@ -73,8 +73,8 @@ func OnStanding[S, T any](f func(*S, *PlayerContext, *T)) Handler[S, *PlayerCont
 	}}
 }
 
-// Notice implements part.Player.
-func (p *typedPlayer[S]) Notice(c *part.Context) {
+// StandingReceived implements part.Player.
+func (p *typedPlayer[S]) StandingReceived(c *part.Context) {
 	if p.onStanding == nil && p.foreign != nil { // the read-only hooks that follow cannot migrate the state
 		p.Upgrade(c)
 	}

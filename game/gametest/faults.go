@@ -41,7 +41,7 @@ func (w *World) Faults(fate func(Delivery) Fate) { w.fate = fate }
 // LoseStandings sets a function that decides which players miss a [game.Standing] that their room publishes. Pass nil to disable it. In a
 // real cluster this can happen when a link breaks. A room that collects a [game.Round] or the results of a query resends its Standing until
 // all its players have it.
-func (w *World) LoseStandings(lose func(player string) bool) { w.loseNotice = lose }
+func (w *World) LoseStandings(lose func(player string) bool) { w.loseStanding = lose }
 
 // InVain sets a function that decides which attempts to collect the players' totals for a [game.Round] fail, as when a node dies during the
 // collection. Pass nil to disable it. The World then collects the round again. Before that, the players for which moved returns true may

@@ -121,8 +121,8 @@ func (w *World) handleNodeMessage(to envelope.NodeID, e *envelope.Envelope) {
 		}
 	case envelope.NodeReply:
 		w.nodeReply = e.Answer()
-	case envelope.Notice:
-		envelope.Open(e, w.deliverNotice)
+	case envelope.Standing:
+		envelope.Open(e, w.deliverStanding)
 	case envelope.Probe:
 		envelope.Open(e, func(m *stoppage.Probe) { w.answerProbe(to, m) })
 	case envelope.Closed:

@@ -12,13 +12,13 @@ import (
 	"gamed/internal/shard"
 )
 
-// deliverNotice gives a room's published state (game.Standing) to the game's per-player code: first that of the members, in the order in
+// deliverStanding gives a room's published state (game.Standing) to the game's per-player code: first that of the members, in the order in
 // which they joined, and then that of the non-members who still listen to the room.
-func (w *World) deliverNotice(m *membership.Notice) {
+func (w *World) deliverStanding(m *membership.Standing) {
 	standing := w.playerDeps.Standings.Intern(w.Now(), m)
 	members := w.Members(m.Topic)
 	listeners := map[string]bool{}
-	for _, key := range w.local.MembersMissingNotice(m.Topic, m.Room, 0) {
+	for _, key := range w.local.MembersMissingStanding(m.Topic, m.Room, 0) {
 		name, _ := envelope.PlayerOf(key)
 		listeners[name] = true
 	}
@@ -27,11 +27,11 @@ func (w *World) deliverNotice(m *membership.Notice) {
 	}
 
 	for _, name := range append(members, slices.Sorted(maps.Keys(listeners))...) {
-		if w.isSilenced(envelope.PlayerPrefix+name) || w.loseNotice != nil && w.loseNotice(name) {
+		if w.isSilenced(envelope.PlayerPrefix+name) || w.loseStanding != nil && w.loseStanding(name) {
 			continue
 		}
 		w.worker.WithEntity(envelope.PlayerPrefix+name, func(p shard.Entity) {
-			p.(*player.Entity).HandleNotice(w.worker.Worker, m.Topic, standing)
+			p.(*player.Entity).HandleStanding(w.worker.Worker, m.Topic, standing)
 		})
 	}
 }
@@ -45,8 +45,8 @@ func (w *World) handleCollect(to envelope.NodeID, m *tally.Collect) {
 			w.gate.SetCutOff(w.Now(), a.Topic, a.Key(), a.Number, m.CutOff)
 		}
 		moving, attemptFails := w.injectCollectFault(a.Round)
-		isNoticeMissing := m.Notice > 0 && len(slices.DeleteFunc(w.local.MembersMissingNotice(a.Topic, a.Room, m.Notice), w.isSilenced)) > 0
-		if !attemptFails && isNoticeMissing { // the room then resends its game.Standing, and retries
+		isStandingMissing := m.Standing > 0 && len(slices.DeleteFunc(w.local.MembersMissingStanding(a.Topic, a.Room, m.Standing), w.isSilenced)) > 0
+		if !attemptFails && isStandingMissing { // the room then resends its game.Standing, and retries
 			return
 		}
 		if a.IsFinal() {

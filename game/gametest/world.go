@@ -55,7 +55,7 @@ type World struct {
 	random         *rand.PCG
 
 	fate                     func(Delivery) Fate
-	loseNotice               func(player string) bool
+	loseStanding             func(player string) bool
 	failCollect              func(round string) (moved func(player string) bool, yes bool)
 	partitions               *replica.Partitions
 	silentUntil, outageUntil time.Time              // see Stall

@@ -40,7 +40,7 @@ func (r *Room) addEffectToEntry(c *part.Context, entry *logEntry, e *part.Effect
 		}
 	case e.Kind == part.EffectStanding:
 		s.IsStanding = true
-		r.NoticeAt = c.At.UnixNano()
+		r.StandingAt = c.At.UnixNano()
 	case e.Kind == part.EffectClose:
 		r.ClosingSince = cmp.Or(r.ClosingSince, c.At.UnixNano())
 		entry.IsLast = true
@@ -108,7 +108,7 @@ func (r *Room) appendLogEntry(c *part.Context, entry logEntry) {
 		}
 	}
 
-	entry.NoticeAt = r.NoticeAt
+	entry.StandingAt = r.StandingAt
 	entry.Members = r.TotalMembers
 	entry.LeadRounds = r.LeadRounds
 	entry.ClockOffset = r.ClockOffset
@@ -148,7 +148,7 @@ func (r *Room) applyEntryFromParent(c *part.Context, entry logEntry) error {
 		return nil
 	}
 
-	if r.Origin != 0 && slices.ContainsFunc(entry.Steps, func(s step) bool { return s.NoticeV1 != nil }) {
+	if r.Origin != 0 && slices.ContainsFunc(entry.Steps, func(s step) bool { return s.StandingV1 != nil }) {
 		return codedError{protocol.CodeUnavailable, "the hub runs gamed 0.1, which cannot lead this island: upgrade the hub, and use a new topic"}
 	}
 
@@ -171,11 +171,11 @@ func (r *Room) applyEntryFromParent(c *part.Context, entry logEntry) error {
 	r.LeadRounds = entry.LeadRounds
 	r.dropSettledSum(c)
 	r.TotalMembers = entry.Members
-	if entry.NoticeAt != r.NoticeAt {
-		r.NoticeAt = entry.NoticeAt
-		r.Lag = c.At.Sub(time.Unix(0, entry.NoticeAt))
+	if entry.StandingAt != r.StandingAt {
+		r.StandingAt = entry.StandingAt
+		r.Lag = c.At.Sub(time.Unix(0, entry.StandingAt))
 	}
-	if r.NoticeAt == 0 {
+	if r.StandingAt == 0 {
 		r.Lag = 0
 	}
 

@@ -15,7 +15,7 @@ import (
 
 // logEntry carries the effects of one handler from the lead room, which runs the game, to all branch rooms.
 type logEntry struct {
-	NoticeAt   int64  // when the lead room last published a game.Standing, on its clock, in Unix nanoseconds
+	StandingAt int64  `msgpack:"notice_at"` // when the lead room last published a game.Standing, on its clock, in Unix nanoseconds
 	Members    int    // total across all branches
 	State      []byte `msgpack:",omitempty"` // the game's state; empty if unchanged
 	Steps      []step `msgpack:",omitempty"`
@@ -35,7 +35,7 @@ type step struct {
 	Count      *sumRequest  `msgpack:",omitempty"`
 	Call       *islandCall  `msgpack:"question,omitempty"`
 	Shorten    *roundLength `msgpack:",omitempty"`
-	NoticeV1   *push        `msgpack:"notice,omitempty"` // only a lead room on gamed 0.1 sends it
+	StandingV1 *push        `msgpack:"notice,omitempty"` // only a lead room on gamed 0.1 sends it
 }
 
 // push is a push to members.

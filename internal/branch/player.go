@@ -86,8 +86,8 @@ func (p *Player) Session(c *part.Context, isOnline bool) { p.inner.Session(c, is
 // Joined implements part.Player.
 func (p *Player) Joined(c *part.Context, view part.Payload) { p.inner.Joined(c, view) }
 
-// Notice implements part.Player.
-func (p *Player) Notice(c *part.Context) { p.inner.Notice(c) }
+// StandingReceived implements part.Player.
+func (p *Player) StandingReceived(c *part.Context) { p.inner.StandingReceived(c) }
 
 // DerivePushes implements part.Player.
 func (p *Player) DerivePushes(c *part.Context, since *part.SharedValue) {

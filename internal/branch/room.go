@@ -60,7 +60,7 @@ type Room struct {
 // state is the persistent state of a Room. Its keys are stored, so a renamed field keeps its old key in a tag.
 type state struct {
 	Game         []byte        // the game's state; empty: it has none yet
-	NoticeAt     int64         // see logEntry
+	StandingAt   int64         `msgpack:"notice_at"` // see logEntry
 	Lag          time.Duration // followers: their clock minus the lead room's, when its last game.Standing arrived
 	TotalMembers int           `msgpack:"audience"` // followers: the members of the whole room
 	SentMembers  int           `msgpack:"told"`     // the number of members that the last log entry or report had; -1: it may be lost

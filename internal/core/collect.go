@@ -18,7 +18,7 @@ import (
 // stops the counting in all partitions of this node, and sends the node's totals to the room. It first waits until all members here have
 // received the state that the room has published to them, and until everything that was counted is replicated.
 func (l localNode) startTallyCollection(m *tally.Collect) {
-	c := &tallyCollection{Core: l.Core, Attempt: m.Attempt, lastNotice: m.Notice, deadline: time.Now().Add(maxCollectTime)}
+	c := &tallyCollection{Core: l.Core, Attempt: m.Attempt, lastStanding: m.Standing, deadline: time.Now().Add(maxCollectTime)}
 	l.collections.Store(c.identity(), c.Number)
 	if c.IsFinal() {
 		l.gate.SetCutOff(time.Now(), c.Topic, c.Key(), c.Number, m.CutOff)
@@ -31,12 +31,12 @@ func (l localNode) startTallyCollection(m *tally.Collect) {
 type tallyCollection struct {
 	*Core
 	tally.Attempt
-	lastNotice  uint64
-	deadline    time.Time
-	table       *shard.Table
-	flush       *replica.Flush       // nil: it has not begun
-	uncommitted []replica.Checkpoint // the states behind the sum that a crash could still undo
-	unbuilt     map[uint16]bool      // partitions that were still being built at the beginning; the sum does not contain them
+	lastStanding uint64
+	deadline     time.Time
+	table        *shard.Table
+	flush        *replica.Flush       // nil: it has not begun
+	uncommitted  []replica.Checkpoint // the states behind the sum that a crash could still undo
+	unbuilt      map[uint16]bool      // partitions that were still being built at the beginning; the sum does not contain them
 }
 
 const (
@@ -83,11 +83,11 @@ func (c *tallyCollection) closeRoundOnceMembersNotified() {
 		return
 	}
 
-	var lacksNotice atomic.Bool
+	var lacksStanding atomic.Bool
 	var once sync.Once
 	c.Workers.EachUnlessStuck(func(w *shard.Worker) {
-		if !w.Local.(*workerState).player.HaveMembersReceivedNotice(c.Topic, c.Room, c.lastNotice) {
-			lacksNotice.Store(true)
+		if !w.Local.(*workerState).player.HaveMembersReceivedStanding(c.Topic, c.Room, c.lastStanding) {
+			lacksStanding.Store(true)
 		}
 	}, func(blocked []*shard.Worker) {
 		if c.anyHasTallyOrMembers(blocked) {
@@ -96,7 +96,7 @@ func (c *tallyCollection) closeRoundOnceMembersNotified() {
 		once.Do(func() {
 			switch {
 			case c.endIfObsolete():
-			case lacksNotice.Load():
+			case lacksStanding.Load():
 				sched.AfterFunc(collectInterval, c.closeRoundOnceMembersNotified)
 			case c.IsQuery():
 				sched.AfterFunc(0, (&nodeQuery{tallyCollection: c}).start)

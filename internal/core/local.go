@@ -136,8 +136,8 @@ func (l localNode) HandleForNode(from envelope.NodeID, e *envelope.Envelope) {
 		envelope.Open(e, func(m *healthProbe) { l.handleHealthProbe(from, m) })
 	case envelope.HealthReply:
 		envelope.Open(e, func(m *healthReply) { l.peerHealth.handleReply(from, m) })
-	case envelope.Notice:
-		envelope.Open(e, l.deliverNoticeToMembers)
+	case envelope.Standing:
+		envelope.Open(e, l.deliverStandingToMembers)
 	case envelope.Probe:
 		envelope.Open(e, l.queueProbe)
 	case envelope.LossProbe:
@@ -172,7 +172,7 @@ func (l localNode) HandleRefused(from envelope.NodeID, e *envelope.Envelope, rea
 				}
 			})
 		}
-	case envelope.RollCall, envelope.Notice:
+	case envelope.RollCall, envelope.Standing:
 		if errors.Is(reason, shard.ErrBusy) { // after other errors, the room resends it on the next link
 			l.notifyRoomOfFailedRelaySend(*e)
 		}
@@ -217,8 +217,8 @@ func (l localNode) sendRefusalToCaller(from envelope.NodeID, e *envelope.Envelop
 	_ = l.Router.ToNode(from, &refusal) // if this fails, the gateway is gone, and the client's socket with it
 }
 
-// deliverNoticeToMembers delivers a room's published state (game.Standing) to the members on this node that do not have it yet.
-func (l localNode) deliverNoticeToMembers(m *membership.Notice) {
+// deliverStandingToMembers delivers a room's published state (game.Standing) to the members on this node that do not have it yet.
+func (l localNode) deliverStandingToMembers(m *membership.Standing) {
 	standing := l.Players.Standings.Intern(time.Now(), m)
 	l.Workers.Each(func(w *shard.Worker) {
 		w.Local.(*workerState).player.Notify(w, m.Topic, standing)

@@ -31,7 +31,7 @@ func (q *nodeQuery) start() {
 		q.mu.Lock()
 		q.running++
 		q.mu.Unlock()
-		q.step(w, players.StartQuery(q.Attempt, q.lastNotice))
+		q.step(w, players.StartQuery(q.Attempt, q.lastStanding))
 	}, func(blocked []*shard.Worker) {
 		if !q.anyHasTallyOrMembers(blocked) {
 			once.Do(func() { q.finish(part.Tally{}) })

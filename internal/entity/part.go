@@ -41,7 +41,7 @@ type Part struct {
 type Standing struct {
 	part.SharedValue
 	Room   part.Incarnation
-	Number uint64 // see membership.Notice
+	Number uint64 // see membership.Standing
 	Digest uint64 // the membership.Digest of the payload
 }
 

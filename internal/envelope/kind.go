@@ -47,7 +47,7 @@ const (
 	Dropped
 	Removed
 	AskMember
-	Notice
+	Standing
 	RemovalSeen
 
 	// Package resend.
@@ -137,7 +137,7 @@ var kinds = [kindCount]struct {
 	Push: {"push", false}, Position: {"position", false}, Skip: {"skip", false}, Attach: {"attach", false},
 	Detach: {"detach", false}, RollCall: {"roll-call", false}, Resend: {"resend", true}, AskAttach: {"ask-attach", true},
 	Resume: {"resume", true}, Leave: {"leave", true}, Dropped: {"dropped", true},
-	Removed: {"removed", true}, AskMember: {"ask-member", true}, Notice: {"notice", false},
+	Removed: {"removed", true}, AskMember: {"ask-member", true}, Standing: {"notice", false},
 	Reopen: {"reopen", false}, Collect: {"collect", false},
 	Tallied: {"tallied", true}, Closed: {"closed", false},
 	Watch: {"watch", true}, WatchWorker: {"watch-worker", false}, Down: {"down", true},

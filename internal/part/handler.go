@@ -19,7 +19,7 @@ const (
 	OnResult // the result of a task or call
 	OnTimer
 	OnTick
-	OnNotice
+	OnStandingReceived
 	OnTally
 	OnStoppage
 	OnDown
@@ -43,7 +43,7 @@ const (
 
 var handlerKindNames = [HandlerKinds]string{
 	OnCall: "call", OnDeliver: "deliver", OnDelivered: "delivered", OnResult: "result", OnTimer: "timer", OnTick: "tick",
-	OnNotice: "notice", OnTally: "tally", OnStoppage: "stoppage", OnDown: "down", OnSession: "session", OnConnection: "connection",
+	OnStandingReceived: "notice", OnTally: "tally", OnStoppage: "stoppage", OnDown: "down", OnSession: "session", OnConnection: "connection",
 	OnCreate: "create", OnLeave: "leave", OnClose: "close", OnUpgrade: "upgrade", OnView: "view", OnReplay: "replay",
 	OnStanding: "standing", OnPushes: "pushes", OnQuery: "query", OnRestore: "restore", OnStatus: "status", OnTask: "task",
 }

@@ -49,8 +49,8 @@ func (NoHooks) Session(*Context, bool) {}
 // Joined does nothing.
 func (NoHooks) Joined(*Context, Payload) {}
 
-// Notice does nothing.
-func (NoHooks) Notice(*Context) {}
+// StandingReceived does nothing.
+func (NoHooks) StandingReceived(*Context) {}
 
 // DerivePushes does nothing.
 func (NoHooks) DerivePushes(*Context, *SharedValue) {}

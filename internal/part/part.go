@@ -46,8 +46,8 @@ type Player interface {
 	Session(c *Context, isOnline bool)
 	// Joined sees the room's reply to the client's join. With Capabilities.AmendsView it may reply in the room's place.
 	Joined(c *Context, view Payload)
-	// Notice runs when the player has received the state that the topic's room publishes; see Membership.Standing.
-	Notice(c *Context)
+	// StandingReceived runs when the player has received the state that the topic's room publishes; see Membership.Standing.
+	StandingReceived(c *Context)
 
 	// The methods below must not change the state.
 

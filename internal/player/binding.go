@@ -42,7 +42,7 @@ func (p *Entity) bindToRoom(w *shard.Worker, pt *entity.Part, room part.Incarnat
 
 // awaitsLastMessage reports whether pt is due to be closed because its room has closed, while a Deliver message from that room may still be
 // on its way to the player.
-func (p *Entity) awaitsLastMessage(pt *entity.Part, reply *membership.Notice) bool {
+func (p *Entity) awaitsLastMessage(pt *entity.Part, reply *membership.Standing) bool {
 	isRoomGone := reply.Room == 0 || pt.Incarnation != 0 && pt.Incarnation != reply.Room
 	return reply.IsDelivering && isRoomGone && p.mayHaveOutlivedRoom(pt)
 }

@@ -160,7 +160,7 @@ func (p *Entity) deleteHistory(w *shard.Worker) {
 	for _, pt := range p.parts {
 		p.setBindingStored(pt, false)
 	}
-	p.unsubscribeFromAllNotices()
+	p.unsubscribeFromAllStandings()
 	change.Delete(state.LoggedInSection)
 	p.hasLoggedIn = false
 	p.contributions = nil

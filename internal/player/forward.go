@@ -184,17 +184,17 @@ func (p *Entity) handleRoomAnswer(w *shard.Worker, o openCall, a part.Answer, is
 	case pt == nil:
 	case o.forwarded.blockedCall != nil:
 		if a.Code == protocol.CodeOK {
-			var notice membership.Notice
-			if envelope.Unmarshal(a.Payload, &notice) != nil {
+			var standing membership.Standing
+			if envelope.Unmarshal(a.Payload, &standing) != nil {
 				a = entity.HandlerFailed
 				break
 			}
-			if p.awaitsLastMessage(pt, &notice) || !p.bindToRoom(w, pt, notice.Room) {
+			if p.awaitsLastMessage(pt, &standing) || !p.bindToRoom(w, pt, standing.Room) {
 				a = stillEnding
 				break
 			}
 			if pt.HasStanding {
-				p.adoptStanding(w, pt, p.standingOfReply(w, &notice))
+				p.adoptStanding(w, pt, p.standingOfReply(w, &standing))
 			}
 			// The room may have been too busy for the requests of earlier calls. This reply serves them too, and they must run first.
 			p.runCallsParkedWith(w, o.forwarded, p.session.openCalls[:p.session.openCallIndex(o.ref)+1])

@@ -161,7 +161,7 @@ func (p *probe) Timer(c *part.Context, name string) {
 	c.Push("rang", nil)
 }
 
-func (p *probe) Notice(c *part.Context) {
+func (p *probe) StandingReceived(c *part.Context) {
 	p.done(c)
 	c.Push("news", nil)
 }

@@ -109,7 +109,7 @@ func (h host) Deleted(_ *shard.Worker, pt *entity.Part) {
 	h.player.session.markViewDirty(pt.Topic)
 	h.player.setBindingStored(pt, h.player.session.isMemberOf(pt.Topic))
 	if p := h.player; !p.session.isMemberOf(pt.Topic) && p.local.topics[pt.Topic] != nil {
-		p.unsubscribeFromNotices(pt.Topic)
+		p.unsubscribeFromStandings(pt.Topic)
 	}
 }
 

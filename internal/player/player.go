@@ -43,8 +43,8 @@ type Deps struct {
 type Local struct {
 	entity.Local
 
-	notices     []*pendingNotice // oldest first
-	isNotifying bool             // the next batch of them is in the mailbox
+	standings   []*pendingStanding // oldest first
+	isNotifying bool               // the next batch of them is in the mailbox
 
 	Tallies       *tally.Set
 	sessionTopics []string // see notifyPartsOfSession; nil: not known yet
@@ -137,8 +137,8 @@ func (p *Entity) Handle(w *shard.Worker, e *envelope.Envelope) {
 	if p.IsFromFormerOwner(e) {
 		return
 	}
-	if len(p.local.notices) > 0 {
-		p.local.deliverPendingNotices(w, p)
+	if len(p.local.standings) > 0 {
+		p.local.deliverPendingStandings(w, p)
 	}
 	if p.HasOverdueTimers() {
 		p.Wake(w)
@@ -325,7 +325,7 @@ func (p *Entity) CanEvict(w *shard.Worker) bool {
 		return !p.local.Tallies.IsOver(w.Now(), total.topic, total.round, w.IdleFor())
 	}
 	switch {
-	case p.hasSessionOrWork() || p.NeedsMemoryForTimers(w.Now()) || slices.ContainsFunc(p.parts, p.getsNotices):
+	case p.hasSessionOrWork() || p.NeedsMemoryForTimers(w.Now()) || slices.ContainsFunc(p.parts, p.getsStandings):
 		return false
 	case p.hasLastingState():
 		return !slices.ContainsFunc(p.contributions, isStillCounted) && p.Outbox.IsStored()
@@ -355,7 +355,7 @@ func (p *Entity) OnEvicted(w *shard.Worker) {
 
 	delete(p.local.unreplicated, p)
 	p.Evict(w, p.hasLastingState())
-	p.unsubscribeFromAllNotices()
+	p.unsubscribeFromAllStandings()
 }
 
 // hasSessionOrWork reports whether the player has a session, or something still has to happen for the player.

@@ -51,12 +51,12 @@ func (r *QueryRun) Step(w *shard.Worker) (isDone bool) {
 }
 
 func (r *QueryRun) read(w *shard.Worker, p *Entity) {
-	p.local.deliverPendingNotices(w, p)
+	p.local.deliverPendingStandings(w, p)
 	pt := p.findPart(r.attempt.Topic)
-	if pt == nil || !p.getsNotices(pt) || pt.Incarnation != r.attempt.Room {
+	if pt == nil || !p.getsStandings(pt) || pt.Incarnation != r.attempt.Room {
 		return
 	}
-	r.isStale = r.isStale || p.isMissingNotice(pt.Topic, pt.Incarnation, r.standing)
+	r.isStale = r.isStale || p.isMissingStanding(pt.Topic, pt.Incarnation, r.standing)
 
 	before := r.result
 	p.beginMessage()

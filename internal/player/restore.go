@@ -32,7 +32,7 @@ func (p *Entity) Restore(w *shard.Worker, sections state.Sections) {
 	for name, b := range sched.Range(sections) {
 		if key, ok := strings.CutPrefix(name, state.TallyPrefix); ok {
 			p.restoreTallyContribution(now, key, b)
-		} else if strings.HasPrefix(name, state.SeenNoticePrefix) {
+		} else if strings.HasPrefix(name, state.SeenStandingPrefix) {
 			p.local.Change.Delete(name)
 		}
 	}
@@ -188,7 +188,7 @@ func (p *Entity) OnTableChanged(w *shard.Worker, alive func(envelope.NodeID) boo
 // OnMoved implements shard.Entity: another entity continues from this one's state, on this node or on a new owner.
 func (p *Entity) OnMoved(w *shard.Worker) {
 	p.Runtime.Moved(w)
-	p.unsubscribeFromAllNotices()
+	p.unsubscribeFromAllStandings()
 	if p.session != nil {
 		p.deps.Metrics.sessions.Add(-1)
 	}

@@ -159,9 +159,9 @@ func (c *roomChecks) handleReply(w *shard.Worker, topic string, a part.Answer) {
 		return
 	}
 
-	var notice membership.Notice
-	if a.Code == protocol.CodeOK && envelope.Unmarshal(a.Payload, &notice) == nil {
-		c.applyNotice(w, pt, &notice)
+	var standing membership.Standing
+	if a.Code == protocol.CodeOK && envelope.Unmarshal(a.Payload, &standing) == nil {
+		c.applyStanding(w, pt, &standing)
 	}
 	if p.mustFetchStanding(pt) {
 		c.retryLater(w.Now())
@@ -174,28 +174,28 @@ func (c *roomChecks) retryLater(now time.Time) {
 	c.retry.SetIfEarlier(now.Add(c.retryDelay))
 }
 
-func (c *roomChecks) applyNotice(w *shard.Worker, pt *entity.Part, notice *membership.Notice) {
+func (c *roomChecks) applyStanding(w *shard.Worker, pt *entity.Part, standing *membership.Standing) {
 	p := c.player
 	switch {
 	case !p.mustFetchStanding(pt):
-	case notice.Room == pt.Incarnation:
-		p.adoptStanding(w, pt, p.standingOfReply(w, notice))
+	case standing.Room == pt.Incarnation:
+		p.adoptStanding(w, pt, p.standingOfReply(w, standing))
 	case !pt.EndsWithRoom: // its room has closed, and it must not follow a new one that the player has never joined
 		p.bindToRoom(w, pt, 0)
 		return
 	}
 
 	pt.CheckedAt = w.Now().UnixNano()
-	if p.awaitsLastMessage(pt, notice) {
+	if p.awaitsLastMessage(pt, standing) {
 		c.retryLater(w.Now())
 		return
 	}
 
 	closesUnbound := c.running == limitPass || c.running == sweepPass && p.session == nil
-	if notice.Room == 0 && closesUnbound && pt.EndsWithRoom {
+	if standing.Room == 0 && closesUnbound && pt.EndsWithRoom {
 		p.endPart(w, pt)
 	}
-	p.bindToRoom(w, pt, notice.Room)
+	p.bindToRoom(w, pt, standing.Room)
 }
 
 // HasPartThatEnds reports whether a stored player has game state (a part) that must be deleted when its room closes.

@@ -386,7 +386,7 @@ func (p *Entity) endSession(w *shard.Worker, reason part.DownReason) {
 	}
 
 	for _, topic := range topics {
-		p.unsubscribeFromNotices(topic)
+		p.unsubscribeFromStandings(topic)
 		p.rememberLeftTopic(w.Now(), topic)
 	}
 	for _, topic := range topics {

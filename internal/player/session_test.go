@@ -658,7 +658,7 @@ func TestMembership_EndedByRoom(t *testing.T) {
 		}
 
 		r.entity(func(_ *shard.Worker, p *Entity) {
-			if len(p.session.topics) != 0 || len(r.local.MembersMissingNotice("probe:a", 0, 0)) != 0 {
+			if len(p.session.topics) != 0 || len(r.local.MembersMissingStanding("probe:a", 0, 0)) != 0 {
 				t.Error("ann is still a member after Removed")
 			}
 		})
@@ -742,25 +742,25 @@ func TestPartCall_Reply(t *testing.T) {
 	})
 }
 
-func TestNotice_DeliveredOnce(t *testing.T) {
+func TestStanding_DeliveredOnce(t *testing.T) {
 	run(t, func(t *testing.T, r *rig) {
 		w := r.hello(1, "")
-		notice := func(seq uint64) {
-			r.entity(func(w *shard.Worker, p *Entity) { p.HandleNotice(w, "probe:a", &entity.Standing{Number: seq}) })
+		standing := func(seq uint64) {
+			r.entity(func(w *shard.Worker, p *Entity) { p.HandleStanding(w, "probe:a", &entity.Standing{Number: seq}) })
 		}
-		notice(1)
+		standing(1)
 		r.send(1, frames{}.call(1, "probe:a", "get", nil))
-		notice(1) // not a member
+		standing(1) // not a member
 		r.send(1, frames{}.call(2, "probe:a", "pass", nil))
 		r.Post(envelope.Envelope{Kind: envelope.Reply, Ref: 2, Flags: envelope.FlagClient | envelope.FlagJoined, Session: w.Session,
 			FromTopic: "probe:a", Event: "ok"})
 		r.conn(1)
 
 		for _, seq := range []uint64{5, 4, 5, 6, 5} {
-			notice(seq)
+			standing(seq)
 		}
 		if h := r.conn(1); len(h.pushes) != 2 {
-			t.Fatalf("received notices = %d, want 2 (numbers 5 and 6)", len(h.pushes))
+			t.Fatalf("received standings = %d, want 2 (numbers 5 and 6)", len(h.pushes))
 		}
 	})
 }

@@ -29,7 +29,7 @@ type StandingCache struct {
 
 type cachedStanding struct {
 	*entity.Standing
-	ownerTerm uint64 // see membership.Notice
+	ownerTerm uint64 // see membership.Standing
 	usedAt    time.Time
 }
 
@@ -38,7 +38,7 @@ type cachedStanding struct {
 const standingTTL = 5 * time.Minute
 
 // Intern returns the room's published state in m, as a value that the players of this node share. It does not retain m.
-func (c *StandingCache) Intern(now time.Time, m *membership.Notice) *entity.Standing {
+func (c *StandingCache) Intern(now time.Time, m *membership.Standing) *entity.Standing {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if c.byTopic == nil {
@@ -86,34 +86,34 @@ func (f *forwardedCall) offerCached(standing *entity.Standing) {
 }
 
 // standingOfReply returns the standing in a room's reply. It returns nil if the reply omits the payload and this node no longer has it.
-func (p *Entity) standingOfReply(w *shard.Worker, notice *membership.Notice) *entity.Standing {
-	if notice.CachedAs == 0 {
-		return p.deps.Standings.Intern(w.Now(), notice)
+func (p *Entity) standingOfReply(w *shard.Worker, standing *membership.Standing) *entity.Standing {
+	if standing.CachedAs == 0 {
+		return p.deps.Standings.Intern(w.Now(), standing)
 	}
 
-	cached := p.deps.Standings.latest(notice.Topic)
+	cached := p.deps.Standings.latest(standing.Topic)
 	for i := 0; p.session != nil && i < len(p.session.openCalls); i++ {
-		if call := p.session.openCalls[i].forwarded; call != nil && call.Offset == notice.CachedAs {
+		if call := p.session.openCalls[i].forwarded; call != nil && call.Offset == standing.CachedAs {
 			cached = call.cached
 		}
 	}
-	if cached == nil || cached.Digest != notice.CachedAs {
+	if cached == nil || cached.Digest != standing.CachedAs {
 		return nil
 	}
 
-	notice.Payload = cached.Payload
-	return p.deps.Standings.Intern(w.Now(), notice)
+	standing.Payload = cached.Payload
+	return p.deps.Standings.Intern(w.Now(), standing)
 }
 
-// HandleNotice passes the state that a topic's room has published to the game's per-player code for that topic.
-func (p *Entity) HandleNotice(w *shard.Worker, topic string, standing *entity.Standing) {
-	if !p.isMissingNotice(topic, standing.Room, standing.Number) {
+// HandleStanding passes the state that a topic's room has published to the game's per-player code for that topic.
+func (p *Entity) HandleStanding(w *shard.Worker, topic string, standing *entity.Standing) {
+	if !p.isMissingStanding(topic, standing.Room, standing.Number) {
 		return
 	}
 
 	pt := p.findPart(topic)
-	if !p.getsNotices(pt) {
-		p.unsubscribeFromNotices(topic)
+	if !p.getsStandings(pt) {
+		p.unsubscribeFromStandings(topic)
 		return
 	}
 	p.beginMessage()
@@ -123,7 +123,7 @@ func (p *Entity) HandleNotice(w *shard.Worker, topic string, standing *entity.St
 
 func (p *Entity) adoptStanding(w *shard.Worker, pt *entity.Part, standing *entity.Standing) {
 	if setStandingUnlessOlder(pt, standing) {
-		p.Invoke(w, pt, part.Handler{Kind: part.OnNotice}, func(c *part.Context) { pt.Player.Notice(c) })
+		p.Invoke(w, pt, part.Handler{Kind: part.OnStandingReceived}, func(c *part.Context) { pt.Player.StandingReceived(c) })
 	}
 }
 
@@ -138,9 +138,9 @@ func setStandingUnlessOlder(pt *entity.Part, standing *entity.Standing) bool {
 	return true
 }
 
-// getsNotices reports whether pt should receive the state that its room publishes. After the player has left the room, pt needs a timer,
+// getsStandings reports whether pt should receive the state that its room publishes. After the player has left the room, pt needs a timer,
 // such as its expiry: only then does it stay in memory, and get restored after a restart.
-func (p *Entity) getsNotices(pt *entity.Part) bool {
+func (p *Entity) getsStandings(pt *entity.Part) bool {
 	return p.session.isMemberOf(pt.Topic) || pt.Caps.FollowsRoom && p.Timers.InScope(pt.Scope())
 }
 
@@ -161,8 +161,8 @@ func IsNeededByRoom(s state.Sections, games map[string]*part.Game) (isNeeded boo
 // followers ask for it.
 func (p *Entity) restoreStandings(w *shard.Worker) {
 	for _, pt := range slices.Clone(p.parts) {
-		if p.getsNotices(pt) {
-			p.subscribeToNotices(pt.Topic)
+		if p.getsStandings(pt) {
+			p.subscribeToStandings(pt.Topic)
 			p.adoptStanding(w, pt, p.deps.Standings.confirmed(pt.Topic, p.deps.Replica.Router.Table().OwnerTerm))
 		}
 	}
@@ -179,7 +179,7 @@ const fetchJitter = time.Second
 // mustFetchStanding reports whether pt follows a room that the player has left, and has no standing.
 func (p *Entity) mustFetchStanding(pt *entity.Part) bool {
 	isMissing := pt.HasStanding && pt.Standing == nil && pt.Incarnation != 0
-	return isMissing && !p.session.isMemberOf(pt.Topic) && p.getsNotices(pt)
+	return isMissing && !p.session.isMemberOf(pt.Topic) && p.getsStandings(pt)
 }
 
 // unwrapJoinReply decodes a membership.JoinReply. It passes the room's published state to the game's per-player code, and returns the view
@@ -188,7 +188,7 @@ func (p *Entity) unwrapJoinReply(w *shard.Worker, topic string, payload part.Pay
 	var reply membership.JoinReply
 	pt := p.findPart(topic)
 	if envelope.Unmarshal(payload, &reply) == nil && pt != nil {
-		setStandingUnlessOlder(pt, p.standingOfReply(w, &reply.Notice))
+		setStandingUnlessOlder(pt, p.standingOfReply(w, &reply.Standing))
 		if !p.session.isMemberOf(topic) { // a new member gets the view, and needs no derived pushes
 			pt.PushedStanding = pt.Standing
 		}

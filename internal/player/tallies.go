@@ -207,11 +207,11 @@ func (l *Local) UncommittedTallies(topic string) (pending []replica.Checkpoint) 
 	return pending
 }
 
-// HaveMembersReceivedNotice reports whether all of this worker's members of a topic have the state that the room publishes to its players
+// HaveMembersReceivedStanding reports whether all of this worker's members of a topic have the state that the room publishes to its players
 // (game.Standing), in the version with this number or a later one.
-func (l *Local) HaveMembersReceivedNotice(topic string, room part.Incarnation, number uint64) bool {
+func (l *Local) HaveMembersReceivedStanding(topic string, room part.Incarnation, number uint64) bool {
 	for p := range sched.Range(l.topics[topic]) {
-		if p.isMissingNotice(topic, room, number) {
+		if p.isMissingStanding(topic, room, number) {
 			return false
 		}
 	}
@@ -225,18 +225,18 @@ func (l *Local) HasMemberOf(topic string) bool {
 	return l.topics[topic] != nil
 }
 
-// MembersMissingNotice returns the keys of this worker's members of a topic that have per-player game state there, and are missing the
+// MembersMissingStanding returns the keys of this worker's members of a topic that have per-player game state there, and are missing the
 // version with this number of the room's published state (game.Standing). If the number is 0, it returns all members with per-player state.
-func (l *Local) MembersMissingNotice(topic string, room part.Incarnation, number uint64) (keys []string) {
+func (l *Local) MembersMissingStanding(topic string, room part.Incarnation, number uint64) (keys []string) {
 	for p := range sched.Range(l.topics[topic]) {
-		if number == 0 || p.isMissingNotice(topic, room, number) {
+		if number == 0 || p.isMissingStanding(topic, room, number) {
 			keys = append(keys, p.Key)
 		}
 	}
 	return keys
 }
 
-func (p *Entity) isMissingNotice(topic string, room part.Incarnation, number uint64) bool {
+func (p *Entity) isMissingStanding(topic string, room part.Incarnation, number uint64) bool {
 	pt := p.findPart(topic)
 	isExpected := pt != nil && number != 0 && pt.Incarnation == room
 	return isExpected && (pt.Standing == nil || pt.Standing.Number < number)

@@ -63,7 +63,7 @@ func (p *Entity) addMembership(w *shard.Worker, topic string) {
 
 	p.session.topics = append(p.session.topics, topic)
 	p.dirty |= dirtySession | dirtyState
-	p.subscribeToNotices(topic)
+	p.subscribeToStandings(topic)
 	p.storeBinding(p.findPart(topic))
 }
 
@@ -82,9 +82,9 @@ func (p *Entity) setSpectator(topic string, isSpectator bool) {
 	p.dirty |= dirtySession | dirtyState
 }
 
-// subscribeToNotices adds the player to the worker's list of members of a topic. The game's per-player code then receives each update of
+// subscribeToStandings adds the player to the worker's list of members of a topic. The game's per-player code then receives each update of
 // the state that the room publishes (game.Standing).
-func (p *Entity) subscribeToNotices(topic string) {
+func (p *Entity) subscribeToStandings(topic string) {
 	if p.findPart(topic) == nil {
 		return
 	}
@@ -104,12 +104,12 @@ func (p *Entity) removeMembership(now time.Time, topic string) {
 		p.setSpectator(topic, false)
 		p.session.topics = slices.Delete(p.session.topics, i, i+1)
 		p.dirty |= dirtySession | dirtyState
-		p.unsubscribeFromNotices(topic)
+		p.unsubscribeFromStandings(topic)
 		p.rememberLeftTopic(now, topic)
 	}
 }
 
-func (p *Entity) unsubscribeFromNotices(topic string) {
+func (p *Entity) unsubscribeFromStandings(topic string) {
 	m := p.local.topics[topic]
 	delete(m, p)
 	if len(m) == 0 {
@@ -164,15 +164,15 @@ func (p *Entity) notifyPartOfLeave(w *shard.Worker, topic string) {
 	pt := p.findPart(topic)
 	p.Invoke(w, pt, part.Handler{Kind: part.OnLeave}, func(c *part.Context) { pt.Player.Left(c, p.Name()) })
 	p.storeBinding(pt)
-	if pt != nil && p.getsNotices(pt) {
-		p.subscribeToNotices(topic)
+	if pt != nil && p.getsStandings(pt) {
+		p.subscribeToStandings(topic)
 	}
 }
 
-func (p *Entity) unsubscribeFromAllNotices() {
+func (p *Entity) unsubscribeFromAllStandings() {
 	for _, pt := range p.parts {
 		if p.local.topics[pt.Topic] != nil {
-			p.unsubscribeFromNotices(pt.Topic)
+			p.unsubscribeFromStandings(pt.Topic)
 		}
 	}
 }

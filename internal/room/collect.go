@@ -140,7 +140,7 @@ func (co *collector) ask(w *shard.Worker, request part.TallyRequest) {
 		if cd := co.countdown(request); cd != nil {
 			m.CutOff = cd.CutOffMS()
 		}
-		m.Notice = r.standing.number
+		m.Standing = r.standing.number
 		r.Outbox.ToNode(n, envelope.Pack("", &m))
 	}
 }

@@ -283,8 +283,8 @@ func TestCollect_SuccessorReopensClosedRound(t *testing.T) {
 
 func standingNumbers(list []sent) (numbers []uint64) {
 	for _, s := range list {
-		if s.Kind == envelope.Notice {
-			numbers = append(numbers, envelopetest.As[membership.Notice](&s.Envelope).Number)
+		if s.Kind == envelope.Standing {
+			numbers = append(numbers, envelopetest.As[membership.Standing](&s.Envelope).Number)
 		}
 	}
 	return slices.Compact(numbers)
@@ -373,8 +373,8 @@ func TestStanding_OmittedIfCached(t *testing.T) {
 
 			var reply membership.JoinReply
 			err := envelope.Unmarshal(r.of(envelope.Reply)[0].Payload, &reply)
-			if isOmitted := len(reply.Notice.Payload) == 0; err != nil || isOmitted != (player == "ann") {
-				t.Errorf("%s got %+v (%v), want a payload only if the cached one is outdated", player, reply.Notice, err)
+			if isOmitted := len(reply.Standing.Payload) == 0; err != nil || isOmitted != (player == "ann") {
+				t.Errorf("%s got %+v (%v), want a payload only if the cached one is outdated", player, reply.Standing, err)
 			}
 		}
 	})

@@ -93,7 +93,7 @@ func (r *Entity) HandleUnsent(w *shard.Worker, e *envelope.Envelope) {
 		if l := (relayRetry{name: e.Member(), conn: e.Conn, detachNode: e.Node}); !slices.Contains(r.relayRetries, l) {
 			r.relayRetries = append(r.relayRetries, l)
 		}
-	case envelope.Notice:
+	case envelope.Standing:
 		if l := (relayRetry{isStanding: true}); !slices.Contains(r.relayRetries, l) {
 			r.relayRetries = append(r.relayRetries, l)
 		}

@@ -46,7 +46,7 @@ func (r *rig) leaks() (found []string) {
 	}
 
 	for name, b := range all {
-		isCounter := name == state.RoundsSection || name == state.LastNoticeSection || name == state.OffsetSection
+		isCounter := name == state.RoundsSection || name == state.LastStandingSection || name == state.OffsetSection
 		if _, ok := kept[name]; !ok && len(b) > 0 && !isCounter {
 			found = append(found, "missing: "+name)
 		}

@@ -29,7 +29,7 @@ func (s *standingPublisher) isEnabled() bool {
 // counters (part.Context.Collect), so the totals include what the players' handlers added in response to this state.
 func (s *standingPublisher) publish(w *shard.Worker, payload part.Payload) {
 	s.advance(w)
-	s.sendToAllNodes(s.notice(payload))
+	s.sendToAllNodes(s.message(payload))
 }
 
 // advance takes the next version number from the clock. A plain counter would not do: a power cut may have rolled the room back, while
@@ -52,8 +52,8 @@ func (s *standingPublisher) resend(w *shard.Worker) {
 	if s.number == 0 {
 		return
 	}
-	if notice, ok := s.current(w); ok {
-		s.sendToAllNodes(notice)
+	if standing, ok := s.current(w); ok {
+		s.sendToAllNodes(standing)
 	}
 }
 
@@ -67,23 +67,23 @@ func (s *standingPublisher) republish(w *shard.Worker) {
 }
 
 // current asks the game for the state to publish. It must not run while the effects of another handler are being applied.
-func (s *standingPublisher) current(w *shard.Worker) (notice membership.Notice, ok bool) {
+func (s *standingPublisher) current(w *shard.Worker) (standing membership.Standing, ok bool) {
 	r := s.room
-	ok = r.RunReadOnly(w, r.game, part.OnStanding, func(c *part.Context) { notice = s.notice(r.game.Room.Standing(c)) })
-	return notice, ok
+	ok = r.RunReadOnly(w, r.game, part.OnStanding, func(c *part.Context) { standing = s.message(r.game.Room.Standing(c)) })
+	return standing, ok
 }
 
-func (s *standingPublisher) notice(payload part.Payload) membership.Notice {
+func (s *standingPublisher) message(payload part.Payload) membership.Standing {
 	r := s.room
 	term := r.deps.Replica.Router.Table().OwnerTerm
-	return membership.Notice{Topic: r.topic, Room: r.incarnation.current, Number: s.number, OwnerTerm: term, Payload: payload}
+	return membership.Standing{Topic: r.topic, Room: r.incarnation.current, Number: s.number, OwnerTerm: term, Payload: payload}
 }
 
 // sendToAllNodes sends the published state to every node, even to those without members: former members need it too, and the room does not
 // know where they are.
-func (s *standingPublisher) sendToAllNodes(notice membership.Notice) {
-	e := envelope.Pack("", &notice)
-	e.Topic = notice.Topic // for HandleUnsent
+func (s *standingPublisher) sendToAllNodes(standing membership.Standing) {
+	e := envelope.Pack("", &standing)
+	e.Topic = standing.Topic // for HandleUnsent
 	for _, node := range s.room.deps.Replica.Router.Table().Nodes {
 		s.room.Outbox.ToNode(node, e)
 	}
@@ -91,37 +91,37 @@ func (s *standingPublisher) sendToAllNodes(notice membership.Notice) {
 
 // reply returns the reply to part.StandingEvent. If the room publishes no state, the reply only identifies the room's incarnation.
 func (s *standingPublisher) reply(w *shard.Worker, request *envelope.Envelope) part.Answer {
-	notice, ok := s.notice(nil), true
+	standing, ok := s.message(nil), true
 	if s.isEnabled() {
-		notice, ok = s.current(w)
+		standing, ok = s.current(w)
 	}
 	if !ok {
 		return entity.HandlerFailed
 	}
-	notice.OmitIfCached(request)
-	notice.IsDelivering = s.room.IsDeliveringTo(request.From)
-	return part.Answer{Set: true, Code: protocol.CodeOK, Payload: envelope.Marshal(&notice)}
+	standing.OmitIfCached(request)
+	standing.IsDelivering = s.room.IsDeliveringTo(request.From)
+	return part.Answer{Set: true, Code: protocol.CodeOK, Payload: envelope.Marshal(&standing)}
 }
 
 // attachToJoinReply adds the published state to the reply to a join: it wraps that state and the reply's payload, the room's view, in a
 // membership.JoinReply. It returns the envelope flag that announces this format, or 0 if the game failed to compute the state.
 func (s *standingPublisher) attachToJoinReply(w *shard.Worker, join *envelope.Envelope, answer *part.Answer) envelope.Flags {
-	notice, ok := s.current(w)
+	standing, ok := s.current(w)
 	if !ok {
 		return 0
 	}
-	notice.OmitIfCached(join)
-	answer.Payload = envelope.Marshal(&membership.JoinReply{View: answer.Payload, Notice: notice})
+	standing.OmitIfCached(join)
+	answer.Payload = envelope.Marshal(&membership.JoinReply{View: answer.Payload, Standing: standing})
 	return envelope.FlagStanding
 }
 
 func (s *standingPublisher) load(sections state.Sections) {
 	if s.isEnabled() {
-		c := protocol.NewCursor(sections[state.LastNoticeSection])
+		c := protocol.NewCursor(sections[state.LastStandingSection])
 		s.number, _ = c.Uint()
 	}
 	for name := range sched.Range(sections) {
-		if strings.HasPrefix(name, state.NoticePrefix) {
+		if strings.HasPrefix(name, state.StandingPrefix) {
 			s.room.local.Change.Delete(name)
 		}
 	}

@@ -179,7 +179,7 @@ func (r *Entity) putDirtySections(c *state.Change, d dirtyFlags) {
 
 	if d&dirtyStanding != 0 {
 		r.local.Scratch = protocol.AppendUint(r.local.Scratch[:0], r.standing.number)
-		c.Put(state.LastNoticeSection, r.local.Scratch)
+		c.Put(state.LastStandingSection, r.local.Scratch)
 	}
 }
 
@@ -237,8 +237,8 @@ func IsActive(s state.Sections) bool {
 	hasRounds := s[state.RoundsSection] != nil && envelope.Unmarshal(s[state.RoundsSection], &stored) == nil &&
 		len(stored.Requests)+len(stored.RequestsV2) > 0
 	hasMemberships := s.HasPrefix(state.MemberPrefix) || s.HasPrefix(state.RemovalPrefix)
-	lastNotice := protocol.NewCursor(s[state.LastNoticeSection])
-	standing, _ := lastNotice.Uint()
+	lastStanding := protocol.NewCursor(s[state.LastStandingSection])
+	standing, _ := lastStanding.Uint()
 	isFollowed := standing != 0 && len(s[state.TimersSection]) > 0
 	return hasRounds || hasStoredCountdowns(s[state.ClockSection]) || hasMemberships || isFollowed
 }

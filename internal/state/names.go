@@ -29,7 +29,7 @@ const (
 	RefsSection          = "k"  // the highest ref, the highest evicted one, and the refs that may be retried
 	ReplyPrefix          = "a/" // + ref: sequence number, fingerprint of the call, and REPLY frame
 	DeferredCallsSection = "w"  // the refs of the calls whose replies are deferred
-	SeenNoticePrefix     = "n/" // written by 0.1, and deleted on restore
+	SeenStandingPrefix   = "n/" // written by 0.1, and deleted on restore
 	TallyPrefix          = "y/" // + topic, NUL, round: the player's contribution
 	AccountSection       = "ac" // the link, the erasure and the ban
 	LoggedInSection      = "li" // present if the player has logged in, other than as a guest, since its last erasure
@@ -45,8 +45,8 @@ const (
 	MemberPrefix           = "m/"  // + player: a member
 	GatewaysSection        = "n"   // the nodes of members' sockets; a member stores an index into this list
 	RemovalPrefix          = "rm/" // + player: an unconfirmed removal
-	NoticePrefix           = "x/"  // written by 0.1, and deleted on restore
-	LastNoticeSection      = "x"   // the version of the state that the room last published to its player parts
+	StandingPrefix         = "x/"  // written by 0.1, and deleted on restore
+	LastStandingSection    = "x"   // the version of the state that the room last published to its player parts
 	RoomIncarnationSection = "i"   // see part.Incarnation
 	RoundsSection          = "c"   // the rounds that are being collected
 	ClockSection           = "ck"  // the play clock

@@ -7,6 +7,6 @@ import (
 )
 
 func TestFormats(t *testing.T) {
-	envelopetest.Golden(t, &Resume{}, &Leave{}, &Dropped{}, &Removed{}, &AskMember{}, &Notice{}, &RemovalSeen{},
+	envelopetest.Golden(t, &Resume{}, &Leave{}, &Dropped{}, &Removed{}, &AskMember{}, &Standing{}, &RemovalSeen{},
 		NewCall("player/ann", "chat:a", &Leave{}))
 }

@@ -113,9 +113,9 @@ type AskMember struct {
 // Kind implements envelope.Message.
 func (*AskMember) Kind() envelope.Kind { return envelope.AskMember }
 
-// Notice carries a room's standing, the read-only state that it publishes to the game's per-player code. It goes to all nodes, or to one
+// Standing carries a room's standing, the read-only state that it publishes to the game's per-player code. It goes to all nodes, or to one
 // player in a reply.
-type Notice struct {
+type Standing struct {
 	Topic     string           `msgpack:"topic"`
 	Number    uint64           `msgpack:"number"` // grows each time the game publishes; 0 if it never has
 	Room      part.Incarnation `msgpack:"room"`
@@ -135,7 +135,7 @@ type Notice struct {
 func Digest(payload []byte) uint64 { return xxhash.Sum64(payload) | 1 }
 
 // OmitIfCached removes the payload from the reply to a call whose sender has it.
-func (n *Notice) OmitIfCached(call *envelope.Envelope) {
+func (n *Standing) OmitIfCached(call *envelope.Envelope) {
 	if call.Offset == Digest(n.Payload) {
 		n.Payload = nil
 		n.CachedAs = call.Offset
@@ -144,9 +144,9 @@ func (n *Notice) OmitIfCached(call *envelope.Envelope) {
 
 // JoinReply is the payload of a successful reply to a client's join, if the Reply has FlagStanding.
 type JoinReply struct {
-	View   []byte `msgpack:"view"`
-	Notice Notice `msgpack:"notice"`
+	View     []byte   `msgpack:"view"`
+	Standing Standing `msgpack:"notice"`
 }
 
 // Kind implements envelope.Message.
-func (*Notice) Kind() envelope.Kind { return envelope.Notice }
+func (*Standing) Kind() envelope.Kind { return envelope.Standing }

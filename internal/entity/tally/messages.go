@@ -7,7 +7,7 @@ import (
 )
 
 // A round is one count over a room's members, such as the answers to a question. To get its totals, the room sends Collect to all nodes. If
-// the replies are not complete in time, it sends Reopen, its current membership.Notice, and Collect again.
+// the replies are not complete in time, it sends Reopen, its current membership.Standing, and Collect again.
 
 // Attempt identifies one attempt of a room to collect a tally from all nodes.
 type Attempt struct {
@@ -30,9 +30,9 @@ func (*Reopen) Kind() envelope.Kind { return envelope.Reopen }
 
 // Collect asks a node for the tally of its players. If the request is final, the node first closes the round.
 type Collect struct {
-	Attempt Attempt `msgpack:"attempt"`
-	Notice  uint64  `msgpack:"notice"`  // the node's members must first have handled this membership.Notice number
-	CutOff  uint64  `msgpack:"cut_off"` // see Gate.SetCutOff; 0 if the sum is only read and the round stays open
+	Attempt  Attempt `msgpack:"attempt"`
+	Standing uint64  `msgpack:"notice"`  // the node's members must first have handled this membership.Standing number
+	CutOff   uint64  `msgpack:"cut_off"` // see Gate.SetCutOff; 0 if the sum is only read and the round stays open
 }
 
 // Kind implements envelope.Message.

@@ -44,7 +44,7 @@ func TestStanding_NoCallOvertakesParkedCall(t *testing.T) {
 			t.Fatalf("replies before the standing = %+v, want none", got)
 		}
 		for _, asked := range r.routed() {
-			r.Post(asked.Reply(part.Answer{Set: true, Code: protocol.CodeOK, Payload: envelope.Marshal(&membership.Notice{})}))
+			r.Post(asked.Reply(part.Answer{Set: true, Code: protocol.CodeOK, Payload: envelope.Marshal(&membership.Standing{})}))
 		}
 		if got := r.conn(1).replies; len(got) != 2 || got[0].Ref != 1 || got[1].Status != protocol.CodeOK {
 			t.Errorf("replies after the standing = %+v, want both in order", got)
@@ -53,7 +53,7 @@ func TestStanding_NoCallOvertakesParkedCall(t *testing.T) {
 }
 
 // The player has moved after her call to join, so her new entity has no player part when the reply arrives.
-func TestNotice_ReachesMemberWhoMovedDuringJoin(t *testing.T) {
+func TestStanding_ReachesMemberWhoMovedDuringJoin(t *testing.T) {
 	run(t, func(t *testing.T, r *rig) {
 		id := r.hello(1, "").Session
 		r.Post(envelope.Envelope{Kind: envelope.Reply, Session: id, FromTopic: "quiz:a", Flags: envelope.FlagJoined, Room: 7, Event: "ok"})
@@ -65,8 +65,8 @@ func TestNotice_ReachesMemberWhoMovedDuringJoin(t *testing.T) {
 	})
 }
 
-// A notice to a large room lets other work pass, but no message to a member overtakes it.
-func TestNotice_BatchedInLargeRoom(t *testing.T) {
+// A standing to a large room lets other work pass, but no message to a member overtakes it.
+func TestStanding_BatchedInLargeRoom(t *testing.T) {
 	run(t, func(t *testing.T, r *rig) {
 		id := r.hello(1, "").Session
 		r.call(1, 1, "quiz:a", "add", nil)
@@ -74,7 +74,7 @@ func TestNotice_BatchedInLargeRoom(t *testing.T) {
 		var member state.Change
 		r.entity(func(_ *shard.Worker, p *Entity) { p.Snapshot(&member) })
 
-		others := 3 * noticeBatchSize.Value()
+		others := 3 * standingBatchSize.Value()
 		for i := range others {
 			if err := r.Workers.Restore(fmt.Sprint("player/", i), member.Sections()); err != nil {
 				t.Fatal(err)
@@ -83,8 +83,8 @@ func TestNotice_BatchedInLargeRoom(t *testing.T) {
 
 		synctest.Wait()
 		want := func(number uint64, deaf int) {
-			if got := len(r.local.MembersMissingNotice("quiz:a", 7, number)); got != deaf {
-				t.Errorf("%d members have not received notice %d, want %d", got, number, deaf)
+			if got := len(r.local.MembersMissingStanding("quiz:a", 7, number)); got != deaf {
+				t.Errorf("%d members have not received standing %d, want %d", got, number, deaf)
 			}
 		}
 
@@ -93,7 +93,7 @@ func TestNotice_BatchedInLargeRoom(t *testing.T) {
 			r.local.Notify(w, "quiz:a", &entity.Standing{Room: 7, Number: 5})
 			p.Handle(w, &envelope.Envelope{Kind: envelope.Gone, Conn: 99})
 			want(5, others)
-			w.Later(func(*shard.Worker) { want(4, others-noticeBatchSize.Value()) })
+			w.Later(func(*shard.Worker) { want(4, others-standingBatchSize.Value()) })
 		})
 
 		synctest.Wait()
@@ -104,14 +104,14 @@ func TestNotice_BatchedInLargeRoom(t *testing.T) {
 // A node that was cut off has an old standing, in which a closed question is still open.
 func TestStandingCache_RestoredPartNeedsConfirmedStanding(t *testing.T) {
 	var cache StandingCache
-	notice := membership.Notice{Topic: "quiz:a", Number: 1, OwnerTerm: 5, Payload: part.EmptyMap}
-	first := cache.Intern(time.Now(), &notice)
+	standing := membership.Standing{Topic: "quiz:a", Number: 1, OwnerTerm: 5, Payload: part.EmptyMap}
+	first := cache.Intern(time.Now(), &standing)
 	if cache.confirmed("quiz:a", 6) != nil {
 		t.Error("a standing of term 5 counts as confirmed in term 6")
 	}
 
-	notice.OwnerTerm = 6
-	if cache.Intern(time.Now(), &notice) != first || cache.confirmed("quiz:a", 6) != first {
+	standing.OwnerTerm = 6
+	if cache.Intern(time.Now(), &standing) != first || cache.confirmed("quiz:a", 6) != first {
 		t.Error("the repeated standing is not shared, or not confirmed")
 	}
 }
@@ -156,7 +156,7 @@ func TestStanding_ParkedCallsKeepOrderIfRoomIsBusy(t *testing.T) {
 		r.send(1, frames(protocol.AppendCall(protocol.AppendCall(nil, 1, "quiz:a", "catch up", nil), 2, "quiz:a", "add", part.EmptyMap)))
 		asked := r.routed()
 		r.Post(asked[0].Reply(part.Failed(protocol.CodeBusy, 0, "the mailbox is full")))
-		r.Post(asked[1].Reply(part.Answer{Set: true, Code: protocol.CodeOK, Payload: envelope.Marshal(&membership.Notice{})}))
+		r.Post(asked[1].Reply(part.Answer{Set: true, Code: protocol.CodeOK, Payload: envelope.Marshal(&membership.Standing{})}))
 		if got := r.conn(1).replies; len(got) != 2 || got[0].Ref != 1 {
 			t.Errorf("replies after the standing = %+v, want both in order", got)
 		}
