@@ -7,9 +7,9 @@ import (
 	"gamed/internal/part"
 )
 
-// Branched lets a game's rooms have millions of members. An id such as "friday..8" then spreads the members over 8 sub-rooms, called
-// branches, in each cluster (the number may be 1 to 64). A client calls "branch" on that topic to find out which topic to join. Only calls
-// to "friday..8" itself may change the room, and its state should stay below 32 KiB. docs/guides/islands.md has the rules.
+// Branched lets a game's rooms have millions of members. An id such as "friday..8" then spreads the members over 8 branches in each cluster
+// (the number may be 1 to 64). A client calls "branch" on that topic to find out which topic to join. Only calls to "friday..8" itself may
+// change the room, and its state should stay below 32 KiB. docs/guides/islands.md has the rules.
 //
 // Members are known only in their own branch, and tables, boards and play timers only on the lead. A handler that uses them elsewhere is
 // rolled back: its caller gets forbidden, and a hook without a caller panics.
@@ -57,18 +57,17 @@ func Mirrored[T any](c *RoomContext) (v T) {
 	return v
 }
 
-// Island is one of the clusters whose players take part in a [Branched] room. A bridge process connects each remote island to the cluster
-// that runs the room; see docs/guides/islands.md.
+// Island is one of the clusters whose players take part in a [Branched] room. A bridge connects each island to the hub; see
+// docs/guides/islands.md.
 type Island struct {
 	Name      string        // the cluster's name
 	Players   int           // number of room members on the island
 	Delay     time.Duration // round-trip time of the last request for the island's share of a tally
-	Seen      time.Time     // time of the last contact from the bridge process that connects the island
+	Seen      time.Time     // time of the last contact from the island's bridge
 	IsCounted bool          // tallies include it; see [Islands.SetCounted]
 }
 
-// IsConnected reports whether the bridge process that connects the island has made contact in the 3 s before now. A healthy bridge does so
-// every second.
+// IsConnected reports whether the island's bridge has made contact in the 3 s before now. A healthy bridge does so every second.
 func (i Island) IsConnected(now time.Time) bool { return part.Island(i).IsConnected(now) }
 
 // Islands is a handle for the clusters whose players take part in a [Branched] room. It is valid only during the handler.
@@ -105,8 +104,8 @@ func (c *RoomContext) ownRoster() part.Roster {
 	return c.raw.Roster
 }
 
-// All returns the room's own cluster, followed by the clusters that a bridge process connects to it. It returns nil in a room without
-// branches. Only the lead knows the other clusters.
+// All returns the room's own cluster, followed by the clusters that a bridge connects to it. It returns nil in a room without branches.
+// Only the lead knows the other clusters.
 func (s Islands) All() []Island {
 	if s.audience == nil {
 		return nil
@@ -114,11 +113,10 @@ func (s Islands) All() []Island {
 	return convertEach(s.audience.Islands(s.ctx.Now()), func(i part.Island) Island { return Island(i) })
 }
 
-// SetCounted leaves the players of an island (one of the clusters that play a show) out of the results that [OnTally] gets, or includes
-// them again in the counts that begin later. It returns false if there is no such island. An island that has merely timed out is included
-// again automatically when it recovers. A reachable island never times out.
+// SetCounted excludes an island from tallies, or includes it again in those that begin later. It returns false if there is no such island.
+// An island that has merely timed out is included again automatically when it recovers. A reachable island never times out.
 //
-// With the name of the room's own cluster, it applies only to the branches (sub-rooms) there whose counts are overdue.
+// With the name of the room's own cluster, it applies only to the branches there whose sums are overdue.
 func (s Islands) SetCounted(island string, isCounted bool) bool {
 	if s.audience == nil || !s.audience.SetIslandCounted(island, isCounted) {
 		return false
@@ -127,16 +125,15 @@ func (s Islands) SetCounted(island string, isCounted bool) bool {
 	return true
 }
 
-// Ask is [Context.Ask] for a player or room in the cluster named island (see [Island]). If that is a remote cluster and it does not reply
-// within 5 s, [OnReply] gets the error unavailable.
+// Ask is [Context.Ask] for a part in the named island. [OnReply] gets unavailable if another island does not reply within 5 s.
 func (s Islands) Ask(island string, to Address, event AnyName, v any) {
 	s.ctx.Ask(to, event, v)
 	effects := s.ctx.raw.Outcome().Effects
 	effects[len(effects)-1].Island = island
 }
 
-// Lag returns how far [Context.Now] is behind the clock that clients see. In a branch (a sub-room of a [Branched] room), Now is set back by
-// the delay with which the room's last published state ([Standing]) arrived there. Elsewhere Lag is 0.
+// Lag returns how far [Context.Now] is behind the clock that clients see. In a branch, Now is set back by the delay with which the last
+// [Standing] arrived there. Elsewhere Lag is 0.
 func (s Islands) Lag() time.Duration {
 	if s.audience == nil {
 		return 0
@@ -153,8 +150,8 @@ func (s Islands) ClockOffset() time.Duration {
 	return s.audience.ClockOffset()
 }
 
-// Prize declares the maximum payout of a room with branches in a given state. A remote cluster (an [Island]) gets the room's state from a
-// bridge process and cannot verify it, so it rejects any state whose prize exceeds the limit in the bridge's token.
+// Prize declares the maximum payout of a room with branches in a given state. An [Island] gets the room's state from a bridge and cannot
+// verify it, so it rejects any state whose prize exceeds the limit in the bridge's token.
 func Prize[S any](f func(S) int64) Handler[S, *RoomContext] {
 	return Handler[S, *RoomContext]{handlerID{kind: "Prize"}, func(l *handlers[S, *RoomContext]) { l.prize = f }}
 }

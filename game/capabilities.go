@@ -9,7 +9,7 @@ import (
 	"gamed/internal/part"
 )
 
-// capabilities tells the runtime which optional features the game's player or room code uses, according to its handlers.
+// capabilities declares to the runtime what a part with these handlers can do.
 func (l *handlers[S, C]) capabilities() part.Capabilities {
 	names := map[string]bool{}
 	for h := range l.declared {

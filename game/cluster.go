@@ -5,7 +5,7 @@ import (
 	"gamed/internal/part"
 )
 
-// Cluster is a handle for querying the cluster that runs the handler. It is valid only during the handler.
+// Cluster is a handle for querying the cluster that runs a part. It is valid only during the handler.
 type Cluster struct{ ctx *Context }
 
 // Cluster returns the handle for the part's cluster.
@@ -15,7 +15,7 @@ func (c *Context) Cluster() Cluster { return Cluster{ctx: c} }
 // players, so a name may then refer to a player who exists only in another cluster.
 func (c Cluster) IsIsland() bool { return c.ctx.raw.Cluster.IsIsland() }
 
-// Locate returns the name of the node that runs the addressed room or player now, or "" during a failover.
+// Locate returns the name of the node that runs a part now, or "" during a failover.
 func (c Cluster) Locate(a Address) string {
 	node, _ := c.ctx.raw.Cluster.Where(part.Address(a))
 	return node

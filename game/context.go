@@ -53,7 +53,7 @@ func contextsOf(c *part.Context) *workerContexts {
 
 func (c *Context) baseContext() *Context { return c }
 
-// requireHandler panics if the game has declared no handler for the result of an action, such as the OnTimer for After.
+// requireHandler panics if the part has no handler for the result of an action.
 func (c *Context) requireHandler(kind, name string) {
 	if h := (handlerID{kind, name}); !c.declared[h] {
 		panic(fmt.Sprintf("game: no handler receives the result: add %v to the part", h))
@@ -66,7 +66,7 @@ func (c *Context) Player() string {
 	return c.player
 }
 
-// From returns the address of the room or player that sent the message. Without a message, as in a timer, it is the zero Address.
+// From returns the part that sent the message. Without a message, as in a timer, it is the zero Address.
 func (c *Context) From() Address {
 	if c.raw.Message == nil {
 		return Address{}
@@ -129,8 +129,8 @@ func (c *Context) Cancel(name string) { c.raw.Cancel(name) }
 // durable too. While the store is down, the call fails with unavailable, and the client retries.
 func (c *Context) Durable() { c.raw.Durable() }
 
-// Close deletes the part (the room, or the player's state for this topic) after this handler, with its timers, tables and memberships. It
-// first waits for all pending [OnDelivered] calls. A room's members get the push "ended" with the reason "closed".
+// Close deletes the part after this handler, with its timers, tables and memberships. It first waits for all pending [OnDelivered] calls. A
+// room's members get the push "ended" with the reason "closed".
 func (c *Context) Close() { c.raw.Close() }
 
 // ExpireAfter closes the part when it has been idle for d; see [Context.Close]. Each call, cast or delivered message resets the idle timer,

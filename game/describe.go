@@ -19,7 +19,7 @@ type AnyEvent interface {
 // Declared implements [AnyEvent].
 func (e Event[T]) Declared() (string, reflect.Type) { return string(e), reflect.TypeFor[T]() }
 
-// describe returns what clients can call in a player or room with these handlers.
+// describe returns what clients can call in a part with these handlers.
 func (l *handlers[S, C]) describe() part.API {
 	api := part.API{Calls: map[string]part.Signature{}, Sync: l.syncType, IsOpen: l.onOther != nil}
 	for event, h := range l.events {

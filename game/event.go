@@ -50,7 +50,7 @@ func (e Event[T]) encodeForClient(v T) Payload {
 	return encodePayload(mustEncoder[T](string(e), codec.Message), &v)
 }
 
-// encodeForPart encodes a payload that game code on the server will read, not a client.
+// encodeForPart encodes a payload that is sent to another part, not to a client.
 func (e Event[T]) encodeForPart(v T) Payload {
 	return encodePayload(mustEncoder[T](string(e), codec.Own), &v)
 }

@@ -10,8 +10,7 @@ import (
 	"gamed/protocol"
 )
 
-// Game describes a game to the server. It needs a name and at least one of its two parts: Player, the code and state that each player has,
-// and Room, the code and state that players share. Pass it to gamed.Main, or to gametest.New.
+// Game describes a game to the server. It needs a name and at least one of the two parts. Pass it to gamed.Main, or to gametest.New.
 //
 // Each part handles one message at a time, but different players and rooms run concurrently. Handlers must therefore not change variables
 // outside their part's state.
@@ -31,9 +30,8 @@ type Game struct {
 	// Room selects the part that all players of a topic share. Create it with [RoomOf], or leave it nil if the game has no rooms.
 	Room func(id string) Room
 
-	// PlayerParts determines what happens to the per-player states (the player parts) of a topic when its room has closed: [EndWithRoom] or
-	// [OutliveRoom]. It is required in a game that has both Player and Room. The player part of the topic without an id, such as "bank:",
-	// always persists: keep results and once-only rewards there.
+	// PlayerParts determines what happens to the player parts of a room that has closed: [EndWithRoom] or [OutliveRoom]. It is required in
+	// a game with both parts. The part of the topic without an id always persists: keep results and once-only rewards there.
 	PlayerParts PartLifetime
 
 	// Guests are the events that guests may send, such as {"join", "press"}. Other events fail with forbidden, so by default guests cannot
@@ -74,8 +72,8 @@ const (
 	OutliveRoom = PartLifetime(part.OutliveRoom)
 )
 
-// AnyTopic is the [Game.HasTopic] that lets clients choose any id. A player gets a new state for each id, and can make up any number of
-// ids. So a new state must not come with anything of value.
+// AnyTopic is the [Game.HasTopic] that lets clients choose any id. A player gets a new part for each id, so a new part must not come with
+// anything of value.
 func AnyTopic(string) bool { return true }
 
 // Room is a kind of room, as returned by the function from [RoomOf]. Only the server calls its methods. To have rooms of several kinds,
@@ -86,8 +84,7 @@ type Room interface{ part.RoomKind }
 // kinds, choose among several such functions by the id.
 type Player interface{ part.PlayerKind }
 
-// Address names a receiver of messages: Address{Topic: t} is the room of a topic, and Address{Player: p, Topic: t} is the game's per-player
-// state (the player part) for that topic.
+// Address names a part: Address{Topic: t} is a room, and Address{Player: p, Topic: t} is a player part.
 type Address struct {
 	Player string // a player's name; "": the address is that of the topic's room
 	Topic  string // "game:id", such as "button:red"; the id may be empty

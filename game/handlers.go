@@ -12,7 +12,7 @@ import (
 	"gamed/protocol/delta"
 )
 
-// Handler is one function of a game's room or of its per-player code, whose state is S. Pass it to [RoomOf] or [PlayerOf].
+// Handler is one function of a part whose state is S. Pass it to [RoomOf] or [PlayerOf].
 type Handler[S any, C AnyContext] struct {
 	id       handlerID
 	register func(*handlers[S, C])
@@ -23,11 +23,11 @@ type handlerID struct{ kind, name string }
 
 func (h handlerID) String() string { return strings.TrimSpace("game." + h.kind + " " + h.name) }
 
-// Rule determines who may send an event. The default is Members for the handlers of [RoomOf], and Anyone for those of [PlayerOf].
+// Rule determines who may send an event. The default is Members in a room, and Anyone in a player part.
 type Rule string
 
 // Anyone admits all players, even if they have not joined. Members admits only those who have joined the topic's room, and admits
-// [Spectators] only to the handlers of [Read]. Both mean the same in [RoomOf] and in [PlayerOf].
+// [Spectators] only to the handlers of [Read]. Both mean the same in a room and in a player part.
 const (
 	Anyone  Rule = "*"
 	Members Rule = "members"
@@ -72,23 +72,21 @@ func OnOther[S any](f func(s *S, c *PlayerContext, event string, in Payload) (Pa
 	return Handler[S, *PlayerContext]{handlerID{kind: "OnOther"}, func(l *handlers[S, *PlayerContext]) { l.onOther = f }}
 }
 
-// OnCreate runs before the first handler of a new room, or of a player's new state for a topic. If that handler fails, the room or state is
-// not created.
+// OnCreate runs before the first handler of a new part. If that handler fails, the part is not created.
 func OnCreate[S any, C AnyContext](f func(*S, C)) Handler[S, C] {
 	return Handler[S, C]{handlerID{kind: "OnCreate"}, func(l *handlers[S, C]) { l.onCreate = f }}
 }
 
-// OnClose runs before Close or ExpireAfter deletes a room, or a player's state for a topic. It may still send messages with Deliver, for
-// example to pay what is owed. If it panics, the deletion is postponed. Each [OnDelivered] of an earlier message runs before it.
+// OnClose runs before Close or ExpireAfter deletes the part. It may Deliver what the part still owes. If it panics, the deletion is
+// postponed. Each [OnDelivered] of an earlier message runs before it.
 //
-// In [PlayerOf], it also runs when a player who has state for the topic is erased, or expires as a guest. Use it to remove the name from
-// your leaderboards.
+// In a player part that has state, it also runs when the player is erased, or expires as a guest. Use it to remove the name from your
+// leaderboards.
 func OnClose[S any, C AnyContext](f func(*S, C)) Handler[S, C] {
 	return Handler[S, C]{handlerID{kind: "OnClose"}, func(l *handlers[S, C]) { l.onClose = f }}
 }
 
-// OnSession runs when the player's session begins and ends. It gets the player's state for the game's topic without an id, such as
-// "friends:".
+// OnSession runs when the player's session begins and ends, in the part of the topic without an id, such as "friends:".
 func OnSession[S any](f func(s *S, c *PlayerContext, isOnline bool)) Handler[S, *PlayerContext] {
 	return Handler[S, *PlayerContext]{handlerID{kind: "OnSession"}, func(l *handlers[S, *PlayerContext]) { l.onSession = f }}
 }
@@ -114,7 +112,7 @@ func View[S, Out any](f func(S, *RoomContext) Out) Handler[S, *RoomContext] {
 	return Handler[S, *RoomContext]{handlerID{kind: "View"}, func(l *handlers[S, *RoomContext]) { l.view = h }}
 }
 
-// OnView lets the game's per-player code (see [PlayerOf]) transform the room's [View] before the client receives it.
+// OnView lets the player part transform the room's [View] before the client receives it.
 func OnView[S, In, Out any](f func(*S, *PlayerContext, In) Out) Handler[S, *PlayerContext] {
 	mustBeMap[Out]("OnView")
 	h := newEventHandler("OnView", fromView, func(s *S, c *PlayerContext, in In) (Out, error) { return f(s, c, in), nil })
@@ -157,7 +155,7 @@ const (
 	leaveEvent = "leave"
 )
 
-// handlers are the functions passed to one RoomOf or PlayerOf. They are immutable after startup.
+// handlers are the functions of one kind of part. They are immutable after startup.
 type handlers[S any, C AnyContext] struct {
 	declared      map[handlerID]bool
 	stateCodec    *codec.Codec
@@ -269,8 +267,7 @@ type payloadSource struct {
 	mode codec.Mode
 }
 
-// Payloads from other rooms and players are decoded leniently: the sender may run an older version of the game, whose payloads are missing
-// the newest keys.
+// Another part may run an older version of the game, whose payloads lack the newest keys.
 var (
 	fromClients = payloadSource{codec.Message, codec.Strict}
 	fromView    = payloadSource{codec.Message, codec.Lenient}

@@ -5,8 +5,8 @@ package game
 // 4 s without other traffic, so exclude players who only watch.
 //
 // f is called after each message to the player's entity. It must be fast and read-only, and it sees the zero state before [OnCreate]. Its
-// result applies while the player is a member of the topic. In the topic without an id, such as "cards:", it also applies whenever the
-// player has state in that topic.
+// result applies while the player is a member of the topic. In the topic without an id, such as "cards:", it also applies whenever the part
+// has state.
 func InPlay[S any](f func(S) bool) Handler[S, *PlayerContext] {
 	return Handler[S, *PlayerContext]{handlerID{kind: "InPlay"}, func(l *handlers[S, *PlayerContext]) { l.isInPlay = f }}
 }

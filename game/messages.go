@@ -8,11 +8,11 @@ import (
 	"gamed/protocol"
 )
 
-// Deliver sends a message that an [OnDeliver] executes exactly once, even if nodes crash, players and rooms move, or the network is
-// partitioned. Use it for money.
+// Deliver sends a message that an [OnDeliver] executes exactly once, even if nodes crash, parts move or the network is partitioned. Use it
+// for money.
 //
-// The message is saved with the sender's state as soon as the handler returns. The server retries until the receiver has executed or
-// rejected it. Each receiver executes the sender's messages in the order in which they were sent. [OnDelivered] gets the outcome.
+// The message is saved with this part's state as soon as the handler returns. The server retries until the receiver has executed or
+// rejected it. Each receiver executes this part's messages in the order in which they were sent. [OnDelivered] gets the outcome.
 //
 // Deliver panics if the payload exceeds 64 KiB. While 256 messages are pending for one receiver, a call that would add one fails with busy,
 // and all its changes are rolled back.
@@ -54,9 +54,9 @@ func OnDelivered[S any, C AnyContext, In any, E Name[In]](event E, f func(s *S, 
 // nothing.
 func (c *Context) KeepDeadLetter() { c.raw.KeepDeadLetter() }
 
-// Ask sends a request to an [OnAsk] in another part, that is, a game's code in a player or a room. [OnReply] gets the reply, even if either
-// side moves or its node dies meanwhile. It gets unavailable if the receiver cannot be reached for a minute, and at once if
-// 4,096 requests of the sender are open. A request or reply has at most 3 MiB; a handler that sends more is undone.
+// Ask sends a request to an [OnAsk] in another part. [OnReply] gets the reply, even if either side moves or its node dies meanwhile. It
+// gets unavailable if the receiver cannot be reached for a minute, and at once if 4,096 requests of the sender are open. A request or reply
+// has at most 3 MiB; a handler that sends more is undone.
 //
 // Ask panics if the sender has no OnReply for the event.
 func (c *Context) Ask(to Address, event AnyName, v any) {

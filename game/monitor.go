@@ -4,7 +4,7 @@ import (
 	"gamed/internal/part"
 )
 
-// Down tells [OnDown] that a monitored player, room, node or worker has ended. The monitor is removed at the same time.
+// Down tells a part that something it monitored has ended. The monitor is removed at the same time.
 type Down struct {
 	Monitor uint64  // the value that Watch, WatchNode or WatchWorker returned
 	Of      Address // set by Watch
@@ -28,11 +28,11 @@ func OnDown[S any, C AnyContext](f func(*S, C, Down)) Handler[S, C] {
 	return Handler[S, C]{handlerID{kind: "OnDown"}, func(l *handlers[S, C]) { l.onMonitorDown = f }}
 }
 
-// Monitors is a handle for the monitors that a room or a game's per-player code has set. They report the end of a player, room, node or
-// worker, and survive crashes and moves. The handle is valid only during the handler.
+// Monitors is a handle for a part's monitors, which report the end of a player, room, node or worker. The monitors survive crashes and
+// moves. The handle is valid only during the handler.
 type Monitors struct{ ctx *Context }
 
-// Monitors returns the handle for setting and removing monitors.
+// Monitors returns the handle for the part's monitors.
 func (c *Context) Monitors() Monitors { return Monitors{ctx: c} }
 
 // Watch calls [OnDown] when a player's session ends, or a room has neither members nor state left. A move or a failover does not trigger
@@ -58,5 +58,5 @@ func (m Monitors) WatchWorker(node string, worker int) (monitor uint64, err erro
 	return m.ctx.raw.MonitorWorker(node, worker)
 }
 
-// Unwatch removes a monitor that Watch, WatchNode or WatchWorker has returned. [OnDown] does not run for it any more.
+// Unwatch removes a monitor of this part. [OnDown] does not run for it any more.
 func (m Monitors) Unwatch(monitor uint64) { m.ctx.raw.Demonitor(monitor) }

@@ -10,7 +10,7 @@ import (
 	"gamed/protocol"
 )
 
-// typedPart is what a game's room logic and its per-player logic have in common: a state, and handlers that change it.
+// typedPart is what rooms and player parts have in common: a state, and handlers that change it.
 type typedPart[S any, C AnyContext] struct {
 	*handlers[S, C]
 	state S
@@ -58,8 +58,7 @@ func (p *typedPart[S, C]) Restore(b []byte) error {
 	return err
 }
 
-// createOrUpgradeState runs OnCreate if the state is new, and Upgrade if it was saved by an older version of the game. It is called before
-// each of the game's handlers.
+// createOrUpgradeState runs OnCreate if the part is new, and Upgrade if its state is old. It is called before each of the game's handlers.
 func (p *typedPart[S, C]) createOrUpgradeState(ctx C) {
 	if p.onCreate != nil && !p.isCreated {
 		// Force a save: not every caller of this function commits, and the next handler may change the state back to the zero state, which would

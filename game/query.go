@@ -8,21 +8,20 @@ import (
 	"gamed/internal/part"
 )
 
-// Query runs the [OnQuery] handler for every player of the room, on all nodes in parallel, and passes the aggregated result to
-// [OnQueryResult]. Unlike a [Round] it stores nothing per player, so use it for what can be derived from the players' own states, such as a
-// leaderboard.
+// Query runs the [OnQuery] of all player parts of the room, on all nodes in parallel, and passes the sum to [OnQueryResult]. Unlike a
+// [Round] it stores nothing per player, so use it for what the parts can derive, such as a leaderboard.
 //
-// The result includes each player exactly once, even if nodes crash, and each player's handlers have seen the last [Standing] that was
-// published. For nodes that are down the query waits as [OnTally] or [OnPartialTally] does. Identical concurrent queries are coalesced.
-// Query panics if the room has no OnQueryResult for the event, or if the encoded argument exceeds 512 bytes.
+// The sum includes each part exactly once, even if nodes crash, and each part has seen the last [Standing] that was published. For nodes
+// that are down it waits as [OnTally] or [OnPartialTally] does. Identical concurrent queries are coalesced. Query panics if the room has no
+// OnQueryResult for the event, or if the encoded argument exceeds 512 bytes.
 func (c *RoomContext) Query(event AnyName, arg any) {
 	c.startQuery(part.TallyQuery, part.Query{}, event, arg)
 }
 
 // Scan is [RoomContext.Query] for one page of the players, who add rows with [Accumulator.AddRow]. Begin with the zero Cursor, and continue
-// with [QueryResult.Next]. The pages contain each player once, in no particular order, and are not a snapshot of one moment. In a show that
-// spans several clusters ([RoomContext.Islands]), a scan skips disconnected clusters, but includes connected ones that the game has
-// excluded from its counts.
+// with [QueryResult.Next]. The pages contain each player once, in no particular order, and are not a snapshot of one moment. In a show with
+// islands ([RoomContext.Islands]), a scan skips disconnected islands, but includes connected ones that the game has excluded from its
+// tallies.
 func (c *RoomContext) Scan(event AnyName, arg any, at Cursor) {
 	from := min(at.From, part.ScanEnd-1)
 	width := min(cmp.Or(at.Width, firstScanWidth), part.ScanEnd-from)
@@ -50,8 +49,7 @@ type Cursor struct {
 	From, Width uint64 `msgpack:",omitempty"`
 }
 
-// QueryResult aggregates what the players' [OnQuery] handlers added to their [Accumulator]. Players whose handler panicked are counted in
-// Uncounted.Players.
+// QueryResult is the sum of what the player parts added to their [Accumulator]. Parts whose handler panicked are in Uncounted.Players.
 type QueryResult struct {
 	Tally
 	Rows []string // scans only: up to 2,000 rows, 96 KiB in total
@@ -82,7 +80,7 @@ func OnQueryResult[S, In any, E Name[In]](event E, f func(*S, *RoomContext, In, 
 }
 
 // OnQuery adds a player to the result of [RoomContext.Query] or [RoomContext.Scan]. f must be read-only and send nothing. It runs for all
-// members, and for a player who has left, as long as the player has a timer set in this topic, usually that of [Context.ExpireAfter].
+// members, and for a player who has left, as long as the player's part has a timer, usually that of [Context.ExpireAfter].
 func OnQuery[S, In any, E Name[In]](event E, f func(S, *PlayerContext, In, Accumulator)) Handler[S, *PlayerContext] {
 	mustCodec[In](string(event), codec.Own)
 	return Handler[S, *PlayerContext]{handlerID{"OnQuery", string(event)}, func(l *handlers[S, *PlayerContext]) {

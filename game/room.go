@@ -239,7 +239,7 @@ func (r *typedRoom[S]) Collected(c *part.Context, request part.TallyRequest, t p
 // HasBranchMembers implements part.Room.
 func (*typedRoom[S]) HasBranchMembers() bool { return false }
 
-// HoldsClock implements part.Room. A game's own room code cannot stop the play clock.
+// HoldsClock implements part.Room. A game's own room part cannot stop the play clock.
 func (*typedRoom[S]) HoldsClock() bool { return false }
 
 // Stoppage implements part.Room.

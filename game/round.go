@@ -28,13 +28,13 @@ func (r Round) Name() string { return r.name }
 
 func (r Round) hasClosed() bool { return part.UsedRounds{Entries: r.ctx.raw.Entries}.Has(r.name) }
 
-// Open starts the round's countdown. After d of play time, which stops during server outages, plus the [NetworkAllowance], the round closes
-// and its counts go to [OnTally]. Call Open before the pushes and the [Standing] that announce the round. [PlayerRound.Add] succeeds until
-// the round closes, so the game's per-player handlers need no deadline of their own.
+// Open starts the round's countdown. After d of play time plus the [NetworkAllowance], the round closes and its tally goes to [OnTally].
+// Call Open before the pushes and the [Standing] that announce the round. [PlayerRound.Add] succeeds until the round closes, so a player
+// part needs no deadline of its own.
 //
 // Every call that a node has received in that time is executed before the round closes. With a healthy store, the opening is persisted
 // before the pushes are sent, and all additions are persisted before the pushes of [OnTally] are sent. In a [Branched] room, each branch
-// room counts the time from when it got the round. Open panics if the round is open or has closed, or if the room has no OnTally.
+// counts the time from when it got the round. Open panics if the round is open or has closed, or if the room has no OnTally.
 func (r Round) Open(d time.Duration) {
 	r.ctx.requireHandler("OnTally", "")
 	if r.Status().IsOpen || r.hasClosed() {
@@ -57,7 +57,7 @@ func (r Round) Collect() {
 	r.ctx.raw.Collect(part.FinalTally(r.name))
 }
 
-// Peek gives [OnTally] the total of what the players have added so far, and leaves the round open. It panics if the room has no OnTally.
+// Peek passes the round's sum so far to [OnTally], and leaves the round open. It panics if the room has no OnTally.
 func (r Round) Peek() {
 	r.ctx.requireHandler("OnTally", "")
 	r.ctx.raw.Collect(part.TallyRequest{Kind: part.TallyPeek, Round: r.name})
@@ -81,8 +81,7 @@ func (r Round) Status() RoundStatus {
 	return RoundStatus{IsOpen: true, OpenedAt: countdown.StartedAt, Left: countdown.Left - NetworkAllowance, Stoppage: countdown.Stoppage}
 }
 
-// PlayerRound is the handle with which a game's per-player code adds to a [Round], a count over the players of its room. It is valid only
-// during the handler.
+// PlayerRound is a player part's handle for a [Round] of its room. It is valid only during the handler.
 //
 // A round expires 10 min after its last use. A player's additions survive failovers until the round is closed, for at most a week. A player
 // can add to 256 open rounds across all topics; more are reported as dead letters.
@@ -97,9 +96,8 @@ func (c *PlayerContext) Round(name string) PlayerRound {
 }
 
 // Add adds n to one of the round's counters; see [Tally.Slots]. It returns false if the round is closed, or the room does not exist. It
-// panics unless slot is 0 to 31. If the player is not a member of the room, the handler of a call or of a Deliver message that uses Add
-// first waits until the room confirms that it still exists. A non-member's other handlers add to the room that the player last saw under
-// this topic.
+// panics unless slot is 0 to 31. If the player is not a member, a call or a Deliver message that adds first waits until the room confirms
+// that it still exists. Other handlers of a non-member add to the room that the part last saw under this topic.
 func (r PlayerRound) Add(slot int, n int64) bool { return r.ctx.raw.Tally(r.name, checkSlot(slot), n) }
 
 // SetScore replaces the player's score in the round; a negative score removes it. It returns false if the round is closed, and panics if

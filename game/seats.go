@@ -10,11 +10,10 @@ import (
 )
 
 // Spectators is the group of the members who joined with {spectator: true}. They take no seat. The room's [OnSpectate] runs for them, and
-// its OnJoin, OnLeave and OnConnection do not. [RoomContext.SetGroup] can move a member into or out of the group. The game's per-player
-// code (the player part) sees the change a moment later, before the room's next reply.
+// its OnJoin, OnLeave and OnConnection do not. [RoomContext.SetGroup] can move a member into or out of the group. The member's player part
+// learns that a moment later, before the room's next reply.
 //
-// Of the handlers for [Members], whether of the room or of the player, spectators can call only those of [Read]. Handlers for [Anyone] or a
-// [Role] admit them.
+// Of the handlers for [Members], in either part, spectators can call only those of [Read]. Handlers for [Anyone] or a [Role] admit them.
 const Spectators = part.SpectatorGroup
 
 // OnSpectate is [OnJoin] for [Spectators]: it gets the payload of "join", and an error rejects the spectator. Without it, anybody may watch

@@ -10,8 +10,8 @@ import (
 
 const maxStandingBytes = 512 << 10
 
-// Standing declares the state that a room publishes to the game's per-player code (see [PlayerOf]), such as the open question. That code
-// reads it with [ReadStanding], and need not store it: each node holds and decodes it once. Clients do not get it.
+// Standing declares the state that a room publishes to its player parts, such as the open question. They read it with [ReadStanding], and
+// need not store it: each node holds and decodes it once. Clients do not get it.
 //
 // Call [RoomContext.PublishStanding] after each change. The server also calls f for a player who joins, and after a fault. f must be
 // read-only, and its result is the same for all members. A result above 512 KiB undoes the handler that publishes it.
@@ -22,9 +22,8 @@ func Standing[S, T any](f func(S, *RoomContext) T) Handler[S, *RoomContext] {
 	}}
 }
 
-// PublishStanding sends the [Standing], as it is at this point of the handler, to the game's per-player code. It costs one message per
-// node, and no write per player. The code of all players has it before a later [Round] or query is counted. It panics if the room has no
-// Standing.
+// PublishStanding sends the [Standing], as it is at this point of the handler, to the player parts. It costs one message per node, and
+// no write per player. All parts have it before a later round or query is counted. It panics if the room has no Standing.
 func (c *RoomContext) PublishStanding() {
 	c.requireHandler("Standing", "")
 	c.raw.PublishStanding(c.room.currentStanding(c))
@@ -43,11 +42,10 @@ func (r *typedRoom[S]) Standing(c *part.Context) part.Payload {
 	return r.currentStanding(r.prepareContext(c, ""))
 }
 
-// ReadStanding returns the state that the room has published with [Standing]. All players of a node share it, so do not change it.
+// ReadStanding returns the room's [Standing]. All players of a node share it, so do not change it.
 //
-// The handler of a member's call always gets it: after a failover, the call waits until the room has confirmed its state. Other handlers,
-// such as timers and OnLeave, get the zero value during that wait, and so do players who have never joined. ReadStanding panics if the
-// published state is not a T.
+// A member's call always has one: after a failover it waits until the room has confirmed the standing. Other handlers, such as timers and
+// OnLeave, get the zero value during that wait, and so do players who have never joined. ReadStanding panics if the standing is not a T.
 func ReadStanding[T any](c *PlayerContext) *T {
 	if s := c.raw.Membership.Standing(c.Topic()); s != nil {
 		return decodeShared[T](s)
@@ -55,17 +53,16 @@ func ReadStanding[T any](c *PlayerContext) *T {
 	return new(T)
 }
 
-// CatchUp refreshes this node's copy of the room's published state, the [Standing]. Use it when a client's call refers to something newer,
-// because a broadcast reached the client before the Standing reached this node. If it returns true, return from the handler at once: the
-// server discards the reply, fetches the Standing from the room, and runs the call again. CatchUp works at most once per second, and only
-// in a client's call. It panics if the room has no [Standing].
+// CatchUp refreshes this node's copy of the room's [Standing]. Use it when a client's call refers to something newer, because a broadcast
+// reached the client before the Standing reached this node. If it returns true, return from the handler at once: the server discards the
+// reply, fetches the Standing from the room, and runs the call again. CatchUp works at most once per second, and only in a client's call.
+// It panics if the room has no [Standing].
 func (c *PlayerContext) CatchUp() bool { return c.raw.CatchUp() }
 
-// OnStanding runs for each player when the state that the room publishes with [Standing] arrives. Use it for the few steps that must be
-// persisted, such as paying a winner, and derive everything else from the published state. f may miss versions of that state, and get one
-// again after a failover, so it must be idempotent.
+// OnStanding runs when a player part gets a [Standing]. Use it for the few steps that must be persisted, such as paying a winner, and
+// derive everything else. A part may skip standings, and get one again after a failover, so f must be idempotent.
 //
-// It also runs for a player who has left the room, as long as the player has a timer in the topic, usually that of [Context.ExpireAfter].
+// It also runs for a player who has left the room, as long as the player's part has a timer, usually that of [Context.ExpireAfter].
 func OnStanding[S, T any](f func(*S, *PlayerContext, *T)) Handler[S, *PlayerContext] {
 	mustCodec[T]("OnStanding", codec.Own)
 	return Handler[S, *PlayerContext]{handlerID{kind: "OnStanding"}, func(l *handlers[S, *PlayerContext]) {
@@ -84,8 +81,8 @@ func (p *typedPlayer[S]) StandingReceived(c *part.Context) {
 // DerivedPushes tells a connected client what a new [Standing] means for its player, such as "your answer was correct", without changing
 // the player's state. f may only call [PlayerContext.Push]. Its pushes have the offset 0 and are not stored.
 //
-// since is the Standing for which f ran last, or the one that the player got on joining. It is nil if pushes may have been lost, as after a
-// resume or a failover. Then f should repeat what still matters, so clients must tolerate duplicates.
+// since is the Standing for which f ran last, or the one that the part got when the player joined. It is nil if pushes may have been lost,
+// as after a resume or a failover. Then f should repeat what still matters, so clients must tolerate duplicates.
 func DerivedPushes[S, T any](f func(s S, c *PlayerContext, since, now *T)) Handler[S, *PlayerContext] {
 	mustCodec[T]("DerivedPushes", codec.Own)
 	return Handler[S, *PlayerContext]{handlerID{kind: "DerivedPushes"}, func(l *handlers[S, *PlayerContext]) {

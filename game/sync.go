@@ -15,9 +15,9 @@ import (
 // In a room each member gets a view of at most 4 MiB. f runs once for each member if it calls Player, once for each group if it calls only
 // OwnGroup, and otherwise once.
 //
-// Among a game's per-player handlers, only the player's own client receives the view, once it has joined the topic. A session can join 16
-// such topics, with 128 KiB in total. If the game also has rooms, this applies to the topic without an id, and the join is not forwarded to
-// that topic's room.
+// In a player part, only the player's own client receives the view, once it has joined the topic. A session can join 16 such topics, with
+// 128 KiB in total. If the game also has rooms, this applies to the topic without an id, and the join is not forwarded to that topic's
+// room.
 //
 // A view is limited to 12 levels of nesting, and strings of 120 KiB. A view that exceeds a limit is not sent. Sync panics unless Out is a
 // struct or a map.

@@ -7,7 +7,7 @@ import (
 	"gamed/internal/part"
 )
 
-// decodeShared decodes a value that a room has published. It caches the result, so that a node decodes it once for all its players.
+// decodeShared decodes a value once for all parts of a node.
 func decodeShared[T any](s *part.SharedValue) *T {
 	if cached := s.Decoded.Load(); cached != nil {
 		if v, ok := (*cached).(*T); ok {
@@ -20,7 +20,7 @@ func decodeShared[T any](s *part.SharedValue) *T {
 	return v
 }
 
-// Tally is the result of a [Round], such as the vote counts for one question: the exact sum of what all players added with [PlayerRound].
+// Tally is the exact sum of what player parts added to a round.
 type Tally struct {
 	Round     string    // the name of the round
 	Slots     [32]int64 // the sums of [PlayerRound.Add], by slot
@@ -59,8 +59,8 @@ func (r Ranking) Len() int { return part.Ranking(r).Len() }
 func (r Ranking) Above(score int32) int { return part.Ranking(r).Above(score) }
 
 // Uncounted describes the members who are missing from a [Tally], because their nodes or their whole cluster (an [Island]) did not reply in
-// time. In the zero value nobody is missing. It does not list their names: store the value or send it to the game's per-player code, which
-// calls [Uncounted.Includes].
+// time. In the zero value nobody is missing. Who they are is opaque: store the value or send it to the player parts, which call
+// [Uncounted.Includes].
 type Uncounted struct {
 	// Players is the number of missing members.
 	Players int
@@ -76,7 +76,7 @@ type missingShards struct {
 	Holes      []part.Hole `msgpack:",omitempty"`
 }
 
-// Includes reports whether the player of c is missing from the [Tally]. If so, do not penalize the player for a missing answer.
+// Includes reports whether the part's player is missing from the tally. Do not count that round against the player.
 func (u Uncounted) Includes(c *PlayerContext) bool {
 	missing := part.Uncounted{Players: u.Players, Partitions: u.Partitions, Islands: u.Islands, Holes: u.Holes}
 	return c.raw.Tallies.WasLeftOut(missing) || branch.IsLeftOutOfSum(c.raw, missing)
@@ -86,8 +86,8 @@ func (u Uncounted) Includes(c *PlayerContext) bool {
 // missing as a whole does not make it true.
 func (u Uncounted) HasPartialCluster() bool { return len(u.Partitions)+len(u.Holes) > 0 }
 
-// OnTally gets the result of [Round.Open], [Round.Collect] and [Round.Peek]. The result is delayed until the contributions of all members
-// can be counted; [OnPartialTally] limits that wait.
+// OnTally gets the result of [Round.Open], [Round.Collect] and [Round.Peek]. A tally waits until all members can be counted;
+// [OnPartialTally] limits that wait.
 func OnTally[S any](f func(*S, *RoomContext, Tally)) Handler[S, *RoomContext] {
 	return OnPartialTally(0, f)
 }

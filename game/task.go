@@ -13,10 +13,10 @@ import (
 // Task is slow work, such as an HTTP call, that runs outside the handlers. A node runs up to 64 instances of each Task concurrently and
 // queues 1,024 more, so one hung service does not delay other tasks. One player or room gets at most half of each limit.
 type Task[In, Out any] struct {
-	// Name identifies the task among those of the game's room, or among those of its per-player code.
+	// Name identifies the task within its part.
 	Name string
-	// Run does the work. It must return when ctx is cancelled: after Timeout, when the node stops, when the player or room leaves the node, or
-	// by Stop. It must not touch the game's state, because the game's handlers run concurrently. [OnResult] gets its result.
+	// Run does the work. It must return when ctx is cancelled: after Timeout, when the node stops, when the part leaves the node, or by
+	// Stop. It must not touch the part's state, because the part's handlers run concurrently. [OnResult] gets its result.
 	Run func(ctx context.Context, in In) (Out, error)
 	// Timeout limits one attempt: default 10 s, at most 1 min. An attempt that takes longer fails with unavailable.
 	Timeout time.Duration
@@ -24,11 +24,11 @@ type Task[In, Out any] struct {
 	MaxAttempts int
 	// Backoff is the delay before the first retry: default 200 ms. It doubles with each retry, up to 10 s.
 	Backoff time.Duration
-	// PerSecond limits how many attempts a node starts per second for a game's rooms, or for its players; 0: no limit. When more than 30
-	// seconds' worth of attempts are queued, Start fails with busy.
+	// PerSecond limits how many attempts a node starts per second for one kind of part; 0: no limit. When more than 30 seconds' worth of
+	// attempts are queued, Start fails with busy.
 	PerSecond float64
-	// RestartOnFailover restarts the task when the player or room that started it moves or its node dies. The task may then run twice. Without
-	// it, OnResult gets unavailable instead, and does not know whether the work was done.
+	// RestartOnFailover restarts the task when the part moves or its node dies. The task may then run twice. Without it, OnResult gets
+	// unavailable instead, and does not know whether the work was done.
 	RestartOnFailover bool
 }
 
@@ -51,7 +51,7 @@ func (t *Task[In, Out]) Start(c AnyContext, in In) error {
 	}
 }
 
-// Stop cancels the instances of the task that this player or room has started with this argument. OnResult does not run for them.
+// Stop cancels this part's tasks with this argument. OnResult does not run for them.
 func (t *Task[In, Out]) Stop(c AnyContext, in In) {
 	c.baseContext().raw.StopTask(encodeTag(handlerID{"OnResult", t.Name}, Event[In](t.Name).encodeForPart(in)))
 }
@@ -89,7 +89,7 @@ func OnResult[S any, C AnyContext, In, Out any](t *Task[In, Out], f func(s *S, c
 	}}
 }
 
-// taskName is the runtime's name of a task. A game's room code and its per-player code may have different tasks of the same name.
+// taskName is the runtime's name of a task. The two parts of a game may have different tasks of the same name.
 func taskName(c AnyContext, name string) string {
 	if _, isRoom := c.(*RoomContext); isRoom {
 		return "room/" + name

@@ -10,9 +10,9 @@ import (
 	"gamed/internal/part"
 )
 
-// Upgrade migrates state from an older schema version, before the next handler of that room or player runs. Versions start at 1, and the
-// current version is one above the highest Upgrade. Old holds the fields that were removed or changed type; the others are already in s.
-// Older code cannot read the result.
+// Upgrade migrates state from an older schema version, before the part's next handler runs. Versions start at 1, and the current version is
+// one above the highest Upgrade. Old holds the fields that were removed or changed type; the others are already in s. Older code cannot
+// read the result.
 func Upgrade[S any, C AnyContext, Old any](version int, f func(s *S, c C, old Old)) Handler[S, C] {
 	if version < 1 || reflect.TypeFor[S]().Kind() != reflect.Struct || reflect.TypeFor[Old]().Kind() != reflect.Struct {
 		panic("game: Upgrade needs a version of 1 or higher, and converts a struct into a struct")
@@ -45,7 +45,7 @@ func (r *typedRoom[S]) Upgrade(c *part.Context) {
 // upgradeFunc reads an old state. rest is what the current version can read of it, and convert adds the other fields.
 type upgradeFunc[S any, C AnyContext] func(saved []byte) (rest []byte, convert func(*S, C), err error)
 
-// foreignState is what a room or player has to remember of a state that another version of the game has saved.
+// foreignState is what a part has to remember of a state that another version of the game has saved.
 type foreignState[S any, C AnyContext] struct {
 	saved, known []byte // the state with and without the fields that this version does not know; see codec.Merge
 

@@ -18,8 +18,8 @@ func (w *World) Link(guest, account string) protocol.Code {
 	return w.runCommand(player.Command{Action: player.ActionLink, Player: guest, Account: account})
 }
 
-// Erase erases a player as "gamed player erase" does: the session ends, and [game.OnClose] runs for each topic in which the player has
-// state. Messages to the player then get not_found. The player's next call logs in as with a new token, and starts from nothing.
+// Erase erases a player as "gamed player erase" does: the session ends, and [game.OnClose] runs for each player part that has state.
+// Messages to the player then get not_found. The player's next call logs in as with a new token, and starts from nothing.
 //
 // Erase returns CodeOK. While it waits for the outcomes of the player's pending messages and tasks, it advances the clock. After a minute
 // it returns CodeUnavailable, and an erasure that has begun continues.

@@ -7,8 +7,8 @@ import (
 	"gamed/internal/part"
 )
 
-// auditAndRebuildPart runs after each handler. It reports a change that the server would not save. Then it rebuilds p, the game's instance
-// in a player or room, from its encoded state, as if the node had crashed.
+// auditAndRebuildPart runs after each handler. It reports a change that the server would not save. Then it rebuilds the part from its
+// state, as if the node had crashed.
 func (w *World) auditAndRebuildPart(p *entity.Part, c *part.Context) {
 	out := c.Outcome()
 	if out.Undone(c.Message) {

@@ -34,8 +34,7 @@ func (p *Pending) Wait() (protocol.Code, game.Payload) {
 	return p.code, p.payload
 }
 
-// Call sends a request to a player or room as game code in another one would, not as a client, and waits for the reply as [Player.Call]
-// does.
+// Call calls an event of a part as another part would, not as a client, and waits for the reply as [Player.Call] does.
 func (w *World) Call(from, to game.Address, event string, payload any) (protocol.Code, game.Payload) {
 	w.tb.Helper()
 	return w.Start(from, to, event, payload).Wait()
@@ -56,8 +55,8 @@ func (w *World) Start(from, to game.Address, event string, payload any) *Pending
 	return p
 }
 
-// Deliver sends a message as game code in another player or room would with [game.Context.Deliver]. It returns CodeOK if the message was
-// executed, or the code of the rejection. If the receiver asks for a retry, the code is CodeUnavailable, and the message is not resent.
+// Deliver sends a message as another part would with [game.Context.Deliver]. It returns CodeOK if the message was executed, or the code of
+// the rejection. If the receiver asks for a retry, the code is CodeUnavailable, and the message is not resent.
 func (w *World) Deliver(from, to game.Address, event string, payload any) protocol.Code {
 	w.runUntilIdle()
 	var endpoint deliver.Endpoint

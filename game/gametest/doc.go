@@ -18,9 +18,9 @@
 //
 // # Bugs that it detects
 //
-// A real server moves players and rooms between nodes and restores them after crashes. To simulate that, the World
-// rebuilds the game's player or room value from its last committed state after every message. Data kept outside the
-// state is lost, so any test that relies on it fails.
+// A real server moves parts between nodes and restores them after crashes. To simulate that, the World rebuilds the part
+// from its last committed state after every message. Data kept outside the state is lost, so any test that relies on it
+// fails.
 //
 // The test fails immediately if a read-only function modifies the state, or a push or reply is too large for clients. It
 // also fails if a handler blocks, a Deliver event has no receiver, or a rejection is not handled. The World overwrites

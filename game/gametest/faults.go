@@ -13,7 +13,7 @@ import (
 	"gamed/internal/shard"
 )
 
-// Delivery is a call, a cast or a Deliver message from one player's or room's game code to another's.
+// Delivery is a call, a cast or a Deliver message from one part to another.
 type Delivery struct {
 	From, To game.Address
 	Event    string
@@ -22,8 +22,8 @@ type Delivery struct {
 // Fate is what happens to a delivery.
 type Fate int
 
-// A fate applies to one attempt: the server retries a call or Deliver message until it has the outcome. If all attempts of a call fail, the
-// caller gets the error "unavailable" after a minute.
+// A fate applies to one attempt: the server retries a call or Deliver message until it has the outcome. If all attempts of a call fail, its
+// part gets unavailable after a minute.
 const (
 	Deliver    Fate = iota
 	Lose            // it never arrives
@@ -34,18 +34,18 @@ const (
 
 const lateDelay = 5*time.Second + time.Millisecond
 
-// Faults sets a function that decides the fate of each call and cast between players and rooms. If it is nil, all arrive. It does not apply
-// to clients' calls, to the [game.Standing] that a room publishes, or to the messages that collect a [game.Tally].
+// Faults sets a function that decides the fate of each call and cast between parts. If it is nil, all arrive. It does not apply to clients'
+// calls, to the [game.Standing] that a room publishes, or to the messages that collect a [game.Tally].
 func (w *World) Faults(fate func(Delivery) Fate) { w.fate = fate }
 
-// LoseStandings sets a function that decides which players miss a [game.Standing] that their room publishes. Pass nil to disable it. In a
-// real cluster this can happen when a link breaks. A room that collects a [game.Round] or the results of a query resends its Standing until
-// all its players have it.
+// LoseStandings sets a function that decides which players' parts miss a [game.Standing] that their room publishes. Pass nil to disable it.
+// In a real cluster this can happen when a link breaks. A room that collects a round or a query resends its Standing until all parts have
+// it.
 func (w *World) LoseStandings(lose func(player string) bool) { w.loseStanding = lose }
 
-// InVain sets a function that decides which attempts to collect the players' totals for a [game.Round] fail, as when a node dies during the
-// collection. Pass nil to disable it. The World then collects the round again. Before that, the players for which moved returns true may
-// add to the round again: they represent the players that have moved off the dead node.
+// InVain sets a function that decides which attempts to collect the sum of a [game.Round] fail, as when a node dies during the collection.
+// Pass nil to disable it. The World then collects the round again. Before that, the players for which moved returns true may add to the
+// round again: they represent the players that have moved off the dead node.
 func (w *World) InVain(fails func(round string) (moved func(player string) bool, yes bool)) {
 	w.failCollect = fails
 }
@@ -59,9 +59,8 @@ func (w *World) StoreDown(down bool) {
 	w.partitions.SetStoreFailure(err)
 }
 
-// Crash simulates a node crash for the player or room at the address who. The entity is rebuilt from its state, with its timers and
-// memberships. Its pending calls are resent, and its tasks fail unless they have RestartOnFailover. Casts since a room's last tick are
-// lost.
+// Crash simulates a node crash for a part's player or room. The entity is rebuilt from its state, with its timers and memberships. Its
+// pending calls are resent, and its tasks fail unless they have RestartOnFailover. Casts since a room's last tick are lost.
 func (w *World) Crash(who game.Address) {
 	w.runUntilIdle()
 	key := envelope.KeyOf(part.Address(who))
@@ -91,8 +90,7 @@ func (w *World) Restart(games ...game.Game) {
 	w.runUntilIdle()
 }
 
-// answerID identifies a reply that an entity waits for. The reply to a call is identified by the call's number (ref), and the reply to
-// Deliver messages by the key of their receiver.
+// answerID identifies the reply that an entity waits for: to a call by its ref, to Deliver messages by their receiver.
 type answerID struct {
 	key, receiver string
 	ref           uint64

@@ -38,8 +38,7 @@ func (w *World) handleWatchWorker(node envelope.NodeID, m *monitor.WatchWorker) 
 	}
 }
 
-// NodeDown tells the players and rooms that monitor this node, or one of its workers, that it has died. The World's own node, "here",
-// cannot die.
+// NodeDown tells the parts that monitor this node, or one of its workers, that it has died. The World's own node, "here", cannot die.
 func (w *World) NodeDown(name string) {
 	id := envelope.NodeID{Name: name, Boot: 1}
 	if id == localNode {
@@ -55,7 +54,7 @@ func (w *World) NodeDown(name string) {
 	w.runUntilIdle()
 }
 
-// WorkerDown tells the players and rooms that monitor this worker that it has crashed.
+// WorkerDown tells the parts that monitor this worker that it has crashed.
 func (w *World) WorkerDown(node string, worker int) {
 	if x := w.watchedWorkers[workerID{node, uint64(worker)}]; x != nil {
 		x.crashes++

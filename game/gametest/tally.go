@@ -12,8 +12,8 @@ import (
 	"gamed/internal/shard"
 )
 
-// deliverStanding gives a room's published state (game.Standing) to the game's per-player code: first that of the members, in the order in
-// which they joined, and then that of the non-members who still listen to the room.
+// deliverStanding gives a room's standing to the player parts of its members, in the order in which they joined, and then to those of the
+// non-members who still listen to the room.
 func (w *World) deliverStanding(m *membership.Standing) {
 	standing := w.playerDeps.Standings.Intern(w.Now(), m)
 	members := w.Members(m.Topic)
@@ -36,7 +36,7 @@ func (w *World) deliverStanding(m *membership.Standing) {
 	}
 }
 
-// handleCollect replies to a room's request for what this node's players have added to a game.Round.
+// handleCollect replies to a room's request for this node's sum of a round.
 func (w *World) handleCollect(to envelope.NodeID, m *tally.Collect) {
 	a := m.Attempt
 	answer := tally.Tallied{Attempt: a, OwnerTerm: w.table.OwnerTerm}
@@ -62,7 +62,7 @@ func (w *World) handleCollect(to envelope.NodeID, m *tally.Collect) {
 	w.enqueueForEntity(envelope.Pack(envelope.RoomKey(a.Topic), &answer))
 }
 
-// injectCollectFault asks the callback set by World.InVain whether this attempt to collect the counts of a game.Round fails. A failure
+// injectCollectFault asks the callback set by World.InVain whether this attempt to collect the sum of a game.Round fails. A failure
 // simulates a dead node, so it also returns the partitions that move to another node.
 func (w *World) injectCollectFault(round string) (moving map[uint16]bool, attemptFails bool) {
 	if w.failCollect == nil {
@@ -79,8 +79,8 @@ func (w *World) injectCollectFault(round string) (moving map[uint16]bool, attemp
 	return moving, attemptFails
 }
 
-// Silence simulates that all replicas of these players are down, until Silence is called again. The players' handlers get no
-// [game.Standing], and the players are missing from the counts that [game.OnTally] gets.
+// Silence simulates that all replicas of these players are down, until Silence is called again. Their parts get no [game.Standing], and the
+// players are missing from tallies.
 func (w *World) Silence(players ...string) {
 	clear(w.table.Owner[:])
 	for _, name := range players {

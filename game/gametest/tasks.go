@@ -9,7 +9,7 @@ import (
 	"gamed/protocol"
 )
 
-// runningTask is a task that has started, and that the game has not stopped.
+// runningTask is a task that has started, and that its part has not stopped.
 type runningTask struct {
 	task  *part.Task
 	arg   part.Payload
@@ -23,8 +23,8 @@ func (w *World) startTask(m *tasks.Start) {
 	w.runTaskAttempt(id)
 }
 
-// runTaskAttempt runs the next attempt of a task and passes the result to the player or room that started it. An attempt takes no time on
-// the World's clock, but the backoff between attempts does.
+// runTaskAttempt runs the next attempt of a task and passes the result to the part. An attempt takes no time on the World's clock, but the
+// backoff between attempts does.
 func (w *World) runTaskAttempt(id answerID) {
 	running := w.runningTasks[id]
 	if running == nil {

@@ -215,13 +215,13 @@ func (w *World) Members(topic string) (names []string) {
 	return names
 }
 
-// Timers returns the names of the timers that a game has set in a player or room, sorted.
+// Timers returns the names of the timers that a part has set, sorted.
 func (w *World) Timers(who game.Address) []string {
 	_, timers := w.partStateAndTimers(who)
 	return timers
 }
 
-// State returns a game's committed state in a player or room, encoded as the server saves it. It is nil if that state has never changed.
+// State returns a part's committed state, encoded as the server saves it. It is nil when the part has never changed.
 func (w *World) State(who game.Address) []byte {
 	state, _ := w.partStateAndTimers(who)
 	return state
