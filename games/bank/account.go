@@ -7,8 +7,7 @@ import (
 	"gamed/protocol"
 )
 
-// account is the bank's state for one player, and implements the rules of money. It uses no context, clock or messages, so it is easy to
-// test.
+// account is the state of a player's part, and the rules of money. It uses no context, clock or messages, so it is easy to test.
 type account struct {
 	Balance int64
 	Sent    int64   // sum of the pending transfers, which are refunded if the receiver rejects them

@@ -14,11 +14,11 @@
 // The id is an idempotency key: the operation is executed only once, even if the client retries it in another session, and a retry gets the
 // original reply. A rejected operation does not consume its id. An account stores its last 128 ids. An older id counts as a new operation.
 //
-// Games pay prizes with credit {amount}. Only game code on the server may send it, with [game.Context.Deliver]. A transfer uses it, too:
-// the sender's handler debits the account and delivers a credit in the same change. If the receiver's balance would exceed its limit, the
-// receiver rejects the credit, and the sender's handler refunds the amount.
+// Games pay prizes with credit {amount}. Only other parts may send it, with [game.Context.Deliver]. A transfer uses it, too: the sender's
+// part debits the account and delivers a credit in the same change. If the receiver's balance would exceed its limit, the receiver rejects
+// the credit, and the sender's part refunds the amount.
 //
-// The game has only per-player state and no room, so a million accounts work in parallel.
+// The game has no room part, so a million accounts work in parallel.
 package bank
 
 import (

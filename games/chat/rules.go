@@ -145,9 +145,8 @@ func (r *room) trySpendBudget(c *game.RoomContext, bytes int) (fits bool) {
 	return true
 }
 
-// Reactions bypass the room. The game's per-player code adds them to the counters of a game.Round, and the room reads the totals once a
-// second. All go into the same game.Round: a player's additions are kept for only 256 open ones, and a new one each second would evict the
-// player's additions to those of a show.
+// Reactions bypass the room. Each player's part adds them to the counters of a game.Round, and the room reads the sum once a second. All go
+// into one round: a player's additions are kept for only 256 open rounds, and a new round each second would evict those of a show.
 
 type reaction struct {
 	Kind int `limit:"0..7"`
@@ -176,7 +175,7 @@ func (r *room) setReactionsEnabled(c *game.RoomContext, isOn bool) {
 	c.PublishStanding()
 }
 
-// pollReactions requests the current reaction counts of all members. In an empty room the polling ends, and handleJoin begins it again.
+// pollReactions asks for the sum. In an empty room the polling ends, and handleJoin begins it again.
 func (r *room) pollReactions(c *game.RoomContext) {
 	if r.Round != "" && c.MemberCount() > 0 {
 		c.Round(r.Round).Peek()

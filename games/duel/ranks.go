@@ -6,8 +6,8 @@ import (
 	"gamed/game"
 )
 
-// The leaderboard tells each winner's per-player state (career) that the player's name is on the board. When the player is erased, or a
-// guest expires, career's OnClose handler takes the name off the board.
+// The leaderboard tells each winner's player part that the player's name is on the board. When the player is erased, or a guest expires,
+// the part's OnClose takes the name off the board.
 const (
 	rankedEvent game.Event[winner]    = "ranked"
 	forgetEvent game.Event[game.None] = "forget"
@@ -15,7 +15,7 @@ const (
 
 type winner struct{ Name string }
 
-// career is the game's per-player state. It must store something, because OnClose runs only for a player who has stored state.
+// career is the player part. It needs a state, because OnClose runs only in a part that has one.
 type career struct{ IsRanked bool }
 
 func (p *career) markRanked(*game.PlayerContext, winner) error {
@@ -29,8 +29,8 @@ func (p *career) leaveLeaderboard(c *game.PlayerContext) {
 	}
 }
 
-// leaderboard is the state of the room "duel:ranks". Version 0.1.0 did not send rankedEvent to the winners on the board, so the first win
-// starts a backfill that sends it to them all.
+// leaderboard is the state of the room "duel:ranks". Version 0.1.0 did not tell winners' parts that they are on the board, so the first win
+// starts a backfill that tells them all.
 type leaderboard struct {
 	HasBackfillBegun bool
 	Backfilled       int // how many places from the top the backfill has handled

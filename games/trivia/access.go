@@ -72,7 +72,7 @@ func onHost[In, Out any](event string, f func(*room, *game.RoomContext, In) (Out
 	}, game.Role("host"))
 }
 
-// largestPrize returns the most that one player can be paid on the basis of this state of the room.
+// largestPrize is the most that the room's state can make a player's part pay.
 func (r room) largestPrize() int64 {
 	prize := r.Prize
 	for _, p := range r.Payouts {
@@ -87,7 +87,7 @@ type entryRequest struct {
 }
 
 // ticket holds the credentials that a player presented with join. A player may join before the show is opened, and stay for the next one.
-// So the ticket is stored in the player's own state, and checked against the entry requirements that the room publishes.
+// So the player's part stores the ticket, and checks it against the entry requirements that the room publishes.
 type ticket struct {
 	CodeHash string `msgpack:",omitempty"`
 	IsGuest  bool   `msgpack:",omitempty"`

@@ -69,8 +69,8 @@ type choice struct {
 	Delay     time.Duration `msgpack:"delay_ms,omitempty"` // how long the client held the question back; it matters only without TookMS
 }
 
-// isLockedOut reports whether the player came after the host had locked the show, or joined before the current playing of the show with
-// credentials (an entry code, or a guest login) that it does not accept.
+// isLockedOut reports whether the show is locked for this player, or the player joined before this run with credentials that this run does
+// not accept.
 func (p *contestant) isLockedOut(s *standing) bool {
 	var shown ticket
 	if p.Ticket != nil {
@@ -133,8 +133,8 @@ func (in choice) isLateByOwnWord(s *standing) bool {
 	return in.TookMS != nil && *in.TookMS >= float64(limit.Milliseconds()) // clients round down
 }
 
-// applyStanding reacts to the state that the room has published, with the steps that must be persisted, such as storing the outcome and
-// paying a prize. It is idempotent, and most calls change nothing.
+// applyStanding reacts to the standing, with the steps that must be persisted, such as storing the outcome and paying a prize. It is
+// idempotent, and most calls change nothing.
 func (p *contestant) applyStanding(c *game.PlayerContext, s *standing, prizesTopic string) {
 	retention := p.retention()
 	wasJudged := p.IsJudged
@@ -282,8 +282,7 @@ func (p *contestant) handleLeave(c *game.PlayerContext) {
 	c.ExpireAfter(p.retention())
 }
 
-// retention returns how long the state of a player who has left is kept. It is kept longer while the player may still win, claim a prize,
-// or appear in the export.
+// retention returns how long the part of a player who has left is kept: for as long as the player may win, claim a prize, or be exported.
 func (p *contestant) retention() time.Duration {
 	mayWin := p.Role == finalist || p.Role == playing && len(p.Answers) > 0
 	hasRow := p.IsExported && !p.IsAbsent

@@ -128,8 +128,8 @@ type questionEdit struct {
 	Question game.Payload `msgpack:",omitempty"` // none: question Q is removed
 }
 
-// editQuestion changes a question that has not been asked. The players' contestants learn the new number of questions when the room next
-// publishes its state.
+// editQuestion changes a question that has not been asked. The parts learn the new number of questions when the room next publishes its
+// standing.
 func (r *room) editQuestion(c *game.RoomContext, in questionEdit) (none game.None, _ error) {
 	c.Audit("question %d", in.Q)
 	switch {

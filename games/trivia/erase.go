@@ -28,8 +28,8 @@ func earlyErasures(c *game.RoomContext) game.Table[erasure] {
 	return game.TableOf[erasure](c, "erasures")
 }
 
-// withdrawNameIfErased asks the room to forget an erased player's name. It sends nothing when the contestant's state merely expires: all
-// contestants of a show expire at about the same time, and their messages would flood the room.
+// withdrawNameIfErased asks the room to forget an erased player's name. It sends nothing when the part merely expires: all parts of a show
+// expire at about the same time, and would flood the room.
 func (p *contestant) withdrawNameIfErased(c *game.PlayerContext) {
 	if !c.IsErased() {
 		return

@@ -13,8 +13,8 @@ import (
 	"gamed/protocol"
 )
 
-// This file implements the export of a show's results as CSV. Nothing is stored for it: when the host asks for a page, the room queries the
-// players, and each derives its row from its own state (see contestant).
+// This file implements the export of a show's results as CSV. Nothing is stored for it: when the host asks for a page, the room scans the
+// player parts, and each derives its row of CSV.
 
 // cursor is a position in the export. The zero value is the beginning.
 type cursor struct {

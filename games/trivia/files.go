@@ -76,7 +76,7 @@ func fileAddress(id string) game.Address {
 }
 
 // preloadAddress returns where pages get the next question's picture, encrypted; "": nowhere. They load it only between questions, when no
-// answer needs the network. A show with branch rooms preloads nothing, because those rooms do not have the questions.
+// answer needs the network. A show with branches preloads nothing, because the branches do not have the questions.
 func (r room) preloadAddress(c *game.RoomContext) string {
 	isBetweenQuestions := r.Phase == lobby || r.Phase == showing
 	if !isBetweenQuestions || !r.hasNextQuestion() || hasBranches(c) {

@@ -78,8 +78,8 @@ func (r *room) startShow(c *game.RoomContext, _ game.None) (none game.None, _ er
 	return none, nil
 }
 
-// includeConnectedIslands makes the show count the players of all connected remote clusters (islands) again, even of clusters that were
-// excluded in an earlier show or before the start.
+// includeConnectedIslands includes all connected clusters in the tallies again, even those that were excluded in an earlier show or before
+// the start.
 func includeConnectedIslands(c *game.RoomContext) {
 	for _, island := range c.Islands().All() {
 		if island.IsConnected(c.Now()) {
@@ -88,8 +88,8 @@ func includeConnectedIslands(c *game.RoomContext) {
 	}
 }
 
-// excludeIsland lets the show continue without one of its remote clusters (islands). An unreachable cluster normally times out. But if half
-// of them or more are unreachable, none does, and the show waits until they return or the host excludes them.
+// excludeIsland lets the show continue without one of its islands. An unreachable island normally times out. But if half of them or more
+// are unreachable, none does, and the show waits until they return or the host excludes them.
 func (r *room) excludeIsland(c *game.RoomContext, in struct{ Island string }) (none game.None, _ error) {
 	if !c.Islands().SetCounted(in.Island, false) {
 		return none, game.Refuse(protocol.CodeNotFound, "the show has no island %.70q that it could give up", in.Island)
@@ -175,7 +175,7 @@ func (r *room) correctAnswerKey(c *game.RoomContext, in correction) (none game.N
 	return none, err
 }
 
-// banPlayer removes a player from the current show.
+// banPlayer removes a player from this run.
 func (r *room) banPlayer(c *game.RoomContext, in struct{ Player string }) (none game.None, _ error) {
 	c.Audit("player %.64s", in.Player)
 	switch err := cmp.Or(checkPlayerName(in.Player), r.requireChangeablePlayers()); {
@@ -254,7 +254,7 @@ type status struct {
 	Stoppages durations `msgpack:"stoppages_ms,omitempty"` // by question
 	Returning int       `msgpack:",omitempty"`             // players for whom the show waits after an outage
 	GivenUp   int       `msgpack:",omitempty"`             // players who did not return in time
-	Islands   []island  `msgpack:",omitempty"`             // with branch rooms: this cluster, then the others
+	Islands   []island  `msgpack:",omitempty"`             // with branches: this cluster, then the others
 
 	Code            string          `msgpack:",omitempty"`
 	SharedAddresses []sharedAddress `msgpack:",omitempty"` // during the approval

@@ -61,12 +61,12 @@ type ledger struct{}
 
 var ledgerRoom = game.RoomOf(game.OnJoin(refuseJoin[ledger]))
 
-// upgradeFromV1 migrates the room's state. As a side effect, remote clusters that still run version 0.1 cannot read the state, and so
-// cannot take part in the show. That is intended, because they would ignore the room's queries.
+// upgradeFromV1 migrates the room's state. As a side effect, islands that still run version 0.1 cannot read the state, and so stay out of
+// the show. That is intended, because they would ignore its queries.
 func (r *room) upgradeFromV1(c *game.RoomContext, _ struct{ LacksRows bool }) {
 	r.ShownKeys = slices.Clone(r.Keys)
 	for _, q := range firstN(r.Q, r.listQuestions(c)) {
-		r.Spans = append(r.Spans, cmp.Or(seconds(q.Seconds), r.Span)) // a branch room does not have the table of questions
+		r.Spans = append(r.Spans, cmp.Or(seconds(q.Seconds), r.Span)) // a branch does not have the table of questions
 	}
 	r.WasPlayedByV1 = r.Q > 0
 }

@@ -63,8 +63,8 @@ func (p contestant) addName(c *game.PlayerContext, _ int64, sum game.Accumulator
 	}
 }
 
-// listsNames reports whether the room polls for the players' nicknames. A show that is sharded over several rooms stops polling when it
-// starts. A cluster that does not reply to a query is excluded, and polling between two questions would exclude it earlier than necessary.
+// listsNames reports whether the room polls for the players' nicknames. A show with branches stops polling when it starts: a query between
+// two questions would exclude an unresponsive cluster earlier than the next question does.
 func (r room) listsNames(c *game.RoomContext) bool {
 	return r.HasLobby && (r.Phase == lobby || r.Phase < judging && !hasBranches(c))
 }
@@ -129,7 +129,7 @@ func nickOf(s game.Scored) string {
 }
 
 // countPlayers returns the number of members. A show that lists names (HasLobby) does not count those whom the host has banned, unless it
-// has branch rooms: this room then does not know whether they are still members.
+// has branches: this room then does not know whether they are still members.
 func (r room) countPlayers(c *game.RoomContext) int {
 	players := c.MemberCount()
 	if !r.HasLobby || hasBranches(c) {
@@ -180,7 +180,7 @@ func (r *room) renamePlayer(c *game.RoomContext, in renaming) (none game.None, _
 	return none, nil
 }
 
-// lockShow keeps new players out. Each player's contestant enforces the lock, because only it knows whether its player is new or returning.
+// lockShow keeps new players out. Their parts decide that: only a part knows whether its player is new, or comes back.
 func (r *room) lockShow(c *game.RoomContext, in struct{ Locked bool }) (none game.None, _ error) {
 	if err := r.requireChangeablePlayers(); err != nil {
 		return none, err

@@ -42,8 +42,7 @@ func isValidGrace(grace float64) bool {
 	return grace >= game.NetworkAllowance.Seconds() && grace <= DefaultGrace
 }
 
-// extraTime returns how much longer a question accepts answers than its players are told, beyond the game.NetworkAllowance that is always
-// added.
+// extraTime returns how much longer a question's round is open than its players are told, beyond the allowance that every round has.
 func (r room) extraTime() time.Duration {
 	if r.SkipsGrace {
 		return seconds(r.Delay)
@@ -57,8 +56,8 @@ func (r room) readingTime() time.Duration {
 	return min(max(byLength, least), maxReadingFactor*least)
 }
 
-// startReading shows the question. Its choices stay on the server, so a client that lies gains nothing. The room publishes no new state to
-// the per-player handlers (contestant).
+// startReading shows the question. Its choices stay on the server, so a client that lies gains nothing. The room publishes no new standing
+// to the player parts.
 func (r *room) startReading(c *game.RoomContext) {
 	r.Phase = reading
 	r.Asked.Choices = make([]string, len(r.Asked.Choices))
@@ -67,9 +66,8 @@ func (r *room) startReading(c *game.RoomContext) {
 	r.updateExpiry(c)
 }
 
-// hideReading makes the state that the room publishes during the reading phase look as it did before the question. If an answer then
-// reaches the per-player handler before the news that the question is open, the handler sees that its copy of that state is old, and
-// fetches the current one.
+// hideReading makes the standing during the reading phase look as it did before the question. If an answer then reaches the player part
+// before the news that the question is open, the part sees that its standing is old, and fetches the current one.
 func (s *standing) hideReading() {
 	if s.Phase != reading {
 		return
@@ -111,8 +109,8 @@ func (p *contestant) hasLeftBeforeOpening(c *game.PlayerContext, s *standing) bo
 	return p.LeftAt <= s.OpenedAt && !isReloading
 }
 
-// checkProgress handles an interim count of the answers to the open question. It runs progressQuery to count the players who have yet to
-// answer. That query costs a little for each player, so it is skipped while its result could not matter.
+// checkProgress handles an interim count of the answers to the open question. It asks the parts who is still to answer, which costs a
+// little for each player, so it skips that query while the result could not matter.
 func (r *room) checkProgress(c *game.RoomContext, answered int64) {
 	r.Answered = answered
 	c.After("poll", peekEvery)
@@ -122,9 +120,8 @@ func (r *room) checkProgress(c *game.RoomContext, answered int64) {
 	}
 }
 
-// handleProgress closes a question that all have answered. It trusts the result of progressQuery only if no player is missing from it, and
-// does not wait for the video delay, because no answer is left to come. Without auto_close the question keeps its time, and only skips the
-// grace period.
+// handleProgress closes a question that all have answered. It trusts only a complete sum, and does not wait for the video delay, because no
+// answer is left to come. Without auto_close the question keeps its time, and only skips the grace period.
 func (r *room) handleProgress(c *game.RoomContext, round string, t game.QueryResult) {
 	isCurrent := r.Phase == asking && round == r.questionRoundName()
 	isComplete := !r.IsStopped && t.Uncounted.Players == 0 && !t.Uncounted.HasPartialCluster()

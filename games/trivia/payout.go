@@ -8,8 +8,8 @@ import (
 	"gamed/game"
 )
 
-// This file implements the finale. Each finalist adds its score to a ranking across all nodes (the game.Round "win"). The room then
-// publishes a payout, and each winner's contestant sends the prize to that player's account.
+// This file implements the finale: the finalists' player parts add their scores to the round "win", the room publishes a payout, and each
+// winner's part pays itself.
 
 // Credit is the payload of the message that pays a prize. It is executed exactly once.
 type Credit struct {
@@ -17,7 +17,7 @@ type Credit struct {
 	Run    int64 // distinguishes the shows of one topic
 }
 
-// payout says which finalists have won in one playing (run) of a show.
+// payout says which finalists of a run have won.
 type payout struct {
 	Run, Share int64
 	Cutoff     int32 // the lowest score that wins
@@ -41,7 +41,7 @@ func (pay payout) covers(c *game.PlayerContext, p *contestant) bool {
 	return p.Points >= cutoff && p.Recounts == pay.Recounts && !pay.Uncounted.Includes(c)
 }
 
-// maxUnpaid is for how many earlier playings of a show the room keeps the payout, so that winners who were unreachable are paid later.
+// maxUnpaid is the number of earlier runs whose unreached winners are still paid when they come back.
 const maxUnpaid = 8
 
 // settlement tracks a room's payouts until the winners have their prizes.
@@ -142,8 +142,8 @@ func (r *room) startPayout(c *game.RoomContext, p payout) {
 	}
 }
 
-// roundKeepAlive is how often the room reads the count of unpaid prizes (the game.Round "owed") while it waits for the host's approval.
-// Otherwise the nodes would expire that count as unused.
+// roundKeepAlive is how often the room reads the count of unpaid prizes (the round "owed") while it waits for the host's approval.
+// Otherwise the nodes would expire the round as unused.
 const roundKeepAlive = time.Minute
 
 // handleOwedPrizesTally receives the count of unpaid prizes, and announces the winners once all prizes have reached their accounts. It does

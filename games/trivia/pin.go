@@ -46,8 +46,7 @@ func (opt Options) openShow(r *room, c *game.RoomContext, in game.Payload) (stru
 	return out, err
 }
 
-// requestPIN renews the show's PIN, or picks a random one. A show that spans several clusters has none, because the other clusters could
-// not look it up.
+// requestPIN renews the show's PIN, or picks a random one. A show with islands has none, because the islands could not look it up.
 func (r *room) requestPIN(c *game.RoomContext, try int) {
 	if c.Cluster().IsIsland() || try > maxPINTries {
 		return

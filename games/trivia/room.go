@@ -78,8 +78,7 @@ type room struct {
 	settlement
 }
 
-// board is the leaderboard: the result of the query "scores", or the finalists' ranking (the game.Round "win"). Each contestant reads its
-// rank from it.
+// board is the outcome of the query "scores", or of the round "win". Parts read their ranks from it.
 type board struct {
 	Run       int64
 	Seq       int
@@ -106,8 +105,8 @@ func (r room) tallyRoundName(suffix string) string { return roundName(r.Run, suf
 
 func (r room) questionRoundName() string { return r.tallyRoundName(strconv.Itoa(r.Asked.Q)) }
 
-// enterPhase begins a phase, and notifies the contestants and the web pages. Decisions about a prize are persisted first: contestants
-// cannot undo what they did in response, so after a power cut the room must not decide again.
+// enterPhase begins a phase, and notifies the player parts and the pages. Decisions about a prize are durable: the parts cannot undo them,
+// so after a power cut the room must not decide again.
 func (r *room) enterPhase(c *game.RoomContext, p phase) {
 	r.Phase = p
 	if p >= judging && r.JudgedAt.IsZero() {
@@ -173,7 +172,7 @@ func isBranch(c *game.RoomContext) bool {
 	return ok && branch >= 0
 }
 
-// voidWithoutCount cancels an overdue question. That changes nobody's score, so the result need not wait for the answers to be counted.
+// voidWithoutCount cancels an overdue question. A void question changes nobody's score, so its result needs no sum.
 func (r *room) voidWithoutCount(c *game.RoomContext) {
 	c.Round(r.questionRoundName()).Shorten(0)
 	r.Key = 0
@@ -194,8 +193,7 @@ func (r *room) pollTally(c *game.RoomContext) {
 	}
 }
 
-// handleTally receives a count over all players: of the answers, the finalists or the unpaid prizes. It ignores a count that arrives in the
-// wrong phase, because the host has aborted the show or an interim count is late.
+// handleTally ignores a sum that arrives in the wrong phase: the host has aborted the show, or an interim sum has arrived late.
 func (r *room) handleTally(c *game.RoomContext, t game.Tally) {
 	is := func(p phase, round string) bool { return r.Phase == p && t.Round == round }
 	switch {
@@ -244,7 +242,7 @@ func (r *room) handleFinalAnswerCount(c *game.RoomContext, t game.Tally) {
 	r.enterPhase(c, showing)
 }
 
-// countedIslands returns the clusters whose players were included in the last count, or nil unless the show spans several clusters.
+// countedIslands returns the clusters whose players were included in the last tally, or nil unless the show has islands.
 func (r room) countedIslands(c *game.RoomContext) []string {
 	if len(c.Islands().All()) < 2 {
 		return nil
@@ -252,7 +250,7 @@ func (r room) countedIslands(c *game.RoomContext) []string {
 	return strings.Fields(r.Islands)
 }
 
-// startRanking publishes the answer keys to the contestants, and queries their scores for the leaderboard.
+// startRanking sends the parts the answer keys, and asks for their scores.
 func (r *room) startRanking(c *game.RoomContext) {
 	c.Cancel("next")
 	r.enterPhase(c, ranking)
@@ -327,7 +325,7 @@ func (r *room) askNextOrCountFinalists(c *game.RoomContext) {
 		return
 	}
 
-	if islands := c.Islands().All(); islands != nil { // this cluster's own branch rooms stay excluded for one question only
+	if islands := c.Islands().All(); islands != nil { // this cluster's own branches stay excluded for one question only
 		c.Islands().SetCounted(islands[0].Name, true)
 	}
 
@@ -366,7 +364,7 @@ func (r *room) updateExpiry(c *game.RoomContext) {
 	switch {
 	case r.Run == 0: // there is no state to forget
 	case isBranch(c): // it ends with its lead
-	case c.MemberCount() == 0 && !r.isRunning(), hasBranches(c): // with branch rooms, this room does not see members leave
+	case c.MemberCount() == 0 && !r.isRunning(), hasBranches(c): // with branches, this room does not see members leave
 		c.ExpireAfter(roomExpiry)
 	case c.MemberCount() <= 1:
 		c.ExpireAfter(0)
@@ -396,8 +394,7 @@ func (r room) buildStanding(c *game.RoomContext) standing {
 	return s
 }
 
-// openQuestion returns the status of the open question's countdown. Its field Left is the time left for a player whose video is not
-// delayed.
+// openQuestion returns the round of the open question. Its field Left is the time left for a player whose video is not delayed.
 func (r room) openQuestion(c *game.RoomContext) (round game.RoundStatus) {
 	if r.Phase == asking {
 		round = c.Round(r.questionRoundName()).Status()

@@ -8,7 +8,7 @@ import (
 	"gamed/protocol"
 )
 
-// This file has the host's search for players. The room knows only 100 names, so it runs a query over each player's own state (contestant).
+// This file has the host's search for players. The room knows only 100 names, so it queries the player parts.
 
 type searchRequest struct {
 	Text string `limit:"1..120"` // a part of a nickname, a tag such as #7KQ2, or a player's whole name

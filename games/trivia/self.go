@@ -2,9 +2,9 @@ package trivia
 
 import "gamed/game"
 
-// This file has what a player is told about their own state in the show.
+// This file has what a player is told about their own part.
 
-// self is what a player may know about their own state in the show, such as points, lives and rank.
+// self is what a player may know about their own part.
 type self struct {
 	Nick, Role      string
 	Q               int  // the question that the player answered last, and the choice
@@ -79,8 +79,7 @@ func (p contestant) readLeaderboard(c *game.PlayerContext, _ game.None) (out str
 	return out, nil
 }
 
-// pushNews pushes what has changed for this player between two states that the room has published. since is nil if the client may have
-// missed pushes.
+// pushNews pushes what has changed for this player between two standings. since is nil if the client may have missed pushes.
 func (p contestant) pushNews(c *game.PlayerContext, since, now *standing) {
 	if !p.isInRun(now) || since == nil && !c.IsMember() {
 		return

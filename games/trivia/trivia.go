@@ -1,12 +1,10 @@
 // Package trivia is a live quiz show: a host asks, and everybody answers at the same time. The last players standing, or those with the
 // most points, share the prize. docs/guides/shows.md explains it to hosts, and README.md lists the events of the topic "trivia:<show>".
 //
-// An answer never travels to the room. The game's per-player code, the player part (contestant.go), checks it and adds it to a tally, a
-// count that each node keeps for its own players. The room (room.go) asks the questions, publishes a read-only summary of its state (the
-// standing) to the player parts, and adds up the nodes' counts. So a million answers are a million small messages, spread over all nodes.
-// The server closes a question, by a clock that stops during server faults (game.Round.Open). A player part stores only the player's
-// choices and response times. Points and lives are derived from those and the standing (score.go), and the room queries the player parts
-// for ranks, names and the rows of the export.
+// An answer never travels to the room. The player's own part (contestant.go) checks it and adds it to a tally. The room (room.go) asks the
+// questions, publishes its standing to the parts, and collects the tallies. So a million answers are a million small messages on all nodes.
+// The server closes a question, by a clock that stops during server faults (game.Round.Open). A part stores only its choices and times.
+// Points and lives are derived from those and the standing (score.go), and the room reads ranks, names and the export with queries.
 package trivia
 
 import (
@@ -39,8 +37,8 @@ var page embed.FS
 
 // Options configure the game. Package show adds the game together with its routes and commands.
 type Options struct {
-	// Prizes is the topic that pays out prizes: its handler for the winning player gets a [Credit] in the message "credit". The default is
-	// "bank:". A prize that is rejected, or whose game is not on the server, becomes a dead letter.
+	// Prizes is the topic whose player part gets a winner's [Credit], in the message "credit". The default is "bank:". A prize that is
+	// rejected, or whose game is not on the server, becomes a dead letter.
 	Prizes string
 
 	// HasPages makes the game serve its web pages. They need the routes of package show for QR codes, pictures and imports, so it is package
@@ -180,7 +178,7 @@ const (
 	searchQuery   game.Event[search]      = "matches"
 )
 
-// standing is the read-only state that the room publishes to the game's per-player code (see contestant).
+// standing is what the player parts must know about the room.
 type standing struct {
 	Run            int64
 	At             int64 `msgpack:",omitempty"` // the server's time of the last result, see views.go
@@ -225,12 +223,11 @@ func (d durations) ofQuestion(q int) time.Duration {
 	return d[q-1]
 }
 
-// gaps lists the players whom a fault has left out of the questions' answer counts. They are excused: these questions do not count for
-// them.
+// gaps lists the players whom a fault has left out of the questions' tallies. They are excused: these questions do not count for them.
 type gaps []gap
 
-// gap describes which players are missing from the answer counts of question Q. Its list of counted clusters, Uncounted.Islands, also
-// applies to the later questions, up to the next gap.
+// gap describes which players are missing from the tally of question Q. Its list of counted clusters, Uncounted.Islands, also applies to
+// the later questions, up to the next gap.
 type gap struct {
 	Q         int
 	Uncounted game.Uncounted
@@ -258,14 +255,13 @@ func (b banList) contains(player string) bool {
 
 func (b banList) names() []string { return strings.Fields(string(b)) }
 
-// roundName returns the name of a game.Round, which is one count over all players. A run, one show from opening to payout, has these
-// rounds:
+// roundName returns the name of a game.Round. A run, one show from opening to payout, has these rounds:
 //   - One for each question. It has a counter (slot) for each choice.
 //   - "win" has the scores of the finalists. Without points all scores are 0. Recounts are "win1", "win2" and so on.
 //   - "owed" counts the finalists whose prize is not settled.
 func roundName(run int64, name string) string { return strconv.FormatInt(run, 36) + "/" + name }
 
-// The counters (slots) of the game.Round "owed", which counts the finalists whose prize is not settled.
+// The slots of the round "owed".
 const (
 	prizeSlot   = iota
 	_           // version 0.1 has counted rows here

@@ -59,7 +59,7 @@ type stage struct {
 	Q, Of, Players     int
 	Answered, Prize    int64
 	Delay              time.Duration `msgpack:"delay_ms"`
-	Lag                time.Duration `msgpack:"lag_ms,omitempty"` // in a remote cluster: add it to all times
+	Lag                time.Duration `msgpack:"lag_ms,omitempty"` // on an island: add it to all times
 	IsPaused           bool          `msgpack:"paused"`
 	IsStopped          bool          `msgpack:"stopped,omitempty"` // the show is waiting because of a server fault
 	IsPausedByStoppage bool          `msgpack:"paused_by_stoppage,omitempty"`
@@ -206,7 +206,7 @@ func (r room) buildStage(c *game.RoomContext) stage {
 		s.Question = new(r.questionWithTimeLeft(c))
 		s.ClosesAt = c.Now().Add(round.Left).UnixMilli()
 		s.Stoppage = max(s.Stoppage, round.Stoppage)
-		if !round.IsOpen { // closed in this branch room, while the others may still be playing
+		if !round.IsOpen { // closed in this branch, while the others may still be playing
 			s.Phase = stageNames[ranking]
 		}
 	case showing:
@@ -245,7 +245,7 @@ func (r room) broadcastStage(c *game.RoomContext) {
 	}
 }
 
-// view is the room's reply to a join. It goes to the game's per-player code of the player who joins.
+// view is what the room sends to the part of a player who joins.
 type view struct {
 	IsLate   bool `msgpack:",omitempty"` // the player came after the start and may only watch; see requiresFullAttendance
 	Players  int
