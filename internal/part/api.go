@@ -27,8 +27,7 @@ func (a *API) Handles(event string) bool {
 	return ok || a.IsOpen
 }
 
-// APIOf returns the API of a game's topic. The game's per-player code takes precedence over its room, because it sees a client's events
-// first.
+// APIOf returns the API of a game's topic. The player part takes precedence, because it sees a client's events first.
 func APIOf(g *Game, id string) API {
 	room := g.RoomCapabilities(id).API
 	player := g.PlayerCapabilities(id).API

@@ -5,11 +5,11 @@ import (
 	"time"
 )
 
-// NetworkAllowance is how long a room still accepts answers, for example to a quiz question, after the time shown to its players is up. It
-// covers the network round trip: the push to the device, and the answer back.
+// NetworkAllowance is how long a round stays open beyond the time shown to its players. It covers the network round trip: the push to the
+// device, and the answer back.
 const NetworkAllowance = 300 * time.Millisecond
 
-// Countdown is the state of a timer on the room's PlayClock, or of the time limit of a round (see Context.OpenRound).
+// Countdown is the state of a timer or round on the room's play clock.
 type Countdown struct {
 	StartedAt time.Time     // on the cluster's clock
 	Left      time.Duration // remaining play time; negative when it is overdue
@@ -18,7 +18,7 @@ type Countdown struct {
 
 // PlayClock is a room's clock that stops while a server fault affects the players.
 type PlayClock interface {
-	// Now returns the time on the cluster's clock. In the sub-rooms (branches) of a large room, Frame.At may be earlier than that.
+	// Now returns the time on the cluster's clock. In a branch, Frame.At may be earlier than that.
 	Now() time.Time
 	// Read returns a countdown as it was before this handler. ok is false if there is none.
 	Read(name string, isRound bool) (_ Countdown, ok bool)
@@ -38,26 +38,23 @@ type Stoppage struct {
 	Duration time.Duration // so far
 }
 
-// AfterPlay is like After, but on the PlayClock, which stops during outages. The timer fires after d on that clock, once the calls received
-// in that time have their replies. It is for a room's handlers only.
+// AfterPlay (room part) is After on the play clock. The timer fires after d of play time, once the calls received in that time have their
+// replies.
 func (c *Context) AfterPlay(name string, d time.Duration) {
 	c.addEffect(Effect{Kind: EffectPlayTimer, Name: name, After: d})
 }
 
-// OpenRound opens a round: a named count to which players add, such as the answers to one question. After d on the PlayClock, the server
-// runs Collect for that round. It is for a room's handlers only.
+// OpenRound (room part) opens a round of a tally, and runs Collect for it after d on the play clock.
 func (c *Context) OpenRound(round string, d time.Duration) {
 	c.addEffect(Effect{Kind: EffectOpenRound, Name: round, After: d})
 }
 
-// ShortenRound reduces the time limit that OpenRound has set for a round to d, counted on the PlayClock from the round's opening. It is for
-// a room's handlers only.
+// ShortenRound (room part) reduces the play time of an open round to d, counted from its opening.
 func (c *Context) ShortenRound(round string, d time.Duration) {
 	c.addEffect(Effect{Kind: EffectShortenRound, Name: round, After: d})
 }
 
-// PlayTimer returns the state of a timer set with AfterPlay, including the running handler's changes. ok is false if the timer is not set.
-// It is for a room's handlers only.
+// PlayTimer (room part) returns a timer of AfterPlay, including this handler's changes. ok is false if it is not set.
 func (c *Context) PlayTimer(name string) (_ Countdown, ok bool) {
 	for _, e := range slices.Backward(c.out.Effects) {
 		switch {
@@ -71,8 +68,7 @@ func (c *Context) PlayTimer(name string) (_ Countdown, ok bool) {
 	return c.Clock.Read(name, false)
 }
 
-// Round returns the state of the time limit set with OpenRound, including the running handler's changes. ok is false if the round is not
-// open. It is for a room's handlers only.
+// Round (room part) returns a round of OpenRound, including this handler's changes. ok is false if it is not open.
 func (c *Context) Round(round string) (cd Countdown, ok bool) {
 	cd, ok = c.Clock.Read(round, true)
 	for i := range c.out.Effects {

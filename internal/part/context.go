@@ -19,7 +19,7 @@ type Context struct {
 	Typed        any        // belongs to package game, which keeps its own contexts here between messages
 }
 
-// Frame holds the fields of a Context that the runtime fills in: what the server knows about the message that is being handled.
+// Frame is the runtime's part of a Context: what the server knows about the message that is being handled.
 type Frame struct {
 	At         time.Time     // now, on the entity's clock
 	Age        time.Duration // since a node first received the client's call
@@ -67,8 +67,7 @@ type Roster interface {
 	SetGroup(player, group string) bool
 }
 
-// Tallies adds up the counts and scores that a game's per-player code contributes to a room's Tally, such as the answers to one question.
-// If the handler panics, the runtime rolls back what the handler added.
+// Tallies adds up what player parts count. If the handler panics, the runtime rolls back what the handler added.
 type Tallies interface {
 	Add(topic, round string, slot int, n int64) bool
 	Score(topic, round string, s Scored) bool // a negative score removes the player's score
@@ -87,14 +86,14 @@ type Cluster interface {
 
 // Tasks runs the tasks that handlers start with Context.Go.
 type Tasks interface {
-	// Room reports whether the node has capacity for one more task of owner: it returns nil, ErrNoTask or ErrTasks.
+	// Room reports whether the node accepts one more task of this part: nil, ErrNoTask or ErrTasks.
 	Room(owner Address, task string) error
 }
 
 // ReplyTo identifies a caller that is still waiting for a reply. It is a plain value, so a part may store it in its state and reply later.
 type ReplyTo struct {
 	Key     string // the entity that waits
-	Ref     uint64 // the call's number; the client's own number when Client is set
+	Ref     uint64 // the call's ref; the client's own ref when Client is set
 	Client  bool   // the entity waits on behalf of its client
 	Session string // the client's session
 }
@@ -165,8 +164,8 @@ func (c *Context) FailTo(to ReplyTo, code protocol.Code, text string) {
 	c.addEffect(Effect{Kind: EffectAnswer, To: to, Answer: Answer{Set: true, Code: code, Text: text, Retry: -1}})
 }
 
-// Forward lets a game's per-player code pass the message on to the topic's room. The room then replies to the client. The room executes the
-// call once, but this handler may run again if a node fails before the reply. So do not charge a fee here: use Deliver for that.
+// Forward (player part) passes the message on to the topic's room. The room then replies to the client. The room executes the call once,
+// but this handler may run again if a node fails before the reply. So do not charge a fee here: use Deliver for that.
 func (c *Context) Forward() { c.out.Forward = true }
 
 // ForwardAs is Forward with another event and payload.
@@ -175,11 +174,11 @@ func (c *Context) ForwardAs(event string, p Payload) {
 	c.out.Rewritten = &Message{Event: event, Payload: p}
 }
 
-// StandingEvent is the event with which a player's entity asks a room for the state that the room publishes to the game's per-player code.
+// StandingEvent is the event with which a player's entity asks a room for its standing.
 const StandingEvent = ".standing"
 
-// CatchUp lets a game's per-player code fetch the current state that its room publishes, and then run the client's call again. It reports
-// whether the call will run again. The runtime then drops the handler's reply. CatchUp succeeds at most once a second.
+// CatchUp (player part) makes a client's call run again after the part has fetched its room's standing. It reports whether the call will
+// run again. The runtime then drops the handler's reply. CatchUp succeeds at most once a second.
 func (c *Context) CatchUp() bool {
 	if c.Message == nil || !c.Message.Client || !c.Membership.MayCatchUp(c.Me.Topic) {
 		return false

@@ -117,7 +117,7 @@ func (o *Outcome) Undone(m *Message) bool {
 	return o.Undo || isDelivered || a.Code.Class() == protocol.ClassRetry
 }
 
-// Push sends an event to the player's own client, on topic "". It is only for a game's per-player handlers, not for those of a room.
+// Push (player part) sends an event to the player's own client, on topic "".
 func (c *Context) Push(event string, v any) {
 	c.addEffect(Effect{Kind: EffectPush, Event: event, Payload: PayloadOf(v)})
 }
@@ -127,13 +127,13 @@ func (c *Context) Push(event string, v any) {
 // learn about a room, call it with an event of its game.
 func (c *Context) Find(player, tag string) { c.Call(Address{Player: player}, "find", nil, tag) }
 
-// Call calls a game's handler in a room or a player. The handler runs at most once. The server retries the call after a crash or a move of
-// either side. The reply goes to Answered with the tag, within CallTimeout.
+// Call calls another part, at most once. The server retries the call after a crash or a move of either side. The reply goes to Answered
+// with the tag, within CallTimeout.
 func (c *Context) Call(to Address, event string, v any, tag string) {
 	c.addEffect(Effect{Kind: EffectCall, Address: to, Event: event, Payload: PayloadOf(v), Name: tag})
 }
 
-// Cast sends a message to a game's handler in a room or a player, at most once, without a reply.
+// Cast sends a message to another part, at most once, without a reply.
 func (c *Context) Cast(to Address, event string, v any) {
 	c.addEffect(Effect{Kind: EffectCast, Address: to, Event: event, Payload: PayloadOf(v)})
 }
@@ -147,15 +147,15 @@ const (
 // KeepDeadLetter records a rejected Deliver message as a dead letter. The sender calls it in the handler that learns of the rejection.
 func (c *Context) KeepDeadLetter() { c.out.IsDeadLetter = true }
 
-// Deliver sends a message that a game's handler in a room or a player executes exactly once, even if nodes crash, entities move or the
-// network is partitioned. Use it for money:
+// Deliver sends a message that another part executes exactly once, even if nodes crash, entities move or the network is partitioned. Use it
+// for money:
 //
 //	p.balance -= amount
 //	c.Changed()
 //	c.Deliver(Address{Player: "bob", Topic: "bank:"}, "credit", NewMap().Int("amount", amount))
 //
-// The message is saved with the sender's state as soon as the handler returns. The server retries until the receiver has executed it, for
-// as long as the receiver is unreachable. Each receiver executes the messages in the order in which they were sent.
+// The message is saved with this part's state as soon as the handler returns. The server retries until the receiver has executed it, for as
+// long as the receiver is unreachable. Each receiver executes the messages in the order in which they were sent.
 //
 // The receiver's Call gets the message with [Message.Once] set. If the receiver rejects the message, all its changes are rolled back. What
 // happens next depends on the code:
@@ -179,16 +179,14 @@ func (c *Context) Deliver(to Address, event string, v any) {
 	c.out.HasDelivered = true
 }
 
-// PublishStanding sends the result of Room.Standing, a read-only state of the room, to the game's per-player handlers, not to their
-// clients. Only a room may call it. It is not ordered relative to the pushes of Broadcast. A later Collect includes everything that those
-// handlers added with Tally in response to this state.
+// PublishStanding (room part) sends the result of Room.Standing to the player parts, not to their clients. It is not ordered relative to
+// the pushes of Broadcast. A later Collect includes everything that the parts added to tallies when they got the standing.
 func (c *Context) PublishStanding(standing Payload) {
 	c.addEffect(Effect{Kind: EffectStanding, Payload: standing})
 }
 
-// Tally adds n to one of the counters that the topic's room sums over all players with Collect. round names the count, such as the answers
-// to one question, and slot is the counter, 0 to TallySlots-1. Only per-player handlers may call Tally. It returns false when the round is
-// already closed for this player. The handler must then treat the player as too late.
+// Tally (player part) adds n to a counter of the topic's round. slot is 0 to TallySlots-1. It returns false when the round is already
+// closed for this player. The part must then treat the player as too late.
 func (c *Context) Tally(round string, slot int, n int64) bool {
 	return c.Tallies.Add(c.Me.Topic, round, slot, n)
 }
@@ -200,8 +198,7 @@ func (c *Context) Collect(request TallyRequest) {
 	c.addEffect(Effect{Kind: EffectCollect, Tally: &request})
 }
 
-// After sets the timer with that name, which belongs to this game's part of the player or room. If the timer is set already, the new time
-// replaces the old one.
+// After sets the part's timer with that name. If the timer is set already, the new time replaces the old one.
 func (c *Context) After(name string, d time.Duration) {
 	c.addEffect(Effect{Kind: EffectTimer, Name: name, After: d})
 }
@@ -209,10 +206,9 @@ func (c *Context) After(name string, d time.Duration) {
 // Cancel stops a timer.
 func (c *Context) Cancel(name string) { c.addEffect(Effect{Kind: EffectCancel, Name: name}) }
 
-// ExpireAfter makes the server delete this game's part of the player or room when it has been idle for d. Each call, cast or delivered
-// message resets the idle timer, and may extend it by up to d/16; timers and ticks do not. With 0 the part never expires, which is the
-// default. Its state, tables, timers and monitors are deleted on all nodes, and a room loses its members. The next message creates a new
-// part.
+// ExpireAfter makes the server delete the part when it has been idle for d. Each call, cast or delivered message resets the idle timer, and
+// may extend it by up to d/16; timers and ticks do not. With 0 the part never expires, which is the default. Its state, tables, timers and
+// monitors are deleted on all nodes, and a room loses its members. The next message creates a new part.
 func (c *Context) ExpireAfter(d time.Duration) { c.addEffect(Effect{Kind: EffectExpire, After: d}) }
 
 // WillExpire reports whether a room has a positive ExpireAfter, including the running handler's changes.
@@ -236,9 +232,9 @@ var (
 // MaxTaskArg is the longest argument of a task, in bytes.
 const MaxTaskArg = 16 << 10
 
-// Go starts a background task of the handler's game, as soon as the handler's changes are persisted or, if no store is available,
-// committed. The result comes to Answered with the tag, like the reply to a call. Its status is CodeBusy when too many tasks came at once.
-// When the entity leaves the node, its tasks are cancelled: see Task.RestartOnFailover.
+// Go starts a task of the part's game, as soon as the handler's changes are safe. The result comes to Answered with the tag, like the reply
+// to a call. Its status is CodeBusy when too many tasks came at once. When the entity leaves the node, its tasks are cancelled: see
+// Task.RestartOnFailover.
 //
 // Go returns ErrNoTask, ErrTasks or ErrTaskArg when it does not start the task.
 func (c *Context) Go(task string, arg any, tag string) error {
@@ -253,22 +249,21 @@ func (c *Context) Go(task string, arg any, tag string) error {
 	return nil
 }
 
-// StopTask cancels all tasks that this game's part of the player or room started with the tag, both queued and running ones. Answered is
-// not called for them.
+// StopTask cancels all tasks that this part started with the tag, both queued and running ones. Answered is not called for them.
 func (c *Context) StopTask(tag string) { c.addEffect(Effect{Kind: EffectStop, Name: tag}) }
 
-// MaxMonitors is how many monitors one entity may have at a time. A player's entity shares this limit among all its games and topics.
+// MaxMonitors is how many monitors one entity may have at a time. A player's entity shares this limit among all its parts.
 const MaxMonitors = 1024
 
 // ErrMonitors means that the entity has MaxMonitors monitors already.
 var ErrMonitors = errors.New("too many monitors")
 
-// Monitor makes the server call the caller's Part.Down once, when another entity is down. A player is down when the session ends, whatever
-// the topic of the address. A room is down when it has no members, no state and no timers any more. Both are also down when an operator
-// ends them, when they are in quarantine, and when no node has their state any more. If the entity does not exist, it is down at once.
+// Monitor tells the part once, through Part.Down, when another entity is down. A player is down when the session ends, whatever the topic
+// of the address. A room is down when it has no members, no state and no timers any more. Both are also down when an operator ends them,
+// when they are in quarantine, and when no node has their state any more. If the entity does not exist, it is down at once.
 //
-// An entity is not down when it moves, restarts after a panic, loses its worker, or when a replica takes over from a dead node. The monitor
-// itself survives moves and crashes, like a timer. The only error is ErrMonitors.
+// An entity is not down when it moves, restarts after a panic, loses its worker, or when its copy takes over from a dead node. The
+// monitor itself survives moves and crashes, like a timer. The only error is ErrMonitors.
 func (c *Context) Monitor(a Address) (ref uint64, err error) {
 	return c.addMonitorEffect(Effect{Kind: EffectMonitor, Address: a})
 }
@@ -301,7 +296,7 @@ func (c *Context) addMonitorEffect(e Effect) (uint64, error) {
 	return e.Ref, nil
 }
 
-// Demonitor removes a monitor that the caller has set. Part.Down is not called for it any more.
+// Demonitor removes a monitor of this part. Part.Down is not called for it any more.
 func (c *Context) Demonitor(ref uint64) { c.addEffect(Effect{Kind: EffectDemonitor, Ref: ref}) }
 
 func (c *Context) addEffect(e Effect) { c.out.Effects = append(c.out.Effects, e) }

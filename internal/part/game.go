@@ -17,11 +17,11 @@ type Game struct {
 	// HasTopic reports whether a topic with this id exists; the id is what follows the colon. nil: every well-formed id exists. Calls to
 	// other topics fail with not_found.
 	HasTopic func(id string) bool
-	// Player returns the game's per-player code for the topic with this id. It runs in each player's entity.
+	// Player returns the kind of part that runs in a player's entity for one topic.
 	Player func(id string) PlayerKind
-	// Room returns the game's code for the room with this id, which all players of the topic share.
+	// Room returns the kind of part that all players of one topic share.
 	Room func(id string) RoomKind
-	// PlayerParts says whether the per-player state of a topic ends when its room closes. It is required if both Player and Room are set.
+	// PlayerParts is required if the game has both parts.
 	PlayerParts Lifetime
 	// Guests are the events that a client with GuestRole may send; "*": all.
 	Guests []string
@@ -40,7 +40,7 @@ type Game struct {
 // TopicExists reports whether the game has a topic with this id.
 func (g *Game) TopicExists(id string) bool { return g.HasTopic == nil || g.HasTopic(id) }
 
-// PlayerCapabilities returns the capabilities of the game's per-player code for a topic id, or NoCapabilities if the game has none.
+// PlayerCapabilities returns the capabilities of a topic's player part, or NoCapabilities if the game has no player part.
 func (g *Game) PlayerCapabilities(id string) *Capabilities {
 	if g.Player == nil {
 		return NoCapabilities
@@ -48,7 +48,7 @@ func (g *Game) PlayerCapabilities(id string) *Capabilities {
 	return g.Player(id).Capabilities()
 }
 
-// RoomCapabilities returns the capabilities of the game's room code for a topic id, or NoCapabilities if the game has no rooms.
+// RoomCapabilities returns the capabilities of a topic's room part, or NoCapabilities if the game has no rooms.
 func (g *Game) RoomCapabilities(id string) *Capabilities {
 	if g.Room == nil {
 		return NoCapabilities
@@ -56,7 +56,7 @@ func (g *Game) RoomCapabilities(id string) *Capabilities {
 	return g.Room(id).Capabilities()
 }
 
-// TaskOf returns the task of this name that the game's room or per-player code for a topic id can start, or nil.
+// TaskOf returns the task of this name that one of the game's parts can start, or nil.
 func TaskOf(g *Game, id, name string) *Task {
 	return cmp.Or(g.RoomCapabilities(id).Tasks[name], g.PlayerCapabilities(id).Tasks[name])
 }
@@ -64,11 +64,10 @@ func TaskOf(g *Game, id, name string) *Task {
 // Task is a kind of slow work that runs outside the handlers: I/O, waiting, long computations. A node runs 64 of each kind at a time,
 // and queues at most 1,024 more.
 type Task struct {
-	// Run does the work. The game code that started the task gets the result as the reply to a call. An error becomes CodeInternal, and is
-	// logged.
+	// Run does the work. Its result comes to the part as the reply to a call. An error becomes CodeInternal, and is logged.
 	//
-	// Run must return when ctx is cancelled: after Timeout, when the node stops, when the entity leaves the node, or by Context.StopTask. Run
-	// must not touch the game's state, because the game's handlers run concurrently with it.
+	// Run must return when ctx is cancelled: after Timeout, when the node stops, when the entity leaves the node, or by Context.StopTask.
+	// Run must not touch the part: the part's handlers run concurrently.
 	//
 	// A task that panics becomes a dead letter and CodeInternal. One that has not returned a second after Timeout becomes a dead letter
 	// and CodeUnavailable.
@@ -83,11 +82,11 @@ type Task struct {
 	// Context.Go returns ErrTasks.
 	PerSecond float64
 	// RestartOnFailover makes the next owner restart the task when the entity moves or its node dies. The task may then run twice. Without
-	// RestartOnFailover the game gets CodeUnavailable instead, and does not know whether the work was done.
+	// RestartOnFailover the part gets CodeUnavailable instead, and does not know whether the work was done.
 	RestartOnFailover bool
 }
 
-// TaskRefusal is an error of Task.Run whose text the game's handlers, and so a client, may see.
+// TaskRefusal is an error of Task.Run whose text the part, and so a client, may see.
 type TaskRefusal string
 
 func (r TaskRefusal) Error() string { return string(r) }
@@ -108,19 +107,18 @@ var ErrNoEvent = errors.New("the receiver has no handler for this event")
 // Unreadable is the value of a handler's panic when this version of the game cannot read something that was saved.
 type Unreadable string
 
-// Address names the game code that sends or receives a message. If Player is set, that is the player's own instance of the game for Topic.
-// Otherwise it is the room of Topic.
+// Address names a part. With Player it is that player's part for Topic; without, it is the room of Topic.
 type Address struct {
 	Player string
 	Topic  string
 }
 
-// Message is one call or cast that a game's handler receives.
+// Message is one call or cast that a part handles.
 type Message struct {
 	Event   string
 	Payload Payload // valid only during the handler
-	// From is the sender. For a client's call it is the player, together with the topic that the client called, also when the game's
-	// per-player code forwarded the call to the room.
+	// From is the sender. For a client's call it is the player, together with the topic that the client called, also when the player part
+	// forwarded the call to the room.
 	From Address
 	// Client reports whether the message comes from the player's client, not from another entity. A handler of events that only entities
 	// may send must reject clients, or a client could give itself money.
@@ -136,7 +134,7 @@ type Message struct {
 	IsBackendAsk bool
 }
 
-// Delivery is a message that a game's handler sent with Context.Deliver, and its outcome.
+// Delivery is a message that the part sent with Context.Deliver, and its outcome.
 type Delivery struct {
 	To      Address
 	Event   string
@@ -164,7 +162,7 @@ func (m *Message) HasRole(role string) bool {
 	return name == role || name == AnyRole
 }
 
-// Down tells a game that a player, room, node or worker that it monitored is down. The monitor is removed at the same time.
+// Down tells a part that something it monitored is down. The monitor is removed at the same time.
 type Down struct {
 	Ref    uint64  // the value that Monitor returned
 	Of     Address // set by Monitor
@@ -217,7 +215,7 @@ type Memory interface {
 
 // Limits of calls.
 const (
-	// CallTimeout is how long a game's code waits for the reply to its call. It is longer than any failover or move of the receiver.
+	// CallTimeout is how long a part waits for the reply to its call. It is longer than any failover or move of the receiver.
 	CallTimeout = time.Minute
 	// DeferTimeout is how long a deferred call waits for its reply. It restarts while the entity waits for a task, a call or a Deliver
 	// message, up to MaxDeferTime in total.

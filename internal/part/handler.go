@@ -32,7 +32,7 @@ const (
 	OnView
 	OnReplay
 	OnStanding
-	OnPushes // derives pushes from the state that a room has published
+	OnPushes // derives pushes from a room's standing
 	OnQuery
 	OnRestore // the decoding of a saved state
 	OnStatus  // see Capabilities.HasStatus
@@ -50,7 +50,7 @@ var handlerKindNames = [HandlerKinds]string{
 
 func (k HandlerKind) String() string { return handlerKindNames[k] }
 
-// Declares reports whether the game's code declares an event, timer or task with this name. Any other name may be arbitrary client input.
+// Declares reports whether the part's code declares an event, timer or task with this name. Any other name may be arbitrary client input.
 func (c *Capabilities) Declares(name string) bool {
 	if c.Names[name] || name == JoinEvent || name == "leave" {
 		return true

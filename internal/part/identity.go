@@ -26,8 +26,7 @@ type Identity struct {
 	Network netip.Addr
 }
 
-// AllowsTopic reports whether the token is valid for a topic. A token for the main room of a large show is also valid for the rooms over
-// which its players are spread (its branches).
+// AllowsTopic reports whether the token is valid for a topic. A token for a room with branches is also valid for the branches.
 func (i *Identity) AllowsTopic(topic string) bool {
 	if i.Topics == "" {
 		return true

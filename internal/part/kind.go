@@ -34,12 +34,11 @@ type Capabilities struct {
 
 	// AmendsView means that Player.Joined may replace the room's reply to join, so the room cannot send that reply to the client directly.
 	AmendsView bool
-	// FollowsRoom means that a game's per-player code still gets its room's published state and queries after the player's membership has
-	// ended, as long as it has a timer set.
+	// FollowsRoom means that a part with a timer still gets its room's standing and queries after its membership has ended.
 	FollowsRoom bool
 	// DerivesPushes enables Player.DerivePushes.
 	DerivesPushes bool
-	// NeedsStanding means that some hooks run only if the room publishes state to the game's per-player code (HasStanding).
+	// NeedsStanding means that the part has hooks that run only in a room with HasStanding.
 	NeedsStanding bool
 	// WatchesSession enables Player.Session. The runtime then creates the part at each login.
 	WatchesSession bool
@@ -50,13 +49,11 @@ type Capabilities struct {
 	OpensRooms bool
 	// OpenedByLobby means that a room exists only when a lobby or matchmaker has opened it.
 	OpenedByLobby bool
-	// IsBranched marks one of the rooms over which a large show is spread: the room that coordinates the show (lead), one that aggregates a
-	// cluster's rooms (head), or one that holds a share of the players (branch).
+	// IsBranched marks one of the rooms over which a large show is spread: the lead, a head or a branch.
 	IsBranched bool
 	// WatchesConnections enables Room.Connected. Each broken connection then costs a message to the room.
 	WatchesConnections bool
-	// WatchesStoppages enables Room.Stoppage, the hook that runs when an outage stops the room's play clock. The room then probes its members'
-	// nodes for faults even while no countdown is running.
+	// WatchesStoppages enables Room.Stoppage. The room then probes its members' nodes for faults even while no countdown is running.
 	WatchesStoppages bool
 	// HasView means that Room.View returns more than the offset of the room's stream.
 	HasView bool
@@ -64,8 +61,7 @@ type Capabilities struct {
 	HasStanding bool
 	// SyncInterval is the shortest time between two ticks after which the room sends its synchronized state to the members.
 	SyncInterval time.Duration
-	// TallyTimeout is how long a room that collects its members' counts (a Tally) waits for partitions without an owner. With 0 it waits
-	// forever.
+	// TallyTimeout is how long a room that collects a tally waits for partitions without an owner. With 0 it waits forever.
 	TallyTimeout time.Duration
 }
 

@@ -6,7 +6,7 @@ import (
 	"strings"
 )
 
-// TallyRequestOfV2 decodes a request that gamed 0.2 has stored as one string. A room that was stopped for the upgrade during a count would
+// TallyRequestOfV2 decodes a request that gamed 0.2 has stored as one string. A room that was stopped for the upgrade during a tally would
 // otherwise wait for its result forever. Use it only for such stored data.
 func TallyRequestOfV2(stored string) TallyRequest {
 	text, isRead := strings.CutPrefix(stored, "\xff")

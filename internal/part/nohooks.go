@@ -2,12 +2,11 @@ package part
 
 import "gamed/protocol"
 
-// NoHooks implements every hook of [Player] and [Room] as a no-op. Built-in implementations and those of tests embed it, and override what
-// they need. One that wraps another, or that runs a game author's handlers, must not embed it: if a hook were added to the interface, the
-// wrapper would still compile, and silently not forward that hook.
+// NoHooks implements every hook of [Player] and [Room] as a no-op. Built-in parts and those of tests embed it, and override what they need.
+// A part that wraps another, or that runs an author's handlers, must not embed it: a new hook would compile there and do nothing.
 type NoHooks struct{}
 
-// Stateless is NoHooks for a [Player] or [Room] without state.
+// Stateless is NoHooks for a part without state.
 type Stateless struct{ NoHooks }
 
 // Snapshot appends nothing.

@@ -2,7 +2,7 @@ package part
 
 import "gamed/protocol"
 
-// Part is one game's code and state inside a player or a room. It has the methods that [Player] and [Room] share.
+// Part has the methods that player parts and room parts share.
 type Part interface {
 	// Snapshot appends the state to dst and returns the result. It must not retain dst. The runtime replicates and stores the state,
 	// and restores it after a panic.
@@ -38,7 +38,7 @@ type Part interface {
 	AppendSync(dst []byte, c *Context, player string) ([]byte, Scope)
 }
 
-// Player is a game's code and state inside one player's entity, for one topic.
+// Player is a game's part in one player's entity, for one topic.
 type Player interface {
 	Part
 
@@ -46,14 +46,13 @@ type Player interface {
 	Session(c *Context, isOnline bool)
 	// Joined sees the room's reply to the client's join. With Capabilities.AmendsView it may reply in the room's place.
 	Joined(c *Context, view Payload)
-	// StandingReceived runs when the player has received the state that the topic's room publishes; see Membership.Standing.
+	// StandingReceived runs when the part has received its room's standing; see Membership.Standing.
 	StandingReceived(c *Context)
 
 	// The methods below must not change the state.
 
-	// DerivePushes computes pushes for the client from the state that the room has published. since is the published state at the last run of
-	// DerivePushes whose pushes the client is known to get, or nil. DerivePushes runs only with Capabilities.DerivesPushes, and its other
-	// effects are dropped.
+	// DerivePushes computes pushes for the client from the room's standing. since is the standing of the last run whose pushes the client
+	// is known to get, or nil. DerivePushes runs only with Capabilities.DerivesPushes, and its other effects are dropped.
 	DerivePushes(c *Context, since *SharedValue)
 	// Query adds the player to the result of a query. Its effects are dropped.
 	Query(c *Context, event string, arg *SharedValue, result *QueryResult)
@@ -82,10 +81,9 @@ type Room interface {
 	View(c *Context, player string) Payload
 	// Replay updates a push that a reconnecting member gets late, such as the seconds left for a question. It may return p itself.
 	Replay(c *Context, offset uint64, event string, p Payload) Payload
-	// Standing returns the state that the room publishes to the game's per-player code: all that this code must know now. It runs only with
-	// Capabilities.HasStanding.
+	// Standing returns all that the player parts must know now. It runs only with Capabilities.HasStanding.
 	Standing(c *Context) Payload
-	// HoldsClock reports whether the game keeps the room's play clock stopped, as an outage does. The runtime calls it after each message.
+	// HoldsClock reports whether the part stops the play clock. The runtime calls it after each message.
 	HoldsClock() bool
 	// HasBranchMembers reports whether players take part through the room's branches. The play clock treats them as members.
 	HasBranchMembers() bool

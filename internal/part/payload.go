@@ -90,7 +90,7 @@ var EmptyMap = Payload{0x80}
 // bug in the game, and the message that is being handled fails.
 func PayloadOf(v any) Payload { return payloadOf(v, codec.Message) }
 
-// OwnPayloadOf is PayloadOf for a message to game code in another player or room, which also gets the fields that are hidden from clients.
+// OwnPayloadOf is PayloadOf for another part, which also gets the fields that are hidden from clients.
 func OwnPayloadOf(v any) Payload { return payloadOf(v, codec.Own) }
 
 func payloadOf(v any, use codec.Use) Payload {

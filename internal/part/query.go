@@ -57,7 +57,7 @@ func (p Page) merged(o Page) Page {
 	return sum
 }
 
-// QueryResult accumulates what the players of one worker add to a query.
+// QueryResult accumulates what the parts of one worker add to a query.
 type QueryResult struct {
 	Slots  [TallySlots]int64
 	Scores []Scored
@@ -65,7 +65,7 @@ type QueryResult struct {
 	Failed int
 }
 
-// Tally returns the accumulated counters, scores and rows as a Tally.
+// Tally returns the sum.
 func (r *QueryResult) Tally() Tally {
 	t := Tally{Slots: r.Slots, Failed: r.Failed, Page: Page{Rows: r.Rows}.merged(Page{})}
 	t.SetScores(r.Scores)

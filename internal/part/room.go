@@ -5,8 +5,8 @@ import (
 	"time"
 )
 
-// Join (for room handlers only) makes the sender a member of the room. Its client gets all pushes of the room's stream from now on. Join
-// returns false when the sender was a member already.
+// Join (room part) makes the sender a member. Its client gets all pushes of the room's stream from now on. Join returns false when the
+// sender was a member already.
 func (c *Context) Join() bool {
 	if !c.Roster.Join() {
 		return false
@@ -25,8 +25,7 @@ const (
 	EndExpired EndReason = "expired" // the room was idle for too long
 )
 
-// Leave (for room handlers only) removes a player from the room without notifying the client, which expects the removal. It returns false
-// when the player was not a member.
+// Leave (room part) ends a membership whose end the client expects. It returns false when the player was not a member.
 func (c *Context) Leave(player string) bool { return c.Remove(player, "") }
 
 // Remove is Leave that pushes protocol.EventEnded to the player, unless reason is "".
@@ -38,7 +37,7 @@ func (c *Context) Remove(player string, reason EndReason) bool {
 	return true
 }
 
-// StreamOffset (for room handlers only) is the offset of the last push in the room's stream. It includes the pushes of this handler.
+// StreamOffset (room part) is the offset of the last push in the room's stream. It includes the pushes of this handler.
 func (c *Context) StreamOffset() uint64 { return c.Offset + c.streamPushes }
 
 // Option changes who gets a push, or what happens to it when a client reads slowly. A push with an option is outside the stream and has the
@@ -66,8 +65,8 @@ func To(group string) Option { return Option{group: cmp.Or(group, "\xff")} }
 // Except leaves one member out.
 func Except(player string) Option { return Option{except: player} }
 
-// Broadcast (for room handlers only) pushes an event to every member of the room and returns its offset in the stream. Members who
-// reconnect get what they missed, unless the push has an [Option].
+// Broadcast (room part) pushes an event to every member and returns its offset in the stream. Members who reconnect get what they missed,
+// unless the push has an [Option].
 //
 // A push or reply is limited to 128 KiB, 4,090 values and 15 levels of nesting. A handler that exceeds a limit is rolled back, and its
 // caller gets invalid.
@@ -81,8 +80,8 @@ func (c *Context) Broadcast(event string, v any, options ...Option) uint64 {
 	return c.StreamOffset()
 }
 
-// Send (for room handlers only) pushes an event to one member of the room, in order with the room's other pushes. It is outside the stream:
-// a member whose connection is broken misses it. For a player who is not a member it does nothing.
+// Send (room part) pushes an event to one member, in order with the room's other pushes. It is outside the stream: a member whose
+// connection is broken misses it. For a player who is not a member it does nothing.
 func (c *Context) Send(player, event string, v any, options ...Option) {
 	if player != "" {
 		c.pushOutsideStream(player, event, v, options)
@@ -100,8 +99,8 @@ func (c *Context) pushOutsideStream(player, event string, v any, options []Optio
 	c.addEffect(e)
 }
 
-// SetGroup (for room handlers only) puts a member of the room into a group, for example a team. A member is in one group at most; "" is
-// none. For a player who is not a member it does nothing.
+// SetGroup (room part) puts a member into a group, for example a team. A member is in one group at most; "" is none. For a player who is
+// not a member it does nothing.
 func (c *Context) SetGroup(player, group string) {
 	wasSpectator := c.Roster.Group(player) == SpectatorGroup
 	if !c.Roster.SetGroup(player, group) {
@@ -114,14 +113,14 @@ func (c *Context) SetGroup(player, group string) {
 	}
 }
 
-// SpectatorGroup is the group of the members without a seat. It is the only group that a game's per-player code can see; see Membership.
+// SpectatorGroup is the group of the members without a seat. It is the only group that player parts know of; see Membership.
 const SpectatorGroup = "spectators"
 
 // MinTick is the shortest time between two ticks.
 const MinTick = 5 * time.Millisecond
 
-// Every (for room handlers only) makes the room tick every d, at most every MinTick; see [Room.Tick]. 0 stops the ticks. They continue
-// after a crash or a move.
+// Every (room part) makes the room tick every d, at most every MinTick; see [Room.Tick]. 0 stops the ticks. They continue after a crash or
+// a move.
 func (c *Context) Every(d time.Duration) {
 	if d > 0 {
 		d = max(d, MinTick)
@@ -129,7 +128,7 @@ func (c *Context) Every(d time.Duration) {
 	c.addEffect(Effect{Kind: EffectEvery, After: d})
 }
 
-// HasOnlyPushed reports whether a room's handler has done nothing but change the game's state and push to clients.
+// HasOnlyPushed (room part) reports whether the handler has done nothing but change the part's state and push.
 func (c *Context) HasOnlyPushed() bool {
 	for i := range c.out.Effects {
 		if kind := c.out.Effects[i].Kind; kind != EffectAnnounce && kind != EffectBroadcast {
@@ -152,31 +151,28 @@ const InviteEvent = ".invited"
 // BackendGame is the name of the built-in game whose rooms deliver the messages of the backend API.
 const BackendGame = "gamed-door"
 
-// PushTopic is the topic of a built-in game that every player has. A message sent to it with Deliver becomes a push in the player's own
-// stream.
+// PushTopic is the topic of a part that every player has. A message sent to it with Deliver becomes a push in the player's own stream.
 const PushTopic = "player:"
 
-// Close deletes the game's state for this topic, in this player or room, right after the current handler.
+// Close deletes the part right after this handler.
 func (c *Context) Close() { c.addEffect(Effect{Kind: EffectClose}) }
 
-// SkipPushes (for room handlers only) tells the room's members that they have missed pushes. Their clients resume, and get the room's
-// state.
+// SkipPushes (room part) tells the members that they have missed pushes. Their clients resume, and get the room's state.
 func (c *Context) SkipPushes() {
 	c.streamPushes++
 	c.addEffect(Effect{Kind: EffectSkip})
 }
 
-// Island describes a remote cluster, with its own players and store, that takes part in a show whose players are spread over several rooms.
+// Island describes a cluster with its own players and store that takes part in a show with branches.
 type Island struct {
 	Name      string
 	Players   int
 	Delay     time.Duration // round-trip time of the last request for a sum
-	Seen      time.Time     // time of the last contact from the bridge, the process that connects the island
+	Seen      time.Time     // time of the last contact from the island's bridge
 	IsCounted bool
 }
 
-// IsConnected reports whether the bridge, the process that connects the remote cluster to the show, has made contact recently. A healthy
-// bridge does so every second.
+// IsConnected reports whether the island's bridge has made contact recently. A healthy bridge does so every second.
 func (i Island) IsConnected(now time.Time) bool { return now.Sub(i.Seen) < 3*time.Second }
 
 // Status is what operators see of a room that is large, spans several clusters, or is waiting for something.

@@ -5,17 +5,17 @@ import (
 	"time"
 )
 
-// Membership is what a game's per-player code knows about the room of its topic.
+// Membership is what a player part knows about the room of its topic.
 type Membership interface {
 	IsMember(topic string) bool
 	// IsSpectator reports whether the player is a member in SpectatorGroup.
 	IsSpectator(topic string) bool
-	// Standing returns the state that the room publishes to the game's per-player code, as this player last received it, or nil.
+	// Standing returns the room's standing, as this part last received it, or nil.
 	Standing(topic string) *SharedValue
 	// OfflineSince returns when the session's last socket closed, on the cluster's clock. It is zero if there is a socket, or no session.
 	OfflineSince() time.Time
-	// MayCatchUp reports whether Context.CatchUp may ask the room for its published state now. It returns true at most once a second, so that
-	// a client's calls cannot flood the room with such requests.
+	// MayCatchUp reports whether Context.CatchUp may ask the room for its standing now. It returns true at most once a second, so that a
+	// client's calls cannot flood the room with such requests.
 	MayCatchUp(topic string) bool
 }
 

@@ -16,20 +16,19 @@ const (
 	MaxRanked     = 12_000 // distinct scores. With this limit, a Ranking and Tally.Best fit into one mirrored value
 )
 
-// Tally is the total of the counts and scores that a game's per-player code has contributed for all members of a room. It covers one round:
-// a single count, such as that of the answers to one question.
+// Tally is the sum of everything that player parts counted in one round.
 type Tally struct {
 	Slots   [TallySlots]int64
 	Best    []Scored // the first TallyBest, by CompareScored
 	Ranking Ranking
 
-	Stoppage time.Duration `msgpack:",omitempty"` // how long the play clock was stopped during the round; the maximum of all branch rooms
+	Stoppage time.Duration `msgpack:",omitempty"` // how long the play clock was stopped during the round; the maximum of all branches
 
 	Failed int  `msgpack:",omitempty"` // queries only: the parts whose handler failed
 	Page   Page // scans only
 }
 
-// Scored is one player's score in a Tally.
+// Scored is a player's score in a round.
 type Scored struct {
 	Player, Label string
 	Score         int32
@@ -43,18 +42,18 @@ func CompareScored(a, b Scored) int {
 	return cmp.Compare(a.Player, b.Player)
 }
 
-// Uncounted describes the members whose counts are missing from a Tally.
+// Uncounted describes the members who are missing from a sum.
 type Uncounted struct {
 	Players    int
 	Partitions []byte // in a room without branches: a bit for each partition that had no owner; nil: none
 
-	// Islands names the clusters that were counted, with spaces between them. It is "" unless the show is spread over several rooms
-	// (branches). It does not list the missing clusters instead, because the room may not know all of them yet.
+	// Islands names the clusters that were counted, with spaces between them. It is "" unless the show has branches. It does not list the
+	// missing clusters instead, because the room may not know all of them yet.
 	Islands string `msgpack:",omitempty"`
 	Holes   []Hole `msgpack:",omitempty"`
 }
 
-// Hole describes what is missing from a Tally in one cluster: rooms that hold a share of the show's players (branches), and partitions.
+// Hole describes the branches and partitions of one cluster that are missing from the sum of a tally.
 type Hole struct {
 	Island     string
 	Branches   []int
@@ -107,7 +106,7 @@ func (t *Tally) SetScores(all []Scored) {
 	}
 }
 
-// Merge adds o, the Tally of other players, to t. It does not modify the contents of any slice of t or o.
+// Merge adds the sum of other players. It changes no slice of either sum.
 func (t *Tally) Merge(o Tally) {
 	for i, n := range o.Slots {
 		t.Slots[i] += n

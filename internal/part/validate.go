@@ -7,9 +7,9 @@ import (
 	"gamed/protocol"
 )
 
-// sampleIDs has one topic id of each shape: none, an ordinary one, and one of a room that is sharded into branch rooms. A game chooses the
-// kind of room or per-player logic with a function of the id, so the kinds cannot be listed, only sampled. Validate misses a kind that only
-// other ids have, so the runtime must stay safe with an unvalidated kind.
+// sampleIDs has one topic id of each shape: none, an ordinary one, and one of a room with branches. A game maps ids to kinds of parts with
+// a function, so the kinds cannot be listed. Validate misses a kind that only other ids have, so the runtime must stay safe with an
+// unvalidated kind.
 var sampleIDs = []string{"", "1", "1..1"}
 
 // Validate returns an error if the game is malformed, or combines hooks that cannot work together.
