@@ -28,14 +28,15 @@ func (r *Runtime) DeliverToAccount(w *shard.Worker, player, event string, payloa
 	r.ensureDeliveryEndpoint().Add(&r.local.Change, w.Now(), AccountTopic, &effect, deliver.Terms{IsDurable: true})
 }
 
-// MarkAllDurable makes the current message's state change durable. The entity's output for all topics waits until the change is persisted.
+// MarkAllDurable makes the current message's state change durable. The output of all the entity's parts waits until the change is
+// persisted.
 func (r *Runtime) MarkAllDurable() { r.markDurable(anyPart) }
 
 // IsDelivering reports whether a Deliver message has no outcome yet.
 func (r *Runtime) IsDelivering() bool { return r.deliveries.IsSending() }
 
-// ErasePart is ClosePart for game state that must not come back, so it cancels p's calls and tasks first. State that this version cannot
-// read is deleted without running its OnClose. Otherwise nobody could erase a player who has played a game that was retired.
+// ErasePart is ClosePart for a part that must not come back, so it cancels the part's calls and tasks first. A part that this version
+// cannot read is deleted without its OnClose. Otherwise nobody could erase a player who has played a game that was retired.
 func (r *Runtime) ErasePart(w *shard.Worker, p *Part) {
 	if p.awaitsRelease {
 		return

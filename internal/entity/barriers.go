@@ -8,8 +8,8 @@ import (
 )
 
 // After a durable change, only output that depends on it waits for the store (rule 1 of docs/how-it-works/architecture.md). Example: Ann's
-// deposit waits for a database that hangs, and she keeps chatting. A player has separate game state for each topic (a Part), and remembers
-// which of them have such a change. A room has only one Part, so all its output waits.
+// deposit waits for a database that hangs, and she keeps chatting. So a player remembers which of its parts have such a change. A room has
+// one part, so all its output waits.
 
 // Entries of Runtime.unstored that are not topics.
 const (
@@ -34,12 +34,12 @@ func (r *Runtime) resetBarrier() {
 	r.Outbox.Barrier = replica.AfterCopies
 }
 
-// IsUnstored reports whether output that depends on the game state of topic has to wait until earlier durable changes are persisted.
+// IsUnstored reports whether the output of a topic's part has to wait until earlier durable changes are persisted.
 func (r *Runtime) IsUnstored(topic string) bool {
 	return r.isRoom || slices.Contains(r.unstored, anyPart) || slices.Contains(r.unstored, topic)
 }
 
-// HasUnstoredParts reports whether IsUnstored holds for any topic of a player.
+// HasUnstoredParts reports whether IsUnstored holds for any part of a player.
 func (r *Runtime) HasUnstoredParts() bool { return len(r.unstored) > 0 }
 
 func (r *Runtime) barrierOf(topic string) replica.Barrier {
@@ -49,16 +49,15 @@ func (r *Runtime) barrierOf(topic string) replica.Barrier {
 	return replica.AfterCopies
 }
 
-// DependOn declares that what the entity sends from now on, until the end of the message, may reveal the game state of topic. If that state
-// has an unpersisted durable change, the output waits for the store.
+// DependOn declares that what the entity sends from now on, until the end of the message, may reveal the state of a part.
 func (r *Runtime) DependOn(topic string) {
 	if r.IsUnstored(topic) {
 		r.Outbox.Barrier = replica.AfterDurable
 	}
 }
 
-// MarkDependent records that the current message affects the game state of topic. If the message's output has to wait for the store, that
-// topic's later output has to wait too.
+// MarkDependent records that the current message affects the part of topic. If the message's output has to wait for the store, that part's
+// later output has to wait too.
 func (r *Runtime) MarkDependent(topic string) {
 	if r.Outbox.Barrier != replica.AfterCopies && !r.IsUnstored(topic) {
 		r.unstored = append(r.unstored, topic)
@@ -66,14 +65,14 @@ func (r *Runtime) MarkDependent(topic string) {
 	r.DependOn(topic)
 }
 
-// markDurable makes the current message's state change durable, and attributes it to topic, whose later output then waits for the store.
+// markDurable makes the current message's state change durable, and attributes it to the part of topic.
 func (r *Runtime) markDurable(topic string) {
 	r.Outbox.MarkDurable()
 	r.Outbox.Barrier = replica.AfterDurable
 	r.MarkDependent(topic)
 }
 
-// Checkpoint returns the state that must be committed before a message may reveal the game state of topic; see replica.Outbox.Checkpoint.
+// Checkpoint returns the state that must be committed before a message may reveal the topic's part; see replica.Outbox.Checkpoint.
 func (r *Runtime) Checkpoint(topic string) replica.Checkpoint {
 	return r.Outbox.Checkpoint(r.barrierOf(topic))
 }

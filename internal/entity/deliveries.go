@@ -42,8 +42,7 @@ func (r *Runtime) receiverCompatibilityTerms(e *part.Effect) deliver.Terms {
 	return deliver.Terms{MayWait: receiver != nil && err == nil, ReceiverIgnores: ignored}
 }
 
-// capabilitiesAt returns the capabilities of the game code, of a room or a player, that handles an address. It returns nil if this version
-// of the game has no such code.
+// capabilitiesAt returns the capabilities of the part at an address, or nil if this version of the game has no part there.
 func (d *Deps) capabilitiesAt(a part.Address) *part.Capabilities {
 	name, id, _ := protocol.SplitTopic(a.Topic)
 	switch g := d.Games[name]; {
@@ -95,8 +94,8 @@ func (r *Runtime) flushDurableMessages(w *shard.Worker) {
 	}
 }
 
-// receiveDurableMessages runs the games' handlers for messages that other entities sent with Deliver. isUnsaved means that the sender's
-// change that caused the messages may not be persisted.
+// receiveDurableMessages lets the parts execute messages that other entities sent with Deliver. isUnsaved means that the sender's change
+// that caused the messages may not be persisted.
 func (r *Runtime) receiveDurableMessages(w *shard.Worker, batch *deliver.Batch, isUnsaved bool) {
 	for i := range batch.Messages {
 		r.DependOn(batch.Messages[i].Topic)
@@ -166,15 +165,14 @@ func (r *Runtime) executeIncomingMessage(w *shard.Worker, m *deliver.Incoming, i
 	return out.Answer, r.local.Context.Outcome().IsUnknown
 }
 
-// handleDeliveryOutcomes reports the outcomes of Deliver messages to the game code that sent them.
+// handleDeliveryOutcomes tells the parts the outcomes of the messages that they sent with Deliver.
 func (r *Runtime) handleDeliveryOutcomes(w *shard.Worker, outcomes *deliver.Outcomes) {
 	report := func(m *deliver.Sent) deliver.Disposition { return r.reportOutcomeOrDeadLetter(w, m) }
 	r.ensureDeliveryEndpoint().HandleOutcomes(&r.local.Change, w.Now(), r.Key, outcomes, deliveryOutbox{Runtime: r}, report)
 	r.Timers.Release(actor.Closing)
 }
 
-// retryPostponedOutcomes reports to the game the outcomes of Deliver messages that were postponed, because an earlier owner of the entity
-// ran a version of the game that could not handle them.
+// retryPostponedOutcomes tells the parts the outcomes that an earlier owner's version of the game could not handle.
 func (r *Runtime) retryPostponedOutcomes(w *shard.Worker) {
 	if r.deliveries == nil || r.deliveries.RetryPostponedAt.IsZero() || r.deliveries.RetryPostponedAt.After(w.Now()) {
 		return
@@ -186,8 +184,8 @@ func (r *Runtime) retryPostponedOutcomes(w *shard.Worker) {
 	r.Timers.Release(actor.Closing)
 }
 
-// reportOutcomeOrDeadLetter reports the outcome of one Deliver message to the game code that sent it. If the message was durable, the
-// resulting change is durable too, because the receiver may forget the outcome once the sender has it.
+// reportOutcomeOrDeadLetter gives the part the outcome of one message. If the message was durable, the resulting change is durable too,
+// because the receiver may forget the outcome once the sender has it.
 func (r *Runtime) reportOutcomeOrDeadLetter(w *shard.Worker, m *deliver.Sent) deliver.Disposition {
 	if m.IsDurable && r.deps.Replica.CheckStorable(r.Key) != nil {
 		return deliver.RetrySoon

@@ -60,7 +60,7 @@ func (r *Runtime) Execute(w *shard.Worker, p *Part, out *part.Outcome) {
 	}
 }
 
-// FireTimer runs the named timer of a game's part of the entity (p) now, as if the timer had been set and were due.
+// FireTimer runs a part's timer now, as if it had been set and were due.
 func (r *Runtime) FireTimer(w *shard.Worker, p *Part, name string) {
 	r.Timers.Set(p.Scope(), name, w.Now())
 	r.runDueTimers(w)
@@ -82,7 +82,7 @@ func (r *Runtime) UnparkTimers() []actor.Timer {
 	return parked
 }
 
-// RunTick runs the periodic tick handler of p, and no other timer. The tick must be due.
+// RunTick runs a part's tick, which must be due, and no other timer.
 func (r *Runtime) RunTick(w *shard.Worker, p *Part) {
 	r.runAndRescheduleTick(w, p, r.Timers.Pop(p.Scope(), actor.Tick))
 }
@@ -138,7 +138,7 @@ func (r *Runtime) runDueTimers(w *shard.Worker) {
 	}
 }
 
-// runAndRescheduleTick runs the periodic tick handler of p, and schedules the next tick. Ticks that a busy node has missed are skipped.
+// runAndRescheduleTick runs the part's tick and sets the next one. Ticks that a busy node has missed are skipped.
 func (r *Runtime) runAndRescheduleTick(w *shard.Worker, p *Part, t actor.Timer) {
 	r.reportDroppedTicks(w.Now(), p, t)
 	if r.deps.TimeTick != nil && p != nil {

@@ -17,8 +17,8 @@ import (
 // HandlerFailed is the reply to a call whose handler panicked.
 var HandlerFailed = part.Failed(protocol.CodeInternal, 100*time.Millisecond, "the handler failed; nothing was changed")
 
-// Begin resets the context for one run of a game's handler in p, and returns the context's frame: the server's data about the message being
-// handled. The caller adds the message itself.
+// Begin resets the context for one handler of a part, and returns its frame: the server's data about the message being handled. The caller
+// adds the message itself.
 func (r *Runtime) Begin(w *shard.Worker, p *Part) *part.Frame {
 	r.CloseIfAsked(w)
 	if r.local.Rand == nil {
@@ -70,8 +70,8 @@ func (r *Runtime) nextHandlerRetryTime(w *shard.Worker) time.Time {
 	return w.Now().Add(max(RetryEvery, r.Quarantine.Remaining(w.Now())))
 }
 
-// Call runs p's handler for the message that was set after Begin, and commits the handler's changes. The caller sends the reply and calls
-// Execute. If the handler was rolled back, the outcome has only a reply. The outcome is valid until the next handler.
+// Call runs a part's handler for the message that was set after Begin, and commits the handler's changes. The caller sends the reply and
+// calls Execute. If the handler was rolled back, the outcome has only a reply. The outcome is valid until the next handler.
 func (r *Runtime) Call(w *shard.Worker, p *Part) *part.Outcome {
 	r.local.supervisor.begin(r, p, handlerOf(r.local.Context.Message))
 	out := r.runAndCommitCall(w, p)
@@ -236,8 +236,7 @@ func (r *Runtime) invokeEvenIfClosing(w *shard.Worker, p *Part, h part.Handler, 
 	return resultDone
 }
 
-// PartOf returns the Part (a game's code and state in this entity) for a topic or a Part.Scope, and creates it if it is not in memory. It
-// returns nil if the entity can have no such Part.
+// PartOf returns the part of a topic or scope, and creates it if it is not in memory; nil: there can be none.
 func (r *Runtime) PartOf(topic string) *Part {
 	p, _ := r.host.Part(topic)
 	return p
@@ -331,7 +330,7 @@ func (r *Runtime) reportPanic(w *shard.Worker, p *Part, cause any) {
 	r.publishPanic(p, deadLetter)
 }
 
-// rollBackPart returns the game state in p to its last committed value. The effects of the handler have not been executed.
+// rollBackPart returns a part to its committed state. The effects of the handler have not been executed.
 func (r *Runtime) rollBackPart(p *Part) {
 	r.host.Undo()
 	p.Reset()
@@ -354,7 +353,7 @@ func (r *Runtime) commitHandlerChanges(w *shard.Worker, p *Part, out *part.Outco
 	r.host.Commit(w, p, out, r.local.snapshot)
 }
 
-// MessageOf creates the message that a game's handler gets for a call or cast of another entity.
+// MessageOf creates the message that a part gets for a call or cast of another entity.
 func MessageOf(e *envelope.Envelope) part.Message {
 	m := part.Message{Event: e.Event, Payload: e.Payload, Role: e.Role, Client: e.Flags.Has(envelope.FlagClient)}
 	m.From.Topic = e.FromTopic

@@ -91,7 +91,7 @@ func (r *Runtime) ClosePart(w *shard.Worker, p *Part) {
 	}
 }
 
-// sendsForGuests reports whether the messages that the running game handler sends are caused by guests alone.
+// sendsForGuests reports whether the messages of a part's handler are caused by guests alone.
 func (r *Runtime) sendsForGuests(p *Part) bool {
 	m := r.local.Context.Message
 	isStatelessRoom := p.isRoom && !p.HasSnapshot

@@ -23,7 +23,7 @@ func IsMemoryRefusal(a *part.Answer) bool {
 	return a.Code == protocol.CodeBusy && slices.Contains([]string{HoldsTooMuch.Text, stateTooLarge.Text, NoMemory.Text}, a.Text)
 }
 
-// stateBytes returns the size of a game's committed state (snapshot), plus that of the key-value tables that the current handler sees.
+// stateBytes returns the size of a part's committed state, and of the tables that its handler sees.
 func (r *Runtime) stateBytes(snapshot []byte) int {
 	if entries := r.local.Context.Entries; entries != nil {
 		return len(snapshot) + entries.Bytes()
@@ -72,7 +72,7 @@ const (
 	copiesOfState = 2 // the game's values, and their snapshot
 )
 
-// HeldBytes estimates how much memory this game's state occupies in its player or room.
+// HeldBytes estimates how much memory the part holds.
 func (p *Part) HeldBytes() int { return partBytes + copiesOfState*len(p.Snapshot) }
 
 // DeliveryBytes estimates the memory used by the entity's pending Deliver messages.

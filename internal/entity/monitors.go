@@ -37,8 +37,7 @@ func (r *Runtime) ReportEnd(why part.DownReason) {
 // ReportQuarantine tells the watchers that the entity is in quarantine.
 func (r *Runtime) ReportQuarantine() { r.Monitors.ReportQuarantine(r.host.Life(false), r.Outbox.Route) }
 
-// runDueDownHandlers runs the games' OnDown handlers for the watched entities, nodes and workers that are down. If a handler fails, it is
-// retried later.
+// runDueDownHandlers tells the parts which watched entities, nodes and workers are down. If a handler fails, it is retried later.
 func (r *Runtime) runDueDownHandlers(w *shard.Worker) {
 	for {
 		r.CloseIfAsked(w)

@@ -155,7 +155,7 @@ func (r *Runtime) serveDueCallers(w *shard.Worker) {
 	}
 }
 
-// IsAwaitingResults reports whether a game in this entity waits for the result of a task, a call or a Deliver message.
+// IsAwaitingResults reports whether a part waits for a task, a call or a message of Deliver.
 func (r *Runtime) IsAwaitingResults() bool {
 	return r.tasks.Len() > 0 || r.deliveries.IsSending() || slices.ContainsFunc(r.Requests(), (*Request).isOfPart)
 }

@@ -36,8 +36,7 @@ type Part struct {
 	CaughtUpAt     int64            // when the part last asked for the standing, in Unix nanoseconds
 }
 
-// Standing is one version of the read-only state that a room publishes to the game's code in its players' entities. All those players on a
-// node share one Standing, and it is immutable.
+// Standing is one version of what a room has published for its player parts. All parts on a node share it, and it is immutable.
 type Standing struct {
 	part.SharedValue
 	Room   part.Incarnation
@@ -45,7 +44,7 @@ type Standing struct {
 	Digest uint64 // the membership.Digest of the payload
 }
 
-// Value returns the room's published state in the form that a game's handler reads. s may be nil.
+// Value returns the standing for a game's handler. s may be nil.
 func (s *Standing) Value() *part.SharedValue {
 	if s == nil {
 		return nil
@@ -53,7 +52,7 @@ func (s *Standing) Value() *part.SharedValue {
 	return &s.SharedValue
 }
 
-// NewPlayerPart creates the Part that runs g's per-player code for a topic. It has no state yet.
+// NewPlayerPart creates a player part without state.
 func NewPlayerPart(g *part.Game, topic string) *Part {
 	p := &Part{Topic: topic, game: g}
 	p.EndsWithRoom = g.EndsWithRoom(p.id())
@@ -62,7 +61,7 @@ func NewPlayerPart(g *part.Game, topic string) *Part {
 	return p
 }
 
-// NewRoomPart creates the Part that runs g's room code for a topic. It has no state yet.
+// NewRoomPart creates g's room part for a topic. It has no state yet.
 func NewRoomPart(g *part.Game, topic string) *Part {
 	p := &Part{Topic: topic, game: g, isRoom: true}
 	p.Reset()
@@ -77,7 +76,7 @@ func NewPlaceholderPart(topic string, isRoom bool) *Part {
 	return p
 }
 
-// markUnreadable replaces the game's code with a stub that does nothing.
+// markUnreadable replaces the game's code with a part that does nothing.
 func (p *Part) markUnreadable() {
 	p.isUnreadable = true
 	p.Caps = part.NoCapabilities
@@ -115,10 +114,10 @@ func (p *Part) Reset() {
 	p.Caps = kind.Capabilities()
 }
 
-// RoomCaps returns the capabilities of the game's room code for p's topic.
+// RoomCaps returns the capabilities of the room part of the same topic.
 func (p *Part) RoomCaps() *part.Capabilities { return p.game.RoomCapabilities(p.id()) }
 
-// PlayerCaps returns the capabilities of the game's per-player code for p's topic.
+// PlayerCaps returns the capabilities of the player parts of the same topic.
 func (p *Part) PlayerCaps() *part.Capabilities { return p.game.PlayerCapabilities(p.id()) }
 
 func (p *Part) id() string {
@@ -126,8 +125,7 @@ func (p *Part) id() string {
 	return id
 }
 
-// Scope returns the name that distinguishes p's timers and monitors from those of the entity's other Parts: its topic. A room has only one
-// Part, so its scope is "".
+// Scope names the part among the entity's timers and monitors. A room has one part, and so needs no name for it.
 func (p *Part) Scope() string {
 	if p.isRoom {
 		return ""
@@ -157,15 +155,15 @@ func (p *Part) Commit(c *state.Change, snapshot []byte) {
 	p.SetSnapshot(snapshot)
 }
 
-// Record adds p's committed state to c, if p has any state.
+// Record adds the part's committed state to a change, if it has one.
 func (p *Part) Record(c *state.Change) {
 	if p.HasSnapshot {
 		c.Put(p.sectionName(), p.Snapshot)
 	}
 }
 
-// RestorePart loads the saved state into p, which must have no state yet, and retains snapshot. If the game cannot read it, p rejects all
-// calls, and the state stays as it is.
+// RestorePart gives a blank part its saved state, and retains snapshot. If the game cannot read it, the part rejects all calls, and the
+// state stays as it is.
 func (r *Runtime) RestorePart(p *Part, snapshot []byte) {
 	handler := r.describe(p, part.Handler{Kind: part.OnRestore})
 	pass, refusal := r.admit(handler)
@@ -209,19 +207,18 @@ func (r *Runtime) Inspect(topic string) (snapshot []byte, timers []string) {
 	return snapshot, r.Timers.Names(p.Scope())
 }
 
-// CloseIfAsked deletes the Part that the last handler has asked to close, if any. It must run before the next handler, or an auction would
-// take a bid after the sale. It cannot run while effects are being applied, because OnClose reuses the context that holds them.
+// CloseIfAsked deletes the part that the last handler has closed. It must run before the next handler, or an auction would take a bid after
+// the sale. It cannot run while effects are being applied, because OnClose reuses the context that holds them.
 func (r *Runtime) CloseIfAsked(w *shard.Worker) {
 	if p := r.closing; p != nil && r.closeAndDeletePart(w, p) != resultDone {
 		r.Timers.Set(p.Scope(), actor.Expiry, r.nextHandlerRetryTime(w))
 	}
 }
 
-// closeAndDeletePart runs p's OnClose handler, and then deletes p. If that handler fails, p stays, and the caller retries later. Otherwise
-// a bug in that handler would destroy what it had to pay out.
+// closeAndDeletePart runs the part's OnClose handler, and then deletes the part. If that handler fails, the part stays, and the caller
+// retries later. Otherwise a bug in that handler would destroy what it had to pay out.
 //
-// OnClose waits for the outcomes of the Deliver messages that p has sent. Otherwise a stake that is in flight would arrive after the pot
-// was paid out.
+// OnClose waits for the outcomes of earlier messages. Otherwise a stake that is in flight would arrive after the pot was paid out.
 func (r *Runtime) closeAndDeletePart(w *shard.Worker, p *Part) handlerResult {
 	r.closing = nil // otherwise running OnClose would call this function again
 	r.dirty |= dirtyTimers
@@ -242,9 +239,8 @@ func (r *Runtime) closeAndDeletePart(w *shard.Worker, p *Part) handlerResult {
 	return result
 }
 
-// updateNeedsOnCloseMarker keeps the timer actor.NeedsOnClose up to date. That timer is only a persisted flag: p will expire, and has an
-// OnClose handler. After a rollback to a version of the game without OnClose, the flag keeps p from being deleted. Otherwise p would expire
-// without OnClose, and never pay out what it owes.
+// updateNeedsOnCloseMarker keeps the timer actor.NeedsOnClose up to date. It marks an expiring part that has an OnClose. Otherwise, after a
+// rollback to a version without OnClose, the part would expire and never pay out.
 func (r *Runtime) updateNeedsOnCloseMarker(w *shard.Worker, p *Part) {
 	switch expires, hasMarker := r.Timers.Has(p.Scope(), actor.Expiry), r.Timers.Has(p.Scope(), actor.NeedsOnClose); {
 	case expires && !hasMarker && p.Caps.HasOnClose:
@@ -256,14 +252,14 @@ func (r *Runtime) updateNeedsOnCloseMarker(w *shard.Worker, p *Part) {
 	}
 }
 
-// isClosing reports whether p has been closed, but not deleted yet. A closed Part runs only OnClose and the handlers for the outcomes of
-// its Deliver messages.
+// isClosing reports whether the part has been closed. A closed part runs only OnClose and the handlers for the outcomes of its Deliver
+// messages.
 func (r *Runtime) isClosing(p *Part) bool {
 	return r.Timers.Len() > 0 && r.Timers.Has(p.Scope(), actor.Closing)
 }
 
-// deletePartOrAwaitOutcomes resets a closed Part, as if it had never been used. But p keeps its state while one of its handlers waits for
-// the outcome of a Deliver message. Otherwise the rejection of a prize would come back to a room that has forgotten that prize.
+// deletePartOrAwaitOutcomes resets a closed part, as if it had never been used. While a handler waits for an outcome, the part keeps its
+// state. Otherwise a rejected prize would come back to a room that knows nothing of it.
 func (r *Runtime) deletePartOrAwaitOutcomes(w *shard.Worker, p *Part) {
 	r.Timers.CancelAll(p.Scope())
 	if r.deliveries.AwaitsOutcome(p.Topic) || p.isUnreadable {

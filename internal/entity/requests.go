@@ -18,8 +18,7 @@ import (
 // the receiver's. An entity keeps each request until it has the outcome. When the route to a receiver changes, it resends all of them, in
 // order.
 
-// Request is a message to another entity that needs a reply: a client's call to a room, a call from game code, or a player's request to
-// resume or leave a room.
+// Request is a message to another entity that needs a reply: a client's call to a room, a part's call, a resume or a leave.
 type Request struct {
 	envelope.Envelope
 
@@ -48,7 +47,7 @@ func (q *Request) mayBeGivenUp() bool {
 	return !q.GiveUpAt.IsZero() && (q.IsRead || !q.MayHaveArrived())
 }
 
-// Requester is a Host that sends requests of its own. The Runtime itself handles the requests that game code makes.
+// Requester is a Host that sends requests of its own. The Runtime handles those of parts.
 type Requester interface {
 	// Refresh brings the envelope up to date before each attempt.
 	Refresh(w *shard.Worker, q *Request)
@@ -357,7 +356,7 @@ func (r *Runtime) completeRequest(w *shard.Worker, q *Request, a part.Answer, fl
 	}
 }
 
-// sendCallOfPart sends the request that p's game code has asked for with an EffectCall.
+// sendCallOfPart carries out an EffectCall.
 func (r *Runtime) sendCallOfPart(w *shard.Worker, p *Part, effect *part.Effect) {
 	if !r.HasRoomForRequest() {
 		r.scheduleFailure(w.Now(), &awaitedAnswer{topic: p.Topic, tag: effect.Name, held: tooManyOpen("requests")})
@@ -375,7 +374,7 @@ func (r *Runtime) sendCallOfPart(w *shard.Worker, p *Part, effect *part.Effect) 
 
 func (r *Runtime) envelopeForEffect(kind envelope.Kind, p *Part, effect *part.Effect) envelope.Envelope {
 	e := envelope.NewCall(kind, r.Key, p.Topic, effect.Address, effect.Event, ToMsgpack(effect.Payload))
-	if r.isRoom && e.IsRuntimeCall() { // a flood of client calls must not cut a branch room off from its lead room
+	if r.isRoom && e.IsRuntimeCall() { // a flood of client calls must not cut a branch off from its lead
 		e.Flags |= envelope.FlagUrgent
 	}
 	if r.sendsForGuests(p) {

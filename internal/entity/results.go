@@ -17,7 +17,7 @@ import (
 	"gamed/protocol"
 )
 
-// awaitedAnswer is a task or call that game code has begun, and whose result it has not handled yet.
+// awaitedAnswer is a task or call of a part whose result the part has not handled yet.
 type awaitedAnswer struct {
 	topic string // of the part
 	tag   string
@@ -27,8 +27,7 @@ type awaitedAnswer struct {
 	ref   uint64       // of a task that runs
 }
 
-// scheduledFailure is a result that is reported to the game code that awaits it, at a set time: awaited.held if that is set, and otherwise
-// unavailable.
+// scheduledFailure is a result that is reported to its part at a set time: awaited.held if that is set, and otherwise unavailable.
 type scheduledFailure struct {
 	at      time.Time
 	awaited *awaitedAnswer
@@ -82,7 +81,7 @@ func (r *Runtime) startTask(w *shard.Worker, t *awaitedAnswer, arg []byte) {
 	r.sendToTaskPool(&tasks.Start{Key: r.Key, Ref: t.ref, Topic: t.topic, Name: t.task, Arg: arg})
 }
 
-// stopTasks cancels the tasks that the game code of a topic began with this tag, also those whose failure is not reported yet.
+// stopTasks cancels the tasks that a part began with this tag, also those whose failure is not reported yet.
 func (r *Runtime) stopTasks(topic, tag string) {
 	r.failures = slices.DeleteFunc(r.failures, func(f scheduledFailure) bool {
 		isStopped := f.awaited.topic == topic && f.awaited.tag == tag
@@ -118,8 +117,8 @@ func (r *Runtime) completeTask(w *shard.Worker, ref uint64, a part.Answer) {
 	}
 }
 
-// reportAnswerToPart gives a reply to the game code that waits for it. If the entity is in quarantine, the reply is dropped, and the game
-// code gets a timeout when the quarantine ends.
+// reportAnswerToPart gives a reply to the part that waits for it. If the entity is in quarantine, the reply is dropped, and the part gets a
+// timeout when the quarantine ends.
 func (r *Runtime) reportAnswerToPart(w *shard.Worker, awaited *awaitedAnswer, a part.Answer) {
 	if !r.isRoom && r.host.(AccountHost).IsDrained() {
 		return

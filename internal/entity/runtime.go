@@ -4,10 +4,10 @@
 // A player or room embeds a [Runtime], and gives it a [Host] for what differs. The worker gives the entity one message at a time:
 //
 //	r.Start()                  // the change is empty
-//	frame := r.Begin(w, p)     // the context for one handler of p, a game's code and state in this entity
+//	frame := r.Begin(w, p)     // the context for one handler of the part p
 //	out := r.Call(w, p)        // run the handler; then commit its change, or undo it
 //	r.Execute(w, p, out)       // timers, calls, tasks, pushes: all wait in the outbox
-//	r.Finish(w)                // the change is replicated; the messages leave when the in-sync replicas have it
+//	r.Finish(w)                // the change goes to the copies; the messages leave when the copies have it
 //
 // Nothing here blocks. A Runtime and its [Local] belong to the goroutine of one worker.
 package entity
@@ -82,8 +82,7 @@ type Local struct {
 
 // Host is the behavior that differs between players and rooms.
 type Host interface {
-	// Part returns the game's code and state for a topic in this entity, and creates it if it is not in memory. If there can be none, refusal
-	// says why.
+	// Part returns the part of a topic, and creates it if it is not in memory. If there can be none, refusal says why.
 	Part(topic string) (p *Part, refusal *part.Answer)
 	// Prepare fills in the parts of the next handler's context that only a player or only a room has, such as a room's member list.
 	Prepare(w *shard.Worker, f *part.Frame)
@@ -94,15 +93,15 @@ type Host interface {
 	StateBytes() int
 	// Undo reverts what the handler changed through the fields that Prepare set, such as a room's member list.
 	Undo()
-	// Commit records what the handler changed. snapshot is the game's new state if out.Changed is set.
+	// Commit records what the handler changed. snapshot is the part's new state if out.Changed is set.
 	Commit(w *shard.Worker, p *Part, out *part.Outcome, snapshot []byte)
 	// Execute applies an effect that the Runtime does not know. It returns false if the host does not know it either.
 	Execute(w *shard.Worker, p *Part, e *part.Effect) bool
-	// Address adds what only the host knows, such as a player's session, to the envelope of a call or cast that the game sends.
+	// Address completes the envelope of a part's call or cast.
 	Address(e *envelope.Envelope)
 	// Reply completes the reply to another entity's call, and sends it.
 	Reply(e *envelope.Envelope)
-	// Deleted drops what the host keeps for the game state p, which is being deleted.
+	// Deleted drops what the host keeps for a part that is being deleted.
 	Deleted(w *shard.Worker, p *Part)
 	// Life returns the incarnation number by which watchers know the entity; 0: it does not exist. isWatched is set when a watcher asks.
 	Life(isWatched bool) uint64

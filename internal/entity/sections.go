@@ -96,8 +96,8 @@ func (r *Runtime) loadRequests(w *shard.Worker, sections state.Sections) {
 	}
 }
 
-// sectionFlag returns the flag of the state section in which this pending call or task of a game is saved. Tasks that restart after a
-// failover have a section of their own, because their arguments are large.
+// sectionFlag returns the flag of the section in which a part's call is saved. Tasks that restart after a failover have a section of their
+// own, because their arguments are large.
 func (c *awaitedAnswer) sectionFlag() sectionFlags {
 	if c.arg != nil {
 		return dirtyTasks

@@ -72,8 +72,7 @@ type Endpoint struct {
 	parked          map[uint64]*parkedMessage // messages with an unhandled outcome, by id. They count in waiting and bytes
 	hasStuckChanged bool                      // the result of StuckMessages has changed
 
-	// IsClosing says that a game's state in this entity is about to be deleted, and only waits for the outcomes of its messages. Receivers are
-	// told so, see Incoming.IsFromClosing.
+	// IsClosing says that a part of the entity waits for outcomes before it is deleted. Receivers are told so, see Incoming.IsFromClosing.
 	IsClosing bool
 	// RetryPostponedAt is when the entity must next call RetryPostponed. It is zero if no call is needed.
 	RetryPostponedAt time.Time
@@ -118,7 +117,7 @@ func (p *Endpoint) IsSendingTo(key string) bool { return p != nil && p.queues[ke
 // IsSending reports whether a message has no outcome yet.
 func (p *Endpoint) IsSending() bool { return p != nil && len(p.queues) > 0 }
 
-// HasOnlyMessagesFrom reports whether messages wait for a receiver, and matches returns true for the sending topic of each.
+// HasOnlyMessagesFrom reports whether messages wait for a receiver, and all were sent by parts with matching topics.
 func (p *Endpoint) HasOnlyMessagesFrom(receiverKey string, matches func(topic string) bool) bool {
 	q := p.queues[receiverKey]
 	return q != nil && len(q.list) > 0 && !slices.ContainsFunc(q.list, func(m message) bool { return !matches(m.FromTopic) })

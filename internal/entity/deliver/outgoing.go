@@ -56,7 +56,7 @@ func (p *Endpoint) IsFullFor(effects []part.Effect, isDelivered bool) bool {
 	return false
 }
 
-// Add adds a message to the queue of its receiver. topic identifies the game code that sends it. effect is an EffectDeliver.
+// Add adds a message to the queue of its receiver. topic is that of the part that sends it. effect is an EffectDeliver.
 func (p *Endpoint) Add(c *state.Change, now time.Time, topic string, effect *part.Effect, terms Terms) {
 	p.enqueue(c, now, message{
 		ID:        sched.Rand().Uint64(),
@@ -169,7 +169,7 @@ func (l *parkedMessage) toSent() *Sent {
 	}
 }
 
-// Disposition says what the game code that sent a message has done with its outcome.
+// Disposition says what the sending part has done with an outcome.
 type Disposition uint8
 
 // The dispositions.
@@ -181,7 +181,7 @@ const (
 	Redirected                    // the message goes to the player that CodeRedirect names
 )
 
-// HandleOutcomes handles the outcomes that a receiver sent. report gives one outcome to the game code that sent the message. ownKey is the
+// HandleOutcomes handles the outcomes that a receiver sent. report gives one outcome to the part that sent the message. ownKey is the
 // sending entity's key.
 func (p *Endpoint) HandleOutcomes(c *state.Change, now time.Time, ownKey string, outcomes *Outcomes, out Outbox,
 	report func(*Sent) Disposition) {
@@ -252,7 +252,7 @@ func (p *Endpoint) HandleOutcomes(c *state.Change, now time.Time, ownKey string,
 	}
 }
 
-// backOffQueue schedules a retry with backoff, because the receiver or the sender's handler for the outcome was busy.
+// backOffQueue schedules a retry with backoff, because the receiver or the sending part was busy.
 func (p *Endpoint) backOffQueue(q *sendQueue, now time.Time) {
 	if q.blockedReason == "" { // otherwise it waits for an upgrade, with the longer backoff of a lost batch
 		q.resend.Rejected(now)

@@ -123,7 +123,7 @@ func (p *Endpoint) RetryPostponed(c *state.Change, report func(*Sent) Dispositio
 	return false
 }
 
-// AwaitsOutcome reports whether the game's code for a topic has sent a message whose outcome its handler has yet to get.
+// AwaitsOutcome reports whether a handler of the topic's part still has to get an outcome.
 func (p *Endpoint) AwaitsOutcome(topic string) bool {
 	if p == nil {
 		return false

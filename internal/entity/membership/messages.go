@@ -86,7 +86,7 @@ type RemovalSeen struct {
 // Kind implements envelope.Message.
 func (*RemovalSeen) Kind() envelope.Kind { return envelope.RemovalSeen }
 
-// StateRefBase is added to the refs (call numbers) of the calls in which a player's entity requests a room's state on behalf of its client.
+// StateRefBase is added to the refs of the calls in which a player's entity requests a room's state on behalf of its client.
 const StateRefBase = 0xf1a7 << 48
 
 // IsStateRequest reports whether a call is a join that only asks for the state. The client has not asked to be a member.
@@ -94,8 +94,8 @@ func IsStateRequest(call *envelope.Envelope) bool {
 	return call.Event == part.JoinEvent && call.Ref>>48 == StateRefBase>>48
 }
 
-// IsStandingRequest reports whether a player's entity asks for the room's standing (the state published to player parts) and its
-// incarnation number. A client cannot send this request, because the ref is reserved.
+// IsStandingRequest reports whether a player's entity asks for the room's standing and its incarnation number. A client cannot send this
+// request, because the ref is reserved.
 func IsStandingRequest(call *envelope.Envelope) bool {
 	return call.Event == part.StandingEvent && call.Ref>>48 == StateRefBase>>48
 }
@@ -113,8 +113,7 @@ type AskMember struct {
 // Kind implements envelope.Message.
 func (*AskMember) Kind() envelope.Kind { return envelope.AskMember }
 
-// Standing carries a room's standing, the read-only state that it publishes to the game's per-player code. It goes to all nodes, or to one
-// player in a reply.
+// Standing carries a room's standing to its player parts. It goes to all nodes, or to one player in a reply.
 type Standing struct {
 	Topic     string           `msgpack:"topic"`
 	Number    uint64           `msgpack:"number"` // grows each time the game publishes; 0 if it never has
@@ -125,8 +124,8 @@ type Standing struct {
 	// CachedAs replaces Payload in a reply if the caller has that payload already. It is the payload's Digest.
 	CachedAs uint64 `msgpack:"cached_as,omitempty"`
 
-	// IsDelivering is set in a reply if a durable message (Deliver) from the room to that player has no outcome yet. The player's state for
-	// this topic must not be deleted before then.
+	// IsDelivering is set in a reply if a durable message (Deliver) from the room to that player has no outcome yet. The player part must
+	// not be deleted before then.
 	IsDelivering bool `msgpack:"is_delivering,omitempty"`
 }
 

@@ -81,8 +81,8 @@ func (s *Set) Len() int {
 	return len(s.watches)
 }
 
-// Watch begins to watch what e names. e is an EffectMonitor or EffectMonitorWorker. If the watcher is a player, scope is the topic whose
-// game code asked for the watch. For a room it is empty.
+// Watch begins to watch what e names. e is an EffectMonitor or EffectMonitorWorker. scope is the topic of the player part that asked for
+// it; a room's is empty.
 func (s *Set) Watch(c *state.Change, t *shard.Table, scope string, e *part.Effect) {
 	w := &watch{ref: e.Ref, storedWatch: storedWatch{Scope: scope, Player: e.Address.Player, Topic: e.Address.Topic, Worker: e.Worker,
 		OnWorker: e.Kind == part.EffectMonitorWorker}}
@@ -100,7 +100,7 @@ func (s *Set) Watch(c *state.Change, t *shard.Table, scope string, e *part.Effec
 	w.writeSection(c)
 }
 
-// Unwatch cancels the watch ref, if the game code of the topic scope began it. That code gets no Down for it afterwards.
+// Unwatch cancels a watch of a part. The part gets no Down for it afterwards.
 func (s *Set) Unwatch(c *state.Change, key, scope string, ref uint64, out Outbox) {
 	if s == nil {
 		return
@@ -113,7 +113,7 @@ func (s *Set) Unwatch(c *state.Change, key, scope string, ref uint64, out Outbox
 	}
 }
 
-// UnwatchAll cancels all watches that the game code of the topic scope began.
+// UnwatchAll cancels all watches of a part.
 func (s *Set) UnwatchAll(c *state.Change, key, scope string, out Outbox) {
 	for i := s.Len() - 1; i >= 0; i-- {
 		if w := s.watches[i]; w.Scope == scope {
@@ -245,8 +245,8 @@ func (s *Set) HandleDown(c *state.Change, now time.Time, tables TableSource, m *
 	}
 }
 
-// TakeDue removes a watch whose target is down, and returns it. The caller then notifies the game code that began the watch. If that
-// handler fails, the caller puts the watch back with Requeue.
+// TakeDue removes a watch that is over and returns it. The caller tells its part now. If the part's handler fails, the caller puts the
+// watch back with Requeue.
 func (s *Set) TakeDue(c *state.Change, now time.Time) (scope string, d part.Down, ok bool) {
 	if s.Len() == 0 || s.nextDue.After(now) {
 		return "", d, false
@@ -260,7 +260,7 @@ func (s *Set) TakeDue(c *state.Change, now time.Time) (scope string, d part.Down
 	return "", d, false
 }
 
-// Requeue restores a watch whose Down the game code could not handle. TakeDue returns it again at the time at.
+// Requeue restores a watch whose part could not be notified. TakeDue returns it again at the time at.
 func (s *Set) Requeue(c *state.Change, scope string, d part.Down, at time.Time) {
 	w := &watch{ref: d.Ref, storedWatch: storedWatch{Scope: scope, Player: d.Of.Player, Topic: d.Of.Topic,
 		Node: envelope.NodeID{Name: d.Node}, Worker: d.Worker, OnWorker: d.Worker != 0, Reason: d.Reason}}

@@ -22,7 +22,7 @@ func (s *Set) writeIncarnationSection(c *state.Change) {
 	c.Put(state.IncarnationSection, protocol.AppendUint(nil, s.incarnation))
 }
 
-// Record adds to a change all monitors that the entity has set, and the number that identifies its current lifetime (see Set.Life).
+// Record adds all watches and the incarnation number to a change.
 func (s *Set) Record(c *state.Change) {
 	if s == nil {
 		return

@@ -55,8 +55,7 @@ const (
 	open
 )
 
-// Key names a countdown. It belongs either to a timer or to a round, in which the room counts its players' input, such as the answers to
-// one question. A timer and a round may have the same name.
+// Key names a countdown. Timers and rounds have separate names.
 type Key struct {
 	Name    string `msgpack:"name"`
 	IsRound bool   `msgpack:"round"`
@@ -346,8 +345,8 @@ func (c *Clock) BeginProbe(now time.Time) (wantsCalls bool) {
 	return wantsCalls
 }
 
-// CutOffs returns the CutOff list for a probe. It covers each round (a count of players' input, such as the answers to one
-// question) that has had a deadline for calls, and whose counts the room is not collecting yet.
+// CutOffs returns the CutOff list for a probe. It covers each round that has had a deadline for calls, and whose sum the room is not
+// collecting yet.
 func (c *Clock) CutOffs() (list []CutOff) {
 	for _, cd := range c.countdowns {
 		if cd.IsRound && cd.WasCutOff && cd.phase != expired {

@@ -19,8 +19,8 @@ type Probe struct {
 	Room       part.Incarnation `msgpack:"room"`
 }
 
-// CutOff tells a node the deadline of a round, which is one count such as the answers to a question. Calls that were received later are not
-// counted. Every Probe repeats the deadline, so the loss of one needs no repair.
+// CutOff tells a node the deadline of a round: calls that were received later do not count for it. Every probe repeats it, so a lost one
+// needs no repair.
 type CutOff struct {
 	Round string `msgpack:"round"`
 	At    uint64 `msgpack:"at"` // in the unit of envelope.Envelope.Received; 0 if an outage has canceled it
@@ -29,7 +29,7 @@ type CutOff struct {
 // Kind implements envelope.Message.
 func (*Probe) Kind() envelope.Kind { return envelope.Probe }
 
-// Gate enforces on a node the deadlines after which players' answers are no longer counted; see CutOff. tally.Gate implements it.
+// Gate enforces the deadlines (cut-offs) of rounds on a node; tally.Gate implements it.
 type Gate interface {
 	SetCutOff(now time.Time, topic, round string, number, cutOff uint64)
 }

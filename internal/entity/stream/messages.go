@@ -8,8 +8,8 @@ import (
 	"gamed/protocol"
 )
 
-// Source creates a room's messages to its relays, which fan pushes out to the sockets of each node. Each join or push needs a message, so
-// the messages use the envelope's own fields and need no encoding.
+// Source creates a room's messages to its relays. Each join or push needs a message, so the messages use the envelope's own fields and need
+// no encoding.
 type Source struct {
 	Topic string
 	Term  uint64 // of the room's owner. A relay obeys the owner with the largest term

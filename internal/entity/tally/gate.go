@@ -9,20 +9,20 @@ import (
 	"gamed/internal/sched"
 )
 
-// Gate tracks which rounds are closed on a node. A round is one count over a room's players, such as the answers to a question, and once it
-// is closed they cannot add to it. Every Add checks the gate, so reading is cheap. It is safe for concurrent use.
+// Gate tracks which rounds are closed on a node, so that their sums accept no more additions. Every Add checks it, so reading is cheap. It
+// is safe for concurrent use.
 //
-// A round is closed for the partitions that the node had when it reported its counts to the room. Example: a partition moves to the node
-// later, because its old owner died. What its players had added may be lost with the old owner, and they have to add it again. So they may
-// add when the room begins another attempt to collect the counts. The room does that only while no attempt is complete. Afterwards all
-// partitions stay closed, wherever they go.
+// A round is closed for the partitions that the node had when it replied to the collector. Example: a partition moves to the node later,
+// because its old owner died. What its players had added may be lost with the old owner, and they have to add it again. So the partition
+// may add when the collector begins another attempt. The collector does that only while no attempt is complete. Afterwards all partitions
+// stay closed, wherever they go.
 type Gate struct {
 	mu      sync.RWMutex // guards what follows
 	rounds  map[roundKey]*roundStatus
 	sweptAt time.Time
 }
 
-// roundStatus is the state of a round (one count over a room's players) whose result the room is collecting from the nodes.
+// roundStatus is the state of a round that is being collected.
 type roundStatus struct {
 	attempt    uint64          // the newest attempt that has begun
 	isClosed   bool            // an attempt closed it
@@ -34,8 +34,7 @@ type roundStatus struct {
 	usedAt     time.Time
 }
 
-// Origin identifies where an addition to a room's counters comes from: the player's partition, with its fencing token in the current
-// partition table.
+// Origin identifies where an addition to a round comes from: the player's partition, with its fencing token in the current table.
 type Origin struct {
 	Partition uint16
 	Term      uint64
@@ -45,9 +44,9 @@ type Origin struct {
 // NewGate creates a gate with every round open.
 func NewGate() *Gate { return &Gate{rounds: map[roundKey]*roundStatus{}} }
 
-// Begin announces another attempt of a room to collect the named count (round) from the nodes. Until the attempt closes the round, players
-// in partitions that have moved to this node since the last Close may add to the count. Earlier attempts cannot close the round any more.
-// An attempt that is older than a known one changes nothing.
+// Begin announces another attempt of the room to collect the sum of a round. Until the attempt closes the round, players in partitions that
+// have moved to this node since the last Close may add to the sum. Earlier attempts cannot close the round any more. An attempt that is
+// older than a known one changes nothing.
 func (g *Gate) Begin(now time.Time, topic, name string, attempt uint64) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
@@ -58,9 +57,8 @@ func (g *Gate) Begin(now time.Time, topic, name string, attempt uint64) {
 	}
 }
 
-// SetCutOff sets the deadline of the named count (round): calls that a gateway has read after cutOff, in milliseconds of the cluster's
-// clock, cannot add to it. 0 cancels the deadline and opens the round again. number is in the same sequence as the room's attempts to
-// collect the count. If it is outdated, SetCutOff changes nothing.
+// SetCutOff makes a round reject the calls that a gateway has read after cutOff, in milliseconds of the cluster's clock. 0 cancels the
+// cut-off and opens the round again. number is in the same sequence as the attempt numbers: a call with an outdated number changes nothing.
 func (g *Gate) SetCutOff(now time.Time, topic, name string, number, cutOff uint64) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
@@ -73,9 +71,8 @@ func (g *Gate) SetCutOff(now time.Time, topic, name string, number, cutOff uint6
 	}
 }
 
-// Close stops additions to the named count (round) from all partitions that the node has in the partition table of this term. incoming are
-// the partitions that are on their way to the node. Close returns false if the room has begun a newer attempt to collect the count; then
-// the node must not reply to this one.
+// Close closes a round for all partitions of the node, according to the table of this term. incoming are the partitions that are on their
+// way to the node. Close returns false if a newer attempt has begun; then this one must not be answered.
 func (g *Gate) Close(now time.Time, topic, name string, attempt, term uint64, incoming map[uint16]bool) bool {
 	g.mu.Lock()
 	defer g.mu.Unlock()
@@ -87,7 +84,7 @@ func (g *Gate) Close(now time.Time, topic, name string, attempt, term uint64, in
 	return true
 }
 
-// Accepts reports whether a player of a partition may still add to the named count (round) of a room.
+// Accepts reports whether a player of a partition may still add to the sum of a round.
 func (g *Gate) Accepts(topic, name string, from Origin) bool {
 	g.mu.RLock()
 	defer g.mu.RUnlock()
@@ -103,8 +100,7 @@ func (g *Gate) Accepts(topic, name string, from Origin) bool {
 	return c.isReopened && (from.Term > c.term || c.incoming[from.Partition])
 }
 
-// Finish permanently stops additions to a count (round), even on a node that has missed the room's request for it. It does nothing if the
-// room has begun a later attempt to collect the count.
+// Finish permanently closes a round, even on a node that has missed its collection. It does nothing if a later attempt has begun.
 func (g *Gate) Finish(now time.Time, m *Closed) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
@@ -113,7 +109,7 @@ func (g *Gate) Finish(now time.Time, m *Closed) {
 	}
 }
 
-// IsFinal reports whether the room has stored the result of the named count (round), as far as this node knows.
+// IsFinal reports whether the room has stored the sum of a round, as far as this node knows.
 func (g *Gate) IsFinal(topic, name string) bool {
 	g.mu.RLock()
 	defer g.mu.RUnlock()
@@ -121,14 +117,14 @@ func (g *Gate) IsFinal(topic, name string) bool {
 	return c != nil && c.isFinal
 }
 
-// MarkFinal records that the room has stored the result of the named count (round).
+// MarkFinal records that the room has stored the sum of a round.
 func (g *Gate) MarkFinal(now time.Time, topic, name string) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	g.ensureRound(now, topic, name).isFinal = true
 }
 
-// MayReopen reports whether the named count (round) has a deadline that an outage could still cancel, as far as this node knows.
+// MayReopen reports whether a round has a cut-off that an outage could still cancel, as far as this node knows.
 func (g *Gate) MayReopen(topic, name string) bool {
 	g.mu.RLock()
 	defer g.mu.RUnlock()

@@ -6,8 +6,8 @@ import (
 	"gamed/internal/shard"
 )
 
-// A round is one count over a room's members, such as the answers to a question. To get its totals, the room sends Collect to all nodes. If
-// the replies are not complete in time, it sends Reopen, its current membership.Standing, and Collect again.
+// To collect the sum of a round, a room sends Collect to all nodes. If the replies are not complete in time, it sends Reopen, its current
+// membership.Standing, and Collect again.
 
 // Attempt identifies one attempt of a room to collect a tally from all nodes.
 type Attempt struct {
@@ -18,11 +18,11 @@ type Attempt struct {
 	Room   part.Incarnation `msgpack:"room"`
 }
 
-// Key returns the name under which a Gate or a Set knows the count: Round, qualified with the room's incarnation.
+// Key returns the round's name for a Gate or a Set.
 func (a Attempt) Key() string { return a.Room.Qualify(a.Round) }
 
-// Reopen announces another attempt to collect the totals of a round, such as the answer counts of one question. Players that have moved to
-// the node since the last attempt may add to these totals again.
+// Reopen announces another attempt to collect a round's sum. Players that have moved to the node since the last attempt may add to the sum
+// again.
 type Reopen Attempt
 
 // Kind implements envelope.Message.
@@ -38,7 +38,7 @@ type Collect struct {
 // Kind implements envelope.Message.
 func (*Collect) Kind() envelope.Kind { return envelope.Collect }
 
-// Closed tells a node that this attempt has permanently ended a count (a round), so that no player may add to it any more.
+// Closed tells a node that this attempt has closed a round permanently.
 type Closed Attempt
 
 // Kind implements envelope.Message.

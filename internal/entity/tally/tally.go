@@ -1,5 +1,4 @@
-// Package tally computes exact sums over many players, for example how many chose each answer to a quiz question. Each such count is called
-// a round. A round has a name within its topic, and consists of numbered counters (slots) and of the players' scores.
+// Package tally computes exact sums of what many players add to a topic's round, for example the answers to a quiz question.
 //
 //	set.Add(now, origin, "trivia:friday", "q1", 2, 1)               // Ann chose answer 2; false when the round is closed
 //	gate.Close(now, "trivia:friday", "q1", attempt, term, incoming) // nothing more counts on this node
@@ -49,7 +48,7 @@ type undoRecord struct {
 	before part.Scored
 }
 
-// Contribution is everything that one player has added to one count (a round), such as the answers to one question.
+// Contribution is everything that one player has added to a round.
 type Contribution struct {
 	Slots []int64      // up to the last slot that was used
 	Score *part.Scored // nil: none
@@ -126,8 +125,7 @@ func (r *round) setScore(s part.Scored) (before part.Scored) {
 	return before
 }
 
-// Restore adds the counts and the score that a player had contributed on the node that owned the player before. It does so even if the Gate
-// has closed the named round.
+// Restore adds what a player had added to a round on the node that owned the player before. It does so even if the round is closed.
 func (s *Set) Restore(now time.Time, topic, name string, c Contribution) {
 	r := s.ensureRound(now, topic, name)
 	for i, n := range c.Slots[:min(len(c.Slots), part.TallySlots)] {
@@ -165,8 +163,8 @@ func (s *Set) Sum(now time.Time, topic, name string) part.Tally {
 	return r.sum
 }
 
-// IsOver reports whether the room will never again collect the counters of the named round, so that a player may forget its Contribution.
-// idle is how long that player has been idle.
+// IsOver reports whether the sum of a round will never be collected again, so that a player may forget its contribution. idle is how long
+// that player has been idle.
 func (s *Set) IsOver(now time.Time, topic, name string, idle time.Duration) bool {
 	r := s.rounds[roundKey{topic, name}]
 	return r == nil || idle > RoundTTL && now.Sub(r.addedAt) > RoundTTL
