@@ -5,7 +5,7 @@
 //	island    head      quiz:friday..8    forwards log entries, and adds up its branches
 //	          branches  quiz:friday..8.0  ordinary rooms with members, a stream and tallies
 //
-// The hub is the cluster that runs the lead room, and an island is another cluster that takes part. The lead is also the head of its own
+// The hub is the cluster that runs the lead, and an island is another cluster that takes part. The lead is also the head of its own
 // cluster's branches, so a single cluster needs no bridge. Heads and branches are called followers.
 //
 // A log entry holds the effects of one of the lead's handlers, and the state afterwards. A branch executes the effects for its own members,
@@ -26,9 +26,9 @@ import (
 // Max is the largest number of branches in one cluster.
 const Max = protocol.MaxBranches
 
-// Location is a topic's position in the tree of a sharded room: the root (Lead), or one of the rooms that share its players.
+// Location is a topic's position in the tree of a room with branches: the root (Lead), or one of the branches.
 type Location struct {
-	Lead     string // the root's topic: that of the lead room, and of the head room in each other cluster
+	Lead     string // the root's topic: that of the lead, and of the head in each other cluster
 	Branches int
 	Branch   int // from 0; -1: the topic is Lead
 }

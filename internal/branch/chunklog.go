@@ -27,10 +27,10 @@ type chunk struct {
 	IsLast bool // the last chunk of its message
 }
 
-// logPosition is a reader's position in a chunk log. It is opaque to the bridge processes that relay it between clusters.
+// logPosition is a reader's position in a chunk log. It is opaque to the bridges that relay it between clusters.
 type logPosition struct {
 	After int64
-	// Island and Origin identify the remote cluster. They are set in every position and batch that is relayed between clusters.
+	// Island and Origin identify the island. They are set in every position and batch that is relayed between clusters.
 	Island string `msgpack:",omitempty"`
 	Origin int64  `msgpack:",omitempty"`
 }

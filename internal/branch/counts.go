@@ -11,7 +11,7 @@ import (
 	"gamed/internal/part"
 )
 
-// pendingSum is a count over a show's players, such as the answers to one question, that this room has not finished adding up.
+// pendingSum is a round that a room is adding up.
 type pendingSum struct {
 	roundSum
 	Begun   time.Time
@@ -22,8 +22,8 @@ type pendingSum struct {
 	IsStale bool     // branches: the runtime is still collecting for an earlier request
 }
 
-// repeatEveryBeats is the number of beats (1 s each) after which a room asks its child rooms (followers) for their counts again. A child
-// may have missed the request in a gap of the log that its parent sends it, or a power cut may have rolled back its counts.
+// repeatEveryBeats is the number of beats (1 s each) after which a request for a sum is retried. A follower may have missed it in a gap of
+// the log, or a power cut may have rolled back its sum.
 const repeatEveryBeats = 3
 
 func newSumRequest(t part.TallyRequest) sumRequest {
@@ -84,7 +84,7 @@ func (r *Room) beginTallySum(c *part.Context, request sumRequest) {
 	}
 }
 
-// chooseFollowersForSum returns the child rooms and remote clusters whose players' counts a new request has to wait for.
+// chooseFollowersForSum returns the followers that a new sum waits for.
 func (r *Room) chooseFollowersForSum(c *part.Context, request sumRequest) (names []string) {
 	if r.location.isBranch() {
 		return nil
@@ -107,7 +107,7 @@ func (r *Room) chooseFollowersForSum(c *part.Context, request sumRequest) (names
 
 func (p *peer) isCounted() bool { return !p.IsExcluded && !p.IsGivenUp }
 
-// shortenRound reduces the time for which a running count, such as that of a question's answers, stays open to the players.
+// shortenRound reduces the time of a round whose sum has begun.
 func (r *Room) shortenRound(c *part.Context, length *roundLength) {
 	n, ok := loadFromTable[pendingSum](c, pendingSumsTable, length.Round)
 	if !ok || length.OpenFor >= n.Request.OpenFor {
@@ -121,8 +121,7 @@ func (r *Room) shortenRound(c *part.Context, length *roundLength) {
 	}
 }
 
-// handleSumRequest handles the parent room's request for the counts (such as answers) of the players in and below this room. It begins to
-// add them up or, if it has done so before, reports the saved result again.
+// handleSumRequest begins a sum on this follower, or reports a saved sum again.
 func (r *Room) handleSumRequest(c *part.Context, followerName string, request *sumRequest) (hasBegunSum bool) {
 	running, isRunning := loadFromTable[pendingSum](c, pendingSumsTable, request.pendingSumKey())
 	if isRunning && running.Request.ID == request.ID || slices.Contains(request.Except, followerName) {
@@ -131,7 +130,7 @@ func (r *Room) handleSumRequest(c *part.Context, followerName string, request *s
 
 	request.Except = nil
 
-	// Resend the saved result: collecting the counts from the nodes again could let players add to a count that is already closed.
+	// Collecting again could reopen the round.
 	if last, ok := loadFromTable[roundSum](c, lastTable, "sum"); ok && last.Request.pendingSumKey() == request.pendingSumKey() {
 		last.Request = *request
 		r.queueReportToParent(c, report{Sum: &last})
@@ -167,8 +166,7 @@ func (r *Room) handleOwnSum(c *part.Context, n *pendingSum, t part.Tally, missin
 	}
 }
 
-// mergeFollowerSum adds the counts that a child room or remote cluster has reported to the pending total, at most once for each sender and
-// request.
+// mergeFollowerSum adds a follower's sum to a pending sum, at most once for each follower and request.
 func (r *Room) mergeFollowerSum(c *part.Context, followerName string, s *roundSum) {
 	p := r.Followers[followerName]
 	n, ok := loadFromTable[pendingSum](c, pendingSumsTable, s.Request.pendingSumKey())
@@ -208,8 +206,7 @@ func eachPendingSum(c *part.Context, f func(*pendingSum)) {
 	}
 }
 
-// ensureUncountedEntryForCluster returns the entry of n.Missing.Holes that says which of this cluster's players were not counted. It adds
-// the entry if there is none.
+// ensureUncountedEntryForCluster returns the entry for this cluster's members who are missing from the sum.
 func (n *pendingSum) ensureUncountedEntryForCluster(c *part.Context) *part.Hole {
 	cluster, _ := c.Cluster.Island()
 	i := slices.IndexFunc(n.Missing.Holes, func(h part.Hole) bool { return h.Island == cluster })
@@ -220,7 +217,7 @@ func (n *pendingSum) ensureUncountedEntryForCluster(c *part.Context) *part.Hole 
 	return &n.Missing.Holes[i]
 }
 
-// awaitedFollowers returns the child rooms and remote clusters whose counts n is still waiting for.
+// awaitedFollowers returns the followers that a pending sum waits for.
 func (r *Room) awaitedFollowers(n *pendingSum) []string {
 	isScan := n.Request.isScan()
 	isNotAwaited := func(name string) bool {
@@ -229,12 +226,12 @@ func (r *Room) awaitedFollowers(n *pendingSum) []string {
 	return slices.DeleteFunc(slices.Clone(n.Asked), isNotAwaited)
 }
 
-// dueAt returns when the players' time to add to the count is up, without the time added for outages and lag.
+// dueAt returns when the round's time is up, without the time added for outages and lag.
 func (n *pendingSum) dueAt() time.Time { return n.Begun.Add(n.Request.OpenFor) }
 
-// hasMajorityReported reports whether more than half of the show's remote clusters have reported their counts for n or, if there are no
-// remote clusters, more than half of the local sub-rooms (branches). A remote cluster counts only if it is still connected. Without that
-// majority, this cluster may be the one that has lost its network, and then it must not exclude anybody for being silent.
+// hasMajorityReported reports whether more than half of the islands have reported their sums or, if there are no islands, more than half of
+// the branches. An island counts only if it is still connected. Without that majority, this cluster may be the one that is cut off, and
+// then no follower must be excluded.
 func (r *Room) hasMajorityReported(c *part.Context, n *pendingSum) bool {
 	var all, reported [2]int // branches and islands
 	for _, name := range n.Asked {
@@ -253,8 +250,8 @@ func (r *Room) hasMajorityReported(c *part.Context, n *pendingSum) bool {
 	return 2*reported[kind] > all[kind]
 }
 
-// retryOrTimeOutSums repeats the overdue requests for counts, and excludes the child rooms and remote clusters that have timed out. It
-// measures time by its own runs (beats), not by the clock: if this cluster stalls, the replies that are in flight must not time out.
+// retryOrTimeOutSums retries requests, and excludes the followers that have timed out. It counts its own runs (beats), not elapsed time: if
+// this cluster stalls, the sums that are in flight must not time out.
 func (r *Room) retryOrTimeOutSums(c *part.Context) {
 	r.WaitingSince = time.Time{}
 	r.WaitsFor = ""
@@ -281,13 +278,12 @@ func (r *Room) retryOrTimeOutSums(c *part.Context) {
 	})
 }
 
-// maxScanBeats is how many beats (1 s each) one page of a scan over the players waits for a child room or remote cluster that is reachable
-// but stuck. It is below the 30 s after which the deferred call that asked for the page is aborted.
+// maxScanBeats is how many beats (1 s each) one page of a scan waits for a follower that is reachable but stuck. It is below the 30 s after
+// which the deferred call that asked for the page is aborted.
 const maxScanBeats = 25
 
-// handleSilentFollowers handles the child rooms and remote clusters that owe their counts for n and cannot be reached. It treats that as an
-// outage, which stops the play clock. A scan over the players leaves them out instead, but includes those that the game has excluded from
-// counts: a scan serves an export, which must neither change a show nor depend on it.
+// handleSilentFollowers treats the followers that a sum cannot reach as an outage. A scan leaves them out instead, and includes those that
+// the game has excluded from sums: a scan serves an export, which must neither change a show nor depend on it.
 func (r *Room) handleSilentFollowers(c *part.Context, n *pendingSum) {
 	if n.Request.isScan() {
 		n.Asked = slices.DeleteFunc(n.Asked, func(name string) bool {
@@ -313,8 +309,8 @@ func (r *Room) mayScanSkip(name string) bool {
 	return r.Followers[name].Origin != 0 || r.innerCaps.TallyTimeout > 0
 }
 
-// isUnreachable reports whether the named child of this room is a remote cluster whose connecting process (gamed room bridge) is out of
-// contact, or a sub-room that no node runs. A child that is merely slow is reachable.
+// isUnreachable reports whether the named follower is an island whose bridge is out of contact, or a branch that no node runs. A follower
+// that is merely slow is reachable.
 func (r *Room) isUnreachable(c *part.Context, name string) bool {
 	if p := r.Followers[name]; p.Origin != 0 {
 		return !describeIsland(name, p).IsConnected(c.At)
@@ -323,9 +319,8 @@ func (r *Room) isUnreachable(c *part.Context, name string) bool {
 	return owner == ""
 }
 
-// excludeTimedOutFollowers stops waiting for the counts of the child rooms and remote clusters that cannot be reached. Only the game can
-// exclude one that is merely slow. Otherwise players who have answered wrongly could slow their sub-room down until it is excluded, so that
-// the question does not count against them.
+// excludeTimedOutFollowers stops waiting for the followers that cannot be reached. Only the game can exclude a follower that is merely
+// slow. Otherwise players who have answered wrongly could slow their branch down, so that the question does not count against them.
 func (r *Room) excludeTimedOutFollowers(c *part.Context, n *pendingSum) {
 	waited := time.Duration(n.Waited) * beatInterval
 	for _, name := range r.awaitedFollowers(n) {
@@ -335,8 +330,7 @@ func (r *Room) excludeTimedOutFollowers(c *part.Context, n *pendingSum) {
 	}
 }
 
-// finishSumIfComplete delivers the total of n if no child room or remote cluster is awaited any more, and records which of them were not
-// counted. Otherwise it saves n for later.
+// finishSumIfComplete finishes a sum that waits for nobody, and records which followers are missing. Otherwise it saves the sum.
 func (r *Room) finishSumIfComplete(c *part.Context, n *pendingSum) (isFinished bool) {
 	if len(r.awaitedFollowers(n)) > 0 {
 		saveToTable(c, pendingSumsTable, n.Request.pendingSumKey(), *n)
@@ -363,7 +357,7 @@ func (r *Room) finishSumIfComplete(c *part.Context, n *pendingSum) (isFinished b
 	return true
 }
 
-// deliverFinishedSum reports the complete counts to the parent room or, in the root of the room tree, passes them to the game.
+// deliverFinishedSum gives a sum to the parent, or to the game.
 func (r *Room) deliverFinishedSum(c *part.Context, n *pendingSum) {
 	c.Entries.Delete(pendingSumsTable, n.Request.pendingSumKey())
 	r.WaitingSince = time.Time{} // the next beat finds the other sums
@@ -391,8 +385,7 @@ func (r *Room) deliverFinishedSum(c *part.Context, n *pendingSum) {
 	}
 }
 
-// IsLeftOutOfSum reports whether this context's player is among those whom u lists as not counted, in a show that is spread over sub-rooms
-// (branches) and possibly over several clusters.
+// IsLeftOutOfSum reports whether this context's player is missing from a sum over branches.
 func IsLeftOutOfSum(c *part.Context, u part.Uncounted) bool {
 	cluster, _ := c.Cluster.Island()
 	if u.Islands != "" && !strings.Contains(" "+u.Islands+" ", " "+cluster+" ") {

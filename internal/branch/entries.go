@@ -11,8 +11,7 @@ import (
 	"gamed/protocol"
 )
 
-// replicateHandlerEffects runs in the room that coordinates a sharded room (the lead). It turns the new state and the effects of the game's
-// handler into a log entry for the rooms that hold the players. The effects from firstEffect on are the handler's.
+// replicateHandlerEffects makes a log entry of what the game's handler did. The effects from firstEffect on are the handler's.
 func (r *Room) replicateHandlerEffects(c *part.Context, firstEffect int) {
 	out := c.Outcome()
 	var entry logEntry
@@ -28,7 +27,7 @@ func (r *Room) replicateHandlerEffects(c *part.Context, firstEffect int) {
 	}
 }
 
-// addEffectToEntry adds an effect to a log entry. It returns false if the lead room, which runs the game, must carry the effect out itself.
+// addEffectToEntry adds an effect to a log entry. It returns false if the lead must carry the effect out itself.
 func (r *Room) addEffectToEntry(c *part.Context, entry *logEntry, e *part.Effect) (isForFollowers bool) {
 	var s step
 	switch cluster, _ := c.Cluster.Island(); {
@@ -50,7 +49,7 @@ func (r *Room) addEffectToEntry(c *part.Context, entry *logEntry, e *part.Effect
 		s.Share = e.Payload
 	case e.Kind == part.EffectCollect || e.Kind == part.EffectOpenRound || e.Kind == part.EffectShortenRound:
 		r.addRoundStepToEntry(c, entry, e)
-		return e.Kind == part.EffectCollect // the lead room runs the round's countdown too, so that the game can show it
+		return e.Kind == part.EffectCollect // the lead runs the round's countdown too, so that the game can show it
 	case e.Island != "" && e.Island != cluster:
 		s.Call = &islandCall{ID: newID(c), Island: e.Island, To: e.Address, Event: e.Event, Payload: e.Payload}
 		r.PendingCalls[s.Call.ID] = pendingIslandCall{Tag: []byte(e.Name), Until: c.At.Add(islandCallTimeout)}
@@ -62,8 +61,7 @@ func (r *Room) addEffectToEntry(c *part.Context, entry *logEntry, e *part.Effect
 	return true
 }
 
-// addRoundStepToEntry handles an effect on a count over all players (a round), such as the votes on a question. It starts collecting the
-// subtotals, or moves up the deadline of a running count, and adds a step to entry so that the rooms below this one do the same.
+// addRoundStepToEntry begins the sum of a round, or shortens a round whose sum has begun.
 func (r *Room) addRoundStepToEntry(c *part.Context, entry *logEntry, e *part.Effect) {
 	request := new(newSumRequest(part.FinalTally(e.Name)))
 	if e.Kind == part.EffectCollect {
@@ -85,16 +83,15 @@ func (r *Room) addRoundStepToEntry(c *part.Context, entry *logEntry, e *part.Eff
 	}
 }
 
-// mustFitInFrame fails the game's handler in the lead room if its push is too large for a branch room to send. Otherwise the branch rooms
-// would be stuck at that log entry.
+// mustFitInFrame fails the game's handler in the lead if its push is too large for a branch to send. Otherwise the branches would be stuck
+// at that log entry.
 func mustFitInFrame(location Location, e *part.Effect) {
 	if err := protocol.CheckPayload(e.Payload, len(location.branchTopic(Max))+len(e.Event)); err != nil {
 		panic(fmt.Sprintf("game: cannot send %q (%d bytes): %v", e.Event, len(e.Payload), err))
 	}
 }
 
-// appendLogEntry adds an entry to the log that this room's children in the room tree read. This room either runs the game (the lead), or
-// forwards the lead's entries within a remote cluster.
+// appendLogEntry adds a log entry to the log that this room's followers read. The room is the lead, or the head of an island.
 func (r *Room) appendLogEntry(c *part.Context, entry logEntry) {
 	if r.isLeadOfRoomTree() {
 		r.SentMembers = r.countSubtreeMembers(c)
@@ -117,8 +114,7 @@ func (r *Room) appendLogEntry(c *part.Context, entry logEntry) {
 	c.Changed()
 }
 
-// ensureSnapshotEntry makes the log end with a snapshot. It returns the position before it, where a reader that has missed entries
-// continues.
+// ensureSnapshotEntry makes the log end with a snapshot. It returns the position before it, where a follower continues after a gap.
 func (r *Room) ensureSnapshotEntry(c *part.Context) (positionBefore int64) {
 	_, hasBeginning := r.EntryLog.countChunksUpTo(r.SnapshotRange[0])
 	if !hasBeginning || r.SnapshotRange[1] != r.EntryLog.endPosition() || len(r.EntryLog.IDs) == 0 {
@@ -138,11 +134,11 @@ func (r *Room) ensureSnapshotEntry(c *part.Context) (positionBefore int64) {
 	return r.SnapshotRange[0]
 }
 
-// applyEntryFromParent applies a log entry that comes, directly or forwarded, from the room that runs the game (the lead).
+// applyEntryFromParent applies a log entry on a follower.
 //
-// Whenever the lead room publishes a game.Standing, this room sets the game's clock to the lead's time of that publication. In a cluster
-// that gets a question 5 s late, the game's clock is then 5 s behind the lead's. So a player who joins there gets the same time for the
-// question as the others in that cluster, and no two clocks need to agree.
+// Whenever the lead publishes a game.Standing, the follower sets the game's clock to the lead's time of that publication. In a cluster that
+// gets a question 5 s late, the game's clock is then 5 s behind the lead's. So a player who joins there gets the same time for the question
+// as the others in that cluster, and no two clocks need to agree.
 func (r *Room) applyEntryFromParent(c *part.Context, entry logEntry) error {
 	if entry.IsSnapshot && !r.HasGap {
 		return nil
@@ -189,8 +185,8 @@ func (r *Room) applyEntryFromParent(c *part.Context, entry logEntry) error {
 	return nil
 }
 
-// forwardEntryToBranches runs in the room that connects a remote cluster to the show. It adds an entry to the log that the rooms with this
-// cluster's players read. It also starts the calls and the counts (such as of votes) that the entry requests from this cluster.
+// forwardEntryToBranches runs in the head of an island. It adds an entry to the log that the branches read, and starts the entry's calls
+// and sums that are for this cluster.
 func (r *Room) forwardEntryToBranches(c *part.Context, entry logEntry) {
 	cluster, _ := c.Cluster.Island()
 	hadSteps := len(entry.Steps) > 0
@@ -207,7 +203,7 @@ func (r *Room) forwardEntryToBranches(c *part.Context, entry logEntry) {
 	if entry.IsLast {
 		r.ClosingSince = c.At.UnixNano()
 	}
-	if hadSteps && len(entry.Steps)+len(entry.State) == 0 { // nothing is left for the branch rooms, as with a request for a page of an export
+	if hadSteps && len(entry.Steps)+len(entry.State) == 0 { // nothing is left for the branches, as with a request for a page of an export
 		return
 	}
 
@@ -223,7 +219,7 @@ func (r *Room) forwardEntryToBranches(c *part.Context, entry logEntry) {
 	}
 }
 
-// executeLogEntryEffects applies the effects of a handler that ran in the lead room to the members of this branch room.
+// executeLogEntryEffects applies the effects of a handler that ran in the lead to the members of this branch.
 func (r *Room) executeLogEntryEffects(c *part.Context, entry logEntry) {
 	c.ExpireAfter(followerExpiry)
 	for _, s := range entry.Steps {
@@ -251,8 +247,8 @@ func (r *Room) executeLogEntryEffects(c *part.Context, entry logEntry) {
 	}
 }
 
-// rejectRoomWideChangesOnFollower runs in a room that only mirrors the game's state from the coordinating room (the lead). It rolls back a
-// handler that affected more than this room's own members, because the lead's next log entry would overwrite the change.
+// rejectRoomWideChangesOnFollower rolls back a follower's handler that affected more than its own members. The next log entry would
+// overwrite what it changed.
 func (r *Room) rejectRoomWideChangesOnFollower(c *part.Context, firstEffect int) {
 	out := c.Outcome()
 	if out.Changed || c.Entries.HasEdits() || slices.ContainsFunc(out.Effects[firstEffect:], affectsWholeRoom) {
@@ -265,5 +261,5 @@ func affectsWholeRoom(e part.Effect) bool {
 	return !isMembers && (e.Kind != part.EffectAnnounce || e.Address.Player == "")
 }
 
-// islandCallTimeout is the timeout of a request to another cluster. The bridge process that relays it may be gone for good.
+// islandCallTimeout is the timeout of a request to another cluster. The bridge that relays it may be gone for good.
 const islandCallTimeout = 5 * time.Second

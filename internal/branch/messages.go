@@ -13,29 +13,29 @@ import (
 // The clusters that share a room are upgraded one after the other. So readers skip the fields that they do not know, and no key may change.
 // A key is its field's name in snake case, unless a tag gives it. In keys and events "cue" means a log entry, and "keyframe" a snapshot.
 
-// logEntry carries the effects of one handler from the lead room, which runs the game, to all branch rooms.
+// logEntry carries the effects of one handler from the lead to all branches.
 type logEntry struct {
-	StandingAt int64  `msgpack:"notice_at"` // when the lead room last published a game.Standing, on its clock, in Unix nanoseconds
+	StandingAt int64  `msgpack:"notice_at"` // when the lead last published a game.Standing, on its clock, in Unix nanoseconds
 	Members    int    // total across all branches
 	State      []byte `msgpack:",omitempty"` // the game's state; empty if unchanged
 	Steps      []step `msgpack:",omitempty"`
 	IsSnapshot bool   `msgpack:"is_keyframe,omitempty"` // has all that a follower needs after a gap in the log; others skip it
-	IsLast     bool   `msgpack:",omitempty"`            // the lead room has closed
+	IsLast     bool   `msgpack:",omitempty"`            // the lead has closed
 
 	LeadRounds *openRounds `msgpack:",omitempty"` // nil if the lead runs gamed 0.2
 	// ClockOffset is the island's clock minus the hub's, plus the transit time of the last batch. A head sets it for its branches.
 	ClockOffset time.Duration `msgpack:",omitempty"`
 }
 
-// step is one effect of a handler that ran in the lead room, which runs the game. One of its fields is set.
+// step is one effect of a handler that ran in the lead. One of its fields is set.
 type step struct {
 	Push       *push        `msgpack:",omitempty"`
-	IsStanding bool         `msgpack:",omitempty"` // each branch room computes and publishes its own game.Standing
+	IsStanding bool         `msgpack:",omitempty"` // each branch computes and publishes its own game.Standing
 	Share      []byte       `msgpack:",omitempty"` // the value of part.Context.Mirror
 	Count      *sumRequest  `msgpack:",omitempty"`
 	Call       *islandCall  `msgpack:"question,omitempty"`
 	Shorten    *roundLength `msgpack:",omitempty"`
-	StandingV1 *push        `msgpack:"notice,omitempty"` // only a lead room on gamed 0.1 sends it
+	StandingV1 *push        `msgpack:"notice,omitempty"` // only a lead on gamed 0.1 sends it
 }
 
 // push is a push to members.
@@ -52,7 +52,7 @@ type pushOptions struct {
 	Key                   string
 }
 
-// sumRequest asks the rooms below the sender for their players' totals in one count (a round), such as the answers to one question.
+// sumRequest asks for the sum of a round.
 type sumRequest struct {
 	ID      int64
 	Round   string
@@ -70,7 +70,7 @@ type roundLength struct {
 	OpenFor time.Duration
 }
 
-// islandCall is a call from the lead room to a player or room part in another cluster (an island).
+// islandCall is a call from the lead to a player or room part on an island.
 type islandCall struct {
 	ID      int64
 	Island  string
@@ -79,7 +79,7 @@ type islandCall struct {
 	Payload []byte
 }
 
-// report is a message from a room to its parent in the tree of rooms that share a game. At most one of its pointers is set.
+// report goes from a follower to its parent. At most one of its pointers is set.
 type report struct {
 	Members   int               // the follower's member count
 	IsStopped bool              `msgpack:",omitempty"` // its play clock is stopped
@@ -90,7 +90,7 @@ type report struct {
 	Message   *forwardedMessage `msgpack:"letter,omitempty"`
 }
 
-// roundSum is the reply to a sumRequest: the totals of the players under one room, and who is missing from them.
+// roundSum is the reply to a sumRequest.
 type roundSum struct {
 	Request sumRequest
 	Tally   part.Tally
@@ -104,7 +104,7 @@ type islandReply struct {
 	Payload []byte
 }
 
-// forwardedMessage is a Deliver message on its way to the lead room, which runs the game.
+// forwardedMessage is a Deliver message on its way to the lead.
 type forwardedMessage struct {
 	From      part.Address
 	Event     string

@@ -7,10 +7,10 @@ import (
 	"gamed/protocol"
 )
 
-// branchQueryEvent is the event with which a client asks for the topic of its branch: the shard of a large room that its player must join.
+// branchQueryEvent is the event with which a client asks for the topic of its branch.
 const branchQueryEvent = "branch"
 
-// PlayerKind wraps a game's part.PlayerKind, for a topic whose room is sharded into several branch rooms.
+// PlayerKind wraps a game's kind of player part, for a topic with branches.
 type PlayerKind struct {
 	Inner    part.PlayerKind
 	Location Location
@@ -22,8 +22,7 @@ func (k PlayerKind) Capabilities() *part.Capabilities { return k.Inner.Capabilit
 // New implements part.Kind.
 func (k PlayerKind) New() part.Player { return &Player{inner: k.Inner.New(), location: k.Location} }
 
-// Player wraps the game's per-player code, and passes calls to it only in the one branch (shard of the room) that the player is assigned
-// to. Otherwise a player could join every branch room, and answer once in each.
+// Player runs the game's player part only in the player's own branch. Otherwise a player could join every branch, and answer once in each.
 type Player struct {
 	inner    part.Player // not embedded, so that a new hook does not compile until Player handles it
 	location Location

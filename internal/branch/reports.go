@@ -11,7 +11,7 @@ import (
 	"gamed/protocol"
 )
 
-// queueReportToParent appends a report to the log that is read by this room's parent in the tree of rooms that share the game.
+// queueReportToParent appends a report to the log that this room's parent reads.
 func (r *Room) queueReportToParent(c *part.Context, m report) {
 	r.SentMembers = r.countSubtreeMembers(c)
 	m.Members = r.SentMembers
@@ -41,8 +41,7 @@ func (r *Room) handleFollowerReport(c *part.Context, followerName string, m repo
 	return nil
 }
 
-// forwardToLead sends a Deliver message on to the lead room, which runs the game. The message's original sender considers it delivered from
-// now on, although the game has not handled it yet.
+// forwardToLead sends a Deliver message on to the lead. From now on its sender considers it delivered.
 func (r *Room) forwardToLead(c *part.Context, m *forwardedMessage) error {
 	if m.IsDurable { // only then does the number survive a power cut
 		m.Number = max(r.LastDurable+1, c.At.UnixNano()) // so the numbers also rise after this room has expired
@@ -63,8 +62,7 @@ func (r *Room) forwardToLead(c *part.Context, m *forwardedMessage) error {
 	return nil
 }
 
-// passForwardedMessageToGame gives the game a Deliver message that was sent to a room below this one in the tree of rooms that share the
-// game, and was forwarded here.
+// passForwardedMessageToGame gives the game a Deliver message that was sent to a follower, and forwarded to this one.
 func (r *Room) passForwardedMessageToGame(c *part.Context, m *part.Message) error {
 	forwarded, err := decode[forwardedMessage](m.Payload)
 	if err == nil {
@@ -74,15 +72,15 @@ func (r *Room) passForwardedMessageToGame(c *part.Context, m *part.Message) erro
 	return err
 }
 
-// pendingIslandCall is a call to another cluster (an islandCall) whose reply the game has not got yet.
+// pendingIslandCall is an islandCall whose reply the game has not got yet.
 type pendingIslandCall struct {
 	Tag    []byte
 	Until  time.Time
 	Answer *islandReply `msgpack:",omitempty"` // it is on its way to the game
 }
 
-// queueIslandReplyForGame stores the first reply to a call to another cluster (an islandCall), and ignores later ones. The game gets the
-// reply in a separate message that the room sends to itself, as with a forwardedMessage.
+// queueIslandReplyForGame keeps the first reply to an islandCall. The game gets the reply in a separate message that the room sends to
+// itself, as with a forwardedMessage.
 func (r *Room) queueIslandReplyForGame(c *part.Context, a *islandReply) {
 	if call, isOpen := r.PendingCalls[a.ID]; isOpen && call.Answer == nil {
 		r.PendingCalls[a.ID] = pendingIslandCall{Tag: call.Tag, Until: call.Until, Answer: a}
@@ -113,8 +111,8 @@ func (r *Room) expireIslandCalls(c *part.Context) {
 	}
 }
 
-// Audience is the roster that the game sees in a room that is sharded into branch rooms. Len counts the members of all these rooms. The
-// other methods know only the members of this one, and fail the handler if it asks about others.
+// Audience is the roster that the game sees in a room with branches. Len counts the members of all branches. The other methods know only
+// the members of this one, and fail the handler if it asks about others.
 type Audience struct {
 	part.Roster
 	scope
@@ -130,8 +128,7 @@ func (a *Audience) Lag() time.Duration { return a.room.Lag }
 // ClockOffset returns an upper bound for this cluster's clock minus the hub's.
 func (a *Audience) ClockOffset() time.Duration { return a.room.ClockOffset }
 
-// Islands lists the clusters whose players take part in the room, beginning with this one. Only the room that runs the game also lists the
-// remote clusters.
+// Islands returns this cluster. In the lead, the other clusters that take part follow it.
 func (a *Audience) Islands(now time.Time) []part.Island {
 	own := part.Island{Seen: now, IsCounted: true}
 	own.Name, _ = a.cluster.Island()
@@ -144,8 +141,7 @@ func (a *Audience) Islands(now time.Time) []part.Island {
 	return append([]part.Island{own}, a.room.listIslands()...)
 }
 
-// SetIslandCounted sets whether counts over all players, such as vote counts, wait for the named cluster and include its players. It
-// returns false if no such cluster takes part.
+// SetIslandCounted decides whether sums wait for an island and include it. It returns false if there is no such island.
 func (a *Audience) SetIslandCounted(name string, isCounted bool) bool {
 	if own, _ := a.cluster.Island(); name == own {
 		return a.room.setOwnBranchesCounted(isCounted)
@@ -159,9 +155,8 @@ func (a *Audience) SetIslandCounted(name string, isCounted bool) bool {
 	return true
 }
 
-// setOwnBranchesCounted is SetIslandCounted for this cluster, whose players are sharded over branch rooms. With isCounted, counts over all
-// players include all these rooms again. Without it, they stop waiting for the rooms whose subtotals are overdue, and the result is false
-// if there is no such room.
+// setOwnBranchesCounted stops waiting for this cluster's branches whose sums are overdue or, with isCounted, includes all its branches
+// again. It returns false if there is none to exclude.
 func (r *Room) setOwnBranchesCounted(isCounted bool) (ok bool) {
 	overdue := strings.Split(r.WaitsFor, ", ")
 	for name, p := range sched.Range(r.Followers) {

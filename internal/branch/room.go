@@ -10,13 +10,13 @@ import (
 	"gamed/protocol"
 )
 
-// RoomKind wraps a game's part.RoomKind, for a topic whose room is sharded into several branch rooms.
+// RoomKind wraps a game's kind of room, for a topic with branches.
 type RoomKind struct {
 	Inner    part.RoomKind
 	Location Location
 }
 
-// Capabilities implements part.Kind. It starts from a copy of the game's capabilities, so that none of them can be forgotten here.
+// Capabilities implements part.Kind. It starts from a copy of the game's capabilities, so it cannot omit one.
 func (k RoomKind) Capabilities() *part.Capabilities {
 	inner := k.Inner.Capabilities()
 	caps := *inner
@@ -47,9 +47,8 @@ func (k RoomKind) New() part.Room {
 	}
 }
 
-// Room is one room in the tree that makes up a sharded room. The root, called the lead, runs the game. A head is its proxy in another
-// cluster. The leaves, called branches, have the members. Heads and branches are the lead's followers. The topic says whether a Room is a
-// branch. A lead that has not started becomes a head when it gets a call from a bridge, the process that connects two clusters.
+// Room is one room in the tree of a room with branches: the lead, a head or a branch. The topic says whether it is a branch. A call from a
+// bridge turns a lead that has not started into a head.
 type Room struct {
 	inner     part.Room // not embedded, so that a new hook does not compile until Room handles it
 	innerCaps *part.Capabilities
@@ -61,7 +60,7 @@ type Room struct {
 type state struct {
 	Game         []byte        // the game's state; empty: it has none yet
 	StandingAt   int64         `msgpack:"notice_at"` // see logEntry
-	Lag          time.Duration // followers: their clock minus the lead room's, when its last game.Standing arrived
+	Lag          time.Duration // followers: their clock minus the lead's, when its last game.Standing arrived
 	TotalMembers int           `msgpack:"audience"` // followers: the members of the whole room
 	SentMembers  int           `msgpack:"told"`     // the number of members that the last log entry or report had; -1: it may be lost
 
@@ -71,9 +70,9 @@ type state struct {
 	Parent        peer             `msgpack:"above"`    // of a branch: its head. Of a head: the lead
 	Followers     map[string]*peer // branches by topic, and islands by name
 	Bridges       []waitingBridge
-	Origin        int64   // head rooms: a random id that tells this cluster from others that have or had its name
+	Origin        int64   // heads: a random id that tells this cluster from others that have or had its name
 	LastDurable   int64   `msgpack:"letter"` // the number of this room's last durable message
-	Retired       []int64 // the Origin of each island cluster that another of the same name has replaced
+	Retired       []int64 // the Origin of each island that another of the same name has replaced
 
 	LeadRounds  *openRounds   `msgpack:",omitempty"` // as of the last log entry
 	ClockOffset time.Duration `msgpack:",omitempty"` // see logEntry
@@ -81,16 +80,15 @@ type state struct {
 	PendingCalls    map[int64]pendingIslandCall `msgpack:"questions"`
 	WaitingSince    time.Time                   // start of the oldest sum that needed a retry
 	WaitsFor        string
-	ClosingSince    int64  `msgpack:",omitempty"` // lead and head rooms, in Unix nanoseconds; see closeWhenDrained
-	OpenRound       string // branch rooms: the open round whose interim sum was requested last
+	ClosingSince    int64  `msgpack:",omitempty"` // lead and heads, in Unix nanoseconds; see closeWhenDrained
+	OpenRound       string // branches: the open round whose interim sum was requested last
 	IsStopped       bool   `msgpack:",omitempty"` // followers: the play clock is stopped
 	IsHeld          bool   `msgpack:",omitempty"` // a follower holds up this room's play clock; see HoldsClock
 	IsBeatScheduled bool   `msgpack:"is_beating"` // beatTimer is set
 	HasGap          bool   // log entries were missed, and the snapshot that replaces them has not fully arrived
 }
 
-// peer is what a room knows about its parent or one of its children in the tree of rooms. Each of the two reads a chunk log that the other
-// writes.
+// peer is what a room knows about its parent or one of its followers. Each of the two reads a chunk log that the other writes.
 type peer struct {
 	Received     int64         `msgpack:"taken,omitempty"` // this room's position in the peer's log
 	Acked        int64         `msgpack:"sent,omitempty"`  // the peer's position in this room's log
@@ -104,8 +102,8 @@ type peer struct {
 	StoppedUntil time.Time     `msgpack:",omitempty"`       // its clock counts as stopped until then, unless it reports again
 	Delay        time.Duration `msgpack:",omitempty"`       // the latency of its last sum
 	LastDurable  int64         `msgpack:"letter,omitempty"` // the number of its last durable message
-	Origin       int64         `msgpack:",omitempty"`       // the id of an island cluster; 0 for a branch room
-	Seen         time.Time     // when it last replied, or the bridge process of its cluster last called
+	Origin       int64         `msgpack:",omitempty"`       // the id of an island; 0 for a branch
+	Seen         time.Time     // when it last replied, or the bridge of its cluster last called
 }
 
 // The names of this package's own events, call tags and timers. They begin with a dot, because a game cannot use such names.
@@ -141,8 +139,7 @@ func (r *Room) Restore(b []byte) (err error) {
 }
 
 // restoreGameState restores the game's state, and then restores it again from this version's own encoding. Another version may encode the
-// same state differently. The next handler would then seem to have changed the state. In any room but the root of the tree, such a handler
-// is rejected.
+// same state differently. A follower's next handler would then seem to have changed the state, and be rejected.
 func (r *Room) restoreGameState(snapshot []byte) error {
 	if err := r.inner.Restore(snapshot); err != nil {
 		return err
@@ -206,8 +203,8 @@ func refuseMessage(c *part.Context, err error) {
 	c.Outcome().Undo = true
 }
 
-// withGlobalRosterAndClock runs handle with a roster that counts the members of the whole tree of rooms. In a room below the root, handle
-// also sees the root room's time. It returns what handle has used outside its [scope], or "".
+// withGlobalRosterAndClock runs handle with a roster that counts the members of all branches. In a follower, handle also sees the lead's
+// time. It returns what handle has used outside its [scope], or "".
 func (r *Room) withGlobalRosterAndClock(c *part.Context, handle func()) (violation string) {
 	roster := c.Roster
 	clock := c.Clock
@@ -253,8 +250,8 @@ func (l leadClock) Read(name string, isRound bool) (part.Countdown, bool) {
 	return l.PlayClock.Read(name, isRound)
 }
 
-// runGameHandler runs a handler of the game. The root of the tree of rooms turns the handler's effects into a log entry for the rooms below
-// it. In any other room, the handler may affect only that room's members.
+// runGameHandler runs a handler of the game. The lead turns the handler's effects into a log entry. In a follower, the handler may affect
+// only that room's members.
 func (r *Room) runGameHandler(c *part.Context, handle func()) {
 	out := c.Outcome()
 	hadChanged := out.Changed
@@ -299,8 +296,8 @@ func (r *Room) Timer(c *part.Context, name string) {
 	r.flushToPeers(c)
 }
 
-// runPeriodicUpkeep runs when beatTimer fires, once a second. It asks the child rooms again for vote counts and other totals that are
-// overdue, expires calls to other clusters, and sends the number of members if that has changed.
+// runPeriodicUpkeep runs once per beat (1 s). It retries overdue sums, expires calls to other clusters, and sends the number of members if
+// that has changed.
 func (r *Room) runPeriodicUpkeep(c *part.Context) {
 	r.IsBeatScheduled = false
 	c.Changed()
@@ -333,8 +330,7 @@ func (r *Room) flushToPeers(c *part.Context) {
 	r.trimEntryLog(c)
 	r.closeWhenDrained(c)
 	waiting := c.Entries.Len(pendingSumsTable) + len(r.PendingCalls) + len(r.Bridges)
-	// Clients may name any topic, and a room that no game uses must cause no traffic. So a leaf room (branch) reports its member count only
-	// after it has received its first log entry from its parent.
+	// Clients may name any topic, and that must cost nothing. So a branch reports its members only after its first log entry.
 	hasNewMemberCount := r.countSubtreeMembers(c) != r.SentMembers && (!r.location.isBranch() || r.Parent.Received != 0)
 	r.updateClockHold(c)
 	isStopped := r.IsStopped || r.IsHeld
@@ -346,12 +342,12 @@ func (r *Room) flushToPeers(c *part.Context) {
 	}
 }
 
-// maxDrainTime is how long the closed root of a tree of rooms waits for the rooms below it to read the last log entry.
+// maxDrainTime is how long a closed lead waits for its followers to read the last log entry.
 const maxDrainTime = 5 * time.Second
 
 func (r *Room) isClosing() bool { return r.ClosingSince != 0 }
 
-// closeWhenDrained executes the game's Close once all child rooms have acknowledged the whole log, or after maxDrainTime. A room with islands
+// closeWhenDrained executes the game's Close once all followers have acknowledged the whole log, or after maxDrainTime. A room with islands
 // always waits that long.
 func (r *Room) closeWhenDrained(c *part.Context) {
 	if !r.isClosing() {
@@ -382,8 +378,7 @@ func (r *Room) countSubtreeMembers(c *part.Context) int {
 	return n
 }
 
-// liveMemberCount returns the number of members in and below the child room p. A remote cluster that has been silent for an hour counts as
-// empty: it may never come back.
+// liveMemberCount returns the follower's members. An island that has been silent for an hour counts as empty: it may never come back.
 func (p *peer) liveMemberCount(now time.Time) int {
 	if p.isAbandoned(now) {
 		return 0
@@ -426,13 +421,13 @@ func (r *Room) Connected(c *part.Context, player string, isConnected bool) {
 	r.runGameHandlerAndFlush(c, func() { r.inner.Connected(c, player, isConnected) })
 }
 
-// Expiring implements part.Room. Only the lead room, the root of the tree, runs the game's OnClose, which may pay out what the room owes.
-// The rooms below it close with it. Otherwise the next room of this topic would inherit their members and vote counts.
+// Expiring implements part.Room. Only the lead runs the game's OnClose, which may pay out what the room owes. Its followers close with it.
+// Otherwise the next room of this topic would inherit their members and rounds.
 func (r *Room) Expiring(c *part.Context) {
 	if r.isLeadOfRoomTree() {
 		r.runGameHandler(c, func() { r.inner.Expiring(c) })
 	}
-	hasGameEnded := r.isClosing() || r.isLeadOfRoomTree() && len(r.Game) > 0 // a head room that merely expired cannot know
+	hasGameEnded := r.isClosing() || r.isLeadOfRoomTree() && len(r.Game) > 0 // a head that merely expired cannot know
 	if !hasGameEnded {
 		return
 	}
@@ -448,8 +443,8 @@ func (r *Room) Expiring(c *part.Context) {
 	}
 }
 
-// Upgrade implements part.Room. A room below the root of the tree migrates its copy of the game's state, but discards the migration's
-// effects: only the root room executes them. Its tables are empty.
+// Upgrade implements part.Room. A follower migrates its copy of the game's state, but discards the migration's effects: only the lead
+// executes them. Its tables are empty.
 func (r *Room) Upgrade(c *part.Context) {
 	if r.isLeadOfRoomTree() {
 		r.runGameHandlerAndFlush(c, func() { r.inner.Upgrade(c) })

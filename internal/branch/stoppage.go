@@ -7,13 +7,11 @@ import (
 	"gamed/internal/sched"
 )
 
-// A large show is a tree of rooms whose leaves, the branches, hold the players. Each branch has its own play clock, which stops during an
-// outage, and ends the time for answers by that clock. So a remote cluster that gets a question late still has the full time. A room whose
-// clock is stopped reports that to its parent every second. The parent's clock then stops too, and at the root of the tree the game learns
-// of it.
+// Each branch has its own play clock, and closes a round by it. So an island that gets a question late still has the full time. A follower
+// whose clock is stopped reports that to its parent every second. The parent's clock then stops too, and in the lead the game learns of it.
 
-// reportTTL is how long a parent room considers a child room's play clock stopped after the child has reported that. The report expires
-// because the child may be lost before it can report that its clock runs again.
+// reportTTL is how long a parent room considers a follower's clock stopped after a report. The report expires because the follower may be
+// lost before it can report that its clock runs again.
 const reportTTL = 3 * beatInterval
 
 // Stoppage implements part.Room.
@@ -30,8 +28,8 @@ func (r *Room) Stoppage(c *part.Context, s part.Stoppage) {
 	r.flushToPeers(c)
 }
 
-// HoldsClock implements part.Room. This room's play clock stops while that of a child room is stopped, or while this room waits for the
-// counts of a child that cannot be reached.
+// HoldsClock implements part.Room. This room's play clock stops while that of a follower is stopped, or while a sum waits for an
+// unresponsive follower.
 func (r *Room) HoldsClock() bool { return r.IsHeld || r.inner.HoldsClock() }
 
 // HasBranchMembers implements part.Room.
@@ -55,7 +53,7 @@ func (r *Room) updateClockHold(c *part.Context) {
 	}
 }
 
-// noteClockState records whether a child room's report says that its play clock is stopped.
+// noteClockState records what a follower's report says of its clock.
 func (p *peer) noteClockState(now time.Time, m *report) {
 	p.Returning = m.Returning
 	p.GivenUp = m.GivenUp
@@ -65,7 +63,7 @@ func (p *peer) noteClockState(now time.Time, m *report) {
 	}
 }
 
-// subtreeClock is a room's play clock that also counts the displaced members of the rooms below it.
+// subtreeClock is a room's play clock that also counts the displaced members of its followers.
 type subtreeClock struct {
 	part.PlayClock
 	room *Room

@@ -13,8 +13,8 @@ import (
 )
 
 // This file transports the logs (chunkLog) through which the rooms that share one large game exchange messages. Within a cluster, the room
-// that writes a log calls the room that reads it. Between clusters, a bridge process fetches batches from the writer, and passes them to
-// the reader.
+// that writes a log calls the room that reads it. Between clusters, a bridge fetches batches from the writer, and passes them to the
+// reader.
 
 // sendBatchToPeer sends a room of this cluster the chunks that it is missing. Only one call is in flight at a time.
 func (r *Room) sendBatchToPeer(c *part.Context, topic string, p *peer) {
@@ -26,7 +26,7 @@ func (r *Room) sendBatchToPeer(c *part.Context, topic string, p *peer) {
 	c.Changed()
 }
 
-// outgoingLogForPeer returns the log that a peer reads: ReportLog for this room's parent, and EntryLog for the rooms below this one.
+// outgoingLogForPeer returns the log that a peer reads: ReportLog for this room's parent, and EntryLog for its followers.
 func (r *Room) outgoingLogForPeer(peerName string) *chunkLog {
 	if peerName == r.location.Lead {
 		return &r.ReportLog
@@ -123,9 +123,9 @@ func (r *Room) applyAndAckBatch(c *part.Context, peerName string, b *chunkBatch,
 // Role is the role that the tokens of a bridge must have. A bridge is the process that relays a room's logs between two clusters.
 const Role = "bridge"
 
-// The events that a bridge process calls to relay logs between two clusters. Each is called on the cluster named beside it: the hub runs
-// the game, and an island is a remote cluster whose players take part. The bridge passes each reply on as the payload of the next call: a
-// log position to the log's writer, a batch to its reader. Its first call goes to the island cluster, with an empty map.
+// The events that a bridge calls to relay logs between two clusters. Each is called on the cluster named beside it. The bridge passes each
+// reply on as the payload of the next call: a log position to the log's writer, a batch to its reader. Its first call goes to the island,
+// with an empty map.
 const (
 	bridgePrefix = "bridge_"
 	TakeEntries  = bridgePrefix + "take_cues"    // island
@@ -134,7 +134,7 @@ const (
 	TakeReports  = bridgePrefix + "take_reports" // hub
 )
 
-// waitingBridge is the pending call of a bridge process, which relays logs between clusters and is long-polling for the next batch.
+// waitingBridge is a bridge that is long-polling for the next batch.
 type waitingBridge struct {
 	To part.ReplyTo
 	At logPosition
@@ -192,8 +192,8 @@ func (r *Room) handleBridgeCall(c *part.Context, m *part.Message) error {
 	return nil
 }
 
-// checkPrizeOfBridge rejects the call of a bridge process, which relays logs between clusters, if the prize limit of its token is below the
-// room's prize. Messages from other rooms have no prize limit.
+// checkPrizeOfBridge rejects the call of a bridge if the prize limit of its token is below the room's prize. Messages from other rooms have
+// no prize limit.
 func (r *Room) checkPrizeOfBridge(c *part.Context) error {
 	if prize := r.Prize(); c.Message != nil && prize > c.Message.MaxPrize() {
 		return codedError{protocol.CodeForbidden, fmt.Sprintf("the room's prize of %d is more than the %d that the bridge's token allows: "+
@@ -203,8 +203,8 @@ func (r *Room) checkPrizeOfBridge(c *part.Context) error {
 }
 
 func (r *Room) becomeIslandHead(c *part.Context) error {
-	// Log entries do not prove that this room runs a game of its own. A room that relays another cluster's game and has lost its state also
-	// acts as if it ran the game (isLeadOfRoomTree), and writes some. So look for game state, or for registered remote clusters.
+	// Having log entries does not prove that this is a lead: a head that has lost its state acts as a lead, and writes some. So look for
+	// game state, or for registered islands.
 	if r.isLeadOfRoomTree() && len(r.Game)+len(r.listIslands()) > 0 {
 		return codedError{protocol.CodeConflict, "the island has a room of its own under this topic: take another, or swap hub and island"}
 	}
@@ -216,9 +216,9 @@ func (r *Room) becomeIslandHead(c *part.Context) error {
 	return nil
 }
 
-// registerIslandCluster registers a remote cluster (an island) with the room that runs the game. A player's handlers tell by the name of
-// their cluster whether the player was included in a count, such as that of a question's answers. So of two clusters with one name, the
-// older one gets no more log entries. Otherwise its winners would take shares of a prize that was divided without them.
+// registerIslandCluster registers an island with the lead. Player parts tell by their cluster's name whether a sum has counted them. So of
+// two clusters with one name, the older one gets no more log entries. Otherwise its winners would take shares of a prize that was divided
+// without them.
 func (r *Room) registerIslandCluster(c *part.Context, from logPosition, hubName string) error {
 	conflict := func(format string) error { return codedError{protocol.CodeConflict, fmt.Sprintf(format, from.Island)} }
 	known := r.Followers[from.Island]
@@ -241,14 +241,14 @@ func (r *Room) registerIslandCluster(c *part.Context, from logPosition, hubName 
 		r.Retired = append(r.Retired, known.Origin)
 	}
 
-	// A cluster that replaces one of the same name starts out excluded from the counts over all players. Otherwise its players would assume
-	// that they were included in the counts that the old cluster took part in.
+	// A cluster that replaces one of the same name starts out excluded from tallies. Otherwise its players would assume that they were
+	// counted in the sums of the old cluster.
 	r.Followers[from.Island] = &peer{Origin: from.Origin, Seen: c.At, IsGivenUp: known != nil}
 	return nil
 }
 
-// answerLongPollingBridges replies to the bridge processes, which relay logs between clusters, if a batch is ready for them. Once a second
-// it replies to all, so that they call again and the room that runs the game sees which clusters are connected.
+// answerLongPollingBridges replies to the bridges for which a batch is ready. Once a second it replies to all, so that they call again and
+// the lead sees which clusters are connected.
 func (r *Room) answerLongPollingBridges(c *part.Context, evenWithoutNews bool) {
 	r.Bridges = slices.DeleteFunc(r.Bridges, func(b waitingBridge) bool {
 		reader := r.location.Lead

@@ -8,9 +8,8 @@ import (
 	"gamed/internal/envelope"
 )
 
-// closedRounds lists the rounds (counts of players' answers) that a room has closed recently, for nodes that have started since. Such a
-// node would otherwise accept answers that are never counted, for example while one of a large show's rooms waits for the result from the
-// room that coordinates the show.
+// closedRounds lists the rounds that a room has closed recently, for nodes that have started since. Such a node would accept answers that
+// no sum includes, for example while a branch waits for the result from the lead.
 type closedRounds []closedRound
 
 type closedRound struct {
@@ -25,8 +24,8 @@ func (l *closedRounds) add(now time.Time, attempt tally.Attempt) {
 	*l = slices.Delete(*l, 0, max(len(*l)-maxClosedRounds, 0))
 }
 
-// announce tells all nodes that these rounds are closed, so that their players drop the answers and scores that they have added to them. A
-// new node gets the list in time, because it is in several partition tables before it owns a partition.
+// announce sends the list to all nodes, whose players then drop their contributions to these rounds. A new node gets the list in time,
+// because it is in several partition tables before it owns a partition.
 func (l closedRounds) announce(now time.Time, r *Entity) {
 	for _, round := range l {
 		if now.Sub(time.Unix(round.At, 0)) >= tally.RoundTTL {

@@ -18,17 +18,15 @@ import (
 	"gamed/internal/shard"
 )
 
-// collector gathers the results of a room's rounds. A round is one count over the room's players, such as the answers to a question. Each
-// node adds up its own players, and the collector merges these sums, retrying until the total is complete. It does not decide when a round
-// ends: the room's play clock, which stops during outages, does that and then calls start.
+// collector collects the sums of a room's rounds from all nodes, and retries until each is complete. It does not decide when a round
+// ends: the play clock does, and then calls start.
 type collector struct {
 	room    *Entity
 	running map[part.TallyRequest]*tallyCollection
 	closed  closedRounds
 }
 
-// tallyCollection is the progress of merging the nodes' counts for one round (such as the answers to a question). It is complete when the
-// total contains the players of every partition exactly once.
+// tallyCollection is the collection of one round's sum from all nodes. It is complete when the sum contains every partition exactly once.
 type tallyCollection struct {
 	attempt uint64
 	term    uint64 // the OwnerTerm of the table by which all nodes were asked
@@ -89,8 +87,7 @@ func (co *collector) schedule(w retry.Waker) {
 	}
 }
 
-// reportWaits calls report for each count that is being collected from the nodes, with the time since which it has been overdue and the
-// nodes or partitions that are missing. The time is zero if the count is not overdue.
+// reportWaits reports since when each collection has been overdue, and what it waits for. The time is zero if it is not overdue.
 func (co *collector) reportWaits(report func(since time.Time, waitsFor string)) {
 	for _, c := range sched.Range(co.running) {
 		report(c.failedAt, c.waitsFor)
@@ -118,15 +115,14 @@ func (co *collector) start(w *shard.Worker, request part.TallyRequest) {
 	}
 }
 
-// restart is like start, for a round whose deadline has changed. It discards the counts that the nodes reported for the canceled deadline.
+// restart is like start, for a round with a new cut-off (deadline). It discards the sums that were collected under a canceled cut-off.
 func (co *collector) restart(w *shard.Worker, request part.TallyRequest) {
 	delete(co.running, request)
 	co.start(w, request)
 }
 
-// ask begins a new attempt: it asks every node for its players' counts in a round (such as the answers to a question). When a node is
-// first asked, it stops accepting additions to these counts. If an attempt is lost, its replies are discarded and all nodes are asked
-// again.
+// ask begins a new attempt: it asks every node for its sum of a round. When a node is first asked, it stops accepting additions to these
+// counts. If an attempt is lost, its replies are discarded and all nodes are asked again.
 func (co *collector) ask(w *shard.Worker, request part.TallyRequest) {
 	r := co.room
 	r.lastAttempt++
@@ -145,9 +141,9 @@ func (co *collector) ask(w *shard.Worker, request part.TallyRequest) {
 	}
 }
 
-// retry asks the nodes for their counts again, for the collections that are due or, with includeNotDue, for all. First it resends the state
-// that the room publishes to its players (game.Standing). A player's node may have died or changed with that message in flight, or before
-// the player's additions to the counts were replicated. The game's per-player code can then repair the loss before counting ends.
+// retry begins another attempt for the rounds that are due, or for all rounds. First it resends the standing, because a player's node may
+// have died or changed with that message in flight, or with additions to the sum that were not replicated. The player part can then repair
+// the loss before the round closes.
 func (co *collector) retry(w *shard.Worker, includeNotDue bool) {
 	if co.isEmpty() { // sorting allocates, and this runs on every tick
 		return
@@ -178,8 +174,8 @@ func (co *collector) retry(w *shard.Worker, includeNotDue bool) {
 			r.standing.resend(w)
 		}
 
-		// The play clock has not confirmed yet that the time for answers is over, for example on a new owner, and players who reconnect may have
-		// to resend their answers. The clock restarts the collection later.
+		// The play clock has not confirmed the end of the round yet, for example on a new owner, and players who reconnect may have to
+		// resend their answers. The clock restarts the collection later.
 		if cd := co.countdown(request); cd != nil && !cd.IsExpired() {
 			delete(co.running, request)
 			continue
@@ -192,8 +188,8 @@ func (co *collector) retry(w *shard.Worker, includeNotDue bool) {
 	}
 }
 
-// merge adds the counts that one node has reported to the total. It ignores counts that are based on another partition table than the
-// room's, because a player could then be counted twice or not at all.
+// merge handles a node's sum. Only sums based on the same partition table as the room's count each player exactly once, so others are not
+// used.
 func (co *collector) merge(w *shard.Worker, m *tally.Tallied) {
 	r := co.room
 	request := m.Attempt.TallyRequest
@@ -226,8 +222,8 @@ func (co *collector) merge(w *shard.Worker, m *tally.Tallied) {
 	co.finish(w, request, c)
 }
 
-// finish passes the complete counts of a round (such as the answers to a question) to the game. If the round is closed, the game's output,
-// such as the correct answer, is sent only once a power failure cannot reopen the round.
+// finish ends a collection. The game's output for a closed round, such as the correct answer, is sent only once a power failure cannot
+// reopen the round.
 func (co *collector) finish(w *shard.Worker, request part.TallyRequest, c *tallyCollection) {
 	r := co.room
 	delete(co.running, request)
@@ -258,7 +254,7 @@ func (co *collector) finish(w *shard.Worker, request part.TallyRequest, c *tally
 		return
 	}
 
-	// The game's handler has not taken the counts, so they may be collected again.
+	// The game has not received the sum, so another attempt may replace it.
 	co.add(request, w.Now().Add(entity.RetryEvery))
 	if cd != nil {
 		r.clock.PutBack(cd)
@@ -273,9 +269,8 @@ func (co *collector) markUsed(closedAt time.Time, round string) {
 	}
 }
 
-// isComplete reports whether the collected counts can go to the game now. They can if they cover the players of all partitions. A game with
-// a TallyTimeout also gets counts that are missing only partitions without an owner, and learns who was not counted. A node that is merely
-// slow is always waited for.
+// isComplete reports whether the game gets the sum now. It does if the sum has all partitions. A game with a TallyTimeout also gets a sum
+// that is missing only partitions without an owner, and learns who was not counted. A node that is merely slow is always waited for.
 func (co *collector) isComplete(now time.Time, c *tallyCollection) bool {
 	r := co.room
 	ownerless := r.ownerless.update(now, r.deps.Replica.Router.Table(), &r.members)
@@ -290,7 +285,7 @@ func (co *collector) isComplete(now time.Time, c *tallyCollection) bool {
 	return ownerless.Empty() || timeout > 0 && now.Sub(r.ownerless.since) >= timeout
 }
 
-// ownerlessTimeout returns how long the collector waits for the counts of players whose partitions have no owner. 0 means forever.
+// ownerlessTimeout returns how long a sum waits for partitions without an owner. 0 means forever.
 func (co *collector) ownerlessTimeout() time.Duration {
 	if co.room.game != nil {
 		return co.room.game.Caps.TallyTimeout
@@ -298,7 +293,7 @@ func (co *collector) ownerlessTimeout() time.Duration {
 	return 0
 }
 
-// load restores the counts (rounds) that the room's previous owner had not finished collecting from the nodes. They are due at once.
+// load restores the rounds that the previous owner was collecting. They are due at once.
 func (co *collector) load(w *shard.Worker, section []byte) {
 	if section == nil {
 		return

@@ -339,7 +339,7 @@ func TestCollect_RetriesInFlightSoon(t *testing.T) {
 	})
 }
 
-// Slow nodes get a longer timeout with each attempt. Otherwise a room with many members would resend its notices forever.
+// Slow nodes get a longer timeout with each attempt. Otherwise a room with many members would resend its standing forever.
 func TestCollect_ExtendsTimeout(t *testing.T) {
 	run(t, func(t *testing.T, r *rig) {
 		asked := r.collects()

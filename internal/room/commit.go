@@ -62,7 +62,7 @@ func (r *Entity) deferCommit(now time.Time, snapshot []byte) {
 }
 
 // commitDeferredSnapshotIfNeeded runs at the end of each message. It replicates the game state that ticks have left unreplicated, if that
-// is due, or if the room sends or saves anything, which may depend on that state. Example: a tick pays the winner. If the replicas had the
+// is due, or if the room sends or saves anything, which may depend on that state. Example: a tick pays the winner. If the copies had the
 // payment without the state, the next owner would pay again.
 func (r *Entity) commitDeferredSnapshotIfNeeded(now time.Time) {
 	if r.commitAt.IsZero() {

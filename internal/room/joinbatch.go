@@ -90,8 +90,7 @@ func (b *joinBatch) queueAttach(m *member) {
 	b.unattached[m.node][m.name] = m.conn
 }
 
-// flushQueuedAttaches tells the relays, which fan the room's pushes out to the sockets of one node each, about their new members, in one
-// message per relay. That message must be sent before any other message to the relay.
+// flushQueuedAttaches sends one message to each relay with new members. It must leave before any other message to a relay.
 func (r *Entity) flushQueuedAttaches() {
 	for node, connByMember := range sched.Range(r.joinBatch.unattached) {
 		r.Outbox.ToNode(node, stream.Source{Topic: r.topic, Term: r.ownerTerm()}.AttachAll(node, connByMember, r.joinBatch.offset))

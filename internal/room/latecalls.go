@@ -94,8 +94,8 @@ func (r *Entity) runLateCalls(w *shard.Worker) {
 	}
 }
 
-// replyToPoll tells a player's entity whether the result of a round (a count over the room's players) is final; the entity has suspended a
-// call until it knows. The reply waits in the outbox until the result is persisted.
+// replyToPoll tells a player's entity whether the sum of a round is final; the entity has suspended a call until it knows. The reply waits
+// in the outbox until the sum is persisted.
 func (r *Entity) replyToPoll(poll *envelope.Envelope, round string) {
 	reply := part.Answer{Set: true, Code: protocol.CodeOK}
 	if r.findRound(round) != nil {

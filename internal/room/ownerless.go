@@ -7,8 +7,8 @@ import (
 	"gamed/internal/shard"
 )
 
-// ownerlessPartitions tracks for how long some partitions have had no owner. The room's play clock, which stops during an outage, and all
-// its counts of players' answers (rounds) share it, so the room does not wait twice for the same outage.
+// ownerlessPartitions tracks for how long some partitions have had no owner. The play clock and all rounds share it, so the room does not
+// wait twice for the same outage.
 type ownerlessPartitions struct {
 	since      time.Time // zero if all partitions have an owner
 	hasMembers bool      // some members of the room are in those partitions

@@ -18,8 +18,7 @@ import (
 	"gamed/internal/state"
 )
 
-// This file drives a room's play clock (stoppage.Clock), which does not count the time that players lose to outages and lag. It sends the
-// probes that measure the delay of the members' nodes, tracks which disconnected members the room waits for, and notifies the game.
+// This file drives a room's stoppage.Clock. It sends the probes, tracks which members the room waits for, and notifies the game.
 
 // playClock is the state of a room's play clock. Only rooms that use the clock have one.
 type playClock struct {
@@ -55,8 +54,7 @@ const (
 	// minNoticeDelay is how long an outage must last before the game is notified. The game is notified at once if the clock is blocked or
 	// waits for players to reconnect (see stoppage.Clock.IsWaiting).
 	minNoticeDelay = time.Second
-	// ownerlessTimeout is how long the clock waits for members whose partitions have no owner, unless the game sets its own timeout with
-	// game.OnPartialTally.
+	// ownerlessTimeout is how long the clock waits for partitions without an owner, unless the game has a timeout for its tallies.
 	ownerlessTimeout = time.Minute
 )
 
@@ -111,9 +109,8 @@ func (r *Entity) startCountdown(w *shard.Worker, key stoppage.Key, length time.D
 	r.dirty |= dirtyClock
 }
 
-// openRound starts the countdown of a round, such as the time to answer a question, unless it is already running. The room's further
-// messages wait until the opening is persisted. Otherwise a power cut could undo it, and the players' answers would reach a room that has
-// not asked the question.
+// openRound begins the countdown of a round, unless it is already running. The players must not see a round that a power cut could undo:
+// their answers would reach a room that has not asked the question.
 func (r *Entity) openRound(w *shard.Worker, round string, length time.Duration) {
 	key := stoppage.Key{Name: round, IsRound: true}
 	if r.ensureClock().Find(key) != nil {
@@ -146,8 +143,7 @@ func (r *Entity) findRound(round string) *stoppage.Countdown {
 	return r.clock.Find(stoppage.Key{Name: round, IsRound: true})
 }
 
-// roundsWithoutTimeLeft returns the names of the rounds (see openRound) for which nodes may already reject answers: the time is up, or a
-// deadline has been set for the nodes to enforce.
+// roundsWithoutTimeLeft returns the rounds that nodes may have closed already.
 func (r *Entity) roundsWithoutTimeLeft() (rounds []string) {
 	if r.clock == nil {
 		return nil
@@ -278,7 +274,7 @@ func (r *Entity) beginProbe(w *shard.Worker) {
 		clock.probe.CutOffs = clock.CutOffs()
 	}
 
-	// A player who is not a member may also answer in a round, such as a vote, and may be connected to any node.
+	// A player need not be a member to add to a round, and may be connected to any node then.
 	asksAll := clock.probe.WantsCalls && r.hasOpenRound() || len(clock.probe.CutOffs) > 0
 	for _, node := range table.Nodes {
 		if asksAll || r.socketsByGateway.Get(node) > 0 || node == r.deps.Replica.Router.Self() {

@@ -14,8 +14,8 @@ import (
 	"gamed/protocol"
 )
 
-// positionDelay is how long after a push the room sends the offset of its latest push to the relays, which fan pushes out to each node's
-// sockets. If that push was lost, no later push reveals the gap; this message does.
+// positionDelay is the time between a push and the message that tells the relays the stream's position. If the last push was lost, no later
+// push shows the gap; this message does.
 const positionDelay = time.Second
 
 // sendToRelays sends to every node that has members' sockets.
@@ -235,8 +235,8 @@ func (r *Entity) handleResume(w *shard.Worker, e *envelope.Envelope, request *me
 	}
 }
 
-// mayPlayerPartAmendJoinAnswer reports whether the game's per-player code may change the room's reply to join. The push "state" has the
-// same content as that reply, so the room then cannot send it by itself.
+// mayPlayerPartAmendJoinAnswer reports whether the game's player part may change the reply to join. The push "state" has the same content
+// as that reply, so the room then cannot send it by itself.
 func (r *Entity) mayPlayerPartAmendJoinAnswer() bool { return r.game.PlayerCaps().AmendsView }
 
 func totalBytes(frames [][]byte) (size int) {
@@ -269,8 +269,8 @@ func (r *Entity) resendPushesToRelay(w *shard.Worker, node envelope.NodeID, afte
 	}
 }
 
-// HandleLinkUp is called when the link to a node is restored. It resends the room's requests to that node, the read-only state that it
-// publishes to its players' entities, and the list of its members' sockets on that node.
+// HandleLinkUp is called when the link to a node is restored. It resends the room's requests to that node, its standing, and the list of
+// its members' sockets on that node.
 func (r *Entity) HandleLinkUp(w *shard.Worker, nodeName string) {
 	if r.HasRequestsTo(nodeName) {
 		r.beginMessage()

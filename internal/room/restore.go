@@ -94,8 +94,7 @@ func (r *Entity) resendPushesIfBusyAfterRestore(w *shard.Worker) {
 	}
 }
 
-// restoreMembers loads the members. The relays that fan the room's pushes out to their sockets are still running, and continue from their
-// current offsets.
+// restoreMembers loads the members. Their relays are still there, and continue from where they are.
 func (r *Entity) restoreMembers(sections state.Sections) {
 	r.members.resetPerMessageState(nil)
 	list := make([]*member, 0, len(sections))

@@ -15,13 +15,12 @@ import (
 	"gamed/internal/shard"
 )
 
-// rollCall makes a room and its relays, which fan its pushes out to the sockets of each node, agree on who is a member. They can disagree
-// in two cases:
-//   - The room's old owner died. The replica that took over had a join of which the gateway had not heard yet.
+// rollCall makes a room and its relays agree on who is a member. They can disagree in two cases:
+//   - The old owner died. Its copy had a join of which the gateway had not heard yet.
 //   - The link to a gateway's node broke with an Attach or Detach in flight.
 //
-// So the room sends each node the list of members whose sockets are on that node. The relay asks the room to attach those that it is
-// missing, and removes those that are not listed. For a member without a socket, the room queries the player's entity instead.
+// So the room tells each node with members' sockets who they are. The relay asks for members that it is missing, and removes those that are
+// not listed. For a member without a socket, the room queries the player's entity instead.
 type rollCall struct {
 	room       *Entity
 	socketless resend.Timer      // the next query about members without a socket whose gateway is alive

@@ -294,8 +294,7 @@ func (r *Entity) OnMoved(w *shard.Worker) {
 // hasCommittedState reports whether the game has committed state.
 func (r *Entity) hasCommittedState() bool { return r.game != nil && r.game.HasSnapshot }
 
-// isAliveForMonitors reports whether the room exists for those who monitor it: it has members, state, timers, or running counts over its
-// players (game.Round).
+// isAliveForMonitors reports whether the room exists for those who monitor it: it has members, state, timers, or rounds.
 func (r *Entity) isAliveForMonitors() bool {
 	return r.hasCommittedState() || r.hasCountdowns() || r.members.Len()+r.Timers.Len() > 0 || !r.collector.isEmpty()
 }

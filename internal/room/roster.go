@@ -41,9 +41,8 @@ type member struct {
 	joinRef         uint64 // of the client's join that began the membership; 0: there was none
 }
 
-// attendance says whether a member's client is present. The room's play clock, which stops during server outages, waits for members who
-// lost their connection through such an outage. It is not persisted: the room's next owner assumes that everybody is present, and so errs
-// on the side of waiting.
+// attendance says whether a member's client is present, as far as the play clock knows. It is not persisted: the room's next owner assumes
+// that everybody is present, and so errs on the side of waiting.
 type attendance uint8
 
 const (
@@ -60,7 +59,7 @@ type roster struct {
 	countByPartition smallmap.Map[uint16, int] // the number of members in each partition
 	lastSeq          uint64                    // the largest member.seq so far
 	awaited          int                       // the number of members whose attendance is awaited
-	// the nodes of members' sockets. The room's replicas have the same list, and a saved member names its node by the index in it
+	// the nodes of members' sockets. The copy has the same list, and members name their node by its index in it
 	nodes []envelope.NodeID
 	size  int // bytes of the members' states
 

@@ -13,9 +13,9 @@ import (
 	"gamed/protocol"
 )
 
-// standingPublisher sends the nodes a room's standing: the read-only state that the room publishes to the game's per-player handlers. It
-// stores only a version number: whenever a node may have missed the standing, the game computes it again. So a player who has just been
-// restored never gets an outdated standing, such as one that shows a closed vote as still open.
+// standingPublisher sends the nodes a room's standing. It stores only a version number: whenever a node may have missed the standing, the
+// game computes it again. So a player part that has just been restored never gets an outdated standing in which a closed round is still
+// open.
 type standingPublisher struct {
 	room   *Entity
 	number uint64 // of the last publication; 0 if there was none
@@ -25,15 +25,15 @@ func (s *standingPublisher) isEnabled() bool {
 	return s.room.game != nil && s.room.game.Caps.HasStanding
 }
 
-// publish sends a new version of the room's published state. Each node gets it before any later request for the totals of its players'
-// counters (part.Context.Collect), so the totals include what the players' handlers added in response to this state.
+// publish sends a new version of the room's standing. Each node gets it before any later request for a round's sum, so the sum includes
+// what the player parts added in response.
 func (s *standingPublisher) publish(w *shard.Worker, payload part.Payload) {
 	s.advance(w)
 	s.sendToAllNodes(s.message(payload))
 }
 
 // advance takes the next version number from the clock. A plain counter would not do: a power cut may have rolled the room back, while
-// players still have a later version of the published state.
+// player parts still have a later version.
 func (s *standingPublisher) advance(w *shard.Worker) {
 	s.number = max(s.number+1, uint64(s.room.clusterTime(w).UnixMicro()))
 	s.room.dirty |= dirtyStanding
@@ -47,7 +47,7 @@ func (s *standingPublisher) reset() {
 	}
 }
 
-// resend sends the published state again, under its current version number. A handler runs only for the players who have missed it.
+// resend repeats the current version. Only the player parts that have missed it run a handler.
 func (s *standingPublisher) resend(w *shard.Worker) {
 	if s.number == 0 {
 		return
@@ -57,8 +57,8 @@ func (s *standingPublisher) resend(w *shard.Worker) {
 	}
 }
 
-// republish makes the handlers of all players process the published state again, under a new version number. A player who has moved from a
-// dead node may have processed it at a time when the count (the round) did not accept that player's contributions.
+// republish makes all player parts handle the standing again, under a new version number. A player who has moved from a dead node may have
+// handled it while the round was closed to that player's additions.
 func (s *standingPublisher) republish(w *shard.Worker) {
 	if s.number != 0 {
 		s.advance(w)
@@ -79,8 +79,8 @@ func (s *standingPublisher) message(payload part.Payload) membership.Standing {
 	return membership.Standing{Topic: r.topic, Room: r.incarnation.current, Number: s.number, OwnerTerm: term, Payload: payload}
 }
 
-// sendToAllNodes sends the published state to every node, even to those without members: former members need it too, and the room does not
-// know where they are.
+// sendToAllNodes sends the standing to every node, even to those without members: former members need it too, and the room does not know
+// where they are.
 func (s *standingPublisher) sendToAllNodes(standing membership.Standing) {
 	e := envelope.Pack("", &standing)
 	e.Topic = standing.Topic // for HandleUnsent
@@ -89,7 +89,7 @@ func (s *standingPublisher) sendToAllNodes(standing membership.Standing) {
 	}
 }
 
-// reply returns the reply to part.StandingEvent. If the room publishes no state, the reply only identifies the room's incarnation.
+// reply returns the reply to part.StandingEvent. If the room publishes no standing, the reply only identifies the room's incarnation.
 func (s *standingPublisher) reply(w *shard.Worker, request *envelope.Envelope) part.Answer {
 	standing, ok := s.message(nil), true
 	if s.isEnabled() {
@@ -103,8 +103,8 @@ func (s *standingPublisher) reply(w *shard.Worker, request *envelope.Envelope) p
 	return part.Answer{Set: true, Code: protocol.CodeOK, Payload: envelope.Marshal(&standing)}
 }
 
-// attachToJoinReply adds the published state to the reply to a join: it wraps that state and the reply's payload, the room's view, in a
-// membership.JoinReply. It returns the envelope flag that announces this format, or 0 if the game failed to compute the state.
+// attachToJoinReply adds the standing to the reply to a join: it wraps the standing and the reply's payload, the room's view, in a
+// membership.JoinReply. It returns the envelope flag that announces this format, or 0 if the game failed to compute the standing.
 func (s *standingPublisher) attachToJoinReply(w *shard.Worker, join *envelope.Envelope, answer *part.Answer) envelope.Flags {
 	standing, ok := s.current(w)
 	if !ok {

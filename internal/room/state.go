@@ -229,9 +229,9 @@ func (r *Entity) SnapshotCommitted(c *state.Change) bool {
 	return true
 }
 
-// IsActive reports whether a room's saved state has members, unconfirmed removals of members, countdowns, or a count over all players (a
-// round) that is being collected. Such a room must be loaded and run even if no message arrives for it. So must a room with a timer and
-// a standing, because its former members may not have persisted their reaction to that standing.
+// IsActive reports whether a room's saved state has members, unconfirmed removals of members, countdowns, or a round that is being
+// collected. Such a room must be loaded and run even if no message arrives for it. So must a room with a timer and a standing, because its
+// former members may not have persisted their reaction to that standing.
 func IsActive(s state.Sections) bool {
 	var stored storedRounds
 	hasRounds := s[state.RoundsSection] != nil && envelope.Unmarshal(s[state.RoundsSection], &stored) == nil &&

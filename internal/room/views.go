@@ -85,7 +85,7 @@ func (r *Entity) scheduleFullView(m *member) {
 	}
 }
 
-// handleFullViewRequest handles the call of a client that has missed a view update, and so asks for its whole view.
+// handleFullViewRequest handles the call of a client that has noticed a gap.
 func (r *Entity) handleFullViewRequest(e *envelope.Envelope) part.Answer {
 	m := r.findMember(e.From, e.Session)
 	if m == nil {

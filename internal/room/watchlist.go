@@ -61,8 +61,8 @@ func (r *Entity) publishStatusForOperators(s Status) {
 	}
 }
 
-// describeMissingPartitions describes the partitions whose players' counts have not been collected, those not in covered. It names their
-// owners, and says how many of them have no owner.
+// describeMissingPartitions describes the partitions that a sum does not have: by the names of their owners, and by number where there is
+// no owner.
 func describeMissingPartitions(covered *shard.PartitionSet, t *shard.Table) string {
 	owners := map[string]bool{}
 	orphans := 0
