@@ -289,7 +289,7 @@ func (c *Cluster) handleEnvelope(from mesh.NodeID, _ mesh.Lane, e *envelope.Enve
 
 // strandOf returns a message's strand, its ordering key: the partition or client socket that it is for. Two partitions or sockets may as
 // well be on different nodes, so nothing can depend on the order between their messages. A message for a whole node, such as a room's
-// published state or push, stays in order with all others.
+// standing or push, stays in order with all others.
 func strandOf(e *envelope.Envelope) (strand uint64, ok bool) {
 	switch {
 	case e.Kind == envelope.Out:

@@ -27,8 +27,8 @@ const (
 	nameTakenResetAfter    = 3 * time.Second
 )
 
-// mustDelayDialing reports whether this starting node must not dial other nodes yet. Dialing is delayed until gossip has had time to report
-// all nodes, and for as long as another node with this node's name may be alive.
+// mustDelayDialing reports whether the mesh must not dial yet. Dialing is delayed until gossip has had time to report all nodes, and for as
+// long as another node with this node's name may be alive.
 func (l *eventLoop) mustDelayDialing(now time.Time) bool {
 	switch {
 	case l.meta.HasServed:

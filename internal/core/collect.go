@@ -14,9 +14,9 @@ import (
 	"gamed/internal/shard"
 )
 
-// startTallyCollection replies to a room that collects the totals of a round, which is one count such as the answers to a question. It
-// stops the counting in all partitions of this node, and sends the node's totals to the room. It first waits until all members here have
-// received the state that the room has published to them, and until everything that was counted is replicated.
+// startTallyCollection replies to a room that collects the tallies of a round. It closes the round for all partitions of this node and
+// sends the sum to the room. It first waits until all members here have received the room's earlier standings, and until everything in the
+// sum is replicated.
 func (l localNode) startTallyCollection(m *tally.Collect) {
 	c := &tallyCollection{Core: l.Core, Attempt: m.Attempt, lastStanding: m.Standing, deadline: time.Now().Add(maxCollectTime)}
 	l.collections.Store(c.identity(), c.Number)
@@ -26,8 +26,8 @@ func (l localNode) startTallyCollection(m *tally.Collect) {
 	sched.AfterFunc(0, c.closeRoundOnceMembersNotified) // on another goroutine: this one may hold a partition's lock
 }
 
-// tallyCollection is this node's work on one tally.Collect request. The node's totals, such as its answer counts, must include each
-// partition once, so they are based on one partition table. If the table changes meanwhile, the node does not reply, and the room retries.
+// tallyCollection is this node's work on one tally.Collect request. The sum must count each partition once, so it is based on one partition
+// table. If the table changes meanwhile, the node does not reply, and the room retries.
 type tallyCollection struct {
 	*Core
 	tally.Attempt
@@ -64,8 +64,8 @@ func (c *tallyCollection) endIfObsolete() bool {
 	return false
 }
 
-// closeRoundOnceMembersNotified waits until the room's members on this node have received the state that the room has published to them.
-// Then it stops the counting, so that no worker adds to the totals any more, and continues with sumWorkerTalliesAndSend.
+// closeRoundOnceMembersNotified waits until all members have received the room's standings. Then it closes the round, so that no worker
+// adds to it any more, and continues with sumWorkerTalliesAndSend.
 func (c *tallyCollection) closeRoundOnceMembersNotified() {
 	if c.endIfObsolete() {
 		return
@@ -78,7 +78,7 @@ func (c *tallyCollection) closeRoundOnceMembersNotified() {
 		return
 	}
 
-	if c.Kind == part.TallyScan { // it checks notices only for the players that it reads, or an export would walk all twice for each page
+	if c.Kind == part.TallyScan { // it checks standings only for the players that it reads, or an export would walk all twice for each page
 		(&nodeQuery{tallyCollection: c}).start()
 		return
 	}
@@ -109,8 +109,8 @@ func (c *tallyCollection) closeRoundOnceMembersNotified() {
 	})
 }
 
-// anyHasTallyOrMembers reports whether one of these blocked workers has members of the room, or counts that the room is collecting. Only
-// then does the collection have to wait for that worker.
+// anyHasTallyOrMembers reports whether one of these blocked workers may have something for the sum. Only then does the sum have to wait for
+// it.
 func (c *tallyCollection) anyHasTallyOrMembers(stuck []*shard.Worker) bool {
 	return slices.ContainsFunc(stuck, func(w *shard.Worker) bool {
 		l := w.Local.(*workerState)
@@ -118,7 +118,7 @@ func (c *tallyCollection) anyHasTallyOrMembers(stuck []*shard.Worker) bool {
 	})
 }
 
-// sumWorkerTalliesAndSend adds up the counts of all workers, and sends the node's totals to the room.
+// sumWorkerTalliesAndSend adds the tallies of all workers and sends the sum.
 func (c *tallyCollection) sumWorkerTalliesAndSend() {
 	if c.endIfObsolete() {
 		return
@@ -148,9 +148,8 @@ func (c *tallyCollection) sumWorkerTalliesAndSend() {
 	})
 }
 
-// sendSumOnceFlushed sends the node's totals to the room. If the counting has ended, it first waits until all counted answers are
-// persisted. Otherwise a power cut could undo a player's answer after the correct answer was revealed, when the player can no longer
-// resubmit it.
+// sendSumOnceFlushed replies once everything in the sum of a closed round is persisted. Otherwise a power cut could undo a player's answer
+// after the correct answer was revealed, when the player can no longer resubmit it.
 func (c *tallyCollection) sendSumOnceFlushed(sum *part.Tally) {
 	if c.flush == nil && c.IsFinal() {
 		c.flush = c.Partitions.BeginFlush()
@@ -169,7 +168,7 @@ func (c *tallyCollection) sendSumOnceFlushed(sum *part.Tally) {
 	}
 }
 
-// sendSumToRoom sends the node's totals to the room, with the list of the partitions whose players they include.
+// sendSumToRoom sends the sum to the room, with the list of partitions that it contains.
 func (c *tallyCollection) sendSumToRoom(sum *part.Tally) {
 	c.end()
 	var covered shard.PartitionSet

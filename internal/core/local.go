@@ -217,7 +217,7 @@ func (l localNode) sendRefusalToCaller(from envelope.NodeID, e *envelope.Envelop
 	_ = l.Router.ToNode(from, &refusal) // if this fails, the gateway is gone, and the client's socket with it
 }
 
-// deliverStandingToMembers delivers a room's published state (game.Standing) to the members on this node that do not have it yet.
+// deliverStandingToMembers delivers a room's standing to the members on this node that have not received it yet.
 func (l localNode) deliverStandingToMembers(m *membership.Standing) {
 	standing := l.Players.Standings.Intern(time.Now(), m)
 	l.Workers.Each(func(w *shard.Worker) {

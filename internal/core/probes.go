@@ -26,8 +26,8 @@ func (c *Core) passClockProbes(probes map[string]*stoppage.Probe, done func()) {
 	passWorkers := func() {
 		readUntil := time.Now()
 		var once sync.Once
-		// Blocked workers are not awaited. Otherwise one of them would delay all replies, and every room would stop its clock as in an outage.
-		// The urgent calls that wait for such a worker stay unanswered, and the reply reports that in Probed.OldestOpenCall.
+		// Blocked workers are not awaited. Otherwise one would stop the play clock of every room. Their urgent calls stay open, and the
+		// reply reports them.
 		c.Workers.EachUnlessStuck((*shard.Worker).KeepPrompt, func([]*shard.Worker) {
 			once.Do(func() { sched.AfterFunc(0, func() { c.answerClockProbes(probes, readUntil, done) }) })
 		})

@@ -10,7 +10,7 @@ import (
 	"gamed/internal/shard"
 )
 
-// nodeQuery runs a room's query on all workers of this node, and sends the combined result to the room. It is safe for concurrent use.
+// nodeQuery runs a room's query on all workers of this node, and sends the sum. It is safe for concurrent use.
 type nodeQuery struct {
 	*tallyCollection
 

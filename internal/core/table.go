@@ -77,10 +77,9 @@ func (c *Core) releaseLostPartitions(t *shard.Table, lost []uint16, nodesChanged
 	}, func() { c.Partitions.Released(lost) })
 }
 
-// activateGainedPartitions builds the entities of partitions that this node has just gained, from their saved states. It cannot wait for
-// their next messages: their timers have to run, and a count over a room's members needs all players in memory. It goes through the
-// partitions of each worker one after the other. An entity that gets a message meanwhile is built at once. Rooms come first: a room that is
-// not built yet delays all its members, but a player's entity delays only that player.
+// activateGainedPartitions builds the entities of partitions that this node has just gained. Their timers have to run, and a tally needs
+// all players. It goes through the partitions of each worker one after the other. An entity that gets a message meanwhile is built at once.
+// Rooms come first: a room that is not built yet delays all its members, but a player's entity delays only that player.
 func (c *Core) activateGainedPartitions(t *shard.Table, change replica.TableChange, nodesChanged bool) {
 	c.partitionsGained.Add(float64(len(change.Gained)))
 	queues := make([][]uint16, c.Workers.Len())

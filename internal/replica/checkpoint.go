@@ -24,8 +24,8 @@ func (o *Outbox) Checkpoint(b Barrier) Checkpoint {
 	return Checkpoint{partition: o.partition, version: o.record.version, toStore: o.record.versionToStore(b)}
 }
 
-// IsCommitted reports whether the in-sync replicas have the checkpoint's state, and the store has persisted the durable changes in it. The
-// result is only valid while the partition has not changed its owner.
+// IsCommitted reports whether the copies have the state, and the store its durable changes. The result is only valid while the partition
+// has not changed its owner.
 func (c Checkpoint) IsCommitted() bool {
 	if c.partition == nil {
 		return false

@@ -22,7 +22,7 @@ type heldMessage struct {
 // buffers are for encoded changes, which are needed only until they are sent.
 var buffers = sync.Pool{New: func() any { return new([]byte) }}
 
-// commitChange commits a change of an entity's state under a new version, and passes it on to the followers and the store.
+// commitChange makes a change part of the committed state of a record, and passes it on to the followers and the store.
 func (p *partition) commitChange(r *Record, c *state.Change, a action, isDurable bool) {
 	o := p.owner
 	if r.base == nowhere {

@@ -101,8 +101,9 @@ func (p *partition) applyTableAsNonOwner(old *shard.Assignment) {
 	p.askToRepeatVersionCheck()
 }
 
-// acceptsUpdatesFrom reports whether this node accepts the partition's state from a node, which must be the current owner (rule 2). This
-// fences off an owner that was paused and replaced: when it wakes up, no replica confirms its changes, so it cannot acknowledge anything.
+// acceptsUpdatesFrom reports whether this node accepts the partition's state from a node, which must be the current owner (rule 2). Suppose
+// that an owner was paused, and another node has replaced it. However late it wakes up, no copy confirms its changes, so it cannot
+// acknowledge anything.
 func (p *partition) acceptsUpdatesFrom(from envelope.NodeID, id streamID) bool {
 	isFollower := p.role == shard.Copy || p.role == shard.Filling
 	return isFollower && from == p.ownerNode && id.OwnerTerm == p.assignment.OwnerTerm

@@ -10,8 +10,8 @@
 //
 // # Streams
 //
-// A partition's owner (its primary) has a replication stream to each of its followers. These are the copies (in-sync replicas) and the
-// filling node (a replica that is still catching up). A stream begins with a comparison:
+// A partition's owner has a replication stream to each of its followers. These are the copies (in-sync replicas) and the filling node (a
+// replica that is still catching up). A stream begins with a comparison:
 //
 //	owner     versionCheck     the entities in my memory, with their versions
 //	follower  snapshotRequest  those that differ here

@@ -9,8 +9,8 @@ import (
 // A flush writes a partition's changes to the store now instead of within a second. It protects against a power cut while the store works,
 // and is abandoned when the store fails. So unlike a durable change, it never makes a game wait for a store that is down.
 
-// beginFlush asks this node's store to write all changes so far. With a file store it also asks the other replicas to write them to their
-// own disks. It reports whether there is anything to wait for.
+// beginFlush asks this node's store to write all changes so far. With a file store it asks the copies too. It reports whether there is
+// anything to wait for.
 func (p *partition) beginFlush() bool {
 	o := p.owner
 	hasStore := p.parent.opt.Store != store.InMemory && p.checkDurableChangesPossible() == nil

@@ -62,8 +62,8 @@ const (
 	maxWhole = 16 * MaxState
 )
 
-// maxHeldEver is the hard limit on an entity's held messages, including those that no call has caused. For example, a room that counts the
-// answers of a show sends a few messages to each node.
+// maxHeldEver is the hard limit on an entity's held messages, including those that no call has caused. For example, a room that tallies
+// the answers of a show sends a few to each node.
 var maxHeldEver = knob.New("outbox: all messages", 64<<10, 32)
 
 // MaxHeld is how many messages of one entity may wait. Beyond it, calls are rejected.

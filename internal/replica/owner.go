@@ -54,7 +54,7 @@ const (
 	fullCopy
 )
 
-// follower is another replica, as the owner sees it: an in-sync copy, or a node that is catching up.
+// follower is another replica, as the owner sees it: a copy, or a node that is catching up.
 type follower struct {
 	node      envelope.NodeID
 	status    followerStatus

@@ -322,9 +322,8 @@ func (p *partition) clearSealedBatch() {
 	p.writes.isLocked = false
 }
 
-// mayWriteBatch reports whether a batch may go to the store. A database gets only the changes that all in-sync followers have, and only in
-// a term in which these have replied (rules 1 and 2 in docs/how-it-works/architecture.md). A follower that survives alone can then tell by
-// the database's term whether it has missed something.
+// mayWriteBatch reports whether a batch may go to the store. A database gets only what all copies have (rule 1), and only in a term in
+// which they have replied (rule 2). A copy that survives alone can then tell by the database's term whether it has missed something.
 func (p *partition) mayWriteBatch(b *sealedBatch) bool {
 	if p.parent.opt.Store == store.InFiles {
 		return true

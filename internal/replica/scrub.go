@@ -84,8 +84,8 @@ func (sw *StoreWriter) rewriteDamagedFiles(ctx context.Context) {
 }
 
 // hasComparedAllFiles reports whether this node has compared its stored data with the other replicas, for all its partitions. That is so
-// when it is the owner or an in-sync copy of each. To get there, it has either caught up from the owner, or compared its disk with the
-// other replicas' disks when it reloaded the partition (start.go).
+// when it is the owner or a copy of each: it has then either caught up from the owner, or compared the disks when it reloaded the partition
+// (start.go).
 func (ps *Partitions) hasComparedAllFiles() bool {
 	table := ps.Table()
 	if !table.Has(ps.opt.Self) || table.IsCutOff {

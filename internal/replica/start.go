@@ -79,8 +79,8 @@ func (p *partition) rememberTermsAtStop() {
 }
 
 // wasMissedByStop reports whether a graceful shutdown explains why the local version of an entity is older than another replica's. When all
-// nodes stop, the first one still hands its partitions over. The new owners give the entities new versions, and the other replicas exit
-// before they have received those versions. Such a replica is behind, but its disk is intact.
+// nodes stop, the first one still hands its partitions over. The new owners give the entities new versions, and copies exit before they
+// have those. Their disks are intact.
 func (p *partition) wasMissedByStop(own, their store.Version) bool {
 	terms := p.termsAtStop
 	return terms.owner != 0 && their.Term == terms.owner && own.Term >= terms.start

@@ -294,9 +294,8 @@ func (t *Table) IsDegraded() bool {
 	return false
 }
 
-// HasReturned reports whether a restarted node has got its partitions back: it is again the owner or an in-sync copy of every partition
-// that lists it as a former one, or as one that has restarted (Replica.Cold). A partition that has no owner yet, or has just started from
-// the store and has no copy yet, counts only if waitsForStart is set.
+// HasReturned reports whether a restarted node is again the owner or a copy of every partition that still lists it as a former or cold
+// replica. A partition that has no owner yet, or has just started from the store and has no copy yet, counts only if waitsForStart is set.
 func (t *Table) HasReturned(node NodeID, waitsForStart bool) bool {
 	m := t.MemberOf(node)
 	if m == nil {
@@ -353,8 +352,8 @@ func (t *Table) Seal() *Table {
 }
 
 // CutOff returns the table by which nodes without a majority keep serving from memory. Each partition runs on the first of its owner and
-// its in-sync copies that is among the reached nodes and has not restarted. All other replicas become spares, so nothing is replicated and
-// nothing is dropped.
+// its copies that is among the reached nodes and has not restarted. All other replicas become spares, so nothing is replicated and nothing
+// is dropped.
 func (t *Table) CutOff(reached []NodeID) *Table {
 	cut := *t
 	cut.IsCutOff = true

@@ -252,9 +252,8 @@ const MaxUrgentBytes = 2 << 10
 // maxUrgentQueueBytes bounds the urgent messages that wait for one worker. Further ones are subject to the usual quotas.
 const maxUrgentQueueBytes = 128 << 20
 
-// isUrgent reports whether a message affects the timing of a room's round, such as the time in which players may answer a question. Such a
-// message bypasses the quotas of a mailbox. Otherwise a flood could keep a round open, or keep an honest answer out of it. The senders of
-// urgent messages limit their rate.
+// isUrgent reports whether the timing of a room's round depends on a message. Such a message bypasses the quotas of a mailbox. Otherwise a
+// flood could keep a round open, or keep an honest answer out of it. The senders limit their rate.
 func isUrgent(e *envelope.Envelope) bool {
 	if e.Kind == envelope.Barrier {
 		return true

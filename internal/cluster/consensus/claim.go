@@ -54,8 +54,7 @@ func (m *Machine) requestClaimCompareAndSwap(cluster, parent shard.ClusterID, is
 	m.emitClaimQuery(QueryClaim{Old: c.last, Next: next, WithTerms: cluster == c.newCluster})
 }
 
-// pollRenewOrReleaseClaim regularly reads the claim, the cluster's exclusive lease on its database. Raft's leader renews the claim, and the
-// last node to stop releases it.
+// pollRenewOrReleaseClaim reads the claim regularly. The leader renews it, and the last node releases it.
 func (m *Machine) pollRenewOrReleaseClaim() {
 	c := &m.claim
 	t := m.table
@@ -111,8 +110,7 @@ func (m *Machine) isMissingClaimRenewals() bool {
 	return c.isKnown && !c.hasSeenRenewal && slices.ContainsFunc(m.linkedPeers(), isAhead)
 }
 
-// stopIfClaimRenewalsMissing stops this node if its database does not show the cluster's renewals of the claim (the lease on the database).
-// The node is then connected to another database than its peers.
+// stopIfClaimRenewalsMissing stops a node whose database does not show the renewals of its cluster.
 func (m *Machine) stopIfClaimRenewalsMissing() {
 	switch c := &m.claim; {
 	case m.isLeaving || !m.isMissingClaimRenewals():
@@ -180,8 +178,8 @@ func (m *Machine) whyCannotTakeDatabaseClaim() string {
 		"after %v without a heartbeat this node takes the database over", store.ClaimTimeout)
 }
 
-// tryTakeDatabaseClaim tries to take the claim, the exclusive lease on the database, for a new cluster. A node that forms the new cluster
-// to recover its old one tries only if the old cluster holds the claim.
+// tryTakeDatabaseClaim tries to take the claim for a new cluster. A node that recovers its cluster takes the claim only if that cluster
+// holds it.
 func (m *Machine) tryTakeDatabaseClaim() {
 	c := &m.claim
 	isForeign := m.log != nil && !m.clusterHoldsDatabaseClaim()
@@ -197,9 +195,9 @@ func (m *Machine) tryTakeDatabaseClaim() {
 	m.requestClaimCompareAndSwap(c.newCluster, m.table.Cluster, false)
 }
 
-// databaseAllowsJoining reports whether the claim, which names the cluster that may use the database, allows this node to join a cluster.
-// While the database is down the node may join: if it was the wrong cluster, its writes are rejected later. A node that the database
-// rejects may not join, because it would take partitions that it cannot serve.
+// databaseAllowsJoining reports whether the database's claim allows this node to join a cluster. While the database is down the node may
+// join: if it was the wrong cluster, its writes are rejected later. A node that the database rejects would take partitions that it cannot
+// serve.
 func (m *Machine) databaseAllowsJoining(cluster shard.ClusterID) bool {
 	c := &m.claim
 	if m.cfg.Store != store.InDatabase || c.err != nil {

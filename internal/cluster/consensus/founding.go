@@ -191,8 +191,7 @@ func (m *Machine) whyNotInCluster() string {
 	return "forming: no node named by --join was found yet, and this node does not bootstrap a cluster alone"
 }
 
-// foundOrRecoverCluster bootstraps a cluster, or recovers this node's own. With a database, it first takes the exclusive lease (claim) on
-// that database.
+// foundOrRecoverCluster bootstraps a cluster, or recovers this node's own. With a database, it takes the claim first.
 func (m *Machine) foundOrRecoverCluster() {
 	if m.cfg.Store == store.InDatabase {
 		m.tryTakeDatabaseClaim()

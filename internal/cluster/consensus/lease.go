@@ -303,8 +303,8 @@ func (m *Machine) mustHandOverVote(self *shard.Member) bool {
 	return willLose && m.log.isVoter(m.member)
 }
 
-// mustHandOverPartitions reports whether this node is still the owner or an in-sync replica of a partition that can do without it. With a
-// file store, a stopping node stays an in-sync replica if the owner would otherwise be the only replica.
+// mustHandOverPartitions reports whether this node is still the owner or a copy of a partition that can do without it. With a file store, a
+// stopping node stays a copy if the owner would otherwise be the only replica.
 func (m *Machine) mustHandOverPartitions(self *shard.Member) bool {
 	available := 0
 	for i := range m.table.Members {
@@ -326,7 +326,7 @@ func (m *Machine) mustHandOverPartitions(self *shard.Member) bool {
 	return holdsAnyPartition(m.table, m.member)
 }
 
-// holdsAnyPartition reports whether a member is the owner or an in-sync copy of any partition.
+// holdsAnyPartition reports whether a member is the owner or a copy of any partition.
 func holdsAnyPartition(t *shard.Table, id shard.MemberID) bool {
 	return slices.ContainsFunc(t.Assignments[:], func(a shard.Assignment) bool {
 		return slices.ContainsFunc(a.Replicas, func(r shard.Replica) bool { return r.Member == id && r.IsHolder() })

@@ -14,7 +14,7 @@ import (
 )
 
 // This file plans the next partition table: which nodes hold each partition. A partition moves in four steps, each in a table (term) of its
-// own. Copies are in-sync replicas, and a filling replica is still catching up. Here node c should replace node a as the owner:
+// own. Here node c should replace node a as the owner:
 //
 //	owner a · copies b
 //	owner a · copies b · filling c     c receives the state
@@ -186,9 +186,9 @@ func (d *tableDraft) computeTargetPlacement() {
 	}
 }
 
-// chooseStandby returns a drained or unhealthy member that has to hold replicas anyway, because a fault has left only one member available.
-// As the only replica, the available member would reject durable calls (they need two disks, rule 8), or lose the state in its memory in
-// the next crash.
+// chooseStandby returns a drained or unhealthy member that has to hold copies, because a fault has left only one member available. As the
+// only replica, the available member would reject durable calls (they need two disks, rule 8), or lose the state in its memory in the next
+// crash.
 func (d *tableDraft) chooseStandby() shard.MemberID {
 	hasFailed := func(m shard.Member) bool { return m.Presence != shard.Up || m.IsAiling }
 	needsTwoDisks := d.machine.cfg.Store == store.InFiles && d.WantCopies >= 2
@@ -214,7 +214,7 @@ func (d *tableDraft) chooseStandby() shard.MemberID {
 	return 0
 }
 
-// keepsCopies reports whether a member may keep its replicas for now: it is not draining, and it is healthy or the standby.
+// keepsCopies reports whether the copies of a member will stay for now.
 func (d *tableDraft) keepsCopies(id shard.MemberID) bool {
 	member := d.members[id]
 	return !member.Draining && (!member.IsAiling || id == d.standby)
@@ -403,8 +403,8 @@ func (a *assignmentDraft) hasLostMemoryOrIsDown(s shard.Replica) bool {
 	return s.Cold || a.members[s.Member].Presence != shard.Up
 }
 
-// repairAfterFailures handles replicas that are down or have restarted. It enforces rule 3 of docs/how-it-works/architecture.md: the next
-// owner is an in-sync replica that has the state in memory, and a copy is removed only while the owner is reachable.
+// repairAfterFailures enforces rule 3: the next owner is an in-sync replica that has the state in memory, and a copy is removed only while
+// the owner is reachable.
 func (a *assignmentDraft) repairAfterFailures() {
 	if s := a.replicaOf(ownerOf(a.replicas)); s != nil && a.hasLostMemoryOrIsDown(*s) {
 		s.Role = shard.Copy
@@ -553,7 +553,7 @@ func (a *assignmentDraft) matchesTargetsIgnoringSpares() bool {
 	return isInPlace && len(a.targetIDs) <= a.WantCopies
 }
 
-// countNonDrainingCopies returns the number of the partition's in-sync copies whose members may keep them; see keepsCopies.
+// countNonDrainingCopies returns the number of copies that will stay for now.
 func (a *assignmentDraft) countNonDrainingCopies() (n int) {
 	for _, s := range a.replicas {
 		n += boolToInt(s.Role == shard.Copy && a.keepsCopies(s.Member))
@@ -587,9 +587,9 @@ func (a *assignmentDraft) ownerReportsReplicaCaughtUp(owner shard.MemberID) bool
 	return r.Cluster == a.Cluster && r.FilledTerm >= a.old.Term && filled.Has(uint16(a.partition))
 }
 
-// tryHandOverOwnership lets the owner and an in-sync copy swap roles, if that copy should be the owner. A draining owner does not wait
-// until the best successor has caught up: one of the owner's workers may be blocked, and no node could then catch up from it.
-// isHandoverWanted is true even if the handover has to wait for a later table.
+// tryHandOverOwnership lets the owner and a copy swap roles, if that copy should be the owner. A draining owner does not wait until the
+// best successor has caught up: one of the owner's workers may be blocked, and no node could then catch up from it. isHandoverWanted is
+// true even if the handover has to wait for a later table.
 func (a *assignmentDraft) tryHandOverOwnership(owner shard.MemberID) (isHandoverWanted bool) {
 	mustHandOver := a.members[owner].IsGivingAway() && !slices.Contains(a.targetIDs, owner)
 	successor := a.bestOwnerCandidate(func(s shard.Replica) bool {
