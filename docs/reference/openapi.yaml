@@ -1337,7 +1337,7 @@ components:
           type: string
         refs:
           type: array
-          description: sequence numbers of the calls that were answered last
+          description: refs of the calls that were answered last
           items:
             type: integer
         session:
@@ -1433,7 +1433,7 @@ components:
           format: date-time
     Room:
       type: object
-      description: "Room is a room that operators should know of: it has 100 members or more, or has players in other clusters (islands), or is waiting because a count over its members, such as of their answers, has to be retried."
+      description: "Room is a room that operators should know of: it has 100 members or more, or has players on islands, or is waiting because a tally has to be retried."
       properties:
         islands:
           type: array
@@ -1449,7 +1449,7 @@ components:
           type: integer
         waits_for:
           type: string
-          description: nodes, unowned partitions, branch rooms or island clusters
+          description: nodes, unowned partitions, branches or islands
     RoomRow:
       type: object
       description: RoomRow is a room in the list.

@@ -130,14 +130,14 @@ type Loss struct {
 	Text    string `json:"text"`    // a human-readable summary
 }
 
-// Room is a room that operators should know of: it has 100 members or more, or has players in other clusters (islands), or is waiting
-// because a count over its members, such as of their answers, has to be retried.
+// Room is a room that operators should know of: it has 100 members or more, or has players on islands, or is waiting because a tally has to
+// be retried.
 type Room struct {
 	Topic          string   `json:"topic"`
 	Node           string   `json:"node"`
 	Members        int      `json:"members"`
 	WaitingSeconds int      `json:"waiting_seconds,omitempty"`
-	WaitsFor       string   `json:"waits_for,omitempty"` // nodes, unowned partitions, branch rooms or island clusters
+	WaitsFor       string   `json:"waits_for,omitempty"` // nodes, unowned partitions, branches or islands
 	Islands        []Island `json:"islands,omitempty"`
 }
 
@@ -207,7 +207,7 @@ type Player struct {
 	Gateway string   `json:"gateway"`
 	Session string   `json:"session"` // the first 6 characters of its ID
 	Mailbox int      `json:"mailbox"` // number of messages queued for the player's worker
-	Refs    []uint64 `json:"refs"`    // sequence numbers of the calls that were answered last
+	Refs    []uint64 `json:"refs"`    // refs of the calls that were answered last
 	// the last calls on this owner that changed something or went to a room, as "#7 bank: deposit"
 	Commands []string `json:"commands,omitempty"`
 	Topics   []string `json:"topics"`

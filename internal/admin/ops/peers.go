@@ -105,7 +105,7 @@ func (p *peers) runHandler(ctx context.Context, q *queryMessage) *answerMessage 
 	return &answerMessage{Ref: q.Ref, Body: body}
 }
 
-// decodeQuery returns nil if not even the query's number (Ref) can be read, because no response could reach the caller. If only the rest is
+// decodeQuery returns nil if not even the query's Ref can be read, because no response could reach the caller. If only the rest is
 // malformed, the query has no name, and gets an error as its response.
 func decodeQuery(payload []byte) *queryMessage {
 	var q queryMessage

@@ -91,8 +91,7 @@ func (s *Service) exchangeMarks(ctx context.Context) {
 	}
 }
 
-// update sends this node's verdicts on suspect handlers (poison.Mark) to the peers that have not confirmed them, and tells the crash
-// reporter who the peers are.
+// update sends this node's quarantine marks to the peers that have not confirmed them, and tells the crash reporter who the peers are.
 func (x *markExchange) update(ctx context.Context, members []cluster.Member) {
 	x.mu.Lock()
 	defer x.mu.Unlock()
