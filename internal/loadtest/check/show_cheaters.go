@@ -78,8 +78,7 @@ type questionTiming struct {
 	probe          time.Duration // the longest that a latency probe of the room can have taken, apart from faults
 }
 
-// maxStoppage returns the longest extension of the question's deadline (stoppage time) that faults and lag explain. Lag counts once in each
-// direction.
+// maxStoppage returns the longest stoppage time of the question that faults and lag explain. Lag counts once in each direction.
 func (t questionTiming) maxStoppage() time.Duration { return t.outage + 2*t.probe }
 
 // explainDelay returns how long the servers can have been unavailable during a span, and how slow the room's latency probes can have been
@@ -179,9 +178,8 @@ func (j *showJudge) checkCheating() {
 	}
 }
 
-// timingsInBranch returns the questions' timings for one branch, a sub-room with a share of the show's players. Each branch starts its own
-// clock, so a question opens there when it arrives. If no honest player in the branch saw a question, the opening is assumed to be as late
-// as faults and lag can explain.
+// timingsInBranch returns the questions' timings for one branch. Each branch starts its own clock, so a question opens there when it
+// arrives. If no honest player in the branch saw a question, the opening is assumed to be as late as faults and lag can explain.
 func (r *ShowRecord) timingsInBranch(branch string, timings map[int]questionTiming) map[int]questionTiming {
 	members := *r
 	members.Bots = slices.DeleteFunc(slices.Clone(r.Bots), func(b *BotRecord) bool { return b.Branch != branch })

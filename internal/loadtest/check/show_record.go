@@ -47,7 +47,7 @@ type BotRecord struct {
 	Name    string
 	Nick    string // "": the player has not entered one
 	Problem string // why the player could not take part; "": it did
-	Branch  string // the name of the player's island cluster, if any, and the topic that it joined
+	Branch  string // the name of the player's island, if any, and the topic that it joined
 	Joined  uint64 // offset of the stream when the player joined
 	Pushes  []Received
 	Answers []Answer
@@ -145,7 +145,7 @@ func (a *Answer) isInDoubt() bool {
 // Stoppage says how much a question was delayed by server outages and lag. Times are in ms.
 type Stoppage struct {
 	Question int   `json:"q"`
-	Stopped  int64 `json:"stoppage_ms"` // the extension of the deadline, as the result reports it
+	Stopped  int64 `json:"stoppage_ms"` // the stoppage time, as the result reports it
 	Longer   int64 `json:"longer_ms"`   // from the first player who got the question to the first who got the result, less the question's time
 }
 

@@ -23,7 +23,7 @@ type VirtualPlayer struct {
 	*client.Client // nil before the first login
 	Name           string
 	Number         int    // in this process, from 0
-	Island         string // the island cluster that the player connects to; "": the main cluster
+	Island         string // the island that the player connects to; "": the hub
 	Lag            SocketLag
 
 	crowd  *Crowd

@@ -90,7 +90,7 @@ type depositor struct {
 	*loadtest.Player
 	dialer            playerDialer
 	meanBreakInterval time.Duration  // mean time between two breaks of the connection; 0: none breaks, and no session is abandoned
-	withoutID         bool           // send no deposit id, so only the call's sequence number prevents a second execution
+	withoutID         bool           // send no deposit id, so only the call's ref prevents a second execution
 	background        sync.WaitGroup // the other goroutines
 
 	// Only the depositing goroutine uses these fields.

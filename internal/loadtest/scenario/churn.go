@@ -42,8 +42,8 @@ const maxReconnectPause = 200 * time.Millisecond
 
 // PlayRoam lets players move from node to node while they deposit and talk in rooms of ten. It breaks each connection after the time every,
 // and the next one goes to another node. With inAnswer it breaks them in the middle of a reply; otherwise half are closed normally, and
-// half are cut. The deposits have no id, so only the calls' sequence numbers (refs) prevent a second execution. PlayRoam returns an error
-// when the scenario could not be played. Violations are in the report.
+// half are cut. The deposits have no id, so only the calls' refs prevent a second execution. PlayRoam returns an error when the scenario
+// could not be played. Violations are in the report.
 func PlayRoam(ctx context.Context, site Site, every time.Duration, inAnswer bool) (*report.Report, error) {
 	if every <= 0 || site.Nodes == nil && max(len(site.Addrs), site.NodeCount) < 2 {
 		return nil, errors.New("roam: want a positive connection lifetime, and at least two nodes")

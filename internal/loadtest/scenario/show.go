@@ -75,8 +75,8 @@ type ShowOptions struct {
 	Seconds   float64 // how long each question is open, default 1.5
 	Pause     float64 // pause after a result, default 0.1 s; below 0: none
 	Prize     int64   // default 1,000,000
-	Branches  int     // number of branch rooms; default none, or 1 with islands
-	Islands   int     // number of island clusters, which must be started first; see command.Scenario.Prepare
+	Branches  int     // number of branches; default none, or 1 with islands
+	Islands   int     // number of islands, which must be started first; see command.Scenario.Prepare
 	IsBare    bool    // omit the options that `gamed show start` adds; see addHostedRules
 
 	ArrivesAtOnce bool // as many players log in at the same time as this machine can play
@@ -93,8 +93,7 @@ type ShowOptions struct {
 // defaultGrace is the shortest grace period, in seconds. A longer one could hide that the servers have delayed an answer.
 const defaultGrace = 0.3
 
-// topic returns the show's topic. If remote clusters take part, it does not contain runID: the processes that connect those clusters need
-// the topic, and start before the run has an id.
+// topic returns the show's topic. With islands the topic does not contain runID, because their bridges start before the run has an id.
 func (o ShowOptions) topic(runID string) string {
 	switch {
 	case o.Islands > 0:

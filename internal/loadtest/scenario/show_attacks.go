@@ -105,8 +105,8 @@ func (c *cheater) stopReading(ctx context.Context) {
 	c.send(ctx, c.appendCall(protocol.AppendCall(nil, c.ref, "echo:", "say", padding), "stage", nil))
 }
 
-// sendRandomFrame sends a call with an arbitrary sequence number (ref), or a frame that breaks the protocol. It leaves out the host's
-// events, because a server without authentication lets everybody call them.
+// sendRandomFrame sends a call with an arbitrary ref, or a frame that breaks the protocol. It leaves out the host's events, because a
+// server without authentication lets everybody call them.
 func (c *cheater) sendRandomFrame(ctx context.Context) {
 	c.ref++
 	ref := pick(c, 0, c.ref, c.random.Uint64N(c.ref))

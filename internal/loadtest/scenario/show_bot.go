@@ -25,7 +25,7 @@ type bot struct {
 	show        trivia.Show
 	grace       time.Duration
 	topic       string
-	branchTopic string // the topic of the bot's branch room; equal to topic in a show without branches
+	branchTopic string // the topic of the bot's branch; equal to topic in a show without branches
 	plan        botPlan
 	onPush      func(event string, q int) // called for each push of the room
 	done        chan struct{}             // closed when the winners are known, or the bot cannot continue
@@ -145,7 +145,7 @@ func (b *bot) stopAnswering() {
 // handlePush is the client's callback. It runs for one push at a time.
 func (b *bot) handlePush(ctx context.Context, p client.Push) {
 	at := time.Now()
-	if strings.HasPrefix(p.Topic, b.topic) { // all branch rooms must send the same pushes, so record them under one topic
+	if strings.HasPrefix(p.Topic, b.topic) { // all branches must send the same pushes, so record them under one topic
 		p.Topic = b.topic
 	}
 

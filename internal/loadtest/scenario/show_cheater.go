@@ -35,7 +35,7 @@ type cheater struct {
 	index    int // among the cheaters of all generators
 	random   *rand.Rand
 
-	topic  string     // the topic of its branch room, or of the show if that has no branches
+	topic  string     // the topic of its branch, or of the show if that has no branches
 	socket *rawSocket // nil: not connected
 	ref    uint64     // the highest ref used
 	rec    check.CheaterRecord
