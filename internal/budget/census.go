@@ -34,8 +34,8 @@ func (c *Census) AddSocket(address netip.Addr, bytes int) {
 	}
 }
 
-// AddRoomShare counts the bytes that a room holds for a player. The node that runs the player learns the total over all rooms, and
-// attributes it to the player's address in its next census.
+// AddRoomShare counts the bytes that a room holds for a player. The player's owner learns the total over all rooms, and attributes it to
+// the player's address in its next census.
 func (c *Census) AddRoomShare(player string, bytes int) {
 	c.inRooms = addTo(c.inRooms, player, int64(bytes))
 }

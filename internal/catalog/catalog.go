@@ -16,8 +16,7 @@ func Of(games ...game.Game) []part.Game {
 	return converted
 }
 
-// convertGame converts one game. If g.Player or g.Room is nil, it stays nil, which tells the runtime that the game has no per-player code
-// or no room.
+// convertGame leaves a function nil that is nil in g, because nil tells the runtime that the game lacks this part.
 func convertGame(g game.Game) part.Game {
 	converted := part.Game{Name: g.Name, HasTopic: g.HasTopic, Page: g.Page, PagePolicy: g.PagePolicy, Guests: g.Guests, Needs: g.Needs}
 	converted.PlayerParts = part.Lifetime(g.PlayerParts)

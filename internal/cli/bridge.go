@@ -83,9 +83,8 @@ and --max-prize. A stolen token is then valid for one show, up to that prize.`,
 	return cmd
 }
 
-// Bridge connects two clusters that share a show. The hub cluster runs the room that coordinates the show (the lead room). The island
-// cluster has players of its own, in rooms that follow the lead room (branch rooms). Bridge carries the lead room's log entries to the
-// island, and the branch rooms' reports back. It does not parse them; see package branch.
+// Bridge connects two clusters that share a show: the hub and an island. It carries the lead's log entries to the island, and the branches'
+// reports back. It does not parse them; see package branch.
 type Bridge struct {
 	Topic       string
 	Hub, Island Endpoint

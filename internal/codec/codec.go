@@ -18,7 +18,7 @@ const (
 	State Use = iota
 	// Message is what clients get and send. It omits the fields with the tag `json:"-"`, and its strings are valid UTF-8.
 	Message
-	// Own is what game code in one player or room sends to another. It has all fields.
+	// Own is what the parts of games send each other. It has all fields.
 	Own
 )
 

@@ -23,8 +23,7 @@ import (
 	"gamed/internal/wait"
 )
 
-// showTopic returns the room in which the bots play. If further clusters (islands) take part in the show, the topic must be that of a show
-// whose players are spread over several rooms (branches).
+// showTopic returns the room in which the bots play. If islands take part in the show, the topic must be that of a show with branches.
 func (d *demo) showTopic() string {
 	if d.opt.islands > 0 {
 		return "trivia:demo..2"

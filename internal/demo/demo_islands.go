@@ -39,7 +39,7 @@ func (d *demo) startBridge(ctx context.Context, to *island) {
 	go func() { _ = b.Run(ctx) }() // it fails only when its session is ended, which the results then show
 }
 
-// setIslandCutOff stops or restarts the bridge that connects an island cluster to the demo's main cluster.
+// setIslandCutOff stops or restarts the bridge that connects an island to the demo's hub.
 func (d *demo) setIslandCutOff(ctx context.Context, islandNumber int, isCut bool) {
 	if islandNumber < 1 || islandNumber > len(d.islands) {
 		d.printLine("which island? this demo has %d; start it with --islands 3, and try: cut 2", len(d.islands))

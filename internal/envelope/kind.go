@@ -53,7 +53,7 @@ const (
 	// Package resend.
 	LossProbe
 
-	// Between a room and the nodes that add up its players' counters, such as vote counts: package tally.
+	// Between a room and the nodes that add up its rounds: package tally.
 	Reopen
 	Collect
 	Tallied

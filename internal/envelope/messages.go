@@ -115,8 +115,7 @@ func (e *Envelope) Reply(a part.Answer) Envelope {
 	return r
 }
 
-// IsRuntimeCall reports whether a Call has an event of the runtime, not of a game. The counting of players' answers may have to wait for
-// the reply to such a call.
+// IsRuntimeCall reports whether a Call has an event of the runtime, not of a game. A tally's round may wait for the reply to such a call.
 func (e *Envelope) IsRuntimeCall() bool { return strings.HasPrefix(e.Event, ".") }
 
 // Answer returns the answer in a Reply.

@@ -80,7 +80,7 @@ func (c *Conn) chargeRateLimit(in *readState, kind protocol.Kind, ref uint64) (i
 }
 
 // maxRefusedBytes bounds the rate_limited replies that a connection buffers until it reports them to the handler, in bytes. That is enough
-// for more than 256 calls, the number of request ids (refs) that a session remembers as retryable.
+// for more than 256 calls, the number of refs that a session remembers as retryable.
 const maxRefusedBytes = 16 << 10
 
 // notifyHandlerOfRateLimitedCalls tells the handler which calls were rejected by the rate limiter. It does so only together with the next

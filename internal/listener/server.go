@@ -32,7 +32,7 @@ type Handler interface {
 	// valid only during the call.
 	//
 	// Calls over the client's rate limit are not delivered. Instead, a later batch holds the REPLY frames that rejected them. The handler
-	// needs to know, because the client may retry those calls with the same request ids (refs).
+	// needs to know, because the client may retry those calls with the same refs.
 	Frames(c *Conn, batch []byte)
 	// Bye reports that the player is ending the session. Call Close when all replies have been sent; otherwise the connection closes after
 	// WriteTimeout. Closed follows.

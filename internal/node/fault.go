@@ -11,8 +11,8 @@ import (
 
 // faultHook lets tests kill the process at a given step of a partition's move. It is nil unless GAMED_FAULT=POINT:N:kill is set: then the
 // process kills itself, as kill -9 would, when it reaches the point for the Nth time. A point is a change of this node's role for some
-// partition, written OLD-NEW. The roles are nothing, filling (catching up), copy (in-sync follower) and owner. The points in the order of a
-// move: nothing-filling, filling-copy, copy-owner, owner-copy, copy-nothing.
+// partition, written OLD-NEW. The roles are nothing, filling (catching up), copy and owner. The points in the order of a move:
+// nothing-filling, filling-copy, copy-owner, owner-copy, copy-nothing.
 var faultHook = parseFaultHook(os.Getenv("GAMED_FAULT"), func() {
 	if self, err := os.FindProcess(os.Getpid()); err == nil {
 		_ = self.Kill()

@@ -46,13 +46,13 @@ const (
 	GatewaysSection        = "n"   // the nodes of members' sockets; a member stores an index into this list
 	RemovalPrefix          = "rm/" // + player: an unconfirmed removal
 	StandingPrefix         = "x/"  // written by 0.1, and deleted on restore
-	LastStandingSection    = "x"   // the version of the state that the room last published to its player parts
+	LastStandingSection    = "x"   // the version of the standing that the room last published
 	RoomIncarnationSection = "i"   // see part.Incarnation
 	RoundsSection          = "c"   // the rounds that are being collected
 	ClockSection           = "ck"  // the play clock
 )
 
-// Sections that exist only while an entity is replaced on its worker after a panic. They are not replicated.
+// Sections that exist only while an entity is replaced on its worker after a panic. The copies do not get them.
 const (
 	QuarantineSection = "qq" // the quarantines of the entity's senders, and then its own
 	WatchersSection   = "uh" // the entities that monitor this one
