@@ -109,8 +109,8 @@ func (c *Client) Join(ctx context.Context, topic string) (Payload, error) {
 	return answer, err
 }
 
-// Branch asks the server which branch room this player must join. A large room such as "trivia:friday..8" spreads its players over several
-// branch rooms, each with its own topic. The topic of any other room is returned unchanged.
+// Branch asks the server which branch this player must join. A large room such as "trivia:friday..8" spreads its players over several
+// branches, each with its own topic. The topic of any other room is returned unchanged.
 func (c *Client) Branch(ctx context.Context, topic string) (string, error) {
 	if room, _, _, ok := protocol.SplitBranch(topic); !ok || room != topic {
 		return topic, nil

@@ -16,7 +16,7 @@
 //
 // The client reconnects automatically. When the connection breaks or the node dies, it tries the addresses given to
 // Dial, then those that the server advertised, and resumes the session. It then resends pending calls with the same
-// request ids (refs). The server deduplicates them, so each is executed once.
+// refs. The server deduplicates them, so each is executed once.
 //
 // # Guarantees
 //

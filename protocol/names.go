@@ -75,14 +75,14 @@ func SplitTopic[T ~string | ~[]byte](t T) (game, id T, ok bool) {
 	return game, id, false
 }
 
-// MaxBranches is the largest number of branch rooms over which a large room can spread its players in one cluster.
+// MaxBranches is the largest number of branches over which a large room can spread its players in one cluster.
 const MaxBranches = 64
 
 var branchTopicPattern = regexp.MustCompile(`^([^:]+:.{1,57}\.\.([1-9][0-9]?))(?:\.(0|[1-9][0-9]?))?$`)
 
-// SplitBranch parses the topic of a room that spreads its players over branch rooms, such as "quiz:friday..8" with 8 branches, or the topic
-// of one of those branches, such as "quiz:friday..8.3". room is always in the first form. For a topic of that form, branch is -1. ok is
-// false for the topic of an ordinary room.
+// SplitBranch parses the topic of a room with branches, such as "quiz:friday..8" with 8 branches, or the topic of one of those branches,
+// such as "quiz:friday..8.3". room is always in the first form. For a topic of that form, branch is -1. ok is false for the topic of an
+// ordinary room.
 func SplitBranch(topic string) (room string, branches, branch int, ok bool) {
 	if !strings.Contains(topic, "..") {
 		return "", 0, 0, false

@@ -121,8 +121,8 @@ func readQuestions(ctx context.Context, c *client.Client, topic string) (all []t
 	}
 }
 
-// maxExportTries limits the attempts to fetch a page. In a show that spans several clusters, a call is aborted if the bridge process to
-// another cluster does not respond in time.
+// maxExportTries limits the attempts to fetch a page. In a show with islands, a call is aborted if the bridge to an island does not respond
+// in time.
 const maxExportTries = 5
 
 func readExportPage(ctx context.Context, c *client.Client, topic string, cursor client.Payload) (client.Payload, error) {
