@@ -24,7 +24,7 @@
 //     another order.
 //   - Every call returns. It returns the reply, an [*Error] with the server's code, or an error that says why there is no reply. It
 //     never waits longer than its context and [Options.CallTimeout].
-//   - When the server replies with a code of class retry, the client retries the call with the same ref (docs/adr/0006). The
+//   - When the server replies with a code of class retry, the client retries the call with the same ref. The
 //     exception is "internal". Later calls wait until it completes: all of them after rate_limited, busy and moved, else those of
 //     its topic.
 //   - When the session is lost, calls that were sent fail with [ErrSessionLost]: it is unknown whether the server executed them. The

@@ -11,7 +11,7 @@ import (
 )
 
 // Anybody can create guests at no cost, so all their state must expire. A guest's player has an expiry time (its "end"), and so does a room
-// that only guests have changed. The expiry is not a timer, because each timer takes memory for its alarm. See docs/adr/0109.
+// that only guests have changed. The expiry is not a timer, because each timer takes memory for its alarm.
 
 // Guests configures how a cluster treats guests. Without a TokenTTL, nothing expires.
 type Guests struct {

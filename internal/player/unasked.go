@@ -13,7 +13,7 @@ import (
 
 // A push is unasked (unsolicited) if another player has caused it, or a room that the player has nothing to do with. Each sender has its
 // own rate limit, but guests are free to create. So the receiver limits such pushes, and accepts none while its socket is behind. See
-// docs/adr/0108.
+// docs/guides/game-state.md.
 
 const (
 	unaskedBurstBytes = 32 << 10

@@ -12,7 +12,7 @@ import (
 )
 
 // A whisper is a push that one client's call sends to one other member, and to nobody else. A crowd could flood one member with them, so
-// whispers are rate-limited for each receiver. See docs/adr/0108.
+// whispers are rate-limited for each receiver. See docs/guides/game-state.md.
 
 const (
 	whisperPruneInterval = 4 * time.Second

@@ -15,7 +15,7 @@ import (
 
 var summaryQuery = newQuery("player-summary", (*Service).handlePlayerSummary)
 
-// Every request that names a player is resolved in this file. See docs/adr/0150.
+// Every request that names a player is resolved in this file. See docs/guides/player-data.md.
 
 // resolveLogin returns the name in the tokens of the player that text means. It is for requests that a linked account redirects by itself,
 // so that a retry names the same receiver before and after a link.

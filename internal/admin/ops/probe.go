@@ -21,7 +21,7 @@ import (
 var pingQuery = newQuery("ping", (*Service).handlePing)
 
 // probes measures the latency of this node with test messages, four times a second. Measuring every call of a player instead would cost a
-// clock reading and a histogram update on the hot path. A test message waits in the same queues as players' messages. See ADR 0024.
+// clock reading and a histogram update on the hot path. A test message waits in the same queues as players' messages.
 type probes struct {
 	seconds *prometheus.HistogramVec
 

@@ -6,7 +6,7 @@ import (
 	"time"
 )
 
-// This file checks that cheaters gain no more than the documented limits. See docs/adr/0130.
+// This file checks that cheaters gain no more than the documented limits. See docs/guides/load-test.md.
 
 const (
 	// outageLead is how long before an injected fault the servers may consider the outage to have begun: they date it from when the failed

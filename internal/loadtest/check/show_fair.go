@@ -7,7 +7,7 @@ import (
 )
 
 // This file checks that each player's outcome is fair, judging by what the player pressed and when, not by what the server acknowledged.
-// See docs/adr/0091.
+// See docs/guides/load-test.md.
 
 // pressTolerance is how far the server's time for an answer may differ from the player's own. It is the server's allowance for the network.
 const pressTolerance = 300 * time.Millisecond
