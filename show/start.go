@@ -49,7 +49,7 @@ const (
 func addShowTargetFlags(cmd *cobra.Command) *showTarget {
 	target := &showTarget{cmd: cmd, login: cli.AddLogin(cmd, "as", "host")}
 	cmd.Flags().StringVar(&target.name, "name", defaultShow,
-		"`NAME` of the show; its topic is trivia:NAME. For a large audience, a suffix as in friday..8 spreads the players over 8 sub-rooms")
+		"`NAME` of the show; its topic is trivia:NAME. For a large audience, a suffix as in friday..8 spreads the players over 8 branches")
 	cmd.Flags().StringVar(&target.dataDir, "data-dir", "gamed-show", "`DIR` with the key and the state of a show on this machine")
 	return target
 }

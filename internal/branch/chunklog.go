@@ -125,7 +125,7 @@ func receiveChunks[T any](c *part.Context, peerName string, p *peer, b *chunkBat
 	for _, next := range b.Chunks {
 		message = append(message, next.Bytes...)
 		if len(message) > maxMessageBytes {
-			return errors.New("a message between a show's coordinating room and its branches (sub-rooms) exceeds the limit of 1 MiB")
+			return errors.New("a message between a show's lead and its branches exceeds the limit of 1 MiB")
 		} else if !next.IsLast {
 			continue
 		}

@@ -58,7 +58,7 @@ and --max-prize. A stolen token is then valid for one show, up to that prize.`,
 	_ = cmd.MarkFlagRequired("hub-addr") // the flag exists
 	cmd.RunE = e.Interruptible(func(ctx context.Context, args []string) (err error) {
 		if position, ok := branch.ParseTopic(args[0]); !ok || position.Lead != args[0] {
-			return cmdkit.UsageError(fmt.Errorf("topic %q: want one with 1 to %d branches (sub-rooms); trivia:friday..8 has 8", args[0], branch.Max))
+			return cmdkit.UsageError(fmt.Errorf("topic %q: want one with 1 to %d branches; trivia:friday..8 has 8", args[0], branch.Max))
 		}
 
 		b := &Bridge{Topic: args[0], Log: NewLogger(e.Stderr, "text", slog.LevelInfo), Metrics: prometheus.NewRegistry()}

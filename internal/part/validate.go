@@ -30,10 +30,10 @@ func (g *Game) Validate() error {
 	hasBothParts := g.Player != nil && g.Room != nil
 	switch {
 	case hasBothParts && g.PlayerParts != EndWithRoom && g.PlayerParts != OutliveRoom:
-		return fmt.Errorf("game %q has rooms and player parts (per-player state), so set Game.PlayerParts: game.EndWithRoom deletes "+
+		return fmt.Errorf("game %q has rooms and player parts, so set Game.PlayerParts: game.EndWithRoom deletes "+
 			"a player's part after its room has closed, and game.OutliveRoom keeps it until it closes or expires itself", g.Name)
 	case g.Room == nil && g.PlayerParts == EndWithRoom:
-		return fmt.Errorf("game %q has no rooms, so game.EndWithRoom cannot apply to its per-player state: remove Game.PlayerParts", g.Name)
+		return fmt.Errorf("game %q has no rooms, so game.EndWithRoom cannot apply to its player parts: remove Game.PlayerParts", g.Name)
 	}
 	return nil
 }
@@ -50,7 +50,7 @@ func (g *Game) validateTopic(id string) error {
 
 	switch {
 	case room.OpenedByLobby && room.IsBranched:
-		return errors.New("a Lobby or Matchmaker cannot open rooms with branches (sub-rooms, as in the id friday..8): " +
+		return errors.New("a Lobby or Matchmaker cannot open rooms with branches (as in the id friday..8): " +
 			"remove Branched, or let HasTopic allow ids with branches only for other kinds of rooms")
 	case room.OpenedByLobby && (!hasRoot || !g.RoomCapabilities("").OpensRooms):
 		return errors.New(`a Lobby or Matchmaker runs in the topic without an id: allow the id "" in HasTopic, and use the same RoomOf for it`)

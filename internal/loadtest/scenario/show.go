@@ -106,7 +106,7 @@ func (o ShowOptions) topic(runID string) string {
 
 func (o ShowOptions) startIslands(ctx context.Context, hub *cluster.Nodes) error {
 	if o.Branches > branch.Max || o.Islands > 0 && hub == nil {
-		return errors.New("--branches (sub-rooms) must be at most 64, and --islands (additional clusters) needs nodes that the tool starts")
+		return errors.New("--branches must be at most 64, and --islands (additional clusters) needs nodes that the tool starts")
 	}
 
 	for range o.Islands {
