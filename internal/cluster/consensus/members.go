@@ -269,6 +269,7 @@ type plannerState struct {
 	plannedAt                            time.Duration
 	isIdle                               bool // the last plan changed nothing, and the table is settled
 	placement                            memberPlacement
+	unusedDraft                          *shard.Table // an idle leader drafts a table of 64 KB in each tick
 }
 
 const (

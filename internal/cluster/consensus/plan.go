@@ -58,10 +58,16 @@ type tableDraft struct {
 }
 
 func (m *Machine) newTableDraft() *tableDraft {
-	t := *m.table
+	t := m.planner.unusedDraft
+	m.planner.unusedDraft = nil
+	if t == nil {
+		t = new(shard.Table)
+	}
+
+	*t = *m.table
 	t.Term++
 	t.Members = slices.Clone(t.Members)
-	return &tableDraft{Table: &t, machine: m, reached: map[shard.MemberID]*Report{}, notices: map[Notice]int{}}
+	return &tableDraft{Table: t, machine: m, reached: map[shard.MemberID]*Report{}, notices: map[Notice]int{}}
 }
 
 func (d *tableDraft) addNotice(kind NoticeKind, text string) {
@@ -91,6 +97,7 @@ func (m *Machine) proposeNextTable() {
 	haveMembersChanged := !slices.Equal(d.Members, m.table.Members)
 	isPlanFresh := planner.isIdle && planner.plannedAt >= m.installedAt && m.now-planner.plannedAt < time.Second
 	if isPlanFresh && !haveMembersChanged && m.table.Settled {
+		planner.unusedDraft = d.Table
 		return
 	}
 
