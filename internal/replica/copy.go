@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"errors"
 	"strings"
+	"sync"
 	"time"
 
 	"gamed/internal/envelope"
@@ -277,11 +278,16 @@ func (p *partition) applyUpdate(u *update) bool {
 	}
 }
 
+var resolvers = sync.Pool{New: func() any { return new(state.Resolver) }}
+
 func (p *partition) applyEdit(r *Record, u *update) bool {
-	err := r.sections.Apply(u.body)
+	change := u.body
+	err := r.sections.Apply(change)
 	if errors.Is(err, state.ErrPatches) {
-		if u.body, err = r.sections.Resolve(u.body); err == nil {
-			err = r.sections.Apply(u.body)
+		resolver := resolvers.Get().(*state.Resolver)
+		defer resolvers.Put(resolver)
+		if change, err = resolver.Resolve(&r.sections, change); err == nil {
+			err = r.sections.Apply(change)
 		}
 	}
 
@@ -291,7 +297,7 @@ func (p *partition) applyEdit(r *Record, u *update) bool {
 
 	follows := r.version
 	p.setVersionFromUpdate(r, u)
-	p.queueChangeForWrite(r, follows, u.body, false)
+	p.queueChangeForWrite(r, follows, change, false)
 	return true
 }
 

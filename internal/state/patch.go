@@ -113,9 +113,19 @@ var ErrPatches = errors.New("state: the change cannot be applied: it has patches
 // maxResolved limits the bytes that the patches of one change expand to. A few bytes of a hostile patch could ask for terabytes.
 const maxResolved = 1 << 30
 
-// Resolve returns an encoded change with whole values instead of its patches. It fails if a patch was made for another old value.
-func (p *Packed) Resolve(change []byte) ([]byte, error) {
-	var whole Change
+// Resolver replaces patches by whole values. It reuses its buffers, because a copy does that for each answer. The zero value is ready.
+type Resolver struct {
+	whole           Change
+	values, encoded []byte
+}
+
+// Resolve returns an encoded change with whole values instead of its patches. It fails if a patch was made for another value than p has.
+// The result is valid until the next call.
+func (r *Resolver) Resolve(p *Packed, change []byte) ([]byte, error) {
+	whole := &r.whole
+	whole.Reset()
+	r.values = r.values[:0]
+
 	// one message may change a section several times
 	changed := Sections{}
 	isGood := true
@@ -125,7 +135,9 @@ func (p *Packed) Resolve(change []byte) ([]byte, error) {
 			old = p.Get(string(name))
 		}
 		if action == patches && isGood {
-			value, isGood = applyPatch(old, value, maxResolved-whole.Len())
+			from := len(r.values)
+			r.values, isGood = appendPatchedValue(r.values, old, value)
+			value = r.values[from:]
 		}
 		changed[string(name)] = value
 		if action == Deletes {
@@ -138,25 +150,26 @@ func (p *Packed) Resolve(change []byte) ([]byte, error) {
 	if err != nil || !isGood {
 		return nil, ErrFormat
 	}
-	return whole.Append(nil), nil
+	r.encoded = whole.Append(r.encoded[:0])
+	return r.encoded, nil
 }
 
-func applyPatch(old, patch []byte, limit int) (value []byte, ok bool) {
+func appendPatchedValue(dst, old, patch []byte) (value []byte, ok bool) {
 	if len(patch) < crc32.Size {
-		return nil, false
+		return dst, false
 	}
 
-	value = make([]byte, 0, len(old)+len(patch))
+	value = dst
 	for c := protocol.NewCursor(patch[crc32.Size:]); len(c.Rest()) > 0; {
 		fresh, hasFresh := c.Text()
 		from, hasFrom := c.Uint()
 		n, hasLength := c.Uint()
 		isWellFormed := hasFresh && hasFrom && hasLength
 		isInside := from <= uint64(len(old)) && n <= uint64(len(old))-from
-		if !isWellFormed || !isInside || len(value) > limit {
-			return nil, false
+		if !isWellFormed || !isInside || len(value) > maxResolved {
+			return dst, false
 		}
 		value = append(append(value, fresh...), old[from:from+n]...)
 	}
-	return value, crc32.ChecksumIEEE(value) == binary.BigEndian.Uint32(patch)
+	return value, crc32.ChecksumIEEE(value[len(dst):]) == binary.BigEndian.Uint32(patch)
 }

@@ -19,7 +19,7 @@ func followPacked(s *Packed, c *Change) error {
 	b := c.AppendPatched(nil)
 	err := s.Apply(b)
 	if errors.Is(err, ErrPatches) {
-		if b, err = s.Resolve(b); err == nil {
+		if b, err = new(Resolver).Resolve(s, b); err == nil {
 			err = s.Apply(b)
 		}
 	}
