@@ -14,9 +14,8 @@ import (
 // Calls are deduplicated by ref: a retry gets the cached reply. But a restarted client may reuse a ref for a different call. The cached
 // reply would then be wrong, and only the fingerprint detects that.
 func Fingerprint[T, E ~string | ~[]byte](topic T, event E, payload []byte) uint64 {
-	var scratch [256]byte
 	if json, tagged := protocol.TaggedJSON(payload); tagged {
-		payload, _ = protocol.AppendFromJSON(scratch[:0], json) // the JSON was checked when the frame came
+		payload, _ = protocol.AppendFromJSON(make([]byte, 0, len(json)), json) // the JSON was checked when the frame came
 	}
 	c := protocol.NewCursor(payload)
 	h := mix(xxhash.Sum64String(string(topic)), xxhash.Sum64String(string(event)))
