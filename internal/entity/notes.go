@@ -36,6 +36,11 @@ func (r *Runtime) IsLedgerFullFor(call *envelope.Envelope) bool {
 	return call.Kind == envelope.Call && r.ledger.IsFullFor(call.From)
 }
 
+// LastUnacknowledgedRef returns the ref of a session's latest call whose outcome is still cached, or 0.
+func (r *Runtime) LastUnacknowledgedRef(playerKey, session string) uint64 {
+	return r.ledger.LastRef(playerKey, session)
+}
+
 // FindNote returns the cached outcome of a call that was executed before, or nil. isConflict says that the outcome belongs to a different
 // call with the same session and ref.
 func (r *Runtime) FindNote(call *envelope.Envelope) (note *outcome.Note, isConflict bool) {

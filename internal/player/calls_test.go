@@ -517,3 +517,14 @@ func TestCall_RejectsReservedRefs(t *testing.T) {
 		wantN(t, r.call(1, 1, "solo:", "add", nil), 1)
 	})
 }
+
+// Otherwise a failover would cancel the ticket of a whole party.
+func TestAskMember_KeepsJoinThatWillBeRetried(t *testing.T) {
+	run(t, func(t *testing.T, r *rig) {
+		session := r.hello(1, "").Session
+		r.Post(*envelope.Pack(ann, &membership.AskMember{Topic: "rooms:a", Session: session, JoinRef: 1}))
+		if got := r.routed(); len(got) != 0 {
+			t.Errorf("routed messages = %+v, want no Leave", got)
+		}
+	})
+}

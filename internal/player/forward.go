@@ -296,7 +296,10 @@ func (p *Entity) handleMembershipQuery(w *shard.Worker, m *membership.AskMember)
 		return
 	}
 	if !p.session.isMemberOf(m.Topic) {
-		p.sendLeaveToRoom(w, m.Topic, m.Session)
+		// If a failover has lost the reply to the join, the client is about to retry it. The room asks again.
+		if m.JoinRef == 0 || !(host{p}).MayRepeat(m.Session, m.JoinRef) {
+			p.sendLeaveToRoom(w, m.Topic, m.Session)
+		}
 		return
 	}
 	p.forceClientResume(m.Topic)

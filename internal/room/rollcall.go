@@ -1,6 +1,7 @@
 package room
 
 import (
+	"cmp"
 	"slices"
 	"strings"
 	"time"
@@ -194,5 +195,8 @@ func (rc *rollCall) queryAbsent(now time.Time) {
 
 // query asks a player's entity whether the player is a member.
 func (rc *rollCall) query(m *member) {
-	rc.room.Outbox.Route(envelope.Pack(envelope.PlayerPrefix+m.name, &membership.AskMember{Topic: rc.room.topic, Session: m.session}))
+	key := envelope.PlayerPrefix + m.name
+	joinRef := cmp.Or(m.joinRef, rc.room.LastUnacknowledgedRef(key, m.session)) // any call can admit a player
+	ask := &membership.AskMember{Topic: rc.room.topic, Session: m.session, JoinRef: joinRef}
+	rc.room.Outbox.Route(envelope.Pack(key, ask))
 }

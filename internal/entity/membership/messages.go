@@ -105,6 +105,7 @@ func IsStandingRequest(call *envelope.Envelope) bool {
 type AskMember struct {
 	Topic   string `msgpack:"topic"`
 	Session string `msgpack:"session"`
+	JoinRef uint64 `msgpack:"join_ref,omitempty"` // the call with which the session has joined
 
 	// HeldConn is a socket that may have missed a push, and whose stream is held back. It gets "state" instead of having to resume.
 	HeldConn uint64 `msgpack:"held_conn,omitempty"`

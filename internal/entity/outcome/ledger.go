@@ -127,6 +127,19 @@ func (l *Ledger) Find(callerKey string, name Name) *Note {
 	return nil
 }
 
+// LastRef returns the ref of a session's latest recorded call, or 0.
+func (l *Ledger) LastRef(callerKey, session string) (ref uint64) {
+	if l == nil || l.callers[callerKey] == nil {
+		return 0
+	}
+	for _, n := range l.callers[callerKey].notes {
+		if n.Session == session {
+			ref = n.Ref
+		}
+	}
+	return ref
+}
+
 // Add records a call, and replaces an earlier record with the same Name. It copies the reply.
 func (l *Ledger) Add(change *state.Change, now time.Time, callerKey string, note Note) {
 	if l.Find(callerKey, note.Name) != nil {
