@@ -45,8 +45,8 @@ func (w *World) handleCollect(to envelope.NodeID, m *tally.Collect) {
 			w.gate.SetCutOff(w.Now(), a.Topic, a.Key(), a.Number, m.CutOff)
 		}
 		moving, attemptFails := w.injectCollectFault(a.Round)
-		isStandingMissing := m.Standing > 0 && len(slices.DeleteFunc(w.local.MembersMissingStanding(a.Topic, a.Room, m.Standing), w.isSilenced)) > 0
-		if !attemptFails && isStandingMissing { // the room then resends its game.Standing, and retries
+		isBehind := m.Standing > 0 && len(slices.DeleteFunc(w.local.MembersMissingStanding(a.Topic, a.Room, m.Standing), w.isSilenced)) > 0
+		if !attemptFails && isBehind { // the room then resends its game.Standing, and retries
 			return
 		}
 		if a.IsFinal() {
