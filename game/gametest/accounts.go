@@ -4,7 +4,7 @@ import (
 	"time"
 
 	"gamed/internal/part"
-	"gamed/internal/player"
+	"gamed/internal/player/accounts"
 	"gamed/protocol"
 )
 
@@ -15,7 +15,7 @@ import (
 // banned account, or CodeBadToken for an erased guest. Like [World.Erase], it may advance the clock.
 func (w *World) Link(guest, account string) protocol.Code {
 	w.tb.Helper()
-	return w.runCommand(player.Command{Action: player.ActionLink, Player: guest, Account: account})
+	return w.runCommand(accounts.Command{Action: accounts.ActionLink, Player: guest, Account: account})
 }
 
 // Erase erases a player as "gamed player erase" does: the session ends, and [game.OnClose] runs for each player part that has state.
@@ -25,31 +25,31 @@ func (w *World) Link(guest, account string) protocol.Code {
 // it returns CodeUnavailable, and an erasure that has begun continues.
 func (w *World) Erase(name string) protocol.Code {
 	w.tb.Helper()
-	return w.runCommand(player.Command{Action: player.ActionErase, Player: name})
+	return w.runCommand(accounts.Command{Action: accounts.ActionErase, Player: name})
 }
 
 // Ban ends a player's session, and rejects logins for the duration d, or until [World.Unban] if d is 0. The player's calls return
 // CodeBanned meanwhile. The reason must have 1 to 200 bytes. Ban returns CodeOK, or CodeUnavailable after a minute without the store.
 func (w *World) Ban(name, reason string, d time.Duration) protocol.Code {
 	w.tb.Helper()
-	if reason == "" || len(reason) > player.MaxBanReason {
-		w.tb.Fatalf("gametest: the reason of a ban has %d bytes, want 1 to %d", len(reason), player.MaxBanReason)
+	if reason == "" || len(reason) > accounts.MaxBanReason {
+		w.tb.Fatalf("gametest: the reason of a ban has %d bytes, want 1 to %d", len(reason), accounts.MaxBanReason)
 	}
 
-	ban := player.Ban{Reason: reason}
+	ban := accounts.Ban{Reason: reason}
 	if d != 0 {
 		ban.Until = w.Now().Add(d).Unix()
 	}
-	return w.runCommand(player.Command{Action: player.ActionBan, Player: name, Ban: ban})
+	return w.runCommand(accounts.Command{Action: accounts.ActionBan, Player: name, Ban: ban})
 }
 
 // Unban lifts a ban. It returns the same codes as [World.Ban].
 func (w *World) Unban(name string) protocol.Code {
 	w.tb.Helper()
-	return w.runCommand(player.Command{Action: player.ActionBan, Player: name})
+	return w.runCommand(accounts.Command{Action: accounts.ActionBan, Player: name})
 }
 
-func (w *World) runCommand(c player.Command) protocol.Code {
+func (w *World) runCommand(c accounts.Command) protocol.Code {
 	w.tb.Helper()
 	w.lastID++
 	c.ID = w.lastID
@@ -63,10 +63,10 @@ func (w *World) runCommand(c player.Command) protocol.Code {
 	}
 }
 
-func (w *World) applyCommand(c player.Command) (player.Result, error) {
+func (w *World) applyCommand(c accounts.Command) (accounts.Result, error) {
 	w.runUntilIdle()
 	w.nodeReply = part.Answer{}
 	w.deliverToEntity(c.NodeCall(0))
 	w.runUntilIdle()
-	return player.ResultOf(w.nodeReply), nil
+	return accounts.ResultOf(w.nodeReply), nil
 }

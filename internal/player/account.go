@@ -1,226 +1,92 @@
 package player
 
 import (
-	"time"
-
 	"gamed/internal/entity"
 	"gamed/internal/entity/deliver"
 	"gamed/internal/envelope"
 	"gamed/internal/part"
+	"gamed/internal/player/accounts"
 	"gamed/internal/shard"
 	"gamed/internal/state"
 	"gamed/protocol"
 )
 
-// account holds the state of a player's life cycle: the link between a guest and an account, the progress of an erasure, and a ban. Most
-// players have none of these. See docs/adr/0137.
-type account struct {
-	Account
-
-	player *Entity
-	// linkID is the command that began the last link, and linkRejection is why the account rejected that link. Neither is replicated, so a new
-	// owner retries the link.
-	linkID        uint64
-	linkRejection *part.Answer
-	drainUntil    time.Time // see isDraining
-	commands      []openCommand
-}
-
-// Account is the stored state of a player's life cycle. It is zero for an ordinary player.
-type Account struct {
-	Link LinkPhase `msgpack:"link"`
-	Peer string    `msgpack:"peer"` // the player at the other end of the link
-	// IsClaimed means that the name of a guest has logged in with a regular token. Such a player never expires.
-	IsClaimed bool `msgpack:"claimed"`
-
-	Erasure   ErasurePhase `msgpack:"erasure"`
-	ErasedAt  int64        `msgpack:"erased_at"`  // when the last erasure began, in Unix seconds. Tokens up to then stay invalid
-	ErasureID uint64       `msgpack:"erasure_id"` // the command that began it
-	// FormerAccount is the account that was linked to this player before its erasure. A ban of the player also applies to that account,
-	// because abuse reports name the player.
-	FormerAccount string `msgpack:"former_account"`
-
-	Ban Ban `msgpack:"ban"`
-}
-
-// Ban keeps a player from logging in. The zero value is no ban.
-type Ban struct {
-	Reason string `msgpack:"reason"`
-	Until  int64  `msgpack:"until"` // in Unix seconds; 0: the ban does not expire
-}
-
-// MaxBanReason is the maximum length of a ban's reason, in bytes.
-const MaxBanReason = 200
-
-func (b Ban) isSet() bool { return b.Reason != "" }
-
-func (b Ban) isInForce(now int64) bool { return b.isSet() && (b.Until == 0 || now < b.Until) }
-
-func (b Ban) goaway() protocol.Goaway {
-	reason := b.Reason
-	if b.Until != 0 {
-		reason += " (until " + time.Unix(b.Until, 0).UTC().Format(time.RFC3339) + ")"
-	}
-	return protocol.Goaway{Code: protocol.CodeBanned, Reason: reason, RetryMS: -1}
-}
-
-// Token is what an account needs to know of a verified token. The zero value stands for an operator, or a login without authentication.
-type Token struct {
-	IssuedAt    int64 `msgpack:"issued_at"` // see part.Identity
-	IsGuest     bool  `msgpack:"guest"`     // it has the role guest
-	IsRenewable bool  `msgpack:"renewable"` // the token can be exchanged for a newer one, so IssuedAt proves nothing
-}
-
-// TokenOf returns the token of a login.
-func TokenOf(role string, identity part.Identity) Token {
-	return Token{IssuedAt: identity.IssuedAt, IsGuest: role == part.GuestRole, IsRenewable: identity.IsGuest}
-}
-
 var (
-	tokenErased  = part.Failed(protocol.CodeBadToken, -1, "the player of this token was erased")
-	tokenLinked  = part.Failed(protocol.CodeBadToken, -1, "this guest is linked to an account: sign in with the account")
-	tokenClaimed = part.Failed(protocol.CodeBadToken, -1, "this guest has become an account: use the account's token")
+	_ accounts.Host      = host{}
+	_ entity.AccountHost = host{}
 )
 
-// CheckToken returns why a token is no longer valid for the player, or nil.
-func (a *Account) CheckToken(t Token) *part.Answer {
-	isOlder := t.IssuedAt != 0 && t.IssuedAt <= a.ErasedAt
-	switch {
-	case isOlder, t.IsRenewable && a.ErasedAt != 0:
-		return &tokenErased
-	case t.IsGuest && a.Link == Linked:
-		return &tokenLinked
+func (h host) Account() *accounts.Account { return h.player.account }
+
+func (h host) EnsureAccount() *accounts.Account {
+	if h.player.account == nil {
+		h.player.account = accounts.New(h)
 	}
-	return nil
+	return h.player.account
 }
 
-// Account returns the state of the player's life cycle.
-func (p *Entity) Account() Account {
-	if p.account == nil {
-		return Account{}
-	}
-	return p.account.Account
-}
-
-func (p *Entity) ensureAccount() *account {
-	if p.account == nil {
-		p.account = &account{player: p}
-	}
-	return p.account
-}
-
-func (p *Entity) restoreAccount(section []byte) {
-	if section != nil && envelope.Unmarshal(section, &p.ensureAccount().Account) != nil {
-		p.deps.Log.Error("dropped a player's corrupt link, erasure or ban during restore", "key", p.Key)
-	}
-}
-
-// hasState reports whether there is anything to store. a may be nil.
-func (a *account) hasState() bool { return a != nil && a.Account != Account{} }
-
-func (a *account) record(c *state.Change) {
-	if a.hasState() {
-		c.Put(state.AccountSection, envelope.Marshal(&a.Account))
-	} else {
-		c.Delete(state.AccountSection)
-	}
-}
-
-// persist records the account as a durable change.
-func (a *account) persist() {
-	a.record(&a.player.local.Change)
-	a.player.MarkAllDurable()
-}
-
-func (a *account) now(w *shard.Worker) int64 { return a.player.deps.Clock.Of(w.Now()).Unix() }
-
-func (a *account) isStorable() bool { return a.player.deps.Replica.CheckStorable(a.player.Key) == nil }
-
-func (a *account) dropExpiredBan(w *shard.Worker) {
-	if a.Ban.Until != 0 && a.Ban.Until <= a.now(w) {
-		a.Ban = Ban{}
-		a.record(&a.player.local.Change)
-	}
-}
-
-// intercept handles a message that must not reach the player's session or games because of a link, an erasure or a ban. It reports whether
-// e was such a message.
-func (a *account) intercept(w *shard.Worker, e *envelope.Envelope) bool {
-	p := a.player
-	p.DependOn(entity.AccountTopic)
-	isFromEntity := e.Kind == envelope.Call || e.Kind == envelope.Cast
-	switch {
-	case e.Kind == envelope.Hello:
-		return a.interceptLogin(w, e)
-	case e.Kind == envelope.Frames && a.Link == Alias:
-		a.redirectSocket(e)
-	case isFromEntity && a.Link == Alias:
-		a.forward(e)
-	case isFromEntity && a.Erasure != NotErased:
-		p.replyToEntity(e, playerErased, 0)
-	default:
-		return false
-	}
-	return true
-}
-
-// interceptLogin rejects or redirects a HELLO. It returns false if the login may continue.
-func (a *account) interceptLogin(w *shard.Worker, hello *envelope.Envelope) bool {
-	p := a.player
-	a.dropExpiredBan(w)
-	token := TokenOf(hello.Role, hello.Identity())
-	// A client library that reconnects by itself may have fetched a new token, but it still names its old session. If this player is an
-	// account that was linked to a guest, that session is the guest's.
-	isReconnect := hello.Session != "" && hello.Session != protocol.LastSession
-
-	var goaway protocol.Goaway
-	switch invalid := a.CheckToken(token); {
-	case a.Ban.isSet():
-		goaway = a.Ban.goaway()
-	case invalid != nil:
-		goaway = protocol.Goaway{Code: invalid.Code, Reason: invalid.Text, RetryMS: -1}
-	case isReconnect && a.Erasure != NotErased:
-		goaway = erasedGoaway
-	case !a.confirmAlias(hello.Alias()), a.Erasure.IsRunning():
-		goaway = protocol.Goaway{Code: protocol.CodeUnavailable, Reason: "the player is being erased", RetryMS: 1000}
-	case a.Link == Alias:
-		a.redirectSocket(hello)
-		return true
-	case a.Erasure == Erased:
-		a.Erasure = NotErased
-		a.FormerAccount = ""
-		a.record(&p.local.Change)
-		return false
-	default:
-		return false
-	}
-
-	p.sendToConn(p.gatewayOf(hello), hello.Conn, envelope.FlagClose, protocol.AppendGoaway(nil, goaway))
-	return true
-}
-
-var _ entity.AccountHost = host{}
-
-// InterceptDelivery implements entity.AccountHost.
 func (h host) InterceptDelivery(w *shard.Worker, m *deliver.Incoming) *part.Answer {
-	switch a := h.player.account; {
-	case m.From.Topic == entity.AccountTopic:
-		return h.player.ensureAccount().handlePeerMessage(w, m)
-	case a == nil:
-	case a.Link == Alias:
-		return new(part.Failed(deliver.CodeRedirect, -1, a.Peer))
-	case a.Erasure != NotErased:
-		return a.rejectDelivery(m)
-	}
-	return nil
+	return accounts.InterceptDelivery(w, h, m)
 }
 
-// AccountDelivered implements entity.AccountHost.
-func (h host) AccountDelivered(m *deliver.Sent) {
-	if m.Event == linkEvent {
-		h.player.ensureAccount().finishLink(m)
+func (h host) AccountDelivered(m *deliver.Sent) { accounts.HandleDelivered(h, m) }
+
+func (h host) IsDrained() bool { return h.player.account.Stored().Erasure > accounts.Draining }
+
+func (h host) HasCommittedState() bool { return h.player.hasCommittedGameState() }
+
+func (h host) RejectCall(call envelope.Envelope, reason part.Answer) {
+	h.player.replyToEntity(&call, reason, 0)
+}
+
+func (h host) HasLoggedIn() bool { return h.player.hasLoggedIn }
+
+func (h host) GatewayOf(e envelope.Envelope) envelope.NodeID { return h.player.gatewayOf(&e) }
+
+func (h host) DropPendingHellos() { h.player.pendingHellos = nil }
+
+func (h host) CloseSession(w *shard.Worker, reason protocol.Goaway) { h.player.closeSession(w, reason) }
+
+func (h host) DisconnectGuest(w *shard.Worker, reason protocol.Goaway) {
+	p := h.player
+	if p.session != nil && p.session.conn != 0 && p.session.role == part.GuestRole {
+		p.sendToClient(envelope.FlagClose, protocol.AppendGoaway(nil, reason))
+		p.markDisconnected(w)
 	}
 }
 
-// IsDrained implements entity.AccountHost.
-func (h host) IsDrained() bool { return h.player.Account().Erasure > Draining }
+// DeleteHistory deletes what the runtime has kept for the player's games, which are closed by now: the history of pushes, and the player's
+// contributions to rooms' counters and scores.
+func (h host) DeleteHistory(w *shard.Worker) {
+	p := h.player
+	change := &p.local.Change
+	p.ownStream.ClearHistory(change)
+	for _, total := range p.contributions {
+		p.local.Tallies.Remove(w.Now(), total.topic, total.round, total.Contribution)
+		change.Delete(total.sectionName())
+	}
+
+	for _, pt := range p.parts {
+		p.setBindingStored(pt, false)
+	}
+	p.unsubscribeFromAllStandings()
+	change.Delete(state.LoggedInSection)
+	p.hasLoggedIn = false
+	p.contributions = nil
+	p.parts = nil
+	p.lastEndings = nil
+}
+
+var loggedInMark = protocol.AppendBool(nil, true)
+
+// markLoggedIn records that rooms may know the player's name from now on, for example on a board. The mark is saved with the session, so
+// the login does not wait for the store. Guests get none, because all their state must expire.
+func (p *Entity) markLoggedIn() {
+	isGuestName := p.deps.Guests.IsName != nil && p.deps.Guests.IsName(p.Name())
+	isOpenGuest := p.session.role == part.AnyRole && isGuestName // without authentication, guests have all roles
+	isGuest := p.session.role == part.GuestRole || p.session.identity.IsGuest || isOpenGuest
+	if !p.hasLoggedIn && !isGuest {
+		p.hasLoggedIn = true
+		p.local.Change.Put(state.LoggedInSection, loggedInMark)
+	}
+}

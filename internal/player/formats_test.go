@@ -7,6 +7,7 @@ import (
 	"gamed/internal/envelope"
 	"gamed/internal/envelope/envelopetest"
 	"gamed/internal/part"
+	"gamed/internal/player/accounts"
 	"gamed/internal/state"
 )
 
@@ -25,6 +26,6 @@ func TestFormats(t *testing.T) {
 	sections.Put(added.sectionName(), p.encodeTallyContribution(added))
 	envelopetest.Golden(t, envelopetest.Bytes{Name: "session", Encoded: s.appendEncoded(nil)},
 		envelopetest.Bytes{Name: "answers and tallies", Encoded: sections.Append(nil)},
-		envelopetest.Bytes{Name: "account", Encoded: envelope.Marshal(&Account{Link: Alias, Peer: "guest-a", IsClaimed: true, Erasure: Erased,
-			ErasedAt: 1, ErasureID: 2, FormerAccount: "bob", Ban: Ban{Reason: "spam", Until: 3}})})
+		envelopetest.Bytes{Name: "account", Encoded: envelope.Marshal(&accounts.State{Link: accounts.Alias, Peer: "guest-a", IsClaimed: true,
+			Erasure: accounts.Erased, ErasedAt: 1, ErasureID: 2, FormerAccount: "bob", Ban: accounts.Ban{Reason: "spam", Until: 3}})})
 }

@@ -6,7 +6,7 @@ import (
 
 	"gamed/internal/entity"
 	"gamed/internal/part"
-	"gamed/internal/replica"
+	"gamed/internal/player/accounts"
 	"gamed/internal/shard"
 	"gamed/protocol"
 )
@@ -18,51 +18,15 @@ func (p *Entity) updateEndAtLogin(w *shard.Worker, alias string) {
 	switch identity := &p.session.identity; {
 	case !identity.IsGuest:
 		p.RemoveEnd()
-		if alias == "" && p.isGuest() {
-			p.ensureAccount().IsClaimed = true
-			p.account.record(&p.local.Change)
+		if alias == "" && accounts.IsGuest(host{p}) {
+			host{p}.EnsureAccount().Claim()
 		}
 	case p.HasEnd():
 		p.ExtendLife(time.Unix(identity.ExpiresAt, 0))
-	case p.isGuest() && !p.hasCommittedGameState(): // state without an expiry belongs to a player who has had a regular token
+	case accounts.IsGuest(host{p}) && !p.hasCommittedGameState(): // state without an expiry belongs to a player who has had a regular token
 		p.ExtendLifeForGuests(w)
 		p.ExtendLife(time.Unix(identity.ExpiresAt, 0))
 	}
-}
-
-// renew records the expiry of a guest's renewed token. The change is durable, because the guest relies on it for weeks.
-func (p *Entity) renew(until time.Time) *part.Answer {
-	a := p.Account()
-	switch invalid := a.CheckToken(Token{IsGuest: true, IsRenewable: true}); {
-	case invalid != nil:
-		return invalid
-	case p.LastsUntil(until):
-	case p.deps.Replica.CheckStorable(p.Key) != nil:
-		return &notStored
-	default:
-		p.ExtendLife(until)
-		p.Outbox.MarkDurable()
-	}
-	p.Outbox.Barrier = replica.AfterDurable
-	return &succeeded
-}
-
-// isGuest reports whether only a guest can log in as this player. The name alone does not say so.
-func (p *Entity) isGuest() bool {
-	a := p.Account()
-	wasLinked := a.Link == Linked || a.Link == Alias || a.FormerAccount != ""
-	if a.IsClaimed || wasLinked {
-		return false
-	}
-	return p.deps.Guests.TokenTTL > 0 && p.deps.Guests.IsName(p.Name())
-}
-
-// isClaimed reports whether a guest's name has logged in with a regular token. Version 0.1.0 did not set IsClaimed, so game state without
-// an expiry time counts too.
-func (a *account) isClaimed() bool {
-	p := a.player
-	hasStateWithoutEnd := p.hasCommittedGameState() && !p.HasEnd()
-	return a.IsClaimed || p.isGuest() && hasStateWithoutEnd
 }
 
 // updateEndBeforeCommit sets an expiry time on the state that others create for an absent guest. The guest's tokens are not known here, so
@@ -71,15 +35,7 @@ func (p *Entity) updateEndBeforeCommit(w *shard.Worker, out *part.Outcome) {
 	if p.session != nil || !out.Changed || p.local.Context.Message == nil {
 		return
 	}
-	p.updateEndOfAbsentGuest(w)
-}
-
-// updateEndOfAbsentGuest is for a guest who has no game state yet. It makes the state, ban or tombstone that is being created last until
-// all existing guest tokens have expired.
-func (p *Entity) updateEndOfAbsentGuest(w *shard.Worker) {
-	if !p.hasCommittedGameState() && p.isGuest() {
-		p.ExtendLifeForGuests(w)
-	}
+	accounts.UpdateEndOfAbsentGuest(w, host{p})
 }
 
 var unknownToGuests = part.Failed(protocol.CodeNotFound, -1, "there is no such player, and a guest cannot create one")
@@ -100,12 +56,8 @@ func (p *Entity) closePartsIfEnded(w *shard.Worker) {
 		return
 	}
 
-	if a := p.account; a.hasState() {
-		if a.Link == Linking || a.Erasure.IsRunning() {
-			return
-		}
-		a.Account = Account{} // no token is left that a ban or a tombstone could reject
-		a.record(&p.local.Change)
+	if !p.account.Expire() {
+		return
 	}
 
 	for _, pt := range slices.Clone(p.parts) {

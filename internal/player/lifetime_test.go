@@ -7,6 +7,7 @@ import (
 	"gamed/internal/entity"
 	"gamed/internal/envelope"
 	"gamed/internal/part"
+	"gamed/internal/player/accounts"
 	"gamed/internal/shard"
 	"gamed/internal/state"
 	"gamed/protocol"
@@ -37,12 +38,12 @@ func (r *rig) visit(conn uint64, isGuest bool) bool {
 	return true
 }
 
-func (r *rig) apply(c Command) (result Result) {
+func (r *rig) apply(c accounts.Command) (result accounts.Result) {
 	c.ID = max(c.ID, 1)
 	c.Player = "ann"
 	r.Post(c.NodeCall(0))
 	for _, reply := range r.Take(isNodeReply) {
-		result = ResultOf(reply.Answer())
+		result = accounts.ResultOf(reply.Answer())
 	}
 	return result
 }
@@ -59,8 +60,8 @@ func TestGuest_ExpiresUnlessSignedIn(t *testing.T) {
 			r.entity(func(_ *shard.Worker, p *Entity) { p.account = nil })
 			r.visit(3, true)
 		},
-		"link pending": func(r *rig) { r.apply(Command{Action: ActionLink, Account: "bob"}) },
-		"linked":       func(r *rig) { r.apply(Command{Action: ActionLink, Account: "ann"}) },
+		"link pending": func(r *rig) { r.apply(accounts.Command{Action: accounts.ActionLink, Account: "bob"}) },
+		"linked":       func(r *rig) { r.apply(accounts.Command{Action: accounts.ActionLink, Account: "ann"}) },
 	} {
 		runAsGuest(t, func(t *testing.T, r *rig) {
 			signIn(r)
@@ -74,7 +75,7 @@ func TestGuest_ExpiresUnlessSignedIn(t *testing.T) {
 
 func TestGuest_TombstoneExpiresWithLastToken(t *testing.T) {
 	runAsGuest(t, func(t *testing.T, r *rig) {
-		r.apply(Command{Action: ActionErase})
+		r.apply(accounts.Command{Action: accounts.ActionErase})
 		time.Sleep(guestTTL / 2)
 		if r.visit(2, true) {
 			t.Error("a renewed token has created the guest again")
@@ -94,14 +95,14 @@ func TestGuest_ClaimedNameIsAnAccount(t *testing.T) {
 			if !isRecorded {
 				r.entity(func(_ *shard.Worker, p *Entity) { p.account = nil })
 			}
-			for _, action := range []Action{ActionLink, ActionErase} {
-				got := r.apply(Command{Action: action, Account: "thief", Token: Token{IsGuest: true, IsRenewable: true}})
+			for _, action := range []accounts.Action{accounts.ActionLink, accounts.ActionErase} {
+				got := r.apply(accounts.Command{Action: action, Account: "thief", Token: accounts.Token{IsGuest: true, IsRenewable: true}})
 				if got.Code != protocol.CodeBadToken {
 					t.Errorf("action %d with the guest token: %+v, want bad_token", action, got)
 				}
 			}
 
-			r.apply(Command{Action: ActionErase})
+			r.apply(accounts.Command{Action: accounts.ActionErase})
 			time.Sleep(3 * guestTTL)
 			if r.Copy()[state.AccountSection] == nil {
 				t.Error("the tombstone has expired")
@@ -113,11 +114,11 @@ func TestGuest_ClaimedNameIsAnAccount(t *testing.T) {
 func TestGuest_TombstoneStaysAfterLink(t *testing.T) {
 	runAsGuest(t, func(t *testing.T, r *rig) {
 		r.entity(func(_ *shard.Worker, p *Entity) { // the alias has just confirmed its tombstone
-			p.ensureAccount().Account = Account{Link: Linked, Peer: "bob", Erasure: Unlinking, ErasedAt: 1}
+			host{p}.EnsureAccount().State = accounts.State{Link: accounts.Linked, Peer: "bob", Erasure: accounts.Unlinking, ErasedAt: 1}
 			p.RemoveEnd()
 			p.parts = nil
 		})
-		r.apply(Command{Action: ActionErase})
+		r.apply(accounts.Command{Action: accounts.ActionErase})
 		time.Sleep(3 * guestTTL)
 		if r.Copy()[state.AccountSection] == nil {
 			t.Error("the tombstone has expired")
@@ -127,9 +128,9 @@ func TestGuest_TombstoneStaysAfterLink(t *testing.T) {
 
 func TestErase_SeparatesTwoLives(t *testing.T) {
 	run(t, func(t *testing.T, r *rig) {
-		old := Token{IssuedAt: time.Now().Unix()}
+		old := accounts.Token{IssuedAt: time.Now().Unix()}
 		session := r.hello(1, "").Session
-		r.apply(Command{Action: ActionErase, Token: old})
+		r.apply(accounts.Command{Action: accounts.ActionErase, Token: old})
 		time.Sleep(time.Second)
 
 		for i, id := range []string{session, newSessionID(envelope.PlayerPrefix+"guest-a", 1)} {
@@ -142,7 +143,7 @@ func TestErase_SeparatesTwoLives(t *testing.T) {
 		}
 
 		r.hello(4, "")
-		if got := r.apply(Command{ID: 2, Action: ActionErase, Token: old}); got.Code != protocol.CodeBadToken {
+		if got := r.apply(accounts.Command{ID: 2, Action: accounts.ActionErase, Token: old}); got.Code != protocol.CodeBadToken {
 			t.Errorf("an erasure with a token of the first life: %+v, want bad_token", got)
 		}
 	})
@@ -152,7 +153,7 @@ func TestLink_ClosesGuestSocketAndKeepsSession(t *testing.T) {
 	run(t, func(t *testing.T, r *rig) {
 		r.sayHello(envelope.Envelope{Kind: envelope.Hello, Conn: 1, Node: far, Role: part.GuestRole})
 		session := r.conn(1).welcome.Session
-		r.apply(Command{Action: ActionLink, Account: "ann"})
+		r.apply(accounts.Command{Action: accounts.ActionLink, Account: "ann"})
 		time.Sleep(time.Second)
 		if r.conn(1).goaway == nil {
 			t.Error("the guest's socket is still open")
@@ -169,7 +170,7 @@ func TestNodeCall_ReplyWaitsForCopy(t *testing.T) {
 	run(t, func(t *testing.T, r *rig) {
 		r.hush()
 		for range 2 { // the retry changes nothing, and must wait too
-			if got := r.apply(Command{Action: ActionBan, Ban: Ban{Reason: "spam"}}); got.Code != "" {
+			if got := r.apply(accounts.Command{Action: accounts.ActionBan, Ban: accounts.Ban{Reason: "spam"}}); got.Code != "" {
 				t.Errorf("reply before the copy has the ban = %+v, want none", got)
 			}
 		}

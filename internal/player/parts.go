@@ -1,15 +1,16 @@
 package player
 
 import (
-	"github.com/cespare/xxhash/v2"
-
 	"errors"
 	"time"
+
+	"github.com/cespare/xxhash/v2"
 
 	"gamed/internal/entity"
 	"gamed/internal/entity/outcome"
 	"gamed/internal/envelope"
 	"gamed/internal/part"
+	"gamed/internal/player/accounts"
 	"gamed/internal/shard"
 	"gamed/internal/state"
 	"gamed/protocol"
@@ -17,9 +18,6 @@ import (
 
 // errNotHere is the reason for rejecting calls of a connection that is not the session's.
 var errNotHere = errors.New("the session does not belong to this connection: the connection was replaced, or its login is not complete")
-
-// host is the player as its entity.Runtime sees it.
-type host struct{ player *Entity }
 
 // Part implements entity.Host.
 func (h host) Part(topic string) (*entity.Part, *part.Answer) {
@@ -40,8 +38,8 @@ func (h host) Prepare(w *shard.Worker, f *part.Frame) {
 	f.Tallies = &p.local.partServices
 	f.Membership = &p.local.partServices
 	f.HasSession = p.session != nil
-	f.IsErased = p.account != nil && p.account.Erasure != NotErased
-	f.IsBanned = p.account != nil && p.account.Ban.isInForce(p.account.now(w))
+	f.IsErased = p.account.IsErased()
+	f.IsBanned = p.account != nil && p.account.IsBanned(w)
 	f.Identity = p.sessionIdentity()
 	p.setTallyUndoPoint()
 }
@@ -222,4 +220,14 @@ func (p *Entity) presenceAnswer() part.Answer {
 		return part.Failed(protocol.CodeNotFound, -1, "the player is not here")
 	}
 	return part.Answer{Set: true, Code: protocol.CodeOK, Payload: part.NewMap().Bool("socket", p.session.conn != 0).Payload()}
+}
+
+func (p *Entity) handleNodeCall(w *shard.Worker, e *envelope.Envelope) {
+	switch {
+	case accounts.InterceptNodeCall(w, host{p}, e):
+	case e.Flags.Has(envelope.FlagAsk):
+		p.AnswerBackendAsk(w, p.findPart(e.Topic), e)
+	default:
+		p.ReplyToNode(e.Ref, noEvent)
+	}
 }

@@ -22,6 +22,7 @@ import (
 	"gamed/internal/entity/tally"
 	"gamed/internal/envelope"
 	"gamed/internal/part"
+	"gamed/internal/player/accounts"
 	"gamed/internal/shard"
 	"gamed/protocol"
 	"gamed/protocol/delta"
@@ -114,7 +115,7 @@ type Entity struct {
 	hasLoggedIn   bool        // see markLoggedIn
 	roomChecks    *roomChecks // nil if no part ends with its room
 	footprint     *footprint
-	account       *account             // nil: the player is neither linked, erased nor banned
+	account       *accounts.Account    // nil: the player is neither linked, erased nor banned
 	addedTopic    string               // the topic whose tallies this player added to since the last trackUnreplicatedTallies
 	contributions []*tallyContribution // what this player added to tallies, ordered by last use
 }
@@ -146,9 +147,9 @@ func (p *Entity) Handle(w *shard.Worker, e *envelope.Envelope) {
 
 	p.beginMessage()
 	if e.Kind == envelope.Hello && e.Alias() != "" {
-		p.ensureAccount()
+		host{p}.EnsureAccount()
 	}
-	if p.account != nil && p.account.intercept(w, e) {
+	if p.account != nil && p.account.Intercept(w, e) {
 		p.finishMessage(w)
 		return
 	}
@@ -229,9 +230,7 @@ func (p *Entity) beginMessage() {
 func (p *Entity) finishMessage(w *shard.Worker) {
 	p.CloseIfAsked(w)
 	if p.account != nil {
-		p.account.continueErasure(w)
-		p.account.continueCommands(w)
-		p.account.closeGuestSocket(w)
+		p.account.AfterMessage(w)
 	}
 	p.closePartsIfEnded(w)
 	if p.roomChecks != nil {
@@ -341,7 +340,7 @@ func (p *Entity) hasCommittedGameState() bool {
 // hasLastingState reports whether the store must keep the player when it is evicted.
 // Without a store, a login alone does not count: it would keep every visitor in memory.
 func (p *Entity) hasLastingState() bool {
-	hasAccount := p.account.hasState() || p.hasLoggedIn && p.deps.Replica.HasStore()
+	hasAccount := p.account.HasState() || p.hasLoggedIn && p.deps.Replica.HasStore()
 	return p.hasCommittedGameState() || p.Timers.Len() > 0 || hasAccount
 }
 

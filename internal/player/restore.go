@@ -23,7 +23,9 @@ func (p *Entity) Restore(w *shard.Worker, sections state.Sections) {
 	p.beginMessage()
 	now := w.Now()
 	p.ownStream.Load(sections)
-	p.restoreAccount(sections[state.AccountSection])
+	if section := sections[state.AccountSection]; section != nil {
+		host{p}.EnsureAccount().Restore(section)
+	}
 	p.hasLoggedIn = sections[state.LoggedInSection] != nil
 	p.restoreSession(now, sections)
 	p.restoreParts(sections)

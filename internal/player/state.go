@@ -124,8 +124,8 @@ func (p *Entity) putAllSections(c *state.Change) {
 	if p.hasLoggedIn {
 		c.Put(state.LoggedInSection, loggedInMark)
 	}
-	if p.account.hasState() {
-		p.account.record(c)
+	if p.account.HasState() {
+		p.account.Record(c)
 	}
 	if p.session != nil && len(p.session.views) > 0 {
 		p.putViewsSection(c)

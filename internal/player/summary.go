@@ -5,6 +5,7 @@ import (
 	"strings"
 
 	"gamed/internal/envelope"
+	"gamed/internal/player/accounts"
 	"gamed/internal/sched"
 	"gamed/internal/state"
 )
@@ -22,7 +23,7 @@ const (
 // Summary is what resolving a name needs to know about a player.
 type Summary struct {
 	Presence Presence
-	Account  Account
+	Account  accounts.State
 }
 
 // SummaryOf summarizes a player's state, which may be nil.
@@ -32,9 +33,9 @@ func SummaryOf(s state.Sections) (out Summary) {
 		return strings.HasPrefix(name, state.PlayerPartPrefix) || name == state.DamagedSection
 	}
 	switch {
-	case HasSession(s), s[state.LoggedInSection] != nil, out.Account.Link != NotLinked:
+	case HasSession(s), s[state.LoggedInSection] != nil, out.Account.Link != accounts.NotLinked:
 		out.Presence = HasLoggedIn
-	case out.Account != Account{}, slices.ContainsFunc(slices.Collect(sched.Keys(s)), isState):
+	case out.Account != accounts.State{}, slices.ContainsFunc(slices.Collect(sched.Keys(s)), isState):
 		out.Presence = HasState
 	}
 	return out

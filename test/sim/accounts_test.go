@@ -9,7 +9,7 @@ import (
 	"gamed/game"
 	"gamed/internal/envelope"
 	"gamed/internal/part"
-	"gamed/internal/player"
+	"gamed/internal/player/accounts"
 	"gamed/internal/shard"
 	"gamed/protocol"
 )
@@ -56,12 +56,12 @@ var estateGame = game.Game{Name: "estate", HasTopic: game.AnyTopic, Player: game
 
 // operation retries a command as the admin API does, until its result is final.
 type operation struct {
-	result player.Result
+	result accounts.Result
 }
 
 func (o *operation) isOpen() bool { return o.result.Code == "" || !o.result.IsFinal() }
 
-func (w *world) startOperation(c player.Command) *operation {
+func (w *world) startOperation(c accounts.Command) *operation {
 	w.numbers++
 	c.ID = w.numbers
 	o := &operation{}
@@ -73,9 +73,9 @@ func (w *world) startOperation(c player.Command) *operation {
 	return o
 }
 
-func (w *world) applyCommand(c player.Command) (player.Result, error) {
+func (w *world) applyCommand(c accounts.Command) (accounts.Result, error) {
 	key := envelope.PlayerPrefix + c.Player
-	result := player.Result{Code: protocol.CodeUnavailable}
+	result := accounts.Result{Code: protocol.CodeUnavailable}
 	for _, n := range w.slots {
 		if !n.runs() || w.now() >= n.lease || !n.core.Partitions.Owns(shard.PartitionOf(key)) {
 			continue
@@ -84,7 +84,7 @@ func (w *world) applyCommand(c player.Command) (player.Result, error) {
 		w.scheduler.runUntilIdle()
 		done()
 		if len(reply) > 0 {
-			result = player.ResultOf(<-reply)
+			result = accounts.ResultOf(<-reply)
 		}
 	}
 	return result, nil
@@ -131,9 +131,9 @@ func (l *lifeCycles) pay(to, topic string) {
 }
 
 // runAll runs a command for each pair, with payments to both names and a fault. It returns the final results, and those at the fault.
-func (l *lifeCycles) runAll(pause time.Duration, command func(pair int) player.Command) (final, atFault []player.Result) {
+func (l *lifeCycles) runAll(pause time.Duration, command func(pair int) accounts.Command) (final, atFault []accounts.Result) {
 	var all []*operation
-	results := func() (list []player.Result) {
+	results := func() (list []accounts.Result) {
 		for _, o := range all {
 			list = append(list, o.result)
 		}
@@ -188,8 +188,8 @@ func forEachCrash(t *testing.T, scenario func(l *lifeCycles)) {
 	}
 }
 
-func linkCommand(pair int) player.Command {
-	return player.Command{Action: player.ActionLink, Player: guestName(pair), Account: accountName(pair)}
+func linkCommand(pair int) accounts.Command {
+	return accounts.Command{Action: accounts.ActionLink, Player: guestName(pair), Account: accountName(pair)}
 }
 
 func (l *lifeCycles) linkAll() {
@@ -201,7 +201,7 @@ func (l *lifeCycles) linkAll() {
 
 // Some accounts get a payment before their link, which must then fail.
 func TestSimLink_CrashKeepsEveryCoin(t *testing.T) {
-	seen := map[player.LinkPhase]bool{}
+	seen := map[accounts.LinkPhase]bool{}
 	forEachCrash(t, func(l *lifeCycles) {
 		for pair := 0; pair < pairCount; pair += 5 {
 			l.pay(accountName(pair), estateTopic)
@@ -223,21 +223,21 @@ func TestSimLink_CrashKeepsEveryCoin(t *testing.T) {
 		}
 		l.checkCoins(players)
 	})
-	if !seen[player.Linking] || !seen[player.Linked] {
+	if !seen[accounts.Linking] || !seen[accounts.Linked] {
 		t.Errorf("link phases hit by a fault = %v, want Linking and Linked", seen)
 	}
 }
 
 func TestSimErase_CrashKeepsEveryCoin(t *testing.T) {
-	seen := map[player.ErasurePhase]bool{}
+	seen := map[accounts.ErasurePhase]bool{}
 	forEachCrash(t, func(l *lifeCycles) {
 		for pair := range pairCount {
 			l.pay(guestName(pair), "estate:table")
 		}
 		l.linkAll()
 
-		_, atFault := l.runAll(2*step, func(pair int) player.Command {
-			return player.Command{Action: player.ActionErase, Player: []string{guestName(pair), accountName(pair)}[pair%2]}
+		_, atFault := l.runAll(2*step, func(pair int) accounts.Command {
+			return accounts.Command{Action: accounts.ActionErase, Player: []string{guestName(pair), accountName(pair)}[pair%2]}
 		})
 		for pair, result := range atFault {
 			seen[result.Account.Erasure] = true
@@ -247,7 +247,7 @@ func TestSimErase_CrashKeepsEveryCoin(t *testing.T) {
 		}
 		l.checkCoins(nil)
 	})
-	for phase := player.ClosingTopics; phase <= player.Erased; phase++ {
+	for phase := accounts.ClosingTopics; phase <= accounts.Erased; phase++ {
 		if !seen[phase] {
 			t.Errorf("no fault hit erasure phase %d, want all phases covered", phase)
 		}
@@ -257,8 +257,8 @@ func TestSimErase_CrashKeepsEveryCoin(t *testing.T) {
 func TestSimBan_SurvivesCrash(t *testing.T) {
 	forEachCrash(t, func(l *lifeCycles) {
 		l.linkAll()
-		l.runAll(step, func(pair int) player.Command {
-			return player.Command{Action: player.ActionBan, Player: accountName(pair), Ban: player.Ban{Reason: "spam"}}
+		l.runAll(step, func(pair int) accounts.Command {
+			return accounts.Command{Action: accounts.ActionBan, Player: accountName(pair), Ban: accounts.Ban{Reason: "spam"}}
 		})
 		for pair := range pairCount {
 			if name, _ := l.readEstate(accountName(pair)); name != "" {

@@ -10,7 +10,7 @@ import (
 	"gamed/internal/admin"
 	"gamed/internal/envelope"
 	"gamed/internal/listener/routes"
-	"gamed/internal/player"
+	"gamed/internal/player/accounts"
 	"gamed/internal/shard"
 	"gamed/internal/state"
 	"gamed/internal/store"
@@ -29,25 +29,25 @@ func init() {
 }
 
 // accountRequest is one attempt of a command that links, erases or bans a player.
-type accountRequest struct{ Command player.Command }
+type accountRequest struct{ Command accounts.Command }
 
 func (r accountRequest) entityKey() string { return envelope.PlayerPrefix + r.Command.Player }
 
 func (r accountRequest) validate() error {
 	switch c := &r.Command; {
-	case c.ID == 0 || c.Action > player.ActionBan:
+	case c.ID == 0 || c.Action > accounts.ActionBan:
 		return fmt.Errorf("account command %d with the action %d is unknown: the ID is 0, or the action is unsupported", c.ID, c.Action)
-	case c.Action == player.ActionLink && !protocol.ValidPlayer(c.Account):
+	case c.Action == accounts.ActionLink && !protocol.ValidPlayer(c.Account):
 		return fmt.Errorf("account %.80q is not a player's name", c.Account)
-	case len(c.Ban.Reason) > player.MaxBanReason:
-		return fmt.Errorf("the reason has %d bytes, the limit is %d", len(c.Ban.Reason), player.MaxBanReason)
+	case len(c.Ban.Reason) > accounts.MaxBanReason:
+		return fmt.Errorf("the reason has %d bytes, the limit is %d", len(c.Ban.Reason), accounts.MaxBanReason)
 	}
 	return validateKey(r.entityKey())
 }
 
 // Account implements admin.GetAccount.
 func (s *Service) Account(ctx context.Context, name string) (admin.Account, error) {
-	return s.resolveAndRun(ctx, player.Command{Action: player.ActionInspect, Player: name})
+	return s.resolveAndRun(ctx, accounts.Command{Action: accounts.ActionInspect, Player: name})
 }
 
 // Link implements admin.LinkGuest.
@@ -66,7 +66,7 @@ func (s *Service) Link(ctx context.Context, r admin.LinkRequest) (admin.Account,
 	}
 
 	return s.runCommand(ctx,
-		player.Command{Action: player.ActionLink, Player: guest, Token: guestToken, Account: account, AccountToken: accountToken})
+		accounts.Command{Action: accounts.ActionLink, Player: guest, Token: guestToken, Account: account, AccountToken: accountToken})
 }
 
 // LinkGuest implements routes.Accounts.
@@ -81,7 +81,7 @@ func (s *Service) Erase(ctx context.Context, name string) error {
 	if err != nil {
 		return err
 	}
-	return s.erase(ctx, name, player.Token{})
+	return s.erase(ctx, name, accounts.Token{})
 }
 
 // EraseSelf implements routes.Accounts.
@@ -99,8 +99,8 @@ func (s *Service) EraseSelf(ctx context.Context, token string) (name string, err
 	return name, err
 }
 
-func (s *Service) erase(ctx context.Context, name string, token player.Token) error {
-	account, err := s.runCommand(ctx, player.Command{Action: player.ActionErase, Player: name, Token: token})
+func (s *Service) erase(ctx context.Context, name string, token accounts.Token) error {
+	account, err := s.runCommand(ctx, accounts.Command{Action: accounts.ActionErase, Player: name, Token: token})
 	if err == nil && s.opt.Config.HasAuthentication() { // tokens have whole seconds: wait, so that a new token is valid
 		wait.Sleep(ctx, min(time.Until(account.ErasedAt.Add(time.Second)), time.Second))
 	}
@@ -110,7 +110,7 @@ func (s *Service) erase(ctx context.Context, name string, token player.Token) er
 // Ban implements admin.BanPlayer.
 func (s *Service) Ban(ctx context.Context, r admin.BanRequest) error {
 	ban := r.Body
-	c := player.Command{Action: player.ActionBan, Player: r.Player, Ban: player.Ban{Reason: ban.Reason}}
+	c := accounts.Command{Action: accounts.ActionBan, Player: r.Player, Ban: accounts.Ban{Reason: ban.Reason}}
 	switch {
 	case ban.Reason == "":
 		return fmt.Errorf("%w: a ban needs a reason, which the player will see", admin.ErrInvalid)
@@ -126,24 +126,24 @@ func (s *Service) Ban(ctx context.Context, r admin.BanRequest) error {
 
 // Unban implements admin.UnbanPlayer.
 func (s *Service) Unban(ctx context.Context, name string) error {
-	_, err := s.resolveAndRun(ctx, player.Command{Action: player.ActionBan, Player: name})
+	_, err := s.resolveAndRun(ctx, accounts.Command{Action: accounts.ActionBan, Player: name})
 	return err
 }
 
 // verifyToken checks a token as a login does. field is the name by which an error refers to the token, such as "guest".
-func (s *Service) verifyToken(ctx context.Context, field, token string) (name string, _ player.Token, _ error) {
+func (s *Service) verifyToken(ctx context.Context, field, token string) (name string, _ accounts.Token, _ error) {
 	if !s.opt.Config.HasAuthentication() && protocol.ValidPlayer(token) {
-		return token, player.Token{}, nil
+		return token, accounts.Token{}, nil
 	}
 
 	identity, code, err := s.listener.VerifyToken(ctx, token)
 	switch {
 	case err != nil:
-		return "", player.Token{}, newRejection(code, field+": "+err.Error())
+		return "", accounts.Token{}, newRejection(code, field+": "+err.Error())
 	case identity.Topics != "":
-		return "", player.Token{}, newRejection(protocol.CodeForbidden, field+": the token is only for "+identity.Topics)
+		return "", accounts.Token{}, newRejection(protocol.CodeForbidden, field+": the token is only for "+identity.Topics)
 	}
-	return identity.Player, player.TokenOf(identity.Role, identity.ForEntity()), nil
+	return identity.Player, accounts.TokenOf(identity.Role, identity.ForEntity()), nil
 }
 
 // newRejection returns an error with a status for the admin port, and with a code for the player port.
@@ -159,7 +159,7 @@ func newRejection(code protocol.Code, reason string) error {
 }
 
 // resolveAndRun is runCommand for a Player that an operator or a backend has named.
-func (s *Service) resolveAndRun(ctx context.Context, c player.Command) (_ admin.Account, err error) {
+func (s *Service) resolveAndRun(ctx context.Context, c accounts.Command) (_ admin.Account, err error) {
 	if c.Player, err = s.resolveLogin(ctx, c.Player); err != nil {
 		return admin.Account{}, err
 	}
@@ -167,9 +167,9 @@ func (s *Service) resolveAndRun(ctx context.Context, c player.Command) (_ admin.
 }
 
 // runCommand retries a command until its result is final, or ctx is done.
-func (s *Service) runCommand(ctx context.Context, c player.Command) (admin.Account, error) {
+func (s *Service) runCommand(ctx context.Context, c accounts.Command) (admin.Account, error) {
 	c.ID = max(rand.Uint64(), 1)
-	result, err := c.Attempt(func(c player.Command) (player.Result, error) {
+	result, err := c.Attempt(func(c accounts.Command) (accounts.Result, error) {
 		request := accountRequest{Command: c}
 		return accountQuery.askOwner(ctx, s, request.entityKey(), request)
 	})
@@ -182,20 +182,20 @@ func (s *Service) runCommand(ctx context.Context, c player.Command) (admin.Accou
 	return describeAccount(&result), nil
 }
 
-func describeAccount(result *player.Result) admin.Account {
+func describeAccount(result *accounts.Result) admin.Account {
 	stored := &result.Account
 	out := admin.Account{Player: result.Player, Account: stored.Peer, Status: "active", ErasedAt: timeOrZero(stored.ErasedAt)}
 	switch {
-	case stored.Erasure == player.Erased:
+	case stored.Erasure == accounts.Erased:
 		out.Status = "erased"
 		out.Account = stored.FormerAccount
 	case stored.Erasure.IsRunning():
 		out.Status = "erasing"
-	case stored.Link == player.Linking:
+	case stored.Link == accounts.Linking:
 		out.Status = "linking"
 	}
 
-	if stored.Ban != (player.Ban{}) {
+	if stored.Ban != (accounts.Ban{}) {
 		out.Ban = &admin.Ban{Reason: stored.Ban.Reason, Until: timeOrZero(stored.Ban.Until)}
 	}
 	return out
@@ -209,15 +209,15 @@ func timeOrZero(unixSeconds int64) time.Time {
 }
 
 // handleAccountCommand returns a command's final result, or an error.
-func (s *Service) handleAccountCommand(ctx context.Context, r accountRequest) (player.Result, error) {
-	if r.Command.Action == player.ActionErase && r.Command.Token == (player.Token{}) {
+func (s *Service) handleAccountCommand(ctx context.Context, r accountRequest) (accounts.Result, error) {
+	if r.Command.Action == accounts.ActionErase && r.Command.Token == (accounts.Token{}) {
 		if err := s.deleteIfDamaged(ctx, r.entityKey()); err != nil {
-			return player.Result{}, err
+			return accounts.Result{}, err
 		}
 	}
 
 	reply, err := s.callEntity(ctx, r.Command.NodeCall(callTimeout/2))
-	result := player.ResultOf(reply)
+	result := accounts.ResultOf(reply)
 	if err == nil && !result.IsFinal() {
 		err = fmt.Errorf("%w: %s", admin.ErrUnavailable, result.Reason)
 	}

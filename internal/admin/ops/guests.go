@@ -5,7 +5,7 @@ import (
 	"time"
 
 	"gamed/internal/listener/routes"
-	"gamed/internal/player"
+	"gamed/internal/player/accounts"
 	"gamed/protocol"
 )
 
@@ -34,7 +34,7 @@ func (s *Service) ExtendGuest(ctx context.Context, name string, until time.Time)
 }
 
 func (s *Service) handleExtendGuest(ctx context.Context, r extendRequest) (extendResponse, error) {
-	reply, err := s.callEntity(ctx, player.NewRenewal(r.Guest.Player, time.Unix(r.Until, 0)))
+	reply, err := s.callEntity(ctx, accounts.NewRenewal(r.Guest.Player, time.Unix(r.Until, 0)))
 	if reply.Code == protocol.CodeBadToken {
 		return extendResponse{Rejection: reply.Text}, nil
 	}

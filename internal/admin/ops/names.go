@@ -9,6 +9,7 @@ import (
 
 	"gamed/internal/admin"
 	"gamed/internal/player"
+	"gamed/internal/player/accounts"
 	"gamed/internal/store"
 	"gamed/protocol"
 )
@@ -70,7 +71,7 @@ func (s *Service) resolvePlayer(ctx context.Context, text string) (resolvedPlaye
 
 	summary, err := s.summarizePlayer(ctx, name)
 	a := &summary.Account
-	if a.Link == player.Alias {
+	if a.Link == accounts.Alias {
 		return resolvedPlayer{name: a.Peer, account: name}, nil
 	}
 	return resolvedPlayer{name: name, account: cmp.Or(a.Peer, a.FormerAccount)}, err

@@ -1,4 +1,4 @@
-package player
+package accounts
 
 import (
 	"slices"
@@ -7,7 +7,6 @@ import (
 	"gamed/internal/envelope"
 	"gamed/internal/part"
 	"gamed/internal/shard"
-	"gamed/internal/state"
 	"gamed/protocol"
 )
 
@@ -37,8 +36,8 @@ const (
 
 // peerMessage is the payload of linkEvent and unlinkEvent.
 type peerMessage struct {
-	Token     Token   `msgpack:"token"`     // link: the account's token
-	Tombstone Account `msgpack:"tombstone"` // unlink: what replaces the alias
+	Token     Token `msgpack:"token"`     // link: the account's token
+	Tombstone State `msgpack:"tombstone"` // unlink: what replaces the alias
 }
 
 var (
@@ -49,7 +48,7 @@ var (
 )
 
 // link is the first step of linking: the guest reserves the account, and asks it to become an alias.
-func (a *account) link(w *shard.Worker, c *Command) *part.Answer {
+func (a *Account) link(w *shard.Worker, c *Command) *part.Answer {
 	switch {
 	case a.Erasure != NotErased, a.CheckToken(c.Token) == &tokenErased:
 		return &tokenErased
@@ -74,11 +73,11 @@ func (a *account) link(w *shard.Worker, c *Command) *part.Answer {
 	a.Link = Linking
 	a.Peer = c.Account
 	a.persist()
-	a.player.DeliverToAccount(w, a.Peer, linkEvent, envelope.Marshal(&peerMessage{Token: c.AccountToken}))
+	a.runtime.DeliverToAccount(w, a.Peer, linkEvent, envelope.Marshal(&peerMessage{Token: c.AccountToken}))
 	return &linkPending
 }
 
-func (a *account) handlePeerMessage(w *shard.Worker, m *deliver.Incoming) *part.Answer {
+func (a *Account) handlePeerMessage(w *shard.Worker, m *deliver.Incoming) *part.Answer {
 	var in peerMessage
 	isOwnGuest := a.Link == Alias && a.Peer == m.From.Player
 	switch err := envelope.Unmarshal(m.Payload, &in); {
@@ -89,15 +88,14 @@ func (a *account) handlePeerMessage(w *shard.Worker, m *deliver.Incoming) *part.
 	case m.Event == linkEvent && !isOwnGuest:
 		return a.acceptLink(w, m.From.Player, in.Token)
 	case m.Event == unlinkEvent && isOwnGuest:
-		a.Account = in.Tombstone
+		a.State = in.Tombstone
 		a.persist()
 	}
 	return &succeeded
 }
 
 // acceptLink is the second step of linking: the account becomes an alias of the guest, unless it is banned or in use.
-func (a *account) acceptLink(w *shard.Worker, guest string, token Token) *part.Answer {
-	p := a.player
+func (a *Account) acceptLink(w *shard.Worker, guest string, token Token) *part.Answer {
 	a.dropExpiredBan(w)
 	switch invalid := a.CheckToken(token); {
 	case invalid != nil:
@@ -108,7 +106,8 @@ func (a *account) acceptLink(w *shard.Worker, guest string, token Token) *part.A
 		return &accountInUse
 	}
 
-	p.closeSession(w, protocol.Goaway{Code: protocol.CodeUnavailable, Reason: "the account is being linked: send hello again", RetryMS: 100})
+	goaway := protocol.Goaway{Code: protocol.CodeUnavailable, Reason: "the account is being linked: send hello again", RetryMS: 100}
+	a.host.CloseSession(w, goaway)
 	if !a.isEmpty() { // a game has stored something at the end of the session
 		return &accountInUse
 	}
@@ -118,34 +117,19 @@ func (a *account) acceptLink(w *shard.Worker, guest string, token Token) *part.A
 	a.Erasure = NotErased
 	a.FormerAccount = ""
 	a.persist()
-	p.RemoveEnd()
+	a.runtime.RemoveEnd()
 	return &succeeded
-}
-
-var loggedInMark = protocol.AppendBool(nil, true)
-
-// markLoggedIn records that rooms may know the player's name from now on, for example on a board. The mark is saved with the session, so
-// the login does not wait for the store. Guests get none, because all their state must expire.
-func (p *Entity) markLoggedIn() {
-	isGuestName := p.deps.Guests.IsName != nil && p.deps.Guests.IsName(p.Name())
-	isOpenGuest := p.session.role == part.AnyRole && isGuestName // without authentication, guests have all roles
-	isGuest := p.session.role == part.GuestRole || p.session.identity.IsGuest || isOpenGuest
-	if !p.hasLoggedIn && !isGuest {
-		p.hasLoggedIn = true
-		p.local.Change.Put(state.LoggedInSection, loggedInMark)
-	}
 }
 
 // isEmpty reports whether the account has no login, game state, link or running erasure. Only then may it become an alias of a guest,
 // because the redirect would make everything under its own name unreachable.
-func (a *account) isEmpty() bool {
-	p := a.player
-	hasGameState := slices.ContainsFunc(p.parts, p.isPartInUse) || p.IsAwaitingResults()
-	return a.Link == NotLinked && !a.Erasure.IsRunning() && !hasGameState && !p.hasLoggedIn
+func (a *Account) isEmpty() bool {
+	hasGameState := slices.ContainsFunc(a.host.Parts(), a.host.IsPartInUse) || a.runtime.IsAwaitingResults()
+	return a.Link == NotLinked && !a.Erasure.IsRunning() && !hasGameState && !a.host.HasLoggedIn()
 }
 
 // finishLink is the third step of linking: the guest completes the link, or undoes its reservation if the account has rejected it.
-func (a *account) finishLink(outcome *deliver.Sent) {
+func (a *Account) finishLink(outcome *deliver.Sent) {
 	if outcome.Code == protocol.CodeOK {
 		a.markLinked(outcome.To.Player)
 		return
@@ -157,23 +141,12 @@ func (a *account) finishLink(outcome *deliver.Sent) {
 	a.persist()
 }
 
-func (a *account) markLinked(accountName string) {
+func (a *Account) markLinked(accountName string) {
 	a.Link = Linked
 	a.Peer = accountName
-	a.player.pendingHellos = nil // their gateways resend them, so their tokens are checked again
+	a.host.DropPendingHellos() // their gateways resend them, so their tokens are checked again
 	a.persist()
-	a.player.RemoveEnd()
-}
-
-// closeGuestSocket closes a socket whose guest token a link has made invalid. The session stays, so the account can resume it.
-func (a *account) closeGuestSocket(w *shard.Worker) {
-	p := a.player
-	isGuestConnected := p.session != nil && p.session.conn != 0 && p.session.role == part.GuestRole
-	if a.Link == Linked && isGuestConnected {
-		goaway := protocol.Goaway{Code: protocol.CodeUnavailable, Reason: tokenLinked.Text, RetryMS: 100}
-		p.sendToClient(envelope.FlagClose, protocol.AppendGoaway(nil, goaway))
-		p.markDisconnected(w)
-	}
+	a.runtime.RemoveEnd()
 }
 
 // confirmAlias reports whether a login or command that a linked account has redirected belongs to this player. alias is the name of that
@@ -181,7 +154,7 @@ func (a *account) closeGuestSocket(w *shard.Worker) {
 //
 // It also repairs a link of which only the alias is left, for example after the guest's record was damaged and erased. Otherwise the
 // account could neither log in nor be erased.
-func (a *account) confirmAlias(alias string) bool {
+func (a *Account) confirmAlias(alias string) bool {
 	switch {
 	case alias == "":
 		return true
@@ -196,18 +169,17 @@ func (a *account) confirmAlias(alias string) bool {
 }
 
 // redirectSocket tells the gateway to send a socket's HELLO and calls to the former guest player that this account is linked to.
-func (a *account) redirectSocket(e *envelope.Envelope) {
-	p := a.player
-	p.Outbox.ToNode(p.gatewayOf(e), new(envelope.NewRedirect(e.Conn, p.Name(), a.Peer)))
+func (a *Account) redirectSocket(e *envelope.Envelope) {
+	a.runtime.Outbox.ToNode(a.host.GatewayOf(*e), new(envelope.NewRedirect(e.Conn, a.host.Name(), a.Peer)))
 }
 
 // forward passes another entity's call or cast on to the former guest player that this account is linked to. That player replies to the
 // caller.
-func (a *account) forward(e *envelope.Envelope) {
+func (a *Account) forward(e *envelope.Envelope) {
 	forwarded := *e
 	forwarded.Key = envelope.PlayerPrefix + a.Peer
 	forwarded.Payload = slices.Clone(e.Payload)
 	forwarded.Term = 0
 	forwarded.Link = 0
-	a.player.Outbox.Route(&forwarded)
+	a.runtime.Outbox.Route(&forwarded)
 }

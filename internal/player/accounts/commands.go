@@ -1,4 +1,4 @@
-package player
+package accounts
 
 import (
 	"gamed/internal/part"
@@ -35,7 +35,7 @@ type Result struct {
 	Code    protocol.Code // CodeUnavailable: the command is not finished, and must be retried
 	Reason  string
 	Player  string // who has replied
-	Account Account
+	Account State
 }
 
 // IsFinal reports whether the command has succeeded or failed permanently.
@@ -71,7 +71,7 @@ var (
 	notStored = part.Failed(protocol.CodeUnavailable, -1, "the change waits for the store or a copy")
 )
 
-func (a *account) apply(w *shard.Worker, c *Command) *part.Answer {
+func (a *Account) apply(w *shard.Worker, c *Command) *part.Answer {
 	a.dropExpiredBan(w)
 	switch invalid := a.CheckToken(c.Token); {
 	case c.Action != ActionInspect && !a.isStorable():
@@ -98,7 +98,7 @@ func (a *account) apply(w *shard.Worker, c *Command) *part.Answer {
 	return &succeeded
 }
 
-func (a *account) setBan(w *shard.Worker, ban Ban) *part.Answer {
+func (a *Account) setBan(w *shard.Worker, ban Ban) *part.Answer {
 	if ban.Until != 0 && ban.Until <= a.now(w) {
 		ban = Ban{}
 	}
@@ -109,11 +109,11 @@ func (a *account) setBan(w *shard.Worker, ban Ban) *part.Answer {
 		return &beingErased
 	}
 
-	a.player.updateEndOfAbsentGuest(w)
+	UpdateEndOfAbsentGuest(w, a.host)
 	a.Ban = ban
 	a.persist()
 	if ban.isSet() {
-		a.player.closeSession(w, ban.goaway())
+		a.host.CloseSession(w, ban.goaway())
 	}
 	return &succeeded
 }

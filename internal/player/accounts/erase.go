@@ -1,14 +1,14 @@
-package player
+package accounts
 
 import (
 	"slices"
+	"strings"
 
 	"gamed/internal/entity"
 	"gamed/internal/entity/deliver"
 	"gamed/internal/envelope"
 	"gamed/internal/part"
 	"gamed/internal/shard"
-	"gamed/internal/state"
 	"gamed/protocol"
 )
 
@@ -37,21 +37,21 @@ var (
 	erasedGoaway = protocol.Goaway{Code: protocol.CodeKicked, Reason: "the account was erased", RetryMS: -1}
 )
 
-func (a *account) erase(w *shard.Worker, commandID uint64) *part.Answer {
+func (a *Account) erase(w *shard.Worker, commandID uint64) *part.Answer {
 	if a.Erasure == NotErased {
 		a.IsClaimed = a.isClaimed() // record the claim before the game state from which it is inferred is deleted
 		a.Erasure = Draining
 		a.ErasedAt = a.now(w)
 		a.ErasureID = commandID
-		a.drainUntil = w.Now().Add(maxDrainTime)
+		a.drainUntil = new(w.Now().Add(maxDrainTime))
 		a.persist()
-		a.player.closeSession(w, erasedGoaway)
+		a.host.CloseSession(w, erasedGoaway)
 		a.continueErasure(w)
 	}
 	return a.erasureProgress()
 }
 
-func (a *account) erasureProgress() *part.Answer {
+func (a *Account) erasureProgress() *part.Answer {
 	if a.Erasure.IsRunning() {
 		return &beingErased
 	}
@@ -59,19 +59,19 @@ func (a *account) erasureProgress() *part.Answer {
 }
 
 // rejectDelivery returns the outcome of a Deliver message for a player whose erasure has begun, or nil if the game must still execute it.
-func (a *account) rejectDelivery(m *deliver.Incoming) *part.Answer {
+func (a *Account) rejectDelivery(m *deliver.Incoming) *part.Answer {
 	isPartOpen := a.Erasure == Draining || a.Erasure == ClosingTopics && !hasID(m.Topic)
 	switch {
 	case m.Topic == part.PushTopic: // it is dropped, as for every player who is offline
 		return &succeeded
-	case isPartOpen && m.From.Player == a.player.Name():
+	case isPartOpen && m.From.Player == a.host.Name():
 		return nil
 	}
 	return &playerErased
 }
 
 // continueErasure runs after each message, and passes all phases that have nothing to wait for.
-func (a *account) continueErasure(w *shard.Worker) {
+func (a *Account) continueErasure(w *shard.Worker) {
 	for a.runErasurePhase(w) {
 		a.Erasure++
 		a.persist()
@@ -79,8 +79,7 @@ func (a *account) continueErasure(w *shard.Worker) {
 }
 
 // runErasurePhase does the work of the current phase, and reports whether the next one can begin.
-func (a *account) runErasurePhase(w *shard.Worker) bool {
-	p := a.player
+func (a *Account) runErasurePhase(w *shard.Worker) bool {
 	switch a.Erasure {
 	case Draining:
 		return !a.isDraining(w)
@@ -90,17 +89,17 @@ func (a *account) runErasurePhase(w *shard.Worker) bool {
 		if !a.closeParts(w, isAnyTopic) {
 			return false
 		}
-		p.deleteHistory(w)
+		a.host.DeleteHistory(w)
 		a.unlink(w)
 		return true
 	case Unlinking:
-		if p.IsDelivering() {
+		if a.runtime.IsDelivering() {
 			return false
 		}
 		a.FormerAccount = a.Peer
 		a.Link = NotLinked
 		a.Peer = ""
-		p.updateEndOfAbsentGuest(w)
+		UpdateEndOfAbsentGuest(w, a.host)
 		return true
 	case Erased:
 		a.closeParts(w, isAnyTopic) // the outcome of a Deliver may have waited for another version of its game, and created state since
@@ -114,56 +113,36 @@ func (a *account) runErasurePhase(w *shard.Worker) bool {
 // task whenever one ends. Outcomes of Deliver are awaited without a limit.
 const maxDrainTime = 2 * part.CallTimeout
 
-func (a *account) isDraining(w *shard.Worker) bool {
-	if a.drainUntil.IsZero() {
-		a.drainUntil = w.Now().Add(maxDrainTime)
+func (a *Account) isDraining(w *shard.Worker) bool {
+	if a.drainUntil == nil {
+		a.drainUntil = new(w.Now().Add(maxDrainTime))
 	}
-	if !a.player.IsAwaitingResults() || !w.Now().Before(a.drainUntil) {
+	if !a.runtime.IsAwaitingResults() || !w.Now().Before(*a.drainUntil) {
 		return false
 	}
-	w.WakeAt(a.drainUntil)
+	w.WakeAt(*a.drainUntil)
 	return true
 }
+
+func hasID(topic string) bool { return strings.IndexByte(topic, ':') != len(topic)-1 }
 
 func isAnyTopic(string) bool { return true }
 
 // closeParts closes the player's per-topic game states (parts) whose topics match. It reports whether they are deleted, and every message
 // sent with Deliver has been executed or rejected.
-func (a *account) closeParts(w *shard.Worker, matches func(topic string) bool) bool {
-	p := a.player
-	isLeft := func(pt *entity.Part) bool { return matches(pt.Topic) && p.isPartInUse(pt) }
-	for _, pt := range slices.Clone(p.parts) {
+func (a *Account) closeParts(w *shard.Worker, matches func(topic string) bool) bool {
+	isLeft := func(pt *entity.Part) bool { return matches(pt.Topic) && a.host.IsPartInUse(pt) }
+	for _, pt := range slices.Clone(a.host.Parts()) {
 		if isLeft(pt) {
-			p.ErasePart(w, pt)
+			a.runtime.ErasePart(w, pt)
 		}
 	}
-	return !slices.ContainsFunc(p.parts, isLeft) && !p.IsDelivering()
+	return !slices.ContainsFunc(a.host.Parts(), isLeft) && !a.runtime.IsDelivering()
 }
 
-func (a *account) unlink(w *shard.Worker) {
-	if a.Link == Linked && a.Peer != a.player.Name() {
-		tombstone := Account{Erasure: Erased, ErasedAt: a.ErasedAt, ErasureID: a.ErasureID, Ban: a.Ban}
-		a.player.DeliverToAccount(w, a.Peer, unlinkEvent, envelope.Marshal(&peerMessage{Tombstone: tombstone}))
+func (a *Account) unlink(w *shard.Worker) {
+	if a.Link == Linked && a.Peer != a.host.Name() {
+		tombstone := State{Erasure: Erased, ErasedAt: a.ErasedAt, ErasureID: a.ErasureID, Ban: a.Ban}
+		a.runtime.DeliverToAccount(w, a.Peer, unlinkEvent, envelope.Marshal(&peerMessage{Tombstone: tombstone}))
 	}
-}
-
-// deleteHistory deletes what the runtime has kept for the player's games, which are closed by now: the history of pushes, and the player's
-// contributions to rooms' counters and scores.
-func (p *Entity) deleteHistory(w *shard.Worker) {
-	change := &p.local.Change
-	p.ownStream.ClearHistory(change)
-	for _, total := range p.contributions {
-		p.local.Tallies.Remove(w.Now(), total.topic, total.round, total.Contribution)
-		change.Delete(total.sectionName())
-	}
-
-	for _, pt := range p.parts {
-		p.setBindingStored(pt, false)
-	}
-	p.unsubscribeFromAllStandings()
-	change.Delete(state.LoggedInSection)
-	p.hasLoggedIn = false
-	p.contributions = nil
-	p.parts = nil
-	p.lastEndings = nil
 }

@@ -1,4 +1,4 @@
-package player
+package accounts
 
 import (
 	"slices"
@@ -39,22 +39,27 @@ func NewRenewal(guest string, until time.Time) envelope.Envelope {
 	return envelope.NewNodeCall(to, renewEvent, protocol.AppendUint(nil, uint64(until.Unix())))
 }
 
-func (p *Entity) handleNodeCall(w *shard.Worker, e *envelope.Envelope) {
+// InterceptNodeCall handles a command or a renewal, and rejects a backend's ask to an erased player. It returns false for any other call.
+func InterceptNodeCall(w *shard.Worker, h Host, e *envelope.Envelope) bool {
+	r := h.Runtime()
 	c := openCommand{ref: e.Ref, deadline: w.Now().Add(e.TTL)}
 	switch isAsk := e.Flags.Has(envelope.FlagAsk); {
-	case isAsk && p.Account().Erasure != NotErased:
-		p.DependOn(entity.AccountTopic)
-		p.ReplyToNode(e.Ref, playerErased)
+	case isAsk && h.Account().IsErased():
+		r.DependOn(entity.AccountTopic)
+		r.ReplyToNode(e.Ref, playerErased)
 	case isAsk:
-		p.AnswerBackendAsk(w, p.findPart(e.Topic), e)
+		return false
 	case e.Event == renewEvent:
-		p.ReplyToNode(e.Ref, *p.renew(time.Unix(int64(parseUint(e.Payload)), 0)))
+		payload := protocol.NewCursor(e.Payload)
+		until, _ := payload.Uint()
+		r.ReplyToNode(e.Ref, *renew(h, time.Unix(int64(until), 0)))
 	case e.Event == commandEvent && envelope.Unmarshal(e.Payload, &c.Command) == nil:
-		a := p.ensureAccount()
+		a := h.EnsureAccount()
 		a.commands = append(a.commands, c)
 	default:
-		p.ReplyToNode(e.Ref, noEvent)
+		return false
 	}
+	return true
 }
 
 // openCommand is an attempt of a Command that has no reply yet. It is not replicated, because its sender retries.
@@ -65,22 +70,21 @@ type openCommand struct {
 }
 
 // continueCommands runs after each message. It applies the open commands, and replies to those that need not wait for a link or erasure.
-func (a *account) continueCommands(w *shard.Worker) {
-	p := a.player
+func (a *Account) continueCommands(w *shard.Worker) {
 	a.commands = slices.DeleteFunc(a.commands, func(c openCommand) bool {
 		reply := a.apply(w, &c.Command)
-		p.CloseIfAsked(w)
+		a.runtime.CloseIfAsked(w)
 		a.continueErasure(w)
 		if isRunning := reply == &linkPending || reply == &beingErased; isRunning && w.Now().Before(c.deadline) {
 			w.WakeAt(c.deadline)
 			return false
 		}
 
-		result := Result{Code: reply.Code, Reason: reply.Text, Player: p.Name(), Account: a.Account}
+		result := Result{Code: reply.Code, Reason: reply.Text, Player: a.host.Name(), Account: a.State}
 		if c.Action != ActionInspect && result.IsFinal() { // an earlier attempt may have made the change
-			p.Outbox.Barrier = replica.AfterDurable
+			a.runtime.Outbox.Barrier = replica.AfterDurable
 		}
-		p.ReplyToNode(c.ref, part.Answer{Set: true, Code: protocol.CodeOK, Payload: envelope.Marshal(&result)})
+		a.runtime.ReplyToNode(c.ref, part.Answer{Set: true, Code: protocol.CodeOK, Payload: envelope.Marshal(&result)})
 		return true
 	})
 }

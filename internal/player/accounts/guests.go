@@ -1,0 +1,72 @@
+package accounts
+
+import (
+	"time"
+
+	"gamed/internal/part"
+	"gamed/internal/replica"
+	"gamed/internal/shard"
+)
+
+// renew records the expiry of a guest's renewed token. The change is durable, because the guest relies on it for weeks.
+func renew(h Host, until time.Time) *part.Answer {
+	a := h.Account().Stored()
+	switch invalid := a.CheckToken(Token{IsGuest: true, IsRenewable: true}); {
+	case invalid != nil:
+		return invalid
+	case h.Runtime().LastsUntil(until):
+	case h.Deps().Replica.CheckStorable(h.Runtime().Key) != nil:
+		return &notStored
+	default:
+		h.Runtime().ExtendLife(until)
+		h.Runtime().Outbox.MarkDurable()
+	}
+	h.Runtime().Outbox.Barrier = replica.AfterDurable
+	return &succeeded
+}
+
+// IsGuest reports whether only a guest can log in as this player. The name alone does not say so.
+func IsGuest(h Host) bool {
+	a := h.Account().Stored()
+	wasLinked := a.Link == Linked || a.Link == Alias || a.FormerAccount != ""
+	if a.IsClaimed || wasLinked {
+		return false
+	}
+	return h.Deps().Guests.TokenTTL > 0 && h.Deps().Guests.IsName(h.Name())
+}
+
+// isClaimed reports whether a guest's name has logged in with a regular token. Version 0.1.0 did not set IsClaimed, so game state without
+// an expiry time counts too.
+func (a *Account) isClaimed() bool {
+	h := a.host
+	hasStateWithoutEnd := h.HasCommittedState() && !h.Runtime().HasEnd()
+	return a.IsClaimed || IsGuest(h) && hasStateWithoutEnd
+}
+
+// UpdateEndOfAbsentGuest is for a guest who has no game state yet. It makes the state, ban or tombstone that is being created last until
+// all existing guest tokens have expired.
+func UpdateEndOfAbsentGuest(w *shard.Worker, h Host) {
+	if !h.HasCommittedState() && IsGuest(h) {
+		h.Runtime().ExtendLifeForGuests(w)
+	}
+}
+
+// Claim records that a guest's name has logged in with a regular token.
+func (a *Account) Claim() {
+	a.IsClaimed = true
+	a.Record(a.host.Change())
+}
+
+// Expire deletes the State of a guest whose last token has expired. It returns false while a link or an erasure is running. a may be nil.
+func (a *Account) Expire() bool {
+	if !a.HasState() {
+		return true
+	}
+	if a.Link == Linking || a.Erasure.IsRunning() {
+		return false
+	}
+
+	a.State = State{} // no token is left that a ban or a tombstone could reject
+	a.Record(a.host.Change())
+	return true
+}
