@@ -134,7 +134,7 @@ func (c *tallyCollection) sumWorkerTalliesAndSend() {
 		mu.Lock()
 		defer mu.Unlock()
 		sum.Merge(t)
-		uncommitted = append(uncommitted, l.player.UncommittedTallies(c.Topic)...)
+		uncommitted = append(uncommitted, l.player.Recorder.Uncommitted(c.Topic)...)
 	}, func(blocked []*shard.Worker) {
 		if c.anyHasTallyOrMembers(blocked) {
 			return

@@ -48,7 +48,7 @@ func (q *nodeQuery) step(w *shard.Worker, run *player.QueryRun) {
 		q.end()
 	default:
 		q.mu.Lock()
-		q.pending = append(q.pending, w.Local.(*workerState).player.UncommittedTallies(q.Topic)...)
+		q.pending = append(q.pending, w.Local.(*workerState).player.Recorder.Uncommitted(q.Topic)...)
 		q.mu.Unlock()
 		q.finish(run.Tally())
 	}

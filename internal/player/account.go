@@ -61,10 +61,7 @@ func (h host) DeleteHistory(w *shard.Worker) {
 	p := h.player
 	change := &p.local.Change
 	p.ownStream.ClearHistory(change)
-	for _, total := range p.contributions {
-		p.local.Tallies.Remove(w.Now(), total.topic, total.round, total.Contribution)
-		change.Delete(total.sectionName())
-	}
+	p.local.Recorder.Erase(w.Now(), &p.contributions)
 
 	for _, pt := range p.parts {
 		p.setBindingStored(pt, false)
@@ -72,7 +69,6 @@ func (h host) DeleteHistory(w *shard.Worker) {
 	p.unsubscribeFromAllStandings()
 	change.Delete(state.LoggedInSection)
 	p.hasLoggedIn = false
-	p.contributions = nil
 	p.parts = nil
 	p.lastEndings = nil
 }

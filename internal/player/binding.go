@@ -66,10 +66,7 @@ func (p *Entity) endPart(w *shard.Worker, pt *entity.Part) (isDeleted bool) {
 }
 
 func (p *Entity) setBinding(pt *entity.Part, room part.Incarnation) {
-	p.deleteContributions(func(total *tallyContribution) bool {
-		isOfThisRoom := room != 0 && strings.HasSuffix(total.round, room.Qualify(""))
-		return total.topic == pt.Topic && !isOfThisRoom
-	})
+	p.local.Recorder.Rebind(&p.contributions, pt.Topic, room)
 	p.setBindingStored(pt, false)
 	pt.Incarnation = room
 	pt.Standing = nil

@@ -2,6 +2,7 @@ package player
 
 import (
 	"testing"
+	"time"
 
 	"gamed/internal/entity/tally"
 	"gamed/internal/envelope"
@@ -16,14 +17,17 @@ func TestFormats(t *testing.T) {
 		startOffset: 1, highestLostRef: 2, attempt: 3, topics: []string{"chat:a"}}
 	s.replies = replyCache{highestRef: 9, highestEvicted: 6, retryRefs: []uint64{4}}
 	s.openCalls = []openCall{{ref: 5}}
-	p := &Entity{session: &s, local: &Local{}}
+	p := &Entity{session: &s, local: NewLocal(tally.NewSet(tally.NewGate()))}
 	var sections state.Change
 	p.putReplySection(&sections, cachedReply{ref: 7, seq: 2, fingerprint: 3, frame: []byte("frame")})
 	p.putRefWatermarksSection(&sections)
 	p.putOpenCallsSection(&sections)
-	added := &tallyContribution{&tallyRoundKey{"quiz:a", "round"},
-		tally.Contribution{Slots: []int64{1, -2}, Score: &part.Scored{Label: "Ann", Score: 7}}, 3}
-	sections.Put(added.sectionName(), p.encodeTallyContribution(added))
+	recorder, now := p.local.Recorder, time.Unix(3, 0)
+	recorder.Add(now, tally.Origin{}, "quiz:a", "round", 0, 1)
+	recorder.Add(now, tally.Origin{}, "quiz:a", "round", 1, -2)
+	recorder.Score(now, tally.Origin{}, "quiz:a", "round", part.Scored{Label: "Ann", Score: 7})
+	recorder.Commit(now, host{p})
+	recorder.Record(&sections, &p.contributions)
 	envelopetest.Golden(t, envelopetest.Bytes{Name: "session", Encoded: s.appendEncoded(nil)},
 		envelopetest.Bytes{Name: "answers and tallies", Encoded: sections.Append(nil)},
 		envelopetest.Bytes{Name: "account", Encoded: envelope.Marshal(&accounts.State{Link: accounts.Alias, Peer: "guest-a", IsClaimed: true,

@@ -108,7 +108,7 @@ func (p *Entity) CountMemory(w *shard.Worker, census *budget.Census) {
 // CanEvictEarly implements shard.EarlyEvicter. A player who has contributed to a room's counters (a tally, such as a vote count) but has no
 // game state must stay in memory: it would not be stored, so its contributions would be lost.
 func (p *Entity) CanEvictEarly(w *shard.Worker) bool {
-	keepsItsContributions := len(p.contributions) == 0 || p.hasCommittedGameState()
+	keepsItsContributions := p.contributions.Len() == 0 || p.hasCommittedGameState()
 	return len(p.pendingHellos) == 0 && keepsItsContributions && p.CanEvict(w)
 }
 

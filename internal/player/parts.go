@@ -41,15 +41,11 @@ func (h host) Prepare(w *shard.Worker, f *part.Frame) {
 	f.IsErased = p.account.IsErased()
 	f.IsBanned = p.account != nil && p.account.IsBanned(w)
 	f.Identity = p.sessionIdentity()
-	p.setTallyUndoPoint()
+	p.local.Recorder.Begin()
 }
 
 // Undo implements entity.Host.
-func (h host) Undo() {
-	p := h.player
-	p.local.Tallies.Undo()
-	p.local.additions = p.local.additions[:0]
-}
+func (h host) Undo() { h.player.local.Recorder.Undo() }
 
 // Commit implements entity.Host. If the handler did anything that others can notice, or might have, its reply must be cached too, so that a
 // retried call is not executed again.
@@ -72,7 +68,10 @@ func (h host) Commit(w *shard.Worker, pt *entity.Part, out *part.Outcome, snapsh
 	if len(out.Effects) > 0 {
 		p.local.framePart = nil // the effects may change what the frame says, or close the part
 	}
-	p.commitTallyAdditions(w.Now())
+	if p.local.Recorder.HasAdditions() {
+		p.local.Recorder.Commit(w.Now(), h)
+		p.dirty |= dirtyState
+	}
 }
 
 // Execute implements entity.Host.
@@ -126,7 +125,7 @@ func (h host) Record(c *state.Change) { h.player.putAllSections(c) }
 // socket read and went to the same topic.
 func (p *Entity) prepareHandlerContext(w *shard.Worker, pt *entity.Part) *part.Frame {
 	if p.local.framePart == pt {
-		p.setTallyUndoPoint()
+		p.local.Recorder.Begin()
 		return p.local.Context.Again()
 	}
 	f := p.Begin(w, pt)

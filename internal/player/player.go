@@ -23,6 +23,7 @@ import (
 	"gamed/internal/envelope"
 	"gamed/internal/part"
 	"gamed/internal/player/accounts"
+	"gamed/internal/player/tallies"
 	"gamed/internal/shard"
 	"gamed/protocol"
 	"gamed/protocol/delta"
@@ -48,6 +49,7 @@ type Local struct {
 	isNotifying bool               // the next batch of them is in the mailbox
 
 	Tallies       *tally.Set
+	Recorder      *tallies.Recorder
 	sessionTopics []string // see notifyPartsOfSession; nil: not known yet
 	hasCaughtUp   bool     // the call being handled has waited for the room's snapshot
 	call          protocol.Call
@@ -56,11 +58,6 @@ type Local struct {
 	hasOwnPushes  bool // out has pushes of the own stream, or of own views
 	differ        delta.Differ
 	partServices  partServices
-	lastRound     *tallyRoundKey // see internRoundKey
-	additions     []addition     // the current message's additions to tallies
-	// Players that have added to a room's cluster-wide counters (tallies), and whose additions are not replicated yet. The value is the room's
-	// topic.
-	unreplicated  map[*Entity]string
 	topicsMu      sync.Mutex                      // held while a topic is added to topics or removed, for HasMemberOf
 	topics        map[string]map[*Entity]struct{} // by topic: members with per-player game code, and ex-members that still listen
 	eventNames    map[string]string               // interned event names, see internEventName
@@ -79,9 +76,10 @@ type Local struct {
 }
 
 // NewLocal creates the shared state of one worker's players.
-func NewLocal(tallies *tally.Set) *Local {
-	return &Local{Tallies: tallies, topics: map[string]map[*Entity]struct{}{}, eventNames: map[string]string{},
-		unreplicated: map[*Entity]string{}}
+func NewLocal(set *tally.Set) *Local {
+	l := &Local{Tallies: set, topics: map[string]map[*Entity]struct{}{}, eventNames: map[string]string{}}
+	l.Recorder = tallies.NewRecorder(set, &l.Local)
+	return l
 }
 
 // GamesChanged invalidates the worker's cached view of Deps.Games. Only gametest changes them.
@@ -115,9 +113,8 @@ type Entity struct {
 	hasLoggedIn   bool        // see markLoggedIn
 	roomChecks    *roomChecks // nil if no part ends with its room
 	footprint     *footprint
-	account       *accounts.Account    // nil: the player is neither linked, erased nor banned
-	addedTopic    string               // the topic whose tallies this player added to since the last trackUnreplicatedTallies
-	contributions []*tallyContribution // what this player added to tallies, ordered by last use
+	account       *accounts.Account // nil: the player is neither linked, erased nor banned
+	contributions tallies.Contributions
 }
 
 // New creates the entity of a player's key.
@@ -197,7 +194,7 @@ func (p *Entity) Handle(w *shard.Worker, e *envelope.Envelope) {
 
 // isPristine reports whether the entity has nothing that a new one would not have.
 func (p *Entity) isPristine() bool {
-	isUsed := len(p.pendingHellos)+len(p.contributions) > 0 || p.ownStream.Offset() > 0 || p.HasHistory()
+	isUsed := len(p.pendingHellos)+p.contributions.Len() > 0 || p.ownStream.Offset() > 0 || p.HasHistory()
 	return !p.isRestored && !isUsed && !p.hasStateToReplicate()
 }
 
@@ -247,9 +244,7 @@ func (p *Entity) finishMessage(w *shard.Worker) {
 		p.sendOutputToGateway(w)
 	}
 
-	if p.addedTopic != "" || len(p.local.unreplicated) > 0 {
-		p.trackUnreplicatedTallies()
-	}
+	p.local.Recorder.Track(&p.Runtime, &p.contributions)
 	if cap(p.local.out) > 1<<20 {
 		p.local.out = nil
 		p.local.outEnvelope.Payload = nil
@@ -320,14 +315,11 @@ func (p *Entity) sendToConn(gateway envelope.NodeID, conn uint64, flags envelope
 
 // CanEvict implements shard.Entity: it reports whether the player can be evicted without losing anything.
 func (p *Entity) CanEvict(w *shard.Worker) bool {
-	isStillCounted := func(total *tallyContribution) bool {
-		return !p.local.Tallies.IsOver(w.Now(), total.topic, total.round, w.IdleFor())
-	}
 	switch {
 	case p.hasSessionOrWork() || p.NeedsMemoryForTimers(w.Now()) || slices.ContainsFunc(p.parts, p.getsStandings):
 		return false
 	case p.hasLastingState():
-		return !slices.ContainsFunc(p.contributions, isStillCounted) && p.Outbox.IsStored()
+		return !p.local.Recorder.IsStillCounted(w, &p.contributions) && p.Outbox.IsStored()
 	}
 	return true
 }
@@ -346,13 +338,7 @@ func (p *Entity) hasLastingState() bool {
 
 // OnEvicted implements shard.Entity.
 func (p *Entity) OnEvicted(w *shard.Worker) {
-	for _, total := range p.contributions {
-		if p.hasLastingState() && p.local.Tallies.Has(total.topic, total.round) { // added again when the player returns from the store
-			p.local.Tallies.Remove(w.Now(), total.topic, total.round, total.Contribution)
-		}
-	}
-
-	delete(p.local.unreplicated, p)
+	p.local.Recorder.Evict(w.Now(), host{p}, p.hasLastingState())
 	p.Evict(w, p.hasLastingState())
 	p.unsubscribeFromAllStandings()
 }

@@ -1,8 +1,6 @@
 package player
 
 import (
-	"cmp"
-	"slices"
 	"strconv"
 	"strings"
 	"time"
@@ -31,15 +29,13 @@ func (p *Entity) Restore(w *shard.Worker, sections state.Sections) {
 	p.restoreParts(sections)
 	p.loadBindings(sections)
 
-	for name, b := range sched.Range(sections) {
-		if key, ok := strings.CutPrefix(name, state.TallyPrefix); ok {
-			p.restoreTallyContribution(now, key, b)
-		} else if strings.HasPrefix(name, state.SeenStandingPrefix) {
+	p.local.Recorder.Restore(now, host{p}, sections)
+	for name := range sched.Range(sections) {
+		if strings.HasPrefix(name, state.SeenStandingPrefix) {
 			p.local.Change.Delete(name)
 		}
 	}
 
-	slices.SortFunc(p.contributions, func(a, b *tallyContribution) int { return cmp.Compare(a.usedAt, b.usedAt) })
 	p.Load(w, sections)
 	p.Timers.Each(func(t actor.Timer) { p.PartOf(t.Scope) }) // a part may have timers, and no state
 	if p.session != nil && p.session.conn != 0 {             // if the socket has ended, its gateway says so
@@ -195,8 +191,5 @@ func (p *Entity) OnMoved(w *shard.Worker) {
 		p.deps.Metrics.sessions.Add(-1)
 	}
 
-	for _, total := range p.contributions {
-		delete(p.local.unreplicated, p)
-		p.local.Tallies.Remove(w.Now(), total.topic, total.round, total.Contribution)
-	}
+	p.local.Recorder.HandOver(w.Now(), host{p})
 }

@@ -11,6 +11,7 @@ import (
 
 	"pgregory.net/rapid"
 
+	"gamed/internal/entity/tally"
 	"gamed/internal/envelope"
 	"gamed/internal/part"
 	"gamed/internal/shard"
@@ -262,12 +263,13 @@ func TestState_RoundTrip(t *testing.T) {
 				}
 
 				if !crash {
+					p := New(&Deps{}, NewLocal(tally.NewSet(tally.NewGate())), "player/ann")
+					p.local.Recorder.Restore(time.Now(), host{p}, s)
 					tallied = 0
-					for name, b := range s {
-						if strings.HasPrefix(name, state.TallyPrefix) {
-							var g tallyContribution
-							g.decode(b, "ann")
-							tallied += g.Slots[1]
+					for name := range s {
+						if key, ok := strings.CutPrefix(name, state.TallyPrefix); ok {
+							topic, round, _ := strings.Cut(key, "\x00")
+							tallied += p.Contribution(topic, round).Slots[1]
 						}
 					}
 				}

@@ -145,9 +145,7 @@ func (p *Entity) putAllSections(c *state.Change) {
 	}
 
 	p.ownStream.Record(c)
-	for _, total := range p.contributions {
-		c.Put(total.sectionName(), p.encodeTallyContribution(total))
-	}
+	p.local.Recorder.Record(c, &p.contributions)
 }
 
 // hasStateToReplicate reports whether there is state that the copy should have.
