@@ -9,6 +9,7 @@ import (
 	"gamed/internal/envelope"
 	"gamed/internal/part"
 	"gamed/internal/player"
+	"gamed/internal/player/queries"
 	"gamed/internal/shard"
 )
 
@@ -18,7 +19,7 @@ func (w *World) deliverStanding(m *membership.Standing) {
 	standing := w.playerDeps.Standings.Intern(w.Now(), m)
 	members := w.Members(m.Topic)
 	listeners := map[string]bool{}
-	for _, key := range w.local.MembersMissingStanding(m.Topic, m.Room, 0) {
+	for _, key := range w.local.Subscribers.Missing(m.Topic, m.Room, 0) {
 		name, _ := envelope.PlayerOf(key)
 		listeners[name] = true
 	}
@@ -31,7 +32,7 @@ func (w *World) deliverStanding(m *membership.Standing) {
 			continue
 		}
 		w.worker.WithEntity(envelope.PlayerPrefix+name, func(p shard.Entity) {
-			p.(*player.Entity).HandleStanding(w.worker.Worker, m.Topic, standing)
+			w.local.Subscribers.Deliver(w.worker.Worker, p, m.Topic, standing)
 		})
 	}
 }
@@ -45,7 +46,7 @@ func (w *World) handleCollect(to envelope.NodeID, m *tally.Collect) {
 			w.gate.SetCutOff(w.Now(), a.Topic, a.Key(), a.Number, m.CutOff)
 		}
 		moving, attemptFails := w.injectCollectFault(a.Round)
-		isBehind := m.Standing > 0 && len(slices.DeleteFunc(w.local.MembersMissingStanding(a.Topic, a.Room, m.Standing), w.isSilenced)) > 0
+		isBehind := m.Standing > 0 && len(slices.DeleteFunc(w.local.Subscribers.Missing(a.Topic, a.Room, m.Standing), w.isSilenced)) > 0
 		if !attemptFails && isBehind { // the room then resends its game.Standing, and retries
 			return
 		}
@@ -94,7 +95,7 @@ func (w *World) isSilenced(entityKey string) bool {
 
 func (w *World) sumWithoutSilencedPlayers(a tally.Attempt) part.Tally {
 	if a.IsQuery() {
-		run := w.local.StartQuery(a, 0)
+		run := queries.Start(w.local.Subscribers, a, 0)
 		run.Skip(w.isSilenced)
 		for isDone := false; !isDone; {
 			isDone = run.Step(w.worker.Worker)

@@ -86,7 +86,7 @@ func (c *tallyCollection) closeRoundOnceMembersNotified() {
 	var lacksStanding atomic.Bool
 	var once sync.Once
 	c.Workers.EachUnlessStuck(func(w *shard.Worker) {
-		if !w.Local.(*workerState).player.HaveMembersReceivedStanding(c.Topic, c.Room, c.lastStanding) {
+		if !w.Local.(*workerState).player.Subscribers.HaveReceived(c.Topic, c.Room, c.lastStanding) {
 			lacksStanding.Store(true)
 		}
 	}, func(blocked []*shard.Worker) {
@@ -114,7 +114,7 @@ func (c *tallyCollection) closeRoundOnceMembersNotified() {
 func (c *tallyCollection) anyHasTallyOrMembers(stuck []*shard.Worker) bool {
 	return slices.ContainsFunc(stuck, func(w *shard.Worker) bool {
 		l := w.Local.(*workerState)
-		return l.player.HasMemberOf(c.Topic) || !c.IsQuery() && l.tallies.Has(c.Topic, c.Key())
+		return l.player.Subscribers.HasTopic(c.Topic) || !c.IsQuery() && l.tallies.Has(c.Topic, c.Key())
 	})
 }
 

@@ -221,7 +221,7 @@ func (l localNode) sendRefusalToCaller(from envelope.NodeID, e *envelope.Envelop
 func (l localNode) deliverStandingToMembers(m *membership.Standing) {
 	standing := l.Players.Standings.Intern(time.Now(), m)
 	l.Workers.Each(func(w *shard.Worker) {
-		w.Local.(*workerState).player.Notify(w, m.Topic, standing)
+		w.Local.(*workerState).player.Subscribers.Notify(w, m.Topic, standing)
 	}, nil)
 }
 

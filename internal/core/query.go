@@ -4,7 +4,7 @@ import (
 	"sync"
 
 	"gamed/internal/part"
-	"gamed/internal/player"
+	"gamed/internal/player/queries"
 	"gamed/internal/replica"
 	"gamed/internal/sched"
 	"gamed/internal/shard"
@@ -25,13 +25,13 @@ func (q *nodeQuery) start() {
 	var once sync.Once
 	q.Workers.EachUnlessStuck(func(w *shard.Worker) {
 		players := w.Local.(*workerState).player
-		if !players.HasMemberOf(q.Topic) {
+		if !players.Subscribers.HasTopic(q.Topic) {
 			return
 		}
 		q.mu.Lock()
 		q.running++
 		q.mu.Unlock()
-		q.step(w, players.StartQuery(q.Attempt, q.lastStanding))
+		q.step(w, queries.Start(players.Subscribers, q.Attempt, q.lastStanding))
 	}, func(blocked []*shard.Worker) {
 		if !q.anyHasTallyOrMembers(blocked) {
 			once.Do(func() { q.finish(part.Tally{}) })
@@ -39,7 +39,7 @@ func (q *nodeQuery) start() {
 	})
 }
 
-func (q *nodeQuery) step(w *shard.Worker, run *player.QueryRun) {
+func (q *nodeQuery) step(w *shard.Worker, run *queries.Run) {
 	switch {
 	case q.endIfObsolete(): // the room retries
 	case !run.Step(w):

@@ -66,7 +66,7 @@ func (h host) DeleteHistory(w *shard.Worker) {
 	for _, pt := range p.parts {
 		p.setBindingStored(pt, false)
 	}
-	p.unsubscribeFromAllStandings()
+	p.local.Subscribers.RemoveAll(host{p})
 	change.Delete(state.LoggedInSection)
 	p.hasLoggedIn = false
 	p.parts = nil

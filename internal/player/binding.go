@@ -81,7 +81,7 @@ func (p *Entity) bindAtFirstUse(pt *entity.Part) {
 	isCurrent := p.local.hasCaughtUp || p.session.isMemberOf(pt.Topic)
 	if pt.EndsWithRoom && !isCurrent && !p.isPartInUse(pt) {
 		pt.Incarnation = 0
-		p.roomChecks.enqueue(pt.Topic)
+		p.roomChecks.Enqueue(pt.Topic)
 	}
 	p.setBindingStored(pt, true)
 }
@@ -134,4 +134,16 @@ func (p *Entity) loadBindings(sections state.Sections) {
 			pt.IsBindingStored = true
 		}
 	}
+}
+
+// HasPartThatEnds reports whether a stored player has game state (a part) that must be deleted when its room closes.
+func HasPartThatEnds(s state.Sections, games map[string]*part.Game) bool {
+	for section := range sched.Range(s) {
+		topic, isPart := strings.CutPrefix(section, state.PlayerPartPrefix)
+		name, id, _ := protocol.SplitTopic(topic)
+		if g := games[name]; isPart && g != nil && g.EndsWithRoom(id) {
+			return true
+		}
+	}
+	return false
 }

@@ -318,7 +318,10 @@ func (p *Entity) findOrCreatePart(topic []byte) (pt *entity.Part, g *part.Game, 
 	}
 
 	pt = entity.NewPlayerPart(g, string(topic))
-	p.roomChecks = p.roomChecks.withNewPart(p, pt)
+	if pt.EndsWithRoom {
+		p.ensureRoomChecks()
+	}
+	p.roomChecks.CheckLimit(maxParts)
 	if !p.addPart(pt) {
 		p.ReportLockout(pt.Topic, maxParts, p.parts[maxParts/2].Topic)
 		return nil, nil, &tooManyParts

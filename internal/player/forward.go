@@ -10,6 +10,7 @@ import (
 	"gamed/internal/envelope"
 	"gamed/internal/knob"
 	"gamed/internal/part"
+	"gamed/internal/player/standings"
 	"gamed/internal/shard"
 	"gamed/internal/shard/actor"
 	"gamed/internal/timing"
@@ -78,7 +79,7 @@ func (p *Entity) forwardToRoom(w *shard.Worker, ref uint64, topic, event string,
 		call.Ref = stateRefBase + s.internalRefs
 	}
 	if event == part.StandingEvent || event == joinEvent {
-		call.offerCached(p.deps.Standings.latest(topic))
+		call.offerCached(p.deps.Standings.Latest(topic))
 	}
 
 	p.addOpenCall(ref, openCall{fingerprint: actor.Fingerprint(topic, event, payload), forwarded: call})
@@ -194,7 +195,7 @@ func (p *Entity) handleRoomAnswer(w *shard.Worker, o openCall, a part.Answer, is
 				break
 			}
 			if pt.HasStanding {
-				p.adoptStanding(w, pt, p.standingOfReply(w, &standing))
+				standings.Adopt(w, &p.Runtime, pt, p.standingOfReply(w, &standing))
 			}
 			// The room may have been too busy for the requests of earlier calls. This reply serves them too, and they must run first.
 			p.runCallsParkedWith(w, o.forwarded, p.session.openCalls[:p.session.openCallIndex(o.ref)+1])

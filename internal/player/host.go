@@ -2,6 +2,7 @@ package player
 
 import (
 	"gamed/internal/entity"
+	"gamed/internal/shard"
 	"gamed/internal/state"
 )
 
@@ -20,3 +21,13 @@ func (h host) Change() *state.Change { return &h.player.local.Change }
 func (h host) Parts() []*entity.Part { return h.player.parts }
 
 func (h host) IsPartInUse(pt *entity.Part) bool { return h.player.isPartInUse(pt) }
+
+func (h host) FindPart(topic string) *entity.Part { return h.player.findPart(topic) }
+
+func (h host) IsMember(topic string) bool { return h.player.session.isMemberOf(topic) }
+
+func (h host) BeginMessage() { h.player.beginMessage() }
+
+func (h host) FinishMessage(w *shard.Worker) { h.player.finishMessage(w) }
+
+func (h host) String() string { return h.player.Key }

@@ -212,29 +212,33 @@ func TestStanding_TracksPendingMembers(t *testing.T) {
 	run(t, func(t *testing.T, r *rig) {
 		id := r.hello(1, "").Session
 		heard := func(number uint64) (all bool) {
-			r.entity(func(*shard.Worker, *Entity) { all = r.local.HaveMembersReceivedStanding("probe:a", 0, number) })
+			r.entity(func(*shard.Worker, *Entity) { all = r.local.Subscribers.HaveReceived("probe:a", 0, number) })
 			return all
 		}
 		if !heard(5) {
-			t.Fatal("HaveMembersReceivedStanding = false for an empty room, want true")
+			t.Fatal("Subscribers.HaveReceived = false for an empty room, want true")
 		}
 
 		r.call(1, 1, "probe:a", "add", nil)
 		r.Post(envelope.Envelope{Kind: envelope.Reply, Session: id, FromTopic: "probe:a", Flags: envelope.FlagJoined, Event: "ok"})
-		r.entity(func(w *shard.Worker, p *Entity) { p.HandleStanding(w, "probe:a", &entity.Standing{Number: 3}) })
+		r.entity(func(w *shard.Worker, p *Entity) {
+			r.local.Subscribers.Deliver(w, p, "probe:a", &entity.Standing{Number: 3})
+		})
 		if !heard(3) || heard(4) {
-			t.Fatal("HaveMembersReceivedStanding is wrong after standing 3, want true for 3 and false for 4")
+			t.Fatal("Subscribers.HaveReceived is wrong after standing 3, want true for 3 and false for 4")
 		}
 
 		deaf := func(number uint64) (keys []string) {
-			r.entity(func(*shard.Worker, *Entity) { keys = r.local.MembersMissingStanding("probe:a", 0, number) })
+			r.entity(func(*shard.Worker, *Entity) { keys = r.local.Subscribers.Missing("probe:a", 0, number) })
 			return keys
 		}
 		if len(deaf(3)) != 0 || len(deaf(4)) != 1 || len(deaf(0)) != 1 {
-			t.Fatal("MembersMissingStanding is wrong after standing 3, want ann for 4 and 0, and nobody for 3")
+			t.Fatal("Subscribers.Missing is wrong after standing 3, want ann for 4 and 0, and nobody for 3")
 		}
 
-		r.entity(func(w *shard.Worker, p *Entity) { p.HandleStanding(w, "probe:a", &entity.Standing{Number: 4}) })
+		r.entity(func(w *shard.Worker, p *Entity) {
+			r.local.Subscribers.Deliver(w, p, "probe:a", &entity.Standing{Number: 4})
+		})
 		if !heard(4) || heard(5) || len(deaf(4)) != 0 {
 			t.Fatal("after standing 4, want it reported as received and standing 5 as missing")
 		}

@@ -105,8 +105,8 @@ func (h host) Reply(e *envelope.Envelope) { h.player.Outbox.Route(e) }
 func (h host) Deleted(_ *shard.Worker, pt *entity.Part) {
 	h.player.session.markViewDirty(pt.Topic)
 	h.player.setBindingStored(pt, h.player.session.isMemberOf(pt.Topic))
-	if p := h.player; !p.session.isMemberOf(pt.Topic) && p.local.topics[pt.Topic] != nil {
-		p.unsubscribeFromStandings(pt.Topic)
+	if p := h.player; !p.session.isMemberOf(pt.Topic) {
+		p.local.Subscribers.Remove(host{p}, pt.Topic)
 	}
 }
 

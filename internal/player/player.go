@@ -13,7 +13,6 @@ package player
 
 import (
 	"slices"
-	"sync"
 	"time"
 
 	"gamed/internal/entity"
@@ -23,6 +22,8 @@ import (
 	"gamed/internal/envelope"
 	"gamed/internal/part"
 	"gamed/internal/player/accounts"
+	"gamed/internal/player/roomchecks"
+	"gamed/internal/player/standings"
 	"gamed/internal/player/tallies"
 	"gamed/internal/shard"
 	"gamed/protocol"
@@ -38,16 +39,14 @@ type Deps struct {
 	Degraded    func() bool
 	PlaysCutOff bool // a node without a majority keeps its sockets: the policy for network partitions is "available"
 	Metrics     *Metrics
-	Standings   StandingCache
+	Standings   standings.Cache
 }
 
 // Local is shared by the players of one worker. Only that worker uses it.
 type Local struct {
 	entity.Local
 
-	standings   []*pendingStanding // oldest first
-	isNotifying bool               // the next batch of them is in the mailbox
-
+	Subscribers   *standings.Subscribers[host]
 	Tallies       *tally.Set
 	Recorder      *tallies.Recorder
 	sessionTopics []string // see notifyPartsOfSession; nil: not known yet
@@ -58,12 +57,10 @@ type Local struct {
 	hasOwnPushes  bool // out has pushes of the own stream, or of own views
 	differ        delta.Differ
 	partServices  partServices
-	topicsMu      sync.Mutex                      // held while a topic is added to topics or removed, for HasMemberOf
-	topics        map[string]map[*Entity]struct{} // by topic: members with per-player game code, and ex-members that still listen
-	eventNames    map[string]string               // interned event names, see internEventName
-	lastEventName string                          // the name that internEventName returned last
-	priority      envelope.Flags                  // of the call being handled: FlagUrgent, FlagHeavy or neither
-	callAge       time.Duration                   // of the calls being handled, see part.Frame.Age
+	eventNames    map[string]string // interned event names, see internEventName
+	lastEventName string            // the name that internEventName returned last
+	priority      envelope.Flags    // of the call being handled: FlagUrgent, FlagHeavy or neither
+	callAge       time.Duration     // of the calls being handled, see part.Frame.Age
 	// the game code and state whose handler context is still set up in Context, so that further calls from the same socket read can reuse it;
 	// nil: Context must be set up anew
 	framePart *entity.Part
@@ -77,8 +74,9 @@ type Local struct {
 
 // NewLocal creates the shared state of one worker's players.
 func NewLocal(set *tally.Set) *Local {
-	l := &Local{Tallies: set, topics: map[string]map[*Entity]struct{}{}, eventNames: map[string]string{}}
+	l := &Local{Tallies: set, eventNames: map[string]string{}}
 	l.Recorder = tallies.NewRecorder(set, &l.Local)
+	l.Subscribers = standings.NewSubscribers(func(e shard.Entity) host { return host{e.(*Entity)} })
 	return l
 }
 
@@ -110,8 +108,8 @@ type Entity struct {
 	pendingHellos []pendingHello // connections whose HELLO waits for their gateway's confirmation, in the order of arrival
 	dirty         dirtyFlags
 	isRestored    bool
-	hasLoggedIn   bool        // see markLoggedIn
-	roomChecks    *roomChecks // nil if no part ends with its room
+	hasLoggedIn   bool                // see markLoggedIn
+	roomChecks    *roomchecks.Checker // nil if no part ends with its room
 	footprint     *footprint
 	account       *accounts.Account // nil: the player is neither linked, erased nor banned
 	contributions tallies.Contributions
@@ -127,17 +125,12 @@ func New(d *Deps, l *Local, key string) *Entity {
 // Name returns the player's name.
 func (p *Entity) Name() string { return p.Key[len(envelope.PlayerPrefix):] }
 
-// String returns the entity's key.
-func (p *Entity) String() string { return p.Key }
-
 // Handle implements shard.Entity.
 func (p *Entity) Handle(w *shard.Worker, e *envelope.Envelope) {
 	if p.IsFromFormerOwner(e) {
 		return
 	}
-	if len(p.local.standings) > 0 {
-		p.local.deliverPendingStandings(w, p)
-	}
+	p.local.Subscribers.DeliverPending(w, host{p})
 	if p.HasOverdueTimers() {
 		p.Wake(w)
 	}
@@ -171,7 +164,7 @@ func (p *Entity) Handle(w *shard.Worker, e *envelope.Envelope) {
 	case envelope.NodeCall:
 		p.handleNodeCall(w, e)
 	case envelope.Lifetime:
-		p.roomChecks.requestPass(sweepPass)
+		p.roomChecks.RequestPass(roomchecks.SweepPass)
 	case envelope.Backlog:
 		p.pauseUnaskedPushes(w.Now(), e)
 	case envelope.AskMember:
@@ -231,7 +224,7 @@ func (p *Entity) finishMessage(w *shard.Worker) {
 	}
 	p.closePartsIfEnded(w)
 	if p.roomChecks != nil {
-		p.roomChecks.run(w)
+		p.roomChecks.AfterMessage(w)
 	}
 	p.sendDueViews(w)
 	p.sendDerivedPushes(w)
@@ -316,7 +309,7 @@ func (p *Entity) sendToConn(gateway envelope.NodeID, conn uint64, flags envelope
 // CanEvict implements shard.Entity: it reports whether the player can be evicted without losing anything.
 func (p *Entity) CanEvict(w *shard.Worker) bool {
 	switch {
-	case p.hasSessionOrWork() || p.NeedsMemoryForTimers(w.Now()) || slices.ContainsFunc(p.parts, p.getsStandings):
+	case p.hasSessionOrWork() || p.NeedsMemoryForTimers(w.Now()) || standings.FollowsAny(host{p}):
 		return false
 	case p.hasLastingState():
 		return !p.local.Recorder.IsStillCounted(w, &p.contributions) && p.Outbox.IsStored()
@@ -340,7 +333,7 @@ func (p *Entity) hasLastingState() bool {
 func (p *Entity) OnEvicted(w *shard.Worker) {
 	p.local.Recorder.Evict(w.Now(), host{p}, p.hasLastingState())
 	p.Evict(w, p.hasLastingState())
-	p.unsubscribeFromAllStandings()
+	p.local.Subscribers.RemoveAll(host{p})
 }
 
 // hasSessionOrWork reports whether the player has a session, or something still has to happen for the player.

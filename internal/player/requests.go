@@ -10,6 +10,8 @@ import (
 	"gamed/internal/entity/tally"
 	"gamed/internal/envelope"
 	"gamed/internal/part"
+	"gamed/internal/player/roomchecks"
+	"gamed/internal/player/standings"
 	"gamed/internal/shard"
 	"gamed/protocol"
 )
@@ -53,8 +55,8 @@ func (h host) Answered(w *shard.Worker, q *entity.Request, a part.Answer, flags 
 		p.handleResumeAnswer(w, q.Topic, a, flags.Has(envelope.FlagMissed))
 	} else if o := p.session.openCallOf(q); o != nil {
 		p.handleRoomAnswer(w, *o, a, flags.Has(envelope.FlagNoted))
-	} else if isRoomCheck(q) {
-		p.roomChecks.handleReply(w, q.Topic, a)
+	} else if roomchecks.IsCheck(q) {
+		p.roomChecks.HandleReply(w, q.Topic, a)
 	}
 }
 
@@ -126,7 +128,7 @@ func (p *Entity) handleReply(w *shard.Worker, e *envelope.Envelope) {
 
 	p.HandleReply(w, e, a)
 	if pt := p.findPart(e.FromTopic); pt != nil && e.Flags.Has(envelope.FlagStanding) { // after Joined, which knows more about a new member
-		p.adoptStanding(w, pt, pt.Standing)
+		standings.Adopt(w, &p.Runtime, pt, pt.Standing)
 	}
 	if !isOnOldSocket || !p.session.isMemberOf(e.FromTopic) {
 		return

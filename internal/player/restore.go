@@ -45,7 +45,9 @@ func (p *Entity) Restore(w *shard.Worker, sections state.Sections) {
 	for _, pt := range p.parts {
 		p.storeBinding(pt) // its last timer may have fired
 	}
-	p.restoreStandings(w)
+	if mustFetch := p.local.Subscribers.Restore(w, host{p}, &p.deps.Standings, p.deps.Replica.Router.Table().OwnerTerm); mustFetch {
+		p.ensureRoomChecks().FetchStandings(w.Now())
+	}
 	p.forceResumeIfSetBack()
 	p.finishMessage(w)
 }
@@ -186,7 +188,7 @@ func (p *Entity) OnTableChanged(w *shard.Worker, alive func(envelope.NodeID) boo
 // OnMoved implements shard.Entity: another entity continues from this one's state, on this node or on a new owner.
 func (p *Entity) OnMoved(w *shard.Worker) {
 	p.Runtime.Moved(w)
-	p.unsubscribeFromAllStandings()
+	p.local.Subscribers.RemoveAll(host{p})
 	if p.session != nil {
 		p.deps.Metrics.sessions.Add(-1)
 	}

@@ -12,6 +12,7 @@ import (
 	"gamed/internal/knob"
 	"gamed/internal/limit"
 	"gamed/internal/part"
+	"gamed/internal/player/roomchecks"
 	"gamed/internal/replica"
 	"gamed/internal/resend"
 	"gamed/internal/sched"
@@ -167,7 +168,7 @@ func (p *Entity) handleHello(w *shard.Worker, e *envelope.Envelope) {
 		p.sendWelcome(w, false)
 		if !isRepeat {
 			p.notifyPartsOfSession(w, true)
-			p.roomChecks.requestPass(loginPass)
+			p.roomChecks.RequestPass(roomchecks.LoginPass)
 		}
 		return
 	}
@@ -386,7 +387,7 @@ func (p *Entity) endSession(w *shard.Worker, reason part.DownReason) {
 	}
 
 	for _, topic := range topics {
-		p.unsubscribeFromStandings(topic)
+		p.local.Subscribers.Remove(host{p}, topic)
 		p.rememberLeftTopic(w.Now(), topic)
 	}
 	for _, topic := range topics {

@@ -658,7 +658,7 @@ func TestMembership_EndedByRoom(t *testing.T) {
 		}
 
 		r.entity(func(_ *shard.Worker, p *Entity) {
-			if len(p.session.topics) != 0 || len(r.local.MembersMissingStanding("probe:a", 0, 0)) != 0 {
+			if len(p.session.topics) != 0 || len(r.local.Subscribers.Missing("probe:a", 0, 0)) != 0 {
 				t.Error("ann is still a member after Removed")
 			}
 		})
@@ -746,7 +746,9 @@ func TestStanding_DeliveredOnce(t *testing.T) {
 	run(t, func(t *testing.T, r *rig) {
 		w := r.hello(1, "")
 		standing := func(seq uint64) {
-			r.entity(func(w *shard.Worker, p *Entity) { p.HandleStanding(w, "probe:a", &entity.Standing{Number: seq}) })
+			r.entity(func(w *shard.Worker, p *Entity) {
+				r.local.Subscribers.Deliver(w, p, "probe:a", &entity.Standing{Number: seq})
+			})
 		}
 		standing(1)
 		r.send(1, frames{}.call(1, "probe:a", "get", nil))

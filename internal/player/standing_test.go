@@ -12,6 +12,7 @@ import (
 	"gamed/internal/entity/tally"
 	"gamed/internal/envelope"
 	"gamed/internal/part"
+	"gamed/internal/player/standings"
 	"gamed/internal/resend"
 	"gamed/internal/shard"
 	"gamed/internal/state"
@@ -58,7 +59,7 @@ func TestStanding_ReachesMemberWhoMovedDuringJoin(t *testing.T) {
 		id := r.hello(1, "").Session
 		r.Post(envelope.Envelope{Kind: envelope.Reply, Session: id, FromTopic: "quiz:a", Flags: envelope.FlagJoined, Room: 7, Event: "ok"})
 		r.entity(func(_ *shard.Worker, p *Entity) {
-			if got := p.local.findRecipients("quiz:a", &entity.Standing{Room: 7, Number: 1}); len(got) != 1 {
+			if got := p.local.Subscribers.Missing("quiz:a", 7, 1); len(got) != 1 {
 				t.Errorf("recipients of the room's next standing = %d, want the new member", len(got))
 			}
 		})
@@ -74,7 +75,7 @@ func TestStanding_BatchedInLargeRoom(t *testing.T) {
 		var member state.Change
 		r.entity(func(_ *shard.Worker, p *Entity) { p.Snapshot(&member) })
 
-		others := 3 * standingBatchSize.Value()
+		others := 3 * standings.BatchSize.Value()
 		for i := range others {
 			if err := r.Workers.Restore(fmt.Sprint("player/", i), member.Sections()); err != nil {
 				t.Fatal(err)
@@ -83,37 +84,22 @@ func TestStanding_BatchedInLargeRoom(t *testing.T) {
 
 		synctest.Wait()
 		want := func(number uint64, deaf int) {
-			if got := len(r.local.MembersMissingStanding("quiz:a", 7, number)); got != deaf {
+			if got := len(r.local.Subscribers.Missing("quiz:a", 7, number)); got != deaf {
 				t.Errorf("%d members have not received standing %d, want %d", got, number, deaf)
 			}
 		}
 
 		r.entity(func(w *shard.Worker, p *Entity) {
-			r.local.Notify(w, "quiz:a", &entity.Standing{Room: 7, Number: 4})
-			r.local.Notify(w, "quiz:a", &entity.Standing{Room: 7, Number: 5})
+			r.local.Subscribers.Notify(w, "quiz:a", &entity.Standing{Room: 7, Number: 4})
+			r.local.Subscribers.Notify(w, "quiz:a", &entity.Standing{Room: 7, Number: 5})
 			p.Handle(w, &envelope.Envelope{Kind: envelope.Gone, Conn: 99})
 			want(5, others)
-			w.Later(func(*shard.Worker) { want(4, others-standingBatchSize.Value()) })
+			w.Later(func(*shard.Worker) { want(4, others-standings.BatchSize.Value()) })
 		})
 
 		synctest.Wait()
 		want(5, 0)
 	})
-}
-
-// A node that was cut off has an old standing, in which a closed question is still open.
-func TestStandingCache_RestoredPartNeedsConfirmedStanding(t *testing.T) {
-	var cache StandingCache
-	standing := membership.Standing{Topic: "quiz:a", Number: 1, OwnerTerm: 5, Payload: part.EmptyMap}
-	first := cache.Intern(time.Now(), &standing)
-	if cache.confirmed("quiz:a", 6) != nil {
-		t.Error("a standing of term 5 counts as confirmed in term 6")
-	}
-
-	standing.OwnerTerm = 6
-	if cache.Intern(time.Now(), &standing) != first || cache.confirmed("quiz:a", 6) != first {
-		t.Error("the repeated standing is not shared, or not confirmed")
-	}
 }
 
 func TestContributions_KeptUntilRoundIsFinal(t *testing.T) {

@@ -1,13 +1,11 @@
 package player
 
 import (
-	"cmp"
 	"time"
 
 	"gamed/internal/entity/tally"
 	"gamed/internal/part"
 	"gamed/internal/player/tallies"
-	"gamed/internal/sched"
 	"gamed/internal/shard"
 )
 
@@ -62,8 +60,7 @@ func (ps *partServices) resolveRound(topic, round string) (key string, ok bool) 
 		return "", false
 	case m.Once && ps.now.UnixNano()-pt.CheckedAt > int64(roomCheckTTL):
 		p.local.Context.Outcome().IsParked = true // the sender retries
-		p.roomChecks = cmp.Or(p.roomChecks, &roomChecks{player: p})
-		p.roomChecks.enqueue(topic)
+		p.ensureRoomChecks().Enqueue(topic)
 		return "", false
 	}
 	return pt.Incarnation.Qualify(round), pt.Incarnation != 0
@@ -109,41 +106,6 @@ func (p *Entity) tallyOrigin(received uint64) tally.Origin {
 // callReceived returns envelope.Envelope.Received of the client's call that is being handled.
 func (p *Entity) callReceived(now time.Time) uint64 {
 	return uint64(max(p.deps.Clock.Of(now).Add(-p.local.callAge).UnixMilli(), 0))
-}
-
-// HaveMembersReceivedStanding reports whether all of this worker's members of a topic have the state that the room publishes to its players
-// (game.Standing), in the version with this number or a later one.
-func (l *Local) HaveMembersReceivedStanding(topic string, room part.Incarnation, number uint64) bool {
-	for p := range sched.Range(l.topics[topic]) {
-		if p.isMissingStanding(topic, room, number) {
-			return false
-		}
-	}
-	return true
-}
-
-// HasMemberOf reports whether this worker has a member of a topic. Any goroutine may call it, even while the worker is blocked.
-func (l *Local) HasMemberOf(topic string) bool {
-	l.topicsMu.Lock()
-	defer l.topicsMu.Unlock()
-	return l.topics[topic] != nil
-}
-
-// MembersMissingStanding returns the keys of this worker's members of a topic that have per-player game state there, and are missing the
-// version with this number of the room's published state (game.Standing). If the number is 0, it returns all members with per-player state.
-func (l *Local) MembersMissingStanding(topic string, room part.Incarnation, number uint64) (keys []string) {
-	for p := range sched.Range(l.topics[topic]) {
-		if number == 0 || p.isMissingStanding(topic, room, number) {
-			keys = append(keys, p.Key)
-		}
-	}
-	return keys
-}
-
-func (p *Entity) isMissingStanding(topic string, room part.Incarnation, number uint64) bool {
-	pt := p.findPart(topic)
-	isExpected := pt != nil && number != 0 && pt.Incarnation == room
-	return isExpected && (pt.Standing == nil || pt.Standing.Number < number)
 }
 
 func (h host) Contributions() *tallies.Contributions { return &h.player.contributions }

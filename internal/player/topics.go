@@ -9,6 +9,7 @@ import (
 	"gamed/internal/entity/membership"
 	"gamed/internal/envelope"
 	"gamed/internal/part"
+	"gamed/internal/player/standings"
 	"gamed/internal/shard"
 	"gamed/protocol"
 )
@@ -63,7 +64,7 @@ func (p *Entity) addMembership(w *shard.Worker, topic string) {
 
 	p.session.topics = append(p.session.topics, topic)
 	p.dirty |= dirtySession | dirtyState
-	p.subscribeToStandings(topic)
+	p.local.Subscribers.Add(host{p}, topic)
 	p.storeBinding(p.findPart(topic))
 }
 
@@ -82,40 +83,13 @@ func (p *Entity) setSpectator(topic string, isSpectator bool) {
 	p.dirty |= dirtySession | dirtyState
 }
 
-// subscribeToStandings adds the player to the worker's list of members of a topic. The game's per-player code then receives each update of
-// the state that the room publishes (game.Standing).
-func (p *Entity) subscribeToStandings(topic string) {
-	if p.findPart(topic) == nil {
-		return
-	}
-
-	m := p.local.topics[topic]
-	if m == nil {
-		m = map[*Entity]struct{}{}
-		p.local.topicsMu.Lock()
-		p.local.topics[topic] = m
-		p.local.topicsMu.Unlock()
-	}
-	m[p] = struct{}{}
-}
-
 func (p *Entity) removeMembership(now time.Time, topic string) {
 	if i := slices.Index(p.session.topics, topic); i >= 0 {
 		p.setSpectator(topic, false)
 		p.session.topics = slices.Delete(p.session.topics, i, i+1)
 		p.dirty |= dirtySession | dirtyState
-		p.unsubscribeFromStandings(topic)
+		p.local.Subscribers.Remove(host{p}, topic)
 		p.rememberLeftTopic(now, topic)
-	}
-}
-
-func (p *Entity) unsubscribeFromStandings(topic string) {
-	m := p.local.topics[topic]
-	delete(m, p)
-	if len(m) == 0 {
-		p.local.topicsMu.Lock()
-		defer p.local.topicsMu.Unlock()
-		delete(p.local.topics, topic)
 	}
 }
 
@@ -139,7 +113,7 @@ func (p *Entity) handleRemovedFromRoom(w *shard.Worker, m *membership.Removed, w
 		p.pushMembershipEnd(m.Topic, m.Reason)
 	}
 	if pt := p.findPart(m.Topic); pt != nil && p.mayHaveOutlivedRoom(pt) {
-		p.roomChecks.enqueue(m.Topic)
+		p.roomChecks.Enqueue(m.Topic)
 	}
 	if wasRerouted { // the player may have joined again meanwhile. Telling the room makes both agree
 		p.sendLeaveToRoom(w, m.Topic, m.Session)
@@ -164,15 +138,7 @@ func (p *Entity) notifyPartOfLeave(w *shard.Worker, topic string) {
 	pt := p.findPart(topic)
 	p.Invoke(w, pt, part.Handler{Kind: part.OnLeave}, func(c *part.Context) { pt.Player.Left(c, p.Name()) })
 	p.storeBinding(pt)
-	if pt != nil && p.getsStandings(pt) {
-		p.subscribeToStandings(topic)
-	}
-}
-
-func (p *Entity) unsubscribeFromAllStandings() {
-	for _, pt := range p.parts {
-		if p.local.topics[pt.Topic] != nil {
-			p.unsubscribeFromStandings(pt.Topic)
-		}
+	if pt != nil && standings.Follows(host{p}, pt) {
+		p.local.Subscribers.Add(host{p}, topic)
 	}
 }

@@ -1,0 +1,79 @@
+// Package queries runs a room's query over the player parts of one worker.
+package queries
+
+import (
+	"slices"
+
+	"gamed/internal/entity/tally"
+	"gamed/internal/knob"
+	"gamed/internal/part"
+	"gamed/internal/player/standings"
+	"gamed/internal/shard"
+)
+
+// batchSize is the number of players' game states that a query reads before the worker turns to its mailbox again: about a
+// millisecond.
+var batchSize = knob.New("player: batch of a query", 512, 1)
+
+// Players is a worker's [standings.Subscribers].
+type Players interface {
+	Select(topic string, matches func(name string) bool) (keys []string)
+	CatchUp(w *shard.Worker, e shard.Entity) standings.Host
+}
+
+// Run runs a room's query over the game states of one worker's players, a batch at a time. It belongs to that worker.
+type Run struct {
+	players  Players
+	attempt  tally.Attempt
+	standing uint64 // the version of the room's published state that the parts must have
+	isStale  bool
+	arg      part.SharedValue
+	pending  []string // the keys of the players
+	result   part.QueryResult
+}
+
+// Start selects the members and former members that a query reads.
+func Start(players Players, attempt tally.Attempt, standing uint64) *Run {
+	run := &Run{players: players, attempt: attempt, standing: standing, arg: part.SharedValue{Payload: part.Payload(attempt.Query.Arg)}}
+	run.pending = players.Select(attempt.Topic, run.attempt.Selects)
+	return run
+}
+
+// Skip excludes the players whose key matches.
+func (r *Run) Skip(matches func(key string) bool) {
+	r.pending = slices.DeleteFunc(r.pending, matches)
+}
+
+// Step reads the next batch, and reports whether all selected players have been read.
+func (r *Run) Step(w *shard.Worker) (isDone bool) {
+	batch := r.pending[:batchSize.Clamp(len(r.pending))]
+	r.pending = r.pending[len(batch):]
+	for _, key := range batch {
+		w.WithEntity(key, func(e shard.Entity) { r.read(w, r.players.CatchUp(w, e)) })
+	}
+	return len(r.pending) == 0
+}
+
+func (r *Run) read(w *shard.Worker, p standings.Host) {
+	pt := p.FindPart(r.attempt.Topic)
+	if pt == nil || !standings.Follows(p, pt) || pt.Incarnation != r.attempt.Room {
+		return
+	}
+	r.isStale = r.isStale || standings.IsMissing(pt, pt.Incarnation, r.standing)
+
+	before := r.result
+	p.BeginMessage()
+	query := func(c *part.Context) { pt.Player.Query(c, r.attempt.Query.Event, &r.arg, &r.result) }
+	if !p.Runtime().RunReadOnly(w, pt, part.OnQuery, query) {
+		r.result = before
+		r.result.Failed++
+		p.FinishMessage(w) // a panic may have started a quarantine
+	}
+}
+
+// IsStale reports whether a player that was read has missed the latest state that the room has published to its players. Then the query's
+// result must not be sent, and the room repeats both the state and the query.
+func (r *Run) IsStale() bool { return r.isStale }
+
+// Tally returns the query's combined result for the players that have been read.
+func (r *Run) Tally() part.Tally { return r.result.Tally() }

@@ -1,0 +1,66 @@
+// Package standings delivers the standings of rooms to player parts. A standing is the read-only state that a room publishes to them.
+//
+// A node decodes each standing once, in its [Cache]. Each worker's [Subscribers] then fans it out to the players that follow the room.
+package standings
+
+import (
+	"slices"
+
+	"gamed/internal/entity"
+	"gamed/internal/part"
+	"gamed/internal/shard"
+)
+
+// Host is a player whose parts receive standings.
+type Host interface {
+	Runtime() *entity.Runtime
+	Parts() []*entity.Part
+	// FindPart returns the player part of a topic, or nil.
+	FindPart(topic string) *entity.Part
+	IsMember(topic string) bool
+	// BeginMessage and FinishMessage enclose a handler that runs outside of the player's own messages.
+	BeginMessage()
+	FinishMessage(w *shard.Worker)
+}
+
+// Follows reports whether pt should receive its room's standing. After the player has left the room, pt needs a timer, such as its expiry:
+// only then does it stay in memory, and get restored after a restart.
+func Follows(h Host, pt *entity.Part) bool {
+	return h.IsMember(pt.Topic) || pt.Caps.FollowsRoom && h.Runtime().Timers.InScope(pt.Scope())
+}
+
+// FollowsAny reports whether any part of the player [Follows] its room.
+func FollowsAny(h Host) bool {
+	return slices.ContainsFunc(h.Parts(), func(pt *entity.Part) bool { return Follows(h, pt) })
+}
+
+// MustFetch reports whether pt follows a room that the player has left, and has no standing.
+func MustFetch(h Host, pt *entity.Part) bool {
+	isMissing := pt.HasStanding && pt.Standing == nil && pt.Incarnation != 0
+	return isMissing && !h.IsMember(pt.Topic) && Follows(h, pt)
+}
+
+// IsMissing reports whether pt is bound to room, and has neither the standing with this number nor a later one. pt may be nil.
+func IsMissing(pt *entity.Part, room part.Incarnation, number uint64) bool {
+	isExpected := pt != nil && number != 0 && pt.Incarnation == room
+	return isExpected && (pt.Standing == nil || pt.Standing.Number < number)
+}
+
+// Adopt calls [Set], and runs the part's hook if that succeeds.
+func Adopt(w *shard.Worker, r *entity.Runtime, pt *entity.Part, standing *entity.Standing) {
+	if Set(pt, standing) {
+		r.Invoke(w, pt, part.Handler{Kind: part.OnStandingReceived}, func(c *part.Context) { pt.Player.StandingReceived(c) })
+	}
+}
+
+// Set gives pt a standing. It returns false if the standing is nil, older than pt's, or from another incarnation of the room.
+func Set(pt *entity.Part, standing *entity.Standing) bool {
+	if standing == nil || standing.Room != pt.Incarnation {
+		return false
+	}
+	if pt.Standing != nil && standing.Number < pt.Standing.Number {
+		return false
+	}
+	pt.Standing = standing
+	return true
+}
