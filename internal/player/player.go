@@ -9,6 +9,9 @@
 //	Gone    the socket ended. The session waits for the client for SessionTTL, then it ends
 //
 // All output to the client from one message is sent in a single write, at the end of the message.
+//
+// The packages accounts, tallies, standings, queries and roomchecks each implement one feature. They see the player only through an
+// interface that they declare. A feature that has work at the end of each message adds a step in steps.go.
 package player
 
 import (
@@ -218,16 +221,9 @@ func (p *Entity) beginMessage() {
 }
 
 func (p *Entity) finishMessage(w *shard.Worker) {
-	p.CloseIfAsked(w)
-	if p.account != nil {
-		p.account.AfterMessage(w)
+	for _, step := range beforeCommit {
+		step(p, w)
 	}
-	p.closePartsIfEnded(w)
-	if p.roomChecks != nil {
-		p.roomChecks.AfterMessage(w)
-	}
-	p.sendDueViews(w)
-	p.sendDerivedPushes(w)
 	if p.dirty != 0 {
 		p.putDirtySections(&p.local.Change, p.dirty)
 	}
@@ -237,16 +233,12 @@ func (p *Entity) finishMessage(w *shard.Worker) {
 		p.sendOutputToGateway(w)
 	}
 
-	p.local.Recorder.Track(&p.Runtime, &p.contributions)
+	for _, step := range afterCommit {
+		step(p, w)
+	}
 	if cap(p.local.out) > 1<<20 {
 		p.local.out = nil
 		p.local.outEnvelope.Payload = nil
-	}
-	if p.session != nil {
-		p.session.offsetQuery.Schedule(w)
-	}
-	if at, ok := p.nextSessionDeadline(); ok {
-		w.WakeAt(at)
 	}
 }
 
