@@ -8,7 +8,6 @@ import (
 	"gamed/internal/entity/stoppage"
 	"gamed/internal/envelope"
 	"gamed/internal/resend"
-	"gamed/protocol"
 )
 
 // barrierDelay is the age at which a barrier (see stoppage.Barrier) is sent behind an open call, to learn whether the call has reached its
@@ -120,7 +119,7 @@ func (c *openCalls) unhandled() iter.Seq2[string, *openCall] {
 			if call.phase == abandoned || call.barrier == barrierPassed {
 				continue
 			}
-			if parsed, ok := protocol.ParseCall(c.frameOf(call)[protocol.LengthSize:]); ok && !yield(string(parsed.Topic), call) {
+			if parsed, ok := c.parse(call); ok && !yield(string(parsed.Topic), call) {
 				return
 			}
 		}

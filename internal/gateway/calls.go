@@ -160,14 +160,19 @@ func (c *openCalls) frameOf(call *openCall) []byte {
 	return c.buf.frames[call.frameStart : call.frameStart+call.size]
 }
 
+// parse decodes an open call. Only slow paths need more than the ref, so cutRead does not.
+func (c *openCalls) parse(call *openCall) (parsed protocol.Call, ok bool) {
+	return protocol.ParseCall(c.frameOf(call)[protocol.LengthSize:])
+}
+
 // Bounds for one connection.
 const (
 	maxOpenCalls = 256
 	maxOpenBytes = 256 << 10
 )
 
-// admitCalls records the calls of a batch as open and rejects those over the limits. It returns the frames that may be sent.
-func (c *openCalls) admitCalls(now time.Time, batch []byte, refuse func([]byte)) (admitted []byte) {
+// admitCalls records the calls of a read as open and rejects those over the limits. It leaves in read the frames that may be sent.
+func (c *openCalls) admitCalls(now time.Time, read *clientRead, refuse func([]byte)) {
 	var omitted []uint64
 	stored := -1
 	if len(c.closed) > 0 && now.Sub(c.closed[len(c.closed)-1].received) > 2*timing.CallTimeout { // by now no second reply can be on its way
@@ -175,11 +180,9 @@ func (c *openCalls) admitCalls(now time.Time, batch []byte, refuse func([]byte))
 	}
 
 	since := c.ensureBuffer(now)
-	at := 0
-	for frame, rest := envelope.CutFrame(batch); frame != nil; frame, rest = envelope.CutFrame(rest) {
-		from := at
-		at += len(frame)
-		ref, _ := protocol.Ref(frame[protocol.LengthSize:], protocol.KindCall)
+	for _, f := range read.frames {
+		ref := f.ref
+		frame := read.bytesOf(f)
 		if ref == 0 {
 			continue
 		}
@@ -201,11 +204,11 @@ func (c *openCalls) admitCalls(now time.Time, batch []byte, refuse func([]byte))
 		}
 
 		if stored < 0 {
-			stored = c.storeFrames(batch)
+			stored = c.storeFrames(read.data)
 		}
 
 		call := c.appendEmptyCall()
-		*call = openCall{ref: ref, arrivedAt: since, frameStart: uint32(stored + from), size: uint32(len(frame))}
+		*call = openCall{ref: ref, arrivedAt: since, frameStart: uint32(stored) + f.start, size: uint32(len(frame))}
 		c.bytes += len(frame)
 		c.buf.highestRef = max(c.buf.highestRef, ref)
 
@@ -223,14 +226,9 @@ func (c *openCalls) admitCalls(now time.Time, batch []byte, refuse func([]byte))
 	}
 
 	c.releaseBufferIfEmpty()
-	if omitted == nil {
-		return batch
+	if omitted != nil {
+		read.dropCalls(omitted)
 	}
-
-	return filterFrames(batch, func(body []byte) bool {
-		ref, _ := protocol.Ref(body, protocol.KindCall)
-		return slices.Contains(omitted, ref)
-	})
 }
 
 func (c *openCalls) isOpen(ref uint64) bool {
@@ -350,10 +348,11 @@ func (c *openCalls) collectBacklog() (all []callBatch) {
 	return all
 }
 
-// splitByAge cuts the admitted frames of a read into batches of the same age. Their calls are the open ones from index first on.
-func (c *openCalls) splitByAge(now time.Time, frames []byte, first int) (all []callBatch) {
+// splitByAge groups the admitted frames of a read into batches of the same age. Their calls are the open ones from index first on.
+func (c *openCalls) splitByAge(now time.Time, read *clientRead, first int) (all []callBatch) {
 	calls := c.open[first:]
-	for frame, rest := envelope.CutFrame(frames); frame != nil; frame, rest = envelope.CutFrame(rest) {
+	for _, f := range read.frames {
+		frame := read.bytesOf(f)
 		received := now
 		if len(calls) > 0 && bytes.Equal(frame, c.frameOf(&calls[0])) {
 			received = c.firstReceivedAt(&calls[0])
@@ -409,7 +408,7 @@ func (c *openCalls) expireOldCalls(now time.Time, maxAge time.Duration, onExpire
 func (c *openCalls) expectAgain(now time.Time, index int) {
 	call := &c.open[index]
 	call.wasResent = true
-	p, _ := protocol.ParseCall(c.frameOf(call)[protocol.LengthSize:])
+	p, _ := c.parse(call)
 	topic := string(p.Topic[:min(len(p.Topic), 256)])
 	c.removeCall(index)
 	last := &c.closed[len(c.closed)-1]
@@ -501,24 +500,6 @@ func (c *openCalls) removeCall(i int) {
 	}
 
 	c.releaseBufferIfEmpty()
-}
-
-// filterFrames returns the frames except those for which shouldDrop is true. It copies them only if there is such a frame.
-func filterFrames(frames []byte, shouldDrop func(body []byte) bool) []byte {
-	var out []byte // nil until a frame is left out
-	for frame, rest := envelope.CutFrame(frames); frame != nil; frame, rest = envelope.CutFrame(rest) {
-		switch drop := shouldDrop(frame[protocol.LengthSize:]); {
-		case drop && out == nil:
-			out = append(make([]byte, 0, len(frames)), frames[:len(frames)-len(rest)-len(frame)]...)
-		case !drop && out != nil:
-			out = append(out, frame...)
-		}
-	}
-
-	if out == nil {
-		return frames
-	}
-	return out
 }
 
 // firstReceivedAt returns when this node first received a call.

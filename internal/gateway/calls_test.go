@@ -48,7 +48,7 @@ func TestOpenCalls_TrackedUntilReply(t *testing.T) {
 	now := time.Now()
 	refuse := func([]byte) { t.Fatal("a call was rejected") }
 	batch := calls(1, 0, 2, 3)
-	if got := f.admitCalls(now, batch, refuse); string(got) != string(batch) {
+	if got := f.admitBytes(now, batch, refuse); string(got) != string(batch) {
 		t.Fatal("admitCalls changed the batch")
 	}
 	if got := openRefs(&f); !slices.Equal(got, []uint64{1, 2, 3}) {
@@ -73,7 +73,7 @@ func TestOpenCalls_TrackedUntilReply(t *testing.T) {
 		t.Fatal("closeAnsweredCalls with duplicate replies did not return only the push")
 	}
 
-	f.admitCalls(now, calls(3), refuse) // the client itself retries the call
+	f.admitBytes(now, calls(3), refuse) // the client itself retries the call
 	if got := f.closeAnsweredCalls(replies(3)); string(got) != string(replies(3)) {
 		t.Fatal("closeAnsweredCalls dropped the reply to the client's retry")
 	}
@@ -90,12 +90,12 @@ func TestOpenCalls_BoundsCount(t *testing.T) {
 		refused = append(refused, c.Ref)
 	}
 	for ref := uint64(1); ref <= maxOpenCalls; ref++ {
-		f.admitCalls(time.Now(), calls(ref), refuse)
+		f.admitBytes(time.Now(), calls(ref), refuse)
 	}
 
 	batch := calls(1000, 0, 1001)
 	before := slices.Clone(batch)
-	got := f.admitCalls(time.Now(), batch, refuse)
+	got := f.admitBytes(time.Now(), batch, refuse)
 	if !slices.Equal(refused, []uint64{1000, 1001}) || string(got) != string(calls(0)) {
 		t.Fatalf("rejected refs = %v, admitted = %d bytes, want [1000 1001] and only the cast", refused, len(got))
 	}
@@ -109,12 +109,12 @@ func TestOpenCalls_BoundsMemory(t *testing.T) {
 	var f openCalls
 	now := time.Now()
 	refuse := func([]byte) { t.Fatal("a call was rejected") }
-	f.admitCalls(now, calls(1, 2), refuse)
+	f.admitBytes(now, calls(1, 2), refuse)
 	f.closeAnsweredCalls(replies(1))
 
 	last := uint64(2)
 	for range 2000 {
-		f.admitCalls(now, calls(last+1, last+2, last+3), refuse)
+		f.admitBytes(now, calls(last+1, last+2, last+3), refuse)
 		f.closeAnsweredCalls(replies(last+1, last+3))
 		if last > 2 {
 			f.closeAnsweredCalls(replies(last))
@@ -140,7 +140,7 @@ func TestCall_RetryKeepsAge(t *testing.T) {
 	var c openCalls
 	first := time.Now()
 	now := first.Add(timing.CallWithoutOwner + time.Second)
-	c.admitCalls(first, calls(1, 2), nil)
+	c.admitBytes(first, calls(1, 2), nil)
 	c.markUnsent(0)
 	c.expireOldCalls(now, timing.CallWithoutOwner, func(uint64) {})
 
@@ -148,7 +148,7 @@ func TestCall_RetryKeepsAge(t *testing.T) {
 		t.Error("isIdle is wrong after calls timed out, want false until timing.RetryGrace has passed")
 	}
 
-	c.admitCalls(now, protocol.AppendCall(calls(1), 2, "echo:", "another", nil), nil)
+	c.admitBytes(now, protocol.AppendCall(calls(1), 2, "echo:", "another", nil), nil)
 	if all := c.collectAll(); len(all) != 2 || !all[0].received.Equal(first) || !all[1].received.Equal(now) {
 		t.Errorf("collectAll = %v, want the original time for the retry and a new time for the other call", all)
 	}
@@ -157,7 +157,7 @@ func TestCall_RetryKeepsAge(t *testing.T) {
 func TestOpenCalls_KeepsRepeatedRefOnce(t *testing.T) {
 	var open openCalls
 	for range 2 {
-		open.admitCalls(time.Now(), calls(7, 7, 3, 7, 3), func([]byte) { t.Error("a call was rejected") })
+		open.admitBytes(time.Now(), calls(7, 7, 3, 7, 3), func([]byte) { t.Error("a call was rejected") })
 	}
 	if got, want := openRefs(&open), []uint64{7, 3}; !slices.Equal(got, want) {
 		t.Errorf("open refs = %v, want %v", got, want)
@@ -177,11 +177,11 @@ func TestOpenCalls_ClientCannotBackdateCall(t *testing.T) {
 		"by a retry after a reply": func(c *openCalls) {
 			c.collectAll()
 			c.closeAnsweredCalls(replies(1))
-			c.admitCalls(later, calls(1), nil)
+			c.admitBytes(later, calls(1), nil)
 		},
 	} {
 		var open openCalls
-		open.admitCalls(first, calls(1), nil)
+		open.admitBytes(first, calls(1), nil)
 		delay(&open)
 		if got := open.collectAll()[0].received; !got.Equal(later) {
 			t.Errorf("%s: the call is backdated by %v, want 0", name, later.Sub(got))
@@ -192,4 +192,31 @@ func TestOpenCalls_ClientCannotBackdateCall(t *testing.T) {
 func (c *openCalls) collectAll() []callBatch {
 	c.markAllLost()
 	return c.collectBacklog()
+}
+
+func (c *openCalls) admitBytes(now time.Time, frames []byte, refuse func([]byte)) (admitted []byte) {
+	read := cutRead(frames)
+	defer read.release()
+	c.admitCalls(now, read, refuse)
+	return read.data
+}
+
+func TestClientRead_FindsFramesAfterDrop(t *testing.T) {
+	got := cutRead(calls(1, 300, 0, 1, 2))
+	got.dropCalls([]uint64{1})
+	if want := cutRead(calls(300, 0, 2)); !slices.Equal(got.data, want.data) || !slices.Equal(got.frames, want.frames) {
+		t.Errorf("read = %v after dropping ref 1, want %v", got, want)
+	}
+}
+
+func BenchmarkOpenCalls(b *testing.B) {
+	var open openCalls
+	now := time.Now()
+	in := calls(1, 2, 3, 4)
+	out := replies(1, 2, 3, 4)
+	b.ReportAllocs()
+	for b.Loop() {
+		open.admitBytes(now, in, nil)
+		open.closeAnsweredCalls(out)
+	}
 }

@@ -346,7 +346,7 @@ func (sock *socket) setInPlay(isInPlay bool) {
 func (sock *socket) sendRepliesTaggedWithTopic(frames []byte) (sent []byte) {
 	topics := map[uint64]string{}
 	for i := range sock.calls.open {
-		call, _ := protocol.ParseCall(sock.calls.frameOf(&sock.calls.open[i])[protocol.LengthSize:])
+		call, _ := sock.calls.parse(&sock.calls.open[i])
 		topics[call.Ref] = string(call.Topic)
 	}
 

@@ -1,6 +1,9 @@
 package gateway
 
-import "gamed/protocol"
+import (
+	"gamed/internal/envelope"
+	"gamed/protocol"
+)
 
 // playerPushStream tracks how far a connection has received the player's own stream, the numbered pushes for this player alone. When the
 // player's owner changes, the old and the new owner may send the same push. playerPushStream deduplicates them and detects gaps.
@@ -35,4 +38,22 @@ func (o *playerPushStream) dropDuplicateAndEarlyPushes(frames []byte) (out []byt
 		return true
 	})
 	return out, hasGap
+}
+
+// filterFrames returns the frames except those for which shouldDrop is true. It copies them only if there is such a frame.
+func filterFrames(frames []byte, shouldDrop func(body []byte) bool) []byte {
+	var out []byte // nil until a frame is left out
+	for frame, rest := envelope.CutFrame(frames); frame != nil; frame, rest = envelope.CutFrame(rest) {
+		switch drop := shouldDrop(frame[protocol.LengthSize:]); {
+		case drop && out == nil:
+			out = append(make([]byte, 0, len(frames)), frames[:len(frames)-len(rest)-len(frame)]...)
+		case !drop && out != nil:
+			out = append(out, frame...)
+		}
+	}
+
+	if out == nil {
+		return frames
+	}
+	return out
 }

@@ -15,7 +15,7 @@ import (
 func TestCall_RetriedAfterMove(t *testing.T) {
 	var c openCalls
 	now := time.Now()
-	c.admitCalls(now, protocol.AppendCall(nil, 1, "bank:", "deposit", nil), nil)
+	c.admitBytes(now, protocol.AppendCall(nil, 1, "bank:", "deposit", nil), nil)
 	c.markSent(c.collectAll()[0].frames)
 	c.detectLoss(now, resend.Path{})
 	for i, want := range []bool{false, true, false} {

@@ -96,6 +96,9 @@ func (g *Gateway) sendPendingHello(sock *socket, flags envelope.Flags, ref uint6
 func (g *Gateway) Frames(c Conn, frames []byte) {
 	sock := g.findSocket(c.ID())
 	now := time.Now()
+	read := cutRead(frames)
+	defer read.release()
+
 	sock.mu.Lock()
 	defer sock.mu.Unlock()
 
@@ -103,16 +106,16 @@ func (g *Gateway) Frames(c Conn, frames []byte) {
 		g.flush(sock)
 	}
 	earlier := len(sock.calls.open)
-	frames = sock.calls.admitCalls(now, frames, func(frame []byte) { sock.refuseCalls(frame, shard.ErrBusy) })
+	sock.calls.admitCalls(now, read, func(frame []byte) { sock.refuseCalls(frame, shard.ErrBusy) })
 	g.busy.add(sock)
 
 	if sock.calls.hasAgedRetry {
 		// Do not resend the other open calls. In an overload they would be rejected, and each of their retries would trigger another resend.
-		for _, b := range sock.calls.splitByAge(now, frames, earlier) {
+		for _, b := range sock.calls.splitByAge(now, read, earlier) {
 			g.sendToOwner(sock, b.frames, b.received)
 		}
 	} else {
-		g.sendToOwner(sock, frames, now)
+		g.sendToOwner(sock, read.data, now)
 	}
 	sock.calls.hasAgedRetry = false
 
