@@ -1,7 +1,7 @@
 // Package gateway connects the players' sockets on this node with the players' entities, which may be on any node.
 //
 // It buffers every HELLO and call until the reply arrives (rule 5 of docs/how-it-works/architecture.md). When the owner's term changes in
-// the partition table, or the link to the owner is replaced, it resends them in their original order. The entity deduplicates calls by ref,
+// the cluster's table, or the link to the owner is replaced, it resends them in their original order. The entity deduplicates calls by ref,
 // so the client notices only a pause.
 //
 //	g.Hello(conn, hello)   // a client has connected

@@ -208,7 +208,7 @@ func (g *Gateway) resendOrExpireOpenCalls(sock *socket, now time.Time) {
 }
 
 // refuseCalls tells the client that its calls were not executed. The player's entity must know that too, because the client may reuse their
-// refs (call numbers). The entity gets the rejections together with the client's next calls. The caller holds the socket's mutex.
+// refs. The entity gets the rejections together with the client's next calls. The caller holds the socket's mutex.
 func (sock *socket) refuseCalls(frames []byte, cause error) {
 	sock.queueRefusalsForOwner(shard.Refusals(frames))
 	sock.sendRefusalsToClient(shard.RefuseFrames(nil, frames, cause))

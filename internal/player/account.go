@@ -56,7 +56,7 @@ func (h host) DisconnectGuest(w *shard.Worker, reason protocol.Goaway) {
 }
 
 // DeleteHistory deletes what the runtime has kept for the player's games, which are closed by now: the history of pushes, and the player's
-// contributions to rooms' counters and scores.
+// contributions to tallies.
 func (h host) DeleteHistory(w *shard.Worker) {
 	p := h.player
 	change := &p.local.Change

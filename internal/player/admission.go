@@ -162,8 +162,8 @@ func (a *admission) checkVetoPause() bool {
 	return a.reject(part.Failed(protocol.CodeBusy, f.vetoedUntil.Sub(a.worker.Now()), entity.HoldsTooMuch.Text))
 }
 
-// checkTopicMemory rejects a new topic while the player is over the memory budget. The game's per-player state for a topic takes memory
-// even if the handler only reads, or is undone.
+// checkTopicMemory rejects a new topic while the player is over the memory budget. The player part for a topic takes memory even if the
+// handler only reads, or is undone.
 func (a *admission) checkTopicMemory() bool {
 	p := a.player
 	if !p.isRefusedByBudget(a.worker.Now()) && !p.hoardsMemberships() {
@@ -178,8 +178,8 @@ func (a *admission) checkTopicMemory() bool {
 	return a.reject(entity.HoldsTooMuch)
 }
 
-// resolveTarget finds or creates the game's per-player state for the call's topic. It rejects a call that neither the game's per-player
-// code nor a room can handle.
+// resolveTarget finds or creates the player part for the call's topic. It rejects a call that neither the player part nor a room can
+// handle.
 func (a *admission) resolveTarget() bool {
 	p := a.player
 	pt, g, reply := p.findOrCreatePart(a.call.Topic)
@@ -239,8 +239,8 @@ func (a *admission) checkJoinLimit() bool {
 	return true
 }
 
-// checkLobbyTopic rejects a call to a game's per-player code in a topic that only a lobby may open, unless the player is a member or has
-// state there. Otherwise a client would get a new wallet for each topic id that it invents.
+// checkLobbyTopic rejects a call to a player part in a topic that only a lobby may open, unless the player is a member or has state there.
+// Otherwise a client would get a new wallet for each topic id that it invents.
 func (a *admission) checkLobbyTopic() bool {
 	pt := a.part
 	s := a.player.session
@@ -254,8 +254,8 @@ func (a *admission) checkLobbyTopic() bool {
 	return a.reject(part.Failed(protocol.CodeNotFound, -1, "you are not in this room: join one that the lobby has opened"))
 }
 
-// checkRoomMemory applies the memory budget to a call that goes straight to a room. host.Veto does so for a call that the game's per-player
-// code forwards.
+// checkRoomMemory applies the memory budget to a call that goes straight to a room. host.Veto does so for a call that the player part
+// forwards.
 func (a *admission) checkRoomMemory() bool {
 	if reply := a.player.vetoCallToRoom(a.worker.Now(), string(a.call.Topic), a.event); reply != nil {
 		return a.reject(*reply)

@@ -13,9 +13,8 @@ import (
 	"gamed/protocol"
 )
 
-// A player part, which is a game's code and state for one player and topic, is bound to one incarnation of its room: one lifetime of the
-// room until it closes. The part gets published state and queries only from that incarnation. What it adds to counts, such as votes, also
-// goes only to that incarnation.
+// A player part is bound to one incarnation of its room. The part gets standings and queries only from that incarnation. What it adds to
+// tallies also goes only to that incarnation.
 
 var stillEnding = part.Failed(protocol.CodeBusy, time.Second, "your part of an earlier room with this id is still closing")
 
@@ -26,9 +25,8 @@ func (p *Entity) incarnationOf(topic string) part.Incarnation {
 	return 0
 }
 
-// bindToRoom binds pt, the player's game state for a topic, to the lifetime (incarnation) that the room has reported; 0: the room is
-// closed. If pt ends with its room and is bound to an earlier lifetime, it is closed first. bindToRoom returns false until that is
-// finished.
+// bindToRoom binds pt to the incarnation that the room has reported; 0: the room is closed. If pt ends with its room and is bound to an
+// earlier incarnation, it is closed first. bindToRoom returns false until that is finished.
 func (p *Entity) bindToRoom(w *shard.Worker, pt *entity.Part, room part.Incarnation) bool {
 	if pt.Incarnation == room {
 		return true
@@ -48,7 +46,7 @@ func (p *Entity) awaitsLastMessage(pt *entity.Part, reply *membership.Standing) 
 }
 
 // joinRoom is bindToRoom for a room that has already made the player a member. The join cannot wait, so pt is bound to the room's new
-// lifetime even if pt has not finished closing for the old one.
+// incarnation even if pt has not finished closing for the old one.
 func (p *Entity) joinRoom(w *shard.Worker, pt *entity.Part, room part.Incarnation) {
 	isLateReply := room < pt.Incarnation && p.session.isMemberOf(pt.Topic)
 	if !isLateReply && !p.bindToRoom(w, pt, room) {
@@ -56,8 +54,8 @@ func (p *Entity) joinRoom(w *shard.Worker, pt *entity.Part, room part.Incarnatio
 	}
 }
 
-// endPart closes pt, the player's game state for a room that is gone, and reports whether that state is deleted. A node that cannot reach
-// the majority closes nothing, because it cannot know that the room is gone.
+// endPart closes pt, the part for a room that is gone, and reports whether it is deleted. A node that cannot reach the majority closes
+// nothing, because it cannot know that the room is gone.
 func (p *Entity) endPart(w *shard.Worker, pt *entity.Part) (isDeleted bool) {
 	if p.isPartInUse(pt) && !p.deps.Replica.Router.Table().IsCutOff {
 		p.ClosePart(w, pt)
@@ -74,7 +72,7 @@ func (p *Entity) setBinding(pt *entity.Part, room part.Incarnation) {
 	p.storeBinding(pt)
 }
 
-// bindAtFirstUse is called before pt commits a change, if it is not yet stored which lifetime of its room pt belongs to. While pt has no
+// bindAtFirstUse is called before pt commits a change, if it is not yet stored which incarnation of its room pt belongs to. While pt has no
 // state, it may still be bound to a room that closed long ago. That binding is cleared, because the end of that room must not delete the
 // new state.
 func (p *Entity) bindAtFirstUse(pt *entity.Part) {
@@ -92,7 +90,7 @@ func (p *Entity) mayHaveOutlivedRoom(pt *entity.Part) bool {
 	return pt.EndsWithRoom && p.isPartInUse(pt) && !p.session.isMemberOf(pt.Topic)
 }
 
-// storeBinding persists which lifetime of its room pt belongs to, if pt has state or a timer, or the player is a member. Otherwise it
+// storeBinding persists which incarnation of its room pt belongs to, if pt has state or a timer, or the player is a member. Otherwise it
 // deletes the stored value. pt may be nil.
 func (p *Entity) storeBinding(pt *entity.Part) {
 	if pt != nil {
@@ -100,7 +98,7 @@ func (p *Entity) storeBinding(pt *entity.Part) {
 	}
 }
 
-// setBindingStored stores or deletes the section that says which lifetime of its room pt belongs to. A value that Restore would assume
+// setBindingStored stores or deletes the section that says which incarnation of its room pt belongs to. A value that Restore would assume
 // anyway is not stored.
 func (p *Entity) setBindingStored(pt *entity.Part, isStored bool) {
 	needsSection := pt.Incarnation > part.LegacyIncarnation || pt.Incarnation == 0 && pt.Game().Room != nil
@@ -136,7 +134,7 @@ func (p *Entity) loadBindings(sections state.Sections) {
 	}
 }
 
-// HasPartThatEnds reports whether a stored player has game state (a part) that must be deleted when its room closes.
+// HasPartThatEnds reports whether a stored player has a part that must be deleted when its room closes.
 func HasPartThatEnds(s state.Sections, games map[string]*part.Game) bool {
 	for section := range sched.Range(s) {
 		topic, isPart := strings.CutPrefix(section, state.PlayerPartPrefix)

@@ -129,8 +129,8 @@ func (p *Entity) handleClientCall(w *shard.Worker, c *protocol.Call) {
 	p.dispatchCall(w, c, true)
 }
 
-// chooseBarrier makes the next output to the client wait for the store only if the player's game state for this topic has unpersisted
-// changes. What earlier calls in the same socket read have changed in other topics does not matter.
+// chooseBarrier makes the next output to the client wait for the store only if the player part for this topic has unpersisted changes. What
+// earlier calls in the same socket read have changed in other topics does not matter.
 func (p *Entity) chooseBarrier(topic string) {
 	if p.IsUnstored(topic) == (p.Outbox.Barrier == replica.AfterDurable) {
 		return
@@ -188,7 +188,7 @@ func (p *Entity) handleIfDuplicateCall(c *protocol.Call) (isHandled bool) {
 	return true
 }
 
-// dispatchCall admits a call, and passes it to the game's per-player code for the topic, or to the topic's room. For isNew see [admission].
+// dispatchCall admits a call, and passes it to the player part for the topic, or to the topic's room. For isNew see [admission].
 func (p *Entity) dispatchCall(w *shard.Worker, c *protocol.Call, isNew bool) {
 	a := admission{player: p, worker: w, call: c, isNew: isNew}
 	switch {
@@ -203,7 +203,7 @@ func (p *Entity) dispatchCall(w *shard.Worker, c *protocol.Call, isNew bool) {
 	}
 }
 
-// callPart runs the game's per-player handler for an admitted call, and applies the handler's effects.
+// callPart runs the player part's handler for an admitted call, and applies the handler's effects.
 func (p *Entity) callPart(w *shard.Worker, c *protocol.Call, pt *entity.Part, event string) {
 	s := p.session
 	ref := c.Ref
@@ -289,8 +289,8 @@ var (
 	tooManyParts = part.Failed(protocol.CodeBusy, time.Second, "you are in too many topics")
 )
 
-// findOrCreatePart returns the player's instance of the game that handles a topic's calls, and creates it if there is none. pt is nil if
-// the game has only a room. refusal is nil, or the reply that rejects the call.
+// findOrCreatePart returns the player part that handles a topic's calls, and creates it if there is none. pt is nil if the game has only a
+// room. refusal is nil, or the reply that rejects the call.
 func (p *Entity) findOrCreatePart(topic []byte) (pt *entity.Part, g *part.Game, refusal *part.Answer) {
 	for _, pt := range p.parts {
 		if pt.Topic == string(topic) && pt.Game().Player != nil { // see findPart
@@ -329,9 +329,9 @@ func (p *Entity) findOrCreatePart(topic []byte) (pt *entity.Part, g *part.Game, 
 	return pt, g, nil
 }
 
-// addPart adds pt, the player's instance of a game for one topic. If the player has maxParts of them, it evicts one that has no state and
-// waits for nothing. So a client cannot fill the memory by naming topics. Topics without an id do not count toward the limit: each game has
-// only one, and a Deliver to "bank:" must not wait forever.
+// addPart adds pt, the player part for one topic. If the player has maxParts of them, it evicts one that has no state and waits for
+// nothing. So a client cannot fill the memory by naming topics. Topics without an id do not count toward the limit: each game has only one,
+// and a Deliver to "bank:" must not wait forever.
 func (p *Entity) addPart(pt *entity.Part) bool {
 	isFixed := func(pt *entity.Part) bool { return !hasID(pt.Topic) }
 	if len(p.parts) < maxParts || isFixed(pt) || len(slices.DeleteFunc(slices.Clone(p.parts), isFixed)) < maxParts {
@@ -353,8 +353,8 @@ func (p *Entity) addPart(pt *entity.Part) bool {
 // hasID reports whether anything follows the colon of a topic.
 func hasID(topic string) bool { return strings.IndexByte(topic, ':') != len(topic)-1 }
 
-// findPart returns the player's instance of the game for a topic, or nil. It skips a placeholder, which only preserves stored state for a
-// game that has no per-player code. Calls to that topic must still reach the room.
+// findPart returns the player part for a topic, or nil. It skips a placeholder, which only preserves stored state for a game that has no
+// player part. Calls to that topic must still reach the room.
 func (p *Entity) findPart(topic string) *entity.Part {
 	for _, pt := range p.parts {
 		if pt.Topic == topic && pt.Game().Player != nil {

@@ -10,10 +10,9 @@ import (
 	"gamed/internal/shard"
 )
 
-// This file handles answers that arrive after the deadline (cut-off) of a round, which is one count such as the answers to a question. The
-// client's call is rolled back and parked, because an outage may still extend the deadline. The player's entity polls the room for the
-// round's fate. The call runs again when the round has reopened, or when its result is stored. Only in the second case is the call too
-// late.
+// This file handles answers that arrive after the deadline (cut-off) of a round. The client's call is rolled back and parked, because an
+// outage may still extend the deadline. The player's entity polls the room for the round's fate. The call runs again when the round has
+// reopened, or when its result is stored. Only in the second case is the call too late.
 
 // isRoundReopened reports whether q polls the room on behalf of a call that missed a deadline, and that call would now be counted.
 func (p *Entity) isRoundReopened(q *entity.Request) bool {

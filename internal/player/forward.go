@@ -97,8 +97,8 @@ func (s *session) openCallOf(q *entity.Request) *openCall {
 	return nil
 }
 
-// forwardRewrittenCall sends event and payload to the room in place of the client's original call, under that call's number (ref). It
-// returns the call that now waits for the reply, or nil if there is none.
+// forwardRewrittenCall sends event and payload to the room in place of the client's original call, under that call's ref. It returns the
+// call that now waits for the reply, or nil if there is none.
 func (p *Entity) forwardRewrittenCall(w *shard.Worker, original *protocol.Call, event string, payload []byte) *openCall {
 	p.forwardToRoom(w, original.Ref, string(original.Topic), event, payload)
 	i := p.session.openCallIndex(original.Ref)
@@ -165,8 +165,8 @@ func (p *Entity) runParkedCall(w *shard.Worker, o openCall) {
 	p.dispatchCall(w, &p.local.call, false)
 }
 
-// handleRoomAnswer handles the room's reply to an open call of the client. The game's per-player code may act on the reply, or change it,
-// before the client gets it.
+// handleRoomAnswer handles the room's reply to an open call of the client. The player part may act on the reply, or change it, before the
+// client gets it.
 func (p *Entity) handleRoomAnswer(w *shard.Worker, o openCall, a part.Answer, isNoted bool) {
 	p.DependOn(o.forwarded.Topic)
 	switch pt := p.findPart(o.forwarded.Topic); {
@@ -210,7 +210,7 @@ func (p *Entity) handleRoomAnswer(w *shard.Worker, o openCall, a part.Answer, is
 	p.completeClientCall(o.ref, &a, isNoted)
 }
 
-// letPartAmendJoinAnswer lets the game's per-player code change the room's reply to join, and returns the result; see part.Player.Joined.
+// letPartAmendJoinAnswer lets the player part change the room's reply to join, and returns the result; see part.Player.Joined.
 func (p *Entity) letPartAmendJoinAnswer(w *shard.Worker, pt *entity.Part, roomAnswer part.Answer) part.Answer {
 	var partAnswer part.Answer
 	isDone := p.Invoke(w, pt, part.Handler{Kind: part.OnView}, func(c *part.Context) {

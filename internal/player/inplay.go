@@ -10,9 +10,9 @@ import (
 	"gamed/internal/shard/actor"
 )
 
-// Whether a player is in active play (game.InPlay) is derived from the games' per-player states. So it is not persisted, and a new owner
-// comes to the same result. The Out envelope that the entity sends to the gateway after handling a message carries it as a flag. So the
-// next Out makes up for a lost one, and most changes need no message of their own.
+// Whether a player is in active play (game.InPlay) is derived from the player parts. So it is not persisted, and a new owner comes to the
+// same result. The Out envelope that the entity sends to the gateway after handling a message carries it as a flag. So the next Out makes
+// up for a lost one, and most changes need no message of their own.
 
 // inPlayFlag returns FlagInPlay or FlagNotInPlay for the Out envelope at the end of a message. isNews means that the gateway does not know
 // this value yet, so the Out has to be sent even without frames.
@@ -59,7 +59,7 @@ func (p *Entity) isInPlay(w *shard.Worker, topic string) (isInPlay bool) {
 	return false
 }
 
-// speaksForRoom reports whether pt is the player's game-wide state, whose topic has no id (such as a wallet in "cards:"), and topic is a
+// speaksForRoom reports whether pt is the player's game-wide part, whose topic has no id (such as a wallet in "cards:"), and topic is a
 // room of that game in which the player is a member.
 func (p *Entity) speaksForRoom(pt *entity.Part, topic string) bool {
 	return !hasID(pt.Topic) && strings.HasPrefix(topic, pt.Topic) && p.session.isMemberOf(topic)

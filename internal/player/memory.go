@@ -105,8 +105,8 @@ func (p *Entity) CountMemory(w *shard.Worker, census *budget.Census) {
 	census.AddPlayer(address, p.heldBytes(w.Now()))
 }
 
-// CanEvictEarly implements shard.EarlyEvicter. A player who has contributed to a room's counters (a tally, such as a vote count) but has no
-// game state must stay in memory: it would not be stored, so its contributions would be lost.
+// CanEvictEarly implements shard.EarlyEvicter. A player who has contributed to a tally but has no game state must stay in memory: it would
+// not be stored, so its contributions would be lost.
 func (p *Entity) CanEvictEarly(w *shard.Worker) bool {
 	keepsItsContributions := p.contributions.Len() == 0 || p.hasCommittedGameState()
 	return len(p.pendingHellos) == 0 && keepsItsContributions && p.CanEvict(w)

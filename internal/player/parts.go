@@ -87,8 +87,8 @@ func (h host) Execute(w *shard.Worker, _ *entity.Part, e *part.Effect) bool {
 	return true
 }
 
-// Address implements entity.Host. If a game's per-player handler sends a message to the room of its own topic, Address adds the client's
-// connection and session. The room needs them to make the player a member.
+// Address implements entity.Host. If a player part sends a message to the room of its own topic, Address adds the client's connection and
+// session. The room needs them to make the player a member.
 func (h host) Address(e *envelope.Envelope) {
 	if s := h.player.session; s != nil && e.Key == envelope.RoomKey(e.FromTopic) {
 		e.Conn = s.conn

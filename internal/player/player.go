@@ -1,5 +1,4 @@
-// Package player implements the player entity: the session, the player's own push stream, and each game's per-player code and state (its
-// player part).
+// Package player implements the player entity: the session, the player's own push stream, and each game's player part.
 //
 // The worker gives the player's [Entity] one message at a time. A typical session:
 //
@@ -64,8 +63,8 @@ type Local struct {
 	lastEventName string            // the name that internEventName returned last
 	priority      envelope.Flags    // of the call being handled: FlagUrgent, FlagHeavy or neither
 	callAge       time.Duration     // of the calls being handled, see part.Frame.Age
-	// the game code and state whose handler context is still set up in Context, so that further calls from the same socket read can reuse it;
-	// nil: Context must be set up anew
+	// the part whose handler context is still set up in Context, so that further calls from the same socket read can reuse it; nil: Context
+	// must be set up anew
 	framePart *entity.Part
 	// the envelope that leaves at the end of a message, kept to avoid an allocation; unused fields are zero
 	outEnvelope envelope.Envelope

@@ -9,7 +9,7 @@ import (
 var pushGame = part.Game{Name: "player", Player: part.SingleKind(part.Capabilities{}, func() part.Player { return pusher{} })}
 
 // pusher pushes the messages sent to it with Deliver to the player's client. So a room can tell a player something although its game has no
-// per-player code of its own.
+// player part of its own.
 type pusher struct{ part.Stateless }
 
 // Call implements part.Player.
@@ -21,5 +21,5 @@ func (pusher) Call(c *part.Context, m *part.Message) {
 	if c.HasSession {
 		c.Push(m.Event, m.Payload)
 	}
-	c.Close() // a durable message would leave an empty state behind
+	c.Close() // a Deliver message would leave an empty state behind
 }

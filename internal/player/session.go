@@ -32,8 +32,8 @@ type session struct {
 	identity        part.Identity      // of the newest login
 	startOffset     uint64             // the position of the player's own stream when the session began
 	detachPoint     stream.DetachPoint // where the last socket was detached from the own stream
-	// the highest call number (ref) that the client used in an earlier, lost session. Calls up to that number are rejected, because they may
-	// have been executed
+	// the highest ref that the client used in an earlier, lost session. Calls up to that number are rejected, because they may have been
+	// executed
 	highestLostRef uint64
 	// how many connections the client has tried, by its own count; 0: it does not count, or did not name this session
 	attempt          uint64
@@ -423,7 +423,7 @@ func (p *Entity) notifyPartsOfSession(w *shard.Worker, isOnline bool) {
 	}
 }
 
-// findSessionTopics returns the sorted topics, such as "friends:", whose per-player game code must be told when a session begins or ends.
+// findSessionTopics returns the sorted topics, such as "friends:", whose player part must be told when a session begins or ends.
 func findSessionTopics(games map[string]*part.Game) []string {
 	topics := []string{}
 	for name, g := range sched.Range(games) {

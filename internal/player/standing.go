@@ -54,8 +54,8 @@ func IsNeededByRoom(s state.Sections, games map[string]*part.Game) (isNeeded boo
 	return isNeeded
 }
 
-// unwrapJoinReply decodes a membership.JoinReply. It passes the room's published state to the game's per-player code, and returns the view
-// of the room that is meant for the client.
+// unwrapJoinReply decodes a membership.JoinReply. It passes the room's standing to the player part, and returns the view of the room that
+// is meant for the client.
 func (p *Entity) unwrapJoinReply(w *shard.Worker, topic string, payload part.Payload) (view part.Payload) {
 	var reply membership.JoinReply
 	pt := p.findPart(topic)
@@ -68,8 +68,8 @@ func (p *Entity) unwrapJoinReply(w *shard.Worker, topic string, payload part.Pay
 	return reply.View
 }
 
-// sendDerivedPushes sends the pushes that the games' per-player code derives from the state that rooms publish. It runs at the end of each
-// message. The pushes are not persisted: whenever one may have been lost, the game derives them again.
+// sendDerivedPushes sends the pushes that player parts derive from standings. It runs at the end of each message. The pushes are not
+// persisted: whenever one may have been lost, the game derives them again.
 func (p *Entity) sendDerivedPushes(w *shard.Worker) {
 	for _, pt := range p.parts {
 		isDue := pt.Standing != pt.PushedStanding && pt.Caps.DerivesPushes

@@ -56,8 +56,8 @@ func (p *Entity) putRefWatermarksSection(c *state.Change) {
 	c.Put(state.RefsSection, p.local.Scratch)
 }
 
-// appendOldRefsStillRetryable appends the call numbers (refs) up to replyCache.highestEvicted that the client may still retry, because it
-// has no final reply to them. The other refs in that range are stale.
+// appendOldRefsStillRetryable appends the refs up to replyCache.highestEvicted that the client may still retry, because it has no final
+// reply to them. The other refs in that range are stale.
 func (p *Entity) appendOldRefsStillRetryable(b []byte) []byte {
 	cache := &p.session.replies
 	for _, ref := range cache.retryRefs {

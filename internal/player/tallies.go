@@ -42,13 +42,13 @@ func (ps *partServices) Score(topic, round string, s part.Scored) bool {
 	return true
 }
 
-// roomCheckTTL is how long a room's confirmation that it exists (see roomChecks) is trusted when the handler of a durable message (Deliver)
-// adds to one of the room's counts. It exceeds the sender's retry delay, so that the retry finds the confirmation still valid.
+// roomCheckTTL is how long a room's confirmation that it exists (see package roomchecks) is trusted when the handler of a Deliver message
+// adds to one of the room's tallies. It exceeds the sender's retry delay, so that the retry finds the confirmation still valid.
 const roomCheckTTL = 10 * time.Second
 
-// resolveRound returns the key of a round (one count over a room's players). The key includes the room's incarnation, which tells apart
-// successive rooms of one topic. It returns false if there is no room, or if the message has to wait until the room has confirmed that it
-// still exists. A player who is not a member needs that confirmation, because only members are told when a room closes.
+// resolveRound returns the key of a round. The key includes the room's incarnation, which tells apart successive rooms of one topic. It
+// returns false if there is no room, or if the message has to wait until the room has confirmed that it still exists. A player who is not a
+// member needs that confirmation, because only members are told when a room closes.
 func (ps *partServices) resolveRound(topic, round string) (key string, ok bool) {
 	p := ps.player
 	pt := p.findPart(topic)
@@ -83,8 +83,8 @@ func (ps *partServices) isInClientCall() bool {
 	return m != nil && m.Client
 }
 
-// parkUnlessFinal is called when a count over a room's players (a round) has rejected an addition. If an outage may still extend the
-// round's deadline, it rolls back the client's call, to run it again later. See cutoff.go.
+// parkUnlessFinal is called when a round has rejected an addition. If an outage may still extend the round's deadline, it rolls back the
+// client's call, to run it again later. See cutoff.go.
 func (ps *partServices) parkUnlessFinal(topic, round string) {
 	if local := ps.player.local; ps.isInClientCall() && local.Tallies.Gate().MayReopen(topic, ps.player.incarnationOf(topic).Qualify(round)) {
 		ps.park(prerequisite{event: tally.PollEvent, round: round})

@@ -41,8 +41,8 @@ func (p *Entity) giveRefToCast(c *protocol.Call) bool {
 	return len(p.session.openCalls) < MaxOpenCalls
 }
 
-// A partition that starts from the store may be missing the last second before a power cut. The session is then "set back": the games'
-// per-player state may have lost calls that were acknowledged. So the client gets the current state of each topic that has such state.
+// A partition that starts from the store may be missing the last second before a power cut. The session is then "set back": the player
+// parts may have lost calls that were acknowledged. So the client gets the current state of each topic that has a player part.
 
 func (p *Entity) startTerm() uint64 {
 	return p.deps.Replica.Router.Table().Assignments[shard.PartitionOf(p.Key)].StartTerm

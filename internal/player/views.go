@@ -15,9 +15,9 @@ import (
 	"gamed/protocol/delta"
 )
 
-// A game can synchronize its per-player state (the player part) to the client. To the client that looks like a room: it joins the topic,
-// and gets "sync" pushes with its view of the state. The session stores the joined topics. Which view the client has is not persisted:
-// whenever a push may have been lost, the client gets the full view.
+// A game can synchronize its player part to the client. To the client that looks like a room: it joins the topic, and gets "sync" pushes
+// with its view of the state. The session stores the joined topics. Which view the client has is not persisted: whenever a push may have
+// been lost, the client gets the full view.
 
 // After a resume all views are sent at once. Together they must fit into the socket's send queue.
 const (
@@ -31,7 +31,7 @@ var (
 	viewJoined   = part.WithOffset(part.EmptyMap.With(delta.Marker, part.PayloadOf(true)), 0)
 )
 
-// ownView tracks the client's view of one game's per-player state, after the client has joined its topic.
+// ownView tracks the client's view of one player part, after the client has joined its topic.
 type ownView struct {
 	topic   string
 	sent    *delta.View // nil: the client needs the whole view
@@ -42,12 +42,12 @@ func (s *session) viewIndex(topic string) int {
 	return slices.IndexFunc(s.views, func(v ownView) bool { return v.topic == topic })
 }
 
-// hasOwnView reports whether join, leave and sync on pt's topic refer to the game's per-player state, pt, instead of a room.
+// hasOwnView reports whether join, leave and sync on pt's topic refer to the player part, pt, instead of a room.
 func hasOwnView(pt *entity.Part) bool {
 	return pt.Caps.IsSynced && (pt.Game().Room == nil || !hasID(pt.Topic))
 }
 
-// handleViewCall handles join, leave or sync for a topic whose per-player state is synchronized to the client; see hasOwnView.
+// handleViewCall handles join, leave or sync for a topic whose player part is synchronized to the client; see hasOwnView.
 func (p *Entity) handleViewCall(ref uint64, topic, event string) {
 	s := p.session
 	answer := part.Answer{Set: true, Code: protocol.CodeOK}

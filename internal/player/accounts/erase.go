@@ -128,8 +128,8 @@ func hasID(topic string) bool { return strings.IndexByte(topic, ':') != len(topi
 
 func isAnyTopic(string) bool { return true }
 
-// closeParts closes the player's per-topic game states (parts) whose topics match. It reports whether they are deleted, and every message
-// sent with Deliver has been executed or rejected.
+// closeParts closes the player's parts whose topics match. It reports whether they are deleted, and every message sent with Deliver has
+// been executed or rejected.
 func (a *Account) closeParts(w *shard.Worker, matches func(topic string) bool) bool {
 	isLeft := func(pt *entity.Part) bool { return matches(pt.Topic) && a.host.IsPartInUse(pt) }
 	for _, pt := range slices.Clone(a.host.Parts()) {

@@ -11,8 +11,7 @@ import (
 	"gamed/internal/shard"
 )
 
-// batchSize is the number of players' game states that a query reads before the worker turns to its mailbox again: about a
-// millisecond.
+// batchSize is the number of player parts that a query reads before the worker turns to its mailbox again: about a millisecond.
 var batchSize = knob.New("player: batch of a query", 512, 1)
 
 // Players is a worker's [standings.Subscribers].
@@ -21,11 +20,11 @@ type Players interface {
 	CatchUp(w *shard.Worker, e shard.Entity) standings.Host
 }
 
-// Run runs a room's query over the game states of one worker's players, a batch at a time. It belongs to that worker.
+// Run runs a room's query over the parts of one worker's players, a batch at a time. It belongs to that worker.
 type Run struct {
 	players  Players
 	attempt  tally.Attempt
-	standing uint64 // the version of the room's published state that the parts must have
+	standing uint64 // the number of the standing that the parts must have
 	isStale  bool
 	arg      part.SharedValue
 	pending  []string // the keys of the players
@@ -71,8 +70,8 @@ func (r *Run) read(w *shard.Worker, p standings.Host) {
 	}
 }
 
-// IsStale reports whether a player that was read has missed the latest state that the room has published to its players. Then the query's
-// result must not be sent, and the room repeats both the state and the query.
+// IsStale reports whether a player that was read has missed the room's latest standing. Then the query's result must not be sent, and the
+// room repeats both the standing and the query.
 func (r *Run) IsStale() bool { return r.isStale }
 
 // Tally returns the query's combined result for the players that have been read.

@@ -54,8 +54,8 @@ type Checker struct {
 	retryDelay      time.Duration
 }
 
-// Pass is the reason for checking whether the rooms for which a player has game state still exist. A higher value includes the work of
-// lower ones.
+// Pass is the reason for checking whether the rooms for which a player has a part still exist. A higher value includes the work of lower
+// ones.
 type Pass uint8
 
 // The passes.

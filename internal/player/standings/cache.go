@@ -11,8 +11,8 @@ import (
 	"gamed/internal/part"
 )
 
-// Cache caches each room's latest standing: the read-only state that the room publishes to the game's per-player code. So a node
-// stores and decodes it once for all its players. The zero value is empty. It is safe for concurrent use.
+// Cache caches each room's latest standing. So a node stores and decodes it once for all its players. The zero value is empty. It is safe
+// for concurrent use.
 type Cache struct {
 	mu      sync.Mutex
 	byTopic map[string]cachedStanding
@@ -25,11 +25,11 @@ type cachedStanding struct {
 	usedAt    time.Time
 }
 
-// standingTTL is how long the cache keeps a room's published state for players that are yet to be restored on this node. Players in memory
-// have their own pointer to it.
+// standingTTL is how long the cache keeps a room's standing for players that are yet to be restored on this node. Players in memory have
+// their own pointer to it.
 const standingTTL = 5 * time.Minute
 
-// Intern returns the room's published state in m, as a value that the players of this node share. It does not retain m.
+// Intern returns the room's standing in m, as a value that the players of this node share. It does not retain m.
 func (c *Cache) Intern(now time.Time, m *membership.Standing) *entity.Standing {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -54,9 +54,9 @@ func (c *Cache) Intern(now time.Time, m *membership.Standing) *entity.Standing {
 	return standing
 }
 
-// confirmed returns a room's published state if the room has sent it since any partition last changed its owner, and otherwise nil. An
-// older state is unsafe for a restored player: this node may have been unreachable while the room closed a question and revealed the
-// correct answer.
+// confirmed returns a room's standing if the room has sent it since any partition last changed its owner, and otherwise nil. An older
+// standing is unsafe for a restored player: this node may have been unreachable while the room closed a question and revealed the correct
+// answer.
 func (c *Cache) confirmed(topic string, ownerTerm uint64) *entity.Standing {
 	c.mu.Lock()
 	defer c.mu.Unlock()

@@ -16,15 +16,15 @@ var maxPendingStandings = knob.New("player: queued standings", 64, 2)
 // BatchSize is how many members are notified before the worker returns to its mailbox: about a millisecond.
 var BatchSize = knob.New("player: batch of a standing", 128, 1)
 
-// pendingStanding is an update of a room's published state that some members on this worker have not received yet.
+// pendingStanding is a standing that some members on this worker have not received yet.
 type pendingStanding[P Subscriber] struct {
 	topic    string
 	standing *entity.Standing
 	members  map[P]struct{}
 }
 
-// Notify gives a room's published state to this worker's members of the topic, a batch at a time. Updating 80,000 members at once would
-// keep all other players of the worker waiting for most of a second. Notify runs on the worker.
+// Notify gives a room's standing to this worker's members of the topic, a batch at a time. Updating 80,000 members at once would keep all
+// other players of the worker waiting for most of a second. Notify runs on the worker.
 func (s *Subscribers[P]) Notify(w *shard.Worker, topic string, standing *entity.Standing) {
 	recipients := s.findRecipients(topic, standing)
 	if len(recipients) == 0 {
@@ -63,7 +63,7 @@ func (s *Subscribers[P]) scheduleBatch(w *shard.Worker) {
 	})
 }
 
-// deliverBatch gives the oldest pending update of a room's published state to the next batch of members. s.pending must not be empty.
+// deliverBatch gives the oldest pending standing to the next batch of members. s.pending must not be empty.
 func (s *Subscribers[P]) deliverBatch(w *shard.Worker) {
 	remaining := BatchSize.Value()
 	for p := range sched.Range(s.pending[0].members) {
@@ -76,8 +76,8 @@ func (s *Subscribers[P]) deliverBatch(w *shard.Worker) {
 	s.pending = slices.Delete(s.pending, 0, 1)
 }
 
-// DeliverPending gives a player the pending updates of its rooms' published state, oldest first. It also runs before each message to
-// the player. Otherwise the answer to a question could overtake the update that opens the question.
+// DeliverPending gives a player the pending standings of its rooms, oldest first. It also runs before each message to the player. Otherwise
+// the answer to a question could overtake the standing that opens the question.
 func (s *Subscribers[P]) DeliverPending(w *shard.Worker, p P) {
 	for _, n := range s.pending {
 		if _, isPending := n.members[p]; !isPending {
