@@ -291,7 +291,8 @@ func (l layout) observe(t *testing.T, event, name string) (code protocol.Code, s
 	topic := l.lead
 	if l.runsIn == onLead {
 		caller = tr.hub.Player("ann")
-	} else if l.runsIn == inBranch {
+	}
+	if l.runsIn == inBranch {
 		topic = l.joined
 	}
 	code, reply := caller.Call(topic, event, nil)

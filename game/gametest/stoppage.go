@@ -1,6 +1,7 @@
 package gametest
 
 import (
+	"slices"
 	"time"
 
 	"gamed/internal/entity/stoppage"
@@ -39,8 +40,6 @@ func (w *World) answerProbe(node envelope.NodeID, probe *stoppage.Probe) {
 	probe.ApplyCutOffs(w.Now(), w.gate)
 	answer := stoppage.Probed{Node: node, Number: probe.Number, ReadUntil: w.Now().UnixNano(), EndedUpTo: uint64(len(w.sentAway))}
 	answer.HasStalled = w.Now().Before(w.outageUntil)
-	for _, socket := range w.sentAway[probe.EndedAfter:] {
-		answer.Ended = append(answer.Ended, socket)
-	}
+	answer.Ended = slices.Clone(w.sentAway[probe.EndedAfter:])
 	w.enqueueForEntity(envelope.Pack(envelope.RoomKey(probe.Topic), &answer))
 }

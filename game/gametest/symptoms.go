@@ -43,6 +43,7 @@ func (w *World) recordSymptom(s entity.Symptom) {
 		}
 	case entity.UndoneHooks:
 		w.tb.Logf("gametest: a hook in %s was rolled back: %s", s.Topic, s.Cause)
+	case entity.Oversized: // only the mesh reports it
 	case entity.Lockouts: // the test sees the rejection
 	case entity.Panics:
 		if !s.LoopsUntil.IsZero() {
