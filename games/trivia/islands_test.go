@@ -172,9 +172,11 @@ type fan struct {
 
 func (a *archipelago) join(w *gametest.World, name string) fan {
 	a.t.Helper()
-	f := fan{Player: w.Player(name)}
+	f := fan{Player: w.Player(name), topic: a.topic}
 	f.SetRole("")
-	f.topic = f.OK(a.topic, "branch", nil).Text("topic")
+	if a.topic != friday {
+		f.topic = f.OK(a.topic, "branch", nil).Text("topic")
+	}
 	f.OK(f.topic, "join", nil)
 	return f
 }

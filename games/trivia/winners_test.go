@@ -5,6 +5,8 @@ import (
 	"slices"
 	"testing"
 	"time"
+
+	"gamed/game/gametest"
 )
 
 // toLastResult plays a show that all fans survive.
@@ -167,5 +169,47 @@ func TestIsland_ExcusesOnlyThoseWhoJoinedBeforeTheResult(t *testing.T) {
 		a.playOn([]fan{early, other})
 		a.reach("next", "over")
 		a.eachHolds(50, early, other)
+	}
+}
+
+func TestRecount_IncludesPartitionOrBranchThatReturns(t *testing.T) {
+	for _, lost := range []string{"partition", "partition in a branch", "branch"} {
+		t.Run(lost, func(t *testing.T) {
+			a := newArchipelago(t, 3, 0)
+			if lost == "partition" {
+				a.topic = friday
+			}
+			show := with(Rules{IsManual: true})
+			show.Questions = show.Questions[:1]
+			a.host.OK(a.topic, "open", show.Payload())
+			var fans []fan
+			for i := range 10 {
+				fans = append(fans, a.join(a.hub, fmt.Sprint("p", i)))
+			}
+			a.pass(3 * time.Second)
+			a.ask("start")
+			answerAll(1, 1, fans)
+			a.await("result")
+
+			if lost == "branch" {
+				a.hub.Faults(func(d gametest.Delivery) gametest.Fate {
+					if d.To.Topic == fans[0].topic || d.From.Topic == fans[0].topic {
+						return gametest.Lose
+					}
+					return gametest.Deliver
+				})
+			} else {
+				a.hub.Silence("p0")
+			}
+			a.reach("next", "approval")
+			a.pass(time.Minute)
+			a.has(a.does("status", "{}").Value("winners"), `"uncounted":`)
+
+			a.hub.Faults(nil)
+			a.hub.Silence()
+			a.pass(15 * time.Second)
+			a.reach("approve", "over")
+			a.eachHolds(10, fans...)
+		})
 	}
 }
