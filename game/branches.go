@@ -163,3 +163,35 @@ func (r *typedRoom[S]) Prize() int64 {
 	}
 	return r.prize(r.state)
 }
+
+// Payout describes a room's decision to pay a prize. Payouts are ordered by Number, and then by Total.
+type Payout struct {
+	Number int64  // identifies the prize. It must rise with each one, also after a restore, so derive it from the time
+	Total  int64  // how much of this prize has been awarded
+	Key    string // optional and short: lets the game recognize the same decision again
+}
+
+// LastPayout declares the latest payout in a given state, or the zero value. Each island stores the latest that it has seen, so that a hub
+// which is restored from a backup can learn of it with [Islands.LastPayout]. An island forgets it when the room closes, or after 7 days
+// without a bridge.
+func LastPayout[S any](f func(S) Payout) Handler[S, *RoomContext] {
+	return Handler[S, *RoomContext]{handlerID{kind: "LastPayout"}, func(l *handlers[S, *RoomContext]) { l.lastPayout = f }}
+}
+
+// LastPayout implements part.Room.
+func (r *typedRoom[S]) LastPayout() part.Payout {
+	if r.lastPayout == nil {
+		return part.Payout{}
+	}
+	return part.Payout(r.lastPayout(r.state))
+}
+
+// LastPayout returns the latest [Payout] that any island has reported, or the zero value. An island reports it with the first call of its
+// bridge. Check it before you divide a prize. It fails a handler that does not run on the lead.
+func (s Islands) LastPayout() Payout {
+	if s.audience == nil {
+		return Payout{}
+	}
+	s.audience.RequireLead("the islands' payouts")
+	return Payout(s.audience.LastPayout())
+}

@@ -168,6 +168,8 @@ func roomHookCases(ran func()) map[string]hookCase {
 				s.restartWith(hookCase{room: roomHooks{game.Upgrade(1, func(*counter, ctx, counter) { ran() })}})
 			},
 		},
+		"LastPayout": {room: roomHooks{game.LastPayout(func(counter) game.Payout { return after(ran, game.Payout{}) })},
+			trigger: func(s *scene) { s.ann.Call(s.lead, branch.TakeEntries, nil) }, needsBranches: true},
 		"Prize": {room: roomHooks{change, game.Prize(func(counter) int64 { return after[int64](ran, 0) })}, needsBranches: true},
 		"Lobby": {
 			room:     roomHooks{game.Lobby(func(*counter, ctx, game.Labels) error { return after[error](ran, nil) })},

@@ -41,7 +41,7 @@
 //   - Queries to other parts ([Context.Ask]): [OnAsk], [OnReply].
 //   - Slow work ([Task]): [OnResult].
 //   - Crowds: [OnTally], [OnPartialTally], [Standing], [OnStanding], [DerivedPushes], [OnQuery], [OnQueryResult];
-//     with [Branched] also [Prize].
+//     with [Branched] also [Prize] and [LastPayout].
 //   - Monitoring: [OnDown], [OnFound], [Waits].
 //
 // # Handles

@@ -189,6 +189,7 @@ type handlers[S any, C AnyContext] struct {
 	onStoppage                         func(*S, C, Stoppage)
 	describeWait                       func(S) (since time.Time, what string)
 	prize                              func(S) int64
+	lastPayout                         func(S) Payout
 	seating                            func(S) Seating
 	onPrivateOpen                      func(*S, C, Labels) error // nil: the game has no private rooms
 	onLobbyOpen                        func(*S, C, Labels) error // nil: the game has no lobby

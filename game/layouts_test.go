@@ -160,6 +160,7 @@ func roomContextCases() map[string]contextCase[*game.RoomContext] {
 		"Displaced":           reads(everywhere, func(c ctx) any { return c.Displaced() }),
 		"Islands.Lag":         reads(everywhere, func(c ctx) any { return c.Islands().Lag().Round(time.Second) }),
 		"Islands.ClockOffset": reads(everywhere, func(c ctx) any { return c.Islands().ClockOffset().Round(time.Second) }),
+		"Islands.LastPayout":  reads(onLead, func(c ctx) any { return c.Islands().LastPayout() }),
 		"Round.Status":        reads(everywhere, func(c ctx) any { return c.Round("vote").Status().Left.Round(time.Second) }),
 		"Unlist":              does(everywhere, ctx.Unlist),
 		"Send":                does(onLead|inBranch, func(c ctx) { c.Send("ann", news, counter{}) }),

@@ -33,6 +33,8 @@ type logPosition struct {
 	// Island and Origin identify the island. They are set in every position and batch that is relayed between clusters.
 	Island string `msgpack:",omitempty"`
 	Origin int64  `msgpack:",omitempty"`
+
+	Payout *part.Payout `msgpack:",omitempty"` // the IslandPayout of that cluster's head; nil if it runs gamed 0.2
 }
 
 // chunkBatch holds the chunks that follow a position in a log. A reader that is no longer at that position ignores the batch.

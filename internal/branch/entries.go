@@ -189,6 +189,7 @@ func (r *Room) applyEntryFromParent(c *part.Context, entry logEntry) error {
 // and sums that are for this cluster.
 func (r *Room) forwardEntryToBranches(c *part.Context, entry logEntry) {
 	cluster, _ := c.Cluster.Island()
+	r.recordPayout(c, r.LastPayout())
 	hadSteps := len(entry.Steps) > 0
 	entry.Steps = slices.DeleteFunc(entry.Steps, func(s step) bool {
 		if call := s.Call; call != nil && call.Island == cluster {

@@ -77,6 +77,8 @@ type state struct {
 	LeadRounds  *openRounds   `msgpack:",omitempty"` // as of the last log entry
 	ClockOffset time.Duration `msgpack:",omitempty"` // see logEntry
 
+	IslandPayout part.Payout // heads: the latest that they have seen. Leads: the latest that any head has reported
+
 	PendingCalls    map[int64]pendingIslandCall `msgpack:"questions"`
 	WaitingSince    time.Time                   // start of the oldest sum that needed a retry
 	WaitsFor        string

@@ -163,8 +163,13 @@ func (r *Room) handleBridgeCall(c *part.Context, m *part.Message) error {
 		err = r.becomeIslandHead(c)
 		b.Island = cluster
 		b.Origin = r.Origin
+		r.recordPayout(c, r.LastPayout()) // gamed 0.2 stored only the game's state
+		b.Payout = new(r.IslandPayout)
 	case GetEntries, TakeReports:
 		err = cmp.Or(r.checkPrizeOfBridge(c), r.registerIslandCluster(c, b.logPosition, cluster))
+		if b.Payout != nil {
+			r.recordPayout(c, *b.Payout)
+		}
 	default:
 		err = codedError{protocol.CodeNotFound, "a bridge has no event " + m.Event}
 	}

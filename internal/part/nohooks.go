@@ -92,3 +92,6 @@ func (NoHooks) Status() Status { return Status{} }
 
 // Prize returns 0.
 func (NoHooks) Prize() int64 { return 0 }
+
+// LastPayout returns the zero value.
+func (NoHooks) LastPayout() Payout { return Payout{} }

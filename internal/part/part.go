@@ -91,4 +91,6 @@ type Room interface {
 	Status() Status
 	// Prize returns the maximum payout for the current state.
 	Prize() int64
+	// LastPayout returns the latest payout that the current state has approved.
+	LastPayout() Payout
 }

@@ -113,7 +113,7 @@ func Games() []game.Game {
 
 	return []game.Game{
 		game.Branched(game.Game{Name: Named, HasTopic: game.AnyTopic, Player: player, PlayerParts: game.OutliveRoom,
-			Room: roomWith(tally, game.Prize(func(Ledger) int64 { return 0 }))}),
+			Room: roomWith(tally, game.Prize(func(Ledger) int64 { return 0 }), game.LastPayout(func(Ledger) game.Payout { return game.Payout{} }))}),
 		{Name: Lobby, Player: game.PlayerOf(playerHandlers()...), PlayerParts: game.EndWithRoom,
 			Room: roomWith(tally, game.Lobby(open), game.PrivateRooms(open))},
 		{Name: Matched, Player: game.PlayerOf(append(playerHandlers(), wish)...), PlayerParts: game.EndWithRoom,

@@ -359,6 +359,7 @@ func (t *turn) askIslands() {
 	islands := t.room.Islands()
 	t.require(islands.Lag() == 0, "Lag = %v outside a branch", islands.Lag())
 	t.require(islands.ClockOffset() == 0, "ClockOffset = %v on the hub", islands.ClockOffset())
+	t.require(islands.LastPayout() == game.Payout{}, "LastPayout = %v without a prize", islands.LastPayout())
 	for i, island := range islands.All() {
 		note := Note{ID: t.in.ID, Index: i}
 		t.expect("Ask", note)
