@@ -153,7 +153,7 @@ func (p *contestant) applyStanding(c *game.PlayerContext, s *standing, prizesTop
 		if s.Phase >= judging && !p.IsJudged {
 			p.storeOutcome(c, s)
 		}
-		if s.Phase == judging && (p.Role == finalist || p.Role == winner) && p.Recounts != s.Recounts {
+		if s.Phase == judging && p.Role == finalist && p.Recounts != s.Recounts {
 			p.enterRecount(c, s)
 		}
 		p.applyPayout(c, s.Payouts, prizesTopic)

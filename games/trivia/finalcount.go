@@ -17,7 +17,7 @@ type finalCount struct {
 	Recounts       int   `msgpack:",omitempty"`
 	LacksFinalists bool  `msgpack:",omitempty"`
 	IsPreapproved  bool  `msgpack:",omitempty"` // the host has approved the winners, and the count only removes erased ones
-	AlreadyPaid    int64 `msgpack:",omitempty"` // see paidSlot
+	AlreadyPaid    int64 `msgpack:",omitempty"` // see paidBeforeRestore
 
 	// LostIslands were disconnected when the host excluded them from the count. They are included again when they return.
 	LostIslands []string `msgpack:",omitempty"`
@@ -53,7 +53,6 @@ func (r *room) handleFinalCount(c *game.RoomContext, t game.Tally) {
 	isMissing := func(island string) bool { return !listsIsland(t.Uncounted.Islands, island) }
 	r.LacksFinalists = t.Uncounted.Players > 0 || t.Uncounted.HasPartialCluster() || slices.ContainsFunc(strings.Fields(r.Islands), isMissing)
 	r.Islands = t.Uncounted.Islands
-	r.AlreadyPaid = max(r.AlreadyPaid, t.Slots[paidSlot])
 	isApproved := r.IsPreapproved || !r.NeedsApproval && r.Recounts == 0
 	r.determineWinners(c, isApproved && !r.LacksFinalists)
 }
@@ -126,19 +125,8 @@ func (p *contestant) enterFinalCount(c *game.PlayerContext, s *standing, points 
 	return true
 }
 
-// paidSlot is the counter of a recount in which winners report what they have received. There are such winners only if a restore has
-// returned the hub to the approval.
-const paidSlot = 0
-
-// enterRecount counts a finalist again, or reports a winner's prize.
+// enterRecount counts a finalist again.
 func (p *contestant) enterRecount(c *game.PlayerContext, s *standing) {
-	if p.Role == winner {
-		if c.Round(finalRoundName(p.Run, s.Recounts)).Add(paidSlot, p.Prize) {
-			p.Recounts = s.Recounts
-		}
-		return
-	}
-
 	if !s.Banned.contains(c.Player()) && !c.IsBanned() && !c.IsErased() {
 		p.enterFinalCount(c, s, p.Points)
 		return

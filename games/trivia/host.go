@@ -44,7 +44,7 @@ func (r *room) openShow(c *game.RoomContext, in game.Payload) (out struct{ Quest
 	}
 
 	*r = room{
-		Run: max(r.Run+1, c.Now().UnixNano()), Title: show.Title, Rules: show.Rules, Of: len(show.Questions),
+		Run: max(r.Run+1, c.Islands().LastPayout().Number+1, c.Now().UnixNano()), Title: show.Title, Rules: show.Rules, Of: len(show.Questions),
 		Prize: show.Prize, Pause: seconds(show.Pause), settlement: r.carryOver(r.Run),
 		IsStopped: r.IsStopped, Owner: cmp.Or(r.Owner, c.Player()), Access: show.Access, Pace: show.Pace, Style: show.Style,
 		GivenUpBefore: c.Displaced().GivenUp,
@@ -256,6 +256,7 @@ type status struct {
 	GivenUp   int       `msgpack:",omitempty"`             // players who did not return in time
 	Islands   []island  `msgpack:",omitempty"`             // with branches: this cluster, then the others
 
+	AlreadyPaid     int64           `msgpack:",omitempty"` // the part of the prize that was awarded before the hub was restored
 	Code            string          `msgpack:",omitempty"`
 	SharedAddresses []sharedAddress `msgpack:",omitempty"` // during the approval
 	Names           []namedPlayer   `msgpack:",omitempty"` // the newest 100, the newest first
@@ -289,6 +290,7 @@ func (r room) readHostStatus(c *game.RoomContext, _ game.None) (status, error) {
 		Returning:       c.Displaced().Returning,
 		GivenUp:         max(c.Displaced().GivenUp-r.GivenUpBefore, 0),
 		Islands:         nil,
+		AlreadyPaid:     r.AlreadyPaid,
 		Code:            r.Code,
 		SharedAddresses: nil,
 		Claims:          r.listClaims(b),

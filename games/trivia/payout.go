@@ -26,6 +26,10 @@ type payout struct {
 	Uncounted  game.Uncounted // these players have no share, because the prize was divided without them
 	ClaimKey   string         `msgpack:",omitempty"` // see claimCode
 
+	// The islands store these for a hub that is restored; see lastPayout.
+	Total    int64  `msgpack:",omitempty"`
+	Division string `msgpack:",omitempty"`
+
 	// After a recount, RecountCutoff replaces Cutoff, which is then unreachable. An island on version 0.2 takes no part in recounts, so it
 	// must pay nobody.
 	Recounts      int   `msgpack:",omitempty"`
@@ -111,6 +115,7 @@ func (r *room) determineWinners(c *game.RoomContext, isApproved bool) {
 		}
 	}
 
+	r.AlreadyPaid = r.paidBeforeRestore(c, r.divisionKey(b))
 	if r.Winners.Count > 0 {
 		r.Winners.Share = max(r.Prize-r.AlreadyPaid, 0) / r.Winners.Count
 	}
@@ -118,12 +123,23 @@ func (r *room) determineWinners(c *game.RoomContext, isApproved bool) {
 		if r.Winners.Share > 0 && b.lowestListedScore() >= cutoff {
 			r.Winners.Unpaid = r.UnlistedErasures
 		}
-		r.startPayout(c, payout{Run: r.Run, Share: r.Winners.Share, Cutoff: cutoff, IsApproved: true, Banned: r.Banned, Uncounted: b.Uncounted})
+		r.startPayout(c, r.approvePayout(c, b, cutoff))
 		return
 	}
 
 	r.enterPhase(c, approving)
 	c.After("poll", r.approvalPollInterval())
+}
+
+func (r room) approvePayout(c *game.RoomContext, b board, cutoff int32) payout {
+	p := payout{Run: r.Run, Share: r.Winners.Share, Cutoff: cutoff, IsApproved: true, Banned: r.Banned, Uncounted: b.Uncounted}
+	p.Total = r.AlreadyPaid + p.Share*r.Winners.Count
+	if r.AlreadyPaid == 0 {
+		p.Division = r.divisionKey(b)
+	} else {
+		c.Log().Warn("the prize was awarded before the hub was restored, so only the rest is paid", "prize", r.Prize, "awarded", r.AlreadyPaid)
+	}
+	return p
 }
 
 func (r *room) startPayout(c *game.RoomContext, p payout) {

@@ -1,12 +1,18 @@
 package trivia
 
 import (
+	"cmp"
+	"crypto/sha256"
+	"fmt"
+	"math"
 	"slices"
 	"time"
+
+	"gamed/game"
 )
 
 // This file handles a room that has returned to an earlier run. A power cut or a restore can make a hub lose its last "open", while the
-// contestants on the islands have begun that run.
+// contestants on the islands have begun that run. After a restore it may also have forgotten a prize that the islands have paid.
 
 // mustBeginRun reports whether the room's run replaces the contestant's. A contestant with answers follows the room to an earlier run only
 // when that run has continued since. Otherwise a branch that is briefly out of date would delete them.
@@ -31,4 +37,34 @@ func (f finishedRuns) with(run int64) finishedRuns {
 
 func (f finishedRuns) mayContain(run int64) bool {
 	return slices.Contains(f, run) || len(f) == maxFinishedRuns && run < f[0]
+}
+
+// lastPayout returns what the islands must remember. A payout of version 0.2 has no total, and counts as the whole prize.
+func (r room) lastPayout() game.Payout {
+	for _, p := range slices.Backward(r.Payouts) {
+		if p.IsApproved && p.Share > 0 {
+			return game.Payout{Number: p.Run, Total: cmp.Or(p.Total, math.MaxInt64), Key: p.Division}
+		}
+	}
+	return game.Payout{}
+}
+
+// divisionKey returns a hash of all that decides who wins how much.
+func (r room) divisionKey(b board) string {
+	facts := fmt.Appendln(nil, b.Seq, b.Uncounted, r.Winners.Count, r.winningScore(b), r.Banned, r.Prize)
+	return fmt.Sprintf("%.8x", sha256.Sum256(facts))
+}
+
+// paidBeforeRestore returns how much of this run's prize was awarded in a state that the hub has lost.
+func (r room) paidBeforeRestore(c *game.RoomContext, division string) int64 {
+	switch last := c.Islands().LastPayout(); {
+	case last.Number < r.Run:
+		return 0
+	case last.Number > r.Run: // the islands know only the latest payout, so this prize may have been paid too
+		return r.Prize
+	case last.Key == division: // the same winners get the same shares, and each contestant pays only once
+		return 0
+	default:
+		return min(last.Total, r.Prize)
+	}
 }

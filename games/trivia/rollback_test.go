@@ -76,6 +76,53 @@ func TestHubRollback_PaysNoRunTwice(t *testing.T) {
 	a.eachHolds(50, fans...)
 }
 
+func TestHubRollback_NewcomerWinsNoPaidPrize(t *testing.T) {
+	for _, laterShows := range []int{0, 1} {
+		a, fans, restore := withHubBackup(t, 1, (*archipelago).fillLobby)
+		a.winOneQuestion(fans)
+		for range laterShows {
+			a.openOneQuestion()
+			a.winOneQuestion(fans)
+		}
+		for _, f := range fans {
+			a.islands[0].Erase(f.Name()) // so that no player part knows of the payment
+		}
+		a.openOneQuestion()
+		restore()
+
+		newcomer := []fan{a.join(a.hub, "eve")}
+		a.eachHolds(0, a.winOneQuestion(newcomer)...)
+		a.has(a.does("status", "{}"), `"already_paid":100`)
+		a.openOneQuestion()
+		a.eachHolds(100, a.winOneQuestion(newcomer)...)
+	}
+}
+
+func TestHubRollback_RepeatsOnlyTheSameApproval(t *testing.T) {
+	for _, removesPaidWinner := range []bool{false, true} {
+		a, fans, restore := withHubBackup(t, 3, func(a *archipelago) []fan {
+			fans := slices.Concat(a.toLastResult(Rules{NeedsApproval: true})...)
+			a.reach("next", "approval")
+			return fans
+		})
+		a.islands[0].isCut = true
+		a.reach("approve", "over")
+		restore()
+		a.islands[0].isCut = false
+		a.pass(5 * time.Second)
+
+		want := int64(8)
+		if removesPaidWinner {
+			a.does("ban", `{"player":"b0"}`)
+			a.does("ban", `{"player":"b1"}`)
+			want = 0
+		}
+		a.reach("approve", "over")
+		a.eachHolds(want, fans[:4]...)
+		a.eachHolds(8, fans[4:]...)
+	}
+}
+
 func TestHubRollback_RecountStaysWithinPrize(t *testing.T) {
 	a, fans, restore := withHubBackup(t, 3, func(a *archipelago) []fan {
 		fans := slices.Concat(a.toLastResult(Rules{})...)

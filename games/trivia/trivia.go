@@ -114,6 +114,7 @@ func New(opt Options) game.Game {
 		game.Waits(room.describeWait),
 		game.Upgrade(1, (*room).upgradeFromV1),
 		game.Prize(room.largestPrize),
+		game.LastPayout(room.lastPayout),
 	)
 
 	return game.Branched(game.Game{
