@@ -16,7 +16,6 @@ var overIsland = layout{lead: "x:a..1", joined: "x:a..1.0", hasIsland: true}
 func (tr *tree) storedBytes() int {
 	tr.isCut = true
 	for _, w := range []*gametest.World{tr.hub, tr.members} {
-		w.Player("bridge").End() // its session caches the last replies
 		w.Advance(5 * time.Second)
 	}
 	_, onHub := tr.hub.Footprint()

@@ -265,7 +265,7 @@ func (r *Room) answerLongPollingBridges(c *part.Context, evenWithoutNews bool) {
 		}
 		batch := r.nextBatchFor(c, reader, b.At)
 		batch.SentAt = c.At.UnixNano()
-		c.ReplyTo(b.To, encode(&batch))
+		c.ReplyToPoll(b.To, encode(&batch)) // a cached batch would keep the names of erased players
 		c.Changed()
 		return true
 	})

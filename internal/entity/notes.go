@@ -115,11 +115,15 @@ func (r *Runtime) AnswerDeferredCall(now time.Time, to part.ReplyTo, a part.Answ
 	}
 
 	a = outcome.Finalize(a)
-	r.AddNote(now, to.Key, outcome.Note{Name: name, Fingerprint: running.Fingerprint, IsDurable: running.IsDurable || isDurable, Answer: a})
 	reply := envelope.NewReply(to.Key, to.Ref, a)
 	reply.Attempt = running.Attempt
 	reply.Session = to.Session
-	reply.Flags = envelope.FlagNoted
+	if a.IsUncached {
+		r.ledger.Remove(&r.local.Change, to.Key, running)
+	} else {
+		r.AddNote(now, to.Key, outcome.Note{Name: name, Fingerprint: running.Fingerprint, IsDurable: running.IsDurable || isDurable, Answer: a})
+		reply.Flags = envelope.FlagNoted
+	}
 	if to.Client {
 		reply.Flags |= envelope.FlagClient
 	}

@@ -105,6 +105,8 @@ type Answer struct {
 	Payload Payload       // with CodeOK
 	Text    string        // with any other code: a human-readable explanation
 	Retry   time.Duration // with any other code: the retry delay; below 0: no hint
+
+	IsUncached bool `msgpack:"-"` // see Context.ReplyToPoll
 }
 
 // Now is the time on the cluster's clock. Use it instead of time.Now. The clocks of two machines may differ by seconds, so a deadline
@@ -157,6 +159,12 @@ func (c *Context) Defer() ReplyTo {
 // ReplyTo replies to a deferred message.
 func (c *Context) ReplyTo(to ReplyTo, v any) {
 	c.addEffect(Effect{Kind: EffectAnswer, To: to, Answer: Answer{Set: true, Code: protocol.CodeOK, Payload: PayloadOf(v)}})
+}
+
+// ReplyToPoll is ReplyTo for an idempotent call of a client to a room, such as a long poll. As with a read, neither the room nor the
+// session caches the reply, and a retry runs the handler again.
+func (c *Context) ReplyToPoll(to ReplyTo, p Payload) {
+	c.addEffect(Effect{Kind: EffectAnswer, To: to, Answer: Answer{Set: true, Code: protocol.CodeOK, Payload: p, IsUncached: true}})
 }
 
 // FailTo fails a deferred message.

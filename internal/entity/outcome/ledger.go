@@ -197,6 +197,11 @@ func (l *Ledger) Forget(change *state.Change, callerKey string, ack *Ack) {
 	})
 }
 
+// Remove drops a note that Find has returned, so that a retry of its call is executed again.
+func (l *Ledger) Remove(change *state.Change, callerKey string, note *Note) {
+	l.removeNotes(change, l.callers[callerKey], func(n *Note) bool { return n == note })
+}
+
 func (l *Ledger) removeNotes(change *state.Change, c *caller, matches func(*Note) bool) {
 	c.notes = slices.DeleteFunc(c.notes, func(n *Note) bool {
 		if !matches(n) {
