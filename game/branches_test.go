@@ -100,11 +100,16 @@ func TestBranched_ExpiresWhenLeadIsIdle(t *testing.T) {
 		act("expire", func(c *game.RoomContext) { c.ExpireAfter(5 * time.Second) }),
 		game.OnClose(func(*counter, *game.RoomContext) { hasClosed = true }))}))
 	tr.hub.Player("host").OK(tr.topic, "expire", nil)
-	for _, tr.isCut = range []bool{false, true} {
-		tr.pass(10 * time.Second)
-		if hasClosed != tr.isCut {
-			t.Errorf("bridge has stopped = %v, room has expired = %v; want both the same", tr.isCut, hasClosed)
-		}
+	tr.pass(2 * time.Second)
+	tr.members.Player("ann").OK(overIsland.joined, "join", nil)
+	tr.pass(4 * time.Second)
+	if hasClosed {
+		t.Error("the room has expired 4 s after a join on the island, want at least 5 s")
+	}
+
+	tr.pass(15 * time.Second)
+	if members := tr.members.Members(overIsland.joined); !hasClosed || len(members) > 0 {
+		t.Errorf("with an idle bridge: has expired = %v, members = %q; want true and none", hasClosed, members)
 	}
 }
 

@@ -24,6 +24,7 @@ func (k RoomKind) Capabilities() *part.Capabilities {
 	caps.StateType = nil         // the game's state is wrapped
 	caps.WatchesStoppages = true // a follower reports to its parent when its play clock stops
 	caps.HasOnClose = inner.HasOnClose && !k.Location.isBranch()
+	caps.IsHeartbeat = isBridgeHeartbeat
 	caps.CheckOutcome = func(event string, sent part.Payload) (ignored int, ok bool) {
 		if inner.CheckOutcome != nil {
 			ignored, ok = inner.CheckOutcome(event, sent)

@@ -134,6 +134,15 @@ const (
 	TakeReports  = bridgePrefix + "take_reports" // hub
 )
 
+// isBridgeHeartbeat reports whether m is a bridge's call that brings the lead no news. Its calls to a head do keep that head alive.
+func isBridgeHeartbeat(m *part.Message) bool {
+	if m.Event != TakeReports {
+		return m.Event == GetEntries
+	}
+	batch := m.Payload.Fields()
+	return !batch.Has("chunks")
+}
+
 // waitingBridge is a bridge that is long-polling for the next batch.
 type waitingBridge struct {
 	To part.ReplyTo

@@ -90,7 +90,8 @@ func (r *Runtime) runAndCommitCall(w *shard.Worker, p *Part) *part.Outcome {
 	if r.isClosing(p) {
 		return r.failureOutcome(&beingDeleted)
 	}
-	if r.Timers.Len() > 0 && r.Timers.Touch(p.Scope(), w.Now()) {
+	isHeartbeat := p.Caps.IsHeartbeat != nil && p.Caps.IsHeartbeat(r.local.Context.Message)
+	if r.Timers.Len() > 0 && !isHeartbeat && r.Timers.Touch(p.Scope(), w.Now()) {
 		r.dirty |= dirtyTimers
 	}
 

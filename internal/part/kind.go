@@ -25,6 +25,8 @@ type Capabilities struct {
 	// CheckOutcome reports whether Part.Delivered handles the outcome of a message that the part sent. ignored counts the keys of the sent
 	// payload that this version of the part cannot decode. If CheckOutcome is nil or reports false, a rejected message becomes a dead letter.
 	CheckOutcome func(event string, sent Payload) (ignored int, ok bool)
+	// IsHeartbeat reports whether a call only shows that its sender is alive. Such a call does not reset Context.ExpireAfter. It may be nil.
+	IsHeartbeat func(*Message) bool
 	// HasOnClose means that Part.Expiring may pay out money, so it runs only after the messages sent earlier have their outcomes.
 	HasOnClose bool
 	// IsSynced enables Part.AppendSync.
