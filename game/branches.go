@@ -1,6 +1,7 @@
 package game
 
 import (
+	"iter"
 	"time"
 
 	"gamed/internal/branch"
@@ -94,6 +95,19 @@ func (c *RoomContext) requireBranch(what string) {
 	if audience := c.Islands().audience; audience != nil {
 		audience.RequireBranch(what)
 	}
+}
+
+// BranchMembers is [RoomContext.Members] for the handler's own branch, or for the whole room if it has no branches. It fails a handler on a
+// lead or head.
+func (c *RoomContext) BranchMembers() iter.Seq[string] {
+	c.requireBranch("members")
+	return c.ownRoster().Each
+}
+
+// BranchGroupLen returns how many of the [RoomContext.BranchMembers] are in a group. It fails a handler on a lead or head.
+func (c *RoomContext) BranchGroupLen(group string) int {
+	c.requireBranch("groups")
+	return c.ownRoster().GroupLen(group)
 }
 
 // ownRoster returns the members of this room alone, without those of other branches.

@@ -229,7 +229,7 @@ func (c *RoomContext) SetTickInterval(d time.Duration) {
 	c.raw.Every(d)
 }
 
-// Members returns the members in the order in which they joined.
+// Members returns the members in the order in which they joined. With branches it fails the handler: see [RoomContext.BranchMembers].
 func (c *RoomContext) Members() iter.Seq[string] { return c.raw.Roster.Each }
 
 // MemberCount returns the number of members, including spectators.
@@ -253,7 +253,7 @@ func (c *RoomContext) SetGroup(player, group string) { c.raw.SetGroup(player, gr
 // Group returns a member's group. It also works in OnLeave.
 func (c *RoomContext) Group(player string) string { return c.raw.Roster.Group(player) }
 
-// GroupLen returns the number of members in a group.
+// GroupLen returns the number of members in a group. With branches it fails the handler: see [RoomContext.BranchGroupLen].
 func (c *RoomContext) GroupLen(group string) int { return c.raw.Roster.GroupLen(group) }
 
 // IsErased reports whether the player is being erased. In [OnClose], it distinguishes an erasure from Close and from an expiry.

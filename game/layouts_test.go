@@ -164,12 +164,14 @@ func roomContextCases() map[string]contextCase[*game.RoomContext] {
 		"Round.Status":        reads(everywhere, func(c ctx) any { return c.Round("vote").Status().Left.Round(time.Second) }),
 		"Unlist":              does(everywhere, ctx.Unlist),
 		"Send":                does(onLead|inBranch, func(c ctx) { c.Send("ann", news, counter{}) }),
-		"Members":             reads(inBranch, func(c ctx) any { return slices.Collect(c.Members()) }),
+		"Members":             reads(0, func(c ctx) any { return slices.Collect(c.Members()) }),
+		"BranchMembers":       reads(inBranch, func(c ctx) any { return slices.Collect(c.BranchMembers()) }),
 		"HasMember":           reads(inBranch, func(c ctx) any { return c.HasMember("ann") }),
 		"Remove":              reads(inBranch, func(c ctx) any { return c.Remove("ann") }),
 		"Group":               reads(inBranch, func(c ctx) any { return c.Group("ann") }),
 		"OwnGroup":            reads(inBranch, func(c ctx) any { return c.OwnGroup() }),
-		"GroupLen":            reads(inBranch, func(c ctx) any { return c.GroupLen("red") }),
+		"GroupLen":            reads(0, func(c ctx) any { return c.GroupLen("red") }),
+		"BranchGroupLen":      reads(inBranch, func(c ctx) any { return c.BranchGroupLen("red") }),
 		"Offset":              reads(inBranch, func(c ctx) any { return c.Offset() }),
 		"SetGroup":            does(inBranch, func(c ctx) { c.SetGroup("ann", "blue") }),
 		"PlayTimeLeft":        reads(onLead, func(c ctx) any { return c.PlayTimeLeft("timer").Round(time.Second) }),
@@ -263,7 +265,7 @@ func loggedGame(inRoom func(*game.RoomContext) any, inPlayer func(*game.PlayerCo
 			return after[error](func() { c.SetGroup(c.Player(), "red") }, nil)
 		}),
 		game.Read("group", func(_ counter, c ctx, _ game.None) (out struct{ Red, Mirrored int }, _ error) {
-			out.Red = c.GroupLen("red")
+			out.Red = c.BranchGroupLen("red")
 			out.Mirrored = game.Mirrored[counter](c).Count
 			return out, nil
 		}),

@@ -116,7 +116,7 @@ func (s Seating) capacity() int { return cmp.Or(s.Players, math.MaxInt32) }
 func (c *RoomContext) assignSeatOrRefuse(isSpectator bool) error {
 	seats := c.room.currentSeating()
 	if isSpectator {
-		if c.GroupLen(Spectators) >= seats.Spectators {
+		if c.ownRoster().GroupLen(Spectators) >= seats.Spectators {
 			return Refuse(protocol.CodeForbidden, "the room allows at most %d spectators", seats.Spectators)
 		}
 		c.raw.Roster.SetGroup(c.Player(), Spectators) // no part.Effect is needed: the join saves the member, and tells the player part

@@ -64,13 +64,13 @@ func (a *Audience) Group(player string) string {
 
 // GroupLen implements part.Roster.
 func (a *Audience) GroupLen(group string) int {
-	a.RequireBranch("groups")
+	a.reject("a room with branches cannot count a whole group: use BranchGroupLen in a branch, or a query")
 	return a.Roster.GroupLen(group)
 }
 
 // Each implements part.Roster.
 func (a *Audience) Each(f func(player string) bool) {
-	a.RequireBranch("members")
+	a.reject("a room with branches cannot list all members: use BranchMembers in a branch, or Scan")
 	a.Roster.Each(f)
 }
 

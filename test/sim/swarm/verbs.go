@@ -264,7 +264,7 @@ func (t *turn) sendToGroup() {
 }
 
 func (t *turn) sendToEach() {
-	for member := range t.room.Members() {
+	for member := range t.room.BranchMembers() {
 		t.receivers = append(t.receivers, member)
 		for note := range t.notes {
 			t.room.Send(member, NotePush, note)
@@ -274,7 +274,7 @@ func (t *turn) sendToEach() {
 
 // removeVisitor leaves a visitor in another branch alone, because Remove would fail the handler.
 func (t *turn) removeVisitor() {
-	if t.room.Islands().All() == nil || slices.Contains(slices.Collect(t.room.Members()), t.in.Visitor) {
+	if t.room.Islands().All() == nil || slices.Contains(slices.Collect(t.room.BranchMembers()), t.in.Visitor) {
 		t.room.Remove(t.in.Visitor)
 	}
 }
@@ -372,6 +372,8 @@ func (t *turn) readRoster() {
 	c := t.room
 	t.require(c.HasMember(t.in.Other.Player) && c.MemberCount() >= len(t.in.Players), "a member is missing at offset %d", c.Offset())
 	t.require(c.OwnGroup() == c.Group(c.Player()) && c.GroupLen(game.Spectators) <= 1, "the groups are wrong")
+	t.require(c.BranchGroupLen(game.Spectators) == c.GroupLen(game.Spectators), "BranchGroupLen differs from GroupLen")
+	t.require(slices.Equal(slices.Collect(c.BranchMembers()), slices.Collect(c.Members())), "BranchMembers differs from Members")
 	t.require(c.PlayTimeLeft("AfterPlay") == 0 || t.Pending[key("AfterPlay")], "a play timer is set that has fired")
 }
 
