@@ -47,7 +47,7 @@ var page embed.FS
 var quiz = game.Game{
 	Name:   "quiz",
 	Page:   page,
-	Guests: []string{"join", "answer"},
+	Guests: []string{"join", "answer", "score"},
 	Pushes: game.Pushes{progressPush, scorePush},
 	Room: game.RoomOf(
 		game.On("start", (*match).start, game.Role("host")),
@@ -61,11 +61,9 @@ var quiz = game.Game{
 	PlayerParts: game.EndWithRoom,
 	Player: game.PlayerOf(
 		game.On("answer", (*contestant).answer, game.Members),
+		game.Read("score", contestant.readScore, game.Members),
 		game.OnQuery(pointsQuery, contestant.report),
 		game.DerivedPushes(contestant.pushScore),
-		game.OnView(func(p *contestant, c *game.PlayerContext, _ game.None) score {
-			return p.score(game.ReadStanding[match](c))
-		}),
 	),
 }
 
@@ -246,6 +244,11 @@ type score struct {
 func (p contestant) score(m *match) score {
 	points := p.points(m)
 	return score{Round: m.Round, Points: points, Rank: m.Ranking.Above(points) + 1}
+}
+
+// readScore serves a page that has been reloaded, and so has missed the last push.
+func (p contestant) readScore(c *game.PlayerContext, _ game.None) (score, error) {
+	return p.score(game.ReadStanding[match](c)), nil
 }
 
 func (p contestant) pushScore(c *game.PlayerContext, _, now *match) {

@@ -52,7 +52,7 @@ client.on("push", ({ event, payload }) => event === "score" && drawScore(payload
 $("start").onclick = () => client.call(topic, "start");
 
 const room = await client.join(topic, {
-  state: drawScore,
+  state: () => client.call(topic, "score").then(drawScore),
   sync: draw,
   progress: ({ answers, seconds }) => ($("progress").textContent = `${seconds} s left. Answers: ${answers}`),
   lost: () => say("The quiz has closed. Reload the page to join the next one."),
