@@ -296,8 +296,12 @@ func (t *turn) mirror() {
 	t.publishStanding()
 }
 
-// openRound names the round after its call.
+// openRound names the round after its call. A call that runs again must not reuse that name; Ledger.execute reports the repetition.
 func (t *turn) openRound() {
+	if _, hasClosed := t.Votes[fmt.Sprint(t.in.ID)]; hasClosed || t.Pending[key("Round", t.in.ID)] {
+		return
+	}
+
 	t.expect("Round", t.in.ID)
 	unused := t.room.NewRound()
 	t.require(!unused.Status().IsOpen, "NewRound returned the open round %s", unused.Name())
