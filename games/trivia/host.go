@@ -260,6 +260,7 @@ type status struct {
 	Code            string          `msgpack:",omitempty"`
 	SharedAddresses []sharedAddress `msgpack:",omitempty"` // during the approval
 	Names           []namedPlayer   `msgpack:",omitempty"` // the newest 100, the newest first
+	Unavailable     []string        `msgpack:",omitempty"` // see listUnavailable
 	Claims          []namedPlayer   `msgpack:",omitempty"` // when the show is over
 }
 
@@ -293,6 +294,7 @@ func (r room) readHostStatus(c *game.RoomContext, _ game.None) (status, error) {
 		AlreadyPaid:     r.AlreadyPaid,
 		Code:            r.Code,
 		SharedAddresses: nil,
+		Unavailable:     r.listUnavailable(c),
 		Claims:          r.listClaims(b),
 	}
 	if r.listsNames(c) {

@@ -144,6 +144,21 @@ func (r room) countPlayers(c *game.RoomContext) int {
 	return players
 }
 
+// listUnavailable tells the host what a show with branches cannot report now: "names" (see listsNames) and "removals" (see countPlayers).
+func (r room) listUnavailable(c *game.RoomContext) (list []string) {
+	if !r.HasLobby || !hasBranches(c) {
+		return nil
+	}
+
+	if r.Phase < judging && !r.listsNames(c) {
+		list = append(list, "names")
+	}
+	if r.Banned != "" {
+		list = append(list, "removals")
+	}
+	return list
+}
+
 // renameList has a line "player nickname" for each renaming, the newest first.
 type renameList string
 

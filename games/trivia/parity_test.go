@@ -26,30 +26,41 @@ func TestIsland_ScreenShowsCountdown(t *testing.T) {
 // randomShow plays a show that a seed determines, and records what its players, screen, host and export get.
 type randomShow struct {
 	*archipelago
-	dice       *rand.Rand
-	worlds     []*gametest.World
-	fans       []fan
-	gone       map[string]bool // banned by an operator, or erased
-	hasLobby   bool
-	transcript []string
+	dice        *rand.Rand
+	worlds      []*gametest.World
+	fans        []fan
+	gone        map[string]bool // banned by an operator, or erased
+	unavailable []string        // from the host's last status
+	transcript  []observation
+}
+
+type observation struct {
+	text        string
+	unavailable []string
+}
+
+func (o observation) without(unavailable []string) string {
+	for _, name := range unavailable {
+		o.text = unavailableKeys[name].ReplaceAllString(o.text, "")
+	}
+	return o.text
 }
 
 // layoutKeys matches what may depend on the layout: absolute times, positions in a stream, topics, lists of clusters and random codes.
-var layoutKeys = regexp.MustCompile(`"(at|opened_at|closes_at|lag_ms|offset|topic|islands|claim)":(\[[^]]*]|"[^"]*"|-?\d+),?`)
+var layoutKeys = regexp.MustCompile(`"(at|opened_at|closes_at|lag_ms|offset|topic|islands|claim|unavailable)":(\[[^]]*]|"[^"]*"|-?\d+),?`)
 
-// lobbyKeys matches two documented differences of a show that lists names. With branches the list ends at the start, and the number of
-// players includes those whom the host has removed.
-var lobbyKeys = regexp.MustCompile(`"names":\[\{[^]]*],?|"players":\d+,`)
+// unavailableKeys matches what may differ while the host's status lists it as unavailable.
+var unavailableKeys = map[string]*regexp.Regexp{
+	"names":    regexp.MustCompile(`,"names":\[\{[^]]*]`),
+	"removals": regexp.MustCompile(`"players":\d+,`),
+}
 
 // timeLeft matches a countdown, of which the whole seconds are compared.
 var timeLeft = regexp.MustCompile(`("closes_in_ms":\d*)\d{3}`)
 
 func (s *randomShow) record(who string, what ...any) {
 	text := timeLeft.ReplaceAllString(layoutKeys.ReplaceAllString(fmt.Sprintln(what...), ""), "$1")
-	if s.hasLobby && !strings.Contains(text, `"phase":"lobby"`) {
-		text = lobbyKeys.ReplaceAllString(text, "")
-	}
-	s.transcript = append(s.transcript, who+": "+strings.ReplaceAll(text, ",}", "}"))
+	s.transcript = append(s.transcript, observation{text: who + ": " + strings.ReplaceAll(text, ",}", "}"), unavailable: s.unavailable})
 }
 
 func (s *randomShow) call(p *gametest.Player, topic, event string, payload any) {
@@ -65,6 +76,11 @@ func (s *randomShow) order(event, format string, args ...any) {
 // observe waits until the numbers of members have spread, and records what everybody sees.
 func (s *randomShow) observe() {
 	s.pass(3500 * time.Millisecond)
+	var status struct{ Unavailable []string }
+	if err := s.does("status", "{}").Payload.Decode(&status); err != nil {
+		s.t.Fatal(err)
+	}
+	s.unavailable = status.Unavailable
 	s.call(s.host, s.topic, "status", nil)
 	s.call(s.worlds[len(s.worlds)-1].Player("screen"), s.topic, "stage", nil)
 	for _, f := range s.fans {
@@ -128,7 +144,6 @@ func (s *randomShow) play() {
 	} else {
 		rules.Lives = s.dice.IntN(2)
 	}
-	s.hasLobby = rules.HasLobby
 	show := with(rules)
 	s.host.OK(s.topic, "open", show.Payload())
 	s.pass(time.Second)
@@ -158,7 +173,7 @@ func (s *randomShow) play() {
 	s.record("export", slices.Sorted(strings.Lines(s.exported())))
 }
 
-func playRandomShows(t *testing.T, seed uint64, branches, islands int) (transcript []string) {
+func playRandomShows(t *testing.T, seed uint64, branches, islands int) (transcript []observation) {
 	s := randomShow{archipelago: newArchipelago(t, branches, islands), dice: rand.New(rand.NewPCG(seed, 1)), gone: map[string]bool{}}
 	if branches == 0 {
 		s.topic = friday
@@ -179,8 +194,8 @@ func TestShow_SamePlainBranchedAndOverIslands(t *testing.T) {
 		for _, islands := range []int{0, 2} {
 			got := playRandomShows(t, seed, 2, islands)
 			for i := range min(len(got), len(want)) { // both end with the export, so different lengths cause a mismatch too
-				if got[i] != want[i] {
-					t.Errorf("seed %d, with branches and %d islands, line %d:\n got %swant %s", seed, islands, i, got[i], want[i])
+				if excused := got[i].unavailable; got[i].without(excused) != want[i].without(excused) {
+					t.Errorf("seed %d, with branches and %d islands, line %d:\n got %swant %s", seed, islands, i, got[i].text, want[i].text)
 					break
 				}
 			}

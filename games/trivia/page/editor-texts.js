@@ -2,6 +2,8 @@
 export const editorLanguages = {
   en: {
     unpaid: "Prizes not paid yet: {n}. Tell the server’s operator.",
+    namesEnded: "New names are no longer listed. Use the search.",
+    countsRemoved: "The number of players may include removed ones.",
     more: "More",
     joinAt: "Players join at",
     searchPlayers: "Search all players",
@@ -91,6 +93,8 @@ export const editorLanguages = {
   },
   de: {
     unpaid: "Noch nicht ausgezahlte Preise: {n}. Sag es dem Betreiber des Servers.",
+    namesEnded: "Neue Namen werden nicht mehr aufgelistet. Nutze die Suche.",
+    countsRemoved: "Die Spielerzahl kann entfernte Spieler enthalten.",
     more: "Mehr",
     joinAt: "Mitspielen unter",
     searchPlayers: "Alle Spieler durchsuchen",
@@ -180,6 +184,8 @@ export const editorLanguages = {
   },
   es: {
     unpaid: "Premios aún sin pagar: {n}. Avisa a quien administra el servidor.",
+    namesEnded: "Ya no se muestran los nombres nuevos. Usa la búsqueda.",
+    countsRemoved: "El número de jugadores puede incluir a los expulsados.",
     more: "Más",
     joinAt: "Se entra en",
     searchPlayers: "Buscar entre todos los jugadores",
@@ -269,6 +275,8 @@ export const editorLanguages = {
   },
   fr: {
     unpaid: "Prix pas encore versés : {n}. Prévenez l’administrateur du serveur.",
+    namesEnded: "Les nouveaux noms ne sont plus affichés. Utilisez la recherche.",
+    countsRemoved: "Le nombre de joueurs peut inclure les joueurs exclus.",
     more: "Plus",
     joinAt: "Pour rejoindre",
     searchPlayers: "Chercher parmi tous les joueurs",

@@ -34,7 +34,9 @@ export function openRoster(game, order) {
     typing = setTimeout(search, TYPING_PAUSE_MS);
   };
 
-  return ({ stage, best, winners, names = [] }) => {
+  return ({ stage, best, winners, names = [], unavailable = [] }) => {
+    write("unavailable", unavailable.includes("names") && t("namesEnded"), unavailable.includes("removals") && t("countsRemoved"));
+    $("unavailable").hidden = !unavailable.length;
     hasPoints = stage.kind === "points" && stage.phase !== "lobby";
     if (isNew("searched", stage.opened_at)) $("search").value = "";
     const unranked = names.filter(({ player }) => !best.some((entry) => entry.player === player));
