@@ -27,8 +27,8 @@ func TestRounds_NoOrderOfEventsReusesAName(t *testing.T) {
 			q := a.stage().Int("q")
 			switch dice.IntN(10) {
 			case 0:
-				show := with(Rules{Kind: Points, NeedsApproval: true, IsManual: dice.IntN(2) == 0})
-				show.Reading = float64(dice.IntN(2))
+				show := with(Rules{Kind: Points, HasPages: true, NeedsApproval: true, IsManual: dice.IntN(2) == 0})
+				show.Reading = float64(5 * dice.IntN(2))
 				a.host.Call(a.topic, "open", show.Payload())
 			case 1:
 				a.hub.Crash(game.Address{Topic: a.topic})
