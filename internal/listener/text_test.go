@@ -253,6 +253,21 @@ func TestWords_AllowMistakesBeforeLogin(t *testing.T) {
 	}
 }
 
+func TestWords_GiveHTTPNoSecondTry(t *testing.T) {
+	forged := words(t, newEcho(), nil)
+	forged.send([]byte("PROPFIND / HTTP/1.1\r\n\r\nhello eve\n"))
+	forged.expectLine("-hello_required the first command must be: hello <name>")
+	forged.expectEnd()
+}
+
+func TestWords_AreCaseSensitiveAfterLogin(t *testing.T) {
+	person := words(t, newEcho(), nil)
+	person.send([]byte("hello ann\n"))
+	person.expectLine(`+ok {"player":"ann","node":"n"}`)
+	person.send([]byte("Hello everyone\n"))
+	person.expectLine(`-invalid unknown command "Hello", try: help`)
+}
+
 func TestJSON_AcceptsLatePasteOnLoopback(t *testing.T) {
 	plainOnly(t)
 	s := start(t, newEcho(), nil)

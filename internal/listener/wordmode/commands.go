@@ -104,9 +104,15 @@ func formatHelp(commands []textCommand) string {
 func (w *Session) Execute(line string, hasHello bool) Step {
 	const helloRequired = "the first command must be: hello <name>"
 	name, args, _ := strings.Cut(strings.TrimSpace(line), " ")
-	command := cmp.Or(findCommand(w.commands.list, name), findCommand(w.commands.list, strings.ToLower(name)))
+	command := findCommand(w.commands.list, name)
+	if command == nil && !hasHello { // later, "Bye all" is meant for the chat, and must not end the session
+		command = findCommand(w.commands.list, strings.ToLower(name))
+	}
+
+	// The clients of an unknown load balancer would all share its address, and the body of a forged HTTP request would run as commands.
+	isOtherProtocol := name == "PROXY" || strings.Contains(args, " HTTP/1.")
 	switch {
-	case !hasHello && name == "PROXY": // an unknown load balancer, whose clients would all share its address
+	case !hasHello && isOtherProtocol:
 		return Step{Kind: Close, Code: protocol.CodeHelloRequired, Text: helloRequired}
 	case !hasHello && (command == nil || !command.allowedBeforeHello):
 		return w.rejectLoginMistake(protocol.CodeHelloRequired, helloRequired)
