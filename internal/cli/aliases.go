@@ -62,6 +62,13 @@ func addAliases(root *cobra.Command) {
 
 // expandAlias returns the current form of a command line.
 func expandAlias(root *cobra.Command, args []string) []string {
+	isCompletion := len(args) > 2 && strings.HasPrefix(args[0], cobra.ShellCompRequestCmd)
+	if isCompletion || len(args) > 1 && args[0] == "help" {
+		if former := cmdkit.Find(root, args[1]); former != nil && former.Annotations[cmdkit.ReplacedBy] != "" {
+			return append(args[:1:1], expandAlias(root, args[1:])...)
+		}
+	}
+
 	cmd, rest, err := root.Find(args)
 	if err != nil || cmd.Parent() != root {
 		return args

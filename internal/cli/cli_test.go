@@ -92,6 +92,8 @@ func TestUsageErrors(t *testing.T) {
 		{"serve --joni x", []string{"did you mean --join?"}},
 		{"membres", []string{`unknown command "membres"`, "did you mean gamed node list?"}},
 		{"player bann ann", []string{"did you mean gamed player ban?"}},
+		{"player unban ann", []string{"did you mean gamed player ban --undo?"}},
+		{"room state lobby", []string{"want GAME:ID"}},
 		{"members extra", []string{"extra"}},
 		{"locate", []string{"KEY is missing", "gamed cluster locate KEY", "gamed cluster locate --help"}},
 		{"drain a b", []string{`"b"`, "gamed node drain NODE"}},

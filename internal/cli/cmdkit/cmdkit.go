@@ -67,7 +67,9 @@ func RejectUnknownCommand(cmd *cobra.Command, args []string) error {
 	}
 
 	hint := ""
-	if s := config.Suggest(args[0], names); s != "" {
+	if undone := Find(cmd, strings.TrimPrefix(args[0], "un")); undone != nil && undone.Flags().Lookup("undo") != nil {
+		hint = fmt.Sprintf("; did you mean %s --undo?", undone.CommandPath())
+	} else if s := config.Suggest(args[0], names); s != "" {
 		hint = fmt.Sprintf("; did you mean %s %s?", cmd.CommandPath(), cmp.Or(Find(cmd, s).Annotations[ReplacedBy], s))
 	}
 	return UsageError(fmt.Errorf("unknown command %q%s (see %s --help)", args[0], hint, cmd.CommandPath()))

@@ -28,6 +28,10 @@ func NewState(e *Process, use, example string) *cobra.Command {
 
 	a := AddAdminClient(cmd, e)
 	cmd.RunE = Action(func(cmd *cobra.Command, args []string) error {
+		if cmd.Parent().Name() == "room" && !protocol.ValidTopic(args[0]) {
+			return UsageError(fmt.Errorf("%q is not a topic: want GAME:ID, such as chat:lobby", args[0]))
+		}
+
 		var state any
 		var err error
 		if protocol.ValidTopic(args[0]) {
