@@ -289,9 +289,11 @@ func (r *Runtime) runGuarded(w *shard.Worker, p *Part, handle func(c *part.Conte
 		r.publishPanic(p, actor.DeadLetter{At: w.Now(), Key: r.Key, What: p.Topic, Cause: caught.Cause, Stack: caught.Stack})
 	}
 	if err := c.Judge(); err != nil {
-		r.deps.OnDeadLetter(actor.DeadLetter{At: w.Now(), Key: r.Key, What: p.Topic, Cause: err.Error()})
+		h := r.local.supervisor.handler
+		name := cmp.Or(h.Name, h.Kind.String())
+		r.deps.OnDeadLetter(actor.DeadLetter{At: w.Now(), Key: r.Key, What: p.Topic + " " + name, Cause: err.Error()})
 		if c.Message == nil { // no caller gets the rejection
-			r.reportSymptom(Symptom{Kind: UndoneHooks, Topic: p.Topic, Cause: err.Error(), Count: 1})
+			r.reportSymptom(Symptom{Kind: UndoneHooks, Topic: p.Topic, Event: name, Cause: err.Error(), Count: 1})
 		}
 		return new(part.Failed(protocol.CodeInvalid, -1, err.Error()))
 	}

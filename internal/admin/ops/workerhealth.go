@@ -77,7 +77,11 @@ func (s *Service) RecordPanic(l actor.DeadLetter) {
 	if !l.QuarantinedUntil.IsZero() { // throttle it separately, or the panics just before would hide it
 		kind, args = "quarantine ", append(args, "quarantined", l.QuarantinedUntil.Sub(l.At).Round(time.Second))
 	}
-	s.health.rare.Log(slog.LevelError, kind+l.What, "a handler panicked", args...)
+	message := "a handler panicked"
+	if l.Stack == "" {
+		message = "a handler failed"
+	}
+	s.health.rare.Log(slog.LevelError, kind+l.What, message, args...)
 }
 
 // HandleDelay handles a report of the watchdog: a message has occupied its worker for too long. While one blocks its worker, the node is
