@@ -125,14 +125,14 @@ func (r *Runtime) runDueTimers(w *shard.Worker) {
 		}
 
 		retryAt := r.nextHandlerRetryTime(w)
-		if result == resultFailed {
+		if result == resultUndone { // the quarantine is the backoff for panics
 			retryAt = w.Now().Add(max(retryAt.Sub(w.Now()), failedTimerBackoff.Delay(int(t.Failures))))
 			t.Failures = min(t.Failures+1, math.MaxInt8)
 		}
 		if result != resultDone {
 			r.Timers.Hold(t)
 		}
-		if result == resultFailed || result == resultHeld { // the timer keeps its period
+		if result != resultDone && result != resultUnknown { // the timer keeps its period
 			r.Timers.Set(t.Scope, t.Name, retryAt)
 		}
 	}

@@ -187,6 +187,7 @@ type handlerResult uint8
 const (
 	resultDone    handlerResult = iota
 	resultFailed                // it panicked, or the entity is in quarantine
+	resultUndone                // it has exceeded a limit
 	resultHeld                  // the handler has killed a node, or may be about to; see package poison
 	resultUnknown               // this version of the game lacks the handler, or cannot read the state
 )
@@ -223,8 +224,10 @@ func (r *Runtime) invokeEvenIfClosing(w *shard.Worker, p *Part, h part.Handler, 
 	case nil:
 	case &handlerQuarantined, &handlerPaused:
 		return resultHeld
-	default:
+	case &HandlerFailed:
 		return resultFailed
+	default:
+		return resultUndone
 	}
 
 	out := r.local.Context.Outcome()

@@ -48,7 +48,7 @@ func (r *Runtime) runDueDownHandlers(w *shard.Worker) {
 
 		p := r.PartOf(scope)
 		switch r.invoke(w, p, part.Handler{Kind: part.OnDown}, func(c *part.Context) { p.Impl().Down(c, d) }) {
-		case resultFailed, resultHeld:
+		case resultFailed, resultUndone, resultHeld:
 			r.Monitors.Requeue(&r.local.Change, scope, d, r.nextHandlerRetryTime(w))
 		case resultUnknown:
 			r.Monitors.Requeue(&r.local.Change, scope, d, w.Now().Add(upgradeRetryDelay))

@@ -143,7 +143,7 @@ func (r *Runtime) reportAnswerToPart(w *shard.Worker, awaited *awaitedAnswer, a 
 			awaited.held.Payload = bytes.Clone(a.Payload)
 		}
 		r.scheduleFailure(r.nextHandlerRetryTime(w), awaited)
-	case resultDone, resultFailed:
+	case resultDone, resultFailed, resultUndone:
 	}
 }
 
