@@ -91,7 +91,7 @@ func (r *Report) Verdict() string {
 	case len(r.Violations) > 0:
 		text = "PASSED within --max-lost: " + r.describeViolations()
 	case r.Interrupted:
-		text = "INTERRUPTED: until then, nothing was lost, duplicated or wrong"
+		text = "INTERRUPTED: exact until then. Nothing was lost, duplicated or wrong"
 	default:
 		text = "PASSED: the results are exact. Nothing was lost, duplicated or wrong"
 	}
