@@ -3,7 +3,9 @@ package sched
 import (
 	"math/rand/v2"
 	"slices"
+	"sync"
 	"testing"
+	"time"
 )
 
 // seeded is a Scheduler for a single goroutine.
@@ -74,4 +76,33 @@ func TestSelect_FollowsSeed(t *testing.T) {
 		}
 		return cases
 	})
+}
+
+// lateTimer is a Scheduler under which a timer that is due fires only between two turns.
+type lateTimer struct {
+	seeded
+	fire func()
+}
+
+func (s lateTimer) Ticket() func() { return s.fire }
+
+func TestSelect_IgnoresWhenDueTimerFires(t *testing.T) {
+	defer Install(nil)
+	closed := make(chan struct{})
+	close(closed)
+	choose := func(seed uint64, firesAtOnce bool) Case {
+		timeout := make(chan time.Time)
+		fire := sync.OnceFunc(func() { close(timeout) })
+		if firesAtOnce {
+			fire()
+		}
+		Install(lateTimer{seeded: seeded{random: rand.New(rand.NewPCG(seed, 0))}, fire: fire})
+		return Await(nil, closed, timeout)
+	}
+
+	for seed := range uint64(30) {
+		if early, late := choose(seed, true), choose(seed, false); early != late {
+			t.Errorf("seed %d chose case %d if the timer fired at once, and otherwise case %d", seed, early, late)
+		}
+	}
 }

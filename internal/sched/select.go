@@ -20,8 +20,8 @@ func Select[T any](stop <-chan struct{}, c <-chan T, timeout <-chan time.Time) (
 		return nativeSelect(stop, c, timeout)
 	}
 
-	awaitTurn := installed.Ticket()
 	value, chosen, isReady := pickReady(stop, c, timeout)
+	awaitTurn := installed.Ticket()
 	if !isReady {
 		value, chosen = nativeSelect(stop, c, timeout)
 	}
@@ -54,6 +54,15 @@ func nativeSelect[T any](stop <-chan struct{}, c <-chan T, timeout <-chan time.T
 // pickReady polls the channels, beginning with one that the scheduler chooses.
 func pickReady[T any](stop <-chan struct{}, c <-chan T, timeout <-chan time.Time) (value T, chosen Case, isReady bool) {
 	first := Case(installed.Rand().UintN(uint(caseCount)))
+
+	// In a synctest bubble, a timer that is due fires either when it is polled or when all goroutines block. That depends on the random
+	// layout of the runtime's timer heap. So poll it only after a context switch. If nothing else is ready, Select blocks on it anyway.
+	if first == TimedOut && timeout != nil {
+		Block(func() {})
+	} else {
+		timeout = nil
+	}
+
 	for i := Case(0); i < caseCount && !isReady; i++ {
 		chosen = (first + i) % caseCount
 		switch chosen {
