@@ -31,11 +31,11 @@ func TestSectionNames_DoNotCollide(t *testing.T) {
 }
 
 func TestSectionNames_KeepReleasedNames(t *testing.T) {
-	const released = "! !damaged a/ c ck d d/ dl/ done/ e e/ g gt k k/ m/ n n/ o o/ p/ q q/ qq rm/ s t u/ uh ul v w x x/ y/ z"
+	const released = "! !damaged a/ ac c ck d d/ dl/ done/ e e/ f/ g gt i i/ k k/ li m/ n n/ o o/ p/ q q/ qq rm/ s t u/ uh ul v w x x/ y/ z"
 	names := sectionNames()
 	for name := range strings.FieldsSeq(released) {
 		if !slices.Contains(names, name) {
-			t.Errorf("section %q of version 0.1.0 is missing: stored data may contain it", name)
+			t.Errorf("section %q of a released version is missing: stored data may contain it", name)
 		}
 	}
 }

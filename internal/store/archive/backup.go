@@ -20,10 +20,11 @@ type Header struct {
 	Version string    `json:"version"` // version of the gamed that wrote it
 }
 
-// Formats of a backup. Their lines are the same, but gamed 0.1.0 must reject format 2: it would drop links, bans and tombstones.
+// Formats of a backup. Their lines are the same, but an older gamed must reject a newer format: it would drop the state that it does not
+// know. Format 2 added links, bans and tombstones, and format 3 the record of a login.
 const (
 	oldestFormat = 1
-	format       = 2
+	format       = 3
 )
 
 // Note is a line of a backup that is not an entity. One of its fields is set.

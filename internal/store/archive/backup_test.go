@@ -9,18 +9,18 @@ import (
 	"gamed/internal/testkit"
 )
 
-// gamed 0.1.0 restores every backup of format 1, and would drop the links, bans and tombstones in it.
-func TestNewWriter_WritesFormat2(t *testing.T) {
+// gamed 0.2.0 restores every backup up to format 2, and would drop the state that it does not know.
+func TestNewWriter_WritesFormat3(t *testing.T) {
 	var backup strings.Builder
 	_, err := NewWriter(&backup, Header{})
 	testkit.Must(t, err)
-	if want := `{"gamed_backup":2,`; !strings.HasPrefix(backup.String(), want) {
+	if want := `{"gamed_backup":3,`; !strings.HasPrefix(backup.String(), want) {
 		t.Errorf("header = %s, want the prefix %s", &backup, want)
 	}
 }
 
 func TestRead_AcceptsOnlyKnownFormats(t *testing.T) {
-	for number, want := range []bool{0: false, 1: true, 2: true, 3: false} {
+	for number, want := range []bool{0: false, 1: true, 2: true, 3: true, 4: false} {
 		header := fmt.Sprintf("{\"gamed_backup\":%d}\n", number)
 		backup := fmt.Sprintf("%s{\"sha256\":\"%x\"}\n", header, sha256.Sum256([]byte(header)))
 		if _, err := Read(strings.NewReader(backup), nil); (err == nil) != want {

@@ -1,7 +1,7 @@
 // Package archive defines the format of exports and backups: JSON Lines. An export has one line for each entity. A backup has the same
 // lines between a header and a checksum:
 //
-//	{"gamed_backup":2,"cluster":"live","time":"2026-03-01T04:00:00Z","version":"1.4.0"}
+//	{"gamed_backup":3,"cluster":"live","time":"2026-03-01T04:00:00Z","version":"1.4.0"}
 //	{"key":"player/ann","partition":17,"term":812,"count":5,"state":"AAGj…"}
 //	{"damaged":"player/bob"}
 //	{"sha256":"9f86…"}

@@ -1,7 +1,7 @@
 // Package files manages a node's data directory, which contains:
 //
 //	entities/  the partitions that the node holds, in Pebble: see [Store]
-//	gamed.db   an empty file that keeps gamed 0.1.0 out: see [Log.Write]
+//	gamed.db   a marker that keeps older versions out: see [Log.Write]
 //	raft.db    the node's Raft log, in bbolt: see [Log]. It is a file of its own, so that a table never waits behind entities
 //
 // After a repair it also has entities.damaged-TIME/, with the files as they were. Only one process at a time can open a directory.

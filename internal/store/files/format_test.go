@@ -36,6 +36,22 @@ func TestFormatMarker_IsCreatedByFirstLogWrite(t *testing.T) {
 	openEntities()
 }
 
+// gamed 0.2.0 leaves an empty marker, and rejects any other.
+func TestFormatMarker_IsUpdatedByFirstLogWrite(t *testing.T) {
+	dir := t.TempDir()
+	marker := filepath.Join(dir, "gamed.db")
+	testkit.Must(t, os.WriteFile(marker, nil, 0o600))
+
+	l, err := OpenLog(dir, false)
+	testkit.Must(t, err)
+	defer l.Close()
+	testkit.Must(t, l.Write([]byte("log")))
+
+	if content, err := os.ReadFile(marker); len(content) == 0 {
+		t.Errorf("the marker is still empty (%v)", err)
+	}
+}
+
 func TestOpen_RejectsOtherFormatMarker(t *testing.T) {
 	dir := t.TempDir()
 	testkit.Must(t, os.WriteFile(filepath.Join(dir, formatMarker), []byte("later"), 0o600))
