@@ -3,6 +3,7 @@ package envelope
 import (
 	"bytes"
 	"errors"
+	"net/netip"
 	"reflect"
 	"strings"
 	"testing"
@@ -285,5 +286,13 @@ func TestItems_ReturnsPrefixBeforeCorruption(t *testing.T) {
 	items, err := Items[NodeID](append(list, 0xc1))
 	if err == nil || len(items) != 2*protocol.MaxValues || items[7] != (NodeID{"a", 7}) {
 		t.Errorf("Items = %d items, %v; want %d and an error", len(items), err, 2*protocol.MaxValues)
+	}
+}
+
+func TestSummary_OmitsClientAddress(t *testing.T) {
+	hello := Envelope{Kind: Hello}
+	hello.SetIdentity(part.Identity{Network: netip.MustParseAddr("192.0.2.1")})
+	if got := hello.Summary(); got != "hello" {
+		t.Errorf("Summary = %q, want hello", got)
 	}
 }

@@ -2,6 +2,7 @@ package envelope
 
 import (
 	"net/netip"
+	"strings"
 
 	"gamed/internal/part"
 )
@@ -23,6 +24,14 @@ func (e *Envelope) Identity() part.Identity {
 	network, _ := netip.AddrFromSlice([]byte(e.Event))
 	return part.Identity{IsGuest: e.Flags.Has(FlagGuests), ExpiresAt: int64(e.Offset), IssuedAt: int64(e.Attempt),
 		Topics: e.Topic, Claims: e.From, Network: network}
+}
+
+// Summary describes a message for logs and operators, such as "call chat:lobby say". It omits the identity in a Hello.
+func (e *Envelope) Summary() string {
+	if e.Kind == Hello {
+		return e.Kind.String()
+	}
+	return strings.TrimSpace(e.Kind.String() + " " + e.Topic + " " + e.Event)
 }
 
 // SetAlias records in a Hello the account that the client logged in as, before it was redirected to the account's linked player.

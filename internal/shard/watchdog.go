@@ -178,7 +178,7 @@ func (w *Worker) inspectAndRemoveBlockedCalls(cursorPosition uint64, level actor
 			e.Key = strings.Clone(e.Key)
 			e.Payload = slices.Clone(e.Payload)
 			found.key = e.Key
-			found.activity = fmt.Sprintf("%v %s %s", e.Kind, e.Topic, e.Event)
+			found.activity = e.Summary()
 			if level == actor.Blocked && isSheddable(&e) {
 				found.timedOut = &e
 			}

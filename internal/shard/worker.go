@@ -422,7 +422,7 @@ func (w *Worker) callEntityHandler(s *entitySlot, e *envelope.Envelope) {
 			cause = "a handler ended its goroutine"
 			w.handlerExited = true
 		}
-		w.recordPanic(s.key, fmt.Sprintf("%v %s %s", e.Kind, e.Topic, e.Event), len(e.Payload), cause)
+		w.recordPanic(s.key, e.Summary(), len(e.Payload), cause)
 		w.restartAfterPanic(s)
 		w.pool.notifySenderOfRefusal(e, ErrPanic)
 	}()
