@@ -87,7 +87,7 @@ func (c *Core) resyncLoop(ctx context.Context) {
 		}
 		c.Gateway.Sweep(time.Now())
 		if !r.partitions.Empty() {
-			c.Gateway.ReportSockets(r.partitions)
+			c.Gateway.CheckSockets(r.partitions)
 		}
 		for _, name := range r.relinked {
 			c.resumeStreams(name)

@@ -66,6 +66,7 @@ const (
 	FlagBundle                       // Push: the payload has several pushes, see Envelope.Bundle
 	FlagAsk                          // NodeCall: a backend's request for an OnAsk
 	FlagDisplaced                    // Gone: a drain or an outage of the gateway has closed the socket
+	FlagChecked                      // Out: the socket belongs to its session, as of the table whose term is Ref
 )
 
 // Has reports whether any of these flags is set.

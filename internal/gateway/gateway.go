@@ -80,11 +80,11 @@ type socket struct {
 	isBusy          bool // it is in Gateway.busy
 	hasEnded        bool
 	hasBacklog      bool          // hello or a call has to be sent, and new calls wait behind it
-	owesOffset      bool          // reportStreamOffsetToOwner has failed
 	wasSentAway     bool          // GoawayAll has disconnected it
 	isInterleaved   bool          // see Conn.Interleave
 	isInPlay        bool          // see Conn.SetInPlay
 	hello           *pendingHello // nil once HELLO has been answered
+	check           *socketCheck  // nil unless one awaits its reply
 	urgentReads     limit.Bucket
 	calls           openCalls
 	route           route  // by which hello and calls were sent
@@ -208,18 +208,6 @@ func (g *Gateway) notifyOwnerOfSocketEnd(sock *socket, flags envelope.Flags) {
 	g.ended.add(sock.key, sock.id, flags)
 }
 
-// ReportSockets asks the owners of some partitions to check whether their players' sockets on this node still belong to their sessions, and
-// to resend the pushes that those sockets have missed. It visits every socket.
-func (g *Gateway) ReportSockets(partitions shard.PartitionSet) {
-	for sock := range g.allSockets {
-		sock.mu.Lock()
-		if partitions.Has(sock.partition) {
-			g.reportStreamOffsetToOwner(sock)
-		}
-		sock.mu.Unlock()
-	}
-}
-
 func (g *Gateway) welcome(c Conn, frame []byte) {
 	c.Welcome(frame)
 	if g.AfterWelcome == nil || len(frame) <= protocol.LengthSize {
@@ -249,6 +237,12 @@ func (g *Gateway) Write(e *envelope.Envelope) {
 		} else {
 			g.resendHelloIfStillOpen(sock, e.Ref)
 		}
+	case e.Flags.Has(envelope.FlagChecked):
+		sock.mu.Lock()
+		if sock.check != nil && e.Ref >= sock.check.term {
+			sock.check = nil
+		}
+		sock.mu.Unlock()
 	case e.Flags.Has(envelope.FlagRedirect):
 		g.redirect(sock, e.Alias(), string(e.Payload))
 	case e.Flags.Has(envelope.FlagWelcome):
@@ -392,17 +386,4 @@ func (g *Gateway) resendHelloIfStillOpen(sock *socket, ref uint64) {
 	sock.mu.Lock()
 	defer sock.mu.Unlock()
 	g.sendPendingHello(sock, envelope.FlagConfirm, ref)
-}
-
-// reportStreamOffsetToOwner tells the player's owner how far the client has received the player's own stream. If the message is lost, the
-// owner asks again. The caller holds the socket's mutex.
-func (g *Gateway) reportStreamOffsetToOwner(sock *socket) {
-	if !sock.own.isStarted || sock.hasEnded {
-		return
-	}
-	e := envelope.NewSeen(sock.key, sock.conn.ID(), sock.own.offset, sock.conn.Age())
-	sock.owesOffset = g.router.RouteToPartition(&e, sock.partition) != nil
-	if sock.owesOffset {
-		g.busy.add(sock)
-	}
 }

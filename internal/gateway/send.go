@@ -178,12 +178,12 @@ func (g *Gateway) resendOrExpireOpenCalls(sock *socket, now time.Time) {
 	sock.mu.Lock()
 	defer sock.mu.Unlock()
 
-	if sock.owesOffset && !sock.hasEnded {
-		g.reportStreamOffsetToOwner(sock)
-	}
-	if sock.hasEnded || sock.hello == nil && !sock.owesOffset && sock.calls.isIdle(now) {
+	if sock.hasEnded || sock.hello == nil && sock.check == nil && sock.calls.isIdle(now) {
 		g.busy.remove(sock)
 		return
+	}
+	if sock.check != nil && sock.check.timer.IsDue(now, g.pathOf(envelope.Seen, sock)) {
+		g.sendCheck(sock, now)
 	}
 
 	g.flush(sock)

@@ -140,6 +140,12 @@ func (p *Entity) resendPushesAfterGatewayOffset(w *shard.Worker, e *envelope.Env
 	p.repeatUnsavedPushes()
 	s.isGatewayInPlay = false // the in-play flag may have been lost too
 	p.bufferOwnPushesForClient(frames)
+
+	if e.Flags.Has(envelope.FlagConfirm) {
+		reply := envelope.NewOut(s.conn, envelope.FlagChecked, nil)
+		reply.Ref = p.deps.Replica.Router.Table().Term
+		p.Outbox.ToNode(s.node, &reply)
+	}
 }
 
 // HandleUnsentPushes handles pushes that could not be sent to the gateway of this connection. The gateway is asked what its socket has, and

@@ -116,3 +116,38 @@ func TestSimRollCall_RemovesUnknownMember(t *testing.T) {
 		w.awaitIdle(0)
 	})
 }
+
+// Owners drop the sockets of a node that is out of the table. When it is back, their replies to its checks are lost. The members on
+// that node only listen, so no call of theirs reveals the loss.
+func TestSimSocketCheck_SurvivesLostReply(t *testing.T) {
+	seeds(t, 2, 20, func(w *world) {
+		phones := w.joinTicker(18, 1)
+		paused := w.slots[2]
+		hasSeen := make([]bool, len(phones))
+		for i, p := range phones {
+			p.onPush = func(push protocol.Push) {
+				fields := part.Payload(push.Payload).Fields()
+				hasSeen[i] = hasSeen[i] || fields.Int("n") == 1
+			}
+		}
+
+		w.rejects = func(e *envelope.Envelope) bool { return e.Flags.Has(envelope.FlagClose) }
+		w.do("pause 3 6s")
+		w.run(8*time.Second, func() bool {
+			for _, p := range phones {
+				if p.conn != nil && p.conn.node == paused {
+					p.conn.heard = w.now() // a client that is not in play tolerates such a silence
+				}
+			}
+			return false
+		})
+		w.run(20*time.Second, nil)
+		w.rejects = nil
+		w.run(15*time.Second, nil)
+
+		w.callAll("tick", nil, phones[0])
+		if !w.run(5*time.Second, func() bool { return !slices.Contains(hasSeen, false) }) {
+			w.fail("the members have seen the broadcast: %v, want true for all", hasSeen)
+		}
+	})
+}
