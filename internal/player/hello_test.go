@@ -144,15 +144,17 @@ func TestHello_UnreplacedSessionGetsNewOne(t *testing.T) {
 
 // A HELLO waits in the link to a paused owner. Its client gives up, logs in again, and later has to resume.
 func TestHello_DelayedIsNotNewerLogin(t *testing.T) {
-	run(t, func(t *testing.T, r *rig) {
-		delayed := envelope.NewHello(ann, far, 1, "", protocol.Hello{})
-		delayed.Received = uint64(time.Now().UnixMilli())
-		time.Sleep(5 * time.Second)
-		session := r.hello(2, "").Session
-		r.Post(envelope.Envelope{Kind: envelope.Gone, Conn: 2, Node: far})
-		r.Post(delayed)
-		if h := r.helloWith(3, session, protocol.Hello{}); h.welcome == nil || !h.welcome.Resumed {
-			t.Fatalf("HELLO after the delayed login got %+v, want a resume", h)
-		}
-	})
+	for _, retryAfter := range []time.Duration{5 * time.Second, maxClockSkewMS / 2 * time.Millisecond} {
+		run(t, func(t *testing.T, r *rig) {
+			delayed := envelope.NewHello(ann, far, 1, "", protocol.Hello{})
+			delayed.Received = uint64(time.Now().UnixMilli())
+			time.Sleep(retryAfter)
+			session := r.hello(2, "").Session
+			r.Post(envelope.Envelope{Kind: envelope.Gone, Conn: 2, Node: far})
+			r.Post(delayed)
+			if h := r.helloWith(3, session, protocol.Hello{}); h.welcome == nil || !h.welcome.Resumed {
+				t.Fatalf("HELLO after the delayed login got %+v, want a resume", h)
+			}
+		})
+	}
 }

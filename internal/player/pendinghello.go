@@ -10,8 +10,8 @@ import (
 	"gamed/protocol"
 )
 
-// pendingHello is a HELLO that would replace a live connection. It takes over only when its gateway has confirmed that its socket is still
-// open.
+// pendingHello is a HELLO that would replace a live connection, or a session that may be newer. It takes over only when its gateway has
+// confirmed that its socket is still open.
 //
 // Example: a phone changes from wifi to mobile data. The HELLO of the wifi socket was delayed on its way, and comes after that of the new
 // socket. Without the probe, the dead socket would replace the live one.
@@ -51,7 +51,10 @@ func (p *Entity) rejectIfOutdatedHello(e *envelope.Envelope, h *protocol.Hello) 
 // reply to such a probe counts: what a gateway said before may be outdated.
 func (p *Entity) deferHelloIfUnconfirmed(w *shard.Worker, e *envelope.Envelope, h *protocol.Hello) (isDeferred bool) {
 	s := p.session
-	if s == nil || s.conn == 0 || p.isFromSessionConn(e) || e.Session == s.id && s.attempt > 0 && h.Attempt > s.attempt {
+	if s == nil || p.isFromSessionConn(e) || e.Session == s.id && s.attempt > 0 && h.Attempt > s.attempt {
+		return false
+	}
+	if s.conn == 0 && !p.mayPrecedeLogin(e) {
 		return false
 	}
 

@@ -24,7 +24,7 @@ const (
 )
 
 // maxClockSkewMS is how far the clocks of two gateways may differ, in milliseconds. Two logins whose timestamps are closer than that are
-// ordered by their arrival instead.
+// ordered by their arrival instead, if the socket of the second is still open.
 const maxClockSkewMS = 100
 
 func newSessionID(key string, loginMS uint64) string {
@@ -88,4 +88,11 @@ func (p *Entity) rejectIfSupersededLogin(hello *envelope.Envelope) bool {
 
 	p.sendToConn(p.gatewayOf(hello), hello.Conn, envelope.FlagClose, protocol.AppendGoaway(nil, goaway))
 	return true
+}
+
+// mayPrecedeLogin reports whether a HELLO is a new login with an earlier timestamp than the session's. Within maxClockSkewMS that proves
+// nothing. But a client whose connection has broken logs in again so soon, and its first HELLO may then arrive last.
+func (p *Entity) mayPrecedeLogin(hello *envelope.Envelope) bool {
+	currentLogin, _ := loginTimeOf(p.Key, p.session.id)
+	return hello.Session == "" && hello.Received != 0 && hello.Received < currentLogin
 }
