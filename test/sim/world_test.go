@@ -44,6 +44,7 @@ const (
 type world struct {
 	rejects        func(*envelope.Envelope) bool // selects envelopes for which all lanes are full; may be nil
 	playerMessages int                           // the envelopes between nodes, without the overhead
+	clientBytes    int                           // sent to all clients
 
 	rnd         *rand.Rand // for faults
 	noise       *rand.Rand // for delays
