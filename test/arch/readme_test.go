@@ -26,7 +26,7 @@ const shared = `export GOFLAGS="$(go env GOFLAGS) -vet=off"` + "\n"
 // The module that README makes has a copy of gamed, which takes a minute to compile. A workspace above it names the tree instead.
 // sameAsTheTree then checks that this made no difference: the copy gives the compiler the same packages, from the same files.
 const (
-	workspace     = "go %s\nuse ./mygame\nreplace " + module + " => %q\n"
+	workspace     = "go %s\nuse ./button\nreplace " + module + " => %q\n"
 	sameAsTheTree = `files='{{.ImportPath}} {{.GoFiles}} {{.SFiles}} {{.EmbedFiles}} {{with .Module}}{{.GoVersion}}{{end}}'
 		with=$(go list -deps -test -f "$files")
 		without=$(GOWORK=off go list -deps -test -f "$files")
@@ -182,7 +182,7 @@ func TestReadmeCommands(t *testing.T) {
 
 	if dir == "" {
 		t.Error("README.md has no block marked ```sh run: its commands are not tested")
-	} else if err := (shell{text: sameAsTheTree}).run(t.Context(), filepath.Join(dir, "mygame")); err != nil {
+	} else if err := (shell{text: sameAsTheTree}).run(t.Context(), filepath.Join(dir, "button")); err != nil {
 		t.Error(err)
 	}
 
