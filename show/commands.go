@@ -184,7 +184,8 @@ func newShowRun(e *cli.Env) *cobra.Command {
    "prize": 1000, "pause": 3}
 
 or only the list of questions. answer is the index of the correct choice, from 0; seconds 0.5 to 120 (10 by default). Prints questions,
-results and winners as they come. It also reads the formats of "gamed show start". Unlike that, it keeps no results to export.`,
+results and winners as they come. It also reads the formats of "gamed show start".
+To read the results with "gamed show export", add "export": true to the JSON file.`,
 		Example: `  gamed show run friday questions.json --wait-players 2 --prize 1000
   gamed show run --addr 10.0.0.1:7300,10.0.0.2:7300 --token-file host.token friday questions.json -o json`,
 		Args: cmdkit.ArgsFromUsage,
