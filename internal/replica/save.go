@@ -300,7 +300,11 @@ func (p *partition) prepareOrRequestUnsavedChanges(r *Record) bool {
 		queues.askedWhole.Add(1)
 		p.requestStateFromWorker(r, func(all *state.Change) {
 			queues.askedWhole.Add(-1)
-			if r.unsaved == u && u.kind == askedWhole && all != nil {
+			switch {
+			case r.unsaved != u || u.kind != askedWhole:
+			case all == nil: // the entity may run again by the time of the next batch
+				u.kind = needsWhole
+			default:
 				p.parent.updateFetchedSize(all.Len())
 				p.setUnsavedToWholeState(r, all)
 			}
