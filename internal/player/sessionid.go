@@ -90,9 +90,9 @@ func (p *Entity) rejectIfSupersededLogin(hello *envelope.Envelope) bool {
 	return true
 }
 
-// mayPrecedeLogin reports whether a HELLO is a new login with an earlier timestamp than the session's. Within maxClockSkewMS that proves
+// mayPrecedeLogin reports whether a HELLO is a new login whose timestamp is not after the session's. Within maxClockSkewMS that proves
 // nothing. But a client whose connection has broken logs in again so soon, and its first HELLO may then arrive last.
 func (p *Entity) mayPrecedeLogin(hello *envelope.Envelope) bool {
 	currentLogin, _ := loginTimeOf(p.Key, p.session.id)
-	return hello.Session == "" && hello.Received != 0 && hello.Received < currentLogin
+	return hello.Session == "" && hello.Received != 0 && hello.Received <= currentLogin
 }
