@@ -71,8 +71,7 @@ func (c *Core) releaseLostPartitions(t *shard.Table, lost []uint16, nodesChanged
 		return owner == c.Router.Self() && !stopped.Has(partition)
 	}
 	c.Workers.Each(func(w *shard.Worker) {
-		// A node that t has removed may be back already, and this worker may have confirmed its sockets.
-		w.Release(isOwned, c.Router.Table().Has, nodesChanged, func(key string, partition uint16, s *state.Change) {
+		w.Release(isOwned, t.Has, nodesChanged, func(key string, partition uint16, s *state.Change) {
 			c.Partitions.Put(key, partition, s.Sections())
 		})
 	}, func() { c.Partitions.Released(lost) })

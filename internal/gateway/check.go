@@ -22,7 +22,7 @@ type socketCheck struct {
 func (g *Gateway) CheckSockets(partitions shard.PartitionSet) {
 	for sock := range g.allSockets {
 		sock.mu.Lock()
-		if partitions.Has(sock.partition) && sock.isWelcomed() {
+		if partitions.Has(sock.partition) {
 			g.startCheck(sock)
 		}
 		sock.mu.Unlock()
@@ -39,6 +39,11 @@ func (g *Gateway) startCheck(sock *socket) {
 }
 
 func (g *Gateway) sendCheck(sock *socket, now time.Time) {
+	if !sock.isWelcomed() { // its WELCOME may be in flight, from before the owner has dropped it
+		sock.check.timer.Set(now)
+		return
+	}
+
 	sock.check.term = g.router.Table().Term
 	sock.check.timer.Sent(now, resend.Normal, g.pathOf(envelope.Seen, sock))
 	if g.sendSeen(sock, envelope.FlagConfirm) != nil {
