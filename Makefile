@@ -127,19 +127,19 @@ fuzz:
 bench: build ## measure next to C, Redis, PostgreSQL and Erlang, into docs; 13 minutes, or FULL=1
 	$(MAKE) -s -C loadtest/bench
 	$(BUILD) -o bin/faulty ./loadtest/bench/faulty
-	loadtest/bench/performance.py --faulty bin/faulty --docs docs $(if $(FULL),--full)
+	loadtest/bench/performance.py --gamed bin/gamed --faulty bin/faulty --docs docs $(if $(FULL),--full)
 
 # The costs of a show, and RUNS (3) duels of each kind with C. It fails when a limit is missed. RUNS=0 checks only the counts, in 4 minutes.
 bench-check: build
 	$(MAKE) -s -C loadtest/bench
 	GAMED_TIER=full go test -tags integration -count=1 -v ./internal/player -run CostsLittle
-	loadtest/bench/performance.py --check $(RUNS)
+	loadtest/bench/performance.py --gamed bin/gamed --check $(RUNS)
 
 .PHONY: pgo
 # Records the profile with which build optimizes; half a minute on an idle machine.
 pgo: build
 	$(MAKE) -s -C loadtest/bench
-	loadtest/bench/pgo.py --out loadtest/bench/cpu.pgo
+	loadtest/bench/pgo.py --gamed bin/gamed --out loadtest/bench/cpu.pgo
 
 # The manifests, decoded strictly and tried with this binary; a module of its own.
 kubernetes-test: build
