@@ -25,7 +25,7 @@ func (r *Entity) evictIfVacant(w *shard.Worker) {
 			r.socketsByGateway = smallmap.Map[envelope.NodeID, int]{}
 		}
 		w.WakeAt(r.changedAt.Add(vacantRoomTTL))
-	case r.hasNothingToReplicate() && len(r.relayRetries) == 0:
+	case r.hasNothingToReplicate() && r.relayRetries.isEmpty():
 		w.Evict()
 	default:
 		w.WakeAt(w.Now().Add(vacantRoomTTL))

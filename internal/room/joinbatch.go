@@ -37,8 +37,15 @@ var minMembersForBatching = knob.New("room: members before joins are batched", 1
 func (r *Entity) tryQueueJoinForBatch(w *shard.Worker, e *envelope.Envelope) bool {
 	isJoin := e.Kind == envelope.Call && e.Event == part.JoinEvent && e.Flags.Has(envelope.FlagClient)
 	isCrowd := r.deps.JoinBatchWait > 0 && minMembersForBatching.IsReached(r.members.Len())
-	batch := &r.joinBatch
-	if !isJoin || !isCrowd || w.Now().Before(batch.disabledUntil) {
+	if !isJoin || !isCrowd {
+		return false
+	}
+
+	if r.joinBatch == nil {
+		r.joinBatch = &joinBatch{}
+	}
+	batch := r.joinBatch
+	if w.Now().Before(batch.disabledUntil) {
 		return false
 	}
 
@@ -59,11 +66,11 @@ func (r *Entity) tryQueueJoinForBatch(w *shard.Worker, e *envelope.Envelope) boo
 
 // executeBatchedJoins executes the queued joins. It runs before anything else, so that no later call of a player overtakes its join.
 func (r *Entity) executeBatchedJoins(w *shard.Worker) {
-	joins := r.joinBatch.joins
-	if len(joins) == 0 {
+	if r.joinBatch == nil || len(r.joinBatch.joins) == 0 {
 		return
 	}
 
+	joins := r.joinBatch.joins
 	r.joinBatch.joins = nil
 	if w.Now().Sub(r.joinBatch.firstAt) >= r.deps.JoinBatchWait {
 		r.joinBatch.disabledUntil = w.Now().Add(batchingPause)
@@ -81,6 +88,8 @@ func (r *Entity) executeBatchedJoins(w *shard.Worker) {
 	r.finishMessage(w)
 }
 
+func (b *joinBatch) isExecuting() bool { return b != nil && b.unattached != nil }
+
 // queueAttach records a new member for flushQueuedAttaches.
 func (b *joinBatch) queueAttach(m *member) {
 	b.offset = m.joinOffset
@@ -92,6 +101,9 @@ func (b *joinBatch) queueAttach(m *member) {
 
 // flushQueuedAttaches sends one message to each relay with new members. It must leave before any other message to a relay.
 func (r *Entity) flushQueuedAttaches() {
+	if !r.joinBatch.isExecuting() {
+		return
+	}
 	for node, connByMember := range sched.Range(r.joinBatch.unattached) {
 		r.Outbox.ToNode(node, stream.Source{Topic: r.topic, Term: r.ownerTerm()}.AttachAll(node, connByMember, r.joinBatch.offset))
 	}

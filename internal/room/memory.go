@@ -61,7 +61,7 @@ func (r *Entity) CountMemory(_ *shard.Worker, census *budget.Census) {
 
 // HasHistoryToTrim reports whether TrimHistory would free memory.
 func (r *Entity) HasHistoryToTrim(now time.Time) bool {
-	return r.stream.Bytes() > shortHistoryBytes && now.Sub(r.changedAt) >= quietAfter && len(r.relayRetries) == 0
+	return r.stream.Bytes() > shortHistoryBytes && now.Sub(r.changedAt) >= quietAfter && r.relayRetries.isEmpty()
 }
 
 // TrimHistory drops the older pushes that the room keeps for clients who resume.

@@ -9,6 +9,7 @@ import (
 	"gamed/internal/entity/stream"
 	"gamed/internal/envelope"
 	"gamed/internal/part"
+	"gamed/internal/resend"
 	"gamed/internal/shard"
 	"gamed/internal/timing"
 	"gamed/protocol"
@@ -50,7 +51,7 @@ func (r *Entity) attachSocketToStream(player string, replayFrames [][]byte, hold
 	if replayFrames != nil && m.gotTargetedPush && !m.hasMissed {
 		r.views.needState = append(r.views.needState, m)
 	}
-	if r.joinBatch.unattached != nil && replayFrames == nil && hold == envelope.FlagHold {
+	if r.joinBatch.isExecuting() && replayFrames == nil && hold == envelope.FlagHold {
 		r.joinBatch.queueAttach(m)
 		return
 	}
@@ -75,7 +76,7 @@ func (r *Entity) markAttached(m *member) {
 // told the stream's position, and asks for the push.
 func (r *Entity) HandleUnsent(w *shard.Worker, e *envelope.Envelope) {
 	r.deps.Metrics.Lost.Inc()
-	wasEmpty := len(r.relayRetries) == 0
+	wasEmpty := r.relayRetries.isEmpty()
 	switch e.Kind {
 	case envelope.Push, envelope.Position, envelope.Skip:
 		if e.Offset != 0 {
@@ -88,23 +89,19 @@ func (r *Entity) HandleUnsent(w *shard.Worker, e *envelope.Envelope) {
 		for b := e.Payload; len(b) >= protocol.LengthSize; replayed++ {
 			b = b[min(len(b), protocol.LengthSize+int(binary.BigEndian.Uint32(b))):]
 		}
-		r.relayRetries = append(r.relayRetries, relayRetry{name: e.Member(), conn: e.Conn, fromOffset: e.Offset - min(e.Offset, replayed)})
+		r.ensureRelayRetries().add(relayRetry{name: e.Member(), conn: e.Conn, fromOffset: e.Offset - min(e.Offset, replayed)})
 	case envelope.Detach:
-		if l := (relayRetry{name: e.Member(), conn: e.Conn, detachNode: e.Node}); !slices.Contains(r.relayRetries, l) {
-			r.relayRetries = append(r.relayRetries, l)
-		}
+		r.ensureRelayRetries().addOnce(relayRetry{name: e.Member(), conn: e.Conn, detachNode: e.Node})
 	case envelope.Standing:
-		if l := (relayRetry{isStanding: true}); !slices.Contains(r.relayRetries, l) {
-			r.relayRetries = append(r.relayRetries, l)
-		}
+		r.ensureRelayRetries().addOnce(relayRetry{isStanding: true})
 	default:
 	}
 
-	if wasEmpty && len(r.relayRetries) > 0 {
-		if r.relayRetryTimer.Deadline().Before(w.Now()) { // the last retries have got through
-			r.relayRetryTimer.ResetBackoff()
+	if wasEmpty && !r.relayRetries.isEmpty() {
+		if r.relayRetries.timer.Deadline().Before(w.Now()) { // the last retries have got through
+			r.relayRetries.timer.ResetBackoff()
 		}
-		r.relayRetryTimer.Rejected(w.Now())
+		r.relayRetries.timer.Rejected(w.Now())
 	}
 	r.scheduleWakeUps(w)
 }
@@ -120,10 +117,33 @@ type relayRetry struct {
 	isStanding   bool            // resend the standing to all nodes
 }
 
+// relayRetries holds the retries that wait for their timer. A nil value is empty.
+type relayRetries struct {
+	queue []relayRetry
+	timer resend.Timer
+}
+
+func (rr *relayRetries) isEmpty() bool { return rr == nil || len(rr.queue) == 0 }
+
+func (rr *relayRetries) add(retry relayRetry) { rr.queue = append(rr.queue, retry) }
+
+func (rr *relayRetries) addOnce(retry relayRetry) {
+	if !slices.Contains(rr.queue, retry) {
+		rr.add(retry)
+	}
+}
+
+func (r *Entity) ensureRelayRetries() *relayRetries {
+	if r.relayRetries == nil {
+		r.relayRetries = &relayRetries{}
+	}
+	return r.relayRetries
+}
+
 func (r *Entity) resendFailedRelayMessages(w *shard.Worker) {
 	r.settlePendingInputs(w)
-	list := r.relayRetries
-	r.relayRetries = nil
+	list := r.relayRetries.queue
+	r.relayRetries.queue = nil
 	for _, retry := range list {
 		if retry.isStanding {
 			r.standing.resend(w)

@@ -10,7 +10,6 @@ import (
 	"gamed/internal/envelope"
 	"gamed/internal/knob"
 	"gamed/internal/part"
-	"gamed/internal/replica"
 	"gamed/internal/resend"
 	"gamed/internal/retry"
 	"gamed/internal/sched"
@@ -26,16 +25,25 @@ var maxRemovalsPerRepeat = knob.New("room: batch of removals", 1000, 1)
 // A member's move from playing to spectating, or back, is announced in the same way. If it were lost, an eliminated player could go on
 // voting.
 type removals struct {
-	outbox *replica.Outbox
-	prober *resend.Prober
-	change *state.Change // the change of the message that the room is handling
-
-	byPlayer map[string]*membership.Removed
-	queue    []string     // the players whom the current pass of retries has not reached yet
-	timer    resend.Timer // set while any removal is unconfirmed
+	room    *Entity
+	pending *pendingRemovals // nil: all are confirmed
 }
 
-func (rs *removals) isEmpty() bool { return len(rs.byPlayer) == 0 }
+type pendingRemovals struct {
+	byPlayer map[string]*membership.Removed
+	queue    []string // the players whom the current pass of retries has not reached yet
+	timer    resend.Timer
+}
+
+func (rs *removals) isEmpty() bool { return rs.pending == nil }
+
+// unconfirmed returns the removals by player.
+func (rs *removals) unconfirmed() map[string]*membership.Removed {
+	if rs.isEmpty() {
+		return nil
+	}
+	return rs.pending.byPlayer
+}
 
 // announce persists and sends the removal of a member.
 func (rs *removals) announce(now time.Time, topic string, m *member, reason part.EndReason, farewell string) {
@@ -45,23 +53,24 @@ func (rs *removals) announce(now time.Time, topic string, m *member, reason part
 // announceMove persists and sends whether a member is a spectator now. It replaces an unconfirmed move.
 func (rs *removals) announceMove(now time.Time, topic string, m *member) {
 	move := &membership.Removed{Topic: topic, Session: m.session, Move: now.UnixNano(), IsSpectator: m.group == part.SpectatorGroup}
-	if previous := rs.byPlayer[m.name]; previous != nil {
+	if previous := rs.unconfirmed()[m.name]; previous != nil {
 		move.Move = max(move.Move, previous.Move+1)
 	}
 	rs.persistAndSend(now, m, move)
 }
 
 func (rs *removals) persistAndSend(now time.Time, m *member, removal *membership.Removed) {
-	if rs.isEmpty() {
-		rs.timer.Sent(now, resend.Normal, rs.path())
-	}
+	isFirst := rs.isEmpty()
 	rs.add(m.name, removal)
-	rs.change.Put(state.RemovalPrefix+m.name, rs.encode(*removal))
+	if isFirst {
+		rs.pending.timer.Sent(now, resend.Normal, rs.path())
+	}
+	rs.room.local.Change.Put(state.RemovalPrefix+m.name, rs.encode(*removal))
 	rs.send(m.name)
 }
 
 func (rs *removals) encode(removal membership.Removed) []byte {
-	if len(rs.byPlayer) > maxFarewellViewers {
+	if len(rs.unconfirmed()) > maxFarewellViewers {
 		removal = removal.WithoutFarewell()
 	}
 	return envelope.Marshal(&removal)
@@ -69,15 +78,15 @@ func (rs *removals) encode(removal membership.Removed) []byte {
 
 func (rs *removals) add(player string, removal *membership.Removed) {
 	if rs.isEmpty() {
-		rs.byPlayer = map[string]*membership.Removed{}
+		rs.pending = &pendingRemovals{byPlayer: map[string]*membership.Removed{}}
 	}
-	rs.byPlayer[player] = removal
+	rs.pending.byPlayer[player] = removal
 }
 
 // send does nothing if the player has confirmed the removal.
 func (rs *removals) send(player string) {
-	if removal := rs.byPlayer[player]; removal != nil {
-		rs.outbox.Route(envelope.Pack(envelope.PlayerPrefix+player, removal))
+	if removal := rs.unconfirmed()[player]; removal != nil {
+		rs.room.Outbox.Route(envelope.Pack(envelope.PlayerPrefix+player, removal))
 	}
 }
 
@@ -85,7 +94,7 @@ func (rs *removals) send(player string) {
 // before replying to a player's entity, so that the entity knows why the player is not a member.
 func (rs *removals) remind(playerKey, session string) (wasRemoved bool) {
 	player, _ := envelope.PlayerOf(playerKey)
-	removal := rs.byPlayer[player]
+	removal := rs.unconfirmed()[player]
 	if removal == nil || removal.Session != session || removal.IsMove() {
 		return false
 	}
@@ -94,51 +103,55 @@ func (rs *removals) remind(playerKey, session string) (wasRemoved bool) {
 }
 
 func (rs *removals) confirm(m *membership.RemovalSeen) {
-	if removal := rs.byPlayer[m.Player]; removal != nil && removal.WithoutFarewell() == m.Removed {
-		rs.timer.ResetBackoff()
+	if removal := rs.unconfirmed()[m.Player]; removal != nil && removal.WithoutFarewell() == m.Removed {
+		rs.pending.timer.ResetBackoff()
 		rs.forget(m.Player)
 	}
 }
 
 func (rs *removals) forget(player string) {
-	if rs.byPlayer[player] == nil {
+	if rs.unconfirmed()[player] == nil {
 		return
 	}
 
-	rs.change.Delete(state.RemovalPrefix + player)
-	delete(rs.byPlayer, player)
-	if rs.isEmpty() {
-		*rs = removals{outbox: rs.outbox, change: rs.change, prober: rs.prober}
+	rs.room.local.Change.Delete(state.RemovalPrefix + player)
+	delete(rs.pending.byPlayer, player)
+	if len(rs.pending.byPlayer) == 0 {
+		rs.pending = nil
 	}
 }
 
 func (rs *removals) path() resend.Path {
-	return resend.Sender{Prober: rs.prober, Outbox: rs.outbox}.ToAll(envelope.Removed)
+	return rs.room.Sender().ToAll(envelope.Removed)
 }
 
 // retry resends the next batch of unconfirmed removals if it is due.
 func (rs *removals) retry(now time.Time) {
-	if !rs.timer.IsDue(now, rs.path()) {
+	if rs.isEmpty() || !rs.pending.timer.IsDue(now, rs.path()) {
 		return
 	}
 
-	rs.timer.Sent(now, resend.Normal, rs.path())
-	if len(rs.queue) == 0 {
-		rs.queue = slices.Sorted(maps.Keys(rs.byPlayer))
+	rs.pending.timer.Sent(now, resend.Normal, rs.path())
+	if len(rs.pending.queue) == 0 {
+		rs.pending.queue = slices.Sorted(maps.Keys(rs.unconfirmed()))
 	}
 
-	count := maxRemovalsPerRepeat.Clamp(len(rs.queue))
-	for _, player := range rs.queue[:count] {
+	count := maxRemovalsPerRepeat.Clamp(len(rs.pending.queue))
+	for _, player := range rs.pending.queue[:count] {
 		rs.send(player)
 	}
-	rs.queue = rs.queue[count:]
+	rs.pending.queue = rs.pending.queue[count:]
 }
 
-func (rs *removals) schedule(w retry.Waker) { rs.timer.Schedule(w) }
+func (rs *removals) schedule(w retry.Waker) {
+	if !rs.isEmpty() {
+		rs.pending.timer.Schedule(w)
+	}
+}
 
 // record adds all removals to a snapshot of the room.
 func (rs *removals) record(c *state.Change) {
-	for player, removal := range sched.Range(rs.byPlayer) {
+	for player, removal := range sched.Range(rs.unconfirmed()) {
 		c.Put(state.RemovalPrefix+player, rs.encode(*removal))
 	}
 }
@@ -157,7 +170,7 @@ func (rs *removals) load(now time.Time, sections state.Sections) (damaged []stri
 			continue
 		}
 		rs.add(player, removal)
-		rs.timer.Set(now)
+		rs.pending.timer.Set(now)
 	}
 	return damaged
 }

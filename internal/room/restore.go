@@ -55,14 +55,13 @@ func (r *Entity) Restore(w *shard.Worker, sections state.Sections) {
 	r.standing.resend(w)
 	r.collector.retry(w, true)
 	if r.stream.Offset() > 0 {
-		r.restorePoint = restorePoint{r.stream.Offset(), w.Now()}
+		r.restorePoint = &restorePoint{r.stream.Offset(), w.Now()}
 		r.positionTimer.SetIfEarlier(w.Now().Add(positionDelay))
 	}
 	r.finishMessage(w)
 }
 
-// restorePoint is the position of the stream when the room was restored. The zero value means that resendPushesIfBusyAfterRestore has
-// nothing to do.
+// restorePoint is the position of the stream when the room was restored.
 type restorePoint struct {
 	offset uint64
 	at     time.Time
@@ -78,8 +77,8 @@ const busyAfterRestoreWindow = 2 * time.Second
 // open calls, the new pushes displace the missed ones from the history before the request arrives, and all members on that node would have
 // to reconnect.
 func (r *Entity) resendPushesIfBusyAfterRestore(w *shard.Worker) {
-	if r.restorePoint.offset == 0 || w.Now().Sub(r.restorePoint.at) > busyAfterRestoreWindow {
-		r.restorePoint = restorePoint{}
+	if r.restorePoint == nil || w.Now().Sub(r.restorePoint.at) > busyAfterRestoreWindow {
+		r.restorePoint = nil
 		return
 	}
 
@@ -88,7 +87,7 @@ func (r *Entity) resendPushesIfBusyAfterRestore(w *shard.Worker) {
 		return
 	}
 
-	r.restorePoint = restorePoint{}
+	r.restorePoint = nil
 	for n := range r.socketsByGateway.Keys() {
 		r.resendPushesToRelay(w, n, r.stream.First()-1)
 	}

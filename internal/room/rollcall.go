@@ -73,10 +73,10 @@ func (rc *rollCall) handleUnsent(node envelope.NodeID, unsentPage *stream.RollCa
 	r := rc.room
 	if unsentPage.AreNew {
 		for name, conn := range sched.Range(unsentPage.Conns) {
-			r.relayRetries = append(r.relayRetries, relayRetry{name: name, conn: conn, fromOffset: unsentPage.Offset})
+			r.ensureRelayRetries().add(relayRetry{name: name, conn: conn, fromOffset: unsentPage.Offset})
 		}
-	} else if l := (relayRetry{rollCallNode: node}); !slices.Contains(r.relayRetries, l) {
-		r.relayRetries = append(r.relayRetries, l)
+	} else {
+		r.ensureRelayRetries().addOnce(relayRetry{rollCallNode: node})
 	}
 }
 
@@ -89,7 +89,7 @@ func (rc *rollCall) handleAttachRequest(w *shard.Worker, request *stream.AskAtta
 	} else if request.IsClosed {
 		rc.query(m)
 	} else {
-		r.relayRetries = append(r.relayRetries, relayRetry{name: m.name, conn: m.conn, fromOffset: m.attachOffset})
+		r.ensureRelayRetries().add(relayRetry{name: m.name, conn: m.conn, fromOffset: m.attachOffset})
 		r.resendFailedRelayMessages(w)
 	}
 }

@@ -69,7 +69,7 @@ type Entity struct {
 	inputs            *inputLog // nil: the room has had none
 	earlyTickEndedAt  time.Time // see runTickIfOverdue
 	removals          removals
-	joinBatch         joinBatch
+	joinBatch         *joinBatch // nil: the room has never had a crowd
 	stream            stream.Stream
 	views             viewSync
 	socketsByGateway  smallmap.Map[envelope.NodeID, int] // the number of members' sockets on each gateway
@@ -79,12 +79,11 @@ type Entity struct {
 	lastAttempt       uint64 // the number of the last probe or attempt to collect
 	incarnation       incarnation
 	standing          standingPublisher
-	relayRetries      []relayRetry
-	relayRetryTimer   resend.Timer
+	relayRetries      *relayRetries // nil: every message to a relay could be sent
 	receipts          receipts
 	positionTimer     retry.Timer // when to tell the relays the stream's position; stopped: they know it
 	rollCall          rollCall
-	restorePoint      restorePoint
+	restorePoint      *restorePoint   // nil: the room has not just been restored
 	whispers          *whisperLimiter // nil: no member has sent a push to a single other member yet
 	writers           *writers        // nil: no player has changed the room, or memory has no limit
 	exportedReturning int             // see exportReturning
@@ -100,7 +99,7 @@ type Entity struct {
 func New(d *Deps, l *Local, key string) *Entity {
 	r := &Entity{deps: d, local: l, topic: envelope.TopicOf(key)}
 	r.Init(&d.Deps, &l.Local, key, host{r})
-	r.removals = removals{outbox: &r.Outbox, change: &l.Change, prober: d.Prober}
+	r.removals = removals{room: r}
 	r.rollCall = rollCall{room: r}
 	r.receipts = receipts{room: r}
 	r.collector = collector{room: r}
@@ -224,9 +223,9 @@ func (r *Entity) Wake(w *shard.Worker) {
 
 	r.removals.retry(w.Now())
 	r.collector.retry(w, false)
-	if path := r.Sender().ToAll(envelope.Attach); len(r.relayRetries) > 0 && r.relayRetryTimer.IsDue(w.Now(), path) {
+	if path := r.Sender().ToAll(envelope.Attach); !r.relayRetries.isEmpty() && r.relayRetries.timer.IsDue(w.Now(), path) {
 		r.resendFailedRelayMessages(w)
-		r.relayRetryTimer.Sent(w.Now(), resend.Urgent, path)
+		r.relayRetries.timer.Sent(w.Now(), resend.Urgent, path)
 	}
 	if r.positionTimer.IsDue(w.Now()) {
 		r.positionTimer.Stop()
@@ -253,8 +252,8 @@ func (r *Entity) scheduleWakeUps(w *shard.Worker) {
 		w.WakeAt(r.commitAt)
 	}
 
-	if len(r.relayRetries) > 0 {
-		r.relayRetryTimer.Schedule(w)
+	if !r.relayRetries.isEmpty() {
+		r.relayRetries.timer.Schedule(w)
 	}
 }
 
