@@ -232,7 +232,7 @@ func (c *RoomContext) SetTickInterval(d time.Duration) {
 // Members returns the members in the order in which they joined. With branches it fails the handler: see [RoomContext.BranchMembers].
 func (c *RoomContext) Members() iter.Seq[string] { return c.raw.Roster.Each }
 
-// MemberCount returns the number of members, including spectators.
+// MemberCount returns the number of members, including spectators. With branches it is their sum, which is about a second old.
 func (c *RoomContext) MemberCount() int { return c.raw.Roster.Len() }
 
 // HasMember reports whether a player has joined, as a participant or a spectator.

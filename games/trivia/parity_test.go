@@ -32,6 +32,9 @@ type randomShow struct {
 	gone        map[string]bool // banned by an operator, or erased
 	unavailable []string        // from the host's last status
 	transcript  []observation
+
+	// An erasure removes a member and may push the stage at the same moment. With branches, MemberCount is about a second old then.
+	hasJustErased bool
 }
 
 type observation struct {
@@ -52,8 +55,10 @@ var layoutKeys = regexp.MustCompile(`"(at|opened_at|closes_at|lag_ms|offset|topi
 // unavailableKeys matches what may differ while the host's status lists it as unavailable.
 var unavailableKeys = map[string]*regexp.Regexp{
 	"names":    regexp.MustCompile(`,"names":\[\{[^]]*]`),
-	"removals": regexp.MustCompile(`"players":\d+,`),
+	"removals": playersKey,
 }
+
+var playersKey = regexp.MustCompile(`"players":\d+,`)
 
 // timeLeft matches a countdown, of which the whole seconds are compared.
 var timeLeft = regexp.MustCompile(`("closes_in_ms":\d*)\d{3}`)
@@ -93,9 +98,14 @@ func (s *randomShow) observe() {
 		pushes := f.Pushes()
 		slices.SortStableFunc(pushes, func(a, b gametest.Push) int { return strings.Compare(a.Topic, b.Topic) }) // streams are independent
 		for _, push := range pushes {
-			s.record(f.Name(), "push", push.Event, push.Value)
+			payload := fmt.Sprint(push.Value)
+			if s.hasJustErased {
+				payload = playersKey.ReplaceAllString(payload, "")
+			}
+			s.record(f.Name(), "push", push.Event, payload)
 		}
 	}
+	s.hasJustErased = false
 }
 
 func (s *randomShow) worldOf(index int) *gametest.World { return s.worlds[index%len(s.worlds)] }
@@ -125,6 +135,7 @@ func (s *randomShow) interfere(q int) {
 		s.order("correct", `{"q":%d,"answers":[0,1]}`, q)
 	case 4:
 		s.worldOf(i).Erase(f.Name())
+		s.hasJustErased = true
 		s.gone[f.Name()] = true
 	case 5:
 		s.worldOf(i).Ban(f.Name(), "cheating", 0)
