@@ -158,3 +158,19 @@ func TestHello_DelayedIsNotNewerLogin(t *testing.T) {
 		})
 	}
 }
+
+// The same happens to a HELLO that names an expired session. Its retry has begun a session with the same login time.
+func TestHello_DelayedResumeKeepsSuccessor(t *testing.T) {
+	run(t, func(t *testing.T, r *rig) {
+		expired := r.hello(1, "").Session
+		r.Post(envelope.Envelope{Kind: envelope.Gone, Conn: 1, Node: far})
+		time.Sleep(2 * time.Minute)
+
+		successor := r.helloWith(3, expired, protocol.Hello{}).welcome.Session
+		r.Post(envelope.Envelope{Kind: envelope.Gone, Conn: 3, Node: far})
+		r.Post(envelope.NewHello(ann, far, 2, "", protocol.Hello{Session: expired}))
+		if h := r.helloWith(4, successor, protocol.Hello{}); h.welcome == nil || !h.welcome.Resumed {
+			t.Fatalf("HELLO after the delayed resume got %+v, want a resume", h)
+		}
+	})
+}

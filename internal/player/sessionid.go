@@ -92,7 +92,12 @@ func (p *Entity) rejectIfSupersededLogin(hello *envelope.Envelope) bool {
 
 // mayPrecedeLogin reports whether a HELLO is a new login whose timestamp is not after the session's. Within maxClockSkewMS that proves
 // nothing. But a client whose connection has broken logs in again so soon, and its first HELLO may then arrive last.
+//
+// It also reports a HELLO that names an expired session of the current login. It may be older than the one that began the current session.
 func (p *Entity) mayPrecedeLogin(hello *envelope.Envelope) bool {
 	currentLogin, _ := loginTimeOf(p.Key, p.session.id)
+	if namedLogin, isResume := loginTimeOf(p.Key, hello.Session); isResume {
+		return namedLogin == currentLogin && hello.Session != p.session.id
+	}
 	return hello.Session == "" && hello.Received != 0 && hello.Received <= currentLogin
 }
