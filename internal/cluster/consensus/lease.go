@@ -211,6 +211,7 @@ func (m *Machine) Status() Status {
 	}
 
 	s.IsMinority = m.log != nil && m.lease.noQuorumSince != 0 && m.lease.publishedUntil <= m.now
+	s.Peers = make([]shard.NodeID, 0, len(m.table.Members))
 	for _, p := range m.linkedPeers() {
 		switch r := p.report; {
 		case m.isPeerInOtherCluster(r):

@@ -60,6 +60,7 @@ func Targets(members []shard.Member, self shard.NodeID) (targets []Target) {
 		return nil
 	}
 
+	targets = make([]Target, 0, 2*neighbours)
 	for _, step := range []int{1, len(members) - 1} {
 		found := 0
 		for i := (at + step) % len(members); i != at && found < neighbours; i = (i + step) % len(members) {
