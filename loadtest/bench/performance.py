@@ -262,7 +262,8 @@ def dispatch(a):
 
 def connections(a):
     out = ['| connections | calls/s, 1 outstanding each | CPU-s per million | open loop, %s calls/s: p50, p99 | RSS, per connection |' % format(OPEN_RATE, ','), '|---|---|---|---|---|']
-    for n in [100, 1000, 3000, 10000, 19000] if a.full else [100, 1000, 19000]:
+    # With more open calls the one worker exceeds its time budget, and sheds some.
+    for n in [100, 1000, 3000, 10000] if a.full else [100, 1000, 10000]:
         with kit.Fleet() as fleet:
             p, port, _, _ = serve(fleet, [a.gamed], 'a', None, '--workers', '1')
             before, server = rss_kb([p]), kit.Server(port, [p], 'gamed')
@@ -370,7 +371,7 @@ a *local* C echo. One worker, 1,000 players, payloads of 64 bytes, every answer 
     ('arena', 'A game in real time', arena, """One room with 600 objects ticks 20 times a second. Each player steers 20 times a second, and has a view of a tenth of the world."""),
     ('dispatch', 'One worker, n workers, a goroutine each', dispatch, """The same load under the three settings of `--dispatch`; the server may use both cores, the load generator fills one of them
 besides."""),
-    ('connections', 'From 100 to 19,000 connections', connections, """One node with one worker on one core."""),
+    ('connections', 'From 100 to 10,000 connections', connections, """One node with one worker on one core."""),
     ('nodes', 'From 1 to 5 nodes', nodes, """1,000 players on the sockets of the first node, owned by all. All nodes share one core, so what grows is the cost of crossing;
 more nodes on more machines add cores."""),
     ('profile', 'Where the time goes', profile, """A processor profile of the node in `echo16` for 3 s. `Syscall6` is the kernel: reads, writes and epoll. Nothing is allocated for a
