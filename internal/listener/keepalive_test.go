@@ -102,7 +102,7 @@ func TestKeepAlive_ClosesIdleConnection(t *testing.T) {
 	c := s.listConns()[0]
 	testkit.Await(t, "the connection is idle", func() bool { return phase(c.phase.Load()) == phaseHTTPIdle })
 
-	s.enforcePhaseDeadline(c, s.clock.now()+int64(s.opt.HelloTimeout))
+	expectTimeout(t, c, s.opt.HelloTimeout)
 	p.expectEnd()
 }
 

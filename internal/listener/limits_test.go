@@ -25,7 +25,9 @@ func TestSilenceBeforeHello(t *testing.T) {
 			if isProgram := underTest != nil || strings.ContainsAny(first, "\x00["); !isProgram {
 				timeout = typingTimeout
 			}
-			expectTimeout(t, awaitConn(t, s), timeout)
+			c := awaitConn(t, s)
+			awaitHelloTimeout(t, c, timeout)
+			expectTimeout(t, c, timeout)
 
 			got := p.frameOrEnd()
 			said := strings.Contains(string(got), string(protocol.CodeHelloTimeout))
@@ -39,6 +41,12 @@ func TestSilenceBeforeHello(t *testing.T) {
 	}
 }
 
+// awaitHelloTimeout waits until the server has chosen this timeout. It does so shortly after it has counted the first bytes as read.
+func awaitHelloTimeout(t *testing.T, c *Conn, timeout time.Duration) {
+	t.Helper()
+	testkit.Await(t, "the timeout is chosen", func() bool { return c.arrival.Load().mayBeTyped.Load() == (timeout == typingTimeout) })
+}
+
 // A client cannot extend the HELLO timeout by sending one byte at a time.
 func TestDrippedHello(t *testing.T) {
 	t.Parallel()
@@ -46,6 +54,7 @@ func TestDrippedHello(t *testing.T) {
 	p := dial(t, s)
 	c := awaitConn(t, s)
 	p.sendAndAwaitRead(s, []byte{0, 0, 4, 0})
+	awaitHelloTimeout(t, c, s.opt.HelloTimeout)
 	p.drip(s, s.opt.HelloTimeout-time.Second)
 	expectTimeout(t, c, time.Second)
 	p.expectGoaway(protocol.CodeHelloTimeout)

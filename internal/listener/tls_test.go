@@ -204,6 +204,7 @@ func TestTLSSilence(t *testing.T) {
 	p := dial(t, s)
 	c := awaitConn(t, s)
 	p.sendAndAwaitRead(s, []byte{0x16, 3, 1, 0x1f, 0})
+	awaitHelloTimeout(t, c, s.opt.HelloTimeout)
 	for range s.opt.HelloTimeout/time.Second - 1 {
 		s.clock.advance(time.Second)
 		p.send([]byte("x"))
