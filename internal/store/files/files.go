@@ -521,6 +521,12 @@ func (s snapshot) Close() error {
 
 // Scan implements store.Scanner.
 func (s snapshot) Scan(ctx context.Context, partition uint16, f func(store.Record, error) error) (err error) {
+	states, err := s.NewIter(&pebble.IterOptions{LowerBound: keyOf(stateKeys, partition, ""), UpperBound: keyOf(stateKeys, partition+1, "")})
+	if err != nil {
+		return err
+	}
+	defer states.Close() // whatever it fails to read goes to loadRecord, which reports the error
+
 	last := ""
 	listErr := forEachEntity(s, partition, "", func(e store.Entry) bool {
 		last = e.Key
@@ -528,8 +534,10 @@ func (s snapshot) Scan(ctx context.Context, partition uint16, f func(store.Recor
 			return true
 		}
 
-		var r store.Record
-		r, err = loadRecord(s, partition, e.Key)
+		r, isIntact := seekIntactRecord(states, partition, e)
+		if !isIntact {
+			r, err = loadRecord(s, partition, e.Key)
+		}
 		if err == nil && len(r.Sections) > 0 || errors.As(err, new(*store.DamagedError)) {
 			err = errors.Join(f(r, err), ctx.Err())
 		}
@@ -540,6 +548,22 @@ func (s snapshot) Scan(ctx context.Context, partition uint16, f func(store.Recor
 		return f(store.Record{Key: rest}, &store.DamagedError{Key: rest})
 	}
 	return errors.Join(err, listErr)
+}
+
+// seekIntactRecord reads the entity of an index entry. For keys in ascending order, it is several times as fast as loadRecord.
+func seekIntactRecord(states *pebble.Iterator, partition uint16, e store.Entry) (r store.Record, isIntact bool) {
+	r.Key = e.Key
+	key := keyOf(stateKeys, partition, e.Key)
+	if !states.SeekGE(key) || !bytes.Equal(states.Key(), key) {
+		return r, false
+	}
+
+	value, err := states.ValueAndErr()
+	if err != nil || decodeState(&r, value) != nil {
+		return r, false
+	}
+	_, isMarked := r.Sections[state.DamagedSection]
+	return r, r.Version == e.Version && !isMarked
 }
 
 // forEachEntity calls f for the entities after a key, until f returns false. It iterates over the version index ('v' keys). If that is

@@ -221,15 +221,30 @@ func TestMerge_MissingOrMalformedStateIsCorrupt(t *testing.T) {
 		"missing":            func(db *pebble.DB) error { return db.Delete(key, nil) },
 		"malformed":          func(db *pebble.DB) error { return db.Set(key, []byte{9}, nil) },
 		"a malformed change": func(db *pebble.DB) error { return db.Merge(key, []byte{9}, nil) },
+		"another version": func(db *pebble.DB) error {
+			return db.Set(key, state.AppendEdits(appendChangeHeader(nil, true, store.Version{}, store.Version{}), []state.Edit{{Name: "a"}}), nil)
+		},
 	} {
 		t.Run(name, func(t *testing.T) {
 			s := open(t, t.TempDir(), Options{})
 			write := store.Write{Key: "player/ann", Version: store.Version{Term: 1}, IsWhole: true, Edits: []state.Edit{{Name: "a"}}}
 			saveOne(t, s, write)
+			neighbour := write
+			neighbour.Key = "player/bob"
+			saveOne(t, s, neighbour)
 			testkit.Must(t, spoil(s.db))
 			compactAll(t, s)
 			if r, err := s.Load(t.Context(), 0, write.Key, 0); !errors.As(err, new(*store.DamagedError)) {
 				t.Errorf("Load = %q, %v; want a DamagedError", r.Sections, err)
+			}
+
+			isDamaged := map[string]bool{}
+			testkit.Must(t, s.Scan(t.Context(), 0, func(r store.Record, damage error) error {
+				isDamaged[r.Key] = damage != nil
+				return nil
+			}))
+			if want := map[string]bool{write.Key: true, neighbour.Key: false}; !maps.Equal(isDamaged, want) {
+				t.Errorf("damage found by Scan = %v, want %v", isDamaged, want)
 			}
 		})
 	}
