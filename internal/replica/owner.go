@@ -406,7 +406,10 @@ func (p *partition) finishCatchUpIfDone(f *follower) bool {
 	if f.phase != streamCatchingUp || lacksStates || len(f.unsentAlarms) > 0 {
 		return false
 	}
+
 	f.phase = streamLive
+	f.missing = nil // although empty, these two hold memory for each entity that was sent
+	f.unrequested = nil
 	p.sendUpdate(f, &update{action: progressOnly, isDurable: true})
 	return true
 }

@@ -92,6 +92,10 @@ func (p *partition) addRecord(key string) *Record {
 // removeRecord removes an entity's Record from the partition, and discards its unpersisted changes.
 func (p *partition) removeRecord(r *Record) {
 	delete(p.records, r.key)
+	if len(p.records) == 0 {
+		p.records = nil // a map never shrinks, and a catch-up passes all stored entities through it
+	}
+
 	r.phase = removed
 	r.mustHold.Store(true)
 	p.discardUnsavedChanges(r)

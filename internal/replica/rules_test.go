@@ -156,6 +156,26 @@ func TestCatchUp_WaitsForOwnTable(t *testing.T) {
 	}
 }
 
+func TestCatchUp_FreesItsQueues(t *testing.T) {
+	w, owner, copy := copied()
+	w.send(owner, 1)
+	w.steps()
+	next := w.nodes[1+copy.i%2]
+	table := w.fill(next)
+	next.install(table)
+	owner.install(table)
+	w.steps()
+
+	if _, hasState := next.ps.Peek(simKeys[0]); !hasState {
+		t.Fatal("the new copy has not caught up")
+	}
+	for _, f := range owner.ps.partitions[simPart].owner.followers {
+		if f.missing != nil || f.unrequested != nil {
+			t.Errorf("the queues for node %s are still allocated after its catch-up", f.node.Name)
+		}
+	}
+}
+
 func TestCatchUp_YieldsToUrgentWork(t *testing.T) {
 	w, owner, copy := copied()
 	w.send(owner, 1)
