@@ -90,8 +90,8 @@ func ownershipVersion(t *shard.Table) string {
 
 // backupPage is the response to backup-read. It is empty if no line is ready yet.
 type backupPage struct {
-	Lines  []byte
-	IsLast bool
+	Lines  []byte `msgpack:"lines"`
+	IsLast bool   `msgpack:"last"`
 }
 
 // copyBackupLines copies pages of an owner's local backup, up to the end of a line.
@@ -239,10 +239,16 @@ func (s *Service) snapshotOnceStarted(backup *localBackup, id backupRequest) (sn
 	return snapshot, owned, nil
 }
 
-// backupSleepFactor is the pause after a page, as a multiple of the time that the page took. It equals the number of nodes, so that all
-// nodes together use at most one processor for the backup. Longer pauses do not help PostgreSQL: it keeps every version of a row while the
-// snapshot is open, so writes get slower with time.
-func (s *Service) backupSleepFactor() int { return len(s.router.Table().Nodes) }
+// backupSleepFactor is the pause after a page, as a multiple of the time that the page took. It grows with the number of nodes, because
+// one node relays the pages of all. Together they read files for at most a third of the time. Such long pauses do not help PostgreSQL:
+// it keeps every version of a row while the snapshot is open, so writes get slower with time.
+func (s *Service) backupSleepFactor() int {
+	nodes := len(s.router.Table().Nodes)
+	if store.IsDatabase(s.opt.Config.Store) {
+		return nodes
+	}
+	return 3 * nodes
+}
 
 // writePages turns a snapshot into pages. After each it pauses for a multiple of the time that the page took.
 func (backup *localBackup) writePages(snapshot store.Scanner, owned shard.PartitionSet, sleepFactor int, reportDamage func(error)) error {

@@ -2,7 +2,6 @@ package ops
 
 import (
 	"context"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"strings"
@@ -98,7 +97,7 @@ func (p *peers) runHandler(ctx context.Context, q *queryMessage) *answerMessage 
 		return newErrorAnswer(q.Ref, err)
 	}
 
-	body, err := json.Marshal(response)
+	body, err := encodeResponse(response)
 	if err != nil {
 		return newErrorAnswer(q.Ref, err)
 	}

@@ -54,6 +54,21 @@ func decodeRequest[Request validator](encoded []byte) (request Request, err erro
 	return request, request.validate()
 }
 
+// encodeResponse returns JSON, except for the page of a backup. That is JSON already, and too large to encode it again.
+func encodeResponse(response any) ([]byte, error) {
+	if page, ok := response.(backupPage); ok {
+		return envelope.Marshal(&page), nil
+	}
+	return json.Marshal(response)
+}
+
+func decodeResponse(body []byte, response any) error {
+	if page, ok := response.(*backupPage); ok {
+		return envelope.Unmarshal(body, page)
+	}
+	return json.Unmarshal(body, response)
+}
+
 // ask sends the query to a node, which may be this one, and waits for the response until ctx is done.
 func (q query[Request, Response]) ask(ctx context.Context, s *Service, node shard.NodeID, request Request) (Response, error) {
 	var response, zero Response
@@ -62,7 +77,7 @@ func (q query[Request, Response]) ask(ctx context.Context, s *Service, node shar
 		return zero, err
 	}
 
-	if err := json.Unmarshal(body, &response); err != nil {
+	if err := decodeResponse(body, &response); err != nil {
 		return zero, fmt.Errorf("answer of a node: %w", err)
 	}
 	return response, nil
