@@ -550,11 +550,11 @@ func (s snapshot) Scan(ctx context.Context, partition uint16, f func(store.Recor
 	return errors.Join(err, listErr)
 }
 
-// seekIntactRecord reads the entity of an index entry. For keys in ascending order, it is several times as fast as loadRecord.
+// seekIntactRecord reads the entity of an index entry. For keys in ascending order, it is faster than loadRecord.
 func seekIntactRecord(states *pebble.Iterator, partition uint16, e store.Entry) (r store.Record, isIntact bool) {
 	r.Key = e.Key
 	key := keyOf(stateKeys, partition, e.Key)
-	if !states.SeekGE(key) || !bytes.Equal(states.Key(), key) {
+	if !states.SeekPrefixGE(key) { // the prefix is the whole key. SeekGE would miss a damaged Bloom filter, which makes Load fail
 		return r, false
 	}
 

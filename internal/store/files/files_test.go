@@ -216,6 +216,27 @@ func flushed(t *testing.T, entities int) (dir, table string) {
 	return dir, tables[0]
 }
 
+// The scrub and gamed store check rely on Scan. So it must read all that Load reads, including the Bloom filter.
+func TestScan_FindsAllDamageThatLoadFinds(t *testing.T) {
+	dir, table := flushed(t, 100)
+	good, err := os.ReadFile(table)
+	testkit.Must(t, err)
+
+	for at := 0; at < len(good); at += 100 { // the filter has 250 bytes
+		bad := bytes.Clone(good)
+		bad[at] ^= 1
+		testkit.Must(t, os.WriteFile(table, bad, 0o600))
+		s, err := Open(dir, Options{ReadOnly: true})
+		testkit.Must(t, err)
+
+		scanErr := s.Scan(t.Context(), 0, func(_ store.Record, damage error) error { return damage })
+		if _, err := s.Load(t.Context(), 0, "player/0050", 0); err != nil && scanErr == nil {
+			t.Errorf("byte %d: Load = %v, but Scan finds no damage", at, err)
+		}
+		testkit.Must(t, s.Close())
+	}
+}
+
 // An owner lists its entities for a node that catches up. If that failed, the partition would never leave the damaged disk.
 func TestList_ContinuesPastCorruptVersions(t *testing.T) {
 	const entities = 2000
