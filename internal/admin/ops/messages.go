@@ -14,7 +14,7 @@ func (*queryMessage) Kind() envelope.Kind { return envelope.Query }
 // answerMessage replies to the queryMessage with the same Ref.
 type answerMessage struct {
 	Ref   uint64 `msgpack:"ref"`
-	Body  []byte `msgpack:"body"` // the response, as JSON
+	Body  []byte `msgpack:"body"` // see encodeResponse
 	Error string `msgpack:"error"`
 	Class string `msgpack:"class"` // the text of one of errorClasses
 }

@@ -19,8 +19,8 @@ const queryTimeout = 2 * time.Second
 
 // query is something that one node can ask another one, or itself. Each is declared in the file of its handler.
 //
-// The names of the queries and the field names of their requests (msgpack) and responses (JSON) are on the wire. During an upgrade,
-// gamed check needs the responses of older nodes, so add fields but do not rename them.
+// The names of the queries and the field names of their requests (msgpack) and responses (see encodeResponse) are on the wire. During an
+// upgrade, gamed check needs the responses of older nodes, so add fields but do not rename them.
 type query[Request validator, Response any] struct{ name string }
 
 // validator is the request of a query. The receiving node decodes and validates it, so a handler never sees an invalid one.
