@@ -155,7 +155,7 @@ func (a backupClient) saveBackup(ctx context.Context, path string) error {
 	hasFile := false
 	err := textfile.Replace(path, func(file *os.File) (err error) {
 		hasFile = true
-		summary, err = a.downloadBackup(ctx, backupFile{file})
+		summary, err = a.downloadBackup(ctx, &backupFile{file: file})
 		return err
 	})
 
@@ -192,11 +192,27 @@ type backupSink interface {
 	rewind() error
 }
 
-type backupFile struct{ *os.File }
+// bytesPerSync bounds the unsynced part of a backup file. A node on the same disk would wait while the kernel flushes it all at once.
+const bytesPerSync = 2 << 20
 
-func (f backupFile) rewind() error {
-	_, err := f.Seek(0, io.SeekStart)
-	return errors.Join(err, f.Truncate(0))
+type backupFile struct {
+	file     *os.File
+	unsynced int // bytes
+}
+
+func (f *backupFile) Write(b []byte) (int, error) {
+	n, err := f.file.Write(b)
+	f.unsynced += n
+	if err != nil || f.unsynced < bytesPerSync {
+		return n, err
+	}
+	f.unsynced = 0
+	return n, f.file.Sync()
+}
+
+func (f *backupFile) rewind() error {
+	_, err := f.file.Seek(0, io.SeekStart)
+	return errors.Join(err, f.file.Truncate(0))
 }
 
 // pipeBufferBytes is how much of a backup is buffered in memory before it goes into a pipe. A temporary file would hold all of it, but a
