@@ -156,14 +156,20 @@ func TestCatchUp_WaitsForOwnTable(t *testing.T) {
 	}
 }
 
-func TestCatchUp_FreesItsQueues(t *testing.T) {
+// catchingUp returns a world with one entity, in which the node next is about to catch up.
+func catchingUp() (w *partWorld, owner, next *partNode) {
 	w, owner, copy := copied()
 	w.send(owner, 1)
 	w.steps()
-	next := w.nodes[1+copy.i%2]
+	next = w.nodes[1+copy.i%2]
 	table := w.fill(next)
 	next.install(table)
 	owner.install(table)
+	return w, owner, next
+}
+
+func TestCatchUp_FreesItsQueues(t *testing.T) {
+	w, owner, next := catchingUp()
 	w.steps()
 
 	if _, hasState := next.ps.Peek(simKeys[0]); !hasState {
@@ -177,13 +183,7 @@ func TestCatchUp_FreesItsQueues(t *testing.T) {
 }
 
 func TestCatchUp_YieldsToUrgentWork(t *testing.T) {
-	w, owner, copy := copied()
-	w.send(owner, 1)
-	w.steps()
-	next := w.nodes[1+copy.i%2]
-	table := w.fill(next)
-	next.install(table)
-	owner.install(table)
+	w, owner, next := catchingUp()
 
 	for _, isBusy := range []bool{true, false} {
 		owner.ps.opt.IsBusy = func() bool { return isBusy }
@@ -196,13 +196,7 @@ func TestCatchUp_YieldsToUrgentWork(t *testing.T) {
 }
 
 func TestCatchUp_WaitsUnderMemoryPressure(t *testing.T) {
-	w, owner, copy := copied()
-	w.send(owner, 1)
-	w.steps()
-	next := w.nodes[1+copy.i%2]
-	table := w.fill(next)
-	next.install(table)
-	owner.install(table)
+	w, owner, next := catchingUp()
 
 	owner.ps.opt.Memory = budget.New(0)
 	for _, percent := range []uint64{90, 70} {
