@@ -289,3 +289,19 @@ func TestQuestion_ReplayedWithRemainingTime(t *testing.T) {
 		}
 	}
 }
+
+// The finale leaves out a player who has never answered. A first press that arrives just then is late, like anybody else's.
+func TestAnswer_FirstPressAfterLastQuestionIsTooLate(t *testing.T) {
+	for _, rules := range []Rules{{Kind: Points}, {Lives: 1}} {
+		show := with(rules)
+		show.Questions = show.Questions[:1]
+		h := open(t, show, "ann", "bob")
+		h.start()
+		h.answer("ann", 1, 1)
+		h.result()
+		h.refused(protocol.CodeTooLate, "bob", 1, 1)
+		h.pause()
+		h.me("bob", `"role":"watching"`)
+		h.refused(protocol.CodeTooLate, "bob", 1, 1)
+	}
+}
