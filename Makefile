@@ -90,6 +90,7 @@ FORCE:
 # Like all times they are judged only with GAMED_TIER=full. LOAD_FLAGS overrides them.
 P99 = $(if $(filter full,$(GAMED_TIER)),--max-p99 $(1))
 LOAD := bin/gamed load
+override LOAD_FLAGS := $(if $(GAMED_SEED),--seed $(GAMED_SEED)) $(LOAD_FLAGS)
 loadtest: build ## short load tests: a show and deposits with a kill, chat, logins
 	$(LOAD) show --players 500 --generators 2 --questions 4 --fault '2s:kill n2' $(call P99,1s) --max-errors 0.1% $(LOAD_FLAGS)
 	$(LOAD) show --kind elimination --players 300 --islands 2 --branches 4 --questions 2 --fault '1s:kill n2' --max-errors 0.1% $(LOAD_FLAGS)

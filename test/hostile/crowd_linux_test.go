@@ -53,7 +53,7 @@ func TestCrowd_GetsInAndBackIn(t *testing.T) {
 	faults, err := cluster.ParseFaults("1s:kill c")
 	testkit.Must(t, err)
 	faults.Nodes = nodes
-	site := crowd.Site{Nodes: nodes, Players: tier.Pick(0, 2100, 7500), Faults: faults,
+	site := crowd.Site{Nodes: nodes, Players: tier.Pick(0, 2100, 7500), Faults: faults, Seed: tier.Seed(t),
 		Load: crowd.Load{TLS: &tls.Config{InsecureSkipVerify: true}, WebSocket: true, RoundTrip: 100 * time.Millisecond}}
 	r, err := scenario.PlayShow(t.Context(), site, scenario.ShowOptions{Questions: 1, Seconds: 4, Grace: 2, ArrivesAtOnce: true})
 	testkit.Must(t, err)

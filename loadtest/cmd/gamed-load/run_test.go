@@ -6,9 +6,11 @@ import (
 	"context"
 	"encoding/json"
 	"flag"
+	"fmt"
 	"log/slog"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -24,6 +26,7 @@ import (
 	"gamed/internal/loadtest/report"
 	"gamed/internal/loadtest/scenario"
 	"gamed/internal/node"
+	"gamed/internal/testkit/tier"
 )
 
 // TestMain also lets the test binary stand in for gamed and for generators, so that nothing has to be built.
@@ -64,11 +67,15 @@ func start(t *testing.T, change func(*config.Config)) string {
 	return n.Addrs().Players
 }
 
-// load runs the tool and returns the exit code and the output.
+// load runs the tool and returns the exit code and the output. A scenario gets the seed of this run, unless args have another.
 func load(t *testing.T, stop <-chan struct{}, args ...string) (code int, out, errs string) {
 	t.Helper()
 	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 	defer cancel()
+	if slices.ContainsFunc(scenario.All(), func(s command.Scenario) bool { return s.Name == args[0] }) {
+		args = slices.Concat(args[:1], []string{"--seed", fmt.Sprint(tier.Seed(t))}, args[1:])
+	}
+
 	var o, e strings.Builder
 	code = demo.LoadTest().Run(ctx, args, stop, &o, &e)
 	return code, o.String(), e.String()
@@ -100,7 +107,8 @@ func TestScenarios(t *testing.T) {
 			}
 			isOnlySlow := len(r.Violations) == 1 && r.Violations[0].Kind == check.SlowResume && len(r.Exceeded) == 0 // the machine may be busy
 			if r.OK != (code == command.ExitOK) || !r.OK && !isOnlySlow {
-				t.Fatalf("exit code = %d, want it to match a report with no violation but a slow resume\n%s%s", code, errs, out)
+				t.Fatalf("exit code = %d with violations %v and exceeded limits %q, want at most a slow resume\n%s",
+					code, r.Violations, r.Exceeded, errs)
 			}
 			if s.Name != "idle" && (r.Calls == 0 || r.Answer.Count == 0 || len(r.Timeline) == 0 || len(r.Percentiles) == 0) {
 				t.Errorf("nothing was measured: %s", out)
