@@ -102,7 +102,7 @@ func (p *contestant) handleAnswer(c *game.PlayerContext, in choice) (choice, err
 		return in, game.Refuse(protocol.CodeForbidden, "the host has locked this show: ask the host to let you in")
 	case p.isLockedOut(s):
 		return in, errLockedOut
-	case role == watching && s.Phase >= judging && !s.requiresFullAttendance(): // the player was allowed to answer until the end
+	case role == watching && s.Phase >= judging && !s.requiresFullAttendance(): // until the finale, nobody has to watch such a show
 		return in, game.Refuse(protocol.CodeTooLate, "the last question has closed")
 	case !role.isStillInShow():
 		return in, game.Refuse(protocol.CodeOut, "you are watching")
