@@ -99,6 +99,12 @@ func TestDemo_UnplugSilencesNode(t *testing.T) {
 		t.Errorf("the failover took %v s, want at least 1 s: a silent failure is detected only by a timeout", took)
 	}
 
+	console := find(addr + ` +http://([\d.:]+)`)
+	if other, err := net.Listen("tcp", console); err == nil {
+		other.Close()
+		t.Errorf("another program can take the console's port %s, which the node needs for its restart", console)
+	}
+
 	fmt.Fprintln(player, `[3,1,"echo:","say",{}]`)
 	heard, err := io.ReadAll(player)
 	if errors.Is(err, os.ErrDeadlineExceeded) || len(heard) > 0 || time.Since(pulled) < powerCutTime {
@@ -107,7 +113,7 @@ func TestDemo_UnplugSilencesNode(t *testing.T) {
 
 	testkit.Await(t, "node 1 to rejoin", tm.has("node 1 owned"))
 	dialAndLogIn(t, addr)
-	if console := find(addr + ` +http://([\d.:]+)`); newTerminal().run("members", "--admin", console) != exitOK {
+	if newTerminal().run("members", "--admin", console) != exitOK {
 		t.Errorf("the admin API at %s is unreachable after the restart", console)
 	}
 	if strings.Contains(tm.out.String(), "NOT within") {

@@ -64,7 +64,7 @@ type Options struct {
 	Metrics    []prometheus.Collector  // more metrics
 	Registry   *prometheus.Registry    // gets all metrics; nil: a private registry
 	CheckToken TokenCheck              // for tokens that are not the cluster's own; may be nil
-	Plug       *blackhole.Plug         // lets the demo blackhole the links to other nodes; may be nil
+	Plug       *blackhole.Plug         // lets the demo blackhole the links to other nodes and the admin port; may be nil
 
 	// NodeRoutes returns further Routes whose handlers need the Node. It runs during New, when HasGame is the only method of the Node that
 	// works. May be nil.
@@ -204,13 +204,22 @@ func New(opt Options) (_ *Node, err error) {
 		}
 	}
 
-	n.admin, err = admin.New(admin.Options{Addr: cfg.Admin, Who: n.secrets.IdentifyAdmin, Insecure: cfg.Insecure,
-		Source: n.ops, Handlers: n.ops.Handlers(), Gatherer: reg,
-		Registerer: reg, Log: opt.Log, AuditLog: opt.AuditLog})
-	if err != nil {
+	if n.admin, err = n.newAdminServer(reg); err != nil {
 		return nil, err
 	}
 	return n, nil
+}
+
+// newAdminServer binds the admin port. A plug keeps that port bound while it is pulled, so the node finds it free when it restarts.
+func (n *Node) newAdminServer(reg *prometheus.Registry) (_ *admin.Server, err error) {
+	options := admin.Options{Addr: n.opt.Config.Admin, Who: n.secrets.IdentifyAdmin, Insecure: n.opt.Config.Insecure,
+		Source: n.ops, Handlers: n.ops.Handlers(), Gatherer: reg, Registerer: reg, Log: n.opt.Log, AuditLog: n.opt.AuditLog}
+	if n.opt.Plug != nil {
+		if options.Listener, err = n.opt.Plug.Listen(options.Addr); err != nil {
+			return nil, fmt.Errorf("open the admin port: %w", err)
+		}
+	}
+	return admin.New(options)
 }
 
 // createCore creates the core, which runs the entities.
