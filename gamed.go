@@ -20,12 +20,12 @@ import (
 	"github.com/spf13/cobra"
 
 	"gamed/game"
+	"gamed/internal/base/wait"
 	"gamed/internal/catalog"
 	"gamed/internal/cli"
 	"gamed/internal/listener"
 	"gamed/internal/loadtest/command"
 	"gamed/internal/node"
-	"gamed/internal/wait"
 	"gamed/loadtest"
 	"gamed/protocol"
 )

@@ -9,8 +9,8 @@ import (
 	"net/http"
 	"time"
 
-	"gamed/internal/retry"
-	"gamed/internal/wait"
+	"gamed/internal/base/retry"
+	"gamed/internal/base/wait"
 	"gamed/protocol"
 )
 

@@ -16,7 +16,7 @@ import (
 	"strings"
 	"time"
 
-	"gamed/internal/wsclient"
+	"gamed/internal/base/wsclient"
 )
 
 // maxLearned is how many addresses the client takes from one WELCOME or GOAWAY.

@@ -7,8 +7,8 @@ import (
 	"slices"
 	"time"
 
-	"gamed/internal/limit"
-	"gamed/internal/sched"
+	"gamed/internal/base/limit"
+	"gamed/internal/base/sched"
 	"gamed/protocol"
 	"gamed/protocol/delta"
 )

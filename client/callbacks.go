@@ -7,7 +7,7 @@ import (
 	"runtime/debug"
 	"sync"
 
-	"gamed/internal/wait"
+	"gamed/internal/base/wait"
 )
 
 const (

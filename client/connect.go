@@ -10,9 +10,9 @@ import (
 	"sync"
 	"time"
 
-	"gamed/internal/retry"
-	"gamed/internal/sched"
-	"gamed/internal/wait"
+	"gamed/internal/base/retry"
+	"gamed/internal/base/sched"
+	"gamed/internal/base/wait"
 	"gamed/protocol"
 )
 

@@ -4,7 +4,7 @@ import (
 	"errors"
 	"time"
 
-	"gamed/internal/retry"
+	"gamed/internal/base/retry"
 )
 
 var errSilent = errors.New("server is silent, and does not answer a ping")

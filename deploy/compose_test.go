@@ -20,10 +20,10 @@ import (
 	"testing"
 	"time"
 
+	"gamed/internal/base/wait"
 	"gamed/internal/testkit"
 	"gamed/internal/testkit/port"
 	"gamed/internal/testkit/tier"
-	"gamed/internal/wait"
 )
 
 // maxImage bounds the container image, in bytes, so that nothing gets into it by accident. The binary is about 42 MB.

@@ -23,9 +23,9 @@ import (
 	"github.com/goccy/go-yaml"
 
 	"gamed/client"
+	"gamed/internal/base/wait"
 	"gamed/internal/part"
 	"gamed/internal/testkit"
-	"gamed/internal/wait"
 	"gamed/protocol"
 )
 

@@ -10,10 +10,10 @@ import (
 	"time"
 
 	"gamed/client"
+	"gamed/internal/base/wait"
 	"gamed/internal/loadtest/check"
 	"gamed/internal/loadtest/report"
 	"gamed/internal/part"
-	"gamed/internal/wait"
 	"gamed/protocol"
 )
 

@@ -11,10 +11,10 @@ import (
 	"time"
 
 	"gamed/client"
+	"gamed/internal/base/wait"
 	"gamed/internal/loadtest/check"
 	"gamed/internal/loadtest/crowd"
 	"gamed/internal/loadtest/report"
-	"gamed/internal/wait"
 )
 
 const (

@@ -17,11 +17,11 @@ import (
 
 	"gamed/client"
 	"gamed/internal/auth"
+	"gamed/internal/base/logging"
+	"gamed/internal/base/wait"
 	"gamed/internal/cli"
 	"gamed/internal/cli/cmdkit"
-	"gamed/internal/logging"
 	"gamed/internal/node"
-	"gamed/internal/wait"
 	"gamed/protocol"
 )
 

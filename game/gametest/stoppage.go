@@ -4,9 +4,9 @@ import (
 	"slices"
 	"time"
 
+	"gamed/internal/base/timing"
 	"gamed/internal/entity/stoppage"
 	"gamed/internal/envelope"
-	"gamed/internal/timing"
 )
 
 // Stall simulates a stall of the members' node, as seen by the rooms, starting now and lasting d. A stall below 3 s counts as lag, and a

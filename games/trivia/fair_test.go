@@ -9,8 +9,8 @@ import (
 
 	"gamed/game"
 	"gamed/game/gametest"
+	"gamed/internal/base/timing"
 	"gamed/internal/testkit/tier"
-	"gamed/internal/timing"
 	"gamed/protocol"
 )
 

@@ -10,7 +10,7 @@ import (
 	"strings"
 	"time"
 
-	"gamed/internal/limit"
+	"gamed/internal/base/limit"
 )
 
 // withAccessControl is middleware for all handlers. It checks access, sets the deadline of the response and counts the request.

@@ -4,7 +4,7 @@ import (
 	"context"
 	"time"
 
-	"gamed/internal/wait"
+	"gamed/internal/base/wait"
 )
 
 // An operator often opens the console after something has happened. So each node keeps a few statistics of all nodes for the last hour. 720

@@ -1,6 +1,6 @@
 package admin
 
-import "gamed/internal/logging/metric"
+import "gamed/internal/base/logging/metric"
 
 // outcomeOf groups the responses' statuses for the metric.
 func outcomeOf(status int) string {

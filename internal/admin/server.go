@@ -14,9 +14,9 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 
+	"gamed/internal/base/limit"
+	"gamed/internal/base/logging"
 	"gamed/internal/config"
-	"gamed/internal/limit"
-	"gamed/internal/logging"
 )
 
 // Limits of the admin port.

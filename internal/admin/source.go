@@ -7,7 +7,7 @@ import (
 	"io"
 	"time"
 
-	"gamed/internal/limit"
+	"gamed/internal/base/limit"
 )
 
 // Source provides what the server itself needs for its health checks, history and streams. Other operations have a [Handler] instead.

@@ -8,7 +8,7 @@ import (
 	"strconv"
 	"time"
 
-	"gamed/internal/wait"
+	"gamed/internal/base/wait"
 )
 
 // serveEventStream responds with server-sent events. It calls write at once and then after every interval, and sends what that has written.

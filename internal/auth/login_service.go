@@ -11,7 +11,7 @@ import (
 	"sync/atomic"
 	"time"
 
-	"gamed/internal/wait"
+	"gamed/internal/base/wait"
 	"gamed/protocol"
 )
 

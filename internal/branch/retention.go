@@ -4,8 +4,8 @@ import (
 	"slices"
 	"time"
 
+	"gamed/internal/base/sched"
 	"gamed/internal/part"
-	"gamed/internal/sched"
 )
 
 // This file deletes what a room has stored for its peers, once they no longer need it. Old log entries contain old states of the game. They

@@ -3,8 +3,8 @@ package branch
 import (
 	"time"
 
+	"gamed/internal/base/sched"
 	"gamed/internal/part"
-	"gamed/internal/sched"
 )
 
 // Each branch has its own play clock, and closes a round by it. So an island that gets a question late still has the full time. A follower

@@ -15,11 +15,11 @@ import (
 	"github.com/spf13/cobra"
 
 	"gamed/internal/admin"
+	"gamed/internal/base/logging"
+	"gamed/internal/base/wait"
 	"gamed/internal/cli/cmdkit"
 	"gamed/internal/config/textfile"
-	"gamed/internal/logging"
 	"gamed/internal/store/archive"
-	"gamed/internal/wait"
 )
 
 // A backup that fails, because a node has died or partitions have moved, is retried after a delay.

@@ -19,12 +19,12 @@ import (
 
 	"gamed/client"
 	"gamed/internal/admin"
+	"gamed/internal/base/logging/metric"
+	"gamed/internal/base/wait"
 	"gamed/internal/branch"
 	"gamed/internal/cli/cmdkit"
 	"gamed/internal/config"
-	"gamed/internal/logging/metric"
 	"gamed/internal/part"
-	"gamed/internal/wait"
 )
 
 func newBridge(e *Env) *cobra.Command {

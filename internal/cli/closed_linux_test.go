@@ -9,8 +9,8 @@ import (
 	"testing"
 	"unsafe"
 
+	"gamed/internal/base/logging"
 	"gamed/internal/cli/cmdkit"
-	"gamed/internal/logging"
 	"gamed/internal/testkit"
 )
 

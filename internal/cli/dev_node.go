@@ -11,8 +11,8 @@ import (
 	"time"
 
 	"gamed/internal/admin"
+	"gamed/internal/base/wait"
 	"gamed/internal/subprocess"
-	"gamed/internal/wait"
 )
 
 // devNodeTimeout is how long a node of gamed dev may take to become ready, and to drain.

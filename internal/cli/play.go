@@ -16,9 +16,9 @@ import (
 
 	"gamed/client"
 	"gamed/internal/admin"
+	"gamed/internal/base/wait"
 	"gamed/internal/cli/cmdkit"
 	"gamed/internal/part"
-	"gamed/internal/wait"
 	"gamed/protocol"
 )
 

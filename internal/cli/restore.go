@@ -10,8 +10,8 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"gamed/internal/base/logging"
 	"gamed/internal/cli/cmdkit"
-	"gamed/internal/logging"
 	"gamed/internal/shard"
 	"gamed/internal/store"
 	"gamed/internal/store/archive"

@@ -14,11 +14,11 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"gamed/internal/base/logging"
 	"gamed/internal/cli/cmdkit"
 	"gamed/internal/cluster"
 	"gamed/internal/config"
 	"gamed/internal/listener"
-	"gamed/internal/logging"
 	"gamed/internal/node"
 )
 

@@ -13,12 +13,12 @@ import (
 
 	"github.com/cespare/xxhash/v2"
 
+	"gamed/internal/base/wait"
 	"gamed/internal/cli/cmdkit"
 	"gamed/internal/shard"
 	"gamed/internal/store"
 	"gamed/internal/store/archive"
 	"gamed/internal/store/files"
-	"gamed/internal/wait"
 )
 
 // One write of an import contains at most importBatch records and about importBytes of states.

@@ -13,14 +13,14 @@ import (
 	"sync/atomic"
 	"time"
 
+	"gamed/internal/base/logging"
+	"gamed/internal/base/timing"
+	"gamed/internal/base/wait"
 	"gamed/internal/cluster/clock"
 	"gamed/internal/cluster/consensus"
 	"gamed/internal/cluster/mesh"
 	"gamed/internal/envelope"
-	"gamed/internal/logging"
 	"gamed/internal/shard"
-	"gamed/internal/timing"
-	"gamed/internal/wait"
 )
 
 const (

@@ -8,12 +8,12 @@ import (
 	"slices"
 	"time"
 
+	"gamed/internal/base/timing"
+	"gamed/internal/base/wait"
 	"gamed/internal/cluster/consensus"
 	"gamed/internal/cluster/mesh"
 	"gamed/internal/envelope"
 	"gamed/internal/shard"
-	"gamed/internal/timing"
-	"gamed/internal/wait"
 )
 
 // eventLoop is the state of the goroutine that makes all decisions. Only that goroutine uses it.

@@ -8,10 +8,10 @@ import (
 	"slices"
 	"time"
 
+	"gamed/internal/base/wait"
 	"gamed/internal/cluster/consensus"
 	"gamed/internal/shard"
 	"gamed/internal/store"
-	"gamed/internal/wait"
 	"gamed/protocol"
 )
 

@@ -12,9 +12,9 @@ import (
 
 	"github.com/hashicorp/memberlist"
 
+	"gamed/internal/base/logging"
+	"gamed/internal/base/logging/metric"
 	"gamed/internal/cluster/consensus"
-	"gamed/internal/logging"
-	"gamed/internal/logging/metric"
 	"gamed/internal/shard"
 )
 

@@ -8,7 +8,7 @@ import (
 	"github.com/hashicorp/memberlist"
 	"github.com/prometheus/client_golang/prometheus"
 
-	"gamed/internal/logging/metric"
+	"gamed/internal/base/logging/metric"
 )
 
 // newKeyring returns nil when there are no keys.

@@ -7,7 +7,7 @@ import (
 	"strings"
 	"unicode"
 
-	"gamed/internal/logging"
+	"gamed/internal/base/logging"
 )
 
 // logWriter passes memberlist's log lines to slog, with suitable levels. It throttles each kind of line to one per ten seconds, and reports

@@ -4,9 +4,9 @@ import (
 	"cmp"
 	"sync"
 
+	"gamed/internal/base/wait"
 	"gamed/internal/cluster/consensus"
 	"gamed/internal/shard"
-	"gamed/internal/wait"
 )
 
 // inbox collects what other goroutines report to the event loop. It keeps only the latest report of each kind for each node. So a report

@@ -3,7 +3,7 @@ package cluster
 import (
 	"github.com/prometheus/client_golang/prometheus"
 
-	"gamed/internal/logging/metric"
+	"gamed/internal/base/logging/metric"
 	"gamed/internal/shard"
 )
 

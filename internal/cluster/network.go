@@ -7,7 +7,7 @@ import (
 
 	"github.com/hashicorp/memberlist"
 
-	"gamed/internal/blackhole"
+	"gamed/internal/base/blackhole"
 )
 
 // network is everything that this package uses to listen and to dial. Tests replace it and run whole clusters over a network in memory.

@@ -14,11 +14,11 @@ import (
 	"github.com/hashicorp/memberlist"
 	"github.com/prometheus/client_golang/prometheus"
 
-	"gamed/internal/blackhole"
+	"gamed/internal/base/blackhole"
+	"gamed/internal/base/localhealth"
 	"gamed/internal/cluster/clock"
 	"gamed/internal/cluster/placement"
 	"gamed/internal/envelope"
-	"gamed/internal/localhealth"
 	"gamed/internal/shard"
 	"gamed/internal/store"
 	"gamed/protocol"

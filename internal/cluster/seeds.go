@@ -13,8 +13,8 @@ import (
 	"sync/atomic"
 	"time"
 
+	"gamed/internal/base/wait"
 	"gamed/internal/cluster/mesh"
-	"gamed/internal/wait"
 )
 
 // seedJoiner is the loop that keeps looking for other nodes. memberlist never contacts a node again that it considers dead. Without this

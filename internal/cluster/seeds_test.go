@@ -13,7 +13,7 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 
-	"gamed/internal/logging"
+	"gamed/internal/base/logging"
 	"gamed/internal/testkit/tier"
 )
 

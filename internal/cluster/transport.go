@@ -16,7 +16,7 @@ import (
 
 	"github.com/hashicorp/memberlist"
 
-	"gamed/internal/limit"
+	"gamed/internal/base/limit"
 )
 
 // transport is memberlist's own transport with three additions:

@@ -9,10 +9,10 @@ import (
 	"slices"
 	"sync"
 
+	"gamed/internal/base/wait"
 	"gamed/internal/cluster/consensus"
 	"gamed/internal/envelope"
 	"gamed/internal/shard"
-	"gamed/internal/wait"
 )
 
 // view is the data that Members and Ready return. It is immutable.

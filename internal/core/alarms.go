@@ -5,9 +5,9 @@ import (
 	"sync/atomic"
 	"time"
 
-	"gamed/internal/budget"
+	"gamed/internal/base/budget"
+	"gamed/internal/base/wait"
 	"gamed/internal/shard"
-	"gamed/internal/wait"
 )
 
 // A million timers may be due at midnight. Their entities are loaded in small batches, so that the calls of online players never queue

@@ -6,11 +6,11 @@ import (
 	"sync/atomic"
 	"time"
 
+	"gamed/internal/base/sched"
 	"gamed/internal/entity/tally"
 	"gamed/internal/envelope"
 	"gamed/internal/part"
 	"gamed/internal/replica"
-	"gamed/internal/sched"
 	"gamed/internal/shard"
 )
 

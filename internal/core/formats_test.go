@@ -4,7 +4,7 @@ import (
 	"reflect"
 	"testing"
 
-	"gamed/internal/budget"
+	"gamed/internal/base/budget"
 	"gamed/internal/envelope"
 	"gamed/internal/envelope/envelopetest"
 )

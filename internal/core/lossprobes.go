@@ -3,10 +3,10 @@ package core
 import (
 	"slices"
 
+	"gamed/internal/base/sched"
 	"gamed/internal/envelope"
 	"gamed/internal/replica"
 	"gamed/internal/resend"
-	"gamed/internal/sched"
 	"gamed/internal/shard"
 )
 

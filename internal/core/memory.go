@@ -6,11 +6,11 @@ import (
 	"sync"
 	"time"
 
-	"gamed/internal/budget"
+	"gamed/internal/base/budget"
+	"gamed/internal/base/wait"
 	"gamed/internal/envelope"
 	"gamed/internal/room"
 	"gamed/internal/shard"
-	"gamed/internal/wait"
 )
 
 // This file enforces the memory budget. While any node is under memory pressure, it evicts idle entities, attributes the remaining memory

@@ -4,7 +4,7 @@ import (
 	"testing"
 	"time"
 
-	"gamed/internal/budget"
+	"gamed/internal/base/budget"
 )
 
 func TestCensus_RunsBeforeMemoryPressure(t *testing.T) {

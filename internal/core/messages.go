@@ -3,7 +3,7 @@ package core
 import (
 	"time"
 
-	"gamed/internal/budget"
+	"gamed/internal/base/budget"
 	"gamed/internal/envelope"
 )
 

@@ -4,7 +4,7 @@ import (
 	"sync"
 	"time"
 
-	"gamed/internal/sched"
+	"gamed/internal/base/sched"
 )
 
 // probeQueue lets the waiting probes pass a node's queues together, one pass at a time. A sender's newer probe replaces its older one. It

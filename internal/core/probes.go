@@ -4,8 +4,8 @@ import (
 	"sync"
 	"time"
 
+	"gamed/internal/base/sched"
 	"gamed/internal/entity/stoppage"
-	"gamed/internal/sched"
 	"gamed/internal/shard"
 )
 

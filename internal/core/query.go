@@ -3,10 +3,10 @@ package core
 import (
 	"sync"
 
+	"gamed/internal/base/sched"
 	"gamed/internal/part"
 	"gamed/internal/player/queries"
 	"gamed/internal/replica"
-	"gamed/internal/sched"
 	"gamed/internal/shard"
 )
 

@@ -7,11 +7,11 @@ import (
 	"sync/atomic"
 	"time"
 
+	"gamed/internal/base/knob"
+	"gamed/internal/base/sched"
+	"gamed/internal/base/timing"
 	"gamed/internal/envelope"
-	"gamed/internal/knob"
-	"gamed/internal/sched"
 	"gamed/internal/shard"
-	"gamed/internal/timing"
 )
 
 // Receive handles a message from another node. e and its bytes are valid only during the call.

@@ -6,12 +6,12 @@ import (
 	"sync"
 	"time"
 
+	"gamed/internal/base/sched"
+	"gamed/internal/base/wait"
 	"gamed/internal/envelope"
 	"gamed/internal/player"
 	"gamed/internal/room"
-	"gamed/internal/sched"
 	"gamed/internal/shard"
-	"gamed/internal/wait"
 )
 
 // resyncQueue holds the repairs that new tables and links require. They visit every socket and partition, which takes seconds on a busy

@@ -5,14 +5,14 @@ import (
 	"slices"
 	"time"
 
+	"gamed/internal/base/sched"
+	"gamed/internal/base/wait"
 	"gamed/internal/entity"
 	"gamed/internal/envelope"
 	"gamed/internal/part"
 	"gamed/internal/player"
-	"gamed/internal/sched"
 	"gamed/internal/shard"
 	"gamed/internal/store"
-	"gamed/internal/wait"
 )
 
 // A guest's entity in memory expires by itself. Guests that are only in the store must be found by a scan, so each node reads its

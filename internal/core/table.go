@@ -7,15 +7,15 @@ import (
 	"sync/atomic"
 	"time"
 
+	"gamed/internal/base/sched"
+	"gamed/internal/base/wait"
 	"gamed/internal/cluster/consensus"
 	"gamed/internal/envelope"
 	"gamed/internal/gateway"
 	"gamed/internal/part"
 	"gamed/internal/replica"
-	"gamed/internal/sched"
 	"gamed/internal/shard"
 	"gamed/internal/state"
-	"gamed/internal/wait"
 	"gamed/protocol"
 )
 

@@ -14,13 +14,13 @@ import (
 	"gamed/client"
 	"gamed/games/quizzes"
 	"gamed/internal/admin"
-	"gamed/internal/blackhole"
+	"gamed/internal/base/blackhole"
+	"gamed/internal/base/wait"
 	"gamed/internal/cli"
 	"gamed/internal/cli/cmdkit"
 	"gamed/internal/config"
 	"gamed/internal/node"
 	"gamed/internal/show/autohost"
-	"gamed/internal/wait"
 )
 
 // showTopic returns the room in which the bots play. If islands take part in the show, the topic must be that of a show with branches.

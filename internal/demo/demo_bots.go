@@ -12,8 +12,8 @@ import (
 	"gamed/client"
 	"gamed/games/quizzes"
 	"gamed/games/trivia"
+	"gamed/internal/base/wait"
 	"gamed/internal/part"
-	"gamed/internal/wait"
 )
 
 // bot is a player that thinks for a while and is sometimes wrong.

@@ -8,10 +8,10 @@ import (
 	"strings"
 	"time"
 
+	"gamed/internal/base/wait"
 	"gamed/internal/cli/cmdkit"
 	"gamed/internal/cluster"
 	"gamed/internal/shard"
-	"gamed/internal/wait"
 )
 
 func (d *demo) printStatus() {

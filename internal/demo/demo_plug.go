@@ -6,7 +6,7 @@ import (
 	"net"
 	"time"
 
-	"gamed/internal/wait"
+	"gamed/internal/base/wait"
 )
 
 // powerCutTime is how long a node stays silent after a visitor has pulled its plug. Its players notice the silence sooner, by themselves.

@@ -9,8 +9,8 @@ import (
 	"strings"
 	"time"
 
+	"gamed/internal/base/wait"
 	"gamed/internal/cli/cmdkit"
-	"gamed/internal/wait"
 )
 
 // demoCommand is one command at the demo's prompt.

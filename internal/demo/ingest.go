@@ -9,9 +9,9 @@ import (
 
 	"gamed/client"
 	"gamed/games/odds"
+	"gamed/internal/base/wait"
 	"gamed/internal/cli"
 	"gamed/internal/cli/cmdkit"
-	"gamed/internal/wait"
 )
 
 func newIngest(e *cli.Env) *cobra.Command {

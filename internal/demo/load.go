@@ -8,11 +8,11 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"gamed/internal/base/wait"
 	"gamed/internal/loadtest/cluster"
 	"gamed/internal/loadtest/command"
 	"gamed/internal/loadtest/scenario"
 	"gamed/internal/loadtest/scenario/recording"
-	"gamed/internal/wait"
 )
 
 // LoadTest returns the command "gamed load", which has the scenarios of the built-in games.

@@ -1,7 +1,7 @@
 package entity
 
 import (
-	"gamed/internal/logging"
+	"gamed/internal/base/logging"
 	"gamed/internal/part"
 	"gamed/protocol"
 )

@@ -4,9 +4,9 @@ import (
 	"math"
 	"time"
 
+	"gamed/internal/base/retry"
 	"gamed/internal/envelope"
 	"gamed/internal/part"
-	"gamed/internal/retry"
 	"gamed/internal/shard"
 	"gamed/internal/shard/actor"
 )

@@ -4,7 +4,7 @@ import (
 	"slices"
 	"time"
 
-	"gamed/internal/budget"
+	"gamed/internal/base/budget"
 	"gamed/internal/part"
 	"gamed/protocol"
 )

@@ -4,11 +4,11 @@ import (
 	"slices"
 	"time"
 
+	"gamed/internal/base/sched"
 	"gamed/internal/envelope"
 	"gamed/internal/part"
 	"gamed/internal/replica"
 	"gamed/internal/resend"
-	"gamed/internal/sched"
 	"gamed/internal/shard"
 	"gamed/internal/shard/actor"
 	"gamed/protocol"

@@ -17,7 +17,8 @@ import (
 	"math/rand/v2"
 	"time"
 
-	"gamed/internal/budget"
+	"gamed/internal/base/budget"
+	"gamed/internal/base/logging"
 	"gamed/internal/cluster/clock"
 	"gamed/internal/entity/deliver"
 	"gamed/internal/entity/handlers"
@@ -25,7 +26,6 @@ import (
 	"gamed/internal/entity/outcome"
 	"gamed/internal/entity/tasks"
 	"gamed/internal/envelope"
-	"gamed/internal/logging"
 	"gamed/internal/part"
 	"gamed/internal/poison"
 	"gamed/internal/replica"

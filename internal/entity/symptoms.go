@@ -12,9 +12,9 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 
-	"gamed/internal/logging/metric"
+	"gamed/internal/base/logging/metric"
+	"gamed/internal/base/sched"
 	"gamed/internal/part"
-	"gamed/internal/sched"
 	"gamed/internal/shard/actor"
 	"gamed/protocol"
 )

@@ -1,8 +1,8 @@
 package gateway
 
 import (
+	"gamed/internal/base/sched"
 	"gamed/internal/envelope"
-	"gamed/internal/sched"
 )
 
 // backlogReporter is a Conn that knows how far its client is behind.

@@ -8,9 +8,9 @@ import (
 
 	"github.com/cespare/xxhash/v2"
 
+	"gamed/internal/base/timing"
 	"gamed/internal/envelope"
 	"gamed/internal/resend"
-	"gamed/internal/timing"
 	"gamed/protocol"
 )
 

@@ -7,8 +7,8 @@ import (
 
 	"go.uber.org/goleak"
 
+	"gamed/internal/base/timing"
 	"gamed/internal/envelope"
-	"gamed/internal/timing"
 	"gamed/protocol"
 )
 

@@ -4,9 +4,9 @@ import (
 	"sync"
 	"time"
 
+	"gamed/internal/base/sched"
 	"gamed/internal/envelope"
 	"gamed/internal/resend"
-	"gamed/internal/sched"
 )
 
 // endedSockets reports each closed socket to its player's entity, until the entity confirms. Otherwise a full mailbox would leave a session

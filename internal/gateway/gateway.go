@@ -18,12 +18,12 @@ import (
 	"sync/atomic"
 	"time"
 
+	"gamed/internal/base/limit"
+	"gamed/internal/base/sched"
 	"gamed/internal/cluster/clock"
 	"gamed/internal/envelope"
-	"gamed/internal/limit"
 	"gamed/internal/part"
 	"gamed/internal/resend"
-	"gamed/internal/sched"
 	"gamed/internal/shard"
 	"gamed/protocol"
 )

@@ -6,11 +6,11 @@ import (
 	"testing"
 	"time"
 
+	"gamed/internal/base/timing"
 	"gamed/internal/cluster/clock"
 	"gamed/internal/envelope"
 	"gamed/internal/part"
 	"gamed/internal/shard"
-	"gamed/internal/timing"
 	"gamed/protocol"
 )
 

@@ -4,11 +4,11 @@ import (
 	"testing"
 	"time"
 
+	"gamed/internal/base/timing"
 	"gamed/internal/cluster/clock"
 	"gamed/internal/envelope"
 	"gamed/internal/resend"
 	"gamed/internal/shard"
-	"gamed/internal/timing"
 	"gamed/protocol"
 )
 

@@ -5,11 +5,11 @@ import (
 	"sync"
 	"time"
 
+	"gamed/internal/base/timing"
 	"gamed/internal/envelope"
 	"gamed/internal/resend"
 	"gamed/internal/shard"
 	"gamed/internal/shard/actor"
-	"gamed/internal/timing"
 	"gamed/protocol"
 )
 

@@ -6,8 +6,8 @@ import (
 	"sync"
 	"time"
 
-	"gamed/internal/sched"
-	"gamed/internal/wait"
+	"gamed/internal/base/sched"
+	"gamed/internal/base/wait"
 	"gamed/protocol"
 )
 

@@ -9,8 +9,8 @@ import (
 	"runtime"
 	"time"
 
-	"gamed/internal/retry"
-	"gamed/internal/wait"
+	"gamed/internal/base/retry"
+	"gamed/internal/base/wait"
 )
 
 const (

@@ -5,7 +5,7 @@ import (
 	"net/netip"
 	"sync"
 
-	"gamed/internal/limit"
+	"gamed/internal/base/limit"
 )
 
 // addrLimiter limits the open connections and the new connections per second of each address. Loopback has no limit. For IPv6 the address

@@ -10,7 +10,7 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 
-	"gamed/internal/limit"
+	"gamed/internal/base/limit"
 )
 
 const (

@@ -7,8 +7,8 @@ import (
 	"strings"
 	"testing"
 
+	"gamed/internal/base/limit"
 	"gamed/internal/envelope"
-	"gamed/internal/limit"
 	"gamed/internal/part"
 	"gamed/protocol"
 )

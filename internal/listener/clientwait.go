@@ -4,7 +4,7 @@ import (
 	"sync"
 	"time"
 
-	"gamed/internal/limit"
+	"gamed/internal/base/limit"
 	"gamed/protocol"
 )
 

@@ -3,7 +3,7 @@ package listener
 import (
 	"time"
 
-	"gamed/internal/limit"
+	"gamed/internal/base/limit"
 )
 
 const (

@@ -11,7 +11,7 @@ import (
 	"sync/atomic"
 	"time"
 
-	"gamed/internal/wait"
+	"gamed/internal/base/wait"
 )
 
 // This file serves HTTP requests that do not start a WebSocket. The listener still reads the socket itself, so all limits of the player

@@ -4,8 +4,8 @@ import (
 	"slices"
 	"time"
 
-	"gamed/internal/limit"
-	"gamed/internal/logging/metric"
+	"gamed/internal/base/limit"
+	"gamed/internal/base/logging/metric"
 )
 
 // Limits returns the limits in force. A limit of 0 means none. Only logged-in connections count as used.

@@ -6,7 +6,7 @@ import (
 	"math/rand/v2"
 	"sync/atomic"
 
-	"gamed/internal/budget"
+	"gamed/internal/base/budget"
 	"gamed/protocol"
 )
 

@@ -4,8 +4,8 @@ import (
 	"hash/maphash"
 	"sync/atomic"
 
-	"gamed/internal/budget"
-	"gamed/internal/limit"
+	"gamed/internal/base/budget"
+	"gamed/internal/base/limit"
 	"gamed/protocol"
 )
 

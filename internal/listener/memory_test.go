@@ -5,7 +5,7 @@ import (
 	"strings"
 	"testing"
 
-	"gamed/internal/budget"
+	"gamed/internal/base/budget"
 	"gamed/internal/testkit"
 	"gamed/protocol"
 )

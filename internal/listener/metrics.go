@@ -3,7 +3,7 @@ package listener
 import (
 	"github.com/prometheus/client_golang/prometheus"
 
-	"gamed/internal/logging/metric"
+	"gamed/internal/base/logging/metric"
 )
 
 // metrics are the listener's metrics. All label values exist from the start, with the value 0, so that rates are right from the first

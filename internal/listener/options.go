@@ -15,7 +15,7 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 
-	"gamed/internal/budget"
+	"gamed/internal/base/budget"
 	"gamed/internal/listener/routes"
 	"gamed/internal/part"
 	"gamed/protocol"

@@ -3,7 +3,7 @@ package listener
 import (
 	"time"
 
-	"gamed/internal/timing"
+	"gamed/internal/base/timing"
 	"gamed/protocol"
 )
 

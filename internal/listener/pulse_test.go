@@ -7,8 +7,8 @@ import (
 	"testing"
 	"time"
 
+	"gamed/internal/base/timing"
 	"gamed/internal/testkit/tier"
-	"gamed/internal/timing"
 	"gamed/protocol"
 )
 

@@ -5,7 +5,7 @@ import (
 	"sync"
 	"time"
 
-	"gamed/internal/limit"
+	"gamed/internal/base/limit"
 )
 
 // playerRateUsage carries a player's rate limit usage from one connection to the next. Otherwise a client could reconnect to refill its

@@ -3,7 +3,7 @@ package listener
 import (
 	"testing"
 
-	"gamed/internal/budget"
+	"gamed/internal/base/budget"
 	"gamed/internal/testkit"
 	"gamed/protocol"
 )

@@ -14,10 +14,10 @@ import (
 	"sync/atomic"
 	"time"
 
-	"gamed/internal/limit"
+	"gamed/internal/base/limit"
+	"gamed/internal/base/logging"
+	"gamed/internal/base/wait"
 	"gamed/internal/listener/wordmode"
-	"gamed/internal/logging"
-	"gamed/internal/wait"
 	"gamed/protocol"
 )
 

@@ -9,7 +9,7 @@ import (
 	"sync/atomic"
 	"time"
 
-	"gamed/internal/wait"
+	"gamed/internal/base/wait"
 )
 
 // The length of a tick and the number of slots in the wheel.

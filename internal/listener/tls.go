@@ -13,7 +13,7 @@ import (
 	"sync"
 	"time"
 
-	"gamed/internal/wait"
+	"gamed/internal/base/wait"
 )
 
 // tlsLayer encrypts and decrypts the bytes of a connection. crypto/tls expects a blocking connection, but the reader must never block. So

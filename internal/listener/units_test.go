@@ -11,7 +11,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus/testutil/promlint"
 	dto "github.com/prometheus/client_model/go"
 
-	"gamed/internal/limit"
+	"gamed/internal/base/limit"
 	"gamed/protocol"
 )
 

@@ -6,7 +6,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 
 	"gamed/internal/admin"
-	"gamed/internal/logging/metric"
+	"gamed/internal/base/logging/metric"
 	"gamed/internal/store/files"
 )
 

@@ -4,9 +4,9 @@ import (
 	"context"
 	"time"
 
+	"gamed/internal/base/timing"
+	"gamed/internal/base/wait"
 	"gamed/internal/cluster"
-	"gamed/internal/timing"
-	"gamed/internal/wait"
 	"gamed/protocol"
 )
 

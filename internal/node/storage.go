@@ -7,7 +7,7 @@ import (
 	"log/slog"
 	"time"
 
-	"gamed/internal/budget"
+	"gamed/internal/base/budget"
 	"gamed/internal/cluster"
 	"gamed/internal/cluster/consensus"
 	"gamed/internal/config"

@@ -7,8 +7,8 @@ import (
 	"sync"
 	"time"
 
+	"gamed/internal/base/wait"
 	"gamed/internal/listener"
-	"gamed/internal/wait"
 	"gamed/protocol"
 )
 

@@ -5,7 +5,7 @@ import (
 	"fmt"
 	"time"
 
-	"gamed/internal/sched"
+	"gamed/internal/base/sched"
 	"gamed/protocol"
 )
 

@@ -6,10 +6,10 @@ import (
 	"strings"
 	"time"
 
+	"gamed/internal/base/sched"
 	"gamed/internal/entity"
 	"gamed/internal/envelope"
 	"gamed/internal/part"
-	"gamed/internal/sched"
 	"gamed/internal/shard"
 	"gamed/protocol"
 	"gamed/protocol/delta"

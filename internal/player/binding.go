@@ -4,10 +4,10 @@ import (
 	"strings"
 	"time"
 
+	"gamed/internal/base/sched"
 	"gamed/internal/entity"
 	"gamed/internal/entity/membership"
 	"gamed/internal/part"
-	"gamed/internal/sched"
 	"gamed/internal/shard"
 	"gamed/internal/state"
 	"gamed/protocol"

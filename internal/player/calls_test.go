@@ -7,7 +7,8 @@ import (
 	"testing"
 	"time"
 
-	"gamed/internal/budget"
+	"gamed/internal/base/budget"
+	"gamed/internal/base/timing"
 	"gamed/internal/entity"
 	"gamed/internal/entity/membership"
 	"gamed/internal/envelope"
@@ -15,7 +16,6 @@ import (
 	"gamed/internal/part"
 	"gamed/internal/resend"
 	"gamed/internal/shard"
-	"gamed/internal/timing"
 	"gamed/protocol"
 )
 

@@ -4,8 +4,8 @@ import (
 	"slices"
 	"strings"
 
+	"gamed/internal/base/sched"
 	"gamed/internal/envelope"
-	"gamed/internal/sched"
 	"gamed/internal/state"
 	"gamed/protocol"
 )

@@ -4,16 +4,16 @@ import (
 	"slices"
 	"time"
 
+	"gamed/internal/base/knob"
+	"gamed/internal/base/timing"
 	"gamed/internal/entity"
 	"gamed/internal/entity/membership"
 	"gamed/internal/entity/tally"
 	"gamed/internal/envelope"
-	"gamed/internal/knob"
 	"gamed/internal/part"
 	"gamed/internal/player/standings"
 	"gamed/internal/shard"
 	"gamed/internal/shard/actor"
-	"gamed/internal/timing"
 	"gamed/protocol"
 )
 

@@ -4,7 +4,7 @@ import (
 	"net/netip"
 	"time"
 
-	"gamed/internal/budget"
+	"gamed/internal/base/budget"
 	"gamed/internal/entity"
 	"gamed/internal/part"
 	"gamed/internal/shard"

@@ -7,13 +7,13 @@ import (
 	"time"
 
 	"gamed/games/bank"
+	"gamed/internal/base/timing"
 	"gamed/internal/catalog"
 	"gamed/internal/envelope"
 	"gamed/internal/part"
 	"gamed/internal/resend"
 	"gamed/internal/shard"
 	"gamed/internal/testkit/entitytest"
-	"gamed/internal/timing"
 	"gamed/protocol"
 )
 

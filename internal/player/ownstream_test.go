@@ -4,13 +4,13 @@ import (
 	"testing"
 	"time"
 
+	"gamed/internal/base/timing"
 	"gamed/internal/entity"
 	"gamed/internal/envelope"
 	"gamed/internal/part"
 	"gamed/internal/replica"
 	"gamed/internal/resend"
 	"gamed/internal/shard"
-	"gamed/internal/timing"
 	"gamed/protocol"
 )
 

@@ -4,8 +4,8 @@ import (
 	"slices"
 	"time"
 
+	"gamed/internal/base/knob"
 	"gamed/internal/envelope"
-	"gamed/internal/knob"
 	"gamed/internal/shard"
 	"gamed/protocol"
 )

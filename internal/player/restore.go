@@ -5,10 +5,10 @@ import (
 	"strings"
 	"time"
 
+	"gamed/internal/base/sched"
 	"gamed/internal/entity"
 	"gamed/internal/entity/outcome"
 	"gamed/internal/envelope"
-	"gamed/internal/sched"
 	"gamed/internal/shard"
 	"gamed/internal/shard/actor"
 	"gamed/internal/state"

@@ -11,13 +11,13 @@ import (
 
 	"pgregory.net/rapid"
 
+	"gamed/internal/base/timing"
 	"gamed/internal/entity/tally"
 	"gamed/internal/envelope"
 	"gamed/internal/part"
 	"gamed/internal/shard"
 	"gamed/internal/state"
 	"gamed/internal/testkit/tier"
-	"gamed/internal/timing"
 	"gamed/protocol"
 )
 

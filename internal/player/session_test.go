@@ -8,7 +8,8 @@ import (
 	"testing/synctest"
 	"time"
 
-	"gamed/internal/budget"
+	"gamed/internal/base/budget"
+	"gamed/internal/base/timing"
 	"gamed/internal/entity"
 	"gamed/internal/entity/membership"
 	"gamed/internal/envelope"
@@ -18,7 +19,6 @@ import (
 	"gamed/internal/shard"
 	"gamed/internal/state"
 	"gamed/internal/testkit/entitytest"
-	"gamed/internal/timing"
 	"gamed/protocol"
 )
 

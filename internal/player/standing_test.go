@@ -7,6 +7,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"gamed/internal/base/timing"
 	"gamed/internal/entity"
 	"gamed/internal/entity/membership"
 	"gamed/internal/entity/tally"
@@ -16,7 +17,6 @@ import (
 	"gamed/internal/resend"
 	"gamed/internal/shard"
 	"gamed/internal/state"
-	"gamed/internal/timing"
 	"gamed/protocol"
 )
 

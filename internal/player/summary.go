@@ -4,9 +4,9 @@ import (
 	"slices"
 	"strings"
 
+	"gamed/internal/base/sched"
 	"gamed/internal/envelope"
 	"gamed/internal/player/accounts"
-	"gamed/internal/sched"
 	"gamed/internal/state"
 )
 

@@ -5,8 +5,8 @@ import (
 	"strings"
 	"time"
 
+	"gamed/internal/base/limit"
 	"gamed/internal/envelope"
-	"gamed/internal/limit"
 	"gamed/internal/part"
 	"gamed/protocol"
 )

@@ -7,8 +7,8 @@ import (
 	"sync/atomic"
 	"time"
 
-	"gamed/internal/localhealth"
-	"gamed/internal/wait"
+	"gamed/internal/base/localhealth"
+	"gamed/internal/base/wait"
 )
 
 // Options configure a Guard. Only Dir and HasReporter are optional.

@@ -10,8 +10,8 @@ import (
 	"testing"
 	"time"
 
+	"gamed/internal/base/timing"
 	"gamed/internal/testkit/tier"
-	"gamed/internal/timing"
 )
 
 var (

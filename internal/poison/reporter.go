@@ -17,9 +17,9 @@ import (
 	"syscall"
 	"time"
 
-	"gamed/internal/localhealth"
-	"gamed/internal/retry"
-	"gamed/internal/wait"
+	"gamed/internal/base/localhealth"
+	"gamed/internal/base/retry"
+	"gamed/internal/base/wait"
 )
 
 // The crash reporter is a child process of the same executable. Its standard input is the node's crash output. Its file descriptor 3 is

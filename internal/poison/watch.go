@@ -9,8 +9,8 @@ import (
 	"sync"
 	"time"
 
-	"gamed/internal/timing"
-	"gamed/internal/wait"
+	"gamed/internal/base/timing"
+	"gamed/internal/base/wait"
 )
 
 const (

@@ -9,8 +9,8 @@ import (
 
 	"github.com/cespare/xxhash/v2"
 
-	"gamed/internal/knob"
-	"gamed/internal/sched"
+	"gamed/internal/base/knob"
+	"gamed/internal/base/sched"
 	"gamed/protocol"
 )
 

@@ -3,8 +3,8 @@ package replica
 import (
 	"slices"
 
+	"gamed/internal/base/knob"
 	"gamed/internal/envelope"
-	"gamed/internal/knob"
 )
 
 // Queues count messages, so a room that sends each of 3,000 members a push would fill them. Its pushes to a node therefore travel in

@@ -7,8 +7,8 @@ import (
 	"sync"
 	"time"
 
+	"gamed/internal/base/sched"
 	"gamed/internal/envelope"
-	"gamed/internal/sched"
 	"gamed/internal/shard"
 	"gamed/internal/state"
 	"gamed/internal/store"

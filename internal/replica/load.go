@@ -10,8 +10,8 @@ import (
 
 	"github.com/cespare/xxhash/v2"
 
-	"gamed/internal/budget"
-	"gamed/internal/knob"
+	"gamed/internal/base/budget"
+	"gamed/internal/base/knob"
 	"gamed/internal/shard"
 	"gamed/internal/state"
 	"gamed/internal/store"

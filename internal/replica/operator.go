@@ -6,10 +6,10 @@ import (
 	"fmt"
 	"time"
 
+	"gamed/internal/base/wait"
 	"gamed/internal/shard"
 	"gamed/internal/state"
 	"gamed/internal/store"
-	"gamed/internal/wait"
 )
 
 // This file implements operator actions on a running node: inspecting an entity, erasing one, and taking a snapshot of all.

@@ -6,8 +6,8 @@ import (
 	"sync"
 	"time"
 
+	"gamed/internal/base/knob"
 	"gamed/internal/envelope"
-	"gamed/internal/knob"
 	"gamed/internal/shard"
 	"gamed/internal/state"
 	"gamed/internal/store"

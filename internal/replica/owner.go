@@ -5,8 +5,8 @@ import (
 	"slices"
 	"time"
 
+	"gamed/internal/base/sched"
 	"gamed/internal/envelope"
-	"gamed/internal/sched"
 	"gamed/internal/shard"
 	"gamed/internal/state"
 	"gamed/internal/store"

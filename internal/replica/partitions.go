@@ -7,9 +7,9 @@ import (
 	"sync/atomic"
 	"time"
 
-	"gamed/internal/budget"
+	"gamed/internal/base/budget"
+	"gamed/internal/base/sched"
 	"gamed/internal/envelope"
-	"gamed/internal/sched"
 	"gamed/internal/shard"
 	"gamed/internal/state"
 	"gamed/internal/store"

@@ -7,8 +7,8 @@ import (
 	"slices"
 	"time"
 
+	"gamed/internal/base/knob"
 	"gamed/internal/envelope"
-	"gamed/internal/knob"
 	"gamed/internal/shard"
 	"gamed/internal/state"
 	"gamed/internal/store"

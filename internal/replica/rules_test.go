@@ -5,7 +5,7 @@ import (
 	"testing"
 	"time"
 
-	"gamed/internal/budget"
+	"gamed/internal/base/budget"
 	"gamed/internal/envelope"
 	"gamed/internal/state"
 	"gamed/internal/testkit/tier"

@@ -6,12 +6,12 @@ import (
 	"sync/atomic"
 	"time"
 
-	"gamed/internal/knob"
-	"gamed/internal/sched"
+	"gamed/internal/base/knob"
+	"gamed/internal/base/sched"
+	"gamed/internal/base/wait"
 	"gamed/internal/shard"
 	"gamed/internal/state"
 	"gamed/internal/store"
-	"gamed/internal/wait"
 )
 
 // This file decides what is written to the store. An entity's changes accumulate in its Record. The store writer seals them into one batch

@@ -6,9 +6,9 @@ import (
 	"slices"
 	"time"
 
+	"gamed/internal/base/wait"
 	"gamed/internal/shard"
 	"gamed/internal/store"
-	"gamed/internal/wait"
 )
 
 // Nothing reads the state of an idle player, so a bad disk block in it could stay unnoticed until the other replicas are damaged too. A

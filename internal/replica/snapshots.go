@@ -6,8 +6,8 @@ import (
 	"slices"
 	"time"
 
-	"gamed/internal/budget"
-	"gamed/internal/knob"
+	"gamed/internal/base/budget"
+	"gamed/internal/base/knob"
 	"gamed/internal/shard"
 	"gamed/internal/state"
 	"gamed/internal/store"

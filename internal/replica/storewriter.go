@@ -13,13 +13,13 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 
-	"gamed/internal/limit"
-	"gamed/internal/retry"
-	"gamed/internal/sched"
+	"gamed/internal/base/limit"
+	"gamed/internal/base/retry"
+	"gamed/internal/base/sched"
+	"gamed/internal/base/wait"
 	"gamed/internal/shard"
 	"gamed/internal/state"
 	"gamed/internal/store"
-	"gamed/internal/wait"
 )
 
 // StoreWriter does the reads and writes that Partitions asks for, so that a slow store never slows a game down. While the store fails,

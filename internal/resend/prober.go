@@ -6,9 +6,9 @@ import (
 	"sync/atomic"
 	"time"
 
+	"gamed/internal/base/timing"
 	"gamed/internal/envelope"
 	"gamed/internal/shard"
-	"gamed/internal/timing"
 )
 
 // Probe passes all queues of a node, and then those of its sender. Its reply is the same message with IsReply.

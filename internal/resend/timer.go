@@ -13,8 +13,8 @@ package resend
 import (
 	"time"
 
-	"gamed/internal/retry"
-	"gamed/internal/timing"
+	"gamed/internal/base/retry"
+	"gamed/internal/base/timing"
 )
 
 // Pace selects the backoff of a conversation.

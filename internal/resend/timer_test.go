@@ -5,10 +5,10 @@ import (
 	"testing"
 	"time"
 
+	"gamed/internal/base/timing"
 	"gamed/internal/envelope"
 	"gamed/internal/shard"
 	"gamed/internal/testkit/tier"
-	"gamed/internal/timing"
 )
 
 var (

@@ -7,14 +7,14 @@ import (
 	"slices"
 	"time"
 
+	"gamed/internal/base/retry"
+	"gamed/internal/base/sched"
 	"gamed/internal/entity"
 	"gamed/internal/entity/stoppage"
 	"gamed/internal/entity/tally"
 	"gamed/internal/envelope"
 	"gamed/internal/part"
 	"gamed/internal/resend"
-	"gamed/internal/retry"
-	"gamed/internal/sched"
 	"gamed/internal/shard"
 )
 

@@ -5,6 +5,7 @@ import (
 	"testing"
 	"time"
 
+	"gamed/internal/base/timing"
 	"gamed/internal/entity"
 	"gamed/internal/entity/membership"
 	"gamed/internal/entity/stoppage"
@@ -15,7 +16,6 @@ import (
 	"gamed/internal/shard"
 	"gamed/internal/state"
 	"gamed/internal/testkit/entitytest"
-	"gamed/internal/timing"
 	"gamed/protocol"
 )
 

@@ -4,11 +4,11 @@ import (
 	"slices"
 	"strings"
 
+	"gamed/internal/base/knob"
+	"gamed/internal/base/sched"
 	"gamed/internal/entity"
 	"gamed/internal/envelope"
-	"gamed/internal/knob"
 	"gamed/internal/part"
-	"gamed/internal/sched"
 	"gamed/protocol"
 )
 

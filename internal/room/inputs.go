@@ -4,9 +4,9 @@ import (
 	"slices"
 	"time"
 
-	"gamed/internal/budget"
+	"gamed/internal/base/budget"
+	"gamed/internal/base/knob"
 	"gamed/internal/envelope"
-	"gamed/internal/knob"
 	"gamed/internal/part"
 	"gamed/internal/shard"
 	"gamed/internal/shard/actor"

@@ -4,11 +4,11 @@ import (
 	"bytes"
 	"time"
 
+	"gamed/internal/base/knob"
+	"gamed/internal/base/sched"
 	"gamed/internal/entity/stream"
 	"gamed/internal/envelope"
-	"gamed/internal/knob"
 	"gamed/internal/part"
-	"gamed/internal/sched"
 	"gamed/internal/shard"
 )
 

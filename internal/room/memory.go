@@ -3,10 +3,10 @@ package room
 import (
 	"time"
 
-	"gamed/internal/budget"
+	"gamed/internal/base/budget"
+	"gamed/internal/base/sched"
 	"gamed/internal/entity"
 	"gamed/internal/envelope"
-	"gamed/internal/sched"
 	"gamed/internal/shard"
 )
 

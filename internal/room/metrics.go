@@ -3,7 +3,7 @@ package room
 import (
 	"github.com/prometheus/client_golang/prometheus"
 
-	"gamed/internal/logging/metric"
+	"gamed/internal/base/logging/metric"
 )
 
 // Metrics counts what all rooms of a node do.

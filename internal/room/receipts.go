@@ -5,12 +5,12 @@ import (
 	"slices"
 	"time"
 
+	"gamed/internal/base/knob"
+	"gamed/internal/base/retry"
+	"gamed/internal/base/sched"
 	"gamed/internal/entity/stream"
 	"gamed/internal/envelope"
-	"gamed/internal/knob"
 	"gamed/internal/resend"
-	"gamed/internal/retry"
-	"gamed/internal/sched"
 )
 
 // receipts makes sure that no targeted push is lost in silence. A targeted push names its receivers: Send, To, and the deltas of Sync. It

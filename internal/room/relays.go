@@ -5,13 +5,13 @@ import (
 	"slices"
 	"time"
 
+	"gamed/internal/base/timing"
 	"gamed/internal/entity/membership"
 	"gamed/internal/entity/stream"
 	"gamed/internal/envelope"
 	"gamed/internal/part"
 	"gamed/internal/resend"
 	"gamed/internal/shard"
-	"gamed/internal/timing"
 	"gamed/protocol"
 )
 

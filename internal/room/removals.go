@@ -6,13 +6,13 @@ import (
 	"strings"
 	"time"
 
+	"gamed/internal/base/knob"
+	"gamed/internal/base/retry"
+	"gamed/internal/base/sched"
 	"gamed/internal/entity/membership"
 	"gamed/internal/envelope"
-	"gamed/internal/knob"
 	"gamed/internal/part"
 	"gamed/internal/resend"
-	"gamed/internal/retry"
-	"gamed/internal/sched"
 	"gamed/internal/state"
 )
 

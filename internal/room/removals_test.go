@@ -4,10 +4,10 @@ import (
 	"testing"
 	"time"
 
+	"gamed/internal/base/timing"
 	"gamed/internal/entity/membership"
 	"gamed/internal/envelope"
 	"gamed/internal/part"
-	"gamed/internal/timing"
 )
 
 func TestRemoval_RetriedUntilAcknowledged(t *testing.T) {

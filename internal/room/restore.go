@@ -6,11 +6,11 @@ import (
 	"strings"
 	"time"
 
+	"gamed/internal/base/sched"
 	"gamed/internal/entity"
 	"gamed/internal/entity/stream"
 	"gamed/internal/envelope"
 	"gamed/internal/part"
-	"gamed/internal/sched"
 	"gamed/internal/shard"
 	"gamed/internal/state"
 )

@@ -7,12 +7,12 @@ import (
 	"testing"
 	"time"
 
+	"gamed/internal/base/timing"
 	"gamed/internal/entity/stream"
 	"gamed/internal/envelope"
 	"gamed/internal/envelope/envelopetest"
 	"gamed/internal/shard"
 	"gamed/internal/testkit/entitytest"
-	"gamed/internal/timing"
 )
 
 func pageOf(s sent) stream.RollCall { return envelopetest.As[stream.RollCall](&s.Envelope) }

@@ -15,6 +15,7 @@ import (
 	"slices"
 	"time"
 
+	"gamed/internal/base/retry"
 	"gamed/internal/entity"
 	"gamed/internal/entity/membership"
 	"gamed/internal/entity/stoppage"
@@ -23,7 +24,6 @@ import (
 	"gamed/internal/envelope"
 	"gamed/internal/part"
 	"gamed/internal/resend"
-	"gamed/internal/retry"
 	"gamed/internal/room/keyed"
 	"gamed/internal/room/smallmap"
 	"gamed/internal/shard"

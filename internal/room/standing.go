@@ -3,11 +3,11 @@ package room
 import (
 	"strings"
 
+	"gamed/internal/base/sched"
 	"gamed/internal/entity"
 	"gamed/internal/entity/membership"
 	"gamed/internal/envelope"
 	"gamed/internal/part"
-	"gamed/internal/sched"
 	"gamed/internal/shard"
 	"gamed/internal/state"
 	"gamed/protocol"

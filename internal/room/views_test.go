@@ -7,12 +7,12 @@ import (
 	"time"
 
 	"gamed/game"
+	"gamed/internal/base/timing"
 	"gamed/internal/catalog"
 	"gamed/internal/entity/stream"
 	"gamed/internal/envelope"
 	"gamed/internal/part"
 	"gamed/internal/state"
-	"gamed/internal/timing"
 	"gamed/protocol"
 	"gamed/protocol/delta"
 )

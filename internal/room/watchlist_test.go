@@ -7,8 +7,8 @@ import (
 	"testing/synctest"
 	"time"
 
+	"gamed/internal/base/timing"
 	"gamed/internal/shard"
-	"gamed/internal/timing"
 )
 
 func (r *rig) watched() map[string]Status {

@@ -3,7 +3,7 @@ package shard
 import (
 	"time"
 
-	"gamed/internal/limit"
+	"gamed/internal/base/limit"
 )
 
 // This file implements admission control based on queueing delay. A worker takes all queued messages as one batch, and each batch has a

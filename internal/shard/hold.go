@@ -4,8 +4,8 @@ import (
 	"strings"
 	"time"
 
+	"gamed/internal/base/sched"
 	"gamed/internal/envelope"
-	"gamed/internal/sched"
 )
 
 const holdPollInterval = 100 * time.Millisecond

@@ -5,9 +5,9 @@ import (
 	"strings"
 	"time"
 
+	"gamed/internal/base/timing"
 	"gamed/internal/envelope"
 	"gamed/internal/shard/actor"
-	"gamed/internal/timing"
 )
 
 // leaseWaitQueue holds a worker's messages while the node has no lease and so must not run entities. The messages keep their order. Tasks

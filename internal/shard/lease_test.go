@@ -11,11 +11,11 @@ import (
 	"testing/synctest"
 	"time"
 
+	"gamed/internal/base/timing"
 	"gamed/internal/envelope"
 	"gamed/internal/shard/actor"
 	"gamed/internal/state"
 	"gamed/internal/testkit/tier"
-	"gamed/internal/timing"
 )
 
 // leased is a set of workers whose lease the test revokes and renews.

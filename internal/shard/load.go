@@ -4,7 +4,7 @@ import (
 	"errors"
 	"strings"
 
-	"gamed/internal/sched"
+	"gamed/internal/base/sched"
 	"gamed/internal/shard/actor"
 )
 

@@ -4,9 +4,9 @@ import (
 	"sync"
 	"time"
 
+	"gamed/internal/base/knob"
+	"gamed/internal/base/sched"
 	"gamed/internal/envelope"
-	"gamed/internal/knob"
-	"gamed/internal/sched"
 )
 
 // retryQueue holds the messages that this node sent to another one, and that came back because that node does not own their key. Each is

@@ -4,7 +4,7 @@ import (
 	"slices"
 	"sync"
 
-	"gamed/internal/sched"
+	"gamed/internal/base/sched"
 )
 
 // Skipped lists the entities whose messages wait beside the mailboxes, or behind a stuck worker. A probe overtakes those messages, so its

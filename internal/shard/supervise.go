@@ -9,10 +9,10 @@ import (
 	"strings"
 	"time"
 
+	"gamed/internal/base/wait"
 	"gamed/internal/envelope"
 	"gamed/internal/poison"
 	"gamed/internal/shard/actor"
-	"gamed/internal/wait"
 )
 
 // workerLabel is the goroutine label of workers. It tells them apart in profiles, and the watchdog finds their stacks by it.

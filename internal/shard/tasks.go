@@ -8,7 +8,7 @@ import (
 	"sync/atomic"
 	"time"
 
-	"gamed/internal/sched"
+	"gamed/internal/base/sched"
 	"gamed/internal/state"
 )
 

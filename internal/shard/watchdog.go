@@ -9,10 +9,10 @@ import (
 	"strings"
 	"time"
 
+	"gamed/internal/base/sched"
+	"gamed/internal/base/wait"
 	"gamed/internal/envelope"
-	"gamed/internal/sched"
 	"gamed/internal/shard/actor"
-	"gamed/internal/wait"
 )
 
 // Delay reports a message that occupies its worker for a long time.

@@ -7,8 +7,8 @@ import (
 	"testing/synctest"
 	"time"
 
+	"gamed/internal/base/localhealth"
 	"gamed/internal/envelope"
-	"gamed/internal/localhealth"
 	"gamed/internal/shard/actor"
 	"gamed/internal/testkit/tier"
 )

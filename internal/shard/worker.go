@@ -7,9 +7,9 @@ import (
 	"sync/atomic"
 	"time"
 
+	"gamed/internal/base/sched"
 	"gamed/internal/envelope"
 	"gamed/internal/poison"
-	"gamed/internal/sched"
 	"gamed/internal/shard/actor"
 	"gamed/internal/state"
 )

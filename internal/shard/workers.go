@@ -15,12 +15,12 @@ import (
 
 	"github.com/cespare/xxhash/v2"
 
+	"gamed/internal/base/localhealth"
+	"gamed/internal/base/sched"
+	"gamed/internal/base/wait"
 	"gamed/internal/envelope"
-	"gamed/internal/localhealth"
-	"gamed/internal/sched"
 	"gamed/internal/shard/actor"
 	"gamed/internal/state"
-	"gamed/internal/wait"
 )
 
 // Dispatch selects how entities are spread over workers.

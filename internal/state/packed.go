@@ -4,7 +4,7 @@ import (
 	"bytes"
 	"slices"
 
-	"gamed/internal/sched"
+	"gamed/internal/base/sched"
 	"gamed/protocol"
 )
 

@@ -15,7 +15,7 @@ import (
 	"strings"
 	"unsafe"
 
-	"gamed/internal/sched"
+	"gamed/internal/base/sched"
 	"gamed/protocol"
 )
 

@@ -18,7 +18,7 @@ import (
 	"time"
 
 	"gamed/internal/admin"
-	"gamed/internal/wait"
+	"gamed/internal/base/wait"
 )
 
 // startTimeout is how long a node may take to bind its ports. killTimeout is how long it may take to end after SIGKILL.

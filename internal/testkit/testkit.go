@@ -30,11 +30,11 @@ import (
 	"github.com/rogpeppe/go-internal/lockedfile"
 	"go.uber.org/goleak"
 
+	"gamed/internal/base/wait"
 	"gamed/internal/loadtest/cluster"
 	"gamed/internal/loadtest/report"
 	"gamed/internal/subprocess"
 	"gamed/internal/testkit/tier"
-	"gamed/internal/wait"
 )
 
 // Timeout bounds a wait for something that hangs. Only a failing test waits this long.

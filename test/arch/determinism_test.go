@@ -23,7 +23,7 @@ import (
 var simulatedRoots = []string{"../../internal/core", "../../internal/branch"}
 
 // Package sched is the wrapper itself. The simulator uses only the types and pure functions of the others.
-var notSimulated = []string{"internal/sched", "internal/logging", "internal/auth", "internal/codec", "internal/cluster/mesh",
+var notSimulated = []string{"internal/base/sched", "internal/base/logging", "internal/auth", "internal/codec", "internal/cluster/mesh",
 	"internal/poison"}
 
 // TestDeterminism_SimulatedCodeUsesSched finds the constructs that would keep a seed from replaying, also on paths that few seeds reach.

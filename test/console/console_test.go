@@ -17,12 +17,12 @@ import (
 	"github.com/chromedp/chromedp"
 
 	"gamed/games"
+	"gamed/internal/base/wait"
 	"gamed/internal/catalog"
 	"gamed/internal/config"
 	"gamed/internal/node"
 	"gamed/internal/testkit"
 	"gamed/internal/testkit/tier"
-	"gamed/internal/wait"
 )
 
 // start runs a node on free loopback ports until the test ends.

@@ -18,13 +18,13 @@ import (
 	"time"
 
 	"gamed/client"
+	"gamed/internal/base/wait"
 	"gamed/internal/loadtest/cluster"
 	"gamed/internal/loadtest/cluster/netlab"
 	"gamed/internal/part"
 	"gamed/internal/store/storetest"
 	"gamed/internal/testkit"
 	"gamed/internal/testkit/tier"
-	"gamed/internal/wait"
 )
 
 // This file has the tests of rule 10: a node that answers heartbeats but makes no progress loses its partitions.

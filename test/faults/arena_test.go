@@ -18,9 +18,9 @@ import (
 
 	"gamed/client"
 	"gamed/game"
+	"gamed/internal/base/wait"
 	"gamed/internal/loadtest/cluster"
 	"gamed/internal/testkit"
-	"gamed/internal/wait"
 	"gamed/protocol"
 )
 

@@ -14,10 +14,10 @@ import (
 
 	"gamed/client"
 	"gamed/games/cards"
+	"gamed/internal/base/wait"
 	"gamed/internal/loadtest/cluster"
 	"gamed/internal/part"
 	"gamed/internal/testkit/tier"
-	"gamed/internal/wait"
 	"gamed/protocol"
 )
 

@@ -10,13 +10,13 @@ import (
 	"testing"
 	"time"
 
+	"gamed/internal/base/wait"
 	"gamed/internal/loadtest/check"
 	"gamed/internal/loadtest/cluster"
 	"gamed/internal/loadtest/scenario"
 	"gamed/internal/shard"
 	"gamed/internal/testkit"
 	"gamed/internal/testkit/tier"
-	"gamed/internal/wait"
 )
 
 // TestKill kills one of five nodes with 500 players, five times: Raft's leader, or another node. Its players must be served again within

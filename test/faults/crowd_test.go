@@ -13,13 +13,13 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"gamed/client"
+	"gamed/internal/base/wait"
 	"gamed/internal/loadtest/cluster"
 	"gamed/internal/loadtest/report"
 	"gamed/internal/loadtest/scenario"
 	"gamed/internal/part"
 	"gamed/internal/testkit"
 	"gamed/internal/testkit/tier"
-	"gamed/internal/wait"
 )
 
 // TestManyEntities fills the memory of three nodes with 150,000 accounts. Then one node is killed and another one is drained, while 300

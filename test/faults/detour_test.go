@@ -10,9 +10,9 @@ import (
 
 	"gamed/client"
 	"gamed/internal/admin"
+	"gamed/internal/base/wait"
 	"gamed/internal/part"
 	"gamed/internal/testkit"
-	"gamed/internal/wait"
 )
 
 // servedOverDetour checks, right after the link between b and c was cut, that the players on both nodes are served.

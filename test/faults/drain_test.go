@@ -12,12 +12,12 @@ import (
 	"testing"
 	"time"
 
+	"gamed/internal/base/wait"
 	"gamed/internal/loadtest/check"
 	"gamed/internal/loadtest/cluster"
 	"gamed/internal/loadtest/report"
 	"gamed/internal/loadtest/scenario"
 	"gamed/internal/testkit/tier"
-	"gamed/internal/wait"
 )
 
 // TestDrain stops a node with 5,000 players. The node must exit within 2 s with exit code 0. Its players must continue on other nodes in

@@ -20,10 +20,10 @@ import (
 
 	"gamed/game"
 	"gamed/internal/admin"
+	"gamed/internal/base/wait"
 	"gamed/internal/loadtest/cluster"
 	"gamed/internal/part"
 	"gamed/internal/testkit"
-	"gamed/internal/wait"
 )
 
 // mine is a room with a fatal bug, unless the environment says that it is fixed.

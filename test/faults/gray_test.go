@@ -14,9 +14,9 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"gamed/client"
+	"gamed/internal/base/wait"
 	"gamed/internal/loadtest/cluster/netlab"
 	"gamed/internal/testkit/tier"
-	"gamed/internal/wait"
 )
 
 // TestSlowNode_LatencyRecovers measures the p99 of deposits through the healthy nodes, before a gray failure and 30 s after its start.

@@ -12,11 +12,11 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"gamed/client"
+	"gamed/internal/base/wait"
 	"gamed/internal/loadtest/check"
 	"gamed/internal/loadtest/report"
 	"gamed/internal/loadtest/scenario"
 	"gamed/internal/part"
-	"gamed/internal/wait"
 	"gamed/loadtest"
 	"gamed/protocol"
 )

@@ -14,9 +14,9 @@ import (
 	"time"
 
 	"gamed/client"
+	"gamed/internal/base/wait"
 	"gamed/internal/loadtest/cluster"
 	"gamed/internal/part"
-	"gamed/internal/wait"
 	"gamed/protocol"
 )
 

@@ -8,10 +8,10 @@ import (
 	"testing"
 	"time"
 
+	"gamed/internal/base/wait"
 	"gamed/internal/loadtest/cluster"
 	"gamed/internal/loadtest/cluster/netlab"
 	"gamed/internal/testkit/tier"
-	"gamed/internal/wait"
 )
 
 // TestLoss drops packets in all directions. At up to 10 % no node may be declared dead, and no partition may move. At every loss rate

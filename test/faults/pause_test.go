@@ -7,9 +7,9 @@ import (
 	"testing"
 	"time"
 
+	"gamed/internal/base/wait"
 	"gamed/internal/loadtest/cluster"
 	"gamed/internal/testkit/tier"
-	"gamed/internal/wait"
 )
 
 // TestPause pauses a process. After a second it continues as if nothing had happened. After a longer pause other nodes have replaced it,

@@ -8,11 +8,11 @@ import (
 
 	"gamed/client"
 	"gamed/games/trivia"
+	"gamed/internal/base/wait"
 	"gamed/internal/loadtest/cluster"
 	"gamed/internal/part"
 	"gamed/internal/testkit"
 	"gamed/internal/testkit/tier"
-	"gamed/internal/wait"
 )
 
 // quiz is a show with one question. All players know the correct answer.

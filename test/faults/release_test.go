@@ -13,9 +13,9 @@ import (
 
 	"gamed/client"
 	"gamed/internal/admin"
+	"gamed/internal/base/wait"
 	"gamed/internal/loadtest/cluster"
 	"gamed/internal/testkit"
-	"gamed/internal/wait"
 )
 
 // The second version of the game "shop" renames a field, and adds a field, a timer and a message.

@@ -12,10 +12,10 @@ import (
 	"time"
 
 	"gamed/client"
+	"gamed/internal/base/wait"
 	"gamed/internal/loadtest/cluster"
 	"gamed/internal/testkit"
 	"gamed/internal/testkit/tier"
-	"gamed/internal/wait"
 	"gamed/protocol"
 )
 

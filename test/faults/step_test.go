@@ -9,10 +9,10 @@ import (
 	"testing"
 	"time"
 
+	"gamed/internal/base/wait"
 	"gamed/internal/loadtest/cluster"
 	"gamed/internal/testkit"
 	"gamed/internal/testkit/tier"
-	"gamed/internal/wait"
 )
 
 // TestMove_KillAtEachStep lets a node join, so that partitions move. One process dies at a chosen step of these moves: a node that

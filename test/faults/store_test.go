@@ -18,11 +18,11 @@ import (
 
 	"gamed/client"
 	"gamed/internal/admin"
+	"gamed/internal/base/wait"
 	"gamed/internal/loadtest/cluster"
 	"gamed/internal/part"
 	"gamed/internal/store/storetest"
 	"gamed/internal/testkit"
-	"gamed/internal/wait"
 )
 
 // stored is a cluster with a store.

@@ -21,6 +21,7 @@ import (
 	"time"
 
 	"gamed/client"
+	"gamed/internal/base/wait"
 	"gamed/internal/loadtest/cluster"
 	"gamed/internal/part"
 	"gamed/internal/shard"
@@ -28,7 +29,6 @@ import (
 	"gamed/internal/store/storetest"
 	"gamed/internal/testkit"
 	"gamed/internal/testkit/tier"
-	"gamed/internal/wait"
 )
 
 // socketURL makes a database for nodes in networks of their own: the URL leads to the server's Unix socket.

@@ -18,13 +18,13 @@ import (
 	"gamed/client"
 	"gamed/games"
 	"gamed/internal/admin"
+	"gamed/internal/base/wait"
 	"gamed/internal/catalog"
 	"gamed/internal/cli"
 	"gamed/internal/loadtest/cluster"
 	"gamed/internal/part"
 	"gamed/internal/shard"
 	"gamed/internal/testkit/tier"
-	"gamed/internal/wait"
 	"gamed/protocol"
 )
 

@@ -9,11 +9,11 @@ import (
 	"time"
 
 	"gamed/client"
+	"gamed/internal/base/wait"
 	"gamed/internal/loadtest/check"
 	"gamed/internal/loadtest/report"
 	"gamed/internal/loadtest/scenario"
 	"gamed/internal/part"
-	"gamed/internal/wait"
 	"gamed/loadtest"
 )
 

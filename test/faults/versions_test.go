@@ -10,10 +10,10 @@ import (
 	"testing"
 	"time"
 
+	"gamed/internal/base/wait"
 	internal "gamed/internal/cluster"
 	"gamed/internal/loadtest/cluster"
 	"gamed/internal/testkit/tier"
-	"gamed/internal/wait"
 )
 
 // TestTwoVersions runs nodes of different versions in one cluster, under load. They work together if both support a common version of the

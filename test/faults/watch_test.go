@@ -9,7 +9,7 @@ import (
 	"sync"
 	"time"
 
-	"gamed/internal/wait"
+	"gamed/internal/base/wait"
 )
 
 // change records that a partition got another owner, as one node saw it.

@@ -17,6 +17,7 @@ import (
 
 	"golang.org/x/sync/errgroup"
 
+	"gamed/internal/base/wait"
 	"gamed/internal/loadtest/check"
 	"gamed/internal/loadtest/cluster"
 	"gamed/internal/loadtest/cluster/netlab"
@@ -24,7 +25,6 @@ import (
 	"gamed/internal/loadtest/scenario"
 	"gamed/internal/testkit"
 	"gamed/internal/testkit/tier"
-	"gamed/internal/wait"
 )
 
 // Promised time limits of the whole cluster.

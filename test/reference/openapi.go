@@ -91,7 +91,7 @@ func newOpenAPI(root string) (*openAPI, error) {
 	if err != nil {
 		return nil, err
 	}
-	for _, name := range append(files, filepath.Join(root, "internal/limit/limit.go")) {
+	for _, name := range append(files, filepath.Join(root, "internal/base/limit/limit.go")) {
 		file, err := parser.ParseFile(token.NewFileSet(), name, nil, parser.ParseComments)
 		if err != nil {
 			return nil, err

@@ -15,10 +15,10 @@ import (
 
 	"gamed/client"
 	"gamed/games/trivia"
+	"gamed/internal/base/wait"
 	"gamed/internal/loadtest/cluster"
 	"gamed/internal/testkit"
 	"gamed/internal/testkit/tier"
-	"gamed/internal/wait"
 )
 
 // flood is what hostile players send, each within the limit of 60 frames a second.

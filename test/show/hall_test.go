@@ -15,7 +15,7 @@ import (
 	"time"
 
 	"gamed/client"
-	"gamed/internal/limit"
+	"gamed/internal/base/limit"
 	"gamed/internal/testkit"
 	"gamed/internal/testkit/tier"
 )

@@ -8,9 +8,9 @@ import (
 	"time"
 
 	"gamed/game"
+	"gamed/internal/base/timing"
 	"gamed/internal/envelope"
 	"gamed/internal/part"
-	"gamed/internal/timing"
 	"gamed/protocol"
 )
 

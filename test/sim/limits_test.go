@@ -6,10 +6,10 @@ import (
 	"slices"
 	"time"
 
-	"gamed/internal/budget"
+	"gamed/internal/base/budget"
+	"gamed/internal/base/knob"
+	"gamed/internal/base/sched"
 	"gamed/internal/envelope"
-	"gamed/internal/knob"
-	"gamed/internal/sched"
 )
 
 // The bounds of a simulated data lane. The defaults are those of package mesh.

@@ -7,9 +7,9 @@ import (
 	"time"
 
 	"gamed/game"
+	"gamed/internal/base/sched"
 	"gamed/internal/envelope"
 	"gamed/internal/part"
-	"gamed/internal/sched"
 	"gamed/protocol"
 	"gamed/protocol/delta"
 	"gamed/test/sim/swarm"

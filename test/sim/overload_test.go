@@ -6,7 +6,7 @@ import (
 	"time"
 
 	"gamed/game"
-	"gamed/internal/sched"
+	"gamed/internal/base/sched"
 	"gamed/internal/shard"
 	"gamed/protocol"
 )

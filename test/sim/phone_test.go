@@ -8,10 +8,10 @@ import (
 	"github.com/cespare/xxhash/v2"
 
 	"gamed/game"
+	"gamed/internal/base/sched"
 	"gamed/internal/branch"
 	"gamed/internal/envelope"
 	"gamed/internal/part"
-	"gamed/internal/sched"
 	"gamed/protocol"
 )
 

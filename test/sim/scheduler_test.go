@@ -7,8 +7,8 @@ import (
 	"sync"
 	"testing/synctest"
 
-	"gamed/internal/sched"
-	"gamed/internal/wait"
+	"gamed/internal/base/sched"
+	"gamed/internal/base/wait"
 )
 
 // scheduler implements sched.Scheduler inside a synctest bubble. It waits until every goroutine is blocked, and then lets one of those

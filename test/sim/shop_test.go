@@ -8,9 +8,9 @@ import (
 	"time"
 
 	"gamed/game"
+	"gamed/internal/base/sched"
+	"gamed/internal/base/wait"
 	"gamed/internal/part"
-	"gamed/internal/sched"
-	"gamed/internal/wait"
 	"gamed/protocol"
 )
 

@@ -10,10 +10,10 @@ import (
 
 	gameclient "gamed/client"
 	"gamed/game"
+	"gamed/internal/base/timing"
 	"gamed/internal/entity/stoppage"
 	"gamed/internal/loadtest/check"
 	"gamed/internal/part"
-	"gamed/internal/timing"
 	"gamed/protocol"
 )
 

@@ -10,10 +10,10 @@ import (
 	"testing"
 	"time"
 
-	"gamed/internal/budget"
+	"gamed/internal/base/budget"
+	"gamed/internal/base/knob"
 	"gamed/internal/entity/outcome"
 	"gamed/internal/envelope"
-	"gamed/internal/knob"
 	"gamed/internal/shard"
 	"gamed/internal/store"
 	"gamed/test/sim/swarm"

@@ -18,7 +18,8 @@ import (
 
 	"gamed/game"
 	"gamed/games"
-	"gamed/internal/budget"
+	"gamed/internal/base/budget"
+	"gamed/internal/base/sched"
 	"gamed/internal/catalog"
 	"gamed/internal/cluster/clock"
 	"gamed/internal/cluster/consensus"
@@ -27,7 +28,6 @@ import (
 	"gamed/internal/core"
 	"gamed/internal/envelope"
 	"gamed/internal/part"
-	"gamed/internal/sched"
 	"gamed/internal/shard"
 	"gamed/internal/shard/actor"
 	"gamed/internal/store"

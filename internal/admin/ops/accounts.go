@@ -8,13 +8,13 @@ import (
 	"time"
 
 	"gamed/internal/admin"
+	"gamed/internal/base/wait"
 	"gamed/internal/envelope"
 	"gamed/internal/listener/routes"
 	"gamed/internal/player/accounts"
 	"gamed/internal/shard"
 	"gamed/internal/state"
 	"gamed/internal/store"
-	"gamed/internal/wait"
 	"gamed/protocol"
 )
 

@@ -14,10 +14,10 @@ import (
 	"time"
 
 	"gamed/internal/admin"
+	"gamed/internal/base/wait"
 	"gamed/internal/shard"
 	"gamed/internal/store"
 	"gamed/internal/store/archive"
-	"gamed/internal/wait"
 )
 
 var (

@@ -5,7 +5,7 @@ import (
 	"time"
 
 	"gamed/internal/admin"
-	"gamed/internal/budget"
+	"gamed/internal/base/budget"
 )
 
 // Limits implements admin.Source.

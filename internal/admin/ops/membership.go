@@ -8,10 +8,10 @@ import (
 	"time"
 
 	"gamed/internal/admin"
+	"gamed/internal/base/wait"
 	"gamed/internal/cluster"
 	"gamed/internal/shard"
 	"gamed/internal/store"
-	"gamed/internal/wait"
 )
 
 var (

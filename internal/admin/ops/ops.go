@@ -10,12 +10,12 @@ import (
 
 	"gamed/internal/admin"
 	"gamed/internal/auth"
+	"gamed/internal/base/logging/metric"
 	"gamed/internal/cluster"
 	"gamed/internal/config"
 	"gamed/internal/core"
 	"gamed/internal/envelope"
 	"gamed/internal/listener"
-	"gamed/internal/logging/metric"
 	"gamed/internal/node/memlimit"
 	"gamed/internal/poison"
 	"gamed/internal/shard"

@@ -9,9 +9,9 @@ import (
 	"sync/atomic"
 
 	"gamed/internal/admin"
+	"gamed/internal/base/wait"
 	"gamed/internal/envelope"
 	"gamed/internal/shard"
-	"gamed/internal/wait"
 )
 
 // peers carries encoded queries to other nodes, and handles theirs. It is not on any hot path.

@@ -12,10 +12,10 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 
+	"gamed/internal/base/wait"
 	"gamed/internal/cluster"
 	"gamed/internal/envelope"
 	"gamed/internal/shard"
-	"gamed/internal/wait"
 )
 
 var pingQuery = newQuery("ping", (*Service).handlePing)

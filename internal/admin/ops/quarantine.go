@@ -10,12 +10,12 @@ import (
 	"time"
 
 	"gamed/internal/admin"
+	"gamed/internal/base/timing"
+	"gamed/internal/base/wait"
 	"gamed/internal/cluster"
 	"gamed/internal/envelope"
 	"gamed/internal/poison"
 	"gamed/internal/shard"
-	"gamed/internal/timing"
-	"gamed/internal/wait"
 	"gamed/protocol"
 )
 

@@ -9,9 +9,9 @@ import (
 	"time"
 
 	"gamed/internal/admin"
+	"gamed/internal/base/wait"
 	"gamed/internal/envelope"
 	"gamed/internal/shard"
-	"gamed/internal/wait"
 )
 
 // queryTimeout is how long a node may take to respond to a query.

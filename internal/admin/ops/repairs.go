@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"gamed/internal/admin"
-	"gamed/internal/wait"
+	"gamed/internal/base/wait"
 )
 
 // repairLog records when entities in this node's file store were last repaired from other nodes (rule 8 of

@@ -15,6 +15,7 @@ import (
 
 	"gamed/internal/admin"
 	"gamed/internal/auth"
+	"gamed/internal/base/wait"
 	"gamed/internal/envelope"
 	"gamed/internal/gateway"
 	"gamed/internal/listener"
@@ -22,7 +23,6 @@ import (
 	"gamed/internal/room"
 	"gamed/internal/shard"
 	"gamed/internal/store/archive"
-	"gamed/internal/wait"
 	"gamed/protocol"
 )
 

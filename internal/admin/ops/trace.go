@@ -9,9 +9,9 @@ import (
 	"time"
 
 	"gamed/internal/admin"
+	"gamed/internal/base/wait"
 	"gamed/internal/entity/handlers"
 	"gamed/internal/shard"
-	"gamed/internal/wait"
 )
 
 var traceQuery = newQuery("trace", (*Service).handleTrace)

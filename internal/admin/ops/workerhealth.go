@@ -10,8 +10,8 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 
-	"gamed/internal/logging"
-	"gamed/internal/logging/metric"
+	"gamed/internal/base/logging"
+	"gamed/internal/base/logging/metric"
 	"gamed/internal/shard"
 	"gamed/internal/shard/actor"
 )

@@ -9,8 +9,8 @@ import (
 	"github.com/spf13/cobra"
 
 	"gamed/internal/admin"
+	"gamed/internal/base/logging"
 	"gamed/internal/cli/cmdkit"
-	"gamed/internal/logging"
 )
 
 func newEvents(e *cmdkit.Process) *cobra.Command {

@@ -10,8 +10,8 @@ import (
 	"github.com/spf13/cobra"
 
 	"gamed/internal/admin"
+	"gamed/internal/base/wait"
 	"gamed/internal/cli/cmdkit"
-	"gamed/internal/wait"
 )
 
 // recoverTimeout is how long gamed cluster recover waits for the new cluster. With a database, the new cluster must first wait for the old

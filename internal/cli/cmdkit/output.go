@@ -20,8 +20,8 @@ import (
 	"github.com/spf13/cobra"
 
 	"gamed/internal/admin"
-	"gamed/internal/logging"
-	"gamed/internal/wait"
+	"gamed/internal/base/logging"
+	"gamed/internal/base/wait"
 )
 
 // Output is the flag -o of a command.

@@ -11,9 +11,9 @@ import (
 	"github.com/spf13/cobra"
 
 	"gamed/internal/admin"
+	"gamed/internal/base/logging"
+	"gamed/internal/base/wait"
 	"gamed/internal/cli/cmdkit"
-	"gamed/internal/logging"
-	"gamed/internal/wait"
 )
 
 func newDecommission(e *cmdkit.Process) *cobra.Command {

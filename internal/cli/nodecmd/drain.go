@@ -10,8 +10,8 @@ import (
 	"github.com/spf13/cobra"
 
 	"gamed/internal/admin"
+	"gamed/internal/base/wait"
 	"gamed/internal/cli/cmdkit"
-	"gamed/internal/wait"
 )
 
 func newDrain(e *cmdkit.Process) *cobra.Command {

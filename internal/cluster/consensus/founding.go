@@ -8,7 +8,7 @@ import (
 
 	"go.etcd.io/raft/v3"
 
-	"gamed/internal/sched"
+	"gamed/internal/base/sched"
 	"gamed/internal/shard"
 	"gamed/internal/store"
 )

@@ -5,7 +5,7 @@ import (
 	"testing"
 	"time"
 
-	"gamed/internal/timing"
+	"gamed/internal/base/timing"
 )
 
 // A former owner that has agreed to a table still serves reads until it has installed it.

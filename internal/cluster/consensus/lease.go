@@ -5,10 +5,10 @@ import (
 	"slices"
 	"time"
 
-	"gamed/internal/sched"
+	"gamed/internal/base/sched"
+	"gamed/internal/base/timing"
 	"gamed/internal/shard"
 	"gamed/internal/store"
-	"gamed/internal/timing"
 )
 
 // A lease prevents a replaced owner from serving stale reads. Writes do not need it: the copies reject them (rule 2).

@@ -9,9 +9,9 @@ import (
 	"go.etcd.io/raft/v3"
 	"go.etcd.io/raft/v3/raftpb"
 
+	"gamed/internal/base/sched"
 	"gamed/internal/cluster/health"
 	"gamed/internal/cluster/placement"
-	"gamed/internal/sched"
 	"gamed/internal/shard"
 	"gamed/internal/store"
 )

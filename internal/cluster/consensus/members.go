@@ -5,9 +5,9 @@ import (
 	"slices"
 	"time"
 
+	"gamed/internal/base/timing"
 	"gamed/internal/shard"
 	"gamed/internal/store"
-	"gamed/internal/timing"
 )
 
 // This file plans the members and voters of the next table.

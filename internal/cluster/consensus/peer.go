@@ -6,9 +6,9 @@ import (
 	"slices"
 	"time"
 
-	"gamed/internal/sched"
+	"gamed/internal/base/sched"
+	"gamed/internal/base/timing"
 	"gamed/internal/shard"
-	"gamed/internal/timing"
 )
 
 // peer is what this node knows about one process of another node.

@@ -9,8 +9,8 @@ import (
 	"net"
 	"time"
 
-	"gamed/internal/limit"
-	"gamed/internal/wait"
+	"gamed/internal/base/limit"
+	"gamed/internal/base/wait"
 )
 
 // acceptLoop accepts connections until the mesh stops. It returns an error only if something else has closed the listener. After other

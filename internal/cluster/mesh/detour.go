@@ -9,7 +9,7 @@ import (
 	"net"
 	"time"
 
-	"gamed/internal/wait"
+	"gamed/internal/base/wait"
 )
 
 const (

@@ -6,7 +6,7 @@ import (
 	"sync/atomic"
 	"time"
 
-	"gamed/internal/wait"
+	"gamed/internal/base/wait"
 )
 
 const (

@@ -5,7 +5,7 @@ import (
 	"sync"
 	"time"
 
-	"gamed/internal/wait"
+	"gamed/internal/base/wait"
 )
 
 // link is the pair of connections to a peer. A reconnect makes a new link.

@@ -11,9 +11,9 @@ import (
 	"sync/atomic"
 	"time"
 
+	"gamed/internal/base/limit"
+	"gamed/internal/base/wait"
 	"gamed/internal/envelope"
-	"gamed/internal/limit"
-	"gamed/internal/wait"
 	"gamed/protocol"
 )
 

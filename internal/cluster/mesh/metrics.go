@@ -5,8 +5,8 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 
+	"gamed/internal/base/logging/metric"
 	"gamed/internal/envelope"
-	"gamed/internal/logging/metric"
 )
 
 // The results of a dial.

@@ -12,8 +12,8 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 
+	"gamed/internal/base/localhealth"
 	"gamed/internal/envelope"
-	"gamed/internal/localhealth"
 	"gamed/protocol"
 )
 

@@ -52,8 +52,8 @@ import (
 	"slices"
 	"time"
 
+	"gamed/internal/base/knob"
 	"gamed/internal/envelope"
-	"gamed/internal/knob"
 	"gamed/internal/part"
 	"gamed/internal/resend"
 	"gamed/internal/state"

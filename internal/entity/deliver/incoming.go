@@ -3,10 +3,10 @@ package deliver
 import (
 	"time"
 
+	"gamed/internal/base/sched"
 	"gamed/internal/envelope"
 	"gamed/internal/part"
 	"gamed/internal/resend"
-	"gamed/internal/sched"
 	"gamed/internal/state"
 	"gamed/protocol"
 )

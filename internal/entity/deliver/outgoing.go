@@ -3,11 +3,11 @@ package deliver
 import (
 	"time"
 
+	"gamed/internal/base/knob"
+	"gamed/internal/base/sched"
 	"gamed/internal/envelope"
-	"gamed/internal/knob"
 	"gamed/internal/part"
 	"gamed/internal/resend"
-	"gamed/internal/sched"
 	"gamed/internal/state"
 )
 

@@ -6,8 +6,8 @@ import (
 	"slices"
 	"time"
 
+	"gamed/internal/base/sched"
 	"gamed/internal/part"
-	"gamed/internal/sched"
 	"gamed/internal/state"
 	"gamed/protocol"
 )

@@ -9,7 +9,7 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 
-	"gamed/internal/logging/metric"
+	"gamed/internal/base/logging/metric"
 	"gamed/internal/part"
 	"gamed/internal/poison"
 )

@@ -17,10 +17,10 @@ import (
 	"slices"
 	"time"
 
+	"gamed/internal/base/sched"
 	"gamed/internal/envelope"
 	"gamed/internal/part"
 	"gamed/internal/resend"
-	"gamed/internal/sched"
 	"gamed/internal/shard"
 	"gamed/internal/state"
 )

@@ -16,8 +16,8 @@ import (
 	"strings"
 	"time"
 
+	"gamed/internal/base/knob"
 	"gamed/internal/envelope"
-	"gamed/internal/knob"
 	"gamed/internal/part"
 	"gamed/internal/resend"
 	"gamed/internal/state"

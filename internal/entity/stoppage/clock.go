@@ -15,9 +15,9 @@ import (
 	"slices"
 	"time"
 
+	"gamed/internal/base/timing"
 	"gamed/internal/part"
 	"gamed/internal/shard"
-	"gamed/internal/timing"
 )
 
 const (

@@ -4,7 +4,7 @@ import (
 	"testing"
 	"time"
 
-	"gamed/internal/timing"
+	"gamed/internal/base/timing"
 )
 
 var question = Key{Name: "q", IsRound: true}

@@ -3,7 +3,7 @@ package stoppage
 import (
 	"time"
 
-	"gamed/internal/timing"
+	"gamed/internal/base/timing"
 )
 
 // After timing.ReturnTimeout the clock waits on while 1/returningShare of the displaced players has returned within returningWindow. A few

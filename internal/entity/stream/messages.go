@@ -3,8 +3,8 @@ package stream
 import (
 	"slices"
 
+	"gamed/internal/base/sched"
 	"gamed/internal/envelope"
-	"gamed/internal/sched"
 	"gamed/protocol"
 )
 

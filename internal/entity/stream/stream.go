@@ -6,7 +6,7 @@
 // A [Stream] is a pure structure for one goroutine. It never copies frames, so neither the caller nor a reader may change them.
 package stream
 
-import "gamed/internal/knob"
+import "gamed/internal/base/knob"
 
 // MaxBytes limits the size of a history.
 const MaxBytes = 64 << 10

@@ -6,7 +6,7 @@ import (
 	"sync"
 	"time"
 
-	"gamed/internal/sched"
+	"gamed/internal/base/sched"
 )
 
 // Gate tracks which rounds are closed on a node, so that their sums accept no more additions. Every Add checks it, so reading is cheap. It

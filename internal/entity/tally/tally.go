@@ -17,8 +17,8 @@ import (
 	"sync"
 	"time"
 
+	"gamed/internal/base/sched"
 	"gamed/internal/part"
-	"gamed/internal/sched"
 )
 
 // Set holds the counters and scores that the players of one worker have added, for each topic and round.

@@ -24,16 +24,16 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 
+	"gamed/internal/base/logging"
+	"gamed/internal/base/logging/metric"
+	"gamed/internal/base/retry"
+	"gamed/internal/base/sched"
+	"gamed/internal/base/wait"
 	"gamed/internal/entity/handlers"
 	"gamed/internal/envelope"
-	"gamed/internal/logging"
-	"gamed/internal/logging/metric"
 	"gamed/internal/part"
 	"gamed/internal/poison"
-	"gamed/internal/retry"
-	"gamed/internal/sched"
 	"gamed/internal/shard/actor"
-	"gamed/internal/wait"
 	"gamed/protocol"
 )
 

@@ -5,9 +5,9 @@ import (
 	"strings"
 	"sync/atomic"
 
+	"gamed/internal/base/sched"
 	"gamed/internal/envelope"
 	"gamed/internal/part"
-	"gamed/internal/sched"
 )
 
 const (

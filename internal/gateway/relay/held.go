@@ -6,10 +6,10 @@ import (
 	"strings"
 	"time"
 
+	"gamed/internal/base/knob"
+	"gamed/internal/base/sched"
 	"gamed/internal/envelope"
-	"gamed/internal/knob"
 	"gamed/internal/resend"
-	"gamed/internal/sched"
 	"gamed/protocol"
 )
 

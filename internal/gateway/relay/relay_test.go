@@ -13,12 +13,12 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 	"go.uber.org/goleak"
 
+	"gamed/internal/base/timing"
 	"gamed/internal/entity/stream"
 	"gamed/internal/envelope"
 	"gamed/internal/envelope/envelopetest"
 	"gamed/internal/part"
 	"gamed/internal/testkit/tier"
-	"gamed/internal/timing"
 	"gamed/protocol"
 )
 

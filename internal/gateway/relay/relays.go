@@ -18,11 +18,11 @@ import (
 
 	"github.com/cespare/xxhash/v2"
 
+	"gamed/internal/base/knob"
+	"gamed/internal/base/sched"
 	"gamed/internal/entity/stream"
 	"gamed/internal/envelope"
-	"gamed/internal/knob"
 	"gamed/internal/resend"
-	"gamed/internal/sched"
 	"gamed/internal/shard/actor"
 	"gamed/protocol"
 )

@@ -4,10 +4,10 @@ import (
 	"maps"
 	"slices"
 
+	"gamed/internal/base/sched"
 	"gamed/internal/entity/membership"
 	"gamed/internal/entity/stream"
 	"gamed/internal/envelope"
-	"gamed/internal/sched"
 )
 
 // This file is the relay's side of a room's receipts, see docs/how-it-works/overload.md. Whatever goes wrong here shows in the

@@ -4,10 +4,10 @@ import (
 	"strings"
 	"time"
 
+	"gamed/internal/base/sched"
 	"gamed/internal/entity/stream"
 	"gamed/internal/envelope"
 	"gamed/internal/resend"
-	"gamed/internal/sched"
 )
 
 // A room sends a roll call, the list of its members' sockets, when it and its relays may disagree on who is a member.

@@ -6,10 +6,10 @@ import (
 	"testing/synctest"
 	"time"
 
+	"gamed/internal/base/timing"
 	"gamed/internal/entity/stream"
 	"gamed/internal/envelope"
 	"gamed/internal/resend"
-	"gamed/internal/timing"
 	"gamed/protocol"
 )
 

@@ -5,12 +5,12 @@ import (
 	"strings"
 	"time"
 
+	"gamed/internal/base/knob"
+	"gamed/internal/base/sched"
 	"gamed/internal/entity/stream"
 	"gamed/internal/envelope"
-	"gamed/internal/knob"
 	"gamed/internal/part"
 	"gamed/internal/resend"
-	"gamed/internal/sched"
 	"gamed/internal/shard/actor"
 	"gamed/protocol"
 )

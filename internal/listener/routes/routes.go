@@ -9,7 +9,7 @@ import (
 	"net/url"
 	"strings"
 
-	"gamed/internal/logging"
+	"gamed/internal/base/logging"
 	"gamed/protocol"
 )
 

@@ -10,8 +10,8 @@ import (
 	"strings"
 	"time"
 
+	"gamed/internal/base/wait"
 	"gamed/internal/loadtest/cluster/netlab"
-	"gamed/internal/wait"
 )
 
 // ErrConnect means that no node could be reached.

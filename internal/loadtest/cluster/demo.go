@@ -12,7 +12,7 @@ import (
 	"strings"
 	"time"
 
-	"gamed/internal/wait"
+	"gamed/internal/base/wait"
 )
 
 // Demo is a running `gamed demo`. It is a [Target]. Its nodes share one process, so none can be paused, and start adds a new node in place

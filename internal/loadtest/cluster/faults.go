@@ -8,8 +8,8 @@ import (
 	"strings"
 	"time"
 
+	"gamed/internal/base/wait"
 	"gamed/internal/loadtest/cluster/netlab"
-	"gamed/internal/wait"
 )
 
 // Target is a cluster that faults can be injected into: [Nodes], [Compose] or [Demo].

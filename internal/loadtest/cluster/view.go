@@ -11,7 +11,7 @@ import (
 	"time"
 
 	"gamed/internal/admin"
-	"gamed/internal/wait"
+	"gamed/internal/base/wait"
 )
 
 // NodeView is how one node sees the cluster at one moment.

@@ -16,8 +16,8 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"gamed/internal/base/wait"
 	"gamed/internal/loadtest/cluster"
-	"gamed/internal/wait"
 )
 
 const (

@@ -12,12 +12,12 @@ import (
 
 	"github.com/spf13/pflag"
 
+	"gamed/internal/base/logging"
 	"gamed/internal/loadtest/cluster"
 	"gamed/internal/loadtest/cluster/netlab"
 	"gamed/internal/loadtest/crowd"
 	"gamed/internal/loadtest/report"
 	"gamed/internal/loadtest/report/measure"
-	"gamed/internal/logging"
 )
 
 // defaultLength is the length of a test whose scenario names no stages.

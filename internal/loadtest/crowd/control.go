@@ -8,10 +8,10 @@ import (
 	"time"
 
 	"gamed/client"
+	"gamed/internal/base/wait"
 	"gamed/internal/loadtest/check"
 	"gamed/internal/loadtest/report"
 	"gamed/internal/loadtest/report/measure"
-	"gamed/internal/wait"
 )
 
 // Job is the share of a load test that the leader process assigns to one generator process.

@@ -18,11 +18,11 @@ import (
 	"sync/atomic"
 	"time"
 
+	"gamed/internal/base/wait"
 	"gamed/internal/loadtest/check"
 	"gamed/internal/loadtest/cluster"
 	"gamed/internal/loadtest/report"
 	"gamed/internal/loadtest/report/measure"
-	"gamed/internal/wait"
 )
 
 // defaultDuration is how long players act without stages.

@@ -11,11 +11,11 @@ import (
 	"sync/atomic"
 	"time"
 
+	"gamed/internal/base/wait"
 	"gamed/internal/loadtest/check"
 	"gamed/internal/loadtest/cluster"
 	"gamed/internal/loadtest/report"
 	"gamed/internal/loadtest/report/measure"
-	"gamed/internal/wait"
 )
 
 // Generator is one of several processes that play a scenario together. Each has a share of the players. See [Lead].

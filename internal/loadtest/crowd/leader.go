@@ -10,11 +10,11 @@ import (
 	"sync"
 	"time"
 
+	"gamed/internal/base/wait"
 	"gamed/internal/loadtest/check"
 	"gamed/internal/loadtest/cluster"
 	"gamed/internal/loadtest/report"
 	"gamed/internal/loadtest/report/measure"
-	"gamed/internal/wait"
 )
 
 // leader coordinates the load generator processes. It simulates no players itself, so it injects the faults on time even when the

@@ -12,11 +12,11 @@ import (
 	"sync"
 	"time"
 
+	"gamed/internal/base/wait"
+	"gamed/internal/base/wsclient"
 	"gamed/internal/cluster/mesh"
 	"gamed/internal/loadtest/cluster"
 	"gamed/internal/loadtest/report/measure"
-	"gamed/internal/wait"
-	"gamed/internal/wsclient"
 )
 
 // Load says when players act, how they connect and what measures them. The zero value means: they pause after each reply, use plain TCP and

@@ -12,9 +12,9 @@ import (
 	"time"
 
 	"gamed/client"
+	"gamed/internal/base/retry"
 	"gamed/internal/loadtest/check"
 	"gamed/internal/loadtest/report"
-	"gamed/internal/retry"
 	"gamed/protocol"
 )
 

@@ -12,12 +12,12 @@ import (
 
 	"gamed/client"
 	"gamed/games/bank"
+	"gamed/internal/base/wait"
 	"gamed/internal/loadtest/check"
 	"gamed/internal/loadtest/command"
 	"gamed/internal/loadtest/crowd"
 	"gamed/internal/loadtest/report"
 	"gamed/internal/part"
-	"gamed/internal/wait"
 	"gamed/loadtest"
 	"gamed/protocol"
 )

@@ -15,12 +15,12 @@ import (
 	"github.com/spf13/pflag"
 
 	"gamed/client"
+	"gamed/internal/base/wait"
 	"gamed/internal/loadtest/check"
 	"gamed/internal/loadtest/command"
 	"gamed/internal/loadtest/crowd"
 	"gamed/internal/loadtest/report"
 	"gamed/internal/part"
-	"gamed/internal/wait"
 	"gamed/loadtest"
 	"gamed/protocol"
 )

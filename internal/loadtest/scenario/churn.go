@@ -12,10 +12,10 @@ import (
 	"github.com/spf13/pflag"
 
 	"gamed/games/bank"
+	"gamed/internal/base/wait"
 	"gamed/internal/loadtest/check"
 	"gamed/internal/loadtest/command"
 	"gamed/internal/loadtest/report"
-	"gamed/internal/wait"
 	"gamed/loadtest"
 )
 

@@ -8,11 +8,11 @@ import (
 
 	"gamed/client"
 	"gamed/games/duel"
+	"gamed/internal/base/wait"
 	"gamed/internal/loadtest/check"
 	"gamed/internal/loadtest/command"
 	"gamed/internal/loadtest/report"
 	"gamed/internal/part"
-	"gamed/internal/wait"
 	"gamed/loadtest"
 )
 

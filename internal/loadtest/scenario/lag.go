@@ -10,8 +10,8 @@ import (
 	"sync"
 	"time"
 
+	"gamed/internal/base/wait"
 	"gamed/internal/loadtest/cluster"
-	"gamed/internal/wait"
 )
 
 const (

@@ -7,10 +7,10 @@ import (
 
 	"gamed/client"
 	"gamed/games/odds"
+	"gamed/internal/base/wait"
 	"gamed/internal/loadtest/check"
 	"gamed/internal/loadtest/command"
 	"gamed/internal/loadtest/report"
-	"gamed/internal/wait"
 	"gamed/loadtest"
 	"gamed/protocol"
 )

@@ -13,11 +13,11 @@ import (
 	"testing"
 	"time"
 
+	"gamed/internal/base/wait"
 	"gamed/internal/loadtest/check"
 	"gamed/internal/loadtest/cluster"
 	"gamed/internal/testkit"
 	"gamed/internal/testkit/tier"
-	"gamed/internal/wait"
 )
 
 // holders returns the nodes of the show's room: "home" is its owner, "copy" has its copy, and "other" is neither.

@@ -16,13 +16,13 @@ import (
 	"gamed/games/quizzes"
 	"gamed/games/trivia"
 	"gamed/internal/admin"
+	"gamed/internal/base/wait"
 	"gamed/internal/branch"
 	"gamed/internal/loadtest/check"
 	"gamed/internal/loadtest/cluster"
 	"gamed/internal/loadtest/command"
 	"gamed/internal/loadtest/crowd"
 	"gamed/internal/loadtest/report"
-	"gamed/internal/wait"
 )
 
 // Show is a quiz show. The checker recounts every answer.

@@ -11,12 +11,12 @@ import (
 
 	"gamed/client"
 	"gamed/games/trivia"
+	"gamed/internal/base/wait"
 	"gamed/internal/loadtest/check"
 	"gamed/internal/loadtest/crowd"
 	"gamed/internal/loadtest/report"
 	"gamed/internal/loadtest/report/measure"
 	"gamed/internal/part"
-	"gamed/internal/wait"
 )
 
 // bot is one player of a show. plan decides what it does, and rec stores the results for the checker.

@@ -12,10 +12,10 @@ import (
 	"sync/atomic"
 	"time"
 
+	"gamed/internal/base/wait"
 	"gamed/internal/loadtest/check"
 	"gamed/internal/loadtest/crowd"
 	"gamed/internal/part"
-	"gamed/internal/wait"
 	"gamed/protocol"
 )
 

@@ -12,9 +12,9 @@ import (
 
 	"gamed/client"
 	"gamed/games/trivia"
+	"gamed/internal/base/wait"
 	"gamed/internal/loadtest/check"
 	"gamed/internal/part"
-	"gamed/internal/wait"
 )
 
 // This file makes a load test play what a host gets with "gamed show start": its rules, the calls of the player's page, and the export.

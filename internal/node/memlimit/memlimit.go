@@ -15,9 +15,9 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 
-	"gamed/internal/budget"
-	"gamed/internal/logging/metric"
-	"gamed/internal/wait"
+	"gamed/internal/base/budget"
+	"gamed/internal/base/logging/metric"
+	"gamed/internal/base/wait"
 )
 
 const measureInterval = 100 * time.Millisecond

@@ -18,14 +18,14 @@ import (
 
 	"gamed/internal/admin"
 	"gamed/internal/auth"
+	"gamed/internal/base/logging"
+	"gamed/internal/base/logging/metric"
+	"gamed/internal/base/wait"
 	"gamed/internal/config"
 	"gamed/internal/listener"
 	"gamed/internal/listener/routes"
-	"gamed/internal/logging"
-	"gamed/internal/logging/metric"
 	"gamed/internal/node/secrets/acme"
 	"gamed/internal/part"
-	"gamed/internal/wait"
 	"gamed/protocol"
 )
 

@@ -4,8 +4,8 @@ package queries
 import (
 	"slices"
 
+	"gamed/internal/base/knob"
 	"gamed/internal/entity/tally"
-	"gamed/internal/knob"
 	"gamed/internal/part"
 	"gamed/internal/player/standings"
 	"gamed/internal/shard"

@@ -6,16 +6,16 @@ import (
 	"slices"
 	"time"
 
+	"gamed/internal/base/knob"
+	"gamed/internal/base/retry"
+	"gamed/internal/base/sched"
+	"gamed/internal/base/timing"
 	"gamed/internal/entity"
 	"gamed/internal/entity/membership"
 	"gamed/internal/envelope"
-	"gamed/internal/knob"
 	"gamed/internal/part"
 	"gamed/internal/player/standings"
-	"gamed/internal/retry"
-	"gamed/internal/sched"
 	"gamed/internal/shard"
-	"gamed/internal/timing"
 	"gamed/protocol"
 )
 

@@ -4,9 +4,9 @@ import (
 	"maps"
 	"slices"
 
+	"gamed/internal/base/knob"
+	"gamed/internal/base/sched"
 	"gamed/internal/entity"
-	"gamed/internal/knob"
-	"gamed/internal/sched"
 	"gamed/internal/shard"
 )
 

@@ -5,10 +5,10 @@ import (
 	"slices"
 	"sync"
 
+	"gamed/internal/base/sched"
 	"gamed/internal/entity"
 	"gamed/internal/envelope"
 	"gamed/internal/part"
-	"gamed/internal/sched"
 	"gamed/internal/shard"
 )
 

@@ -7,11 +7,11 @@ package tallies
 import (
 	"time"
 
+	"gamed/internal/base/sched"
 	"gamed/internal/entity"
 	"gamed/internal/entity/tally"
 	"gamed/internal/part"
 	"gamed/internal/replica"
-	"gamed/internal/sched"
 )
 
 // Host is a player that adds to tallies.

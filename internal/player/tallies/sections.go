@@ -6,8 +6,8 @@ import (
 	"strings"
 	"time"
 
+	"gamed/internal/base/sched"
 	"gamed/internal/part"
-	"gamed/internal/sched"
 	"gamed/internal/state"
 	"gamed/protocol"
 )

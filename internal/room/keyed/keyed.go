@@ -11,9 +11,9 @@ import (
 	"slices"
 	"strings"
 
+	"gamed/internal/base/sched"
 	"gamed/internal/part"
 	"gamed/internal/room/smallmap"
-	"gamed/internal/sched"
 	"gamed/internal/state"
 	"gamed/protocol"
 )

@@ -5,7 +5,7 @@ package smallmap
 import (
 	"iter"
 
-	"gamed/internal/sched"
+	"gamed/internal/base/sched"
 )
 
 // Map is a map from K to V. The zero value is empty. It must not be copied while it is in use, and is not safe for concurrent use.

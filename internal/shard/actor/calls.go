@@ -4,8 +4,8 @@ import (
 	"slices"
 	"time"
 
-	"gamed/internal/knob"
-	"gamed/internal/sched"
+	"gamed/internal/base/knob"
+	"gamed/internal/base/sched"
 )
 
 // Calls tracks an entity's pending calls. The zero value is empty. It belongs to one goroutine.

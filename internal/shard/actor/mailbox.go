@@ -18,8 +18,8 @@ import (
 	"sync/atomic"
 	"time"
 
-	"gamed/internal/knob"
-	"gamed/internal/sched"
+	"gamed/internal/base/knob"
+	"gamed/internal/base/sched"
 )
 
 // ErrFull is returned by Put if the mailbox, or the receiver's share of it, is full. Put never blocks.

@@ -6,7 +6,7 @@ import (
 	"strings"
 	"time"
 
-	"gamed/internal/retry"
+	"gamed/internal/base/retry"
 	"gamed/protocol"
 )
 

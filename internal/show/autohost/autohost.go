@@ -14,8 +14,8 @@ import (
 	"gamed/client"
 	"gamed/games/trivia"
 	"gamed/internal/admin"
+	"gamed/internal/base/wait"
 	"gamed/internal/cli"
-	"gamed/internal/wait"
 )
 
 // Host runs one show, like a quizmaster.

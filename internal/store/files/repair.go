@@ -12,9 +12,9 @@ import (
 	"github.com/cockroachdb/pebble/v2"
 	"github.com/cockroachdb/pebble/v2/vfs"
 
+	"gamed/internal/base/wait"
 	"gamed/internal/shard"
 	"gamed/internal/store"
-	"gamed/internal/wait"
 )
 
 // A bad block stays in Pebble's files, whatever is written later, and stops their compaction. So damaged files are rewritten: what can be

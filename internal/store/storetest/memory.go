@@ -9,10 +9,10 @@ import (
 	"sync"
 	"time"
 
+	"gamed/internal/base/wait"
 	"gamed/internal/shard"
 	"gamed/internal/state"
 	"gamed/internal/store"
-	"gamed/internal/wait"
 )
 
 // Memory is a store for simulations: files or a database that outlive the processes which use them. It passes the same tests as the real

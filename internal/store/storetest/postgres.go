@@ -20,8 +20,8 @@ import (
 	"testing"
 	"time"
 
+	"gamed/internal/base/wait"
 	"gamed/internal/testkit/port"
-	"gamed/internal/wait"
 )
 
 // Postgres is a dedicated test server, in a temporary directory, on a loopback port.

@@ -15,7 +15,7 @@ import (
 	"time"
 
 	"gamed/game"
-	"gamed/internal/wait"
+	"gamed/internal/base/wait"
 )
 
 // The names of the games. The first three differ only in how a room is opened.

@@ -6,7 +6,7 @@ import (
 	"sync/atomic"
 	"time"
 
-	"gamed/internal/wait"
+	"gamed/internal/base/wait"
 )
 
 // Unsent is the code of a call that was due but never sent, because the player was still waiting for earlier replies at the end.

@@ -27,10 +27,10 @@ import (
 	"github.com/mholt/acmez/v3"
 	"github.com/mholt/acmez/v3/acme"
 
+	"gamed/internal/base/retry"
+	"gamed/internal/base/wait"
 	"gamed/internal/config"
 	"gamed/internal/config/textfile"
-	"gamed/internal/retry"
-	"gamed/internal/wait"
 )
 
 const (

@@ -16,7 +16,7 @@ import (
 	"sync"
 	"sync/atomic"
 
-	"gamed/internal/sched"
+	"gamed/internal/base/sched"
 )
 
 // Level is a node's degree of memory pressure. Each level includes the measures of those below it.

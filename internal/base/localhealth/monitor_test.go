@@ -4,8 +4,8 @@ import (
 	"testing"
 	"time"
 
+	"gamed/internal/base/timing"
 	"gamed/internal/testkit/tier"
-	"gamed/internal/timing"
 )
 
 func TestMonitor_OnlyLongStallsAreOutages(t *testing.T) {

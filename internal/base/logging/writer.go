@@ -15,7 +15,7 @@ import (
 	"sync"
 	"time"
 
-	"gamed/internal/wait"
+	"gamed/internal/base/wait"
 )
 
 // maxQueueBytes is how much text may wait for the reader. A node under load logs some 10 KiB a second, so that a reader may pause for

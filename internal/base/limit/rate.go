@@ -5,7 +5,7 @@ import (
 	"sync"
 	"time"
 
-	"gamed/internal/wait"
+	"gamed/internal/base/wait"
 )
 
 // Rate is the refill rate and the capacity of a [Bucket]. The zero value is unlimited.

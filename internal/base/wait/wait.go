@@ -6,8 +6,8 @@ import (
 	"iter"
 	"time"
 
-	"gamed/internal/retry"
-	"gamed/internal/sched"
+	"gamed/internal/base/retry"
+	"gamed/internal/base/sched"
 )
 
 // Sleep waits for a time. It returns false if ctx ended first.

@@ -13,8 +13,8 @@ import (
 	"sync/atomic"
 	"time"
 
-	"gamed/internal/timing"
-	"gamed/internal/wait"
+	"gamed/internal/base/timing"
+	"gamed/internal/base/wait"
 )
 
 const (

@@ -7,8 +7,8 @@ import (
 	"net/netip"
 	"slices"
 
-	"gamed/internal/limit"
-	"gamed/internal/sched"
+	"gamed/internal/base/limit"
+	"gamed/internal/base/sched"
 )
 
 // Census attributes one node's memory to players and addresses. All sizes are estimates in bytes. The zero value is empty. It belongs to
