@@ -21,8 +21,8 @@ import (
 
 	"gamed/game"
 	"gamed/internal/base/wait"
-	"gamed/internal/catalog"
 	"gamed/internal/cli"
+	"gamed/internal/cli/catalog"
 	"gamed/internal/listener"
 	"gamed/internal/loadtest/command"
 	"gamed/internal/node"

@@ -4,8 +4,8 @@ import (
 	"iter"
 	"time"
 
-	"gamed/internal/branch"
 	"gamed/internal/part"
+	"gamed/internal/part/branch"
 )
 
 // Branched lets a game's rooms have millions of members. An id such as "friday..8" then spreads the members over 8 branches in each cluster

@@ -5,8 +5,8 @@ import (
 	"reflect"
 	"strings"
 
-	"gamed/internal/codec"
 	"gamed/internal/part"
+	"gamed/internal/part/codec"
 )
 
 // capabilities declares to the runtime what a part with these handlers can do.

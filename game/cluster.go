@@ -1,8 +1,8 @@
 package game
 
 import (
-	"gamed/internal/codec"
 	"gamed/internal/part"
+	"gamed/internal/part/codec"
 )
 
 // Cluster is a handle for querying the cluster that runs a part. It is valid only during the handler.

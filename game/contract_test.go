@@ -16,8 +16,8 @@ import (
 
 	"gamed/game"
 	"gamed/game/gametest"
-	"gamed/internal/branch"
-	"gamed/internal/catalog"
+	"gamed/internal/cli/catalog"
+	"gamed/internal/part/branch"
 	"gamed/protocol"
 )
 

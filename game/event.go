@@ -4,7 +4,7 @@ import (
 	"fmt"
 	"reflect"
 
-	"gamed/internal/codec"
+	"gamed/internal/part/codec"
 )
 
 // Event is a name with the type of its payload. Declare it once, and use it wherever a plain name is accepted:

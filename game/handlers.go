@@ -6,8 +6,8 @@ import (
 	"strings"
 	"time"
 
-	"gamed/internal/codec"
 	"gamed/internal/part"
+	"gamed/internal/part/codec"
 	"gamed/protocol"
 	"gamed/protocol/delta"
 )

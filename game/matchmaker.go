@@ -6,8 +6,8 @@ import (
 	"slices"
 	"time"
 
-	"gamed/internal/codec"
 	"gamed/internal/part"
+	"gamed/internal/part/codec"
 	"gamed/protocol"
 )
 

@@ -3,8 +3,8 @@ package game
 import (
 	"strings"
 
-	"gamed/internal/codec"
 	"gamed/internal/part"
+	"gamed/internal/part/codec"
 	"gamed/protocol"
 )
 

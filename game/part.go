@@ -5,8 +5,8 @@ import (
 	"hash/maphash"
 	"strings"
 
-	"gamed/internal/codec"
 	"gamed/internal/part"
+	"gamed/internal/part/codec"
 	"gamed/protocol"
 )
 

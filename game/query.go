@@ -4,8 +4,8 @@ import (
 	"cmp"
 	"fmt"
 
-	"gamed/internal/codec"
 	"gamed/internal/part"
+	"gamed/internal/part/codec"
 )
 
 // Query runs the [OnQuery] of all player parts of the room, on all nodes in parallel, and passes the sum to [OnQueryResult]. Unlike a

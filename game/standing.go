@@ -4,8 +4,8 @@ import (
 	"fmt"
 	"slices"
 
-	"gamed/internal/codec"
 	"gamed/internal/part"
+	"gamed/internal/part/codec"
 )
 
 const maxStandingBytes = 512 << 10

@@ -7,8 +7,8 @@ import (
 	"math"
 	"strings"
 
-	"gamed/internal/codec"
 	"gamed/internal/part"
+	"gamed/internal/part/codec"
 )
 
 func checkTableName(name string) string {

@@ -3,8 +3,8 @@ package game
 import (
 	"time"
 
-	"gamed/internal/branch"
 	"gamed/internal/part"
+	"gamed/internal/part/branch"
 )
 
 // decodeShared decodes a value once for all parts of a node.

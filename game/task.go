@@ -5,8 +5,8 @@ import (
 	"errors"
 	"time"
 
-	"gamed/internal/codec"
 	"gamed/internal/part"
+	"gamed/internal/part/codec"
 	"gamed/protocol"
 )
 

@@ -6,8 +6,8 @@ import (
 	"reflect"
 	"strconv"
 
-	"gamed/internal/codec"
 	"gamed/internal/part"
+	"gamed/internal/part/codec"
 )
 
 // Upgrade migrates state from an older schema version, before the part's next handler runs. Versions start at 1, and the current version is

@@ -18,8 +18,8 @@ import (
 
 	"gamed/games/bank"
 	"gamed/games/trivia"
-	"gamed/internal/catalog"
 	"gamed/internal/cli"
+	"gamed/internal/cli/catalog"
 	"gamed/internal/node"
 	"gamed/internal/part"
 )

@@ -6,7 +6,7 @@ import (
 	"os"
 
 	"gamed/internal/cli"
-	"gamed/internal/demo"
+	"gamed/internal/show/demo"
 )
 
 var version string // set with -ldflags "-X main.version=…"

@@ -7,8 +7,8 @@ import (
 	"gamed/internal/entity/deliver"
 	"gamed/internal/envelope"
 	"gamed/internal/part"
-	"gamed/internal/resend"
-	"gamed/internal/state"
+	"gamed/internal/shard/resend"
+	"gamed/internal/store/state"
 	"gamed/protocol"
 )
 

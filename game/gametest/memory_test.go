@@ -9,7 +9,7 @@ import (
 	"time"
 
 	"gamed/games"
-	"gamed/internal/catalog"
+	"gamed/internal/cli/catalog"
 	"gamed/internal/testkit/tier"
 	"gamed/protocol"
 )

@@ -8,7 +8,7 @@ import (
 	"gamed/games/chat"
 	"gamed/internal/envelope"
 	"gamed/internal/shard"
-	"gamed/internal/state"
+	"gamed/internal/store/state"
 	"gamed/protocol"
 )
 

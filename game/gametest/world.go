@@ -11,7 +11,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 
 	"gamed/game"
-	"gamed/internal/catalog"
+	"gamed/internal/cli/catalog"
 	"gamed/internal/entity"
 	"gamed/internal/entity/stoppage"
 	"gamed/internal/entity/tally"
@@ -23,7 +23,7 @@ import (
 	"gamed/internal/room"
 	"gamed/internal/shard"
 	"gamed/internal/shard/actor"
-	"gamed/internal/state"
+	"gamed/internal/store/state"
 )
 
 // World is a node without a network. It has games, players, rooms and a fake clock. The clock moves with [World.Advance], and while a call

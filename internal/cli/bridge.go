@@ -21,10 +21,10 @@ import (
 	"gamed/internal/admin"
 	"gamed/internal/base/logging/metric"
 	"gamed/internal/base/wait"
-	"gamed/internal/branch"
 	"gamed/internal/cli/cmdkit"
 	"gamed/internal/config"
 	"gamed/internal/part"
+	"gamed/internal/part/branch"
 )
 
 func newBridge(e *Env) *cobra.Command {

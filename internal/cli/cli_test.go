@@ -23,7 +23,7 @@ import (
 
 	"gamed/games"
 	"gamed/internal/admin"
-	"gamed/internal/catalog"
+	"gamed/internal/cli/catalog"
 	"gamed/internal/cli/cmdkit"
 	"gamed/internal/node"
 	"gamed/internal/testkit"

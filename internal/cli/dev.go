@@ -18,9 +18,9 @@ import (
 	"github.com/spf13/cobra"
 
 	"gamed/internal/cli/cmdkit"
+	"gamed/internal/cli/subprocess"
 	"gamed/internal/config"
 	"gamed/internal/node"
-	"gamed/internal/subprocess"
 )
 
 func newDev(e *Env) *cobra.Command {

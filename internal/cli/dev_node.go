@@ -12,7 +12,7 @@ import (
 
 	"gamed/internal/admin"
 	"gamed/internal/base/wait"
-	"gamed/internal/subprocess"
+	"gamed/internal/cli/subprocess"
 )
 
 // devNodeTimeout is how long a node of gamed dev may take to become ready, and to drain.

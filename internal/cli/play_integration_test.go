@@ -9,7 +9,7 @@ import (
 	"testing"
 
 	"gamed/games"
-	"gamed/internal/catalog"
+	"gamed/internal/cli/catalog"
 	"gamed/internal/cli/cmdkit"
 	"gamed/internal/config"
 	"gamed/internal/node"

@@ -15,7 +15,7 @@ import (
 	"testing"
 
 	"gamed/internal/cli/cmdkit"
-	"gamed/internal/subprocess"
+	"gamed/internal/cli/subprocess"
 	"gamed/internal/testkit"
 	"gamed/internal/testkit/tier"
 )

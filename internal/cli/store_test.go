@@ -11,10 +11,10 @@ import (
 
 	"gamed/internal/cli/cmdkit"
 	"gamed/internal/shard"
-	"gamed/internal/state"
 	"gamed/internal/store"
 	"gamed/internal/store/archive"
 	"gamed/internal/store/files"
+	"gamed/internal/store/state"
 )
 
 // An operator exports the directory of one node and imports it into another one. Then the operator restores a single account from the

@@ -14,8 +14,8 @@ import (
 	"github.com/spf13/cobra"
 
 	"gamed/internal/cli/cmdkit"
-	"gamed/internal/codec"
 	"gamed/internal/part"
+	"gamed/internal/part/codec"
 	"gamed/protocol"
 )
 

@@ -8,7 +8,7 @@ import (
 	"slices"
 	"strings"
 
-	"gamed/internal/codec"
+	"gamed/internal/part/codec"
 )
 
 // The generated code uses no reflection, like the library. So IL2CPP and code stripping do it no harm.

@@ -41,13 +41,13 @@ import (
 	"gamed/internal/gateway/relay"
 	"gamed/internal/part"
 	"gamed/internal/player"
-	"gamed/internal/poison"
 	"gamed/internal/replica"
-	"gamed/internal/resend"
 	"gamed/internal/room"
 	"gamed/internal/shard"
-	"gamed/internal/state"
+	"gamed/internal/shard/poison"
+	"gamed/internal/shard/resend"
 	"gamed/internal/store"
+	"gamed/internal/store/state"
 	"gamed/protocol"
 )
 

@@ -15,9 +15,9 @@ import (
 	"gamed/internal/envelope"
 	"gamed/internal/part"
 	"gamed/internal/player"
-	"gamed/internal/resend"
 	"gamed/internal/room"
 	"gamed/internal/shard"
+	"gamed/internal/shard/resend"
 )
 
 // localNode is this node from the router's point of view: the router gives it everything that is for this node. It implements shard.Local.

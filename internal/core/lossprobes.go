@@ -6,8 +6,8 @@ import (
 	"gamed/internal/base/sched"
 	"gamed/internal/envelope"
 	"gamed/internal/replica"
-	"gamed/internal/resend"
 	"gamed/internal/shard"
+	"gamed/internal/shard/resend"
 )
 
 // lossProbes takes each resend.Probe through the queues in which a message, or its reply, can wait on this node:

@@ -15,7 +15,7 @@ import (
 	"gamed/internal/part"
 	"gamed/internal/replica"
 	"gamed/internal/shard"
-	"gamed/internal/state"
+	"gamed/internal/store/state"
 	"gamed/protocol"
 )
 

@@ -27,12 +27,12 @@ import (
 	"gamed/internal/entity/tasks"
 	"gamed/internal/envelope"
 	"gamed/internal/part"
-	"gamed/internal/poison"
 	"gamed/internal/replica"
-	"gamed/internal/resend"
 	"gamed/internal/shard"
 	"gamed/internal/shard/actor"
-	"gamed/internal/state"
+	"gamed/internal/shard/poison"
+	"gamed/internal/shard/resend"
+	"gamed/internal/store/state"
 	"gamed/protocol"
 )
 

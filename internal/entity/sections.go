@@ -16,7 +16,7 @@ import (
 	"gamed/internal/replica"
 	"gamed/internal/shard"
 	"gamed/internal/shard/actor"
-	"gamed/internal/state"
+	"gamed/internal/store/state"
 )
 
 // sectionFlags says which sections of the entity's state a message has changed. Finish adds those to the message's state change. Sections

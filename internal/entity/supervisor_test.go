@@ -6,7 +6,7 @@ import (
 
 	"gamed/internal/entity/handlers"
 	"gamed/internal/part"
-	"gamed/internal/poison"
+	"gamed/internal/shard/poison"
 	"gamed/protocol"
 )
 

@@ -7,7 +7,7 @@ import (
 
 	"gamed/internal/entity/stoppage"
 	"gamed/internal/envelope"
-	"gamed/internal/resend"
+	"gamed/internal/shard/resend"
 )
 
 // barrierDelay is the age at which a barrier (see stoppage.Barrier) is sent behind an open call, to learn whether the call has reached its

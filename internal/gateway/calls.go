@@ -10,7 +10,7 @@ import (
 
 	"gamed/internal/base/timing"
 	"gamed/internal/envelope"
-	"gamed/internal/resend"
+	"gamed/internal/shard/resend"
 	"gamed/protocol"
 )
 

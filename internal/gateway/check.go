@@ -4,8 +4,8 @@ import (
 	"time"
 
 	"gamed/internal/envelope"
-	"gamed/internal/resend"
 	"gamed/internal/shard"
+	"gamed/internal/shard/resend"
 )
 
 // socketCheck asks a player's owner whether a socket still belongs to the session. The owner confirms it, or closes the socket.

@@ -6,7 +6,7 @@ import (
 
 	"gamed/internal/base/sched"
 	"gamed/internal/envelope"
-	"gamed/internal/resend"
+	"gamed/internal/shard/resend"
 )
 
 // endedSockets reports each closed socket to its player's entity, until the entity confirms. Otherwise a full mailbox would leave a session

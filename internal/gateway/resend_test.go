@@ -7,8 +7,8 @@ import (
 	"gamed/internal/base/timing"
 	"gamed/internal/cluster/clock"
 	"gamed/internal/envelope"
-	"gamed/internal/resend"
 	"gamed/internal/shard"
+	"gamed/internal/shard/resend"
 	"gamed/protocol"
 )
 

@@ -7,9 +7,9 @@ import (
 
 	"gamed/internal/base/timing"
 	"gamed/internal/envelope"
-	"gamed/internal/resend"
 	"gamed/internal/shard"
 	"gamed/internal/shard/actor"
+	"gamed/internal/shard/resend"
 	"gamed/protocol"
 )
 

@@ -19,7 +19,7 @@ import (
 	"gamed/games"
 	"gamed/internal/admin"
 	"gamed/internal/auth"
-	"gamed/internal/catalog"
+	"gamed/internal/cli/catalog"
 	"gamed/internal/config"
 	"gamed/internal/listener/routes"
 	"gamed/internal/testkit"

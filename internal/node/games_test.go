@@ -13,7 +13,7 @@ import (
 	"gamed/game"
 	"gamed/games"
 	"gamed/games/bank"
-	"gamed/internal/catalog"
+	"gamed/internal/cli/catalog"
 	"gamed/internal/config"
 	"gamed/internal/part"
 	"gamed/internal/testkit"

@@ -14,7 +14,7 @@ import (
 	"time"
 
 	"gamed/games"
-	"gamed/internal/catalog"
+	"gamed/internal/cli/catalog"
 	"gamed/internal/config"
 	processes "gamed/internal/loadtest/cluster"
 	"gamed/internal/shard"

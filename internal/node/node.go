@@ -43,10 +43,10 @@ import (
 	"gamed/internal/node/secrets"
 	"gamed/internal/part"
 	"gamed/internal/player"
-	"gamed/internal/poison"
 	"gamed/internal/replica"
 	"gamed/internal/shard"
 	"gamed/internal/shard/actor"
+	"gamed/internal/shard/poison"
 	"gamed/internal/store"
 	"gamed/protocol"
 )

@@ -1,7 +1,7 @@
 package part
 
 import (
-	"gamed/internal/codec"
+	"gamed/internal/part/codec"
 	"gamed/protocol"
 	"gamed/protocol/payload"
 )

@@ -9,9 +9,9 @@ import (
 	"gamed/internal/entity/outcome"
 	"gamed/internal/envelope"
 	"gamed/internal/part"
-	"gamed/internal/resend"
-	"gamed/internal/state"
+	"gamed/internal/shard/resend"
 	"gamed/internal/store"
+	"gamed/internal/store/state"
 	"gamed/internal/store/storetest"
 	"gamed/protocol"
 )

@@ -9,7 +9,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 
 	"gamed/games/echo"
-	"gamed/internal/catalog"
+	"gamed/internal/cli/catalog"
 	"gamed/internal/entity"
 	"gamed/internal/entity/tally"
 	"gamed/internal/envelope"

@@ -8,7 +8,7 @@ import (
 	"gamed/internal/envelope"
 	"gamed/internal/part"
 	"gamed/internal/shard"
-	"gamed/internal/state"
+	"gamed/internal/store/state"
 )
 
 func TestPart_ExpiresOnSchedule(t *testing.T) {

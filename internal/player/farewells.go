@@ -6,7 +6,7 @@ import (
 
 	"gamed/internal/base/sched"
 	"gamed/internal/envelope"
-	"gamed/internal/state"
+	"gamed/internal/store/state"
 	"gamed/protocol"
 )
 

@@ -9,7 +9,7 @@ import (
 	"gamed/internal/envelope/envelopetest"
 	"gamed/internal/part"
 	"gamed/internal/player/accounts"
-	"gamed/internal/state"
+	"gamed/internal/store/state"
 )
 
 func TestFormats(t *testing.T) {

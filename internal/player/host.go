@@ -3,7 +3,7 @@ package player
 import (
 	"gamed/internal/entity"
 	"gamed/internal/shard"
-	"gamed/internal/state"
+	"gamed/internal/store/state"
 )
 
 // host is the player as its entity.Runtime and the packages below this one see it. Each of them declares and documents the methods that it

@@ -8,11 +8,11 @@ import (
 
 	"gamed/games/bank"
 	"gamed/internal/base/timing"
-	"gamed/internal/catalog"
+	"gamed/internal/cli/catalog"
 	"gamed/internal/envelope"
 	"gamed/internal/part"
-	"gamed/internal/resend"
 	"gamed/internal/shard"
+	"gamed/internal/shard/resend"
 	"gamed/internal/testkit/entitytest"
 	"gamed/protocol"
 )

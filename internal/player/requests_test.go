@@ -11,7 +11,7 @@ import (
 	"gamed/internal/envelope/envelopetest"
 	"gamed/internal/part"
 	"gamed/internal/shard"
-	"gamed/internal/state"
+	"gamed/internal/store/state"
 	"gamed/protocol"
 )
 

@@ -16,7 +16,7 @@ import (
 	"gamed/internal/envelope"
 	"gamed/internal/part"
 	"gamed/internal/shard"
-	"gamed/internal/state"
+	"gamed/internal/store/state"
 	"gamed/internal/testkit/tier"
 	"gamed/protocol"
 )

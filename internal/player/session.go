@@ -16,8 +16,8 @@ import (
 	"gamed/internal/part"
 	"gamed/internal/player/roomchecks"
 	"gamed/internal/replica"
-	"gamed/internal/resend"
 	"gamed/internal/shard"
+	"gamed/internal/shard/resend"
 	"gamed/protocol"
 )
 

@@ -10,7 +10,7 @@ import (
 	"gamed/internal/player/standings"
 	"gamed/internal/shard"
 	"gamed/internal/shard/actor"
-	"gamed/internal/state"
+	"gamed/internal/store/state"
 	"gamed/protocol"
 )
 

@@ -14,9 +14,9 @@ import (
 	"gamed/internal/envelope"
 	"gamed/internal/part"
 	"gamed/internal/player/standings"
-	"gamed/internal/resend"
 	"gamed/internal/shard"
-	"gamed/internal/state"
+	"gamed/internal/shard/resend"
+	"gamed/internal/store/state"
 	"gamed/protocol"
 )
 

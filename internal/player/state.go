@@ -5,7 +5,7 @@ import (
 	"strconv"
 
 	"gamed/internal/part"
-	"gamed/internal/state"
+	"gamed/internal/store/state"
 	"gamed/protocol"
 )
 

@@ -9,7 +9,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 
 	"gamed/game"
-	"gamed/internal/catalog"
+	"gamed/internal/cli/catalog"
 	"gamed/internal/entity"
 	"gamed/internal/entity/deliver"
 	"gamed/internal/envelope"
@@ -17,8 +17,8 @@ import (
 	"gamed/internal/part"
 	"gamed/internal/replica"
 	"gamed/internal/shard"
-	"gamed/internal/state"
 	"gamed/internal/store"
+	"gamed/internal/store/state"
 	"gamed/internal/store/storetest"
 	"gamed/internal/testkit/tier"
 	"gamed/protocol"

@@ -7,7 +7,7 @@ import (
 	"gamed/internal/base/sched"
 	"gamed/internal/envelope"
 	"gamed/internal/player/accounts"
-	"gamed/internal/state"
+	"gamed/internal/store/state"
 )
 
 // Presence says how much is known of a player. A higher value is stronger evidence that somebody uses the name.

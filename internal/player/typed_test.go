@@ -4,7 +4,7 @@ import (
 	"testing"
 
 	"gamed/game"
-	"gamed/internal/catalog"
+	"gamed/internal/cli/catalog"
 	"gamed/internal/part"
 	"gamed/protocol"
 )

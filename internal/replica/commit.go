@@ -7,8 +7,8 @@ import (
 	"time"
 
 	"gamed/internal/shard"
-	"gamed/internal/state"
 	"gamed/internal/store"
+	"gamed/internal/store/state"
 )
 
 // heldMessage is an entity's outgoing message. It is held until the entity's state is replicated up to version, and persisted up to

@@ -6,8 +6,8 @@ import (
 	"slices"
 
 	"gamed/internal/shard"
-	"gamed/internal/state"
 	"gamed/internal/store"
+	"gamed/internal/store/state"
 )
 
 // This file handles an entity that the store cannot read. With a file store, it is restored from another replica. If none has it, it is

@@ -13,8 +13,8 @@ import (
 	"gamed/internal/base/budget"
 	"gamed/internal/base/knob"
 	"gamed/internal/shard"
-	"gamed/internal/state"
 	"gamed/internal/store"
+	"gamed/internal/store/state"
 	"gamed/protocol"
 )
 

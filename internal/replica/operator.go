@@ -8,8 +8,8 @@ import (
 
 	"gamed/internal/base/wait"
 	"gamed/internal/shard"
-	"gamed/internal/state"
 	"gamed/internal/store"
+	"gamed/internal/store/state"
 )
 
 // This file implements operator actions on a running node: inspecting an entity, erasing one, and taking a snapshot of all.

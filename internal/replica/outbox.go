@@ -9,8 +9,8 @@ import (
 	"gamed/internal/base/knob"
 	"gamed/internal/envelope"
 	"gamed/internal/shard"
-	"gamed/internal/state"
 	"gamed/internal/store"
+	"gamed/internal/store/state"
 )
 
 // Router delivers the messages of an outbox.

@@ -13,7 +13,7 @@ import (
 
 	"gamed/internal/envelope"
 	"gamed/internal/shard"
-	"gamed/internal/state"
+	"gamed/internal/store/state"
 	"gamed/internal/testkit/tier"
 	"gamed/protocol"
 )

@@ -10,8 +10,8 @@ import (
 	"gamed/internal/base/knob"
 	"gamed/internal/envelope"
 	"gamed/internal/shard"
-	"gamed/internal/state"
 	"gamed/internal/store"
+	"gamed/internal/store/state"
 )
 
 // The replicas of a partition read each other's files for two reasons: to reload a partition that no node has in memory (start.go), and to

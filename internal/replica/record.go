@@ -5,8 +5,8 @@ import (
 	"strings"
 	"sync/atomic"
 
-	"gamed/internal/state"
 	"gamed/internal/store"
+	"gamed/internal/store/state"
 )
 
 // Record is the committed state of one entity. Its partition's lock guards it.

@@ -7,7 +7,7 @@ import (
 
 	"gamed/internal/base/budget"
 	"gamed/internal/envelope"
-	"gamed/internal/state"
+	"gamed/internal/store/state"
 	"gamed/internal/testkit/tier"
 )
 

@@ -10,8 +10,8 @@ import (
 	"gamed/internal/base/sched"
 	"gamed/internal/base/wait"
 	"gamed/internal/shard"
-	"gamed/internal/state"
 	"gamed/internal/store"
+	"gamed/internal/store/state"
 )
 
 // This file decides what is written to the store. An entity's changes accumulate in its Record. The store writer seals them into one batch

@@ -3,8 +3,8 @@ package replica
 import (
 	"testing"
 
-	"gamed/internal/state"
 	"gamed/internal/store"
+	"gamed/internal/store/state"
 )
 
 // A node loses a partition and gains it again at once. The request for an entity's state reaches the worker between the entity's release

@@ -9,8 +9,8 @@ import (
 	"gamed/internal/base/budget"
 	"gamed/internal/base/knob"
 	"gamed/internal/shard"
-	"gamed/internal/state"
 	"gamed/internal/store"
+	"gamed/internal/store/state"
 )
 
 // SnapshotInterval is how often SendSnapshots must be called while it returns true.

@@ -9,8 +9,8 @@ import (
 
 	"gamed/internal/envelope"
 	"gamed/internal/shard"
-	"gamed/internal/state"
 	"gamed/internal/store"
+	"gamed/internal/store/state"
 )
 
 // This file implements reloading a partition from the file store, which is called a start from files (rule 8). No node has the partition in

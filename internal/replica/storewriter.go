@@ -18,8 +18,8 @@ import (
 	"gamed/internal/base/sched"
 	"gamed/internal/base/wait"
 	"gamed/internal/shard"
-	"gamed/internal/state"
 	"gamed/internal/store"
+	"gamed/internal/store/state"
 )
 
 // StoreWriter does the reads and writes that Partitions asks for, so that a slow store never slows a game down. While the store fails,

@@ -11,8 +11,8 @@ import (
 
 	"gamed/internal/envelope"
 	"gamed/internal/shard"
-	"gamed/internal/state"
 	"gamed/internal/store"
+	"gamed/internal/store/state"
 	"gamed/internal/store/storetest"
 	"gamed/internal/testkit/tier"
 )

@@ -14,8 +14,8 @@ import (
 	"gamed/internal/entity/tally"
 	"gamed/internal/envelope"
 	"gamed/internal/part"
-	"gamed/internal/resend"
 	"gamed/internal/shard"
+	"gamed/internal/shard/resend"
 )
 
 // collector collects the sums of a room's rounds from all nodes, and retries until each is complete. It does not decide when a round

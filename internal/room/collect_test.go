@@ -14,7 +14,7 @@ import (
 	"gamed/internal/envelope/envelopetest"
 	"gamed/internal/part"
 	"gamed/internal/shard"
-	"gamed/internal/state"
+	"gamed/internal/store/state"
 	"gamed/internal/testkit/entitytest"
 	"gamed/protocol"
 )

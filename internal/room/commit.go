@@ -7,7 +7,7 @@ import (
 	"gamed/internal/entity"
 	"gamed/internal/part"
 	"gamed/internal/shard"
-	"gamed/internal/state"
+	"gamed/internal/store/state"
 )
 
 // A room may tick 60 times a second, and update its members on every third tick. The replicas need a state only when something leaves the

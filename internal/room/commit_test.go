@@ -8,7 +8,7 @@ import (
 	"gamed/game"
 	"gamed/internal/envelope"
 	"gamed/internal/part"
-	"gamed/internal/state"
+	"gamed/internal/store/state"
 	"gamed/protocol"
 )
 

@@ -8,7 +8,7 @@ import (
 	"gamed/internal/envelope"
 	"gamed/internal/envelope/envelopetest"
 	"gamed/internal/part"
-	"gamed/internal/state"
+	"gamed/internal/store/state"
 )
 
 func TestRoom_ExpiresOnSchedule(t *testing.T) {

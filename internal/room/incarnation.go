@@ -4,7 +4,7 @@ import (
 	"time"
 
 	"gamed/internal/part"
-	"gamed/internal/state"
+	"gamed/internal/store/state"
 	"gamed/protocol"
 )
 

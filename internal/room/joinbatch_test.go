@@ -9,7 +9,7 @@ import (
 	"gamed/internal/entity/stream"
 	"gamed/internal/envelope"
 	"gamed/internal/shard"
-	"gamed/internal/state"
+	"gamed/internal/store/state"
 )
 
 func TestJoinBatch_CoalescesBurst(t *testing.T) {

@@ -10,7 +10,7 @@ import (
 	"gamed/internal/envelope"
 	"gamed/internal/envelope/envelopetest"
 	"gamed/internal/part"
-	"gamed/internal/state"
+	"gamed/internal/store/state"
 	"gamed/internal/testkit/entitytest"
 	"gamed/protocol"
 )

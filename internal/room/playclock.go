@@ -12,10 +12,10 @@ import (
 	"gamed/internal/entity/stoppage"
 	"gamed/internal/envelope"
 	"gamed/internal/part"
-	"gamed/internal/resend"
 	"gamed/internal/shard"
 	"gamed/internal/shard/actor"
-	"gamed/internal/state"
+	"gamed/internal/shard/resend"
+	"gamed/internal/store/state"
 )
 
 // This file drives a room's stoppage.Clock. It sends the probes, tracks which members the room waits for, and notifies the game.

@@ -10,8 +10,8 @@ import (
 	"gamed/internal/entity/handlers"
 	"gamed/internal/envelope"
 	"gamed/internal/part"
-	"gamed/internal/poison"
 	"gamed/internal/shard"
+	"gamed/internal/shard/poison"
 	"gamed/internal/testkit/entitytest"
 	"gamed/protocol"
 )

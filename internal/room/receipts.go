@@ -10,7 +10,7 @@ import (
 	"gamed/internal/base/sched"
 	"gamed/internal/entity/stream"
 	"gamed/internal/envelope"
-	"gamed/internal/resend"
+	"gamed/internal/shard/resend"
 )
 
 // receipts makes sure that no targeted push is lost in silence. A targeted push names its receivers: Send, To, and the deltas of Sync. It

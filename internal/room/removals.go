@@ -12,8 +12,8 @@ import (
 	"gamed/internal/entity/membership"
 	"gamed/internal/envelope"
 	"gamed/internal/part"
-	"gamed/internal/resend"
-	"gamed/internal/state"
+	"gamed/internal/shard/resend"
+	"gamed/internal/store/state"
 )
 
 // maxRemovalsPerRepeat lets the confirmations fit into the room's mailbox.

@@ -12,7 +12,7 @@ import (
 	"gamed/internal/envelope"
 	"gamed/internal/part"
 	"gamed/internal/shard"
-	"gamed/internal/state"
+	"gamed/internal/store/state"
 )
 
 // Restore implements shard.Entity: the room continues on this node, from a replica, from the store, or from the entity that it replaces.

@@ -12,8 +12,8 @@ import (
 	"gamed/internal/entity/membership"
 	"gamed/internal/entity/stream"
 	"gamed/internal/envelope"
-	"gamed/internal/resend"
 	"gamed/internal/shard"
+	"gamed/internal/shard/resend"
 )
 
 // rollCall makes a room and its relays agree on who is a member. They can disagree in two cases:

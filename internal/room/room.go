@@ -23,10 +23,10 @@ import (
 	"gamed/internal/entity/tally"
 	"gamed/internal/envelope"
 	"gamed/internal/part"
-	"gamed/internal/resend"
 	"gamed/internal/room/keyed"
 	"gamed/internal/room/smallmap"
 	"gamed/internal/shard"
+	"gamed/internal/shard/resend"
 	"gamed/protocol"
 	"gamed/protocol/delta"
 )

@@ -11,7 +11,7 @@ import (
 	"gamed/internal/replica"
 	"gamed/internal/room/smallmap"
 	"gamed/internal/shard"
-	"gamed/internal/state"
+	"gamed/internal/store/state"
 	"gamed/protocol/delta"
 )
 

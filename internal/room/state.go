@@ -6,7 +6,7 @@ import (
 
 	"gamed/internal/envelope"
 	"gamed/internal/shard"
-	"gamed/internal/state"
+	"gamed/internal/store/state"
 	"gamed/protocol"
 )
 

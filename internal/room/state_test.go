@@ -8,7 +8,7 @@ import (
 	"gamed/internal/envelope"
 	"gamed/internal/replica"
 	"gamed/internal/shard"
-	"gamed/internal/state"
+	"gamed/internal/store/state"
 	"gamed/protocol"
 )
 

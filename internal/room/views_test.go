@@ -8,11 +8,11 @@ import (
 
 	"gamed/game"
 	"gamed/internal/base/timing"
-	"gamed/internal/catalog"
+	"gamed/internal/cli/catalog"
 	"gamed/internal/entity/stream"
 	"gamed/internal/envelope"
 	"gamed/internal/part"
-	"gamed/internal/state"
+	"gamed/internal/store/state"
 	"gamed/protocol"
 	"gamed/protocol/delta"
 )

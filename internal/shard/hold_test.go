@@ -5,7 +5,7 @@ import (
 	"testing"
 	"time"
 
-	"gamed/internal/state"
+	"gamed/internal/store/state"
 	"gamed/internal/testkit/tier"
 )
 

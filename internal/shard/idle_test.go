@@ -10,7 +10,7 @@ import (
 
 	"gamed/internal/envelope"
 	"gamed/internal/shard/actor"
-	"gamed/internal/state"
+	"gamed/internal/store/state"
 	"gamed/internal/testkit/tier"
 )
 

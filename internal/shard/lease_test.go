@@ -14,7 +14,7 @@ import (
 	"gamed/internal/base/timing"
 	"gamed/internal/envelope"
 	"gamed/internal/shard/actor"
-	"gamed/internal/state"
+	"gamed/internal/store/state"
 	"gamed/internal/testkit/tier"
 )
 

@@ -10,7 +10,7 @@ import (
 	"time"
 
 	"gamed/internal/envelope"
-	"gamed/internal/state"
+	"gamed/internal/store/state"
 	"gamed/internal/testkit/tier"
 )
 

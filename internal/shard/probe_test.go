@@ -10,7 +10,7 @@ import (
 
 	"gamed/internal/envelope"
 	"gamed/internal/shard/actor"
-	"gamed/internal/state"
+	"gamed/internal/store/state"
 )
 
 // probe is the entity in these tests: a counter with hooks.

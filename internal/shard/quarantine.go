@@ -4,7 +4,7 @@ import (
 	"errors"
 
 	"gamed/internal/shard/actor"
-	"gamed/internal/state"
+	"gamed/internal/store/state"
 )
 
 // ErrQuarantined rejects a message for an entity that panicked too often. See actor.Quarantine.

@@ -11,8 +11,8 @@ import (
 
 	"gamed/internal/base/wait"
 	"gamed/internal/envelope"
-	"gamed/internal/poison"
 	"gamed/internal/shard/actor"
+	"gamed/internal/shard/poison"
 )
 
 // workerLabel is the goroutine label of workers. It tells them apart in profiles, and the watchdog finds their stacks by it.

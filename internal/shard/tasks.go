@@ -9,7 +9,7 @@ import (
 	"time"
 
 	"gamed/internal/base/sched"
-	"gamed/internal/state"
+	"gamed/internal/store/state"
 )
 
 // Each runs f once on every worker, after everything that this goroutine posted to that worker before. If done is not nil, the worker that

@@ -9,9 +9,9 @@ import (
 
 	"gamed/internal/base/sched"
 	"gamed/internal/envelope"
-	"gamed/internal/poison"
 	"gamed/internal/shard/actor"
-	"gamed/internal/state"
+	"gamed/internal/shard/poison"
+	"gamed/internal/store/state"
 )
 
 // Worker is one goroutine that runs many entities. Only code that runs on the worker may call its methods: entities, and functions given to

@@ -20,7 +20,7 @@ import (
 	"gamed/internal/base/wait"
 	"gamed/internal/envelope"
 	"gamed/internal/shard/actor"
-	"gamed/internal/state"
+	"gamed/internal/store/state"
 )
 
 // Dispatch selects how entities are spread over workers.

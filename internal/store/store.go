@@ -17,7 +17,7 @@ import (
 	"strings"
 	"time"
 
-	"gamed/internal/state"
+	"gamed/internal/store/state"
 )
 
 // Kind specifies where a cluster persists its entities.

@@ -7,9 +7,9 @@ import (
 	"strings"
 	"testing"
 
-	"gamed/internal/state"
 	"gamed/internal/store"
 	"gamed/internal/store/files"
+	"gamed/internal/store/state"
 	"gamed/internal/store/storetest"
 )
 

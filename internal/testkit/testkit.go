@@ -31,9 +31,9 @@ import (
 	"go.uber.org/goleak"
 
 	"gamed/internal/base/wait"
+	"gamed/internal/cli/subprocess"
 	"gamed/internal/loadtest/cluster"
 	"gamed/internal/loadtest/report"
-	"gamed/internal/subprocess"
 	"gamed/internal/testkit/tier"
 )
 

@@ -11,7 +11,7 @@ import (
 
 	"github.com/vmihailenco/msgpack/v5"
 
-	"gamed/internal/codec"
+	"gamed/internal/part/codec"
 	"gamed/protocol"
 )
 

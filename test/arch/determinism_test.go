@@ -20,11 +20,11 @@ import (
 )
 
 // The simulator runs these packages, and all that they import.
-var simulatedRoots = []string{"../../internal/core", "../../internal/branch"}
+var simulatedRoots = []string{"../../internal/core", "../../internal/part/branch"}
 
 // Package sched is the wrapper itself. The simulator uses only the types and pure functions of the others.
-var notSimulated = []string{"internal/base/sched", "internal/base/logging", "internal/auth", "internal/codec", "internal/cluster/mesh",
-	"internal/poison"}
+var notSimulated = []string{"internal/base/sched", "internal/base/logging", "internal/auth", "internal/part/codec", "internal/cluster/mesh",
+	"internal/shard/poison"}
 
 // TestDeterminism_SimulatedCodeUsesSched finds the constructs that would keep a seed from replaying, also on paths that few seeds reach.
 func TestDeterminism_SimulatedCodeUsesSched(t *testing.T) {

@@ -14,7 +14,7 @@ import (
 // maxTerms is how many terms a condition may have in the packages that strict matches. They keep the promises, and are read most closely.
 const maxTerms = 3
 
-var strict = regexp.MustCompile(`^internal/(branch|cluster|codec|entity|part|replica)/`)
+var strict = regexp.MustCompile(`^internal/(cluster|entity|part|replica)/`)
 
 // terms counts the operands of && and || in an expression.
 func terms(e ast.Expr) int {

@@ -132,7 +132,7 @@ func TestPublicPackages_ExposeNoInternalTypes(t *testing.T) {
 
 func TestPublicPackages_RuleFindsInternalTypes(t *testing.T) {
 	const source = `package p
-import ("time"; "gamed/internal/part"; other "gamed/internal/codec")
+import ("time"; "gamed/internal/part"; other "gamed/internal/part/codec")
 type A = part.Game
 type B = []other.Mode
 type C struct { Shown part.Word; hidden part.Word; Time time.Time }
@@ -151,7 +151,7 @@ func (private) G(part.Game)
 // A program that only plays must not link the server, not even through another package.
 func TestClient_ImportsNothingOfTheServer(t *testing.T) {
 	allowed := []string{"client", "protocol", "protocol/delta", "protocol/payload",
-		"internal/codec", "internal/base/limit", "internal/base/retry", "internal/base/sched", "internal/base/wait", "internal/base/wsclient"}
+		"internal/part/codec", "internal/base/limit", "internal/base/retry", "internal/base/sched", "internal/base/wait", "internal/base/wsclient"}
 
 	pkgs := parse(t, root)
 	for _, name := range allowed {

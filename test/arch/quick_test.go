@@ -10,7 +10,7 @@ import (
 )
 
 // smokeTest is the one file of the quick tier that may run a real node.
-const smokeTest = "internal/demo/smoke_test.go"
+const smokeTest = "internal/show/demo/smoke_test.go"
 
 var (
 	integrationTag    = regexp.MustCompile(`\A//go:build integration( &&.*)?\n`)

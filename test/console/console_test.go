@@ -18,7 +18,7 @@ import (
 
 	"gamed/games"
 	"gamed/internal/base/wait"
-	"gamed/internal/catalog"
+	"gamed/internal/cli/catalog"
 	"gamed/internal/config"
 	"gamed/internal/node"
 	"gamed/internal/testkit"

@@ -18,7 +18,7 @@ import (
 
 	"gamed/client"
 	"gamed/game"
-	"gamed/internal/subprocess"
+	"gamed/internal/cli/subprocess"
 	"gamed/internal/testkit"
 )
 

@@ -9,8 +9,8 @@ import (
 	"testing"
 	"time"
 
+	"gamed/internal/cli/subprocess"
 	"gamed/internal/loadtest/cluster"
-	"gamed/internal/subprocess"
 	"gamed/internal/testkit"
 	"gamed/internal/testkit/tier"
 )

@@ -9,8 +9,8 @@ import (
 	"time"
 
 	"gamed/games"
-	"gamed/internal/catalog"
 	"gamed/internal/cli"
+	"gamed/internal/cli/catalog"
 	"gamed/internal/part"
 	"gamed/protocol"
 )

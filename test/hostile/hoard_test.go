@@ -13,8 +13,8 @@ import (
 
 	"gamed/game"
 	"gamed/games"
-	"gamed/internal/catalog"
 	"gamed/internal/cli"
+	"gamed/internal/cli/catalog"
 	"gamed/internal/part"
 	"gamed/protocol"
 )

@@ -15,7 +15,7 @@ import (
 	"testing"
 
 	"gamed/internal/admin"
-	"gamed/internal/subprocess"
+	"gamed/internal/cli/subprocess"
 	"gamed/internal/testkit"
 )
 

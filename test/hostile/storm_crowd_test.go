@@ -16,7 +16,7 @@ import (
 	"testing"
 	"time"
 
-	"gamed/internal/subprocess"
+	"gamed/internal/cli/subprocess"
 )
 
 // stormVariable is an environment variable with the address of a server. With it this test binary attacks that address until its standard

@@ -12,7 +12,7 @@ import (
 	"gamed/internal/cli"
 	"gamed/internal/cli/cmdkit"
 	"gamed/internal/config"
-	"gamed/internal/demo"
+	"gamed/internal/show/demo"
 )
 
 func writeCommands(p *page) error {

@@ -13,9 +13,9 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 
 	"gamed/internal/cli"
-	"gamed/internal/demo"
 	"gamed/internal/loadtest/cluster"
 	"gamed/internal/node"
+	"gamed/internal/show/demo"
 )
 
 // descriptionPattern matches prometheus.Desc.String, which is the only way to read a Desc.

@@ -15,7 +15,7 @@ import (
 	"syscall"
 	"testing"
 
-	"gamed/internal/subprocess"
+	"gamed/internal/cli/subprocess"
 	"gamed/internal/testkit"
 	"gamed/internal/testkit/port"
 	"gamed/internal/testkit/tier"

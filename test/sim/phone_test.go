@@ -9,9 +9,9 @@ import (
 
 	"gamed/game"
 	"gamed/internal/base/sched"
-	"gamed/internal/branch"
 	"gamed/internal/envelope"
 	"gamed/internal/part"
+	"gamed/internal/part/branch"
 	"gamed/protocol"
 )
 

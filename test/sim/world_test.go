@@ -20,7 +20,7 @@ import (
 	"gamed/games"
 	"gamed/internal/base/budget"
 	"gamed/internal/base/sched"
-	"gamed/internal/catalog"
+	"gamed/internal/cli/catalog"
 	"gamed/internal/cluster/clock"
 	"gamed/internal/cluster/consensus"
 	"gamed/internal/cluster/mesh"

@@ -24,7 +24,7 @@ var exclusive = []string{"deploy", "test/faults", "test/hostile", "test/show"}
 
 // realTime are the packages whose tests run one at a time in the full tier. They judge real time, or put load on real nodes.
 var realTime = slices.Concat(exclusive,
-	[]string{"internal/loadtest/scenario", "internal/node", "test/console", "test/conformance", "internal/demo"})
+	[]string{"internal/loadtest/scenario", "internal/node", "test/console", "test/conformance", "internal/show/demo"})
 
 // slowest are the packages that begin first. If one of them began last, the stage would wait for it with idle processors.
 var slowest = []string{"test/sim", "test/conformance"}

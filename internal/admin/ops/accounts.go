@@ -13,8 +13,8 @@ import (
 	"gamed/internal/listener/routes"
 	"gamed/internal/player/accounts"
 	"gamed/internal/shard"
-	"gamed/internal/state"
 	"gamed/internal/store"
+	"gamed/internal/store/state"
 	"gamed/protocol"
 )
 

@@ -4,7 +4,7 @@ import (
 	"testing"
 
 	"gamed/internal/envelope/envelopetest"
-	"gamed/internal/poison"
+	"gamed/internal/shard/poison"
 )
 
 func TestFormats(t *testing.T) {

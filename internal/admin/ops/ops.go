@@ -17,9 +17,9 @@ import (
 	"gamed/internal/envelope"
 	"gamed/internal/listener"
 	"gamed/internal/node/memlimit"
-	"gamed/internal/poison"
 	"gamed/internal/shard"
 	"gamed/internal/shard/actor"
+	"gamed/internal/shard/poison"
 )
 
 // Options are the dependencies of a Service. All are required.

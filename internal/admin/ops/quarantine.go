@@ -14,8 +14,8 @@ import (
 	"gamed/internal/base/wait"
 	"gamed/internal/cluster"
 	"gamed/internal/envelope"
-	"gamed/internal/poison"
 	"gamed/internal/shard"
+	"gamed/internal/shard/poison"
 	"gamed/protocol"
 )
 

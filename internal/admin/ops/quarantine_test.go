@@ -5,7 +5,7 @@ import (
 	"testing"
 
 	"gamed/internal/envelope"
-	"gamed/internal/poison"
+	"gamed/internal/shard/poison"
 )
 
 func TestMarksRequest_HoldsAllMarksOfNode(t *testing.T) {

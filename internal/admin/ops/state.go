@@ -10,16 +10,16 @@ import (
 	"time"
 
 	"gamed/internal/admin"
-	"gamed/internal/codec"
 	"gamed/internal/entity"
 	"gamed/internal/part"
+	"gamed/internal/part/codec"
 	"gamed/internal/room"
 	"gamed/internal/room/keyed"
 	"gamed/internal/shard"
 	"gamed/internal/shard/actor"
-	"gamed/internal/state"
 	"gamed/internal/store"
 	"gamed/internal/store/archive"
+	"gamed/internal/store/state"
 	"gamed/protocol"
 )
 

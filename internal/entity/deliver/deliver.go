@@ -55,8 +55,8 @@ import (
 	"gamed/internal/base/knob"
 	"gamed/internal/envelope"
 	"gamed/internal/part"
-	"gamed/internal/resend"
-	"gamed/internal/state"
+	"gamed/internal/shard/resend"
+	"gamed/internal/store/state"
 )
 
 // Endpoint tracks one entity's pending outgoing messages, and those that it has executed for others. The zero value is empty. The read-only

@@ -8,7 +8,7 @@ import (
 
 	"gamed/internal/base/sched"
 	"gamed/internal/part"
-	"gamed/internal/state"
+	"gamed/internal/store/state"
 	"gamed/protocol"
 )
 

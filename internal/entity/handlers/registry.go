@@ -11,7 +11,7 @@ import (
 
 	"gamed/internal/base/logging/metric"
 	"gamed/internal/part"
-	"gamed/internal/poison"
+	"gamed/internal/shard/poison"
 )
 
 // Undeclared replaces the name of an event that a game does not declare. Clients choose such names.

@@ -20,9 +20,9 @@ import (
 	"gamed/internal/base/sched"
 	"gamed/internal/envelope"
 	"gamed/internal/part"
-	"gamed/internal/resend"
 	"gamed/internal/shard"
-	"gamed/internal/state"
+	"gamed/internal/shard/resend"
+	"gamed/internal/store/state"
 )
 
 // Set is what one entity watches, and which entities watch it. It belongs to one goroutine. The methods that only read accept a nil Set,

@@ -10,9 +10,9 @@ import (
 	"gamed/internal/envelope"
 	"gamed/internal/envelope/envelopetest"
 	"gamed/internal/part"
-	"gamed/internal/resend"
 	"gamed/internal/shard"
-	"gamed/internal/state"
+	"gamed/internal/shard/resend"
+	"gamed/internal/store/state"
 )
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }

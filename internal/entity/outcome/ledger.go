@@ -19,8 +19,8 @@ import (
 	"gamed/internal/base/knob"
 	"gamed/internal/envelope"
 	"gamed/internal/part"
-	"gamed/internal/resend"
-	"gamed/internal/state"
+	"gamed/internal/shard/resend"
+	"gamed/internal/store/state"
 )
 
 // Name identifies a call among those of one caller.

@@ -8,8 +8,8 @@ import (
 
 	"gamed/internal/envelope/envelopetest"
 	"gamed/internal/part"
-	"gamed/internal/resend"
-	"gamed/internal/state"
+	"gamed/internal/shard/resend"
+	"gamed/internal/store/state"
 	"gamed/protocol"
 )
 

@@ -5,7 +5,7 @@ import (
 
 	"gamed/internal/envelope"
 	"gamed/internal/envelope/envelopetest"
-	"gamed/internal/state"
+	"gamed/internal/store/state"
 )
 
 func TestFormats(t *testing.T) {

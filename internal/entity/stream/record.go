@@ -4,7 +4,7 @@ import (
 	"slices"
 	"strconv"
 
-	"gamed/internal/state"
+	"gamed/internal/store/state"
 	"gamed/protocol"
 )
 

@@ -32,8 +32,8 @@ import (
 	"gamed/internal/entity/handlers"
 	"gamed/internal/envelope"
 	"gamed/internal/part"
-	"gamed/internal/poison"
 	"gamed/internal/shard/actor"
+	"gamed/internal/shard/poison"
 	"gamed/protocol"
 )
 

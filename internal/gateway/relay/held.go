@@ -9,7 +9,7 @@ import (
 	"gamed/internal/base/knob"
 	"gamed/internal/base/sched"
 	"gamed/internal/envelope"
-	"gamed/internal/resend"
+	"gamed/internal/shard/resend"
 	"gamed/protocol"
 )
 

@@ -22,8 +22,8 @@ import (
 	"gamed/internal/base/sched"
 	"gamed/internal/entity/stream"
 	"gamed/internal/envelope"
-	"gamed/internal/resend"
 	"gamed/internal/shard/actor"
+	"gamed/internal/shard/resend"
 	"gamed/protocol"
 )
 

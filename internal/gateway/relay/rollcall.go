@@ -7,7 +7,7 @@ import (
 	"gamed/internal/base/sched"
 	"gamed/internal/entity/stream"
 	"gamed/internal/envelope"
-	"gamed/internal/resend"
+	"gamed/internal/shard/resend"
 )
 
 // A room sends a roll call, the list of its members' sockets, when it and its relays may disagree on who is a member.

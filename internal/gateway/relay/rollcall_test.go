@@ -9,7 +9,7 @@ import (
 	"gamed/internal/base/timing"
 	"gamed/internal/entity/stream"
 	"gamed/internal/envelope"
-	"gamed/internal/resend"
+	"gamed/internal/shard/resend"
 	"gamed/protocol"
 )
 

@@ -10,8 +10,8 @@ import (
 	"gamed/internal/entity/stream"
 	"gamed/internal/envelope"
 	"gamed/internal/part"
-	"gamed/internal/resend"
 	"gamed/internal/shard/actor"
+	"gamed/internal/shard/resend"
 	"gamed/protocol"
 )
 

@@ -8,7 +8,7 @@ import (
 	"slices"
 	"strings"
 
-	"gamed/internal/subprocess"
+	"gamed/internal/cli/subprocess"
 )
 
 // IslandName returns the name of the nth cluster that AddIsland starts, counted from 1. That cluster's nodes are named like those of the

@@ -18,8 +18,8 @@ import (
 	"syscall"
 	"time"
 
+	"gamed/internal/cli/subprocess"
 	"gamed/internal/loadtest/cluster/netlab"
-	"gamed/internal/subprocess"
 )
 
 // NodesOptions say which nodes to start. The zero value of a field means its default.

@@ -17,12 +17,12 @@ import (
 	"gamed/games/trivia"
 	"gamed/internal/admin"
 	"gamed/internal/base/wait"
-	"gamed/internal/branch"
 	"gamed/internal/loadtest/check"
 	"gamed/internal/loadtest/cluster"
 	"gamed/internal/loadtest/command"
 	"gamed/internal/loadtest/crowd"
 	"gamed/internal/loadtest/report"
+	"gamed/internal/part/branch"
 )
 
 // Show is a quiz show. The checker recounts every answer.

@@ -11,8 +11,8 @@ import (
 	"gamed/internal/envelope"
 	"gamed/internal/replica"
 	"gamed/internal/shard"
-	"gamed/internal/state"
 	"gamed/internal/store"
+	"gamed/internal/store/state"
 )
 
 // Pair is two nodes: the owner of all partitions, and a node with a copy of one key's partition. It works on goroutines that exit when

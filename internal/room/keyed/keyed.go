@@ -14,7 +14,7 @@ import (
 	"gamed/internal/base/sched"
 	"gamed/internal/part"
 	"gamed/internal/room/smallmap"
-	"gamed/internal/state"
+	"gamed/internal/store/state"
 	"gamed/protocol"
 )
 

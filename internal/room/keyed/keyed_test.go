@@ -8,7 +8,7 @@ import (
 	"testing"
 
 	"gamed/internal/part"
-	"gamed/internal/state"
+	"gamed/internal/store/state"
 )
 
 func TestSet_MatchesSortedMapWithCopy(t *testing.T) {

@@ -14,8 +14,8 @@ import (
 	"strings"
 
 	"gamed/internal/shard"
-	"gamed/internal/state"
 	"gamed/internal/store"
+	"gamed/internal/store/state"
 	"gamed/protocol"
 )
 

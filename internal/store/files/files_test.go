@@ -17,8 +17,8 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 	"github.com/cockroachdb/pebble/v2/vfs/errorfs"
 
-	"gamed/internal/state"
 	"gamed/internal/store"
+	"gamed/internal/store/state"
 	"gamed/internal/testkit"
 	"gamed/internal/testkit/tier"
 )

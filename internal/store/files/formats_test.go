@@ -7,8 +7,8 @@ import (
 	"time"
 
 	"gamed/internal/envelope/envelopetest"
-	"gamed/internal/state"
 	"gamed/internal/store"
+	"gamed/internal/store/state"
 )
 
 func TestFormats(t *testing.T) {

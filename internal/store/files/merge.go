@@ -8,8 +8,8 @@ import (
 
 	"github.com/cockroachdb/pebble/v2"
 
-	"gamed/internal/state"
 	"gamed/internal/store"
+	"gamed/internal/store/state"
 )
 
 // changeMerger is the merge operator for the states of entities. A write adds a change to its key, and reads nothing. Pebble merges the

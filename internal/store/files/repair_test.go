@@ -12,8 +12,8 @@ import (
 	"strings"
 	"testing"
 
-	"gamed/internal/state"
 	"gamed/internal/store"
+	"gamed/internal/store/state"
 	"gamed/internal/testkit"
 	"gamed/internal/testkit/tier"
 )

@@ -11,8 +11,8 @@ import (
 
 	"gamed/internal/base/wait"
 	"gamed/internal/shard"
-	"gamed/internal/state"
 	"gamed/internal/store"
+	"gamed/internal/store/state"
 )
 
 // Memory is a store for simulations: files or a database that outlive the processes which use them. It passes the same tests as the real

@@ -23,8 +23,8 @@ import (
 	"gamed/internal/replica/replicatest"
 	"gamed/internal/shard"
 	"gamed/internal/shard/actor"
-	"gamed/internal/state"
 	"gamed/internal/store"
+	"gamed/internal/store/state"
 )
 
 // The nodes of a test.

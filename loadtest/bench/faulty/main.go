@@ -19,8 +19,8 @@ import (
 	"gamed/client"
 	"gamed/games"
 	"gamed/games/echo"
-	"gamed/internal/catalog"
 	"gamed/internal/cli"
+	"gamed/internal/cli/catalog"
 	"gamed/internal/loadtest/report/measure"
 	"gamed/internal/part"
 )

@@ -19,10 +19,10 @@ import (
 
 	"gamed/client"
 	"gamed/internal/config"
-	"gamed/internal/demo"
 	"gamed/internal/loadtest/command"
 	"gamed/internal/loadtest/report"
 	"gamed/internal/part"
+	"gamed/internal/show/demo"
 )
 
 // exact runs the tool and returns its report. The exit code must be 0.

@@ -5,7 +5,7 @@ import (
 	"os"
 	"slices"
 
-	"gamed/internal/demo"
+	"gamed/internal/show/demo"
 )
 
 func main() {

@@ -18,14 +18,14 @@ import (
 	"go.uber.org/goleak"
 
 	"gamed/games"
-	"gamed/internal/catalog"
+	"gamed/internal/cli/catalog"
 	"gamed/internal/config"
-	"gamed/internal/demo"
 	"gamed/internal/loadtest/check"
 	"gamed/internal/loadtest/command"
 	"gamed/internal/loadtest/report"
 	"gamed/internal/loadtest/scenario"
 	"gamed/internal/node"
+	"gamed/internal/show/demo"
 	"gamed/internal/testkit/tier"
 )
 

@@ -50,8 +50,8 @@ func TestUsageErrors(t *testing.T) {
 	}{
 		{"show rum x y", []string{"did you mean gamed show run?"}},
 		{"show", []string{"gamed show start FILE"}},
-		{"show start ../../examples/questions.csv --kind race", []string{`--kind "race": want elimination or points`}},
-		{"show start ../../examples/questions.csv --delay 2m", []string{"--delay", "0 to 60"}},
+		{"show start ../../../examples/questions.csv --kind race", []string{`--kind "race": want elimination or points`}},
+		{"show start ../../../examples/questions.csv --delay 2m", []string{"--delay", "0 to 60"}},
 		{"show run friday", []string{"FILE is missing", "gamed show run TOPIC FILE"}},
 		{"demo --nodes 0", []string{"--nodes 0", "1 to 20"}},
 		{"demo --seconds 1ms", []string{"--seconds"}},

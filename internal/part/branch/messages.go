@@ -5,8 +5,8 @@ import (
 	"reflect"
 	"time"
 
-	"gamed/internal/codec"
 	"gamed/internal/part"
+	"gamed/internal/part/codec"
 	"gamed/protocol"
 )
 

@@ -6,8 +6,8 @@ import (
 	"github.com/spf13/cobra"
 
 	"gamed/games"
-	"gamed/internal/catalog"
 	"gamed/internal/cli"
+	"gamed/internal/cli/catalog"
 	"gamed/internal/cli/cmdkit"
 	"gamed/show"
 )

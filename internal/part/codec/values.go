@@ -178,7 +178,7 @@ func AppendRaw(b, value []byte) []byte {
 }
 
 // module is the path of this module, with a slash at its end.
-var module = strings.TrimSuffix(reflect.TypeFor[Codec]().PkgPath(), "internal/codec")
+var module = strings.TrimSuffix(reflect.TypeFor[Codec]().PkgPath(), "internal/part/codec")
 
 // isPayload reports whether t is payload.Payload or game.Payload. It compares names, because both packages import this one.
 func isPayload(t reflect.Type) bool {

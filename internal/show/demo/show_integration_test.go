@@ -11,7 +11,7 @@ import (
 	"strings"
 	"testing"
 
-	"gamed/internal/subprocess"
+	"gamed/internal/cli/subprocess"
 	"gamed/internal/testkit"
 )
 

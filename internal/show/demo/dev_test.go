@@ -92,7 +92,7 @@ func TestDev_PreservesStateAcrossCodeChanges(t *testing.T) {
 
 	dir := filepath.Join(t.TempDir(), "duel")
 	for _, want := range []int{exitOK, exitUsage} { // the second time it must not overwrite
-		if code, _, errs := gamed(t, "new", dir, "--source", "../.."); code != want {
+		if code, _, errs := gamed(t, "new", dir, "--source", "../../.."); code != want {
 			t.Fatalf("gamed new: exit code = %d, want %d: %s", code, want, errs)
 		}
 	}
@@ -103,7 +103,7 @@ func TestDev_PreservesStateAcrossCodeChanges(t *testing.T) {
 	list := exec.CommandContext(t.Context(), "go", "list", "-deps", "-f", "{{if not .Standard}}{{.Dir}}{{end}}")
 	list.Dir = dir
 
-	checkout, _ := filepath.Abs("../..")
+	checkout, _ := filepath.Abs("../../..")
 	if out, err := list.Output(); err != nil || bytes.Contains(out, []byte(checkout+"/")) || bytes.Contains(out, []byte("gamed/games")) {
 		t.Fatalf("the module needs the checkout, or links a built-in game (%v):\n%s", err, out)
 	}
