@@ -8,7 +8,7 @@ COPY go.mod go.sum ./
 RUN go mod download
 COPY . .
 ARG PACKAGE=./cmd/gamed
-ARG PGO=loadtest/bench/cpu.pgo
+ARG PGO=cmd/gamed/cpu.pgo
 ARG VERSION=unknown
 RUN go build -trimpath -buildvcs=false -pgo "$PGO" -ldflags "-s -w -X main.version=$VERSION" -o /gamed "$PACKAGE"
 # A new volume gets the owner and the mode of the directory on which it is mounted. Any user may write /data.

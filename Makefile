@@ -20,7 +20,7 @@ help:
 
 # Profile-guided optimization saves 2 to 4 % of the CPU time per message. The file is not named default.pgo, because then every test that
 # builds gamed would compile all packages a second time.
-PGO ?= loadtest/bench/cpu.pgo
+PGO ?= cmd/gamed/cpu.pgo
 RELEASE_FLAGS ?= -trimpath -pgo $(PGO)
 BUILD := CGO_ENABLED=0 go build $(RELEASE_FLAGS)
 
@@ -126,21 +126,21 @@ fuzz:
 
 # It needs gcc and Python 3. With FULL=1 it takes 25 minutes.
 bench: build ## measure next to C, Redis, PostgreSQL and Erlang, into docs; 13 minutes, or FULL=1
-	$(MAKE) -s -C loadtest/bench
-	$(BUILD) -o bin/faulty ./loadtest/bench/faulty
-	loadtest/bench/performance.py --gamed bin/gamed --faulty bin/faulty --docs docs $(if $(FULL),--full)
+	$(MAKE) -s -C test/bench
+	$(BUILD) -o bin/faulty ./test/bench/faulty
+	test/bench/performance.py --gamed bin/gamed --faulty bin/faulty --docs docs $(if $(FULL),--full)
 
 # The costs of a show, and RUNS (3) duels of each kind with C. It fails when a limit is missed. RUNS=0 checks only the counts, in 4 minutes.
 bench-check: build
-	$(MAKE) -s -C loadtest/bench
+	$(MAKE) -s -C test/bench
 	GAMED_TIER=full go test -tags integration -count=1 -v ./internal/player -run CostsLittle
-	loadtest/bench/performance.py --gamed bin/gamed --check $(RUNS)
+	test/bench/performance.py --gamed bin/gamed --check $(RUNS)
 
 .PHONY: pgo
 # Records the profile with which build optimizes; half a minute on an idle machine.
 pgo: build
-	$(MAKE) -s -C loadtest/bench
-	loadtest/bench/pgo.py --gamed bin/gamed --out loadtest/bench/cpu.pgo
+	$(MAKE) -s -C test/bench
+	test/bench/pgo.py --gamed bin/gamed --out cmd/gamed/cpu.pgo
 
 # The manifests, decoded strictly and tried with this binary; a module of its own.
 kubernetes-test: build

@@ -23,7 +23,7 @@ func deployEdits(name, module string) []deployEdit {
 		{"Dockerfile", "RUN go mod download\n",
 			fmt.Sprintf("COPY %s %[1]s\nRUN go build -trimpath -buildvcs=false %s\n", vendorDir, module)},
 		{"Dockerfile", "PACKAGE=./cmd/gamed", "PACKAGE=."},
-		{"Dockerfile", "PGO=loadtest/bench/cpu.pgo", "PGO=auto"},
+		{"Dockerfile", "PGO=cmd/gamed/cpu.pgo", "PGO=auto"},
 		{".dockerignore", "\nbin\ndist\ndocs\n", "\n" + name + "\n"},
 		{"compose.yaml", "gamed:dev", image},
 		{"compose.yaml", "        PACKAGE: ./loadtest/cmd/gamed-load\n", ""},

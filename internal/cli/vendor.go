@@ -35,7 +35,7 @@ var vendored = []string{"go.mod", "go.sum", "LICENSE", "README.md", "CHANGELOG.m
 
 // notVendored are the subdirectories of vendored that are left out: those that only gamed's own programs and tests need, and the build
 // output of the client libraries.
-var notVendored = []string{"docs/adr", "internal/show/demo", "internal/loadtest/scenario", "internal/testkit", "loadtest/bench", "loadtest/cmd",
+var notVendored = []string{"docs/adr", "internal/show/demo", "internal/loadtest/scenario", "internal/testkit", "loadtest/cmd",
 	"sdk/csharp/bin", "sdk/csharp/obj", "sdk/js/node_modules", "sdk/python/__pycache__", "sdk/python/build", "sdk/python/gamed.egg-info"}
 
 // fileSet maps slash-separated paths to file contents.

@@ -84,7 +84,7 @@ var families = map[string]int{
 	"internal/loadtest/command":   17,
 	"internal/loadtest/scenario":  18,
 	"loadtest/cmd":                20,
-	"loadtest/bench":              20,
+	"test/bench":                  20,
 	"examples":                    20,
 	"sdk/js":                      0,
 	"deploy":                      15,

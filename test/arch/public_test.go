@@ -14,7 +14,7 @@ var publicPackages = []string{
 	".", "show", "game", "game/gametest",
 	"games", "games/bank", "games/cards", "games/chat", "games/duel", "games/echo", "games/odds", "games/quizzes", "games/trivia",
 	"client", "sdk/js", "protocol", "protocol/delta", "protocol/payload",
-	"loadtest", "cmd/gamed", "loadtest/cmd/gamed-load", "loadtest/bench/faulty",
+	"loadtest", "cmd/gamed", "loadtest/cmd/gamed-load", "test/bench/faulty",
 }
 
 func TestPublicPackages_AreListed(t *testing.T) {

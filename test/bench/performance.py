@@ -403,7 +403,7 @@ def write_page(a, path, title, lines):
         by_hand = ''.join(f.read().partition(BY_HAND)[1:])
     origin = ['`make bench%s` measured this: %s, Linux %s, %d cores, of which other work took %.1f.' % (
         ' FULL=1' if a.full else '', version, os.uname().release, os.cpu_count(), statistics.median(a.other or [0])),
-        'Counts hold on other machines, and ratios roughly. Times and rates do not. [The kit](../../loadtest/bench/README.md) says how it measures.']
+        'Counts hold on other machines, and ratios roughly. Times and rates do not. [The kit](../../test/bench/README.md) says how it measures.']
     with open(path, 'w') as f:
         f.write('\n'.join(['# ' + title, '', *origin, *lines, '', by_hand]))
 

@@ -1,7 +1,7 @@
 #!/usr/bin/env -S python3 -B
 """pgo: records the processor profile with which `make build` optimizes gamed.
 
-  pgo.py --gamed bin/gamed --out loadtest/bench/cpu.pgo
+  pgo.py --gamed bin/gamed --out cmd/gamed/cpu.pgo
 
 Run it after changes to the hot path. An old profile does no harm; it only helps less.
 """
