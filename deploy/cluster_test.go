@@ -132,7 +132,7 @@ func (s *stack) testLocked(t *testing.T) {
 var publishedPort = regexp.MustCompile(`(\S+)->\d+`)
 
 func (s *stack) testOneAddress(t *testing.T) {
-	s.awaitWell(3)
+	s.awaitHealthy(3)
 	for _, addr := range []string{s.players, "ws://" + s.players} {
 		c, err := client.Dial(t.Context(), []string{addr}, client.Options{Guest: true})
 		testkit.Must(t, err)
@@ -162,7 +162,7 @@ func (s *stack) testConsoleIsReady(t *testing.T) {
 		s.run(testkit.Gamed(t), "drain", s.node(n), "--admin", admin)
 		testkit.Await(t, "a ready console without "+s.node(n), func() bool { return !isReady(admin) && isReady(s.console) })
 		s.run(testkit.Gamed(t), "undrain", s.node(n), "--admin", admin)
-		s.awaitWell(3)
+		s.awaitHealthy(3)
 	}
 }
 

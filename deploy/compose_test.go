@@ -188,8 +188,8 @@ func (s *stack) mustFail(line, words string) {
 	}
 }
 
-// awaitWell waits until gamed check, run through the proxy, reports a healthy cluster with the given number of nodes.
-func (s *stack) awaitWell(nodes int, flags ...string) {
+// awaitHealthy waits until gamed check, run through the proxy, reports a healthy cluster with the given number of nodes.
+func (s *stack) awaitHealthy(nodes int, flags ...string) {
 	s.t.Helper()
 	want := fmt.Sprint(nodes, " nodes, the cluster is healthy")
 	s.await(2*time.Minute, want, func() error {

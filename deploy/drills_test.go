@@ -33,7 +33,7 @@ func TestDrills(t *testing.T) {
 		t.Log(s.run("deploy/drills/drill.sh", drill))
 	}
 	s.compose("--profile", "more", "up", "--detach", "gamed-4")
-	s.awaitWell(4)
+	s.awaitHealthy(4)
 	t.Log(s.run("deploy/drills/drill.sh", "upgrade"))
 }
 

@@ -44,7 +44,7 @@ func TestCompose_MultipleHosts(t *testing.T) {
 		s.compose("up", "--detach")
 	}
 	for _, s := range hosts {
-		s.awaitWell(3, "--admin-token-file", secrets+"/viewer.token")
+		s.awaitHealthy(3, "--admin-token-file", secrets+"/viewer.token")
 	}
 
 	// The player knows one host, and learns the published ports of the others from it.

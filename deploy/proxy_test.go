@@ -19,7 +19,7 @@ func (s *stack) testFullProxy(t *testing.T) {
 	env := s.env
 	s.env = append(s.env, fmt.Sprint("GAMED_PROXY_NOFILE=", openFiles))
 	s.compose("up", "--detach", "--no-deps", "proxy")
-	s.awaitWell(3)
+	s.awaitHealthy(3)
 
 	check := func() string {
 		out, _ := s.try(testkit.Gamed(t), "check", "--limits", "--admin", s.console) // it fails when the proxy is full
@@ -56,5 +56,5 @@ func (s *stack) testFullProxy(t *testing.T) {
 	}
 	s.env = env
 	s.compose("up", "--detach", "--no-deps", "proxy")
-	s.awaitWell(3)
+	s.awaitHealthy(3)
 }

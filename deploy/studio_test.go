@@ -83,7 +83,7 @@ func (s *studio) importBaseImage(version string) {
 // expectAccounts checks every account, and then changes it, so that stale state cannot pass the next check.
 func (s *studio) expectAccounts(t *testing.T, nodes int) {
 	t.Helper()
-	s.awaitWell(nodes)
+	s.awaitHealthy(nodes)
 	for i := range 100 {
 		c := logIn(t, s.players, fmt.Sprint("racer-", i), nil)
 		s.expectPoints(t, c)
@@ -172,7 +172,7 @@ func (s *studio) testBrokenUpgrade(t *testing.T) {
 // testStoppedNodes begins with an image that has no command. Compose 1.29 stops a node before it finds that it cannot make its container.
 func (s *studio) testStoppedNodes(t *testing.T) {
 	s.mustFail("./cluster.sh upgrade "+proxyImage(t), "was rolled back")
-	s.awaitWell(5)
+	s.awaitHealthy(5)
 
 	s.run("docker", "rm", "--force", s.container(4))
 	s.run("docker", "pause", s.container(1))
@@ -217,7 +217,7 @@ func (s *studio) testRestore(t *testing.T) {
 	s.mustFail("echo n | script -qec './cluster.sh restore --replace monday.gamed' /dev/null", "nothing was changed")
 	// The restore holds the lock while it waits for its input.
 	s.mustFail("(until [ -s .cluster*.lock ]; do sleep 0.1; done; ./cluster.sh restart) | ./cluster.sh restore -", "another run")
-	s.awaitWell(3)
+	s.awaitHealthy(3)
 
 	if mode := s.shell("./cluster.sh export-secrets >secrets.tar && stat -c %a secrets.tar"); mode != "600" {
 		t.Errorf("the exported secrets have mode %s, want 600", mode)

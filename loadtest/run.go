@@ -187,7 +187,7 @@ func (r *run) checkSession(ctx context.Context, p *Player) {
 		return // the scenario has ended the client
 	}
 
-	if err := crowd.Probe(ctx, c); err != nil {
+	if err := crowd.CheckServed(ctx, c); err != nil {
 		p.Fail(string(check.CallUnanswered), "at the end: %v", err)
 	}
 	if n := c.Stats().Sessions; n > 1 && !r.scenario.MayLoseSessions {

@@ -222,7 +222,7 @@ To read the results with "gamed show export", add "export": true to the JSON fil
 		// There is no host to advance the show or to approve its results.
 		show.IsManual = false
 		show.NeedsApproval = false
-		h := &autohost.Host{Addrs: l.Addrs, Login: opt, Topic: topic, Show: show.Show, MinPlayers: *wait, WaitTimeout: *timeout,
+		h := &autohost.Quizmaster{Addrs: l.Addrs, Login: opt, Topic: topic, Show: show.Show, MinPlayers: *wait, WaitTimeout: *timeout,
 			Logf: func(format string, args ...any) { fmt.Fprintf(e.Stderr, format+"\n", args...) }}
 		h.OnEvent = func(event string, p client.Payload) {
 			if o.Format == "json" {

@@ -144,7 +144,7 @@ func TestPlayer_SurvivesScalingAndRenewal(t *testing.T) {
 	ann.callBank(t, "deposit", 5, 10)
 
 	fourth := k.startNode(3) // it needs no certificate of its own
-	k.awaitWell(4)
+	k.awaitHealthy(4)
 	ann.callBank(t, "deposit", 5, 15)
 
 	said, err := k.runGamed("decommission", "gamed-3")
@@ -153,6 +153,6 @@ func TestPlayer_SurvivesScalingAndRenewal(t *testing.T) {
 	}
 	must(t, fourth.Process.Signal(syscall.SIGTERM))
 	must(t, fourth.Wait())
-	k.awaitWell(3)
+	k.awaitHealthy(3)
 	ann.callBank(t, "deposit", 5, 20)
 }

@@ -168,11 +168,11 @@ func (k *kubelet) startNodes() (nodes []*exec.Cmd) {
 	for ordinal := range int(*k.set.Spec.Replicas) {
 		nodes = append(nodes, k.startNode(ordinal))
 	}
-	k.awaitWell(len(nodes))
+	k.awaitHealthy(len(nodes))
 	return nodes
 }
 
-func (k *kubelet) awaitWell(nodes int) {
+func (k *kubelet) awaitHealthy(nodes int) {
 	k.t.Helper()
 	k.await(func() error {
 		for ordinal := range nodes {

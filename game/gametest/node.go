@@ -123,8 +123,8 @@ func (w *World) handleNodeMessage(to envelope.NodeID, e *envelope.Envelope) {
 		w.nodeReply = e.Answer()
 	case envelope.Standing:
 		envelope.Open(e, w.deliverStanding)
-	case envelope.Probe:
-		envelope.Open(e, func(m *stoppage.Probe) { w.answerProbe(to, m) })
+	case envelope.ClockProbe:
+		envelope.Open(e, func(m *stoppage.ClockProbe) { w.answerClockProbe(to, m) })
 	case envelope.Closed:
 		envelope.Open(e, func(m *tally.Closed) { w.gate.Finish(w.Now(), m) })
 	case envelope.Reopen:

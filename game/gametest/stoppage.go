@@ -31,14 +31,14 @@ func (w *World) LoseSockets(players ...string) {
 	}
 }
 
-func (w *World) answerProbe(node envelope.NodeID, probe *stoppage.Probe) {
+func (w *World) answerClockProbe(node envelope.NodeID, probe *stoppage.ClockProbe) {
 	if left := w.silentUntil.Sub(w.Now()); left > 0 {
-		w.scheduleAfter(left, func() { w.answerProbe(node, probe) })
+		w.scheduleAfter(left, func() { w.answerClockProbe(node, probe) })
 		return
 	}
 
 	probe.ApplyCutOffs(w.Now(), w.gate)
-	answer := stoppage.Probed{Node: node, Number: probe.Number, ReadUntil: w.Now().UnixNano(), EndedUpTo: uint64(len(w.sentAway))}
+	answer := stoppage.ClockReply{Node: node, Number: probe.Number, ReadUntil: w.Now().UnixNano(), EndedUpTo: uint64(len(w.sentAway))}
 	answer.HasStalled = w.Now().Before(w.outageUntil)
 	answer.Ended = slices.Clone(w.sentAway[probe.EndedAfter:])
 	w.enqueueForEntity(envelope.Pack(envelope.RoomKey(probe.Topic), &answer))

@@ -36,8 +36,8 @@ func (v *Verdict) IgnoreWarnings(kinds []FindingKind) {
 	}
 
 	if len(v.Findings) == 0 {
-		v.Level = Well
-		v.Title = titleWell
+		v.Level = Healthy
+		v.Title = titleHealthy
 	}
 }
 

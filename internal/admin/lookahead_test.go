@@ -45,13 +45,13 @@ func TestFailover_ExcludesDrainedNode(t *testing.T) {
 func TestUpgrade_IsInformational(t *testing.T) {
 	v := verdictOf(Member{Node: "a", State: "alive", Settings: map[string]string{SettingVersion: "1", SettingGames: "chat"}},
 		Member{Node: "b", State: "alive", Settings: map[string]string{SettingVersion: "2", SettingGames: "bank,chat", "new": "on"}})
-	if v.Level != Well || len(v.Notes) != 2 {
+	if v.Level != Healthy || len(v.Notes) != 2 {
 		t.Errorf("verdict = %+v, want healthy with 2 notes", v)
 	}
 }
 
 func TestIgnore_AppliesOnlyToWarnings(t *testing.T) {
-	for level, want := range map[Level]Level{Warning: Well, Critical: Critical} {
+	for level, want := range map[Level]Level{Warning: Healthy, Critical: Critical} {
 		v := verdictOf(Member{Node: "a", State: "alive", Findings: []Finding{{Level: level, Kind: KindCertificates}}})
 		v.IgnoreWarnings([]FindingKind{KindDisk})
 		if v.Level != level {
@@ -68,12 +68,12 @@ func TestIgnore_AppliesOnlyToWarnings(t *testing.T) {
 // Anyone who can send gossip can forge nodes. They never get a link, so the table never lists them.
 func TestVerdict_IgnoresForgedNodes(t *testing.T) {
 	v := verdictOf(Member{Node: "a", State: "alive", Role: "leader"}, Member{Node: "x", State: "suspect"}, Member{Node: "y", State: "suspect"})
-	if v.Level != Well || len(v.Notes) != 1 || !strings.HasPrefix(v.Survives, "1 node:") {
+	if v.Level != Healthy || len(v.Notes) != 1 || !strings.HasPrefix(v.Survives, "1 node:") {
 		t.Errorf("verdict = %+v, want a healthy cluster of 1 node, with 1 note", v)
 	}
 
 	v = verdictOf(Member{Node: "a", State: "alive", Role: "leader"}, Member{Node: "b", State: "suspect", Role: "learner"})
-	if v.Level == Well {
+	if v.Level == Healthy {
 		t.Errorf("verdict with a suspect learner = %+v, want unhealthy", v)
 	}
 }

@@ -59,7 +59,8 @@ func TestVerdict_ListsRooms(t *testing.T) {
 	table := Table{Partitions: []Partition{{Owner: "a", Copies: []string{"b"}}}}
 	members := []Member{{Node: "a", State: "alive", Rooms: []Room{{Topic: "chat:x", Members: 40000}}},
 		{Node: "b", State: "alive", Rooms: []Room{{Topic: "trivia:x", Members: 3, WaitingSeconds: stuckSeconds - 1, WaitsFor: "node a"}}}}
-	if v := NewVerdict(Readiness{Ready: true}, members, table, nil); v.Level != Well || len(v.Rooms) != 2 || v.Rooms[0].Topic != "trivia:x" {
+	if v := NewVerdict(Readiness{Ready: true}, members, table, nil); v.Level != Healthy ||
+		len(v.Rooms) != 2 || v.Rooms[0].Topic != "trivia:x" {
 		t.Errorf("verdict = %+v, want healthy with 2 rooms, trivia:x first", v)
 	}
 
@@ -114,7 +115,7 @@ func TestVerdict_ClientLimitsAreInformational(t *testing.T) {
 	limits := []Limit{{Name: "web_origins", Refusing: "name it"}, {Name: "guests_per_address_per_second", Limit: 10, Refusing: "raise it"},
 		{Name: "connections", Limit: 10, Used: 1, Refusing: "raise it"}, {Name: "connections_before_hello", Limit: 5, Used: 5},
 		{Name: "tls_handshakes", Limit: 5, Used: 5}}
-	if v := NewVerdict(Readiness{Ready: true}, members, table, limits); v.Level != Well || len(v.Notes) != 5 {
+	if v := NewVerdict(Readiness{Ready: true}, members, table, limits); v.Level != Healthy || len(v.Notes) != 5 {
 		t.Errorf("verdict = %+v, want healthy with 5 notes", v)
 	}
 }

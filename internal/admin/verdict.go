@@ -14,7 +14,7 @@ type Level string
 
 // The levels, from good to bad.
 const (
-	Well     Level = "well"
+	Healthy  Level = "well"
 	Note     Level = "note"     // worth knowing, but no fault of the cluster. Only a Finding has this level
 	Warning  Level = "warning"  // players are served, but the next failure may affect them
 	Critical Level = "critical" // players are affected now, or changes may be lost
@@ -39,7 +39,7 @@ type Finding struct {
 	Todo  string      `json:"todo,omitempty"`
 }
 
-const titleWell = "The cluster is healthy"
+const titleHealthy = "The cluster is healthy"
 
 // nearlyFullPercent is the percentage of a limit that may be used before it becomes a finding. At this level of memory the node starts to
 // reject new sessions.
@@ -65,7 +65,7 @@ func (s *Server) computeHealthVerdict(r *http.Request, _ None) (Verdict, error) 
 
 // NewVerdict checks everything that an operator should know about.
 func NewVerdict(ready Readiness, members []Member, table Table, limits []Limit) Verdict {
-	v := Verdict{Level: Well, Findings: []Finding{}}
+	v := Verdict{Level: Healthy, Findings: []Finding{}}
 	addFinding := func(l Level, todo, format string, args ...any) {
 		v.add(Finding{Level: l, Text: fmt.Sprintf(format, args...), Todo: todo})
 	}
@@ -120,7 +120,7 @@ func NewVerdict(ready Readiness, members []Member, table Table, limits []Limit) 
 
 	rank := map[Level]int{Critical: 0, Warning: 1}
 	slices.SortStableFunc(v.Findings, func(a, b Finding) int { return cmp.Compare(rank[a.Level], rank[b.Level]) })
-	v.Title = titleWell
+	v.Title = titleHealthy
 
 	if len(v.Findings) > 0 {
 		v.Level = v.Findings[0].Level

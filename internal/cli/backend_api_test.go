@@ -153,7 +153,7 @@ func TestBackendAPI_IsIdempotent(t *testing.T) {
 	}
 
 	buyAll(func() {})
-	nodes[0].awaitWell(t)
+	nodes[0].awaitHealthy(t)
 	for i := range 4 {
 		nodes[0].wantGems(t, trader(i), purchases/4)
 	}

@@ -67,11 +67,11 @@ func runCluster(t *testing.T, size int, dir, url string) (nodes []*testNode) {
 		cfg.Join, cfg.DataDir = []string{nodes[0].Addrs().Gossip}, t.TempDir()
 	}
 
-	nodes[0].awaitWell(t)
+	nodes[0].awaitHealthy(t)
 	return nodes
 }
 
-func (n *testNode) awaitWell(t *testing.T) {
+func (n *testNode) awaitHealthy(t *testing.T) {
 	t.Helper()
 	testkit.Await(t, "a healthy cluster", func() bool { return newTerminal().run("check", "--admin", n.Addrs().Admin) == cmdkit.ExitOK })
 }
@@ -147,7 +147,7 @@ func TestBackup_CountsMoneyOnce(t *testing.T) {
 				victim.kill()
 				nodes[1+i%2] = runNode(t, victim.cfg)
 				files = append(files, file)
-				nodes[0].awaitWell(t)
+				nodes[0].awaitHealthy(t)
 			}
 
 			stop()
@@ -334,6 +334,6 @@ func TestMember_RemovedWithoutSession(t *testing.T) {
 	runStore(t, cmdkit.ExitOK, string(bytes.Join(regexp.MustCompile(`\{"key":"duel/.*\n`).FindAll(backup, -1), nil)),
 		"import", "--data-dir", cfg.DataDir)
 	n := runNode(t, cfg)
-	n.awaitWell(t)
+	n.awaitHealthy(t)
 	testkit.Await(t, "a lobby without the match", func() bool { return !strings.Contains(rooms(n), topic) })
 }

@@ -90,7 +90,7 @@ func TestBoard_IsPersisted(t *testing.T) {
 			took("Clear")
 			n.kill()
 			n = runNode(t, n.cfg)
-			n.awaitWell(t)
+			n.awaitHealthy(t)
 			wantRows("", `"len":1,`)
 		})
 	}

@@ -94,7 +94,7 @@ func TestDamage_NodeCatchesUp(t *testing.T) {
 	first := runNode(t, nodes[0].cfg)
 	nodes[1].cfg.Join = []string{first.Addrs().Gossip}
 	second := runNode(t, nodes[1].cfg)
-	first.awaitWell(t)
+	first.awaitHealthy(t)
 	testkit.Await(t, "gamed check to report the repair", func() bool {
 		tm := newTerminal()
 		return tm.run("check", "--admin", first.Addrs().Admin) == cmdkit.ExitOK && strings.Contains(tm.out.String(), "repaired from other nodes")
@@ -137,7 +137,7 @@ func TestCheck_CriticalWhileStartupAwaitsDisk(t *testing.T) {
 
 	nodes[2].cfg.Join = []string{first.Addrs().Gossip}
 	runNode(t, nodes[2].cfg)
-	first.awaitWell(t)
+	first.awaitHealthy(t)
 }
 
 func TestCheck_CriticalWithoutSecondDisk(t *testing.T) {
@@ -194,7 +194,7 @@ func TestDamage_EntityDoesNotBlockPartition(t *testing.T) {
 	if lost == 0 || lost > traders/2 {
 		t.Errorf("one corrupt block lost %d of %d accounts, want at least 1 and at most half", lost, traders)
 	}
-	second.awaitWell(t)
+	second.awaitHealthy(t)
 }
 
 // countParts counts partitions of the node's table.

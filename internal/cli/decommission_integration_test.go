@@ -32,7 +32,7 @@ func TestDrain_Undo(t *testing.T) {
 
 		nodes[1].ask(t, cmdkit.ExitOK, "undrain", "n0")
 		testkit.Await(t, "partitions for n0", func() bool { return nodes[1].countParts(isOwnedByN0) > shard.Partitions/3 })
-		nodes[0].awaitWell(t)
+		nodes[0].awaitHealthy(t)
 		ann := nodes[0].login(t, "ann")
 		if ann.Node() != "n0" {
 			t.Errorf("node of a new player = %s, want n0", ann.Node())
@@ -55,14 +55,14 @@ func TestDecommission_LosesNoData(t *testing.T) {
 	testkit.Await(t, "ann to reconnect to another node", func() bool { return ann.Node() != "n3" && ann.Node() != "" })
 	first.ask(t, cmdkit.ExitProblem, "undrain", "n3")
 	nodes[3].kill()
-	first.awaitWell(t)
+	first.awaitHealthy(t)
 
 	nodes[2].kill()
 	testkit.Await(t, "gamed check to suggest decommissioning n2", func() bool { return first.says("gamed node decommission n2") })
 	if said := first.ask(t, cmdkit.ExitOK, "decommission", "n2", "-o", "json"); !strings.Contains(said, `"done":true`) {
 		t.Errorf("decommission printed %s, want done to be true", said)
 	}
-	first.awaitWell(t)
+	first.awaitHealthy(t)
 	// The table has dropped both. Gossip lists a killed process until it has found it dead.
 	testkit.Await(t, "two members", func() bool { return len(first.members(t)) == 2 })
 

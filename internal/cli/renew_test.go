@@ -61,7 +61,7 @@ func TestCertsRenew_KeepsPlayersConnected(t *testing.T) {
 	ok(t, "certs", "renew", dir)
 	testkit.Must(t, nodes[0].Reload())
 	addNode() // n1 may still have the old files
-	nodes[0].awaitWell(t)
+	nodes[0].awaitHealthy(t)
 	if got := (account{ann, t}).bank("balance", "", 0); got != 5 || ann.Stats().Connects != 1 {
 		t.Errorf("balance = %d, connects = %d, want 5 and 1", got, ann.Stats().Connects)
 	}

@@ -272,7 +272,7 @@ func (c *Cluster) announceMetaLoop(ctx context.Context) {
 
 // handleEnvelope handles the envelopes that come over the mesh. It runs on the reader of the peer's lane.
 func (c *Cluster) handleEnvelope(from mesh.NodeID, _ mesh.Lane, e *envelope.Envelope) {
-	if e.Kind != envelope.Table {
+	if e.Kind != envelope.Consensus {
 		if !slices.Contains(*c.foreign.Load(), from) { // rule 7: ignore nodes of other clusters
 			c.opt.Receive(from, e)
 		}

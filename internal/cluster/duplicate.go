@@ -18,9 +18,9 @@ import (
 // A node that has served never exits because of a duplicate: the newcomer does. But if it was away, and the cluster has admitted the
 // newcomer meanwhile, all nodes reject it. Then it exits with ErrReplaced.
 const (
-	duplicateProbeInterval = time.Second
-	duplicateProbeTimeout  = 2 * time.Second
-	maxDuplicateProbes     = 8                     // number of duplicates that are probed at the same time
+	duplicateCheckInterval = time.Second
+	duplicateCheckTimeout  = 2 * time.Second
+	maxDuplicateChecks     = 8                     // number of duplicates that are probed at the same time
 	firstGossipWait        = 50 * time.Millisecond // gossip reports all nodes that it knows within this time of the first one
 	maxDialDelay           = 10 * time.Second      // the longest that forged duplicates can delay startup
 	nameTakenGrace         = 4 * time.Second       // how long others may say that the name is taken; by then a dead node's link is down
@@ -53,15 +53,15 @@ func (l *eventLoop) isLiveDuplicateOfSelf(m *member) bool {
 	return isLive && m.id.Name == l.self.Name && !m.meta.Cluster.isStrangerTo(l.meta.Cluster)
 }
 
-// probeNodesWithSameName asks the nodes with this node's name whether they are alive. It does so only while this node starts.
-func (l *eventLoop) probeNodesWithSameName(now time.Time) {
+// checkNodesWithSameName asks the nodes with this node's name whether they are alive. It does so only while this node starts.
+func (l *eventLoop) checkNodesWithSameName(now time.Time) {
 	if l.meta.HasServed {
 		return
 	}
 
 	for _, m := range l.members {
-		wasProbed := m.isProbing || now.Sub(m.probedAt) < duplicateProbeInterval
-		if !l.isLiveDuplicateOfSelf(m) || wasProbed || l.activeProbes >= maxDuplicateProbes {
+		wasProbed := m.isProbing || now.Sub(m.probedAt) < duplicateCheckInterval
+		if !l.isLiveDuplicateOfSelf(m) || wasProbed || l.activeProbes >= maxDuplicateChecks {
 			continue
 		}
 		m.isProbing = true
@@ -70,16 +70,16 @@ func (l *eventLoop) probeNodesWithSameName(now time.Time) {
 		id := m.id
 		addr := m.meta.Mesh
 		l.cluster.tasks.Go(func() {
-			ctx, cancel := context.WithTimeout(l.ctx, duplicateProbeTimeout)
+			ctx, cancel := context.WithTimeout(l.ctx, duplicateCheckTimeout)
 			defer cancel()
-			alive := l.cluster.mesh.ProbeDuplicate(ctx, id, addr)
-			l.cluster.inbox.updateAndWake(func(in *inboxBatch) { putBounded(in, &in.duplicateProbes, id, alive) })
+			alive := l.cluster.mesh.DialDuplicate(ctx, id, addr)
+			l.cluster.inbox.updateAndWake(func(in *inboxBatch) { putBounded(in, &in.duplicateChecks, id, alive) })
 		})
 	}
 }
 
-// handleDuplicateProbeResult handles the result of probing a duplicate. If both nodes are starting, the one that started first stays.
-func (l *eventLoop) handleDuplicateProbeResult(id shard.NodeID, isAlive bool) {
+// handleDuplicateCheckResult handles the result of probing a duplicate. If both nodes are starting, the one that started first stays.
+func (l *eventLoop) handleDuplicateCheckResult(id shard.NodeID, isAlive bool) {
 	l.activeProbes--
 	m := l.members[id]
 	if m == nil {

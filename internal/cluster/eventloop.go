@@ -32,20 +32,20 @@ type eventLoop struct {
 
 	versionConflict string // as it was last given to the consensus machine
 
-	mustProbe bool      // the report must be sent at once
-	tickedAt  time.Time // when the consensus machine got its last Tick
+	mustSendHeartbeats bool      // the report must be sent at once
+	tickedAt           time.Time // when the consensus machine got its last Tick
 
 	mustPublish      bool      // something has happened that must be published at once
 	publishedAt      time.Time // when publishStatus was last called
 	isPublishPending bool      // publishStatus was skipped since then
 
-	refreshedAt time.Time // when refreshMembership was last called; zero: a member may have changed since then
-	memberList  []Member  // result of buildMemberList
+	refreshedAt time.Time      // when refreshMembership was last called; zero: a member may have changed since then
+	memberList  []MemberStatus // result of buildMemberList
 
 	allowedUpdatedAt time.Time // when updateAllowedPeers last computed its set; zero: it has changed
 
 	firstGossipAt                   time.Time // when gossip reported the first other node
-	activeProbes                    int       // number of duplicates that are being probed, see probeNodesWithSameName
+	activeProbes                    int       // number of duplicates that are being probed, see checkNodesWithSameName
 	nameTakenSince, nameTakenLastAt time.Time // when others first and last refused this node because its name is taken
 	isLeaving                       bool
 }
@@ -117,8 +117,8 @@ func (l *eventLoop) handleInboxBatch(in inboxBatch) {
 		l.emitEvent(EventRefused, r.peer, fmt.Sprintf("hello refused: %s", r.reason))
 	}
 
-	for id, alive := range in.duplicateProbes {
-		l.handleDuplicateProbeResult(id, alive)
+	for id, alive := range in.duplicateChecks {
+		l.handleDuplicateCheckResult(id, alive)
 	}
 
 	// A tick visits all members. Ticking on every heartbeat would make an idle node's work quadratic in the cluster size.
@@ -127,7 +127,7 @@ func (l *eventLoop) handleInboxBatch(in inboxBatch) {
 		l.stepWithSuspendCheck(consensus.Tick{})
 	}
 
-	l.probeNodesWithSameName(now)
+	l.checkNodesWithSameName(now)
 	if l.mustPublish || len(in.gossip)+len(in.links) > 0 {
 		l.mustPublish = true
 		l.refreshedAt = time.Time{}
@@ -210,8 +210,8 @@ func (l *eventLoop) stepMachineAndRunActions(ev consensus.Event) {
 			l.installer.setLease(a.Until)
 		case consensus.Send:
 			_ = l.cluster.mesh.SendControl(a.To, envelope.Pack("", &a.Message)) // it may be lost
-		case consensus.Probe:
-			l.mustProbe = true
+		case consensus.SendHeartbeats:
+			l.mustSendHeartbeats = true
 			l.mustPublish = true
 		case consensus.Save:
 			l.cluster.tasks.Go(func() { l.cluster.saveRaftLogWithRetry(l.ctx, a.Log) })
@@ -431,9 +431,9 @@ func (l *eventLoop) refreshMembership(now time.Time) {
 func (l *eventLoop) publishReportAndMeta() {
 	report := l.machine.Report()
 	l.cluster.report.Store(new(envelope.Marshal(report)))
-	if l.mustProbe {
-		l.mustProbe = false
-		l.cluster.mesh.Probe()
+	if l.mustSendHeartbeats {
+		l.mustSendHeartbeats = false
+		l.cluster.mesh.SendHeartbeats()
 	}
 
 	l.meta.Cluster = clusterMetaOf(report, l.cluster.opt.Store)

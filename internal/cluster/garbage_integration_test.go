@@ -69,7 +69,7 @@ func TestForgedFrames_AreIgnored(t *testing.T) {
 		envelope.Marshal(&consensus.Message{Cluster: 7, Parent: was.Cluster, Raft: []byte("garbage")})}
 	for range 200 {
 		for _, b := range frames {
-			victim.handleEnvelope(from, mesh.Control, &envelope.Envelope{Kind: envelope.Table, Payload: b})
+			victim.handleEnvelope(from, mesh.Control, &envelope.Envelope{Kind: envelope.Consensus, Payload: b})
 		}
 		victim.handlePeerState(from, []byte{1, 2, 3})
 	}

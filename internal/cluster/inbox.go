@@ -27,7 +27,7 @@ type inboxBatch struct {
 	messages        int               // how many of them came from other nodes
 	strangers       map[shard.NodeID]nodeMeta
 	refusals        map[refusal]bool
-	duplicateProbes map[shard.NodeID]bool // nodes with this node's name; true: it responded
+	duplicateChecks map[shard.NodeID]bool // nodes with this node's name; true: it responded
 	overflow        int                   // number of reports that were dropped because there were too many nodes
 }
 

@@ -11,8 +11,8 @@ import (
 	"gamed/internal/shard"
 )
 
-// Member describes a node as this node sees it.
-type Member struct {
+// MemberStatus describes a node as this node sees it.
+type MemberStatus struct {
 	Node    shard.NodeID
 	State   string // alive, suspect, draining or dead
 	Role    string // leader, voter or learner; "": the table does not list it
@@ -52,7 +52,7 @@ type member struct {
 	isDraining      bool
 	incompatibility string    // why it can never be a member; "" if it can
 	isVerified      bool      // it had a link to this node, so its certificate vouches for it. From then on gossip can no longer replace meta
-	failedProbe     bool      // for a node with this node's name: it does not respond, see probeNodesWithSameName
+	failedProbe     bool      // for a node with this node's name: it does not respond, see checkNodesWithSameName
 	isProbing       bool      // it is being probed right now
 	probedAt        time.Time // when it was last probed
 	changedAt       time.Time // when its link, or gossip's report about it, last changed

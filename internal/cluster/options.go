@@ -72,7 +72,7 @@ type Options struct {
 
 	// Receive gets all envelopes, in order for each peer and lane; e is valid only during the call.
 	Receive     func(from shard.NodeID, e *envelope.Envelope)
-	LocalHealth *localhealth.Monitor // may be nil
+	LocalHealth *localhealth.DelayMonitor // may be nil
 
 	OnTable func(*shard.Table) // gets every new table, in order, on one goroutine; may be nil
 	OnEvent func(Event)        // must not block; may be nil

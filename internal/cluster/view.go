@@ -17,7 +17,7 @@ import (
 
 // view is the data that Members and Ready return. It is immutable.
 type view struct {
-	members []Member
+	members []MemberStatus
 	status  consensus.Status
 
 	sorted sync.Once // addrs is computed only once, because each login asks for it
@@ -25,8 +25,8 @@ type view struct {
 }
 
 // buildMemberList returns the list of members by name, including this node.
-func (l *eventLoop) buildMemberList() []Member {
-	own := Member{Node: l.self, State: l.ownState().String(), Addr: l.meta.Players, Version: l.meta.Version,
+func (l *eventLoop) buildMemberList() []MemberStatus {
+	own := MemberStatus{Node: l.self, State: l.ownState().String(), Addr: l.meta.Players, Version: l.meta.Version,
 		Gossip: cmp.Or(l.meta.Gossip, l.cluster.addrs.gossip.String())}
 	latest := make(map[string]*member, len(l.members)) // a restarted node is listed once, without its former processes
 	for _, m := range l.members {
@@ -42,17 +42,17 @@ func (l *eventLoop) buildMemberList() []Member {
 		}
 	}
 
-	out := append(make([]Member, 0, len(latest)+1), own)
+	out := append(make([]MemberStatus, 0, len(latest)+1), own)
 	for _, m := range latest {
 		if m.state != stateDead || !m.hasLeft { // a node that left gracefully is not a failure
-			out = append(out, Member{Node: m.id, State: m.state.String(), Addr: m.playersAddr, Gossip: m.addr, Version: m.meta.Version})
+			out = append(out, MemberStatus{Node: m.id, State: m.state.String(), Addr: m.playersAddr, Gossip: m.addr, Version: m.meta.Version})
 		}
 	}
 
 	t := l.machine.Table()
 	for _, m := range t.Members { // it went missing before this process started
-		if m.Presence != shard.Up && !slices.ContainsFunc(out, func(o Member) bool { return o.Node.Name == m.Node.Name }) {
-			out = append(out, Member{Node: m.Node, State: stateDead.String()})
+		if m.Presence != shard.Up && !slices.ContainsFunc(out, func(o MemberStatus) bool { return o.Node.Name == m.Node.Name }) {
+			out = append(out, MemberStatus{Node: m.Node, State: stateDead.String()})
 		}
 	}
 
@@ -63,7 +63,7 @@ func (l *eventLoop) buildMemberList() []Member {
 		}
 	}
 
-	slices.SortFunc(out, func(a, b Member) int { return cmp.Compare(a.Node.Name, b.Node.Name) })
+	slices.SortFunc(out, func(a, b MemberStatus) int { return cmp.Compare(a.Node.Name, b.Node.Name) })
 	return out
 }
 
@@ -78,7 +78,7 @@ func (l *eventLoop) raftRoleOf(m *shard.Member) string {
 }
 
 // publishMembersAndStatus publishes a new view.
-func (c *Cluster) publishMembersAndStatus(members []Member, status consensus.Status) {
+func (c *Cluster) publishMembersAndStatus(members []MemberStatus, status consensus.Status) {
 	c.view.Store(&view{members: members, status: status})
 	ready := 0.0
 	if status.WhyNotServing == "" {
@@ -103,7 +103,7 @@ func (c *Cluster) Table() *shard.Table { return c.table.Load() }
 func (c *Cluster) Status() consensus.Status { return c.view.Load().status }
 
 // Members returns all known nodes by name: this one, those that are alive, and those that died within the last day.
-func (c *Cluster) Members() []Member {
+func (c *Cluster) Members() []MemberStatus {
 	members := slices.Clone(c.view.Load().members)
 	for _, p := range c.mesh.Peers() {
 		for i := range members {
@@ -124,7 +124,9 @@ func (c *Cluster) PlayersAddrs() []string {
 		// the table lists the longest-standing node first, so sort in reverse
 		members := slices.Clone(v.members)
 		order := c.table.Load().Nodes
-		slices.SortStableFunc(members, func(a, b Member) int { return cmp.Compare(slices.Index(order, b.Node), slices.Index(order, a.Node)) })
+		slices.SortStableFunc(members, func(a, b MemberStatus) int {
+			return cmp.Compare(slices.Index(order, b.Node), slices.Index(order, a.Node))
+		})
 
 		var others []string
 		for _, m := range members {
@@ -279,7 +281,7 @@ func (c *Cluster) Cut(name string, on bool) {
 }
 
 // updateGossipBlocklist tells the gossip transport which nodes are cut off. Cluster.mu must be held.
-func (c *Cluster) updateGossipBlocklist(members []Member) {
+func (c *Cluster) updateGossipBlocklist(members []MemberStatus) {
 	set := &cutSet{names: maps.Clone(c.cuts), addrs: map[string]bool{}}
 	for _, m := range members {
 		if c.cuts[m.Node.Name] && m.Gossip != "" {

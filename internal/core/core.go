@@ -84,8 +84,8 @@ type Options struct {
 	AuditLog   *logging.Audit // may be nil
 	Registerer prometheus.Registerer
 
-	Guard        *poison.Guard        // may be nil
-	LocalHealth  *localhealth.Monitor // Run runs it; nil: a new one
+	Guard        *poison.Guard             // may be nil
+	LocalHealth  *localhealth.DelayMonitor // Run runs it; nil: a new one
 	Guests       entity.Guests
 	Memory       *budget.Budget              // nil: no memory budget
 	CountSockets func(census *budget.Census) // adds the sockets' buffers to a census; may be nil
@@ -113,8 +113,8 @@ type Core struct {
 	workerMonitors  workerMonitors
 	early           earlyMessages
 	calls           nodeCalls
-	clockProbes     probeQueue[string, *stoppage.Probe] // by topic
-	collections     sync.Map                            // the number of the running attempt, by tallyCollection.identity
+	clockProbes     probeQueue[string, *stoppage.ClockProbe] // by topic
+	collections     sync.Map                                 // the number of the running attempt, by tallyCollection.identity
 	lossProbes      *lossProbes
 	received        envelope.KindCounts
 	peerHealth      peerHealth
@@ -143,7 +143,7 @@ type Core struct {
 
 // New starts the workers of a node that has no table yet.
 func New(opt Options) *Core {
-	opt.LocalHealth = cmp.Or(opt.LocalHealth, new(localhealth.Monitor))
+	opt.LocalHealth = cmp.Or(opt.LocalHealth, new(localhealth.DelayMonitor))
 	c := &Core{opt: opt, gate: tally.NewGate(), snapshotsDue: make(chan struct{}, 1), degradedChanged: make(chan struct{}, 1),
 		building: map[uint16]uint64{}, peerHealth: peerHealth{epoch: time.Now()}, resyncs: resyncQueue{wake: make(chan struct{}, 1)}}
 	reg := opt.Registerer
@@ -301,7 +301,7 @@ func (c *Core) Run(ctx context.Context) {
 			}
 		case sched.TimedOut:
 			tick.Reset(wait.AlignToGrid(tickInterval))
-			c.probePeers()
+			c.pingPeers()
 			c.Handlers.Traces.Expire()
 			c.runPeriodicChecks(time.Now())
 		default:

@@ -11,20 +11,20 @@ import (
 	"gamed/internal/shard"
 )
 
-// peerHealth drives this node's health.Prober, which detects slow peers (rule 10 of docs/how-it-works/architecture.md).
+// peerHealth drives this node's health.Pinger, which detects slow peers (rule 10 of docs/how-it-works/architecture.md).
 type peerHealth struct {
 	epoch time.Time // the zero of the prober's clock
 
 	mu       sync.Mutex // guards what follows
-	prober   health.Prober
+	prober   health.Pinger
 	reported consensus.PeerHealth // the last report that was submitted to the consensus
 }
 
 // probePadding fills three Ethernet packets, so that a link with a wrong MTU fails even while it is idle.
 var probePadding = make([]byte, 4000)
 
-// probePeers sends the health probes that are due, and passes new observations on to the consensus.
-func (c *Core) probePeers() {
+// pingPeers sends the health probes that are due, and passes new observations on to the consensus.
+func (c *Core) pingPeers() {
 	cluster := c.opt.Cluster
 	targets := health.Targets(c.Router.Table().Members, cluster.Self())
 	if len(targets) == 0 {

@@ -138,12 +138,12 @@ func (l localNode) HandleForNode(from envelope.NodeID, e *envelope.Envelope) {
 		envelope.Open(e, func(m *healthReply) { l.peerHealth.handleReply(from, m) })
 	case envelope.Standing:
 		envelope.Open(e, l.deliverStandingToMembers)
-	case envelope.Probe:
-		envelope.Open(e, l.queueProbe)
+	case envelope.ClockProbe:
+		envelope.Open(e, l.queueClockProbe)
 	case envelope.LossProbe:
-		envelope.Open(e, func(m *resend.Probe) { l.lossProbes.receive(from, m) })
-	case envelope.BarrierPassed:
-		envelope.Open(e, l.Gateway.HandleBarrierPassed)
+		envelope.Open(e, func(m *resend.LossProbe) { l.lossProbes.receive(from, m) })
+	case envelope.CallBarrierPassed:
+		envelope.Open(e, l.Gateway.HandleCallBarrierPassed)
 	case envelope.Closed:
 		envelope.Open(e, func(m *tally.Closed) { l.gate.Finish(time.Now(), m) })
 	case envelope.Reopen:

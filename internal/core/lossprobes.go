@@ -10,13 +10,13 @@ import (
 	"gamed/internal/shard/resend"
 )
 
-// lossProbes takes each resend.Probe through the queues in which a message, or its reply, can wait on this node:
+// lossProbes takes each resend.LossProbe through the queues in which a message, or its reply, can wait on this node:
 //
 //	a probe:   all workers → all relays → the outboxes, until the copies have confirmed
 //	its reply: all workers → all relays
 type lossProbes struct {
 	core            *Core
-	probes, replies probeQueue[shard.NodeID, *resend.Probe]
+	probes, replies probeQueue[shard.NodeID, *resend.LossProbe]
 }
 
 func newLossProbes(c *Core) *lossProbes {
@@ -26,7 +26,7 @@ func newLossProbes(c *Core) *lossProbes {
 	return l
 }
 
-func (l *lossProbes) receive(from shard.NodeID, m *resend.Probe) {
+func (l *lossProbes) receive(from shard.NodeID, m *resend.LossProbe) {
 	if m.IsReply {
 		l.replies.add(from, m)
 	} else {
@@ -44,7 +44,7 @@ func (l *lossProbes) afterQueued(done func(shard.Skipped)) {
 	})
 }
 
-func (l *lossProbes) passProbes(probes map[shard.NodeID]*resend.Probe, done func()) {
+func (l *lossProbes) passProbes(probes map[shard.NodeID]*resend.LossProbe, done func()) {
 	c := l.core
 	l.afterQueued(func(skipped shard.Skipped) {
 		l.afterCommit(c.Partitions.Unreplicated(), func() {
@@ -67,7 +67,7 @@ func (l *lossProbes) afterCommit(pending []replica.Checkpoint, done func()) {
 	sched.AfterFunc(minPassInterval, func() { l.afterCommit(pending, done) })
 }
 
-func (l *lossProbes) passReplies(replies map[shard.NodeID]*resend.Probe, done func()) {
+func (l *lossProbes) passReplies(replies map[shard.NodeID]*resend.LossProbe, done func()) {
 	l.afterQueued(func(shard.Skipped) {
 		for from, reply := range sched.Range(replies) {
 			l.core.Prober.Returned(from, reply)

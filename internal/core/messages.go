@@ -7,7 +7,7 @@ import (
 	"gamed/internal/envelope"
 )
 
-// healthProbe is a health.Probe. It waits in the same send queue as replication traffic.
+// healthProbe is a health.Ping. It waits in the same send queue as replication traffic.
 type healthProbe struct {
 	SentAt  time.Duration `msgpack:"sent_at"`
 	Padding []byte        `msgpack:"padding"`

@@ -77,15 +77,15 @@ const (
 	Confirm
 
 	// Package consensus.
-	Table
+	Consensus
 
 	// Package ops.
 	Query
 	Answer
 
 	// Between a room and the nodes of its members, to detect outages and lag: package stoppage.
-	Probe
-	Probed
+	ClockProbe
+	ClockReply
 
 	// Package outcome.
 	AskAck
@@ -103,8 +103,8 @@ const (
 	Lifetime
 
 	// Package stoppage.
-	Barrier
-	BarrierPassed
+	CallBarrier
+	CallBarrierPassed
 
 	// Package core.
 	HealthProbe
@@ -144,14 +144,14 @@ var kinds = [kindCount]struct {
 	StartTask: {"start-task", false}, StopTask: {"stop-task", false},
 	Deliver: {"deliver", true}, Delivered: {"delivered", true},
 	Replicate: {"replicate", false}, Sync: {"sync", false}, Confirm: {"confirm", false},
-	Table: {"table", false},
-	Query: {"query", false}, Answer: {"answer", false},
-	Probe: {"probe", false}, Probed: {"probed", true},
+	Consensus: {"table", false},
+	Query:     {"query", false}, Answer: {"answer", false},
+	ClockProbe: {"probe", false}, ClockReply: {"probed", true},
 	AskAck: {"ask-ack", true}, Ack: {"ack", true},
 	Memory: {"memory", false}, Census: {"census", false},
 	AskBacklog: {"ask-backlog", false}, Backlog: {"backlog", true},
 	Lifetime: {"lifetime", true}, RemovalSeen: {"removal-seen", true},
-	Barrier: {"barrier", true}, BarrierPassed: {"barrier-passed", false},
+	CallBarrier: {"barrier", true}, CallBarrierPassed: {"barrier-passed", false},
 	AskReceipt: {"ask-receipt", false}, Receipt: {"receipt", true}, Repair: {"repair", false},
 	HealthProbe: {"health-probe", false}, HealthReply: {"health-reply", false},
 	NodeCall: {"node-call", true}, NodeReply: {"node-reply", false},

@@ -17,9 +17,9 @@ import (
 	"gamed/protocol"
 )
 
-// tower is a game whose players and rooms monitor others, and push each Down notification.
-func tower() part.Game {
-	return part.Game{Name: "tower",
+// monitorGame is a game whose players and rooms monitor others, and push each Down notification.
+func monitorGame() part.Game {
+	return part.Game{Name: "watcher",
 		PlayerParts: part.OutliveRoom,
 		Player:      part.SingleKind(part.Capabilities{Tasks: towerTasks}, func() part.Player { return &lookout{} }),
 		Room:        part.SingleKind(part.Capabilities{Tasks: towerTasks}, func() part.Room { return &lookout{} })}
@@ -109,7 +109,7 @@ func (p *gambler) watch(what, name string) {
 	if what == "node" {
 		event = what
 	}
-	p.call("tower:", event, part.NewMap().Text(what, name))
+	p.call("watcher:", event, part.NewMap().Text(what, name))
 }
 
 func TestMonitor_SurvivesNodeKill(t *testing.T) {
@@ -118,7 +118,7 @@ func TestMonitor_SurvivesNodeKill(t *testing.T) {
 	// zoe monitors ann. First ann's node dies, then zoe's, then ann's session ends.
 	ann := dial(t, named(t, playerKey, nodes[1], nodes[2]), nodes[2])
 	zoe := dial(t, named(t, playerKey, nodes[0], nodes[2]), nodes[2])
-	room := "tower:" + named(t, func(name string) string { return "tower/" + name }, nodes[1], nodes[2])
+	room := "watcher:" + named(t, func(name string) string { return "watcher/" + name }, nodes[1], nodes[2])
 	ann.call(room, "join", nil)
 	zoe.watch("player", ann.Player())
 	zoe.watch("topic", room)
@@ -156,7 +156,7 @@ func TestMonitor_ReportsWorkerCrashOnce(t *testing.T) {
 	filled(t, nodes)
 	zoe := dial(t, named(t, playerKey, nodes[0], nodes[2]), nodes[2])
 	watch := func(node string, worker int64) {
-		zoe.call("tower:", "worker", part.NewMap().Text("node", node).Int("worker", worker))
+		zoe.call("watcher:", "worker", part.NewMap().Text("node", node).Int("worker", worker))
 	}
 
 	crash := func(n *running) { // crashes worker 1
@@ -236,7 +236,7 @@ func TestMonitor_RemoteQuarantineIsDown(t *testing.T) {
 	zoe.told("nobody noproc") // once this arrives, the monitor of ann is registered too
 
 	for range actor.MaxPanics {
-		if err := ann.Cast("tower:", "boom", nil); err != nil {
+		if err := ann.Cast("watcher:", "boom", nil); err != nil {
 			t.Fatal(err)
 		}
 	}
@@ -248,8 +248,8 @@ func TestFind(t *testing.T) {
 	nodes := startCluster(t, 2, nil)
 	ann := dial(t, named(t, playerKey, nodes[0], nil), nodes[0])
 	bob := dial(t, named(t, playerKey, nodes[1], nil), nodes[1])
-	ann.call("tower:", "find", part.NewMap().Text("player", bob.Player()))
-	ann.call("tower:", "find", part.NewMap().Text("player", "nobody"))
+	ann.call("watcher:", "find", part.NewMap().Text("player", bob.Player()))
+	ann.call("watcher:", "find", part.NewMap().Text("player", "nobody"))
 	testkit.Await(t, "both results of Find", func() bool { return len(ann.done()) == 2 })
 	if got := ann.done(); !slices.Equal(got, []string{"nobody not_found", bob.Player() + " ok"}) {
 		t.Errorf("Find results = %q, want not_found for nobody and ok for %s", got, bob.Player())
@@ -260,7 +260,7 @@ func TestEntity_Location(t *testing.T) {
 	nodes := startCluster(t, 2, nil)
 	ann := dial(t, named(t, playerKey, nodes[0], nil), nodes[1])
 	for _, n := range nodes {
-		f := ann.call("tower:", "where", part.NewMap().Text("player", named(t, playerKey, n, nil)))
+		f := ann.call("watcher:", "where", part.NewMap().Text("player", named(t, playerKey, n, nil)))
 		if f.Text("node") != n.name || f.Bool("here") != (n == nodes[0]) {
 			t.Errorf("Where for a player on %s = %s, %v, want that node and %v", n.name, f.Text("node"), f.Bool("here"), n == nodes[0])
 		}

@@ -99,7 +99,7 @@ type Node struct {
 	router    *shard.Router
 	ops       *ops.Service
 	guard     *poison.Guard
-	health    localhealth.Monitor
+	health    localhealth.DelayMonitor
 	secrets   *secrets.Set
 	audit     *logging.Audit // nil without authentication
 	memory    *memlimit.Watcher

@@ -32,7 +32,7 @@ func panics(t testing.TB, n *running, times int) (kept []time.Duration) {
 		before := n.deadLetters()
 		key := playerKey("p" + strconv.FormatUint(before, 10)) // a new player each time, because one that panics repeatedly is quarantined
 		boom := envelope.Envelope{Kind: envelope.Call, Key: key, Partition: shard.PartitionOf(key), From: bob, Ref: 1,
-			Topic: "tower:", Event: "boom"}
+			Topic: "watcher:", Event: "boom"}
 		began := time.Now()
 
 		if err := n.core.Workers.Post(&boom); err != nil {

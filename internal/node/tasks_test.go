@@ -71,10 +71,10 @@ func TestTasks_Failover(t *testing.T) {
 	nodes := startCluster(t, 3, nil)
 	filled(t, nodes)
 	ann := dial(t, named(t, playerKey, nodes[1], nodes[2]), nodes[0])
-	ann.call("tower:", "quick", nil)
+	ann.call("watcher:", "quick", nil)
 	testkit.Await(t, "the quick task to finish", func() bool { return slices.Equal(ann.done(), []string{"quick ok"}) })
-	ann.call("tower:", "once", nil)
-	ann.call("tower:", "surely", nil)
+	ann.call("watcher:", "once", nil)
+	ann.call("watcher:", "surely", nil)
 	testkit.Await(t, "both tasks to start", func() bool { return w.begun.Load() >= 2 })
 	nodes[1].Kill()
 	testkit.Await(t, "one task to restart", func() bool { return w.begun.Load() >= 3 })
@@ -95,7 +95,7 @@ func TestTasks_SingleOutcomeAfterNetworkPartition(t *testing.T) {
 	one := nodes[:1]
 	rest := nodes[1:]
 	ann := dial(t, named(t, playerKey, nodes[0], nodes[1]), nodes[0])
-	ann.call("tower:", "surely", nil)
+	ann.call("watcher:", "surely", nil)
 	filled(t, nodes)
 	cut(true, one, rest)
 	apart(t, one, rest)
@@ -105,7 +105,7 @@ func TestTasks_SingleOutcomeAfterNetworkPartition(t *testing.T) {
 	close(w.release)
 	want := []string{"quick ok", "surely ok"}
 	testkit.Await(t, "the task's outcome", func() bool { return len(ann.done()) >= 1 })
-	ann.call("tower:", "quick", nil)
+	ann.call("watcher:", "quick", nil)
 	testkit.Await(t, "the quick task to finish", func() bool { return slices.Contains(ann.done(), "quick ok") })
 
 	if got := ann.done(); !slices.Equal(got, want) {

@@ -32,10 +32,10 @@ func (p *Entity) runCallsParkedWith(w *shard.Worker, answered *forwardedCall, ca
 	}
 }
 
-// passBarrier forwards a stoppage.Barrier, which confirms that the client's calls up to some time have reached their handlers. If a call
-// still waits in this entity, the barrier's time is lowered to when that call was received. Calls above shard.HandRate do not lower it,
-// because a client could queue seconds' worth of them.
-func (p *Entity) passBarrier(barrier *stoppage.Barrier) {
+// passCallBarrier forwards a stoppage.CallBarrier, which confirms that the client's calls up to some time have reached their handlers. If a
+// call still waits in this entity, the barrier's time is lowered to when that call was received. Calls above shard.HandRate do not lower
+// it, because a client could queue seconds' worth of them.
+func (p *Entity) passCallBarrier(barrier *stoppage.CallBarrier) {
 	p.DependOn(barrier.Topic)
 	var lastAtRoom *entity.Request
 	for i := 0; p.session != nil && i < len(p.session.openCalls); i++ {
@@ -51,6 +51,6 @@ func (p *Entity) passBarrier(barrier *stoppage.Barrier) {
 	if lastAtRoom != nil {
 		p.SendBehind(lastAtRoom, envelope.Pack(envelope.RoomKey(barrier.Topic), barrier))
 	} else {
-		p.Outbox.ToNode(barrier.Gateway, envelope.Pack("", (*stoppage.BarrierPassed)(barrier)))
+		p.Outbox.ToNode(barrier.Gateway, envelope.Pack("", (*stoppage.CallBarrierPassed)(barrier)))
 	}
 }

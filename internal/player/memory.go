@@ -167,7 +167,7 @@ func (h host) Veto(pt *entity.Part, out *part.Outcome, growth int) *part.Answer 
 	case p.wouldGuestsCreatePlayer(c.Message, out):
 		return &unknownToGuests
 	case !c.Message.Client:
-		return p.vetoUnaskedPushes(now, c.Message, out)
+		return p.vetoUnsolicitedPushes(now, c.Message, out)
 	case !p.deps.Memory.IsCounting() || out.CatchUp:
 		return nil
 	case out.Forward:

@@ -11,12 +11,12 @@ import (
 
 // Metrics counts what all players of a node do.
 type Metrics struct {
-	Reads, Retries prometheus.Counter
-	Overloads      prometheus.Counter
-	UnaskedRefused prometheus.Counter
-	calls, failed  atomic.Uint64
-	failures       map[protocol.Code]prometheus.Counter
-	sessions       atomic.Int64
+	Reads, Retries     prometheus.Counter
+	Overloads          prometheus.Counter
+	UnsolicitedRefused prometheus.Counter
+	calls, failed      atomic.Uint64
+	failures           map[protocol.Code]prometheus.Counter
+	sessions           atomic.Int64
 }
 
 // Count returns how many calls and casts were begun.
@@ -46,7 +46,7 @@ func NewMetrics(r prometheus.Registerer) *Metrics {
 		Retries: group.Counter("calls_again_total", "Repeated calls that were answered from the reply cache."),
 		Overloads: group.Counter("overloads_total", "Calls, casts and logins rejected because a worker could not "+
 			"handle them in time."),
-		UnaskedRefused: group.Counter("unasked_pushes_refused_total", "Pushes that others caused, and that were over the receiver's limit."),
+		UnsolicitedRefused: group.Counter("unasked_pushes_refused_total", "Pushes that others caused, and that were over the receiver's limit."),
 	}
 	byCode := group.Counters("calls_failed_total", "Calls answered with a code other than ok.", "code")
 	m.failures = map[protocol.Code]prometheus.Counter{}

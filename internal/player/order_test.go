@@ -176,8 +176,8 @@ func TestNewOwner_SocketAgeIsUnknown(t *testing.T) {
 		defer next.Close()
 		next.Post(envelope.Envelope{Kind: envelope.Hello, Conn: 2, Node: far, Role: part.AnyRole})
 		out := next.Drain()
-		if !slices.ContainsFunc(out, func(s sent) bool { return s.Conn == 2 && s.Kind == envelope.AskOpen && s.TTL == probeDelay }) {
-			t.Errorf("messages = %+v, want AskOpen for connection 2 with probeDelay", out)
+		if !slices.ContainsFunc(out, func(s sent) bool { return s.Conn == 2 && s.Kind == envelope.AskOpen && s.TTL == socketCheckDelay }) {
+			t.Errorf("messages = %+v, want AskOpen for connection 2 with socketCheckDelay", out)
 		}
 	})
 }

@@ -14,11 +14,11 @@ import (
 // confirmed that its socket is still open.
 //
 // Example: a phone changes from wifi to mobile data. The HELLO of the wifi socket was delayed on its way, and comes after that of the new
-// socket. Without the probe, the dead socket would replace the live one.
+// socket. Without the check, the dead socket would replace the live one.
 type pendingHello struct {
 	node       envelope.NodeID
 	conn       uint64
-	firstProbe uint64 // the number of the first probe of its socket
+	firstCheck uint64 // the number of the first check of its socket
 	frames     []byte // the client's calls that came after the HELLO
 
 	hello *envelope.Envelope // with a payload of its own
@@ -27,8 +27,8 @@ type pendingHello struct {
 const (
 	// while the session's connection is younger than this, a HELLO that was sent before that connection's own may still be on its way
 	youngConnAge          = 10 * time.Second
-	probeDelay            = 100 * time.Millisecond // while the connection is young, the new socket must still be open after this delay
-	olderSocketProbeDelay = 2 * time.Second        // the same, if the socket of the HELLO was opened before that of the session
+	socketCheckDelay      = 100 * time.Millisecond // while the connection is young, the new socket must still be open after this delay
+	olderSocketCheckDelay = 2 * time.Second        // the same, if the socket of the HELLO was opened before that of the session
 	maxPendingFrameBytes  = 64 << 10               // bytes of calls that are buffered for each pending HELLO
 )
 
@@ -47,8 +47,8 @@ func (p *Entity) rejectIfOutdatedHello(e *envelope.Envelope, h *protocol.Hello) 
 	return true
 }
 
-// deferHelloIfUnconfirmed reports whether a HELLO has to wait until its gateway confirms its socket, and sends the gateway a probe. Only a
-// reply to such a probe counts: what a gateway said before may be outdated.
+// deferHelloIfUnconfirmed reports whether a HELLO has to wait until its gateway confirms its socket, and sends the gateway a check. Only a
+// reply to such a check counts: what a gateway said before may be outdated.
 func (p *Entity) deferHelloIfUnconfirmed(w *shard.Worker, e *envelope.Envelope, h *protocol.Hello) (isDeferred bool) {
 	s := p.session
 	if s == nil || p.isFromSessionConn(e) || e.Session == s.id && s.attempt > 0 && h.Attempt > s.attempt {
@@ -59,29 +59,30 @@ func (p *Entity) deferHelloIfUnconfirmed(w *shard.Worker, e *envelope.Envelope, 
 	}
 
 	switch i := p.pendingHelloIndex(e); {
-	case i >= 0 && e.Flags.Has(envelope.FlagConfirm) && e.Ref >= p.pendingHellos[i].firstProbe:
+	case i >= 0 && e.Flags.Has(envelope.FlagConfirm) && e.Ref >= p.pendingHellos[i].firstCheck:
 		return false
-	case i < 0: // otherwise the HELLO is a duplicate of a pending one: the probe or its reply may be lost, so it is resent below
+	case i < 0: // otherwise the HELLO is a duplicate of a pending one: the check or its reply may be lost, so it is resent below
 		if maxPendingHellos.IsReached(len(p.pendingHellos)) {
 			p.pendingHellos = slices.Delete(p.pendingHellos, 0, 1)
 		}
 		hello := *e
 		hello.Key = p.Key
 		hello.Payload = slices.Clone(e.Payload)
-		p.pendingHellos = append(p.pendingHellos, pendingHello{node: p.gatewayOf(e), conn: e.Conn, firstProbe: probeNumber(w), hello: &hello})
+		p.pendingHellos = append(p.pendingHellos,
+			pendingHello{node: p.gatewayOf(e), conn: e.Conn, firstCheck: socketCheckNumber(w), hello: &hello})
 	}
 
 	var delay time.Duration
 	switch now := w.Now(); {
 	case now.Sub(s.helloAt) >= youngConnAge:
 	case socketOpenedAt(now, e).Before(s.socketOpenedAt):
-		// This socket is older than the session's, so its HELLO may be a delayed packet. olderSocketProbeDelay covers two retransmissions.
-		delay = olderSocketProbeDelay
+		// This socket is older than the session's, so its HELLO may be a delayed packet. olderSocketCheckDelay covers two retransmissions.
+		delay = olderSocketCheckDelay
 	default:
-		delay = probeDelay
+		delay = socketCheckDelay
 	}
 
-	p.probeSocket(w, p.gatewayOf(e), e.Conn, delay)
+	p.checkSocket(w, p.gatewayOf(e), e.Conn, delay)
 	return true
 }
 
@@ -90,13 +91,13 @@ func socketOpenedAt(now time.Time, e *envelope.Envelope) time.Time {
 	return now.Add(-min(e.Age, youngConnAge))
 }
 
-// probeSocket asks a gateway whether a socket will still be open after a time.
-func (p *Entity) probeSocket(w *shard.Worker, gateway envelope.NodeID, conn uint64, delay time.Duration) {
-	p.Outbox.ToNode(gateway, new(envelope.NewAskOpen(p.Key, conn, probeNumber(w), delay)))
+// checkSocket asks a gateway whether a socket will still be open after a time.
+func (p *Entity) checkSocket(w *shard.Worker, gateway envelope.NodeID, conn uint64, delay time.Duration) {
+	p.Outbox.ToNode(gateway, new(envelope.NewAskOpen(p.Key, conn, socketCheckNumber(w), delay)))
 }
 
-// probeNumber returns the number of a probe that is sent now. Later probes have larger numbers.
-func probeNumber(w *shard.Worker) uint64 { return uint64(w.Now().UnixMicro()) }
+// socketCheckNumber returns the number of a check that is sent now. Later probes have larger numbers.
+func socketCheckNumber(w *shard.Worker) uint64 { return uint64(w.Now().UnixMicro()) }
 
 // pendingHelloIndex returns the index in p.pendingHellos of the connection that e comes from; -1: its HELLO does not wait.
 func (p *Entity) pendingHelloIndex(e *envelope.Envelope) int {

@@ -161,14 +161,14 @@ func (p *Entity) Handle(w *shard.Worker, e *envelope.Envelope) {
 		p.handleReply(w, e)
 	case envelope.Removed:
 		envelope.Open(e, func(m *membership.Removed) { p.handleRemovedFromRoom(w, m, e.Hops > 0) })
-	case envelope.Barrier:
-		envelope.Open(e, p.passBarrier)
+	case envelope.CallBarrier:
+		envelope.Open(e, p.passCallBarrier)
 	case envelope.NodeCall:
 		p.handleNodeCall(w, e)
 	case envelope.Lifetime:
 		p.roomChecks.RequestPass(roomchecks.SweepPass)
 	case envelope.Backlog:
-		p.pauseUnaskedPushes(w.Now(), e)
+		p.pauseUnsolicitedPushes(w.Now(), e)
 	case envelope.AskMember:
 		envelope.Open(e, func(m *membership.AskMember) { p.handleMembershipQuery(w, m) })
 	default:
@@ -178,7 +178,7 @@ func (p *Entity) Handle(w *shard.Worker, e *envelope.Envelope) {
 	p.finishMessage(w)
 	isFromRoom := e.Kind == envelope.Removed || e.Kind == envelope.AskMember || e.Kind == envelope.AskAck
 	isFromEntity := e.Kind == envelope.Call || e.Kind == envelope.Cast || isFromRoom
-	isFromNode := e.Kind == envelope.Hello || e.Kind == envelope.Barrier || e.Kind == envelope.NodeCall
+	isFromNode := e.Kind == envelope.Hello || e.Kind == envelope.CallBarrier || e.Kind == envelope.NodeCall
 
 	// Evict an entity that exists only because of this message: clients choose the names that games ask about, and a login may have been
 	// rejected.

@@ -85,7 +85,7 @@ func (p *Entity) restoreSession(now time.Time, sections state.Sections) {
 
 	p.session = s
 	s.views = parseViews(sections[state.ViewsSection])
-	s.farewells = loadFarewells(sections)
+	s.closedRooms = loadClosedRooms(sections)
 	s.helloAt = now
 	s.internalRefs = uint64(now.UnixMilli()) // rooms may still remember the refs that the last owner used
 	p.deps.Metrics.sessions.Add(1)

@@ -45,10 +45,10 @@ type session struct {
 	replies          replyCache
 	openCalls        []openCall
 	history          commandHistory
-	unasked          *unaskedPushes
+	unsolicited      *unsolicitedPushes
 	topics           []string
 	spectating       []string // the topics in which the player is a spectator
-	farewells        farewells
+	closedRooms      closedRooms
 	views            []ownView
 	internalRefs     uint64         // counts the calls that the entity makes in its client's name, see stateRefBase and castRefBase
 	callBucket       limit.Bucket   // counts all calls against shard.HandRate
@@ -60,11 +60,11 @@ type session struct {
 
 // pendingResume collects the replies of the joined rooms while a session resumes. WELCOME is sent when all rooms have replied.
 type pendingResume struct {
-	ownOffset    uint64   // the client has the own stream up to this offset
-	pendingRooms int      // rooms that have not replied
-	unaskedRooms []string // the topics of those among them that wait for a slot, see maxOpenResumes
-	seen         []protocol.Seen
-	missed       []protocol.Missed
+	ownOffset        uint64   // the client has the own stream up to this offset
+	pendingRooms     int      // rooms that have not replied
+	unsolicitedRooms []string // the topics of those among them that wait for a slot, see maxOpenResumes
+	seen             []protocol.Seen
+	missed           []protocol.Missed
 }
 
 func (s *session) openCallIndex(ref uint64) int {
@@ -178,7 +178,7 @@ func (p *Entity) handleHello(w *shard.Worker, e *envelope.Envelope) {
 	}
 	first := maxOpenResumes.Clamp(len(s.topics))
 	s.resume.pendingRooms = len(s.topics)
-	s.resume.unaskedRooms = slices.Clone(s.topics[first:])
+	s.resume.unsolicitedRooms = slices.Clone(s.topics[first:])
 	for _, topic := range s.topics[:first] {
 		p.sendResumeToRoom(w, topic)
 	}
@@ -234,9 +234,9 @@ func (p *Entity) handleResumeAnswer(w *shard.Worker, topic string, a part.Answer
 	switch {
 	case r.pendingRooms == 0:
 		p.sendWelcome(w, true)
-	case len(r.unaskedRooms) > 0:
-		next := r.unaskedRooms[0]
-		r.unaskedRooms = r.unaskedRooms[1:]
+	case len(r.unsolicitedRooms) > 0:
+		next := r.unsolicitedRooms[0]
+		r.unsolicitedRooms = r.unsolicitedRooms[1:]
 		p.sendResumeToRoom(w, next)
 	}
 }
@@ -307,7 +307,7 @@ func (p *Entity) sendWelcome(w *shard.Worker, isResumed bool) {
 	f := protocol.AppendWelcome(nil, protocol.Welcome{Player: p.Name(), Session: s.id, Node: s.node.Name, Resumed: isResumed,
 		Missed: missedByTopic, Degraded: p.deps.Degraded(), HeartbeatMS: p.deps.HeartbeatMS, Limits: p.deps.Limits,
 		Ref: s.replies.highestRef, SessionMS: p.deps.SessionTTL.Milliseconds(), Ended: endedTopicsIn(frames)})
-	lastPushes := s.farewells.replay(&p.local.Change, endedTopicsIn(frames), s.resume.seen)
+	lastPushes := s.closedRooms.replay(&p.local.Change, endedTopicsIn(frames), s.resume.seen)
 	s.resume = nil
 	s.isGatewayInPlay = false
 	e := envelope.NewOut(s.conn, envelope.FlagWelcome, f)
@@ -341,7 +341,7 @@ func (p *Entity) handleSocketClosed(w *shard.Worker, e *envelope.Envelope) {
 			return
 		}
 		a := &p.pendingHellos[i] // a client that says BYE is surely there, so no probe is needed: the session that ends is its own
-		a.hello.Ref = a.firstProbe
+		a.hello.Ref = a.firstCheck
 		a.hello.Flags = a.hello.Flags | envelope.FlagConfirm
 		p.handleHello(w, a.hello)
 		p.flushToClient() // the replies to the calls before BYE
@@ -357,7 +357,7 @@ func (p *Entity) handleSocketClosed(w *shard.Worker, e *envelope.Envelope) {
 		return
 	}
 	for _, a := range p.pendingHellos { // the old connection is gone, so these can take over as soon as their gateways confirm them
-		p.probeSocket(w, a.node, a.conn, 0)
+		p.checkSocket(w, a.node, a.conn, 0)
 	}
 	if !bye {
 		s.isDisplaced = s.isDisplaced || e.Flags.Has(envelope.FlagDisplaced)
@@ -406,7 +406,7 @@ func (p *Entity) endSession(w *shard.Worker, reason part.DownReason) {
 		p.dirty |= dirtyViews
 	}
 	p.deleteReplySections(s)
-	s.farewells.deleteIf(&p.local.Change, func(farewell) bool { return true })
+	s.closedRooms.deleteIf(&p.local.Change, func(closedRoom) bool { return true })
 	p.deps.Metrics.sessions.Add(-1)
 	p.notifyPartsOfSession(w, false)
 }

@@ -901,10 +901,10 @@ func TestHello_OvertakesClose(t *testing.T) {
 		r.hello(1, "")
 		e := envelope.Envelope{Kind: envelope.Hello, Conn: 2, Node: far, Payload: helloPayload(protocol.Hello{})}
 		r.Post(e)
-		question(2, probeDelay)
+		question(2, socketCheckDelay)
 		e.Age = time.Millisecond // its socket was opened 1 ms ago, before that of the current connection
 		r.Post(e)
-		question(2, olderSocketProbeDelay)
+		question(2, olderSocketCheckDelay)
 		time.Sleep(youngConnAge)
 		r.Post(e)
 		question(2, 0)

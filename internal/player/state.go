@@ -131,7 +131,7 @@ func (p *Entity) putAllSections(c *state.Change) {
 		p.putViewsSection(c)
 	}
 	if p.session != nil {
-		p.session.farewells.record(c)
+		p.session.closedRooms.record(c)
 		p.putRefWatermarksSection(c)
 		c.Grow(int(p.session.replies.usedBytes()))
 		for _, a := range p.session.replies.all() {

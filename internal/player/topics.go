@@ -96,7 +96,7 @@ func (p *Entity) removeMembership(now time.Time, topic string) {
 // handleRemovedFromRoom handles the room's message that the membership ended or changed without the client having asked for it.
 func (p *Entity) handleRemovedFromRoom(w *shard.Worker, m *membership.Removed, wasRerouted bool) {
 	isOfSession := p.session != nil && p.session.id == m.Session
-	p.Outbox.Route(envelope.Pack(envelope.RoomKey(m.Topic), &membership.RemovalSeen{Player: p.Name(), Removed: m.WithoutFarewell()}))
+	p.Outbox.Route(envelope.Pack(envelope.RoomKey(m.Topic), &membership.RemovalSeen{Player: p.Name(), Removed: m.WithoutFinalPushes()}))
 	if !isOfSession || !p.session.isMemberOf(m.Topic) {
 		return
 	}
@@ -109,7 +109,7 @@ func (p *Entity) handleRemovedFromRoom(w *shard.Worker, m *membership.Removed, w
 	p.cancelStateRequests(m.Topic)
 	p.notifyPartOfLeave(w, m.Topic)
 	if m.Reason != "" {
-		p.session.farewells.add(&p.local.Change, m.Topic, m.Farewell)
+		p.session.closedRooms.add(&p.local.Change, m.Topic, m.FinalPushes)
 		p.pushMembershipEnd(m.Topic, m.Reason)
 	}
 	if pt := p.findPart(m.Topic); pt != nil && p.mayHaveOutlivedRoom(pt) {

@@ -64,7 +64,7 @@ func (sw *StoreWriter) checkDatabaseForLostWrites(outer context.Context) error {
 	defer cancel()
 
 	now, err := sw.opt.Store.(store.Database).LastBatches(ctx)
-	if err == nil || errors.Is(err, store.ErrRefused) { // probeStore reports the other errors, and sees sooner when they end
+	if err == nil || errors.Is(err, store.ErrRefused) { // testStore reports the other errors, and sees sooner when they end
 		sw.setErrorAndUpdateHealth(&sw.rightsError, err)
 	}
 	if err != nil || !sw.detectLostBatches(before[:], now) {

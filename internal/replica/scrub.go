@@ -56,7 +56,7 @@ func (sw *StoreWriter) maintainFiles(ctx context.Context) {
 func scrubTurnAt(now time.Time) int64 { return now.UnixNano() / int64(scrubPeriod/shard.Partitions) }
 
 func (sw *StoreWriter) scrubPartition(ctx context.Context, partitionID uint16) {
-	_ = sw.opt.Store.Scan(ctx, partitionID, func(_ store.Record, err error) error { // a store that fails is reported by probeStore
+	_ = sw.opt.Store.Scan(ctx, partitionID, func(_ store.Record, err error) error { // a store that fails is reported by testStore
 		if damage, isDamaged := errors.AsType[*store.DamagedError](err); isDamaged {
 			sw.ReportDamage(damage)
 			sw.partitions.repairInBackground(damage)

@@ -63,7 +63,7 @@ type StoreWriterOptions struct {
 const (
 	writeInterval    = 600 * time.Millisecond // so that a change is on disk within a second
 	maxGather        = 5 * time.Millisecond   // see Run
-	probeInterval    = 250 * time.Millisecond
+	testInterval     = 250 * time.Millisecond
 	slowWrite        = time.Second     // a write is slow after this time plus allowanceFor its size
 	latencyInterval  = time.Second     // a file store gets a test write when its measured latency is older than this
 	smallWriteBytes  = 64 << 10        // larger writes do not count for Latency, because their time depends on the load
@@ -113,15 +113,15 @@ func (sw *StoreWriter) Run(ctx context.Context) {
 		wg.Go(func() { sw.serveReads(ctx) })
 	}
 
-	wg.Go(func() { runEvery(ctx, probeInterval, func(ctx context.Context) { sw.probeStore(ctx) }) })
-	wg.Go(func() { runEvery(ctx, probeInterval, func(context.Context) { sw.updateStoreHealth() }) })
+	wg.Go(func() { runEvery(ctx, testInterval, func(ctx context.Context) { sw.testStore(ctx) }) })
+	wg.Go(func() { runEvery(ctx, testInterval, func(context.Context) { sw.updateStoreHealth() }) })
 	wg.Go(func() { runEvery(ctx, 100*time.Millisecond, sw.restorePartitions) })
 
 	if sw.partitions.opt.Store == store.InFiles {
 		wg.Go(func() { sw.maintainFiles(ctx) })
 	}
 	if sw.partitions.opt.Store == store.InDatabase {
-		wg.Go(func() { runEvery(ctx, probeInterval, sw.retryBatchesBlockedByLocks) })
+		wg.Go(func() { runEvery(ctx, testInterval, sw.retryBatchesBlockedByLocks) })
 		wg.Go(func() {
 			watch := func(ctx context.Context) { _ = sw.checkDatabaseForLostWrites(ctx) } // Problems reports what it finds
 			watch(ctx)
@@ -335,7 +335,7 @@ func (sw *StoreWriter) runRead(ctx context.Context, r *readJob) error {
 	}
 
 	began := time.Now()
-	if err = try(readTimeout); errors.Is(err, context.DeadlineExceeded) && sw.probeStore(ctx) {
+	if err = try(readTimeout); errors.Is(err, context.DeadlineExceeded) && sw.testStore(ctx) {
 		err = try(largeReadTimeout) // the store works, so the entity is large. Example: a room with a board of a million rows
 	}
 
@@ -344,9 +344,9 @@ func (sw *StoreWriter) runRead(ctx context.Context, r *readJob) error {
 	return err
 }
 
-// probeStore reads from the store, so that an outage is known before a durable command runs into it. It reads one of the damaged entities,
+// testStore reads from the store, so that an outage is known before a durable command runs into it. It reads one of the damaged entities,
 // if there are any, to notice its repair.
-func (sw *StoreWriter) probeStore(outer context.Context) (works bool) {
+func (sw *StoreWriter) testStore(outer context.Context) (works bool) {
 	key := cmp.Or(sw.nextDamagedKey(), "probe")
 	ctx, cancel := context.WithTimeout(outer, readTimeout)
 	defer cancel()

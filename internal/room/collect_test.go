@@ -78,7 +78,7 @@ func (r *rig) askedAgain() (asked []sent) {
 // answerProbesFor replies to the room's probes at once, for some time. All other messages stay in the harness.
 func (r *rig) answerProbesFor(d time.Duration) {
 	for end := time.Now().Add(d); !time.Now().After(end); time.Sleep(5 * time.Millisecond) { // on the fake clock of synctest
-		probes := r.Take(func(s sent) bool { return s.Kind == envelope.Probe })
+		probes := r.Take(func(s sent) bool { return s.Kind == envelope.ClockProbe })
 
 		for _, probe := range probes {
 			r.Post(nothingLeft(probe))
@@ -93,7 +93,7 @@ func (r *rig) collects() (asked []sent) {
 	r.ref++
 	r.Post(call("ann", r.ref, "collect", nil))
 
-	for _, s := range r.of(envelope.Probe) {
+	for _, s := range r.of(envelope.ClockProbe) {
 		r.Post(nothingLeft(s))
 	}
 
@@ -106,8 +106,8 @@ func (r *rig) collects() (asked []sent) {
 
 // nothingLeft returns a node's reply to a probe: it is healthy, and no call is in flight.
 func nothingLeft(probe sent) envelope.Envelope {
-	number := envelopetest.As[stoppage.Probe](&probe.Envelope).Number
-	return *envelope.Pack(key, &stoppage.Probed{Node: probe.To, Number: number, ReadUntil: time.Now().UnixNano()})
+	number := envelopetest.As[stoppage.ClockProbe](&probe.Envelope).Number
+	return *envelope.Pack(key, &stoppage.ClockReply{Node: probe.To, Number: number, ReadUntil: time.Now().UnixNano()})
 }
 
 func TestCollect(t *testing.T) {

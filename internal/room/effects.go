@@ -257,10 +257,10 @@ func (r *Entity) removeAllMembers(w *shard.Worker, reason part.EndReason) []*mem
 	r.members.resetPerMessageState(nil)
 	r.members.compactMemberList()
 	all := slices.Clone(r.members.order)
-	writer := newFarewellWriter(r)
-	farewells := make([]string, len(all))
+	writer := newFinalPushWriter(r)
+	finalPushes := make([]string, len(all))
 	for i, m := range all {
-		farewells[i] = writer.framesFor(w, m)
+		finalPushes[i] = writer.framesFor(w, m)
 	}
 
 	now := w.Now()
@@ -268,7 +268,7 @@ func (r *Entity) removeAllMembers(w *shard.Worker, reason part.EndReason) []*mem
 		r.members.deleteMember(m)
 		r.noteJoinOfLeaver(now, m, reason)
 		r.cleanUpLeftMember(m)
-		r.removals.announce(now, r.topic, m, reason, farewells[i])
+		r.removals.announce(now, r.topic, m, reason, finalPushes[i])
 	}
 	return all
 }

@@ -195,13 +195,13 @@ func (w *tallyWorld) collect() int64 {
 // handle returns a node's replies to a message from the room.
 func (w *tallyWorld) handle(s sent, mayLag bool) []envelope.Envelope {
 	n := w.nodes[s.To]
-	if n == nil || !slices.Contains([]envelope.Kind{envelope.Probe, envelope.Reopen, envelope.Collect}, s.Kind) {
+	if n == nil || !slices.Contains([]envelope.Kind{envelope.ClockProbe, envelope.Reopen, envelope.Collect}, s.Kind) {
 		return nil
 	}
 	if !mayLag || w.random.IntN(100) > 0 {
 		w.install(s.To)
 	}
-	if s.Kind == envelope.Probe {
+	if s.Kind == envelope.ClockProbe {
 		return []envelope.Envelope{nothingLeft(s)}
 	}
 

@@ -24,8 +24,8 @@ import (
 type playClock struct {
 	stoppage.Clock
 
-	probe      openProbe
-	endedUpTo  map[envelope.NodeID]uint64 // see stoppage.Probe.EndedAfter
+	probe      openClockProbe
+	endedUpTo  map[envelope.NodeID]uint64 // see stoppage.ClockProbe.EndedAfter
 	sinceSaved int                        // probes since the clock was last replicated
 	late       lateCalls
 	givenUp    int    // see part.Displaced
@@ -34,9 +34,9 @@ type playClock struct {
 	announcedSince time.Time // the start of the outage that the game was told of; zero: there is none
 }
 
-// openProbe is a probe that some nodes have not answered yet. The zero value is none.
-type openProbe struct {
-	stoppage.Probe
+// openClockProbe is a probe that some nodes have not answered yet. The zero value is none.
+type openClockProbe struct {
+	stoppage.ClockProbe
 	pending  map[envelope.NodeID]bool
 	findings stoppage.Findings
 	resend   resend.Timer
@@ -214,9 +214,9 @@ func (r *Entity) runClock(w *shard.Worker) {
 
 	switch at, isScheduled := clock.NextProbe(); {
 	case isScheduled && !at.After(now):
-		r.beginProbe(w)
-	case clock.probe.pending != nil && clock.probe.resend.IsDue(w.Now(), r.pathOfProbe()):
-		r.sendProbeToPendingNodes(w.Now())
+		r.beginClockProbe(w)
+	case clock.probe.pending != nil && clock.probe.resend.IsDue(w.Now(), r.pathOfClockProbe()):
+		r.sendClockProbeToPendingNodes(w.Now())
 	}
 }
 
@@ -254,8 +254,8 @@ func (r *Entity) describeClockBlock(now time.Time) string {
 	return ""
 }
 
-// beginProbe sends a new stoppage.Probe to the members' nodes. It replaces a probe that is still waiting for replies.
-func (r *Entity) beginProbe(w *shard.Worker) {
+// beginClockProbe sends a new stoppage.ClockProbe to the members' nodes. It replaces a probe that is still waiting for replies.
+func (r *Entity) beginClockProbe(w *shard.Worker) {
 	clock := r.clock
 	now := r.clusterTime(w)
 	table := r.deps.Replica.Router.Table()
@@ -263,8 +263,8 @@ func (r *Entity) beginProbe(w *shard.Worker) {
 	clock.SetBlocked(now, r.describeClockBlock(w.Now()) != "")
 
 	r.lastAttempt++
-	clock.probe = openProbe{
-		Probe: stoppage.Probe{Topic: r.topic, Room: r.incarnation.current, Number: r.lastAttempt, Offset: r.stream.Offset(),
+	clock.probe = openClockProbe{
+		ClockProbe: stoppage.ClockProbe{Topic: r.topic, Room: r.incarnation.current, Number: r.lastAttempt, Offset: r.stream.Offset(),
 			WantsCalls: clock.BeginProbe(now)},
 		pending:  r.nodesOwningMembers(table),
 		findings: stoppage.Findings{Ownerless: ownerless},
@@ -283,34 +283,34 @@ func (r *Entity) beginProbe(w *shard.Worker) {
 	}
 
 	r.flushQueuedAttaches()
-	r.sendProbeToPendingNodes(w.Now())
+	r.sendClockProbeToPendingNodes(w.Now())
 }
 
 func (r *Entity) hasOpenRound() bool {
 	return slices.ContainsFunc(r.clock.Countdowns(), func(cd *stoppage.Countdown) bool { return cd.IsRound })
 }
 
-func (r *Entity) pathOfProbe() resend.Path { return r.Sender().ToAll(envelope.Probe) }
+func (r *Entity) pathOfClockProbe() resend.Path { return r.Sender().ToAll(envelope.ClockProbe) }
 
-func (r *Entity) sendProbeToPendingNodes(now time.Time) {
+func (r *Entity) sendClockProbeToPendingNodes(now time.Time) {
 	r.clock.probe.resend.Stop() // no backoff: the clock stands still meanwhile
-	r.clock.probe.resend.Sent(now, resend.Urgent, r.pathOfProbe())
+	r.clock.probe.resend.Sent(now, resend.Urgent, r.pathOfClockProbe())
 	for _, node := range r.deps.Replica.Router.Table().Nodes { // in this order, so that a simulation is deterministic
 		if r.clock.probe.pending[node] {
-			r.sendProbe(node)
+			r.sendClockProbe(node)
 		}
 	}
 }
 
-func (r *Entity) sendProbe(node envelope.NodeID) {
-	probe := r.clock.probe.Probe
+func (r *Entity) sendClockProbe(node envelope.NodeID) {
+	probe := r.clock.probe.ClockProbe
 	probe.EndedAfter = r.clock.endedUpTo[node]
 	r.Outbox.ToNode(node, envelope.Pack("", &probe))
 }
 
-// handleProbeAnswer handles one node's reply to a probe. When all nodes have replied, the clock accounts for the time since the previous
+// handleClockReply handles one node's reply to a probe. When all nodes have replied, the clock accounts for the time since the previous
 // probe, as played or as lost.
-func (r *Entity) handleProbeAnswer(w *shard.Worker, m *stoppage.Probed) {
+func (r *Entity) handleClockReply(w *shard.Worker, m *stoppage.ClockReply) {
 	if r.clock == nil || r.clock.probe.Number != m.Number || !r.clock.probe.pending[m.Node] {
 		return
 	}
@@ -323,7 +323,7 @@ func (r *Entity) handleProbeAnswer(w *shard.Worker, m *stoppage.Probed) {
 	isNews := r.handleEndedSockets(w, m)
 	if m.HasMore {
 		if isNews {
-			r.sendProbe(m.Node)
+			r.sendClockProbe(m.Node)
 		}
 		return
 	}
@@ -338,15 +338,15 @@ func (r *Entity) handleProbeAnswer(w *shard.Worker, m *stoppage.Probed) {
 
 	delete(probe.pending, m.Node)
 	if len(probe.pending) == 0 {
-		r.confirmProbe(w)
+		r.confirmClockProbe(w)
 	}
 }
 
-func (r *Entity) confirmProbe(w *shard.Worker) {
+func (r *Entity) confirmClockProbe(w *shard.Worker) {
 	clock := r.clock
 	now := r.clusterTime(w)
 	probe := clock.probe
-	clock.probe = openProbe{}
+	clock.probe = openClockProbe{}
 	clock.SetBlocked(now, r.describeClockBlock(w.Now()) != "")
 	expired := clock.Confirm(now, &probe.findings, r.probeInterval())
 	if !slices.Equal(clock.CutOffs(), probe.CutOffs) { // save it: the next owner must cancel a deadline that nodes enforce
@@ -387,7 +387,7 @@ func (r *Entity) probeInterval() time.Duration {
 // handleEndedSockets handles the closed sockets that a node lists in its reply to a probe. The clock waits for the members whom the servers
 // have disconnected. The other listed members are marked as absent, so that the clock does not wait for them if their node dies later.
 // isNews is false if the reply is a duplicate.
-func (r *Entity) handleEndedSockets(w *shard.Worker, answer *stoppage.Probed) (isNews bool) {
+func (r *Entity) handleEndedSockets(w *shard.Worker, answer *stoppage.ClockReply) (isNews bool) {
 	clock := r.clock
 	if answer.EndedUpTo <= clock.endedUpTo[answer.Node] {
 		return false
@@ -482,7 +482,7 @@ func (r *Entity) applyTableToClock(w *shard.Worker) {
 	maps.DeleteFunc(clock.endedUpTo, func(node envelope.NodeID, _ uint64) bool { return table.MemberOf(node) == nil })
 	clock.SetBlocked(r.clusterTime(w), r.describeClockBlock(w.Now()) != "")
 	if clock.probe.pending != nil {
-		r.beginProbe(w)
+		r.beginClockProbe(w)
 	}
 }
 

@@ -46,8 +46,9 @@ func (rs *removals) unconfirmed() map[string]*membership.Removed {
 }
 
 // announce persists and sends the removal of a member.
-func (rs *removals) announce(now time.Time, topic string, m *member, reason part.EndReason, farewell string) {
-	rs.persistAndSend(now, m, &membership.Removed{Topic: topic, Session: m.session, Reason: reason, JoinRef: m.joinRef, Farewell: farewell})
+func (rs *removals) announce(now time.Time, topic string, m *member, reason part.EndReason, finalPushes string) {
+	rs.persistAndSend(now, m,
+		&membership.Removed{Topic: topic, Session: m.session, Reason: reason, JoinRef: m.joinRef, FinalPushes: finalPushes})
 }
 
 // announceMove persists and sends whether a member is a spectator now. It replaces an unconfirmed move.
@@ -70,8 +71,8 @@ func (rs *removals) persistAndSend(now time.Time, m *member, removal *membership
 }
 
 func (rs *removals) encode(removal membership.Removed) []byte {
-	if len(rs.unconfirmed()) > maxFarewellViewers {
-		removal = removal.WithoutFarewell()
+	if len(rs.unconfirmed()) > maxFinalViewers {
+		removal = removal.WithoutFinalPushes()
 	}
 	return envelope.Marshal(&removal)
 }
@@ -103,7 +104,7 @@ func (rs *removals) remind(playerKey, session string) (wasRemoved bool) {
 }
 
 func (rs *removals) confirm(m *membership.RemovalSeen) {
-	if removal := rs.unconfirmed()[m.Player]; removal != nil && removal.WithoutFarewell() == m.Removed {
+	if removal := rs.unconfirmed()[m.Player]; removal != nil && removal.WithoutFinalPushes() == m.Removed {
 		rs.pending.timer.ResetBackoff()
 		rs.forget(m.Player)
 	}

@@ -83,11 +83,11 @@ type Entity struct {
 	receipts          receipts
 	positionTimer     retry.Timer // when to tell the relays the stream's position; stopped: they know it
 	rollCall          rollCall
-	restorePoint      *restorePoint   // nil: the room has not just been restored
-	whispers          *whisperLimiter // nil: no member has sent a push to a single other member yet
-	writers           *writers        // nil: no player has changed the room, or memory has no limit
-	exportedReturning int             // see exportReturning
-	listedStatus      *Status         // what Deps.Watchlist has; nil: nothing
+	restorePoint      *restorePoint      // nil: the room has not just been restored
+	directPushes      *directPushLimiter // nil: no member has sent a push to a single other member yet
+	writers           *writers           // nil: no player has changed the room, or memory has no limit
+	exportedReturning int                // see exportReturning
+	listedStatus      *Status            // what Deps.Watchlist has; nil: nothing
 	dirty             dirtyFlags
 	// The current client call gets its reply immediately. If the player joins with it, the room's pushes wait for the reply (FlagHold).
 	repliesAtOnce    bool
@@ -157,10 +157,12 @@ func (r *Entity) Handle(w *shard.Worker, e *envelope.Envelope) {
 			r.handleSocketClosed(w, m)
 			r.Outbox.Route(new(e.Reply(part.Answer{Set: true, Code: protocol.CodeOK})))
 		})
-	case envelope.Probed:
-		envelope.Open(e, func(m *stoppage.Probed) { r.handleProbeAnswer(w, m) })
-	case envelope.Barrier:
-		envelope.Open(e, func(m *stoppage.Barrier) { r.Outbox.ToNode(m.Gateway, envelope.Pack("", (*stoppage.BarrierPassed)(m))) })
+	case envelope.ClockReply:
+		envelope.Open(e, func(m *stoppage.ClockReply) { r.handleClockReply(w, m) })
+	case envelope.CallBarrier:
+		envelope.Open(e, func(m *stoppage.CallBarrier) {
+			r.Outbox.ToNode(m.Gateway, envelope.Pack("", (*stoppage.CallBarrierPassed)(m)))
+		})
 	case envelope.Tallied:
 		envelope.Open(e, func(m *tally.Tallied) { r.collector.merge(w, m) })
 	default:

@@ -178,7 +178,7 @@ func (r *Router) Close() { r.retries.close() }
 // isResentBySender reports whether e is a call, or must stay in order with calls. The sender of such a message names the partition's term
 // in it, and retries when the term changes.
 func isResentBySender(e *envelope.Envelope) bool {
-	return e.Kind == envelope.Frames || e.Kind == envelope.Barrier || e.Kind == envelope.Ack || e.Kind.IsCall()
+	return e.Kind == envelope.Frames || e.Kind == envelope.CallBarrier || e.Kind == envelope.Ack || e.Kind.IsCall()
 }
 
 // canReroute reports whether a message that missed its owner may be forwarded to the new one.

@@ -228,7 +228,7 @@ func TestWatchdog_IgnoresPausedProcess(t *testing.T) {
 		ws := NewWorkers(tr.options(Single))
 		ws.Close() // its own watchdog is not needed
 		d := new(watchdog)
-		var health localhealth.Monitor
+		var health localhealth.DelayMonitor
 		w := ws.workers[0]
 		w.cursor.beginBatch(nil)
 		w.cursor.advance()

@@ -65,9 +65,9 @@ type Entity interface {
 // Options configures Workers. New is required. A zero Dispatch, Workers or IdleTimeout means the value in DefaultOptions.
 type Options struct {
 	Dispatch      Dispatch
-	Workers       int                  // for Sharded
-	UsesPollWaker bool                 // a quiet worker waits on an actor.PollWaker, which needs a file descriptor and real time
-	LocalHealth   *localhealth.Monitor // may be nil
+	Workers       int                       // for Sharded
+	UsesPollWaker bool                      // a quiet worker waits on an actor.PollWaker, which needs a file descriptor and real time
+	LocalHealth   *localhealth.DelayMonitor // may be nil
 	// New creates the entity of a key when its first message arrives. It may keep key.
 	New func(w *Worker, key string) Entity
 	// Local creates the value that the entities of one worker share (Worker.Local).
@@ -226,7 +226,7 @@ func (ws *Workers) Post(e *envelope.Envelope) error {
 		if w.isRefusing.Load() && isSheddable(e) {
 			return actor.ErrFull
 		}
-		if e.Kind == envelope.Probed || e.Kind == envelope.Tallied { // the room has requested these replies, so no quota applies
+		if e.Kind == envelope.ClockReply || e.Kind == envelope.Tallied { // the room has requested these replies, so no quota applies
 			return w.mailbox.PutAlways(it)
 		}
 		bytes := cap(b.bytes) + int(unsafe.Sizeof(it))
@@ -255,7 +255,7 @@ const maxUrgentQueueBytes = 128 << 20
 // isUrgent reports whether the timing of a room's round depends on a message. Such a message bypasses the quotas of a mailbox. Otherwise a
 // flood could keep a round open, or keep an honest answer out of it. The senders limit their rate.
 func isUrgent(e *envelope.Envelope) bool {
-	if e.Kind == envelope.Barrier {
+	if e.Kind == envelope.CallBarrier {
 		return true
 	}
 	isClientCall := e.Flags.Has(envelope.FlagClient) && e.Kind != envelope.Reply

@@ -14,7 +14,7 @@ var publicPackages = []string{
 	".", "show", "game", "game/gametest",
 	"games", "games/bank", "games/cards", "games/chat", "games/duel", "games/echo", "games/odds", "games/quizzes", "games/trivia",
 	"client", "sdk/js", "protocol", "protocol/delta", "protocol/payload",
-	"loadtest", "cmd/gamed", "loadtest/cmd/gamed-load", "test/bench/faulty",
+	"loadtest", "cmd/gamed", "loadtest/cmd/gamed-load",
 }
 
 func TestPublicPackages_AreListed(t *testing.T) {
@@ -150,8 +150,8 @@ func (private) G(part.Game)
 
 // A program that only plays must not link the server, not even through another package.
 func TestClient_ImportsNothingOfTheServer(t *testing.T) {
-	allowed := []string{"client", "protocol", "protocol/delta", "protocol/payload",
-		"internal/part/codec", "internal/base/limit", "internal/base/retry", "internal/base/sched", "internal/base/wait", "internal/base/wsclient"}
+	allowed := []string{"client", "protocol", "protocol/delta", "protocol/payload", "internal/part/codec",
+		"internal/base/limit", "internal/base/retry", "internal/base/sched", "internal/base/wait", "internal/base/wsclient"}
 
 	pkgs := parse(t, root)
 	for _, name := range allowed {

@@ -26,7 +26,7 @@ import (
 func TestBlockedHandler_StallsOnlyItsWorker(t *testing.T) {
 	queue(t)
 	const drain = 10 * time.Second
-	w := towerOnLoopback(t, 3, "--workers", "2", "--drain-timeout", drain.String())
+	w := monitorGameOnLoopback(t, 3, "--workers", "2", "--drain-timeout", drain.String())
 
 	// on returns a player's name that a node owns, on the first or the second worker.
 	on := func(prefix, owner string, worker uint16) string {
@@ -40,7 +40,7 @@ func TestBlockedHandler_StallsOnlyItsWorker(t *testing.T) {
 
 	bad := w.watcher(on("bad", "b", 0), "a")
 	free := w.watcher(on("free", "b", 1), "a")
-	go func() { _, _ = bad.Call(t.Context(), "tower:", "block", part.NewMap().Int("ms", 90_000)) }() // fails when b exits
+	go func() { _, _ = bad.Call(t.Context(), "watcher:", "block", part.NewMap().Int("ms", 90_000)) }() // fails when b exits
 
 	testkit.Await(t, "b's worker is stuck", func() bool {
 		var tree admin.Supervision
@@ -99,8 +99,8 @@ func TestBlockedHandler_StallsOnlyItsWorker(t *testing.T) {
 	serves(free)
 }
 
-// towerOnLoopback is tower on loopback, without network namespaces.
-func towerOnLoopback(t *testing.T, count int, args ...string) *world {
+// monitorGameOnLoopback is startMonitorGame on loopback, without network namespaces.
+func monitorGameOnLoopback(t *testing.T, count int, args ...string) *world {
 	t.Helper()
 	w := run(t, count, cluster.NodesOptions{Binary: itself(t), Args: args})
 	return w

@@ -287,7 +287,7 @@ func checkMine(p *watcher, topic string, hasSurvived bool) error {
 
 func TestKill_InAHandlerQuarantinesNothing(t *testing.T) {
 	queue(t)
-	w := towerOnLoopback(t, 3, "--log-level", "debug")
+	w := monitorGameOnLoopback(t, 3, "--log-level", "debug")
 	w.replaceReporter("b")
 	ann := w.watcher(w.named("ann", "b", "", playerKey), "a")
 	logs := func(node, text string) func() bool {
@@ -296,7 +296,7 @@ func TestKill_InAHandlerQuarantinesNothing(t *testing.T) {
 
 	gate := filepath.Join(t.TempDir(), "gate")
 	w.must(os.WriteFile(gate, nil, 0o600))
-	go func() { _, _ = ann.Call(t.Context(), "tower:", "block", part.NewMap().Text("while", gate)) }() // the log shows its retry
+	go func() { _, _ = ann.Call(t.Context(), "watcher:", "block", part.NewMap().Text("while", gate)) }() // the log shows its retry
 	testkit.Await(t, "b runs the handler", logs("b", "blocked by a file"))
 	_, err := w.nodes.Kill("b")
 	w.must(err)
@@ -304,7 +304,7 @@ func TestKill_InAHandlerQuarantinesNothing(t *testing.T) {
 
 	testkit.Await(t, "a has the crash report", logs("a", "is on probation"))
 	testkit.Await(t, "the handler is cleared", func() bool {
-		_, err := ann.Call(t.Context(), "tower:", "block", part.NewMap().Int("ms", 1))
+		_, err := ann.Call(t.Context(), "watcher:", "block", part.NewMap().Int("ms", 1))
 		return err == nil && logs("a", "has passed its probation")()
 	})
 	if logs("a", "quarantined")() {

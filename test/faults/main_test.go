@@ -13,7 +13,7 @@ import (
 )
 
 func TestMain(m *testing.M) {
-	serveTower()
+	serveMonitorGame()
 	testkit.TakeTurn()
 	testkit.Main(m, 1000) // queue sets the limit
 }

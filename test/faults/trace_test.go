@@ -17,7 +17,7 @@ import (
 // TestDebugTools_ShowARoomThroughAFailover uses the log, the metrics, the list and the trace as an author would.
 func TestDebugTools_ShowARoomThroughAFailover(t *testing.T) {
 	queue(t)
-	w := towerOnLoopback(t, 3, "--log-format", "json")
+	w := monitorGameOnLoopback(t, 3, "--log-format", "json")
 	topic := "mine:" + w.named("shaft", "b", "", func(id string) string { return "mine/" + id })
 	ann := w.watcher("ann", "a")
 

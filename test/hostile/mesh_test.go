@@ -237,7 +237,7 @@ func TestMeshIntruder(t *testing.T) {
 	texts := []string{"", "chat:other", "join", "say", "owner", "table", "hello", string(g.noise(40))}
 	kinds := 0
 	for kind := envelope.Kind(1); kind < 100; kind++ {
-		if kind == envelope.Table || kind.String() == fmt.Sprintf("kind(%d)", uint8(kind)) {
+		if kind == envelope.Consensus || kind.String() == fmt.Sprintf("kind(%d)", uint8(kind)) {
 			continue // not sent: nodes trust each other's tables, because only authenticated nodes can link
 		}
 

@@ -257,7 +257,7 @@ func (w *world) playOnSlowNodes() {
 	t.hasReconnects = false
 	seed := w.rnd.Uint64()
 
-	count := func() int { return w.countMessages(envelope.Probe, envelope.Probed, envelope.Sync) }
+	count := func() int { return w.countMessages(envelope.ClockProbe, envelope.ClockReply, envelope.Sync) }
 	play := func(maxMessages int) {
 		clear(w.messages)
 		for table := range uint64(6) {

@@ -442,7 +442,7 @@ func (n *node) step(ev consensus.Event) {
 			n.tell(a.To, consensus.MessageReceived{From: n.id, Message: a.Message})
 		case consensus.Lease:
 			n.lease = a.Until
-		case consensus.Probe:
+		case consensus.SendHeartbeats:
 			n.beat()
 		case consensus.Save:
 			n.save(a.Log)

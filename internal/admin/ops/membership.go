@@ -31,19 +31,19 @@ func init() {
 
 // listMembers returns the nodes that the partition table lists, and the nodes that are about to join. Gossip alone would omit a node that
 // was stopped, and would list one that was removed.
-func (s *Service) listMembers(table *shard.Table) []cluster.Member {
-	members := slices.DeleteFunc(s.cluster.Members(), func(m cluster.Member) bool {
+func (s *Service) listMembers(table *shard.Table) []cluster.MemberStatus {
+	members := slices.DeleteFunc(s.cluster.Members(), func(m cluster.MemberStatus) bool {
 		return m.State == "dead" && table.Term != 0 && table.MemberByName(m.Node.Name) == nil
 	})
 
 	for _, listed := range table.Members {
-		isKnown := slices.ContainsFunc(members, func(m cluster.Member) bool { return m.Node.Name == listed.Node.Name })
+		isKnown := slices.ContainsFunc(members, func(m cluster.MemberStatus) bool { return m.Node.Name == listed.Node.Name })
 		hasLeft := listed.IsLeaving() && !listed.Voter && countHeldPartitions(table, listed.ID) == 0 // the next table removes the member
 		if isKnown || hasLeft {
 			continue
 		}
 
-		missing := cluster.Member{Node: listed.Node, State: "dead", Role: "learner", Zone: listed.Zone}
+		missing := cluster.MemberStatus{Node: listed.Node, State: "dead", Role: "learner", Zone: listed.Zone}
 		if listed.Voter {
 			missing.Role = "voter"
 		}

@@ -52,16 +52,16 @@ type Service struct {
 	listener *listener.Server
 	guard    *poison.Guard
 
-	peers       *peers
-	events      eventLog
-	probes      *probes
-	deadLetters actor.DeadLetters
-	health      workerHealth
-	backups     localBackups
-	repairs     repairLog
-	revocations revocations
-	linked      chan struct{} // capacity 1: there is a new link
-	poisoned    chan error    // capacity 1
+	peers         *peers
+	events        eventLog
+	latencyProbes *latencyProbes
+	deadLetters   actor.DeadLetters
+	health        workerHealth
+	backups       localBackups
+	repairs       repairLog
+	revocations   revocations
+	linked        chan struct{} // capacity 1: there is a new link
+	poisoned      chan error    // capacity 1
 }
 
 // New creates the service and registers its metrics. ctx is done when the node stops.
@@ -69,7 +69,7 @@ func New(ctx context.Context, opt Options) *Service {
 	reg := opt.Registry
 	s := &Service{opt: opt, ctx: ctx, poisoned: make(chan error, 1), linked: make(chan struct{}, 1)}
 	s.revocations.loaded = make(chan struct{})
-	s.peers, s.probes = newPeers(s), newProbes(reg)
+	s.peers, s.latencyProbes = newPeers(s), newLatencyProbes(reg)
 	s.health.registerMetrics(reg, s)
 	return s
 }

@@ -92,7 +92,7 @@ func (s *Service) exchangeMarks(ctx context.Context) {
 }
 
 // update sends this node's quarantine marks to the peers that have not confirmed them, and tells the crash reporter who the peers are.
-func (x *markExchange) update(ctx context.Context, members []cluster.Member) {
+func (x *markExchange) update(ctx context.Context, members []cluster.MemberStatus) {
 	x.mu.Lock()
 	defer x.mu.Unlock()
 

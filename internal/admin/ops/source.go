@@ -61,7 +61,7 @@ type nodeStats struct {
 }
 
 // collectMemberStats asks all nodes that are not dead for their statistics, concurrently.
-func (s *Service) collectMemberStats(ctx context.Context, members []cluster.Member, request statsRequest) []nodeStats {
+func (s *Service) collectMemberStats(ctx context.Context, members []cluster.MemberStatus, request statsRequest) []nodeStats {
 	nodes := make([]shard.NodeID, len(members))
 	for i, m := range members {
 		if m.State != "dead" {
@@ -338,7 +338,7 @@ func (s *Service) localStats() nodeStats {
 	return nodeStats{Connections: s.listener.Count(), Sessions: int(s.core.Players.Metrics.Live()), Entities: entities,
 		Calls: s.core.Players.Metrics.Count(), Failed: s.core.Players.Metrics.Failures(), Pushes: s.core.Relays.PushCount(),
 		Memory:    s.opt.Memory.Used(),
-		LatencyMS: float64(s.probes.workerLatencyP99().Microseconds()) / 1000, Links: links, Detours: detours}
+		LatencyMS: float64(s.latencyProbes.workerLatencyP99().Microseconds()) / 1000, Links: links, Detours: detours}
 }
 
 func (s *Service) handlePlayerSessionQuery(ctx context.Context, r playerRequest) (admin.Player, error) {

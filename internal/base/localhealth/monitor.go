@@ -25,9 +25,9 @@ const (
 	queueDelayWindow = 15 * time.Second // the usual scrape interval
 )
 
-// Monitor measures the stalls and the queue delay of one node. The zero value is ready, and safe for concurrent use. Now and
-// ObserveQueueDelay accept a nil Monitor, which sees no delays.
-type Monitor struct {
+// DelayMonitor measures the stalls and the queue delay of one node. The zero value is ready, and safe for concurrent use. Now and
+// ObserveQueueDelay accept a nil DelayMonitor, which sees no delays.
+type DelayMonitor struct {
 	queueDelay, earlierQueueDelay atomic.Int64 // the maximum of this window, and of the last
 
 	mu        sync.Mutex // guards what follows
@@ -38,7 +38,7 @@ type Monitor struct {
 }
 
 // Run measures until ctx is done. Give it a goroutine of its own, so that no work for clients delays it. hasLease may be nil.
-func (m *Monitor) Run(ctx context.Context, hasLease func(time.Time) bool) {
+func (m *DelayMonitor) Run(ctx context.Context, hasLease func(time.Time) bool) {
 	windowStart := time.Now()
 	for now := range wait.Ticks(ctx, tickInterval) {
 		m.Tick(now, hasLease == nil || hasLease(now))
@@ -54,7 +54,7 @@ func (m *Monitor) Run(ctx context.Context, hasLease func(time.Time) bool) {
 }
 
 // Tick records that the process runs. Only Run and tests call it.
-func (m *Monitor) Tick(now time.Time, hasLease bool) {
+func (m *DelayMonitor) Tick(now time.Time, hasLease bool) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	m.stalled = m.stalledUntil(now)
@@ -68,19 +68,19 @@ func (m *Monitor) Tick(now time.Time, hasLease bool) {
 }
 
 // stalledUntil includes a stall that no tick has ended yet. After a pause, any other goroutine may run before Run's.
-func (m *Monitor) stalledUntil(now time.Time) time.Duration {
+func (m *DelayMonitor) stalledUntil(now time.Time) time.Duration {
 	if m.tickedAt.IsZero() {
 		return m.stalled
 	}
 	return m.stalled + max(now.Sub(m.tickedAt)-MaxGap, 0)
 }
 
-func (m *Monitor) isInOutage(now time.Time) bool {
+func (m *DelayMonitor) isInOutage(now time.Time) bool {
 	return !m.healthyAt.IsZero() && now.Sub(m.healthyAt) >= timing.LongStall
 }
 
 // Now reads a clock that stands still during stalls. Compare its results only with each other.
-func (m *Monitor) Now() time.Time {
+func (m *DelayMonitor) Now() time.Time {
 	if m == nil {
 		return time.Now()
 	}
@@ -91,7 +91,7 @@ func (m *Monitor) Now() time.Time {
 }
 
 // Stalled returns the total time of the stalls that have ended.
-func (m *Monitor) Stalled() time.Duration {
+func (m *DelayMonitor) Stalled() time.Duration {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	return m.stalled
@@ -99,7 +99,7 @@ func (m *Monitor) Stalled() time.Duration {
 
 // HasOutage reports whether the node has been stalled or without a lease for timing.LongStall, now or so recently that its clients are
 // still retrying.
-func (m *Monitor) HasOutage() bool {
+func (m *DelayMonitor) HasOutage() bool {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	now := time.Now()
@@ -107,7 +107,7 @@ func (m *Monitor) HasOutage() bool {
 }
 
 // ObserveQueueDelay records how long a worker's batch has taken, which is how long the next message may have waited.
-func (m *Monitor) ObserveQueueDelay(d time.Duration) {
+func (m *DelayMonitor) ObserveQueueDelay(d time.Duration) {
 	for m != nil {
 		if worst := m.queueDelay.Load(); int64(d) <= worst || m.queueDelay.CompareAndSwap(worst, int64(d)) {
 			return
@@ -116,6 +116,6 @@ func (m *Monitor) ObserveQueueDelay(d time.Duration) {
 }
 
 // QueueDelay returns the longest queue delay of the last 15 to 30 seconds.
-func (m *Monitor) QueueDelay() time.Duration {
+func (m *DelayMonitor) QueueDelay() time.Duration {
 	return time.Duration(max(m.queueDelay.Load(), m.earlierQueueDelay.Load()))
 }

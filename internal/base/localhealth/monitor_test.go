@@ -10,7 +10,7 @@ import (
 
 func TestMonitor_OnlyLongStallsAreOutages(t *testing.T) {
 	tier.InFakeTime(t, func(t *testing.T) {
-		var m Monitor
+		var m DelayMonitor
 		m.ObserveQueueDelay(time.Minute)
 		for i, step := range []struct {
 			after          time.Duration
@@ -36,7 +36,7 @@ func TestMonitor_OnlyLongStallsAreOutages(t *testing.T) {
 
 func TestMonitor_ClockSkipsStalls(t *testing.T) {
 	tier.InFakeTime(t, func(t *testing.T) {
-		var m Monitor
+		var m DelayMonitor
 		m.Tick(time.Now(), true)
 		began := m.Now()
 		time.Sleep(8 * time.Second)
@@ -50,7 +50,7 @@ func TestMonitor_ClockSkipsStalls(t *testing.T) {
 
 func TestMonitor_QueueDelayExpires(t *testing.T) {
 	tier.InFakeTime(t, func(t *testing.T) {
-		var m Monitor
+		var m DelayMonitor
 		go m.Run(t.Context(), nil)
 		m.ObserveQueueDelay(time.Second)
 		m.ObserveQueueDelay(time.Millisecond)

@@ -61,7 +61,7 @@ Lines with a dot are notes, such as repaired entities or rejected unknown nodes.
 			printLimits(out, c.limits)
 		}
 	}
-	return cmdkit.CheckCommand(e, cmd, ask, printResult, func(c checkResult) bool { return c.Level != admin.Well })
+	return cmdkit.CheckCommand(e, cmd, ask, printResult, func(c checkResult) bool { return c.Level != admin.Healthy })
 }
 
 // checkResult is the output of gamed check. Scripts may search its JSON as text, so the keys keep their order.
@@ -71,7 +71,7 @@ type checkResult struct {
 }
 
 func (c checkResult) MarshalJSON() ([]byte, error) {
-	fields := map[string]any{"ok": c.Level == admin.Well, "level": c.Level, "title": c.Title, "survives": c.Survives,
+	fields := map[string]any{"ok": c.Level == admin.Healthy, "level": c.Level, "title": c.Title, "survives": c.Survives,
 		"findings": c.Findings, "limits": c.limits, "rooms": append([]admin.Room{}, c.Rooms...)}
 	if len(c.Notes) > 0 {
 		fields["notes"] = c.Notes
@@ -87,8 +87,8 @@ func fetchHealthAndLimits(ctx context.Context, a *admin.Client) (c checkResult, 
 }
 
 func printCheck(out io.Writer, c checkResult) {
-	mark := map[admin.Level]string{admin.Well: "✓", admin.Note: "·", admin.Warning: "!", admin.Critical: "✗"}
-	if c.Level == admin.Well {
+	mark := map[admin.Level]string{admin.Healthy: "✓", admin.Note: "·", admin.Warning: "!", admin.Critical: "✗"}
+	if c.Level == admin.Healthy {
 		c.Title = admin.Plural(c.Nodes, "node") + ", the cluster is healthy"
 	}
 

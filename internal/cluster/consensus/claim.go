@@ -243,7 +243,7 @@ func (ev ClaimResult) apply(m *Machine) {
 
 	isRenewed := c.last.Cluster != 0 && ev.Claim.Counter > c.last.Counter
 	c.hasSeenRenewal = c.hasSeenRenewal || isRenewed
-	m.mustProbe = m.mustProbe || isRenewed && m.leaderID() == m.member
+	m.mustSendHeartbeats = m.mustSendHeartbeats || isRenewed && m.leaderID() == m.member
 	c.last = ev.Claim
 
 	switch {

@@ -56,7 +56,7 @@ type Message struct {
 }
 
 // Kind implements envelope.Message.
-func (*Message) Kind() envelope.Kind { return envelope.Table }
+func (*Message) Kind() envelope.Kind { return envelope.Consensus }
 
 // Event is something that happened to a node. The types below are the only events.
 type Event interface{ apply(m *Machine) }
@@ -129,7 +129,7 @@ type (
 
 	// StoreHealth reports the condition of this node's store. It is valid until the next one.
 	StoreHealth struct{ Condition store.Condition }
-	// PeerHealth carries the observations of this node's health.Prober. It is valid until the next one.
+	// PeerHealth carries the observations of this node's health.Pinger. It is valid until the next one.
 	PeerHealth struct {
 		SlowPeers    []health.Observation
 		IsOverloaded bool
@@ -160,8 +160,8 @@ type (
 		To shard.NodeID
 		Message
 	}
-	// Probe asks for an immediate heartbeat to all linked nodes, with the Report as it is after this step.
-	Probe struct{}
+	// SendHeartbeats asks for an immediate heartbeat to all linked nodes, with the Report as it is after this step.
+	SendHeartbeats struct{}
 	// Save asks to replace the log in the data directory. The caller of Step retries until it succeeds, and then reports Saved.
 	Save struct{ Log []byte }
 	// QueryClaim asks to read the database's claim, or to swap it if Next is set. The caller of Step replies with ClaimResult.
@@ -195,11 +195,11 @@ const (
 	Malformed NoticeKind = "malformed"  // another node has sent invalid data, which was ignored
 )
 
-func (Install) action()    {}
-func (Lease) action()      {}
-func (Send) action()       {}
-func (Probe) action()      {}
-func (Save) action()       {}
-func (QueryClaim) action() {}
-func (Notice) action()     {}
-func (Stop) action()       {}
+func (Install) action()        {}
+func (Lease) action()          {}
+func (Send) action()           {}
+func (SendHeartbeats) action() {}
+func (Save) action()           {}
+func (QueryClaim) action()     {}
+func (Notice) action()         {}
+func (Stop) action()           {}

@@ -81,7 +81,7 @@ func (m *Machine) joinOrFoundCluster() {
 	if wanted != m.join.wantedCluster {
 		m.join.wantedCluster = wanted
 		m.joining = nil
-		m.mustProbe = true
+		m.mustSendHeartbeats = true
 	}
 }
 
@@ -412,7 +412,7 @@ func (m *Machine) resetToBlankNode(yieldTo shard.NodeID) {
 	m.applied = 0
 	m.member = shard.MemberID(m.randomID())
 	m.filled = Filled{}
-	m.mustProbe = true
+	m.mustSendHeartbeats = true
 	m.join = joinState{peersChangedAt: m.now, hasYielded: true}
 	m.clearHeartbeatAcks()
 }

@@ -109,7 +109,7 @@ func (m *Machine) publishLease() {
 		until = m.quorumLeaseExpiry()
 		if until <= m.now && m.now-l.probedAt >= raftTickInterval && l.noQuorumSince == 0 { // renew the lease before the next heartbeat
 			l.probedAt = m.now
-			m.mustProbe = true
+			m.mustSendHeartbeats = true
 		}
 	}
 
@@ -160,14 +160,14 @@ func (m *Machine) installServingTable() {
 	if next != m.serving {
 		l.installing = append(l.installing, min(m.serving.Term+1, next.Term))
 		m.serving = next
-		m.mustProbe = true
+		m.mustSendHeartbeats = true
 		m.actions = append(m.actions, Install{next})
 	}
 }
 
 func (Installed) apply(m *Machine) {
 	m.lease.installing = m.lease.installing[1:]
-	m.mustProbe = true
+	m.mustSendHeartbeats = true
 }
 
 // hasInstalled reports whether the node serves by a table of at least this term.

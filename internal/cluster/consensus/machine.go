@@ -53,11 +53,11 @@ type Machine struct {
 	cfg     Config
 	actions []Action
 
-	now, startedAt time.Duration
-	tickedAt       time.Duration // when Raft last got a tick
-	hasStarted     bool
-	needsReconcile bool // something has changed that reconcileClusterState must handle
-	mustProbe      bool
+	now, startedAt     time.Duration
+	tickedAt           time.Duration // when Raft last got a tick
+	hasStarted         bool
+	needsReconcile     bool // something has changed that reconcileClusterState must handle
+	mustSendHeartbeats bool
 
 	member      shard.MemberID
 	log         *raftLog      // nil: the node is blank, that is, in no cluster
@@ -159,9 +159,9 @@ func (m *Machine) Step(now time.Duration, ev Event) []Action {
 	}
 
 	m.publishLease()
-	if m.mustProbe {
-		m.mustProbe = false
-		m.actions = append(m.actions, Probe{})
+	if m.mustSendHeartbeats {
+		m.mustSendHeartbeats = false
+		m.actions = append(m.actions, SendHeartbeats{})
 	}
 	return m.actions
 }
@@ -197,7 +197,7 @@ func (ev GossipUpdate) apply(m *Machine) {
 }
 func (ev Filled) apply(m *Machine) {
 	m.filled = ev
-	m.mustProbe = m.mustProbe || !ev.Partitions.Empty()
+	m.mustSendHeartbeats = m.mustSendHeartbeats || !ev.Partitions.Empty()
 }
 func (ev Load) apply(m *Machine) { m.entitiesPerPartition = ev.Entities }
 func (ev Drain) apply(m *Machine) {
@@ -211,7 +211,7 @@ func (ev Drain) apply(m *Machine) {
 	case ev.IsStop && !wasDraining: // if it was drained before, its partitions have moved, and should not come back
 		m.absence = shard.Stopping
 	}
-	m.mustProbe = true
+	m.mustSendHeartbeats = true
 }
 
 func (ev ConnRefused) apply(m *Machine) {
@@ -258,7 +258,7 @@ func (ev MessageReceived) apply(m *Machine) {
 		p.state = peerLeft
 		p.lastContact = m.now
 		m.linkedCache = nil
-		m.mustProbe = true
+		m.mustSendHeartbeats = true
 	case p.report == nil:
 	case len(ev.Raft) > 0:
 		m.handleRaftMessage(p, &ev.Message)
@@ -368,13 +368,13 @@ func (Saved) apply(m *Machine) {
 		return
 	}
 
-	m.mustProbe = m.mustProbe || s.applied != m.applied
+	m.mustSendHeartbeats = m.mustSendHeartbeats || s.applied != m.applied
 	m.applied = s.applied
 	if s.table != m.table {
 		m.planner.trackRejoinsAndRemovals(m.table, s.table, m.now)
 		m.table = s.table
 		m.installedAt = m.now
-		m.mustProbe = true
+		m.mustSendHeartbeats = true
 		m.needsReconcile = true
 	}
 	m.sendRaftMessages(s.log, s.messages)

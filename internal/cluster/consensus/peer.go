@@ -65,7 +65,7 @@ func (ev LinkUp) apply(m *Machine) {
 
 	m.linkedCache = nil
 	m.join.peersChangedAt = m.now
-	m.mustProbe = true
+	m.mustSendHeartbeats = true
 	m.claim.isRenewalDue = true // see isMissingClaimRenewals
 
 	if m.isLeaving {
@@ -90,7 +90,7 @@ func (ev LinkDown) apply(m *Machine) {
 	m.linkedCache = nil
 	m.join.peersChangedAt = m.now
 	m.planner.linkLostAt = m.now
-	m.mustProbe = true
+	m.mustSendHeartbeats = true
 }
 
 func (ev ReportReceived) apply(m *Machine) {
@@ -136,7 +136,7 @@ func (m *Machine) resetTimersAfterPause() {
 	m.lease.noQuorumSince = 0
 	m.join.wrongClusterSince = 0
 	m.claim.unchangedSince = m.now
-	m.mustProbe = true
+	m.mustSendHeartbeats = true
 	m.needsReconcile = true
 }
 
@@ -249,7 +249,7 @@ func (m *Machine) updatePeerLiveness() {
 		}
 	}
 
-	m.mustProbe = m.mustProbe || !slices.Equal(lapsed, m.lapsed) || !slices.Equal(refuse, m.refusing)
+	m.mustSendHeartbeats = m.mustSendHeartbeats || !slices.Equal(lapsed, m.lapsed) || !slices.Equal(refuse, m.refusing)
 	m.lapsed = lapsed
 	m.refusing = refuse
 	maps.DeleteFunc(m.peers, func(id shard.NodeID, p *peer) bool {

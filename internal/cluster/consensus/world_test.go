@@ -99,7 +99,7 @@ func (w *world) do(n *node, a Action) {
 		if i := slices.IndexFunc(w.nodes, func(o *node) bool { return o.cfg.Self == a.To }); i >= 0 {
 			w.step(w.nodes[i], MessageReceived{n.cfg.Self, a.Message})
 		}
-	case Probe:
+	case SendHeartbeats:
 		w.report(n)
 	case Save:
 		n.log = a.Log

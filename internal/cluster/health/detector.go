@@ -31,7 +31,7 @@ type Report struct {
 	StoreBehind  int // percent of the time in which its own store failed, or was a second behind
 	StoreFailed  int // percent of the time in which it failed
 	SlowPeers    []Observation
-	IsOverloaded bool // see Prober.IsOverloaded
+	IsOverloaded bool // see Pinger.IsOverloaded
 }
 
 func (r Report) hasSpareCapacity() bool { return !r.IsOverloaded }
@@ -70,7 +70,7 @@ func (v View) evidence(m *shard.Member, requiredWitnesses int) string {
 }
 
 // witnesses returns one description for each peer that has found m slow for more than percent of the Window. It returns nil unless most of
-// the peers that probe m and have sent a report agree.
+// the peers that ping m and have sent a report agree.
 func (v View) witnesses(m *shard.Member, percent int) (accounts []string) {
 	observers := 0
 	for _, neighbour := range Targets(v.Members, m.Node) { // probing is mutual

@@ -15,15 +15,15 @@ const ms = time.Millisecond
 type harness struct {
 	View
 	now      time.Duration
-	probers  []Prober
+	probers  []Pinger
 	detector Detector
 
-	roundTrip time.Duration // of all probes. The latencies of run are added as the time of the stores
+	roundTrip time.Duration // of all pings. The latencies of run are added as the time of the stores
 	areQueues bool          // the latencies of run are added to the round trip instead
 }
 
 func newHarness(size int) *harness {
-	h := &harness{probers: make([]Prober, size), roundTrip: ms}
+	h := &harness{probers: make([]Pinger, size), roundTrip: ms}
 	for i := range size {
 		node := shard.NodeID{Name: fmt.Sprint("n", i), Boot: uint64(i)}
 		h.Members = append(h.Members, shard.Member{ID: shard.MemberID(i + 1), Node: node, Presence: shard.Up})
@@ -31,7 +31,7 @@ func newHarness(size int) *harness {
 	return h
 }
 
-// latencies returns the latency of a probe between two members, by their indexes.
+// latencies returns the latency of a ping between two members, by their indexes.
 type latencies func(from, to int) time.Duration
 
 // byNode gives the first members these latencies, and the others 1 ms.
@@ -50,7 +50,7 @@ func (h *harness) run(d time.Duration, latency latencies) (ailing []int) {
 		h.Reports = map[shard.MemberID]Report{}
 		for i, m := range h.Members {
 			if m.Presence == shard.Up {
-				h.Reports[m.ID] = h.probe(i, latency)
+				h.Reports[m.ID] = h.ping(i, latency)
 			}
 		}
 		h.detector.Step(h.now, h.View)
@@ -64,7 +64,7 @@ func (h *harness) run(d time.Duration, latency latencies) (ailing []int) {
 	return ailing
 }
 
-func (h *harness) probe(from int, latency latencies) Report {
+func (h *harness) ping(from int, latency latencies) Report {
 	targets := Targets(h.Members, h.Members[from].Node)
 	for i, target := range targets {
 		if h.Members[target.Node.Boot].Presence == shard.Up {
@@ -73,12 +73,12 @@ func (h *harness) probe(from int, latency latencies) Report {
 	}
 
 	p := &h.probers[from]
-	for _, probe := range p.Tick(h.now, targets, latency(from, from)) {
-		inStore, inQueue := latency(from, int(probe.To.Boot)), time.Duration(0)
+	for _, ping := range p.Tick(h.now, targets, latency(from, from)) {
+		inStore, inQueue := latency(from, int(ping.To.Boot)), time.Duration(0)
 		if h.areQueues {
 			inStore, inQueue = inQueue, inStore
 		}
-		p.HandleReply(h.now+h.roundTrip+inQueue, probe.To, probe.SentAt, inStore)
+		p.HandleReply(h.now+h.roundTrip+inQueue, ping.To, ping.SentAt, inStore)
 	}
 	return Report{SlowPeers: p.Observations(), IsOverloaded: p.IsOverloaded()}
 }
@@ -156,7 +156,7 @@ func TestDetector_DistanceAndSlowDisksAreNoOverload(t *testing.T) {
 	}
 }
 
-func TestProber_LongerRouteIsNoLastingOverload(t *testing.T) {
+func TestPinger_LongerRouteIsNoLastingOverload(t *testing.T) {
 	h := newHarness(3)
 	h.run(Window, byNode())
 	h.roundTrip = 200 * ms
@@ -166,7 +166,7 @@ func TestProber_LongerRouteIsNoLastingOverload(t *testing.T) {
 	}
 }
 
-func TestProber_OneLatePeerIsNoOverload(t *testing.T) {
+func TestPinger_OneLatePeerIsNoOverload(t *testing.T) {
 	h := newHarness(2)
 	h.run(Window, byNode())
 	h.roundTrip = time.Second
@@ -222,9 +222,9 @@ func TestEvidence_NamesMemberThatCannotBeMarked(t *testing.T) {
 	}
 }
 
-func TestProber_CountsMissingRepliesOnlyWhileLinked(t *testing.T) {
+func TestPinger_CountsMissingRepliesOnlyWhileLinked(t *testing.T) {
 	for link, want := range []int{0, 1} {
-		var p Prober
+		var p Pinger
 		for now := time.Duration(0); now < time.Minute; now += 100 * ms {
 			p.Tick(now, []Target{{Member: 1, Link: uint64(link)}}, 0)
 		}

@@ -101,7 +101,7 @@ func (m *Mesh) handleInboundConn(raw net.Conn, slot *limit.Slot) {
 	}
 
 	// If the other node has this node's own name, an operator may have made a mistake. That node must get the specific refusal: see
-	// ProbeDuplicate.
+	// DialDuplicate.
 	if h.Node.Name != m.opt.Self.Name && !m.opt.IsKnownMember(h.Node) {
 		m.refuseAndClose(h, c, raw, RefusedNotMember, "no such member is known here: a node joins by gossip first")
 		return

@@ -191,12 +191,12 @@ func (m *Mesh) handshakeBothLanes(ctx context.Context, l *link, control net.Conn
 	return nil
 }
 
-// ProbeDuplicate reports whether another live node with this node's name responds at addr. With TLS that node must present a certificate
+// DialDuplicate reports whether another live node with this node's name responds at addr. With TLS that node must present a certificate
 // for the name. So a process that has only the gossip key cannot impersonate one.
 //
 // A node that has stopped does not count. Neither does this node itself, which may respond at the address of an earlier process that was
 // killed.
-func (m *Mesh) ProbeDuplicate(ctx context.Context, id NodeID, addr string) bool {
+func (m *Mesh) DialDuplicate(ctx context.Context, id NodeID, addr string) bool {
 	c, err := m.openConn(ctx, id, route{addr: addr, timeout: m.opt.Handshake})
 	if err != nil {
 		return false

@@ -133,8 +133,8 @@ func (l *link) heartbeatLoop() {
 	}
 }
 
-// Probe sends a heartbeat to all peers now, to tell them a new state or to get theirs.
-func (m *Mesh) Probe() {
+// SendHeartbeats sends a heartbeat to all peers now, to tell them a new state or to get theirs.
+func (m *Mesh) SendHeartbeats() {
 	now := m.sinceStart()
 	for _, l := range *m.links.Load() {
 		l.lanes[Control].sendPing(now)

@@ -51,7 +51,7 @@ type Options struct {
 	// Receive gets every envelope, in order for each peer and lane. It is called only between OnLink "up" and OnLink "down" of the
 	// link. The two lanes of a peer may call it at the same time. The envelope and its bytes are valid only during the call.
 	Receive     func(from NodeID, lane Lane, e *envelope.Envelope)
-	LocalHealth *localhealth.Monitor // may be nil
+	LocalHealth *localhealth.DelayMonitor // may be nil
 
 	// Strand relaxes the order of Receive. It returns an envelope's strand, an ordering key: envelopes of different strands may be received at
 	// the same time, and overtake each other. An envelope without a strand (ok is false) neither overtakes nor is overtaken. Default: none has

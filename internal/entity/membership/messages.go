@@ -60,14 +60,14 @@ type Removed struct {
 	Move        int64 `msgpack:"move,omitempty"`
 	IsSpectator bool  `msgpack:"is_spectator,omitempty"` // after the move
 
-	// Farewell has the PUSH frames that tell a client how a room ended, in case it was disconnected then. RemovalSeen omits it.
-	Farewell string `msgpack:"farewell,omitempty"`
+	// FinalPushes has the PUSH frames that tell a client how a room ended, in case it was disconnected then. RemovalSeen omits it.
+	FinalPushes string `msgpack:"farewell,omitempty"`
 }
 
-// WithoutFarewell returns the fields that identify the removal.
-func (m *Removed) WithoutFarewell() Removed {
+// WithoutFinalPushes returns the fields that identify the removal.
+func (m *Removed) WithoutFinalPushes() Removed {
 	short := *m
-	short.Farewell = ""
+	short.FinalPushes = ""
 	return short
 }
 

@@ -63,13 +63,13 @@ func (n *Note) sizeInBytes() int { return len(n.Answer.Payload) + len(n.Answer.T
 
 // caller holds the cached outcomes of the calls from one entity.
 type caller struct {
-	key       string
-	notes     []*Note // oldest first
-	bytes     int
-	unasked   int          // notes added since the caller was last asked for an acknowledgement
-	timer     resend.Timer // when to ask the caller
-	dueAt     time.Time    // the timer's deadline, or an earlier one of a deferred call
-	heapIndex int
+	key        string
+	notes      []*Note // oldest first
+	bytes      int
+	sinceAsked int          // notes added since the caller was last asked for an acknowledgement
+	timer      resend.Timer // when to ask the caller
+	dueAt      time.Time    // the timer's deadline, or an earlier one of a deferred call
+	heapIndex  int
 }
 
 // Ledger holds the call records of one entity. The zero value is empty, and the read-only methods accept nil. It belongs to one goroutine.
@@ -167,12 +167,12 @@ func (l *Ledger) insertNote(now time.Time, callerKey string, note *Note) {
 	}
 	c.notes = append(c.notes, note)
 	c.bytes += note.sizeInBytes()
-	c.unasked++
+	c.sinceAsked++
 	l.count++
 	l.bytes += note.sizeInBytes()
 
 	dueAt := now.Add(AskDelay)
-	if c.unasked >= askEvery || c.bytes >= maxBytesPerCaller/4 {
+	if c.sinceAsked >= askEvery || c.bytes >= maxBytesPerCaller/4 {
 		dueAt = now
 	}
 	c.timer.SetIfEarlier(dueAt)
@@ -247,7 +247,7 @@ func (l *Ledger) PopDue(now time.Time, isWorking bool, sender resend.Sender) (du
 	path := sender.ToEntity(envelope.AskAck, c.key)
 	isAskDue := c.timer.IsDue(now, path)
 	if isAskDue {
-		c.unasked = 0
+		c.sinceAsked = 0
 		c.timer.Sent(now, resend.Background, path)
 	}
 

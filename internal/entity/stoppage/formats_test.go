@@ -7,5 +7,10 @@ import (
 )
 
 func TestFormats(t *testing.T) {
-	envelopetest.Golden(t, &Probe{}, &Probed{}, &EndedSocket{}, &Record{}, &countdownRecord{}, &CutOff{}, &Barrier{}, &BarrierPassed{})
+	envelopetest.Golden(t,
+		envelopetest.Renamed{Was: "Probe", Format: &ClockProbe{}},
+		envelopetest.Renamed{Was: "Probed", Format: &ClockReply{}},
+		&EndedSocket{}, &Record{}, &countdownRecord{}, &CutOff{},
+		envelopetest.Renamed{Was: "Barrier", Format: &CallBarrier{}},
+		envelopetest.Renamed{Was: "BarrierPassed", Format: &CallBarrierPassed{}})
 }

@@ -7,13 +7,13 @@ import (
 	"gamed/internal/part"
 )
 
-// Probe asks a node to reply with Probed once it has no pending work for a room: the node has read its sockets, its workers have handled
-// what was waiting, and it has written the room's pushes up to Offset. The room retries a Probe until it has the reply.
-type Probe struct {
+// ClockProbe asks a node to reply with ClockReply once it has no pending work for a room: the node has read its sockets, its workers have
+// handled what was waiting, and it has written the room's pushes up to Offset. The room retries a ClockProbe until it has the reply.
+type ClockProbe struct {
 	Topic      string           `msgpack:"topic"`
 	Number     uint64           `msgpack:"number"`
 	Offset     uint64           `msgpack:"offset"`
-	WantsCalls bool             `msgpack:"wants_calls"` // see Probed.OldestOpenCall
+	WantsCalls bool             `msgpack:"wants_calls"` // see ClockReply.OldestOpenCall
 	EndedAfter uint64           `msgpack:"ended_after"` // the room knows the node's closed sockets up to this number
 	CutOffs    []CutOff         `msgpack:"cut_offs"`
 	Room       part.Incarnation `msgpack:"room"`
@@ -27,7 +27,7 @@ type CutOff struct {
 }
 
 // Kind implements envelope.Message.
-func (*Probe) Kind() envelope.Kind { return envelope.Probe }
+func (*ClockProbe) Kind() envelope.Kind { return envelope.ClockProbe }
 
 // Gate enforces the deadlines (cut-offs) of rounds on a node; tally.Gate implements it.
 type Gate interface {
@@ -35,19 +35,19 @@ type Gate interface {
 }
 
 // ApplyCutOffs passes the deadlines in p.CutOffs to the gate of the node that has received it.
-func (p *Probe) ApplyCutOffs(now time.Time, gate Gate) {
+func (p *ClockProbe) ApplyCutOffs(now time.Time, gate Gate) {
 	for _, cutOff := range p.CutOffs {
 		gate.SetCutOff(now, p.Topic, p.Room.Qualify(cutOff.Round), p.Number, cutOff.At)
 	}
 }
 
-// Probed is the reply to Probe. Times are Unix nanoseconds of the cluster's clock.
-type Probed struct {
+// ClockReply is the reply to ClockProbe. Times are Unix nanoseconds of the cluster's clock.
+type ClockReply struct {
 	Node           envelope.NodeID `msgpack:"node"`
 	Number         uint64          `msgpack:"number"`
 	ReadUntil      int64           `msgpack:"read_until"`       // the node has read all that its sockets had then
 	OldestOpenCall int64           `msgpack:"oldest_open_call"` // when the topic's oldest call without a reply came; 0: there is none
-	HasStalled     bool            `msgpack:"stalled"`          // see localhealth.Monitor.HasOutage
+	HasStalled     bool            `msgpack:"stalled"`          // see localhealth.DelayMonitor.HasOutage
 
 	Ended     []EndedSocket `msgpack:"ended"`       // members' sockets that have ended
 	EndedUpTo uint64        `msgpack:"ended_up_to"` // the number of the last of them
@@ -55,7 +55,7 @@ type Probed struct {
 }
 
 // Kind implements envelope.Message.
-func (*Probed) Kind() envelope.Kind { return envelope.Probed }
+func (*ClockReply) Kind() envelope.Kind { return envelope.ClockReply }
 
 // EndedSocket is a member's socket that has closed while its node is still running.
 type EndedSocket struct {
@@ -66,13 +66,13 @@ type EndedSocket struct {
 	WasSentAway bool // it was closed by a drain or an outage of the node
 }
 
-// MaxEndedSockets is the number of EndedSockets in one Probed.
+// MaxEndedSockets is the number of EndedSockets in one ClockReply.
 const MaxEndedSockets = 2000
 
-// Barrier finds out whether a socket's open calls have reached their handlers. A client can keep a call open, for example one that the game
-// defers, but it cannot hold up a barrier. The barrier follows the calls through the same queues: to the player, on to the room if calls
-// were forwarded, and back to the gateway as BarrierPassed.
-type Barrier struct {
+// CallBarrier finds out whether a socket's open calls have reached their handlers. A client can keep a call open, for example one that the
+// game defers, but it cannot hold up a barrier. The barrier follows the calls through the same queues: to the player, on to the room if
+// calls were forwarded, and back to the gateway as CallBarrierPassed.
+type CallBarrier struct {
 	Gateway envelope.NodeID `msgpack:"gateway"`
 	Conn    uint64          `msgpack:"conn"`
 	Topic   string          `msgpack:"topic"`
@@ -80,10 +80,11 @@ type Barrier struct {
 }
 
 // Kind implements envelope.Message.
-func (*Barrier) Kind() envelope.Kind { return envelope.Barrier }
+func (*CallBarrier) Kind() envelope.Kind { return envelope.CallBarrier }
 
-// BarrierPassed is the reply to Barrier. It tells the gateway that no room has to delay a deadline for the calls that the Barrier covers.
-type BarrierPassed Barrier
+// CallBarrierPassed is the reply to CallBarrier. It tells the gateway that no room has to delay a deadline for the calls that the
+// CallBarrier covers.
+type CallBarrierPassed CallBarrier
 
 // Kind implements envelope.Message.
-func (*BarrierPassed) Kind() envelope.Kind { return envelope.BarrierPassed }
+func (*CallBarrierPassed) Kind() envelope.Kind { return envelope.CallBarrierPassed }

@@ -16,8 +16,8 @@ const (
 // returnWait is the time for which a room's play clock waits for players to reconnect. The zero value does not wait.
 //
 // The players get timing.ReturnTimeout, not counting delays that the servers cause. A client's request to resume its session waits in the
-// same queues as the room's Probe, so a probe measures those delays. The wait is extended by the delay of the first probe, and by that of
-// the slowest later one. Delays do not add up beyond that, so clients that cause steady lag cannot keep the wait open.
+// same queues as the room's ClockProbe, so a probe measures those delays. The wait is extended by the delay of the first probe, and by that
+// of the slowest later one. Delays do not add up beyond that, so clients that cause steady lag cannot keep the wait open.
 type returnWait struct {
 	deadline      time.Time
 	isFailingOver bool          // no probe has completed yet, so the nodes may still be taking over
@@ -52,8 +52,8 @@ func (w *returnWait) countReturn(now time.Time, stillAwaited int) {
 	}
 }
 
-// confirm records a Probe that was sent at sentAt and has all its replies now, delay later than it was due. The first probe that was sent
-// after end ends the wait.
+// confirm records a ClockProbe that was sent at sentAt and has all its replies now, delay later than it was due. The first probe that was
+// sent after end ends the wait.
 func (w *returnWait) confirm(now, sentAt time.Time, delay time.Duration) {
 	switch {
 	case !w.isActive():

@@ -33,12 +33,23 @@ type Bytes struct {
 	Encoded []byte
 }
 
+// Renamed is a pointer to an empty tagged struct whose type had another name when it was first recorded.
+type Renamed struct {
+	Was    string
+	Format any
+}
+
 // Golden compares the formats of a package with its file testdata/formats.golden. A format is Bytes, an Envelope, or a pointer to an empty
 // tagged struct. Golden fills all fields of such a struct, and also checks that they survive a round trip.
 func Golden(t *testing.T, formats ...any) {
 	t.Helper()
 	var got strings.Builder
 	for _, format := range formats {
+		renamed, isRenamed := format.(Renamed)
+		if isRenamed {
+			format = renamed.Format
+		}
+
 		switch f := format.(type) {
 		case Bytes:
 			fmt.Fprintf(&got, "%s %+q\n", f.Name, f.Encoded)
@@ -55,7 +66,7 @@ func Golden(t *testing.T, formats ...any) {
 			if m, ok := f.(envelope.Message); ok {
 				fmt.Fprintf(&got, "kind %d ", m.Kind())
 			}
-			fmt.Fprintf(&got, "%s %+q\n", v.Type().Name(), b)
+			fmt.Fprintf(&got, "%s %+q\n", cmp.Or(renamed.Was, v.Type().Name()), b)
 		}
 	}
 

@@ -64,7 +64,7 @@ type relayItem struct {
 	env          envelope.Envelope
 	closedConn   uint64                  // not 0: the connection that ended
 	wasSentAway  bool                    // with closedConn, see stoppage.EndedSocket
-	probe        *pendingProbe           // not nil: a probe to reply to
+	probe        *pendingClockProbe      // not nil: a probe to reply to
 	reached      func()                  // not nil: see AfterQueued
 	releasedConn uint64                  // not 0: the connection for which the stream of env.Topic continues after env.Offset
 	resendFilter func(topic string) bool // not nil: selects the topics whose rooms are asked for missing pushes

@@ -139,7 +139,7 @@ func (r *relayWorker) handleItem(it *relayItem) {
 	case it.reached != nil:
 		it.reached()
 	case it.probe != nil:
-		r.answerProbe(it.probe)
+		r.answerClockProbe(it.probe)
 	case it.releasedConn != 0:
 		r.releaseHoldOrRememberOffset(it.releasedConn, it.env.Topic, it.env.Offset)
 	case it.resendFilter != nil:

@@ -140,9 +140,9 @@ func (v *VirtualPlayer) Logout() {
 	}
 }
 
-// Probe returns nil if the cluster serves a client's player. It works whichever games the server has: a server without the game "echo"
-// rejects the call, but that rejection also comes from the player's entity.
-func Probe(ctx context.Context, c *client.Client) error {
+// CheckServed returns nil if the cluster serves a client's player. It works whichever games the server has: a server without the game
+// "echo" rejects the call, but that rejection also comes from the player's entity.
+func CheckServed(ctx context.Context, c *client.Client) error {
 	_, err := c.Call(ctx, "echo:", "probe", nil)
 	if report.IsError(OutcomeCode(err)) {
 		return err

@@ -360,7 +360,7 @@ func (b *bot) measureRecovery(ctx context.Context, killedAt time.Time, timeout t
 	ctx, stop := context.WithTimeout(ctx, timeout)
 	defer stop()
 
-	err := crowd.Probe(ctx, b.Client)
+	err := crowd.CheckServed(ctx, b.Client)
 	b.schedule.Done(killedAt, crowd.OutcomeCode(err), b.Node())
 	if err == nil {
 		b.mu.Lock()

@@ -16,7 +16,7 @@ type Options struct {
 	Node        string
 	Dir         string // the data directory
 	Log         *slog.Logger
-	LocalHealth *localhealth.Monitor // may be nil
+	LocalHealth *localhealth.DelayMonitor // may be nil
 	// HasReporter starts the crash reporter, a separate process. That takes over debug.SetCrashOutput and lowers Go's limit for stacks, so the
 	// node must be the only one in its process.
 	HasReporter bool

@@ -180,7 +180,7 @@ func awaitDeath(crashOutput io.Reader, crumbs *table, shared *os.File) (trace tr
 		trace = readTraceback(crashOutput)
 	}()
 
-	var health localhealth.Monitor // the reporter is a process of its own
+	var health localhealth.DelayMonitor // the reporter is a process of its own
 	go health.Run(alive, nil)
 
 	var watch stopwatch

@@ -11,8 +11,8 @@ import (
 	"gamed/internal/shard"
 )
 
-// Probe passes all queues of a node, and then those of its sender. Its reply is the same message with IsReply.
-type Probe struct {
+// LossProbe passes all queues of a node, and then those of its sender. Its reply is the same message with IsReply.
+type LossProbe struct {
 	Number  uint64        `msgpack:"number"`
 	SentAt  time.Duration `msgpack:"sent_at"` // by its sender's clock
 	IsReply bool          `msgpack:"is_reply"`
@@ -20,7 +20,7 @@ type Probe struct {
 }
 
 // Kind implements envelope.Message.
-func (*Probe) Kind() envelope.Kind { return envelope.LossProbe }
+func (*LossProbe) Kind() envelope.Kind { return envelope.LossProbe }
 
 // Router sends probes. shard.Router implements it.
 type Router interface {
@@ -48,10 +48,10 @@ type Prober struct {
 }
 
 type peer struct {
-	sent      Probe
+	sent      LossProbe
 	link      uint64        // over which it was sent
 	triedAt   time.Duration // of the last probe, even if it could not be sent
-	returned  Probe
+	returned  LossProbe
 	roundTrip time.Duration
 }
 
@@ -87,7 +87,7 @@ func (p *Prober) check(node envelope.NodeID, key string, number uint64) (roundTr
 	}
 	if now := time.Since(p.epoch); now-target.triedAt >= interval {
 		target.triedAt = now
-		probe := Probe{Number: p.lastNumber.Add(1), SentAt: now}
+		probe := LossProbe{Number: p.lastNumber.Add(1), SentAt: now}
 		if p.router.ToNode(node, envelope.Pack("", &probe)) == nil {
 			target.sent = probe
 			target.link = link
@@ -106,7 +106,7 @@ func (p *Prober) peerOf(node envelope.NodeID) *peer {
 }
 
 // Returned records a reply that has passed this node's queues too. Do not call it from Router.ToNode.
-func (p *Prober) Returned(from envelope.NodeID, reply *Probe) {
+func (p *Prober) Returned(from envelope.NodeID, reply *LossProbe) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if target := p.peers[from]; target != nil && target.returned.Number < reply.Number && reply.Number <= target.sent.Number {

@@ -24,7 +24,7 @@ type network struct {
 	table  *shard.Table
 	link   uint64
 	isHeld bool
-	probes []*Probe
+	probes []*LossProbe
 	prober *Prober
 	path   Path
 }
@@ -35,7 +35,7 @@ func (*network) Mark() uint64                               { return 0 }
 func (n *network) Holds(uint64, envelope.Kind, string) bool { return n.isHeld }
 
 func (n *network) ToNode(_ envelope.NodeID, e *envelope.Envelope) error {
-	envelope.Open(e, func(p *Probe) { n.probes = append(n.probes, p) })
+	envelope.Open(e, func(p *LossProbe) { n.probes = append(n.probes, p) })
 	return nil
 }
 

@@ -18,8 +18,8 @@ import (
 	"gamed/internal/cli"
 )
 
-// Host runs one show, like a quizmaster.
-type Host struct {
+// Quizmaster runs one show, like a quizmaster.
+type Quizmaster struct {
 	Addrs       []string       // of nodes, as HOST:PORT
 	Login       client.Options // with Name or Token set
 	Topic       string         // such as "trivia:friday"
@@ -40,7 +40,7 @@ type showEvent struct {
 
 // Run opens and starts the show and follows it to its end. The host does not play: it enters the room only after the first question has
 // opened. Every wait has a deadline.
-func (h *Host) Run(ctx context.Context) error {
+func (h *Quizmaster) Run(ctx context.Context) error {
 	if err := h.openShowAndAwaitPlayers(ctx); err != nil {
 		return err
 	}
@@ -89,7 +89,7 @@ func (h *Host) Run(ctx context.Context) error {
 
 // approveIfAsked approves the payout of a show that waits for its host because a fault has left some finalists out of the count. An
 // automatically hosted show has no human host who could decide.
-func (h *Host) approveIfAsked(ctx context.Context, c *client.Client) bool {
+func (h *Quizmaster) approveIfAsked(ctx context.Context, c *client.Client) bool {
 	if h.Show.NeedsApproval {
 		return false
 	}
@@ -101,7 +101,7 @@ func (h *Host) approveIfAsked(ctx context.Context, c *client.Client) bool {
 }
 
 // reportEvent reports an event. A question is reported only once, although the host sees it again when it joins the room again.
-func (h *Host) reportEvent(event showEvent) {
+func (h *Quizmaster) reportEvent(event showEvent) {
 	if event.event == "question" {
 		f := event.payload.Fields()
 		q := f.IntOr("q", 0)
@@ -114,7 +114,7 @@ func (h *Host) reportEvent(event showEvent) {
 }
 
 // dial logs in. pushes gets the events of the show, and an empty showEvent for each new session after the first.
-func (h *Host) dial(ctx context.Context, pushes chan showEvent) (*client.Client, error) {
+func (h *Quizmaster) dial(ctx context.Context, pushes chan showEvent) (*client.Client, error) {
 	opt := h.Login
 	first := true
 	send := func(n showEvent) {
@@ -151,7 +151,7 @@ func (h *Host) dial(ctx context.Context, pushes chan showEvent) (*client.Client,
 
 // openShowAndAwaitPlayers opens the show and waits for players. The host has to join the room to see how many there are. Afterwards it
 // leaves with BYE, which takes effect before anything that the same player sends later.
-func (h *Host) openShowAndAwaitPlayers(ctx context.Context) error {
+func (h *Quizmaster) openShowAndAwaitPlayers(ctx context.Context) error {
 	c, err := h.dial(ctx, nil)
 	if err != nil {
 		return err
@@ -195,7 +195,7 @@ func (h *Host) openShowAndAwaitPlayers(ctx context.Context) error {
 	return nil
 }
 
-func (h *Host) joinOwnBranch(ctx context.Context, c *client.Client) (client.Payload, error) {
+func (h *Quizmaster) joinOwnBranch(ctx context.Context, c *client.Client) (client.Payload, error) {
 	topic, err := c.Branch(ctx, h.Topic)
 	if err != nil {
 		return nil, err
@@ -204,7 +204,7 @@ func (h *Host) joinOwnBranch(ctx context.Context, c *client.Client) (client.Payl
 }
 
 // joinAndReportQuestion enters the room and reports the question that is open now, if there is one.
-func (h *Host) joinAndReportQuestion(ctx context.Context, c *client.Client) error {
+func (h *Quizmaster) joinAndReportQuestion(ctx context.Context, c *client.Client) error {
 	p, err := h.joinOwnBranch(ctx, c)
 	if err != nil {
 		return fmt.Errorf("join %s: %w", h.Topic, err)

@@ -9,10 +9,11 @@ import (
 	"gamed/internal/entity/stoppage"
 )
 
-// pendingProbe is a room's check of whether this node is behind (stoppage.Probe), with the reply that the relay has yet to complete.
-type pendingProbe struct {
-	*stoppage.Probe
-	answer *stoppage.Probed
+// pendingClockProbe is a room's check of whether this node is behind (stoppage.ClockProbe), with the reply that the relay has yet to
+// complete.
+type pendingClockProbe struct {
+	*stoppage.ClockProbe
+	answer *stoppage.ClockReply
 }
 
 // endedSockets are the recently closed sockets of one topic's members. They are retained after the room has been notified, because the room
@@ -37,13 +38,13 @@ const (
 	maxEndedSockets = 1 << 20
 )
 
-// AnswerProbe completes the reply to a probe and sends it, when the relay has written the room's pushes up to the probe's offset.
-func (rs *Relays) AnswerProbe(probe *stoppage.Probe, answer *stoppage.Probed) {
+// AnswerClockProbe completes the reply to a probe and sends it, when the relay has written the room's pushes up to the probe's offset.
+func (rs *Relays) AnswerClockProbe(probe *stoppage.ClockProbe, answer *stoppage.ClockReply) {
 	hash := xxhash.Sum64String(probe.Topic)
-	_ = rs.mailboxes[hash%uint64(len(rs.mailboxes))].PutAlways(relayItem{probe: &pendingProbe{probe, answer}}) // fails only after Close
+	_ = rs.mailboxes[hash%uint64(len(rs.mailboxes))].PutAlways(relayItem{probe: &pendingClockProbe{probe, answer}}) // fails only after Close
 }
 
-func (r *relayWorker) answerProbe(p *pendingProbe) {
+func (r *relayWorker) answerClockProbe(p *pendingClockProbe) {
 	if rl := r.topics[p.Topic]; rl != nil && rl.deliveredOffset < p.Offset {
 		r.requestMissingUpTo(rl, p.Offset)
 		return

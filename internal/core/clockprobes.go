@@ -17,12 +17,12 @@ import (
 // The first two steps are the same for all rooms. So the waiting probes make one pass through them together, and ten thousand rooms cost no
 // more than one.
 
-func (c *Core) queueProbe(m *stoppage.Probe) {
+func (c *Core) queueClockProbe(m *stoppage.ClockProbe) {
 	m.ApplyCutOffs(time.Now(), c.gate)
 	c.clockProbes.add(m.Topic, m)
 }
 
-func (c *Core) passClockProbes(probes map[string]*stoppage.Probe, done func()) {
+func (c *Core) passClockProbes(probes map[string]*stoppage.ClockProbe, done func()) {
 	passWorkers := func() {
 		readUntil := time.Now()
 		var once sync.Once
@@ -40,7 +40,7 @@ func (c *Core) passClockProbes(probes map[string]*stoppage.Probe, done func()) {
 	c.opt.AfterInput(func() { sched.AfterFunc(0, passWorkers) })
 }
 
-func (c *Core) answerClockProbes(probes map[string]*stoppage.Probe, readUntil time.Time, done func()) {
+func (c *Core) answerClockProbes(probes map[string]*stoppage.ClockProbe, readUntil time.Time, done func()) {
 	defer done()
 	var oldestCalls map[string]time.Time
 	for topic, probe := range sched.Range(probes) {
@@ -48,11 +48,11 @@ func (c *Core) answerClockProbes(probes map[string]*stoppage.Probe, readUntil ti
 			oldestCalls = c.Gateway.OldestOpenCalls(func(topic string) bool { return probes[topic] != nil && probes[topic].WantsCalls })
 		}
 
-		answer := &stoppage.Probed{Node: c.Router.Self(), Number: probe.Number, ReadUntil: c.opt.Clock.Of(readUntil).UnixNano(),
+		answer := &stoppage.ClockReply{Node: c.Router.Self(), Number: probe.Number, ReadUntil: c.opt.Clock.Of(readUntil).UnixNano(),
 			HasStalled: c.opt.LocalHealth.HasOutage()}
 		if at, isOpen := oldestCalls[topic]; isOpen {
 			answer.OldestOpenCall = c.opt.Clock.Of(at).UnixNano()
 		}
-		c.Relays.AnswerProbe(probe, answer)
+		c.Relays.AnswerClockProbe(probe, answer)
 	}
 }

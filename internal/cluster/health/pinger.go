@@ -1,7 +1,7 @@
 // Package health detects gray failures: a node that is much slower than the others (rule 10 of docs/how-it-works/architecture.md). Every
 // change waits for all in-sync replicas, so such a node is worse than a dead one.
 //
-// Each node runs a [Prober], which times probes to a few peers. Its observations travel with the heartbeats. Raft's leader gives them to a
+// Each node runs a [Pinger], which times pings to a few peers. Its observations travel with the heartbeats. Raft's leader gives them to a
 // [Detector], which marks members as unhealthy in the next table.
 //
 // Both are pure state machines: they have no clock, do no I/O, and are not safe for concurrent use. Times are monotonic.
@@ -24,11 +24,11 @@ const (
 
 	windowSeconds = 10
 	slowFactor    = 4 // a slow peer's latency is more than this multiple of the others' median
-	probeInterval = 200 * time.Millisecond
-	maxPending    = int(Window / probeInterval) // probes without a reply, for each peer
-	neighbours    = 2                           // peers that a node probes on each side of itself
+	pingInterval  = 200 * time.Millisecond
+	maxPending    = int(Window / pingInterval) // pings without a reply, for each peer
+	neighbours    = 2                          // peers that a node pings on each side of itself
 
-	// A probe that waits longer than maxQueueDelay shows a lack of CPU or bandwidth. An overload is remembered for longer than a Window,
+	// A ping that waits longer than maxQueueDelay shows a lack of CPU or bandwidth. An overload is remembered for longer than a Window,
 	// because the busiest node is still working off its backlog when the others have finished.
 	maxQueueDelay   = 100 * time.Millisecond
 	overloadSeconds = 2 * windowSeconds
@@ -45,15 +45,15 @@ type Observation struct {
 	HasSlowStore bool `msgpack:"slow_store"` // for most of the Window, its store was much slower than every other that the observer knows
 }
 
-// Target is a peer to probe.
+// Target is a peer to ping.
 type Target struct {
 	Member shard.MemberID
 	Node   shard.NodeID
 	Link   uint64 // the number of the link to it; 0: there is none
 }
 
-// Targets returns the peers that a node probes, with Link unset. The members form a ring. On each side, the node probes the two nearest
-// members that are up, and any members before those that are not up. So in a cluster of up to five nodes, all probe each other.
+// Targets returns the peers that a node pings, with Link unset. The members form a ring. On each side, the node pings the two nearest
+// members that are up, and any members before those that are not up. So in a cluster of up to five nodes, all ping each other.
 func Targets(members []shard.Member, self shard.NodeID) (targets []Target) {
 	at := slices.IndexFunc(members, func(m shard.Member) bool { return m.Node == self })
 	if at < 0 {
@@ -75,18 +75,18 @@ func Targets(members []shard.Member, self shard.NodeID) (targets []Target) {
 	return targets
 }
 
-// Probe is a request that the caller of Tick must send. It may be lost.
-type Probe struct {
+// Ping is a request that the caller of Tick must send. It may be lost.
+type Ping struct {
 	To      shard.NodeID
-	SentAt  time.Duration // identifies the probe in its reply
-	IsLarge bool          // it must fill several packets. Only one probe a second does, to save traffic
+	SentAt  time.Duration // identifies the ping in its reply
+	IsLarge bool          // it must fill several packets. Only one ping a second does, to save traffic
 }
 
-// Prober compares the latencies of a node's peers, second by second. The zero value is ready to use.
-type Prober struct {
+// Pinger compares the latencies of a node's peers, second by second. The zero value is ready to use.
+type Pinger struct {
 	peers     []*peer
 	probedAt  time.Duration
-	congested history // the probes to most peers waited longer than maxQueueDelay
+	congested history // the pings to most peers waited longer than maxQueueDelay
 }
 
 // history records in which of the last 64 seconds a condition was true. The lowest bit is the newest.
@@ -104,7 +104,7 @@ func (h *history) count(seconds int) int { return bits.OnesCount64(uint64(*h) & 
 
 type peer struct {
 	Target
-	pending         []time.Duration // when the probes without a reply were sent, the oldest first
+	pending         []time.Duration // when the pings without a reply were sent, the oldest first
 	worst           time.Duration   // the highest latency in the current second
 	worstRoundTrip  time.Duration   // like worst, but without the time of the peer's store
 	bestRoundTrip   time.Duration   // the shortest on this link, taken as the network's own delay; 0: unknown
@@ -114,10 +114,10 @@ type peer struct {
 	latency, baseline time.Duration // of the last slow second
 }
 
-// Tick returns the probes that are due. Call it at least five times a second. ownLatency is that of this node's store: it is the baseline
+// Tick returns the pings that are due. Call it at least five times a second. ownLatency is that of this node's store: it is the baseline
 // if only one peer is linked.
-func (p *Prober) Tick(now time.Duration, targets []Target, ownLatency time.Duration) (probes []Probe) {
-	if now/probeInterval == p.probedAt/probeInterval {
+func (p *Pinger) Tick(now time.Duration, targets []Target, ownLatency time.Duration) (pings []Ping) {
+	if now/pingInterval == p.probedAt/pingInterval {
 		return nil
 	}
 
@@ -133,19 +133,19 @@ func (p *Prober) Tick(now time.Duration, targets []Target, ownLatency time.Durat
 
 	for _, peer := range linked {
 		peer.pending = append(peer.pending[max(0, len(peer.pending)-maxPending):], now)
-		probes = append(probes, Probe{To: peer.Node, SentAt: now, IsLarge: isNewSecond})
+		pings = append(pings, Ping{To: peer.Node, SentAt: now, IsLarge: isNewSecond})
 	}
-	return probes
+	return pings
 }
 
-func (p *Prober) find(node shard.NodeID) *peer {
+func (p *Pinger) find(node shard.NodeID) *peer {
 	if i := slices.IndexFunc(p.peers, func(peer *peer) bool { return peer.Node == node }); i >= 0 {
 		return p.peers[i]
 	}
 	return nil
 }
 
-func (p *Prober) setTargets(targets []Target) {
+func (p *Pinger) setTargets(targets []Target) {
 	peers := make([]*peer, len(targets))
 	for i, target := range targets {
 		known := p.find(target.Node)
@@ -163,7 +163,7 @@ func (p *Prober) setTargets(targets []Target) {
 }
 
 // closeSecond records which peers were slow in the second that ends now.
-func (p *Prober) closeSecond(now time.Duration, peers []*peer, ownLatency time.Duration) {
+func (p *Pinger) closeSecond(now time.Duration, peers []*peer, ownLatency time.Duration) {
 	latencies := make([]time.Duration, len(peers))
 	lateReplies := 0
 	for i, peer := range peers {
@@ -215,8 +215,8 @@ func slowestStoreExcept(suspect *peer, peers []*peer) (latency time.Duration) {
 	return latency
 }
 
-// HandleReply records the reply to a probe. storeLatency is the time that the peer's store needs for a small write.
-func (p *Prober) HandleReply(now time.Duration, from shard.NodeID, sentAt, storeLatency time.Duration) {
+// HandleReply records the reply to a ping. storeLatency is the time that the peer's store needs for a small write.
+func (p *Pinger) HandleReply(now time.Duration, from shard.NodeID, sentAt, storeLatency time.Duration) {
 	peer := p.find(from)
 	if peer == nil {
 		return
@@ -227,12 +227,12 @@ func (p *Prober) HandleReply(now time.Duration, from shard.NodeID, sentAt, store
 		roundTrip := now - sentAt
 		peer.worstRoundTrip = max(peer.worstRoundTrip, roundTrip)
 		peer.bestRoundTrip = min(cmp.Or(peer.bestRoundTrip, roundTrip), roundTrip)
-		peer.pending = peer.pending[i+1:] // earlier probes have met a full queue or a busy worker
+		peer.pending = peer.pending[i+1:] // earlier pings have met a full queue or a busy worker
 	}
 }
 
 // Observations returns the peers that were slow in the last Window for which they had a link.
-func (p *Prober) Observations() (list []Observation) {
+func (p *Pinger) Observations() (list []Observation) {
 	for _, peer := range p.peers {
 		o := Observation{Member: peer.Member, SlowSeconds: peer.slow.count(windowSeconds), Latency: peer.latency, Baseline: peer.baseline}
 		o.HasSlowStore = peer.slowStore.count(windowSeconds)*100/windowSeconds > slowPercent
@@ -243,9 +243,9 @@ func (p *Prober) Observations() (list []Observation) {
 	return list
 }
 
-// IsOverloaded reports whether the probes to most peers have waited in queues, in 5 or more of the last 20 seconds. Then this node or most
+// IsOverloaded reports whether the pings to most peers have waited in queues, in 5 or more of the last 20 seconds. Then this node or most
 // of its peers have no spare CPU or bandwidth. The network's own delay and the latency of the stores do not count.
-func (p *Prober) IsOverloaded() bool {
+func (p *Pinger) IsOverloaded() bool {
 	return p.congested.count(overloadSeconds)*100/overloadSeconds > healthyPercent
 }
 

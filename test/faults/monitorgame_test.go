@@ -28,11 +28,11 @@ import (
 	"gamed/protocol"
 )
 
-// serveTower makes this test binary a gamed with the games till and tower. Players of tower monitor others and report the notifications
-// that they receive.
-func serveTower() {
+// serveMonitorGame makes this test binary a gamed with the games till and watcher. Players of watcher monitor others and report the
+// notifications that they receive.
+func serveMonitorGame() {
 	if len(os.Args) > 1 && !strings.HasPrefix(os.Args[1], "-") {
-		all := append(catalog.Of(append(games.All(), tillGame, arenaGame, seasonGame, mineGame)...), part.Game{Name: "tower",
+		all := append(catalog.Of(append(games.All(), tillGame, arenaGame, seasonGame, mineGame)...), part.Game{Name: "watcher",
 			PlayerParts: part.OutliveRoom,
 			Player:      part.SingleKind(part.Capabilities{}, func() part.Player { return &lookout{} }),
 			Room:        part.SingleKind(part.Capabilities{}, func() part.Room { return &lookout{} })})
@@ -93,8 +93,8 @@ func (l *lookout) Restore(b []byte) error {
 	return part.Payload(b).Decode(&l.heard)
 }
 
-// tower starts a cluster that has the game tower.
-func tower(t *testing.T, count int, o cluster.NodesOptions) *world {
+// startMonitorGame starts a cluster that has the game watcher.
+func startMonitorGame(t *testing.T, count int, o cluster.NodesOptions) *world {
 	t.Helper()
 	o.Binary = itself(t)
 	w := build(t, count, 0, o)
@@ -133,7 +133,7 @@ func (w *world) named(prefix, owner, copyNode string, key func(name string) stri
 
 func playerKey(name string) string { return "player/" + name }
 
-// watcher is a client that plays tower or chats.
+// watcher is a client that plays watcher or chats.
 type watcher struct {
 	*client.Client
 	t *testing.T
@@ -185,7 +185,7 @@ func (p *watcher) watch(what, name string) {
 	if what == "node" {
 		event = what
 	}
-	p.call("tower:", event, part.NewMap().Text(what, name))
+	p.call("watcher:", event, part.NewMap().Text(what, name))
 }
 
 // all returns the notifications and chat messages that the player has received, sorted.
@@ -208,13 +208,13 @@ func (p *watcher) told(want ...string) {
 // TestMonitors checks that a part is notified once that a monitored entity has ended, even if a node is paused or killed: the node of the
 // part, or that of the monitored entity.
 func TestMonitors(t *testing.T) {
-	w := tower(t, 3, cluster.NodesOptions{})
-	roomKey := func(name string) string { return "tower/" + name }
+	w := startMonitorGame(t, 3, cluster.NodesOptions{})
+	roomKey := func(name string) string { return "watcher/" + name }
 	ann := w.watcher(w.named("ann", "b", "c", playerKey), "c")
 	bob := w.watcher(w.named("bob", "a", "c", playerKey), "c")
 	zoe := w.watcher(w.named("zoe", "a", "c", playerKey), "c")
 	eve := w.watcher(w.named("eve", "b", "c", playerKey), "c") // her entity must die with b
-	room := "tower:" + w.named("hall", "b", "c", roomKey)
+	room := "watcher:" + w.named("hall", "b", "c", roomKey)
 	ann.call(room, "join", nil)
 	eve.watch("player", bob.Player())
 	zoe.watch("player", ann.Player())
@@ -246,7 +246,7 @@ func TestMonitors(t *testing.T) {
 	}
 
 	zoe.watch("node", "b")
-	for _, key := range []string{playerKey(ann.Player()), playerKey(eve.Player()), roomKey(room[len("tower:"):])} {
+	for _, key := range []string{playerKey(ann.Player()), playerKey(eve.Player()), roomKey(room[len("watcher:"):])} {
 		if owner, copyNode, err := w.nodes.Locate(t.Context(), key); err != nil || owner != "b" || copyNode == "" {
 			t.Fatalf("Locate(%s) = %q, %q, %v, want owner b and a copy", key, owner, copyNode, err)
 		}
@@ -281,7 +281,7 @@ func TestMonitors_NetworkPartition(t *testing.T) {
 	t.Parallel()
 	for _, policy := range []string{"available", "quorum"} {
 		t.Run(policy, func(t *testing.T) {
-			w := tower(t, 3, cluster.NodesOptions{Args: []string{"--policy", policy, "--expect", "3"}})
+			w := startMonitorGame(t, 3, cluster.NodesOptions{Args: []string{"--policy", policy, "--expect", "3"}})
 			ann := w.watcher(w.named("ann", "b", "a", playerKey), "b", "c")
 			zoe := w.watcher(w.named("zoe", "a", "b", playerKey), "b", "c")
 			zoe.watch("player", ann.Player())
@@ -328,7 +328,7 @@ func (w *world) ask(node string, into any, args ...string) (code int) {
 
 // TestSupervision_CoversAllNodes checks that every node shows the panics of all nodes, and the players in quarantine.
 func TestSupervision_CoversAllNodes(t *testing.T) {
-	w := tower(t, 3, cluster.NodesOptions{})
+	w := startMonitorGame(t, 3, cluster.NodesOptions{})
 	var tree admin.Supervision
 	if code := w.ask("c", &tree, "supervision"); code != 0 || len(tree.Nodes) != 3 {
 		t.Fatalf("gamed node supervision = exit code %d, %+v, want 0 and 3 nodes", code, tree)
@@ -337,7 +337,7 @@ func TestSupervision_CoversAllNodes(t *testing.T) {
 	bad := w.watcher(w.named("bad", "a", "b", playerKey), "c")
 	for quarantine := range 3 { // quarantines of 1, 2 and 4 s
 		for panics := 0; panics < 5; {
-			_, err := bad.Call(t.Context(), "tower:", "panic", part.EmptyMap)
+			_, err := bad.Call(t.Context(), "watcher:", "panic", part.EmptyMap)
 			switch code, known := client.CodeOf(err); {
 			case known && code == protocol.CodeInternal:
 				panics++

@@ -20,9 +20,9 @@ import (
 
 var pingQuery = newQuery("ping", (*Service).handlePing)
 
-// probes measures the latency of this node with test messages, four times a second. Measuring every call of a player instead would cost a
-// clock reading and a histogram update on the hot path. A test message waits in the same queues as players' messages.
-type probes struct {
+// latencyProbes measures the latency of this node with test messages, four times a second. Measuring every call of a player instead would
+// cost a clock reading and a histogram update on the hot path. A test message waits in the same queues as players' messages.
+type latencyProbes struct {
 	seconds *prometheus.HistogramVec
 
 	mu              sync.Mutex // guards the fields below
@@ -37,8 +37,8 @@ const (
 	maxProbeResults = 240 // measurements of one minute
 )
 
-func newProbes(reg prometheus.Registerer) *probes {
-	p := &probes{seconds: prometheus.NewHistogramVec(prometheus.HistogramOpts{Namespace: "gamed", Subsystem: "node",
+func newLatencyProbes(reg prometheus.Registerer) *latencyProbes {
+	p := &latencyProbes{seconds: prometheus.NewHistogramVec(prometheus.HistogramOpts{Namespace: "gamed", Subsystem: "node",
 		Name: "probe_seconds",
 		Help: "Latency of probe messages in seconds, by path. worker: until a worker of this node handled the probe. node: " +
 			"the round trip to another node, on the path of forwarded calls.",
@@ -66,14 +66,16 @@ func (s *Service) Run(ctx context.Context) {
 		background.Go(func() { s.followRevocations(ctx) })
 	}
 	background.Go(func() {
-		s.probes.measurePeriodically(ctx, "worker", func() bool {
+		s.latencyProbes.measurePeriodically(ctx, "worker", func() bool {
 			key := fmt.Sprintf("%s.probe-%d", envelope.PlayerPrefix, rand.Uint32()) // a random key, so that each worker is measured in turn
 			return s.workers.WithEntitySync(key, probeTimeout, func(*shard.Worker, shard.Entity) {}) == nil
 		})
 	})
 
-	s.probes.measurePeriodically(ctx, "node", func() bool {
-		others := slices.DeleteFunc(s.cluster.Members(), func(m cluster.Member) bool { return m.State != "alive" || m.Node == s.router.Self() })
+	s.latencyProbes.measurePeriodically(ctx, "node", func() bool {
+		others := slices.DeleteFunc(s.cluster.Members(), func(m cluster.MemberStatus) bool {
+			return m.State != "alive" || m.Node == s.router.Self()
+		})
 		if len(others) == 0 {
 			return false
 		}
@@ -89,7 +91,7 @@ func (s *Service) Run(ctx context.Context) {
 func (*Service) handlePing(context.Context, none) (none, error) { return none{}, nil }
 
 // measurePeriodically sends a probe every 250 ms and records how long it took.
-func (p *probes) measurePeriodically(ctx context.Context, path string, probe func() bool) {
+func (p *latencyProbes) measurePeriodically(ctx context.Context, path string, probe func() bool) {
 	for range wait.Ticks(ctx, probeEvery) {
 		begun := time.Now()
 		ok := probe()
@@ -108,7 +110,7 @@ func (p *probes) measurePeriodically(ctx context.Context, path string, probe fun
 }
 
 // workerLatencyP99 returns the 99th percentile of the last minute's worker latencies.
-func (p *probes) workerLatencyP99() time.Duration {
+func (p *latencyProbes) workerLatencyP99() time.Duration {
 	p.mu.Lock()
 	kept := slices.Clone(p.workerLatencies[:min(p.count, maxProbeResults)])
 	p.mu.Unlock()

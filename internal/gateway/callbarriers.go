@@ -10,8 +10,8 @@ import (
 	"gamed/internal/shard/resend"
 )
 
-// barrierDelay is the age at which a barrier (see stoppage.Barrier) is sent behind an open call, to learn whether the call has reached its
-// handler. Most calls have their reply sooner.
+// barrierDelay is the age at which a barrier (see stoppage.CallBarrier) is sent behind an open call, to learn whether the call has reached
+// its handler. Most calls have their reply sooner.
 const barrierDelay = 200 * time.Millisecond
 
 type barrierPhase uint8
@@ -23,8 +23,8 @@ const (
 )
 
 // OldestOpenCalls returns, for each chosen topic, when the oldest call was received that may not have reached its handler. It sends a
-// stoppage.Barrier through the same queues behind such calls, and a call no longer counts once its barrier has returned. So a client cannot
-// hold the returned time back by keeping a call open. It skips players whose partition has no owner.
+// stoppage.CallBarrier through the same queues behind such calls, and a call no longer counts once its barrier has returned. So a client
+// cannot hold the returned time back by keeping a call open. It skips players whose partition has no owner.
 func (g *Gateway) OldestOpenCalls(isChosen func(topic string) bool) map[string]time.Time {
 	oldest := map[string]time.Time{}
 	include := func(topic string, received time.Time) {
@@ -63,7 +63,7 @@ func (g *Gateway) sendDueBarriers(sock *socket, now time.Time, isChosen func(top
 	}
 
 	timer := &sock.calls.buf.barrierTimer
-	path := g.pathOf(envelope.Barrier, sock)
+	path := g.pathOf(envelope.CallBarrier, sock)
 	isLost := timer.IsDue(now, path)
 	var topics []string
 	for topic, call := range sock.calls.unhandled() {
@@ -85,15 +85,15 @@ func (g *Gateway) sendDueBarriers(sock *socket, now time.Time, isChosen func(top
 	}
 	slices.Sort(topics)
 	for _, topic := range slices.Compact(topics) {
-		e := envelope.Pack(sock.key, &stoppage.Barrier{Gateway: g.router.Self(), Conn: sock.id, Topic: topic, Before: g.clusterMillis(now)})
+		e := envelope.Pack(sock.key, &stoppage.CallBarrier{Gateway: g.router.Self(), Conn: sock.id, Topic: topic, Before: g.clusterMillis(now)})
 		e.Term = sock.route.term
 		e.Link = uint32(sock.route.link) + 1
 		_ = g.router.RouteToPartition(e, sock.partition) // the timer covers a loss
 	}
 }
 
-// HandleBarrierPassed excludes the calls that a barrier covers from OldestOpenCalls.
-func (g *Gateway) HandleBarrierPassed(m *stoppage.BarrierPassed) {
+// HandleCallBarrierPassed excludes the calls that a barrier covers from OldestOpenCalls.
+func (g *Gateway) HandleCallBarrierPassed(m *stoppage.CallBarrierPassed) {
 	sock := g.findSocket(m.Conn)
 	if sock == nil {
 		return
