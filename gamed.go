@@ -38,6 +38,10 @@ type Options struct {
 	// Name is the program's name in help and error messages. The default is "gamed". The node's name is set separately, with --node.
 	Name string
 
+	// Version is the program's version, which the version command prints and nodes report to each other. The default is the version of the
+	// main module, or "devel".
+	Version string
+
 	// Extensions add games together with their routes and commands. Package show is one.
 	Extensions []Extension
 
@@ -96,7 +100,8 @@ func Main(games ...game.Game) { MainWith(Options{Games: games}) }
 func MainWith(opt Options) { os.Exit(opt.toCLIProgram().Main(os.Args[1:])) }
 
 func (o Options) toCLIProgram() cli.Program {
-	p := cli.Program{Name: o.Name, Games: catalog.Of(o.Games...), Routes: o.Routes, Metrics: o.Metrics, Extend: o.addCommands}
+	p := cli.Program{Name: o.Name, Version: o.Version, Games: catalog.Of(o.Games...), Routes: o.Routes, Metrics: o.Metrics,
+		Extend: o.addCommands}
 	if o.CheckToken != nil {
 		p.CheckToken = o.checkToken
 	}

@@ -3,15 +3,18 @@
 package main
 
 import (
-	"os"
-
-	"gamed/internal/cli"
+	"gamed"
+	"gamed/games"
 	"gamed/internal/show/demo"
+	"gamed/show"
 )
 
 var version string // set with -ldflags "-X main.version=…"
 
 func main() {
-	cli.Version = version
-	os.Exit(demo.Program().Main(os.Args[1:]))
+	gamed.MainWith(gamed.Options{
+		Version:    version,
+		Games:      games.All(),
+		Extensions: []gamed.Extension{show.New(show.Options{}), demo.Extension{}},
+	})
 }

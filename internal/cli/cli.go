@@ -40,15 +40,12 @@ import (
 	"gamed/protocol/payload"
 )
 
-// Version is the version that `gamed version` shows and that nodes report to each other. Set it before Main. If it is empty, the version of
-// the main module is used.
-var Version string
-
 // Program is one server: its games, and what its author adds to gamed. Package gamed explains the fields.
 type Program struct {
 	PublicGames []string // the games that gamed init enables beyond loopback; nil: all
 
 	Name       string // "": gamed
+	Version    string // "": that of the main module
 	Games      []part.Game
 	Routes     map[string]http.Handler
 	Metrics    []prometheus.Collector
@@ -173,8 +170,8 @@ func NewRoot(e *Env) *cobra.Command {
 	}
 
 	addConfigFlags(root)
-	root.Version = version()
-	root.SetVersionTemplate(versionLine() + "\n")
+	root.Version = e.version()
+	root.SetVersionTemplate(e.versionLine() + "\n")
 	root.SetIn(e.Stdin)
 	root.SetOut(e.Stdout)
 	root.SetErr(e.Stderr)
@@ -233,9 +230,9 @@ func withFlagSuggestion(cmd *cobra.Command, err error) error {
 }
 
 // version returns the version of this program.
-func version() string {
-	if Version != "" {
-		return Version
+func (p Program) version() string {
+	if p.Version != "" {
+		return p.Version
 	}
 	if info, ok := debug.ReadBuildInfo(); ok && info.Main.Version != "" && info.Main.Version != "(devel)" {
 		return info.Main.Version

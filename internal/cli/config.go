@@ -85,7 +85,7 @@ func newVersion(e *Env) *cobra.Command {
 	cmd.Flags().Lookup("admin").Usage = "also print the versions of a cluster's nodes: admin `HOST:PORT` of any node"
 
 	cmd.RunE = cmdkit.Action(func(cmd *cobra.Command, _ []string) error {
-		v := map[string]any{"version": version(), "go": runtime.Version(), "os": runtime.GOOS, "arch": runtime.GOARCH,
+		v := map[string]any{"version": e.version(), "go": runtime.Version(), "os": runtime.GOOS, "arch": runtime.GOARCH,
 			"protocol": protocol.Version, "wire_min": cluster.WireMin, "wire_max": cluster.WireMax}
 		builtOn := ""
 		if library := libraryVersion(); library != "" {
@@ -110,7 +110,8 @@ func newVersion(e *Env) *cobra.Command {
 		}
 
 		return o.PrintJSONOrText(e.Stdout, v, func(out io.Writer) {
-			fmt.Fprintf(out, "%s\nspeaks player protocol %d, and with other nodes wire versions %d to %d\n", versionLine()+builtOn, protocol.Version,
+			fmt.Fprintf(out, "%s\nspeaks player protocol %d, and with other nodes wire versions %d to %d\n", e.versionLine()+builtOn,
+				protocol.Version,
 				cluster.WireMin, cluster.WireMax) // in a single write: a reader that needs only the first line closes the pipe after it
 			for _, m := range nodes {
 				fmt.Fprintln(out, cmdkit.Printable(m.Node), cmdkit.Printable(m.Version))
@@ -120,6 +121,6 @@ func newVersion(e *Env) *cobra.Command {
 	return cmd
 }
 
-func versionLine() string {
-	return strings.Join([]string{"gamed", version(), runtime.Version(), runtime.GOOS + "/" + runtime.GOARCH}, " ")
+func (p Program) versionLine() string {
+	return strings.Join([]string{"gamed", p.version(), runtime.Version(), runtime.GOOS + "/" + runtime.GOARCH}, " ")
 }
