@@ -7,113 +7,45 @@ import (
 	"testing"
 )
 
-// families gives every package its level; imports go to lower levels only. The longest prefix counts, and packages of one
-// family (cluster, cluster/mesh) may import each other, as far as Go allows.
-var families = map[string]int{
-	"internal/config/textfile":    -1,
-	"internal/testkit/port":       -1,
-	"internal/testkit/simnet":     -1,
-	"internal/testkit/tier":       -1,
-	"internal/base/sched":         -9,
-	"internal/base/knob":          -9,
-	"internal/base/timing":        -9,
-	"internal/base/localhealth":   -1,
-	"internal/base/retry":         -3,
-	"internal/base/wait":          -2,
-	"internal/base/logging":       -1,
-	"protocol":                    -1,
-	"protocol/payload":            1,
-	"internal/config":             0,
-	"internal/base/blackhole":     0,
-	"internal/base/limit":         0,
-	"internal/base/budget":        1,
-	"internal/base/wsclient":      1,
-	"internal/part/codec":         0,
-	"internal/part":               2,
-	"internal/part/branch":        3,
-	"game":                        4,
-	"game/gametest":               12,
-	"games":                       5,
-	"internal/cli/catalog":        5,
-	"client":                      5,
-	"internal/auth":               6,
-	"internal/cluster/clock":      6,
-	"internal/envelope":           6,
-	"internal/shard/poison":       6,
-	"internal/entity/handlers":    7,
-	"internal/store/state":        6,
-	"internal/entity/stream":      7,
-	"internal/entity/membership":  7,
-	"internal/entity/tally":       9,
-	"internal/entity/stoppage":    9,
-	"internal/shard/actor":        7,
-	"internal/room/keyed":         7,
-	"internal/room/smallmap":      6,
-	"internal/store":              7,
-	"internal/shard":              8,
-	"internal/entity/tasks":       9,
-	"internal/shard/resend":       9,
-	"internal/replica":            9,
-	"internal/entity":             10,
-	"internal/testkit/entitytest": 11,
-	"internal/listener":           11,
-	"internal/player":             11,
-	"internal/room":               11,
-	"internal/cluster":            11,
-	"internal/admin":              11,
-	"internal/gateway":            11,
-	"internal/store/storetest":    9,
-	"internal/store/archive":      9,
-	"internal/store/files":        9,
-	"internal/core":               12,
-	"internal/node/secrets":       12,
-	"internal/node/memlimit":      12,
-	"internal/admin/ops":          13,
-	"internal/node":               14,
-	"internal/cli":                15,
-	".":                           19,
-	"test":                        21,
-	"internal/testkit":            20,
-	"test/reference":              22,
-	"cmd":                         20,
-	"internal/show/demo":          19,
-	"internal/loadtest":           15,
-	"show":                        17,
-	"internal/show":               16,
-	"loadtest":                    16,
-	"internal/loadtest/command":   17,
-	"internal/loadtest/scenario":  18,
-	"loadtest/cmd":                20,
-	"test/bench":                  20,
-	"examples":                    20,
-	"sdk/js":                      0,
-	"deploy":                      15,
-	"internal/cli/subprocess":     13,
+// layers lists the directories from the bottom up. A package may import its own layer and those below. The longest prefix of its path
+// decides where it belongs.
+var layers = []struct {
+	name string
+	dirs []string
+}{
+	{"leaves", []string{"internal/base", "internal/config", "internal/cluster/clock", "internal/part/codec", "protocol", "sdk",
+		"internal/testkit/port"}},
+	{"contracts", []string{"internal/part", "internal/envelope", "internal/auth", "internal/store/state", "game", "games", "client"}},
+	{"runtime", []string{"internal/shard", "internal/store", "internal/replica", "internal/entity"}},
+	{services, []string{"internal/listener", "internal/gateway", "internal/player", "internal/room", "internal/cluster", "internal/admin"}},
+	{"node", []string{"internal/core", "internal/node", "internal/admin/ops"}},
+	{"programs", []string{".", "cmd", "examples", "show", "loadtest", "game/gametest", "internal/cli", "internal/show", "internal/loadtest"}},
+	{"tests", []string{"test", "deploy", "internal/testkit"}},
 }
 
-// only restricts which of this module's packages a family may import, in addition to its level.
+// services is the layer whose directories do not import each other either. They exchange messages, or the node connects them.
+const services = "services"
+
+// only restricts which of this module's directories a directory may import, in addition to its layer.
 var only = map[string]struct {
 	allowed []string
 	why     string
 }{
-	"protocol":        {nil, "clients of other programs vendor it alone"},
-	"internal/config": {[]string{"internal/config/textfile"}, "it is a leaf, so that every command and test can have it"},
-	"game": {[]string{"protocol", "protocol/payload", "internal/part/codec", "internal/part", "internal/part/branch"},
-		"the API for game authors must not expose the server"},
-	"games": {[]string{"game", "protocol", "protocol/payload"},
+	"protocol":         {[]string{"protocol"}, "clients of other programs vendor it alone"},
+	"protocol/payload": {[]string{"protocol", "internal/part/codec"}, "clients link it"},
+	"internal/config":  {[]string{"internal/config"}, "it is a leaf, so that every command and test can have it"},
+	"game":             {[]string{"protocol", "internal/part"}, "the API for game authors must not expose the server"},
+	"game/gametest":    {[]string{"game", "protocol", "internal"}, "it runs the real runtime, and knows no particular game"},
+	"games": {[]string{"game", "games", "protocol"},
 		"the built-in games are examples and must use nothing that an author does not have"},
-	"client": {[]string{"protocol", "protocol/payload", "internal/base/limit", "internal/base/retry", "internal/base/sched",
-		"internal/base/wsclient", "internal/base/wait"},
-		"a player's program must not link the server"},
-	"examples": {[]string{"game", "protocol", "game/gametest", "games", "client", "loadtest", "show", "."},
+	"client": {[]string{"protocol", "internal/base"}, "a player's program must not link the server"},
+	"examples": {[]string{"game", "protocol", "games", "client", "loadtest", "show", "."},
 		"they show what a module of its own can do, which cannot import internal packages"},
-	"internal/auth": {[]string{"protocol", "internal/config/textfile", "internal/base/wait"},
-		"authentication depends only on keys and tokens"},
-	"internal/shard/actor": {[]string{"internal/cluster/clock", "internal/envelope", "internal/base/knob", "internal/base/retry",
-		"internal/base/sched", "protocol"},
+	"internal/auth": {[]string{"protocol", "internal/config/textfile", "internal/base"}, "authentication depends only on keys and tokens"},
+	"internal/shard/actor": {[]string{"internal/cluster/clock", "internal/envelope", "internal/base", "protocol"},
 		"it knows no games and no network"},
-	"internal/admin": {[]string{"internal/config", "internal/base/limit", "internal/base/logging", "internal/base/wait", "protocol"},
-		"it is HTTP only and declares the interface it needs"},
+	"internal/admin":     {[]string{"internal/config", "internal/base", "protocol"}, "it is HTTP only and declares the interface it needs"},
+	"internal/admin/ops": {[]string{"internal", "protocol"}, "it knows no particular game"},
 }
 
 // homes lists the only packages that may import each library.
@@ -143,8 +75,8 @@ var homes = map[string]struct {
 	"github.com/prometheus/client_golang/prometheus/promauto": {nil, "it registers globally; several nodes share a test process"},
 }
 
-// familyOf returns the longest prefix of path that is in keys.
-func familyOf[V any](keys map[string]V, path string) (string, bool) {
+// closest returns the longest prefix of path that is in keys.
+func closest[V any](keys map[string]V, path string) (string, bool) {
 	for p := path; ; {
 		if _, ok := keys[p]; ok {
 			return p, true
@@ -157,43 +89,59 @@ func familyOf[V any](keys map[string]V, path string) (string, bool) {
 	}
 }
 
+func isInAny(dirs []string, path string) bool {
+	return slices.ContainsFunc(dirs, func(dir string) bool { return path == dir || strings.HasPrefix(path, dir+"/") })
+}
+
 // judgeImports checks the import rules. Each finding names the violation and the reason for the rule.
 func judgeImports(pkgs map[string]*pkg) (findings []string) {
+	layerOf := map[string]int{}
+	for i, layer := range layers {
+		for _, dir := range layer.dirs {
+			layerOf[dir] = i
+		}
+	}
+
 	for _, p := range pkgs {
-		family, known := familyOf(families, p.path)
-		if !known {
-			findings = append(findings, fmt.Sprintf("%s has no level: give it one in test/arch, so that it is decided who may import it", p.path))
+		if _, ok := closest(layerOf, p.path); !ok {
+			findings = append(findings, p.path+" has no layer: move it below its owner, or give it a layer in test/arch")
 			continue
 		}
 
 		for to, files := range p.imports {
-			at := files[0]
-			if home, ok := familyOf(homes, to); ok && !slices.Contains(homes[home].allowed, family) {
-				findings = append(findings,
-					fmt.Sprintf("%s imports %s: it belongs to %v only, because %s", at, to, homes[home].allowed, homes[home].why))
-			}
-
-			target, ours := strings.CutPrefix(to, module+"/")
-			if !ours {
-				continue
-			}
-
-			other, ok := familyOf(families, target)
-			switch {
-			case !ok || other == family:
-			case families[other] >= families[family]:
-				findings = append(findings, fmt.Sprintf("%s imports %s: imports point down (level %d to %d). "+
-					"Declare a 1-4 method interface where it is needed and let internal/node join the two",
-					at, to, families[family], families[other]))
-			default:
-				if rule, narrow := only[family]; narrow && !slices.Contains(rule.allowed, other) {
-					findings = append(findings,
-						fmt.Sprintf("%s imports %s: %s may import %v of ours only, because %s", at, to, family, rule.allowed, rule.why))
-				}
+			if rule := brokenImportRule(layerOf, p.path, to); rule != "" {
+				findings = append(findings, fmt.Sprintf("%s imports %s: %s", files[0], to, rule))
 			}
 		}
 	}
 	return findings
+}
+
+// brokenImportRule returns why the package from must not import to, or "".
+func brokenImportRule(layerOf map[string]int, from, to string) string {
+	if library, ok := closest(homes, to); ok && !isInAny(homes[library].allowed, from) {
+		return fmt.Sprintf("it belongs to %v only, because %s", homes[library].allowed, homes[library].why)
+	}
+
+	target, isOurs := strings.CutPrefix(to, module+"/")
+	if !isOurs {
+		return ""
+	}
+
+	const advice = "Declare a small interface where it is needed, and let internal/node connect the two"
+	fromDir, _ := closest(layerOf, from)
+	toDir, _ := closest(layerOf, target)
+	own, other := layerOf[fromDir], layerOf[toDir]
+	restricted, isRestricted := closest(only, from)
+	switch rule := only[restricted]; {
+	case other > own:
+		return fmt.Sprintf("imports point down, not from %s to %s. %s", layers[own].name, layers[other].name, advice)
+	case other == own && layers[own].name == services && fromDir != toDir:
+		return "services do not import each other. " + advice
+	case isRestricted && !isInAny(rule.allowed, target):
+		return fmt.Sprintf("%s may import %v of ours only, because %s", restricted, rule.allowed, rule.why)
+	}
+	return ""
 }
 
 func TestImports_FollowLayers(t *testing.T) {
@@ -218,11 +166,11 @@ func TestImports_RulesFindViolations(t *testing.T) {
 	})
 
 	want(t, judgeImports(parse(t, dir)),
-		"attic has no level",
+		"attic has no layer",
 		"client/a.go imports gamed/internal/config: client may import",
-		"games/chat/a.go imports gamed/client: imports point down",
+		"games/chat/a.go imports gamed/client: games may import",
 		"internal/node/a.go imports github.com/hashicorp/memberlist: it belongs to",
-		"internal/player/a.go imports gamed/internal/room: imports point down",
+		"internal/player/a.go imports gamed/internal/room: services do not import each other",
 		"internal/shard/a.go imports gamed/internal/node: imports point down",
 	)
 }
