@@ -27,7 +27,7 @@ type callbackQueue struct {
 	mu        sync.Mutex // guards the fields below; no callback runs while it is held
 	queue     []queuedCallback
 	pushes    int
-	dropped   uint64 // see Stats.Dropped
+	dropped   uint64 // events that were not reported, because a callback was too slow
 	openCalls int    // number of open calls
 	isRunning bool
 	isClosed  bool

@@ -39,12 +39,12 @@ func newShow(e *cli.Env, opt Options) *cobra.Command {
 // loadedShow is what a file and the flags say. Without a file it has no questions.
 type loadedShow struct {
 	trivia.Show
-	seconds  float64 // see showfile.Defaults
+	seconds  float64 // the time limit of a question that has none in the file; 0: the format's default
 	warnings []showfile.Warning
 	pictures map[string][]byte // by the name in Question.Picture or Logo
 
 	content       []byte // of the file
-	source        string // see hashSource
+	source        string // a hash of the file, its pictures and the flags
 	hasRandomCode bool
 }
 

@@ -34,7 +34,7 @@ type Player struct {
 	lastJoined   string                   // the topic joined last
 	lag          time.Duration
 	lastRef      uint64 // the ref of the last call
-	isInPlay     bool   // see game.InPlay; the value last reported to conn
+	isInPlay     bool   // whether a game has the player in play; the value last reported to conn
 }
 
 // Player returns the player with that name and logs it in on first use. A new player may do everything, as on a server without

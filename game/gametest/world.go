@@ -58,8 +58,8 @@ type World struct {
 	loseStanding             func(player string) bool
 	failCollect              func(round string) (moved func(player string) bool, yes bool)
 	partitions               *replica.Partitions
-	silentUntil, outageUntil time.Time              // see Stall
-	sentAway                 []stoppage.EndedSocket // see LoseSockets
+	silentUntil, outageUntil time.Time              // when the simulated stall ends, and the outage that it causes
+	sentAway                 []stoppage.EndedSocket // the sockets that LoseSockets has closed
 }
 
 // scheduledEvent is something that will happen at a later time.

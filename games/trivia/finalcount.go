@@ -17,7 +17,7 @@ type finalCount struct {
 	Recounts       int   `msgpack:",omitempty"`
 	LacksFinalists bool  `msgpack:",omitempty"`
 	IsPreapproved  bool  `msgpack:",omitempty"` // the host has approved the winners, and the count only removes erased ones
-	AlreadyPaid    int64 `msgpack:",omitempty"` // see paidBeforeRestore
+	AlreadyPaid    int64 `msgpack:",omitempty"` // the part of the prize that was awarded before the hub was restored
 
 	// LostIslands were disconnected when the host excluded them from the count. They are included again when they return.
 	LostIslands []string `msgpack:",omitempty"`

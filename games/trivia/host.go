@@ -260,7 +260,7 @@ type status struct {
 	Code            string          `msgpack:",omitempty"`
 	SharedAddresses []sharedAddress `msgpack:",omitempty"` // during the approval
 	Names           []namedPlayer   `msgpack:",omitempty"` // the newest 100, the newest first
-	Unavailable     []string        `msgpack:",omitempty"` // see listUnavailable
+	Unavailable     []string        `msgpack:",omitempty"` // what a show with branches cannot report now: "names", "removals"
 	Claims          []namedPlayer   `msgpack:",omitempty"` // when the show is over
 }
 

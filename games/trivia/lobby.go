@@ -32,7 +32,7 @@ type lobbyState struct {
 	IsLocked bool          `msgpack:",omitempty"`
 	Newest   []namedPlayer `msgpack:",omitempty"` // until the start; in the state, because other clusters do not get the tables
 	Renames  renameList    `msgpack:",omitempty"`
-	ClaimKey string        `msgpack:",omitempty"` // see claimCode
+	ClaimKey string        `msgpack:",omitempty"` // the secret from which the winners' claim codes are derived
 }
 
 func (l *lobbyState) rename(player, nick string) error {

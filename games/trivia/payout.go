@@ -24,7 +24,7 @@ type payout struct {
 	IsApproved bool  // false only in a state that version 0.2 has stored during the approval
 	Banned     banList
 	Uncounted  game.Uncounted // these players have no share, because the prize was divided without them
-	ClaimKey   string         `msgpack:",omitempty"` // see claimCode
+	ClaimKey   string         `msgpack:",omitempty"` // the secret from which the winners' claim codes are derived
 
 	// The islands store these for a hub that is restored; see lastPayout.
 	Total    int64  `msgpack:",omitempty"`

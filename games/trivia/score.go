@@ -83,7 +83,7 @@ type score struct {
 	gained, points int32
 	lives          int // negative: eliminated
 	excused        int // the number of questions so far whose tally has missed the player
-	missed         int // see participation.Missed; nobody is excused from these questions
+	missed         int // the questions that were closed when the player entered; nobody is excused from these questions
 }
 
 func (p *contestant) initialScore(s *standing) score { return score{lives: s.Lives, missed: p.Missed} }

@@ -200,7 +200,7 @@ type standing struct {
 	Board          *board     `msgpack:",omitempty"` // nil while there is none, or the host hides it
 	Recounts       int        `msgpack:",omitempty"` // how often the count of the finalists was repeated
 
-	Closings    durations     `msgpack:",omitempty"` // see room
+	Closings    durations     `msgpack:",omitempty"` // from the first gap on: when each question was counted, since the run opened
 	ClockOffset time.Duration `msgpack:",omitempty"` // from the clock of Run to that of the player parts
 	announced
 	Rules

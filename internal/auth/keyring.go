@@ -67,7 +67,7 @@ type Keyring struct {
 type fileKeys struct {
 	cluster    []*Key // of Trust.KeyFile
 	guestsFile []*Key // of Trust.GuestKeyFile
-	guests     []*Key // see guestKeysOf
+	guests     []*Key // the keys of the guest key file, then one derived from each signing key
 }
 
 // LoadKeyring reads the key files. The keys of a login service are fetched by [Keyring.PollServiceKeys].

@@ -52,7 +52,7 @@ type Program struct {
 	CheckToken node.TokenCheck
 	Extend     func(root *cobra.Command, e *Env) // adds commands; may be nil
 
-	NodeRoutes func(*node.Node) map[string]http.Handler // see node.Options
+	NodeRoutes func(*node.Node) map[string]http.Handler // returns further routes, whose handlers need the node; may be nil
 	PushTexts  map[string]func(*payload.Fields) string  // by event; see DescribePush
 }
 

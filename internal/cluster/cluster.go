@@ -54,12 +54,12 @@ type Cluster struct {
 
 	table        atomic.Pointer[shard.Table]
 	agreed       atomic.Pointer[shard.Table]    // differs from table while the cluster forms, or the node is cut off
-	foreign      atomic.Pointer[[]shard.NodeID] // see consensus.Status.Foreign
+	foreign      atomic.Pointer[[]shard.NodeID] // the linked nodes of other clusters with the same name
 	report       atomic.Pointer[[]byte]
 	playersAddr  atomic.Pointer[string] // meta.Players, for the mesh
 	view         atomic.Pointer[view]
-	hasOthers    atomic.Bool                           // see HasOtherMembers
-	allowedPeers atomic.Pointer[map[shard.NodeID]bool] // see eventLoop.updateAllowedPeers
+	hasOthers    atomic.Bool                           // there are other nodes that will stay
+	allowedPeers atomic.Pointer[map[shard.NodeID]bool] // the nodes that may open a link: gossip has recently seen them alive
 
 	startedAt time.Time // zero point of the event loop's clock
 	clockSync clockSync

@@ -45,7 +45,7 @@ type member struct {
 	meta            nodeMeta
 	hasMeta         bool   // meta is valid; a link may come before it
 	addr            string // address of its gossip
-	playersAddr     string // see learnPlayersAddr; "" until it had a link
+	playersAddr     string // where it accepts players, according to its mesh link; "" until it had a link
 	isAliveInGossip bool   // gossip says that it is alive
 	isLinked        bool
 	hasLeft         bool

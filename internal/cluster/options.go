@@ -60,7 +60,7 @@ type Options struct {
 	Store        store.Kind     // must be the same on all nodes
 	Database     store.Database // set if the store is a database; the cluster holds an exclusive lease on it
 	Dir          Dir            // nil: the node has no data directory
-	Imported     uint64         // see consensus.Config
+	Imported     uint64         // identifies what was imported into the data directory; 0: nothing
 	ImportedTerm uint64
 
 	TLS        func() *tls.Config // returns the mesh's TLS configuration for each new connection; nil: no TLS

@@ -38,7 +38,7 @@ type transport struct {
 	ended       chan struct{} // closed when the wrapped transport has shut down
 	done        sync.WaitGroup
 
-	intercept     atomic.Pointer[func(packet []byte) bool] // see Cluster.InterceptPackets
+	intercept     atomic.Pointer[func(packet []byte) bool] // sees each UDP packet first, and returns true to hide it from gossip
 	cut           atomic.Pointer[cutSet]
 	addrOverrides sync.Map // maps a name in gossip to an address, for nodes that first announced a wrong one
 

@@ -16,7 +16,7 @@ type Input struct {
 	Env   []string            // KEY=value, as os.Environ returns them; only keys with GAMED_ are read
 	Flags map[string][]string // values by key, only for flags that were given
 
-	HasTokenCheck bool // see Config.HasTokenCheck
+	HasTokenCheck bool // the program verifies player tokens itself
 }
 
 // Loaded is a configuration that remembers where each value came from.

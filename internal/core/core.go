@@ -67,8 +67,8 @@ type Options struct {
 	Store       store.Store
 	StoreKind   store.Kind
 	Eager       bool // after a start from the store, load all entities into memory, not only those with pending work
-	PlaysCutOff bool // see player.Deps
-	IsIsland    bool // see part.Cluster
+	PlaysCutOff bool // a node without a majority keeps its sockets: the policy for network partitions is "available"
+	IsIsland    bool // this cluster is one of several that share a show's players
 	Games       map[string]*part.Game
 	Clock       *clock.Clock
 	Workers     shard.Options // New sets the functions that create and find entities, and reject messages

@@ -40,7 +40,7 @@ type Part struct {
 type Standing struct {
 	part.SharedValue
 	Room   part.Incarnation
-	Number uint64 // see membership.Standing
+	Number uint64 // grows each time the game publishes a standing
 	Digest uint64 // the membership.Digest of the payload
 }
 

@@ -125,7 +125,7 @@ type Runtime struct {
 	tasks             actor.Calls[*awaitedAnswer]
 	failures          []scheduledFailure
 	deliveries        *deliver.Endpoint // nil: the entity has neither sent nor received a message of Deliver
-	closing           *Part             // see CloseIfAsked
+	closing           *Part             // the part that the last handler closed, until CloseIfAsked deletes it
 	deniedRestore     *handlers.Info    // the handler that decodes a part's state, if it is quarantined; usually nil
 	unstored          []string          // the topics of a player's parts with a durable change that may not be persisted yet
 	endsAt            int64             // the expiry time in Unix seconds; 0: never. See lifetime.go
@@ -134,7 +134,7 @@ type Runtime struct {
 	isRoom            bool
 	isTicking         bool // the next handler is a tick
 
-	hasOverdueTimers bool // see HasOverdueTimers
+	hasOverdueTimers bool // a timer was due when the entity was restored, and RunDue has not run since
 	hasHeldRequests  bool // a sent request may still be in the outbox, waiting for the store
 	hasDurableState  bool // a part has ever made a durable change
 	wasDeniedStore   bool // a durable change was undone here, because it could not be stored

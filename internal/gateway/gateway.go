@@ -64,7 +64,7 @@ type Gateway struct {
 	ended       endedSockets
 	resumedAt   atomic.Int64 // when a client last named a session in its HELLO, as time since createdAt
 	createdAt   time.Time
-	isLeaving   atomic.Bool // see MarkLeaving
+	isLeaving   atomic.Bool // the node is about to disconnect all clients and leave
 }
 
 // socket is one connection and its pending requests.
@@ -72,7 +72,7 @@ type socket struct {
 	conn Conn
 	id   uint64
 
-	isBacklogWatched atomic.Bool // see WatchBacklog
+	isBacklogWatched atomic.Bool // the player's entity is notified until the client has caught up
 
 	mu              sync.Mutex // guards the fields below
 	key             string     // of the player; see redirect
@@ -81,8 +81,8 @@ type socket struct {
 	hasEnded        bool
 	hasBacklog      bool          // hello or a call has to be sent, and new calls wait behind it
 	wasSentAway     bool          // GoawayAll has disconnected it
-	isInterleaved   bool          // see Conn.Interleave
-	isInPlay        bool          // see Conn.SetInPlay
+	isInterleaved   bool          // the topics take turns in the connection's send queue
+	isInPlay        bool          // the client must detect within seconds that this node has stopped responding
 	hello           *pendingHello // nil once HELLO has been answered
 	check           *socketCheck  // nil unless one awaits its reply
 	urgentReads     limit.Bucket

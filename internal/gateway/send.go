@@ -134,7 +134,7 @@ func (g *Gateway) sendToOwner(sock *socket, frames []byte, received time.Time) {
 		return
 	}
 
-	if sock.hello != nil { // see openCalls.resetAges
+	if sock.hello != nil { // a client must not backdate a call by delaying its own login
 		received = time.Now()
 	}
 

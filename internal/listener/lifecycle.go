@@ -102,7 +102,7 @@ func (c *Conn) maxReadSize() int {
 	switch {
 	case c.allowsCompression():
 		return inflatedBytesPerTurn
-	case c.wastedFrames >= maxWastedFrames, c.arrival.Load() != nil: // see arrivalBytes
+	case c.wastedFrames >= maxWastedFrames, c.arrival.Load() != nil: // small reads also bound the memory used before HELLO
 		return throttledReadSize
 	}
 	return readBufferSize

@@ -48,7 +48,7 @@ type pollLoop struct {
 	slots       []*Conn    // indexed by pollState.slot
 	freeSlots   []int32
 	woken       []*Conn
-	nextBarrier *inputBarrier // see afterInput
+	nextBarrier *inputBarrier // collects the callbacks that wait until the sockets' pending input is read
 	// connections that are not logged in yet, or are closing, waiting for a turn; their events are in pollState.deferredEvents
 	lowPriority      []*Conn
 	isParked         bool // the loop waits for events, or is about to

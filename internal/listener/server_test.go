@@ -82,7 +82,7 @@ func TestMaxConns(t *testing.T) {
 
 // When too many connections have not sent HELLO, the oldest is evicted. Regular logins are not affected.
 func TestPreHello_EvictsOldest(t *testing.T) {
-	plainOnly(t) // see TestTLS_EvictsOnlyStalledHandshakes
+	plainOnly(t) // with TLS, only stalled handshakes are evicted
 	h := newEcho()
 	s := start(t, h, func(o *Options) { o.MaxPreHello = 50 })
 	honest := dial(t, s)

@@ -17,7 +17,7 @@ import (
 
 // webSocket is the additional state of a connection that is a WebSocket. An idle one holds no buffer.
 type webSocket struct {
-	window   int  // see negotiateDeflate; 0: messages are not compressed
+	window   int  // how far back a compressed message may refer, in bytes; 0: messages are not compressed
 	isSecure bool // the client connected with wss://
 
 	// State of an incomplete fragmented message. Used by the reader alone.

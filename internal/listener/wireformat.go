@@ -14,7 +14,7 @@ import (
 // wireFormat is everything that decides which bytes a client gets for a frame.
 type wireFormat struct {
 	dialect dialect // dialectJSON, dialectWebJSON or dialectWebBinary
-	window  int     // see negotiateDeflate; 0: no compression
+	window  int     // the deflate window in bytes; 0: no compression
 }
 
 // appendFrame converts the body of a binary frame, and appends the result.

@@ -93,7 +93,7 @@ type Node struct {
 	listener *listener.Server
 
 	startedAt time.Time
-	isBack    atomic.Bool // see hasReturned
+	isBack    atomic.Bool // after a restart, the node has caught up on its partitions or stopped waiting for them
 	admin     *admin.Server
 	core      *core.Core
 	router    *shard.Router

@@ -106,7 +106,7 @@ type Answer struct {
 	Text    string        // with any other code: a human-readable explanation
 	Retry   time.Duration // with any other code: the retry delay; below 0: no hint
 
-	IsUncached bool `msgpack:"-"` // see Context.ReplyToPoll
+	IsUncached bool `msgpack:"-"` // the reply is not cached, so a retry runs the handler again
 }
 
 // Now is the time on the cluster's clock. Use it instead of time.Now. The clocks of two machines may differ by seconds, so a deadline

@@ -35,7 +35,7 @@ const (
 	OnPushes // derives pushes from a room's standing
 	OnQuery
 	OnRestore // the decoding of a saved state
-	OnStatus  // see Capabilities.HasStatus
+	OnStatus  // the game's function behind Player.IsInPlay or Room.Status
 	OnTask
 
 	HandlerKinds = iota // the number of kinds

@@ -19,7 +19,7 @@ import (
 // openCall is a call of the client that has started and has no reply yet.
 type openCall struct {
 	ref         uint64
-	fingerprint uint64           // see actor.Fingerprint; 0: not known, because another owner began the call
+	fingerprint uint64           // a hash of the call; 0: not known, because another owner began the call
 	forwarded   *forwardedCall   // set when a room has to reply; nil: the player's game part has deferred its reply
 	deferral    outcome.Deferral // unless it is forwarded
 	stateTopic  string           // a topic: the call was not made by the client but by requestTopicState
@@ -293,7 +293,7 @@ var (
 // room. refusal is nil, or the reply that rejects the call.
 func (p *Entity) findOrCreatePart(topic []byte) (pt *entity.Part, g *part.Game, refusal *part.Answer) {
 	for _, pt := range p.parts {
-		if pt.Topic == string(topic) && pt.Game().Player != nil { // see findPart
+		if pt.Topic == string(topic) && pt.Game().Player != nil { // otherwise it is only a placeholder for stored state
 			return pt, pt.Game(), nil
 		}
 	}
@@ -456,7 +456,7 @@ func (p *Entity) completeClientCall(ref uint64, a *part.Answer, isNotedByRoom bo
 	// A room's reply is replicated too. The room drops it from its cache once the player's copies have it.
 	frame := p.local.out[from:]
 	if isJoin := o.forwarded != nil && o.forwarded.Event == joinEvent; isJoin && code == protocol.CodeOK {
-		if status, _ := s.replies.lookup(ref); status == refCached { // see canReexecuteJoin
+		if status, _ := s.replies.lookup(ref); status == refCached { // a retried join ran again, and its first reply stays cached
 			return
 		}
 		frame = shortenJoinReply(frame, ref, a.Payload)

@@ -32,7 +32,7 @@ const touchHalfLife = time.Minute
 type footprint struct {
 	touchedBytes int
 	halvedAt     time.Time
-	vetoedUntil  time.Time // see admission.checkVetoPause
+	vetoedUntil  time.Time // calls are rejected until then, because one has exceeded the memory budget
 	vetoedTopic  string
 	lastAddress  netip.Addr // of the last session
 }

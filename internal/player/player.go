@@ -51,7 +51,7 @@ type Local struct {
 	Subscribers   *standings.Subscribers[host]
 	Tallies       *tally.Set
 	Recorder      *tallies.Recorder
-	sessionTopics []string // see notifyPartsOfSession; nil: not known yet
+	sessionTopics []string // the topics whose games have a session handler; nil: not known yet
 	hasCaughtUp   bool     // the call being handled has waited for the room's snapshot
 	call          protocol.Call
 	msg           part.Message
@@ -110,7 +110,7 @@ type Entity struct {
 	pendingHellos []pendingHello // connections whose HELLO waits for their gateway's confirmation, in the order of arrival
 	dirty         dirtyFlags
 	isRestored    bool
-	hasLoggedIn   bool                // see markLoggedIn
+	hasLoggedIn   bool                // rooms may know the player's name, for example on a board; never set for a guest
 	roomChecks    *roomchecks.Checker // nil if no part ends with its room
 	footprint     *footprint
 	account       *accounts.Account // nil: the player is neither linked, erased nor banned

@@ -23,7 +23,7 @@ import (
 
 // session is a player's conversation with the cluster. It outlives sockets: without a socket it expires after SessionTTL.
 type session struct {
-	id              string // see newSessionID
+	id              string // in hex: 8 random bytes, then the login's time with a checksum
 	node            envelope.NodeID
 	conn            uint64 // the number of the connection on node; 0: the client has no socket
 	isText          bool   // the client speaks JSON or words
@@ -53,7 +53,7 @@ type session struct {
 	internalRefs     uint64         // counts the calls that the entity makes in its client's name, see stateRefBase and castRefBase
 	callBucket       limit.Bucket   // counts all calls against shard.HandRate
 	urgentBucket     limit.Bucket   // counts the urgent calls against shard.HandRate
-	startTerm        uint64         // see isSetBack
+	startTerm        uint64         // if the partition's StartTerm differs from this, the session was set back
 	resume           *pendingResume // set while rooms still have to say what the client missed
 	offsetQuery      resend.Timer   // when to ask the gateway again for the socket's offset in the own stream; unset once it is known
 }
@@ -441,7 +441,7 @@ type Status struct {
 	Gateway  string
 	Session  string // the first 6 characters of its id
 	Refs     []uint64
-	Commands []string // see commandHistory.formatLines
+	Commands []string // the latest commands, oldest first, such as "#7 bank: deposit"
 	Topics   []string
 	Live     bool // the player has a session
 }

@@ -13,7 +13,7 @@ import (
 type partServices struct {
 	player  *Entity
 	now     time.Time
-	awaited prerequisite // see park
+	awaited prerequisite // the call runs again when the room has replied to this
 }
 
 // Add implements part.Tallies.

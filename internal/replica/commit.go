@@ -16,7 +16,7 @@ import (
 type heldMessage struct {
 	outgoingMessage
 	version, durable store.Version
-	number           uint64 // see Outbox.Mark
+	number           uint64 // its sequence number among the partition's held messages
 }
 
 // buffers are for encoded changes, which are needed only until they are sent.

@@ -32,7 +32,7 @@ type readState struct {
 	drops     uint64 // how often blockReadsUntilWritten was called
 	blocked   []readJob
 	loads     map[string]*pendingLoad
-	repairs   map[string]*store.DamagedError // see repairInBackground
+	repairs   map[string]*store.DamagedError // by key: the damaged entities that are being repaired in the background
 }
 
 // pendingLoad is an entity that is being read. There is one at a time for each key, so a stale result never overwrites a newer state.

@@ -40,7 +40,7 @@ type Outbox struct {
 	record       *Record       // nil: the entity has no state
 	batch        *messageBatch // what the entity has sent while handling the current message; nil: nothing
 	isDurable    bool          // the message being handled has changed something durable
-	flushesFirst bool          // see FlushFirst
+	flushesFirst bool          // further messages wait until the current change is persisted, as long as the store works
 	needsFlush   bool          // the message being handled has sent something with AfterStore
 }
 

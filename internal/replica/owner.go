@@ -20,7 +20,7 @@ type ownerState struct {
 	isCutOff         bool
 	confirmed        store.Version // all copies have every change up to this one
 	durable          store.Version // the last durable change
-	flushUpTo        store.Version // see beginFlush
+	flushUpTo        store.Version // a flush is in progress until the store has this version
 	evictionWaitsFor store.Version // the last change of an entity that must be persisted before eviction
 	followers        []*follower
 	renewed          map[string]store.Version // the versions that entities had before renewVersion

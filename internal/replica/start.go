@@ -44,7 +44,7 @@ type fileStart struct {
 // startSource tracks how far the owner has compared its file store with that of one other replica.
 type startSource struct {
 	comparedUpTo string // lastKey: all is compared
-	isIncomplete bool   // see store.Files
+	isIncomplete bool   // its files have lost data that they cannot identify, so they are not authoritative
 }
 
 // betterEntry is an entity that is taken from another replica's files.

@@ -31,7 +31,7 @@ type StoreWriter struct {
 
 	writing    atomic.Pointer[pendingWrite] // nil: no write is in progress
 	isSlow     atomic.Bool                  // the last write was slow for its size
-	latency    atomic.Int64                 // see Latency
+	latency    atomic.Int64                 // nanoseconds for the last small write to files, or test read of a database
 	measuredAt time.Time                    // when the latency of files was last measured; only Run uses it
 	watching   sync.Mutex                   // held by checkDatabaseForLostWrites, so that it counts each loss once
 
@@ -62,7 +62,7 @@ type StoreWriterOptions struct {
 
 const (
 	writeInterval    = 600 * time.Millisecond // so that a change is on disk within a second
-	maxGather        = 5 * time.Millisecond   // see Run
+	maxGather        = 5 * time.Millisecond   // under load, writes begin up to this far apart, so that more changes share an fsync
 	testInterval     = 250 * time.Millisecond
 	slowWrite        = time.Second     // a write is slow after this time plus allowanceFor its size
 	latencyInterval  = time.Second     // a file store gets a test write when its measured latency is older than this
@@ -78,7 +78,7 @@ const (
 // pendingWrite is a write that the store has not completed yet.
 type pendingWrite struct {
 	began     time.Time     // start of the first attempt
-	allowance time.Duration // see allowanceFor
+	allowance time.Duration // the extra time that a busy store may need for this much data
 }
 
 // exceeds reports whether the write has taken longer than limit plus the extra time allowed for its size. It is false for nil.

@@ -46,7 +46,7 @@ type update struct {
 
 	position   uint64        // the follower now has all changes up to here; 0: it is catching up, so ignore the next two fields
 	stored     store.Version // every change up to this one is persisted
-	isRestored bool          // see partition.isRestored
+	isRestored bool          // all entities with unfinished work are in memory, or have an alarm
 }
 
 func (u *update) appendEncoded(b []byte) []byte {
@@ -130,10 +130,10 @@ type fileQuery struct {
 // fileAnswer is the reply to a fileQuery.
 type fileAnswer struct {
 	IsReady      bool `msgpack:"ready"`      // false: the node does not have the term yet, or cannot read now. Nothing else is set then
-	IsIncomplete bool `msgpack:"incomplete"` // see store.Files
+	IsIncomplete bool `msgpack:"incomplete"` // the files have lost data that they cannot identify
 
-	Entries []byte `msgpack:"entries"` // see appendFileEntry
-	Until   string `msgpack:"until"`   // see keyListing
+	Entries []byte `msgpack:"entries"` // each entity's key and version, and whether it is deleted or damaged
+	Until   string `msgpack:"until"`   // the last key of the listed range; lastKey: it is the last range
 
 	IsDamaged bool   `msgpack:"damaged"`
 	Term      uint64 `msgpack:"term"` // these two are the entity's version
@@ -149,7 +149,7 @@ type versionCheck struct {
 	// Renewed lists the entities to which the owner has given a new version without changing their state, with their previous versions. See
 	// renewVersion.
 	Renewed []byte `msgpack:"renewed"`
-	Alarms  uint64 `msgpack:"alarms"` // see alarmSet.digest
+	Alarms  uint64 `msgpack:"alarms"` // a digest of the alarms, so that equal sets need no transfer
 }
 
 // keyListing names the entities in the owner's files whose keys are in a range.

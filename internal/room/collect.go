@@ -36,7 +36,7 @@ type tallyCollection struct {
 	replies int
 	timer   resend.Timer // when to retry with all nodes, unless the sum is complete
 
-	failedAt time.Time // see Status; both fields outlive an attempt
+	failedAt time.Time // when an attempt first timed out; both fields outlive an attempt
 	waitsFor string
 }
 

@@ -17,7 +17,7 @@ import (
 
 type memberGroup struct {
 	size      int
-	audiences []audience // see groupMembersByNode; nil: not known
+	audiences []audience // caches the group's members by node; nil: not known
 }
 
 // audience is some members of a group whose sockets are on one node.

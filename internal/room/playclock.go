@@ -25,10 +25,10 @@ type playClock struct {
 	stoppage.Clock
 
 	probe      openClockProbe
-	endedUpTo  map[envelope.NodeID]uint64 // see stoppage.ClockProbe.EndedAfter
+	endedUpTo  map[envelope.NodeID]uint64 // the room knows each node's closed sockets up to this number
 	sinceSaved int                        // probes since the clock was last replicated
 	late       lateCalls
-	givenUp    int    // see part.Displaced
+	givenUp    int    // how many disconnected members the clock has stopped waiting for
 	tableTerm  uint64 // of the last table that was searched for partitions that start from the store
 
 	announcedSince time.Time // the start of the outage that the game was told of; zero: there is none
@@ -366,7 +366,7 @@ func (r *Entity) confirmClockProbe(w *shard.Worker) {
 			continue
 		}
 		if cd.IsRound {
-			r.dirty |= dirtyClock // see roundsWithoutTimeLeft
+			r.dirty |= dirtyClock // nodes may close the round from now on, so the next owner must know that its time is up
 			r.collector.restart(w, part.FinalTally(cd.Name))
 		} else {
 			r.removeCountdown(cd.Key)

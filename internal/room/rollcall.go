@@ -26,7 +26,7 @@ type rollCall struct {
 	room       *Entity
 	socketless resend.Timer      // the next query about members without a socket whose gateway is alive
 	absent     retry.Timer       // the next query about members whose gateway is gone
-	audit      retry.Timer       // see auditInterval
+	audit      retry.Timer       // schedules the periodic roll call that also looks for closed sockets
 	liveNodes  []envelope.NodeID // when a table last restarted the queries
 }
 

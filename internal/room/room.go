@@ -67,7 +67,7 @@ type Entity struct {
 
 	members           roster
 	inputs            *inputLog // nil: the room has had none
-	earlyTickEndedAt  time.Time // see runTickIfOverdue
+	earlyTickEndedAt  time.Time // when the last tick ended that ran ahead of waiting messages
 	removals          removals
 	joinBatch         *joinBatch // nil: the room has never had a crowd
 	stream            stream.Stream
@@ -86,13 +86,13 @@ type Entity struct {
 	restorePoint      *restorePoint      // nil: the room has not just been restored
 	directPushes      *directPushLimiter // nil: no member has sent a push to a single other member yet
 	writers           *writers           // nil: no player has changed the room, or memory has no limit
-	exportedReturning int                // see exportReturning
+	exportedReturning int                // this room's share of Metrics.Returning
 	listedStatus      *Status            // what Deps.Watchlist has; nil: nothing
 	dirty             dirtyFlags
 	// The current client call gets its reply immediately. If the player joins with it, the room's pushes wait for the reply (FlagHold).
 	repliesAtOnce    bool
 	beginsInput      bool // the next handler is for a cast whose change may wait for the tick; see isInput
-	watchesStoppages bool // see part.Capabilities.WatchesStoppages
+	watchesStoppages bool // the room sends clock probes even while no countdown is running
 }
 
 // New creates the entity of a room's key.

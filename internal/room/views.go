@@ -23,7 +23,7 @@ type viewSync struct {
 	hasChanged   bool          // the view of any member may have changed
 	needFullView []*member     // their views were forgotten
 	needState    []*member     // they may have missed a push outside the stream, and get "state"
-	interval     time.Duration // see part.Capabilities.SyncInterval
+	interval     time.Duration // the shortest time between two ticks that send the synchronized state
 	tickSentAt   time.Time     // when the views of a tick were last sent
 	transfers    []*viewTransfer
 }

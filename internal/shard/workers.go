@@ -126,7 +126,7 @@ type Workers struct {
 	stop chan struct{}   // closed by Close
 
 	allWorkersTasks runningTasks
-	heldPlayers     [Partitions]atomic.Int32 // see HasHeldPlayer
+	heldPlayers     [Partitions]atomic.Int32 // how many players' creation Options.IsHeld is postponing
 
 	mu        sync.RWMutex       // guards dedicated, and is held to close stop
 	dedicated map[string]*Worker // PerPlayer: the worker of each entity, by key

@@ -160,7 +160,7 @@ type end struct {
 type dataFrame struct {
 	at      time.Duration
 	encoded []byte
-	isFree  bool // see isOverhead
+	isFree  bool // its number does not grow with the players, so it takes no space in a lane and no time
 }
 
 type frame struct {

@@ -14,7 +14,7 @@ func (*queryMessage) Kind() envelope.Kind { return envelope.Query }
 // answerMessage replies to the queryMessage with the same Ref.
 type answerMessage struct {
 	Ref   uint64 `msgpack:"ref"`
-	Body  []byte `msgpack:"body"` // see encodeResponse
+	Body  []byte `msgpack:"body"` // JSON, or a page of a backup as it was read
 	Error string `msgpack:"error"`
 	Class string `msgpack:"class"` // the text of one of errorClasses
 }

@@ -32,7 +32,7 @@ type Options struct {
 
 	Ready    func() (ok bool, reasons []string) // whether the node accepts players
 	Findings func() []admin.Finding             // problems that only the node knows
-	Settings func() map[string]string           // see admin.Member.Settings
+	Settings func() map[string]string           // returns the values that should match on all nodes
 	Logins   func() auth.Logins
 	Draining func() bool
 	Drain    func(context.Context) error // drains the node, and returns when that is done

@@ -49,7 +49,7 @@ type Budget struct {
 	peerHeadroom  atomic.Int64  // the same for the peer with the least headroom
 	smallestLimit atomic.Uint64 // of any node; 0: none has one
 	ranking       atomic.Pointer[ranking]
-	wasShort      atomic.Bool // see SetWasShort
+	wasShort      atomic.Bool // memory was short recently, so the largest consumers are still rejected
 	refusals      atomic.Uint64
 
 	mu    sync.Mutex // guards what follows

@@ -34,7 +34,7 @@ type claimState struct {
 
 	isRenewalDue        bool          // a peer has connected, and must see the claim renewed; see isMissingClaimRenewals
 	hasSeenRenewal      bool          // proves that this node uses its cluster's database
-	missingRenewalSince time.Duration // see isMissingClaimRenewals; 0: none is missing
+	missingRenewalSince time.Duration // since when this node has missed a renewal that another node has read; 0: none is missing
 
 	highestCounter uint64        // the highest counter that this node has seen in its own cluster's claim; 0: it has never seen that claim
 	mismatchSince  time.Duration // since when the claim is another cluster's; 0: it is not

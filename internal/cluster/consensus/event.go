@@ -20,12 +20,12 @@ type Report struct {
 	Applied       uint64          `msgpack:"applied"`
 	Stage         shard.Stage     `msgpack:"stage"`
 	Members       int             `msgpack:"members"`  // number of members in its table
-	Imported      uint64          `msgpack:"imported"` // see shard.Table.Imported; a blank node reports Config.Imported
+	Imported      uint64          `msgpack:"imported"` // the import that began its cluster; a blank node reports Config.Imported
 	HasMajority   bool            `msgpack:"majority"` // it is linked with most voters of its cluster
 	Zone          string          `msgpack:"zone"`
 	Draining      bool            `msgpack:"draining"`
 	Absence       shard.Absence   `msgpack:"absence"`
-	Started       int64           `msgpack:"started"` // see Config.Started
+	Started       int64           `msgpack:"started"` // the process's start by the wall clock; decides which of two lone nodes yields
 	ClaimCounter  uint64          `msgpack:"counter"` // counter of the claim in its database; 0: unknown
 
 	Links      []uint32 `msgpack:"links"`    // the processes to which it has direct links, see ShortID
@@ -34,10 +34,10 @@ type Report struct {
 	Filled     []byte   `msgpack:"filled"`   // a shard.PartitionSet: its partitions whose new replica has caught up
 	FilledTerm uint64   `msgpack:"filled_by"`
 
-	StoreBehind  int                  `msgpack:"store_behind"` // see health.Report
-	StoreFailed  int                  `msgpack:"store_failed"` // see health.Report
+	StoreBehind  int                  `msgpack:"store_behind"` // percent of the time in which its store failed or was a second behind
+	StoreFailed  int                  `msgpack:"store_failed"` // percent of the time in which its store failed
 	SlowPeers    []health.Observation `msgpack:"slow_peers"`
-	IsOverloaded bool                 `msgpack:"overloaded,omitempty"` // see health.Report
+	IsOverloaded bool                 `msgpack:"overloaded,omitempty"` // it or most of its peers have no spare CPU or bandwidth
 }
 
 // ShortID returns the short name of a process in a Report: the upper half of its boot id.

@@ -29,7 +29,7 @@ const (
 // joinState is what a node needs on its way into a cluster.
 type joinState struct {
 	peersChangedAt    time.Duration   // when a link or a known node last changed
-	wantedCluster     shard.ClusterID // see Report.WantedCluster
+	wantedCluster     shard.ClusterID // the cluster that this blank node asks to join
 	hasYielded        bool            // it has left its cluster for another one, so it never bootstraps one alone
 	wrongClusterSince time.Duration   // since when it seems to be in the wrong cluster; 0: it does not
 	recoverUntil      time.Duration   // when the operator's recovery request expires

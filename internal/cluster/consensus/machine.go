@@ -71,7 +71,7 @@ type Machine struct {
 	peers       map[shard.NodeID]*peer
 	linkedCache []*peer // the linked peers that have reported, by name; nil: must be computed again
 
-	lapsed, refusing []uint32 // see Report
+	lapsed, refusing []uint32 // the members that were silent for a whole lease, and those that refuse connections
 	versionConflict  string   // the text of the last VersionConflict
 
 	isDraining           bool

@@ -66,7 +66,7 @@ func (ev LinkUp) apply(m *Machine) {
 	m.linkedCache = nil
 	m.join.peersChangedAt = m.now
 	m.mustSendHeartbeats = true
-	m.claim.isRenewalDue = true // see isMissingClaimRenewals
+	m.claim.isRenewalDue = true // a renewal shows the peer whether it uses the real database or a stale copy
 
 	if m.isLeaving {
 		m.actions = append(m.actions, Send{ev.ID, Message{Goodbye: true}})

@@ -50,7 +50,7 @@ type tableDraft struct {
 	members   map[shard.MemberID]*shard.Member
 	targets   *memberPlacement // nil: the placement is being computed
 	available []shard.MemberID // the members that partitions can go to
-	standby   shard.MemberID   // see chooseStandby; 0: there is none
+	standby   shard.MemberID   // a drained or unhealthy member that must hold copies, as only one other is left; 0: there is none
 	isUrgent  bool             // a member has gone
 	movesLeft int              // how many more owners may change for balance
 	health    health.View

@@ -31,7 +31,7 @@ type Report struct {
 	StoreBehind  int // percent of the time in which its own store failed, or was a second behind
 	StoreFailed  int // percent of the time in which it failed
 	SlowPeers    []Observation
-	IsOverloaded bool // see Pinger.IsOverloaded
+	IsOverloaded bool // its pings wait in queues: it or most of its peers have no spare CPU or bandwidth
 }
 
 func (r Report) hasSpareCapacity() bool { return !r.IsOverloaded }

@@ -104,7 +104,7 @@ func (m *Mesh) canConnect(ctx context.Context, to NodeID, r route, timeout time.
 func (m *Mesh) serveTunnel(h *hello, c, raw net.Conn, wireVersion uint16) {
 	defer func() { _ = raw.Close() }()
 
-	if h.Target == m.opt.Self { // see closeDetourWhenDirectWorks
+	if h.Target == m.opt.Self { // the peer only checks whether the direct route works again
 		_ = m.sendWelcome(c, wireVersion)
 		return
 	}

@@ -72,7 +72,7 @@ type welcome struct {
 	Wire        uint16 // the wire version that both sides use
 	State       []byte
 	PlayersAddr string
-	Padding     int // as in hello
+	Padding     int // bytes that the receiver ignores
 }
 
 func (w *welcome) appendTo(dst []byte) []byte {

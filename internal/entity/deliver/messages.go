@@ -13,7 +13,7 @@ type Batch struct {
 	Sender     string    `msgpack:"sender"` // the sender's key
 	Messages   []message `msgpack:"messages"`
 	AckedBelow uint64    `msgpack:"acked_below"`       // the receiver may forget outcomes with lower numbers
-	IsClosing  bool      `msgpack:"closing,omitempty"` // see Endpoint.IsClosing
+	IsClosing  bool      `msgpack:"closing,omitempty"` // a part of the sender waits for outcomes before it is deleted
 }
 
 // Kind implements envelope.Message.
@@ -50,7 +50,7 @@ type Terms struct {
 	IsDurable           bool `msgpack:"durable,omitempty"`  // sent in a durable change: it is executed and reported durably too
 	MayWait             bool `msgpack:"may_wait,omitempty"` // the sending version can handle it, so it may wait for an upgrade
 	LacksOutcomeHandler bool `msgpack:"unheard,omitempty"`  // the sending version has no outcome handler. Also marks a dead letter
-	IsOfGuests          bool `msgpack:"guests,omitempty"`   // see part.Message.IsFromGuests
+	IsOfGuests          bool `msgpack:"guests,omitempty"`   // the sender is a guest, or a room that only guests have changed
 
 	// The number of payload keys that the sending version's message handler and outcome handler ignore. A version that ignores more keys would
 	// lose data.

@@ -50,7 +50,7 @@ const (
 // Note is a ledger's record of one call.
 type Note struct {
 	Name
-	Fingerprint uint64 // see actor.Fingerprint; 0: not known
+	Fingerprint uint64 // a hash of the call, to tell a retry from a different call; 0: not known
 	Phase       Phase
 	IsDurable   bool
 	Answer      part.Answer

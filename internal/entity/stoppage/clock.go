@@ -38,7 +38,7 @@ type Clock struct {
 	stoppedSince time.Time // the beginning of the outage; zero if there is none
 	graceEndsAt  time.Time // only a probe that is sent after this time can end the outage
 	returnWait   returnWait
-	isBlocked    bool // see SetBlocked
+	isBlocked    bool // the room has stopped the clock for a reason that clock probes do not show
 
 	phase     probePhase
 	dueAt     time.Time     // when the next probe has to be sent, or the open one had to

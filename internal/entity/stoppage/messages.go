@@ -13,7 +13,7 @@ type ClockProbe struct {
 	Topic      string           `msgpack:"topic"`
 	Number     uint64           `msgpack:"number"`
 	Offset     uint64           `msgpack:"offset"`
-	WantsCalls bool             `msgpack:"wants_calls"` // see ClockReply.OldestOpenCall
+	WantsCalls bool             `msgpack:"wants_calls"` // the reply must say when the topic's oldest open call was received
 	EndedAfter uint64           `msgpack:"ended_after"` // the room knows the node's closed sockets up to this number
 	CutOffs    []CutOff         `msgpack:"cut_offs"`
 	Room       part.Incarnation `msgpack:"room"`
@@ -47,7 +47,7 @@ type ClockReply struct {
 	Number         uint64          `msgpack:"number"`
 	ReadUntil      int64           `msgpack:"read_until"`       // the node has read all that its sockets had then
 	OldestOpenCall int64           `msgpack:"oldest_open_call"` // when the topic's oldest call without a reply came; 0: there is none
-	HasStalled     bool            `msgpack:"stalled"`          // see localhealth.DelayMonitor.HasOutage
+	HasStalled     bool            `msgpack:"stalled"`          // the node had a long stall or no lease, and its clients may still retry
 
 	Ended     []EndedSocket `msgpack:"ended"`       // members' sockets that have ended
 	EndedUpTo uint64        `msgpack:"ended_up_to"` // the number of the last of them

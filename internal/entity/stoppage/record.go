@@ -11,7 +11,7 @@ import (
 type Record struct {
 	BookedUntil  int64  `msgpack:"booked_until"`
 	StoppedSince int64  `msgpack:"stopped_since"` // 0: the clock runs
-	Countdowns   []byte `msgpack:"countdowns"`    // see envelope.Items
+	Countdowns   []byte `msgpack:"countdowns"`    // countdownRecords, encoded by envelope.AppendItem
 
 	ReturnTimeLeft time.Duration `msgpack:"return_time_left"` // from BookedUntil on; 0 if no player is awaited
 }

@@ -68,7 +68,7 @@ type RollCall struct {
 	Conns  MemberConns `msgpack:"conns"`  // the socket of each member
 	Offset uint64      `msgpack:"offset"` // the stream's offset, if the node has no members or they are new
 
-	AreNew  bool `msgpack:"new,omitempty"`   // see Source.AttachAll
+	AreNew  bool `msgpack:"new,omitempty"`   // attach these members, and hold their pushes until an Out opens the topic
 	IsAudit bool `msgpack:"audit,omitempty"` // the relay also reports the sockets that are closed
 }
 

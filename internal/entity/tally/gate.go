@@ -29,8 +29,8 @@ type roundStatus struct {
 	isReopened bool            // an attempt has begun but not closed it: partitions gained since the last Close may add
 	term       uint64          // the term of the table by which the round was closed
 	incoming   map[uint16]bool // partitions that were on their way to this node when the round was closed
-	isFinal    bool            // see MarkFinal
-	cutOff     uint64          // see SetCutOff
+	isFinal    bool            // the room has stored the round's sum
+	cutOff     uint64          // calls that a gateway read after this time are rejected (cluster clock, ms); 0: none are
 	usedAt     time.Time
 }
 

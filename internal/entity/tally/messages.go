@@ -32,7 +32,7 @@ func (*Reopen) Kind() envelope.Kind { return envelope.Reopen }
 type Collect struct {
 	Attempt  Attempt `msgpack:"attempt"`
 	Standing uint64  `msgpack:"notice"`  // the node's members must first have handled this membership.Standing number
-	CutOff   uint64  `msgpack:"cut_off"` // see Gate.SetCutOff; 0 if the sum is only read and the round stays open
+	CutOff   uint64  `msgpack:"cut_off"` // calls read later are rejected; 0 if the sum is only read and the round stays open
 }
 
 // Kind implements envelope.Message.

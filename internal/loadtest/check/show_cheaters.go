@@ -22,7 +22,7 @@ const (
 type CheaterRecord struct {
 	Name    string
 	Problem string // why it could not join, or why its outcome could not be read; "": it could
-	Branch  string // see BotRecord
+	Branch  string // the name of the player's island, if any, and the topic that it joined
 	Answers []CheaterAnswer
 
 	Role    string

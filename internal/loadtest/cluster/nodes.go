@@ -54,12 +54,12 @@ type StartOptions struct {
 type Nodes struct {
 	opt NodesOptions
 
-	islands []*Nodes // see AddIsland
+	islands []*Nodes // separate clusters that take part in this cluster's show; Close stops them too
 
 	mu    sync.Mutex // guards the fields below
 	procs []*process // by number; a process that has exited stays here until it is started again
 
-	damage           []string // see DamageReports; of the processes that were replaced
+	damage           []string // what replaced processes have logged about damage
 	isDamageExpected bool
 }
 

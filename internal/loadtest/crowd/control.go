@@ -23,7 +23,7 @@ type Job struct {
 	Addrs   []string          // where players connect: addresses, or keys of Ports
 	Ports   map[string]string // players' addresses of the nodes that the leader started, by name
 
-	HasPowerCut bool // see cluster.Faults.HasPowerCut
+	HasPowerCut bool // the faults kill all replicas of some partitions
 
 	Index, Generators     int // this generator's number, from 0, and how many there are
 	First, Players, Total int // its first player, how many it has, and how many all have

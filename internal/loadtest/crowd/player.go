@@ -48,7 +48,7 @@ func (c *Crowd) NewPlayer(number int, name, role string) *VirtualPlayer {
 // ClientOptions returns the options of the player's client.
 func (v *VirtualPlayer) ClientOptions() client.Options {
 	o := client.Options{Name: v.Name, Dialer: v.Dial, OnConnect: v.recordConnection,
-		ConnectTimeout: dialTimeouts.Max, // see Dial
+		ConnectTimeout: dialTimeouts.Max, // only an upper bound: Dial sets the timeout of each attempt
 		CallTimeout:    15 * time.Second, DialTimeout: 30 * time.Second, BackoffMax: 500 * time.Millisecond}
 	if v.token != "" {
 		o.Name = ""

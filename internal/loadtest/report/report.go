@@ -53,7 +53,7 @@ type Report struct {
 	Winners   int64            `json:"winners,omitempty"`
 	Share     int64            `json:"share,omitempty"`
 	Spread    *measure.Latency `json:"push_spread,omitempty"` // from the first player who gets a push to the last
-	FinaleMS  int64            `json:"finale_ms,omitempty"`   // see check.ShowRecord.Finale
+	FinaleMS  int64            `json:"finale_ms,omitempty"`   // from the first delivery of the last result until all have the winners
 	ExportMS  int64            `json:"export_ms,omitempty"`   // for the host's download of the results
 	Stoppages []check.Stoppage `json:"stoppages,omitempty"`
 	Cheating  *check.Cheating  `json:"cheating,omitempty"`

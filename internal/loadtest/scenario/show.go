@@ -234,7 +234,7 @@ type showScenario struct {
 	firstPush    map[showEvent]chan struct{} // closed when the first player gets the push; the map itself does not change
 	firstPushMu  sync.Mutex                  // guards the closing of the channels in firstPush
 	progress     chan struct{}               // gets a value when a channel in firstPush is closed
-	hasPowerCut  bool                        // see check.ShowRecord
+	hasPowerCut  bool                        // the faults kill all replicas of some partitions
 	approvalDue  chan struct{}               // gets a value when the show waits for the host to approve the prize
 	payloads     sharedPayloads
 	export       *check.Export
@@ -254,7 +254,7 @@ type showScenario struct {
 	cheaterCount int // in all generators
 	attacks      []attack
 	cheaters     []*cheater
-	faults       *check.Span // see check.ShowRecord
+	faults       *check.Span // from the first fault until the cluster had recovered from the last; nil: there was none
 	lagSamples   []check.Span
 }
 

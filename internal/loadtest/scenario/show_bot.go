@@ -29,7 +29,7 @@ type bot struct {
 	plan        botPlan
 	onPush      func(event string, q int) // called for each push of the room
 	done        chan struct{}             // closed when the winners are known, or the bot cannot continue
-	approvalDue chan struct{}             // see showScenario
+	approvalDue chan struct{}             // the bot signals here that the show waits for the host to approve the prize
 	payloads    *sharedPayloads
 	lag         *lagProbe
 	socketLag   socketLag

@@ -33,7 +33,7 @@ func goLimitWithin(ofGroup uint64) uint64 {
 // Without a limit there is never pressure.
 type Watcher struct {
 	limit    uint64 // in bytes; 0: no limit
-	capacity uint64 // see Capacity
+	capacity uint64 // the limit in bytes, or without one the machine's memory; 0: not known
 	budget   *budget.Budget
 	group    controlGroup
 }

@@ -83,7 +83,7 @@ type islandCall struct {
 type report struct {
 	Members   int               // the follower's member count
 	IsStopped bool              `msgpack:",omitempty"` // its play clock is stopped
-	Returning int               `msgpack:",omitempty"` // see part.Displaced
+	Returning int               `msgpack:",omitempty"` // the disconnected members for whom the play clock waits
 	GivenUp   int               `msgpack:"players_given_up,omitempty"`
 	Sum       *roundSum         `msgpack:",omitempty"`
 	Answer    *islandReply      `msgpack:",omitempty"`

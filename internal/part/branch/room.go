@@ -60,7 +60,7 @@ type Room struct {
 // state is the persistent state of a Room. Its keys are stored, so a renamed field keeps its old key in a tag.
 type state struct {
 	Game         []byte        // the game's state; empty: it has none yet
-	StandingAt   int64         `msgpack:"notice_at"` // see logEntry
+	StandingAt   int64         `msgpack:"notice_at"` // when the lead last published a standing, on its clock, in Unix nanoseconds
 	Lag          time.Duration // followers: their clock minus the lead's, when its last game.Standing arrived
 	TotalMembers int           `msgpack:"audience"` // followers: the members of the whole room
 	SentMembers  int           `msgpack:"told"`     // the number of members that the last log entry or report had; -1: it may be lost
@@ -76,7 +76,7 @@ type state struct {
 	Retired       []int64 // the Origin of each island that another of the same name has replaced
 
 	LeadRounds  *openRounds   `msgpack:",omitempty"` // as of the last log entry
-	ClockOffset time.Duration `msgpack:",omitempty"` // see logEntry
+	ClockOffset time.Duration `msgpack:",omitempty"` // the island's clock minus the hub's, plus the last batch's transit time
 
 	IslandPayout part.Payout // heads: the latest that they have seen. Leads: the latest that any head has reported
 
@@ -100,7 +100,7 @@ type peer struct {
 	Members      int           `msgpack:",omitempty"`
 	IsExcluded   bool          `msgpack:"is_out,omitempty"` // it has timed out, and sums do not wait for it until it is back
 	IsGivenUp    bool          `msgpack:",omitempty"`       // sums do not wait for it until the game says so
-	Returning    int           `msgpack:",omitempty"`       // see part.Displaced
+	Returning    int           `msgpack:",omitempty"`       // the disconnected members for whom the play clock waits
 	GivenUp      int           `msgpack:"players_given_up,omitempty"`
 	StoppedUntil time.Time     `msgpack:",omitempty"`       // its clock counts as stopped until then, unless it reports again
 	Delay        time.Duration `msgpack:",omitempty"`       // the latency of its last sum

@@ -23,7 +23,7 @@ type Account struct {
 	// owner retries the link.
 	linkID        uint64
 	linkRejection *part.Answer
-	drainUntil    *time.Time // see isDraining
+	drainUntil    *time.Time // an erasure waits for the parts' pending results until then
 	commands      []openCommand
 }
 
@@ -67,7 +67,7 @@ func (b Ban) goaway() protocol.Goaway {
 
 // Token is what an account needs to know of a verified token. The zero value stands for an operator, or a login without authentication.
 type Token struct {
-	IssuedAt    int64 `msgpack:"issued_at"` // see part.Identity
+	IssuedAt    int64 `msgpack:"issued_at"` // when the token was issued, in Unix seconds; 1: it does not say; 0: no token
 	IsGuest     bool  `msgpack:"guest"`     // it has the role guest
 	IsRenewable bool  `msgpack:"renewable"` // the token can be exchanged for a newer one, so IssuedAt proves nothing
 }

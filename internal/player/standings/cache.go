@@ -21,7 +21,7 @@ type Cache struct {
 
 type cachedStanding struct {
 	*entity.Standing
-	ownerTerm uint64 // see membership.Standing
+	ownerTerm uint64 // the partition table's OwnerTerm when the room computed the standing
 	usedAt    time.Time
 }
 

@@ -27,7 +27,7 @@ type Recorder struct {
 	set       *tally.Set
 	local     *entity.Local
 	additions []addition // of the running handler
-	lastRound *roundKey  // see internRoundKey
+	lastRound *roundKey  // shared between players, who usually add to the same round one after the other
 	// unreplicated has the players whose additions are not replicated yet. The value is the room's topic.
 	unreplicated map[player]string
 }

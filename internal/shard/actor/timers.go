@@ -19,7 +19,7 @@ type Timer struct {
 	At          time.Time
 	Period      time.Duration // of the Expiry and Tick timers. A Closing timer has a period until the part's last handler has run
 
-	isHeld bool // see Hold
+	isHeld bool // nobody can handle it now, so it is not due until Release or a restore
 
 	Failures uint8 // how often its handler has failed in a row. It is not persisted
 }

@@ -47,7 +47,7 @@ const (
 	RemovalPrefix          = "rm/" // + player: an unconfirmed removal
 	StandingPrefix         = "x/"  // written by 0.1, and deleted on restore
 	LastStandingSection    = "x"   // the version of the standing that the room last published
-	RoomIncarnationSection = "i"   // see part.Incarnation
+	RoomIncarnationSection = "i"   // distinguishes successive rooms with the same topic
 	RoundsSection          = "c"   // the rounds that are being collected
 	ClockSection           = "ck"  // the play clock
 )

@@ -56,7 +56,7 @@ type View struct {
 	Mirrored int `msgpack:",omitempty"` // in a standing: the Calls of the mirrored value
 
 	Calls int   // the length of Ledger.Executed
-	At    int64 // as in Receipt; 0 outside the reply to "join" and the push "state"
+	At    int64 // simulated time in Unix nanoseconds; 0 outside the reply to "join" and the push "state"
 }
 
 // Ledger is the state of every part.
