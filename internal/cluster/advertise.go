@@ -233,7 +233,7 @@ func (l *eventLoop) updateAdvertisedHost() {
 
 // learnPlayersAddr takes the address on which a member accepts players from its mesh link, not from gossip. Clients send their tokens to
 // that address, so it must come from the holder of the member's certificate. Whoever has the gossip key can claim anything about any node.
-func (l *eventLoop) learnPlayersAddr(m *member) {
+func (l *eventLoop) learnPlayersAddr(m *peerProcess) {
 	for _, p := range l.cluster.mesh.Peers() {
 		if p.Up && p.ID == m.id {
 			m.playersAddr = p.PlayersAddr

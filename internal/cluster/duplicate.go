@@ -12,7 +12,7 @@ import (
 // was killed a moment ago. A node finds out while it starts, before it takes part. If the other node (the duplicate) is really there, the
 // starting node exits with ErrDuplicate.
 //
-// Gossip only provides the address to probe. Any process with the gossip key can announce any node. So a duplicate counts only if it
+// Gossip only provides the address to check. Any process with the gossip key can announce any node. So a duplicate counts only if it
 // responds over the mesh, where it needs a certificate for the name.
 //
 // A node that has served never exits because of a duplicate: the newcomer does. But if it was away, and the cluster has admitted the
@@ -20,7 +20,7 @@ import (
 const (
 	duplicateCheckInterval = time.Second
 	duplicateCheckTimeout  = 2 * time.Second
-	maxDuplicateChecks     = 8                     // number of duplicates that are probed at the same time
+	maxDuplicateChecks     = 8                     // number of duplicates that are checked at the same time
 	firstGossipWait        = 50 * time.Millisecond // gossip reports all nodes that it knows within this time of the first one
 	maxDialDelay           = 10 * time.Second      // the longest that forged duplicates can delay startup
 	nameTakenGrace         = 4 * time.Second       // how long others may say that the name is taken; by then a dead node's link is down
@@ -40,7 +40,7 @@ func (l *eventLoop) mustDelayDialing(now time.Time) bool {
 	}
 
 	for _, m := range l.members {
-		if l.isLiveDuplicateOfSelf(m) && !m.failedProbe {
+		if l.isLiveDuplicateOfSelf(m) && !m.failedCheck {
 			return true
 		}
 	}
@@ -48,7 +48,7 @@ func (l *eventLoop) mustDelayDialing(now time.Time) bool {
 }
 
 // isLiveDuplicateOfSelf reports whether gossip lists m as a live node with this node's name, and not in another cluster.
-func (l *eventLoop) isLiveDuplicateOfSelf(m *member) bool {
+func (l *eventLoop) isLiveDuplicateOfSelf(m *peerProcess) bool {
 	isLive := m.isAliveInGossip && !m.hasLeft && m.incompatibility == ""
 	return isLive && m.id.Name == l.self.Name && !m.meta.Cluster.isStrangerTo(l.meta.Cluster)
 }
@@ -60,13 +60,13 @@ func (l *eventLoop) checkNodesWithSameName(now time.Time) {
 	}
 
 	for _, m := range l.members {
-		wasProbed := m.isProbing || now.Sub(m.probedAt) < duplicateCheckInterval
-		if !l.isLiveDuplicateOfSelf(m) || wasProbed || l.activeProbes >= maxDuplicateChecks {
+		wasChecked := m.isBeingChecked || now.Sub(m.checkedAt) < duplicateCheckInterval
+		if !l.isLiveDuplicateOfSelf(m) || wasChecked || l.activeChecks >= maxDuplicateChecks {
 			continue
 		}
-		m.isProbing = true
-		m.probedAt = now
-		l.activeProbes++
+		m.isBeingChecked = true
+		m.checkedAt = now
+		l.activeChecks++
 		id := m.id
 		addr := m.meta.Mesh
 		l.cluster.tasks.Go(func() {
@@ -78,15 +78,15 @@ func (l *eventLoop) checkNodesWithSameName(now time.Time) {
 	}
 }
 
-// handleDuplicateCheckResult handles the result of probing a duplicate. If both nodes are starting, the one that started first stays.
+// handleDuplicateCheckResult handles the result of checking a duplicate. If both nodes are starting, the one that started first stays.
 func (l *eventLoop) handleDuplicateCheckResult(id shard.NodeID, isAlive bool) {
-	l.activeProbes--
+	l.activeChecks--
 	m := l.members[id]
 	if m == nil {
 		return
 	}
-	m.isProbing = false
-	m.failedProbe = !isAlive
+	m.isBeingChecked = false
+	m.failedCheck = !isAlive
 	if hasDuplicate := isAlive && l.isLiveDuplicateOfSelf(m); hasDuplicate && !l.meta.HasServed && l.shouldYieldName(&m.meta) {
 		l.cluster.stopWithError(fmt.Errorf("%w (%s at %s)", ErrDuplicate, id, m.addr))
 	}

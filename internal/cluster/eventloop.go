@@ -25,7 +25,7 @@ type eventLoop struct {
 	machine   *consensus.Machine
 	installer *installer
 	status    consensus.Status // as it was last published
-	members   map[shard.NodeID]*member
+	members   map[shard.NodeID]*peerProcess
 	picked    map[string]shard.NodeID // for each name: the process of the node that the mesh dials
 	peers     []mesh.Peer             // the list that was last given to the mesh
 	meta      nodeMeta                // the metadata that was last given to gossip
@@ -45,7 +45,7 @@ type eventLoop struct {
 	allowedUpdatedAt time.Time // when updateAllowedPeers last computed its set; zero: it has changed
 
 	firstGossipAt                   time.Time // when gossip reported the first other node
-	activeProbes                    int       // number of duplicates that are being probed, see checkNodesWithSameName
+	activeChecks                    int       // number of duplicates that are being checked, see checkNodesWithSameName
 	nameTakenSince, nameTakenLastAt time.Time // when others first and last refused this node because its name is taken
 	isLeaving                       bool
 }
@@ -56,7 +56,7 @@ func newEventLoop(ctx context.Context, c *Cluster) *eventLoop {
 		c.Submit(consensus.Installed{})
 	}
 	return &eventLoop{cluster: c, ctx: ctx, self: c.self, startedAt: c.startedAt, meta: c.meta, machine: c.machine,
-		members: map[shard.NodeID]*member{}, picked: map[string]shard.NodeID{}, installer: newInstaller(&c.lease, install)}
+		members: map[shard.NodeID]*peerProcess{}, picked: map[string]shard.NodeID{}, installer: newInstaller(&c.lease, install)}
 }
 
 func (l *eventLoop) run() {
@@ -318,10 +318,10 @@ func (l *eventLoop) handleGossipEvent(g gossipEvent, now time.Time) {
 	l.stepWithSuspendCheck(consensus.GossipUpdate{ID: id, IsAlive: g.isAlive})
 }
 
-func (l *eventLoop) getOrAddMember(id shard.NodeID, now time.Time) *member {
+func (l *eventLoop) getOrAddMember(id shard.NodeID, now time.Time) *peerProcess {
 	m := l.members[id]
 	if m == nil {
-		m = &member{id: id, changedAt: now, stateSince: now, state: stateCount}
+		m = &peerProcess{id: id, changedAt: now, stateSince: now, state: stateCount}
 		l.members[id] = m
 	}
 	return m
@@ -450,7 +450,7 @@ func (l *eventLoop) ownState() memberState {
 }
 
 // reportStateChange reports a member's new state to the log and to operators.
-func (l *eventLoop) reportStateChange(m *member, previous memberState) {
+func (l *eventLoop) reportStateChange(m *peerProcess, previous memberState) {
 	kind := EventDead
 	switch {
 	case m.state == stateSuspect && previous == stateCount:

@@ -111,7 +111,7 @@ func (c *Cluster) isListedAsMissing(name string) bool {
 
 // forgetDeadMember removes a dead node from the member list after an operator has forcibly removed it with Forget.
 func (l *eventLoop) forgetDeadMember(name string) {
-	maps.DeleteFunc(l.members, func(id shard.NodeID, m *member) bool { return id.Name == name && m.state == stateDead })
+	maps.DeleteFunc(l.members, func(id shard.NodeID, m *peerProcess) bool { return id.Name == name && m.state == stateDead })
 }
 
 // ErrMajority means that a recovery was rejected because the cluster still has a majority.

@@ -39,8 +39,8 @@ var stateNames = [stateCount]string{stateAlive: "alive", stateSuspect: "suspect"
 
 func (s memberState) String() string { return stateNames[s] }
 
-// member is what this node knows about one process of another node. Only the loop uses it.
-type member struct {
+// peerProcess is what this node knows about one process of another node. Only the loop uses it.
+type peerProcess struct {
 	id              shard.NodeID
 	meta            nodeMeta
 	hasMeta         bool   // meta is valid; a link may come before it
@@ -50,11 +50,11 @@ type member struct {
 	isLinked        bool
 	hasLeft         bool
 	isDraining      bool
-	incompatibility string    // why it can never be a member; "" if it can
-	isVerified      bool      // it had a link to this node, so its certificate vouches for it. From then on gossip can no longer replace meta
-	failedProbe     bool      // for a node with this node's name: it does not respond, see checkNodesWithSameName
-	isProbing       bool      // it is being probed right now
-	probedAt        time.Time // when it was last probed
+	incompatibility string // why it can never be a member; "" if it can
+	isVerified      bool   // it had a link to this node, so its certificate vouches for it. From then on gossip can no longer replace meta
+	failedCheck     bool   // for a node with this node's name: it does not respond, see checkNodesWithSameName
+	isBeingChecked  bool
+	checkedAt       time.Time // when it was last checked
 	changedAt       time.Time // when its link, or gossip's report about it, last changed
 	state           memberState
 	stateSince      time.Time
@@ -72,7 +72,7 @@ const (
 )
 
 // computeMemberState computes the state of a member from what is known about it.
-func (l *eventLoop) computeMemberState(m *member) memberState {
+func (l *eventLoop) computeMemberState(m *peerProcess) memberState {
 	switch {
 	case m.isLinked && m.isDraining:
 		return stateDraining
@@ -89,7 +89,7 @@ func (l *eventLoop) computeMemberState(m *member) memberState {
 const splitDrainWait = 20 * time.Second
 
 // isWorthDialing reports whether a node is worth dialling: gossip lists it, or did so a short time ago.
-func (m *member) isWorthDialing(now time.Time) bool {
+func (m *peerProcess) isWorthDialing(now time.Time) bool {
 	return m.hasMeta && (m.isAliveInGossip || now.Sub(m.changedAt) < redialFor)
 }
 
@@ -115,7 +115,7 @@ func (l *eventLoop) selectMeshPeers(now time.Time) []mesh.Peer {
 		return nil
 	}
 
-	names := map[string][]*member{}
+	names := map[string][]*peerProcess{}
 	for _, m := range l.members {
 		isPeer := m.id.Name != l.self.Name && m.incompatibility == "" && !m.hasLeft
 		if isPeer && (m.isLinked || m.isWorthDialing(now)) {
@@ -158,8 +158,8 @@ func (l *eventLoop) updateAllowedPeers(now time.Time) {
 // pickProcessToDial chooses one of the processes that have the same node name. The mesh never returns to a process that it has abandoned.
 // So the choice stays the same while the chosen process may still come up. A process that had a link takes priority over one that only
 // gossip knows: otherwise a forged duplicate would keep a broken link down. A node that was really restarted dials this one by itself.
-func (l *eventLoop) pickProcessToDial(name string, processes []*member, now time.Time) *member {
-	slices.SortFunc(processes, func(a, b *member) int {
+func (l *eventLoop) pickProcessToDial(name string, processes []*peerProcess, now time.Time) *peerProcess {
+	slices.SortFunc(processes, func(a, b *peerProcess) int {
 		return cmp.Or(compareBools(b.isLinked, a.isLinked), compareBools(b.isAliveInGossip, a.isAliveInGossip),
 			compareBools(b.isVerified, a.isVerified), cmp.Compare(b.meta.Started, a.meta.Started), cmp.Compare(a.id.Boot, b.id.Boot))
 	})
@@ -187,7 +187,7 @@ func compareBools(a, b bool) int {
 }
 
 // isReplacedByOtherProcess reports whether another process of the member's name is linked, or is this node.
-func (l *eventLoop) isReplacedByOtherProcess(m *member) bool {
+func (l *eventLoop) isReplacedByOtherProcess(m *peerProcess) bool {
 	if m.id.Name == l.self.Name {
 		return true
 	}
@@ -226,7 +226,7 @@ func (l *eventLoop) buildSeedView(now time.Time) *seedView {
 
 // pruneDeadMembers removes members that have been dead for long, and the oldest ones when there are too many.
 func (l *eventLoop) pruneDeadMembers(now time.Time) {
-	var dead []*member
+	var dead []*peerProcess
 	for id, m := range l.members {
 		if m.state != stateDead {
 			continue
@@ -242,7 +242,7 @@ func (l *eventLoop) pruneDeadMembers(now time.Time) {
 		return
 	}
 
-	slices.SortFunc(dead, func(a, b *member) int { return a.stateSince.Compare(b.stateSince) })
+	slices.SortFunc(dead, func(a, b *peerProcess) int { return a.stateSince.Compare(b.stateSince) })
 	for _, m := range dead[:len(dead)-maxDeadMembers] {
 		delete(l.members, m.id)
 	}

@@ -22,7 +22,7 @@ func (l *eventLoop) updateVersionConflict() {
 }
 
 // findIncompatibleVersion returns the first running node, by name, that shares no wire version with this one, or nil.
-func (l *eventLoop) findIncompatibleVersion() (first *member) {
+func (l *eventLoop) findIncompatibleVersion() (first *peerProcess) {
 	for _, m := range l.members {
 		if !m.isAliveInGossip || m.incompatibility == "" || m.meta.sharesWireVersion(&l.meta) {
 			continue

@@ -28,7 +28,7 @@ type view struct {
 func (l *eventLoop) buildMemberList() []MemberStatus {
 	own := MemberStatus{Node: l.self, State: l.ownState().String(), Addr: l.meta.Players, Version: l.meta.Version,
 		Gossip: cmp.Or(l.meta.Gossip, l.cluster.addrs.gossip.String())}
-	latest := make(map[string]*member, len(l.members)) // a restarted node is listed once, without its former processes
+	latest := make(map[string]*peerProcess, len(l.members)) // a restarted node is listed once, without its former processes
 	for _, m := range l.members {
 		isUnverified := m.state == stateDead && !m.isVerified && !m.hasLeft // it never had a link, so it may be forged
 		isPeer := m.incompatibility == "" && m.id.Name != l.self.Name && !slices.Contains(l.status.Foreign, m.id)

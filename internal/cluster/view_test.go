@@ -12,24 +12,24 @@ import (
 
 // Operators see each name once, and a dead node only if it really failed.
 func TestListedMembers(t *testing.T) {
-	crashed := member{state: stateDead, isVerified: true}
-	alive := member{state: stateAlive, isVerified: true, isLinked: true}
-	left := member{state: stateDead, isVerified: true, hasLeft: true}
-	suspect := member{state: stateSuspect, isAliveInGossip: true}
+	crashed := peerProcess{state: stateDead, isVerified: true}
+	alive := peerProcess{state: stateAlive, isVerified: true, isLinked: true}
+	left := peerProcess{state: stateDead, isVerified: true, hasLeft: true}
+	suspect := peerProcess{state: stateSuspect, isAliveInGossip: true}
 	for _, tc := range []struct {
 		name  string
-		lives []member // the processes of one node, oldest first
+		lives []peerProcess // the processes of one node, oldest first
 		want  string
 	}{
-		{"crashed twice", []member{crashed, crashed}, "2 dead"},
-		{"crashed and restarted", []member{crashed, alive}, "2 alive"},
-		{"crashed, restarted and left in order", []member{crashed, left}, ""},
-		{"left, restarted and crashed", []member{left, crashed}, "2 dead"},
-		{"restarts faster than gossip notices", []member{suspect, suspect}, "2 suspect"},
-		{"invented by gossip", []member{{state: stateDead}}, ""},
-		{"an invented later life", []member{alive, suspect}, "1 alive"},
+		{"crashed twice", []peerProcess{crashed, crashed}, "2 dead"},
+		{"crashed and restarted", []peerProcess{crashed, alive}, "2 alive"},
+		{"crashed, restarted and left in order", []peerProcess{crashed, left}, ""},
+		{"left, restarted and crashed", []peerProcess{left, crashed}, "2 dead"},
+		{"restarts faster than gossip notices", []peerProcess{suspect, suspect}, "2 suspect"},
+		{"invented by gossip", []peerProcess{{state: stateDead}}, ""},
+		{"an invented later life", []peerProcess{alive, suspect}, "1 alive"},
 	} {
-		l := &eventLoop{self: shard.NodeID{Name: "a"}, cluster: &Cluster{addrs: &advertisedAddrs{}}, members: map[shard.NodeID]*member{}}
+		l := &eventLoop{self: shard.NodeID{Name: "a"}, cluster: &Cluster{addrs: &advertisedAddrs{}}, members: map[shard.NodeID]*peerProcess{}}
 		l.machine, _ = consensus.New(consensus.Config{}) // New fails only for an invalid log
 		for i, m := range tc.lives {
 			m.id = shard.NodeID{Name: "b", Boot: uint64(i + 1)}

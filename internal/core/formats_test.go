@@ -10,7 +10,7 @@ import (
 )
 
 func TestFormats(t *testing.T) {
-	envelopetest.Golden(t, &memoryUsage{}, &memoryReport{}, &healthProbe{}, &healthReply{})
+	envelopetest.Golden(t, &memoryUsage{}, &memoryReport{}, envelopetest.Renamed{Was: "healthProbe", Format: &healthPing{}}, &healthReply{})
 }
 
 func TestMemoryReport_LargeArrives(t *testing.T) {

@@ -13,17 +13,17 @@ import (
 
 // peerHealth drives this node's health.Pinger, which detects slow peers (rule 10 of docs/how-it-works/architecture.md).
 type peerHealth struct {
-	epoch time.Time // the zero of the prober's clock
+	epoch time.Time // the zero of the pinger's clock
 
 	mu       sync.Mutex // guards what follows
-	prober   health.Pinger
+	pinger   health.Pinger
 	reported consensus.PeerHealth // the last report that was submitted to the consensus
 }
 
-// probePadding fills three Ethernet packets, so that a link with a wrong MTU fails even while it is idle.
-var probePadding = make([]byte, 4000)
+// pingPadding fills three Ethernet packets, so that a link with a wrong MTU fails even while it is idle.
+var pingPadding = make([]byte, 4000)
 
-// pingPeers sends the health probes that are due, and passes new observations on to the consensus.
+// pingPeers sends the pings that are due, and passes new observations on to the consensus.
 func (c *Core) pingPeers() {
 	cluster := c.opt.Cluster
 	targets := health.Targets(c.Router.Table().Members, cluster.Self())
@@ -36,8 +36,8 @@ func (c *Core) pingPeers() {
 
 	h := &c.peerHealth
 	h.mu.Lock()
-	probes := h.prober.Tick(time.Since(h.epoch), targets, c.StoreWriter.Latency())
-	observed := consensus.PeerHealth{SlowPeers: h.prober.Observations(), IsOverloaded: h.prober.IsOverloaded()}
+	pings := h.pinger.Tick(time.Since(h.epoch), targets, c.StoreWriter.Latency())
+	observed := consensus.PeerHealth{SlowPeers: h.pinger.Observations(), IsOverloaded: h.pinger.IsOverloaded()}
 	hasChanged := !slices.Equal(observed.SlowPeers, h.reported.SlowPeers) || observed.IsOverloaded != h.reported.IsOverloaded
 	h.reported = observed
 	h.mu.Unlock()
@@ -45,18 +45,18 @@ func (c *Core) pingPeers() {
 	if hasChanged {
 		cluster.Submit(observed)
 	}
-	for _, probe := range probes {
-		m := &healthProbe{SentAt: probe.SentAt}
-		if probe.IsLarge {
-			m.Padding = probePadding
+	for _, ping := range pings {
+		m := &healthPing{SentAt: ping.SentAt}
+		if ping.IsLarge {
+			m.Padding = pingPadding
 		}
-		_ = cluster.Send(probe.To, envelope.Pack("", m)) // a probe that meets a full queue counts as unanswered
+		_ = cluster.Send(ping.To, envelope.Pack("", m)) // a ping that meets a full queue counts as unanswered
 	}
 }
 
-// handleHealthProbe replies from the first worker that is free. One busy worker therefore does not make the node look slow: the room that
+// handleHealthPing replies from the first worker that is free. One busy worker therefore does not make the node look slow: the room that
 // keeps it busy would be just as slow on another node.
-func (c *Core) handleHealthProbe(from shard.NodeID, m *healthProbe) {
+func (c *Core) handleHealthPing(from shard.NodeID, m *healthPing) {
 	reply := &healthReply{SentAt: m.SentAt, StoreLatency: c.StoreWriter.Latency()}
 	c.Workers.OnFirstFree(func() { _ = c.opt.Cluster.Send(from, envelope.Pack("", reply)) })
 }
@@ -64,5 +64,5 @@ func (c *Core) handleHealthProbe(from shard.NodeID, m *healthProbe) {
 func (h *peerHealth) handleReply(from shard.NodeID, m *healthReply) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	h.prober.HandleReply(time.Since(h.epoch), from, m.SentAt, m.StoreLatency)
+	h.pinger.HandleReply(time.Since(h.epoch), from, m.SentAt, m.StoreLatency)
 }

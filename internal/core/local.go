@@ -132,8 +132,8 @@ func (l localNode) HandleForNode(from envelope.NodeID, e *envelope.Envelope) {
 		l.Gateway.WatchBacklog(e.Conn)
 	case envelope.Memory, envelope.Census:
 		l.handleMemoryMessage(from, e)
-	case envelope.HealthProbe:
-		envelope.Open(e, func(m *healthProbe) { l.handleHealthProbe(from, m) })
+	case envelope.HealthPing:
+		envelope.Open(e, func(m *healthPing) { l.handleHealthPing(from, m) })
 	case envelope.HealthReply:
 		envelope.Open(e, func(m *healthReply) { l.peerHealth.handleReply(from, m) })
 	case envelope.Standing:

@@ -7,16 +7,16 @@ import (
 	"gamed/internal/envelope"
 )
 
-// healthProbe is a health.Ping. It waits in the same send queue as replication traffic.
-type healthProbe struct {
+// healthPing is a health.Ping. It waits in the same send queue as replication traffic.
+type healthPing struct {
 	SentAt  time.Duration `msgpack:"sent_at"`
 	Padding []byte        `msgpack:"padding"`
 }
 
 // Kind implements envelope.Message.
-func (*healthProbe) Kind() envelope.Kind { return envelope.HealthProbe }
+func (*healthPing) Kind() envelope.Kind { return envelope.HealthPing }
 
-// healthReply is the reply to a healthProbe.
+// healthReply is the reply to a healthPing.
 type healthReply struct {
 	SentAt       time.Duration `msgpack:"sent_at"` // of the probe
 	StoreLatency time.Duration `msgpack:"store_latency"`

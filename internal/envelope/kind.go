@@ -107,7 +107,7 @@ const (
 	CallBarrierPassed
 
 	// Package core.
-	HealthProbe
+	HealthPing
 	HealthReply
 
 	// Package tally.
@@ -153,7 +153,7 @@ var kinds = [kindCount]struct {
 	Lifetime: {"lifetime", true}, RemovalSeen: {"removal-seen", true},
 	CallBarrier: {"barrier", true}, CallBarrierPassed: {"barrier-passed", false},
 	AskReceipt: {"ask-receipt", false}, Receipt: {"receipt", true}, Repair: {"repair", false},
-	HealthProbe: {"health-probe", false}, HealthReply: {"health-reply", false},
+	HealthPing: {"health-probe", false}, HealthReply: {"health-reply", false},
 	NodeCall: {"node-call", true}, NodeReply: {"node-reply", false},
 	LossProbe: {"loss-probe", false},
 }
@@ -171,7 +171,7 @@ func (k Kind) ToEntity() bool { return k < kindCount && kinds[k].isToEntity }
 // IsCall reports whether the entity From retries such a message until it has a Reply.
 func (k Kind) IsCall() bool { return k == Call || k == Resume || k == Leave || k == Dropped }
 
-// UsesReserve reports whether such a message may fill a lane to twice its limit. Otherwise a flood of calls would keep out the probes, and
+// UsesReserve reports whether such a message may fill a lane to twice its limit. Otherwise a flood of calls would keep out loss probes, and
 // would break the replication streams, each of which then has to compare a whole partition.
 func (k Kind) UsesReserve() bool {
 	return k == LossProbe || k == Replicate || k == Confirm || k == Sync

@@ -21,8 +21,8 @@ import (
 func monitorGame() part.Game {
 	return part.Game{Name: "watcher",
 		PlayerParts: part.OutliveRoom,
-		Player:      part.SingleKind(part.Capabilities{Tasks: towerTasks}, func() part.Player { return &lookout{} }),
-		Room:        part.SingleKind(part.Capabilities{Tasks: towerTasks}, func() part.Room { return &lookout{} })}
+		Player:      part.SingleKind(part.Capabilities{Tasks: monitorGameTasks}, func() part.Player { return &lookout{} }),
+		Room:        part.SingleKind(part.Capabilities{Tasks: monitorGameTasks}, func() part.Room { return &lookout{} })}
 }
 
 type lookout struct {

@@ -41,7 +41,7 @@ func waitFor(ctx context.Context, _ part.Payload) (part.Payload, error) {
 	}
 }
 
-var towerTasks = map[string]*part.Task{
+var monitorGameTasks = map[string]*part.Task{
 	"quick":  {Run: func(_ context.Context, arg part.Payload) (part.Payload, error) { return arg, nil }},
 	"once":   {Run: waitFor, Timeout: time.Minute},
 	"surely": {Run: waitFor, Timeout: time.Minute, RestartOnFailover: true},

@@ -10,7 +10,7 @@ import (
 	"gamed/protocol"
 )
 
-// closedRooms holds the last pushes of the rooms that have closed during a session, oldest first, for a client that was disconnected then
+// closedRooms holds the final pushes of the rooms that have closed during a session, oldest first, for a client that was disconnected then
 // and resumes; see membership.Removed.
 type closedRooms []closedRoom
 
@@ -40,7 +40,7 @@ func (list *closedRooms) deleteIf(c *state.Change, matches func(closedRoom) bool
 	})
 }
 
-// replay returns the last pushes of closed rooms that a resuming client has missed. ended lists the rooms whose end the client is about to
+// replay returns the final pushes of closed rooms that a resuming client has missed. ended lists the rooms whose end the client is about to
 // learn. The pushes of other rooms are deleted.
 func (list *closedRooms) replay(c *state.Change, ended []string, seen []protocol.Seen) (frames []byte) {
 	list.deleteIf(c, func(f closedRoom) bool { return !slices.Contains(ended, f.topic) })

@@ -96,7 +96,7 @@ func (p *Entity) checkSocket(w *shard.Worker, gateway envelope.NodeID, conn uint
 	p.Outbox.ToNode(gateway, new(envelope.NewAskOpen(p.Key, conn, socketCheckNumber(w), delay)))
 }
 
-// socketCheckNumber returns the number of a check that is sent now. Later probes have larger numbers.
+// socketCheckNumber returns the number of a check that is sent now. Later checks have larger numbers.
 func socketCheckNumber(w *shard.Worker) uint64 { return uint64(w.Now().UnixMicro()) }
 
 // pendingHelloIndex returns the index in p.pendingHellos of the connection that e comes from; -1: its HELLO does not wait.

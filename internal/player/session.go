@@ -60,11 +60,11 @@ type session struct {
 
 // pendingResume collects the replies of the joined rooms while a session resumes. WELCOME is sent when all rooms have replied.
 type pendingResume struct {
-	ownOffset        uint64   // the client has the own stream up to this offset
-	pendingRooms     int      // rooms that have not replied
-	unsolicitedRooms []string // the topics of those among them that wait for a slot, see maxOpenResumes
-	seen             []protocol.Seen
-	missed           []protocol.Missed
+	ownOffset    uint64   // the client has the own stream up to this offset
+	pendingRooms int      // rooms that have not replied
+	queuedRooms  []string // the topics of those among them that wait for a slot, see maxOpenResumes
+	seen         []protocol.Seen
+	missed       []protocol.Missed
 }
 
 func (s *session) openCallIndex(ref uint64) int {
@@ -178,7 +178,7 @@ func (p *Entity) handleHello(w *shard.Worker, e *envelope.Envelope) {
 	}
 	first := maxOpenResumes.Clamp(len(s.topics))
 	s.resume.pendingRooms = len(s.topics)
-	s.resume.unsolicitedRooms = slices.Clone(s.topics[first:])
+	s.resume.queuedRooms = slices.Clone(s.topics[first:])
 	for _, topic := range s.topics[:first] {
 		p.sendResumeToRoom(w, topic)
 	}
@@ -234,9 +234,9 @@ func (p *Entity) handleResumeAnswer(w *shard.Worker, topic string, a part.Answer
 	switch {
 	case r.pendingRooms == 0:
 		p.sendWelcome(w, true)
-	case len(r.unsolicitedRooms) > 0:
-		next := r.unsolicitedRooms[0]
-		r.unsolicitedRooms = r.unsolicitedRooms[1:]
+	case len(r.queuedRooms) > 0:
+		next := r.queuedRooms[0]
+		r.queuedRooms = r.queuedRooms[1:]
 		p.sendResumeToRoom(w, next)
 	}
 }
@@ -340,7 +340,7 @@ func (p *Entity) handleSocketClosed(w *shard.Worker, e *envelope.Envelope) {
 			p.pendingHellos = slices.Delete(p.pendingHellos, i, i+1)
 			return
 		}
-		a := &p.pendingHellos[i] // a client that says BYE is surely there, so no probe is needed: the session that ends is its own
+		a := &p.pendingHellos[i] // a client that says BYE is surely there, so no check is needed: the session that ends is its own
 		a.hello.Ref = a.firstCheck
 		a.hello.Flags = a.hello.Flags | envelope.FlagConfirm
 		p.handleHello(w, a.hello)

@@ -18,7 +18,7 @@ const (
 	maxFinalViewers = 256      // a larger room sends only pushes, and does not persist them for each member
 )
 
-// finalPushWriter builds each member's final pushes: the last ones, and the state of a room that is closing. The game's state must still
+// finalPushWriter builds each member's final pushes: the last broadcasts, and the state of a closing room. The game's state must still
 // exist.
 type finalPushWriter struct {
 	room   *Entity

@@ -27,7 +27,7 @@ type leaseState struct {
 	publishedUntil time.Duration // the lease expiry last reported to the caller
 	resumedAt      time.Duration // when the last pause ended; 0: there was none
 	noQuorumSince  time.Duration // since when no majority is linked; 0: one is
-	probedAt       time.Duration
+	heartbeatAt    time.Duration
 	hasServed      bool
 	installing     []uint64 // for each pending Install: the first term that it brings
 }
@@ -107,8 +107,8 @@ func (m *Machine) publishLease() {
 		until = m.now + MaxGap
 	default:
 		until = m.quorumLeaseExpiry()
-		if until <= m.now && m.now-l.probedAt >= raftTickInterval && l.noQuorumSince == 0 { // renew the lease before the next heartbeat
-			l.probedAt = m.now
+		if until <= m.now && m.now-l.heartbeatAt >= raftTickInterval && l.noQuorumSince == 0 { // renew the lease before the next heartbeat
+			l.heartbeatAt = m.now
 			m.mustSendHeartbeats = true
 		}
 	}

@@ -73,7 +73,7 @@ func (v View) evidence(m *shard.Member, requiredWitnesses int) string {
 // the peers that ping m and have sent a report agree.
 func (v View) witnesses(m *shard.Member, percent int) (accounts []string) {
 	observers := 0
-	for _, neighbour := range Targets(v.Members, m.Node) { // probing is mutual
+	for _, neighbour := range Targets(v.Members, m.Node) { // pinging is mutual
 		report, isReached := v.Reports[neighbour.Member]
 		if !isReached {
 			continue

@@ -11,11 +11,11 @@ import (
 
 const ms = time.Millisecond
 
-// harness connects the probers of all members to one detector.
+// harness connects the pingers of all members to one detector.
 type harness struct {
 	View
 	now      time.Duration
-	probers  []Pinger
+	pingers  []Pinger
 	detector Detector
 
 	roundTrip time.Duration // of all pings. The latencies of run are added as the time of the stores
@@ -23,7 +23,7 @@ type harness struct {
 }
 
 func newHarness(size int) *harness {
-	h := &harness{probers: make([]Pinger, size), roundTrip: ms}
+	h := &harness{pingers: make([]Pinger, size), roundTrip: ms}
 	for i := range size {
 		node := shard.NodeID{Name: fmt.Sprint("n", i), Boot: uint64(i)}
 		h.Members = append(h.Members, shard.Member{ID: shard.MemberID(i + 1), Node: node, Presence: shard.Up})
@@ -72,7 +72,7 @@ func (h *harness) ping(from int, latency latencies) Report {
 		}
 	}
 
-	p := &h.probers[from]
+	p := &h.pingers[from]
 	for _, ping := range p.Tick(h.now, targets, latency(from, from)) {
 		inStore, inQueue := latency(from, int(ping.To.Boot)), time.Duration(0)
 		if h.areQueues {
@@ -161,7 +161,7 @@ func TestPinger_LongerRouteIsNoLastingOverload(t *testing.T) {
 	h.run(Window, byNode())
 	h.roundTrip = 200 * ms
 	h.run(time.Minute, byNode())
-	if h.probers[0].IsOverloaded() {
+	if h.pingers[0].IsOverloaded() {
 		t.Error("IsOverloaded = true a minute after all routes got longer, want false")
 	}
 }
@@ -171,7 +171,7 @@ func TestPinger_OneLatePeerIsNoOverload(t *testing.T) {
 	h.run(Window, byNode())
 	h.roundTrip = time.Second
 	h.run(Window, byNode())
-	if h.probers[0].IsOverloaded() {
+	if h.pingers[0].IsOverloaded() {
 		t.Error("IsOverloaded = true with one slow peer, want false")
 	}
 }

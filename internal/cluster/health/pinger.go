@@ -85,7 +85,7 @@ type Ping struct {
 // Pinger compares the latencies of a node's peers, second by second. The zero value is ready to use.
 type Pinger struct {
 	peers     []*peer
-	probedAt  time.Duration
+	pingedAt  time.Duration
 	congested history // the pings to most peers waited longer than maxQueueDelay
 }
 
@@ -117,12 +117,12 @@ type peer struct {
 // Tick returns the pings that are due. Call it at least five times a second. ownLatency is that of this node's store: it is the baseline
 // if only one peer is linked.
 func (p *Pinger) Tick(now time.Duration, targets []Target, ownLatency time.Duration) (pings []Ping) {
-	if now/pingInterval == p.probedAt/pingInterval {
+	if now/pingInterval == p.pingedAt/pingInterval {
 		return nil
 	}
 
-	isNewSecond := now/time.Second != p.probedAt/time.Second
-	p.probedAt = now
+	isNewSecond := now/time.Second != p.pingedAt/time.Second
+	p.pingedAt = now
 	p.setTargets(targets)
 
 	// Time without a link does not count. Otherwise a node would be unhealthy after each network partition.

@@ -15,7 +15,7 @@ import (
 const (
 	maxTunnels = 512 // connections that this node relays for other nodes; a relayed link takes two
 
-	detourProbeTimeout = 50 * time.Millisecond // the longest time by which a slow third node can delay the detection of a killed peer
+	detourCheckTimeout = 50 * time.Millisecond // the longest time by which a slow third node can delay the detection of a killed peer
 
 	// A detour, a link that is relayed through a third node, ends after minDirectChecks successful checks of the direct route in a row. Each
 	// further detour to the same peer doubles that number, up to maxDirectChecks, until a direct link has lived for stableLinkAge. So a link

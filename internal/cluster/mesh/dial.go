@@ -108,7 +108,7 @@ func (m *Mesh) dialDirectOrDetour(ctx context.Context, p *peer, id NodeID, addr 
 
 	// A firewall can reset a link and refuse connections, just as the host of a killed peer does. So a refused connection counts only if the
 	// relaying node does not reach the peer either.
-	if !hasDetour || !errors.Is(err, syscall.ECONNREFUSED) || !m.canConnect(ctx, id, detour, detourProbeTimeout) {
+	if !hasDetour || !errors.Is(err, syscall.ECONNREFUSED) || !m.canConnect(ctx, id, detour, detourCheckTimeout) {
 		m.recordDialFailure(ctx, p, id, err)
 	}
 	if !hasDetour || errors.As(err, new(*RefusedError)) || errors.Is(err, errSuperseded) {

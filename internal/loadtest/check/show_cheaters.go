@@ -14,7 +14,7 @@ const (
 	outageLead = time.Second
 	// outageTail is how long after the injected faults an outage may last, because a player who does not reconnect can prolong it.
 	outageTail = 15 * time.Second
-	// probeTolerance is how much slower the room's own latency probes may be than the slowest call that the test sampled.
+	// probeTolerance is how much slower the room's own clock probes may be than the slowest call that the test sampled.
 	probeTolerance = 500 * time.Millisecond
 )
 
@@ -75,13 +75,13 @@ type questionTiming struct {
 	opened, closed time.Time     // when the first of them got the question, and the result
 	stoppage       time.Duration // as the result reports it
 	outage         time.Duration // the most that the injected faults explain
-	probe          time.Duration // the longest that a latency probe of the room can have taken, apart from faults
+	probe          time.Duration // the longest that a clock probe of the room can have taken, apart from faults
 }
 
 // maxStoppage returns the longest stoppage time of the question that faults and lag explain. Lag counts once in each direction.
 func (t questionTiming) maxStoppage() time.Duration { return t.outage + 2*t.probe }
 
-// explainDelay returns how long the servers can have been unavailable during a span, and how slow the room's latency probes can have been
+// explainDelay returns how long the servers can have been unavailable during a span, and how slow the room's clock probes can have been
 // apart from that. It uses nothing that the servers report, because a cheater may have misled them.
 func (r *ShowRecord) explainDelay(during Span) (outage, probe time.Duration) {
 	var faults Span

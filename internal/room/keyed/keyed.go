@@ -20,7 +20,7 @@ import (
 
 // Set holds the tables of one room. It implements part.Entries. The zero value is empty. It is not safe for concurrent use.
 type Set struct {
-	tables smallmap.Map[string, *table]
+	tables smallmap.Map[string, *sortedTable]
 	edits  []edit // the running handler's edits, oldest first
 	bytes  int
 }
@@ -29,7 +29,7 @@ type Set struct {
 type edit struct {
 	table, key string
 	old        *part.Entry // nil: there was none
-	cleared    *table
+	cleared    *sortedTable
 }
 
 // Get implements part.Entries.
@@ -114,7 +114,7 @@ func (s *Set) setOrDeleteEntry(tableName, key string, e *part.Entry) (old *part.
 		if e == nil {
 			return nil
 		}
-		t = &table{}
+		t = &sortedTable{}
 		s.tables.Put(tableName, t)
 	}
 
@@ -177,7 +177,7 @@ func (s *Set) Reset(c *state.Change) {
 	*s = Set{}
 }
 
-func deleteTableSections(c *state.Change, name string, t *table) {
+func deleteTableSections(c *state.Change, name string, t *sortedTable) {
 	for key := range t.byKey.Keys() {
 		c.Delete(sectionName(name, key))
 	}

@@ -9,9 +9,9 @@ import (
 	"gamed/internal/room/smallmap"
 )
 
-// table keeps entries sorted: the highest score first, equal scores by key. The list is cut into pages, so that an insert moves 4 KB at
+// sortedTable has the highest score first, equal scores by key. The list is cut into pages, so that an insert moves 4 KB at
 // most. A rank is the sum of some hundred page lengths. That is as fast as a counted tree for the million entries that fit into a room.
-type table struct {
+type sortedTable struct {
 	byKey smallmap.Map[string, *part.Entry]
 	pages [][]*part.Entry // none is empty
 	bytes int
@@ -28,7 +28,7 @@ func compareByRank(a, b *part.Entry) int {
 }
 
 // findPosition returns where e is, or where it belongs. The table must not be empty.
-func (t *table) findPosition(e *part.Entry) (page, index int, found bool) {
+func (t *sortedTable) findPosition(e *part.Entry) (page, index int, found bool) {
 	page, _ = slices.BinarySearchFunc(t.pages[:len(t.pages)-1], e, func(p []*part.Entry, e *part.Entry) int {
 		return compareByRank(p[len(p)-1], e)
 	})
@@ -36,7 +36,7 @@ func (t *table) findPosition(e *part.Entry) (page, index int, found bool) {
 	return page, index, found
 }
 
-func (t *table) insert(e *part.Entry) {
+func (t *sortedTable) insert(e *part.Entry) {
 	t.byKey.Put(e.Key, e)
 	if len(t.pages) == 0 {
 		t.pages = append(t.pages, []*part.Entry{e})
@@ -51,7 +51,7 @@ func (t *table) insert(e *part.Entry) {
 	}
 }
 
-func (t *table) remove(e *part.Entry) {
+func (t *sortedTable) remove(e *part.Entry) {
 	t.byKey.Delete(e.Key)
 	page, i, _ := t.findPosition(e)
 	p := slices.Delete(t.pages[page], i, i+1)
@@ -67,7 +67,7 @@ func (t *table) remove(e *part.Entry) {
 }
 
 // entriesInRange returns at most limit entries, without the first skip ones.
-func (t *table) entriesInRange(skip, limit int) []part.Entry {
+func (t *sortedTable) entriesInRange(skip, limit int) []part.Entry {
 	entries := make([]part.Entry, 0, max(min(limit, t.byKey.Len()-skip), 0))
 	for _, p := range t.pages {
 		if len(entries) == cap(entries) {
@@ -84,7 +84,7 @@ func (t *table) entriesInRange(skip, limit int) []part.Entry {
 }
 
 // entryAfter returns the entry that follows e, or the first one if e is nil. It returns nil at the end.
-func (t *table) entryAfter(e *part.Entry) *part.Entry {
+func (t *sortedTable) entryAfter(e *part.Entry) *part.Entry {
 	if t == nil {
 		return nil
 	}

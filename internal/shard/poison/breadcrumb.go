@@ -70,11 +70,11 @@ type slot struct {
 // unrecorded.
 const slotsPerClass = 512
 
-// table has the slots of handlers, and then those of tasks.
-type table [2 * slotsPerClass]slot
+// crumbTable has the slots of handlers, and then those of tasks.
+type crumbTable [2 * slotsPerClass]slot
 
 // claim records in a free slot which handler the thread is running, and in which entity. It returns nil if no slot is free.
-func (t *table) claim(thread *Thread, site Site, past *history) *slot {
+func (t *crumbTable) claim(thread *Thread, site Site, past *history) *slot {
 	slots := t[:slotsPerClass]
 	if thread.IsTask {
 		slots = t[slotsPerClass:]
@@ -116,7 +116,7 @@ type activity struct {
 func (s *slot) read() breadcrumb { return s.breadcrumb }
 
 // activities returns what is running, by goroutine.
-func (t *table) activities() map[uint64]activity {
+func (t *crumbTable) activities() map[uint64]activity {
 	found := map[uint64]activity{}
 	for i := range t {
 		run := t[i].run.Load()

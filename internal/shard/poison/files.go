@@ -26,7 +26,7 @@ const (
 // crash, and only if no crash reporter process will outlive the node, because a disk that hangs can block a write to a mapped file.
 const journalTime = 10 * time.Minute
 
-const tableBytes = int(unsafe.Sizeof(table{}))
+const tableBytes = int(unsafe.Sizeof(crumbTable{}))
 
 func (g *Guard) path(name string) string { return filepath.Join(g.opt.Dir, name) }
 
@@ -49,7 +49,7 @@ func (g *Guard) load() {
 	}
 }
 
-func tableAt(b []byte) *table { return (*table)(unsafe.Pointer(&b[0])) }
+func tableAt(b []byte) *crumbTable { return (*crumbTable)(unsafe.Pointer(&b[0])) }
 
 func (g *Guard) mergeFile(name string) (exists bool) {
 	b, err := os.ReadFile(g.path(name))

@@ -29,9 +29,9 @@ type Guard struct {
 	opt      Options
 	build    string
 	key      []byte // decrypts the reports for this node
-	crumbs   *table
-	journal  atomic.Pointer[table] // a second table, in a file; usually nil
-	reporter *reporter             // may be nil
+	crumbs   *crumbTable
+	journal  atomic.Pointer[crumbTable] // a second table, in a file; usually nil
+	reporter *reporter                  // may be nil
 	peers    atomic.Pointer[[]Peer]
 	holds    holds
 
@@ -55,7 +55,7 @@ func New(opt Options) *Guard {
 		g.attachReporter()
 	}
 	if g.crumbs == nil {
-		g.crumbs = new(table)
+		g.crumbs = new(crumbTable)
 	}
 	if opt.Dir != "" {
 		g.load()

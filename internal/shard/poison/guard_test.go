@@ -278,7 +278,7 @@ func TestKills_CountLessInSlowRuns(t *testing.T) {
 		tier.InFakeTime(t, func(t *testing.T) {
 			g := newGuard("")
 			for kills := range tt.kills {
-				g.crumbs = new(table)
+				g.crumbs = new(crumbTable)
 				for i, site := range tt.sites {
 					if _, isAdmitted := g.Enter(&Thread{IsTask: tt.isTask, goroutine: uint64(i + 1)}, site); !isAdmitted {
 						t.Fatalf("%+v: quarantined after %d kills, want %d", tt, kills, tt.kills)
@@ -300,7 +300,7 @@ func TestKills_CountLessInSlowRuns(t *testing.T) {
 
 func TestJournal_IsNotWrittenInsideAHandler(t *testing.T) {
 	g := newGuard("")
-	g.journal.Store(new(table))
+	g.journal.Store(new(crumbTable))
 	thread := new(Thread)
 	for range 2 {
 		outer, _ := g.Enter(thread, cat)

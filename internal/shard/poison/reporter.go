@@ -173,7 +173,7 @@ func awaitDeathAndReport(crashOutput io.Reader, shared *os.File) {
 
 // awaitDeath waits until the node exits, and meanwhile reports the node's stuck handlers to its peers. The node itself may be unable to
 // report them: while Go copies a huge stack, a garbage collection stops all other goroutines.
-func awaitDeath(crashOutput io.Reader, crumbs *table, shared *os.File) (trace traceback, suspects map[uint64]activity) {
+func awaitDeath(crashOutput io.Reader, crumbs *crumbTable, shared *os.File) (trace traceback, suspects map[uint64]activity) {
 	alive, stop := context.WithCancel(context.Background())
 	go func() {
 		defer stop()

@@ -21,7 +21,7 @@ func newSharedFile() (*os.File, error) {
 	return f, f.Truncate(int64(tableBytes))
 }
 
-func mapTable(f *os.File) (*table, error) {
+func mapTable(f *os.File) (*crumbTable, error) {
 	b, err := unix.Mmap(int(f.Fd()), 0, tableBytes, unix.PROT_READ|unix.PROT_WRITE, unix.MAP_SHARED)
 	if err != nil {
 		return nil, err

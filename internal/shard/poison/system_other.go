@@ -15,6 +15,6 @@ func executable() string {
 
 func newSharedFile() (*os.File, error) { return nil, errors.ErrUnsupported }
 
-func mapTable(*os.File) (*table, error) { return nil, errors.ErrUnsupported }
+func mapTable(*os.File) (*crumbTable, error) { return nil, errors.ErrUnsupported }
 
 func startReporter(*os.File) (*exec.Cmd, error) { return nil, errors.ErrUnsupported }

@@ -18,7 +18,7 @@ import (
 	"gamed/internal/cli"
 )
 
-// Quizmaster runs one show, like a quizmaster.
+// Quizmaster hosts one show automatically.
 type Quizmaster struct {
 	Addrs       []string       // of nodes, as HOST:PORT
 	Login       client.Options // with Name or Token set

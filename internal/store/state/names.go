@@ -34,7 +34,7 @@ const (
 	AccountSection       = "ac" // the link, the erasure and the ban
 	LoggedInSection      = "li" // present if the player has logged in, other than as a guest, since its last erasure
 	RoomOfPartPrefix     = "i/" // + topic: the incarnation of the room that a player part belongs to
-	FinalPushesPrefix    = "f/" // + topic: the last pushes of a room that has closed
+	FinalPushesPrefix    = "f/" // + topic: the final pushes of a room that has closed
 	ViewsSection         = "v"  // the topics whose player part is synchronized, separated by spaces
 )
 
