@@ -18,7 +18,7 @@ func (*healthPing) Kind() envelope.Kind { return envelope.HealthPing }
 
 // healthReply is the reply to a healthPing.
 type healthReply struct {
-	SentAt       time.Duration `msgpack:"sent_at"` // of the probe
+	SentAt       time.Duration `msgpack:"sent_at"` // of the ping
 	StoreLatency time.Duration `msgpack:"store_latency"`
 }
 
