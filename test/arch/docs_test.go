@@ -85,11 +85,13 @@ func judgeTests(pkgs map[string]*pkg, file, text string) (found int, findings []
 }
 
 func TestDocs_NamedSymbolsExist(t *testing.T) {
-	for _, file := range []string{"docs/how-it-works/architecture.md", "docs/how-it-works/internals.md"} {
-		found, findings := judgeSymbols(parse(t, root), file, read(t, file))
+	pkgs := parse(t, root)
+	for page, atLeast := range map[string]int{"architecture.md": 10, "internals.md": 10, "connections.md": 5} {
+		file := "docs/how-it-works/" + page
+		found, findings := judgeSymbols(pkgs, file, read(t, file))
 		report(t, findings)
-		if found < 10 {
-			t.Errorf("%s names %d Go symbols, want at least 10", file, found)
+		if found < atLeast {
+			t.Errorf("%s names %d Go symbols, want at least %d", file, found, atLeast)
 		}
 	}
 }
