@@ -218,6 +218,9 @@ func (r *Entity) runClock(w *shard.Worker) {
 	case clock.probe.pending != nil && clock.probe.resend.IsDue(w.Now(), r.pathOfClockProbe()):
 		r.sendClockProbeToPendingNodes(w.Now())
 	}
+
+	// An outage runs the game's handler, and may lift the deadline that made calls wait.
+	r.completeHandlers(w)
 }
 
 func (r *Entity) scheduleClockWakeUp(w *shard.Worker) {

@@ -174,25 +174,45 @@ func (r *Entity) Handle(w *shard.Worker, e *envelope.Envelope) {
 	r.evictIfVacant(w)
 }
 
-// beginMessage prepares for one message. finishMessage records what the message changed, sends what it produced, and schedules the next
-// wake-up.
+// beginMessage prepares for one message.
 func (r *Entity) beginMessage() {
 	r.Start()
 	r.local.frames = r.local.frames[:0]
 	r.dirty = 0
 }
 
+// finishMessage ends a message in four stages, each of which depends on those before it:
+//
+//  1. The work that its handlers have left is completed.
+//  2. The play clock runs. Its probe has to follow the pushes of stage 1.
+//  3. The changes are committed, and the output enters the outbox. No handler may change the room from here on.
+//  4. Operators see the result, and the next wake-up is scheduled.
 func (r *Entity) finishMessage(w *shard.Worker) {
+	r.completeHandlers(w)
+	r.resendPushesIfBusyAfterRestore(w)
+
+	r.runClock(w)
+
+	r.recordChanges(w)
+	r.Finish(w)
+
+	r.publishStatusForOperators(r.currentStatus(w))
+	r.exportReturning(r.members.awaited)
+	r.scheduleWakeUps(w)
+	r.members.currentCall = nil // otherwise an idle room keeps its last payload in memory
+}
+
+// completeHandlers does the work that handlers leave behind. A close comes first, so that no waiting call runs in a closed room. Views come
+// last, so that they show the result.
+func (r *Entity) completeHandlers(w *shard.Worker) {
 	r.CloseIfAsked(w)
 	r.runLateCalls(w)
 	r.finishInputs(w)
 	r.closeIfEnded(w)
 	r.sendDueViews(w)
-	r.resendPushesIfBusyAfterRestore(w)
-	r.runClock(w)
-	r.runLateCalls(w) // an outage may have canceled the deadline that made these calls wait
-	r.CloseIfAsked(w) // the game's outage handler may have closed the room
-	r.sendDueViews(w)
+}
+
+func (r *Entity) recordChanges(w *shard.Worker) {
 	if r.dirty&dirtyClock != 0 && r.clock != nil {
 		r.clock.sinceSaved = 0
 	}
@@ -209,12 +229,6 @@ func (r *Entity) finishMessage(w *shard.Worker) {
 	if r.members.Len() == 0 && len(r.stream.Frames()) > 0 {
 		r.stream.ClearHistory(&r.local.Change)
 	}
-
-	r.Finish(w)
-	r.publishStatusForOperators(r.currentStatus(w))
-	r.exportReturning(r.members.awaited)
-	r.scheduleWakeUps(w)
-	r.members.currentCall = nil // otherwise an idle room keeps its last payload in memory
 }
 
 // Wake implements shard.Entity: it runs all work that is due.
