@@ -153,6 +153,12 @@ func (r *Runtime) Init(d *Deps, l *Local, key string, host Host) {
 	r.isRoom = !isPlayer
 }
 
+// Deps returns what the entity shares with all others of its node.
+func (r *Runtime) Deps() *Deps { return r.deps }
+
+// Change returns what the current message has changed so far.
+func (r *Runtime) Change() *state.Change { return &r.local.Change }
+
 // Sender returns the source of the paths for the entity's resend timers.
 func (r *Runtime) Sender() resend.Sender {
 	return resend.Sender{Prober: r.deps.Prober, Outbox: &r.Outbox}

@@ -11,14 +11,19 @@ import (
 	"gamed/protocol"
 )
 
-var (
-	_ accounts.Host      = host{}
-	_ entity.AccountHost = host{}
-)
+var _ entity.AccountHost = host{}
 
-func (h host) Account() *accounts.Account { return h.player.account }
+func (h accountOwner) Name() string { return h.player.Name() }
 
-func (h host) EnsureAccount() *accounts.Account {
+func (h accountOwner) Runtime() *entity.Runtime { return &h.player.Runtime }
+
+func (h accountOwner) Parts() []*entity.Part { return h.player.parts }
+
+func (h accountOwner) IsPartInUse(pt *entity.Part) bool { return h.player.isPartInUse(pt) }
+
+func (h accountOwner) Account() *accounts.Account { return h.player.account }
+
+func (h accountOwner) EnsureAccount() *accounts.Account {
 	if h.player.account == nil {
 		h.player.account = accounts.New(h)
 	}
@@ -26,28 +31,30 @@ func (h host) EnsureAccount() *accounts.Account {
 }
 
 func (h host) InterceptDelivery(w *shard.Worker, m *deliver.Incoming) *part.Answer {
-	return accounts.InterceptDelivery(w, h, m)
+	return accounts.InterceptDelivery(w, accountOwner(h), m)
 }
 
-func (h host) AccountDelivered(m *deliver.Sent) { accounts.HandleDelivered(h, m) }
+func (h host) AccountDelivered(m *deliver.Sent) { accounts.HandleDelivered(accountOwner(h), m) }
 
 func (h host) IsDrained() bool { return h.player.account.Stored().Erasure > accounts.Draining }
 
-func (h host) HasCommittedState() bool { return h.player.hasCommittedGameState() }
+func (h accountOwner) HasCommittedState() bool { return h.player.hasCommittedGameState() }
 
-func (h host) RejectCall(call envelope.Envelope, reason part.Answer) {
+func (h accountOwner) RejectCall(call envelope.Envelope, reason part.Answer) {
 	h.player.replyToEntity(&call, reason, 0)
 }
 
-func (h host) HasLoggedIn() bool { return h.player.hasLoggedIn }
+func (h accountOwner) HasLoggedIn() bool { return h.player.hasLoggedIn }
 
-func (h host) GatewayOf(e envelope.Envelope) envelope.NodeID { return h.player.gatewayOf(&e) }
+func (h accountOwner) GatewayOf(e envelope.Envelope) envelope.NodeID { return h.player.gatewayOf(&e) }
 
-func (h host) DropPendingHellos() { h.player.pendingHellos = nil }
+func (h accountOwner) DropPendingHellos() { h.player.pendingHellos = nil }
 
-func (h host) CloseSession(w *shard.Worker, reason protocol.Goaway) { h.player.closeSession(w, reason) }
+func (h accountOwner) CloseSession(w *shard.Worker, reason protocol.Goaway) {
+	h.player.closeSession(w, reason)
+}
 
-func (h host) DisconnectGuest(w *shard.Worker, reason protocol.Goaway) {
+func (h accountOwner) DisconnectGuest(w *shard.Worker, reason protocol.Goaway) {
 	p := h.player
 	if p.session != nil && p.session.conn != 0 && p.session.role == part.GuestRole {
 		p.sendToClient(envelope.FlagClose, protocol.AppendGoaway(nil, reason))
@@ -57,7 +64,7 @@ func (h host) DisconnectGuest(w *shard.Worker, reason protocol.Goaway) {
 
 // DeleteHistory deletes what the runtime has kept for the player's games, which are closed by now: the history of pushes, and the player's
 // contributions to tallies.
-func (h host) DeleteHistory(w *shard.Worker) {
+func (h accountOwner) DeleteHistory(w *shard.Worker) {
 	p := h.player
 	change := &p.local.Change
 	p.ownStream.ClearHistory(change)
@@ -66,7 +73,7 @@ func (h host) DeleteHistory(w *shard.Worker) {
 	for _, pt := range p.parts {
 		p.setBindingStored(pt, false)
 	}
-	p.local.Subscribers.RemoveAll(host{p})
+	p.local.Subscribers.RemoveAll(follower{p})
 	change.Delete(state.LoggedInSection)
 	p.hasLoggedIn = false
 	p.parts = nil

@@ -18,12 +18,12 @@ func (p *Entity) updateEndAtLogin(w *shard.Worker, alias string) {
 	switch identity := &p.session.identity; {
 	case !identity.IsGuest:
 		p.RemoveEnd()
-		if alias == "" && accounts.IsGuest(host{p}) {
-			host{p}.EnsureAccount().Claim()
+		if alias == "" && accounts.IsGuest(accountOwner{p}) {
+			accountOwner{p}.EnsureAccount().Claim()
 		}
 	case p.HasEnd():
 		p.ExtendLife(time.Unix(identity.ExpiresAt, 0))
-	case accounts.IsGuest(host{p}) && !p.hasCommittedGameState(): // state without an expiry belongs to a player who has had a regular token
+	case accounts.IsGuest(accountOwner{p}) && !p.hasCommittedGameState(): // state without an expiry belongs to a player who has had a regular token
 		p.ExtendLifeForGuests(w)
 		p.ExtendLife(time.Unix(identity.ExpiresAt, 0))
 	}
@@ -35,7 +35,7 @@ func (p *Entity) updateEndBeforeCommit(w *shard.Worker, out *part.Outcome) {
 	if p.session != nil || !out.Changed || p.local.Context.Message == nil {
 		return
 	}
-	accounts.UpdateEndOfAbsentGuest(w, host{p})
+	accounts.UpdateEndOfAbsentGuest(w, accountOwner{p})
 }
 
 var unknownToGuests = part.Failed(protocol.CodeNotFound, -1, "there is no such player, and a guest cannot create one")

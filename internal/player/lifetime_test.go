@@ -114,7 +114,7 @@ func TestGuest_ClaimedNameIsAnAccount(t *testing.T) {
 func TestGuest_TombstoneStaysAfterLink(t *testing.T) {
 	runAsGuest(t, func(t *testing.T, r *rig) {
 		r.entity(func(_ *shard.Worker, p *Entity) { // the alias has just confirmed its tombstone
-			host{p}.EnsureAccount().State = accounts.State{Link: accounts.Linked, Peer: "bob", Erasure: accounts.Unlinking, ErasedAt: 1}
+			accountOwner{p}.EnsureAccount().State = accounts.State{Link: accounts.Linked, Peer: "bob", Erasure: accounts.Unlinking, ErasedAt: 1}
 			p.RemoveEnd()
 			p.parts = nil
 		})

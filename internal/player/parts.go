@@ -69,7 +69,7 @@ func (h host) Commit(w *shard.Worker, pt *entity.Part, out *part.Outcome, snapsh
 		p.local.framePart = nil // the effects may change what the frame says, or close the part
 	}
 	if p.local.Recorder.HasAdditions() {
-		p.local.Recorder.Commit(w.Now(), h)
+		p.local.Recorder.Commit(w.Now(), contributor{p})
 		p.dirty |= dirtyState
 	}
 }
@@ -106,7 +106,7 @@ func (h host) Deleted(_ *shard.Worker, pt *entity.Part) {
 	h.player.session.markViewDirty(pt.Topic)
 	h.player.setBindingStored(pt, h.player.session.isMemberOf(pt.Topic))
 	if p := h.player; !p.session.isMemberOf(pt.Topic) {
-		p.local.Subscribers.Remove(host{p}, pt.Topic)
+		p.local.Subscribers.Remove(follower{p}, pt.Topic)
 	}
 }
 
@@ -223,7 +223,7 @@ func (p *Entity) presenceAnswer() part.Answer {
 
 func (p *Entity) handleNodeCall(w *shard.Worker, e *envelope.Envelope) {
 	switch {
-	case accounts.InterceptNodeCall(w, host{p}, e):
+	case accounts.InterceptNodeCall(w, accountOwner{p}, e):
 	case e.Flags.Has(envelope.FlagAsk):
 		p.AnswerBackendAsk(w, p.findPart(e.Topic), e)
 	default:

@@ -48,7 +48,7 @@ type Deps struct {
 type Local struct {
 	entity.Local
 
-	Subscribers   *standings.Subscribers[host]
+	Subscribers   *standings.Subscribers[follower]
 	Tallies       *tally.Set
 	Recorder      *tallies.Recorder
 	sessionTopics []string // the topics whose games have a session handler; nil: not known yet
@@ -78,7 +78,7 @@ type Local struct {
 func NewLocal(set *tally.Set) *Local {
 	l := &Local{Tallies: set, eventNames: map[string]string{}}
 	l.Recorder = tallies.NewRecorder(set, &l.Local)
-	l.Subscribers = standings.NewSubscribers(func(e shard.Entity) host { return host{e.(*Entity)} })
+	l.Subscribers = standings.NewSubscribers(func(e shard.Entity) follower { return follower{e.(*Entity)} })
 	return l
 }
 
@@ -132,14 +132,14 @@ func (p *Entity) Handle(w *shard.Worker, e *envelope.Envelope) {
 	if p.IsFromFormerOwner(e) {
 		return
 	}
-	p.local.Subscribers.DeliverPending(w, host{p})
+	p.local.Subscribers.DeliverPending(w, follower{p})
 	if p.HasOverdueTimers() {
 		p.Wake(w)
 	}
 
 	p.beginMessage()
 	if e.Kind == envelope.Hello && e.Alias() != "" {
-		host{p}.EnsureAccount()
+		accountOwner{p}.EnsureAccount()
 	}
 	if p.account != nil && p.account.Intercept(w, e) {
 		p.finishMessage(w)
@@ -300,7 +300,7 @@ func (p *Entity) sendToConn(gateway envelope.NodeID, conn uint64, flags envelope
 // CanEvict implements shard.Entity: it reports whether the player can be evicted without losing anything.
 func (p *Entity) CanEvict(w *shard.Worker) bool {
 	switch {
-	case p.hasSessionOrWork() || p.NeedsMemoryForTimers(w.Now()) || standings.FollowsAny(host{p}):
+	case p.hasSessionOrWork() || p.NeedsMemoryForTimers(w.Now()) || standings.FollowsAny(follower{p}):
 		return false
 	case p.hasLastingState():
 		return !p.local.Recorder.IsStillCounted(w, &p.contributions) && p.Outbox.IsStored()
@@ -322,9 +322,9 @@ func (p *Entity) hasLastingState() bool {
 
 // OnEvicted implements shard.Entity.
 func (p *Entity) OnEvicted(w *shard.Worker) {
-	p.local.Recorder.Evict(w.Now(), host{p}, p.hasLastingState())
+	p.local.Recorder.Evict(w.Now(), contributor{p}, p.hasLastingState())
 	p.Evict(w, p.hasLastingState())
-	p.local.Subscribers.RemoveAll(host{p})
+	p.local.Subscribers.RemoveAll(follower{p})
 }
 
 // hasSessionOrWork reports whether the player has a session, or something still has to happen for the player.

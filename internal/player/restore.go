@@ -22,14 +22,14 @@ func (p *Entity) Restore(w *shard.Worker, sections state.Sections) {
 	now := w.Now()
 	p.ownStream.Load(sections)
 	if section := sections[state.AccountSection]; section != nil {
-		host{p}.EnsureAccount().Restore(section)
+		accountOwner{p}.EnsureAccount().Restore(section)
 	}
 	p.hasLoggedIn = sections[state.LoggedInSection] != nil
 	p.restoreSession(now, sections)
 	p.restoreParts(sections)
 	p.loadBindings(sections)
 
-	p.local.Recorder.Restore(now, host{p}, sections)
+	p.local.Recorder.Restore(now, contributor{p}, sections)
 	for name := range sched.Range(sections) {
 		if strings.HasPrefix(name, state.SeenStandingPrefix) {
 			p.local.Change.Delete(name)
@@ -45,7 +45,7 @@ func (p *Entity) Restore(w *shard.Worker, sections state.Sections) {
 	for _, pt := range p.parts {
 		p.storeBinding(pt) // its last timer may have fired
 	}
-	if mustFetch := p.local.Subscribers.Restore(w, host{p}, &p.deps.Standings, p.deps.Replica.Router.Table().OwnerTerm); mustFetch {
+	if mustFetch := p.local.Subscribers.Restore(w, follower{p}, &p.deps.Standings, p.deps.Replica.Router.Table().OwnerTerm); mustFetch {
 		p.ensureRoomChecks().FetchStandings(w.Now())
 	}
 	p.forceResumeIfSetBack()
@@ -188,10 +188,10 @@ func (p *Entity) OnTableChanged(w *shard.Worker, alive func(envelope.NodeID) boo
 // OnMoved implements shard.Entity: another entity continues from this one's state, on this node or on a new owner.
 func (p *Entity) OnMoved(w *shard.Worker) {
 	p.Runtime.Moved(w)
-	p.local.Subscribers.RemoveAll(host{p})
+	p.local.Subscribers.RemoveAll(follower{p})
 	if p.session != nil {
 		p.deps.Metrics.sessions.Add(-1)
 	}
 
-	p.local.Recorder.HandOver(w.Now(), host{p})
+	p.local.Recorder.HandOver(w.Now(), contributor{p})
 }

@@ -264,7 +264,7 @@ func TestState_RoundTrip(t *testing.T) {
 
 				if !crash {
 					p := New(&Deps{}, NewLocal(tally.NewSet(tally.NewGate())), "player/ann")
-					p.local.Recorder.Restore(time.Now(), host{p}, s)
+					p.local.Recorder.Restore(time.Now(), contributor{p}, s)
 					tallied = 0
 					for name := range s {
 						if key, ok := strings.CutPrefix(name, state.TallyPrefix); ok {

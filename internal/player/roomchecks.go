@@ -8,33 +8,35 @@ import (
 	"gamed/internal/shard"
 )
 
-var _ roomchecks.Host = host{}
-
 func (p *Entity) ensureRoomChecks() *roomchecks.Checker {
 	if p.roomChecks == nil {
-		p.roomChecks = roomchecks.New(host{p})
+		p.roomChecks = roomchecks.New(roomVisitor{follower{p}})
 	}
 	return p.roomChecks
 }
 
-func (h host) HasSession() bool { return h.player.session != nil }
+func (h roomVisitor) HasSession() bool { return h.player.session != nil }
 
-func (h host) MayHaveOutlivedRoom(pt *entity.Part) bool { return h.player.mayHaveOutlivedRoom(pt) }
+func (h roomVisitor) IsPartInUse(pt *entity.Part) bool { return h.player.isPartInUse(pt) }
 
-func (h host) AwaitsLastMessage(pt *entity.Part, reply *membership.Standing) bool {
+func (h roomVisitor) MayHaveOutlivedRoom(pt *entity.Part) bool {
+	return h.player.mayHaveOutlivedRoom(pt)
+}
+
+func (h roomVisitor) AwaitsLastMessage(pt *entity.Part, reply *membership.Standing) bool {
 	return h.player.awaitsLastMessage(pt, reply)
 }
 
-func (h host) BindToRoom(w *shard.Worker, pt *entity.Part, room part.Incarnation) {
+func (h roomVisitor) BindToRoom(w *shard.Worker, pt *entity.Part, room part.Incarnation) {
 	h.player.bindToRoom(w, pt, room)
 }
 
-func (h host) EndPart(w *shard.Worker, pt *entity.Part) { h.player.endPart(w, pt) }
+func (h roomVisitor) EndPart(w *shard.Worker, pt *entity.Part) { h.player.endPart(w, pt) }
 
-func (h host) CachedStanding(topic string) *entity.Standing {
+func (h roomVisitor) CachedStanding(topic string) *entity.Standing {
 	return h.player.deps.Standings.Latest(topic)
 }
 
-func (h host) StandingOfReply(w *shard.Worker, reply *membership.Standing) *entity.Standing {
+func (h roomVisitor) StandingOfReply(w *shard.Worker, reply *membership.Standing) *entity.Standing {
 	return h.player.standingOfReply(w, reply)
 }

@@ -387,7 +387,7 @@ func (p *Entity) endSession(w *shard.Worker, reason part.DownReason) {
 	}
 
 	for _, topic := range topics {
-		p.local.Subscribers.Remove(host{p}, topic)
+		p.local.Subscribers.Remove(follower{p}, topic)
 		p.rememberLeftTopic(w.Now(), topic)
 	}
 	for _, topic := range topics {

@@ -139,3 +139,17 @@ func (ps *partServices) MayCatchUp(topic string) bool {
 	pt.CaughtUpAt = now
 	return true
 }
+
+func (h follower) Runtime() *entity.Runtime { return &h.player.Runtime }
+
+func (h follower) Parts() []*entity.Part { return h.player.parts }
+
+func (h follower) FindPart(topic string) *entity.Part { return h.player.findPart(topic) }
+
+func (h follower) IsMember(topic string) bool { return h.player.session.isMemberOf(topic) }
+
+func (h follower) BeginMessage() { h.player.beginMessage() }
+
+func (h follower) FinishMessage(w *shard.Worker) { h.player.finishMessage(w) }
+
+func (h follower) String() string { return h.player.Key }

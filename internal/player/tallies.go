@@ -3,6 +3,7 @@ package player
 import (
 	"time"
 
+	"gamed/internal/entity"
 	"gamed/internal/entity/tally"
 	"gamed/internal/part"
 	"gamed/internal/player/tallies"
@@ -108,7 +109,11 @@ func (p *Entity) callReceived(now time.Time) uint64 {
 	return uint64(max(p.deps.Clock.Of(now).Add(-p.local.callAge).UnixMilli(), 0))
 }
 
-func (h host) Contributions() *tallies.Contributions { return &h.player.contributions }
+func (h contributor) Name() string { return h.player.Name() }
+
+func (h contributor) Runtime() *entity.Runtime { return &h.player.Runtime }
+
+func (h contributor) Contributions() *tallies.Contributions { return &h.player.contributions }
 
 // Contribution returns what the player has added to a round.
 func (p *Entity) Contribution(topic, round string) tally.Contribution {

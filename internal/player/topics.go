@@ -64,7 +64,7 @@ func (p *Entity) addMembership(w *shard.Worker, topic string) {
 
 	p.session.topics = append(p.session.topics, topic)
 	p.dirty |= dirtySession | dirtyState
-	p.local.Subscribers.Add(host{p}, topic)
+	p.local.Subscribers.Add(follower{p}, topic)
 	p.storeBinding(p.findPart(topic))
 }
 
@@ -88,7 +88,7 @@ func (p *Entity) removeMembership(now time.Time, topic string) {
 		p.setSpectator(topic, false)
 		p.session.topics = slices.Delete(p.session.topics, i, i+1)
 		p.dirty |= dirtySession | dirtyState
-		p.local.Subscribers.Remove(host{p}, topic)
+		p.local.Subscribers.Remove(follower{p}, topic)
 		p.rememberLeftTopic(now, topic)
 	}
 }
@@ -138,7 +138,7 @@ func (p *Entity) notifyPartOfLeave(w *shard.Worker, topic string) {
 	pt := p.findPart(topic)
 	p.Invoke(w, pt, part.Handler{Kind: part.OnLeave}, func(c *part.Context) { pt.Player.Left(c, p.Name()) })
 	p.storeBinding(pt)
-	if pt != nil && standings.Follows(host{p}, pt) {
-		p.local.Subscribers.Add(host{p}, topic)
+	if pt != nil && standings.Follows(follower{p}, pt) {
+		p.local.Subscribers.Add(follower{p}, topic)
 	}
 }

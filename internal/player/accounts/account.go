@@ -17,7 +17,7 @@ import (
 type Account struct {
 	State
 
-	host    Host
+	player  Player
 	runtime *entity.Runtime
 	// linkID is the command that began the last link, and linkRejection is why the account rejected that link. Neither is replicated, so a new
 	// owner retries the link.
@@ -96,12 +96,12 @@ func (a *State) CheckToken(t Token) *part.Answer {
 }
 
 // New returns an account with the zero State.
-func New(h Host) *Account { return &Account{host: h, runtime: h.Runtime()} }
+func New(p Player) *Account { return &Account{player: p, runtime: p.Runtime()} }
 
 // Restore loads the section that Record has written. It logs an error if the section is corrupt.
 func (a *Account) Restore(section []byte) {
 	if envelope.Unmarshal(section, &a.State) != nil {
-		a.host.Deps().Log.Error("dropped a player's corrupt link, erasure or ban during restore", "key", a.runtime.Key)
+		a.runtime.Deps().Log.Error("dropped a player's corrupt link, erasure or ban during restore", "key", a.runtime.Key)
 	}
 }
 
@@ -124,7 +124,7 @@ func (a *Account) AfterMessage(w *shard.Worker) {
 	a.continueErasure(w)
 	a.continueCommands(w)
 	if a.Link == Linked { // the link has made guest tokens invalid, but the account can resume the session
-		a.host.DisconnectGuest(w, protocol.Goaway{Code: protocol.CodeUnavailable, Reason: tokenLinked.Text, RetryMS: 100})
+		a.player.DisconnectGuest(w, protocol.Goaway{Code: protocol.CodeUnavailable, Reason: tokenLinked.Text, RetryMS: 100})
 	}
 }
 
@@ -142,18 +142,20 @@ func (a *Account) Record(c *state.Change) {
 
 // persist records the account as a durable change.
 func (a *Account) persist() {
-	a.Record(a.host.Change())
+	a.Record(a.runtime.Change())
 	a.runtime.MarkAllDurable()
 }
 
-func (a *Account) now(w *shard.Worker) int64 { return a.host.Deps().Clock.Of(w.Now()).Unix() }
+func (a *Account) now(w *shard.Worker) int64 { return a.runtime.Deps().Clock.Of(w.Now()).Unix() }
 
-func (a *Account) isStorable() bool { return a.host.Deps().Replica.CheckStorable(a.runtime.Key) == nil }
+func (a *Account) isStorable() bool {
+	return a.runtime.Deps().Replica.CheckStorable(a.runtime.Key) == nil
+}
 
 func (a *Account) dropExpiredBan(w *shard.Worker) {
 	if a.Ban.Until != 0 && a.Ban.Until <= a.now(w) {
 		a.Ban = Ban{}
-		a.Record(a.host.Change())
+		a.Record(a.runtime.Change())
 	}
 }
 
@@ -170,7 +172,7 @@ func (a *Account) Intercept(w *shard.Worker, e *envelope.Envelope) bool {
 	case isFromEntity && a.Link == Alias:
 		a.forward(e)
 	case isFromEntity && a.Erasure != NotErased:
-		a.host.RejectCall(*e, playerErased)
+		a.player.RejectCall(*e, playerErased)
 	default:
 		return false
 	}
@@ -201,21 +203,21 @@ func (a *Account) interceptLogin(w *shard.Worker, hello *envelope.Envelope) bool
 	case a.Erasure == Erased:
 		a.Erasure = NotErased
 		a.FormerAccount = ""
-		a.Record(a.host.Change())
+		a.Record(a.runtime.Change())
 		return false
 	default:
 		return false
 	}
 
-	a.runtime.Outbox.ToNode(a.host.GatewayOf(*hello), new(envelope.NewOut(hello.Conn, envelope.FlagClose, protocol.AppendGoaway(nil, goaway))))
+	a.runtime.Outbox.ToNode(a.player.GatewayOf(*hello), new(envelope.NewOut(hello.Conn, envelope.FlagClose, protocol.AppendGoaway(nil, goaway))))
 	return true
 }
 
 // InterceptDelivery returns the outcome of a Deliver message that must not reach a player part, and nil for any other.
-func InterceptDelivery(w *shard.Worker, h Host, m *deliver.Incoming) *part.Answer {
-	switch a := h.Account(); {
+func InterceptDelivery(w *shard.Worker, p Player, m *deliver.Incoming) *part.Answer {
+	switch a := p.Account(); {
 	case m.From.Topic == entity.AccountTopic:
-		return h.EnsureAccount().handlePeerMessage(w, m)
+		return p.EnsureAccount().handlePeerMessage(w, m)
 	case a == nil:
 	case a.Link == Alias:
 		return new(part.Failed(deliver.CodeRedirect, -1, a.Peer))
@@ -226,8 +228,8 @@ func InterceptDelivery(w *shard.Worker, h Host, m *deliver.Incoming) *part.Answe
 }
 
 // HandleDelivered handles the outcome of a message to the other end of a link.
-func HandleDelivered(h Host, m *deliver.Sent) {
+func HandleDelivered(p Player, m *deliver.Sent) {
 	if m.Event == linkEvent {
-		h.EnsureAccount().finishLink(m)
+		p.EnsureAccount().finishLink(m)
 	}
 }

@@ -109,11 +109,11 @@ func (a *Account) setBan(w *shard.Worker, ban Ban) *part.Answer {
 		return &beingErased
 	}
 
-	UpdateEndOfAbsentGuest(w, a.host)
+	UpdateEndOfAbsentGuest(w, a.player)
 	a.Ban = ban
 	a.persist()
 	if ban.isSet() {
-		a.host.CloseSession(w, ban.goaway())
+		a.player.CloseSession(w, ban.goaway())
 	}
 	return &succeeded
 }

@@ -45,7 +45,7 @@ func (a *Account) erase(w *shard.Worker, commandID uint64) *part.Answer {
 		a.ErasureID = commandID
 		a.drainUntil = new(w.Now().Add(maxDrainTime))
 		a.persist()
-		a.host.CloseSession(w, erasedGoaway)
+		a.player.CloseSession(w, erasedGoaway)
 		a.continueErasure(w)
 	}
 	return a.erasureProgress()
@@ -64,7 +64,7 @@ func (a *Account) rejectDelivery(m *deliver.Incoming) *part.Answer {
 	switch {
 	case m.Topic == part.PushTopic: // it is dropped, as for every player who is offline
 		return &succeeded
-	case isPartOpen && m.From.Player == a.host.Name():
+	case isPartOpen && m.From.Player == a.player.Name():
 		return nil
 	}
 	return &playerErased
@@ -89,7 +89,7 @@ func (a *Account) runErasurePhase(w *shard.Worker) bool {
 		if !a.closeParts(w, isAnyTopic) {
 			return false
 		}
-		a.host.DeleteHistory(w)
+		a.player.DeleteHistory(w)
 		a.unlink(w)
 		return true
 	case Unlinking:
@@ -99,7 +99,7 @@ func (a *Account) runErasurePhase(w *shard.Worker) bool {
 		a.FormerAccount = a.Peer
 		a.Link = NotLinked
 		a.Peer = ""
-		UpdateEndOfAbsentGuest(w, a.host)
+		UpdateEndOfAbsentGuest(w, a.player)
 		return true
 	case Erased:
 		a.closeParts(w, isAnyTopic) // the outcome of a Deliver may have waited for another version of its game, and created state since
@@ -131,17 +131,17 @@ func isAnyTopic(string) bool { return true }
 // closeParts closes the player's parts whose topics match. It reports whether they are deleted, and every message sent with Deliver has
 // been executed or rejected.
 func (a *Account) closeParts(w *shard.Worker, matches func(topic string) bool) bool {
-	isLeft := func(pt *entity.Part) bool { return matches(pt.Topic) && a.host.IsPartInUse(pt) }
-	for _, pt := range slices.Clone(a.host.Parts()) {
+	isLeft := func(pt *entity.Part) bool { return matches(pt.Topic) && a.player.IsPartInUse(pt) }
+	for _, pt := range slices.Clone(a.player.Parts()) {
 		if isLeft(pt) {
 			a.runtime.ErasePart(w, pt)
 		}
 	}
-	return !slices.ContainsFunc(a.host.Parts(), isLeft) && !a.runtime.IsDelivering()
+	return !slices.ContainsFunc(a.player.Parts(), isLeft) && !a.runtime.IsDelivering()
 }
 
 func (a *Account) unlink(w *shard.Worker) {
-	if a.Link == Linked && a.Peer != a.host.Name() {
+	if a.Link == Linked && a.Peer != a.player.Name() {
 		tombstone := State{Erasure: Erased, ErasedAt: a.ErasedAt, ErasureID: a.ErasureID, Ban: a.Ban}
 		a.runtime.DeliverToAccount(w, a.Peer, unlinkEvent, envelope.Marshal(&peerMessage{Tombstone: tombstone}))
 	}

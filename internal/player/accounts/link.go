@@ -107,7 +107,7 @@ func (a *Account) acceptLink(w *shard.Worker, guest string, token Token) *part.A
 	}
 
 	goaway := protocol.Goaway{Code: protocol.CodeUnavailable, Reason: "the account is being linked: send hello again", RetryMS: 100}
-	a.host.CloseSession(w, goaway)
+	a.player.CloseSession(w, goaway)
 	if !a.isEmpty() { // a game has stored something at the end of the session
 		return &accountInUse
 	}
@@ -124,8 +124,8 @@ func (a *Account) acceptLink(w *shard.Worker, guest string, token Token) *part.A
 // isEmpty reports whether the account has no login, game state, link or running erasure. Only then may it become an alias of a guest,
 // because the redirect would make everything under its own name unreachable.
 func (a *Account) isEmpty() bool {
-	hasGameState := slices.ContainsFunc(a.host.Parts(), a.host.IsPartInUse) || a.runtime.IsAwaitingResults()
-	return a.Link == NotLinked && !a.Erasure.IsRunning() && !hasGameState && !a.host.HasLoggedIn()
+	hasGameState := slices.ContainsFunc(a.player.Parts(), a.player.IsPartInUse) || a.runtime.IsAwaitingResults()
+	return a.Link == NotLinked && !a.Erasure.IsRunning() && !hasGameState && !a.player.HasLoggedIn()
 }
 
 // finishLink is the third step of linking: the guest completes the link, or undoes its reservation if the account has rejected it.
@@ -144,7 +144,7 @@ func (a *Account) finishLink(outcome *deliver.Sent) {
 func (a *Account) markLinked(accountName string) {
 	a.Link = Linked
 	a.Peer = accountName
-	a.host.DropPendingHellos() // their gateways resend them, so their tokens are checked again
+	a.player.DropPendingHellos() // their gateways resend them, so their tokens are checked again
 	a.persist()
 	a.runtime.RemoveEnd()
 }
@@ -170,7 +170,7 @@ func (a *Account) confirmAlias(alias string) bool {
 
 // redirectSocket tells the gateway to send a socket's HELLO and calls to the former guest player that this account is linked to.
 func (a *Account) redirectSocket(e *envelope.Envelope) {
-	a.runtime.Outbox.ToNode(a.host.GatewayOf(*e), new(envelope.NewRedirect(e.Conn, a.host.Name(), a.Peer)))
+	a.runtime.Outbox.ToNode(a.player.GatewayOf(*e), new(envelope.NewRedirect(e.Conn, a.player.Name(), a.Peer)))
 }
 
 // forward passes another entity's call or cast on to the former guest player that this account is linked to. That player replies to the

@@ -40,11 +40,11 @@ func NewRenewal(guest string, until time.Time) envelope.Envelope {
 }
 
 // InterceptNodeCall handles a command or a renewal, and rejects a backend's ask to an erased player. It returns false for any other call.
-func InterceptNodeCall(w *shard.Worker, h Host, e *envelope.Envelope) bool {
-	r := h.Runtime()
+func InterceptNodeCall(w *shard.Worker, p Player, e *envelope.Envelope) bool {
+	r := p.Runtime()
 	c := openCommand{ref: e.Ref, deadline: w.Now().Add(e.TTL)}
 	switch isAsk := e.Flags.Has(envelope.FlagAsk); {
-	case isAsk && h.Account().IsErased():
+	case isAsk && p.Account().IsErased():
 		r.DependOn(entity.AccountTopic)
 		r.ReplyToNode(e.Ref, playerErased)
 	case isAsk:
@@ -52,9 +52,9 @@ func InterceptNodeCall(w *shard.Worker, h Host, e *envelope.Envelope) bool {
 	case e.Event == renewEvent:
 		payload := protocol.NewCursor(e.Payload)
 		until, _ := payload.Uint()
-		r.ReplyToNode(e.Ref, *renew(h, time.Unix(int64(until), 0)))
+		r.ReplyToNode(e.Ref, *renew(p, time.Unix(int64(until), 0)))
 	case e.Event == commandEvent && envelope.Unmarshal(e.Payload, &c.Command) == nil:
-		a := h.EnsureAccount()
+		a := p.EnsureAccount()
 		a.commands = append(a.commands, c)
 	default:
 		return false
@@ -80,7 +80,7 @@ func (a *Account) continueCommands(w *shard.Worker) {
 			return false
 		}
 
-		result := Result{Code: reply.Code, Reason: reply.Text, Player: a.host.Name(), Account: a.State}
+		result := Result{Code: reply.Code, Reason: reply.Text, Player: a.player.Name(), Account: a.State}
 		if c.Action != ActionInspect && result.IsFinal() { // an earlier attempt may have made the change
 			a.runtime.Outbox.Barrier = replica.AfterDurable
 		}

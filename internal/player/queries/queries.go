@@ -17,7 +17,7 @@ var batchSize = knob.New("player: batch of a query", 512, 1)
 // Players is a worker's [standings.Subscribers].
 type Players interface {
 	Select(topic string, matches func(name string) bool) (keys []string)
-	CatchUp(w *shard.Worker, e shard.Entity) standings.Host
+	CatchUp(w *shard.Worker, e shard.Entity) standings.Player
 }
 
 // Run runs a room's query over the parts of one worker's players, a batch at a time. It belongs to that worker.
@@ -53,7 +53,7 @@ func (r *Run) Step(w *shard.Worker) (isDone bool) {
 	return len(r.pending) == 0
 }
 
-func (r *Run) read(w *shard.Worker, p standings.Host) {
+func (r *Run) read(w *shard.Worker, p standings.Player) {
 	pt := p.FindPart(r.attempt.Topic)
 	if pt == nil || !standings.Follows(p, pt) || pt.Incarnation != r.attempt.Room {
 		return

@@ -19,9 +19,9 @@ import (
 	"gamed/protocol"
 )
 
-// Host is the player whose rooms are checked.
-type Host interface {
-	standings.Host
+// Player is the player whose rooms are checked.
+type Player interface {
+	standings.Player
 
 	HasSession() bool
 	// IsPartInUse reports whether pt has state or a timer.
@@ -43,9 +43,9 @@ type Host interface {
 
 // Checker checks the rooms of one player. CheckLimit, RequestPass and Enqueue do nothing on a nil Checker.
 type Checker struct {
-	host  Host
-	queue []string // topics
-	open  int32    // requests without a reply
+	player Player
+	queue  []string // topics
+	open   int32    // requests without a reply
 
 	wanted, running Pass
 	lastPassAt      time.Time
@@ -77,16 +77,16 @@ var maxOpenRoomChecks = knob.New("player: open room checks", 4, 1)
 var retryBackoff = retry.Backoff{Min: 250 * time.Millisecond, Max: time.Hour}
 
 // New returns a checker with nothing to do.
-func New(h Host) *Checker { return &Checker{host: h} }
+func New(p Player) *Checker { return &Checker{player: p} }
 
 // CheckLimit requests a pass if the player nears maxParts. Call it before the player gets another part.
 func (c *Checker) CheckLimit(maxParts int) {
-	if c == nil || len(c.host.Parts()) < maxParts/2 {
+	if c == nil || len(c.player.Parts()) < maxParts/2 {
 		return
 	}
 
-	isUnused := func(pt *entity.Part) bool { return !c.host.IsPartInUse(pt) && !c.host.IsMember(pt.Topic) }
-	if used := len(slices.DeleteFunc(slices.Clone(c.host.Parts()), isUnused)); used >= maxParts {
+	isUnused := func(pt *entity.Part) bool { return !c.player.IsPartInUse(pt) && !c.player.IsMember(pt.Topic) }
+	if used := len(slices.DeleteFunc(slices.Clone(c.player.Parts()), isUnused)); used >= maxParts {
 		c.RequestPass(limitPass)
 	} else if used >= maxParts/2 { // early, so that no call is rejected
 		c.RequestPass(LoginPass)
@@ -151,8 +151,8 @@ func (c *Checker) startWantedPass(w *shard.Worker) {
 	c.wanted = noPass
 	c.lastPassAt = w.Now()
 	c.queue = nil
-	for _, pt := range c.host.Parts() {
-		if c.host.MayHaveOutlivedRoom(pt) || standings.MustFetch(c.host, pt) {
+	for _, pt := range c.player.Parts() {
+		if c.player.MayHaveOutlivedRoom(pt) || standings.MustFetch(c.player, pt) {
 			c.queue = append(c.queue, pt.Topic)
 		}
 	}
@@ -160,7 +160,7 @@ func (c *Checker) startWantedPass(w *shard.Worker) {
 }
 
 func (c *Checker) sendQueued(w *shard.Worker) {
-	p := c.host
+	p := c.player
 	for ; len(c.queue) > 0 && !maxOpenRoomChecks.IsReached(int(c.open)); c.queue = c.queue[1:] {
 		pt := p.FindPart(c.queue[0])
 		if pt == nil || p.IsMember(pt.Topic) {
@@ -185,7 +185,7 @@ func IsCheck(q *entity.Request) bool { return q.Event == part.StandingEvent && q
 // HandleReply handles the outcome of a request for which [IsCheck] is true.
 func (c *Checker) HandleReply(w *shard.Worker, topic string, a part.Answer) {
 	c.open--
-	p := c.host
+	p := c.player
 	pt := p.FindPart(topic)
 	if pt == nil || p.IsMember(topic) {
 		return
@@ -207,7 +207,7 @@ func (c *Checker) retryLater(now time.Time) {
 }
 
 func (c *Checker) applyStanding(w *shard.Worker, pt *entity.Part, standing *membership.Standing) {
-	p := c.host
+	p := c.player
 	switch {
 	case !standings.MustFetch(p, pt):
 	case standing.Room == pt.Incarnation:

@@ -91,7 +91,7 @@ func (s *Subscribers[P]) DeliverPending(w *shard.Worker, p P) {
 }
 
 // CatchUp delivers the pending standings of a player's entity, and returns that player.
-func (s *Subscribers[P]) CatchUp(w *shard.Worker, e shard.Entity) Host {
+func (s *Subscribers[P]) CatchUp(w *shard.Worker, e shard.Entity) Player {
 	p := s.hostOf(e)
 	s.DeliverPending(w, p)
 	return p

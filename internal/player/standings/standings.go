@@ -11,8 +11,8 @@ import (
 	"gamed/internal/shard"
 )
 
-// Host is a player whose parts receive standings.
-type Host interface {
+// Player is a player whose parts receive standings.
+type Player interface {
 	Runtime() *entity.Runtime
 	Parts() []*entity.Part
 	// FindPart returns the player part of a topic, or nil.
@@ -25,19 +25,19 @@ type Host interface {
 
 // Follows reports whether pt should receive its room's standing. After the player has left the room, pt needs a timer, such as its expiry:
 // only then does it stay in memory, and get restored after a restart.
-func Follows(h Host, pt *entity.Part) bool {
-	return h.IsMember(pt.Topic) || pt.Caps.FollowsRoom && h.Runtime().Timers.InScope(pt.Scope())
+func Follows(p Player, pt *entity.Part) bool {
+	return p.IsMember(pt.Topic) || pt.Caps.FollowsRoom && p.Runtime().Timers.InScope(pt.Scope())
 }
 
 // FollowsAny reports whether any part of the player [Follows] its room.
-func FollowsAny(h Host) bool {
-	return slices.ContainsFunc(h.Parts(), func(pt *entity.Part) bool { return Follows(h, pt) })
+func FollowsAny(p Player) bool {
+	return slices.ContainsFunc(p.Parts(), func(pt *entity.Part) bool { return Follows(p, pt) })
 }
 
 // MustFetch reports whether pt follows a room that the player has left, and has no standing.
-func MustFetch(h Host, pt *entity.Part) bool {
+func MustFetch(p Player, pt *entity.Part) bool {
 	isMissing := pt.HasStanding && pt.Standing == nil && pt.Incarnation != 0
-	return isMissing && !h.IsMember(pt.Topic) && Follows(h, pt)
+	return isMissing && !p.IsMember(pt.Topic) && Follows(p, pt)
 }
 
 // IsMissing reports whether pt is bound to room, and has neither the standing with this number nor a later one. pt may be nil.

@@ -12,11 +12,11 @@ import (
 	"gamed/internal/shard"
 )
 
-// Subscriber is a Host that can be a map key. String returns the entity's key.
+// Subscriber is a Player that can be a map key. String returns the entity's key.
 type Subscriber interface {
 	comparable
 	fmt.Stringer
-	Host
+	Player
 }
 
 // Subscribers tracks which players of a worker follow which rooms. Only that worker may use it, except for HasTopic. It is generic so that

@@ -60,14 +60,14 @@ func (r *Recorder) Rebind(c *Contributions, topic string, room part.Incarnation)
 }
 
 // findOrAdd returns the player's contribution to a round, and moves it to the end of the list.
-func (r *Recorder) findOrAdd(now time.Time, h Host, key roundKey) *contribution {
-	c := h.Contributions()
+func (r *Recorder) findOrAdd(now time.Time, p Player, key roundKey) *contribution {
+	c := p.Contributions()
 	var total *contribution
 	if i := slices.IndexFunc(c.list, func(total *contribution) bool { return *total.roundKey == key }); i >= 0 {
 		total = c.list[i]
 		c.list = slices.Delete(c.list, i, i+1)
 	} else {
-		r.prune(now, h)
+		r.prune(now, p)
 		total = &contribution{roundKey: r.internRoundKey(key)}
 	}
 
@@ -78,8 +78,8 @@ func (r *Recorder) findOrAdd(now time.Time, h Host, key roundKey) *contribution 
 
 // prune deletes the player's contributions to rounds that are finished or expired. If the list is still full, it also deletes the least
 // recently used entry.
-func (r *Recorder) prune(now time.Time, h Host) {
-	c := h.Contributions()
+func (r *Recorder) prune(now time.Time, p Player) {
+	c := p.Contributions()
 	r.deleteFunc(c, func(total *contribution) bool {
 		isOld := now.Sub(time.Unix(int64(total.usedAt), 0)) > contributionTTL
 		return isOld || !r.set.Has(total.topic, total.round) || r.set.Gate().IsFinal(total.topic, total.round)
@@ -87,7 +87,7 @@ func (r *Recorder) prune(now time.Time, h Host) {
 
 	if len(c.list) >= maxContributions {
 		oldest := c.list[0]
-		h.Deps().OnDeadLetter(actor.DeadLetter{At: now, Key: h.Runtime().Key, What: oldest.topic, Cause: fmt.Sprintf(
+		p.Runtime().Deps().OnDeadLetter(actor.DeadLetter{At: now, Key: p.Runtime().Key, What: oldest.topic, Cause: fmt.Sprintf(
 			"the player has added to more than %d open rounds, so a failover would lose the additions to %q: close rounds with Collect",
 			maxContributions, oldest.round)})
 		r.deleteFunc(c, func(total *contribution) bool { return total == oldest })

@@ -14,11 +14,10 @@ import (
 	"gamed/internal/replica"
 )
 
-// Host is a player that adds to tallies.
-type Host interface {
+// Player is a player that adds to tallies.
+type Player interface {
 	Name() string
 	Runtime() *entity.Runtime
-	Deps() *entity.Deps
 	Contributions() *Contributions
 }
 
@@ -84,10 +83,10 @@ func (r *Recorder) Undo() {
 func (r *Recorder) HasAdditions() bool { return len(r.additions) > 0 }
 
 // Commit saves the handler's additions in the player's state.
-func (r *Recorder) Commit(now time.Time, h Host) {
-	c := h.Contributions()
+func (r *Recorder) Commit(now time.Time, p Player) {
+	c := p.Contributions()
 	for _, a := range r.additions {
-		total := r.findOrAdd(now, h, a.roundKey)
+		total := r.findOrAdd(now, p, a.roundKey)
 		if a.score != nil {
 			total.Score = a.score
 		} else {
@@ -145,19 +144,19 @@ func (r *Recorder) Uncommitted(topic string) (pending []replica.Checkpoint) {
 }
 
 // Evict forgets an evicted player. If the store keeps the player, Evict subtracts its contributions, because Restore will add them again.
-func (r *Recorder) Evict(now time.Time, h Host, isStored bool) {
-	for _, total := range h.Contributions().list {
+func (r *Recorder) Evict(now time.Time, p Player, isStored bool) {
+	for _, total := range p.Contributions().list {
 		if isStored && r.set.Has(total.topic, total.round) {
 			r.set.Remove(now, total.topic, total.round, total.Contribution)
 		}
 	}
-	delete(r.unreplicated, player{h.Runtime()})
+	delete(r.unreplicated, player{p.Runtime()})
 }
 
 // HandOver subtracts the contributions of a player that continues in another entity.
-func (r *Recorder) HandOver(now time.Time, h Host) {
-	for _, total := range h.Contributions().list {
-		delete(r.unreplicated, player{h.Runtime()})
+func (r *Recorder) HandOver(now time.Time, p Player) {
+	for _, total := range p.Contributions().list {
+		delete(r.unreplicated, player{p.Runtime()})
 		r.set.Remove(now, total.topic, total.round, total.Contribution)
 	}
 }

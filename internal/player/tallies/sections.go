@@ -20,21 +20,21 @@ func (r *Recorder) Record(change *state.Change, c *Contributions) {
 }
 
 // Restore loads a player's contributions, and adds them to the worker's sums. It logs and drops corrupt ones.
-func (r *Recorder) Restore(now time.Time, h Host, sections state.Sections) {
+func (r *Recorder) Restore(now time.Time, p Player, sections state.Sections) {
 	for name, section := range sched.Range(sections) {
 		if key, ok := strings.CutPrefix(name, state.TallyPrefix); ok {
-			r.restoreSection(now, h, key, section)
+			r.restoreSection(now, p, key, section)
 		}
 	}
-	slices.SortFunc(h.Contributions().list, func(a, b *contribution) int { return cmp.Compare(a.usedAt, b.usedAt) })
+	slices.SortFunc(p.Contributions().list, func(a, b *contribution) int { return cmp.Compare(a.usedAt, b.usedAt) })
 }
 
-func (r *Recorder) restoreSection(now time.Time, h Host, key string, section []byte) {
-	c := h.Contributions()
+func (r *Recorder) restoreSection(now time.Time, p Player, key string, section []byte) {
+	c := p.Contributions()
 	topic, round, hasRound := strings.Cut(key, "\x00")
 	total := &contribution{roundKey: r.internRoundKey(roundKey{topic, round})}
-	if !hasRound || !total.decode(section, h.Name()) {
-		h.Deps().Log.Error("dropped a player's corrupt tally additions during restore", "key", h.Runtime().Key, "topic", topic, "round", round)
+	if !hasRound || !total.decode(section, p.Name()) {
+		p.Runtime().Deps().Log.Error("dropped a player's corrupt tally additions during restore", "key", p.Runtime().Key, "topic", topic, "round", round)
 		return
 	}
 	if isCounterOfV1 := total.usedAt < 1<<30; isCounterOfV1 {

@@ -9,18 +9,14 @@ import (
 	"gamed/internal/envelope"
 	"gamed/internal/part"
 	"gamed/internal/shard"
-	"gamed/internal/store/state"
 	"gamed/protocol"
 )
 
-// Host is the player that an account belongs to. It takes envelopes by value, because a pointer would make the envelope of every message
+// Player is the player that an account belongs to. It takes envelopes by value, because a pointer would make the envelope of every message
 // escape to the heap.
-type Host interface {
+type Player interface {
 	Name() string
 	Runtime() *entity.Runtime
-	Deps() *entity.Deps
-	// Change returns the state change of the current message.
-	Change() *state.Change
 	// Account returns nil unless EnsureAccount has been called.
 	Account() *Account
 	EnsureAccount() *Account
