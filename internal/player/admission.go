@@ -19,10 +19,7 @@ import (
 type admission struct {
 	player *Entity
 	worker *shard.Worker
-	call   *protocol.Call
-	// isNew is false for a call that had to wait (see parkCall) and now runs again, and for one that the entity makes for its client. Such a
-	// call is never shed.
-	isNew bool
+	call   *clientCall
 
 	// resolveTarget sets these fields.
 	part         *entity.Part // nil if the game has only a room
@@ -43,8 +40,8 @@ type admission struct {
 func (a *admission) admit() bool {
 	p := a.player
 	switch { // the conditions are here, so that an ordinary call does not pay for entering each check
-	case a.isNew && a.call.Ref != 0 && !a.checkBackpressure():
-	case a.isNew && !a.checkOverload():
+	case a.call.origin == fromSocket && a.call.Ref != 0 && !a.checkBackpressure():
+	case a.call.origin == fromSocket && !a.checkOverload():
 	case p.session.identity.Topics != "" && !a.checkTokenScope():
 	case p.session.role == part.GuestRole && !a.checkGuestAccess():
 	case p.footprint != nil && !a.checkVetoPause():
@@ -75,7 +72,7 @@ func (a *admission) sendRejection() {
 		p.refuseBypassingOutbox(a.call.Ref, &a.rejection)
 		return
 	}
-	p.completeClientCall(a.call.Ref, &a.rejection, false)
+	p.replyAtOnce(a.call, &a.rejection)
 }
 
 // checkBackpressure rejects a call while the copies or the store are behind, or too many calls are open.
@@ -94,32 +91,32 @@ func (a *admission) checkBackpressure() bool {
 // are not shed, up to shard.HandRate. Without that bound, everybody who enters a show could flood it.
 func (a *admission) checkOverload() bool {
 	p := a.player
-	p.local.priority = 0
+	a.call.priority = 0
 	isHeavy := !p.session.callBucket.Take(a.worker.Now().UnixNano(), shard.HandRate)
 	if isHeavy {
-		p.local.priority = envelope.FlagHeavy
+		a.call.priority = envelope.FlagHeavy
 	}
 	if !a.worker.IsOverloaded(isHeavy) {
 		return true
 	}
 
-	p.markIfUrgent(a.worker, string(a.call.Topic))
-	if p.local.priority.Has(envelope.FlagUrgent) {
+	p.markIfUrgent(a.worker, a.call, string(a.call.Topic))
+	if a.call.priority.Has(envelope.FlagUrgent) {
 		return true
 	}
 	p.deps.Metrics.Overloads.Inc()
 	return a.reject(entity.Overloaded)
 }
 
-// markIfUrgent gives the call being handled envelope.FlagUrgent, if it qualifies.
-func (p *Entity) markIfUrgent(w *shard.Worker, topic string) {
-	if p.local.priority.Has(envelope.FlagUrgent) {
+// markIfUrgent gives a call to a topic envelope.FlagUrgent, if it qualifies.
+func (p *Entity) markIfUrgent(w *shard.Worker, c *clientCall, topic string) {
+	if c.priority.Has(envelope.FlagUrgent) {
 		return
 	}
 
 	isEntitled := entity.IsPrivileged(p.session.role) || p.isInPlay(w, topic) // a host must be able to void a question
 	if isEntitled && p.session.urgentBucket.Take(w.Now().UnixNano(), shard.HandRate) {
-		p.local.priority = envelope.FlagUrgent
+		c.priority = envelope.FlagUrgent
 	}
 }
 
@@ -129,7 +126,7 @@ func (a *admission) checkTokenScope() bool {
 	if s.identity.AllowsTopic(string(a.call.Topic)) {
 		return true
 	}
-	a.player.AuditScopeRefusal(a.player.Name(), s.role, a.call)
+	a.player.AuditScopeRefusal(a.player.Name(), s.role, &a.call.Call)
 	return a.reject(part.Failed(protocol.CodeForbidden, -1, "your token is only for "+s.identity.Topics))
 }
 
@@ -138,7 +135,7 @@ func (a *admission) checkGuestAccess() bool {
 	p := a.player
 	name, _, _ := protocol.SplitTopic(a.call.Topic)
 	g := p.deps.Games[string(name)]
-	if g == nil || isOpenToGuests(g, p.internEventName(a.call.Event)) { // without a game the call is not_found, as for everybody
+	if g == nil || isOpenToGuests(g, p.local.eventNames.intern(a.call.Event)) { // without a game the call is not_found, as for everybody
 		return true
 	}
 	return a.reject(part.Failed(protocol.CodeForbidden, -1,
@@ -150,7 +147,7 @@ func (a *admission) checkGuestAccess() bool {
 func (a *admission) checkVetoPause() bool {
 	p := a.player
 	f := p.footprint
-	if !a.worker.Now().Before(f.vetoedUntil) || p.local.stateTopic != "" {
+	if !a.worker.Now().Before(f.vetoedUntil) || a.call.origin == forState {
 		return true
 	}
 
@@ -166,7 +163,7 @@ func (a *admission) checkVetoPause() bool {
 // handler only reads, or is undone.
 func (a *admission) checkTopicMemory() bool {
 	p := a.player
-	if !p.isRefusedByBudget(a.worker.Now()) && !p.hoardsMemberships() {
+	if !p.isRefusedByBudget(a.worker.Now(), a.call.origin) && !p.hoardsMemberships() {
 		return true
 	}
 
@@ -188,13 +185,13 @@ func (a *admission) resolveTarget() bool {
 	}
 
 	a.part = pt
-	a.event = p.internEventName(a.call.Event)
+	a.event = p.local.eventNames.intern(a.call.Event)
 	if pt == nil && (g.Room == nil || strings.HasPrefix(a.event, ".")) { // runtime events come only from player parts
 		return a.reject(noEvent)
 	}
 
 	isViewEvent := a.event == joinEvent || a.event == leaveEvent || a.event == delta.Event
-	a.isForOwnView = isViewEvent && pt != nil && p.local.stateTopic == "" && hasOwnView(pt)
+	a.isForOwnView = isViewEvent && pt != nil && a.call.origin != forState && hasOwnView(pt)
 	return true
 }
 
@@ -257,7 +254,7 @@ func (a *admission) checkLobbyTopic() bool {
 // checkRoomMemory applies the memory budget to a call that goes straight to a room. host.Veto does so for a call that the player part
 // forwards.
 func (a *admission) checkRoomMemory() bool {
-	if reply := a.player.vetoCallToRoom(a.worker.Now(), string(a.call.Topic), a.event); reply != nil {
+	if reply := a.player.vetoCallToRoom(a.worker.Now(), a.call.origin, string(a.call.Topic), a.event); reply != nil {
 		return a.reject(*reply)
 	}
 	return true

@@ -76,7 +76,7 @@ func (p *Entity) setBinding(pt *entity.Part, room part.Incarnation) {
 // state, it may still be bound to a room that closed long ago. That binding is cleared, because the end of that room must not delete the
 // new state.
 func (p *Entity) bindAtFirstUse(pt *entity.Part) {
-	isCurrent := p.local.hasCaughtUp || p.session.isMemberOf(pt.Topic)
+	isCurrent := p.local.partServices.origin == afterParking || p.session.isMemberOf(pt.Topic)
 	if pt.EndsWithRoom && !isCurrent && !p.isPartInUse(pt) {
 		pt.Incarnation = 0
 		p.roomChecks.Enqueue(pt.Topic)

@@ -16,6 +16,31 @@ import (
 	"gamed/protocol"
 )
 
+// clientCall is a call that runs in the client's name.
+type clientCall struct {
+	protocol.Call
+	origin   callOrigin
+	age      time.Duration  // since its gateway has received it
+	priority envelope.Flags // FlagUrgent, FlagHeavy or neither
+}
+
+// callOrigin says why a call runs. Only a call from the socket is ever shed.
+type callOrigin uint8
+
+const (
+	fromSocket   callOrigin = iota
+	afterParking            // it has waited for the room's reply, so the player knows the room's current state
+	forState                // it is a join with which the entity gets a topic's state for its client
+)
+
+// stateTopic returns the topic whose state the call requests, or "".
+func (c *clientCall) stateTopic() string {
+	if c.origin == forState {
+		return string(c.Topic)
+	}
+	return ""
+}
+
 // openCall is a call of the client that has started and has no reply yet.
 type openCall struct {
 	ref         uint64
@@ -54,8 +79,10 @@ func (p *Entity) handleClientFrames(w *shard.Worker, e *envelope.Envelope) {
 		return
 	}
 
+	call := &p.local.call
+	call.age = 0
 	if e.Received > 0 {
-		p.local.callAge = max(p.deps.Clock.Of(w.Now()).Sub(time.UnixMilli(int64(e.Received))), 0) // an absurd time only makes the call look old
+		call.age = max(p.deps.Clock.Of(w.Now()).Sub(time.UnixMilli(int64(e.Received))), 0) // an absurd time only makes the call look old
 	}
 
 	b := e.Payload
@@ -70,8 +97,8 @@ func (p *Entity) handleClientFrames(w *shard.Worker, e *envelope.Envelope) {
 
 		body := b[protocol.LengthSize : protocol.LengthSize+n]
 		b = b[protocol.LengthSize+n:]
-		if p.local.call.Parse(body) {
-			p.handleClientCall(w, &p.local.call)
+		if call.Parse(body) {
+			p.handleClientCall(w, call)
 			p.flushIfLarge()
 			calls++
 		} else if r, ok := protocol.ParseReply(body); ok && r.Ref > 0 {
@@ -108,7 +135,7 @@ func (p *Entity) sendSessionUnknown(e *envelope.Envelope) {
 }
 
 // handleClientCall begins one call of the client. A duplicate gets the original reply and is not executed again.
-func (p *Entity) handleClientCall(w *shard.Worker, c *protocol.Call) {
+func (p *Entity) handleClientCall(w *shard.Worker, c *clientCall) {
 	s := p.session
 	ref := c.Ref
 	p.dirty &^= dirtyState // what earlier calls of the same read changed does not count for this one
@@ -121,12 +148,12 @@ func (p *Entity) handleClientCall(w *shard.Worker, c *protocol.Call) {
 		return
 	}
 	if ref != 0 {
-		if (ref <= s.replies.highestRef || ref <= s.highestLostRef || len(s.openCalls) > 0) && p.handleIfDuplicateCall(c) {
+		if (ref <= s.replies.highestRef || ref <= s.highestLostRef || len(s.openCalls) > 0) && p.handleIfDuplicateCall(&c.Call) {
 			return
 		}
 		s.replies.raiseHighestRef(ref)
 	}
-	p.dispatchCall(w, c, true)
+	p.dispatchCall(w, c)
 }
 
 // chooseBarrier makes the next output to the client wait for the store only if the player part for this topic has unpersisted changes. What
@@ -182,32 +209,32 @@ func (p *Entity) handleIfDuplicateCall(c *protocol.Call) (isHandled bool) {
 			p.refuseBypassingOutbox(ref, a)
 			break
 		}
-		p.local.out = append(p.local.out, cached.frame...)
+		p.local.out.frames = append(p.local.out.frames, cached.frame...)
 		p.deps.Metrics.Retries.Inc()
 	}
 	return true
 }
 
-// dispatchCall admits a call, and passes it to the player part for the topic, or to the topic's room. For isNew see [admission].
-func (p *Entity) dispatchCall(w *shard.Worker, c *protocol.Call, isNew bool) {
-	a := admission{player: p, worker: w, call: c, isNew: isNew}
+// dispatchCall admits a call, and passes it to the player part for the topic, or to the topic's room.
+func (p *Entity) dispatchCall(w *shard.Worker, c *clientCall) {
+	a := admission{player: p, worker: w, call: c}
 	switch {
 	case !a.admit():
 		a.sendRejection()
 	case a.isForOwnView:
-		p.handleViewCall(c.Ref, a.part.Topic, a.event)
+		p.handleViewCall(c, a.part.Topic, a.event)
 	case a.part == nil:
-		p.forwardToRoom(w, c.Ref, string(c.Topic), a.event, c.Payload)
+		p.forwardToRoom(w, c, string(c.Topic), a.event, c.Payload)
 	default:
 		p.callPart(w, c, a.part, a.event)
 	}
 }
 
 // callPart runs the player part's handler for an admitted call, and applies the handler's effects.
-func (p *Entity) callPart(w *shard.Worker, c *protocol.Call, pt *entity.Part, event string) {
+func (p *Entity) callPart(w *shard.Worker, c *clientCall, pt *entity.Part, event string) {
 	s := p.session
 	ref := c.Ref
-	if awaited := p.prerequisiteOf(pt, event); awaited.event != "" {
+	if awaited := p.prerequisiteOf(c, pt, event); awaited.event != "" {
 		p.parkCall(w, c, awaited)
 		return
 	}
@@ -224,14 +251,15 @@ func (p *Entity) callPart(w *shard.Worker, c *protocol.Call, pt *entity.Part, ev
 	f.Message = m
 	f.Wants = ref != 0
 	f.To.Ref = ref
-	f.Age = p.local.callAge
+	f.Age = c.age
+	p.local.partServices.origin = c.origin
 	p.local.partServices.awaited = prerequisite{}
 
 	out := p.Call(w, pt)
 	p.pauseIfVetoed(w.Now(), pt, &out.Answer)
 	switch {
 	case out.Forward && pt.Game().Room == nil:
-		p.completeClientCall(ref, &noEvent, false)
+		p.replyAtOnce(c, &noEvent)
 	case out.CatchUp:
 		p.parkCall(w, c, currentStanding)
 	case p.local.partServices.awaited.event != "":
@@ -240,14 +268,14 @@ func (p *Entity) callPart(w *shard.Worker, c *protocol.Call, pt *entity.Part, ev
 		p.forwardRewrittenCall(w, c, out.Rewritten.Event, out.Rewritten.Payload)
 	case out.Forward && ref == 0 && event == joinEvent && pt.Caps.AmendsView:
 		if p.giveRefToCast(c) {
-			p.forwardToRoom(w, c.Ref, pt.Topic, event, c.Payload)
+			p.forwardToRoom(w, c, pt.Topic, event, c.Payload)
 		}
 	case out.Forward:
-		p.forwardToRoom(w, ref, pt.Topic, event, c.Payload)
+		p.forwardToRoom(w, c, pt.Topic, event, c.Payload)
 	case out.Deferred:
-		p.addOpenCall(ref, openCall{fingerprint: fingerprintOf(c), deferral: outcome.NewDeferral(w.Now())})
+		p.addOpenCall(c, openCall{fingerprint: fingerprintOf(&c.Call), deferral: outcome.NewDeferral(w.Now())})
 	default:
-		p.completeClientCall(ref, &out.Answer, false)
+		p.replyAtOnce(c, &out.Answer)
 	}
 
 	if p.dirty&dirtyState == 0 && len(out.Effects) == 0 { // a read
@@ -276,7 +304,7 @@ var (
 
 // refuseWithoutCaching replies to a call that is not executed. It leaves the reply that is cached under the ref unchanged.
 func (p *Entity) refuseWithoutCaching(ref uint64, a part.Answer) {
-	p.local.out = protocol.AppendReplyError(p.local.out, ref, a.Code, a.Text, -1)
+	p.local.out.frames = protocol.AppendReplyError(p.local.out.frames, ref, a.Code, a.Text, -1)
 	p.deps.Metrics.countFailure(a.Code)
 }
 
@@ -364,60 +392,63 @@ func (p *Entity) findPart(topic string) *entity.Part {
 	return nil
 }
 
-func (p *Entity) addOpenCall(ref uint64, o openCall) {
-	if ref == 0 {
+func (p *Entity) addOpenCall(c *clientCall, o openCall) {
+	if c.Ref == 0 {
 		return
 	}
 
-	o.ref = ref
-	o.stateTopic = p.local.stateTopic
+	o.ref = c.Ref
+	o.stateTopic = c.stateTopic()
 	p.session.openCalls = append(p.session.openCalls, o)
 	if o.isReplicated() {
 		p.dirty |= dirtyOpenCalls
 	}
 }
 
-// failClientCall replies to the client's call with an error.
-func (p *Entity) failClientCall(ref uint64, code protocol.Code, retryAfter time.Duration, text string) {
-	a := part.Failed(code, retryAfter, text)
-	p.completeClientCall(ref, &a, false)
+// replyAtOnce replies to a call that was never open. The rejection of a cast is only reported.
+func (p *Entity) replyAtOnce(c *clientCall, a *part.Answer) {
+	switch {
+	case c.Ref == 0 && a.Code != protocol.CodeOK:
+		p.ReportCastAnswer(string(c.Topic), p.local.eventNames.intern(c.Event), a)
+	case c.Ref == 0 || isCastRef(c.Ref) || p.session == nil:
+	case a.Code == protocol.CodeOK && c.origin != forState && p.tryFastReadReply(c.Ref, a.Payload):
+	default:
+		p.sendAndCacheReply(&openCall{ref: c.Ref, fingerprint: fingerprintOf(&c.Call), stateTopic: c.stateTopic()}, a, false)
+	}
 }
 
-// completeClientCall replies to the client's call. If the call may have changed something, here or in a room, it also caches the reply,
-// because the client may miss the reply and retry. It caches a final rejection too. Otherwise a second attempt could succeed while "not
-// enough money" is still on its way to the client.
-func (p *Entity) completeClientCall(ref uint64, a *part.Answer, isNotedByRoom bool) {
-	s := p.session
-	if ref == 0 && a.Code != protocol.CodeOK { // a cast is rejected at once, so it is still in p.local.call
-		p.ReportCastAnswer(string(p.local.call.Topic), p.internEventName(p.local.call.Event), a)
-	}
-	if ref == 0 || s == nil {
-		return
-	}
-	if isCastRef(ref) {
-		if o, _ := s.removeOpenCall(ref); o.forwarded != nil {
-			p.ReportCastAnswer(o.forwarded.Topic, o.forwarded.Event, a)
-		}
-		return
-	}
-	if a.Code == protocol.CodeOK && !isNotedByRoom && p.tryFastReadReply(ref, a.Payload) {
+// completeOpenCall replies to a call that has waited for a room, or for the game's deferred reply.
+func (p *Entity) completeOpenCall(ref uint64, a *part.Answer, isNotedByRoom bool) {
+	if p.session == nil {
 		return
 	}
 
-	o, wasOpen := s.removeOpenCall(ref)
-	wasDeferred := wasOpen && o.isReplicated()
-	if wasDeferred {
+	switch o, wasOpen := p.session.removeOpenCall(ref); {
+	case !wasOpen:
+	case isCastRef(ref):
+		if o.forwarded != nil {
+			p.ReportCastAnswer(o.forwarded.Topic, o.forwarded.Event, a)
+		}
+	case o.isReplicated():
 		p.dirty |= dirtyOpenCalls
+		p.sendAndCacheReply(&o, a, true)
+	default:
+		p.sendAndCacheReply(&o, a, isNotedByRoom)
 	}
-	if !wasOpen {
-		o.stateTopic = p.local.stateTopic
-	}
+}
+
+// sendAndCacheReply replies to the client. If the call may have changed something, in this message or before it, it also caches the reply,
+// because the client may miss the reply and retry. It caches a final rejection too. Otherwise a second attempt could succeed while "not
+// enough money" is still on its way to the client.
+func (p *Entity) sendAndCacheReply(o *openCall, a *part.Answer, hasChangedBefore bool) {
+	s := p.session
+	ref := o.ref
 	if o.stateTopic != "" {
 		p.sendTopicState(o.stateTopic, a)
 		return
 	}
 
-	from := len(p.local.out)
+	from := len(p.local.out.frames)
 	code := a.Code
 	if code == protocol.CodeOK {
 		payload := a.Payload
@@ -427,14 +458,15 @@ func (p *Entity) completeClientCall(ref uint64, a *part.Answer, isNotedByRoom bo
 		if !s.isText {
 			payload = entity.ToMsgpack(payload)
 		}
-		p.local.out = protocol.AppendReply(p.local.out, ref, payload)
+		p.local.out.frames = protocol.AppendReply(p.local.out.frames, ref, payload)
 	} else {
-		p.local.out = protocol.AppendReplyError(p.local.out, ref, code, a.Text, envelope.RetryMS(*a))
+		p.local.out.frames = protocol.AppendReplyError(p.local.out.frames, ref, code, a.Text, envelope.RetryMS(*a))
 		p.deps.Metrics.countFailure(code)
 	}
 
-	if len(p.local.out)-from-protocol.LengthSize > protocol.MaxFrameOut {
-		p.local.out = protocol.AppendReplyError(p.local.out[:from], ref, protocol.CodeInvalid, "the reply is longer than a frame", -1)
+	if len(p.local.out.frames)-from-protocol.LengthSize > protocol.MaxFrameOut {
+		p.local.out.frames = protocol.AppendReplyError(p.local.out.frames[:from], ref, protocol.CodeInvalid,
+			"the reply is longer than a frame", -1)
 		code = protocol.CodeInvalid // not CodeInternal, which says that nothing was changed
 	}
 
@@ -443,18 +475,15 @@ func (p *Entity) completeClientCall(ref uint64, a *part.Answer, isNotedByRoom bo
 		return
 	}
 
-	changed := wasDeferred || p.dirty&dirtyState != 0
-	if !changed && !isNotedByRoom && code == protocol.CodeOK {
+	changed := hasChangedBefore || p.dirty&dirtyState != 0
+	if !changed && code == protocol.CodeOK {
 		// A read is safe to execute again, and the client may reuse the ref.
 		s.replies.removeRetryRef(ref)
 		return
 	}
-	if !wasOpen {
-		o.fingerprint = fingerprintOf(&p.local.call) // the call is answered at once, so it is still in p.local.call
-	}
 
 	// A room's reply is replicated too. The room drops it from its cache once the player's copies have it.
-	frame := p.local.out[from:]
+	frame := p.local.out.frames[from:]
 	if isJoin := o.forwarded != nil && o.forwarded.Event == joinEvent; isJoin && code == protocol.CodeOK {
 		if status, _ := s.replies.lookup(ref); status == refCached { // a retried join ran again, and its first reply stays cached
 			return
@@ -467,33 +496,38 @@ func (p *Entity) completeClientCall(ref uint64, a *part.Answer, isNotedByRoom bo
 	p.putReplyAndWatermarkSections(s.replies.add(ref, o.fingerprint, frame))
 }
 
-// tryFastReadReply is the hot path of completeClientCall: it replies to a call that changed nothing, in a session with nothing open. It
+// tryFastReadReply is the hot path of replyAtOnce: it replies to a call that changed nothing, in a session with nothing open. It
 // returns false for all other cases.
 func (p *Entity) tryFastReadReply(ref uint64, payload part.Payload) bool {
-	if len(p.session.openCalls)+len(p.session.replies.retryRefs)+len(p.local.stateTopic) > 0 || p.dirty&dirtyState != 0 || len(payload) == 0 ||
+	if len(p.session.openCalls)+len(p.session.replies.retryRefs) > 0 || p.dirty&dirtyState != 0 || len(payload) == 0 ||
 		len(payload) > protocol.MaxFrameOut/2 {
 		return false
 	}
 	if _, isJSON := protocol.TaggedJSON(payload); isJSON {
 		return false
 	}
-	p.local.out = protocol.AppendReply(p.local.out, ref, payload)
+	p.local.out.frames = protocol.AppendReply(p.local.out.frames, ref, payload)
 	return true
 }
 
-// internEventName returns the one shared copy of an event's name, so that a call does not allocate for it.
-func (p *Entity) internEventName(event []byte) string {
-	if string(event) == p.local.lastEventName {
-		return p.local.lastEventName
+// eventNames interns the names of events, so that a call does not allocate for its name.
+type eventNames struct {
+	all  map[string]string
+	last string
+}
+
+func (n *eventNames) intern(event []byte) string {
+	if string(event) == n.last {
+		return n.last
 	}
-	if s, ok := p.local.eventNames[string(event)]; ok {
-		p.local.lastEventName = s
+	if s, ok := n.all[string(event)]; ok {
+		n.last = s
 		return s
 	}
 
 	s := string(event)
-	if len(p.local.eventNames) < 1024 && len(s) <= 64 {
-		p.local.eventNames[s] = s
+	if len(n.all) < 1024 && len(s) <= 64 {
+		n.all[s] = s
 	}
 	return s
 }

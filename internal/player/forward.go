@@ -37,11 +37,12 @@ var maxForwardedBytes = knob.New("player: bytes of calls to rooms", 256<<10, 512
 var castCannotWait = part.Failed(protocol.CodeBusy, 0, "an earlier call is waiting for the room, and casts are not queued")
 
 // forwardToRoom sends the client's call to the room of the topic.
-func (p *Entity) forwardToRoom(w *shard.Worker, ref uint64, topic, event string, payload []byte) {
+func (p *Entity) forwardToRoom(w *shard.Worker, c *clientCall, topic, event string, payload []byte) {
 	s := p.session
+	ref := c.Ref
 	s.history.add(ref, topic, event)
 	if ref == 0 {
-		e := p.newRoomEnvelope(w, envelope.Cast, topic, event, payload)
+		e := p.newRoomEnvelope(w, c, envelope.Cast, topic, event, payload)
 		if p.WouldOvertake(e.Key) {
 			p.ReportCastAnswer(topic, event, &castCannotWait)
 		} else {
@@ -62,12 +63,12 @@ func (p *Entity) forwardToRoom(w *shard.Worker, ref uint64, topic, event string,
 		}
 	}
 	if maxForwardedBytes.IsExceeded(bytes) || !p.HasRoomForRequest() {
-		p.failClientCall(ref, protocol.CodeBusy, 100*time.Millisecond, "too many calls are queued for rooms")
+		p.replyAtOnce(c, new(part.Failed(protocol.CodeBusy, 100*time.Millisecond, "too many calls are queued for rooms")))
 		return
 	}
 
-	call := &forwardedCall{beganAt: w.Now(), firstAge: p.local.callAge}
-	call.Envelope = p.newRoomEnvelope(w, envelope.Call, topic, event, slices.Clone(payload))
+	call := &forwardedCall{beganAt: w.Now(), firstAge: c.age}
+	call.Envelope = p.newRoomEnvelope(w, c, envelope.Call, topic, event, slices.Clone(payload))
 	call.Ref = ref
 	call.GiveUpAt = w.Now().Add(timing.CallWithoutOwner)
 	if event == tally.PollEvent {
@@ -82,7 +83,7 @@ func (p *Entity) forwardToRoom(w *shard.Worker, ref uint64, topic, event string,
 		call.offerCached(p.deps.Standings.Latest(topic))
 	}
 
-	p.addOpenCall(ref, openCall{fingerprint: actor.Fingerprint(topic, event, payload), forwarded: call})
+	p.addOpenCall(c, openCall{fingerprint: actor.Fingerprint(topic, event, payload), forwarded: call})
 	p.Send(w, &call.Request)
 }
 
@@ -99,13 +100,13 @@ func (s *session) openCallOf(q *entity.Request) *openCall {
 
 // forwardRewrittenCall sends event and payload to the room in place of the client's original call, under that call's ref. It returns the
 // call that now waits for the reply, or nil if there is none.
-func (p *Entity) forwardRewrittenCall(w *shard.Worker, original *protocol.Call, event string, payload []byte) *openCall {
-	p.forwardToRoom(w, original.Ref, string(original.Topic), event, payload)
+func (p *Entity) forwardRewrittenCall(w *shard.Worker, original *clientCall, event string, payload []byte) *openCall {
+	p.forwardToRoom(w, original, string(original.Topic), event, payload)
 	i := p.session.openCallIndex(original.Ref)
 	if i < 0 {
 		return nil
 	}
-	p.session.openCalls[i].fingerprint = fingerprintOf(original) // identifies a retry of the client's call
+	p.session.openCalls[i].fingerprint = fingerprintOf(&original.Call) // identifies a retry of the client's call
 	return &p.session.openCalls[i]
 }
 
@@ -123,7 +124,7 @@ func (f *forwardedCall) prerequisite() prerequisite {
 }
 
 // parkCall holds a client's call back until the room has replied to awaited.
-func (p *Entity) parkCall(w *shard.Worker, blockedCall *protocol.Call, awaited prerequisite) {
+func (p *Entity) parkCall(w *shard.Worker, blockedCall *clientCall, awaited prerequisite) {
 	ref := blockedCall.Ref
 	if !p.giveRefToCast(blockedCall) {
 		return
@@ -138,17 +139,16 @@ func (p *Entity) parkCall(w *shard.Worker, blockedCall *protocol.Call, awaited p
 // prerequisiteOf returns what a client's call must wait for, if anything. A new call also waits if an earlier call
 // to the same topic is parked. For example, after a crash the gateway retries two answers to a question. The second must not overtake the
 // first.
-func (p *Entity) prerequisiteOf(pt *entity.Part, event string) prerequisite {
+func (p *Entity) prerequisiteOf(c *clientCall, pt *entity.Part, event string) prerequisite {
 	lacksStanding := pt.HasStanding && pt.Standing == nil && p.session.isMemberOf(pt.Topic)
 	if lacksStanding && event != joinEvent {
 		return currentStanding
 	}
-	if pt.EndsWithRoom && !p.local.hasCaughtUp && p.mayHaveOutlivedRoom(pt) {
+	if pt.EndsWithRoom && c.origin != afterParking && p.mayHaveOutlivedRoom(pt) {
 		return currentStanding
 	}
 
-	isNew := !p.local.hasCaughtUp && p.local.stateTopic == ""
-	for i := len(p.session.openCalls) - 1; i >= 0 && isNew; i-- {
+	for i := len(p.session.openCalls) - 1; i >= 0 && c.origin == fromSocket; i-- {
 		if o := &p.session.openCalls[i]; o.isParkedIn(pt.Topic) {
 			return o.forwarded.prerequisite()
 		}
@@ -158,11 +158,8 @@ func (p *Entity) prerequisiteOf(pt *entity.Part, event string) prerequisite {
 
 func (p *Entity) runParkedCall(w *shard.Worker, o openCall) {
 	p.session.removeOpenCall(o.ref)
-	p.local.call = *o.forwarded.blockedCall
-	p.local.callAge = o.forwarded.ageAt(w.Now())
-	p.local.priority = o.forwarded.Flags & (envelope.FlagUrgent | envelope.FlagHeavy)
-	p.local.hasCaughtUp = true
-	p.dispatchCall(w, &p.local.call, false)
+	p.dispatchCall(w, &clientCall{Call: *o.forwarded.blockedCall, origin: afterParking, age: o.forwarded.ageAt(w.Now()),
+		priority: o.forwarded.Flags & (envelope.FlagUrgent | envelope.FlagHeavy)})
 }
 
 // handleRoomAnswer handles the room's reply to an open call of the client. The player part may act on the reply, or change it, before the
@@ -207,7 +204,7 @@ func (p *Entity) handleRoomAnswer(w *shard.Worker, o openCall, a part.Answer, is
 	case o.forwarded.Event == joinEvent && a.Code == protocol.CodeOK:
 		a = p.letPartAmendJoinAnswer(w, pt, a)
 	}
-	p.completeClientCall(o.ref, &a, isNoted)
+	p.completeOpenCall(o.ref, &a, isNoted)
 }
 
 // letPartAmendJoinAnswer lets the player part change the room's reply to join, and returns the result; see part.Player.Joined.
@@ -228,7 +225,9 @@ func (p *Entity) letPartAmendJoinAnswer(w *shard.Worker, pt *entity.Part, roomAn
 	return roomAnswer
 }
 
-func (p *Entity) newRoomEnvelope(w *shard.Worker, kind envelope.Kind, topic, event string, payload []byte) envelope.Envelope {
+func (p *Entity) newRoomEnvelope(w *shard.Worker, c *clientCall, kind envelope.Kind, topic, event string,
+	payload []byte,
+) envelope.Envelope {
 	s := p.session
 	e := envelope.NewCall(kind, p.Key, topic, part.Address{Topic: topic}, event, payload)
 	e.Flags = envelope.FlagClient
@@ -236,16 +235,13 @@ func (p *Entity) newRoomEnvelope(w *shard.Worker, kind envelope.Kind, topic, eve
 	e.Node = s.node
 	e.Conn = s.conn
 	e.Session = s.id
-	e.Received = p.callReceived(w.Now())
+	e.Received = p.callReceived(w.Now(), c.age)
 	if len(s.topics) > fewTopics {
 		e.Flags |= envelope.FlagManyTopics
 	}
 
-	p.markIfUrgent(w, topic)
-	e.Flags |= p.local.priority
-	if isResuming := p.local.stateTopic != ""; isResuming {
-		e.Flags |= envelope.FlagUrgent
-	}
+	p.markIfUrgent(w, c, topic)
+	e.Flags |= c.priority
 	return e
 }
 

@@ -207,6 +207,6 @@ func (p *probe) Restore(b []byte) error {
 // skipRoomCheck lets a player who is no member add to a round, as if the room had just named its incarnation. These tests run no rooms.
 func skipRoomCheck(c *part.Context) {
 	p := c.Tallies.(*partServices).player
-	p.local.hasCaughtUp = true
+	p.local.partServices.origin = afterParking
 	p.setBinding(p.findPart(c.Me.Topic), part.LegacyIncarnation)
 }

@@ -23,7 +23,7 @@ func (p *Entity) updateEndAtLogin(w *shard.Worker, alias string) {
 		}
 	case p.HasEnd():
 		p.ExtendLife(time.Unix(identity.ExpiresAt, 0))
-	case accounts.IsGuest(accountOwner{p}) && !p.hasCommittedGameState(): // state without an expiry belongs to a player who has had a regular token
+	case accounts.IsGuest(accountOwner{p}) && !p.hasCommittedGameState(): // state without an expiry stems from a regular token
 		p.ExtendLifeForGuests(w)
 		p.ExtendLife(time.Unix(identity.ExpiresAt, 0))
 	}

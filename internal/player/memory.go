@@ -113,8 +113,8 @@ func (p *Entity) CanEvictEarly(w *shard.Worker) bool {
 }
 
 // isRefusedByBudget reports whether the memory budget denies the client more memory.
-func (p *Entity) isRefusedByBudget(now time.Time) bool {
-	if !p.deps.Memory.IsRefusing() || p.local.stateTopic != "" || entity.IsPrivileged(p.session.role) {
+func (p *Entity) isRefusedByBudget(now time.Time, origin callOrigin) bool {
+	if !p.deps.Memory.IsRefusing() || origin == forState || entity.IsPrivileged(p.session.role) {
 		return false
 	}
 	return p.deps.Memory.Refuses(p.session.identity.Network, p.heldBytes(now))
@@ -134,13 +134,13 @@ func (p *Entity) hoardsMemberships() bool {
 // vetoCallToRoom returns a rejection if the memory budget forbids the client to call a room now, and otherwise nil. The room does not know
 // who is over budget, so the player's entity decides. A player who is over budget may still call the rooms that it has joined, as long as
 // other entities hold little memory for it.
-func (p *Entity) vetoCallToRoom(now time.Time, topic, event string) *part.Answer {
+func (p *Entity) vetoCallToRoom(now time.Time, origin callOrigin, topic, event string) *part.Answer {
 	if !p.deps.Memory.IsCounting() || event == "leave" {
 		return nil
 	}
 
 	isMember := p.session.isMemberOf(topic)
-	if p.isRefusedByBudget(now) && (!isMember || p.bytesInOtherEntities(now) >= budget.Allowance) {
+	if p.isRefusedByBudget(now, origin) && (!isMember || p.bytesInOtherEntities(now) >= budget.Allowance) {
 		p.deps.Memory.CountRefusal()
 		return &entity.HoldsTooMuch
 	}
@@ -163,6 +163,7 @@ func (h host) Veto(pt *entity.Part, out *part.Outcome, growth int) *part.Answer 
 	p := h.player
 	c := &p.local.Context
 	now := p.local.partServices.now
+	origin := p.local.partServices.origin
 	switch {
 	case p.wouldGuestsCreatePlayer(c.Message, out):
 		return &unknownToGuests
@@ -171,7 +172,7 @@ func (h host) Veto(pt *entity.Part, out *part.Outcome, growth int) *part.Answer 
 	case !p.deps.Memory.IsCounting() || out.CatchUp:
 		return nil
 	case out.Forward:
-		if refusal := p.vetoCallToRoom(now, pt.Topic, c.Message.Event); refusal != nil {
+		if refusal := p.vetoCallToRoom(now, origin, pt.Topic, c.Message.Event); refusal != nil {
 			return refusal
 		}
 	}
@@ -179,7 +180,7 @@ func (h host) Veto(pt *entity.Part, out *part.Outcome, growth int) *part.Answer 
 	messages, payloadBytes := countMessagesToOthers(out)
 	isSmall := len(pt.Snapshot)+growth <= smallPartBytes && p.session.isMemberOf(pt.Topic)
 	takesMemory := messages > 0 || growth > 0 && !isSmall
-	if takesMemory && p.isRefusedByBudget(now) {
+	if takesMemory && p.isRefusedByBudget(now, origin) {
 		p.deps.Memory.CountRefusal()
 		return &entity.HoldsTooMuch
 	}

@@ -37,8 +37,8 @@ func (s *session) canTakePushes() bool {
 // bufferOwnPushesForClient sends the newest pushes of the player's own stream to the connection.
 func (p *Entity) bufferOwnPushesForClient(frames [][]byte) {
 	for _, f := range frames {
-		p.local.out = append(p.local.out, f...)
-		p.local.hasOwnPushes = true
+		p.local.out.frames = append(p.local.out.frames, f...)
+		p.local.out.hasOwnPushes = true
 		p.flushIfLarge()
 	}
 }

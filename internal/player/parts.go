@@ -33,6 +33,7 @@ func (h host) Prepare(w *shard.Worker, f *part.Frame) {
 	p := h.player
 	p.local.partServices.player = p
 	p.local.partServices.now = w.Now()
+	p.local.partServices.origin = fromSocket
 	p.local.framePart = nil
 	f.Me.Player = p.Name()
 	f.Tallies = &p.local.partServices
@@ -148,7 +149,7 @@ func (p *Entity) answerDeferredCall(now time.Time, to part.ReplyTo, a part.Answe
 		return
 	}
 	if i := s.openCallIndex(to.Ref); i >= 0 && s.openCalls[i].forwarded == nil {
-		p.completeClientCall(to.Ref, new(outcome.Finalize(a)), false)
+		p.completeOpenCall(to.Ref, new(outcome.Finalize(a)), false)
 	}
 }
 

@@ -48,35 +48,44 @@ type Deps struct {
 type Local struct {
 	entity.Local
 
-	Subscribers   *standings.Subscribers[follower]
-	Tallies       *tally.Set
-	Recorder      *tallies.Recorder
-	sessionTopics []string // the topics whose games have a session handler; nil: not known yet
-	hasCaughtUp   bool     // the call being handled has waited for the room's snapshot
-	call          protocol.Call
-	msg           part.Message
-	out           []byte
-	hasOwnPushes  bool // out has pushes of the own stream, or of own views
-	differ        delta.Differ
-	partServices  partServices
-	eventNames    map[string]string // interned event names, see internEventName
-	lastEventName string            // the name that internEventName returned last
-	priority      envelope.Flags    // of the call being handled: FlagUrgent, FlagHeavy or neither
-	callAge       time.Duration     // of the calls being handled, see part.Frame.Age
-	// the part whose handler context is still set up in Context, so that further calls from the same socket read can reuse it; nil: Context
-	// must be set up anew
-	framePart *entity.Part
-	// the envelope that leaves at the end of a message, kept to avoid an allocation; unused fields are zero
-	outEnvelope envelope.Envelope
-	prefetchSum byte   // the sum of replyCache.prefetchRingIntoCPUCache, kept so that the compiler does not remove the reads
-	topicToOpen string // the gateway held back this topic's stream until the client has what is in out
-	openOffset  uint64 // the offset after which the stream of topicToOpen continues
-	stateTopic  string // the topic whose state the player's entity asks for, see requestTopicState
+	Subscribers *standings.Subscribers[follower]
+	Tallies     *tally.Set
+	Recorder    *tallies.Recorder
+
+	out          output
+	partServices partServices
+
+	// Caches.
+	sessionTopics []string // the topics whose parts are told about sessions; nil: not known yet
+	eventNames    eventNames
+	framePart     *entity.Part // Context is still set up for this part, so the next call of the same socket read can reuse it
+
+	// Scratch space, which saves allocations.
+	call        clientCall
+	msg         part.Message
+	differ      delta.Differ
+	prefetchSum byte // keeps the compiler from removing the reads of replyCache.prefetchRingIntoCPUCache
+}
+
+// output is what the current message has produced for the client.
+type output struct {
+	frames       []byte
+	hasOwnPushes bool   // frames has pushes of the own stream, or of own views
+	topicToOpen  string // the gateway holds back this topic's stream until the client has the frames
+	openOffset   uint64 // the offset after which the stream of topicToOpen continues
+
+	envelope envelope.Envelope // carries the frames, without an allocation
+}
+
+func (o *output) reset() {
+	o.frames = o.frames[:0]
+	o.hasOwnPushes = false
+	o.topicToOpen = ""
 }
 
 // NewLocal creates the shared state of one worker's players.
 func NewLocal(set *tally.Set) *Local {
-	l := &Local{Tallies: set, eventNames: map[string]string{}}
+	l := &Local{Tallies: set, eventNames: eventNames{all: map[string]string{}}}
 	l.Recorder = tallies.NewRecorder(set, &l.Local)
 	l.Subscribers = standings.NewSubscribers(func(e shard.Entity) follower { return follower{e.(*Entity)} })
 	return l
@@ -208,15 +217,10 @@ func (p *Entity) Wake(w *shard.Worker) {
 // beginMessage prepares for one message. finishMessage records what the message changed, sends what it produced, and schedules the next
 // wake-up.
 func (p *Entity) beginMessage() {
-	p.local.out = p.local.out[:0]
-	p.local.hasOwnPushes = false
+	p.local.out.reset()
 	p.local.framePart = nil
-	p.local.topicToOpen = ""
 	p.Start()
 	p.dirty = 0
-	p.local.hasCaughtUp = false
-	p.local.priority = 0
-	p.local.callAge = 0
 }
 
 func (p *Entity) finishMessage(w *shard.Worker) {
@@ -235,25 +239,25 @@ func (p *Entity) finishMessage(w *shard.Worker) {
 	for _, step := range afterCommit {
 		step(p, w)
 	}
-	if cap(p.local.out) > 1<<20 {
-		p.local.out = nil
-		p.local.outEnvelope.Payload = nil
+	if cap(p.local.out.frames) > 1<<20 {
+		p.local.out.frames = nil
+		p.local.out.envelope.Payload = nil
 	}
 }
 
 // sendOutputToGateway sends what one message has produced for the session's connection, if anything.
 func (p *Entity) sendOutputToGateway(w *shard.Worker) {
 	inPlay, isNews := p.inPlayFlag(w)
-	if len(p.local.out)+len(p.local.topicToOpen) == 0 && !isNews {
+	if len(p.local.out.frames)+len(p.local.out.topicToOpen) == 0 && !isNews {
 		return
 	}
 
-	e := &p.local.outEnvelope
-	*e = envelope.NewOut(p.session.conn, 0, p.local.out)
+	e := &p.local.out.envelope
+	*e = envelope.NewOut(p.session.conn, 0, p.local.out.frames)
 	p.flagIfHasOwnPushes(e)
 	e.Flags |= inPlay
-	if p.local.topicToOpen != "" {
-		e.OpenTopic(p.local.topicToOpen, p.local.openOffset)
+	if p.local.out.topicToOpen != "" {
+		e.OpenTopic(p.local.out.topicToOpen, p.local.out.openOffset)
 	}
 	if len(p.session.topics) > 1 {
 		e.Flags |= envelope.FlagInterleave
@@ -263,18 +267,18 @@ func (p *Entity) sendOutputToGateway(w *shard.Worker) {
 
 // flushToClient sends what was written so far. It must leave before the message that closes the connection.
 func (p *Entity) flushToClient() {
-	if len(p.local.out) > 0 && p.session != nil && p.session.conn != 0 {
-		e := envelope.NewOut(p.session.conn, 0, slices.Clone(p.local.out))
+	if len(p.local.out.frames) > 0 && p.session != nil && p.session.conn != 0 {
+		e := envelope.NewOut(p.session.conn, 0, slices.Clone(p.local.out.frames))
 		p.flagIfHasOwnPushes(&e)
 		p.Outbox.ToNode(p.session.node, &e)
-		p.local.out = p.local.out[:0]
-		p.local.hasOwnPushes = false
+		p.local.out.frames = p.local.out.frames[:0]
+		p.local.out.hasOwnPushes = false
 	}
 }
 
 // flushIfLarge splits the output of one message, which could otherwise exceed envelope.MaxSize.
 func (p *Entity) flushIfLarge() {
-	if len(p.local.out) > envelope.MaxSize/4 {
+	if len(p.local.out.frames) > envelope.MaxSize/4 {
 		p.flushToClient()
 	}
 }
@@ -282,7 +286,7 @@ func (p *Entity) flushIfLarge() {
 // flagIfHasOwnPushes flags an Out envelope that has pushes of the player's own stream. It also puts the player's key into the envelope, so
 // that this player's HandleUnsentPushes is called if the envelope cannot be sent.
 func (p *Entity) flagIfHasOwnPushes(out *envelope.Envelope) {
-	if p.local.hasOwnPushes {
+	if p.local.out.hasOwnPushes {
 		out.Key = p.Key
 		out.Flags = envelope.FlagOwnPushes
 	}

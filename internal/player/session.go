@@ -319,7 +319,7 @@ func (p *Entity) sendWelcome(w *shard.Worker, isResumed bool) {
 	}
 
 	p.Outbox.ToNode(s.node, &e)
-	p.local.out = append(p.local.out, lastPushes...)
+	p.local.out.frames = append(p.local.out.frames, lastPushes...)
 	p.bufferOwnPushesForClient(frames)
 	for _, m := range missedByTopic {
 		if m.Missed && m.Topic != "" {
@@ -497,7 +497,7 @@ func (p *Entity) handleSessionTimeouts(w *shard.Worker) {
 
 	for i := 0; i < len(s.openCalls); {
 		if o := &s.openCalls[i]; o.forwarded == nil && !o.deferral.Extend(now, p.IsAwaitingResults()) {
-			p.completeClientCall(o.ref, &outcome.Unanswered, false)
+			p.completeOpenCall(o.ref, &outcome.Unanswered, false)
 			continue // that has removed the call from s.openCalls
 		}
 		i++

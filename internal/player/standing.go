@@ -87,8 +87,8 @@ func (p *Entity) sendDerivedPushes(w *shard.Worker) {
 		}
 		for i, effects := 0, p.local.Context.Outcome().Effects; i < len(effects); i++ {
 			if e := &effects[i]; e.Kind == part.EffectPush {
-				p.local.out = protocol.AppendPush(p.local.out, "", 0, e.Event, entity.ToMsgpack(e.Payload))
-				p.local.hasOwnPushes = true
+				p.local.out.frames = protocol.AppendPush(p.local.out.frames, "", 0, e.Event, entity.ToMsgpack(e.Payload))
+				p.local.out.hasOwnPushes = true
 			}
 		}
 	}
@@ -133,7 +133,7 @@ func (ps *partServices) MayCatchUp(topic string) bool {
 	}
 
 	now := ps.player.deps.Clock.Of(ps.now).UnixNano()
-	if ps.player.local.hasCaughtUp || now-pt.CaughtUpAt < int64(time.Second) {
+	if ps.origin == afterParking || now-pt.CaughtUpAt < int64(time.Second) {
 		return false
 	}
 	pt.CaughtUpAt = now

@@ -14,6 +14,7 @@ import (
 type partServices struct {
 	player  *Entity
 	now     time.Time
+	origin  callOrigin   // of the client's call that the handler runs for; otherwise the zero value
 	awaited prerequisite // the call runs again when the room has replied to this
 }
 
@@ -53,7 +54,7 @@ const roomCheckTTL = 10 * time.Second
 func (ps *partServices) resolveRound(topic, round string) (key string, ok bool) {
 	p := ps.player
 	pt := p.findPart(topic)
-	isCurrent := ps.IsMember(topic) || p.local.hasCaughtUp || pt.Game().Room == nil
+	isCurrent := ps.IsMember(topic) || ps.origin == afterParking || pt.Game().Room == nil
 	switch m := p.local.Context.Message; {
 	case isCurrent || m == nil:
 	case m.Client:
@@ -94,7 +95,7 @@ func (ps *partServices) parkUnlessFinal(topic, round string) {
 
 func (ps *partServices) tallyOrigin() tally.Origin {
 	if ps.isInClientCall() {
-		return ps.player.tallyOrigin(ps.player.callReceived(ps.now))
+		return ps.player.tallyOrigin(ps.player.callReceived(ps.now, ps.player.local.Context.Age))
 	}
 	return ps.player.tallyOrigin(0)
 }
@@ -104,9 +105,9 @@ func (p *Entity) tallyOrigin(received uint64) tally.Origin {
 	return tally.Origin{Partition: partition, Term: p.deps.Replica.Router.Table().PartitionTerm[partition], Received: received}
 }
 
-// callReceived returns envelope.Envelope.Received of the client's call that is being handled.
-func (p *Entity) callReceived(now time.Time) uint64 {
-	return uint64(max(p.deps.Clock.Of(now).Add(-p.local.callAge).UnixMilli(), 0))
+// callReceived returns envelope.Envelope.Received of a client's call of this age.
+func (p *Entity) callReceived(now time.Time, age time.Duration) uint64 {
+	return uint64(max(p.deps.Clock.Of(now).Add(-age).UnixMilli(), 0))
 }
 
 func (h contributor) Name() string { return h.player.Name() }

@@ -32,7 +32,7 @@ func isCastRef(ref uint64) bool { return ref>>48 == castRefBase>>48 }
 
 // giveRefToCast turns a cast into a call whose reply the client does not get. So a game's hooks run the same whether or not the client
 // wants a reply. It returns false if too many calls are open; the cast is lost then.
-func (p *Entity) giveRefToCast(c *protocol.Call) bool {
+func (p *Entity) giveRefToCast(c *clientCall) bool {
 	if c.Ref != 0 {
 		return true
 	}
@@ -79,10 +79,8 @@ func (p *Entity) endSetBackIfStatesAreSent() {
 // requestTopicState requests the topic's state from the game. The reply goes to the client, see sendTopicState.
 func (p *Entity) requestTopicState(w *shard.Worker, topic string) {
 	p.session.internalRefs++
-	p.local.stateTopic = topic
-	p.dispatchCall(w, &protocol.Call{Ref: stateRefBase + p.session.internalRefs, Topic: []byte(topic), Event: []byte(joinEvent),
-		Payload: part.EmptyMap}, false)
-	p.local.stateTopic = ""
+	join := protocol.Call{Ref: stateRefBase + p.session.internalRefs, Topic: []byte(topic), Event: []byte(joinEvent), Payload: part.EmptyMap}
+	p.dispatchCall(w, &clientCall{Call: join, origin: forState, priority: envelope.FlagUrgent})
 }
 
 // repairTopic sends a topic's state to a socket that may have missed a push. The request for it is a join, which must not undo a leave. If
@@ -150,11 +148,11 @@ func (s *session) canReexecuteJoin(c *protocol.Call, cached cachedReply) bool {
 // releaseHeldPushesAfterReply tells the gateway to send the topic's pushes that it holds back, after it has sent the frames that the
 // current message produces. joinAnswer is the reply to join; its field offset says from where the topic's stream continues.
 func (p *Entity) releaseHeldPushesAfterReply(topic string, joinAnswer part.Payload) {
-	if p.local.topicToOpen != "" && p.local.topicToOpen != topic { // the replies for several topics came at once
+	if p.local.out.topicToOpen != "" && p.local.out.topicToOpen != topic { // the replies for several topics came at once
 		p.flushAndReleaseHeldPushes()
 	}
-	p.local.topicToOpen = topic
-	p.local.openOffset = streamOffsetOf(joinAnswer)
+	p.local.out.topicToOpen = topic
+	p.local.out.openOffset = streamOffsetOf(joinAnswer)
 }
 
 func streamOffsetOf(answer part.Payload) uint64 {
@@ -167,7 +165,7 @@ func streamOffsetOf(answer part.Payload) uint64 {
 func (p *Entity) flushAndReleaseHeldPushes() {
 	p.flushToClient()
 	e := envelope.NewOut(p.session.conn, 0, nil)
-	e.OpenTopic(p.local.topicToOpen, p.local.openOffset)
+	e.OpenTopic(p.local.out.topicToOpen, p.local.out.openOffset)
 	p.Outbox.ToNode(p.session.node, &e)
-	p.local.topicToOpen = ""
+	p.local.out.topicToOpen = ""
 }

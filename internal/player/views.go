@@ -48,7 +48,7 @@ func hasOwnView(pt *entity.Part) bool {
 }
 
 // handleViewCall handles join, leave or sync for a topic whose player part is synchronized to the client; see hasOwnView.
-func (p *Entity) handleViewCall(ref uint64, topic, event string) {
+func (p *Entity) handleViewCall(c *clientCall, topic, event string) {
 	s := p.session
 	answer := part.Answer{Set: true, Code: protocol.CodeOK}
 	if event == joinEvent {
@@ -69,7 +69,7 @@ func (p *Entity) handleViewCall(ref uint64, topic, event string) {
 		s.views = append(s.views, ownView{topic: topic, isDirty: true})
 		p.dirty |= dirtyViews | dirtyState
 	}
-	p.completeClientCall(ref, &answer, false)
+	p.replyAtOnce(c, &answer)
 }
 
 func (s *session) markViewDirty(topic string) {
@@ -153,9 +153,9 @@ func (p *Entity) bufferViewDiff(view *ownView, current *delta.View) error {
 		return err
 	}
 	for _, chunk := range chunks {
-		p.local.out = protocol.AppendPush(p.local.out, view.topic, 0, delta.Event, chunk)
+		p.local.out.frames = protocol.AppendPush(p.local.out.frames, view.topic, 0, delta.Event, chunk)
 	}
-	p.local.hasOwnPushes = true
+	p.local.out.hasOwnPushes = true
 	view.sent = current
 	return nil
 }

@@ -209,7 +209,8 @@ func (a *Account) interceptLogin(w *shard.Worker, hello *envelope.Envelope) bool
 		return false
 	}
 
-	a.runtime.Outbox.ToNode(a.player.GatewayOf(*hello), new(envelope.NewOut(hello.Conn, envelope.FlagClose, protocol.AppendGoaway(nil, goaway))))
+	a.runtime.Outbox.ToNode(a.player.GatewayOf(*hello),
+		new(envelope.NewOut(hello.Conn, envelope.FlagClose, protocol.AppendGoaway(nil, goaway))))
 	return true
 }
 

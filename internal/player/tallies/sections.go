@@ -34,7 +34,8 @@ func (r *Recorder) restoreSection(now time.Time, p Player, key string, section [
 	topic, round, hasRound := strings.Cut(key, "\x00")
 	total := &contribution{roundKey: r.internRoundKey(roundKey{topic, round})}
 	if !hasRound || !total.decode(section, p.Name()) {
-		p.Runtime().Deps().Log.Error("dropped a player's corrupt tally additions during restore", "key", p.Runtime().Key, "topic", topic, "round", round)
+		p.Runtime().Deps().Log.Error("dropped a player's corrupt tally additions during restore",
+			"key", p.Runtime().Key, "topic", topic, "round", round)
 		return
 	}
 	if isCounterOfV1 := total.usedAt < 1<<30; isCounterOfV1 {
