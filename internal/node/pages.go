@@ -38,10 +38,20 @@ func MountPages(mux *http.ServeMux, games []part.Game, hasAuthentication bool) (
 // hosts a show.
 func newPageHandler(g *part.Game, isEnforced bool) http.Handler {
 	files, _ := fs.Sub(g.Page, "page") // fails only for a malformed name
-	server := newFileServer(files)
-	policy := cmp.Or(g.PagePolicy, defaultPagePolicy)
+	sources := newFileServer(files)
+	var bundled map[string]bundledFile
+	if g.PagePolicy == "" { // a game's own policy may forbid inline scripts
+		bundled = bundlePages(files)
+	}
 
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		server := sources
+		policy := cmp.Or(g.PagePolicy, defaultPagePolicy)
+		if file, ok := bundled[r.URL.Path]; ok {
+			server = file
+			policy += file.directive()
+		}
+
 		h := w.Header()
 		framing := ""
 		if isPlayersPage := r.URL.Path == "/" || r.URL.Path == "/index.html"; !isPlayersPage {

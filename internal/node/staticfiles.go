@@ -32,11 +32,7 @@ func newFileServer(files fs.FS) http.Handler {
 	handlers := map[string]http.Handler{}
 	_ = fs.WalkDir(files, ".", func(name string, entry fs.DirEntry, err error) error {
 		if err == nil && isStatic(entry) {
-			urlPath := "/" + name
-			if entry.Name() == "index.html" {
-				urlPath = strings.TrimSuffix(urlPath, entry.Name())
-			}
-			handlers[urlPath] = newStaticHandler(name, func() ([]byte, error) { return fs.ReadFile(files, name) })
+			handlers[urlPathOf(name)] = newStaticHandler(name, func() ([]byte, error) { return fs.ReadFile(files, name) })
 		}
 		return nil // the fallback reports a file that cannot be read
 	})
@@ -49,6 +45,14 @@ func newFileServer(files fs.FS) http.Handler {
 		}
 		handler.ServeHTTP(w, r)
 	})
+}
+
+// urlPathOf returns where a file is served. An index.html has the path of its directory.
+func urlPathOf(name string) string {
+	if dir, file := path.Split(name); file == "index.html" {
+		return "/" + dir
+	}
+	return "/" + name
 }
 
 // isStatic reports whether a file is small and embedded. Only files on a disk have a modification time, and those may change.
@@ -67,7 +71,7 @@ func newStaticHandler(name string, read func() ([]byte, error)) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		file, err := load()
 		if err != nil {
-			http.Error(w, "This file cannot be read.", http.StatusInternalServerError)
+			http.Error(w, "This file cannot be read: "+err.Error(), http.StatusInternalServerError)
 			return
 		}
 		file.serveRequest(w, r)
@@ -92,7 +96,7 @@ func newStaticFile(name string, content []byte) *staticFile {
 func (f *staticFile) serveRequest(w http.ResponseWriter, r *http.Request) {
 	h := w.Header()
 	h.Set("Content-Type", f.contentType)
-	h.Set("Cache-Control", "no-cache") // the browser revalidates each time, so it never mixes the files of two versions
+	h.Set("Cache-Control", "no-cache") // the browser revalidates each time, so a reload gets a new version at once
 	h.Add("Vary", "Accept-Encoding")
 
 	content := f.plain

@@ -23,10 +23,8 @@ import (
 // pageFiles are what a browser loads for the players' page. It loads the files of one row at the same time.
 var pageFiles = [][]string{
 	{"trivia/"},
-	{"trivia/spartan.woff2", "trivia/style.css", "trivia/play.js"},
-	{"trivia/common.js", "trivia/preload.js", "trivia/manrope.woff2"},
-	{"gamed.js", "trivia/texts.js"},
-	{"config.json"},
+	{"trivia/spartan.woff2", "trivia/style.css"},
+	{"trivia/manrope.woff2", "config.json"},
 }
 
 // dialFromTheHall names the hall's address in a PROXY header, because loopback has no limits.

@@ -123,14 +123,14 @@ func TestPagesWithoutStorage(t *testing.T) {
 	host.shows("2 players")
 }
 
-// Each obstacle is removed after the page has reported it. The page then opens, and needs a reload only for a lost script.
+// Each obstacle is removed after the page has reported it. The page then opens without a reload.
 func TestPage_ExplainsFailureToOpen(t *testing.T) {
 	long(t)
 	node, err := url.Parse(startLocalShow(t)["Players"])
 	testkit.Must(t, err)
 	proxy := httputil.NewSingleHostReverseProxy(&url.URL{Scheme: "http", Host: node.Host})
 	var blockedPath atomic.Value
-	blockedPath.Store("/trivia/texts.js")
+	blockedPath.Store("/guest")
 	filter := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if r.URL.Path == blockedPath.Load() {
 			http.Error(w, "blocked by a filter", http.StatusForbidden)
@@ -141,11 +141,6 @@ func TestPage_ExplainsFailureToOpen(t *testing.T) {
 	t.Cleanup(filter.Close)
 
 	ann := visit(startBrowser(t), t, "ann", filter.URL+node.Path, 320, 568)
-	ann.shows("reload the page")
-	look("loading", ann)
-
-	blockedPath.Store("/guest")
-	ann.do(chromedp.Reload())
 	ann.shows("blocked by a filter")
 
 	blockedPath.Store("/")
@@ -154,6 +149,24 @@ func TestPage_ExplainsFailureToOpen(t *testing.T) {
 
 	blockedPath.Store("")
 	ann.enterName("Ann")
+}
+
+// During an upgrade a proxy may pass any request to a node of another release, so a page must not load code after its HTML.
+func TestPages_LoadNoScripts(t *testing.T) {
+	links := startLocalShow(t)
+	browser := startBrowser(t)
+	ann := visit(browser, t, "ann", links["Players"], 390, 664)
+	ann.enterName("Ann")
+
+	screen := visit(browser, t, "screen", links["Big screen"], 1280, 720)
+	host := visit(browser, t, "host", links["Host"], 1280, 720)
+	for _, d := range []*device{ann, screen, host} {
+		d.shows("Ann")
+		scripts := d.text(`performance.getEntriesByType("resource").map((r) => r.name).filter((n) => /\.js$/.test(n)).join()`)
+		if scripts != "" {
+			t.Errorf("%s loaded %s, want no script", d.name, scripts)
+		}
+	}
 }
 
 func TestShow_WithNodeFlags(t *testing.T) {
