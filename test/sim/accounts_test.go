@@ -96,6 +96,7 @@ func (w *world) readEstate(login string) (name string, coins int64) {
 	k := w.newConn(login, n)
 	n.core.Gateway.Hello(k, protocol.Hello{})
 	defer n.core.ConnClosed(k)
+	defer k.Close()
 	n.core.Gateway.Frames(k, protocol.AppendCall(nil, 1, estateTopic, "coins", nil))
 
 	isDone := w.run(10*time.Second, func() bool {

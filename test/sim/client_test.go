@@ -12,6 +12,7 @@ import (
 
 	"gamed/internal/envelope"
 	"gamed/internal/part"
+	"gamed/internal/store/state"
 	"gamed/protocol"
 )
 
@@ -79,7 +80,9 @@ type conn struct {
 
 func (w *world) newConn(player string, n *node) *conn {
 	w.numbers++
-	return &conn{w: w, player: player, node: n, id: w.numbers, opened: w.now(), heard: w.now()}
+	k := &conn{w: w, player: player, node: n, id: w.numbers, opened: w.now(), heard: w.now()}
+	w.conns = append(w.conns, k)
+	return k
 }
 
 func (k *conn) ID() uint64                       { return k.id }
@@ -325,6 +328,15 @@ func (c *client) judgeBalance(o *call, balance int64) {
 	if balance%transferred < least && !mayBeStale {
 		c.w.fail("%s: %s (ref %d) shows %d deposits, want at least the %d acknowledged", c.name, o.event, o.ref, balance%transferred, least)
 	}
+
+	notBefore := o.made
+	if o.event == "balance" { // it shows earlier changes
+		notBefore = 0
+	}
+	c.w.checkDurable(envelope.PlayerPrefix+c.name, fmt.Sprint("the balance ", balance), notBefore, func(s state.Sections) bool {
+		account := part.Payload(s[state.PlayerPartPrefix+"bank:"]).Fields()
+		return account.Int("balance")%transferred >= balance%transferred
+	})
 }
 
 // pushed checks the lobby's stream: no gaps, no duplicates, and each sender's messages in order. After data loss it may rewind.

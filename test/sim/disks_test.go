@@ -19,6 +19,7 @@ func (w *world) spoilDisk(n *node, how string) {
 	n.kill(true)
 	d := w.disks[n.slot]
 	d.isSpoiled = true
+	d.lostAt = w.now()
 	isChosen := func(string) bool { return w.rnd.IntN(2) == 0 }
 	switch how {
 	case "loses":

@@ -14,9 +14,10 @@ import (
 
 // The random scenarios accept any retry or reconnect. These check the stricter guarantee for a single fault: clients hardly notice it.
 
-// ownerOf returns the node that owns a key according to the first node's table.
+// ownerOf returns the node that owns a key according to the table of the first node that is alive.
 func (w *world) ownerOf(key string) *node {
-	owner, _ := w.slots[0].machine.Table().OwnerOf(shard.PartitionOf(key))
+	first := max(0, slices.IndexFunc(w.slots, func(n *node) bool { return !n.dead }))
+	owner, _ := w.slots[first].machine.Table().OwnerOf(shard.PartitionOf(key))
 	return w.slots[owner.Name[1]-'1']
 }
 

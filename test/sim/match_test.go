@@ -1,6 +1,7 @@
 package sim
 
 import (
+	"bytes"
 	"fmt"
 	"math/rand/v2"
 	"slices"
@@ -10,6 +11,7 @@ import (
 	"gamed/internal/base/sched"
 	"gamed/internal/envelope"
 	"gamed/internal/part"
+	"gamed/internal/store/state"
 	"gamed/protocol"
 	"gamed/protocol/delta"
 	"gamed/test/sim/swarm"
@@ -64,9 +66,7 @@ func playerName(match, seat int) string { return fmt.Sprintf("m%d-%d", match, se
 
 func (m *match) play() {
 	for seat := range 2 + m.rnd.IntN(4) {
-		p := &member{phone: m.w.addPhone(playerName(m.number, seat), "", pick(m.rnd, 0, 0, 30*time.Millisecond)), notes: map[swarm.Note]bool{}}
-		p.onPush = p.handlePush
-		m.members = append(m.members, p)
+		m.addMember(playerName(m.number, seat), pick(m.rnd, 0, 0, 30*time.Millisecond))
 	}
 
 	if m.open() {
@@ -85,6 +85,13 @@ func (m *match) play() {
 	for _, p := range m.members {
 		p.leave(m.rnd.IntN(2) == 0)
 	}
+}
+
+func (m *match) addMember(name string, latency time.Duration) *member {
+	p := &member{phone: m.w.addPhone(name, "", latency), notes: map[swarm.Note]bool{}}
+	p.onPush = p.handlePush
+	m.members = append(m.members, p)
+	return p
 }
 
 // endSession ends a player's session by a new login, and that one by BYE. A fault may lose the BYE.
@@ -217,6 +224,7 @@ func (m *match) callVerb(p *member, verb swarm.Verb) {
 		topic = p.topic
 	}
 
+	made := m.w.now()
 	p.callTopic(topic, verb.Place.Event(), call, func(code protocol.Code, reply part.Payload) {
 		var receipt swarm.Receipt
 		if code != protocol.CodeOK || reply.Decode(&receipt) != nil {
@@ -225,7 +233,19 @@ func (m *match) callVerb(p *member, verb swarm.Verb) {
 		}
 		m.w.reached[verbName(verb)] = true
 		m.recordCall(p, verb, call, receipt)
+		if verb.Name == "Durable" {
+			m.checkCallIsDurable(p, verb.Place, call.ID, made)
+		}
 	})
+}
+
+func (m *match) checkCallIsDurable(caller *member, place swarm.Place, id int, made time.Duration) {
+	key, section := envelope.RoomKey(m.room), state.RoomPartSection
+	if place == swarm.InPlayer {
+		key, section = envelope.PlayerPrefix+caller.name, state.PlayerPartPrefix+caller.topic
+	}
+	mark := swarm.DurableMark(id)
+	m.w.checkDurable(key, mark, made, func(s state.Sections) bool { return bytes.Contains(s[section], []byte(mark)) })
 }
 
 func verbName(v swarm.Verb) string { return fmt.Sprintf("verb: %s (%s)", v.Name, v.Place.Event()) }

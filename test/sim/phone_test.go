@@ -32,16 +32,18 @@ type phone struct {
 	open     []*phoneCall
 	retries  int // number of reconnects and retried calls
 
-	sessions    uint64
-	missedOwnAt int64 // when WELCOME last reported a gap in the own stream, in Unix nanoseconds
-	sockets     int
-	hasLeft     bool
+	sessions     uint64
+	missedOwnAt  int64 // when WELCOME last reported a gap in the own stream, in Unix nanoseconds
+	sockets      int
+	hasLeft      bool
+	ignoresInput bool
 }
 
 type phoneCall struct {
 	ref          uint64
 	topic, event string
 	frame        []byte
+	made         time.Duration
 	due          time.Duration // when it is sent; 0 while it is in flight
 	onReply      func(code protocol.Code, payload part.Payload)
 }
@@ -60,7 +62,7 @@ func (p *phone) callTopic(topic, event string, payload any, onReply func(protoco
 	p.ref++
 	p.w.calls++
 	frame := protocol.AppendCall(nil, p.ref, topic, event, game.Encode(payload))
-	p.open = append(p.open, &phoneCall{ref: p.ref, topic: topic, event: event, frame: frame, due: 1, onReply: onReply})
+	p.open = append(p.open, &phoneCall{ref: p.ref, topic: topic, event: event, frame: frame, made: p.w.now(), due: 1, onReply: onReply})
 }
 
 // cast does nothing without a connection.
@@ -176,7 +178,7 @@ func (p *phone) connect(n *node) {
 // receive queues the node's output for delivery to the phone.
 func (p *phone) receive() {
 	k := p.conn
-	if k.welcome == nil || k.welcomed && len(k.frames) == 0 {
+	if p.ignoresInput || k.welcome == nil || k.welcomed && len(k.frames) == 0 {
 		return
 	}
 

@@ -1,6 +1,7 @@
 package sim
 
 import (
+	"bytes"
 	"context"
 	"errors"
 	"fmt"
@@ -10,7 +11,9 @@ import (
 	"gamed/game"
 	"gamed/internal/base/sched"
 	"gamed/internal/base/wait"
+	"gamed/internal/envelope"
 	"gamed/internal/part"
+	"gamed/internal/store/state"
 	"gamed/protocol"
 )
 
@@ -150,10 +153,21 @@ func (c *client) noteShopAnswer(o *call, r protocol.Reply) bool {
 	case o.event == "open" || o.event == "mail":
 	case o.name != "":
 		c.answers[o.name] = r.Status
+		if r.Status == protocol.CodeOK {
+			c.checkPurchaseIsDurable(o)
+		}
 	default:
 		return false
 	}
 	return true
+}
+
+func (c *client) checkPurchaseIsDurable(o *call) {
+	key, section := envelope.RoomKey(shopRoom), state.RoomPartSection
+	if o.event == "buy" {
+		key, section = envelope.PlayerPrefix+c.name, state.PlayerPartPrefix+shopPurse
+	}
+	c.w.checkDurable(key, o.name, o.made, func(s state.Sections) bool { return bytes.Contains(s[section], protocol.AppendStr(nil, o.name)) })
 }
 
 // wrongInShop returns what is wrong with a client's calls, or "".

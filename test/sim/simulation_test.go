@@ -49,7 +49,11 @@ func seeds(t *testing.T, usual, share int, f func(w *world)) {
 	for seed := range tier.Seeds(t, count, tier.SoakTime()/time.Duration(share)) {
 		w := simulate(t, seed, f)
 		if i := slices.IndexFunc(w.trace, func(l string) bool { return strings.Contains(l, "FAILED") }); i >= 0 {
-			t.Errorf("seed %d: %s", seed, w.trace[i])
+			if isExpectedFailure(t.Name(), w.trace[i]) {
+				t.Logf("seed %d, as expected: %s", seed, w.trace[i])
+			} else {
+				t.Errorf("seed %d: %s", seed, w.trace[i])
+			}
 		}
 		if t.Failed() || *follow != "" {
 			t.Log("\n" + strings.Join(w.trace, "\n"))
@@ -63,7 +67,7 @@ func simulate(t *testing.T, seed uint64, scenario func(w *world)) *world {
 	stream := func(number uint64) *rand.Rand { return rand.New(rand.NewPCG(seed, number)) }
 	w := &world{rnd: stream(1), noise: stream(2), slow: 2 * step, cuts: map[[2]int]bool{}, digest: xxhash.New(),
 		sessionTTL: 10 * time.Minute, idleTimeout: time.Second, replyTimeout: 90 * time.Second, messages: map[envelope.Kind]int{},
-		reached: map[string]bool{}}
+		reached: map[string]bool{}, durableDisks: 1}
 	w.resetBounds()
 	tier.InFakeTime(t, func(t *testing.T) {
 		cryptotest.SetGlobalRandom(t, seed) // Raft's election timeouts, session ids and the games' generators
@@ -153,6 +157,9 @@ func (w *world) settle() {
 	if !w.run(2*time.Minute, isSettled) && !w.run(w.extraProbation(), isSettled) {
 		w.fail("the cluster has not settled two minutes after the last fault: %s", why)
 	}
+	if len(w.slots) >= 3 && w.cfg.Copies != 1 { // while a cluster forms, its first node may acknowledge alone
+		w.durableDisks = 2
+	}
 }
 
 func (w *world) unsettled() string {
@@ -197,6 +204,8 @@ func (w *world) judge() {
 		w.run(time.Second, nil)
 		wrong = w.wrong()
 		if wrong == "" || w.failed {
+			w.checkSockets()
+			w.checkPersisted()
 			return
 		}
 	}
@@ -287,6 +296,7 @@ func (w *world) do(line string) {
 		if n := at(1); w.mayWipe(n) {
 			n.kill(false)
 			w.disks[n.slot] = w.newDisk()
+			w.disks[n.slot].lostAt = w.now()
 		}
 	case "cut-power":
 		for _, n := range w.slots {
@@ -303,6 +313,8 @@ func (w *world) do(line string) {
 		if at(1).dead {
 			w.start(at(1).slot)
 		}
+	case "add":
+		w.addNode()
 	case "spoil":
 		w.spoilDisk(at(1), words[2])
 	case "gray":
@@ -387,6 +399,7 @@ func (w *world) hurt(faults int) {
 
 	w.slow = step << r.IntN(4)
 	w.build(nodes, min(1+r.IntN(4)/3, nodes-1), r.IntN(3) > 0, kinds[r.IntN(len(kinds))])
+	w.addListeners()
 	w.makeFaults(menu, faults)
 }
 
@@ -426,6 +439,7 @@ func (w *world) makeFaults(menu []string, faults int) {
 //	4s          cut-power    all machines vanish, if they have a store
 //	4s          store-down 2 its disk fails, and so does the database
 //	4s          start 2      it restarts
+//	4s          add          a new node joins
 //	4s          drain 2      it exits when it is drained
 //	4s          stop 2       the same, but the cluster expects it back
 //	4s          move 2       it is drained and keeps running; the second time it gets its partitions back

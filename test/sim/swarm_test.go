@@ -151,6 +151,7 @@ func (w *world) endFaults() {
 	}
 	w.isFaulty = false
 	w.healedAt = w.now()
+	w.checkSockets()
 }
 
 // checkIdle checks the invariant on idleness: after everybody has left, entities in memory and messages per second return to the idle
@@ -195,15 +196,20 @@ func (w *world) awaitIdle(idleRate float64) {
 // is no store, and those that wait for an operator.
 func (w *world) keysInMemory() (keys []string) {
 	for _, n := range w.slots {
-		for partition := range uint16(shard.Partitions) {
-			n.core.Partitions.Keys(partition, func(key string) bool {
-				keys = append(keys, key)
-				return false
-			})
-		}
+		keys = append(keys, n.keysInMemory()...)
 	}
 	slices.Sort(keys)
 	return slices.DeleteFunc(slices.Compact(keys), func(key string) bool { return w.cfg.Store == store.InMemory || w.isReported(key) })
+}
+
+func (n *node) keysInMemory() (keys []string) {
+	for partition := range uint16(shard.Partitions) {
+		n.core.Partitions.Keys(partition, func(key string) bool {
+			keys = append(keys, key)
+			return false
+		})
+	}
+	return keys
 }
 
 func (m *match) hasDistantTimer() bool {

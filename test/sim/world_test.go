@@ -43,6 +43,7 @@ const (
 // world is a cluster and its clients in a synctest bubble. The scheduler runs one goroutine at a time, so it needs no locks.
 type world struct {
 	rejects        func(*envelope.Envelope) bool // selects envelopes for which all lanes are full; may be nil
+	drops          func(*envelope.Envelope) bool // selects envelopes that their receivers drop in silence; may be nil
 	playerMessages int                           // the envelopes between nodes, without the overhead
 	clientBytes    int                           // sent to all clients
 
@@ -88,6 +89,8 @@ type world struct {
 	cleanups       []func()
 
 	expectsDeadLetters bool
+	durableDisks       int     // how many disks must have a durable change
+	conns              []*conn // the sockets that may be open
 
 	scheduler *scheduler
 	digest    *xxhash.Digest // hash of every message and frame so far, with its time
@@ -102,7 +105,8 @@ type disk struct {
 	gray  grayFault // the gray fault of the disk's machine
 
 	isSpoiled bool
-	restore   func() // rolls the files back to the last start of their node
+	lostAt    time.Duration // when it was last wiped or corrupted
+	restore   func()        // rolls the files back to the last start of their node
 }
 
 func (w *world) newDisk() *disk {
@@ -345,6 +349,9 @@ func (n *node) receive(from shard.NodeID, encoded []byte) {
 	var e envelope.Envelope
 	if err := e.Decode(encoded); err != nil {
 		n.w.fail("decoding an envelope: %v", err)
+	}
+	if n.w.drops != nil && n.w.drops(&e) {
+		return
 	}
 	n.w.logEnvelope(from.Name+" to "+n.id.Name, &e)
 	n.core.Receive(from, &e)

@@ -184,6 +184,13 @@ func (m *Memory) Load(_ context.Context, partitionID uint16, key string, term ui
 	return r, err
 }
 
+// Peek returns the stored state of an entity, even while the store is down. The caller must not change it.
+func (m *Memory) Peek(key string) state.Sections {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	return m.partitions[shard.PartitionOf(key)].records[key].Sections
+}
+
 // List implements store.Files.
 func (m *Memory) List(_ context.Context, partitionID uint16, after string, limit int) (entries []store.Entry, err error) {
 	err = m.withLockUnlessDown(func() error {

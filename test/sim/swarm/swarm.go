@@ -63,6 +63,7 @@ type View struct {
 type Ledger struct {
 	Executed []int           // the IDs of the calls
 	Pending  map[string]bool // the effects whose hook has not run yet
+	Marks    []string        // one DurableMark for each durable call
 	Faults   []string        // broken promises that a handler has noticed
 
 	Sent, Received []Note // messages of Deliver

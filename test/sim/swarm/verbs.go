@@ -99,7 +99,8 @@ const Absence = 48 * time.Hour
 var Verbs = slices.Concat(commonVerbs(InRoom), commonVerbs(InPlayer), []Verb{
 	{Name: "Broadcast", Place: InRoom, run: func(t *turn) { t.broadcast(t.in.Players) }},
 	{Name: "Droppable", Place: InRoom, run: func(t *turn) { t.broadcast(nil, game.Droppable()) }},
-	{Name: "Except", Place: InRoom, run: func(t *turn) { t.broadcast(nil, game.Except(t.in.Other.Player)) }},
+	{Name: "Except", Place: InRoom, run: (*turn).broadcastToOthers},
+	{Name: "Latest", Place: InRoom, run: (*turn).broadcastLatest},
 	{Name: "To", Place: InPlainRoom, run: (*turn).sendToGroup},
 	{Name: "Send", Place: InBranch, run: (*turn).sendToEach},
 	{Name: "Remove", Place: InBranch, run: (*turn).removeVisitor},
@@ -187,7 +188,11 @@ func (t *turn) deliver(isUnwanted bool) {
 	}
 }
 
+// DurableMark returns the text that a call of the verb Durable leaves in its part's state. The simulator searches the disks for it.
+func DurableMark(id int) string { return key("Durable", id) }
+
 func (t *turn) deliverDurably() {
+	t.Marks = append(t.Marks, DurableMark(t.in.ID))
 	t.part.Durable()
 	t.deliver(false)
 }
@@ -252,6 +257,19 @@ func (t *turn) broadcast(receivers []string, options ...game.Option) {
 	t.receivers = receivers
 	for note := range t.notes {
 		t.room.Broadcast(NotePush, note, options...)
+	}
+}
+
+func (t *turn) broadcastToOthers() {
+	others := slices.DeleteFunc(slices.Clone(t.in.Players), func(player string) bool { return player == t.in.Other.Player })
+	t.broadcast(others, game.Except(t.in.Other.Player))
+}
+
+// broadcastLatest gives each push its own key, so none may replace another.
+func (t *turn) broadcastLatest() {
+	t.receivers = t.in.Players
+	for note := range t.notes {
+		t.room.Broadcast(NotePush, note, game.Latest(key(note)))
 	}
 }
 

@@ -1,0 +1,161 @@
+package sim
+
+import (
+	"bytes"
+	"fmt"
+	"iter"
+	"maps"
+	"slices"
+	"strings"
+	"time"
+
+	"gamed/internal/envelope"
+	"gamed/internal/player"
+	"gamed/internal/shard"
+	"gamed/internal/store"
+	"gamed/internal/store/state"
+	"gamed/internal/store/storetest"
+	"gamed/protocol"
+)
+
+// The invariants of this file hold in every scenario. They look into disks and nodes, because a client would notice their violation only
+// after a second, unlikely fault.
+
+// checkDurable is called when a client sees a durable change. The change must be in the store by then, and on two disks if the cluster
+// has two copies. A disk that was wiped or corrupted after notBefore may have had it.
+func (w *world) checkDurable(key, what string, notBefore time.Duration, hasChange func(state.Sections) bool) {
+	if w.database != nil && !hasChange(w.database.Peek(key)) {
+		w.fail("durability: %s of %s is acknowledged, but not in the database", what, key)
+	}
+	if w.cfg.Store != store.InFiles {
+		return
+	}
+
+	count := 0
+	for _, d := range w.disks {
+		if d.lostAt > 0 && d.lostAt >= notBefore || hasChange(d.files.Peek(key)) {
+			count++
+		}
+	}
+	if count < w.durableDisks {
+		w.fail("durability: %s of %s is acknowledged, but on %d disks, want %d", what, key, count, w.durableDisks)
+	}
+}
+
+// awaitEach fails the run unless each violation that find reports now ends within the limit. Clients may keep playing meanwhile, so the
+// violations need not all end at the same moment.
+func (w *world) awaitEach(limit time.Duration, find func() []string) {
+	left := find()
+	for deadline := w.now() + limit; len(left) > 0 && w.now() < deadline && !w.failed; {
+		w.run(100*time.Millisecond, nil)
+		current := find()
+		left = slices.DeleteFunc(left, func(violation string) bool { return !slices.Contains(current, violation) })
+	}
+	for _, violation := range left {
+		w.fail("%s, for %v in a healthy cluster", violation, limit)
+	}
+}
+
+// checkPersisted checks that every change is persisted in the end, on each holder's disk. It compares the store with the states that the
+// copies have in memory.
+func (w *world) checkPersisted() {
+	if w.cfg.Store == store.InMemory {
+		return
+	}
+
+	w.awaitEach(10*time.Second, func() (unsaved []string) {
+		for _, n := range w.slots {
+			for _, key := range n.keysInMemory() {
+				committed, ok := n.core.Partitions.Peek(key)
+				if !ok {
+					continue
+				}
+				for name, s := range w.storesOf(key) {
+					for _, section := range differingSections(committed, s.Peek(key)) {
+						unsaved = append(unsaved, fmt.Sprintf("persistence: section %q of %s differs between %s and %s", section, key, n.id.Name, name))
+					}
+				}
+			}
+		}
+		return unsaved
+	})
+}
+
+// lazySections have counters and times that advance without a change. A copy that got a whole state may have newer ones than the store.
+var lazySections = []string{state.RefsSection, state.RoundsSection, state.LastStandingSection, state.ClockSection}
+
+// differingSections treats an empty section like a missing one.
+func differingSections(a, b state.Sections) []string {
+	names := slices.Concat(slices.Sorted(maps.Keys(a)), slices.Sorted(maps.Keys(b)))
+	return slices.DeleteFunc(names, func(name string) bool {
+return bytes.Equal(a[name], b[name]) || slices.Contains(lazySections, name) || strings.HasPrefix(name, state.TallyPrefix)
+})
+}
+
+// storesOf yields the stores that must have an entity, with their names.
+func (w *world) storesOf(key string) iter.Seq2[string, *storetest.Memory] {
+	return func(yield func(string, *storetest.Memory) bool) {
+		if w.database != nil {
+			yield("the database", w.database)
+			return
+		}
+
+		table := w.slots[0].machine.Table()
+		for _, r := range table.Assignments[shard.PartitionOf(key)].Replicas {
+			name := table.Member(r.Member).Node.Name
+			if r.IsHolder() && !yield("the disk of "+name, w.disks[name[1]-'1'].files) {
+				return
+			}
+		}
+	}
+}
+
+// checkSockets checks that every open socket belongs to a session. Otherwise a client that only listens would wait for ever.
+func (w *world) checkSockets() {
+	w.awaitEach(30*time.Second, func() (orphans []string) {
+		w.conns = slices.DeleteFunc(w.conns, func(k *conn) bool { return k.closed.Load() || k.node.dead })
+		newest := map[string]*conn{}
+		for _, k := range w.conns {
+			if k.welcome != nil {
+				newest[k.player] = k
+			}
+		}
+		for _, k := range w.conns {
+			if k.welcome != nil && (newest[k.player] != k || !k.isKnownToOwner()) {
+				orphans = append(orphans, fmt.Sprintf("sockets: socket %d of %s on %s belongs to no session", k.id, k.player, k.node.id.Name))
+			}
+		}
+		return orphans
+	})
+}
+
+func (k *conn) isKnownToOwner() (isKnown bool) {
+	key := envelope.PlayerPrefix + k.player
+	for _, n := range k.w.slots {
+		if n.runs() && n.core.Router.Owns(shard.PartitionOf(key)) {
+			_ = n.core.Workers.WithEntity(key, func(_ *shard.Worker, e shard.Entity) { // after an error the caller asks again
+				p, ok := e.(*player.Entity)
+				isKnown = ok && p.IsConnectedVia(k.node.id.Name)
+			})
+		}
+	}
+	k.w.scheduler.runUntilIdle()
+	return isKnown
+}
+
+// addListeners opens sockets that never send or time out, for each pair of gateway and owner. A call would reveal a lost session.
+func (w *world) addListeners() {
+	for _, gateway := range w.slots {
+		for _, owner := range w.slots {
+			k := w.newConn(w.nameOwnedBy(fmt.Sprint("listener", gateway.slot, owner.slot), owner), gateway)
+			gateway.core.Gateway.Hello(k, protocol.Hello{Attempt: k.id})
+			isReported := false
+			w.actors = append(w.actors, func() {
+				if k.closed.Load() && !isReported {
+					isReported = true
+					k.hangUp()
+				}
+			})
+		}
+	}
+}
