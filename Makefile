@@ -79,6 +79,10 @@ race:
 race-build:
 	CGO_ENABLED=1 go list -export -deps -test $(RACE) $(RACE_PACKAGES) >/dev/null
 
+.PHONY: mutants
+mutants: ## plant each bug of test/mutants, and fail unless the tests catch it; ONLY=regexp selects
+	go run ./test/mutants '$(value ONLY)'
+
 soak: ## MINUTES (10) of random faults under load; prints its seed and timeline
 	GAMED_TIER=full GAMED_MINUTES=$(MINUTES) GAMED_SEED=$${GAMED_SEED:-$$(date +%s)} \
 		go test -tags integration -count=1 -v -timeout 0 ./test/faults -run '^TestSoak$$/$(CASES)'
