@@ -88,8 +88,8 @@ var lazySections = []string{state.RefsSection, state.RoundsSection, state.LastSt
 func differingSections(a, b state.Sections) []string {
 	names := slices.Concat(slices.Sorted(maps.Keys(a)), slices.Sorted(maps.Keys(b)))
 	return slices.DeleteFunc(names, func(name string) bool {
-return bytes.Equal(a[name], b[name]) || slices.Contains(lazySections, name) || strings.HasPrefix(name, state.TallyPrefix)
-})
+		return bytes.Equal(a[name], b[name]) || slices.Contains(lazySections, name) || strings.HasPrefix(name, state.TallyPrefix)
+	})
 }
 
 // storesOf yields the stores that must have an entity, with their names.
