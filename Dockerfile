@@ -21,5 +21,5 @@ COPY --from=build /gamed /gamed
 USER 65532:65532
 # players, mesh, gossip (TCP and UDP), admin
 EXPOSE 7300 7301 7302 7302/udp 7303
-HEALTHCHECK --interval=5s --timeout=3s --start-period=15s --retries=3 CMD ["/gamed", "health"]
+HEALTHCHECK --interval=5s --timeout=3s --start-period=15s --retries=3 CMD ["/gamed", "node", "health"]
 ENTRYPOINT ["/gamed"]

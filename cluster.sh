@@ -123,7 +123,7 @@ require_nodes() {
 find_trouble() {
 	local node health
 	for node in $(list_nodes); do
-		health=$(docker exec "$(container_of "$node")" /gamed health 2>&1) || health=${health:-no answer}
+		health=$(docker exec "$(container_of "$node")" /gamed node health 2>&1) || health=${health:-no answer}
 		if [ "$health" != ready ]; then
 			echo "$node: ${health//$'\n'/; }"
 			return
@@ -195,7 +195,7 @@ return_to() {
 	for node in $(list_nodes); do
 		if [ "$(inspect '{{.Image}}' "$(container_of "$node")")" = "$1" ]; then
 			continue
-		elif docker exec "$(container_of "$node")" /gamed health >/dev/null 2>&1; then
+		elif docker exec "$(container_of "$node")" /gamed node health >/dev/null 2>&1; then
 			up+=" $node"
 		else
 			down+=" $node"
@@ -294,9 +294,9 @@ scale() {
 		compose --profile more up --detach --no-deps --no-build --no-recreate gamed-4 gamed-5 >&2
 	else
 		for node in gamed-5 gamed-4; do
-			members=$(run_once cli members </dev/null)
+			members=$(run_once cli node list </dev/null)
 			if grep -q "^$node " <<<"$members"; then
-				run_once cli decommission "$node" </dev/null >&2 || fail "$node still has state, so it stays. See ./cluster.sh check"
+				run_once cli node decommission "$node" </dev/null >&2 || fail "$node still has state, so it stays. See ./cluster.sh check"
 			fi
 			delete_node "$node"
 		done

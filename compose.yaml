@@ -56,7 +56,7 @@ x-node: &node
   # A node that is stopped moves its players first (--drain-timeout 60s).
   stop_grace_period: 70s
   healthcheck:
-    test: ["CMD", "/gamed", "health"]
+    test: ["CMD", "/gamed", "node", "health"]
     interval: 5s
     timeout: 10s
     retries: 3
@@ -124,7 +124,7 @@ services:
       - "127.0.0.1:${GAMED_CONSOLE_PORT:-7303}:7303"
     stop_signal: SIGTERM # the image's own signal waits until all players have left
 
-  # The operators' commands, with the admin's token: docker compose run --rm cli members
+  # The operators' commands, with the admin's token: docker compose run --rm cli node list
   cli:
     <<: *locked
     profiles: [cli]

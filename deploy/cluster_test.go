@@ -63,7 +63,7 @@ func (s *stack) agree(want int, nodes ...int) error {
 	var hash string
 	for _, n := range nodes {
 		var members []member
-		if err := s.gamed(n, &members, "members"); err != nil {
+		if err := s.gamed(n, &members, "node", "list"); err != nil {
 			return err
 		}
 
@@ -75,7 +75,7 @@ func (s *stack) agree(want int, nodes ...int) error {
 		}
 
 		var tab table
-		if err := s.gamed(n, &tab, "table"); err != nil {
+		if err := s.gamed(n, &tab, "cluster", "table"); err != nil {
 			return err
 		}
 
@@ -159,9 +159,9 @@ func (s *stack) testConsoleIsReady(t *testing.T) {
 	}
 
 	for n, admin := range s.admin {
-		s.run(testkit.Gamed(t), "drain", s.node(n), "--admin", admin)
+		s.run(testkit.Gamed(t), "node", "drain", s.node(n), "--admin", admin)
 		testkit.Await(t, "a ready console without "+s.node(n), func() bool { return !isReady(admin) && isReady(s.console) })
-		s.run(testkit.Gamed(t), "undrain", s.node(n), "--admin", admin)
+		s.run(testkit.Gamed(t), "node", "drain", "--undo", s.node(n), "--admin", admin)
 		s.awaitHealthy(3)
 	}
 }
@@ -385,7 +385,7 @@ func (s *stack) ownedBy(t *testing.T, n int, prefix string) string {
 		var at struct {
 			Owner string `json:"owner"`
 		}
-		if err := s.gamed(0, &at, "locate", "player/"+name); err != nil {
+		if err := s.gamed(0, &at, "cluster", "locate", "player/"+name); err != nil {
 			t.Fatal(err)
 		}
 		if at.Owner == s.node(n) {

@@ -20,7 +20,7 @@ x-container: &container
   cap_drop: [ALL]
   security_opt: ["no-new-privileges:true"]
   healthcheck:
-    test: ["CMD", "/gamed", "health"]
+    test: ["CMD", "/gamed", "node", "health"]
     interval: 2s
     start_period: 15s
 
@@ -67,11 +67,11 @@ services:
 
   bridge-east:
     <<: *container
-    command: [bridge, "${GAMED_TOPIC:-trivia:friday..4}", --hub-addr=hub:7300, --addr=east:7300, --admin=0.0.0.0:7303]
+    command: [room, bridge, "${GAMED_TOPIC:-trivia:friday..4}", --hub-addr=hub:7300, --addr=east:7300, --admin=0.0.0.0:7303]
 
   bridge-west:
     <<: *container
-    command: [bridge, "${GAMED_TOPIC:-trivia:friday..4}", --hub-addr=hub:7300, --addr=west:7300, --admin=0.0.0.0:7303]
+    command: [room, bridge, "${GAMED_TOPIC:-trivia:friday..4}", --hub-addr=hub:7300, --addr=west:7300, --admin=0.0.0.0:7303]
 
 volumes:
   hub: {}

@@ -111,7 +111,7 @@ func (s *secureStack) file(name string) string { return filepath.Join(s.secrets,
 
 // members returns how many alive members a node reports. It uses a viewer's token.
 func (s *secureStack) members(n int) (int, error) {
-	out, err := s.host("members", "-o", "json", "--admin", s.admin[n], "--admin-token-file", s.file("viewer.token"))
+	out, err := s.host("node", "list", "-o", "json", "--admin", s.admin[n], "--admin-token-file", s.file("viewer.token"))
 	if err != nil {
 		return 0, fmt.Errorf("%w: %s", err, out)
 	}
@@ -143,10 +143,10 @@ func (s *secureStack) all(want int) func() error {
 
 func (s *secureStack) testMembers(t *testing.T) {
 	s.await(30*time.Second, "every node to see three live members", s.all(3))
-	if out, err := s.host("members", "--admin", s.admin[0]); err == nil || !strings.Contains(out, "GAMED_ADMIN_TOKEN_FILE") {
+	if out, err := s.host("node", "list", "--admin", s.admin[0]); err == nil || !strings.Contains(out, "GAMED_ADMIN_TOKEN_FILE") {
 		t.Errorf("gamed node list without a token = %v, %q; want an error that names GAMED_ADMIN_TOKEN_FILE", err, out)
 	}
-	if out, err := s.host("drain", "gamed-2", "--admin", s.admin[0], "--admin-token-file", s.file("viewer.token")); err == nil ||
+	if out, err := s.host("node", "drain", "gamed-2", "--admin", s.admin[0], "--admin-token-file", s.file("viewer.token")); err == nil ||
 		!strings.Contains(out, "operator") {
 		t.Errorf("gamed node drain as a viewer = %v, %q; want an error that names the operator role", err, out)
 	}

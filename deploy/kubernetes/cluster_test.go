@@ -147,7 +147,7 @@ func TestPlayer_SurvivesScalingAndRenewal(t *testing.T) {
 	k.awaitHealthy(4)
 	ann.callBank(t, "deposit", 5, 15)
 
-	said, err := k.runGamed("decommission", "gamed-3")
+	said, err := k.runGamed("node", "decommission", "gamed-3")
 	if err != nil {
 		t.Fatalf("gamed node decommission: %v\n%s", err, said)
 	}
