@@ -177,6 +177,10 @@ func PlayShow(ctx context.Context, site Site, o ShowOptions) (*report.Report, er
 		return nil, fmt.Errorf("show: %w", err)
 	}
 
+	if site.InjectFaults != nil {
+		o.injectFaults = func(ctx context.Context, _ *showScenario) error { return site.InjectFaults(ctx) }
+	}
+
 	c, err := crowd.New(ctx, site, "bot")
 	if err != nil {
 		return nil, fmt.Errorf("show: %w", err)
