@@ -70,6 +70,7 @@ RACE := -race -tags integration,pebblegozstd
 # race detector's runtime (Go 1.26.8). The games, consensus, placement and deliver start no goroutine.
 # A node needs several times the CPU time here. If many run at once, they miss their heartbeats.
 NO_RACE := %/deploy %/scenario %/gamed-load %/faults %/hostile %/show %/console %/arch %/tiers %/conformance %/consensus %/placement %/deliver
+NO_RACE += %/upgrades
 RACE_PACKAGES = $(filter-out $(NO_RACE) $(shell go list -m)/games/%,$(shell go list -tags integration ./...))
 race:
 	GAMED_TIER=$${GAMED_TIER:-ci} CGO_ENABLED=1 go test -p 2 -parallel 2 $(RACE) -vet=off -skip '^TestSim' $(RACE_PACKAGES)

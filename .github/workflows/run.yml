@@ -15,7 +15,7 @@ jobs:
     steps:
       - uses: actions/checkout@v4
         with:
-          fetch-depth: 0
+          fetch-depth: 0 # test/upgrades builds the previous release from its commit
       - uses: actions/setup-go@v5
         with:
           go-version-file: go.mod

@@ -20,7 +20,7 @@ const tagsFlag = "-tags=integration"
 
 // exclusive are the packages that have the machine to themselves in the ci tier. They load it fully, or their nodes would lose leases
 // under the load of others. The containers of deploy change the machine's network interfaces, and Chromium then aborts its requests.
-var exclusive = []string{"deploy", "test/faults", "test/hostile", "test/show"}
+var exclusive = []string{"deploy", "test/faults", "test/hostile", "test/show", "test/upgrades"}
 
 // realTime are the packages whose tests run one at a time in the full tier. They judge real time, or put load on real nodes.
 var realTime = slices.Concat(exclusive,
