@@ -8,6 +8,7 @@ BENCH    ?= .
 RUNS     ?= 3
 RELEASER := v2.17.0
 LINT     := v2.15.0
+TESTSUM  := v1.13.0
 GOBIN    := $(shell go env GOPATH)/bin
 
 .DEFAULT_GOAL := help
@@ -55,22 +56,27 @@ test: ## the quick tier of the tests: go test ./...; needs only Go
 test-frozen:
 	for run in $$(seq $(RUNS)); do go test -count=1 -exec "bash '$(CURDIR)/.ci/freeze'" -skip '^TestSmoke$$' ./... || exit; done
 
-test-ci: bin/tiers ## the ci tier: every promised test, with few players; needs root and Docker
-	bin/tiers ci '$(value ONLY)'
+test-ci: $(GOBIN)/gotestsum ## the ci tier: every promised test, with few players; needs root and Docker
+	bash .ci/test ci '$(value ONLY)'
 
-test-full: bin/tiers ## the full tier: large sizes, promised times; three idle hours; ONLY=regexp selects
-	bin/tiers full '$(value ONLY)'
+test-full: $(GOBIN)/gotestsum ## the full tier: all cases, with large sizes; ONLY=regexp selects
+	bash .ci/test full '$(value ONLY)'
 
-bin/tiers: FORCE
-	go build -o $@ ./test/tiers
+.PHONY: times gotestsum
+times: $(GOBIN)/gotestsum ## report real times beside the previous release's; some idle hours; ONLY=regexp selects
+	bash .ci/times '$(value ONLY)'
+
+gotestsum: $(GOBIN)/gotestsum
+$(GOBIN)/gotestsum:
+	GOBIN=$(GOBIN) go install gotest.tools/gotestsum@$(TESTSUM)
 
 RACE := -race -tags integration,pebblegozstd
 
 # Without the simulations: most use a single goroutine, so they have no races. Those of whole clusters in one synctest bubble crashed the
 # race detector's runtime (Go 1.26.8). The games, consensus, placement and deliver start no goroutine.
 # A node needs several times the CPU time here. If many run at once, they miss their heartbeats.
-NO_RACE := %/deploy %/scenario %/gamed-load %/faults %/hostile %/show %/console %/arch %/tiers %/conformance %/consensus %/placement %/deliver
-NO_RACE += %/upgrades
+NO_RACE := %/deploy %/scenario %/gamed-load %/faults %/hostile %/show %/console %/arch %/conformance %/consensus %/placement %/deliver
+NO_RACE += %/upgrades %/verdict %/mutants
 RACE_PACKAGES = $(filter-out $(NO_RACE) $(shell go list -m)/games/%,$(shell go list -tags integration ./...))
 race:
 	GAMED_TIER=$${GAMED_TIER:-ci} CGO_ENABLED=1 go test -p 2 -parallel 2 $(RACE) -vet=off -skip '^TestSim' $(RACE_PACKAGES)
@@ -87,9 +93,6 @@ mutants: ## plant each bug of test/mutants, and fail unless the tests catch it; 
 soak: ## MINUTES (10) of random faults under load; prints its seed and timeline
 	GAMED_TIER=full GAMED_MINUTES=$(MINUTES) GAMED_SEED=$${GAMED_SEED:-$$(date +%s)} \
 		go test -tags integration -count=1 -v -timeout 0 ./test/faults -run '^TestSoak$$/$(CASES)'
-
-.PHONY: FORCE
-FORCE:
 
 # The limits are for two cores that the nodes, the players and other work share. They find a cluster that stalls, not one that got 10 % slower.
 # Like all times they are judged only with GAMED_TIER=full. LOAD_FLAGS overrides them.

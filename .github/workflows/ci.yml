@@ -10,6 +10,10 @@ permissions:
 
 jobs:
   ci:
+    strategy:
+      fail-fast: false
+      matrix:
+        step: [build, test, load, kubernetes, lint, govulncheck, fuzz, drills, race, generate]
     uses: ./.github/workflows/run.yml
     with:
-      tier: ci
+      step: ${{ matrix.step }}

@@ -10,6 +10,10 @@ permissions:
 
 jobs:
   full:
+    strategy:
+      fail-fast: false
+      matrix:
+        step: [full, mutants]
     uses: ./.github/workflows/run.yml
     with:
-      tier: full
+      step: ${{ matrix.step }}

@@ -1,10 +1,10 @@
-name: Run a tier
+name: Run a step
 
 on:
   workflow_call:
     inputs:
-      tier:
-        description: ci or full
+      step:
+        description: the name of a step of .ci/run
         type: string
         required: true
 
@@ -21,13 +21,14 @@ jobs:
           go-version-file: go.mod
       - run: sudo apt-get update -qq && sudo apt-get install -qq -y --no-install-recommends docker-compose
       # The tests create networks and control groups, so they need root.
-      - run: sudo git config --global --add safe.directory "$PWD" && sudo env "PATH=$PATH" bash .ci/run "$TIER"
+      - run: sudo git config --global --add safe.directory "$PWD" && sudo env "PATH=$PATH" bash .ci/run "$STEP"
         env:
-          TIER: ${{ inputs.tier }}
+          STEP: ${{ inputs.step }}
       - if: always()
         run: sudo chown -R "$USER" .
       - if: always()
         uses: actions/upload-artifact@v4
         with:
-          name: logs
+          name: logs-${{ inputs.step }}
+          if-no-files-found: ignore
           path: bin/test-*

@@ -68,3 +68,13 @@ func TestTiers_RulesFindViolations(t *testing.T) {
 	want(t, judgeTiers("a_test.go", source, []string{"TestA", "TestB", "TestC"}),
 		"hides a skip", "the switch long", "TestA skips", "TestB skips")
 }
+
+func TestWorkflows_RunEachStep(t *testing.T) {
+	for variable, workflow := range map[string]string{"steps": "ci.yml", "nightly_steps": "nightly.yml"} {
+		_, rest, _ := strings.Cut(read(t, ".ci/run"), "\n"+variable+"='")
+		steps, _, _ := strings.Cut(rest, "'")
+		if matrix := "step: [" + strings.ReplaceAll(steps, " ", ", ") + "]"; !strings.Contains(read(t, ".github/workflows/"+workflow), matrix) {
+			t.Errorf("%s is missing the line %q", workflow, matrix)
+		}
+	}
+}

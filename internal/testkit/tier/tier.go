@@ -35,7 +35,7 @@ const (
 	Full
 )
 
-// The keys of the attributes that this package adds to a test's output. The runner in test/tiers reads them.
+// The keys of the attributes that this package adds to a test's output. The program in test/verdict reads them.
 const (
 	NeedsKey = "needs-tier" // the test was skipped; the value is the tier that runs it
 	TimeKey  = "time"       // a duration was checked; the value is "TOOK PROMISED WHAT"
