@@ -95,7 +95,7 @@ soak: ## MINUTES (10) of random faults under load; prints its seed and timeline
 		go test -tags integration -count=1 -v -timeout 0 ./test/faults -run '^TestSoak$$/$(CASES)'
 
 # The limits are for two cores that the nodes, the players and other work share. They find a cluster that stalls, not one that got 10 % slower.
-# Like all times they are judged only with GAMED_TIER=full. LOAD_FLAGS overrides them.
+# They apply only with GAMED_TIER=full, as in make bench-check. LOAD_FLAGS overrides them.
 P99 = $(if $(filter full,$(GAMED_TIER)),--max-p99 $(1))
 LOAD := bin/gamed load
 override LOAD_FLAGS := $(if $(GAMED_SEED),--seed $(GAMED_SEED)) $(LOAD_FLAGS)
@@ -141,7 +141,8 @@ bench: build ## measure next to C, Redis, PostgreSQL and Erlang, into docs; 13 m
 # The costs of a show, and RUNS (3) duels of each kind with C. It fails when a limit is missed. RUNS=0 checks only the counts, in 4 minutes.
 bench-check: build
 	$(MAKE) -s -C test/bench
-	GAMED_TIER=full go test -tags integration -count=1 -v ./internal/player -run CostsLittle
+	go test -tags integration ./internal/player -run '^$$' -bench TypedCall -benchtime 1x
+	$(if $(filter 0,$(RUNS)),,GAMED_TIER=full $(MAKE) loadtest)
 	test/bench/performance.py --gamed bin/gamed --check $(RUNS)
 
 .PHONY: pgo

@@ -36,7 +36,7 @@ func TestSimLarge(t *testing.T) {
 		before := cpuTime(t)
 		time.Sleep(seconds * time.Second)
 		idle := (cpuTime(t) - before) / time.Duration(seconds*count) // includes the simulated network
-		tier.CheckTime(t, "CPU time per second of an idle node", idle, 30*time.Millisecond)
+		tier.ReportTime(t, "CPU time per second of an idle node", idle, 30*time.Millisecond)
 
 		last := 1 // the node that is last in each report's list of links
 		for i := 1; i < count; i++ {

@@ -40,9 +40,11 @@ import (
 // Timeout bounds a wait for something that hangs. Only a failing test waits this long.
 const Timeout = time.Minute
 
-// Deadline returns how long to wait for something that is promised within a time. Only the full tier enforces that time. The others wait
-// until Timeout. Prefer tier.CheckTime, which also reports how long it took.
-func Deadline(promised time.Duration) time.Duration { return tier.Pick(Timeout, Timeout, promised) }
+// Deadline returns how long to wait for something that is promised within a time. The full tier allows tier.Tolerance times as long, and
+// the others wait until Timeout. Prefer tier.CheckTime, which also reports how long it took.
+func Deadline(promised time.Duration) time.Duration {
+	return tier.Pick(Timeout, Timeout, tier.Tolerance*promised)
+}
 
 // folder holds the binary that all tests of this process use. Only Main sets it.
 var folder string

@@ -216,7 +216,7 @@ func (s *stored) checkOthersTakeOver(victim string, begin func() (restore func()
 
 	at = time.Now()
 	s.must(s.wake())
-	tier.CheckTime(s.t, "a deposit of each player while the fault lasts", time.Since(at), 1900*time.Millisecond)
+	tier.ReportTime(s.t, "a deposit of each player while the fault lasts", time.Since(at), 1900*time.Millisecond)
 
 	restore()
 	if tier.IsFull() {

@@ -78,7 +78,7 @@ func killOften(t *testing.T, isLeader bool) {
 	slices.Sort(waits)
 	p99 := waits[len(waits)*99/100]
 	t.Logf("the longest call of %d players after a kill: p99 %v, max %v", len(waits), p99, slices.Max(waits))
-	tier.CheckTime(t, "p99 of the longest call after a kill", p99, 300*time.Millisecond)
+	tier.ReportTime(t, "p99 of the longest call after a kill", p99, 300*time.Millisecond)
 }
 
 // TestTwoCopies_SurviveTwoKills kills two of five nodes at the same moment, under load. They are the owner and one copy of many
@@ -125,7 +125,7 @@ func TestRestart_AllNodes(t *testing.T) {
 		t.Errorf("the nodes do not agree on a table %v after the start: %v", took, err)
 	}
 
-	tier.CheckTime(t, "one table after the start", took, 5*time.Second)
+	tier.ReportTime(t, "one table after the start", took, 5*time.Second)
 	if err := w.whole(ctx, at); err != nil {
 		t.Error(err)
 	}

@@ -18,7 +18,8 @@
 // # Running
 //
 //	make test-ci ONLY=test/faults         # short forms of the most important cases
-//	make test-full ONLY=test/faults       # all cases in full, with the times of docs/reference/performance.md; needs an idle machine
+//	make test-full ONLY=test/faults       # all cases in full
+//	make times ONLY=test/faults           # the times of docs/reference/performance.md; needs an idle machine
 //	make soak MINUTES=30                  # TestSoak for 30 minutes
 //
 // Most tests need Linux, root, iproute2 and nftables. Those of disks also need loop devices, e2fsprogs and strace.

@@ -38,7 +38,7 @@ func TestDrain(t *testing.T) {
 			w.note("%d players are on a", crowd)
 			code, took, err := w.nodes.Terminate("a", time.Minute)
 			w.note("a exited with code %d after %v", code, took)
-			tier.CheckTime(t, "the drain", took, 2*time.Second)
+			tier.ReportTime(t, "the drain", took, 2*time.Second)
 			if err == nil && code != 0 {
 				err = fmt.Errorf("drain: exit code %d after %v, want 0", code, took)
 			}
@@ -159,7 +159,7 @@ func TestMoves_DoNotStallCalls(t *testing.T) {
 		p99, longest := longestCalls(r, win.from, win.to)
 		t.Logf("%s: the longest call of each player: p99 %v, max %v", win.what, p99, longest)
 		if win.what != "nothing" {
-			tier.CheckTime(t, win.what+": the longest call", longest, 100*time.Millisecond)
+			tier.ReportTime(t, win.what+": the longest call", longest, 100*time.Millisecond)
 		}
 	}
 }

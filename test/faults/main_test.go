@@ -42,7 +42,7 @@ func alwaysOnly(t *testing.T, name string, always ...string) {
 	}
 }
 
-// timed begins a test of a promised time. The full tier enforces the limit, so there no other test may run beside it.
+// timed begins a test of a promised time. The full tier measures it, so there no other test may run beside it.
 func timed(t *testing.T) {
 	if !tier.IsFull() {
 		queue(t)

@@ -136,7 +136,7 @@ func playerKey(name string) string { return "player/" + name }
 // watcher is a client that plays watcher or chats.
 type watcher struct {
 	*client.Client
-	t *testing.T
+	t testing.TB
 
 	mu    sync.Mutex // guards heard
 	heard []string

@@ -17,7 +17,7 @@ import (
 
 // quiz is a show with one question. All players know the correct answer.
 type quiz struct {
-	t       *testing.T
+	t       testing.TB
 	topic   string
 	open    time.Duration
 	host    *client.Client

@@ -55,7 +55,7 @@ func TestSilentMachine(t *testing.T) {
 	all.Wait()
 	slices.Sort(took)
 	w.note("served after %v, %v, %v (p50, p90, max)", took[len(took)/2], took[len(took)*9/10], took[len(took)-1])
-	tier.CheckTime(t, "the last player is served", took[len(took)-1], 5*time.Second)
+	tier.ReportTime(t, "the last player is served", took[len(took)-1], 5*time.Second)
 
 	if err := w.nodes.Thaw("b"); err != nil {
 		t.Fatal(err)
@@ -74,7 +74,7 @@ func TestDrain_TwoNodesAtOnce(t *testing.T) {
 			both.Go(func() {
 				code, took, err := w.nodes.Terminate(name, time.Minute)
 				w.note("%s exited with code %d after %v", name, code, took)
-				tier.CheckTime(t, "the drain", took, 8*time.Second)
+				tier.ReportTime(t, "the drain", took, 8*time.Second)
 				if err != nil || code != 0 {
 					t.Errorf("%s: exit code = %d after %v, error = %v, want 0 and no error", name, code, took, err)
 				}

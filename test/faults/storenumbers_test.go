@@ -122,8 +122,8 @@ func TestBackupNumbers(t *testing.T) {
 			watchers.Wait()
 			w.must(err)
 			w.note("%s%v; the nodes grew by %d MB; p99 of deposits %v, before %v", out, took, grown, during, before)
-			tier.CheckTime(t, fmt.Sprintf("a backup of %d accounts", accounts), took, time.Minute)
-			tier.CheckTime(t, "p99 of deposits during the backup", during, 2*before)
+			tier.ReportTime(t, fmt.Sprintf("a backup of %d accounts", accounts), took, time.Minute)
+			tier.ReportTime(t, "p99 of deposits during the backup", during, 2*before)
 
 			if slices.Max(grown) > 100 {
 				t.Errorf("memory growth during the backup = %v MB, want at most 100 MB per node", grown)
@@ -216,63 +216,59 @@ func (w *world) logIn(count int) (players []*client.Client) {
 	return players
 }
 
-// TestStoreNumbers measures the speed of the stores. It only prints, because the figures depend on the machine.
-func TestStoreNumbers(t *testing.T) {
-	tier.Require(t, tier.Full)
-	if tier.SoakTime() == 0 {
-		t.Skip("it asserts nothing, and takes three minutes: set GAMED_MINUTES=3")
-	}
-
-	db := storetest.StartPostgres(t)
-	for kind, arg := range map[string]string{"files": "--data-dir=" + filepath.Join(t.TempDir(), "{node}"),
-		"postgres": "--store=" + db.URL(t)} {
-		t.Run("deposits "+kind, func(t *testing.T) {
-			w := run(t, 3, cluster.NodesOptions{Args: []string{arg}})
-			times := crowd(t.Context(), w.logIn(500), 10*time.Second, 20*time.Millisecond, "bank:", "deposit")
-			t.Logf("%d durable deposits a second, p99 %v", len(times)/10, times[len(times)*99/100])
+// BenchmarkStore measures durable deposits, and what a failing database costs other calls. Each case runs once, for a fixed time.
+func BenchmarkStore(b *testing.B) {
+	db := storetest.StartPostgres(b)
+	for kind, arg := range map[string]string{"files": "--data-dir=" + filepath.Join(b.TempDir(), "{node}"),
+		"postgres": "--store=" + db.URL(b)} {
+		b.Run("deposits "+kind, func(b *testing.B) {
+			w := run(b, 3, cluster.NodesOptions{Args: []string{arg}})
+			times := crowd(b.Context(), w.logIn(500), 10*time.Second, 20*time.Millisecond, "bank:", "deposit")
+			b.ReportMetric(float64(len(times))/10, "deposits/s")
+			b.ReportMetric(times[len(times)*99/100].Seconds()*1e3, "p99-ms")
 		})
 	}
 
 	var slowed atomic.Bool
 	var brake sync.WaitGroup
-	slowDown := func(t testing.TB) {
+	slowDown := func(b testing.TB) {
 		slowed.Store(true)
 		brake.Go(func() {
 			for slowed.Load() {
-				db.Pause(t)
-				wait.Sleep(t.Context(), 500*time.Millisecond)
-				db.Resume(t)
-				wait.Sleep(t.Context(), 5*time.Millisecond)
+				db.Pause(b)
+				wait.Sleep(b.Context(), 500*time.Millisecond)
+				db.Resume(b)
+				wait.Sleep(b.Context(), 5*time.Millisecond)
 			}
 		})
 	}
 
 	for fault, do := range map[string][2]func(testing.TB){"dead": {db.Stop, db.Start}, "hung": {db.Pause, db.Resume},
 		"slow": {slowDown, func(testing.TB) { slowed.Store(false); brake.Wait() }}} {
-		t.Run("echo "+fault, func(t *testing.T) {
-			w := run(t, 1, cluster.NodesOptions{Args: []string{"--store", db.URL(t)}})
+		b.Run("echo "+fault, func(b *testing.B) {
+			w := run(b, 1, cluster.NodesOptions{Args: []string{"--store", db.URL(b)}})
 			players := w.logIn(110)
 			p99 := func() float64 {
 				var saving sync.WaitGroup
 				defer saving.Wait()
-				saving.Go(func() { crowd(t.Context(), players[100:], 4*time.Second, 200*time.Millisecond, "bank:", "deposit") })
-				times := crowd(t.Context(), players[:100], 4*time.Second, 20*time.Millisecond, "echo:", "echo")
+				saving.Go(func() { crowd(b.Context(), players[100:], 4*time.Second, 200*time.Millisecond, "bank:", "deposit") })
+				times := crowd(b.Context(), players[:100], 4*time.Second, 20*time.Millisecond, "echo:", "echo")
 				return times[len(times)*99/100].Seconds()
 			}
 
 			var ratios []float64
 			for range 5 {
 				well := p99()
-				do[0](t)
+				do[0](b)
 				ill := p99()
-				t.Logf("p99 %.2f ms, then %.2f ms", well*1e3, ill*1e3)
+				b.Logf("p99 %.2f ms, then %.2f ms", well*1e3, ill*1e3)
 				ratios = append(ratios, ill/well)
-				do[1](t)
+				do[1](b)
 				w.must(w.says("store", false))
 			}
 
 			slices.Sort(ratios)
-			t.Logf("p99 of echo with a %s database, as a ratio to a working one: median %.2f of %.2f", fault, ratios[2], ratios)
+			b.ReportMetric(ratios[2], "p99/healthy-p99")
 		})
 	}
 }

@@ -36,7 +36,7 @@ const (
 
 // world is a cluster in a network of its own.
 type world struct {
-	t     *testing.T
+	t     testing.TB
 	lab   *netlab.Lab
 	nodes *cluster.Nodes
 	began time.Time
@@ -91,7 +91,7 @@ func newLab(t testing.TB, hosts ...string) *netlab.Lab {
 }
 
 // run starts a cluster on loopback, unless o names a lab. On loopback the server's limits for one source address do not apply.
-func run(t *testing.T, count int, o cluster.NodesOptions) *world {
+func run(t testing.TB, count int, o cluster.NodesOptions) *world {
 	t.Helper()
 	w := &world{t: t, began: time.Now(), lab: o.Lab}
 	o.Count = count

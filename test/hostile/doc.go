@@ -31,7 +31,7 @@
 // # Running
 //
 //   - GAMED_BINARY is the path of a binary to test. Without it the tests build one from the tree, once per run.
-//   - GAMED_TIER=full runs all tests, with full crowds and the limits for latency above. It needs an idle machine. The other tiers check
+//   - GAMED_TIER=full runs all tests, with full crowds and three times the limits for latency above. The other tiers check
 //     what the players receive, and only log the latencies.
 //   - GAMED_SEED repeats the random choices of a run. A failed test prints its seed.
 package hostile

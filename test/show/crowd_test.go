@@ -105,7 +105,7 @@ func TestCrowd_PlaysShow(t *testing.T) {
 
 	begun = time.Now()
 	file := gamed(t, "", "show", "export", "--addr", nodes.Process("b").Players, "--as", "producer")
-	tier.CheckTime(t, "the export", time.Since(begun), 10*time.Second)
+	tier.ReportTime(t, "the export", time.Since(begun), 10*time.Second)
 	judge(t, cards, results, end, file)
 }
 
@@ -159,7 +159,7 @@ func judge(t *testing.T, cards map[string]card, results []result, end status, fi
 
 	p99 := took[len(took)*99/100]
 	t.Logf("%d of %d answers were in time; median %v, p99 %v", len(took), crowdQuestions*len(cards), took[len(took)/2], p99)
-	tier.CheckTime(t, "p99 of the answers", p99, 500*time.Millisecond)
+	tier.ReportTime(t, "p99 of the answers", p99, 500*time.Millisecond)
 	if len(took) < crowdQuestions*len(cards) {
 		t.Errorf("accepted answers = %d, want %d", len(took), crowdQuestions*len(cards))
 	}

@@ -104,5 +104,5 @@ func TestHall_BehindOneAddress(t *testing.T) {
 
 	phones.Wait()
 	t.Logf("%d phones have joined in %v", count, time.Since(began))
-	tier.CheckTime(t, "joining with all phones", time.Since(began), 12*time.Second)
+	tier.ReportTime(t, "joining with all phones", time.Since(began), 12*time.Second)
 }

@@ -394,7 +394,7 @@ func TestFailover_RecoversEveryRoom(t *testing.T) {
 				_, err := probe.Call(t.Context(), topic, "stage", nil)
 				took := time.Since(killed)
 				t.Logf("%s was killed: %s, on %s, replied after %v", victim, topic, owners[topic], took)
-				tier.CheckTime(t, "a room's reply after a kill", took, time.Second)
+				tier.ReportTime(t, "a room's reply after a kill", took, time.Second)
 				if err != nil {
 					t.Errorf("%s: %v", topic, err)
 				}

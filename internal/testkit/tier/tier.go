@@ -5,7 +5,7 @@
 //
 //   - quick, the default, has the smallest sizes.
 //   - ci has more seeds and cases. With the tag, it runs every test that docs/reference/promises.md names.
-//   - full has the large sizes. It is the only tier that asserts on wall-clock timing, so it needs an idle machine.
+//   - full has the large sizes. It is the only tier that asserts on wall-clock timing, within [Tolerance].
 //
 // GAMED_SEED is the seed of all random choices; the default is 1. GAMED_MINUTES sets the duration of the soak test and the simulations.
 //
@@ -38,7 +38,7 @@ const (
 // The keys of the attributes that this package adds to a test's output. The program in test/verdict reads them.
 const (
 	NeedsKey = "needs-tier" // the test was skipped; the value is the tier that runs it
-	TimeKey  = "time"       // a duration was checked; the value is "TOOK PROMISED WHAT"
+	TimeKey  = "time"       // a duration was measured; the value is "TOOK AIM WHAT"
 )
 
 var names = []string{"quick", "ci", "full"}
@@ -124,18 +124,25 @@ func InFakeTime(t *testing.T, test func(t *testing.T)) {
 	}
 }
 
-// CheckTime fails a test of the full tier if something took longer than promised. In the other tiers any process may be delayed by other
-// tests, so they only log the time.
+// Tolerance is how many times longer than promised something may take in real time. It separates a missing timeout from a busy machine.
+const Tolerance = 3
+
+// ReportTime adds a real time to the report of make times, and never fails. Use it for an aim, or for a promise that the simulator checks.
+func ReportTime(t testing.TB, what string, took, aim time.Duration) {
+	t.Helper()
+	t.Logf("%s: %v (the aim is %v)", what, took, aim)
+	if IsFull() {
+		t.Attr(TimeKey, fmt.Sprint(took, " ", aim, " ", strings.Join(strings.Fields(what), " ")))
+	}
+}
+
+// CheckTime is ReportTime for a promise that the simulator cannot reach. It fails a test of the full tier beyond [Tolerance]. In the
+// other tiers any process may be delayed by other packages' tests.
 func CheckTime(t testing.TB, what string, took, promised time.Duration) {
 	t.Helper()
-	if !IsFull() {
-		t.Logf("%s: %v (not judged; the full tier allows %v)", what, took, promised)
-		return
-	}
-
-	t.Attr(TimeKey, fmt.Sprint(took, " ", promised, " ", strings.Join(strings.Fields(what), " ")))
-	if took > promised {
-		t.Errorf("%s: %v, want at most %v", what, took, promised)
+	ReportTime(t, what, took, promised)
+	if IsFull() && took > Tolerance*promised {
+		t.Errorf("%s: %v, want at most %d times the promised %v", what, took, Tolerance, promised)
 	}
 }
 

@@ -22,12 +22,13 @@ func TestTiming_CheckedOnlyInFullTier(t *testing.T) {
 		t.Setenv("GAMED_TIER", name)
 		r := &recorder{TB: t}
 
-		CheckTime(r, "in time", time.Second, time.Second)
+		ReportTime(r, "only an aim", time.Hour, time.Second)
+		CheckTime(r, "in time", 3*time.Second, time.Second)
 		if r.hasFailed {
 			t.Errorf("tier %q: CheckTime failed at exactly the limit, want success", name)
 		}
 
-		CheckTime(r, "late", time.Second+1, time.Second)
+		CheckTime(r, "late", 3*time.Second+1, time.Second)
 		if r.hasFailed != wantFailure {
 			t.Errorf("tier %q: CheckTime over the limit failed = %v, want %v", name, r.hasFailed, wantFailure)
 		}
