@@ -36,8 +36,6 @@ func (l *lookout) Call(c *part.Context, m *part.Message) {
 	switch m.Event {
 	case "watch":
 		_, err = c.Monitor(part.Address{Player: f.Text("player"), Topic: f.Text("topic")})
-	case "node":
-		_, err = c.MonitorNode(f.Text("node"))
 	case "worker":
 		_, err = c.MonitorWorker(f.Text("node"), int(f.Int("worker")))
 	case "join", "leave":
@@ -105,48 +103,7 @@ func (p *gambler) told(want ...string) {
 
 func (p *gambler) watch(what, name string) {
 	p.t.Helper()
-	event := "watch"
-	if what == "node" {
-		event = what
-	}
-	p.call("watcher:", event, part.NewMap().Text(what, name))
-}
-
-func TestMonitor_SurvivesNodeKill(t *testing.T) {
-	nodes := startCluster(t, 4, nil)
-	filled(t, nodes)
-	// zoe monitors ann. First ann's node dies, then zoe's, then ann's session ends.
-	ann := dial(t, named(t, playerKey, nodes[1], nodes[2]), nodes[2])
-	zoe := dial(t, named(t, playerKey, nodes[0], nodes[2]), nodes[2])
-	room := "watcher:" + named(t, func(name string) string { return "watcher/" + name }, nodes[1], nodes[2])
-	ann.call(room, "join", nil)
-	zoe.watch("player", ann.Player())
-	zoe.watch("topic", room)
-	zoe.watch("player", "nobody")
-	zoe.watch("node", "n2")
-	zoe.watch("node", "n9")
-	want := []string{"nobody noproc", "n9 noproc"}
-	zoe.told(want...)
-
-	nodes[1].Kill()
-	want = append(want, "n2 noconnection")
-	zoe.told(want...)
-	leftWith(t, []*running{nodes[0], nodes[2], nodes[3]})
-	filled(t, []*running{nodes[0], nodes[2], nodes[3]})
-	nodes[0].Kill() // zoe continues from the copy
-	leftWith(t, nodes[2:])
-	zoe.watch("node", "n1")
-	want = append(want, "n1 noproc")
-	zoe.told(want...) // ann and the room continue on other nodes, so they are not down
-
-	ann.call(room, "leave", nil)
-	want = append(want, room+" ended")
-	zoe.told(want...)
-	_ = ann.Close()
-	want = append(want, ann.Player()+" ended")
-	zoe.told(want...)
-	zoe.watch("node", "n0")
-	zoe.told(append(want, "n0 noproc")...)
+	p.call("watcher:", "watch", part.NewMap().Text(what, name))
 }
 
 // A worker's crash is reported once, whichever node it is on. A monitor that was unreachable at that

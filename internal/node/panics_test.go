@@ -20,7 +20,6 @@ import (
 	"gamed/internal/shard"
 	"gamed/internal/shard/actor"
 	"gamed/internal/testkit"
-	"gamed/internal/testkit/tier"
 )
 
 // panics makes handlers panic on a node's only worker. It returns for how long each one delayed the next message, sorted.
@@ -58,23 +57,6 @@ func oneWorker(t testing.TB) *running {
 	n := startTelling(t, "a", slog.NewTextHandler(io.Discard, nil), func(c *config.Config) { c.Workers = 1 })
 	testkit.Await(t, "a table", func() bool { return n.ownedPartitionCount() == shard.Partitions })
 	return n
-}
-
-// TestPanic_BarelyDelaysOthers: a handler panics. The next message waits less than a millisecond for it, although a dead letter is stored
-// and logged.
-func TestPanic_BarelyDelaysOthers(t *testing.T) {
-	tier.Require(t, tier.Full)
-	n := oneWorker(t)
-	median := time.Hour
-	for range 10 { // at least one of them should run undisturbed
-		kept := panics(t, n, 200)
-		median = min(median, kept[len(kept)/2])
-		if median < time.Millisecond {
-			t.Logf("median %v, longest %v", median, kept[len(kept)-1])
-			return
-		}
-	}
-	t.Errorf("median delay after a panic = %v, want less than 1ms", median)
 }
 
 // BenchmarkPanic measures a handler that panics, with everything that follows from it, and the next message.

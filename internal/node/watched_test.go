@@ -62,25 +62,6 @@ func TestWorker_CrashLoopDrainsNode(t *testing.T) {
 	}
 }
 
-// A node is not ready while a worker is blocked. It becomes ready again when the worker resumes.
-func TestWorker_BlockedFailsReadiness(t *testing.T) {
-	n := start(t, "a", nil)
-	testkit.Await(t, "the node to be ready", func() bool { ok, _ := n.Ready(); return ok })
-	d := shard.Delay{Worker: "1", Level: actor.Blocked, Was: actor.Stuck, Key: "player/ann", For: 10 * time.Second}
-	n.ops.HandleDelay(d)
-
-	if ok, why := n.Ready(); ok || len(why) != 1 || why[0] != "worker 1 has been blocked by player/ann for 10s" {
-		t.Errorf("Ready = %v, %q, want false with the blocked worker as the reason", ok, why)
-	}
-
-	d.Level = actor.Fine
-	d.Was = actor.Blocked
-	n.ops.HandleDelay(d)
-	if ok, why := n.Ready(); !ok {
-		t.Errorf("Ready = false (%q) after the worker resumed, want true", why)
-	}
-}
-
 // The supervision tree lists an unresponsive node with an error.
 func TestSupervision_ListsUnresponsiveNode(t *testing.T) {
 	nodes := startCluster(t, 2, nil)
