@@ -13,6 +13,7 @@ import (
 	"gamed/games/duel"
 	"gamed/games/odds"
 	"gamed/games/trivia"
+	"gamed/internal/testkit/tier"
 	"gamed/protocol"
 )
 
@@ -172,7 +173,8 @@ func (y *year) playDay() {
 }
 
 func TestYear_NoLockOutAndNoGrowth(t *testing.T) {
-	y := &year{World: gametest.New(t, With(voteGame())...), t: t, random: rand.New(rand.NewPCG(1, 1)), names: []string{"p0", "p1", "p2", "p3"}}
+	y := &year{World: gametest.New(t, With(voteGame())...), t: t, random: rand.New(rand.NewPCG(tier.Seed(t), 1)),
+		names: []string{"p0", "p1", "p2", "p3"}}
 	const period = 73
 	var entities, bytes [5]int // the peaks of each period
 	for y.day = range period * len(bytes) {

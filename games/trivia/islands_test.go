@@ -50,7 +50,8 @@ func newArchipelago(t *testing.T, branches, islands int, games ...game.Game) *ar
 	if games == nil {
 		games = []game.Game{Game(), bank.Game()}
 	}
-	a := &archipelago{t: t, topic: fmt.Sprint(games[0].Name, ":friday..", branches), games: games, random: rand.New(rand.NewPCG(1, 1))}
+	a := &archipelago{t: t, topic: fmt.Sprint(games[0].Name, ":friday..", branches), games: games,
+		random: rand.New(rand.NewPCG(tier.Seed(t), 1))}
 	a.newHub()
 	for i := range islands {
 		a.addIsland(string(rune('a' + i)))

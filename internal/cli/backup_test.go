@@ -8,7 +8,6 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
-	"math/rand/v2"
 	"os"
 	"path/filepath"
 	"regexp"
@@ -142,7 +141,7 @@ func TestBackup_CountsMoneyOnce(t *testing.T) {
 			var files []string
 			for i := range tier.Pick(1, 1, 3) {
 				victim, file := nodes[1+i%2], filepath.Join(t.TempDir(), "backup")
-				time.AfterFunc(rand.N(30*time.Millisecond), victim.kill)
+				time.AfterFunc(tier.Draw(30*time.Millisecond, t.Name(), i), victim.kill)
 				nodes[0].ask(t, cmdkit.ExitOK, "backup", file)
 				victim.kill()
 				nodes[1+i%2] = runNode(t, victim.cfg)

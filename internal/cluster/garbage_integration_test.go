@@ -13,6 +13,7 @@ import (
 	"gamed/internal/cluster/mesh"
 	"gamed/internal/envelope"
 	"gamed/internal/testkit"
+	"gamed/internal/testkit/tier"
 )
 
 // A flood of malformed gossip packets causes a few log lines and has no other effect.
@@ -25,7 +26,7 @@ func TestGossipGarbage(t *testing.T) {
 	}
 	defer func() { _ = conn.Close() }()
 
-	r := rand.New(rand.NewPCG(1, 2))
+	r := rand.New(rand.NewPCG(tier.Seed(t), 2))
 	before := strings.Count(n.logs.String(), "\n")
 	term := n.Table().Term
 

@@ -10,6 +10,7 @@ import (
 	"gamed/internal/base/limit"
 	"gamed/internal/envelope"
 	"gamed/internal/part"
+	"gamed/internal/testkit/tier"
 	"gamed/protocol"
 )
 
@@ -193,7 +194,7 @@ func pushOf(n int) []byte {
 // Random pushes are sent while the kernel sometimes takes bytes and sometimes does not. The client gets everything in order. No push of
 // the stream is missing, the last ClassLatest push is there, and all others were counted as dropped.
 func TestSendQueue_RandomReads(t *testing.T) {
-	for seed := range uint64(200) {
+	for seed := range tier.Seeds(t, 200, 0) {
 		r := rand.New(rand.NewPCG(seed, 3))
 		c, v := stuck(t, 1<<20)
 		order := map[string]int{"1": 0}

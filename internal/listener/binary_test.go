@@ -11,6 +11,7 @@ import (
 
 	"gamed/internal/part"
 	"gamed/internal/testkit"
+	"gamed/internal/testkit/tier"
 	"gamed/protocol"
 )
 
@@ -60,7 +61,7 @@ func TestFrames_SplitAcrossReads(t *testing.T) {
 		all = append(all, protocol.AppendPong(nil, nil)...)
 	}
 
-	for seed := range uint64(6) {
+	for seed := range tier.Seeds(t, 6, 0) {
 		r := rand.New(rand.NewPCG(seed, 0))
 		p := dial(t, s)
 		go func() {

@@ -11,6 +11,7 @@ import (
 
 	"gamed/internal/envelope"
 	"gamed/internal/part"
+	"gamed/internal/testkit/tier"
 	"gamed/protocol"
 )
 
@@ -86,7 +87,7 @@ func TestFlood_DoesNotDelayOtherTopic(t *testing.T) {
 // is preserved, and no push overtakes a reply without a topic.
 func TestTopicQueues_PreserveOrder(t *testing.T) {
 	t.Parallel()
-	for seed := range uint64(20) {
+	for seed := range tier.Seeds(t, 20, 0) {
 		r := rand.New(rand.NewPCG(seed, 4))
 		c, v := stuck(t, 1<<22)
 		c.Interleave()

@@ -203,7 +203,7 @@ func TestTLSOnly(t *testing.T) {
 			if err != nil {
 				t.Fatal(err)
 			}
-			tp := &tape{in: first, cut: rand.New(rand.NewPCG(1, 2))}
+			tp := &tape{in: first, cut: rand.New(rand.NewPCG(tier.Seed(t), 2))}
 			c := &Conn{id: 1, srv: s, transport: tp, remote: newCompactAddr(netip.MustParseAddrPort(tc.remote)), proxy: tc.proxy}
 			play(c, true)
 			told := strings.Contains(string(tp.wrote), string(protocol.CodeForbidden))

@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"gamed/internal/testkit"
+	"gamed/internal/testkit/tier"
 	"gamed/protocol"
 )
 
@@ -30,7 +31,7 @@ func TestSendQueue_DrainsExactBytes(t *testing.T) {
 	p.hello("ann")
 	c := h.only(t)
 
-	r := rand.New(rand.NewPCG(7, 7))
+	r := rand.New(rand.NewPCG(tier.Seed(t), 7))
 	var want []byte
 	for i := range uint64(600) {
 		text := make([]byte, r.IntN(3000))

@@ -12,6 +12,7 @@ import (
 	dto "github.com/prometheus/client_model/go"
 
 	"gamed/internal/base/limit"
+	"gamed/internal/testkit/tier"
 	"gamed/protocol"
 )
 
@@ -83,7 +84,7 @@ func TestBucket(t *testing.T) {
 // The wheel returns each connection at most one tick after its time, and once for each scheduleCheck.
 func TestWheel(t *testing.T) {
 	k := newTimerWheel()
-	r := rand.New(rand.NewPCG(1, 2))
+	r := rand.New(rand.NewPCG(tier.Seed(t), 2))
 	want := map[*Conn]int64{}
 	var due []*Conn
 	horizon := int64(20 * time.Second)

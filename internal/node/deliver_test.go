@@ -92,7 +92,7 @@ func openFair(t *testing.T, players int, at ...*running) *fair {
 // open makes the players give coins until the fair is closed.
 func (f *fair) open() {
 	for i, p := range f.players {
-		r := rand.New(rand.NewPCG(uint64(i), 1))
+		r := rand.New(rand.NewPCG(uint64(i), tier.Seed(f.t)))
 		f.wg.Go(func() {
 			for {
 				select {

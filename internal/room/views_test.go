@@ -13,6 +13,7 @@ import (
 	"gamed/internal/envelope"
 	"gamed/internal/part"
 	"gamed/internal/store/state"
+	"gamed/internal/testkit/tier"
 	"gamed/protocol"
 	"gamed/protocol/delta"
 )
@@ -31,7 +32,7 @@ type world struct {
 
 // worldOf is a room in which 50 of count things move at each tick.
 func worldOf(count int, isMap bool) func(string) game.Room {
-	random := rand.New(rand.NewPCG(1, 1))
+	random := rand.New(rand.NewPCG(tier.FirstSeed(), 1))
 	place := func(w *world, i int) {
 		if t := (thing{"tree", 1000 * random.Float32(), 1000 * random.Float32()}); isMap {
 			w.Map[fmt.Sprint("thing-", i)] = t

@@ -142,7 +142,7 @@ func mutate(r *rand.Rand, v any, depth int) any {
 func TestMirror_FollowsRandomChanges(t *testing.T) {
 	var d Differ
 	inParts := 0
-	for seed := range uint64(40) {
+	for seed := range tier.Seeds(t, 40, 0) {
 		r := rand.New(rand.NewPCG(seed, 0))
 		var m Mirror
 		var old *View

@@ -5,10 +5,11 @@ package conformance
 import (
 	"context"
 	"io"
-	"math/rand/v2"
 	"net"
 	"sync/atomic"
 	"testing"
+
+	"gamed/internal/testkit/tier"
 )
 
 // relay is a proxy between the players and one node. It lets a test break connections at the worst moment: the node has executed a
@@ -22,6 +23,9 @@ type relay struct {
 
 // lossEach is the average number of reads from a node until one is lost together with its connection.
 const lossEach = 25
+
+// relayReads counts the reads of all relays, so that they do not all lose the same one.
+var relayReads atomic.Int64
 
 func newRelay(t *testing.T, bad *atomic.Bool, cuts *atomic.Int64, dial func(ctx context.Context) (net.Conn, error)) *relay {
 	t.Helper()
@@ -65,7 +69,7 @@ func (r *relay) carry(ctx context.Context, player *net.TCPConn) {
 		if err != nil {
 			return
 		}
-		if r.bad.Load() && rand.IntN(lossEach) == 0 {
+		if r.bad.Load() && tier.Draw(lossEach, relayReads.Add(1)) == 0 {
 			r.cuts.Add(1)
 			return
 		}

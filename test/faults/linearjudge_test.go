@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"gamed/internal/loadtest/check"
+	"gamed/internal/testkit/tier"
 )
 
 // during returns an operation between two times in seconds.
@@ -60,7 +61,7 @@ func TestChecker_AccountHistories(t *testing.T) {
 // TestChecker_DetectsTamperedHistory takes a long history with overlapping calls and lost replies, and leaves out one acknowledged
 // deposit.
 func TestChecker_DetectsTamperedHistory(t *testing.T) {
-	random := rand.New(rand.NewPCG(1, 2))
+	random := rand.New(rand.NewPCG(tier.Seed(t), 2))
 	var history []Operation
 	var balance int64
 	for i := range 3000 {

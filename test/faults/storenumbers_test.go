@@ -8,7 +8,6 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
-	"math/rand/v2"
 	"net/url"
 	"os"
 	"os/exec"
@@ -190,7 +189,8 @@ func crowd(ctx context.Context, players []*client.Client, d, pause time.Duration
 	payload := part.NewMap().Int("amount", 1).Payload()
 	for _, c := range players {
 		all.Go(func() {
-			for wait.Sleep(ctx, pause/2+rand.N(pause)) { // with equal pauses all would call at the same moment, and wait for each other
+			// With equal pauses all would call at the same moment, and wait for each other.
+			for call := 0; wait.Sleep(ctx, pause/2+tier.Draw(pause, c.Player(), call)); call++ {
 				began := time.Now()
 				if _, err := c.Call(ctx, topic, event, payload); err == nil {
 					mu.Lock()

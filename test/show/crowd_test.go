@@ -9,7 +9,6 @@ import (
 	"encoding/csv"
 	"encoding/json"
 	"fmt"
-	"math/rand/v2"
 	"net"
 	"os"
 	"os/exec"
@@ -273,7 +272,7 @@ func (mine *card) play(m member, pushes <-chan client.Push) {
 		case "question":
 			q++
 			if q == 1 {
-				time.AfterFunc(rand.N(time.Minute), m.chat)
+				time.AfterFunc(tier.Draw(time.Minute, "chat", m.Player()), m.chat)
 			}
 			mine.answer(m, q)
 		case "winners":
@@ -286,8 +285,8 @@ func (mine *card) play(m member, pushes <-chan client.Push) {
 }
 
 func (mine *card) answer(m member, q int) {
-	time.Sleep(rand.N(crowdSeconds * time.Second * 3 / 4))
-	choice := max(0, rand.N(7)-3)
+	time.Sleep(tier.Draw(crowdSeconds*time.Second*3/4, "delay", m.Player(), q))
+	choice := max(0, tier.Draw(7, "choice", m.Player(), q)-3)
 	begun := time.Now()
 	if _, err := m.Call(m.t.Context(), topic, "answer", map[string]int{"q": q, "choice": choice}); err != nil {
 		fmt.Fprintf(os.Stderr, "%s, question %d: %v after %v\n", mine.Name, q, err, time.Since(begun))
@@ -299,8 +298,8 @@ func (mine *card) answer(m member, q int) {
 }
 
 func (mine *card) fetchRank(m member) {
-	for mine.Rank == 0 {
-		time.Sleep(rand.N(2 * time.Second))
+	for attempt := 0; mine.Rank == 0; attempt++ {
+		time.Sleep(tier.Draw(2*time.Second, "rank", m.Player(), attempt))
 		if me, err := m.Call(m.t.Context(), topic, "me", nil); err == nil {
 			_ = me.Decode(mine) // a failure leaves the rank at 0
 		}

@@ -9,7 +9,6 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"math/rand/v2"
 	"net/http"
 	"os"
 	"os/exec"
@@ -292,7 +291,7 @@ func TestIslandPlayers_Subprocess(t *testing.T) {
 	}
 
 	answer := func(i, q int) {
-		a := reply{Choice: rand.N(11) / 10, Sent: time.Now()}
+		a := reply{Choice: tier.Draw(11, "choice", os.Getenv("GAMED_BLOCK"), i, q) / 10, Sent: time.Now()}
 		if _, err := clients[i].Call(ctx, topics[i], "answer", map[string]int{"q": q, "choice": a.Choice}); err != nil {
 			a.Err = err.Error()
 		}
@@ -311,7 +310,8 @@ func TestIslandPlayers_Subprocess(t *testing.T) {
 			case p.Event == "result":
 				tickets[i].Solved[q-1] = time.Now()
 			case p.Event == "question" && (q == 1 || tickets[i].Answers[q-2].isRight()):
-				time.AfterFunc(rand.N(time.Duration(fields.Int("closes_in_ms")+1)*time.Millisecond*3/4), func() { answer(i, q) })
+				delay := tier.Draw(time.Duration(fields.Int("closes_in_ms")+1)*time.Millisecond*3/4, "delay", name, q)
+				time.AfterFunc(delay, func() { answer(i, q) })
 			}
 		}}
 

@@ -6,6 +6,8 @@ import (
 	"sync"
 	"testing"
 	"time"
+
+	"gamed/internal/testkit/tier"
 )
 
 // seeded is a Scheduler for a single goroutine.
@@ -100,7 +102,7 @@ func TestSelect_IgnoresWhenDueTimerFires(t *testing.T) {
 		return Await(nil, closed, timeout)
 	}
 
-	for seed := range uint64(30) {
+	for seed := range tier.Seeds(t, 30, 0) {
 		if early, late := choose(seed, true), choose(seed, false); early != late {
 			t.Errorf("seed %d chose case %d if the timer fired at once, and otherwise case %d", seed, early, late)
 		}

@@ -10,6 +10,7 @@ import (
 	"go.uber.org/goleak"
 
 	"gamed/internal/shard"
+	"gamed/internal/testkit/tier"
 )
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
@@ -35,7 +36,7 @@ func compute(names []string) *Assignment {
 // Some names are prefixes of others (gamed-1, gamed-11). Older hash rings mixed them up.
 func TestPlacement_IgnoresNodeOrder(t *testing.T) {
 	want := compute(names(12))
-	r := rand.New(rand.NewPCG(1, 2))
+	r := rand.New(rand.NewPCG(tier.Seed(t), 2))
 	for range 40 {
 		shuffled := names(12)
 		r.Shuffle(len(shuffled), func(i, j int) { shuffled[i], shuffled[j] = shuffled[j], shuffled[i] })

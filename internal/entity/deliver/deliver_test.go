@@ -13,6 +13,7 @@ import (
 	"gamed/internal/part"
 	"gamed/internal/shard/resend"
 	"gamed/internal/store/state"
+	"gamed/internal/testkit/tier"
 	"gamed/protocol"
 )
 
@@ -156,7 +157,7 @@ func (w *world) step(list []*entity) {
 // The network drops, duplicates and delays messages, entities move, and clocks are wrong. Still each message is executed once and in order,
 // and its sender receives its outcome once.
 func TestDeliver_ExactlyOnceAndInOrder(t *testing.T) {
-	for seed := range uint64(20) {
+	for seed := range tier.Seeds(t, 20, 0) {
 		w := &world{t: t, r: rand.New(rand.NewPCG(seed, 1)), now: time.Unix(1_700_000_000, 0), entities: map[string]*entity{},
 			sent: map[string][]string{}, executed: map[string][]string{}, told: map[string][]string{}}
 		var list []*entity
@@ -201,8 +202,9 @@ func TestDeliver_ExactlyOnceAndInOrder(t *testing.T) {
 
 // A duplicate of an old message arrives. The receiver's history of the sender has expired, and its clock is an hour behind.
 func TestLateDuplicate_IsIgnored(t *testing.T) {
-	w := &world{t: t, r: rand.New(rand.NewPCG(1, 1)), now: time.Unix(1_700_000_000, 0), calm: true, entities: map[string]*entity{},
-		sent: map[string][]string{}, executed: map[string][]string{}, told: map[string][]string{}}
+	w := &world{t: t, r: rand.New(rand.NewPCG(tier.Seed(t), 1)), now: time.Unix(1_700_000_000, 0), calm: true,
+		entities: map[string]*entity{},
+		sent:     map[string][]string{}, executed: map[string][]string{}, told: map[string][]string{}}
 	for _, name := range []string{"ann", "bob"} {
 		e := &entity{w: w, key: envelope.PlayerPrefix + name, post: &Endpoint{}, sections: state.Sections{}}
 		w.entities[e.key] = e
@@ -248,8 +250,9 @@ func TestLateDuplicate_IsIgnored(t *testing.T) {
 // The sender gives a message a new number, and the receiver executes it under the old one. The duplicate with the new number arrives when
 // the receiver's history of the sender has expired.
 func TestLateDuplicate_RenumberedIsIgnored(t *testing.T) {
-	w := &world{t: t, r: rand.New(rand.NewPCG(1, 1)), now: time.Unix(1_700_000_000, 0), calm: true, entities: map[string]*entity{},
-		sent: map[string][]string{}, executed: map[string][]string{}, told: map[string][]string{}}
+	w := &world{t: t, r: rand.New(rand.NewPCG(tier.Seed(t), 1)), now: time.Unix(1_700_000_000, 0), calm: true,
+		entities: map[string]*entity{},
+		sent:     map[string][]string{}, executed: map[string][]string{}, told: map[string][]string{}}
 	for _, name := range []string{"ann", "bob"} {
 		e := &entity{w: w, key: envelope.PlayerPrefix + name, post: &Endpoint{}, sections: state.Sections{}}
 		w.entities[e.key] = e

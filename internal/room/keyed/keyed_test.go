@@ -9,11 +9,12 @@ import (
 
 	"gamed/internal/part"
 	"gamed/internal/store/state"
+	"gamed/internal/testkit/tier"
 )
 
 func TestSet_MatchesSortedMapWithCopy(t *testing.T) {
 	var s Set
-	random := rand.New(rand.NewPCG(1, 2))
+	random := rand.New(rand.NewPCG(tier.Seed(t), 2))
 	model := map[string]*part.Entry{}
 	copied := state.Sections{}
 	for round := range 60 {

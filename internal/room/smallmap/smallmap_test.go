@@ -6,9 +6,12 @@ import (
 	"testing"
 
 	"pgregory.net/rapid"
+
+	"gamed/internal/testkit/tier"
 )
 
 func TestMap_BehavesLikeBuiltInMap(t *testing.T) {
+	tier.SeedRapid(t)
 	rapid.Check(t, func(t *rapid.T) {
 		var got Map[int, int]
 		want := map[int]int{}

@@ -4,7 +4,9 @@ import (
 	"cmp"
 	"flag"
 	"fmt"
+	"hash/fnv"
 	"iter"
+	"math/rand/v2"
 	"os"
 	"runtime/debug"
 	"strconv"
@@ -48,6 +50,14 @@ func Seed(t testing.TB) uint64 {
 		}
 	})
 	return seed
+}
+
+// Draw returns a number from 0 to n-1 that depends only on the seed of this run and on the labels. It is for goroutines and subprocesses,
+// which would call a shared generator in a different order each time.
+func Draw[N ~int | ~int64](n N, labels ...any) N {
+	stream := fnv.New64a()
+	fmt.Fprintln(stream, labels...)
+	return N(rand.New(rand.NewPCG(FirstSeed(), stream.Sum64())).Int64N(int64(n)))
 }
 
 // Seeds yields count seeds, beginning with that of this run. It yields more until the time atLeast has passed. It stops at the first

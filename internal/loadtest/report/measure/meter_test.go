@@ -17,7 +17,7 @@ func TestMeter_StallCountsPerCall(t *testing.T) {
 		m := NewMeter(nil)
 		stop := m.Start()
 		begin := time.Now()
-		p := m.NewPlayer(Stages{{10 * time.Second, 100, 100}}.Schedule(begin, 1, rand.New(rand.NewPCG(1, 1))))
+		p := m.NewPlayer(Stages{{10 * time.Second, 100, 100}}.Schedule(begin, 1, rand.New(rand.NewPCG(tier.Seed(t), 1))))
 		for {
 			due, ok := p.Next(t.Context(), nil)
 			if !ok {
@@ -43,7 +43,7 @@ func TestMeter_CountsBacklogAsUnsent(t *testing.T) {
 	tier.InFakeTime(t, func(t *testing.T) {
 		m := NewMeter(nil)
 		end := m.Start()
-		p := m.NewPlayer(Stages{{time.Minute, 10, 10}}.Schedule(time.Now(), 1, rand.New(rand.NewPCG(1, 1))))
+		p := m.NewPlayer(Stages{{time.Minute, 10, 10}}.Schedule(time.Now(), 1, rand.New(rand.NewPCG(tier.Seed(t), 1))))
 		due, _ := p.Next(t.Context(), nil)
 		time.Sleep(21 * time.Second) // the first call waits this long for its reply
 		p.Done(due, "ok", "a")
@@ -114,7 +114,7 @@ func TestMerge(t *testing.T) {
 	tier.InFakeTime(t, func(t *testing.T) {
 		one := NewMeter(nil)
 		both := [2]*Meter{NewMeter(nil), NewMeter(nil)}
-		r := rand.New(rand.NewPCG(3, 4))
+		r := rand.New(rand.NewPCG(tier.Seed(t), 4))
 		stops := []func(){one.Start(), both[0].Start(), both[1].Start()}
 		time.Sleep(time.Millisecond / 2) // no call falls on the end of a second
 

@@ -6,6 +6,8 @@ import (
 	"math/rand/v2"
 	"testing"
 	"time"
+
+	"gamed/internal/testkit/tier"
 )
 
 func TestParseStages(t *testing.T) {
@@ -48,8 +50,8 @@ func TestSchedule_MatchesRate(t *testing.T) {
 	const players = 200
 	var first, second int
 	for i := range uint64(players) {
-		turns := s.Schedule(begin, players, rand.New(rand.NewPCG(7, i)))
-		again := s.Schedule(begin, players, rand.New(rand.NewPCG(7, i)))
+		turns := s.Schedule(begin, players, rand.New(rand.NewPCG(tier.Seed(t), i)))
+		again := s.Schedule(begin, players, rand.New(rand.NewPCG(tier.Seed(t), i)))
 		for {
 			due, ok := turns.nextDueTime()
 			if same, _ := again.nextDueTime(); !same.Equal(due) {
