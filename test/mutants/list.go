@@ -108,7 +108,7 @@ var mutants = []mutant{
 		old:     "all-inOtherTopics <= limit &&",
 		new:     "true || all-inOtherTopics <= limit &&",
 		folder:  "internal/listener",
-		tests:   "TestSlowClient_IsDisconnected",
+		tests:   "TestSlowClientByBytes",
 	},
 	{
 		name:    "new-owner-repairs-nobody",
