@@ -35,7 +35,8 @@ func compareTimes(current, previous []*result) string {
 	b.WriteString("| time | aim | this tree | previous release | |\n|---|---|---|---|---|\n")
 	now, before := worstTimes(current), worstTimes(previous)
 	for _, key := range slices.Sorted(maps.Keys(now)) {
-		m, old, note := now[key], "not measured", ""
+		m := now[key]
+		old, note := "not measured", ""
 		if earlier, ok := before[key]; ok {
 			old = round(earlier.took).String()
 		}
