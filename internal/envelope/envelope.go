@@ -32,41 +32,44 @@ func (n NodeID) IsZero() bool { return n.Boot == 0 && n.Name == "" }
 
 func (n NodeID) String() string { return fmt.Sprintf("%s/%08x", n.Name, n.Boot>>32) }
 
-// Flags are the boolean fields of an envelope. Each has a bit of its own. The bits are on the wire: add new flags at the end.
-type Flags uint32
+// Flags are the boolean fields of an envelope. Each has a bit of its own. The bits are on the wire, and none is ever reused.
+//
+// A node ignores the flags that it does not know. But 0.3.0 closes the link at bit 32 or higher, so those must wait until it is no longer
+// the predecessor.
+type Flags uint64
 
 // The flags, and the kinds that have them.
 const (
-	FlagText       Flags = 1 << iota // Hello: the client speaks JSON or plain words
-	FlagConfirm                      // Hello: it replies to the AskOpen with this Ref. Gone: it wants an Out with this flag
-	FlagBye                          // Gone: the client sent BYE
-	FlagUnsaved                      // Deliver: the sender's store is failing, and may be missing the change that sent the messages
-	FlagWelcome                      // Out: the payload is the WELCOME frame. The player's own stream continues after Offset
-	FlagClose                        // Out: close the connection after the payload, which is GOAWAY or empty
-	FlagOwnPushes                    // Out: the payload has pushes of the player's own stream
-	FlagRefused                      // Out: the frames reject calls that did not reach the player's entity
-	FlagState                        // Out: the payload is the push with the state of Topic
-	FlagClient                       // Call, Cast, Reply: the call comes from the player's client, not from a game part
-	FlagManyTopics                   // Call, Cast: the session is in many rooms, and must not fill the histories of all of them
-	FlagJoined                       // Reply: the player is a member
-	FlagLeft                         // Reply: the membership ended
-	FlagNoted                        // Reply: the receiver has cached this reply, and repeats it until it is acknowledged
-	FlagAttached                     // Reply: the call attached the socket to the room's stream, whose pushes wait for this reply
-	FlagMissed                       // Reply to Resume, Attach: the client missed more than the room's history has, and gets the state
-	FlagHold                         // Attach: hold the stream back until an Out opens the topic
-	FlagInterleave                   // Out: the session is in several rooms, which must not delay each other on a slow socket
-	FlagInPlay                       // Out: the player is in active play, see game.InPlay
-	FlagNotInPlay                    // Out: the player is not in active play. An Out with neither flag changes nothing
-	FlagUrgent                       // Frames, Call, Cast, Reply: it is never shed
-	FlagHeavy                        // Call, Cast: it is shed first, because the client sends at a high rate
-	FlagGuests                       // Hello, Call, Cast: the sender is a guest, or a room that only guests have changed
-	FlagSpectator                    // Reply with FlagJoined: the member has no seat
-	FlagStanding                     // Reply: the payload is a membership.JoinReply
-	FlagRedirect                     // Out: the login's name is an alias of another player, whose name is the payload
-	FlagBundle                       // Push: the payload has several pushes, see Envelope.Bundle
-	FlagAsk                          // NodeCall: a backend's request for an OnAsk
-	FlagDisplaced                    // Gone: a drain or an outage of the gateway has closed the socket
-	FlagChecked                      // Out: the socket belongs to its session, as of the table whose term is Ref
+	FlagText       Flags = 1 << 0  // Hello: the client speaks JSON or plain words
+	FlagConfirm    Flags = 1 << 1  // Hello: it replies to the AskOpen with this Ref. Gone: it wants an Out with this flag
+	FlagBye        Flags = 1 << 2  // Gone: the client sent BYE
+	FlagUnsaved    Flags = 1 << 3  // Deliver: the sender's store is failing, and may be missing the change that sent the messages
+	FlagWelcome    Flags = 1 << 4  // Out: the payload is the WELCOME frame. The player's own stream continues after Offset
+	FlagClose      Flags = 1 << 5  // Out: close the connection after the payload, which is GOAWAY or empty
+	FlagOwnPushes  Flags = 1 << 6  // Out: the payload has pushes of the player's own stream
+	FlagRefused    Flags = 1 << 7  // Out: the frames reject calls that did not reach the player's entity
+	FlagState      Flags = 1 << 8  // Out: the payload is the push with the state of Topic
+	FlagClient     Flags = 1 << 9  // Call, Cast, Reply: the call comes from the player's client, not from a game part
+	FlagManyTopics Flags = 1 << 10 // Call, Cast: the session is in many rooms, and must not fill the histories of all of them
+	FlagJoined     Flags = 1 << 11 // Reply: the player is a member
+	FlagLeft       Flags = 1 << 12 // Reply: the membership ended
+	FlagNoted      Flags = 1 << 13 // Reply: the receiver has cached this reply, and repeats it until it is acknowledged
+	FlagAttached   Flags = 1 << 14 // Reply: the call attached the socket to the room's stream, whose pushes wait for this reply
+	FlagMissed     Flags = 1 << 15 // Reply to Resume, Attach: the client missed more than the room's history has, and gets the state
+	FlagHold       Flags = 1 << 16 // Attach: hold the stream back until an Out opens the topic
+	FlagInterleave Flags = 1 << 17 // Out: the session is in several rooms, which must not delay each other on a slow socket
+	FlagInPlay     Flags = 1 << 18 // Out: the player is in active play, see game.InPlay
+	FlagNotInPlay  Flags = 1 << 19 // Out: the player is not in active play. An Out with neither flag changes nothing
+	FlagUrgent     Flags = 1 << 20 // Frames, Call, Cast, Reply: it is never shed
+	FlagHeavy      Flags = 1 << 21 // Call, Cast: it is shed first, because the client sends at a high rate
+	FlagGuests     Flags = 1 << 22 // Hello, Call, Cast: the sender is a guest, or a room that only guests have changed
+	FlagSpectator  Flags = 1 << 23 // Reply with FlagJoined: the member has no seat
+	FlagStanding   Flags = 1 << 24 // Reply: the payload is a membership.JoinReply
+	FlagRedirect   Flags = 1 << 25 // Out: the login's name is an alias of another player, whose name is the payload
+	FlagBundle     Flags = 1 << 26 // Push: the payload has several pushes, see Envelope.Bundle
+	FlagAsk        Flags = 1 << 27 // NodeCall: a backend's request for an OnAsk
+	FlagDisplaced  Flags = 1 << 28 // Gone: a drain or an outage of the gateway has closed the socket
+	FlagChecked    Flags = 1 << 29 // Out: the socket belongs to its session, as of the table whose term is Ref
 )
 
 // Has reports whether any of these flags is set.
@@ -213,7 +216,7 @@ func (e *Envelope) Decode(b []byte) error {
 	}
 
 	e.Payload = d.readBytes()
-	e.Flags = Flags(d.readUint(math.MaxUint32))
+	e.Flags = Flags(d.readUint(math.MaxUint64))
 	e.Received = d.readUint(math.MaxUint64)
 	if d.remaining > 0 { // Frames and Out end here
 		e.Offset = d.readUint(math.MaxUint64)

@@ -40,7 +40,7 @@ func drawn() *rapid.Generator[Envelope] {
 		e := Envelope{
 			Kind:      Kind(rapid.IntRange(1, int(kindCount)-1).Draw(t, "kind")),
 			Partition: uint16(number("part", 1<<16-1)), Term: number("term", 1<<64-1), Conn: number("conn", 1<<64-1),
-			Key: text("key"), Flags: Flags(number("flags", 1<<32-1)), Hops: uint8(number("hops", 255)), Ref: number("ref", 1<<64-1),
+			Key: text("key"), Flags: Flags(number("flags", 1<<64-1)), Hops: uint8(number("hops", 255)), Ref: number("ref", 1<<64-1),
 			TTL: time.Duration(number("ttl", 1<<40)) * time.Millisecond, Offset: number("offset", 1<<64-1),
 			Age: time.Duration(number("age", 1<<40)) * time.Millisecond, Received: number("received", 1<<64-1),
 			Room:    part.Incarnation(number("room", 1<<64-1)),

@@ -5,128 +5,127 @@ import (
 	"sync/atomic"
 )
 
-// Kind is the type of a message. The numbers are on the wire: within a wire version, add a new kind only at the end. Call and
+// Kind is the type of a message. The numbers are on the wire: a new kind takes the next one, and none is ever reused. Call and
 // Leave are also persisted, with an entity's open requests.
 type Kind uint8
 
 // The kinds, by conversation. The comments say where the messages are declared.
 const (
-	_ Kind = iota
-
 	// Between a gateway and a player: messages.go of this package.
-	Frames
-	Hello
-	Gone
-	Seen
-	Out
-	AskSeen
-	AskOpen
+	Frames  Kind = 1
+	Hello   Kind = 2
+	Gone    Kind = 3
+	Seen    Kind = 4
+	Out     Kind = 5
+	AskSeen Kind = 6
+	AskOpen Kind = 7
 
 	// Calls between entities: messages.go of this package.
-	Call
-	Cast
-	Reply
+	Call  Kind = 8
+	Cast  Kind = 9
+	Reply Kind = 10
 
 	// About messages that did not reach the node that owns their receiver: package shard.
-	Moved
-	Returned
+	Moved    Kind = 11
+	Returned Kind = 12
 
 	// Between a room and its relays: package stream.
-	Push
-	Position
-	Skip
-	Attach
-	Detach
-	RollCall
-	Resend
-	AskAttach
+	Push      Kind = 13
+	Position  Kind = 14
+	Skip      Kind = 15
+	Attach    Kind = 16
+	Detach    Kind = 17
+	RollCall  Kind = 18
+	Resend    Kind = 19
+	AskAttach Kind = 20
 
 	// Between a room and its members: package membership.
-	Resume
-	Leave
-	Dropped
-	Removed
-	AskMember
-	Standing
-	RemovalSeen
+	Resume      Kind = 21
+	Leave       Kind = 22
+	Dropped     Kind = 23
+	Removed     Kind = 24
+	AskMember   Kind = 25
+	Standing    Kind = 26
+	RemovalSeen Kind = 27
 
 	// Package resend.
-	LossProbe
+	LossProbe Kind = 28
 
 	// Between a room and the nodes that add up its rounds: package tally.
-	Reopen
-	Collect
-	Tallied
+	Reopen  Kind = 29
+	Collect Kind = 30
+	Tallied Kind = 31
 
 	// Package monitor.
-	Watch
-	WatchWorker
-	Down
+	Watch       Kind = 32
+	WatchWorker Kind = 33
+	Down        Kind = 34
 
 	// Package tasks.
-	StartTask
-	StopTask
+	StartTask Kind = 35
+	StopTask  Kind = 36
 
 	// Package deliver.
-	Deliver
-	Delivered
+	Deliver   Kind = 37
+	Delivered Kind = 38
 
 	// Package replica.
-	Replicate
-	Sync
-	Confirm
+	Replicate Kind = 39
+	Sync      Kind = 40
+	Confirm   Kind = 41
 
 	// Package consensus.
-	Consensus
+	Consensus Kind = 42
 
 	// Package ops.
-	Query
-	Answer
+	Query  Kind = 43
+	Answer Kind = 44
 
 	// Between a room and the nodes of its members, to detect outages and lag: package stoppage.
-	ClockProbe
-	ClockReply
+	ClockProbe Kind = 45
+	ClockReply Kind = 46
 
 	// Package outcome.
-	AskAck
-	Ack
+	AskAck Kind = 47
+	Ack    Kind = 48
 
 	// Package core.
-	Memory
-	Census
+	Memory Kind = 49
+	Census Kind = 50
 
 	// Between a player and its gateway: messages.go of this package.
-	AskBacklog
-	Backlog
+	AskBacklog Kind = 51
+	Backlog    Kind = 52
 
 	// Expiry of guest entities: messages.go of this package.
-	Lifetime
+	Lifetime Kind = 53
 
 	// Package stoppage.
-	CallBarrier
-	CallBarrierPassed
+	CallBarrier       Kind = 54
+	CallBarrierPassed Kind = 55
 
 	// Package core.
-	HealthPing
-	HealthReply
+	HealthPing  Kind = 56
+	HealthReply Kind = 57
 
 	// Package tally.
-	Closed
+	Closed Kind = 58
 
 	// Package stream.
-	AskReceipt
-	Receipt
-	Repair
+	AskReceipt Kind = 59
+	Receipt    Kind = 60
+	Repair     Kind = 61
 
 	// Between a node and an entity that it owns: messages.go of this package.
-	NodeCall
-	NodeReply
-
-	kindCount // one past the last kind
+	NodeCall  Kind = 62
+	NodeReply Kind = 63
 )
 
+// kindCount is one more than the highest kind.
+const kindCount = Kind(len(kinds))
+
 // kinds has the name of each kind, and whether it is routed to the entity of its Key. The other kinds are sent to a node.
-var kinds = [kindCount]struct {
+var kinds = [...]struct {
 	name       string
 	isToEntity bool
 }{
