@@ -3,6 +3,7 @@
 package store_test
 
 import (
+	"errors"
 	"testing"
 
 	"gamed/internal/store"
@@ -18,6 +19,28 @@ func TestStores_Postgres(t *testing.T) {
 			return postgres.Open(server.Pooled(t, server.URL(t)))
 		},
 	})
+}
+
+func TestPostgres_AcceptsFormatsUpToTheNext(t *testing.T) {
+	server := storetest.StartPostgres(t)
+	url := server.URL(t)
+	for _, c := range []struct {
+		format string
+		want   error
+	}{{format: "3"}, {format: "4"}, {format: "5", want: store.ErrFormat}} {
+		opened, err := postgres.Open(url)
+		if err != nil {
+			t.Fatal(err)
+		}
+		if _, err := opened.Claim(t.Context()); !errors.Is(err, c.want) {
+			t.Errorf("format %s: Claim = %v, want %v", c.format, err, c.want)
+		}
+		opened.Close()
+
+		if got := server.SQL(t, url, "UPDATE gamed_schema SET version = version + 1 RETURNING version - 1"); got != c.format {
+			t.Errorf("format after Claim = %s, want %s", got, c.format)
+		}
+	}
 }
 
 // PostgreSQL caches the query plans of gamed_save. A plan made for an empty table must not scan the whole table once it is large.

@@ -10,6 +10,8 @@ import (
 	"hash"
 	"io"
 	"time"
+
+	"gamed/internal/store"
 )
 
 // Header is the first line of a backup.
@@ -20,12 +22,11 @@ type Header struct {
 	Version string    `json:"version"` // version of the gamed that wrote it
 }
 
-// Formats of a backup. Their lines are the same, but an older gamed must reject a newer format: it would drop the state that it does not
-// know. Format 2 added links, bans and tombstones, and format 3 the record of a login.
-const (
-	oldestFormat = 1
-	format       = 3
-)
+// format is the format number that this release writes. The lines of all formats are the same, and only the entities' state differs.
+// Format 2 added links, bans and tombstones, and format 3 the record of a login.
+const format = 3
+
+var backupFormat = store.Format{Oldest: 1, Written: format}
 
 // Note is a line of a backup that is not an entity. One of its fields is set.
 type Note struct {
@@ -74,8 +75,11 @@ func Read(from io.Reader, each func(line []byte) error) (Summary, error) {
 	sum := sha256.New()
 	in := bufio.NewReaderSize(from, 1<<16)
 	line, _ := in.ReadSlice('\n') // after an error it is no header
-	if json.Unmarshal(line, &s.Header) != nil || s.Format < oldestFormat || s.Format > format {
+	if json.Unmarshal(line, &s.Header) != nil || s.Format == 0 {
 		return s, errors.New("it does not begin like a backup of this gamed (gamed store import reads exports)")
+	}
+	if err := backupFormat.Check(s.Format); err != nil {
+		return s, err
 	}
 
 	for number := 2; s.SHA256 == ""; number++ {

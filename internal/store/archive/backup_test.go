@@ -19,8 +19,8 @@ func TestNewWriter_WritesFormat3(t *testing.T) {
 	}
 }
 
-func TestRead_AcceptsOnlyKnownFormats(t *testing.T) {
-	for number, want := range []bool{0: false, 1: true, 2: true, 3: true, 4: false} {
+func TestRead_AcceptsFormatsUpToTheNext(t *testing.T) {
+	for number, want := range []bool{0: false, 1: true, 2: true, 3: true, 4: true, 5: false} {
 		header := fmt.Sprintf("{\"gamed_backup\":%d}\n", number)
 		backup := fmt.Sprintf("%s{\"sha256\":\"%x\"}\n", header, sha256.Sum256([]byte(header)))
 		if _, err := Read(strings.NewReader(backup), nil); (err == nil) != want {

@@ -106,7 +106,7 @@ func Open(dir string, opt Options) (*Store, error) {
 
 func (s *Store) openEngine(dir string, opt Options) (*pebble.DB, error) {
 	options := &pebble.Options{FS: s.disk, ReadOnly: opt.ReadOnly, ErrorIfNotExists: opt.MustExist,
-		Logger: logger{s.opt.Log}, Merger: changeMerger, FormatMajorVersion: pebble.FormatNewest,
+		Logger: logger{s.opt.Log}, Merger: changeMerger, FormatMajorVersion: pebbleFormat,
 		EventListener: &pebble.EventListener{DataCorruption: func(pebble.DataCorruptionInfo) { s.disk.isDamaged.Store(true) }}}
 	options.FlushDelayDeleteRange = time.Second // otherwise an idle node would keep the space of partitions that have moved away
 	options.Levels[0].FilterPolicy = bloom.FilterPolicy(10)

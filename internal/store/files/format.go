@@ -6,22 +6,31 @@ import (
 	"os"
 	"path/filepath"
 
+	"github.com/cockroachdb/pebble/v2"
+
 	"gamed/internal/store"
 )
 
 // formatMarker is a file that keeps older versions out of a data directory, because they would drop the state that they do not know.
-// gamed 0.1.0 rejects a directory if this file exists. Later versions reject it if the file is longer than their own marker.
+// gamed 0.1.0 rejects a directory if this file exists. For later versions its length is the directory's format number.
+// The content does not matter, so a power cut or a flipped bit cannot damage it.
 const formatMarker = "gamed.db"
 
-// markerLength is 0 in gamed 0.2. The content does not matter, so a power cut or a flipped bit cannot damage it.
+// markerLength is the format number that this release writes. It is 0 in gamed 0.2.
 const markerLength = 1
+
+var directoryFormat = store.Format{Oldest: 0, Written: markerLength}
+
+// pebbleFormat is pinned, because Pebble upgrades a directory irreversibly when it opens it. With pebble.FormatNewest, an update of the
+// library would prevent a rollback.
+const pebbleFormat = pebble.FormatValueSeparation
 
 var errFormat = fmt.Errorf("%w. Export it with that gamed, and import it into an empty directory", store.ErrFormat)
 
-// checkFormat returns errFormat if the marker is that of a later version.
+// checkFormat returns an error if this release cannot read the directory.
 func checkFormat(dir string) error {
-	if info, err := os.Stat(filepath.Join(dir, formatMarker)); err == nil && info.Size() > markerLength {
-		return errFormat
+	if info, err := os.Stat(filepath.Join(dir, formatMarker)); err == nil {
+		return directoryFormat.Check(int(info.Size()))
 	}
 	return nil
 }

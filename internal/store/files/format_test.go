@@ -54,8 +54,31 @@ func TestFormatMarker_IsUpdatedByFirstLogWrite(t *testing.T) {
 
 func TestOpen_RejectsOtherFormatMarker(t *testing.T) {
 	dir := t.TempDir()
-	testkit.Must(t, os.WriteFile(filepath.Join(dir, formatMarker), []byte("later"), 0o600))
+	testkit.Must(t, os.WriteFile(filepath.Join(dir, formatMarker), make([]byte, markerLength+2), 0o600))
 	if _, err := Open(dir, Options{}); !errors.Is(err, store.ErrFormat) {
 		t.Errorf("Open = %v, want ErrFormat", err)
+	}
+	if _, err := OpenLog(dir, false); !errors.Is(err, store.ErrFormat) {
+		t.Errorf("OpenLog = %v, want ErrFormat", err)
+	}
+	if files, _ := os.ReadDir(dir); len(files) != 1 {
+		t.Errorf("files = %v, want only the marker", files)
+	}
+}
+
+func TestOpen_AcceptsAndKeepsNextFormat(t *testing.T) {
+	dir := t.TempDir()
+	marker := filepath.Join(dir, formatMarker)
+	testkit.Must(t, os.WriteFile(marker, make([]byte, markerLength+1), 0o600))
+	open(t, dir, Options{})
+	testkit.Must(t, markFormat(dir))
+	if content, err := os.ReadFile(marker); len(content) != markerLength+1 {
+		t.Errorf("format = %d (%v), want it unchanged", len(content), err)
+	}
+}
+
+func TestOpen_PinsPebbleFormat(t *testing.T) {
+	if got := open(t, t.TempDir(), Options{}).db.FormatMajorVersion(); got != 24 {
+		t.Errorf("Pebble's format = %d, want 24, the newest that gamed 0.3.0 reads", got)
 	}
 }

@@ -50,6 +50,9 @@ func OpenLog(dir string, readOnly bool) (l *Log, err error) {
 		}
 	}()
 
+	if err := checkFormat(dir); err != nil {
+		return nil, fmt.Errorf("data directory %s: %w", dir, err)
+	}
 	if !readOnly {
 		if err := os.MkdirAll(dir, 0o700); err != nil {
 			return nil, fmt.Errorf("data directory: %w", err)

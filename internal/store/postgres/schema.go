@@ -14,7 +14,10 @@ import (
 	"gamed/internal/store"
 )
 
+// schemaVersion is the format number that schema.sql writes.
 const schemaVersion = 3
+
+var schemaFormat = store.Format{Oldest: 3, Written: schemaVersion}
 
 // schema is one transaction. Of several nodes that run it at once, one succeeds.
 //
@@ -49,11 +52,10 @@ func (s *Store) ensureSchema(ctx context.Context, conn *pgxpool.Conn) error {
 			}
 		case err != nil:
 			return err
-		case version != schemaVersion:
-			return fmt.Errorf("%w: its schema has version %d, and this gamed needs %d. Export it with that gamed, "+
-				"and import it into an empty database",
-				store.ErrFormat, version, schemaVersion)
 		default:
+			if err := schemaFormat.Check(version); err != nil {
+				return err
+			}
 			s.hasSchema.Store(true)
 		}
 	}
