@@ -118,7 +118,8 @@ func (l *eventLoop) selectMeshPeers(now time.Time) []mesh.Peer {
 	names := map[string][]*peerProcess{}
 	for _, m := range l.members {
 		isPeer := m.id.Name != l.self.Name && m.incompatibility == "" && !m.hasLeft
-		if isPeer && (m.isLinked || m.isWorthDialing(now)) {
+		mayDial := !m.isLinked && m.isWorthDialing(now) && !l.wouldSkipRelease(m)
+		if isPeer && (m.isLinked || mayDial) {
 			names[m.id.Name] = append(names[m.id.Name], m)
 		}
 	}

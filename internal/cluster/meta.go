@@ -128,7 +128,8 @@ func (m *nodeMeta) sharesWireVersion(other *nodeMeta) bool {
 func (m *nodeMeta) whyIncompatible(self *nodeMeta) string {
 	switch {
 	case !m.sharesWireVersion(self):
-		return fmt.Sprintf("it speaks wire versions %d to %d, this node %d to %d", m.WireMin, m.WireMax, self.WireMin, self.WireMax)
+		return fmt.Sprintf("it speaks wire versions %d to %d, this node %d to %d%s", m.WireMin, m.WireMax, self.WireMin, self.WireMax,
+			describeSkippedRelease(m, self))
 	case m.Config != self.Config:
 		return fmt.Sprintf("its configuration hash is %016x, here it is %016x: store, policy, partitions or hasher differ. "+
 			"Give all nodes the same --policy and the same kind of store (none, --data-dir or a database). "+

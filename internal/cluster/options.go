@@ -24,10 +24,11 @@ import (
 	"gamed/protocol"
 )
 
-// The versions of the protocol between nodes that this build supports.
+// The versions of the protocol between nodes that this build supports. Each release has its own, WireMax, and also speaks that of its
+// predecessor, WireMin. So nodes that are two releases apart have none in common.
 const (
 	WireMin = 5
-	WireMax = 5
+	WireMax = 6
 )
 
 // Policies for network partitions.

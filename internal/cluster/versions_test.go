@@ -35,3 +35,29 @@ func TestSimVersionConflict_IsReportedAndStartsNoCluster(t *testing.T) {
 		w.within(2*time.Minute, "end of the conflict", func() bool { return len(old[0].Status().Problems) == 0 })
 	})
 }
+
+// Halfway through an upgrade, a node of the release after the next could link with the upgraded majority.
+func TestSimVersionConflict_NoNodeSkipsARelease(t *testing.T) {
+	simulate(t, func(w *world) {
+		w.form(3, func(o *Options) {
+			if o.Name != "gamed-3" { // the leader, gamed-1, must be able to link with the newcomer
+				o.wireOffset = 1
+			}
+		})
+		members := w.live()
+		newcomer := w.start(3, 3, func(o *Options) { o.wireOffset = 2 })
+		time.Sleep(20 * time.Second)
+
+		want := "release " + releaseOfWire(WireMax+1) + " lies between them"
+		if status := newcomer.Status(); status.HasServed || !strings.Contains(status.WhyNotServing, want) {
+			w.t.Errorf("status of the new node = %+v, want it to wait because %s", status, want)
+		}
+		if !oneTable(members...) {
+			w.t.Errorf("the members no longer serve as a cluster of three: %s", w.state())
+		}
+
+		w.kill(2)
+		w.start(2, 3, func(o *Options) { o.wireOffset = 1 })
+		w.within(2*time.Minute, "table with all nodes, after the last upgrade", w.whole)
+	})
+}

@@ -175,12 +175,12 @@ func (m *Machine) isSeekingClusterAfterRestart() bool {
 func (m *Machine) whyNotInCluster() string {
 	met := len(m.linkedPeers()) + 1
 	switch why := m.whyCannotTakeDatabaseClaim(); {
+	case m.versionConflict != "":
+		return m.versionConflict
 	case m.join.wantedCluster != 0:
 		return fmt.Sprintf("waiting to be admitted to cluster %s. That needs a majority of its voters; and if a partition in this node's "+
 			"last data directory has no owner, it needs that directory, another holder, "+
 			"or gamed node forget %s", m.join.wantedCluster, m.cfg.Self.Name)
-	case m.versionConflict != "":
-		return m.versionConflict
 	case why != "":
 		return why
 	case m.cfg.Expect > 0:
