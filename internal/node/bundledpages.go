@@ -17,6 +17,12 @@ import (
 // could come from a node of another release.
 var bundledScript = regexp.MustCompile(`<script type="module" src="([^"]+)" data-gamed-bundle></script>`)
 
+// The inline script removes its own element first. Otherwise tools that search the document's text would also find the code.
+const (
+	inlineScriptTag  = `<script type="module" id="gamed-bundle">`
+	removeOwnElement = `document.getElementById("gamed-bundle").remove();`
+)
+
 // bundledFile is served in place of a page's source file.
 type bundledFile struct {
 	http.Handler
@@ -45,13 +51,13 @@ func bundlePages(files fs.FS) map[string]bundledFile {
 		link := sync.OnceValues(func() (string, error) { return bundle.Link(entry, readModule) })
 		directive := sync.OnceValue(func() string {
 			code, _ := link() // the handler reports the error
-			sum := sha256.Sum256([]byte(code))
+			sum := sha256.Sum256([]byte(removeOwnElement + code))
 			return "; script-src 'self' 'sha256-" + base64.StdEncoding.EncodeToString(sum[:]) + "'"
 		})
 
 		bundled[urlPathOf(page)] = bundledFile{directive: directive, Handler: newStaticHandler(page, func() ([]byte, error) {
 			code, err := link()
-			return []byte(strings.Replace(string(html), element, `<script type="module">`+code+"</script>", 1)), err
+			return []byte(strings.Replace(string(html), element, inlineScriptTag+removeOwnElement+code+"</script>", 1)), err
 		})}
 
 		// The HTML of 0.3.0 loads the script by its address. It must not go on to import modules from an old node.
