@@ -29,7 +29,8 @@ var (
 	sharedConstants = regexp.MustCompile(strings.Join([]string{
 		`^(state/names|timing/timing|placement/placement|envelope/keys|protocol/codes|codec/merge)\.go `,
 		` (envelope\.(Kind|Flags)|part\.Class|replica\.action|mesh\.Lane|shard\.Role|outcome\.Phase|store\.Kind|protocol\.Kind)$`,
-		` (Partitions|raftTickInterval|heartbeatTicks|electionTicks|metaFormat|markerLength|schemaVersion|stateFormat|loginShift|sessionIDSize|recordBytes) `,
+		` (Partitions|raftTickInterval|heartbeatTicks|electionTicks) `,
+		` (metaFormat|markerLength|schemaVersion|stateFormat|loginShift|sessionIDSize|recordBytes) `,
 		`^archive/backup\.go format `,
 		` (member(Away|Missed|GotTargetedPush)|frame(Hello|Welcome|Refuse|Ping|Pong|Link)|(prize|refused)Slot) `,
 		` \w*(Event|Table|Timer|Prefix|Topic|Role|Tag|Group|Separator) untyped string$`,
