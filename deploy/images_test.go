@@ -25,6 +25,12 @@ const cachedGo = `#!/bin/sh
 set -eu
 [ -f go.mod ] && [ -f go.sum ] && [ "$CGO_ENABLED" = 0 ] || exit 1
 [ "$*" != "mod download" ] || exit 0
+if [ "$1" = list ]; then
+	for package; do :; done
+	[ -d "$package" ]
+	echo dependencies
+	exit
+fi
 [ "$1" = build ]
 output= flag=
 for word; do
@@ -34,8 +40,9 @@ for word; do
 	esac
 	flag=$word
 done
+[ "$word" != dependencies ] || exit 0
 sha256sum --check --quiet "/built/$word/sources"
-[ -z "$output" ] || cp "/built/$word/binary" "$output"
+cp "/built/$word/binary" "$output"
 `
 
 // rootFS is a directory that becomes an image.
@@ -83,7 +90,7 @@ func (r rootFS) importAs(image string, env []string, tarArgs ...string) string {
 // module is a Go module from which images are built.
 type module struct {
 	root     string
-	packages []string // as the Dockerfile names them; those that begin with a dot are programs
+	packages []string // the programs, as the Dockerfile names them
 
 	usesCompiler bool // the stand-in has the real compiler and this machine's modules, and a build takes minutes
 }
@@ -115,7 +122,7 @@ func (m module) build(t *testing.T, pkg, binary string) {
 func (m module) importGoImage(t *testing.T, image string) string {
 	t.Helper()
 	root := rootFS{t, t.TempDir()}
-	for _, program := range []string{"sh", "mkdir", "cp", "sha256sum"} {
+	for _, program := range []string{"sh", "mkdir", "cp", "cat", "sha256sum"} {
 		root.addProgram(program, "coreutils")
 	}
 	root.copy(caRoots, caRoots)
@@ -132,9 +139,7 @@ func (m module) importGoImage(t *testing.T, image string) string {
 	root.write("bin/go", []byte(cachedGo))
 	for _, pkg := range m.packages {
 		root.write("built/"+pkg+"/sources", m.listSources(t, pkg))
-		if strings.HasPrefix(pkg, ".") {
-			m.build(t, pkg, filepath.Join(root.dir, "built", pkg, "binary"))
-		}
+		m.build(t, pkg, filepath.Join(root.dir, "built", pkg, "binary"))
 	}
 	return root.importAs(image, []string{"PATH=/bin"})
 }

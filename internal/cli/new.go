@@ -99,5 +99,5 @@ func starterFiles(name, source string, checkout *vendorCopy) (fileSet, error) {
 		}
 		files[file] = strings.NewReplacer("NAME", name, "MODULE", module).Replace(string(b))
 	}
-	return files, addDeployFiles(os.DirFS(source), name, module, files)
+	return files, addDeployFiles(os.DirFS(source), name, files)
 }

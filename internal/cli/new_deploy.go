@@ -16,13 +16,12 @@ var deployFiles = []string{
 // deployEdit is a text that differs between gamed's own file and that of a new module.
 type deployEdit struct{ file, old, replacement string }
 
-func deployEdits(name, module string) []deployEdit {
+func deployEdits(name string) []deployEdit {
 	image := strings.Trim(name, "-") + ":dev" // Docker allows no hyphen at either end
 	return []deployEdit{
-		// gamed is compiled in a layer of its own, so that a change of the game takes seconds.
-		{"Dockerfile", "RUN go mod download\n",
-			fmt.Sprintf("COPY %s %[1]s\nRUN go build -trimpath -buildvcs=false %s\n", vendorDir, module)},
-		{"Dockerfile", "PACKAGE=./cmd/gamed", "PACKAGE=."},
+		// The copy of gamed is one of the dependencies, which have their own layer. So a change of the game takes seconds.
+		{"Dockerfile", "RUN go mod download\n", fmt.Sprintf("COPY %s %[1]s\nRUN go mod download\n", vendorDir)},
+		{"Dockerfile", "./cmd/gamed", "."},
 		{"Dockerfile", "PGO=cmd/gamed/cpu.pgo", "PGO=auto"},
 		{".dockerignore", "\nbin\ndist\ndocs\n", "\n" + name + "\n"},
 		{"compose.yaml", "gamed:dev", image},
@@ -34,7 +33,7 @@ func deployEdits(name, module string) []deployEdit {
 }
 
 // addDeployFiles adds the Dockerfile, the compose file and all that they need to the files of a new module.
-func addDeployFiles(checkout fs.FS, name, module string, files map[string]string) error {
+func addDeployFiles(checkout fs.FS, name string, files map[string]string) error {
 	for _, root := range deployFiles {
 		err := fs.WalkDir(checkout, root, func(file string, entry fs.DirEntry, err error) error {
 			if err != nil || entry.IsDir() {
@@ -49,7 +48,7 @@ func addDeployFiles(checkout fs.FS, name, module string, files map[string]string
 		}
 	}
 
-	for _, edit := range deployEdits(name, module) {
+	for _, edit := range deployEdits(name) {
 		if !strings.Contains(files[edit.file], edit.old) {
 			return fmt.Errorf("%s does not contain %q, so the source is of another gamed version than this program", edit.file, edit.old)
 		}
