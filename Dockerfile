@@ -22,7 +22,7 @@ COPY --from=imports /imports/ ./
 RUN go build -trimpath -pgo "$PGO" $(cat packages.txt)
 COPY . .
 ARG PACKAGE=./cmd/gamed
-ARG VERSION=unknown
+ARG VERSION=
 RUN go build -trimpath -buildvcs=false -pgo "$PGO" -ldflags "-s -w -X main.version=$VERSION" -o /gamed "$PACKAGE"
 # A new volume gets the owner and the mode of the directory on which it is mounted. Any user may write /data.
 RUN mkdir -p /volumes/secrets/node /volumes/secrets/monitoring && mkdir -m 1777 /volumes/data

@@ -1,6 +1,6 @@
 # gamed: build, test, run. `make help` lists the targets.
 
-VERSION  ?= $(shell git describe --tags --always --dirty 2>/dev/null || echo unknown)
+VERSION  ?= $(shell git describe --tags --always --dirty 2>/dev/null)
 FUZZTIME ?= 2000x
 MINUTES  ?= 10
 CASES    ?= quorum_(files|postgres)
@@ -29,9 +29,9 @@ build: ## the static binary bin/gamed
 	$(BUILD) -ldflags '-s -w -X main.version=$(VERSION)' -o bin/gamed ./cmd/gamed
 
 .PHONY: release
-# A commit without a tag gets the changelog's version, marked as coming before it.
+# A commit without a tag gets the release that the source names, marked as coming before it.
 release: export RELEASE ?= $(shell git describe --tags --exact-match 2>/dev/null || \
-	echo "$$(grep -om1 '[0-9]\+\.[0-9]\+\.[0-9]\+' CHANGELOG.md)-dev.g$$(git rev-parse --short HEAD)")
+	echo "$$(grep -om1 '[0-9]\+\.[0-9]\+\.[0-9]\+' internal/cli/release.go)-dev.g$$(git rev-parse --short HEAD)")
 release: $(GOBIN)/goreleaser ## archives for Linux, macOS and Windows, Debian packages and checksums, in dist
 	$(GOBIN)/goreleaser release --snapshot --clean --timeout 2h
 

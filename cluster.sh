@@ -226,7 +226,7 @@ upgrade() {
 
 	# The name of the image always means what the cluster should run, so that "up" changes nothing after an upgrade or a rollback.
 	if [ $# -eq 0 ]; then
-		version=$(git -C "$root" describe --tags --always --dirty 2>/dev/null || echo unknown)
+		version=$(git -C "$root" describe --tags --always --dirty 2>/dev/null || true)
 		GAMED_IMAGE=$image-next compose build --build-arg "VERSION=$version" init >&2 || fail "the build has failed; nothing was changed"
 		set -- "$image-next"
 	fi

@@ -39,7 +39,7 @@ type Options struct {
 	Name string
 
 	// Version is the program's version, which the version command prints and nodes report to each other. The default is the version of the
-	// main module, or "devel".
+	// main module, or else gamed's release. Nodes report it after that release, as in "0.4.0 (build 1.7.2)".
 	Version string
 
 	// Extensions add games together with their routes and commands. Package show is one.

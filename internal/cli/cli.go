@@ -237,7 +237,7 @@ func (p Program) version() string {
 	if info, ok := debug.ReadBuildInfo(); ok && info.Main.Version != "" && info.Main.Version != "(devel)" {
 		return info.Main.Version
 	}
-	return "devel"
+	return Release
 }
 
 // libraryVersion returns the version of gamed that a studio's go.mod requires. It is "" in the stock binary.

@@ -1,6 +1,7 @@
 package cli
 
 import (
+	"cmp"
 	"fmt"
 	"io"
 	"runtime"
@@ -88,8 +89,9 @@ func newVersion(e *Env) *cobra.Command {
 		v := map[string]any{"version": e.version(), "go": runtime.Version(), "os": runtime.GOOS, "arch": runtime.GOARCH,
 			"protocol": protocol.Version, "wire_min": cluster.WireMin, "wire_max": cluster.WireMax}
 		builtOn := ""
-		if library := libraryVersion(); library != "" {
-			v["gamed"] = library
+		library := cmp.Or(libraryVersion(), Release)
+		v["gamed"] = library
+		if library != Release || !namesRelease(e.version()) {
 			builtOn = "\nbuilt on gamed " + library
 		}
 

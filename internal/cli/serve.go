@@ -38,7 +38,7 @@ type readyLine struct {
 
 // NodeOptions returns the options for a node of this program.
 func (p Program) NodeOptions(settings config.Config, log *slog.Logger) node.Options {
-	return node.Options{Config: settings, Version: p.version(), Log: log,
+	return node.Options{Config: settings, Version: nodeVersion(p.version()), Log: log,
 		Games: p.Games, Routes: p.Routes, NodeRoutes: p.NodeRoutes, Metrics: p.Metrics, CheckToken: p.CheckToken}
 }
 

@@ -80,7 +80,7 @@ func TestUpdate_KeepsWhatNoChecksumCovers(t *testing.T) {
 func TestVersionInChangelog_MarksUnreleasedChanges(t *testing.T) {
 	for changelog, want := range map[string]string{
 		"\n## 0.2.0\n## 0.1.0\n":      "v0.2.0",
-		"\n## Unreleased\n## 0.1.9\n": "v0.1.10-dev-0123456789ab",
+		"\n## Unreleased\n## 0.1.9\n": "v0.2.0-dev-0123456789ab",
 	} {
 		if got := versionInChangelog(changelog, "0123456789abcdef"); got != want {
 			t.Errorf("versionInChangelog(%q) = %s, want %s", changelog, got, want)

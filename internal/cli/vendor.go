@@ -123,20 +123,17 @@ func notCheckoutError(source string, cause error) error {
 	return cmdkit.UsageError(fmt.Errorf("%s is not a checkout of gamed (%w): name one with --source DIR", source, cause))
 }
 
-var releaseHeading = regexp.MustCompile(`(?m)^## (\d+\.\d+)\.(\d+)`)
+var releaseHeading = regexp.MustCompile(`(?m)^## (\d+)\.(\d+)\.(\d+)`)
 
-// versionInChangelog returns the newest release. With unreleased changes it returns a pre-release of the next patch, as Go's
-// pseudo-versions do.
+// versionInChangelog returns the newest release of a checkout, which may differ from this program's [Release]. With unreleased changes it
+// returns a pre-release of the next minor version.
 func versionInChangelog(changelog, checksum string) string {
-	minor, patch := "0.0", 0
-	if release := releaseHeading.FindStringSubmatch(changelog); release != nil {
-		minor = release[1]
-		patch, _ = strconv.Atoi(release[2]) // it has only digits
-	}
+	release := releaseHeading.FindStringSubmatch(changelog + "\n## 0.0.0") // the default, for a changelog without a release
 	if strings.Contains(changelog, "\n## Unreleased") {
-		return fmt.Sprintf("v%s.%d-dev-%.12s", minor, patch+1, checksum)
+		minor, _ := strconv.Atoi(release[2]) // it has only digits
+		return fmt.Sprintf("v%s.%d.0-dev-%.12s", release[1], minor+1, checksum)
 	}
-	return fmt.Sprintf("v%s.%d", minor, patch)
+	return "v" + strings.Join(release[1:], ".")
 }
 
 // tidyModule runs go mod tidy. That needs Go and usually the network, so a failure is only reported.

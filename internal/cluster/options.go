@@ -126,7 +126,7 @@ func ConfigHash(cluster, policy string, kind store.Kind) uint64 {
 
 // Limits of the options.
 const (
-	maxLabelBytes = 64 // applies to Cluster, Zone and Version
+	MaxLabelBytes = 64 // applies to Cluster, Zone and Version
 	maxGossipKeys = 2  // memberlist can remove a key without a race only if it is the last one in its ring
 )
 
@@ -135,12 +135,12 @@ func (o *Options) validate() error {
 	switch {
 	case !protocol.ValidPlayer(o.Name):
 		return fmt.Errorf("cluster: Name is %q: want 1 to 64 of A-Z a-z 0-9 _ . -", o.Name)
-	case o.Cluster == "" || len(o.Cluster) > maxLabelBytes:
-		return fmt.Errorf("cluster: Cluster is %q: want 1 to %d bytes", o.Cluster, maxLabelBytes)
-	case len(o.Zone) > maxLabelBytes:
-		return fmt.Errorf("cluster: Zone is %q: want at most %d bytes", o.Zone, maxLabelBytes)
-	case len(o.Version) > maxLabelBytes:
-		return fmt.Errorf("cluster: Version is %q: want at most %d bytes", o.Version, maxLabelBytes)
+	case o.Cluster == "" || len(o.Cluster) > MaxLabelBytes:
+		return fmt.Errorf("cluster: Cluster is %q: want 1 to %d bytes", o.Cluster, MaxLabelBytes)
+	case len(o.Zone) > MaxLabelBytes:
+		return fmt.Errorf("cluster: Zone is %q: want at most %d bytes", o.Zone, MaxLabelBytes)
+	case len(o.Version) > MaxLabelBytes:
+		return fmt.Errorf("cluster: Version is %q: want at most %d bytes", o.Version, MaxLabelBytes)
 	case o.Copies < 0 || o.Copies > shard.MaxCopies:
 		return fmt.Errorf("cluster: Copies is %d: want 1 to %d, or 0 for the default", o.Copies, shard.MaxCopies)
 	case o.Expect < 0:

@@ -8,6 +8,7 @@ import (
 	"maps"
 	"os/exec"
 	"path/filepath"
+	"strings"
 	"sync"
 	"testing"
 	"time"
@@ -17,6 +18,7 @@ import (
 	"gamed/client"
 	"gamed/games/trivia"
 	"gamed/internal/base/wait"
+	"gamed/internal/cli"
 	"gamed/internal/loadtest/cluster"
 	"gamed/internal/loadtest/report"
 	"gamed/internal/loadtest/scenario"
@@ -53,7 +55,9 @@ func upgradeAndRollBack(t *testing.T, old, next release, storeFlag string) {
 		{"upgrade a minority", func() { c.restart(c.nodeOf(old), next) }},
 		{"crash an old leader, and upgrade it", func() { c.crash(c.electLeaderOf(old), next) }},
 		{"crash a new leader", func() { c.crash(c.electLeaderOf(next), next) }},
-		{"back up with both releases", func() {
+		{"check and back up with both releases", func() {
+			c.checkMixIsReported(old, next)
+			c.checkMixIsReported(next, old)
 			c.checkBackup(old, next)
 			c.checkBackup(next, old)
 		}},
@@ -170,6 +174,23 @@ func (c *mixedCluster) site(meanwhile func()) scenario.Site {
 			return nil
 		},
 	}
+}
+
+// checkMixIsReported runs the commands of one release against a node of the other, while two nodes are new.
+func (c *mixedCluster) checkMixIsReported(commands, node release) {
+	admin := "--admin=" + c.Process(c.nodeOf(node)).Admin
+	testkit.Must(c.t, wait.Poll(c.t.Context(), testkit.Timeout, func() error {
+		if list := run(c.t, "", commands.binary, "node", "list", admin); strings.Count(list, cli.Release) != 2 {
+			return fmt.Errorf("node list printed:\n%s\nwant two nodes of release %s", list, cli.Release)
+		}
+
+		// A busy machine can cause other warnings, so the exit code does not count. "differ in --" means that a default has changed.
+		out, _ := exec.CommandContext(c.t.Context(), commands.binary, "check", admin).CombinedOutput()
+		if !strings.Contains(string(out), "differ in their version") || strings.Contains(string(out), "differ in --") {
+			return fmt.Errorf("check printed:\n%s\nwant a note about the versions, and no warning about settings", out)
+		}
+		return nil
+	}))
 }
 
 // savings is the balance of the player "saver", which every backup must have.

@@ -131,7 +131,7 @@ func encode(v any) []byte {
 	return b
 }
 
-// buildID hashes the head of the executable, where the linker puts a hash of all the rest. A version would not do: most are "devel".
+// buildID hashes the head of the executable, where the linker puts a hash of all the rest. Many builds share one version.
 var buildID = sync.OnceValue(func() string {
 	f, err := os.Open(executable())
 	if err != nil {
