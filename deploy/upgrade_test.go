@@ -1,0 +1,55 @@
+//go:build integration && unix
+
+package deploy
+
+import (
+	"fmt"
+	"strings"
+	"testing"
+
+	"gamed/client"
+	"gamed/internal/cli"
+	"gamed/internal/part"
+	"gamed/internal/testkit"
+)
+
+// TestCompose_UpgradeFromPredecessor starts a cluster with the previous release's own Dockerfile and compose.yaml. This tree's cluster.sh
+// then upgrades it and rolls it back. The players keep their sessions throughout.
+func TestCompose_UpgradeFromPredecessor(t *testing.T) {
+	t.Parallel()
+	old := module{root: testkit.PredecessorSource(t, ".."), packages: []string{"./cmd/gamed"}}
+	s := newStack(t, old.root)
+	s.env = append(s.env, "GO_IMAGE="+old.importGoImage(t, s.project+"-go"))
+	s.compose("up", "--detach")
+	s.awaitHealthy(3)
+	oldImage := s.imageID(s.image)
+
+	var players []*client.Client
+	for i := range 20 {
+		players = append(players, logIn(t, s.players, fmt.Sprint("saver-", i), nil))
+	}
+	deposit := func(want int64) {
+		t.Helper()
+		for _, c := range players {
+			balance := call(t, c, "bank:", "deposit", part.NewMap().Int("amount", 1)).Int("balance")
+			if sessions := c.Stats().Sessions; balance != want || sessions != 1 {
+				t.Fatalf("%s has %d coins in session %d, want %d coins in the first session", c.Player(), balance, sessions, want)
+			}
+		}
+	}
+	deposit(1)
+
+	s.dir = ".."
+	s.env = append(s.env, "GO_IMAGE="+goImage(t))
+	s.shell("./cluster.sh upgrade")
+	s.awaitHealthy(3)
+	if list := s.shell("./cluster.sh node list"); strings.Count(list, cli.Release) != 3 {
+		t.Errorf("node list printed:\n%s\nwant three nodes of release %s", list, cli.Release)
+	}
+	deposit(2)
+
+	s.shell("./cluster.sh rollback")
+	s.awaitHealthy(3)
+	s.expectImage(oldImage)
+	deposit(3)
+}
