@@ -30,8 +30,10 @@ func TestPredecessor_Clients(t *testing.T) {
 		{name: "new libraries", suite: root, binary: oldBinary},
 	} {
 		t.Run(c.name, func(t *testing.T) {
-			t.Setenv("GAMED_BINARY", c.binary)
-			out := run(t, c.suite, "go", "test", "-tags=integration", "-vet=off", "-count=1", "-v",
+			if !tier.IsFull() { // the full tier checks promised times
+				t.Parallel()
+			}
+			out := run(t, c.suite, "env", "GAMED_BINARY="+c.binary, "go", "test", "-tags=integration", "-vet=off", "-count=1", "-v",
 				"-run=^("+strings.Join(tests, "|")+")$", "./test/conformance")
 			for _, test := range tests {
 				if !strings.Contains(out, "--- PASS: "+test+" ") {
