@@ -126,6 +126,6 @@ var mutants = []mutant{
 		old:     "c.Gateway.CheckSockets(r.partitions)",
 		new:     "",
 		folder:  "test/sim",
-		tests:   "TestSim$|TestSim_ManyFaults",
+		tests:   "TestSimFault_DelaysOnlyDependents/(pause|cut_off)",
 	},
 }

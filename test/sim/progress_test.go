@@ -56,6 +56,7 @@ func (f lastingFault) play(w *world) {
 	victim := pick(w.rnd, w.slots...)
 	others := w.nodesExcept(victim)
 	numbers := strings.NewReplacer("V", victim.id.Name[1:], "A", others[0].id.Name[1:], "B", others[1].id.Name[1:])
+	w.addListeners()
 	w.run(3*time.Second, nil)
 	if f.before != "" {
 		w.do(numbers.Replace(f.before))
@@ -84,6 +85,11 @@ func (f lastingFault) play(w *world) {
 	w.run(time.Duration(w.rnd.Int64N(int64(500*time.Millisecond))), nil)
 	for line := range strings.SplitSeq(numbers.Replace(f.inject), ";") {
 		w.do(line)
+	}
+	for _, m := range drill.matches { // each verb also begins before any node has noticed the fault
+		for _, verb := range m.verbs {
+			m.callVerb(pick(m.rnd, m.members...), verb)
+		}
 	}
 	w.run(time.Minute, func() bool {
 		w.checkCallAges(f.delay)
