@@ -87,11 +87,6 @@ type deliveryOutbox struct {
 
 // Route implements deliver.Outbox.
 func (o deliveryOutbox) Route(e *envelope.Envelope) {
-	if o.deps.Replica.CheckStorable(o.Key) == nil {
-		o.Outbox.RouteBehind(replica.AfterStore, e)
-		return
-	}
-
 	barrier := replica.AfterDurable
 	switch {
 	case o.isAnswer:
@@ -99,6 +94,8 @@ func (o deliveryOutbox) Route(e *envelope.Envelope) {
 	case e.Kind == envelope.Deliver && o.deliveries.HasOnlyMessagesFrom(e.Key, func(topic string) bool { return !o.IsUnstored(topic) }):
 		barrier = replica.AfterCopies
 	}
-	e.Flags |= envelope.FlagUnsaved
-	o.Outbox.RouteBehind(barrier, e)
+	if o.deps.Replica.CheckStorable(o.Key) != nil { // even a persisted state may be outdated, for example on a node that is cut off
+		e.Flags |= envelope.FlagUnsaved
+	}
+	o.Outbox.SendAfterFlush(barrier, envelope.NodeID{}, e)
 }

@@ -11,7 +11,6 @@ import (
 	"gamed/internal/entity/tasks"
 	"gamed/internal/envelope"
 	"gamed/internal/part"
-	"gamed/internal/replica"
 	"gamed/internal/shard"
 	"gamed/internal/shard/actor"
 	"gamed/protocol"
@@ -102,11 +101,7 @@ func (r *Runtime) stopTasks(topic, tag string) {
 // sendToTaskPool sends m once the entity's state is persisted, unless the store is unavailable. A task's external side effects cannot be
 // undone, so a power cut must not undo its cause.
 func (r *Runtime) sendToTaskPool(m envelope.Message) {
-	barrier := r.Outbox.Barrier
-	if r.deps.Replica.CheckStorable(r.Key) == nil {
-		barrier = replica.AfterStore
-	}
-	r.Outbox.ToNodeBehind(barrier, r.deps.Replica.Router.Self(), envelope.Pack("", m))
+	r.Outbox.SendAfterFlush(r.Outbox.Barrier, r.deps.Replica.Router.Self(), envelope.Pack("", m))
 }
 
 // completeTask ignores the result of a task whose deadline has passed.

@@ -145,3 +145,32 @@ func TestDurableMessage_OutcomePersistedBeforeAck(t *testing.T) {
 		}
 	})
 }
+
+// Ann waves before the node knows that its store is down. The flush that her message waits for is then abandoned.
+func TestDeliver_LeavesWhenItsFlushIsAbandoned(t *testing.T) {
+	for _, isDurable := range []bool{false, true} {
+		runStored(t, state.Sections{}, func(t *testing.T, r *rig, db store.Database) {
+			r.deps.Games["wave"] = &catalog.Of(game.Game{Name: "wave", Player: game.PlayerOf(
+				game.On("wave", func(_ *game.None, c *game.PlayerContext, _ game.None) (game.None, error) {
+					c.Deliver(game.Address{Player: "bob", Topic: "wave:"}, "waved", nil)
+					if isDurable {
+						c.Durable()
+					}
+					return game.None{}, nil
+				}))})[0]
+			r.hello(1, "")
+			db.(*storetest.Memory).SetDown(true)
+			r.send(1, frames{}.call(1, "wave:", "wave", nil))
+			time.Sleep(5 * time.Second)
+			r.Pair.Owner.Tick(time.Now())
+
+			batches := r.Take(func(s sent) bool { return s.Kind == envelope.Deliver })
+			switch {
+			case isDurable && len(batches) > 0:
+				t.Error("a durable message has left before it was persisted")
+			case !isDurable && (len(batches) == 0 || !batches[0].Flags.Has(envelope.FlagUnsaved)):
+				t.Errorf("batches sent while the store is down = %+v, want one with FlagUnsaved", batches)
+			}
+		})
+	}
+}

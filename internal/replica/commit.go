@@ -6,6 +6,7 @@ import (
 	"sync"
 	"time"
 
+	"gamed/internal/envelope"
 	"gamed/internal/shard"
 	"gamed/internal/store"
 	"gamed/internal/store/state"
@@ -16,7 +17,8 @@ import (
 type heldMessage struct {
 	outgoingMessage
 	version, durable store.Version
-	number           uint64 // its sequence number among the partition's held messages
+	flushed          store.Version // with wantsFlush: the state to persist first
+	number           uint64        // its sequence number among the partition's held messages
 }
 
 // buffers are for encoded changes, which are needed only until they are sent.
@@ -105,6 +107,9 @@ func (p *partition) sendOrHoldMessage(r *Record, s *outgoingMessage) {
 		}
 	default:
 		h := heldMessage{outgoingMessage: *s, version: r.version, durable: r.versionToStore(s.barrier), number: p.lastHeld.Add(1)}
+		if s.wantsFlush {
+			h.flushed = r.versionToStore(AfterStore)
+		}
 		h.env.Payload = bytes.Clone(s.env.Payload)
 		r.held = append(r.held, h)
 		if !p.isAwaitingCopiesOrStore(h.version, h.durable) { // h is committed, and no later confirmation may come to release it
@@ -171,7 +176,12 @@ func (p *partition) sendReadyHeldMessages(r *Record) {
 	kept := 0
 	for ; seen < len(r.held) && !p.owner.confirmed.Before(r.held[seen].version); seen++ {
 		h := &r.held[seen]
-		if !p.stored.Before(h.durable) {
+		isUnsaved := p.stored.Before(h.flushed)
+		awaitsFlush := isUnsaved && p.checkDurableChangesPossible() == nil
+		if !p.stored.Before(h.durable) && !awaitsFlush {
+			if isUnsaved {
+				h.env.Flags |= envelope.FlagUnsaved
+			}
 			p.parent.opt.SendCommitted(&h.env, h.node)
 			continue
 		}

@@ -31,11 +31,27 @@ func (p *partition) beginFlush() bool {
 
 func (p *partition) isFlushing() bool { return p.stored.Before(p.owner.flushUpTo) }
 
-func (p *partition) giveUpFlushIfStoreFails() {
-	if p.isFlushing() && p.checkDurableChangesPossible() != nil {
-		p.owner.flushUpTo = store.Version{}
+// updateFlush abandons the flush while the store fails, and releases the messages that have waited only for it. When the store works again,
+// it flushes for those that are still held. Nothing else would: a held message is not resent, and an idle copy does not report its disk.
+func (p *partition) updateFlush() {
+	switch o := p.owner; {
+	case len(o.waiting) == 0 && !p.isFlushing():
+	case p.checkDurableChangesPossible() != nil:
+		o.flushUpTo = store.Version{}
 		p.releaseCommittedMessages()
+	case !p.isFlushing() && slices.ContainsFunc(o.waiting, p.holdsMessageForFlush):
+		p.beginFlush()
 	}
+}
+
+func (p *partition) holdsMessageForFlush(r *Record) bool {
+	for i := range r.held {
+		h := &r.held[i]
+		if p.stored.Before(h.flushed) || h.barrier == AfterStore && p.stored.Before(h.durable) {
+			return true
+		}
+	}
+	return false
 }
 
 // Flush is a flush of all partitions that this node owns. It belongs to one goroutine at a time.

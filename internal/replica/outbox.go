@@ -41,7 +41,7 @@ type Outbox struct {
 	batch        *messageBatch // what the entity has sent while handling the current message; nil: nothing
 	isDurable    bool          // the message being handled has changed something durable
 	flushesFirst bool          // further messages wait until the current change is persisted, as long as the store works
-	needsFlush   bool          // the message being handled has sent something with AfterStore
+	needsFlush   bool          // the message being handled has sent something with AfterStore or SendAfterFlush
 }
 
 // Barrier specifies what a message waits for, besides replication. Messages with the same barrier are sent in order. Others may overtake
@@ -70,9 +70,10 @@ var maxHeldEver = knob.New("outbox: all messages", 64<<10, 32)
 var MaxHeld = knob.New("outbox: messages before calls are rejected", 1024, 4)
 
 type outgoingMessage struct {
-	env     envelope.Envelope
-	node    envelope.NodeID // zero: by key
-	barrier Barrier
+	env        envelope.Envelope
+	node       envelope.NodeID // zero: by key
+	barrier    Barrier
+	wantsFlush bool // it also waits until the whole state is persisted, but only while the store works
 }
 
 // messageBatch holds the messages that an entity sends while it handles one message. Batches are pooled, so that an idle entity holds none.
@@ -94,9 +95,12 @@ func (o *Outbox) RouteBehind(b Barrier, e *envelope.Envelope) {
 // ToNode queues e to be sent to a node after the current message is handled.
 func (o *Outbox) ToNode(n envelope.NodeID, e *envelope.Envelope) { o.queueMessage(e, n, o.Barrier) }
 
-// ToNodeBehind is ToNode with a barrier for this message alone.
-func (o *Outbox) ToNodeBehind(b Barrier, n envelope.NodeID, e *envelope.Envelope) {
-	o.queueMessage(e, n, b)
+// SendAfterFlush queues e for a node, or for the entity of its key if node is zero. While the store works, e waits as with AfterStore. If
+// the store fails, now or during that wait, e waits only for the barrier b, and leaves with envelope.FlagUnsaved.
+func (o *Outbox) SendAfterFlush(b Barrier, node envelope.NodeID, e *envelope.Envelope) {
+	o.queueMessage(e, node, b)
+	o.batch.list[len(o.batch.list)-1].wantsFlush = true
+	o.needsFlush = true
 }
 
 func (o *Outbox) queueMessage(e *envelope.Envelope, node envelope.NodeID, b Barrier) {
@@ -343,7 +347,7 @@ func (o *Outbox) SendAfterCommit(policy *Policy, n envelope.NodeID, e *envelope.
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if o.record != nil && o.mayCommit(o.record.key) {
-		p.sendOrHoldMessage(o.record, &outgoingMessage{*e, n, o.Barrier})
+		p.sendOrHoldMessage(o.record, &outgoingMessage{env: *e, node: n, barrier: o.Barrier})
 	}
 }
 

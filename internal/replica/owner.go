@@ -229,6 +229,9 @@ func (p *partition) moveWaitersToNewVersion(r *Record) {
 		if h := &r.held[i]; h.version.IsZero() || h.durable == maxVersion {
 			h.version = r.version
 			h.durable = r.versionToStore(h.barrier)
+			if h.wantsFlush {
+				h.flushed = r.versionToStore(AfterStore)
+			}
 		}
 	}
 }

@@ -337,7 +337,7 @@ func (ps *Partitions) Tick(now time.Time) (entities int) {
 			p.retryOrUpdateFollowers(now)
 			p.evictDeletedRecords()
 			p.evictFetchedRecords()
-			p.giveUpFlushIfStoreFails()
+			p.updateFlush()
 		} else if since := p.copy.releasingSince; !since.IsZero() && now.Sub(since) >= answerTimeout {
 			p.copy.releasingSince = time.Time{} // a worker is blocked: get its states from the new owner
 			p.askToRepeatVersionCheck()
