@@ -112,13 +112,28 @@ func splitIntoAudiences(members []*member) (list []audience) {
 	return list
 }
 
-// markMemberGotTargetedPush records that a member was sent a push by name or group, which is not replayed on resume. The room never learns
-// whether the client has read it.
+// markMemberGotTargetedPush records that a member was sent a push outside the stream, which is not replayed on resume. The room never
+// learns whether the client has read it.
 func (r *Entity) markMemberGotTargetedPush(m *member) {
 	if !m.gotTargetedPush && r.members.byName[m.name] == m {
 		m.gotTargetedPush = true
 		r.putMemberSection(m)
 	}
+}
+
+// markAllGotTargetedPush marks the receivers of a broadcast outside the stream.
+func (r *Entity) markAllGotTargetedPush(except string) {
+	if r.members.areAllMarked {
+		return
+	}
+
+	for _, m := range r.members.order {
+		if m != nil && m.name != except {
+			r.markMemberGotTargetedPush(m)
+		}
+	}
+	excepted := r.members.byName[except]
+	r.members.areAllMarked = excepted == nil || excepted.gotTargetedPush
 }
 
 // sendPushOutsideStream sends an unnumbered push, which is never replayed, to one member, a group or all members.
@@ -153,6 +168,9 @@ func (r *Entity) sendPushOutsideStream(f *part.Effect) {
 			}
 		}
 	default:
+		if f.Class != part.ClassDroppable {
+			r.markAllGotTargetedPush(f.Name)
+		}
 		for node := range r.socketsByGateway.Keys() {
 			r.sendTargetedPush(node, &e)
 		}

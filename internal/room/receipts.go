@@ -18,7 +18,7 @@ import (
 //
 // The room therefore numbers the targeted pushes to each relay, and asks for a receipt a moment later. A member whose pushes the receipt
 // does not cover gets "state" and the full view. Those are targeted pushes too, so a repair is repeated until it is confirmed. That handles
-// a full outbox, lane or relay and a broken link alike. Nothing is persisted: a new owner repairs everybody.
+// a full outbox, lane or relay and a broken link alike. Only a mark on each receiver is persisted, and a new owner repairs all who have it.
 type receipts struct {
 	room      *Entity
 	relays    []*relayAccount // those that have unconfirmed pushes
@@ -101,7 +101,6 @@ func (rs *receipts) confirm(receipt *stream.Receipt) {
 	if !receipt.Settle(&account.toAll) {
 		for _, m := range rs.room.members.order {
 			if m != nil && m.isAttached && m.node == account.node {
-				m.gotTargetedPush = true // so that it gets "state"
 				rs.queueRepair(m)
 			}
 		}

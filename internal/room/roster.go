@@ -33,7 +33,7 @@ type member struct {
 	hasMissed       bool   // conn resumed too late for the history, so its stream begins with the topic's state
 	attendance      attendance
 	size            int  // bytes of the member's state
-	gotTargetedPush bool // the member was sent a push by name or group. Such a push is not replayed, so a resume ends with "state"
+	gotTargetedPush bool // the member was sent a push outside the stream. Such a push is not replayed, so a resume ends with "state"
 	needsRepair     bool // it is in receipts.repairs
 	unconfirmed     unconfirmedPushes
 	view            *delta.View // the client's view once transfer is complete; nil: unknown
@@ -54,6 +54,8 @@ const (
 // roster is the list of a room's members, in the order in which they joined. It implements part.Roster for the message that is being
 // handled.
 type roster struct {
+	areAllMarked bool // every member has gotTargetedPush, so a broadcast need not visit them
+
 	byName           map[string]*member
 	order            []*member                 // by member.index; nil where a member has left
 	countByPartition smallmap.Map[uint16, int] // the number of members in each partition
@@ -179,6 +181,7 @@ func (r *roster) Remove(player string) bool {
 func (r *roster) add(m *member) {
 	m.seq = cmp.Or(m.seq, r.lastSeq+1)
 	r.lastSeq = max(r.lastSeq, m.seq)
+	r.areAllMarked = false
 	m.index = len(r.order)
 	r.order = append(r.order, m)
 	r.byName[m.name] = m
