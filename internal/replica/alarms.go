@@ -11,6 +11,8 @@ import (
 
 	"gamed/internal/base/knob"
 	"gamed/internal/base/sched"
+	"gamed/internal/shard"
+	"gamed/internal/store"
 	"gamed/protocol"
 )
 
@@ -32,6 +34,9 @@ func NewAlarm(at time.Time, awaitsBuild bool) Alarm {
 	}
 	return a
 }
+
+// unknownTimers is the alarm of an entity whose state could not be read. It is due at once, and until the entity has been loaded.
+var unknownTimers = NewAlarm(time.Time{}, false)
 
 func (a Alarm) unixMilli() int64  { return int64(a >> 1) }
 func (a Alarm) awaitsBuild() bool { return a&1 != 0 }
@@ -106,6 +111,28 @@ func (p *partition) setAlarm(key string, a Alarm) {
 	for _, f := range p.owner.followers {
 		p.sendUpdate(f, &u)
 	}
+}
+
+// alarmTolerance covers the corrections of the cluster's clock between the write of a timer and the eviction of its entity.
+const alarmTolerance = time.Second
+
+// ensureAlarm sets the alarm of an evicted entity that this node owns, and reports whether it was missing or late. It never postpones an
+// alarm, so a may stem from an outdated state.
+func (ps *Partitions) ensureAlarm(key string, a Alarm) (wasMissing bool) {
+	if a == 0 || !store.ValidKey(key) {
+		return false
+	}
+
+	p := ps.lockPartition(shard.PartitionOf(key))
+	defer p.mu.Unlock()
+	isEvicted := p.owner != nil && p.isRestored && p.records[key] == nil
+	old := p.alarms.byKey[key]
+	isLate := old.unixMilli() > a.unixMilli()+alarmTolerance.Milliseconds() && !old.awaitsBuild()
+	wasMissing = isEvicted && (old == 0 || isLate)
+	if wasMissing {
+		p.setAlarm(key, a)
+	}
+	return wasMissing
 }
 
 // addScannedAlarms sets the alarms that the scan of the store has found. The followers learn that the scan is complete only when they have

@@ -4,7 +4,6 @@ import (
 	"bytes"
 	"slices"
 	"sync"
-	"time"
 
 	"gamed/internal/envelope"
 	"gamed/internal/shard"
@@ -225,7 +224,7 @@ func (p *partition) evictCrashedEntity(r *Record) {
 		p.removeRecord(r)
 	} else {
 		if p.parent.opt.Store != store.InMemory {
-			p.setAlarm(r.key, NewAlarm(time.Time{}, false)) // its timers are unknown
+			p.setAlarm(r.key, unknownTimers)
 		}
 		p.evictRecord(r)
 	}

@@ -12,7 +12,7 @@ import (
 )
 
 // Nothing reads the state of an idle player, so a bad disk block in it could stay unnoticed until the other replicas are damaged too. A
-// node therefore scrubs (reads and verifies) all its files once a day.
+// node therefore scrubs (reads and verifies) all its files once a day. The scrub also checks that every stored timer has its alarm.
 
 const (
 	scrubPeriod      = 24 * time.Hour
@@ -23,6 +23,7 @@ const (
 // repairableFiles are files that can get rid of damaged blocks; see files.Store.
 type repairableFiles interface {
 	IsDamaged() bool
+	HasIntactEntities() bool
 	Repair(ctx context.Context) (marked int, err error)
 }
 
@@ -51,26 +52,44 @@ func (sw *StoreWriter) maintainFiles(ctx context.Context) {
 	}
 }
 
+// scrubDatabase scrubs the partition whose turn it is, if this node owns it.
+func (sw *StoreWriter) scrubDatabase(ctx context.Context) {
+	if partitionID := uint16(scrubTurnAt(time.Now()) % shard.Partitions); sw.partitions.Owns(partitionID) {
+		ctx, cancel := context.WithTimeout(ctx, scanTimeout)
+		defer cancel()
+		sw.scrubPartition(ctx, partitionID)
+	}
+}
+
 // scrubTurnAt returns the number of the time slot, which selects the partition to scrub. It depends on the time of day, so that a node
 // which restarts daily still reads all partitions.
 func scrubTurnAt(now time.Time) int64 { return now.UnixNano() / int64(scrubPeriod/shard.Partitions) }
 
 func (sw *StoreWriter) scrubPartition(ctx context.Context, partitionID uint16) {
-	_ = sw.opt.Store.Scan(ctx, partitionID, func(_ store.Record, err error) error { // a store that fails is reported by testStore
+	_ = sw.opt.Store.Scan(ctx, partitionID, func(r store.Record, err error) error { // a store that fails is reported by testStore
 		if damage, isDamaged := errors.AsType[*store.DamagedError](err); isDamaged {
 			sw.ReportDamage(damage)
+			sw.partitions.ensureAlarm(damage.Key, unknownTimers)
 			sw.partitions.repairInBackground(damage)
+		} else if sw.partitions.ensureAlarm(r.Key, sw.opt.AlarmOf(r.Sections)) {
+			sw.opt.Log.Warn("a stored timer had no alarm, and has one now", "key", r.Key)
 		}
 		return nil
 	})
 }
 
-// rewriteDamagedFiles gets rid of damaged blocks. A cluster of one node keeps them: without another replica, they are all that is left of
-// the entities stored in them.
+// rewriteDamagedFiles gets rid of damaged blocks. A cluster of one node keeps those with entities: without another replica, they are
+// all that is left of them.
 func (sw *StoreWriter) rewriteDamagedFiles(ctx context.Context) {
 	files, isRepairable := sw.opt.Store.(repairableFiles)
-	if !isRepairable || !files.IsDamaged() || len(sw.partitions.Table().Members) < 2 {
+	if !isRepairable || !files.IsDamaged() {
 		return
+	}
+	if len(sw.partitions.Table().Members) < 2 {
+		sw.hasBadEntityBlocks = sw.hasBadEntityBlocks || !files.HasIntactEntities()
+		if sw.hasBadEntityBlocks {
+			return
+		}
 	}
 
 	if _, err := files.Repair(ctx); err != nil {

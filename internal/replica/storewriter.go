@@ -35,6 +35,8 @@ type StoreWriter struct {
 	measuredAt time.Time                    // when the latency of files was last measured; only Run uses it
 	watching   sync.Mutex                   // held by checkDatabaseForLostWrites, so that it counts each loss once
 
+	hasBadEntityBlocks bool // a repair of the files would lose entities; only maintainFiles uses it
+
 	mu          sync.Mutex // guards what follows
 	writeError  error
 	readError   error
@@ -122,6 +124,7 @@ func (sw *StoreWriter) Run(ctx context.Context) {
 	}
 	if sw.partitions.opt.Store == store.InDatabase {
 		wg.Go(func() { runEvery(ctx, testInterval, sw.retryBatchesBlockedByLocks) })
+		wg.Go(func() { runEvery(ctx, scrubPeriod/shard.Partitions, sw.scrubDatabase) })
 		wg.Go(func() {
 			watch := func(ctx context.Context) { _ = sw.checkDatabaseForLostWrites(ctx) } // Problems reports what it finds
 			watch(ctx)
@@ -441,6 +444,9 @@ func (sw *StoreWriter) restorePartitions(ctx context.Context) {
 		err := sw.opt.Store.Scan(scan, partitionID, func(r store.Record, damage error) error {
 			sw.ReportDamage(damage)
 			if damage != nil {
+				if store.ValidKey(r.Key) && shard.PartitionOf(r.Key) == partitionID {
+					alarms[r.Key] = unknownTimers
+				}
 				return nil
 			}
 			if !sw.opt.IsNeeded(r.Key, r.Sections) {

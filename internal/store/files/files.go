@@ -441,14 +441,38 @@ func (s *Store) Load(_ context.Context, partition uint16, key string, _ uint64) 
 	return loadRecord(snapshot, partition, key)
 }
 
-// withValue calls f with the value of a key. Pebble may report only at the end that it could not read the value.
+// withValue calls f with the value of a key. Pebble may report only at the end that it could not read the value, so f may run twice.
 func withValue(from pebble.Reader, key []byte, f func(value []byte) error) error {
 	value, closer, err := from.Get(key)
+	if pebble.IsCorruptionError(err) {
+		return withUnfilteredValue(from, key, f)
+	}
 	if err != nil {
 		return err
 	}
 	err = f(value)
-	return cmp.Or(closer.Close(), err)
+	closeErr := closer.Close()
+	if pebble.IsCorruptionError(closeErr) {
+		return withUnfilteredValue(from, key, f)
+	}
+	return cmp.Or(closeErr, err)
+}
+
+// withUnfilteredValue is withValue without the Bloom filters. They hold no data, so damage to one must not make a key unreadable.
+func withUnfilteredValue(from pebble.Reader, key []byte, f func(value []byte) error) error {
+	it, err := from.NewIter(&pebble.IterOptions{LowerBound: key, UpperBound: append(bytes.Clone(key), 0)})
+	if err != nil {
+		return err
+	}
+	if !it.First() {
+		return cmp.Or(it.Close(), pebble.ErrNotFound)
+	}
+
+	value, err := it.ValueAndErr()
+	if err == nil {
+		err = f(value)
+	}
+	return cmp.Or(it.Close(), err)
 }
 
 // loadRecord reads an entity. It is damaged if its state cannot be read, or is not of the version that the index names.
@@ -554,7 +578,7 @@ func (s snapshot) Scan(ctx context.Context, partition uint16, f func(store.Recor
 func seekIntactRecord(states *pebble.Iterator, partition uint16, e store.Entry) (r store.Record, isIntact bool) {
 	r.Key = e.Key
 	key := keyOf(stateKeys, partition, e.Key)
-	if !states.SeekPrefixGE(key) { // the prefix is the whole key. SeekGE would miss a damaged Bloom filter, which makes Load fail
+	if !states.SeekPrefixGE(key) { // the prefix is the whole key. With SeekGE, a scrub would miss a damaged Bloom filter
 		return r, false
 	}
 

@@ -61,7 +61,7 @@ func (s *Store) repairAtStart(openErr error) error {
 	case openErr != nil:
 		return openErr
 	default:
-		if isIntact, err := s.verifyAll(); isIntact || err != nil {
+		if isIntact, err := s.verifyAll(); isIntact && !s.IsDamaged() || err != nil {
 			return err
 		}
 	}
@@ -73,6 +73,17 @@ func (s *Store) repairAtStart(openErr error) error {
 		return fmt.Errorf("its files are damaged, and cannot be rewritten: %w", err)
 	}
 	return s.switchToNewFiles(marked)
+}
+
+// HasIntactEntities reads all entities, and reports whether Repair would lose nothing. That is so if only Bloom filters are damaged.
+func (s *Store) HasIntactEntities() bool {
+	s.saving.Lock()
+	defer s.saving.Unlock()
+	if s.db == nil {
+		return false
+	}
+	isIntact, err := s.verifyAll()
+	return isIntact && err == nil
 }
 
 // verifyAll scans the entities' states and the index of their versions side by side. It reports whether each entity has a complete state of
@@ -94,7 +105,7 @@ func (s *Store) verifyAll() (isIntact bool, err error) {
 		hasEntry = index.Next()
 	}
 
-	if err = errors.Join(states.Close(), index.Close()); s.IsDamaged() || pebble.IsCorruptionError(err) {
+	if err = errors.Join(states.Close(), index.Close()); pebble.IsCorruptionError(err) {
 		return false, nil
 	}
 	return !hasState && !hasEntry, err
