@@ -31,7 +31,7 @@ func (s *Server) acceptLoop(ctx context.Context) error {
 		switch {
 		case err == nil:
 			pause = 0
-			if err := s.acceptLimiter.Wait(ctx); err != nil {
+			if delay := s.acceptLimiter.Delay(); ctx.Err() != nil || delay > 0 && !wait.Sleep(ctx, delay) {
 				a.close()
 				return nil
 			}
@@ -98,11 +98,9 @@ func (s *Server) admitSocket(a acceptedSocket) {
 
 	// Do not limit a load balancer's address. The limiter counts the client's address, which arrives in the PROXY header.
 	isProxied := s.isProxyAddr(a.remote.Addr())
-	if !isProxied {
-		if reason, ok := s.connLimiter.tryAddConn(a.remote.Addr(), s.clock.now()); !ok {
-			s.refuseSocket(a, reason)
-			return
-		}
+	if !isProxied && !s.admitClient(a.remote.Addr()) {
+		a.close()
+		return
 	}
 
 	if err := s.startConn(a, isProxied); err != nil {
@@ -112,6 +110,18 @@ func (s *Server) admitSocket(a acceptedSocket) {
 		}
 		a.close()
 	}
+}
+
+// admitClient applies the limits of a client's address to a new connection. Only one that passes them counts against the node's accept
+// rate. Otherwise one address could use up that rate with connections that are all refused.
+func (s *Server) admitClient(addr netip.Addr) (isAllowed bool) {
+	reason, ok := s.connLimiter.tryAddConn(addr, s.clock.now())
+	if !ok {
+		s.countAndLogRefusal(addr, reason)
+		return false
+	}
+	s.acceptLimiter.Charge()
+	return true
 }
 
 // startConn starts a connection. isProxied means that it comes from a load balancer. After an error the caller closes the socket.

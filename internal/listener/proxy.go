@@ -152,9 +152,7 @@ func (c *Conn) refuseMissingProxyHeader() (keepReading bool) {
 
 // adoptClientAddrIfAllowed replaces the load balancer's address by the client's. It returns false if that address is over a limit.
 func (c *Conn) adoptClientAddrIfAllowed(client netip.AddrPort) (isAllowed bool) {
-	reason, ok := c.srv.connLimiter.tryAddConn(client.Addr(), c.srv.clock.now())
-	if !ok {
-		c.srv.countAndLogRefusal(client.Addr(), reason)
+	if !c.srv.admitClient(client.Addr()) {
 		return false
 	}
 	c.remote = newCompactAddr(client)

@@ -86,6 +86,20 @@ func (l *Limiter) Allow() bool {
 	return l.bucket.Take(int64(time.Since(l.epoch)), l.rate)
 }
 
+// Charge removes one token, even if there is none.
+func (l *Limiter) Charge() {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	l.bucket.Charge(int64(time.Since(l.epoch)), l.rate, 1)
+}
+
+// Delay returns the time until there is a token. With Charge it lets a caller pay only for the work that it has accepted.
+func (l *Limiter) Delay() time.Duration {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	return l.bucket.Delay(int64(time.Since(l.epoch)), l.rate)
+}
+
 // Wait reserves one token and blocks until it is available. If ctx is done, Wait returns its error, and the token stays used.
 func (l *Limiter) Wait(ctx context.Context) error {
 	l.mu.Lock()
