@@ -223,6 +223,7 @@ func playerContextCases() map[string]func(*game.PlayerContext) any {
 		"Round.Add":      func(c ctx) any { return c.Round("vote").Add(1, 5) },
 		"Round.SetScore": func(c ctx) any { return c.Round("vote").SetScore(5, "Ann") },
 		"Task.Start":     func(c ctx) any { return layoutTask.Start(c, 0) },
+		"Settle":         does(everywhere, func(c ctx) { c.Settle() }).use,
 		"Push":           does(everywhere, func(c ctx) { c.Push(news, counter{}) }).use,
 	}
 	for name, shared := range sharedContextCases() {

@@ -44,7 +44,8 @@ func (c *RoomContext) startQuery(kind part.TallyKind, q part.Query, event AnyNam
 	c.raw.Collect(part.TallyRequest{Kind: kind, Query: q})
 }
 
-// Cursor is a position in a [RoomContext.Scan]. The zero value is the beginning. Its fields are opaque, and a client may hold it.
+// Cursor is a position in a [RoomContext.Scan]. The zero value is the beginning. A client may hold it. Its fields are opaque, but
+// the largest Width asks for all players in one page, which suits a scan that adds no rows.
 type Cursor struct {
 	From, Width uint64 `msgpack:",omitempty"`
 }
@@ -80,7 +81,8 @@ func OnQueryResult[S, In any, E Name[In]](event E, f func(*S, *RoomContext, In, 
 }
 
 // OnQuery adds a player to the result of [RoomContext.Query] or [RoomContext.Scan]. f must be read-only and send nothing. It runs for all
-// members, and for a player who has left, as long as the player's part has a timer, usually that of [Context.ExpireAfter].
+// members, and for a player who has left, as long as the player's part has a timer, usually that of [Context.ExpireAfter]. After
+// [PlayerContext.Settle], only a scan is sure to reach it.
 func OnQuery[S, In any, E Name[In]](event E, f func(S, *PlayerContext, In, Accumulator)) Handler[S, *PlayerContext] {
 	mustCodec[In](string(event), codec.Own)
 	return Handler[S, *PlayerContext]{handlerID{"OnQuery", string(event)}, func(l *handlers[S, *PlayerContext]) {

@@ -103,3 +103,11 @@ func (p *typedPlayer[S]) DerivePushes(c *part.Context, since *part.SharedValue) 
 		panic("game: DerivedPushes may only push: use OnStanding for timers and messages")
 	}
 }
+
+// Settle declares that the part needs no further [Standing], for example because its show is over and paid. Call it in [OnStanding]: it
+// holds until the next standing arrives, and is not persisted.
+//
+// A part that follows its room from outside normally keeps its player in memory. A settled one lets the player be evicted. It then misses
+// standings and [RoomContext.Query], and its additions to rounds no longer count. [RoomContext.Scan] loads it again, as does any message or
+// timer, and it gets the current standing then.
+func (c *PlayerContext) Settle() { c.raw.Outcome().IsSettled = true }

@@ -163,6 +163,9 @@ func (p *contestant) applyStanding(c *game.PlayerContext, s *standing, prizesTop
 	if !c.IsMember() && (p.retention() != retention || p.IsJudged != wasJudged) { // results are kept from the end of the show
 		c.ExpireAfter(p.retention())
 	}
+	if s.Phase == over && p.Role != finalist { // a finalist still waits for a payout
+		c.Settle()
+	}
 }
 
 // beginRun discards the player's data of the previous run of the show. A player who has left does not take part in the new run.

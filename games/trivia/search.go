@@ -2,6 +2,7 @@ package trivia
 
 import (
 	"cmp"
+	"math"
 	"strings"
 
 	"gamed/game"
@@ -34,7 +35,7 @@ type foundPlayer struct {
 // maxFoldedSearchBytes keeps the argument of the query within its limit: Unicode normalization can make a text 11 times as long.
 const maxFoldedSearchBytes = 120
 
-func (*room) searchPlayers(c *game.RoomContext, in searchRequest) (none searchResult, _ error) {
+func (r *room) searchPlayers(c *game.RoomContext, in searchRequest) (none searchResult, _ error) {
 	for _, island := range c.Islands().All() {
 		if island.IsCounted && !island.IsConnected(c.Now()) { // the query would time out, and the show would exclude that cluster
 			return none, game.Refuse(protocol.CodeConflict, "island %s is not connected: search when it is back", island.Name)
@@ -43,7 +44,12 @@ func (*room) searchPlayers(c *game.RoomContext, in searchRequest) (none searchRe
 
 	folded := foldName(in.Text)
 	folded = strings.ToValidUTF8(folded[:min(len(folded), maxFoldedSearchBytes)], "")
-	c.Query(searchQuery, search{Text: strings.TrimSpace(in.Text), Folded: folded, Caller: c.Defer()})
+	wanted := search{Text: strings.TrimSpace(in.Text), Folded: folded, Caller: c.Defer()}
+	if r.Phase == over { // only a scan reaches the parts that have settled
+		c.Scan(searchQuery, wanted, game.Cursor{Width: math.MaxUint64})
+	} else {
+		c.Query(searchQuery, wanted)
+	}
 	return none, nil
 }
 

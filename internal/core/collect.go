@@ -79,7 +79,7 @@ func (c *tallyCollection) closeRoundOnceMembersNotified() {
 	}
 
 	if c.Kind == part.TallyScan { // it checks standings only for the players that it reads, or an export would walk all twice for each page
-		(&nodeQuery{tallyCollection: c}).start()
+		(&nodeQuery{tallyCollection: c}).startScan()
 		return
 	}
 

@@ -168,7 +168,7 @@ func New(opt Options) *Core {
 		Link: opt.Cluster.Link, Memory: opt.Memory, Guests: opt.Guests, OnSymptom: func(s entity.Symptom) { c.Symptoms.Record(time.Now(), s) }}
 	c.Players = &player.Deps{Deps: common, Metrics: player.NewMetrics(reg),
 		SessionTTL: opt.SessionTTL, HeartbeatMS: opt.Heartbeat.Milliseconds(), Limits: opt.Limits, Degraded: c.IsDegraded,
-		PlaysCutOff: opt.PlaysCutOff}
+		PlaysCutOff: opt.PlaysCutOff, IsScanned: c.isScanned}
 	c.rooms = &room.Deps{Deps: common, Metrics: room.NewMetrics(reg), SessionTTL: opt.SessionTTL, Watchlist: &c.Watchlist,
 		JoinBatchWait: 100 * time.Millisecond}
 	o := opt.Workers

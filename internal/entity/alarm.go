@@ -29,16 +29,17 @@ func (r *Runtime) NeedsMemoryForTimers(now time.Time) bool {
 }
 
 // Evict tells the copies that the entity has left memory, and leaves an alarm for its timers. Without state, the store deletes it too.
-func (r *Runtime) Evict(w *shard.Worker, hasState bool) {
+// followedTopics are the rooms whose scans must load the entity again.
+func (r *Runtime) Evict(w *shard.Worker, hasState bool, followedTopics ...string) {
 	var alarm replica.Alarm
 	if r.Timers.Len() > 0 {
 		next, hasNext := r.Timers.Next()
 		if !hasNext {
 			next = w.Now().Add(never)
 		}
-		alarm = replica.NewAlarm(r.deps.Clock.Of(next), r.Timers.HasHeld())
+		alarm = replica.NewAlarm(r.deps.Clock.Of(next), r.Timers.HasHeld() || len(followedTopics) > 0)
 	}
-	r.Outbox.Drop(r.deps.Replica, r.Key, hasState, alarm)
+	r.Outbox.Drop(r.deps.Replica, r.Key, hasState, alarm, followedTopics...)
 }
 
 // HasOverdueTimers reports whether a timer was due when the entity was restored, and RunDue has not run since. Call RunDue before the next

@@ -24,6 +24,7 @@ type Part struct {
 	HasStanding     bool // only players: the topic's room publishes a Standing
 	EndsWithRoom    bool // only players
 	IsBindingStored bool // only players: the Incarnation field is persisted
+	IsSettled       bool // only players: the part needs no standing after the one that it has
 	isUnreadable    bool // this version of the game cannot read the snapshot, or lacks the part. No handler runs, and nothing is deleted
 	awaitsRelease   bool // it is unreadable only because the code that decodes its state is quarantined
 	game            *part.Game

@@ -92,6 +92,7 @@ type Outcome struct {
 	Undo         bool // the message is rejected, and the handler must be rolled back
 	IsUnknown    bool // this version of the game has no handler for the message, timer or reply
 	IsDeadLetter bool // keep this handler's rejected message for an operator
+	IsSettled    bool // the player part needs no further standings
 	HasDelivered bool // an effect is EffectDeliver
 	Effects      []Effect
 	Recovered    *Panic // a panic that the handler recovered from. It is reported, but causes no quarantine

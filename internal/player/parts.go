@@ -53,6 +53,7 @@ func (h host) Undo() { h.player.local.Recorder.Undo() }
 func (h host) Commit(w *shard.Worker, pt *entity.Part, out *part.Outcome, snapshot []byte) {
 	p := h.player
 	p.updateEndBeforeCommit(w, out)
+	pt.IsSettled = pt.IsSettled || out.IsSettled
 	if out.Changed {
 		p.session.markViewDirty(pt.Topic)
 	}

@@ -39,7 +39,8 @@ type Deps struct {
 	HeartbeatMS int64
 	Limits      protocol.Limits
 	Degraded    func() bool
-	PlaysCutOff bool // a node without a majority keeps its sockets: the policy for network partitions is "available"
+	PlaysCutOff bool                    // a node without a majority keeps its sockets: the policy for network partitions is "available"
+	IsScanned   func(topic string) bool // a scan of the room's player parts is running on this node; may be nil
 	Metrics     *Metrics
 	Standings   standings.Cache
 }
@@ -304,12 +305,19 @@ func (p *Entity) sendToConn(gateway envelope.NodeID, conn uint64, flags envelope
 // CanEvict implements shard.Entity: it reports whether the player can be evicted without losing anything.
 func (p *Entity) CanEvict(w *shard.Worker) bool {
 	switch {
-	case p.hasSessionOrWork() || p.NeedsMemoryForTimers(w.Now()) || standings.FollowsAny(follower{p}):
+	case p.hasSessionOrWork() || p.NeedsMemoryForTimers(w.Now()) || standings.NeedsMemory(follower{p}):
+		return false
+	case p.deps.IsScanned != nil && slices.ContainsFunc(standings.FollowedTopics(follower{p}), p.deps.IsScanned):
 		return false
 	case p.hasLastingState():
-		return !p.local.Recorder.IsStillCounted(w, &p.contributions) && p.Outbox.IsStored()
+		return !p.local.Recorder.IsStillCounted(w, &p.contributions, p.isSettledIn) && p.Outbox.IsStored()
 	}
 	return true
+}
+
+func (p *Entity) isSettledIn(topic string) bool {
+	pt := p.findPart(topic)
+	return pt != nil && pt.IsSettled
 }
 
 // hasCommittedGameState reports whether a game has committed state of this player.
@@ -327,7 +335,7 @@ func (p *Entity) hasLastingState() bool {
 // OnEvicted implements shard.Entity.
 func (p *Entity) OnEvicted(w *shard.Worker) {
 	p.local.Recorder.Evict(w.Now(), contributor{p}, p.hasLastingState())
-	p.Evict(w, p.hasLastingState())
+	p.Evict(w, p.hasLastingState(), standings.FollowedTopics(follower{p})...)
 	p.local.Subscribers.RemoveAll(follower{p})
 }
 

@@ -6,6 +6,7 @@ import (
 	"slices"
 	"strings"
 	"time"
+	"unique"
 
 	"github.com/cespare/xxhash/v2"
 
@@ -25,11 +26,11 @@ import (
 // Alarm says when an evicted entity must be loaded. The zero value means never.
 type Alarm uint64
 
-// NewAlarm returns an alarm for a time on the cluster's clock. With awaitsBuild, each new owner of the partition also loads the entity
-// once, because it may run a build that has the handler of an overdue timer.
-func NewAlarm(at time.Time, awaitsBuild bool) Alarm {
+// NewAlarm returns an alarm for a time on the cluster's clock. With needsEachOwner, each new owner of the partition also loads the entity
+// once. That owner may run a build that has the handler of an overdue timer, and has to learn which rooms the entity follows.
+func NewAlarm(at time.Time, needsEachOwner bool) Alarm {
 	a := Alarm(max(at.UnixMilli(), 1)) << 1
-	if awaitsBuild {
+	if needsEachOwner {
 		a |= 1
 	}
 	return a
@@ -38,8 +39,8 @@ func NewAlarm(at time.Time, awaitsBuild bool) Alarm {
 // unknownTimers is the alarm of an entity whose state could not be read. It is due at once, and until the entity has been loaded.
 var unknownTimers = NewAlarm(time.Time{}, false)
 
-func (a Alarm) unixMilli() int64  { return int64(a >> 1) }
-func (a Alarm) awaitsBuild() bool { return a&1 != 0 }
+func (a Alarm) unixMilli() int64     { return int64(a >> 1) }
+func (a Alarm) needsEachOwner() bool { return a&1 != 0 }
 
 // alarmSet holds the alarms of one partition. The zero value is empty.
 type alarmSet struct {
@@ -101,8 +102,8 @@ var alarmPageSize = knob.New("replica: page of alarms", 512, 1)
 
 // setAlarm sets or clears an entity's alarm, here and on the followers. Call it before the eviction, so that a follower always has the
 // entity or its alarm.
-func (p *partition) setAlarm(key string, a Alarm) {
-	p.owner.wakeUps.schedule(key, a)
+func (p *partition) setAlarm(key string, a Alarm, followedTopics ...string) {
+	p.owner.wakeUps.schedule(key, a, followedTopics)
 	if !p.alarms.set(key, a) {
 		return
 	}
@@ -127,7 +128,7 @@ func (ps *Partitions) ensureAlarm(key string, a Alarm) (wasMissing bool) {
 	defer p.mu.Unlock()
 	isEvicted := p.owner != nil && p.isRestored && p.records[key] == nil
 	old := p.alarms.byKey[key]
-	isLate := old.unixMilli() > a.unixMilli()+alarmTolerance.Milliseconds() && !old.awaitsBuild()
+	isLate := old.unixMilli() > a.unixMilli()+alarmTolerance.Milliseconds() && !old.needsEachOwner()
 	wasMissing = isEvicted && (old == 0 || isLate)
 	if wasMissing {
 		p.setAlarm(key, a)
@@ -172,23 +173,26 @@ const wakeUpRetryDelay = 5 * time.Second
 // and saves the memory of a heap.
 type wakeUpQueue struct {
 	due      []string
-	searchAt int64           // no further alarm is due before this time, in Unix milliseconds
-	tried    map[string]bool // the entities that await a build, and have run under this owner
+	searchAt int64 // no further alarm is due before this time, in Unix milliseconds
+
+	// tried has the entities that each owner must load, and that have run under this one. The values are the topics that they follow,
+	// separated by spaces. They are interned, because all players of a show have the same.
+	tried map[string]unique.Handle[string]
 }
 
-func (q *wakeUpQueue) schedule(key string, a Alarm) {
+func (q *wakeUpQueue) schedule(key string, a Alarm, followedTopics []string) {
 	if a != 0 {
 		q.searchAt = min(q.searchAt, a.unixMilli())
 	}
-	if !a.awaitsBuild() {
+	if !a.needsEachOwner() {
 		delete(q.tried, key)
 		return
 	}
 
 	if q.tried == nil {
-		q.tried = map[string]bool{}
+		q.tried = map[string]unique.Handle[string]{}
 	}
-	q.tried[key] = true
+	q.tried[key] = unique.Make(strings.Join(followedTopics, " "))
 }
 
 // search queues the entities that are due and not running, the earliest first.
@@ -196,7 +200,8 @@ func (q *wakeUpQueue) search(now time.Time, alarms map[string]Alarm, records map
 	q.due = nil
 	q.searchAt = math.MaxInt64
 	for key, a := range sched.Range(alarms) {
-		isUntried := a.awaitsBuild() && !q.tried[key]
+		_, isTried := q.tried[key]
+		isUntried := a.needsEachOwner() && !isTried
 		if a.unixMilli() > now.UnixMilli() && !isUntried {
 			q.searchAt = min(q.searchAt, a.unixMilli())
 		} else if r := records[key]; r == nil || r.phase != running {
@@ -230,14 +235,49 @@ func (ps *Partitions) LoadDue(partitionID uint16, now time.Time, limit int, done
 
 	count = min(limit, len(q.due))
 	for _, key := range q.due[:count] {
-		if p.records[key] != nil {
-			done(key, p.reserveForWakeUp(key))
-		} else {
-			p.loadFromStore(key, func(err error) { done(key, err == nil && p.reserveForWakeUp(key)) })
-		}
+		p.loadForWakeUp(key, done)
 	}
 	q.due = q.due[count:]
 	return count
+}
+
+func (p *partition) loadForWakeUp(key string, done func(key string, isLoaded bool)) {
+	if p.records[key] != nil || p.owner == nil {
+		done(key, p.reserveForWakeUp(key))
+		return
+	}
+	p.loadFromStore(key, func(err error) { done(key, err == nil && p.reserveForWakeUp(key)) })
+}
+
+// LoadEvicted is LoadDue for one entity, whose alarm need not be due.
+func (ps *Partitions) LoadEvicted(key string, done func(key string, isLoaded bool)) {
+	p := ps.lockPartition(shard.PartitionOf(key))
+	defer p.mu.Unlock()
+	p.loadForWakeUp(key, done)
+}
+
+// EvictedFollowers returns the chosen keys of this node's entities that are not running, and may follow a topic. That includes all which an
+// earlier owner has evicted as followers of any topic. isChosen runs under a partition's lock.
+func (ps *Partitions) EvictedFollowers(topic string, isChosen func(key string) bool) (keys []string) {
+	for p := range ps.allLocked {
+		if p.owner == nil {
+			continue
+		}
+		for key, a := range sched.Range(p.alarms.byKey) {
+			if !a.needsEachOwner() || !isChosen(key) || p.isRunning(key) {
+				continue
+			}
+			if topics, isKnown := p.owner.wakeUps.tried[key]; !isKnown || slices.Contains(strings.Fields(topics.Value()), topic) {
+				keys = append(keys, key)
+			}
+		}
+	}
+	return keys
+}
+
+func (p *partition) isRunning(key string) bool {
+	r := p.records[key]
+	return r != nil && r.phase == running
 }
 
 // reserveForWakeUp reports whether a loaded entity can be activated, and keeps its Record in memory for that.

@@ -400,8 +400,9 @@ func (o *Outbox) IsStored() bool {
 	return o.mayCommit(o.record.key) && !o.partition.owner.isCutOff && o.partition.isStoredAndEvictable(o.record)
 }
 
-// Drop tells the copies that the entity has left memory. If hasState is false, the store deletes it too. The alarm loads it again.
-func (o *Outbox) Drop(policy *Policy, key string, hasState bool, alarm Alarm) {
+// Drop tells the copies that the entity has left memory. If hasState is false, the store deletes it too. The alarm loads it again, and so
+// does a scan of one of the followedTopics.
+func (o *Outbox) Drop(policy *Policy, key string, hasState bool, alarm Alarm, followedTopics ...string) {
 	if o.partition == nil {
 		o.attachToPartition(policy.Partitions, key)
 	}
@@ -414,7 +415,7 @@ func (o *Outbox) Drop(policy *Policy, key string, hasState bool, alarm Alarm) {
 	switch {
 	case r == nil || !o.mayCommit(key):
 	case hasState || r.base == nowhere || p.parent.opt.Store == store.InMemory: // a follower may have a snapshot even of an empty state
-		p.setAlarm(key, alarm)
+		p.setAlarm(key, alarm, followedTopics...)
 		p.evictRecord(r)
 	default:
 		p.deleteEntityState(r, false)

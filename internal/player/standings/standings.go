@@ -29,9 +29,19 @@ func Follows(p Player, pt *entity.Part) bool {
 	return p.IsMember(pt.Topic) || pt.Caps.FollowsRoom && p.Runtime().Timers.InScope(pt.Scope())
 }
 
-// FollowsAny reports whether any part of the player [Follows] its room.
-func FollowsAny(p Player) bool {
-	return slices.ContainsFunc(p.Parts(), func(pt *entity.Part) bool { return Follows(p, pt) })
+// NeedsMemory reports whether a part of the player [Follows] its room, and has not settled.
+func NeedsMemory(p Player) bool {
+	return slices.ContainsFunc(p.Parts(), func(pt *entity.Part) bool { return Follows(p, pt) && !pt.IsSettled })
+}
+
+// FollowedTopics returns the topics of the parts for which [Follows] is true.
+func FollowedTopics(p Player) (topics []string) {
+	for _, pt := range p.Parts() {
+		if Follows(p, pt) {
+			topics = append(topics, pt.Topic)
+		}
+	}
+	return topics
 }
 
 // MustFetch reports whether pt follows a room that the player has left, and has no standing.
@@ -62,5 +72,6 @@ func Set(pt *entity.Part, standing *entity.Standing) bool {
 		return false
 	}
 	pt.Standing = standing
+	pt.IsSettled = false
 	return true
 }

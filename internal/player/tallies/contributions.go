@@ -46,9 +46,11 @@ func (c *Contributions) To(topic, round string) tally.Contribution {
 	return tally.Contribution{}
 }
 
-// IsStillCounted reports whether c has a round that is not over; see [tally.Set.IsOver].
-func (r *Recorder) IsStillCounted(w *shard.Worker, c *Contributions) bool {
-	return slices.ContainsFunc(c.list, func(total *contribution) bool { return !r.set.IsOver(w.Now(), total.topic, total.round, w.IdleFor()) })
+// IsStillCounted reports whether c has a round that is not over ([tally.Set.IsOver]), outside the topics whose parts have settled.
+func (r *Recorder) IsStillCounted(w *shard.Worker, c *Contributions, isSettled func(topic string) bool) bool {
+	return slices.ContainsFunc(c.list, func(total *contribution) bool {
+		return !isSettled(total.topic) && !r.set.IsOver(w.Now(), total.topic, total.round, w.IdleFor())
+	})
 }
 
 // Rebind deletes the contributions to a topic, except those to this incarnation of its room.
