@@ -1,12 +1,16 @@
 package entity
 
 import (
+	"slices"
 	"time"
 
+	"gamed/internal/base/budget"
+	"gamed/internal/part"
 	"gamed/internal/replica"
 	"gamed/internal/shard"
 	"gamed/internal/shard/actor"
 	"gamed/internal/store/state"
+	"gamed/protocol"
 )
 
 const (
@@ -57,4 +61,26 @@ func AlarmOf(s state.Sections) replica.Alarm {
 		return replica.NewAlarm(next, false)
 	}
 	return 0
+}
+
+var tooManyAlarms = part.Failed(protocol.CodeBusy, 5*time.Second, "the server has no memory for more rooms or timers of guests")
+
+// isDeniedAnAlarm reports whether a handler that guests have caused must be rolled back, because it may lead to one more alarm, and alarms
+// have taken their share of the memory. A match that is being played is never affected.
+func (r *Runtime) isDeniedAnAlarm(p *Part, out *part.Outcome) bool {
+	if !r.deps.Memory.AlarmsExceed(budget.AlarmShare) || r.Timers.Len() > 0 {
+		return false
+	}
+
+	isAtMaximum := r.deps.Memory.AlarmsExceed(budget.MaxAlarmShare)
+	setsTimer := slices.ContainsFunc(out.Effects, func(e part.Effect) bool {
+		isTimer := e.Kind == part.EffectTimer || e.Kind == part.EffectExpire || e.Kind == part.EffectPlayTimer
+		return isTimer && e.After >= timerHorizon
+	})
+	if !r.isRoom {
+		return isAtMaximum && setsTimer && r.local.Context.Message.Client
+	}
+
+	mayGetTimer := setsTimer || isAtMaximum && out.Changed
+	return mayGetTimer && !p.HasSnapshot
 }

@@ -49,6 +49,9 @@ func (r *Runtime) vetoHandler(p *Part, out *part.Outcome, bytesBefore int) *part
 	m := r.local.Context.Message
 	isSmallMessage := growth <= budget.SmallGrowth && !m.Client // such as a prize. If rejected, it would take memory in its sender
 	switch {
+	case m.IsFromGuests && r.isDeniedAnAlarm(p, out):
+		r.deps.Memory.CountRefusal()
+		return &tooManyAlarms
 	case growth <= 0 || isSmallMessage || IsPrivileged(m.Role):
 		return nil
 	case r.deps.Memory.IsCounting() && r.host.StateBytes()+growth > r.deps.Memory.MaxStateBytes(p.isRoom):

@@ -326,8 +326,10 @@ func (ps *Partitions) Count(prefix string, chosen func(partitionID uint16) bool)
 func (ps *Partitions) Tick(now time.Time) (entities int) {
 	ps.now.Store(int64(now.Sub(ps.epoch)))
 	used := 0
+	alarms := 0
 	for p := range ps.allLocked {
 		entities += len(p.records)
+		alarms += len(p.alarms.byKey)
 		used += min(len(p.records), 1)
 		p.expireBlockedReads(now)
 		p.failQueries(func(q pendingQuery) bool { return now.Sub(q.sentAt) >= queryTimeout })
@@ -345,6 +347,7 @@ func (ps *Partitions) Tick(now time.Time) (entities int) {
 			p.sendConfirmation()
 		}
 	}
+	ps.opt.Memory.SetAlarms(alarms)
 	return entities / max(used, 1)
 }
 

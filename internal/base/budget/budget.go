@@ -51,6 +51,7 @@ type Budget struct {
 	ranking       atomic.Pointer[ranking]
 	wasShort      atomic.Bool // memory was short recently, so the largest consumers are still rejected
 	refusals      atomic.Uint64
+	alarms        atomic.Int64
 
 	mu    sync.Mutex // guards what follows
 	own   Usage
@@ -189,6 +190,27 @@ func (b *Budget) MaxStateBytes(isRoom bool) int {
 		return int(min(b.smallestLimit.Load()/roomShare, math.MaxInt32))
 	}
 	return int(min(b.smallestLimit.Load()/playerShare, math.MaxInt32))
+}
+
+// alarmBytes is about what one alarm takes: its key, its time and its slot in a map.
+const alarmBytes = 128
+
+// The shares of the memory beyond which alarms restrict guests. No eviction frees an alarm, and a restart rebuilds it.
+const (
+	AlarmShare    = 8 // guests create no more rooms with a timer
+	MaxAlarmShare = 4 // guests create no rooms at all, because a hook may set the timer later, and their players get no first timer
+)
+
+// SetAlarms records how many evicted entities wait for a timer on this node. It does nothing for a nil Budget.
+func (b *Budget) SetAlarms(count int) {
+	if b != nil {
+		b.alarms.Store(int64(count))
+	}
+}
+
+// AlarmsExceed reports whether alarms take more than one nth of the smallest node's limit. All nodes have about equally many.
+func (b *Budget) AlarmsExceed(n uint64) bool {
+	return b.IsCounting() && uint64(b.alarms.Load())*alarmBytes > b.smallestLimit.Load()/n
 }
 
 // CountRefusal records that a call, a session or a socket was rejected because of the budget.
