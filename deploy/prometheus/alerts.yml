@@ -333,6 +333,15 @@ groups:
           players: 'It depends on the node: a login, a page or a game works at one and not at another.'
           runbook: docs/guides/runbook.md#settingsdiffer
 
+      - alert: WorkStuck
+        expr: (max by (instance) (gamed_node_pending_work_age_seconds) >= 60)
+          * on (instance) group_left (node) gamed_build_info
+        labels: {severity: page}
+        annotations:
+          summary: 'Work on {{ $labels.node }} has not advanced for {{ $value }} s'
+          players: 'Some wait for a reply, a message or a timer.'
+          runbook: docs/guides/runbook.md#workstuck
+
       - alert: LogLinesLost
         expr: (increase(gamed_log_dropped_lines_total[5m]) > 0)
           * on (instance) group_left (node) gamed_build_info

@@ -789,3 +789,16 @@ tests:
       - expr: group by (alertname) (ALERTS{alertstate="firing"})
         eval_time: 15m
         exp_samples: [{labels: '{alertname="ProxyFull"}', value: 1}]
+  - name: "WorkStuck"
+    interval: 1m
+    input_series:
+      - {series: 'up{job="gamed",instance="a"}', values: '1x90'}
+      - {series: 'gamed_build_info{instance="a",node="gamed-a"}', values: '1x90'}
+      - {series: 'gamed_node_pending_work_age_seconds{instance="a",kind="delivery"}', values: '50x9 60+60x80'}
+    promql_expr_test:
+      - expr: group by (alertname) (ALERTS{alertstate="firing"})
+        eval_time: 9m
+        exp_samples: []
+      - expr: group by (alertname) (ALERTS{alertstate="firing"})
+        eval_time: 11m
+        exp_samples: [{labels: '{alertname="WorkStuck"}', value: 1}]

@@ -19,10 +19,11 @@ const (
 	KindMemory       FindingKind = "memory"
 	KindPanics       FindingKind = "panics"
 	KindSettings     FindingKind = "settings"
+	KindStuck        FindingKind = "stuck"
 )
 
 // FindingKinds lists all values of FindingKind.
-var FindingKinds = []FindingKind{KindCertificates, KindDisk, KindMemory, KindPanics, KindSettings}
+var FindingKinds = []FindingKind{KindCertificates, KindDisk, KindMemory, KindPanics, KindSettings, KindStuck}
 
 // IgnoreWarnings turns the warnings of some kinds into notes. Critical findings stay.
 func (v *Verdict) IgnoreWarnings(kinds []FindingKind) {

@@ -27,6 +27,7 @@ import (
 	"gamed/internal/base/localhealth"
 	"gamed/internal/base/logging"
 	"gamed/internal/base/logging/metric"
+	"gamed/internal/base/pending"
 	"gamed/internal/base/sched"
 	"gamed/internal/base/wait"
 	"gamed/internal/cluster/clock"
@@ -105,6 +106,7 @@ type Core struct {
 	Symptoms    *entity.SymptomRegistry
 	Watchlist   room.Watchlist
 	Handlers    *handlers.Registry
+	Pending     pending.Tracker
 
 	opt             Options
 	rooms           *room.Deps
@@ -131,6 +133,7 @@ type Core struct {
 	failoverEnd     atomic.Pointer[time.Time]   // when the last failover ends, see beginFailoverGracePeriod; nil: there was none
 
 	partitionsGained, partitionsLost prometheus.Counter
+	pendingAges                      *prometheus.GaugeVec
 	evictedEarly, wakeUps            prometheus.Counter
 
 	installing     sync.Mutex      // held by Install, and while runPeriodicChecks derives degraded from the table
@@ -154,6 +157,7 @@ func New(opt Options) *Core {
 	c.lossProbes = newLossProbes(c)
 	c.clockProbes.pass = c.passClockProbes
 	c.registerMetrics(reg)
+	c.registerPendingAges()
 	c.Gateway = gateway.New(c.Router, opt.Clock, opt.Cluster.Link)
 	c.Gateway.Sender.Prober = c.Prober
 	c.Gateway.AfterWelcome = c.correctDegradedStatus
@@ -275,6 +279,7 @@ func (c *Core) Run(ctx context.Context) {
 	defer wg.Wait()
 
 	wg.Go(func() { c.resyncLoop(ctx) })
+	wg.Go(func() { c.sweepPendingWork(ctx) })
 	wg.Go(func() { c.opt.LocalHealth.Run(ctx, c.opt.Workers.HasLease) })
 	wg.Go(func() { c.broadcastDegradedStatusLoop(ctx) })
 	if c.opt.Store != nil {

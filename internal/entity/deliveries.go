@@ -100,12 +100,16 @@ func (r *Runtime) receiveDurableMessages(w *shard.Worker, batch *deliver.Batch, 
 	for i := range batch.Messages {
 		r.DependOn(batch.Messages[i].Topic)
 	}
-	if r.IsBusy() {
-		return // the senders retry
+	if r.Outbox.Refusal() != nil {
+		return // no reply could leave, and the senders retry
 	}
 
+	isFull := r.deliveries.IsFull()
 	out := deliveryOutbox{Runtime: r, isAnswer: true}
 	r.ensureDeliveryEndpoint().Receive(&r.local.Change, w.Now(), r.Key, batch, out, func(m *deliver.Incoming) part.Answer {
+		if isFull {
+			return receiverFull
+		}
 		a, isUnknown := r.executeIncomingMessage(w, m, isUnsaved)
 		if isUnknown && m.MayWait {
 			a.Code = deliver.CodeUnknown

@@ -28,6 +28,7 @@ type Request struct {
 	IsStored bool // it is part of the entity's state, and the next owner resumes it
 	IsFence  bool // later requests to its receiver wait for its reply
 
+	wasRejected  bool   // the receiver has asked for a retry
 	tag          string // of a part's call
 	sequence     uint64 // orders the stored requests
 	route        route  // of the last attempt; zero: that attempt is not in flight
@@ -330,6 +331,7 @@ func (r *Runtime) HandleReply(w *shard.Worker, e *envelope.Envelope, a part.Answ
 		return
 	}
 	if r.shouldRetry(w, q, a) {
+		q.wasRejected = true
 		r.postponeRequest(w, q)
 		return
 	}

@@ -97,6 +97,7 @@ func urgencyOf(isDurable bool) urgency {
 type writeState struct {
 	dirty           []*Record // records that have had unsaved set since the last batch
 	sealed          *sealedBatch
+	sealedCount     uint64 // batches so far
 	urgency         urgency
 	erase           bool
 	position        uint64 // this node has written everything up to here
@@ -276,6 +277,7 @@ func (p *partition) sealChangesIntoWriteBatch() {
 
 	b.isComplete = len(s.dirty) == 0
 	s.sealed = b
+	s.sealedCount++
 	s.urgency = never
 	s.erase = false
 }

@@ -30,12 +30,13 @@ type receipts struct {
 
 // relayAccount holds the unconfirmed pushes to one node.
 type relayAccount struct {
-	node    envelope.NodeID
-	first   uint64 // random, so that a receipt for an earlier account covers nothing of this one
-	last    uint64 // the number of the last push
-	members []*member
-	toAll   stream.Range // in which the unconfirmed broadcasts are
-	askAt   resend.Timer
+	node     envelope.NodeID
+	first    uint64 // random, so that a receipt for an earlier account covers nothing of this one
+	last     uint64 // the number of the last push
+	answered uint64 // the number up to which the last receipt goes
+	members  []*member
+	toAll    stream.Range // in which the unconfirmed broadcasts are
+	askAt    resend.Timer
 }
 
 func (a *relayAccount) isEmpty() bool { return len(a.members) == 0 && a.toAll == stream.Range{} }
@@ -93,6 +94,7 @@ func (rs *receipts) confirm(receipt *stream.Receipt) {
 		return
 	}
 
+	account.answered = receipt.Asked
 	for _, name := range receipt.Unrepaired {
 		if m := rs.room.members.byName[name]; m != nil {
 			rs.queueRepair(m)

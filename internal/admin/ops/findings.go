@@ -2,6 +2,7 @@ package ops
 
 import (
 	"fmt"
+	"slices"
 	"time"
 
 	"gamed/internal/admin"
@@ -35,7 +36,8 @@ func (s *Service) diagnoseThisNode() []admin.Finding {
 	if !s.opt.Draining() { // a drain needs no finding here, because the other nodes see it themselves
 		_, notReady = s.opt.Ready()
 	}
-	return append(admin.NodeFindings(notReady, s.core.StoreWriter.Problems(), s.Limits()), s.diagnoseSecretsGamesAndCluster()...)
+	return slices.Concat(admin.NodeFindings(notReady, s.core.StoreWriter.Problems(), s.Limits()), s.diagnoseSecretsGamesAndCluster(),
+		diagnosePendingWork(&s.core.Pending))
 }
 
 // diagnoseSecretsGamesAndCluster returns the findings of the node's other components: its secrets, its games and its cluster.

@@ -36,13 +36,13 @@ Lines with a dot are notes, such as repaired entities or rejected unknown nodes.
 		Args: cobra.NoArgs,
 	}
 
-	names := cmd.Flags().StringSlice("ignore", nil, "show warnings of these `KINDS` as notes: certificates, disk, memory, panics, settings")
+	names := cmd.Flags().StringSlice("ignore", nil, "show warnings of these `KINDS` as notes: certificates, disk, memory, panics, settings, stuck")
 	showsLimits := cmd.Flags().Bool("limits", false, "also print the node's limits, and how much of each is used")
 	var ignored []admin.FindingKind
 	cmdkit.AddPreRunCheck(cmd, func() error {
 		for _, name := range *names {
 			if !slices.Contains(admin.FindingKinds, admin.FindingKind(name)) {
-				return cmdkit.UsageError(fmt.Errorf("--ignore %q: want certificates, disk, memory, panics or settings", name))
+				return cmdkit.UsageError(fmt.Errorf("--ignore %q: want certificates, disk, memory, panics, settings or stuck", name))
 			}
 			ignored = append(ignored, admin.FindingKind(name))
 		}

@@ -60,7 +60,10 @@ func (p *Endpoint) Receive(c *state.Change, now time.Time, ownKey string, b *Bat
 
 	if h == nil {
 		if len(p.histories) >= maxHistories {
-			return // the sender retries
+			first := &b.Messages[0]
+			busy := outcome{Number: first.Number, ID: first.ID, Code: protocol.CodeBusy, Text: "the receiver has too many senders"}
+			out.Route(envelope.Pack(b.Sender, &Outcomes{Receiver: ownKey, List: []outcome{busy}}))
+			return
 		}
 		h = &senderHistory{key: b.Sender, maxNumber: max(p.maxExpiredNumber, timeToNumber(now.Add(-freshWindow)))}
 	}

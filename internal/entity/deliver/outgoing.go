@@ -4,6 +4,7 @@ import (
 	"time"
 
 	"gamed/internal/base/knob"
+	"gamed/internal/base/pending"
 	"gamed/internal/base/sched"
 	"gamed/internal/envelope"
 	"gamed/internal/part"
@@ -13,12 +14,13 @@ import (
 
 // sendQueue has the messages to one receiver, oldest first.
 type sendQueue struct {
-	key        string
-	list       []message
-	bytes      int
-	resend     resend.Timer // when the queue is sent again; an outcome resets the backoff
-	isReady    bool         // the queue is in Endpoint.ready
-	isInFlight bool         // an envelope is in flight, and has no reply yet
+	key         string
+	list        []message
+	bytes       int
+	resend      resend.Timer // when the queue is sent again; an outcome resets the backoff
+	isReady     bool         // the queue is in Endpoint.ready
+	isInFlight  bool         // an envelope is in flight, and has no reply yet
+	wasRejected bool         // the first message has had an outcome that asks for a retry
 
 	blockedReason string // why the receiver's version cannot execute the first message; "": it has not said so
 }
@@ -153,6 +155,26 @@ func (p *Endpoint) CheckRoutes(now time.Time) {
 	}
 }
 
+// ReportPending reports the first message to each receiver.
+func (p *Endpoint) ReportPending(now time.Time, ownKey string, report func(pending.Work)) {
+	if p == nil {
+		return
+	}
+
+	for _, q := range sched.Range(p.queues) {
+		if len(q.list) == 0 {
+			continue
+		}
+		work := pending.Work{Kind: pending.Delivery, Key: ownKey, To: q.key, Head: q.list[0].ID}
+		if q.blockedReason != "" {
+			work.Reason = pending.ForVersion
+		} else if q.wasRejected && q.resend.IsMoving(now) {
+			work.Reason = pending.ForReceiver
+		}
+		report(work)
+	}
+}
+
 // Sent is a message with its outcome.
 type Sent struct {
 	part.Delivery
@@ -215,7 +237,8 @@ func (p *Endpoint) HandleOutcomes(c *state.Change, now time.Time, ownKey string,
 		}
 
 		hasProgress = true
-		if disposition == RetrySoon {
+		q.wasRejected = disposition == RetrySoon
+		if q.wasRejected {
 			p.backOffQueue(q, now)
 			return
 		}

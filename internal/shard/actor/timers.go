@@ -24,6 +24,9 @@ type Timer struct {
 	Failures uint8 // how often its handler has failed in a row. It is not persisted
 }
 
+// IsHeld reports whether t waits for [Timers.Release] or a restore.
+func (t Timer) IsHeld() bool { return t.isHeld }
+
 // IsParked reports whether t stands in for a play timer of an empty room. No other timer of a game has a period.
 func (t Timer) IsParked() bool { return t.Period > 0 && utf8.ValidString(t.Name) }
 

@@ -109,6 +109,16 @@ func (t *Timer) IsInFlight() bool { return t.phase >= inFlight }
 // IsOverdue reports whether IsDue has found the backoff over, and waits for a probe.
 func (t *Timer) IsOverdue() bool { return t.overdue != nil }
 
+// IsMoving reports whether the message is still being resent. It is false if the last attempt has been held for a long time, or its probe
+// has not returned, or the timer's owner has failed to check it.
+func (t *Timer) IsMoving(now time.Time) bool {
+	dueAt := t.deadline
+	if t.overdue != nil {
+		dueAt = t.overdue.since
+	}
+	return now.Sub(dueAt) < 2*backoffs[Call].Max
+}
+
 // Deadline returns when to call IsDue next, or the zero time if the timer is stopped.
 func (t *Timer) Deadline() time.Time { return t.deadline }
 
