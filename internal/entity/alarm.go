@@ -66,7 +66,7 @@ func AlarmOf(s state.Sections) replica.Alarm {
 var tooManyAlarms = part.Failed(protocol.CodeBusy, 5*time.Second, "the server has no memory for more rooms or timers of guests")
 
 // isDeniedAnAlarm reports whether a handler that guests have caused must be rolled back, because it may lead to one more alarm, and alarms
-// have taken their share of the memory. A match that is being played is never affected.
+// have taken their share of the memory.
 func (r *Runtime) isDeniedAnAlarm(p *Part, out *part.Outcome) bool {
 	if !r.deps.Memory.AlarmsExceed(budget.AlarmShare) || r.Timers.Len() > 0 {
 		return false
@@ -77,10 +77,8 @@ func (r *Runtime) isDeniedAnAlarm(p *Part, out *part.Outcome) bool {
 		isTimer := e.Kind == part.EffectTimer || e.Kind == part.EffectExpire || e.Kind == part.EffectPlayTimer
 		return isTimer && e.After >= timerHorizon
 	})
-	if !r.isRoom {
-		return isAtMaximum && setsTimer && r.local.Context.Message.Client
+	if isNewRoom := r.isRoom && !p.HasSnapshot; isNewRoom {
+		return setsTimer || isAtMaximum && out.Changed
 	}
-
-	mayGetTimer := setsTimer || isAtMaximum && out.Changed
-	return mayGetTimer && !p.HasSnapshot
+	return isAtMaximum && setsTimer && r.HasEnd()
 }

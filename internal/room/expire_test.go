@@ -4,11 +4,13 @@ import (
 	"testing"
 	"time"
 
+	"gamed/internal/base/budget"
 	"gamed/internal/entity/monitor"
 	"gamed/internal/envelope"
 	"gamed/internal/envelope/envelopetest"
 	"gamed/internal/part"
 	"gamed/internal/store/state"
+	"gamed/protocol"
 )
 
 func TestRoom_ExpiresOnSchedule(t *testing.T) {
@@ -48,4 +50,27 @@ func TestRoom_ExpiresOnSchedule(t *testing.T) {
 			t.Errorf("the copy still has %v", kept)
 		}
 	})
+}
+
+func TestGuests_CreateNoExpiringRoomWhenAlarmsAreFull(t *testing.T) {
+	for _, c := range []struct {
+		role   string
+		alarms int
+		want   protocol.Code
+	}{
+		{role: part.GuestRole, alarms: 40_000, want: protocol.CodeOK},
+		{role: part.GuestRole, alarms: 60_000, want: protocol.CodeBusy},
+		{role: "", alarms: 200_000, want: protocol.CodeOK},
+	} {
+		run(t, func(t *testing.T, r *rig) {
+			r.deps.Memory = budget.New(48 << 20)
+			r.deps.Memory.SetAlarms(c.alarms)
+			e := call("ann", 1, "expire", part.NewMap().Int("ms", 3600_000).Payload())
+			e.Role = c.role
+			r.Post(e)
+			if got := r.of(envelope.Reply)[0].Answer().Code; got != c.want {
+				t.Errorf("reply to the role %q with %d alarms = %v, want %v", c.role, c.alarms, got, c.want)
+			}
+		})
+	}
 }

@@ -18,11 +18,15 @@ func (s *Service) Limits() []admin.Limit {
 
 // describeMemoryRefusals describes whom the memory budget rejects, or returns "" for nobody.
 func describeMemoryRefusals(memory *budget.Budget) string {
-	if !memory.IsRefusing() {
+	const advice = "give the nodes more memory, or add a node"
+	switch {
+	case memory.IsRefusing():
+	case memory.AlarmsExceed(budget.AlarmShare):
+		return "so many players and rooms wait for a timer that guests cannot create rooms with one: " + advice
+	default:
 		return ""
 	}
 
-	const advice = "give the nodes more memory, or add a node"
 	if largest := memory.LargestAddress(); largest.Name != "" {
 		return fmt.Sprintf("the players from %s hold about %d MiB. If that is an attack, block the address. If it is a proxy, "+
 			"use --proxy-networks. Otherwise %s", largest.Name, largest.Bytes>>20, advice)

@@ -198,7 +198,7 @@ const alarmBytes = 128
 // The shares of the memory beyond which alarms restrict guests. No eviction frees an alarm, and a restart rebuilds it.
 const (
 	AlarmShare    = 8 // guests create no more rooms with a timer
-	MaxAlarmShare = 4 // guests create no rooms at all, because a hook may set the timer later, and their players get no first timer
+	MaxAlarmShare = 4 // guests create no rooms at all, because a hook may set the timer later, and set no first timer elsewhere
 )
 
 // SetAlarms records how many evicted entities wait for a timer on this node. It does nothing for a nil Budget.

@@ -36,7 +36,8 @@ Lines with a dot are notes, such as repaired entities or rejected unknown nodes.
 		Args: cobra.NoArgs,
 	}
 
-	names := cmd.Flags().StringSlice("ignore", nil, "show warnings of these `KINDS` as notes: certificates, disk, memory, panics, settings, stuck")
+	names := cmd.Flags().StringSlice("ignore", nil,
+		"show warnings of these `KINDS` as notes: certificates, disk, memory, panics, settings, stuck")
 	showsLimits := cmd.Flags().Bool("limits", false, "also print the node's limits, and how much of each is used")
 	var ignored []admin.FindingKind
 	cmdkit.AddPreRunCheck(cmd, func() error {
