@@ -8,6 +8,7 @@ import (
 	"net/netip"
 	"strings"
 	"testing"
+	"time"
 
 	"gamed/internal/testkit"
 	"gamed/internal/testkit/tier"
@@ -227,5 +228,28 @@ func TestLog_NamesMissingSetting(t *testing.T) {
 		if !strings.Contains(log.String(), setting) {
 			t.Errorf("log after %q = %q, want it to name the missing flag", first, log.String())
 		}
+	}
+}
+
+func TestAcceptRate_IgnoresRefusedConnections(t *testing.T) {
+	plainOnly(t)
+	s := start(t, newEcho(), func(o *Options) {
+		behindProxy(o)
+		o.PerAddrConns = 1
+		o.AcceptRate = 1
+	})
+	flooder := netip.MustParseAddr("203.0.113.66")
+	for range 100 {
+		s.admitClient(flooder)
+	}
+	if delay := s.acceptLimiter.Delay(); delay > time.Second {
+		t.Fatalf("the next client waits %v, want at most 1s for the one connection that was admitted", delay)
+	}
+
+	refused := dial(t, s)
+	refused.send(proxyHeader("203.0.113.66:1"), helloFrame("eve"))
+	refused.expectClosed()
+	if delay := s.acceptLimiter.Delay(); delay > 0 {
+		t.Errorf("the next client waits %v after a refused connection, want 0", delay)
 	}
 }

@@ -39,7 +39,8 @@ func runKeeperWith(t *testing.T, db store.Store, table *shard.Table, opt Partiti
 	parts := NewPartitions(opt)
 	parts.Install(table)
 	sw := NewStoreWriter(parts, StoreWriterOptions{Store: db, Log: slog.New(slog.DiscardHandler), Registerer: prometheus.NewRegistry(),
-		IsNeeded: func(string, state.Sections) bool { return true }, Build: func(string) {}})
+		IsNeeded: func(string, state.Sections) bool { return true }, Build: func(string) {},
+		AlarmOf: func(s state.Sections) Alarm { return Alarm(len(s["timer"])) }})
 	done := make(chan struct{})
 	go func() { defer close(done); sw.Run(t.Context()) }()
 	t.Cleanup(func() { <-done })
@@ -226,4 +227,24 @@ func TestStoreWriter_FailsOnlyWithoutProgress(t *testing.T) {
 			}
 		})
 	}
+}
+
+func TestScrub_RestoresMissingAlarm(t *testing.T) {
+	tier.InFakeTime(t, func(t *testing.T) {
+		sw := runKeeper(t, claimedDatabase(t), firstOwner, shard.TableOf(1, firstOwner))
+		p := sw.partitions.lockPartition(simPart)
+		r := p.addRecord(simKeys[0])
+		r.sections = state.Pack(state.Sections{"timer": []byte("soon")})
+		p.commitChange(r, r.wholeState(), whole, true)
+		p.mu.Unlock()
+		time.Sleep(time.Minute)
+
+		p.mu.Lock()
+		p.evictRecord(r)
+		p.mu.Unlock()
+		sw.scrubPartition(t.Context(), simPart)
+		if got := sw.partitions.CountAlarms(); got != 1 {
+			t.Errorf("CountAlarms after the scrub = %d, want 1", got)
+		}
+	})
 }

@@ -2,6 +2,7 @@ package sim
 
 import (
 	"fmt"
+	"math"
 	"slices"
 	"testing"
 	"time"
@@ -199,6 +200,73 @@ func TestSimAlarms_LeaverKeepsTheStanding(t *testing.T) {
 		reply := w.callAll("read", nil, w.addPhone("ann", "quiz:1", 0))[0].Fields()
 		if got := reply.Int("coins"); got != 7 {
 			w.fail("the leaver has %d coins, want 7", got)
+		}
+	})
+}
+
+func TestSimAlarms_SurviveDamageOnOneDisk(t *testing.T) {
+	seeds(t, 1, 20, func(w *world) {
+		dueAt := w.startSleepers("files")
+		w.disks[0].isSpoiled = true
+		w.disks[0].files.Damage(func(string) bool { return true })
+		w.do("cut-power")
+		w.settle()
+		w.awaitIdle(0)
+		w.skip(dueAt - w.now())
+		w.checkSleepersWokeAlone()
+	})
+}
+
+type headcount struct{ Players, Uncounted int }
+
+// registerGame counts everybody who has ever joined its room. Their parts settle at once.
+func registerGame() game.Game {
+	return game.Game{Name: "register", PlayerParts: game.OutliveRoom,
+		Room: game.RoomOf(
+			game.Standing(func(headcount, *game.RoomContext) game.None { return game.None{} }),
+			game.On("count", func(h *headcount, c *game.RoomContext, _ game.None) (headcount, error) {
+				h.Players++
+				c.PublishStanding()
+				c.Scan("present", c.Defer(), game.Cursor{Width: math.MaxUint64})
+				return headcount{}, nil
+			}, game.Anyone),
+			game.OnQueryResult("present", func(_ *headcount, c *game.RoomContext, caller game.Caller, sum game.QueryResult) {
+				c.Reply(caller, headcount{Players: int(sum.Slots[0]), Uncounted: sum.Uncounted.Players}, nil)
+			})),
+		Player: game.PlayerOf(
+			game.OnLeave(func(_ *game.None, c *game.PlayerContext) { c.ExpireAfter(7 * 24 * time.Hour) }),
+			game.OnStanding(func(_ *game.None, c *game.PlayerContext, _ *game.None) { c.Settle() }),
+			game.OnQuery("present", func(_ game.None, _ *game.PlayerContext, _ game.Caller, sum game.Accumulator) { sum.Add(0, 1) }))}
+}
+
+func TestSimSettledParts_LeaveMemoryAndAreScanned(t *testing.T) {
+	seeds(t, 2, 5, func(w *world) {
+		w.games = []game.Game{registerGame()}
+		w.idleTimeout = time.Second
+		w.buildCluster(3, w.rnd.IntN(2), true, pick(w.rnd, "files", "database"))
+		var phones []*phone
+		for i := range 40 {
+			phones = append(phones, w.addPhone(fmt.Sprint("p", i), "register:1", 0))
+		}
+		w.callAll("join", nil, phones...)
+		w.callAll("count", nil, phones[0])
+		for _, p := range phones {
+			p.leave(true)
+		}
+
+		for i, fault := range []string{"mend", "kill 1", "cut-power"} {
+			w.awaitIdle(0)
+			w.do(fault)
+			if fault == "cut-power" {
+				w.settle()
+			}
+			host := w.addPhone(fmt.Sprint("host", i), "register:1", 0)
+			var got headcount
+			if err := w.callAll("count", nil, host)[0].Decode(&got); err != nil || got != (headcount{Players: len(phones)}) {
+				w.fail("the scan after %q found %+v (%v), want %d players", fault, got, err, len(phones))
+			}
+			host.leave(true)
+			w.settle()
 		}
 	})
 }

@@ -12,6 +12,8 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/cockroachdb/pebble/v2"
+
 	"gamed/internal/store"
 	"gamed/internal/store/state"
 	"gamed/internal/testkit"
@@ -251,5 +253,34 @@ func TestRepair_SurvivesPowerCutBetweenRenames(t *testing.T) {
 	testkit.Must(t, os.Rename(filepath.Join(dir, "entities"), filepath.Join(dir, "entities"+newSuffix)))
 	if entries, err := open(t, dir, withPeers).List(t.Context(), 0, "", 99); err != nil || len(entries) != 10 {
 		t.Errorf("List = %d entities, %v; want 10", len(entries), err)
+	}
+}
+
+func TestBloomFilter_DamageLosesNothing(t *testing.T) {
+	dir, table := flushed(t, accounts)
+	content, err := os.ReadFile(table)
+	testkit.Must(t, err)
+	s, err := Open(dir, Options{ReadOnly: true})
+	testkit.Must(t, err)
+	levels, err := s.db.SSTables(pebble.WithProperties())
+	testkit.Must(t, errors.Join(err, s.Close()))
+	sizes := slices.Concat(levels...)[0].Properties
+	content[sizes.DataSize+sizes.IndexSize+sizes.FilterSize/2] ^= 1 // the filter follows the data and the index
+	testkit.Must(t, os.WriteFile(table, content, 0o600))
+
+	s = open(t, dir, alone)
+	for i := range accounts {
+		if r, err := s.Load(t.Context(), 0, accountKey(i), 0); err != nil || string(r.Sections["a"]) != fmt.Sprint(i) {
+			t.Fatalf("Load(%s) = %q, %v; want its state", accountKey(i), r.Sections, err)
+		}
+	}
+	if !s.IsDamaged() || !s.HasIntactEntities() {
+		t.Fatalf("IsDamaged, HasIntactEntities = %v, %v; want true, true", s.IsDamaged(), s.HasIntactEntities())
+	}
+	if marked, err := s.Repair(t.Context()); marked > 0 || err != nil || s.IsDamaged() {
+		t.Errorf("Repair = %d, %v, and IsDamaged = %v; want 0, nil, false", marked, err, s.IsDamaged())
+	}
+	if open(t, withBadBlock(t), alone).HasIntactEntities() {
+		t.Error("HasIntactEntities = true with a damaged block of states, want false")
 	}
 }

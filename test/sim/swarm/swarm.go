@@ -294,7 +294,12 @@ func playerHandlers() []game.Handler[Ledger, *game.PlayerContext] {
 			return l, nil
 		}),
 		game.InPlay(func(l Ledger) bool { return len(l.Votes) > 0 }),
-		game.OnStanding(func(l *Ledger, _ *game.PlayerContext, standing *View) { l.Standing = standing.Calls }),
+		game.OnStanding(func(l *Ledger, c *game.PlayerContext, standing *View) {
+			l.Standing = standing.Calls
+			if strings.HasPrefix(c.Player(), VisitorPrefix) { // no query counts a visitor
+				c.Settle()
+			}
+		}),
 		game.DerivedPushes(func(_ Ledger, c *game.PlayerContext, _, now *View) { c.Push("standing", *now) }),
 		game.OnQuery("count", func(_ Ledger, c *game.PlayerContext, _ census, sum game.Accumulator) {
 			if !strings.HasPrefix(c.Player(), VisitorPrefix) {
