@@ -239,7 +239,8 @@ func (g *Gateway) Write(e *envelope.Envelope) {
 		}
 	case e.Flags.Has(envelope.FlagChecked):
 		sock.mu.Lock()
-		if sock.check != nil && e.Ref >= sock.check.term {
+		// Nodes that are cut off cannot catch up with each other's terms. All their clients resume when the network heals.
+		if sock.check != nil && (e.Ref >= sock.check.term || g.router.Table().IsCutOff) {
 			sock.check = nil
 		}
 		sock.mu.Unlock()

@@ -973,3 +973,23 @@ func TestJoin_OverClosedSocket(t *testing.T) {
 		})
 	}
 }
+
+// The gateway may have finished its own check of the socket just before this node was cut off.
+func TestCutOff_AsksGatewayAboutDroppedSocket(t *testing.T) {
+	run(t, func(t *testing.T, r *rig) {
+		r.hello(1, "")
+		cut := entitytest.NewTable(1, here, envelope.NodeID{})
+		cut.IsCutOff = true
+		r.SetTable(cut)
+		r.Drain()
+		r.entity(func(w *shard.Worker, p *Entity) { p.OnTableChanged(w, cut.Has) })
+		if asked := r.Take(func(s sent) bool { return s.Kind == envelope.AskSeen }); len(asked) != 1 {
+			t.Fatalf("AskSeen messages = %d, want 1", len(asked))
+		}
+
+		r.Post(envelope.Envelope{Kind: envelope.Seen, Conn: 1, Node: far})
+		if closed := r.Take(func(s sent) bool { return s.Flags.Has(envelope.FlagClose) }); len(closed) != 1 {
+			t.Errorf("messages that close the socket = %d, want 1", len(closed))
+		}
+	})
+}
