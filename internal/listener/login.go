@@ -83,12 +83,23 @@ func (c *Conn) authenticate(h protocol.Hello) (protocol.Code, error) {
 	return "", nil
 }
 
+// maxTokenChecksPerAddr keeps one address from taking all of a node's concurrent token checks. A check outlives its socket, so the limit
+// of connections does not do that.
+const maxTokenChecksPerAddr = 128
+
 // deferLoginUntilTokenChecked makes a HELLO wait until its token can be verified.
 func (c *Conn) deferLoginUntilTokenChecked(h protocol.Hello, token Undecided) {
 	login := &pendingLogin{hello: h}
 	c.attachment = login
 	c.hasHello = true
+
+	addr := c.RemoteAddr().Addr()
+	if _, ok := c.srv.tokenChecks.tryAddConn(addr, c.srv.clock.now()); !ok {
+		c.closeWithGoaway(protocol.CodeUnavailable, "too many tokens from your address are being checked: try again")
+		return
+	}
 	token.Await(func() {
+		c.srv.tokenChecks.removeConn(addr)
 		login.isDecided.Store(true)
 		c.wakeReader()
 	})

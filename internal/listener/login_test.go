@@ -86,3 +86,30 @@ func TestBadValue_KeepsConnectionOpen(t *testing.T) {
 		}
 	}
 }
+
+func TestTokenChecks_LimitedPerAddress(t *testing.T) {
+	plainOnly(t)
+	waiting := make(chan func(), maxTokenChecksPerAddr+2)
+	s := start(t, newEcho(), func(o *Options) {
+		behindProxy(o)
+		o.Authenticate = func(string) (Identity, protocol.Code, error) {
+			return Identity{}, protocol.CodeBadToken, undecided{errors.New("no such key"), waiting}
+		}
+	})
+	login := func(from string) *peer {
+		p := dial(t, s)
+		p.send(proxyHeader(from), protocol.AppendHello(nil, protocol.Hello{V: 1, Token: "t", HasToken: true}))
+		return p
+	}
+
+	for range maxTokenChecksPerAddr {
+		login("203.0.113.66:1")
+	}
+	testkit.Await(t, "the checks are running", func() bool { return len(waiting) == maxTokenChecksPerAddr })
+	login("203.0.113.66:1").expectGoaway(protocol.CodeUnavailable)
+
+	(<-waiting)()
+	login("203.0.113.66:1")
+	login("203.0.113.7:1")
+	testkit.Await(t, "two more checks are running", func() bool { return len(waiting) == maxTokenChecksPerAddr+1 })
+}

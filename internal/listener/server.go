@@ -56,6 +56,7 @@ type Server struct {
 
 	clock           *timerWheel
 	rate            limit.Rate
+	tokenChecks     *addrLimiter
 	acceptLimiter   *limit.Limiter
 	connLimiter     *addrLimiter
 	playerRateUsage playerRateUsage
@@ -102,6 +103,7 @@ func New(o Options, h Handler) (*Server, error) {
 
 	s := &Server{opt: o, handler: h, port: p, log: o.Logger, rareLog: logging.Throttle{To: o.Logger}, clock: newTimerWheel(),
 		rate:          limit.PerSecond(o.Rate, o.Burst),
+		tokenChecks:   newAddrLimiter(maxTokenChecksPerAddr, limit.Rate{}),
 		acceptLimiter: limit.NewLimiter(limit.PerSecond(o.AcceptRate, o.AcceptRate/acceptBurstDivisor)), commands: words}
 	s.connLimiter = newAddrLimiter(o.PerAddrConns, limit.PerSecond(o.PerAddrRate, o.PerAddrRate))
 	s.guestLimiter = newAddrLimiter(0, limit.PerSecond(o.GuestRate, guestBurst*min(o.GuestRate, NoLimit/guestBurst)))
