@@ -2,7 +2,11 @@
 // one package has to know stays in that package.
 package timing
 
-import "time"
+import (
+	"time"
+
+	"gamed/internal/base/retry"
+)
 
 // The first backoff of a message without a reply, see package resend.
 const (
@@ -39,3 +43,6 @@ const (
 	InputTimeout   = 45 * time.Second // for the calls that were received before a deadline
 	DisplacedGrace = 2 * time.Minute  // how much longer their sessions live
 )
+
+// UrgentBackoff spaces the resends of an urgent message, and of any that was rejected.
+var UrgentBackoff = retry.Backoff{Min: UrgentResend, Max: 4 * UrgentResend}

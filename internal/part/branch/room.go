@@ -97,6 +97,7 @@ type peer struct {
 	Acked        int64         `msgpack:"sent,omitempty"`  // the peer's position in this room's log
 	Polled       int64         `msgpack:",omitempty"`      // islands: the position from which a bridge has last asked for entries
 	NextCall     time.Time     // in a cluster: no batch is sent before then, because a call is in flight or has failed
+	Failures     int           `msgpack:",omitempty"` // calls in a row
 	Members      int           `msgpack:",omitempty"`
 	IsExcluded   bool          `msgpack:"is_out,omitempty"` // it has timed out, and sums do not wait for it until it is back
 	IsGivenUp    bool          `msgpack:",omitempty"`       // sums do not wait for it until the game says so
@@ -125,7 +126,7 @@ const (
 
 const (
 	beatInterval      = time.Second
-	retryAfter        = 100 * time.Millisecond
+	drainPollInterval = 100 * time.Millisecond
 	keepAliveInterval = 3 * time.Minute    // nodes expire a round that nobody has used for 10 minutes, and a show may pause for longer
 	followerExpiry    = 7 * 24 * time.Hour // a follower that gets no log entry for so long is deleted
 )
@@ -290,7 +291,9 @@ func (r *Room) Timer(c *part.Context, name string) {
 		if closed := (part.UsedRounds{Entries: c.Entries}); !closed.Has(r.OpenRound) {
 			r.beginTallySum(c, newSumRequest(part.TallyRequest{Kind: part.TallyPeek, Round: r.OpenRound}))
 		}
-	case retryTimer, trimTimer:
+	case retryTimer:
+		r.scheduleRetry(c)
+	case trimTimer:
 	default:
 		if !r.isClosing() {
 			r.runGameHandler(c, func() { r.inner.Timer(c, name) })
@@ -359,7 +362,7 @@ func (r *Room) closeWhenDrained(c *part.Context) {
 
 	isBehind := func(p *peer) bool { return p.Origin != 0 || p.Acked != r.EntryLog.endPosition() }
 	if slices.ContainsFunc(slices.Collect(sched.Values(r.Followers)), isBehind) && c.At.UnixNano()-r.ClosingSince < int64(maxDrainTime) {
-		c.After(retryTimer, retryAfter)
+		c.After(retryTimer, drainPollInterval)
 		return
 	}
 	c.Close()

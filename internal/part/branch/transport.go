@@ -8,6 +8,8 @@ import (
 	"strings"
 	"time"
 
+	"gamed/internal/base/sched"
+	"gamed/internal/base/timing"
 	"gamed/internal/part"
 	"gamed/protocol"
 )
@@ -74,16 +76,31 @@ func (r *Room) handleBatchReply(c *part.Context, peerTopic string, status protoc
 	}
 	at, err := decode[logPosition](answer)
 	if status != protocol.CodeOK || err != nil {
-		p.NextCall = c.At.Add(retryAfter)
-		c.After(retryTimer, retryAfter)
+		p.NextCall = c.At.Add(timing.UrgentBackoff.Delay(p.Failures))
+		p.Failures++
+		r.scheduleRetry(c)
 		return
 	}
 
+	p.Failures = 0
 	p.Acked = at.After
 	p.NextCall = c.At
 	p.IsExcluded = false // a branch that is back counts in the next sum
 	if r.location.isBranch() {
 		r.ReportLog.dropAckedChunks(c, at.After)
+	}
+}
+
+// scheduleRetry sets the one timer of all peers to the end of the earliest backoff.
+func (r *Room) scheduleRetry(c *part.Context) {
+	var delays []time.Duration
+	for _, p := range append(slices.Collect(sched.Values(r.Followers)), &r.Parent) {
+		if p.Failures > 0 && p.NextCall.After(c.At) {
+			delays = append(delays, p.NextCall.Sub(c.At))
+		}
+	}
+	if len(delays) > 0 {
+		c.After(retryTimer, slices.Min(delays))
 	}
 }
 

@@ -29,7 +29,7 @@ const (
 )
 
 var backoffs = [...]retry.Backoff{
-	Urgent:     {Min: timing.UrgentResend, Max: 4 * timing.UrgentResend},
+	Urgent:     timing.UrgentBackoff,
 	Normal:     {Min: timing.Resend, Max: 8 * timing.Resend},
 	Call:       {Min: timing.CallResend, Max: 2 * timing.CallResend},
 	Background: {Min: timing.Resend, Max: time.Minute},
