@@ -2,8 +2,10 @@ package core
 
 import (
 	"slices"
+	"time"
 
 	"gamed/internal/base/sched"
+	"gamed/internal/base/timing"
 	"gamed/internal/envelope"
 	"gamed/internal/replica"
 	"gamed/internal/shard"
@@ -47,7 +49,10 @@ func (l *lossProbes) afterQueued(done func(shard.Skipped)) {
 func (l *lossProbes) passProbes(probes map[shard.NodeID]*resend.LossProbe, done func()) {
 	c := l.core
 	l.afterQueued(func(skipped shard.Skipped) {
-		l.afterCommit(c.Partitions.Unreplicated(), func() {
+		l.afterCommit(c.Partitions.Unreplicated(), time.Now().Add(timing.Resend), func(late []replica.Checkpoint) {
+			for _, checkpoint := range late {
+				skipped.Partitions.Add(checkpoint.Partition())
+			}
 			for from, probe := range sched.Range(probes) {
 				probe.IsReply = true
 				probe.Skipped = skipped
@@ -58,13 +63,15 @@ func (l *lossProbes) passProbes(probes map[shard.NodeID]*resend.LossProbe, done 
 	})
 }
 
-func (l *lossProbes) afterCommit(pending []replica.Checkpoint, done func()) {
+// afterCommit calls done with the checkpoints that have missed the deadline. A probe skips their partitions, as it does those that wait
+// for the store. Otherwise one stuck copy would stop the resends to all partitions of this node.
+func (l *lossProbes) afterCommit(pending []replica.Checkpoint, deadline time.Time, done func(late []replica.Checkpoint)) {
 	pending = slices.DeleteFunc(pending, replica.Checkpoint.IsSettled)
-	if len(pending) == 0 || l.core.closed.Load() {
-		done()
+	if len(pending) == 0 || time.Now().After(deadline) || l.core.closed.Load() {
+		done(pending)
 		return
 	}
-	sched.AfterFunc(minPassInterval, func() { l.afterCommit(pending, done) })
+	sched.AfterFunc(minPassInterval, func() { l.afterCommit(pending, deadline, done) })
 }
 
 func (l *lossProbes) passReplies(replies map[shard.NodeID]*resend.LossProbe, done func()) {

@@ -35,6 +35,9 @@ func (c Checkpoint) IsCommitted() bool {
 	return c.partition.owner != nil && !c.partition.isAwaitingCopiesOrStore(c.version, c.toStore)
 }
 
+// Partition returns the partition of a checkpoint from [Partitions.Unreplicated].
+func (c Checkpoint) Partition() uint16 { return c.partition.number }
+
 // IsSettled reports whether the checkpoint is committed, or this node no longer owns its partition.
 func (c Checkpoint) IsSettled() bool { return c.IsCommitted() || !c.partition.isOwned.Load() }
 

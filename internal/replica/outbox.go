@@ -166,7 +166,8 @@ func (o *Outbox) Mark() uint64 {
 	return o.partition.lastHeld.Load()
 }
 
-// Holds implements resend.Outbox. A room may have thousands of timers and held messages, so only the oldest ones are compared.
+// Holds implements resend.Outbox. A room may have thousands of timers and held messages, so only its oldest ones are compared. A
+// player's are all compared, because a message of one part overtakes those of another that wait for the store.
 func (o *Outbox) Holds(mark uint64, kind envelope.Kind, key string) bool {
 	const maxCompared = 64
 	if o.record == nil || !o.MustHold() {
@@ -175,10 +176,11 @@ func (o *Outbox) Holds(mark uint64, kind envelope.Kind, key string) bool {
 
 	o.partition.mu.Lock()
 	defer o.partition.mu.Unlock()
+	_, isPlayer := envelope.PlayerOf(o.record.key)
 	for i := 0; i < len(o.record.held) && o.record.held[i].number <= mark; i++ {
 		e := &o.record.held[i].env
 		matches := e.Kind == kind && (key == "" || e.Key == key)
-		if matches || i == maxCompared {
+		if matches || i == maxCompared && !isPlayer {
 			return true
 		}
 	}
