@@ -72,9 +72,8 @@ func TestVisit_RetryIsDeduplicated(t *testing.T) {
 	w.Crash(game.Address{Topic: "chat:a"})
 	w.Advance(5 * time.Second)
 
-	if seen, members := bob.Pushes(), w.Members("chat:a"); len(seen) != 4 || len(members) != 1 || len(ann.calls) > 0 {
-		t.Errorf("bob's pushes = %v, members = %v, open calls = %d; want 3 pushes and state, 1 member and 0 calls",
-			seen, members, len(ann.calls))
+	if seen, members := bob.Pushes(), w.Members("chat:a"); len(seen) != 3 || len(members) != 1 || len(ann.calls) > 0 {
+		t.Errorf("bob's pushes = %v, members = %v, open calls = %d; want 3 pushes, 1 member and 0 calls", seen, members, len(ann.calls))
 	}
 }
 

@@ -138,7 +138,8 @@ func (r *room) expireIfEmpty(c *game.RoomContext) {
 func (r *room) announcePresence(c *game.RoomContext, event game.Event[presence]) {
 	switch {
 	case c.MemberCount() <= MaxListed:
-		c.Broadcast(event, presence{c.Player()}, game.Except(c.Player()))
+		// Without Droppable, every resume and failover would end with "state", which chat clients take for lost messages.
+		c.Broadcast(event, presence{c.Player()}, game.Except(c.Player()), game.Droppable())
 	case !r.IsCounting:
 		r.IsCounting = true
 		r.WasLarge = true

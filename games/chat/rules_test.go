@@ -135,9 +135,7 @@ func TestReactions_AreSummed(t *testing.T) {
 	bob.Cast(lobby, "react", reaction{reactionKinds - 1})
 	w.Crash(game.Address{Topic: lobby})
 	w.Advance(5 * time.Second)
-	want(t, events(ann.Pushes()), []string{
-		`0 state {"members":["ann","bob"],"count":2,"offset":0}`, // the crash may have lost the push about Bob's join
-		`0 reactions {"counts":[2,0,0,0,0,0,0,1]}`})
+	want(t, events(ann.Pushes()), []string{`0 reactions {"counts":[2,0,0,0,0,0,0,1]}`})
 
 	ann.OK(lobby, "leave", nil)
 	bob.OK(lobby, "leave", nil)

@@ -132,7 +132,7 @@ var mutants = []mutant{
 		name:    "flush-waits-for-failed-store",
 		promise: "Games keep running",
 		file:    "internal/replica/flush.go",
-		old:     "p.owner.flushUpTo = store.Version{}",
+		old:     "o.flushUpTo = store.Version{}",
 		new:     "",
 		folder:  "test/sim",
 		tests:   "TestSimFault_DelaysOnlyDependents/down",
