@@ -1058,7 +1058,7 @@ components:
         kind:
           type: string
           description: for gamed check --ignore; usually absent
-          enum: [certificates, disk, memory, panics, settings]
+          enum: [certificates, disk, memory, panics, settings, stuck]
         level:
           type: string
           enum: [well, note, warning, critical]
