@@ -16,6 +16,7 @@ import (
 	"strings"
 	"time"
 
+	"gamed/internal/base/address"
 	"gamed/internal/base/wsclient"
 )
 
@@ -30,24 +31,26 @@ type addressBook struct {
 	learned []string
 	tried   []string // learned addresses that have had their turn
 	last    string   // the address of the last connection; "" before the first one
+	useTLS  bool     // HOST:PORT means TLS
 }
 
 // learnAddrs stores the addresses that the node at sourceAddr has advertised. The node that runs the player (ownerAddr) comes first: a
 // connection to that node saves two hops per call.
 func (b *addressBook) learnAddrs(addrs []string, ownerAddr, sourceAddr string) {
-	named := usableAddrs(addrs[:min(len(addrs), maxLearned)], sourceAddr)
+	named := b.usableAddrs(addrs[:min(len(addrs), maxLearned)], sourceAddr)
 	if half := (len(named) + 1) / 2; half > 0 { // prefer the first half: in a rolling restart, those nodes have already restarted
-		b.learned = slices.Concat(usableAddrs(strings.Fields(ownerAddr), sourceAddr), shuffled(named[:half]), shuffled(named[half:]))
+		b.learned = slices.Concat(b.usableAddrs(strings.Fields(ownerAddr), sourceAddr), shuffled(named[:half]), shuffled(named[half:]))
 	}
 }
 
 // usableAddrs returns the advertised addresses that a client may use after it connected to from. If from uses TLS, so do all results.
-func usableAddrs(addrs []string, from string) (named []string) {
+func (b *addressBook) usableAddrs(addrs []string, from string) (named []string) {
+	source, _ := address.Parse(from, b.useTLS) // the client has connected to it
 	for _, addr := range addrs {
-		if strings.HasPrefix(from, "tls://") && !strings.Contains(addr, "://") {
+		if source.Scheme == "tls" && address.IsURL(from) && !address.IsURL(addr) {
 			addr = "tls://" + addr
 		}
-		if isSecure(addr) || !isSecure(from) {
+		if a, err := address.Parse(addr, b.useTLS && !source.IsWebSocket()); err == nil && (a.IsSecure() || !source.IsSecure()) {
 			named = append(named, addr)
 		}
 	}
@@ -111,33 +114,28 @@ func shuffled(addrs []string) []string {
 	return addrs
 }
 
-func isSecure(addr string) bool {
-	return strings.HasPrefix(addr, "tls://") || strings.HasPrefix(addr, "wss://")
+// endpoint is a parsed address, and the text for Options.Dialer.
+type endpoint struct {
+	address.Address
+	dialAddr string
 }
 
-// parseAddress returns the parts of an address. HOST:PORT has the scheme tcp, or tls if Options.TLS is set.
-func (c *Client) parseAddress(addr string) (*url.URL, error) {
-	switch {
-	case strings.Contains(addr, "://"):
-		return url.Parse(addr)
-	case c.opts.TLS != nil:
-		return &url.URL{Scheme: "tls", Host: addr}, nil
+// parseAddress leaves an address without a scheme to Options.Dialer as it is, because that may have its own names for nodes.
+func (c *Client) parseAddress(addr string) (endpoint, error) {
+	a, err := address.Parse(addr, c.opts.TLS != nil)
+	if address.IsURL(addr) {
+		addr = a.HostPort()
 	}
-	return &url.URL{Scheme: "tcp", Host: addr}, nil
+	return endpoint{Address: a, dialAddr: addr}, err
 }
 
 // dialTCPOrTLS connects to the host of u, with TLS if its scheme says so.
-func (c *Client) dialTCPOrTLS(ctx context.Context, u *url.URL) (net.Conn, error) {
-	host := u.Host
-	if port := map[string]string{"ws": "80", "wss": "443"}[u.Scheme]; port != "" {
-		host = net.JoinHostPort(u.Hostname(), cmp.Or(u.Port(), port))
-	}
-
+func (c *Client) dialTCPOrTLS(ctx context.Context, u endpoint) (net.Conn, error) {
 	dialCtx, stop := context.WithTimeout(ctx, c.opts.ConnectTimeout)
 	defer stop()
 
-	conn, err := c.opts.Dialer(dialCtx, host)
-	if err != nil || !isSecure(u.Scheme+"://") {
+	conn, err := c.opts.Dialer(dialCtx, u.dialAddr)
+	if err != nil || !u.IsSecure() {
 		return conn, err
 	}
 
@@ -162,8 +160,8 @@ func (c *Client) dialTransport(addr string) (net.Conn, error) {
 	defer stop()
 
 	conn, err := c.dialTCPOrTLS(ctx, u)
-	if err == nil && (u.Scheme == "ws" || u.Scheme == "wss") {
-		conn, err = wsclient.Upgrade(ctx, conn, u)
+	if err == nil && u.IsWebSocket() {
+		conn, err = wsclient.Upgrade(ctx, conn, &u.URL)
 	}
 	if deadline, _ := ctx.Deadline(); !time.Now().Before(deadline) {
 		c.timeouts[addr]++

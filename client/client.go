@@ -9,6 +9,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"gamed/internal/base/address"
 	"gamed/protocol"
 )
 
@@ -62,7 +63,8 @@ type Client struct {
 // Dial logs in at the first address that accepts the player. If none does, it retries all of them with exponential backoff, until ctx is
 // done or DialTimeout expires. ctx limits only Dial: the client lives until Close or a final GOAWAY.
 //
-// An address is HOST:PORT, tls://HOST:PORT, or a URL such as wss://play.example.com/game for a WebSocket.
+// An address is HOST:PORT, tls://HOST:PORT, or a URL such as https://play.example.com/game for a WebSocket. https means wss,
+// and http means ws. An unknown scheme is an error at once.
 //
 // If the server rejects the login permanently, [CodeOf] finds its code in the error. After a timeout the error wraps the context's error,
 // and that of the last attempt.
@@ -74,11 +76,14 @@ func Dial(ctx context.Context, addrs []string, o Options) (*Client, error) {
 	if len(addrs) == 0 {
 		return nil, errors.New("client: no address to connect to")
 	}
+	if err := address.Check(addrs); err != nil {
+		return nil, fmt.Errorf("client: %w", err)
+	}
 
 	c := &Client{
 		opts: o, givenAddrs: slices.Clone(addrs),
 		ready: make(chan struct{}), done: make(chan struct{}),
-		book: addressBook{seeds: slices.Clone(addrs)}, token: o.Token, rooms: map[string]*room{}, seen: topicOffsets{},
+		book: addressBook{seeds: slices.Clone(addrs), useTLS: o.TLS != nil}, token: o.Token, rooms: map[string]*room{}, seen: topicOffsets{},
 	}
 
 	c.sendTimer = time.AfterFunc(time.Hour, c.onSendTimer)

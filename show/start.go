@@ -17,6 +17,7 @@ import (
 
 	"gamed/client"
 	"gamed/internal/auth"
+	"gamed/internal/base/address"
 	"gamed/internal/base/logging"
 	"gamed/internal/base/wait"
 	"gamed/internal/cli"
@@ -187,10 +188,8 @@ func (t *showTarget) openShowOnCluster(ctx context.Context, out io.Writer, show 
 	}
 	defer c.Close()
 
-	t.siteURL = cmp.Or(siteURL, "http://"+t.login.Addrs[0])
-	if login.TLS != nil {
-		t.siteURL = cmp.Or(siteURL, "https://"+strings.TrimSuffix(t.login.Addrs[0], ":443"))
-	}
+	first, _ := address.Parse(t.login.Addrs[0], login.TLS != nil) // the login has checked it
+	t.siteURL = cmp.Or(siteURL, first.SiteURL())
 	if err := t.openShow(ctx, c, out, show); err != nil {
 		return err
 	}

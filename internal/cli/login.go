@@ -12,6 +12,7 @@ import (
 
 	"gamed/client"
 	"gamed/internal/auth"
+	"gamed/internal/base/address"
 	"gamed/internal/cli/cmdkit"
 	"gamed/internal/config"
 	"gamed/protocol"
@@ -39,7 +40,7 @@ func addLoginFlags(cmd *cobra.Command, prefix string) *Login {
 	l := &Login{prefix: prefix}
 	f := cmd.Flags()
 	f.StringSliceVar(&l.Addrs, prefix+"addr", []string{"127.0.0.1:7300"},
-		"`HOST:PORT` of the player port of any "+prefix+"cluster node; list several in case one is down")
+		"`HOST:PORT` or URL of the player port of any "+prefix+"cluster node; list several in case one is down")
 	f.StringVar(&l.token, prefix+"token", "",
 		"`TOKEN`, if the server requires one (visible to others in the process list: prefer --"+prefix+"token-file)")
 	f.StringVar(&l.tokenFile, prefix+"token-file", "", "`FILE` that holds the token")
@@ -55,6 +56,10 @@ const dialTimeout = 6 * time.Second
 
 // Options checks the flags and turns them into the client's options.
 func (l *Login) Options() (client.Options, error) {
+	if err := address.Check(l.Addrs); err != nil {
+		return client.Options{}, cmdkit.UsageError(fmt.Errorf("--%saddr: %w", l.prefix, err))
+	}
+
 	opt := client.Options{DialTimeout: dialTimeout}
 	if l.useTLS || l.caFile != "" {
 		opt.TLS = &tls.Config{MinVersion: tls.VersionTLS13}

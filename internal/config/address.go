@@ -7,11 +7,12 @@ import (
 	"math/rand/v2"
 	"net"
 	"net/netip"
-	"net/url"
 	"os"
 	"regexp"
 	"strconv"
 	"strings"
+
+	"gamed/internal/base/address"
 )
 
 // withDefaultPort adds the default port if an address has none.
@@ -76,13 +77,13 @@ func checkAdvertised(addr string) error {
 		return checkAddr(addr, false)
 	}
 
-	u, err := url.Parse(addr)
+	u, err := address.Parse(addr, false)
 	switch {
-	case err != nil || u.Hostname() == "" || u.User != nil:
+	case err != nil || u.User != nil:
 		return errors.New("want a URL such as wss://play.example.com/game")
-	case u.Scheme != "ws" && u.Scheme != "wss":
-		return errors.New("want a URL that begins with wss:// or ws://")
-	case len(addr) > maxPlayersURL:
+	case !u.IsWebSocket():
+		return errors.New("want a URL that begins with https://, http://, wss:// or ws://")
+	case len(u.String()) > maxPlayersURL:
 		return fmt.Errorf("want a URL of at most %d bytes", maxPlayersURL)
 	}
 	return nil

@@ -112,7 +112,7 @@ func TestLoad_RejectsInvalidSettings(t *testing.T) {
 		{flags("store=bolt"), []string{"--store", "--data-dir"}},
 		{flags("idle=1ms"), []string{"--idle", "1s"}},
 		{flags("store=secret"), []string{"--store", "mem, files or postgres://"}},
-		{flags("advertise-players=https://game.example"), []string{"--advertise-players", "wss://"}},
+		{flags("advertise-players=tls://game.example"), []string{"--advertise-players", "wss://"}},
 		{flags("auth-issuer=x"), []string{"--auth-issuer", "no effect"}},
 		{flags("auth=jwt", "auth-jwks-url=http://login.example/keys"), []string{"--auth-jwks-url", "https"}},
 		{flags("auth=jwt", "auth-jwks-url=https://login.example/keys", "guests=true"), []string{"--guests", "--guest-key-file"}},

@@ -9,6 +9,7 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 
+	"gamed/internal/base/address"
 	"gamed/internal/config"
 	"gamed/internal/envelope"
 	"gamed/internal/listener"
@@ -110,6 +111,9 @@ func (n *Node) ownerAddrForPlayer(player string) string {
 func (n *Node) advertisedPlayerPortAddr() string {
 	if n.opt.Config.AdvertisePlayers == config.Off {
 		return ""
+	}
+	if a, err := address.Parse(n.opt.Config.AdvertisePlayers, false); err == nil && a.IsWebSocket() {
+		return a.String() // older clients know only ws and wss
 	}
 	return cmp.Or(n.opt.Config.AdvertisePlayers, n.listener.Addr().String())
 }

@@ -99,10 +99,14 @@ sealed class Driver {
     };
 
     void Connect(Map options) {
-        client = new Client(options.List("addresses").Cast<string>().ToArray()) {
-            Guest = options.Flag("guest"),
-            Msgpack = options.Flag("msgpack"),
-        };
+        try {
+            client = new Client(options.List("addresses").Cast<string>().ToArray());
+        } catch (ArgumentException error) {
+            Report("invalid", error.Message);
+            return;
+        }
+        client.Guest = options.Flag("guest");
+        client.Msgpack = options.Flag("msgpack");
         if (options.ContainsKey("name")) client.Name = options.Text("name");
         if (options.ContainsKey("session")) client.Session = options.Text("session");
         if (options.ContainsKey("timeout")) client.Timeout = TimeSpan.FromSeconds(options.Number("timeout"));

@@ -202,9 +202,14 @@ namespace Gamed {
         double clock = WallClock, wallClock = WallClock; // the server's time and the machine's, minus Now
         bool hasClock;
 
-        /// <summary>Addresses are HOST:PORT of any nodes, or ws://… and wss://… behind a web proxy. The first Poll connects.</summary>
+        /// <summary>Addresses are HOST:PORT of any nodes, or URLs with https, http, wss or ws. The first Poll connects.</summary>
         public Client(params string[] addresses) {
-            book = addresses.Length > 0 ? new AddressBook(addresses, random) : throw new ArgumentException("no address");
+            if (addresses.Length == 0) throw new ArgumentException("no address");
+            foreach (var address in addresses) {
+                if (AddressBook.Normalize(address) != null) continue;
+                throw new ArgumentException($"invalid address {address}: use HOST:PORT, or a URL with https, http, wss, ws, tls or tcp");
+            }
+            book = new AddressBook(addresses.Select(AddressBook.Normalize).ToArray(), random);
         }
 
         bool HasEnded => State == State.Lost || State == State.Closed;
@@ -699,7 +704,7 @@ namespace Gamed {
                 End(State.Lost, LastError = error);
                 return;
             }
-            book.Learn(goaway.List("addrs"), link.Address);
+            book.Learn(goaway.List("addrs"), link.Address, Tls);
             Reconnect(link, error, goaway.Int("retry_ms"));
         }
 
@@ -715,7 +720,7 @@ namespace Gamed {
             link.Outstanding = limits.Int("outstanding") > 0 ? limits.Int("outstanding") : 64;
             lastRef = Math.Max(lastRef, welcome.Int("ref"));
             pace.SetLimits(limits.Int("rate"), limits.Int("burst"));
-            book.Learn(welcome.List("addrs"), link.Address, welcome.Text("owner"));
+            book.Learn(welcome.List("addrs"), link.Address, Tls, welcome.Text("owner"));
             foreach (var topic in seen.Keys.ToList()) {
                 if (!isResumed || !missed.ContainsKey(topic) || missed.Flag(topic)) seen.Remove(topic); // it goes on at another offset
             }
@@ -1054,19 +1059,35 @@ namespace Gamed {
         public bool IsGiven(string address) => given.Contains(address);
 
         // from is the address of the node that names the others. The player's owner comes first: a call through it saves two hops.
-        public void Learn(List<object> addresses, string from, string owner = null) {
-            var named = Usable(addresses, from);
+        public void Learn(List<object> addresses, string from, bool useTls, string owner = null) {
+            var named = Usable(addresses, from, useTls);
             int half = (named.Count + 1) / 2; // when all nodes are restarted one after the other, the first half was restarted already
             if (named.Count > 0) learned = Shuffled(named.Take(half)).Concat(Shuffled(named.Skip(half))).ToList();
-            if (!string.IsNullOrEmpty(owner)) learned.InsertRange(0, Usable(new List<object> { owner }, from));
+            if (!string.IsNullOrEmpty(owner)) learned.InsertRange(0, Usable(new List<object> { owner }, from, useTls));
         }
 
         // A client that came by TLS wants TLS at other nodes, too.
-        static List<string> Usable(List<object> addresses, string from) {
+        static List<string> Usable(List<object> addresses, string from, bool useTls) {
             string scheme = from.StartsWith("tls://") ? "tls://" : "";
-            var named = addresses.OfType<string>().Select(a => a.Contains("://") ? a : scheme + a).ToList();
-            named.RemoveAll(a => from.StartsWith("wss://") && !a.StartsWith("wss://"));
+            var named = addresses.OfType<string>().Select(a => Normalize(a.Contains("://") ? a : scheme + a)).ToList();
+            named.RemoveAll(a => a == null || IsSecure(from, useTls) && !IsSecure(a, useTls));
             return named;
+        }
+
+        static bool IsSecure(string address, bool useTls) =>
+            address.Contains("://") ? address.StartsWith("wss://") || address.StartsWith("tls://") : useTls;
+
+        static readonly Dictionary<string, string> Schemes = new Dictionary<string, string> {
+            { "tcp", "tcp" }, { "tls", "tls" }, { "ws", "ws" }, { "wss", "wss" }, { "http", "ws" }, { "https", "wss" },
+        };
+
+        // Returns the address with the scheme ws, wss, tls, tcp or none, or null if it is invalid.
+        public static string Normalize(string address) {
+            bool isUrl = address.Contains(":/");
+            if (!Uri.TryCreate(isUrl ? address : "tcp://" + address, UriKind.Absolute, out var url) || url.Host == "") return null;
+            if (!isUrl) return address;
+            int end = address.IndexOf("://", StringComparison.Ordinal);
+            return end > 0 && Schemes.TryGetValue(url.Scheme, out var scheme) ? scheme + address.Substring(end).Split('#')[0] : null;
         }
 
         // Begins a round after a connection to last has ended. A node that went silent would only cost another timeout.

@@ -44,7 +44,12 @@ function app(connect, report) {
   const commands = {
     connect({ addresses, tokens, timeout, errors, ...options }) {
       if (tokens) options.token = () => nextToken(tokens);
-      client = connect(addresses, { ...options, timeout: timeout * 1000 })
+      try {
+        client = connect(addresses, { ...options, timeout: timeout * 1000 });
+      } catch (error) {
+        return report("invalid", error.message);
+      }
+      client
         .on("connected", (detail) => see("connected", detail))
         .on("reconnecting", () => see("reconnecting"))
         .on("error", (error) => errors && see("error", error.message))

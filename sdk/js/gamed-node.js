@@ -8,7 +8,7 @@ export * from "./gamed.js";
 
 const MAX_FRAME_BYTES = 1 << 20;
 
-/** Connects a player. "HOST:PORT" and "tls://HOST:PORT" use TCP. "ws://…" and "wss://…" use WebSocket, which needs Node 22. */
+/** Connects a player. "HOST:PORT" and "tls://HOST:PORT" use TCP. https, http, wss and ws use WebSocket, which needs Node 22. */
 export function connect(addresses, options) {
   return new Client([].concat(addresses), options || {}, dialTCP);
 }

@@ -32,8 +32,8 @@ export interface Events {
   push: { topic: string; event: string; payload: Payload };
 }
 
-/** Connects a player. Addresses: "ws://HOST:PORT" or "wss://…". "HOST:PORT" and "tls://HOST:PORT" use TCP in Node,
- * and WebSocket elsewhere. */
+/** Connects a player. A URL with https, http, wss or ws uses WebSocket. "HOST:PORT" and "tls://HOST:PORT" use TCP in Node,
+ * and WebSocket elsewhere. Any other scheme throws. */
 export function connect(addresses: string | string[], options: Options): Client;
 
 /** For a page that gamed serves: loads "../config.json". `nodes` are the addresses for {@link connect},

@@ -51,9 +51,9 @@ export class GamedError extends Error {
   }
 }
 
-/** Connects a player. `addresses` is one address or a list: "ws://HOST:PORT", "wss://…", "HOST:PORT" or "tls://HOST:PORT". */
+/** Connects a player. `addresses` is one address or a list: "https://HOST/PATH", "ws://…", "HOST:PORT" or "tls://HOST:PORT". */
 export function connect(addresses, options) {
-  return new Client([].concat(addresses).map(webAddress), options || {});
+  return new Client([].concat(addresses).map(normalize).map(webAddress), options || {});
 }
 
 /** For a page that gamed serves: loads its `config.json`. The result's `nodes` are the addresses for `connect`. */
@@ -69,8 +69,9 @@ export async function fetchConfig(url) {
 export class Client {
   constructor(addresses, options, dialTCP) {
     if (!addresses.length) throw new Error("connect: no address");
+    addresses = addresses.map(normalize);
     if (addresses.some(isWeb) && typeof WebSocket !== "function") {
-      throw new Error('connect: WebSocket is missing; in Node before 22, import "gamed" or gamed-node.js, and use HOST:PORT');
+      throw new Error('connect: WebSocket is missing; in Node before 22, import "gamed" or gamed-node.js, and use tls://HOST:PORT or HOST:PORT');
     }
     if (options.msgpack && (typeof TextEncoder !== "function" || typeof TextDecoder !== "function")) {
       throw new Error("connect: msgpack needs TextEncoder and TextDecoder; add a polyfill, or use JSON");
@@ -916,7 +917,8 @@ class AddressBook {
   // The player's owner comes first: a call through it saves two hops.
   learn(addresses, from, owner) {
     const scheme = from.startsWith("tls://") ? "tls://" : "";
-    const usable = (list) => list.map((a) => (a.includes("://") ? a : scheme + a)).filter((a) => isSecure(a) || !isSecure(from));
+    const isUsable = (a) => a && (isSecure(a) || !isSecure(from));
+    const usable = (list) => list.map((a) => tryNormalize(a.includes("://") ? a : scheme + a)).filter(isUsable);
     const named = usable(addresses || []);
     // When all nodes are restarted one after the other, the first half was restarted already.
     const half = Math.ceil(named.length / 2);
@@ -1008,11 +1010,25 @@ function shuffle(list) {
 const isWeb = (address) => /^wss?:\/\//.test(address);
 const isSecure = (address) => /^(wss|tls):\/\//.test(address);
 
-// Returns the parts of an address. Without a port, TCP uses gamed's, and WebSocket that of HTTP.
+const SCHEMES = new Map(Object.entries({ tcp: "", tls: "tls://", ws: "ws://", wss: "wss://", http: "ws://", https: "wss://" }));
+const ADDRESS = /^(?:(\w+):\/\/)?(?:[^/?#]*@)?(\[[^\]]+\]|[^:/?#]+)(?::(\d+))?(\/[^?#]*)?(?:[?#].*)?$/;
+
+// Returns the address with the scheme ws, wss, tls or none, or "" if it is invalid.
+function tryNormalize(address) {
+  const [isValid, scheme = "tcp", , port] = ADDRESS.exec(address) || [];
+  if (!isValid || !SCHEMES.has(scheme.toLowerCase()) || port > 65535) return "";
+  return SCHEMES.get(scheme.toLowerCase()) + String(address).replace(/^\w+:\/\/|#.*/g, "");
+}
+
+function normalize(address) {
+  const normal = tryNormalize(address);
+  if (!normal) throw new Error(`invalid address "${address}": use HOST:PORT, or a URL with https, http, wss, ws, tls or tcp`);
+  return normal;
+}
+
+// Returns the parts of a normalized address. Without a port, TCP uses gamed's, and WebSocket that of HTTP.
 function parse(address) {
-  const parts = /^(?:\w+:\/\/)?(?:[^/?#]*@)?(\[[^\]]+\]|[^:/?#]+)(?::(\d+))?(\/[^?#]*)?(?:[?#].*)?$/.exec(address);
-  if (!parts) throw new Error(`invalid address "${address}": use HOST:PORT, ws://HOST:PORT or wss://HOST/PATH`);
-  const [, host, port = isWeb(address) ? "" : "7300", path = ""] = parts;
+  const [, , host, port = isWeb(address) ? "" : "7300", path = ""] = ADDRESS.exec(address);
   return { host, port, path };
 }
 

@@ -58,7 +58,10 @@ class App:
             options["token"] = next_token
         if options.pop("errors", False):
             options["on_error"] = lambda error: self.see("error", str(error))
-        self.client = gamed.connect(*options.pop("addresses"), on_status=on_status, on_push=on_push, **options)
+        try:
+            self.client = gamed.connect(*options.pop("addresses"), on_status=on_status, on_push=on_push, **options)
+        except ValueError as error:
+            return self.report("invalid", str(error))
         tasks.append(asyncio.gather(self.client.__aenter__(), return_exceptions=True))  # on_status reports a failure
 
     async def answer(self, number, coroutine):

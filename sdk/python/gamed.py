@@ -68,7 +68,7 @@ class GamedError(Exception):
 def connect(*addresses, **options):
     """Returns a client for one player, to be used with `async with`. Give one of name, token and guest.
 
-    addresses  "HOST:PORT" of any nodes, "tls://HOST:PORT", or "ws://…" and "wss://…" behind a web proxy
+    addresses  "HOST:PORT" of any nodes, "tls://HOST:PORT", or a URL with https, http, wss or ws behind a web proxy
     name       the player, on a server without authentication
     token      a JWT, or a function (async too) that returns one; it is called for each connection
     guest      True: play as a guest, on a server with --guests. Pass `client.token` as token to be the same guest again
@@ -104,7 +104,10 @@ class Client:
         self._tls = tls if isinstance(tls, ssl.SSLContext) else None
         self._on_status, self._on_error, self._on_push = on_status, on_error, on_push
         self._codec = _Msgpack if msgpack else _Json
-        self._book = _AddressBook([address if "://" in address or not tls else "tls://" + address for address in addresses])
+        for address in addresses:
+            if not _normalize(address, tls):
+                raise ValueError(f"invalid address {address!r}: use HOST:PORT, or a URL with https, http, wss, ws, tls or tcp")
+        self._book = _AddressBook([_normalize(address, tls) for address in addresses])
         self._pace = _Pace()
         self._link = None  # the connection, from HELLO to its end
         self._next = None  # the connection that is being opened. While _link is silent, it is the spare
@@ -933,8 +936,7 @@ class _AddressBook:
     @staticmethod
     def _usable(addresses, source):
         """A client that came by TLS wants TLS at other nodes, too."""
-        scheme = "tls://" if source.startswith("tls://") else ""
-        named = [address if "://" in address else scheme + address for address in addresses]
+        named = filter(None, (_normalize(address, source.startswith("tls://")) for address in addresses))
         return [address for address in named if _is_secure(address) or not _is_secure(source)]
 
     def start_over(self, last, is_silent):
@@ -1019,6 +1021,21 @@ def _shuffled(items):
 
 
 # ---- transports: each carries whole frames ----
+
+
+_SCHEMES = {"tcp": "", "tls": "tls://", "ws": "ws://", "wss": "wss://", "http": "ws://", "https": "wss://"}
+
+
+def _normalize(address, use_tls):
+    """Returns the address with the scheme ws, wss, tls or none, or None if it is invalid. use_tls applies to HOST:PORT."""
+    if ":/" not in address:
+        address = ("tls://" if use_tls else "tcp://") + address
+    try:
+        url = urllib.parse.urlsplit(address)
+        is_valid = url.scheme in _SCHEMES and url.hostname and url.port != 0
+    except ValueError:
+        return None
+    return _SCHEMES[url.scheme] + address.partition("://")[2] if is_valid else None
 
 
 def _is_secure(address):

@@ -151,7 +151,8 @@ func (private) G(part.Game)
 // A program that only plays must not link the server, not even through another package.
 func TestClient_ImportsNothingOfTheServer(t *testing.T) {
 	allowed := []string{"client", "protocol", "protocol/delta", "protocol/payload", "internal/part/codec",
-		"internal/base/limit", "internal/base/retry", "internal/base/sched", "internal/base/wait", "internal/base/wsclient"}
+		"internal/base/limit", "internal/base/retry", "internal/base/sched", "internal/base/wait", "internal/base/wsclient",
+		"internal/base/address"}
 
 	pkgs := parse(t, root)
 	for _, name := range allowed {

@@ -32,7 +32,7 @@ func libraries() []library {
 			return program(t, tier.RequireProgram(t, "python3", "python3"), "-B", "../../sdk/python/driver.py")
 		}},
 		{name: "js", start: func(t *testing.T) *Driver {
-			return program(t, tier.RequireProgram(t, "node", "nodejs"), "../../sdk/js/driver.js")
+			return program(t, tier.RequireProgram(t, "node", "nodejs"), "--experimental-websocket", "--no-warnings", "../../sdk/js/driver.js")
 		}},
 		{name: "browser", prefix: "ws://", start: browser},
 		{name: "csharp", hasBoth: true, start: func(t *testing.T) *Driver {
@@ -81,6 +81,11 @@ func TestLibraries(t *testing.T) {
 	for _, lib := range libraries() {
 		together(t, &all, lib.name, func(test *testing.T) {
 			driver := lib.start(test)
+			if lib.name != "own" { // it need not have every transport
+				// The table comes last, because Chromium delays new sockets after failed ones.
+				defer test.Run("addresses", func(test *testing.T) { checkAddresses(test, t, lib, driver) })
+			}
+
 			var plays sync.WaitGroup
 			defer plays.Wait()
 

@@ -237,6 +237,8 @@ func (g *goClient) connect(c command) {
 		}
 		if goaway, ok := errors.AsType[*client.GoawayError](err); ok {
 			g.see("lost", string(goaway.Code))
+		} else if c == nil && !errors.Is(err, context.DeadlineExceeded) {
+			g.see("invalid", err.Error())
 		}
 	}()
 }

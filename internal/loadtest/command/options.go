@@ -12,6 +12,7 @@ import (
 
 	"github.com/spf13/pflag"
 
+	"gamed/internal/base/address"
 	"gamed/internal/base/logging"
 	"gamed/internal/loadtest/cluster"
 	"gamed/internal/loadtest/cluster/netlab"
@@ -240,6 +241,10 @@ func (o *nodeOptions) registerFlags(f *pflag.FlagSet) {
 
 // findOrStartNodes finds or starts the nodes to test, and stores in site how to reach them. Call o.close afterwards, also after an error.
 func (o *nodeOptions) findOrStartNodes(ctx context.Context, site *crowd.Site) error {
+	if err := address.Check(o.addrs); err != nil {
+		return fmt.Errorf("--addr: %w", err)
+	}
+
 	switch {
 	case len(o.addrs) > 0 && site.Faults != nil:
 		return errors.New("--fault: cannot inject faults through --addr; use --compose, --demo, or nodes that the tool " +

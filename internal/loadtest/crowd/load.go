@@ -8,10 +8,11 @@ import (
 	"math/rand/v2"
 	"net"
 	"net/url"
-	"strings"
+	"slices"
 	"sync"
 	"time"
 
+	"gamed/internal/base/address"
 	"gamed/internal/base/wait"
 	"gamed/internal/base/wsclient"
 	"gamed/internal/cluster/mesh"
@@ -36,11 +37,46 @@ type Load struct {
 	generator *Generator // nil: this process has all players
 }
 
-// dialNode connects to a node in the way that the load asks for. An address is a node's name, HOST:PORT, or a URL that a node sent to a
-// WebSocket client.
+// hasOnlySecureURLs reports whether all addresses ask for TLS by their scheme. Package client then does the handshakes itself.
+func (c *Crowd) hasOnlySecureURLs() bool {
+	return len(c.Addrs) > 0 && !slices.ContainsFunc(c.Addrs, func(addr string) bool {
+		a, err := address.Parse(addr, false)
+		return err != nil || !a.IsSecure()
+	})
+}
+
+// handshakes are the steps between connecting and HELLO.
+type handshakes struct {
+	tls       *tls.Config // nil: without TLS
+	webSocket *url.URL    // nil: without WebSocket
+}
+
+// planDial returns where to connect for an address, and the handshakes that its scheme or the load asks for.
+func (c *Crowd) planDial(addr string) (target string, h handshakes, err error) {
+	if !address.IsURL(addr) && c.hasOnlySecureURLs() {
+		return addr, handshakes{}, nil
+	}
+
+	a, err := address.Parse(addr, false)
+	if address.IsURL(addr) {
+		addr = a.HostPort()
+	}
+
+	h.tls = c.Load.TLS
+	if a.IsSecure() && h.tls == nil {
+		h.tls = &tls.Config{}
+	}
+	if a.IsWebSocket() || c.Load.WebSocket {
+		h.webSocket = &a.URL
+	}
+	return addr, h, err
+}
+
+// dialNode connects to a node. An address is a node's name, HOST:PORT, or a URL.
 func (c *Crowd) dialNode(ctx context.Context, addr string, lag *SocketLag) (net.Conn, error) {
-	if _, rest, isURL := strings.Cut(addr, "://"); isURL {
-		addr, _, _ = strings.Cut(rest, "/")
+	addr, steps, err := c.planDial(addr)
+	if err != nil {
+		return nil, err
 	}
 
 	dial := cluster.Dial
@@ -61,9 +97,9 @@ func (c *Crowd) dialNode(ctx context.Context, addr string, lag *SocketLag) (net.
 
 	conn := mesh.WithRawCalls(socket) // saves a sixth of a generator's time
 	conn = &meteredConn{Conn: conn, meter: c.Meter, lag: lag, uncount: sync.OnceFunc(c.Meter.AddConnection())}
-	if c.Load.TLS != nil || c.Load.WebSocket {
+	if steps != (handshakes{}) {
 		distant := &distantConn{Conn: conn, roundTrip: roundTrip}
-		if conn, err = c.Load.handshake(ctx, distant, addr); err != nil {
+		if conn, err = steps.run(ctx, distant, addr); err != nil {
 			distant.Close()
 			return nil, err
 		}
@@ -74,11 +110,10 @@ func (c *Crowd) dialNode(ctx context.Context, addr string, lag *SocketLag) (net.
 	return conn, nil
 }
 
-// handshake starts TLS and WebSocket, if the load asks for them.
-func (l *Load) handshake(ctx context.Context, conn net.Conn, addr string) (net.Conn, error) {
-	if l.TLS != nil {
+func (h handshakes) run(ctx context.Context, conn net.Conn, addr string) (net.Conn, error) {
+	if h.tls != nil {
 		host, _, _ := net.SplitHostPort(addr) // fails for the name of a node that the tool has started
-		config := l.TLS.Clone()
+		config := h.tls.Clone()
 		config.ServerName = cmp.Or(config.ServerName, host, "localhost")
 		secure := tls.Client(conn, config)
 		if err := secure.HandshakeContext(ctx); err != nil {
@@ -87,8 +122,8 @@ func (l *Load) handshake(ctx context.Context, conn net.Conn, addr string) (net.C
 		conn = secure
 	}
 
-	if l.WebSocket {
-		return wsclient.Upgrade(ctx, conn, &url.URL{Scheme: "ws", Host: addr, Path: "/"})
+	if h.webSocket != nil {
+		return wsclient.Upgrade(ctx, conn, h.webSocket)
 	}
 	return conn, nil
 }

@@ -126,6 +126,9 @@ func (v *VirtualPlayer) Login(ctx context.Context, o client.Options) error {
 		addrs[i] = v.Island + addrs[i]
 	}
 
+	if o.TLS == nil && v.crowd.hasOnlySecureURLs() {
+		o.TLS = v.crowd.Load.TLS
+	}
 	c, err := client.Dial(ctx, addrs, o)
 	if err == nil {
 		v.Client = c

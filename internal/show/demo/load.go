@@ -8,6 +8,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"gamed/internal/base/address"
 	"gamed/internal/base/wait"
 	"gamed/internal/loadtest/cluster"
 	"gamed/internal/loadtest/command"
@@ -34,6 +35,10 @@ func newRecordCommand(stop <-chan struct{}) *cobra.Command {
 	listen := cmd.Flags().String("listen", "127.0.0.1:7311", "`HOST:PORT` that the clients connect to")
 	addr := cmd.Flags().String("addr", "127.0.0.1:7300", "players' `HOST:PORT` of a node")
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
+		if address.IsURL(*addr) {
+			return fmt.Errorf("--addr %q: record speaks only plain TCP, so use HOST:PORT", *addr)
+		}
+
 		l, err := net.Listen("tcp", *listen)
 		if err != nil {
 			return fmt.Errorf("--listen: %w", err)
