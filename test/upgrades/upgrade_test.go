@@ -37,6 +37,7 @@ func TestPredecessor_UpgradeAndRollback(t *testing.T) {
 		t.Parallel()
 		upgradeAndRollBack(t, old, next, "--store="+storetest.StartPostgres(t).URL(t))
 	})
+	t.Run("finished show", func(t *testing.T) { exportAfterRollback(t, old, next) })
 	t.Run("old hub", func(t *testing.T) { playWithIsland(t, old, next) })
 	t.Run("new hub", func(t *testing.T) { playWithIsland(t, next, old) })
 }
