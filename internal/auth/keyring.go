@@ -51,6 +51,9 @@ type Trust struct {
 	Roles        []string      // the roles that the login service may grant
 	Claims       []string      // the claims that games may read
 
+	// AudienceClaim is the claim that must equal Audience in a token without aud; "": such a token is rejected.
+	AudienceClaim string
+
 	// Ignored is called at each reading of KeyFile for each key that gamed does not use, with its number and the reason. It may be nil.
 	Ignored func(why error)
 }
@@ -153,6 +156,15 @@ func (c *claims) encodeListed(names []string) string {
 	return listed.Encode()
 }
 
+// audienceOr returns aud, or the fallback claim if the token has no aud. So a token that our app got for another API stays invalid here.
+func (c *claims) audienceOr(fallback string) []string {
+	var app string
+	if c.all["aud"] != nil || fallback == "" || json.Unmarshal(c.all[fallback], &app) != nil {
+		return c.Audience
+	}
+	return []string{app}
+}
+
 // claimNames are the names of the claims that gamed reads.
 var claimNames = []string{"role", "gamed_topics", "gamed_max_prize", "iss", "sub", "aud", "exp", "nbf", "iat", "jti"}
 
@@ -199,8 +211,9 @@ var (
 		"and a prize of 0 or more",
 		maxTopics)
 
-	errIssuer   = errors.New("the token's iss does not match --auth-issuer")
-	errAudience = errors.New("the token's aud matches neither --auth-audience nor the cluster's name")
+	errIssuer     = errors.New("the token's iss does not match --auth-issuer")
+	errNoAudience = errors.New("the token has no aud: if another claim names the app, set --auth-audience-claim")
+	errAudience   = errors.New("the token's aud matches neither --auth-audience nor the cluster's name")
 )
 
 // Check verifies a token. If err is not nil, code is one of these:
@@ -285,10 +298,13 @@ func (r *Keyring) validateClaims(body *claims, signer *Key) (Claims, error) {
 
 // validateServiceClaims checks the issuer and audience of a login service's token, and returns c with the player's name and role added.
 func (r *Keyring) validateServiceClaims(body *claims, c Claims, role string) (Claims, error) {
+	audience := body.audienceOr(r.trust.AudienceClaim)
 	switch {
 	case r.trust.Issuer == "" || body.Issuer != r.trust.Issuer:
 		return Claims{}, errIssuer
-	case !slices.Contains(body.Audience, cmp.Or(r.trust.Audience, r.trust.Cluster)):
+	case len(audience) == 0:
+		return Claims{}, errNoAudience
+	case !slices.Contains(audience, cmp.Or(r.trust.Audience, r.trust.Cluster)):
 		return Claims{}, errAudience
 	}
 

@@ -65,6 +65,7 @@ type Config struct {
 	AuthJWKSURL  string        `key:"auth-jwks-url" shared:"true" arg:"URL" doc:"where a login service publishes its keys (RS256, ES256, EdDSA), such as https://login.example.com/.well-known/jwks.json"`
 	AuthIssuer   string        `key:"auth-issuer" shared:"true" arg:"TEXT" doc:"the iss that tokens of a login service must have; without it no login service is trusted"`
 	AuthAudience string        `key:"auth-audience" shared:"true" arg:"TEXT" doc:"the aud that tokens of a login service must have (default: the name of the cluster)"`
+	AuthAppClaim string        `key:"auth-audience-claim" shared:"true" arg:"CLAIM" doc:"accept a token without aud if this claim equals --auth-audience, such as client_id for Cognito. Set it only when all nodes know this setting"`
 	AuthRoles    []string      `key:"auth-roles" shared:"true" arg:"ROLE,…" doc:"roles that a login service may grant, such as host (default: none)"`
 	AuthClaims   []string      `key:"auth-claims" shared:"true" arg:"CLAIM,…" doc:"claims of a token that game code may read, such as name (default: none)"`
 	Guests       bool          `key:"guests" shared:"true" doc:"POST /guest on the player port gives anybody a random name and a token. With --auth jwt a guest may send only the events that a game lists in Game.Guests"`

@@ -121,6 +121,7 @@ func TestLoad_RejectsInvalidSettings(t *testing.T) {
 		{flags("auth=jwt"), []string{"--auth", "--auth-key-file"}},
 		{flags("auth=jwt", "auth-key-file=k", "listen=0.0.0.0"), []string{"--listen", "--tls-cert", "--proxy-networks", "--insecure"}},
 		{flags("tls-cert=c", "tls-key=k", "listen=0.0.0.0"), []string{"--listen", "not authenticated", "--insecure"}},
+		{flags("auth-audience-claim=client_id"), []string{"--auth-audience-claim", "--auth-issuer"}},
 		{flags("web-origins=play.example.com"), []string{"--web-origins", "https://play.example.com"}},
 		{flags("web-origins=https://play.example.com/"), []string{"--web-origins", "https://play.example.com"}},
 		{flags("proxy-networks=10.0.0.1"), []string{"--proxy-networks", "10.0.0.0/8"}},

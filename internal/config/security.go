@@ -88,6 +88,10 @@ func (c *Config) HasTLS() bool { return c.TLSCert != "" || c.Domain != "" }
 
 // checkAuth checks the settings for players' tokens.
 func checkAuth(c *Config) error {
+	if c.AuthAppClaim != "" && (c.AuthAudience == "" || c.AuthIssuer == "") {
+		return settingErrorf("auth-audience-claim", "needs --auth-issuer, and --auth-audience with your app's id at the login service")
+	}
+
 	if c.Auth == "none" {
 		if c.Guests && c.HasTokenCheck { // without a key, anybody could forge guest tokens
 			return settingErrorf("guests", "needs a key in a program that checks tokens: add --auth jwt and --auth-key-file FILE")

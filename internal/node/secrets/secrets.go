@@ -130,6 +130,7 @@ func (s *Set) loadAuthKeys(cfg *config.Config) (err error) {
 	s.tokens, err = auth.LoadKeyring(auth.Trust{
 		Cluster: cfg.Cluster, KeyFile: cfg.AuthKeyFile, KeysURL: cfg.AuthJWKSURL, Issuer: cfg.AuthIssuer, Audience: cfg.AuthAudience,
 		GuestKeyFile: cfg.GuestKeyFile, GuestTTL: cfg.GuestTTL, Roles: cfg.AuthRoles, Claims: cfg.AuthClaims,
+		AudienceClaim: cfg.AuthAppClaim,
 		Ignored: func(reason error) {
 			s.log.Info("a key of another kind in the key file is not used", "file", cfg.AuthKeyFile, "err", reason)
 		},
