@@ -78,6 +78,8 @@ type Identity struct {
 
 	// IssuedAt is when the token was issued. After "gamed player revoke", only tokens issued later are valid, and the zero value is rejected.
 	IssuedAt time.Time
+	// ExpiresAt is when the token expires. 30 s later, an open socket can no longer use its role. The zero value means never.
+	ExpiresAt time.Time
 }
 
 // Command is an additional subcommand of a server, such as "mygame import FILE".
@@ -143,7 +145,8 @@ var errBadToken = errors.New("the token is not accepted")
 func (o Options) checkToken(ctx context.Context, token string) (listener.Identity, protocol.Code, error) {
 	identity, err := o.CheckToken(ctx, token)
 	if err == nil {
-		return listener.Identity{Player: identity.Player, Role: identity.Role, IssuedAt: identity.IssuedAt.Unix()}, protocol.CodeOK, nil
+		return listener.Identity{Player: identity.Player, Role: identity.Role, IssuedAt: identity.IssuedAt.Unix(),
+			ExpiresAt: max(identity.ExpiresAt.Unix(), 0)}, protocol.CodeOK, nil
 	}
 	if refusal, ok := errors.AsType[*game.Refusal](err); ok && refusal.Code != protocol.CodeOK {
 		return listener.Identity{}, refusal.Code, refusal

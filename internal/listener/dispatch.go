@@ -23,7 +23,7 @@ func (c *Conn) dispatchFrameByKind(in *readState, body []byte) (isCallForHandler
 			in.stopWithGoaway(protocol.CodeBadFrame, "CALL: a wrongly typed element")
 			return false
 		}
-		return c.chargeRateLimit(in, kind, call.Ref)
+		return c.admitCall(in, call.Ref)
 	case kind == protocol.KindPing:
 		t, ok := protocol.ParsePing(body)
 		if !ok {
@@ -44,6 +44,15 @@ func (c *Conn) dispatchFrameByKind(in *readState, body []byte) (isCallForHandler
 		in.stopWithGoaway(protocol.CodeBadFrame, "a kind that a client may not send")
 	}
 	return false
+}
+
+// admitCall reports whether a well-formed call of any dialect may go to the handler.
+func (c *Conn) admitCall(in *readState, ref uint64) bool {
+	if c.token != nil && c.token.hasExpiredRole() {
+		in.stopWithGoaway(protocol.CodeExpiredToken, "the token has expired")
+		return false
+	}
+	return !c.srv.rate.IsLimited() || c.chargeRateLimit(in, protocol.KindCall, ref)
 }
 
 // chargeRateLimit applies the client's rate limit to a frame and reports whether it is allowed. A call over the limit gets an error reply.

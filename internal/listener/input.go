@@ -324,7 +324,7 @@ func (c *Conn) handleCompleteFrames(in *readState, input []byte) (incomplete []b
 func (c *Conn) checkAndDispatchFrame(in *readState, body []byte) (isCallForHandler bool) {
 	var call protocol.Call
 	if c.hasHello && call.Check(body) {
-		return !c.srv.rate.IsLimited() || c.chargeRateLimit(in, protocol.KindCall, call.Ref)
+		return c.admitCall(in, call.Ref)
 	}
 	if err := protocol.CheckFrame(body); err != nil {
 		ref, isCall := protocol.CallRef(body)

@@ -15,6 +15,7 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 
+	"gamed/internal/auth"
 	"gamed/internal/base/budget"
 	"gamed/internal/listener/routes"
 	"gamed/internal/part"
@@ -35,6 +36,13 @@ type Identity struct {
 // ForEntity returns what the player's entity needs to know about the token.
 func (i *Identity) ForEntity() part.Identity {
 	return part.Identity{IsGuest: i.IsGuest, ExpiresAt: i.ExpiresAt, IssuedAt: max(i.IssuedAt, 1), Topics: i.Topics, Claims: i.Claims}
+}
+
+// hasExpiredRole reports whether the token grants a role, and a login would now reject it as expired. Any handler can ask for the caller's
+// role, so no further call may pass. The role of a guest grants nothing.
+func (i *Identity) hasExpiredRole() bool {
+	grantsRole := i.Role != "" && i.Role != part.GuestRole
+	return grantsRole && i.ExpiresAt != 0 && time.Now().Add(-auth.Skew).Unix() >= i.ExpiresAt
 }
 
 // Options are the settings of a Server. For durations, sizes and limits, 0 means the value in DefaultOptions. Rate 0 means no limit.

@@ -15,7 +15,7 @@ func (c *Conn) handleCommandLine(in *readState, calls, line []byte) (updatedCall
 	case wordmode.Hello:
 		c.handleHello(in, step.Frame[protocol.LengthSize:])
 	case wordmode.Call:
-		if c.chargeRateLimit(in, protocol.KindCall, step.Ref) {
+		if c.admitCall(in, step.Ref) {
 			return append(calls, step.Frame...)
 		}
 	case wordmode.Bye:

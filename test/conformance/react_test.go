@@ -34,8 +34,13 @@ func viewPond(p pond, _ *game.RoomContext) pond {
 
 func servePond(t *testing.T) (addr string) {
 	ponds := game.Game{Name: "pond", Room: game.RoomOf(game.Sync(viewPond), game.On("swim", (*pond).swim))}
-	node, err := gamed.New(gamed.Options{Games: []game.Game{ponds}},
-		"--listen=127.0.0.1:0", "--mesh=127.0.0.1:0", "--gossip=127.0.0.1:0", "--admin=127.0.0.1:0")
+	return serve(t, gamed.Options{Games: []game.Game{ponds}})
+}
+
+// serve runs a node in this process.
+func serve(t *testing.T, options gamed.Options, flags ...string) (addr string) {
+	node, err := gamed.New(options,
+		append(flags, "--listen=127.0.0.1:0", "--mesh=127.0.0.1:0", "--gossip=127.0.0.1:0", "--admin=127.0.0.1:0")...)
 	testkit.Must(t, err)
 
 	done := make(chan error)

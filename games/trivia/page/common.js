@@ -132,6 +132,7 @@ export async function login(store, key, { mayBeGuest = true } = {}) {
       store.set(key, null);
       if (isOffer && !isForThisVisit) return takeLink(); // there is nothing left to replace
     }
+    if (error.code === "expired_token" && !mayBeGuest) return stop(t("linkExpired"));
     stop(isExpired && !mayBeGuest ? t("notHost") : error.code === "replaced" ? t("replaced") : t("refused", { reason: error.message }));
   });
   return game;
