@@ -44,12 +44,7 @@ func (t *showTarget) buildNodeSettings(program cli.Program, local localNode) (co
 		return settings, err
 	}
 
-	// A tunnel may replace the Host header, so the node must be told the pages' origin. Setting an origin turns off the default that allows
-	// the node's own address, so that is listed too.
-	_, port, _ := net.SplitHostPort(settings.Listen)
-	for _, addr := range []string{reachableAddr(settings.Listen), "localhost:" + port, "127.0.0.1:" + port} {
-		settings.WebOrigins = append(settings.WebOrigins, originOf(schemeOf(settings)+addr))
-	}
+	// A tunnel may replace the Host header, so the node must be told the pages' origin.
 	settings.WebOrigins = append(settings.WebOrigins, originOf(local.siteURL))
 	return settings, nil
 }

@@ -7,6 +7,8 @@ import (
 	"io/fs"
 	"net"
 	"net/http"
+	"net/http/httputil"
+	"net/url"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -32,6 +34,7 @@ directory, lets the new program join the old one, and drains the old one. Player
 build fails, or the new program does not start, the old one keeps running.
 
 It takes the flags of serve. The first line on standard output lists the addresses. The state is kept in memory and is lost when dev exits.
+Unlike serve, it accepts pages from any port of localhost, and it turns --guests on unless you configure authentication.
 --log-level applies to your game's lines. Of the node's own, dev shows only warnings and errors.`,
 		Example: `  gamed dev
   gamed dev --listen 127.0.0.1:7400 --admin 127.0.0.1:7403`,
@@ -49,7 +52,7 @@ It takes the flags of serve. The first line on standard output lists the address
 			return cmdkit.UsageError(errors.New("dev runs a cluster of its own, in which the old and the new build of your game " +
 				"cannot share a data directory: leave out --data-dir and --join, or use serve"))
 		}
-		d := &devServer{env: e, settings: in}
+		d := &devServer{env: e, settings: in, addsGuests: !l.HasAuthentication() && l.Origin("guests") == "default"}
 		if d.buildDir, err = os.MkdirTemp("", "gamed-dev-"); err != nil {
 			return cmdkit.ProblemError(err)
 		}
@@ -65,6 +68,7 @@ type devServer struct {
 	settings    config.Input
 	buildDir    string // where the built executables go
 	playersAddr string // the address for players
+	addsGuests  bool
 	version     int
 	node        atomic.Pointer[subprocess.Process]
 }
@@ -127,8 +131,14 @@ func (d *devServer) serveGamePages(l net.Listener) {
 		paths = append(paths, "_page/")
 	}
 
+	// A page's Content Security Policy allows POST /guest only at its own origin. Beyond loopback, this proxy would expose the node.
+	nodeAddr := d.playersAddr
+	if config.IsLoopback(l.Addr().String()) {
+		nodeAddr = l.Addr().String()
+		mux.Handle("/", httputil.NewSingleHostReverseProxy(&url.URL{Scheme: "http", Host: d.playersAddr}))
+	}
 	mux.HandleFunc("GET /config.json", func(w http.ResponseWriter, _ *http.Request) {
-		fmt.Fprintf(w, `{"nodes":[%q]}`, "ws://"+d.playersAddr)
+		fmt.Fprintf(w, `{"nodes":[%q]}`, "ws://"+nodeAddr)
 	})
 	for _, path := range paths {
 		d.logf("play in your browser: http://%s/%s", l.Addr(), path)

@@ -59,11 +59,14 @@ func (d *devServer) nodeArgs() []string {
 		flags["join"] = []string{old.Gossip}
 		flags["expect"] = []string{"0"}
 	}
+	if d.addsGuests {
+		flags["guests"] = []string{"true"}
+	}
 	if d.settings.File != "" {
 		flags["config"] = []string{d.settings.File}
 	}
 
-	args := []string{"serve", "--" + devLogFlag}
+	args := []string{"serve", "--" + devNodeFlag}
 	for name, values := range flags {
 		for _, value := range values {
 			args = append(args, "--"+name+"="+value)

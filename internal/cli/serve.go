@@ -62,8 +62,8 @@ Each flag is also an environment variable (--log-level: GAMED_LOG_LEVEL) and a Y
 	}
 
 	addConfigFlags(cmd)
-	isDev := cmd.Flags().Bool(devLogFlag, false, "log for the author of a game")
-	cmd.Flags().Lookup(devLogFlag).Hidden = true
+	isDev := cmd.Flags().Bool(devNodeFlag, false, "run as a node of gamed dev")
+	cmd.Flags().Lookup(devNodeFlag).Hidden = true
 	cmd.RunE = cmdkit.Action(func(cmd *cobra.Command, _ []string) error {
 		in, l, err := loadConfig(cmd, e)
 		if err != nil {
@@ -100,6 +100,7 @@ func serve(e *Env, in config.Input, l *config.Loaded, isDev bool) error {
 	}
 
 	options := e.NodeOptions(cfg, log)
+	options.IsDev = isDev
 	options.GameLog = gameLog
 	options.OwnsProcess = e.ownsProcess
 	options.LogDropped = errs.Dropped

@@ -12,8 +12,9 @@ import (
 	"gamed/internal/cli/cmdkit"
 )
 
-// devLogFlag is how gamed dev asks its nodes for a quiet log with readable stacks.
-const devLogFlag = "dev-log"
+// devNodeFlag is how gamed dev marks its nodes. They keep a quiet log with readable stacks, and accept pages on loopback. It is not a
+// setting, so no configuration file or environment can carry it into production.
+const devNodeFlag = "dev-log"
 
 var builtinLogger = slog.Default()
 

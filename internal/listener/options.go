@@ -61,9 +61,10 @@ type Options struct {
 	ProxyNetworks []netip.Prefix
 
 	// WebOrigins are the web pages that may connect by WebSocket, in the form that browsers send: https://play.example.com. "*" allows
-	// all pages. If the list is empty, only pages of the host that the client connects to may. Programs other than browsers send no
-	// origin and may always connect.
+	// all pages. Pages of the host that the client connects to may always connect, and so may programs that send no origin.
 	WebOrigins []string
+	// LoopbackOrigins also allows all pages on the browser's own machine. It is for development.
+	LoopbackOrigins bool
 
 	// Memory decides which logins and send queues to shed under memory pressure. nil: no memory limit.
 	Memory *budget.Budget

@@ -5,6 +5,7 @@ import (
 	"bytes"
 	"fmt"
 	"net/http"
+	"net/netip"
 	"net/url"
 	"slices"
 	"strings"
@@ -166,11 +167,8 @@ func (c *Conn) respondAndClose(httpResponse []byte, e closeInfo) (keepReading bo
 // acceptsOrigin reports whether a web page may connect. Browsers send the page's origin, and scripts cannot change it. Without this
 // check, any page that a player opens could play in the player's name. Programs that are not browsers send no origin.
 func (s *Server) acceptsOrigin(origin, host string) bool {
-	switch {
-	case origin == "":
+	if origin == "" || slices.ContainsFunc(s.opt.WebOrigins, func(o string) bool { return matchesOrigin(o, origin) }) {
 		return true
-	case len(s.opt.WebOrigins) > 0:
-		return slices.ContainsFunc(s.opt.WebOrigins, func(o string) bool { return matchesOrigin(o, origin) })
 	}
 
 	page, err := url.Parse(origin)
@@ -178,8 +176,17 @@ func (s *Server) acceptsOrigin(origin, host string) bool {
 		return false
 	}
 
+	if s.opt.LoopbackOrigins && isLoopbackHost(page.Hostname()) {
+		return true
+	}
+
 	own, err := url.Parse("//" + host)
 	return err == nil && strings.EqualFold(page.Hostname(), own.Hostname())
+}
+
+func isLoopbackHost(host string) bool {
+	ip, _ := netip.ParseAddr(host) // a name gives the zero value, which is not loopback
+	return ip.IsLoopback() || host == "localhost" || strings.HasSuffix(host, ".localhost")
 }
 
 // matchesOrigin reports whether an entry of Options.WebOrigins allows an origin. A * in its host stands for one or more labels.

@@ -321,7 +321,9 @@ func TestWebRequests(t *testing.T) {
 		"another host":          {nil, webRequest(other), 403},
 		"a file":                {nil, webRequest("Origin: null"), 403},
 		"listed":                {[]string{"https://x.example", "https://evil.example.com"}, webRequest(other), 101},
-		"not listed":            {[]string{"https://evil.example.com"}, webRequest(own), 403},
+		"not listed":            {[]string{"https://x.example"}, webRequest(other), 403},
+		"same host and a list":  {[]string{"https://x.example"}, webRequest(own), 101},
+		"loopback":              {nil, webRequest("Origin: http://localhost:5173"), 403},
 		"listed, no browser":    {[]string{"https://x.example"}, webRequest(), 101},
 		"any":                   {[]string{"*"}, webRequest("Origin: null"), 101},
 		"a proxy drops Upgrade": {nil, bytes.Replace(webRequest(), []byte("Upgrade:"), []byte("X:"), 1), 426},
@@ -382,6 +384,19 @@ func TestOrigin_WildcardMatchesOnlySubdomains(t *testing.T) {
 		"https://play.example.com:8443":         false,
 		"https://play.example.com.evil.example": false,
 		"https://evil.example/.example.com":     false,
+	} {
+		if got := s.acceptsOrigin(origin, "node"); got != want {
+			t.Errorf("acceptsOrigin(%q) = %v, want %v", origin, got, want)
+		}
+	}
+}
+
+func TestOrigin_LoopbackInDevelopment(t *testing.T) {
+	s := &Server{opt: Options{LoopbackOrigins: true}}
+	for origin, want := range map[string]bool{
+		"http://localhost:5173": true, "https://app.localhost": true, "http://127.0.0.2:3000": true, "http://[::1]:3000": true,
+		"http://localhost.example.com": false, "http://127.0.0.1.example.com": false, "http://localhost@example.com": false,
+		"http://notlocalhost": false, "http://192.168.0.2": false, "null": false,
 	} {
 		if got := s.acceptsOrigin(origin, "node"); got != want {
 			t.Errorf("acceptsOrigin(%q) = %v, want %v", origin, got, want)

@@ -70,6 +70,7 @@ type Options struct {
 	// works. May be nil.
 	NodeRoutes func(*Node) map[string]http.Handler
 
+	IsDev       bool // the node belongs to gamed dev, so pages on loopback may connect
 	OwnsProcess bool // the process runs nothing but this node, so the node may start a crash reporter
 
 	LogDropped func() uint64 // the number of log lines that were lost because they could not be written in time; may be nil

@@ -44,6 +44,7 @@ func (n *Node) openPlayerPort(words []part.Word, reg prometheus.Registerer) (*li
 	}
 
 	o.WebOrigins = cfg.WebOrigins
+	o.LoopbackOrigins = n.opt.IsDev && config.IsLoopback(cfg.Listen)
 	o.TLSOnly = o.TLS != nil && !cfg.Insecure
 	o.Memory = n.memory.Budget()
 

@@ -127,7 +127,10 @@ func TestDev_PreservesStateAcrossCodeChanges(t *testing.T) {
 
 	out := background(t, dir, "./duel", "dev", "--listen", "127.0.0.1:0", "--admin", "127.0.0.1:0")
 	addr := printed(t, out, `"players":"(.*?)"`)
-	t.Run("page", func(t *testing.T) { testPageOfANewGame(t, printed(t, out, `(http://\S+/duel/)`)) })
+	t.Run("page", func(t *testing.T) {
+		// Under another host name than the node's, the page is like that of a bundler's development server.
+		testPageOfANewGame(t, strings.Replace(printed(t, out, `(http://\S+/duel/)`), "127.0.0.1", "localhost", 1))
+	})
 
 	ann, err := client.Dial(t.Context(), []string{addr}, client.Options{Name: "ann"})
 	if err != nil {
