@@ -68,6 +68,8 @@ export class Client {
   /** Removes the handlers of one join at once, even if that join is pending. The player leaves the topic when no other join remains.
    * Without `handlers` it ends all joins of the topic. */
   leave(topic: string, handlers?: object): Promise<void>;
+  /** Removes the handlers of one join at once, even if that join is pending. The player stays a member, and keeps the seat. */
+  unlisten(topic: string, handlers: object): void;
   /** Links this guest, after its first login, to an account. The player keeps its name, state and session, and reconnects with `token`.
    * Rejects with "conflict" if the account has a player already; nothing has changed then. After "timeout" it is safe to retry. */
   link(token: string | (() => string | Promise<string>)): Promise<void>;

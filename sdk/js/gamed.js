@@ -170,6 +170,12 @@ export class Client {
     if (!room._listeners.size && room._isWanted && !room._ending) await room.leave();
   }
 
+  /** Removes the handlers of one join at once, even if that join is pending. The player stays a member, and keeps the seat. */
+  unlisten(topic, handlers) {
+    const room = this._rooms.get(topic) || this._endedRooms.get(topic);
+    if (room) room._listeners.delete(handlers);
+  }
+
   /** Links this guest to an account that has no state yet, and continues the session with `token`: a JWT, or a function that returns one. */
   async link(token) {
     this._openLinks++;

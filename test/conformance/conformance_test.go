@@ -151,7 +151,7 @@ func TestTypes(t *testing.T) {
 	t.Parallel()
 	tsc := tier.RequireProgram(t, "tsc", "node-typescript")
 	out, err := exec.CommandContext(t.Context(), tsc, "--noEmit", "--strict", "--target", "es2018",
-		"--moduleResolution", "node", "--lib", "es2018,dom", "testdata/types.ts").CombinedOutput()
+		"--moduleResolution", "node", "--lib", "es2018,dom", "testdata/types.ts", "../../sdk/js/react.d.ts").CombinedOutput()
 	if err != nil {
 		t.Errorf("tsc: %v\n%s", err, out)
 	}

@@ -32,10 +32,20 @@ func viewPond(p pond, _ *game.RoomContext) pond {
 	return pond{Fish: map[string]fish{"carp": p.Fish["carp"], "pike": p.Fish["pike"]}}
 }
 
-func servePond(t *testing.T) (addr string) {
-	ponds := game.Game{Name: "pond", Room: game.RoomOf(game.Sync(viewPond), game.On("swim", (*pond).swim))}
-	return serve(t, gamed.Options{Games: []game.Game{ponds}})
-}
+var ponds = game.Game{Name: "pond", Guests: []string{"join"}, Room: game.RoomOf(game.Sync(viewPond), game.On("swim", (*pond).swim),
+	game.Seats(func(pond) game.Seating { return game.Seating{Players: 100, Spectators: 100} }))}
+
+// privateMatch admits nobody after its second player, not even a player who has left.
+type privateMatch struct{ Players []string }
+
+var privateMatches = game.Game{Name: "match", Room: game.RoomOf(
+	game.PrivateRooms[privateMatch](nil),
+	game.Seats(func(m privateMatch) game.Seating { return game.Seating{Players: 2, InviteOnly: len(m.Players) == 2} }),
+	game.OnJoin(func(m *privateMatch, c *game.RoomContext, _ game.None) error {
+		m.Players = append(m.Players, c.Player())
+		return nil
+	}),
+	game.Sync(func(m privateMatch, _ *game.RoomContext) privateMatch { return m }))}
 
 // serve runs a node in this process.
 func serve(t *testing.T, options gamed.Options, flags ...string) (addr string) {
@@ -50,19 +60,19 @@ func serve(t *testing.T, options gamed.Options, flags ...string) (addr string) {
 	return node.Addrs().Players
 }
 
-// bundleReactApp bundles testdata/react.jsx with Debian's React and the hook from the library's README.
+// bundleReactApp bundles testdata/react.jsx with Debian's React and the component from the library's README.
 func bundleReactApp(t *testing.T) (dir string) {
 	app, err := os.ReadFile("testdata/react.jsx")
 	testkit.Must(t, err)
 	readme, err := os.ReadFile("../../sdk/js/README.md")
 	testkit.Must(t, err)
-	_, hook, _ := strings.Cut(string(readme), "```jsx\n")
-	hook, _, _ = strings.Cut(hook, "```")
+	_, component, _ := strings.Cut(string(readme), "```jsx\n")
+	component, _, _ = strings.Cut(component, "```")
 
 	dir = newJavaScriptApp(t, "app.jsx", string(app))
 	const page = `<!doctype html><main></main><script src="bundle.js"></script>`
 	testkit.Must(t, os.WriteFile(filepath.Join(dir, "index.html"), []byte(page), 0o600))
-	testkit.Must(t, os.WriteFile(filepath.Join(dir, "hook.js"), []byte(hook), 0o600))
+	testkit.Must(t, os.WriteFile(filepath.Join(dir, "readme.jsx"), []byte(`import React from "react";`+component), 0o600))
 	runIn(t, dir, "env", "NODE_PATH=/usr/share/nodejs", tier.RequireProgram(t, "esbuild", "esbuild"),
 		"app.jsx", "--bundle", "--outfile=bundle.js")
 	return dir
@@ -72,7 +82,7 @@ func TestJavaScript_ReactComponentsShareATopic(t *testing.T) {
 	t.Parallel()
 	server := httptest.NewServer(http.FileServer(http.Dir(bundleReactApp(t))))
 	t.Cleanup(server.Close)
-	page := openPage(t, server.URL+"/#"+servePond(t))
+	page := openPage(t, server.URL+"/#"+serve(t, gamed.Options{Games: []game.Game{ponds, privateMatches}}))
 
 	var result string
 	testkit.Within(testkit.Timeout, func() bool {

@@ -1,8 +1,9 @@
-// Renders the game "pond" with the hook of the library's README. The page's title becomes "ok", or says what failed.
+// Renders two games with gamed/react. The page's title becomes "ok", or says what failed.
 import React from "react";
 import { createRoot } from "react-dom/client";
 import { connect } from "gamed";
-import { useRoom } from "./hook.js";
+import { useRoom } from "gamed/react";
+import { Match } from "./readme.jsx";
 
 const TOPIC = "pond:a";
 const game = connect(location.hash.slice(1), { name: "ann" });
@@ -71,9 +72,31 @@ async function play() {
   check("events for removed listeners", strayEvents, 0);
 
   render();
-  await until("the last listener to leave the topic", () => swim("pike").then(() => false, (error) => error.code === "forbidden"));
+  await shows("");
+  await swim("pike"); // only a member may
+  await game.join(TOPIC, removed);
+  await game.leave(TOPIC, removed);
+  check("a call after the last listener has left", await swim("pike").catch((error) => error.code), "forbidden");
+}
+
+async function keepSeat() {
+  const host = connect(location.hash.slice(1), { name: "bob" });
+  const { topic } = await host.call("match:", "create");
+  await host.join(topic);
+  const mount = async (text) => {
+    render();
+    await shows("");
+    root.render(<React.StrictMode><Match game={game} topic={topic} /></React.StrictMode>);
+    await until(text, () => container.textContent.includes(text));
+  };
+
+  await mount("Leave bob and ann");
+  await mount("Leave bob and ann");
+  container.querySelector("button").click();
+  await mount("invitation");
 }
 
 play()
+  .then(keepSeat)
   .then(() => "ok", (error) => `failed: ${error.message}`)
   .then((result) => (document.title = result));

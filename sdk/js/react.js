@@ -1,0 +1,23 @@
+// The React hook of gamed: import { useRoom } from "gamed/react".
+import { useEffect, useState } from "react";
+
+/** Joins a topic, and returns {} while it joins, then { state } or { error }. Unmounting stops listening, and does not leave the topic. */
+export function useRoom(game, topic, payload) {
+  const [result, setResult] = useState({});
+  useEffect(() => {
+    if (!topic) return undefined;
+    let isActive = true;
+    const show = (fields) => isActive && setResult({ game, topic, ...fields });
+    const lost = (error) => show({ error });
+    const handlers = { state: (state) => show({ state }), sync: ({ state }) => show({ state }), lost };
+    game.on("lost", lost).join(topic, handlers, payload).catch(lost);
+    return () => {
+      isActive = false;
+      setResult({});
+      game.off("lost", lost).unlisten(topic, handlers);
+    };
+  }, [game, topic]); // an object literal as payload is new in each render, and must not cause another join
+
+  // After a change of the topic, React renders once before it runs the effect.
+  return result.game === game && result.topic === topic ? { state: result.state, error: result.error } : {};
+}
