@@ -35,7 +35,7 @@ type Config struct {
 	IsIsland     bool          `key:"island" shared:"true" doc:"run as an island: a cluster that takes part in another cluster's shows (see gamed room bridge). The bank game then rejects transfers to players unknown in this cluster"`
 	DrainTimeout time.Duration `key:"drain-timeout" arg:"TIME" default:"60s" doc:"how long SIGTERM waits for players to be moved"`
 
-	Listen           string `key:"listen" heading:"Addresses" arg:"HOST:PORT" default:"127.0.0.1:7300" port:"7300" doc:"where players connect; port 0 picks a free one"`
+	Listen           string `key:"listen" heading:"Addresses" arg:"HOST:PORT" default:"127.0.0.1:7300" port:"7300" doc:"where players connect; port 0 picks a free one, and HOST:$PORT reads the environment variable PORT"`
 	Mesh             string `key:"mesh" arg:"HOST:PORT" default:"127.0.0.1:7301" port:"7301" doc:"where other nodes connect"`
 	Gossip           string `key:"gossip" arg:"HOST:PORT" default:"127.0.0.1:7302" port:"7302" doc:"membership, TCP and UDP; other nodes pass this address to --join"`
 	Admin            string `key:"admin" arg:"HOST:PORT" default:"127.0.0.1:7303" port:"7303" doc:"console, metrics, health and API"`

@@ -53,6 +53,9 @@ func Load(in Input) (*Loaded, error) {
 		}
 	}
 
+	if err := l.expandPort(in.Env); err != nil {
+		return nil, err
+	}
 	if l.Store == "bolt" { // the store's former name
 		l.Store = "files"
 	}
@@ -72,6 +75,22 @@ func Load(in Input) (*Loaded, error) {
 		return nil, err
 	}
 	return l, nil
+}
+
+// expandPort replaces $PORT in --listen. Hosting services name the port in that variable, and the image has no shell to expand it.
+func (l *Loaded) expandPort(env []string) error {
+	host, usesVariable := strings.CutSuffix(l.Listen, ":$PORT")
+	if !usesVariable {
+		return nil
+	}
+
+	for _, variable := range env {
+		if port, ok := strings.CutPrefix(variable, "PORT="); ok {
+			l.Listen = host + ":" + port
+			return nil
+		}
+	}
+	return &Error{Key: "listen", Origin: l.Origin("listen"), Reason: "the environment variable PORT is not set: set it, or name the port"}
 }
 
 func (l *Loaded) setWithOrigin(f Field, values []string, origin string) error {

@@ -41,8 +41,8 @@ func checkSecurity(c *Config) error {
 		return nil
 	}
 	if !IsLoopback(c.Listen) && c.Auth == "none" && !c.HasTokenCheck {
-		return settingErrorf("listen", "%s can be reached from other machines and players are not authenticated: listen on 127.0.0.1, "+
-			"or use --insecure", c.Listen)
+		return settingErrorf("listen", "%s can be reached from other machines and players are not authenticated: run gamed init DIR, "+
+			"and add --config DIR/node/gamed.yaml. Or listen on 127.0.0.1; or, on a network that you trust, use --insecure", c.Listen)
 	}
 	if !IsLoopback(c.Listen) && !c.HasTLS() && len(c.ProxyNetworks) == 0 {
 		return settingErrorf("listen", "%s can be reached from other machines and tokens would cross the network in the clear: "+

@@ -6,6 +6,7 @@ import (
 	"context"
 	"crypto/tls"
 	"fmt"
+	"maps"
 	"net/http"
 	"os"
 	"os/exec"
@@ -43,6 +44,10 @@ var proxies = []proxy{
 
 // start runs the proxy with the file as it is shipped, except for addresses and certificates. It returns the proxy's address.
 func (p proxy) start(t *testing.T, nodes *cluster.Nodes) string {
+	return p.startFor(t, slices.Sorted(maps.Values(nodes.Ports()))...)
+}
+
+func (p proxy) startFor(t *testing.T, nodes ...string) string {
 	t.Helper()
 	addr := fmt.Sprint("127.0.0.1:", port.Free(t))
 	dir := t.TempDir()
@@ -56,8 +61,8 @@ func (p proxy) start(t *testing.T, nodes *cluster.Nodes) string {
 	testkit.Must(t, err)
 
 	changes := []string{"/etc/gamed", dir, "listen 443", "listen " + addr, "bind :443", "bind " + addr}
-	for i, name := range nodes.Names() {
-		changes = append(changes, fmt.Sprintf("10.0.0.%d:7300", i+1), nodes.Ports()[name])
+	for i := range 3 {
+		changes = append(changes, fmt.Sprintf("10.0.0.%d:7300", i+1), nodes[i%len(nodes)])
 	}
 
 	conf := fmt.Sprintf(p.frame, strings.NewReplacer(changes...).Replace(string(shipped)))
