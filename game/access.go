@@ -37,7 +37,23 @@ func (c *PlayerContext) Claim(name string) string {
 	if c.raw.Identity == nil {
 		return ""
 	}
-	claims, _ := url.ParseQuery(c.raw.Identity.Claims) // the server has encoded them
+	return claimOf(c.raw.Identity.Claims, name)
+}
+
+// Claim is [PlayerContext.Claim] for the player who joins, in [OnJoin] and [OnSpectate]. Store what the room needs later:
+//
+//	r.Names[c.Player()] = c.Claim("name")
+//
+// The result is "" outside a client's join, and while the player runs on a node of a release without this method.
+func (c *RoomContext) Claim(name string) string {
+	if c.raw.Message == nil {
+		return ""
+	}
+	return claimOf(c.raw.Message.Claims, name)
+}
+
+func claimOf(encoded, name string) string {
+	claims, _ := url.ParseQuery(encoded) // the server has encoded them
 	return claims.Get(name)
 }
 

@@ -169,6 +169,7 @@ func roomContextCases() map[string]contextCase[*game.RoomContext] {
 		"HasMember":           reads(inBranch, func(c ctx) any { return c.HasMember("ann") }),
 		"Remove":              reads(inBranch, func(c ctx) any { return c.Remove("ann") }),
 		"Group":               reads(inBranch, func(c ctx) any { return c.Group("ann") }),
+		"Claim":               reads(everywhere, func(c ctx) any { return c.Claim("name") }),
 		"OwnGroup":            reads(inBranch, func(c ctx) any { return c.OwnGroup() }),
 		"GroupLen":            reads(0, func(c ctx) any { return c.GroupLen("red") }),
 		"BranchGroupLen":      reads(inBranch, func(c ctx) any { return c.BranchGroupLen("red") }),

@@ -319,3 +319,20 @@ func TestClaim_SurvivesRestart(t *testing.T) {
 		t.Errorf("Claim = %q, want Ann & Zoë", name)
 	}
 }
+
+func TestClaim_ReachesOnJoin(t *testing.T) {
+	type room struct{ Names map[string]string }
+	w := gametest.New(t, game.Game{Name: "hall", Room: game.RoomOf(
+		game.OnJoin(func(r *room, c *game.RoomContext, _ game.None) error {
+			r.Names[c.Player()] = c.Claim("name")
+			return nil
+		}),
+		game.View(func(r room, _ *game.RoomContext) room { return r }))})
+	w.Player("ann").SetClaim("name", "Ann & Zoë")
+	w.Player("ann").OK("hall:a", "join", nil)
+
+	view := w.Player("bob").OK("hall:a", "join", nil)
+	if names := view.Value("names"); names.Text("ann") != "Ann & Zoë" || names.Text("bob") != "" {
+		t.Errorf("view = %s, want a name only for ann", view)
+	}
+}

@@ -361,7 +361,7 @@ func (r *Runtime) commitHandlerChanges(w *shard.Worker, p *Part, out *part.Outco
 
 // MessageOf creates the message that a part gets for a call or cast of another entity.
 func MessageOf(e *envelope.Envelope) part.Message {
-	m := part.Message{Event: e.Event, Payload: e.Payload, Role: e.Role, Client: e.Flags.Has(envelope.FlagClient)}
+	m := part.Message{Event: e.Event, Payload: e.Payload, Role: e.Role, Claims: e.Claims, Client: e.Flags.Has(envelope.FlagClient)}
 	m.From.Topic = e.FromTopic
 	m.IsFromGuests = isFromGuests(e)
 	if name, ok := envelope.PlayerOf(e.From); ok {

@@ -101,6 +101,7 @@ type Envelope struct {
 	From      string // the key of the sender; see also Member
 	FromTopic string // the topic of the part that sent the message; see also Receivers
 	Role      string // of the client
+	Claims    string // of the client's token, only in its join; see part.Identity
 
 	Node    NodeID // the gateway of the client's socket
 	Conn    uint64 // the number of the socket on Node
@@ -115,7 +116,7 @@ func (e *Envelope) NewestTerm() uint64 { return max(e.Term, e.FromTerm) }
 const (
 	headFields   = 6
 	numberFields = 12
-	textFields   = 7
+	textFields   = 8
 	fields       = headFields + numberFields + textFields
 )
 
@@ -126,7 +127,7 @@ const MaxSize = 4 << 20
 func (e *Envelope) Append(dst []byte) []byte {
 	numbers := [numberFields]uint64{uint64(e.Flags), e.Received, e.Offset, uint64(e.Hops), e.Ref, wireTTL(e.TTL),
 		min(uint64(max(e.Age.Milliseconds(), 0)), maxTTL), e.Attempt, uint64(e.Room), uint64(e.Class), e.Node.Boot, e.FromTerm}
-	texts := [textFields]string{e.Topic, e.Event, e.From, e.FromTopic, e.Session, e.Node.Name, e.Role}
+	texts := [textFields]string{e.Topic, e.Event, e.From, e.FromTopic, e.Session, e.Node.Name, e.Role, e.Claims}
 	usedNumbers := numbers[:]
 	usedTexts := trimZeros(texts[:])
 	if len(usedTexts) == 0 {
@@ -236,6 +237,7 @@ func (e *Envelope) Decode(b []byte) error {
 		e.Session = d.readString()
 		e.Node.Name = d.readString()
 		e.Role = d.readString()
+		e.Claims = d.readString()
 	}
 
 	if d.isMalformed {

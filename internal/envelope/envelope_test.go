@@ -44,7 +44,7 @@ func drawn() *rapid.Generator[Envelope] {
 			TTL: time.Duration(number("ttl", 1<<40)) * time.Millisecond, Offset: number("offset", 1<<64-1),
 			Age: time.Duration(number("age", 1<<40)) * time.Millisecond, Received: number("received", 1<<64-1),
 			Room:    part.Incarnation(number("room", 1<<64-1)),
-			Attempt: number("attempt", 1<<64-1), Class: part.Class(number("class", 255)),
+			Attempt: number("attempt", 1<<64-1), Class: part.Class(number("class", 255)), Claims: text("claims"),
 			Topic: text("topic"), Event: text("event"), From: text("from"), FromTopic: text("fromTopic"), Role: text("role"),
 			Node: NodeID{text("node"), number("boot", 1<<64-1)}, Session: text("session"), FromTerm: number("fromTerm", 1<<64-1),
 		}
@@ -124,7 +124,7 @@ func TestTTL_RoundsUp(t *testing.T) {
 }
 
 func TestDecode_IgnoresUnknownFields(t *testing.T) {
-	e := Envelope{Kind: Call, Key: "player/ann", Role: "last"}
+	e := Envelope{Kind: Call, Key: "player/ann", Claims: "last"}
 	b := e.Append(nil)
 	grown := protocol.AppendArray(nil, fields+2)
 	grown = append(grown, b[3:]...) // the array header takes 3 bytes

@@ -126,6 +126,8 @@ type Message struct {
 	// Role is the role in the client's token, or "". With --auth none it is AnyRole: every client may do everything. The role may carry a
 	// prize limit; see LimitRole.
 	Role string
+	// Claims is Identity.Claims in a client's join of a room, and otherwise "".
+	Claims string
 	// Once reports whether the message was sent with Context.Deliver. The receiver executes such a message exactly once.
 	Once bool
 	// IsFromGuests reports whether the sender is a guest, or a room that only guests have changed.

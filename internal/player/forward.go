@@ -236,6 +236,9 @@ func (p *Entity) newRoomEnvelope(w *shard.Worker, c *clientCall, kind envelope.K
 	e.Conn = s.conn
 	e.Session = s.id
 	e.Received = p.callReceived(w.Now(), c.age)
+	if event == joinEvent {
+		e.Claims = s.identity.Claims
+	}
 	if len(s.topics) > fewTopics {
 		e.Flags |= envelope.FlagManyTopics
 	}

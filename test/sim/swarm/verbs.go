@@ -393,6 +393,7 @@ func (t *turn) askIslands() {
 func (t *turn) readRoster() {
 	c := t.room
 	t.require(c.HasMember(t.in.Other.Player) && c.MemberCount() >= len(t.in.Players), "a member is missing at offset %d", c.Offset())
+	t.require(c.Claim("name") == "", "a member has a claim, although there are no tokens")
 	t.require(c.OwnGroup() == c.Group(c.Player()) && c.GroupLen(game.Spectators) <= 1, "the groups are wrong")
 	t.require(c.BranchGroupLen(game.Spectators) == c.GroupLen(game.Spectators), "BranchGroupLen differs from GroupLen")
 	t.require(slices.Equal(slices.Collect(c.BranchMembers()), slices.Collect(c.Members())), "BranchMembers differs from Members")
