@@ -73,6 +73,8 @@ func (p *typedPlayer[S]) handleCallFromPart(ctx *PlayerContext, m *part.Message)
 		p.runHandlerAndReply(ctx, m.Payload, h)
 	case p.events[m.Event] != nil:
 		ctx.raw.Fail(protocol.CodeForbidden, "only the player may do this")
+	case m.IsBackendAsk:
+		ctx.raw.Fail(protocol.CodeNotFound, "the event was not found: %s has no OnAsk for %q", ctx.Topic(), m.Event)
 	default:
 		ctx.raw.Fail(protocol.CodeNotFound, "%s has no event %q", ctx.Topic(), m.Event)
 	}

@@ -72,7 +72,7 @@ func (r *typedRoom[S]) Call(c *part.Context, m *part.Message) {
 	case !m.Client && r.askHandlers[m.Event] != nil:
 		r.runHandlerAndReply(ctx, m.Payload, r.askHandlers[m.Event])
 	case m.IsBackendAsk:
-		c.Fail(protocol.CodeNotFound, "%s has no OnAsk for %q", c.Me.Topic, m.Event)
+		c.Fail(protocol.CodeNotFound, "the event was not found: %s has no OnAsk for %q", c.Me.Topic, m.Event)
 	case m.From.Player == "" || m.From.Topic != c.Me.Topic:
 		c.Fail(protocol.CodeForbidden, "only players may do this")
 	case m.Event == joinEvent:

@@ -198,10 +198,12 @@ func TestAsk_ChangesNothing(t *testing.T) {
 	for _, player := range []string{"user=ann", ""} {
 		message := func(event string) admin.Message { return admin.Message{Player: player, Topic: "bag:", Event: event} }
 		s.ask(player, "bag:", "take", "not_found")
+		s.ask(player, "bag:", "take", "the part was not found")
 		s.expect(`"ok"`, func() (any, error) {
 			return admin.Deliver.Call(t.Context(), s.backend, admin.DeliverRequest{Key: player + "1", Body: message("fill")})
 		})
 		s.ask(player, "bag:", "fill", "not_found")
+		s.ask(player, "bag:", "fill", "the event was not found")
 		for range 20 {
 			s.ask(player, "bag:", "panic", "internal")
 			s.ask(player, "bag:", "take", "sword")

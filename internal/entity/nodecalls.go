@@ -16,7 +16,7 @@ func (r *Runtime) ReplyToNode(ref uint64, a part.Answer) {
 }
 
 var (
-	noState = part.Failed(protocol.CodeNotFound, -1, "the game has no state there")
+	noState = part.Failed(protocol.CodeNotFound, -1, "the part was not found: it has no state yet, or has closed")
 	noReply = part.Failed(protocol.CodeInternal, -1, "an OnAsk for a backend must reply at once")
 )
 
