@@ -93,6 +93,7 @@ func serve(e *Env, in config.Input, l *config.Loaded, isDev bool) error {
 	log := gameLog
 	if isDev {
 		log = NewLogger(stackExpander{to: e.Stderr}, cfg.LogFormat, max(level.Level(), slog.LevelWarn))
+		logNonFiniteNumbers(log)
 	}
 
 	if e.newServer == nil {

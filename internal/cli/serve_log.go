@@ -9,7 +9,9 @@ import (
 	"strconv"
 	"strings"
 
+	"gamed/internal/base/logging"
 	"gamed/internal/cli/cmdkit"
+	"gamed/internal/part/codec"
 )
 
 // devNodeFlag is how gamed dev marks its nodes. They keep a quiet log with readable stacks, and accept pages on loopback. It is not a
@@ -30,6 +32,14 @@ func setDefaultLogger(logger *slog.Logger) {
 	slog.SetDefault(logger)
 	log.SetOutput(output)
 	log.SetFlags(flags)
+}
+
+// logNonFiniteNumbers is throttled, because a NaN in a view comes again with every tick.
+func logNonFiniteNumbers(logger *slog.Logger) {
+	throttle := &logging.Throttle{To: logger}
+	codec.OnNonFinite(func(typeName, field string) {
+		throttle.Warn(typeName, "a game sends NaN or infinity, which clients with JSON receive as null", "type", typeName, "field", field)
+	})
 }
 
 // stackExpander prints the "stack" attribute of a text log line as separate lines, so that it is readable. Each Write must be one line.

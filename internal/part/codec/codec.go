@@ -25,6 +25,7 @@ const (
 // Codec reads and writes one type.
 type Codec struct {
 	typ         reflect.Type
+	use         Use
 	write       func(b []byte, p unsafe.Pointer, depth int) []byte
 	read        func(c *reader, p unsafe.Pointer) error
 	init        func(p unsafe.Pointer)       // allocates the maps inside a zero value; nil: there are none
@@ -68,10 +69,14 @@ func For(t reflect.Type, use Use) (*Codec, error) {
 }
 
 // Append appends the encoding of *v to b. v must have the type that the codec was made for.
-func Append[T any](c *Codec, b []byte, v *T) []byte { return c.write(b, unsafe.Pointer(v), 0) }
+func Append[T any](c *Codec, b []byte, v *T) []byte {
+	return c.reportNonFinite(c.write(b, unsafe.Pointer(v), 0), len(b))
+}
 
 // AppendAny is Append for a value whose type is known only at run time.
-func AppendAny(c *Codec, b []byte, v reflect.Value) []byte { return c.appendReflectValue(b, v, 0) }
+func AppendAny(c *Codec, b []byte, v reflect.Value) []byte {
+	return c.reportNonFinite(c.appendReflectValue(b, v, 0), len(b))
+}
 
 func (c *Codec) appendReflectValue(b []byte, v reflect.Value, depth int) []byte {
 	at := reflect.New(c.typ)
@@ -197,7 +202,7 @@ func (m *compiler) compile(t reflect.Type) (*Codec, error) {
 		return c, nil
 	}
 
-	c := &Codec{typ: t}
+	c := &Codec{typ: t, use: m.use}
 	m.codecs[t] = c
 	var err error
 	switch {
