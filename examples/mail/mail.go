@@ -30,20 +30,24 @@ var matches = game.Game{Name: "mail", Page: page, Needs: []string{"profile", "la
 		game.OnJoin((*match).join),
 		game.On("take", (*match).take),
 		game.OnTimer("turn", (*match).forfeit),
+		game.OnDelivered(changed, func(*match, *game.RoomContext, news, error) {}), // only an erased player rejects news
 		game.OnClose((*match).withdraw),
 		game.Sync(func(m match, _ *game.RoomContext) match { return m }),
 	)}
 
-var profiles = game.Game{Name: "profile", Guests: []string{"read", "claim"}, Player: game.PlayerOf(
+var profiles = game.Game{Name: "profile", Guests: []string{"read", "rename", "claim"}, Player: game.PlayerOf(
 	game.Read("read", func(p profile, _ *game.PlayerContext, _ game.None) (profile, error) { return p, nil }),
+	game.On("rename", (*profile).rename),
 	game.On("claim", (*profile).claim),
 	game.OnTimer("reward", func(p *profile, _ *game.PlayerContext) { p.HasClaimed = false }),
 	game.OnDeliver(changed, (*profile).update),
+	game.OnClose((*profile).retire),
 )}
 
 var ladders = game.Game{Name: "ladder", Guests: []string{"top"}, HasTopic: func(id string) bool { return id == "" }, Room: game.RoomOf(
 	game.Read("top", ladder.top, game.Anyone),
 	game.OnDeliver(won, (*ladder).addWin),
+	game.OnDeliver(retired, (*ladder).remove),
 	game.OnTimer("week", (*ladder).endWeek),
 )}
 
@@ -51,8 +55,13 @@ func main() { gamed.Main(matches, profiles, ladders) }
 
 const (
 	changed game.Event[news]   = "changed" // from a match to its players' profiles
-	won     game.Event[string] = "won"     // from a match to the ladder
+	won     game.Event[winner] = "won"     // from a profile to the ladder
+	retired game.Event[string] = "retired" // from a profile to the ladder
 )
+
+var ladderAddress = game.Address{Topic: "ladder:"}
+
+type winner struct{ Player, Nickname string }
 
 type news struct {
 	Code                     string
@@ -123,7 +132,6 @@ func (m *match) finish(c *game.RoomContext, winner string) {
 	m.Turn = ""
 	m.Winner = winner
 	c.Cancel("turn")
-	c.Deliver(game.Address{Topic: "ladder:"}, won, winner)
 	m.notify(c)
 }
 
@@ -142,18 +150,32 @@ func (m *match) withdraw(c *game.RoomContext) {
 }
 
 type profile struct {
+	Nickname   string
 	Matches    map[string]bool // by code: whether it is the player's turn
 	Coins      int
 	HasClaimed bool
 }
 
-func (p *profile) update(_ *game.PlayerContext, n news) error {
+type renaming struct {
+	Nickname string `limit:"1..60"` // in bytes
+}
+
+func (p *profile) rename(_ *game.PlayerContext, in renaming) (game.None, error) {
+	p.Nickname = in.Nickname
+	return game.None{}, nil
+}
+
+// retire runs when the player is erased, or expires as a guest.
+func (p *profile) retire(c *game.PlayerContext) { c.Deliver(ladderAddress, retired, c.Player()) }
+
+func (p *profile) update(c *game.PlayerContext, n news) error {
 	p.Matches[n.Code] = n.IsMyTurn
 	if n.IsOver {
 		delete(p.Matches, n.Code)
 	}
 	if n.HasWon {
 		p.Coins += prize
+		c.Deliver(ladderAddress, won, winner{Player: c.Player(), Nickname: p.Nickname})
 	}
 	return nil
 }
@@ -177,23 +199,45 @@ func untilNext(period time.Duration, now time.Time) time.Duration {
 type ladder struct{ Champion string }
 
 type ranking struct {
-	Champion string // of the last week that had a winner
-	Top      []game.Place
+	Champion  string // of the last week that had a winner
+	Top       []game.Place
+	Nicknames map[string]string
 }
+
+func nicknames(c *game.RoomContext) game.Table[string] { return game.TableOf[string](c, "nicknames") }
 
 func (l ladder) top(c *game.RoomContext, _ game.None) (ranking, error) {
-	return ranking{Champion: l.Champion, Top: c.Board("wins").Top(10)}, nil
+	r := ranking{Champion: l.Champion, Top: c.Board("wins").Top(10), Nicknames: map[string]string{}}
+	for _, place := range r.Top {
+		r.Nicknames[place.Name], _ = nicknames(c).Get(place.Name)
+	}
+	if l.Champion != "" {
+		r.Nicknames[l.Champion], _ = nicknames(c).Get(l.Champion)
+	}
+	return r, nil
 }
 
-func (l *ladder) addWin(c *game.RoomContext, winner string) error {
+func (l *ladder) addWin(c *game.RoomContext, w winner) error {
 	if c.Board("wins").Len() == 0 {
 		c.After("week", untilNext(week, c.Now()))
 	}
-	c.Board("wins").Add(winner, 1)
+	c.Board("wins").Add(w.Player, 1)
+	nicknames(c).Put(w.Player, w.Nickname)
+	return nil
+}
+
+func (l *ladder) remove(c *game.RoomContext, player string) error {
+	c.Board("wins").Delete(player)
+	nicknames(c).Delete(player)
+	if l.Champion == player {
+		l.Champion = ""
+	}
 	return nil
 }
 
 func (l *ladder) endWeek(c *game.RoomContext) {
-	l.Champion = c.Board("wins").Top(1)[0].Name
+	if best := c.Board("wins").Top(1); len(best) > 0 { // the week's only winner may have been erased
+		l.Champion = best[0].Name
+	}
 	c.Board("wins").Clear()
 }

@@ -13,13 +13,14 @@ import (
 	"gamed"
 	"gamed/game"
 	"gamed/internal/admin"
+	"gamed/internal/auth"
 	"gamed/internal/testkit"
 	"gamed/internal/testkit/tier"
 )
 
 func startServer(t *testing.T) (pageURL string, operator *admin.Client) {
 	node, err := gamed.New(gamed.Options{Games: []game.Game{matches, profiles, ladders}},
-		"--listen=127.0.0.1:0", "--mesh=127.0.0.1:0", "--gossip=127.0.0.1:0", "--admin=127.0.0.1:0", "--log-level=error")
+		"--listen=127.0.0.1:0", "--mesh=127.0.0.1:0", "--gossip=127.0.0.1:0", "--admin=127.0.0.1:0", "--log-level=error", "--guests")
 	testkit.Must(t, err)
 	done := make(chan error)
 	go func() { done <- node.Run(t.Context()) }()
@@ -57,11 +58,16 @@ func TestMail_PageAndOperator(t *testing.T) {
 	}
 
 	testkit.Must(t, chromedp.Do(browser, chromedp.Navigate(url)))
-	host := await(`You are (.+)\.`)[1]
+	var host string
+	testkit.Await(t, "the guest's token", func() bool {
+		token, _ := chromedp.Run(browser, chromedp.Evaluate[string]("localStorage.mailToken"))
+		host, _ = auth.PlayerNamedIn(token)
+		return host != ""
+	})
 	run(`document.querySelector("#create").click()`)
 	code := await(`Send the code (\w+)`)[1]
-	run(`localStorage.host = localStorage.mail; delete localStorage.mail; location.reload()`)
-	await(code + ": your turn")
+	run(`localStorage.host = localStorage.mailToken; delete localStorage.mailToken; location.reload()`)
+	await(code + `\s+your turn`)
 
 	ctx, cancel := context.WithTimeout(t.Context(), testkit.Timeout)
 	defer cancel()
@@ -77,8 +83,8 @@ func TestMail_PageAndOperator(t *testing.T) {
 		t.Errorf("the trace names the sender %q, want the match", sender)
 	}
 
-	run(`localStorage.mail = localStorage.host; location.reload()`)
-	await("(?s)You are " + host + ".*Stones: 18")
+	run(`localStorage.mailToken = localStorage.host; location.reload()`)
+	await(`Stones: 18\s+You must move`)
 	run(`document.querySelector("#claim").click()`)
 	await("Coins: 10")
 

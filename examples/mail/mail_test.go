@@ -1,6 +1,8 @@
 package main
 
 import (
+	"fmt"
+	"strings"
 	"testing"
 	"time"
 
@@ -59,5 +61,30 @@ func TestMail_PlaysAMonth(t *testing.T) {
 	}
 	for _, topic := range topics {
 		w.Player("ann").Refused(protocol.CodeNotFound, topic, "join", nil)
+	}
+}
+
+// Bob never moves. Ann is erased as the champion, with one win on the board, and one still to come.
+func TestMail_ErasureClearsTheLadder(t *testing.T) {
+	w := gametest.New(t, matches, profiles, ladders)
+	top := func() string {
+		defer w.Player("cat").End()
+		return fmt.Sprint(w.Player("cat").OK("ladder:", "top", nil))
+	}
+	w.Player("ann").OK("profile:", "rename", renaming{Nickname: "Hannah"})
+	for _, pause := range []time.Duration{turnTime + week, turnTime, 0} {
+		openMatch(w, "ann", "bob")
+		w.Advance(pause)
+	}
+	if got := top(); !strings.Contains(got, "Hannah") {
+		t.Fatalf("top = %s, want ann's nickname", got)
+	}
+
+	w.Erase("ann")
+	for range 2 {
+		if got := top(); strings.Contains(got, "ann") {
+			t.Errorf("top = %s, want nothing of ann", got)
+		}
+		w.Advance(week)
 	}
 }

@@ -47,7 +47,7 @@ var page embed.FS
 var quiz = game.Game{
 	Name:   "quiz",
 	Page:   page,
-	Guests: []string{"join", "answer", "score"},
+	Guests: []string{"join", "rename", "answer", "score"},
 	Pushes: game.Pushes{progressPush, scorePush},
 	Room: game.RoomOf(
 		game.On("start", (*match).start, game.Role("host")),
@@ -60,6 +60,7 @@ var quiz = game.Game{
 	),
 	PlayerParts: game.EndWithRoom,
 	Player: game.PlayerOf(
+		game.On("rename", (*contestant).rename, game.Members),
 		game.On("answer", (*contestant).answer, game.Members),
 		game.Read("score", contestant.readScore, game.Members),
 		game.OnQuery(pointsQuery, contestant.report),
@@ -194,8 +195,20 @@ func (m match) view(*game.RoomContext) view {
 	return view{Phase: m.Phase, Round: m.Round, Text: q.Text, Choices: q.Choices[:], Results: m.Results, Best: m.Best}
 }
 
-// contestant is the state of a player part: the player's choice in each round.
-type contestant struct{ Choices map[string]int }
+// contestant is the state of a player part.
+type contestant struct {
+	Nickname string
+	Choices  map[string]int // by round
+}
+
+type renaming struct {
+	Nickname string `limit:"1..60"` // in bytes
+}
+
+func (p *contestant) rename(_ *game.PlayerContext, in renaming) (game.None, error) {
+	p.Nickname = in.Nickname
+	return game.None{}, nil
+}
 
 type answer struct {
 	Round  string
@@ -231,7 +244,7 @@ func (p contestant) points(m *match) (points int32) {
 }
 
 func (p contestant) report(c *game.PlayerContext, _ game.None, sum game.Accumulator) {
-	sum.AddScore(p.points(game.ReadStanding[match](c)), "")
+	sum.AddScore(p.points(game.ReadStanding[match](c)), p.Nickname)
 }
 
 // score is a player's own result. Players with equal points share a rank.

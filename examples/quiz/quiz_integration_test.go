@@ -34,7 +34,7 @@ func TestQuiz_Page(t *testing.T) {
 	t.Cleanup(func() { questions = all })
 
 	node, err := gamed.New(gamed.Options{Games: []game.Game{quiz}},
-		"--listen=127.0.0.1:0", "--mesh=127.0.0.1:0", "--gossip=127.0.0.1:0", "--admin=127.0.0.1:0", "--log-level=error")
+		"--listen=127.0.0.1:0", "--mesh=127.0.0.1:0", "--gossip=127.0.0.1:0", "--admin=127.0.0.1:0", "--log-level=error", "--guests")
 	testkit.Must(t, err)
 	done := make(chan error)
 	go func() { done <- node.Run(t.Context()) }()
@@ -71,6 +71,11 @@ func TestQuiz_Page(t *testing.T) {
 
 	testkit.Must(t, chromedp.Do(ctx, chromedp.Navigate(url+"?reloaded#host")))
 	await("You have 100 points, and rank 1.")
+	const script = `document.querySelector("[aria-pressed=true]").innerText.startsWith("Jupiter") &&
+		document.querySelector("#best").innerText.startsWith(sessionStorage.nickname)`
+	if isShown, err := chromedp.Run(ctx, chromedp.Evaluate[bool](script)); !isShown {
+		t.Errorf("the page does not show the chosen answer and the nickname: %v", err)
+	}
 	click("Play again")
 	await("Answers: 0")
 }

@@ -9,32 +9,43 @@ addEventListener("unhandledrejection", (e) => say(e.reason.message));
 const options = new URLSearchParams(location.hash.slice(1));
 const topic = "quiz:" + (options.get("room") ?? "main");
 
-// A server with --guests hands out tokens, and one without authentication takes any name.
-async function newIdentity() {
-  const reply = await fetch("../guest", { method: "POST" });
-  return reply.ok ? { token: (await reply.json()).token } : { name: "player-" + Math.random().toString(36).slice(2, 8) };
-}
-if (options.get("host")) sessionStorage.quiz = JSON.stringify({ token: options.get("host") });
-sessionStorage.quiz ??= JSON.stringify(await newIdentity()); // a reload keeps the points
-
-const client = connect((await fetchConfig("../config.json")).nodes, JSON.parse(sessionStorage.quiz));
-client.on("connected", () => say(`You are ${client.player}.`));
+// Each tab is a guest, and keeps its points after a reload.
+if (options.get("host")) sessionStorage.quizToken = options.get("host");
+const { nodes } = await fetchConfig("../config.json");
+const client = connect(nodes, { guest: true, token: sessionStorage.quizToken });
+client.on("connected", () => {
+  sessionStorage.quizToken = client.token; // it may have been renewed
+  say("");
+});
+client.on("reconnecting", () => say("Reconnecting…")).on("error", (error) => say(error.message));
 client.on("lost", (error) => {
-  if (error.code === "bad_token" || error.code === "expired_token") delete sessionStorage.quiz;
+  if (error.code === "bad_token" || error.code === "expired_token") delete sessionStorage.quizToken;
   say(error.message);
 });
 
 async function answer(round, choice) {
   await client.call(topic, "answer", { round, choice });
   sessionStorage.answered = round;
+  sessionStorage.choice = choice;
   draw(room);
+}
+
+function drawLeader({ player, label, score }) {
+  const row = element("li", { textContent: label || player });
+  row.append(element("b", { textContent: score }));
+  return row;
 }
 
 function draw({ state }) {
   const { phase, round } = state;
   const result = state.results?.find((r) => r.round === round);
   const label = (text, i) => (result ? `${text}: ${result.counts[i]}${i === result.correct ? " (correct)" : ""}` : text);
-  const button = (text, i) => element("button", { textContent: label(text, i), onclick: () => answer(round, i) });
+  const button = (text, i) => element("button", {
+    textContent: label(text, i),
+    className: i === result?.correct ? "correct" : "",
+    ariaPressed: sessionStorage.answered === round && Number(sessionStorage.choice) === i,
+    onclick: () => answer(round, i),
+  });
 
   $("start").hidden = !options.has("host") || (phase !== "" && phase !== "over");
   $("start").textContent = phase ? "Play again" : "Start";
@@ -44,7 +55,7 @@ function draw({ state }) {
   $("choices").replaceChildren(...(state.choices ?? []).map(button));
   $("progress").hidden = phase !== "asking";
   $("score").hidden = !state.best?.length;
-  $("best").replaceChildren(...(state.best ?? []).map(({ player, score }) => element("li", { textContent: `${player}: ${score}` })));
+  $("best").replaceChildren(...(state.best ?? []).map(drawLeader));
 }
 
 const drawScore = ({ points, rank }) => ($("score").textContent = `You have ${points} points, and rank ${rank}.`);
@@ -57,3 +68,12 @@ const room = await client.join(topic, {
   progress: ({ answers, seconds }) => ($("progress").textContent = `${seconds} s left. Answers: ${answers}`),
   lost: () => say("The quiz has closed. Reload the page to join the next one."),
 });
+
+const pick = (...words) => words[Math.floor(Math.random() * words.length)];
+function rename(text) {
+  const nickname = text?.trim() || `${pick("Brave", "Clever", "Lucky", "Swift")} ${pick("Fox", "Otter", "Owl", "Panda", "Tiger")}`;
+  $("nickname").value = sessionStorage.nickname = nickname;
+  return room.call("rename", { nickname });
+}
+$("nickname").onchange = ({ target }) => rename(target.value);
+await rename(sessionStorage.nickname);
