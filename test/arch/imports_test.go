@@ -33,7 +33,7 @@ var only = map[string]struct {
 }{
 	"protocol":         {[]string{"protocol"}, "clients of other programs vendor it alone"},
 	"protocol/payload": {[]string{"protocol", "internal/part/codec"}, "clients link it"},
-	"internal/config":  {[]string{"internal/config"}, "it is a leaf, so that every command and test can have it"},
+	"internal/config":  {[]string{"internal/config", "internal/base/address"}, "it is a leaf, so that every command and test can have it"},
 	"game":             {[]string{"protocol", "internal/part"}, "the API for game authors must not expose the server"},
 	"game/gametest":    {[]string{"game", "protocol", "internal"}, "it runs the real runtime, and knows no particular game"},
 	"games": {[]string{"game", "games", "protocol"},
