@@ -61,7 +61,7 @@ func (s *alarmSet) set(key string, a Alarm) (isChanged bool) {
 	if a == 0 {
 		delete(s.byKey, key)
 	} else {
-		s.byKey[strings.Clone(key)] = a
+		s.byKey[key] = a
 	}
 	return true
 }
@@ -103,6 +103,7 @@ var alarmPageSize = knob.New("replica: page of alarms", 512, 1)
 // setAlarm sets or clears an entity's alarm, here and on the followers. Call it before the eviction, so that a follower always has the
 // entity or its alarm.
 func (p *partition) setAlarm(key string, a Alarm, followedTopics ...string) {
+	key = strings.Clone(key) // both maps share it
 	p.owner.wakeUps.schedule(key, a, followedTopics)
 	if !p.alarms.set(key, a) {
 		return

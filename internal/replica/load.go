@@ -209,6 +209,9 @@ func (p *partition) loadFromStore(key string, done func(error)) {
 		if p.reads.loads[key] == l {
 			delete(p.reads.loads, key)
 		}
+		if len(p.reads.loads) == 0 {
+			p.reads.loads = nil
+		}
 		for _, done := range l.waiters {
 			done(err)
 		}

@@ -33,11 +33,12 @@ type Set struct {
 type roundKey struct{ topic, round string }
 
 type round struct {
-	sum     part.Tally
-	scores  map[string]part.Scored // by player
-	isStale bool                   // sum lacks the last changes of scores
-	usedAt  time.Time
-	addedAt time.Time // time of the last Add. Unlike usedAt, it does not change when a player moves
+	mostScores int // the size to which the map scores has grown
+	sum        part.Tally
+	scores     map[string]part.Scored // by player
+	isStale    bool                   // sum lacks the last changes of scores
+	usedAt     time.Time
+	addedAt    time.Time // time of the last Add. Unlike usedAt, it does not change when a player moves
 }
 
 // undoRecord is what Undo needs: an amount that was added to a counter, or the score that a player had before.
@@ -121,6 +122,12 @@ func (r *round) setScore(s part.Scored) (before part.Scored) {
 	r.isStale = true
 	if s.Score < 0 {
 		delete(r.scores, s.Player)
+	}
+
+	r.mostScores = max(r.mostScores, len(r.scores))
+	if len(r.scores) < r.mostScores/8 { // a map never shrinks, and the round outlives the players of a finished show
+		r.scores = maps.Collect(sched.Range(r.scores))
+		r.mostScores = len(r.scores)
 	}
 	return before
 }
