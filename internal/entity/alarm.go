@@ -68,11 +68,20 @@ var tooManyAlarms = part.Failed(protocol.CodeBusy, 5*time.Second, "the server ha
 // isDeniedAnAlarm reports whether a handler that guests have caused must be rolled back, because it may lead to one more alarm, and alarms
 // have taken their share of the memory.
 func (r *Runtime) isDeniedAnAlarm(p *Part, out *part.Outcome) bool {
-	if !r.deps.Memory.AlarmsExceed(budget.AlarmShare) || r.Timers.Len() > 0 {
+	if !r.deps.Memory.AlarmsExceed(budget.AlarmShare) {
 		return false
 	}
 
+	// A lobby's request to open a room is denied where the guest has made it. The lobby would retry it, until its queues are full for all.
+	m := r.local.Context.Message
 	isAtMaximum := r.deps.Memory.AlarmsExceed(budget.MaxAlarmShare)
+	if isAtMaximum && m.Client && slices.ContainsFunc(out.Effects, r.mayOpenRoom) {
+		return true
+	}
+	if isFromRoom := m.From.Player == ""; isFromRoom || r.Timers.Len() > 0 {
+		return false
+	}
+
 	setsTimer := slices.ContainsFunc(out.Effects, func(e part.Effect) bool {
 		isTimer := e.Kind == part.EffectTimer || e.Kind == part.EffectExpire || e.Kind == part.EffectPlayTimer
 		return isTimer && e.After >= timerHorizon
@@ -81,4 +90,12 @@ func (r *Runtime) isDeniedAnAlarm(p *Part, out *part.Outcome) bool {
 		return setsTimer || isAtMaximum && out.Changed
 	}
 	return isAtMaximum && setsTimer && r.HasEnd()
+}
+
+func (r *Runtime) mayOpenRoom(e part.Effect) bool {
+	if !r.isRoom || e.Kind != part.EffectDeliver {
+		return false
+	}
+	receiver := r.deps.capabilitiesAt(e.Address)
+	return receiver != nil && receiver.OpenedByLobby
 }

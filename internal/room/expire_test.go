@@ -74,3 +74,30 @@ func TestGuests_CreateNoExpiringRoomWhenAlarmsAreFull(t *testing.T) {
 		})
 	}
 }
+
+func TestGuests_AreRefusedAtTheLobbyWhenAlarmsAreFull(t *testing.T) {
+	run(t, func(t *testing.T, r *rig) {
+		r.games["match"] = &part.Game{Name: "match",
+			Room: part.SingleKind(part.Capabilities{OpenedByLobby: true}, func() part.Room { return &club{} })}
+		r.games["club"].Room = part.SingleKind(part.Capabilities{}, func() part.Room { return &matchOpener{} })
+		r.deps.Memory = budget.New(48 << 20)
+		r.deps.Memory.SetAlarms(200_000)
+
+		for player, want := range map[string]protocol.Code{"ann": protocol.CodeOK, part.GuestRole: protocol.CodeBusy} {
+			e := call(player, 1, "create", nil)
+			if player == part.GuestRole {
+				e.Role = part.GuestRole
+			}
+			r.Post(e)
+			if got := r.of(envelope.Reply)[0].Answer().Code; got != want {
+				t.Errorf("reply to %s = %v, want %v", player, got, want)
+			}
+		}
+	})
+}
+
+type matchOpener struct{ club }
+
+func (*matchOpener) Call(c *part.Context, _ *part.Message) {
+	c.Deliver(part.Address{Topic: "match:1"}, "open", part.EmptyMap)
+}
