@@ -48,7 +48,7 @@ func (c *Core) sweepPendingWork(ctx context.Context) {
 
 // reportPending blames memory pressure for the work that it can delay: receivers are not loaded then, and new replicas do not catch up.
 func (c *Core) reportPending(work pending.Work) {
-	needsMemory := work.Kind != pending.HeldMessage && work.Kind != pending.UnsavedChange
+	needsMemory := work.Kind != pending.HeldMessage && work.Kind != pending.UnsavedChange && work.Kind != pending.Push
 	if needsMemory && work.Reason == "" && c.opt.Memory.IsRefusing() {
 		work.Reason = pending.ForMemory
 	}

@@ -4,6 +4,7 @@ import (
 	"sync"
 	"sync/atomic"
 
+	"gamed/internal/base/budget"
 	"gamed/internal/base/sched"
 	"gamed/internal/entity/tally"
 	"gamed/internal/envelope"
@@ -13,10 +14,10 @@ import (
 
 // A player whose part has settled is evicted although it still follows its room. A scan first loads such players of its page.
 
-// isScanned reports whether a scan of a topic is running. No follower of that topic is evicted meanwhile, or the scan would miss it.
-func (c *Core) isScanned(topic string) bool {
+// isScanned reports whether a running scan of a topic covers a player. That player is not evicted meanwhile, or the scan would miss it.
+func (c *Core) isScanned(topic, player string) bool {
 	for key := range c.collections.Range {
-		if attempt := key.(tally.Attempt); attempt.Kind == part.TallyScan && attempt.Topic == topic {
+		if attempt := key.(tally.Attempt); attempt.Kind == part.TallyScan && attempt.Topic == topic && attempt.Selects(player) {
 			return true
 		}
 	}
@@ -49,7 +50,7 @@ func (q *nodeQuery) load(keys []string) {
 	if q.endIfObsolete() {
 		return
 	}
-	if len(keys) == 0 {
+	if len(keys) == 0 || q.opt.Memory.Level() >= budget.Critical { // a finished show must not keep out the players of a running one
 		q.sum.Failed = len(q.evictedFollowers())
 		q.start()
 		return

@@ -84,7 +84,7 @@ func (c *Conn) authenticate(h protocol.Hello) (protocol.Code, error) {
 }
 
 // maxTokenChecksPerAddr keeps one address from taking all of a node's concurrent token checks. A check outlives its socket, so the limit
-// of connections does not do that.
+// of connections does not do that. It grows with that limit, which operators raise for a crowd behind one address.
 const maxTokenChecksPerAddr = 128
 
 // deferLoginUntilTokenChecked makes a HELLO wait until its token can be verified.

@@ -103,7 +103,7 @@ func New(o Options, h Handler) (*Server, error) {
 
 	s := &Server{opt: o, handler: h, port: p, log: o.Logger, rareLog: logging.Throttle{To: o.Logger}, clock: newTimerWheel(),
 		rate:          limit.PerSecond(o.Rate, o.Burst),
-		tokenChecks:   newAddrLimiter(maxTokenChecksPerAddr, limit.Rate{}),
+		tokenChecks:   newAddrLimiter(max(maxTokenChecksPerAddr, o.PerAddrConns/8), limit.Rate{}),
 		acceptLimiter: limit.NewLimiter(limit.PerSecond(o.AcceptRate, o.AcceptRate/acceptBurstDivisor)), commands: words}
 	s.connLimiter = newAddrLimiter(o.PerAddrConns, limit.PerSecond(o.PerAddrRate, o.PerAddrRate))
 	s.guestLimiter = newAddrLimiter(0, limit.PerSecond(o.GuestRate, guestBurst*min(o.GuestRate, NoLimit/guestBurst)))

@@ -39,8 +39,8 @@ type Deps struct {
 	HeartbeatMS int64
 	Limits      protocol.Limits
 	Degraded    func() bool
-	PlaysCutOff bool                    // a node without a majority keeps its sockets: the policy for network partitions is "available"
-	IsScanned   func(topic string) bool // a scan of the room's player parts is running on this node; may be nil
+	PlaysCutOff bool                            // a node without a majority keeps its sockets: the policy for network partitions is "available"
+	IsScanned   func(topic, player string) bool // a room's scan is about to read the player; may be nil
 	Metrics     *Metrics
 	Standings   standings.Cache
 }
@@ -307,12 +307,16 @@ func (p *Entity) CanEvict(w *shard.Worker) bool {
 	switch {
 	case p.hasSessionOrWork() || p.NeedsMemoryForTimers(w.Now()) || standings.NeedsMemory(follower{p}):
 		return false
-	case p.deps.IsScanned != nil && slices.ContainsFunc(standings.FollowedTopics(follower{p}), p.deps.IsScanned):
+	case slices.ContainsFunc(standings.FollowedTopics(follower{p}), p.isScannedBy):
 		return false
 	case p.hasLastingState():
 		return !p.local.Recorder.IsStillCounted(w, &p.contributions, p.isSettledIn) && p.Outbox.IsStored()
 	}
 	return true
+}
+
+func (p *Entity) isScannedBy(topic string) bool {
+	return p.deps.IsScanned != nil && p.deps.IsScanned(topic, p.Name())
 }
 
 func (p *Entity) isSettledIn(topic string) bool {

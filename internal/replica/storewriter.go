@@ -13,6 +13,7 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 
+	"gamed/internal/base/budget"
 	"gamed/internal/base/limit"
 	"gamed/internal/base/retry"
 	"gamed/internal/base/sched"
@@ -76,6 +77,10 @@ const (
 	restoreRate      = 20_000 // entities that one node builds per second, so that players who are back already are served meanwhile
 	reportFor        = 10 * time.Minute
 )
+
+// restorePause follows each restored partition while memory is short. It lets the players of finished shows be evicted again: all of them
+// together need not fit into memory.
+const restorePause = 100 * time.Millisecond
 
 // pendingWrite is a write that the store has not completed yet.
 type pendingWrite struct {
@@ -468,6 +473,9 @@ func (sw *StoreWriter) restorePartitions(ctx context.Context) {
 		}
 
 		sw.partitions.finishRestore(partitionID, owner, alarms)
+		if entities > 0 && sw.partitions.opt.Memory.Level() >= budget.Critical {
+			wait.Sleep(ctx, restorePause)
+		}
 		if entities > 0 && time.Since(loggedAt) >= time.Second {
 			loggedAt = time.Now()
 			sw.opt.Log.Info("restoring entities from the store", "entities", entities, "percent", 100*int(partitionID)/shard.Partitions)
