@@ -183,6 +183,11 @@ func New(opt Options) *Core {
 	o.LocalHealth = opt.LocalHealth
 	o.New = c.newEntity
 	o.Local = c.newWorkerState
+	o.ShrinkLocal = func(w *shard.Worker) {
+		l := w.Local.(*workerState)
+		l.player.Shrink()
+		l.room.Shrink()
+	}
 	o.Owns = c.Partitions.Owns
 	o.TakeSaved = c.Partitions.Take
 	o.IsHeld = opt.Guard.IsHeld

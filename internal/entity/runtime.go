@@ -80,6 +80,12 @@ type Local struct {
 	failure  part.Outcome // of a handler that did not run, or was undone
 }
 
+// Shrink frees the buffers, which keep the size of the largest message so far. Call it between two messages.
+func (l *Local) Shrink() {
+	l.Change = state.Change{}
+	l.Scratch = nil
+}
+
 // Host is the behavior that differs between players and rooms.
 type Host interface {
 	// Part returns the part of a topic, and creates it if it is not in memory. If there can be none, refusal says why.

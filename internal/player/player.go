@@ -92,6 +92,13 @@ func NewLocal(set *tally.Set) *Local {
 	return l
 }
 
+// Shrink frees the buffers and maps that a crowd has grown. Call it between two messages.
+func (l *Local) Shrink() {
+	l.Local.Shrink()
+	l.out = output{}
+	l.Subscribers.Shrink()
+}
+
 // GamesChanged invalidates the worker's cached view of Deps.Games. Only gametest changes them.
 func (l *Local) GamesChanged() {
 	l.sessionTopics = nil

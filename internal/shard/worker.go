@@ -2,6 +2,7 @@ package shard
 
 import (
 	"fmt"
+	"maps"
 	"runtime/debug"
 	"strings"
 	"sync/atomic"
@@ -37,6 +38,7 @@ type Worker struct {
 	parked        leaseWaitQueue
 	loads         map[string]*[]mailboxItem // the messages that wait for entities that are being read from the store
 	lastSweepAt   time.Time
+	mostEntities  int // since the last shrink
 	admission     admission
 
 	quarantines actor.Quarantines // entities that panicked, by key
@@ -297,6 +299,7 @@ func (w *Worker) createEntity(key string) *entitySlot {
 		return nil
 	}
 	w.slots[key] = s
+	w.mostEntities = max(w.mostEntities, len(w.slots))
 	w.entityCount.Store(int64(len(w.slots)))
 	return s
 }
@@ -371,7 +374,25 @@ func (w *Worker) evictIdle() (workerHasEnded bool) {
 			w.evictIfPossible(s, s.entity.CanEvict)
 		}
 	}
+	w.shrinkAfterCrowd()
 	return w.dedicatedKey != "" && len(w.slots)+len(w.loads) == 0 && w.pool.stopDedicatedIfIdle(w)
+}
+
+// minCrowd is the number of entities from which a shrink is worth its copying.
+const minCrowd = 256
+
+// shrinkAfterCrowd frees the maps and buffers that a crowd has grown, once most of it has been evicted. They never shrink by themselves.
+func (w *Worker) shrinkAfterCrowd() {
+	if w.mostEntities < minCrowd || len(w.slots) > w.mostEntities/8 {
+		return
+	}
+
+	w.mostEntities = len(w.slots)
+	w.slots = maps.Collect(sched.Range(w.slots))
+	w.wakes = append(wakeHeap(nil), w.wakes...)
+	if shrink := w.pool.opt.ShrinkLocal; shrink != nil {
+		shrink(w)
+	}
 }
 
 // evictIfPossible removes an entity from memory if canEvict allows it. canEvict must change nothing.

@@ -72,6 +72,8 @@ type Options struct {
 	New func(w *Worker, key string) Entity
 	// Local creates the value that the entities of one worker share (Worker.Local).
 	Local func() any
+	// ShrinkLocal frees the spare memory of Worker.Local after a crowd has left. It runs between two messages, and may be nil.
+	ShrinkLocal func(w *Worker)
 	// Panicked reports each panic that was caught: in an entity, in a function of WithEntity or Each, or in the worker itself.
 	Panicked func(l actor.DeadLetter)
 	// Delayed reports messages that occupy their worker for long. It is called on the watchdog's goroutine.

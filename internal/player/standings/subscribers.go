@@ -2,6 +2,7 @@ package standings
 
 import (
 	"fmt"
+	"maps"
 	"slices"
 	"sync"
 
@@ -81,6 +82,15 @@ func (s *Subscribers[P]) Restore(w *shard.Worker, p P, cache *Cache, ownerTerm u
 		}
 	}
 	return slices.ContainsFunc(p.Parts(), func(pt *entity.Part) bool { return MustFetch(p, pt) })
+}
+
+// Shrink frees the space of ended subscriptions.
+func (s *Subscribers[P]) Shrink() {
+	s.topicsMu.Lock()
+	defer s.topicsMu.Unlock()
+	for topic, players := range sched.Range(s.topics) {
+		s.topics[topic] = maps.Collect(sched.Range(players))
+	}
 }
 
 // HasTopic reports whether a topic has a subscriber. Any goroutine may call it, even while the worker is blocked.
