@@ -384,7 +384,7 @@ func TestSecrets_RedactedInErrorsOfAllSettings(t *testing.T) {
 	}
 }
 
-func TestRedact_HidesTheQueryOfAnyURL(t *testing.T) {
+func TestRedact_HidesTheSignatureOfAURL(t *testing.T) {
 	const signed = "https://example.com/keys.json?sig=hunter2"
 	if got, want := Redact(signed, signed), "https://example.com/keys.json?xxxxx"; got != want {
 		t.Errorf("Redact = %q, want %q", got, want)

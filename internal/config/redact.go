@@ -16,7 +16,7 @@ var (
 	// parametersStart matches the start of a URL's query, or of the password in "host=db password=…".
 	parametersStart = regexp.MustCompile(`\?|(?i:password\s*=)`)
 	// credentials does not match an e-mail address or a path such as /var/lib/gamed@1.
-	credentials      = regexp.MustCompile(`(?is):.*@|(password|secret|token|key)\s*=|^[a-z]+://.*\?`)
+	credentials      = regexp.MustCompile(`(?is):.*@|(password|secret|token|key|sig|signature|credential|auth|code)\s*=|^postgres(ql)?://.*\?`)
 	databaseUserOnly = regexp.MustCompile(`^postgres(ql)?://\w+@[^@?]*$`)
 	assignment       = regexp.MustCompile(`^(-+[\w-]+|GAMED_\w+)=`)
 )

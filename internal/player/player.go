@@ -39,7 +39,7 @@ type Deps struct {
 	HeartbeatMS int64
 	Limits      protocol.Limits
 	Degraded    func() bool
-	PlaysCutOff bool                            // a node without a majority keeps its sockets: the policy for network partitions is "available"
+	PlaysCutOff bool                            // a node without a majority keeps its sockets: the policy is "available"
 	IsScanned   func(topic, player string) bool // a room's scan is about to read the player; may be nil
 	Metrics     *Metrics
 	Standings   standings.Cache
