@@ -71,7 +71,7 @@ export class Client {
     if (!addresses.length) throw new Error("connect: no address");
     addresses = addresses.map(normalize);
     if (addresses.some(isWeb) && typeof WebSocket !== "function") {
-      throw new Error('connect: WebSocket is missing; in Node before 22, import "gamed" or gamed-node.js, and use tls://HOST:PORT or HOST:PORT');
+      throw new Error('connect: WebSocket is missing; use Node 22, or node --experimental-websocket. gamed-node.js needs neither for tls://HOST:PORT');
     }
     if (options.msgpack && (typeof TextEncoder !== "function" || typeof TextDecoder !== "function")) {
       throw new Error("connect: msgpack needs TextEncoder and TextDecoder; add a polyfill, or use JSON");
