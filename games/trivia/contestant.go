@@ -35,6 +35,7 @@ type participation struct {
 	IsAbsent    bool `msgpack:",omitempty"` // the player left before the first question
 	IsAfterLock bool `msgpack:",omitempty"` // the player came when the host had locked the show, and it is still locked
 	IsExported  bool `msgpack:",omitempty"` // the host can export the answers, so the part outlives the show
+	WasWatching bool `msgpack:",omitempty"` // the player was only watching before the ban
 	IsRowLost   bool `msgpack:",omitempty"` // a later run has replaced the answers, and then the room returned to this one
 
 	// The outcome is stored, because a winner whose node is down may be paid after the next run has replaced the answer keys.
@@ -189,7 +190,7 @@ func (p *contestant) beginRun(c *game.PlayerContext, s *standing) {
 	if s.blocksNickname(p.Nick) { // it was chosen before this show was opened
 		p.Nick = ""
 	}
-	if s.Phase >= judging || p.Finished.mayContain(s.Run) || s.requiresFullAttendance() && p.Missed > 0 {
+	if s.Phase >= judging || p.hasMissedStart(s) {
 		p.Role = watching
 	}
 }
@@ -216,13 +217,32 @@ func (p *contestant) hasEnteredAfter(s *standing, q int) bool {
 
 func (p *contestant) applyHostDecisions(c *game.PlayerContext, s *standing) {
 	p.IsAfterLock = p.IsAfterLock && s.IsLocked
-	if p.Role <= watching && s.Banned.contains(c.Player()) {
+	switch isListed := s.Banned.contains(c.Player()); {
+	case isListed && p.Role <= watching:
+		p.WasWatching = p.Role == watching
 		p.Role = banned
+	case !isListed && p.Role == banned && s.Phase < paying && !c.IsBanned() && !c.IsErased():
+		p.readmit(s)
 	}
 	if nick := s.Renames.findNick(c.Player()); nick != "" && s.Phase < over {
 		p.Nick = nick
 		p.PlayedAs = nil
 	}
+}
+
+// readmit undoes a ban. The points and lives follow from the answers, which a ban does not change.
+func (p *contestant) readmit(s *standing) {
+	p.Role = playing
+	if p.WasWatching || p.hasMissedStart(s) { // a node of version 0.3 does not store WasWatching
+		p.Role = watching
+	}
+	p.WasWatching = false
+	p.IsJudged = false
+}
+
+// hasMissedStart reports whether the player came too late for this run, or has played it before the room was restored.
+func (p *contestant) hasMissedStart(s *standing) bool {
+	return p.Finished.mayContain(s.Run) || s.requiresFullAttendance() && p.Missed > 0
 }
 
 type welcome struct {
@@ -289,7 +309,7 @@ func (p *contestant) handleLeave(c *game.PlayerContext) {
 
 // retention returns how long the part of a player who has left is kept: for as long as the player may win, claim a prize, or be exported.
 func (p *contestant) retention() time.Duration {
-	mayWin := p.Role == finalist || p.Role == playing && len(p.Answers) > 0
+	mayWin := p.Role == finalist || (p.Role == playing || p.Role == banned) && len(p.Answers) > 0 // a ban can be undone
 	hasRow := p.IsExported && !p.IsAbsent
 	if mayWin || hasRow || p.Claim != "" {
 		return roomExpiry

@@ -99,6 +99,11 @@ func (r *room) excludeIsland(c *game.RoomContext, in struct{ Island string }) (n
 }
 
 func (r *room) advanceShow(c *game.RoomContext, in step) (none game.None, err error) {
+	isAnnounced := len(r.ShownKeys) >= r.Result.Q
+	if isAnnounced && r.requireQuestionAndPhase(in, ranking, "") == nil { // a ban, an unban or a correction came just before
+		r.IsNextDue = true
+		return none, nil
+	}
 	if err = r.requireQuestionAndPhase(in, showing, "next follows a result"); err == nil {
 		r.goOnWhenClockRuns(c)
 	}
@@ -188,18 +193,49 @@ func (r *room) banPlayer(c *game.RoomContext, in struct{ Player string }) (none 
 	}
 
 	r.Banned += banList(in.Player + " ")
+	r.publishBans(c)
+	return none, nil
+}
+
+// unbanPlayer lets a removed player back in, with the answers from before the removal.
+func (r *room) unbanPlayer(c *game.RoomContext, in struct{ Player string }) (none game.None, _ error) {
+	c.Audit("player %.64s", in.Player)
+	err := checkPlayerName(in.Player)
+	if r.Phase != ranking { // the ban itself starts a ranking, which publishBans restarts
+		err = cmp.Or(err, r.requireChangeablePlayers())
+	}
+	if err != nil || !r.Banned.contains(in.Player) {
+		return none, err
+	}
+
+	b, _ := boards(c).Get("")
+	needsRecount := r.Phase == approving && b.indexOf(in.Player) < 0
+	if needsRecount && !r.canRecount(c) {
+		return none, game.Refuse(protocol.CodeConflict, "the finalists cannot be counted again while an island is missing")
+	}
+
+	r.Banned = r.Banned.without(in.Player)
+	if needsRecount {
+		r.recountFinalists(c, false)
+	} else {
+		r.publishBans(c)
+	}
+	return none, nil
+}
+
+// publishBans sends the changed ban list to the player parts, and updates the ranks or the winners.
+func (r *room) publishBans(c *game.RoomContext) {
 	switch r.Phase {
-	case showing:
+	case ranking, showing:
 		r.startRanking(c)
 	case approving:
 		b, _ := boards(c).Get("")
 		b.Banned = r.Banned
 		r.saveLeaderboard(c, b)
 		r.determineWinners(c, false)
-	case lobby, reading, asking, ranking, judging, paying, over:
+	case lobby, reading, asking, judging, paying, over:
 		r.enterPhase(c, r.Phase)
 	}
-	return none, nil
 }
 
 type approval struct {

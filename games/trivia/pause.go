@@ -13,12 +13,14 @@ type pauseState struct {
 	IsPaused           bool
 	IsPausedByStoppage bool
 	IsOverdue          bool `msgpack:",omitempty"` // the question has no result a minute after its planned end
+	IsNextDue          bool `msgpack:",omitempty"` // the host has asked for the next question while the ranks were being updated
 }
 
 // setByHost pauses or resumes.
 func (p *pauseState) setByHost(isPaused bool) {
 	p.IsPaused = isPaused
 	p.IsPausedByStoppage = false
+	p.IsNextDue = false
 }
 
 // afterStoppage pauses the show if a server outage was long: the audience may have left, or looked the answer up.
@@ -26,6 +28,7 @@ func (p *pauseState) afterStoppage(c *game.RoomContext, stoppage time.Duration) 
 	if stoppage > longStoppage {
 		p.IsPaused = true
 		p.IsPausedByStoppage = true
+		p.IsNextDue = false
 		c.Cancel("next")
 	}
 }

@@ -269,6 +269,9 @@ func (r *room) handleScores(c *game.RoomContext, seq int, t game.QueryResult) {
 	r.Islands = t.Uncounted.Islands
 	r.broadcastResult(c)
 	r.enterPhase(c, showing)
+	if r.IsNextDue {
+		r.goOnWhenClockRuns(c)
+	}
 }
 
 // saveLeaderboard stores the leaderboard. The contestants get it with the next standing.

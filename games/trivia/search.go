@@ -19,6 +19,7 @@ type searchRequest struct {
 type search struct {
 	Text, Folded string
 	Caller       game.Caller
+	WantsBanned  bool `msgpack:",omitempty"` // all banned players match, and no others
 }
 
 type searchResult struct {
@@ -35,16 +36,25 @@ type foundPlayer struct {
 // maxFoldedSearchBytes keeps the argument of the query within its limit: Unicode normalization can make a text 11 times as long.
 const maxFoldedSearchBytes = 120
 
-func (r *room) searchPlayers(c *game.RoomContext, in searchRequest) (none searchResult, _ error) {
+func (r *room) searchPlayers(c *game.RoomContext, in searchRequest) (searchResult, error) {
+	folded := foldName(in.Text)
+	folded = strings.ToValidUTF8(folded[:min(len(folded), maxFoldedSearchBytes)], "")
+	return r.startSearch(c, search{Text: strings.TrimSpace(in.Text), Folded: folded})
+}
+
+// listBannedPlayers finds the nicknames of the removed players. The room stores only their names, which mean nothing to a host.
+func (r *room) listBannedPlayers(c *game.RoomContext, _ game.None) (searchResult, error) {
+	return r.startSearch(c, search{WantsBanned: true})
+}
+
+func (r *room) startSearch(c *game.RoomContext, wanted search) (none searchResult, _ error) {
 	for _, island := range c.Islands().All() {
 		if island.IsCounted && !island.IsConnected(c.Now()) { // the query would time out, and the show would exclude that cluster
 			return none, game.Refuse(protocol.CodeConflict, "island %s is not connected: search when it is back", island.Name)
 		}
 	}
 
-	folded := foldName(in.Text)
-	folded = strings.ToValidUTF8(folded[:min(len(folded), maxFoldedSearchBytes)], "")
-	wanted := search{Text: strings.TrimSpace(in.Text), Folded: folded, Caller: c.Defer()}
+	wanted.Caller = c.Defer()
 	if r.Phase == over { // only a scan reaches the parts that have settled
 		c.Scan(searchQuery, wanted, game.Cursor{Width: math.MaxUint64})
 	} else {
@@ -57,13 +67,13 @@ func (s search) matches(player, nick string) bool {
 	if _, tag, ok := strings.Cut(s.Text, "#"); ok && strings.EqualFold("#"+tag, playerTag(player)) {
 		return true
 	}
-	return player == s.Text || s.Folded != "" && strings.Contains(foldName(cmp.Or(nick, player)), s.Folded)
+	return s.WantsBanned || player == s.Text || s.Folded != "" && strings.Contains(foldName(cmp.Or(nick, player)), s.Folded)
 }
 
 // addMatch also finds players who are eliminated, or who have left after the start.
 func (p contestant) addMatch(c *game.PlayerContext, wanted search, sum game.Accumulator) {
 	s := game.ReadStanding[standing](c)
-	if p.isInRun(s) && !s.Banned.contains(c.Player()) && wanted.matches(c.Player(), p.Nick) {
+	if p.isInRun(s) && s.Banned.contains(c.Player()) == wanted.WantsBanned && wanted.matches(c.Player(), p.Nick) {
 		sum.AddScore(p.scoreBy(c, s, s.Keys).points, p.Nick)
 	}
 }

@@ -96,10 +96,10 @@ func (p *contestant) hasNews(c *game.PlayerContext, since, now *standing) bool {
 		return true
 	}
 
-	isBanned := since.Banned != now.Banned && p.Role == banned
+	hasBanChanged := since.Banned != now.Banned && (p.Role == banned || since.Banned.contains(c.Player()))
 	isRenamed := since.Renames != now.Renames && now.Renames.findNick(c.Player()) != ""
 	isUnlocked := since.IsLocked && !now.IsLocked
-	isByHost := isBanned || isRenamed || isUnlocked
+	isByHost := hasBanChanged || isRenamed || isUnlocked
 	isPaidOut := since.Phase < paying && now.Phase >= paying
 	return isByHost || isPaidOut || p.IsPrizeRejected
 }

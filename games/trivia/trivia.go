@@ -81,6 +81,8 @@ func New(opt Options) game.Game {
 		onHost("skip", (*room).skipQuestion),
 		onHost("correct", (*room).correctAnswerKey),
 		onHost("ban", (*room).banPlayer),
+		onHost("unban", (*room).unbanPlayer),
+		onHost("banned", (*room).listBannedPlayers),
 		onHost("rename", (*room).renamePlayer),
 		onHost("lock", (*room).lockShow),
 		onHost("style", (*room).setStyle),
@@ -252,6 +254,10 @@ const maxBans = 100
 
 func (b banList) contains(player string) bool {
 	return b != "" && (strings.HasPrefix(string(b), player+" ") || strings.Contains(string(b), " "+player+" "))
+}
+
+func (b banList) without(player string) banList {
+	return banList(strings.Replace(" "+string(b), " "+player+" ", " ", 1)[1:])
 }
 
 func (b banList) names() []string { return strings.Fields(string(b)) }
