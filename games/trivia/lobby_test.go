@@ -94,11 +94,11 @@ func TestLobby_WordFilter(t *testing.T) {
 	h.me("ann", `"nick":""`)
 
 	for _, nick := range []string{"xxFUCKxx", "s h i t", "Sh1t", "BigAss", "shit99", "sh\u200bit", "a$$", "Scheiße", "Cabrón", "enculé",
-		"a troll", "mr. smith", "Spammer", "\u0430ss"} {
+		"a troll", "mr. smith", "Spammer", "Mr Smith", "f u c k e r", "Ass Hole", "xB1tches", "Big Ass", "\u0430ss"} {
 		h.Player("ann").Refused(protocol.CodeForbidden, friday, "nick", nickname{nick})
 	}
 	for _, nick := range []string{"Anushka", "Yamashita", "Nazir", "Dickens", "Scunthorpe", "Monique", "Cassie", "Trolley", "Player 455",
-		"Ana L", "Ana1", "Ana L.", "Anu S", "José", "李明"} {
+		"Ana L", "Ana1", "Ana L.", "Anu S", "Sami Erdal", "sami erdal", "SamiErdal", "Sami-Erdal", "Mari Conti", "Wan K.", "José", "李明"} {
 		h.Player("ann").OK(friday, "nick", nickname{nick})
 	}
 }

@@ -5,6 +5,7 @@ import (
 	_ "embed" // for the word list
 	"encoding/base32"
 	"errors"
+	"regexp"
 	"slices"
 	"strings"
 	"unicode"
@@ -128,21 +129,38 @@ func parseWordFilter(entries []string) (filter wordFilter) {
 	return filter
 }
 
-// matchesWords also joins neighbouring words, because "s h i t" and "Sh1t" are split into several.
-func (f wordFilter) matchesWords(words []string) bool {
+var (
+	// fullName matches "Wan K." and "Na Zi", whose words were not split to evade the filter.
+	fullName = regexp.MustCompile(`^\p{Lu}[\p{Ll}\pM]+([ -]\p{Lu}[\p{Ll}\pM]*\.?)+$`)
+	// joinedNames matches "SamiErdal".
+	joinedNames = regexp.MustCompile(`(\p{Lu}\p{Ll}{2,})(\p{Lu}\p{Ll}{2,})`)
+)
+
+// matches also joins whole neighbouring words, because "s h i t" and "Sh1t" are split into several. Without joinsWords, it does so only
+// for the fragments. It never joins a part of a word to the next one: "Sami Erdal" contains no insult.
+func (f wordFilter) matches(nick string, joinsWords bool) bool {
+	words := splitIntoFoldedWords(nick)
 	whole := strings.Join(words, "")
 	start := 0
 	for i, first := range words {
 		end := start
-		for _, last := range words[i:] {
+		for n, last := range words[i:] {
 			end += len(last)
-			if slices.Contains(f.words, whole[start:end]) {
+			if (n == 0 || joinsWords) && slices.Contains(f.words, whole[start:end]) || slices.Contains(f.fragments, whole[start:end]) {
 				return true
 			}
 		}
 		start += len(first)
 	}
-	return slices.ContainsFunc(f.fragments, func(fragment string) bool { return strings.Contains(whole, fragment) })
+
+	isSeparator := func(r rune) bool { return r == ' ' || unicode.IsPunct(r) && r != '@' }
+	for word := range strings.FieldsFuncSeq(joinedNames.ReplaceAllString(nick, "$1 $2"), isSeparator) {
+		folded := strings.Join(splitIntoFoldedWords(word), "")
+		if slices.ContainsFunc(f.fragments, func(fragment string) bool { return strings.Contains(folded, fragment) }) {
+			return true
+		}
+	}
+	return false
 }
 
 // splitIntoFoldedWords splits where letters begin or end, and before the capital in "BigName". Digits at the end stay a number.
@@ -172,8 +190,8 @@ func (r Rules) blocksNickname(nick string) bool {
 	if !r.HasFilter && r.BlockedWords == "" {
 		return false
 	}
-	words := splitIntoFoldedWords(nick)
-	return r.HasFilter && builtInFilter.matchesWords(words) || parseWordFilter(strings.Split(r.BlockedWords, ",")).matchesWords(words)
+	hostsFilter := parseWordFilter(strings.Split(r.BlockedWords, ",")) // it may list a full name
+	return r.HasFilter && builtInFilter.matches(nick, !fullName.MatchString(nick)) || hostsFilter.matches(nick, true)
 }
 
 // readableBase32 is Crockford's alphabet, which has no letters that look like digits.
