@@ -216,7 +216,7 @@ func TestShow_InBrowsers(t *testing.T) {
 	anu.shows("Your answer is in")
 	screen.shows("3 answered")
 	look("3-answered", host, screen, anu)
-	host.press("#close")
+	host.confirm("#close")
 	ann.shows("Right!", "number 1 of 3", "less than ten hours")
 	anu.do(chromedp.Reload())
 	anu.shows("It was C", "number 3 of 3")
@@ -246,7 +246,7 @@ func TestShow_InBrowsers(t *testing.T) {
 	laptop.shows("To correct it")
 	laptop.choose(1)
 	laptop.choose(2)
-	laptop.press("#correct")
+	laptop.confirm("#correct")
 	anu.shows("Right!")
 	screen.shows("अनुष्का")
 	look("6-corrected", laptop, screen, anu)
@@ -282,7 +282,7 @@ func checkNoticeMovesNoChoice(d *device) {
 	d.t.Helper()
 	const top = "choices.getBoundingClientRect().top"
 	before := d.text(top)
-	d.text(`waiting.textContent = "The show waits: a server has a fault. It goes on when the players are back."`)
+	d.text(`waiting.textContent = "Your time is running: answer now. It is sent when you are back online."`)
 	look("5-stoppage", d)
 	after := d.text(top)
 	d.text(`waiting.textContent = ""`)
@@ -353,7 +353,7 @@ func TestIslandsInBrowsers(t *testing.T) {
 
 	host.shows("2 of 2 have answered")
 	testkit.Must(t, bridge.Process.Signal(syscall.SIGSTOP))
-	host.press("#close")
+	host.confirm("#close")
 	host.shows("not connected")
 	console.shows("island i1: 1 players", "island i2: 1 players, not connected, counted")
 	look("islands-waiting", host, console)
@@ -408,7 +408,7 @@ func TestCodesAndLinksInBrowsers(t *testing.T) {
 		d.choose(3)
 	}
 	host.shows("2 of 2")
-	host.press("#close")
+	host.confirm("#close")
 	for _, next := range []string{"Arctic tern", "Do you like"} {
 		host.shows(next, "Next question")
 		host.confirm("#skip")

@@ -73,7 +73,11 @@ func TestPages_DuringStoppage(t *testing.T) {
 	ann.text("room.stage(stageOf({}, 60000))")
 	ann.awaitTrue("clock.textContent > 0 && clock.textContent < 60") // so a second has passed
 	ann.text("room.stage(stageOf({stopped: true}, 5000))")
-	ann.shows("The show waits")
+	ann.shows("Your time is running: answer now")
+	ann.text("listeners.reconnecting()")
+	ann.shows("Your time is running: answer now", "back online")
+	ann.text("listeners.connected(), room.stage(stageOf({paused: true}, 5000))")
+	ann.shows("Your time is running: answer now", "A pause follows")
 	ann.awaitTrue("clock.textContent > 5")
 	look("stopped", ann)
 	ann.text("room.question(stageOf({}, 500000).question)")
@@ -109,13 +113,35 @@ func TestPages_DuringStoppage(t *testing.T) {
 	screen := visit(browser, t, "screen", pages+"screen.html#token", 1920, 1080)
 	screen.shows("Why?")
 	screen.text("hostStatus.stage = stageOf({stopped: true}, 7000)")
-	screen.shows("The show waits")
-	screen.awaitTrue("clock.textContent === '7'")
+	screen.shows("answer now", "A server has a fault")
 	look("stopped", screen)
+	screen.text("hostStatus.stage = stageOf({answered: 2}, 60000)")
+	screen.shows("2 answered · 2 players")
+	screen.awaitTrue("clock.textContent === ''")
+	screen.text("hostStatus.stage = stageOf({q: 2}, 60000)")
+	screen.awaitTrue("clock.textContent > 0 && waiting.textContent === ''")
 
 	host := visit(browser, t, "host", pages+"host.html#token", 390, 664)
 	host.shows("9 s left")
+	host.text("hostStatus.stage.answered = 2")
+	host.shows("2 of 2 have answered")
 	host.text("Object.assign(hostStatus, {stoppages_ms: [61500, 0], stage: " + paused + "})")
 	host.shows("Question 1: 61.5 s", "stopped the show for 61.5 s", "Resume", "Void this question")
 	look("decision", host)
+}
+
+func TestPages_AnyQuestionFits(t *testing.T) {
+	screen := visit(startBrowser(t), t, "screen", serveScriptedPages(t)+"screen.html#token", 1280, 720)
+	screen.shows("Why?")
+	for text, want := range map[string]string{"DNA נמצא בתא?": "rtl", "Microsoft Windows ما هو؟": "rtl", "שלום means what?": "ltr"} {
+		screen.text(fmt.Sprintf("hostStatus.stage.opened_at++, Object.assign(hostStatus.stage.question, {text: %q, choices: [%[1]q]})", text))
+		screen.shows(text)
+		screen.awaitTrue(fmt.Sprintf("[question, choices.querySelector('span')].every((e) => getComputedStyle(e).direction === %q)", want))
+	}
+
+	screen.text(`hostStatus.stage = stageOf({kind: "points", phase: "result", best: [{rank: 1, nick: "Ann", points: 900}],
+		question: {q: 1, of: 3, text: "long ".repeat(200), choices: Array(8).fill("long ".repeat(40))},
+		result: {answer: 0, counts: Array(8).fill(1), explanation: "because ".repeat(125)}})`)
+	screen.shows("because")
+	look("longest", screen)
 }

@@ -167,19 +167,51 @@ function explainLoading(text) {
 function signal(isConnected) {
   body.classList.toggle("away", !isConnected);
   write("where", t(isConnected ? "connected" : "reconnecting"));
+  if (!isConnected) onOffline();
   drawWaiting();
 }
 
-let waitingText = ""; // why the show waits, as the last stage says
+let onOffline = () => {};
 
-/** Says why the show waits, if it does. A host gives an own text for the pause after a long stoppage. */
+/** Sets the function that is called when the page finds that it has no connection. */
+export function whenOffline(listener) {
+  onOffline = listener;
+}
+
+const MAX_CLOCK_ERROR_MS = 1000;
+let interruptedQuestion = "";
+
+/** Reports whether the show's clock may differ from those on the phones, which keep running during an outage. */
+export function isInterrupted({ opened_at, q, phase, stopped, stoppage_ms }) {
+  const hasOutage = stopped || stoppage_ms > MAX_CLOCK_ERROR_MS || body.classList.contains("away");
+  if (phase === "question" && hasOutage) interruptedQuestion = `${opened_at} ${q}`;
+  return interruptedQuestion === `${opened_at} ${q}`;
+}
+
+let notices = { online: "", offline: t("offline") };
+
+/** Sets the notice for while the page is connected, and the one for while it is not. */
+export function setNotices(online, offline) {
+  notices = { online: online || "", offline };
+  drawWaiting();
+}
+
+/**
+ * Says why the show waits, if it does. A host gives an own text for the pause after a long stoppage.
+ * It never says so of an open question: a player who believed it would run out of time.
+ */
 export function explainWaiting(stage, pausedText = t("pausedByStoppage")) {
-  waitingText = stage?.stopped ? t("stopped") : stage?.paused_by_stoppage ? pausedText : "";
-  drawWaiting();
+  const paused = stage?.paused_by_stoppage && pausedText;
+  if (stage?.phase !== "question") return setNotices(stage?.stopped ? t("stopped") : paused, t("offline"));
+  const cause = stage.stopped ? t("fault") : paused;
+  setNotices((isInterrupted(stage) || cause) && `${t("answerOnPhone")} ${cause || ""}`, `${t("answerOnPhone")} ${t("offline")}`);
 }
+
+/** A pause does not stop an open question. */
+export const pauseOf = ({ paused, phase }) => paused && t(phase === "question" ? "pausesNext" : "paused");
 
 function drawWaiting() {
-  const text = body.dataset.view === "lost" ? "" : body.classList.contains("away") ? t("offline") : waitingText;
+  const text = body.dataset.view === "lost" ? "" : body.classList.contains("away") ? notices.offline : notices.online;
   if (!isNew("waiting", text)) return;
   write("waiting", text);
   if ($("picture")) fit();
@@ -227,8 +259,9 @@ export const sleep = (ms) => new Promise((resolve) => setTimeout(resolve, Math.m
 export async function follow(game, event, draw, { payload = {}, refusal = "notHost" } = {}) {
   while (game.state !== "lost") {
     try {
-      draw(await game.call(topic, event, payload, 3000));
+      const reply = await game.call(topic, event, payload, 3000);
       signal(true);
+      draw(reply);
     } catch (error) {
       if (!error.code) throw error;
       if (error.code === "forbidden") return stop(t(refusal));
@@ -245,14 +278,29 @@ export function show(view, sky) {
   for (const section of document.querySelectorAll("section")) section.classList.toggle("on", section.dataset.on === view);
 }
 
+const RIGHT_TO_LEFT = /[\u0590-\u08ff\ufb1d-\ufdff\ufe70-\ufefc\u{10800}-\u{10fff}\u{1e800}-\u{1efff}]/u;
+
+// Returns the direction of most words. A browser goes by the first letter, which turns a Hebrew question about "DNA" around.
+// Names, abbreviations and quotations are often foreign, so they count less.
+function directionOf(text) {
+  if (!RIGHT_TO_LEFT.test(text)) return "auto";
+  let balance = 0;
+  for (const [word] of text.matchAll(/["“„«][^"“”»]*["“”»]|\p{sc=Han}|\p{L}[\p{L}\p{M}]*/gu)) {
+    balance += (RIGHT_TO_LEFT.test(word) ? 1 : -1) * (/^\P{L}/u.test(word) ? 1 : /\p{Lu}/u.test(word) ? 2 : 5);
+  }
+  return balance > 0 ? "rtl" : balance < 0 ? "ltr" : "auto";
+}
+
 export function element(tag, text, className = "") {
-  return Object.assign(document.createElement(tag), { textContent: text, className, dir: "auto" });
+  return Object.assign(document.createElement(tag), { textContent: text, className, dir: directionOf(text) });
 }
 
 /** Sets a text only if it is new: a screen reader would say it again. */
 export function write(id, ...parts) {
   const text = parts.filter(Boolean).join(" ");
-  if ($(id).textContent !== text) $(id).textContent = text;
+  if ($(id).textContent === text) return;
+  $(id).textContent = text;
+  $(id).dir &&= directionOf(text);
 }
 
 const drawn = new Map();
@@ -268,6 +316,9 @@ export const lagOf = (stage) => stage?.lag_ms || 0;
 export const rightOf = (result) => result.answers || (result.answer < 0 ? [] : [result.answer]);
 export const stepOf = (question) => t(question.poll ? "stepOfPoll" : "step", question);
 export const dotted = (...parts) => parts.filter(Boolean).join(" · ");
+
+/** Players who have left or were removed since their answer still count for that question. */
+export const playersOf = ({ question, players, answered }) => Math.max(players, question ? answered : 0);
 
 export function prizeOf({ count, share }) {
   return count ? dotted(t("winners", { n: count }), share && t("share", { n: share })) : "";
@@ -393,10 +444,17 @@ export function drawBoard(id, entries, { hasPoints, me }) {
 export function fit() {
   const main = document.querySelector("main");
   const section = document.querySelector("section.on");
-  for (let scale = 100; scale >= 50 && section; scale -= 4) {
-    main.style.setProperty("--fit", scale / 100);
-    if (section.offsetHeight <= main.clientHeight) return;
-  }
+  const shrinkTo = (least) => {
+    for (let scale = 100; scale >= least; scale -= 4) {
+      main.style.setProperty("--fit", scale / 100);
+      if (section.offsetHeight <= main.clientHeight) return true;
+    }
+    return false;
+  };
+  body.classList.remove("crowded");
+  if (!section || shrinkTo(50) || !document.documentElement.matches(".screen")) return;
+  body.classList.add("crowded"); // nobody can scroll a big screen, so the text takes room from the picture or the leaderboard
+  shrinkTo(12);
 }
 
 if ($("picture")) {

@@ -1,7 +1,7 @@
 // The host's desk. The room has the whole state, so the same link continues the show on any device.
 import {
   $, body, describeAddress, dotted, drawBrand, drawChoices, drawNames, element, explainWaiting, follow, isNew, keepAwake, letters,
-  openStore, pageOf, params, prizeOf, qrCodeOf, rightOf, show, stepOf, t, write,
+  isInterrupted, openStore, pageOf, params, pauseOf, playersOf, prizeOf, qrCodeOf, rightOf, show, stepOf, t, whenOffline, write,
 } from "./common.js";
 import { drawEditor } from "./editor.js";
 import { callShow, drawLock, drawSteps, hasNextQuestion, loginAsHost } from "./lead.js";
@@ -23,6 +23,7 @@ let marked = new Set(); // the choices that the host wants to be right
 // A laptop's display may be mirrored to the hall, so it shows solutions only when asked.
 $("reveal").checked = store.get("reveal") ? store.get("reveal") === "yes" : innerWidth < 900;
 follow(game, "status", draw);
+whenOffline(() => status?.stage.question && drawQuestion(status.stage));
 
 // ---- drawing ----
 
@@ -82,12 +83,13 @@ function drawQuestion(stage) {
       draw(status);
     };
   });
-  write("step", dotted(stepOf(question), stage.paused && t("paused")));
-  const answered = t("answeredOf", { n: stage.answered, of: stage.players });
+  write("step", dotted(stepOf(question), pauseOf(stage)));
+  const answered = t("answeredOf", { n: stage.answered, of: playersOf(stage) });
   const closesIn = question.closes_in_ms || Math.min(0, stage.closes_at - game.serverTime()); // below 0 during the video delay
   const seconds = Math.ceil(Math.max(0, closesIn + stage.delay_ms) / 1000);
+  const timeLeft = !isInterrupted(stage) && t("secondsLeft", { n: seconds }); // a host would read wrong seconds out to the hall
   if (stage.phase === "reading") write("progress", t("getReady"));
-  else if (!result) write("progress", dotted(answered, stage.phase === "question" ? t("secondsLeft", { n: seconds }) : t("counting")));
+  else if (!result) write("progress", dotted(answered, stage.phase === "question" ? timeLeft : t("counting")));
   else {
     write("progress", `${answered}.`, stage.kind !== "points" && t("stillIn", { n: result.alive }),
       result.uncounted && t("uncounted", { n: result.uncounted }));
@@ -101,7 +103,7 @@ function drawSummary({ phase, of, players, prize }) {
   const heading = { lobby: of ? "lobby" : "noShow", judging: "finding" }[phase] || phase;
   write("step", dotted(of && t("questions", { n: of }), winners.count && crowd));
   write("question", t(winners.aborted ? "aborted" : heading));
-  const isTooSmall = phase === "approval" && !winners.share;
+  const isTooSmall = phase === "approval" && winners.count && !winners.share;
   write("progress", dotted(prizeOf(winners) || crowd, winners.uncounted && t("uncounted", { n: winners.uncounted }),
     winners.unpaid && t("unpaid", { n: winners.unpaid }), isTooSmall && t("zeroShare")));
   if (isNew("amount", prize)) $("amount").value = prize;
@@ -239,7 +241,11 @@ $("present").onclick = () => {
   url.hash = game.token || ""; // a browser without storage has it only in this page
   location.assign(url);
 };
-$("correct").onclick = () => order("correct", { q: status.stage.result.q, answers: [...marked] });
+$("correct").onclick = () => {
+  const answers = [...marked].sort();
+  const question = answers.length ? t("confirmCorrect", { answer: answers.map((i) => letters[i]).join(", ") }) : t("confirmVoid");
+  if (confirm(question)) order("correct", { q: status.stage.result.q, answers });
+};
 $("void").onclick = () => confirm(t("confirmVoid")) && order("correct", { q: status.stage.result.q, answers: [] });
 $("approve").onclick = () => confirm(t("confirmApprove")) && order("approve", { prize: $("amount").valueAsNumber || 0 });
 $("abort").onclick = () => confirm(t("confirmAbort")) && order("abort");

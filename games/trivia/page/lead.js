@@ -12,7 +12,7 @@ export function hasNextQuestion({ q, of, kind, result, finishing }) {
 
 /** Draws the buttons start, next, busy and close. order(event, payload) calls the show. */
 export function drawSteps(stage, order) {
-  const { phase, q, of, answered, players } = stage;
+  const { phase, q, of } = stage;
   $("start").hidden = phase !== "lobby" || !of;
   $("next").hidden = phase !== "result";
   $("close").hidden = phase !== "question";
@@ -21,7 +21,7 @@ export function drawSteps(stage, order) {
   write("busy", t({ reading: "isReading", question: "isAnswering", counting: "isCounting" }[phase] || "noMoreQuestions"));
   $("start").onclick = () => order("start");
   $("next").onclick = () => order("next", { q });
-  $("close").onclick = () => ((answered && answered >= players) || confirm(t("confirmClose"))) && order("close", { q });
+  $("close").onclick = () => confirm(t("confirmClose")) && order("close", { q }); // even "2 of 2" may count a player who has left
 }
 
 /** Calls the show. A step that has been taken already is no error. */

@@ -2,7 +2,7 @@
 // No push causes a call: a million pages would make it at the same moment.
 import {
   $, body, clock, config, confetti, dotted, drawBoard, drawChoices, drawBrand, element, explainWaiting, fit, isNew, keepAwake, lagOf,
-  letters, login, openStore, params, prizeOf, rightOf, show, sleep, stepOf, stop, t, topic as room, write,
+  letters, login, openStore, params, pauseOf, prizeOf, rightOf, setNotices, show, sleep, stepOf, stop, t, topic as room, write,
 } from "./common.js";
 import { preloadPicture } from "./preload.js";
 
@@ -13,7 +13,7 @@ const store = openStore("localStorage");
 let stage = null; // the one that is shown
 let me = null;
 let isRenaming = false;
-let pick = null; // {opened_at, q, choice, took_ms, note, isAcknowledged}: what this player has pressed
+let pick = null; // {opened_at, q, choice, took_ms, note, isGuess, isAcknowledged}: what this player has pressed
 let timing = null; // {opened_at, q, closes_at, appeared, deadline, latest}: the question on this device, in times of performance.now()
 let pushed = null; // the last push "question", with the time at which it was received
 let delay = Number(params.get("delay") ?? store.get("delay") ?? Infinity); // seconds by which this player's video is late
@@ -136,6 +136,7 @@ const isInLobby = () => !stage || stage.phase === "lobby";
 const isPicked = () => pick?.opened_at === stage.opened_at && pick.q === stage.question.q;
 const myChoice = () => (me.q === stage.question.q ? me.answer : isPicked() ? pick.choice : undefined);
 const timeLeft = () => timing.deadline - performance.now();
+const isAnswerTime = () => stage.phase === "question" && timeLeft() > 50;
 
 function draw() {
   if (game.state === "lost" || !me) return;
@@ -144,7 +145,8 @@ function draw() {
   const score = dotted(hasPoints && t("points", { n: me.points }), me.lives > 0 && t("lives", { n: me.lives }));
   if (isNew("score", me.nick, score)) $("score").replaceChildren(element("bdi", me.nick), element("span", me.nick && dotted(me.tag, score)));
   if (isNew("clock", stage?.closes_at && Math.round(timing.deadline / 100))) clock(stage?.closes_at ? timeLeft() : null, draw);
-  explainWaiting(stage);
+  if (pick?.isGuess && isIn()) pick = null; // the host has let the player back in
+  drawNotice();
   keepAwake(Boolean(me.nick && stage) && stage.phase !== "over");
   isRenaming &&= isInLobby();
   if (me.locked_out && stage) drawGate(me.after_lock ? "locked" : stage.entry);
@@ -155,6 +157,15 @@ function draw() {
   preloadPicture(stage?.preload);
   fit();
   if (isNew("focus", body.dataset.view, stage?.question?.q)) document.querySelector("section.on [tabindex]")?.focus({ preventScroll: true });
+}
+
+// A fault stops the show's clock, but not the player's.
+function drawNotice() {
+  if (stage?.phase !== "question") return explainWaiting(stage);
+  const hasFault = stage.stopped || stage.paused_by_stoppage;
+  const canAnswer = isIn() && isAnswerTime() && myChoice() === undefined;
+  if (canAnswer) setNotices((hasFault || stage.paused) && t("answerNow"), `${t("answerNow")} ${t("sentLater")}`);
+  else setNotices(hasFault && `${t("fault")} ${t("resultLater")}`, t("offline"));
 }
 
 function drawJoin() {
@@ -178,7 +189,7 @@ function drawWait() {
 function drawQuestion() {
   const { question, result } = stage;
   const choice = myChoice();
-  const isOpen = stage.phase === "question" && timeLeft() > 50;
+  const isOpen = isAnswerTime();
   drawChoices(stage).forEach((button, i) => {
     button.classList.toggle("mine", i === choice);
     button.ariaPressed = i === choice;
@@ -187,7 +198,7 @@ function drawQuestion() {
   });
   body.classList.toggle("chosen", choice !== undefined || !isOpen);
   body.classList.toggle("counts", Boolean(result) && result.answer >= 0);
-  write("step", dotted(stepOf(question), !isIn() && !result && t("watching"), stage.paused && t("paused")));
+  write("step", dotted(stepOf(question), !isIn() && !result && t("watching"), pauseOf(stage)));
   write("explanation", result?.explanation);
   if (result) return drawResult(choice);
   write("verdict");
@@ -259,7 +270,7 @@ $("changeName").onclick = () => {
 
 function choose(choice) {
   const took_ms = Math.round(performance.now() - timing.appeared);
-  pick = { opened_at: stage.opened_at, q: stage.question.q, choice, took_ms, note: t("guess") };
+  pick = { opened_at: stage.opened_at, q: stage.question.q, choice, took_ms, isGuess: !isIn(), note: t("guess") };
   if (isIn()) sendAnswer(pick);
   else draw();
 }

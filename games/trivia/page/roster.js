@@ -28,13 +28,29 @@ export function openRoster(game, order) {
     write("found", dotted(t("matches", { n: total }), cut, incomplete && t("searchIncomplete")));
   }
 
+  let removals = 0; // counts the changes of the list, so that a late reply is ignored
+
+  async function drawRemoved(banned) {
+    if (!$("removals") || !isNew("removed", banned)) return; // a proxy may serve the HTML of version 0.3
+    const version = ++removals;
+    const { players = [] } = banned.length ? await game.call(topic, "banned", {}, 3000).catch(() => ({})) : {};
+    if (version !== removals) return;
+    const entries = banned.map((player) => players.find((found) => found.player === player) || { player, nick: player });
+    drawNames("removed", entries, (line, { player, nick }) => {
+      const onclick = () => orderAndSearch("unban", { player });
+      line.append(Object.assign(element("button", t("unban"), "plain"), { ariaLabel: `${t("unban")} ${nick}`, onclick }));
+    });
+    $("removals").hidden = !banned.length;
+  }
+
   $("search").placeholder = $("search").ariaLabel = t("searchPlayers");
   $("search").oninput = () => {
     clearTimeout(typing);
     typing = setTimeout(search, TYPING_PAUSE_MS);
   };
 
-  return ({ stage, best, winners, names = [], unavailable = [] }) => {
+  return ({ stage, best, winners, banned, names = [], unavailable = [] }) => {
+    drawRemoved((!["paying", "over"].includes(stage.phase) && banned) || []);
     write("unavailable", unavailable.includes("names") && t("namesEnded"), unavailable.includes("removals") && t("countsRemoved"));
     $("unavailable").hidden = !unavailable.length;
     hasPoints = stage.kind === "points" && stage.phase !== "lobby";

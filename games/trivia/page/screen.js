@@ -2,7 +2,7 @@
 // With ?lead it also has the host's main buttons, for a laptop whose display is mirrored.
 import {
   $, body, clock, confetti, describeAddress, dotted, drawBoard, drawBrand, drawChoices, drawNames, explainWaiting, fit, follow, isNew,
-  keepAwake, login, openStore, pageOf, params, prizeOf, qrCodeOf, show, stepOf, t, write,
+  isInterrupted, keepAwake, login, openStore, pageOf, params, pauseOf, playersOf, prizeOf, qrCodeOf, show, stepOf, t, whenOffline, write,
 } from "./common.js";
 import { preloadPicture } from "./preload.js";
 import { askToBan, callShow, drawLock, drawSteps, loginAsHost } from "./lead.js";
@@ -20,9 +20,9 @@ follow(game, "stage", (stage) => {
   if (!isNew("stage", { ...stage, at: 0, question: stage.question?.q, result: { ...stage.result, at: 0 } })) return;
   drawBrand(stage);
   write("address", describeAddress(stage.pin, code));
-  write("crowd", dotted(stage.phase === "question" && t("answered", { n: stage.answered }), stage.q && t("crowd", { n: stage.players })));
+  write("crowd", dotted(stage.phase === "question" && t("answered", { n: stage.answered }), stage.q && t("crowd", { n: playersOf(stage) })));
   drawClock(stage);
-  explainWaiting(stage);
+  whenOffline(() => drawClock(stage));
   keepAwake(stage.phase !== "over");
   drawInvitation(stage);
   if (isLeading) drawRemote(stage);
@@ -63,11 +63,13 @@ addEventListener("keydown", (event) => {
   document.querySelector(":is(#start, #next):not([hidden])")?.click();
 });
 
-// The screen shows the show's clock, which stands during a stoppage.
-function drawClock({ closes_at, stopped, question }) {
-  if (!isNew("clock", closes_at, stopped)) return;
-  clock(closes_at && !stopped ? question.closes_in_ms : null);
-  if (closes_at && stopped) write("clock", String(Math.ceil(question.closes_in_ms / 1000)));
+// After an outage the show's clock has more seconds left than most phones, so the screen shows none.
+function drawClock(stage) {
+  const closesAt = !isInterrupted(stage) && stage.closes_at;
+  explainWaiting(stage);
+  if (!isNew("clock", closesAt)) return;
+  write("clock");
+  clock(closesAt ? stage.question.closes_in_ms : null);
 }
 
 function drawLobby({ of, players, locked, names = [] }) {
@@ -81,7 +83,7 @@ function drawQuestion(stage) {
   const { question, result, best = [] } = stage;
   const hasPoints = stage.kind === "points";
   for (const button of drawChoices(stage)) button.disabled = true;
-  write("step", dotted(stepOf(question), stage.paused && t("paused")));
+  write("step", dotted(stepOf(question), pauseOf(stage)));
   write("explanation", result?.explanation);
   write("note", result?.answer < 0 && !question.poll && t("voided"), result && !hasPoints && t("stillIn", { n: result.alive }),
     result?.uncounted && t("uncounted", { n: result.uncounted }));
