@@ -155,7 +155,7 @@ func (f Field) parseAndSet(c *Config, values []string) error {
 		}
 		v.SetBool(b)
 	case time.Duration:
-		d, err := time.ParseDuration(last)
+		d, err := ParseDuration(last)
 		if err != nil {
 			return fmt.Errorf("want a duration such as 500ms, 15s or 2m, not %q", last)
 		}

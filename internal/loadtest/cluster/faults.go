@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"gamed/internal/base/wait"
+	"gamed/internal/config"
 	"gamed/internal/loadtest/cluster/netlab"
 )
 
@@ -85,7 +86,7 @@ func ParseFaults(text string) (*Faults, error) {
 
 func parseFaultStep(text string) (s faultStep, err error) {
 	at, command, _ := strings.Cut(text, ":")
-	if s.at, err = time.ParseDuration(strings.TrimSpace(at)); err != nil || s.at < 0 {
+	if s.at, err = config.ParseDuration(strings.TrimSpace(at)); err != nil || s.at < 0 {
 		return s, errors.New("no time")
 	}
 
@@ -101,7 +102,7 @@ func parseFaultStep(text string) (s faultStep, err error) {
 		s.node = words[1]
 	case s.action == "stop" && n == 3:
 		s.node = words[1]
-		if s.length, err = time.ParseDuration(words[2]); err != nil || s.length <= 0 {
+		if s.length, err = config.ParseDuration(words[2]); err != nil || s.length <= 0 {
 			return s, errors.New("stop needs a positive duration")
 		}
 	case s.action == "split" && n == 2 && strings.Contains(words[1], "|"):

@@ -129,6 +129,7 @@ func (p Program) newRootCommand(args []string, stdout, stderr io.Writer, play fu
 	root.SilenceUsage = true
 	root.SilenceErrors = true
 	root.CompletionOptions.DisableDefaultCmd = true
+	cmdkit.AcceptDays(root)
 	root.SetArgs(append([]string{}, args...)) // if args is nil, cobra would use os.Args
 	root.SetOut(stdout)
 	root.SetErr(stderr)

@@ -8,6 +8,8 @@ import (
 	"strconv"
 	"strings"
 	"time"
+
+	"gamed/internal/config"
 )
 
 // Stage is a phase of a load test. The rate changes linearly from From to To.
@@ -31,7 +33,7 @@ func ParseStages(text string) (Stages, error) {
 		if !ramp {
 			to = from
 		}
-		d, err1 := time.ParseDuration(strings.TrimSpace(length))
+		d, err1 := config.ParseDuration(strings.TrimSpace(length))
 		a, err2 := strconv.ParseFloat(strings.TrimSpace(from), 64)
 		b, err3 := strconv.ParseFloat(strings.TrimSpace(to), 64)
 		if errors.Join(err1, err2, err3) != nil || d <= 0 || !(a >= 0 && a <= maxRate && b >= 0 && b <= maxRate) {
