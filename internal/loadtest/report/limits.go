@@ -65,10 +65,40 @@ func (r *Report) findWhoWasTooSlow() string {
 	switch {
 	case r.Codes[measure.Unsent] == 0:
 		return ""
-	case r.Late.P99 > maxLatenessMS:
+	case r.Late.P99 > maxLatenessMS, r.Codes[measure.Unsent] <= r.countCallsDueInPauses():
 		return GeneratorTooSlow
 	}
 	return ClusterTooSlow
+}
+
+func (row Row) hasPause() bool { return row.Late >= float64(measure.MinPause.Milliseconds()) }
+
+// countCallsDueInPauses estimates how many calls the generator's pauses can have held up. One pause hardly shows in a percentile, but it
+// must not excuse a cluster that is too slow all the time either.
+func (r *Report) countCallsDueInPauses() int64 {
+	var pausedMS, peakRate int64
+	for _, row := range r.Timeline {
+		peakRate = max(peakRate, row.Calls-row.Errors)
+		if row.hasPause() {
+			pausedMS += int64(row.Late)
+		}
+	}
+	return peakRate * pausedMS / 1000
+}
+
+// ExplainPause describes the longest time for which the generator stood still. It returns "" if it never did.
+func (r *Report) ExplainPause() string {
+	var longest Row
+	for _, row := range r.Timeline {
+		if row.Late > longest.Late {
+			longest = row
+		}
+	}
+	if !longest.hasPause() {
+		return ""
+	}
+	return fmt.Sprintf("the generator itself stood still for %s, around second %d. The latencies include that, but the faults' waits do not",
+		measure.FormatMillis(longest.Late), longest.At)
 }
 
 // ExplainUnsentTurns says why the simulated players have not sent all calls that were due, and what to do. It returns "" if they have. Call

@@ -31,9 +31,10 @@ type Report struct {
 
 	Calls     int64            `json:"calls"`
 	PerSecond float64          `json:"calls_per_second"`
-	Errors    int64            `json:"errors"` // calls that the cluster did not answer as it should; see IsError
-	Codes     map[string]int64 `json:"codes"`  // how often each outcome of a call came
-	Answer    measure.Latency  `json:"answer"` // from the moment when a call was due, including retries and reconnects
+	Errors    int64            `json:"errors"`           // calls that the cluster did not answer as it should; see IsError
+	Codes     map[string]int64 `json:"codes"`            // how often each outcome of a call came
+	Answer    measure.Latency  `json:"answer"`           // from the moment when a call was due, including retries and reconnects
+	LongestAt int              `json:"longest_answer_t"` // the second in which the slowest call completed
 	Late      measure.Latency  `json:"generator_late"`
 	TooSlow   string           `json:"too_slow,omitempty"` // who has kept players from making all their turns: "generator" or "cluster"
 
@@ -180,6 +181,7 @@ type Row struct {
 	P50      float64          `json:"p50_ms"`
 	P99      float64          `json:"p99_ms"`
 	Max      float64          `json:"max_ms"`
+	Late     float64          `json:"generator_late_ms,omitempty"` // the maximum
 	Sent     int64            `json:"bytes_sent"`
 	Received int64            `json:"bytes_received"`
 	Nodes    map[string]int64 `json:"nodes,omitempty"`
@@ -202,7 +204,7 @@ func IsError(code string) bool {
 func NewRow(s *measure.Second) Row {
 	took := s.Took.Histogram().Latency()
 	r := Row{At: s.At, Players: s.Players, P50: took.P50, P99: took.P99, Max: took.Max,
-		Nodes: s.Nodes, Faults: s.Faults, Heat: s.Took.Heat(), Sent: s.Sent, Received: s.Received}
+		Nodes: s.Nodes, Faults: s.Faults, Heat: s.Took.Heat(), Sent: s.Sent, Received: s.Received, Late: s.Late.Histogram().Latency().Max}
 	for code, n := range s.Codes {
 		r.Calls += n
 		if IsError(code) {
@@ -219,6 +221,7 @@ func (r *Report) AddMeasurements(t *measure.Timeline, waits []measure.Bins) {
 	r.Answer = took.Latency()
 	r.Percentiles = took.Percentiles()
 	r.Codes = sum.Codes
+	r.Nodes = max(r.Nodes, len(sum.Nodes)) // one address may be a proxy for many nodes
 	r.Sent = sum.Sent
 	r.Received = sum.Received
 	r.Late = sum.Late.Histogram().Latency()
@@ -233,12 +236,17 @@ func (r *Report) AddMeasurements(t *measure.Timeline, waits []measure.Bins) {
 	r.Calls = 0
 	r.Errors = 0
 
+	var longest float64
 	var fullSeconds, callsInFullSeconds int64 // excludes the first second with calls and the last second, which are partial
 	for i := range t.Seconds {
 		row := NewRow(&t.Seconds[i])
 		r.Timeline = append(r.Timeline, row)
 		r.Calls += row.Calls
 		r.Errors += row.Errors
+		if row.Max > longest {
+			longest = row.Max
+			r.LongestAt = row.At
+		}
 
 		if row.Calls > 0 && r.Calls > row.Calls && i+1 < len(t.Seconds) {
 			fullSeconds++

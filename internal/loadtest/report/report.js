@@ -131,7 +131,7 @@ chart('bytes', 180, {
 
 const sums = document.getElementById('sums');
 [['players', count(report.players)], ['nodes', report.nodes], ['calls', count(report.calls)], ['calls a second', count(report.calls_per_second)], ['p50', ms(report.answer.p50_ms)], ['p99', ms(report.answer.p99_ms)],
-  ['slowest', ms(report.answer.max_ms)], ['failed calls', count(report.errors)], ['received', bytes(report.bytes_received)],
+  [`slowest, at ${clock(report.longest_answer_t)}`, ms(report.answer.max_ms)], ['failed calls', count(report.errors)], ['received', bytes(report.bytes_received)],
   ...(report.scenario === 'show' ? [['treated unfairly', count(report.wronged)], ['excused', count(report.excused || 0)]] : [])].forEach(([name, value]) => {
   const div = node('div', '', sums);
   node('dt', name, div);

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"gamed/internal/loadtest/check"
+	"gamed/internal/loadtest/report/measure"
 )
 
 func TestReport(t *testing.T) {
@@ -152,5 +153,23 @@ func TestLimits(t *testing.T) {
 		if r.OK != c.ok {
 			t.Errorf("%s: OK = %v (%s), want %v", name, r.OK, r.Verdict(), c.ok)
 		}
+	}
+}
+
+func TestReport_PauseExcusesOnlyItsOwnCalls(t *testing.T) {
+	for unsent, want := range map[int64]string{200: GeneratorTooSlow, 2000: ClusterTooSlow} {
+		r := &Report{Calls: 5000, Errors: unsent, Codes: map[string]int64{"unsent": unsent}, Timeline: []Row{{At: 9, Calls: 100, Late: 3000}}}
+		r.CheckLimits(Limits{})
+		if r.TooSlow != want || r.OK != (want == GeneratorTooSlow) || !strings.Contains(r.ExplainPause(), "second 9") {
+			t.Errorf("%d unsent calls: TooSlow = %q, OK = %v, pause = %q, want %q", unsent, r.TooSlow, r.OK, r.ExplainPause(), want)
+		}
+	}
+}
+
+func TestReport_CountsNodesBehindProxy(t *testing.T) {
+	r := &Report{Nodes: 1}
+	r.AddMeasurements(&measure.Timeline{Seconds: []measure.Second{{Nodes: map[string]int64{"a": 1, "b": 1}}}}, nil)
+	if r.Nodes != 2 {
+		t.Errorf("Nodes = %d, want 2", r.Nodes)
 	}
 }

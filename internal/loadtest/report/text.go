@@ -8,6 +8,7 @@ import (
 	"strings"
 	"text/tabwriter"
 
+	"gamed/internal/admin"
 	"gamed/internal/loadtest/report/measure"
 	"gamed/protocol"
 )
@@ -21,13 +22,16 @@ func (r *Report) WriteText(w io.Writer) error {
 	line := func(name, format string, args ...any) {
 		fmt.Fprintf(&b, "%-10s %s\n", name, fmt.Sprintf(format, args...))
 	}
-	line(r.Scenario, "%s players, %d nodes, %.0f s, seed %d", formatCount(int64(r.Players)), r.Nodes, r.Seconds, r.Seed)
+	line(r.Scenario, "%s players, %s, %.0f s, seed %d", formatCount(int64(r.Players)), admin.Plural(r.Nodes, "node"), r.Seconds, r.Seed)
 	if r.Generators > 0 {
 		line("generators", "%d processes", r.Generators)
 	}
 
 	line("calls", "%s, %s a second; %v", formatCount(r.Calls), formatCount(int64(r.PerSecond)), r.Answer)
 	r.writeCodes(line)
+	if r.Answer.Count > 0 {
+		line("longest", "a wait of %s, which ended at %d s", measure.FormatMillis(r.Answer.Max), r.LongestAt)
+	}
 	line("offered", "%s scheduled, %s sent", formatCount(r.Calls), formatCount(r.Calls-r.Codes[measure.Unsent]))
 	line("bytes", "%s sent, %s received", formatBytes(r.Sent), formatBytes(r.Received))
 	r.writeEvents(line)
@@ -48,6 +52,9 @@ func (r *Report) WriteText(w io.Writer) error {
 	if r.Late.P99 > maxLatenessMS {
 		line("WARNING", "the generator itself was late (p99 %s): its machine is busy, so latencies look worse than they are. "+
 			"Use more machines (--agents)", measure.FormatMillis(r.Late.P99))
+	}
+	if pause := r.ExplainPause(); pause != "" {
+		line("WARNING", "%s", pause)
 	}
 	if r.TooSlow != "" {
 		line("TOO SLOW", "%s", r.ExplainUnsentTurns())
@@ -88,6 +95,9 @@ func (r *Report) Verdict() string {
 		return "INTERRUPTED: a show can only be checked at its end."
 	case len(r.Exceeded) > 0:
 		text = "FAILED: " + strings.Join(r.Exceeded, "; ")
+		if r.TooSlow == "" && r.ExplainPause() != "" {
+			text += ". The load generator stood still, which may be the cause"
+		}
 	case len(r.Violations) > 0:
 		text = "PASSED within --max-lost: " + r.describeViolations()
 	case r.Interrupted:

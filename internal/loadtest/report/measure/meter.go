@@ -23,6 +23,7 @@ type Meter struct {
 	sent, received              atomic.Int64 // bytes of the current second
 
 	faults atomic.Pointer[[]time.Time] // when each was injected; replaced under mu
+	pauses pauseLog
 
 	eventsMu sync.Mutex // guards events and their fields
 	events   map[eventKey]*eventMeter
@@ -47,7 +48,8 @@ func NewMeter(onSecond func(Second)) *Meter {
 // Start begins the first second. The returned function ends the last one.
 func (m *Meter) Start() (stop func()) {
 	began := time.Now()
-	tick := time.NewTicker(time.Second)
+	tick := time.NewTicker(beatEvery)
+	m.recordBeat()
 	quit := make(chan struct{})
 	done := make(chan struct{})
 	go func() {
@@ -55,17 +57,27 @@ func (m *Meter) Start() (stop func()) {
 		for secondEnd := time.Second; ; {
 			select {
 			case <-tick.C:
+				m.recordBeat()
 				// A busy process misses ticks. Catch up, so that its seconds stay aligned with those of the other processes.
 				for ; secondEnd <= time.Since(began); secondEnd += time.Second {
 					m.finishSecond(began.Add(secondEnd))
 				}
 			case <-quit:
+				m.recordBeat()
+				m.pauses.beat(time.Time{})
 				m.finishSecond(time.Now().Add(time.Second))
 				return
 			}
 		}
 	}()
 	return sync.OnceFunc(func() { tick.Stop(); close(quit); <-done })
+}
+
+// recordBeat counts a pause of this process as lateness, even if no call was due in it.
+func (m *Meter) recordBeat() {
+	if length := m.pauses.beat(time.Now()); length > 0 {
+		m.late.Add(length)
+	}
 }
 
 // finishSecond ends the current second, which was due to end at end.
@@ -253,7 +265,7 @@ func (p *Player) RecordPush(due time.Time) {
 }
 
 // recordFaultWait records that the player waited. The wait counts for every fault that happened meanwhile, and if there was
-// none, for the last one before.
+// none, for the last one before. The generator's own pauses do not count.
 func (p *Player) recordFaultWait(due, now time.Time) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -262,9 +274,9 @@ func (p *Player) recordFaultWait(due, now time.Time) {
 	p.faultWaits = append(p.faultWaits, make([]time.Duration, len(faults)-len(p.faultWaits))...)
 	for i := len(faults) - 1; i >= 0; i-- {
 		if faults[i].Before(due) {
-			p.faultWaits[i] = max(p.faultWaits[i], now.Sub(due))
+			p.faultWaits[i] = max(p.faultWaits[i], p.meter.pauses.runningTime(due, now))
 			return
 		}
-		p.faultWaits[i] = max(p.faultWaits[i], now.Sub(faults[i]))
+		p.faultWaits[i] = max(p.faultWaits[i], p.meter.pauses.runningTime(faults[i], now))
 	}
 }
