@@ -6,6 +6,7 @@ import (
 	"strings"
 	"time"
 
+	"gamed/internal/loadtest/report/measure"
 	"gamed/protocol"
 )
 
@@ -400,7 +401,7 @@ func (j *showJudge) checkWinnersAndBalances(contenders []*playerState) {
 
 	names := map[string]bool{}
 	for _, p := range contenders {
-		p.isAlive = p.isAlive && (p.Excused <= maxExcused || j.Show.IsForPoints)
+		p.isAlive = p.isAlive && !j.isIdle(p) && (p.Excused <= maxExcused || j.Show.IsForPoints)
 		if p.isAlive {
 			names[p.Name] = true
 		}
@@ -414,6 +415,13 @@ func (j *showJudge) checkWinnersAndBalances(contenders []*playerState) {
 		j.checkWinnersPush(names, share)
 	}
 	j.checkBalances(contenders, share)
+}
+
+// isIdle reports whether a player has never answered in a show with pages. Such a player does not win, even if excused from every question.
+// If a fault kept the player from answering, checkSurvival reports that.
+func (j *showJudge) isIdle(p *playerState) bool {
+	mayCount := func(a Answer) bool { return a.Code == string(protocol.CodeOK) || a.isInDoubt() }
+	return j.Show.HasPages && p.Excused > 0 && !slices.ContainsFunc(p.Answers, mayCount)
 }
 
 // maxExcused is how many questions the winner of an elimination show may have been excused from because of faults.
@@ -481,10 +489,18 @@ func (j *showJudge) checkRecoveryTimes() {
 	}
 
 	slices.SortFunc(probed, func(a, b *playerState) int { return cmp.Compare(a.Recovered, b.Recovered) })
-	if p := probed[len(probed)*99/100]; p.Recovered > recoveryP99 {
-		j.Add(SlowRecovery, "the p99 recovery time is %v (%s)", p.Recovered, p.Name)
+	p99 := probed[len(probed)*99/100]
+	worst := probed[len(probed)-1]
+	pause := time.Duration(j.Late.Max * float64(time.Millisecond))
+	if pause < measure.MinPause {
+		pause = 0
 	}
-	if p := probed[len(probed)-1]; p.Recovered > recoveryWorst {
-		j.Add(SlowRecovery, "%s took %v", p.Name, p.Recovered)
+	switch {
+	case p99.Recovered-pause > recoveryP99:
+		j.Add(SlowRecovery, "the p99 recovery time is %v (%s)", p99.Recovered, p99.Name)
+	case worst.Recovered-pause > recoveryWorst:
+		j.Add(SlowRecovery, "%s took %v", worst.Name, worst.Recovered)
+	case p99.Recovered > recoveryP99 || worst.Recovered > recoveryWorst: // one pause of the generator can explain it
+		j.notJudged[checkRecovery] += int64(len(probed))
 	}
 }

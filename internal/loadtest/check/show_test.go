@@ -259,6 +259,10 @@ func TestJudgeShow_RecoveryTime(t *testing.T) {
 		r.Bots[3].Recovered = c.took
 		r.Bots[3].Reconnected = c.took
 		judged(t, c.took.String(), JudgeShow(r).Violations, c.want)
+
+		r.Late.Max = 5000
+		r.Bots[3].Recovered += 5 * time.Second
+		judged(t, c.took.String()+" and a pause of the generator", JudgeShow(r).Violations, c.want)
 	}
 }
 
@@ -294,4 +298,13 @@ func TestHistory_ListsEventsInOrder(t *testing.T) {
 		}
 		at += i
 	}
+}
+
+func TestJudgeShow_ExcusedIdlePlayerDoesNotWin(t *testing.T) {
+	r := perfectShow()
+	r.Show.HasPages = true
+	eve := r.Bots[4]
+	cut(eve, index(eve, "verdict", 0))
+	eve.Excused = 2
+	judged(t, "excused twice", JudgeShow(r).Violations, nil)
 }
